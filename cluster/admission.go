@@ -116,12 +116,9 @@ func firstOf[T any](ctx context.Context, members []Member, ask func(context.Cont
 		})
 	}
 	group.Wait()
-	select {
-	case first = <-answers:
-		return first, true
-	default:
-		return first, false
-	}
+	close(answers)
+	first, found = <-answers
+	return first, found
 }
 
 // inquire puts an applicant's question to the node at an address, and to no other than the one with the id, if there is one.

@@ -70,14 +70,11 @@ func (n *Node) Ask(ctx context.Context, id string, prio Priority, kind byte, pay
 		if m.ID != id {
 			continue
 		}
+		f := &frame{typ: frameAsk, prio: prio, kind: kind, payload: payload}
 		if m.Self {
-			return n.answer(ctx, &frame{typ: frameAsk, prio: prio, kind: kind, payload: payload})
+			return n.answer(ctx, f)
 		}
-		l, err := n.links.to(m)
-		if err != nil {
-			return nil, err
-		}
-		return l.do(ctx, frameAsk, prio, kind, payload)
+		return n.links.do(ctx, m, f)
 	}
 	return nil, fmt.Errorf("ask %s: no member has this id", id)
 }
@@ -136,11 +133,7 @@ func (n *Node) callLeader(ctx context.Context, f *frame, encode func() ([]byte, 
 		}
 		f.payload = payload
 	}
-	l, err := n.links.to(Member{ID: string(id), Addr: string(addr)})
-	if err != nil {
-		return nil, err
-	}
-	return l.do(ctx, f.typ, f.prio, f.kind, f.payload)
+	return n.links.do(ctx, Member{ID: string(id), Addr: string(addr)}, f)
 }
 
 // answer is what this node says to a request, its own or another node's.
@@ -150,7 +143,7 @@ func (n *Node) answer(ctx context.Context, f *frame) ([]byte, error) {
 		out, err := n.proposeBarrier(ctx)
 		return binary.BigEndian.AppendUint64(nil, out.index), err
 	case framePeer:
-		return n.peerState().encode(), nil
+		return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, n.raft.CurrentTerm()), n.raft.LastIndex()), nil
 	case frameAsk:
 		if n.cfg.PeerHandler == nil {
 			return nil, &handlerError{Text: fmt.Sprintf("no handler for questions of kind %d", f.kind)}
@@ -255,24 +248,17 @@ func (b *barriers) run(ctx context.Context, limit time.Duration) {
 		case <-ctx.Done():
 			return
 		}
-		b.round(func() (uint64, error) {
-			ctx, cancel := context.WithTimeout(ctx, limit)
-			defer cancel()
-			return b.ask(ctx)
-		})
+		b.mu.Lock()
+		round := b.waiting
+		b.waiting = nil
+		b.mu.Unlock()
+		if round != nil {
+			limited, cancel := context.WithTimeout(ctx, limit)
+			round.index, round.err = b.ask(limited)
+			cancel()
+			close(round.done)
+		}
 	}
-}
-
-func (b *barriers) round(ask func() (uint64, error)) {
-	b.mu.Lock()
-	round := b.waiting
-	b.waiting = nil
-	b.mu.Unlock()
-	if round == nil {
-		return
-	}
-	round.index, round.err = ask()
-	close(round.done)
 }
 
 // askBarrier has the leader commit a barrier and returns its index.
@@ -294,6 +280,15 @@ type links struct {
 
 	mu    sync.Mutex // guards links
 	links map[string]*link
+}
+
+// do sends a request to a node and waits for its answer.
+func (s *links) do(ctx context.Context, peer Member, f *frame) ([]byte, error) {
+	l, err := s.to(peer)
+	if err != nil {
+		return nil, err
+	}
+	return l.do(ctx, f.typ, f.prio, f.kind, f.payload)
 }
 
 // to returns a link to the node, which may still be dialing.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -85,9 +86,9 @@ func (n *Node) settleMember(ctx context.Context, m Member) error {
 		return nil
 	}
 	short, cancel := context.WithTimeout(ctx, n.cfg.Timings.Election)
-	state, err := n.askPeer(short, m)
+	last, err := n.lastIndexOf(short, m)
 	cancel()
-	if err != nil || state.lastIndex+caughtUp < n.raft.CommitIndex() {
+	if err != nil || last+caughtUp < n.raft.CommitIndex() {
 		return err
 	}
 	return n.changeMember(ctx, m, func() raft.Future {
@@ -157,14 +158,11 @@ func (n *Node) Alive(ctx context.Context) map[string]bool {
 		alive = map[string]bool{}
 	)
 	for _, m := range n.Members() {
-		if m.Self {
-			mu.Lock()
-			alive[m.ID] = true
-			mu.Unlock()
-			continue
-		}
 		group.Go(func() {
-			_, err := n.askPeer(ctx, m)
+			var err error
+			if !m.Self {
+				_, err = n.lastIndexOf(ctx, m)
+			}
 			mu.Lock()
 			defer mu.Unlock()
 			alive[m.ID] = err == nil
@@ -218,15 +216,9 @@ func (n *Node) Remove(ctx context.Context, id string, force bool) error {
 }
 
 func (n *Node) mayRemove(ctx context.Context, id string, force bool) error {
-	members, found := n.Members(), false
-	var rest []Member
-	for _, m := range members {
-		found = found || m.ID == id
-		if m.ID != id {
-			rest = append(rest, m)
-		}
-	}
-	if !found {
+	members := n.Members()
+	rest := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.ID == id })
+	if len(rest) == len(members) {
 		return &RefusedError{Reason: fmt.Sprintf("there is no member %s", n.name(id)), Hint: "see: spctl cluster members"}
 	}
 	alive := n.Alive(ctx)

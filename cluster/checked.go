@@ -96,6 +96,14 @@ func (s *stores) orEnd(err error) error {
 	return err
 }
 
+// guarded runs f in a goroutine of its own and waits for it, because a failure of the stores ends the goroutine that meets it (see orEnd).
+func (s *stores) guarded(f func() error) (err error) {
+	var group sync.WaitGroup
+	group.Go(func() { err = f() })
+	group.Wait()
+	return errors.Join(err, s.err())
+}
+
 // FirstIndex implements raft.LogStore.
 func (s *stores) FirstIndex() (index uint64, err error) {
 	err = s.do("read first index", func() error { index, err = s.log.FirstIndex(); return err })
@@ -284,11 +292,11 @@ func (s *stores) verifyTerm(last uint64) error {
 // bootstrap writes the first entry of every log of the cluster, which is the same on all nodes. Raft's own function does
 // nothing for a node that was killed between its term and its first entry, which then would wait for ever.
 func (s *stores) bootstrap(conf raft.Configuration) error {
-	if _, err := s.GetUint64([]byte(keyTerm)); isAbsent(err) {
-		if err := s.SetUint64([]byte(keyTerm), 1); err != nil {
-			return err
-		}
-	} else if err != nil {
+	_, err := s.GetUint64([]byte(keyTerm))
+	if isAbsent(err) {
+		err = s.SetUint64([]byte(keyTerm), 1)
+	}
+	if err != nil {
 		return err
 	}
 	return s.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf)})

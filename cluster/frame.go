@@ -23,7 +23,7 @@ type frameType uint8
 const (
 	frameRequest frameType = 1 + iota // for the leader's Handler
 	frameBarrier                      // commit a barrier, answer its index
-	framePeer                         // answer how far this node's log is
+	framePeer                         // answer this node's term and how far its log reaches
 	frameCancel                       // the request with this id is no longer waited for
 	frameAnswer                       // payload: status, then what it says
 	framePing                         // keeps the link alive; answered with the same

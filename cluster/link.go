@@ -31,11 +31,10 @@ type link struct {
 	port    *port
 	out     *outbox
 	slots   [priorities]chan struct{}
-	dead    chan struct{} // closed when the link has ended
-	retired chan struct{} // closed when no new calls come
-
-	retireOnce sync.Once
-	lastID     atomic.Uint64
+	dead    chan struct{}      // closed when the link has ended
+	retired context.Context    // ends when no new calls come
+	retire  context.CancelFunc // lets the link end once it is idle, or soon
+	lastID  atomic.Uint64
 
 	mu    sync.Mutex // guards calls and ended
 	calls map[uint64]*call
@@ -52,26 +51,21 @@ type call struct {
 }
 
 func newLink(peer Member, p *port) *link {
-	l := &link{peer: peer, port: p, out: newOutbox(), calls: map[uint64]*call{},
-		dead: make(chan struct{}), retired: make(chan struct{})}
+	l := &link{peer: peer, port: p, out: newOutbox(), calls: map[uint64]*call{}, dead: make(chan struct{})}
+	l.retired, l.retire = context.WithCancel(context.Background())
 	for prio := range l.slots {
 		l.slots[prio] = make(chan struct{}, window[prio])
 	}
 	return l
 }
 
-// retire lets the link end once it is idle, or soon.
-func (l *link) retire() { l.retireOnce.Do(func() { close(l.retired) }) }
-
 // usable says whether new calls may use the link.
 func (l *link) usable() bool {
 	select {
 	case <-l.dead:
 		return false
-	case <-l.retired:
-		return false
 	default:
-		return true
+		return l.retired.Err() == nil
 	}
 }
 
@@ -150,9 +144,7 @@ func (l *link) endedErr() error {
 // run dials, then writes and reads until the connection breaks, ctx ends or the link is retired; then every open call
 // fails, with or without having been sent.
 func (l *link) run(ctx context.Context) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	err := l.talk(ctx, cancel)
+	err := l.talk(ctx)
 	l.mu.Lock()
 	l.ended = err
 	calls := l.calls
@@ -169,12 +161,13 @@ func (l *link) run(ctx context.Context) {
 	}
 }
 
-func (l *link) talk(ctx context.Context, cancel context.CancelFunc) error {
+func (l *link) talk(ctx context.Context) error {
 	conn, err := l.dial(ctx)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
+	ctx, cancel := context.WithCancel(ctx)
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	var group sync.WaitGroup
 	defer group.Wait()
@@ -189,16 +182,8 @@ func (l *link) talk(ctx context.Context, cancel context.CancelFunc) error {
 // dial connects, unless the link is retired meanwhile: its calls have another node to go to.
 func (l *link) dial(ctx context.Context) (net.Conn, error) {
 	ctx, stop := context.WithTimeout(ctx, l.port.timings.RPC)
-	var group sync.WaitGroup
-	defer group.Wait()
 	defer stop()
-	group.Go(func() {
-		select {
-		case <-l.retired:
-			stop()
-		case <-ctx.Done():
-		}
-	})
+	defer context.AfterFunc(l.retired, stop)()
 	return l.port.connect(ctx, speakLink, l.peer.ID, l.peer.Addr)
 }
 
@@ -227,7 +212,7 @@ func (l *link) read(conn net.Conn) error {
 // waitRetired returns when the link is to end: after retirement, once nothing is open or the time is over.
 func (l *link) waitRetired(ctx context.Context) {
 	select {
-	case <-l.retired:
+	case <-l.retired.Done():
 	case <-ctx.Done():
 		return
 	}

@@ -75,36 +75,34 @@ func (m *machine) next(log *raft.Log) applied {
 	if err := m.haltedErr(); err != nil {
 		return applied{term: log.Term, err: err}
 	}
-	out := m.apply(log)
-	if out.err != nil {
-		m.halt(out.err)
-		return out
+	results, err := m.apply(log)
+	if err != nil {
+		err = fmt.Errorf("%w: entry %d: %w", ErrHalted, log.Index, err)
+		m.halt(err)
+		return applied{term: log.Term, err: err}
 	}
-	if m.at = log.Index; len(out.results) > 0 {
+	if m.at = log.Index; len(results) > 0 {
 		m.content.Store(log.Index)
 	}
 	m.advance(log.Index)
 	m.sayAsOf(log.AppendedAt)
-	return out
+	return applied{term: log.Term, results: results}
 }
 
 // apply checks what the state machine returns against what the entry holds: a result in the wrong place would be
 // somebody else's.
-func (m *machine) apply(log *raft.Log) applied {
+func (m *machine) apply(log *raft.Log) ([]any, error) {
 	switch results := m.inner.Apply(log).(type) {
 	case error:
-		return applied{term: log.Term, err: fmt.Errorf("%w: entry %d: %w", ErrHalted, log.Index, results)}
+		return nil, results
 	case []any:
 		cmds, err := entry.Split(log.Data)
 		if err == nil && len(cmds) != len(results) {
 			err = fmt.Errorf("%d results for %d commands", len(results), len(cmds))
 		}
-		if err != nil {
-			return applied{term: log.Term, err: fmt.Errorf("%w: entry %d: %w", ErrHalted, log.Index, err)}
-		}
-		return applied{term: log.Term, results: results}
+		return results, err
 	default:
-		return applied{term: log.Term, err: fmt.Errorf("%w: entry %d: result of type %T", ErrHalted, log.Index, results)}
+		return nil, fmt.Errorf("result of type %T", results)
 	}
 }
 

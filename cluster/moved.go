@@ -12,6 +12,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // A data directory can be copied, and both copies have the member's id, log and key. What a copy can't have is the member's address: a member is
@@ -108,14 +110,9 @@ func (n *Node) watchAddress(ctx context.Context) {
 			n.log.Warn("address book", "err", err)
 		}
 		n.findPlace(ctx)
-		for {
-			select {
-			case <-ctx.Done():
+		for due := false; !due; due = n.presence.silent() != "" || n.LeaderID() == "" {
+			if !sleep.For(ctx, askEvery+rand.N(askEvery/4)) {
 				return
-			case <-time.After(askEvery + rand.N(askEvery/4)):
-			}
-			if n.presence.silent() != "" || n.LeaderID() == "" {
-				break
 			}
 		}
 	}
@@ -312,11 +309,9 @@ func (n *Node) askPlaces(ctx context.Context, settle bool) poll {
 		}
 	}
 	group.Wait()
-	for id := range p.answers {
-		if !slices.ContainsFunc(others, func(m Member) bool { return m.ID == id }) {
-			delete(p.answers, id)
-		}
-	}
+	maps.DeleteFunc(p.answers, func(id string, _ Verdict) bool {
+		return !slices.ContainsFunc(others, func(m Member) bool { return m.ID == id })
+	})
 	return p
 }
 

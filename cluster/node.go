@@ -66,8 +66,6 @@ type Node struct {
 	running sync.WaitGroup // goroutines of Run
 	ran     chan struct{}  // closed when Run has returned; nil before Run
 	failErr error
-
-	closeErr error // of the disk; written by its closer
 }
 
 // Open opens the node's stores, or makes new ones, restores the newest snapshot and starts Raft. Before Run the node accepts no
@@ -90,23 +88,19 @@ func Open(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-func (n *Node) open() (err error) {
-	n.metrics, err = newMetrics(n.cfg.Registerer, func() time.Duration {
-		age, ok := n.contact.age()
-		if !ok {
-			return -time.Second
+func (n *Node) open() error {
+	n.metrics = newMetrics(&n.contact)
+	if reg := n.cfg.Registerer; reg != nil {
+		if err := reg.Register(n.metrics.all); err != nil {
+			return fmt.Errorf("register metrics: %w", err)
 		}
-		return age
-	})
-	if err != nil {
-		return fmt.Errorf("register metrics: %w", err)
 	}
 	conf, err := n.cfg.staticConfiguration()
 	if err != nil {
 		return err
 	}
 	n.machine = newMachine(n.cfg.FSM, n.fail)
-	n.openProposer()
+	n.proposer, n.barriers = newProposer(n), newBarriers(n.askBarrier, n.closing)
 	raftLog := newRaftLogger(n.log)
 	snapshots, err := n.openStores(raftLog)
 	if err != nil {
@@ -118,16 +112,6 @@ func (n *Node) open() (err error) {
 	}
 	n.openPort(raftLog)
 	return n.startRaft(conf, snapshots, raftLog)
-}
-
-func (n *Node) openProposer() {
-	n.proposer = newProposer(n.cfg.Timings.Linger)
-	n.proposer.raft = func() *raft.Raft { return n.raft }
-	n.proposer.healthy = n.failure
-	n.proposer.notLead = n.notLeader
-	n.proposer.metrics = n.metrics
-	n.proposer.contact = n.contact.note
-	n.barriers = newBarriers(n.askBarrier, n.closing)
 }
 
 // openStores opens log, stable store and snapshots and checks that they fit together.
@@ -210,22 +194,17 @@ func (n *Node) startRaft(conf raft.Configuration, snapshots *usableSnapshots, ra
 	return n.failure()
 }
 
-// newRaft starts Raft on its stores, with the static configuration if they are empty. It does so in a goroutine that it
-// waits for, since one that meets a store's failure is ended by it (see stores).
+// newRaft starts Raft on its stores, with the static configuration if they are empty.
 func (n *Node) newRaft(rc *raft.Config, conf raft.Configuration, snapshots *usableSnapshots) error {
-	var err error
-	begun := make(chan struct{})
-	go func() {
-		defer close(begun)
+	return n.stores.guarded(func() (err error) {
 		if snapshots.none() && !n.cfg.Wait {
 			err = n.stores.bootstrap(conf)
 		}
 		if err == nil {
 			n.raft, err = raft.NewRaft(rc, n.machine, n.stores, n.stores, snapshots, n.trans)
 		}
-	}()
-	<-begun
-	return errors.Join(err, n.stores.err())
+		return err
+	})
 }
 
 // fail ends the node with its first failure.
@@ -273,7 +252,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.spawn(func(context.Context) { defer close(led); n.orFail(n.leadLoop(leadCtx)) })
 	n.spawn(func(ctx context.Context) { n.orFail(n.port.run(ctx)) })
 	n.spawn(func(ctx context.Context) { n.orFail(n.watchdog(ctx)) })
-	n.spawn(func(ctx context.Context) { n.proposer.run(ctx) })
+	n.spawn(n.proposer.run)
 	n.spawn(func(context.Context) { n.proposer.complete() })
 	n.spawn(func(ctx context.Context) { n.barriers.run(ctx, n.cfg.Timings.RPC) })
 	if len(n.otherVoters()) > 0 {
@@ -304,7 +283,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.runMu.Lock() // no goroutine is spawned after this
 	cancel()
 	n.runMu.Unlock()
-	n.await(&n.running)
+	n.await(n.running.Wait)
 	return n.failure()
 }
 
@@ -344,21 +323,19 @@ func (n *Node) handOnAtEnd(ctx context.Context) {
 	}
 }
 
-// await waits for a group, but not for ever, and says whether it was worth it: a goroutine inside a hung disk can't be
+// await calls wait, but not for ever, and reports whether it returned: a goroutine inside a hung disk can't be
 // ended, and the process has to.
-func (n *Node) await(group *sync.WaitGroup) bool {
+func (n *Node) await(wait func()) bool {
 	done := make(chan struct{})
-	go func() { group.Wait(); close(done) }()
+	go func() { wait(); close(done) }()
 	limit := endWait
 	if n.failure() != nil {
 		limit = failedWait
 	}
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
 	select {
 	case <-done:
 		return true
-	case <-timer.C:
+	case <-time.After(limit):
 		n.fail(fmt.Errorf("%w: goroutines still run %v after the node's end", ErrStalled, limit))
 		n.log.Error("goroutines still run", "dur", limit)
 		return false
@@ -419,10 +396,8 @@ func (n *Node) release() error {
 	var errs []error
 	if n.raft != nil {
 		stopped := n.raft.Shutdown()
-		errs = append(errs, n.trans.Close()) // with the port: Raft waits for exchanges on its connections
-		var group sync.WaitGroup
-		group.Go(func() { _ = stopped.Error() }) // always nil
-		n.await(&group)
+		errs = append(errs, n.trans.Close())    // with the port: Raft waits for exchanges on its connections
+		n.await(func() { _ = stopped.Error() }) // always nil
 	} else if n.trans != nil {
 		errs = append(errs, n.trans.Close())
 	}
@@ -434,15 +409,12 @@ func (n *Node) release() error {
 			errs = append(errs, err)
 		}
 	}
-	if n.disk != nil {
-		var group sync.WaitGroup
-		group.Go(func() { n.closeErr = n.disk.Close() })
-		if n.await(&group) {
-			errs = append(errs, n.closeErr)
-		}
+	var closeErr error
+	if n.disk != nil && n.await(func() { closeErr = n.disk.Close() }) {
+		errs = append(errs, closeErr)
 	}
-	if n.metrics != nil {
-		n.metrics.unregister(n.cfg.Registerer)
+	if n.cfg.Registerer != nil { // makes way for the node's next life in the same process
+		n.cfg.Registerer.Unregister(n.metrics.all)
 	}
 	return errors.Join(errs...)
 }

@@ -15,18 +15,19 @@ func (n *Node) place(ctx context.Context, a Applicant, v *Verdict) {
 	if a.Insist {
 		n.presence.insisted.Store(true) // what a person says of one node holds for all that have moved with it
 	}
-	old, given := n.whoAnswers(ctx, a.ID, v.At), occupant{}
+	old, answers := n.whoAnswers(ctx, a.ID, v.At)
+	var given Verdict
 	if a.Addr != v.At {
-		given = n.whoAnswers(ctx, "", a.Addr)
+		given, _ = n.whoAnswers(ctx, "", a.Addr)
 	}
-	arrived := given.instance == a.Instance
+	arrived := given.Instance == a.Instance
 	switch {
-	case old.instance == a.Instance:
+	case old.Instance == a.Instance:
 		v.Place = PlaceKnown
 		if arrived { // it has another name for the same place
 			n.confirm(a, v)
 		}
-	case old.answers && (!old.silent || a.Addr != configured):
+	case answers && (!old.Silent || a.Addr != configured):
 		v.Outcome = Copied
 		v.Reason = fmt.Sprintf("%s at %s runs with the same data directory: one of the two is a copy. End it, and empty its directory", n.name(a.ID), v.At)
 	case !arrived:
@@ -45,7 +46,7 @@ func (n *Node) original(ctx context.Context, a Applicant) string {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Timings.Election)
 	defer cancel()
 	addr := n.book.of(a.ID, n.configured(a.ID))
-	if at := n.whoAnswers(ctx, a.ID, addr); !at.answers || at.instance == a.Instance {
+	if at, answers := n.whoAnswers(ctx, a.ID, addr); !answers || at.Instance == a.Instance {
 		return ""
 	}
 	return addr
@@ -60,19 +61,12 @@ func (n *Node) confirm(a Applicant, v *Verdict) {
 	n.log.Info("a member has moved", "node", n.name(a.ID), "from", v.At, "addr", a.Addr)
 }
 
-// occupant is who answers at an address.
-type occupant struct {
-	answers  bool
-	instance string
-	silent   bool
-}
-
 // whoAnswers asks who is at an address. With an id only that node counts.
-func (n *Node) whoAnswers(ctx context.Context, id, addr string) occupant {
+func (n *Node) whoAnswers(ctx context.Context, id, addr string) (v Verdict, answers bool) {
 	ctx, cancel := context.WithTimeout(ctx, n.reachLimit())
 	defer cancel()
 	v, err := n.inquire(ctx, id, addr, Applicant{Returns: true})
-	return occupant{answers: err == nil, instance: v.Instance, silent: v.Silent}
+	return v, err == nil
 }
 
 // knownCommit is an index up to which entries are known to be committed.

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // First bytes of a connection between nodes, inside TLS.
@@ -117,10 +118,7 @@ func (p *port) run(ctx context.Context) error {
 				return fmt.Errorf("accept on the node port: %w", err)
 			}
 			p.log.Warn("accept on the node port", "err", err) // too many open files, mostly
-			select {
-			case <-time.After(100 * time.Millisecond):
-			case <-ctx.Done():
-			}
+			sleep.For(ctx, 100*time.Millisecond)
 			continue
 		}
 		if !tryPut(open) {
@@ -169,20 +167,17 @@ func (p *port) accept(ctx context.Context, raw net.Conn, free, shaken func()) {
 	switch kind {
 	case speakLink:
 		p.serve(ctx, conn, peer)
-		conn.Close()
-		return
 	case speakJoin:
 		p.admit(ctx, conn, peer)
-		conn.Close()
-		return
+	default:
+		select {
+		case p.toRaft <- conn:
+			return
+		case <-ctx.Done():
+		case <-p.closed:
+		}
 	}
-	select {
-	case p.toRaft <- conn:
-	case <-ctx.Done():
-		conn.Close()
-	case <-p.closed:
-		conn.Close()
-	}
+	conn.Close()
 }
 
 // handshake authenticates an accepted connection within the time for it.

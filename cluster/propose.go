@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync/atomic"
 
@@ -12,7 +11,7 @@ import (
 )
 
 const (
-	// MaxCommand is the largest command, or the largest sum of the commands of one proposeAll, in bytes.
+	// MaxCommand is the largest command, in bytes.
 	MaxCommand = maxEntry - 16
 	maxEntry   = 256 << 10 // bytes of one entry
 	maxBatch   = 1024      // commands of one entry
@@ -31,55 +30,33 @@ type Result struct {
 // Propose has one command committed and applied here, and returns what the state machine made of it. Commands of one
 // priority are appended in the order of their calls. See the package comment for what errors mean.
 func (n *Node) Propose(ctx context.Context, prio Priority, cmd []byte) (Result, error) {
-	results, err := n.proposeAll(ctx, prio, [][]byte{cmd})
+	out, err := n.submit(ctx, &proposal{prio: prio, cmds: [][]byte{cmd}, size: len(cmd) + entry.Overhead(len(cmd))})
 	if err != nil {
 		return Result{}, err
 	}
-	return results[0], nil
-}
-
-// proposeAll has the commands committed in one entry, so all or none of them, and returns a result for each.
-func (n *Node) proposeAll(ctx context.Context, prio Priority, cmds [][]byte) ([]Result, error) {
-	if len(cmds) == 0 {
-		return nil, errors.New("propose: no command")
-	}
-	p, err := n.submit(ctx, prio, cmds)
-	if err != nil {
-		return nil, err
-	}
-	out, err := p.wait(ctx)
-	if err != nil {
-		return nil, err
-	}
-	results := make([]Result, len(cmds))
-	for i := range results {
-		results[i] = Result{Index: out.index, Value: out.results[i]}
-	}
-	return results, nil
+	return Result{Index: out.index, Value: out.results[0]}, nil
 }
 
 // proposeBarrier commits an entry, with or without others' commands, and returns its index and term.
 func (n *Node) proposeBarrier(ctx context.Context) (outcome, error) {
-	p, err := n.submit(ctx, High, nil)
-	if err != nil {
+	return n.submit(ctx, &proposal{prio: High})
+}
+
+// submit queues a proposal and waits for its outcome, if this node believes that it leads. Only the commit proves that it does.
+func (n *Node) submit(ctx context.Context, p *proposal) (outcome, error) {
+	switch {
+	case n.raft.State() != raft.Leader:
+		return outcome{}, n.notLeader()
+	case p.prio >= priorities:
+		return outcome{}, fmt.Errorf("propose: unknown priority %d", p.prio)
+	case p.size > maxEntry-1:
+		return outcome{}, fmt.Errorf("%w: command of %d bytes (allowed: %d)", ErrTooLarge, p.size, MaxCommand)
+	}
+	p.done = make(chan struct{})
+	if err := n.proposer.put(ctx, p); err != nil {
 		return outcome{}, err
 	}
 	return p.wait(ctx)
-}
-
-// submit puts commands in the queue if this node believes to lead; whether it does is for the commit to say.
-func (n *Node) submit(ctx context.Context, prio Priority, cmds [][]byte) (*proposal, error) {
-	if n.raft.State() != raft.Leader {
-		return nil, n.notLeader()
-	}
-	p, err := newProposal(prio, cmds)
-	if err != nil {
-		return nil, err
-	}
-	if err := n.proposer.put(ctx, p); err != nil {
-		return nil, err
-	}
-	return p, nil
 }
 
 // outcome is where a proposal ended up.
@@ -88,11 +65,11 @@ type outcome struct {
 	results     []any
 }
 
-// proposal is commands that wait for their entry. Who waits may abandon it as long as it was not taken into one.
+// proposal is a command or a barrier that waits for its entry. The caller may abandon it until it is taken into one.
 type proposal struct {
 	prio  Priority
-	cmds  [][]byte
-	size  int // bytes in the entry
+	cmds  [][]byte // the command; empty for a barrier
+	size  int      // bytes in the entry
 	state atomic.Int32
 	done  chan struct{} // closed once out and err are set
 	out   outcome
@@ -104,20 +81,6 @@ const (
 	taken
 	abandoned
 )
-
-func newProposal(prio Priority, cmds [][]byte) (*proposal, error) {
-	if prio >= priorities {
-		return nil, fmt.Errorf("propose: unknown priority %d", prio)
-	}
-	size := 0
-	for _, cmd := range cmds {
-		size += len(cmd) + entry.Overhead(len(cmd))
-	}
-	if size > maxEntry-1 || len(cmds) > maxBatch {
-		return nil, fmt.Errorf("%w: %d commands of %d bytes (allowed: %d of %d together)", ErrTooLarge, len(cmds), size, maxBatch, MaxCommand)
-	}
-	return &proposal{prio: prio, cmds: cmds, size: size, done: make(chan struct{})}, nil
-}
 
 func (p *proposal) cost() int64 { return int64(p.size + itemCost) }
 

@@ -92,25 +92,6 @@ func TestOrderIsThatOfTheCallsAndUrgentGoesFirst(t *testing.T) {
 	})
 }
 
-func TestProposeAllIsOneEntry(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, n, _ := alone(t)
-		defer r.stopAll()
-		results, err := n.proposeAll(t.Context(), Normal, [][]byte{[]byte("x"), []byte("y"), []byte("z")})
-		if err != nil {
-			t.Fatal(err)
-		}
-		for i, got := range results {
-			if got.Value != i+1 || got.Index != results[0].Index {
-				t.Errorf("result %d = %+v", i, got)
-			}
-		}
-		if !slices.Equal(n.fsm.entries, []int{3}) {
-			t.Errorf("commands per entry = %v", n.fsm.entries)
-		}
-	})
-}
-
 func TestSizesAreBounded(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r, n, _ := alone(t)
@@ -118,15 +99,9 @@ func TestSizesAreBounded(t *testing.T) {
 		if _, err := n.Propose(t.Context(), Normal, make([]byte, MaxCommand)); err != nil {
 			t.Errorf("the largest command: %v", err)
 		}
-		tooLarge := map[string][][]byte{
-			"one":         {make([]byte, maxEntry)},
-			"together":    {make([]byte, MaxCommand/2), make([]byte, MaxCommand/2+100)},
-			"by number":   make([][]byte, maxBatch+1),
-			"by overhead": slices.Repeat([][]byte{make([]byte, 255)}, maxBatch),
-		}
-		for name, cmds := range tooLarge {
-			if _, err := n.proposeAll(t.Context(), Normal, cmds); !errors.Is(err, ErrTooLarge) {
-				t.Errorf("%s: %v, want ErrTooLarge", name, err)
+		for _, size := range []int{maxEntry - 3, maxEntry} { // the first is too large only with its framing
+			if _, err := n.Propose(t.Context(), Normal, make([]byte, size)); !errors.Is(err, ErrTooLarge) {
+				t.Errorf("%d bytes: %v, want ErrTooLarge", size, err)
 			}
 		}
 		if _, err := n.Propose(t.Context(), priorities, nil); err == nil {

@@ -18,12 +18,7 @@ import (
 // proposer makes entries of what waits. One goroutine (run) takes from the queues and gives entries to Raft one after
 // the other, so that their order is the queues'; another (complete) hands out the outcomes.
 type proposer struct {
-	raft     func() *raft.Raft
-	linger   time.Duration
-	healthy  func() error // the error that failed the node, if one did
-	notLead  func() error
-	metrics  *metrics
-	contact  func(time.Time)
+	node     *Node
 	wake     chan struct{}
 	landed   chan struct{}
 	flight   chan *flight
@@ -48,9 +43,9 @@ type flight struct {
 	size     int
 }
 
-func newProposer(linger time.Duration) *proposer {
+func newProposer(n *Node) *proposer {
 	p := &proposer{
-		linger: linger,
+		node:   n,
 		wake:   make(chan struct{}, 1),
 		landed: make(chan struct{}, maxFlight),
 		flight: make(chan *flight, maxFlight),
@@ -146,9 +141,9 @@ func (p *proposer) ready(overdue bool) bool {
 // for few commands makes everybody slower; else only what the callers that were just answered need to propose again.
 func (p *proposer) patience() time.Duration {
 	if p.inFlight.Load() == 0 {
-		return p.linger / 5
+		return p.node.cfg.Timings.Linger / 5
 	}
-	return p.linger
+	return p.node.cfg.Timings.Linger
 }
 
 func (p *proposer) itemsLocked() int {
@@ -168,14 +163,11 @@ func (p *proposer) waits() bool {
 
 // send makes one entry and gives it to Raft.
 func (p *proposer) send() {
-	items := p.take()
+	items, size := p.take()
 	if len(items) == 0 {
 		return
 	}
-	data := entry.Append(nil, nil)
-	if size := totalSize(items); size > 0 {
-		data = entry.Append(make([]byte, 0, size+1), nil)
-	}
+	data := entry.Append(make([]byte, 0, size), nil)
 	for _, item := range items {
 		for _, cmd := range item.cmds {
 			data = entry.Append(data, cmd)
@@ -183,35 +175,27 @@ func (p *proposer) send() {
 	}
 	f := &flight{items: items, proposed: time.Now(), size: len(data)}
 	p.inFlight.Add(1)
-	if err := p.healthy(); err != nil {
+	if err := p.node.failure(); err != nil {
 		f.future = refused{err}
 	} else {
-		f.future = p.raft().Apply(data, 0)
+		f.future = p.node.raft.Apply(data, 0)
 	}
 	p.flight <- f // never blocks: it holds as many as may be in flight
 }
 
-func totalSize(items []*proposal) int {
-	size := 0
-	for _, item := range items {
-		size += item.size
-	}
-	return size
-}
-
 // take removes the next entry's proposals from the queues, the most urgent first, each queue in order. Where the next one
 // of a queue does not fit, the entry is closed, so that a large urgent one is not overtaken for ever by small ones.
-func (p *proposer) take() []*proposal {
+// size is that of the entry.
+func (p *proposer) take() (items []*proposal, size int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	var items []*proposal
 	size, count := 1, 0
 	for prio := range p.queues {
 		seen := 0
 		for _, item := range p.queues[prio] {
 			if count > 0 && (size+item.size > maxEntry || count+len(item.cmds) > maxBatch) {
 				p.dropLocked(prio, seen)
-				return items
+				return items, size
 			}
 			seen++
 			if !item.state.CompareAndSwap(waiting, taken) {
@@ -223,7 +207,7 @@ func (p *proposer) take() []*proposal {
 		}
 		p.dropLocked(prio, seen)
 	}
-	return items
+	return items, size
 }
 
 // dropLocked forgets the first n proposals of a queue.
@@ -245,7 +229,7 @@ func (p *proposer) close() {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
-	for items := p.take(); len(items) > 0; items = p.take() {
+	for items, _ := p.take(); len(items) > 0; items, _ = p.take() {
 		for _, item := range items {
 			item.finish(outcome{}, ErrClosed)
 		}
@@ -265,7 +249,7 @@ func (p *proposer) complete() {
 			}
 			item.finish(mine, err)
 		}
-		p.metrics.entry(f, err)
+		p.node.metrics.entry(f, err)
 		p.returned.Store(int32(len(f.items)))
 		p.inFlight.Add(-1)
 		tryPut(p.landed)
@@ -277,13 +261,13 @@ func (p *proposer) outcome(f *flight) (outcome, error) {
 	switch err := f.future.Error(); {
 	case err == nil:
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return outcome{}, p.notLead()
+		return outcome{}, p.node.notLeader()
 	case errors.Is(err, ErrClosed), errors.Is(err, raft.ErrEnqueueTimeout):
 		return outcome{}, err
 	default:
 		return outcome{}, unknown(err)
 	}
-	if err := p.healthy(); err != nil { // nothing is acknowledged by a node that has failed
+	if err := p.node.failure(); err != nil { // nothing is acknowledged by a node that has failed
 		return outcome{}, unknown(err)
 	}
 	response, ok := f.future.Response().(applied)
@@ -294,7 +278,7 @@ func (p *proposer) outcome(f *flight) (outcome, error) {
 		return outcome{}, unknown(response.err)
 	}
 	p.committed.Add(1)
-	p.contact(f.proposed)
+	p.node.contact.note(f.proposed)
 	return outcome{index: f.future.Index(), term: response.term, results: response.results}, nil
 }
 

@@ -109,15 +109,14 @@ func (r *recovery) inspect(id string) (lost Lost, self raft.Server, err error) {
 			conf = raft.DecodeConfiguration(log.Data)
 		}
 	}
-	found := false
 	for _, s := range conf.Servers {
 		m := Member{ID: string(s.ID), Addr: string(s.Address), Voter: s.Suffrage == raft.Voter, Self: string(s.ID) == id}
 		lost.Members = append(lost.Members, m)
 		if m.Self {
-			found, self = true, s
+			self = s
 		}
 	}
-	if !found {
+	if self.ID == "" {
 		return lost, self, fmt.Errorf("%w: node %s is not in the configuration of its own log", ErrStore, id)
 	}
 	lost.Alone = len(lost.Members) == 1 && lost.Members[0].Voter
@@ -130,18 +129,13 @@ func (r *recovery) appoint(lost Lost, self raft.Server) error {
 	if err != nil && !isAbsent(err) {
 		return err
 	}
-	err = nil
 	term = max(term, lost.LastTerm) + recoverTerms
 	self.Suffrage = raft.Voter
 	conf := raft.Configuration{Servers: []raft.Server{self}}
-	// A goroutine of its own, because one that meets a failure of the stable store is ended by it (see stores).
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		if err = r.stores.SetUint64([]byte(keyTerm), term); err == nil {
-			err = r.stores.StoreLog(&raft.Log{Index: lost.LastIndex + 1, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf)})
+	return r.stores.guarded(func() error {
+		if err := r.stores.SetUint64([]byte(keyTerm), term); err != nil {
+			return err
 		}
-	}()
-	<-done
-	return errors.Join(err, r.stores.err())
+		return r.stores.StoreLog(&raft.Log{Index: lost.LastIndex + 1, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf)})
+	})
 }

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -104,12 +103,7 @@ func (c *commitNotes) note(n *Node, end bool) {
 	if c.last = at; !quiet || content <= c.noted || n.failure() != nil {
 		return
 	}
-	// In a goroutine of its own, since one that meets a failure of the store is ended by it (see stores).
-	var group sync.WaitGroup
-	group.Go(func() {
-		if n.stores.SetUint64([]byte(keyCommitted), at) == nil {
-			c.noted = at
-		}
-	})
-	group.Wait()
+	if n.stores.guarded(func() error { return n.stores.SetUint64([]byte(keyCommitted), at) }) == nil {
+		c.noted = at
+	}
 }

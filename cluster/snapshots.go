@@ -82,11 +82,7 @@ func (u *usableSnapshots) check() error {
 		}
 		damaged = append(damaged, fmt.Errorf("snapshot %s: %w", meta.ID, err))
 	}
-	needed := u.newest != "" || u.first > 1
-	if !needed {
-		return nil
-	}
-	if u.last > 0 && u.first <= 1 { // the log alone holds everything
+	if u.first <= 1 && (u.newest == "" || u.last > 0) { // the log alone holds everything
 		return nil
 	}
 	damaged = append(damaged, fmt.Errorf("the log begins at entry %d and no snapshot in the data directory reaches it", u.first))

@@ -9,27 +9,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
-
-// peerState is what a node says of its log when another looks for a successor.
-type peerState struct {
-	term, lastIndex uint64
-}
-
-func (n *Node) peerState() peerState {
-	return peerState{term: n.raft.CurrentTerm(), lastIndex: n.raft.LastIndex()}
-}
-
-func (p peerState) encode() []byte {
-	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, p.term), p.lastIndex)
-}
-
-func decodePeerState(data []byte) (peerState, error) {
-	if len(data) != 16 {
-		return peerState{}, fmt.Errorf("%w: peer state of %d bytes", errFrame, len(data))
-	}
-	return peerState{term: binary.BigEndian.Uint64(data), lastIndex: binary.BigEndian.Uint64(data[8:])}, nil
-}
 
 // TransferLeadership hands leadership to a voter that answers now and whose log is as long as this node's. It returns
 // ErrNotLeader or ErrNoSuccessor, with nothing changed, or nil once this node no longer leads. A transfer that was begun
@@ -68,13 +50,7 @@ func (n *Node) TransferTo(ctx context.Context, id string) error {
 }
 
 func (n *Node) otherVoters() []Member {
-	var others []Member
-	for _, m := range n.Members() {
-		if m.Voter && m.ID != n.cfg.ID {
-			others = append(others, m)
-		}
-	}
-	return others
+	return slices.DeleteFunc(n.Members(), func(m Member) bool { return !m.Voter || m.Self })
 }
 
 // askAgain is how long to wait before a voter is asked again how far its log reaches.
@@ -99,25 +75,23 @@ func (n *Node) successor(ctx context.Context, id string) (Member, error) {
 // reaches asks a voter until its log reaches an index, and reports whether it did before ctx ended.
 func (n *Node) reaches(ctx context.Context, m Member, index uint64) bool {
 	for {
-		if state, err := n.askPeer(ctx, m); err == nil && state.lastIndex >= index {
+		if last, err := n.lastIndexOf(ctx, m); err == nil && last >= index {
 			return true
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, askAgain) {
 			return false
-		case <-time.After(askAgain):
 		}
 	}
 }
 
-func (n *Node) askPeer(ctx context.Context, m Member) (peerState, error) {
-	l, err := n.links.to(m)
+// lastIndexOf asks a member how far its log reaches. The answer is the member's term and that index, eight bytes each.
+func (n *Node) lastIndexOf(ctx context.Context, m Member) (uint64, error) {
+	answer, err := n.links.do(ctx, m, &frame{typ: framePeer, prio: High})
 	if err != nil {
-		return peerState{}, err
+		return 0, err
 	}
-	answer, err := l.do(ctx, framePeer, High, 0, nil)
-	if err != nil {
-		return peerState{}, err
+	if len(answer) != 16 {
+		return 0, fmt.Errorf("%w: peer state of %d bytes", errFrame, len(answer))
 	}
-	return decodePeerState(answer)
+	return binary.BigEndian.Uint64(answer[8:]), nil
 }

@@ -22,7 +22,7 @@ var siblings = []string{"api", "cluster", "config", "fsm", "saltclient", "schedu
 var allowed = map[string][]string{
 	"":           {},
 	"api":        {"internal/backup", "internal/units"},
-	"cluster":    {"internal/entry", "internal/keys"},
+	"cluster":    {"internal/entry", "internal/keys", "internal/sleep"},
 	"config":     {"internal/cronexpr", "internal/match", "internal/script", "internal/suggest", "internal/units"},
 	"fsm":        {"internal/units", "internal/backup", "internal/entry", "internal/outlog"},
 	"scheduler":  {"internal/cronexpr", "internal/sleep"},
