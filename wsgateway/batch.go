@@ -1,6 +1,7 @@
 package wsgateway
 
 import (
+	"container/list"
 	"context"
 	"errors"
 	"fmt"
@@ -48,8 +49,8 @@ type batcher struct {
 	wake      chan struct{} // 1 deep: the queue is not empty
 	brim      chan struct{} // 1 deep: a call is full, don't linger
 
-	mu          sync.Mutex
-	first, last *targetSession
+	mu    sync.Mutex // guards queue
+	queue list.List  // of *targetSession
 }
 
 func newBatcher(leader Leader, lim Limits, log *slog.Logger, stats *metrics, release func(int64)) *batcher {
@@ -59,18 +60,11 @@ func newBatcher(leader Leader, lim Limits, log *slog.Logger, stats *metrics, rel
 	}
 }
 
-func (b *batcher) queued() (updates int, bytes int64) { return int(b.updates.Load()), b.bytes.Load() }
-
 // add puts a target that has updates at the queue's end. Called with the session's mu held; queued was false.
 func (b *batcher) add(l *targetSession) {
 	l.queued = true
 	b.mu.Lock()
-	if b.last == nil {
-		b.first = l
-	} else {
-		b.last.link = l
-	}
-	b.last = l
+	b.queue.PushBack(l)
 	b.mu.Unlock()
 	sleep.Wake(b.wake)
 }
@@ -99,25 +93,17 @@ func (b *batcher) ready(updates int, weight int64) {
 func (b *batcher) pop() *targetSession {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	l := b.first
-	if l == nil {
+	if b.queue.Len() == 0 {
 		return nil
 	}
-	if b.first = l.link; b.first == nil {
-		b.last = nil
-	}
-	l.link = nil
+	l, _ := b.queue.Remove(b.queue.Front()).(*targetSession)
 	return l
 }
 
 // putBack puts a popped target in front again.
 func (b *batcher) putBack(l *targetSession) {
 	b.mu.Lock()
-	l.link = b.first
-	b.first = l
-	if b.last == nil {
-		b.last = l
-	}
+	b.queue.PushFront(l)
 	b.mu.Unlock()
 	sleep.Wake(b.wake)
 }
@@ -183,10 +169,8 @@ func (b *batcher) linger(ctx context.Context) bool {
 	if b.readyUpdates.Load() >= int64(b.lim.BatchUpdates) || b.readyBytes.Load() >= b.lim.BatchBytes {
 		return true
 	}
-	t := time.NewTimer(b.lim.BatchLinger)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(b.lim.BatchLinger):
 	case <-b.brim:
 	case <-ctx.Done():
 		return false

@@ -84,7 +84,7 @@ type Config struct {
 	Registerer prometheus.Registerer // nil = no metrics
 }
 
-// Limits bounds what wrappers, honest or not, can cost. Zero fields get the defaults of defaultLimits.
+// Limits bounds what wrappers, honest or not, can cost. Zero fields get the defaults of withDefaults.
 type Limits struct {
 	Sessions   int // connections that were upgraded
 	Handshakes int // connections before that; more wait in the kernel's backlog
@@ -115,32 +115,20 @@ type Limits struct {
 	ProveEvery   time.Duration // how often the key of a machine is looked at on which a wrapper waits
 }
 
-// defaultLimits are made for 20,000 sessions.
-func defaultLimits() Limits {
-	return Limits{
-		Sessions: 20_000, Handshakes: 2048, PerMachine: 1024, Runs: 256, Waiting: 4096,
-		Handshake: 10 * time.Second, Hello: 10 * time.Second, Idle: 90 * time.Second, Write: 10 * time.Second,
-		Close: time.Second, Ask: 5 * time.Second, Report: 5 * time.Second,
-		Rate: 8000, Burst: 16_000,
-		SessionUpdates: 2048, SessionBytes: 2 << 20, QueuedBytes: 128 << 20, Outbox: 512,
-		BatchUpdates: 1024, BatchBytes: 192 << 10, BatchLinger: time.Millisecond, HeardEvery: 500 * time.Millisecond,
-		ProveEvery: 10 * time.Minute,
-	}
-}
-
+// withDefaults fills what is zero. The defaults are made for 20,000 sessions.
 func (l Limits) withDefaults() Limits {
-	d := defaultLimits()
 	return Limits{
-		Sessions: cmp.Or(l.Sessions, d.Sessions), Handshakes: cmp.Or(l.Handshakes, d.Handshakes),
-		PerMachine: cmp.Or(l.PerMachine, d.PerMachine), Runs: cmp.Or(l.Runs, d.Runs), Waiting: cmp.Or(l.Waiting, d.Waiting),
-		Handshake: cmp.Or(l.Handshake, d.Handshake), Hello: cmp.Or(l.Hello, d.Hello), Idle: cmp.Or(l.Idle, d.Idle),
-		Write: cmp.Or(l.Write, d.Write), Close: cmp.Or(l.Close, d.Close), Ask: cmp.Or(l.Ask, d.Ask), Report: cmp.Or(l.Report, d.Report),
-		Rate: cmp.Or(l.Rate, d.Rate), Burst: cmp.Or(l.Burst, d.Burst),
-		SessionUpdates: cmp.Or(l.SessionUpdates, d.SessionUpdates), SessionBytes: cmp.Or(l.SessionBytes, d.SessionBytes),
+		Sessions: cmp.Or(l.Sessions, 20_000), Handshakes: cmp.Or(l.Handshakes, 2048),
+		PerMachine: cmp.Or(l.PerMachine, 1024), Runs: cmp.Or(l.Runs, 256), Waiting: cmp.Or(l.Waiting, 4096),
+		Handshake: cmp.Or(l.Handshake, 10*time.Second), Hello: cmp.Or(l.Hello, 10*time.Second), Idle: cmp.Or(l.Idle, 90*time.Second),
+		Write: cmp.Or(l.Write, 10*time.Second), Close: cmp.Or(l.Close, time.Second),
+		Ask: cmp.Or(l.Ask, 5*time.Second), Report: cmp.Or(l.Report, 5*time.Second),
+		Rate: cmp.Or(l.Rate, 8000), Burst: cmp.Or(l.Burst, 16_000),
+		SessionUpdates: cmp.Or(l.SessionUpdates, 2048), SessionBytes: cmp.Or(l.SessionBytes, 2<<20),
 		// One update must always fit, or its session would wait for ever.
-		QueuedBytes: max(cmp.Or(l.QueuedBytes, d.QueuedBytes), maxUpdate), Outbox: cmp.Or(l.Outbox, d.Outbox),
-		BatchUpdates: cmp.Or(l.BatchUpdates, d.BatchUpdates), BatchBytes: cmp.Or(l.BatchBytes, d.BatchBytes),
-		BatchLinger: cmp.Or(l.BatchLinger, d.BatchLinger), HeardEvery: cmp.Or(l.HeardEvery, d.HeardEvery),
-		ProveEvery: cmp.Or(l.ProveEvery, d.ProveEvery),
+		QueuedBytes: max(cmp.Or(l.QueuedBytes, 128<<20), maxUpdate), Outbox: cmp.Or(l.Outbox, 512),
+		BatchUpdates: cmp.Or(l.BatchUpdates, 1024), BatchBytes: cmp.Or(l.BatchBytes, 192<<10),
+		BatchLinger: cmp.Or(l.BatchLinger, time.Millisecond), HeardEvery: cmp.Or(l.HeardEvery, 500*time.Millisecond),
+		ProveEvery: cmp.Or(l.ProveEvery, 10*time.Minute),
 	}
 }

@@ -1,6 +1,7 @@
 package wsgateway
 
 import (
+	"bytes"
 	"crypto/tls"
 	"errors"
 	"io"
@@ -43,7 +44,7 @@ func (c *either) open() error {
 		if _, c.err = io.ReadFull(c.Conn, b); c.err != nil {
 			return
 		}
-		c.inner = &unread{Conn: c.Conn, byte: b}
+		c.inner = &unread{Conn: c.Conn, all: io.MultiReader(bytes.NewReader(b), c.Conn)}
 		if b[0] == tlsHandshake {
 			secure := tls.Server(c.inner, c.conf)
 			c.tls.Store(secure)
@@ -85,14 +86,7 @@ func ignoreClosed(err error) error {
 // unread gives back what was read to look at it.
 type unread struct {
 	net.Conn
-	byte []byte
+	all io.Reader
 }
 
-func (c *unread) Read(p []byte) (int, error) {
-	if len(c.byte) > 0 && len(p) > 0 {
-		n := copy(p, c.byte)
-		c.byte = c.byte[n:]
-		return n, nil
-	}
-	return c.Conn.Read(p)
-}
+func (c *unread) Read(p []byte) (int, error) { return c.all.Read(p) }

@@ -36,7 +36,7 @@ type Gateway struct {
 
 	batch      *batcher
 	heartbeats *heartbeats
-	writers    *writers
+	writers    sync.WaitGroup // none starts for a session that has ended
 	farewell   *farewell
 	budget     *semaphore.Weighted // bytes of updates that are not acked, all sessions
 	bufs       sync.Pool           // *bytes.Buffer, for messages while they are read
@@ -47,10 +47,11 @@ type Gateway struct {
 	fresh    chan *session // from the upgrade to Serve, which starts the reader
 	open     atomic.Int64  // sessions, from the upgrade to the closed connection
 	pending  sync.WaitGroup
-	leaving  sync.WaitGroup // wrappers of the Python program
-	shaking  atomic.Int64   // connections that are not upgraded yet
-	slots    chan struct{}  // one per such connection, and one for the next
-	stopping chan struct{}  // closed when Serve takes no more connections
+	leaving  sync.WaitGroup  // wrappers of the Python program
+	shaking  atomic.Int64    // connections that are not upgraded yet
+	slots    chan struct{}   // one per such connection, and one for the next
+	stopping context.Context // ends when Serve takes no more connections
+	stop     context.CancelFunc
 
 	mu       sync.Mutex
 	sessions map[*session]struct{}
@@ -65,7 +66,7 @@ func New(cfg Config) *Gateway {
 	g := &Gateway{
 		cfg: cfg, lim: lim, log: log.With("component", "wsgateway"), stats: newMetrics(),
 		budget: semaphore.NewWeighted(lim.QueuedBytes),
-		fresh:  make(chan *session), slots: make(chan struct{}, lim.Handshakes), stopping: make(chan struct{}),
+		fresh:  make(chan *session), slots: make(chan struct{}, lim.Handshakes),
 		sessions: map[*session]struct{}{}, targets: map[saltpeter.TargetRef][]*targetSession{}, machines: map[string]int{},
 	}
 	g.bufs.New = newBuffer
@@ -73,7 +74,7 @@ func New(cfg Config) *Gateway {
 	g.batch = newBatcher(cfg.Leader, lim, g.log, g.stats, g.budget.Release)
 	g.heartbeats = newHeartbeats(cfg.Leader, lim, g.log)
 	g.farewell = newFarewell()
-	g.writers = &writers{wake: make(chan struct{}, 1)}
+	g.stopping, g.stop = context.WithCancel(context.Background())
 	g.urls.Store(new(string))
 	return g
 }
@@ -87,22 +88,23 @@ func (g *Gateway) Serve(ctx context.Context, ln net.Listener) error {
 	if g.served.Swap(true) {
 		return fmt.Errorf("serve wrappers: %w", errServed)
 	}
-	remove, err := g.stats.register(g.cfg.Registerer)
-	if err != nil {
-		return err
+	if reg := g.cfg.Registerer; reg != nil {
+		if err := reg.Register(g.stats.all); err != nil {
+			return fmt.Errorf("register metrics: %w", err)
+		}
+		defer reg.Unregister(g.stats.all)
 	}
-	defer remove()
 	// What serves the sessions outlives them: they still write their last messages after ctx has ended.
 	inner, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var parts sync.WaitGroup
-	parts.Go(func() { g.writers.run(inner) })
 	parts.Go(func() { g.heartbeats.run(inner) })
 	for range reporters {
 		parts.Go(func() { g.batch.run(inner) })
 	}
-	err = g.serveSessions(ctx, ln)
+	err := g.serveSessions(ctx, ln)
 	stop()
 	parts.Wait()
+	g.writers.Wait()
 	return err
 }
 
@@ -127,7 +129,7 @@ func (g *Gateway) serveSessions(ctx context.Context, ln net.Listener) error {
 			taking = false
 		}
 	}
-	close(g.stopping)
+	g.stop()
 	_ = srv.Close() // what a listener says on its way out changes nothing
 	if !ended {
 		if closed := <-served; !errors.Is(closed, http.ErrServerClosed) {
@@ -186,8 +188,8 @@ func (g *Gateway) Sessions() Stats {
 	g.mu.Lock()
 	targets := len(g.targets)
 	g.mu.Unlock()
-	updates, bytes := g.batch.queued()
-	return Stats{Sessions: int(g.open.Load()), Handshakes: int(g.shaking.Load()), Targets: targets, QueuedUpdates: updates, QueuedBytes: bytes}
+	return Stats{Sessions: int(g.open.Load()), Handshakes: int(g.shaking.Load()), Targets: targets,
+		QueuedUpdates: int(g.batch.updates.Load()), QueuedBytes: g.batch.bytes.Load()}
 }
 
 // register makes s known for closing, before its reader starts.

@@ -33,7 +33,7 @@ func (g *Gateway) httpServer() *http.Server {
 
 // listener puts TLS and the limit on handshakes around ln.
 func (g *Gateway) listener(ln net.Listener) net.Listener {
-	limited := &slotListener{Listener: ln, slots: g.slots, stopping: g.stopping}
+	limited := &slotListener{Listener: ln, slots: g.slots, stopping: g.stopping.Done()}
 	if g.cfg.TLS == nil {
 		return limited
 	}
@@ -81,8 +81,8 @@ func (g *Gateway) handedOver() {
 
 // upgrade turns a request into a session, which goes to Serve; the handler's goroutine ends here.
 func (g *Gateway) upgrade(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set("Connection", "close") // unless it is upgraded: its place is for wrappers
-	nc, ok := r.Context().Value(connKey{}).(net.Conn)
+	w.Header().Set("Connection", "close")            // unless it is upgraded: its place is for wrappers
+	nc, _ := r.Context().Value(connKey{}).(net.Conn) // httpServer sets it for every connection
 	if c, either := nc.(*either); either {
 		secure := c.tls.Load()
 		if secure == nil {
@@ -102,11 +102,6 @@ func (g *Gateway) upgrade(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "too many sessions: try another node", http.StatusServiceUnavailable)
 		return
 	}
-	if !ok {
-		g.open.Add(-1)
-		http.Error(w, "no connection", http.StatusInternalServerError)
-		return
-	}
 	s := newSession(g, nc)
 	ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{CompressionMode: websocket.CompressionDisabled, OnPingReceived: s.ping})
 	if err != nil { // answered by Accept
@@ -118,7 +113,7 @@ func (g *Gateway) upgrade(w http.ResponseWriter, r *http.Request) {
 	g.stats.sessions.Inc()
 	select {
 	case g.fresh <- s:
-	case <-g.stopping:
+	case <-g.stopping.Done():
 		s.hangUp()
 	}
 }
@@ -127,16 +122,7 @@ func (g *Gateway) upgrade(w http.ResponseWriter, r *http.Request) {
 func (g *Gateway) bidFarewell(w http.ResponseWriter, r *http.Request) {
 	g.leaving.Add(1) // before it is handed over: Serve waits for one, then for the other
 	defer g.leaving.Done()
-	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context()))
-	defer cancel()
-	go func() {
-		select {
-		case <-g.stopping:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
-	g.farewell.bid(ctx, w, r, g.handedOver)
+	g.farewell.bid(g.stopping, w, r, g.handedOver)
 }
 
 // newBuffer makes what the pool of message buffers holds; most messages are small.

@@ -4,57 +4,12 @@ import (
 	"context"
 	"errors"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/coder/websocket"
 
-	"github.com/syscollective/saltpeter/internal/sleep"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
-
-// writers starts a writer for every session that has something to write. Writers are goroutines of their own, because a
-// peer that does not read blocks its writer until the deadline, and must not block anybody else's.
-type writers struct {
-	wake chan struct{} // 1 deep
-
-	mu  sync.Mutex
-	due []*session
-}
-
-func (w *writers) add(s *session) {
-	w.mu.Lock()
-	w.due = append(w.due, s)
-	w.mu.Unlock()
-	sleep.Wake(w.wake)
-}
-
-// run ends when ctx does, after the last writer has. All sessions have ended by then, so nothing is added any more.
-func (w *writers) run(ctx context.Context) {
-	quiet := context.WithoutCancel(ctx)
-	var under sync.WaitGroup
-	defer under.Wait()
-	var spare []*session
-	for {
-		w.mu.Lock()
-		due := w.due
-		w.due = spare[:0]
-		w.mu.Unlock()
-		for i, s := range due {
-			due[i] = nil
-			under.Go(func() { s.write(quiet) })
-		}
-		spare = due
-		if len(due) > 0 {
-			continue
-		}
-		select {
-		case <-w.wake:
-		case <-ctx.Done():
-			return
-		}
-	}
-}
 
 // send encodes m and puts it behind what is to be written.
 func (s *session) send(m *wire.Message) error {
@@ -83,11 +38,12 @@ func (s *session) sendLocked(m *wire.Message) error {
 // closing is called with mu held.
 func (s *session) closing() bool { return s.ending != nil }
 
-// wantWrite is called with mu held.
+// wantWrite starts the session's writer unless it runs. Each session has its own, because a peer that does not read blocks its writer
+// until the deadline, and must not block anybody else's. Called with mu held.
 func (s *session) wantWrite() {
 	if !s.writing {
 		s.writing = true
-		s.g.writers.add(s)
+		s.g.writers.Go(s.write)
 	}
 }
 
@@ -116,7 +72,7 @@ func (s *session) endOn(err error) {
 }
 
 // write empties the outbox; it ends when there is nothing more, or with the session.
-func (s *session) write(quiet context.Context) {
+func (s *session) write() {
 	for {
 		s.mu.Lock()
 		out, end := s.takeOut()
@@ -126,7 +82,7 @@ func (s *session) write(quiet context.Context) {
 			return
 		}
 		s.mu.Unlock()
-		if err := s.writeAll(quiet, out, end); err != nil {
+		if err := s.writeAll(out, end); err != nil {
 			end = tooSlow
 			s.shut(end) // before the reader sees the closed connection, so that the reason is ours
 		}
@@ -137,7 +93,7 @@ func (s *session) write(quiet context.Context) {
 	}
 }
 
-func (s *session) writeAll(quiet context.Context, out [][]byte, end *ending) error {
+func (s *session) writeAll(out [][]byte, end *ending) error {
 	if len(out) == 0 || end != nil && end.broken {
 		return nil
 	}
@@ -145,7 +101,7 @@ func (s *session) writeAll(quiet context.Context, out [][]byte, end *ending) err
 		return err
 	}
 	for _, b := range out {
-		if err := s.ws.Write(quiet, websocket.MessageText, b); err != nil {
+		if err := s.ws.Write(context.Background(), websocket.MessageText, b); err != nil { // bounded by the deadline
 			return err
 		}
 	}

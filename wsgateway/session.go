@@ -253,10 +253,8 @@ func (s *session) spend(units float64) error {
 		return nil
 	}
 	s.g.stats.slowed.Inc()
-	t := time.NewTimer(wait)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(wait):
 		return nil
 	case <-s.done:
 		return peerLeft

@@ -22,13 +22,11 @@ type targetSession struct {
 	gone  bool // the session has ended
 	over  bool // the replicated state has the final update
 
-	next      uint64             // the number that the next numbered update must have
-	waiting   []saltpeter.Update // in order
-	waitBytes int64              // weight of waiting
-	flying    []saltpeter.Update // in a Report call, before all that waits
-	queued    bool               // is in the batcher's queue or in a call
-	link      *targetSession     // the next in the batcher's queue; guarded by the batcher's mu
-
+	next      uint64                                // the number that the next numbered update must have
+	waiting   []saltpeter.Update                    // in order
+	waitBytes int64                                 // weight of waiting
+	flying    []saltpeter.Update                    // in a Report call, before all that waits
+	queued    bool                                  // is in the batcher's queue or in a call
 	told      [saltpeter.UpdateSoftTimeout + 1]bool // updates without a number that came here
 	gap       bool                                  // expect was sent and not heeded yet
 	pause     time.Time                             // until then the leader takes nothing numbered
