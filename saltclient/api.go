@@ -54,8 +54,8 @@ type API struct {
 	runners chan struct{} // of runnersAtOnce
 	looks   chan struct{} // of pingLooksAtOnce
 
-	mu     sync.Mutex // guards the following
-	web    *web
+	mu     sync.Mutex   // guards the following
+	client *http.Client // nil before the first use
 	master masterFacts
 	listed time.Time // when it was asked whose keys the master has accepted; later than now where that is denied
 }
@@ -64,7 +64,7 @@ type API struct {
 func NewAPI(o APIOptions) *API {
 	o.URL = strings.TrimSuffix(o.URL, "/")
 	o.Limit = cmp.Or(o.Limit, apiCallLimit)
-	return &API{o: o, session: newSession(), runners: make(chan struct{}, runnersAtOnce), looks: make(chan struct{}, pingLooksAtOnce)}
+	return &API{o: o, session: session{turn: make(chan struct{}, 1)}, runners: make(chan struct{}, runnersAtOnce), looks: make(chan struct{}, pingLooksAtOnce)}
 }
 
 // Name gives the endpoint's address.
@@ -74,8 +74,8 @@ func (a *API) Name() string { return a.o.URL }
 func (a *API) Close() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.web != nil {
-		a.web.client.CloseIdleConnections()
+	if a.client != nil {
+		a.client.CloseIdleConnections()
 	}
 }
 

@@ -24,29 +24,26 @@ const (
 	idleLimit = time.Minute
 )
 
-// web is the HTTP client of one endpoint.
-type web struct{ client *http.Client }
-
 // http makes the client at the first use.
 func (a *API) http() (*http.Client, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.web != nil {
-		return a.web.client, nil
+	if a.client != nil {
+		return a.client, nil
 	}
 	pool, err := readPool(a.o.CAFile)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
-	a.web = &web{&http.Client{
+	a.client = &http.Client{
 		// A redirect would take password or token elsewhere.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
 			DialContext: a.o.Dial, IdleConnTimeout: idleLimit, MaxIdleConnsPerHost: 8, TLSHandshakeTimeout: a.o.Limit,
 			TLSClientConfig: &tls.Config{RootCAs: pool, InsecureSkipVerify: a.o.Insecure, MinVersion: tls.VersionTLS12}, //nolint:gosec // only where it is written down
 		},
-	}}
-	return a.web.client, nil
+	}
+	return a.client, nil
 }
 
 // readPool gives the certificates of a file; nil, the system's, without one.
@@ -139,7 +136,10 @@ func (a *API) post(ctx context.Context, path, token string, body, into any, lost
 	}
 	resp, err := client.Do(req)
 	if err != nil {
-		return lostRequest(err, connected.Load(), lost)
+		if !connected.Load() { // without a connection it can't have arrived
+			lost = ErrUnreachable
+		}
+		return fmt.Errorf("%w: %w", lost, err)
 	}
 	defer func() { _ = resp.Body.Close() }()
 	b, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
@@ -152,14 +152,6 @@ func (a *API) post(ctx context.Context, path, token string, body, into any, lost
 		return fmt.Errorf("%w: the answer is longer than %d bytes", lost, maxAnswer)
 	}
 	return decodeReturn(b, into, lost)
-}
-
-// lostRequest classifies a request without an answer: it can't have arrived if there was no connection.
-func lostRequest(err error, connected bool, lost error) error {
-	if !connected {
-		lost = ErrUnreachable
-	}
-	return fmt.Errorf("%w: %w", lost, err)
 }
 
 // decodeReturn takes the one element of {"return":[...]}.

@@ -21,7 +21,7 @@ const (
 
 // session holds an endpoint's token. One login is under way at a time; others wait for it.
 type session struct {
-	turn chan struct{} // holds one element, taken by who reads or changes the following
+	turn chan struct{} // one slot, held while the following are read or changed
 
 	token   string
 	until   time.Time
@@ -29,20 +29,12 @@ type session struct {
 	again   time.Time
 }
 
-func newSession() session {
-	s := session{turn: make(chan struct{}, 1)}
-	s.turn <- struct{}{}
-	return s
-}
-
 // get gives a token that is not spent, by login if need be.
 func (s *session) get(ctx context.Context, spent string, login func(context.Context) (string, time.Duration, error)) (string, error) {
-	select {
-	case <-s.turn:
-	case <-ctx.Done():
-		return "", fmt.Errorf("%w: wait for login: %w", ErrUnreachable, ctx.Err())
+	if err := take(ctx, s.turn); err != nil {
+		return "", fmt.Errorf("%w: wait for login: %w", ErrUnreachable, err)
 	}
-	defer func() { s.turn <- struct{}{} }()
+	defer func() { <-s.turn }()
 	now := time.Now()
 	if s.token != "" && s.token != spent && now.Before(s.until) {
 		return s.token, nil

@@ -10,6 +10,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 //go:embed bridge.py
@@ -105,10 +107,7 @@ func (b *Bridge) Run(ctx context.Context) error {
 				b.o.Logger.Error("bridge to salt can't be started, trying on", "master", b.o.Name, "err", err)
 			}
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
+		sleep.For(ctx, pause)
 		pause = min(2*pause, restartLongest)
 	}
 	return nil

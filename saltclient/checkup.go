@@ -1,12 +1,8 @@
 package saltclient
 
 import (
-	"errors"
-	"fmt"
 	"strings"
 	"time"
-
-	"github.com/syscollective/saltpeter"
 )
 
 // checkupLimit is how long a minion lets sp_wrapper check live, which waits 6 s for a gateway.
@@ -18,9 +14,6 @@ const (
 	ExitMissing  = 127
 	ExitUnusable = 126
 )
-
-// errCheckup is under every error about what a question about wrappers would carry.
-var errCheckup = errors.New("can't be asked through salt")
 
 // Checkup is what a minion is asked about its wrapper.
 type Checkup struct {
@@ -34,25 +27,13 @@ type Checkup struct {
 
 // Publication makes the question, without id and target. Like a launch it is one text for all minions and holds no secret.
 func (c *Checkup) Publication() (Publication, error) {
-	for what, text := range map[string]string{"cluster": c.Cluster, "pin": c.Pin} {
-		if text == "" || strings.ContainsFunc(text, func(r rune) bool { return !plain(r) }) {
-			return Publication{}, fmt.Errorf("%w: %s %q is malformed", errCheckup, what, text)
-		}
-	}
-	if err := checkGateways(c.URLs); err != nil {
+	common := carried{cluster: c.Cluster, pin: c.Pin, urls: c.URLs, wrapper: c.Wrapper, identity: c.Identity}
+	if err := common.checkCommon(); err != nil {
 		return Publication{}, err
 	}
-	if err := checkPath(c.Wrapper); err != nil {
-		return Publication{}, fmt.Errorf("%w: wrapper_path %q %w", errCheckup, c.Wrapper, err)
-	}
-	words := []string{
-		"/bin/sh -c", quote(startScript), quote(c.Wrapper), "check --json --machine", machineWord, "--cluster", c.Cluster,
-		"--urls", quote(strings.Join(c.URLs, ",")), "--pin", c.Pin,
-	}
-	if c.Identity == saltpeter.IdentitySaltKey {
-		words = append(words, "--key", keyWord)
-	}
-	kwargs := runAll(strings.Join(words, " ")+stateWords, checkupLimit)
+	kwargs := runAll(common.commandLine(startScript,
+		"check --json --machine", machineWord, "--cluster", c.Cluster, "--urls", quote(strings.Join(c.URLs, ",")), "--pin", c.Pin,
+	), checkupLimit)
 	if len(c.Env) > 0 {
 		kwargs["env"] = c.Env
 	}

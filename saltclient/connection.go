@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/singleflight"
@@ -50,6 +51,8 @@ type connection struct {
 
 	gathering gathering // of launches
 
+	waiting, waited atomic.Int64 // calls that wait for the limits now; nanoseconds that all have waited
+
 	mu      sync.Mutex // guards the following
 	master  Master
 	alone   bool          // there is no other
@@ -62,7 +65,6 @@ type connection struct {
 	marks   keyMarks
 	hearing hearing
 	asked   bool // it has answered, or failed to
-	waiting int
 	counts  counts
 }
 
@@ -71,7 +73,6 @@ type counts struct {
 	publishes, failedPublishes float64
 	asks, failedAsks           float64 // what is no publish
 	bytes                      float64 // of publishes
-	waited                     float64 // seconds, for the limits
 }
 
 func newConnection(l Limits) *connection {
@@ -96,18 +97,17 @@ func (c *connection) set(m Master, alone bool) {
 	c.master, c.alone = m, alone
 }
 
-// ask has f ask the master something, within its limits.
-func (c *connection) ask(ctx context.Context, f func(context.Context) error) error {
-	return c.askFor(ctx, callLimit, f)
-}
-
-// askFor is ask for what may take longer.
-func (c *connection) askFor(ctx context.Context, limit time.Duration, f func(context.Context) error) error {
+// askMaster asks a connection's master a question, within its limits and for at most limit. An error may come with a part of the answer.
+func askMaster[T any](ctx context.Context, c *connection, limit time.Duration, question func(context.Context, Master) (T, error)) (answer T, err error) {
 	if err := c.enter(ctx, c.reads, 0); err != nil {
-		return err
+		return answer, err
 	}
 	defer func() { <-c.reads }()
-	return c.call(ctx, limit, 0, f)
+	err = c.call(ctx, limit, 0, func(ctx context.Context) (err error) {
+		answer, err = question(ctx, c.get())
+		return err
+	})
+	return answer, err
 }
 
 // publishTime is how much must be left until a publication's deadline: a living master answers in less.
@@ -198,10 +198,10 @@ func (c *connection) weight(p *Publication) int {
 // enter waits for the limits of what sends so many bytes to minions, if any, and takes one of slots, if there are any.
 func (c *connection) enter(ctx context.Context, slots chan struct{}, weight int) error {
 	began := time.Now()
-	c.wait(1)
+	c.waiting.Add(1)
 	err := c.admit(ctx, slots, weight)
-	c.wait(-1)
-	c.waited(time.Since(began))
+	c.waiting.Add(-1)
+	c.waited.Add(int64(time.Since(began)))
 	if err != nil {
 		return fmt.Errorf("%w: wait for %s: %w", ErrUnreachable, c.get().Name(), err)
 	}
@@ -244,18 +244,6 @@ func (c *connection) breaks() <-chan struct{} {
 		return nil
 	}
 	return c.broken
-}
-
-func (c *connection) wait(n int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.waiting += n
-}
-
-func (c *connection) waited(d time.Duration) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.counts.waited += d.Seconds()
 }
 
 // sound reports whether an answer says nothing bad of the master.
@@ -333,7 +321,7 @@ func (c *connection) failures() int {
 func (c *connection) state() MasterState {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := MasterState{Name: c.master.Name(), Health: c.health, Since: c.since, Waiting: c.waiting, InFlight: len(c.slots) + len(c.reads), Unasked: !c.asked}
+	s := MasterState{Name: c.master.Name(), Health: c.health, Since: c.since, Waiting: int(c.waiting.Load()), InFlight: len(c.slots) + len(c.reads), Unasked: !c.asked}
 	if c.err != nil {
 		s.Failing, s.Err = c.err.Error(), c.err
 	} else {

@@ -18,12 +18,8 @@ type told[T any] struct {
 // askAll asks all connections side by side, and gives what they say in the order in which it came. Who takes more than grace longer than the first
 // that had an answer is not waited for.
 func askAll[T any](ctx context.Context, connections []*connection, grace time.Duration, question func(context.Context, Master) (T, error)) []told[T] {
-	return fromAll(ctx, connections, grace, func(ctx context.Context, c *connection) (answer T, err error) {
-		err = c.ask(ctx, func(ctx context.Context) (err error) {
-			answer, err = question(ctx, c.get())
-			return err
-		})
-		return answer, err
+	return fromAll(ctx, connections, grace, func(ctx context.Context, c *connection) (T, error) {
+		return askMaster(ctx, c, callLimit, question)
 	})
 }
 

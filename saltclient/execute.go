@@ -77,12 +77,10 @@ func (m *Masters) Execute(ctx context.Context, launch *saltpeter.Launch, job *sa
 // executePart asks the master first which of the machines it has keys of: that a machine is not named after a publish doesn't say
 // that it did not get it.
 func (m *Masters) executePart(ctx context.Context, c *connection, p Publication, share time.Duration, list []string) (unreached []string, err error) {
-	var known Matched
 	early, cancel := context.WithDeadline(ctx, p.Deadline)
 	defer cancel()
-	err = c.askFor(early, min(callLimit, share), func(ctx context.Context) (err error) {
-		known, err = c.get().Resolve(ctx, Expression{Type: "list", Text: list})
-		return err
+	known, err := askMaster(early, c, min(callLimit, share), func(ctx context.Context, m Master) (Matched, error) {
+		return m.Resolve(ctx, Expression{Type: "list", Text: list})
 	})
 	if err != nil {
 		return list, err
@@ -122,7 +120,11 @@ func (m *Masters) Returned(ctx context.Context, launch *saltpeter.Launch, job *s
 	for _, a := range askAll(ctx, order, returnsGrace, func(ctx context.Context, master Master) ([]Return, error) {
 		return master.Returns(ctx, launch.ID, launch.Machines, outputOf(job))
 	}) {
-		note(by, a.answer)
+		for _, r := range a.answer {
+			if _, known := by[r.Minion]; !known {
+				by[r.Minion] = r
+			}
+		}
 		if a.err != nil {
 			errs = append(errs, a.err)
 		}
@@ -130,25 +132,13 @@ func (m *Masters) Returned(ctx context.Context, launch *saltpeter.Launch, job *s
 	if len(errs) == len(order) {
 		return nil, errors.Join(errs...)
 	}
-	return returnedOf(launch, by), nil
-}
-
-func note(by map[string]Return, got []Return) {
-	for _, r := range got {
-		if _, known := by[r.Minion]; !known {
-			by[r.Minion] = r
-		}
-	}
-}
-
-// returnedOf says in the order of a launch's machines what they returned.
-func returnedOf(launch *saltpeter.Launch, by map[string]Return) (out []saltpeter.Returned) {
+	var out []saltpeter.Returned
 	for _, machine := range launch.Machines {
 		if r, ok := by[machine]; ok {
 			out = append(out, r.executed())
 		}
 	}
-	return out
+	return out, nil
 }
 
 // refusedText is how much of a refusal of Salt's stands in the replicated state, in bytes; all of it is in the output.

@@ -64,24 +64,16 @@ func (m *Masters) Keys(ctx context.Context, machine string) iter.Seq2[[]byte, er
 }
 
 // key gives the key that the master has accepted for a machine.
-func (c *connection) key(ctx context.Context, machine string) (key []byte, err error) {
+func (c *connection) key(ctx context.Context, machine string) ([]byte, error) {
 	if _, dear := c.get().(keyReader); dear {
 		return c.keys.get(ctx, machine)
 	}
-	err = c.ask(ctx, func(ctx context.Context) (err error) {
-		key, err = c.get().Key(ctx, machine)
-		return err
-	})
-	return key, err
+	return askMaster(ctx, c, callLimit, func(ctx context.Context, m Master) ([]byte, error) { return m.Key(ctx, machine) })
 }
 
 // readKeys has a keyReader read.
-func (c *connection) readKeys(ctx context.Context, machines []string) (keys map[string][]byte, err error) {
-	err = c.askFor(ctx, keysLimit, func(ctx context.Context) (err error) {
-		keys, err = readKeys(ctx, c.get(), machines)
-		return err
-	})
-	return keys, err
+func (c *connection) readKeys(ctx context.Context, machines []string) (map[string][]byte, error) {
+	return askMaster(ctx, c, keysLimit, func(ctx context.Context, m Master) (map[string][]byte, error) { return readKeys(ctx, m, machines) })
 }
 
 // readKeys gives a master's keys of some machines, with an error those that it gave before.

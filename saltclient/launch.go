@@ -192,18 +192,22 @@ func checkPath(text string) error {
 // command gives the one text for all minions: rendered by each with its own options, then split as by a shell. The filter quote is
 // shlex.quote in every supported version of Salt, which undoes it by shlex.split.
 func (c *carried) command() string {
-	words := []string{
-		"/bin/sh -c", quote(startScript), quote(c.wrapper), "launch", "--id", c.id, "--machine", machineWord, "--cluster", c.cluster,
+	start := c.commandLine(startScript,
+		"launch", "--id", c.id, "--machine", machineWord, "--cluster", c.cluster,
 		"--urls", quote(strings.Join(c.urls, ",")), "--token", quote(c.token), "--pin", c.pin, "--window", c.window.String(), "--identity", c.identity,
-	}
-	if c.identity == saltpeter.IdentitySaltKey {
-		words = append(words, "--key", keyWord)
-	}
-	start := strings.Join(words, " ") + stateWords
+	)
 	if c.own == nil {
 		return start
 	}
 	return "{% if " + ownMatch(c.own) + " %}" + start + "{% else %}/bin/sh -c " + quote(unmatchedScript) + "{% endif %}"
+}
+
+// commandLine has a script start the wrapper with some words, followed by the minion's key, if that is its identity, and its state directory.
+func (c *carried) commandLine(script string, words ...string) string {
+	if c.identity == saltpeter.IdentitySaltKey {
+		words = append(words, "--key", keyWord)
+	}
+	return "/bin/sh -c " + quote(script) + " " + quote(c.wrapper) + " " + strings.Join(words, " ") + stateWords
 }
 
 // kwargs gives the arguments of the execution module.

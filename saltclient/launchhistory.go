@@ -20,8 +20,7 @@ const (
 type launchHistory struct {
 	mu       sync.Mutex // guards the following
 	launches map[saltpeter.LaunchID]*outgoing
-	ring     []saltpeter.LaunchID
-	next     int
+	order    []saltpeter.LaunchID // of launches, oldest first
 	homes    map[string]string    // machine → master
 	lastSeen map[string]time.Time // machine → when a wrapper came on it last
 	silent   map[string]time.Time // machine → when it did not answer a ping, if no wrapper came since
@@ -38,14 +37,14 @@ func newLaunchHistory() launchHistory {
 	return launchHistory{launches: make(map[saltpeter.LaunchID]*outgoing), homes: make(map[string]string), lastSeen: make(map[string]time.Time), silent: make(map[string]time.Time)}
 }
 
-// masters gives through which ones a launch went out.
-func (s *launchHistory) masters(id saltpeter.LaunchID) []string {
+// sent gives the masters through which a launch went out, and the publications of several launches that held it.
+func (s *launchHistory) sent(id saltpeter.LaunchID) (masters []string, bundles []saltpeter.LaunchID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if o := s.launches[id]; o != nil {
-		return slices.Clone(o.masters)
+		return slices.Clone(o.masters), slices.Clone(o.bundles)
 	}
-	return nil
+	return nil, nil
 }
 
 // published says that a master has published a launch for machines.
@@ -75,27 +74,14 @@ func (s *launchHistory) bundled(id, publication saltpeter.LaunchID) {
 	o.bundles = append(o.bundles, publication)
 }
 
-// bundles gives the publications of several launches in which one went out.
-func (s *launchHistory) bundles(id saltpeter.LaunchID) []saltpeter.LaunchID {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if o := s.launches[id]; o != nil {
-		return slices.Clone(o.bundles)
-	}
-	return nil
-}
-
 // launch gives how one went out so far. s.mu must be held.
 func (s *launchHistory) launch(id saltpeter.LaunchID) *outgoing {
 	if o := s.launches[id]; o != nil {
 		return o
 	}
-	if len(s.ring) < rememberedLaunches {
-		s.ring = append(s.ring, id)
-	} else {
-		delete(s.launches, s.ring[s.next])
-		s.ring[s.next] = id
-		s.next = (s.next + 1) % rememberedLaunches
+	if s.order = append(s.order, id); len(s.order) > rememberedLaunches {
+		delete(s.launches, s.order[0])
+		s.order = s.order[1:]
 	}
 	o := new(outgoing)
 	s.launches[id] = o

@@ -128,7 +128,8 @@ func (m *Masters) Refused(ctx context.Context, launch saltpeter.LaunchID, machin
 			}
 		}
 	}
-	for _, id := range m.history.bundles(launch) {
+	_, bundled := m.history.sent(launch)
+	for _, id := range bundled {
 		returned(id, bundleOutput, func(r *Return) { note(r.about(launch)) })
 	}
 	if len(said) == 0 { // it may have gone out alone
@@ -211,11 +212,10 @@ func (a *asking) through(c *connection) {
 		return
 	}
 	for wait := returnsSoon; sleep.For(a.ctx, wait); wait = min(2*wait, returnsRarest) {
-		_ = c.ask(a.ctx, func(ctx context.Context) error {
-			got, err := c.get().Returns(ctx, a.publication.ID, a.wanted(), a.publication.Output)
-			a.addReturns(got)
-			return err // it is asked again
+		got, _ := askMaster(a.ctx, c, callLimit, func(ctx context.Context, m Master) ([]Return, error) {
+			return m.Returns(ctx, a.publication.ID, a.wanted(), a.publication.Output)
 		})
+		a.addReturns(got) // after an error it is asked again
 	}
 }
 

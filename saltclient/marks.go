@@ -110,8 +110,7 @@ func (m *Masters) SameKey(machine string) (others []string) {
 			}
 		}
 	}
-	slices.Sort(others)
-	return slices.Compact(others)
+	return sorted(others)
 }
 
 // KeyMarks implements registrar.

@@ -949,7 +949,9 @@ func TestSentIsBounded(t *testing.T) {
 	for i := range saltpeter.LaunchID(3 * rememberedLaunches) {
 		s.published(i, "a", []string{"m"})
 	}
-	if len(s.launches) != rememberedLaunches || s.masters(0) != nil || s.masters(3*rememberedLaunches-1) == nil {
+	oldest, _ := s.sent(0)
+	newest, _ := s.sent(3*rememberedLaunches - 1)
+	if len(s.launches) != rememberedLaunches || oldest != nil || newest == nil {
 		t.Errorf("%d launches are remembered", len(s.launches))
 	}
 }

@@ -133,12 +133,8 @@ func matches(
 }
 
 // resolve asks a master whom an expression matches.
-func (c *connection) resolve(ctx context.Context, e Expression) (found Matched, err error) {
-	err = c.askFor(ctx, matchLimit, func(ctx context.Context) (err error) {
-		found, err = c.get().Resolve(ctx, e)
-		return err
-	})
-	return found, err
+func (c *connection) resolve(ctx context.Context, e Expression) (Matched, error) {
+	return askMaster(ctx, c, matchLimit, func(ctx context.Context, m Master) (Matched, error) { return m.Resolve(ctx, e) })
 }
 
 // match is resolve for runs: it keeps the answer. The question goes on when nobody waits for it any more, so that whom a slow master matches is

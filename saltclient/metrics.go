@@ -38,7 +38,7 @@ func (all collector) Collect(ch chan<- prometheus.Metric) {
 // collect gives the metrics of one master.
 func (c *connection) collect(ch chan<- prometheus.Metric) {
 	c.mu.Lock()
-	name, n, waiting, working := c.master.Name(), c.counts, c.waiting, 1.0
+	name, n, working := c.master.Name(), c.counts, 1.0
 	if c.fails > 0 {
 		working = 0
 	}
@@ -55,6 +55,6 @@ func (c *connection) collect(ch chan<- prometheus.Metric) {
 	give(d.asks, prometheus.CounterValue, n.failedAsks, "failed")
 	give(d.inFlight, prometheus.GaugeValue, float64(len(c.slots)), "publish")
 	give(d.inFlight, prometheus.GaugeValue, float64(len(c.reads)), "ask")
-	give(d.waiting, prometheus.GaugeValue, float64(waiting))
-	give(d.waited, prometheus.CounterValue, n.waited)
+	give(d.waiting, prometheus.GaugeValue, float64(c.waiting.Load()))
+	give(d.waited, prometheus.CounterValue, float64(c.waited.Load())/1e9)
 }

@@ -65,7 +65,8 @@ func unreached(machines []string, errs []error) error {
 
 // fresh gives the connections, first those that did not publish a launch yet.
 func (m *Masters) fresh(id saltpeter.LaunchID) []*connection {
-	order, used := m.order(), m.history.masters(id)
+	order := m.order()
+	used, _ := m.history.sent(id)
 	had := func(c *connection) bool { return slices.Contains(used, c.get().Name()) }
 	return slices.Concat(slices.DeleteFunc(slices.Clone(order), had), slices.DeleteFunc(order, func(c *connection) bool { return !had(c) }))
 }
@@ -162,7 +163,7 @@ func (m *Masters) publishPart(ctx context.Context, c *connection, p Publication,
 	var got []string
 	var err error
 	together := p.carries != nil && part.target.Type == "list" && len(part.machines) <= fewMachines && m.Gathers()
-	if together && len(m.history.bundles(p.ID)) == 0 { // what came to nothing among others goes alone
+	if _, bundled := m.history.sent(p.ID); together && len(bundled) == 0 { // what came to nothing among others goes alone
 		got, err = m.gather(ctx, c, &parcel{launch: p, machines: part.machines, done: make(chan struct{})})
 	} else {
 		got, err = c.publish(ctx, &p)

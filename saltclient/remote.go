@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
+
 	"github.com/syscollective/saltpeter"
 )
 
@@ -212,11 +213,8 @@ func Serve(ctx context.Context, m Master, newest uint64, payload []byte) ([]byte
 	}
 	a := new(answer)
 	if err := q.put(ctx, m, newest, a); err != nil {
-		a.Error = err.Error()
-		a.Class = 1 // what has no class is doubtful
-		if i := slices.IndexFunc(classes, func(class error) bool { return errors.Is(err, class) }); i >= 0 {
-			a.Class = byte(i) + 1
-		}
+		class := slices.IndexFunc(classes, func(class error) bool { return errors.Is(err, class) })
+		a.Error, a.Class = err.Error(), byte(max(class, 0))+1 // what has no class is doubtful
 	}
 	return encoding.Marshal(a)
 }
@@ -254,9 +252,8 @@ func (q *request) put(ctx context.Context, m Master, newest uint64, a *answer) (
 		}
 		a.Key, err = m.Key(ctx, q.Minions[0])
 	case verbHealth:
-		var h Health
-		h, err = m.Health(ctx)
-		a.Health = &h
+		a.Health = new(Health)
+		*a.Health, err = m.Health(ctx)
 	case verbClock:
 		a.Clock = time.Since(ownClock)
 	case verbStandings:
@@ -270,9 +267,8 @@ func (q *request) put(ctx context.Context, m Master, newest uint64, a *answer) (
 		if !ok {
 			return fmt.Errorf("%w: this master can't tell which keys have changed", ErrUnreachable)
 		}
-		var got Marks
-		got, err = who.KeyMarks(ctx, q.Known)
-		a.Marks = &got
+		a.Marks = new(Marks)
+		*a.Marks, err = who.KeyMarks(ctx, q.Known)
 	default:
 		err = fmt.Errorf("%w: this node's version does not know request %d", ErrUnreachable, q.Verb)
 	}

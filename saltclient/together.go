@@ -113,13 +113,11 @@ func (m *Masters) publishBundle(ctx context.Context, c *connection, list []*parc
 	defer cancel()
 	p := list[0].launch
 	if len(list) > 1 {
-		on := make(map[string]bool)
+		var machines []string
 		for _, one := range list {
-			for _, id := range one.machines {
-				on[id] = true
-			}
+			machines = append(machines, one.machines...)
 		}
-		machines := slices.Sorted(maps.Keys(on))
+		machines = sorted(machines)
 		p = Publication{ID: m.o.QuestionID(machines), Target: Expression{Type: "list", Text: machines}, Function: "cmd.run_all", Kwargs: runAll(manyCommand(list), startLimit)}
 	}
 	got, err := c.publish(ctx, &p)
@@ -170,14 +168,10 @@ func manyCommand(list []*parcel) string {
 		word.WriteString("{{ mine }} {% endif %}")
 	}
 	c := list[0].launch.carries
-	words := []string{
-		"/bin/sh -c", quote(manyScript), quote(c.wrapper), "'" + word.String() + "'", "--machine", machineWord, "--cluster", c.cluster,
+	return c.commandLine(manyScript,
+		"'"+word.String()+"'", "--machine", machineWord, "--cluster", c.cluster,
 		"--urls", quote(strings.Join(c.urls, ",")), "--pin", c.pin, "--window", c.window.String(), "--identity", c.identity,
-	}
-	if c.identity == saltpeter.IdentitySaltKey {
-		words = append(words, "--key", keyWord)
-	}
-	return strings.Join(words, " ") + stateWords
+	)
 }
 
 // about gives what a minion said of one launch of several, nil if it started a wrapper for it.
