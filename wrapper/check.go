@@ -7,7 +7,6 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -28,59 +27,32 @@ const checkDial = 6 * time.Second
 // errCheckFailed ends check after it has told what is wrong.
 var errCheckFailed = errors.New("a wrapper can't work here")
 
-// checkOptions are the arguments of `sp_wrapper check`.
-type checkOptions struct {
-	machine, cluster, key, state string
-	urls                         []string
-	pin                          keys.Pin
-	json                         bool
-}
-
-// parseCheck reads the arguments after "check".
-func parseCheck(args []string) (*checkOptions, error) {
-	var o checkOptions
-	var urls, pin string
-	fs := flag.NewFlagSet("check", flag.ContinueOnError)
-	fs.SetOutput(io.Discard)
-	fs.StringVar(&urls, "urls", "", "gateways, separated by commas")
-	fs.StringVar(&pin, "pin", "", "pin of the wrapper CA's key")
-	fs.StringVar(&o.cluster, "cluster", "", "cluster UUID; empty takes any")
-	fs.StringVar(&o.key, "key", "", "the minion's private key; empty leaves it out")
-	fs.StringVar(&o.machine, "machine", "", "this machine's id; empty leaves the state directory out")
-	fs.StringVar(&o.state, "state", "", "state directory")
-	fs.BoolVar(&o.json, "json", false, "tell it as JSON")
-	if err := fs.Parse(args); err != nil {
-		return nil, fmt.Errorf("read arguments: %w", err)
-	}
-	if fs.NArg() > 0 {
-		return nil, fmt.Errorf("read arguments: unexpected %q", fs.Arg(0))
-	}
-	if o.state == "" && o.machine != "" {
-		o.state = defaultState(o.cluster, o.machine)
-	}
-	if urls == "" {
-		return nil, errors.New("--urls: missing: wss://host:port, several with commas between")
-	}
-	var errs [2]error
-	o.urls, errs[0] = parseURLs(urls)
-	o.pin, errs[1] = keys.ParsePin(pin)
-	return &o, errors.Join(errs[:]...)
-}
-
 // check tells whether a wrapper could work on this machine. It starts nothing and needs no token: a gateway that sends its
 // challenge is reached.
 func check(args []string, version string, std Streams) error {
-	o, err := parseCheck(args)
-	if err != nil {
+	f := newFlags(modeCheck) // an empty --cluster takes any; an empty --key or --machine leaves the key or the state directory out
+	asJSON := f.Bool("json", false, "tell it as JSON")
+	if err := f.read(args); err != nil {
+		return err
+	}
+	if f.stat == "" && f.o.Machine != "" {
+		f.stat = defaultState(f.o.Cluster, f.o.Machine)
+	}
+	if f.urls == "" {
+		return errors.New("--urls: missing: wss://host:port, several with commas between")
+	}
+	urls, err1 := parseURLs(f.urls)
+	pin, err2 := keys.ParsePin(f.pin)
+	if err := errors.Join(err1, err2); err != nil {
 		return err
 	}
 	program, _ := os.Executable() // only shown
-	c := wire.Checkup{Version: version, Program: program, Protocol: wire.Version, Millis: time.Now().UnixMilli(), Gateways: dialAll(context.Background(), newDialer(o.pin), o.urls, o.cluster)}
-	if o.key != "" {
-		c.Key = checkKey(o.key)
+	c := wire.Checkup{Version: version, Program: program, Protocol: wire.Version, Millis: time.Now().UnixMilli(), Gateways: dialAll(context.Background(), newDialer(pin), urls, f.o.Cluster)}
+	if f.key != "" {
+		c.Key = checkKey(f.key)
 	}
-	if o.state != "" {
-		c.State = checkState(o.state)
+	if f.stat != "" {
+		c.State = checkState(f.stat)
 	}
 	if dir := os.Getenv(wire.LogsVariable); dir != "" {
 		c.Logs = &wire.StateCheck{Path: dir}
@@ -88,7 +60,7 @@ func check(args []string, version string, std Streams) error {
 			c.Logs.Error = err.Error()
 		}
 	}
-	if err := tellCheck(&c, o.json, std.Out); err != nil {
+	if err := tellCheck(&c, *asJSON, std.Out); err != nil {
 		return err
 	}
 	if !c.OK() {
@@ -136,11 +108,10 @@ func checkKey(path string) *wire.KeyCheck {
 		return out
 	}
 	private, err := parseSaltKey(block)
-	if err != nil {
-		out.Error = fmt.Sprintf("%s: %v", path, err)
-		return out
+	var der []byte
+	if err == nil {
+		der, err = x509.MarshalPKIXPublicKey(&private.PublicKey)
 	}
-	der, err := x509.MarshalPKIXPublicKey(&private.PublicKey)
 	if err != nil {
 		out.Error = fmt.Sprintf("%s: %v", path, err)
 		return out

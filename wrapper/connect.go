@@ -192,7 +192,7 @@ func (s *Session) tendDial(ctx context.Context) {
 	s.wg.Go(func() {
 		d, err := race(ctx, s.parts.Dialer, urls, want)
 		select {
-		case s.dialed <- dialOutcome{d, err}:
+		case s.dialed <- raceResult{d, err}:
 		case <-ctx.Done():
 			if err == nil {
 				d.link.Close()
@@ -243,15 +243,10 @@ func (s *Session) learnURLs(list string) {
 		return
 	}
 	s.share(told)
-	s.urls = slices.Clone(s.opts.URLs)
-	for _, url := range told {
-		if !slices.Contains(s.urls, url) {
-			s.urls = append(s.urls, url)
-		}
-	}
+	s.urls, _ = preferred(slices.Concat(s.opts.URLs, told))
 }
 
-func (s *Session) onDialed(ctx context.Context, d dialOutcome) {
+func (s *Session) onDialed(ctx context.Context, d raceResult) {
 	s.dialing = false
 	if d.err != nil {
 		if s.tries&(s.tries-1) == 0 { // less and less often: nodes may be away for hours

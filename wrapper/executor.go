@@ -135,7 +135,7 @@ func (e *processExecutor) Prepare(ctx context.Context, spec *saltpeter.Spec) (Pr
 		return nil, err
 	}
 	if spec.Cwd == "" {
-		ins.Dirs = []string{homeOf(ins.Env), "/"}
+		ins.Dirs = []string{cmp.Or(valueOf(ins.Env, "HOME"), "/"), "/"}
 	}
 	p, err := e.begin(ins)
 	if err != nil {
@@ -166,9 +166,7 @@ func (e *processExecutor) start(ins instruction) (Process, error) {
 	var files [4]*os.File // the child's ends
 	defer func() {
 		for _, f := range files {
-			if f != nil {
-				f.Close()
-			}
+			f.Close() // harmless if nil
 		}
 	}()
 	var err [4]error
@@ -261,15 +259,6 @@ func ownVariable(name string) bool {
 		return true
 	}
 	return false
-}
-
-func homeOf(env []string) string {
-	for _, kv := range env {
-		if home, ok := strings.CutPrefix(kv, "HOME="); ok {
-			return home
-		}
-	}
-	return "/"
 }
 
 // process is a command as a process of this machine.
@@ -380,8 +369,6 @@ func (p *process) Close() {
 		p.held.close()
 	}
 	for _, f := range []*os.File{p.control, p.status, p.out} {
-		if f != nil {
-			f.Close()
-		}
+		f.Close() // harmless if nil
 	}
 }

@@ -51,9 +51,6 @@ func (l *jobLog) write(text string) error {
 }
 
 func (l *jobLog) append(b []byte) error {
-	if l == nil {
-		return nil
-	}
 	if err := l.files.append(l.path, b); err != nil {
 		return fmt.Errorf("write wrapper log: %w", err)
 	}

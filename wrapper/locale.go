@@ -16,19 +16,20 @@ func withUTF8(env []string) []string {
 	if _, err := os.Stat("/usr/lib/locale/C.utf8"); err != nil { // programs would complain of a locale that is not installed
 		return env
 	}
-	value := func(name string) string {
-		for _, kv := range slices.Backward(env) {
-			if v, ok := strings.CutPrefix(kv, name+"="); ok {
-				return v
-			}
-		}
-		return ""
-	}
-	chosen := value("LC_CTYPE")
-	chosen = cmp.Or(chosen, value("LANG"))
-	if value("LC_ALL") != "" || chosen != "" && chosen != "C" && chosen != "POSIX" {
+	chosen := cmp.Or(valueOf(env, "LC_CTYPE"), valueOf(env, "LANG"))
+	if valueOf(env, "LC_ALL") != "" || chosen != "" && chosen != "C" && chosen != "POSIX" {
 		return env
 	}
 	rest := slices.DeleteFunc(slices.Clone(env), func(kv string) bool { return strings.HasPrefix(kv, "LC_CTYPE=") })
 	return append(rest, utf8Locale)
+}
+
+// valueOf gives a variable's value in an environment, empty if it is not set.
+func valueOf(env []string, name string) string {
+	for _, kv := range slices.Backward(env) {
+		if v, ok := strings.CutPrefix(kv, name+"="); ok {
+			return v
+		}
+	}
+	return ""
 }

@@ -1,6 +1,7 @@
 package wrapper
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -56,7 +57,7 @@ type flags struct {
 	identify                       func(kind, path string) (prover, error)
 }
 
-// newFlags makes those that both modes have.
+// newFlags makes the flags that launch, wait and check all have.
 func newFlags(mode string) *flags {
 	f := &flags{FlagSet: flag.NewFlagSet(mode, flag.ContinueOnError), o: new(Options), identify: loadIdentity}
 	f.SetOutput(io.Discard)
@@ -64,7 +65,6 @@ func newFlags(mode string) *flags {
 	f.StringVar(&f.o.Cluster, "cluster", "", "cluster UUID")
 	f.StringVar(&f.urls, "urls", "", "gateways, separated by commas")
 	f.StringVar(&f.pin, "pin", "", "pin of the wrapper CA's key")
-	f.StringVar(&f.identity, "identity", identityToken, "salt-key, ed25519-file or token")
 	f.StringVar(&f.key, "key", "", "private key (PEM): minion.pem, or Ed25519 in PKCS 8")
 	f.StringVar(&f.stat, "state", "", "state directory")
 	return f
@@ -122,17 +122,26 @@ func parseWait(args []string) (*Options, error) {
 	return o, nil
 }
 
-func (f *flags) parse(args []string, check func(*Options) error) (*Options, error) {
+// read takes the arguments, which must all be flags.
+func (f *flags) read(args []string) error {
 	if err := f.Parse(args); err != nil {
-		return nil, fmt.Errorf("read arguments: %w", err)
+		return fmt.Errorf("read arguments: %w", err)
 	}
 	if f.NArg() > 0 {
-		return nil, fmt.Errorf("read arguments: unexpected %q", f.Arg(0))
+		return fmt.Errorf("read arguments: unexpected %q", f.Arg(0))
+	}
+	return nil
+}
+
+func (f *flags) parse(args []string, check func(*Options) error) (*Options, error) {
+	f.StringVar(&f.identity, "identity", identityToken, "salt-key, ed25519-file or token")
+	if err := f.read(args); err != nil {
+		return nil, err
 	}
 	o := f.o
 	var errs [5]error
 	errs[0] = check(o)
-	errs[1] = checkTexts(text{"machine", o.Machine}, text{"cluster", o.Cluster})
+	errs[1] = cmp.Or(checkText("machine", o.Machine), checkText("cluster", o.Cluster))
 	o.URLs, errs[2] = parseURLs(f.urls)
 	o.URLs, o.First = preferred(o.URLs)
 	o.Pin, errs[3] = keys.ParsePin(f.pin)
@@ -169,7 +178,7 @@ func (o *Options) checkLaunch() error {
 	if o.Window <= 0 {
 		return fmt.Errorf("--window: %v is not a positive duration", o.Window)
 	}
-	return checkTexts(text{"token", o.Token})
+	return checkText("token", o.Token)
 }
 
 // maxSpread bounds how late a wrapper that waits may dial.
@@ -191,14 +200,10 @@ func (o *Options) checkWait() error {
 // maxPlace is as much as a gateway takes.
 const maxPlace = 4096
 
-// text is an argument that must be there.
-type text struct{ name, value string }
-
-func checkTexts(list ...text) error {
-	for _, t := range list {
-		if t.value == "" || len(t.value) > 4096 || strings.ContainsRune(t.value, 0) {
-			return fmt.Errorf("--%s: missing or malformed", t.name)
-		}
+// checkText checks an argument that must be there.
+func checkText(name, value string) error {
+	if value == "" || len(value) > 4096 || strings.ContainsRune(value, 0) {
+		return fmt.Errorf("--%s: missing or malformed", name)
 	}
 	return nil
 }

@@ -45,9 +45,10 @@ func newOutput(limit int64, temp func() (*os.File, error)) (*output, error) {
 	return &output{store: newStore(temp), tail: r, free: limit - half, middle: half, tokens: middleBurst * 1000}, err
 }
 
+// close closes the files, either of which may be nil.
 func (o *output) close() {
-	o.tail.close()
-	o.store.close()
+	o.tail.file.Close()
+	o.spool.Close()
 }
 
 // write takes what the command wrote; p is not kept.

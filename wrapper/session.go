@@ -92,22 +92,17 @@ type Session struct {
 	logs     logFiles
 
 	inbound chan inbound
-	dialed  chan dialOutcome
+	dialed  chan raceResult
 	events  chan event
 	chunks  chan chunk
 	wg      sync.WaitGroup
-}
-
-type dialOutcome struct {
-	dialed
-	err error
 }
 
 // NewSession makes a session and draws its secret.
 func NewSession(opts *Options, parts Parts, about About, log *slog.Logger) *Session {
 	s := &Session{
 		opts: opts, parts: parts, about: about, log: log, beat: defaultBeat, urls: opts.URLs, sentAway: make(map[string]int),
-		inbound: make(chan inbound), dialed: make(chan dialOutcome), events: make(chan event), chunks: make(chan chunk),
+		inbound: make(chan inbound), dialed: make(chan raceResult), events: make(chan event), chunks: make(chan chunk),
 	}
 	if opts.Waits {
 		s.waits = new(waiting)
@@ -310,11 +305,8 @@ func (s *Session) orphans() string {
 		return ""
 	}
 	var parts []string
-	for _, e := range entries {
+	for _, e := range entries[:min(len(entries), 10)] {
 		parts = append(parts, fmt.Sprintf("%s (PID %d)", e.Run, e.PID))
-		if len(parts) == 10 {
-			break
-		}
 	}
 	if len(parts) == 0 {
 		return ""

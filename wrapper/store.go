@@ -53,12 +53,6 @@ func newStore(temp func() (*os.File, error)) *store {
 	return &store{temp: temp, memMax: storeInMemory, spoolMax: spoolMax, small: smallFrames, next: 1, acked: 1, sent: 1}
 }
 
-func (s *store) close() {
-	if s.spool != nil {
-		s.spool.Close()
-	}
-}
-
 // add numbers a piece of output. Where there is no room for it, it becomes part of a skip.
 func (s *store) add(data []byte, at uint64) {
 	if s.extend(data) {

@@ -41,12 +41,6 @@ func newTailBuffer(size int64, temp func() (*os.File, error)) (*tailBuffer, erro
 	return r, nil
 }
 
-func (r *tailBuffer) close() {
-	if r.file != nil {
-		r.file.Close()
-	}
-}
-
 func (r *tailBuffer) len() int64 { return r.end - r.begin }
 
 // write appends p and gives how many of the oldest bytes (p's own included) fell out. An error of the file means that all
@@ -63,12 +57,11 @@ func (r *tailBuffer) write(p []byte, at uint64) (lost int64) {
 		lost += over
 		r.begin += over
 	}
-	if err := r.put(p); err != nil {
-		lost += r.len() + int64(len(p))
-		r.end += int64(len(p))
+	err := r.put(p)
+	r.end += int64(len(p))
+	if err != nil {
+		lost += r.len()
 		r.begin = r.end
-	} else {
-		r.end += int64(len(p))
 	}
 	r.forget()
 	return lost
