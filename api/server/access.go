@@ -287,18 +287,8 @@ func (c *call) howToken() string {
 // tooFast is the answer to callers that have to wait before they ask again.
 func tooFast(wait time.Duration, format string, args ...any) error {
 	e := saltpeter.Errorf(saltpeter.CodeTooMany, format, args...)
-	return &slowDown{wait: wait, err: e.WithHint("wait %s and try again", wait.Round(time.Second)+time.Second)}
+	return &httpError{wait: wait, err: e.WithHint("wait %s and try again", wait.Round(time.Second)+time.Second)}
 }
-
-// slowDown is an error that says when to come back.
-type slowDown struct {
-	wait time.Duration
-	err  *saltpeter.Error
-}
-
-func (e *slowDown) Error() string { return e.err.Error() }
-
-func (e *slowDown) Unwrap() error { return e.err }
 
 // sameHost refuses a request without a token that came over loopback and names another host in its Host header. A web page could
 // send it whose name was pointed at 127.0.0.1: to the browser, page and API would be of the same origin.

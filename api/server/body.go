@@ -55,7 +55,7 @@ func checkType(contentType string) error {
 	if err == nil && media == "application/json" {
 		return nil
 	}
-	return &statusError{http.StatusUnsupportedMediaType, saltpeter.Errorf(saltpeter.CodeInvalid, "content type %q is not taken", contentType).
+	return &httpError{status: http.StatusUnsupportedMediaType, err: saltpeter.Errorf(saltpeter.CodeInvalid, "content type %q is not taken", contentType).
 		WithHint("send JSON with the header Content-Type: application/json")}
 }
 

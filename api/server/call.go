@@ -16,16 +16,17 @@ import (
 
 // call is one request on its way through the API.
 type call struct {
-	s      *Server
-	w      http.ResponseWriter
-	r      *http.Request
-	origin Origin
-	by     saltpeter.Actor
-	params params
-	access Need           // of the route
-	need   saltpeter.Role // the least that may ask for it
-	who    principal
-	cookie bool // the token came in one
+	s       *Server
+	w       http.ResponseWriter
+	r       *http.Request
+	origin  Origin
+	by      saltpeter.Actor
+	params  params
+	invalid error          // the first parameter that was refused
+	access  Need           // of the route
+	need    saltpeter.Role // the least that may ask for it
+	who     principal
+	cookie  bool // the token came in one
 	// fresh is the replicated state after a barrier that the check of the token waited for. The first strong read uses it again.
 	fresh summary.View
 }
@@ -35,13 +36,9 @@ type handler func(*call) error
 
 // view reads the replicated state in the consistency that the request asks for.
 func (c *call) view() (summary.View, error) {
-	word, err := c.params.word("consistency", "strong", "stale")
-	if err != nil {
-		return nil, err
-	}
-	least, err := c.minIndex()
-	if err != nil {
-		return nil, err
+	word, least := c.word("consistency", "strong", "stale"), c.minIndex()
+	if c.invalid != nil {
+		return nil, c.invalid
 	}
 	stale := word == "stale" && (least == 0 || c.awaitIndex(least))
 	v, err := c.read(c.r.Context(), stale)

@@ -26,9 +26,9 @@ type Members interface {
 }
 
 func (c *call) removeMember() error {
-	force, err := c.params.flag("force")
-	if err != nil {
-		return err
+	force := c.flag("force")
+	if c.invalid != nil {
+		return c.invalid
 	}
 	return c.tell(c.s.cfg.Cluster.Remove(c.r.Context(), c.by, c.r.PathValue("node"), force))
 }

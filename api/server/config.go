@@ -11,10 +11,7 @@ import (
 
 // listRevisions lists the newest revisions first.
 func (c *call) listRevisions() error {
-	limit, before, err := c.numberedPlace(cursorConfig, 64)
-	if err != nil {
-		return err
-	}
+	limit, before := c.numberedPlace(cursorConfig, 64)
 	return c.watch(func(v summary.View) (any, error) {
 		page := listing[api.Revision]{Items: []api.Revision{}, Index: v.Index()}
 		for _, r := range slices.Backward(v.History()) {

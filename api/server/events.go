@@ -48,10 +48,10 @@ const topicHint = "a list of runs, machines, skips, maintenance, alerts, cluster
 // topicName reads a name that stands in a list.
 var topicName = strings.NewReplacer("%2C", ",", "%2c", ",", "%25", "%")
 
-func (p params) topics() (topics, error) {
-	text, given := p["topics"]
+func (c *call) topics() topics {
+	text, given := c.params["topics"]
 	if !given {
-		return nil, nil
+		return nil
 	}
 	var out topics
 	for word := range strings.SplitSeq(text, ",") {
@@ -60,11 +60,11 @@ func (p params) topics() (topics, error) {
 		case named && (kind == "job" || kind == "run") && name != "":
 		case slices.Contains([]string{"runs", "machines", "skips", "maintenance", "alerts", "cluster"}, word):
 		default:
-			return nil, badParam("topics", word, topicHint)
+			c.refuse(badParam("topics", word, topicHint))
 		}
 		out = append(out, topicName.Replace(word))
 	}
-	return out, nil
+	return out
 }
 
 func (t topics) match(e *saltpeter.Event) bool {
@@ -112,21 +112,13 @@ type feedStream struct {
 // getEvents streams the change feed as server-sent events: after the id in Last-Event-ID or since ("0" is the oldest there
 // is), else from now on. With follow=false it ends where the feed ends.
 func (c *call) getEvents() error {
-	follow := true
-	if _, given := c.params["follow"]; given {
-		var err error
-		if follow, err = c.params.flag("follow"); err != nil {
-			return err
-		}
-	}
+	_, chosen := c.params["follow"]
+	follow := !chosen || c.flag("follow")
 	s := &feedStream{eventStream: &eventStream{c: c}, feed: c.s.cfg.Node.Events(), since: c.r.Header.Get("Last-Event-ID")}
 	if since, given := c.params["since"]; given && s.since == "" {
 		s.since = since
 	}
-	var err error
-	if s.topics, err = c.params.topics(); err != nil {
-		return err
-	}
+	s.topics = c.topics()
 	if err := s.position(); err != nil {
 		return err
 	}

@@ -25,18 +25,9 @@ type runFilter struct {
 	oldest       int64    // ms: before that nothing passes any more
 }
 
-func (c *call) runFilter() (f runFilter, err error) {
-	if f.state, err = states(c.params, saltpeter.ParseRunState, api.RunWords()); err != nil {
-		return f, err
-	}
-	since, err := c.params.instant("since", time.UnixMilli(0))
-	if err != nil {
-		return f, err
-	}
-	until, err := c.params.instant("until", time.UnixMilli(0))
-	if err != nil {
-		return f, err
-	}
+func (c *call) runFilter() (f runFilter) {
+	f.state = states(c, saltpeter.ParseRunState, api.RunWords())
+	since, until := c.instant("since", time.UnixMilli(0)), c.instant("until", time.UnixMilli(0))
 	f.group, f.since, f.until = c.params["group"], since.UnixMilli(), until.UnixMilli()
 	f.oldest = f.since - clockLeeway.Milliseconds()
 	for name := range strings.SplitSeq(c.params["machine"], ",") {
@@ -44,7 +35,7 @@ func (c *call) runFilter() (f runFilter, err error) {
 			f.machines = append(f.machines, name)
 		}
 	}
-	return f, nil
+	return f
 }
 
 // passes also gives how many records it looked at.

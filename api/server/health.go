@@ -2,7 +2,6 @@ package server
 
 import (
 	"fmt"
-	"io"
 	"math"
 	"net/http"
 	"slices"
@@ -20,14 +19,8 @@ func (c *call) healthz() error { return c.health(c.s.cfg.Node.Status(c.r.Context
 // readyz answers 200 where requests should go: there is a leader, a configuration is active, the replicated state is as new as asked
 // for, nothing is broken.
 func (c *call) readyz() error {
-	maxLag, err := c.params.number("max_lag", readyLag, 0, math.MaxInt64)
-	if err != nil {
-		return err
-	}
-	leaderless, err := c.params.number("leaderless", 0, 0, math.MaxInt32)
-	if err != nil {
-		return err
-	}
+	maxLag := c.number("max_lag", readyLag, 0, math.MaxInt64)
+	leaderless := c.number("leaderless", 0, 0, math.MaxInt32)
 	n := c.s.cfg.Node.Status(c.r.Context())
 	why := slices.Concat(n.Faults, n.Unready)
 	if heard := c.s.cfg.Node.Contact(); n.Leader == "" && (!heard.Known || heard.Age >= time.Duration(leaderless)*time.Second) {
@@ -61,9 +54,9 @@ func (c *call) leader() error {
 // health answers in plain text, as load balancers read it. The resource is open, so reasons, which name nodes, addresses and paths, are
 // told only to who may read them elsewhere.
 func (c *call) health(why []string) error {
-	verbose, err := c.params.flag("verbose")
-	if err != nil {
-		return err
+	verbose := c.flag("verbose")
+	if c.invalid != nil {
+		return c.invalid
 	}
 	status, text := http.StatusOK, "ok\n"
 	if len(why) > 0 {
@@ -77,9 +70,7 @@ func (c *call) health(why []string) error {
 	}
 	c.w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	c.w.WriteHeader(status)
-	if _, err := io.WriteString(c.w, text); err != nil {
-		c.s.cfg.Log.Debug("client is gone", "request", c.by.Request, "err", err)
-	}
+	c.write([]byte(text))
 	return nil
 }
 

@@ -13,10 +13,7 @@ import (
 )
 
 func (c *call) listJobs() error {
-	limit, after, err := c.place(cursorJobs)
-	if err != nil {
-		return err
-	}
+	limit, after := c.place(cursorJobs)
 	group, filtered := c.params["group"]
 	name := c.params["name"]
 	return c.watch(func(v summary.View) (any, error) {
@@ -72,10 +69,7 @@ func (c *call) getJob() error {
 }
 
 func (c *call) listSkips() error {
-	limit, after, err := c.numberedPlace(cursorSkips, 63)
-	if err != nil {
-		return err
-	}
+	limit, after := c.numberedPlace(cursorSkips, 63)
 	name := c.r.PathValue("job")
 	return c.watch(func(v summary.View) (any, error) {
 		skips := v.Skips(name)
@@ -101,14 +95,8 @@ func (c *call) listSkips() error {
 
 // nextTicks lists when a job is due next.
 func (c *call) nextTicks() error {
-	n, err := c.params.number("n", 10, 1, maxNext)
-	if err != nil {
-		return err
-	}
-	after, err := c.params.instant("after", c.s.cfg.Now())
-	if err != nil {
-		return err
-	}
+	n := c.number("n", 10, 1, maxNext)
+	after := c.instant("after", c.s.cfg.Now())
 	return c.once(func(v summary.View) (any, error) {
 		j, err := c.job(v)
 		if err != nil {

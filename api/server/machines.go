@@ -7,14 +7,8 @@ import (
 )
 
 func (c *call) listMachines() error {
-	limit, from, err := c.numberedPlace(cursorMachines, 32)
-	if err != nil {
-		return err
-	}
-	passes, err := states(c.params, saltpeter.ParseTargetState, targetWords())
-	if err != nil {
-		return err
-	}
+	limit, from := c.numberedPlace(cursorMachines, 32)
+	passes := states(c, saltpeter.ParseTargetState, targetWords())
 	return c.watch(func(v summary.View) (any, error) {
 		r, err := c.run(v)
 		if err != nil {

@@ -46,10 +46,7 @@ func (c *call) getWindows() error {
 	if err != nil {
 		return err
 	}
-	ended, err := c.params.flag("all")
-	if err != nil {
-		return err
-	}
+	ended := c.flag("all")
 	return c.watch(func(v summary.View) (any, error) {
 		windows := map[string]api.Window{}
 		for _, w := range v.Windows() {
@@ -141,13 +138,19 @@ func windowsLike(v summary.View, common saltpeter.Window, text string) ([]saltpe
 	return windows, nil
 }
 
-// exist refuses windows of jobs and groups that nobody knows.
+// exist refuses windows of jobs and groups that don't exist: a typing error would leave running what somebody believes to be stopped.
+// Machines are known to Salt only.
 func exist(v summary.View, windows []saltpeter.Window) error {
 	for i := range windows {
-		if w := &windows[i]; !w.Pattern {
-			if err := exists(v, w); err != nil {
+		switch w := &windows[i]; {
+		case w.Pattern:
+		case w.Scope == saltpeter.ScopeJob:
+			if _, err := summary.FindJob(v, w.Name); err != nil {
 				return err
 			}
+		case w.Scope == saltpeter.ScopeGroup && !knows(v, w.Scope, w.Name):
+			groups := groupsOf(v)
+			return saltpeter.Errorf(saltpeter.CodeNotFound, "no job is in group %q", w.Name).WithHint("groups: %s", strings.Join(groups[:min(len(groups), 20)], ", "))
 		}
 	}
 	return nil
@@ -197,20 +200,6 @@ func span(req *api.MaintenanceBody, w *saltpeter.Window, now time.Time) error {
 		return fieldError("until", "lies in the past", "give a time that is to come")
 	case length > maxWindow.Milliseconds():
 		return fieldError("for", "is more than ten years", `use "forever": true`)
-	}
-	return nil
-}
-
-// exists refuses a window about a job or group that does not exist: a typing error would leave unprotected what
-// somebody believes to be stopped. Machines are known to Salt only.
-func exists(v summary.View, w *saltpeter.Window) error {
-	switch {
-	case w.Scope == saltpeter.ScopeJob:
-		_, err := summary.FindJob(v, w.Name)
-		return err
-	case w.Scope == saltpeter.ScopeGroup && !knows(v, w.Scope, w.Name):
-		groups := groupsOf(v)
-		return saltpeter.Errorf(saltpeter.CodeNotFound, "no job is in group %q", w.Name).WithHint("groups: %s", strings.Join(groups[:min(len(groups), 20)], ", "))
 	}
 	return nil
 }

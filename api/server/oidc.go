@@ -41,7 +41,6 @@ const (
 	signOnLife    = 12 * time.Hour   // of the token
 	signOnTime    = 10 * time.Minute // that people may take at the provider
 	providerWait  = 10 * time.Second
-	maxProvider   = 1 << 20 // bytes of an answer of the provider
 	signOnOrigin  = "sign-on"
 	maxNameOfUser = saltpeter.MaxTokenName - 8
 

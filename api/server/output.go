@@ -28,23 +28,14 @@ const streamWrite = 30 * time.Second
 // getOutput gives the output of one machine: its exact bytes (format=raw, and always with follow), a piece of it in JSON, or
 // pieces as server-sent events until it is final (format=sse).
 func (c *call) getOutput() error {
-	format, err := c.params.word("format", "json", "raw", "sse")
-	if err != nil {
-		return err
-	}
-	follow, err := c.params.flag("follow")
-	if err != nil {
-		return err
-	}
+	format := c.word("format", "json", "raw", "sse")
+	follow := c.flag("follow")
 	if _, given := c.params["format"]; follow && given && format == "json" {
-		return badParam("format", format, "raw or sse, which follow needs")
+		c.refuse(badParam("format", format, "raw or sse, which follow needs"))
 	}
-	limit, err := c.params.number("limit", -1, 1, 1<<62)
-	if err != nil {
-		return err
-	}
+	limit := c.number("limit", -1, 1, 1<<62)
 	if limit >= 0 && format == "sse" {
-		return badParam("limit", c.params["limit"], "for events, which go on until the output is final")
+		c.refuse(badParam("limit", c.params["limit"], "for events, which go on until the output is final"))
 	}
 	v, err := c.view()
 	if err != nil {
@@ -78,11 +69,7 @@ func (c *call) jsonOutput(r *saltpeter.Run, t *saltpeter.Target, out summary.Out
 	if limit < 0 {
 		limit = outputJSON
 	}
-	piece, err := pieceOf(r, t, out, offset, min(limit, maxOutputJSON))
-	if err != nil {
-		return err
-	}
-	return c.reply(http.StatusOK, piece)
+	return c.tell(pieceOf(r, t, out, offset, min(limit, maxOutputJSON)))
 }
 
 // pieceOf reads up to limit bytes from offset on.

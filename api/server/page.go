@@ -44,27 +44,27 @@ const (
 )
 
 // place gives how many items a page has at most, and the key or number after which it begins.
-func (c *call) place(list byte) (limit int, after string, err error) {
-	if limit, err = c.params.limit(); err == nil {
-		after, err = decodeCursor(list, c.params["cursor"])
-	}
-	return limit, after, err
+func (c *call) place(list byte) (limit int, after string) {
+	limit = c.limit()
+	after, err := decodeCursor(list, c.params["cursor"])
+	c.refuse(err)
+	return limit, after
 }
 
 // numberedPlace is place for lists whose cursors are numbers of so many bits.
-func (c *call) numberedPlace(list byte, bits int) (limit int, after uint64, err error) {
-	if limit, err = c.params.limit(); err == nil {
-		after, err = decodeNumber(list, c.params["cursor"], bits)
-	}
-	return limit, after, err
+func (c *call) numberedPlace(list byte, bits int) (limit int, after uint64) {
+	limit = c.limit()
+	after, err := decodeNumber(list, c.params["cursor"], bits)
+	c.refuse(err)
+	return limit, after
 }
 
 // pageOf gives the page of a short list that a request asks for, in the order of the items' keys.
 func pageOf[T any](c *call, v summary.View, list byte, items map[string]T) (listing[T], error) {
 	page := listing[T]{Items: []T{}, Index: v.Index()}
-	limit, after, err := c.place(list)
-	if err != nil {
-		return page, err
+	limit, after := c.place(list)
+	if c.invalid != nil {
+		return page, c.invalid
 	}
 	last := ""
 	for _, key := range slices.Sorted(maps.Keys(items)) {

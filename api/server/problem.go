@@ -29,8 +29,9 @@ func (c *call) fail(err error) {
 		return // nobody is listening any more
 	}
 	p := api.NewProblem(err)
-	if over, ok := errors.AsType[*statusError](err); ok {
-		p.Status = over.status
+	var wait time.Duration
+	if e, ok := errors.AsType[*httpError](err); ok {
+		p.Status, wait = cmp.Or(e.status, p.Status), e.wait
 	}
 	if p.Code == saltpeter.CodeTimeout && !c.repeatable() {
 		p.Retryable, p.Hint = false, cmp.Or(p.Hint, api.LookFirst)
@@ -42,7 +43,7 @@ func (c *call) fail(err error) {
 	h := c.w.Header()
 	h.Del("Etag")
 	if p.Retryable {
-		h.Set("Retry-After", retryAfter(err))
+		h.Set("Retry-After", strconv.Itoa(1+int(wait/time.Second)))
 	}
 	// What asks for the callback without a provider's answer is no person who signs in, but a program that looks whether it is there.
 	if bare := c.r.URL.Path == callbackPath && c.r.URL.RawQuery == ""; c.s.cfg.ProblemPage != nil && strings.HasPrefix(c.r.URL.Path, "/ui/") && !bare {
@@ -67,15 +68,6 @@ func (c *call) logFailure(err error) {
 	c.s.cfg.Log.Error("request failed", "request", c.by.Request, "method", c.r.Method, "path", c.r.URL.EscapedPath(), "err", err)
 }
 
-// retryAfter gives the whole seconds after which to come back.
-func retryAfter(err error) string {
-	seconds := 1
-	if slow, ok := errors.AsType[*slowDown](err); ok {
-		seconds += int(slow.wait / time.Second)
-	}
-	return strconv.Itoa(seconds)
-}
-
 // challenge says how to authenticate, and, as RFC 6750 has it, whether that was tried.
 func challenge(r *http.Request) string {
 	if r.Header.Get("Authorization") == "" {
@@ -84,15 +76,16 @@ func challenge(r *http.Request) string {
 	return `Bearer realm="saltpeter", error="invalid_token"`
 }
 
-// statusError gives an error another HTTP status than the table does, for what only HTTP knows (405, 415).
-type statusError struct {
-	status int
+// httpError is an error with what HTTP says beyond its code.
+type httpError struct {
+	status int           // 0 = the status of its code
+	wait   time.Duration // until the client may try again
 	err    *saltpeter.Error
 }
 
-func (e *statusError) Error() string { return e.err.Error() }
+func (e *httpError) Error() string { return e.err.Error() }
 
-func (e *statusError) Unwrap() error { return e.err }
+func (e *httpError) Unwrap() error { return e.err }
 
 // encode gives JSON as the API writes it: one line, without escapes for HTML.
 func encode(v any) ([]byte, error) {

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"net/url"
 	"slices"
 	"strconv"
@@ -43,66 +44,66 @@ func parseQuery(raw string, allowed []string) (params, error) {
 	return p, nil
 }
 
+// refuse records that a parameter is invalid; the first such error is the answer. view returns it, and so do once and watch.
+// A handler that calls none of them afterwards checks c.invalid itself.
+func (c *call) refuse(err error) { c.invalid = cmp.Or(c.invalid, err) }
+
 func badParam(name, value, want string) error {
 	return saltpeter.Errorf(saltpeter.CodeInvalid, "parameter %s: %q is not %s", name, value, want)
 }
 
 // number gives a whole number in [lo, hi], def where it is not given.
-func (p params) number(name string, def, lo, hi int64) (int64, error) {
-	text, given := p[name]
+func (c *call) number(name string, def, lo, hi int64) int64 {
+	text, given := c.params[name]
 	if !given {
-		return def, nil
+		return def
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || n < lo || n > hi {
-		return 0, badParam(name, text, "a whole number from "+strconv.FormatInt(lo, 10)+" to "+strconv.FormatInt(hi, 10))
+		c.refuse(badParam(name, text, "a whole number from "+strconv.FormatInt(lo, 10)+" to "+strconv.FormatInt(hi, 10)))
+		return def
 	}
-	return n, nil
+	return n
 }
 
 // limit gives the size of a page.
-func (p params) limit() (int, error) {
-	n, err := p.number("limit", defaultLimit, 1, 1<<31)
-	return int(min(n, maxLimit)), err
+func (c *call) limit() int {
+	return int(min(c.number("limit", defaultLimit, 1, 1<<31), maxLimit))
 }
 
 // flag gives a boolean; the bare name means true.
-func (p params) flag(name string) (bool, error) {
-	switch text, given := p[name]; text {
-	case "":
-		return given, nil
-	case "true", "1", "yes":
-		return true, nil
-	case "false", "0", "no":
-		return false, nil
-	default:
-		return false, badParam(name, text, "true or false")
+func (c *call) flag(name string) bool {
+	text, given := c.params[name]
+	yes := given && slices.Contains([]string{"", "true", "1", "yes"}, text)
+	if given && !yes && !slices.Contains([]string{"false", "0", "no"}, text) {
+		c.refuse(badParam(name, text, "true or false"))
 	}
+	return yes
 }
 
 // instant gives a time, def where it is not given.
-func (p params) instant(name string, def time.Time) (time.Time, error) {
-	text, given := p[name]
+func (c *call) instant(name string, def time.Time) time.Time {
+	text, given := c.params[name]
 	if !given {
-		return def, nil
+		return def
 	}
 	t, err := time.Parse(time.RFC3339, text)
 	if err != nil {
-		return def, badParam(name, text, "a time like 2026-01-02T15:04:05Z")
+		c.refuse(badParam(name, text, "a time like 2026-01-02T15:04:05Z"))
 	}
-	return t, nil
+	return t
 }
 
 // word gives one of the allowed words, the first of them where none is given.
-func (p params) word(name string, allowed ...string) (string, error) {
-	text, given := p[name]
+func (c *call) word(name string, allowed ...string) string {
+	text, given := c.params[name]
 	if !given {
-		return allowed[0], nil
+		return allowed[0]
 	}
 	if !slices.Contains(allowed, text) {
-		return "", badParam(name, text, "one of "+strings.Join(allowed, ", "))
+		c.refuse(badParam(name, text, "one of "+strings.Join(allowed, ", ")))
 	}
-	return text, nil
+	return text
 }
 
 // states gives a filter of states from a comma list of words. The word "unfinished" stands for all states that are no
@@ -110,10 +111,10 @@ func (p params) word(name string, allowed ...string) (string, error) {
 func states[S interface {
 	comparable
 	Final() bool
-}](p params, parse func(string) (S, bool), all []string) (func(S) bool, error) {
-	text, given := p["state"]
+}](c *call, parse func(string) (S, bool), all []string) func(S) bool {
+	text, given := c.params["state"]
 	if !given {
-		return func(S) bool { return true }, nil
+		return func(S) bool { return true }
 	}
 	wanted, unfinished := map[S]bool{}, false
 	for word := range strings.SplitSeq(text, ",") {
@@ -123,9 +124,9 @@ func states[S interface {
 		}
 		s, ok := parse(word)
 		if !ok {
-			return nil, badParam("state", word, "a state: "+strings.Join(all, ", ")+", unfinished")
+			c.refuse(badParam("state", word, "a state: "+strings.Join(all, ", ")+", unfinished"))
 		}
 		wanted[s] = true
 	}
-	return func(s S) bool { return wanted[s] || unfinished && !s.Final() }, nil
+	return func(s S) bool { return wanted[s] || unfinished && !s.Final() }
 }

@@ -17,14 +17,8 @@ const maxScan = 100_000
 
 // listRuns lists runs, newest first: of all jobs, or of the job in the path or in the query.
 func (c *call) listRuns() error {
-	limit, before, err := c.numberedPlace(cursorRuns, 64)
-	if err != nil {
-		return err
-	}
-	filter, err := c.runFilter()
-	if err != nil {
-		return err
-	}
+	limit, before := c.numberedPlace(cursorRuns, 64)
+	filter := c.runFilter()
 	job, byJob := c.params["job"]
 	if name := c.r.PathValue("job"); name != "" {
 		job, byJob = name, true

@@ -344,7 +344,7 @@ func (c *call) wrongMethod(methods map[string]route) {
 		c.w.WriteHeader(http.StatusNoContent)
 		return
 	}
-	c.fail(&statusError{http.StatusMethodNotAllowed, saltpeter.Errorf(saltpeter.CodeInvalid, "%s is not for %s", c.r.Method, c.r.URL.EscapedPath()).
+	c.fail(&httpError{status: http.StatusMethodNotAllowed, err: saltpeter.Errorf(saltpeter.CodeInvalid, "%s is not for %s", c.r.Method, c.r.URL.EscapedPath()).
 		WithHint("allowed: %s", strings.Join(allowed, ", "))})
 }
 

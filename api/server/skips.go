@@ -24,20 +24,14 @@ const noEnd = int64(1) << 62
 
 // allSkips lists what did not start, over all jobs, the newest first.
 func (c *call) allSkips() error {
-	since, err := c.params.instant("since", time.UnixMilli(0))
-	if err != nil {
-		return err
-	}
-	until, err := c.params.instant("until", time.UnixMilli(noEnd))
-	if err != nil {
-		return err
-	}
+	since := c.instant("since", time.UnixMilli(0))
+	until := c.instant("until", time.UnixMilli(noEnd))
 	var reasons []string
 	if text, given := c.params["reason"]; given {
 		reasons = strings.Split(text, ",")
 		for _, word := range reasons {
 			if !slices.Contains(skipWords(), word) {
-				return badParam("reason", word, "a reason: "+strings.Join(skipWords(), ", "))
+				c.refuse(badParam("reason", word, "a reason: "+strings.Join(skipWords(), ", ")))
 			}
 		}
 	}

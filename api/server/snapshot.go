@@ -22,13 +22,10 @@ type Backups interface {
 }
 
 func (c *call) saveSnapshot() error {
-	output, err := c.params.flag("output")
-	if err != nil {
-		return err
-	}
-	word, err := c.params.word("consistency", "strong", "stale")
-	if err != nil {
-		return err
+	output := c.flag("output")
+	word := c.word("consistency", "strong", "stale")
+	if c.invalid != nil {
+		return c.invalid
 	}
 	if c.r.Method == http.MethodHead {
 		return nil
@@ -66,16 +63,13 @@ func (w *slowWriter) Write(p []byte) (int, error) {
 }
 
 func (c *call) restoreSnapshot() error {
-	dry, err := c.params.flag("dry_run")
-	if err != nil {
-		return err
-	}
-	foreign, err := c.params.flag("foreign")
-	if err != nil {
-		return err
+	dry := c.flag("dry_run")
+	foreign := c.flag("foreign")
+	if c.invalid != nil {
+		return c.invalid
 	}
 	if given := c.r.Header.Get("Content-Type"); given != "application/octet-stream" {
-		return &statusError{http.StatusUnsupportedMediaType, saltpeter.Errorf(saltpeter.CodeInvalid, "content type %q is not taken", given).
+		return &httpError{status: http.StatusUnsupportedMediaType, err: saltpeter.Errorf(saltpeter.CodeInvalid, "content type %q is not taken", given).
 			WithHint("send a backup with the header Content-Type: application/octet-stream")}
 	}
 	release, err := c.stream()
@@ -85,10 +79,7 @@ func (c *call) restoreSnapshot() error {
 	defer release()
 	got, err := c.s.cfg.Backups.Restore(c.r.Context(), c.by, &slowReader{c: c}, api.RestoreOptions{DryRun: dry, Foreign: foreign})
 	c.lastWrite()
-	if err != nil {
-		return err
-	}
-	return c.reply(http.StatusOK, got)
+	return c.tell(got, err)
 }
 
 // slowReader gives each read a deadline of its own.

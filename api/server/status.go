@@ -15,9 +15,9 @@ const statusWait = 2 * time.Second
 func (c *call) getStatus() error {
 	ctx, cancel := context.WithTimeout(c.r.Context(), statusWait)
 	defer cancel()
-	word, err := c.params.word("consistency", "strong", "stale")
-	if err != nil {
-		return err
+	word := c.word("consistency", "strong", "stale")
+	if c.invalid != nil {
+		return c.invalid
 	}
 	// A node that is no working member has nobody to wait for.
 	stale := word == "stale" || c.s.cfg.Node.Status(c.r.Context()).Forming != ""

@@ -15,10 +15,7 @@ func (c *call) getJobSummaries() error {
 	if f.State != "" && !slices.Contains(summary.JobStates, f.State) {
 		return badParam("state", f.State, "one of "+strings.Join(summary.JobStates, ", "))
 	}
-	limit, after, err := c.place(cursorJobs)
-	if err != nil {
-		return err
-	}
+	limit, after := c.place(cursorJobs)
 	return c.watch(func(v summary.View) (any, error) {
 		list, err := c.s.summaries.At(v).Jobs(c.r.Context(), f, after, limit)
 		if list.NextCursor != "" {
@@ -51,14 +48,8 @@ const (
 )
 
 func (c *call) getTimeline() error {
-	from, err := c.params.instant("from", c.s.cfg.Now().Add(-timelineBack))
-	if err != nil {
-		return err
-	}
-	to, err := c.params.instant("to", c.s.cfg.Now().Add(timelineOn))
-	if err != nil {
-		return err
-	}
+	from := c.instant("from", c.s.cfg.Now().Add(-timelineBack))
+	to := c.instant("to", c.s.cfg.Now().Add(timelineOn))
 	f := summary.JobFilter{Query: c.params["q"], Group: c.params["group"]}
 	return c.watch(func(v summary.View) (any, error) { return c.s.summaries.At(v).Timeline(c.r.Context(), from, to, f) })
 }
@@ -68,10 +59,7 @@ func (c *call) getImpact() error {
 	if err != nil {
 		return err
 	}
-	until, err := c.params.instant("until", time.Time{})
-	if err != nil {
-		return err
-	}
+	until := c.instant("until", time.Time{})
 	common := saltpeter.Window{Scope: scope}
 	if !until.IsZero() { // else somebody ends it
 		common.UntilMillis = until.UnixMilli()

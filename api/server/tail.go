@@ -15,13 +15,9 @@ const maxTail = 1_000_000
 
 // outputOffset gives where an answer begins: at offset, or where the last lines do, as many as tail says.
 func (c *call) outputOffset(out summary.Output) (int64, error) {
-	offset, err := c.params.number("offset", 0, 0, 1<<62)
-	if err != nil {
-		return 0, err
-	}
-	lines, err := c.params.number("tail", 0, 0, maxTail)
-	if _, tail := c.params["tail"]; err != nil || !tail {
-		return offset, err
+	offset, lines := c.number("offset", 0, 0, 1<<62), c.number("tail", 0, 0, maxTail)
+	if _, tail := c.params["tail"]; c.invalid != nil || !tail {
+		return offset, c.invalid
 	}
 	if _, both := c.params["offset"]; both {
 		return 0, saltpeter.Errorf(saltpeter.CodeInvalid, "tail and offset both say where to begin").WithHint("leave out one of them")

@@ -33,10 +33,7 @@ func (c *call) whoami() error {
 
 // listTokens lists the tokens by name, with all=1 also those that were revoked not long ago.
 func (c *call) listTokens() error {
-	all, err := c.params.flag("all")
-	if err != nil {
-		return err
-	}
+	all := c.flag("all")
 	return c.watch(func(v summary.View) (any, error) {
 		tokens := map[string]api.Token{}
 		for _, t := range v.Tokens() {

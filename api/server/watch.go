@@ -22,19 +22,19 @@ const maxWait = time.Minute
 var waitParams = []string{"wait", "index"}
 
 // wait gives a time from 0 to a minute: seconds, or like 30s.
-func (p params) wait() (time.Duration, error) {
-	text, given := p["wait"]
+func (c *call) wait() time.Duration {
+	text, given := c.params["wait"]
 	if !given {
-		return 0, nil
+		return 0
 	}
 	if n, err := strconv.ParseUint(text, 10, 16); err == nil {
 		text = strconv.FormatUint(n, 10) + "s"
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil || d < 0 || d > maxWait {
-		return 0, badParam("wait", text, "a time of 0 to "+strconv.Itoa(int(maxWait/time.Second))+" seconds, like 30s")
+		c.refuse(badParam("wait", text, "a time of 0 to "+strconv.Itoa(int(maxWait/time.Second))+" seconds, like 30s"))
 	}
-	return d, nil
+	return d
 }
 
 // tagged is an answer that makes its own ETag: a list's stays the same while only the replicated state's index grows.
@@ -42,25 +42,11 @@ type tagged interface {
 	encode() (body []byte, tag string, err error)
 }
 
-func encodeTagged(answer any) (body []byte, tag string, err error) {
-	if t, ok := answer.(tagged); ok {
-		return t.encode()
-	}
-	body, err = encode(answer)
-	return body, etag(body), err
-}
-
 // watch answers with what build makes of the replicated state: at once or, if the request has wait, once that is new to the client. What is
 // wrong with the request has to be found before: build may run many times.
 func (c *call) watch(build func(summary.View) (any, error)) error {
-	wait, err := c.params.wait()
-	if err != nil {
-		return err
-	}
-	newer, err := c.params.number("index", -1, 0, 1<<62)
-	if err != nil {
-		return err
-	}
+	wait := c.wait()
+	newer := c.number("index", -1, 0, 1<<62)
 	v, err := c.view()
 	if err != nil {
 		return err
@@ -109,7 +95,11 @@ func buildTagged(v summary.View, build func(summary.View) (any, error)) (body []
 	if err != nil {
 		return nil, "", err
 	}
-	return encodeTagged(answer)
+	if t, ok := answer.(tagged); ok {
+		return t.encode()
+	}
+	body, err = encode(answer)
+	return body, etag(body), err
 }
 
 // await looks again after every change, until there is news or the time is over.
@@ -164,16 +154,16 @@ const minIndexHeader = "X-Saltpeter-Min-Index"
 const minIndexWait = 2 * time.Second
 
 // minIndex gives the index that the answer must have at least.
-func (c *call) minIndex() (uint64, error) {
+func (c *call) minIndex() uint64 {
 	text := c.r.Header.Get(minIndexHeader)
 	if text == "" {
-		return 0, nil
+		return 0
 	}
 	n, err := strconv.ParseUint(strings.TrimSpace(text), 10, 63)
 	if err != nil {
-		return 0, badParam("header "+minIndexHeader, text, "an index, as X-Saltpeter-Index of an answer gives it")
+		c.refuse(badParam("header "+minIndexHeader, text, "an index, as X-Saltpeter-Index of an answer gives it"))
 	}
-	return n, nil
+	return n
 }
 
 // awaitIndex waits until this node's replicated state has come to an index, and reports whether it has.
