@@ -35,18 +35,19 @@ func (c *cli) asking(f func(ctx context.Context, cl *client.Client, args []strin
 }
 
 // answered shows what a node said: to programs as it came, to people by show.
-func answered[T any](c *cli, answer client.Answer[T], err error, show func(*T) error) error {
+func answered[T any](c *cli, answer client.Answer[T], err error, show func(*T)) error {
 	switch {
 	case err != nil:
 		return err
 	case c.json():
 		return c.printJSON(answer.Raw)
 	}
-	return show(&answer.Value)
+	show(&answer.Value)
+	return c.outErr
 }
 
 // listed shows a list: to programs as it came, to people by show, or that there is nothing in it.
-func listed[T any](c *cli, list client.List[T], err error, none string, show func([]T) error) error {
+func listed[T any](c *cli, list client.List[T], err error, none string, show func([]T)) error {
 	switch {
 	case err != nil:
 		return err
@@ -56,7 +57,8 @@ func listed[T any](c *cli, list client.List[T], err error, none string, show fun
 		c.note("%s\n", none)
 		return nil
 	}
-	return show(list.Items)
+	show(list.Items)
+	return c.outErr
 }
 
 // judged ends spctl with a code if all was shown, and is not as it should be.

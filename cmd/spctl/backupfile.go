@@ -60,7 +60,8 @@ func (c *cli) save(ctx context.Context, cl *client.Client, path string, f saveFl
 	if c.json() {
 		return c.printValue(backupInfo{path, got.about, got.totals})
 	}
-	return c.showBackup(begin, got)
+	c.showBackup(begin, got)
+	return nil
 }
 
 // isOutput reports whether a file, such as /dev/stdout, is this process's standard output.

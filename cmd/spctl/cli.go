@@ -49,7 +49,9 @@ type cli struct {
 	zone      zoneFlags
 	color     string
 	timeout   string
+	limit     time.Duration // what --timeout says; 0 if it is not given
 	client    *client.Client
+	outErr    error // of the first write to standard output that failed
 }
 
 // run executes one command line and gives the exit code.
@@ -57,12 +59,15 @@ func run(ctx context.Context, e environment, args []string) int {
 	c := &cli{environment: e, format: "table", color: "auto"}
 	root := c.root()
 	root.SetArgs(append([]string{}, args...)) // nil would mean the process's own
-	help := &noting{to: e.out}                // cobra overlooks errors of what it writes
-	root.SetOut(help)
+	var help strings.Builder                  // cobra overlooks errors of what it writes
+	root.SetOut(&help)
 	root.SetErr(e.errs)
 	err := root.ExecuteContext(ctx)
-	if err == nil && help.err != nil {
-		err = fmt.Errorf("write to standard output: %w", help.err)
+	if help.Len() > 0 {
+		c.print("%s", &help)
+	}
+	if _, silent := errors.AsType[exitError](err); err == nil || silent {
+		err = cmp.Or(c.outErr, err)
 	}
 	code := c.finish(ctx, err)
 	if c.client != nil {
@@ -70,20 +75,6 @@ func run(ctx context.Context, e environment, args []string) int {
 		c.client.Close()
 	}
 	return code
-}
-
-// noting remembers the last error of a writer.
-type noting struct {
-	to  io.Writer
-	err error
-}
-
-func (n *noting) Write(p []byte) (int, error) {
-	written, err := n.to.Write(p)
-	if err != nil {
-		n.err = err
-	}
-	return written, err
 }
 
 func (c *cli) root() *cobra.Command {
@@ -136,32 +127,25 @@ func (c *cli) checkFlags(cmd *cobra.Command, _ []string) error {
 		c.color = "auto"
 		return usage("--color %q is unknown", wrong).WithHint("use auto, always or never")
 	}
-	_, err := c.limit()
-	return err
-}
-
-// limit gives what --timeout says, 0 where it is not given.
-func (c *cli) limit() (time.Duration, error) {
 	if c.timeout == "" {
-		return 0, nil
+		return nil
 	}
-	d, err := units.ParseDuration(c.timeout)
-	if err != nil || d == 0 {
-		return 0, usage("--timeout %q is not a duration", c.timeout).WithHint("write seconds, or 5m, 2h")
+	var err error
+	if c.limit, err = units.ParseDuration(c.timeout); err != nil || c.limit == 0 {
+		return usage("--timeout %q is not a duration", c.timeout).WithHint("write seconds, or 5m, 2h")
 	}
-	return d, nil
+	return nil
 }
 
 // within gives the context of a command that asks and answers.
 func (c *cli) within(ctx context.Context) (context.Context, context.CancelFunc) {
-	d, _ := c.limit() //nolint:errcheck // it was checked before
-	return context.WithTimeout(ctx, cmp.Or(d, defaultTimeout))
+	return context.WithTimeout(ctx, cmp.Or(c.limit, defaultTimeout))
 }
 
 // follow gives the context of a command that follows something: it is bounded only by --timeout.
 func (c *cli) follow(ctx context.Context) (context.Context, context.CancelFunc) {
-	if d, err := c.limit(); err == nil && d > 0 {
-		return context.WithTimeout(ctx, d)
+	if c.limit > 0 {
+		return context.WithTimeout(ctx, c.limit)
 	}
 	return context.WithCancel(ctx)
 }
@@ -204,16 +188,19 @@ func (c *cli) say(format string, args ...any) {
 	fmt.Fprintf(c.errs, format, args...) //nolint:errcheck // there is nowhere left to say it
 }
 
-// print writes to standard output.
-func (c *cli) print(format string, args ...any) error {
-	out := c.out
+// print writes to standard output. After a failed write it writes nothing more, and the command ends with that error.
+// Code that must not continue after a failed write checks c.outErr.
+func (c *cli) print(format string, args ...any) {
+	if c.outErr != nil {
+		return
+	}
+	text := fmt.Sprintf(format, args...)
 	if c.tty {
-		out = terminalWriter{out}
+		text = cleanText(text) // it must not steer the terminal
 	}
-	if _, err := fmt.Fprintf(out, format, args...); err != nil {
-		return fmt.Errorf("write to standard output: %w", err)
+	if _, err := io.WriteString(c.out, text); err != nil {
+		c.outErr = fmt.Errorf("write to standard output: %w", err)
 	}
-	return nil
 }
 
 // printJSON writes an API object as it came.
@@ -222,7 +209,8 @@ func (c *cli) printJSON(raw json.RawMessage) error {
 	if err != nil {
 		return err
 	}
-	return c.print("%s", text)
+	c.print("%s", text)
+	return c.outErr
 }
 
 // printList writes a list as the API gives it, all its pages in one.
@@ -287,5 +275,3 @@ func commandNames(cmd *cobra.Command) (names []string) {
 	}
 	return names
 }
-
-func isCanceled(err error) bool { return errors.Is(err, context.Canceled) }

@@ -64,20 +64,19 @@ func (c *cli) clusterCommand() *cobra.Command {
 
 func (c *cli) clusterStatus(ctx context.Context, cl *client.Client, _ []string) error {
 	answer, err := cl.Cluster(ctx)
-	err = answered(c, answer, err, func(is *api.Cluster) error {
-		if err := c.showCluster(is); err != nil || is.Leader == "" {
-			return err
+	err = answered(c, answer, err, func(is *api.Cluster) {
+		if c.showCluster(is); is.Leader != "" {
+			c.countMasters(ctx, cl)
 		}
-		return c.countMasters(ctx, cl)
 	})
 	return judged(err, answer.Value.Healthy, exitFailed)
 }
 
 // countMasters tells how many Salt masters work, where Salt is the launcher. It is only a remark: without a status there is none.
-func (c *cli) countMasters(ctx context.Context, cl *client.Client) error {
+func (c *cli) countMasters(ctx context.Context, cl *client.Client) {
 	status, err := cl.Status(ctx)
 	if err != nil || status.Value.Launcher.Kind != saltpeter.LauncherSalt {
-		return nil //nolint:nilerr // as above
+		return
 	}
 	masters, ok := status.Value.Launcher.Masters, 0
 	for i := range masters {
@@ -89,10 +88,10 @@ func (c *cli) countMasters(ctx context.Context, cl *client.Client) error {
 	if ok < max(len(masters), 1) {
 		color = yellow
 	}
-	return c.print("%s\n", c.paint(color, fmt.Sprintf("Salt      %d of %s ok", ok, units.Count(len(masters), "master"))))
+	c.print("%s\n", c.paint(color, fmt.Sprintf("Salt      %d of %s ok", ok, units.Count(len(masters), "master"))))
 }
 
-func (c *cli) showCluster(cl *api.Cluster) error {
+func (c *cli) showCluster(cl *api.Cluster) {
 	health := c.paint(green, "HEALTHY")
 	if !cl.Healthy {
 		health = c.paint(red, "NOT HEALTHY")
@@ -108,27 +107,19 @@ func (c *cli) showCluster(cl *api.Cluster) error {
 			leader += " · firing lag p99 " + short(*cl.Schedules.LagMillis, " ")
 		}
 	}
-	err := c.print("Cluster   %s (%s) · %s · can lose %s\nLeader    %s\n", shortID(cl.ID), units.Count(cl.Voters, "voter"), health, units.Count(cl.CanLose, "node"), printable(leader))
-	if err != nil {
-		return err
-	}
+	c.print("Cluster   %s (%s) · %s · can lose %s\nLeader    %s\n", shortID(cl.ID), units.Count(cl.Voters, "voter"), health, units.Count(cl.CanLose, "node"), printable(leader))
 	if len(cl.Members) > 0 {
 		t := &table{tight: true, head: []string{"NODE", "ROLE", "VOTE", "ADDRESS", "VERSION", "APPLIED", "LAG", "HEARD", "CLOCK", "DISK", "WRAPPERS"}}
 		lead := leaderOf(cl)
 		for i := range cl.Members {
 			t.row(memberRow(&cl.Members[i], lead)...)
 		}
-		if err := c.show(t); err != nil {
-			return err
-		}
+		c.show(t)
 	}
-	if err := c.heed(remarks(cl)...); err != nil {
-		return err
-	}
+	c.heed(remarks(cl)...)
 	if cl.Schedules != nil {
-		return c.print("%s\n", printable(c.scheduleLine(cl.Schedules)))
+		c.print("%s\n", printable(c.scheduleLine(cl.Schedules)))
 	}
-	return nil
 }
 
 // shortID gives as much of a cluster's UUID as tells clusters apart.
@@ -303,7 +294,8 @@ func (c *cli) clusterMembers(ctx context.Context, cl *client.Client, _ []string)
 		m := &answer.Value.Members[i]
 		t.row(m.Name, m.ID, m.Address, yes(m.Voter), yes(m.Leader))
 	}
-	return c.show(t)
+	c.show(t)
+	return nil
 }
 
 // clusterInit waits until the node leads what it has begun: it begins again in between.
@@ -328,15 +320,15 @@ func (c *cli) clusterInit(ctx context.Context, cl *client.Client, beside bool) e
 			return saltpeter.Errorf(saltpeter.CodeTimeout, "cluster %s is begun, but %s does not lead it yet", begun.ID, begun.Node).WithHint("see: spctl cluster status, and the node's log")
 		}
 	}
-	return answered(c, answer, nil, func(*api.ClusterBegun) error {
-		return c.print("cluster %s is begun on %s\nto add a node, give it the same key file and start it with: --join %s\n", begun.ID, printable(begun.Node), begun.Address)
+	return answered(c, answer, nil, func(*api.ClusterBegun) {
+		c.print("cluster %s is begun on %s\nto add a node, give it the same key file and start it with: --join %s\n", begun.ID, printable(begun.Node), begun.Address)
 	})
 }
 
 // clusterMoved settles what only a person can know: whether a node has moved, or is a copy.
 func (c *cli) clusterMoved(ctx context.Context, cl *client.Client, _ []string) error {
 	answer, err := cl.ConfirmMove(ctx)
-	return answered(c, answer, err, func(m *api.Member) error { return c.print("%s is at %s\n", printable(m.Name), m.Address) })
+	return answered(c, answer, err, func(m *api.Member) { c.print("%s is at %s\n", printable(m.Name), m.Address) })
 }
 
 func (c *cli) transferLeader(ctx context.Context, cl *client.Client, args []string) error {
@@ -345,11 +337,12 @@ func (c *cli) transferLeader(ctx context.Context, cl *client.Client, args []stri
 		before, _ = cl.Cluster(ctx)
 	}
 	answer, err := cl.TransferLeader(ctx, optional(args, ""))
-	return answered(c, answer, err, func(t *api.Transferred) error {
+	return answered(c, answer, err, func(t *api.Transferred) {
 		if t.From == t.To {
-			return c.print("%s leads already (term %d)\n", printable(t.To), t.Term)
+			c.print("%s leads already (term %d)\n", printable(t.To), t.Term)
+		} else {
+			c.print("leadership %s → %s in %d ms (term %d)%s\n", printable(t.From), printable(t.To), t.Millis, t.Term, c.priceOf(ctx, cl, &before.Value, t.To))
 		}
-		return c.print("leadership %s → %s in %d ms (term %d)%s\n", printable(t.From), printable(t.To), t.Millis, t.Term, c.priceOf(ctx, cl, &before.Value, t.To))
 	})
 }
 
@@ -384,13 +377,13 @@ func (c *cli) priceOf(ctx context.Context, cl *client.Client, before *api.Cluste
 }
 
 func (c *cli) gone(answer client.Answer[api.Removed], err error) error {
-	return answered(c, answer, err, func(r *api.Removed) error {
-		return c.print("%s is removed; %s left\n", printable(r.Name), units.Count(r.Voters, "voter"))
+	return answered(c, answer, err, func(r *api.Removed) {
+		c.print("%s is removed; %s left\n", printable(r.Name), units.Count(r.Voters, "voter"))
 	})
 }
 
 func (c *cli) clusterHealth(ctx context.Context, cl *client.Client, _ []string) error {
 	answer, err := cl.Health(ctx)
-	err = answered(c, answer, err, func(h *api.Health) error { return c.showChecks(h, "NODE", " — ") })
+	err = answered(c, answer, err, func(h *api.Health) { c.showChecks(h, "NODE", " — ") })
 	return judged(err, answer.Value.Healthy, exitFailed)
 }

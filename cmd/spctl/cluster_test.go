@@ -118,9 +118,7 @@ func TestClusterStatusFits(t *testing.T) {
 	}
 	var out buffer
 	c := &cli{environment: environment{out: &out, now: apitest.New().Now, env: func(string) string { return "" }}, color: "never"}
-	if err := c.showCluster(&cl); err != nil {
-		t.Fatal(err)
-	}
+	c.showCluster(&cl)
 	for line := range strings.Lines(out.String()) {
 		if len([]rune(line)) > 81 || strings.HasPrefix(line, "!") { // with its end
 			t.Errorf("%d columns: %s", len([]rune(line))-1, line)

@@ -69,7 +69,7 @@ func (c *cli) showChecked(result *config.Result) error {
 			Problems: append([]saltpeter.Problem{}, result.Problems...),
 		})
 	} else {
-		err = c.print("%s", result)
+		c.print("%s", result)
 	}
 	return judged(err, result.OK(), exitInvalidConfig)
 }

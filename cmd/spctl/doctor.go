@@ -40,18 +40,18 @@ func (c *cli) doctorCommand() *cobra.Command {
 
 func (c *cli) doctor(ctx context.Context, cl *client.Client, machines []string) error {
 	answer, err := cl.Doctor(ctx, machines)
-	err = answered(c, answer, err, func(h *api.Health) error { return c.showChecks(h, "WHERE", ": ") })
+	err = answered(c, answer, err, func(h *api.Health) { c.showChecks(h, "WHERE", ": ") })
 	return judged(err, answer.Value.Healthy, exitFailed)
 }
 
 // showChecks lists checks, each with what was found and, behind a sign, what to do.
-func (c *cli) showChecks(h *api.Health, where, sign string) error {
+func (c *cli) showChecks(h *api.Health, where, sign string) {
 	t := &table{head: []string{"LEVEL", "CHECK", where, "FOUND"}}
 	for i := range h.Checks {
 		k := &h.Checks[i]
 		t.row(levelCell(k.Level), k.Check, k.Node+k.Machine, foundText(k, sign)) // never both
 	}
-	return c.show(t)
+	c.show(t)
 }
 
 func levelCell(level string) cell {

@@ -32,7 +32,7 @@ func (c *cli) doctorAll(ctx context.Context, cl *client.Client) error {
 	if c.json() {
 		err = c.printValue(all)
 	} else {
-		err = c.showFaults(&all)
+		c.showFaults(&all)
 	}
 	return judged(err, all.Healthy, exitFailed)
 }
@@ -44,7 +44,7 @@ type fault struct {
 }
 
 // showFaults shows each fault once.
-func (c *cli) showFaults(d *api.Diagnosis) error {
+func (c *cli) showFaults(d *api.Diagnosis) {
 	ill := make(map[string]bool)
 	t := &table{head: []string{"LEVEL", "CHECK", "WHERE", "FOUND"}}
 	for _, f := range faultsOf(d.Checks) {
@@ -54,11 +54,9 @@ func (c *cli) showFaults(d *api.Diagnosis) error {
 		t.row(levelCell(f.Level), f.Check.Check, f.where(c.format == formatWide), foundText(&f.Check, ": "))
 	}
 	if len(d.Checks) > 0 {
-		if err := c.show(t); err != nil {
-			return err
-		}
+		c.show(t)
 	}
-	return c.print("%s, %d with faults\n", units.Count(d.Machines, "machine"), len(ill))
+	c.print("%s, %d with faults\n", units.Count(d.Machines, "machine"), len(ill))
 }
 
 // spent is how long something took on one machine: on another with the same fault it is something else.

@@ -52,7 +52,8 @@ func (c *cli) events(ctx context.Context, cl *client.Client, want client.EventsA
 		if c.json() {
 			return c.printJSON(e.Raw)
 		}
-		return c.print("%s\n", c.eventLine(&e.Event))
+		c.print("%s\n", c.eventLine(&e.Event))
+		return c.outErr
 	})
 }
 

@@ -100,7 +100,9 @@ func (c *cli) sayStarted(answer client.Answer[api.Run]) error {
 		return c.printJSON(answer.Raw)
 	}
 	if c.quiet || c.format == formatName {
-		return c.print("%s\n", printable(answer.Value.ID))
+		c.print("%s\n", printable(answer.Value.ID))
+	} else {
+		c.print("started %s; see: spctl logs -f %s\n", printable(answer.Value.ID), quote(answer.Value.ID))
 	}
-	return c.print("started %s; see: spctl logs -f %s\n", printable(answer.Value.ID), quote(answer.Value.ID))
+	return nil
 }

@@ -191,7 +191,8 @@ func (c *cli) showExplanation(f explainFlags, e *cronexpr.Explanation) error {
 		c.say("%s %s\n", c.paint(yellow, "warning:"), printable(w))
 	}
 	if e.Never {
-		return c.print("never due any more\n")
+		c.print("never due any more\n")
+		return nil
 	}
 	loc, err := cronexpr.LoadLocation(f.Zone)
 	if err != nil {
@@ -212,9 +213,7 @@ func (c *cli) showExplanation(f explainFlags, e *cronexpr.Explanation) error {
 			t.row(at.In(loc).Format(shown), in)
 		}
 	}
-	if err := c.show(t); err != nil {
-		return err
-	}
+	c.show(t)
 	where := ""
 	if apart { // a day there isn't the same day here
 		where = " in " + zone
@@ -223,9 +222,7 @@ func (c *cli) showExplanation(f explainFlags, e *cronexpr.Explanation) error {
 		if off.Rhythm() {
 			continue
 		}
-		if err := c.print("not on %s%s: %s\n", off.Day, where, printable(off.For)); err != nil {
-			return err
-		}
+		c.print("not on %s%s: %s\n", off.Day, where, printable(off.For))
 	}
 	return nil
 }

@@ -20,10 +20,9 @@ func (c *cli) helpCommand(root *cobra.Command) *cobra.Command {
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				if err := root.Help(); err != nil {
-					return err
-				}
-				return c.print("\nTopics of the manual, for spctl help TOPIC: %s\n", strings.Join(topics(), ", "))
+				err := root.Help()
+				cmd.Printf("\nTopics of the manual, for spctl help TOPIC: %s\n", strings.Join(topics(), ", "))
+				return err
 			}
 			if found, rest, err := root.Find(args); err == nil && found != root && len(rest) == 0 {
 				return found.Help()
@@ -54,7 +53,8 @@ func (c *cli) showPage(topic string, known []string) error {
 	if err != nil {
 		return usage("there is no command or topic %q", topic).WithHint("%s", meant(suggest.Nearest(topic, known), "see: spctl help"))
 	}
-	return c.print("%s", readable(string(text), c.colored()))
+	c.print("%s", readable(string(text), c.colored()))
+	return nil
 }
 
 var (

@@ -224,7 +224,8 @@ func (c *cli) writeJobs(dir string, jobs []crontab.Job) error {
 			return err
 		}
 		if path == "" {
-			return c.print("%s", text)
+			c.print("%s", text)
+			return c.outErr
 		}
 		if _, err := os.Lstat(path); err == nil {
 			return saltpeter.Errorf(saltpeter.CodeConflict, "%s is there already: nothing was written", path).WithHint("move it away, or write into another directory")

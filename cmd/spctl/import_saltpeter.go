@@ -40,11 +40,11 @@ func (c *cli) importSaltpeterCommand() *cobra.Command {
 
 func (c *cli) judgeFiles(r *config.Result) error {
 	jobs, rest := c.judge(r)
-	show := func() error { return c.showJudged(jobs, rest) }
 	if c.json() {
-		show = func() error { return c.printValue(map[string]any{"jobs": jobs, "problems": rest}) }
+		return judged(c.printValue(map[string]any{"jobs": jobs, "problems": rest}), r.OK(), exitInvalidConfig)
 	}
-	return judged(show(), r.OK(), exitInvalidConfig)
+	c.showJudged(jobs, rest)
+	return judged(nil, r.OK(), exitInvalidConfig)
 }
 
 // judge sorts what was found by job. What concerns none is the rest.
@@ -71,7 +71,7 @@ func (c *cli) judge(r *config.Result) (jobs []judgedJob, rest []saltpeter.Proble
 	return jobs, rest
 }
 
-func (c *cli) showJudged(jobs []judgedJob, rest []saltpeter.Problem) error {
+func (c *cli) showJudged(jobs []judgedJob, rest []saltpeter.Problem) {
 	counts := map[string]int{}
 	var b strings.Builder
 	for _, j := range jobs {
@@ -87,7 +87,7 @@ func (c *cli) showJudged(jobs []judgedJob, rest []saltpeter.Problem) error {
 		fmt.Fprintf(&b, "%s\n", printable(p.String()))
 	}
 	fmt.Fprintf(&b, "%s: %d as before, %d different, %d refused\n", units.Count(len(jobs), "job"), counts["as before"], counts["different"], counts["refused"])
-	return c.print("%s", b.String())
+	c.print("%s", b.String())
 }
 
 // startsText lists instants, a date only where it changes.

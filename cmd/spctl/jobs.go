@@ -44,12 +44,9 @@ func (c *cli) jobsCommand() *cobra.Command {
 			return saltpeter.Errorf(saltpeter.CodeNotFound, "%s has %q in its name", which, args[0]).
 				WithHint("%s", meant(suggest.Nearest(args[0], append(commandNames(cmd), allJobs(ctx, cl)...)), "see: spctl jobs, spctl jobs --help"))
 		}
-		return listed(c, jobs, nil, "no jobs", func(jobs []api.Job) error {
-			if err := c.showJobs(jobs); err != nil {
-				return err
-			}
+		return listed(c, jobs, nil, "no jobs", func(jobs []api.Job) {
+			c.showJobs(jobs)
 			c.sayHeld(ctx, cl, jobs)
-			return nil
 		})
 	})
 	cmd.Flags().StringVar(&group, "group", "", "only the jobs of this group")
@@ -73,7 +70,7 @@ func jobsNamed(ctx context.Context, cl *client.Client, query url.Values, text []
 	return all.Where(func(j *api.Job) bool { return api.HasText(j.Name, text[0]) }), err
 }
 
-func (c *cli) showJobs(jobs []api.Job) error {
+func (c *cli) showJobs(jobs []api.Job) {
 	t := &table{head: []string{"JOB", "GROUP", "SCHEDULE", "LAST", "TOOK", "RESULT", "NEXT", "TARGETS", "COMMAND"}, more: 2}
 	for i := range jobs {
 		j := &jobs[i]
@@ -86,7 +83,7 @@ func (c *cli) showJobs(jobs []api.Job) error {
 		}
 		t.row(j.Name, j.Group, j.Schedule.Words, last, span, result, c.next(j), targetsLine(j), j.Command)
 	}
-	return c.show(t)
+	c.show(t)
 }
 
 // next tells when a job is due, or why it is not.
@@ -150,18 +147,15 @@ func (c *cli) jobsShowCommand() *cobra.Command {
 		Args:  exactly("JOB"),
 		RunE: c.asking(func(ctx context.Context, cl *client.Client, args []string) error {
 			answer, err := cl.Job(ctx, args[0])
-			return answered(c, answer, missingJob(ctx, cl, args[0], err), func(j *api.Job) error {
-				if err := c.showJob(j); err != nil {
-					return err
-				}
+			return answered(c, answer, missingJob(ctx, cl, args[0], err), func(j *api.Job) {
+				c.showJob(j)
 				c.sayHeld(ctx, cl, []api.Job{*j})
-				return nil
 			})
 		}),
 	}, (*cli).jobNames)
 }
 
-func (c *cli) showJob(j *api.Job) error {
+func (c *cli) showJob(j *api.Job) {
 	last := "-"
 	if j.LastRun != nil {
 		last = j.LastRun.ID + " " + c.result(j.LastRun).text + " " + c.when(j.LastRun.Claimed)
@@ -185,7 +179,7 @@ func (c *cli) showJob(j *api.Job) error {
 	if j.HeartbeatURL != "" {
 		heartbeat = api.Masked(j.HeartbeatURL) + " after each success"
 	}
-	return c.sheet([][2]string{
+	c.sheet([][2]string{
 		{"Job", j.Name}, {"Group", j.Group},
 		{"Schedule", scheduleText(&j.Schedule)},
 		{"Next", next},
@@ -279,14 +273,11 @@ func targetsLine(j *api.Job) string {
 }
 
 // sheet writes names and values under each other; what is empty is left out.
-func (c *cli) sheet(lines [][2]string) error {
+func (c *cli) sheet(lines [][2]string) {
 	for _, l := range lines {
 		if l[1] == "" {
 			continue
 		}
-		if err := c.print("%s %s\n", c.paint(faint, fmt.Sprintf("%-10s", l[0])), printable(l[1])); err != nil {
-			return err
-		}
+		c.print("%s %s\n", c.paint(faint, fmt.Sprintf("%-10s", l[0])), printable(l[1]))
 	}
-	return nil
 }

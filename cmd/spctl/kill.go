@@ -45,11 +45,12 @@ func (c *cli) killCommand() *cobra.Command {
 func (c *cli) kill(ctx context.Context, cl *client.Client, run string, machines []string) error {
 	answer, err := cl.Kill(ctx, run, machines)
 	err = missingMachine(ctx, cl, run, machines, missingRun(ctx, cl, run, err))
-	return answered(c, answer, err, func(k *api.Killed) error {
+	return answered(c, answer, err, func(k *api.Killed) {
 		if k.Killed == 0 { // it had none yet, or waited to be tried again
-			return c.tell("ended %s, which ran on no machine; see: spctl runs show %s\n", printable(run), quote(run))
+			c.tell("ended %s, which ran on no machine; see: spctl runs show %s\n", printable(run), quote(run))
+		} else {
+			c.tell("killing %s of %s; see: spctl runs machines %s\n", units.Count(k.Killed, "machine"), printable(run), quote(run))
 		}
-		return c.tell("killing %s of %s; see: spctl runs machines %s\n", units.Count(k.Killed, "machine"), printable(run), quote(run))
 	})
 }
 

@@ -26,11 +26,12 @@ func (c *cli) knownCommand() *cobra.Command {
 			} else {
 				answer, err = cl.MarkKnown(ctx, args[0], optional(args[1:], ""))
 			}
-			return answered(c, answer, missingJob(ctx, cl, args[0], err), func(*api.KnownJob) error {
+			return answered(c, answer, missingJob(ctx, cl, args[0], err), func(*api.KnownJob) {
 				if off {
-					return c.print("the failure of %s is not marked as known\n", printable(args[0]))
+					c.print("the failure of %s is not marked as known\n", printable(args[0]))
+				} else {
+					c.print("the failure of %s is marked as known until its next success\n", printable(args[0]))
 				}
-				return c.print("the failure of %s is marked as known until its next success\n", printable(args[0]))
 			})
 		}),
 	}

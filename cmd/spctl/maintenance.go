@@ -36,7 +36,7 @@ func (c *cli) maintenance(ctx context.Context, cl *client.Client, _ []string) er
 	return listed(c, windows, err, "no maintenance", c.showWindows)
 }
 
-func (c *cli) showWindows(windows []api.Window) error {
+func (c *cli) showWindows(windows []api.Window) {
 	t := &table{head: []string{"SCOPE", "NAME", "SINCE", "UNTIL", "BY", "REASON"}, name: 1}
 	for i := range windows {
 		w := &windows[i]
@@ -49,7 +49,7 @@ func (c *cli) showWindows(windows []api.Window) error {
 		}
 		t.row(cell{w.Scope, yellow}, w.Name, c.when(w.From), until, by, w.Reason)
 	}
-	return c.show(t)
+	c.show(t)
 }
 
 // scopeFlags say what a maintenance is about.
@@ -207,11 +207,11 @@ func (c *cli) maintenanceOn(cmd *cobra.Command, what, name string, plan client.P
 		if what == "job" {
 			err = missingJob(ctx, cl, name, err)
 		}
-		return answered(c, answer, err, func(m *api.Maintenance) error { return c.showBegun(what, name, m) })
+		return answered(c, answer, err, func(m *api.Maintenance) { c.showBegun(what, name, m) })
 	})
 }
 
-func (c *cli) showBegun(what, name string, m *api.Maintenance) error {
+func (c *cli) showBegun(what, name string, m *api.Maintenance) {
 	state, reason := "ON", ""
 	if m.Planned {
 		state = "PLANNED"
@@ -219,11 +219,8 @@ func (c *cli) showBegun(what, name string, m *api.Maintenance) error {
 	if m.Reason != "" {
 		reason = fmt.Sprintf(" — %q", m.Reason)
 	}
-	if err := c.tell("Maintenance %s for %s %s%s\n", state, covered(what, name), c.until(&m.Window), printable(reason)); err != nil {
-		return err
-	}
+	c.tell("Maintenance %s for %s %s%s\n", state, covered(what, name), c.until(&m.Window), printable(reason))
 	c.sayCovered(what, m)
-	return nil
 }
 
 // sayCovered tells which starts a maintenance takes away, which runs go on, and what may be a typing error.
@@ -267,12 +264,9 @@ func (c *cli) maintenanceOffCommand() *cobra.Command {
 			}
 			return c.ask(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
 				answer, err := cl.MaintenanceOff(ctx, what, name)
-				return answered(c, answer, err, func(l *api.Lifted) error {
-					if err := c.showLifted(what, name, l); err != nil {
-						return err
-					}
+				return answered(c, answer, err, func(l *api.Lifted) {
+					c.showLifted(what, name, l)
 					c.sayRest(ctx, cl, what, l.Active)
-					return nil
 				})
 			})
 		},
@@ -281,7 +275,7 @@ func (c *cli) maintenanceOffCommand() *cobra.Command {
 	return cmd
 }
 
-func (c *cli) showLifted(what, name string, l *api.Lifted) error {
+func (c *cli) showLifted(what, name string, l *api.Lifted) {
 	text := "Maintenance OFF for %s\n"
 	switch {
 	case l.Lifted == 0 && len(l.Active) > 0:
@@ -289,7 +283,7 @@ func (c *cli) showLifted(what, name string, l *api.Lifted) error {
 	case l.Lifted == 0:
 		text = "no maintenance was on for %s\n"
 	}
-	return c.tell(text, covered(what, name))
+	c.tell(text, covered(what, name))
 }
 
 // sayRest tells what still holds: of the same scope, and after that of all jobs any other.

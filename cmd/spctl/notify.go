@@ -37,15 +37,13 @@ func (c *cli) notifications(ctx context.Context, cl *client.Client, _ []string) 
 	return answered(c, answer, err, c.showNotifications)
 }
 
-func (c *cli) showNotifications(n *api.Notifications) error {
+func (c *cli) showNotifications(n *api.Notifications) {
 	for _, h := range n.Heartbeats {
-		if err := c.heed(heartbeatLine(h)); err != nil {
-			return err
-		}
+		c.heed(heartbeatLine(h))
 	}
 	if len(n.Channels) == 0 {
 		c.note("nobody is told of anything: there is no channel in the configuration files; see: spctl help notifications\n")
-		return nil
+		return
 	}
 	t := &table{head: []string{"CHANNEL", "KIND", "TO", "WAITING", "LAST"}}
 	for i := range n.Channels {
@@ -56,15 +54,11 @@ func (c *cli) showNotifications(n *api.Notifications) error {
 		}
 		t.row(ch.Name, ch.Kind, ch.To, waiting, c.when(ch.Last))
 	}
-	if err := c.show(t); err != nil {
-		return err
-	}
+	c.show(t)
 	for i := range n.Channels {
-		if err := c.heed(c.channelWarnings(&n.Channels[i])...); err != nil {
-			return err
-		}
+		c.heed(c.channelWarnings(&n.Channels[i])...)
 	}
-	return c.showTold(n.Recent)
+	c.showTold(n.Recent)
 }
 
 // channelWarnings says what somebody should do about a channel.
@@ -90,14 +84,12 @@ func heartbeatLine(h api.Heartbeat) string {
 }
 
 // showTold lists what was told, and what is to be.
-func (c *cli) showTold(all []api.Notification) error {
+func (c *cli) showTold(all []api.Notification) {
 	if len(all) == 0 {
 		c.note("nothing was told yet\n")
-		return nil
+		return
 	}
-	if err := c.print("\n"); err != nil {
-		return err
-	}
+	c.print("\n")
 	t := &table{head: []string{"TIME", "WHAT", "JOB", "RUN", "TOLD", "WAITS FOR"}}
 	lost := slices.ContainsFunc(all, func(n api.Notification) bool { return len(n.NotTold) > 0 })
 	if lost {
@@ -115,7 +107,7 @@ func (c *cli) showTold(all []api.Notification) error {
 		}
 		t.row(cells...)
 	}
-	return c.show(t)
+	c.show(t)
 }
 
 func (c *cli) testChannel(ctx context.Context, cl *client.Client, args []string) error {
@@ -130,6 +122,6 @@ func (c *cli) testChannel(ctx context.Context, cl *client.Client, args []string)
 			good = false
 		}
 	}
-	err = answered(c, answer, err, func(*api.ChannelTested) error { return c.show(t) })
+	err = answered(c, answer, err, func(*api.ChannelTested) { c.show(t) })
 	return judged(err, good, exitFailed)
 }

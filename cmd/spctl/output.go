@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"io"
 	"os"
 	"slices"
 	"strings"
@@ -70,11 +69,10 @@ func plainStyle(n *yaml.Node) {
 }
 
 // tell writes to standard output what was done. Nobody needs it who gave --quiet, or wants names alone.
-func (c *cli) tell(format string, args ...any) error {
-	if c.quiet || c.format == formatName {
-		return nil
+func (c *cli) tell(format string, args ...any) {
+	if !c.quiet && c.format != formatName {
+		c.print(format, args...)
 	}
-	return c.print(format, args...)
 }
 
 // note writes a remark to standard error, if --quiet was not given.
@@ -85,25 +83,22 @@ func (c *cli) note(format string, args ...any) {
 }
 
 // heed writes what somebody should look at, a line each.
-func (c *cli) heed(remarks ...string) error {
+func (c *cli) heed(remarks ...string) {
 	for _, remark := range remarks {
-		if err := c.print("%s\n", c.paint(yellow, "! "+printable(remark))); err != nil {
-			return err
-		}
+		c.print("%s\n", c.paint(yellow, "! "+printable(remark)))
 	}
-	return nil
 }
 
 // printSecret writes what nobody else may read. A file that the shell has made for it is readable by everybody, as a rule.
 func (c *cli) printSecret(text string) error {
 	f, _ := c.out.(*os.File)
 	info, err := f.Stat() // an error where it is no file
-	if err != nil || !info.Mode().IsRegular() {
-		return c.print("%s", text)
+	regular := err == nil && info.Mode().IsRegular()
+	if regular {
+		c.closeFile(f, info)
 	}
-	c.closeFile(f, info)
-	if err := c.print("%s", text); err != nil {
-		return err
+	if c.print("%s", text); c.outErr != nil || !regular {
+		return c.outErr
 	}
 	if err := f.Sync(); err != nil { // some file systems tell only now that they are full
 		return fmt.Errorf("write to standard output: %w", err)
@@ -120,14 +115,4 @@ func (c *cli) closeFile(f *os.File, info os.FileInfo) {
 		return
 	}
 	c.note("the file is yours alone now (mode 0600)\n")
-}
-
-// terminalWriter keeps what is written from steering the terminal.
-type terminalWriter struct{ to io.Writer }
-
-func (t terminalWriter) Write(p []byte) (int, error) {
-	if _, err := io.WriteString(t.to, cleanText(string(p))); err != nil {
-		return 0, err
-	}
-	return len(p), nil
 }

@@ -23,8 +23,8 @@ func (c *cli) pauseCommand() *cobra.Command {
 				return err
 			}
 			answer, err := cl.Pause(ctx, args[0], client.Span{For: d, Reason: reason})
-			return answered(c, answer, missingJob(ctx, cl, args[0], err), func(w *api.Window) error {
-				return c.tell("%s is paused %s; resume it with: spctl jobs resume %s\n", printable(args[0]), c.until(w), quote(args[0]))
+			return answered(c, answer, missingJob(ctx, cl, args[0], err), func(w *api.Window) {
+				c.tell("%s is paused %s; resume it with: spctl jobs resume %s\n", printable(args[0]), c.until(w), quote(args[0]))
 			})
 		}),
 	}
@@ -40,11 +40,12 @@ func (c *cli) resumeCommand() *cobra.Command {
 		Args:  exactly("JOB"),
 		RunE: c.asking(func(ctx context.Context, cl *client.Client, args []string) error {
 			answer, err := cl.Resume(ctx, args[0])
-			return answered(c, answer, missingJob(ctx, cl, args[0], err), func(l *api.Lifted) error {
+			return answered(c, answer, missingJob(ctx, cl, args[0], err), func(l *api.Lifted) {
 				if l.Lifted == 0 {
-					return c.tell("%s was not paused\n", printable(args[0]))
+					c.tell("%s was not paused\n", printable(args[0]))
+				} else {
+					c.tell("%s is resumed\n", printable(args[0]))
 				}
-				return c.tell("%s is resumed\n", printable(args[0]))
 			})
 		}),
 	}, (*cli).jobNames)

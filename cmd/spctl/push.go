@@ -73,15 +73,16 @@ func (c *cli) push(ctx context.Context, p push) error {
 		if now := would.Value.Revision; now > 0 {
 			title = fmt.Sprintf("changes to revision %d", now)
 		}
-		if err := c.tellChanges(title, would.Value.Changes, would.Value.Keys); err != nil {
-			return err
+		if c.tellChanges(title, would.Value.Changes, would.Value.Keys); c.outErr != nil {
+			return c.outErr // nobody has seen the changes
 		}
 	}
 	if p.dryRun {
 		if c.json() {
 			return c.printValue(would.Value)
 		}
-		return c.tell("nothing was changed; to put just this into force: spctl config push %s --from %d\n", quote(p.dir), would.Value.Revision)
+		c.tell("nothing was changed; to put just this into force: spctl config push %s --from %d\n", quote(p.dir), would.Value.Revision)
+		return nil
 	}
 	if !p.yes {
 		if err := c.sureToRemove(ctx, would.Value.Changes); err != nil {
@@ -92,8 +93,8 @@ func (c *cli) push(ctx context.Context, p push) error {
 		req.From = would.Value.Revision
 	}
 	got, err := c.sendPush(ctx, req)
-	return answered(c, got, err, func(p *api.ConfigPushed) error {
-		return c.tell("revision %d is in force, with %s; the nodes' own files wait until: spctl config source files\n", p.Revision, units.Count(p.Jobs, "job"))
+	return answered(c, got, err, func(p *api.ConfigPushed) {
+		c.tell("revision %d is in force, with %s; the nodes' own files wait until: spctl config source files\n", p.Revision, units.Count(p.Jobs, "job"))
 	})
 }
 
@@ -106,7 +107,7 @@ func (c *cli) showUnfit(problems []saltpeter.Problem, told *api.ConfigPushed) er
 		}
 		err = c.printValue(told)
 	} else {
-		err = c.print("%snothing was changed: the files have errors\n", config.Format(problems))
+		c.print("%snothing was changed: the files have errors\n", config.Format(problems))
 	}
 	return judged(err, false, exitInvalidConfig)
 }
@@ -123,9 +124,10 @@ func (c *cli) sureToRemove(ctx context.Context, changes *api.ConfigChanges) erro
 const maxChanges = 100
 
 // tellChanges shows what becomes of the configuration that is in force, a line for each job. Keys say what of one changes, where that is known.
-func (c *cli) tellChanges(title string, changes *api.ConfigChanges, keys map[string][]string) error {
+func (c *cli) tellChanges(title string, changes *api.ConfigChanges, keys map[string][]string) {
 	if changes.Empty() {
-		return c.tell("%s: none\n", title)
+		c.tell("%s: none\n", title)
+		return
 	}
 	var lines []string
 	add := func(color, mark string, names ...string) {
@@ -149,5 +151,5 @@ func (c *cli) tellChanges(title string, changes *api.ConfigChanges, keys map[str
 	if more := len(lines) - maxChanges; more > 0 {
 		lines = append(lines[:maxChanges], fmt.Sprintf("and %d more, which -o json lists", more+changes.LeftOut))
 	}
-	return c.tell("%s:\n%s\n", title, strings.Join(lines, "\n"))
+	c.tell("%s:\n%s\n", title, strings.Join(lines, "\n"))
 }

@@ -77,10 +77,8 @@ func (c *cli) showNight(n *night) error {
 	if err := from.UnmarshalJSON([]byte(`"` + n.Since + `"`)); err != nil {
 		return err
 	}
-	if err := c.tell("Since %s: %s ok, %d failed, %d still going on; %s did not run when due\n", c.stamp(from),
-		units.Count(n.OK, "run"), len(n.Failed), len(n.Going), units.Count(len(skippedJobs(n.Skips)), "job")); err != nil {
-		return err
-	}
+	c.tell("Since %s: %s ok, %d failed, %d still going on; %s did not run when due\n", c.stamp(from),
+		units.Count(n.OK, "run"), len(n.Failed), len(n.Going), units.Count(len(skippedJobs(n.Skips)), "job"))
 	for _, part := range []struct {
 		title string
 		runs  []api.Run
@@ -88,20 +86,12 @@ func (c *cli) showNight(n *night) error {
 		if len(part.runs) == 0 {
 			continue
 		}
-		if err := c.tell("\n%s\n", part.title); err != nil {
-			return err
-		}
-		if err := c.showRuns(client.List[api.Run]{Items: part.runs}); err != nil {
-			return err
-		}
+		c.tell("\n%s\n", part.title)
+		c.showRuns(client.List[api.Run]{Items: part.runs})
 	}
 	if len(n.Skips) > 0 {
-		if err := c.tell("\nDid not run\n"); err != nil {
-			return err
-		}
-		if err := c.showAllSkips(n.Skips); err != nil {
-			return err
-		}
+		c.tell("\nDid not run\n")
+		c.showAllSkips(n.Skips)
 	}
 	if job := firstTrouble(n); job != "" {
 		c.note("\nwhy, and what to do: spctl why %s\n", quote(job))
@@ -142,7 +132,7 @@ func (c *cli) machinesCommand() *cobra.Command {
 	}, (*cli).machineNames)
 }
 
-func (c *cli) showFleet(machines []api.FleetMachine) error {
+func (c *cli) showFleet(machines []api.FleetMachine) {
 	t := &table{head: []string{"MACHINE", "HEARD", "LAST RUN", "STATE", "NOTE", "HOST", "WRAPPER"}, more: 2}
 	for _, m := range machines {
 		state := machineState(&api.Machine{State: m.State})
@@ -151,5 +141,5 @@ func (c *cli) showFleet(machines []api.FleetMachine) error {
 		}
 		t.row(m.Machine, c.when(m.Heard), m.Run, state, cell{m.Maintenance, yellow}, m.Host, m.Wrapper)
 	}
-	return c.show(t)
+	c.show(t)
 }

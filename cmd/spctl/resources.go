@@ -22,7 +22,7 @@ func (c *cli) resourcesCommand() *cobra.Command {
 	}
 }
 
-func (c *cli) showResources(all []api.ResourceUse) error {
+func (c *cli) showResources(all []api.ResourceUse) {
 	t := &table{head: []string{"RESOURCE", "USED", "RUN", "MACHINES", "STATE"}}
 	for i := range all {
 		r := &all[i]
@@ -40,5 +40,5 @@ func (c *cli) showResources(all []api.ResourceUse) error {
 			t.row(r.Name, used, p.Run, p.Machines, cell{"waiting", yellow})
 		}
 	}
-	return c.show(t)
+	c.show(t)
 }

@@ -31,16 +31,15 @@ func (c *cli) configReloadCommand() *cobra.Command {
 }
 
 func (c *cli) showReloaded(answer client.Answer[api.Reloaded], err error) error {
-	err = answered(c, answer, err, func(got *api.Reloaded) error {
+	err = answered(c, answer, err, func(got *api.Reloaded) {
 		what := "the files of %s are in force: revision %d, %s, since %s\n"
 		if !got.InForce {
 			what = "the files of %s are not in force: revision %d stays, with %s, since %s\n"
 		}
-		err := c.print("%s"+what, config.Format(got.Problems), printable(got.Node), got.Revision, units.Count(got.Jobs, "job"), c.stamp(got.Since))
-		if err == nil && got.Here != nil {
+		c.print("%s"+what, config.Format(got.Problems), printable(got.Node), got.Revision, units.Count(got.Jobs, "job"), c.stamp(got.Since))
+		if got.Here != nil {
 			c.say("%s\n", c.paint(yellow, "! "+printable(othersHere(got))))
 		}
-		return err
 	})
 	return judged(err, answer.Value.InForce, exitInvalidConfig)
 }
@@ -93,9 +92,8 @@ func (c *cli) history(ctx context.Context, cl *client.Client, limit int) error {
 		}
 		t.row(r.Revision, c.stamp(r.Since), from, r.Jobs, r.Added, r.Changed, r.Removed)
 	}
-	if err := c.show(t); err != nil || list.Next == "" {
-		return err
+	if c.show(t); list.Next != "" {
+		c.say("there are more: --limit\n")
 	}
-	c.say("there are more: --limit\n")
 	return nil
 }

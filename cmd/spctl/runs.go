@@ -94,26 +94,24 @@ func (c *cli) listRuns(ctx context.Context, cl *client.Client, query url.Values,
 	if c.json() {
 		return printList(c, runs)
 	}
-	return c.showRuns(runs)
+	c.showRuns(runs)
+	return nil
 }
 
-func (c *cli) showRuns(runs client.List[api.Run]) error {
+func (c *cli) showRuns(runs client.List[api.Run]) {
 	if len(runs.Items) == 0 {
 		c.note("no runs\n")
-		return nil
+		return
 	}
 	t := &table{head: []string{"RUN", "STARTED", "BY", "TOOK", "RESULT", "NOTE", "GROUP", "BEGAN", "ENDED", "CAUSE", "ORIGIN"}, more: 5}
 	for i := range runs.Items {
 		r := &runs.Items[i]
 		t.row(r.ID, c.when(r.Claimed), r.Actor, c.span(r.Claimed, r.Ended), c.result(r), c.noteOf(r), r.Group, c.stamp(r.Claimed), c.stamp(r.Ended), r.Cause, r.Origin)
 	}
-	if err := c.show(t); err != nil {
-		return err
-	}
+	c.show(t)
 	if runs.Next != "" {
 		c.note("there are more: --limit, or --cursor %s\n", runs.Next)
 	}
-	return nil
 }
 
 func (c *cli) noteOf(r *api.Run) string {
@@ -163,20 +161,20 @@ func (c *cli) runsShowCommand() *cobra.Command {
 		Args:  exactly("RUN"),
 		RunE: c.asking(func(ctx context.Context, cl *client.Client, args []string) error {
 			answer, err := cl.Run(ctx, args[0])
-			return answered(c, answer, missingRun(ctx, cl, args[0], err), func(r *api.Run) error {
+			return answered(c, answer, missingRun(ctx, cl, args[0], err), func(r *api.Run) {
 				waits := ""
 				if !r.Final() {
 					if detail, err := cl.RunGroups(ctx, r.ID); err == nil {
 						waits = detail.Value.WaitsFor
 					}
 				}
-				return c.showRun(r, waits)
+				c.showRun(r, waits)
 			})
 		}),
 	}, (*cli).runNames)
 }
 
-func (c *cli) showRun(r *api.Run, waits string) error {
+func (c *cli) showRun(r *api.Run, waits string) {
 	killed := ""
 	if r.KilledBy != "" {
 		killed = c.stamp(r.Killed) + " by " + r.KilledBy
@@ -185,7 +183,7 @@ func (c *cli) showRun(r *api.Run, waits string) error {
 	if r.Back > 0 {
 		back = units.Count(r.Back, "machine") + " taken for lost, still running the command"
 	}
-	return c.sheet([][2]string{
+	c.sheet([][2]string{
 		{"Run", r.ID}, {"Job", r.Job}, {"State", r.State + okOf(r)}, {"Waits for", waits}, {"Command", r.Command}, {"Why", r.Text},
 		{"Scheduled", c.stamp(r.Scheduled)}, {"Claimed", c.stamp(r.Claimed)}, {"Started", c.stamp(r.Started)}, {"Ended", c.stamp(r.Ended)},
 		{"Took", c.span(r.Claimed, r.Ended)}, {"By", r.Actor + " (" + r.Cause + ", " + r.Origin + ")"}, {"Note", r.Note}, {"Parameters", assignments(r.Parameters)},
@@ -228,14 +226,14 @@ func (c *cli) runsMachinesCommand() *cobra.Command {
 	return c.completing(cmd, (*cli).runNames)
 }
 
-func (c *cli) showMachines(machines []api.Machine) error {
+func (c *cli) showMachines(machines []api.Machine) {
 	t := &table{head: []string{"MACHINE", "STATE", "CODE", "STARTED", "TOOK", "OUTPUT", "REMARK", "BEGAN", "ENDED", "HOST", "WRAPPER"}, more: 4}
 	for i := range machines {
 		m := &machines[i]
 		t.row(m.Machine, machineState(m), known(m.Code, "%d"), c.when(m.Started), c.span(m.Started, m.Ended), size(m.Stored), remark(m),
 			c.stamp(m.Started), c.stamp(m.Ended), m.Host, m.WrapperVersion)
 	}
-	return c.show(t)
+	c.show(t)
 }
 
 // leftOut reports whether a machine in that state took no part.

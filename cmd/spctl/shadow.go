@@ -101,7 +101,8 @@ func (c *cli) compareShadow(ctx context.Context, cl *client.Client, r *shadowRep
 	if c.json() {
 		return c.printValue(out)
 	}
-	return c.showShadow(out)
+	c.showShadow(out)
+	return nil
 }
 
 // oldRecords reads what the other program has written. That may take longer than a node's answers.
@@ -148,7 +149,7 @@ func (c *cli) matchShadow(ctx context.Context, cl *client.Client, r *shadowRepor
 // maxFindings is how many findings are listed.
 const maxFindings = 50
 
-func (c *cli) showShadow(out *compared) error {
+func (c *cli) showShadow(out *compared) {
 	counts, skipped := map[string]int{}, 0
 	for i := range out.Jobs {
 		skipped += out.Jobs[i].Skipped
@@ -160,12 +161,8 @@ func (c *cli) showShadow(out *compared) error {
 	if skipped > 0 {
 		line += fmt.Sprintf(" and left out %d, since the last run went on", skipped)
 	}
-	if err := c.tell("%s.\n%d missed, %d late, %d made twice\n", line, counts[shadow.Missed], counts[shadow.Late], counts[shadow.Twice]); err != nil {
-		return err
-	}
-	if err := c.showTroubled(out); err != nil {
-		return err
-	}
+	c.tell("%s.\n%d missed, %d late, %d made twice\n", line, counts[shadow.Missed], counts[shadow.Late], counts[shadow.Twice])
+	c.showTroubled(out)
 	if n := counts[shadow.Both]; n > 0 {
 		c.note("%s\n", c.paint(red, fmt.Sprintf("! both schedulers made %s: take the files of groups that are taken over away from the other one", units.Count(n, "start"))))
 	}
@@ -175,11 +172,10 @@ func (c *cli) showShadow(out *compared) error {
 	if len(out.Unknown) > 0 {
 		c.note("%s\n", c.paint(yellow, "! it also starts what this cluster does not know: "+printable(strings.Join(out.Unknown, ", "))))
 	}
-	return nil
 }
 
 // showTroubled lists the jobs with findings, and the newest of these.
-func (c *cli) showTroubled(out *compared) error {
+func (c *cli) showTroubled(out *compared) {
 	jobs := &table{head: []string{"JOB", "DUE", "MADE", "SKIPPED", "MISSED", "LATE", "AT MOST", "TWICE"}}
 	var all []shadow.Finding
 	for i := range out.Jobs {
@@ -195,14 +191,10 @@ func (c *cli) showTroubled(out *compared) error {
 		jobs.row(j.Job, j.Due, j.Made, j.Skipped, j.result.Count(shadow.Missed), j.result.Count(shadow.Late), most, j.result.Count(shadow.Twice))
 	}
 	if len(all) == 0 {
-		return nil
+		return
 	}
-	if err := c.tell("\n"); err != nil {
-		return err
-	}
-	if err := c.show(jobs); err != nil {
-		return err
-	}
+	c.tell("\n")
+	c.show(jobs)
 	slices.SortStableFunc(all, func(a, b shadow.Finding) int { return b.Last.Compare(a.Last) })
 	times := &table{head: []string{"JOB", "WHAT", "TIMES", "FIRST", "LAST"}}
 	for _, f := range all[:min(len(all), maxFindings)] {
@@ -212,16 +204,11 @@ func (c *cli) showTroubled(out *compared) error {
 		}
 		times.row(f.Job, what, fmt.Sprint(f.Times), c.clock(api.TimeOf(f.First)), c.clock(api.TimeOf(f.Last)))
 	}
-	if err := c.tell("\n"); err != nil {
-		return err
-	}
-	if err := c.show(times); err != nil {
-		return err
-	}
+	c.tell("\n")
+	c.show(times)
 	if left := len(all) - maxFindings; left > 0 {
 		c.note("and %d older ones: -o json has all\n", left)
 	}
-	return nil
 }
 
 // shadowLine says who starts the jobs.

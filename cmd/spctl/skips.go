@@ -49,20 +49,20 @@ func (c *cli) allSkips(ctx context.Context, cl *client.Client, jobs []string, gr
 	return listed(c, skips, nil, "nothing was skipped", c.showAllSkips)
 }
 
-func (c *cli) showAllSkips(skips []api.JobSkip) error {
+func (c *cli) showAllSkips(skips []api.JobSkip) {
 	t := &table{head: []string{"JOB", "REASON", "TIMES", "FIRST", "LAST", "DETAIL"}}
 	for i := range skips {
 		s := &skips[i]
 		t.row(s.Job, cell{s.Reason, yellow}, s.Count, c.clock(s.First), c.clock(s.Last), s.Detail)
 	}
-	return c.show(t)
+	c.show(t)
 }
 
-func (c *cli) showSkips(skips []api.Skip) error {
+func (c *cli) showSkips(skips []api.Skip) {
 	t := &table{head: []string{"REASON", "TICKS", "FIRST", "LAST", "DETAIL"}}
 	for i := range skips {
 		s := &skips[i]
 		t.row(cell{s.Reason, yellow}, s.Count, c.stamp(s.First), c.stamp(s.Last), s.Detail)
 	}
-	return c.show(t)
+	c.show(t)
 }

@@ -71,12 +71,12 @@ type backupInfo struct {
 	Totals backup.Totals `json:"totals"`
 }
 
-func (c *cli) showBackup(begin string, b saved) error {
+func (c *cli) showBackup(begin string, b saved) {
 	output := "without output"
 	if b.about.Output {
 		output = "output " + size(b.totals.Output)
 	}
-	return c.print("%s %s, index %d, term %d, %s, %s, %s, %s, sha256 %s\n", printable(begin), size(b.bytes), b.about.Index, b.about.Term,
+	c.print("%s %s, index %d, term %d, %s, %s, %s, %s, sha256 %s\n", printable(begin), size(b.bytes), b.about.Index, b.about.Term,
 		units.Count(b.about.Jobs, "job"), units.Count(b.about.Runs, "run"), units.Count(b.about.Targets, "machine"), output, b.totals.SHA256)
 }
 
@@ -89,12 +89,10 @@ func (c *cli) inspect(ctx context.Context, path string) error {
 	if c.json() {
 		return c.printValue(backupInfo{path, about, got.totals})
 	}
-	err = c.print("Cluster   %s, epoch %d\nSaved     %s on %s (version %s)\n", printable(about.Cluster), about.Epoch,
+	c.print("Cluster   %s, epoch %d\nSaved     %s on %s (version %s)\n", printable(about.Cluster), about.Epoch,
 		c.stamp(api.Time(about.Created)), printable(about.Node), printable(about.Program))
-	if err != nil {
-		return err
-	}
-	return c.showBackup("Holds    ", got)
+	c.showBackup("Holds    ", got)
+	return nil
 }
 
 func explainBackup(path string, err error) error {
@@ -173,7 +171,7 @@ func (c *cli) restore(ctx context.Context, cl *client.Client, file *os.File, abo
 	return answered(c, answer, err, c.showRestored)
 }
 
-func (c *cli) showRestored(r *api.Restored) error {
+func (c *cli) showRestored(r *api.Restored) {
 	text := fmt.Sprintf("restored on %d/%d nodes (epoch %d, index %d); maintenance is ON so nothing starts. Check, then: spctl maintenance off --all\n", r.Reached, r.Members, r.Epoch, r.Index)
 	if r.Ended > 0 {
 		text += fmt.Sprintf("machines that were unfinished in the backup ended as 253 (restored): %d\n", r.Ended)
@@ -184,7 +182,7 @@ func (c *cli) showRestored(r *api.Restored) error {
 	if r.Reached < r.Members {
 		text += "the other nodes restore when they are back\n"
 	}
-	return c.print("%s", text)
+	c.print("%s", text)
 }
 
 func sendBackup(ctx context.Context, cl *client.Client, f *os.File, dry, foreign bool) (client.Answer[api.Restored], error) {

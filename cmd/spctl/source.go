@@ -40,17 +40,16 @@ func (c *cli) source(ctx context.Context, cl *client.Client, _ []string) error {
 	return answered(c, answer, err, c.showSource)
 }
 
-func (c *cli) showSource(s *api.ConfigSource) error {
+func (c *cli) showSource(s *api.ConfigSource) {
 	if s.Revision == 0 {
-		return c.print("no configuration is in force yet\n")
+		c.print("no configuration is in force yet\n")
+		return
 	}
 	whose := "the files of " + s.Actor
 	if s.Source == api.SourcePushed {
 		whose = "pushed by " + s.Actor
 	}
-	if err := c.print("revision %d: %s, with %s, since %s\n", s.Revision, printable(whose), units.Count(s.Jobs, "job"), c.stamp(s.Since)); err != nil {
-		return err
-	}
+	c.print("revision %d: %s, with %s, since %s\n", s.Revision, printable(whose), units.Count(s.Jobs, "job"), c.stamp(s.Since))
 	var others []string
 	for _, n := range s.Nodes {
 		if n.Same != nil && !*n.Same {
@@ -58,14 +57,11 @@ func (c *cli) showSource(s *api.ConfigSource) error {
 		}
 	}
 	if len(others) > 0 {
-		if err := c.heed(strings.Join(others, ", ") + ": other files than what is in force"); err != nil {
-			return err
-		}
+		c.heed(strings.Join(others, ", ") + ": other files than what is in force")
 	}
 	if s.Source == api.SourcePushed {
-		return c.print("the nodes' own files wait until: spctl config source files\n")
+		c.print("the nodes' own files wait until: spctl config source files\n")
 	}
-	return nil
 }
 
 // useFiles looks first, so that whoever sits at a terminal sees what goes.
@@ -77,8 +73,8 @@ func (c *cli) useFiles(ctx context.Context, dryRun, yes bool) error {
 	got := &would.Value
 	broken := got.Changes == nil && !got.InForce
 	if got.Changes != nil && !c.json() {
-		if err := c.tellChanges(fmt.Sprintf("changes to revision %d by the files of %s, which leads", got.Revision, printable(got.Node)), got.Changes, nil); err != nil {
-			return err
+		if c.tellChanges(fmt.Sprintf("changes to revision %d by the files of %s, which leads", got.Revision, printable(got.Node)), got.Changes, nil); c.outErr != nil {
+			return c.outErr // nobody has seen the changes
 		}
 		if len(got.Others) > 0 {
 			c.note("%s\n", c.paint(yellow, "! "+printable(strings.Join(got.Others, ", "))+": other files than "+printable(got.Node)))
@@ -97,12 +93,12 @@ func (c *cli) useFiles(ctx context.Context, dryRun, yes bool) error {
 
 // showDryFiles ends a command that changes nothing, as that was wanted or the files are broken.
 func (c *cli) showDryFiles(would client.Answer[api.Reloaded], broken bool) error {
-	err := answered(c, would, nil, func(got *api.Reloaded) error {
+	err := answered(c, would, nil, func(got *api.Reloaded) {
 		text := "nothing was changed"
 		if broken {
 			text += fmt.Sprintf(": the files of %s, which leads, have errors", printable(got.Node))
 		}
-		return c.print("%s%s\n", config.Format(got.Problems), text)
+		c.print("%s%s\n", config.Format(got.Problems), text)
 	})
 	return judged(err, !broken, exitInvalidConfig)
 }

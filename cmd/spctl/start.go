@@ -247,7 +247,7 @@ func (c *cli) awaitRetry(ctx context.Context, cl *client.Client, run client.Answ
 
 // leave tells, when the following ends before the run, that the run does not.
 func (c *cli) leave(run string, err error) error {
-	if !c.json() && (isCanceled(err) || errors.Is(err, context.DeadlineExceeded) || saltpeter.CodeOf(err) == saltpeter.CodeTimeout) {
+	if !c.json() && (errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || saltpeter.CodeOf(err) == saltpeter.CodeTimeout) {
 		c.say("the run goes on; kill it with: spctl kill %s\n", quote(run))
 	}
 	return err

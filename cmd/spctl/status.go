@@ -30,7 +30,7 @@ func (c *cli) status(ctx context.Context, cl *client.Client, _ []string) error {
 	return judged(err, good, exitFailed)
 }
 
-func (c *cli) showStatus(s *api.Status) error {
+func (c *cli) showStatus(s *api.Status) {
 	var b strings.Builder
 	line := func(name, format string, args ...any) {
 		fmt.Fprintf(&b, "%s %s\n", c.paint(faint, fmt.Sprintf("%-11s", name)), printable(fmt.Sprintf(format, args...)))
@@ -60,15 +60,11 @@ func (c *cli) showStatus(s *api.Status) error {
 	for i := range s.Readers {
 		line("Documents", "%s", c.readerLine(&s.Readers[i]))
 	}
-	if err := c.print("%s", b.String()); err != nil {
-		return err
-	}
+	c.print("%s", b.String())
 	if len(s.Cluster.Members) > 1 {
-		if err := c.showMembers(s); err != nil {
-			return err
-		}
+		c.showMembers(s)
 	}
-	return c.showWarnings(s)
+	c.showWarnings(s)
 }
 
 func (c *cli) lastRun(r *api.Run) string {
@@ -88,13 +84,13 @@ func (c *cli) configLine(i *api.ConfigInfo) string {
 	return fmt.Sprintf("revision %d · since %s · from %s", i.Revision, c.when(i.Since), i.Actor)
 }
 
-func (c *cli) showMembers(s *api.Status) error {
+func (c *cli) showMembers(s *api.Status) {
 	t := &table{head: []string{"NODE", "ROLE", "VOTER", "ADDRESS", "VERSION"}}
 	for i := range s.Cluster.Members {
 		m := &s.Cluster.Members[i]
 		t.row(m.Name, seenRole(s, m), yes(m.Voter), m.Address, m.Version)
 	}
-	return c.show(t)
+	c.show(t)
 }
 
 // seenRole gives what a member is as far as the node knows without asking it; of one that it has not heard of that is nothing.
@@ -119,7 +115,7 @@ const (
 )
 
 // showWarnings says what somebody should look at.
-func (c *cli) showWarnings(s *api.Status) error {
+func (c *cli) showWarnings(s *api.Status) {
 	var lines []cell
 	add := func(color, format string, args ...any) {
 		lines = append(lines, cell{fmt.Sprintf(format, args...), color})
@@ -197,11 +193,8 @@ func (c *cli) showWarnings(s *api.Status) error {
 		if l.color == plain { // a next step, no fault
 			mark = "→ "
 		}
-		if err := c.print("%s\n", c.paint(l.color, mark+printable(l.text))); err != nil {
-			return err
-		}
+		c.print("%s\n", c.paint(l.color, mark+printable(l.text)))
 	}
-	return nil
 }
 
 // windowLines tells maintenances, a line each.

@@ -31,20 +31,16 @@ func (c *cli) targetsCommand() *cobra.Command {
 	return c.completing(cmd, (*cli).jobNames)
 }
 
-func (c *cli) showTargets(t *api.JobTargets) error {
+func (c *cli) showTargets(t *api.JobTargets) {
 	if len(t.Machines) > 0 {
-		if err := c.show(targetTable(t)); err != nil {
-			return err
-		}
+		c.show(targetTable(t))
 	}
-	if err := c.print("%s\n", printable(targetSummary(t))); err != nil {
-		return err
-	}
+	c.print("%s\n", printable(targetSummary(t)))
 	remarks := slices.Clone(t.Failed)
 	if t.Maintenance != "" {
 		remarks = append(remarks, "the job does not start now: "+t.Maintenance)
 	}
-	return c.heed(remarks...)
+	c.heed(remarks...)
 }
 
 // targetTable lists the machines; a column that says nothing is left out.

@@ -105,9 +105,10 @@ func (t *table) row(cells ...any) {
 }
 
 // show writes the table.
-func (c *cli) show(t *table) error {
+func (c *cli) show(t *table) {
 	if c.format == formatName {
-		return c.showNames(t)
+		c.showNames(t)
+		return
 	}
 	if t.more > 0 && c.format != formatWide {
 		t.head = t.head[:len(t.head)-t.more]
@@ -145,16 +146,13 @@ func (c *cli) show(t *table) error {
 	for _, row := range t.rows {
 		line(row)
 	}
-	return c.print("%s", b.String())
+	c.print("%s", b.String())
 }
 
-func (c *cli) showNames(t *table) error {
+func (c *cli) showNames(t *table) {
 	for _, row := range t.rows {
-		if err := c.print("%s\n", row[t.name].text); err != nil {
-			return err
-		}
+		c.print("%s\n", row[t.name].text)
 	}
-	return nil
 }
 
 // widths gives how wide each column wants to be.

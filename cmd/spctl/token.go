@@ -48,7 +48,7 @@ func (c *cli) whoamiCommand() *cobra.Command {
 		Use: "whoami", Short: "Show as whom the node takes you, and your role", Args: exactly(),
 		RunE: c.asking(func(ctx context.Context, cl *client.Client, _ []string) error {
 			answer, err := cl.Whoami(ctx)
-			return answered(c, answer, err, func(w *api.Whoami) error { return c.print("%s, role %s (%s)\n", printable(w.Name), w.Role, w.How) })
+			return answered(c, answer, err, func(w *api.Whoami) { c.print("%s, role %s (%s)\n", printable(w.Name), w.Role, w.How) })
 		}),
 	}
 }
@@ -58,7 +58,7 @@ func (c *cli) listTokens(ctx context.Context, cl *client.Client, all bool) error
 	return listed(c, tokens, err, "no tokens", c.showTokens)
 }
 
-func (c *cli) showTokens(tokens []api.Token) error {
+func (c *cli) showTokens(tokens []api.Token) {
 	t := &table{head: []string{"NAME", "ROLE", "STATE", "CREATED", "BY", "EXPIRES"}}
 	for _, one := range tokens {
 		state, expires := cell{one.State, plain}, "never"
@@ -70,7 +70,7 @@ func (c *cli) showTokens(tokens []api.Token) error {
 		}
 		t.row(one.Name, one.Role, state, c.when(one.Created), one.Actor, expires)
 	}
-	return c.show(t)
+	c.show(t)
 }
 
 func (c *cli) tokenCreateCommand() *cobra.Command {
@@ -136,7 +136,7 @@ func (c *cli) handOut(answer client.Answer[api.Token]) error {
 func (c *cli) revokeTokens(ctx context.Context, cl *client.Client, names []string) error {
 	for _, name := range names {
 		answer, err := cl.RevokeToken(ctx, name)
-		err = answered(c, answer, err, func(t *api.Token) error { return c.print("token %s (%s) is revoked\n", printable(t.Name), t.Role) })
+		err = answered(c, answer, err, func(t *api.Token) { c.print("token %s (%s) is revoked\n", printable(t.Name), t.Role) })
 		if err != nil {
 			return err
 		}

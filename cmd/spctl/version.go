@@ -42,9 +42,11 @@ func (c *cli) versionCommand() *cobra.Command {
 				return c.printValue(v)
 			}
 			if err != nil {
-				return c.print("spctl %s\nnode  unknown: %s\n", v.Version, printable(err.Error()))
+				c.print("spctl %s\nnode  unknown: %s\n", v.Version, printable(err.Error()))
+			} else {
+				c.print("spctl %s\nnode  %s\n", v.Version, printable(v.Node.Version))
 			}
-			return c.print("spctl %s\nnode  %s\n", v.Version, printable(v.Node.Version))
+			return nil
 		},
 	}
 }

@@ -105,7 +105,8 @@ func (c *cli) why(ctx context.Context, cl *client.Client, name, at string) error
 	if c.json() {
 		return c.printValue(s)
 	}
-	return c.tellStory(ctx, cl, &s, due)
+	c.tellStory(ctx, cl, &s, due)
+	return nil
 }
 
 // dayOff says when a job is due from a time on, and why not on the day itself where its schedule has that.
@@ -178,7 +179,7 @@ func (c *cli) lastStart(ctx context.Context, cl *client.Client, job string, due 
 	return run, skip, nil
 }
 
-func (c *cli) tellStory(ctx context.Context, cl *client.Client, s *story, due moment) error {
+func (c *cli) tellStory(ctx context.Context, cl *client.Client, s *story, due moment) {
 	j := &s.Job
 	lines := []string{fmt.Sprintf("%s is due %s; next: %s", j.Name, j.Schedule.Words, c.next(j).text)}
 	switch {
@@ -201,12 +202,9 @@ func (c *cli) tellStory(ctx context.Context, cl *client.Client, s *story, due mo
 		lines = append(append(lines, "it has failed on "+someNames(j.FailsOn)+", and not succeeded there since:"), c.runStory(s.Failed)...)
 	}
 	for _, line := range lines {
-		if err := c.print("%s\n", printable(line)); err != nil {
-			return err
-		}
+		c.print("%s\n", printable(line))
 	}
 	c.sayHeld(ctx, cl, []api.Job{*j})
-	return nil
 }
 
 // reasons say what to do about a start that was skipped.
