@@ -49,19 +49,11 @@ func (c *cli) showChecks(h *api.Health, where, sign string) {
 	t := &table{head: []string{"LEVEL", "CHECK", where, "FOUND"}}
 	for i := range h.Checks {
 		k := &h.Checks[i]
-		t.row(levelCell(k.Level), k.Check, k.Node+k.Machine, foundText(k, sign)) // never both
+		t.row(levelCell(k.Level), k.Check, k.Node+k.Machine, joined(sign, k.Text, k.Hint)) // never both
 	}
 	c.show(t)
 }
 
 func levelCell(level string) cell {
 	return cell{level, map[string]string{api.LevelOK: green, api.LevelWarn: yellow, api.LevelFail: red}[level]}
-}
-
-// foundText says what was found, and what to do.
-func foundText(k *api.Check, sign string) string {
-	if k.Hint == "" {
-		return k.Text
-	}
-	return k.Text + sign + k.Hint
 }

@@ -51,7 +51,7 @@ func (c *cli) showFaults(d *api.Diagnosis) {
 		for _, m := range f.machines {
 			ill[m] = true
 		}
-		t.row(levelCell(f.Level), f.Check.Check, f.where(c.format == formatWide), foundText(&f.Check, ": "))
+		t.row(levelCell(f.Level), f.Check.Check, f.where(c.format == formatWide), joined(": ", f.Text, f.Hint))
 	}
 	if len(d.Checks) > 0 {
 		c.show(t)

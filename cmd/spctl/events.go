@@ -1,9 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -59,31 +59,18 @@ func (c *cli) events(ctx context.Context, cl *client.Client, want client.EventsA
 
 // eventLine says what an event tells.
 func (c *cli) eventLine(e *api.Event) string {
-	var about []string
-	add := func(text string) {
-		if text != "" {
-			about = append(about, printable(text))
-		}
-	}
-	if e.Run != "" {
-		add(e.Run)
-	} else {
-		add(e.Job)
-	}
-	add(e.Machine)
-	add(e.State)
+	about := []string{cmp.Or(e.Run, e.Job), e.Machine, e.State}
 	if e.Code != nil {
-		add(fmt.Sprintf("code %d", *e.Code))
+		about = append(about, fmt.Sprintf("code %d", *e.Code))
 	}
 	if e.OK != nil && e.Counted != nil {
-		add(fmt.Sprintf("%d/%d", *e.OK, *e.Counted))
+		about = append(about, fmt.Sprintf("%d/%d", *e.OK, *e.Counted))
 	}
 	if e.Again {
-		add("(after a presumed result)")
+		about = append(about, "(after a presumed result)")
 	}
 	if e.Actor != "" {
-		add("by " + e.Actor)
+		about = append(about, "by "+e.Actor)
 	}
-	add(e.Text)
-	return fmt.Sprintf("%-9s %s  %-19s %s", e.ID, c.stamp(e.Time), e.Type, strings.Join(about, "  "))
+	return fmt.Sprintf("%-9s %s  %-19s %s", e.ID, c.stamp(e.Time), e.Type, printable(joined("  ", append(about, e.Text)...)))
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/suggest"
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
@@ -115,13 +116,7 @@ func (c *cli) showRuns(runs client.List[api.Run]) {
 }
 
 func (c *cli) noteOf(r *api.Run) string {
-	var parts []string
-	for _, part := range []string{r.Command, r.Note, cmp.Or(r.Text, countsLine(r)), c.retryOf(r)} {
-		if part != "" {
-			parts = append(parts, part)
-		}
-	}
-	return strings.Join(parts, " · ")
+	return joined(" · ", r.Command, r.Note, cmp.Or(r.Text, countsLine(r)), c.retryOf(r))
 }
 
 // countsLine says how a run failed, where that was otherwise than by its command's exit code.
@@ -298,5 +293,5 @@ func missingRun(ctx context.Context, cl *client.Client, id string, err error) er
 	if _, unknown := cl.Job(ctx, job); unknown == nil {
 		return saltpeter.Errorf(saltpeter.CodeNotFound, "job %s has not run yet", job).WithHint("start it with: spctl start %s --follow", quote(job))
 	}
-	return e.WithHint("%s", meant(nearestJob(ctx, cl, job), "see: spctl runs"))
+	return e.WithHint("%s", meant(suggest.Nearest(job, allJobs(ctx, cl)), "see: spctl runs"))
 }

@@ -263,12 +263,6 @@ func (c *cli) sayEnd(r *api.Run) {
 	if n := r.Counts["counted"]; n > 0 {
 		text = fmt.Sprintf("%s: %d of %d succeeded", r.State, r.Counts["ok"], n)
 	}
-	if r.Text != "" {
-		text += " — " + r.Text
-	}
-	text += " in " + c.span(r.Claimed, r.Ended)
-	if retry := c.retryOf(r); retry != "" {
-		text += "; " + retry
-	}
-	c.say("%s %s\n", mark, printable(text))
+	text = joined(" — ", text, r.Text) + " in " + c.span(r.Claimed, r.Ended)
+	c.say("%s %s\n", mark, printable(joined("; ", text, c.retryOf(r))))
 }

@@ -48,11 +48,8 @@ func (c *cli) showStatus(s *api.Status) {
 	line("Jobs", "%d · %d paused", s.Jobs.Total, s.Jobs.Paused)
 	line("Runs", "%d in progress · last: %s", s.Runs.Unfinished, c.lastRun(s.Runs.Last))
 	line("Config", "%s", c.configLine(&s.Config))
-	if launcher := s.Launcher.Kind; launcher != "" {
-		if s.Launcher.Problem != "" {
-			launcher += " · " + s.Launcher.Problem
-		}
-		line("Launcher", "%s", launcher)
+	if s.Launcher.Kind != "" {
+		line("Launcher", "%s", joined(" · ", s.Launcher.Kind, s.Launcher.Problem))
 	}
 	for _, m := range s.Launcher.Masters {
 		line("Salt master", "%s", masterLine(&m))
@@ -253,8 +250,5 @@ func masterLine(m *api.SaltMaster) string {
 	if m.Waiting > 0 {
 		text += fmt.Sprintf(" · %s waiting", units.Count(m.Waiting, "call"))
 	}
-	if m.Notes != "" {
-		text += " · " + m.Notes
-	}
-	return text
+	return joined(" · ", text, m.Notes)
 }

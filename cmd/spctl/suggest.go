@@ -26,12 +26,7 @@ func missingJob(ctx context.Context, cl *client.Client, name string, err error) 
 	if !ok || e.Code != saltpeter.CodeNotFound {
 		return err
 	}
-	return e.WithHint("%s", meant(nearestJob(ctx, cl, name), "see: spctl jobs"))
-}
-
-// nearestJob gives the names of jobs that are most like a word.
-func nearestJob(ctx context.Context, cl *client.Client, word string) []string {
-	return suggest.Nearest(word, allJobs(ctx, cl))
+	return e.WithHint("%s", meant(suggest.Nearest(name, allJobs(ctx, cl)), "see: spctl jobs"))
 }
 
 // allJobs gives the names of all jobs, none if they can't be had.

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -72,7 +73,12 @@ func printable(s string) string {
 	}, s)
 }
 
-// quote makes an argument of a shell out of a name.
+// joined joins the parts that are not empty.
+func joined(sep string, parts ...string) string {
+	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), sep)
+}
+
+// quote  makes an argument of a shell out of a name.
 func quote(name string) string { return shown.Word(printable(name)) }
 
 // cell is a text of a table with its colour.

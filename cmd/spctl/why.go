@@ -273,10 +273,7 @@ func (c *cli) runLine(r *api.Run) string {
 	if r.Text != "" {
 		line += " (" + r.Text + ")"
 	}
-	if retry := c.retryOf(r); retry != "" {
-		line += "; " + retry
-	}
-	return line
+	return joined("; ", line, c.retryOf(r))
 }
 
 // toldWhy reports whether a machine said itself what kept the command from starting: nothing is wrong on the way to it.
@@ -305,10 +302,7 @@ func (c *cli) runStory(d *api.RunDetail) []string {
 			state += fmt.Sprintf(" with %d", g.Code)
 		}
 		text := fmt.Sprintf("  %s on %s: %s", state, units.Count(g.Count, "machine"), names)
-		if g.Line != "" {
-			text += " — " + g.Line
-		}
-		lines = append(lines, text)
+		lines = append(lines, joined(" — ", text, g.Line))
 		if s, ok := saltpeter.ParseTargetState(g.State); ok && s.Final() && !s.LeftOut() {
 			wrong += g.Count
 			late = late || strings.Contains(g.Line, "(start_within)")
