@@ -54,7 +54,7 @@ func listed[T any](c *cli, list client.List[T], err error, none string, show fun
 	case c.json():
 		return printList(c, list)
 	case len(list.Items) == 0:
-		c.note("%s\n", none)
+		c.stderrUnlessQuiet("%s\n", none)
 		return nil
 	}
 	show(list.Items)

@@ -64,7 +64,7 @@ func run(ctx context.Context, e environment, args []string) int {
 	root.SetErr(e.errs)
 	err := root.ExecuteContext(ctx)
 	if help.Len() > 0 {
-		c.print("%s", &help)
+		c.stdout("%s", &help)
 	}
 	if _, silent := errors.AsType[exitError](err); err == nil || silent {
 		err = cmp.Or(c.outErr, err)
@@ -183,14 +183,14 @@ func (c *cli) where() string {
 	return "http://127.0.0.1:8888"
 }
 
-// say writes to standard error.
-func (c *cli) say(format string, args ...any) {
+// stderr writes to standard error.
+func (c *cli) stderr(format string, args ...any) {
 	fmt.Fprintf(c.errs, format, args...) //nolint:errcheck // there is nowhere left to say it
 }
 
-// print writes to standard output. After a failed write it writes nothing more, and the command ends with that error.
+// stdout writes to standard output. After a failed write it writes nothing more, and the command ends with that error.
 // Code that must not continue after a failed write checks c.outErr.
-func (c *cli) print(format string, args ...any) {
+func (c *cli) stdout(format string, args ...any) {
 	if c.outErr != nil {
 		return
 	}
@@ -209,7 +209,7 @@ func (c *cli) printJSON(raw json.RawMessage) error {
 	if err != nil {
 		return err
 	}
-	c.print("%s", text)
+	c.stdout("%s", text)
 	return c.outErr
 }
 

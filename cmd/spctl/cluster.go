@@ -88,7 +88,7 @@ func (c *cli) countMasters(ctx context.Context, cl *client.Client) {
 	if ok < max(len(masters), 1) {
 		color = yellow
 	}
-	c.print("%s\n", c.paint(color, fmt.Sprintf("Salt      %d of %s ok", ok, units.Count(len(masters), "master"))))
+	c.stdout("%s\n", c.paint(color, fmt.Sprintf("Salt      %d of %s ok", ok, units.Count(len(masters), "master"))))
 }
 
 func (c *cli) showCluster(cl *api.Cluster) {
@@ -107,7 +107,7 @@ func (c *cli) showCluster(cl *api.Cluster) {
 			leader += " · firing lag p99 " + short(*cl.Schedules.LagMillis, " ")
 		}
 	}
-	c.print("Cluster   %s (%s) · %s · can lose %s\nLeader    %s\n", shortID(cl.ID), units.Count(cl.Voters, "voter"), health, units.Count(cl.CanLose, "node"), printable(leader))
+	c.stdout("Cluster   %s (%s) · %s · can lose %s\nLeader    %s\n", shortID(cl.ID), units.Count(cl.Voters, "voter"), health, units.Count(cl.CanLose, "node"), printable(leader))
 	if len(cl.Members) > 0 {
 		t := &table{tight: true, head: []string{"NODE", "ROLE", "VOTE", "ADDRESS", "VERSION", "APPLIED", "LAG", "HEARD", "CLOCK", "DISK", "WRAPPERS"}}
 		lead := leaderOf(cl)
@@ -118,7 +118,7 @@ func (c *cli) showCluster(cl *api.Cluster) {
 	}
 	c.heed(remarks(cl)...)
 	if cl.Schedules != nil {
-		c.print("%s\n", printable(c.scheduleLine(cl.Schedules)))
+		c.stdout("%s\n", printable(c.scheduleLine(cl.Schedules)))
 	}
 }
 
@@ -321,14 +321,14 @@ func (c *cli) clusterInit(ctx context.Context, cl *client.Client, beside bool) e
 		}
 	}
 	return answered(c, answer, nil, func(*api.ClusterBegun) {
-		c.print("cluster %s is begun on %s\nto add a node, give it the same key file and start it with: --join %s\n", begun.ID, printable(begun.Node), begun.Address)
+		c.stdout("cluster %s is begun on %s\nto add a node, give it the same key file and start it with: --join %s\n", begun.ID, printable(begun.Node), begun.Address)
 	})
 }
 
 // clusterMoved settles what only a person can know: whether a node has moved, or is a copy.
 func (c *cli) clusterMoved(ctx context.Context, cl *client.Client, _ []string) error {
 	answer, err := cl.ConfirmMove(ctx)
-	return answered(c, answer, err, func(m *api.Member) { c.print("%s is at %s\n", printable(m.Name), m.Address) })
+	return answered(c, answer, err, func(m *api.Member) { c.stdout("%s is at %s\n", printable(m.Name), m.Address) })
 }
 
 func (c *cli) transferLeader(ctx context.Context, cl *client.Client, args []string) error {
@@ -339,9 +339,9 @@ func (c *cli) transferLeader(ctx context.Context, cl *client.Client, args []stri
 	answer, err := cl.TransferLeader(ctx, optional(args, ""))
 	return answered(c, answer, err, func(t *api.Transferred) {
 		if t.From == t.To {
-			c.print("%s leads already (term %d)\n", printable(t.To), t.Term)
+			c.stdout("%s leads already (term %d)\n", printable(t.To), t.Term)
 		} else {
-			c.print("leadership %s → %s in %d ms (term %d)%s\n", printable(t.From), printable(t.To), t.Millis, t.Term, c.priceOf(ctx, cl, &before.Value, t.To))
+			c.stdout("leadership %s → %s in %d ms (term %d)%s\n", printable(t.From), printable(t.To), t.Millis, t.Term, c.priceOf(ctx, cl, &before.Value, t.To))
 		}
 	})
 }
@@ -378,7 +378,7 @@ func (c *cli) priceOf(ctx context.Context, cl *client.Client, before *api.Cluste
 
 func (c *cli) gone(answer client.Answer[api.Removed], err error) error {
 	return answered(c, answer, err, func(r *api.Removed) {
-		c.print("%s is removed; %s left\n", printable(r.Name), units.Count(r.Voters, "voter"))
+		c.stdout("%s is removed; %s left\n", printable(r.Name), units.Count(r.Voters, "voter"))
 	})
 }
 

@@ -69,7 +69,7 @@ func (c *cli) showChecked(result *config.Result) error {
 			Problems: append([]saltpeter.Problem{}, result.Problems...),
 		})
 	} else {
-		c.print("%s", result)
+		c.stdout("%s", result)
 	}
 	return judged(err, result.OK(), exitInvalidConfig)
 }

@@ -25,7 +25,7 @@ func (c *cli) doctorAll(ctx context.Context, cl *client.Client) error {
 		all.Checks = append(all.Checks, d.Checks...)
 		all.Machines, all.Total, all.Next = all.Machines+d.Machines, d.Total, d.Next
 		if all.Next != "" && c.tty {
-			c.say("%d of %s looked at\n", all.Machines, units.Count(all.Total, "machine"))
+			c.stderr("%d of %s looked at\n", all.Machines, units.Count(all.Total, "machine"))
 		}
 	}
 	var err error
@@ -56,7 +56,7 @@ func (c *cli) showFaults(d *api.Diagnosis) {
 	if len(d.Checks) > 0 {
 		c.show(t)
 	}
-	c.print("%s, %d with faults\n", units.Count(d.Machines, "machine"), len(ill))
+	c.stdout("%s, %d with faults\n", units.Count(d.Machines, "machine"), len(ill))
 }
 
 // spent is how long something took on one machine: on another with the same fault it is something else.

@@ -46,13 +46,13 @@ func (c *cli) events(ctx context.Context, cl *client.Client, want client.EventsA
 	want.Trouble = c.sayTrouble
 	return cl.Events(ctx, want, func(e client.StreamEvent) error {
 		if e.Gap != nil {
-			c.say("events after %s are not there any more\n", printable(e.Gap.Since))
+			c.stderr("events after %s are not there any more\n", printable(e.Gap.Since))
 			return nil
 		}
 		if c.json() {
 			return c.printJSON(e.Raw)
 		}
-		c.print("%s\n", c.eventLine(&e.Event))
+		c.stdout("%s\n", c.eventLine(&e.Event))
 		return c.outErr
 	})
 }

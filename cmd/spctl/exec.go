@@ -100,9 +100,9 @@ func (c *cli) sayStarted(answer client.Answer[api.Run]) error {
 		return c.printJSON(answer.Raw)
 	}
 	if c.quiet || c.format == formatName {
-		c.print("%s\n", printable(answer.Value.ID))
+		c.stdout("%s\n", printable(answer.Value.ID))
 	} else {
-		c.print("started %s; see: spctl logs -f %s\n", printable(answer.Value.ID), quote(answer.Value.ID))
+		c.stdout("started %s; see: spctl logs -f %s\n", printable(answer.Value.ID), quote(answer.Value.ID))
 	}
 	return nil
 }

@@ -86,7 +86,7 @@ func (c *cli) warn(err error) {
 		return
 	}
 	if c.client.Stale() {
-		c.say("%s\n", c.paint(red, "! "+c.byItself()))
+		c.stderr("%s\n", c.paint(red, "! "+c.byItself()))
 	}
 	if c.client.Unguarded() {
 		c.warnOnce()
@@ -104,7 +104,7 @@ func (c *cli) problem(e *saltpeter.Error) {
 
 // explain shows what is wrong and the next step.
 func (c *cli) explain(e *saltpeter.Error) {
-	c.say("%s %s\n", c.paint(red, "error:"), printable(e.Message))
+	c.stderr("%s %s\n", c.paint(red, "error:"), printable(e.Message))
 	for _, p := range e.Problems {
 		place := p.Path
 		if p.Line > 0 {
@@ -114,13 +114,13 @@ func (c *cli) explain(e *saltpeter.Error) {
 		if p.Hint != "" {
 			text += " (" + p.Hint + ")"
 		}
-		c.say("  %s: %s\n", printable(place), printable(text))
+		c.stderr("  %s: %s\n", printable(place), printable(text))
 	}
 	if e.Hint == "" {
 		return
 	}
 	for line := range strings.SplitSeq(e.Hint, "\n") {
-		c.say("  %s\n", printable(line))
+		c.stderr("  %s\n", printable(line))
 	}
 }
 

@@ -152,15 +152,15 @@ func (c *cli) explainExpr(f explainFlags) error {
 // invalidExpr underlines what is wrong.
 func (c *cli) invalidExpr(expr string, errs cronexpr.Errors) error {
 	for _, e := range errs {
-		c.say("%s %s: %s\n", c.paint(red, "error:"), e.Field, printable(e.Msg))
+		c.stderr("%s %s: %s\n", c.paint(red, "error:"), e.Field, printable(e.Msg))
 		if strings.TrimSpace(expr) != "" && !slices.Contains([]string{"timezone", "every", "except"}, e.Field) && e.Offset >= 0 && e.Offset+e.Len <= len(expr) {
-			c.say("  %s\n  %s%s\n", printable(expr), strings.Repeat(" ", runes(expr[:e.Offset])), strings.Repeat("^", max(runes(expr[e.Offset:e.Offset+e.Len]), 1)))
+			c.stderr("  %s\n  %s%s\n", printable(expr), strings.Repeat(" ", runes(expr[:e.Offset])), strings.Repeat("^", max(runes(expr[e.Offset:e.Offset+e.Len]), 1)))
 		}
 		if e.Field == "except" {
-			c.say("  calendars are known in files alone: spctl jobs explain --job JOB --files DIR\n")
+			c.stderr("  calendars are known in files alone: spctl jobs explain --job JOB --files DIR\n")
 		}
 		if e.Hint != "" {
-			c.say("  %s\n", printable(e.Hint))
+			c.stderr("  %s\n", printable(e.Hint))
 		}
 	}
 	return exitError(exitInvalidConfig)
@@ -188,10 +188,10 @@ func nameOf(zone *time.Location, at []time.Time) string {
 
 func (c *cli) showExplanation(f explainFlags, e *cronexpr.Explanation) error {
 	for _, w := range e.Warnings {
-		c.say("%s %s\n", c.paint(yellow, "warning:"), printable(w))
+		c.stderr("%s %s\n", c.paint(yellow, "warning:"), printable(w))
 	}
 	if e.Never {
-		c.print("never due any more\n")
+		c.stdout("never due any more\n")
 		return nil
 	}
 	loc, err := cronexpr.LoadLocation(f.Zone)
@@ -222,7 +222,7 @@ func (c *cli) showExplanation(f explainFlags, e *cronexpr.Explanation) error {
 		if off.Rhythm() {
 			continue
 		}
-		c.print("not on %s%s: %s\n", off.Day, where, printable(off.For))
+		c.stdout("not on %s%s: %s\n", off.Day, where, printable(off.For))
 	}
 	return nil
 }

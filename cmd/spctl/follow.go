@@ -122,7 +122,7 @@ func (c *cli) endure(ctx context.Context, err error, alive *time.Time) error {
 
 // sayTrouble tells why nothing comes while it is tried again.
 func (c *cli) sayTrouble(err error) {
-	c.say("%s %s; trying again\n", c.paint(yellow, "!"), printable(err.Error()))
+	c.stderr("%s %s; trying again\n", c.paint(yellow, "!"), printable(err.Error()))
 }
 
 // update tells what changed and begins to read the output of the machines that started.
@@ -241,7 +241,7 @@ func (f *follower) show(m *api.Machine, width int) {
 	}
 	f.outMu.Lock()
 	defer f.outMu.Unlock()
-	f.c.say("%s  %s\n", pad(m.Machine, width), f.c.paint(state.color, printable(line)))
+	f.c.stderr("%s  %s\n", pad(m.Machine, width), f.c.paint(state.color, printable(line)))
 }
 
 // reading is the reading of one machine's output.

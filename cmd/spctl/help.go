@@ -53,7 +53,7 @@ func (c *cli) showPage(topic string, known []string) error {
 	if err != nil {
 		return usage("there is no command or topic %q", topic).WithHint("%s", meant(suggest.Nearest(topic, known), "see: spctl help"))
 	}
-	c.print("%s", readable(string(text), c.colored()))
+	c.stdout("%s", readable(string(text), c.colored()))
 	return nil
 }
 

@@ -224,7 +224,7 @@ func (c *cli) writeJobs(dir string, jobs []crontab.Job) error {
 			return err
 		}
 		if path == "" {
-			c.print("%s", text)
+			c.stdout("%s", text)
 			return c.outErr
 		}
 		if _, err := os.Lstat(path); err == nil {
@@ -236,7 +236,7 @@ func (c *cli) writeJobs(dir string, jobs []crontab.Job) error {
 		if err := wholefile.Create(path, texts[path]); err != nil {
 			return fmt.Errorf("write jobs: %w", err)
 		}
-		c.say("wrote %s\n", path)
+		c.stderr("wrote %s\n", path)
 	}
 	return nil
 }
@@ -246,12 +246,12 @@ func (c *cli) reportNotes(notes []crontab.Note) (left int) {
 	for _, n := range notes {
 		if n.Left {
 			left++
-			c.say("%s %s\n", c.paint(red, "left out:"), printable(n.String()))
+			c.stderr("%s %s\n", c.paint(red, "left out:"), printable(n.String()))
 		}
 	}
 	for _, n := range notes {
 		if !n.Left {
-			c.say("%s %s\n", c.paint(yellow, "note:"), printable(n.String()))
+			c.stderr("%s %s\n", c.paint(yellow, "note:"), printable(n.String()))
 		}
 	}
 	return left
@@ -273,17 +273,17 @@ func (c *cli) reportImport(sources []crontab.Source, jobs []crontab.Job, notes [
 		}
 	}
 	if unowned > 0 {
-		c.say("%s no user is named for %s: root runs them, unless --user says who does\n", c.paint(yellow, "note:"), units.Count(unowned, "job"))
+		c.stderr("%s no user is named for %s: root runs them, unless --user says who does\n", c.paint(yellow, "note:"), units.Count(unowned, "job"))
 	}
 	if slices.ContainsFunc(sources, func(s crontab.Source) bool { return s.Host == nil }) && len(jobs) > 0 {
-		c.say("%s cron also gave jobs the variables in /etc/environment and the limits in /etc/security/limits.conf of their machine: spctl help crontabs says how to keep them\n", c.paint(yellow, "note:"))
+		c.stderr("%s cron also gave jobs the variables in /etc/environment and the limits in /etc/security/limits.conf of their machine: spctl help crontabs says how to keep them\n", c.paint(yellow, "note:"))
 	}
 	what := units.Count(left, "line")
 	if files > 0 {
 		what += " and " + units.Count(files, "file")
 	}
-	c.say("%s from %s; %s left out\n", units.Count(len(jobs), "job"), units.Count(len(sources), "crontab"), what)
+	c.stderr("%s from %s; %s left out\n", units.Count(len(jobs), "job"), units.Count(len(sources), "crontab"), what)
 	if len(jobs) > 0 {
-		c.say("Unlike under cron, a job does not start while its last run still goes on. Take the lines out of the crontabs before the jobs are in force, or both run.\n")
+		c.stderr("Unlike under cron, a job does not start while its last run still goes on. Take the lines out of the crontabs before the jobs are in force, or both run.\n")
 	}
 }

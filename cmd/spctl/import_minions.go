@@ -85,7 +85,7 @@ func (f *importFlags) salt(ctx context.Context, into any, args ...string) (said 
 // reportSilent names the minions of which nothing was imported since they gave no answer.
 func (c *cli) reportSilent(f *importFlags, what string) {
 	if len(f.silent) > 0 {
-		c.say("%s the %s of %s, which did not answer: %s\n", c.paint(red, "left out:"), what, units.Count(len(f.silent), "minion"), printable(strings.Join(f.silent, ", ")))
+		c.stderr("%s the %s of %s, which did not answer: %s\n", c.paint(red, "left out:"), what, units.Count(len(f.silent), "minion"), printable(strings.Join(f.silent, ", ")))
 	}
 }
 

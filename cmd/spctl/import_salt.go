@@ -98,18 +98,18 @@ func (c *cli) importSalt(im *saltImport, sources []saltschedule.Source) error {
 		}
 	}
 	if everywhere > 0 {
-		c.say("%s %s on all machines, since the file doesn't say which minions have it: write TARGETS=FILE, or use --minions\n", c.paint(yellow, "note:"), units.Count(everywhere, "job"))
+		c.stderr("%s %s on all machines, since the file doesn't say which minions have it: write TARGETS=FILE, or use --minions\n", c.paint(yellow, "note:"), units.Count(everywhere, "job"))
 	}
 	if im.zone == "" && len(jobs) > 0 {
-		c.say("%s times are taken for UTC; Salt meant those of the minions' zone: --timezone\n", c.paint(yellow, "note:"))
+		c.stderr("%s times are taken for UTC; Salt meant those of the minions' zone: --timezone\n", c.paint(yellow, "note:"))
 	}
 	if spread > 0 {
-		c.say("%s minions counted a pause from their own start; splay keeps them apart for %s\n", c.paint(yellow, "note:"), units.Count(spread, "job"))
+		c.stderr("%s minions counted a pause from their own start; splay keeps them apart for %s\n", c.paint(yellow, "note:"), units.Count(spread, "job"))
 	}
-	c.say("%s; %s left out\n", units.Count(len(jobs), "job"), fmt.Sprint(left))
+	c.stderr("%s; %s left out\n", units.Count(len(jobs), "job"), fmt.Sprint(left))
 	if len(jobs) == 0 {
 		return exitError(exitFailed)
 	}
-	c.say("Remove the schedules from Salt before the jobs are active, or both run.\n")
+	c.stderr("Remove the schedules from Salt before the jobs are active, or both run.\n")
 	return nil
 }

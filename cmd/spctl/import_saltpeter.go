@@ -87,7 +87,7 @@ func (c *cli) showJudged(jobs []judgedJob, rest []saltpeter.Problem) {
 		fmt.Fprintf(&b, "%s\n", printable(p.String()))
 	}
 	fmt.Fprintf(&b, "%s: %d as before, %d different, %d refused\n", units.Count(len(jobs), "job"), counts["as before"], counts["different"], counts["refused"])
-	c.print("%s", b.String())
+	c.stdout("%s", b.String())
 }
 
 // startsText lists instants, a date only where it changes.

@@ -109,7 +109,7 @@ func (c *cli) sayHeld(ctx context.Context, cl *client.Client, jobs []api.Job) {
 	for i := range all.Items {
 		w := &all.Items[i]
 		if slices.ContainsFunc(jobs, func(j api.Job) bool { return holds(w, &j) }) {
-			c.say("%s %s\n", c.paint(yellow, "!"), printable(c.windowLine(w)))
+			c.stderr("%s %s\n", c.paint(yellow, "!"), printable(c.windowLine(w)))
 		}
 	}
 }
@@ -278,6 +278,6 @@ func (c *cli) sheet(lines [][2]string) {
 		if l[1] == "" {
 			continue
 		}
-		c.print("%s %s\n", c.paint(faint, fmt.Sprintf("%-10s", l[0])), printable(l[1]))
+		c.stdout("%s %s\n", c.paint(faint, fmt.Sprintf("%-10s", l[0])), printable(l[1]))
 	}
 }

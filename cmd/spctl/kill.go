@@ -47,9 +47,9 @@ func (c *cli) kill(ctx context.Context, cl *client.Client, run string, machines 
 	err = missingMachine(ctx, cl, run, machines, missingRun(ctx, cl, run, err))
 	return answered(c, answer, err, func(k *api.Killed) {
 		if k.Killed == 0 { // it had none yet, or waited to be tried again
-			c.tell("ended %s, which ran on no machine; see: spctl runs show %s\n", printable(run), quote(run))
+			c.stdoutUnlessQuiet("ended %s, which ran on no machine; see: spctl runs show %s\n", printable(run), quote(run))
 		} else {
-			c.tell("killing %s of %s; see: spctl runs machines %s\n", units.Count(k.Killed, "machine"), printable(run), quote(run))
+			c.stdoutUnlessQuiet("killing %s of %s; see: spctl runs machines %s\n", units.Count(k.Killed, "machine"), printable(run), quote(run))
 		}
 	})
 }
@@ -82,7 +82,7 @@ func (c *cli) sure(ctx context.Context, question string) error {
 	if !c.asks || !c.tty {
 		return nil
 	}
-	c.say("%s [y/N] ", question)
+	c.stderr("%s [y/N] ", question)
 	answer, err := c.answer(ctx)
 	if err != nil {
 		return err

@@ -28,9 +28,9 @@ func (c *cli) knownCommand() *cobra.Command {
 			}
 			return answered(c, answer, missingJob(ctx, cl, args[0], err), func(*api.KnownJob) {
 				if off {
-					c.print("the failure of %s is not marked as known\n", printable(args[0]))
+					c.stdout("the failure of %s is not marked as known\n", printable(args[0]))
 				} else {
-					c.print("the failure of %s is marked as known until its next success\n", printable(args[0]))
+					c.stdout("the failure of %s is marked as known until its next success\n", printable(args[0]))
 				}
 			})
 		}),

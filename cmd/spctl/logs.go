@@ -79,11 +79,11 @@ func (c *cli) logsSince(ctx context.Context, cl *client.Client, job string, f lo
 		return err
 	}
 	if len(runs.Items) == 0 {
-		c.note("no runs since then\n")
+		c.stderrUnlessQuiet("no runs since then\n")
 	}
 	for i := range slices.Backward(runs.Items) {
 		r := &runs.Items[i]
-		c.note("%s\n", c.paint(blue, fmt.Sprintf("▶ %s %s %s", printable(r.ID), c.stamp(r.Claimed), r.State)))
+		c.stderrUnlessQuiet("%s\n", c.paint(blue, fmt.Sprintf("▶ %s %s %s", printable(r.ID), c.stamp(r.Claimed), r.State)))
 		if err := c.showLogs(ctx, cl, r, f); err != nil {
 			return err
 		}
@@ -116,10 +116,10 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 	}
 	switch {
 	case len(machines) == 0 && all > 0:
-		c.note("run %s is %s, and went wrong on no machine\n", printable(run.ID), run.State)
+		c.stderrUnlessQuiet("run %s is %s, and went wrong on no machine\n", printable(run.ID), run.State)
 		return nil
 	case len(machines) == 0:
-		c.note("run %s is %s and has no machines\n", printable(run.ID), run.State)
+		c.stderrUnlessQuiet("run %s is %s and has no machines\n", printable(run.ID), run.State)
 		return nil
 	case f.raw && len(machines) > 1:
 		return manyRaw(machines)
@@ -133,11 +133,11 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 			return err
 		}
 		if m.LeftOut > 0 && !c.json() {
-			c.say("%s: %s of output were left out (output_limit)\n", printable(m.Machine), size(m.LeftOut))
+			c.stderr("%s: %s of output were left out (output_limit)\n", printable(m.Machine), size(m.LeftOut))
 		}
 	}
 	if !slices.ContainsFunc(machines, started) {
-		c.note("run %s is %s, and started on none of these machines; see: spctl why %s\n", printable(run.ID), run.State, quote(run.Job))
+		c.stderrUnlessQuiet("run %s is %s, and started on none of these machines; see: spctl why %s\n", printable(run.ID), run.State, quote(run.Job))
 	}
 	return nil
 }
@@ -177,7 +177,7 @@ func (c *cli) findRun(ctx context.Context, cl *client.Client, name string, follo
 	}
 	runs, failed := cl.Runs(ctx, url.Values{"job": {name}}, 1)
 	if failed == nil && len(runs.Items) > 0 {
-		c.say("newest run of %s: %s\n", printable(name), printable(runs.Items[0].ID))
+		c.stderr("newest run of %s: %s\n", printable(name), printable(runs.Items[0].ID))
 		return &runs.Items[0], nil
 	}
 	if _, unknown := cl.Job(ctx, name); follow && unknown == nil {
@@ -187,7 +187,7 @@ func (c *cli) findRun(ctx context.Context, cl *client.Client, name string, follo
 }
 
 func (c *cli) firstRun(ctx context.Context, cl *client.Client, job string) (*api.Run, error) {
-	c.say("job %s has not run yet: waiting for its first run\n", printable(job))
+	c.stderr("job %s has not run yet: waiting for its first run\n", printable(job))
 	for tag, alive := "", c.now(); ; {
 		runs, changed, err := cl.WaitNewest(ctx, job, tag, followWait)
 		switch {
@@ -236,7 +236,7 @@ func (c *cli) followLogs(ctx context.Context, cl *client.Client, run *api.Run, f
 	follow.raw, follow.tail, follow.failed = f.raw, f.tail, f.failed
 	last, err := follow.follow(ctx)
 	if ended := &last.Value; err == nil && ended.Final() && ended.State != saltpeter.RunOK.String() && !f.raw && !c.json() {
-		c.say("run %s is %s\n", printable(ended.ID), ended.State)
+		c.stderr("run %s is %s\n", printable(ended.ID), ended.State)
 	}
 	return err
 }

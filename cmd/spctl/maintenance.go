@@ -219,7 +219,7 @@ func (c *cli) showBegun(what, name string, m *api.Maintenance) {
 	if m.Reason != "" {
 		reason = fmt.Sprintf(" — %q", m.Reason)
 	}
-	c.tell("Maintenance %s for %s %s%s\n", state, covered(what, name), c.until(&m.Window), printable(reason))
+	c.stdoutUnlessQuiet("Maintenance %s for %s %s%s\n", state, covered(what, name), c.until(&m.Window), printable(reason))
 	c.sayCovered(what, m)
 }
 
@@ -227,7 +227,7 @@ func (c *cli) showBegun(what, name string, m *api.Maintenance) {
 func (c *cli) sayCovered(what string, m *api.Maintenance) {
 	k := &m.Covers
 	if what == "machine" && len(m.Warnings) < len(m.Windows) {
-		c.note("covered now: %s\n", units.Count(k.Machines, "known machine"))
+		c.stderrUnlessQuiet("covered now: %s\n", units.Count(k.Machines, "known machine"))
 	}
 	if len(k.Next) > 0 {
 		effect := "will be skipped"
@@ -238,16 +238,16 @@ func (c *cli) sayCovered(what string, m *api.Maintenance) {
 		for i := range next {
 			next[i] = k.Next[i].Job + " " + c.clock(k.Next[i].At)
 		}
-		c.note("starts of %s %s, first: %s\n", units.Count(k.Jobs, "job"), effect, printable(strings.Join(next, ", ")))
+		c.stderrUnlessQuiet("starts of %s %s, first: %s\n", units.Count(k.Jobs, "job"), effect, printable(strings.Join(next, ", ")))
 	}
 	switch ids := printable(strings.Join(k.RunIDs[:min(len(k.RunIDs), 3)], ", ")); {
 	case k.Runs == 1:
-		c.note("1 run in progress goes on: %s\n", ids)
+		c.stderrUnlessQuiet("1 run in progress goes on: %s\n", ids)
 	case k.Runs > 1:
-		c.note("%d runs in progress go on: %s\n", k.Runs, ids)
+		c.stderrUnlessQuiet("%d runs in progress go on: %s\n", k.Runs, ids)
 	}
 	for _, w := range m.Warnings {
-		c.say("%s %s\n", c.paint(yellow, "!"), printable(w))
+		c.stderr("%s %s\n", c.paint(yellow, "!"), printable(w))
 	}
 }
 
@@ -283,7 +283,7 @@ func (c *cli) showLifted(what, name string, l *api.Lifted) {
 	case l.Lifted == 0:
 		text = "no maintenance was on for %s\n"
 	}
-	c.tell(text, covered(what, name))
+	c.stdoutUnlessQuiet(text, covered(what, name))
 }
 
 // sayRest tells what still holds: of the same scope, and after that of all jobs any other.
@@ -294,6 +294,6 @@ func (c *cli) sayRest(ctx context.Context, cl *client.Client, what string, rest 
 		}
 	}
 	for _, line := range c.windowLines(rest) {
-		c.say("%s still holds: %s\n", c.paint(yellow, "!"), printable(line))
+		c.stderr("%s still holds: %s\n", c.paint(yellow, "!"), printable(line))
 	}
 }

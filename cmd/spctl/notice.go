@@ -20,7 +20,7 @@ func (c *cli) warnOnce() {
 			return
 		}
 	}
-	c.note("%s\n", c.paint(yellow, "! "+api.Banner))
+	c.stderrUnlessQuiet("%s\n", c.paint(yellow, "! "+api.Banner))
 	if seen == "" {
 		return
 	}

@@ -42,7 +42,7 @@ func (c *cli) showNotifications(n *api.Notifications) {
 		c.heed(heartbeatLine(h))
 	}
 	if len(n.Channels) == 0 {
-		c.note("nobody is told of anything: there is no channel in the configuration files; see: spctl help notifications\n")
+		c.stderrUnlessQuiet("nobody is told of anything: there is no channel in the configuration files; see: spctl help notifications\n")
 		return
 	}
 	t := &table{head: []string{"CHANNEL", "KIND", "TO", "WAITING", "LAST"}}
@@ -86,10 +86,10 @@ func heartbeatLine(h api.Heartbeat) string {
 // showTold lists what was told, and what is to be.
 func (c *cli) showTold(all []api.Notification) {
 	if len(all) == 0 {
-		c.note("nothing was told yet\n")
+		c.stderrUnlessQuiet("nothing was told yet\n")
 		return
 	}
-	c.print("\n")
+	c.stdout("\n")
 	t := &table{head: []string{"TIME", "WHAT", "JOB", "RUN", "TOLD", "WAITS FOR"}}
 	lost := slices.ContainsFunc(all, func(n api.Notification) bool { return len(n.NotTold) > 0 })
 	if lost {

@@ -68,7 +68,7 @@ func (c *cli) checkTargets(ctx context.Context, result *config.Result) error {
 	}
 	slices.Sort(failed)
 	for _, f := range slices.Compact(failed) {
-		c.say("%s %s\n", c.paint(yellow, "!"), printable(f))
+		c.stderr("%s %s\n", c.paint(yellow, "!"), printable(f))
 	}
 	return nil
 }

@@ -68,24 +68,24 @@ func plainStyle(n *yaml.Node) {
 	}
 }
 
-// tell writes to standard output what was done. Nobody needs it who gave --quiet, or wants names alone.
-func (c *cli) tell(format string, args ...any) {
+// stdoutUnlessQuiet reports what was done, except with --quiet or -o name.
+func (c *cli) stdoutUnlessQuiet(format string, args ...any) {
 	if !c.quiet && c.format != formatName {
-		c.print(format, args...)
+		c.stdout(format, args...)
 	}
 }
 
-// note writes a remark to standard error, if --quiet was not given.
-func (c *cli) note(format string, args ...any) {
+// stderrUnlessQuiet writes a remark to standard error, if --quiet was not given.
+func (c *cli) stderrUnlessQuiet(format string, args ...any) {
 	if !c.quiet {
-		c.say(format, args...)
+		c.stderr(format, args...)
 	}
 }
 
 // heed writes what somebody should look at, a line each.
 func (c *cli) heed(remarks ...string) {
 	for _, remark := range remarks {
-		c.print("%s\n", c.paint(yellow, "! "+printable(remark)))
+		c.stdout("%s\n", c.paint(yellow, "! "+printable(remark)))
 	}
 }
 
@@ -97,7 +97,7 @@ func (c *cli) printSecret(text string) error {
 	if regular {
 		c.closeFile(f, info)
 	}
-	if c.print("%s", text); c.outErr != nil || !regular {
+	if c.stdout("%s", text); c.outErr != nil || !regular {
 		return c.outErr
 	}
 	if err := f.Sync(); err != nil { // some file systems tell only now that they are full
@@ -111,8 +111,8 @@ func (c *cli) closeFile(f *os.File, info os.FileInfo) {
 		return
 	}
 	if err := f.Chmod(0o600); err != nil {
-		c.say("warning: others can read the file with the secret: chmod 600 it\n")
+		c.stderr("warning: others can read the file with the secret: chmod 600 it\n")
 		return
 	}
-	c.note("the file is yours alone now (mode 0600)\n")
+	c.stderrUnlessQuiet("the file is yours alone now (mode 0600)\n")
 }

@@ -24,7 +24,7 @@ func (c *cli) pauseCommand() *cobra.Command {
 			}
 			answer, err := cl.Pause(ctx, args[0], client.Span{For: d, Reason: reason})
 			return answered(c, answer, missingJob(ctx, cl, args[0], err), func(w *api.Window) {
-				c.tell("%s is paused %s; resume it with: spctl jobs resume %s\n", printable(args[0]), c.until(w), quote(args[0]))
+				c.stdoutUnlessQuiet("%s is paused %s; resume it with: spctl jobs resume %s\n", printable(args[0]), c.until(w), quote(args[0]))
 			})
 		}),
 	}
@@ -42,9 +42,9 @@ func (c *cli) resumeCommand() *cobra.Command {
 			answer, err := cl.Resume(ctx, args[0])
 			return answered(c, answer, missingJob(ctx, cl, args[0], err), func(l *api.Lifted) {
 				if l.Lifted == 0 {
-					c.tell("%s was not paused\n", printable(args[0]))
+					c.stdoutUnlessQuiet("%s was not paused\n", printable(args[0]))
 				} else {
-					c.tell("%s is resumed\n", printable(args[0]))
+					c.stdoutUnlessQuiet("%s is resumed\n", printable(args[0]))
 				}
 			})
 		}),

@@ -67,7 +67,7 @@ func (c *cli) push(ctx context.Context, p push) error {
 	if !would.Value.Valid {
 		return c.showUnfit(would.Value.Problems, &would.Value)
 	}
-	c.note("%s", config.Format(would.Value.Problems))
+	c.stderrUnlessQuiet("%s", config.Format(would.Value.Problems))
 	if !c.json() {
 		title := "nothing is in force yet; these files bring"
 		if now := would.Value.Revision; now > 0 {
@@ -81,7 +81,7 @@ func (c *cli) push(ctx context.Context, p push) error {
 		if c.json() {
 			return c.printValue(would.Value)
 		}
-		c.tell("nothing was changed; to put just this into force: spctl config push %s --from %d\n", quote(p.dir), would.Value.Revision)
+		c.stdoutUnlessQuiet("nothing was changed; to put just this into force: spctl config push %s --from %d\n", quote(p.dir), would.Value.Revision)
 		return nil
 	}
 	if !p.yes {
@@ -94,7 +94,7 @@ func (c *cli) push(ctx context.Context, p push) error {
 	}
 	got, err := c.sendPush(ctx, req)
 	return answered(c, got, err, func(p *api.ConfigPushed) {
-		c.tell("revision %d is in force, with %s; the nodes' own files wait until: spctl config source files\n", p.Revision, units.Count(p.Jobs, "job"))
+		c.stdoutUnlessQuiet("revision %d is in force, with %s; the nodes' own files wait until: spctl config source files\n", p.Revision, units.Count(p.Jobs, "job"))
 	})
 }
 
@@ -107,7 +107,7 @@ func (c *cli) showUnfit(problems []saltpeter.Problem, told *api.ConfigPushed) er
 		}
 		err = c.printValue(told)
 	} else {
-		c.print("%snothing was changed: the files have errors\n", config.Format(problems))
+		c.stdout("%snothing was changed: the files have errors\n", config.Format(problems))
 	}
 	return judged(err, false, exitInvalidConfig)
 }
@@ -126,7 +126,7 @@ const maxChanges = 100
 // tellChanges shows what becomes of the configuration that is in force, a line for each job. Keys say what of one changes, where that is known.
 func (c *cli) tellChanges(title string, changes *api.ConfigChanges, keys map[string][]string) {
 	if changes.Empty() {
-		c.tell("%s: none\n", title)
+		c.stdoutUnlessQuiet("%s: none\n", title)
 		return
 	}
 	var lines []string
@@ -151,5 +151,5 @@ func (c *cli) tellChanges(title string, changes *api.ConfigChanges, keys map[str
 	if more := len(lines) - maxChanges; more > 0 {
 		lines = append(lines[:maxChanges], fmt.Sprintf("and %d more, which -o json lists", more+changes.LeftOut))
 	}
-	c.tell("%s:\n%s\n", title, strings.Join(lines, "\n"))
+	c.stdoutUnlessQuiet("%s:\n%s\n", title, strings.Join(lines, "\n"))
 }

@@ -77,7 +77,7 @@ func (c *cli) showNight(n *night) error {
 	if err := from.UnmarshalJSON([]byte(`"` + n.Since + `"`)); err != nil {
 		return err
 	}
-	c.tell("Since %s: %s ok, %d failed, %d still going on; %s did not run when due\n", c.stamp(from),
+	c.stdoutUnlessQuiet("Since %s: %s ok, %d failed, %d still going on; %s did not run when due\n", c.stamp(from),
 		units.Count(n.OK, "run"), len(n.Failed), len(n.Going), units.Count(len(skippedJobs(n.Skips)), "job"))
 	for _, part := range []struct {
 		title string
@@ -86,15 +86,15 @@ func (c *cli) showNight(n *night) error {
 		if len(part.runs) == 0 {
 			continue
 		}
-		c.tell("\n%s\n", part.title)
+		c.stdoutUnlessQuiet("\n%s\n", part.title)
 		c.showRuns(client.List[api.Run]{Items: part.runs})
 	}
 	if len(n.Skips) > 0 {
-		c.tell("\nDid not run\n")
+		c.stdoutUnlessQuiet("\nDid not run\n")
 		c.showAllSkips(n.Skips)
 	}
 	if job := firstTrouble(n); job != "" {
-		c.note("\nwhy, and what to do: spctl why %s\n", quote(job))
+		c.stderrUnlessQuiet("\nwhy, and what to do: spctl why %s\n", quote(job))
 	}
 	return nil
 }

@@ -36,9 +36,9 @@ func (c *cli) showReloaded(answer client.Answer[api.Reloaded], err error) error 
 		if !got.InForce {
 			what = "the files of %s are not in force: revision %d stays, with %s, since %s\n"
 		}
-		c.print("%s"+what, config.Format(got.Problems), printable(got.Node), got.Revision, units.Count(got.Jobs, "job"), c.stamp(got.Since))
+		c.stdout("%s"+what, config.Format(got.Problems), printable(got.Node), got.Revision, units.Count(got.Jobs, "job"), c.stamp(got.Since))
 		if got.Here != nil {
-			c.say("%s\n", c.paint(yellow, "! "+printable(othersHere(got))))
+			c.stderr("%s\n", c.paint(yellow, "! "+printable(othersHere(got))))
 		}
 	})
 	return judged(err, answer.Value.InForce, exitInvalidConfig)
@@ -78,7 +78,7 @@ func (c *cli) history(ctx context.Context, cl *client.Client, limit int) error {
 		return printList(c, list)
 	}
 	if len(list.Items) == 0 {
-		c.say("no configuration was in force yet\n")
+		c.stderr("no configuration was in force yet\n")
 		return nil
 	}
 	t := &table{head: []string{"REVISION", "SINCE", "FROM", "JOBS", "ADDED", "CHANGED", "REMOVED"}}
@@ -93,7 +93,7 @@ func (c *cli) history(ctx context.Context, cl *client.Client, limit int) error {
 		t.row(r.Revision, c.stamp(r.Since), from, r.Jobs, r.Added, r.Changed, r.Removed)
 	}
 	if c.show(t); list.Next != "" {
-		c.say("there are more: --limit\n")
+		c.stderr("there are more: --limit\n")
 	}
 	return nil
 }

@@ -101,7 +101,7 @@ func (c *cli) listRuns(ctx context.Context, cl *client.Client, query url.Values,
 
 func (c *cli) showRuns(runs client.List[api.Run]) {
 	if len(runs.Items) == 0 {
-		c.note("no runs\n")
+		c.stderrUnlessQuiet("no runs\n")
 		return
 	}
 	t := &table{head: []string{"RUN", "STARTED", "BY", "TOOK", "RESULT", "NOTE", "GROUP", "BEGAN", "ENDED", "CAUSE", "ORIGIN"}, more: 5}
@@ -111,7 +111,7 @@ func (c *cli) showRuns(runs client.List[api.Run]) {
 	}
 	c.show(t)
 	if runs.Next != "" {
-		c.note("there are more: --limit, or --cursor %s\n", runs.Next)
+		c.stderrUnlessQuiet("there are more: --limit, or --cursor %s\n", runs.Next)
 	}
 }
 

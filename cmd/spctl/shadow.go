@@ -161,16 +161,16 @@ func (c *cli) showShadow(out *compared) {
 	if skipped > 0 {
 		line += fmt.Sprintf(" and left out %d, since the last run went on", skipped)
 	}
-	c.tell("%s.\n%d missed, %d late, %d made twice\n", line, counts[shadow.Missed], counts[shadow.Late], counts[shadow.Twice])
+	c.stdoutUnlessQuiet("%s.\n%d missed, %d late, %d made twice\n", line, counts[shadow.Missed], counts[shadow.Late], counts[shadow.Twice])
 	c.showTroubled(out)
 	if n := counts[shadow.Both]; n > 0 {
-		c.note("%s\n", c.paint(red, fmt.Sprintf("! both schedulers made %s: take the files of groups that are taken over away from the other one", units.Count(n, "start"))))
+		c.stderrUnlessQuiet("%s\n", c.paint(red, fmt.Sprintf("! both schedulers made %s: take the files of groups that are taken over away from the other one", units.Count(n, "start"))))
 	}
 	if out.After > 0 {
-		c.note("%s\n", c.paint(yellow, fmt.Sprintf("! its last entry is of %s, and %s fell due since: it has stopped, or this is an older copy", c.stamp(out.Last), units.Count(out.After, "start"))))
+		c.stderrUnlessQuiet("%s\n", c.paint(yellow, fmt.Sprintf("! its last entry is of %s, and %s fell due since: it has stopped, or this is an older copy", c.stamp(out.Last), units.Count(out.After, "start"))))
 	}
 	if len(out.Unknown) > 0 {
-		c.note("%s\n", c.paint(yellow, "! it also starts what this cluster does not know: "+printable(strings.Join(out.Unknown, ", "))))
+		c.stderrUnlessQuiet("%s\n", c.paint(yellow, "! it also starts what this cluster does not know: "+printable(strings.Join(out.Unknown, ", "))))
 	}
 }
 
@@ -193,7 +193,7 @@ func (c *cli) showTroubled(out *compared) {
 	if len(all) == 0 {
 		return
 	}
-	c.tell("\n")
+	c.stdoutUnlessQuiet("\n")
 	c.show(jobs)
 	slices.SortStableFunc(all, func(a, b shadow.Finding) int { return b.Last.Compare(a.Last) })
 	times := &table{head: []string{"JOB", "WHAT", "TIMES", "FIRST", "LAST"}}
@@ -204,10 +204,10 @@ func (c *cli) showTroubled(out *compared) {
 		}
 		times.row(f.Job, what, fmt.Sprint(f.Times), c.clock(api.TimeOf(f.First)), c.clock(api.TimeOf(f.Last)))
 	}
-	c.tell("\n")
+	c.stdoutUnlessQuiet("\n")
 	c.show(times)
 	if left := len(all) - maxFindings; left > 0 {
-		c.note("and %d older ones: -o json has all\n", left)
+		c.stderrUnlessQuiet("and %d older ones: -o json has all\n", left)
 	}
 }
 

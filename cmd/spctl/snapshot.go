@@ -76,7 +76,7 @@ func (c *cli) showBackup(begin string, b saved) {
 	if b.about.Output {
 		output = "output " + size(b.totals.Output)
 	}
-	c.print("%s %s, index %d, term %d, %s, %s, %s, %s, sha256 %s\n", printable(begin), size(b.bytes), b.about.Index, b.about.Term,
+	c.stdout("%s %s, index %d, term %d, %s, %s, %s, %s, sha256 %s\n", printable(begin), size(b.bytes), b.about.Index, b.about.Term,
 		units.Count(b.about.Jobs, "job"), units.Count(b.about.Runs, "run"), units.Count(b.about.Targets, "machine"), output, b.totals.SHA256)
 }
 
@@ -89,7 +89,7 @@ func (c *cli) inspect(ctx context.Context, path string) error {
 	if c.json() {
 		return c.printValue(backupInfo{path, about, got.totals})
 	}
-	c.print("Cluster   %s, epoch %d\nSaved     %s on %s (version %s)\n", printable(about.Cluster), about.Epoch,
+	c.stdout("Cluster   %s, epoch %d\nSaved     %s on %s (version %s)\n", printable(about.Cluster), about.Epoch,
 		c.stamp(api.Time(about.Created)), printable(about.Node), printable(about.Program))
 	c.showBackup("Holds    ", got)
 	return nil
@@ -153,13 +153,13 @@ func (c *cli) restore(ctx context.Context, cl *client.Client, file *os.File, abo
 	}
 	p := plan.Value
 	age := c.now().Sub(time.UnixMilli(about.Created)).Round(time.Second)
-	c.say("This REPLACES the record of cluster %s (index %d → %d, saved %s ago) on %s.\n", printable(p.Cluster), p.Before, about.Index, took(max(age, 0)), units.Count(p.Members, "node"))
+	c.stderr("This REPLACES the record of cluster %s (index %d → %d, saved %s ago) on %s.\n", printable(p.Cluster), p.Before, about.Index, took(max(age, 0)), units.Count(p.Members, "node"))
 	if about.Cluster != p.Cluster {
-		c.say("The backup is of another cluster: %s.\n", printable(about.Cluster))
+		c.stderr("The backup is of another cluster: %s.\n", printable(about.Cluster))
 	}
-	c.say("Runs in progress now (%d) are forgotten or end as 253 (restored) if the backup has them; their commands go on. Maintenance will be on.\n", p.Unfinished)
+	c.stderr("Runs in progress now (%d) are forgotten or end as 253 (restored) if the backup has them; their commands go on. Maintenance will be on.\n", p.Unfinished)
 	if f.dry {
-		c.say("Nothing was changed (--dry-run).\n")
+		c.stderr("Nothing was changed (--dry-run).\n")
 		return nil
 	}
 	if !f.yes {
@@ -182,7 +182,7 @@ func (c *cli) showRestored(r *api.Restored) {
 	if r.Reached < r.Members {
 		text += "the other nodes restore when they are back\n"
 	}
-	c.print("%s", text)
+	c.stdout("%s", text)
 }
 
 func sendBackup(ctx context.Context, cl *client.Client, f *os.File, dry, foreign bool) (client.Answer[api.Restored], error) {
@@ -197,10 +197,10 @@ func (c *cli) confirm(ctx context.Context, what, want string) error {
 	if !c.asks {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "this is not done without being asked for twice").WithHint("there is no terminal to ask on: give -y")
 	}
-	c.say("Type %s to go on (%s): ", what, printable(want))
+	c.stderr("Type %s to go on (%s): ", what, printable(want))
 	answer, err := c.answer(ctx)
 	if err == nil && answer != want {
-		c.say("\n")
+		c.stderr("\n")
 		return saltpeter.Errorf(saltpeter.CodeConflict, "that is not %s: nothing was changed", what)
 	}
 	return err

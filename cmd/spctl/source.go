@@ -42,14 +42,14 @@ func (c *cli) source(ctx context.Context, cl *client.Client, _ []string) error {
 
 func (c *cli) showSource(s *api.ConfigSource) {
 	if s.Revision == 0 {
-		c.print("no configuration is in force yet\n")
+		c.stdout("no configuration is in force yet\n")
 		return
 	}
 	whose := "the files of " + s.Actor
 	if s.Source == api.SourcePushed {
 		whose = "pushed by " + s.Actor
 	}
-	c.print("revision %d: %s, with %s, since %s\n", s.Revision, printable(whose), units.Count(s.Jobs, "job"), c.stamp(s.Since))
+	c.stdout("revision %d: %s, with %s, since %s\n", s.Revision, printable(whose), units.Count(s.Jobs, "job"), c.stamp(s.Since))
 	var others []string
 	for _, n := range s.Nodes {
 		if n.Same != nil && !*n.Same {
@@ -60,7 +60,7 @@ func (c *cli) showSource(s *api.ConfigSource) {
 		c.heed(strings.Join(others, ", ") + ": other files than what is in force")
 	}
 	if s.Source == api.SourcePushed {
-		c.print("the nodes' own files wait until: spctl config source files\n")
+		c.stdout("the nodes' own files wait until: spctl config source files\n")
 	}
 }
 
@@ -77,7 +77,7 @@ func (c *cli) useFiles(ctx context.Context, dryRun, yes bool) error {
 			return c.outErr // nobody has seen the changes
 		}
 		if len(got.Others) > 0 {
-			c.note("%s\n", c.paint(yellow, "! "+printable(strings.Join(got.Others, ", "))+": other files than "+printable(got.Node)))
+			c.stderrUnlessQuiet("%s\n", c.paint(yellow, "! "+printable(strings.Join(got.Others, ", "))+": other files than "+printable(got.Node)))
 		}
 	}
 	if broken || dryRun {
@@ -98,7 +98,7 @@ func (c *cli) showDryFiles(would client.Answer[api.Reloaded], broken bool) error
 		if broken {
 			text += fmt.Sprintf(": the files of %s, which leads, have errors", printable(got.Node))
 		}
-		c.print("%s%s\n", config.Format(got.Problems), text)
+		c.stdout("%s%s\n", config.Format(got.Problems), text)
 	})
 	return judged(err, !broken, exitInvalidConfig)
 }

@@ -192,7 +192,7 @@ func (c *cli) followStart(ctx context.Context, cl *client.Client, started *api.R
 	ctx, cancel := c.follow(ctx)
 	defer cancel()
 	if !c.json() {
-		c.say("%s %s by %s\n", c.paint(blue, "▶"), printable(started.ID), printable(started.Actor))
+		c.stderr("%s %s by %s\n", c.paint(blue, "▶"), printable(started.ID), printable(started.Actor))
 	}
 	run, err := c.followAttempts(ctx, cl, started.ID)
 	if err != nil {
@@ -248,7 +248,7 @@ func (c *cli) awaitRetry(ctx context.Context, cl *client.Client, run client.Answ
 // leave tells, when the following ends before the run, that the run does not.
 func (c *cli) leave(run string, err error) error {
 	if !c.json() && (errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || saltpeter.CodeOf(err) == saltpeter.CodeTimeout) {
-		c.say("the run goes on; kill it with: spctl kill %s\n", quote(run))
+		c.stderr("the run goes on; kill it with: spctl kill %s\n", quote(run))
 	}
 	return err
 }
@@ -264,5 +264,5 @@ func (c *cli) sayEnd(r *api.Run) {
 		text = fmt.Sprintf("%s: %d of %d succeeded", r.State, r.Counts["ok"], n)
 	}
 	text = joined(" — ", text, r.Text) + " in " + c.span(r.Claimed, r.Ended)
-	c.say("%s %s\n", mark, printable(joined("; ", text, c.retryOf(r))))
+	c.stderr("%s %s\n", mark, printable(joined("; ", text, c.retryOf(r))))
 }

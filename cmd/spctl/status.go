@@ -57,7 +57,7 @@ func (c *cli) showStatus(s *api.Status) {
 	for i := range s.Readers {
 		line("Documents", "%s", c.readerLine(&s.Readers[i]))
 	}
-	c.print("%s", b.String())
+	c.stdout("%s", b.String())
 	if len(s.Cluster.Members) > 1 {
 		c.showMembers(s)
 	}
@@ -190,7 +190,7 @@ func (c *cli) showWarnings(s *api.Status) {
 		if l.color == plain { // a next step, no fault
 			mark = "→ "
 		}
-		c.print("%s\n", c.paint(l.color, mark+printable(l.text)))
+		c.stdout("%s\n", c.paint(l.color, mark+printable(l.text)))
 	}
 }
 

@@ -35,7 +35,7 @@ func (c *cli) showTargets(t *api.JobTargets) {
 	if len(t.Machines) > 0 {
 		c.show(targetTable(t))
 	}
-	c.print("%s\n", printable(targetSummary(t)))
+	c.stdout("%s\n", printable(targetSummary(t)))
 	remarks := slices.Clone(t.Failed)
 	if t.Maintenance != "" {
 		remarks = append(remarks, "the job does not start now: "+t.Maintenance)

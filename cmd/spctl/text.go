@@ -152,12 +152,12 @@ func (c *cli) show(t *table) {
 	for _, row := range t.rows {
 		line(row)
 	}
-	c.print("%s", b.String())
+	c.stdout("%s", b.String())
 }
 
 func (c *cli) showNames(t *table) {
 	for _, row := range t.rows {
-		c.print("%s\n", row[t.name].text)
+		c.stdout("%s\n", row[t.name].text)
 	}
 }
 

@@ -48,7 +48,7 @@ func (c *cli) whoamiCommand() *cobra.Command {
 		Use: "whoami", Short: "Show as whom the node takes you, and your role", Args: exactly(),
 		RunE: c.asking(func(ctx context.Context, cl *client.Client, _ []string) error {
 			answer, err := cl.Whoami(ctx)
-			return answered(c, answer, err, func(w *api.Whoami) { c.print("%s, role %s (%s)\n", printable(w.Name), w.Role, w.How) })
+			return answered(c, answer, err, func(w *api.Whoami) { c.stdout("%s, role %s (%s)\n", printable(w.Name), w.Role, w.How) })
 		}),
 	}
 }
@@ -129,14 +129,14 @@ func (c *cli) handOut(answer client.Answer[api.Token]) error {
 	if made.Expires != 0 {
 		until = "until " + c.stamp(made.Expires)
 	}
-	c.note("token %s, role %s, %s; it is not shown again:\n", printable(made.Name), made.Role, until)
+	c.stderrUnlessQuiet("token %s, role %s, %s; it is not shown again:\n", printable(made.Name), made.Role, until)
 	return c.printSecret(made.Secret + "\n")
 }
 
 func (c *cli) revokeTokens(ctx context.Context, cl *client.Client, names []string) error {
 	for _, name := range names {
 		answer, err := cl.RevokeToken(ctx, name)
-		err = answered(c, answer, err, func(t *api.Token) { c.print("token %s (%s) is revoked\n", printable(t.Name), t.Role) })
+		err = answered(c, answer, err, func(t *api.Token) { c.stdout("token %s (%s) is revoked\n", printable(t.Name), t.Role) })
 		if err != nil {
 			return err
 		}
@@ -156,7 +156,7 @@ func (c *cli) secret() (string, error) {
 	var err error
 	switch file, inEnv := c.env("SPCTL_TOKEN_FILE"), c.env("SPCTL_TOKEN"); {
 	case text != "":
-		c.say("warning: --token shows the token to every user of this host (ps), and to the shell's history: use SPCTL_TOKEN_FILE or --token-file\n")
+		c.stderr("warning: --token shows the token to every user of this host (ps), and to the shell's history: use SPCTL_TOKEN_FILE or --token-file\n")
 	case c.cred.file != "":
 		from = "--token-file (" + c.cred.file + ")"
 		text, err = c.secretFile(c.cred.file)
@@ -187,7 +187,7 @@ func (c *cli) secretFile(path string) (string, error) {
 		return "", usage("read the token's file: %w", err)
 	}
 	if info.Mode().Perm()&0o007 != 0 && info.Mode().IsRegular() {
-		c.say("warning: every user of this host can read %s: chmod 600\n", printable(path))
+		c.stderr("warning: every user of this host can read %s: chmod 600\n", printable(path))
 	}
 	if info.Size() > maxSecretFile {
 		return "", usage("%s has %d bytes: it is not the file of a token", path, info.Size())

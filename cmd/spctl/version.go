@@ -42,9 +42,9 @@ func (c *cli) versionCommand() *cobra.Command {
 				return c.printValue(v)
 			}
 			if err != nil {
-				c.print("spctl %s\nnode  unknown: %s\n", v.Version, printable(err.Error()))
+				c.stdout("spctl %s\nnode  unknown: %s\n", v.Version, printable(err.Error()))
 			} else {
-				c.print("spctl %s\nnode  %s\n", v.Version, printable(v.Node.Version))
+				c.stdout("spctl %s\nnode  %s\n", v.Version, printable(v.Node.Version))
 			}
 			return nil
 		},

@@ -202,7 +202,7 @@ func (c *cli) tellStory(ctx context.Context, cl *client.Client, s *story, due mo
 		lines = append(append(lines, "it has failed on "+someNames(j.FailsOn)+", and not succeeded there since:"), c.runStory(s.Failed)...)
 	}
 	for _, line := range lines {
-		c.print("%s\n", printable(line))
+		c.stdout("%s\n", printable(line))
 	}
 	c.sayHeld(ctx, cl, []api.Job{*j})
 }
