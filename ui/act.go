@@ -70,11 +70,7 @@ func (p *page) Typed(field string) string {
 func (u *UI) again(w http.ResponseWriter, r *http.Request, visit *server.Visit, b builder, why error) error {
 	p := u.newPage(w, r, visit)
 	p.Refused = &refused{api.NewProblem(why), r.PostForm}
-	var v *view
-	var err error
-	if p.state, err = visit.Look(r.Context()); err == nil {
-		v, err = p.build(r.Context(), b)
-	}
+	v, err := p.buildFresh(b)
 	if err != nil || v.status != http.StatusOK {
 		return why
 	}

@@ -46,11 +46,8 @@ func jobsPage(ctx context.Context, p *page) (string, any, error) {
 		return "", nil, err
 	}
 	it.List = &list
-	for i, j := range list.Jobs {
-		if i == maxJobs {
-			break
-		}
-		it.Shown++
+	it.Shown = min(len(list.Jobs), maxJobs)
+	for _, j := range list.Jobs[:it.Shown] {
 		if n := len(it.Groups); n == 0 || it.Groups[n-1].Name != j.Group {
 			it.Groups = append(it.Groups, jobGroup{Name: j.Group})
 		}

@@ -81,13 +81,10 @@ func (m *machines) Address(name string) string {
 
 // look serves the forms that ask machines or receivers something: the answer is the page with what they said.
 func (u *UI) look(b builder) http.HandlerFunc {
-	return u.visited(server.NeedDiagnose, func(w http.ResponseWriter, r *http.Request, visit *server.Visit) (err error) {
+	return u.visited(server.NeedDiagnose, func(w http.ResponseWriter, r *http.Request, visit *server.Visit) error {
 		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
 		p := u.newPage(w, r, visit)
-		if p.state, err = visit.Look(r.Context()); err != nil {
-			return err
-		}
-		v, err := p.build(r.Context(), b)
+		v, err := p.buildFresh(b)
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -97,16 +98,11 @@ func (p *page) off(now []api.WindowDetail) (headline, below string) {
 // draft reads the form, and finds out what it would cover, so that this is seen before it happens.
 func (p *page) draft(ctx context.Context) draft {
 	q := p.r.URL.Query()
-	d := draft{Scope: q.Get("scope"), Name: q.Get("name"), For: "2h", Reason: q.Get("reason"), Asked: q.Has("for")}
-	if d.Scope == "" {
-		d.Scope = "group"
-	}
-	if d.Asked {
-		d.For = q.Get("for")
-	}
+	d := draft{Scope: cmp.Or(q.Get("scope"), "group"), Name: q.Get("name"), For: "2h", Reason: q.Get("reason"), Asked: q.Has("for")}
 	if !d.Asked {
 		return d
 	}
+	d.For = q.Get("for")
 	if d.Scope == "all" {
 		d.Name = ""
 	}

@@ -131,7 +131,15 @@ func roleFor(what string) string {
 	return "operator"
 }
 
-// builder finds out what a page shows. It sets the title and gives the name of the template and its data.
+// buildFresh builds the page from the state as it is now, instead of the state that pages share.
+func (p *page) buildFresh(b builder) (v *view, err error) {
+	if p.state, err = p.visit.Look(p.r.Context()); err != nil {
+		return nil, err
+	}
+	return p.build(p.r.Context(), b)
+}
+
+// build er finds out what a page shows. It sets the title and gives the name of the template and its data.
 type builder func(ctx context.Context, p *page) (name string, it any, err error)
 
 // Parts that change by themselves as time goes by stand between these, so that the tag of a page does not change with them.

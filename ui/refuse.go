@@ -5,7 +5,6 @@ import (
 	"html/template"
 	"log/slog"
 	"net/http"
-	"strconv"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -54,11 +53,7 @@ func (u *UI) plain(w http.ResponseWriter, r *http.Request, status int, title, na
 		http.Error(w, "internal error", http.StatusInternalServerError)
 		return
 	}
-	html := harmless(whole.Bytes())
-	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	w.Header().Set("Content-Length", strconv.Itoa(len(html)))
-	w.WriteHeader(status)
-	u.write(w, html)
+	u.write(w, status, harmless(whole.Bytes()))
 }
 
 // ProblemPage gives the page that says why the API refused something outside the pages, such as signing in.

@@ -2,6 +2,7 @@ package ui
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,7 +53,7 @@ func runPage(ctx context.Context, p *page) (string, any, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	it := &run{Detail: &d, Query: query.Get("q"), Final: d.Run.Final(), Started: firstTime(d.Run.Scheduled, d.Run.Claimed)}
+	it := &run{Detail: &d, Query: query.Get("q"), Final: d.Run.Final(), Started: cmp.Or(d.Run.Scheduled, d.Run.Claimed)}
 	if parent, ok := p.state.View.RunByID(d.Run.Parent); ok && d.Run.Cause == saltpeter.CauseAfter {
 		it.Before = parent
 	}
@@ -69,15 +70,6 @@ func runPage(ctx context.Context, p *page) (string, any, error) {
 		}
 	}
 	return "run", it, nil
-}
-
-func firstTime(times ...api.Time) api.Time {
-	for _, t := range times {
-		if t != 0 {
-			return t
-		}
-	}
-	return 0
 }
 
 // divide sorts the machines into sections: what failed first, what went well last.

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"path"
 	"strconv"
-	"strings"
 )
 
 //go:embed static
@@ -56,8 +55,7 @@ func static(w http.ResponseWriter, r *http.Request) {
 		h.Set("Cache-Control", "public, max-age=31536000, immutable")
 	}
 	body := a.body
-	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
-		h.Set("Content-Encoding", "gzip")
+	if useGzip(w, r) {
 		body = a.zipped
 	}
 	h.Set("Content-Length", strconv.Itoa(len(body)))

@@ -61,13 +61,9 @@ func newView(html []byte, title string, status int, frame api.Frame) *view {
 
 func zip(html []byte) []byte {
 	var b bytes.Buffer
-	w, err := gzip.NewWriterLevel(&b, gzip.BestSpeed)
-	if err != nil {
-		return nil
-	}
-	if _, err := w.Write(html); err != nil || w.Close() != nil {
-		return nil
-	}
+	w, _ := gzip.NewWriterLevel(&b, gzip.BestSpeed) // the level is valid, and a buffer takes every write
+	_, _ = w.Write(html)
+	_ = w.Close()
 	return b.Bytes()
 }
 
@@ -225,9 +221,7 @@ func (u *UI) page(b builder) http.Handler {
 			v, err = m.page(r.Context(), key, func(ctx context.Context) (*view, error) { return p.build(ctx, b) })
 		}
 		if err == nil && v.status == http.StatusNotFound { // what it is of may be younger than the state that pages share
-			if p.state, err = visit.Look(r.Context()); err == nil {
-				v, err = p.build(r.Context(), b)
-			}
+			v, err = p.buildFresh(b)
 		}
 		switch {
 		case r.Context().Err() != nil:
@@ -245,7 +239,7 @@ func (u *UI) page(b builder) http.Handler {
 func (u *UI) newPage(w http.ResponseWriter, r *http.Request, visit *server.Visit) *page {
 	p := &page{Nav: r.URL.Path, visit: visit, r: r, zone: zoneOf(r), now: time.Now()}
 	query := r.URL.Query()
-	p.Path = address(r.URL.EscapedPath())
+	p.Path = r.URL.EscapedPath()
 	if len(query) > 0 {
 		p.Path += "?" + query.Encode()
 	}
@@ -302,14 +296,10 @@ func (u *UI) sendView(w http.ResponseWriter, r *http.Request, v *view) {
 		return
 	}
 	body := v.html
-	if v.zipped != nil && strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
-		h.Set("Content-Encoding", "gzip")
+	if useGzip(w, r) {
 		body = v.zipped
 	}
-	h.Set("Content-Type", "text/html; charset=utf-8")
-	h.Set("Content-Length", strconv.Itoa(len(body)))
-	w.WriteHeader(v.status)
-	u.write(w, body)
+	u.write(w, v.status, body)
 }
 
 // sendDocument sends the whole page: a view between head and foot, which names the reader.
@@ -323,23 +313,29 @@ func (u *UI) sendDocument(w http.ResponseWriter, r *http.Request, p *page, v *vi
 	}
 	before, after, _ := bytes.Cut(b.Bytes(), []byte(place))
 	html := append(append(harmless(before), v.html...), harmless(after)...)
-	h := w.Header()
-	h.Set("Content-Type", "text/html; charset=utf-8")
-	h.Set("Vary", "Accept-Encoding, Cookie, X-View")
-	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
-		if zipped := zip(html); zipped != nil {
-			h.Set("Content-Encoding", "gzip")
-			html = zipped
-		}
+	w.Header().Set("Vary", "Accept-Encoding, Cookie, X-View")
+	if useGzip(w, r) {
+		html = zip(html)
 	}
-	h.Set("Content-Length", strconv.Itoa(len(html)))
-	w.WriteHeader(v.status)
-	u.write(w, html)
+	u.write(w, v.status, html)
 	return nil
 }
 
-func (u *UI) write(w http.ResponseWriter, p []byte) {
-	if _, err := w.Write(p); err != nil {
+// useGzip reports whether the browser accepts gzip, and if so announces it in the answer.
+func useGzip(w http.ResponseWriter, r *http.Request) bool {
+	accepts := strings.Contains(r.Header.Get("Accept-Encoding"), "gzip")
+	if accepts {
+		w.Header().Set("Content-Encoding", "gzip")
+	}
+	return accepts
+}
+
+// write sends HTML.
+func (u *UI) write(w http.ResponseWriter, status int, html []byte) {
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	w.Header().Set("Content-Length", strconv.Itoa(len(html)))
+	w.WriteHeader(status)
+	if _, err := w.Write(html); err != nil {
 		u.log.Debug("browser is gone", "err", err)
 	}
 }

@@ -72,13 +72,8 @@ func plain(token json.Token, indent string) string {
 			return "|\n" + indent + strings.Join(lines, "\n"+indent)
 		}
 		return scalar(value)
-	case json.Number:
-		return value.String()
-	case bool:
-		if value {
-			return "true"
-		}
-		return "false"
+	case json.Number, bool:
+		return fmt.Sprint(value)
 	default:
 		return "null"
 	}
