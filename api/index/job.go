@@ -1,6 +1,7 @@
 package index
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -56,9 +57,4 @@ func usual(runs []*saltpeter.Run) time.Duration {
 }
 
 // Began gives when a run's first machine was launched, or else when the run was claimed, in ms.
-func Began(r *saltpeter.Run) int64 {
-	if r.StartedMillis != 0 {
-		return r.StartedMillis
-	}
-	return r.ClaimedMillis
-}
+func Began(r *saltpeter.Run) int64 { return cmp.Or(r.StartedMillis, r.ClaimedMillis) }

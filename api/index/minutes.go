@@ -1,9 +1,9 @@
 package index
 
 import (
+	"cmp"
 	"context"
 	"slices"
-	"sort"
 
 	"github.com/syscollective/saltpeter"
 )
@@ -113,8 +113,7 @@ func (m *minutes) count(k *mark, by int) {
 
 // change counts a run that is known already as it is now.
 func (m *minutes) change(r *saltpeter.Run) {
-	i := sort.Search(len(m.marks), func(i int) bool { return m.marks[i].num >= r.Num })
-	if i < len(m.marks) && m.marks[i].num == r.Num {
+	if i, found := slices.BinarySearchFunc(m.marks, r.Num, func(k mark, num uint64) int { return cmp.Compare(k.num, num) }); found {
 		m.set(&m.marks[i], r)
 	}
 }

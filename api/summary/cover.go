@@ -37,10 +37,9 @@ func (sc *Scene) Impact(ctx context.Context, windows []saltpeter.Window) api.Imp
 		}
 		out.Starts += counts[s]
 	})
-	sc.View.Unfinished(func(r *saltpeter.Run) bool {
+	for r := range sc.View.Unfinished {
 		out.Running += btoi(k.coversRun(r))
-		return true
-	})
+	}
 	return out
 }
 
@@ -67,7 +66,7 @@ func (sc *Scene) Maintenance(ctx context.Context) []api.WindowDetail {
 		out = append(out, api.WindowDetail{Window: WindowOf(&w, sc.Now)})
 	}
 	covers := sc.machinesUnder(ctx, windows[:len(out)])
-	sc.eachJob("", func(j *saltpeter.JobStatus) {
+	sc.View.Jobs("", func(j saltpeter.JobStatus) bool {
 		var skips []saltpeter.Skip
 		for i := range out {
 			w := &windows[i]
@@ -86,13 +85,13 @@ func (sc *Scene) Maintenance(ctx context.Context) []api.WindowDetail {
 				out[i].NextSkipped = tick(next)
 			}
 		}
+		return true
 	})
-	sc.View.Unfinished(func(r *saltpeter.Run) bool {
+	for r := range sc.View.Unfinished {
 		for i := range out {
 			out[i].Running += btoi(out[i].Active && covers[i].coversRun(r))
 		}
-		return true
-	})
+	}
 	return out
 }
 

@@ -45,14 +45,13 @@ func (sc *Scene) coverage(ctx context.Context, windows []saltpeter.Window) (k *c
 func (sc *Scene) Covers(ctx context.Context, windows []saltpeter.Window) (api.Covers, []string) {
 	k, warnings := sc.coverage(ctx, windows)
 	out := api.Covers{Machines: len(k.covered), Next: []api.Next{}, RunIDs: []string{}}
-	sc.View.Unfinished(func(r *saltpeter.Run) bool {
+	for r := range sc.View.Unfinished {
 		if k.coversRun(r) {
 			if out.Runs++; out.Runs <= maxCovered {
 				out.RunIDs = append(out.RunIDs, r.ID)
 			}
 		}
-		return true
-	})
+	}
 	k.eachStart(func(job string, _ *cronexpr.Schedule, next api.Time) {
 		out.Next = append(out.Next, api.Next{Job: job, At: next})
 	})

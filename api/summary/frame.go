@@ -48,18 +48,19 @@ type tally struct {
 
 func (sc *Scene) count() tally {
 	t, seen := tally{groups: []string{}}, map[string]bool{}
-	sc.eachJob("", func(j *saltpeter.JobStatus) {
+	sc.View.Jobs("", func(j saltpeter.JobStatus) bool {
 		if !seen[j.Job.Group] {
 			seen[j.Job.Group] = true
 			t.groups = append(t.groups, j.Job.Group)
 		}
 		switch {
-		case !failing(j):
+		case !failing(&j):
 		case j.Known != nil:
 			t.known++
 		default:
 			t.failing++
 		}
+		return true
 	})
 	slices.Sort(t.groups)
 	return t

@@ -19,10 +19,9 @@ func (sc *Scene) Notifications() api.Notifications {
 	for i := range v.Settings().Channels {
 		out.Channels = append(out.Channels, channelOf(v, &v.Settings().Channels[i], arrived))
 	}
-	v.Alerts(func(a saltpeter.JobAlert) bool {
+	for a := range v.Alerts {
 		out.Alerts = append(out.Alerts, api.Alert{Kind: string(a.Kind), Job: a.Job, Group: a.Group, Run: a.Run, Name: a.Name, Since: api.Time(a.Millis), Text: a.Text, Channels: a.Channels})
-		return true
-	})
+	}
 	slices.SortStableFunc(out.Alerts, func(a, b api.Alert) int { return int(b.Since - a.Since) })
 	for _, e := range slices.Backward(v.Told()) {
 		n := api.Notification{

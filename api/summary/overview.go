@@ -150,14 +150,13 @@ func (sc *Scene) running(jobs []*jobView, group string) (runs []api.RunSummary, 
 		usual[j.Job.Name] = j.was.Usual
 	}
 	runs = []api.RunSummary{}
-	sc.View.Unfinished(func(r *saltpeter.Run) bool {
+	for r := range sc.View.Unfinished {
 		if group != "" && r.Group != group {
-			return true
+			continue
 		}
 		if count++; count <= maxRunning {
 			runs = append(runs, sc.told(r, usual[r.Job]))
 		}
-		return true
-	})
+	}
 	return runs, count
 }

@@ -69,25 +69,9 @@ func (m *Maker) At(v View) *Scene {
 	return sc
 }
 
-// eachJob gives the jobs of a group, or of all groups.
-func (sc *Scene) eachJob(group string, f func(*saltpeter.JobStatus)) {
-	sc.View.Jobs("", func(j saltpeter.JobStatus) bool {
-		if group == "" || j.Job.Group == group {
-			f(&j)
-		}
-		return true
-	})
-}
-
 // failing reports whether a job fails: it has failed somewhere and not succeeded there since.
 func failing(j *saltpeter.JobStatus) bool {
 	return j.LastEnd != nil && (index.Failed(j.LastEnd.State) || len(failsOn(j)) > 0)
-}
-
-// next gives the next start of a job that will happen, as far as that is known: after what keeps it from starting, and after the run that
-// goes on, if that takes as long as usual.
-func (sc *Scene) next(j *saltpeter.JobStatus, usual time.Duration) api.Time {
-	return nextStart(j, sc.Now, sc.holds, usual)
 }
 
 // Next gives the next starts of jobs of which nothing is known yet.
@@ -107,12 +91,12 @@ func (sc *Scene) Next(ctx context.Context, jobs []*saltpeter.JobStatus) ([]api.T
 	return next, nil
 }
 
-func nextStart(j *saltpeter.JobStatus, now time.Time, h *holds, usual time.Duration) api.Time {
-	after := now.Unix()
+func (sc *Scene) next(j *saltpeter.JobStatus, usual time.Duration) api.Time {
+	after := sc.Now.Unix()
 	if r := j.LastRun; r != nil && j.Active > 0 && !j.Job.MayOverlap() && !r.State.Final() && len(r.Machines) == 0 && usual > 0 {
 		after = max(after, (index.Began(r)+usual.Milliseconds())/1000)
 	}
-	next, due := free(cronexpr.Of(&j.Job.Schedule), h.over(j.Job.Name, j.Job.Group), after)
+	next, due := free(cronexpr.Of(&j.Job.Schedule), sc.holds.over(j.Job.Name, j.Job.Group), after)
 	if !due {
 		return 0
 	}

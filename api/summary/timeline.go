@@ -106,12 +106,11 @@ func (sc *Scene) lanes(jobs []*jobView, from, to time.Time) []*laneView {
 		take(r)
 		return true
 	})
-	sc.View.Unfinished(func(r *saltpeter.Run) bool {
+	for r := range sc.View.Unfinished {
 		if r.ClaimedMillis < from.UnixMilli() {
 			take(r)
 		}
-		return true
-	})
+	}
 	for _, l := range lanes {
 		if l.Skipped == 0 {
 			continue
