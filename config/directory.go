@@ -149,10 +149,8 @@ func readFile(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	defer f.Close()
 	data, err := io.ReadAll(io.LimitReader(f, maxFile+1))
-	if closeErr := f.Close(); err == nil {
-		err = closeErr
-	}
 	if err == nil && len(data) > maxFile {
 		err = fmt.Errorf("more than %s", units.ShowSize(maxFile))
 	}

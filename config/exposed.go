@@ -2,7 +2,6 @@ package config
 
 import (
 	"fmt"
-	"net/netip"
 	"net/url"
 	"os"
 
@@ -66,7 +65,4 @@ func (r *reader) readable(f field, path string) {
 	}
 }
 
-func localHost(name string) bool {
-	a, err := netip.ParseAddr(name)
-	return name == "localhost" || err == nil && a.IsLoopback()
-}
+func localHost(name string) bool { return name == "localhost" || isLoopback(name) }

@@ -28,7 +28,7 @@ func FuzzLoad(f *testing.F) {
 	f.Add([]byte("j: &j\n  <<: *j\n  schedule: '@daily'\n"))
 	f.Add([]byte("a: [\n  *\n"))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		r := loadFiles([]File{{"x.yaml", data}}, nil)
+		r := new(memory).load([]File{{"x.yaml", data}}, nil)
 		for _, p := range r.Problems {
 			if p.Message == "" || p.Level == "" || (p.Source != "" && (p.Col < 1 || p.Col > len(p.Source)+1)) {
 				t.Errorf("%+v has no place", p)
@@ -80,7 +80,7 @@ func BenchmarkLoad(b *testing.B) {
 	b.SetBytes(int64(size))
 	b.ReportAllocs()
 	for b.Loop() {
-		if r := loadFiles(files, nil); !r.OK() || len(r.Jobs) != 10_000 {
+		if r := new(memory).load(files, nil); !r.OK() || len(r.Jobs) != 10_000 {
 			b.Fatal(r.Summary())
 		}
 	}

@@ -89,7 +89,7 @@ func (r *Result) count() {
 // Load reads every *.yaml directly in a directory. It always gives a Result; what is wrong is among its problems.
 func Load(dir string) *Result {
 	files, problems := ReadDir(dir)
-	return loadFiles(files, problems)
+	return new(memory).load(files, problems)
 }
 
 // Parse is Load for files that were read elsewhere, in any order.
@@ -113,10 +113,6 @@ func Parse(files []File) *Result {
 	if len(files) == 0 {
 		wrong("", "there is no file", "send saltpeter_config: {} where no job is wanted")
 	}
-	return loadFiles(files, problems)
-}
-
-func loadFiles(files []File, problems []saltpeter.Problem) *Result {
 	return new(memory).load(files, problems)
 }
 

@@ -68,7 +68,7 @@ func checkPlace(t *testing.T, dir string, p saltpeter.Problem) {
 }
 
 // one loads a text as the only file.
-func one(text string) *Result { return loadFiles([]File{{"x.yaml", []byte(text)}}, nil) }
+func one(text string) *Result { return new(memory).load([]File{{"x.yaml", []byte(text)}}, nil) }
 
 // jobText makes a file with one job of some more keys.
 func jobText(keys string) string {
@@ -256,10 +256,10 @@ func TestTargetsWithoutSalt(t *testing.T) {
 		"targets: [a, b], target_type: list":            "",
 	} {
 		job := File{"a.yaml", []byte("j: {schedule: '@daily', command: c, " + keys + "}\n")}
-		if r := loadFiles([]File{job}, nil); !r.OK() {
+		if r := new(memory).load([]File{job}, nil); !r.OK() {
 			t.Errorf("%s: refused with Salt: %v", keys, r.Problems)
 		}
-		r := loadFiles([]File{job, {"b.yaml", []byte("saltpeter_config: {launcher: local}\n")}}, nil)
+		r := new(memory).load([]File{job, {"b.yaml", []byte("saltpeter_config: {launcher: local}\n")}}, nil)
 		if r.OK() != (want == "") || want != "" && !strings.HasPrefix(r.Problems[0].String(), want) {
 			t.Errorf("%s: got %v, want %q", keys, r.Problems, want)
 		}
@@ -317,7 +317,7 @@ func TestPasswordsAreNotShown(t *testing.T) {
 		"saltpeter_config:\n  opensearch: https://ann:hunter2@es: 9200\n":                  "",
 		jobText("env: {DB_PASSWORD: hunter2, X: }") + "  comand: curl ftp://a:hunter2@b\n": "",
 	} {
-		r := loadFiles([]File{{"a.yaml", []byte(text)}, {"b.yaml", []byte(other)}}, nil)
+		r := new(memory).load([]File{{"a.yaml", []byte(text)}, {"b.yaml", []byte(other)}}, nil)
 		if len(r.Problems) == 0 || strings.Contains(r.String(), "hunter2") {
 			t.Errorf("%s gives\n%s", text, r)
 		}
@@ -327,7 +327,7 @@ func TestPasswordsAreNotShown(t *testing.T) {
 func TestMerged(t *testing.T) {
 	a := File{"a.yaml", []byte("saltpeter_config: {heartbeat: 2, launcher: local}\nsaltpeter_maintenance: {machines: [b, a]}\n")}
 	b := File{"b.yaml", []byte("saltpeter_config: {launcher: local, auth: none}\nsaltpeter_maintenance: {global: true, machines: [b, c]}\n" + jobText(""))}
-	r := loadFiles([]File{a, b}, nil)
+	r := new(memory).load([]File{a, b}, nil)
 	if !r.OK() {
 		t.Fatal(r)
 	}
@@ -414,7 +414,7 @@ func write(t *testing.T, dir, name, text string) {
 }
 
 func TestDigest(t *testing.T) {
-	d := func(files ...File) string { return loadFiles(files, nil).Digest }
+	d := func(files ...File) string { return new(memory).load(files, nil).Digest }
 	base := d(File{"a.yaml", []byte("x")}, File{"b.yaml", []byte("y")})
 	if len(base) != 64 || base != d(File{"a.yaml", []byte("x")}, File{"b.yaml", []byte("y")}) {
 		t.Errorf("digest %q is not stable", base)

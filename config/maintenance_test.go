@@ -40,7 +40,7 @@ func TestMaintenanceOfFiles(t *testing.T) {
 		for i, text := range strings.Split(c.files, "|") {
 			files = append(files, File{string(rune('a'+i)) + ".yaml", []byte(text)})
 		}
-		r := loadFiles(files, nil)
+		r := new(memory).load(files, nil)
 		m := r.Maintenance
 		got := fmt.Sprint(m.Global, " ", m.Machines, " ", m.Groups, " ", m.Jobs)
 		if !r.MaintenanceWhole {

@@ -52,7 +52,7 @@ func TestLoadsAfterEditsAreAsFreshOnes(t *testing.T) {
 			files = append(files, File{file, []byte(text)})
 		}
 		slices.SortFunc(files, func(a, b File) int { return strings.Compare(a.Name, b.Name) })
-		want, got := loadFiles(files, nil), m.load(files, nil)
+		want, got := new(memory).load(files, nil), m.load(files, nil)
 		if !reflect.DeepEqual(got, want) {
 			t.Fatalf("after an edit of %s:\n%q\ngot  %+v\nwant %+v", file, texts, got, want)
 		}

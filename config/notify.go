@@ -89,9 +89,7 @@ func (r channelReader) read(f field) saltpeter.Channel {
 // webhook reads where a webhook is: an address, or where each node finds it if nobody else may see it.
 func (r channelReader) webhook(f field, c *saltpeter.Channel) {
 	c.URLFile = r.absolute("webhook_file")
-	if _, ok := r.get("webhook_env"); ok {
-		c.URLEnv = r.matching("webhook_env", envForm, "write the name of an environment variable of the nodes")
-	}
+	c.URLEnv = r.optional("webhook_env", variableName, variableHint)
 	if at, ok := r.get("webhook"); ok {
 		text := r.text("webhook", "")
 		if err := checkWebhook(text); err != nil {

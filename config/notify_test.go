@@ -71,7 +71,7 @@ func TestChannelsThatAreWrong(t *testing.T) {
 			t.Errorf("%s:\n%s", secret, r)
 		}
 	}
-	r := loadFiles([]File{{"a.yaml", []byte(twoChannels)}, {"b.yaml", []byte("saltpeter_notify:\n  ops: {webhook: 'https://b/'}\n")}}, nil)
+	r := new(memory).load([]File{{"a.yaml", []byte(twoChannels)}, {"b.yaml", []byte("saltpeter_notify:\n  ops: {webhook: 'https://b/'}\n")}}, nil)
 	if r.OK() || !strings.Contains(r.String(), "b.yaml:2:3: error: saltpeter_notify.ops: the channel is defined in a.yaml:2:3 too") {
 		t.Error(r)
 	}

@@ -16,7 +16,6 @@ const (
 	maxRetries   = 100
 	maxDelay     = 7 * 24 * time.Hour
 	defaultDelay = time.Minute
-	retryHint    = "write retry: {times: 2, delay: 5m}"
 )
 
 // retry reads how often the job is tried again where it failed.

@@ -53,14 +53,12 @@ func (r settingsReader) endpoint(e field) saltpeter.SaltAPI {
 	in := r.within(e, saltAPIKeys)
 	in.secret = true
 	out := saltpeter.SaltAPI{
-		EAuth: in.matching("eauth", eauthForm, "write the module of external_auth: sharedsecret, pam, ldap, file, ..."),
+		EAuth: in.matching("eauth", variableName, "write the module of external_auth: sharedsecret, pam, ldap, file, ..."),
 		User:  in.matching("user", userForm, "write a user of external_auth"),
 		URL:   in.endpointURL(), PasswordFile: in.absolute("password_file"), CAFile: in.absolute("ca_file"),
 		Insecure: in.flag("insecure", false),
 	}
-	if _, ok := in.get("password_env"); ok {
-		out.PasswordEnv = in.matching("password_env", envForm, "write the name of an environment variable of the nodes, such as SALT_API_PASSWORD")
-	}
+	out.PasswordEnv = in.optional("password_env", variableName, variableHint+", such as SALT_API_PASSWORD")
 	if f, ok := in.m.field("password"); ok {
 		in.used["password"] = true
 		// At the key, and without the value: problems are shown.
@@ -78,21 +76,20 @@ func (r settingsReader) endpoint(e field) saltpeter.SaltAPI {
 	return out
 }
 
-var (
-	eauthForm = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
-	userForm  = regexp.MustCompile(`^[^\x00-\x20\x7f]{1,256}$`)
-	envForm   = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
-)
+var userForm = regexp.MustCompile(`^[^\x00-\x20\x7f]{1,256}$`)
 
 // matching gives a text that must be there, of a form.
 func (r *reader) matching(key string, form *regexp.Regexp, hint string) string {
-	f, ok := r.get(key)
-	if !ok {
+	if _, ok := r.get(key); !ok {
 		r.errorf(r.m.at(), r.inner(key), hint, "%s is missing", key)
-		return ""
 	}
+	return r.optional(key, form, hint)
+}
+
+// optional is matching for a key that may be left out.
+func (r *reader) optional(key string, form *regexp.Regexp, hint string) string {
 	text := r.text(key, "")
-	if text != "" && !form.MatchString(text) {
+	if f, _ := r.get(key); text != "" && !form.MatchString(text) {
 		r.fail(f, hint, "this can't be meant: see what may stand here")
 		return ""
 	}

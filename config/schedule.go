@@ -155,14 +155,12 @@ func (s *scheduleReader) short(key *compileKey) bool {
 	s.fields["schedule"] = f
 	for _, name := range fieldNames {
 		if other, ok := s.get(name); ok {
-			s.bad = true
-			s.fail(other, "keep one of the two forms", "%s stands beside schedule:", name)
+			s.refuse(other, "keep one of the two forms", "%s stands beside schedule:", name)
 		}
 	}
 	text := f.val.text
 	if f.val.kind == kindList || f.val.kind == kindMap || strings.TrimSpace(text) == "" {
-		s.bad = true
-		s.fail(f, `write such as schedule: "*/5 * * * *"`, "is %s, a line of 5 to 7 fields or a macro is wanted", f.val.described())
+		s.refuse(f, `write such as schedule: "*/5 * * * *"`, "is %s, a line of 5 to 7 fields or a macro is wanted", f.val.described())
 		return true
 	}
 	key.expr = s.plain(f, text)

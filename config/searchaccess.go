@@ -36,14 +36,8 @@ func (r settingsReader) searchAccess(key, servers string) (out saltpeter.SearchA
 func (r *reader) access(key, userHint string) saltpeter.SearchAccess {
 	out := saltpeter.SearchAccess{
 		PasswordFile: r.absolute("password_file"), APIKeyFile: r.absolute(key + "_file"), CAFile: r.absolute("ca_file"), Insecure: r.flag("insecure", false),
-	}
-	for key, into := range map[string]*string{"password_env": &out.PasswordEnv, key + "_env": &out.APIKeyEnv} {
-		if _, ok := r.get(key); ok {
-			*into = r.matching(key, envForm, "write the name of an environment variable of the nodes")
-		}
-	}
-	if _, ok := r.get("user"); ok {
-		out.User = r.matching("user", userForm, userHint)
+		PasswordEnv: r.optional("password_env", variableName, variableHint), APIKeyEnv: r.optional(key+"_env", variableName, variableHint),
+		User: r.optional("user", userForm, userHint),
 	}
 	for _, key := range []string{"password_file", key + "_file"} {
 		if s, ok := r.get(key); ok {

@@ -15,6 +15,8 @@ import (
 // variableName is one that every shell can read.
 var variableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
+const variableHint = "write the name of an environment variable of the nodes"
+
 const secretHint = "write such as {file: /etc/app/password}, {env_file: /etc/default/app} or {pillar: 'app:password'}"
 
 // secrets reads where machines find values that stand in no file of this directory. What is written here by mistake may be such a value: no message

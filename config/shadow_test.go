@@ -19,7 +19,7 @@ func TestShadow(t *testing.T) {
 		"saltpeter_config: {taken_over: [db]}":                   {false, "has no effect without shadow"},
 		"saltpeter_config: {shadow: perhaps}":                    {false, "true or false is wanted"},
 	} {
-		r := loadFiles([]File{{"db.yaml", []byte(job + text)}}, nil)
+		r := new(memory).load([]File{{"db.yaml", []byte(job + text)}}, nil)
 		var said []string
 		for _, p := range r.Problems {
 			said = append(said, p.String())

@@ -137,10 +137,8 @@ func (v *value) name() string {
 // jsonName gives the name of a key as Python's json writes it.
 func (v *value) jsonName() string {
 	switch v.kind {
-	case kindNull:
-		return "null"
-	case kindBool:
-		return fmt.Sprint(v.yes)
+	case kindNull, kindBool:
+		return string(v.written())
 	default:
 		s, _ := v.asText()
 		return s

@@ -54,7 +54,7 @@ func (r settingsReader) oidc() {
 		NameClaim: in.text("name_claim", "email"), GroupsClaim: in.text("groups_claim", "groups"), Roles: in.roles(),
 	}
 	if _, ok := in.get("client_secret_env"); ok {
-		out.SecretEnv = in.matching("client_secret_env", envForm, "write the name of an environment variable of the nodes")
+		out.SecretEnv = in.matching("client_secret_env", variableName, "write the name of an environment variable of the nodes")
 	}
 	if out.SecretFile != "" && out.SecretEnv != "" {
 		in.errorf(f.at(), in.path, "leave one out", "client_secret_file and client_secret_env are both there")
