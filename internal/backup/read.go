@@ -16,17 +16,7 @@ import (
 // ErrNewer, ErrDamaged, visit's and the reader's own.
 func Read(from io.Reader, visit func(Kind, []byte) error) (About, Totals, error) {
 	r := &reader{r: bufio.NewReaderSize(from, 64<<10), sum: sha256.New()}
-	if err := r.begin(); err != nil {
-		return About{}, Totals{}, err
-	}
-	var about About
-	kind, body, err := r.part()
-	if err == nil && kind != KindAbout {
-		err = fmt.Errorf("%w: it has no description", ErrDamaged)
-	}
-	if err == nil {
-		err = damaged(decMode.Unmarshal(body, &about))
-	}
+	about, err := r.about()
 	if err != nil {
 		return About{}, Totals{}, err
 	}
@@ -40,11 +30,18 @@ func Read(from io.Reader, visit func(Kind, []byte) error) (About, Totals, error)
 // Describe reads a backup's description alone: nothing else is checked.
 func Describe(from io.Reader) (About, error) {
 	r := &reader{r: bufio.NewReader(from), sum: sha256.New()}
-	var about About
+	return r.about()
+}
+
+// about reads the beginning of a backup and its description.
+func (r *reader) about() (about About, err error) {
 	if err := r.begin(); err != nil {
 		return about, err
 	}
-	_, body, err := r.part()
+	kind, body, err := r.part()
+	if err == nil && kind != KindAbout {
+		err = fmt.Errorf("%w: it has no description", ErrDamaged)
+	}
 	if err == nil {
 		err = damaged(decMode.Unmarshal(body, &about))
 	}

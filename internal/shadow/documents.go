@@ -7,8 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 )
@@ -45,10 +47,7 @@ type page struct {
 
 // ReadDocuments reads the documents since a time.
 func ReadDocuments(ctx context.Context, s Server, since time.Time) (*Records, error) {
-	types := make([]string, 0, len(kinds))
-	for name := range kinds {
-		types = append(types, name)
-	}
+	types := slices.Sorted(maps.Keys(kinds))
 	query := map[string]any{
 		"size": pageSize, "sort": []string{"_doc"}, "_source": []string{"job_name", "job_instance", "@timestamp", "msg_type"},
 		"query": map[string]any{"bool": map[string]any{"filter": []any{
