@@ -131,15 +131,7 @@ func roleFor(what string) string {
 	return "operator"
 }
 
-// buildFresh builds the page from the state as it is now, instead of the state that pages share.
-func (p *page) buildFresh(b builder) (v *view, err error) {
-	if p.state, err = p.visit.Look(p.r.Context()); err != nil {
-		return nil, err
-	}
-	return p.build(p.r.Context(), b)
-}
-
-// build er finds out what a page shows. It sets the title and gives the name of the template and its data.
+// builder finds out what a page shows. It sets the title and gives the name of the template and its data.
 type builder func(ctx context.Context, p *page) (name string, it any, err error)
 
 // Parts that change by themselves as time goes by stand between these, so that the tag of a page does not change with them.
@@ -147,6 +139,14 @@ const (
 	ticking = "\x01"
 	ticked  = "\x02"
 )
+
+// buildFresh builds the page from the state as it is now, instead of the state that pages share.
+func (p *page) buildFresh(b builder) (v *view, err error) {
+	if p.state, err = p.visit.Look(p.r.Context()); err != nil {
+		return nil, err
+	}
+	return p.build(p.r.Context(), b)
+}
 
 // build renders the view of a page: what changes while it is open, from the frame's head to the end of what it shows.
 func (p *page) build(ctx context.Context, b builder) (*view, error) {

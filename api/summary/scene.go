@@ -91,6 +91,8 @@ func (sc *Scene) Next(ctx context.Context, jobs []*saltpeter.JobStatus) ([]api.T
 	return next, nil
 }
 
+// next gives the next start of a job that will happen, as far as that is known: after what keeps it from starting, and after the run that
+// goes on, if that takes as long as usual.
 func (sc *Scene) next(j *saltpeter.JobStatus, usual time.Duration) api.Time {
 	after := sc.Now.Unix()
 	if r := j.LastRun; r != nil && j.Active > 0 && !j.Job.MayOverlap() && !r.State.Final() && len(r.Machines) == 0 && usual > 0 {

@@ -78,7 +78,7 @@ func joined(sep string, parts ...string) string {
 	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), sep)
 }
 
-// quote  makes an argument of a shell out of a name.
+// quote makes an argument of a shell out of a name.
 func quote(name string) string { return shown.Word(printable(name)) }
 
 // cell is a text of a table with its colour.
