@@ -68,6 +68,13 @@ func (wholeNode) Restore(_ context.Context, _ saltpeter.Actor, r io.Reader, _ ap
 // described is as much of a description as the tests need.
 type described struct {
 	Paths map[string]map[string]struct {
+		Parameters []struct {
+			Name, In string
+			Schema   struct {
+				Type   any
+				Format string
+			}
+		}
 		RequestBody struct {
 			Content map[string]struct {
 				Schema struct {
@@ -167,5 +174,36 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// TestInvalidParametersAreRefused asks every route with each of its numbers, flags and times set to a word.
+func TestInvalidParametersAreRefused(t *testing.T) {
+	var d described
+	if err := json.Unmarshal(bodyOf(t, ask(wholeServer(t), "GET", "/api/v1/openapi.json", "")), &d); err != nil {
+		t.Fatal(err)
+	}
+	s, asked := wholeServer(t), 0
+	for path, methods := range d.Paths {
+		for method, op := range methods {
+			for _, p := range op.Parameters {
+				// The resources come in one page, whatever the limit.
+				if p.In != "query" || p.Schema.Type == "string" && p.Schema.Format == "" || path == "/api/v1/resources" && p.Name == "limit" {
+					continue
+				}
+				target := path
+				if !strings.Contains(path, "{name}") {
+					target = strings.Replace(path, "{scope}", "all", 1)
+				}
+				resp := ask(s, strings.ToUpper(method), paths.Replace(target)+"?"+p.Name+"=wrong", "")
+				if body := bodyOf(t, resp); resp.StatusCode != 400 || !bytes.Contains(body, []byte("parameter "+p.Name)) {
+					t.Errorf("%s %s?%s=wrong: %s %.200s", method, path, p.Name, resp.Status, body)
+				}
+				asked++
+			}
+		}
+	}
+	if asked == 0 {
+		t.Error("no route has such a parameter")
 	}
 }
