@@ -80,13 +80,11 @@ func (r *runDriver) execute(ctx context.Context, launch *saltpeter.Launch, job *
 	b.direct = true
 	r.l.silence.watch(b, r.num, launch.Targets, launch.Machines, r.l.clock.now())
 	d := &directRun{
-		l: r.l, launch: launch, job: job, batch: b, end: r.end, proved: proved, began: r.l.clock.now(), published: r.l.clock.now(),
+		l: r.l, launch: launch, job: job, batch: b, end: r.ends.add, proved: proved, began: r.l.clock.now(), published: r.l.clock.now(),
 		waiting: make(map[string]bool), kills: make(map[string]*kill), forced: make(map[string]time.Duration),
 	}
 	if !proved.IsZero() {
-		for _, m := range launch.Machines {
-			d.waiting[m] = true
-		}
+		d.waiting = setOf(launch.Machines)
 	}
 	r.followed = launch.ID
 	r.l.directRuns.Go(func() { d.follow(ctx) })
@@ -98,7 +96,7 @@ func (r *runDriver) launchDirect(ctx context.Context, run *saltpeter.Run, job *s
 	launch, err := r.l.state.ExecuteBatch(ctx, r.num, len(run.Batches))
 	switch {
 	case err != nil && saltpeter.CodeOf(err) == saltpeter.CodeConflict: // a node is too old for it
-		return again, r.l.state.EndTargets(ctx, r.num, r.unlaunched("launch: "+err.Error()))
+		return again, r.l.state.EndTargets(ctx, r.num, endUnstarted(r.l.state.View(), r.num, "launch: "+err.Error(), saltpeter.Waiting))
 	case err != nil:
 		return again, fmt.Errorf("launch batch %d: %w", len(run.Batches), err)
 	case launch == nil:
@@ -106,17 +104,6 @@ func (r *runDriver) launchDirect(ctx context.Context, run *saltpeter.Run, job *s
 	}
 	r.execute(ctx, launch, job, proved)
 	return again, nil
-}
-
-// unlaunched ends the targets that wait for a launch.
-func (r *runDriver) unlaunched(text string) (ends []saltpeter.TargetEnd) {
-	r.l.state.View().TargetsOf(r.num, 0, func(t saltpeter.Target) bool {
-		if t.State == saltpeter.Waiting {
-			ends = append(ends, saltpeter.TargetEnd{Target: t.Ref.Target, From: t.State, State: saltpeter.NotStarted, Text: text})
-		}
-		return true
-	})
-	return ends
 }
 
 // followDirect begins to look for what came back of the newest batch, if publishing it was executing and nobody does.
@@ -214,10 +201,7 @@ func (d *directRun) publishOnce(ctx context.Context, proved time.Time) error {
 	if len(unreached) < len(launch.Machines) {
 		d.published = d.l.clock.now()
 	}
-	clear(d.waiting)
-	for _, m := range unreached {
-		d.waiting[m] = true
-	}
+	d.waiting = setOf(unreached)
 	if err == nil && len(unreached) > 0 {
 		err = errors.New("no master reaches the machine")
 	}
@@ -261,9 +245,7 @@ func (d *directRun) decline(ctx context.Context, left *saltpeter.Launch, why sal
 
 // declineKilled tells of machines that are to be killed before anything was published to them.
 func (d *directRun) declineKilled(ctx context.Context) {
-	if left := d.unpublished(true); len(left.Targets) > 0 {
-		d.decline(ctx, left, saltpeter.Update{Cause: saltpeter.EndKill, Text: "killed before it was started"})
-	}
+	d.decline(ctx, d.unpublished(true), saltpeter.Update{Cause: saltpeter.EndKill, Text: "killed before it was started"})
 }
 
 // declineKept tells of machines that have come under maintenance since the launch was granted, and publishes nothing to them whatever

@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -20,11 +19,8 @@ import (
 type runDriver struct {
 	l    *leadership
 	num  uint64
-	seen time.Duration // running time at which this leadership saw the run first
-	wake chan struct{} // capacity 1
-
-	mu   sync.Mutex // guards ends
-	ends []saltpeter.TargetEnd
+	seen time.Duration               // running time at which this leadership saw the run first
+	ends *inbox[saltpeter.TargetEnd] // outcomes to propose; its wake also says that the run changed
 
 	pause    time.Duration // after the last error
 	failures int           // of the launcher in a row
@@ -35,23 +31,7 @@ type runDriver struct {
 }
 
 func newRunDriver(l *leadership, num uint64) *runDriver {
-	return &runDriver{l: l, num: num, seen: l.clock.now(), wake: make(chan struct{}, 1)}
-}
-
-// end has outcomes proposed.
-func (r *runDriver) end(ends []saltpeter.TargetEnd) {
-	r.mu.Lock()
-	r.ends = append(r.ends, ends...)
-	r.mu.Unlock()
-	sleep.Wake(r.wake)
-}
-
-func (r *runDriver) drainEnds() []saltpeter.TargetEnd {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	ends := r.ends
-	r.ends = nil
-	return ends
+	return &runDriver{l: l, num: num, seen: l.clock.now(), ends: newInbox[saltpeter.TargetEnd]()}
 }
 
 // what comes after a step.
@@ -75,13 +55,11 @@ func (r *runDriver) drive(ctx context.Context) {
 			return
 		case next == idle:
 			r.pause = 0
-			late := r.untilLate()
 			select {
 			case <-ctx.Done():
-			case <-r.wake:
-			case <-late.C:
+			case <-r.ends.wake:
+			case <-r.untilLate():
 			}
-			late.Stop()
 		}
 	}
 }
@@ -142,7 +120,7 @@ func (r *runDriver) step(ctx context.Context) (after, error) {
 			r.spread(b, job)
 		}
 	}
-	if ends := r.drainEnds(); len(ends) > 0 {
+	if ends := r.ends.take(); len(ends) > 0 {
 		return again, r.l.state.EndTargets(ctx, r.num, ends)
 	}
 	c := &run.Counts
@@ -170,16 +148,14 @@ func (r *runDriver) step(ctx context.Context) (after, error) {
 	}
 }
 
-// untilLate gives a timer for the time by which the run's machines must have started, if any has not.
-func (r *runDriver) untilLate() *time.Timer {
+// untilLate fires at the time by which the run's machines must have started. It is nil if none is waiting.
+func (r *runDriver) untilLate() <-chan time.Time {
 	v := r.l.state.View()
 	by, _ := v.StartBy(r.num)
 	if run, ok := v.Run(r.num); by == 0 || !ok || run.State != saltpeter.RunClaimed && run.Counts[saltpeter.Waiting] == 0 {
-		late := time.NewTimer(time.Hour)
-		late.Stop()
-		return late
+		return nil
 	}
-	return time.NewTimer(max(time.UnixMilli(by).Sub(r.l.options.Wall()), beatEvery))
+	return time.After(max(time.UnixMilli(by).Sub(r.l.options.Wall()), beatEvery))
 }
 
 // endUnstarted gives the ends of a run's machines in some states before the start.
@@ -196,7 +172,7 @@ func endUnstarted(v View, run uint64, why string, in ...saltpeter.TargetState) (
 // stepFinished is the step for a finished run of which machines are back: only their silence is left to be proposed.
 func (r *runDriver) stepFinished(ctx context.Context) (after, error) {
 	r.publish.stop()
-	if ends := r.drainEnds(); len(ends) > 0 {
+	if ends := r.ends.take(); len(ends) > 0 {
 		return again, r.l.state.EndTargets(ctx, r.num, ends)
 	}
 	return idle, nil
@@ -205,19 +181,15 @@ func (r *runDriver) stepFinished(ctx context.Context) (after, error) {
 // watchInherited begins to watch the targets that are in progress when this leadership comes to the run.
 func (r *runDriver) watchInherited(v View) {
 	r.watched = true
-	type series struct {
-		targets  []uint32
-		machines []string
-	}
-	found := make(map[saltpeter.LaunchID]*series)
+	found := make(map[saltpeter.LaunchID]*saltpeter.Launch)
 	v.TargetsOf(r.num, 0, func(t saltpeter.Target) bool {
 		if t.State != saltpeter.Waiting && !t.State.Final() {
 			s := found[t.Launch]
 			if s == nil {
-				s = new(series)
+				s = new(saltpeter.Launch)
 				found[t.Launch] = s
 			}
-			s.targets, s.machines = append(s.targets, t.Ref.Target), append(s.machines, t.Machine)
+			s.Targets, s.Machines = append(s.Targets, t.Ref.Target), append(s.Machines, t.Machine)
 		}
 		return true
 	})
@@ -225,7 +197,7 @@ func (r *runDriver) watchInherited(v View) {
 	for id, s := range found {
 		b := &batch{launch: id, first: now}
 		r.batches = append(r.batches, b)
-		r.l.silence.watch(b, r.num, s.targets, s.machines, now)
+		r.l.silence.watch(b, r.num, s.Targets, s.Machines, now)
 	}
 }
 
@@ -366,7 +338,7 @@ func (r *runDriver) unclaimed(err error) error {
 // machines of the job's last run count where wrappers wait.
 func (r *runDriver) match(ctx context.Context, set *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job, needUp bool) ([]saltpeter.Resolved, error) {
 	if run.Tick == 0 || len(run.Machines) > 0 {
-		return r.ask(ctx, set, job, run.Machines, needUp)
+		return r.l.ask(ctx, set, job, run.Machines, needUp)
 	}
 	found, ok, silent := r.l.foresight.recall(job)
 	if ok && (!needUp || r.allWait(set, job, found)) {
@@ -376,7 +348,7 @@ func (r *runDriver) match(ctx context.Context, set *saltpeter.Settings, run *sal
 		r.l.log.Debug("the launcher is silent: targets are those of the last run", "run", run.ID, "machines", len(last))
 		return last, nil
 	}
-	found, err := r.ask(ctx, set, job, nil, needUp)
+	found, err := r.l.ask(ctx, set, job, nil, needUp)
 	if last := r.last(set, run, job); err != nil && !refusedForGood(err) && len(last) > 0 {
 		r.l.log.Warn("targets can't be matched, and are those of the last run", "run", run.ID, "machines", len(last), "err", err)
 		return last, nil
@@ -433,15 +405,15 @@ const (
 )
 
 // ask bounds one question to the launcher, so that one that hangs leaves time for another.
-func (r *runDriver) ask(ctx context.Context, set *saltpeter.Settings, job *saltpeter.Job, subset []string, needUp bool) ([]saltpeter.Resolved, error) {
-	launcher := r.l.launcherOf(set)
+func (l *leadership) ask(ctx context.Context, set *saltpeter.Settings, job *saltpeter.Job, subset []string, needUp bool) ([]saltpeter.Resolved, error) {
+	launcher := l.launcherOf(set)
 	if launcher == nil {
 		return nil, errNoLauncher
 	}
 	if launcher.Certain() {
 		select {
-		case r.l.matching <- struct{}{}:
-			defer func() { <-r.l.matching }()
+		case l.matching <- struct{}{}:
+			defer func() { <-l.matching }()
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}

@@ -15,43 +15,35 @@ var errNoLauncher = errors.New("no launcher is set up: see launcher in saltpeter
 // driver has one goroutine for each run that needs work. Whether a run was claimed by this leader or found at takeover makes no
 // difference to it: both come from the replicated state.
 type driver struct {
-	l    *leadership
-	wake chan struct{} // capacity 1: fresh is not empty
+	l     *leadership
+	fresh *inbox[uint64] // runs that changed and have no driver
 
-	mu    sync.Mutex // guards runs and fresh
-	runs  map[uint64]*runDriver
-	fresh []uint64 // changed, and without a driver
+	mu   sync.Mutex // guards runs
+	runs map[uint64]*runDriver
 }
 
 func newDriver(l *leadership) *driver {
-	return &driver{l: l, wake: make(chan struct{}, 1), runs: make(map[uint64]*runDriver)}
+	return &driver{l: l, fresh: newInbox[uint64](), runs: make(map[uint64]*runDriver)}
 }
 
 // driveRuns starts a goroutine for each run that appears, until ctx ends, and waits for them.
 func (d *driver) driveRuns(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	d.l.state.View().Unfinished(func(r *saltpeter.Run) bool {
+	start := func(r *saltpeter.Run) bool {
 		d.start(ctx, &wg, r.Num)
 		return true
-	})
-	d.l.state.View().Backs(func(r *saltpeter.Run) bool {
-		d.start(ctx, &wg, r.Num)
-		return true
-	})
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-d.wake:
-		}
+	}
+	d.l.state.View().Unfinished(start)
+	d.l.state.View().Backs(start)
+	d.fresh.each(ctx, func(runs []uint64) {
 		v := d.l.state.View()
-		for _, num := range d.drainFresh() {
+		for _, num := range runs {
 			if r, ok := v.Run(num); ok && toDrive(r) {
-				d.start(ctx, &wg, num)
+				start(r)
 			}
 		}
-	}
+	})
 }
 
 // toDrive reports whether anything may have to be proposed for a run: it is not finished, or one of its machines came back
@@ -62,7 +54,7 @@ func (d *driver) start(ctx context.Context, wg *sync.WaitGroup, num uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.runs[num] != nil {
-		sleep.Wake(d.runs[num].wake)
+		sleep.Wake(d.runs[num].ends.wake)
 		return
 	}
 	r := newRunDriver(d.l, num)
@@ -80,19 +72,10 @@ func (d *driver) forget(r *runDriver) {
 	defer d.mu.Unlock()
 	delete(d.runs, r.num)
 	select {
-	case <-r.wake:
-		d.fresh = append(d.fresh, r.num)
-		sleep.Wake(d.wake)
+	case <-r.ends.wake:
+		d.fresh.add([]uint64{r.num})
 	default:
 	}
-}
-
-func (d *driver) drainFresh() []uint64 {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	fresh := d.fresh
-	d.fresh = nil
-	return fresh
 }
 
 // changed wakes the runs that have a driver and notes the others.
@@ -104,13 +87,10 @@ func (d *driver) changed(runs []uint64) {
 	defer d.mu.Unlock()
 	for _, num := range runs {
 		if r := d.runs[num]; r != nil {
-			sleep.Wake(r.wake)
+			sleep.Wake(r.ends.wake)
 		} else {
-			d.fresh = append(d.fresh, num)
+			d.fresh.add([]uint64{num})
 		}
-	}
-	if len(d.fresh) > 0 {
-		sleep.Wake(d.wake)
 	}
 }
 
@@ -120,7 +100,7 @@ func (d *driver) end(run uint64, ends []saltpeter.TargetEnd) {
 	r := d.runs[run]
 	d.mu.Unlock()
 	if r != nil {
-		r.end(ends)
+		r.ends.add(ends)
 	}
 }
 

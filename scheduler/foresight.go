@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"context"
+	"maps"
 	"strings"
 	"sync"
 	"time"
@@ -177,8 +178,7 @@ func (f *foresight) ask(ctx context.Context, key string, job *saltpeter.Job, due
 	}
 	p.asking, p.asked = true, now
 	f.mu.Unlock()
-	r := &runDriver{l: f.l}
-	found, err := r.ask(ctx, f.l.state.View().Settings(), job, nil, false)
+	found, err := f.l.ask(ctx, f.l.state.View().Settings(), job, nil, false)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	p.asking, p.failed = false, err != nil && !refusedForGood(err)
@@ -261,16 +261,8 @@ func (f *foresight) forgetOld() {
 		return
 	}
 	f.swept = time.Now()
-	for key, p := range f.known {
-		if !p.asking && time.Since(p.asked) > lastCounts {
-			delete(f.known, key)
-		}
-	}
-	for who, r := range f.summoned {
-		if time.Since(r.again) > lastCounts {
-			delete(f.summoned, who)
-		}
-	}
+	maps.DeleteFunc(f.known, func(_ string, p *matchCache) bool { return !p.asking && time.Since(p.asked) > lastCounts })
+	maps.DeleteFunc(f.summoned, func(_ waitingFor, s *summoned) bool { return time.Since(s.again) > lastCounts })
 }
 
 // recall gives whom a job matches if that is known well enough. Silent says that the launcher was asked in time, and did not answer.

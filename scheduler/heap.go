@@ -1,5 +1,7 @@
 package scheduler
 
+import stdheap "container/heap"
+
 // ordered is what a heap needs of its items: an order, and a field of its own where the item's place is kept.
 type ordered[T any] interface {
 	before(T) bool
@@ -13,29 +15,17 @@ type heap[T ordered[T]] struct{ items []T }
 // push puts an item in, or moves it after its order changed.
 func (h *heap[T]) push(x T) {
 	if i := *x.place(); i >= 0 {
-		h.fix(i)
-		return
+		stdheap.Fix(h, i)
+	} else {
+		stdheap.Push(h, x)
 	}
-	h.items = append(h.items, x)
-	*x.place() = len(h.items) - 1
-	h.up(len(h.items) - 1)
 }
 
 // remove takes an item out; one that is not in does no harm.
 func (h *heap[T]) remove(x T) {
-	i := *x.place()
-	if i < 0 {
-		return
+	if i := *x.place(); i >= 0 {
+		stdheap.Remove(h, i)
 	}
-	last := len(h.items) - 1
-	h.swap(i, last)
-	var none T
-	h.items[last] = none
-	h.items = h.items[:last]
-	if i < last {
-		h.fix(i)
-	}
-	*x.place() = -1
 }
 
 // first gives the least item.
@@ -46,43 +36,25 @@ func (h *heap[T]) first() (x T, ok bool) {
 	return h.items[0], true
 }
 
-func (h *heap[T]) fix(i int) {
-	if !h.down(i) {
-		h.up(i)
-	}
+// Len and the methods that follow are for container/heap only.
+func (h *heap[T]) Len() int { return len(h.items) }
+
+func (h *heap[T]) Less(i, j int) bool { return h.items[i].before(h.items[j]) }
+
+func (h *heap[T]) Push(x any) {
+	*x.(T).place() = len(h.items)
+	h.items = append(h.items, x.(T))
 }
 
-func (h *heap[T]) up(i int) {
-	for i > 0 {
-		parent := (i - 1) / 2
-		if !h.items[i].before(h.items[parent]) {
-			return
-		}
-		h.swap(i, parent)
-		i = parent
-	}
+func (h *heap[T]) Pop() any {
+	last := len(h.items) - 1
+	x := h.items[last]
+	clear(h.items[last:])
+	h.items, *x.place() = h.items[:last], -1
+	return x
 }
 
-// down reports whether the item moved.
-func (h *heap[T]) down(i int) bool {
-	start := i
-	for {
-		least := 2*i + 1
-		if least >= len(h.items) {
-			return i > start
-		}
-		if right := least + 1; right < len(h.items) && h.items[right].before(h.items[least]) {
-			least = right
-		}
-		if !h.items[least].before(h.items[i]) {
-			return i > start
-		}
-		h.swap(i, least)
-		i = least
-	}
-}
-
-func (h *heap[T]) swap(i, j int) {
+func (h *heap[T]) Swap(i, j int) {
 	h.items[i], h.items[j] = h.items[j], h.items[i]
 	*h.items[i].place(), *h.items[j].place() = i, j
 }

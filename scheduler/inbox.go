@@ -27,6 +27,15 @@ func (b *inbox[T]) add(some []T) {
 	sleep.Wake(b.wake)
 }
 
+// take empties the inbox.
+func (b *inbox[T]) take() []T {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	list := b.list
+	b.list = nil
+	return list
+}
+
 // each gives what has come, until ctx ends.
 func (b *inbox[T]) each(ctx context.Context, do func([]T)) {
 	for {
@@ -35,10 +44,6 @@ func (b *inbox[T]) each(ctx context.Context, do func([]T)) {
 			return
 		case <-b.wake:
 		}
-		b.mu.Lock()
-		list := b.list
-		b.list = nil
-		b.mu.Unlock()
-		do(list)
+		do(b.take())
 	}
 }

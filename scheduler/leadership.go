@@ -57,13 +57,5 @@ func (l *leadership) lead(ctx context.Context) error {
 	return err
 }
 
-// changed may come from the apply goroutine: it notes and wakes, nothing else.
-func (l *leadership) changed(runs []uint64, jobs bool) {
-	l.driver.changed(runs)
-	if jobs {
-		l.loop.jobsChanged()
-	}
-}
-
 // launcherOf gives the launcher that settings name, nil if there is none.
 func (l *leadership) launcherOf(set *saltpeter.Settings) Launcher { return l.options.Launcher(set) }

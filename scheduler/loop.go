@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"sync"
 	"time"
-
-	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 const (
@@ -46,11 +44,6 @@ func newLoop(l *leadership, p *planner) *loop {
 		l: l, planner: p, wallClock: newClockWatch(l.options, l.log),
 		dirty: make(chan struct{}, 1), arrived: make(chan waiting), ended: make(chan struct{}),
 	}
-}
-
-// jobsChanged has the planner look at all jobs again.
-func (o *loop) jobsChanged() {
-	sleep.Wake(o.dirty)
 }
 
 // apply hands a configuration to the loop and waits for its outcome.
@@ -195,8 +188,6 @@ func (o *loop) sleepFor() time.Duration {
 	tick, job, ok := o.planner.next()
 	if ok {
 		wait = min(wait, time.Unix(tick, 0).Sub(now))
-	} else {
-		tick, job = 0, ""
 	}
 	if o.retry != 0 {
 		wait = min(wait, time.UnixMilli(o.retry).Sub(now))

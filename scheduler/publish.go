@@ -111,11 +111,11 @@ func (p *publish) publishOnce(ctx context.Context, set *saltpeter.Settings, laun
 	defer cancel()
 	err = launcher.Publish(attempt, launch, p.job, set.StartWindow)
 	if no, ok := errors.AsType[*saltpeter.Unstarted](err); ok {
-		p.run.l.silence.refused(launch.ID, declined(no.Why), p.run.l.clock.now())
+		p.run.l.silence.failed(launch.ID, saltpeter.NotStarted, no.Why, p.run.l.clock.now())
 		err = no.Rest
 	}
 	if no, ok := errors.AsType[Unknown](err); ok {
-		p.run.l.silence.unknown(launch.ID, no.Unknown(), p.run.l.clock.now())
+		p.run.l.silence.failed(launch.ID, saltpeter.Unreachable, no.Unknown(), p.run.l.clock.now())
 		err = nil
 	}
 	if errors.Is(err, context.DeadlineExceeded) && attempt.Err() != nil {

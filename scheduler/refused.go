@@ -21,14 +21,6 @@ func (t *silence) unreported(which func() []*watchedTarget) map[saltpeter.Launch
 	return unreported
 }
 
-// declined says of each machine why it started no wrapper.
-func declined(why map[string]string) (said []saltpeter.Returned) {
-	for machine, text := range why {
-		said = append(said, saltpeter.Returned{Machine: machine, Declined: true, Text: text})
-	}
-	return said
-}
-
 // refused notes why machines started no wrapper for a launch.
 func (t *silence) refused(launch saltpeter.LaunchID, said []saltpeter.Returned, now time.Duration) {
 	t.mu.Lock()
@@ -42,12 +34,12 @@ func (t *silence) refused(launch saltpeter.LaunchID, said []saltpeter.Returned, 
 	}
 }
 
-// unknown notes which machines of a launch can't be reached, and why.
-func (t *silence) unknown(launch saltpeter.LaunchID, why map[string]string, now time.Duration) {
+// failed notes which machines of a launch are to end with an outcome, and why.
+func (t *silence) failed(launch saltpeter.LaunchID, outcome saltpeter.TargetState, why map[string]string, now time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for name, text := range why {
-		t.judge(hello{launch, name}, saltpeter.Unreachable, text, now)
+		t.judge(hello{launch, name}, outcome, text, now)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // Where a wrapper was granted the start and has been silent for a while, its machine may have been restarted: then the command is gone for
@@ -58,10 +59,7 @@ func (r *restarts) heard(s *saltpeter.LaunchSight) (strange bool) {
 		strange = strange || d.target.Launch == s.Launch
 		if d.boot != s.BootID {
 			d.boot = s.BootID
-			select {
-			case r.wake <- struct{}{}:
-			default:
-			}
+			sleep.Wake(r.wake)
 		}
 	}
 	return strange

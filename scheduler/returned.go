@@ -3,6 +3,7 @@ package scheduler
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -77,10 +78,8 @@ func (d *directRun) reportsOf(t *saltpeter.Target, ret *saltpeter.Returned) (rep
 	for len(updates) > 0 && updates[0].Seq < t.NextSeq {
 		updates = updates[1:]
 	}
-	for len(updates) > 0 {
-		n := min(len(updates), updatesPerReport)
-		reports = append(reports, d.reportOf(t.Ref.Target, updates[:n]...))
-		updates = updates[n:]
+	for some := range slices.Chunk(updates, updatesPerReport) {
+		reports = append(reports, d.reportOf(t.Ref.Target, some...))
 	}
 	return reports
 }
@@ -90,10 +89,8 @@ func updatesOf(ret *saltpeter.Returned, limit int64) (updates []saltpeter.Update
 	seq := uint64(1)
 	out := ret.Output[:min(int64(len(ret.Output)), max(limit, 0))]
 	left := len(ret.Output) - len(out) + ret.LeftOut
-	for len(out) > 0 {
-		n := min(len(out), pieceOf)
-		updates = append(updates, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, Data: out[:n]})
-		out = out[n:]
+	for piece := range slices.Chunk(out, pieceOf) {
+		updates = append(updates, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, Data: piece})
 		seq++
 	}
 	if left > 0 {
@@ -143,9 +140,7 @@ func (d *directRun) endOverdue(ctx context.Context, open []saltpeter.Target, now
 			d.kills[m].hard = true
 		}
 	}
-	if len(ends) > 0 {
-		d.end(ends)
-	}
+	d.end(ends)
 }
 
 // overdue gives the end of a target that was to have ended long ago.

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // View is what the scheduler reads of the replicated state: an immutable view of it.
@@ -156,9 +158,7 @@ func New(o Options) *Scheduler {
 	if o.Wall == nil {
 		o.Wall = time.Now
 	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	return &Scheduler{options: o}
 }
 
@@ -178,7 +178,10 @@ func (s *Scheduler) Lead(ctx context.Context, term uint64) error {
 // after every apply, in no particular goroutine, and does not block.
 func (s *Scheduler) Changed(runs []uint64, jobs bool) {
 	if l := s.current.Load(); l != nil {
-		l.changed(runs, jobs)
+		l.driver.changed(runs)
+		if jobs {
+			sleep.Wake(l.loop.dirty)
+		}
 	}
 }
 
@@ -202,13 +205,6 @@ func (s *Scheduler) Came(sight saltpeter.LaunchSight) {
 func (s *Scheduler) Doubts(ref saltpeter.TargetRef) bool {
 	l := s.current.Load()
 	return l != nil && l.restarts.has(ref)
-}
-
-// ContactOfLaunch tells that a wrapper of a launch is alive on a machine: it said hello, or Salt brought its return.
-func (s *Scheduler) ContactOfLaunch(launch saltpeter.LaunchID, machine string) {
-	if l := s.current.Load(); l != nil {
-		l.silence.contactOfLaunch(launch, machine, l.clock.now())
-	}
 }
 
 // Awaited tells that wrappers have begun to wait on machines. It does not block.
