@@ -69,19 +69,13 @@ func cron(j *saltpeter.Job) map[string]any {
 	if json.Unmarshal(j.Written, &out) != nil || out == nil {
 		out = map[string]any{}
 	}
-	for key, value := range map[string]string{
+	for key, value := range map[string]any{
 		"sec": j.Schedule.Sec, "min": j.Schedule.Min, "hour": j.Schedule.Hour, "dom": j.Schedule.Dom, "mon": j.Schedule.Mon,
-		"dow": j.Schedule.Dow, "year": j.Schedule.Year,
+		"dow": j.Schedule.Dow, "year": j.Schedule.Year, "utc": false, "timeout": int64(j.Timeout.Seconds()),
 	} {
 		if _, written := out[key]; !written {
 			out[key] = value
 		}
-	}
-	if _, written := out["utc"]; !written {
-		out["utc"] = false
-	}
-	if _, written := out["timeout"]; !written {
-		out["timeout"] = int64(j.Timeout.Seconds())
 	}
 	out["command"], out["group"] = j.Command, j.Group
 	if _, written := out["heartbeat_url"]; written { // who has it can say that all is well

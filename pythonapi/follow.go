@@ -3,6 +3,7 @@ package pythonapi
 import (
 	"context"
 	"io"
+	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/syscollective/saltpeter"
@@ -149,13 +150,7 @@ func wholeRunes(p []byte) []byte {
 // utf16Text makes a text of bytes, and counts it as JavaScript does.
 func utf16Text(p []byte) (text string, units int64) {
 	runes := []rune(string(p)) // what is not UTF-8 becomes U+FFFD, byte by byte
-	for _, r := range runes {
-		units++
-		if r > 0xffff {
-			units++
-		}
-	}
-	return string(runes), units
+	return string(runes), int64(len(utf16.Encode(runes)))
 }
 
 // details sends how the job's machines are, if that has changed.

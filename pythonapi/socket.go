@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/coder/websocket"
@@ -228,12 +229,8 @@ func (c *connection) serial(v summary.View) float64 {
 func (c *connection) sendStatus(ctx context.Context, now *status, first *entry) error {
 	going := now.running
 	if first != nil {
-		going = ordered{*first}
-		for _, e := range now.running {
-			if e.key != first.key {
-				going = append(going, e)
-			}
-		}
+		others := slices.DeleteFunc(slices.Clone(going), func(e entry) bool { return e.key == first.key })
+		going = slices.Insert(others, 0, *first)
 	}
 	return c.send(ctx, map[string]any{"type": "status", "running": going, "last_state": now.last})
 }

@@ -51,7 +51,7 @@ type LogFiles struct {
 	o      Options
 	log    *slog.Logger
 	disk   disk
-	render *renderer
+	render *Renderer
 	bounds bounds
 
 	// What follows is Run's own.
@@ -72,7 +72,7 @@ func NewLogFiles(o Options) *LogFiles {
 	o.Retry = cmp.Or(o.Retry, time.Second)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	return &LogFiles{
-		o: o, log: o.Logger, disk: osDisk{}, render: newRenderer(o.Outputs), bounds: bounds{flush: 16 << 10, batch: 8 << 20, syncs: 16},
+		o: o, log: o.Logger, disk: osDisk{}, render: NewRenderer(o.Outputs), bounds: bounds{flush: 16 << 10, batch: 8 << 20, syncs: 16},
 		said: make(map[string]time.Time),
 	}
 }
@@ -117,9 +117,7 @@ func (l *LogFiles) patience() time.Duration {
 func pause(ctx context.Context, wake <-chan struct{}, d time.Duration) {
 	var over <-chan time.Time
 	if d > 0 {
-		t := time.NewTimer(d)
-		defer t.Stop()
-		over = t.C
+		over = time.After(d)
 	}
 	select {
 	case <-ctx.Done():
@@ -234,11 +232,10 @@ func (l *LogFiles) load() error {
 		return nil
 	}
 	c, err := loadCursor(l.disk, l.o.Cursor)
-	var path *fs.PathError
-	switch {
+	switch _, unreadable := errors.AsType[*fs.PathError](err); {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
-	case errors.As(err, &path):
+	case unreadable:
 		return err
 	case err != nil:
 		l.log.Error("job log cursor is unreadable: the logs begin anew with the oldest event", "err", err)

@@ -9,8 +9,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// renderer writes records. It is used by one goroutine, for one record after the other.
-type renderer struct {
+// Renderer writes the records of job log files. It is used by one goroutine, for one record after the other.
+type Renderer struct {
 	outputs Outputs
 
 	cr carriage
@@ -23,15 +23,16 @@ type renderer struct {
 	ahead, back []byte
 }
 
-func newRenderer(o Outputs) *renderer {
-	r := &renderer{outputs: o, ahead: make([]byte, maxSegment), back: make([]byte, maxSegment)}
+// NewRenderer reads from these outputs.
+func NewRenderer(o Outputs) *Renderer {
+	r := &Renderer{outputs: o, ahead: make([]byte, maxSegment), back: make([]byte, maxSegment)}
 	r.cr = carriage{out: r.put, again: r.copy, limit: maxSegment}
 	return r
 }
 
 // output writes a target's output, as it was at the event, without what carriage returns have overwritten, and says whether
 // there is any. What can't be read is said in brackets.
-func (r *renderer) output(ctx context.Context, w io.Writer, e *saltpeter.Event) (some bool, err error) {
+func (r *Renderer) output(ctx context.Context, w io.Writer, e *saltpeter.Event) (some bool, err error) {
 	if e.Stored == 0 && e.LeftOut == 0 {
 		return false, nil
 	}
@@ -60,7 +61,7 @@ func until(gaps []saltpeter.Gap, leftOut uint64) []saltpeter.Gap {
 }
 
 // unread says in the log why output, or the rest of it, is missing.
-func (r *renderer) unread(why error, some bool) error {
+func (r *Renderer) unread(why error, some bool) error {
 	if err := r.cr.end(); r.failed != nil {
 		return err
 	}
@@ -74,13 +75,13 @@ func (r *renderer) unread(why error, some bool) error {
 	return r.put([]byte("[" + text + "]"))
 }
 
-func (r *renderer) put(p []byte) error {
+func (r *Renderer) put(p []byte) error {
 	_, r.failed = r.w.Write(p)
 	return r.failed
 }
 
 // read runs so many bytes of the output through the filter, with a remark at each gap.
-func (r *renderer) read(gaps []saltpeter.Gap, stored int64) error {
+func (r *Renderer) read(gaps []saltpeter.Gap, stored int64) error {
 	for _, g := range gaps {
 		err := r.stretch(r.ahead, r.cr.at, g.Offset-r.cr.at, r.cr.write)
 		if err == nil {
@@ -100,10 +101,10 @@ func (r *renderer) read(gaps []saltpeter.Gap, stored int64) error {
 }
 
 // copy gives a stretch that has been read before to the log.
-func (r *renderer) copy(start, size int64) error { return r.stretch(r.back, start, size, r.put) }
+func (r *Renderer) copy(start, size int64) error { return r.stretch(r.back, start, size, r.put) }
 
 // stretch reads size bytes and gives them to use. If the output ends before, it returns io.ErrUnexpectedEOF.
-func (r *renderer) stretch(buf []byte, start, size int64, use func([]byte) error) error {
+func (r *Renderer) stretch(buf []byte, start, size int64, use func([]byte) error) error {
 	for off := start; off < start+size; {
 		if err := r.stopped(); err != nil {
 			return err

@@ -40,7 +40,7 @@ func stamp(millis int64) string {
 }
 
 // record writes one record to w. Errors are those of w, ErrNotYet, and ctx's.
-func (r *renderer) record(ctx context.Context, w io.Writer, e *saltpeter.Event) error {
+func (r *Renderer) record(ctx context.Context, w io.Writer, e *saltpeter.Event) error {
 	at := stamp(e.Millis)
 	var err error
 	switch e.Type {
@@ -71,19 +71,20 @@ func (r *renderer) record(ctx context.Context, w io.Writer, e *saltpeter.Event) 
 	return err
 }
 
-func (r *renderer) result(ctx context.Context, w io.Writer, e *saltpeter.Event, at string) error {
+func (r *Renderer) result(ctx context.Context, w io.Writer, e *saltpeter.Event, at string) error {
 	if _, err := fmt.Fprintf(w, "########## %s from %s ################\n**** Exit Code %d ******\n", e.Machine, e.Run, e.Code); err != nil {
 		return err
 	}
-	if err := r.body(ctx, w, e); err != nil {
+	if err := r.Body(ctx, w, e); err != nil {
 		return err
 	}
 	_, err := fmt.Fprintf(w, "\n####### END %s from %s at %s #########\n", e.Machine, e.Run, at)
 	return err
 }
 
-// body writes what stands where the Python program wrote a machine's output.
-func (r *renderer) body(ctx context.Context, w io.Writer, e *saltpeter.Event) error {
+// Body writes a machine's output, after carriage returns, and why the command ended if it did not end by itself. Errors are those of w,
+// ErrNotYet, and ctx's.
+func (r *Renderer) Body(ctx context.Context, w io.Writer, e *saltpeter.Event) error {
 	switch {
 	case e.Type == saltpeter.EventMachineMaintenance:
 		_, err := io.WriteString(w, textMaintenance)

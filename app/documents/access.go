@@ -22,7 +22,8 @@ func serverOf(to target) (search.Server, error) {
 	if err != nil {
 		return search.Server{}, err
 	}
-	return search.NewServer(strings.Split(to.addresses, ","), to.index, client, func(r *http.Request) error { return authorize(r, &to.access, "ApiKey") }), nil
+	return search.Server{Addresses: strings.Split(to.addresses, ","), Index: to.index, Client: client,
+		Authorize: func(r *http.Request) error { return authorize(r, &to.access, "ApiKey") }}, nil
 }
 
 // clientOf makes a client that trusts whom the settings say, and goes through the proxy of the node's environment. Redirects are not followed: they would take the password elsewhere.

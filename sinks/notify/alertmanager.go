@@ -3,6 +3,7 @@ package notify
 import (
 	"context"
 	"errors"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -86,11 +87,7 @@ func alertOf(cluster string, c *Change, now time.Time) alert {
 		out.EndsAt = c.Time
 	}
 	for _, texts := range []map[string]string{out.Labels, out.Annotations} {
-		for name, text := range texts {
-			if text == "" {
-				delete(texts, name)
-			}
-		}
+		maps.DeleteFunc(texts, func(_, text string) bool { return text == "" })
 	}
 	return out
 }

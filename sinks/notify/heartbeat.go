@@ -3,10 +3,10 @@ package notify
 import (
 	"context"
 	"fmt"
-	"io"
 	"net/http"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/sinks"
@@ -72,20 +72,19 @@ func (h *Heartbeats) Bring(ctx context.Context, events []sinks.Record, tell sink
 
 // Keep implements sinks.Keeper: it makes the calls whose time has come.
 func (h *Heartbeats) Keep(ctx context.Context, tell sinks.Teller) (kept sinks.Kept) {
-	var group sync.WaitGroup
-	places := make(chan struct{}, beatsAtOnce)
+	var group errgroup.Group
+	group.SetLimit(beatsAtOnce)
 	now := time.Now()
 	for job, b := range h.waiting {
 		if address := h.Address(job); address != "" && !b.next.After(now) {
 			h.called[job] = address
-			places <- struct{}{}
-			group.Go(func() {
+			group.Go(func() error {
 				b.err = h.call(ctx, address)
-				<-places
+				return nil
 			})
 		}
 	}
-	group.Wait()
+	_ = group.Wait() // each call keeps its own error
 	for job, b := range h.waiting {
 		switch {
 		case b.next.After(now):
@@ -123,12 +122,5 @@ func (h *Heartbeats) call(ctx context.Context, address string) error {
 	if err != nil {
 		return errAddress
 	}
-	req.Header.Set("User-Agent", "saltpeter")
-	resp, err := h.Client.Do(req)
-	if err != nil {
-		return unanswered(req, err)
-	}
-	defer resp.Body.Close()
-	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxAnswer)) // what it says is only shown
-	return judge(req.URL.Host, resp, text)
+	return exchange(h.Client, req)
 }

@@ -97,10 +97,15 @@ func post(ctx context.Context, client *http.Client, address string, body []byte,
 		return errAddress
 	}
 	req.Header.Set("Content-Type", "application/json")
-	req.Header.Set("User-Agent", "saltpeter")
 	if err := prepare(req); err != nil {
 		return err
 	}
+	return exchange(client, req)
+}
+
+// exchange sends a request and judges the answer.
+func exchange(client *http.Client, req *http.Request) error {
+	req.Header.Set("User-Agent", "saltpeter")
 	resp, err := client.Do(req)
 	if err != nil {
 		return unanswered(req, err)

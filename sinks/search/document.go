@@ -67,7 +67,7 @@ func (w *Writer) documentOf(ctx context.Context, e *saltpeter.Event) (*document,
 	case saltpeter.EventMachineResult, saltpeter.EventMachineMaintenance:
 		d.Code = e.Code
 		var out bounded
-		if err := w.texts.Result(ctx, &out, e); err != nil && !errors.Is(err, errFull) {
+		if err := w.texts.Body(ctx, &out, e); err != nil && !errors.Is(err, errFull) {
 			return nil, err
 		}
 		d.Output = out.text()

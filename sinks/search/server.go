@@ -2,6 +2,7 @@ package search
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,7 +11,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 )
 
@@ -31,12 +31,7 @@ type Server struct {
 	// Authorize adds what the server asks for. It is called for each request, so that a changed file with a password counts at once.
 	Authorize func(*http.Request) error
 
-	next *atomic.Uint32
-}
-
-// NewServer makes a server of its addresses.
-func NewServer(addresses []string, index string, client *http.Client, authorize func(*http.Request) error) Server {
-	return Server{Addresses: addresses, Index: index, Client: client, Authorize: authorize, next: new(atomic.Uint32)}
+	next int // counts the addresses that failed
 }
 
 // mappings keep what the first document of a day happens to look like from deciding for all others: an output 2026-12-22 would make
@@ -85,12 +80,12 @@ func (s *Server) bulk(ctx context.Context, batch []*item) ([]answer, error) {
 func (s *Server) ask(ctx context.Context, method, path, kind string, body []byte) (status int, text []byte, err error) {
 	var errs []error
 	for range s.Addresses {
-		at := s.Addresses[int(s.next.Load())%len(s.Addresses)]
+		at := s.Addresses[s.next%len(s.Addresses)]
 		status, text, err = s.askOne(ctx, at, method, path, kind, body)
 		if err == nil && status < http.StatusInternalServerError {
 			return status, text, nil
 		}
-		s.next.Add(1)
+		s.next++
 		if err != nil {
 			errs = append(errs, err)
 		}
@@ -117,7 +112,7 @@ func (s *Server) askOne(ctx context.Context, at, method, path, kind string, body
 	}
 	resp, err := s.Client.Do(req)
 	if err != nil {
-		return 0, nil, fmt.Errorf("%s does not answer: %w", req.URL.Host, plain(err))
+		return 0, nil, fmt.Errorf("%s does not answer: %w", req.URL.Host, cmp.Or(errors.Unwrap(err), err)) // without the address that net/http adds
 	}
 	defer resp.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
@@ -125,14 +120,6 @@ func (s *Server) askOne(ctx context.Context, at, method, path, kind string, body
 		return 0, nil, fmt.Errorf("%s: %w", req.URL.Host, err)
 	}
 	return resp.StatusCode, text, nil
-}
-
-// plain takes the address out of an error of net/http.
-func plain(err error) error {
-	if inner := errors.Unwrap(err); inner != nil {
-		return inner
-	}
-	return err
 }
 
 // explain gives the reason of an error that a server sends.

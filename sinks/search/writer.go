@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sleep"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -31,7 +32,7 @@ type Writer struct {
 	}
 	Log *slog.Logger
 
-	texts  *sinks.Texts
+	texts  *sinks.Renderer
 	made   map[string]bool // indices
 	strict map[string]bool // indices that take the Python program's fields alone
 	pause  time.Duration
@@ -47,7 +48,7 @@ func (w *Writer) Wants(e *saltpeter.Event) bool { return types[e.Type] != "" && 
 // Bring implements sinks.Place.
 func (w *Writer) Bring(ctx context.Context, events []sinks.Record, tell sinks.Teller) error {
 	if w.texts == nil {
-		w.texts, w.made, w.strict, w.waiting = sinks.NewTexts(w.Outputs), map[string]bool{}, map[string]bool{}, map[string]*wait{}
+		w.texts, w.made, w.strict, w.waiting = sinks.NewRenderer(w.Outputs), map[string]bool{}, map[string]bool{}, map[string]*wait{}
 	}
 	for len(events) > 0 {
 		var batch []*item
@@ -60,10 +61,7 @@ func (w *Writer) Bring(ctx context.Context, events []sinks.Record, tell sinks.Te
 					continue
 				}
 			}
-			if err != nil {
-				return err
-			}
-			if w.strict[it.index] {
+			if err == nil && w.strict[it.index] {
 				err = it.strip()
 			}
 			if err != nil {
@@ -171,12 +169,6 @@ func (w *Writer) refuse(it *item, why string, tell sinks.Teller) {
 // rest waits before the next try, longer each time.
 func (w *Writer) rest(ctx context.Context) error {
 	w.pause = min(max(2*w.pause, retryFirst), retryMost)
-	t := time.NewTimer(w.pause)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	sleep.For(ctx, w.pause)
+	return ctx.Err()
 }

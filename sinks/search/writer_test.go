@@ -115,7 +115,7 @@ func (records) Moved() <-chan struct{} { return nil }
 func bring(t *testing.T, f *fakeServer, o outputs, events ...saltpeter.Event) (problems, refused []string) {
 	t.Helper()
 	f.docs = map[string]string{}
-	server := NewServer([]string{"http://es"}, "saltpeter", &http.Client{Transport: f}, func(*http.Request) error { return nil })
+	server := Server{Addresses: []string{"http://es"}, Index: "saltpeter", Client: &http.Client{Transport: f}, Authorize: func(*http.Request) error { return nil }}
 	w := &Writer{Cluster: "c", Server: server, Outputs: o, History: noHistory{}, Log: slog.New(slog.DiscardHandler)}
 	var all records
 	for i, e := range events {
@@ -204,7 +204,7 @@ func TestOneIndexHoldsUpNoOthers(t *testing.T) {
 				}
 				all = append(all, sinks.Record{Event: e, Stored: fmt.Append(nil, i)})
 			}
-			server := NewServer([]string{"http://es"}, "saltpeter", &http.Client{Transport: f}, func(*http.Request) error { return nil })
+			server := Server{Addresses: []string{"http://es"}, Index: "saltpeter", Client: &http.Client{Transport: f}, Authorize: func(*http.Request) error { return nil }}
 			w := &Writer{Cluster: "c", Server: server, Outputs: outputs{}, History: noHistory{}, Feed: all, Log: slog.New(slog.DiscardHandler)}
 			refused := 0
 			tell := sinks.Teller{Problem: func(text string) { t.Error(text) }, Refused: func(uint64, string) { refused++ }}
@@ -236,7 +236,7 @@ func TestDocumentsThatWaitTooLong(t *testing.T) {
 			e.Seq, e.Millis = uint64(i+1), time.Now().UnixMilli()
 			all = append(all, sinks.Record{Event: e, Stored: fmt.Append(nil, i)})
 		}
-		server := NewServer([]string{"http://es"}, "saltpeter", &http.Client{Transport: f}, func(*http.Request) error { return nil })
+		server := Server{Addresses: []string{"http://es"}, Index: "saltpeter", Client: &http.Client{Transport: f}, Authorize: func(*http.Request) error { return nil }}
 		w := &Writer{Cluster: "c", Server: server, Outputs: outputs{}, History: noHistory{}, Feed: all, Log: slog.New(slog.DiscardHandler)}
 		refused := ""
 		tell := sinks.Teller{Problem: func(text string) { t.Error(text) }, Refused: func(event uint64, text string) { refused += fmt.Sprint(event, text) }}
