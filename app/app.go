@@ -194,7 +194,7 @@ func (a *App) open() error {
 	cfg := cluster.Config{
 		ID: a.membership.NodeID, Name: n.Name, ClusterID: a.membership.ClusterID, Dir: filepath.Join(n.DataDir, "raft"), Memory: seams.Memory, FSM: raftFSM,
 		Advertise: a.membership.NodeID, Peers: a.opts.Peers, Timings: a.opts.Timings,
-		Lead: a.lead, Handler: a.serveLeader, PeerHandler: a.serveNode, SnapshotDue: a.compactor.SnapshotDue,
+		Lead: a.lead, Handler: a.serveLeader, PeerHandler: a.handlers.ServeNode, SnapshotDue: a.compactor.SnapshotDue,
 		Elsewhere: func() []string { return a.membership.Elsewhere(a.gossip) }, Met: a.membership.Met, Idle: a.membership.Standing == member.Undecided,
 		Vet:   func(ctx context.Context, who cluster.Applicant) (string, error) { return a.registrar.Vet(ctx, who) },
 		LogOf: func(id string) uint64 { return max(a.roster.About(id).Log, a.reports.LogEnd(id)) }, NameOf: a.roster.NameOf, Program: commit.EncodeProgram(),
@@ -228,7 +228,7 @@ func (a *App) open() error {
 	a.outputs = output.NewStore(a.state, a.peers, a.changes)
 	a.launchKeys = &ingest.LaunchKeys{Keyring: a.keyring, Path: member.KeyPath(n), Cluster: a.membership.ClusterID, State: a.state, Barrier: ingest.Together(a.barrier),
 		Wall: a.wall, Log: a.log}
-	a.gateways = &ingest.Gateways{Roster: a.roster, Members: a.node}
+	a.gateways = &ingest.Gateways{Roster: a.roster, Members: a.node.Members}
 	ownMaster, err := a.saltMaster()
 	if err != nil {
 		return err
@@ -271,8 +271,7 @@ func (a *App) open() error {
 		KeepCopies: a.segments.KeepCopies, Wall: a.wall, Log: a.log}
 
 	// What people ask for.
-	a.control = control{peers: a.peers, node: a.node, membership: a.membership, state: a.state, roster: a.roster, files: a.files, changes: a.changes, outputs: a.outputs, status: a.status,
-		launcher: a.launcherFor, wall: a.wall}
+	a.control = control{a}
 	a.members = &member.Overview{Membership: a.membership, Roster: a.roster, Peers: a.peers, Reports: a.reports, Gossip: a.gossip, Masters: a.salt.Masters, Wall: a.wall, Log: a.log}
 	a.doctor = &doctor.Doctor{ClusterID: a.membership.ClusterID, State: a.state, Salt: a.salt, Peers: a.peers, URLs: a.gateways.OfJob,
 		Secrets: a.launchKeys.Secrets, Waits: a.register.Waits, Lookup: lookup, Wall: a.wall, Log: a.log,

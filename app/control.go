@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -16,28 +15,13 @@ import (
 	"github.com/syscollective/saltpeter/app/output"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/app/salt"
-	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/uuid"
-	"github.com/syscollective/saltpeter/scheduler"
 )
 
 // control is the node as the API sees it.
-type control struct {
-	peers      *peer.Client
-	node       *cluster.Node
-	membership *member.Membership
-	state      *fsm.Store
-	roster     commit.Roster
-	files      *files.Files
-	changes    *commit.Changes
-	outputs    output.Store
-	status     func() summary.NodeStatus
-	wall       func() time.Time
-
-	launcher func(*saltpeter.Settings) scheduler.Launcher // nil where there is none
-}
+type control struct{ *App }
 
 func (c control) Read(ctx context.Context, stale bool) (summary.View, error) {
 	if !stale {
@@ -106,14 +90,14 @@ func (c control) started(ctx context.Context, by saltpeter.Actor, cmd fsm.Comman
 
 // launchable refuses a start where scheduled times are skipped as no-launcher: its run would wait in vain. One that was made before is still told.
 func (c control) launchable(ctx context.Context, req *saltpeter.StartRequest) error {
-	if c.launcher(c.state.View().Settings()) != nil {
+	if c.launcherFor(c.state.View().Settings()) != nil {
 		return nil
 	}
 	if err := c.peers.Barrier(ctx); err != nil { // a node that has just started knows neither settings nor masters
 		return err
 	}
 	v := c.state.View()
-	if _, known := v.Job(req.Job); !known && req.Job != saltpeter.ExecJob || v.HasStart(req.Key) || c.launcher(v.Settings()) != nil {
+	if _, known := v.Job(req.Job); !known && req.Job != saltpeter.ExecJob || v.HasStart(req.Key) || c.launcherFor(v.Settings()) != nil {
 		return nil
 	}
 	return saltpeter.Errorf(saltpeter.CodeConflict, "not started: %s", salt.NoMaster).WithHint(salt.NoMasterHint)

@@ -46,8 +46,3 @@ func (a *App) serveLeader(ctx context.Context, number byte, req any) (any, error
 	}
 	return a.handlers.ServeLeader(ctx, number, req)
 }
-
-// serveNode answers other nodes, whoever leads.
-func (a *App) serveNode(ctx context.Context, number byte, payload []byte) ([]byte, error) {
-	return a.handlers.ServeNode(ctx, number, payload)
-}

@@ -24,16 +24,11 @@ type heldPort struct {
 	used bool   // the node that was made last listens there
 }
 
-// listen gives the listener at an address, which open opens where none is held.
-func (h *heldPorts) listen(addr string, open func() (net.Listener, error)) (net.Listener, error) {
+// listen gives the listener at an address, which open opens where none is held. Wanted says that the node that is being made is to have it.
+func (h *heldPorts) listen(addr string, wanted bool, open func() (net.Listener, error)) (net.Listener, error) {
 	if h == nil {
 		return open()
 	}
-	return h.get(addr, true, open)
-}
-
-// get gives a listener; wanted says that the node that is being made is to have it.
-func (h *heldPorts) get(addr string, wanted bool, open func() (net.Listener, error)) (net.Listener, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if p := h.ports[addr]; p != nil {

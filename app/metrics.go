@@ -9,7 +9,6 @@ import (
 	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/app/member"
 	"github.com/syscollective/saltpeter/app/output"
-	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
 )
 
@@ -88,13 +87,7 @@ func (m recordMetrics) Collect(out chan<- prometheus.Metric) {
 		tell(readerRefused, prometheus.CounterValue, float64(r.Refused), r.Name)
 		tell(readerDropped, prometheus.CounterValue, float64(r.Dropped), r.Name)
 	}
-	wrong := 0
-	for _, p := range m.problems() {
-		if p.Level == config.LevelError {
-			wrong++
-		}
-	}
-	tell(fileErrors, prometheus.GaugeValue, float64(wrong))
+	tell(fileErrors, prometheus.GaugeValue, float64(countErrors(m.problems())))
 }
 
 // behind gives the age of the oldest event from a number on; 0 where there is none.

@@ -112,7 +112,7 @@ func tlsFiles(set *saltpeter.Settings) *api.TLSFiles {
 
 func (a *App) openAPI() error {
 	for _, addr := range a.listen.API {
-		ln, err := a.opts.held.listen(addr, func() (net.Listener, error) { return a.listenTCP("api", addr) })
+		ln, err := a.opts.held.listen(addr, true, func() (net.Listener, error) { return a.listenTCP("api", addr) })
 		if err != nil {
 			return fmt.Errorf("open API port: %w", err)
 		}
@@ -122,7 +122,7 @@ func (a *App) openAPI() error {
 	}
 	group := groupID(context.Background(), socketGroup)
 	if a.opts.Seams.Listen == nil {
-		socket, err := a.opts.held.listen(a.listen.Socket, func() (net.Listener, error) { return listenSocket(a.listen.Socket, group) })
+		socket, err := a.opts.held.listen(a.listen.Socket, true, func() (net.Listener, error) { return listenSocket(a.listen.Socket, group) })
 		if err != nil {
 			return err
 		}

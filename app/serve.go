@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/coreos/go-systemd/v22/daemon"
+
 	"github.com/syscollective/saltpeter/app/member"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
 	"github.com/syscollective/saltpeter/internal/orphans"
@@ -35,14 +37,15 @@ func Serve(ctx context.Context, opts Options) error {
 	defer opts.held.release()
 	defer context.AfterFunc(ctx, opts.held.release)()
 	for {
-		s.opens()
+		s.set(nil)
 		a, err := New(opts)
 		if err != nil {
 			return err
 		}
 		opts.held.renew()
 		a.log.Info("node started", "node", a.opts.Node.Name, "version", buildinfo.Version(), "config", a.opts.Node.ConfigDir, "data", a.opts.Node.DataDir)
-		s.serves(a)
+		s.set(a)
+		tell(daemon.SdNotifyReady)
 		if err := a.serve(ctx); !errors.Is(err, ErrRestart) {
 			return err
 		}

@@ -55,7 +55,7 @@ func (s *startAnswers) begin(listen config.Listen, set *saltpeter.Settings) {
 	}
 	srv := server.Starting(s.problem, server.Config{Log: s.log, TLS: tlsFiles(set), ProblemPage: ui.ProblemPage(s.log)})
 	serve := func(addr string, origin server.Origin, open func() (net.Listener, error)) {
-		if ln, err := s.held.get(addr, false, open); err == nil { // else the node itself says so if it needs it
+		if ln, err := s.held.listen(addr, false, open); err == nil { // else the node itself says so if it needs it
 			s.running.Go(func() { _ = srv.Serve(ctx, ln, origin) })
 		}
 	}

@@ -4,12 +4,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
 	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/app/member"
 	"github.com/syscollective/saltpeter/config"
-	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
 	"github.com/syscollective/saltpeter/internal/zones"
 )
@@ -17,20 +17,16 @@ import (
 // status says how this node is.
 func (a *App) status() summary.NodeStatus {
 	st := a.node.Status()
-	v := a.state.View()
 	out := summary.NodeStatus{
 		Name: a.opts.Node.Name, ID: st.ID, Version: buildinfo.Version(), Role: st.State, Term: st.Term, Commit: st.CommitIndex,
 		Applied: st.AppliedIndex, Started: a.started, Problems: a.files.Problems(), Launcher: a.salt.Problem(),
 	}
-	names := make(map[string]fsm.NodeRecord)
-	for _, n := range v.Nodes() {
-		names[n.ID] = n
-	}
-	out.Leader = names[st.LeaderID].Name
+	out.Leader = a.roster.About(st.LeaderID).Name
 	seen := member.Seen(a.gossip)
 	for _, m := range st.Members {
-		out.Members = append(out.Members, api.Member{Name: names[m.ID].Name, ID: m.ID, Address: m.Addr, Voter: m.Voter, Leader: m.ID == st.LeaderID,
-			Version: names[m.ID].Version, ConfigDigest: names[m.ID].Files, Seen: seen[m.ID].State})
+		rec := a.roster.About(m.ID)
+		out.Members = append(out.Members, api.Member{Name: rec.Name, ID: m.ID, Address: m.Addr, Voter: m.Voter, Leader: m.ID == st.LeaderID,
+			Version: rec.Version, ConfigDigest: rec.Files, Seen: seen[m.ID].State})
 	}
 	slices.SortFunc(out.Members, func(x, y api.Member) int { return strings.Compare(x.Name, y.Name) })
 	if out.Forming = a.membership.Problem(); out.Forming != "" {
@@ -96,11 +92,7 @@ func (a *App) tellHealth(struct{}) (health.Host, error) {
 			r.Damaged = err.Error()
 		}
 	}
-	for _, p := range a.files.Problems() {
-		if p.Level == config.LevelError {
-			r.Errors++
-		}
-	}
+	r.Errors = countErrors(a.files.Problems())
 	r.Faults = a.faults()
 	pace := a.node.Pace()
 	r.Slow, r.Elections = pace.Slow, pace.Elections
@@ -117,4 +109,14 @@ func (a *App) tellHealth(struct{}) (health.Host, error) {
 		}
 	}
 	return r, nil
+}
+
+// countErrors counts the problems that keep files from becoming active.
+func countErrors(problems []saltpeter.Problem) (n int) {
+	for _, p := range problems {
+		if p.Level == config.LevelError {
+			n++
+		}
+	}
+	return n
 }

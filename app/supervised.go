@@ -28,14 +28,7 @@ type supervised struct {
 	since time.Time  // when that began
 }
 
-// opens says that the node is being made, serves that it has opened its ports.
-func (s *supervised) opens() { s.set(nil) }
-
-func (s *supervised) serves(a *App) {
-	s.set(a)
-	tell(daemon.SdNotifyReady)
-}
-
+// set notes the node that has opened its ports, or nil while one is being made.
 func (s *supervised) set(a *App) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -68,14 +68,9 @@ func contentsOfFiles(r *config.Result) (contents, error) {
 // changes tell what becomes of the active contents if others take their place, as far as the names count.
 func changes(active, next contents, counts func(name string) bool) *api.ConfigChanges {
 	out := &api.ConfigChanges{Added: []string{}, Changed: []string{}, Removed: []string{}}
-	names := slices.Collect(maps.Keys(active))
-	for name := range next {
-		if _, ok := active[name]; !ok {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	for _, name := range names {
+	both := maps.Collect(maps.All(active))
+	maps.Copy(both, next)
+	for _, name := range slices.Sorted(maps.Keys(both)) {
 		was, had := active[name]
 		is, has := next[name]
 		switch {

@@ -106,14 +106,13 @@ func (f *Files) keep(s *saltpeter.Settings) {
 	if err == nil && !same {
 		err = wholefile.Replace(filepath.Join(f.node.DataDir, settingsFile), text)
 	}
-	if err == nil {
-		f.mu.Lock()
-		f.kept = text
-		f.mu.Unlock()
-	}
 	if err != nil {
 		f.log.Warn("settings not kept: a start with errors in the files would use older ones", "err", err)
+		return
 	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.kept = text
 }
 
 func (f *Files) deliver(r *config.Result) {

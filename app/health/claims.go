@@ -15,15 +15,14 @@ const claimWindow = 1000
 type Claims struct {
 	mu    sync.Mutex // guards the following
 	since time.Time  // zero = this node does not lead
-	late  []int64    // ms; a ring once it is full
-	next  int
+	late  []int64    // ms, the newest last
 }
 
 // Begin begins a leadership.
 func (c *Claims) Begin() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.since, c.late, c.next = time.Now(), nil, 0
+	c.since, c.late = time.Now(), nil
 }
 
 // End ends it.
@@ -38,17 +37,11 @@ func (c *Claims) Note(millis int64, claims []saltpeter.Claim, results []saltpete
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range min(len(claims), len(results)) {
-		if results[i].Run == 0 {
-			continue
+		if results[i].Run != 0 {
+			c.late = append(c.late, max(millis-claims[i].Tick*1000, 0))
 		}
-		late := max(millis-claims[i].Tick*1000, 0)
-		if len(c.late) < claimWindow {
-			c.late = append(c.late, late)
-			continue
-		}
-		c.late[c.next] = late
-		c.next = (c.next + 1) % claimWindow
 	}
+	c.late = c.late[max(len(c.late)-claimWindow, 0):]
 }
 
 // Figures gives for how long this node leads, and its claims' 99th percentile; leads is false where it doesn't.

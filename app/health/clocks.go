@@ -56,11 +56,8 @@ func (k *Clocks) Agreed(ctx context.Context) (ahead time.Duration, alone bool, e
 	if why := k.Problem(); why != "" {
 		return 0, false, errors.New(why)
 	}
-	offsets := []time.Duration{0} // this node's own
-	for _, o := range k.askClocks(ctx, others, func(map[string]time.Duration) bool { return false }) {
-		offsets = append(offsets, o)
-	}
-	ahead, err = aheadOf(offsets, len(others)+1)
+	got := k.askClocks(ctx, others, func(map[string]time.Duration) bool { return false })
+	ahead, err = aheadOf(append(slices.Collect(maps.Values(got)), 0), len(others)+1)
 	return ahead, false, err
 }
 

@@ -39,20 +39,12 @@ type logEnds struct {
 	ends map[string]uint64
 }
 
-func (l *logEnds) note(id string, entry uint64) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.ends[id] = max(l.ends[id], entry)
-}
-
-func (l *logEnds) end(id string) uint64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.ends[id]
-}
-
 // LogEnd gives the last entry that a node was known to have, 0 if none is known.
-func (r Reports) LogEnd(id string) uint64 { return r.logs.end(id) }
+func (r Reports) LogEnd(id string) uint64 {
+	r.logs.mu.Lock()
+	defer r.logs.mu.Unlock()
+	return r.logs.ends[id]
+}
 
 // Status says how this node is: the answer to peer.Status.
 func (r Reports) Status(struct{}) (peer.NodeStatus, error) {
@@ -86,7 +78,9 @@ func (r Reports) Ask(ctx context.Context, m cluster.Member) (h Report) {
 	if err != nil || took > peer.AnswerLimit {
 		return Report{Key: errors.Is(err, keys.ErrOtherKey)}
 	}
-	r.logs.note(m.ID, said.Applied)
+	r.logs.mu.Lock()
+	r.logs.ends[m.ID] = max(r.logs.ends[m.ID], said.Applied)
+	r.logs.mu.Unlock()
 	h.NodeStatus, h.OK = said, true
 	h.Ahead = time.Unix(0, h.Wall).Sub(before.Round(0).Add(took / 2))
 	return h
@@ -113,11 +107,8 @@ func (r Reports) Room(ctx context.Context) map[string]uint64 {
 
 // Applied gives up to where the members that answer have applied the log, by their ids.
 func (r Reports) Applied(ctx context.Context) map[string]uint64 {
-	out := map[string]uint64{}
-	for id, h := range r.AskAll(ctx, r.node.Members()) {
-		if h.OK {
-			out[id] = h.Applied
-		}
-	}
-	return out
+	return peer.AskAll(ctx, r.node.Members(), func(ctx context.Context, m cluster.Member) (uint64, bool) {
+		h := r.Ask(ctx, m)
+		return h.Applied, h.OK
+	})
 }

@@ -17,13 +17,10 @@ import (
 // announceEvery is how often a gateway is told of the others.
 const announceEvery = 2 * time.Second
 
-// Members is who is in the cluster.
-type Members interface{ Members() []cluster.Member }
-
 // Gateways is where wrappers may dial.
 type Gateways struct {
 	Roster  commit.Roster
-	Members Members
+	Members func() []cluster.Member
 	// Own is where this node's gateway is, empty where it has none: see GatewayURL. It is set before anything asks.
 	Own string
 }
@@ -48,7 +45,7 @@ func (g *Gateways) OfJob(job *saltpeter.Job) []string {
 // All lists the gateways of this node and the other members.
 func (g *Gateways) All() []string {
 	urls := []string{g.Own}
-	members := g.Members.Members()
+	members := g.Members()
 	for _, n := range g.Roster.State.View().Nodes() {
 		member := slices.ContainsFunc(members, func(m cluster.Member) bool { return m.ID == n.ID })
 		if member && n.ID != g.Roster.ID && n.Gateway != "" {
@@ -80,16 +77,9 @@ func GatewayURL(n *config.Node, ln net.Listener, local bool) string {
 	if advertised := n.AdvertiseHost(); n.Advertise != "" {
 		host = advertised
 	} else if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-		host = reachableHost(n, local)
+		if host = n.Name; local { // it listens on every address
+			host = "127.0.0.1"
+		}
 	}
 	return "wss://" + net.JoinHostPort(host, port)
-}
-
-// reachableHost is the name under which wrappers may reach a node that listens on every address: this host itself where they are on it, else its
-// name.
-func reachableHost(n *config.Node, local bool) string {
-	if local {
-		return "127.0.0.1"
-	}
-	return n.Name
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/pace"
 )
 
 // Scheduler is what is told of signs of life.
@@ -32,13 +33,13 @@ type Options struct {
 // Leader takes what the gateways of all nodes pass on to the one that leads.
 type Leader struct {
 	o        Options
-	together func(context.Context) error // the barrier of those who ask in vain, as it seems
-	pieces   pieces
+	together func(context.Context) error      // the barrier of those who ask in vain, as it seems
+	pieces   *pace.Pacer[saltpeter.TargetRef] // holds small pieces of output to their pace
 }
 
 // NewLeader gives that of a node.
 func NewLeader(o Options) *Leader {
-	return &Leader{o: o, together: Together(o.Barrier), pieces: newPieces()}
+	return &Leader{o: o, together: Together(o.Barrier), pieces: pace.New[saltpeter.TargetRef](pieceEvery, pieceBurst)}
 }
 
 // Hello tells a wrapper its runs of a launch. That there is none is said only after a barrier; to name one needs none,
@@ -172,10 +173,8 @@ func environment(r *saltpeter.Run, def *saltpeter.Job) map[string]string {
 	if len(r.Parameters) == 0 && r.Cause != saltpeter.CauseAfter {
 		return def.Env
 	}
-	env := maps.Clone(def.Env)
-	if env == nil {
-		env = make(map[string]string)
-	}
+	env := make(map[string]string)
+	maps.Copy(env, def.Env)
 	maps.Copy(env, r.Parameters)
 	if r.Cause == saltpeter.CauseAfter {
 		env["SP_AFTER"] = r.Parent
@@ -246,7 +245,7 @@ func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]salt
 		if short {
 			reports[i].Updates, rest = withoutOutput(reports[i].Updates)
 		}
-		taken[i] = l.pieces.admit(v, &reports[i])
+		taken[i] = l.admit(v, &reports[i])
 		taken[i].later = taken[i].later || rest
 		reports[i].Updates = taken[i].updates
 	}
@@ -257,7 +256,9 @@ func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]salt
 	answers := got.(fsm.Reported).Answers
 	for i := range answers {
 		answers[i].Later = taken[i].later
-		l.pieces.spend(answers[i].Ref, taken[i].cost)
+		if cost := taken[i].cost; cost > 0 {
+			l.pieces.Spend(answers[i].Ref, cost)
+		}
 		if answers[i].Refused == "" {
 			l.o.Scheduler.Contact(answers[i].Ref)
 		}

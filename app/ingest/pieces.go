@@ -5,7 +5,6 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/pace"
 )
 
 // What a machine may have stored in one run is bounded by the state machine (fsm.MostStored). A broken or hostile one could still fill the log
@@ -18,13 +17,6 @@ const (
 	largePiece = 4 << 10 // bytes from which on one is not counted: output_limit bounds how many there can be
 )
 
-// pieces holds small pieces of output to their pace.
-type pieces struct {
-	pacer *pace.Pacer[saltpeter.TargetRef]
-}
-
-func newPieces() pieces { return pieces{pace.New[saltpeter.TargetRef](pieceEvery, pieceBurst)} }
-
 // admitted is what of a report may be committed now.
 type admitted struct {
 	updates []saltpeter.Update
@@ -33,12 +25,12 @@ type admitted struct {
 }
 
 // admit looks at a report. What a machine sends beyond the bytes that are stored goes on as their number.
-func (p pieces) admit(v *fsm.View, rep *saltpeter.Report) (out admitted) {
+func (l *Leader) admit(v *fsm.View, rep *saltpeter.Report) (out admitted) {
 	t, known := v.Target(rep.Ref)
 	if t.Done || t.Won && t.Nonce != rep.Nonce {
 		return admitted{} // nothing of it would be taken
 	}
-	most, room, next := mostStored(v, rep.Ref), p.pacer.Room(rep.Ref), t.NextSeq
+	most, room, next := mostStored(v, rep.Ref), l.pieces.Room(rep.Ref), t.NextSeq
 	for _, w := range rep.Updates {
 		if w.Seq != 0 && out.later {
 			continue
@@ -66,12 +58,6 @@ func costOf(w *saltpeter.Update, next uint64) int {
 		return 0
 	}
 	return 1 + len(w.Data)/largePiece
-}
-
-func (p pieces) spend(ref saltpeter.TargetRef, cost int) {
-	if cost > 0 {
-		p.pacer.Spend(ref, cost)
-	}
 }
 
 func mostStored(v *fsm.View, ref saltpeter.TargetRef) uint64 {

@@ -84,7 +84,7 @@ func TestBytesThatAreNotStoredAreNotCommitted(t *testing.T) {
 	rep := saltpeter.Report{Ref: m.Grant("j"), Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{
 		{Kind: saltpeter.UpdateOutput, Seq: 1, Data: bytes.Repeat([]byte("a"), 250)}, {Kind: saltpeter.UpdateOutput, Seq: 2, Data: bytes.Repeat([]byte("b"), 60_000)},
 		{Kind: saltpeter.UpdateOutput, Seq: 3, Data: []byte("c")}}}
-	for i, w := range in.pieces.admit(m.View(), &rep).updates {
+	for i, w := range in.admit(m.View(), &rep).updates {
 		if len(w.Data) > 250 || len(w.Data) == 0 && w.Skipped != 60_000 || w.Seq != rep.Updates[i].Seq {
 			t.Errorf("update %d: %d bytes, %d left out", i, len(w.Data), w.Skipped)
 		}

@@ -41,7 +41,7 @@ func TestSettingsDecideTheProof(t *testing.T) {
 			}
 		}
 	}
-	if set := saltpeter.DefaultSettings(); proofKindOf(&set) != wire.ProofSaltKey {
+	if set := saltpeter.DefaultSettings(); proofsUnder(&set, fine).asked() != takes(wire.ProofSaltKey) {
 		t.Error("the default is not the Salt key")
 	}
 }

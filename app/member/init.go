@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/internal/keys"
 	"github.com/syscollective/saltpeter/internal/uuid"
 )
@@ -35,21 +34,18 @@ func (m *Membership) Init(ctx context.Context, force bool) (clusterID string, er
 
 // mayBegin refuses to begin a cluster where there may be one: two would start the same jobs.
 func (m *Membership) mayBegin(ctx context.Context) error {
-	var list []cluster.Member
-	for _, addr := range m.joinAddresses(ctx) {
-		list = append(list, cluster.Member{ID: addr, Addr: addr})
-	}
+	list := m.joinAddresses(ctx)
 	answers := m.ask(ctx, list)
 	var member, absent []string
-	for _, at := range list {
-		switch v, ok := answers[at.Addr]; {
+	for _, addr := range list {
+		switch v, ok := answers[addr]; {
 		case !ok: // this node
 		case errors.Is(v.err, keys.ErrPeer):
-			absent = append(absent, at.Addr+" has another key than this node")
+			absent = append(absent, addr+" has another key than this node")
 		case v.err != nil:
-			absent = append(absent, at.Addr+" does not answer")
+			absent = append(absent, addr+" does not answer")
 		case v.ClusterID != "" && !v.Idle:
-			member = append(member, fmt.Sprintf("%s belongs to cluster %s", at.Addr, v.ClusterID))
+			member = append(member, fmt.Sprintf("%s belongs to cluster %s", addr, v.ClusterID))
 		}
 	}
 	const insist = "if the two are to be separate clusters, which both start the jobs: spctl cluster init --force"

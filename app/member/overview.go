@@ -62,10 +62,6 @@ func (o *Overview) Look(ctx context.Context) (api.Cluster, map[string]health.Hos
 	}
 	st := o.Membership.node.Status()
 	out.Term = st.Term
-	records := make(map[string]fsm.NodeRecord)
-	for _, n := range o.Roster.State.View().Nodes() {
-		records[n.ID] = n
-	}
 	var hosts map[string]health.Host
 	var both sync.WaitGroup
 	both.Go(func() { hosts = o.Reports.Hosts(ctx, st.Members) })
@@ -75,7 +71,7 @@ func (o *Overview) Look(ctx context.Context) (api.Cluster, map[string]health.Hos
 	out.Faults = o.Membership.Faults()
 	out.Healthy = st.LeaderID != "" && len(out.Faults) == 0
 	for _, m := range st.Members {
-		one := memberOf(m, records[m.ID], reports[m.ID], reports[st.LeaderID], m.ID == st.LeaderID)
+		one := memberOf(m, o.Roster.About(m.ID), reports[m.ID], reports[st.LeaderID], m.ID == st.LeaderID)
 		if p, ok := seen[m.ID]; ok {
 			addGossip(&one, p)
 		}
@@ -135,7 +131,9 @@ func addGossip(out *api.ClusterMember, p gossip.Peer) {
 	}
 	out.Version = cmp.Or(p.About.Version, out.Version)
 	out.ConfigDigest = cmp.Or(p.About.Files, out.ConfigDigest)
-	out.ClockMillis = aheadMillis(p)
+	if p.AheadKnown {
+		out.ClockMillis = new(p.Ahead.Round(time.Millisecond).Milliseconds())
+	}
 }
 
 // Seen is what gossip says, by node id.
@@ -145,15 +143,6 @@ func Seen(g Gossip) map[string]gossip.Peer {
 		out[p.ID] = p
 	}
 	return out
-}
-
-// aheadMillis is how far a node's clock is ahead of this node's as far as gossip has measured it.
-func aheadMillis(p gossip.Peer) *int64 {
-	if !p.AheadKnown {
-		return nil
-	}
-	ms := p.Ahead.Round(time.Millisecond).Milliseconds()
-	return &ms
 }
 
 // SchedulesOf says what the replicated state tells of the jobs.

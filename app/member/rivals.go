@@ -87,18 +87,12 @@ func (m *Membership) Met(a cluster.Applicant) {
 // lookForRivals asks the join addresses at which no member is.
 func (m *Membership) lookForRivals(ctx context.Context) {
 	members := m.node.Members()
-	var list []cluster.Member
-	for _, addr := range m.joinAddresses(ctx) {
-		if !slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Addr == addr }) {
-			list = append(list, cluster.Member{ID: addr, Addr: addr})
-		}
-	}
-	for addr := range m.Rivals() { // they may be mended
-		if !slices.ContainsFunc(list, func(at cluster.Member) bool { return at.Addr == addr }) {
-			list = append(list, cluster.Member{ID: addr, Addr: addr})
-		}
-	}
-	for addr, v := range m.ask(ctx, list) {
+	list := slices.DeleteFunc(m.joinAddresses(ctx), func(addr string) bool {
+		return slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Addr == addr })
+	})
+	list = slices.AppendSeq(list, maps.Keys(m.Rivals())) // they may have been fixed
+	slices.Sort(list)
+	for addr, v := range m.ask(ctx, slices.Compact(list)) {
 		switch {
 		case v.err != nil:
 		case v.ClusterID != "" && !v.Idle && v.ClusterID != m.ClusterID:
@@ -116,7 +110,11 @@ type answer struct {
 }
 
 // ask asks who is at these addresses. This node itself is left out.
-func (m *Membership) ask(ctx context.Context, list []cluster.Member) map[string]answer {
+func (m *Membership) ask(ctx context.Context, addrs []string) map[string]answer {
+	var list []cluster.Member
+	for _, addr := range addrs {
+		list = append(list, cluster.Member{ID: addr, Addr: addr})
+	}
 	return peer.AskAllWithin(ctx, whoLimit, list, func(ctx context.Context, at cluster.Member) (answer, bool) {
 		v, err := m.node.Who(ctx, at.Addr)
 		return answer{v, err}, err != nil || v.Instance == "" || v.Instance != m.node.Instance()

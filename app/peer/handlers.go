@@ -35,7 +35,7 @@ func NewHandlers(leads map[LeaderKind]LeaderHandler, always map[Kind]Handler) Ha
 }
 
 // ServeLeader answers requests that reached this node because it leads.
-func (h Handlers) ServeLeader(ctx context.Context, number byte, req any) (any, error) {
+func (h *Handlers) ServeLeader(ctx context.Context, number byte, req any) (any, error) {
 	if answer, ok := h.leader[number]; ok {
 		return answer(ctx, req)
 	}
@@ -43,7 +43,7 @@ func (h Handlers) ServeLeader(ctx context.Context, number byte, req any) (any, e
 }
 
 // ServeNode answers other nodes, whoever leads.
-func (h Handlers) ServeNode(ctx context.Context, number byte, payload []byte) ([]byte, error) {
+func (h *Handlers) ServeNode(ctx context.Context, number byte, payload []byte) ([]byte, error) {
 	if answer, ok := h.node[number]; ok {
 		return answer(ctx, payload)
 	}

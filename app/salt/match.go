@@ -12,6 +12,7 @@ import (
 	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/saltclient"
+	"github.com/syscollective/saltpeter/scheduler"
 )
 
 // pingLimit is how long machines are waited for where somebody wants to know who is up.
@@ -55,10 +56,16 @@ func (c *Connections) Match(ctx context.Context, kind string, targets []string, 
 	if err != nil {
 		return api.Matched{}, err
 	}
-	if !ping || len(out.Machines) == 0 {
+	var known []string
+	for _, m := range out.Machines {
+		if m.Known {
+			known = append(known, m.Machine)
+		}
+	}
+	if out.Unknown = len(out.Machines) - len(known); !ping {
 		return out, nil
 	}
-	up, err := pinged(ctx, l, &out)
+	up, err := pinged(ctx, l, known)
 	if err != nil {
 		return api.Matched{}, saltpeter.Errorf(saltpeter.CodeUnavailable, "who is up can't be asked: %w", err).WithHint("see: spctl doctor")
 	}
@@ -70,25 +77,14 @@ func (c *Connections) Match(ctx context.Context, kind string, targets []string, 
 	return out, nil
 }
 
-// pinger is what is asked who is up.
-type pinger interface {
-	Ping(ctx context.Context, machines []string) ([]string, error)
-}
-
-// pinged gives those of the matched machines that are up, sorted.
-func pinged(ctx context.Context, l pinger, m *api.Matched) ([]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, pingLimit)
-	defer cancel()
-	var known []string
-	for i := range m.Machines {
-		if m.Machines[i].Known {
-			known = append(known, m.Machines[i].Machine)
-		}
-	}
-	if len(known) == 0 {
+// pinged gives those of the machines that are up, sorted.
+func pinged(ctx context.Context, l scheduler.Launcher, machines []string) ([]string, error) {
+	if len(machines) == 0 {
 		return nil, nil
 	}
-	up, err := l.Ping(ctx, known)
+	ctx, cancel := context.WithTimeout(ctx, pingLimit)
+	defer cancel()
+	up, err := l.Ping(ctx, machines)
 	slices.Sort(up)
 	return up, err
 }
@@ -97,9 +93,6 @@ func pinged(ctx context.Context, l pinger, m *api.Matched) ([]string, error) {
 func addPlayed(out *api.Matched, found []saltpeter.Resolved) {
 	for _, f := range found {
 		out.Machines = append(out.Machines, api.MatchedMachine{Machine: f.Machine, Known: f.Up})
-		if !f.Up {
-			out.Unknown++
-		}
 	}
 	slices.SortFunc(out.Machines, func(a, b api.MatchedMachine) int { return strings.Compare(a.Machine, b.Machine) })
 }
@@ -120,11 +113,7 @@ func (c *Connections) look(ctx context.Context, out *api.Matched) error {
 		out.Failed = append(out.Failed, f.Error())
 	}
 	for _, s := range seen {
-		m := api.MatchedMachine{Machine: s.Machine, Masters: s.Masters, Known: len(s.Masters) > 0}
-		if !m.Known {
-			out.Unknown++
-		}
-		out.Machines = append(out.Machines, m)
+		out.Machines = append(out.Machines, api.MatchedMachine{Machine: s.Machine, Masters: s.Masters, Known: len(s.Masters) > 0})
 	}
 	return nil
 }

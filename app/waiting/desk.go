@@ -83,13 +83,6 @@ func (d *Desk) Gone(w wsgateway.Waiter) {
 	sleep.Wake(d.wake)
 }
 
-// Count gives how many wait here.
-func (d *Desk) Count() int {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return len(d.here)
-}
-
 // All tells a new leader who waits here.
 func (d *Desk) All(struct{}) (Update, error) {
 	d.mu.Lock()
