@@ -1,0 +1,68 @@
+package column
+
+import (
+	"slices"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+func TestWhatIsWrittenIsRead(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		base, spread := rapid.Uint64().Draw(t, "base"), rapid.Uint64().Draw(t, "spread")
+		near := rapid.Map(rapid.Uint64Range(0, spread), func(d uint64) uint64 { return base + d })
+		values := rapid.SliceOfN(rapid.OneOf(near, near, near, near, rapid.Just[uint64](0), rapid.Uint64()), 1, 300).Draw(t, "values")
+		var c Column
+		rest, ok := c.Read(append(rapid.SampledFrom([]func([]byte, []uint64) []byte{Append, AppendEven}).Draw(t, "how")(nil, values), "end"...), len(values))
+		if !ok || string(rest) != "end" {
+			t.Fatalf("read: %t, and %q is left", ok, rest)
+		}
+		for i, want := range values {
+			if got := c.At(i); got != want {
+				t.Fatalf("number %d is %d, want %d", i, got, want)
+			}
+		}
+		var tallied []uint64
+		c.Tally(len(values), func(v uint64, times int) { tallied = append(tallied, slices.Repeat([]uint64{v}, times)...) })
+		if slices.Sort(tallied); !slices.Equal(tallied, slices.Sorted(slices.Values(values))) {
+			t.Fatalf("tallied %v", tallied)
+		}
+		if most := slices.Max(values); c.Below(len(values), most) || most+1 > most && !c.Below(len(values), most+1) {
+			t.Fatalf("the highest number is not %d", most)
+		}
+		from := rapid.IntRange(0, len(values)-1).Draw(t, "from")
+		got := make([]uint64, rapid.IntRange(0, len(values)-from).Draw(t, "count"))
+		if c.Fill(got, from); !slices.Equal(got, values[from:from+len(got)]) {
+			t.Fatalf("from %d on: %v", from, got)
+		}
+	})
+}
+
+func TestFewOutliersCostFewBytes(t *testing.T) {
+	values := make([]uint64, 4000)
+	for i := range values {
+		values[i] = 60_000 + uint64(i%256)
+	}
+	values[7], values[3000] = 0, 1<<40
+	if n := len(Append(nil, values)); n > 4000+30 {
+		t.Errorf("4,000 numbers of eight bits with two outliers take %d bytes", n)
+	}
+}
+
+func FuzzRead(f *testing.F) {
+	f.Add(Append(nil, []uint64{1, 1, 1, 1, 1, 1 << 50, 1}), uint8(7))
+	f.Add([]byte{0x80 | 60, 0, 3}, uint8(2))
+	f.Fuzz(func(t *testing.T, b []byte, n uint8) {
+		var c Column
+		if _, ok := c.Read(b, int(n)); !ok {
+			return
+		}
+		all := make([]uint64, n)
+		c.Fill(all, 0)
+		for i, v := range all {
+			if c.At(i) != v {
+				t.Fatalf("number %d is %d alone, and %d among all", i, c.At(i), v)
+			}
+		}
+	})
+}
