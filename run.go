@@ -98,6 +98,8 @@ type Run struct {
 	Parameters map[string]string `cbor:"40,keyasint,omitempty"`
 	// Command is the beginning of the command that a person gave (spctl exec). That of a job is in its definition.
 	Command string `cbor:"43,keyasint,omitempty"`
+	// OutputDropped says that its output was deleted to make room.
+	OutputDropped bool `cbor:"44,keyasint,omitempty"`
 	// Attempt tells of the other runs of the same start; nil where there is none, and none will be.
 	Attempt *Attempt `cbor:"36,keyasint,omitempty"`
 
@@ -125,7 +127,21 @@ type RunBatch struct {
 	_       struct{} `cbor:",toarray"`
 	Launch  LaunchID
 	Millis  int64
-	Targets []uint32 // positions in the run's drawn order
+	Targets []uint32 // positions in the run's drawn order; finished runs may lack them
+}
+
+// RunFilter chooses among runs. What is zero lets all pass.
+type RunFilter struct {
+	Before                   uint64 // only lower numbers
+	Job, Machine             string
+	SinceMillis, UntilMillis int64 // claimed from then on, and before then
+	State                    func(RunState) bool
+}
+
+// Passes reports whether a run passes, whatever its machines are.
+func (f *RunFilter) Passes(r *Run) bool {
+	return (f.Before == 0 || r.Num < f.Before) && (f.Job == "" || r.Job == f.Job) && (f.State == nil || f.State(r.State)) &&
+		r.ClaimedMillis >= f.SinceMillis && (f.UntilMillis == 0 || r.ClaimedMillis < f.UntilMillis)
 }
 
 // SkipReason says why a tick has no run.

@@ -1,6 +1,7 @@
 package saltpeter
 
 import (
+	"encoding/json"
 	"maps"
 	"slices"
 	"time"
@@ -176,7 +177,14 @@ func (s *Settings) Shadows(group string) bool {
 	return s.Shadow && !slices.ContainsFunc(s.TakenOver, func(name string) bool { return name == group || MatchPattern(name, group) })
 }
 
-// DefaultSettings gives the settings of an empty configuration.
+// Sets reports whether the files give a key of saltpeter_config a value.
+func (s *Settings) Sets(key string) bool {
+	var written map[string]any
+	return json.Unmarshal(s.Written, &written) == nil && written[key] != nil
+}
+
+// DefaultSettings gives the settings of an empty configuration, as they are committed. Their limits of history are those that every released
+// program affords; the cluster raises them once all nodes can pack their history (fsm.HistoryLimits).
 func DefaultSettings() Settings {
 	return Settings{
 		Launcher: LauncherSalt, Auth: "token", APIRead: "token", LogDir: "/var/log/saltpeter",

@@ -40,6 +40,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/keys"
 	"github.com/syscollective/saltpeter/internal/names"
 	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/shelf"
 	"github.com/syscollective/saltpeter/internal/sleep"
 	"github.com/syscollective/saltpeter/scheduler"
 	"github.com/syscollective/saltpeter/sinks"
@@ -178,6 +179,11 @@ func (a *App) open() error {
 	}
 	segments := outlog.Options{Origin: a.membership.NodeID, Copies: a.membership.Standing == member.Several || len(a.opts.Peers) > 1}
 	opts := fsm.Options{FS: disk, Dir: filepath.Join(n.DataDir, "segments"), Changed: a.changed, Output: segments, Feed: segments}
+	if seams.FS == nil {
+		if opts.Shelf, err = shelf.Open(filepath.Join(n.DataDir, "history.tmp")); err != nil {
+			a.log.Warn("the history stays in memory: can't create a file in the data directory", "error", err)
+		}
+	}
 	if seams.Machine != nil {
 		seams.Machine(&opts)
 	}

@@ -219,7 +219,7 @@ func (r settingsReader) limits() {
 	s.OutputLimit = r.size("output_limit", s.OutputLimit, minOutput, maxOutput)
 	s.HistoryAge = r.duration("history_age", s.HistoryAge, time.Hour, units.MaxDuration)
 	s.HistoryRuns = r.number("history_runs", s.HistoryRuns, 1, maxRecords)
-	s.HistoryTargets = r.number("history_targets", s.HistoryTargets, 100, maxRecords)
+	s.HistoryTargets = r.number("history_targets", s.HistoryTargets, 100, 100*maxRecords)
 	s.OutputTotal = r.size("output_total", s.OutputTotal, minTotal, maxTotal)
 	s.FeedTotal = r.size("feed_total", s.FeedTotal, minFeed, maxTotal)
 	// A machine may store its limit and half of it again.

@@ -51,7 +51,7 @@ func TestASuccessStartsWhatComesAfter(t *testing.T) {
 func TestWhatComesAfterFollowsTheConfiguration(t *testing.T) {
 	w := newWorld(t)
 	w.config(saltpeter.DefaultSettings(), follower("b"), testJob("j"))
-	s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))))
+	s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))), eagerPacking)
 	if err != nil || len(s.after.success["j"]) != 1 {
 		t.Errorf("%v, %v", s.after, err)
 	}

@@ -53,7 +53,7 @@ func TestAJobIsToldOfWhenItsStateChanges(t *testing.T) {
 		w.ended("third", code)
 	}
 	w.wantTold(w.told()[:2]...)
-	s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))))
+	s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))), eagerPacking)
 	if err != nil {
 		t.Fatal(err)
 	}

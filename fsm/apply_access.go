@@ -152,7 +152,7 @@ func (s *state) neededKeys(millis int64) []saltpeter.LaunchKey {
 const awaitLost = 7 * 24 * 3600 * 1000
 
 // scanTelling gives the runs of which wrappers may still have something to tell, each once: those that are unfinished, those with a
-// machine that came back, and those that ended within awaitLost with one that was lost. It looks at all runs of that time.
+// machine that came back, and those that ended within awaitLost with one that was lost.
 func (s *state) scanTelling(millis int64, f func(*run)) {
 	s.unfinished.Scan(func(num uint64, _ struct{}) bool {
 		if r, ok := s.runs.Get(num); ok {
@@ -166,7 +166,7 @@ func (s *state) scanTelling(millis int64, f func(*run)) {
 		}
 		return true
 	})
-	s.finished.Ascend(dated[uint64]{millis: millis - awaitLost}, func(e dated[uint64]) bool {
+	s.doubtful.Ascend(dated[uint64]{millis: millis - awaitLost}, func(e dated[uint64]) bool {
 		if r, ok := s.runs.Get(e.what); ok && r.Backs == 0 && r.awaitsLost() {
 			f(r)
 		}

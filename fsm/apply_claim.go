@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"sort"
 	"strconv"
@@ -101,7 +102,7 @@ func unstarted(r saltpeter.SkipReason) bool {
 
 // runOfTick finds the run of a tick. Ticks above the high-water mark have none, unless marks were pulled back (PullMarks) after a
 // clock that ran ahead had claimed them: those are in ahead.
-func (s *state) runOfTick(j *job, tick int64) *run {
+func (s *state) runOfTick(j *job, tick int64) (found *run) {
 	if tick > j.Mark {
 		i, ok := slices.BinarySearchFunc(j.ahead, tick, func(c claimed, tick int64) int { return cmp.Compare(c.tick, tick) })
 		if !ok {
@@ -110,23 +111,25 @@ func (s *state) runOfTick(j *job, tick int64) *run {
 		r, _ := s.runs.Get(j.ahead[i].run)
 		return r
 	}
-	for _, num := range slices.Backward(j.Runs) {
-		if r, ok := s.runs.Get(num); ok && r.Tick == tick {
-			return r
-		}
-	}
-	return nil
+	s.runs.ofTicks(j.Runs, tick, tick, func(r *run) bool {
+		found = r
+		return false
+	})
+	return found
 }
 
 // noteAhead finds the runs of ticks above a job's mark. There are none until marks are pulled back.
 func (s *state) noteAhead(j *job) {
 	j.ahead = nil
-	for _, num := range j.Runs {
-		if r, ok := s.runs.Get(num); ok && r.Tick > max(j.Mark, 0) { // 0 is a start by hand
-			j.ahead = append(j.ahead, claimed{r.Tick, num})
-		}
-	}
-	slices.SortFunc(j.ahead, func(a, b claimed) int { return cmp.Compare(a.tick, b.tick) })
+	s.runs.ofTicks(j.Runs, max(j.Mark, 0)+1, math.MaxInt64, func(r *run) bool { // 0 is a manual start
+		j.ahead = append(j.ahead, claimed{r.Tick, r.Num})
+		return true
+	})
+	sortByTick(j.ahead)
+}
+
+func sortByTick(list []claimed) {
+	slices.SortFunc(list, func(a, b claimed) int { return cmp.Compare(a.tick, b.tick) })
 }
 
 // whyNot gives the reason for which the ticks of a claim, up to last, have no run, 0 for none. Where the planner gives one it counts
@@ -175,13 +178,14 @@ func (a *applier) missedInstead(j *job, c *saltpeter.Claim, before int64) bool {
 }
 
 // activeRun names the newest run that counts for overlap.
-func (s *state) activeRun(j *job) string {
-	for i := len(j.Runs) - 1; i >= 0; i-- {
-		if r, ok := s.runs.Get(j.Runs[i]); ok && (!r.State.Final() || r.Backs > 0) {
-			return r.ID
+func (s *state) activeRun(j *job) (id string) {
+	s.going.Descend(runOf{j.Name, math.MaxUint64}, func(o runOf) bool {
+		if r, ok := s.runs.Get(o.num); ok && o.job == j.Name {
+			id = r.ID
 		}
-	}
-	return ""
+		return false
+	})
+	return id
 }
 
 func describeWindow(w *saltpeter.Window) string {
@@ -262,11 +266,8 @@ func (a *applier) newRun(j *job, def *saltpeter.Job, at int64) *run {
 // freeName gives a run its name: that of its second or, where a run has it, of the next free one. A job that is started more often than
 // once a second takes all names up to far ahead, so that the end of those that are taken is searched in steps that double.
 func (s *state) freeName(job string, at int64) string {
-	name := func(later int) string { return job + "_" + strconv.FormatInt(at+int64(later), 10) }
-	free := func(later int) bool {
-		_, taken := s.runIDs.Get(name(later))
-		return !taken
-	}
+	name := func(later int) string { return runID(job, at+int64(later)) }
+	free := func(later int) bool { return s.runs.named(name(later)) == nil }
 	span := 0
 	for !free(span) {
 		span = max(2*span, 1)
@@ -274,11 +275,15 @@ func (s *state) freeName(job string, at int64) string {
 	return name(sort.Search(span, free))
 }
 
+func runID(job string, second int64) string {
+	var buf [96]byte
+	return string(strconv.AppendInt(append(append(buf[:0], job...), '_'), second, 10))
+}
+
 // begin puts a new run into the replicated state.
 func (a *applier) begin(j *job, r *run) {
 	s := a.s
-	s.runs.Set(r.Num, r)
-	s.runIDs.Set(r.ID, r.Num)
+	s.runs.add(r)
 	s.unfinished.Set(r.Num, struct{}{})
 	s.noteGoing(r)
 	s.ref(r.Digest, +1)
@@ -286,7 +291,7 @@ func (a *applier) begin(j *job, r *run) {
 	j.Runs = append(j.Runs, r.Num)
 	j.Going++
 	j.InRow = false
-	if len(j.Runs) > s.revision.Settings.HistoryRuns {
+	if len(j.Runs) > s.limits.Runs {
 		s.overfull.Set(j.Name, struct{}{})
 	}
 	a.touch(r.Num)

@@ -121,6 +121,7 @@ func (a *applier) enforce(c *ApplyConfig, jobs []saltpeter.JobDigest, fm saltpet
 		Number: old.Number + 1, Millis: a.env.Millis, Actor: a.env.Actor, Proposal: c.ID, FilesDigest: c.FilesDigest,
 		Settings: settings, Maintenance: fm, Jobs: jobs, Pushed: c.Pushed,
 	}
+	s.setLimits()
 	s.after = s.followers()
 	s.rememberFiles(c.FilesDigest)
 	for _, jd := range jobs {
@@ -229,7 +230,7 @@ func (s *state) dropUnneeded() {
 // noteOverfull finds the jobs with more runs than the settings, which may have changed, allow.
 func (s *state) noteOverfull() {
 	s.jobs.Scan(func(name string, j *job) bool {
-		if len(j.Runs) > s.revision.Settings.HistoryRuns {
+		if len(j.Runs) > s.limits.Runs {
 			s.overfull.Set(name, struct{}{})
 		}
 		return true

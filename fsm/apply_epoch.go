@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -164,7 +166,7 @@ func (c *Restore) apply(a *applier) any {
 	if d == nil || d.id != c.ID || d.next != c.Parts {
 		return refuse(saltpeter.CodeConflict, "another restore began, or parts are missing").hint("begin again")
 	}
-	fresh, err := readChunks(d.record, a.out.working)
+	fresh, err := readChunks(d.record, s.runs.packing, a.out.working)
 	if errors.Is(err, ErrNewer) { // to refuse here what newer members take would fork the replicated state
 		err = fmt.Errorf("restore a backup: %w", err)
 		a.out.halt(err)
@@ -192,23 +194,25 @@ func (a *applier) swap(fresh *state) (leftOut uint64) {
 	s := a.s
 	old := *s
 	used := make(map[uint64]bool) // keys of output that go on
-	fresh.runs.Scan(func(num uint64, r *run) bool {
-		key, staged := old.restoring.keys.Get(num)
-		was, _ := old.runs.Get(num)
-		switch {
-		case staged:
-			r.OutputKey = key
-		case fresh.ClusterID == old.ClusterID && sameOutput(r, was):
-			r.OutputKey = was.OutputKey
-		default:
-			r.OutputKey = 0
-			leftOut += r.leaveOut(fresh)
-			return true
+	fresh.freeze().runs.Scan(func(r *run) bool {
+		a.out.working()
+		key, kept := old.restoring.keys.Get(r.Num)
+		if was, _ := old.runs.Get(r.Num); !kept && fresh.ClusterID == old.ClusterID && sameOutput(r, was) {
+			key, kept = was.OutputKey, true
 		}
-		used[r.storedAs()] = true
+		if key != r.OutputKey {
+			fresh.mutRun(r.Num).OutputKey = key
+		}
+		if kept {
+			used[cmp.Or(key, r.Num)] = true
+		} else if r.takes() > 0 {
+			leftOut += fresh.leaveOut(fresh.mutRun(r.Num))
+		}
+		fresh.sweep()
 		return true
 	})
-	old.runs.Scan(func(_ uint64, r *run) bool {
+	old.runs.Scan(func(r *run) bool {
+		a.out.working()
 		if !used[r.storedAs()] && r.hasOutput() {
 			a.out.dropOutput(r.storedAs())
 		}
@@ -224,7 +228,7 @@ func (a *applier) swap(fresh *state) (leftOut uint64) {
 		return true
 	})
 	fresh.keepMarks(&old)
-	fresh.gen = old.gen + 1 // nothing of it is shared with a view, and nothing that was made has this generation
+	fresh.gen = max(old.gen, fresh.gen) + 1 // nothing of it is shared with a view, and nothing that was made has this generation
 	fresh.Index, fresh.ClusterID, fresh.nodes, fresh.FeedNext = old.Index, old.ClusterID, old.nodes, old.FeedNext
 	fresh.LastRun, fresh.LastLaunch = max(old.LastRun, fresh.LastRun), max(old.LastLaunch, fresh.LastLaunch)
 	fresh.Retained, fresh.RetainNext, fresh.Aged = old.Retained, "", old.Aged
@@ -260,6 +264,9 @@ func sameOutput(r, now *run) bool {
 	if now == nil || now.ID != r.ID || !r.State.Final() || r.Backs > 0 || now.size() != r.size() {
 		return false
 	}
+	if r.packed != nil && now.packed != nil && bytes.Equal(r.packed.open().tail, now.packed.open().tail) {
+		return true
+	}
 	for i := range r.size() {
 		t, u := r.at(i), now.at(i)
 		if t.NextSeq != u.NextSeq || t.Stored != u.Stored || t.LeftOut != u.LeftOut {
@@ -273,25 +280,13 @@ func (r *run) hasOutput() bool {
 	if r.takes() > 0 {
 		return true
 	}
+	if r.packed != nil {
+		return r.packed.open().mask>>colLeftOut&1 != 0
+	}
 	for i := range r.size() {
 		if r.at(i).LeftOut > 0 {
 			return true
 		}
 	}
 	return false
-}
-
-// leaveOut says of a run's output that nobody has it. The run must not be shared.
-func (r *run) leaveOut(s *state) (bytes uint64) {
-	for _, p := range r.pages {
-		for i := range p.targets {
-			t := &p.targets[i]
-			t.LeftOut += t.Stored
-			t.Stored = 0
-		}
-	}
-	s.output -= r.takes()
-	bytes, r.stored, r.Framing = r.stored, 0, 0
-	s.withOutput.Delete(r.ended())
-	return bytes
 }

@@ -160,8 +160,7 @@ func (a *applier) storeOutput(r *run, t *target, i uint32, f *outlog.Frame) {
 	if a.s.follows(CodeRules2) {
 		r.Framing += uint64(outlog.Overhead(key, f))
 	}
-	a.s.output += r.takes() - before
-	a.s.noteOutput(r)
+	a.s.countOutput(r, before)
 }
 
 func resultEnding(w *saltpeter.Update) ending {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/outlog"
-	"github.com/tidwall/btree"
 )
 
 // What retention keeps whatever the limits by age and number say, in ms: nothing younger than an hour, and nothing with a
@@ -48,7 +47,7 @@ func (c *Retain) apply(a *applier) any {
 	if c.Feed > 0 && s.follows(CodeRules3) {
 		a.out.trimFeed(c.Feed)
 	}
-	d := retention{a: a, s: s, set: &s.revision.Settings, now: now, output: s.mostOutput(c)}
+	d := retention{a: a, s: s, now: now, output: s.mostOutput(c)}
 	d.out.More = d.totals() || d.jobs() || d.age()
 	if c.Round != 0 {
 		s.Retained = lastRetain{Round: c.Round, Retained: d.out}
@@ -76,10 +75,10 @@ func (s *state) mostOutput(c *Retain) int64 {
 // RetainDue reports whether a round of retention may have something to do at an instant. A round is an entry: where nothing is beyond its
 // total, and no job has too many runs, it is due as often as the replicated state grows older by agePace.
 func (v *View) RetainDue(millis int64, next *Retain) bool {
-	s, set := v.s, &v.s.revision.Settings
+	s := v.s
 	since := millis - s.Aged
 	switch {
-	case s.Retained.Retained.More, s.targets+s.empty > set.HistoryTargets, int64(s.output) > s.mostOutput(next):
+	case s.Retained.Retained.More, s.tooMany(), int64(s.output) > s.mostOutput(next):
 		return true
 	case next.Doubt: // then nothing grows older
 		return s.overfull.Len() > 0
@@ -105,16 +104,16 @@ func (s *state) age(millis int64, doubt bool) int64 {
 type retention struct {
 	a   *applier
 	s   *state
-	set *saltpeter.Settings
 	now int64 // ms
 	out Retained
 
-	output int64 // that may stay, in bytes
+	output  int64 // that may stay, in bytes
+	trimmed int   // targets whose output was dropped
 }
 
 // drop drops a run and says whether another may follow.
 func (d *retention) drop(num uint64) bool {
-	r := d.s.mutRun(num)
+	r, _ := d.s.runs.Get(num)
 	d.out.Runs++
 	d.out.Targets += int(r.size())
 	if !d.mayGo(r) {
@@ -144,18 +143,23 @@ func (d *retention) lives(r *run) bool {
 	return !r.State.Final() || r.Backs > 0 || r.awaitsRetry() || ok && r.Tick > j.Mark
 }
 
-func (d *retention) tooMany() bool { return d.s.targets+d.s.empty > d.set.HistoryTargets }
+func (s *state) tooMany() bool {
+	return s.targets+s.empty > s.limits.Targets || s.runs.Len() > s.limits.AllRuns
+}
 
 func (d *retention) tooMuch() bool { return int64(d.s.output) > d.output }
 
-// totals keeps the hard limits. Where there is too much output, runs that have none stay.
+// totals keeps the hard limits. Before Rules4, too much output costs the oldest runs that have some.
 func (d *retention) totals() (more bool) {
-	return d.total(d.s.finished, d.tooMany) || d.total(d.s.withOutput, d.tooMuch)
+	if d.s.follows(CodeRules4) {
+		return d.total(false, d.s.tooMany) || d.shareOutput()
+	}
+	return d.total(false, d.s.tooMany) || d.total(true, d.tooMuch)
 }
 
 // total enforces one hard limit, oldest runs first: those that the limits by age and number may drop too, then younger ones, and
 // each job's newest success and failure last. What lives stays.
-func (d *retention) total(runs *btree.BTreeG[dated[uint64]], exceeded func() bool) (more bool) {
+func (d *retention) total(withOutput bool, exceeded func() bool) (more bool) {
 	passes := [...]func(*run) bool{
 		d.mayGo,
 		func(r *run) bool { return !d.newest(r) && !d.lives(r) },
@@ -166,7 +170,7 @@ func (d *retention) total(runs *btree.BTreeG[dated[uint64]], exceeded func() boo
 		if !exceeded() {
 			return false
 		}
-		for _, num := range d.oldest(runs, may, until) {
+		for _, num := range d.oldest(withOutput, may, until) {
 			if !exceeded() {
 				return false
 			}
@@ -179,17 +183,17 @@ func (d *retention) total(runs *btree.BTreeG[dated[uint64]], exceeded func() boo
 	return false
 }
 
-// oldest gives those of some finished runs that may go, oldest finished first. The first one that ended after until ends the
+// oldest gives those of all finished runs, or of those with output, that may go, oldest finished first. The first one that ended after until ends the
 // search.
-func (d *retention) oldest(runs *btree.BTreeG[dated[uint64]], may func(*run) bool, until int64) []uint64 {
+func (d *retention) oldest(withOutput bool, may func(*run) bool, until int64) []uint64 {
 	var nums []uint64
 	looked := 0
-	runs.Scan(func(e dated[uint64]) bool {
-		if e.millis > until {
+	d.s.runs.byEnd(withOutput, func(r *run) bool {
+		if r.EndedMillis > until {
 			return false
 		}
-		if r, ok := d.s.runs.Get(e.what); ok && may(r) {
-			nums = append(nums, e.what)
+		if may(r) {
+			nums = append(nums, r.Num)
 		}
 		looked++
 		return looked < retainLook && len(nums) < retainTargets
@@ -229,11 +233,11 @@ func (d *retention) jobs() (more bool) {
 // within the hour ended within it too, and so did all after them; not so those that a wrong clock has claimed in the future.
 func (d *retention) excess(name string) (nums []uint64, looked int) {
 	j, ok := d.s.jobs.Get(name)
-	if !ok || len(j.Runs) <= d.set.HistoryRuns {
+	if !ok || len(j.Runs) <= d.s.limits.Runs {
 		d.s.overfull.Delete(name)
 		return nil, 1
 	}
-	n := len(j.Runs) - d.set.HistoryRuns
+	n := len(j.Runs) - d.s.limits.Runs
 	for _, num := range j.Runs {
 		r, ok := d.s.runs.Get(num)
 		looked++
@@ -249,7 +253,7 @@ func (d *retention) excess(name string) (nums []uint64, looked int) {
 
 // age drops what is older than history_age.
 func (d *retention) age() (more bool) {
-	for _, num := range d.oldest(d.s.finished, d.mayGo, d.now-d.set.HistoryAge.Milliseconds()-1) {
+	for _, num := range d.oldest(false, d.mayGo, d.now-d.s.limits.AgeMillis-1) {
 		if !d.drop(num) {
 			return true
 		}
@@ -260,14 +264,8 @@ func (d *retention) age() (more bool) {
 // dropRun forgets a finished run and its output.
 func (a *applier) dropRun(r *run) {
 	s := a.s
-	s.runs.Delete(r.Num)
-	s.runIDs.Delete(r.ID)
+	s.runs.remove(r)
 	s.doubtful.Delete(r.ended())
-	s.finished.Delete(r.ended())
-	s.withOutput.Delete(r.ended())
-	for _, b := range r.Batches {
-		s.launches.Delete(int64(b.Launch))
-	}
 	s.targets -= int(r.size())
 	if r.size() == 0 {
 		s.named -= len(r.names())
@@ -278,6 +276,7 @@ func (a *applier) dropRun(r *run) {
 	a.out.dropOutput(r.storedAs())
 	if j := s.mutJob(r.Job); j != nil {
 		j.dropRun(r.Num, s.gen)
+		j.output -= r.takes()
 		s.noteGone(j)
 	}
 }

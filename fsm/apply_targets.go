@@ -176,6 +176,7 @@ func (a *applier) launchBatch(run uint64, batch int, granted bool) any {
 	case r == nil:
 		return refuseRun(run)
 	case batch >= 0 && batch < len(r.Batches): // again
+		r.unpack()
 		return BatchLaunched{Launch: launchOf(r, batch)}
 	case r.State != saltpeter.RunRunning:
 		return BatchLaunched{}
@@ -191,7 +192,7 @@ func (a *applier) launchBatch(run uint64, batch int, granted bool) any {
 		return BatchLaunched{}
 	}
 	s.LastLaunch = max(s.LastLaunch+1, saltpeter.LaunchID(a.env.Millis*1000))
-	s.launches.Set(int64(s.LastLaunch), launchRef{run: r.Num, batch: batch})
+	s.runs.launches.Set(int64(s.LastLaunch), r.Num)
 	// Views share the slice: a new element lies beyond their length.
 	r.Batches = append(r.Batches, saltpeter.RunBatch{Launch: s.LastLaunch, Millis: a.env.Millis, Targets: picked})
 	for _, i := range picked {

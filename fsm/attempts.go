@@ -30,9 +30,8 @@ func (s *state) attempts(r *run, yield func(*run) bool) {
 		id = r.Attempt.First
 	}
 	for {
-		num, _ := s.runIDs.Get(id)
-		at, ok := s.runs.Get(num)
-		if !ok || num >= r.Num {
+		at := s.runs.named(id)
+		if at == nil || at.Num >= r.Num {
 			yield(r)
 			return
 		}

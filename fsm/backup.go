@@ -40,7 +40,10 @@ func writeOutput(w *backup.Writer, s *state, store *outlog.Store) (err error) {
 	if len(store.Missing()) > 0 {
 		return outlog.ErrNotHere
 	}
-	s.runs.Scan(func(_ uint64, r *run) bool {
+	s.runs.Scan(func(r *run) bool {
+		if !r.hasOutput() {
+			return true
+		}
 		for i := range r.size() {
 			if err = writeTarget(w, r, i, store); err != nil {
 				return false
@@ -76,7 +79,7 @@ func writeTarget(w *backup.Writer, r *run, i uint32, store *outlog.Store) error 
 // CheckBackup reads the replicated state of a backup as Restore will, and says what is wrong with it. Used is the highest command that
 // its cluster had used: a program that doesn't know it halts at the Restore.
 func CheckBackup(chunks [][]byte) (used Code, err error) {
-	s, err := readChunks(chunks, func() {})
+	s, err := readChunks(chunks, usualPacking(nil), func() {})
 	if err != nil {
 		return 0, err
 	}
@@ -84,12 +87,12 @@ func CheckBackup(chunks [][]byte) (used Code, err error) {
 }
 
 // readChunks reads the replicated state of a backup, and calls working at each chunk.
-func readChunks(chunks [][]byte, working func()) (*state, error) {
+func readChunks(chunks [][]byte, p packing, working func()) (*state, error) {
 	readers := make([]io.Reader, len(chunks))
 	for i, chunk := range chunks {
 		readers[i] = &chunkReader{bytes.NewReader(chunk), working}
 	}
-	s, _, err := readSnapshot(io.MultiReader(readers...))
+	s, _, err := readSnapshot(io.MultiReader(readers...), p)
 	return s, err
 }
 

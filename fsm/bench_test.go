@@ -15,13 +15,15 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/entry"
 	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/shelf"
 )
 
 // benchWorld has jobs j0, j1, … , on a disk that is thrown away.
 func benchWorld(b *testing.B, jobs int, set saltpeter.Settings) *world {
 	b.Helper()
 	w := &world{t: b, term: 1, now: t0 * 1000}
-	w.m = New(Options{FS: outlog.OS(), Dir: b.TempDir()})
+	w.m = New(Options{FS: outlog.OS(), Dir: b.TempDir(), Shelf: must(shelf.Open(b.TempDir() + "/shelf"))})
+	w.do(&Rules4{})
 	b.Cleanup(func() {
 		if err := w.m.Close(); err != nil {
 			b.Error(err)
@@ -203,6 +205,8 @@ func finishedRuns(w *world, runs, n int) {
 			rep := saltpeter.Report{Ref: refOf(l, i), Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{{Kind: saltpeter.UpdateResult, Seq: 1}}}
 			(&Report{Reports: []saltpeter.Report{rep}}).apply(a)
 		}
+		a.changed = Change{}
+		s.sweep()
 	}
 	w.now = a.env.Millis
 }
@@ -218,13 +222,15 @@ func (noEffects) trimFeed(int64)                        {}
 func (noEffects) halt(error)                            {}
 func (noEffects) working()                              {}
 
-// shapes are the two ways in which a million targets come.
+// shapes are the ways in which a million targets come.
 var shapes = []struct {
 	name       string
 	jobs, runs int
 	targets    int
 }{
 	{"10000x100", 1000, 10_000, 100},
+	{"250x4000", 1, 250, 4000},
+	{"100000x1", 1000, 100_000, 1},
 	{"1000000x1", 10_000, 1_000_000, 1},
 }
 
@@ -318,7 +324,7 @@ func restoreFrom(b *testing.B, name string, targets int) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	m := New(Options{FS: outlog.NewLossy(1), Dir: "/d"})
+	m := New(Options{FS: outlog.NewLossy(1), Dir: "/d", Shelf: must(shelf.Open(name + ".shelf"))})
 	if err := m.Restore(f); err != nil {
 		b.Fatal(err)
 	}

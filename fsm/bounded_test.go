@@ -91,7 +91,7 @@ func TestPiecesCountForTheTotal(t *testing.T) {
 			if r.takes() != want || w.m.state.output != want {
 				t.Errorf("%d bytes for the run, %d in all, want %d", r.takes(), w.m.state.output, want)
 			}
-			s, _, err := readSnapshot(bytes.NewReader(encodeState(t, w.m)))
+			s, _, err := readSnapshot(bytes.NewReader(encodeState(t, w.m)), eagerPacking)
 			if err != nil || s.output != want {
 				t.Errorf("after a snapshot %d, want %d: %v", s.output, want, err)
 			}

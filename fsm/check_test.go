@@ -2,9 +2,11 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"bufio"
@@ -39,7 +41,9 @@ func checkConsistent(t failer, s *state) {
 	refs := make(map[saltpeter.Digest]int)
 	targets, empty, finished, unfinished, launches, named, retries := 0, 0, 0, 0, 0, 0, 0
 	var output uint64
-	for _, r := range s.runs.Values() {
+	outputOf := make(map[string]uint64)
+	byEnd, withOutput := endsOf(t, s, false), endsOf(t, s, true)
+	for _, r := range s.runs.all() {
 		checkRun(t, r, s.definition(r.Digest).job)
 		targets += int(r.size())
 		output += r.takes()
@@ -54,8 +58,12 @@ func checkConsistent(t failer, s *state) {
 		if _, going := s.going.Get(runOf{r.Job, r.Num}); going != r.blocksOverlap() {
 			t.Fatalf("run %d counts for overlap: %t, and is found among those: %t", r.Num, r.blocksOverlap(), going)
 		}
-		_, ok := s.finished.Get(r.ended())
-		if _, found := s.withOutput.Get(r.ended()); found != (r.State.Final() && r.takes() > 0) {
+		ok := byEnd[r.end()]
+		outputOf[r.Job] += r.takes()
+		if j, _ := s.jobs.Get(r.Job); r.takes() > 0 && r.Num < j.outputFrom && !slices.Contains(j.spared, r.Num) {
+			t.Fatalf("retention would overlook the output of run %d", r.Num)
+		}
+		if found := withOutput[r.end()]; found != (r.State.Final() && r.takes() > 0) || s.runs.hasOutput(r.Num) != (r.takes() > 0) {
 			t.Fatalf("run %d in state %s with %d bytes is found among those with output: %t", r.Num, r.State, r.takes(), found)
 		}
 		if _, found := s.doubtful.Get(r.ended()); found != (r.State.Final() && r.assumed > 0) {
@@ -80,20 +88,21 @@ func checkConsistent(t failer, s *state) {
 		} else {
 			unfinished++
 		}
-		if num, ok := s.runIDs.Get(r.ID); !ok || num != r.Num {
+		if s.runs.numberOf(r.ID) != r.Num {
 			t.Fatalf("run %d is not found as %s", r.Num, r.ID)
 		}
-		for i, b := range r.Batches {
-			if ref, ok := s.launches.Get(int64(b.Launch)); !ok || ref != (launchRef{r.Num, i}) {
+		for _, b := range r.Batches {
+			if found := s.runs.launched(b.Launch); found == nil || found.Num != r.Num {
 				t.Fatalf("launch %d of run %d is not found", b.Launch, r.Num)
 			}
-			launches++
+			_, loose := s.runs.loose.Get(r.Num)
+			launches += btoi(loose)
 		}
 	}
-	if s.targets != targets || s.named != named || s.empty != empty || s.output != output || s.finished.Len() != finished || s.unfinished.Len() != unfinished ||
-		s.launches.Len() != launches || s.runIDs.Len() != s.runs.Len() || s.retries.Len() != retries {
+	if s.targets != targets || s.named != named || s.empty != empty || s.output != output || len(byEnd) != finished || s.unfinished.Len() != unfinished ||
+		s.runs.launches.Len() != launches || s.runs.ids.Len() != s.runs.Len() || s.runs.Len() != finished+unfinished || s.retries.Len() != retries {
 		t.Fatalf("targets %d want %d, empty %d want %d, output %d want %d, finished %d want %d, unfinished %d want %d, launches %d want %d",
-			s.targets, targets, s.empty, empty, s.output, output, s.finished.Len(), finished, s.unfinished.Len(), unfinished, s.launches.Len(), launches)
+			s.targets, targets, s.empty, empty, s.output, output, len(byEnd), finished, s.unfinished.Len(), unfinished, s.runs.launches.Len(), launches)
 	}
 	for _, jd := range s.revision.Jobs {
 		refs[jd.Digest]++
@@ -113,8 +122,54 @@ func checkConsistent(t failer, s *state) {
 			t.Fatalf("key %q is not found by its age, or %d are for %d keys", key, s.keyAges.Len(), s.keys.Len())
 		}
 	}
+	for _, j := range s.jobs.Values() {
+		if j.output != outputOf[j.Name] {
+			t.Fatalf("the output of job %s counts as %d bytes, want %d", j.Name, j.output, outputOf[j.Name])
+		}
+	}
 	checkJobs(t, s, active, runs)
 	checkUsage(t, s)
+}
+
+// eagerPacking packs every run as soon as it can, in small blocks; lazyPacking some, from time to time; noPacking none.
+var (
+	eagerPacking = packing{blockRuns: 4, large: 3, slack: 1, eager: true}
+	lazyPacking  = packing{blockRuns: 2, large: 2, slack: 3 * runWeight}
+	noPacking    = packing{blockRuns: 128, large: math.MaxUint32, slack: math.MaxInt / 2}
+)
+
+// all gives the runs, unpacked.
+func (h *history) all() (runs []*run) {
+	h.Scan(func(r *run) bool {
+		if r.packed != nil {
+			r = new(*r)
+			r.unpack()
+		}
+		runs = append(runs, r)
+		return true
+	})
+	return runs
+}
+
+func (h *history) numbers() (nums []uint64) {
+	h.Scan(func(r *run) bool {
+		nums = append(nums, r.Num)
+		return true
+	})
+	return nums
+}
+
+// endsOf lists the finished runs as retention sees them, which must be in order.
+func endsOf(t failer, s *state, withOutput bool) map[endOf]bool {
+	ends, last := make(map[endOf]bool), endOf{}
+	s.runs.byEnd(withOutput, func(r *run) bool {
+		if len(ends) > 0 && !last.before(r.end()) {
+			t.Fatalf("run %d comes after %v", r.Num, last)
+		}
+		ends[r.end()], last = true, r.end()
+		return true
+	})
+	return ends
 }
 
 // checkUsage holds who has places and who waits to what follows from the runs.
@@ -249,14 +304,14 @@ func checkAhead(t failer, s *state, j *job) {
 	t.Helper()
 	for _, num := range j.Runs {
 		r, _ := s.runs.Get(num)
-		if r.Tick > max(j.Mark, 0) && s.runOfTick(j, r.Tick) != r { // 0 is a start by hand
+		if r.Tick > max(j.Mark, 0) && cmp.Or(s.runOfTick(j, r.Tick), new(run)).Num != num { // 0 is a start by hand
 			t.Fatalf("job %s: run %d of tick %d, above the mark %d, is not found", j.Name, num, r.Tick, j.Mark)
 		}
 	}
 }
 
-// history is what a checker remembers of all states that it has seen.
-type history struct {
+// seenBefore is what a checker remembers of all states that it has seen.
+type seenBefore struct {
 	granted map[saltpeter.TargetRef]saltpeter.Nonce
 	ticks   map[string]uint64 // job@tick → run
 	targets map[saltpeter.TargetRef]target
@@ -267,15 +322,15 @@ type history struct {
 	owed    *owedModel
 }
 
-func newHistory() *history {
-	return &history{granted: make(map[saltpeter.TargetRef]saltpeter.Nonce), ticks: make(map[string]uint64),
+func newSeen() *seenBefore {
+	return &seenBefore{granted: make(map[saltpeter.TargetRef]saltpeter.Nonce), ticks: make(map[string]uint64),
 		targets: make(map[saltpeter.TargetRef]target), marks: make(map[string]int64), ends: make(map[uint64]int64)}
 }
 
 // check compares a state with what was seen before, now being a tick. mayFall says that marks may have been pulled back.
-func (h *history) check(t failer, s *state, now int64, mayFall bool) {
+func (h *seenBefore) check(t failer, s *state, now int64, mayFall bool) {
 	t.Helper()
-	for _, r := range s.runs.Values() {
+	for _, r := range s.runs.all() {
 		if r.Tick != 0 {
 			key := fmt.Sprintf("%s@%d", r.Job, r.Tick)
 			if num, ok := h.ticks[key]; ok && num != r.Num {
@@ -318,7 +373,7 @@ func (h *history) check(t failer, s *state, now int64, mayFall bool) {
 	h.lastRun, h.launch = s.LastRun, s.LastLaunch
 }
 
-func (h *history) checkTarget(t failer, ref saltpeter.TargetRef, now target) {
+func (h *seenBefore) checkTarget(t failer, ref saltpeter.TargetRef, now target) {
 	t.Helper()
 	if now.nonce != nil {
 		if first, ok := h.granted[ref]; ok && first != *now.nonce {
@@ -343,7 +398,7 @@ func (h *history) checkTarget(t failer, ref saltpeter.TargetRef, now target) {
 	case !reachable(was.State, now.State):
 		t.Fatalf("%v went from %s to %s", ref, was.State, now.State)
 	}
-	if now.NextSeq < was.NextSeq || now.Stored < was.Stored || now.LeftOut < was.LeftOut {
+	if now.NextSeq < was.NextSeq || now.Stored+now.LeftOut < was.Stored+was.LeftOut || now.LeftOut < was.LeftOut {
 		t.Fatalf("output of %v shrank: %+v, %+v", ref, was, now)
 	}
 	if was.Granted != 0 && now.Granted != was.Granted {
@@ -360,7 +415,11 @@ func reachable(from, to saltpeter.TargetState) bool {
 func checkOutput(t failer, m *Store, taken map[saltpeter.TargetRef][]byte) {
 	t.Helper()
 	for ref, want := range taken {
-		if _, ok := m.state.runs.Get(ref.Run); !ok {
+		r, ok := m.state.runs.Get(ref.Run)
+		if ok && r.OutputDropped { // only what a lost machine has sent since is there
+			want = want[len(want)-int(r.at(ref.Target).Stored):]
+		}
+		if !ok || r.OutputDropped && r.takes() == 0 {
 			if st, ok := m.Output().Stat(outKey(ref)); ok {
 				t.Fatalf("output of %v, which was dropped, is there: %+v", ref, st)
 			}
@@ -378,7 +437,7 @@ func checkOutput(t failer, m *Store, taken map[saltpeter.TargetRef][]byte) {
 // checkSameTargets compares targets as they are in memory: what a snapshot doesn't write, its bytes don't show.
 func checkSameTargets(t failer, a, b *state) {
 	t.Helper()
-	for _, r := range a.runs.Values() {
+	for _, r := range a.runs.all() {
 		other, ok := b.runs.Get(r.Num)
 		if !ok || other.size() != r.size() {
 			t.Fatalf("run %d is another", r.Num)

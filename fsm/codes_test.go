@@ -68,6 +68,7 @@ func goldenCommands() []Command {
 		&SetAlerts{Alerts: []saltpeter.Alert{{Kind: saltpeter.AlertMaintenance, Name: "group db", Text: "t"}}},
 		&Rules3{},
 		&RunCommand{Definition: []byte("{}"), Request: saltpeter.StartRequest{Job: "exec", Key: "k", Note: "n"}},
+		&Rules4{},
 	}
 }
 
@@ -175,7 +176,7 @@ func TestTextThatIsNotUTF8IsTaken(t *testing.T) {
 		t.Fatalf("%+v", got)
 	}
 	snap := encodeState(t, w.m)
-	if _, _, err := readSnapshot(strings.NewReader(string(snap))); err != nil {
+	if _, _, err := readSnapshot(strings.NewReader(string(snap)), eagerPacking); err != nil {
 		t.Fatal(err)
 	}
 	for _, e := range w.events() {

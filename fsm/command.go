@@ -53,6 +53,7 @@ const (
 	CodeSetAlerts      Code = 37
 	CodeRules3         Code = 38
 	CodeRunCommand     Code = 39
+	CodeRules4         Code = 40
 )
 
 // commandVersion is the second byte of every encoding: the version of the envelope.
@@ -122,6 +123,7 @@ var newCommand = [...]func() Command{
 	CodeSetAlerts:      func() Command { return new(SetAlerts) },
 	CodeRules3:         func() Command { return new(Rules3) },
 	CodeRunCommand:     func() Command { return new(RunCommand) },
+	CodeRules4:         func() Command { return new(Rules4) },
 }
 
 // NewestCode is the highest code that there is.
@@ -395,31 +397,21 @@ type encoded struct {
 }
 
 var (
-	encMode = mustEnc(cbor.CoreDetEncOptions())
+	encMode = must(cbor.CoreDetEncOptions().EncMode())
 	// Text that is not UTF-8 (a launcher's error, a machine's name) is encoded, so it must be decoded: a command that can't
 	// be decoded halts the cluster.
-	decMode = mustDec(cbor.DecOptions{
+	decMode = must(cbor.DecOptions{
 		DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxArrayElements: 1 << 20, MaxMapPairs: 1 << 20, MaxNestedLevels: 16,
 		UTF8: cbor.UTF8DecodeInvalid,
-	})
+	}.DecMode())
 )
 
-// mustEnc and mustDec turn constant options into modes; the options are constants, so an error is a bug that every test
-// of this package would show.
-func mustEnc(o cbor.EncOptions) cbor.EncMode {
-	m, err := o.EncMode()
+// must is for errors that only a bug can cause, and that any test of this package would show.
+func must[T any](v T, err error) T {
 	if err != nil {
 		panic(err)
 	}
-	return m
-}
-
-func mustDec(o cbor.DecOptions) cbor.DecMode {
-	m, err := o.DecMode()
-	if err != nil {
-		panic(err)
-	}
-	return m
+	return v
 }
 
 // Encode gives a command's bytes as they go into an entry: code, version, then CBOR of [envelope, body].

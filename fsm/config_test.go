@@ -111,7 +111,7 @@ func TestConfigurationsThatMakeNoSense(t *testing.T) {
 func TestSettingsComeBackAsTheyWereCommitted(t *testing.T) {
 	w := newWorld(t)
 	mustDone(t, w.plan(&ApplyConfig{ID: "x", Last: true, Settings: []byte(`{"elasticsearch_index":"","history_runs":7}`)}))
-	s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))))
+	s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))), eagerPacking)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -141,7 +141,7 @@ func TestRunsKeepTheirDefinition(t *testing.T) {
 	// Whoever has seen a definition here doesn't bring it again: it stays until the next revision, needed or not.
 	w.do(&Kill{Run: r.Num})
 	w.now += 2 * keepAssumed
-	w.m.state.revision.Settings.HistoryTargets = 0
+	w.m.state.limits.Targets = 0
 	w.do(&Retain{})
 	if _, ok := w.m.View().Run(r.Num); ok || w.m.state.defs.Len() != 2 {
 		t.Fatalf("run kept: %t, %d definitions", ok, w.m.state.defs.Len())
@@ -217,7 +217,7 @@ func TestHistoryOfRevisions(t *testing.T) {
 }
 
 func TestFilesAreRememberedInOrder(t *testing.T) {
-	s := newState()
+	s := newState(eagerPacking)
 	for i := range keepDigests + 2 {
 		s.rememberFiles(fmt.Sprint(i))
 		s.rememberFiles("2")
@@ -259,7 +259,7 @@ func TestAConfigurationNamesWhatItWasMadeFrom(t *testing.T) {
 	mustDone(t, apply("b", 1, true))
 	mustDone(t, apply("b", 1, true)) // again
 	mustRefuse(t, apply("c", 1, false), saltpeter.CodeConflict)
-	s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))))
+	s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))), eagerPacking)
 	if err != nil {
 		t.Fatal(err)
 	}

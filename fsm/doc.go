@@ -12,6 +12,8 @@
 //   - a confirmed outcome never changes; an assumed one is replaced at most once, by the winner's own word;
 //   - numbered words are taken only in order: seq = last + 1.
 //
+// Finished runs are packed (history.go), which changes no answer and no snapshot.
+//
 // Apply runs in raft's goroutine, the single writer. Readers take a View, an immutable snapshot in O(1): everything that
 // a view shares is copied before it is changed (copy on write, by generation).
 package fsm

@@ -136,8 +136,7 @@ func (a *applier) finish(r *run, state saltpeter.RunState) {
 	r.EndedMillis = a.env.Millis
 	s.unfinished.Delete(r.Num)
 	s.noteGoing(r)
-	s.finished.Set(r.ended())
-	s.noteOutput(r)
+	s.runs.finished(r)
 	s.noteDoubt(r)
 	if s.lineUp(r); r.size() > 0 {
 		a.wakeWaiting(r, "")
@@ -180,13 +179,6 @@ func (a *applier) finish(r *run, state saltpeter.RunState) {
 	a.forgetKnown(r)
 	a.tellOutcome(r, false)
 	a.startFollowers(r)
-}
-
-// noteOutput notes a finished run with stored output: what is too much of it is found there.
-func (s *state) noteOutput(r *run) {
-	if r.State.Final() && r.takes() > 0 {
-		s.withOutput.Set(r.ended())
-	}
 }
 
 func noTargetsText(r *run) string {

@@ -53,7 +53,7 @@ func TestHostileCommands(t *testing.T) {
 			checkConsistent(rt, w.m.state)
 		}
 		snap := encodeState(t, w.m)
-		s, _, err := readSnapshot(bytes.NewReader(snap))
+		s, _, err := readSnapshot(bytes.NewReader(snap), eagerPacking)
 		if err != nil {
 			rt.Fatalf("read snapshot: %v", err)
 		}
@@ -161,7 +161,7 @@ func FuzzApply(f *testing.F) {
 			}
 			checkConsistent(t, w.m.state)
 		}
-		if _, _, err := readSnapshot(bytes.NewReader(encodeState(t, w.m))); err != nil {
+		if _, _, err := readSnapshot(bytes.NewReader(encodeState(t, w.m)), eagerPacking); err != nil {
 			t.Fatal(err)
 		}
 	})

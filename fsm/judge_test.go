@@ -77,7 +77,7 @@ func TestALateResultIsJudgedByShare(t *testing.T) {
 			t.Errorf("%+v", e)
 		}
 	}
-	if s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m)))); err != nil {
+	if s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))), eagerPacking); err != nil {
 		t.Fatal(err)
 	} else if got, _ := s.runs.Get(r.Num); got.Ignored != 1 {
 		t.Error("a snapshot forgot how many are ignored")

@@ -26,7 +26,7 @@ func TestAKnownFailureIsKnownUntilTheNextSuccess(t *testing.T) {
 	if got := w.job("j").Known; got == nil || got.Remark != "disk is ordered" || got.Actor != "tester" || got.Millis == 0 {
 		t.Fatalf("after another failure: %+v", got)
 	}
-	s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))))
+	s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))), eagerPacking)
 	if err != nil {
 		t.Fatal(err)
 	}

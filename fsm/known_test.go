@@ -15,11 +15,11 @@ func TestASnapshotFromANewerProgramIsRefused(t *testing.T) {
 		t.Fatalf("used %d", got)
 	}
 	w.m.state.Used = newestKnown
-	if s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m)))); err != nil || s.Used != newestKnown {
+	if s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))), eagerPacking); err != nil || s.Used != newestKnown {
 		t.Fatalf("the newest known: %v", err)
 	}
 	w.m.state.Used = newestKnown + 1
-	if _, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m)))); !errors.Is(err, ErrNewer) || !errors.Is(err, ErrSnapshot) {
+	if _, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))), eagerPacking); !errors.Is(err, ErrNewer) || !errors.Is(err, ErrSnapshot) {
 		t.Fatalf("one above: %v", err)
 	}
 }

@@ -346,12 +346,12 @@ func TestNamesOfManyRunsInASecond(t *testing.T) {
 		if want := fmt.Sprint("j_", t0+i); name != want {
 			t.Fatalf("%s, want %s", name, want)
 		}
-		s.runIDs.Set(name, 1)
+		s.runs.add(&run{Run: saltpeter.Run{Num: uint64(i + 1), ID: name}})
 	}
 	if n := testing.AllocsPerRun(1, func() { s.freeName("j", t0) }); n > 100 {
 		t.Errorf("%v allocations for the name after %d others", n, runs)
 	}
-	s.runIDs.Delete(fmt.Sprint("j_", t0+7)) // its run was dropped
+	s.runs.remove(s.runs.named(fmt.Sprint("j_", t0+7))) // its run was dropped
 	if name := s.freeName("j", t0+7); name != fmt.Sprint("j_", t0+7) {
 		t.Errorf("%s, although the run's own second is free", name)
 	}

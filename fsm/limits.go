@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"math"
 	"slices"
 
 	"github.com/syscollective/saltpeter"
@@ -13,6 +14,38 @@ const (
 	maxUnfinished = 10_000  // runs of one job that may overlap
 	minUnfinished = 100     // of them, however many machines each has
 )
+
+// HistoryLimits says how much history is kept.
+type HistoryLimits struct {
+	AgeMillis int64 // history_age
+	Runs      int   // history_runs: of each job
+	Targets   int   // history_targets
+	AllRuns   int   // of all jobs
+}
+
+// HistoryLimits gives the limits that apply.
+func (v *View) HistoryLimits() HistoryLimits { return v.s.limits }
+
+// setLimits takes the limits from the settings. Since Rules4 all nodes pack their history, and the limits that no file sets keep a month. These
+// numbers belong to the rules, so that all nodes drop the same runs whatever their programs are: other numbers need new rules.
+func (s *state) setLimits() {
+	set, low := &s.revision.Settings, saltpeter.DefaultSettings()
+	s.limits = HistoryLimits{set.HistoryAge.Milliseconds(), set.HistoryRuns, set.HistoryTargets, math.MaxInt}
+	if !s.follows(CodeRules4) {
+		return
+	}
+	if set.HistoryAge == low.HistoryAge && !set.Sets("history_age") {
+		s.limits.AgeMillis = 35 * 24 * 3600 * 1000
+	}
+	if set.HistoryRuns == low.HistoryRuns && !set.Sets("history_runs") {
+		s.limits.Runs = 60_000
+	}
+	if set.HistoryTargets == low.HistoryTargets && !set.Sets("history_targets") {
+		s.limits.Targets = 50_000_000
+	}
+	// A limit that is meant for runs on many machines must not admit as many runs on one, each of which takes far more room than a result.
+	s.limits.AllRuns = max(2_000_000, s.limits.Targets/25)
+}
 
 // MostStored gives how many bytes of a machine's output are stored in one run of a job. An honest wrapper sends one and a half times its
 // output_limit at most.
@@ -59,9 +92,9 @@ func (a *applier) roomForStart(j *job, req *saltpeter.StartRequest) *Refusal {
 	case s.keys.Len() >= maxStartKeys:
 		return refuse(saltpeter.CodeTooMany, "%d runs were started by hand within a day, and no more may be", s.keys.Len()).
 			hint("give the job a schedule, or start one run for many machines")
-	case s.named+len(req.Machines) > s.revision.Settings.HistoryTargets:
+	case s.named+len(req.Machines) > s.limits.Targets:
 		return refuse(saltpeter.CodeTooMany, "runs that have no machines yet, or never had any, name %d, and no more than %d may be named (history_targets)",
-			s.named, s.revision.Settings.HistoryTargets).hint("find out why they have none: spctl runs; spctl doctor")
+			s.named, s.limits.Targets).hint("find out why they have none: spctl runs; spctl doctor")
 	default:
 		return nil
 	}
@@ -73,5 +106,5 @@ func (s *state) mostUnfinished(j *job) int {
 	if last, ok := s.runs.Get(j.LastEnd); ok {
 		machines = max(int(last.size()), 1)
 	}
-	return min(max(s.revision.Settings.HistoryTargets/machines, minUnfinished), maxUnfinished)
+	return min(max(s.limits.Targets/machines, minUnfinished), maxUnfinished)
 }

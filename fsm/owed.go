@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/syscollective/saltpeter"
@@ -255,7 +256,10 @@ func (s *state) beginOwing() {
 		}
 		from := s.firstToReplay(j)
 		for _, num := range j.Runs {
-			if r, ok := s.runs.Get(num); ok && num >= from {
+			if num < from {
+				continue
+			}
+			if r, ok := s.runs.Get(num); ok {
 				s.replay(r)
 			}
 		}
@@ -277,9 +281,7 @@ func (s *state) firstToReplay(j *job) (from uint64) {
 			continue
 		}
 		if from = num; r.Attempt != nil {
-			if first, ok := s.runIDs.Get(r.Attempt.First); ok {
-				from = first
-			}
+			from = cmp.Or(s.runs.numberOf(r.Attempt.First), from)
 		}
 		break
 	}
@@ -295,8 +297,7 @@ func (s *state) firstToReplay(j *job) (from uint64) {
 // replay takes the outcomes of a run that ended, or began, before Rules3.
 func (s *state) replay(r *run) {
 	if r.Attempt != nil && r.Attempt.Number > 0 {
-		if num, ok := s.runIDs.Get(r.Parent); ok {
-			before, _ := s.runs.Get(num)
+		if before := s.runs.named(r.Parent); before != nil {
 			s.passOn(before, r)
 		}
 	}

@@ -194,7 +194,7 @@ func TestWhatARunSettles(t *testing.T) {
 			w.wantOwed("j", 0, "m2", "m3")
 			c.then(w)
 			w.wantOwed("j", 0, c.want...)
-			s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))))
+			s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))), eagerPacking)
 			if err != nil || !slices.Equal(s.failsOn("j"), c.want) {
 				t.Errorf("in a snapshot: %v, %v", s.failsOn("j"), err)
 			}

@@ -14,7 +14,7 @@ type owedModel struct {
 
 func newOwedModel(s *state) *owedModel {
 	m := &owedModel{before: make(map[uint64]bool), ok: make(map[[2]string]uint64), whole: make(map[string]map[uint64]map[string]bool)}
-	for _, r := range s.runs.Values() {
+	for _, r := range s.runs.all() {
 		m.before[r.Num] = r.State.Final()
 	}
 	return m
@@ -53,10 +53,10 @@ func (m *owedModel) settled(job, machine string) uint64 {
 
 func (m *owedModel) check(t failer, s *state) {
 	t.Helper()
-	for _, r := range s.runs.Values() {
+	for _, r := range s.runs.all() {
 		m.see(s, r)
 	}
-	for _, r := range s.runs.Values() {
+	for _, r := range s.runs.all() {
 		for i := uint32(0); i < r.size() && wentWrong(r) && !m.before[r.Num]; i++ {
 			tg := r.at(i)
 			if !tg.wrong() || tg.State == saltpeter.Unreachable && r.Ignored > 0 || m.settled(r.Job, tg.machine.Value()) >= r.Num {

@@ -9,9 +9,9 @@ import (
 )
 
 // snapMode reads snapshots: unlike a command, a record has no limit to its lists but its own size.
-var snapMode = mustDec(cbor.DecOptions{
+var snapMode = must(cbor.DecOptions{
 	DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxArrayElements: math.MaxInt32, MaxNestedLevels: 16, UTF8: cbor.UTF8DecodeInvalid,
-})
+}.DecMode())
 
 // The records of a snapshot, format version 1: the state's own types, each with what it keeps elsewhere. Fields are keyed by number: later
 // ones may be added, none may change its meaning, and no number of one that is gone comes again (of head 6, of jobs 7, of runs 24).

@@ -22,9 +22,10 @@ type replica struct {
 	m  *Store
 }
 
-func newReplica() *replica {
+func newReplica(p packing) *replica {
 	r := &replica{fs: outlog.NewLossy(1)}
 	r.m = New(propertyOptions(r.fs))
+	r.m.state.runs.packing = p
 	return r
 }
 
@@ -48,6 +49,7 @@ func (r *replica) snapshot(t failer) []byte {
 // restart makes a machine of a snapshot, on the same files or, fed by another node, on none.
 func restart(t failer, fs outlog.FS, snap []byte) *replica {
 	r := &replica{fs: fs, m: New(propertyOptions(fs))}
+	r.m.state.runs.packing = lazyPacking
 	if err := r.m.Restore(readCloser{bytes.NewReader(snap)}); err != nil {
 		t.Fatalf("restore: %v", err)
 	}
@@ -75,8 +77,8 @@ type seenView struct {
 // random is one random world: four replicas that get the same commands.
 type random struct {
 	t      *rapid.T
-	direct *replica // every command once
-	twice  *replica // every command twice in a row
+	direct *replica // every command once; packs at once
+	twice  *replica // every command twice in a row; never packs
 	again  *replica // restarted from its own snapshots
 	fed    *replica // fed by a snapshot at a random point; has no segments from before
 	since  []raft.Log
@@ -84,7 +86,7 @@ type random struct {
 
 	index, term uint64
 	now         int64
-	hist        *history
+	hist        *seenBefore
 	views       []seenView
 	taken       map[saltpeter.TargetRef][]byte
 	saved       []RestorePart // a backup with output, and what was taken then
@@ -96,7 +98,7 @@ type random struct {
 }
 
 func newRandom(t *rapid.T) *random {
-	return &random{t: t, direct: newReplica(), twice: newReplica(), again: newReplica(), term: 1, now: t0 * 1000, hist: newHistory(),
+	return &random{t: t, direct: newReplica(eagerPacking), twice: newReplica(noPacking), again: newReplica(lazyPacking), term: 1, now: t0 * 1000, hist: newSeen(),
 		taken: make(map[saltpeter.TargetRef][]byte), commands: make(map[Code]int)}
 }
 
@@ -208,7 +210,7 @@ func (r *replica) snapshotWithoutRelease(t failer) []byte {
 // starting gives what has started so far: claimed runs and grants.
 func (w *random) starting() (held struct{ runs, grants int }) {
 	held.runs = int(w.direct.m.state.LastRun)
-	for _, r := range w.direct.m.state.runs.Values() {
+	for _, r := range w.direct.m.state.runs.all() {
 		for i := range r.size() {
 			held.grants += btoi(r.at(i).Granted != 0)
 		}
@@ -252,6 +254,7 @@ func (w *random) finish() {
 	}
 	for _, r := range []*replica{w.direct, w.twice, w.again} {
 		checkOutput(w.t, r.m, w.taken)
+		checkSameAnswers(w.t, r.m.View(), w.twice.m.View())
 	}
 	for _, r := range []*replica{w.direct, w.twice, w.again, w.fed} {
 		if r != nil {
@@ -286,7 +289,7 @@ func randomWorlds(t *testing.T, seen map[Code]int) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newRandom(t)
 		if w.chance(60, "new rules") {
-			w.do(NewestRules())
+			w.do(pick[Command](w, "rules", &Rules3{}, NewestRules(), NewestRules()))
 		}
 		w.config()
 		for range rapid.IntRange(20, 120).Draw(t, "steps") {

@@ -28,7 +28,7 @@ func (w *world) ended(name string, code int) uint64 {
 }
 
 // kept lists the runs, oldest first.
-func (w *world) kept() []uint64 { return w.m.state.runs.Keys() }
+func (w *world) kept() []uint64 { return w.m.state.runs.numbers() }
 
 func (w *world) wantKept(want ...uint64) {
 	w.t.Helper()
@@ -317,7 +317,7 @@ func TestNoJobStarves(t *testing.T) {
 	w.config(limits(func(s *saltpeter.Settings) { s.HistoryRuns = 0 }), testJob("job-00000"))
 	finishedRuns(w, 2, 1)
 	s := w.m.state
-	d := retention{a: &applier{s: s, env: &Envelope{Millis: w.now}, out: noEffects{}}, s: s, set: &s.revision.Settings}
+	d := retention{a: &applier{s: s, env: &Envelope{Millis: w.now}, out: noEffects{}}, s: s}
 	for i := range retainTargets {
 		s.overfull.Set("job-1"+string(rune('a'+i%26))+string(rune('a'+i/26)), struct{}{})
 	}

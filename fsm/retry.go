@@ -30,7 +30,7 @@ func (c *RetryRuns) apply(a *applier) any {
 		if r.awaitsRetry() && r.Attempt.RetryMillis <= a.env.Millis {
 			a.retry(r)
 		}
-		out.Runs[i], _ = a.s.runIDs.Get(r.Attempt.Next)
+		out.Runs[i] = a.s.runs.numberOf(r.Attempt.Next)
 	}
 	return out
 }
@@ -205,7 +205,7 @@ func (a *applier) whyNoRetry(j *job, def *saltpeter.Job, r *run, machines []stri
 		return why
 	case len(machines) == 0 && r.State == saltpeter.RunFailed:
 		return "no machine is left on which it certainly ended"
-	case a.s.named+len(machines) > a.s.revision.Settings.HistoryTargets:
+	case a.s.named+len(machines) > a.s.limits.Targets:
 		return "too many machines are named by runs that have none yet (history_targets)"
 	default:
 		return ""
@@ -278,8 +278,7 @@ func overtakenBy(r *run) string {
 func (a *applier) correctAttempts(r *run, i uint32, was saltpeter.TargetState) {
 	machine, now := r.at(i).machine.Value(), r.at(i).State
 	for r.Attempt != nil && r.Attempt.Next != "" {
-		num, _ := a.s.runIDs.Get(r.Attempt.Next)
-		if r = a.s.mutRun(num); r == nil || r.Attempt == nil || r.Attempt.Before[was] == 0 || slices.Contains(r.names(), machine) {
+		if r = a.s.mutRun(a.s.runs.numberOf(r.Attempt.Next)); r == nil || r.Attempt == nil || r.Attempt.Before[was] == 0 || slices.Contains(r.names(), machine) {
 			return
 		}
 		d, owed := a.s.owed.Get(debt{Job: r.Job, Machine: machine})

@@ -197,7 +197,7 @@ func TestARetryOutlivesSnapshotAndRetention(t *testing.T) {
 	w.ended("other", 0)
 	w.now += 6 * 24 * hour
 	w.do(&Retain{})
-	if s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m)))); err != nil {
+	if s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))), eagerPacking); err != nil {
 		t.Fatal(err)
 	} else if due, _ := (&View{s}).Retries(w.now+2*24*hour, 9); !slices.Equal(due, []uint64{l.Run}) {
 		t.Errorf("due are %v", due)

@@ -13,11 +13,15 @@ type Rules2 struct{}
 // Rules3 begins those after Rules2.
 type Rules3 struct{}
 
+// Rules4 begins those after Rules3: a month of history. Snapshots have packed runs, output is dropped without its runs, and the limits of
+// history that no file sets rise (state.setLimits).
+type Rules4 struct{}
+
 // AllRules gives the commands that begin rules, the newest last.
-func AllRules() []Command { return []Command{&Rules1{}, &Rules2{}, &Rules3{}} }
+func AllRules() []Command { return []Command{&Rules1{}, &Rules2{}, &Rules3{}, &Rules4{}} }
 
 // NewestRules gives the command that begins the newest rules.
-func NewestRules() Command { return &Rules3{} }
+func NewestRules() Command { return &Rules4{} }
 
 // RulesOf gives the command that begins the rules of a code, as `since` tags have it.
 func RulesOf(code Code) Command {
@@ -38,9 +42,13 @@ func (*Rules2) Code() Code { return CodeRules2 }
 // Code gives the number of the command.
 func (*Rules3) Code() Code { return CodeRules3 }
 
+// Code gives the number of the command.
+func (*Rules4) Code() Code { return CodeRules4 }
+
 func (*Rules1) apply(*applier) any { return Done{} } // that it was used is what counts
 func (*Rules2) apply(*applier) any { return Done{} }
 func (*Rules3) apply(*applier) any { return Done{} }
+func (*Rules4) apply(*applier) any { return Done{} }
 
 // follows reports whether rules are active, by the command that begins them. Any later command does so too, since only who knows
 // these rules knows it.
@@ -48,9 +56,12 @@ func (s *state) follows(rules Code) bool { return s.Used >= rules }
 
 // use notes that a command was used, and begins the rules that come with it.
 func (s *state) use(code Code) {
-	owing := s.follows(CodeRules3)
+	owing, raised := s.follows(CodeRules3), s.follows(CodeRules4)
 	if s.Used = max(s.Used, code); !owing && s.follows(CodeRules3) {
 		s.beginOwing()
+	}
+	if !raised && s.follows(CodeRules4) {
+		s.setLimits()
 	}
 }
 

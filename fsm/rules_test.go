@@ -22,7 +22,7 @@ func TestRulesBeginWithTheirCommand(t *testing.T) {
 	if !w.m.View().Follows(CodeRules1) || before.Follows(CodeRules1) {
 		t.Fatal("the command did not begin them, or did so for what was before")
 	}
-	s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))))
+	s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))), eagerPacking)
 	if err != nil || !s.follows(CodeRules1) {
 		t.Fatalf("a snapshot forgot them: %v", err)
 	}

@@ -34,6 +34,7 @@ const (
 	recordKey
 	recordNode
 	recordRestoring
+	recordRows // since Rules4
 )
 
 var (
@@ -118,13 +119,7 @@ func (s *snapshot) records(w *snapshotWriter) {
 	s.state.jobs.Scan(func(_ string, j *job) bool {
 		return w.record(recordJob, &packedJob{*j, j.series(), s.state.owedBy(j.Name)})
 	})
-	s.state.runs.Scan(func(_ uint64, r *run) bool {
-		w.record(recordRun, packRun(r))
-		for _, p := range r.pages {
-			w.record(recordPage, packPage(r.Num, p))
-		}
-		return w.err == nil
-	})
+	w.runs(s.state)
 	s.state.keys.Scan(func(_ string, k startKey) bool { return w.record(recordKey, k) })
 	s.state.nodes.Scan(func(_ string, n NodeRecord) bool { return w.record(recordNode, n) })
 	if s.state.restoring != nil {
@@ -170,7 +165,7 @@ func (w *snapshotWriter) record(kind recordKind, v any) bool {
 // just started knows more than its leader's snapshot if it replayed its log, and must not show less than before.
 func (m *Store) Restore(rc io.ReadCloser) error {
 	defer rc.Close()
-	s, h, err := readSnapshot(rc)
+	s, h, err := readSnapshot(rc, m.View().s.runs.packing)
 	if err != nil {
 		return err
 	}
@@ -202,7 +197,7 @@ func (m *Store) replace(s *state, h *head) (err error) {
 }
 
 // readSnapshot reads and checks a whole snapshot.
-func readSnapshot(r io.Reader) (*state, *head, error) {
+func readSnapshot(r io.Reader, p packing) (*state, *head, error) {
 	br := bufio.NewReaderSize(r, 256<<10)
 	sr := &snapshotReader{r: br, sum: sha256.New()}
 	magic := sr.take(len(snapshotMagic) + 1)
@@ -215,7 +210,7 @@ func readSnapshot(r io.Reader) (*state, *head, error) {
 	if v := magic[len(snapshotMagic)]; v != snapshotVersion {
 		return nil, nil, fmt.Errorf("%w: %w: format version %d (this program reads %d)", ErrSnapshot, ErrNewer, v, snapshotVersion)
 	}
-	b := builder{s: newState(), head: new(head)}
+	b := newBuilder(p)
 	for {
 		kind, body := sr.record()
 		if sr.err != nil {

@@ -89,7 +89,7 @@ func TestContradictingSnapshotsAreRefused(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := liveWorld(t)
 			spoil(w.m.state)
-			if _, _, err := readSnapshot(bytes.NewReader(encodeState(t, w.m))); !errors.Is(err, ErrSnapshot) {
+			if _, _, err := readSnapshot(bytes.NewReader(encodeState(t, w.m)), eagerPacking); !errors.Is(err, ErrSnapshot) {
 				t.Fatalf("got %v", err)
 			}
 		})
@@ -314,7 +314,7 @@ func richWorld(t testing.TB) *world {
 	r := w.m.state.mutRun(4)
 	r.OutputKey, r.Framing, r.Down = 1, 1, 1
 	r.Attempt, r.Followed = &saltpeter.Attempt{Number: 1}, true
-	r.Command = "c"
+	r.Command, r.OutputDropped = "c", true
 	r.Parameters, r.Mourned, r.Fate, j.Ready = map[string]string{"A": "1"}, true, fateReplaced, []string{"a"}
 	r.Key, r.Note, r.Parent, r.Text, r.KilledBy, r.KilledMillis, r.Backs, r.Ignored = "k", "n", "p", "t", "b", 1, 1, 1
 	*r.mutAt(0) = target{machine: r.at(0).machine, sight: unique.Make(sight{"b", "h", "v"}), nonce: &saltpeter.Nonce{1}, progress: progress{
@@ -339,7 +339,7 @@ func TestSnapshotsKeepTheirBytes(t *testing.T) {
 	if !bytes.Equal(got, want) {
 		t.Errorf("a snapshot has %d bytes and other ones than before, which were %d", len(got), len(want))
 	}
-	s, h, err := readSnapshot(bytes.NewReader(want))
+	s, h, err := readSnapshot(bytes.NewReader(want), eagerPacking)
 	if err != nil {
 		t.Fatal(err)
 	}

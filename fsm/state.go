@@ -23,26 +23,23 @@ type state struct {
 
 	revision    *saltpeter.Revision // immutable
 	settings    []byte              // as they were committed; the revision has them decoded
-	configDraft *configDraft        // parts of a revision that is not complete
+	limits      HistoryLimits
+	configDraft *configDraft // parts of a revision that is not complete
 	defs        *btree.Map[string, *definition]
 	jobs        *btree.Map[string, *job]
 	after       followers // replaced as a whole by a change
 
-	runs       *btree.Map[uint64, *run]
-	runIDs     *btree.Map[string, uint64]
+	runs       history
 	unfinished *btree.Map[uint64, struct{}]
 	backs      *btree.Map[uint64, struct{}] // runs with a machine that came back
 	going      *btree.BTreeG[runOf]         // runs that count for overlap, by job
-	finished   *btree.BTreeG[dated[uint64]] // runs, by their ends
-	withOutput *btree.BTreeG[dated[uint64]] // those of them whose output is stored
-	doubtful   *btree.BTreeG[dated[uint64]] // those of them with an outcome that is assumed
+	doubtful   *btree.BTreeG[dated[uint64]] // finished runs with an outcome that is assumed, by their ends
 	retries    *btree.BTreeG[dated[uint64]] // runs that are to be tried again, by when
 	retriesOf  *btree.BTreeG[runOf]         // the same by job
 	owed       *btree.BTreeG[debt]          // where jobs have failed and not succeeded since
 	overfull   *btree.Map[string, struct{}] // jobs with more than history_runs
 	gone       *btree.Map[string, struct{}] // jobs that are not active and have no runs
 	usage      usage                        // of resources
-	launches   *btree.Map[int64, launchRef]
 	keys       *btree.Map[string, startKey]
 	keyAges    *btree.BTreeG[dated[string]] // the same by age
 	targets    int                          // in all runs
@@ -113,7 +110,11 @@ type job struct {
 	runsGen  uint64           // in which Runs was copied: its elements may be changed in this generation
 	skips    []saltpeter.Skip // all series but the last
 	lastSkip saltpeter.Skip   // apart from the others, which views share, as it is extended; Count is 0 for none
-	ahead    []claimed        // ticks above the mark that have a run, by tick; replaced as a whole by a change. Some may lie below by now
+	output   uint64           // bytes that the output of its runs takes
+	// outputFrom and spared save retention from looking at all runs: of those below outputFrom, only the spared ones may have output.
+	outputFrom uint64
+	spared     []uint64  // sorted; replaced as a whole by a change
+	ahead      []claimed // ticks above the mark that have a run, by tick; replaced as a whole by a change. Some may lie below by now
 }
 
 // claimed is a tick that has a run.
@@ -146,7 +147,8 @@ type run struct {
 	Fate      fate   `cbor:"41,keyasint,omitempty"`
 	Mourned   bool   `cbor:"42,keyasint,omitempty"` // the jobs that come after its failure were started for it
 
-	pages []*page
+	pages  []*page
+	packed *packedTargets // in the place of pages, once it is settled
 	// byMachine is nil for small and for finished runs; all generations share it: it is written once, with the targets.
 	byMachine map[unique.Handle[string]]uint32
 	cursor    uint32 // no target before it is waiting
@@ -164,7 +166,7 @@ type page struct {
 	targets []target
 }
 
-// target is a machine of a run, 104 bytes: a million of them is what a node holds (BenchmarkMillionTargets).
+// target is a machine of a run, 104 bytes until its run is packed.
 type target struct {
 	machine unique.Handle[string]
 	sight   unique.Handle[sight]
@@ -205,11 +207,6 @@ const (
 )
 
 func (t *target) has(f targetFlags) bool { return t.Flags&f != 0 }
-
-type launchRef struct {
-	run   uint64
-	batch int
-}
 
 // startKey is the idempotency key of a start by hand.
 type startKey struct {
@@ -262,18 +259,15 @@ type targetDraft struct {
 	Down     []bool   `cbor:"31,keyasint,omitempty"`
 }
 
-func newState() *state {
-	return &state{
+func newState(p packing) *state {
+	s := &state{
 		gen:        1,
 		revision:   &saltpeter.Revision{Settings: saltpeter.DefaultSettings()},
 		defs:       new(btree.Map[string, *definition]),
 		jobs:       new(btree.Map[string, *job]),
-		runs:       new(btree.Map[uint64, *run]),
-		runIDs:     new(btree.Map[string, uint64]),
+		runs:       newHistory(p),
 		unfinished: new(btree.Map[uint64, struct{}]),
 		backs:      new(btree.Map[uint64, struct{}]),
-		finished:   newDated[uint64](),
-		withOutput: newDated[uint64](),
 		doubtful:   newDated[uint64](),
 		retries:    newDated[uint64](),
 		retriesOf:  newGoing(),
@@ -282,7 +276,6 @@ func newState() *state {
 		overfull:   new(btree.Map[string, struct{}]),
 		gone:       new(btree.Map[string, struct{}]),
 		usage:      newUsage(),
-		launches:   new(btree.Map[int64, launchRef]),
 		keys:       new(btree.Map[string, startKey]),
 		keyAges:    newDated[string](),
 		nodes:      new(btree.Map[string, NodeRecord]),
@@ -290,16 +283,18 @@ func newState() *state {
 		header:     header{FeedNext: 1},
 		windows:    indexWindows(nil),
 	}
+	s.setLimits()
+	return s
 }
 
 // freeze gives an immutable copy in O(1) and begins a new generation.
 func (s *state) freeze() *state {
 	c := *s
-	c.defs, c.jobs, c.runs, c.runIDs = s.defs.Copy(), s.jobs.Copy(), s.runs.Copy(), s.runIDs.Copy()
-	c.unfinished, c.finished, c.overfull = s.unfinished.Copy(), s.finished.Copy(), s.overfull.Copy()
-	c.backs, c.withOutput, c.retries, c.going = s.backs.Copy(), s.withOutput.Copy(), s.retries.Copy(), s.going.Copy()
+	c.defs, c.jobs, c.runs = s.defs.Copy(), s.jobs.Copy(), s.runs.copy()
+	c.unfinished, c.overfull = s.unfinished.Copy(), s.overfull.Copy()
+	c.backs, c.retries, c.going = s.backs.Copy(), s.retries.Copy(), s.going.Copy()
 	c.retriesOf, c.owed, c.doubtful = s.retriesOf.Copy(), s.owed.Copy(), s.doubtful.Copy()
-	c.gone, c.launches, c.keys, c.nodes = s.gone.Copy(), s.launches.Copy(), s.keys.Copy(), s.nodes.Copy()
+	c.gone, c.keys, c.nodes = s.gone.Copy(), s.keys.Copy(), s.nodes.Copy()
 	c.usage = s.usage.copy()
 	c.tokens, c.windows.by, c.keyAges = s.tokens.Copy(), s.windows.by.Copy(), s.keyAges.Copy()
 	if s.restoring != nil {
@@ -328,26 +323,19 @@ func (s *state) mutJob(name string) *job {
 }
 
 // mutRun gives the run for change, nil if there is none.
-func (s *state) mutRun(num uint64) *run {
-	r, ok := s.runs.Get(num)
-	if !ok {
-		return nil
-	}
-	if r.gen != s.gen {
-		c := *r
-		c.gen = s.gen
-		c.pages = slices.Clone(r.pages)
-		r = &c
-		s.runs.Set(num, r)
-	}
-	return r
-}
+func (s *state) mutRun(num uint64) *run { return s.runs.change(num, s.gen) }
 
 // at gives target i for reading.
-func (r *run) at(i uint32) *target { return &r.pages[i/pageSize].targets[i%pageSize] }
+func (r *run) at(i uint32) *target {
+	if r.packed != nil {
+		return new(r.packedAt(r.packed.open(), int(i)))
+	}
+	return &r.pages[i/pageSize].targets[i%pageSize]
+}
 
 // mutAt gives target i for change; r must come from mutRun.
 func (r *run) mutAt(i uint32) *target {
+	r.unpack()
 	p := r.pages[i/pageSize]
 	if p.gen != r.gen {
 		p = &page{gen: r.gen, targets: slices.Clone(p.targets)}
@@ -363,6 +351,9 @@ func (r *run) storedAs() uint64 { return cmp.Or(r.OutputKey, r.Num) }
 
 // size gives the number of targets.
 func (r *run) size() uint32 {
+	if r.packed != nil {
+		return uint32(r.packed.count)
+	}
 	if len(r.pages) == 0 {
 		return 0
 	}
@@ -399,8 +390,12 @@ func (r *run) indexMachines() {
 }
 
 // find gives the position of a machine.
-func (r *run) find(machine string) (uint32, bool) {
-	h := unique.Make(machine)
+func (r *run) find(machine string) (uint32, bool) { return r.position(unique.Make(machine)) }
+
+func (r *run) position(h unique.Handle[string]) (uint32, bool) {
+	if r.packed != nil {
+		return r.packed.find(h)
+	}
 	if r.byMachine != nil {
 		i, ok := r.byMachine[h]
 		return i, ok

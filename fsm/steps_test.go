@@ -89,7 +89,7 @@ func (w *random) someRun() uint64 {
 	s := w.direct.m.state
 	nums := s.unfinished.Keys()
 	if len(nums) == 0 || w.chance(20, "any run") {
-		nums = append(s.runs.Keys(), 999_999)
+		nums = append(s.runs.numbers(), 999_999)
 	}
 	return pick(w, "run", nums...)
 }
@@ -147,7 +147,7 @@ func (w *random) ask() {
 // someTarget gives a target, mostly one with a winner whose word is to come.
 func (w *random) someTarget() saltpeter.TargetRef {
 	var won, all []saltpeter.TargetRef
-	for _, r := range w.direct.m.state.runs.Values() {
+	for _, r := range w.direct.m.state.runs.all() {
 		for i := range r.size() {
 			ref := saltpeter.TargetRef{Run: r.Num, Target: i}
 			all = append(all, ref)

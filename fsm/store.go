@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/syscollective/saltpeter/internal/entry"
 	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/shelf"
 )
 
 // ErrHalted is under every error of a state that can't go on: an entry that it doesn't understand, or a store that
@@ -22,6 +23,8 @@ type Options struct {
 	// Output and Feed are the segments' settings.
 	Output outlog.Options
 	Feed   outlog.Options
+	// Shelf takes the packed history out of the heap; nil leaves it there.
+	Shelf *shelf.Shelf
 	// Changed is called after each entry, by raft's goroutine: it must not block and must not call the store.
 	// After a Restore its Plan is set.
 	Changed func(Change)
@@ -49,7 +52,7 @@ func New(o Options) *Store {
 	if o.Changed == nil {
 		o.Changed = func(Change) {}
 	}
-	return &Store{opts: o, state: newState(), haltCh: make(chan struct{})}
+	return &Store{opts: o, state: newState(usualPacking(o.Shelf)), haltCh: make(chan struct{})}
 }
 
 // Halted is closed when the store can't go on; Err says why.
@@ -114,6 +117,7 @@ func (m *Store) Apply(l *raft.Log) any {
 	halted := m.halted
 	if halted == nil {
 		m.state.Index = l.Index
+		m.state.sweep()
 	}
 	m.view = nil
 	m.mu.Unlock()

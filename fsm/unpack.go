@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"unique"
 
@@ -15,11 +16,29 @@ import (
 type builder struct {
 	s       *state
 	head    *head
-	current *run
+	current *run        // whose pages are coming
+	words   []listed    // of the snapshot
+	block   *blockMaker // that is filling up
+	ids     []uint64    // for history.ids, which takes them faster in order
+
+	// A million runs ask for these.
+	defs map[saltpeter.Digest]*definition
+	jobs map[string]*job
+}
+
+func newBuilder(p packing) *builder {
+	return &builder{s: newState(p), head: new(head), defs: make(map[saltpeter.Digest]*definition), jobs: make(map[string]*job)}
 }
 
 func (b *builder) add(kind recordKind, body []byte) error {
+	if kind != recordPage {
+		if err := b.takeCurrent(); err != nil {
+			return err
+		}
+	}
 	switch kind {
+	case recordRows:
+		return b.addRows(body)
 	case recordHead:
 		return b.addHead(body)
 	case recordDefinition:
@@ -86,6 +105,7 @@ func (b *builder) addHead(body []byte) error {
 			return fmt.Errorf("settings: %w", err)
 		}
 	}
+	s.setLimits()
 	return nil
 }
 
@@ -99,7 +119,8 @@ func (b *builder) addDefinition(body []byte) error {
 		return err
 	}
 	d := saltpeter.DigestOf(enc)
-	b.s.defs.Set(string(d[:]), newDefinition(d, j, enc))
+	b.defs[d] = newDefinition(d, j, enc)
+	b.s.defs.Set(string(d[:]), b.defs[d])
 	return nil
 }
 
@@ -118,6 +139,7 @@ func (b *builder) addJob(body []byte) error {
 		b.s.owed.Set(d)
 	}
 	b.s.jobs.Set(j.Name, &j)
+	b.jobs[j.Name] = &j
 	return nil
 }
 
@@ -131,25 +153,6 @@ func (b *builder) addRun(body []byte) error {
 	r.gen = b.s.gen
 	if p.Next > 0 {
 		r.draft = &p.targetDraft
-	}
-	s := b.s
-	s.runs.Set(r.Num, r)
-	s.runIDs.Set(r.ID, r.Num)
-	s.ref(r.Digest, +1)
-	if r.State.Final() {
-		s.finished.Set(r.ended())
-	} else {
-		s.unfinished.Set(r.Num, struct{}{})
-	}
-	if r.Backs > 0 {
-		s.backs.Set(r.Num, struct{}{})
-	}
-	s.noteGoing(r)
-	if r.awaitsRetry() {
-		s.noteRetry(r)
-	}
-	for i, batch := range r.Batches {
-		s.launches.Set(int64(batch.Launch), launchRef{run: r.Num, batch: i})
 	}
 	b.current = r
 	return nil
@@ -175,8 +178,6 @@ func (b *builder) addPage(body []byte) error {
 		targets[i] = t
 	}
 	r.addPage(targets)
-	b.s.noteDoubt(r)
-	b.s.targets += len(targets)
 	return nil
 }
 
@@ -191,6 +192,14 @@ func unpackTarget(p *packedTarget) target {
 
 // finish makes what follows from the records, and refuses records that contradict each other: apply trusts them.
 func (b *builder) finish() error {
+	if err := b.takeCurrent(); err != nil {
+		return err
+	}
+	b.finishBlock()
+	slices.Sort(b.ids)
+	for _, key := range b.ids {
+		b.s.runs.ids.Load(key)
+	}
 	for _, jd := range b.s.revision.Jobs {
 		b.s.ref(jd.Digest, +1)
 	}
@@ -201,11 +210,7 @@ func (b *builder) finish() error {
 			err = fmt.Errorf("job %q has no definition", j.Name)
 		}
 		b.s.noteGone(j)
-		b.s.noteAhead(j)
-		return err == nil
-	})
-	b.s.runs.Scan(func(_ uint64, r *run) bool {
-		err = errors.Join(err, b.finishRun(r))
+		sortByTick(j.ahead)
 		return err == nil
 	})
 	if err == nil {
@@ -214,9 +219,11 @@ func (b *builder) finish() error {
 	return err
 }
 
-func (b *builder) finishRun(r *run) error {
-	if b.s.definition(r.Digest) == nil {
-		return fmt.Errorf("run %d has no definition", r.Num)
+// takeCurrent takes the run whose pages have all come.
+func (b *builder) takeCurrent() error {
+	r := b.current
+	if b.current = nil; r == nil {
+		return nil
 	}
 	for _, batch := range r.Batches {
 		for _, i := range batch.Targets {
@@ -225,18 +232,57 @@ func (b *builder) finishRun(r *run) error {
 			}
 		}
 	}
-	b.s.output += r.takes()
-	if r.size() == 0 {
-		b.s.named += len(r.names())
+	if _, err := b.count(r); err != nil {
+		return fmt.Errorf("run %d: %w", r.Num, err)
 	}
-	b.s.noteOutput(r)
-	if r.State.Final() && r.size() == 0 {
-		b.s.empty++
-	}
+	b.s.runs.loosen(r)
 	if !r.State.Final() {
 		r.indexMachines()
 	}
+	if len(b.words) == 0 { // an older snapshot: it is packed as it comes, or loading it would take the memory of an unpacked history
+		b.s.sweep()
+	}
 	return nil
+}
+
+// count notes a run everywhere but in the history itself, and gives its job, if the state has it.
+func (b *builder) count(r *run) (*job, error) {
+	s, def, j := b.s, b.defs[r.Digest], b.jobs[r.Job]
+	switch {
+	case def == nil:
+		return nil, errors.New("it has no definition")
+	case r.Num <= s.runs.highest || r.Num > math.MaxInt64 || r.State > saltpeter.RunNoTargets:
+		return nil, fmt.Errorf("it has state %d and stands after run %d", r.State, s.runs.highest)
+	}
+	s.runs.count, s.runs.highest, b.ids = s.runs.count+1, r.Num, append(b.ids, idKey(r.ID, r.Num))
+	def.refs++ // nothing is shared yet
+	s.targets += r.Counts.Total()
+	if s.output += r.takes(); j != nil {
+		j.output += r.takes()
+		if r.Tick > max(j.Mark, 0) {
+			j.ahead = append(j.ahead, claimed{r.Tick, r.Num})
+		}
+	}
+	if r.Counts.Total() == 0 {
+		s.named += len(r.names())
+		s.empty += btoi(r.State.Final())
+	}
+	if !r.State.Final() {
+		s.unfinished.Set(r.Num, struct{}{})
+	}
+	if r.Backs > 0 {
+		s.backs.Set(r.Num, struct{}{})
+	}
+	if r.blocksOverlap() {
+		s.noteGoing(r)
+	}
+	if r.assumed > 0 {
+		s.noteDoubt(r)
+	}
+	if r.awaitsRetry() {
+		s.noteRetry(r)
+	}
+	return j, nil
 }
 
 func (b *builder) unpackRestore(p *packedRestore) {

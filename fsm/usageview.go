@@ -44,9 +44,7 @@ func (v *View) addPlaces(use *saltpeter.ResourceUse, num uint64) {
 }
 
 func (v *View) rankOf(id string) int {
-	num, _ := v.s.runIDs.Get(id)
-	r, _ := v.s.runs.Get(num)
-	return r.holding()
+	return v.s.runs.named(id).holding()
 }
 
 // WaitsFor says what keeps machines of a run from starting: another run of its job, or resources. It is empty for nothing.

@@ -177,6 +177,7 @@ func TestASmallRunGetsTheFirstFreePlace(t *testing.T) {
 func TestTheLineCostsTheSameHoweverLongItIs(t *testing.T) {
 	cost := func(runs int) time.Duration {
 		w := newWorld(t)
+		w.unchecked = true
 		w.do(&Rules3{})
 		set := saltpeter.DefaultSettings()
 		set.Resources = map[string]saltpeter.Resource{"db": {Most: 3}}

@@ -113,19 +113,17 @@ func (v *View) Run(num uint64) (*saltpeter.Run, bool) {
 
 // RunByID gives a run by name.
 func (v *View) RunByID(id string) (*saltpeter.Run, bool) {
-	num, ok := v.s.runIDs.Get(id)
-	if !ok {
+	r := v.s.runs.named(id)
+	if r == nil {
 		return nil, false
 	}
-	return v.Run(num)
+	return &r.Run, true
 }
 
 // Runs gives runs with numbers below before, newest first; 0 means from the newest.
 func (v *View) Runs(before uint64, yield func(*saltpeter.Run) bool) {
-	v.s.runs.Descend(beforeOrAll(before), func(_ uint64, r *run) bool { return yield(&r.Run) })
+	v.FindRuns(saltpeter.RunFilter{Before: before}, func(r *saltpeter.Run, _ *saltpeter.Target) bool { return yield(r) })
 }
-
-func beforeOrAll(before uint64) uint64 { return before - 1 } // 0 wraps to the highest number
 
 // HasStart reports whether a start by hand with this idempotency key made a run.
 func (v *View) HasStart(key string) bool {
@@ -135,17 +133,8 @@ func (v *View) HasStart(key string) bool {
 
 // RunsOfJob is Runs for one job, active or not.
 func (v *View) RunsOfJob(name string, before uint64, yield func(*saltpeter.Run) bool) {
-	j, ok := v.s.jobs.Get(name)
-	if !ok {
-		return
-	}
-	for i := len(j.Runs) - 1; i >= 0; i-- {
-		if before != 0 && j.Runs[i] >= before {
-			continue
-		}
-		if r, ok := v.Run(j.Runs[i]); ok && !yield(r) {
-			return
-		}
+	if name != "" {
+		v.FindRuns(saltpeter.RunFilter{Job: name, Before: before}, func(r *saltpeter.Run, _ *saltpeter.Target) bool { return yield(r) })
 	}
 }
 
@@ -242,11 +231,11 @@ func (v *View) TargetsOf(num uint64, from uint32, yield func(saltpeter.Target) b
 
 // LaunchedOn gives the targets of a launch that are the machine's, with their runs.
 func (v *View) LaunchedOn(id saltpeter.LaunchID, machine string) []saltpeter.Target {
-	ref, ok := v.s.launches.Get(int64(id))
-	if !ok {
+	r := v.s.runs.launched(id)
+	if r == nil {
 		return nil
 	}
-	t, ok := v.FindTarget(ref.run, machine)
+	t, ok := v.FindTarget(r.Num, machine)
 	if !ok || t.Launch != id {
 		return nil
 	}

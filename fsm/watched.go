@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -34,9 +35,7 @@ func (c *MarkLate) apply(a *applier) any {
 // due gives when a run's job was to begin, in ms: a retry's is that of the first attempt.
 func (s *state) due(r *run) int64 {
 	if r.Attempt != nil {
-		if num, ok := s.runIDs.Get(r.Attempt.First); ok {
-			r, _ = s.runs.Get(num)
-		}
+		r = cmp.Or(s.runs.named(r.Attempt.First), r)
 	}
 	if r.Tick != 0 {
 		return r.Tick * 1000
@@ -78,9 +77,8 @@ func (s *state) ofStart(r *run, id string) bool {
 	if r.ID == id || r.Attempt == nil {
 		return r.ID == id
 	}
-	num, _ := s.runIDs.Get(id)
-	other, ok := s.runs.Get(num)
-	return ok && other.Attempt != nil && other.Attempt.First == r.Attempt.First
+	other := s.runs.named(id)
+	return other != nil && other.Attempt != nil && other.Attempt.First == r.Attempt.First
 }
 
 // tellOK tells people that a job is ok again. One whose run was not done in time is so only with the next that is, unless they heard of this one while it

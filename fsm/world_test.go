@@ -25,11 +25,14 @@ type world struct {
 	term  uint64
 	now   int64 // ms
 	log   []raft.Log
+	// unchecked saves large worlds the check after each entry.
+	unchecked bool
 }
 
 func newWorld(t testing.TB) *world {
 	w := &world{t: t, term: 1, now: t0 * 1000}
 	w.m = New(Options{FS: outlog.NewLossy(1), Dir: "/d"})
+	w.m.state.runs.packing = eagerPacking
 	t.Cleanup(func() {
 		if err := w.m.Close(); err != nil {
 			t.Errorf("close: %v", err)
@@ -67,7 +70,9 @@ func (w *world) doAs(env Envelope, c Command) any {
 	if !ok || len(results) != 1 {
 		w.t.Fatalf("apply %T: %v", c, w.m.Err())
 	}
-	checkConsistent(w.t, w.m.state)
+	if !w.unchecked {
+		checkConsistent(w.t, w.m.state)
+	}
 	return results[0]
 }
 

@@ -24,7 +24,7 @@ var allowed = map[string][]string{
 	"api":        {"internal/backup", "internal/units"},
 	"cluster":    {"internal/entry", "internal/keys", "internal/sleep"},
 	"config":     {"internal/cronexpr", "internal/match", "internal/script", "internal/suggest", "internal/units"},
-	"fsm":        {"internal/units", "internal/backup", "internal/entry", "internal/outlog"},
+	"fsm":        {"internal/units", "internal/backup", "internal/column", "internal/entry", "internal/outlog", "internal/shelf"},
 	"scheduler":  {"internal/cronexpr", "internal/sleep"},
 	"sinks":      {"internal/filename", "internal/ownfile", "internal/wholefile", "internal/plain", "internal/sleep", "internal/units"},
 	"wsgateway":  {"internal/pace", "internal/sleep", "internal/wire"},

@@ -1,0 +1,190 @@
+package fsm
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"unique"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/tidwall/btree"
+)
+
+// Scan gives all runs for reading, oldest first. The history must not change meanwhile.
+func (h *history) Scan(yield func(*run) bool) {
+	h.scanRows(yield, func(b *block, i int, w *row) bool { return yield(b.decode(i, w)) })
+}
+
+// scanRows is Scan without unpacking.
+func (h *history) scanRows(yieldLoose func(*run) bool, yieldRow func(*block, int, *row) bool) {
+	loose := h.loose.Iter()
+	more, goOn := loose.First(), true
+	looseBefore := func(num uint64) bool {
+		for ; more && goOn && loose.Key() < num; more = loose.Next() {
+			goOn = yieldLoose(loose.Value())
+		}
+		return goOn
+	}
+	h.blocks.Scan(func(_ uint64, b *block) bool {
+		return b.eachRow(func(i int, w *row) bool {
+			goOn = looseBefore(b.number(i)) && yieldRow(b, i, w)
+			return goOn
+		})
+	})
+	looseBefore(math.MaxUint64)
+}
+
+// descend gives the runs up to a number for reading, newest first. It leaves out the blocks and the rows that are not wanted.
+func (h *history) descend(from uint64, wantsBlock func(*block) bool, wantsRow func(rowRef) bool, yield func(*run) bool) {
+	loose := h.loose.Iter()
+	var more bool
+	switch {
+	case !loose.Seek(from):
+		more = loose.Last()
+	case loose.Key() > from:
+		more = loose.Prev()
+	default:
+		more = true
+	}
+	goOn := true
+	looseDownTo := func(num uint64) bool {
+		for ; more && goOn && loose.Key() >= num; more = loose.Prev() {
+			goOn = yield(loose.Value())
+		}
+		return goOn
+	}
+	h.blocks.Descend(from, func(_ uint64, b *block) bool {
+		if !looseDownTo(b.first+h.blockRuns) || !wantsBlock(b) {
+			return goOn
+		}
+		return b.each(func(ref rowRef) bool { return b.first+uint64(ref.slot) <= from && wantsRow(ref) }, func(r *run) bool {
+			goOn = looseDownTo(r.Num) && yield(r)
+			return goOn
+		})
+	})
+	looseDownTo(0)
+}
+
+// byEnd gives the finished runs for reading in the order of their ends: all, or those with output.
+func (h *history) byEnd(withOutput bool, yield func(*run) bool) {
+	queue := btree.NewBTreeGOptions(func(a, b *run) bool { return a.end().before(b.end()) }, btree.Options{NoLocks: true})
+	enqueue := func(r *run) bool {
+		if !withOutput || r.takes() > 0 {
+			queue.Set(r)
+		}
+		return true
+	}
+	goOn := true
+	flush := func(until *endOf) {
+		for r, ok := queue.Min(); ok && goOn && (until == nil || r.end().before(*until)); r, ok = queue.Min() {
+			queue.PopMin()
+			goOn = yield(r)
+		}
+	}
+	h.ends.Scan(func(e endOf) bool {
+		if flush(&e); !goOn {
+			return false
+		}
+		if e.loose {
+			r, _ := h.loose.Get(e.num)
+			return enqueue(r)
+		}
+		b, _ := h.blocks.Get(e.num)
+		return b.each(func(ref rowRef) bool { return !withOutput || ref.marks&markOutput != 0 }, enqueue)
+	})
+	flush(nil)
+}
+
+// among gives those of some runs, which are sorted, whose blocks and rows are wanted: for reading, newest first.
+func (h *history) among(nums []uint64, wantsBlock func(*block) bool, wantsRow func(rowRef) bool, yield func(*run) bool) {
+	var b *block
+	wanted := false
+	for _, num := range slices.Backward(nums) {
+		if b == nil || b.first != h.firstOf(num) {
+			b, _ = h.blocks.Get(h.firstOf(num))
+			wanted = b != nil && wantsBlock(b)
+		}
+		i, packed := 0, false
+		if b != nil {
+			i, packed = b.place(num)
+		}
+		if packed && wanted && wantsRow(b.rows[i]) && !yield(b.get(i)) {
+			return
+		}
+		if packed {
+			continue
+		}
+		if r, ok := h.loose.Get(num); ok && !yield(r) {
+			return
+		}
+	}
+}
+
+// ofTicks gives those of some runs that were due from one tick to another, newest first.
+func (h *history) ofTicks(nums []uint64, from, to int64, yield func(*run) bool) {
+	h.among(nums, func(b *block) bool { return b.ticks.meets(from, to) || from <= 0 }, func(rowRef) bool { return true }, func(r *run) bool {
+		return r.Tick < from || r.Tick > to || yield(r)
+	})
+}
+
+// hasOutput reports whether a run has output in the store, without reading its row.
+func (h *history) hasOutput(num uint64) bool {
+	if b, i, packed := h.row(num); packed {
+		return b.rows[i].marks&markOutput != 0
+	}
+	r, ok := h.loose.Get(num)
+	return ok && r.takes() > 0
+}
+
+// FindRuns gives the runs that pass a filter, newest first; where the filter names a machine, each with that machine's target. Most of what
+// doesn't pass is never read.
+func (v *View) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
+	from, machine, hash := f.Before-1, unique.Make(f.Machine), hashOf(f.Machine) // 0 wraps to the highest number
+	last := cmp.Or(f.UntilMillis, maxMillis+1) - 1
+	wantsBlock := func(b *block) bool {
+		return b.claimed.meets(f.SinceMillis, last) && (f.Machine == "" || b.machines.mayHave(hash))
+	}
+	wantsRow := func(ref rowRef) bool { return f.State == nil || f.State(ref.state()) }
+	take := func(r *run) bool {
+		if !f.Passes(&r.Run) {
+			return true
+		}
+		if f.Machine == "" {
+			return yield(&r.Run, nil)
+		}
+		i, ok := r.position(machine)
+		return !ok || yield(&r.Run, new(r.target(i)))
+	}
+	if f.Job == "" {
+		v.s.runs.descend(from, wantsBlock, wantsRow, take)
+		return
+	}
+	if j, ok := v.s.jobs.Get(f.Job); ok {
+		end, found := slices.BinarySearch(j.Runs, from)
+		v.s.runs.among(j.Runs[:end+btoi(found)], wantsBlock, wantsRow, take)
+	}
+}
+
+// Outcomes gives the position, the machine and the state of each target of a run. It is twenty times faster than TargetsOf.
+func (v *View) Outcomes(num uint64, yield func(target uint32, machine string, state saltpeter.TargetState) bool) {
+	r, ok := v.s.runs.Get(num)
+	if !ok {
+		return
+	}
+	if r.packed == nil {
+		for i := uint32(0); i < r.size() && yield(i, r.at(i).machine.Value(), r.at(i).State); {
+			i++
+		}
+		return
+	}
+	c, states := r.packed.open(), make([]uint64, min(r.packed.count, pageSize))
+	r.packed.each(&c.hosts, func(first int, hosts []uint64) bool {
+		c.of[colState].Fill(states[:len(hosts)], first)
+		for i, host := range hosts {
+			if !yield(uint32(first+i), r.packed.words[host].text.Value(), saltpeter.TargetState(states[i])) {
+				return false
+			}
+		}
+		return true
+	})
+}

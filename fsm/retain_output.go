@@ -1,0 +1,90 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+)
+
+// countOutput notes that the output of a run takes another number of bytes than before.
+func (s *state) countOutput(r *run, before uint64) {
+	s.output += r.takes() - before
+	j := s.mutJob(r.Job)
+	if j == nil {
+		return
+	}
+	j.output += r.takes() - before
+	if i, listed := slices.BinarySearch(j.spared, r.Num); !listed && r.Num < j.outputFrom && r.takes() > 0 {
+		j.spared = slices.Insert(slices.Clone(j.spared), i, r.Num)
+	}
+}
+
+// leaveOut says of a run's output that nobody has it, and gives its size.
+func (s *state) leaveOut(r *run) (bytes uint64) {
+	for i := uint32(0); i < r.size() && r.stored > 0; i++ {
+		t := r.mutAt(i)
+		t.LeftOut += t.Stored
+		t.Stored = 0
+	}
+	before := r.takes()
+	bytes, r.stored, r.Framing = r.stored, 0, 0
+	s.countOutput(r, before)
+	return bytes
+}
+
+// shareOutput drops output, and keeps the runs, while there is too much of it. Only jobs above their fair share lose any, the largest first.
+func (d *retention) shareOutput() (more bool) {
+	if !d.tooMuch() {
+		return false
+	}
+	var jobs []*job
+	d.s.jobs.Scan(func(_ string, j *job) bool {
+		if j.output > 0 {
+			jobs = append(jobs, j)
+		}
+		return true
+	})
+	slices.SortStableFunc(jobs, func(a, b *job) int { return cmp.Compare(a.output, b.output) })
+	// What small jobs leave of an equal share goes to the others.
+	room := uint64(d.output)
+	for len(jobs) > 1 && jobs[0].output <= room/uint64(len(jobs)) {
+		room, jobs = room-jobs[0].output, jobs[1:]
+	}
+	for _, j := range slices.Backward(jobs) {
+		share := room / uint64(len(jobs))
+		if d.trimOutput(j.Name, share, d.newest) || d.trimOutput(j.Name, share, func(*run) bool { return false }) {
+			return true
+		}
+	}
+	return false
+}
+
+// trimOutput drops the output of a job's oldest runs until the job is within its share, or the total is kept.
+func (d *retention) trimOutput(name string, share uint64, spare func(*run) bool) (more bool) {
+	j := d.s.mutJob(name)
+	from, _ := slices.BinarySearch(j.Runs, j.outputFrom)
+	waiting, spared := j.spared, []uint64(nil)
+	for j.output > share && d.tooMuch() && !more && (len(waiting) > 0 || from < len(j.Runs)) {
+		var num uint64
+		if len(waiting) > 0 {
+			num, waiting = waiting[0], waiting[1:]
+		} else {
+			num, from = j.Runs[from], from+1
+			j.outputFrom = num + 1
+		}
+		if !d.s.runs.hasOutput(num) {
+			continue
+		}
+		if r, _ := d.s.runs.Get(num); !r.settled() || spare(r) {
+			spared = append(spared, num)
+			continue
+		}
+		r := d.s.mutRun(num)
+		d.s.leaveOut(r)
+		r.OutputDropped = true
+		d.a.out.dropOutput(r.storedAs())
+		d.trimmed += max(int(r.size()), 4)
+		more = d.trimmed >= 10*retainTargets
+	}
+	j.spared = append(spared, waiting...)
+	return more
+}
