@@ -32,6 +32,10 @@ type Run struct {
 	Back       int               `json:"back,omitempty"` // machines whose command was taken for lost and still runs
 	Digest     string            `json:"digest"`         // of the definition that it executes
 	Term       uint64            `json:"term"`
+	// OutputDropped says that its output was deleted to make room.
+	OutputDropped bool `json:"output_dropped,omitempty"`
+	// Machine is one machine's own result, in a list that is filtered by that machine alone.
+	Machine *Machine `json:"machine,omitempty"`
 }
 
 // Attempt tells how a run belongs to others of the same start: the last of them decides.
@@ -64,4 +68,17 @@ func RunWords() (words []string) {
 		words = append(words, s.String())
 	}
 	return words
+}
+
+// MachineWords gives the states of a run's machines as the API writes them.
+func MachineWords() (words []string) {
+	for _, s := range saltpeter.TargetStates() {
+		words = append(words, s.String())
+	}
+	return words
+}
+
+// CauseWords gives the causes of runs.
+func CauseWords() []string {
+	return []string{saltpeter.CauseTick, saltpeter.CauseMisfire, saltpeter.CauseManual, saltpeter.CauseRerun, saltpeter.CauseRetry, saltpeter.CauseAfter, saltpeter.CauseExec}
 }

@@ -114,6 +114,23 @@ func (v *snapshot) RunsOfJob(job string, before uint64, yield func(*saltpeter.Ru
 	v.Runs(before, func(r *saltpeter.Run) bool { return r.Job != job || yield(r) })
 }
 
+func (v *snapshot) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
+	v.Runs(0, func(r *saltpeter.Run) bool {
+		if !f.Passes(r) {
+			return true
+		}
+		if f.Machine == "" {
+			return yield(r, nil)
+		}
+		t, ok := v.FindTarget(r.Num, f.Machine)
+		return !ok || yield(r, &t)
+	})
+}
+
+func (v *snapshot) Outcomes(run uint64, yield func(uint32, string, saltpeter.TargetState) bool) {
+	v.TargetsOf(run, 0, func(t saltpeter.Target) bool { return yield(t.Ref.Target, t.Machine, t.State) })
+}
+
 func (v *snapshot) Unfinished(yield func(*saltpeter.Run) bool) {
 	for _, r := range v.runs {
 		if !r.State.Final() && !yield(r) {

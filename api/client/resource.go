@@ -105,7 +105,8 @@ func (c *Client) History(ctx context.Context, most int) (List[api.Revision], err
 	return list[api.Revision](ctx, c, "config/history", nil, most)
 }
 
-// Runs lists runs, newest first; the query may name job and state.
+// Runs lists runs, newest first; the query may have job, group, machine, state, outcome, cause, person, since and until.
+// With a single machine, each run has that machine's result in Machine.
 func (c *Client) Runs(ctx context.Context, query url.Values, most int) (List[api.Run], error) {
 	return list[api.Run](ctx, c, "runs", query, most)
 }

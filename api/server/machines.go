@@ -8,7 +8,7 @@ import (
 
 func (c *call) listMachines() error {
 	limit, from := c.numberedPlace(cursorMachines, 32)
-	passes := states(c, saltpeter.ParseTargetState, targetWords())
+	passes := states(c, "state", saltpeter.ParseTargetState, api.MachineWords())
 	return c.watch(func(v summary.View) (any, error) {
 		r, err := c.run(v)
 		if err != nil {
@@ -16,7 +16,7 @@ func (c *call) listMachines() error {
 		}
 		page := listing[api.Machine]{Items: []api.Machine{}, Index: v.Index()}
 		v.TargetsOf(r.Num, uint32(from), func(t saltpeter.Target) bool {
-			if !passes(t.State) {
+			if passes != nil && !passes(t.State) {
 				return true
 			}
 			if len(page.Items) == limit {
@@ -28,13 +28,6 @@ func (c *call) listMachines() error {
 		})
 		return page, nil
 	})
-}
-
-func targetWords() (words []string) {
-	for _, s := range saltpeter.TargetStates() {
-		words = append(words, s.String())
-	}
-	return words
 }
 
 // target reads the machine of a run that the path names.

@@ -125,8 +125,8 @@ type schemas struct{ found object }
 
 // words are the values of keys that have a fixed set of them, by type and key.
 var words = map[string][]string{
-	"Run.state": api.RunWords(), "Machine.state": targetWords(), "Window.scope": {"all", "group", "job", "machine"}, "Skip.reason": skipWords(),
-	"Run.cause": {"tick", "misfire", "manual", "rerun", "retry", "after", "exec"}, "Token.role": {"viewer", "operator", "admin"}, "OutputPiece.encoding": {"utf-8", "base64"},
+	"Run.state": api.RunWords(), "Machine.state": api.MachineWords(), "Window.scope": {"all", "group", "job", "machine"}, "Skip.reason": skipWords(),
+	"Run.cause": api.CauseWords(), "Token.role": {"viewer", "operator", "admin"}, "OutputPiece.encoding": {"utf-8", "base64"},
 }
 
 func (k *schemas) of(t reflect.Type) object {

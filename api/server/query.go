@@ -107,16 +107,16 @@ func (c *call) word(name string, allowed ...string) string {
 }
 
 // states gives a filter of states from a comma list of words. The word "unfinished" stands for all states that are no
-// outcome. The filter lets everything pass where none is given.
+// outcome. The filter is nil if the parameter is not given.
 func states[S interface {
-	comparable
+	~uint8
 	Final() bool
-}](c *call, parse func(string) (S, bool), all []string) func(S) bool {
-	text, given := c.params["state"]
+}](c *call, name string, parse func(string) (S, bool), all []string) func(S) bool {
+	text, given := c.params[name]
 	if !given {
-		return func(S) bool { return true }
+		return nil
 	}
-	wanted, unfinished := map[S]bool{}, false
+	wanted, unfinished := new([256]bool), false
 	for word := range strings.SplitSeq(text, ",") {
 		if word == "unfinished" {
 			unfinished = true
@@ -124,7 +124,7 @@ func states[S interface {
 		}
 		s, ok := parse(word)
 		if !ok {
-			c.refuse(badParam("state", word, "a state: "+strings.Join(all, ", ")+", unfinished"))
+			c.refuse(badParam(name, word, "a state: "+strings.Join(all, ", ")+", unfinished"))
 		}
 		wanted[s] = true
 	}

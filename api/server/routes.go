@@ -17,7 +17,7 @@ func (s *Server) routes() map[string]route {
 		"GET jobs/{job}":          waiting((*call).getJob).says("Show a job", api.Job{}),
 		"GET jobs/{job}/next":     reading((*call).nextTicks, "n", "after").says("List when a job is due next", cronexpr.Explanation{}),
 		"GET jobs/{job}/skips":    waiting((*call).listSkips, paged()...).says("List when a job was due and did not run, and why", api.Page[api.Skip]{}),
-		"GET jobs/{job}/runs":     waiting((*call).listRuns, paged(runFilters...)...).says("List the runs of a job, newest first", api.Page[api.Run]{}),
+		"GET jobs/{job}/runs":     waiting((*call).listRuns, paged(runFilters[1:]...)...).says("List the runs of a job, newest first", api.Page[api.Run]{}),
 		"POST jobs/{job}/runs":    taking(NeedStart, (*call).startRun).says("Start a run", api.Run{}, `{"note": "again", "machines": ["db07"]}`),
 		"POST jobs/{job}/pause":   taking(NeedMaintenance, (*call).pauseJob).says("Pause a job", api.Window{}, `{"for": "2h", "reason": "why"}`),
 		"POST jobs/{job}/resume":  acting(NeedMaintenance, (*call).resumeJob).says("End the pause of a job", api.Lifted{}),
@@ -27,7 +27,7 @@ func (s *Server) routes() map[string]route {
 		"POST schedule/explain":   route{handle: (*call).explain, takes: api.ExplainBody{}, access: NeedRead}.says("Say what a schedule means", cronexpr.Explanation{}, `{"expr": "0 2 * * *"}`),
 
 		// Runs.
-		"GET runs":       waiting((*call).listRuns, paged(append([]string{"job"}, runFilters...)...)...).says("List runs, newest first", api.Page[api.Run]{}),
+		"GET runs":       waiting((*call).listRuns, paged(runFilters...)...).says("List runs, newest first", api.Page[api.Run]{}),
 		"GET runs/{run}": waiting((*call).getRun).says("Show a run", api.Run{}),
 		"GET runs/{run}/groups": summed(func(c *call, sc *summary.Scene) (any, error) {
 			return sc.Run(c.r.Context(), c.r.PathValue("run"), c.params["q"])
@@ -137,7 +137,10 @@ var parameters = map[string]struct {
 	"from":        {api.Time(0), "from this time on"},
 	"to":          {api.Time(0), "until this time"},
 	"group":       {"", "only this group of jobs"},
-	"job":         {"", "only this job"},
+	"job":         {"", "only this job; several with commas between, wildcards as in backup-*"},
+	"outcome":     {"", "only runs in which a machine has one of these states, with commas between; with machine: one of those machines"},
+	"cause":       {"", "only runs with these causes, with commas between"},
+	"person":      {"", "only runs that this person started or killed"},
 	"name":        {"", "only those with this text in their names; wildcards as in web-*"},
 	"state":       {"", "only these states, with commas between; unfinished: all that are no outcome"},
 	"machine":     {"", "only those with this machine; several with commas between, wildcards as in web-*"},

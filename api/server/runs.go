@@ -1,55 +1,41 @@
 package server
 
 import (
-	"math"
+	"cmp"
 	"net/http"
 	"slices"
 	"strings"
-	"weak"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// maxScan bounds how many records one page looks at; a filter that lets few pass then needs more pages.
+// maxScan bounds how many runs one page looks at. A filter that lets few pass needs more pages, and some of them may be empty.
 const maxScan = 100_000
 
 // listRuns lists runs, newest first: of all jobs, or of the job in the path or in the query.
 func (c *call) listRuns() error {
 	limit, before := c.numberedPlace(cursorRuns, 64)
-	filter := c.runFilter()
-	job, byJob := c.params["job"]
-	if name := c.r.PathValue("job"); name != "" {
-		job, byJob = name, true
-	}
+	q := c.runQuery()
+	q.Job = cmp.Or(c.r.PathValue("job"), q.Job)
 	return c.watch(func(v summary.View) (any, error) {
-		page := textPage{index: v.Index()}
-		scanned, last := 0, uint64(0)
-		var err error
-		take := func(r *saltpeter.Run) bool {
-			if r.ClaimedMillis < filter.oldest {
+		page := listing[api.Run]{Items: make([]api.Run, 0, min(limit, defaultLimit)), Index: v.Index()}
+		next := q.Walk(v, before, maxScan, func(r *saltpeter.Run, t *saltpeter.Target) bool {
+			if len(page.Items) == limit {
 				return false
 			}
-			if len(page.items) == limit || scanned >= maxScan {
-				page.next = numberCursor(cursorRuns, last)
-				return false
+			item := summary.RunOf(r)
+			if t != nil {
+				item.Machine = new(summary.MachineOf(t))
 			}
-			passes, cost := filter.passes(v, r)
-			scanned, last = scanned+cost, r.Num
-			if passes {
-				var item *text
-				item, err = c.s.runText(r)
-				page.items = append(page.items, item)
-			}
-			return err == nil
+			page.Items = append(page.Items, item)
+			return true
+		})
+		if next != 0 {
+			page.NextCursor = numberCursor(cursorRuns, next)
 		}
-		if byJob {
-			v.RunsOfJob(job, before, take)
-		} else {
-			v.Runs(before, take)
-		}
-		return page, err
+		return page, nil
 	})
 }
 
@@ -187,8 +173,4 @@ func (c *call) kill(run string, machines []string) (api.Killed, error) {
 	}
 	_, err = c.written()
 	return api.Killed{Run: r.ID, Killed: n}, err
-}
-
-func (s *Server) runText(r *saltpeter.Run) (*text, error) {
-	return s.runTexts.get(r.Num, weak.Make(r), 0, func() (any, int64) { return summary.RunOf(r), math.MaxInt64 })
 }

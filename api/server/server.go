@@ -10,7 +10,6 @@ import (
 	"runtime/debug"
 	"strings"
 	"time"
-	"weak"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -95,7 +94,6 @@ type Server struct {
 
 	summaries *summary.Maker
 	jobTexts  texts[string, jobKey]
-	runTexts  texts[uint64, weak.Pointer[saltpeter.Run]]
 }
 
 // New gives a server; it starts nothing.

@@ -86,11 +86,11 @@ func TestMemoryOfRememberedItemsIsBounded(t *testing.T) {
 
 // A page of remembered items has the bytes that the page of shapes has.
 func TestPageOfRememberedItemsIsAPage(t *testing.T) {
-	s := new(Server)
+	var known texts[uint64, int]
 	page, want := textPage{next: numberCursor(cursorRuns, 7), index: 12}, listing[api.Run]{NextCursor: numberCursor(cursorRuns, 7), Index: 12}
 	for i := range 3 {
 		r := &saltpeter.Run{Num: uint64(i), ID: "<j>_1", Job: "<j>", Note: "a&b"}
-		item, err := s.runText(r)
+		item, err := known.get(r.Num, 0, 0, func() (any, int64) { return summary.RunOf(r), 1 })
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -25,6 +25,10 @@ type View interface {
 	RunByID(id string) (*saltpeter.Run, bool)
 	Runs(before uint64, yield func(*saltpeter.Run) bool)
 	RunsOfJob(job string, before uint64, yield func(*saltpeter.Run) bool)
+	// FindRuns gives the runs that pass a filter, newest first; if the filter names a machine, each with that machine's target.
+	FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool)
+	// Outcomes gives the position, machine and state of each target of a run, much faster than TargetsOf.
+	Outcomes(run uint64, yield func(target uint32, machine string, state saltpeter.TargetState) bool)
 	Unfinished(yield func(*saltpeter.Run) bool)
 	FindTarget(run uint64, machine string) (saltpeter.Target, bool)
 	TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool)

@@ -19,15 +19,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// runFlags choose among runs.
-type runFlags struct {
-	state, job, group, since, until, cursor string
-	machines                                []string
-	limit                                   int
-}
-
 func (c *cli) runsCommand() *cobra.Command {
 	var f runFlags
+	var limit int
+	var cursor string
 	cmd := &cobra.Command{
 		Use:   "runs [JOB]",
 		Short: "List runs, newest first; show one and its machines",
@@ -39,47 +34,24 @@ func (c *cli) runsCommand() *cobra.Command {
 			if len(args) == 1 {
 				f.job = args[0]
 			}
-			if f.limit < 1 {
-				return usage("--limit %d is out of range", f.limit).WithHint("1 or more")
+			if limit < 1 {
+				return usage("--limit %d is out of range", limit).WithHint("1 or more")
 			}
 			query, err := c.runQuery(f)
 			if err != nil {
 				return err
 			}
-			return c.ask(cmd.Context(), func(ctx context.Context, cl *client.Client) error { return c.listRuns(ctx, cl, query, f.limit) })
+			if cursor != "" {
+				query.Set("cursor", cursor)
+			}
+			return c.ask(cmd.Context(), func(ctx context.Context, cl *client.Client) error { return c.listRuns(ctx, cl, query, limit) })
 		},
 	}
-	flags := cmd.Flags()
-	states := append(api.RunWords(), "unfinished")
-	flags.StringVar(&f.state, "state", "", "only these states, with commas between: "+strings.Join(states, ", "))
-	flags.StringVar(&f.job, "job", "", "only the runs of this job (for jobs named like a command)")
-	flags.StringVar(&f.group, "group", "", "only the runs of this group's jobs")
-	flags.StringArrayVarP(&f.machines, "machine", "m", nil, "only those in which one of these machines took part; also web-*")
-	flags.StringVar(&f.since, "since", "", "only those that began since then: 2h, 22:00, yesterday 18:00, 2026-12-24")
-	flags.StringVar(&f.until, "until", "", "only those that began before")
-	flags.IntVar(&f.limit, "limit", 20, "how many")
-	flags.StringVar(&f.cursor, "cursor", "", "go on where a list ended: its next_cursor")
-	c.completeFlag(cmd, "machine", (*cli).machineNames)
-	c.completeFlag(cmd, "group", (*cli).groupNames)
-	c.completeFlag(cmd, "job", (*cli).jobNames)
-	c.completeFlag(cmd, "state", words(states...))
+	c.addRunFlags(cmd, &f)
+	cmd.Flags().IntVar(&limit, "limit", 20, "how many")
+	cmd.Flags().StringVar(&cursor, "cursor", "", "go on where a list ended: its next_cursor")
 	cmd.AddCommand(c.runsShowCommand(), c.runsMachinesCommand())
 	return c.completing(cmd, (*cli).jobNames)
-}
-
-// runQuery makes the query of the API.
-func (c *cli) runQuery(f runFlags) (url.Values, error) {
-	machines, err := machineNames(f.machines)
-	if err != nil {
-		return nil, err
-	}
-	since, until, err := c.pastSpan(f.since, f.until)
-	if err != nil {
-		return nil, err
-	}
-	return queryOf(map[string]string{
-		"job": f.job, "state": f.state, "group": f.group, "machine": strings.Join(machines, ","), "since": since, "until": until, "cursor": f.cursor,
-	}), nil
 }
 
 func (c *cli) listRuns(ctx context.Context, cl *client.Client, query url.Values, limit int) error {
@@ -87,7 +59,7 @@ func (c *cli) listRuns(ctx context.Context, cl *client.Client, query url.Values,
 	if err != nil {
 		return err
 	}
-	if job := query.Get("job"); len(runs.Items) == 0 && job != "" {
+	if job := query.Get("job"); len(runs.Items) == 0 && job != "" && !saltpeter.IsPattern(job) && !strings.Contains(job, ",") {
 		if _, err := cl.Job(ctx, job); err != nil {
 			return missingJob(ctx, cl, job, err)
 		}
@@ -104,15 +76,34 @@ func (c *cli) showRuns(runs client.List[api.Run]) {
 		c.stderrUnlessQuiet("no runs\n")
 		return
 	}
-	t := &table{head: []string{"RUN", "STARTED", "BY", "TOOK", "RESULT", "NOTE", "GROUP", "BEGAN", "ENDED", "CAUSE", "ORIGIN"}, more: 5}
-	for i := range runs.Items {
-		r := &runs.Items[i]
-		t.row(r.ID, c.when(r.Claimed), r.Actor, c.span(r.Claimed, r.Ended), c.result(r), c.noteOf(r), r.Group, c.stamp(r.Claimed), c.stamp(r.Ended), r.Cause, r.Origin)
+	if runs.Items[0].Machine != nil {
+		c.show(c.machineRunsTable(runs.Items))
+	} else {
+		c.show(c.runsTable(runs.Items))
 	}
-	c.show(t)
 	if runs.Next != "" {
 		c.stderrUnlessQuiet("there are more: --limit, or --cursor %s\n", runs.Next)
 	}
+}
+
+func (c *cli) runsTable(runs []api.Run) *table {
+	t := &table{head: []string{"RUN", "STARTED", "BY", "TOOK", "RESULT", "NOTE", "GROUP", "BEGAN", "ENDED", "CAUSE", "ORIGIN"}, more: 5}
+	for i := range runs {
+		r := &runs[i]
+		t.row(r.ID, c.when(r.Claimed), r.Actor, c.span(r.Claimed, r.Ended), c.result(r), c.noteOf(r), r.Group, c.stamp(r.Claimed), c.stamp(r.Ended), r.Cause, r.Origin)
+	}
+	return t
+}
+
+// machineRunsTable shows one machine's own result beside that of each run.
+func (c *cli) machineRunsTable(runs []api.Run) *table {
+	t := &table{head: []string{"RUN", "STARTED", "BY", "TOOK", "RESULT", "NOTE", "THIS MACHINE", "CODE", "ITS TIME", "GROUP", "BEGAN", "ENDED", "CAUSE", "ORIGIN"}, more: 5}
+	for i := range runs {
+		r, m := &runs[i], cmp.Or(runs[i].Machine, &api.Machine{}) // a later page may come from an older node
+		t.row(r.ID, c.when(r.Claimed), r.Actor, c.span(r.Claimed, r.Ended), c.result(r), c.noteOf(r), machineState(m), known(m.Code, "%d"), c.span(m.Started, m.Ended),
+			r.Group, c.stamp(r.Claimed), c.stamp(r.Ended), r.Cause, r.Origin)
+	}
+	return t
 }
 
 func (c *cli) noteOf(r *api.Run) string {

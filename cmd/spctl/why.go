@@ -214,7 +214,7 @@ var reasons = map[string]string{
 	saltpeter.SkipOverlap.String():     "the run before was still going on; see: spctl runs %s",
 	saltpeter.SkipMissed.String():      "no node could start it in time (misfire_grace); see: spctl events --topics cluster",
 	saltpeter.SkipNoLauncher.String():  "nothing could start it on machines; see: spctl doctor",
-	saltpeter.SkipChanged.String():     "while all nodes were down, the job was deleted or got other times; see: spctl config revisions",
+	saltpeter.SkipChanged.String():     "while all nodes were down, the job was deleted or got other times; see: spctl config history",
 }
 
 func (c *cli) skipStory(told *story) []string {

@@ -1,0 +1,53 @@
+package main
+
+import (
+	"net/url"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/syscollective/saltpeter/api"
+)
+
+// runFlags choose among runs, in every command that asks about the history.
+type runFlags struct {
+	state, job, group, outcome, cause, person, since, until string
+	machines                                                []string
+}
+
+// addRunFlags gives a command the flags that choose among runs.
+func (c *cli) addRunFlags(cmd *cobra.Command, f *runFlags) {
+	flags := cmd.Flags()
+	states, outcomes := append(api.RunWords(), "unfinished"), append(api.MachineWords(), "unfinished")
+	flags.StringVar(&f.since, "since", "", "only runs that began since then: 2h, 22:00, yesterday 18:00, 2026-12-24")
+	flags.StringVar(&f.until, "until", "", "only runs that began before then")
+	flags.StringVar(&f.job, "job", "", "only runs of these jobs, with commas between; also backup-*")
+	flags.StringVar(&f.group, "group", "", "only runs of this group's jobs")
+	flags.StringArrayVarP(&f.machines, "machine", "m", nil, "only runs on one of these machines; also web-*")
+	flags.StringVar(&f.state, "state", "", "only runs in these states, with commas between: "+strings.Join(states, ", "))
+	flags.StringVar(&f.outcome, "outcome", "", "only runs in which a machine (one of -m, if given) has one of these states, as failed,lost")
+	flags.StringVar(&f.cause, "cause", "", "only runs with these causes, with commas between: "+strings.Join(api.CauseWords(), ", "))
+	flags.StringVar(&f.person, "person", "", "only runs that this person started or killed")
+	c.completeFlag(cmd, "machine", (*cli).machineNames)
+	c.completeFlag(cmd, "group", (*cli).groupNames)
+	c.completeFlag(cmd, "job", (*cli).jobNames)
+	c.completeFlag(cmd, "state", words(states...))
+	c.completeFlag(cmd, "outcome", words(outcomes...))
+	c.completeFlag(cmd, "cause", words(api.CauseWords()...))
+}
+
+// runQuery makes the query of the API.
+func (c *cli) runQuery(f runFlags) (url.Values, error) {
+	machines, err := machineNames(f.machines)
+	if err != nil {
+		return nil, err
+	}
+	since, until, err := c.pastSpan(f.since, f.until)
+	if err != nil {
+		return nil, err
+	}
+	return queryOf(map[string]string{
+		"job": f.job, "state": f.state, "group": f.group, "machine": strings.Join(machines, ","), "outcome": f.outcome, "cause": f.cause,
+		"person": f.person, "since": since, "until": until,
+	}), nil
+}
