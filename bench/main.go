@@ -48,6 +48,7 @@ func programs() []program {
 		{"cluster-idle", "three nodes with 1,000 jobs of which none is due; with -dir on a loop device also what they write", 4 * time.Minute, idleCluster},
 		{"sessions", "10,000 TLS sessions that won a claim and sent 64 KiB each", 12 * time.Minute, sessions},
 		{"record", "1,000,000 targets in the record", 15 * time.Minute, records},
+		{"history", "a month of history: 35 million results, a million runs", 20 * time.Minute, histories},
 		{"outlog", "restart with 2 GiB of output", 15 * time.Minute, outputs},
 		{"wrapper", "start, memory and size of sp_wrapper", 3 * time.Minute, wrappers},
 		{"run-cost", "CPU of a run on its machine", 5 * time.Minute, runCost},

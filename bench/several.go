@@ -96,7 +96,11 @@ func (c *several) add(ctx context.Context) (*aNode, error) {
 
 // client speaks to the node's API.
 func (n *aNode) client() (*client.Client, error) {
-	addrs, err := client.ParseAddrs("unix://" + n.Socket)
+	where := "unix://" + n.Socket
+	if n.spec.Shared == "" { // a node that is alone has ports that the system chose, and no socket
+		where = "http://" + n.API
+	}
+	addrs, err := client.ParseAddrs(where)
 	if err != nil {
 		return nil, err
 	}

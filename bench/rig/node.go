@@ -76,19 +76,20 @@ type node struct {
 	ring *keys.Keyring
 	id   atomic.Pointer[string] // of the cluster, once there is one
 
-	state    atomic.Pointer[fsm.Store] // made anew when the node's standing in a cluster has changed
-	cnode    atomic.Pointer[cluster.Node]
-	claims   claimNotes
-	log      logCounter
-	snaps    snapshotNotes
-	addrs    map[string]net.Addr
-	ctx      context.Context //nolint:containedctx // a role lives from begin to end
-	cancel   context.CancelFunc
-	running  sync.WaitGroup
-	endedErr error
-	play     atomic.Pointer[fleet] // with PublishPlay
-	unhanded atomic.Int64          // machines whose launch the launcher had to bring, with PublishWaits
-	code     atomic.Int64          // with which commands end, with PublishAnswer
+	state         atomic.Pointer[fsm.Store] // made anew when the node's standing in a cluster has changed
+	cnode         atomic.Pointer[cluster.Node]
+	claims        claimNotes
+	log           logCounter
+	snaps         snapshotNotes
+	addrs         map[string]net.Addr
+	ctx           context.Context //nolint:containedctx // a role lives from begin to end
+	cancel        context.CancelFunc
+	running       sync.WaitGroup
+	endedErr      error
+	play          atomic.Pointer[fleet] // with PublishPlay
+	unhanded      atomic.Int64          // machines whose launch the launcher had to bring, with PublishWaits
+	snapshotAsked atomic.Bool
+	code          atomic.Int64 // with which commands end, with PublishAnswer
 }
 
 func (n *node) begin(raw json.RawMessage, tell teller) (any, error) {
@@ -190,6 +191,8 @@ func (n *node) seams() app.Seams {
 		},
 		Cluster: func(c *cluster.Config) {
 			c.WrapLogStore = func(s raft.LogStore) raft.LogStore { return &countedLog{LogStore: s, count: &n.log} }
+			due := c.SnapshotDue
+			c.SnapshotDue = func(since time.Duration) bool { return n.snapshotAsked.Swap(false) || due(since) }
 		},
 		Proposer: func(p app.Proposer) app.Proposer {
 			if c, ok := p.(*cluster.Node); ok {
@@ -256,6 +259,7 @@ func (n *node) ops() map[string]op {
 		defer cancel()
 		return n.cnode.Load().Barrier(ctx)
 	}
+	all["snapshot"] = func(json.RawMessage) (any, error) { n.snapshotAsked.Store(true); return nil, nil }
 	all["commits"] = with(n.commits)
 	all["claims"] = func(json.RawMessage) (any, error) { return n.claims.take() }
 	all["start"] = with(n.start)

@@ -6,6 +6,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/pprof"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -21,17 +22,24 @@ type Usage struct {
 	HeapInUse  uint64        // after a collection, if one was asked for
 	StackInUse uint64
 	Goroutines int
+
+	Collection   time.Duration // the median of some whole collections, if one was asked for
+	LongestPause time.Duration // of the last 256
 }
 
 // usage measures this process, after a collection if collect is set.
 func usage(collect bool) (any, error) {
-	if collect {
+	var collections [3]time.Duration // the first one empties the pools into their victims
+	for i := 0; collect && i < len(collections); i++ {
+		began := time.Now()
 		runtime.GC()
-		runtime.GC() // the first one empties the pools into their victims
+		collections[i] = time.Since(began)
 	}
+	slices.Sort(collections[:])
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	u := Usage{HeapInUse: m.HeapInuse, StackInUse: m.StackInuse, Goroutines: runtime.NumGoroutine()}
+	u := Usage{HeapInUse: m.HeapInuse, StackInUse: m.StackInuse, Goroutines: runtime.NumGoroutine(), Collection: collections[1],
+		LongestPause: time.Duration(slices.Max(m.PauseNs[:]))}
 	var ru syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &ru); err != nil {
 		return nil, err

@@ -1,0 +1,100 @@
+package fsm
+
+import (
+	"bufio"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"runtime"
+	"testing"
+	"time"
+	"unique"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/backup"
+	"github.com/syscollective/saltpeter/internal/outlog"
+)
+
+var monthBackup = flag.String("month-backup", "", "file to which BenchmarkMonth writes a backup of its history, for bench history")
+
+// BenchmarkMonth is what the last 30 days cost in the heap, and how long a page of one machine's runs takes.
+func BenchmarkMonth(b *testing.B) {
+	for name, shape := range map[string]struct{ jobs, runs, machines int }{"large": {1, 8750, 4000}, "small": {400, 1_000_000, 1}} {
+		b.Run(name, func(b *testing.B) {
+			w := benchWorld(b, shape.jobs, saltpeter.DefaultSettings())
+			w.month(shape.runs, shape.machines)
+			heap, v := heapMiB(), w.m.View()
+			collection := timed(runtime.GC)
+			for b.Loop() {
+				found := 0
+				v.FindRuns(saltpeter.RunFilter{Machine: "m-0"}, func(*saltpeter.Run, *saltpeter.Target) bool {
+					found++
+					return found < 50
+				})
+			}
+			b.ReportMetric(heap, "heap-MiB")
+			b.ReportMetric(collection.Seconds()*1000, "collection-ms")
+			if *monthBackup == "" {
+				return
+			}
+			f := must(os.Create(*monthBackup))
+			defer f.Close()
+			out := bufio.NewWriter(f)
+			if _, err := w.m.WriteBackup(out, backup.About{Output: true, Created: time.Now().UnixMilli()}); err != nil || out.Flush() != nil {
+				b.Fatal(err)
+			}
+		})
+	}
+}
+
+// month adds finished runs as apply would leave them, which itself would take ten minutes: machines in drawn order, each rebooted once, times
+// that differ, one result in a hundred a failure. A run on one machine has a line of output.
+func (w *world) month(runs, machines int) {
+	s, random := w.m.state, rand.New(rand.NewPCG(1, 2))
+	const span = 30 * 24 * hour
+	a := &applier{s: s, env: &Envelope{}, term: 1, out: noEffects{}}
+	fleet := make([]target, machines)
+	boot := func(t *target) {
+		t.sight = unique.Make(sight{fmt.Sprintf("%016x-%016x", random.Uint64(), random.Uint64()), t.machine.Value() + ".example.org", "1.0"})
+	}
+	for i := range fleet {
+		fleet[i] = bareTarget(fmt.Sprint("m-", i))
+		boot(&fleet[i])
+	}
+	first := time.Now().UnixMilli() - span - hour
+	for n := range runs {
+		tick := (first + int64(n)*span/int64(runs)) / 1000
+		a.env.Millis, a.changed = tick*1000+random.Int64N(20), Change{}
+		j := s.mutJob(fmt.Sprintf("job-%05d", n%s.jobs.Len()))
+		r := a.newRun(j, s.definition(j.Digest).job, tick)
+		j.Mark, r.Tick, r.Cause, r.Actor, r.Origin = max(j.Mark, tick), tick, "tick", "schedule", "node sp-1"
+		a.begin(j, r)
+		r.State, r.StartedMillis, r.Taken, r.BatchSize, r.AllTaken = saltpeter.RunRunning, a.env.Millis+5, machines, machines, true
+		s.LastLaunch = saltpeter.LaunchID(r.StartedMillis * 1000)
+		r.Batches = []saltpeter.RunBatch{{Launch: s.LastLaunch, Millis: r.StartedMillis}}
+		if random.IntN(runs) < machines {
+			boot(&fleet[random.IntN(machines)])
+		}
+		random.Shuffle(machines, func(i, k int) { fleet[i], fleet[k] = fleet[k], fleet[i] })
+		for i := range fleet {
+			t := &fleet[i]
+			t.progress = progress{State: saltpeter.OK, Flags: flagDone, NextSeq: 2, Granted: r.StartedMillis + random.Int64N(1000)}
+			t.Started = t.Granted + random.Int64N(30)
+			t.Ended = t.Started + 2000 + random.Int64N(1000)
+			if random.IntN(100) == 0 {
+				t.State, t.Code = saltpeter.Failed, 1
+			}
+			a.env.Millis, r.Batches[0].Targets = max(a.env.Millis, t.Ended), append(r.Batches[0].Targets, uint32(i))
+		}
+		r.setTargets(fleet)
+		if s.targets += machines; machines == 1 {
+			a.out = (*files)(w.m)
+			r.mutAt(0).NextSeq++
+			a.storeOutput(r, r.mutAt(0), 0, &outlog.Frame{Seq: 1, Kind: outlog.Data, Data: fmt.Appendf(nil, "copied %d files\n", random.IntN(1000))})
+			a.out = noEffects{}
+		}
+		a.finishIfDone(r)
+		s.sweep()
+	}
+}
