@@ -100,7 +100,7 @@ func checkConsistent(t failer, s *state) {
 		}
 	}
 	if s.targets != targets || s.named != named || s.empty != empty || s.output != output || len(byEnd) != finished || s.unfinished.Len() != unfinished ||
-		s.runs.launches.Len() != launches || s.runs.ids.Len() != s.runs.Len() || s.runs.Len() != finished+unfinished || s.retries.Len() != retries {
+		s.runs.launches.Len() != launches || len(slices.Concat(s.runs.names.Values()...)) != s.runs.Len() || s.runs.Len() != finished+unfinished || s.retries.Len() != retries {
 		t.Fatalf("targets %d want %d, empty %d want %d, output %d want %d, finished %d want %d, unfinished %d want %d, launches %d want %d",
 			s.targets, targets, s.empty, empty, s.output, output, len(byEnd), finished, s.unfinished.Len(), unfinished, s.runs.launches.Len(), launches)
 	}

@@ -18,10 +18,10 @@ type history struct {
 	count    int
 	loose    *btree.Map[uint64, *run]
 	blocks   *btree.Map[uint64, *block] // by their first numbers
-	ids      *btree.Set[uint64]         // see idKey
-	ends     *btree.BTreeG[endOf]       // loose finished runs, and blocks
-	launches *btree.Map[int64, uint64]  // of loose runs
-	highest  uint64                     // number
+	names    runNames
+	ends     *btree.BTreeG[endOf]      // loose finished runs, and blocks
+	launches *btree.Map[int64, uint64] // of loose runs
+	highest  uint64                    // number
 
 	// For the writer alone.
 	words  *lexicon
@@ -61,14 +61,14 @@ func (r *run) end() endOf   { return endOf{r.EndedMillis, r.Num, true} }
 func (b *block) end() endOf { return endOf{b.ended, b.first, false} }
 
 func newHistory(p packing) history {
-	return history{packing: p, loose: new(btree.Map[uint64, *run]), blocks: new(btree.Map[uint64, *block]), ids: new(btree.Set[uint64]),
+	return history{packing: p, loose: new(btree.Map[uint64, *run]), blocks: new(btree.Map[uint64, *block]), names: runNames{new(btree.Map[uint16, []uint64])},
 		ends: btree.NewBTreeGOptions(endOf.before, btree.Options{NoLocks: true}), launches: new(btree.Map[int64, uint64]), words: newLexicon()}
 }
 
 // copy gives an immutable copy in O(1).
 func (h *history) copy() history {
 	c := *h
-	c.loose, c.blocks, c.ids, c.ends, c.launches, c.words = h.loose.Copy(), h.blocks.Copy(), h.ids.Copy(), h.ends.Copy(), h.launches.Copy(), nil
+	c.loose, c.blocks, c.names.Map, c.ends, c.launches, c.words = h.loose.Copy(), h.blocks.Copy(), h.names.Copy(), h.ends.Copy(), h.launches.Copy(), nil
 	return c
 }
 
@@ -97,36 +97,6 @@ func (h *history) Get(num uint64) (*run, bool) {
 	return b.get(i), true
 }
 
-// idKey finds a run by name in eight bytes: 24 bits of the name's hash, then the low 40 of the run's number.
-func idKey(id string, num uint64) uint64 { return hashOf(id)&^idNumber | num&idNumber }
-
-const idNumber = 1<<40 - 1
-
-// named gives a run by name, for reading; nil if there is none.
-func (h *history) named(id string) (found *run) {
-	from := idKey(id, 0)
-	h.ids.Ascend(from, func(key uint64) bool {
-		if key&^idNumber != from {
-			return false
-		}
-		for high := uint64(0); high <= h.highest>>40 && found == nil; high++ { // more than once after 256 restores
-			if r, ok := h.Get(high<<40 | key&idNumber); ok && r.ID == id {
-				found = r
-			}
-		}
-		return found == nil
-	})
-	return found
-}
-
-// numberOf gives the number of a run, 0 if there is none of that name.
-func (h *history) numberOf(id string) uint64 {
-	if r := h.named(id); r != nil {
-		return r.Num
-	}
-	return 0
-}
-
 // launched gives the run that has a launch, for reading; nil if there is none.
 func (h *history) launched(id saltpeter.LaunchID) (found *run) {
 	if num, ok := h.launches.Get(int64(id)); ok {
@@ -148,7 +118,7 @@ func (h *history) launched(id saltpeter.LaunchID) (found *run) {
 func (h *history) add(r *run) {
 	h.count++
 	h.highest = max(h.highest, r.Num)
-	h.ids.Insert(idKey(r.ID, r.Num))
+	h.names.add(r)
 	h.loosen(r)
 }
 
@@ -202,7 +172,7 @@ func (h *history) change(num, gen uint64) *run {
 // remove forgets a run.
 func (h *history) remove(r *run) {
 	h.count--
-	h.ids.Delete(idKey(r.ID, r.Num))
+	h.names.remove(r)
 	b, i, packed := h.row(r.Num)
 	switch {
 	case !packed:

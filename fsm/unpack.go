@@ -16,10 +16,10 @@ import (
 type builder struct {
 	s       *state
 	head    *head
-	current *run        // whose pages are coming
-	words   []listed    // of the snapshot
-	block   *blockMaker // that is filling up
-	ids     []uint64    // for history.ids, which takes them faster in order
+	current *run                // whose pages are coming
+	words   []listed            // of the snapshot
+	block   *blockMaker         // that is filling up
+	names   map[uint16][]uint64 // for history.names, where each run would copy its bucket
 
 	// A million runs ask for these.
 	defs map[saltpeter.Digest]*definition
@@ -27,7 +27,8 @@ type builder struct {
 }
 
 func newBuilder(p packing) *builder {
-	return &builder{s: newState(p), head: new(head), defs: make(map[saltpeter.Digest]*definition), jobs: make(map[string]*job)}
+	return &builder{s: newState(p), head: new(head), defs: make(map[saltpeter.Digest]*definition), jobs: make(map[string]*job),
+		names: make(map[uint16][]uint64)}
 }
 
 func (b *builder) add(kind recordKind, body []byte) error {
@@ -196,9 +197,11 @@ func (b *builder) finish() error {
 		return err
 	}
 	b.finishBlock()
-	slices.Sort(b.ids)
-	for _, key := range b.ids {
-		b.s.runs.ids.Load(key)
+	for bucket := uint16(0); bucket < nameBuckets && len(b.names) > 0; bucket++ {
+		if entries := b.names[bucket]; entries != nil {
+			b.s.runs.names.Load(bucket, slices.Clone(entries))
+			delete(b.names, bucket)
+		}
 	}
 	for _, jd := range b.s.revision.Jobs {
 		b.s.ref(jd.Digest, +1)
@@ -254,7 +257,8 @@ func (b *builder) count(r *run) (*job, error) {
 	case r.Num <= s.runs.highest || r.Num > math.MaxInt64 || r.State > saltpeter.RunNoTargets:
 		return nil, fmt.Errorf("it has state %d and stands after run %d", r.State, s.runs.highest)
 	}
-	s.runs.count, s.runs.highest, b.ids = s.runs.count+1, r.Num, append(b.ids, idKey(r.ID, r.Num))
+	bucket, entry := nameEntry(r.ID, r.Num)
+	s.runs.count, s.runs.highest, b.names[bucket] = s.runs.count+1, r.Num, append(b.names[bucket], entry)
 	def.refs++ // nothing is shared yet
 	s.targets += r.Counts.Total()
 	if s.output += r.takes(); j != nil {
