@@ -1,0 +1,115 @@
+package grep
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+func compile(t testing.TB, text string, isRegexp, ignoreCase bool) *Pattern {
+	t.Helper()
+	p, err := Compile(text, isRegexp, ignoreCase)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+// The prefilter must never change the answer of package regexp.
+func TestMatchesAsRegexpDoes(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(rand.Uint64(), 0))
+	letters := []string{"a", "A", "b", "B", "ä", "Ä", "ß", "ẞ", "р", "Р", "@", "`", "1", " ", "\x00", "\uFFFD"}
+	pick := func(from []string, most int) (s string) {
+		for range 1 + rnd.IntN(most) {
+			s += from[rnd.IntN(len(from))]
+		}
+		return s
+	}
+	operators := append([]string{"|", "+", "*", "?", ".", "(ab|ä)", "{2}", "{0,2}", "^", "$", `\d`, "[aA]", "(?-i:a)"}, letters...)
+	for range 2000 {
+		isRegexp, ignoreCase := rnd.IntN(2) == 0, rnd.IntN(2) == 0
+		text := pick(letters, 3)
+		if isRegexp {
+			text = pick(operators, 5)
+		}
+		want, err := regexp.Compile(map[bool]string{true: "(?i)"}[ignoreCase] + text)
+		p, ours := Compile(text, isRegexp, ignoreCase)
+		if ours != nil || err != nil {
+			continue
+		}
+		for range 10 {
+			line := []byte(pick(append(letters, "\xff"), 60))
+			if got := p.Match(line); got != want.Match(line) || got && !p.May([]byte("x\n"+string(line)+"\n")) {
+				t.Fatalf("%q (regexp %t, ignore case %t) on %q: %t", text, isRegexp, ignoreCase, line, got)
+			}
+		}
+	}
+}
+
+func TestRequiredTextsRuleOutLines(t *testing.T) {
+	for _, expr := range []string{`time(d )?out`, `\d+ errors?`, `refused|denied`, `(?i)größe`, `^(fatal)+`} {
+		if compile(t, expr, true, true).May([]byte("all is well\n")) {
+			t.Errorf("%s has no prefilter", expr)
+		}
+	}
+}
+
+func TestBadPatterns(t *testing.T) {
+	for text, want := range map[string]string{
+		"": "empty", "a(": `missing closing ): "a("`, "*": "missing argument", "a\nb": "line by line", "\xff": "UTF-8", strings.Repeat("a", 1001): "limit is 1000",
+	} {
+		if _, err := Compile(text, true, true); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+}
+
+func TestExcerpt(t *testing.T) {
+	for line, want := range map[string]string{
+		"disk full\r":                        "disk full",
+		"10%\r20% disk full\r30%":            "20% disk full",
+		"\x1b[31mdisk full\x1b[0m\x07 \xff!": "disk full \uFFFD!",
+		strings.Repeat("ä", 99) + " disk full " + strings.Repeat("b", 99): "…ääää disk full " + strings.Repeat("b", 21) + "…",
+	} {
+		if got := compile(t, "DISK full", false, true).Excerpt([]byte(line), 40); got != want {
+			t.Errorf("%q: got %q, want %q", line, got, want)
+		}
+	}
+	if !compile(t, "full$", true, false).Match([]byte("disk full\r")) {
+		t.Error("$ does not match before CRLF")
+	}
+}
+
+func TestMessage(t *testing.T) {
+	for want, lines := range map[string][]string{
+		"worker[#]: took #":           {"worker[4711]: took 5.21s", " worker[9]:  took 1m3s\r"},
+		"request # failed":            {"request 550e8400-e29b-41d4-a716-446655440000 failed", "request abcdefab-cafe-4fff-beef-aaaaaaaaaaaa failed", "request 0x7f failed", "request f3a9c01 failed", "request Xk3jS9aQ failed"},
+		"read tcp #: i/o timeout":     {"read tcp 10.8.0.2:443: i/o timeout", "read tcp fe80::ab:cd: i/o timeout"},
+		"# <machine> is full":         {"Mon Jan  2 15:04:05 db-7.zrh is full", "2026-11-23T07:05:11Z db-7 is full", "23/Nov/2026:07:05:11 +0100 db-7 is full"},
+		"db-#: can't open /tmp/tmp.#": {"db-70: can't open /tmp/tmp.XkajSaaQbc"},
+		"May fail: bad sda#, größe #": {"May fail: bad sda1, größe 3"},
+	} {
+		for _, line := range lines {
+			if got := string(Message([]byte("#"), line, "db-7.zrh")); got != "#"+want {
+				t.Errorf("%q: got %q, want %q", line, got[1:], want)
+			}
+		}
+	}
+}
+
+func BenchmarkMay(b *testing.B) {
+	text := bytes.Repeat([]byte("2026-11-23T07:05:11Z INFO worker[4711]: copied 18231 files of /srv/data/projects to backup, 3 retries, took 5.21s\n"), 500)
+	for _, expr := range []string{"timeout", "error", "refused|denied"} {
+		b.Run(expr, func(b *testing.B) {
+			p := compile(b, expr, true, true)
+			b.SetBytes(int64(len(text)))
+			for b.Loop() {
+				if p.May(text) {
+					b.Fatal("found")
+				}
+			}
+		})
+	}
+}
