@@ -33,7 +33,7 @@ type MachineGroup struct {
 	Presumed  bool     `json:"presumed"`
 	Count     int      `json:"count"`
 	Machines  []string `json:"machines"` // the first 200
-	Same      bool     `json:"same"`     // they printed the same at the end, their own names aside
+	Same      bool     `json:"same"`     // they printed the same at the end, their own names aside; unless they are ok, also numbers, ids and times
 	Line      string   `json:"line"`     // last line that the first one printed, or else why it ended
 	MinMillis int64    `json:"min_ms"`   // that the command took
 	MaxMillis int64    `json:"max_ms"`

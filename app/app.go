@@ -84,6 +84,7 @@ type App struct {
 	touched    *index.Touched     // which runs have changed, for the summaries
 	segments   output.Segments
 	outputs    output.Store
+	scanner    *output.Scanner
 	compactor  output.Compactor
 	gateways   *ingest.Gateways
 	launchKeys *ingest.LaunchKeys
@@ -231,6 +232,7 @@ func (a *App) open() error {
 	a.peers = peer.NewClient(a.node, a.membership.Working)
 	a.reports = health.NewReports(a.peers, a.node, a.wall)
 	a.segments = output.NewSegments(a.state, a.peers, a.roster, a.log)
+	a.scanner = output.NewScanner(a.state)
 	a.outputs = output.NewStore(a.state, a.peers, a.changes)
 	a.launchKeys = &ingest.LaunchKeys{Keyring: a.keyring, Path: member.KeyPath(n), Cluster: a.membership.ClusterID, State: a.state, Barrier: ingest.Together(a.barrier),
 		Wall: a.wall, Log: a.log}

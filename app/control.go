@@ -17,6 +17,7 @@ import (
 	"github.com/syscollective/saltpeter/app/salt"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/grep"
 	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
@@ -179,6 +180,8 @@ func (c control) Output(ctx context.Context, ref saltpeter.TargetRef) (summary.O
 	}
 	return r, nil
 }
+
+func (c control) Scan(ctx context.Context, s *grep.Scan) (int, error) { return c.scanner.Scan(ctx, s) }
 
 func (c control) Events() summary.Feed { return output.NewFeed(c.state, c.changes) }
 

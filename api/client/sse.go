@@ -9,7 +9,7 @@ import (
 )
 
 // maxEvent bounds a line of a stream of events, in bytes.
-const maxEvent = 1 << 20
+const maxEvent = 8 << 20
 
 // sent is one server-sent event. Without data it only says where the stream is.
 type sent struct {

@@ -106,6 +106,9 @@ func (k *schemas) responses(method, path string, rt route) object {
 		status:    object{"description": "done", "content": k.content(rt.gives)},
 		"default": object{"description": "an error", "content": object{"application/problem+json": object{"schema": k.of(reflect.TypeFor[api.Problem]())}}},
 	}
+	if path == "search" {
+		out[status].(object)["content"].(object)[string(anyEvents)] = object{}
+	}
 	if strings.HasSuffix(path, "/output") {
 		out[status] = object{"description": "done", "content": object{"application/json": object{"schema": k.of(reflect.TypeOf(rt.gives))},
 			string(anyBytes): object{}, string(anyEvents): object{}}}

@@ -141,6 +141,9 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 				if strings.HasSuffix(path, "/events") {
 					target += "?since=0&follow=false"
 				}
+				if strings.HasSuffix(path, "/search") {
+					target += "?q=space"
+				}
 				kind := "application/json"
 				if _, is := op.RequestBody.Content["application/octet-stream"]; is {
 					kind = "application/octet-stream"

@@ -18,7 +18,7 @@ import (
 // tableOf says in which table of docs/api.md the resources that begin with a word stand.
 var tableOf = map[string]string{
 	"jobs": "jobs", "skips": "jobs", "schedule": "jobs",
-	"runs": "runs", "exec": "runs", "resources": "runs",
+	"runs": "runs", "exec": "runs", "search": "runs", "messages": "runs", "resources": "runs",
 	"maintenance": "maintenance", "coverage": "maintenance",
 	"status": "cluster", "version": "cluster", "openapi.json": "cluster", "cluster": "cluster", "config": "cluster", "snapshot": "cluster",
 	"machines": "access", "targets": "access", "doctor": "access", "events": "access", "auth": "access", "tokens": "access", "notifications": "access",

@@ -41,6 +41,10 @@ func (s *Server) routes() map[string]route {
 		"GET resources": waiting((*call).listResources, paged()...).says("Show who holds places of the resources, and who waits for them", api.Page[api.ResourceUse]{}),
 		"GET machines":  reading((*call).listFleet, paged()...).says("List the machines that are known", api.Page[api.FleetMachine]{}),
 
+		// Output of many runs.
+		"GET search":   following((*call).search, searchParams("lines", "format")...).says("Find the runs whose output matches, newest first", api.Found{}),
+		"GET messages": following((*call).getMessages, searchParams()...).says("Group matching lines, or the last lines of failed machines, by message", api.Messages{}),
+
 		// What pages are made of.
 		"GET overview":             summed(func(c *call, sc *summary.Scene) (any, error) { return sc.Overview(c.r.Context(), c.params["group"]) }, "group").says("Sum up how things are", api.Overview{}),
 		"GET summaries/jobs":       waiting((*call).getJobSummaries, paged("q", "state", "group")...).says("Sum up how jobs have been doing", api.JobList{}),
@@ -151,6 +155,9 @@ var parameters = map[string]struct {
 	"n":           {0, "how many"},
 	"all":         {false, "also what has ended or is to come"},
 	"q":           {"", "only what has this text"},
+	"regexp":      {false, "q is a regular expression (RE2)"},
+	"ignore_case": {false, "ignore upper and lower case in q"},
+	"lines":       {0, "how many matching lines to give of each run: 10 unless given, at most 1000"},
 	"format":      {"", "json, raw or sse"},
 	"offset":      {0, "in bytes"},
 	"tail":        {0, "only the last lines, so many"},

@@ -6,6 +6,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/grep"
 )
 
 // View is what the API reads of the replicated record: one immutable state of it.
@@ -57,6 +58,8 @@ type Node interface {
 	Read(ctx context.Context, stale bool) (View, error)
 	// Output opens the stored output of a target.
 	Output(ctx context.Context, ref saltpeter.TargetRef) (Output, error)
+	// Scan searches all output that this node stores, and counts the files of it that are damaged.
+	Scan(ctx context.Context, s *grep.Scan) (unreadable int, err error)
 	// Events gives the change feed.
 	Events() Feed
 	// Contact tells who answers and who leads, as this node knows at once. Nothing may be decided on it.

@@ -12,6 +12,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
+	"github.com/syscollective/saltpeter/internal/grep"
 )
 
 // Bounds of what is told of a run's machines.
@@ -104,7 +105,7 @@ func (g *grouping) put(t *saltpeter.Target) *api.MachineGroup {
 		key.end, key.read = end.sum, read
 		g.unread += btoi(!read)
 		if t.Text != "" && t.State.Final() { // why it ended tells machines apart, too
-			key.end = saltpeter.DigestOf(append(end.sum[:], strings.ReplaceAll(t.Text, t.Machine, "\x00")...))
+			key.end = saltpeter.DigestOf(grep.Message(end.sum[:], t.Text, t.Machine))
 		}
 	}
 	m := g.groups[key]
@@ -138,19 +139,19 @@ func count(m *api.MachineGroup, t *saltpeter.Target) {
 // sorted gives the groups: those that went wrong, those that run, those that wait, those that are ok; the largest first.
 func (g *grouping) sorted() []api.MachineGroup {
 	slices.SortStableFunc(g.order, func(a, b groupKey) int {
-		return cmp.Or(cmp.Compare(rank(a.state), rank(b.state)), cmp.Compare(a.state, b.state), cmp.Compare(a.code, b.code),
-			cmp.Compare(g.groups[b].Count, g.groups[a].Count))
+		return cmp.Or(cmp.Compare(rank(a.state), rank(b.state)), cmp.Compare(g.groups[b].Count, g.groups[a].Count),
+			cmp.Compare(a.state, b.state), cmp.Compare(a.code, b.code))
 	})
 	out := []api.MachineGroup{}
-	saying := map[groupKey]int{}
+	saying := map[groupKey][]int{} // the places in out of the groups with one state and code
 	for _, key := range g.order {
 		m, kind := g.groups[key], key
 		kind.end, kind.read = saltpeter.Digest{}, false
-		if saying[kind]++; saying[kind] <= maxSaying {
-			out = append(out, *m)
+		if len(saying[kind]) < maxSaying {
+			saying[kind], out = append(saying[kind], len(out)), append(out, *m)
 			continue
 		}
-		join(&out[len(out)-1], m)
+		join(&out[saying[kind][maxSaying-1]], m)
 	}
 	return out
 }

@@ -1,6 +1,7 @@
 package summary
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -12,6 +13,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
+	"github.com/syscollective/saltpeter/internal/grep"
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
@@ -19,6 +21,7 @@ import (
 const (
 	tailBytes  = 4 << 10 // of an output are looked at for its last line
 	maxLine    = 300     // bytes of a line that is shown
+	sameLines  = 10      // last lines that tell failed machines apart
 	maxHeard   = 50_000  // outputs whose last line is remembered
 	listenTime = 150 * time.Millisecond
 )
@@ -64,7 +67,7 @@ func (l *listener) end(t *saltpeter.Target) (ending, bool) {
 	if t.Stored == 0 {
 		return ending{}, true
 	}
-	key := endingKey{t.Ref, t.Stored}
+	key := endingKey{t.Ref, t.Stored, t.State == saltpeter.OK}
 	if e, ok := l.m.lines.get(key); ok {
 		return e, true
 	}
@@ -97,21 +100,32 @@ func (l *listener) tail(ctx context.Context, t *saltpeter.Target) ([]byte, error
 
 // ending is how an output ends.
 type ending struct {
-	sum  saltpeter.Digest // of its last bytes, the machine's own name left out
+	sum  saltpeter.Digest // equal for machines that printed the same
 	line string
 }
 
 type endingKey struct {
 	ref    saltpeter.TargetRef
 	stored uint64
+	ok     bool
 }
 
+// endingOf ignores numbers, ids and times, except where the machine succeeded: there a number, such as a version, may be the result.
 func endingOf(tail []byte, t *saltpeter.Target) ending {
 	text := string(tail)
 	if t.Stored > tailBytes { // it begins within a line
 		_, text, _ = strings.Cut(text, "\n")
 	}
-	return ending{sum: saltpeter.DigestOf([]byte(strings.ReplaceAll(text, t.Machine, "\x00"))), line: lastLine(string(tail))}
+	var same []byte
+	if t.State == saltpeter.OK {
+		same = []byte(strings.ReplaceAll(text, t.Machine, "\x00"))
+	} else {
+		lines := strings.Split(strings.TrimSpace(cmp.Or(text, string(tail))), "\n")
+		for _, line := range lines[max(len(lines)-sameLines, 0):] {
+			same = append(grep.Message(same, line, t.Machine), '\n')
+		}
+	}
+	return ending{sum: saltpeter.DigestOf(same), line: lastLine(string(tail))}
 }
 
 // lastLine gives the last line with something in it, as text without control characters.

@@ -30,6 +30,8 @@ type Maker struct {
 	index *index.Index
 	plans plans
 	lines lines
+
+	searches searches
 }
 
 // New starts nothing.
@@ -37,7 +39,7 @@ func New(cfg Config) *Maker {
 	if cfg.Show == nil {
 		cfg.Show = saltpeter.Problem.String
 	}
-	return &Maker{Config: cfg, index: index.New(cfg.Touched, func(ctx context.Context) (index.View, error) { return cfg.Node.Read(ctx, true) })}
+	return &Maker{Config: cfg, searches: newSearches(), index: index.New(cfg.Touched, func(ctx context.Context) (index.View, error) { return cfg.Node.Read(ctx, true) })}
 }
 
 // Keep keeps what summaries are made of up to date until ctx ends. Touched has to be set.

@@ -26,7 +26,13 @@ type Store struct {
 
 // NewStore gives one that is closed with the test. Changed, if not nil, is told of what applies change.
 func NewStore(t testing.TB, changed func(fsm.Change)) *Store {
-	m := &Store{t: t, Store: fsm.New(fsm.Options{FS: outlog.NewLossy(1), Dir: "/d", Changed: changed})}
+	return NewStoreWith(t, fsm.Options{Changed: changed})
+}
+
+// NewStoreWith is NewStore with other options. Its files are in memory.
+func NewStoreWith(t testing.TB, opts fsm.Options) *Store {
+	opts.FS, opts.Dir = outlog.NewLossy(1), "/d"
+	m := &Store{t: t, Store: fsm.New(opts)}
 	t.Cleanup(func() {
 		if err := m.Close(); err != nil {
 			t.Error(err)

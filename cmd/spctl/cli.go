@@ -107,7 +107,7 @@ func (c *cli) root() *cobra.Command {
 	flags.StringVar(&c.timeout, "timeout", "", "give up after this time, as 90, 90s or 5m (30s; no limit while following)")
 	c.completeFlag(root, "output", words(formats...))
 	c.completeFlag(root, "color", words("auto", "always", "never"))
-	root.AddCommand(c.statusCommand(), c.reportCommand(), c.whyCommand(), c.machinesCommand(), c.jobsCommand(), c.startCommand(), c.execCommand(), c.runsCommand(), c.resourcesCommand(), c.logsCommand(), c.eventsCommand(), c.killCommand(),
+	root.AddCommand(c.statusCommand(), c.reportCommand(), c.whyCommand(), c.machinesCommand(), c.jobsCommand(), c.startCommand(), c.execCommand(), c.runsCommand(), c.resourcesCommand(), c.logsCommand(), c.searchCommand(), c.messagesCommand(), c.eventsCommand(), c.killCommand(),
 		c.maintenanceCommand(), c.notifyCommand(), c.doctorCommand(), c.clusterCommand(), c.snapshotCommand(), c.tokenCommand(), c.whoamiCommand(), c.keygenCommand(), c.configCommand(), c.importCommand(), c.shadowCommand(), c.versionCommand())
 	root.SetHelpCommand(c.helpCommand(root))
 	giveExamples(root)

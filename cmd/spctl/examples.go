@@ -28,6 +28,8 @@ var examples = map[string]string{
 	"spctl runs show":               "spctl runs show backup_1795399500",
 	"spctl runs machines":           "spctl runs machines backup_1795399500",
 	"spctl logs":                    "spctl logs backup\nspctl logs backup_1795399500 --failed\nspctl logs backup -f",
+	"spctl search":                  "spctl search 'No space left' --since 7d\nspctl search -iE 'timeout|no space' -m 'db*'",
+	"spctl messages":                "spctl messages --since 18:00\nspctl messages -i space --since 30d",
 	"spctl events":                  "spctl events -f --topics runs,skips",
 	"spctl notify":                  "spctl notify",
 	"spctl notify test":             "spctl notify test ops",

@@ -35,14 +35,14 @@ var allowed = map[string][]string{
 	"pythonapi":  {"api", "api/server", "api/summary", "internal/cronexpr", "internal/units"},
 
 	"api/index":   {},
-	"api/summary": {"api", "api/index", "internal/cronexpr", "internal/plain", "internal/suggest"},
+	"api/summary": {"api", "api/index", "internal/cronexpr", "internal/plain", "internal/suggest", "internal/grep"},
 	"api/server":  {"api", "api/index", "api/summary", "internal/cronexpr", "internal/pace", "internal/plain"},
 	"api/client":  {"api", "internal/sleep"},
-	"api/apitest": {"api", "api/summary"},
+	"api/apitest": {"api", "api/summary", "internal/grep"},
 
 	"app/peer":    {"api", "cluster", "internal/sleep"},
 	"app/commit":  {"app/peer", "cluster", "config", "fsm", "internal/buildinfo", "internal/since", "internal/sleep", "internal/uuid", "scheduler"},
-	"app/output":  {"app/commit", "app/peer", "cluster", "fsm", "internal/outlog", "internal/sleep", "internal/units", "sinks"},
+	"app/output":  {"app/commit", "app/peer", "cluster", "fsm", "internal/outlog", "internal/sleep", "internal/units", "sinks", "internal/grep"},
 	"app/health":  {"api", "app/commit", "app/peer", "cluster", "internal/buildinfo", "internal/keys", "internal/sleep", "internal/units"},
 	"app/ingest":  {"app/commit", "app/peer", "cluster", "config", "fsm", "internal/keys", "internal/pace", "internal/sleep", "internal/wire", "wsgateway"},
 	"app/member":  {"api", "app/health", "app/commit", "app/peer", "cluster", "cluster/gossip", "config", "fsm", "internal/buildinfo", "internal/keys", "internal/sleep", "internal/uuid", "internal/wholefile"},

@@ -25,7 +25,7 @@ type Scan struct {
 // Line is a line that was found.
 type Line struct {
 	Ref      saltpeter.TargetRef
-	AtMillis int64
+	AtMillis int64     // since the command started
 	Order    [2]uint64 // later lines of the same output compare higher
 	Text     []byte    // valid during the call only
 }

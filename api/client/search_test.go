@@ -1,0 +1,49 @@
+package client_test
+
+import (
+	"bytes"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/api/client"
+)
+
+// Every answer breaks off after its first run: the search still gives each run once.
+func TestSearchContinuesAfterABreak(t *testing.T) {
+	n := apitest.New()
+	for i := range 3 {
+		n.Print(n.AddRun("j", n.Now().Add(time.Duration(i-9)*time.Minute), "m").Num, 0, []byte("timeout\n"))
+	}
+	addrs, err := client.ParseAddrs(serve(t, n, func(h http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			whole := httptest.NewRecorder()
+			h.ServeHTTP(whole, r)
+			first, _, _ := bytes.Cut(whole.Body.Bytes(), []byte("]}\n\n"))
+			w.Write(append(first, "]}\n\n"...))
+		})
+	}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := client.New(client.Config{Addrs: addrs})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	for most, want := range map[int][]uint64{0: {3, 2, 1}, 2: {3, 2}} {
+		var got []uint64
+		end, err := c.Search(t.Context(), url.Values{"q": {"timeout"}}, most, func(r client.Answer[api.FoundRun]) error {
+			got = append(got, r.Value.Run.Num)
+			return nil
+		})
+		if err != nil || !slices.Equal(got, want) || end.Complete != (most == 0) || (end.NextCursor == "") != (most == 0) {
+			t.Errorf("at most %d: runs %v, %+v, %v", most, got, end, err)
+		}
+	}
+}

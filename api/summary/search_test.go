@@ -1,0 +1,155 @@
+package summary_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/grep"
+)
+
+func searchScene(t *testing.T, n summary.Node) *summary.Scene {
+	t.Helper()
+	v, err := n.Read(t.Context(), true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return summary.New(summary.Config{Node: n, Now: apitest.New().Now, Log: slog.New(slog.DiscardHandler)}).At(v)
+}
+
+// failingFleet has three runs, an hour apart, in each of which 40 machines fail with one of three messages.
+func failingFleet() (*apitest.Node, *saltpeter.Run) {
+	n := apitest.New()
+	n.AddJob("sync", func(*saltpeter.JobStatus) {})
+	var machines []string
+	for i := range 40 {
+		machines = append(machines, fmt.Sprintf("web-%d", i))
+	}
+	var r *saltpeter.Run
+	for hour := range 3 {
+		r = n.AddRun("sync", n.Now().Add(time.Duration(hour-3)*time.Hour), machines...)
+		for i, name := range machines {
+			text, code := fmt.Sprintf("rsync[%d]: %s lost 10.0.%d.1\n", 97*i+hour, name, i), 12
+			if i < 3 {
+				text, code = "disk full\n", 1
+			} else if i < 8 {
+				text, code = "", 2
+			}
+			n.Print(r.Num, i, []byte(text))
+			n.Finish(r.Num, i, saltpeter.Failed, code)
+		}
+	}
+	return n, r
+}
+
+func TestRunGroupsIgnoreNumbers(t *testing.T) {
+	n, r := failingFleet()
+	detail, err := searchScene(t, n).Run(t.Context(), r.ID, "")
+	var sizes []int
+	for _, g := range detail.Groups {
+		sizes = append(sizes, g.Count)
+	}
+	if err != nil || !slices.Equal(sizes, []int{32, 5, 3}) {
+		t.Errorf("groups of %v, %v", sizes, err)
+	}
+}
+
+func TestMessagesOfFailedMachines(t *testing.T) {
+	n, _ := failingFleet()
+	sc := searchScene(t, n)
+	all, err := sc.Messages(t.Context(), summary.Search{})
+	var got []string
+	for _, m := range all.Items {
+		got = append(got, fmt.Sprint(m.Pattern, "|", m.Runs, m.Machines, m.Lines, m.JobNames, m.Chart[0], m.Chart[1], m.Chart[12]))
+	}
+	want := []string{"rsync[#]: <machine> lost #|3 32 96 [sync] 1 0 1", "|3 5 15 [sync] 1 0 1", "disk full|3 3 9 [sync] 1 0 1"}
+	if err != nil || !slices.Equal(got, want) || !all.Complete || all.Machines != 40 || all.ChartStepMillis != 300_000 {
+		t.Errorf("got %q, %+v, %v", got, all.SearchEnd, err)
+	}
+	part, err := sc.Messages(t.Context(), summary.Search{Budget: 1, RunQuery: summary.RunQuery{Machines: []string{"web-1"}}})
+	if err != nil || part.Complete || part.Before != 3 || part.Runs != 1 || len(part.Items) != 1 || part.Items[0].Pattern != "disk full" {
+		t.Errorf("without time: %+v, %v", part, err)
+	}
+}
+
+// oneFile gives all output oldest first, as a single file of many small runs does. Each of so many lines is another message.
+type oneFile struct {
+	*apitest.Node
+	lines, scans int
+}
+
+func (n *oneFile) Scan(_ context.Context, s *grep.Scan) (int, error) {
+	n.scans++
+	for run := s.Lowest; run <= s.Highest; run++ {
+		for i := 0; i < n.lines && s.Wants(run); i++ {
+			s.Found(grep.Line{Ref: saltpeter.TargetRef{Run: run}, Order: [2]uint64{0, uint64(i)}, Text: fmt.Append(nil, "line ", i)})
+		}
+	}
+	s.Passed(0)
+	return 0, nil
+}
+
+func TestRunsThatDoNotFitIntoMemoryAreSearchedLater(t *testing.T) {
+	const runs = 600
+	n := &oneFile{Node: apitest.New(), lines: 60}
+	for i := range runs {
+		n.AddRun("j", n.Now().Add(time.Duration(i-runs)*time.Second), "m")
+	}
+	next := uint64(runs)
+	end, err := searchScene(t, n).StreamSearch(t.Context(), summary.Search{Text: "line", Lines: 50}, func(r *api.FoundRun, _ uint64) bool {
+		if r != nil {
+			if r.Run.Num != next || r.Matches != 60 || len(r.Lines) != 50 || r.Lines[49].Line != "line 49" {
+				t.Fatalf("want run %d, got %+v", next, r)
+			}
+			next--
+		}
+		return true
+	})
+	if err != nil || !end.Complete || next != 0 || n.scans < 2 {
+		t.Errorf("%d runs are missing after %d scans: %+v, %v", next, n.scans, end, err)
+	}
+	n.lines = 1
+	found, err := searchScene(t, n).Search(t.Context(), summary.Search{Text: "line", Limit: 2})
+	if err != nil || len(found.Items) != 2 || found.Items[0].Run.Num != runs || found.Before != runs-1 {
+		t.Errorf("with a limit: %+v, %v", found, err)
+	}
+}
+
+// Searches whose clients don't read keep nobody from searching until all places are taken, and end with their requests.
+func TestSearchesAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, _ := failingFleet()
+		sc, s := searchScene(t, n), summary.Search{Text: "disk"}
+		ctx, leave := context.WithCancel(t.Context())
+		var stalled sync.WaitGroup
+		for range 4 {
+			if _, err := sc.Search(t.Context(), s); err != nil {
+				t.Error(err)
+			}
+			stalled.Go(func() {
+				if _, err := sc.StreamSearch(ctx, s, func(*api.FoundRun, uint64) bool { <-ctx.Done(); return true }); !errors.Is(err, context.Canceled) {
+					t.Errorf("after its client left: %v", err)
+				}
+			})
+			synctest.Wait()
+		}
+		if _, err := sc.Search(t.Context(), s); saltpeter.CodeOf(err) != saltpeter.CodeTooMany {
+			t.Errorf("one too many: %v", err)
+		}
+		leave()
+		stalled.Wait()
+		if found, err := sc.Search(t.Context(), s); err != nil || len(found.Items) != 3 {
+			t.Errorf("afterwards: %+v, %v", found, err)
+		}
+	})
+}

@@ -1,0 +1,173 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/units"
+)
+
+// searchFlags are the flags that spctl search and spctl messages share.
+type searchFlags struct {
+	runFlags
+	regexp, ignoreCase bool
+	limit              int
+	cursor             string
+}
+
+func (c *cli) addSearchFlags(cmd *cobra.Command, f *searchFlags, limit string) {
+	c.addRunFlags(cmd, &f.runFlags)
+	flags := cmd.Flags()
+	flags.BoolVarP(&f.regexp, "regexp", "E", false, "TEXT is a regular expression (RE2)")
+	flags.BoolVarP(&f.ignoreCase, "ignore-case", "i", false, "ignore upper and lower case")
+	flags.IntVar(&f.limit, "limit", 20, limit)
+	flags.StringVar(&f.cursor, "cursor", "", "continue with the runs that an earlier search did not reach")
+}
+
+func (c *cli) searchQuery(f *searchFlags, text string) (url.Values, error) {
+	if f.limit < 0 {
+		return nil, usage("--limit %d is out of range", f.limit).WithHint("1 or more, or 0 for all")
+	}
+	query, err := c.runQuery(f.runFlags)
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(query, queryOf(map[string]string{
+		"q": text, "regexp": strconv.FormatBool(f.regexp), "ignore_case": strconv.FormatBool(f.ignoreCase), "cursor": f.cursor,
+	}))
+	return query, nil
+}
+
+func (c *cli) searchCommand() *cobra.Command {
+	var f searchFlags
+	var lines int
+	cmd := &cobra.Command{
+		Use:   "search TEXT",
+		Short: "Find the runs whose output contains a text, newest first",
+		Long: "Find the runs whose output contains a text, newest first, and show the matching lines as they are found. " +
+			"-o json prints one object for each run, -o name only the runs. The exit code is 3 if nothing matches.",
+		Args: exactly("TEXT"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			query, err := c.searchQuery(&f, args[0])
+			if err != nil {
+				return err
+			}
+			query.Set("lines", strconv.Itoa(lines))
+			cl, err := c.connect()
+			if err != nil {
+				return err
+			}
+			ctx, cancel := c.follow(cmd.Context())
+			defer cancel()
+			found := false
+			end, err := cl.Search(ctx, query, f.limit, func(r client.Answer[api.FoundRun]) error {
+				found = true
+				return answered(c, r, nil, c.showFound)
+			})
+			if err != nil {
+				return err
+			}
+			return c.endSearch(ctx, cl, &f, end, found, "no output matches")
+		},
+	}
+	c.addSearchFlags(cmd, &f, "how many runs; 0 for all")
+	cmd.Flags().IntVar(&lines, "lines", 10, "how many lines to show of each run, up to 1000")
+	return cmd
+}
+
+func (c *cli) showFound(r *api.FoundRun) {
+	if c.format == formatName {
+		c.stdout("%s\n", printable(r.Run.ID))
+		return
+	}
+	c.stdout("%s  %s  %s on %s\n", printable(r.Run.ID), c.paint(c.result(&r.Run).color, r.Run.State), units.Count(r.Matches, "line"), units.Count(r.Machines, "machine"))
+	for i := range r.Lines {
+		l := &r.Lines[i]
+		c.stdout("  %s  %s  %s  %s\n", c.stamp(l.Time), printable(l.Machine), outcomeOf(l), printable(l.Line))
+	}
+	if more := r.Matches - len(r.Lines); more > 0 && len(r.Lines) > 0 {
+		c.stdout("  and %d more\n", more)
+	}
+}
+
+func outcomeOf(l *api.FoundLine) string {
+	if l.State == saltpeter.Failed.String() {
+		return fmt.Sprintf("%s (%d)", l.State, l.Code)
+	}
+	return l.State
+}
+
+// endSearch says what a search has left out, and gives the exit code.
+func (c *cli) endSearch(ctx context.Context, cl *client.Client, f *searchFlags, end api.SearchEnd, found bool, none string) error {
+	if end.NextCursor != "" {
+		c.stderrUnlessQuiet("older runs were not searched; continue with --cursor %s\n", printable(end.NextCursor))
+	}
+	switch {
+	case end.Unreadable > 0:
+		return saltpeter.Errorf(saltpeter.CodeInternal, "the result is incomplete: the node could not read %s of output", units.Count(end.Unreadable, "file")).WithHint("ask another node")
+	case found:
+		return nil
+	case !end.Complete:
+		return exitError(exitTimeout)
+	case f.job != "" && !saltpeter.IsPattern(f.job) && !strings.Contains(f.job, ","):
+		if _, err := cl.Job(ctx, f.job); err != nil {
+			return missingJob(ctx, cl, f.job, err)
+		}
+	}
+	c.stderrUnlessQuiet("%s\n", none)
+	return exitError(exitNotFound)
+}
+
+func (c *cli) messagesCommand() *cobra.Command {
+	var f searchFlags
+	cmd := &cobra.Command{
+		Use:   "messages [TEXT]",
+		Short: "Group what failed machines printed last, or the lines that contain a text",
+		Long: "Group the last lines of machines that failed, or with TEXT all lines that contain it. Numbers, ids, addresses, times and " +
+			"the machine's own name are ignored. The message with the most runs is first. The exit code is 3 if there is none.",
+		Args: between(0, "TEXT"),
+		RunE: c.asking(func(ctx context.Context, cl *client.Client, args []string) error {
+			query, err := c.searchQuery(&f, optional(args, ""))
+			if err != nil {
+				return err
+			}
+			query.Set("limit", strconv.Itoa(cmp.Or(f.limit, math.MaxInt32)))
+			messages, err := cl.Messages(ctx, query)
+			if err := answered(c, messages, err, c.showMessages); err != nil {
+				return err
+			}
+			return c.endSearch(ctx, cl, &f, messages.Value.SearchEnd, len(messages.Value.Items) > 0, "no messages")
+		}),
+	}
+	c.addSearchFlags(cmd, &f, "how many messages; 0 for all")
+	return cmd
+}
+
+func (c *cli) showMessages(all *api.Messages) {
+	t := &table{head: []string{"RUNS", "MACHINES", "JOBS", "FIRST", "LAST", "EXAMPLE", "LINES", "RUN", "MACHINE"}, more: 3, name: 5}
+	for i := range all.Items {
+		m := &all.Items[i]
+		l := &m.Examples[0]
+		t.row(m.Runs, m.Machines, m.Jobs, c.clock(m.First), c.clock(m.Last), cmp.Or(l.Line, "no output, "+outcomeOf(l)), m.Lines, l.Run, l.Machine)
+	}
+	if len(t.rows) > 0 {
+		c.show(t)
+	}
+	if more := all.Messages - len(all.Items); more > 0 {
+		c.stderrUnlessQuiet("%s not shown: raise --limit\n", units.Count(more, "message"))
+	}
+	if all.Ungrouped > 0 {
+		c.stderrUnlessQuiet("%s not grouped: too many different messages, or the output was deleted\n", units.Count(all.Ungrouped, "line"))
+	}
+}
