@@ -1,6 +1,9 @@
 package saltpeter
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // LaunchSight is what a wrapper tells of itself when it says hello.
 type LaunchSight struct {
@@ -210,4 +213,14 @@ type LockRefusal struct {
 type Gap struct {
 	Offset int64  `json:"offset"` // of the first stored byte after it
 	Bytes  uint64 `json:"bytes"`  // that were left out there
+	// Dropped says that they were deleted to make room (output_total).
+	Dropped bool `json:"dropped,omitempty"`
+}
+
+// Remark gives the words that readers see in the place of the missing bytes.
+func (g Gap) Remark() string {
+	if g.Dropped {
+		return fmt.Sprintf("[%d bytes deleted to make room for newer output]", g.Bytes)
+	}
+	return fmt.Sprintf("[%d bytes left out]", g.Bytes)
 }

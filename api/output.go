@@ -25,6 +25,7 @@ type OutputPiece struct {
 type Stretch struct {
 	Text    []byte
 	LeftOut uint64
+	Remark  string // says so to readers
 }
 
 // Stretches takes output apart where bytes were left out, so that nobody reads two halves as one line. The text begins at offset from. What
@@ -32,7 +33,7 @@ type Stretch struct {
 func Stretches(text []byte, from int64, gaps []saltpeter.Gap, last bool) (list []Stretch) {
 	for _, g := range gaps {
 		if n := g.Offset - from; n >= 0 && (n < int64(len(text)) || n == int64(len(text)) && last) {
-			list = append(list, Stretch{text[:n:n], g.Bytes})
+			list = append(list, Stretch{text[:n:n], g.Bytes, g.Remark()})
 			text, from = text[n:], g.Offset
 		}
 	}
@@ -49,7 +50,7 @@ func Marked(text []byte, from int64, gaps []saltpeter.Gap, last bool) []byte {
 		if len(out) > 0 && !bytes.HasSuffix(out, []byte("\n")) || len(out) == 0 && from > 0 {
 			out = append(out, '\n')
 		}
-		out = fmt.Appendf(out, "[%d bytes left out]\n", s.LeftOut)
+		out = fmt.Appendln(out, s.Remark)
 	}
 	return out
 }

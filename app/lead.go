@@ -12,6 +12,7 @@ import (
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/app/files"
 	"github.com/syscollective/saltpeter/app/health"
+	"github.com/syscollective/saltpeter/app/output"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
 )
@@ -105,11 +106,11 @@ func (a *App) leadEpoch(ctx context.Context, rec *commit.Leadership, anew bool) 
 	return g.Wait()
 }
 
-// keepHouse proposes retention and compaction, and hears how far the others' logs reach.
+// keepHouse proposes packs, retention and compaction, and hears how far the others' logs reach.
 func (a *App) keepHouse(ctx context.Context, rec *commit.Leadership) error {
 	tick := time.NewTicker(housekeepingEvery)
 	defer tick.Stop()
-	lost, warned := a.segments.Losses(), false
+	lost, packer, warned := a.segments.Losses(), output.NewPacker(a.state, a.log), false
 	for {
 		select {
 		case <-ctx.Done():
@@ -117,7 +118,11 @@ func (a *App) keepHouse(ctx context.Context, rec *commit.Leadership) error {
 		case <-tick.C:
 		}
 		a.reports.AskAll(ctx, a.node.Members())
-		if err := errors.Join(rec.BeginNewestRules(ctx), a.retain(ctx, rec, &warned), a.compactor.Compact(ctx, rec), a.launchKeys.Name(ctx, rec), a.registrar.Forget(ctx, rec.Env()), lost.GiveUp(ctx, rec)); err != nil {
+		err := rec.BeginNewestRules(ctx)
+		if err == nil && !a.disk.Short() { // before retention, which must not judge a run that is about to shrink
+			err = packer.Pack(ctx, rec)
+		}
+		if err := errors.Join(err, a.retain(ctx, rec, &warned), a.compactor.Compact(ctx, rec), a.launchKeys.Name(ctx, rec), a.registrar.Forget(ctx, rec.Env()), lost.GiveUp(ctx, rec)); err != nil {
 			return endOfLead(ctx, err)
 		}
 	}
@@ -129,9 +134,12 @@ func (a *App) retain(ctx context.Context, rec *commit.Leadership, warned *bool) 
 	var next fsm.Retain
 	var smallest string
 	if v := a.state.View(); v.Follows(fsm.CodeRules3) {
-		next.Output, next.Feed, smallest = health.SmallestDisk(a.reports.Hosts(ctx, a.node.Members()), v.Settings())
+		next.Output, next.Feed, smallest = health.SmallestDisk(a.reports.Hosts(ctx, a.node.Members()), v.Settings(), v.OutputByDisk())
 	}
-	*warned = *warned && next.Output > 0
+	if *warned = *warned && smallest != ""; smallest != "" && !*warned && a.state.View().OutputBytes() > next.Output {
+		*warned = true
+		a.log.Warn("the oldest output is deleted before output_total is reached: a node's disk has no room for more", "node", a.roster.NameOf(smallest), "output", next.Output)
+	}
 	for {
 		v := a.state.View()
 		next.Round, next.Doubt = v.NextRetain(), len(a.clockFaults()) > 0
@@ -141,10 +149,6 @@ func (a *App) retain(ctx context.Context, rec *commit.Leadership, warned *bool) 
 		got, err := rec.Propose(ctx, cluster.Low, &next)
 		if err != nil {
 			return err
-		}
-		if got.(fsm.Retained).Early > 0 && next.Output > 0 && !*warned {
-			*warned = true
-			a.log.Warn("the oldest output is deleted before output_total is reached: a node's disk has no room for more", "node", a.roster.NameOf(smallest), "output", next.Output)
 		}
 		if !got.(fsm.Retained).More {
 			return nil

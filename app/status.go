@@ -87,7 +87,7 @@ func (a *App) tellHealth(struct{}) (health.Host, error) {
 		if u.Missing > 0 {
 			has = u.Here
 		}
-		r.OutputRoom = a.disk.OutputRoom(has + u.Retired)
+		r.OutputRoom = a.disk.OutputRoom(has+u.Retired, a.state.SnapshotSize())
 		if err := out.Damaged(); err != nil {
 			r.Damaged = err.Error()
 		}

@@ -104,7 +104,7 @@ type Timings struct {
 	Linger         time.Duration // how long a second entry waits to fill while one is in flight: 1 ms
 	Tick           time.Duration // between the watchdog's commits: 1 s
 	StallTicks     int           // ticks without a commit that end the node: 10
-	SnapshotBytes  int64         // of applied entries after which a snapshot is taken: 32 MiB
+	SnapshotBytes  int64         // of applied entries after which a snapshot is taken: 32 MiB, or half a larger snapshot
 	SnapshotEvery  time.Duration // how often Raft asks whether SnapshotLogs is reached: 2 min
 	SnapshotLogs   uint64        // entries after which a snapshot is taken: 16,384
 	TrailingLogs   uint64        // entries kept behind a snapshot: 1,000
@@ -122,7 +122,7 @@ func (t Timings) withDefaults() Timings {
 	t.Linger = cmp.Or(t.Linger, time.Millisecond)
 	t.Tick = cmp.Or(t.Tick, time.Second)
 	t.StallTicks = cmp.Or(t.StallTicks, 10)
-	t.SnapshotBytes = cmp.Or(t.SnapshotBytes, 32<<20)
+	t.SnapshotBytes = cmp.Or(t.SnapshotBytes, usualSnapshotBytes)
 	t.SnapshotEvery = cmp.Or(t.SnapshotEvery, 2*time.Minute)
 	t.SnapshotLogs = cmp.Or(t.SnapshotLogs, 16384)
 	t.TrailingLogs = cmp.Or(t.TrailingLogs, 1000)
@@ -146,3 +146,5 @@ func (c *Config) check() error {
 	need(c.Dir != "" || c.Memory != nil, "data directory")
 	return errors.Join(errs...)
 }
+
+const usualSnapshotBytes = 32 << 20

@@ -25,6 +25,11 @@ type Worker interface {
 	Worked() uint64
 }
 
+// Sized is what a state machine may offer whose snapshots can be large: the bytes of the last one.
+type Sized interface {
+	SnapshotSize() int64
+}
+
 // machine stands between Raft and the state machine: it says how far entries were applied, counts their bytes for the
 // next snapshot and keeps a halted state machine from going on.
 type machine struct {

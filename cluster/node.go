@@ -376,7 +376,11 @@ func (n *Node) snapshotLoop(ctx context.Context) {
 }
 
 func (n *Node) snapshotDue(since time.Duration) bool {
-	return n.machine.bytes.Load() >= n.cfg.Timings.SnapshotBytes || n.cfg.SnapshotDue != nil && n.cfg.SnapshotDue(since)
+	most := n.cfg.Timings.SnapshotBytes
+	if m, ok := n.machine.inner.(Sized); ok && most >= usualSnapshotBytes { // a lower limit spares a small disk
+		most = max(most, m.SnapshotSize()/2) // not a whole one: a restart replays this much
+	}
+	return n.machine.bytes.Load() >= most || n.cfg.SnapshotDue != nil && n.cfg.SnapshotDue(since)
 }
 
 // Close stops the node. It ends Run first, if it runs, then Raft, then closes transport and stores.

@@ -13,6 +13,7 @@ import (
 type effects interface {
 	appendOutput(key outlog.Key, f outlog.Frame)
 	dropOutput(run uint64)
+	dropKey(key outlog.Key)
 	compact(from, to uint64)
 	lose(feed bool, lost []outlog.SegmentInfo)
 	appendEvent(seq uint64, encoded []byte, limit int64)

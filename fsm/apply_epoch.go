@@ -192,6 +192,7 @@ func (c *Restore) apply(a *applier) any {
 // name, its nodes, the numbers of events and of what is given once. It tells how many bytes of output nobody has.
 func (a *applier) swap(fresh *state) (leftOut uint64) {
 	s := a.s
+	a.dropPackDraft()
 	old := *s
 	used := make(map[uint64]bool) // keys of output that go on
 	fresh.freeze().runs.Scan(func(r *run) bool {
@@ -199,6 +200,9 @@ func (a *applier) swap(fresh *state) (leftOut uint64) {
 		key, kept := old.restoring.keys.Get(r.Num)
 		if was, _ := old.runs.Get(r.Num); !kept && fresh.ClusterID == old.ClusterID && sameOutput(r, was) {
 			key, kept = was.OutputKey, true
+			if was.InPack != r.InPack { // the store has it in the form that it has now
+				fresh.setPacked(fresh.mutRun(r.Num), was.InPack, was.Framing)
+			}
 		}
 		if key != r.OutputKey {
 			fresh.mutRun(r.Num).OutputKey = key
@@ -232,7 +236,7 @@ func (a *applier) swap(fresh *state) (leftOut uint64) {
 	fresh.Index, fresh.ClusterID, fresh.nodes, fresh.FeedNext = old.Index, old.ClusterID, old.nodes, old.FeedNext
 	fresh.LastRun, fresh.LastLaunch = max(old.LastRun, fresh.LastRun), max(old.LastLaunch, fresh.LastLaunch)
 	fresh.Retained, fresh.RetainNext, fresh.Aged = old.Retained, "", old.Aged
-	fresh.Early, fresh.Readers = old.Early, old.Readers
+	fresh.Early, fresh.Readers, fresh.Packing = old.Early, old.Readers, old.Packing
 	fresh.use(old.Used)
 	fresh.Told, fresh.Alerts = old.Told, old.Alerts
 	fresh.tokens, fresh.LaunchKeys = old.tokens, old.LaunchKeys // a revoked token must not come back

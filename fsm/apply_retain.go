@@ -66,11 +66,22 @@ const excessPace = 60 * 1000
 // mostOutput gives how much output may stay by a round of retention.
 func (s *state) mostOutput(c *Retain) int64 {
 	most := s.revision.Settings.OutputTotal
-	if c.Output > 0 && s.follows(CodeRules3) {
-		most = min(most, c.Output)
+	if c.Output > 0 && s.follows(CodeRules3) && (c.Output < most || s.outputByDisk()) {
+		most = c.Output
 	}
 	return most
 }
+
+func (s *state) outputByDisk() bool {
+	set := &s.revision.Settings
+	return s.follows(CodeRules4) && set.OutputTotal == saltpeter.DefaultSettings().OutputTotal && !set.Sets("output_total")
+}
+
+// OutputByDisk reports whether large disks raise output_total: no file sets it.
+func (v *View) OutputByDisk() bool { return v.s.outputByDisk() }
+
+// OutputBytes gives how many bytes count against output_total.
+func (v *View) OutputBytes() int64 { return int64(v.s.output) }
 
 // RetainDue reports whether a round of retention may have something to do at an instant. A round is an entry: where nothing is beyond its
 // total, and no job has too many runs, it is due as often as the replicated state grows older by agePace.

@@ -41,30 +41,49 @@ func writeOutput(w *backup.Writer, s *state, store *outlog.Store) (err error) {
 		return outlog.ErrNotHere
 	}
 	s.runs.Scan(func(r *run) bool {
-		if !r.hasOutput() {
-			return true
-		}
-		for i := range r.size() {
-			if err = writeTarget(w, r, i, store); err != nil {
-				return false
+		if r.InPack > 0 {
+			err = writePacked(w, r, store)
+		} else if r.hasOutput() {
+			for i := uint32(0); i < r.size() && err == nil; i++ {
+				err = writeTarget(w, r, i, func(k outlog.Key, yield func(outlog.Frame) bool) error { return store.Frames(k, 0, yield) })
 			}
 		}
-		return true
+		return err == nil
 	})
 	return err
 }
 
-func writeTarget(w *backup.Writer, r *run, i uint32, store *outlog.Store) error {
+// writePacked writes a run's pack as it is, so that it is a pack after a restore too, and then what came after it.
+func writePacked(w *backup.Writer, r *run, store *outlog.Store) error {
+	if err := writeKey(w, r, outlog.PackKey(r.storedAs()), outlog.LastPart+1, store.PackedFrames); err != nil {
+		return err
+	}
+	late, err := store.LooseTargets(r.storedAs())
+	for ; len(late) > 0 && late[0] < r.size() && err == nil; late = late[1:] {
+		err = writeTarget(w, r, late[0], store.PackedFrames)
+	}
+	return err
+}
+
+// frameReader gives the frames of a key in order.
+type frameReader func(outlog.Key, func(outlog.Frame) bool) error
+
+func writeTarget(w *backup.Writer, r *run, i uint32, read frameReader) error {
 	t := r.at(i)
 	if t.Stored == 0 && t.LeftOut == 0 {
 		return nil
 	}
+	return writeKey(w, r, outlog.Key{Run: r.storedAs(), Target: i}, t.NextSeq, read)
+}
+
+// writeKey writes a key's frames below a number: the others came after the state that is written.
+func writeKey(w *backup.Writer, r *run, k outlog.Key, below uint64, read frameReader) error {
 	var failed error
-	err := store.Frames(outlog.Key{Run: r.storedAs(), Target: i}, 0, func(f outlog.Frame) bool {
-		if f.Seq >= t.NextSeq { // it came after the state that is written
+	err := read(k, func(f outlog.Frame) bool {
+		if f.Seq >= below {
 			return false
 		}
-		failed = w.Frame(backup.Frame{Run: r.Num, Target: i, Seq: f.Seq, AtMillis: f.AtMillis, Skip: f.Kind == outlog.Skip, Skipped: f.Skipped, Data: f.Data})
+		failed = w.Frame(backup.Frame{Run: r.Num, Target: k.Target, Seq: f.Seq, AtMillis: f.AtMillis, Skip: f.Kind == outlog.Skip, Skipped: f.Skipped, Data: f.Data})
 		return failed == nil
 	})
 	if failed != nil {

@@ -216,6 +216,7 @@ type noEffects struct{}
 func (noEffects) lose(bool, []outlog.SegmentInfo)       {}
 func (noEffects) appendOutput(outlog.Key, outlog.Frame) {}
 func (noEffects) dropOutput(uint64)                     {}
+func (noEffects) dropKey(outlog.Key)                    {}
 func (noEffects) compact(uint64, uint64)                {}
 func (noEffects) appendEvent(uint64, []byte, int64)     {}
 func (noEffects) trimFeed(int64)                        {}

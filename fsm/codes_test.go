@@ -69,6 +69,7 @@ func goldenCommands() []Command {
 		&Rules3{},
 		&RunCommand{Definition: []byte("{}"), Request: saltpeter.StartRequest{Job: "exec", Key: "k", Note: "n"}},
 		&Rules4{},
+		&PackOutput{Parts: []PackPart{{Run: 9, Key: 1, Takes: 70, Part: 2, Last: true, Data: []byte("p")}}},
 	}
 }
 

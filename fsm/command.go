@@ -54,6 +54,7 @@ const (
 	CodeRules3         Code = 38
 	CodeRunCommand     Code = 39
 	CodeRules4         Code = 40
+	CodePackOutput     Code = 41
 )
 
 // commandVersion is the second byte of every encoding: the version of the envelope.
@@ -124,6 +125,7 @@ var newCommand = [...]func() Command{
 	CodeRules3:         func() Command { return new(Rules3) },
 	CodeRunCommand:     func() Command { return new(RunCommand) },
 	CodeRules4:         func() Command { return new(Rules4) },
+	CodePackOutput:     func() Command { return new(PackOutput) },
 }
 
 // NewestCode is the highest code that there is.
@@ -236,8 +238,8 @@ type LiftWindow struct {
 type Retain struct {
 	Round uint64 `cbor:"1,keyasint,omitempty"`
 	Doubt bool   `cbor:"2,keyasint,omitempty"` // the proposer's clock may be wrong: nothing grows older by it
-	// Output and Feed are for how much, in bytes, the smallest disk of the nodes has room. The totals of the settings can only be lowered by them; 0 =
-	// they hold as they are.
+	// Output and Feed are for how much, in bytes, the smallest disk of the nodes has room. They lower the totals of the settings; 0 = those hold as
+	// they are. Output also raises output_total where View.OutputByDisk says so.
 	Output int64 `cbor:"3,keyasint,omitempty" since:"38,output_total by the size of the disk"`
 	Feed   int64 `cbor:"4,keyasint,omitempty" since:"38,feed_total by the size of the disk"`
 }

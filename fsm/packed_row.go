@@ -119,7 +119,10 @@ func (c *rowCoder) code(r *run) {
 	for _, n := range [...]*int{&r.BatchSize, &r.Taken, &r.Down, &r.assumed} {
 		codeNumber(c, n)
 	}
-	c.flags(&r.AllTaken, &r.Followed, &r.Mourned, &r.OutputDropped)
+	hasPack := r.InPack > 0
+	if c.flags(&r.AllTaken, &r.Followed, &r.Mourned, &r.OutputDropped, &hasPack); hasPack || r.InPack > 0 { // read, or to be written
+		codeNumber(c, &r.InPack)
+	}
 	c.counts(&r.Counts)
 	c.batches(&r.Batches, claimed)
 }

@@ -26,7 +26,7 @@ func (s *state) leaveOut(r *run) (bytes uint64) {
 		t.Stored = 0
 	}
 	before := r.takes()
-	bytes, r.stored, r.Framing = r.stored, 0, 0
+	bytes, r.stored, r.InPack, r.Framing = r.stored, 0, 0, 0
 	s.countOutput(r, before)
 	return bytes
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 	"github.com/syscollective/saltpeter/internal/outlog"
@@ -58,7 +59,7 @@ func (m *Store) Snapshot() (raft.FSMSnapshot, error) {
 		}
 	}
 	return &snapshot{
-		state: m.state.freeze(), output: m.output, feed: m.feed,
+		state: m.state.freeze(), output: m.output, feed: m.feed, size: &m.snapshotSize,
 		outputs: m.output.Manifest(), events: m.feed.Manifest(),
 	}, nil
 }
@@ -69,18 +70,29 @@ type snapshot struct {
 	feed    *outlog.Feed
 	outputs outlog.Manifest
 	events  outlog.Manifest
+	size    *atomic.Int64 // is set once it is written
 }
 
 // Persist syncs the segments, then writes the records.
 func (s *snapshot) Persist(sink raft.SnapshotSink) error {
-	if err := s.persist(sink); err != nil {
+	var size byteCount
+	if err := s.persist(io.MultiWriter(sink, &size)); err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
 	if err := sink.Close(); err != nil {
 		return fmt.Errorf("close snapshot: %w", err)
 	}
+	s.size.Store(int64(size))
 	// The snapshot is durable: what only older ones need may go.
 	return errors.Join(s.output.Release(s.outputs), s.feed.Release(s.events))
+}
+
+// byteCount counts what is written to it.
+type byteCount int64
+
+func (n *byteCount) Write(p []byte) (int, error) {
+	*n += byteCount(len(p))
+	return len(p), nil
 }
 
 func (s *snapshot) persist(w io.Writer) error {
@@ -165,11 +177,12 @@ func (w *snapshotWriter) record(kind recordKind, v any) bool {
 // just started knows more than its leader's snapshot if it replayed its log, and must not show less than before.
 func (m *Store) Restore(rc io.ReadCloser) error {
 	defer rc.Close()
-	s, h, err := readSnapshot(rc, m.View().s.runs.packing)
+	var size byteCount
+	s, h, err := readSnapshot(io.TeeReader(rc, &size), m.View().s.runs.packing)
 	if err != nil {
 		return err
 	}
-	if m.AppliedIndex() > s.Index {
+	if m.snapshotSize.Store(int64(size)); m.AppliedIndex() > s.Index {
 		return nil
 	}
 	before := m.View().Epoch()

@@ -314,7 +314,8 @@ func richWorld(t testing.TB) *world {
 	r := w.m.state.mutRun(4)
 	r.OutputKey, r.Framing, r.Down = 1, 1, 1
 	r.Attempt, r.Followed = &saltpeter.Attempt{Number: 1}, true
-	r.Command, r.OutputDropped = "c", true
+	r.Command, r.OutputDropped, r.InPack = "c", true, 1
+	w.m.state.Packing = packDraft{Key: 1, Takes: 1, Next: 1, Bytes: 1}
 	r.Parameters, r.Mourned, r.Fate, j.Ready = map[string]string{"A": "1"}, true, fateReplaced, []string{"a"}
 	r.Key, r.Note, r.Parent, r.Text, r.KilledBy, r.KilledMillis, r.Backs, r.Ignored = "k", "n", "p", "t", "b", 1, 1, 1
 	*r.mutAt(0) = target{machine: r.at(0).machine, sight: unique.Make(sight{"b", "h", "v"}), nonce: &saltpeter.Nonce{1}, progress: progress{

@@ -76,6 +76,7 @@ type header struct {
 	Readers    []saltpeter.Reader       `cbor:"29,keyasint,omitempty"` // of the events, by name
 	Told       []saltpeter.Event        `cbor:"30,keyasint,omitempty"` // the last alerts, newest last; views share it, so it only grows or is cut
 	Alerts     []saltpeter.Alert        `cbor:"31,keyasint,omitempty"` // about the cluster
+	Packing    packDraft                `cbor:"32,keyasint,omitzero"`
 }
 
 type definition struct {
@@ -142,10 +143,11 @@ type run struct {
 	Taken     int    `cbor:"26,keyasint,omitempty"` // targets that were to be launched when the list was complete
 	AllTaken  bool   `cbor:"27,keyasint,omitempty"` // nothing that matched was left out
 	OutputKey uint64 `cbor:"32,keyasint,omitempty"` // the run number under which the output lies in the store; 0 = Num
-	Framing   uint64 `cbor:"37,keyasint,omitempty"` // bytes that the store needs for the pieces of output beside them, since Rules2
+	Framing   uint64 `cbor:"37,keyasint,omitempty"` // bytes that the store needs for the pieces of output beside them, since Rules2; with its pack
 	Down      int    `cbor:"39,keyasint,omitempty"` // machines that were known to be unreachable before the first launch
 	Fate      fate   `cbor:"41,keyasint,omitempty"`
 	Mourned   bool   `cbor:"42,keyasint,omitempty"` // the jobs that come after its failure were started for it
+	InPack    uint64 `cbor:"47,keyasint,omitempty"` // stored bytes that are in its pack; 0 = it has none
 
 	pages  []*page
 	packed *packedTargets // in the place of pages, once it is settled
@@ -159,7 +161,7 @@ type run struct {
 }
 
 // takes gives the bytes that the run's output takes in the store.
-func (r *run) takes() uint64 { return r.stored + r.Framing }
+func (r *run) takes() uint64 { return r.stored - r.InPack + r.Framing }
 
 type page struct {
 	gen     uint64

@@ -22,8 +22,10 @@ func (w *random) step() {
 		w.drive()
 	case n < 50:
 		w.ask()
-	case n < 72:
+	case n < 69:
 		w.report()
+	case n < 72:
+		w.packOutput()
 	case n < 78:
 		w.silence()
 	case n < 81:
@@ -403,6 +405,28 @@ func (w *random) rare() {
 	}
 }
 
+// packOutput packs the runs that can be packed, in small parts, between which other steps may come.
+func (w *random) packOutput() {
+	m := w.direct.m
+	if !m.View().Follows(CodeRules4) {
+		return
+	}
+	nums, _ := m.View().ToPack(0, 0, math.MaxInt)
+	w.do(&PackOutput{})
+	for _, num := range nums {
+		whole, _, err := m.PackParts(num)
+		if err != nil {
+			w.t.Fatalf("pack run %d: %v", num, err)
+		}
+		for _, part := range cutParts(whole, 10+w.intn(30, "part")) {
+			if w.chance(20, "between") {
+				pick(w, "step", w.report, w.retain, w.snapshots, w.passTime)()
+			}
+			w.do(&PackOutput{Parts: []PackPart{part}})
+		}
+	}
+}
+
 func (w *random) save() {
 	w.saved, w.savedTaken = saveParts(w.t, w.direct.m, true), maps.Clone(w.taken)
 }
@@ -437,7 +461,7 @@ func (w *random) hostile() Command {
 		return &Retain{Round: math.MaxUint64}
 	case CodeClaimRuns:
 		c = &ClaimRuns{Claims: []saltpeter.Claim{{Job: "a", Tick: math.MaxInt64, Last: math.MinInt64, Count: math.MaxUint64}}}
-	case CodePullMarks, CodeStartRun, CodeReport, CodePutDefinitions, CodeCompactOutput:
+	case CodePullMarks, CodeStartRun, CodeReport, CodePutDefinitions, CodeCompactOutput, CodePackOutput:
 		return c
 	}
 	w.fill(reflect.ValueOf(c).Elem(), 0)

@@ -41,7 +41,8 @@ type Store struct {
 	halted error
 	haltCh chan struct{}
 
-	worked atomic.Uint64
+	worked       atomic.Uint64
+	snapshotSize atomic.Int64
 
 	output *outlog.Store // opened by the first Apply or Restore: a snapshot's manifest says what is valid
 	feed   *outlog.Feed
@@ -179,6 +180,9 @@ func (m *Store) AppliedIndex() uint64 {
 // million runs (BenchmarkRestoreMillionTargets).
 func (m *Store) Worked() uint64 { return m.worked.Load() }
 
+// SnapshotSize gives the bytes of the snapshot that was written or read last, 0 before the first.
+func (m *Store) SnapshotSize() int64 { return m.snapshotSize.Load() }
+
 // Output gives the store of output for reading; nil before the first entry.
 func (m *Store) Output() *outlog.Store {
 	m.mu.RLock()
@@ -207,6 +211,7 @@ func (f *files) working()       { f.worked.Add(1) }
 
 func (f *files) appendOutput(k outlog.Key, fr outlog.Frame) { f.check(f.output.Append(k, fr)) }
 func (f *files) dropOutput(run uint64)                      { f.check(f.output.DropRun(run)) }
+func (f *files) dropKey(k outlog.Key)                       { f.check(f.output.Drop(k)) }
 func (f *files) compact(from, to uint64)                    { f.check(f.output.Compact(from, to)) }
 func (f *files) lose(feed bool, lost []outlog.SegmentInfo) {
 	if feed {

@@ -39,6 +39,9 @@ func (r *Renderer) output(ctx context.Context, w io.Writer, e *saltpeter.Event) 
 	r.w, r.ref, r.stopped, r.failed = w, e.Ref, ctx.Err, nil
 	r.cr.reset()
 	gaps, err := r.outputs.Gaps(e.Ref)
+	if len(gaps) > 0 && gaps[0].Dropped && e.LeftOut < gaps[0].Bytes { // since the event
+		return true, r.put([]byte(saltpeter.Gap{Bytes: e.Stored + e.LeftOut, Dropped: true}.Remark()))
+	}
 	gaps = until(gaps, e.LeftOut)
 	if err == nil {
 		err = r.read(gaps, int64(e.Stored))
@@ -88,7 +91,7 @@ func (r *Renderer) read(gaps []saltpeter.Gap, stored int64) error {
 			err = r.cr.end()
 		}
 		if err == nil {
-			err = r.put(fmt.Appendf(nil, "\n[%d bytes left out]\n", g.Bytes))
+			err = r.put(fmt.Appendf(nil, "\n%s\n", g.Remark()))
 		}
 		if err != nil {
 			return err

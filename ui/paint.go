@@ -79,7 +79,7 @@ func (p *painter) output(b *bytes.Buffer, text []byte, from int64, gaps []saltpe
 			return taken // the gap before it is shown with what follows
 		}
 		if i > 0 {
-			fmt.Fprintf(b, "<span class=\"dim\">[%d bytes left out]</span>\n", list[i-1].LeftOut)
+			fmt.Fprintf(b, "<span class=\"dim\">%s</span>\n", list[i-1].Remark)
 		}
 		b.Write(painted.Bytes())
 		if before := from > 0 || i > 0; !end && (len(s.Text) == 0 && before || len(s.Text) > 0 && s.Text[len(s.Text)-1] != '\n') {

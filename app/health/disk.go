@@ -102,21 +102,37 @@ func spareOf(all uint64) uint64 { return floorOf(all) + min(outputFloor, all/8) 
 const leastOutput = 16 << 20
 
 // OutputRoom gives for how much output the disk has room, in bytes. Has is what output takes of it now, without what is given back anyway.
-func (g *DiskGuard) OutputRoom(has int64) uint64 {
+// Room for the next snapshot is kept free: it is written beside the older ones.
+func (g *DiskGuard) OutputRoom(has, snapshot int64) uint64 {
 	free, all := g.Free()
 	if all == 0 {
 		return 0
 	}
-	room := free + uint64(has) //nolint:gosec // never negative
-	return max(room-min(room, spareOf(all)), leastOutput)
+	room := free + uint64(has)                                             //nolint:gosec // never negative
+	return max(room-min(room, spareOf(all)+uint64(snapshot)), leastOutput) //nolint:gosec // as above
 }
 
-// SmallestDisk gives to what the disks of the nodes lower output_total and feed_total, 0 where they don't, and whose disk lowers the first most.
-func SmallestDisk(hosts map[string]Host, set *saltpeter.Settings) (output, feed int64, node string) {
+// Where no file sets output_total, it rises to a tenth of the smallest disk. mostOutput bounds that, because the memory of the store's
+// index and the time of a search grow with it.
+const (
+	outputShare = 10
+	mostOutput  = 8 << 30
+)
+
+// SmallestDisk gives what the disks of the nodes make of output_total and feed_total, 0 where they change nothing, and the node whose lack of
+// room lowers the first most, if any. Large disks raise output_total only if raise is set.
+func SmallestDisk(hosts map[string]Host, set *saltpeter.Settings, raise bool) (output, feed int64, node string) {
 	most, events := uint64(set.OutputTotal), uint64(set.FeedTotal) //nolint:gosec // never negative
+	share := uint64(mostOutput)                                    // if nobody answers, nothing that was kept so far is deleted for it
+	for _, h := range hosts {
+		share = min(share, h.DiskAll/outputShare)
+	}
+	if raise && share > most {
+		most, output = share, int64(share) //nolint:gosec // bounded
+	}
 	for id, h := range hosts {
 		if h.OutputRoom > 0 && h.OutputRoom < most {
-			most, output, node = h.OutputRoom, int64(h.OutputRoom), id //nolint:gosec // less than a setting
+			most, output, node = h.OutputRoom, int64(h.OutputRoom), id //nolint:gosec // less than it was
 		}
 		if share := max(h.DiskAll/16, leastFeed); h.DiskAll > 0 && share < events {
 			events, feed = share, int64(share) //nolint:gosec // as above

@@ -63,13 +63,38 @@ func TestShortDisk(t *testing.T) {
 	})
 }
 
+func TestLargeDisksRaiseOutputTotal(t *testing.T) {
+	const mib, gib = 1 << 20, 1 << 30
+	set := saltpeter.DefaultSettings()
+	host := func(free, all uint64) Host {
+		g := NewDiskGuard("/nowhere", func() (uint64, uint64) { return free, all }, slog.New(slog.DiscardHandler))
+		return Host{DiskFree: free, DiskAll: all, OutputRoom: g.OutputRoom(0, 100*mib)}
+	}
+	for name, c := range map[string]struct {
+		hosts  map[string]Host
+		output int64 // 0 = as the settings say
+		node   string
+	}{
+		"very large":          {map[string]Host{"a": host(900*gib, 1024*gib)}, 8 * gib, ""},
+		"the smallest counts": {map[string]Host{"a": host(900*gib, 1024*gib), "b": host(45*gib, 50*gib)}, 5 * gib, ""},
+		"not large":           {map[string]Host{"a": host(9*gib, 10*gib)}, 0, ""},
+		"large, and filled":   {map[string]Host{"a": host(4*gib, 1024*gib)}, 4*gib - 512*mib - 100*mib, "a"},
+		"of unknown size":     {map[string]Host{"a": host(900*gib, 1024*gib), "b": host(0, 0)}, 0, ""},
+		"nobody answers":      {nil, 8 * gib, ""},
+	} {
+		if output, _, node := SmallestDisk(c.hosts, &set, true); output != c.output || node != c.node {
+			t.Errorf("%s: %d MiB of output, by %q", name, output/mib, node)
+		}
+	}
+}
+
 // What the smallest disk has room for holds for all nodes; a large one lowers nothing, also if others fill most of it.
 func TestSmallestDisk(t *testing.T) {
 	const mib, gib = 1 << 20, 1 << 30
 	set := saltpeter.DefaultSettings() // 2 GiB of output, 256 MiB of events
 	host := func(free, all uint64, has int64) Host {
 		g := NewDiskGuard("/nowhere", func() (uint64, uint64) { return free, all }, slog.New(slog.DiscardHandler))
-		return Host{DiskFree: free, DiskAll: all, OutputRoom: g.OutputRoom(has)}
+		return Host{DiskFree: free, DiskAll: all, OutputRoom: g.OutputRoom(has, 0)}
 	}
 	for name, c := range map[string]struct {
 		hosts        map[string]Host
@@ -85,7 +110,7 @@ func TestSmallestDisk(t *testing.T) {
 		"full of other data": {map[string]Host{"b": host(0, 500*mib, mib)}, 16, 32, "b"},
 		"nobody answers":     {nil, 0, 0, ""},
 	} {
-		output, feed, node := SmallestDisk(c.hosts, &set)
+		output, feed, node := SmallestDisk(c.hosts, &set, false)
 		if output/mib != c.output || feed/mib != c.feed || node != c.node {
 			t.Errorf("%s: %d MiB of output, %d MiB of events, by %q", name, output/mib, feed/mib, node)
 		}

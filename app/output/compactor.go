@@ -15,8 +15,9 @@ import (
 const (
 	// mostRetired is how many bytes may wait for a snapshot while more is compacted, which takes up to half of that anew.
 	mostRetired = 256 << 20
-	// releaseAfter is how long fewer bytes wait: a snapshot writes the whole replicated state.
-	releaseAfter = time.Minute
+	// A snapshot writes the whole replicated state. So fewer bytes wait for releaseAfter, and fewer than a snapshot has for releaseFewAfter.
+	releaseAfter    = time.Minute
+	releaseFewAfter = time.Hour
 	// compactFor is how long, of the five seconds between two rounds, compaction goes on in each round of housekeeping. Then a node that fetches segments has time to get what has
 	// become of them.
 	compactFor = 5 * time.Second / 2
@@ -70,6 +71,9 @@ func (c Compactor) retired() (bytes int64) {
 
 // SnapshotDue says whether a snapshot is worth its while for the files that it lets go.
 func (c Compactor) SnapshotDue(since time.Duration) bool {
-	retired := c.retired()
-	return retired >= mostRetired || retired > 0 && (since >= releaseAfter || c.short())
+	return worthASnapshot(c.retired(), c.state.SnapshotSize(), since, c.short())
+}
+
+func worthASnapshot(retired, snapshot int64, since time.Duration, short bool) bool {
+	return retired >= mostRetired || retired > 0 && (short || since >= releaseFewAfter || since >= releaseAfter && retired >= snapshot)
 }

@@ -3,6 +3,7 @@ package output
 import (
 	"errors"
 	"io"
+	"slices"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/commit"
@@ -44,7 +45,7 @@ func (s Store) read(ref saltpeter.TargetRef, p []byte, off int64) (int, error) {
 }
 
 // gaps tells where bytes were left out, in order. What the replicated state counts and the store doesn't have, as after a restore
-// without output, is a gap at the end.
+// without output, is a gap at the end. What retention has dropped is one at the beginning: a lost machine may send more.
 func (s Store) gaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) {
 	v, store := s.state.View(), s.state.Output()
 	t, known := v.Target(ref)
@@ -68,6 +69,9 @@ func (s Store) gaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) {
 	if errors.Is(err, outlog.ErrNoOutput) {
 		err = nil
 	}
+	if r, _ := v.Run(ref.Run); err == nil && r.OutputDropped && left < t.LeftOut {
+		out, left = slices.Insert(out, 0, saltpeter.Gap{Bytes: t.LeftOut - left, Dropped: true}), t.LeftOut
+	}
 	if have, want := uint64(off)+left, t.Stored+t.LeftOut; err == nil && have < want {
 		out = append(out, saltpeter.Gap{Offset: off, Bytes: want - have})
 	}
@@ -87,6 +91,10 @@ func (o local) Size() int64 {
 		key, _ := o.store.key(o.ref)
 		if st, ok := store.Stat(key); ok {
 			return int64(st.Stored)
+		}
+		if _, err := store.ReadAt(key, nil, 0); errors.Is(err, outlog.ErrCorrupt) { // its pack is damaged: reading it tells the error
+			t, _ := o.store.state.View().Target(o.ref)
+			return int64(t.Stored)
 		}
 	}
 	return 0

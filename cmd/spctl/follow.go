@@ -384,7 +384,7 @@ func (l *lines) piece(raw json.RawMessage, follow bool) error {
 			return err
 		}
 		if s.LeftOut > 0 {
-			if err := l.remark(fmt.Sprintf("[%d bytes left out]", s.LeftOut)); err != nil {
+			if err := l.remark(s.Remark); err != nil {
 				return err
 			}
 		}

@@ -67,7 +67,7 @@ var commands = map[string]provocation{
 	"EndRun": byItself, "StartRun": byItself, "Kill": byItself, "Retain": byDeath, "RefuseLock": byItself, "RetryRuns": byItself, "RunCommand": byItself,
 	"SetWindow": byWindow, "LiftWindow": byWindow,
 	"PutDefinitions": byEdit, "ApplyConfig": byEdit, "SetNode": byEdit,
-	"InitCluster": byStart, "EndTargets": bySilence, "CompactOutput": byDeath, "PullMarks": byClock,
+	"InitCluster": byStart, "EndTargets": bySilence, "CompactOutput": byDeath, "PackOutput": byItself, "PullMarks": byClock,
 	"PutToken": byToken, "RevokeToken": byToken, "SetLaunchKey": byKeys,
 	"RestorePart": byRestore, "Restore": byRestore, "BeginEpoch": byRecovery,
 	"ForgetNode": byRemoval, "LoseSegments": byLoss,

@@ -162,3 +162,16 @@ func BenchmarkManifest(b *testing.B) {
 		s.Manifest()
 	}
 }
+
+// BenchmarkSearchSmallRuns searches runs on one machine, each with a line of output.
+func BenchmarkSearchSmallRuns(b *testing.B) {
+	const runs, line = 200_000, "2026-12-01 02:00:00 backup of /srv/data finished\n"
+	s := open(b, OS(), b.TempDir(), Options{}, nil)
+	for run := range uint64(runs) {
+		must(b, s.Append(Key{Run: run}, Frame{Kind: Data, Seq: 1, Data: []byte(line)}))
+	}
+	for b.Loop() {
+		linesOf(b, s, containing("timeout"), func() {})
+	}
+	b.ReportMetric(float64(b.Elapsed())/float64(b.N)/runs, "ns/run")
+}

@@ -200,14 +200,13 @@ func (s *Store) swapLocked(src []*segment, out *segment, moves map[Key]*move) {
 		delete(s.index.live, uint32(g.No))
 	}
 	s.index.live[uint32(out.No)] = out.data
-	for _, m := range moves {
-		s.index.replace(m.e, uint32(out.No), uint32(out.Last), m.exts)
+	for k, m := range moves {
+		s.index.replace(k, uint32(out.No), uint32(out.Last), m.exts)
 	}
 }
 
 // move is what becomes of a key's extents in the segments that are rewritten.
 type move struct {
-	e    *entry
 	pos  uint64 // of the next frame
 	exts []extent
 }
@@ -272,17 +271,17 @@ func (c *compactor) ends(run uint64) bool {
 func (c *compactor) keep(r *record, seg uint32, off int64) bool {
 	m := c.moves[r.key]
 	if m == nil {
-		e := c.x.find(r.key)
-		if e == nil {
+		e, ok := c.x.find(r.key)
+		if !ok {
 			return false
 		}
 		var one [1]extent
-		exts := c.x.extents(e, one[:0])
+		exts := c.x.extents(&e, one[:0])
 		if first := exts[0]; seg < first.seg || (seg == first.seg && off < int64(first.off)) {
 			return false // a drop came after it
 		}
 		i := slices.IndexFunc(exts, func(x extent) bool { return x.seg >= seg })
-		m = &move{e: e, pos: exts[i].pos}
+		m = &move{pos: exts[i].pos}
 		c.moves[r.key] = m
 	}
 	to, at := uint32(c.out.No), max(c.out.Bytes, magicLen)

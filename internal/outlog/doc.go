@@ -18,6 +18,7 @@
 //     write the same head as the others; so it only notes that it lacks the result too.)
 //   - A drop is a frame too. It ends the life of all frames of its key that stand before it, so the index can be
 //     rebuilt from the segments alone, and a key may be used again after its drop.
+//   - The last part of a pack (pack.go) ends the frames of its run's other keys as a drop does. Reads give the same before and after.
 //   - A frame is given out only after its CRC32C was checked.
 //   - A segment's index file (.idx) is derived, checked and replaceable: without it the segment is read once, whole.
 //     It exists only for bytes that were synced before it was written.

@@ -111,11 +111,12 @@ func (s *Store) trim(limit int64) error {
 
 // trim forgets a key's extents in segments before seg.
 func (x *index) trim(k Key, seg uint32) {
-	e := x.find(k)
-	if e == nil {
+	e, ok := x.find(k)
+	if !ok {
 		return
 	}
-	o := x.spill(e)
+	o := x.spill(&e)
+	x.save(&e)
 	i := slices.IndexFunc(o.extents, func(ext extent) bool { return ext.seg >= seg })
 	if i < 0 {
 		i = len(o.extents)

@@ -1,5 +1,7 @@
 package outlog
 
+import "slices"
+
 // extent says where frames of one key lie in a segment: from off on, own bytes in all. Frames of other keys may lie between them.
 type extent struct {
 	pos    uint64 // of the first frame's data in the key's stream of data bytes
@@ -31,7 +33,7 @@ func (e extent) takes(seg uint32, off int64, n int) bool {
 	return e.seg == seg && (sum <= sparse || (int64(e.off)+int64(e.own()) == off && sum <= dense))
 }
 
-// entry is what the index knows of a key: 48 bytes, for there are a million.
+// entry is what the index knows of a key: 48 bytes, or a brief.
 type entry struct {
 	run, lastSeq, stored uint64
 	target               uint32
@@ -50,9 +52,10 @@ func (e *entry) key() Key { return Key{Run: e.run, Target: e.target} }
 
 const entryChunk = 4096
 
-// index finds a key's extents. It is a pair of open-addressed tables over one slab, without pointers for the garbage
-// collector to follow. It also counts each segment's live bytes.
+// index finds a key's extents. A key is among the briefs, or else in a slab under a pair of open-addressed tables, without
+// pointers for the garbage collector to follow. It also counts each segment's live bytes.
 type index struct {
+	briefs   briefs
 	slab     [][]entry
 	used     uint32 // entries ever taken from the slab
 	free     []uint32
@@ -64,12 +67,12 @@ type index struct {
 }
 
 func newIndex() *index {
-	return &index{live: make(map[uint32]int64)}
+	return &index{briefs: briefs{pages: make(map[uint64]briefPage)}, live: make(map[uint32]int64)}
 }
 
 func (x *index) at(id uint32) *entry { return &x.slab[id/entryChunk][id%entryChunk] }
 
-func (x *index) len() int { return x.keys.n }
+func (x *index) len() int { return x.keys.n + x.briefs.n }
 
 func (x *index) keySlot(k Key) (int, bool) {
 	return x.keys.find(hashKey(k), func(id uint32) bool { return x.at(id).key() == k })
@@ -79,27 +82,45 @@ func (x *index) runSlot(run uint64) (int, bool) {
 	return x.runs.find(hashRun(run), func(id uint32) bool { return x.at(id).run == run })
 }
 
-// find gives the key's entry, nil if there is none. It is valid until the next drop.
-func (x *index) find(k Key) *entry {
+// find gives a copy of the key's entry.
+func (x *index) find(k Key) (entry, bool) {
+	if e, ok := x.briefs.get(k.Run); ok && e.target == k.Target {
+		return e, true
+	}
 	slot, ok := x.keySlot(k)
 	if !ok {
-		return nil
+		return entry{}, false
 	}
-	return x.at(x.keys.slots[slot] - 1)
+	return *x.at(x.keys.slots[slot] - 1), true
 }
 
-func (x *index) insert(k Key) *entry {
+// open gives a copy of the key's entry, or a new one, to be changed and saved. No other key may change in between.
+func (x *index) open(k Key) entry {
+	e, _ := x.find(k)
+	e.run, e.target = k.Run, k.Target
+	return e
+}
+
+// save stores an entry that open gave.
+func (x *index) save(e *entry) {
+	k := e.key()
+	if slot, ok := x.keySlot(k); ok {
+		*x.at(x.keys.slots[slot] - 1) = *e
+		return
+	}
+	if x.briefs.put(e) {
+		return
+	}
 	id := x.take()
-	e := x.at(id)
-	*e = entry{run: k.Run, target: k.Target, next: id}
+	e.next = id
+	*x.at(id) = *e
 	x.keys.insert(hashKey(k), id, func(id uint32) uint64 { return hashKey(x.at(id).key()) })
 	if slot, ok := x.runSlot(k.Run); ok {
 		first := x.at(x.runs.slots[slot] - 1)
-		e.next, first.next = first.next, id
-		return e
+		x.at(id).next, first.next = first.next, id
+		return
 	}
 	x.runs.insert(hashRun(k.Run), id, func(id uint32) uint64 { return hashRun(x.at(id).run) })
-	return e
 }
 
 func (x *index) take() uint32 {
@@ -117,6 +138,11 @@ func (x *index) take() uint32 {
 
 // drop ends one key.
 func (x *index) drop(k Key) {
+	if e, ok := x.briefs.get(k.Run); ok && e.target == k.Target {
+		x.forget(&e)
+		x.briefs.remove(k.Run)
+		return
+	}
 	slot, ok := x.keySlot(k)
 	if !ok {
 		return
@@ -144,6 +170,9 @@ func (x *index) drop(k Key) {
 
 // dropRun ends all keys of a run.
 func (x *index) dropRun(run uint64) {
+	if e, ok := x.briefs.get(run); ok {
+		x.drop(e.key())
+	}
 	slot, ok := x.runSlot(run)
 	if !ok {
 		return
@@ -163,6 +192,36 @@ func (x *index) dropRun(run uint64) {
 	}
 }
 
+// looseTargets gives the targets of a run that have keys of their own, in no order.
+func (x *index) looseTargets(run uint64) (targets []uint32) {
+	if e, ok := x.briefs.get(run); ok {
+		targets = append(targets, e.target)
+	}
+	if slot, ok := x.runSlot(run); ok {
+		first := x.runs.slots[slot] - 1
+		for id, more := first, true; more; more = id != first {
+			targets, id = append(targets, x.at(id).target), x.at(id).next
+		}
+	}
+	return slices.DeleteFunc(targets, func(t uint32) bool { return t == packTarget })
+}
+
+// endPacked ends a run's other keys if a frame completes its pack.
+func (x *index) endPacked(k Key, seq uint64) {
+	if !completesPack(k, seq) {
+		return
+	}
+	for _, target := range x.looseTargets(k.Run) {
+		x.drop(Key{k.Run, target})
+	}
+}
+
+// packed reports whether a run has a complete pack.
+func (x *index) packed(run uint64) bool {
+	e, ok := x.find(PackKey(run))
+	return ok && e.lastSeq == LastPart
+}
+
 // forget gives back what an entry that is being dropped holds.
 func (x *index) forget(e *entry) {
 	for _, ext := range x.extents(e, nil) {
@@ -180,6 +239,14 @@ func (x *index) extents(e *entry, buf []extent) []extent {
 		return x.over[e.more-1].extents
 	}
 	return append(buf[:0], newExtent(0, 0, e.seg, int64(e.off), int(e.own)))
+}
+
+func (x *index) firstExtent(e *entry) extent {
+	var one [1]extent
+	if all := x.extents(e, one[:0]); len(all) > 0 {
+		return all[0]
+	}
+	return extent{} // of a feed that was trimmed
 }
 
 func (x *index) skipped(e *entry) uint64 {
@@ -210,10 +277,9 @@ func (x *index) spill(e *entry) *overflow {
 
 // add notes a Data or Skip frame that lies at off of segment seg.
 func (x *index) add(r *record, seg uint32, off int64) {
-	e := x.find(r.key)
-	if e == nil {
-		e = x.insert(r.key)
-	}
+	x.endPacked(r.key, r.Seq)
+	e := new(x.open(r.key))
+	defer x.save(e)
 	var last extent
 	if e.more != 0 {
 		if all := x.over[e.more-1].extents; len(all) > 0 {
@@ -255,8 +321,10 @@ func (x *index) count(e *entry, seq, stored, skipped uint64) {
 	}
 }
 
-// replace puts exts in the place of e's extents in segments from..to.
-func (x *index) replace(e *entry, from, to uint32, exts []extent) {
+// replace puts exts in the place of a key's extents in segments from..to.
+func (x *index) replace(k Key, from, to uint32, exts []extent) {
+	e := new(x.open(k))
+	defer x.save(e)
 	if e.more == 0 && len(exts) == 1 {
 		e.seg, e.off, e.own = exts[0].seg, exts[0].off, uint32(exts[0].own())
 		return

@@ -33,8 +33,8 @@ func TestIndexIsLikeAMap(t *testing.T) {
 		}
 		var live int64
 		for k, n := range m {
-			e := x.find(k)
-			if e == nil || e.lastSeq != n || e.stored != n || len(x.extents(e, nil)) != int(n) {
+			e, ok := x.find(k)
+			if !ok || e.lastSeq != n || e.stored != n || len(x.extents(&e, nil)) != int(n) {
 				t.Fatalf("%v: %+v, want %d", k, e, n)
 			}
 			live += 10 * int64(n)
@@ -105,14 +105,14 @@ func TestMixedKeys(t *testing.T) {
 	}
 }
 
-func TestMillionKeysFitIn64MiB(t *testing.T) {
+func TestMillionRunsFitIn20MiB(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a second")
 	}
 	begun := time.Now()
 	mib := indexMiB()
 	t.Logf("%.1f MiB, %v", mib, time.Since(begun))
-	if mib > 64 {
+	if mib > 20 {
 		t.Errorf("%.1f MiB for a million keys", mib)
 	}
 }

@@ -20,19 +20,31 @@ type plan struct {
 	epoch uint64
 }
 
+// entryOf gives the entry of a key whose run is expected to be packed, or not to be. s.mu must be held.
+func (s *Store) entryOf(k Key, packed bool) (entry, error) {
+	if !s.complete {
+		return entry{}, ErrNotHere
+	}
+	if s.index.packed(k.Run) != packed {
+		return entry{}, errRepacked
+	}
+	e, ok := s.index.find(k)
+	if !ok {
+		return entry{}, ErrNoOutput
+	}
+	return e, nil
+}
+
 // plan copies from the index the extents of a key that pick chooses (the half-open range i, j).
-func (s *Store) plan(k Key, pick func([]extent) (i, j int)) (*plan, error) {
+func (s *Store) plan(k Key, packed bool, pick func([]extent) (i, j int)) (*plan, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if !s.complete {
-		return nil, ErrNotHere
-	}
-	e := s.index.find(k)
-	if e == nil {
-		return nil, ErrNoOutput
+	e, err := s.entryOf(k, packed)
+	if err != nil {
+		return nil, err
 	}
 	var one [1]extent
-	exts := s.index.extents(e, one[:0])
+	exts := s.index.extents(&e, one[:0])
 	i, j := pick(exts)
 	p := &plan{parts: make([]part, 0, j-i), last: e.lastSeq, size: e.stored, epoch: s.epoch}
 	var v *view
@@ -53,10 +65,8 @@ func (s *Store) moved(p *plan, v *view) bool {
 	return s.epoch != p.epoch || s.segs.same(v.info) == nil
 }
 
-// Frames gives the key's frames with numbers from fromSeq on, in order, as they are at the time of the call, until
-// yield returns false. A frame's Data is valid during yield only. Errors: ErrNoOutput, ErrNotHere, a *CorruptError, or
-// one of the disk.
-func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
+// looseFrames is Frames for the frames that are stored under the key itself.
+func (s *Store) looseFrames(k Key, packed bool, fromSeq uint64, yield func(Frame) bool) error {
 	next, stop := fromSeq, false
 	visit := func(r *record) bool {
 		if r.Seq < next {
@@ -67,7 +77,7 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 		return !stop
 	}
 	for {
-		p, err := s.plan(k, func(exts []extent) (int, int) { return bySeq(exts, next), len(exts) })
+		p, err := s.plan(k, packed, func(exts []extent) (int, int) { return bySeq(exts, next), len(exts) })
 		if err != nil {
 			return err
 		}
@@ -84,16 +94,12 @@ func bySeq(exts []extent, seq uint64) int {
 	return max(i-1, 0)
 }
 
-// ReadAt reads from the bytes of the key's Data frames as one stream, as io.ReaderAt does: it returns io.EOF with
-// fewer than len(p) bytes at the end of what is there now. Other errors are those of Frames.
-func (s *Store) ReadAt(k Key, p []byte, off int64) (int, error) {
-	if off < 0 {
-		return 0, errors.New("read output: negative offset")
-	}
+// readLoose is ReadAt for the frames that are stored under the key itself.
+func (s *Store) readLoose(k Key, packed bool, p []byte, off int64) (int, error) {
 	n := 0
 	for {
 		from, to := uint64(off)+uint64(n), uint64(off)+uint64(len(p))
-		pl, err := s.plan(k, func(exts []extent) (int, int) { return byPos(exts, from, to) })
+		pl, err := s.plan(k, packed, func(exts []extent) (int, int) { return byPos(exts, from, to) })
 		if err != nil {
 			return n, err
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"runtime"
+	"slices"
 )
 
 const (
@@ -56,8 +57,9 @@ type Searched struct {
 // Search finds lines in the output that is stored at the time of the call, from the newest segment to the oldest. Output that was dropped
 // is not found. It holds no lock while it reads. Errors: ErrNotHere while segments are missing, ErrStale if a Restore came between, and that of ctx.
 func (s *Store) Search(ctx context.Context, q *Query) (Searched, error) {
-	s.mu.RLock()
-	f := search{s: s, q: q, epoch: s.epoch, last: make(map[Key]int32), heads: make(map[Key]Line), next: make(map[Key]Line)}
+	f := &search{s: s, q: q, last: make(map[Key]int32), heads: make(map[Key]Line), next: make(map[Key]Line), packedSince: make(map[Key]extent)}
+	s.mu.Lock()
+	f.epoch, s.searches = s.epoch, append(s.searches, f)
 	if s.complete {
 		for i := len(s.segs) - 1; i >= 0; i-- {
 			if g := s.segs[i]; g.data > 0 && (q.Segment == nil || q.Segment(g.minRun, g.maxRun)) {
@@ -65,8 +67,8 @@ func (s *Store) Search(ctx context.Context, q *Query) (Searched, error) {
 			}
 		}
 	}
-	s.mu.RUnlock()
-	defer f.unpin()
+	s.mu.Unlock()
+	defer f.finish()
 	for i, v := range f.views {
 		f.pin(i + pinned)
 		err := f.segment(ctx, v)
@@ -94,18 +96,28 @@ func (s *Store) Search(ctx context.Context, q *Query) (Searched, error) {
 }
 
 // lives reports whether a frame of k in that place is alive: all are from the first live one on. At offset 0 it says whether some lie in earlier segments.
-func (s *Store) lives(k Key, seg uint64, off int64) bool {
+func (f *search) lives(k Key, seg uint64, off int64) bool {
+	s := f.s
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if !s.complete {
 		return false
 	}
-	e := s.index.find(k)
-	if e == nil {
-		return false
+	packed := k.Target != packTarget && s.index.packed(k.Run)
+	if packed && f.inPack {
+		return true
 	}
-	var one [1]extent
-	first := s.index.extents(e, one[:0])[0]
+	first, kept := f.packedSince[k]
+	if !packed || !kept {
+		e, ok := s.index.find(k)
+		if !ok {
+			return false
+		}
+		if packed { // the key goes on from its run's pack
+			e, _ = s.index.find(PackKey(k.Run))
+		}
+		first = s.index.firstExtent(&e)
+	}
 	return uint64(first.seg) < seg || uint64(first.seg) == seg && int64(first.off) <= off
 }
 
@@ -117,6 +129,13 @@ type search struct {
 	views  []*view
 	opened int // of views
 	did    Searched
+	// packedSince has the first extents of keys that were packed after the search began. It doesn't see their packs, so their loose
+	// frames still count. Store.mu guards it.
+	packedSince map[Key]extent
+
+	packKey Key // of which pack has the parts that were read so far
+	pack    []byte
+	inPack  bool // the frames come from a pack that lives
 
 	// Of the present segment. A key has a last line if one of its frames ended within one, or was not its first.
 	seg  uint64
@@ -155,10 +174,13 @@ func (f *search) pin(before int) {
 	}
 }
 
-func (f *search) unpin() {
+func (f *search) finish() {
 	for _, v := range f.views {
 		f.close(v)
 	}
+	f.s.mu.Lock()
+	defer f.s.mu.Unlock()
+	f.s.searches = slices.DeleteFunc(f.s.searches, func(other *search) bool { return other == f })
 }
 
 func (f *search) close(v *view) {
@@ -176,7 +198,7 @@ func (f *search) segment(ctx context.Context, v *view) error {
 	}
 	f.seg = v.info.No
 	clear(f.last)
-	f.list = f.list[:0]
+	f.list, f.pack = f.list[:0], f.pack[:0]
 	buf := f.s.buffer()
 	defer f.s.bufs.Put(buf)
 	scan := newScanner(v, magicLen, chunk, *buf)
@@ -197,7 +219,11 @@ func (f *search) segment(ctx context.Context, v *view) error {
 			runtime.Gosched()
 			pause = off + pauseEvery
 		}
-		if !r.isDrop() && (f.q.Run == nil || f.q.Run(r.key.Run)) {
+		switch {
+		case r.isDrop() || f.q.Run != nil && !f.q.Run(r.key.Run):
+		case r.key.Target == packTarget:
+			failed = errors.Join(failed, f.part(&r, off))
+		default:
 			f.frame(&r, off)
 		}
 	}
@@ -250,7 +276,7 @@ func (f *search) partOf(r *record, off int64) *lastLine {
 		return nil
 	}
 	p := f.add(r.key)
-	p.AtMillis, p.Place, p.head = r.AtMillis, off, f.s.lives(r.key, f.seg, 0)
+	p.AtMillis, p.Place, p.head = r.AtMillis, off, f.lives(r.key, f.seg, 0)
 	return p
 }
 
@@ -306,7 +332,7 @@ func (f *search) join() {
 	for k, head := range f.heads {
 		i, here := f.last[k]
 		switch {
-		case !here && f.s.lives(k, f.seg, 0):
+		case !here && f.lives(k, f.seg, 0):
 			f.next[k] = head
 		case !here || len(f.list[i].Text)+len(head.Text) > longLine:
 			f.look(&head)
@@ -345,7 +371,7 @@ func (f *search) look(l *Line) bool {
 }
 
 func (f *search) found(l *Line) bool {
-	alive := f.s.lives(l.Key, l.Segment, l.Place)
+	alive := f.lives(l.Key, l.Segment, l.Place)
 	if alive {
 		f.q.Found(*l)
 	}

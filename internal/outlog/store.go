@@ -53,13 +53,15 @@ type Store struct {
 	newFiles bool   // files were made since the directory was synced
 	dropped  uint64 // a Feed's records
 	failed   error
+	searches []*search // under way
 
 	bufs   sync.Pool // *[]byte, for reads
 	chains chains
+	packs  packs
 }
 
 // Append adds a frame to a key's stream. A frame whose number is not above the key's last is ignored: it is there
-// already. (While segments are missing that can't be told; the caller's own check must hold.)
+// already. (That can't be told while segments are missing, nor of frames in a pack; the caller's own check must hold.)
 func (s *Store) Append(k Key, f Frame) error {
 	switch {
 	case f.Kind == Data && f.Skipped == 0, f.Kind == Skip && len(f.Data) == 0:
@@ -81,12 +83,12 @@ func (s *Store) has(k Key, seq uint64) bool {
 	if !s.complete {
 		return false
 	}
-	e := s.index.find(k)
-	return e != nil && seq <= e.lastSeq
+	e, ok := s.index.find(k)
+	return ok && seq <= e.lastSeq
 }
 
 // Drop ends the keys' output: it can't be read any more, and its bytes are dead. Keys without output cost a few bytes
-// too, for a node that lacks segments can't tell them apart.
+// too, for a node that lacks segments can't tell them apart. What a complete pack holds ends only by DropRun.
 func (s *Store) Drop(keys ...Key) error {
 	for _, k := range keys {
 		if err := s.write(k, Frame{Kind: kindDropKey}); err != nil {
@@ -129,6 +131,11 @@ func (s *Store) put(r *record) int {
 	g.add(r)
 	if !s.complete {
 		return len(s.tail)
+	}
+	if completesPack(r.key, r.Seq) {
+		for _, f := range s.searches {
+			f.keepLoose(r.key.Run)
+		}
 	}
 	switch r.Kind {
 	case kindDropKey:
@@ -228,29 +235,6 @@ func (s *Store) fail(err error) error {
 func (s *Store) Close() error {
 	s.files.close()
 	return nil
-}
-
-// Stat is what is known of a key's output without reading it.
-type Stat struct {
-	LastSeq uint64
-	Stored  uint64 // bytes of Data frames
-	Skipped uint64 // bytes that Skip frames stand for
-	Total   uint64 // both
-}
-
-// Stat tells about a key; false if it has no output, or segments are missing here.
-func (s *Store) Stat(k Key) (Stat, bool) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	if !s.complete {
-		return Stat{}, false
-	}
-	e := s.index.find(k)
-	if e == nil {
-		return Stat{}, false
-	}
-	skipped := s.index.skipped(e)
-	return Stat{LastSeq: e.lastSeq, Stored: e.stored, Skipped: skipped, Total: e.stored + skipped}, true
 }
 
 // Usage is what a Store or Feed takes, in bytes of segment files.

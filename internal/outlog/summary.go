@@ -121,6 +121,9 @@ func (b *itemBuilder) add(r *record, off int64) {
 }
 
 func (b *itemBuilder) addData(r *record, off int64) {
+	if completesPack(r.key, r.Seq) { // it is an item of its own, and no extent of the run goes past it
+		b.runDrop[r.key.Run] = int32(len(b.items))
+	}
 	n, ok := b.last[r.key]
 	if ok && len(b.runDrop) > 0 {
 		if drop, dropped := b.runDrop[r.key.Run]; dropped && n < drop {
@@ -155,12 +158,11 @@ func (x *index) load(seg uint32, s *summary) {
 		case kindDropRun:
 			x.dropRun(it.key.Run)
 		default:
-			e := x.find(it.key)
-			if e == nil {
-				e = x.insert(it.key)
-			}
-			x.push(e, newExtent(e.stored, it.first, seg, it.off, int(it.own)))
-			x.count(e, it.last, it.stored, it.skipped)
+			x.endPacked(it.key, it.last)
+			e := x.open(it.key)
+			x.push(&e, newExtent(e.stored, it.first, seg, it.off, int(it.own)))
+			x.count(&e, it.last, it.stored, it.skipped)
+			x.save(&e)
 		}
 	}
 }

@@ -255,7 +255,7 @@ func (c *Composer) read(t *saltpeter.Target, from int64, size uint64) string {
 	gaps, _ := c.Outputs.Gaps(t.Ref)
 	for _, g := range slices.Backward(gaps) {
 		if at := g.Offset - from; at >= 0 && at <= int64(n) {
-			text = fmt.Sprintf("%s\n[%d bytes left out]\n%s", text[:at], g.Bytes, text[at:])
+			text = fmt.Sprintf("%s\n%s\n%s", text[:at], g.Remark(), text[at:])
 		}
 	}
 	return text
