@@ -235,6 +235,7 @@ type JobStatus struct {
 	Paused   *Window
 	Known    *KnownFailure // nil if nobody said that its failure is known
 	Skipped  uint64        // ticks skipped, over all reasons, since the job is known
+	Trimmed  bool          // it has as many runs or skips as are kept of one job, so its history may be shorter than that of others
 }
 
 // Where sp_wrapper lies on machines: Salt's file server brings it to the first place, a package to the second.

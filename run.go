@@ -2,6 +2,7 @@ package saltpeter
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -73,6 +74,9 @@ func (c *Counts) LeftOut() int { return int(c[InMaintenance] + c[Overlapping] + 
 // Counted counts the targets that decide about success: all with an outcome but those that were left out.
 func (c *Counts) Counted() int { return c.Total() - c.Unfinished() - c.LeftOut() }
 
+// NotAllOK reports whether a target that counts has an outcome other than ok.
+func (c *Counts) NotAllOK() bool { return c.Counted() > int(c[OK]) }
+
 // Run is one execution of a job. Snapshots have it under these numbers (fsm has more of the series).
 type Run struct {
 	Num    uint64   `cbor:"1,keyasint"` // the run's number in the cluster; never reused
@@ -136,12 +140,28 @@ type RunFilter struct {
 	Job, Machine             string
 	SinceMillis, UntilMillis int64 // claimed from then on, and before then
 	State                    func(RunState) bool
+	Jobs                     func(name string) bool
+	Group                    string
+	Causes                   []string
+	Person                   string // started or killed it
+	NotAllOK                 bool   // a machine that took part has an outcome other than ok
 }
 
 // Passes reports whether a run passes, whatever its machines are.
 func (f *RunFilter) Passes(r *Run) bool {
-	return (f.Before == 0 || r.Num < f.Before) && (f.Job == "" || r.Job == f.Job) && (f.State == nil || f.State(r.State)) &&
-		r.ClaimedMillis >= f.SinceMillis && (f.UntilMillis == 0 || r.ClaimedMillis < f.UntilMillis)
+	return (f.Before == 0 || r.Num < f.Before) && f.PassesJob(r.Job, r.Group) && f.PassesCause(r.Cause) && (f.State == nil || f.State(r.State)) &&
+		r.ClaimedMillis >= f.SinceMillis && (f.UntilMillis == 0 || r.ClaimedMillis < f.UntilMillis) &&
+		(f.Person == "" || r.Actor == f.Person || r.KilledBy == f.Person) && (!f.NotAllOK || r.Counts.NotAllOK())
+}
+
+// PassesJob reports whether runs of a job may pass.
+func (f *RunFilter) PassesJob(job, group string) bool {
+	return (f.Job == "" || job == f.Job) && (f.Group == "" || group == f.Group) && (f.Jobs == nil || f.Jobs(job))
+}
+
+// PassesCause reports whether runs with a cause may pass.
+func (f *RunFilter) PassesCause(cause string) bool {
+	return len(f.Causes) == 0 || slices.Contains(f.Causes, cause)
 }
 
 // SkipReason says why a tick has no run.

@@ -87,7 +87,7 @@ func (a *applier) startAfter(j *job, after string) {
 	def := a.s.definition(j.Digest).job
 	if reason, why := a.keptNow(j, def, nil, nil); reason != 0 {
 		now := a.env.Tick()
-		j.forgetSkips(now)
+		a.s.forgetSkips(j, now)
 		j.InRow = false // ticks of its schedule are counted apart
 		a.skip(j, saltpeter.Skip{Reason: reason, First: now, Last: now, Count: 1, Detail: why + "; due after " + cmp.Or(after, "a missed start")})
 		j.InRow = false

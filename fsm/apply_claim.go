@@ -12,10 +12,12 @@ import (
 )
 
 // Of a job's series of skips the last keepSkips are kept, and all of the last hour: a command of 1.5 s that is due each second makes 1,800
-// in it. More than maxSkips are never kept.
+// in it. More than maxSkips are never kept. Since Rules4 they are kept for history_age, up to the job's share of allSkips.
 const (
-	keepSkips = 100
-	maxSkips  = 4000
+	allSkips     = 1_000_000
+	monthOfSkips = 10_000 // the most that this share is: one series every five minutes
+	keepSkips    = 100
+	maxSkips     = 4000
 )
 
 func (c *ClaimRuns) apply(a *applier) any {
@@ -55,7 +57,7 @@ func (a *applier) claim(c *saltpeter.Claim) saltpeter.ClaimResult {
 	j := s.mutJob(c.Job)
 	before := j.Mark
 	j.Mark = last
-	j.forgetSkips(a.env.Tick())
+	a.s.forgetSkips(j, a.env.Tick())
 	def := s.definition(j.Digest).job
 	a.late[j.Name] = a.late[j.Name] || c.Cause == saltpeter.CauseMisfire
 	if reason, detail := a.whyNot(j, def, c, last); reason != 0 {
@@ -217,9 +219,22 @@ func (j *job) series() []saltpeter.Skip {
 	return append(slices.Clip(j.skips), j.lastSkip)
 }
 
+// skipsKept gives how many of a job's series of skips are kept once they are an hour old.
+func (s *state) skipsKept() int {
+	if !s.follows(CodeRules4) {
+		return keepSkips
+	}
+	return min(max(allSkips/max(len(s.revision.Jobs), 1), keepSkips), monthOfSkips)
+}
+
 // forgetSkips makes room for another series at a tick.
-func (j *job) forgetSkips(now int64) {
-	for n := len(j.skips) + 1; n >= maxSkips || n >= keepSkips && j.skips[0].Last < now-keepAlways/1000; n-- {
+func (s *state) forgetSkips(j *job, now int64) {
+	kept := s.skipsKept()
+	for n := len(j.skips) + 1; n >= keepSkips; n-- {
+		last := j.skips[0].Last
+		if n < max(maxSkips, kept) && (last >= now-keepAlways/1000 || n < kept && last >= now-s.limits.AgeMillis/1000) {
+			return
+		}
 		j.skips = j.skips[1:]
 	}
 }

@@ -138,13 +138,7 @@ func (d *retention) drop(num uint64) bool {
 // mayGo reports whether the limits by age and number may drop a run.
 func (d *retention) mayGo(r *run) bool {
 	age := d.now - r.EndedMillis
-	return age >= keepAlways && (r.assumed == 0 || age >= keepAssumed) && !d.newest(r) && !d.lives(r)
-}
-
-// newest reports whether a run is the newest success or failure of an active job, or says how that is doing: those go last.
-func (d *retention) newest(r *run) bool {
-	j, ok := d.s.jobs.Get(r.Job)
-	return ok && j.Active && (j.LastOK == r.Num || j.LastFail == r.Num || j.LastEnd == r.Num && d.s.follows(CodeRules3))
+	return age >= keepAlways && (r.assumed == 0 || age >= keepAssumed) && !d.s.keptLonger(r) && !d.lives(r)
 }
 
 // lives reports whether a run must stay whatever any limit says: it is not finished, the command of a machine that came
@@ -173,7 +167,7 @@ func (d *retention) totals() (more bool) {
 func (d *retention) total(withOutput bool, exceeded func() bool) (more bool) {
 	passes := [...]func(*run) bool{
 		d.mayGo,
-		func(r *run) bool { return !d.newest(r) && !d.lives(r) },
+		func(r *run) bool { return !d.s.keptLonger(r) && !d.lives(r) },
 		func(r *run) bool { return !d.lives(r) },
 	}
 	until := d.now - keepAlways

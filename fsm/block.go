@@ -33,12 +33,20 @@ type rowRef struct {
 	end   uint32
 	sum   uint16
 	slot  uint8 // the run's number, less the block's first
-	marks uint8 // its state, and markOutput
+	marks uint8 // its state, and the marks below
 }
 
-const markOutput = 0x80
+const (
+	markOutput = 0x80 >> iota
+	markNotAllOK
+	markKilled
+)
 
-func (ref rowRef) state() saltpeter.RunState { return saltpeter.RunState(ref.marks &^ markOutput) }
+func marksOf(r *run) uint8 {
+	return uint8(int(r.State) | markOutput*btoi(r.takes() > 0) | markNotAllOK*btoi(r.Counts.NotAllOK()) | markKilled*btoi(r.KilledBy != ""))
+}
+
+func (ref rowRef) state() saltpeter.RunState { return saltpeter.RunState(ref.marks % markKilled) }
 
 // extent is the range of some numbers.
 type extent struct{ least, most int64 }
@@ -96,7 +104,7 @@ func (m *blockMaker) take(slot, marks uint8, count int, large *packedTargets) {
 
 // takeRun is take for the row of a run that the summary doesn't have yet.
 func (m *blockMaker) takeRun(r *run, large *packedTargets) {
-	m.take(uint8(r.Num-m.first), uint8(r.State)|markOutput*uint8(btoi(r.takes() > 0)), r.Counts.Total(), large)
+	m.take(uint8(r.Num-m.first), marksOf(r), r.Counts.Total(), large)
 	m.ended = min(m.ended, r.EndedMillis)
 	m.claimed.add(r.ClaimedMillis)
 	if r.Tick != 0 {
@@ -225,7 +233,13 @@ func (b *block) eachRow(yield func(int, *row) bool) bool {
 
 // each gives the runs whose rows are wanted (nil = all), newest first, and reports whether to go on.
 func (b *block) each(wanted func(rowRef) bool, yield func(*run) bool) bool {
+	return b.eachWanted(wanted, func(i int, w *row) bool { return yield(b.decode(i, w)) })
+}
+
+// eachWanted is each without decoding.
+func (b *block) eachWanted(wanted func(rowRef) bool, yield func(int, *row) bool) bool {
 	var data []byte
+	var w row
 	for i, ref := range slices.Backward(b.rows) {
 		if !b.has(i) || wanted != nil && !wanted(ref) {
 			continue
@@ -233,8 +247,7 @@ func (b *block) each(wanted func(rowRef) bool, yield func(*run) bool) bool {
 		if data == nil {
 			data = b.item.All()
 		}
-		var w row
-		if w.split(data[b.begin(i):ref.end]); !yield(b.decode(i, &w)) {
+		if w.split(data[b.begin(i):ref.end]); !yield(i, &w) {
 			return false
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"unique"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/column"
 	"github.com/tidwall/btree"
 )
 
@@ -36,6 +37,11 @@ func (h *history) scanRows(yieldLoose func(*run) bool, yieldRow func(*block, int
 
 // descend gives the runs up to a number for reading, newest first. It leaves out the blocks and the rows that are not wanted.
 func (h *history) descend(from uint64, wantsBlock func(*block) bool, wantsRow func(rowRef) bool, yield func(*run) bool) {
+	h.sift(from, wantsBlock, wantsRow, func(*block, int, *row) bool { return true }, yield)
+}
+
+// sift is descend with one more test, on a row that is read but not decoded yet.
+func (h *history) sift(from uint64, wantsBlock func(*block) bool, wantsRow func(rowRef) bool, mayPass func(*block, int, *row) bool, yield func(*run) bool) {
 	loose := h.loose.Iter()
 	var more bool
 	switch {
@@ -57,8 +63,8 @@ func (h *history) descend(from uint64, wantsBlock func(*block) bool, wantsRow fu
 		if !looseDownTo(b.first+h.blockRuns) || !wantsBlock(b) {
 			return goOn
 		}
-		return b.each(func(ref rowRef) bool { return b.first+uint64(ref.slot) <= from && wantsRow(ref) }, func(r *run) bool {
-			goOn = looseDownTo(r.Num) && yield(r)
+		return b.eachWanted(func(ref rowRef) bool { return b.first+uint64(ref.slot) <= from && wantsRow(ref) }, func(i int, w *row) bool {
+			goOn = !mayPass(b, i, w) || looseDownTo(b.number(i)) && yield(b.decode(i, w))
 			return goOn
 		})
 	})
@@ -99,10 +105,17 @@ func (h *history) byEnd(withOutput bool, yield func(*run) bool) {
 func (h *history) among(nums []uint64, wantsBlock func(*block) bool, wantsRow func(rowRef) bool, yield func(*run) bool) {
 	var b *block
 	wanted := false
-	for _, num := range slices.Backward(nums) {
+	for at := len(nums) - 1; at >= 0; at-- {
+		num := nums[at]
 		if b == nil || b.first != h.firstOf(num) {
 			b, _ = h.blocks.Get(h.firstOf(num))
 			wanted = b != nil && wantsBlock(b)
+			if b != nil && !wanted && b.alive == int(h.blockRuns) { // none of its runs is loose
+				from := max(0, at-b.alive)
+				skipped, _ := slices.BinarySearch(nums[from:at], b.first)
+				at = from + skipped
+				continue
+			}
 		}
 		i, packed := 0, false
 		if b != nil {
@@ -144,7 +157,14 @@ func (v *View) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltp
 	wantsBlock := func(b *block) bool {
 		return b.claimed.meets(f.SinceMillis, last) && (f.Machine == "" || b.machines.mayHave(hash))
 	}
-	wantsRow := func(ref rowRef) bool { return f.State == nil || f.State(ref.state()) }
+	wantsRow := func(ref rowRef) bool {
+		return (!f.NotAllOK || ref.marks&markNotAllOK != 0) && (f.State == nil || f.State(ref.state()))
+	}
+	mayPass := func(b *block, i int, w *row) bool {
+		text := func(word int) string { return b.words[w.words[word]].text.Value() }
+		return (f.Machine == "" || w.mayHave(machine, b.words)) && f.PassesJob(text(0), text(1)) && f.PassesCause(text(4)) &&
+			(f.Person == "" || text(2) == f.Person || b.rows[i].marks&markKilled != 0)
+	}
 	take := func(r *run) bool {
 		if !f.Passes(&r.Run) {
 			return true
@@ -156,12 +176,49 @@ func (v *View) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltp
 		return !ok || yield(&r.Run, new(r.target(i)))
 	}
 	if f.Job == "" {
-		v.s.runs.descend(from, wantsBlock, wantsRow, take)
+		v.s.runs.sift(from, wantsBlock, wantsRow, mayPass, take)
 		return
 	}
 	if j, ok := v.s.jobs.Get(f.Job); ok {
 		end, found := slices.BinarySearch(j.Runs, from)
 		v.s.runs.among(j.Runs[:end+btoi(found)], wantsBlock, wantsRow, take)
+	}
+}
+
+// mayHave reports whether a machine is among the targets that stand in a row. Those of a large run are not read.
+func (w *row) mayHave(machine unique.Handle[string], words []listed) bool {
+	if len(w.targets) == 0 {
+		return w.count > 0
+	}
+	var hosts column.Column
+	hosts.Read(w.targets, w.count)
+	for i := range w.count {
+		if words[hosts.At(i)].text == machine {
+			return true
+		}
+	}
+	return false
+}
+
+// FindOutcomes gives the machines of a run that are in a wanted state. If they are few, the others are not read.
+func (v *View) FindOutcomes(num uint64, wanted func(saltpeter.TargetState) bool, take func(machine string)) {
+	r, ok := v.s.runs.Get(num)
+	if !ok {
+		return
+	}
+	var set uint64
+	for state := range r.Counts {
+		set |= uint64(btoi(wanted(saltpeter.TargetState(state)))) << state
+	}
+	if r.packed != nil {
+		c := r.packed.open()
+		c.of[colState].Find(r.packed.count, set, func(i int) { take(r.packed.words[c.hosts.At(i)].text.Value()) })
+		return
+	}
+	for i := range r.size() {
+		if t := r.at(i); set>>t.State&1 != 0 {
+			take(t.machine.Value())
+		}
 	}
 }
 

@@ -3,6 +3,7 @@ package fsm
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -25,11 +26,23 @@ func checkSameAnswers(t failer, got, plain *View) {
 	t.Helper()
 	all := plain.s.runs.all()
 	slices.Reverse(all)
-	filters := []saltpeter.RunFilter{{}, {Job: "a"}, {Machine: "m1"}, {Job: "b", Machine: "m2"}, {Machine: "nobody"},
+	filters := []saltpeter.RunFilter{{}, {Job: "a"}, {Machine: "m1"}, {Job: "b", Machine: "m2"}, {Machine: "nobody"}, {NotAllOK: true}, {Job: "a", NotAllOK: true},
+		{Causes: []string{saltpeter.CauseManual, saltpeter.CauseRetry}}, {Jobs: func(name string) bool { return name > "a" }},
 		{State: func(s saltpeter.RunState) bool { return s == saltpeter.RunFailed }}}
 	for _, r := range all {
 		filters = append(filters, saltpeter.RunFilter{Before: r.Num}, saltpeter.RunFilter{Job: r.Job, Before: r.Num + 1},
-			saltpeter.RunFilter{SinceMillis: r.ClaimedMillis}, saltpeter.RunFilter{UntilMillis: r.ClaimedMillis})
+			saltpeter.RunFilter{SinceMillis: r.ClaimedMillis}, saltpeter.RunFilter{UntilMillis: r.ClaimedMillis},
+			saltpeter.RunFilter{Group: r.Group, Person: cmp.Or(r.KilledBy, r.Actor)})
+		var notOK, want []string
+		got.FindOutcomes(r.Num, func(s saltpeter.TargetState) bool { return s != saltpeter.OK }, func(machine string) { notOK = append(notOK, machine) })
+		for i := range r.size() {
+			if target := r.target(i); target.State != saltpeter.OK {
+				want = append(want, target.Machine)
+			}
+		}
+		if !slices.Equal(notOK, want) {
+			t.Fatalf("run %d is not ok on %v, want %v", r.Num, notOK, want)
+		}
 		found, _ := got.RunByID(r.ID)
 		if found == nil || !reflect.DeepEqual(asWritten(found), asWritten(&r.Run)) {
 			t.Fatalf("run %d is %+v, want %+v", r.Num, found, r.Run)

@@ -51,7 +51,7 @@ func (d *retention) shareOutput() (more bool) {
 	}
 	for _, j := range slices.Backward(jobs) {
 		share := room / uint64(len(jobs))
-		if d.trimOutput(j.Name, share, d.newest) || d.trimOutput(j.Name, share, func(*run) bool { return false }) {
+		if d.trimOutput(j.Name, share, d.s.keptLonger) || d.trimOutput(j.Name, share, func(*run) bool { return false }) {
 			return true
 		}
 	}

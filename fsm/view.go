@@ -46,7 +46,7 @@ func (v *View) Job(name string) (saltpeter.JobStatus, bool) {
 func (v *View) status(j *job) saltpeter.JobStatus {
 	st := saltpeter.JobStatus{
 		Job: v.s.definition(j.Digest).job, Digest: j.Digest, Revision: j.Revision, Mark: j.Mark, Active: j.Going, Skipped: j.Skipped,
-		LastFail: j.LastFail, Known: j.Known,
+		LastFail: j.LastFail, Known: j.Known, Trimmed: len(j.Runs) >= v.s.limits.Runs || v.s.skipsFull(j),
 	}
 	if len(j.Runs) > 0 {
 		st.LastRun, _ = v.Run(j.Runs[len(j.Runs)-1])

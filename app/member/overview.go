@@ -150,7 +150,7 @@ func SchedulesOf(v *fsm.View, now time.Time) *api.Schedules {
 	out := &api.Schedules{Jobs: v.JobCount(), Running: v.UnfinishedCount()}
 	from := now.Unix() - 24*3600
 	v.Jobs("", func(st saltpeter.JobStatus) bool {
-		for _, s := range v.Skips(st.Job.Name) {
+		for _, s := range v.LastSkips(st.Job.Name, from, 0) {
 			if s.Reason == saltpeter.SkipMissed && s.Last >= from {
 				out.Missed += s.Count
 			}

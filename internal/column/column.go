@@ -243,6 +243,29 @@ func (c *Column) Tally(n int, take func(value uint64, times int)) {
 	}
 }
 
+// Find gives the positions of those of the column's n numbers that are in a set, in order. Bit v of the set stands for the number v.
+// If only outliers can be in the set, the other numbers are not read.
+func (c *Column) Find(n int, set uint64, take func(position int)) {
+	if c.width == 0 && set>>c.base&1 == 0 {
+		for k := 0; c.outliers != nil && k < c.outliers.count; k++ {
+			if set>>c.outliers.values.at(k)&1 != 0 {
+				take(int(c.outliers.positions.at(k)))
+			}
+		}
+		return
+	}
+	var piece [256]uint64
+	for from := 0; from < n; from += len(piece) {
+		part := piece[:min(len(piece), n-from)]
+		c.Fill(part, from)
+		for i, v := range part {
+			if set>>v&1 != 0 {
+				take(from + i)
+			}
+		}
+	}
+}
+
 // Below reports whether the column's n numbers are all below a limit. Mostly its base and its width tell.
 func (c *Column) Below(n int, limit uint64) bool {
 	below := true
