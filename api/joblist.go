@@ -19,6 +19,7 @@ type JobDetail struct {
 	Off             []DayOff         `json:"off,omitempty"`    // the next 5 days of its schedule that are excepted, within a year
 	FailingMachines []FailingMachine `json:"failing_machines"` // on which it has failed and not succeeded since, the worst first
 	Definition      string           `json:"definition"`       // as it is written in the files, in JSON
+	Trend           *Trend           `json:"trend"`
 }
 
 // JobStart is a run, or starts in a row that did not happen.

@@ -29,8 +29,6 @@ func (d *Duration) UnmarshalJSON(b []byte) error {
 // Time is an instant in Unix milliseconds. In JSON it is RFC 3339 in UTC with milliseconds; 0 is null.
 type Time int64
 
-const timeLayout = "2006-01-02T15:04:05.000Z07:00"
-
 // TimeOf gives the Time of t.
 func TimeOf(t time.Time) Time { return Time(t.UnixMilli()) }
 
@@ -42,7 +40,8 @@ func (t Time) MarshalJSON() ([]byte, error) {
 	if t == 0 {
 		return []byte("null"), nil
 	}
-	return []byte(`"` + t.Time().Format(timeLayout) + `"`), nil
+	b, ms := t.Time().AppendFormat(append(make([]byte, 0, 26), '"'), time.RFC3339), t.Time().Nanosecond()/1e6 // far faster than any other layout
+	return append(b[:len(b)-1], '.', byte('0'+ms/100), byte('0'+ms/10%10), byte('0'+ms%10), 'Z', '"'), nil
 }
 
 // UnmarshalJSON takes any RFC 3339 text, or null.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"math"
 	"net/http"
 
 	"github.com/syscollective/saltpeter"
@@ -71,7 +72,7 @@ func (s *service) stateOf(v summary.View, j *saltpeter.JobStatus) jobState {
 			return true
 		})
 	}
-	if skips := v.Skips(j.Job.Name); len(skips) > 0 {
+	if skips := v.LastSkips(j.Job.Name, math.MaxInt64, 1); len(skips) > 0 {
 		newest := skips[len(skips)-1]
 		out.Overlap = newest.Reason == saltpeter.SkipOverlap && (r == nil || newest.Last*1000 >= r.ClaimedMillis)
 	}

@@ -37,7 +37,7 @@ func (c *connection) sendTimeline(ctx context.Context, of *span) error {
 		return err
 	}
 	moments := []moment{}
-	v.Runs(0, func(r *saltpeter.Run) bool {
+	v.FindRuns(saltpeter.RunFilter{UntilMillis: max(to, 0) + 1}, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 		if r.EndedMillis != 0 && r.EndedMillis < from && r.ClaimedMillis < from-time.Hour.Milliseconds() {
 			return false
 		}

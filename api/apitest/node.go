@@ -234,6 +234,11 @@ func (n *Node) Target(num uint64, at int, f func(*saltpeter.Target)) {
 	})
 }
 
+// Edit changes any fields of a run.
+func (n *Node) Edit(num uint64, f func(*saltpeter.Run)) {
+	n.changeRun(num, func(_ *record, run *saltpeter.Run) { f(run) })
+}
+
 // End ends a run without machines.
 func (n *Node) End(num uint64, state saltpeter.RunState, text string) {
 	n.changeRun(num, func(_ *record, run *saltpeter.Run) {

@@ -131,6 +131,29 @@ func (v *snapshot) Outcomes(run uint64, yield func(uint32, string, saltpeter.Tar
 	v.TargetsOf(run, 0, func(t saltpeter.Target) bool { return yield(t.Ref.Target, t.Machine, t.State) })
 }
 
+func (v *snapshot) FindOutcomes(run uint64, wanted func(saltpeter.TargetState) bool, take func(string)) {
+	for _, t := range v.targets[run] {
+		if wanted(t.State) {
+			take(t.Machine)
+		}
+	}
+}
+
+func (v *snapshot) HistoryFrom(job string) int64 {
+	if len(v.runs) == 0 {
+		return 0
+	}
+	return v.runs[max(0, slices.IndexFunc(v.runs, func(r *saltpeter.Run) bool { return r.Job == job }))].ClaimedMillis
+}
+
+func (v *snapshot) LastSkips(job string, since int64, few int) []saltpeter.Skip {
+	skips := v.skips[job]
+	for len(skips) > few && skips[0].Last < since {
+		skips = skips[1:]
+	}
+	return skips
+}
+
 func (v *snapshot) Unfinished(yield func(*saltpeter.Run) bool) {
 	for _, r := range v.runs {
 		if !r.State.Final() && !yield(r) {

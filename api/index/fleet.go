@@ -11,8 +11,10 @@ import (
 
 // Bounds of what is known of machines.
 const (
-	maxMachines = 100_000   // those that took part in the newest runs
-	maxResults  = 1_000_000 // that are looked at when the fleet is read anew
+	maxMachines = 100_000 // those that took part in the newest runs
+	// The history is read in steps of so many results, where a run counts as runResults more.
+	stepResults = 1_000_000
+	runResults  = 50
 )
 
 // Machine is how a machine did in the runs that it took part in.
@@ -33,7 +35,8 @@ type Result struct {
 	Target    uint32
 }
 
-// Fleet gives every machine that took part in a run that is kept, in no order. What yield gets is good only during the call.
+// Fleet gives every machine that took part in a run that is kept, in no order. After a start, those that ran only long ago are missing until
+// Keep has read the whole history. What yield gets is good only during the call.
 func (x *Index) Fleet(ctx context.Context, index uint64, yield func(*Machine)) error {
 	x.fleetMu.Lock()
 	defer x.fleetMu.Unlock()
@@ -69,11 +72,11 @@ func (x *Index) syncFleet(ctx context.Context, index uint64) error {
 	if err != nil {
 		return err
 	}
-	runs := slices.Sorted(maps.Keys(moved.runs))
 	if moved.all {
-		x.fleet, runs = map[string]*Machine{}, newestRuns(v)
+		x.fleet, x.unread = map[string]*Machine{}, 0
+		x.readOlder(v)
 	}
-	for _, num := range runs {
+	for _, num := range slices.Sorted(maps.Keys(moved.runs)) {
 		r, ok := v.Run(num)
 		if !ok {
 			continue
@@ -87,15 +90,48 @@ func (x *Index) syncFleet(ctx context.Context, index uint64) error {
 	return nil
 }
 
-// newestRuns lists the runs of which the fleet is made, oldest first.
-func newestRuns(v View) (runs []uint64) {
-	targets := 0
-	v.Runs(0, func(r *saltpeter.Run) bool {
-		runs, targets = append(runs, r.Num), targets+r.Counts.Total()
-		return targets < maxResults
+// readOlder adds the next runs to the fleet, newest first. It unpacks only the results that a machine keeps. x.fleetMu must be held.
+func (x *Index) readOlder(v View) {
+	before, work := x.unread, 0
+	x.unread = 0
+	var needed []uint32
+	v.Runs(before, func(r *saltpeter.Run) bool {
+		needed = needed[:0]
+		v.Outcomes(r.Num, func(target uint32, name string, state saltpeter.TargetState) bool {
+			m := x.fleet[name]
+			if m == nil || len(m.Results) < keepRecent || len(m.Failed) < keepRecent && WentWrong(state) || m.Heard == 0 && state == saltpeter.OK {
+				needed = append(needed, target)
+			}
+			return true
+		})
+		work += runResults + r.Counts.Total()
+		for rest := needed; len(rest) > 0; { // one call for each stretch of neighbours
+			v.TargetsOf(r.Num, rest[0], func(t saltpeter.Target) bool {
+				x.machine(t.Machine).take(r, &t)
+				rest = rest[1:]
+				return len(rest) > 0 && rest[0] == t.Ref.Target+1
+			})
+		}
+		if work >= stepResults {
+			x.unread = r.Num
+		}
+		return x.unread == 0
 	})
-	slices.Reverse(runs)
-	return runs
+}
+
+// catchUp reads one more step of the history, and reports whether more is left.
+func (x *Index) catchUp(ctx context.Context) bool {
+	x.fleetMu.Lock()
+	defer x.fleetMu.Unlock()
+	if x.unread == 0 {
+		return false
+	}
+	v, err := x.view(ctx)
+	if err != nil {
+		return false
+	}
+	x.readOlder(v)
+	return x.unread != 0
 }
 
 func (x *Index) machine(name string) *Machine {
@@ -155,8 +191,12 @@ func put(list []Result, res Result, in bool) []Result {
 
 // dropMachines forgets machines whose runs are all forgotten, and the least recent ones of too many.
 func (x *Index) dropMachines(v View) {
+	kept := map[uint64]bool{} // thousands of machines share a run
 	for name, m := range x.fleet {
-		if _, ok := v.Run(m.newest()); !ok {
+		if !kept[m.newest()] {
+			_, kept[m.newest()] = v.Run(m.newest())
+		}
+		if !kept[m.newest()] {
 			delete(x.fleet, name)
 		}
 	}

@@ -19,6 +19,7 @@ type View interface {
 	Run(num uint64) (*saltpeter.Run, bool)
 	Runs(before uint64, yield func(*saltpeter.Run) bool)
 	RunsOfJob(job string, before uint64, yield func(*saltpeter.Run) bool)
+	Outcomes(run uint64, yield func(target uint32, machine string, state saltpeter.TargetState) bool)
 	TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool)
 }
 
@@ -35,6 +36,7 @@ type Index struct {
 
 	fleetMu sync.Mutex // guards what follows; taken before mu
 	fleet   map[string]*Machine
+	unread  uint64 // the runs below this number are not in fleet yet; 0 = all are
 }
 
 // changed is what has changed: runs, or everything.
@@ -103,10 +105,18 @@ const keepRecent = 20
 
 // Job is how a job has been doing lately.
 type Job struct {
-	Recent []*saltpeter.Run // the last runs, oldest first
+	Recent []Start // the last runs, oldest first
 	// InARow counts the finished runs that ended like the last one, which is ok or not. It stops at MaxInARow.
 	InARow int
 	Usual  time.Duration // that it takes when it is ok; 0 = not known
+}
+
+// Start is the part of a run that a job's summary keeps.
+type Start struct {
+	ID    string
+	At    int64 // ms: when it was due, or else claimed
+	Took  int64 // ms; 0 until it is finished
+	State saltpeter.RunState
 }
 
 // MaxInARow is how far back the runs in a row are counted.

@@ -48,6 +48,10 @@ func (r *record) TargetsOf(num uint64, from uint32, yield func(saltpeter.Target)
 	}
 }
 
+func (r *record) Outcomes(num uint64, yield func(uint32, string, saltpeter.TargetState) bool) {
+	r.TargetsOf(num, 0, func(t saltpeter.Target) bool { return yield(t.Ref.Target, t.Machine, t.State) })
+}
+
 // change replaces a run by a changed copy, as the replicated state does.
 func (r *record) change(num uint64, f func(*saltpeter.Run, []saltpeter.Target)) {
 	run, targets := *r.runs[num-1], slices.Clone(r.targets[num])
@@ -170,6 +174,33 @@ func TestMachinesGoWithTheirRuns(t *testing.T) {
 	}
 	if n := len(look(t, x, r, base+61*60_000).Minutes); n != MinutesBack+1 || len(x.minutes.marks) != 0 || len(x.minutes.counts) != 0 {
 		t.Errorf("an hour later there are %d marks in %d minutes", len(x.minutes.marks), len(x.minutes.counts))
+	}
+}
+
+// TestTheWholeHistoryIsReadInSteps: after a start, a machine that ran only long ago appears too, and no step reads more than its share.
+func TestTheWholeHistoryIsReadInSteps(t *testing.T) {
+	const perStep = stepResults/(runResults+1) + 1
+	r := &record{index: 1, targets: map[uint64][]saltpeter.Target{}}
+	for num := uint64(1); num <= 2*perStep+1; num++ {
+		run, target := &saltpeter.Run{Num: num}, saltpeter.Target{Machine: "busy", State: saltpeter.OK, StartedMillis: base}
+		if num == 1 {
+			target.Machine = "rare"
+		}
+		if num == 2 {
+			target.State = saltpeter.Failed
+		}
+		run.Counts[target.State]++
+		r.runs, r.targets[num] = append(r.runs, run), []saltpeter.Target{target}
+	}
+	x := New(nil, func(context.Context) (View, error) { return r, nil })
+	if err := x.Fleet(t.Context(), 0, func(*Machine) {}); err != nil || len(x.fleet) != 1 {
+		t.Fatalf("the first step finds %d machines (%v)", len(x.fleet), err)
+	}
+	if more, last := x.catchUp(t.Context()), x.catchUp(t.Context()); !more || last {
+		t.Errorf("more is left after the second step: %t, after the third: %t", more, last)
+	}
+	if busy := x.fleet["busy"]; x.fleet["rare"] == nil || len(busy.Failed) != 1 || len(busy.Results) != keepRecent || busy.newest() != 2*perStep+1 {
+		t.Errorf("rare is %+v, busy is %+v", x.fleet["rare"], busy)
 	}
 }
 

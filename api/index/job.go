@@ -18,7 +18,7 @@ func summarize(v View, name string) *Job {
 			return true // the attempt after it stands for both
 		}
 		if len(j.Recent) < keepRecent {
-			j.Recent = append(j.Recent, r)
+			j.Recent = append(j.Recent, startOf(r))
 		}
 		switch {
 		case rowEnded || !r.State.Final() || r.TriedAgain():
@@ -36,17 +36,25 @@ func summarize(v View, name string) *Job {
 	return j
 }
 
+func startOf(r *saltpeter.Run) Start {
+	s := Start{ID: r.ID, At: cmp.Or(r.Tick*1000, r.ClaimedMillis), State: r.State}
+	if r.State.Final() {
+		s.Took = r.EndedMillis - Began(r)
+	}
+	return s
+}
+
 // Failed reports whether a run in this state went wrong by itself: one that a person killed did not, nor one that matched no machine.
 func Failed(s saltpeter.RunState) bool {
 	return s == saltpeter.RunFailed || s == saltpeter.RunLaunchFailed
 }
 
 // usual gives the median of what the runs took that were ok.
-func usual(runs []*saltpeter.Run) time.Duration {
+func usual(runs []Start) time.Duration {
 	var took []int64
 	for _, r := range runs {
 		if r.State == saltpeter.RunOK {
-			took = append(took, max(r.EndedMillis-Began(r), 1))
+			took = append(took, max(r.Took, 1))
 		}
 	}
 	if len(took) == 0 {

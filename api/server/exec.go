@@ -106,11 +106,11 @@ func parameterError(wrong, hint string) error {
 
 func (c *call) listResources() error {
 	return c.watch(func(v summary.View) (any, error) {
-		page := listing[api.ResourceUse]{Items: []api.ResourceUse{}, Index: v.Index()}
+		found := map[string]api.ResourceUse{}
 		for _, r := range v.Resources() {
-			page.Items = append(page.Items, api.ResourceUse{Name: r.Name, Most: r.Most, PerMachine: r.Each, Used: r.Used, Holders: placesOf(r.Holders), Waiting: placesOf(r.Waiting)})
+			found[r.Name] = api.ResourceUse{Name: r.Name, Most: r.Most, PerMachine: r.Each, Used: r.Used, Holders: placesOf(r.Holders), Waiting: placesOf(r.Waiting)}
 		}
-		return page, nil
+		return pageOf(c, v, cursorResources, found)
 	})
 }
 

@@ -53,6 +53,9 @@ func (c *call) getOutput() error {
 	if err != nil {
 		return err
 	}
+	if r.OutputDropped {
+		c.w.Header().Set("X-Saltpeter-Output-Dropped", "true")
+	}
 	switch {
 	case format == "sse":
 		return c.outputEvents(r, &t, out, offset)
@@ -83,7 +86,7 @@ func pieceOf(r *saltpeter.Run, t *saltpeter.Target, out summary.Output, offset, 
 	p = p[:n]
 	piece := api.OutputPiece{
 		Run: r.ID, Machine: t.Machine, Offset: offset, Next: offset + int64(n), Size: size, Final: final,
-		LeftOut: t.LeftOut, Gaps: append([]saltpeter.Gap{}, out.Gaps()...), Encoding: "utf-8", Data: string(p),
+		LeftOut: t.LeftOut, Dropped: r.OutputDropped, Gaps: append([]saltpeter.Gap{}, out.Gaps()...), Encoding: "utf-8", Data: string(p),
 	}
 	if !utf8.Valid(p) {
 		piece.Encoding, piece.Data = "base64", base64.StdEncoding.EncodeToString(p)

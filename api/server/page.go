@@ -33,14 +33,15 @@ func (p listing[T]) encode() (body []byte, tag string, err error) {
 // A cursor is the key of the last item of a page, with a letter for the list that it belongs to. It is opaque to
 // clients and stays good while items are added or dropped, on every node.
 const (
-	cursorJobs     = 'j' // name
-	cursorRuns     = 'r' // number
-	cursorMachines = 'm' // next position in the run
-	cursorSkips    = 's' // first tick
-	cursorConfig   = 'c' // number of a revision
-	cursorWindows  = 'w' // windowCursor
-	cursorFleet    = 'f' // name
-	cursorTokens   = 't' // name and time of creation
+	cursorJobs      = 'j' // name
+	cursorRuns      = 'r' // number
+	cursorMachines  = 'm' // next position in the run
+	cursorSkips     = 's' // first tick
+	cursorConfig    = 'c' // number of a revision
+	cursorWindows   = 'w' // windowCursor
+	cursorFleet     = 'f' // name
+	cursorResources = 'u' // name
+	cursorTokens    = 't' // name and time of creation
 )
 
 // place gives how many items a page has at most, and the key or number after which it begins.

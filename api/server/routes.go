@@ -53,6 +53,8 @@ func (s *Server) routes() map[string]route {
 		"GET summaries/machines/{machine}": summed(func(c *call, sc *summary.Scene) (any, error) {
 			return sc.Machine(c.r.Context(), c.r.PathValue("machine"))
 		}).says("Sum up how a machine has been doing", api.MachineSummary{}),
+		"GET summaries/runs":          reading((*call).countRuns, append([]string{"cursor"}, runFilters...)...).says("Count runs by state, and say how far back the history reaches", api.RunCounts{}),
+		"GET summaries/failures":      reading((*call).rankMachines, append([]string{"limit"}, runFilters...)...).says("Rank the machines that fail where others don't", api.MachineRanking{}),
 		"GET summaries/maintenance":   waiting((*call).listWindowDetails).says("List maintenances and pauses with what they cover", api.Page[api.WindowDetail]{}),
 		"GET summaries/config":        summed(func(c *call, sc *summary.Scene) (any, error) { return sc.Config(c.r.Context()), nil }).says("Show the configuration, and what is wrong in the files", api.ConfigDetail{}),
 		"GET summaries/timeline":      waiting((*call).getTimeline, "from", "to", "q", "group").says("Sum up what happened in a stretch of time, and what will", api.Timeline{}),

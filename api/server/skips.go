@@ -35,6 +35,7 @@ func (c *call) allSkips() error {
 			}
 		}
 	}
+	limit, after := c.place(cursorSkips)
 	group, byGroup := c.params["group"]
 	return c.watch(func(v summary.View) (any, error) {
 		found := map[string]api.JobSkip{}
@@ -42,12 +43,19 @@ func (c *call) allSkips() error {
 			if j.Skipped == 0 || byGroup && j.Job.Group != group {
 				return true
 			}
-			for _, s := range v.Skips(j.Job.Name) {
+			room := limit + 1 // no page needs more of one job
+			for _, s := range slices.Backward(v.LastSkips(j.Job.Name, since.Unix(), 0)) {
 				if s.Last < since.Unix() || s.First >= until.Unix() || reasons != nil && !slices.Contains(reasons, s.Reason.String()) {
 					continue
 				}
 				key := fmt.Sprintf("%016d %s %d", noEnd>>8-s.Last, j.Job.Name, s.First)
+				if key <= after {
+					continue
+				}
 				found[key] = api.JobSkip{Job: j.Job.Name, Group: j.Job.Group, Skip: summary.SkipOf(&s)}
+				if room--; room == 0 {
+					break
+				}
 			}
 			return true
 		})

@@ -67,17 +67,15 @@ func (sc *Scene) Maintenance(ctx context.Context) []api.WindowDetail {
 	}
 	covers := sc.machinesUnder(ctx, windows[:len(out)])
 	sc.View.Jobs("", func(j saltpeter.JobStatus) bool {
-		var skips []saltpeter.Skip
 		for i := range out {
 			w := &windows[i]
 			out[i].Jobs += btoi(covers[i].coversJob(j.Job))
 			if !w.CoversJob(j.Job.Name, j.Job.Group) {
 				continue
 			}
-			if j.Skipped > 0 && skips == nil {
-				skips = sc.View.Skips(j.Job.Name)
+			if j.Skipped > 0 {
+				addSkips(&out[i], w, sc.View.LastSkips(j.Job.Name, w.FromMillis/1000, 0))
 			}
-			addSkips(&out[i], w, skips)
 			if !out[i].Active {
 				continue
 			}

@@ -14,13 +14,17 @@ func (sc *Scene) Fleet(ctx context.Context) (map[string]api.FleetMachine, error)
 	for _, name := range sc.fleet(ctx, true) {
 		found[name] = api.FleetMachine{Machine: name}
 	}
+	ids := map[uint64]string{} // of runs: thousands of machines share one
 	err := sc.m.index.Fleet(ctx, sc.View.Index(), func(m *index.Machine) {
 		out := api.FleetMachine{Machine: m.Name, Heard: api.Time(m.Heard), Host: m.Host, Wrapper: m.Version}
 		if n := len(m.Results); n > 0 {
-			out.State = m.Results[n-1].State.String()
-			if r, ok := sc.View.Run(m.Results[n-1].Run); ok {
-				out.Run = r.ID
+			last := m.Results[n-1]
+			if ids[last.Run] == "" {
+				if r, ok := sc.View.Run(last.Run); ok {
+					ids[last.Run] = r.ID
+				}
 			}
+			out.State, out.Run = last.State.String(), ids[last.Run]
 		}
 		found[m.Name] = out
 	})
@@ -42,18 +46,15 @@ func (sc *Scene) Fleet(ctx context.Context) (map[string]api.FleetMachine, error)
 func (sc *Scene) Targets(job *saltpeter.Job, matched api.Matched) api.JobTargets {
 	out := api.JobTargets{Job: job.Name, NumberOfTargets: job.NumberOfTargets, Batch: batchText(job.Batch), Matched: matched}
 	now := sc.Now.UnixMilli()
-	machines := map[string]string{}
 	for _, w := range sc.View.Windows() {
-		switch {
-		case w.OffMillis != 0 || !w.ActiveAt(now):
-		case w.Scope == saltpeter.ScopeMachine:
-			machines[w.Name] = windowText(&w)
-		case w.CoversJob(job.Name, job.Group):
+		if w.OffMillis == 0 && w.ActiveAt(now) && w.CoversJob(job.Name, job.Group) {
 			out.Maintenance = windowText(&w)
 		}
 	}
 	for i := range out.Machines {
-		out.Machines[i].Maintenance = machines[out.Machines[i].Machine]
+		if w := sc.holds.ofMachine(out.Machines[i].Machine); w != nil {
+			out.Machines[i].Maintenance = windowText(w)
+		}
 	}
 	return out
 }

@@ -142,7 +142,7 @@ func (sc *Scene) jobSummary(j *jobView, said *listener) api.JobSummary {
 	out := api.JobSummary{
 		Name: j.Job.Name, Group: j.Job.Group, InARow: j.was.InARow, UsualMillis: j.was.Usual.Milliseconds(), Next: j.next,
 		Words: whenDue(j.Job, cronexpr.Of(&j.Job.Schedule).Words(), j.next != 0 || !sc.never(j)), Timezone: cmp.Or(j.Job.Schedule.Timezone, "UTC"), Expr: expression(&j.Job.Schedule), Targets: machinesOf(j),
-		Recent: recentStarts(j.was.Recent, sc.skips(j.Job.Name)),
+		Recent: recentStarts(j.was.Recent, sc.skips(j.Job.Name, forever, 2*maxStarts)),
 	}
 	if r := j.LastEnd; r != nil {
 		last := runSummary(r, j.was.Usual)
@@ -172,14 +172,10 @@ func windowOrNil(w *saltpeter.Window, now time.Time) *api.Window {
 }
 
 // recentStarts puts runs and skips in one line, oldest first.
-func recentStarts(runs []*saltpeter.Run, skips []saltpeter.Skip) []api.Start {
+func recentStarts(runs []index.Start, skips []saltpeter.Skip) []api.Start {
 	starts := make([]api.Start, 0, maxStarts)
 	for _, r := range runs {
-		s := api.Start{At: cmp.Or(tick(r.Tick), api.Time(r.ClaimedMillis)), State: r.State.String(), Run: r.ID}
-		if r.State.Final() {
-			s.Millis = r.EndedMillis - index.Began(r)
-		}
-		starts = append(starts, s)
+		starts = append(starts, api.Start{At: api.Time(r.At), State: r.State.String(), Run: r.ID, Millis: r.Took})
 	}
 	for _, s := range slices.Backward(skips) {
 		if len(runs) > 0 && len(starts) >= maxStarts && tick(s.Last) < starts[0].At {

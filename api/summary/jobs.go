@@ -89,7 +89,7 @@ func (sc *Scene) skippedLast(j *jobView) bool {
 	if j.Skipped == 0 {
 		return false
 	}
-	skips := sc.skips(j.Job.Name)
+	skips := sc.skips(j.Job.Name, forever, 2) // of two in a row, at most one is a shadow
 	if len(skips) == 0 {
 		return false
 	}
@@ -129,6 +129,7 @@ func (sc *Scene) Job(ctx context.Context, name string) (api.JobDetail, error) {
 		running := sc.told(j.LastRun, was.Usual)
 		out.Running = &running
 	}
+	out.Trend = sc.trend(name)
 	out.Off = sc.daysOff(&status.Job.Schedule)
 	out.Job = JobOf(&status, sc.Now, j.next)
 	out.Job.Written, out.Job.Source = status.Job.Written, sc.m.Node.Source(name, status.Digest)
@@ -147,8 +148,7 @@ func (sc *Scene) jobStarts(j *jobView, said *listener) []api.JobStart {
 		starts = append(starts, api.JobStart{RunSummary: sum})
 		return len(starts) < maxJobStarts
 	})
-	skips := sc.View.Skips(j.Job.Name)
-	for _, s := range skips[max(0, len(skips)-maxJobStarts):] {
+	for _, s := range sc.View.LastSkips(j.Job.Name, forever, maxJobStarts) {
 		shape := SkipOf(&s)
 		starts = append(starts, api.JobStart{RunSummary: api.RunSummary{Job: j.Job.Name, Group: j.Job.Group, State: skippedStart, Started: tick(s.Last)}, Skip: &shape})
 	}

@@ -27,7 +27,7 @@ func (sc *Scene) minutes(ctx context.Context, jobs []*jobView, group string) (ap
 	}
 	for _, j := range jobs {
 		if j.Skipped > 0 {
-			for _, s := range sc.skips(j.Job.Name) {
+			for _, s := range sc.skips(j.Job.Name, first*60, 0) {
 				for i := s.Count; i > 0; i-- {
 					at := skipAt(&s, i-1)/60 - first
 					if at < 0 {

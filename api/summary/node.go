@@ -30,10 +30,16 @@ type View interface {
 	FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool)
 	// Outcomes gives the position, machine and state of each target of a run, much faster than TargetsOf.
 	Outcomes(run uint64, yield func(target uint32, machine string, state saltpeter.TargetState) bool)
+	// FindOutcomes gives the machines of a run that are in a wanted state.
+	FindOutcomes(run uint64, wanted func(saltpeter.TargetState) bool, take func(machine string))
+	// HistoryFrom gives when the history of a job begins, or for the empty name the whole history, in ms; 0 if no run is kept.
+	HistoryFrom(job string) int64
 	Unfinished(yield func(*saltpeter.Run) bool)
 	FindTarget(run uint64, machine string) (saltpeter.Target, bool)
 	TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool)
 	Skips(job string) []saltpeter.Skip
+	// LastSkips gives those that ended at a tick or later, and at least the last few. It is much cheaper than a month of them.
+	LastSkips(job string, since int64, few int) []saltpeter.Skip
 	// Resources tells who holds places of the resources and who waits for them; WaitsFor what keeps machines of a run from starting, empty for nothing.
 	Resources() []saltpeter.ResourceUse
 	WaitsFor(run uint64) string

@@ -52,7 +52,7 @@ func (sc *Scene) Overview(ctx context.Context, group string) (api.Overview, erro
 		out.Recovered = append(out.Recovered, sc.jobSummary(j, nil))
 	}
 	out.Next, out.FrequentLeftOut = sc.upcoming(jobs)
-	out.Skipped = sc.skipped(jobs, sc.Now.Add(-lately))
+	out.Skipped = sc.skipped(jobs, sc.Now.Add(-lately), forever)
 	out.Running, out.RunningCount = sc.running(jobs, group)
 	for _, w := range sc.View.Windows() {
 		if shape := WindowOf(&w, sc.Now); shape.Active && !shape.Pause {

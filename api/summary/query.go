@@ -78,21 +78,38 @@ type runMatcher struct {
 	*RunQuery
 	view   View
 	filter saltpeter.RunFilter // the part that the view tests itself
-	jobs   []string            // if filter has no job
 	work   int                 // done so far, in outcomes of machines
 }
 
 func (q *RunQuery) matcher(v View) *runMatcher {
-	m := &runMatcher{RunQuery: q, view: v, filter: saltpeter.RunFilter{SinceMillis: q.SinceMillis, UntilMillis: q.UntilMillis, State: q.State}}
-	if (saltpeter.IsPattern(q.Job) || strings.Contains(q.Job, ",")) && !hasOrHadJob(v, q.Job) {
-		m.jobs = append(SplitNames(q.Job), q.Job) // never empty, which would mean all
-	} else {
+	m := &runMatcher{RunQuery: q, view: v, filter: saltpeter.RunFilter{
+		SinceMillis: q.SinceMillis, UntilMillis: q.UntilMillis, State: q.State, Group: q.Group, Causes: q.Causes, Person: q.Person, Machine: q.oneMachine(),
+		NotAllOK: q.Outcome != nil && !slices.ContainsFunc(saltpeter.TargetStates(), func(s saltpeter.TargetState) bool {
+			return q.Outcome(s) && (s == saltpeter.OK || !s.Final() || s.LeftOut())
+		}),
+	}}
+	if !saltpeter.IsPattern(q.Job) && !strings.Contains(q.Job, ",") || hasOrHadJob(v, q.Job) {
 		m.filter.Job = q.Job
+		return m
 	}
-	if len(q.Machines) == 1 && !saltpeter.IsPattern(q.Machines[0]) {
-		m.filter.Machine = q.Machines[0]
+	patterns, known := append(SplitNames(q.Job), q.Job), map[string]bool{} // never empty, which would mean all
+	m.filter.Jobs = func(name string) bool {
+		matches, ok := known[name]
+		if !ok {
+			matches = matchesAny(patterns, name)
+			known[name] = matches
+		}
+		return matches
 	}
 	return m
+}
+
+// oneMachine gives the machine that the query names, if it names exactly one.
+func (q *RunQuery) oneMachine() string {
+	if len(q.Machines) == 1 && !saltpeter.IsPattern(q.Machines[0]) {
+		return q.Machines[0]
+	}
+	return ""
 }
 
 func hasOrHadJob(v View, name string) bool {
@@ -103,10 +120,9 @@ func hasOrHadJob(v View, name string) bool {
 
 // passes tests what m.filter leaves open. t is the target of the filter's machine, if that is at hand.
 func (m *runMatcher) passes(r *saltpeter.Run, t *saltpeter.Target) bool {
-	m.work += targetsPerRun
+	m.work += targetsPerRun + btoi(t != nil)*r.Counts.Total()/8 // finding the machine has read the others
 	switch {
-	case m.Group != "" && r.Group != m.Group, len(m.Causes) > 0 && !slices.Contains(m.Causes, r.Cause), !matchesAny(m.jobs, r.Job),
-		m.Person != "" && r.Actor != m.Person && r.KilledBy != m.Person, m.Outcome != nil && !hasOutcome(r, m.Outcome):
+	case m.Outcome != nil && !hasOutcome(r, m.Outcome):
 		return false
 	case t != nil:
 		return m.PassesTarget(t.Machine, t.State)

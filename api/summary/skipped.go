@@ -25,28 +25,42 @@ type skipKey struct {
 }
 
 // skips gives the starts of a job that should have been and were not. Those that another scheduler makes are none.
-func (sc *Scene) skips(job string) []saltpeter.Skip {
-	all := sc.View.Skips(job)
+// since and few are those of View.LastSkips.
+func (sc *Scene) skips(job string, since int64, few int) []saltpeter.Skip {
+	all := sc.View.LastSkips(job, since, few)
 	if !slices.ContainsFunc(all, isShadow) {
 		return all
 	}
 	return slices.DeleteFunc(slices.Clone(all), isShadow)
 }
 
+// skipsBetween gives a job's series of skips that lie in a period. Those that go on after it are cut at its end.
+func (sc *Scene) skipsBetween(job string, from, to int64) (list []saltpeter.Skip) {
+	for _, s := range sc.skips(job, from, 0) {
+		if s.Last < from || s.First > to {
+			continue
+		}
+		if _, later := skipsSince(&s, to+1); s.Last > to && later < s.Count {
+			s.Last, s.Count = skipAt(&s, s.Count-later-1), s.Count-later
+		}
+		if s.Last >= from {
+			list = append(list, s)
+		}
+	}
+	return list
+}
+
 func isShadow(s saltpeter.Skip) bool { return s.Reason == saltpeter.SkipShadow }
 
-// skipped sums up what did not start since a time, the newest first.
-func (sc *Scene) skipped(jobs []*jobView, since time.Time) []api.SkipSummary {
+// skipped sums up what did not start in a period, the newest first; until is a tick.
+func (sc *Scene) skipped(jobs []*jobView, since time.Time, until int64) []api.SkipSummary {
 	found := map[skipKey]*skipSum{}
 	var order []*skipSum
 	for _, j := range jobs {
 		if j.Skipped == 0 {
 			continue
 		}
-		for _, s := range sc.skips(j.Job.Name) {
-			if s.Last < since.Unix() {
-				continue
-			}
+		for _, s := range sc.skipsBetween(j.Job.Name, since.Unix(), until) {
 			key := skipKey{reason: s.Reason, detail: s.Detail}
 			switch s.Reason {
 			case saltpeter.SkipMissed:

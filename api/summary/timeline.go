@@ -18,14 +18,15 @@ const (
 	maxLanes     = 60
 	maxEvents    = 200
 	spansInRange = 500 // spans closer than this part of the range are one
-	maxRange     = 32 * 24 * time.Hour
+	maxRange     = 36 * 24 * time.Hour
 )
 
 // laneView is a job on its way to a lane.
 type laneView struct {
 	*jobView
-	runs    []*saltpeter.Run // newest first
-	failed  int
+	runs    int
+	failed  []uint64                                 // numbers of runs
+	spans   struct{ ok, failed, running []api.Span } // newest first
 	skips   []saltpeter.Skip
 	trouble int64 // ms: when it last did not go as planned
 }
@@ -35,7 +36,7 @@ func (sc *Scene) Timeline(ctx context.Context, from, to time.Time, f JobFilter) 
 	out := api.Timeline{Lanes: []api.Lane{}, Calm: []string{}, Events: []api.TimelineEvent{}}
 	if !to.After(from) || to.Sub(from) > maxRange {
 		return out, saltpeter.Errorf(saltpeter.CodeInvalid, "the time from %s to %s can't be shown", from.Format(time.RFC3339), to.Format(time.RFC3339)).
-			WithHint("from has to lie before to, at most 32 days")
+			WithHint("from has to lie before to, at most 36 days")
 	}
 	jobs, err := sc.jobs(ctx, f.Group)
 	if err != nil {
@@ -46,11 +47,14 @@ func (sc *Scene) Timeline(ctx context.Context, from, to time.Time, f JobFilter) 
 		jobs = append(jobs, j)
 	}
 	jobs = slices.DeleteFunc(jobs, func(j *jobView) bool { return !sc.matches(j, words) })
-	lanes := sc.lanes(jobs, from, to)
+	lanes := sc.lanes(ctx, jobs, from, to)
+	if ctx.Err() != nil {
+		return out, ctx.Err()
+	}
 	var troubled []*laneView
 	for _, l := range lanes {
-		out.Failed += l.failed
-		out.OK += len(l.runs) - l.failed
+		out.Failed += len(l.failed)
+		out.OK += l.runs - len(l.failed)
 		for _, s := range l.skips {
 			_, n := skipsSince(&s, from.Unix())
 			out.Skipped += int(n)
@@ -58,7 +62,7 @@ func (sc *Scene) Timeline(ctx context.Context, from, to time.Time, f JobFilter) 
 		switch {
 		case l.trouble != 0:
 			troubled = append(troubled, l)
-		case len(l.runs) > 0:
+		case l.runs > 0:
 			out.Calm = append(out.Calm, l.Job.Name)
 		case l.Job.OneOff: // it is no job that could have had a start
 		default:
@@ -77,69 +81,68 @@ func (sc *Scene) Timeline(ctx context.Context, from, to time.Time, f JobFilter) 
 	for _, l := range shown {
 		out.Lanes = append(out.Lanes, sc.lane(l, from, to))
 	}
-	out.Events = sc.timelineEvents(ctx, jobs, troubled, from)
+	out.Events = sc.timelineEvents(ctx, jobs, troubled, from, to)
 	return out, nil
 }
 
-// lanes gathers what jobs did from a time on, in one walk over the runs of that time.
-func (sc *Scene) lanes(jobs []*jobView, from, to time.Time) []*laneView {
+// lanes gathers what jobs did in a period, in one walk over its runs. It keeps no runs: a month has millions.
+func (sc *Scene) lanes(ctx context.Context, jobs []*jobView, from, to time.Time) []*laneView {
 	lanes, byName := make([]*laneView, len(jobs)), make(map[string]*laneView, len(jobs))
 	for i, j := range jobs {
 		lanes[i] = &laneView{jobView: j}
 		byName[j.Job.Name] = lanes[i]
 	}
-	take := func(r *saltpeter.Run) {
+	near := nearIn(from, to)
+	take := func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 		l := byName[r.Job]
-		if l == nil || r.ClaimedMillis > to.UnixMilli() {
-			return
+		if l == nil {
+			return true
 		}
-		l.runs = append(l.runs, r)
-		if index.Failed(r.State) {
-			l.failed++
-			l.trouble = max(l.trouble, r.ClaimedMillis)
+		spans := &l.spans.ok
+		switch l.runs++; {
+		case !r.State.Final():
+			spans = &l.spans.running
+		case index.Failed(r.State):
+			spans, l.failed, l.trouble = &l.spans.failed, append(l.failed, r.Num), max(l.trouble, r.ClaimedMillis)
 		}
+		span := api.Span{From: max(api.Time(index.Began(r)), api.TimeOf(from)), To: cmp.Or(api.Time(r.EndedMillis), api.TimeOf(sc.Now)), N: 1}
+		*spans = addOlderSpan(*spans, span, near)
+		return ctx.Err() == nil
 	}
-	sc.View.Runs(0, func(r *saltpeter.Run) bool {
+	sc.View.FindRuns(saltpeter.RunFilter{SinceMillis: from.UnixMilli(), UntilMillis: to.UnixMilli() + 1, Jobs: func(name string) bool { return byName[name] != nil }}, take)
+	for _, r := range slices.Backward(slices.Collect(sc.View.Unfinished)) {
 		if r.ClaimedMillis < from.UnixMilli() {
-			return false
-		}
-		take(r)
-		return true
-	})
-	for r := range sc.View.Unfinished {
-		if r.ClaimedMillis < from.UnixMilli() {
-			take(r)
+			take(r, nil)
 		}
 	}
 	for _, l := range lanes {
-		if l.Skipped == 0 {
-			continue
+		if l.Skipped > 0 {
+			l.skips = sc.skipsBetween(l.Job.Name, from.Unix(), to.Unix())
 		}
-		for _, s := range sc.skips(l.Job.Name) {
-			if s.Last >= from.Unix() && s.First <= to.Unix() {
-				l.skips = append(l.skips, s)
-				l.trouble = max(l.trouble, s.Last*1000)
-			}
+		for _, s := range l.skips {
+			l.trouble = max(l.trouble, s.Last*1000)
 		}
 	}
 	return lanes
 }
 
+// nearIn gives the distance below which two spans of a period are drawn as one.
+func nearIn(from, to time.Time) api.Time { return api.Time(to.Sub(from).Milliseconds() / spansInRange) }
+
+// addOlderSpan is addSpan for a list that has the newest first. A long span may take in several later ones.
+func addOlderSpan(spans []api.Span, s api.Span, near api.Time) []api.Span {
+	for n := len(spans); n > 0 && spans[n-1].From-s.To < near; n-- {
+		s = api.Span{From: min(s.From, spans[n-1].From), To: max(s.To, spans[n-1].To), N: s.N + spans[n-1].N}
+		spans = spans[:n-1]
+	}
+	return append(spans, s)
+}
+
 // lane draws a job.
 func (sc *Scene) lane(l *laneView, from, to time.Time) api.Lane {
-	out := api.Lane{Job: l.Job.Name, Group: l.Job.Group}
-	near := api.Time(to.Sub(from).Milliseconds() / spansInRange)
-	now := api.TimeOf(sc.Now)
-	for _, r := range slices.Backward(l.runs) {
-		span := api.Span{From: max(api.Time(index.Began(r)), api.TimeOf(from)), To: cmp.Or(api.Time(r.EndedMillis), now), N: 1}
-		switch {
-		case !r.State.Final():
-			out.Running = addSpan(out.Running, span, near)
-		case index.Failed(r.State):
-			out.Failed = addSpan(out.Failed, span, near)
-		default:
-			out.OK = addSpan(out.OK, span, near)
-		}
+	out, near := api.Lane{Job: l.Job.Name, Group: l.Job.Group, OK: l.spans.ok, Failed: l.spans.failed, Running: l.spans.running}, nearIn(from, to)
+	for _, spans := range [][]api.Span{out.OK, out.Failed, out.Running} {
+		slices.Reverse(spans)
 	}
 	for _, s := range l.skips {
 		first, n := skipsSince(&s, from.Unix())
@@ -189,27 +192,24 @@ func addSpan(spans []api.Span, s api.Span, near api.Time) []api.Span {
 }
 
 // timelineEvents tells what did not go as planned.
-func (sc *Scene) timelineEvents(ctx context.Context, jobs []*jobView, lanes []*laneView, from time.Time) []api.TimelineEvent {
+func (sc *Scene) timelineEvents(ctx context.Context, jobs []*jobView, lanes []*laneView, from, to time.Time) []api.TimelineEvent {
 	var events []api.TimelineEvent
-	for _, s := range sc.skipped(jobs, from) {
+	for _, s := range sc.skipped(jobs, from, to.Unix()) {
 		e := api.TimelineEvent{State: s.Reason, First: s.First, Last: s.Last, N: s.Starts, Jobs: s.Jobs, JobCount: s.JobCount, Window: s.Window}
 		if s.Run != nil {
 			e.Run = s.Run.ID
 		}
 		events = append(events, e)
 	}
-	var failed []*saltpeter.Run
+	var failed []uint64
 	for _, l := range lanes {
-		for _, r := range l.runs {
-			if index.Failed(r.State) {
-				failed = append(failed, r)
-			}
-		}
+		failed = append(failed, l.failed...)
 	}
-	slices.SortFunc(failed, func(a, b *saltpeter.Run) int { return cmp.Compare(b.Num, a.Num) })
+	slices.Sort(failed)
 	said := sc.listen(ctx)
 	var last *api.TimelineEvent
-	for _, r := range failed {
+	for _, num := range slices.Backward(failed) {
+		r, _ := sc.View.Run(num)
 		e := failedEvent(r, said)
 		if last != nil && last.Jobs[0] == r.Job && last.Line == e.Line && last.State == e.State {
 			last.First = e.First

@@ -10,9 +10,9 @@ import (
 var examples = map[string]string{
 	"spctl":                         "spctl",
 	"spctl status":                  "spctl status",
-	"spctl report":                  "spctl report --since 18:00",
+	"spctl report":                  "spctl report --since 18:00\nspctl report --until '2026-11-14 06:00'",
 	"spctl why":                     "spctl why backup\nspctl why backup --at 02:00",
-	"spctl machines":                "spctl machines web",
+	"spctl machines":                "spctl machines web\nspctl machines --failing --since 7d",
 	"spctl jobs":                    "spctl jobs\nspctl jobs --group db",
 	"spctl jobs show":               "spctl jobs show backup",
 	"spctl jobs targets":            "spctl jobs targets backup",

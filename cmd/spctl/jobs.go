@@ -143,19 +143,21 @@ func okOf(r *api.Run) string {
 func (c *cli) jobsShowCommand() *cobra.Command {
 	return c.completing(&cobra.Command{
 		Use:   "show JOB",
-		Short: "Show one job: definition, schedule, last run",
+		Short: "Show one job: definition, schedule, last run, last success and usual duration",
 		Args:  exactly("JOB"),
 		RunE: c.asking(func(ctx context.Context, cl *client.Client, args []string) error {
 			answer, err := cl.Job(ctx, args[0])
 			return answered(c, answer, missingJob(ctx, cl, args[0], err), func(j *api.Job) {
-				c.showJob(j)
+				detail, _ := cl.JobDetail(ctx, j.Name) // without it, only the trend is missing
+				c.showJob(j, detail.Value.Trend)
 				c.sayHeld(ctx, cl, []api.Job{*j})
 			})
 		}),
 	}, (*cli).jobNames)
 }
 
-func (c *cli) showJob(j *api.Job) {
+func (c *cli) showJob(j *api.Job, trend *api.Trend) {
+	lastOK, takes := c.trendLines(trend)
 	last := "-"
 	if j.LastRun != nil {
 		last = j.LastRun.ID + " " + c.result(j.LastRun).text + " " + c.when(j.LastRun.Claimed)
@@ -186,7 +188,8 @@ func (c *cli) showJob(j *api.Job) {
 		{"Targets", targetsLine(j)},
 		{"Command", j.Command}, {"Parameters", parametersLine(j)}, {"Secrets", strings.Join(slices.Sorted(maps.Keys(j.Secrets)), ", ")},
 		{"Uses", strings.Join(j.Uses, ", ")}, {"Waits", waitsLine(j)}, {"User", j.User}, {"Cwd", j.Cwd}, {"Timeout", timeout}, {"Retry", retry},
-		{"Notify", notifyLine(j)}, {"Heartbeat", heartbeat}, {"Last", last}, {"Fails on", someNames(j.FailsOn)}, {"Skipped", fmt.Sprint(j.Skipped)}, {"Source", j.Source},
+		{"Notify", notifyLine(j)}, {"Heartbeat", heartbeat}, {"Last", last}, {"Last ok", lastOK}, {"Takes", takes},
+		{"Fails on", someNames(j.FailsOn)}, {"Skipped", fmt.Sprint(j.Skipped)}, {"Source", j.Source},
 		{"Revision", fmt.Sprintf("%d · digest %s", j.Revision, j.Digest)},
 	})
 }

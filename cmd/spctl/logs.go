@@ -106,6 +106,7 @@ func (c *cli) logs(ctx context.Context, cl *client.Client, name string, f logFla
 
 // showLogs shows what is there of a run's output.
 func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f logFlags) error {
+	c.sayDropped(run)
 	machines, err := c.logMachines(ctx, cl, run.ID, f.machines)
 	if err != nil {
 		return err
@@ -140,6 +141,13 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 		c.stderrUnlessQuiet("run %s is %s, and started on none of these machines; see: spctl why %s\n", printable(run.ID), run.State, quote(run.Job))
 	}
 	return nil
+}
+
+// sayDropped tells why a run has no output any more.
+func (c *cli) sayDropped(run *api.Run) {
+	if run.OutputDropped {
+		c.stderr("the output of run %s was deleted to make room (output_total); its results are kept: spctl runs machines %s\n", printable(run.ID), quote(run.ID))
+	}
 }
 
 // started reports whether a machine may have been started, or may still be.
@@ -222,6 +230,7 @@ func (c *cli) logMachines(ctx context.Context, cl *client.Client, run string, na
 // followLogs shows output until the run is finished, or the machines are that are named. Whether it is ok is not the question here, but
 // output that ends in the middle needs a word.
 func (c *cli) followLogs(ctx context.Context, cl *client.Client, run *api.Run, f logFlags) error {
+	c.sayDropped(run)
 	names := f.machines
 	if run.Counts["total"] > 0 {
 		// A machine that is named wrongly would otherwise be waited for until the run is finished.

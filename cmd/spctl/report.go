@@ -2,7 +2,10 @@ package main
 
 import (
 	"context"
+	"maps"
+	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -18,12 +21,15 @@ func (c *cli) reportCommand() *cobra.Command {
 		Use:   "report [--since 18:00] [--until 06:00]",
 		Short: "Say what happened last night: what failed, what did not run, what still runs",
 		Args:  exactly(),
-		RunE: c.asking(func(ctx context.Context, cl *client.Client, _ []string) error {
-			return c.report(ctx, cl, group, since, until)
-		}),
 	}
+	cmd.RunE = c.asking(func(ctx context.Context, cl *client.Client, _ []string) error {
+		if _, _, err := c.pastSpan(since, until); err != nil && !cmd.Flags().Changed("since") {
+			since = "18:00" // --until names an earlier night
+		}
+		return c.report(ctx, cl, group, since, until)
+	})
 	cmd.Flags().StringVar(&since, "since", "yesterday 18:00", "from when on: 12h, 22:00, yesterday 18:00, 2026-12-24")
-	cmd.Flags().StringVar(&until, "until", "", "until when (now)")
+	cmd.Flags().StringVar(&until, "until", "", "until when (now); on an earlier day, the report begins at 18:00 before")
 	cmd.Flags().StringVar(&group, "group", "", "only the jobs of this group")
 	c.completeFlag(cmd, "group", (*cli).groupNames)
 	return cmd
@@ -37,6 +43,9 @@ type night struct {
 	Failed []api.Run     `json:"failed"`
 	Going  []api.Run     `json:"going"`
 	Skips  []api.JobSkip `json:"skips"`
+	// HistoryFrom is when the history begins, if that is after Since. Shorter has the jobs whose own history begins even later.
+	HistoryFrom api.Time            `json:"history_from,omitempty"`
+	Shorter     map[string]api.Time `json:"shorter,omitempty"`
 }
 
 func (c *cli) report(ctx context.Context, cl *client.Client, group, since, until string) error {
@@ -46,7 +55,7 @@ func (c *cli) report(ctx context.Context, cl *client.Client, group, since, until
 		return err
 	}
 	query := queryOf(map[string]string{"since": n.Since, "until": n.Until, "group": group})
-	runs, err := cl.Runs(ctx, query, 0)
+	runs, err := n.count(ctx, cl, query)
 	if err != nil {
 		return err
 	}
@@ -72,13 +81,44 @@ func (c *cli) report(ctx context.Context, cl *client.Client, group, since, until
 	return c.showNight(&n)
 }
 
-func (c *cli) showNight(n *night) error {
-	var from api.Time
-	if err := from.UnmarshalJSON([]byte(`"` + n.Since + `"`)); err != nil {
-		return err
+// count has the node count the successful runs, which may be a million, and gives the others. An older node gives all.
+func (n *night) count(ctx context.Context, cl *client.Client, query url.Values) (client.List[api.Run], error) {
+	counts, err := cl.CountRuns(ctx, query)
+	if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
+		return cl.Runs(ctx, query, 0)
 	}
-	c.stdoutUnlessQuiet("Since %s: %s ok, %d failed, %d still going on; %s did not run when due\n", c.stamp(from),
+	if err != nil {
+		return client.List[api.Run]{}, err
+	}
+	since, ok := timeIn(query, "since"), saltpeter.RunOK.String()
+	n.OK, n.Shorter = counts.States[ok], counts.Shorter
+	maps.DeleteFunc(n.Shorter, func(_ string, from api.Time) bool { return from <= since })
+	if counts.HistoryFrom > since {
+		n.HistoryFrom = counts.HistoryFrom
+	}
+	others := maps.Clone(query)
+	others.Set("state", strings.Join(slices.DeleteFunc(api.RunWords(), func(state string) bool { return state == ok }), ","))
+	return cl.Runs(ctx, others, 0)
+}
+
+func (c *cli) showNight(n *night) error {
+	span := url.Values{"since": {n.Since}, "until": {n.Until}}
+	period, until := "Since "+c.stamp(timeIn(span, "since")), timeIn(span, "until")
+	if until != 0 {
+		period += " until " + c.stamp(until)
+	}
+	if until != 0 && until <= n.HistoryFrom && n.OK+len(n.Failed)+len(n.Going)+len(n.Skips) == 0 {
+		c.stdout("%s: nothing is known, because the history begins at %s\n", period, c.stamp(n.HistoryFrom))
+		return nil
+	}
+	c.stdoutUnlessQuiet("%s: %s ok, %d failed, %d still going on; %s did not run when due\n", period,
 		units.Count(n.OK, "run"), len(n.Failed), len(n.Going), units.Count(len(skippedJobs(n.Skips)), "job"))
+	if n.HistoryFrom != 0 {
+		c.stdoutUnlessQuiet("The history begins at %s; older runs may be missing\n", c.stamp(n.HistoryFrom))
+	}
+	if len(n.Shorter) > 0 {
+		c.stdoutUnlessQuiet("Incomplete for jobs with more runs or skips than are kept: %s\n", printable(someNames(slices.Sorted(maps.Keys(n.Shorter)))))
+	}
 	for _, part := range []struct {
 		title string
 		runs  []api.Run
@@ -115,31 +155,4 @@ func firstTrouble(n *night) string {
 		return n.Skips[0].Job
 	}
 	return ""
-}
-
-func (c *cli) machinesCommand() *cobra.Command {
-	return c.completing(&cobra.Command{
-		Use:   "machines [TEXT]",
-		Short: "List the machines that are known, or those with TEXT in their names, each with its newest run",
-		Args:  between(0, "TEXT"),
-		RunE: c.asking(func(ctx context.Context, cl *client.Client, args []string) error {
-			fleet, err := cl.Fleet(ctx)
-			if len(args) == 1 {
-				fleet = fleet.Where(func(m *api.FleetMachine) bool { return api.HasText(m.Machine, args[0]) })
-			}
-			return listed(c, fleet, err, "no machines", c.showFleet)
-		}),
-	}, (*cli).machineNames)
-}
-
-func (c *cli) showFleet(machines []api.FleetMachine) {
-	t := &table{head: []string{"MACHINE", "HEARD", "LAST RUN", "STATE", "NOTE", "HOST", "WRAPPER"}, more: 2}
-	for _, m := range machines {
-		state := machineState(&api.Machine{State: m.State})
-		if m.State == "" {
-			state = cell{}
-		}
-		t.row(m.Machine, c.when(m.Heard), m.Run, state, cell{m.Maintenance, yellow}, m.Host, m.Wrapper)
-	}
-	c.show(t)
 }

@@ -59,9 +59,9 @@ func (c *cli) listRuns(ctx context.Context, cl *client.Client, query url.Values,
 	if err != nil {
 		return err
 	}
-	if job := query.Get("job"); len(runs.Items) == 0 && job != "" && !saltpeter.IsPattern(job) && !strings.Contains(job, ",") {
-		if _, err := cl.Job(ctx, job); err != nil {
-			return missingJob(ctx, cl, job, err)
+	if len(runs.Items) == 0 {
+		if err := c.explainEmpty(ctx, cl, query); err != nil {
+			return err
 		}
 	}
 	if c.json() {
@@ -169,11 +169,15 @@ func (c *cli) showRun(r *api.Run, waits string) {
 	if r.Back > 0 {
 		back = units.Count(r.Back, "machine") + " taken for lost, still running the command"
 	}
+	output := ""
+	if r.OutputDropped {
+		output = "deleted to make room (output_total)"
+	}
 	c.sheet([][2]string{
 		{"Run", r.ID}, {"Job", r.Job}, {"State", r.State + okOf(r)}, {"Waits for", waits}, {"Command", r.Command}, {"Why", r.Text},
 		{"Scheduled", c.stamp(r.Scheduled)}, {"Claimed", c.stamp(r.Claimed)}, {"Started", c.stamp(r.Started)}, {"Ended", c.stamp(r.Ended)},
 		{"Took", c.span(r.Claimed, r.Ended)}, {"By", r.Actor + " (" + r.Cause + ", " + r.Origin + ")"}, {"Note", r.Note}, {"Parameters", assignments(r.Parameters)},
-		{"Machines", counts(r)}, {"Killed", killed}, {"Retry", c.retryOf(r)}, {"Back", back}, {"Digest", r.Digest},
+		{"Machines", counts(r)}, {"Killed", killed}, {"Retry", c.retryOf(r)}, {"Back", back}, {"Output", output}, {"Digest", r.Digest},
 	})
 }
 

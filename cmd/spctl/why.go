@@ -45,6 +45,8 @@ type story struct {
 	Off string `json:"off,omitempty"`
 	// Next is when it is due from the time on that is asked for, where nothing is known of a start then.
 	Next api.Time `json:"next_due,omitempty"`
+	// HistoryFrom is when the job's history begins, if that is after the time that is asked for.
+	HistoryFrom api.Time `json:"history_from,omitempty"`
 }
 
 // moment is the time, or the day, that is asked for.
@@ -75,7 +77,7 @@ func (c *cli) why(ctx context.Context, cl *client.Client, name, at string) error
 	if err != nil {
 		return err
 	}
-	run, skip, err := c.lastStart(ctx, cl, name, due)
+	run, skip, err := lastStart(ctx, cl, &s.Job, due)
 	if err != nil {
 		return err
 	}
@@ -90,6 +92,13 @@ func (c *cli) why(ctx context.Context, cl *client.Client, name, at string) error
 	if run == nil && skip == nil && at != "" {
 		if s.Off, s.Next, err = dayOff(ctx, cl, &s.Job, due); err != nil {
 			return err
+		}
+		from, err := historyFrom(ctx, cl, name)
+		if err != nil {
+			return err
+		}
+		if from.Time().After(due.from) {
+			s.HistoryFrom = from
 		}
 	}
 	if s.Blocker, err = blocker(ctx, cl, &s); err != nil {
@@ -147,36 +156,49 @@ func blocker(ctx context.Context, cl *client.Client, s *story) (*api.RunDetail, 
 }
 
 // lastStart finds the newest run or skipped start of a job; with a time, what became of the start that was due then.
-func (c *cli) lastStart(ctx context.Context, cl *client.Client, job string, due moment) (*api.Run, *api.JobSkip, error) {
-	query, most := url.Values{"job": {job}}, 1
-	if !due.from.IsZero() {
-		query.Set("since", due.from.Add(-time.Minute).UTC().Format(time.RFC3339))
-		most = 0
+func lastStart(ctx context.Context, cl *client.Client, j *api.Job, due moment) (*api.Run, *api.JobSkip, error) {
+	run, err := runDue(ctx, cl, j, due)
+	if err != nil || run != nil && !due.from.IsZero() {
+		return run, nil, err
 	}
-	runs, err := cl.Runs(ctx, query, most)
+	skips, err := cl.Skips(ctx, j.Name, 0)
 	if err != nil {
 		return nil, nil, err
 	}
-	skips, err := cl.Skips(ctx, job, 0)
-	if err != nil {
-		return nil, nil, err
-	}
-	var run *api.Run
 	var skip *api.JobSkip
-	for i := range runs.Items {
-		if r := &runs.Items[i]; due.from.IsZero() || due.has(r.Scheduled) {
-			run = r
-			break
-		}
-	}
 	for _, s := range slices.Backward(skips.Items) {
 		if due.from.IsZero() && (run == nil || s.Last > max(run.Scheduled, run.Claimed)) ||
 			!due.from.IsZero() && run == nil && !due.to.Before(s.First.Time()) && !due.from.After(s.Last.Time()) {
-			skip = &api.JobSkip{Job: job, Skip: s}
+			skip = &api.JobSkip{Job: j.Name, Skip: s}
 			break
 		}
 	}
 	return run, skip, nil
+}
+
+// runDue finds the newest run of a job that was due at a time; without a time, its newest run.
+func runDue(ctx context.Context, cl *client.Client, j *api.Job, due moment) (*api.Run, error) {
+	if due.from.IsZero() {
+		runs, err := cl.Runs(ctx, url.Values{"job": {j.Name}}, 1)
+		if err != nil || len(runs.Items) == 0 {
+			return nil, err
+		}
+		return &runs.Items[0], nil
+	}
+	// A run is claimed when it is due, or up to misfire_grace later. That setting may have been longer then.
+	since := due.from.Add(-time.Minute)
+	for _, late := range []time.Duration{time.Minute, time.Hour + time.Duration(j.MisfireGrace*float64(time.Second))} {
+		until := due.to.Add(late)
+		runs, err := cl.Runs(ctx, url.Values{"job": {j.Name}, "since": {since.UTC().Format(time.RFC3339)}, "until": {until.UTC().Format(time.RFC3339)}}, 0)
+		if i := slices.IndexFunc(runs.Items, func(r api.Run) bool { return due.has(r.Scheduled) }); i >= 0 {
+			return &runs.Items[i], nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		since = until
+	}
+	return nil, nil
 }
 
 func (c *cli) tellStory(ctx context.Context, cl *client.Client, s *story, due moment) {
@@ -193,6 +215,8 @@ func (c *cli) tellStory(ctx context.Context, cl *client.Client, s *story, due mo
 		lines = append(lines, "it is not due then; from then on it is at "+cmp.Or(c.stamp(s.Next), "no time"))
 	case due.from.After(c.now()):
 		lines = append(lines, "that is yet to come: it is due at "+c.stamp(s.Next))
+	case s.HistoryFrom != 0:
+		lines = append(lines, fmt.Sprintf("nothing is known of a start at %s: the job's history begins at %s", c.stamp(s.Next), c.stamp(s.HistoryFrom)))
 	case !due.from.IsZero():
 		lines = append(lines, fmt.Sprintf("nothing is known of a start at %s: it was not due then, or that was too long ago", c.stamp(api.TimeOf(due.from))), "when it is due: spctl jobs show "+quote(j.Name))
 	default:

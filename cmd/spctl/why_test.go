@@ -88,3 +88,31 @@ func TestLogsOfARunThatStartedNowhere(t *testing.T) {
 		t.Errorf("exit %d\n%s%s", code, out, errs)
 	}
 }
+
+func TestOldNightsAreExplained(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.Job.Schedule.Hour, s.Job.Schedule.Min = "2", "0" })
+	today := n.Now().Truncate(24 * time.Hour).Add(2 * time.Hour)
+	var old *saltpeter.Run
+	for ago := 30; ago >= 0; ago-- {
+		r := n.AddRun("dump", today.AddDate(0, 0, -ago), "db1")
+		if ago != 20 {
+			n.Finish(r.Num, 0, saltpeter.OK, 0)
+			continue
+		}
+		old = r
+		n.Finish(r.Num, 0, saltpeter.Failed, 3)
+		n.Edit(r.Num, func(r *saltpeter.Run) { r.ClaimedMillis, r.OutputDropped = r.ClaimedMillis+20*60_000, true }) // it started late
+	}
+	addr, day := serve(t, n), today.AddDate(0, 0, -20).Format(time.DateOnly)
+	for want, args := range map[string][]string{
+		"run " + old.ID:            {"why", "dump", "--at", day + " 02:00"},
+		"0 runs ok, 1 failed":      {"report", "--until", day + " 06:00"},
+		"20 runs ok, 1 failed":     {"report", "--since", day},
+		"was deleted to make room": {"logs", old.ID},
+	} {
+		if code, out, errs := spctl(t.Context(), n, addr, nil, args...); code != 0 || !strings.Contains(out+errs, want) {
+			t.Errorf("%v: exit %d, want %q in\n%s%s", args, code, want, out, errs)
+		}
+	}
+}

@@ -1,0 +1,187 @@
+package summary_test
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/api/summary"
+)
+
+const day = 24 * time.Hour
+
+func sceneOf(t *testing.T, n *apitest.Node) *summary.Scene {
+	t.Helper()
+	v, err := n.Read(t.Context(), true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return summary.New(summary.Config{Node: n, Now: n.Now, Log: slog.New(slog.DiscardHandler)}).At(v)
+}
+
+// ran adds a finished run on some machines, of which some failed.
+func ran(n *apitest.Node, job string, ago time.Duration, machines []string, failed ...string) uint64 {
+	r := n.AddRun(job, n.Now().Add(-ago), machines...)
+	for i, m := range machines {
+		state := saltpeter.OK
+		if slices.Contains(failed, m) {
+			state = saltpeter.Failed
+		}
+		n.Finish(r.Num, i, state, state.Code())
+	}
+	return r.Num
+}
+
+func TestQueriesChooseRuns(t *testing.T) {
+	n := apitest.New()
+	ran(n, "db1", 5*time.Hour, []string{"a", "b"}, "b")
+	ran(n, "db[1]", 4*time.Hour, []string{"a", "c"}, "a")
+	n.Edit(ran(n, "web", 3*time.Hour, []string{"b"}), func(r *saltpeter.Run) { r.Cause, r.Actor = saltpeter.CauseManual, "ben" })
+	n.Edit(ran(n, "web", 2*time.Hour, []string{"c"}), func(r *saltpeter.Run) { r.KilledBy, r.Group = "ben", "front" })
+	v := sceneOf(t, n).View
+	failed := func(s saltpeter.TargetState) bool { return s == saltpeter.Failed }
+	for i, c := range []struct {
+		q    summary.RunQuery
+		want []uint64
+	}{
+		{summary.RunQuery{}, []uint64{4, 3, 2, 1}},
+		{summary.RunQuery{Job: "db*"}, []uint64{2, 1}},
+		{summary.RunQuery{Job: "db[1]"}, []uint64{2}}, // a job has that very name
+		{summary.RunQuery{Job: "db1, web"}, []uint64{4, 3, 1}},
+		{summary.RunQuery{Job: ","}, nil},
+		{summary.RunQuery{Group: "front"}, []uint64{4}},
+		{summary.RunQuery{Person: "ben"}, []uint64{4, 3}},
+		{summary.RunQuery{Causes: []string{saltpeter.CauseManual}}, []uint64{3}},
+		{summary.RunQuery{Machines: []string{"a"}}, []uint64{2, 1}},
+		{summary.RunQuery{Machines: []string{"a"}, Outcome: failed}, []uint64{2}},
+		{summary.RunQuery{Machines: []string{"[bc]"}, Outcome: failed}, []uint64{1}},
+		{summary.RunQuery{Machines: []string{"b", "nobody"}}, []uint64{3, 1}},
+		{summary.RunQuery{Outcome: func(s saltpeter.TargetState) bool { return s == saltpeter.OK }}, []uint64{4, 3, 2, 1}},
+		{summary.RunQuery{SinceMillis: n.Now().Add(-4 * time.Hour).UnixMilli(), UntilMillis: n.Now().Add(-2 * time.Hour).UnixMilli()}, []uint64{3, 2}},
+	} {
+		var walked, passed []uint64
+		take := func(r *saltpeter.Run, _ *saltpeter.Target) bool { walked = append(walked, r.Num); return true }
+		for next := c.q.Walk(v, 0, 1, take); next != 0; { // one run at a time
+			next = c.q.Walk(v, next, 1, take)
+		}
+		v.Runs(0, func(r *saltpeter.Run) bool {
+			if c.q.Passes(v, r) {
+				passed = append(passed, r.Num)
+			}
+			return true
+		})
+		if !slices.Equal(walked, c.want) || !slices.Equal(passed, c.want) {
+			t.Errorf("query %d: walked %v, passed %v, want %v", i, walked, passed, c.want)
+		}
+	}
+}
+
+func TestMachinesThatFailAloneRankFirst(t *testing.T) {
+	n := apitest.New()
+	all := []string{"disk", "often", "crowd", "other"}
+	for i := range 30 {
+		ran(n, "broken", 9*day-time.Duration(i)*time.Hour, all[2:], all[2:]...)
+	}
+	for i := range 5 {
+		ran(n, "frequent", 2*day-time.Duration(i)*time.Hour, all, "often")
+	}
+	for i := range 3 {
+		ran(n, fmt.Sprint("nightly", i), time.Hour, all, "disk")
+	}
+	v := sceneOf(t, n).View
+	check := func(got api.MachineRanking, want string) {
+		t.Helper()
+		text := ""
+		for _, m := range got.Machines {
+			text += fmt.Sprintf("%d. %s %d/%d in %d; ", m.Rank, m.Machine, m.Alone, m.Failed, m.AloneJobCount)
+		}
+		if text += fmt.Sprint(got.Total); text != want {
+			t.Errorf("%s, want %s", text, want)
+		}
+	}
+	whole := summary.RankMachines(v, summary.RunQuery{}, 3)
+	check(whole, "1. disk 3/3 in 3; 2. often 5/5 in 1; 3. crowd 0/30 in 0; 4")
+	if job := whole.Machines[1].Jobs[0]; whole.CutAt != 0 || job.Job != "frequent" || job.LastRun != fmt.Sprint("frequent_", n.Now().Add(-44*time.Hour).Unix()) {
+		t.Errorf("cut at %v; %+v", whole.CutAt, job)
+	}
+	check(summary.RankMachines(v, summary.RunQuery{SinceMillis: n.Now().Add(-day).UnixMilli()}, 9), "1. disk 3/3 in 3; 1")
+	check(summary.RankMachines(v, summary.RunQuery{Machines: []string{"o*"}}, 9), "1. often 5/5 in 1; 2. other 0/30 in 0; 2")
+	check(summary.RankMachines(v, summary.RunQuery{Machines: []string{"crowd"}}, 9), "1. crowd 0/30 in 0; 1")
+	cut := summary.RankWithin(v, summary.RunQuery{}, 9, 9000)
+	if check(cut, "1. disk 3/3 in 3; 1"); cut.CutAt.Time().Unix() != n.Now().Add(-44*time.Hour).Unix() {
+		t.Errorf("cut at %v", cut.CutAt.Time())
+	}
+}
+
+func TestTrend(t *testing.T) {
+	// then gives a duration that changed some time ago.
+	then := func(before, after, changed time.Duration) func(time.Duration) time.Duration {
+		return func(ago time.Duration) time.Duration {
+			if ago > changed {
+				return before
+			}
+			return after
+		}
+	}
+	for name, c := range map[string]struct {
+		first, last, every time.Duration
+		took               func(ago time.Duration) time.Duration
+		want               string
+	}{
+		"slower":           {34 * day, day, day, then(3*time.Minute, 11*time.Minute, 20*day), "660000 660000 180000 month"},
+		"lately":           {12 * day, day, day, then(time.Minute, 2*time.Minute, 4*day), "120000 60000 0 week"},
+		"one outlier":      {34 * day, day, day, then(time.Minute, time.Hour, day), "60000 60000 60000 "},
+		"a bad hour":       {8 * day, time.Minute, 10 * time.Minute, then(time.Minute, 5*time.Minute, time.Hour), "60000 60000 0 "},
+		"milliseconds":     {34 * day, day, day, then(20*time.Millisecond, 900*time.Millisecond, 5*day), "900 20 20 "},
+		"one old sample":   {29 * day, day, 7 * day, then(time.Second, time.Minute, 25*day), "60000 60000 1000 "},
+		"only a year ago":  {365 * day, 365 * day, day, then(time.Minute, 0, 0), "60000 0 0 "},
+		"faster than once": {34 * day, day, day, then(time.Hour, time.Minute, 5*day), "60000 3600000 3600000 "},
+	} {
+		n := apitest.New()
+		n.AddJob("j", nil)
+		last := ""
+		for ago := c.first; ago >= c.last; ago -= c.every {
+			n.Edit(n.AddRun("j", n.Now().Add(-ago)).Num, func(r *saltpeter.Run) {
+				r.State, r.EndedMillis, last = saltpeter.RunOK, r.ClaimedMillis+c.took(ago).Milliseconds(), r.ID
+			})
+		}
+		ran(n, "j", 0, []string{"a"}, "a")
+		job, err := sceneOf(t, n).Job(t.Context(), "j")
+		if err != nil {
+			t.Fatal(err)
+		}
+		tr := job.Trend
+		if got := fmt.Sprint(tr.NowMillis, tr.WeekAgoMillis, tr.MonthAgoMillis) + " " + tr.SlowerThan; got != c.want || tr.LastOK.ID != last {
+			t.Errorf("%s: %q, want %q; the last success is %s, want %s", name, got, c.want, tr.LastOK.ID, last)
+		}
+	}
+}
+
+func TestAnOldTimelineEndsWithItsPeriod(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("j", func(s *saltpeter.JobStatus) { s.Skipped = 12 })
+	at := func(ago time.Duration) int64 { return n.Now().Add(-ago).Unix() }
+	n.AddSkips("j", saltpeter.Skip{Reason: saltpeter.SkipPaused, First: at(20*day + 2*time.Hour), Last: at(20*day - 8*time.Hour), Count: 11},
+		saltpeter.Skip{Reason: saltpeter.SkipMissed, First: at(day), Last: at(day), Count: 1})
+	for _, ago := range []time.Duration{22 * day, 20*day + 5*time.Hour, 2 * day} {
+		ran(n, "j", ago, []string{"a"}, "a")
+	}
+	got, err := sceneOf(t, n).Timeline(t.Context(), n.Now().Add(-21*day), n.Now().Add(-20*day), summary.JobFilter{})
+	if err != nil || got.Failed != 1 || got.Skipped != 3 || len(got.Events) != 2 {
+		t.Errorf("%+v (%v)", got, err)
+	}
+}
+
+func TestTargetsAreUnderMaintenanceByPattern(t *testing.T) {
+	n := apitest.New()
+	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "web-*", Pattern: true, FromMillis: 1})
+	got := sceneOf(t, n).Targets(&saltpeter.Job{Name: "j"}, api.Matched{Machines: []api.MatchedMachine{{Machine: "web-1"}, {Machine: "db-1"}}})
+	if got.Maintenance != "" || got.Machines[0].Maintenance == "" || got.Machines[1].Maintenance != "" {
+		t.Errorf("%+v", got)
+	}
+}
