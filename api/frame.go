@@ -18,6 +18,7 @@ type Frame struct {
 	Version        string   `json:"version"`
 	Now            Time     `json:"now"`
 	Index          uint64   `json:"index"`
+	Jobs           int      `json:"jobs"`    // this and the next two count only the chosen group, if there is one
 	Failing        int      `json:"failing"` // jobs whose last run failed, those left out that somebody marked as known
 	Known          int      `json:"known"`
 	Groups         []string `json:"groups"`
@@ -27,4 +28,5 @@ type Frame struct {
 	ChannelsDown   int      `json:"channels_down"` // on which nobody can be told of anything
 	CanLose        int      `json:"can_lose"`
 	Voters         int      `json:"voters"`
+	Members        []Member `json:"members"`
 }

@@ -22,6 +22,7 @@ type Overview struct {
 	FrequentLeftOut int           `json:"frequent_left_out"` // jobs that are
 	Minutes         Minutes       `json:"minutes"`           // an hour back, and an hour ahead
 	Maintenance     []Window      `json:"maintenance"`       // active, without pauses
+	Triage          Triage        `json:"triage"`
 }
 
 // Planned is a start that will happen.

@@ -38,7 +38,7 @@ func (u *UI) form(need server.Need, do act, back ...builder) http.HandlerFunc {
 		}
 		// The next page may come from another node: it has to show this.
 		remember(w, "seen", strconv.FormatUint(visit.Index(), 10), 10*time.Second)
-		http.Redirect(w, r, to, http.StatusSeeOther)
+		http.Redirect(w, r, withGroup(to, r.URL.Query().Get("group")), http.StatusSeeOther)
 		return nil
 	})
 }
@@ -68,7 +68,7 @@ func (p *page) Typed(field string) string {
 
 // again shows a page with its form as it was sent, and why it was refused.
 func (u *UI) again(w http.ResponseWriter, r *http.Request, visit *server.Visit, b builder, why error) error {
-	p := u.newPage(w, r, visit)
+	p := newPage(r, visit)
 	p.Refused = &refused{api.NewProblem(why), r.PostForm}
 	v, err := p.buildFresh(b)
 	if err != nil || v.status != http.StatusOK {
@@ -97,16 +97,22 @@ func startJob(ctx context.Context, v *server.Visit, r *http.Request) (string, er
 			return "", saltpeter.Errorf(saltpeter.CodeInvalid, "no machine is named").WithHint("write their names, or choose all machines")
 		}
 	}
-	key := r.PostFormValue("key")
-	if key != "" { // readers with the same rights are given the same page: each starts a run of their own
-		sum := sha256.Sum256([]byte(key + v.Who().Name))
-		key = "ui-" + hex.EncodeToString(sum[:])
-	}
+	key := startKey(v, r, job)
 	run, err := v.Start(ctx, saltpeter.StartRequest{Job: job, Key: key, Note: r.PostFormValue("note"), Machines: machines, Parent: parent, Parameters: parametersOf(r.PostForm)})
 	if err != nil {
 		return "", err
 	}
 	return "/ui/runs/" + escape(run.ID), nil
+}
+
+// startKey makes the idempotency key of a start from the form's key. Readers with the same rights get the same page, and each starts their own run.
+func startKey(v *server.Visit, r *http.Request, job string) string {
+	key := r.PostFormValue("key")
+	if key == "" {
+		return ""
+	}
+	sum := sha256.Sum256([]byte(key + "\n" + v.Who().Name + "\n" + job))
+	return "ui-" + hex.EncodeToString(sum[:])
 }
 
 // fieldPrefix begins the names of the fields for parameters.
@@ -164,18 +170,4 @@ func end(r *http.Request) (api.Time, error) {
 		}
 	}
 	return 0, saltpeter.Errorf(saltpeter.CodeInvalid, "%q is none of the times to choose from", given)
-}
-
-// chooseGroup remembers the group that all pages show, and goes back to the page.
-func chooseGroup(w http.ResponseWriter, r *http.Request) {
-	query := r.URL.Query()
-	remember(w, "group", query.Get("group"), 365*24*time.Hour)
-	back, err := url.Parse(inside(query.Get("back")))
-	if err != nil {
-		back = &url.URL{Path: "/ui/"}
-	}
-	rest := back.Query()
-	rest.Del("group")
-	back.RawQuery = rest.Encode()
-	http.Redirect(w, r, back.String(), http.StatusSeeOther)
 }

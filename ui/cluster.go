@@ -74,9 +74,9 @@ func (p *page) strength(c *api.Cluster) string {
 	case c.Voters == 1:
 		return word + "a single node"
 	case c.CanLose == 0:
-		return "No more node may fail"
+		return "The cluster can't lose another node"
 	default:
-		return word + "it can lose " + number(c.CanLose) + " of " + number(c.Voters) + " nodes"
+		return word + "the cluster can lose " + number(c.CanLose) + " of " + number(c.Voters) + " nodes"
 	}
 }
 

@@ -1,7 +1,10 @@
 package ui
 
 import (
+	"net"
 	"net/http"
+	"net/url"
+	"strconv"
 	"strings"
 	"time"
 
@@ -35,17 +38,17 @@ func (p *page) Notice() *notice {
 	f := &p.Frame
 	switch {
 	case f.Leader == "":
-		text := "Nothing new starts until more than half of the nodes answer each other. Commands that run go on, and their results will arrive."
+		text := "No job starts until more than half of the nodes can reach each other. Running commands continue, and their results are kept."
 		if f.LeaderLost != 0 {
-			text = "Since " + clock(f.LeaderLost.Time().In(p.zone), p.now) + " nothing new starts: more than half of the nodes must answer each other. Commands that run go on, and their results will arrive."
+			text = "The leader was lost at " + clock(f.LeaderLost.Time().In(p.zone), p.now) + ". " + text
 		}
-		return &notice{"bad", "No leader", text + " This is what " + f.Node + " knows."}
+		return &notice{"bad", "No leader", text + " This page shows the last state that " + f.Node + " knows."}
 	case f.Banner != "":
 		return &notice{"warn", "Open", capital(f.Banner) + "."}
 	case f.Shadow != nil:
-		text := "Another scheduler starts the jobs; this cluster only notes when they are due."
+		text := "Another scheduler starts the jobs; this cluster only records when they are due."
 		if n := len(f.Shadow.TakenOver); n > 0 {
-			text = "Another scheduler starts the jobs, but for those of " + list(f.Shadow.TakenOver, n, 8) + "."
+			text = "Another scheduler starts the jobs, except those in " + list(f.Shadow.TakenOver, n, 8) + "."
 		}
 		return &notice{"", "Shadow", text}
 	default:
@@ -95,6 +98,38 @@ func (p *page) On(r *api.RunSummary) string {
 		return said
 	}
 	return "on " + said
+}
+
+// lastNight is from 18:00 yesterday to 08:00 today. After midnight that is the night in progress.
+func (p *page) lastNight() (from, to time.Time) {
+	y, m, d := p.now.Date()
+	return time.Date(y, m, d-1, 18, 0, 0, 0, p.zone), time.Date(y, m, d, 8, 0, 0, 0, p.zone)
+}
+
+// otherNode is where a page can be opened when its own node stops answering.
+type otherNode struct{ Name, Address string }
+
+// otherNodes gives the address of a page on the other members. Nodes don't report their API port, so it is assumed to be the same as this node's.
+func otherNodes(r *http.Request, f *api.Frame) (others []otherNode) {
+	local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	if !ok {
+		return nil
+	}
+	page := url.URL{Scheme: "http", Path: r.URL.Path, RawPath: r.URL.RawPath, RawQuery: r.URL.RawQuery}
+	if r.TLS != nil {
+		page.Scheme = "https"
+	}
+	hosts := map[string]string{}
+	for _, m := range f.Members {
+		hosts[m.Name], _, _ = net.SplitHostPort(m.Address)
+	}
+	for _, m := range f.Members {
+		if host := hosts[m.Name]; host != "" && host != hosts[f.Node] {
+			page.Host = net.JoinHostPort(host, strconv.Itoa(local.Port))
+			others = append(others, otherNode{m.Name, page.String()})
+		}
+	}
+	return others
 }
 
 // zoneOf gives the zone that the browser is in, as the script has noted it; UTC without one.

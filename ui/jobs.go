@@ -58,7 +58,7 @@ func jobsPage(ctx context.Context, p *page) (string, any, error) {
 		}
 	}
 	failing := list.Counts["failing"]
-	it.Headline = count(list.Total, "job", "jobs") + inGroup(p.Group)
+	it.Headline = count(p.Frame.Jobs, "job", "jobs") + inGroup(p.Group)
 	switch failing {
 	case 0:
 	case 1:
@@ -70,7 +70,7 @@ func jobsPage(ctx context.Context, p *page) (string, any, error) {
 	for _, c := range []struct{ state, word string }{{"", "All"}, {"failing", "Failing"}, {"running", "Running"}, {"paused", "Paused"}, {"skipped", "Skipped lately"}, {"hand", "Only by hand"}} {
 		n := list.Counts[c.state]
 		if c.state == "" {
-			n = list.Total
+			n = list.Counts["all"]
 		}
 		if n > 0 || c.state == "" || c.state == it.State {
 			it.Picks = append(it.Picks, pick{c.word, address("/ui/jobs", "state", c.state, "q", it.Query), n, c.state == it.State})

@@ -46,7 +46,7 @@ func (u *UI) signIn(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
 	back := inside(r.PostFormValue("back"))
 	token := strings.TrimSpace(r.PostFormValue("token"))
-	err := error(saltpeter.Errorf(saltpeter.CodeUnauthenticated, "that is no token: it begins with sp_ and has 51 characters"))
+	err := error(saltpeter.Errorf(saltpeter.CodeUnauthenticated, "that is not a token: a token begins with sp_ and has 51 characters"))
 	if api.IsSecret(token) {
 		err = u.door.SignIn(w, r, token)
 	}

@@ -30,23 +30,23 @@ func notificationsPage(ctx context.Context, p *page) (string, any, error) {
 	}
 	switch n := len(it.Channels); {
 	case n == 0:
-		it.Headline = "Nobody is told of anything"
+		it.Headline = "Notifications are not set up"
 	case down == 1 && n == 1:
-		it.Headline = "The only channel takes nothing"
+		it.Headline = "The only channel is failing"
 	case down == 1:
-		it.Headline = "1 of " + number(n) + " channels takes nothing"
+		it.Headline = "1 of " + number(n) + " channels is failing"
 	case down > 1:
-		it.Headline = number(down) + " of " + number(n) + " channels take nothing"
+		it.Headline = number(down) + " of " + number(n) + " channels are failing"
 	case n == 1:
-		it.Headline = "The only channel has no trouble"
+		it.Headline = "The only channel reports no errors"
 	default:
-		it.Headline = "None of " + number(n) + " channels has trouble"
+		it.Headline = "None of the " + number(n) + " channels reports errors"
 	}
 	p.Title = it.Headline
 	if p.r.Method == http.MethodPost {
 		name := p.r.PostFormValue("channel")
 		if name == "" {
-			return "", nil, saltpeter.Errorf(saltpeter.CodeInvalid, "no channel is named")
+			return "", nil, saltpeter.Errorf(saltpeter.CodeInvalid, "choose a channel")
 		}
 		tested, err := p.visit.TestChannel(ctx, name)
 		if err != nil {

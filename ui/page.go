@@ -59,6 +59,7 @@ type document struct {
 	Version string // of the files beside the pages
 	Who     api.Who
 	Frame   api.Frame
+	Others  []otherNode
 }
 
 // place marks where the view goes.
@@ -114,9 +115,9 @@ func (p *page) Lacks(what string) string {
 	who := p.visit.Who()
 	switch {
 	case p.Frame.Leader == "":
-		return "Needs a leader."
+		return "Not possible without a leader."
 	case p.May(what):
-		return "You may act on " + list(who.Groups, len(who.Groups), 5) + " only."
+		return "You may act only on " + list(who.Groups, len(who.Groups), 5) + "."
 	case who.Role == "":
 		return "Needs the role " + roleFor(what) + "."
 	default:
@@ -150,7 +151,7 @@ func (p *page) buildFresh(b builder) (v *view, err error) {
 
 // build renders the view of a page: what changes while it is open, from the frame's head to the end of what it shows.
 func (p *page) build(ctx context.Context, b builder) (*view, error) {
-	p.Frame = p.state.Frame(ctx)
+	p.Frame = p.state.Frame(ctx, p.Group)
 	p.now = p.Frame.Now.Time().In(p.zone)
 	name, it, err := b(ctx, p)
 	status := http.StatusOK
@@ -170,7 +171,7 @@ func (p *page) build(ctx context.Context, b builder) (*view, error) {
 	if err := pages.ExecuteTemplate(&whole, "view", p); err != nil {
 		return nil, err
 	}
-	return newView(whole.Bytes(), p.Title, status, p.Frame), nil
+	return newView(keepGroup(whole.Bytes(), p.Group), p.Title, status, p.Frame), nil
 }
 
 // Ticks marks a text that changes by itself.
@@ -218,7 +219,7 @@ func (p *page) Zone() string {
 
 // badAddress says what is wrong with a parameter in the address of a page.
 func badAddress(name, value, want string) error {
-	return saltpeter.Errorf(saltpeter.CodeInvalid, "%s=%q is not for this page", name, value).WithHint("give %s", want)
+	return saltpeter.Errorf(saltpeter.CodeInvalid, "%s=%q is not valid on this page", name, value).WithHint("use %s", want)
 }
 
 // nowhere is the page of addresses that have none.

@@ -17,7 +17,7 @@ type resources struct {
 }
 
 func resourcesPage(_ context.Context, p *page) (string, any, error) {
-	it := &resources{All: p.state.View.Resources(), Headline: "Nobody waits for a resource"}
+	it := &resources{All: p.state.View.Resources(), Headline: "No run is waiting for a resource"}
 	waiting := map[string]bool{}
 	for i := range it.All {
 		for _, r := range it.All[i].Waiting {
@@ -25,7 +25,7 @@ func resourcesPage(_ context.Context, p *page) (string, any, error) {
 		}
 	}
 	if len(waiting) > 0 {
-		it.Headline = count(len(waiting), "run waits for a resource", "runs wait for resources")
+		it.Headline = count(len(waiting), "run is waiting for a resource", "runs are waiting for resources")
 	}
 	if len(it.All) == 0 {
 		it.Headline = "No resources"

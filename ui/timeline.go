@@ -78,11 +78,8 @@ func (p *page) between(date, show string) (from, to time.Time, which string, err
 		}
 		return from, from.AddDate(0, 0, 1), "date", nil
 	case show == "night":
-		to = time.Date(y, m, d, 8, 0, 0, 0, p.zone)
-		if to.After(p.now) && p.now.Hour() < 4 {
-			to = to.AddDate(0, 0, -1)
-		}
-		return to.Add(-14 * time.Hour), to, show, nil
+		from, to = p.lastNight()
+		return from, to, show, nil
 	case show == "week":
 		return time.Date(y, m, d-6, 0, 0, 0, 0, p.zone), time.Date(y, m, d+1, 0, 0, 0, 0, p.zone), show, nil
 	case show == "":

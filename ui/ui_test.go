@@ -46,6 +46,7 @@ const failedRun = "backup_databases_1795399500"
 var allPages = []string{
 	"/ui/", "/ui/jobs", "/ui/jobs/backup_databases", "/ui/runs/" + failedRun, "/ui/timeline", "/ui/timeline?show=week", "/ui/timeline?show=night", "/ui/timeline?date=2026-11-22",
 	"/ui/machines?machine=db19", "/ui/maintenance?scope=group&name=db&for=2h", "/ui/notifications", "/ui/cluster", "/ui/login",
+	"/ui/failing?do=start&job=backup_databases",
 }
 
 func TestHeadlines(t *testing.T) {
@@ -53,17 +54,17 @@ func TestHeadlines(t *testing.T) {
 	f.run("backup_databases", f.ago(time.Minute), "os")
 	h := serve(t, f)
 	for path, want := range map[string]string{
-		"/ui/":                       "1 of 3 jobs is failing",
-		"/ui/?group=db":              "1 of 1 job of group db is failing",
+		"/ui/":                       "1 new problem",
+		"/ui/?group=db":              "1 new problem in group db",
 		"/ui/?group=nothing":         "No job is in group nothing",
 		"/ui/jobs":                   "3 jobs, 1 is failing",
 		"/ui/jobs/backup_databases":  "backup_databases",
 		"/ui/runs/" + failedRun:      "2 of 3 machines failed",
 		"/ui/timeline":               "In the last 24 hours, 1 run failed",
-		"/ui/machines":               "1 of 7 machines is unreachable",
+		"/ui/machines":               "1 of 7 machines does not answer",
 		"/ui/maintenance":            "Runs go without machine server01",
-		"/ui/notifications":          "1 of 2 channels takes nothing",
-		"/ui/cluster":                "Healthy: it can lose 1 of 3 nodes",
+		"/ui/notifications":          "1 of 2 channels is failing",
+		"/ui/cluster":                "Healthy: the cluster can lose 1 of 3 nodes",
 		"/ui/login":                  "You are anonymous",
 		"/ui/nowhere":                "Not found",
 		"/ui/jobs/none":              "Not found",
@@ -214,7 +215,7 @@ func TestOwnChangeIsSeenAtOnce(t *testing.T) {
 	h := serve(t, f)
 	index := get(t, h, "/ui/", "X-View", "1").Header().Get("X-Index")
 	f.AddJob("fresh", nil)
-	if n, _ := strconv.Atoi(index); !strings.Contains(get(t, h, "/ui/", "Cookie", "ui_seen="+strconv.Itoa(n+1)).Body.String(), "of 4 jobs") {
+	if n, _ := strconv.Atoi(index); !strings.Contains(get(t, h, "/ui/", "Cookie", "ui_seen="+strconv.Itoa(n+1)).Body.String(), ">fresh</a>") {
 		t.Errorf("a page of before the change was shown again")
 	}
 }
@@ -286,7 +287,7 @@ func TestChannelsAreTestedFromThePage(t *testing.T) {
 	f := newFleet()
 	h := serve(t, f)
 	w := post(h, "/ui/notifications", url.Values{"channel": {"ops"}})
-	if body := w.Body.String(); w.Code != http.StatusOK || !strings.Contains(body, "sp-1</span> has sent it") || !strings.Contains(body, "no such file") {
+	if body := w.Body.String(); w.Code != http.StatusOK || !strings.Contains(body, "sp-1</span> sent it") || !strings.Contains(body, "no such file") {
 		t.Errorf("status %d", w.Code)
 	}
 	if w := post(h, "/ui/notifications", nil); w.Code != http.StatusBadRequest {
@@ -296,7 +297,7 @@ func TestChannelsAreTestedFromThePage(t *testing.T) {
 	if body := get(t, h, "/ui/notifications", "Authorization", viewer).Body.String(); !strings.Contains(body, "Needs the role operator") || !strings.Contains(body, "hc-ping.com answers: not found") || strings.Count(body, " disabled") != 2 {
 		t.Error("a viewer may send tests")
 	}
-	if body := get(t, serve(t, &fleet{Node: apitest.New()}), "/ui/notifications").Body.String(); !strings.Contains(body, "Nobody is told of anything") || !strings.Contains(body, "saltpeter_notify:") {
+	if body := get(t, serve(t, &fleet{Node: apitest.New()}), "/ui/notifications").Body.String(); !strings.Contains(body, "Notifications are not set up") || !strings.Contains(body, "saltpeter_notify:") {
 		t.Error("without a channel the page does not say what to do")
 	}
 }

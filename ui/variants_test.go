@@ -131,7 +131,7 @@ func TestAPushedConfiguration(t *testing.T) {
 		t.Fatal(err)
 	}
 	page := get(t, serve(t, f), "/ui/cluster").Body.String()
-	for _, want := range []string{"pushed by mira", "spctl config source files", "1 warning about the files of", "than what was pushed: sp-2<"} {
+	for _, want := range []string{"pushed by mira", "spctl config source files", "1 warning about the files of", "from the pushed ones: sp-2<"} {
 		if !strings.Contains(page, want) {
 			t.Errorf("the page lacks %q", want)
 		}

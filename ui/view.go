@@ -211,9 +211,9 @@ func (m *moment) page(ctx context.Context, key string, build func(context.Contex
 // page serves a page, or its view alone to the script of an open one.
 func (u *UI) page(b builder) http.Handler {
 	return u.visited(server.NeedRead, func(w http.ResponseWriter, r *http.Request, visit *server.Visit) error {
-		p := u.newPage(w, r, visit)
+		p := newPage(r, visit)
 		who := visit.Who()
-		key := strings.Join([]string{p.Path, who.Role, strings.Join(who.Groups, "\x00"), p.zone.String(), p.Group}, "\x00\x00")
+		key := strings.Join([]string{p.Path, who.Role, strings.Join(who.Groups, "\x00"), p.zone.String()}, "\x00\x00")
 		var v *view
 		m, err := u.moments.get(r.Context(), seen(r), visit.Look)
 		if err == nil {
@@ -236,24 +236,15 @@ func (u *UI) page(b builder) http.Handler {
 	})
 }
 
-func (u *UI) newPage(w http.ResponseWriter, r *http.Request, visit *server.Visit) *page {
+func newPage(r *http.Request, visit *server.Visit) *page {
 	p := &page{Nav: r.URL.Path, visit: visit, r: r, zone: zoneOf(r), now: time.Now()}
 	query := r.URL.Query()
 	p.Path = r.URL.EscapedPath()
 	if len(query) > 0 {
 		p.Path += "?" + query.Encode()
 	}
-	p.Group = preferred(w, r, "group", query)
+	p.Group = query.Get("group")
 	return p
-}
-
-// preferred gives a choice that the page's address makes, which the browser remembers then, else the one that it remembers.
-func preferred(w http.ResponseWriter, r *http.Request, name string, query url.Values) string {
-	if query.Has(name) {
-		remember(w, name, query.Get(name), 365*24*time.Hour)
-		return query.Get(name)
-	}
-	return remembered(r, name)
 }
 
 func remember(w http.ResponseWriter, name, value string, age time.Duration) {
@@ -306,7 +297,7 @@ func (u *UI) sendView(w http.ResponseWriter, r *http.Request, v *view) {
 func (u *UI) sendDocument(w http.ResponseWriter, r *http.Request, p *page, v *view) error {
 	var b bytes.Buffer
 	err := pages.ExecuteTemplate(&b, "document", document{
-		Title: v.title, Tag: v.tag, Index: v.index, Version: version, Who: p.visit.Who(), Frame: v.frame,
+		Title: v.title, Tag: v.tag, Index: v.index, Version: version, Who: p.visit.Who(), Frame: v.frame, Others: otherNodes(r, &v.frame),
 	})
 	if err != nil {
 		return err

@@ -46,13 +46,13 @@ func (s *Server) routes() map[string]route {
 		"GET messages": following((*call).getMessages, searchParams()...).says("Group matching lines, or the last lines of failed machines, by message", api.Messages{}),
 
 		// What pages are made of.
-		"GET overview":             summed(func(c *call, sc *summary.Scene) (any, error) { return sc.Overview(c.r.Context(), c.params["group"]) }, "group").says("Sum up how things are", api.Overview{}),
+		"GET overview":             waiting((*call).getOverview, "group", "new_since").says("Sum up how things are", api.Overview{}),
 		"GET summaries/jobs":       waiting((*call).getJobSummaries, paged("q", "state", "group")...).says("Sum up how jobs have been doing", api.JobList{}),
 		"GET summaries/jobs/{job}": summed(func(c *call, sc *summary.Scene) (any, error) { return sc.Job(c.r.Context(), c.r.PathValue("job")) }).says("Sum up how a job has been doing", api.JobDetail{}),
-		"GET summaries/machines":   waiting((*call).getMachineSummaries, "q", "state").says("Sum up how machines have been doing", api.MachineList{}),
+		"GET summaries/machines":   waiting((*call).getMachineSummaries, "q", "state", "group").says("Sum up how machines have been doing", api.MachineList{}),
 		"GET summaries/machines/{machine}": summed(func(c *call, sc *summary.Scene) (any, error) {
-			return sc.Machine(c.r.Context(), c.r.PathValue("machine"))
-		}).says("Sum up how a machine has been doing", api.MachineSummary{}),
+			return sc.Machine(c.r.Context(), c.r.PathValue("machine"), c.params["group"])
+		}, "group").says("Sum up how a machine has been doing", api.MachineSummary{}),
 		"GET summaries/runs":          reading((*call).countRuns, append([]string{"cursor"}, runFilters...)...).says("Count runs by state, and say how far back the history reaches", api.RunCounts{}),
 		"GET summaries/failures":      reading((*call).rankMachines, append([]string{"limit"}, runFilters...)...).says("Rank the machines that fail where others don't", api.MachineRanking{}),
 		"GET summaries/maintenance":   waiting((*call).listWindowDetails).says("List maintenances and pauses with what they cover", api.Page[api.WindowDetail]{}),
@@ -152,6 +152,7 @@ var parameters = map[string]struct {
 	"machine":     {"", "only those with this machine; several with commas between, wildcards as in web-*"},
 	"reason":      {"", "only these reasons, with commas between"},
 	"since":       {"", "only from then on: a time, or the id of an event"},
+	"new_since":   {api.Time(0), "failures that began after this time are new: 24 hours ago unless given"},
 	"until":       {api.Time(0), "only what began before"},
 	"after":       {api.Time(0), "only after this time"},
 	"n":           {0, "how many"},

@@ -10,6 +10,13 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+func (c *call) getOverview() error {
+	since := c.instant("new_since", time.Time{})
+	return c.watch(func(v summary.View) (any, error) {
+		return c.s.summaries.At(v).Overview(c.r.Context(), c.params["group"], since)
+	})
+}
+
 func (c *call) getJobSummaries() error {
 	f := summary.JobFilter{Query: c.params["q"], State: c.params["state"], Group: c.params["group"]}
 	if f.State != "" && !slices.Contains(summary.JobStates, f.State) {
@@ -31,7 +38,7 @@ func (c *call) getMachineSummaries() error {
 		return badParam("state", state, "one of "+strings.Join(summary.MachineStates, ", "))
 	}
 	return c.watch(func(v summary.View) (any, error) {
-		return c.s.summaries.At(v).Machines(c.r.Context(), c.params["q"], state)
+		return c.s.summaries.At(v).Machines(c.r.Context(), c.params["q"], state, c.params["group"])
 	})
 }
 

@@ -42,6 +42,19 @@ func (v *Visit) Failed(ctx context.Context, run string) ([]string, error) {
 	return summary.FailedOn(view, r), nil
 }
 
+// StartAgain starts a failing job on the machines on which it fails, with the parameters of its last failed run.
+func (v *Visit) StartAgain(ctx context.Context, job, key, note string) (api.Run, error) {
+	view, err := v.with(ctx).view()
+	if err != nil {
+		return api.Run{}, err
+	}
+	req := saltpeter.StartRequest{Job: job, Key: key, Note: note}
+	if req.Parent, req.Machines, err = summary.WhereFailing(view, job); err != nil {
+		return api.Run{}, err
+	}
+	return v.Start(ctx, req)
+}
+
 // Kill kills a run, or machines of it.
 func (v *Visit) Kill(ctx context.Context, run string, machines []string) (api.Killed, error) {
 	return v.with(ctx).kill(run, machines)

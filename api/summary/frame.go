@@ -8,12 +8,12 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// Frame gives what stands around every page. It does without a leader.
-func (sc *Scene) Frame(ctx context.Context) api.Frame {
+// Frame gives what stands around every page, with the counts of one group or of all jobs. It does without a leader.
+func (sc *Scene) Frame(ctx context.Context, group string) api.Frame {
 	contact, n := sc.m.Node.Contact(), sc.m.Node.Status(ctx)
 	f := api.Frame{
 		Cluster: clusterName(sc.View), Node: n.Name, Leader: n.Leader, Version: n.Version, Now: api.TimeOf(sc.Now), Index: sc.View.Index(),
-		Shadow: shadowOf(sc.View.Settings()),
+		Shadow: shadowOf(sc.View.Settings()), Members: n.Members,
 	}
 	if sc.View.Settings().Auth == "none" {
 		f.Banner = api.Banner
@@ -35,24 +35,24 @@ func (sc *Scene) Frame(ctx context.Context) api.Frame {
 		}
 	}
 	f.Voters, f.CanLose = spare(n.Members)
-	t := sc.tally()
-	f.Groups, f.Known, f.Failing = slices.Clone(t.groups), t.known, t.failing
+	f.Groups = []string{}
+	for name, t := range sc.tally() {
+		if f.Groups = append(f.Groups, name); group == "" || group == name {
+			f.Jobs, f.Known, f.Failing = f.Jobs+t.jobs, f.Known+t.known, f.Failing+t.failing
+		}
+	}
+	slices.Sort(f.Groups)
 	return f
 }
 
-// tally is what every page tells of all jobs.
-type tally struct {
-	groups         []string
-	known, failing int
-}
+// tally counts the jobs of a group.
+type tally struct{ jobs, known, failing int }
 
-func (sc *Scene) count() tally {
-	t, seen := tally{groups: []string{}}, map[string]bool{}
+func (sc *Scene) count() map[string]tally {
+	groups := map[string]tally{}
 	sc.View.Jobs("", func(j saltpeter.JobStatus) bool {
-		if !seen[j.Job.Group] {
-			seen[j.Job.Group] = true
-			t.groups = append(t.groups, j.Job.Group)
-		}
+		t := groups[j.Job.Group]
+		t.jobs++
 		switch {
 		case !failing(&j):
 		case j.Known != nil:
@@ -60,10 +60,10 @@ func (sc *Scene) count() tally {
 		default:
 			t.failing++
 		}
+		groups[j.Job.Group] = t
 		return true
 	})
-	slices.Sort(t.groups)
-	return t
+	return groups
 }
 
 // clusterName gives what people call the cluster.

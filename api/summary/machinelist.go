@@ -3,6 +3,7 @@ package summary
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -27,19 +28,50 @@ var MachineStates = []string{machineAnswers, machineUnreachable, machineSilent, 
 
 const (
 	maxListed = 200
+	maxDown   = 5
 	aWeek     = 7 * 24 * time.Hour
 )
 
-// Machines gives the machines whose names contain a text, in one state or, if none is named, in any.
-func (sc *Scene) Machines(ctx context.Context, query, state string) (api.MachineList, error) {
-	out := api.MachineList{Counts: map[string]int{}, Notable: []api.MachineSummary{}, Fine: []string{}}
+// ranks has the failures of the last week by machine.
+type ranks struct {
+	of    map[string]*api.RankedMachine
+	group string // whose jobs were counted; empty for all
+	cutAt api.Time
+}
+
+// ranksOf ranks the machines by the jobs of a group, once for all who ask.
+func (sc *Scene) ranksOf(group string) *ranks {
+	sc.ranksMu.Lock()
+	defer sc.ranksMu.Unlock()
+	if r := sc.ranks[group]; r != nil {
+		return r
+	}
+	ranking := RankMachines(sc.View, RunQuery{SinceMillis: sc.Now.Add(-aWeek).UnixMilli(), Group: group}, math.MaxInt)
+	r := &ranks{of: make(map[string]*api.RankedMachine, ranking.Total), group: group, cutAt: ranking.CutAt}
+	for i := range ranking.Machines {
+		r.of[ranking.Machines[i].Machine] = &ranking.Machines[i]
+	}
+	if sc.ranks == nil {
+		sc.ranks = map[string]*ranks{}
+	}
+	sc.ranks[group] = r
+	return r
+}
+
+// Machines gives the machines whose names contain a text, in one state or, if none is named, in any. With a group, only its jobs' failures count.
+func (sc *Scene) Machines(ctx context.Context, query, state, group string) (api.MachineList, error) {
+	ranks := sc.ranksOf(group)
+	out := api.MachineList{Counts: map[string]int{}, Notable: []api.MachineSummary{}, Fine: []string{}, Down: []string{}, CutAt: ranks.cutAt}
 	version := sc.m.Node.Status(ctx).Version
 	err := sc.m.index.Fleet(ctx, sc.View.Index(), func(m *index.Machine) {
 		if !strings.Contains(m.Name, query) {
 			return
 		}
 		out.Total++
-		sum := sc.machineSummary(m, version)
+		sum := sc.machineSummary(m, version, ranks)
+		if sum.State == machineUnreachable || sum.State == machineSilent {
+			out.Down = append(out.Down, m.Name)
+		}
 		found := []string{sum.State}
 		if sum.Failed7d > 0 {
 			found = append(found, machineFailed)
@@ -60,20 +92,28 @@ func (sc *Scene) Machines(ctx context.Context, query, state string) (api.Machine
 		}
 	})
 	slices.SortFunc(out.Notable, func(a, b api.MachineSummary) int {
-		return cmp.Or(cmp.Compare(machineRank(a.State), machineRank(b.State)), cmp.Compare(b.Failed7d, a.Failed7d), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(machineRank(&a), machineRank(&b)), cmp.Compare(b.Failed7d, a.Failed7d), cmp.Compare(a.Name, b.Name))
 	})
 	slices.Sort(out.Fine)
-	out.FineCount = len(out.Fine)
+	slices.Sort(out.Down)
+	out.NotableCount, out.FineCount, out.Down = len(out.Notable), len(out.Fine), out.Down[:min(len(out.Down), maxDown)]
 	out.Notable, out.Fine = out.Notable[:min(len(out.Notable), maxListed)], out.Fine[:min(len(out.Fine), maxListed)]
 	return out, err
 }
 
-// machineRank puts what needs somebody first.
-func machineRank(state string) int {
-	return slices.Index([]string{machineUnreachable, machineSilent, machineMaintenance, machineAnswers}, state)
+// machineRank puts the machines that fail where others succeed first, then those that don't answer.
+func machineRank(m *api.MachineSummary) int {
+	switch {
+	case m.Failures != nil && m.Failures.Alone > 0:
+		return m.Failures.Rank
+	case m.State == machineUnreachable || m.State == machineSilent:
+		return math.MaxInt - 1
+	default:
+		return math.MaxInt
+	}
 }
 
-func (sc *Scene) machineSummary(m *index.Machine, version string) api.MachineSummary {
+func (sc *Scene) machineSummary(m *index.Machine, version string, ranks *ranks) api.MachineSummary {
 	out := api.MachineSummary{Name: m.Name, State: machineAnswers, Heard: api.Time(m.Heard), Version: m.Version, Old: m.Version != "" && m.Version != version, Last: []api.MachineRun{}}
 	for _, r := range m.Results {
 		switch {
@@ -85,8 +125,13 @@ func (sc *Scene) machineSummary(m *index.Machine, version string) api.MachineSum
 			out.State = machineAnswers
 		}
 	}
-	for _, r := range m.Failed {
-		out.Failed7d += btoi(r.At >= sc.Now.Add(-aWeek).UnixMilli())
+	if ranks.cutAt != 0 && ranks.group == "" { // the machine's last failures may reach further back than the ranking
+		for _, r := range m.Failed {
+			out.Failed7d += btoi(r.At >= sc.Now.Add(-aWeek).UnixMilli())
+		}
+	}
+	if out.Failures = ranks.of[m.Name]; out.Failures != nil {
+		out.Failed7d = max(out.Failed7d, out.Failures.Failed)
 	}
 	if w := sc.holds.ofMachine(m.Name); w != nil {
 		out.State, out.Window = machineMaintenance, new(WindowOf(w, sc.Now))
@@ -106,12 +151,13 @@ func recentResults(m *index.Machine) []api.Start {
 	return out
 }
 
-// Machine gives all that is known of one machine.
-func (sc *Scene) Machine(ctx context.Context, name string) (api.MachineSummary, error) {
+// Machine gives all that is known of one machine. With a group, only its jobs' failures count.
+func (sc *Scene) Machine(ctx context.Context, name, group string) (api.MachineSummary, error) {
+	ranks := sc.ranksOf(group)
 	var out api.MachineSummary
 	var results []index.Result
 	err := sc.m.index.Machine(ctx, name, sc.View.Index(), func(m *index.Machine) {
-		out = sc.machineSummary(m, sc.m.Node.Status(ctx).Version)
+		out = sc.machineSummary(m, sc.m.Node.Status(ctx).Version, ranks)
 		out.Recent, results = recentResults(m), slices.Clone(m.Results)
 	})
 	if err == nil && out.Name == "" {

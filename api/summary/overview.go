@@ -23,8 +23,11 @@ const (
 	frequent      = 10 * time.Minute // jobs that are due more often are not listed among the next
 )
 
-// Overview gives the overview of a group, or of everything.
-func (sc *Scene) Overview(ctx context.Context, group string) (api.Overview, error) {
+// Overview gives the overview of a group, or of everything. Failures that began after since are new; the zero time means 24 hours ago.
+func (sc *Scene) Overview(ctx context.Context, group string, since time.Time) (api.Overview, error) {
+	if since.IsZero() {
+		since = sc.Now.Add(-lately)
+	}
 	out := api.Overview{Failing: []api.JobSummary{}, Recovered: []api.JobSummary{}, Next: []api.Planned{}, Maintenance: []api.Window{}}
 	jobs, err := sc.jobs(ctx, group)
 	if err != nil {
@@ -45,6 +48,7 @@ func (sc *Scene) Overview(ctx context.Context, group string) (api.Overview, erro
 	slices.SortStableFunc(recovered, byEnd)
 	out.Failures = len(failed)
 	said := sc.listen(ctx)
+	out.Triage = sc.triage(failed, since, said)
 	for _, j := range failed[:min(len(failed), maxFailing)] {
 		out.Failing = append(out.Failing, sc.jobSummary(j, said))
 	}

@@ -57,10 +57,13 @@ type Scene struct {
 	Now   time.Time
 	Stale bool // no leader has confirmed the state
 	holds *holds
-	tally func() tally // once for all who ask
+	tally func() map[string]tally // by group, once for all who ask
 
 	listsMu sync.Mutex // guards lists
 	lists   *jobLists  // once they were asked for
+
+	ranksMu sync.Mutex        // guards ranks
+	ranks   map[string]*ranks // by group, once they were asked for
 }
 
 // At gives what is made of one state, now.

@@ -2,6 +2,7 @@ package summary
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -66,7 +67,7 @@ func (sc *Scene) skipped(jobs []*jobView, since time.Time, until int64) []api.Sk
 			case saltpeter.SkipMissed:
 				key.minute = s.First / 60
 			case saltpeter.SkipOverlap:
-				key.job = j.Job.Name
+				key.job, key.detail = j.Job.Name, "" // the detail names the run that was in the way
 			}
 			sum := found[key]
 			if sum == nil {
@@ -78,6 +79,7 @@ func (sc *Scene) skipped(jobs []*jobView, since time.Time, until int64) []api.Sk
 		}
 	}
 	slices.SortStableFunc(order, func(a, b *skipSum) int { return cmp.Compare(b.Last, a.Last) })
+	order = joinRepeats(order)
 	order = order[:min(len(order), maxSkipped)]
 	out := make([]api.SkipSummary, len(order))
 	for i, sum := range order {
@@ -85,6 +87,24 @@ func (sc *Scene) skipped(jobs []*jobView, since time.Time, until int64) []api.Sk
 		out[i] = sum.SkipSummary
 	}
 	return out
+}
+
+// joinRepeats joins the summaries of the same jobs and reason into the newest of them. Maintenances and pauses stay apart: each has its author.
+func joinRepeats(newestFirst []*skipSum) []*skipSum {
+	first := map[string]*skipSum{}
+	return slices.DeleteFunc(newestFirst, func(sum *skipSum) bool {
+		if sum.Reason == saltpeter.SkipMaintenance.String() || sum.Reason == saltpeter.SkipPaused.String() {
+			return false
+		}
+		key := fmt.Sprintf("%s %d %q", sum.Reason, sum.JobCount, sum.Jobs)
+		newest, repeats := first[key]
+		if !repeats {
+			first[key] = sum
+			return false
+		}
+		newest.First, newest.Starts = min(newest.First, sum.First), newest.Starts+sum.Starts
+		return true
+	})
 }
 
 // skipSum is a summary on its way.
@@ -95,6 +115,9 @@ type skipSum struct {
 
 func (sum *skipSum) add(j *jobView, s *saltpeter.Skip, since int64) {
 	first, count := skipsSince(s, since)
+	if tick(s.Last) > sum.Last {
+		sum.Detail = s.Detail
+	}
 	sum.First, sum.Last = min(sum.First, tick(first)), max(sum.Last, tick(s.Last))
 	sum.Starts += int(count)
 	if sum.job != j.Job {

@@ -23,6 +23,10 @@ func pages(run string) map[string]string {
 		"/ui/notifications": "",
 		"/ui/cluster":       "Healthy",
 		"/ui/login":         "You are",
+
+		"/ui/?group=web":                  "",
+		"/ui/machines?machine=m1":         "",
+		"/ui/failing?do=start&job=broken": "Start jobs again",
 	}
 }
 

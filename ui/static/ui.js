@@ -42,6 +42,8 @@ function tick() {
     live.className = 'state warn';
     put(live, `${unit((now() - cut) / 1000)} old`);
   }
+  for (const notice of all('#cut')) notice.hidden = !cut || now() - cut < 5000;
+  if (cut) for (const a of all('#cut a')) Object.assign(a, { search: location.search });
 }
 setInterval(tick, 1000);
 setInterval(() => { if (!document.hidden) refresh(); }, 60_000); // charts move on by themselves
@@ -144,7 +146,7 @@ document.addEventListener('input', ({ target }) => {
   if (target instanceof HTMLInputElement && target.dataset.filter) filter(target);
 });
 document.addEventListener('change', ({ target }) => {
-  if (target instanceof HTMLSelectElement && target.id === 'group') target.form?.requestSubmit();
+  if (target instanceof HTMLSelectElement && target.id === 'group') location.href = `/ui/group?${new URLSearchParams({ group: target.value, back: location.pathname + location.search })}`;
   // What a maintenance would cover is said while it is being thought of.
   const draft = target instanceof HTMLInputElement && target.form;
   if (draft && 'preview' in draft.dataset) {

@@ -1,0 +1,212 @@
+package ui
+
+import (
+	"context"
+	"fmt"
+	"html"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/api/summary"
+)
+
+// failsWith adds a run whose failed machines print a line. In the line, # stands for the machine's number.
+func (f *fleet) failsWith(job string, ago time.Duration, outcomes, line string) *saltpeter.Run {
+	r := f.run(job, f.ago(ago), outcomes)
+	for i, c := range outcomes {
+		if c == 'x' {
+			f.Print(r.Num, i, []byte(strings.ReplaceAll(line, "#", fmt.Sprint(i+1))+"\n"))
+		}
+	}
+	return r
+}
+
+// badNight has a broken machine, two jobs with one message, one job that fails on many machines, and two old failures, one of which spreads.
+func badNight() *fleet {
+	f := &fleet{Node: apitest.New()}
+	for _, name := range []string{"load", "purge", "heartbeat", "fetch-a", "fetch-b", "update", "chronic", "fine"} {
+		f.AddJob(name, nil)
+	}
+	f.failsWith("chronic", 50*time.Hour, "xxo", "no licence")
+	f.failsWith("heartbeat", 49*time.Hour, "xooo", "no pong")
+	f.failsWith("load", 30*time.Hour, "xoo", "long over")
+	f.run("load", f.ago(26*time.Hour), "ooo")
+	f.failsWith("load", 5*time.Hour, "oox", "read-only file system")
+	f.failsWith("purge", 4*time.Hour, "ooxo", "read-only file system")
+	f.failsWith("heartbeat", 3*time.Hour, "xoxo", "read-only file system")
+	f.failsWith("fetch-a", 3*time.Hour, "xx", "mirror timed out after #0 s")
+	f.failsWith("fetch-b", 2*time.Hour, "ox", "mirror timed out after 7 s")
+	f.failsWith("update", 2*time.Hour, "xxxxxo", "pid #: checksum mismatch")
+	f.failsWith("chronic", time.Hour, "xxo", "no licence")
+	f.run("fine", f.ago(time.Hour), "ooo")
+	return f
+}
+
+// inOrder fails the test unless a page has the texts in this order.
+func inOrder(t *testing.T, page string, texts ...string) {
+	t.Helper()
+	for _, text := range texts {
+		var found bool
+		if _, page, found = strings.Cut(page, text); !found {
+			t.Fatalf("%q is missing, or comes too early", text)
+		}
+	}
+}
+
+func TestNewFailuresAreGroupedByCause(t *testing.T) {
+	h := serve(t, badNight())
+	inOrder(t, has(t, h, "/ui/"), "<h1>3 new problems, affecting 6 jobs</h1>", "1 more job was already failing",
+		">web-003</a> <small>3 jobs fail there,", "read-only file system", "scope=machine&amp;name=web-003", `id="j-heartbeat"`,
+		"2 jobs <small>fail with the same message", "mirror timed out",
+		">update</a> <small>fails on 5 of 6 machines", "5 machines:</span> pid 1: checksum mismatch",
+		`id="old"><summary><strong>1 older failure`, `id="j-chronic"`, "twice in a row")
+	if strings.Contains(has(t, h, "/ui/?new=week", "affecting 7 jobs"), `id="old"`) {
+		t.Error("a failure of this week is old")
+	}
+	has(t, h, "/api/v1/overview?new_since=2020-01-01T00:00:00Z", `"new_jobs":7`)
+	for _, path := range []string{"/ui/?new=year", "/api/v1/overview?new_since=soon", "/ui/failing?do=start", "/ui/failing?job=load", "/ui/machines?state=sad"} {
+		if w := get(t, h, path); w.Code != http.StatusBadRequest {
+			t.Errorf("%s: status %d", path, w.Code)
+		}
+	}
+}
+
+// A job that runs every minute fails more often in a day than its failures are counted.
+func TestFrequentFailuresAreNewOrOld(t *testing.T) {
+	for outcome, want := range map[string]string{"o": "<h1>1 new problem</h1>", "x": "<h1>No new problems, 1 job is still failing</h1>"} {
+		f := &fleet{Node: apitest.New()}
+		f.AddJob("poll", nil)
+		f.run("poll", f.ago(30*time.Hour), "x")
+		f.run("poll", f.ago(10*time.Hour), outcome)
+		for i := range 120 {
+			f.run("poll", f.ago(time.Duration(130-i)*time.Minute), "x")
+		}
+		has(t, serve(t, f), "/ui/", want)
+	}
+}
+
+func TestSelectedJobsStartWhereTheyFail(t *testing.T) {
+	f := badNight()
+	f.AddJob("update", func(j *saltpeter.JobStatus) { j.FailsOn = []string{"web-002", "web-004"} }) // the others have succeeded since
+	h := serve(t, f)
+	has(t, h, "/ui/", `form="selected" name="job" value="chronic"`, "fails on 2 of 6 machines", `href="/ui/failing?do=start&amp;job=update"`)
+	has(t, h, "/ui/failing?do=start&job=load&job=update&job=fine", "on web-003<", "on web-002 and web-004<", "Not failing: fine.")
+	form := url.Values{"job": {"load", "update"}, "key": {"k"}}
+	for range 2 {
+		if w := post(h, "/ui/failing/start?group=main", form); w.Header().Get("Location") != "/ui/?group=main" {
+			t.Fatalf("status %d: %s", w.Code, w.Body)
+		}
+	}
+	runs := has(t, h, "/api/v1/runs?state=unfinished", `"subset":["web-003"]`, `"subset":["web-002","web-004"]`)
+	if n := strings.Count(runs, `"subset":[`); n != 2 {
+		t.Errorf("a form that was sent twice started %d runs", n)
+	}
+	w := post(h, "/ui/failing/start", url.Values{"job": {"fine", "purge"}, "key": {"l"}})
+	if w.Code != http.StatusConflict || !strings.Contains(w.Body.String(), "Started 1 of 2 jobs, but not fine: ") {
+		t.Errorf("status %d: %s", w.Code, w.Body)
+	}
+	post(h, "/ui/failing/known", url.Values{"job": {"fetch-a", "fetch-b"}, "remark": {"mirror <moves>"}})
+	inOrder(t, has(t, serve(t, f), "/ui/"), "<h1>2 new problems", "3 older failures", "2 known", "mirror &lt;moves&gt;")
+
+	viewer := f.token(t, saltpeter.RoleViewer)
+	if page := get(t, serve(t, f), "/ui/", "Authorization", viewer).Body.String(); !strings.Contains(page, "2 new problems") || strings.Contains(page, "/ui/failing") || strings.Contains(page, "checkbox") {
+		t.Error("a viewer is offered actions")
+	}
+}
+
+func TestRepeatedSkipsAreOneRow(t *testing.T) {
+	f := &fleet{Node: apitest.New()}
+	f.AddJob("slow", func(j *saltpeter.JobStatus) { j.Skipped = 150 })
+	for i := range 150 {
+		at := f.ago(time.Duration(150-i) * time.Minute).Unix()
+		f.AddSkips("slow", saltpeter.Skip{Reason: []saltpeter.SkipReason{saltpeter.SkipOverlap, saltpeter.SkipMissed}[i%2], First: at, Last: at, Count: 1, Detail: fmt.Sprint("slow_", at)})
+	}
+	if page := has(t, serve(t, f), "/ui/"); strings.Count(page, "<small>75 starts") != 2 || strings.Contains(page, "more-skipped") {
+		t.Error("150 skips of one job for two reasons are not two rows")
+	}
+}
+
+func TestLastNightIncludesTheNightInProgress(t *testing.T) {
+	zurich := must(time.LoadLocation("Europe/Zurich"))
+	for _, hour := range []int{0, 3, 9, 23} {
+		p := &page{zone: zurich, now: time.Date(2026, 3, 29, hour, 30, 0, 0, zurich)} // the clocks go forward
+		if from, to := p.lastNight(); from.Format("2 15:04")+" "+to.Format("2 15:04") != "28 18:00 29 08:00" {
+			t.Errorf("at %d:30, last night is from %s to %s", hour, from, to)
+		}
+	}
+}
+
+func TestMachinesThatFailAloneComeFirst(t *testing.T) {
+	f := &fleet{Node: apitest.New()}
+	f.AddJob("chronic", nil)
+	f.AddJob("load", nil)
+	f.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "web-001"})
+	for i := range 25 {
+		f.run("chronic", f.ago(time.Duration(30-i)*time.Hour), "xxxo")
+	}
+	f.run("load", f.ago(time.Hour), "ooox")
+	h := serve(t, f)
+	inOrder(t, has(t, h, "/ui/machines"), "<h1>3 machines answer, 1 is in maintenance</h1>", `id="m-web-004"`, "1 run of 1 job", `id="m-web-001"`, "25 runs")
+	has(t, h, "/ui/machines?machine=web-004", `href="/ui/runs?machine=web-004"`, `href="/ui/runs?job=load&amp;machine=web-004"`)
+	has(t, h, "/ui/machines?q=004", "The only matching machine answers")
+	has(t, h, "/ui/machines?group=other", "No run in group other has failed")
+
+	f.Target(f.run("load", f.ago(time.Minute), "oooo").Num, 1, func(m *saltpeter.Target) { m.State = saltpeter.Lost })
+	has(t, serve(t, f), "/ui/machines", "<h1>1 of 4 machines does not answer</h1>", `No answer from <a href="/ui/machines?machine=web-002">`, "Silent 1")
+}
+
+func TestTheGroupIsInEveryAddress(t *testing.T) {
+	const group = `b&ü "ro#`
+	f := newFleet()
+	f.AddJob("print", func(j *saltpeter.JobStatus) { j.Job.Group = group })
+	f.failsWith("print", time.Hour, "x", `<a href="/ui/jobs">`)
+	h := serve(t, f)
+	links, forms := regexp.MustCompile(`<(?:a [^>]*href|form [^>]*method="post" action)="(/ui/[^"]*)"`), regexp.MustCompile(`(?s)<form ([^>]*)>(.*?)</form>`)
+	for _, path := range slices.DeleteFunc(slices.Clone(allPages), func(path string) bool { return path == "/ui/login" }) {
+		w := get(t, h, withGroup(path, group), "X-View", "1")
+		for _, link := range links.FindAllStringSubmatch(w.Body.String(), -1) {
+			if to := must(url.Parse(html.UnescapeString(link[1]))); !slices.Equal(to.Query()["group"], []string{group}) && to.Query().Get("group") != "db" { // a job's own group
+				t.Errorf("%s leads to %s", path, to)
+			}
+		}
+		for _, form := range forms.FindAllStringSubmatch(w.Body.String(), -1) {
+			if !strings.Contains(form[1], `method="post"`) && strings.Count(form[2], `name="group"`) != 1 {
+				t.Errorf("%s: the form %s does not send the group once", path, form[1])
+			}
+		}
+		if w.Code != http.StatusOK || w.Header().Get("Set-Cookie") != "" {
+			t.Errorf("%s: status %d, cookie %q", path, w.Code, w.Header().Get("Set-Cookie"))
+		}
+	}
+	has(t, h, withGroup("/ui/", group), `&lt;a href=&#34;/ui/jobs&#34;&gt;`, `Jobs <span class="state bad">1<`)
+	has(t, h, "/ui/jobs?group=db", "<h1>1 job in group db")
+	if page := get(t, h, "/ui/", "Cookie", "ui_group=db").Body.String(); !strings.Contains(page, "<h1>2 new problems</h1>") {
+		t.Error("a cookie chooses the group")
+	}
+	for chosen, want := range map[string]string{"db": "/ui/jobs?q=a&group=db", "": "/ui/jobs?q=a"} {
+		if to := get(t, h, "/ui/group?group="+chosen+"&back="+url.QueryEscape("/ui/jobs?group=old&q=a")).Header().Get("Location"); to != want {
+			t.Errorf("choosing %q leads to %s", chosen, to)
+		}
+	}
+}
+
+func TestAPageKnowsItsAddressOnOtherNodes(t *testing.T) {
+	f := newFleet()
+	f.SetStatus(func(s *summary.NodeStatus) {
+		s.Members = append(s.Members, api.Member{Name: "sp-2", Address: "sp-2.example.org:8890"}, api.Member{Name: "sp-3", Address: "[2001:db8::3]:8890"})
+	})
+	ctx := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{Port: 8888})
+	w := httptest.NewRecorder()
+	serve(t, f).ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "/ui/jobs?q=a", nil))
+	inOrder(t, w.Body.String(), `id="cut"`, `on <a href="http://sp-2.example.org:8888/ui/jobs?q=a">sp-2</a> or <a href="http://[2001:db8::3]:8888/ui/jobs?q=a">sp-3</a>.`)
+}
