@@ -7,12 +7,18 @@ type Impact struct {
 	First    Time   `json:"first"`  // of them
 	FirstJob string `json:"first_job"`
 	Running  int    `json:"running"` // runs that go on; they will finish
+
+	Next         []Next   `json:"next"`               // each job's first start in it, the earliest first; at most 200
+	Machines     []string `json:"machines,omitempty"` // the known machines that it covers; at most 200
+	MachineCount int      `json:"machine_count"`
+	Warnings     []string `json:"warnings"` // about names and patterns that match nothing
 }
 
 // WindowDetail is a maintenance or pause with what it covers.
 type WindowDetail struct {
 	Window
 	Jobs        int  `json:"jobs"`
+	Machines    int  `json:"machines"`     // that it names, or the known ones that its pattern matches
 	Skipped     int  `json:"skipped"`      // starts, so far
 	Running     int  `json:"running"`      // runs that go on all the same
 	NextSkipped Time `json:"next_skipped"` // start

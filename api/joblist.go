@@ -17,7 +17,8 @@ type JobDetail struct {
 	Starts          []JobStart       `json:"starts"`           // the last 50 starts, newest first, also those that did not happen
 	Upcoming        []Time           `json:"upcoming"`         // the next 5 that will happen
 	Off             []DayOff         `json:"off,omitempty"`    // the next 5 days of its schedule that are excepted, within a year
-	FailingMachines []FailingMachine `json:"failing_machines"` // on which it has failed and not succeeded since, the worst first
+	FailingMachines []FailingMachine `json:"failing_machines"` // on which it has failed and not succeeded since, the worst first; at most 10
+	FailingCount    int              `json:"failing_count"`    // how many there are; above 200 it is a lower limit
 	Definition      string           `json:"definition"`       // as it is written in the files, in JSON
 	Trend           *Trend           `json:"trend"`
 }

@@ -9,6 +9,10 @@ type Timeline struct {
 	Calm    []string        `json:"calm"`    // jobs that ran as planned
 	Quiet   int             `json:"quiet"`   // jobs without a start
 	Events  []TimelineEvent `json:"events"`  // what did not go as planned, the newest first; at most 200
+
+	Later    int `json:"later"`    // quiet jobs that will still start in that time
+	Troubled int `json:"troubled"` // jobs with a failed run or a skipped start, also those without a lane
+	Unlisted int `json:"unlisted"` // failed runs and skipped starts that the events omit
 }
 
 // Lane is a job in that time.
@@ -38,7 +42,8 @@ type TimelineEvent struct {
 	N        int      `json:"n"`
 	Jobs     []string `json:"jobs"` // at most 20
 	JobCount int      `json:"job_count"`
-	Run      string   `json:"run,omitempty"`  // the newest one
-	Line     string   `json:"line,omitempty"` // first machine that failed, and the last line that it printed
+	Run      string   `json:"run,omitempty"`    // the newest one
+	Line     string   `json:"line,omitempty"`   // first machine that failed, and the last line that it printed
+	Failed   bool     `json:"failed,omitempty"` // these are runs that failed, not skipped starts
 	Window   *Window  `json:"window,omitempty"`
 }

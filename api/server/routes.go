@@ -58,6 +58,7 @@ func (s *Server) routes() map[string]route {
 		"GET summaries/maintenance":   waiting((*call).listWindowDetails).says("List maintenances and pauses with what they cover", api.Page[api.WindowDetail]{}),
 		"GET summaries/config":        summed(func(c *call, sc *summary.Scene) (any, error) { return sc.Config(c.r.Context()), nil }).says("Show the configuration, and what is wrong in the files", api.ConfigDetail{}),
 		"GET summaries/timeline":      waiting((*call).getTimeline, "from", "to", "q", "group").says("Sum up what happened in a stretch of time, and what will", api.Timeline{}),
+		"GET summaries/plan":          reading((*call).getPlan, "from", "to", "q", "group").says("List what will run, by the hour and with collisions; by default in the next 24 hours", api.Plan{}),
 		"GET coverage/{scope}":        reading((*call).getImpact, "until").says("Say what a maintenance would keep from starting", api.Impact{}),
 		"GET coverage/{scope}/{name}": reading((*call).getImpact, "until").says("Say what a maintenance would keep from starting", api.Impact{}),
 

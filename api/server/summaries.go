@@ -61,6 +61,13 @@ func (c *call) getTimeline() error {
 	return c.watch(func(v summary.View) (any, error) { return c.s.summaries.At(v).Timeline(c.r.Context(), from, to, f) })
 }
 
+func (c *call) getPlan() error {
+	from := c.instant("from", c.s.cfg.Now().Truncate(time.Hour))
+	to := c.instant("to", from.Add(24*time.Hour))
+	f := summary.JobFilter{Query: c.params["q"], Group: c.params["group"]}
+	return c.once(func(v summary.View) (any, error) { return c.s.summaries.At(v).Plan(c.r.Context(), from, to, f) })
+}
+
 func (c *call) getImpact() error {
 	scope, name, err := c.named()
 	if err != nil {
@@ -74,7 +81,7 @@ func (c *call) getImpact() error {
 	return c.once(func(v summary.View) (any, error) {
 		windows, err := windowsLike(v, common, name)
 		if err != nil {
-			return api.Impact{}, nil //nolint:nilerr // no maintenance can have such a name
+			return api.Impact{Next: []api.Next{}, Warnings: []string{api.NewProblem(err).Detail}}, nil // no maintenance can have such a name
 		}
 		return c.s.summaries.At(v).Impact(c.r.Context(), windows), nil
 	})

@@ -13,9 +13,10 @@ import (
 
 // Bounds of what is told of maintenance.
 const (
-	coverAhead = 24 * time.Hour // of one without end
-	maxTicks   = 2000           // starts of one schedule that are counted one by one
-	maxDetails = 200            // maintenances and pauses
+	coverAhead     = 24 * time.Hour // of one without end
+	maxTicks       = 2000           // starts of one schedule that are counted one by one
+	maxImpactNames = 200            // machines and jobs
+	maxDetails     = 200            // maintenances and pauses
 )
 
 // Impact tells what windows of one scope and time would keep from starting.
@@ -24,19 +25,19 @@ func (sc *Scene) Impact(ctx context.Context, windows []saltpeter.Window) api.Imp
 	if until := windows[0].UntilMillis; until != 0 {
 		end = time.UnixMilli(until)
 	}
-	k, _ := sc.coverage(ctx, windows)
-	var out api.Impact
+	k, warnings := sc.coverage(ctx, windows)
+	machines := slices.Sorted(slices.Values(k.covered.names))
+	out := api.Impact{Warnings: warnings, MachineCount: len(machines), Machines: machines[:min(len(machines), maxImpactNames)]}
 	counts := map[*cronexpr.Schedule]int{}
-	k.eachStart(func(job string, s *cronexpr.Schedule, next api.Time) {
-		out.Jobs++
-		if out.First == 0 || next < out.First {
-			out.First, out.FirstJob = next, job
-		}
+	next := k.nextStarts(func(s *cronexpr.Schedule) {
 		if _, known := counts[s]; !known {
 			counts[s] = startsUntil(s, sc.Now.Unix(), end.Unix())
 		}
 		out.Starts += counts[s]
 	})
+	if out.Jobs, out.Next = len(next), next[:min(len(next), maxImpactNames)]; len(next) > 0 {
+		out.First, out.FirstJob = next[0].At, next[0].Job
+	}
 	for r := range sc.View.Unfinished {
 		out.Running += btoi(k.coversRun(r))
 	}
@@ -57,19 +58,21 @@ func startsUntil(s *cronexpr.Schedule, from, until int64) (n int) {
 func (sc *Scene) Maintenance(ctx context.Context) []api.WindowDetail {
 	windows := sc.View.Windows()
 	slices.SortStableFunc(windows, func(a, b saltpeter.Window) int { return cmp.Compare(b.FromMillis, a.FromMillis) })
-	// What holds now comes before what has ended, if there is too much.
-	slices.SortStableFunc(windows, func(a, b saltpeter.Window) int {
-		return cmp.Compare(btoi(b.ActiveAt(sc.Now.UnixMilli())), btoi(a.ActiveAt(sc.Now.UnixMilli())))
-	})
+	// If there are too many, those that have ended are omitted.
+	ended := func(w saltpeter.Window) int { return btoi(w.End() != 0 && w.End() <= sc.Now.UnixMilli()) }
+	slices.SortStableFunc(windows, func(a, b saltpeter.Window) int { return cmp.Compare(ended(a), ended(b)) })
 	out := make([]api.WindowDetail, 0, min(len(windows), maxDetails))
 	for _, w := range windows[:min(len(windows), maxDetails)] {
 		out = append(out, api.WindowDetail{Window: WindowOf(&w, sc.Now)})
 	}
 	covers := sc.machinesUnder(ctx, windows[:len(out)])
+	for i := range out {
+		out[i].Machines = len(covers[i].covered.names)
+	}
 	sc.View.Jobs("", func(j saltpeter.JobStatus) bool {
 		for i := range out {
 			w := &windows[i]
-			out[i].Jobs += btoi(covers[i].coversJob(j.Job))
+			out[i].Jobs += btoi(covers[i].coversJob(&j))
 			if !w.CoversJob(j.Job.Name, j.Job.Group) {
 				continue
 			}
@@ -97,16 +100,17 @@ func (sc *Scene) Maintenance(ctx context.Context) []api.WindowDetail {
 func (sc *Scene) machinesUnder(ctx context.Context, windows []saltpeter.Window) []*coverage {
 	out, fleet := make([]*coverage, len(windows)), []string(nil)
 	for i := range windows {
-		out[i] = &coverage{sc: sc, windows: windows[i : i+1]}
+		out[i] = &coverage{sc: sc, windows: windows[i : i+1], covered: sc.machineSet()}
 		if windows[i].Scope != saltpeter.ScopeMachine {
 			continue
 		}
 		if fleet == nil {
 			fleet = sc.fleet(ctx, false)
 		}
-		out[i].fleet = fleet
-		if out[i].findMachines(); !windows[i].Pattern {
-			out[i].covered = []string{windows[i].Name}
+		if windows[i].Pattern {
+			out[i].match(fleet, "", out[i].covered.add)
+		} else {
+			out[i].covered.add(windows[i].Name)
 		}
 	}
 	return out

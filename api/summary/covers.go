@@ -19,7 +19,7 @@ import (
 // Bounds of what is told of a maintenance.
 const (
 	maxCovered  = 10              // starts and runs that are named
-	maxCompared = 1000            // machines that each job's targets are compared with
+	maxCompared = 1000            // machines that are looked for in each run in progress
 	fleetWait   = 3 * time.Second // for the Salt masters to say which machines there are
 )
 
@@ -27,24 +27,35 @@ const (
 type coverage struct {
 	sc      *Scene
 	windows []saltpeter.Window
-	fleet   []string // all machines that are known
-	covered []string // those of them under these windows, and those that are named
+	covered *machineSet // the known machines under these windows
 }
 
-// coverage finds the machines under windows, and says what about their names is probably a typing error.
+// coverage finds the machines under windows, and warns of names and patterns that match nothing.
 func (sc *Scene) coverage(ctx context.Context, windows []saltpeter.Window) (k *coverage, warnings []string) {
-	k, warnings = &coverage{sc: sc, windows: windows}, []string{}
-	if windows[0].Scope == saltpeter.ScopeMachine {
-		k.fleet = sc.fleet(ctx, true)
-		warnings = k.findMachines()
+	k = &coverage{sc: sc, windows: windows, covered: sc.machineSet()}
+	switch scope := windows[0].Scope; scope {
+	case saltpeter.ScopeAll:
+		return k, []string{}
+	case saltpeter.ScopeMachine:
+		return k, k.match(sc.fleet(ctx, true), "known machine", k.covered.add)
+	default:
+		names := map[string]bool{}
+		sc.View.Jobs("", func(j saltpeter.JobStatus) bool {
+			if scope == saltpeter.ScopeJob {
+				names[j.Job.Name] = true
+			} else {
+				names[j.Job.Group] = true
+			}
+			return true
+		})
+		return k, k.match(slices.Sorted(maps.Keys(names)), scope.String(), func(string) {})
 	}
-	return k, warnings
 }
 
 // Covers tells what windows cover, and what about them is probably a typing error.
 func (sc *Scene) Covers(ctx context.Context, windows []saltpeter.Window) (api.Covers, []string) {
 	k, warnings := sc.coverage(ctx, windows)
-	out := api.Covers{Machines: len(k.covered), Next: []api.Next{}, RunIDs: []string{}}
+	out := api.Covers{Machines: len(k.covered.names), RunIDs: []string{}}
 	for r := range sc.View.Unfinished {
 		if k.coversRun(r) {
 			if out.Runs++; out.Runs <= maxCovered {
@@ -52,30 +63,31 @@ func (sc *Scene) Covers(ctx context.Context, windows []saltpeter.Window) (api.Co
 			}
 		}
 	}
-	k.eachStart(func(job string, _ *cronexpr.Schedule, next api.Time) {
-		out.Next = append(out.Next, api.Next{Job: job, At: next})
-	})
-	slices.SortFunc(out.Next, func(a, b api.Next) int { return cmp.Or(cmp.Compare(a.At, b.At), strings.Compare(a.Job, b.Job)) })
+	out.Next = k.nextStarts(func(*cronexpr.Schedule) {})
 	out.Jobs, out.Next = len(out.Next), out.Next[:min(len(out.Next), maxCovered)]
 	return out, warnings
 }
 
-// eachStart gives the jobs whose next starts fall into the windows.
-func (k *coverage) eachStart(yield func(job string, s *cronexpr.Schedule, next api.Time)) {
+// nextStarts lists each job's first start in the windows, the earliest first. It calls each with the schedule of every listed job.
+func (k *coverage) nextStarts(each func(*cronexpr.Schedule)) []api.Next {
+	list := []api.Next{}
 	from, until := k.sc.Now, time.UnixMilli(k.windows[0].UntilMillis)
 	if at := time.UnixMilli(k.windows[0].FromMillis); at.After(from) {
 		from = at.Add(-1)
 	}
 	k.sc.View.Jobs("", func(j saltpeter.JobStatus) bool {
-		if !k.coversJob(j.Job) || j.Paused != nil && j.Paused.ActiveAt(from.UnixMilli()) {
+		if !k.coversJob(&j) || j.Paused != nil && j.Paused.ActiveAt(from.UnixMilli()) {
 			return true
 		}
 		s := cronexpr.Of(&j.Job.Schedule)
 		if next, due := s.Next(from); due && (k.windows[0].UntilMillis == 0 || next.Before(until)) {
-			yield(j.Job.Name, s, api.TimeOf(next))
+			list = append(list, api.Next{Job: j.Job.Name, At: api.TimeOf(next)})
+			each(s)
 		}
 		return true
 	})
+	slices.SortFunc(list, func(a, b api.Next) int { return cmp.Or(cmp.Compare(a.At, b.At), strings.Compare(a.Job, b.Job)) })
+	return list
 }
 
 // fleet lists the machines that took part in runs and, if it may ask, those that the launcher knows.
@@ -96,28 +108,27 @@ func (sc *Scene) fleet(ctx context.Context, ask bool) []string {
 	return slices.Sorted(maps.Keys(known))
 }
 
-// findMachines notes the machines under the windows, and says which names nobody knows. Without any known machine there is nothing to compare with.
-func (k *coverage) findMachines() []string {
+// match gives take those of the sorted names that the windows cover, and warns of windows that cover none. Without any names it can't tell.
+func (k *coverage) match(names []string, noun string, take func(string)) []string {
 	warnings := []string{}
-	for i := range k.windows {
-		w := &k.windows[i]
-		before := len(k.covered)
-		if w.Pattern {
-			for _, name := range k.fleet {
-				if w.CoversMachine(name) && !slices.Contains(k.covered, name) {
-					k.covered = append(k.covered, name)
-				}
-			}
-		} else if _, known := slices.BinarySearch(k.fleet, w.Name); known {
-			k.covered = append(k.covered, w.Name)
+	for _, w := range k.windows {
+		_, found := slices.BinarySearch(names, w.Name)
+		if found {
+			take(w.Name)
 		}
-		if len(k.covered) > before || len(k.fleet) == 0 || len(warnings) > maxCovered {
+		for i := 0; w.Pattern && i < len(names); i++ {
+			if saltpeter.MatchPattern(w.Name, names[i]) {
+				found = true
+				take(names[i])
+			}
+		}
+		if found || len(names) == 0 || len(warnings) > maxCovered {
 			continue
 		}
-		text := fmt.Sprintf("no known machine is called %s", w.Name)
+		text := fmt.Sprintf("no %s is called %s", noun, w.Name)
 		if w.Pattern {
-			text = fmt.Sprintf("no known machine matches %s", w.Name)
-		} else if near := suggest.Question(w.Name, k.fleet); near != "" {
+			text = fmt.Sprintf("no %s matches %s", noun, w.Name)
+		} else if near := suggest.Question(w.Name, names); near != "" {
 			text += "; " + near
 		}
 		warnings = append(warnings, text)
@@ -129,7 +140,7 @@ func (k *coverage) coversRun(r *saltpeter.Run) bool {
 	if slices.ContainsFunc(k.windows, func(w saltpeter.Window) bool { return w.CoversJob(r.Job, r.Group) }) {
 		return true
 	}
-	for _, name := range k.covered[:min(len(k.covered), maxCompared)] {
+	for _, name := range k.covered.names[:min(len(k.covered.names), maxCompared)] {
 		if t, ok := k.sc.View.FindTarget(r.Num, name); ok && !t.State.Final() {
 			return true
 		}
@@ -137,14 +148,10 @@ func (k *coverage) coversRun(r *saltpeter.Run) bool {
 	return false
 }
 
-// coversJob reports whether a job's starts are touched. Which machines an expression of Salt means is not asked here.
-func (k *coverage) coversJob(j *saltpeter.Job) bool {
-	if slices.ContainsFunc(k.windows, func(w saltpeter.Window) bool { return w.CoversJob(j.Name, j.Group) }) {
-		return true
+// coversJob reports whether the windows affect a job's starts.
+func (k *coverage) coversJob(j *saltpeter.JobStatus) bool {
+	if k.windows[0].Scope == saltpeter.ScopeMachine {
+		return k.covered.usedBy(j)
 	}
-	return slices.ContainsFunc(k.covered[:min(len(k.covered), maxCompared)], func(machine string) bool {
-		return slices.ContainsFunc(j.Targets, func(target string) bool {
-			return j.TargetType == "list" && target == machine || j.TargetType == "glob" && saltpeter.MatchPattern(target, machine)
-		})
-	})
+	return slices.ContainsFunc(k.windows, func(w saltpeter.Window) bool { return w.CoversJob(j.Job.Name, j.Job.Group) })
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -14,7 +13,7 @@ import (
 
 // JobFilter says which jobs are asked for. What is empty lets all pass.
 type JobFilter struct {
-	Query string // every word of it stands in the name, group, schedule, command or targets
+	Query string // every word is in the name, group, schedule, command or targets, or names a machine of the job
 	State string // "failing", "running", "paused", "skipped", "hand"
 	Group string
 }
@@ -29,9 +28,9 @@ func (sc *Scene) Jobs(ctx context.Context, f JobFilter, after string, limit int)
 	if err != nil {
 		return out, err
 	}
-	words := strings.Fields(strings.ToLower(f.Query))
+	found := sc.finder(ctx, f.Query)
 	jobs := slices.DeleteFunc(slices.Clone(all.placed), func(j *jobView) bool {
-		if f.Group != "" && j.Job.Group != f.Group || !sc.matches(j, words) {
+		if f.Group != "" && j.Job.Group != f.Group || !found(j) {
 			return true
 		}
 		out.Counts["all"]++
@@ -53,18 +52,6 @@ func (sc *Scene) Jobs(ctx context.Context, f JobFilter, after string, limit int)
 		out.Jobs = append(out.Jobs, sc.jobSummary(j, nil))
 	}
 	return out, nil
-}
-
-// matches reports whether every word stands somewhere in what describes a job.
-func (sc *Scene) matches(j *jobView, words []string) bool {
-	if len(words) == 0 {
-		return true
-	}
-	about := strings.ToLower(strings.Join(append([]string{j.Job.Name, j.Job.Group, cronexpr.Of(&j.Job.Schedule).Words(), strings.Join(j.Job.Before(), " "), j.Job.AfterFailure, j.Job.Command}, j.Job.Targets...), "\n"))
-	if j.LastEnd != nil {
-		about += "\n" + j.LastEnd.State.String()
-	}
-	return !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(about, word) })
 }
 
 // statesOf tells by which states a job is found.
@@ -125,6 +112,9 @@ func (sc *Scene) Job(ctx context.Context, name string) (api.JobDetail, error) {
 	said := sc.listen(ctx)
 	out := api.JobDetail{JobSummary: sc.jobSummary(j, said), Starts: sc.jobStarts(j, said), Upcoming: sc.upcomingOf(j)}
 	out.FailingMachines = sc.failingMachines(j, said)
+	if len(out.FailingMachines) > 0 {
+		out.FailingCount = max(len(out.FailsOn), out.Last.Failed, len(out.FailingMachines))
+	}
 	if out.Running != nil {
 		running := sc.told(j.LastRun, was.Usual)
 		out.Running = &running

@@ -11,13 +11,15 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
 	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/grep"
 )
 
 // Bounds of a timeline.
 const (
 	maxLanes     = 60
 	maxEvents    = 200
-	spansInRange = 500 // spans closer than this part of the range are one
+	maxRead      = 2000 // failed runs whose messages are read
+	spansInRange = 500  // spans closer than this part of the range are one
 	maxRange     = 36 * 24 * time.Hour
 )
 
@@ -34,19 +36,18 @@ type laneView struct {
 // Timeline tells what happened between two times, and what will.
 func (sc *Scene) Timeline(ctx context.Context, from, to time.Time, f JobFilter) (api.Timeline, error) {
 	out := api.Timeline{Lanes: []api.Lane{}, Calm: []string{}, Events: []api.TimelineEvent{}}
-	if !to.After(from) || to.Sub(from) > maxRange {
-		return out, saltpeter.Errorf(saltpeter.CodeInvalid, "the time from %s to %s can't be shown", from.Format(time.RFC3339), to.Format(time.RFC3339)).
-			WithHint("from has to lie before to, at most 36 days")
+	if err := checkPeriod(from, to, maxRange, "36 days"); err != nil {
+		return out, err
 	}
 	jobs, err := sc.jobs(ctx, f.Group)
 	if err != nil {
 		return out, err
 	}
-	words := strings.Fields(strings.ToLower(f.Query))
+	found := sc.finder(ctx, f.Query)
 	if j := sc.commands(); j != nil && (f.Group == "" || f.Group == j.Job.Group) {
 		jobs = append(jobs, j)
 	}
-	jobs = slices.DeleteFunc(jobs, func(j *jobView) bool { return !sc.matches(j, words) })
+	jobs = slices.DeleteFunc(jobs, func(j *jobView) bool { return !found(j) })
 	lanes := sc.lanes(ctx, jobs, from, to)
 	if ctx.Err() != nil {
 		return out, ctx.Err()
@@ -67,11 +68,13 @@ func (sc *Scene) Timeline(ctx context.Context, from, to time.Time, f JobFilter) 
 		case l.Job.OneOff: // it is no job that could have had a start
 		default:
 			out.Quiet++
+			out.Later += btoi(sc.firstStart(l.jobView, from, to) != 0)
 		}
 	}
 	slices.SortStableFunc(troubled, func(a, b *laneView) int { return cmp.Compare(b.trouble, a.trouble) })
+	out.Troubled = len(troubled)
 	shown := troubled[:min(len(troubled), maxLanes)]
-	if len(words) > 0 { // who looks for a job wants to see it
+	if strings.TrimSpace(f.Query) != "" { // a search shows the calm jobs too
 		for _, l := range lanes {
 			if l.trouble == 0 && len(shown) < maxLanes {
 				shown = append(shown, l)
@@ -82,6 +85,10 @@ func (sc *Scene) Timeline(ctx context.Context, from, to time.Time, f JobFilter) 
 		out.Lanes = append(out.Lanes, sc.lane(l, from, to))
 	}
 	out.Events = sc.timelineEvents(ctx, jobs, troubled, from, to)
+	out.Unlisted = out.Failed + out.Skipped
+	for _, e := range out.Events {
+		out.Unlisted -= e.N
+	}
 	return out, nil
 }
 
@@ -111,7 +118,7 @@ func (sc *Scene) lanes(ctx context.Context, jobs []*jobView, from, to time.Time)
 	}
 	sc.View.FindRuns(saltpeter.RunFilter{SinceMillis: from.UnixMilli(), UntilMillis: to.UnixMilli() + 1, Jobs: func(name string) bool { return byName[name] != nil }}, take)
 	for _, r := range slices.Backward(slices.Collect(sc.View.Unfinished)) {
-		if r.ClaimedMillis < from.UnixMilli() {
+		if r.ClaimedMillis < from.UnixMilli() && from.Before(sc.Now) {
 			take(r, nil)
 		}
 	}
@@ -155,7 +162,7 @@ func (sc *Scene) lane(l *laneView, from, to time.Time) api.Lane {
 		}
 		out.Skipped = addSpan(out.Skipped, api.Span{From: tick(first), To: tick(s.Last), N: int(n)}, near)
 	}
-	out.Planned = sc.plannedSpans(l.jobView, to, near)
+	out.Planned = sc.plannedSpans(l.jobView, from, to)
 	for _, w := range sc.View.Windows() {
 		if begin, end := api.Time(w.FromMillis), cmp.Or(api.Time(w.End()), api.TimeOf(to)); w.CoversJob(l.Job.Name, l.Job.Group) && begin < api.TimeOf(to) && end > api.TimeOf(from) {
 			out.Off = append(out.Off, api.Span{From: max(begin, api.TimeOf(from)), To: min(end, api.TimeOf(to)), N: 1})
@@ -169,14 +176,23 @@ func (sc *Scene) lane(l *laneView, from, to time.Time) api.Lane {
 	return out
 }
 
-// plannedSpans lists the starts of a job that will happen until a time.
-func (sc *Scene) plannedSpans(j *jobView, to time.Time, near api.Time) (spans []api.Span) {
-	if j.next == 0 {
-		return nil
+// firstStart gives the first start of a job that will happen in a period, in seconds; 0 if there is none.
+func (sc *Scene) firstStart(j *jobView, from, to time.Time) int64 {
+	if j.next == 0 || j.next > api.TimeOf(to) {
+		return 0
 	}
-	s := cronexpr.Of(&j.Job.Schedule)
-	for at, due := int64(j.next)/1000, true; due && at <= to.Unix(); at, due = s.NextUnix(at) {
-		spans = addSpan(spans, api.Span{From: tick(at), To: tick(at), N: 1}, near)
+	at, due := free(cronexpr.Of(&j.Job.Schedule), sc.holds.over(j.Job.Name, j.Job.Group), max(int64(j.next)/1000, from.Unix())-1)
+	if !due || at > to.Unix() {
+		return 0
+	}
+	return at
+}
+
+// plannedSpans lists the starts of a job that will happen in a period.
+func (sc *Scene) plannedSpans(j *jobView, from, to time.Time) (spans []api.Span) {
+	s, windows, first := cronexpr.Of(&j.Job.Schedule), sc.holds.over(j.Job.Name, j.Job.Group), sc.firstStart(j, from, to)
+	for at, due := first, first != 0; due && at <= to.Unix(); at, due = free(s, windows, at) {
+		spans = addSpan(spans, api.Span{From: tick(at), To: tick(at), N: 1}, nearIn(from, to))
 	}
 	return spans
 }
@@ -201,39 +217,54 @@ func (sc *Scene) timelineEvents(ctx context.Context, jobs []*jobView, lanes []*l
 		}
 		events = append(events, e)
 	}
-	var failed []uint64
-	for _, l := range lanes {
-		failed = append(failed, l.failed...)
-	}
-	slices.Sort(failed)
-	said := sc.listen(ctx)
-	var last *api.TimelineEvent
-	for _, num := range slices.Backward(failed) {
-		r, _ := sc.View.Run(num)
-		e := failedEvent(r, said)
-		if last != nil && last.Jobs[0] == r.Job && last.Line == e.Line && last.State == e.State {
-			last.First = e.First
-			last.N++
-			continue
-		}
-		if len(events) >= 2*maxEvents {
-			break
-		}
-		events = append(events, e)
-		last = &events[len(events)-1]
-	}
+	failures := sc.failureEvents(ctx, lanes)
+	events = append(events[:min(len(events), max(maxEvents-len(failures), maxEvents/4))], failures...)
+	events = events[:min(len(events), maxEvents)]
 	slices.SortStableFunc(events, func(a, b api.TimelineEvent) int { return cmp.Compare(b.Last, a.Last) })
-	return append([]api.TimelineEvent{}, events[:min(len(events), maxEvents)]...)
+	return append([]api.TimelineEvent{}, events...)
 }
 
-func failedEvent(r *saltpeter.Run, said *listener) api.TimelineEvent {
-	at := cmp.Or(tick(r.Tick), api.Time(r.ClaimedMillis))
-	e := api.TimelineEvent{State: r.State.String(), First: at, Last: at, N: 1, Jobs: []string{r.Job}, JobCount: 1, Run: r.ID}
-	if first := said.first(r); first != nil {
-		e.State, e.Line = first.State, first.Line
-		if first.Machine != "" {
-			e.Line = first.Machine + ": " + first.Line
+// failureEvents groups each job's failed runs by message. It reads the newest run of every job first, then the one before, and so on: a job
+// that fails all the time hides no other.
+func (sc *Scene) failureEvents(ctx context.Context, lanes []*laneView) (events []api.TimelineEvent) {
+	said, known := sc.listen(ctx), map[[3]string]int{}
+	lanes = slices.Clone(lanes)
+	for round, read := 0, 0; len(lanes) > 0 && read < maxRead; round++ {
+		lanes = slices.DeleteFunc(lanes, func(l *laneView) bool { return len(l.failed) <= round })
+		for _, l := range lanes[:min(len(lanes), maxRead-read)] {
+			read++
+			r, _ := sc.View.Run(l.failed[round])
+			e, message := failedEvent(r, said)
+			key := [3]string{r.Job, e.State, message}
+			if i, ok := known[key]; ok {
+				events[i].First = e.First
+				events[i].N++
+			} else {
+				known[key], events = len(events), append(events, e)
+			}
 		}
 	}
-	return e
+	return events
+}
+
+// failedEvent also gives the run's message in a form that is equal for runs that failed in the same way.
+func failedEvent(r *saltpeter.Run, said *listener) (e api.TimelineEvent, message string) {
+	at := cmp.Or(tick(r.Tick), api.Time(r.ClaimedMillis))
+	e = api.TimelineEvent{State: r.State.String(), First: at, Last: at, N: 1, Jobs: []string{r.Job}, JobCount: 1, Run: r.ID, Failed: true}
+	first := said.first(r)
+	if first == nil {
+		return e, ""
+	}
+	if e.State, e.Line = first.State, first.Line; first.Machine != "" {
+		e.Line = first.Machine + ": " + first.Line
+	}
+	return e, failureMessage(first)
+}
+
+// failureMessage gives a text that is equal for failures that differ only in numbers and in the machine.
+func failureMessage(f *api.FirstFailure) string { return string(grep.Message(nil, f.Line, f.Machine)) }
+
+// SameFailure reports whether two runs failed in the same way.
+func SameFailure(a, b *api.FirstFailure) bool {
+	return a != nil && b != nil && a.State == b.State && failureMessage(a) == failureMessage(b)
 }
