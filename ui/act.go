@@ -139,7 +139,7 @@ func killRun(ctx context.Context, v *server.Visit, r *http.Request) (string, err
 
 func pauseJob(ctx context.Context, v *server.Visit, r *http.Request) (string, error) {
 	job := r.PathValue("job")
-	until, err := end(r)
+	until, err := end(ctx, v, r)
 	if err != nil {
 		return "", err
 	}
@@ -158,16 +158,11 @@ func markKnown(ctx context.Context, v *server.Visit, r *http.Request) (string, e
 	return "/ui/jobs/" + escape(job), v.MarkKnown(ctx, job, r.PostFormValue("remark"))
 }
 
-// end reads how long a maintenance or pause is to last; 0 is until somebody ends it.
-func end(r *http.Request) (api.Time, error) {
-	given := r.PostFormValue("for")
-	for _, c := range choices {
-		if c.Value == given {
-			if c.For == 0 {
-				return 0, nil
-			}
-			return api.TimeOf(time.Now().Add(c.For)), nil
-		}
+// end reads when the maintenance or pause of a form ends; 0 is when somebody ends it.
+func end(ctx context.Context, v *server.Visit, r *http.Request) (api.Time, error) {
+	state, err := v.Look(ctx)
+	if err != nil {
+		return 0, err
 	}
-	return 0, saltpeter.Errorf(saltpeter.CodeInvalid, "%q is none of the times to choose from", given)
+	return readEnd(r.PostFormValue("for"), state.Now, zoneOf(r))
 }

@@ -118,8 +118,8 @@ func TestWhatAJobSaysOfItself(t *testing.T) {
 		j.Uses, j.Limits = []string{"oracle"}, saltpeter.Limits{"memory": 2 << 30, "cpus": 1500, "nofile": 65536, "cpu": 600, "core": saltpeter.Unlimited}
 		j.Secrets = map[string]saltpeter.Secret{"PGPASSWORD": {File: "/etc/pw"}, "TOKEN": {Pillar: "report:token"}}
 	})
-	has(t, serve(t, f), "/ui/jobs/much", "03:00 daily UTC, except holidays, 2026-12-24", "Thu 24 Dec, Fri 25 Dec (holidays)", "once each has been ok since the last start", `a failure of <a href="/ui/jobs/rotate_certs">`,
-		"a start ends the last run first", "what has waited for 1 h", "oracle, one place for each machine", "core unlimited, cpu 10 min, cpus 1.5, memory 2 GiB, nofile 65,536", "from /etc/pw", "from pillar report:token")
+	has(t, serve(t, f), "/ui/jobs/much", "03:00 daily UTC, except holidays, 2026-12-24", "Thu 24 Dec, Fri 25 Dec (holidays)", "once each has succeeded since the last start", `a failure of <a href="/ui/jobs/rotate_certs">`,
+		"a start kills the previous run first", "after waiting for 1 h", "oracle, one place for each machine", "core unlimited, cpu 10 min, cpus 1.5, memory 2 GiB, nofile 65,536", "from /etc/pw", "from pillar report:token")
 }
 
 func TestAfterAFailure(t *testing.T) {

@@ -124,6 +124,11 @@ func (machinery) Diagnose(context.Context, []string) (api.Health, error) {
 	return api.Health{Checks: []api.Check{{Level: "fail", Check: "ping", Text: "it does not answer test.ping within 15 s"}}}, nil
 }
 
+// Match knows no machines beside those of the runs.
+func (machinery) Match(context.Context, string, []string, bool) (api.Matched, error) {
+	return api.Matched{}, nil
+}
+
 func serve(t testing.TB, f *fleet) http.Handler {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/summary"
 	"github.com/syscollective/saltpeter/internal/zones"
 )
 
@@ -24,7 +25,7 @@ type job struct {
 	Fields  []field // that a start may set
 }
 
-// stretch is a start that wants to be read, or several in a row that were ok.
+// stretch is a single start, or several in a row that ended in the same way.
 type stretch struct {
 	One  *start
 	Many []start
@@ -95,22 +96,44 @@ func (j *job) Clashes() bool {
 // Summary is the part of a job that lists have too.
 func (j *job) Summary() *api.JobSummary { return &j.JobSummary }
 
-// failingNames names the machines that a job fails on.
-func failingNames(all []api.FailingMachine) string {
-	names := make([]string, len(all))
-	for i, m := range all {
+// FailedNames names the machines that the job fails on.
+func (j *job) FailedNames() string {
+	names := make([]string, len(j.FailingMachines))
+	for i, m := range j.FailingMachines {
 		names[i] = m.Machine
 	}
-	return list(names, len(names), 5)
+	return list(names, j.FailingCount, 5)
 }
 
-// choice is a time that a pause or maintenance may last.
-type choice struct {
-	Value, Word string
-	For         time.Duration // 0 is until somebody ends it
+// MoreFailing counts the failing machines that the page doesn't list.
+func (j *job) MoreFailing() int { return j.FailingCount - len(j.FailingMachines) }
+
+// Takes says how long the job takes, and how long it took before: "takes 11 min, a month ago 3 min". It is empty if that isn't known.
+func (j *job) Takes() string {
+	t := j.Trend
+	if t.NowMillis == 0 {
+		return ""
+	}
+	takes := "Takes " + about(t.NowMillis)
+	switch {
+	case t.MonthAgoMillis != 0 && t.SlowerThan != "week":
+		takes += ", a month ago " + about(t.MonthAgoMillis)
+	case t.WeekAgoMillis != 0:
+		takes += ", a week ago " + about(t.WeekAgoMillis)
+	}
+	return takes
 }
 
-var choices = []choice{{"30m", "30 min", 30 * time.Minute}, {"2h", "2 hours", 2 * time.Hour}, {"8h", "8 hours", 8 * time.Hour}, {"1d", "1 day", 24 * time.Hour}, {"", "until I end it", 0}}
+// about writes a duration precisely enough to compare it with another.
+func about(millis int64) string {
+	if d := time.Duration(millis) * time.Millisecond; d >= 3*time.Minute {
+		return duration(d.Round(time.Minute).Milliseconds())
+	}
+	return duration(millis)
+}
+
+// OlderRuns gives the address of all runs of the job.
+func (j *job) OlderRuns() string { return address("/ui/runs", "job", j.Name) }
 
 // elsewhere writes an instant in another zone, if its clocks show another time there: "02:00 UTC".
 func (p *page) elsewhere(t api.Time, zone string) string {
@@ -128,11 +151,11 @@ func (p *page) elsewhere(t api.Time, zone string) string {
 	return there.Format("15:04 MST")
 }
 
-// stretches folds runs in a row that were ok, three or more, into one.
+// stretches folds three or more runs in a row that succeeded, or failed in the same way, into one.
 func stretches(starts []start) (all []stretch) {
 	for i := 0; i < len(starts); {
 		n := i
-		for n < len(starts) && starts[n].Skip == nil && starts[n].State == "ok" && starts[n].Before == nil {
+		for n < len(starts) && alike(&starts[i], &starts[n]) {
 			n++
 		}
 		if n-i >= 3 {
@@ -140,11 +163,22 @@ func stretches(starts []start) (all []stretch) {
 			i = n
 			continue
 		}
-		for end := max(n, i+1); i < end; i++ {
-			all = append(all, stretch{One: &starts[i]})
-		}
+		all = append(all, stretch{One: &starts[i]})
+		i++
 	}
 	return all
+}
+
+// alike reports whether a start can be folded into the first one of a stretch.
+func alike(first, s *start) bool {
+	switch {
+	case s.Skip != nil || s.State != first.State:
+		return false
+	case s.State == "ok":
+		return s.Before == nil
+	default:
+		return class(s.State) == "bad" && s.Note == "" && (s.Retry == nil || s.Retry.At == 0) && summary.SameFailure(first.First, s.First)
+	}
 }
 
 // barWidth is of one start in the chart, of which barRoom is half the height.
@@ -173,7 +207,7 @@ func (p *page) bars(d *api.JobDetail, starts []start) (template.HTML, int) {
 	for i := len(starts) - 1; i >= 0; i, x = i-1, x+barWidth {
 		s := &starts[i]
 		if s.Skip != nil {
-			title := fmt.Sprintf("%s: did not start: %s", p.Range(s.Skip.First, s.Skip.Last), word(s.Skip.Reason))
+			title := fmt.Sprintf("%s: skipped: %s", p.Range(s.Skip.First, s.Skip.Last), word(s.Skip.Reason))
 			fmt.Fprintf(&b, `<g class="skip"><title>%s</title><rect class="hit" x="%d" width="%d" height="160"/><rect x="%d" y="76" width="16" height="8"/></g>`, html.EscapeString(title), x, barWidth, x+4)
 			continue
 		}

@@ -35,7 +35,7 @@ type pick struct {
 	Current       bool
 }
 
-// maxJobs bounds the rows of the list. Who looks for one of more types its name.
+// maxJobs bounds the rows of the list. The search finds the others.
 const maxJobs = 1000
 
 func jobsPage(ctx context.Context, p *page) (string, any, error) {
@@ -58,7 +58,10 @@ func jobsPage(ctx context.Context, p *page) (string, any, error) {
 		}
 	}
 	failing := list.Counts["failing"]
-	it.Headline = count(p.Frame.Jobs, "job", "jobs") + inGroup(p.Group)
+	it.Headline = count(list.Counts["all"], "job", "jobs") + inGroup(p.Group)
+	if it.Query != "" {
+		it.Headline += " found"
+	}
 	switch failing {
 	case 0:
 	case 1:
@@ -67,7 +70,7 @@ func jobsPage(ctx context.Context, p *page) (string, any, error) {
 		it.Headline += fmt.Sprintf(", %s are failing", number(failing))
 	}
 	p.Title = it.Headline
-	for _, c := range []struct{ state, word string }{{"", "All"}, {"failing", "Failing"}, {"running", "Running"}, {"paused", "Paused"}, {"skipped", "Skipped lately"}, {"hand", "Only by hand"}} {
+	for _, c := range []struct{ state, word string }{{"", "All"}, {"failing", "Failing"}, {"running", "Running"}, {"paused", "Paused"}, {"skipped", "Recently skipped"}, {"hand", "Manual only"}} {
 		n := list.Counts[c.state]
 		if c.state == "" {
 			n = list.Counts["all"]

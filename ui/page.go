@@ -27,7 +27,7 @@ var pages = template.Must(template.New("").Funcs(template.FuncMap{
 	"spark": spark, "size": bytesOf,
 	"job":      func(name string) string { return "/ui/jobs/" + escape(name) },
 	"run":      func(id string) string { return "/ui/runs/" + escape(id) },
-	"number64": number[uint64], "count64": count[int64], "counts": count[uint64], "yaml": yamlOf, "deref": func(n *int64) int64 { return *n }, "durations": func() []choice { return choices }, "failing": failingNames,
+	"number64": number[uint64], "count64": count[int64], "counts": count[uint64], "yaml": yamlOf, "deref": func(n *int64) int64 { return *n },
 	"pair": func(a, b any) []any { return []any{a, b} }, "masked": api.Masked, "limits": limitsOf, "brief": brief, "place": placeOf, "ordinal": ordinal, "inc": func(n int) int { return n + 1 }, "share": share,
 	"seconds": func(s float64) string { return duration(int64(s * 1000)) },
 }).ParseFS(sources, "pages/*.html"))

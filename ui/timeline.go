@@ -14,14 +14,27 @@ import (
 // timeline is what happened in a time, and what comes in the next hour.
 type timeline struct {
 	api.Timeline
-	Headline string
-	Query    string
-	Date     string // in the field
-	Lanes    []lane
-	Hours    []hour
-	Now      int // place of now; -1 if it is not in the time shown
-	Picks    []pick
+	Headline  string
+	Query     string
+	Date      string // in the field
+	Lanes     []lane
+	Hours     []hour
+	Now       int // place of now; -1 if it is not in the time shown
+	Picks     []pick
+	Show      string // in the address
+	AllFailed string // address of the list of failed runs
+
+	Failures, MoreFailures, Skips []api.TimelineEvent
 }
+
+// firstFailures is how many lines of failures are shown unfolded.
+const firstFailures = 12
+
+// CalmShown gives the calm jobs that the page names.
+func (t *timeline) CalmShown() []string { return t.Calm[:min(len(t.Calm), maxJobs)] }
+
+// NotDue counts the jobs that have not started in the period, and won't.
+func (t *timeline) NotDue() int { return t.Quiet - t.Later }
 
 // lane is the row of a job.
 type lane struct {
@@ -46,11 +59,29 @@ func timelinePage(ctx context.Context, p *page) (string, any, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	t, err := p.state.Timeline(ctx, from, to, summary.JobFilter{Query: query.Get("q"), Group: p.Group})
+	var picks []pick
+	for _, c := range []struct{ show, word string }{{"", "24 hours"}, {"night", "Last night"}, {"week", "7 days"}} {
+		picks = append(picks, pick{c.word, address("/ui/timeline", "show", c.show, "q", query.Get("q")), -1, c.show == which})
+	}
+	if from.After(p.now) {
+		return p.plan(ctx, &tonight{Query: query.Get("q"), Date: query.Get("date"), Picks: picks}, from, to)
+	}
+	t, err := p.state.Timeline(ctx, from, to.Add(-time.Millisecond), summary.JobFilter{Query: query.Get("q"), Group: p.Group})
 	if err != nil {
 		return "", nil, err
 	}
-	it := &timeline{Timeline: t, Query: query.Get("q"), Date: query.Get("date"), Now: -1}
+	it := &timeline{Timeline: t, Query: query.Get("q"), Date: query.Get("date"), Show: query.Get("show"), Now: -1, Picks: picks}
+	it.AllFailed = address("/ui/runs", "state", "failed", "since", from.Format(time.RFC3339), "until", to.Format(time.RFC3339))
+	for _, e := range t.Events {
+		switch {
+		case !e.Failed:
+			it.Skips = append(it.Skips, e)
+		case len(it.Failures) < firstFailures:
+			it.Failures = append(it.Failures, e)
+		default:
+			it.MoreFailures = append(it.MoreFailures, e)
+		}
+	}
 	axis := axis{from.UnixMilli(), to.UnixMilli()}
 	if p.now.After(from) && p.now.Before(to) {
 		it.Now = axis.at(api.TimeOf(p.now))
@@ -61,9 +92,6 @@ func timelinePage(ctx context.Context, p *page) (string, any, error) {
 	it.Hours = p.hours(from, to)
 	it.Headline = p.happened(from, which, &t)
 	p.Title = it.Headline
-	for _, c := range []struct{ show, word string }{{"", "24 hours"}, {"night", "Last night"}, {"week", "7 days"}} {
-		it.Picks = append(it.Picks, pick{c.word, address("/ui/timeline", "show", c.show, "q", it.Query), -1, c.show == which})
-	}
 	return "timeline", it, nil
 }
 
@@ -72,11 +100,8 @@ func (p *page) between(date, show string) (from, to time.Time, which string, err
 	y, m, d := p.now.Date()
 	switch {
 	case date != "":
-		from, err = time.ParseInLocation("2006-01-02", date, p.zone)
-		if err != nil {
-			return from, to, "", badAddress("date", date, "a day, like 2026-12-24")
-		}
-		return from, from.AddDate(0, 0, 1), "date", nil
+		from, err = p.dayOf(date)
+		return from, from.AddDate(0, 0, 1), "date", err
 	case show == "night":
 		from, to = p.lastNight()
 		return from, to, show, nil
@@ -99,9 +124,6 @@ func (p *page) happened(from time.Time, which string, t *api.Timeline) string {
 		when = "In the last 7 days, "
 	case "date":
 		when = "On " + from.Format("2 January") + ", "
-		if from.After(p.now) {
-			return "Nothing has happened yet on " + from.Format("2 January")
-		}
 	}
 	if t.Failed == 0 && t.OK == 0 {
 		return when + "nothing ran"
@@ -172,7 +194,7 @@ func (a axis) lane(l *api.Lane) lane {
 		}
 	}
 	said := []string{}
-	for _, w := range []struct{ class, word string }{{"ok", "ok"}, {"bad", "failed"}, {"skip", "did not start"}, {"run", "running"}, {"plan", "planned"}} {
+	for _, w := range []struct{ class, word string }{{"ok", "ok"}, {"bad", "failed"}, {"skip", "skipped"}, {"run", "running"}, {"plan", "planned"}} {
 		if n[w.class] > 0 {
 			said = append(said, fmt.Sprintf("%s %s", number(n[w.class]), w.word))
 		}
@@ -180,17 +202,17 @@ func (a axis) lane(l *api.Lane) lane {
 	return lane{l.Job, d.paths("band", "ok many", "ok", "bad many", "bad", "skip many", "skip", "run many", "run", "plan"), strings.Join(said, ", ")}
 }
 
-// Why says why starts did not happen, where the API does not tell more.
+// Why explains a reason for skipped starts.
 func (p *page) Why(state string) string {
 	switch state {
 	case "overlap":
-		return "its last run was still going on"
+		return "the previous run was still running"
 	case "missed":
-		return "no leader was there in time"
+		return "the cluster had no leader at that time"
 	case "no-launcher":
 		return "Salt could not be reached"
 	case "changed":
-		return "the job was deleted or got other times while all nodes were down"
+		return "the job was deleted or rescheduled while all nodes were down"
 	default:
 		return ""
 	}

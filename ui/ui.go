@@ -63,6 +63,7 @@ func (u *UI) handler(next http.Handler) http.Handler {
 	mux.Handle("GET /ui/runs/{run}", u.page(runPage))
 	mux.Handle("GET /ui/resources", u.page(resourcesPage))
 	mux.Handle("GET /ui/timeline", u.page(timelinePage))
+	mux.Handle("GET /ui/tonight", u.page(tonightPage))
 	mux.Handle("GET /ui/machines", u.page(machinesPage))
 	mux.Handle("GET /ui/maintenance", u.page(maintenancePage))
 	mux.Handle("GET /ui/notifications", u.page(notificationsPage))

@@ -44,7 +44,7 @@ func post(h http.Handler, path string, form url.Values) *httptest.ResponseRecord
 const failedRun = "backup_databases_1795399500"
 
 var allPages = []string{
-	"/ui/", "/ui/jobs", "/ui/jobs/backup_databases", "/ui/runs/" + failedRun, "/ui/timeline", "/ui/timeline?show=week", "/ui/timeline?show=night", "/ui/timeline?date=2026-11-22",
+	"/ui/", "/ui/jobs", "/ui/jobs/backup_databases", "/ui/runs/" + failedRun, "/ui/timeline", "/ui/timeline?show=week", "/ui/timeline?show=night", "/ui/timeline?date=2026-11-22", "/ui/tonight",
 	"/ui/machines?machine=db19", "/ui/maintenance?scope=group&name=db&for=2h", "/ui/notifications", "/ui/cluster", "/ui/login",
 	"/ui/failing?do=start&job=backup_databases",
 }
@@ -62,7 +62,7 @@ func TestHeadlines(t *testing.T) {
 		"/ui/runs/" + failedRun:      "2 of 3 machines failed",
 		"/ui/timeline":               "In the last 24 hours, 1 run failed",
 		"/ui/machines":               "1 of 7 machines does not answer",
-		"/ui/maintenance":            "Runs go without machine server01",
+		"/ui/maintenance":            "Machine server01 is in maintenance",
 		"/ui/notifications":          "1 of 2 channels is failing",
 		"/ui/cluster":                "Healthy: the cluster can lose 1 of 3 nodes",
 		"/ui/login":                  "You are anonymous",
@@ -103,7 +103,7 @@ func TestWhatIsWrittenStaysText(t *testing.T) {
 		r := f.run(evil, f.ago(time.Hour), "x")
 		f.Print(r.Num, 0, []byte(evil+"\n"))
 		h, run := serve(t, f), "/ui/runs/"+escape(r.ID)
-		for _, path := range []string{"/ui/", "/ui/jobs", "/ui/jobs/" + escape(evil), run, "/ui/timeline", "/ui/notifications", "/ui/jobs?q=" + url.QueryEscape(evil), "/ui/?group=" + url.QueryEscape(evil), run + "?q=" + url.QueryEscape(evil), "/ui/maintenance?for=2h&scope=job&name=" + url.QueryEscape(evil), "/ui/login?back=" + url.QueryEscape(evil)} {
+		for _, path := range []string{"/ui/", "/ui/jobs", "/ui/jobs/" + escape(evil), run, "/ui/timeline", "/ui/tonight", "/ui/notifications", "/ui/jobs?q=" + url.QueryEscape(evil), "/ui/?group=" + url.QueryEscape(evil), run + "?q=" + url.QueryEscape(evil), "/ui/maintenance?for=2h&scope=job&name=" + url.QueryEscape(evil), "/ui/login?back=" + url.QueryEscape(evil)} {
 			w := get(t, h, path)
 			if w.Code != http.StatusOK {
 				t.Errorf("%s: status %d for %q", path, w.Code, evil)

@@ -23,23 +23,23 @@ func TestJobsInEveryState(t *testing.T) {
 		},
 		"It is running.":    func(f *fleet, _ *saltpeter.JobStatus) { f.run("backup", f.ago(time.Minute), "s") },
 		"a disk is ordered": func(_ *fleet, j *saltpeter.JobStatus) { j.Known = &saltpeter.KnownFailure{Remark: "a disk is ordered"} },
-		"tried again up to twice, 5 min later, on the machines that failed<": func(_ *fleet, j *saltpeter.JobStatus) {
+		"<dd>up to twice, 5 min later, on the machines that failed<": func(_ *fleet, j *saltpeter.JobStatus) {
 			j.Job.Retry = saltpeter.Retry{Times: 2, Delay: 5 * time.Minute}
 		},
 		"no further batch starts": func(_ *fleet, j *saltpeter.JobStatus) {
 			j.Job.StopAfter, j.Job.Splay, j.Job.Overlap = saltpeter.Limit{Machines: 5}, 10*time.Minute, saltpeter.OverlapMachine
 		},
-		">ops</a>, from the 3rd failure in a row on": func(_ *fleet, j *saltpeter.JobStatus) {
+		">ops</a>, starting with the 3rd failure in a row": func(_ *fleet, j *saltpeter.JobStatus) {
 			j.Job.Notify, j.Job.NotifyAfter, j.Job.FinishWithin = []string{"ops"}, 3, 3*time.Hour
 		},
 		"https://hc.example/… is called": func(_ *fleet, j *saltpeter.JobStatus) { j.Job.HeartbeatURL = "https://hc.example/secret" },
 		"heartbeat_url: https://hc.example/…": func(_ *fleet, j *saltpeter.JobStatus) {
 			j.Job.Written = []byte(`{"heartbeat_url": "https://hc.example/secret", "command": "true"}`)
 		},
-		"Not tried again: the next start came first.": func(f *fleet, _ *saltpeter.JobStatus) {
+		"Not retried: the next start came first.": func(f *fleet, _ *saltpeter.JobStatus) {
 			f.run("backup", f.ago(time.Hour), "x", func(r *saltpeter.Run) { r.Attempt = &saltpeter.Attempt{Dropped: "the next start came first"} })
 		},
-		"Tried twice: before that at": func(f *fleet, _ *saltpeter.JobStatus) {
+		"Tried twice: earlier at": func(f *fleet, _ *saltpeter.JobStatus) {
 			f.retried()
 		},
 	} {

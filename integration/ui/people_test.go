@@ -34,10 +34,10 @@ func TestWithTheMouse(t *testing.T) {
 
 	p.open(address(c.Nodes[2], "/ui/maintenance"))
 	p.write("#begin [name=name]", "db")
-	p.click("#begin [value='30m']")
+	p.click("#begin [value=group]")
 	p.says("#covers", "will be skipped")
 	p.click("#begin .primary")
-	p.says("h1", "Group db does not start anything until")
+	p.says("h1", "Group db is in maintenance until")
 	p.click("#now button")
 	p.click("[popover]:popover-open .primary")
 	p.says("h1", "Everything starts as planned")

@@ -31,7 +31,7 @@ var allowed = map[string][]string{
 	"wrapper":    {"internal/filename", "internal/wire", "internal/keys", "internal/names", "internal/ownfile", "internal/statedir", "internal/wholefile"},
 	"launcher":   {"internal/match", "internal/sleep", "internal/wire", "internal/statedir", "internal/wholefile"},
 	"saltclient": {"internal/sleep"},
-	"ui":         {"api", "api/server", "api/summary", "internal/zones"},
+	"ui":         {"api", "api/server", "api/summary", "internal/units", "internal/zones"},
 	"pythonapi":  {"api", "api/server", "api/summary", "internal/cronexpr", "internal/units"},
 
 	"api/index":   {},
