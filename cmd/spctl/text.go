@@ -126,12 +126,20 @@ func (c *cli) show(t *table) {
 	if t.tight {
 		gap = 1
 	}
-	widths := t.widths()
-	if c.tty && c.width > 0 && c.format != formatWide {
-		fit(widths, c.width-gap*(len(widths)-1))
+	narrowed := func(widths []int) []int {
+		if c.tty && c.width > 0 && c.format != formatWide {
+			fit(widths, c.width-gap*(len(widths)-1))
+		}
+		return widths
 	}
+	usual := t.widths()
+	common := narrowed(slices.Clone(usual))
 	var b strings.Builder
 	line := func(row []cell) {
+		widths := common
+		if own := widened(common, usual, row); own != nil {
+			widths = narrowed(own)
+		}
 		for i, one := range row {
 			shown := one.text
 			if text.StringWidth(shown) > widths[i] {
@@ -161,18 +169,41 @@ func (c *cli) showNames(t *table) {
 	}
 }
 
-// widths gives how wide each column wants to be.
+// longCell is the width up to which a cell always widens its column.
+const longCell = 40
+
+// widths gives how wide each column wants to be. Cells that are far longer than most in their column don't count: one long name would
+// otherwise pad every row.
 func (t *table) widths() []int {
-	widths := make([]int, len(t.head))
+	widths, cells := make([]int, len(t.head)), make([]int, 0, len(t.rows))
 	for i, h := range t.head {
-		widths[i] = text.StringWidth(h)
-	}
-	for _, row := range t.rows {
-		for i, one := range row {
-			widths[i] = max(widths[i], text.StringWidth(one.text))
+		widths[i], cells = text.StringWidth(h), cells[:0]
+		for _, row := range t.rows {
+			if i < len(row) {
+				cells = append(cells, text.StringWidth(row[i].text))
+			}
+		}
+		slices.Sort(cells)
+		for _, width := range cells {
+			if width <= max(longCell, 2*cells[(len(cells)-1)/2]) || i == len(t.head)-1 {
+				widths[i] = max(widths[i], width)
+			}
 		}
 	}
 	return widths
+}
+
+// widened gives the widths for a row that has a cell longer than usual, and nil for any other row.
+func widened(common, usual []int, row []cell) (own []int) {
+	for i, one := range row {
+		if width := text.StringWidth(one.text); width > usual[i] {
+			if own == nil {
+				own = slices.Clone(common)
+			}
+			own[i] = width
+		}
+	}
+	return own
 }
 
 // leastColumn and leastName are as narrow as columns are made for a terminal.
