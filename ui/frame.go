@@ -73,6 +73,8 @@ func (p *page) Range(first, last api.Time) string {
 	}
 	if day(a, p.now) == day(b, p.now) {
 		to = b.Format("15:04")
+	} else if day(b, p.now) == "" {
+		to = "today " + to
 	}
 	return from + " to " + to
 }

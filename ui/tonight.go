@@ -49,12 +49,13 @@ func tonightPage(ctx context.Context, p *page) (string, any, error) {
 	from, to := p.now.Add(-time.Duration(p.now.Minute())*time.Minute).Truncate(time.Minute), next
 	var err error
 	switch {
-	case it.From != "" || it.To != "":
-		from, to, err = p.period(it.From, it.To)
 	case it.Date != "":
+		it.From, it.To = "", ""
 		from, err = p.dayOf(it.Date)
 		y, m, d = from.Date()
 		from, to = time.Date(y, m, d, evening, 0, 0, 0, p.zone), time.Date(y, m, d+1, noon, 0, 0, 0, p.zone)
+	case it.From != "" || it.To != "":
+		from, to, err = p.period(it.From, it.To)
 	}
 	if err != nil {
 		return "", nil, err
