@@ -33,7 +33,7 @@ type FailingJob struct {
 	Recent   []Start       `json:"recent"`
 	Known    *Known        `json:"known"`
 	Messages []MachineLine `json:"messages"` // of a new failure, the most frequent first; at most 3
-	Read     int           `json:"read"`     // machines whose message was read; at most 200
+	Read     int           `json:"read"`     // machines whose message was read; at most 1,000
 }
 
 // MachineLine is a message with which machines of one run failed.

@@ -44,7 +44,7 @@ func (p *page) Notice() *notice {
 		}
 		return &notice{"bad", "No leader", text + " This page shows the last state that " + f.Node + " knows."}
 	case f.Banner != "":
-		return &notice{"warn", "Open", capital(f.Banner) + "."}
+		return &notice{"warn", "Open", "Authentication is off: anyone who can reach this port can start and kill jobs."}
 	case f.Shadow != nil:
 		text := "Another scheduler starts the jobs; this cluster only records when they are due."
 		if n := len(f.Shadow.TakenOver); n > 0 {

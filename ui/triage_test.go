@@ -95,6 +95,19 @@ func TestFrequentFailuresAreNewOrOld(t *testing.T) {
 	}
 }
 
+// A restore starts the count of failures again, and a run on some machines may fix all of a failure or only a part.
+func TestWhenAFailureBegan(t *testing.T) {
+	for fixed, want := range map[string]string{"o": "<h1>No new problems", "oo": "<h1>1 new problem</h1>"} {
+		f := &fleet{Node: apitest.New()}
+		f.AddJob("load", func(j *saltpeter.JobStatus) { j.Failures = 1 })
+		f.run("load", f.ago(50*time.Hour), "xxo")
+		f.run("load", f.ago(40*time.Hour), fixed, func(r *saltpeter.Run) { r.Machines = []string{"web-001", "web-002"}[:len(fixed)] })
+		f.run("load", f.ago(2*time.Hour), "xxo")
+		f.run("load", f.ago(time.Hour), "xxo")
+		has(t, serve(t, f), "/ui/", want, "twice in a row")
+	}
+}
+
 func TestSelectedJobsStartWhereTheyFail(t *testing.T) {
 	f := badNight()
 	f.AddJob("update", func(j *saltpeter.JobStatus) { j.FailsOn = []string{"web-002", "web-004"} }) // the others have succeeded since

@@ -154,6 +154,9 @@ func (sc *Scene) jobSummary(j *jobView, said *listener) api.JobSummary {
 	out.FailsOn = failsOn(&j.JobStatus)
 	if failing(&j.JobStatus) && j.Failures > 0 { // runs on other machines in between don't end the row
 		out.InARow = min(j.Failures, index.MaxInARow)
+		if n := len(j.was.Recent); n > 0 && index.Failed(j.was.Recent[n-1].State) { // Failures starts again after a restore
+			out.InARow = max(out.InARow, j.was.InARow)
+		}
 	}
 	if r := j.LastRun; r != nil && !r.State.Final() {
 		out.Running = new(runSummary(r, j.was.Usual))

@@ -2,7 +2,6 @@ package summary
 
 import (
 	"cmp"
-	"math"
 	"slices"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 const (
 	maxNewJobs     = 300
 	maxTriaged     = 20_000 // failed machines of all jobs whose message is read
+	maxReadOfJob   = 1000
 	maxJobMessages = 3
 	fewMachines    = 3   // a job that fails on more is not blamed on one of them
 	namedFailsOn   = 200 // JobStatus.FailsOn is cut at this length
@@ -65,7 +65,7 @@ func (sc *Scene) triage(failed []*jobView, since time.Time, said *listener) api.
 	// Small runs first: one run on thousands of machines must not use up the time for reading.
 	slices.SortStableFunc(fresh, func(a, b *suspect) int { return cmp.Compare(failedIn(a.LastEnd), failedIn(b.LastEnd)) })
 	for _, s := range fresh {
-		s.read(said, min(maxGroupNames, maxTriaged/len(fresh)))
+		s.read(said, min(maxReadOfJob, maxTriaged/len(fresh)))
 	}
 	slices.SortFunc(fresh, func(a, b *suspect) int {
 		return cmp.Or(cmp.Compare(b.since, a.since), cmp.Compare(a.Job.Name, b.Job.Name))
@@ -101,18 +101,23 @@ func (sc *Scene) newFailure(j *jobView, since int64) *suspect {
 }
 
 // failingSince returns when the first of a job's failed runs in a row ended, or any time before limit if it was earlier than that.
+// It reads the runs, because JobStatus.Failures starts again after a restore.
 func (sc *Scene) failingSince(j *jobView, limit int64) int64 {
-	began, left, walked := j.LastEnd.EndedMillis, cmp.Or(j.Failures, math.MaxInt), 0
-	sc.View.RunsOfJob(j.Job.Name, j.LastEnd.Num+1, func(r *saltpeter.Run) bool {
-		if r.State == saltpeter.RunOK && len(r.Machines) == 0 {
-			left = 0
-		} else if index.Failed(r.State) && !r.TriedAgain() {
-			began, left = r.EndedMillis, left-1
+	began, fixed, walked, wasOK := j.LastEnd.EndedMillis, 0, 0, false
+	sc.View.RunsOfJob(j.Job.Name, j.LastEnd.Num, func(r *saltpeter.Run) bool {
+		switch {
+		case r.State == saltpeter.RunOK: // a run on some machines ends the row only if it fixed all that failed before it
+			fixed, wasOK = fixed+len(r.Machines), len(r.Machines) == 0
+		case !index.Failed(r.State):
+		case fixed > 0 && fixed >= failedIn(r):
+			wasOK = true
+		default:
+			began, fixed = r.EndedMillis, 0
 		}
 		walked++
-		return left > 0 && began >= limit && walked < index.MaxInARow
+		return !wasOK && began >= limit && walked < index.MaxInARow
 	})
-	if left <= 0 || began < limit || walked < index.MaxInARow {
+	if wasOK || began < limit || walked < index.MaxInARow {
 		return began
 	}
 	// The job runs often, so its last success is close to its first failure.
