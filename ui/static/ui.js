@@ -179,7 +179,7 @@ document.addEventListener('submit', async (e) => {
       submitter?.removeAttribute('aria-busy');
       const ask = form.closest('[popover]');
       if (ask instanceof HTMLElement) ask.hidePopover();
-      if (here.search && 'preview' in form.dataset) history.replaceState(null, '', location.pathname);
+      if (here.search && 'preview' in form.dataset) history.replaceState(null, '', answer.url);
       refresh(true);
       return;
     }
@@ -195,6 +195,7 @@ document.addEventListener('submit', async (e) => {
   (submitter?.parentElement ?? form).before(alert);
 });
 document.addEventListener('click', async ({ target }) => {
+  if (target instanceof Element && !target.closest('#pages')) byID('pages')?.removeAttribute('open');
   const button = target instanceof Element && target.closest('button');
   if (!button) return;
   if (button.dataset.follow) follow(!follows);
