@@ -137,6 +137,7 @@ type RunBatch struct {
 // RunFilter chooses among runs. What is zero lets all pass.
 type RunFilter struct {
 	Before                   uint64 // only lower numbers
+	Lowest                   uint64 // only this number and higher ones
 	Job, Machine             string
 	SinceMillis, UntilMillis int64 // claimed from then on, and before then
 	State                    func(RunState) bool
@@ -145,13 +146,18 @@ type RunFilter struct {
 	Causes                   []string
 	Person                   string // started or killed it
 	NotAllOK                 bool   // a machine that took part has an outcome other than ok
+	Killed                   bool   // somebody killed it, whatever its state is
 }
+
+// KilledByNextStart begins KilledBy of a run that no person killed: the job's next start replaced it.
+const KilledByNextStart = "the next start, "
 
 // Passes reports whether a run passes, whatever its machines are.
 func (f *RunFilter) Passes(r *Run) bool {
 	return (f.Before == 0 || r.Num < f.Before) && f.PassesJob(r.Job, r.Group) && f.PassesCause(r.Cause) && (f.State == nil || f.State(r.State)) &&
 		r.ClaimedMillis >= f.SinceMillis && (f.UntilMillis == 0 || r.ClaimedMillis < f.UntilMillis) &&
-		(f.Person == "" || r.Actor == f.Person || r.KilledBy == f.Person) && (!f.NotAllOK || r.Counts.NotAllOK())
+		(f.Person == "" || r.Actor == f.Person || r.KilledBy == f.Person) && (!f.NotAllOK || r.Counts.NotAllOK()) &&
+		r.Num >= f.Lowest && (!f.Killed || r.KilledBy != "")
 }
 
 // PassesJob reports whether runs of a job may pass.

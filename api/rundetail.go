@@ -41,3 +41,14 @@ type MachineGroup struct {
 	// SilentMillis is for how long machines that were lost have said nothing: the shortest of them.
 	SilentMillis int64 `json:"silent_ms"`
 }
+
+// NewLines are the lines of a machine's output that the job's last success did not print. Numbers, ids and times are ignored.
+type NewLines struct {
+	// Run and Machine name the output that it was compared with. They are empty if no earlier success is kept with its output.
+	Run     string   `json:"run"`
+	Machine string   `json:"machine"` // the same machine, if the job succeeded there lately
+	Started Time     `json:"started"` // of that run
+	Lines   []string `json:"lines"`   // the last 20, each message once
+	Total   int      `json:"total"`   // new messages, also those that are not listed
+	Cut     bool     `json:"cut"`     // an output is long, and only its end was compared
+}

@@ -155,10 +155,10 @@ func (v *View) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltp
 	from, machine, hash := f.Before-1, unique.Make(f.Machine), hashOf(f.Machine) // 0 wraps to the highest number
 	last := cmp.Or(f.UntilMillis, maxMillis+1) - 1
 	wantsBlock := func(b *block) bool {
-		return b.claimed.meets(f.SinceMillis, last) && (f.Machine == "" || b.machines.mayHave(hash))
+		return b.first+v.s.runs.blockRuns > f.Lowest && b.claimed.meets(f.SinceMillis, last) && (f.Machine == "" || b.machines.mayHave(hash))
 	}
 	wantsRow := func(ref rowRef) bool {
-		return (!f.NotAllOK || ref.marks&markNotAllOK != 0) && (f.State == nil || f.State(ref.state()))
+		return (!f.NotAllOK || ref.marks&markNotAllOK != 0) && (!f.Killed || ref.marks&markKilled != 0) && (f.State == nil || f.State(ref.state()))
 	}
 	mayPass := func(b *block, i int, w *row) bool {
 		text := func(word int) string { return b.words[w.words[word]].text.Value() }

@@ -69,7 +69,7 @@ func (a *applier) replaceOthers(r *run) {
 		}
 		return true
 	})
-	by := "the next start, " + r.ID
+	by := saltpeter.KilledByNextStart + r.ID
 	for _, num := range others {
 		last := a.s.mutRun(num)
 		if last.KilledBy == "" && !last.State.Final() { // else only a lost machine is back, and the outcome is there

@@ -91,6 +91,18 @@ func startJob(ctx context.Context, v *server.Visit, r *http.Request) (string, er
 		if len(machines) == 0 {
 			return "", saltpeter.Errorf(saltpeter.CodeConflict, "no machine of that run failed")
 		}
+	case "alike":
+		parent = r.PostFormValue("parent")
+		sc, err := v.Look(ctx)
+		if err == nil {
+			machines, err = sc.Alike(ctx, parent, r.PostFormValue("like"), r.PostFormValue("q"))
+		}
+		if err != nil {
+			return "", err
+		}
+		if len(machines) == 0 {
+			return "", saltpeter.Errorf(saltpeter.CodeConflict, "no machine of that run matches")
+		}
 	case "some":
 		machines = strings.FieldsFunc(r.PostFormValue("machines"), func(r rune) bool { return r == ',' || r <= ' ' })
 		if len(machines) == 0 {

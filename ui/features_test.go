@@ -101,12 +101,12 @@ func TestRunsThatWait(t *testing.T) {
 	h := serve(t, f)
 	has(t, h, "/ui/", `waits for <a href="/ui/resources">oracle (1 before it)</a>`, "See which runs hold resources")
 	has(t, h, "/ui/jobs/rotate_certs", `<span class="state wait">waiting</span>`, `it waits for <a href="/ui/resources">`)
-	has(t, h, "/ui/runs/"+run.ID, "<h1>Waits for oracle (1 before it)</h1>", "What waits does not start any more")
+	has(t, h, "/ui/runs/"+run.ID, "<h1>Waiting for oracle (1 before it)</h1>", "The waiting machines will not start")
 	has(t, h, "/ui/resources", "<h1>1 run is waiting for a resource</h1>", "1 of 1 place in use", `href="/ui/runs/`+holder.ID, `href="/ui/runs/`+run.ID)
 	f.Target(run.Num, 0, func(m *saltpeter.Target) { m.State = saltpeter.Started })
 	h = serve(t, f)
 	has(t, h, "/ui/", `1 machine waits for <a href="/ui/resources">oracle`)
-	has(t, h, "/ui/runs/"+run.ID, "<h1>Running on 1 of 2 machines</h1>", "1 machine waits</span> for")
+	has(t, h, "/ui/runs/"+run.ID, "<h1>Running on 1 of 2 machines</h1>", "1 machine is waiting</span> for")
 }
 
 func TestWhatAJobSaysOfItself(t *testing.T) {
@@ -162,7 +162,7 @@ func TestSingleCommands(t *testing.T) {
 	}
 	has(t, h, "/ui/timeline", `<a href="/ui/jobs/exec">exec</a>`, `<a href="/ui/runs/`+r.ID)
 	for _, path := range append([]string{"/ui/runs/" + r.ID, "/ui/machines?machine=m1"}, allPages...) {
-		for _, link := range regexp.MustCompile(`href="(/ui/(?:jobs|runs)/[^"]*)"`).FindAllStringSubmatch(has(t, h, path), -1) {
+		for _, link := range regexp.MustCompile(`href="(/ui/(?:jobs|runs)/[^"#]*)`).FindAllStringSubmatch(has(t, h, path), -1) {
 			if w := get(t, h, strings.ReplaceAll(link[1], "&amp;", "&")); w.Code != http.StatusOK {
 				t.Errorf("%s leads to %s: status %d", path, link[1], w.Code)
 			}

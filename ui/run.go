@@ -43,8 +43,10 @@ type machine struct {
 	api.Machine
 	Run     string
 	Output  *output
-	Raw     string // address of all its output
-	Earlier string // address of the page with the part before
+	Raw     string        // address of all its output
+	Earlier string        // address of the page with the part before
+	Dropped bool          // its output was deleted to make room
+	New     *api.NewLines // of a machine that failed, if there is a success to compare with
 }
 
 func runPage(ctx context.Context, p *page) (string, any, error) {
@@ -69,6 +71,13 @@ func runPage(ctx context.Context, p *page) (string, any, error) {
 			return "", nil, err
 		}
 	}
+	if m := it.Machine; m != nil {
+		if m.Dropped = d.Run.OutputDropped; class(m.State) == "bad" && m.Stored > 0 {
+			if lines, err := p.state.NewLines(ctx, id, name); err == nil && lines.Run != "" { // the page does without it
+				m.New = &lines
+			}
+		}
+	}
 	return "run", it, nil
 }
 
@@ -78,7 +87,7 @@ func (r *run) divide(counts map[string]int) {
 		class, word string
 		section     section
 		n           int
-	}{{class: "bad", word: "failed"}, {class: "", word: "killed"}, {class: "run", word: "running"}, {class: "wait", word: "to come"}, {class: "skip", word: "left out"}, {class: "ok", word: "ok"}}
+	}{{class: "bad", word: "failed"}, {class: "", word: "killed"}, {class: "run", word: "running"}, {class: "wait", word: "waiting"}, {class: "skip", word: "skipped"}, {class: "ok", word: "ok"}}
 	for _, g := range r.Detail.Groups {
 		at := sectionOf(g.State)
 		sections[at].n += g.Count
@@ -149,9 +158,9 @@ func (r *run) headline() string {
 	case run.State == "launch-failed":
 		return "It could not be started"
 	case r.Idle() && r.Blocker() != "":
-		return "Waits for the end of its last run"
+		return "Waiting for the previous run to end"
 	case r.Idle():
-		return "Waits for " + r.Detail.WaitsFor
+		return "Waiting for " + r.Detail.WaitsFor
 	case total == 0:
 		return "Looking for its machines"
 	case r.Failed > 0 && r.Left > 0:
@@ -194,8 +203,8 @@ func (r *run) Blocker() string {
 // OneOff reports whether it is a single command, of no job.
 func (r *run) OneOff() bool { return r.Detail.Run.Cause == saltpeter.CauseExec }
 
-// Mourns reports whether the failure of another job started it.
-func (r *run) Mourns() bool { return r.Before != nil && r.Before.State != saltpeter.RunOK }
+// AfterFailure reports whether the failure of another job started it.
+func (r *run) AfterFailure() bool { return r.Before != nil && r.Before.State != saltpeter.RunOK }
 
 func isAre(n int) string {
 	if n == 1 {
@@ -218,7 +227,22 @@ func (r *run) first() string {
 
 // Address gives the address of the page with another machine.
 func (r *run) Address(name string) string {
-	return address("/ui/runs/"+escape(r.Detail.Run.ID), "machine", name, "q", r.Query)
+	return address("/ui/runs/"+escape(r.Detail.Run.ID), "machine", name, "q", r.Query) + "#panel"
+}
+
+// Repeatable gives the groups that can each be started again alone: none if one group has all machines that failed.
+func (r *run) Repeatable() (groups []api.MachineGroup) {
+	for _, g := range r.Detail.Groups {
+		if r.Repeats(g) {
+			groups = append(groups, g)
+		}
+	}
+	return groups
+}
+
+// Repeats reports whether a group is one of those.
+func (r *run) Repeats(g api.MachineGroup) bool {
+	return r.Final && r.Detail.Job && g.Same && g.Count < r.Again() && (class(g.State) == "bad" || g.State == "killed")
 }
 
 // Took is how long the run took, in milliseconds.
@@ -287,7 +311,7 @@ func (p *page) machine(ctx context.Context, run, name string) (*machine, error) 
 		return nil, err
 	}
 	if shown.Output.From > 0 {
-		shown.Earlier = address("/ui/runs/"+escape(run), "machine", name, "before", fmt.Sprint(shown.Output.From))
+		shown.Earlier = address("/ui/runs/"+escape(run), "machine", name, "before", fmt.Sprint(shown.Output.From)) + "#panel"
 	}
 	return shown, nil
 }

@@ -47,6 +47,7 @@ var allPages = []string{
 	"/ui/", "/ui/jobs", "/ui/jobs/backup_databases", "/ui/runs/" + failedRun, "/ui/timeline", "/ui/timeline?show=week", "/ui/timeline?show=night", "/ui/timeline?date=2026-11-22", "/ui/tonight",
 	"/ui/machines?machine=db19", "/ui/maintenance?scope=group&name=db&for=2h", "/ui/notifications", "/ui/cluster", "/ui/login",
 	"/ui/failing?do=start&job=backup_databases",
+	"/ui/runs", "/ui/runs?q=space", "/ui/runs?q=space&view=list", "/ui/runs?view=messages", "/ui/activity", "/ui/goto?q=b",
 }
 
 func TestHeadlines(t *testing.T) {

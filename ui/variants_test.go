@@ -82,7 +82,7 @@ func TestRunsInEveryState(t *testing.T) {
 		"Running on its only machine":  "s",
 		"Running on 5 of 6 machines":   "osssww",
 		"1 of 2 machines failed, 1 is": "xs",
-		"the 2 machines that failed or was killed: web-002 and web-003": "oxk",
+		"the 2 machines where it failed or was killed: web-002 and web-003": "oxk",
 	} {
 		f := &fleet{Node: apitest.New()}
 		f.AddJob("backup", nil)
@@ -103,12 +103,12 @@ func TestRunsInEveryState(t *testing.T) {
 		"Killed by ops": func(f *fleet) *saltpeter.Run {
 			return f.run("backup", f.ago(time.Hour), "kk", func(r *saltpeter.Run) { r.KilledBy = "ops" })
 		},
-		"This takes the place of the attempt that is to come": func(f *fleet) *saltpeter.Run {
+		"This replaces the planned retry": func(f *fleet) *saltpeter.Run {
 			return f.run("backup", f.ago(time.Hour), "x", func(r *saltpeter.Run) {
 				r.Attempt = &saltpeter.Attempt{First: r.ID, RetryMillis: f.ago(-time.Minute).UnixMilli()}
 			})
 		},
-		"2 of 3 machines are ok by now": (*fleet).retried,
+		"2 of 3 machines are ok so far": (*fleet).retried,
 	} {
 		f := &fleet{Node: apitest.New()}
 		f.AddJob("backup", nil)

@@ -307,9 +307,10 @@ func list(names []string, total, most int) string {
 	}
 }
 
-// capital writes the first letter of a sentence large.
+// capital begins a sentence with a capital letter, unless its first word looks like a name or an id.
 func capital(text string) string {
-	if text == "" {
+	first, _, _ := strings.Cut(text, " ")
+	if first = strings.TrimRight(first, ",:;."); first == "" || first == "spctl" || strings.Trim(first, "abcdefghijklmnopqrstuvwxyz'") != "" {
 		return text
 	}
 	return strings.ToUpper(text[:1]) + text[1:]

@@ -129,7 +129,8 @@ type schemas struct{ found object }
 // words are the values of keys that have a fixed set of them, by type and key.
 var words = map[string][]string{
 	"Run.state": api.RunWords(), "Machine.state": api.MachineWords(), "Window.scope": {"all", "group", "job", "machine"}, "Skip.reason": skipWords(),
-	"Run.cause": api.CauseWords(), "Token.role": {"viewer", "operator", "admin"}, "OutputPiece.encoding": {"utf-8", "base64"},
+	"Action.kind": api.ActionKinds(),
+	"Run.cause":   api.CauseWords(), "Token.role": {"viewer", "operator", "admin"}, "OutputPiece.encoding": {"utf-8", "base64"},
 }
 
 func (k *schemas) of(t reflect.Type) object {

@@ -33,6 +33,7 @@ func (p listing[T]) encode() (body []byte, tag string, err error) {
 // A cursor is the key of the last item of a page, with a letter for the list that it belongs to. It is opaque to
 // clients and stays good while items are added or dropped, on every node.
 const (
+	cursorActivity  = 'a' // time
 	cursorJobs      = 'j' // name
 	cursorRuns      = 'r' // number
 	cursorMachines  = 'm' // next position in the run

@@ -21,7 +21,7 @@ var tableOf = map[string]string{
 	"runs": "runs", "exec": "runs", "search": "runs", "messages": "runs", "resources": "runs",
 	"maintenance": "maintenance", "coverage": "maintenance",
 	"status": "cluster", "version": "cluster", "openapi.json": "cluster", "cluster": "cluster", "config": "cluster", "snapshot": "cluster",
-	"machines": "access", "targets": "access", "doctor": "access", "events": "access", "auth": "access", "tokens": "access", "notifications": "access",
+	"machines": "access", "targets": "access", "doctor": "access", "events": "access", "activity": "access", "auth": "access", "tokens": "access", "notifications": "access",
 	"overview": "summaries", "summaries": "summaries",
 	"": "probes",
 }

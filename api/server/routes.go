@@ -32,6 +32,9 @@ func (s *Server) routes() map[string]route {
 		"GET runs/{run}/groups": summed(func(c *call, sc *summary.Scene) (any, error) {
 			return sc.Run(c.r.Context(), c.r.PathValue("run"), c.params["q"])
 		}, "q").says("List a run's machines in groups of the same outcome and output", api.RunDetail{}),
+		"GET runs/{run}/machines/{machine}/new-lines": summed(func(c *call, sc *summary.Scene) (any, error) {
+			return sc.NewLines(c.r.Context(), c.r.PathValue("run"), c.r.PathValue("machine"))
+		}).says("List the lines of a machine's output that the job's last success did not print", api.NewLines{}),
 		"POST runs/{run}/kill":                     taking(NeedKill, (*call).killRun).says("Kill a run, or some machines of it", api.Killed{}, `{}`),
 		"GET runs/{run}/machines":                  waiting((*call).listMachines, paged("state")...).says("List the machines of a run", api.Page[api.Machine]{}),
 		"GET runs/{run}/machines/{machine}":        reading((*call).getMachine).says("Show a machine of a run", api.Machine{}),
@@ -44,6 +47,10 @@ func (s *Server) routes() map[string]route {
 		// Output of many runs.
 		"GET search":   following((*call).search, searchParams("lines", "format")...).says("Find the runs whose output matches, newest first", api.Found{}),
 		"GET messages": following((*call).getMessages, searchParams()...).says("Group matching lines, or the last lines of failed machines, by message", api.Messages{}),
+
+		// People.
+		"GET activity":        reading((*call).getActivity, paged("person", "kind", "group")...).says("List what people did, newest first; tokens only for those who may list them", api.Activity{}),
+		"GET summaries/names": summed(func(c *call, sc *summary.Scene) (any, error) { return sc.Names(c.r.Context(), c.params["q"]) }, "q").says("Find a few jobs, machines and runs by a part of their name", api.Names{}),
 
 		// What pages are made of.
 		"GET overview":             waiting((*call).getOverview, "group", "new_since").says("Sum up how things are", api.Overview{}),
@@ -147,7 +154,8 @@ var parameters = map[string]struct {
 	"job":         {"", "only this job; several with commas between, wildcards as in backup-*"},
 	"outcome":     {"", "only runs in which a machine has one of these states, with commas between; with machine: one of those machines"},
 	"cause":       {"", "only runs with these causes, with commas between"},
-	"person":      {"", "only runs that this person started or killed"},
+	"person":      {"", "only what this person did; of runs, those that they started or killed"},
+	"kind":        {"", "only these kinds of actions, with commas between"},
 	"name":        {"", "only those with this text in their names; wildcards as in web-*"},
 	"state":       {"", "only these states, with commas between; unfinished: all that are no outcome"},
 	"machine":     {"", "only those with this machine; several with commas between, wildcards as in web-*"},

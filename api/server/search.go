@@ -23,13 +23,19 @@ func searchParams(more ...string) []string {
 	return paged(slices.Concat([]string{"q", "regexp", "ignore_case"}, more, runFilters)...)
 }
 
-// searching reads a search from the request, and has answer carry it out.
-func (c *call) searching(answer func(*summary.Scene, summary.Search) error) error {
+// searchQuery reads a search from the request.
+func (c *call) searchQuery() summary.Search {
 	s := summary.Search{
 		RunQuery: c.runQuery(), Text: c.params["q"], Regexp: c.flag("regexp"), IgnoreCase: c.flag("ignore_case"),
 		Lines: int(c.number("lines", defaultLines, 0, summary.MaxFoundLines)), Budget: searchBudget,
 	}
 	s.Limit, s.Before = c.numberedPlace(cursorRuns, 63)
+	return s
+}
+
+// searching has answer carry out the search of the request.
+func (c *call) searching(answer func(*summary.Scene, summary.Search) error) error {
+	s := c.searchQuery()
 	v, err := c.view()
 	if err != nil {
 		return err

@@ -20,6 +20,9 @@ type RunQuery struct {
 	Outcome func(saltpeter.TargetState) bool
 	Causes  []string
 	Person  string // who started or killed it
+
+	lowest uint64 // as in RunFilter
+	killed bool
 }
 
 // SplitNames reads a list with commas between its names.
@@ -84,6 +87,7 @@ type runMatcher struct {
 func (q *RunQuery) matcher(v View) *runMatcher {
 	m := &runMatcher{RunQuery: q, view: v, filter: saltpeter.RunFilter{
 		SinceMillis: q.SinceMillis, UntilMillis: q.UntilMillis, State: q.State, Group: q.Group, Causes: q.Causes, Person: q.Person, Machine: q.oneMachine(),
+		Lowest: q.lowest, Killed: q.killed,
 		NotAllOK: q.Outcome != nil && !slices.ContainsFunc(saltpeter.TargetStates(), func(s saltpeter.TargetState) bool {
 			return q.Outcome(s) && (s == saltpeter.OK || !s.Final() || s.LeftOut())
 		}),

@@ -19,6 +19,8 @@ import (
 const (
 	maxGroupNames = 200
 	maxSaying     = 30 // groups of one state and code that differ in their output; the others are in one
+	maxVariants   = 5  // groups of successful machines that differ only in numbers; more are one group
+	alikeTime     = 5 * time.Second
 	maxLive       = 50 // machines that run, of which each one's output is looked at
 	searchTime    = 250 * time.Millisecond
 	searched      = 64 << 10 // bytes of output that are looked through at a time
@@ -49,10 +51,37 @@ func (sc *Scene) Run(ctx context.Context, id, query string) (api.RunDetail, erro
 		out.UsualMillis = was.Usual.Milliseconds()
 	}
 	tellAttempts(&out, sc.attempts(r), was.Usual)
-	g := grouping{l: sc.listen(ctx), now: sc.Now.UnixMilli(), live: r.Counts[saltpeter.Started] <= maxLive, groups: map[groupKey]*api.MachineGroup{}}
+	g := grouping{l: sc.listen(ctx), now: sc.Now.UnixMilli(), live: r.Counts[saltpeter.Started] <= maxLive, dropped: r.OutputDropped, groups: map[groupKey]*api.MachineGroup{}}
 	g.add(sc.View, r, query)
 	out.Groups, out.Unread = g.sorted(), g.unread
 	return out, nil
+}
+
+// Alike names all machines of a run that are in the same group as one that did not succeed. query is that of Run.
+func (sc *Scene) Alike(ctx context.Context, id, machine, query string) ([]string, error) {
+	r, err := FindRun(sc.View, id)
+	if err != nil {
+		return nil, err
+	}
+	like, err := FindMachine(sc.View, r, machine)
+	if err != nil {
+		return nil, err
+	}
+	if !wentWrong(&like) && like.State != saltpeter.Killed {
+		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "run %s did not fail on %s", r.ID, machine)
+	}
+	g := grouping{l: &listener{ctx, sc.m, sc.View, time.Now().Add(alikeTime)}, dropped: r.OutputDropped}
+	key, names := g.keyOf(&like), []string{}
+	sc.View.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+		if t.State == like.State && g.matches(&t, query, g.l.until) && g.keyOf(&t) == key {
+			names = append(names, t.Machine)
+		}
+		return true
+	})
+	if g.unread > 0 || r.OutputDropped {
+		return nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node can't read the output of run %s", r.ID).WithHint("try again, or start it on all machines that failed")
+	}
+	return names, nil
 }
 
 func btoi(b bool) int {
@@ -64,30 +93,28 @@ func btoi(b bool) int {
 
 // grouping puts machines of a run into groups.
 type grouping struct {
-	l      *listener
-	now    int64 // ms
-	live   bool  // few enough run that their output is looked at
-	groups map[groupKey]*api.MachineGroup
-	order  []groupKey
-	unread int
+	l       *listener
+	now     int64 // ms
+	live    bool  // few enough run that their output is looked at
+	dropped bool  // the output was deleted
+	groups  map[groupKey]*api.MachineGroup
+	order   []groupKey
+	unread  int
 }
 
 type groupKey struct {
 	state        saltpeter.TargetState
 	code, signal int
 	presumed     bool
-	end          saltpeter.Digest
+	end, exact   saltpeter.Digest
 	read         bool
 }
 
 func (g *grouping) add(v View, r *saltpeter.Run, query string) {
 	search := time.Now().Add(searchTime)
 	v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-		if query != "" && !strings.Contains(t.Machine, query) {
-			found, read := g.l.contains(&t, query, search)
-			if g.unread += btoi(!read); !found {
-				return true
-			}
+		if !g.matches(&t, query, search) {
+			return true
 		}
 		m := g.put(&t)
 		if t.State == saltpeter.Lost && !t.Back {
@@ -98,16 +125,31 @@ func (g *grouping) add(v View, r *saltpeter.Run, query string) {
 	})
 }
 
-func (g *grouping) put(t *saltpeter.Target) *api.MachineGroup {
+// matches reports whether a machine's name or output contains a text.
+func (g *grouping) matches(t *saltpeter.Target, text string, until time.Time) bool {
+	if named := strings.Contains(t.Machine, text); named || g.dropped {
+		return named
+	}
+	found, read := g.l.contains(t, text, until)
+	g.unread += btoi(!read)
+	return found
+}
+
+func (g *grouping) keyOf(t *saltpeter.Target) groupKey {
 	key := groupKey{state: t.State, code: t.Code, signal: t.Signal, presumed: t.Presumed}
-	if t.State.Final() || g.live && t.State == saltpeter.Started {
+	if !g.dropped && (t.State.Final() || g.live && t.State == saltpeter.Started) {
 		end, read := g.l.end(t)
-		key.end, key.read = end.sum, read
+		key.end, key.exact, key.read = end.sum, end.exact, read
 		g.unread += btoi(!read)
 		if t.Text != "" && t.State.Final() { // why it ended tells machines apart, too
 			key.end = saltpeter.DigestOf(grep.Message(end.sum[:], t.Text, t.Machine))
 		}
 	}
+	return key
+}
+
+func (g *grouping) put(t *saltpeter.Target) *api.MachineGroup {
+	key := g.keyOf(t)
 	m := g.groups[key]
 	if m == nil {
 		m = &api.MachineGroup{State: t.State.String(), Code: t.Code, Signal: t.Signal, Presumed: t.Presumed, Same: key.read, Line: g.l.lastLine(t)}
@@ -136,8 +178,30 @@ func count(m *api.MachineGroup, t *saltpeter.Target) {
 	}
 }
 
+// joinVariants joins groups that differ only in numbers if they are many: then the numbers are counters or times, and no result.
+func (g *grouping) joinVariants() {
+	variants, first := map[groupKey]int{}, map[groupKey]*api.MachineGroup{}
+	for _, key := range g.order {
+		key.exact = saltpeter.Digest{}
+		variants[key]++
+	}
+	g.order = slices.DeleteFunc(g.order, func(key groupKey) bool {
+		m := g.groups[key]
+		if key.exact = (saltpeter.Digest{}); variants[key] <= maxVariants {
+			return false
+		}
+		if first[key] == nil {
+			first[key] = m
+			return false
+		}
+		join(first[key], m)
+		return true
+	})
+}
+
 // sorted gives the groups: those that went wrong, those that run, those that wait, those that are ok; the largest first.
 func (g *grouping) sorted() []api.MachineGroup {
+	g.joinVariants()
 	slices.SortStableFunc(g.order, func(a, b groupKey) int {
 		return cmp.Or(cmp.Compare(rank(a.state), rank(b.state)), cmp.Compare(g.groups[b].Count, g.groups[a].Count),
 			cmp.Compare(a.state, b.state), cmp.Compare(a.code, b.code))
@@ -146,7 +210,7 @@ func (g *grouping) sorted() []api.MachineGroup {
 	saying := map[groupKey][]int{} // the places in out of the groups with one state and code
 	for _, key := range g.order {
 		m, kind := g.groups[key], key
-		kind.end, kind.read = saltpeter.Digest{}, false
+		kind.end, kind.exact, kind.read = saltpeter.Digest{}, saltpeter.Digest{}, false
 		if len(saying[kind]) < maxSaying {
 			saying[kind], out = append(saying[kind], len(out)), append(out, *m)
 			continue

@@ -76,7 +76,7 @@ func (l *listener) end(t *saltpeter.Target) (ending, bool) {
 	}
 	ctx, cancel := context.WithDeadline(l.ctx, l.until)
 	defer cancel()
-	tail, err := l.tail(ctx, t)
+	tail, err := l.m.tail(ctx, t, tailBytes)
 	if err != nil {
 		return ending{}, false
 	}
@@ -85,12 +85,16 @@ func (l *listener) end(t *saltpeter.Target) (ending, bool) {
 	return e, true
 }
 
-func (l *listener) tail(ctx context.Context, t *saltpeter.Target) ([]byte, error) {
-	out, err := l.m.Node.Output(ctx, t.Ref)
+// tail reads the last bytes of a machine's output.
+func (m *Maker) tail(ctx context.Context, t *saltpeter.Target, most uint64) ([]byte, error) {
+	if t.Stored == 0 {
+		return nil, nil
+	}
+	out, err := m.Node.Output(ctx, t.Ref)
 	if err != nil {
 		return nil, err
 	}
-	p := make([]byte, min(t.Stored, tailBytes))
+	p := make([]byte, min(t.Stored, most))
 	n, err := out.ReadAt(p, int64(t.Stored)-int64(len(p)))
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
@@ -100,8 +104,9 @@ func (l *listener) tail(ctx context.Context, t *saltpeter.Target) ([]byte, error
 
 // ending is how an output ends.
 type ending struct {
-	sum  saltpeter.Digest // equal for machines that printed the same
-	line string
+	sum   saltpeter.Digest // equal for machines that printed the same, apart from numbers, ids and times
+	exact saltpeter.Digest // of a machine that succeeded, with the numbers: a number, such as a version, may be the result
+	line  string
 }
 
 type endingKey struct {
@@ -110,22 +115,21 @@ type endingKey struct {
 	ok     bool
 }
 
-// endingOf ignores numbers, ids and times, except where the machine succeeded: there a number, such as a version, may be the result.
 func endingOf(tail []byte, t *saltpeter.Target) ending {
 	text := string(tail)
 	if t.Stored > tailBytes { // it begins within a line
 		_, text, _ = strings.Cut(text, "\n")
 	}
 	var same []byte
-	if t.State == saltpeter.OK {
-		same = []byte(strings.ReplaceAll(text, t.Machine, "\x00"))
-	} else {
-		lines := strings.Split(strings.TrimSpace(cmp.Or(text, string(tail))), "\n")
-		for _, line := range lines[max(len(lines)-sameLines, 0):] {
-			same = append(grep.Message(same, line, t.Machine), '\n')
-		}
+	lines := strings.Split(strings.TrimSpace(cmp.Or(text, string(tail))), "\n")
+	for _, line := range lines[max(len(lines)-sameLines, 0):] {
+		same = append(grep.Message(same, line, t.Machine), '\n')
 	}
-	return ending{sum: saltpeter.DigestOf(same), line: lastLine(string(tail))}
+	e := ending{sum: saltpeter.DigestOf(same), line: lastLine(string(tail))}
+	if t.State == saltpeter.OK {
+		e.exact = saltpeter.DigestOf([]byte(strings.ReplaceAll(text, t.Machine, "\x00")))
+	}
+	return e
 }
 
 // lastLine gives the last line with something in it, as text without control characters.

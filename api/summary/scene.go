@@ -32,6 +32,7 @@ type Maker struct {
 	lines lines
 
 	searches searches
+	manual   manualEvents
 }
 
 // New starts nothing.

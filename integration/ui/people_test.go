@@ -82,7 +82,7 @@ func TestWhatFollowsAFailure(t *testing.T) {
 	run := start(t, c.Nodes[0], "tried")
 	p.open(address(c.Nodes[1], "/ui/runs/"+run))
 	p.says("h1", "It failed on its only machine")
-	p.says("h2", "1 of 1 machine is ok by now")
+	p.says("h2", "1 of 1 machine is ok so far")
 	p.click("#attempts tr:nth-child(2) a")
 	p.says("h1", "Ok on its only machine")
 	p.says("#attempts tr[aria-current]", "2nd")

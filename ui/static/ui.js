@@ -1,4 +1,5 @@
 // What an open page needs a script for: to stay new, countdowns, the filter as you type, following output, keys. All can be read without.
+import './goto.js';
 import { refresh, want } from './refresh.js';
 import { Stream } from './stream.js';
 
@@ -6,6 +7,9 @@ import { Stream } from './stream.js';
 const all = (query, from = document) => [...from.querySelectorAll(query)].filter((e) => e instanceof HTMLElement);
 /** @param {string} id */
 const byID = (id) => document.getElementById(id);
+
+// A page that searches the history is not refreshed: that would repeat the search every second.
+const still = !!document.querySelector('[data-still]');
 
 // The server writes times in the reader's zone, once it knows it.
 const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
@@ -46,7 +50,7 @@ function tick() {
   if (cut) for (const a of all('#cut a')) Object.assign(a, { search: location.search });
 }
 setInterval(tick, 1000);
-setInterval(() => { if (!document.hidden) refresh(); }, 60_000); // charts move on by themselves
+setInterval(() => { if (!document.hidden && !still) refresh(); }, 60_000); // charts move on by themselves
 
 // Output: stay at its end while the reader is there; scrolling up stops that.
 let follows = true;
@@ -85,7 +89,7 @@ function hear({ kind, data }) {
     }
     if (data.leader !== leader) refresh();
     leader = data.leader;
-    want(data.index);
+    if (!still) want(data.index);
   }
 }
 /** @type {string | undefined} */
@@ -106,26 +110,54 @@ addEventListener('pagehide', () => tell(false));
 addEventListener('pageshow', () => tell());
 setInterval(() => { if (!document.hidden) tell(); }, 30_000);
 
-// Filter: every word has to occur in the row, or in the heading of its group.
+// What is typed into a filter goes into the address, and the node answers: it knows more about a row than the row shows.
+/** @type {ReturnType<typeof setTimeout> | undefined} */
+let typing;
 /** @param {HTMLInputElement} input */
 function filter(input) {
-  const list = byID(input.dataset.filter ?? '');
-  if (!list) return;
-  const words = input.value.toLowerCase().split(/\s+/).filter(Boolean);
-  let n = 0;
-  for (const row of all('tbody tr:not(.gr), ul > li', list)) {
-    const text = `${row.textContent} ${row.parentElement?.querySelector('.gr th')?.firstChild?.nodeValue ?? ''}`.toLowerCase();
-    row.hidden = !words.every((w) => text.includes(w));
-    if (!row.hidden) n++;
-  }
-  for (const body of all('tbody.group', list)) body.hidden = !body.querySelector('tr:not(.gr):not([hidden])');
-  put(document.querySelector(`[data-count=${list.id}]`), words.length ? `${n} found` : '');
-  const none = document.querySelector(`[data-none=${list.id}]`);
-  if (none instanceof HTMLElement) none.hidden = n > 0;
+  clearTimeout(typing);
+  typing = setTimeout(() => {
+    const to = new URL(location.href);
+    if (input.value) to.searchParams.set(input.name, input.value); else to.searchParams.delete(input.name);
+    history.replaceState(null, '', to);
+    refresh(true);
+  }, 150);
 }
 
+// Choosing from the list beside a panel loads the page again. The list keeps its place; where the panel is below the list, the page goes there.
+const panel = byID('panel');
+const beside = () => matchMedia('(min-width: 64.01rem)').matches;
+document.addEventListener('click', ({ target }) => {
+  const link = target instanceof Element && target.closest('main a');
+  if (!(link instanceof HTMLAnchorElement) || link.pathname !== location.pathname || !link.search.includes('machine=')) return;
+  link.hash = beside() ? '' : 'panel';
+  const place = { to: link.href, link: link.search, y: scrollY, open: all('details[open]').map((d) => d.id) };
+  if (beside()) sessionStorage.setItem('place', JSON.stringify(place));
+});
+const place = JSON.parse(sessionStorage.getItem('place') ?? '{}');
+sessionStorage.removeItem('place');
+if (place.to === location.href) {
+  for (const id of place.open) byID(id)?.setAttribute('open', '');
+  scrollTo(0, place.y);
+  all('main a').find((a) => a instanceof HTMLAnchorElement && a.search === place.link)?.focus({ preventScroll: true });
+}
+
+// An address may name a dialog to open, or a field to type in. A dialog takes the focus.
+function arrive() {
+  const named = byID(location.hash.slice(1));
+  if (named?.popover) named.showPopover();
+  else if (named instanceof HTMLInputElement) named.focus();
+  else return;
+  history.replaceState(null, '', location.pathname + location.search);
+}
+addEventListener('hashchange', arrive);
+document.addEventListener('toggle', ({ target }) => {
+  if (!(target instanceof HTMLElement) || !target.matches(':popover-open') || target.contains(document.activeElement)) return;
+  all('input:checked, input:not([type=hidden], [type=radio]), textarea, select, button', target).find((e) => e.matches(':enabled'))?.focus();
+}, true);
+
 // The machine that a run's page chose stays, whatever becomes of the others.
-const chosen = byID('panel')?.dataset.chosen;
+const chosen = panel?.dataset.chosen;
 const here = new URL(location.href);
 if (chosen && !here.searchParams.has('machine')) {
   here.searchParams.set('machine', chosen);
@@ -135,7 +167,6 @@ if (chosen && !here.searchParams.has('machine')) {
 /** Does what has to be done anew whenever the page has changed. */
 function dress() {
   for (const e of all('[data-follow], [data-wrap], [data-copy]')) e.hidden = false;
-  for (const input of all('[data-filter]')) if (/** @type {HTMLInputElement} */ (input).value) filter(/** @type {HTMLInputElement} */ (input));
   follow(follows);
   tell();
   tick();
@@ -143,7 +174,7 @@ function dress() {
 addEventListener('refreshed', dress);
 
 document.addEventListener('input', ({ target }) => {
-  if (target instanceof HTMLInputElement && target.dataset.filter) filter(target);
+  if (target instanceof HTMLInputElement && 'filter' in target.dataset) filter(target);
 });
 document.addEventListener('change', ({ target }) => {
   if (target instanceof HTMLSelectElement && target.id === 'group') location.href = `/ui/group?${new URLSearchParams({ group: target.value, back: location.pathname + location.search })}`;
@@ -184,7 +215,7 @@ document.addEventListener('submit', async (e) => {
       return;
     }
     const page = new DOMParser().parseFromString(await answer.text(), 'text/html');
-    said = all('h1 ~ p:not(.dim), h1 ~ pre', page).map((p) => p.textContent.charAt(0).toUpperCase() + p.textContent.slice(1)).join(' ');
+    said = all('h1 ~ p:not(.dim), h1 ~ pre', page).map((p) => p.textContent.replace(/^(?!spctl)[a-z](?=[a-z']*[ ,:])/, (c) => c.toUpperCase())).join(' ');
   } catch { /* as said */ }
   submitter?.removeAttribute('aria-busy');
   form.querySelector('[role=alert]')?.remove();
@@ -211,7 +242,10 @@ document.addEventListener('click', async ({ target }) => {
 const line = byID('keys');
 const off = line?.querySelector('button');
 /** @type {Record<string, string>} */
-const pages = { o: '', j: 'jobs', t: 'timeline', m: 'machines', w: 'maintenance', n: 'notifications', c: 'cluster' };
+const pages = { o: '', j: 'jobs', r: 'runs', a: 'activity', t: 'timeline', m: 'machines', w: 'maintenance', n: 'notifications', c: 'cluster' };
+const group = here.searchParams.get('group');
+/** @param {string} path */
+const inGroup = (path) => group ? `${path}?${new URLSearchParams({ group })}` : path;
 let keys = localStorage.getItem('keys') !== 'off';
 let g = -2000;
 if (line && off) {
@@ -223,14 +257,15 @@ if (line && off) {
 document.addEventListener('keydown', (e) => {
   const { target, key } = e;
   const field = target instanceof Element && target.closest('input, textarea, select');
-  if (key === 'Escape' && target instanceof HTMLInputElement && target.dataset.filter) { target.value = ''; filter(target); }
+  if (key === 'Escape' && target instanceof HTMLInputElement && 'filter' in target.dataset) { target.value = ''; filter(target); }
   if (!keys || e.ctrlKey || e.metaKey || e.altKey || field) return;
   if (key === '/') {
     e.preventDefault();
     const find = byID('q');
-    if (find) find.focus(); else location.href = '/ui/jobs';
+    if (find) find.focus(); else location.href = `${inGroup('/ui/jobs')}#q`;
   } else if (key === 'g') g = performance.now();
-  else if (key in pages && performance.now() - g < 1500) location.href = `/ui/${pages[key]}`;
+  else if (key in pages && performance.now() - g < 1500) location.href = inGroup(`/ui/${pages[key]}`);
 });
 
 dress();
+arrive();

@@ -1,0 +1,45 @@
+package server
+
+import (
+	"net/url"
+
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/summary"
+)
+
+// Pages read their filters as the API does, with the same names, cursors and errors.
+
+// asking gives a call with a page's parameters. An empty field of a form is no filter.
+func (v *Visit) asking(query url.Values) *call {
+	v.c.params, v.c.invalid = params{}, nil
+	for name := range query {
+		if value := query.Get(name); value != "" {
+			v.c.params[name] = value
+		}
+	}
+	return v.c
+}
+
+// Search reads the parameters of GET search.
+func (v *Visit) Search(query url.Values) (summary.Search, error) {
+	s := v.asking(query).searchQuery()
+	return s, v.c.invalid
+}
+
+// Cursor gives the value of "cursor" that continues a search; empty if it is at its end.
+func (v *Visit) Cursor(end api.SearchEnd) string {
+	setCursor(&end)
+	return end.NextCursor
+}
+
+// Activity answers as GET activity does.
+func (v *Visit) Activity(sc *summary.Scene, query url.Values) (api.Activity, error) {
+	q := v.asking(query).activityQuery()
+	if v.c.invalid != nil {
+		return api.Activity{}, v.c.invalid
+	}
+	return v.c.activity(sc, q)
+}
+
+// MayListTokens reports whether the person may see tokens.
+func (v *Visit) MayListTokens() bool { return v.May(needTokens) }
