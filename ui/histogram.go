@@ -11,6 +11,7 @@ import (
 // histogram draws when the runs with some messages began. Each step of time is 10 units wide, and the highest bar 60 high.
 type histogram struct {
 	Width  int
+	Bar    int // width of each: few bars are no wider on the screen than many
 	Bars   []histogramBar
 	Labels []string
 	Step   string
@@ -36,6 +37,7 @@ func (r *runs) histogram(p *page, m *api.Messages) *histogram {
 	}
 	from, counts := m.ChartFrom+api.Time(h.skip)*step, m.Chart[h.skip:]
 	h.Width, h.Peak = 10*len(counts), from+api.Time(slices.Index(counts, h.Most))*step
+	h.Bar = max(len(counts)/10, 1)
 	for i, n := range counts {
 		if at, height := from+api.Time(i)*step, max(60*n/h.Most, 3); n > 0 {
 			h.Bars = append(h.Bars, histogramBar{

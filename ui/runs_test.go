@@ -61,7 +61,7 @@ func TestRunsAreSearchedAndGrouped(t *testing.T) {
 	f.Edit(f.printed("sync", time.Hour, "x", "<img> i/o timeout\n").Num, func(r *saltpeter.Run) { r.Group = "web" })
 	f.run("sync", f.ago(time.Minute), "s", func(r *saltpeter.Run) { r.Cause, r.Actor = saltpeter.CauseManual, "mira" })
 	h := serve(t, f)
-	page := has(t, h, "/ui/runs?q=timeout", "data-still>3 runs printed “timeout”", "<strong>2 runs</strong> on 2 machines", "<mark>Timeout</mark> waiting for lock 4711", "&lt;img&gt; i/o <mark>timeout</mark>", "Runs per ")
+	page := has(t, h, "/ui/runs?q=timeout&long=1", "data-still>3 runs printed “timeout”", "<strong>2 runs</strong> on 2 machines", "<mark>Timeout</mark> waiting for lock 4711", "&lt;img&gt; i/o <mark>timeout</mark>", "Runs per ")
 	if strings.Index(page, "waiting for lock") > strings.Index(page, "i/o") {
 		t.Error("the most frequent message is not first")
 	}
@@ -80,8 +80,9 @@ func TestRunsAreSearchedAndGrouped(t *testing.T) {
 		"job=sync":                          `#kill">Kill …`,
 		"until=2026-11-22T00:00:00Z&q=lock": ">1 run printed",
 	} {
-		has(t, h, "/ui/runs?"+query, want)
+		has(t, h, "/ui/runs?long=1&"+query, want) // a busy machine must not cut the search
 	}
+	has(t, h, "/ui/jobs/sync", `#kill">Kill …`)
 	for _, query := range []string{"state=fine", "since=soon", "cursor=x", "view=table", "q=(&regexp=1"} {
 		if w := get(t, h, "/ui/runs?"+query); w.Code != http.StatusBadRequest {
 			t.Errorf("%s: status %d", query, w.Code)
@@ -204,6 +205,11 @@ func TestStartAgainWhereOneMessageWasPrinted(t *testing.T) {
 	}
 	r := f.printed("backup", time.Hour, strings.Repeat("x", 251)+"oooooooo", outputs...)
 	h := serve(t, f)
+	for range outputs { // each answer reads outputs for a short time only
+		if strings.Contains(has(t, h, "/api/v1/runs/"+r.ID+"/groups"), `"unread":0`) {
+			break
+		}
+	}
 	page := has(t, h, "/ui/runs/"+r.ID, "Start again on these 250 …", "Start again on this machine …", `name="like" value="web-002"`, `machine=web-002#panel"`)
 	if n := strings.Count(page, `class="say"`); n != 3 || strings.Index(page, "these 250") > strings.Index(page, "this machine") {
 		t.Errorf("%d groups, want three with the largest first", n)

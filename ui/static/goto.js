@@ -68,7 +68,7 @@ dialog.addEventListener('click', ({ target, offsetX: x, offsetY: y }) => {
 });
 
 /** Opens the dialog. @param {Event} e */
-function open(e) {
+export function goTo(e) {
   e.preventDefault();
   if (dialog.open) return;
   document.body.append(dialog);
@@ -76,5 +76,3 @@ function open(e) {
   dialog.showModal();
   asking ??= ask();
 }
-document.addEventListener('keydown', (e) => { if (e.key === 'k' && (e.ctrlKey || e.metaKey) && !e.altKey) open(e); });
-document.addEventListener('click', (e) => { if (e.target instanceof Element && e.target.closest('a[href^="/ui/goto"]')) open(e); });

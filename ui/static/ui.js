@@ -1,5 +1,5 @@
 // What an open page needs a script for: to stay new, countdowns, the filter as you type, following output, keys. All can be read without.
-import './goto.js';
+import { goTo } from './goto.js';
 import { refresh, want } from './refresh.js';
 import { Stream } from './stream.js';
 
@@ -237,6 +237,9 @@ document.addEventListener('click', async ({ target }) => {
     put(button, navigator.clipboard ? 'Copied' : button.dataset.copy);
   }
 });
+
+document.addEventListener('keydown', (e) => { if (e.key === 'k' && (e.ctrlKey || e.metaKey) && !e.altKey) goTo(e); });
+document.addEventListener('click', (e) => { if (e.target instanceof Element && e.target.closest('a[href^="/ui/goto"]')) goTo(e); });
 
 // Keys, which can be turned off (WCAG 2.1.4).
 const line = byID('keys');
