@@ -18,8 +18,7 @@ type Frame struct {
 	Version        string   `json:"version"`
 	Now            Time     `json:"now"`
 	Index          uint64   `json:"index"`
-	Jobs           int      `json:"jobs"`    // this and the next two count only the chosen group, if there is one
-	Failing        int      `json:"failing"` // jobs whose last run failed, those left out that somebody marked as known
+	Failing        int      `json:"failing"` // jobs whose last run failed, those left out that somebody marked as known; of the chosen group
 	Known          int      `json:"known"`
 	Groups         []string `json:"groups"`
 	Banner         string   `json:"banner,omitempty"`

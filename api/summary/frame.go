@@ -38,21 +38,20 @@ func (sc *Scene) Frame(ctx context.Context, group string) api.Frame {
 	f.Groups = []string{}
 	for name, t := range sc.tally() {
 		if f.Groups = append(f.Groups, name); group == "" || group == name {
-			f.Jobs, f.Known, f.Failing = f.Jobs+t.jobs, f.Known+t.known, f.Failing+t.failing
+			f.Known, f.Failing = f.Known+t.known, f.Failing+t.failing
 		}
 	}
 	slices.Sort(f.Groups)
 	return f
 }
 
-// tally counts the jobs of a group.
-type tally struct{ jobs, known, failing int }
+// tally counts the failing jobs of a group.
+type tally struct{ known, failing int }
 
 func (sc *Scene) count() map[string]tally {
 	groups := map[string]tally{}
 	sc.View.Jobs("", func(j saltpeter.JobStatus) bool {
 		t := groups[j.Job.Group]
-		t.jobs++
 		switch {
 		case !failing(&j):
 		case j.Known != nil:
