@@ -45,7 +45,7 @@ func overviewPage(ctx context.Context, p *page) (string, any, error) {
 		return "empty", nil, nil
 	}
 	it := &overview{Overview: &o, Headline: p.health(&o), Unlisted: o.Triage.NewJobs}
-	it.LastNight = address("/ui/runs", "state", "failed", "since", stamp(api.TimeOf(evening)), "until", stamp(api.TimeOf(morning)))
+	it.LastNight = address("/ui/runs", "view", "messages", "state", "failed", "since", stamp(api.TimeOf(evening)), "until", stamp(api.TimeOf(morning)))
 	for _, c := range []struct{ which, word string }{{"", "24 hours"}, {"night", "Since " + clock(evening, p.now)}, {"week", "7 days"}} {
 		it.Picks = append(it.Picks, pick{c.word, address("/ui/", "new", c.which), -1, c.which == which})
 	}

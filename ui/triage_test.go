@@ -73,6 +73,8 @@ func TestNewFailuresAreGroupedByCause(t *testing.T) {
 	if strings.Contains(has(t, h, "/ui/?new=week", "affecting 7 jobs"), `id="old"`) {
 		t.Error("a failure of this week is old")
 	}
+	night := regexp.MustCompile(`href="([^"]*)">What failed last night`).FindStringSubmatch(has(t, h, "/ui/"))
+	has(t, h, html.UnescapeString(night[1]), "read-only file system", "checksum mismatch")
 	has(t, h, "/api/v1/overview?new_since=2020-01-01T00:00:00Z", `"new_jobs":7`)
 	for _, path := range []string{"/ui/?new=year", "/api/v1/overview?new_since=soon", "/ui/failing?do=start", "/ui/failing?job=load", "/ui/machines?state=sad"} {
 		if w := get(t, h, path); w.Code != http.StatusBadRequest {
