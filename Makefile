@@ -54,6 +54,9 @@ bench: ## all benchmarks once
 bench-all: build ## measure nodes against their budgets, each beside its limit (docs/performance.md); 15 minutes, bench-ticks and others alone
 	go run ./bench $(BENCHFLAGS) all
 
+bench-history: build
+	go run ./bench $(BENCHFLAGS) history search
+
 bench-%: build
 	go run ./bench $(BENCHFLAGS) $(if $(N),-n $(N)) $*
 

@@ -49,6 +49,7 @@ func programs() []program {
 		{"sessions", "10,000 TLS sessions that won a claim and sent 64 KiB each", 12 * time.Minute, sessions},
 		{"record", "1,000,000 targets in the record", 15 * time.Minute, records},
 		{"history", "a month of history: 35 million results, a million runs", 20 * time.Minute, histories},
+		{"search", "a word in 2 GiB of output", 15 * time.Minute, search},
 		{"outlog", "restart with 2 GiB of output", 15 * time.Minute, outputs},
 		{"wrapper", "start, memory and size of sp_wrapper", 3 * time.Minute, wrappers},
 		{"run-cost", "CPU of a run on its machine", 5 * time.Minute, runCost},

@@ -135,15 +135,13 @@ func (n *node) reportAll(ctx context.Context, launch *saltpeter.Launch) error {
 		batch = batch[:0]
 		return err
 	}
-	frame := make([]byte, min(answerFrame, output))
-	_, _ = rand.Read(frame) // never fails; output that compresses would be too kind
 	for _, target := range launch.Targets {
 		ref := saltpeter.TargetRef{Run: launch.Run, Target: target}
 		seq := uint64(1)
 		for left := output; left > 0; left -= answerBytes {
 			var words []saltpeter.Update
 			for sum := 0; sum < min(left, answerBytes); sum += answerFrame {
-				words = append(words, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, AtMillis: seq, Data: frame})
+				words = append(words, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, AtMillis: seq, Data: piece(min(answerFrame, output), seq == 1)})
 				seq++
 			}
 			batch = append(batch, saltpeter.Report{Ref: ref, Nonce: nonceOf(ref), Updates: words})
