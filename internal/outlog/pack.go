@@ -216,7 +216,8 @@ func (p *pack) size(o packed) int { return int(p.texts[o.text+1]-p.texts[o.text]
 // frames gives an output's frames without their data, each with the place of that in the output's text.
 func (p *pack) frames(o packed, yield func(f Frame, from, to int) bool) {
 	var f Frame
-	for d, at, n := (decoder{b: p.data[o.from:o.to]}), 0, 0; len(d.b) > 0; at += n {
+	var n int
+	for d, at := (decoder{b: p.data[o.from:o.to]}), 0; len(d.b) > 0; at += n {
 		if f, n = d.frame(f.Seq); !yield(f, at, at+n) {
 			return
 		}
