@@ -183,8 +183,24 @@ func (s *Settings) Sets(key string) bool {
 	return json.Unmarshal(s.Written, &written) == nil && written[key] != nil
 }
 
+// KeepingAMonth raises the limits of history that the files don't set. The numbers belong to the rules with which all nodes begin to do that
+// (fsm.Rules4), so that they drop the same runs whatever their programs are: other numbers need new rules.
+func (s Settings) KeepingAMonth() Settings {
+	low := DefaultSettings()
+	if s.HistoryAge == low.HistoryAge && !s.Sets("history_age") {
+		s.HistoryAge = 35 * 24 * time.Hour
+	}
+	if s.HistoryRuns == low.HistoryRuns && !s.Sets("history_runs") {
+		s.HistoryRuns = 60_000
+	}
+	if s.HistoryTargets == low.HistoryTargets && !s.Sets("history_targets") {
+		s.HistoryTargets = 50_000_000
+	}
+	return s
+}
+
 // DefaultSettings gives the settings of an empty configuration, as they are committed. Their limits of history are those that every released
-// program affords; the cluster raises them once all nodes can pack their history (fsm.HistoryLimits).
+// program affords; the cluster raises them once all nodes can pack their history (KeepingAMonth).
 func DefaultSettings() Settings {
 	return Settings{
 		Launcher: LauncherSalt, Auth: "token", APIRead: "token", LogDir: "/var/log/saltpeter",

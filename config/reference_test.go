@@ -42,7 +42,7 @@ func TestReference(t *testing.T) {
 		wants(jobs, fmt.Sprintf("| `%s` |", key))
 	}
 	settings := section("configuration.md", "Settings of the cluster")
-	defaults := reflect.ValueOf(saltpeter.DefaultSettings())
+	defaults := reflect.ValueOf(saltpeter.DefaultSettings().KeepingAMonth())
 	for i := range defaults.NumField() {
 		key, _, _ := strings.Cut(defaults.Type().Field(i).Tag.Get("json"), ",")
 		value := shown(defaults.Field(i).Interface())

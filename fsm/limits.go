@@ -26,25 +26,26 @@ type HistoryLimits struct {
 // HistoryLimits gives the limits that apply.
 func (v *View) HistoryLimits() HistoryLimits { return v.s.limits }
 
-// setLimits takes the limits from the settings. Since Rules4 all nodes pack their history, and the limits that no file sets keep a month. These
-// numbers belong to the rules, so that all nodes drop the same runs whatever their programs are: other numbers need new rules.
+// setLimits takes the limits from the settings. Since Rules4 all nodes pack their history, and the limits that no file sets keep a month.
 func (s *state) setLimits() {
-	set, low := &s.revision.Settings, saltpeter.DefaultSettings()
+	set := s.revision.Settings
+	if s.follows(CodeRules4) {
+		set = set.KeepingAMonth()
+	}
 	s.limits = HistoryLimits{set.HistoryAge.Milliseconds(), set.HistoryRuns, set.HistoryTargets, math.MaxInt}
 	if !s.follows(CodeRules4) {
 		return
 	}
-	if set.HistoryAge == low.HistoryAge && !set.Sets("history_age") {
-		s.limits.AgeMillis = 35 * 24 * 3600 * 1000
-	}
-	if set.HistoryRuns == low.HistoryRuns && !set.Sets("history_runs") {
-		s.limits.Runs = 60_000
-	}
-	if set.HistoryTargets == low.HistoryTargets && !set.Sets("history_targets") {
-		s.limits.Targets = 50_000_000
-	}
 	// A limit that is meant for runs on many machines must not admit as many runs on one, each of which takes far more room than a result.
 	s.limits.AllRuns = max(2_000_000, s.limits.Targets/25)
+}
+
+// mostUnpacked is how many machines may stand in runs that can't be packed. It doesn't rise with the limits of history.
+func (s *state) mostUnpacked() int {
+	if s.follows(CodeRules4) {
+		return min(s.limits.Targets, 1_000_000)
+	}
+	return s.limits.Targets
 }
 
 // MostStored gives how many bytes of a machine's output are stored in one run of a job. An honest wrapper sends one and a half times its
@@ -92,19 +93,19 @@ func (a *applier) roomForStart(j *job, req *saltpeter.StartRequest) *Refusal {
 	case s.keys.Len() >= maxStartKeys:
 		return refuse(saltpeter.CodeTooMany, "%d runs were started by hand within a day, and no more may be", s.keys.Len()).
 			hint("give the job a schedule, or start one run for many machines")
-	case s.named+len(req.Machines) > s.limits.Targets:
-		return refuse(saltpeter.CodeTooMany, "runs that have no machines yet, or never had any, name %d, and no more than %d may be named (history_targets)",
-			s.named, s.limits.Targets).hint("find out why they have none: spctl runs; spctl doctor")
+	case s.named+len(req.Machines) > s.mostUnpacked():
+		return refuse(saltpeter.CodeTooMany, "runs that have no machines yet, or never had any, name %d, and no more than %d may be named",
+			s.named, s.mostUnpacked()).hint("find out why they have none: spctl runs; spctl doctor")
 	default:
 		return nil
 	}
 }
 
-// mostUnfinished is how many runs of a job may be unfinished: together as many machines as the history holds.
+// mostUnfinished is how many runs of a job may be unfinished: together mostUnpacked machines.
 func (s *state) mostUnfinished(j *job) int {
 	machines := 1
 	if last, ok := s.runs.Get(j.LastEnd); ok {
 		machines = max(int(last.size()), 1)
 	}
-	return min(max(s.limits.Targets/machines, minUnfinished), maxUnfinished)
+	return min(max(s.mostUnpacked()/machines, minUnfinished), maxUnfinished)
 }

@@ -205,7 +205,7 @@ func (a *applier) whyNoRetry(j *job, def *saltpeter.Job, r *run, machines []stri
 		return why
 	case len(machines) == 0 && r.State == saltpeter.RunFailed:
 		return "no machine is left on which it certainly ended"
-	case a.s.named+len(machines) > a.s.limits.Targets:
+	case a.s.named+len(machines) > a.s.mostUnpacked():
 		return "too many machines are named by runs that have none yet (history_targets)"
 	default:
 		return ""

@@ -25,6 +25,8 @@ type Options struct {
 	Feed   outlog.Options
 	// Shelf takes the packed history out of the heap; nil leaves it there.
 	Shelf *shelf.Shelf
+	// PackAtOnce has each run packed as soon as it has settled, so that tests with few runs meet packed ones.
+	PackAtOnce bool
 	// Changed is called after each entry, by raft's goroutine: it must not block and must not call the store.
 	// After a Restore its Plan is set.
 	Changed func(Change)
@@ -53,7 +55,11 @@ func New(o Options) *Store {
 	if o.Changed == nil {
 		o.Changed = func(Change) {}
 	}
-	return &Store{opts: o, state: newState(usualPacking(o.Shelf)), haltCh: make(chan struct{})}
+	p := usualPacking(o.Shelf)
+	if o.PackAtOnce {
+		p.blockRuns, p.large, p.slack, p.eager = 4, 3, 1, true
+	}
+	return &Store{opts: o, state: newState(p), haltCh: make(chan struct{})}
 }
 
 // Halted is closed when the store can't go on; Err says why.

@@ -203,6 +203,7 @@ func (n *node) options(l *life) app.Options {
 				return w.net.Host(n.name).Dial(ctx, addr)
 			},
 			Machine: func(o *fsm.Options) {
+				o.PackAtOnce = true
 				tell := o.Changed
 				o.Changed = func(c fsm.Change) {
 					if w.killsPassBy.Load() {

@@ -79,6 +79,7 @@ func segments(o *app.Options, getenv func(string) string) error {
 	}
 	fed := getenv("SP_FED") != ""
 	o.Seams.Machine = func(m *fsm.Options) {
+		m.PackAtOnce = true
 		m.Output.SegmentBytes = n
 		if fed {
 			m.Output.Origin = ""
