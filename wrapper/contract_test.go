@@ -36,12 +36,21 @@ func (s spoken) dial(ctx context.Context, who saltpeter.Nonce) (Link, error) {
 	return l, err
 }
 
-// ask sends a message, and gives the first of some types that comes back.
+// ask sends a message, and gives the first of some types that comes back. An answer that opens a target comes with an ack, before or after
+// it, which must not be taken for that of the next update.
 func ask(ctx context.Context, l Link, m *wire.Message, types ...wire.Type) (*wire.Message, error) {
 	if err := l.Send(ctx, m); err != nil {
 		return nil, err
 	}
-	return answer(ctx, l, types...)
+	got, err := answer(ctx, l, append(types, wire.TypeAck)...)
+	switch {
+	case err != nil:
+	case got.Type == wire.TypeAck:
+		return answer(ctx, l, types...)
+	case got.Type == wire.TypeGrant || got.Next > 0:
+		_, err = answer(ctx, l, wire.TypeAck)
+	}
+	return got, err
 }
 
 func answer(ctx context.Context, l Link, types ...wire.Type) (*wire.Message, error) {

@@ -67,8 +67,9 @@ func static(o *app.Options, getenv func(string) string) error {
 }
 
 // segments makes the segments of output so small that some of them are dead before long, and has them taken for those of another
-// node, which may be lacking, if the environment says so.
+// node, which may be lacking, if the environment says so. Runs are always packed at once.
 func segments(o *app.Options, getenv func(string) string) error {
+	o.Seams.Machine = func(m *fsm.Options) { m.PackAtOnce = true }
 	text := getenv("SP_SEGMENT_BYTES")
 	if text == "" {
 		return nil
