@@ -54,6 +54,7 @@ func TestTonight(t *testing.T) {
 	has(t, h, "/ui/tonight?date=2026-11-24", "2 jobs start from Tue 18:00 to Wed 12:00", "skipped: maintenance", "new disks")
 	has(t, h, "/ui/tonight?date=2026-11-01", "That time is over", "/ui/timeline?date=2026-11-01")
 	has(t, h, "/ui/timeline?date=2026-11-24", "3 jobs start from Tue 00:00 to Wed 00:00")
+	lacks(t, has(t, h, "/ui/jobs/index", "Tue 02:10"), "Wed 02:10")
 	has(t, h, "/ui/maintenance", "Active and planned", "new disks")
 	// It is 02:05 in New York: tonight has begun, and last night isn't over.
 	if body := get(t, h, "/ui/tonight", "Cookie", "ui_zone=America%2FNew_York").Body.String(); !strings.Contains(body, "starts before 12:00</h1>") {

@@ -88,6 +88,9 @@ func (p *page) plan(ctx context.Context, it *tonight, from, to time.Time) (_ str
 	default:
 		it.Headline = number(it.Jobs) + " jobs" + inGroup(p.Group) + " start " + when
 	}
+	if it.Incomplete && it.Jobs > 0 {
+		it.Headline = "At least " + it.Headline
+	}
 	p.Title = it.Headline
 	for _, c := range it.Collisions {
 		if c.Kind == api.CollisionMachine {

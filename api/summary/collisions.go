@@ -42,6 +42,9 @@ func (f *forecast) addCollisions(out *api.Plan, jobs []plannedJob, starts []*pla
 		if s.end-s.at >= sharedMillis {
 			long = append(long, s)
 		}
+		if len(settings.Resources) == 0 {
+			continue
+		}
 		users[saltpeter.EveryJob] = append(users[saltpeter.EveryJob], s)
 		for _, name := range s.job.Job.Uses {
 			users[name] = append(users[name], s)

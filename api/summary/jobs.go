@@ -152,8 +152,8 @@ func (sc *Scene) upcomingOf(j *jobView) []api.Time {
 	if j.next == 0 {
 		return next
 	}
-	s := cronexpr.Of(&j.Job.Schedule)
-	for at, due := int64(j.next)/1000, true; due && len(next) < maxUpcoming; at, due = s.NextUnix(at) {
+	s, windows := cronexpr.Of(&j.Job.Schedule), sc.holds.over(j.Job.Name, j.Job.Group)
+	for at, due := int64(j.next)/1000, true; due && len(next) < maxUpcoming; at, due = free(s, windows, at) {
 		next = append(next, tick(at))
 	}
 	return next

@@ -16,7 +16,7 @@ import (
 const (
 	maxPlanRange   = 48 * time.Hour
 	planLead       = 12 * time.Hour // runs that start this long before the period may still be going in it
-	maxPlanStarts  = 200_000        // that are looked at
+	maxPlanStarts  = 100_000        // that are looked at
 	maxPlanListed  = 1500
 	maxPlanEarlier = 10
 	maxFrequent    = 200
@@ -27,6 +27,7 @@ const (
 // plannedJob is a job with its starts in a plan.
 type plannedJob struct {
 	*jobView
+	rank     int  // by name
 	wanted   bool // it passes the filter
 	visited  bool
 	first    int64 // ms: the first start in the period that will happen; 0 = none
@@ -76,7 +77,7 @@ func (sc *Scene) Plan(ctx context.Context, from, to time.Time, filter JobFilter)
 	f.most = 4 + int((f.to-f.begin)/hourMillis/2) // about every other hour
 	jobs, found := make([]plannedJob, len(views)), sc.finder(ctx, filter.Query)
 	for i, j := range views {
-		jobs[i] = plannedJob{jobView: j, wanted: (filter.Group == "" || j.Job.Group == filter.Group) && found(j)}
+		jobs[i] = plannedJob{jobView: j, rank: i, wanted: (filter.Group == "" || j.Job.Group == filter.Group) && found(j)}
 		f.jobs[j.Job.Name] = &jobs[i]
 	}
 	for _, wanted := range []bool{true, false} { // if there are too many, the others are the ones to omit
@@ -86,7 +87,7 @@ func (sc *Scene) Plan(ctx context.Context, from, to time.Time, filter JobFilter)
 			}
 		}
 	}
-	var starts []*plannedStart
+	starts := make([]*plannedStart, 0, f.starts)
 	for i := range jobs {
 		jobs[i].count(&out)
 		for n := range jobs[i].starts {
@@ -95,12 +96,7 @@ func (sc *Scene) Plan(ctx context.Context, from, to time.Time, filter JobFilter)
 			}
 		}
 	}
-	slices.SortFunc(starts, func(a, b *plannedStart) int {
-		if a.at != b.at {
-			return cmp.Compare(a.at, b.at)
-		}
-		return cmp.Compare(a.job.Job.Name, b.job.Job.Name)
-	})
+	slices.SortFunc(starts, func(a, b *plannedStart) int { return cmp.Or(cmp.Compare(a.at, b.at), a.job.rank-b.job.rank) })
 	f.addCollisions(&out, jobs, starts)
 	out.Hours, out.Incomplete = f.hours(from.UnixMilli(), starts), f.cut
 	for _, w := range sc.View.Windows() {
@@ -152,6 +148,7 @@ func (f *forecast) plan(j *plannedJob) {
 	if j.frequent {
 		return
 	}
+	due = slices.Grow(due, len(ticks))
 	if r := j.LastRun; r != nil && !r.State.Final() && len(r.Machines) == 0 {
 		due = append(due, plannedStart{at: min(index.Began(r), f.sc.Now.UnixMilli()-1), running: true})
 	}

@@ -101,7 +101,7 @@ func TestAPlanFindsCollisions(t *testing.T) {
 
 func TestAPlanOfManyJobsIsCutAndSaysSo(t *testing.T) {
 	n := apitest.New()
-	for i := range 17_000 {
+	for i := range 8400 {
 		n.AddJob(fmt.Sprint("j", i), func(s *saltpeter.JobStatus) { s.Job.Schedule.Hour = "*/2" })
 	}
 	p, listed := planOf(t, n, summary.JobFilter{}), 0
