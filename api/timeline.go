@@ -13,6 +13,8 @@ type Timeline struct {
 	Later    int `json:"later"`    // quiet jobs that will still start in that time
 	Troubled int `json:"troubled"` // jobs with a failed run or a skipped start, also those without a lane
 	Unlisted int `json:"unlisted"` // failed runs and skipped starts that the events omit
+	// CutAt is null unless the time has more than 100,000 runs. Then successful runs before CutAt are neither counted nor drawn.
+	CutAt Time `json:"cut_at"`
 }
 
 // Lane is a job in that time.

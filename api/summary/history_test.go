@@ -185,3 +185,30 @@ func TestTargetsAreUnderMaintenanceByPattern(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+// endless has its newest run so often that no walk reaches another, unless it filters by state.
+type endless struct{ summary.View }
+
+func (e endless) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
+	e.View.FindRuns(f, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		for yield(r, nil) {
+			if f.State != nil {
+				return true
+			}
+		}
+		return false
+	})
+}
+
+func TestABusyTimelineOmitsOnlyOldSuccesses(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("j", nil)
+	ran(n, "j", 5*time.Hour, []string{"a"}, "a")
+	ran(n, "j", time.Hour, []string{"a"})
+	sc := sceneOf(t, n)
+	sc.View = endless{sc.View}
+	got, err := sc.Timeline(t.Context(), n.Now().Add(-day), n.Now(), summary.JobFilter{})
+	if err != nil || got.OK != 100_000 || got.Failed != 1 || got.CutAt == 0 {
+		t.Errorf("%+v (%v)", got, err)
+	}
+}

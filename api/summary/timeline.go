@@ -18,8 +18,9 @@ import (
 const (
 	maxLanes     = 60
 	maxEvents    = 200
-	maxRead      = 2000 // failed runs whose messages are read
-	spansInRange = 500  // spans closer than this part of the range are one
+	maxDrawn     = 100_000 // runs; of older ones, only those that did not succeed are read
+	maxRead      = 2000    // failed runs whose messages are read
+	spansInRange = 500     // spans closer than this part of the range are one
 	maxRange     = 36 * 24 * time.Hour
 )
 
@@ -48,7 +49,8 @@ func (sc *Scene) Timeline(ctx context.Context, from, to time.Time, f JobFilter) 
 		jobs = append(jobs, j)
 	}
 	jobs = slices.DeleteFunc(jobs, func(j *jobView) bool { return !found(j) })
-	lanes := sc.lanes(ctx, jobs, from, to)
+	lanes, cutAt := sc.lanes(ctx, jobs, from, to)
+	out.CutAt = cutAt
 	if ctx.Err() != nil {
 		return out, ctx.Err()
 	}
@@ -93,8 +95,10 @@ func (sc *Scene) Timeline(ctx context.Context, from, to time.Time, f JobFilter) 
 }
 
 // lanes gathers what jobs did in a period, in one walk over its runs. It keeps no runs: a month has millions.
-func (sc *Scene) lanes(ctx context.Context, jobs []*jobView, from, to time.Time) []*laneView {
-	lanes, byName := make([]*laneView, len(jobs)), make(map[string]*laneView, len(jobs))
+// If there are too many, it omits the successful runs before cutAt.
+func (sc *Scene) lanes(ctx context.Context, jobs []*jobView, from, to time.Time) (lanes []*laneView, cutAt api.Time) {
+	lanes = make([]*laneView, len(jobs))
+	byName := make(map[string]*laneView, len(jobs))
 	for i, j := range jobs {
 		lanes[i] = &laneView{jobView: j}
 		byName[j.Job.Name] = lanes[i]
@@ -116,7 +120,18 @@ func (sc *Scene) lanes(ctx context.Context, jobs []*jobView, from, to time.Time)
 		*spans = addOlderSpan(*spans, span, near)
 		return ctx.Err() == nil
 	}
-	sc.View.FindRuns(saltpeter.RunFilter{SinceMillis: from.UnixMilli(), UntilMillis: to.UnixMilli() + 1, Jobs: func(name string) bool { return byName[name] != nil }}, take)
+	walk, drawn := saltpeter.RunFilter{SinceMillis: from.UnixMilli(), UntilMillis: to.UnixMilli() + 1, Jobs: func(name string) bool { return byName[name] != nil }}, 0
+	sc.View.FindRuns(walk, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		if drawn++; drawn > maxDrawn {
+			cutAt, walk.Before = api.Time(r.ClaimedMillis), r.Num+1
+			return false
+		}
+		return take(r, nil)
+	})
+	if cutAt != 0 {
+		walk.State = func(s saltpeter.RunState) bool { return s != saltpeter.RunOK }
+		sc.View.FindRuns(walk, take)
+	}
 	for _, r := range slices.Backward(slices.Collect(sc.View.Unfinished)) {
 		if r.ClaimedMillis < from.UnixMilli() && from.Before(sc.Now) {
 			take(r, nil)
@@ -130,7 +145,7 @@ func (sc *Scene) lanes(ctx context.Context, jobs []*jobView, from, to time.Time)
 			l.trouble = max(l.trouble, s.Last*1000)
 		}
 	}
-	return lanes
+	return lanes, cutAt
 }
 
 // nearIn gives the distance below which two spans of a period are drawn as one.
