@@ -54,7 +54,7 @@ bench: ## all benchmarks once
 bench-all: build ## measure nodes against their budgets, each beside its limit (docs/performance.md); 15 minutes, bench-ticks and others alone
 	go run ./bench $(BENCHFLAGS) all
 
-bench-history: build
+bench-history: build ## measure a month of history, and a search in 2 GiB of output
 	go run ./bench $(BENCHFLAGS) history search
 
 bench-%: build

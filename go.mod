@@ -2,45 +2,45 @@ module github.com/syscollective/saltpeter
 
 go 1.26.0
 
-// Newer raft and memberlist need a go-metrics without the compat package that raft-boltdb imports
-// (docs/dependencies.md): move up together, once raft-boltdb has a release that allows it.
+// Newer raft and memberlist need a go-metrics without the compat package that raft-boltdb imports.
+// Upgrade all three together, once raft-boltdb has a release that allows it.
 require (
-	github.com/adhocore/gronx v1.20.4
-	github.com/coder/websocket v1.8.15
-	github.com/fxamacker/cbor/v2 v2.10.0
-	github.com/hashicorp/go-hclog v1.6.3
-	github.com/hashicorp/memberlist v0.6.0
-	github.com/hashicorp/raft v1.7.3
-	github.com/hashicorp/raft-boltdb/v2 v2.3.1
-	github.com/jedib0t/go-pretty/v6 v6.8.3
-	github.com/prometheus/client_golang v1.25.0
-	github.com/spf13/cobra v1.10.2
-	github.com/tidwall/btree v1.8.2
-	go.etcd.io/bbolt v1.5.0
-	go.yaml.in/yaml/v3 v3.0.6
-	golang.org/x/sync v0.25.0
-	golang.org/x/sys v0.50.0
-	pgregory.net/rapid v1.3.0
+	github.com/adhocore/gronx v1.20.4 // a second parser for schedule fields; tests compare with it
+	github.com/coder/websocket v1.8.15 // between wrapper and gateway
+	github.com/fxamacker/cbor/v2 v2.10.0 // log entries, snapshots and node requests: compact, deterministic, strict
+	github.com/hashicorp/go-hclog v1.6.3 // raft's logger, adapted to slog
+	github.com/hashicorp/memberlist v0.6.0 // encrypted gossip, to find nodes that moved
+	github.com/hashicorp/raft v1.7.3 // consensus
+	github.com/hashicorp/raft-boltdb/v2 v2.3.1 // Raft's log on disk
+	github.com/jedib0t/go-pretty/v6 v6.8.3 // spctl's tables, with wide characters
+	github.com/prometheus/client_golang v1.25.0 // metrics
+	github.com/spf13/cobra v1.10.2 // spctl's command line
+	github.com/tidwall/btree v1.8.2 // maps that copy in O(1), for views and snapshots
+	go.etcd.io/bbolt v1.5.0 // the file format under raft-boltdb
+	go.yaml.in/yaml/v3 v3.0.6 // YAML with positions
+	golang.org/x/sync v0.25.0 // errgroup, singleflight
+	golang.org/x/sys v0.50.0 // system calls
+	pgregory.net/rapid v1.3.0 // tests: properties
 )
 
 require (
-	github.com/arran4/golang-ical v0.3.8
-	github.com/chromedp/cdproto v0.161.4
-	github.com/chromedp/chromedp v0.24.8
-	github.com/coreos/go-oidc/v3 v3.22.0
-	github.com/coreos/go-systemd/v22 v22.7.0
-	github.com/emersion/go-sasl v0.0.0-20241020182733-b788ff22d5a6
-	github.com/emersion/go-smtp v0.26.0
-	github.com/gobwas/ws v1.6.1
-	github.com/santhosh-tekuri/jsonschema/v6 v6.0.3
-	github.com/spf13/pflag v1.0.10
-	github.com/teambition/rrule-go v1.8.2
-	github.com/wneessen/go-mail v0.8.1
-	github.com/zitadel/oidc/v3 v3.55.1
-	golang.org/x/net v0.63.0
-	golang.org/x/oauth2 v0.38.0
-	golang.org/x/time v0.16.0
-	mvdan.cc/sh/v3 v3.15.0
+	github.com/arran4/golang-ical v0.3.8 // holiday calendars in iCalendar files
+	github.com/chromedp/cdproto v0.161.4 // tests: Chromium's protocol
+	github.com/chromedp/chromedp v0.24.8 // tests: drives Chromium
+	github.com/coreos/go-oidc/v3 v3.22.0 // single sign-on: keys and signatures
+	github.com/coreos/go-systemd/v22 v22.7.0 // readiness and watchdog messages
+	github.com/emersion/go-sasl v0.0.0-20241020182733-b788ff22d5a6 // tests: logins of the mail server
+	github.com/emersion/go-smtp v0.26.0 // tests: a mail server
+	github.com/gobwas/ws v1.6.1 // benchmarks: simulated wrappers that use little CPU
+	github.com/santhosh-tekuri/jsonschema/v6 v6.0.3 // tests: checks answers against openapi.json
+	github.com/spf13/pflag v1.0.10 // flags
+	github.com/teambition/rrule-go v1.8.2 // recurring iCalendar events
+	github.com/wneessen/go-mail v0.8.1 // mail with STARTTLS and logins; net/smtp is frozen
+	github.com/zitadel/oidc/v3 v3.55.1 // tests: a certified OpenID provider
+	golang.org/x/net v0.63.0 // tests: a name server
+	golang.org/x/oauth2 v0.38.0 // single sign-on: code flow with PKCE
+	golang.org/x/time v0.16.0 // rate limits
+	mvdan.cc/sh/v3 v3.15.0 // parses shell commands, for warnings and crontab imports
 )
 
 require (

@@ -9,7 +9,7 @@ import (
 )
 
 // routes has all that the API serves, by method and path below /api/v1. A name in braces stands for any segment of the path.
-// /api/v1/openapi.json and docs/api.md are made of it.
+// /api/v1/openapi.json is generated from it.
 func (s *Server) routes() map[string]route {
 	all := map[string]route{
 		// Jobs.

@@ -2,11 +2,9 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,7 +14,6 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 
 	"github.com/syscollective/saltpeter/api/apitest"
-	"github.com/syscollective/saltpeter/internal/manual"
 )
 
 // everyCommand gives the commands that do something, by their path.
@@ -50,23 +47,6 @@ func TestCommandsHaveExamples(t *testing.T) {
 			tryCommand(t, "examples.go", args)
 		}
 	}
-}
-
-// TestCommandReference: docs/spctl.md lists every command.
-func TestCommandReference(t *testing.T) {
-	var table strings.Builder
-	table.WriteString("| command | |\n|---|---|\n")
-	all := everyCommand()
-	paths := make([]string, 0, len(all))
-	for path := range all {
-		paths = append(paths, path)
-	}
-	slices.Sort(paths)
-	for _, path := range paths[1:] { // without spctl alone
-		parent := strings.TrimSuffix(path, " "+all[path].Name())
-		fmt.Fprintf(&table, "| `%s %s` | %s |\n", parent, strings.ReplaceAll(all[path].Use, "|", "\\|"), all[path].Short)
-	}
-	manual.Keep(t, "../../docs/spctl.md", "go test ./cmd/spctl -update", map[string]string{"commands": table.String()})
 }
 
 var (
