@@ -71,7 +71,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, line := range []string{
-		"without those of the files | 20,000 |", "with a pattern | 200 |", "within a day | 500,000 |", "`allow_overlap` | 10,000, and together as many machines as `history_targets`, but always 100 |",
+		"except those in files | 20,000 |", "with a pattern | 200 |", "manual runs per day | 500,000 |", "`allow_overlap` | 10,000, on a million machines", "; 100 always fit.",
 	} {
 		if !strings.Contains(string(page), line) {
 			t.Errorf("there is no line with: %s", line)

@@ -45,12 +45,12 @@ func TestACommandWaitsForEveryMember(t *testing.T) {
 
 // An operator who searches for the error finds the page about upgrades.
 func TestTheErrorOfAnUpgradeIsDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../docs/operations.md")
+	page, err := os.ReadFile("../../docs/changes.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if said := tooOld("sp-3", "1.3.2", CommandName(fsm.CodePutToken)).Error(); !strings.Contains(string(page), said) {
-		t.Errorf("docs/operations.md lacks: %s", said)
+		t.Errorf("docs/changes.md lacks: %s", said)
 	}
 }
 

@@ -110,7 +110,7 @@ func JudgeCluster(cl *api.Cluster, reports map[string]Host, others map[string]st
 
 func (f *Findings) quorum(cl *api.Cluster) {
 	if cl.Leader == "" {
-		f.Add(api.LevelFail, "leader", "", "runs in progress continue; start the nodes that are down, or see \"A lost majority\" in: spctl help operations", "no leader is known")
+		f.Add(api.LevelFail, "leader", "", "runs in progress continue; start the nodes that are down, or see \"Lost majority\" in: spctl help recovery", "no leader is known")
 		return
 	}
 	f.Add(api.LevelOK, "leader", "", "", "%s leads, term %d", cl.Leader, cl.Term)

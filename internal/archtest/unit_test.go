@@ -15,7 +15,7 @@ var ownSettings = []string{"Type", "ExecStart", "ExecReload", "Restart", "Restar
 // TestDropInTakesOffAllRestrictions compares the unit with the manual's drop-in for hosts that run commands by themselves.
 func TestDropInTakesOffAllRestrictions(t *testing.T) {
 	unit := settingsIn(t, "../../deploy/systemd/saltpeter.service", "")
-	dropIn := settingsIn(t, "../../docs/operations.md", "**A host that runs commands by itself**")
+	dropIn := settingsIn(t, "../../docs/cluster.md", "**With `launcher: local`**")
 	off := map[string]string{"UMask": "0022", "CapabilityBoundingSet": "~", "RestrictAddressFamilies": "", "SystemCallArchitectures": "", "SystemCallFilter": ""}
 	for name := range unit {
 		if slices.Contains(ownSettings, name) {
@@ -26,7 +26,7 @@ func TestDropInTakesOffAllRestrictions(t *testing.T) {
 			want = "no"
 		}
 		if got, ok := dropIn[name]; !ok || got != want {
-			t.Errorf("the drop-in in docs/operations.md has %s=%q (there: %v), want %q: commands inherit the unit's", name, got, ok, want)
+			t.Errorf("the drop-in in docs/cluster.md has %s=%q (there: %v), want %q: commands inherit the unit's", name, got, ok, want)
 		}
 	}
 	if len(unit) < 20 {
