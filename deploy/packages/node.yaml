@@ -15,7 +15,7 @@ description: |
   YAML files in /etc/saltpeter. Machines need the package saltpeter-wrapper,
   or the Salt state that brings the same program.
 umask: 0o022
-recommends: [saltpeter-wrapper]
+recommends: [saltpeter-wrapper, logrotate]
 suggests: [salt-master]
 contents:
   - {src: "${BIN}/saltpeter", expand: true, dst: /usr/bin/saltpeter, file_info: {mode: 0755}}
@@ -30,6 +30,9 @@ contents:
   - {src: "${STAGE}/man", expand: true, dst: /usr/share/man, type: tree}
   # What a Salt master serves so that its minions get the wrapper: docs/quickstart.md says where to link it.
   - {src: "${STAGE}/salt", expand: true, dst: /usr/share/saltpeter/salt, type: tree}
+  - {src: ../prometheus/saltpeter.rules.yaml, dst: /usr/share/saltpeter/saltpeter.rules.yaml, file_info: {mode: 0644}}
+  - {src: ../haproxy/haproxy.cfg, dst: /usr/share/saltpeter/haproxy.cfg, file_info: {mode: 0644}}
+  - {src: saltpeter.logrotate, dst: /etc/logrotate.d/saltpeter, type: "config|noreplace", file_info: {mode: 0644}}
   - {src: copyright, dst: /usr/share/doc/saltpeter/copyright, file_info: {mode: 0644}}
   - {src: ../../LICENSE, dst: /usr/share/doc/saltpeter/LICENSE, file_info: {mode: 0644}}
   - {src: "${STAGE}/NOTICE.gz", expand: true, dst: /usr/share/doc/saltpeter/NOTICE.gz, file_info: {mode: 0644}}
