@@ -259,6 +259,7 @@ func (a *App) open() error {
 	a.committer = &commit.Committer{Roster: a.roster, Members: a.node, Proposer: proposer, Wall: a.wall, Claimed: a.claims.Note}
 	a.voters = health.Voters{Reports: a.reports, Roster: a.roster}
 	a.clocks = &health.Clocks{Voters: a.voters, Log: a.log}
+	a.registry.MustRegister(health.Metrics{Disk: a.disk, Clocks: a.clocks})
 	a.register = &waiting.Register{Ask: a.askWhoWaits, Log: a.log.With("component", "waiting"),
 		HandAt: func(ctx context.Context, node string, h waiting.Handing) ([]uint32, error) {
 			return peer.Ask[[]uint32](ctx, a.peers, node, peer.HandOverLaunch, h)

@@ -1,6 +1,7 @@
 package app
 
 import (
+	"math"
 	"testing"
 	"time"
 
@@ -23,20 +24,7 @@ func TestRecordMetrics(t *testing.T) {
 	d.Do(&fsm.EndRun{Run: run.Run, State: saltpeter.RunNoTargets})
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(recordMetrics{d.a.state, problems, new(health.Claims), time.Now})
-	families, err := registry.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
-	got := map[string]float64{}
-	for _, f := range families {
-		for _, m := range f.GetMetric() {
-			name := f.GetName()
-			for _, l := range m.GetLabel() {
-				name += " " + l.GetValue()
-			}
-			got[name] = m.GetGauge().GetValue() + m.GetCounter().GetValue()
-		}
-	}
+	got := gathered(t, registry)
 	if end := time.Unix(int64(got["saltpeter_job_last_run_end_timestamp_seconds backup"]), 0); time.Since(end).Abs() > time.Minute {
 		t.Errorf("the run ended %s", end)
 	}
@@ -51,4 +39,61 @@ func TestRecordMetrics(t *testing.T) {
 	if len(got) != len(want) {
 		t.Errorf("%v", got)
 	}
+}
+
+// gathered returns the values of gauges and counters, by name and label values.
+func gathered(t *testing.T, registry *prometheus.Registry) map[string]float64 {
+	t.Helper()
+	families, err := registry.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := map[string]float64{}
+	for _, f := range families {
+		for _, m := range f.GetMetric() {
+			name := f.GetName()
+			for _, l := range m.GetLabel() {
+				name += " " + l.GetValue()
+			}
+			got[name] = m.GetGauge().GetValue() + m.GetCounter().GetValue()
+		}
+	}
+	return got
+}
+
+func TestDiskMetrics(t *testing.T) {
+	inFedAs(t, func(o *Options) { o.Seams.Room = func() (uint64, uint64) { return 30 << 30, 100 << 30 } }, func(f *fed) {
+		got := gathered(f.t, f.leader().registry)
+		if free, size := got["saltpeter_disk_free_bytes"], got["saltpeter_disk_size_bytes"]; free != 30<<30 || size != 100<<30 {
+			f.t.Errorf("%v of %v bytes are free", free, size)
+		}
+	})
+}
+
+// The metric points at the node whose clock is off, and still shows a difference where no majority agrees on the time.
+func TestClockMetric(t *testing.T) {
+	inThree(t, nil, func(w *three) {
+		const metric = "saltpeter_clock_offset_seconds"
+		wants := func(node string, want float64) {
+			w.t.Helper()
+			if got, ok := gathered(w.t, w.nodes[node].registry)[metric]; !ok || math.Abs(got-want) > 0.1 {
+				w.t.Errorf("%s: %v (present: %t), want %v", node, got, ok, want)
+			}
+		}
+		leader, followers := w.leader().membership.NodeID, w.followers()
+		off, other := followers[0], followers[1]
+		w.set(off, -14*time.Second)
+		wants(off, -14)
+		wants(leader, 0)
+		wants(other, 0)
+
+		w.stop(other)
+		wants(off, -7)
+		wants(leader, 7)
+
+		w.stop(off)
+		if got, ok := gathered(w.t, w.nodes[leader].registry)[metric]; ok {
+			w.t.Errorf("no other node answers, but the offset is %v", got)
+		}
+	})
 }

@@ -61,6 +61,19 @@ func (k *Clocks) Agreed(ctx context.Context) (ahead time.Duration, alone bool, e
 	return ahead, false, err
 }
 
+// Offset returns how far this node's clock is ahead of the median of the clocks that answer, its own included. Unlike Agreed it needs no
+// majority, so it also shows clocks that disagree. It is unknown if no other voter answers.
+func (k *Clocks) Offset(ctx context.Context) (ahead time.Duration, known bool) {
+	got := k.askClocks(ctx, k.Voters.others(), func(map[string]time.Duration) bool { return false })
+	return -medianOf(append(slices.Collect(maps.Values(got)), 0)), len(got) > 0
+}
+
+// medianOf sorts offsets, which must not be empty, and returns their median.
+func medianOf(offsets []time.Duration) time.Duration {
+	slices.Sort(offsets)
+	return (offsets[(len(offsets)-1)/2] + offsets[len(offsets)/2]) / 2
+}
+
 // askClocks asks other voters how far their clocks are ahead of this node's, until enough says so, and only for a moment more
 // once a majority's are known.
 func (k *Clocks) askClocks(ctx context.Context, others []cluster.Member, enough func(map[string]time.Duration) bool) map[string]time.Duration {
@@ -105,8 +118,7 @@ func aheadOf(offsets []time.Duration, voters int) (time.Duration, error) {
 	if n <= voters/2 {
 		return 0, fmt.Errorf("compare clocks: %d of %d voters answer", n, voters)
 	}
-	slices.Sort(offsets)
-	median := (offsets[(n-1)/2] + offsets[n/2]) / 2
+	median := medianOf(offsets)
 	near := 0
 	for _, o := range offsets {
 		if (o - median).Abs() <= ClockLead {

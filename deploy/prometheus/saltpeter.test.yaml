@@ -29,3 +29,19 @@ tests:
       - eval_time: 5m
         alertname: SaltpeterNoLeader
         exp_alerts: []
+  - name: one disk is low and one clock is behind
+    interval: 30s
+    input_series:
+      - {series: 'saltpeter_disk_free_bytes{instance="a"}', values: '9x20'}
+      - {series: 'saltpeter_disk_free_bytes{instance="b"}', values: '11x20'}
+      - {series: 'saltpeter_disk_size_bytes{instance="a"}', values: '100x20'}
+      - {series: 'saltpeter_disk_size_bytes{instance="b"}', values: '100x20'}
+      - {series: 'saltpeter_clock_offset_seconds{instance="a"}', values: '0.5x20'}
+      - {series: 'saltpeter_clock_offset_seconds{instance="b"}', values: '-2x20'}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: SaltpeterDiskLow
+        exp_alerts: [{exp_labels: {instance: a}}]
+      - eval_time: 6m
+        alertname: SaltpeterClockOff
+        exp_alerts: [{exp_labels: {instance: b}}]
