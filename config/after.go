@@ -51,7 +51,7 @@ func (l *loader) checkAfter(jobs []*saltpeter.Job) {
 		if circle = append(circle, circle[0]); len(circle) > maxCircle {
 			circle = append(circle[:maxCircle], "…")
 		}
-		l.errorf(f.at(), join(circle[0], key), "leave out one of them", "these jobs would start each other for ever: %s", printable(strings.Join(circle, " → ")))
+		l.errorf(f.at(), join(circle[0], key), "leave out one of them", "these jobs would start each other forever: %s", printable(strings.Join(circle, " → ")))
 	}
 }
 

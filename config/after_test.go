@@ -28,10 +28,10 @@ func TestJobsAfterOthers(t *testing.T) {
 		afterText("a", "b a", "c b"):          "",
 		afterText("a", "b backup"):            "there is no job backup",
 		afterText("backup", "b bakcup"):       "did you mean backup?",
-		afterText("a a"):                      "for ever: a → a",
-		afterText("a c", "b a", "c b", "d a"): "for ever: a → b → c → a",
-		strings.Replace(afterText("a b", "b a"), "command: c", "command: c\n  splay: 9 lives", 1): "for ever: a → b → a", // also where one has another error
-		jobText("after: j"): "for ever: j → j",
+		afterText("a a"):                      "forever: a → a",
+		afterText("a c", "b a", "c b", "d a"): "forever: a → b → c → a",
+		strings.Replace(afterText("a b", "b a"), "command: c", "command: c\n  splay: 9 lives", 1): "forever: a → b → a", // also where one has another error
+		jobText("after: j"): "forever: j → j",
 		"j: {command: c, targets: '*', after: k, min: 5}\nk: {command: c, targets: '*', schedule: never}": "hour is missing",
 	} {
 		r := one(text)
@@ -54,7 +54,7 @@ func TestManyJobsAfterOthers(t *testing.T) {
 	}{
 		"a chain":              {func(i int) int { return i - 1 }, 0, ""},
 		"a chain from its end": {func(i int) int { return (i + 1) % (n + 1) }, 0, ""},
-		"a circle":             {func(i int) int { return i%n + 1 }, 1, "these jobs would start each other for ever: j1 → j50000 → j49999 → "},
+		"a circle":             {func(i int) int { return i%n + 1 }, 1, "these jobs would start each other forever: j1 → j50000 → j49999 → "},
 		"missing":              {func(i int) int { return i + n }, n, "there is no job j50001"},
 	} {
 		l, after := &loader{first: map[string]field{"j0": {}}}, map[string]string{}

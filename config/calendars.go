@@ -27,27 +27,27 @@ func (l *loader) readCalendars(r *reader) calendars {
 	switch {
 	case !ok:
 	case f.val.kind != kindMap:
-		r.fail(f, "write calendars: {holidays: [25 dec, 2027-03-26]}", "is %s, a name for each list of days is wanted", f.val.described())
+		r.fail(f, "write calendars: {holidays: [25 dec, 2027-03-26]}", "is %s, expected named lists of days", f.val.described())
 	default:
 		in := newReader(&l.report, f.val, r.inner(f.name))
 		for _, one := range f.val.fields {
 			if _, err := cronexpr.ParseDate(one.name); err == nil || !calendarName.MatchString(one.name) {
-				l.errorf(one.key.at(), in.inner(one.name), "write a name of letters, digits, - and _", "%s can't name a calendar", printable(one.name))
+				l.errorf(one.key.at(), in.inner(one.name), "write a name of letters, digits, - and _", "%s is not a valid calendar name", printable(one.name))
 				continue
 			}
 			days := l.days(in, one.name, used)
 			if last := lastDate(days); last != "" && last < l.today {
-				in.warn(one, "add the days of this year", "has no date any more: its last one was %s", last)
+				in.warn(one, "add this year's dates", "has no future dates: the last one was %s", last)
 			}
 			if len(days) == 0 {
-				in.warn(one, "write its days, or leave it out", "has no day")
+				in.warn(one, "write its days, or leave it out", "has no days")
 			}
 			out[one.name] = strings.Join(days, ",")
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.iCals)) {
 		if !used[name] {
-			l.warnf(place{src: newSource(name, "")}, "", "write such as calendars: {holidays: "+name+"} in "+configKey, "no calendar uses this file")
+			l.warnf(place{src: newSource(name, "")}, "", "for example, calendars: {holidays: "+name+"} in "+configKey, "no calendar uses this file")
 		}
 	}
 	return out
@@ -86,7 +86,7 @@ func (l *loader) days(in *reader, name string, used map[string]bool) (days []str
 			continue
 		}
 		if cal.partial > 0 {
-			l.notef(place{src: newSource(text, "")}, "", "", "%s without a whole day left out, such as %s", units.Count(cal.partial, "event"), printable(cal.such))
+			l.notef(place{src: newSource(text, "")}, "", "", "%s ignored for not covering a whole day, such as %s", units.Count(cal.partial, "event"), printable(cal.such))
 		}
 		days = append(days, cal.days...)
 	}

@@ -87,11 +87,11 @@ func TestCalendarProblems(t *testing.T) {
 		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "except: holidays", "except: holiday"))}, events()}, "did you mean holidays?"},
 		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "24 dec", "24.12."))}, events()}, `"24.12." is no date`},
 		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "de.ics, ", ""))}, events()}, "no calendar uses this file"},
-		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "holidays:", "2026-12-24:"))}, events()}, "can't name a calendar"},
+		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "holidays:", "2026-12-24:"))}, events()}, "is not a valid calendar name"},
 		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "'0 0 * * *'", "never"))}, events()}, "has no effect"},
 		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "holidays\n", "1 jan..31 dec\n"))}, events()}, "never due"},
-		{[]File{{"a.yaml", []byte(holidayJob)}, events("DTSTART:20260101T100000")}, "1 event without a whole day"},
-		{[]File{{"a.yaml", []byte(holidayJob)}, events("DTSTART;VALUE=DATE:20200101")}, "has no date any more: its last one was 2020-01-01"},
+		{[]File{{"a.yaml", []byte(holidayJob)}, events("DTSTART:20260101T100000")}, "1 event ignored for not covering a whole day"},
+		{[]File{{"a.yaml", []byte(holidayJob)}, events("DTSTART;VALUE=DATE:20200101")}, "has no future dates: the last one was 2020-01-01"},
 	} {
 		if r := Parse(c.files); !strings.Contains(r.String(), c.want) {
 			t.Errorf("%s\ngives %s, want %q", c.files[0].Data, r, c.want)

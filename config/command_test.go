@@ -18,7 +18,7 @@ func toldOf(r *Result, path string) string {
 }
 
 func TestValuesThatAShellWouldExpand(t *testing.T) {
-	const as, set = "warning: holds %s, which the command gets as these letters: nothing in env is expanded (set it in the command: export V=\"%s\"; …)", "…"
+	const as, set = "warning: contains %s, which the command gets literally: nothing in env is expanded (set it in the command: export V=\"%s\"; …)", "…"
 	for value, want := range map[string][2]string{
 		"$HOME/bin:$PATH":           {"$HOME", "$HOME/bin:$PATH"},
 		"/opt/bin:${PATH}":          {"$PATH", "/opt/bin:${PATH}"},
@@ -57,7 +57,7 @@ func TestValuesThatAShellWouldExpand(t *testing.T) {
 func TestVariablesOfThePythonProgram(t *testing.T) {
 	for job, want := range map[string]string{
 		"command: logger $SP_COMMAND":                                    "SP_COMMAND",
-		"command: 'logger ${SP_TIMEOUT}s', timeout: 5m":                  "write 300 in its place",
+		"command: 'logger ${SP_TIMEOUT}s', timeout: 5m":                  "write 300 instead",
 		"command: 'printenv SP_LOCKFILE SP_LOCKFILE SP_JOB_NAME'":        "SP_LOCKFILE",
 		"command: 'SP_TIMEOUT=3; logger $SP_TIMEOUT'":                    "",
 		"command: logger $SP_TIMEOUT, env: {SP_TIMEOUT: 60}":             "",

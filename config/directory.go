@@ -23,7 +23,7 @@ const maxFile = 32 << 20
 func ReadDir(dir string) ([]File, []saltpeter.Problem) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		hint := "the configuration in force stays"
+		hint := "the active configuration stays"
 		if errors.Is(err, syscall.ENOTDIR) { // somebody wants one file checked
 			hint = "name the directory: its files are read together"
 		}
@@ -48,8 +48,8 @@ func ReadDir(dir string) ([]File, []saltpeter.Problem) {
 		}
 	}
 	if !slices.ContainsFunc(files, func(f File) bool { return !isICal(f.Name) }) && count(problems, LevelError) == 0 {
-		problems = append(problems, saltpeter.Problem{File: dir, Level: LevelError, Message: "holds no *.yaml file",
-			Hint: "write a job there, such as hello.yaml, or saltpeter_config: {} where none is wanted; until then the configuration in force stays"})
+		problems = append(problems, saltpeter.Problem{File: dir, Level: LevelError, Message: "contains no *.yaml file",
+			Hint: "add a job, such as hello.yaml, or saltpeter_config: {} for no jobs; until then the active configuration stays"})
 	}
 	return files, problems
 }
@@ -72,7 +72,7 @@ func overlooked(dir string, e os.DirEntry) (saltpeter.Problem, bool) {
 		return p, false
 	}
 	p.Message = "is not read, and neither are the files in it: " + strings.Join(names, ", ")
-	p.Hint = "move the files up: only *.yaml directly in the directory is read; a job's group can keep them apart"
+	p.Hint = "move the files up: subdirectories are not read; use group to organize jobs"
 	return p, true
 }
 

@@ -59,7 +59,7 @@ func wideText(data []byte, order binary.ByteOrder, unit int) (string, error) {
 		text = utf16.Decode(units)
 	}
 	if strings.ContainsRune(string(text), utf8.RuneError) {
-		return "", fmt.Errorf("the file looks like %s, but does not hold such text", name)
+		return "", fmt.Errorf("the file looks like %s, but is not valid in that encoding", name)
 	}
 	return string(text), nil
 }

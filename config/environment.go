@@ -23,7 +23,7 @@ func (r jobReader) env() {
 	for _, e := range f.val.fields {
 		others := func(name string) bool { _, ok := r.job.Env[name]; return ok }
 		if found, works := script.Unexpanded(e.key.text, e.val.text, others); found != "" && e.val.kind == kindText {
-			r.alwaysf(e.at().hidden(), r.inner("env."+e.key.text), "set it in the command: "+works, "holds %s, which the command gets as these letters: nothing in env is expanded", found)
+			r.alwaysf(e.at().hidden(), r.inner("env."+e.key.text), "set it in the command: "+works, "contains %s, which the command gets literally: nothing in env is expanded", found)
 		}
 	}
 }
@@ -40,19 +40,19 @@ func (r jobReader) envValue(e field) {
 	swallowed := e.swallowed()
 	switch {
 	case e.val.kind == kindNull && strings.Contains(name, ":") && e.val.text == "":
-		r.errorf(e.key.at().hidden(), r.inner("env"), "write NAME: value", "a variable has a colon in its name: is a blank missing after it?")
+		r.errorf(e.key.at().hidden(), r.inner("env"), "write NAME: value", "a variable has a colon in its name: is a space missing after it?")
 	case name == "" || strings.ContainsAny(name, "=\x00"):
-		r.errorf(e.key.at().hidden(), r.inner("env"), "write NAME: value", "the name of a variable can't be empty or have a = in it")
+		r.errorf(e.key.at().hidden(), r.inner("env"), "write NAME: value", "a variable name can't be empty or contain =")
 	case strings.ContainsRune(text, 0):
-		r.errorf(at, path, "leave it out", "holds a NUL character")
+		r.errorf(at, path, "leave it out", "contains a NUL character")
 	case e.val.kind == kindList || e.val.kind == kindMap:
-		r.warnf(at, path, "put the whole value into quotes", "is %s: the command gets it in the form that Python gives it, as before", e.val.kind)
+		r.warnf(at, path, "quote the whole value", "is %s: the command gets it formatted as in Python, as before", e.val.kind)
 	case swallowed != "":
-		r.warnf(at, path, "put the value into quotes", "%s: the command gets an empty text", swallowed)
+		r.warnf(at, path, "quote the value", "%s: the command gets an empty string", swallowed)
 	case text == "" && e.val.kind == kindNull:
-		r.pythonf(at, path, `write "" to say so`, "is empty: the command gets an empty text (the Python program passed the word None)")
+		r.pythonf(at, path, `write "" if you mean that`, "is empty: the command gets an empty string (the Python program passed the word None)")
 	case was != text:
-		r.pythonf(at, path, "put the value into quotes", "is %s to YAML: the command gets it as it is written (the Python program changed its form)", e.val.kind)
+		r.pythonf(at, path, "quote the value", "is %s to YAML: the command gets it as it is written (the Python program changed its form)", e.val.kind)
 	default:
 		r.envText(e, path)
 	}
@@ -69,7 +69,7 @@ func (r jobReader) envText(e field, path string) {
 	}
 	if clean := unwrapped(e.val.text); clean != e.val.text {
 		_, found := findLookalike(e.val.text)
-		r.warnf(e.at().hidden(), path, "type it anew", "there is %s around the value, which the command gets with it", found.name)
+		r.warnf(e.at().hidden(), path, "retype it", "there is %s around the value, and the command gets that too", found.name)
 	}
 }
 
@@ -85,11 +85,11 @@ func (f field) swallowed() string {
 	rest := strings.TrimLeft(f.key.src.line(f.key.line)[p.col-1+p.length:], `'": `)
 	switch {
 	case strings.HasPrefix(rest, "#"):
-		return "the value begins with #, which is a comment to YAML"
+		return "the value begins with #, which starts a YAML comment"
 	case strings.HasPrefix(rest, "&"):
-		return "the value begins with &, which is an anchor to YAML"
+		return "the value begins with &, which starts a YAML anchor"
 	case strings.HasPrefix(rest, "!"):
-		return "the value begins with !, which is a tag to YAML"
+		return "the value begins with !, which starts a YAML tag"
 	}
 	return ""
 }

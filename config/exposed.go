@@ -12,13 +12,13 @@ import (
 func (r settingsReader) exposed() {
 	s := r.s
 	if f, ok := r.get("auth"); ok && s.Auth == "none" && r.onNetwork() {
-		r.warn(f, "leave auth out, and give people tokens", "everybody who reaches port %d can start commands on all machines: api_ws opens it to the network", s.APIPort)
+		r.warn(f, "remove auth, and give people tokens", "anyone who can reach port %d can start commands on all machines: api_ws opens it to the network", s.APIPort)
 	}
 	if f, ok := r.get("api_read"); ok && s.APIRead == "open" && r.onNetwork() {
-		r.warn(f, "leave api_read out, and give people tokens", "everybody who reaches port %d can read commands, their variables and their output: api_ws opens it to the network", s.APIPort)
+		r.warn(f, "remove api_read, and give people tokens", "anyone who can reach port %d can read commands, their variables and their output: api_ws opens it to the network", s.APIPort)
 	}
 	if f, ok := r.get("wrapper_identity"); ok && s.WrapperIdentity == saltpeter.IdentityToken {
-		r.warn(f, "leave it out: machines prove who they are by their Salt keys", "whoever sees a launch in Salt can get the commands of its machines, and make up their results")
+		r.warn(f, "remove it, so that machines authenticate with their Salt keys", "anyone who can see the Salt job can fetch its machines' commands and forge their results")
 	}
 }
 
@@ -37,7 +37,7 @@ func (n *Node) Exposed(s saltpeter.Settings) []saltpeter.Problem {
 		name, what string
 	}{{s.Auth == "none", "auth: none", "start commands on all machines"}, {s.APIRead == "open", "api_read: open", "read commands, their variables and their output"}} {
 		if open.is {
-			out = append(out, saltpeter.Problem{File: n.Source("api"), Level: LevelWarning, Hint: "leave one of the two out, and give people tokens",
+			out = append(out, saltpeter.Problem{File: n.Source("api"), Level: LevelWarning, Hint: "remove one of the two, and give people tokens",
 				Message: fmt.Sprintf("the API is open to the network, and %s lets everybody %s", open.name, open.what)})
 		}
 	}
@@ -48,10 +48,10 @@ func (n *Node) Exposed(s saltpeter.Settings) []saltpeter.Problem {
 func (r *reader) exposedEndpoint(e *saltpeter.SaltAPI) {
 	if u, err := url.Parse(e.URL); err == nil && u.Scheme == "http" && !localHost(u.Hostname()) {
 		f, _ := r.get("url")
-		r.warn(f, "write https://, and have salt-api use TLS", "the password goes over the network for everybody to read")
+		r.warn(f, "write https://, and have salt-api use TLS", "the password is sent over the network unencrypted")
 	}
 	if f, ok := r.get("insecure"); ok && e.Insecure {
-		r.warn(f, "write ca_file: /path of the certificate's authority", "whoever is on the way can take the master's place and get the password")
+		r.warn(f, "write ca_file: /path to the CA certificate", "anyone on the network path can impersonate the master and get the password")
 	}
 	if f, ok := r.get("password_file"); ok {
 		r.readable(f, e.PasswordFile)

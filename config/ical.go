@@ -39,7 +39,7 @@ func readICal(data []byte) (c iCal, err error) {
 	}
 	cal, err := ics.ParseCalendar(strings.NewReader(text))
 	if err != nil {
-		return c, fmt.Errorf("is no iCalendar file: %w", err)
+		return c, fmt.Errorf("is not an iCalendar file: %w", err)
 	}
 	moved := make(map[string][]time.Time) // by event, the days of repetitions that have an event of their own
 	for _, e := range cal.Events() {

@@ -84,7 +84,7 @@ func (r jobReader) command() {
 	r.job.User = r.text("user", "")
 	r.job.Cwd = r.text("cwd", "")
 	if f, ok := r.get("cwd"); ok && r.job.Cwd != "" && !strings.HasPrefix(r.job.Cwd, "/") {
-		r.warn(f, "write an absolute path, or leave it out for the user's home", "is no absolute path: the command would not start")
+		r.warn(f, "write an absolute path, or leave it out for the user's home", "is not an absolute path: the command would not start")
 	}
 	r.env()
 	r.secrets()
@@ -106,19 +106,19 @@ var entityForm = regexp.MustCompile(`&(?:amp|lt|gt|quot|apos|nbsp|#39|#34);`)
 // shell looks at a command's text as the shell will see it.
 func (r jobReader) shell(f field) {
 	if change := r.changedByPython(r.job.Command); change != "" {
-		r.python(f, "see whether it does what is meant", "is run as it is written (%s)", change)
+		r.python(f, "check that it does what you mean", "is run as it is written (%s)", change)
 	}
 	if h, hidden := script.FindHiddenFailure(r.job.Command); hidden {
 		r.alwaysf(f.at(), r.inner(f.name), "run the pipe with "+h.Fix(), "the run is ok even if %s fails: only the exit code of the pipe's last command counts", h.Program)
 	}
 	if found := entityForm.FindString(r.job.Command); found != "" {
-		r.warn(f, "write the character itself", "there is %s in it, which web pages write for a character", found)
+		r.warn(f, "write the character itself", "contains %s, which is an HTML entity", found)
 	}
 	if f.val.src.plain || f.val.kind != kindText {
 		return
 	}
 	if at, found := unquotedLookalike(r.job.Command); at >= 0 {
-		r.warnf(f.inside(at), r.inner(f.name), "type it anew", "there is %s in it, which the shell takes as a letter", found.name)
+		r.warnf(f.inside(at), r.inner(f.name), "retype it", "contains %s, which the shell treats as an ordinary character", found.name)
 	}
 }
 
@@ -130,7 +130,7 @@ func (r jobReader) missing(key, hint string) {
 	}
 	if f, ok := otherWord(r.m, key); ok {
 		r.used[f.name] = true
-		r.errorf(f.key.at(), r.inner(f.name), "write "+key+": in its place", "%s is missing: %s is not a key of a job", key, f.name)
+		r.errorf(f.key.at(), r.inner(f.name), "write "+key+": instead", "%s is missing: %s is not a key of a job", key, f.name)
 		return
 	}
 	r.errorf(r.m.at(), r.path, hint, "%s is missing", key)
@@ -149,7 +149,7 @@ func (r jobReader) batch() {
 	}
 	n, ok := (&value{scalar: scalar{kind: kindText}, text: strings.TrimSpace(percent)}).asInt()
 	if !ok || n < 1 || n > 100 {
-		r.fail(f, "allowed is 1% to 100%, or a number of machines", "is %s", f.val.described())
+		r.fail(f, "allowed: 1% to 100%, or a number of machines", "is %s", f.val.described())
 		return
 	}
 	r.job.Batch = saltpeter.Batch{Size: int(n), Percent: true}
@@ -175,7 +175,7 @@ func (r jobReader) timeout() time.Duration {
 	f, isHard := r.get("hard_timeout")
 	if t, ok := r.get("timeout"); ok {
 		if isHard {
-			r.warn(f, "leave one of them out", "hard_timeout has no effect beside timeout")
+			r.warn(f, "leave one of them out", "hard_timeout has no effect when timeout is set")
 		}
 		d := r.duration("timeout", defaultTimeout, 0, units.MaxDuration)
 		if d == 0 && !r.saltAlone() {
@@ -198,7 +198,7 @@ func (r jobReader) timeout() time.Duration {
 func (r jobReader) overlap() {
 	r.job.Lockfile = r.text("lockfile", "")
 	if f, ok := r.get("lockfile"); ok && r.job.Lockfile != "" && !strings.HasPrefix(r.job.Lockfile, "/") {
-		r.warn(f, "write an absolute path, or leave it out", "is relative: the machine resolves it where its wrapper happens to run")
+		r.warn(f, "write an absolute path, or leave it out", "is relative: it depends on the directory in which the wrapper happens to run")
 	}
 	switch word := r.choice("overlap", "job", saltpeter.OverlapMachine, saltpeter.QueueWait, saltpeter.QueueReplace); word {
 	case saltpeter.OverlapMachine:
@@ -217,7 +217,7 @@ func (r jobReader) overlap() {
 		r.warn(f, fmt.Sprintf("write allow_overlap: '%s'", saltpeter.OverlapSentence), "overlap stays off: only the exact sentence turns it on")
 	}
 	if r.job.AllowOverlap && r.job.Queue != "" {
-		r.fail(f, "leave one of them out", "and overlap: %s exclude each other", r.job.Queue)
+		r.fail(f, "leave one of them out", "can't be combined with overlap: %s", r.job.Queue)
 	}
 }
 
@@ -228,7 +228,7 @@ func (r jobReader) start(s *settings) {
 	j.Start = r.choice("start", saltpeter.StartClaim, saltpeter.StartDirect)
 	f, ok := r.get("start")
 	if j.UseWrapper && j.Start == saltpeter.StartDirect {
-		r.fail(f, "leave start out, and sp_wrapper starts the command; or use_wrapper: false, and Salt alone runs it",
+		r.fail(f, "remove start to use sp_wrapper, or write use_wrapper: false to use Salt alone",
 			"start: direct needs the Python program's wrapper, whose protocol this version does not speak")
 	}
 	if !j.UseWrapper {
@@ -255,7 +255,7 @@ func (r jobReader) start(s *settings) {
 func (r *reader) wrapper(key, fallback string) string {
 	path := r.text(key, fallback)
 	if f, ok := r.get(key); ok && strings.HasSuffix(path, ".py") {
-		r.warn(f, "leave it out", "is the Python program's wrapper, which does not work with this version: %s is taken", cmp.Or(fallback, defaultWrapper))
+		r.warn(f, "leave it out", "is the Python program's wrapper, which does not work with this version: %s is used instead", cmp.Or(fallback, defaultWrapper))
 		return fallback
 	}
 	return path
@@ -277,19 +277,19 @@ func (r jobReader) inherited() {
 		}
 		r.warn(f, "", "the group is %s (the Python program always took the file's name, %s)", name, stem(r.m.src.name))
 	} else {
-		r.warn(f, "write a name, or leave it out", "can't name a group: it is %s, the file's name, as before", r.job.Group)
+		r.warn(f, "write a name, or leave it out", "is not a valid group name: the group is %s, the file's name, as before", r.job.Group)
 	}
 }
 
 func (r jobReader) unknownKey(f field) {
 	hint := "it is kept and shown, and does nothing"
 	if turnsOff(f) {
-		r.warnf(f.key.at(), r.inner(f.name), "write schedule: never, or pause it: spctl pause", "%s does nothing: the job runs all the same", f.name)
+		r.warnf(f.key.at(), r.inner(f.name), "write schedule: never, or pause it: spctl pause", "%s does nothing: the job still runs", f.name)
 		return
 	}
 	switch word := canonical(f.name); {
 	case followerWords[word] != "" && f.val.kind == kindText:
-		r.warnf(f.key.at(), r.inner(f.name), fmt.Sprintf("write in %s: %s: %s", printable(f.val.text), followerWords[word], r.path), "%s does nothing: the job that comes next names the one before it", f.name)
+		r.warnf(f.key.at(), r.inner(f.name), fmt.Sprintf("write in %s: %s: %s", printable(f.val.text), followerWords[word], r.path), "%s does nothing: the later job must name the earlier one", f.name)
 		return
 	case slices.Contains(argumentWords, word):
 		hint = "write the arguments into command; " + hint

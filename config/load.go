@@ -103,15 +103,15 @@ func Parse(files []File) *Result {
 	for i, f := range files {
 		switch {
 		case !isRead(f.Name) || strings.ContainsRune(f.Name, '/'):
-			wrong(f.Name, "is not a name that is read: only *.yaml and *.ics directly in the directory are", "")
+			wrong(f.Name, "is not read: only *.yaml and *.ics files directly in the directory are", "")
 		case len(f.Data) > maxFile:
 			wrong(f.Name, "has more than "+units.ShowSize(maxFile), "")
 		case i > 0 && files[i-1].Name == f.Name:
-			wrong(f.Name, "is there twice", "")
+			wrong(f.Name, "appears twice", "")
 		}
 	}
 	if len(files) == 0 {
-		wrong("", "there is no file", "send saltpeter_config: {} where no job is wanted")
+		wrong("", "there is no file", "send saltpeter_config: {} if you want no jobs")
 	}
 	return new(memory).load(files, problems)
 }
@@ -123,7 +123,7 @@ func (l *loader) finish(r *Result, files []File, unreadable bool) {
 	}
 	if len(files) > 0 && !unreadable && !l.content {
 		r.Problems = append(r.Problems, saltpeter.Problem{File: files[0].Name, Level: LevelError,
-			Message: "none of the files holds anything", Hint: "write saltpeter_config: {} where no job is wanted"})
+			Message: "all files are empty", Hint: "write saltpeter_config: {} if you want no jobs"})
 	}
 	if !unreadable {
 		r.Digest = digest(files)

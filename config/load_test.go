@@ -269,22 +269,22 @@ func TestTargetsWithoutSalt(t *testing.T) {
 // What is said of each, and where: the messages are part of the interface.
 func TestMessages(t *testing.T) {
 	tests := []struct{ text, want string }{
-		{jobText("min: 5"), "x.yaml:5:8: error: j.min: min stands beside schedule: (keep one of the two forms)"},
+		{jobText("min: 5"), "x.yaml:5:8: error: j.min: min can't be combined with schedule: (keep one of the two forms)"},
 		{"j: {min: 0, hour: 010, dom: '*', mon: '*', dow: '*', command: c, targets: a}",
 			"x.yaml:1:19: error: j.hour: 010 is 8 to the Python program (YAML reads it as octal) and 10 to people (write hour: 8 or hour: '10')"},
 		{"j: {min: 1:30, hour: 0, dom: '*', mon: '*', dow: '*', command: c, targets: a}",
 			"x.yaml:1:10: error: j.min: 1:30 is 90 to the Python program (YAML reads it as base 60) and 1:30 to people (write min: 90 or min: '1:30')"},
 		{jobText("allow_overlap: sure"), "x.yaml:5:18: warning: j.allow_overlap: overlap stays off: only the exact sentence turns it on (write allow_overlap: 'i know what i am doing!')"},
 		{jobText("utc: false"), "x.yaml:5:8: warning: j.utc: has no effect: schedules are in UTC, as they always were (leave it out; write timezone: Europe/Bucharest for local time)"},
-		{jobText("excpt: holidays"), "x.yaml:5:3: warning: j.excpt: excpt is not a key of a job: the job also runs on the days that were to be left out (did you mean except? it is kept and shown, and does nothing)"},
+		{jobText("excpt: holidays"), "x.yaml:5:3: warning: j.excpt: excpt is not a key of a job: the job also runs on the days that you meant to skip (did you mean except? it is kept and shown, and does nothing)"},
 		{jobText("ulimit: 5"), "x.yaml:5:3: warning: j.ulimit: ulimit is not a key of a job: the command has no limits (write limits? it is kept and shown, and does nothing)"},
 		{jobText("limit: 5\nlimits: {nofile: 5}"), "x.yaml:5:3: warning: j.limit: limit is not a key of a job (did you mean limits? it is kept and shown, and does nothing)"},
 		{jobText("comand: x"), "x.yaml:5:3: warning: j.comand: comand is not a key of a job (did you mean command? it is kept and shown, and does nothing)"},
-		{jobText("user: on"), "x.yaml:5:9: note: j.user: is on, as it is written (to the Python program True, which YAML makes of it) (put it into quotes: 'on')"},
+		{jobText("user: on"), "x.yaml:5:9: note: j.user: is on, as written (the Python program got True from YAML) (quote it: 'on')"},
 		{"saltpeter_config: {join: [a]}", "x.yaml:1:20: warning: saltpeter_config.join: join has no effect here: it differs from node to node, and these files are for the whole cluster (write join in /etc/saltpeter-node.yaml, or use --join or SALTPETER_JOIN on each node)"},
 		{"j:\n  schedule: '*/61 * * * *'\n  command: c\n  targets: a", `x.yaml:2:14: error: j.schedule: "*/61": the step is larger than the field's maximum 59 (write "0", the only value that it could match)`},
-		{"é: {schedule: '@daily', command: c, targets: {}}", "x.yaml:1:47: error: é.targets: is a mapping, a text is wanted (write one text)"},
-		{"a: &a [*a]", "x.yaml:1:8: error: a[0]: the anchor a holds itself (write the value out)"},
+		{"é: {schedule: '@daily', command: c, targets: {}}", "x.yaml:1:47: error: é.targets: is a mapping, expected a string (write a single string)"},
+		{"a: &a [*a]", "x.yaml:1:8: error: a[0]: the anchor a contains itself (write the value out)"},
 		{"j:\n  hour: *\n", "x.yaml:2:9: error: j.hour: unquoted * starts a YAML alias (the Python program dropped this whole file) (write hour: '*')"},
 	}
 	for _, tt := range tests {
@@ -439,7 +439,7 @@ func TestParse(t *testing.T) {
 	}
 	good := File{"a.yaml", []byte("saltpeter_config: {}")}
 	for want, files := range map[string][]File{
-		"there is no file": nil, "b.yml: error: is not a name": {good, {"b.yml", good.Data}}, "d/b.yaml: error: is not a name": {good, {"d/b.yaml", good.Data}}, "a.yaml: error: is there twice": {good, good},
+		"there is no file": nil, "b.yml: error: is not read": {good, {"b.yml", good.Data}}, "d/b.yaml: error: is not read": {good, {"d/b.yaml", good.Data}}, "a.yaml: error: appears twice": {good, good},
 	} {
 		if got := Parse(files); got.OK() || got.Digest != "" || !strings.Contains(got.String(), want) {
 			t.Errorf("want %s: %s", want, got)
@@ -467,7 +467,7 @@ func TestAnchorBomb(t *testing.T) {
 	}
 	long := "a: &a " + strings.Repeat("x", 1<<20) + "\n"
 	r = one(long + "b: {x: [" + strings.Repeat("*a , ", 20) + "]}\nc: {x: [" + strings.Repeat("*a , ", 20) + "]}\n")
-	if len(r.Problems) != 1 || r.Problems[0].String() != "x.yaml:1:1: error: anchors copy more than 32MiB into it (write less with anchors)" {
+	if len(r.Problems) != 1 || r.Problems[0].String() != "x.yaml:1:1: error: anchors copy more than 32MiB into it (use fewer anchors)" {
 		t.Errorf("got %.500s", r)
 	}
 }
@@ -515,7 +515,7 @@ func TestSlipsAmongAnchors(t *testing.T) {
 		got = append(got, fmt.Sprintf("%d:%s", p.Line, p.Message))
 	}
 	want := "4:this is not YAML: a quote is opened and not closed, or the other way round|" +
-		"7:is on, as it is written (to the Python program True, which YAML makes of it)|8:this is not YAML: a key with a colon is wanted here"
+		"7:is on, as written (the Python program got True from YAML)|8:this is not YAML: expected a key with a colon here"
 	if strings.Join(got, "|") != want || r.Counts.Jobs != 3 {
 		t.Errorf("%d jobs, %q", r.Counts.Jobs, got)
 	}
@@ -574,18 +574,18 @@ func TestTooLargeForTheRecord(t *testing.T) {
 func TestSettingsRules(t *testing.T) {
 	tests := []struct{ keys, want string }{
 		{"heartbeat: 10ms", "out of range"},
-		{"heartbeat: 5s, lost_after: 9s", "one heartbeat that is late"},
-		{"start_window: 16m", "allowed is 100ms to 15m"},
-		{"api_ws_port: 8889", "the wrappers have the port 8889 too"},
-		{"machines_ws_port: 8888", "the API has the port 8888 too"},
+		{"heartbeat: 5s, lost_after: 9s", "one late heartbeat"},
+		{"start_window: 16m", "allowed: 100ms to 15m"},
+		{"api_ws_port: 8889", "wrappers also use port 8889"},
+		{"machines_ws_port: 8888", "the API also uses port 8888"},
 		{"output_total: 1MiB", "at least 1.5 times output_limit"},
-		{"history_age: 5m", "allowed is 1h to 3660d"},
+		{"history_age: 5m", "allowed: 1h to 3660d"},
 		{"auth: off", "\"off\" is not known here"},
 		{"wrapper_identity: salt", "allowed: salt-key, token"},
 		{"salt_launch: module", "allowed: cmd.run_all, saltpeter.launch"},
 		{"api_read: closed", "allowed: token, open"},
 		{"elasticsearch: 'http://'", "not the address of a search server"},
-		{"local_minions: [a, '']", "a text is wanted"},
+		{"local_minions: [a, '']", "expected a string"},
 	}
 	for _, tt := range tests {
 		r := one("saltpeter_config: {" + tt.keys + "}\n")

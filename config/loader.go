@@ -67,7 +67,7 @@ func (l *part) file(f File) {
 	case top.kind == kindNull && l.errors > before: // refused as a whole
 		return
 	case top.kind != kindMap:
-		l.errorf(top.at(), "", "write the name of a job, a colon, and its keys below", "the file is %s, a mapping of jobs is wanted", top.kind)
+		l.errorf(top.at(), "", "write the name of a job, a colon, and its keys below", "the file is %s, expected a mapping of jobs", top.kind)
 		return
 	}
 	for _, entry := range top.fields {
@@ -162,15 +162,15 @@ func (l *part) template(f field) {
 	other, cron := otherWord(f.val, "schedule")
 	switch {
 	case slices.ContainsFunc(f.val.fields, func(in field) bool { return in.val.kind == kindMap && hasSchedule(in.val) }):
-		l.warnf(f.key.at(), f.name, "begin their names at the left edge of the file", "is no job, and what it holds is not read: jobs stand directly in a file")
+		l.warnf(f.key.at(), f.name, "begin their names at the left edge of the file", "is not a job, and its contents are ignored: jobs belong at the top level of a file")
 	case hasSchedule(f.val):
-		l.notef(f.key.at(), f.name, "", "is no job, since %s missing (a template for anchors?)", isAre(lacks))
+		l.notef(f.key.at(), f.name, "", "is not a job: %s missing (a template for anchors?)", isAre(lacks))
 	case len(lacks) == 0 && cron:
-		l.warnf(other.key.at(), join(f.name, other.name), "write schedule: in its place", "%s is no job without a schedule: %s is not a key that is known", f.name, other.name)
+		l.warnf(other.key.at(), join(f.name, other.name), "write schedule: instead", "%s is not a job without a schedule: %s is not a known key", f.name, other.name)
 	case len(lacks) == 0 && !strings.HasPrefix(f.name, "."):
 		l.warnf(f.key.at(), f.name, "add what is missing, or schedule:", "is not a job and is ignored, as before: %s missing", isAre(absent(f.val, requiredFields...)))
 	default:
-		l.notef(f.key.at(), f.name, "", "has no schedule and is no job (a template for anchors?)")
+		l.notef(f.key.at(), f.name, "", "has no schedule and is not a job (a template for anchors?)")
 	}
 }
 
@@ -184,18 +184,18 @@ func isAre(names []string) string {
 // nameOK checks the name of a job.
 func (l *part) nameOK(f field) bool {
 	if f.key.kind == kindNull {
-		l.errorf(f.key.at(), f.name, "write a name", "the job's name is empty to YAML")
+		l.errorf(f.key.at(), f.name, "write a name", "YAML reads the job's name as empty")
 		return false
 	}
 	if at, found := findLookalike(f.name); at >= 0 {
-		l.warnf(f.key.at(), f.name, "type it anew", "there is %s in the job's name: is it meant?", found.name)
+		l.warnf(f.key.at(), f.name, "retype it", "there is %s in the job's name: is that intended?", found.name)
 	}
 	if err := saltpeter.CheckJobName(f.name); err != nil {
 		l.errorf(f.key.at(), f.name, "", "%v", err)
 		return false
 	}
 	if f.name == saltpeter.ExecJob {
-		l.warnf(f.key.at(), f.name, "rename the job", "spctl exec keeps its runs under this name, and is refused while a job has it")
+		l.warnf(f.key.at(), f.name, "rename the job", "spctl exec stores its runs under this name, and won't work while a job uses it")
 	}
 	return true
 }
@@ -295,7 +295,7 @@ func (l *loader) mergedConfig() *value {
 			if !bytes.Equal(other.val.written(), f.val.written()) {
 				at := other.at()
 				l.errorf(f.at(), join(configKey, f.name), "keep one of them",
-					"%s has another value in %s:%d:%d (the Python program took either)", f.name, at.src.name, at.line, at.col)
+					"%s has a different value in %s:%d:%d (the Python program used either one)", f.name, at.src.name, at.line, at.col)
 			}
 		}
 	}

@@ -14,7 +14,7 @@ var lookalikes = map[rune]lookalike{
 	'\u00A0': {"a no-break space", " "}, '\u202F': {"a narrow no-break space", " "}, '\u2007': {"a figure space", " "}, '\u3000': {"a wide space", " "},
 	'\u2002': {"a wide space", " "}, '\u2003': {"a wide space", " "}, '\u2009': {"a thin space", " "}, '\u200A': {"a thin space", " "},
 	'\u200B': {"a zero-width space", ""}, '\u200C': {"a zero-width character", ""}, '\u2060': {"a zero-width character", ""},
-	'\uFEFF': {"a byte-order mark", ""}, '\u00AD': {"a soft hyphen", ""}, '\u200E': {"a mark of writing direction", ""}, '\u200F': {"a mark of writing direction", ""},
+	'\uFEFF': {"a byte-order mark", ""}, '\u00AD': {"a soft hyphen", ""}, '\u200E': {"a text direction mark", ""}, '\u200F': {"a text direction mark", ""},
 	'\u2018': {"a curly quote", "'"}, '\u2019': {"a curly quote", "'"}, '\u201A': {"a curly quote", "'"}, '\u201B': {"a curly quote", "'"},
 	'\u201C': {"a curly quote", `"`}, '\u201D': {"a curly quote", `"`}, '\u201E': {"a curly quote", `"`}, '\u00AB': {"a curly quote", `"`}, '\u00BB': {"a curly quote", `"`},
 	'\u2010': {"a typographic hyphen", "-"}, '\u2011': {"a typographic hyphen", "-"}, '\u2013': {"a dash", "-"}, '\u2014': {"a dash", "--"}, '\u2212': {"a minus sign", "-"},
@@ -99,13 +99,13 @@ func (r *reader) pasted(f field, text string) string {
 		return text
 	}
 	if clean := unwrapped(text); clean != text && !f.val.quoted {
-		r.warn(f, fmt.Sprintf("write '%s'", strings.ReplaceAll(clean, "'", "''")), "%s is no part of the value, and is left out", found.name)
+		r.warn(f, fmt.Sprintf("write '%s'", strings.ReplaceAll(clean, "'", "''")), "%s is not part of the value, and is ignored", found.name)
 		text = clean
 		if at, found = findLookalike(text); at < 0 {
 			return text
 		}
 	}
-	r.warnf(f.inside(at), r.inner(f.name), "type it anew", "there is %s in it: is it meant?", found.name)
+	r.warnf(f.inside(at), r.inner(f.name), "retype it", "contains %s: is that intended?", found.name)
 	return text
 }
 
@@ -113,9 +113,9 @@ func (r *reader) pasted(f field, text string) string {
 func noMapping(f field) string {
 	if f.val.kind == kindText && !f.val.quoted && straightened(f.val.text) != f.val.text {
 		_, found := findLookalike(f.val.text)
-		return fmt.Sprintf("has %s beside a colon, where YAML wants an ordinary character", found.name)
+		return fmt.Sprintf("has %s next to a colon, where YAML needs an ordinary character", found.name)
 	}
-	return fmt.Sprintf("is %s, a mapping is wanted", f.val.kind)
+	return fmt.Sprintf("is %s, expected a mapping", f.val.kind)
 }
 
 // inside gives the place of a character in a scalar's text, or that of the text where it is written in another way.

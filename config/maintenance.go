@@ -49,10 +49,10 @@ func readMaintenance(rep *report, sections []field, known names) (saltpeter.File
 	switch {
 	case m.yes == nil:
 	case m.no == nil:
-		m.notef(m.yes.at(), join(maintenanceKey, "global"), "take it out to go on", "nothing new starts on any machine as long as this stands here")
+		m.notef(m.yes.at(), join(maintenanceKey, "global"), "remove it to resume", "nothing new starts on any machine while this is set")
 	default:
 		at := m.no.at()
-		m.warnf(m.yes.at(), join(maintenanceKey, "global"), "take one of them out",
+		m.warnf(m.yes.at(), join(maintenanceKey, "global"), "remove one of them",
 			"nothing starts on any machine: global is true here, whatever %s:%d says", at.src.name, at.line)
 	}
 	m.out.Machines, m.out.Groups, m.out.Jobs = uniqueSorted(m.out.Machines), uniqueSorted(m.out.Groups), uniqueSorted(m.out.Jobs)
@@ -82,7 +82,7 @@ func (m *maintenanceReader) names(r *reader, key string, known map[string]bool, 
 		return nil
 	}
 	if f.val.kind != kindList && f.val.kind != kindMap {
-		r.warn(f, fmt.Sprintf("write %s: [a, b]", key), "is a text, and under maintenance (the Python program ignored what is no list)")
+		r.warn(f, fmt.Sprintf("write %s: [a, b]", key), "is a string, and puts that name under maintenance (the Python program ignored anything but a list)")
 	}
 	seen := make(map[string]bool)
 	for _, text := range r.texts(key, true) {

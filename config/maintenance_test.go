@@ -20,7 +20,7 @@ func TestMaintenanceOfFiles(t *testing.T) {
 		{"saltpeter_maintenance: {machines: [a]}|saltpeter_maintenance: {machines: [", "false [a] [] []?", "b.yaml:1"},
 		{"saltpeter_maintenance: {machines: [a]}|x\xff", "false [a] [] []", "not UTF-8"},
 		{"saltpeter_maintenance: {machines: [a]}|# maintenance\nx\xff", "false [a] [] []?", "not UTF-8"},
-		{"saltpeter_maintenance: {machines: [a, {b: c}]}", "false [a] [] []?", "a text is wanted"},
+		{"saltpeter_maintenance: {machines: [a, {b: c}]}", "false [a] [] []?", "expected a string"},
 		{"saltpeter_maintenance: {machines: [a], globl: true}", "false [a] [] []?", "did you mean global?"},
 		{"saltpeter_maintenance: {machines: [a], reason: power}", "false [a] [] []", "reason is not a key"},
 		{"saltpeter_maintenance: {global: }", "false [] [] []", "is empty: it puts nothing under maintenance"},

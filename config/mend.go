@@ -36,7 +36,7 @@ func (m *mender) mend() {
 			to = starts[i+1]
 		}
 		if m.slips >= maxSlips {
-			m.rep.errorf(m.original.place(from+1, 1, ""), "", "mend what stands above first", "the file is not read from here on: it may have more mistakes")
+			m.rep.errorf(m.original.place(from+1, 1, ""), "", "fix the errors above first", "the rest of the file is not read: it may have more mistakes")
 			clear(m.lines[from:])
 			return
 		}
@@ -70,7 +70,7 @@ func (m *mender) entry(from, to int) {
 			m.kind = root.Kind
 		}
 		if root.Kind != m.kind {
-			line, bad = from+1, &fault{text: "a key with a colon is wanted here"}
+			line, bad = from+1, &fault{text: "expected a key with a colon here"}
 		}
 	}
 	for _, found := range anchorForm.FindAllStringSubmatch(m.text(from, to), -1) {
@@ -180,7 +180,7 @@ func (m *mender) quoteStar(line int) bool {
 	hint, p := "write "+example, place{src: m.original, line: line, col: at[6] + 1, length: len(star), secret: m.original.inVariables(line)}
 	switch {
 	case p.secret:
-		hint = "put the value into quotes"
+		hint = "quote the value"
 	case key != "":
 		hint = "write " + key + ": " + example
 	}
@@ -207,7 +207,7 @@ func (m *mender) quoteInline(line int) bool {
 			key = text[at[4]:at[5]]
 		}
 		p := place{src: m.original, line: line, col: at[6] + 1, length: len(star), secret: m.original.inVariables(line)}
-		hint := "put the value into quotes"
+		hint := "quote the value"
 		if !p.secret {
 			hint = "write " + example
 		}
@@ -293,21 +293,21 @@ func (m *mender) explain(line int, bad *fault) {
 	if bad.anchor != "" {
 		if _, broken := m.anchors[bad.anchor]; !broken { // else it stood in an entry that was taken out, and that has been reported
 			if p.secret {
-				m.slip(p, "", "put the value into quotes", "a value that begins with * is an alias to YAML, of an anchor that is not defined above")
+				m.slip(p, "", "quote the value", "a value that begins with * is a YAML alias, and no such anchor is defined above")
 				return
 			}
-			m.slip(p, "", "anchors are known in their own file only, below the line that has &"+bad.anchor, "the anchor %s is not defined above this line", bad.anchor)
+			m.slip(p, "", "an anchor works only in its own file, below the line that has &"+bad.anchor, "the anchor %s is not defined above this line", bad.anchor)
 		}
 		return
 	}
 	if above := m.tightColon(line); above > 0 {
 		p.line, p.col, p.length = above, 1, len(m.line(above))
-		m.slip(p, "", "write a blank after it", "this is not YAML: the colon of a key needs a blank after it")
+		m.slip(p, "", "add a space after it", "this is not YAML: the colon after a key needs a space after it")
 		return
 	}
 	message, hint := diagnose(body)
 	if message == "" {
-		message, hint = bad.text, "look at indentation, quotes and brackets here and above"
+		message, hint = bad.text, "check indentation, quotes and brackets here and above"
 	}
 	m.slip(p, "", hint, "this is not YAML: %s", message)
 }
@@ -334,7 +334,7 @@ func (m *mender) slip(p place, path, hint, format string, args ...any) {
 // diagnose knows the usual slips by the look of the line.
 func diagnose(body string) (message, hint string) {
 	if strings.HasPrefix(body, "```") {
-		return "``` is the mark of a web page or chat around the text", "leave the line out"
+		return "``` is Markdown, probably pasted from a web page or chat", "remove the line"
 	}
 	_, val, ok := strings.Cut(body, ": ")
 	val = strings.TrimLeft(val, " ")
@@ -342,9 +342,9 @@ func diagnose(body string) (message, hint string) {
 	case strings.HasPrefix(body, "\t"):
 		return "a tab indents this line", "indent with spaces"
 	case ok && val != "" && strings.ContainsRune("@`%", rune(val[0])):
-		return fmt.Sprintf("a value can't begin with %s", val[:1]), "put the value into quotes"
+		return fmt.Sprintf("a value can't begin with %s", val[:1]), "quote the value"
 	case ok && val != "" && !strings.ContainsRune(`'"|>{[`, rune(val[0])) && strings.Contains(val, ": "):
-		return `": " inside a value that is not quoted`, "put the whole value into quotes"
+		return `": " inside a value that is not quoted`, "quote the whole value"
 	case ok && len(val) > 1 && (val[0] == '"' || val[0] == '\'') && strings.Count(val, val[:1])%2 == 1:
 		return "a quote is opened and not closed, or the other way round", "inside '…' write '' for a quote, inside \"…\" write \\\""
 	}

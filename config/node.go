@@ -60,7 +60,7 @@ func options() []option {
 	return []option{
 		{"configdir", "c", "configuration directory", func(n *Node) any { return &n.ConfigDir }, notEmpty},
 		{"logdir", "l", "log directory; empty = no job log files", func(n *Node) any { return &n.LogDir }, nil},
-		{"api", "a", "serve the HTTP API on other addresses than loopback too", func(n *Node) any { return &n.API }, nil},
+		{"api", "a", "serve the HTTP API on all addresses, not only loopback", func(n *Node) any { return &n.API }, nil},
 		{"port", "p", "HTTP API port", func(n *Node) any { return &n.APIPort }, nil},
 		{"websocket-port", "w", "port for wrappers", func(n *Node) any { return &n.WrapperPort }, nil},
 		{"websocket-host", "", "address to listen on for wrappers", func(n *Node) any { return &n.WebsocketHost }, addressOK},
@@ -68,17 +68,17 @@ func options() []option {
 		{"opensearch", "o", "OpenSearch server for documents of runs", func(n *Node) any { return &n.Opensearch }, checkURL},
 		{"index", "i", "index name for Elasticsearch and OpenSearch", func(n *Node) any { return &n.Index }, checkIndex},
 		{"data-dir", "", "directory for this node's state", func(n *Node) any { return &n.DataDir }, notEmpty},
-		{"local-state", "", "directory for the state of the machines that this host plays", func(n *Node) any { return &n.LocalState }, notEmpty},
+		{"local-state", "", "state directory for the machines that this host simulates", func(n *Node) any { return &n.LocalState }, notEmpty},
 		{"socket", "", "unix socket of the API", func(n *Node) any { return &n.Socket }, socketOK},
 		{"bind", "", "address to listen on for API, wrappers, nodes and gossip", func(n *Node) any { return &n.Bind }, addressOK},
 		{"name", "", "name of this node (default: the host's name)", func(n *Node) any { return &n.Name }, nameOK},
-		{"advertise", "", "address under which other nodes and wrappers reach this node", func(n *Node) any { return &n.Advertise }, hostOK},
+		{"advertise", "", "address at which other nodes and wrappers reach this node", func(n *Node) any { return &n.Advertise }, hostOK},
 		{"join", "", "address of a node of the cluster to join (repeatable)", func(n *Node) any { return &n.Join }, hostOK},
 		{"key-file", "", "file with the cluster's key (default: in the data directory)", func(n *Node) any { return &n.KeyFile }, keyFileOK},
 		{"node-file", "", "file with this node's own settings", func(n *Node) any { return &n.NodeFile }, notEmpty},
 		{"node-port", "", "port for other nodes", func(n *Node) any { return &n.NodePort }, nil},
 		{"gossip-port", "", "port for gossip (TCP and UDP)", func(n *Node) any { return &n.GossipPort }, nil},
-		{"raft-multiplier", "", "by how much longer than usual nodes wait for each other, where links are slow: 1 to 10", func(n *Node) any { return &n.RaftMultiplier }, multiplierOK},
+		{"raft-multiplier", "", "multiplier for timeouts between nodes, for slow links: 1 to 10", func(n *Node) any { return &n.RaftMultiplier }, multiplierOK},
 		{"salt-config", "", "directory with the configuration of the Salt master on this host", func(n *Node) any { return &n.SaltConfig }, notEmpty},
 		{"salt-python", "", "Python that Salt is installed in (default: found by its salt-master program)", func(n *Node) any { return &n.SaltPython }, notEmpty},
 	}
@@ -276,7 +276,7 @@ func (n *Node) readYAML(rep *report, data []byte) {
 		return
 	}
 	if top.kind != kindMap {
-		rep.errorf(top.at(), "", "write such as bind: 10.0.0.1", "the file is %s, a mapping is wanted", top.kind)
+		rep.errorf(top.at(), "", "for example, bind: 10.0.0.1", "the file is %s, expected a mapping", top.kind)
 		return
 	}
 	r := newReader(rep, rep.tidy(top, "", nodeKeys()), "")
@@ -330,7 +330,7 @@ var keyForm = regexp.MustCompile(`^(?:[0-9a-fA-F]{64}|[A-Za-z0-9+_-][A-Za-z0-9+/
 // keyFileOK refuses the key itself, which must get into no log.
 func keyFileOK(text string) error {
 	if keyForm.MatchString(text) {
-		return errors.New("this looks like the key itself: write the path of a file that holds it")
+		return errors.New("this looks like the key itself: write the path of the key file")
 	}
 	return notEmpty(text)
 }
@@ -345,7 +345,7 @@ const maxSocket = 107
 
 func socketOK(text string) error {
 	if len(text) > maxSocket {
-		return fmt.Errorf("the path of a unix socket has at most %d bytes", maxSocket)
+		return fmt.Errorf("a unix socket path can have at most %d bytes", maxSocket)
 	}
 	return notEmpty(text)
 }
@@ -354,7 +354,7 @@ func nameOK(text string) error {
 	if text == "" || len(text) > 64 || strings.ContainsFunc(text, func(c rune) bool {
 		return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && !strings.ContainsRune("._-", c)
 	}) {
-		return fmt.Errorf("%q can't name a node (letters, digits, . _ -, at most 64)", text)
+		return fmt.Errorf("%q is not a valid node name (letters, digits, . _ -, at most 64)", text)
 	}
 	return nil
 }

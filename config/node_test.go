@@ -126,13 +126,13 @@ func TestNodeProblems(t *testing.T) {
 		{"Kubernetes", nil, []string{"SALTPETER_PORT=tcp://10.1.2.3:8888"}, "", "SALTPETER_PORT: warning: is ignored: a container platform set it"},
 		{"bind", []string{"--bind", "eth0"}, nil, "", `--bind: error: "eth0" is not an IP address`},
 		{"join", []string{"--join", "a:b"}, nil, "", `--join: error: "a:b" has no port from 1 to 65535`},
-		{"name", []string{"--name", "a b"}, nil, "", `--name: error: "a b" can't name a node (letters, digits, . _ -, at most 64)`},
-		{"socket", []string{"--socket", "/" + strings.Repeat("x", 120)}, nil, "", "--socket: error: the path of a unix socket has at most 107 bytes"},
+		{"name", []string{"--name", "a b"}, nil, "", `--name: error: "a b" is not a valid node name (letters, digits, . _ -, at most 64)`},
+		{"socket", []string{"--socket", "/" + strings.Repeat("x", 120)}, nil, "", "--socket: error: a unix socket path can have at most 107 bytes"},
 		{"file absent", []string{"--node-file", "/nonexistent/n.yaml"}, nil, "", "/nonexistent/n.yaml: error: read file: no such file or directory"},
 		{"file key", nil, nil, "bindd: x", "NODE:1:1: error: bindd: bindd is not a setting of a node (did you mean bind?)"},
 		{"file value", nil, nil, "bind: eth0", `NODE:1:7: error: bind: "eth0" is not an IP address`},
-		{"file list", nil, nil, "[a]", "NODE:1:1: error: the file is a list, a mapping is wanted (write such as bind: 10.0.0.1)"},
-		{"file port", nil, nil, "port: 0", `NODE:1:7: error: port: is "0", a whole number from 1 to 65535 is wanted (allowed is 1 to 65535)`},
+		{"file list", nil, nil, "[a]", "NODE:1:1: error: the file is a list, expected a mapping (for example, bind: 10.0.0.1)"},
+		{"file port", nil, nil, "port: 0", `NODE:1:7: error: port: is "0", expected a whole number from 1 to 65535 (allowed: 1 to 65535)`},
 	}
 	for _, tt := range tests {
 		if _, problems := readNode(t, tt.args, tt.env, tt.file); problems != tt.want {

@@ -25,7 +25,7 @@ const (
 	maxChannels    = 50
 	maxNotifyAfter = 1000
 
-	channelHint = "write such as saltpeter_notify: {ops: {email: ops@example.org, smtp: 'mail.example.org:587'}}"
+	channelHint = "for example, saltpeter_notify: {ops: {email: ops@example.org, smtp: 'mail.example.org:587'}}"
 )
 
 // channelKeys are what a channel in saltpeter_notify may hold.
@@ -45,9 +45,9 @@ func readChannels(rep *report, sections []field) []saltpeter.Channel {
 				at := other.key.at()
 				rep.errorf(f.key.at(), path, "rename one of them", "the channel is defined in %s:%d:%d too", at.src.name, at.line, at.col)
 			case !channelForm.MatchString(f.name):
-				rep.errorf(f.key.at(), path, "letters, digits, . _ and - are allowed, 64 at most", "%s can't name a channel", printable(f.name))
+				rep.errorf(f.key.at(), path, "letters, digits, . _ and - are allowed, 64 at most", "%s is not a valid channel name", printable(f.name))
 			case f.val.kind != kindMap:
-				rep.errorf(f.key.at(), path, channelHint, "is %s, a mapping is wanted", f.val.kind) // it may be a secret
+				rep.errorf(f.key.at(), path, channelHint, "is %s, expected a mapping", f.val.kind) // it may be a secret
 			default:
 				all = append(all, channelReader{newReader(rep, rep.tidy(f.val, path, setOf(channelKeys)), path)}.read(f))
 			}
@@ -68,7 +68,7 @@ type channelReader struct{ *reader }
 
 func (r channelReader) read(f field) saltpeter.Channel {
 	r.secret = true
-	c := saltpeter.Channel{Name: f.name, Kind: saltpeter.ChannelWebhook, Access: r.access("token", "write a user of the receiver")}
+	c := saltpeter.Channel{Name: f.name, Kind: saltpeter.ChannelWebhook, Access: r.access("token", "write the user name for the receiver")}
 	_, mail := r.m.field("email")
 	_, alerts := r.m.field("alertmanager")
 	switch {
@@ -93,9 +93,9 @@ func (r channelReader) webhook(f field, c *saltpeter.Channel) {
 	if at, ok := r.get("webhook"); ok {
 		text := r.text("webhook", "")
 		if err := checkWebhook(text); err != nil {
-			r.fail(at, "write such as https://chat.example/hook", "%v", err)
+			r.fail(at, "for example, https://chat.example/hook", "%v", err)
 		} else if isSecretAddress(text) {
-			r.warn(at, "write it into a file that only the nodes can read, and webhook_file: /path", "whoever has this address can write to the channel, and every node shows it to who may read the configuration")
+			r.warn(at, "put it in a file that only the nodes can read, and write webhook_file: /path", "anyone who has this URL can post to the channel, and anyone who may read the configuration can see it")
 		}
 		c.URLs = []string{text}
 	}
@@ -103,7 +103,7 @@ func (r channelReader) webhook(f field, c *saltpeter.Channel) {
 		r.readable(f, c.URLFile)
 	}
 	if written(c.URLFile, c.URLEnv, r.text("webhook", "")) != 1 {
-		r.errorf(f.key.at(), r.path, channelHint, "one of email, alertmanager, webhook, webhook_file and webhook_env is wanted")
+		r.errorf(f.key.at(), r.path, channelHint, "needs one of email, alertmanager, webhook, webhook_file and webhook_env")
 	}
 }
 
@@ -114,7 +114,7 @@ func (r channelReader) email(c *saltpeter.Channel) {
 		for _, address := range map[string][]string{"email": c.To, "from": {c.From}}[key] {
 			if f, ok := r.get(key); ok {
 				if _, err := mail.ParseAddress(address); err != nil {
-					r.fail(f, "write such as ops@example.org", "%q is no address of a mailbox", address)
+					r.fail(f, "for example, ops@example.org", "%q is not an email address", address)
 				}
 			}
 		}
@@ -123,11 +123,11 @@ func (r channelReader) email(c *saltpeter.Channel) {
 	host, port, err := net.SplitHostPort(c.Server)
 	if n, bad := strconv.Atoi(port); err != nil || host == "" || bad != nil || n < 1 || n > 65535 {
 		f, _ := r.get("smtp")
-		r.fail(f, "write such as mail.example.org:587", "host:port is wanted")
+		r.fail(f, "for example, mail.example.org:587", "expected host:port")
 	}
 	c.Plain = !r.flag("tls", !localHost(host) || c.Access.User != "")
 	if f, ok := r.get("user"); ok && c.Plain && !localHost(host) {
-		r.fail(f, "leave tls: false out", "a login needs TLS: without it, everybody on the way could read the password")
+		r.fail(f, "leave tls: false out", "a login needs TLS: otherwise the password is sent unencrypted")
 	}
 }
 
@@ -137,7 +137,7 @@ func (r channelReader) alertmanager(c *saltpeter.Channel) {
 	for _, address := range c.URLs {
 		if err := checkWebhook(address); err != nil {
 			f, _ := r.get("alertmanager")
-			r.fail(f, "write such as http://alerts.example:9093", "%v", err)
+			r.fail(f, "for example, http://alerts.example:9093", "%v", err)
 		}
 	}
 }
@@ -149,7 +149,7 @@ func checkWebhook(text string) error {
 	case err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https":
 		return errors.New("not an address")
 	case u.User != nil:
-		return errors.New("the address can't hold user or password: write user and password_file beside it")
+		return errors.New("the address can't contain a user or password: use the keys user and password_file")
 	}
 	return nil
 }
@@ -173,7 +173,7 @@ func (r channelReader) body() json.RawMessage {
 		text = json.RawMessage(strings.TrimSpace(f.val.text))
 	}
 	if (f.val.kind != kindText && f.val.kind != kindMap) || !json.Valid(text) {
-		r.fail(f, "write body: {text: $text}", "is no mapping, and no JSON")
+		r.fail(f, "write body: {text: $text}", "is neither a mapping nor JSON")
 		return nil
 	}
 	os.Expand(string(text), func(word string) string {
@@ -232,7 +232,7 @@ func (r jobReader) notify(s *settings) {
 func (r jobReader) watched() {
 	r.job.FinishWithin = r.duration("finish_within", 0, time.Second, units.MaxDuration)
 	if f, ok := r.get("finish_within"); ok && len(r.job.Notify) == 0 {
-		r.warn(f, "write notify: [CHANNEL]", "nobody is told of this job")
+		r.warn(f, "write notify: [CHANNEL]", "nobody is notified about this job")
 	}
 	f, ok := r.get("heartbeat_url")
 	if !ok {
@@ -240,7 +240,7 @@ func (r jobReader) watched() {
 	}
 	r.job.HeartbeatURL = r.text("heartbeat_url", "")
 	if err := checkWebhook(r.job.HeartbeatURL); err != nil {
-		r.fail(f, "write such as https://hc-ping.com/your-uuid", "%v", err)
+		r.fail(f, "for example, https://hc-ping.com/your-uuid", "%v", err)
 	}
 }
 
@@ -256,7 +256,7 @@ func (r *reader) channels(f field, known []saltpeter.Channel) []string {
 	}
 	out := in.texts(f.name, true)
 	if len(names) == 0 { // files from before there were channels may have the key
-		r.warn(f, channelHint, "nobody is told: there is no channel in %s", notifyKey)
+		r.warn(f, channelHint, "nobody is notified: there is no channel in %s", notifyKey)
 		return nil
 	}
 	for _, name := range out {
@@ -280,7 +280,7 @@ func (l *loader) checkChannelsUsed(s *settings, jobs []*saltpeter.Job) {
 	for _, section := range l.channels {
 		for _, f := range section.val.fields {
 			if channelForm.MatchString(f.name) && !used[f.name] {
-				l.warnf(f.key.at(), join(notifyKey, f.name), fmt.Sprintf("write notify: [%s] in %s, or in a job", f.name, configKey), "nobody is told on this channel: no notify names it")
+				l.warnf(f.key.at(), join(notifyKey, f.name), fmt.Sprintf("write notify: [%s] in %s, or in a job", f.name, configKey), "this channel is unused: no notify names it")
 			}
 		}
 	}

@@ -36,11 +36,11 @@ func TestOtherChannels(t *testing.T) {
 		t.Errorf("%+v", c)
 	}
 	for entry, want := range map[string]string{
-		"{email: ops}":                         "no address of a mailbox",
-		"{email: a@b.c, smtp: mail}":           "host:port is wanted",
+		"{email: ops}":                         "not an email address",
+		"{email: a@b.c, smtp: mail}":           "expected host:port",
 		"{email: a@b.c, webhook: 'http://x/'}": "webhook is not a key of a channel for email",
 		"{alertmanager: am}":                   "not an address",
-		"{email: a@b.c, smtp: 'm:25', tls: false, user: u, password_env: P}": "could read the password",
+		"{email: a@b.c, smtp: 'm:25', tls: false, user: u, password_env: P}": "the password is sent unencrypted",
 	} {
 		if r := one("saltpeter_notify:\n  ops: " + entry + "\n"); r.OK() || !strings.Contains(r.String(), want) {
 			t.Errorf("%s:\n%s", entry, r)
@@ -51,23 +51,23 @@ func TestOtherChannels(t *testing.T) {
 // What is wrong is said without the values, any of which may be a secret.
 func TestChannelsThatAreWrong(t *testing.T) {
 	for entry, want := range map[string]string{
-		"{}":                                "one of email, alertmanager, webhook, webhook_file and webhook_env is wanted",
+		"{}":                                "needs one of email, alertmanager, webhook, webhook_file and webhook_env",
 		"{webhook: hunter2}":                "not an address",
-		"{webhook: 'https://a:hunter2@b/'}": "can't hold user or password",
+		"{webhook: 'https://a:hunter2@b/'}": "can't contain a user or password",
 		"{webhook: 'https://b/', webhook_env: A}": "one of email, alertmanager, webhook, webhook_file",
-		"hunter2": "a mapping is wanted",
+		"hunter2": "expected a mapping",
 		"{webhook: 'https://b/', password: hunter2}":           "password is not a key of a channel",
-		"{webhook: 'https://b/', body: 'hunter2'}":             "no JSON",
+		"{webhook: 'https://b/', body: 'hunter2'}":             "nor JSON",
 		"{webhook: 'https://b/', body: '{\"a\": \"$texxt\"}'}": "there is no $texxt",
 		"{webhook: 'https://b/', body: {a: ${text}}}":          "error",
-		"{webhook: 'https://b/', user: x}":                     "a user with one of password_file",
+		"{webhook: 'https://b/', user: x}":                     "needs a user with password_file",
 	} {
 		if r := one("saltpeter_notify:\n  ops: " + entry + "\n"); r.OK() || !strings.Contains(r.String(), want) || strings.Contains(r.String(), "hunter2") && entry != "hunter2" {
 			t.Errorf("%s:\n%s", entry, r)
 		}
 	}
 	for _, secret := range []string{"https://hooks.slack.com/services/T0/B0/x", "https://x.example/?sig=1"} {
-		if r := one("saltpeter_notify: {ops: {webhook: '" + secret + "'}}\n"); !r.OK() || !strings.Contains(r.String(), "whoever has this address") {
+		if r := one("saltpeter_notify: {ops: {webhook: '" + secret + "'}}\n"); !r.OK() || !strings.Contains(r.String(), "anyone who has this URL") {
 			t.Errorf("%s:\n%s", secret, r)
 		}
 	}
@@ -108,10 +108,10 @@ func TestWhoIsNotified(t *testing.T) {
 	}
 	for text, want := range map[string]string{
 		twoChannels + jobText("notify: [opps]"):                                        "x.yaml:8:12: error: j.notify[0]: there is no channel opps in saltpeter_notify (did you mean ops?)",
-		jobText("notify: ops"):                                                         "warning: j.notify: nobody is told: there is no channel in saltpeter_notify (write such as saltpeter_notify",
+		jobText("notify: ops"):                                                         "warning: j.notify: nobody is notified: there is no channel in saltpeter_notify (for example, saltpeter_notify",
 		twoChannels + "saltpeter_config: {notify: {y: [ops]}}\n" + jobText(""):         "warning: saltpeter_config.notify.y: y: no job is in this group",
 		twoChannels + "saltpeter_config: {notify: {x: [other]}}\n" + jobText(""):       "there is no channel other in saltpeter_notify (known: chat, ops)",
-		twoChannels + "saltpeter_config: {notify: [chat]}\n" + jobText(""):             "warning: saltpeter_notify.ops: nobody is told on this channel: no notify names it (write notify: [ops] in saltpeter_config, or in a job)",
+		twoChannels + "saltpeter_config: {notify: [chat]}\n" + jobText(""):             "warning: saltpeter_notify.ops: this channel is unused: no notify names it (write notify: [ops] in saltpeter_config, or in a job)",
 		"saltpeter_config: {saltpeter_notify: {}}\n" + jobText(""):                     "warning: saltpeter_config.saltpeter_notify: has no effect here (move it to the left margin, beside saltpeter_config)",
 		strings.Replace(twoChannels, "saltpeter_notify", "saltpeter_notifi", 1) + "\n": "did you mean saltpeter_notify?",
 	} {

@@ -26,7 +26,7 @@ var otherWords = map[string]string{
 
 // without says what a job does that lacks a key, for those without which it runs when, where or as it must not.
 var without = map[string]string{
-	"except": "the job also runs on the days that were to be left out", "every": "the job runs at every time of its schedule", "start_within": "the job starts however late it is",
+	"except": "the job also runs on the days that you meant to skip", "every": "the job runs at every time of its schedule", "start_within": "the job starts however late it is",
 	"uses": "the job waits for no resource", "limits": "the command has no limits", "secrets": "the command gets no secrets", "user": "the command runs as the minion's user, usually root",
 	"number_of_targets": "the job runs on all machines that match", "batch_size": "the job starts on all its machines at once",
 }

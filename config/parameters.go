@@ -20,7 +20,7 @@ func (r jobReader) parameters() {
 		return
 	}
 	if f.val.kind != kindMap {
-		r.fail(f, `write parameters: {VERSION: '\d+\.\d+'}`, "is %s, a pattern for each variable is wanted", f.val.described())
+		r.fail(f, `write parameters: {VERSION: '\d+\.\d+'}`, "is %s, expected a pattern for each variable", f.val.described())
 		return
 	}
 	r.job.Parameters = make(map[string]string, len(f.val.fields))
@@ -31,15 +31,15 @@ func (r jobReader) parameters() {
 		fallback, has := r.job.Env[one.name]
 		switch {
 		case !variableName.MatchString(one.name):
-			r.errorf(one.key.at(), path, "write letters, digits and _", "%s can't name a variable", printable(one.name))
+			r.errorf(one.key.at(), path, "write letters, digits and _", "%s is not a valid variable name", printable(one.name))
 		case strings.HasPrefix(one.name, "SP_"), strings.HasPrefix(one.name, "LD_"), slices.Contains(reserved, one.name):
-			r.errorf(one.key.at(), path, "take another name", "%s changes which programs run", one.name)
+			r.errorf(one.key.at(), path, "use another name", "%s changes which programs run", one.name)
 		case secret:
 			r.errorf(one.key.at(), path, "leave one out", "is in secrets too")
 		case one.val.kind == kindMap || one.val.kind == kindList || one.val.text == "":
-			r.errorf(one.at(), path, "write '.*' for any text", "is %s, a pattern for the whole value is wanted", one.val.described())
+			r.errorf(one.at(), path, "write '.*' for any text", "is %s, expected a pattern for the whole value", one.val.described())
 		case err != nil:
-			r.errorf(one.at(), path, "see https://github.com/google/re2/wiki/Syntax", "is no pattern: %v", err)
+			r.errorf(one.at(), path, "see https://github.com/google/re2/wiki/Syntax", "is not a valid pattern: %v", err)
 		case has && !pattern.MatchString(fallback):
 			r.errorf(one.at(), path, "change one of them", "does not match the default in env")
 		default:
@@ -49,11 +49,11 @@ func (r jobReader) parameters() {
 	byHand := r.job.Schedule.Written == cronexpr.Never && len(r.job.Before()) == 0 && r.job.AfterFailure == ""
 	for _, name := range slices.Sorted(maps.Keys(r.job.Parameters)) {
 		if _, has := r.job.Env[name]; !has && !byHand {
-			r.fail(f, "write its default: env: {"+name+": …}, or schedule: never", "%s has no value where nobody gives one", name)
+			r.fail(f, "write its default: env: {"+name+": …}, or schedule: never", "%s has no value unless someone gives one", name)
 		}
 	}
 	if name := script.Unquoted(r.job.Command, func(name string) bool { return r.job.Parameters[name] != "" }); name != "" {
 		command, _ := r.get("command")
-		r.warn(command, `write "$`+name+`"`, "$%s stands there without quotes: the shell splits its value at blanks, and reads * as file names", name)
+		r.warn(command, `write "$`+name+`"`, "$%s is not quoted: the shell splits its value at spaces and expands * to file names", name)
 	}
 }

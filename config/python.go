@@ -25,10 +25,10 @@ func (r jobReader) changedByPython(text string) string {
 		changed = append(changed, "doubled the backslashes")
 	}
 	if strings.Contains(text, "\n") {
-		changed = append(changed, `made the letters \n of each line break`)
+		changed = append(changed, `turned each line break into the characters \n`)
 	}
 	if strings.Contains(text, "\t") {
-		changed = append(changed, `made the letters \t of each tab`)
+		changed = append(changed, `turned each tab into the characters \t`)
 	}
 	if len(changed) == 0 {
 		return ""
@@ -60,11 +60,11 @@ func (r jobReader) formerVariables() {
 		}
 		told[name] = true
 		instead := map[string]string{
-			"SP_TIMEOUT": strconv.Itoa(int(r.job.Timeout.Seconds())), "SP_CWD": "$PWD", "SP_USER": "$(id -un)", "SP_COMMAND": "the text that is meant",
+			"SP_TIMEOUT": strconv.Itoa(int(r.job.Timeout.Seconds())), "SP_CWD": "$PWD", "SP_USER": "$(id -un)", "SP_COMMAND": "the intended text",
 		}[name]
-		hint := "nothing takes its place: leave it out"
+		hint := "there is no replacement: remove it"
 		if instead != "" {
-			hint = "write " + instead + " in its place"
+			hint = "write " + instead + " instead"
 		}
 		r.former = r.former || name != "SP_USER" // which others may use, too
 		r.python(f, hint, "%s is empty now (the Python program passed it to commands)", name)

@@ -62,7 +62,7 @@ func (r *reader) emptied() {
 		if f.val.text != "" {
 			hint += ": '" + f.val.text + "' in quotes is the text"
 		}
-		r.warn(f, hint, "is empty, and counts as if it were not written")
+		r.warn(f, hint, "is empty, and is treated as not set")
 	}
 }
 
@@ -104,11 +104,11 @@ func (r *reader) text(key, fallback string) string {
 		return fallback
 	}
 	if f.val.kind == kindList || f.val.kind == kindMap {
-		r.fail(f, "write one text", "is %s, a text is wanted", f.val.kind)
+		r.fail(f, "write a single string", "is %s, expected a string", f.val.kind)
 		return fallback
 	}
 	if strings.ContainsRune(f.val.text, 0) {
-		r.fail(f, "leave it out", "holds a NUL character")
+		r.fail(f, "leave it out", "contains a NUL character")
 		return fallback
 	}
 	r.asWritten(f)
@@ -121,7 +121,7 @@ func (r *reader) asWritten(f field) {
 		return // and it is new
 	}
 	if was, _ := f.val.asText(); was != f.val.text {
-		r.python(f, fmt.Sprintf("put it into quotes: '%s'", f.val.text), "is %s, as it is written (to the Python program %s, which YAML makes of it)", f.val.text, was)
+		r.python(f, fmt.Sprintf("quote it: '%s'", f.val.text), "is %s, as written (the Python program got %s from YAML)", f.val.text, was)
 	}
 }
 
@@ -158,7 +158,7 @@ func (r *reader) flag(key string, fallback bool) bool {
 			return meant.yes
 		}
 	}
-	r.fail(f, "write true or false", "is %s, true or false is wanted", f.val.described())
+	r.fail(f, "write true or false", "is %s, expected true or false", f.val.described())
 	return fallback
 }
 
@@ -168,7 +168,7 @@ func (v *value) described() string {
 		return v.kind.String()
 	}
 	if len(v.text) > 40 {
-		return "a text"
+		return "a string"
 	}
 	return fmt.Sprintf("%q", v.text)
 }
@@ -183,7 +183,7 @@ func (r *reader) number(key string, fallback, low, high int) int {
 		r.surprise(f)
 		return int(n)
 	}
-	r.fail(f, fmt.Sprintf("allowed is %d to %d", low, high), "is %s, a whole number from %d to %d is wanted", f.val.described(), low, high)
+	r.fail(f, fmt.Sprintf("allowed: %d to %d", low, high), "is %s, expected a whole number from %d to %d", f.val.described(), low, high)
 	return fallback
 }
 
@@ -204,7 +204,7 @@ func (r *reader) duration(key string, fallback, low, high time.Duration) time.Du
 	}
 	s, _ := f.val.asText()
 	if f.val.kind == kindBool || f.val.kind == kindList || f.val.kind == kindMap || f.val.kind == kindDate {
-		r.fail(f, units.DurationHint, "is %s, a duration is wanted", f.val.described())
+		r.fail(f, units.DurationHint, "is %s, expected a duration", f.val.described())
 		return fallback
 	}
 	r.surprise(f)
@@ -215,7 +215,7 @@ func (r *reader) duration(key string, fallback, low, high time.Duration) time.Du
 	case err != nil:
 		r.fail(f, units.DurationHint, "%v", err)
 	case d < low || d > high:
-		r.fail(f, fmt.Sprintf("allowed is %s to %s", units.ShowDuration(low), units.ShowDuration(high)), "%s is out of range", s)
+		r.fail(f, fmt.Sprintf("allowed: %s to %s", units.ShowDuration(low), units.ShowDuration(high)), "%s is out of range", s)
 	default:
 		return d
 	}
@@ -230,7 +230,7 @@ func (r *reader) size(key string, fallback, low, high int64) int64 {
 	}
 	s, _ := f.val.asText()
 	if f.val.kind != kindInt && f.val.kind != kindText && f.val.kind != kindFloat {
-		r.fail(f, units.SizeHint, "is %s, a size is wanted", f.val.described())
+		r.fail(f, units.SizeHint, "is %s, expected a size", f.val.described())
 		return fallback
 	}
 	r.surprise(f)
@@ -238,7 +238,7 @@ func (r *reader) size(key string, fallback, low, high int64) int64 {
 	case err != nil:
 		r.fail(f, units.SizeHint, "%v", err)
 	case n < low || n > high:
-		r.fail(f, fmt.Sprintf("allowed is %s to %s", units.ShowSize(low), units.ShowSize(high)), "%s is out of range", s)
+		r.fail(f, fmt.Sprintf("allowed: %s to %s", units.ShowSize(low), units.ShowSize(high)), "%s is out of range", s)
 	default:
 		return n
 	}
@@ -272,7 +272,7 @@ func (r *reader) texts(key string, oneOK bool) []string {
 	items := f.val.list
 	if f.val.kind != kindList {
 		if !oneOK || f.val.kind == kindMap {
-			r.fail(f, fmt.Sprintf("write %s: [a, b]", key), "is %s, a list is wanted", f.val.described())
+			r.fail(f, fmt.Sprintf("write %s: [a, b]", key), "is %s, expected a list", f.val.described())
 			return nil
 		}
 		items = []*value{f.val}
@@ -285,15 +285,15 @@ func (r *reader) texts(key string, oneOK bool) []string {
 		s := v.text
 		switch {
 		case v.kind == kindNull && s != "":
-			r.fail(e, fmt.Sprintf("write '%s' in quotes, or leave it out", s), "%s is empty to YAML, and a text to people", s)
+			r.fail(e, fmt.Sprintf("write '%s' in quotes, or leave it out", s), "%s looks like text, but YAML reads it as empty", s)
 		case !scalar || strings.TrimSpace(s) == "":
-			r.fail(e, "write a text", "is %s, a text is wanted", v.described())
+			r.fail(e, "write a string", "is %s, expected a string", v.described())
 		case strings.ContainsFunc(s, isControl):
-			r.fail(e, "leave it out", "holds a control character")
+			r.fail(e, "leave it out", "contains a control character")
 		case len(s) > maxItem:
-			r.fail(e, "write less", "has %d bytes (at most %d)", len(s), maxItem)
+			r.fail(e, "shorten it", "has %d bytes (at most %d)", len(s), maxItem)
 		case seen[s]:
-			r.warn(e, "leave one out", "%s is there twice", s)
+			r.warn(e, "leave one out", "%s appears twice", s)
 		default:
 			seen[s] = true
 			r.asWritten(e)

@@ -135,7 +135,7 @@ func TestExamplesInDocuments(t *testing.T) {
 			}
 			found++
 			for _, p := range one(example).Problems {
-				if !p.Python && !strings.Contains(p.Message, "no job") && !strings.Contains(p.Message, "no date any more") { // in some years
+				if !p.Python && !strings.Contains(p.Message, "no job") && !strings.Contains(p.Message, "no future dates") { // in some years
 					t.Errorf("%s: %v in\n%s", name, p, example)
 				}
 			}

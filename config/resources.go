@@ -20,14 +20,14 @@ func (r settingsReader) resources() {
 		return
 	}
 	if f.val.kind != kindMap {
-		r.fail(f, "write resources: {oracle: 4, disk: 1 per machine}", "is %s, a mapping is wanted", f.val.described())
+		r.fail(f, "write resources: {oracle: 4, disk: 1 per machine}", "is %s, expected a mapping", f.val.described())
 		return
 	}
 	r.s.Resources = make(map[string]saltpeter.Resource, len(f.val.fields))
 	for _, one := range f.val.fields {
 		path := r.inner("resources." + one.name)
 		if one.name != saltpeter.EveryJob && !calendarName.MatchString(one.name) {
-			r.errorf(one.key.at(), path, "write letters, digits, - and _; or '*' for all jobs", "%s can't name a resource", printable(one.name))
+			r.errorf(one.key.at(), path, "write letters, digits, - and _; or '*' for all jobs", "%s is not a valid resource name", printable(one.name))
 			continue
 		}
 		text, each := strings.CutSuffix(strings.Join(strings.Fields(one.val.text), " "), " per machine")

@@ -22,9 +22,9 @@ func TestResourcesAndUses(t *testing.T) {
 		jobText("uses: disk"):                                              "resources: {disk: 1}",
 		settings + jobText("uses: '*'"):                                    "there is no resource *",
 		"saltpeter_config: {resources: {a: none}}\n":                       "how many commands",
-		"saltpeter_config: {resources: {a b: 1}}\n":                        "can't name",
-		"saltpeter_config: {resources: [a]}\n":                             "a mapping is wanted",
-		jobText("overlap: wait\nallow_overlap: 'i know what i am doing!'"): "exclude each other",
+		"saltpeter_config: {resources: {a b: 1}}\n":                        "is not a valid",
+		"saltpeter_config: {resources: [a]}\n":                             "expected a mapping",
+		jobText("overlap: wait\nallow_overlap: 'i know what i am doing!'"): "can't be combined with overlap",
 		jobText("pool: oracle"):                                            "uses",
 		jobText("on_failure: x"):                                           "write in x: after_failure: j",
 		jobText("args: x"):                                                 "write the arguments into command",
@@ -40,11 +40,11 @@ func TestParameterProblems(t *testing.T) {
 		"parameters: {PATH: '.*'}":                 "changes which programs run",
 		"parameters: {LD_PRELOAD: '.*'}":           "changes which programs run",
 		"parameters: {SP_X: '.*'}":                 "changes which programs run",
-		"parameters: {a-b: '.*'}":                  "can't name a variable",
-		"parameters: {A: '('}":                     "is no pattern",
+		"parameters: {a-b: '.*'}":                  "is not a valid variable name",
+		"parameters: {A: '('}":                     "is not a valid pattern",
 		"parameters: {A: }":                        "a pattern for the whole value",
 		"parameters: {A: '[0-9]+'}\nenv: {A: 12x}": "does not match the default",
-		"parameters: {A: 'x+'}":                    "A has no value where nobody gives one",
+		"parameters: {A: 'x+'}":                    "A has no value unless someone gives one",
 		"parameters: A":                            "a pattern for each variable",
 	} {
 		if r := one(jobText(keys)); r.OK() || !strings.Contains(r.String(), want) {
@@ -53,7 +53,7 @@ func TestParameterProblems(t *testing.T) {
 	}
 	for command, warned := range map[string]bool{`deploy "$V"`: false, `deploy $V`: true, `deploy --v=$V`: true, `X=$V; echo '$V' "${V}"`: false, `deploy "$(echo $V)"`: true} {
 		text := strings.Replace(jobText("parameters: {V: '.*'}\nenv: {V: x}"), "command: c", "command: '"+strings.ReplaceAll(command, "'", "''")+"'", 1)
-		if r := one(text); strings.Contains(r.String(), "without quotes") != warned {
+		if r := one(text); strings.Contains(r.String(), "is not quoted") != warned {
 			t.Errorf("%s gives %s", command, r)
 		}
 	}
@@ -69,7 +69,7 @@ func TestAfterSeveralJobs(t *testing.T) {
 		job("a", "after: [b, x]") + job("b", "schedule: never"):                                                    "there is no job x",
 		job("a", "after: b") + job("b", "after_failure: a"):                                                        "a → b → a",
 		job("a", "schedule: never, after_failure: a"):                                                              "a → a",
-		job("a", "after: [b, c]") + job("b", "after: c") + job("c", "after: [d, a]") + job("d", "schedule: never"): "for ever",
+		job("a", "after: [b, c]") + job("b", "after: c") + job("c", "after: [d, a]") + job("d", "schedule: never"): "forever",
 	} {
 		if r := one(text); r.OK() || !strings.Contains(r.String(), want) {
 			t.Errorf("%s gives %s, want %q", text, r, want)

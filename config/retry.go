@@ -41,7 +41,7 @@ func (r jobReader) retry() {
 	}
 	r.job.Retry = got
 	if every := longestPause(&r.job.Schedule); every > 0 && every <= got.Delay {
-		r.warn(f, "make the delay shorter", "never happens: the job is due again after %s, and a new start takes the place of a retry", units.ShowDuration(every))
+		r.warn(f, "make the delay shorter", "never happens: the job is due again after %s, and a new run replaces a pending retry", units.ShowDuration(every))
 	}
 }
 
@@ -82,6 +82,6 @@ const maxSplay = 24 * time.Hour
 func (r jobReader) splay() {
 	r.job.Splay = r.duration("splay", 0, 0, maxSplay)
 	if f, ok := r.get("splay"); ok && r.job.Splay > 0 && !r.job.UseWrapper {
-		r.fail(f, "leave out splay or use_wrapper: false", "needs the wrapper, which waits on each machine for its moment")
+		r.fail(f, "leave out splay or use_wrapper: false", "needs the wrapper, which does the waiting on each machine")
 	}
 }

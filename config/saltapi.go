@@ -25,7 +25,7 @@ func (r settingsReader) saltAPI() {
 		return
 	}
 	if f.val.kind != kindList {
-		r.fail(f, saltAPIHint, "is %s, a list of endpoints is wanted", f.val.kind)
+		r.fail(f, saltAPIHint, "is %s, expected a list of endpoints", f.val.kind)
 		return
 	}
 	if len(f.val.list) > maxEndpoints {
@@ -36,12 +36,12 @@ func (r settingsReader) saltAPI() {
 	for i, v := range f.val.list {
 		e := field{fmt.Sprintf("salt_api[%d]", i), f.key, v}
 		if v.kind != kindMap {
-			r.fail(e, saltAPIHint, "is %s, a mapping with url, eauth, user and password_file is wanted", v.kind)
+			r.fail(e, saltAPIHint, "is %s, expected a mapping with url, eauth, user and password_file", v.kind)
 			continue
 		}
 		endpoint := r.endpoint(e)
 		if endpoint.URL != "" && seen[endpoint.URL] {
-			r.fail(e, "leave one out", "the endpoint %s is there twice", endpoint.URL)
+			r.fail(e, "leave one out", "the endpoint %s appears twice", endpoint.URL)
 		}
 		seen[endpoint.URL] = true
 		r.s.SaltAPI = append(r.s.SaltAPI, endpoint)
@@ -63,13 +63,13 @@ func (r settingsReader) endpoint(e field) saltpeter.SaltAPI {
 		in.used["password"] = true
 		// At the key, and without the value: problems are shown.
 		in.errorf(f.key.at(), in.inner("password"), "write password_file: /path or password_env: NAME",
-			"a password can't stand here: the configuration is shown by every node, and kept by all")
+			"a password can't be written here: every node stores and shows the configuration")
 	} else if (out.PasswordFile == "") == (out.PasswordEnv == "") {
-		in.errorf(e.at(), in.path, "write one of password_file: /path and password_env: NAME", "password_file or password_env is wanted")
+		in.errorf(e.at(), in.path, "write one of password_file: /path and password_env: NAME", "needs password_file or password_env")
 	}
 	if out.Insecure && out.CAFile != "" {
 		f, _ := in.get("insecure")
-		in.fail(f, "leave out insecure or ca_file", "insecure takes any certificate, whatever ca_file holds")
+		in.fail(f, "leave out insecure or ca_file", "insecure accepts any certificate, so ca_file has no effect")
 	}
 	in.exposedEndpoint(&out)
 	in.unknownOf("salt_api", saltAPIKeys)
@@ -90,7 +90,7 @@ func (r *reader) matching(key string, form *regexp.Regexp, hint string) string {
 func (r *reader) optional(key string, form *regexp.Regexp, hint string) string {
 	text := r.text(key, "")
 	if f, _ := r.get(key); text != "" && !form.MatchString(text) {
-		r.fail(f, hint, "this can't be meant: see what may stand here")
+		r.fail(f, hint, "this is not valid: check the allowed values")
 		return ""
 	}
 	return text
@@ -101,14 +101,14 @@ func (r *reader) absolute(key string) string {
 	text := r.text(key, "")
 	if text != "" && !filepath.IsAbs(text) {
 		f, _ := r.get(key)
-		r.fail(f, "write the whole path of the file, the same on every node", "is no absolute path of a file")
+		r.fail(f, "write the file's absolute path, the same on every node", "is not an absolute file path")
 		return ""
 	}
 	return text
 }
 
 func (r *reader) endpointURL() string {
-	const hint = "write such as https://salt.example:8000"
+	const hint = "for example, https://salt.example:8000"
 	f, ok := r.get("url")
 	if !ok {
 		r.errorf(r.m.at(), r.inner("url"), hint, "url is missing")
@@ -129,9 +129,9 @@ func checkEndpoint(text string) error {
 	case err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https"):
 		return errors.New("not the address of a salt-api")
 	case u.User != nil:
-		return errors.New("the address can't hold user or password: it is shown by every node")
+		return errors.New("the address can't contain a user or password: every node shows it")
 	case u.RawQuery != "" || u.Fragment != "":
-		return errors.New("the address can't hold ? or #")
+		return errors.New("the address can't contain ? or #")
 	}
 	return nil
 }

@@ -12,16 +12,16 @@ import (
 func TestSaltAPI(t *testing.T) {
 	const good = "url: https://salt:8000, eauth: pam, user: sp, "
 	for _, c := range []struct{ entry, want string }{
-		{good + "password: hunter2", "a password can't stand here"},
-		{good + "password_file: secret", "no absolute path"},
-		{good, "password_file or password_env is wanted"},
+		{good + "password: hunter2", "a password can't be written here"},
+		{good + "password_file: secret", "not an absolute"},
+		{good, "needs password_file or password_env"},
 		{good + "password_file: /a, password_env: B", "write one of"},
-		{good + "password_env: a-b", "this can't be meant"},
+		{good + "password_env: a-b", "this is not valid"},
 		{good + "password_file: /a, insecure: true, ca_file: /b", "leave out insecure or ca_file"},
 		{good + "password_file: /a, cafile: /b", "did you mean ca_file?"},
 		{"eauth: pam, user: sp, password_file: /a", "url is missing"},
 		{"url: 'https://salt', user: sp, password_file: /a", "eauth is missing"},
-		{"url: 'https://sp:hunter2@salt', eauth: pam, user: sp, password_file: /a", "can't hold user or password"},
+		{"url: 'https://sp:hunter2@salt', eauth: pam, user: sp, password_file: /a", "can't contain a user or password"},
 		{"url: salt, eauth: pam, user: sp, password_file: /a", "not the address of a salt-api"},
 	} {
 		r := one("saltpeter_config: {salt_api: [{" + c.entry + "}]}\n")
@@ -30,8 +30,8 @@ func TestSaltAPI(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"salt_api: x": "a list of endpoints is wanted", "salt_api: [x]": "a mapping with url",
-		"salt_api: [{" + good + "password_file: /a}, {" + good + "password_file: /b}]": "is there twice",
+		"salt_api: x": "expected a list of endpoints", "salt_api: [x]": "a mapping with url",
+		"salt_api: [{" + good + "password_file: /a}, {" + good + "password_file: /b}]": "appears twice",
 	} {
 		if r := one("saltpeter_config: {" + text + "}\n"); r.OK() || !strings.Contains(r.String(), want) {
 			t.Errorf("%s gives\n%swant %q", text, r, want)

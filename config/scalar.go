@@ -25,7 +25,7 @@ const (
 
 var kindWords = [...]string{
 	kindNull: "empty", kindBool: "a boolean", kindInt: "a number", kindFloat: "a number", kindDate: "a date",
-	kindText: "a text", kindList: "a list", kindMap: "a mapping",
+	kindText: "a string", kindList: "a list", kindMap: "a mapping",
 }
 
 func (k kind) String() string { return kindWords[k] }

@@ -80,7 +80,7 @@ func readSchedule(r *reader, c *compiler) saltpeter.Schedule {
 	if !written {
 		for _, name := range absent(r.m, requiredFields...) {
 			s.bad = true
-			r.errorf(r.m.at(), r.inner(name), fmt.Sprintf("write %s: '*' for every value, or schedule: in place of all", name), "%s is missing", name)
+			r.errorf(r.m.at(), r.inner(name), fmt.Sprintf("write %s: '*' for every value, or replace all fields with schedule:", name), "%s is missing", name)
 		}
 		key.fields = cronexpr.Fields{Sec: s.text("sec"), Min: s.text("min"), Hour: s.text("hour"), Dom: s.text("dom"),
 			Mon: s.text("mon"), Dow: s.text("dow"), Year: s.text("year")}
@@ -138,7 +138,7 @@ func (s *scheduleReader) thinned(key *compileKey, never bool) {
 	key.except = s.except()
 	key.every = s.reader.text("every", "")
 	if meant := scheduleFor(key.every); meant != "" {
-		s.refuse(s.fields["every"], "write schedule: '"+meant+"' alone", "says which days of the schedule are kept, such as 2 weeks from 2026-01-10")
+		s.refuse(s.fields["every"], "write schedule: '"+meant+"' alone", "selects which days of the schedule are kept, such as 2 weeks from 2026-01-10")
 		key.every = ""
 	}
 }
@@ -148,19 +148,19 @@ func (s *scheduleReader) short(key *compileKey) bool {
 	f, ok := s.get("schedule")
 	if !ok {
 		if f, ok = s.m.field("schedule"); ok {
-			s.refuse(f, `write such as schedule: "*/5 * * * *", or schedule: never`, "is empty: that says no time")
+			s.refuse(f, `for example, schedule: "*/5 * * * *", or schedule: never`, "is empty: the job has no time to run")
 		}
 		return ok
 	}
 	s.fields["schedule"] = f
 	for _, name := range fieldNames {
 		if other, ok := s.get(name); ok {
-			s.refuse(other, "keep one of the two forms", "%s stands beside schedule:", name)
+			s.refuse(other, "keep one of the two forms", "%s can't be combined with schedule:", name)
 		}
 	}
 	text := f.val.text
 	if f.val.kind == kindList || f.val.kind == kindMap || strings.TrimSpace(text) == "" {
-		s.refuse(f, `write such as schedule: "*/5 * * * *"`, "is %s, a line of 5 to 7 fields or a macro is wanted", f.val.described())
+		s.refuse(f, `for example, schedule: "*/5 * * * *"`, "is %s, expected 5 to 7 fields or a macro", f.val.described())
 		return true
 	}
 	key.expr = s.plain(f, text)
@@ -206,7 +206,7 @@ func (s *scheduleReader) plain(f field, text string) string {
 	if at < 0 || f.val.src.plain {
 		return text
 	}
-	s.warnf(f.inside(at), s.inner(f.name), "type it anew", "there is %s in it, which is read as the usual character", found.name)
+	s.warnf(f.inside(at), s.inner(f.name), "retype it", "contains %s, which is read as the usual character", found.name)
 	return typed(unwrapped(text))
 }
 
@@ -218,13 +218,13 @@ func (s *scheduleReader) refused(f field, text string) bool {
 		s.refuse(f, fmt.Sprintf("write %s: %s or %s: '%s'", name, text, name, otherReading(f.val.text)),
 			"%s is %s to the Python program (YAML reads it as %s) and %s to people", f.val.text, text, form, otherReading(f.val.text))
 	case f.val.kind == kindBool:
-		s.refuse(f, fmt.Sprintf("write %s: '*', or such as '1-5'", name), "%s is a boolean in YAML", f.val.text)
+		s.refuse(f, fmt.Sprintf("write %s: '*', or a range such as '1-5'", name), "%s is a boolean in YAML", f.val.text)
 	case f.val.kind == kindFloat:
 		s.refuse(f, "write whole numbers, lists in quotes: '1,5'", "%s is a number with a fraction", f.val.text)
 	case f.val.kind == kindList:
 		s.refuse(f, fmt.Sprintf("write %s: '%s'", name, joinList(f.val.list)), "is a YAML list")
 	case f.val.kind == kindMap:
-		s.refuse(f, "write a text such as '*/5'", "is a mapping")
+		s.refuse(f, "write a string such as '*/5'", "is a mapping")
 	case text == "":
 		s.refuse(f, fmt.Sprintf("write %s: '*' for every value", name), "is empty")
 	default:

@@ -9,7 +9,7 @@ import (
 // searchAccessKeys are what elasticsearch_access and opensearch_access may hold.
 var searchAccessKeys = []string{"user", "password_file", "password_env", "api_key_file", "api_key_env", "ca_file", "insecure"}
 
-const searchAccessHint = "write such as {user: saltpeter, password_file: /etc/saltpeter-search}"
+const searchAccessHint = "for example, {user: saltpeter, password_file: /etc/saltpeter-search}"
 
 // searchAccess reads how the nodes are let into a search server.
 func (r settingsReader) searchAccess(key, servers string) (out saltpeter.SearchAccess) {
@@ -18,7 +18,7 @@ func (r settingsReader) searchAccess(key, servers string) (out saltpeter.SearchA
 		return out
 	}
 	if f.val.kind != kindMap {
-		r.errorf(f.val.at().hidden(), r.inner(key), searchAccessHint, "is %s, a mapping is wanted", f.val.kind) // it may be the secret itself
+		r.errorf(f.val.at().hidden(), r.inner(key), searchAccessHint, "is %s, expected a mapping", f.val.kind) // it may be the secret itself
 		return out
 	}
 	in := r.within(f, searchAccessKeys)
@@ -26,7 +26,7 @@ func (r settingsReader) searchAccess(key, servers string) (out saltpeter.SearchA
 	out = in.access("api_key", "write a user of the search server")
 	in.oneSecret(f, &out, "api_key")
 	if strings.Contains(servers, "http://") {
-		in.warnf(f.key.at(), in.path, "write https://", "the secret goes over the network for everybody to read")
+		in.warnf(f.key.at(), in.path, "write https://", "the secret is sent over the network unencrypted")
 	}
 	in.unknownOf(key, searchAccessKeys)
 	return out
@@ -45,7 +45,7 @@ func (r *reader) access(key, userHint string) saltpeter.SearchAccess {
 		}
 	}
 	if f, ok := r.get("insecure"); ok && out.Insecure {
-		r.warn(f, "write ca_file: /path of the certificate's authority", "whoever is on the way can take the server's place and get the secret")
+		r.warn(f, "write ca_file: /path to the CA certificate", "anyone on the network path can impersonate the server and get the secret")
 	}
 	return out
 }
@@ -64,7 +64,7 @@ func written(texts ...string) (n int) {
 func (r *reader) oneSecret(f field, a *saltpeter.SearchAccess, key string) {
 	password := a.PasswordFile != "" || a.PasswordEnv != ""
 	if written(a.PasswordFile, a.PasswordEnv, a.APIKeyFile, a.APIKeyEnv) > 1 || password != (a.User != "") {
-		r.errorf(f.key.at(), r.path, "write such as user: saltpeter, password_file: /etc/saltpeter-secret",
-			"a user with one of password_file and password_env is wanted, or one of %[1]s_file and %[1]s_env", key)
+		r.errorf(f.key.at(), r.path, "for example, user: saltpeter, password_file: /etc/saltpeter-secret",
+			"needs a user with password_file or password_env, or else %[1]s_file or %[1]s_env", key)
 	}
 }

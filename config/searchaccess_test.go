@@ -16,11 +16,11 @@ func TestSearchAccess(t *testing.T) {
 	}
 	for entry, want := range map[string]string{
 		"{user: x}":                          "password_file",
-		"{password_file: /p}":                "a user with one of",
-		"{api_key_env: K, api_key_file: /k}": "one of api_key_file and api_key_env",
+		"{password_file: /p}":                "needs a user with",
+		"{api_key_env: K, api_key_file: /k}": "api_key_file or api_key_env",
 		"{user: x, password: hunter2}":       "password is not a key",
-		"hunter2":                            "a mapping is wanted",
-		"{user: x, password_file: hunter2}":  "no absolute path",
+		"hunter2":                            "expected a mapping",
+		"{user: x, password_file: hunter2}":  "not an absolute",
 	} {
 		if r := one(server + entry + "}\n"); r.OK() || !strings.Contains(r.String(), want) || strings.Contains(r.String(), "hunter2") {
 			t.Errorf("%s:\n%s", entry, r)

@@ -15,9 +15,9 @@ import (
 // variableName is one that every shell can read.
 var variableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
-const variableHint = "write the name of an environment variable of the nodes"
+const variableHint = "write the name of an environment variable on the nodes"
 
-const secretHint = "write such as {file: /etc/app/password}, {env_file: /etc/default/app} or {pillar: 'app:password'}"
+const secretHint = "for example, {file: /etc/app/password}, {env_file: /etc/default/app} or {pillar: 'app:password'}"
 
 // secrets reads where machines find values that stand in no file of this directory. What is written here by mistake may be such a value: no message
 // repeats it.
@@ -27,7 +27,7 @@ func (r jobReader) secrets() {
 		return
 	}
 	if f.val.kind != kindMap {
-		r.errorf(f.at().hidden(), r.inner(f.name), "write secrets: {NAME: {file: /etc/app/password}}", "is %s, a mapping is wanted", f.val.kind)
+		r.errorf(f.at().hidden(), r.inner(f.name), "write secrets: {NAME: {file: /etc/app/password}}", "is %s, expected a mapping", f.val.kind)
 		return
 	}
 	r.job.Secrets = make(map[string]saltpeter.Secret, len(f.val.fields))
@@ -36,13 +36,13 @@ func (r jobReader) secrets() {
 		_, twice := r.job.Env[one.name]
 		switch {
 		case !variableName.MatchString(one.name) || strings.HasPrefix(one.name, "SP_"):
-			r.errorf(one.key.at().hidden(), r.inner("secrets"), "write letters, digits and _", "%s can't name a secret", printable(one.name))
+			r.errorf(one.key.at().hidden(), r.inner("secrets"), "write letters, digits and _", "%s is not a valid secret name", printable(one.name))
 			continue
 		case twice:
 			r.errorf(one.key.at().hidden(), path, "leave one out", "is in env too")
 			continue
 		case one.val.kind != kindMap:
-			r.errorf(one.at().hidden(), path, secretHint, "says no place where the machine finds the value")
+			r.errorf(one.at().hidden(), path, secretHint, "does not say where the machine finds the value")
 			continue
 		}
 		in := newReader(r.report, one.val, path)
@@ -51,9 +51,9 @@ func (r jobReader) secrets() {
 		file := s.File + s.EnvFile
 		switch {
 		case written(s.File, s.EnvFile, s.Pillar) != 1 || len(one.val.fields) != 1:
-			r.errorf(one.at().hidden(), path, secretHint, "one place is wanted")
+			r.errorf(one.at().hidden(), path, secretHint, "needs exactly one source")
 		case file != "" && !strings.HasPrefix(file, "/"):
-			r.errorf(one.at().hidden(), path, "write the whole path on the machines", "is no absolute path")
+			r.errorf(one.at().hidden(), path, "write the absolute path on the machines", "is not an absolute path")
 		}
 		r.job.Secrets[one.name] = s
 	}
@@ -72,7 +72,7 @@ func (r jobReader) confined() {
 		return
 	}
 	if f.val.kind != kindMap {
-		r.fail(f, "write limits: {memory: 2GiB, cpus: 1.5, nofile: 65536}", "is %s, a mapping is wanted", f.val.described())
+		r.fail(f, "write limits: {memory: 2GiB, cpus: 1.5, nofile: 65536}", "is %s, expected a mapping", f.val.described())
 		return
 	}
 	in := newReader(r.report, f.val, r.inner(f.name))
@@ -105,7 +105,7 @@ func (r jobReader) confined() {
 	}
 	if most, ok := limits[saltpeter.LimitMemory]; ok && most < 1<<20 {
 		one, _ := in.get(saltpeter.LimitMemory)
-		in.fail(one, "write 1MiB or more, or leave it out", "is no memory for a command")
+		in.fail(one, "write 1MiB or more, or leave it out", "is too little memory for a command")
 	}
 	in.unknown(func(one field) {
 		known := slices.Concat([]string{"cpu", saltpeter.LimitCPUs}, sizeLimits, countLimits)

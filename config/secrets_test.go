@@ -7,12 +7,12 @@ import (
 
 func TestSecretsAndLimitsProblems(t *testing.T) {
 	for keys, want := range map[string]string{
-		"secrets: {A: hunter22}":                       "says no place",
-		"secrets: hunter22":                            "a mapping is wanted",
-		"secrets: {A: {file: hunter22}}":               "no absolute path",
-		"secrets: {A: {file: /a, pillar: hunter22}}":   "one place",
-		"secrets: {A: {value: hunter22}}":              "one place",
-		"secrets: {SP_A: {file: /a}}":                  "can't name",
+		"secrets: {A: hunter22}":                       "does not say where",
+		"secrets: hunter22":                            "expected a mapping",
+		"secrets: {A: {file: hunter22}}":               "not an absolute",
+		"secrets: {A: {file: /a, pillar: hunter22}}":   "one source",
+		"secrets: {A: {value: hunter22}}":              "one source",
+		"secrets: {SP_A: {file: /a}}":                  "is not a valid",
 		"secrets: {A: {file: /a}}\nenv: {A: 1}":        "is in env too",
 		"secrets: {A: {file: /a}}\nuse_wrapper: false": "needs sp_wrapper",
 		"limits: {memlock: 64}":                        "write memlock: 64KiB",
@@ -20,7 +20,7 @@ func TestSecretsAndLimitsProblems(t *testing.T) {
 		"limits: {nofiles: 64}":                        "did you mean nofile?",
 		"limits: {cpus: many}":                         "a number of processors",
 		"limits: {memory: 2}":                          "2KiB",
-		"limits: {memory: 2KiB}":                       "no memory for a command",
+		"limits: {memory: 2KiB}":                       "too little memory",
 		"limits: 3":                                    "a mapping",
 	} {
 		r := one(jobText(keys))

@@ -33,7 +33,7 @@ func (r *reader) serverHost(key, fallback string) string {
 	text := r.text(key, fallback)
 	if f, ok := r.get(key); ok && text != "" {
 		if _, err := ServerAddress(text, "1"); err != nil {
-			r.warn(f, "write HOST or HOST:PORT", "%v: wrappers dial the nodes alone", err)
+			r.warn(f, "write HOST or HOST:PORT", "%v: wrappers connect only to the nodes", err)
 		}
 	}
 	return text

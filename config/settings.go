@@ -94,7 +94,7 @@ func (r settingsReader) checkSize() {
 	case err != nil:
 		r.errorf(r.m.at(), configKey, "", "%v", err)
 	case len(encoded) > maxEncoded:
-		r.fail(r.either("local_minions"), "write less", "the settings are too large: %d bytes (at most %d)", len(encoded), maxEncoded)
+		r.fail(r.either("local_minions"), "shorten it", "the settings are too large: %d bytes (at most %d)", len(encoded), maxEncoded)
 	}
 }
 
@@ -108,7 +108,7 @@ func (r settingsReader) launcher() {
 	s.Launcher = r.choice("launcher", saltpeter.LauncherSalt, saltpeter.LauncherLocal)
 	s.LocalMinions = r.texts("local_minions", false)
 	if f, ok := r.get("local_minions"); ok && s.Launcher != saltpeter.LauncherLocal {
-		r.warn(f, "write launcher: local if this host is to play these machines", "has no effect with launcher: %s", s.Launcher)
+		r.warn(f, "write launcher: local to simulate these machines on this host", "has no effect with launcher: %s", s.Launcher)
 	}
 	if s.Launcher == saltpeter.LauncherLocal && len(s.LocalMinions) == 0 {
 		s.LocalMinions = saltpeter.DefaultLocalMinions()
@@ -133,9 +133,9 @@ func (r settingsReader) addresses() {
 	s.APIBind = r.address("api_ws_bind_addr", s.APIBind)
 	s.WrapperBind = r.address("machines_ws_bind_addr", s.WrapperBind)
 	if f, ok := r.get("machines_ws_port"); ok && s.APIPort == s.WrapperPort {
-		r.fail(f, "give each a port of its own", "the API has the port %d too (api_ws_port)", s.APIPort)
+		r.fail(f, "give each a port of its own", "the API also uses port %d (api_ws_port)", s.APIPort)
 	} else if f, ok := r.get("api_ws_port"); ok && s.APIPort == s.WrapperPort {
-		r.fail(f, "give each a port of its own", "the wrappers have the port %d too (machines_ws_port)", s.APIPort)
+		r.fail(f, "give each a port of its own", "wrappers also use port %d (machines_ws_port)", s.APIPort)
 	}
 }
 
@@ -147,7 +147,7 @@ func (r settingsReader) address(key, fallback string) string {
 	}
 	if err != nil {
 		f, _ := r.get(key)
-		r.fail(f, "write such as 0.0.0.0, 127.0.0.1 or ::", "%v", err)
+		r.fail(f, "for example, 0.0.0.0, 127.0.0.1 or ::", "%v", err)
 		return fallback
 	}
 	return addr
@@ -162,7 +162,7 @@ func lookUp(name string) (string, error) {
 	defer cancel()
 	found, err := net.DefaultResolver.LookupHost(ctx, name)
 	if err != nil || len(found) == 0 {
-		return "", fmt.Errorf("%q is not an IP address, and no name that this host knows", name)
+		return "", fmt.Errorf("%q is neither an IP address nor a name that this host can resolve", name)
 	}
 	return parseAddress(found[0])
 }
@@ -195,11 +195,11 @@ func (r settingsReader) times() {
 	s.KillGrace = r.duration("kill_grace", s.KillGrace, 0, maxGrace)
 	if s.LostAfter < 2*s.Heartbeat {
 		r.fail(r.either("lost_after", "heartbeat"), "make lost_after at least twice the heartbeat",
-			"lost_after is %s and heartbeat %s: one heartbeat that is late would be a lost machine", units.ShowDuration(s.LostAfter), units.ShowDuration(s.Heartbeat))
+			"lost_after is %s and heartbeat %s: one late heartbeat would mark a machine as lost", units.ShowDuration(s.LostAfter), units.ShowDuration(s.Heartbeat))
 	}
 	if s.SilenceToPing+s.PingTimeout > s.StartWindow {
 		r.warn(r.either("start_window", "silence_to_ping", "ping_timeout"), "make start_window at least silence_to_ping + ping_timeout",
-			"a silent machine's start window (%s) ends before the ping's answer is waited for (%s)",
+			"a silent machine's start window (%s) ends before its ping times out (%s)",
 			units.ShowDuration(s.StartWindow), units.ShowDuration(s.SilenceToPing+s.PingTimeout))
 	}
 }
@@ -246,7 +246,7 @@ func (r settingsReader) urls(key string) string {
 	case !ok || f.val.kind == kindBool && !f.val.yes:
 		return ""
 	case f.val.kind == kindMap:
-		r.fail(f, "write such as https://es.example:9200", "is a mapping, an address or a list of addresses is wanted")
+		r.fail(f, "for example, https://es.example:9200", "is a mapping, expected an address or a list of addresses")
 		return ""
 	}
 	items := f.val.list
@@ -260,7 +260,7 @@ func (r settingsReader) urls(key string) string {
 			err = errNoServer
 		}
 		if err != nil {
-			r.errorf(v.at().hidden(), r.inner(key), "write such as https://es.example:9200", "%v", err)
+			r.errorf(v.at().hidden(), r.inner(key), "for example, https://es.example:9200", "%v", err)
 			return ""
 		}
 		if v.text != "" {
@@ -301,7 +301,7 @@ func (r settingsReader) index(key, fallback string) string {
 	text := r.text(key, fallback)
 	if err := checkIndex(text); err != nil {
 		f, _ := r.get(key)
-		r.warn(f, "write lower-case letters, digits, - and _", "%v: %s is taken", err, fallback)
+		r.warn(f, "write lower-case letters, digits, - and _", "%v: %s is used instead", err, fallback)
 		return fallback
 	}
 	return text
@@ -310,7 +310,7 @@ func (r settingsReader) index(key, fallback string) string {
 // checkIndex refuses what search servers refuse in the name of an index.
 func checkIndex(name string) error {
 	if name == "" || strings.ToLower(name) != name || strings.ContainsAny(name, `\/*?"<>| ,#:`) || strings.ContainsAny(name[:1], "-_+.") || len(name) > 200 {
-		return fmt.Errorf("%q can't name an index", name)
+		return fmt.Errorf("%q is not a valid index name", name)
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ func TestShadow(t *testing.T) {
 		"saltpeter_config: {shadow: true, taken_over: 'd*'}":     {true, ""},
 		"saltpeter_config: {shadow: true, taken_over: [db, bd]}": {true, "saltpeter_config.taken_over[1]: bd: no job is in this group (did you mean db?)"},
 		"saltpeter_config: {taken_over: [db]}":                   {false, "has no effect without shadow"},
-		"saltpeter_config: {shadow: perhaps}":                    {false, "true or false is wanted"},
+		"saltpeter_config: {shadow: perhaps}":                    {false, "expected true or false"},
 	} {
 		r := new(memory).load([]File{{"db.yaml", []byte(job + text)}}, nil)
 		var said []string

@@ -16,7 +16,7 @@ func (r *reader) readOutcome(fallback outcome) outcome {
 		success:     r.share("success", fallback.success, nil),
 	}
 	if f, ok := r.get("success"); ok && out.success == 0 {
-		r.fail(f, "write 1% or more; unreachable: ignore leaves out machines that are down", "a run that needs no machine would be ok whatever happens")
+		r.fail(f, "write 1% or more; to ignore machines that are down, use unreachable: ignore", "a run that needs no machine would be ok whatever happens")
 	}
 	if out.success == saltpeter.Whole { // as if nothing was written: the definition stays the same
 		out.success = 0

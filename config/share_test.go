@@ -32,7 +32,7 @@ func TestWhatARunNeeds(t *testing.T) {
 		"unreachable: [2%]":  "write fail, ignore",
 		"success: ignore":    "such as 95%",
 		"success: 101%":      "such as 95%",
-		"success: 0%":        "unreachable: ignore leaves out machines that are down",
+		"success: 0%":        "machines that are down, use unreachable: ignore",
 	} {
 		if r := one(jobText(keys)); r.OK() || !strings.Contains(r.String(), hint) {
 			t.Errorf("%s: %s", keys, r)

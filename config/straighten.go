@@ -29,7 +29,7 @@ func straightened(line string) string {
 func (s *source) straighten(original *source, rep *report) {
 	for i, l := range s.lines {
 		if strings.Trim(s.ends[i], "\r\n") != "" {
-			rep.warnf(place{src: original, line: i + 1, col: len(l) + 1}, "", "type the two lines anew, as one", "a line separator that no editor shows ends this line")
+			rep.warnf(place{src: original, line: i + 1, col: len(l) + 1}, "", "retype the two lines as one", "this line ends with an invisible line separator")
 		}
 		at, found := findLookalike(l)
 		if at < 0 || !found.isBlank() && found.plain != "" && found.plain != ":" {
@@ -50,7 +50,7 @@ func (s *source) straighten(original *source, rep *report) {
 func (s *source) replace(i int, better string, original *source, rep *report) {
 	at, found := findLookalike(original.lines[i])
 	p := place{src: original, line: i + 1, col: at + 1, length: len(original.lines[i][at:]) - len(strings.TrimLeftFunc(original.lines[i][at:], isLookalike))}
-	rep.warnf(p, "", "type it anew", "there is %s where YAML wants an ordinary character: it is read as one (the Python program dropped this whole file)", found.name)
+	rep.warnf(p, "", "retype it", "there is %s where YAML needs an ordinary character: it is read as one (the Python program dropped this whole file)", found.name)
 	s.lines[i] = better
 }
 

@@ -83,9 +83,9 @@ func (r jobReader) listOf(f field) {
 	case r.job.TargetType == "compound":
 		r.job.Targets = []string{strings.Join(r.job.Targets, " ")}
 	case r.job.TargetType == "glob":
-		r.fail(f, fmt.Sprintf("write target_type: compound and targets: '%s'", strings.Join(r.job.Targets, " or ")), "is a list with patterns, which target_type: glob does not take")
+		r.fail(f, fmt.Sprintf("write target_type: compound and targets: '%s'", strings.Join(r.job.Targets, " or ")), "is a list with patterns, which target_type: glob does not accept")
 	default:
-		r.fail(f, "write target_type: list, or one expression", "is a list, which target_type: %s does not take", r.job.TargetType)
+		r.fail(f, "write target_type: list, or one expression", "is a list, which target_type: %s does not accept", r.job.TargetType)
 	}
 }
 
@@ -120,7 +120,7 @@ func doubt(kind, text string) (message, hint string) {
 	switch kind {
 	case "list":
 		if patterns {
-			return "a list takes names, not patterns: no machine has this one", fmt.Sprintf("write target_type: compound and targets: '%s'", strings.ReplaceAll(text, ",", " or "))
+			return "a list takes names, not patterns: no machine has this name", fmt.Sprintf("write target_type: compound and targets: '%s'", strings.ReplaceAll(text, ",", " or "))
 		}
 		return doubtID(text)
 	case "compound":
@@ -140,7 +140,7 @@ func doubt(kind, text string) (message, hint string) {
 // doubtID says why a text can't be the id of a machine, or a glob of such.
 func doubtID(text string) (message, hint string) {
 	if everybody[strings.ToLower(text)] {
-		return fmt.Sprintf("means a machine of the name %s", text), "write targets: '*' for all machines"
+		return fmt.Sprintf("means a machine named %s", text), "write targets: '*' for all machines"
 	}
 	if plainGlob.MatchString(text) {
 		return "", ""
@@ -165,7 +165,7 @@ func doubtID(text string) (message, hint string) {
 	case strings.ContainsAny(bare, " \t"):
 		return message, "put commas between the machines, and write target_type: list"
 	case strings.ContainsAny(bare, "/"):
-		return message, "a machine's id has no /"
+		return message, "a machine's id can't contain /"
 	}
 	return "", ""
 }

@@ -49,7 +49,7 @@ func newDecoder(src *source, rep *report) *decoder {
 func (d *decoder) decode(n *yaml.Node, path string, depth int) decoded {
 	if n.Kind == yaml.AliasNode && n.Alias != nil {
 		if d.open[n.Alias] {
-			return d.refuse(n, path, "write the value out", "the anchor %s holds itself", n.Value)
+			return d.refuse(n, path, "write the value out", "the anchor %s contains itself", n.Value)
 		}
 		out := d.decode(n.Alias, path, depth)
 		out.copied = out.weight
@@ -65,7 +65,7 @@ func (d *decoder) decode(n *yaml.Node, path string, depth int) decoded {
 	out := d.build(n, path, depth)
 	delete(d.open, n)
 	if out.copied > maxCopied {
-		out = d.refuse(n, path, "write less with anchors", "anchors copy more than %s into it", units.ShowSize(maxCopied))
+		out = d.refuse(n, path, "use fewer anchors", "anchors copy more than %s into it", units.ShowSize(maxCopied))
 	}
 	d.done[n] = out
 	return out
@@ -127,7 +127,7 @@ func (d *decoder) scalar(n *yaml.Node, v *value, path string) {
 			v.real, _ = new(big.Float).SetInt(v.num).Float64()
 		}
 	case strings.Contains(path, ".env."): // the value may be a secret
-		d.rep.errorf(v.at().hidden(), path, "put the value into quotes", "a value that begins with ! has a tag to YAML, which is not known here")
+		d.rep.errorf(v.at().hidden(), path, "quote the value", "a value that begins with ! has a YAML tag, and this tag is unknown")
 		v.kind = kindText
 	default:
 		d.refuse(n, path, "leave the tag out", "the tag %s is not known here", n.Tag)
@@ -180,7 +180,7 @@ func (d *decoder) mapping(n *yaml.Node, v *value, path string, depth int) decode
 // twice reports a key that a mapping has already. In a job the last one counts, as in PyYAML; of two jobs with one name none may get
 // lost, and in our own sections every slip is an error.
 func (d *decoder) twice(key *value, inner string, first *value, path string) {
-	at, say, what := first.at(), d.rep.warnf, "the last one counts, as before"
+	at, say, what := first.at(), d.rep.warnf, "the last one applies, as before"
 	if path == "" || strings.HasPrefix(path, configKey) || strings.HasPrefix(path, maintenanceKey) {
 		say, what = d.rep.errorf, "the Python program took the last"
 	}
@@ -195,7 +195,7 @@ func (d *decoder) key(n *yaml.Node, path string) *value {
 	}
 	v := d.valueAt(at)
 	if n.Kind != yaml.ScalarNode {
-		d.refuse(at, path, "write a text", "a key is a list or a mapping")
+		d.refuse(at, path, "write a string", "a key is a list or a mapping")
 		v.kind, v.text = kindText, fmt.Sprintf("?%d:%d", at.Line, at.Column)
 		return v
 	}

@@ -63,7 +63,7 @@ func TestNothingAsWritten(t *testing.T) {
 		if r := one(jobText("env: {A: " + form + "}")); !r.OK() || r.Jobs[0].Env["A"] != form || len(r.Problems) != 1 {
 			t.Errorf("variable %q is %v", form, r)
 		}
-		if r := one(jobText("user: " + form)); !r.OK() || r.Jobs[0].User != "" || !strings.Contains(r.String(), "j.user: is empty, and counts as if it were not written") {
+		if r := one(jobText("user: " + form)); !r.OK() || r.Jobs[0].User != "" || !strings.Contains(r.String(), "j.user: is empty, and is treated as not set") {
 			t.Errorf("user %q: %s", form, r)
 		}
 		for _, list := range []string{"saltpeter_maintenance: {machines: [a, $]}\n", "saltpeter_config: {launcher: local, local_minions: [a, $]}\n", "j: {schedule: never, command: c, target_type: list, targets: [a, $]}\n"} {
@@ -127,27 +127,27 @@ func TestFilesAsSaved(t *testing.T) {
 		"tab after a colon":            {strings.ReplaceAll(sample, "targets: ", "targets:\t"), ""},
 		"tab indents":                  {strings.ReplaceAll(sample, "  targets", "\ttargets"), "x.yaml:5:1: error: this is not YAML: a tab indents this line"},
 		"no-break space after a colon": {strings.ReplaceAll(sample, "targets: ", "targets:\u00a0"), "x.yaml:5:11: warning: there is a no-break space"},
-		"no-break space after a name":  {strings.ReplaceAll(sample, "CITY: ", "CITY:\u00a0"), "x.yaml:8:5: error: nightly.env: has a no-break space beside a colon"},
+		"no-break space after a name":  {strings.ReplaceAll(sample, "CITY: ", "CITY:\u00a0"), "x.yaml:8:5: error: nightly.env: has a no-break space next to a colon"},
 		"no-break space after a job":   {"nightly:\u00a0{schedule: '30 2 * * *', targets: db-1, command: /usr/local/bin/backup, env: {CITY: Zürich}}\n", "x.yaml:1:9: warning: there is a no-break space"},
 		"no-break spaces indent":       {change("  schedule", "\u00a0\u00a0schedule", "  targets", "\u00a0 targets").Replace(sample), "x.yaml:4:1: warning: there is a no-break space"},
-		"no-break space at the end":    {strings.ReplaceAll(sample, "db-1", "db-1\u00a0"), "x.yaml:5:12: warning: nightly.targets: a no-break space is no part of the value"},
-		"no-break space in a schedule": {strings.ReplaceAll(sample, "30 2", "30\u00a02"), "x.yaml:4:16: warning: nightly.schedule: there is a no-break space"},
+		"no-break space at the end":    {strings.ReplaceAll(sample, "db-1", "db-1\u00a0"), "x.yaml:5:12: warning: nightly.targets: a no-break space is not part of the value"},
+		"no-break space in a schedule": {strings.ReplaceAll(sample, "30 2", "30\u00a02"), "x.yaml:4:16: warning: nightly.schedule: contains a no-break space"},
 		"zero width":                   {strings.ReplaceAll(sample, "targets:", "targets\u200b:"), "x.yaml:5:10: warning: there is a zero-width space"},
-		"zero width in a machine":      {strings.ReplaceAll(sample, "db-1", "'db\u200b-1'"), "x.yaml:5:15: warning: nightly.targets: there is a zero-width space"},
+		"zero width in a machine":      {strings.ReplaceAll(sample, "db-1", "'db\u200b-1'"), "x.yaml:5:15: warning: nightly.targets: contains a zero-width space"},
 		"mark in the middle":           {strings.ReplaceAll(sample, "nightly", "\uFEFFnightly"), "x.yaml:3:1: warning: there is a byte-order mark"},
-		"curly quotes":                 {strings.ReplaceAll(sample, "db-1", "‘db-1’"), "x.yaml:5:12: warning: nightly.targets: a curly quote is no part"},
-		"curly quotes, schedule":       {strings.ReplaceAll(sample, "'30 2 * * *'", "“30 2 * * *”"), "x.yaml:4:13: warning: nightly.schedule: there is a curly quote in it, which is read"},
+		"curly quotes":                 {strings.ReplaceAll(sample, "db-1", "‘db-1’"), "x.yaml:5:12: warning: nightly.targets: a curly quote is not part"},
+		"curly quotes, schedule":       {strings.ReplaceAll(sample, "'30 2 * * *'", "“30 2 * * *”"), "x.yaml:4:13: warning: nightly.schedule: contains a curly quote, which is read"},
 		"curly quotes, command":        {strings.ReplaceAll(sample, "/usr/local/bin/backup", "“/usr/local/bin/backup”"), "x.yaml:6:12: warning: nightly.command: a curly quote"},
-		"dash in a schedule":           {strings.ReplaceAll(sample, "* * *'", "* * 1–5'"), "x.yaml:4:24: warning: nightly.schedule: there is a dash"},
-		"line separator":               {strings.ReplaceAll(sample, "/local/", "/local\u2028/"), "x.yaml:6:22: warning: a line separator that no editor shows"},
-		"web page's characters":        {sample + "b: {schedule: never, targets: a, command: 'a &amp;&amp; b'}\n", "x.yaml:9:44: warning: b.command: there is &amp; in it"},
+		"dash in a schedule":           {strings.ReplaceAll(sample, "* * *'", "* * 1–5'"), "x.yaml:4:24: warning: nightly.schedule: contains a dash"},
+		"line separator":               {strings.ReplaceAll(sample, "/local/", "/local\u2028/"), "x.yaml:6:22: warning: this line ends with an invisible line separator"},
+		"web page's characters":        {sample + "b: {schedule: never, targets: a, command: 'a &amp;&amp; b'}\n", "x.yaml:9:44: warning: b.command: contains &amp;"},
 		"stars in one line":            {"j: {schedule: */5 * * * *, command: c, targets: [*]}\n", "x.yaml:1:15: error: j.schedule: unquoted * starts a YAML alias"},
-		"no blank after a colon":       {strings.ReplaceAll(sample, "schedule: ", "schedule:"), "x.yaml:4:1: error: this is not YAML: the colon of a key needs a blank"},
-		"jobs below another key":       {sample + "jobs:\n  a: {schedule: never, command: c, targets: a}\n", "x.yaml:9:1: warning: jobs: is no job, and what it holds is not read"},
+		"no blank after a colon":       {strings.ReplaceAll(sample, "schedule: ", "schedule:"), "x.yaml:4:1: error: this is not YAML: the colon after a key needs a space"},
+		"jobs below another key":       {sample + "jobs:\n  a: {schedule: never, command: c, targets: a}\n", "x.yaml:9:1: warning: jobs: is not a job, and its contents are ignored"},
 		"full-width colon":             {strings.ReplaceAll(sample, "targets: ", "targets："), "x.yaml:5:10: warning: there is a full-width colon"},
 		"case of keys":                 {change("schedule", "Schedule", "targets", "TARGETS", "saltpeter_config", "Saltpeter-Config", "launcher", "Launcher").Replace(sample), "x.yaml:4:3: warning: nightly.schedule: Schedule is read as schedule"},
 		"doubled key":                  {strings.ReplaceAll(sample, "  targets:", "  targets: x\n  targets:"), "x.yaml:6:3: warning: nightly.targets: the key targets is written twice"},
-		"code fence":                   {"```yaml\n" + sample + "```\n", "x.yaml:1:1: error: this is not YAML: ``` is the mark of a web page or chat"},
+		"code fence":                   {"```yaml\n" + sample + "```\n", "x.yaml:1:1: error: this is not YAML: ``` is Markdown"},
 		"document mark":                {"---\n" + sample + "...\n", ""},
 	} {
 		r := one(c.text)
@@ -225,8 +225,8 @@ func TestPythonDidOtherwise(t *testing.T) {
 func TestExposed(t *testing.T) {
 	const salt = "salt_api: [{eauth: pam, user: sp, password_file: /nowhere/x, "
 	for keys, want := range map[string]string{
-		"auth: none, api_ws: true": "can start commands", "api_read: open, api_ws: true": "can read commands", "wrapper_identity: token": "whoever sees a launch",
-		salt + "url: 'http://salt:8000'}]": "for everybody to read", salt + "url: 'https://salt:8000', insecure: true}]": "take the master's place",
+		"auth: none, api_ws: true": "can start commands", "api_read: open, api_ws: true": "can read commands", "wrapper_identity: token": "anyone who can see the Salt job",
+		salt + "url: 'http://salt:8000'}]": "unencrypted", salt + "url: 'https://salt:8000', insecure: true}]": "impersonate the master",
 		"auth: none": "", "api_read: open": "", "auth: none, api_ws: true, api_ws_bind_addr: 127.0.0.1": "", salt + "url: 'http://localhost:8000'}]": "", salt + "url: 'https://salt:8000'}]": "",
 	} {
 		r := one("saltpeter_config: {" + keys + "}\n")
@@ -250,8 +250,8 @@ func TestOtherWords(t *testing.T) {
 	for text, want := range map[string]string{
 		"schedule: daily": "write schedule: '@daily'", "schedule: 12:30": "write schedule: '30 12 * * *'", "schedule: '09:05'": "'5 9 * * *'", "schedule: every 5 minutes": "'*/5 * * * *'",
 		"schedule: 2h": "'0 */2 * * *'", "schedule: every hour": "'@hourly'", "schedule: every 7 minutes": "write 5 (min hour dom mon dow)", "schedule: 10s": "'*/10 * * * * *'",
-		"schedule: never\ncmd: x": "write command: in its place", "schedule: never\nhosts: a": "write targets: in its place", "cron: '@daily'": "write schedule: in its place",
-		"schedule: never\nenabled: false": "the job runs all the same", "schedule: never\ntz: CET": "write timezone?", "schedule: never\ntargets: all": "write targets: '*'",
+		"schedule: never\ncmd: x": "write command: instead", "schedule: never\nhosts: a": "write targets: instead", "cron: '@daily'": "write schedule: instead",
+		"schedule: never\nenabled: false": "the job still runs", "schedule: never\ntz: CET": "write timezone?", "schedule: never\ntargets: all": "write targets: '*'",
 	} {
 		if !strings.Contains(text, "cmd:") {
 			text += "\ncommand: c"

@@ -30,7 +30,7 @@ func (r settingsReader) web() {
 			given, missing = missing, given
 		}
 		if f, ok := r.get(given); ok {
-			r.fail(f, "write both, or none", "%s is missing", missing)
+			r.fail(f, "write both or neither", "%s is missing", missing)
 		}
 	}
 	r.oidc()
@@ -43,7 +43,7 @@ func (r settingsReader) oidc() {
 		return
 	}
 	if f.val.kind != kindMap {
-		r.fail(f, oidcHint, "is %s, a mapping with issuer, client_id and roles is wanted", f.val.kind)
+		r.fail(f, oidcHint, "is %s, expected a mapping with issuer, client_id and roles", f.val.kind)
 		return
 	}
 	in := r.within(f, oidcKeys)
@@ -54,10 +54,10 @@ func (r settingsReader) oidc() {
 		NameClaim: in.text("name_claim", "email"), GroupsClaim: in.text("groups_claim", "groups"), Roles: in.roles(),
 	}
 	if _, ok := in.get("client_secret_env"); ok {
-		out.SecretEnv = in.matching("client_secret_env", variableName, "write the name of an environment variable of the nodes")
+		out.SecretEnv = in.matching("client_secret_env", variableName, "write the name of an environment variable on the nodes")
 	}
 	if out.SecretFile != "" && out.SecretEnv != "" {
-		in.errorf(f.at(), in.path, "leave one out", "client_secret_file and client_secret_env are both there")
+		in.errorf(f.at(), in.path, "leave one out", "client_secret_file and client_secret_env are both set")
 	}
 	in.everybody(out.Issuer)
 	if at, err := url.Parse(out.URL); err == nil && strings.Trim(at.Path, "/") != "" {
@@ -73,14 +73,14 @@ func (r *reader) roles() map[string]string {
 	const hint = "write roles: {GROUP: viewer, operator, operator:GROUP-OF-JOBS or admin}; '*' is everybody"
 	f, ok := r.get("roles")
 	if !ok || f.val.kind != kindMap || len(f.val.fields) == 0 {
-		r.errorf(r.m.at(), r.inner("roles"), hint, "roles is missing, or no mapping: nobody could sign in")
+		r.errorf(r.m.at(), r.inner("roles"), hint, "roles is missing or not a mapping: nobody could sign in")
 		return nil
 	}
 	out := make(map[string]string, len(f.val.fields))
 	for _, role := range f.val.fields {
 		text, ok := role.val.asText()
 		if _, _, err := saltpeter.ParseGrant(text); !ok || err != nil {
-			r.errorf(role.at(), r.inner("roles")+"."+role.name, hint, "this is no role")
+			r.errorf(role.at(), r.inner("roles")+"."+role.name, hint, "this is not a role")
 			continue
 		}
 		out[role.name] = text
@@ -90,7 +90,7 @@ func (r *reader) roles() map[string]string {
 
 // openProviders are providers at which anybody can get an account, by their hosts. Where a path is named, that is so only below it.
 var openProviders = []struct{ host, path, hint string }{
-	{"accounts.google.com", "", "for the accounts of your company alone, write groups_claim: hd and roles: {YOUR-DOMAIN: viewer}"},
+	{"accounts.google.com", "", "to allow only your company's accounts, write groups_claim: hd and roles: {YOUR-DOMAIN: viewer}"},
 	{"login.microsoftonline.com", "/common", microsoftHint},
 	{"login.microsoftonline.com", "/consumers", microsoftHint},
 	{"login.microsoftonline.com", "/organizations", microsoftHint},
@@ -124,7 +124,7 @@ func (r *reader) everybody(issuer string) {
 		path, text := r.inner("roles")+"."+role.name, role.val.text
 		if role.name != "*" {
 			if strings.Contains(role.name, "*") {
-				r.warnf(role.key.at(), path, "name each group; only '*' alone stands for everybody", "this is no pattern: it means a group that is called %s", role.name)
+				r.warnf(role.key.at(), path, "name each group; only '*' by itself means everybody", "this is not a pattern: it means a group called %s", role.name)
 			}
 			continue
 		}
@@ -139,7 +139,7 @@ func (r *reader) everybody(issuer string) {
 
 // webURL reads an address without anything secret in it.
 func (r *reader) webURL(key string, needed bool) string {
-	const hint = "write such as https://sso.example"
+	const hint = "for example, https://sso.example"
 	f, ok := r.get(key)
 	if !ok {
 		if needed {
@@ -161,7 +161,7 @@ func checkWebURL(text string) error {
 	case err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https":
 		return errors.New("not an address")
 	case u.User != nil || u.RawQuery != "" || u.Fragment != "":
-		return errors.New("the address can't hold user, password, ? or #")
+		return errors.New("the address can't contain a user, password, ? or #")
 	}
 	return nil
 }

@@ -26,7 +26,7 @@ func TestEverybodyOnTheInternet(t *testing.T) {
 		{"https://notgitlab.com", "{'*': viewer}", ""},
 		{"https://acme.eu.auth0.com/", "{'*': viewer}", "sign-up is turned off"},
 		{"https://cognito-idp.eu-west-1.amazonaws.com/eu-west-1_x", "{'*': viewer}", anybody},
-		{"https://sso.example", "{'*@example.org': viewer}", "this is no pattern"},
+		{"https://sso.example", "{'*@example.org': viewer}", "this is not a pattern"},
 		{"https://sso.example", "{'*': viewer}", ""},
 	} {
 		r := one(oidcFile(c.issuer, c.roles))

@@ -71,7 +71,7 @@ func TestABeginningWithoutJobsIsNoFault(t *testing.T) {
 		}
 	}
 	started(t, dir, map[string]string{"notes.txt": "x"})
-	if got := problem(dir); got != "error holds no *.yaml file" {
+	if got := problem(dir); got != "error contains no *.yaml file" {
 		t.Errorf("files are gone: %s", got)
 	}
 }

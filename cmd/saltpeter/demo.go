@@ -14,8 +14,8 @@ func showDemo(args []string) int {
 	var o demo.Options
 	o.AddFlags(fs)
 	fs.Usage = func() {
-		show("saltpeter demo runs three nodes with sample jobs on this host until Ctrl-C, and leaves nothing behind.\n"+
-			"It needs no Salt: the host plays three machines.\n\n%s", fs.FlagUsages())
+		show("saltpeter demo runs three nodes with sample jobs on this host until Ctrl-C, and leaves nothing behind.\n" +
+			"It needs no Salt: the host simulates three machines.\n\n%s", fs.FlagUsages())
 	}
 	if code, ok := parse(fs, args); !ok {
 		return code

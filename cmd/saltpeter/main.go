@@ -61,9 +61,11 @@ func run() int {
 	fs := pflag.NewFlagSet("saltpeter", pflag.ContinueOnError)
 	config.AddFlags(fs)
 	fs.Usage = func() {
-		show("Usage of saltpeter:\n%s\nOther uses, each with --help:\n"+
-			"  saltpeter demo      three nodes with sample jobs on this host, to try it\n"+
-			"  saltpeter recover   makes this stopped node the only member of its cluster, when most are lost for good\n", fs.FlagUsages())
+		show("Usage of saltpeter:\n" +
+			"%s\n" +
+			"Other uses, each with --help:\n" +
+			"  saltpeter demo      try it: three nodes with sample jobs on this host\n" +
+			"  saltpeter recover   make this stopped node the only member of its cluster, after most are permanently lost\n", fs.FlagUsages())
 	}
 	if code, ok := parse(fs, os.Args[1:]); !ok {
 		return code

@@ -18,10 +18,10 @@ func recoverNode(args []string) int {
 	fs := pflag.NewFlagSet("saltpeter recover", pflag.ContinueOnError)
 	config.AddFlags(fs)
 	yes := fs.BoolP("yes", "y", false, "do not ask")
-	dry := fs.Bool("dry-run", false, "tell what would be done, change nothing")
+	dry := fs.Bool("dry-run", false, "show what would be done, change nothing")
 	fs.Usage = func() {
-		show("saltpeter recover makes the stopped node of this host the only member of its cluster, when most members are lost for good.\n"+
-			"It takes the flags that the node is started with; --data-dir matters.\n\n%s", fs.FlagUsages())
+		show("saltpeter recover makes this host's stopped node the only member of its cluster, after most members are permanently lost.\n" +
+			"It accepts the node's usual flags; --data-dir is the one that matters.\n\n%s", fs.FlagUsages())
 	}
 	if code, ok := parse(fs, args); !ok {
 		return code
@@ -43,7 +43,7 @@ func askAndRecover(node config.Node, yes, dry bool) error {
 		return err
 	}
 	if r.Pending && r.Alone {
-		show("This node is recovered already: start it.\n")
+		show("This node is already recovered: start it.\n")
 		return nil
 	}
 	show("Cluster %s as node %s knows it: %d members, log up to index %d (term %d).\n", r.ClusterID, r.NodeID, len(r.Members), r.LastIndex, r.LastTerm)
@@ -54,9 +54,9 @@ func askAndRecover(node config.Node, yes, dry bool) error {
 		}
 		show("  %s  %s  %s\n", m.ID, m.Addr, who)
 	}
-	show("What is in this node's log counts, also what no majority had; what only the others had is LOST.\n" +
-		"At its next start a new epoch begins: whatever is unfinished ends as 253 (restored), ticks up to then are decided,\n" +
-		"maintenance is on. Others join with empty data directories.\n")
+	show("Everything in this node's log is kept, even entries that no majority had. Entries that only the others had are LOST.\n" +
+		"At its next start a new epoch begins: unfinished runs end as 253 (restored), earlier scheduled times are not caught up,\n" +
+		"and maintenance is on. Other nodes must join with empty data directories.\n")
 	switch {
 	case dry:
 		show("Nothing was changed (--dry-run).\n")
@@ -69,16 +69,16 @@ func askAndRecover(node config.Node, yes, dry bool) error {
 	if err := member.Recover(node); err != nil {
 		return err
 	}
-	show("Recovered. Start this node, look around, then: spctl maintenance off --all\n")
+	show("Recovered. Start this node, check its state, then: spctl maintenance off --all\n")
 	return nil
 }
 
 // confirm has a person type the cluster's UUID.
 func confirm(id string) error {
 	if _, err := unix.IoctlGetTermios(int(os.Stdin.Fd()), unix.TCGETS); err != nil {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "this is not done without being asked for twice").WithHint("there is no terminal to ask on: give -y")
+		return saltpeter.Errorf(saltpeter.CodeConflict, "this needs confirmation").WithHint("there is no terminal to ask on: give -y")
 	}
-	show("Type the cluster's UUID to go on: ")
+	show("Type the cluster's UUID to continue: ")
 	line, err := bufio.NewReader(os.Stdin).ReadString('\n')
 	if err != nil && line == "" || strings.TrimSpace(line) != id {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "that is not the cluster's UUID: nothing was changed")

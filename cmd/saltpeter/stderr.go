@@ -42,7 +42,7 @@ func (s *steady) run(out io.Writer) {
 	log := slog.New(slog.NewTextHandler(out, nil))
 	for l := range s.lines {
 		if l.lost > 0 {
-			log.Warn("lines of the log are missing here: whatever reads it did not keep up", "lines", l.lost)
+			log.Warn("log lines were dropped here: the reader did not keep up", "lines", l.lost)
 		}
 		_, _ = out.Write(l.text) // without a reader the node goes on
 		s.waiting.Add(-1)

@@ -20,7 +20,7 @@ func (c *cli) authorities() (*x509.CertPool, error) {
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(text) {
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s holds no certificate", file).WithHint("it has to be in PEM: -----BEGIN CERTIFICATE-----")
+		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s contains no certificate", file).WithHint("it must be PEM: -----BEGIN CERTIFICATE-----")
 	}
 	return pool, nil
 }

@@ -37,7 +37,7 @@ func (c *cli) save(ctx context.Context, cl *client.Client, path string, f saveFl
 	switch {
 	case path == standard || there && c.isOutput(info):
 		if c.tty {
-			return usage("a backup is not text for a terminal").WithHint("redirect it: spctl snapshot save - > monday.backup")
+			return usage("can't write a backup to a terminal").WithHint("redirect it: spctl snapshot save - > monday.backup")
 		}
 		out := c.out
 		c.out, begin = c.errs, "wrote to standard output:" // only the backup goes there
@@ -48,7 +48,7 @@ func (c *cli) save(ctx context.Context, cl *client.Client, path string, f saveFl
 	case there && info.IsDir():
 		return usage("%s is a directory", path).WithHint("name a file in it: %s", filepath.Join(path, "saltpeter.backup"))
 	case there && !f.force && (info.Mode().IsRegular() || isDisk(info)):
-		return saltpeter.Errorf(saltpeter.CodeConflict, "%s exists already", path).WithHint("--force writes over it")
+		return saltpeter.Errorf(saltpeter.CodeConflict, "%s already exists", path).WithHint("--force overwrites it")
 	case there && !info.Mode().IsRegular():
 		got, err = unlessInterrupted(ctx, func() (saved, error) { return saveToDevice(ctx, cl, path, f) })
 	default:
@@ -158,7 +158,7 @@ func saveInto(ctx context.Context, cl *client.Client, to io.Writer, flags saveFl
 }
 
 func brokenOff(err error) error {
-	return saltpeter.Errorf(saltpeter.CodeUnavailable, "the backup broke off: %w", err).WithHint("try again; the node's log tells more")
+	return saltpeter.Errorf(saltpeter.CodeUnavailable, "the backup was interrupted: %w", err).WithHint("try again; the node's log has details")
 }
 
 // writeError names the file that people know where it can't be written, and leaves a node's errors as they are.
@@ -235,7 +235,7 @@ func (c *cli) keepBackup(ctx context.Context, path string) (*os.File, error) {
 		_, err = io.Copy(f, from)
 		if err = errors.Join(os.Remove(f.Name()), err); err != nil {
 			f.Close()
-			return nil, saltpeter.Errorf(saltpeter.CodeInternal, "copy %s: %w", path, err).WithHint("it needs room in %s; TMPDIR can name another directory", os.TempDir())
+			return nil, saltpeter.Errorf(saltpeter.CodeInternal, "copy %s: %w", path, err).WithHint("it needs space in %s; set TMPDIR to use another directory", os.TempDir())
 		}
 		_, err = f.Seek(0, io.SeekStart)
 		return f, err

@@ -81,8 +81,9 @@ func (c *cli) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "spctl",
 		Short: "Operate saltpeter: jobs, runs, output, maintenance",
-		Long: "Operate saltpeter: jobs, runs, output, maintenance.\n\nWithout a command it shows the status. " +
-			"Nodes are found by --addr, SPCTL_ADDR, the unix socket of this host if you may open it, or http://127.0.0.1:8888.",
+		Long: "Operate saltpeter: jobs, runs, output, maintenance.\n\n" +
+			"Without a command, spctl shows the status. " +
+			"It looks for a node in this order: --addr, SPCTL_ADDR, this host's unix socket if you may open it, http://127.0.0.1:8888.",
 		Version:           version(),
 		Args:              c.noCommand,
 		RunE:              c.asking(c.status),
@@ -95,16 +96,16 @@ func (c *cli) root() *cobra.Command {
 		return usage("%w", err).WithHint("see: %s --help", cmd.CommandPath())
 	})
 	flags := root.PersistentFlags()
-	flags.StringVar(&c.addr, "addr", "", "nodes: http://IP:PORT or unix:///PATH, several with commas between (SPCTL_ADDR)")
-	flags.StringVar(&c.caFile, "ca-file", "", "file with the certificates of authorities that nodes with https:// are trusted by (SPCTL_CA_FILE)")
-	flags.StringVar(&c.cred.file, "token-file", "", "file with a token of the API (SPCTL_TOKEN_FILE; SPCTL_TOKEN holds the token itself)")
-	flags.StringVar(&c.cred.token, "token", "", "a token itself: every user of this host can see it here")
+	flags.StringVar(&c.addr, "addr", "", "node addresses, comma-separated: http://IP:PORT or unix:///PATH (SPCTL_ADDR)")
+	flags.StringVar(&c.caFile, "ca-file", "", "file with the CA certificates to trust for https:// nodes (SPCTL_CA_FILE)")
+	flags.StringVar(&c.cred.file, "token-file", "", "file with an API token (SPCTL_TOKEN_FILE, or the token itself in SPCTL_TOKEN)")
+	flags.StringVar(&c.cred.token, "token", "", "API token; visible to every user of this host, so prefer --token-file")
 	flags.StringVarP(&c.format, "output", "o", c.format, "table, wide, json, yaml or name")
-	flags.BoolVarP(&c.quiet, "quiet", "q", false, "say nothing but data and errors")
+	flags.BoolVarP(&c.quiet, "quiet", "q", false, "print only data and errors")
 	flags.BoolVar(&c.zone.utc, "utc", false, "show and read times in UTC")
-	flags.StringVar(&c.zone.name, "tz", "", "show and read times in this zone, as Europe/Zurich (SPCTL_TZ, else this host's)")
+	flags.StringVar(&c.zone.name, "tz", "", "show and read times in this zone, such as Europe/Zurich (SPCTL_TZ, else this host's)")
 	flags.StringVar(&c.color, "color", c.color, "auto, always or never (NO_COLOR, CLICOLOR_FORCE)")
-	flags.StringVar(&c.timeout, "timeout", "", "give up after this time, as 90, 90s or 5m (30s; no limit while following)")
+	flags.StringVar(&c.timeout, "timeout", "", "give up after this time, such as 90, 90s or 5m (30s; no limit while following)")
 	c.completeFlag(root, "output", words(formats...))
 	c.completeFlag(root, "color", words("auto", "always", "never"))
 	root.AddCommand(c.statusCommand(), c.reportCommand(), c.whyCommand(), c.machinesCommand(), c.jobsCommand(), c.startCommand(), c.execCommand(), c.runsCommand(), c.resourcesCommand(), c.logsCommand(), c.searchCommand(), c.messagesCommand(), c.eventsCommand(), c.killCommand(),
@@ -249,7 +250,7 @@ func between(least int, names ...string) cobra.PositionalArgs {
 		case len(args) < least:
 			return usage("%s is missing", names[len(args)]).WithHint("usage: %s", cmd.UseLine())
 		case len(args) > len(names):
-			return usage("%q is too much", args[len(names)]).WithHint("usage: %s", cmd.UseLine())
+			return usage("unexpected argument %q", args[len(names)]).WithHint("usage: %s", cmd.UseLine())
 		}
 		for i, arg := range args {
 			if arg == "" {

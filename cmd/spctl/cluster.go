@@ -20,44 +20,44 @@ import (
 func (c *cli) clusterCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
-		Short: "Show the cluster, begin one, and change its members",
+		Short: "Show or create the cluster, and change its members",
 		Args:  c.noCommand,
 		RunE:  c.asking(c.clusterStatus),
 	}
 	var force, beside bool
 	remove := &cobra.Command{
-		Use: "remove NODE", Short: "Take a node out of the cluster, named by name or id", Args: exactly("NODE"),
+		Use: "remove NODE", Short: "Remove a node from the cluster, by name or id", Args: exactly("NODE"),
 		RunE: c.asking(func(ctx context.Context, cl *client.Client, args []string) error {
 			got, err := cl.RemoveMember(ctx, args[0], force)
 			return c.gone(got, err)
 		}),
 	}
 	leave := &cobra.Command{
-		Use: "leave", Short: "Take the node at the first address out of the cluster", Args: exactly(),
+		Use: "leave", Short: "Remove the node at the first address from the cluster", Args: exactly(),
 		RunE: c.asking(func(ctx context.Context, cl *client.Client, _ []string) error {
 			got, err := cl.LeaveCluster(ctx, force)
 			return c.gone(got, err)
 		}),
 	}
 	for _, sub := range []*cobra.Command{remove, leave} {
-		sub.Flags().BoolVar(&force, "force", false, "also if no node may fail afterwards; a majority always remains")
+		sub.Flags().BoolVar(&force, "force", false, "even if the cluster can't lose another node afterwards; a majority always remains")
 	}
 	c.completing(remove, (*cli).nodeNames)
 	begin := &cobra.Command{
-		Use: "init", Short: "Make the node at the first address the first of a cluster: once, on one node", Args: exactly(),
+		Use: "init", Short: "Create a cluster on the node at the first address; run it once, on one node", Args: exactly(),
 		RunE: c.asking(func(ctx context.Context, cl *client.Client, _ []string) error { return c.clusterInit(ctx, cl, beside) }),
 	}
-	begin.Flags().BoolVar(&beside, "force", false, "also if a node to join doesn't answer or has a cluster: two clusters start the same jobs")
+	begin.Flags().BoolVar(&beside, "force", false, "even if a node in --join doesn't answer or is in a cluster; two clusters would start the same jobs")
 	cmd.AddCommand(&cobra.Command{
-		Use: "status", Short: "Show how the members are; the exit code is 1 while something is wrong", Args: exactly(), RunE: c.asking(c.clusterStatus),
+		Use: "status", Short: "Show the state of the members; the exit code is 1 while something is wrong", Args: exactly(), RunE: c.asking(c.clusterStatus),
 	}, &cobra.Command{
 		Use: "members", Short: "List the members", Args: exactly(), RunE: c.asking(c.clusterMembers),
 	}, &cobra.Command{
 		Use: "health", Short: "Check all members; the exit code is 1 if a check fails", Args: exactly(), RunE: c.asking(c.clusterHealth),
 	}, begin, &cobra.Command{
-		Use: "moved", Short: "Say that the node at the first address has moved, and that no copy of its data directory runs", Args: exactly(), RunE: c.asking(c.clusterMoved),
+		Use: "moved", Short: "Confirm that the node at the first address has moved and that no copy of its data directory is running", Args: exactly(), RunE: c.asking(c.clusterMoved),
 	}, c.completing(&cobra.Command{
-		Use: "transfer-leader [NODE]", Short: "Hand leadership to a node, or to any that can take it", Args: between(0, "NODE"), RunE: c.asking(c.transferLeader),
+		Use: "transfer-leader [NODE]", Short: "Transfer leadership to a node, or to any node that can take it", Args: between(0, "NODE"), RunE: c.asking(c.transferLeader),
 	}, (*cli).nodeNames), remove, leave, c.recoverCommand())
 	return cmd
 }
@@ -253,7 +253,7 @@ func remarks(cl *api.Cluster) []string {
 			why = append(why, "version differs from the leader's")
 		}
 		if m.ConfigDigest != "" && cl.ConfigDigest != "" && m.ConfigDigest != cl.ConfigDigest && cl.ConfigSource != api.SourcePushed {
-			why = append(why, "configuration files are not those in force")
+			why = append(why, "configuration files differ from the active ones")
 		}
 		if clockOff(m) {
 			way := "ahead"
@@ -317,11 +317,11 @@ func (c *cli) clusterInit(ctx context.Context, cl *client.Client, beside bool) e
 			break
 		}
 		if !sleep.For(ctx, 100*time.Millisecond) {
-			return saltpeter.Errorf(saltpeter.CodeTimeout, "cluster %s is begun, but %s does not lead it yet", begun.ID, begun.Node).WithHint("see: spctl cluster status, and the node's log")
+			return saltpeter.Errorf(saltpeter.CodeTimeout, "cluster %s is created, but %s is not its leader yet", begun.ID, begun.Node).WithHint("see: spctl cluster status, and the node's log")
 		}
 	}
 	return answered(c, answer, nil, func(*api.ClusterBegun) {
-		c.stdout("cluster %s is begun on %s\nto add a node, give it the same key file and start it with: --join %s\n", begun.ID, printable(begun.Node), begun.Address)
+		c.stdout("cluster %s created on %s\nto add a node, give it the same key file and start it with: --join %s\n", begun.ID, printable(begun.Node), begun.Address)
 	})
 }
 
@@ -339,7 +339,7 @@ func (c *cli) transferLeader(ctx context.Context, cl *client.Client, args []stri
 	answer, err := cl.TransferLeader(ctx, optional(args, ""))
 	return answered(c, answer, err, func(t *api.Transferred) {
 		if t.From == t.To {
-			c.stdout("%s leads already (term %d)\n", printable(t.To), t.Term)
+			c.stdout("%s is already the leader (term %d)\n", printable(t.To), t.Term)
 		} else {
 			c.stdout("leadership %s → %s in %d ms (term %d)%s\n", printable(t.From), printable(t.To), t.Millis, t.Term, c.priceOf(ctx, cl, &before.Value, t.To))
 		}

@@ -19,7 +19,7 @@ type checked struct {
 }
 
 func (c *cli) configCommand() *cobra.Command {
-	return c.group("config", "Check and push configuration files, show what is in force and what was",
+	return c.group("config", "Check and push configuration files, show the active configuration and its history",
 		c.configCheckCommand(), c.configPushCommand(), c.configSourceCommand(), c.configReloadCommand(), c.configHistoryCommand())
 }
 
@@ -28,9 +28,10 @@ func (c *cli) configCheckCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check [DIR]",
 		Short: "Check the *.yaml files of a directory (/etc/saltpeter); needs no node",
-		Long: "Check the *.yaml files of a directory (/etc/saltpeter) without a node. The exit code is 8 if they could not go into force.\n\n" +
-			"With --online a node has its launcher match every job's targets too: an unknown nodegroup or a malformed compound is an error, " +
-			"an expression that matches no machine, or a list with a machine that nobody knows, a warning. So is a machine in saltpeter_maintenance that nobody knows. That takes the role admin.",
+		Long: "Check the *.yaml files of a directory (/etc/saltpeter) without a node. The exit code is 8 if they could not be activated.\n\n" +
+			"With --online, a node also matches every job's targets; this needs the admin role. " +
+			"An unknown nodegroup or a malformed compound expression is an error. " +
+			"An expression that matches no machine is a warning, and so is an unknown machine in a list or in saltpeter_maintenance.",
 		Args: between(0, "DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			result := config.Load(optional(args, "/etc/saltpeter"))

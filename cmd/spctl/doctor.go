@@ -13,17 +13,17 @@ func (c *cli) doctorCommand() *cobra.Command {
 	all := false
 	cmd := c.completing(&cobra.Command{
 		Use:   "doctor [MACHINE...]",
-		Short: "Say what is wrong between the nodes, Salt and machines, and what to do",
-		Long: "Say what is wrong between the node that answers, Salt and machines, one thing on a line, the worst first, each with what to do. " +
-			"Machines that are named are pinged and asked, by a Salt job of ours, whether their wrapper is installed, can read its key and reaches the nodes. " +
-			"With --all every machine is, 500 at a time, and only what is wrong is shown, once for all that have the same fault. " +
-			"No job of yours is started. The exit code is 1 if a check fails.",
+		Short: "Find problems between the nodes, Salt and machines, and suggest fixes",
+		Long: "Find problems between the node, Salt and machines. Each problem gets one line with a suggested fix, worst first. " +
+			"Named machines are pinged, and a Salt job checks that their wrapper is installed, can read its key and reaches the nodes. " +
+			"--all checks every machine, 500 at a time, and shows only problems, grouping machines that have the same one. None of your jobs is started. " +
+			"The exit code is 1 if a check fails.",
 		RunE: func(cmd *cobra.Command, machines []string) error {
 			if !all {
 				return c.asking(c.doctor)(cmd, machines)
 			}
 			if len(machines) > 0 {
-				return usage("machines are named beside --all").WithHint("name some, or give --all")
+				return usage("--all can't be combined with machine names").WithHint("name some, or give --all")
 			}
 			cl, err := c.connect()
 			if err != nil {
@@ -34,7 +34,7 @@ func (c *cli) doctorCommand() *cobra.Command {
 			return c.doctorAll(ctx, cl)
 		},
 	}, (*cli).machineNames)
-	cmd.Flags().BoolVar(&all, "all", false, "look at every machine, and show only what is wrong")
+	cmd.Flags().BoolVar(&all, "all", false, "check every machine, and show only problems")
 	return cmd
 }
 

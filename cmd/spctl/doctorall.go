@@ -25,7 +25,7 @@ func (c *cli) doctorAll(ctx context.Context, cl *client.Client) error {
 		all.Checks = append(all.Checks, d.Checks...)
 		all.Machines, all.Total, all.Next = all.Machines+d.Machines, d.Total, d.Next
 		if all.Next != "" && c.tty {
-			c.stderr("%d of %s looked at\n", all.Machines, units.Count(all.Total, "machine"))
+			c.stderr("%d of %s checked\n", all.Machines, units.Count(all.Total, "machine"))
 		}
 	}
 	var err error

@@ -16,9 +16,9 @@ func (c *cli) eventsCommand() *cobra.Command {
 	var since string
 	cmd := &cobra.Command{
 		Use:   "events [-f] [--topics LIST] [--since ID]",
-		Short: "Show what happened: runs, machines, skipped ticks, maintenance, the cluster",
-		Long: "Show what happened, one event a line. With -f go on with what happens, from now on unless --since says otherwise; " +
-			"a node that dies meanwhile costs nothing, another goes on after the last event.",
+		Short: "Show events: runs, machines, skipped runs, maintenance, the cluster",
+		Long: "Show events, one per line. -f follows new events, starting now unless --since is given. " +
+			"If the node dies, spctl continues on another node without losing an event.",
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
@@ -34,9 +34,9 @@ func (c *cli) eventsCommand() *cobra.Command {
 			return c.events(cmd.Context(), cl, want)
 		},
 	}
-	cmd.Flags().BoolVarP(&want.Follow, "follow", "f", false, "go on with what happens")
+	cmd.Flags().BoolVarP(&want.Follow, "follow", "f", false, "follow new events")
 	cmd.Flags().StringArrayVar(&want.Topics, "topics", nil, "only these: runs, machines, skips, maintenance, alerts, cluster, job:NAME, run:ID (a comma in a name is %2C)")
-	cmd.Flags().StringVar(&since, "since", "0", "only what came after the event with this id")
+	cmd.Flags().StringVar(&since, "since", "0", "only events after the one with this id")
 	return cmd
 }
 
@@ -46,7 +46,7 @@ func (c *cli) events(ctx context.Context, cl *client.Client, want client.EventsA
 	want.Trouble = c.sayTrouble
 	return cl.Events(ctx, want, func(e client.StreamEvent) error {
 		if e.Gap != nil {
-			c.stderr("events after %s are not there any more\n", printable(e.Gap.Since))
+			c.stderr("events after %s are no longer kept\n", printable(e.Gap.Since))
 			return nil
 		}
 		if c.json() {
@@ -67,7 +67,7 @@ func (c *cli) eventLine(e *api.Event) string {
 		about = append(about, fmt.Sprintf("%d/%d", *e.OK, *e.Counted))
 	}
 	if e.Again {
-		about = append(about, "(after a presumed result)")
+		about = append(about, "(after an assumed result)")
 	}
 	if e.Actor != "" {
 		about = append(about, "by "+e.Actor)

@@ -22,9 +22,10 @@ func (c *cli) execCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "exec TARGETS -- COMMAND",
 		Short: "Run one command on machines now, and show its output",
-		Long: "Run one command on machines now, and show its output. The run is kept like any other, with the person, the command, the machines and what they printed: " +
-			"see spctl runs exec. It takes the role admin. The exit code is 1 if the command failed on any machine.\n\n" +
-			"COMMAND is given as words, or as one text for the shell: 'df -h | tail -1'.",
+		Long: "Run one command on machines now, and show its output. This needs the admin role. " +
+			"The run is recorded like any other, with the user, command, machines and output: see spctl runs exec. " +
+			"The exit code is 1 if the command failed on any machine.\n\n" +
+			"Give COMMAND as separate words, or as one string for the shell: 'df -h | tail -1'.",
 		Args: atLeast(2, "TARGETS -- COMMAND"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			body.Targets, body.Command = []string{args[0]}, commandOf(args[1:])
@@ -40,13 +41,13 @@ func (c *cli) execCommand() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.SetInterspersed(true)
-	f.StringVar(&body.TargetType, "type", "", "how TARGETS are meant: glob, list, grain, compound and others of Salt's (glob)")
-	f.IntVar(&body.AtOnce, "at-once", 0, "so many machines at a time (all)")
+	f.StringVar(&body.TargetType, "type", "", "type of TARGETS: glob, list, grain, compound or another Salt target type (glob)")
+	f.IntVar(&body.AtOnce, "at-once", 0, "how many machines run it at a time (all)")
 	f.StringVar(&body.User, "user", "", "run it as this user")
 	f.StringVar(&body.Cwd, "cwd", "", "run it in this directory")
-	f.DurationVar(&timeout, "timeout", 0, "end it after this time (1h)")
-	f.StringVar(&body.Note, "note", "", "why; it is kept with the run")
-	f.BoolVar(&background, "background", false, "do not wait for its end")
+	f.DurationVar(&timeout, "timeout", 0, "kill it after this time (1h)")
+	f.StringVar(&body.Note, "note", "", "a note to store with the run")
+	f.BoolVar(&background, "background", false, "do not wait for it to finish")
 	f.BoolVarP(&yes, "yes", "y", false, "do not ask")
 	return cmd
 }
@@ -83,7 +84,7 @@ func (c *cli) exec(ctx context.Context, body api.ExecBody, follow, yes bool) err
 	}
 	answer, err := cl.Exec(ask, body, "spctl-"+rand.Text())
 	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == saltpeter.CodeTimeout {
-		return e.WithHint("whether it has started is not known; see: spctl runs %s", saltpeter.ExecJob)
+		return e.WithHint("the run may or may not have started; see: spctl runs %s", saltpeter.ExecJob)
 	}
 	if err != nil {
 		return err

@@ -72,7 +72,7 @@ func (c *cli) finish(ctx context.Context, err error) int {
 
 // byItself says what an answer is worth while there is no leader.
 func (c *cli) byItself() string {
-	text := "this is what the node knows by itself"
+	text := "this is the node's local view"
 	if age := c.client.Age(); age >= time.Second {
 		text += ", as of " + round(age) + " ago"
 	}

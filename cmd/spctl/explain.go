@@ -35,7 +35,7 @@ func (c *cli) explainCommand() *cobra.Command {
 	var f explainFlags
 	cmd := &cobra.Command{
 		Use:   "explain --expr EXPR|--job JOB",
-		Short: "Show when a job, or any schedule, is due; for the latter no node is needed",
+		Short: "Show when a job or a schedule is due; a schedule needs no node",
 		Long: "Show when a schedule is due. EXPR has 5 fields (min hour dom mon dow), 6 (seconds first) or 7 (sec min hour dom mon dow year), " +
 			"or is @hourly, @daily, @weekly, @monthly or @yearly. The exit code is 8 if it is not valid.",
 		Args: exactly(),
@@ -45,7 +45,7 @@ func (c *cli) explainCommand() *cobra.Command {
 			case f.job == "":
 				return c.explainExpr(f)
 			case f.given:
-				return usage("--job and --expr exclude each other")
+				return usage("--job and --expr can't be combined")
 			case f.files != "":
 				return c.explainFiles(f.job, f)
 			default:
@@ -55,13 +55,13 @@ func (c *cli) explainCommand() *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&f.Expr, "expr", "", "the expression")
-	flags.StringVar(&f.Zone, "timezone", "", "IANA zone whose wall clock the expression speaks of (UTC)")
-	flags.StringVar(&f.Match, "day-match", "", "how day of month and day of week go together: and, or")
-	flags.StringVar(&f.Every, "every", "", "only some of these days, as 2 weeks from 2026-01-10")
-	flags.StringVar(&f.Except, "except", "", "days that are left out, as 25 dec,2026-12-28..2026-12-31")
-	flags.StringVar(&f.job, "job", "", "a job, in place of an expression")
-	flags.StringVar(&f.files, "files", "", "with --job: look for the job in this directory: when it would be due if that was active")
-	flags.StringVar(&f.after, "after", "", "list what is due after this time, as 2026-01-02T15:04:05Z (now)")
+	flags.StringVar(&f.Zone, "timezone", "", "IANA time zone of the expression (UTC)")
+	flags.StringVar(&f.Match, "day-match", "", "how to combine day of month and day of week: and, or")
+	flags.StringVar(&f.Every, "every", "", "keep only some of these days, such as 2 weeks from 2026-01-10")
+	flags.StringVar(&f.Except, "except", "", "days to skip, such as 25 dec,2026-12-28..2026-12-31")
+	flags.StringVar(&f.job, "job", "", "a job, instead of an expression")
+	flags.StringVar(&f.files, "files", "", "with --job: read the job from this directory instead of the active configuration")
+	flags.StringVar(&f.after, "after", "", "list times after this one, such as 2026-01-02T15:04:05Z (now)")
 	flags.IntVarP(&f.n, "n", "n", 5, "how many to list")
 	c.completeFlag(cmd, "job", (*cli).jobNames)
 	return cmd
@@ -83,7 +83,7 @@ func (c *cli) explainFiles(name string, f explainFlags) error {
 			return c.showExplanation(f, &e)
 		}
 	}
-	return saltpeter.Errorf(saltpeter.CodeNotFound, "%s has no job %s without errors", f.files, name).WithHint("see: spctl config check %s", quote(f.files))
+	return saltpeter.Errorf(saltpeter.CodeNotFound, "%s has no valid job %s", f.files, name).WithHint("see: spctl config check %s", quote(f.files))
 }
 
 // explainJob shows when a job is due.
@@ -157,7 +157,7 @@ func (c *cli) invalidExpr(expr string, errs cronexpr.Errors) error {
 			c.stderr("  %s\n  %s%s\n", printable(expr), strings.Repeat(" ", runes(expr[:e.Offset])), strings.Repeat("^", max(runes(expr[e.Offset:e.Offset+e.Len]), 1)))
 		}
 		if e.Field == "except" {
-			c.stderr("  calendars are known in files alone: spctl jobs explain --job JOB --files DIR\n")
+			c.stderr("  calendars are defined in configuration files: spctl jobs explain --job JOB --files DIR\n")
 		}
 		if e.Hint != "" {
 			c.stderr("  %s\n", printable(e.Hint))
@@ -191,7 +191,7 @@ func (c *cli) showExplanation(f explainFlags, e *cronexpr.Explanation) error {
 		c.stderr("%s %s\n", c.paint(yellow, "warning:"), printable(w))
 	}
 	if e.Never {
-		c.stdout("never due any more\n")
+		c.stdout("never due again\n")
 		return nil
 	}
 	loc, err := cronexpr.LoadLocation(f.Zone)

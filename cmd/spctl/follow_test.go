@@ -141,7 +141,7 @@ func TestInterrupted(t *testing.T) {
 	n.Begin(1, 0)
 	wait(t, "the start", func() bool { return strings.Contains(r.errs.String(), "m  started") })
 	cancel()
-	if code := <-r.code; code != exitInterrupted || !strings.HasSuffix(r.errs.String(), "the run goes on; kill it with: spctl kill 'j j_1795417500'\n"+bannerLine) {
+	if code := <-r.code; code != exitInterrupted || !strings.HasSuffix(r.errs.String(), "the run continues; kill it with: spctl kill 'j j_1795417500'\n"+bannerLine) {
 		t.Errorf("exit %d\n%s", code, &r.errs)
 	}
 }
@@ -159,7 +159,7 @@ func TestFollowEndsWithTheRun(t *testing.T) {
 	n.Target(1, 0, func(t *saltpeter.Target) {
 		t.State, t.Code, t.Presumed, t.Back = saltpeter.Lost, 253, true, true
 	})
-	if code := <-r.code; code != exitFailed || !strings.Contains(r.errs.String(), "✗ lost 253 0.0s (presumed · came back, still runs)") {
+	if code := <-r.code; code != exitFailed || !strings.Contains(r.errs.String(), "✗ lost 253 0.0s (assumed · came back, still running)") {
 		t.Errorf("exit %d\n%s", code, &r.errs)
 	}
 	if code, out, errs := spctl(t.Context(), n, addr, nil, "logs", "j", "-f"); code != 0 || out != "one\n" || !strings.HasSuffix(errs, " is failed\n") {
@@ -209,7 +209,7 @@ func TestFollowGivesUp(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	code, _, errs := spctl(t.Context(), n, serve(t, n), nil, "start", "j", "--follow", "--timeout", "300ms")
-	if code != exitTimeout || !strings.Contains(errs, "the run goes on") || !strings.Contains(errs, "error: gave up waiting") {
+	if code != exitTimeout || !strings.Contains(errs, "the run continues") || !strings.Contains(errs, "error: gave up waiting") {
 		t.Errorf("exit %d\n%s", code, errs)
 	}
 }

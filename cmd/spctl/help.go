@@ -21,7 +21,7 @@ func (c *cli) helpCommand(root *cobra.Command) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				err := root.Help()
-				cmd.Printf("\nTopics of the manual, for spctl help TOPIC: %s\n", strings.Join(topics(), ", "))
+				cmd.Printf("\nManual pages, for spctl help TOPIC: %s\n", strings.Join(topics(), ", "))
 				return err
 			}
 			if found, rest, err := root.Find(args); err == nil && found != root && len(rest) == 0 {

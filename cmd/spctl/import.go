@@ -26,7 +26,7 @@ import (
 )
 
 func (c *cli) importCommand() *cobra.Command {
-	return c.group("import", "Make jobs of what another scheduler runs", c.importCrontabCommand(), c.importSaltCommand(), c.importSaltpeterCommand())
+	return c.group("import", "Convert another scheduler's entries into jobs", c.importCrontabCommand(), c.importSaltCommand(), c.importSaltpeterCommand())
 }
 
 // crontabImport is one call of spctl import crontab.
@@ -44,7 +44,7 @@ type importFlags struct {
 }
 
 func (f *importFlags) add(flags *pflag.FlagSet, what, where string) {
-	flags.StringVar(&f.write, "write", "", "write the jobs into "+where+", in place of standard output")
+	flags.StringVar(&f.write, "write", "", "write the jobs into "+where+", instead of standard output")
 	flags.StringVar(&f.minions, "minions", "", "fetch the "+what+" of the minions that this compound expression matches")
 	flags.StringVar(&f.saltConfig, "salt-config", "", "with --minions: Salt's configuration directory, if it isn't /etc/salt")
 }
@@ -66,10 +66,10 @@ func (c *cli) importCrontabCommand() *cobra.Command {
 	var im crontabImport
 	cmd := &cobra.Command{
 		Use:   "crontab [MACHINE=]FILE...",
-		Short: "Make jobs of crontabs",
-		Long: "Make jobs of crontabs: YAML on standard output, and on standard error what could not be carried over or now behaves differently.\n\n" +
-			"A file is this host's unless a machine stands before it; a directory stands for the files in it, and - for standard input. Equal lines of several machines become one job. " +
-			"With --minions the crontabs of all machines that match are fetched by the command salt, on a Salt master.",
+		Short: "Convert crontabs into jobs",
+		Long: "Convert crontabs into jobs. The YAML goes to standard output. Standard error lists what could not be converted or now behaves differently.\n\n" +
+			"A file belongs to this host unless you write MACHINE=FILE. A directory means all files in it, and - means standard input. " +
+			"Identical lines from several machines become one job. On a Salt master, --minions fetches the crontabs of all matching machines with the salt command.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			sources, err := im.sources(cmd, args)
 			if err != nil {
@@ -79,12 +79,12 @@ func (c *cli) importCrontabCommand() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	im.add(f, "crontabs", "this directory, a file for each crontab")
-	f.StringVar(&im.Zone, "timezone", "", "the zone in which the crontabs' times are meant (that of their machine)")
-	f.StringVar(&im.User, "user", "", "who runs the jobs of crontabs whose lines name nobody")
+	im.add(f, "crontabs", "this directory, one file per crontab")
+	f.StringVar(&im.Zone, "timezone", "", "time zone of the crontabs (their machine's)")
+	f.StringVar(&im.User, "user", "", "user for crontabs that have no user column")
 	f.BoolVar(&im.System, "system", false, "the lines name a user, as in /etc/crontab")
 	f.BoolVar(&im.Personal, "personal", false, "the lines name no user, as in crontab -l")
-	f.StringVar(&im.Cron, "cron", "", "which cron the crontabs are for: debian (also Ubuntu), or cronie (Red Hat, SUSE, Arch); by default that of their machine")
+	f.StringVar(&im.Cron, "cron", "", "which cron the crontabs are for: debian (also Ubuntu) or cronie (Red Hat, SUSE, Arch); by default their machine's")
 	cmd.MarkFlagsMutuallyExclusive("system", "personal")
 	return cmd
 }
@@ -93,7 +93,7 @@ func (c *cli) importCrontabCommand() *cobra.Command {
 func (im *crontabImport) sources(cmd *cobra.Command, args []string) ([]crontab.Source, error) {
 	if im.Zone != "" {
 		if _, err := cronexpr.LoadLocation(im.Zone); err != nil {
-			return nil, usage("--timezone %q is no time zone", im.Zone).WithHint("write a name such as Europe/Zurich")
+			return nil, usage("--timezone %q is not a time zone", im.Zone).WithHint("write a name such as Europe/Zurich")
 		}
 	}
 	if !slices.Contains([]string{"", crontab.Debian, crontab.Cronie}, im.Cron) {
@@ -101,12 +101,12 @@ func (im *crontabImport) sources(cmd *cobra.Command, args []string) ([]crontab.S
 	}
 	if im.minions != "" {
 		if len(args) > 0 {
-			return nil, usage("--minions and files exclude each other")
+			return nil, usage("--minions can't be combined with files")
 		}
 		return im.fetch(cmd.Context())
 	}
 	if len(args) == 0 {
-		return nil, usage("no crontab is named").WithHint("such as: spctl import crontab /etc/crontab /etc/cron.d")
+		return nil, usage("no crontab given").WithHint("for example: spctl import crontab /etc/crontab /etc/cron.d")
 	}
 	host, err := os.Hostname()
 	if err != nil {
@@ -228,7 +228,7 @@ func (c *cli) writeJobs(dir string, jobs []crontab.Job) error {
 			return c.outErr
 		}
 		if _, err := os.Lstat(path); err == nil {
-			return saltpeter.Errorf(saltpeter.CodeConflict, "%s is there already: nothing was written", path).WithHint("move it away, or write into another directory")
+			return saltpeter.Errorf(saltpeter.CodeConflict, "%s already exists: nothing was written", path).WithHint("move it away, or write into another directory")
 		}
 		texts[path] = text
 	}
@@ -273,10 +273,10 @@ func (c *cli) reportImport(sources []crontab.Source, jobs []crontab.Job, notes [
 		}
 	}
 	if unowned > 0 {
-		c.stderr("%s no user is named for %s: root runs them, unless --user says who does\n", c.paint(yellow, "note:"), units.Count(unowned, "job"))
+		c.stderr("%s no user is named for %s: the jobs run as root unless you give --user\n", c.paint(yellow, "note:"), units.Count(unowned, "job"))
 	}
 	if slices.ContainsFunc(sources, func(s crontab.Source) bool { return s.Host == nil }) && len(jobs) > 0 {
-		c.stderr("%s cron also gave jobs the variables in /etc/environment and the limits in /etc/security/limits.conf of their machine: spctl help crontabs says how to keep them\n", c.paint(yellow, "note:"))
+		c.stderr("%s cron also gave jobs the variables in /etc/environment and the limits in /etc/security/limits.conf; to keep them, see: spctl help crontabs\n", c.paint(yellow, "note:"))
 	}
 	what := units.Count(left, "line")
 	if files > 0 {
@@ -284,6 +284,6 @@ func (c *cli) reportImport(sources []crontab.Source, jobs []crontab.Job, notes [
 	}
 	c.stderr("%s from %s; %s left out\n", units.Count(len(jobs), "job"), units.Count(len(sources), "crontab"), what)
 	if len(jobs) > 0 {
-		c.stderr("Unlike under cron, a job does not start while its last run still goes on. Take the lines out of the crontabs before the jobs are in force, or both run.\n")
+		c.stderr("Unlike under cron, a job does not start while its previous run is still running. Remove the lines from the crontabs before you activate the jobs, or both will run.\n")
 	}
 }

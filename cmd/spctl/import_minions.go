@@ -76,7 +76,7 @@ func (f *importFlags) salt(ctx context.Context, into any, args ...string) (said 
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	if err := cmd.Run(); err != nil && out.Len() == 0 {
 		return "", saltpeter.Errorf(saltpeter.CodeUnavailable, "ask Salt: %v: %.300s", err, strings.TrimSpace(errs.String())).
-			WithHint("this needs the command salt, and so a Salt master's host; or fetch the files yourself, and name them in place of --minions")
+			WithHint("--minions needs the salt command, so run it on a Salt master; or fetch the files yourself and name them instead")
 	}
 	_ = json.Unmarshal(out.Bytes(), into) // what is no JSON leaves it empty, and is shown
 	return strings.TrimSpace(out.String() + errs.String()), nil

@@ -25,10 +25,10 @@ func (c *cli) importSaltCommand() *cobra.Command {
 	var im saltImport
 	cmd := &cobra.Command{
 		Use:   "salt [TARGETS=]FILE...",
-		Short: "Make jobs of what Salt's own scheduler runs",
-		Long: "Make jobs of what Salt's own scheduler runs: YAML on standard output, and on standard error what could not be carried over or now behaves differently.\n\n" +
-			"A file is a pillar, a minion's or a master's configuration, or what salt '*' schedule.list --out=json printed; - stands for standard input. " +
-			"With --minions the schedules of all machines that match are fetched by the command salt, on a Salt master.",
+		Short: "Convert Salt schedules into jobs",
+		Long: "Convert Salt schedules into jobs. The YAML goes to standard output. Standard error lists what could not be converted or now behaves differently.\n\n" +
+			"A file can be a pillar, a minion or master configuration, or the output of salt '*' schedule.list --out=json; - means standard input. " +
+			"On a Salt master, --minions fetches the schedules of all matching machines with the salt command.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			sources, err := im.sources(cmd, args)
 			if err != nil {
@@ -39,18 +39,18 @@ func (c *cli) importSaltCommand() *cobra.Command {
 	}
 	f := cmd.Flags()
 	im.add(f, "schedules", "this directory")
-	f.StringVar(&im.zone, "timezone", "", "the zone in which the schedules' times are meant: that of the minions (UTC)")
+	f.StringVar(&im.zone, "timezone", "", "time zone of the schedules, which is the minions' zone (UTC)")
 	return cmd
 }
 
 // sources reads the schedules that are asked for.
 func (im *saltImport) sources(cmd *cobra.Command, args []string) (list []saltschedule.Source, err error) {
 	if _, err := cronexpr.LoadLocation(im.zone); err != nil {
-		return nil, usage("--timezone %q is no time zone", im.zone).WithHint("write a name such as Europe/Zurich")
+		return nil, usage("--timezone %q is not a time zone", im.zone).WithHint("write a name such as Europe/Zurich")
 	}
 	if im.minions != "" {
 		if len(args) > 0 {
-			return nil, usage("--minions and files exclude each other")
+			return nil, usage("--minions can't be combined with files")
 		}
 		answers, err := im.askMinions(cmd.Context(), "schedule.list", "return_yaml=False")
 		if err != nil {
@@ -60,7 +60,7 @@ func (im *saltImport) sources(cmd *cobra.Command, args []string) (list []saltsch
 		return []saltschedule.Source{{Name: "schedule.list", Zone: im.zone, Text: text}}, err
 	}
 	if len(args) == 0 {
-		return nil, usage("no file is named").WithHint("such as: spctl import salt --minions '*', or spctl import salt 'web-*=/srv/pillar/schedule.sls'")
+		return nil, usage("no file given").WithHint("for example: spctl import salt --minions '*', or spctl import salt 'web-*=/srv/pillar/schedule.sls'")
 	}
 	for _, arg := range args {
 		src := saltschedule.Source{Name: arg, Zone: im.zone}
@@ -101,15 +101,15 @@ func (c *cli) importSalt(im *saltImport, sources []saltschedule.Source) error {
 		c.stderr("%s %s on all machines, since the file doesn't say which minions have it: write TARGETS=FILE, or use --minions\n", c.paint(yellow, "note:"), units.Count(everywhere, "job"))
 	}
 	if im.zone == "" && len(jobs) > 0 {
-		c.stderr("%s times are taken for UTC; Salt meant those of the minions' zone: --timezone\n", c.paint(yellow, "note:"))
+		c.stderr("%s times are read as UTC, but Salt used the minions' time zone: set it with --timezone\n", c.paint(yellow, "note:"))
 	}
 	if spread > 0 {
-		c.stderr("%s minions counted a pause from their own start; splay keeps them apart for %s\n", c.paint(yellow, "note:"), units.Count(spread, "job"))
+		c.stderr("%s each minion counted intervals from its own start; splay keeps them apart for %s\n", c.paint(yellow, "note:"), units.Count(spread, "job"))
 	}
 	c.stderr("%s; %s left out\n", units.Count(len(jobs), "job"), fmt.Sprint(left))
 	if len(jobs) == 0 {
 		return exitError(exitFailed)
 	}
-	c.stderr("Remove the schedules from Salt before the jobs are active, or both run.\n")
+	c.stderr("Remove the schedules from Salt before you activate the jobs, or both will run.\n")
 	return nil
 }

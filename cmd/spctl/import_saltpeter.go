@@ -28,9 +28,9 @@ type judgedJob struct {
 func (c *cli) importSaltpeterCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "saltpeter [DIR]",
-		Short: "Say for each job of the Python Saltpeter whether it runs as before, and when",
-		Long: "Say for each job of the Python Saltpeter whether it runs as before, runs differently and how, or is refused; and its next ten starts. " +
-			"The files in DIR (/etc/saltpeter) stay as they are, since this version reads them: nothing has to be imported. The exit code is 8 if a job is refused.",
+		Short: "Check whether each job of the Python Saltpeter runs as before, and when",
+		Long: "For each job of the Python Saltpeter, show whether it runs as before, runs differently or is refused, and list its next ten starts. " +
+			"This version reads the files in DIR (/etc/saltpeter) as they are, so nothing is converted or changed. The exit code is 8 if a job is refused.",
 		Args: between(0, "DIR"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return c.judgeFiles(config.Load(optional(args, "/etc/saltpeter")))

@@ -19,7 +19,7 @@ func TestImportCrontab(t *testing.T) {
 	if code != 0 || !strings.Contains(out, "targets:\n    - web-1\n    - web-2\n") || strings.Count(out, "/usr/bin/tidy") != 1 {
 		t.Errorf("code %d, output:\n%s", code, out)
 	}
-	for _, want := range []string{"left out: web-1:" + tab + ":3: @reboot", "nobody is mailed", "1 job from 2 crontabs; 2 lines left out"} {
+	for _, want := range []string{"left out: web-1:" + tab + ":3: @reboot", "no mail is sent", "1 job from 2 crontabs; 2 lines left out"} {
 		if !strings.Contains(errs, want) {
 			t.Errorf("%q is missing in:\n%s", want, errs)
 		}

@@ -174,7 +174,7 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 	if r := j.Retry; r != nil {
 		retry = fmt.Sprintf("%s where it failed, %s later", timesOf(r.Times), units.ShowDuration(time.Duration(r.Delay*float64(time.Second))))
 		if r.Lost {
-			retry += "; also where it may still run"
+			retry += "; also where it may still be running"
 		}
 	}
 	heartbeat := ""
@@ -219,9 +219,9 @@ func waitsLine(j *api.Job) string {
 	var parts []string
 	switch j.Overlap {
 	case saltpeter.QueueWait:
-		parts = append(parts, "for the end of the last run")
+		parts = append(parts, "for the previous run to finish")
 	case saltpeter.QueueReplace:
-		parts = append(parts, "for the last run, which it ends")
+		parts = append(parts, "for the previous run to be killed")
 	}
 	if j.StartWithin > 0 {
 		parts = append(parts, "at most "+units.ShowDuration(time.Duration(j.StartWithin*float64(time.Second))))

@@ -10,8 +10,8 @@ func (c *cli) keygenCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "keygen",
 		Short: "Print a new key for a cluster: (umask 077; spctl keygen > FILE)",
-		Long: "Print a new key for a cluster. Whoever has it is a node: keep it in a file of mode 0600, the same on every node " +
-			"(--key-file, or DATA-DIR/key). It talks to no node.",
+		Long: "Print a new cluster key, without contacting a node. Anyone who has the key can act as a node. " +
+			"Keep it in a file with mode 0600, the same on every node (--key-file, or DATA-DIR/key).",
 		Args: exactly(),
 		RunE: func(*cobra.Command, []string) error { return c.printSecret(keys.Generate().Hex() + "\n") },
 	}

@@ -18,7 +18,7 @@ func (c *cli) killCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "kill RUN [-m MACHINE]",
-		Short: "Kill a run, or some machines of it: TERM, after the job's kill_grace KILL",
+		Short: "Kill a run, or some of its machines: TERM, then KILL after the job's kill_grace",
 		Args:  exactly("RUN"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			names, err := machineNames(machines)
@@ -94,7 +94,7 @@ func (c *cli) sure(ctx context.Context, question string) error {
 }
 
 func (c *cli) addMachines(cmd *cobra.Command, machines *[]string) {
-	cmd.Flags().StringArrayVarP(machines, "machine", "m", nil, "only these machines, with commas between or repeated")
+	cmd.Flags().StringArrayVarP(machines, "machine", "m", nil, "only these machines, comma-separated or repeated")
 	c.completeFlag(cmd, "machine", (*cli).machineNames)
 }
 

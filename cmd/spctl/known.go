@@ -13,7 +13,7 @@ func (c *cli) knownCommand() *cobra.Command {
 	var off bool
 	cmd := &cobra.Command{
 		Use:   "known JOB [REMARK]",
-		Short: "Say that a job's failure is known, until its next success, so that a new one stands out",
+		Short: "Mark a job's failure as known until its next success, so that new failures stand out",
 		Args:  between(1, "JOB", "REMARK"),
 		RunE: c.asking(func(ctx context.Context, cl *client.Client, args []string) error {
 			if off && len(args) > 1 {
@@ -35,6 +35,6 @@ func (c *cli) knownCommand() *cobra.Command {
 			})
 		}),
 	}
-	cmd.Flags().BoolVar(&off, "off", false, "take the mark away")
+	cmd.Flags().BoolVar(&off, "off", false, "remove the mark")
 	return cmd
 }

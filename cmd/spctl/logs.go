@@ -29,8 +29,8 @@ func (c *cli) logsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "logs RUN|JOB [-m MACHINE] [-f] [--failed] [--tail N] [--since 22:00]",
 		Short: "Show the output of a run, or of the newest run of a job",
-		Long: "Show the output of a run, or of the newest run of a job. Where there are several machines, every line is behind the name of its machine. " +
-			"With --raw it is the exact bytes of one machine and nothing else, with -o json pieces of the output as the API gives them, one a line.",
+		Long: "Show the output of a run, or of the newest run of a job. With several machines, each line starts with the machine's name. " +
+			"--raw prints the exact bytes of one machine. -o json prints the API's output chunks, one per line.",
 		Args: exactly("RUN"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var err error
@@ -41,10 +41,10 @@ func (c *cli) logsCommand() *cobra.Command {
 				return usage("--raw gives bytes, not JSON").WithHint("leave out --raw or -o json")
 			}
 			if cmd.Flags().Changed("tail") && (f.tail < 0 || c.json()) {
-				return usage("--tail takes a number of lines, and shows text")
+				return usage("--tail needs a number of lines, and works only with text output")
 			}
 			if f.since != "" && f.follow {
-				return usage("--since shows runs that have begun, --follow one that goes on").WithHint("leave out one of them")
+				return usage("--since and --follow can't be combined").WithHint("leave out one of them")
 			}
 			cl, err := c.connect()
 			if err != nil {
@@ -57,11 +57,11 @@ func (c *cli) logsCommand() *cobra.Command {
 		},
 	}
 	c.addMachines(cmd, &machines)
-	cmd.Flags().BoolVarP(&f.follow, "follow", "f", false, "go on until the run is finished, or the machines of -m are")
+	cmd.Flags().BoolVarP(&f.follow, "follow", "f", false, "follow until the run finishes, or the machines given with -m do")
 	cmd.Flags().BoolVar(&f.raw, "raw", false, "the exact bytes of one machine")
-	cmd.Flags().BoolVar(&f.failed, "failed", false, "only machines on which it went wrong")
-	cmd.Flags().IntVar(&f.tail, "tail", -1, "only the last lines of each machine, so many")
-	cmd.Flags().StringVar(&f.since, "since", "", "all runs of the job that began since then: 2h, 22:00, yesterday 18:00")
+	cmd.Flags().BoolVar(&f.failed, "failed", false, "only machines that failed")
+	cmd.Flags().IntVar(&f.tail, "tail", -1, "only this many lines from the end of each machine's output")
+	cmd.Flags().StringVar(&f.since, "since", "", "all runs of the job that started since: 2h, 22:00, yesterday 18:00")
 	return c.completing(cmd, (*cli).runsAndJobs)
 }
 
@@ -117,7 +117,7 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 	}
 	switch {
 	case len(machines) == 0 && all > 0:
-		c.stderrUnlessQuiet("run %s is %s, and went wrong on no machine\n", printable(run.ID), run.State)
+		c.stderrUnlessQuiet("run %s is %s, and no machine failed\n", printable(run.ID), run.State)
 		return nil
 	case len(machines) == 0:
 		c.stderrUnlessQuiet("run %s is %s and has no machines\n", printable(run.ID), run.State)
@@ -134,7 +134,7 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 			return err
 		}
 		if m.LeftOut > 0 && !c.json() {
-			c.stderr("%s: %s of output were left out (output_limit)\n", printable(m.Machine), size(m.LeftOut))
+			c.stderr("%s: %s of output were dropped (output_limit)\n", printable(m.Machine), size(m.LeftOut))
 		}
 	}
 	if !slices.ContainsFunc(machines, started) {

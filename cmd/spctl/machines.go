@@ -21,8 +21,9 @@ func (c *cli) machinesCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "machines [TEXT] [--failing]",
 		Short: "List the machines, or those with TEXT in their names; rank those that fail where others don't",
-		Long: "List the known machines, or those with TEXT in their names, each with its newest run. With --failing, rank the machines on which runs failed. " +
-			"A machine failed ALONE if at least nine in ten of the run's other machines succeeded. The flags that choose among runs need --failing.",
+		Long: "List the known machines, or those with TEXT in their names, each with its newest run. " +
+			"--failing ranks the machines on which runs failed; flags that filter runs work only with it. " +
+			"A machine failed ALONE if at least 90% of the run's other machines succeeded.",
 		Args: between(0, "TEXT"),
 	}
 	cmd.RunE = c.asking(func(ctx context.Context, cl *client.Client, args []string) error {
@@ -30,7 +31,7 @@ func (c *cli) machinesCommand() *cobra.Command {
 			return c.rankMachines(ctx, cl, f, optional(args, ""), limit)
 		}
 		if !reflect.ValueOf(f).IsZero() || cmd.Flags().Changed("limit") {
-			return usage("the flags that choose among runs need --failing").WithHint("the runs of one machine: spctl runs -m MACHINE")
+			return usage("flags that filter runs need --failing").WithHint("the runs of one machine: spctl runs -m MACHINE")
 		}
 		fleet, err := cl.Fleet(ctx)
 		if len(args) == 1 {
@@ -39,7 +40,7 @@ func (c *cli) machinesCommand() *cobra.Command {
 		return listed(c, fleet, err, "no machines", c.showFleet)
 	})
 	cmd.Flags().BoolVar(&failing, "failing", false, "rank the machines that fail where others succeed")
-	cmd.Flags().IntVar(&limit, "limit", 20, "how many machines are ranked")
+	cmd.Flags().IntVar(&limit, "limit", 20, "how many machines to rank")
 	c.addRunFlags(cmd, &f)
 	return c.completing(cmd, (*cli).machineNames)
 }

@@ -17,12 +17,12 @@ import (
 func (c *cli) maintenanceCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "maintenance",
-		Short: "Show, begin and end maintenance: what it covers does not start",
+		Short: "Show, start and end maintenance, which keeps jobs from starting",
 		Args:  c.noCommand,
 		RunE:  c.asking(c.maintenance),
 	}
 	cmd.AddCommand(&cobra.Command{
-		Use: "show", Short: "Show the active maintenances", Args: exactly(), RunE: c.asking(c.maintenance),
+		Use: "show", Short: "Show the active maintenance windows", Args: exactly(), RunE: c.asking(c.maintenance),
 	}, c.maintenanceOnCommand(), c.maintenanceOffCommand())
 	return cmd
 }
@@ -92,9 +92,9 @@ func (s *scopeFlags) scope(cmd *cobra.Command) (scope, name string, err error) {
 		return "all", "", nil
 	}
 	if given != 1 {
-		wrong := "it is not said what the maintenance is about"
+		wrong := "the maintenance has no scope"
 		if given > 1 {
-			wrong = "one maintenance is about one thing"
+			wrong = "a maintenance can have only one scope"
 		}
 		return "", "", usage("%s", wrong).WithHint("give exactly one of --all, --group G, --job J, -m MACHINE")
 	}
@@ -123,10 +123,11 @@ func (c *cli) maintenanceOnCommand() *cobra.Command {
 	var f planFlags
 	cmd := &cobra.Command{
 		Use:   "on (--all|--group G|--job J|-m MACHINE) (--for 2h|--until 06:00|--forever) [--from 22:00]",
-		Short: "Begin or plan a maintenance; runs in progress go on",
-		Long: "Begin or plan a maintenance: what it covers does not start, runs in progress go on.\n\n" +
-			"Names are lists (web-1,web-2) and may have wildcards (web-*, db[1-3]); a pattern also covers what comes later.\n" +
-			"Times are of your zone: 22:00, tomorrow 06:00, sat 22:00, 2026-12-24 22:00, 22:00 Europe/Zurich. From 22:00 until 06:00 is the next night, or this one if it has begun.",
+		Short: "Start or schedule maintenance; runs in progress continue",
+		Long: "Start or schedule maintenance. Nothing that it covers starts; runs in progress continue.\n\n" +
+			"Names can be lists (web-1,web-2) and patterns (web-*, db[1-3]). A pattern also covers names that appear later.\n" +
+			"Times are in your time zone: 22:00, tomorrow 06:00, sat 22:00, 2026-12-24 22:00, 22:00 Europe/Zurich. " +
+			"--from 22:00 --until 06:00 means the coming night, or the current one if it has begun.",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return usage("%q: is it a machine, a job or a group?", args[0]).WithHint("write -m %[1]s, --job %[1]s or --group %[1]s", quote(args[0]))
@@ -146,7 +147,7 @@ func (c *cli) maintenanceOnCommand() *cobra.Command {
 		},
 	}
 	scope.add(c, cmd)
-	cmd.Flags().StringVar(&f.length, "for", "", "for how long, as 90s, 5m, 2h, 7d")
+	cmd.Flags().StringVar(&f.length, "for", "", "for how long, such as 90s, 5m, 2h, 7d")
 	cmd.Flags().StringVar(&f.from, "from", "", "when it begins (now)")
 	cmd.Flags().StringVar(&f.until, "until", "", "when it ends")
 	cmd.Flags().BoolVar(&f.forever, "forever", false, "until it is lifted")
@@ -169,7 +170,7 @@ func (c *cli) plan(f planFlags) (client.Plan, error) {
 		}
 	}
 	if given != 1 {
-		return p, usage("how long is not said, or said twice").WithHint("give --for 2h or --forever, or --until 06:00")
+		return p, usage("the maintenance needs exactly one duration or end").WithHint("give --for 2h or --forever, or --until 06:00")
 	}
 	var from, until units.Moment
 	zone := c.zone.at
@@ -232,7 +233,7 @@ func (c *cli) sayCovered(what string, m *api.Maintenance) {
 	if len(k.Next) > 0 {
 		effect := "will be skipped"
 		if what == "machine" {
-			effect = "will leave them out"
+			effect = "will skip these machines"
 		}
 		next := make([]string, min(len(k.Next), 3))
 		for i := range next {
@@ -242,9 +243,9 @@ func (c *cli) sayCovered(what string, m *api.Maintenance) {
 	}
 	switch ids := printable(strings.Join(k.RunIDs[:min(len(k.RunIDs), 3)], ", ")); {
 	case k.Runs == 1:
-		c.stderrUnlessQuiet("1 run in progress goes on: %s\n", ids)
+		c.stderrUnlessQuiet("1 run in progress continues: %s\n", ids)
 	case k.Runs > 1:
-		c.stderrUnlessQuiet("%d runs in progress go on: %s\n", k.Runs, ids)
+		c.stderrUnlessQuiet("%d runs in progress continue: %s\n", k.Runs, ids)
 	}
 	for _, w := range m.Warnings {
 		c.stderr("%s %s\n", c.paint(yellow, "!"), printable(w))
@@ -255,7 +256,7 @@ func (c *cli) maintenanceOffCommand() *cobra.Command {
 	scope := scopeFlags{bare: true}
 	cmd := &cobra.Command{
 		Use:   "off [--all|--group G|--job J|-m MACHINE]",
-		Short: "End a maintenance, that of all jobs if no other is named",
+		Short: "End a maintenance; without flags, the one for all jobs",
 		Args:  exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			what, name, err := scope.scope(cmd)
@@ -294,6 +295,6 @@ func (c *cli) sayRest(ctx context.Context, cl *client.Client, what string, rest 
 		}
 	}
 	for _, line := range c.windowLines(rest) {
-		c.stderr("%s still holds: %s\n", c.paint(yellow, "!"), printable(line))
+		c.stderr("%s still applies: %s\n", c.paint(yellow, "!"), printable(line))
 	}
 }

@@ -31,8 +31,8 @@ func node() *cobra.Command {
 	flags := pflag.NewFlagSet("saltpeter", pflag.ContinueOnError)
 	config.AddFlags(flags)
 	c := &cobra.Command{Use: "saltpeter", Short: "a node of Saltpeter, cron for fleets of machines", Run: func(*cobra.Command, []string) {},
-		Long: "One node: it starts jobs while it leads, takes the output of machines, and serves the API. Each flag can also stand in /etc/saltpeter-node.yaml " +
-			"(node_port: 8890) or in the environment (SALTPETER_NODE_PORT). spctl(1) talks to it."}
+		Long: "A node starts jobs while it is the leader, receives the machines' output and serves the API. Each flag can also be set in /etc/saltpeter-node.yaml (node_port: 8890) or in the environment (SALTPETER_NODE_PORT). " +
+			"Use spctl(1) to talk to a node."}
 	c.Flags().AddFlagSet(flags)
 	return c
 }

@@ -17,15 +17,15 @@ import (
 func (c *cli) notifyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "notify",
-		Short: "Show whom the cluster tells of failures, what was told, and what waits; test",
-		Long: "Show the channels on which people are told of failures, what they were told lately, and what waits because a channel does not take it.\n\n" +
-			"Channels stand in the configuration files: spctl help notifications.",
+		Short: "Show notification channels and their sent and pending messages; test a channel",
+		Long: "Show the notification channels, recent notifications, and those waiting because a channel doesn't accept them.\n\n" +
+			"Channels are defined in the configuration files: spctl help notifications.",
 		Args: c.noCommand,
 		RunE: c.asking(c.notifications),
 	}
 	cmd.AddCommand(c.completing(&cobra.Command{
 		Use:   "test CHANNEL",
-		Short: "Have every node send a test message: any of them may lead one day, and has to be able to",
+		Short: "Send a test message from every node, since any node can become the leader",
 		Args:  exactly("CHANNEL"),
 		RunE:  c.asking(c.testChannel),
 	}, (*cli).channelNames))
@@ -42,7 +42,7 @@ func (c *cli) showNotifications(n *api.Notifications) {
 		c.heed(heartbeatLine(h))
 	}
 	if len(n.Channels) == 0 {
-		c.stderrUnlessQuiet("nobody is told of anything: there is no channel in the configuration files; see: spctl help notifications\n")
+		c.stderrUnlessQuiet("nobody is notified: the configuration has no channel; see: spctl help notifications\n")
 		return
 	}
 	t := &table{head: []string{"CHANNEL", "KIND", "TO", "WAITING", "LAST"}}
@@ -64,29 +64,29 @@ func (c *cli) showNotifications(n *api.Notifications) {
 // channelWarnings says what somebody should do about a channel.
 func (c *cli) channelWarnings(ch *api.Channel) (lines []string) {
 	if ch.Problem != "" {
-		lines = append(lines, fmt.Sprintf("%s takes nothing: %s (began %s)", ch.Name, ch.Problem, c.when(ch.Since)))
+		lines = append(lines, fmt.Sprintf("%s is not accepting messages: %s (began %s)", ch.Name, ch.Problem, c.when(ch.Since)))
 	}
 	if ch.Refused > 0 {
 		lines = append(lines, refusedLine(ch))
 	}
 	if ch.Dropped > 0 {
-		lines = append(lines, fmt.Sprintf("%s may lack something: feed_total made %s go before they were looked at", ch.Name, units.Count(int(ch.Dropped), "event"))) //nolint:gosec // a count
+		lines = append(lines, fmt.Sprintf("%s may have missed notifications: feed_total dropped %s before they were read", ch.Name, units.Count(int(ch.Dropped), "event"))) //nolint:gosec // a count
 	}
 	return lines
 }
 
 func refusedLine(ch *api.Channel) string {
-	return fmt.Sprintf("%s was not told of %s, the last time because: %s", ch.Name, units.Count(int(ch.Refused), "change"), ch.Refusal) //nolint:gosec // a count
+	return fmt.Sprintf("%s was not notified of %s; last error: %s", ch.Name, units.Count(int(ch.Refused), "change"), ch.Refusal) //nolint:gosec // a count
 }
 
 func heartbeatLine(h api.Heartbeat) string {
-	return fmt.Sprintf("no heartbeat arrives of %s: %s", h.Job, h.Problem)
+	return fmt.Sprintf("heartbeat of %s is failing: %s", h.Job, h.Problem)
 }
 
 // showTold lists what was told, and what is to be.
 func (c *cli) showTold(all []api.Notification) {
 	if len(all) == 0 {
-		c.stderrUnlessQuiet("nothing was told yet\n")
+		c.stderrUnlessQuiet("no notifications yet\n")
 		return
 	}
 	c.stdout("\n")

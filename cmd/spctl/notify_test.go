@@ -46,14 +46,14 @@ func TestNotifyScreens(t *testing.T) {
 		saltpeter.Reader{Name: saltpeter.ReaderOfChannel("chat"), Next: 5, Problem: "hooks.slack.com does not answer: EOF", Since: 1},
 		saltpeter.Reader{Name: saltpeter.ReaderOfChannel("ops"), Next: 30, Refused: 1, Refusal: "the receiver answers 400", RefusedMillis: deaf.Now().Add(-time.Hour).UnixMilli()},
 	)
-	if _, out, errs := spctl(t.Context(), deaf, serve(t, deaf), nil, "status"); !strings.Contains(out, "ops was not told of 1 change, the last time because: the receiver answers 400") {
+	if _, out, errs := spctl(t.Context(), deaf, serve(t, deaf), nil, "status"); !strings.Contains(out, "ops was not notified of 1 change; last error: the receiver answers 400") {
 		t.Errorf("%s%s", out, errs)
 	}
 	deaf.SetReaders(
 		saltpeter.Reader{Name: saltpeter.ReaderOfChannel("chat"), Next: 5, Problem: "hooks.slack.com does not answer: EOF", Since: 1},
 		saltpeter.Reader{Name: saltpeter.ReaderOfChannel("ops"), Next: 30, Refused: 1, RefusedMillis: deaf.Now().Add(-25 * time.Hour).UnixMilli()},
 	)
-	if _, out, errs := spctl(t.Context(), deaf, serve(t, deaf), nil, "status"); strings.Contains(out, "not told") || !strings.Contains(out, "people are told nothing on chat: hooks.slack.com does not answer: EOF; see: spctl notify") || strings.Contains(out, "nothing on ops") {
+	if _, out, errs := spctl(t.Context(), deaf, serve(t, deaf), nil, "status"); strings.Contains(out, "not notified") || !strings.Contains(out, "notifications to chat are failing: hooks.slack.com does not answer: EOF; see: spctl notify") || strings.Contains(out, "notifications to ops") {
 		t.Errorf("%s%s", out, errs)
 	}
 	n := apitest.Scene()

@@ -114,5 +114,5 @@ func (c *cli) closeFile(f *os.File, info os.FileInfo) {
 		c.stderr("warning: others can read the file with the secret: chmod 600 it\n")
 		return
 	}
-	c.stderrUnlessQuiet("the file is yours alone now (mode 0600)\n")
+	c.stderrUnlessQuiet("the file is now private (mode 0600)\n")
 }

@@ -15,7 +15,7 @@ func (c *cli) pauseCommand() *cobra.Command {
 	var reason, length string
 	cmd := &cobra.Command{
 		Use:   "pause JOB",
-		Short: "Keep a job from starting when it is due, until it is resumed; people can still start it",
+		Short: "Pause a job's schedule until it is resumed; manual runs still work",
 		Args:  exactly("JOB"),
 		RunE: c.asking(func(ctx context.Context, cl *client.Client, args []string) error {
 			d, err := duration("--for", length)
@@ -29,14 +29,14 @@ func (c *cli) pauseCommand() *cobra.Command {
 		}),
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "why")
-	cmd.Flags().StringVar(&length, "for", "", "for how long, as 90s, 5m, 2h (until it is resumed)")
+	cmd.Flags().StringVar(&length, "for", "", "for how long, such as 90s, 5m, 2h (until it is resumed)")
 	return c.completing(cmd, (*cli).jobNames)
 }
 
 func (c *cli) resumeCommand() *cobra.Command {
 	return c.completing(&cobra.Command{
 		Use:   "resume JOB",
-		Short: "End the pause of a job",
+		Short: "Resume a paused job",
 		Args:  exactly("JOB"),
 		RunE: c.asking(func(ctx context.Context, cl *client.Client, args []string) error {
 			answer, err := cl.Resume(ctx, args[0])

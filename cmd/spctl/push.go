@@ -28,20 +28,20 @@ func (c *cli) configPushCommand() *cobra.Command {
 	var p push
 	cmd := &cobra.Command{
 		Use:   "push DIR",
-		Short: "Put the files of a directory into force, from any machine",
-		Long: "Put the *.yaml files of a directory into force for the whole cluster, from any machine. A node checks them as it checks its own, and says what they change.\n\n" +
-			"From then on the nodes' own files wait, until: spctl config source files. A push has all that the files say: jobs, settings, channels, maintenance. " +
-			"Files and variables that they name, such as those with passwords, are looked for on the nodes, and what stands in a node's /etc/saltpeter-node.yaml stays its own.\n\n" +
-			"Files that were made from another revision than the one in force are refused, with the differences (exit code 5). Without --from that is the one that the changes are shown of. " +
-			"Files with errors change nothing (exit code 8).",
+		Short: "Activate the files of a directory, from any host",
+		Long: "Activate the *.yaml files of a directory for the whole cluster, from any host. A node checks them like its own files and shows what they change.\n\n" +
+			"After a push, the nodes' own files are ignored until you run: spctl config source files. A push includes jobs, settings, channels and maintenance. " +
+			"Files and variables that it refers to, such as password files, must exist on the nodes. Each node keeps its own /etc/saltpeter-node.yaml.\n\n" +
+			"If the files are based on a revision other than the active one, the push is refused and the differences are shown (exit code 5). " +
+			"The base is --from, or else the revision that the displayed changes refer to. Files with errors change nothing (exit code 8).",
 		Args: exactly("DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			p.dir, p.given = args[0], cmd.Flags().Changed("from")
 			return c.push(cmd.Context(), p)
 		},
 	}
-	cmd.Flags().Uint64Var(&p.from, "from", 0, "the revision that the files were made from: if another is in force, nothing changes")
-	cmd.Flags().BoolVar(&p.dryRun, "dry-run", false, "only tell what would change")
+	cmd.Flags().Uint64Var(&p.from, "from", 0, "the revision that the files are based on; if another is active, nothing changes")
+	cmd.Flags().BoolVar(&p.dryRun, "dry-run", false, "only show what would change")
 	cmd.Flags().BoolVarP(&p.yes, "yes", "y", false, "do not ask before jobs are removed")
 	return cmd
 }
@@ -69,7 +69,7 @@ func (c *cli) push(ctx context.Context, p push) error {
 	}
 	c.stderrUnlessQuiet("%s", config.Format(would.Value.Problems))
 	if !c.json() {
-		title := "nothing is in force yet; these files bring"
+		title := "no configuration is active yet; these files add"
 		if now := would.Value.Revision; now > 0 {
 			title = fmt.Sprintf("changes to revision %d", now)
 		}
@@ -81,7 +81,7 @@ func (c *cli) push(ctx context.Context, p push) error {
 		if c.json() {
 			return c.printValue(would.Value)
 		}
-		c.stdoutUnlessQuiet("nothing was changed; to put just this into force: spctl config push %s --from %d\n", quote(p.dir), would.Value.Revision)
+		c.stdoutUnlessQuiet("nothing was changed; to activate exactly this: spctl config push %s --from %d\n", quote(p.dir), would.Value.Revision)
 		return nil
 	}
 	if !p.yes {
@@ -94,7 +94,7 @@ func (c *cli) push(ctx context.Context, p push) error {
 	}
 	got, err := c.sendPush(ctx, req)
 	return answered(c, got, err, func(p *api.ConfigPushed) {
-		c.stdoutUnlessQuiet("revision %d is in force, with %s; the nodes' own files wait until: spctl config source files\n", p.Revision, units.Count(p.Jobs, "job"))
+		c.stdoutUnlessQuiet("revision %d is active, with %s; the nodes' own files are ignored until: spctl config source files\n", p.Revision, units.Count(p.Jobs, "job"))
 	})
 }
 
@@ -149,7 +149,7 @@ func (c *cli) tellChanges(title string, changes *api.ConfigChanges, keys map[str
 		add(yellow, "~", "saltpeter_maintenance")
 	}
 	if more := len(lines) - maxChanges; more > 0 {
-		lines = append(lines[:maxChanges], fmt.Sprintf("and %d more, which -o json lists", more+changes.LeftOut))
+		lines = append(lines[:maxChanges], fmt.Sprintf("and %d more; -o json lists them", more+changes.LeftOut))
 	}
 	c.stdoutUnlessQuiet("%s:\n%s\n", title, strings.Join(lines, "\n"))
 }

@@ -21,10 +21,10 @@ func readerWarnings(r *api.Reader) (lines []string) {
 		lines = append(lines, fmt.Sprintf("documents wait for %s: %s", r.Name, r.Problem))
 	}
 	if r.Refused > 0 {
-		lines = append(lines, fmt.Sprintf("%s has refused %s for good, the last one: %s", r.Name, units.Count(int(r.Refused), "document"), r.Refusal)) //nolint:gosec // a count
+		lines = append(lines, fmt.Sprintf("%s has permanently rejected %s; last error: %s", r.Name, units.Count(int(r.Refused), "document"), r.Refusal)) //nolint:gosec // a count
 	}
 	if r.Dropped > 0 {
-		lines = append(lines, fmt.Sprintf("%s lacks %s: feed_total made them go before they were written", r.Name, units.Count(int(r.Dropped), "event"))) //nolint:gosec // a count
+		lines = append(lines, fmt.Sprintf("%s is missing %s: feed_total dropped them before they were written", r.Name, units.Count(int(r.Dropped), "event"))) //nolint:gosec // a count
 	}
 	return lines
 }

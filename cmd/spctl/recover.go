@@ -18,9 +18,9 @@ func (c *cli) recoverCommand() *cobra.Command {
 	var yes, dry bool
 	cmd := &cobra.Command{
 		Use:   "recover DIR",
-		Short: "Make the stopped node with the data directory DIR the only member, when a majority is lost for good",
-		Long: "Make the stopped node of this host the only member of its cluster, when most members are lost for good. DIR is its data directory. " +
-			"It runs the saltpeter program beside this one, or the one in PATH: saltpeter recover --data-dir DIR.",
+		Short: "Make the stopped node with data directory DIR the only member, after a permanent loss of the majority",
+		Long: "Make this host's stopped node the only member of its cluster, after most members are permanently lost. DIR is its data directory. " +
+			"This runs saltpeter recover --data-dir DIR, using the saltpeter program next to spctl or in PATH.",
 		Args: exactly("DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			call := []string{"recover", "--data-dir", args[0]}
@@ -34,7 +34,7 @@ func (c *cli) recoverCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
-	cmd.Flags().BoolVar(&dry, "dry-run", false, "tell what would be done, change nothing")
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "show what would be done, change nothing")
 	return cmd
 }
 

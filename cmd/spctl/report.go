@@ -19,7 +19,7 @@ func (c *cli) reportCommand() *cobra.Command {
 	var since, until, group string
 	cmd := &cobra.Command{
 		Use:   "report [--since 18:00] [--until 06:00]",
-		Short: "Say what happened last night: what failed, what did not run, what still runs",
+		Short: "Summarize last night: what failed, what did not run, what is still running",
 		Args:  exactly(),
 	}
 	cmd.RunE = c.asking(func(ctx context.Context, cl *client.Client, _ []string) error {
@@ -28,8 +28,8 @@ func (c *cli) reportCommand() *cobra.Command {
 		}
 		return c.report(ctx, cl, group, since, until)
 	})
-	cmd.Flags().StringVar(&since, "since", "yesterday 18:00", "from when on: 12h, 22:00, yesterday 18:00, 2026-12-24")
-	cmd.Flags().StringVar(&until, "until", "", "until when (now); on an earlier day, the report begins at 18:00 before")
+	cmd.Flags().StringVar(&since, "since", "yesterday 18:00", "start of the period: 12h, 22:00, yesterday 18:00, 2026-12-24")
+	cmd.Flags().StringVar(&until, "until", "", "end of the period (now); on an earlier day, the period starts at the preceding 18:00")
 	cmd.Flags().StringVar(&group, "group", "", "only the jobs of this group")
 	c.completeFlag(cmd, "group", (*cli).groupNames)
 	return cmd
@@ -111,7 +111,7 @@ func (c *cli) showNight(n *night) error {
 		c.stdout("%s: nothing is known, because the history begins at %s\n", period, c.stamp(n.HistoryFrom))
 		return nil
 	}
-	c.stdoutUnlessQuiet("%s: %s ok, %d failed, %d still going on; %s did not run when due\n", period,
+	c.stdoutUnlessQuiet("%s: %s ok, %d failed, %d still running; %s did not run when due\n", period,
 		units.Count(n.OK, "run"), len(n.Failed), len(n.Going), units.Count(len(skippedJobs(n.Skips)), "job"))
 	if n.HistoryFrom != 0 {
 		c.stdoutUnlessQuiet("The history begins at %s; older runs may be missing\n", c.stamp(n.HistoryFrom))
@@ -122,7 +122,7 @@ func (c *cli) showNight(n *night) error {
 	for _, part := range []struct {
 		title string
 		runs  []api.Run
-	}{{"Failed", n.Failed}, {"Still going on", n.Going}} {
+	}{{"Failed", n.Failed}, {"Still running", n.Going}} {
 		if len(part.runs) == 0 {
 			continue
 		}

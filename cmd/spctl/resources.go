@@ -13,11 +13,11 @@ import (
 func (c *cli) resourcesCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "resources",
-		Short: "Show who holds places of the resources that jobs use, and who waits for them",
+		Short: "Show which runs hold each resource, and which are waiting for it",
 		Args:  exactly(),
 		RunE: c.asking(func(ctx context.Context, cl *client.Client, _ []string) error {
 			all, err := cl.Resources(ctx)
-			return listed(c, all, err, "no resources; they are a setting: spctl help jobs", c.showResources)
+			return listed(c, all, err, "no resources are defined; see: spctl help jobs", c.showResources)
 		}),
 	}
 }

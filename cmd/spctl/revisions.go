@@ -16,25 +16,25 @@ func (c *cli) configReloadCommand() *cobra.Command {
 	var force bool
 	cmd := &cobra.Command{
 		Use:   "reload",
-		Short: "Have the leader read its files now, and tell whether they are active",
-		Long: "Have the leader read its configuration files now, and tell whether they are active. Without it that takes some seconds after a change.\n\n" +
-			"The exit code is 8 if something keeps them from it: their own errors, which are all listed, or that they would take back what they never had. " +
-			"If the files of the node that is asked are others than the active ones, it says so.",
+		Short: "Make the leader read its files now, and show whether they are active",
+		Long: "Make the leader read its configuration files now, and show whether they are active. Otherwise it notices a change within seconds.\n\n" +
+			"The exit code is 8 if the files can't be activated: they have errors, which are all listed, or they are outdated and would undo newer changes. " +
+			"spctl also reports if the files on the node that you asked differ from the active ones.",
 		Args: exactly(),
 		RunE: c.asking(func(ctx context.Context, cl *client.Client, _ []string) error {
 			answer, err := cl.Reload(ctx, force)
 			return c.showReloaded(answer, err)
 		}),
 	}
-	cmd.Flags().BoolVar(&force, "force", false, "also if they were active before: a change that is taken back, while a node that is down still has it")
+	cmd.Flags().BoolVar(&force, "force", false, "even if the files were active before: reverts a change that a node that is down still has")
 	return cmd
 }
 
 func (c *cli) showReloaded(answer client.Answer[api.Reloaded], err error) error {
 	err = answered(c, answer, err, func(got *api.Reloaded) {
-		what := "the files of %s are in force: revision %d, %s, since %s\n"
+		what := "the files of %s are active: revision %d, %s, since %s\n"
 		if !got.InForce {
-			what = "the files of %s are not in force: revision %d stays, with %s, since %s\n"
+			what = "the files of %s are not active: revision %d stays, with %s, since %s\n"
 		}
 		c.stdout("%s"+what, config.Format(got.Problems), printable(got.Node), got.Revision, units.Count(got.Jobs, "job"), c.stamp(got.Since))
 		if got.Here != nil {
@@ -47,9 +47,9 @@ func (c *cli) showReloaded(answer client.Answer[api.Reloaded], err error) error 
 // othersHere tells that the node that was asked has files of its own.
 func othersHere(got *api.Reloaded) string {
 	if !got.Here.Valid {
-		return fmt.Sprintf("the files of %s, which was asked, have errors; there: spctl config check", got.Here.Node)
+		return fmt.Sprintf("the files of %s, the node you asked, have errors; run there: spctl config check", got.Here.Node)
 	}
-	return fmt.Sprintf("the files of %s, which was asked, are not in force: they would %s — copy them to %s too, which leads", got.Here.Node, got.Here.String(), got.Node)
+	return fmt.Sprintf("the files of %s, the node you asked, are not active: they would %s — copy them to the leader, %s, too", got.Here.Node, got.Here.String(), got.Node)
 }
 
 func (c *cli) configHistoryCommand() *cobra.Command {
@@ -78,7 +78,7 @@ func (c *cli) history(ctx context.Context, cl *client.Client, limit int) error {
 		return printList(c, list)
 	}
 	if len(list.Items) == 0 {
-		c.stderr("no configuration was in force yet\n")
+		c.stderr("no configuration has been active yet\n")
 		return nil
 	}
 	t := &table{head: []string{"REVISION", "SINCE", "FROM", "JOBS", "ADDED", "CHANGED", "REMOVED"}}

@@ -49,7 +49,7 @@ func (c *cli) runsCommand() *cobra.Command {
 	}
 	c.addRunFlags(cmd, &f)
 	cmd.Flags().IntVar(&limit, "limit", 20, "how many")
-	cmd.Flags().StringVar(&cursor, "cursor", "", "go on where a list ended: its next_cursor")
+	cmd.Flags().StringVar(&cursor, "cursor", "", "continue a list from its next_cursor")
 	cmd.AddCommand(c.runsShowCommand(), c.runsMachinesCommand())
 	return c.completing(cmd, (*cli).jobNames)
 }
@@ -167,7 +167,7 @@ func (c *cli) showRun(r *api.Run, waits string) {
 	}
 	back := ""
 	if r.Back > 0 {
-		back = units.Count(r.Back, "machine") + " taken for lost, still running the command"
+		back = units.Count(r.Back, "machine") + " assumed lost, still running the command"
 	}
 	output := ""
 	if r.OutputDropped {
@@ -212,7 +212,7 @@ func (c *cli) runsMachinesCommand() *cobra.Command {
 			return listed(c, machines, missingRun(ctx, cl, args[0], err), "no machines", c.showMachines)
 		}),
 	}
-	cmd.Flags().StringVar(&state, "state", "", "only these states, with commas between, as failed,lost or unfinished")
+	cmd.Flags().StringVar(&state, "state", "", "only these states, comma-separated, such as failed,lost or unfinished")
 	return c.completing(cmd, (*cli).runNames)
 }
 
@@ -252,13 +252,13 @@ func remark(m *api.Machine) string {
 			parts = append(parts, text)
 		}
 	}
-	add(m.Presumed, "presumed")
-	add(m.Replaced, "replaces a presumed result")
-	add(m.Back, "came back, still runs")
+	add(m.Presumed, "assumed")
+	add(m.Replaced, "replaces an assumed result")
+	add(m.Back, "came back, still running")
 	add(m.TwoHosts, "two hosts use this id")
 	add(m.Killing && !m.Final(), "being killed")
 	add(m.Signal != 0, fmt.Sprintf("signal %d", m.Signal))
-	add(m.LeftOut > 0, size(m.LeftOut)+" of output left out")
+	add(m.LeftOut > 0, size(m.LeftOut)+" of output dropped")
 	add(m.Text != "", m.Text)
 	return strings.Join(parts, " · ")
 }

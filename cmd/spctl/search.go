@@ -133,7 +133,7 @@ func (c *cli) messagesCommand() *cobra.Command {
 	var f searchFlags
 	cmd := &cobra.Command{
 		Use:   "messages [TEXT]",
-		Short: "Group what failed machines printed last, or the lines that contain a text",
+		Short: "Group the last lines of failed machines, or the lines that contain a text",
 		Long: "Group the last lines of machines that failed, or with TEXT all lines that contain it. Numbers, ids, addresses, times and " +
 			"the machine's own name are ignored. The message with the most runs is first. The exit code is 3 if there is none.",
 		Args: between(0, "TEXT"),

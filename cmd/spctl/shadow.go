@@ -19,7 +19,7 @@ import (
 )
 
 func (c *cli) shadowCommand() *cobra.Command {
-	return c.group("shadow", "Compare this cluster with the scheduler that it is to replace", c.shadowReportCommand())
+	return c.group("shadow", "Compare this cluster with the scheduler that it will replace", c.shadowReportCommand())
 }
 
 // shadowReport is one call of spctl shadow report.
@@ -35,10 +35,10 @@ func (c *cli) shadowReportCommand() *cobra.Command {
 	r := shadowReport{}
 	cmd := &cobra.Command{
 		Use:   "report --old-logs DIR",
-		Short: "Say which starts the Python Saltpeter missed, made twice or late",
-		Long: "Say which starts the Python Saltpeter missed, made twice or late, while this cluster was its shadow (shadow: true in saltpeter_config) and noted " +
-			"each time at which a job was due.\n\nWhat that program did is read from its job logs, or from its documents in Elasticsearch or OpenSearch. Copies of the logs will do. " +
-			"The password for a URL with a user is taken from SPCTL_SEARCH_PASSWORD.",
+		Short: "Show which starts the Python Saltpeter missed, made twice or made late",
+		Long: "Show which starts the Python Saltpeter missed, made twice or made late while this cluster ran as its shadow (shadow: true in saltpeter_config) and recorded each scheduled time.\n\n" +
+			"The Python program's starts are read from its job logs (copies work too), or from its documents in Elasticsearch or OpenSearch. " +
+			"If the URL has a user, put the password in SPCTL_SEARCH_PASSWORD.",
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cl, err := c.connect()
@@ -51,9 +51,9 @@ func (c *cli) shadowReportCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&r.logs, "old-logs", "", "directory with the Python program's job logs (JOB.log)")
 	f.StringVar(&r.documents, "old-documents", "", "address of the search server that has its documents")
-	f.StringVar(&r.index, "index", "saltpeter", "with --old-documents: the beginning of the indices' names")
-	f.StringVar(&r.since, "since", "24h", "from when on: 24h, 7d, yesterday 18:00")
-	f.StringVar(&r.late, "late", "10s", "machines that start so long after the job was due are late")
+	f.StringVar(&r.index, "index", "saltpeter", "with --old-documents: the prefix of the index names")
+	f.StringVar(&r.since, "since", "24h", "start of the period: 24h, 7d, yesterday 18:00")
+	f.StringVar(&r.late, "late", "10s", "a machine is late if it starts this long after the scheduled time")
 	cmd.MarkFlagsMutuallyExclusive("old-logs", "old-documents")
 	cmd.MarkFlagsOneRequired("old-logs", "old-documents")
 	return cmd
@@ -140,8 +140,8 @@ func (c *cli) matchShadow(ctx context.Context, cl *client.Client, r *shadowRepor
 	}
 	out.Unknown = append(out.Unknown, due.lacking(records)...)
 	if out.due == 0 {
-		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "this cluster has left no start to another scheduler since %s", c.stamp(api.TimeOf(r.from))).
-			WithHint("write shadow: true in saltpeter_config, and ask again a minute after jobs were due")
+		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "this cluster has recorded no start in shadow mode since %s", c.stamp(api.TimeOf(r.from))).
+			WithHint("set shadow: true in saltpeter_config, and try again a minute after a job was due")
 	}
 	return out, nil
 }
@@ -159,18 +159,18 @@ func (c *cli) showShadow(out *compared) {
 	}
 	line := fmt.Sprintf("%s of %s were due. The other scheduler made %d", units.Count(out.due, "start"), units.Count(len(out.Jobs), "job"), out.made)
 	if skipped > 0 {
-		line += fmt.Sprintf(" and left out %d, since the last run went on", skipped)
+		line += fmt.Sprintf(" and skipped %d because the previous run was still running", skipped)
 	}
 	c.stdoutUnlessQuiet("%s.\n%d missed, %d late, %d made twice\n", line, counts[shadow.Missed], counts[shadow.Late], counts[shadow.Twice])
 	c.showTroubled(out)
 	if n := counts[shadow.Both]; n > 0 {
-		c.stderrUnlessQuiet("%s\n", c.paint(red, fmt.Sprintf("! both schedulers made %s: take the files of groups that are taken over away from the other one", units.Count(n, "start"))))
+		c.stderrUnlessQuiet("%s\n", c.paint(red, fmt.Sprintf("! both schedulers made %s: remove the files of the groups you took over from the other scheduler", units.Count(n, "start"))))
 	}
 	if out.After > 0 {
-		c.stderrUnlessQuiet("%s\n", c.paint(yellow, fmt.Sprintf("! its last entry is of %s, and %s fell due since: it has stopped, or this is an older copy", c.stamp(out.Last), units.Count(out.After, "start"))))
+		c.stderrUnlessQuiet("%s\n", c.paint(yellow, fmt.Sprintf("! its last entry is from %s, and %s fell due since: it has stopped, or this is an old copy", c.stamp(out.Last), units.Count(out.After, "start"))))
 	}
 	if len(out.Unknown) > 0 {
-		c.stderrUnlessQuiet("%s\n", c.paint(yellow, "! it also starts what this cluster does not know: "+printable(strings.Join(out.Unknown, ", "))))
+		c.stderrUnlessQuiet("%s\n", c.paint(yellow, "! it also starts jobs that this cluster does not know: "+printable(strings.Join(out.Unknown, ", "))))
 	}
 }
 
@@ -207,14 +207,14 @@ func (c *cli) showTroubled(out *compared) {
 	c.stdoutUnlessQuiet("\n")
 	c.show(times)
 	if left := len(all) - maxFindings; left > 0 {
-		c.stderrUnlessQuiet("and %d older ones: -o json has all\n", left)
+		c.stderrUnlessQuiet("and %d older ones: -o json lists all\n", left)
 	}
 }
 
 // shadowLine says who starts the jobs.
 func shadowLine(s *api.Shadow) string {
 	if len(s.TakenOver) == 0 {
-		return "shadow: another scheduler starts the jobs; how does it do? spctl shadow report"
+		return "shadow: another scheduler starts the jobs; to compare: spctl shadow report"
 	}
-	return "shadow: another scheduler starts the jobs, but for the groups " + strings.Join(s.TakenOver, ", ")
+	return "shadow: another scheduler starts the jobs, except for the groups " + strings.Join(s.TakenOver, ", ")
 }

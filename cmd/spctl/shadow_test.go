@@ -60,7 +60,7 @@ func TestShadowReport(t *testing.T) {
 		"old job logs":                    {"--old-logs", filepath.Join(dir, "none")},
 		"does not answer":                 {"--old-documents", "127.0.0.1:1"},
 		`--late "soon" is no`:             {"--old-logs", dir, "--late", "soon"},
-		"has left no start to another sc": {"--old-logs", dir, "--since", "5m"},
+		"has recorded no start in shadow": {"--old-logs", dir, "--since", "5m"},
 	} {
 		code, _, errs := spctl(t.Context(), n, serve(t, n), nil, append([]string{"shadow", "report"}, args...)...)
 		if code == 0 || !strings.Contains(errs, name) {
@@ -78,7 +78,7 @@ func TestAShadowAlarmsNobody(t *testing.T) {
 		t.Error(out)
 	}
 	_, out, _ = spctl(t.Context(), n, addr, nil, "status")
-	if !strings.Contains(out, "→ shadow: another scheduler starts the jobs, but for the groups db") {
+	if !strings.Contains(out, "→ shadow: another scheduler starts the jobs, except for the groups db") {
 		t.Error(out)
 	}
 	_, out, _ = spctl(t.Context(), n, addr, nil, "why", "web")

@@ -13,14 +13,14 @@ func (c *cli) skipsCommand() *cobra.Command {
 	var since, until, group string
 	cmd := &cobra.Command{
 		Use:   "skips [JOB]",
-		Short: "List when a job, or any, was due and did not run, and why",
+		Short: "List skipped runs of one job or all jobs, with their reasons",
 		Args:  between(0, "JOB"),
 		RunE: c.asking(func(ctx context.Context, cl *client.Client, args []string) error {
 			if len(args) == 0 || since+until+group != "" {
 				return c.allSkips(ctx, cl, args, group, since, until)
 			}
 			skips, err := cl.Skips(ctx, args[0], 0)
-			return listed(c, skips, missingJob(ctx, cl, args[0], err), "no tick was skipped", c.showSkips)
+			return listed(c, skips, missingJob(ctx, cl, args[0], err), "no run was skipped", c.showSkips)
 		}),
 	}
 	cmd.Flags().StringVar(&since, "since", "", "only since then: 2h, 22:00, yesterday 18:00")

@@ -21,8 +21,8 @@ import (
 )
 
 func (c *cli) snapshotCommand() *cobra.Command {
-	return c.group("snapshot", "Save the cluster's state to a file, look at one, restore it", c.snapshotSave(), &cobra.Command{
-		Use: "inspect FILE", Short: "Check a backup and tell what it holds; needs no node", Args: exactly("FILE"),
+	return c.group("snapshot", "Save the cluster's state to a file, inspect a backup, or restore it", c.snapshotSave(), &cobra.Command{
+		Use: "inspect FILE", Short: "Check a backup and show what it contains; needs no node", Args: exactly("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, cancel := c.follow(cmd.Context())
 			defer cancel()
@@ -36,7 +36,7 @@ func (c *cli) snapshotSave() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "save FILE", Short: "Save the state: active jobs, runs, results, maintenance; with --with-output the output too", Args: exactly("FILE"),
 		Long: "Save the state: active jobs, runs, results, maintenance; with --with-output the output too. " +
-			"With - as FILE the backup goes to standard output, as for: spctl snapshot save - | ssh nas 'cat > saltpeter.backup'",
+			"If FILE is -, the backup goes to standard output: spctl snapshot save - | ssh nas 'cat > saltpeter.backup'",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			cl, err := c.connect()
 			if err != nil {
@@ -47,9 +47,9 @@ func (c *cli) snapshotSave() *cobra.Command {
 			return c.save(ctx, cl, args[0], f)
 		},
 	}
-	cmd.Flags().BoolVar(&f.output, "with-output", false, "also the output of all runs")
-	cmd.Flags().BoolVar(&f.stale, "stale", false, "as the node that is asked knows it: works without a leader")
-	cmd.Flags().BoolVar(&f.force, "force", false, "write over an existing file")
+	cmd.Flags().BoolVar(&f.output, "with-output", false, "include the output of all runs")
+	cmd.Flags().BoolVar(&f.stale, "stale", false, "save the node's local state; works without a leader")
+	cmd.Flags().BoolVar(&f.force, "force", false, "overwrite an existing file")
 	return cmd
 }
 
@@ -112,10 +112,10 @@ func explainBackup(path string, err error) error {
 func (c *cli) snapshotRestore() *cobra.Command {
 	var yes, dry, foreign bool
 	cmd := &cobra.Command{
-		Use: "restore FILE", Short: "Replace the state of the running cluster, on all nodes, by a saved one", Args: exactly("FILE"),
-		Long: "Replace the state of the running cluster, on all nodes, by a saved one. A new epoch begins: whatever was unfinished in the " +
-			"backup ends as 253 (restored), ticks up to now are decided, and maintenance is on, so that nothing starts until it is lifted. " +
-			"Commands that run on machines are not touched.",
+		Use: "restore FILE", Short: "Replace the running cluster's state, on all nodes, with a backup", Args: exactly("FILE"),
+		Long: "Replace the running cluster's state, on all nodes, with a backup. A new epoch begins. " +
+			"Runs that were unfinished in the backup end as 253 (restored), and scheduled times up to now are not caught up. " +
+			"Maintenance is turned on, so nothing starts until you end it. Commands running on machines are not touched.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, cancel := c.follow(cmd.Context())
 			defer cancel()
@@ -136,8 +136,8 @@ func (c *cli) snapshotRestore() *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
-	cmd.Flags().BoolVar(&dry, "dry-run", false, "check the file against the cluster, and tell what would be done")
-	cmd.Flags().BoolVar(&foreign, "foreign", false, "also the backup of another cluster, whose place this one takes")
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "check the file against the cluster, and show what would be done")
+	cmd.Flags().BoolVar(&foreign, "foreign", false, "accept the backup of another cluster, which this one replaces")
 	return cmd
 }
 
@@ -153,11 +153,11 @@ func (c *cli) restore(ctx context.Context, cl *client.Client, file *os.File, abo
 	}
 	p := plan.Value
 	age := c.now().Sub(time.UnixMilli(about.Created)).Round(time.Second)
-	c.stderr("This REPLACES the record of cluster %s (index %d → %d, saved %s ago) on %s.\n", printable(p.Cluster), p.Before, about.Index, took(max(age, 0)), units.Count(p.Members, "node"))
+	c.stderr("This REPLACES the state of cluster %s (index %d → %d, saved %s ago) on %s.\n", printable(p.Cluster), p.Before, about.Index, took(max(age, 0)), units.Count(p.Members, "node"))
 	if about.Cluster != p.Cluster {
-		c.stderr("The backup is of another cluster: %s.\n", printable(about.Cluster))
+		c.stderr("The backup is from another cluster: %s.\n", printable(about.Cluster))
 	}
-	c.stderr("Runs in progress now (%d) are forgotten or end as 253 (restored) if the backup has them; their commands go on. Maintenance will be on.\n", p.Unfinished)
+	c.stderr("Runs in progress (%d) are forgotten, or end as 253 (restored) if they are in the backup; their commands keep running. Maintenance will be on.\n", p.Unfinished)
 	if f.dry {
 		c.stderr("Nothing was changed (--dry-run).\n")
 		return nil
@@ -177,7 +177,7 @@ func (c *cli) showRestored(r *api.Restored) {
 		text += fmt.Sprintf("machines that were unfinished in the backup ended as 253 (restored): %d\n", r.Ended)
 	}
 	if r.LeftOut > 0 {
-		text += size(r.LeftOut) + " of output are not there: neither the backup nor the cluster has them\n"
+		text += size(r.LeftOut) + " of output are missing: neither the backup nor the cluster has them\n"
 	}
 	if r.Reached < r.Members {
 		text += "the other nodes restore when they are back\n"
@@ -195,9 +195,9 @@ func sendBackup(ctx context.Context, cl *client.Client, f *os.File, dry, foreign
 // confirm has a person type something before what can't be undone.
 func (c *cli) confirm(ctx context.Context, what, want string) error {
 	if !c.asks {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "this is not done without being asked for twice").WithHint("there is no terminal to ask on: give -y")
+		return saltpeter.Errorf(saltpeter.CodeConflict, "this needs confirmation").WithHint("there is no terminal to ask on: give -y")
 	}
-	c.stderr("Type %s to go on (%s): ", what, printable(want))
+	c.stderr("Type %s to continue (%s): ", what, printable(want))
 	answer, err := c.answer(ctx)
 	if err == nil && answer != want {
 		c.stderr("\n")

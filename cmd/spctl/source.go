@@ -16,20 +16,20 @@ import (
 func (c *cli) configSourceCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "source",
-		Short: "Show what is in force, and where it came from",
+		Short: "Show the active configuration's revision and where it came from",
 		Args:  c.noCommand,
 		RunE:  c.asking(c.source),
 	}
 	var dryRun, yes bool
 	back := &cobra.Command{
 		Use:   "files",
-		Short: "Have the nodes' own files count again after a push",
-		Long: "Have the nodes' own files count again after a push: those of the leader take its place, and from then on files count when they change. " +
-			"What that changes is shown before. The exit code is 8 if they have errors; then what was pushed stays.",
+		Short: "Switch back to the nodes' own files after a push",
+		Long: "Switch back to the nodes' own files after a push. The leader's files replace the pushed configuration, and later changes to the files apply again. " +
+			"The changes are shown first. If the files have errors, the pushed configuration stays active and the exit code is 8.",
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.useFiles(cmd.Context(), dryRun, yes) },
 	}
-	back.Flags().BoolVar(&dryRun, "dry-run", false, "only tell what would change")
+	back.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would change")
 	back.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask before jobs are removed")
 	cmd.AddCommand(back)
 	return cmd
@@ -42,7 +42,7 @@ func (c *cli) source(ctx context.Context, cl *client.Client, _ []string) error {
 
 func (c *cli) showSource(s *api.ConfigSource) {
 	if s.Revision == 0 {
-		c.stdout("no configuration is in force yet\n")
+		c.stdout("no configuration is active yet\n")
 		return
 	}
 	whose := "the files of " + s.Actor
@@ -57,10 +57,10 @@ func (c *cli) showSource(s *api.ConfigSource) {
 		}
 	}
 	if len(others) > 0 {
-		c.heed(strings.Join(others, ", ") + ": other files than what is in force")
+		c.heed(strings.Join(others, ", ") + ": files differ from the active configuration")
 	}
 	if s.Source == api.SourcePushed {
-		c.stdout("the nodes' own files wait until: spctl config source files\n")
+		c.stdout("the nodes' own files are ignored until: spctl config source files\n")
 	}
 }
 
@@ -73,11 +73,11 @@ func (c *cli) useFiles(ctx context.Context, dryRun, yes bool) error {
 	got := &would.Value
 	broken := got.Changes == nil && !got.InForce
 	if got.Changes != nil && !c.json() {
-		if c.tellChanges(fmt.Sprintf("changes to revision %d by the files of %s, which leads", got.Revision, printable(got.Node)), got.Changes, nil); c.outErr != nil {
+		if c.tellChanges(fmt.Sprintf("changes to revision %d from the files of the leader, %s", got.Revision, printable(got.Node)), got.Changes, nil); c.outErr != nil {
 			return c.outErr // nobody has seen the changes
 		}
 		if len(got.Others) > 0 {
-			c.stderrUnlessQuiet("%s\n", c.paint(yellow, "! "+printable(strings.Join(got.Others, ", "))+": other files than "+printable(got.Node)))
+			c.stderrUnlessQuiet("%s\n", c.paint(yellow, "! "+printable(strings.Join(got.Others, ", "))+": files differ from those of "+printable(got.Node)))
 		}
 	}
 	if broken || dryRun {
@@ -96,7 +96,7 @@ func (c *cli) showDryFiles(would client.Answer[api.Reloaded], broken bool) error
 	err := answered(c, would, nil, func(got *api.Reloaded) {
 		text := "nothing was changed"
 		if broken {
-			text += fmt.Sprintf(": the files of %s, which leads, have errors", printable(got.Node))
+			text += fmt.Sprintf(": the files of the leader, %s, have errors", printable(got.Node))
 		}
 		c.stdout("%s%s\n", config.Format(got.Problems), text)
 	})

@@ -340,7 +340,7 @@ func TestStartInDoubtCanBeRepeated(t *testing.T) {
 	addr := serve(t, n)
 	code, _, errs := spctl(t.Context(), n, addr, nil, "start", "a b", "-m", "x,y", "--note", "why not")
 	key := drawnKey.FindString(errs)
-	want := "error: no word of it\n  whether it has started is not known; this asks for the same run, not for a second one:\n" +
+	want := "error: no word of it\n  the run may or may not have started; this command retries without starting a second run:\n" +
 		"  spctl start 'a b' --idempotency-key " + key + " -m 'x,y' --note 'why not'\n"
 	if code != exitTimeout || errs != want {
 		t.Errorf("exit %d\n%s\nwant\n%s", code, errs, want)
@@ -409,7 +409,7 @@ func TestStatusTellsIllHealth(t *testing.T) {
 	n.SetStatus(func(s *summary.NodeStatus) { s.Leader = "" })
 	n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
 	code, out, _ := spctl(t.Context(), n, serve(t, n), nil, "status")
-	if code != exitFailed || !strings.Contains(out, "no leader") || !strings.Contains(out, "! this is what the node knows by itself") {
+	if code != exitFailed || !strings.Contains(out, "no leader") || !strings.Contains(out, "! this is the node's local view") {
 		t.Errorf("exit %d\n%s", code, out)
 	}
 }
@@ -473,7 +473,7 @@ func TestReloadOfBrokenFiles(t *testing.T) {
 		s.Problems = []saltpeter.Problem{{File: "a.yaml", Line: 2, Col: 3, Level: "error", Message: "no"}, {File: "b.yaml", Level: "error", Message: "neither"}}
 	})
 	code, out, _ := spctl(t.Context(), n, serve(t, n), nil, "config", "reload")
-	want := "a.yaml:2:3: error: no\nb.yaml: error: neither\nthe files of sp-1 are not in force: revision 7 stays, with 3 jobs, since 2026-11-23 05:05:00 UTC\n"
+	want := "a.yaml:2:3: error: no\nb.yaml: error: neither\nthe files of sp-1 are not active: revision 7 stays, with 3 jobs, since 2026-11-23 05:05:00 UTC\n"
 	if code != exitInvalidConfig || out != want {
 		t.Errorf("exit %d\n%s", code, out)
 	}

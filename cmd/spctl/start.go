@@ -40,7 +40,7 @@ func (c *cli) startCommand() *cobra.Command {
 			}
 			if failedOf != "" {
 				if len(req.Machines) > 0 {
-					return usage("-m and --failed-of both say which machines").WithHint("leave out one of them")
+					return usage("-m and --failed-of can't be combined").WithHint("leave out one of them")
 				}
 				err := c.ask(cmd.Context(), func(ctx context.Context, cl *client.Client) error { return c.failedOf(ctx, cl, failedOf, &req) })
 				if err != nil {
@@ -57,10 +57,10 @@ func (c *cli) startCommand() *cobra.Command {
 	}
 	c.addMachines(cmd, &machines)
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "show states and output until the run is finished")
-	cmd.Flags().StringVar(&failedOf, "failed-of", "", "only the machines on which it went wrong in this run")
+	cmd.Flags().StringVar(&failedOf, "failed-of", "", "only the machines that failed in this run")
 	c.completeFlag(cmd, "failed-of", (*cli).runNames)
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
-	cmd.Flags().StringVar(&req.Note, "note", "", "why; it is kept with the run")
+	cmd.Flags().StringVar(&req.Note, "note", "", "a note to store with the run")
 	cmd.Flags().StringVar(&req.Key, "idempotency-key", "", "the same key gives the same run for 24 hours")
 	return c.completing(cmd, (*cli).jobNames)
 }
@@ -71,7 +71,7 @@ func parametersOf(args []string) (map[string]string, error) {
 	for _, arg := range args {
 		name, value, ok := strings.Cut(arg, "=")
 		if !ok || name == "" {
-			return nil, usage("%q is no parameter", arg).WithHint("write NAME=VALUE; spctl jobs show JOB has the names")
+			return nil, usage("%q is not a parameter", arg).WithHint("write NAME=VALUE; spctl jobs show JOB has the names")
 		}
 		if set == nil {
 			set = make(map[string]string)
@@ -88,7 +88,7 @@ func (c *cli) failedOf(ctx context.Context, cl *client.Client, id string, req *c
 		return err
 	}
 	if run.Job != req.Job {
-		return usage("run %s is of the job %s, not of %s", run.ID, run.Job, req.Job)
+		return usage("run %s belongs to job %s, not %s", run.ID, run.Job, req.Job)
 	}
 	machines, err := cl.Machines(ctx, run.ID, nil, 0)
 	if err != nil {
@@ -100,7 +100,7 @@ func (c *cli) failedOf(ctx context.Context, cl *client.Client, id string, req *c
 		}
 	}
 	if len(req.Machines) == 0 {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "run %s went wrong on no machine", run.ID).WithHint("see: spctl runs machines %s", quote(run.ID))
+		return saltpeter.Errorf(saltpeter.CodeConflict, "run %s failed on no machine", run.ID).WithHint("see: spctl runs machines %s", quote(run.ID))
 	}
 	req.Parent = run.ID
 	return nil
@@ -158,7 +158,7 @@ func (c *cli) startRun(ctx context.Context, req client.Start, follow bool) error
 	defer cancel()
 	answer, err := cl.Start(ask, req)
 	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == saltpeter.CodeTimeout {
-		return e.WithHint("whether it has started is not known; this asks for the same run, not for a second one:\n%s", repeated(req))
+		return e.WithHint("the run may or may not have started; this command retries without starting a second run:\n%s", repeated(req))
 	}
 	if err != nil {
 		return missingJob(ask, cl, req.Job, err)
@@ -248,7 +248,7 @@ func (c *cli) awaitRetry(ctx context.Context, cl *client.Client, run client.Answ
 // leave tells, when the following ends before the run, that the run does not.
 func (c *cli) leave(run string, err error) error {
 	if !c.json() && (errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || saltpeter.CodeOf(err) == saltpeter.CodeTimeout) {
-		c.stderr("the run goes on; kill it with: spctl kill %s\n", quote(run))
+		c.stderr("the run continues; kill it with: spctl kill %s\n", quote(run))
 	}
 	return err
 }

@@ -15,8 +15,10 @@ import (
 func (c *cli) statusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
-		Short: "Show how the node, the cluster and the configuration are",
-		Long:  "Show how the node, the cluster and the configuration are. The exit code is 1 while something is broken, the files have errors, no leader is known or no Salt master works; one node that is away breaks nothing (spctl cluster health).",
+		Short: "Show the state of the node, the cluster and the configuration",
+		Long:  "Show the state of the node, the cluster and the configuration. " +
+			"The exit code is 1 while something is broken, the files have errors, no leader is known or no Salt master works. " +
+			"One node being down doesn't count: use spctl cluster health for that.",
 		Args:  exactly(),
 		RunE:  c.asking(c.status),
 	}
@@ -73,10 +75,10 @@ func (c *cli) lastRun(r *api.Run) string {
 
 func (c *cli) configLine(i *api.ConfigInfo) string {
 	if i.Revision == 0 {
-		return "none is in force yet"
+		return "none is active yet"
 	}
 	if i.Source == api.SourcePushed {
-		return fmt.Sprintf("revision %d · since %s · pushed by %s; files wait until: spctl config source files", i.Revision, c.when(i.Since), i.Actor)
+		return fmt.Sprintf("revision %d · since %s · pushed by %s; files are ignored until: spctl config source files", i.Revision, c.when(i.Since), i.Actor)
 	}
 	return fmt.Sprintf("revision %d · since %s · from %s", i.Revision, c.when(i.Since), i.Actor)
 }
@@ -136,7 +138,7 @@ func (c *cli) showWarnings(s *api.Status) {
 		addAll(yellow, readerWarnings(&s.Readers[i]))
 	}
 	for i := range s.Channels {
-		add(yellow, "people are told nothing on %s: %s; see: spctl notify", s.Channels[i].Name, s.Channels[i].Problem)
+		add(yellow, "notifications to %s are failing: %s; see: spctl notify", s.Channels[i].Name, s.Channels[i].Problem)
 	}
 	for i := range s.NotTold {
 		add(yellow, "%s", refusedLine(&s.NotTold[i]))
@@ -159,11 +161,11 @@ func (c *cli) showWarnings(s *api.Status) {
 		case s.Config.Source == api.SourcePushed:
 			waiting = append(waiting, m.Name)
 		case m.ID != s.Node.ID:
-			add(yellow, "%s: its configuration files are not those in force", m.Name)
+			add(yellow, "%s: its configuration files differ from the active ones", m.Name)
 		}
 	}
 	if len(waiting) > 0 {
-		add(plain, "%s: other files than what was pushed", strings.Join(waiting, ", "))
+		add(plain, "%s: files differ from the pushed configuration", strings.Join(waiting, ", "))
 	}
 	for i, p := range s.Config.Problems {
 		if i == maxProblems {
@@ -180,10 +182,10 @@ func (c *cli) showWarnings(s *api.Status) {
 		add(color, "%s", p)
 	}
 	if n := s.Runs.DroppedEarly; n > 0 {
-		add(yellow, "%s went before history_age and history_runs would have it: raise history_targets or output_total, or give the nodes larger disks", units.Count(int(n), "run"))
+		add(yellow, "%s deleted earlier than history_age and history_runs allow: raise history_targets or output_total, or give the nodes larger disks", units.Count(int(n), "run"))
 	}
 	if !s.Config.Valid {
-		add(red, "the files have errors: the last good configuration stays in force; see: spctl config check")
+		add(red, "the files have errors: the last good configuration stays active; see: spctl config check")
 	}
 	for _, l := range lines {
 		mark := "! "

@@ -19,15 +19,16 @@ func (c *cli) targetsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "targets JOB",
 		Short: "Show the machines that a job's expression matches now; nothing is started",
-		Long: "Show the machines that a job's expression matches now, by what the Salt masters know. Machines that are down are among them, " +
-			"and ids of a list that no master has accepted a key of. Nothing is started; with --ping the machines are asked who is up (10 s at most).",
+		Long: "Show the machines that a job's expression matches now, according to the Salt masters. " +
+			"This includes machines that are down, and listed ids whose key no master has accepted. Nothing is started. " +
+			"--ping checks which machines are up (10 s at most).",
 		Args: exactly("JOB"),
 		RunE: c.asking(func(ctx context.Context, cl *client.Client, args []string) error {
 			answer, err := cl.Targets(ctx, args[0], ping)
 			return answered(c, answer, missingJob(ctx, cl, args[0], err), c.showTargets)
 		}),
 	}
-	cmd.Flags().BoolVar(&ping, "ping", false, "ask the machines who is up")
+	cmd.Flags().BoolVar(&ping, "ping", false, "check which machines are up")
 	return c.completing(cmd, (*cli).jobNames)
 }
 
@@ -91,7 +92,7 @@ func unknownText(launcher string) string {
 	if launcher == saltpeter.LauncherSalt {
 		return "unknown: no master has accepted a key"
 	}
-	return "unknown: this host does not play it"
+	return "unknown: not in local_minions"
 }
 
 // targetSummary says what is matched, and what a run would take of it.

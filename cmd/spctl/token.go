@@ -20,8 +20,8 @@ import (
 func (c *cli) tokenCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "token",
-		Short: "List, create and revoke the tokens that the API asks for",
-		Long: "List, create and revoke the tokens that the API asks for everywhere but on the unix socket.\n\n" +
+		Short: "List, create and revoke API tokens",
+		Long: "List, create and revoke API tokens. The API requires one everywhere except on the unix socket.\n\n" +
 			"Roles: viewer reads; operator also starts, kills, pauses and sets maintenance; admin may do everything.\n" +
 			"operator:db,web is an operator for the jobs of these groups only.",
 		Args: c.noCommand,
@@ -32,9 +32,9 @@ func (c *cli) tokenCommand() *cobra.Command {
 		Use: "list", Short: "List the tokens, without their secrets", Args: exactly(),
 		RunE: c.asking(func(ctx context.Context, cl *client.Client, _ []string) error { return c.listTokens(ctx, cl, all) }),
 	}
-	list.Flags().BoolVar(&all, "all", false, "also those that were revoked not long ago")
+	list.Flags().BoolVar(&all, "all", false, "include recently revoked tokens")
 	cmd.AddCommand(list, c.tokenCreateCommand(), c.completing(&cobra.Command{
-		Use: "revoke NAME...", Short: "End tokens: every node refuses them from then on. Anybody may end the token that they use",
+		Use: "revoke NAME...", Short: "Revoke tokens on all nodes; anyone may revoke their own",
 		Args: func(cmd *cobra.Command, args []string) error {
 			return exactly(slices.Repeat([]string{"NAME"}, max(len(args), 1))...)(cmd, args)
 		},
@@ -45,7 +45,7 @@ func (c *cli) tokenCommand() *cobra.Command {
 
 func (c *cli) whoamiCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "whoami", Short: "Show as whom the node takes you, and your role", Args: exactly(),
+		Use: "whoami", Short: "Show your identity and role", Args: exactly(),
 		RunE: c.asking(func(ctx context.Context, cl *client.Client, _ []string) error {
 			answer, err := cl.Whoami(ctx)
 			return answered(c, answer, err, func(w *api.Whoami) { c.stdout("%s, role %s (%s)\n", printable(w.Name), w.Role, w.How) })
@@ -77,7 +77,7 @@ func (c *cli) tokenCreateCommand() *cobra.Command {
 	var role, expires string
 	cmd := &cobra.Command{
 		Use:   "create NAME --role viewer|operator|admin [--expires 90d]",
-		Short: "Make a token and print it: it is shown once",
+		Short: "Create a token and print it; it is shown only once",
 		Args:  exactly("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if _, _, err := saltpeter.ParseGrant(role); err != nil {
@@ -102,13 +102,13 @@ func (c *cli) tokenCreateCommand() *cobra.Command {
 				if _, failed := cl.RevokeToken(ctx, answer.Value.Name); failed != nil {
 					return fmt.Errorf("%w; nobody has the token, but it could not be revoked: %w", err, failed)
 				}
-				return fmt.Errorf("%w; the token is revoked again", err)
+				return fmt.Errorf("%w; the token was revoked", err)
 			})(cmd, args)
 		},
 	}
 	cmd.Flags().StringVar(&role, "role", "", "viewer, operator or admin; or operator:GROUP,GROUP for the jobs of these groups only")
 	c.completeFlag(cmd, "role", words("viewer", "operator", "admin"))
-	cmd.Flags().StringVar(&expires, "expires", "", "for how long it is good, as 12h or 90d (for ever)")
+	cmd.Flags().StringVar(&expires, "expires", "", "how long it is valid, such as 12h or 90d (forever)")
 	return cmd
 }
 
@@ -125,7 +125,7 @@ func (c *cli) handOut(answer client.Answer[api.Token]) error {
 		}
 		return c.printSecret(text)
 	}
-	until := "without an end"
+	until := "never expires"
 	if made.Expires != 0 {
 		until = "until " + c.stamp(made.Expires)
 	}
@@ -173,7 +173,7 @@ func (c *cli) secret() (string, error) {
 	}
 	text = strings.TrimSpace(text)
 	if !api.IsSecret(text) { // which is not shown: it may be a token all the same, with a letter too much
-		return "", usage("%s does not hold a token", from).WithHint("a token begins with sp_ and has 51 characters, as spctl token create printed it")
+		return "", usage("%s does not contain a token", from).WithHint("a token begins with sp_ and has 51 characters, as spctl token create printed it")
 	}
 	return text, nil
 }
@@ -190,7 +190,7 @@ func (c *cli) secretFile(path string) (string, error) {
 		c.stderr("warning: every user of this host can read %s: chmod 600\n", printable(path))
 	}
 	if info.Size() > maxSecretFile {
-		return "", usage("%s has %d bytes: it is not the file of a token", path, info.Size())
+		return "", usage("%s has %d bytes: it is not a token file", path, info.Size())
 	}
 	text, err := os.ReadFile(path)
 	if err != nil {

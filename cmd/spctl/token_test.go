@@ -64,7 +64,7 @@ func TestTokenCommands(t *testing.T) {
 		{port, "", []string{"jobs", "--token-file", open}, 0, "backup_databases", "warning: every user of this host can read " + open},
 		{port, "", []string{"jobs", "--token-file", file + "x"}, 2, "", "no such file"},
 		{port, "", []string{"jobs", "--token", secret}, 0, "backup_databases", "warning: --token shows the token"},
-		{port, "nonsense", []string{"jobs"}, 2, "", "error: SPCTL_TOKEN does not hold a token\n"},
+		{port, "nonsense", []string{"jobs"}, 2, "", "error: SPCTL_TOKEN does not contain a token\n"},
 		{port, secret, []string{"whoami"}, 0, "ci, role viewer (token)\n", ""},
 		{socket, "", []string{"whoami"}, 0, "unknown user, role admin (socket)\n", ""},
 		{port, secret, []string{"start", "backup_databases"}, 4, "", "error: ci has the role viewer, and this needs operator\n"},
@@ -131,7 +131,7 @@ func TestTokensInFiles(t *testing.T) {
 	gone.Close()
 	for _, out := range []*os.File{full, pipe} {
 		for _, format := range []string{"table", "json"} {
-			if code, errs := create(out, "lost", "-o", format); code != 1 || !strings.Contains(errs, "the token is revoked again") {
+			if code, errs := create(out, "lost", "-o", format); code != 1 || !strings.Contains(errs, "the token was revoked") {
 				t.Errorf("%s, -o %s: exit %d, %q", out.Name(), format, code, errs)
 			}
 		}

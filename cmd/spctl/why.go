@@ -22,9 +22,9 @@ func (c *cli) whyCommand() *cobra.Command {
 	var at string
 	cmd := &cobra.Command{
 		Use:   "why JOB [--at 02:00]",
-		Short: "Say what became of a job's last start, and what to do about it",
-		Long: "Say what became of a job's last start, or of the one at a time: whether it ran, on which machines it went wrong and what they said, " +
-			"or why it did not run; and what to do about it.",
+		Short: "Explain what happened to a job's last start, and what to do about it",
+		Long: "Explain what happened to a job's last start, or to the one given with --at, and what to do about it. " +
+			"If the job ran, show which machines failed and what they printed. If it didn't, show why.",
 		Args: exactly("JOB"),
 		RunE: c.asking(func(ctx context.Context, cl *client.Client, args []string) error { return c.why(ctx, cl, args[0], at) }),
 	}
@@ -212,15 +212,15 @@ func (c *cli) tellStory(ctx context.Context, cl *client.Client, s *story, due mo
 	case s.Off != "":
 		lines = append(lines, fmt.Sprintf("it is not due on %s: %s", due.from.Format("Mon 2006-01-02"), s.Off))
 	case !due.from.IsZero() && !due.has(s.Next):
-		lines = append(lines, "it is not due then; from then on it is at "+cmp.Or(c.stamp(s.Next), "no time"))
+		lines = append(lines, "it is not due then; next due: "+cmp.Or(c.stamp(s.Next), "never"))
 	case due.from.After(c.now()):
-		lines = append(lines, "that is yet to come: it is due at "+c.stamp(s.Next))
+		lines = append(lines, "that is in the future: it is due at "+c.stamp(s.Next))
 	case s.HistoryFrom != 0:
-		lines = append(lines, fmt.Sprintf("nothing is known of a start at %s: the job's history begins at %s", c.stamp(s.Next), c.stamp(s.HistoryFrom)))
+		lines = append(lines, fmt.Sprintf("no record of a start at %s: the job's history begins at %s", c.stamp(s.Next), c.stamp(s.HistoryFrom)))
 	case !due.from.IsZero():
-		lines = append(lines, fmt.Sprintf("nothing is known of a start at %s: it was not due then, or that was too long ago", c.stamp(api.TimeOf(due.from))), "when it is due: spctl jobs show "+quote(j.Name))
+		lines = append(lines, fmt.Sprintf("no record of a start at %s: it was not due then, or that was too long ago", c.stamp(api.TimeOf(due.from))), "when it is due: spctl jobs show "+quote(j.Name))
 	default:
-		lines = append(lines, "it has not run yet, and was not due since it is there")
+		lines = append(lines, "it has not run yet, and has not been due since it was added")
 	}
 	if s.Failed != nil {
 		lines = append(append(lines, "it has failed on "+someNames(j.FailsOn)+", and not succeeded there since:"), c.runStory(s.Failed)...)
@@ -234,17 +234,17 @@ func (c *cli) tellStory(ctx context.Context, cl *client.Client, s *story, due mo
 // reasons say what to do about a start that was skipped.
 var reasons = map[string]string{
 	saltpeter.SkipMaintenance.String(): "a maintenance was on; see what is still on: spctl maintenance",
-	saltpeter.SkipPaused.String():      "the job was paused; end that with: spctl jobs resume %s",
-	saltpeter.SkipOverlap.String():     "the run before was still going on; see: spctl runs %s",
+	saltpeter.SkipPaused.String():      "the job was paused; resume it with: spctl jobs resume %s",
+	saltpeter.SkipOverlap.String():     "the previous run was still running; see: spctl runs %s",
 	saltpeter.SkipMissed.String():      "no node could start it in time (misfire_grace); see: spctl events --topics cluster",
 	saltpeter.SkipNoLauncher.String():  "nothing could start it on machines; see: spctl doctor",
-	saltpeter.SkipChanged.String():     "while all nodes were down, the job was deleted or got other times; see: spctl config history",
+	saltpeter.SkipChanged.String():     "the job was deleted or rescheduled while all nodes were down; see: spctl config history",
 }
 
 func (c *cli) skipStory(told *story) []string {
 	s := told.Skip
 	if s.Reason == saltpeter.SkipShadow.String() {
-		return []string{"it was due at " + c.stamp(s.Last) + ", and left to another scheduler (shadow: true)", "whether that one started it: spctl shadow report"}
+		return []string{"it was due at " + c.stamp(s.Last) + ", and left to another scheduler (shadow: true)", "to see whether that scheduler started it: spctl shadow report"}
 	}
 	times := "at " + c.stamp(s.Last)
 	if s.Count > 1 {
@@ -260,7 +260,7 @@ func (c *cli) skipStory(told *story) []string {
 	}
 	lines := []string{line}
 	if b := told.Blocker; b != nil {
-		lines = append(append(lines, "that was going on:"), c.runStory(b)...)
+		lines = append(append(lines, "it was blocked by:"), c.runStory(b)...)
 		if !b.Run.Final() {
 			return append(lines, "if it hangs, end it: spctl kill "+quote(b.Run.ID))
 		}
@@ -271,7 +271,7 @@ func (c *cli) skipStory(told *story) []string {
 	}
 	start := "start it now with: spctl start "
 	if s.Reason == saltpeter.SkipMaintenance.String() {
-		start = "once none is, start it with: spctl start "
+		start = "once maintenance is over, start it with: spctl start "
 	}
 	return append(lines, advice, start+quote(s.Job)+" --follow")
 }
@@ -338,18 +338,18 @@ func (c *cli) runStory(d *api.RunDetail) []string {
 		}
 	}
 	if late {
-		lines = append(lines, "who holds what it waited for: spctl resources; or give it more time in start_within")
+		lines = append(lines, "see what holds the resource: spctl resources; or raise start_within")
 	} else if r.State == saltpeter.RunNoTargets.String() || r.State == saltpeter.RunLaunchFailed.String() {
-		lines = append(lines, "whom the targets match now, and what is wrong with them: spctl config check --online; spctl jobs targets "+quote(r.Job))
+		lines = append(lines, "check what the targets match now: spctl config check --online; spctl jobs targets "+quote(r.Job))
 	}
 	if spoke {
-		lines = append(lines, "what they said: spctl logs "+quote(r.ID)+" --failed")
+		lines = append(lines, "see their output: spctl logs "+quote(r.ID)+" --failed")
 	}
 	if silent != "" {
-		lines = append(lines, "what kept "+silent+" from it: spctl doctor "+quote(silent))
+		lines = append(lines, "find out why "+silent+" did not run it: spctl doctor "+quote(silent))
 	}
 	if wrong > 0 {
-		lines = append(lines, "start it again on those: spctl start "+quote(r.Job)+" --failed-of "+quote(r.ID)+" --follow")
+		lines = append(lines, "run it again on those machines: spctl start "+quote(r.Job)+" --failed-of "+quote(r.ID)+" --follow")
 	}
 	return lines
 }

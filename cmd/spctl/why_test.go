@@ -18,7 +18,7 @@ func TestWhyTellsOfTheRunInTheWay(t *testing.T) {
 	n.AddSkips("sync", saltpeter.Skip{Reason: saltpeter.SkipOverlap, First: n.Now().Unix(), Last: n.Now().Unix(), Count: 1, Detail: run.ID})
 	addr := serve(t, n)
 	code, out, errs := spctl(t.Context(), n, addr, nil, "why", "sync")
-	for _, want := range []string{"overlap (" + run.ID + ")\nthat was going on:\nrun " + run.ID, "unreachable on 1 machine: web1", "waiting on 1 machine: web2", "spctl doctor web1", "spctl kill " + run.ID} {
+	for _, want := range []string{"overlap (" + run.ID + ")\nit was blocked by:\nrun " + run.ID, "unreachable on 1 machine: web1", "waiting on 1 machine: web2", "spctl doctor web1", "spctl kill " + run.ID} {
 		if !strings.Contains(out, want) {
 			t.Errorf("no %q", want)
 		}
@@ -40,7 +40,7 @@ func TestWhyNamesTheCalendar(t *testing.T) {
 	})
 	addr := serve(t, n)
 	for at, want := range map[string]string{
-		"2026-12-26": "it is not due on Sat 2026-12-26: every 2 weeks from 2026-11-07", "2026-12-19": "yet to come", "2026-12-20": "it is not due then", "2026-11-21": "it is not due on Sat 2026-11-21: 2026-11-21",
+		"2026-12-26": "it is not due on Sat 2026-12-26: every 2 weeks from 2026-11-07", "2026-12-19": "in the future", "2026-12-20": "it is not due then", "2026-11-21": "it is not due on Sat 2026-11-21: 2026-11-21",
 	} {
 		if code, out, errs := spctl(t.Context(), n, addr, nil, "why", "patch", "--at", at); code != 0 || !strings.Contains(out, want) {
 			t.Errorf("%s: exit %d, no %q in\n%s%s", at, code, want, out, errs)

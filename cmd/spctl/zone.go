@@ -22,7 +22,7 @@ func (c *cli) checkZone() error {
 	name := cmp.Or(c.zone.name, c.env("SPCTL_TZ"))
 	if c.zone.utc {
 		if c.zone.name != "" && c.zone.name != "UTC" {
-			return usage("--utc and --tz say different things")
+			return usage("--utc and --tz conflict")
 		}
 		name = "UTC"
 	}
@@ -99,7 +99,7 @@ func (c *cli) past(flag, text string, before time.Time) (time.Time, error) {
 	}
 	m, err := units.ParseMoment(text, c.now(), cmp.Or(c.zone.at, time.UTC))
 	if err != nil {
-		return before, usage("%s %q is neither a duration nor a time", flag, text).WithHint("as 2h, 3d, 22:00, yesterday 18:00 or 2026-12-24 22:00")
+		return before, usage("%s %q is neither a duration nor a time", flag, text).WithHint("for example 2h, 3d, 22:00, yesterday 18:00 or 2026-12-24 22:00")
 	}
 	return m.Before(before), nil
 }

@@ -57,7 +57,7 @@ func TestPushFromAnyNode(t *testing.T) {
 	if base == nil {
 		t.Fatal(dry)
 	}
-	r.prints(follower, 0, []string{"config", "push", dir, "--from", base[1]}, "is in force, with 3 jobs")
+	r.prints(follower, 0, []string{"config", "push", dir, "--from", base[1]}, "is active, with 3 jobs")
 	r.stop(leader, syscall.SIGKILL)
 	r.until("the next leader has it", func(ctx context.Context) (bool, error) {
 		got, err := r.nodes[other].Job(ctx, "fresh")
@@ -69,11 +69,11 @@ func TestPushFromAnyNode(t *testing.T) {
 	r.start(leader, r.addr(1), r.addr(2), r.addr(3))
 	r.healthy(leader)
 	r.prints(leader, 8, []string{"config", "reload"}, "files wait until: spctl config source files", "add waits")
-	r.prints(leader, 0, []string{"config", "source"}, "pushed by ", "other files than what is in force")
+	r.prints(leader, 0, []string{"config", "source"}, "pushed by ", "files differ from the active configuration")
 	r.prints(leader, 3, []string{"jobs", "show", "waits"})
 
 	r.prints(other, 0, []string{"config", "source", "files", "--dry-run"}, "+ waits\n", "- fresh\n", "nothing was changed")
-	r.prints(other, 0, []string{"config", "source", "files"}, " are in force")
+	r.prints(other, 0, []string{"config", "source", "files"}, " are active")
 	r.prints(follower, 0, []string{"jobs", "show", "waits"}, "date")
 	r.prints(follower, 3, []string{"jobs", "show", "fresh"})
 	r.prints(follower, 0, []string{"config", "history"}, "(pushed)", "(by ")

@@ -55,7 +55,7 @@ func TestRecoverALostMajority(t *testing.T) {
 	if got := r.recover(3, 0, "-y"); !strings.Contains(got, "Recovered.") {
 		t.Errorf("recover: %s", got)
 	}
-	if got := r.recover(3, 0, "-y"); !strings.Contains(got, "recovered already") {
+	if got := r.recover(3, 0, "-y"); !strings.Contains(got, "already recovered") {
 		t.Errorf("recover again: %s", got)
 	}
 	r.recoverIsRefused()

@@ -50,7 +50,7 @@ func (r *reader) findColumn(lines []string) bool {
 		}
 	}
 	if with > 0 && without > 0 {
-		r.note(0, false, "some lines seem to name a user and others not: read as if %s did; --system or --personal says it", map[bool]string{true: "all", false: "none"}[with > without])
+		r.note(0, false, "some lines seem to name a user and others don't: read as if %s did; use --system or --personal to choose", map[bool]string{true: "all", false: "none"}[with > without])
 	}
 	return with > without
 }

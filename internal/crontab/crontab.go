@@ -122,7 +122,7 @@ func (r *reader) read() {
 func (r *reader) readText() {
 	text := strings.TrimPrefix(string(r.src.Text), "\ufeff")
 	if !utf8.ValidString(text) {
-		r.note(0, true, "is not UTF-8 text: save it as that first (iconv -f latin1 -t utf-8)")
+		r.note(0, true, "is not UTF-8 text: convert it first (iconv -f latin1 -t utf-8)")
 		return
 	}
 	lines := strings.Split(text, "\n")
@@ -142,10 +142,10 @@ func (r *reader) readText() {
 				break
 			}
 			if last := i == len(lines)-1; last && r.src.InPlace && r.cron == Cronie {
-				r.note(i+1, true, "has no line end, so cron ignores it")
+				r.note(i+1, true, "has no final newline, so cron ignores it")
 				break
 			} else if last {
-				r.note(i+1, false, "has no line end, so cron left it out: it is a job now")
+				r.note(i+1, false, "has no final newline, so cron ignored it: it is a job now")
 			}
 			r.entry(i+1, body)
 			r.comment = nil
@@ -183,7 +183,7 @@ func (r *reader) entry(line int, body string) {
 		var cut bool
 		e.user, rest, cut = cutWord(rest)
 		if !cut {
-			r.note(line, true, "has no command behind the user %q", e.user)
+			r.note(line, true, "has no command after the user %q", e.user)
 			return
 		}
 	}
@@ -234,7 +234,7 @@ func (r *reader) cutFlags(line int, rest string) (command string, ok bool) {
 	switch {
 	case given == "":
 	case r.cron == Debian && r.certain:
-		r.note(line, true, "never worked: Debian's cron takes -%s for the command", given)
+		r.note(line, true, "never worked: Debian's cron treats -%s as the command", given)
 		return "", false
 	case strings.Contains(given, "n"):
 		r.note(line, false, "-%s is left out: it keeps cron from mailing after a success", given)

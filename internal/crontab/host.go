@@ -40,7 +40,7 @@ func lost(entries []entry) (notes []Note) {
 		}
 	}
 	if len(variables) > 0 {
-		notes = append(notes, Note{Text: "cron also gave its jobs the variables in /etc/environment and /etc/default/locale" + listed(variables) + ": write those that a job needs into its env"})
+		notes = append(notes, Note{Text: "cron also gave its jobs the variables in /etc/environment and /etc/default/locale" + listed(variables) + ": add those that a job needs to its env"})
 	}
 	if len(users) > 0 {
 		notes = append(notes, Note{Text: fmt.Sprintf("cron applied the limits in /etc/security/limits.conf%s, and sp_wrapper doesn't: to keep them, leave out user, and write command: runuser -u %s -- sh -c '…'",

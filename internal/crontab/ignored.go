@@ -37,12 +37,12 @@ func (r *reader) ignored() string {
 	case !r.src.InPlace:
 		return ""
 	case debian && r.hasUser && path.Clean(dir) != "/etc" && !debianName.MatchString(name):
-		return "its name has other characters than letters, digits, _ and -"
+		return "its name has characters other than letters, digits, _ and -"
 	case name[0] == '.' || name[0] == '#' || strings.HasSuffix(name, "~") || slices.Contains([]string{".rpmsave", ".rpmorig", ".rpmnew"}, path.Ext(name)) ||
 		r.cron != Cronie && strings.Contains(name, ".dpkg-"):
-		return "its name is that of a copy"
+		return "its name looks like a backup copy"
 	case debian && len(r.src.Text) > 0 && r.src.Text[len(r.src.Text)-1] != '\n':
-		return "its last line has no line end"
+		return "its last line has no newline"
 	}
 	return r.refused()
 }
@@ -64,7 +64,7 @@ func (r *reader) refused() string {
 	case r.cron == Debian && !r.hasUser && a.Mode != 0o600:
 		return fmt.Sprintf("its mode is %04o, and not 0600", a.Mode)
 	case a.Mode&0o022 != 0:
-		return fmt.Sprintf("others than its owner can write to it (mode %04o)", a.Mode)
+		return fmt.Sprintf("users other than its owner can write to it (mode %04o)", a.Mode)
 	case r.cron == Cronie && a.Mode&0o7533 != 0o400:
 		return fmt.Sprintf("its mode is %04o", a.Mode)
 	}

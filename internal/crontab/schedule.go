@@ -55,9 +55,9 @@ func cutSchedule(body string) (s schedule, rest string, err error) {
 		text, ok := macros[word]
 		switch {
 		case word == "@reboot":
-			return s, "", errors.New("@reboot is not carried over: a machine's own start is the work of a systemd unit")
+			return s, "", errors.New("@reboot is not carried over: use a systemd unit to run a command at boot")
 		case !ok:
-			return s, "", fmt.Errorf("cron knows no %s", word)
+			return s, "", fmt.Errorf("cron does not know %s", word)
 		}
 		return schedule{text: text}, rest, nil
 	}
@@ -67,7 +67,7 @@ func cutSchedule(body string) (s schedule, rest string, err error) {
 		var cut bool
 		fields[i], rest, cut = cutWord(rest)
 		if !cut {
-			return s, "", fmt.Errorf("is neither a job nor a variable: %d fields, and then a command are wanted", len(units))
+			return s, "", fmt.Errorf("is neither a job nor a variable: expected %d fields and a command", len(units))
 		}
 		if fields[i], err = u.translate(fields[i]); err != nil {
 			return s, "", fmt.Errorf("cron never ran this line: %w", err)
@@ -89,7 +89,7 @@ func (s *schedule) matchDays(body string, fields [5]string) {
 		return
 	}
 	s.match = "or"
-	s.days = fmt.Sprintf("runs on days that match either the day of month (%s) or the day of week (%s), as under cron: day_match: and would ask for both", written[2], written[4])
+	s.days = fmt.Sprintf("runs on days that match either the day of month (%s) or the day of week (%s), as under cron: day_match: and would require both", written[2], written[4])
 }
 
 // translate gives a field as Saltpeter takes it: as it is written, if the two agree on that, else as the values that cron makes of it.
@@ -118,7 +118,7 @@ func (u unit) values(field string) (set uint64, err error) {
 		span, step, stepped := strings.Cut(item, "/")
 		first, last, isRange := strings.Cut(span, "-")
 		if strings.Contains(span, "~") {
-			return 0, errors.New("no cron knows this random value (~), and Debian's knows none")
+			return 0, errors.New("this random value (~) is not valid, and Debian's cron supports none")
 		}
 		if span == "*" {
 			first, last, isRange = strconv.Itoa(u.low), strconv.Itoa(u.high), true

@@ -46,10 +46,10 @@ func (r *reader) assign(line int, name, value string) {
 	case "MAILTO":
 		if value != "" && !slices.Contains(r.unmailed, value) {
 			r.unmailed = append(r.unmailed, value)
-			r.note(line, false, "nobody is mailed any more (MAILTO=%s): spctl logs JOB shows what a job said", value)
+			r.note(line, false, "no mail is sent any more (MAILTO=%s): spctl logs JOB shows a job's output", value)
 		}
 	case "MAILFROM", "CONTENT_TYPE", "CONTENT_TRANSFER_ENCODING":
-		r.note(line, false, "%s is left out: it is about cron's mails", name)
+		r.note(line, false, "%s is left out: it only affects cron's mail", name)
 	case "LOGNAME", "USER":
 		r.note(line, false, "%s is left out: it always names the user that runs the job", name)
 	case "RANDOM_DELAY":
@@ -59,7 +59,7 @@ func (r *reader) assign(line int, name, value string) {
 			return slices.ContainsFunc(r.env, func(v Variable) bool { return v.Name == other })
 		}
 		if found, _ := script.Unexpanded(name, value, others); found != "" {
-			r.note(line, false, "%s holds %s: cron expands nothing here, and neither does Saltpeter; write the value out", name, found)
+			r.note(line, false, "%s contains %s: cron expands nothing here, and neither does Saltpeter; write the value out", name, found)
 		}
 		r.env = slices.DeleteFunc(r.env, func(v Variable) bool { return v.Name == name })
 		r.env = append(r.env, Variable{name, value})

@@ -85,7 +85,7 @@ func listOf(v any) ([]any, error) {
 	case string:
 		return []any{v}, nil
 	}
-	return nil, errors.New("its args are no list")
+	return nil, errors.New("its args are not a list")
 }
 
 // plainWord is a text that Salt's command line takes as it is: the others it would read as YAML.

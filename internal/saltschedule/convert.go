@@ -20,7 +20,7 @@ var known = []string{
 
 // otherwise says what to do about the rest.
 var otherwise = map[string]string{
-	"run_on_start":         "it also ran when the minion started: that is the work of a systemd unit",
+	"run_on_start":         "it also ran when the minion started: use a systemd unit for that",
 	"run_after_skip_range": "it also ran after each skipped range",
 	"returner":             "results went to a returner; Saltpeter keeps them, and can write them to a search server",
 	"return_config":        "results went to a returner; Saltpeter keeps them, and can write them to a search server",
@@ -58,7 +58,7 @@ func (c *converter) convert(e *entry) {
 		}
 	}
 	if most, ok := number(e.fields["maxrunning"]); ok && most > 1 {
-		c.note(e, false, "up to %s ran at the same time; now one does", units.Count(int(most), "command"))
+		c.note(e, false, "up to %s could run at the same time; now only one can", units.Count(int(most), "command"))
 	}
 	for _, t := range times {
 		j := crontab.Job{

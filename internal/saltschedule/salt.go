@@ -77,7 +77,7 @@ func (c *converter) read(src *Source) (list []*entry) {
 		c.notes = append(c.notes, crontab.Note{Source: src.Name, Left: true, Text: fmt.Sprintf(format, args...)})
 	}
 	if bytes.Contains(src.Text, []byte("{%")) || bytes.Contains(src.Text, []byte("{{")) {
-		left("is a template: import what a minion makes of it, with salt MINION schedule.list --out=json, or --minions")
+		left("is a template: import the rendered result, with salt MINION schedule.list --out=json, or --minions")
 		return nil
 	}
 	var top map[string]any
@@ -100,7 +100,7 @@ func (c *converter) read(src *Source) (list []*entry) {
 		found, ok := answered(top[minion])
 		if !ok {
 			if _, state := top[minion].(map[string]any); state {
-				left("%s: has no schedule; of a state, import what it has made: salt MINION schedule.list --out=json", minion)
+				left("%s: has no schedule; for a state, import its result: salt MINION schedule.list --out=json", minion)
 				continue
 			}
 			left("%s: has no schedule: %.80v", minion, top[minion])

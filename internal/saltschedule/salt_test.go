@@ -78,14 +78,14 @@ func TestCommands(t *testing.T) {
 // What can't be carried over, or is another thing now, is named.
 func TestNotes(t *testing.T) {
 	for text, want := range map[string]string{
-		"schedule: {j: {function: a.b, minutes: 50}}":                                             "ran every 50m; a schedule that is as regular runs every 1h",
+		"schedule: {j: {function: a.b, minutes: 50}}":                                             "ran every 50m; the closest regular schedule runs every 1h",
 		"schedule: {j: {function: a.b, minutes: 1, enabled: False}}":                              "j: is disabled",
 		"schedule: {j: {function: a.b}}":                                                          "has no time",
 		"schedule: {j: {function: [a.b, c.d], minutes: 1}}":                                       "has no function, or several",
 		"schedule: {j: {function: a.b, when: tomorrow}}":                                          "neither a time of day",
 		"schedule: {j: {function: a.b, cron: '61 * * * *'}}":                                      "61",
 		"schedule: {j: {function: a.b, minutes: 1, run_on_start: True, maxrunning: 3, magic: 1}}": "systemd unit",
-		"schedule: {j: {function: a.b, minutes: 1, range: {start: 8:00am, end: 7:00am}}}":         "no time of each day",
+		"schedule: {j: {function: a.b, minutes: 1, range: {start: 8:00am, end: 7:00am}}}":         "not a daily time range",
 		"schedule: {j: {function: a.b, when: 5:00pm, range: {start: 8:00am, end: 9:00am}}}":       "range has no effect",
 		"{% if grains.os %}\nschedule: {}":                                                        "is a template",
 		"a: [":                                                                                    "p.sls",
@@ -128,7 +128,7 @@ func TestAnswerOfSalt(t *testing.T) {
 			t.Errorf("job %s is not\n  %s", name, want)
 		}
 	}
-	const want = "p.sls: disk: ran every 1m30s; a schedule that is as regular runs every 2m\np.sls: dormant: is disabled\n"
+	const want = "p.sls: disk: ran every 1m30s; the closest regular schedule runs every 2m\np.sls: dormant: is disabled\n"
 	if strings.Count(jobs, "schedule:") != 7 || notes != want {
 		t.Errorf("%s\n%s", jobs, notes)
 	}

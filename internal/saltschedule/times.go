@@ -44,7 +44,7 @@ func (c *converter) times(e *entry) ([]timing, error) {
 		if v, there := e.fields[unit]; there {
 			n, ok := number(v)
 			if !ok || n < 0 || n > 1e6 {
-				return nil, fmt.Errorf("%s: %v is no number", unit, v)
+				return nil, fmt.Errorf("%s: %v is not a number", unit, v)
 			}
 			pause += time.Duration(n * float64(length))
 		}
@@ -71,7 +71,7 @@ func (c *converter) interval(e *entry, pause time.Duration) (timing, error) {
 	}
 	near := nearest(pause)
 	if near != pause {
-		c.note(e, false, "ran every %s; a schedule that is as regular runs every %s", units.ShowDuration(pause), units.ShowDuration(near))
+		c.note(e, false, "ran every %s; the closest regular schedule runs every %s", units.ShowDuration(pause), units.ShowDuration(near))
 	}
 	hour := "*"
 	if !all {
@@ -152,7 +152,7 @@ func (c *converter) hours(e *entry) (list []int, all bool, err error) {
 		from, okFrom := clockOf(fmt.Sprint(span["start"]))
 		to, okTo := clockOf(fmt.Sprint(span["end"]))
 		if !okFrom || !okTo || from >= to {
-			return nil, false, fmt.Errorf("%s from %v to %v is no time of each day: see spctl maintenance on --from", key, span["start"], span["end"])
+			return nil, false, fmt.Errorf("%s from %v to %v is not a daily time range: see spctl maintenance on --from", key, span["start"], span["end"])
 		}
 		outside := key == "skip_during_range"
 		if invert, _ := span["invert"].(bool); invert {
@@ -276,7 +276,7 @@ func onceTime(text string) (t timing, err error) {
 			return t, nil
 		}
 	}
-	return t, fmt.Errorf("once: %q is no time such as 2026-12-24T15:04:05", text)
+	return t, fmt.Errorf("once: %q is not a time such as 2026-12-24T15:04:05", text)
 }
 
 func number(v any) (float64, bool) {
