@@ -14,7 +14,7 @@ func showDemo(args []string) int {
 	var o demo.Options
 	o.AddFlags(fs)
 	fs.Usage = func() {
-		show("saltpeter demo runs three nodes with sample jobs on this host until Ctrl-C, and leaves nothing behind.\n" +
+		show("saltpeter demo runs three nodes with sample jobs on this host until Ctrl-C, and leaves nothing behind.\n"+
 			"It needs no Salt: the host simulates three machines.\n\n%s", fs.FlagUsages())
 	}
 	if code, ok := parse(fs, args); !ok {

@@ -61,10 +61,10 @@ func run() int {
 	fs := pflag.NewFlagSet("saltpeter", pflag.ContinueOnError)
 	config.AddFlags(fs)
 	fs.Usage = func() {
-		show("Usage of saltpeter:\n" +
-			"%s\n" +
-			"Other uses, each with --help:\n" +
-			"  saltpeter demo      try it: three nodes with sample jobs on this host\n" +
+		show("Usage of saltpeter:\n"+
+			"%s\n"+
+			"Other uses, each with --help:\n"+
+			"  saltpeter demo      try it: three nodes with sample jobs on this host\n"+
 			"  saltpeter recover   make this stopped node the only member of its cluster, after most are permanently lost\n", fs.FlagUsages())
 	}
 	if code, ok := parse(fs, os.Args[1:]); !ok {

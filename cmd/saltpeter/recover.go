@@ -20,7 +20,7 @@ func recoverNode(args []string) int {
 	yes := fs.BoolP("yes", "y", false, "do not ask")
 	dry := fs.Bool("dry-run", false, "show what would be done, change nothing")
 	fs.Usage = func() {
-		show("saltpeter recover makes this host's stopped node the only member of its cluster, after most members are permanently lost.\n" +
+		show("saltpeter recover makes this host's stopped node the only member of its cluster, after most members are permanently lost.\n"+
 			"It accepts the node's usual flags; --data-dir is the one that matters.\n\n%s", fs.FlagUsages())
 	}
 	if code, ok := parse(fs, args); !ok {

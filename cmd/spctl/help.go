@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"regexp"
 	"strings"
 
@@ -15,7 +16,7 @@ func (c *cli) helpCommand(root *cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "help [COMMAND|TOPIC]",
 		Short:   "Show the help of a command, or a page of the manual",
-		Long:    "Show the help of a command, or a page of the manual.\n\nTopics: " + strings.Join(topics(), ", ") + ".",
+		Long:    "Show the help of a command, or a page of the manual. If both have the same name, the page is shown.\n\nTopics: " + strings.Join(topics(), ", ") + ".",
 		Example: "  spctl help start\n  spctl help quickstart",
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -24,10 +25,7 @@ func (c *cli) helpCommand(root *cobra.Command) *cobra.Command {
 				cmd.Printf("\nManual pages, for spctl help TOPIC: %s\n", strings.Join(topics(), ", "))
 				return err
 			}
-			if found, rest, err := root.Find(args); err == nil && found != root && len(rest) == 0 {
-				return found.Help()
-			}
-			return c.showPage(strings.Join(args, "-"), append(topics(), commandNames(root)...))
+			return c.showHelp(root, args)
 		},
 		ValidArgsFunction: func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 			return append(topics(), commandNames(root)...), cobra.ShellCompDirectiveNoFileComp
@@ -48,13 +46,28 @@ func topics() (names []string) {
 	return names
 }
 
-func (c *cli) showPage(topic string, known []string) error {
-	text, err := docs.Pages.ReadFile(strings.ToLower(strings.TrimSuffix(topic, ".md")) + ".md")
-	if err != nil {
-		return usage("there is no command or topic %q", topic).WithHint("%s", meant(suggest.Nearest(topic, known), "see: spctl help"))
+// movedTopics maps topics that no longer have a page of their own to the page that covers them.
+var movedTopics = map[string]string{"operations": "cluster", "members": "cluster", "backup": "recovery", "dependencies": "testing"}
+
+// showHelp prefers a page to a command of the same name, because a command's help can also be had with --help.
+func (c *cli) showHelp(root *cobra.Command, args []string) error {
+	command, rest, err := root.Find(args)
+	isCommand := err == nil && command != root && len(rest) == 0
+	asked := strings.Join(args, "-")
+	topic := strings.ToLower(strings.TrimSuffix(asked, ".md"))
+	page, err := docs.Pages.ReadFile(cmp.Or(movedTopics[topic], topic) + ".md")
+	switch {
+	case err == nil:
+		c.stdout("%s", readable(string(page), c.colored()))
+		if isCommand {
+			c.stdout("\nFor the command's flags and examples: %s --help\n", command.CommandPath())
+		}
+		return nil
+	case isCommand:
+		return command.Help()
 	}
-	c.stdout("%s", readable(string(text), c.colored()))
-	return nil
+	nearest := suggest.Nearest(asked, append(topics(), commandNames(root)...))
+	return usage("there is no command or topic %q", asked).WithHint("%s", meant(nearest, "see: spctl help"))
 }
 
 var (
