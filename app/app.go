@@ -161,7 +161,7 @@ func (a *App) open() error {
 		return err
 	}
 	if a.keyring.Exposed {
-		a.log.Warn("the key file was readable by others and has mode 0600 now: exchange the key if somebody may have read it")
+		a.log.Warn("the key file was readable by others and is now mode 0600: rotate the key if someone may have read it")
 	}
 	early := a.answerStarting()
 	defer early.end()

@@ -81,12 +81,12 @@ func (c control) started(ctx context.Context, by saltpeter.Actor, cmd fsm.Comman
 	v, err := c.Read(ctx, false)
 	if err != nil {
 		return nil, saltpeter.Errorf(saltpeter.CodeTimeout, "run %s is claimed, but this node can't show it: %w", got.RunID, err).
-			WithHint("it goes on; see: spctl runs show %s", got.RunID)
+			WithHint("the run continues; see: spctl runs show %s", got.RunID)
 	}
 	if r, ok := v.RunByID(got.RunID); ok {
 		return r, nil
 	}
-	return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "run %s is not kept any more", got.RunID)
+	return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "run %s is no longer in the history", got.RunID)
 }
 
 // launchable refuses a start where scheduled times are skipped as no-launcher: its run would wait in vain. One that was made before is still told.

@@ -34,7 +34,7 @@ func TestExposedKeyFileIsTold(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.Close()
-	if !strings.Contains(log.String(), "the key file was readable by others and has mode 0600 now") {
+	if !strings.Contains(log.String(), "the key file was readable by others and is now mode 0600") {
 		t.Errorf("log: %s", &log)
 	}
 }

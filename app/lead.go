@@ -138,7 +138,7 @@ func (a *App) retain(ctx context.Context, rec *commit.Leadership, warned *bool) 
 	}
 	if *warned = *warned && smallest != ""; smallest != "" && !*warned && a.state.View().OutputBytes() > next.Output {
 		*warned = true
-		a.log.Warn("the oldest output is deleted before output_total is reached: a node's disk has no room for more", "node", a.roster.NameOf(smallest), "output", next.Output)
+		a.log.Warn("deleting the oldest output before output_total is reached: a node's disk is short of space", "node", a.roster.NameOf(smallest), "output", next.Output)
 	}
 	for {
 		v := a.state.View()

@@ -18,19 +18,19 @@ const jobLabel = "job_name"
 // Metrics of the replicated state. Every node has them all, from its own copy, but the lag, which only the leader knows.
 var (
 	jobOK = prometheus.NewDesc("saltpeter_job_last_run_ok",
-		"1 if the job's newest finished run is ok, 0 if it is not. Absent as long as none is finished.", []string{jobLabel}, nil)
+		"1 if the job's last finished run is ok, otherwise 0. Absent until a run has finished.", []string{jobLabel}, nil)
 	jobEnd     = prometheus.NewDesc("saltpeter_job_last_run_end_timestamp_seconds", "When the job's newest finished run ended.", []string{jobLabel}, nil)
 	jobSkipped = prometheus.NewDesc("saltpeter_job_skipped_ticks_total",
-		"Ticks without a run since the job is known, for whatever reason (spctl jobs skips JOB).", []string{jobLabel}, nil)
-	jobsMissed = prometheus.NewDesc("saltpeter_missed_ticks_24h", "Ticks of the last 24 hours, over all jobs, that nobody could claim in time.", nil, nil)
+		"Scheduled times that were skipped since the job was added, for any reason (spctl jobs skips JOB).", []string{jobLabel}, nil)
+	jobsMissed = prometheus.NewDesc("saltpeter_missed_ticks_24h", "Scheduled times in the last 24 hours, over all jobs, that no node could start in time.", nil, nil)
 	runsOpen   = prometheus.NewDesc("saltpeter_unfinished_runs", "Runs in progress.", nil, nil)
 	firingLag  = prometheus.NewDesc("saltpeter_firing_lag_seconds",
-		"From a tick to its claim, at the 99th percentile of the leader's newest 1,000 claims. Absent on other nodes.", nil, nil)
-	readerBehind  = prometheus.NewDesc("saltpeter_reader_behind_seconds", "Age of the oldest event that was not brought to a search server yet.", []string{"reader"}, nil)
-	channelWorks  = prometheus.NewDesc("saltpeter_channel_working", "1 unless a channel takes nothing of what people are to be told.", []string{"channel"}, nil)
-	readerRefused = prometheus.NewDesc("saltpeter_reader_refused_total", "Documents that a search server refused for good.", []string{"reader"}, nil)
-	readerDropped = prometheus.NewDesc("saltpeter_reader_dropped_total", "Events that feed_total made go before a search server had them.", []string{"reader"}, nil)
-	fileErrors    = prometheus.NewDesc("saltpeter_config_errors", "Errors in this node's configuration files: while there are any, they do not go into force.", nil, nil)
+		"Delay from a scheduled time to its claim: 99th percentile of the leader's last 1,000 claims. Absent on other nodes.", nil, nil)
+	readerBehind  = prometheus.NewDesc("saltpeter_reader_behind_seconds", "Age of the oldest event not yet delivered to a search server.", []string{"reader"}, nil)
+	channelWorks  = prometheus.NewDesc("saltpeter_channel_working", "1 unless delivery to a notification channel is failing.", []string{"channel"}, nil)
+	readerRefused = prometheus.NewDesc("saltpeter_reader_refused_total", "Documents that a search server rejected permanently.", []string{"reader"}, nil)
+	readerDropped = prometheus.NewDesc("saltpeter_reader_dropped_total", "Events dropped by feed_total before they reached a search server.", []string{"reader"}, nil)
+	fileErrors    = prometheus.NewDesc("saltpeter_config_errors", "Errors in this node's configuration files. Files with errors are not activated.", nil, nil)
 )
 
 // recordMetrics makes metrics of the replicated state whenever somebody asks for them.

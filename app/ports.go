@@ -143,10 +143,10 @@ func (a *App) openAPI() error {
 		a.api.Certificate() // logs at once what is wrong with it
 		a.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "saltpeter_api_certificate_expiry_timestamp_seconds",
-			Help: "When the certificate of the API's port expires; 0 if none can be used. Absent without TLS.",
+			Help: "When the API certificate expires; 0 if none can be used. Absent without TLS.",
 		}, func() float64 { return float64(a.api.Certificate().Until) / 1000 }), prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "saltpeter_api_certificate_warnings",
-			Help: "1 if the certificate of the API's port expires soon or can't be used. Absent without TLS.",
+			Help: "1 if the API certificate expires soon or can't be used. Absent without TLS.",
 		}, func() float64 { return float64(min(len(a.api.Certificate().Level), 1)) }))
 	}
 	pythonapi.Mount(pythonapi.Config{
@@ -238,7 +238,7 @@ func listenSocket(path string, group int) (net.Listener, error) {
 		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "another node serves the socket %s", path).WithHint("give this one another --socket")
 	}
 	if there, err := os.Lstat(path); err == nil && there.Mode()&fs.ModeSocket == 0 {
-		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "%s is there and is no socket: it would be lost", path).WithHint("give --socket a name that is free")
+		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "%s exists and is not a socket: refusing to replace it", path).WithHint("give --socket an unused path")
 	}
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("remove a left-over socket: %w", err)

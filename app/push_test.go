@@ -49,7 +49,7 @@ func TestPush(t *testing.T) {
 		for _, dry := range []bool{true, false} {
 			_, err := push(1, dry, "j", "l")
 			e, _ := err.(*saltpeter.Error)
-			if e == nil || e.Code != saltpeter.CodeConflict || !strings.HasSuffix(e.Message, "they would add l; remove k") || !strings.Contains(e.Hint, "came after revision 1: remove k") {
+			if e == nil || e.Code != saltpeter.CodeConflict || !strings.HasSuffix(e.Message, "they would add l; remove k") || !strings.Contains(e.Hint, "the changes since revision 1: remove k") {
 				t.Errorf("made from an older revision: %+v", err)
 			}
 		}

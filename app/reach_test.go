@@ -128,7 +128,7 @@ func TestMatchOnAnyNode(t *testing.T) {
 func TestMatchWithoutMaster(t *testing.T) {
 	inThreeWithFleet(t, nil, "", func(w *three, _ *salttest.Fleet, _ map[string]*salttest.Fake) {
 		_, err := reachOf(w.nodes["a"]).Match(context.Background(), "glob", []string{"*"}, false)
-		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || !strings.Contains(err.Error(), "no node stands on a Salt master") {
+		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || !strings.Contains(err.Error(), "no node runs on a Salt master") {
 			t.Errorf("%v", err)
 		}
 	})

@@ -87,7 +87,7 @@ func (s *startAnswers) end() {
 }
 
 func (s *startAnswers) problem() error {
-	does := "it opens what it has stored"
+	does := "it is opening its stored data"
 	if read := s.percent.Load(); read < 100 {
 		does = "it has read " + strconv.Itoa(int(read)) + "% of its configuration"
 	}

@@ -33,7 +33,7 @@ func (a *App) status() summary.NodeStatus {
 		out.Unready = append(out.Unready, out.Forming)
 	}
 	if out.Forming == "" && !a.caughtUp.Load() {
-		out.Unready = append(out.Unready, "its record may lack what was committed before it started")
+		out.Unready = append(out.Unready, "it may be missing changes committed before it started")
 	}
 	if store := a.state.Feed(); store != nil {
 		b := store.Bounds()

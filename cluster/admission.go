@@ -223,7 +223,7 @@ func (n *Node) decide(ctx context.Context, f *frame) ([]byte, error) {
 		return json.Marshal(n.introduce(Verdict{Outcome: Later, Reason: reason}))
 	}
 	if n.cfg.Idle {
-		return later(n.cfg.Name + " ran alone, and decides nothing")
+		return later(n.cfg.Name + " ran alone and can't admit nodes")
 	}
 	if len(n.Members()) == 0 {
 		return later(n.cfg.Name + " is not part of a cluster itself")
@@ -297,7 +297,7 @@ func (n *Node) checkApplicant(a Applicant) Verdict {
 		return Verdict{Outcome: Refused, Reason: fmt.Sprintf(format, args...)}
 	}
 	if a.ClusterID != "" && a.ClusterID != n.cfg.ClusterID {
-		return refuse("its data directory is of cluster %s, this is cluster %s: empty the directory if the node is to join this one", a.ClusterID, n.cfg.ClusterID)
+		return refuse("its data directory belongs to cluster %s, this is cluster %s: empty the directory if the node should join this one", a.ClusterID, n.cfg.ClusterID)
 	}
 	for _, m := range n.Members() {
 		switch {
@@ -306,16 +306,16 @@ func (n *Node) checkApplicant(a Applicant) Verdict {
 		case m.ID == a.ID && (m.Addr == a.Addr || n.book.of(m.ID, m.Addr) == a.Addr): // there, or confirmed to have moved there
 			return Verdict{Outcome: Admitted}
 		case m.ID == a.ID && a.ClusterID == "" && a.LastIndex == 0:
-			v := refuse("node id %s is that of %s at %s", a.ID, n.name(m.ID), m.Addr)
+			v := refuse("node id %s belongs to %s at %s", a.ID, n.name(m.ID), m.Addr)
 			v.NewID = true // it was made from a copy of a node that had not begun
 			return v
 		case m.ID == a.ID:
-			return refuse("node id %s is that of %s at %s: this data directory is a copy of that node's, or its address has changed; "+
+			return refuse("node id %s belongs to %s at %s: this data directory is a copy of that node's, or its address has changed; "+
 				"remove the old member first: spctl cluster remove %s", a.ID, n.name(m.ID), m.Addr, n.name(m.ID))
 		case m.Addr == a.Addr && m.Self:
-			return refuse("address %s is that of %s, which runs: each node needs one of its own (--advertise)", a.Addr, n.name(m.ID))
+			return refuse("address %s is in use by %s: each node needs its own (--advertise)", a.Addr, n.name(m.ID))
 		case m.Addr == a.Addr:
-			return refuse("address %s is that of the member %s under another node id: if its data directory was lost, "+
+			return refuse("address %s belongs to the member %s under another node id: if its data directory was lost, "+
 				"remove the old member first: spctl cluster remove %s", a.Addr, n.name(m.ID), n.name(m.ID))
 		}
 	}

@@ -190,10 +190,10 @@ func TestApplicantsAreRefusedWithTheReason(t *testing.T) {
 			outcome Outcome
 			reason  string
 		}{
-			"another cluster":         {Applicant{ID: "d", Addr: "d:8890", ClusterID: "other"}, Refused, "is of cluster other"},
+			"another cluster":         {Applicant{ID: "d", Addr: "d:8890", ClusterID: "other"}, Refused, "belongs to cluster other"},
 			"a copy of a directory":   {Applicant{ID: "b", Addr: "d:8890", ClusterID: "test", LastIndex: 9}, Refused, "a copy of that node's"},
 			"a lost directory":        {Applicant{ID: "d", Addr: follower + ":8890"}, Refused, "spctl cluster remove node-" + follower},
-			"one name for all":        {Applicant{ID: "d", Addr: leader + ":8890"}, Refused, "which runs: each node needs one of its own"},
+			"one name for all":        {Applicant{ID: "d", Addr: leader + ":8890"}, Refused, "each node needs its own"},
 			"a lost log":              {Applicant{ID: "b", Addr: "b:8890", ClusterID: "test"}, Refused, "log is gone"},
 			"one that was removed":    {Applicant{ID: "d", Addr: "d:8890", ClusterID: "test", LastIndex: 9}, Removed, "empty its data directory"},
 			"a taken name":            {Applicant{ID: "d", Addr: "d:8890", Name: "taken"}, Refused, "name is taken"},

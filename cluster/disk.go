@@ -125,7 +125,7 @@ func checkBolt(path string) error {
 	}
 	switch {
 	case !found:
-		return fmt.Errorf("no valid meta page in %d bytes: the file is cut short, damaged or no log of ours", info.Size())
+		return fmt.Errorf("no valid meta page in %d bytes: the file is cut short, damaged or not a Raft log", info.Size())
 	case info.Size() < need:
 		return fmt.Errorf("the file is cut short: %d bytes of at least %d", info.Size(), need)
 	}

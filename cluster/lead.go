@@ -86,7 +86,7 @@ func (n *Node) work(ctx context.Context, term uint64) error {
 // handOn gives leadership away because the leader's work does not run here, and ends the node if it can't: a leader that
 // does nothing is worse than none.
 func (n *Node) handOn(ctx context.Context, cause error) {
-	n.log.Error("leader's work ended, handing leadership on", "err", cause)
+	n.log.Error("leader's work ended, transferring leadership", "err", cause)
 	if err := n.TransferLeadership(ctx); err != nil && !errors.Is(err, ErrNotLeader) && ctx.Err() == nil {
 		n.fail(fmt.Errorf("%w; hand leadership on: %w", cause, err))
 	}

@@ -117,7 +117,7 @@ func (n *Node) warnOfOtherPeers(given raft.Configuration) {
 		same = same && slices.Contains(active.Servers, s)
 	}
 	if !same {
-		n.log.Warn("the peers given are not those of the data directory, which are active", "peers", fmt.Sprint(active.Servers))
+		n.log.Warn("the given peers differ from those in the data directory, which stay active", "peers", fmt.Sprint(active.Servers))
 	}
 }
 

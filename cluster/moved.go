@@ -243,7 +243,7 @@ func (n *Node) doubt(p poll) string {
 		case !ok:
 			missing = append(missing, n.name(m.ID)+" does not answer")
 		case v.Instance == "":
-			missing = append(missing, n.name(m.ID)+" has an older program, which can't confirm it")
+			missing = append(missing, n.name(m.ID)+" runs an older version, which can't confirm it")
 		case v.Place == "":
 			missing = append(missing, v.Reason)
 		}

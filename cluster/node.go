@@ -319,7 +319,7 @@ func (n *Node) handOnAtEnd(ctx context.Context) {
 		return
 	}
 	if err := n.TransferLeadership(ctx); err != nil && !errors.Is(err, ErrNotLeader) && len(n.otherVoters()) > 0 {
-		n.log.Warn("leadership not handed on", "err", err)
+		n.log.Warn("leadership transfer failed", "err", err)
 	}
 }
 

@@ -29,7 +29,7 @@ func (n *Node) place(ctx context.Context, a Applicant, v *Verdict) {
 		}
 	case answers && (!old.Silent || a.Addr != configured):
 		v.Outcome = Copied
-		v.Reason = fmt.Sprintf("%s at %s runs with the same data directory: one of the two is a copy. End it, and empty its directory", n.name(a.ID), v.At)
+		v.Reason = fmt.Sprintf("%s at %s runs with the same data directory: one of the two is a copy. Stop it, and empty its directory", n.name(a.ID), v.At)
 	case !arrived:
 		v.Reason = fmt.Sprintf("%s does not reach it at %s", n.cfg.Name, a.Addr)
 	case a.Settle:

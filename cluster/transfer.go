@@ -45,7 +45,7 @@ func (n *Node) TransferTo(ctx context.Context, id string) error {
 		n.fail(err)
 		return err
 	}
-	n.log.Info("leadership handed on", "leader", to.ID, "dur", time.Since(begun))
+	n.log.Info("leadership transferred", "leader", to.ID, "dur", time.Since(begun))
 	return nil
 }
 

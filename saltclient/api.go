@@ -166,7 +166,7 @@ func (a *API) Ping(ctx context.Context, q Ping, answered func(minion string)) er
 
 // awaitPing looks until nobody is left. It is an error if no look succeeded.
 func (a *API) awaitPing(ctx context.Context, jid string, left map[string]bool, answered func(string)) error {
-	failed, looked := fmt.Errorf("%w: no time to look who has answered", ErrUnreachable), len(left) == 0
+	failed, looked := fmt.Errorf("%w: no time left to check which minions answered", ErrUnreachable), len(left) == 0
 	for wait := pingPauseFirst; len(left) > 0 && sleep.For(ctx, wait); wait = min(2*wait, pingPauseLast) {
 		got, err := a.lookForPing(ctx, jid)
 		if err != nil {

@@ -88,7 +88,7 @@ func (a *API) call(ctx context.Context, low *lowstate) error {
 			return err
 		}
 		if !low.until.IsZero() && time.Now().After(low.until) {
-			return fmt.Errorf("%w: the login took until it was too late to begin", ErrUnreachable)
+			return fmt.Errorf("%w: the login took too long to start in time", ErrUnreachable)
 		}
 		err = a.post(ctx, "/", token, []any{low.fields}, low.into, low.lost)
 		if !isStatus(err, http.StatusUnauthorized) {
@@ -175,7 +175,7 @@ func decodeAnswer(raw json.RawMessage, into any, lost error) error {
 	var wrong *json.UnmarshalTypeError
 	switch {
 	case errors.As(err, &wrong):
-		return fmt.Errorf("%w: salt answers with %s in the place of %s", lost, wrong.Value, wrong.Type)
+		return fmt.Errorf("%w: salt answers with %s instead of %s", lost, wrong.Value, wrong.Type)
 	case err != nil:
 		return fmt.Errorf("%w: the answer is empty", lost)
 	}

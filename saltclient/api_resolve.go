@@ -53,7 +53,7 @@ func (a *API) confirm(ctx context.Context, e Expression, word string, found []st
 		return Matched{}, err
 	}
 	if !slices.Contains(got, sample) {
-		return Matched{}, fmt.Errorf("%w: %s %q is malformed, names a nodegroup that the master has not, or needs a module that it has not", ErrExpression, e.Type, e.Text[0])
+		return Matched{}, fmt.Errorf("%w: %s %q is malformed, or needs a nodegroup or module that the master doesn't have", ErrExpression, e.Type, e.Text[0])
 	}
 	return Matched{}, nil
 }
@@ -87,7 +87,7 @@ func (e Expression) evaluable() error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("%w: ipcidr %q is no address or network", ErrExpression, e.Text[0])
+		return fmt.Errorf("%w: ipcidr %q is not an address or network", ErrExpression, e.Text[0])
 	}
 	return nil
 }

@@ -73,7 +73,7 @@ func (a *API) login(ctx context.Context) (string, time.Duration, error) {
 	case err != nil:
 		return "", 0, fmt.Errorf("login: %w", err)
 	case got.Token == "":
-		return "", 0, fmt.Errorf("%w: login: the answer holds no token", ErrUnreachable)
+		return "", 0, fmt.Errorf("%w: login: the answer contains no token", ErrUnreachable)
 	}
 	a.mu.Lock()
 	a.master.perms = plainPerms(got.Perms)

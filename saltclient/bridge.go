@@ -104,7 +104,7 @@ func (b *Bridge) Run(ctx context.Context) error {
 			b.set(nil, err)
 			if said != err.Error() {
 				said = err.Error()
-				b.o.Logger.Error("bridge to salt can't be started, trying on", "master", b.o.Name, "err", err)
+				b.o.Logger.Error("bridge to salt can't be started, retrying", "master", b.o.Name, "err", err)
 			}
 		}
 		sleep.For(ctx, pause)

@@ -155,7 +155,7 @@ func (b *Bridge) Key(ctx context.Context, minion string) ([]byte, error) {
 		return nil, err
 	}
 	if block, _ := pem.Decode([]byte(got.PEM)); block == nil {
-		return nil, fmt.Errorf("%w: what the master has of %q is no PEM", ErrNoKey, minion)
+		return nil, fmt.Errorf("%w: the master's key for %q is not PEM", ErrNoKey, minion)
 	}
 	return []byte(got.PEM), nil
 }
@@ -194,7 +194,7 @@ func (b *Bridge) Health(ctx context.Context) (Health, error) {
 }
 
 // noDataCache is what an operator should know of a master without minion_data_cache.
-const noDataCache = "minion_data_cache is off, so all minions count as matched where grains or pillar decide, and most end as not started: set it to True"
+const noDataCache = "minion_data_cache is off, so grain and pillar targets match all minions, and most end as not started: set it to True"
 
 // call asks the bridge; lost is the class where it may have been done without our knowing.
 func (b *Bridge) call(ctx context.Context, op string, fields map[string]any, into any, lost error, part func(json.RawMessage) error) error {

@@ -182,7 +182,7 @@ func checkPath(text string) error {
 	case len(text) > maxPath:
 		return fmt.Errorf("is longer than %d bytes", maxPath)
 	case !utf8.ValidString(text) || strings.ContainsFunc(text, unicode.IsControl):
-		return errors.New("has a control character, or is no UTF-8")
+		return errors.New("has a control character, or is not UTF-8")
 	case strings.Contains(text, "{{") || strings.Contains(text, "{%") || strings.Contains(text, "{#"):
 		return errors.New("has {{, {% or {#, which a minion would take for a template")
 	}

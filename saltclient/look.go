@@ -179,7 +179,7 @@ func (m *Masters) Ask(ctx context.Context, p Publication, machines []string) (ma
 }
 
 // errUntaken says that some machines could not be asked.
-var errUntaken = errors.New("no master took the question")
+var errUntaken = errors.New("no master accepted the request")
 
 // asking collects what machines return.
 type asking struct {

@@ -100,7 +100,7 @@ func (m *Masters) check(ctx context.Context) {
 		c.checked(c.get().Health(ctx))
 		if s := c.state(); c.healthChanged(s.Err != nil) {
 			if s.Err != nil {
-				m.o.Logger.Warn("salt master fails", "master", s.Name, "err", s.Err)
+				m.o.Logger.Warn("salt master is failing", "master", s.Name, "err", s.Err)
 			} else {
 				m.o.Logger.Info("salt master works again", "master", s.Name)
 			}

@@ -859,7 +859,7 @@ func TestFailureIsLoggedOnce(t *testing.T) {
 		if err := m.Publish(t.Context(), launchOf(1, "m1"), webJob, time.Minute); err != nil {
 			t.Fatal(err)
 		}
-		checks(1, `level=WARN msg="salt master fails" master=a err="a: salt master can't be reached: gone"`)
+		checks(1, `level=WARN msg="salt master is failing" master=a err="a: salt master can't be reached: gone"`)
 		a.fails(nil)
 		checks(2, `level=INFO msg="salt master works again" master=a`)
 	})

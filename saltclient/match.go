@@ -182,7 +182,7 @@ func (m *Masters) lastMatched(c *connection, text string) []string {
 	last, asked := c.matched.recall(text)
 	if !asked {
 		c.matched.keep(text, nil)
-		m.o.Logger.Warn("salt master never said whom targets match: machines that it alone knows are missing in runs", "master", c.get().Name(), "targets", text)
+		m.o.Logger.Warn("salt master never answered a target match: machines that only it knows are missing from runs", "master", c.get().Name(), "targets", text)
 	}
 	return last
 }

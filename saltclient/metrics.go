@@ -7,7 +7,7 @@ type collector struct{ m *Masters }
 
 // metricDescs are what there is of each master. All figures are of what this node had the master do, through whichever connection.
 var metricDescs = struct{ working, publishes, bytes, asks, inFlight, waiting, waited *prometheus.Desc }{
-	working:   metricDesc("master_working", "1 if the last that was heard of the master is well, 0 if it fails.", "master"),
+	working:   metricDesc("master_working", "1 if the last contact with the master succeeded, 0 if it failed.", "master"),
 	publishes: metricDesc("publishes_total", "Publishes given to the master, by outcome.", "master", "outcome"),
 	bytes:     metricDesc("publish_bytes_total", "Machines' ids and arguments in publishes given to the master, in bytes.", "master"),
 	asks:      metricDesc("asks_total", "Questions to the master (targets, pings, returns, keys), by outcome.", "master", "outcome"),

@@ -259,7 +259,7 @@ func (q *request) put(ctx context.Context, m Master, newest uint64, a *answer) (
 	case verbStandings:
 		who, ok := m.(clerk)
 		if !ok {
-			return fmt.Errorf("%w: this master can't tell how minions stand", ErrUnreachable)
+			return fmt.Errorf("%w: this master can't report the state of its minions", ErrUnreachable)
 		}
 		a.Standings, err = who.Standings(ctx, q.Minions)
 	case verbMarks:

@@ -98,7 +98,7 @@ func (c *clockWatch) settle(ctx context.Context, r reading) error {
 		next := c.look()
 		jumped := next.parted(r).Abs() > maxDrift
 		if back := next.parted(c.seen).Abs() <= maxDrift; back || believed && !jumped {
-			c.log.Info("wall clock is believed again", "back", back, "by", next.parted(c.seen))
+			c.log.Info("wall clock is trusted again", "back", back, "by", next.parted(c.seen))
 			c.seen = next
 			return nil
 		}

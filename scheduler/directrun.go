@@ -138,7 +138,7 @@ func (d *directRun) follow(ctx context.Context) {
 	d.look(ctx)
 }
 
-var errNotDirect = errors.New("the launcher that is set up executes nothing without a wrapper")
+var errNotDirect = errors.New("the configured launcher can't run commands without a wrapper")
 
 func (d *directRun) launcher() (DirectLauncher, error) {
 	if x := d.l.directLauncherOf(d.job); x != nil {
@@ -275,7 +275,7 @@ func (d *directRun) report(ctx context.Context, reports []saltpeter.Report) {
 		return
 	}
 	if err := d.l.state.Report(ctx, reports); err != nil && ctx.Err() == nil {
-		d.l.log.Warn("report what came back", "run", d.launch.RunID, "launch", d.launch.ID.String(), "err", err)
+		d.l.log.Warn("can't record the results", "run", d.launch.RunID, "launch", d.launch.ID.String(), "err", err)
 	}
 }
 

@@ -350,7 +350,7 @@ func (r *runDriver) match(ctx context.Context, set *saltpeter.Settings, run *sal
 	}
 	found, err := r.l.ask(ctx, set, job, nil, needUp)
 	if last := r.last(set, run, job); err != nil && !refusedForGood(err) && len(last) > 0 {
-		r.l.log.Warn("targets can't be matched, and are those of the last run", "run", run.ID, "machines", len(last), "err", err)
+		r.l.log.Warn("targets can't be matched: using those of the last run", "run", run.ID, "machines", len(last), "err", err)
 		return last, nil
 	}
 	return found, err

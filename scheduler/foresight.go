@@ -298,7 +298,7 @@ func (f *foresight) summon(ctx context.Context, job *saltpeter.Job, place string
 	limit, cancel := context.WithTimeout(ctx, ahead)
 	defer cancel()
 	if err := summoner.Summon(limit, job, need, min(mostSpread, time.Duration(len(need))*spreadEach)); err != nil && ctx.Err() == nil {
-		f.l.log.Info("have wrappers wait", "job", job.Name, "machines", len(need), "err", err)
+		f.l.log.Info("can't start waiting wrappers", "job", job.Name, "machines", len(need), "err", err)
 	}
 }
 

@@ -92,7 +92,7 @@ func (r *restarts) watch(ctx context.Context) {
 		ends := r.look(v, r.l.clock.now())
 		for run, list := range ends {
 			if err := r.l.state.EndTargets(ctx, run, list); err != nil && ctx.Err() == nil {
-				r.l.log.Warn("end of a command whose machine was restarted is not noted yet", "run", run, "err", err)
+				r.l.log.Warn("can't record yet that a command ended when its machine restarted", "run", run, "err", err)
 			}
 		}
 		select {

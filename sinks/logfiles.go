@@ -238,7 +238,7 @@ func (l *LogFiles) load() error {
 	case unreadable:
 		return err
 	case err != nil:
-		l.log.Error("job log cursor is unreadable: the logs begin anew with the oldest event", "err", err)
+		l.log.Error("job log cursor is unreadable: the logs restart from the oldest event", "err", err)
 		return nil
 	}
 	l.saved = c

@@ -125,7 +125,7 @@ func (r *Reader) Run(ctx context.Context) error {
 		}
 		if dropped > 0 {
 			r.mark.Dropped += dropped
-			r.Log.Warn("events were dropped before they could be brought: feed_total was too small for the time without the place", "reader", r.Name, "events", dropped)
+			r.Log.Warn("events were dropped before delivery: feed_total was too small for the outage", "reader", r.Name, "events", dropped)
 		}
 		if len(events) > 0 {
 			err := r.Place.Bring(ctx, events, r.teller(ctx))
@@ -176,7 +176,7 @@ func (r *Reader) keep(ctx context.Context, brought bool) (again time.Duration, d
 		r.problem(ctx, now.Problem)
 	case now.Problem == "" && r.mark.Problem != "" && (brought || r.wrong):
 		r.mark.Problem, r.mark.Since = "", 0
-		r.Log.Info("events are brought again", "reader", r.Name)
+		r.Log.Info("event delivery resumed", "reader", r.Name)
 	}
 	r.wrong = now.Problem != ""
 	return now.Again, done
@@ -216,7 +216,7 @@ func (r *Reader) begin(ctx context.Context) error {
 			return ctx.Err()
 		}
 		if err != nil && !told {
-			r.Log.Warn("events are not brought yet", "reader", r.Name, "err", err)
+			r.Log.Warn("event delivery is delayed", "reader", r.Name, "err", err)
 			told = true
 		}
 		if err != nil {
@@ -277,6 +277,6 @@ func (r *Reader) problem(ctx context.Context, text string) {
 		r.mark.Since = time.Now().UnixMilli()
 	}
 	r.mark.Problem = text
-	r.Log.Warn("events can't be brought", "reader", r.Name, "problem", strings.NewReplacer("\t", ": ", "\n", "; ").Replace(text))
+	r.Log.Warn("event delivery failed", "reader", r.Name, "problem", strings.NewReplacer("\t", ": ", "\n", "; ").Replace(text))
 	r.save(ctx)
 }

@@ -31,7 +31,7 @@ var errCheckFailed = errors.New("a wrapper can't work here")
 // challenge is reached.
 func check(args []string, version string, std Streams) error {
 	f := newFlags(modeCheck) // an empty --cluster takes any; an empty --key or --machine leaves the key or the state directory out
-	asJSON := f.Bool("json", false, "tell it as JSON")
+	asJSON := f.Bool("json", false, "print JSON")
 	if err := f.read(args); err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ func check(args []string, version string, std Streams) error {
 		f.stat = defaultState(f.o.Cluster, f.o.Machine)
 	}
 	if f.urls == "" {
-		return errors.New("--urls: missing: wss://host:port, several with commas between")
+		return errors.New("--urls: missing: wss://host:port, comma-separated")
 	}
 	urls, err1 := parseURLs(f.urls)
 	pin, err2 := keys.ParsePin(f.pin)

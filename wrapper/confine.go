@@ -73,7 +73,7 @@ func confine(ctx context.Context, pid int, spec *saltpeter.Spec) error {
 		return nil
 	}
 	if _, err := os.Stat(systemdDir); err != nil {
-		return errors.New("limits for memory and cpus need systemd, which does not run here")
+		return errors.New("limits for memory and cpus need systemd, which is not running here")
 	}
 	ctx, cancel := context.WithTimeout(ctx, unitLimit)
 	defer cancel()

@@ -239,7 +239,7 @@ func (s *Session) dialOrder() ([]string, func(*wire.Message) error) {
 func (s *Session) learnURLs(list string) {
 	told, err := parseURLs(list)
 	if err != nil {
-		s.log.Warn("a node's list of gateways is not taken", "err", err)
+		s.log.Warn("ignoring a node's list of gateways", "err", err)
 		return
 	}
 	s.share(told)

@@ -46,7 +46,7 @@ func seeKey(block *pem.Block) (prover, error) {
 	var key asn1.RawValue
 	switch {
 	case !strings.HasSuffix(block.Type, "PRIVATE KEY"):
-		return nil, fmt.Errorf("holds a %q, no private key", block.Type)
+		return nil, fmt.Errorf("holds a %q, not a private key", block.Type)
 	case block.Headers["DEK-Info"] != "" || strings.HasPrefix(block.Type, "ENCRYPTED"):
 		return nil, errEncrypted
 	}
@@ -86,7 +86,7 @@ func readKeyFile(path string) (*pem.Block, error) {
 		return nil, unreadable(path, err)
 	}
 	if !info.Mode().IsRegular() || info.Size() > maxKeyFile {
-		return nil, fmt.Errorf("%s is no file of at most %d bytes", path, maxKeyFile)
+		return nil, fmt.Errorf("%s is not a file of at most %d bytes", path, maxKeyFile)
 	}
 	text, err := os.ReadFile(path)
 	if err != nil {

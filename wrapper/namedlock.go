@@ -11,7 +11,7 @@ import (
 )
 
 // errNoLock is about a file that a job names as its lockfile and that is something else, such as a script: a lock would destroy it.
-var errNoLock = errors.New("this file is no lock: it holds more than a process id. Name one that does not exist as lockfile")
+var errNoLock = errors.New("this file is not a lock: it holds more than a process id. Set lockfile to a path that does not exist")
 
 // longestLock is more than any lock file has, in bytes: a pid with some white space.
 const longestLock = 64

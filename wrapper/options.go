@@ -89,8 +89,8 @@ func parseWait(args []string) (*Options, error) {
 	f.o.Waits, f.o.Window = true, time.Minute
 	f.StringVar(&f.o.Place, "place", "", "whose launches are taken")
 	f.DurationVar(&f.o.Spread, "spread", 0, "dial within this time")
-	f.StringVar(&f.o.path, "program", "", "where this program lies")
-	f.IntVar(&f.o.ready, "ready", 0, "descriptor that is told when it waits")
+	f.StringVar(&f.o.path, "program", "", "path of this program")
+	f.IntVar(&f.o.ready, "ready", 0, "descriptor to notify once it is waiting")
 	o, err := f.parse(args, (*Options).checkWait)
 	if err != nil {
 		return nil, err

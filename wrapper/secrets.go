@@ -120,7 +120,7 @@ func fromPillar(ctx context.Context, saltConfig string, keys, found map[string]s
 	}
 	out, err := exec.CommandContext(ctx, "salt-call", args...).Output()
 	if ctx.Err() != nil {
-		return errors.New("the pillar with its secrets did not come in time")
+		return errors.New("the pillar with its secrets did not arrive in time")
 	}
 	var answer struct{ Local map[string]any }
 	if err == nil {

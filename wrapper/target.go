@@ -173,7 +173,7 @@ func (s *Session) onLock(t *target, n event) {
 	case s.parts.Minion != nil && s.parts.Minion.Began(t.entry.Run) != "": // under another name: once it is granted that is said
 		t.phase, t.askAt = phaseAsk, s.now
 	case errors.Is(n.err, ErrSameRun):
-		s.log.Info("not started: another wrapper of the same run is at it", "run", t.entry.Run)
+		s.log.Info("not started: another wrapper is already handling this run", "run", t.entry.Run)
 		t.leave()
 	default:
 		s.log.Info("not started", "run", t.entry.Run, "err", n.err)
@@ -323,7 +323,7 @@ func (s *Session) onEvent(n event) {
 // onEnded makes the command's end the target's last update. The lock goes first: who learns of the end may start the next.
 func (s *Session) onEnded(t *target, n event) {
 	if n.err != nil {
-		s.log.Warn("journal keeps a command that ended", "run", t.entry.Run, "err", n.err)
+		s.log.Warn("can't remove a finished command from the journal", "run", t.entry.Run, "err", n.err)
 	}
 	t.unlock()
 	t.out.finish(n.at)
@@ -376,7 +376,7 @@ func (s *Session) onChunk(c chunk) {
 
 // disown lets a run go on that the replicated state doesn't know: its output goes to the job's log on this machine from now on.
 func (s *Session) disown(t *target, why string) {
-	s.log.Warn("the record does not take this run's updates", "run", t.entry.Run, "why", why)
+	s.log.Warn("the cluster rejects this run's updates", "run", t.entry.Run, "why", why)
 	switch t.phase {
 	case phasePrepare, phaseRun:
 		if !t.disowned {

@@ -36,7 +36,7 @@ func moveToUnit(ctx context.Context, launch string, log *slog.Logger) <-chan str
 		unit := fmt.Sprintf("sp_wrapper-%s-%s.scope", launch, pid)
 		out, err := startUnit(ctx, unit, pid)
 		if err != nil {
-			log.Info("stays in the unit of its caller", "err", err, "text", string(bytes.TrimSpace(out)))
+			log.Info("staying in the caller's systemd unit", "err", err, "text", string(bytes.TrimSpace(out)))
 			return
 		}
 		_ = awaitUnit(ctx, "self", unit)

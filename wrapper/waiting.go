@@ -263,7 +263,7 @@ func (s *Session) onSucceeded(err error) {
 
 // takeNoMore ends the waiting; what was taken is done to its end.
 func (s *Session) takeNoMore(why string) {
-	s.log.Info("takes no more launches", "why", why)
+	s.log.Info("no longer accepting launches", "why", why)
 	s.waits.done, s.waits.doneAt = true, s.now
 }
 

@@ -145,7 +145,7 @@ func (s *session) identify(ctx context.Context, m *wire.Message, transcript func
 		s.g.note(slog.LevelWarn, m.Machine, "machine's proof refused", "machine", m.Machine, "launch", m.Launch, "err", err)
 		return false, s.turnDown("identity refused")
 	}
-	s.g.note(slog.LevelWarn, m.Machine, "machine's key can't be had", "machine", m.Machine, "err", err)
+	s.g.note(slog.LevelWarn, m.Machine, "can't get the machine's key", "machine", m.Machine, "err", err)
 	s.helloOver = true
 	return false, s.send(&wire.Message{Type: wire.TypeRefused, Text: "identity can't be checked here: try another node"})
 }

@@ -81,6 +81,6 @@ func parseAddr(text string) (Addr, error) {
 }
 
 func badAddr(text string) error {
-	return saltpeter.Errorf(saltpeter.CodeInvalid, "%q is not an address of a node", text).
-		WithHint("write http://IP:PORT or unix:///PATH, several with commas between")
+	return saltpeter.Errorf(saltpeter.CodeInvalid, "%q is not a node address", text).
+		WithHint("use http://IP:PORT or unix:///PATH; separate several with commas")
 }

@@ -76,7 +76,7 @@ type node struct {
 // New gives a client; it does not connect yet.
 func New(cfg Config) (*Client, error) {
 	if len(cfg.Addrs) == 0 {
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "no address of a node is given")
+		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "no node address given")
 	}
 	c := &Client{agent: cfg.UserAgent, token: cfg.Token, mayStale: cfg.Stale}
 	for _, a := range cfg.Addrs {
@@ -357,7 +357,7 @@ func (c *Client) explain(ctx context.Context, err error) error {
 	}
 	if errors.Is(err, fs.ErrPermission) {
 		return saltpeter.Errorf(saltpeter.CodeForbidden, "may not open the socket: %w", err).
-			WithHint("root and the group saltpeter may")
+			WithHint("run as root or as a member of the group saltpeter")
 	}
 	if bad, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", err).WithHint("%s", distrusted(bad))
@@ -377,12 +377,12 @@ func (c *Client) explain(ctx context.Context, err error) error {
 func distrusted(bad *tls.CertificateVerificationError) string {
 	invalid, _ := errors.AsType[x509.CertificateInvalidError](bad.Err)
 	if _, other := errors.AsType[x509.HostnameError](bad.Err); other {
-		return "use an address that the certificate is for"
+		return "use an address that the certificate covers"
 	}
 	if invalid.Cert != nil && invalid.Reason == x509.Expired {
 		return "on the node, " + api.CertificateHint + " (or is this host's clock wrong?)"
 	}
-	return "name the file with the certificate of its authority: --ca-file or SPCTL_CA_FILE"
+	return "pass the CA certificate with --ca-file or SPCTL_CA_FILE"
 }
 
 func text(err error) string {
@@ -405,7 +405,7 @@ func problem(a Addr, resp *http.Response) error {
 	if media == "application/problem+json" && json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&p) == nil && p.Code != "" {
 		return p.Err()
 	}
-	e := saltpeter.Errorf(saltpeter.CodeInternal, "%s answers %s, not as a saltpeter node does", a, resp.Status).
+	e := saltpeter.Errorf(saltpeter.CodeInternal, "%s answers %s and does not look like a saltpeter node", a, resp.Status).
 		WithHint("is this the address of the HTTP API?")
 	switch resp.StatusCode {
 	case http.StatusServiceUnavailable:
@@ -430,7 +430,7 @@ func read[T any](resp *http.Response) (Answer[T], error) {
 		return a, saltpeter.Errorf(saltpeter.CodeUnavailable, "the answer broke off: %w", err)
 	}
 	if err := json.Unmarshal(raw, &a.Value); err != nil {
-		return a, saltpeter.Errorf(saltpeter.CodeInternal, "the answer is not what a saltpeter node gives: %w", err).
+		return a, saltpeter.Errorf(saltpeter.CodeInternal, "the answer does not look like a saltpeter node's: %w", err).
 			WithHint("is this the address of the HTTP API?")
 	}
 	a.Raw = bytes.TrimSpace(raw)

@@ -43,5 +43,5 @@ func known(err error) error {
 	if err == nil || saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
 		return err
 	}
-	return saltpeter.Errorf(saltpeter.CodeConflict, "the node that was asked doesn't know this yet").WithHint("upgrade it, or ask another one: --addr")
+	return saltpeter.Errorf(saltpeter.CodeConflict, "the node that answered is too old for this request").WithHint("upgrade it, or ask another one: --addr")
 }

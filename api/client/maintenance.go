@@ -43,7 +43,7 @@ func (c *Client) BeginMaintenance(ctx context.Context, scope, name string, p Pla
 		if _, err := c.MaintenanceOff(ctx, scope, name); err != nil {
 			return got, err
 		}
-		return got, saltpeter.Errorf(saltpeter.CodeConflict, "the node that answered is older and knows neither lists nor wildcards: nothing is under maintenance").
+		return got, saltpeter.Errorf(saltpeter.CodeConflict, "the node that answered is too old for lists and wildcards: no maintenance was started").
 			WithHint("name one %s at a time, or upgrade the node", scope)
 	}
 	return got, err

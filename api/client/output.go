@@ -26,7 +26,7 @@ const (
 const quiet = 30 * time.Second
 
 // errQuiet says that a stream was given up because it brought nothing.
-var errQuiet = errors.New("nothing came for a while")
+var errQuiet = errors.New("the stream was idle for too long")
 
 // errSink is under the errors of the writer that a stream goes to.
 var errSink = errors.New("write output")

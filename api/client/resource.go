@@ -56,7 +56,7 @@ func list[T any](ctx context.Context, c *Client, path string, query url.Values, 
 	for _, raw := range l.Raw {
 		var item T
 		if err := json.Unmarshal(raw, &item); err != nil {
-			return l, saltpeter.Errorf(saltpeter.CodeInternal, "an item of %s is not what a saltpeter node gives: %w", path, err)
+			return l, saltpeter.Errorf(saltpeter.CodeInternal, "can't decode an item of %s: %w", path, err)
 		}
 		l.Items = append(l.Items, item)
 	}

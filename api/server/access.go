@@ -45,12 +45,12 @@ var rights = [...]right{
 	NeedRead:        {"read everything: jobs, runs, output, status, members, metrics", saltpeter.RoleViewer},
 	NeedStart:       {"start runs", saltpeter.RoleOperator},
 	NeedKill:        {"kill runs", saltpeter.RoleOperator},
-	NeedMaintenance: {"begin and end maintenance, pause and resume jobs, mark failures as known", saltpeter.RoleOperator},
-	NeedDiagnose:    {"ask machines who is up, have them checked by doctor, and test notifications", saltpeter.RoleOperator},
-	needMatch:       {"match any expression against machines, also about their pillars", saltpeter.RoleAdmin},
-	needExec:        {"run commands of their own on machines", saltpeter.RoleAdmin},
+	NeedMaintenance: {"start and end maintenance, pause and resume jobs, mark failures as known", saltpeter.RoleOperator},
+	NeedDiagnose:    {"ping machines, check them with doctor, and test notifications", saltpeter.RoleOperator},
+	needMatch:       {"match any expression against machines, including their pillars", saltpeter.RoleAdmin},
+	needExec:        {"run arbitrary commands on machines", saltpeter.RoleAdmin},
 	needTokens:      {"list, create and revoke tokens", saltpeter.RoleAdmin},
-	NeedCluster:     {"change the cluster: members, leadership, configuration, snapshots, and all else", saltpeter.RoleAdmin},
+	NeedCluster:     {"change the cluster: members, leadership, configuration, snapshots and everything else", saltpeter.RoleAdmin},
 }
 
 // principal is who asks, as far as it is known.
@@ -173,13 +173,13 @@ func (c *call) token(v summary.View, hash saltpeter.Digest, key string, malforme
 			return t, c.noMember()
 		}
 		if err != nil {
-			return t, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node does not know the token, and no leader answers that would: %w", err).
-				WithHint("try again, or use the unix socket on the node itself: see spctl status there")
+			return t, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node does not know the token and can't reach a leader to check it: %w", err).
+				WithHint("try again, or run spctl status on the node itself, through its unix socket")
 		}
 		t, ok = tokenOf(fresh, hash)
 	}
 	if !ok {
-		return t, saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token is not one of this cluster's").WithHint("%s", c.howToken())
+		return t, saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token does not belong to this cluster").WithHint("%s", c.howToken())
 	}
 	return t, c.spent(&t)
 }
@@ -238,7 +238,7 @@ func (c *call) stillGood(v summary.View) error {
 	}
 	t, ok := tokenOf(v, c.who.hash)
 	if !ok { // it was revoked so long ago that it is forgotten
-		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token is not one of this cluster's any more").WithHint("%s", c.howToken())
+		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token is no longer valid in this cluster").WithHint("%s", c.howToken())
 	}
 	return c.spent(&t)
 }
@@ -253,14 +253,14 @@ func (c *call) ended() bool {
 func (c *call) lacks(v summary.View, need right) error {
 	if c.who.role > 0 {
 		return saltpeter.Errorf(saltpeter.CodeForbidden, "%s has the role %s, and this needs %s", c.who.name, c.who.role, need.role).
-			WithHint("to %s takes %s; an admin makes tokens: spctl token create NAME --role %s", need.what, need.role, need.role)
+			WithHint("to %s you need the role %s; an admin can create a token: spctl token create NAME --role %s", need.what, need.role, need.role)
 	}
 	if !c.s.cfg.Node.Contact().Working {
 		return c.noMember()
 	}
 	if v.Revision().Number == 0 {
 		// A node that has just started does not know yet what the settings say: nobody is let in, nobody is sent away.
-		return saltpeter.Errorf(saltpeter.CodeUnavailable, "no configuration is in force on this node yet").
+		return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node has no active configuration yet").
 			WithHint("it is starting, or its files have errors: see spctl status and spctl config check on the node itself")
 	}
 	return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "this needs a token of the role %s or higher, and none was given", need.role).
@@ -271,7 +271,7 @@ func (c *call) lacks(v summary.View, need right) error {
 // why.
 func (c *call) noMember() error {
 	return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node is not part of a cluster").
-		WithHint("it tells root and the group saltpeter why not, and they make it the first of one:\nSPCTL_ADDR=%[1]s spctl status\nSPCTL_ADDR=%[1]s spctl cluster init", c.socketURL())
+		WithHint("as root or in the group saltpeter, see why, or start a new cluster:\nSPCTL_ADDR=%[1]s spctl status\nSPCTL_ADDR=%[1]s spctl cluster init", c.socketURL())
 }
 
 func (c *call) socketURL() string {

@@ -156,7 +156,7 @@ func refused(t *testing.T, resp *http.Response, status int, cred, least string, 
 	}
 	says := map[string]string{
 		"": "none was given", "viewer": "viewer has the role viewer, and this needs ", "operator": "operator has the role operator, and this needs admin",
-		"unknown": "not one of this cluster's", "revoked": "token revoked was revoked at 2026", "expired": "token expired expired at 2026",
+		"unknown": "does not belong to this cluster", "revoked": "token revoked was revoked at 2026", "expired": "token expired expired at 2026",
 	}[cred]
 	if !strings.Contains(p.Detail, says) {
 		t.Errorf("%q: %q", cred, p.Detail)

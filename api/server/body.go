@@ -55,7 +55,7 @@ func checkType(contentType string) error {
 	if err == nil && media == "application/json" {
 		return nil
 	}
-	return &httpError{status: http.StatusUnsupportedMediaType, err: saltpeter.Errorf(saltpeter.CodeInvalid, "content type %q is not taken", contentType).
+	return &httpError{status: http.StatusUnsupportedMediaType, err: saltpeter.Errorf(saltpeter.CodeInvalid, "content type %q is not supported", contentType).
 		WithHint("send JSON with the header Content-Type: application/json")}
 }
 
@@ -79,7 +79,7 @@ func decodeObject(raw []byte, into any) error {
 	if err := json.Unmarshal(raw, &object); err != nil {
 		return malformed(raw, err)
 	}
-	e := saltpeter.Errorf(saltpeter.CodeInvalid, "the body is not what this resource takes")
+	e := saltpeter.Errorf(saltpeter.CodeInvalid, "the body has invalid fields")
 	keys := keysOf(into)
 	for _, key := range slices.Sorted(maps.Keys(object)) {
 		target, known := keys[key]
@@ -121,7 +121,7 @@ func wrongValue(err error) string {
 	if !ok {
 		return err.Error()
 	}
-	want := map[string]string{"string": "a text", "bool": "true or false", "slice": "a list of texts"}[wrong.Type.Kind().String()]
+	want := map[string]string{"string": "a text", "bool": "true or false", "slice": "a list of strings"}[wrong.Type.Kind().String()]
 	if want == "" {
 		want = "a number"
 	}

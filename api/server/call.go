@@ -43,8 +43,8 @@ func (c *call) view() (summary.View, error) {
 	stale := word == "stale" && (least == 0 || c.awaitIndex(least))
 	v, err := c.read(c.r.Context(), stale)
 	if err == nil && v.Index() < least {
-		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "this cluster has not come to index %d: it is at %d", least, v.Index()).
-			WithHint("give the X-Saltpeter-Index of an answer of this cluster")
+		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "this cluster has not reached index %d: it is at %d", least, v.Index()).
+			WithHint("use an X-Saltpeter-Index that this cluster returned")
 	}
 	return v, err
 }

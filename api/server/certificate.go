@@ -53,7 +53,7 @@ func (c *certificates) choose() {
 		return
 	}
 	if c.used != nil {
-		c.log.Info("the certificate of the API's port was exchanged", "until", c.found.Leaf.NotAfter)
+		c.log.Info("API certificate reloaded", "until", c.found.Leaf.NotAfter)
 	}
 	c.used = c.found
 }
@@ -66,8 +66,8 @@ func (c *certificates) look(now time.Time) {
 	c.stamp, c.found, c.fault = stamp, nil, nil
 	pair, err := tls.LoadX509KeyPair(c.files.Cert, c.files.Key)
 	if err != nil {
-		c.fault = fmt.Errorf("read the certificate of the API's port: %w", err)
-		c.log.Error("the certificate of the API's port can't be used", "err", err, "kept", c.used != nil)
+		c.fault = fmt.Errorf("read the API certificate: %w", err)
+		c.log.Error("the API certificate can't be used", "err", err, "kept", c.used != nil)
 		return
 	}
 	c.found = &pair
@@ -76,7 +76,7 @@ func (c *certificates) look(now time.Time) {
 		if is.Level == api.LevelWarn {
 			level = slog.LevelWarn
 		}
-		c.log.Log(context.Background(), level, "the certificate of the API's port: "+is.Problem, "file", c.files.Cert, "kept", c.used != nil && !valid(c.found, now) && valid(c.used, now))
+		c.log.Log(context.Background(), level, "API certificate: "+is.Problem, "file", c.files.Cert, "kept", c.used != nil && !valid(c.found, now) && valid(c.used, now))
 	}
 }
 
@@ -101,7 +101,7 @@ func (c *certificates) state() api.Certificate {
 		is.Problem += ", and its files can't be used: " + why
 		return is
 	}
-	is.Level, is.Problem = api.LevelWarn, fmt.Sprintf("its files can't be used (%s), so the one before them stays until the next restart, or until it expires on %s", why, is.Until.Time().Format("2006-01-02 15:04 UTC"))
+	is.Level, is.Problem = api.LevelWarn, fmt.Sprintf("its files can't be used (%s), so the previous certificate is served until the next restart or until it expires on %s", why, is.Until.Time().Format("2006-01-02 15:04 UTC"))
 	return is
 }
 

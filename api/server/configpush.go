@@ -40,7 +40,7 @@ func (c *call) pushConfig() error {
 	case body.From != nil:
 		p.From = *body.From
 	case !p.DryRun:
-		return fieldError("from", "is missing", "the revision that the files were made from; GET /api/v1/config tells which is in force")
+		return fieldError("from", "is missing", "the revision that the files are based on; GET /api/v1/config shows the active one")
 	}
 	got, err := c.s.cfg.Node.PushConfig(c.r.Context(), c.by, p)
 	got.Problems = append([]saltpeter.Problem{}, got.Problems...)

@@ -25,7 +25,7 @@ func connLimit() int {
 
 // fullAnswer is for a connection that finds no place.
 const fullAnswer = "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nRetry-After: 1\r\nContent-Type: text/plain\r\n\r\n" +
-	"this node has as many connections as it can hold: try another node, or again later\n"
+	"this node has too many connections: try another node, or try again later\n"
 
 // conns bounds the connections of a server, and knows those that have not sent a request yet.
 type conns struct {

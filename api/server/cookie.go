@@ -34,7 +34,7 @@ func (c *call) credentials() (hash saltpeter.Digest, given bool, err error) {
 		}
 		c.cookie = true
 		if !api.IsSecret(held.Value) {
-			return hash, true, badCredentials("what the cookie holds is not a token")
+			return hash, true, badCredentials("the cookie does not contain a token")
 		}
 		return saltpeter.DigestOf([]byte(held.Value)), true, nil
 	}
@@ -57,7 +57,7 @@ func (c *call) sameSite() error {
 			return nil
 		}
 	}
-	return saltpeter.Errorf(saltpeter.CodeForbidden, "a page of another site may not use what you are signed in for").
+	return saltpeter.Errorf(saltpeter.CodeForbidden, "a page of another site may not use your session").
 		WithHint("programs send Authorization: Bearer sp_… and no cookie")
 }
 
@@ -103,7 +103,7 @@ func (s *Server) SignIn(w http.ResponseWriter, r *http.Request, token string) er
 	}
 	t, ok := tokenOf(v, saltpeter.DigestOf([]byte(token)))
 	if !ok { // where no token is asked for, nobody has looked at it
-		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token is not one of this cluster's").WithHint("%s", c.howToken())
+		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token does not belong to this cluster").WithHint("%s", c.howToken())
 	}
 	if err := c.spent(&t); err != nil {
 		return err

@@ -29,9 +29,9 @@ func bearer(h http.Header) (hash saltpeter.Digest, given bool, err error) {
 	case len(lines) > 1:
 		return hash, true, badCredentials("there are %d Authorization headers", len(lines))
 	case !strings.EqualFold(scheme, "Bearer"):
-		return hash, true, badCredentials("the Authorization header is not of the scheme Bearer")
+		return hash, true, badCredentials("the Authorization header does not use the Bearer scheme")
 	case !api.IsSecret(secret):
-		return hash, true, badCredentials("what the Authorization header holds is not a token: it begins with sp_ and has 51 characters")
+		return hash, true, badCredentials("the Authorization header does not contain a token: tokens begin with sp_ and have 51 characters")
 	}
 	return saltpeter.DigestOf([]byte(secret)), true, nil
 }

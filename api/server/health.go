@@ -27,7 +27,7 @@ func (c *call) readyz() error {
 		why = append(why, "no leader is known")
 	}
 	if n.Commit > n.Applied && n.Commit-n.Applied > uint64(maxLag) {
-		why = append(why, fmt.Sprintf("%d entries are to be applied yet (max_lag %d)", n.Commit-n.Applied, maxLag))
+		why = append(why, fmt.Sprintf("%d entries are not applied yet (max_lag %d)", n.Commit-n.Applied, maxLag))
 	}
 	if cert := c.s.Certificate(); cert != nil && cert.Until == 0 {
 		why = append(why, cert.Problem)
@@ -35,9 +35,9 @@ func (c *call) readyz() error {
 	v, err := c.s.cfg.Node.Read(c.r.Context(), true)
 	switch {
 	case err != nil:
-		why = append(why, "the record can't be read")
+		why = append(why, "the replicated state can't be read")
 	case v.Revision().Number == 0:
-		why = append(why, "no configuration is in force yet")
+		why = append(why, "no configuration is active yet")
 	}
 	return c.health(why)
 }
@@ -63,7 +63,7 @@ func (c *call) health(why []string) error {
 		status, text = http.StatusServiceUnavailable, "not ok\n"
 	}
 	if len(why) > 0 && verbose {
-		text = "not ok: why is told to who sends a token\n"
+		text = "not ok: send a token to see why\n"
 		if c.check(NeedRead) == nil {
 			text = "not ok: " + strings.Join(why, "; ") + "\n"
 		}

@@ -29,15 +29,15 @@ func TestMaintenanceMeansWhatItSays(t *testing.T) {
 		{"a pattern that fits nothing", "machine/mail-*", `{"for": "1h"}`, 200, "mail-*", 0, 0, "no known machine matches mail-*"},
 		{"a typing error", "machine/bd07", `{"for": "1h"}`, 200, "bd07", 0, 0, "no known machine is called bd07; did you mean db07"},
 		{"with its domain", "machine/db07.example.com", `{"for": "1h"}`, 200, "db07.example.com", 0, 0, "did you mean db07"},
-		{"an expression of Salt", "machine/G@role:db", `{"for": "1h"}`, 400, "", 0, 0, "is an expression of Salt"},
-		{"braces of a shell", "machine/db{07,19}", `{"for": "1h"}`, 400, "", 0, 0, "no pattern has"},
-		{"nothing", "machine/%2C", `{"for": "1h"}`, 400, "", 0, 0, "names nothing"},
+		{"an expression of Salt", "machine/G@role:db", `{"for": "1h"}`, 400, "", 0, 0, "is a Salt target expression"},
+		{"braces of a shell", "machine/db{07,19}", `{"for": "1h"}`, 400, "", 0, 0, "not allowed in a pattern"},
+		{"nothing", "machine/%2C", `{"for": "1h"}`, 400, "", 0, 0, "contains no names"},
 		{"groups", "group/db,infra", `{"forever": true}`, 200, "db infra", 0, 1, ""},
 		{"a group that is not there", "group/db,infro", `{"for": "1h"}`, 404, "", 0, 0, `no job is in group "infro"`},
 		{"jobs by a pattern", "job/back*", `{"forever": true}`, 200, "back*", 0, 1, ""},
 		{"everything", "all", `{"forever": true}`, 200, "", 0, 2, ""},
 		{"planned", "all", `{"from": "2026-11-23T22:00:00Z", "until": "2026-11-24T06:00:00Z"}`, 200, "", 0, 2, ""},
-		{"over before it begins", "all", `{"from": "2026-11-23T22:00:00Z", "until": "2026-11-23T21:00:00Z"}`, 400, "", 0, 0, "lies before from"},
+		{"over before it begins", "all", `{"from": "2026-11-23T22:00:00Z", "until": "2026-11-23T21:00:00Z"}`, 400, "", 0, 0, "is before from"},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {

@@ -175,7 +175,7 @@ func span(req *api.MaintenanceBody, w *saltpeter.Window, now time.Time) error {
 		}
 	}
 	if given != 1 {
-		return saltpeter.Errorf(saltpeter.CodeInvalid, "how long is not said, or said twice").
+		return saltpeter.Errorf(saltpeter.CodeInvalid, "the duration is missing or given more than once").
 			WithHint(`give exactly one of "for" (seconds, or text like "2h"), "until" (a time) and "forever": true`)
 	}
 	w.FromMillis = now.UnixMilli()
@@ -183,7 +183,7 @@ func span(req *api.MaintenanceBody, w *saltpeter.Window, now time.Time) error {
 		w.FromMillis, w.Planned = int64(req.From), true
 	}
 	if w.FromMillis-now.UnixMilli() > maxWindow.Milliseconds() {
-		return fieldError("from", "lies more than ten years ahead", "")
+		return fieldError("from", "is more than ten years ahead", "")
 	}
 	switch {
 	case req.Forever:
@@ -195,9 +195,9 @@ func span(req *api.MaintenanceBody, w *saltpeter.Window, now time.Time) error {
 	}
 	switch length := w.UntilMillis - w.FromMillis; {
 	case length <= 0 && w.Planned:
-		return fieldError("until", "lies before from", "")
+		return fieldError("until", "is before from", "")
 	case length <= 0:
-		return fieldError("until", "lies in the past", "give a time that is to come")
+		return fieldError("until", "is in the past", "give a time in the future")
 	case length > maxWindow.Milliseconds():
 		return fieldError("for", "is more than ten years", `use "forever": true`)
 	}

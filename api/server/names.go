@@ -30,7 +30,7 @@ func namesOf(v summary.View, scope saltpeter.Scope, text string) ([]string, erro
 		}
 	}
 	if len(names) == 0 {
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%q names nothing", text)
+		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%q contains no names", text)
 	}
 	if len(names) > maxMachines {
 		return nil, fieldError("name", "has too many names", "at most 10000 at a time; a pattern like web-* covers many")
@@ -51,15 +51,15 @@ func notSalts(scope saltpeter.Scope, text string) error {
 	wrong := ""
 	switch at := strings.IndexByte(text, '@'); {
 	case strings.ContainsAny(text, "{}()|^$\\"):
-		wrong = "has characters that no pattern has"
+		wrong = "has characters that are not allowed in a pattern"
 	case at == 1 && strings.ContainsRune("GPEIJSRNL", rune(text[0])):
-		wrong = "is an expression of Salt"
+		wrong = "is a Salt target expression"
 	}
 	if wrong == "" {
 		return nil
 	}
 	return saltpeter.Errorf(saltpeter.CodeInvalid, "%q %s", text, wrong).
-		WithHint("name machines by their minion ids, with commas between, or by patterns such as web-* and db[1-3]")
+		WithHint("name machines by minion id, separated by commas, or by patterns such as web-* and db[1-3]")
 }
 
 // knows reports whether there is a job or a group with exactly that name.

@@ -95,7 +95,7 @@ func (o *signOn) find(ctx context.Context, set *saltpeter.OIDC) (*oidc.Provider,
 	// The provider keeps the context for the keys that it fetches later.
 	provider, err := oidc.NewProvider(oidc.ClientContext(context.WithoutCancel(ctx), client), set.Issuer)
 	if err != nil {
-		return nil, nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "the sign-on at %s does not work: %w", set.Issuer, err).
+		return nil, nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "single sign-on at %s failed: %w", set.Issuer, err).
 			WithHint("sign in with a token, and see oidc in saltpeter_config")
 	}
 	o.of, o.provider, o.client = set, provider, client
@@ -113,7 +113,7 @@ func clientOf(set *saltpeter.OIDC) (*http.Client, error) {
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(text) {
-		return nil, fmt.Errorf("ca_file of oidc, %s, holds no certificate", set.CAFile)
+		return nil, fmt.Errorf("oidc: ca_file %s contains no certificate", set.CAFile)
 	}
 	client.Transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}, Proxy: http.ProxyFromEnvironment}
 	return client, nil
@@ -143,7 +143,7 @@ func (s *Server) signOnHandler(origin Origin) http.Handler {
 		}
 		set := s.oidc(r.Context())
 		if set == nil || r.Method != http.MethodGet || r.URL.Path != signOnPath && r.URL.Path != callbackPath {
-			c.fail(saltpeter.Errorf(saltpeter.CodeNotFound, "there is nothing to sign in with here").WithHint("see oidc in saltpeter_config"))
+			c.fail(saltpeter.Errorf(saltpeter.CodeNotFound, "single sign-on is not configured").WithHint("see oidc in saltpeter_config"))
 			return
 		}
 		if err := step(set); err != nil {
@@ -155,7 +155,7 @@ func (s *Server) signOnHandler(origin Origin) http.Handler {
 
 func (c *call) beginSignOn(set *saltpeter.OIDC) error {
 	if wait := c.s.failures.Wait("addr " + neighbourhood(c.r.RemoteAddr)); wait > 0 {
-		return tooFast(wait, "too many attempts to sign in from this address failed")
+		return tooFast(wait, "too many failed sign-ins from this address")
 	}
 	next := localPath(c.r.URL.Query().Get("next"))
 	// The provider sends the browser back to url, which has to be where it began: cookies belong to a name. Once is enough, as a proxy may
@@ -222,10 +222,10 @@ func (c *call) endSignOn(set *saltpeter.OIDC) error {
 	c.keepSignIn("", -1)
 	query := c.r.URL.Query()
 	if query.Get("state") != a.State || a.State == "" {
-		return saltpeter.Errorf(saltpeter.CodeForbidden, "this answer of the sign-on belongs to another attempt").WithHint("sign in again: %s", signOnPath)
+		return saltpeter.Errorf(saltpeter.CodeForbidden, "the provider's answer belongs to another sign-in attempt").WithHint("sign in again: %s", signOnPath)
 	}
 	if why := query.Get("error"); why != "" {
-		return saltpeter.Errorf(saltpeter.CodeForbidden, "the sign-on refused: %s", plain.Line(cmp.Or(query.Get("error_description"), why), maxShownText))
+		return saltpeter.Errorf(saltpeter.CodeForbidden, "the provider refused the sign-in: %s", plain.Line(cmp.Or(query.Get("error_description"), why), maxShownText))
 	}
 	claims, err := c.redeem(set, &a, query.Get("code"))
 	if err != nil {
@@ -244,7 +244,7 @@ func (c *call) signInState() (a signInState, err error) {
 		}
 	}
 	if err != nil {
-		return a, saltpeter.Errorf(saltpeter.CodeForbidden, "nobody began to sign in with this browser, or it took longer than %s", signOnTime).WithHint("sign in again: %s", signOnPath)
+		return a, saltpeter.Errorf(saltpeter.CodeForbidden, "no sign-in was started in this browser, or it took longer than %s", signOnTime).WithHint("sign in again: %s", signOnPath)
 	}
 	return a, nil
 }
@@ -262,15 +262,15 @@ func (c *call) redeem(set *saltpeter.OIDC, a *signInState, code string) (map[str
 	ctx := oidc.ClientContext(c.r.Context(), client)
 	token, err := cfg.Exchange(ctx, code, oauth2.VerifierOption(a.Verifier))
 	if err != nil {
-		return nil, saltpeter.Errorf(saltpeter.CodeForbidden, "the sign-on did not take the code: %w", err).WithHint("sign in again: %s", signOnPath)
+		return nil, saltpeter.Errorf(saltpeter.CodeForbidden, "the provider rejected the code: %w", err).WithHint("sign in again: %s", signOnPath)
 	}
 	raw, _ := token.Extra("id_token").(string)
 	id, err := p.Verifier(&oidc.Config{ClientID: set.ClientID, Now: c.s.cfg.Now}).Verify(ctx, raw)
 	if err != nil {
-		return nil, saltpeter.Errorf(saltpeter.CodeForbidden, "the answer of the sign-on is not to be trusted: %w", err)
+		return nil, saltpeter.Errorf(saltpeter.CodeForbidden, "the provider's answer can't be verified: %w", err)
 	}
 	if id.Nonce != a.Nonce {
-		return nil, saltpeter.Errorf(saltpeter.CodeForbidden, "the answer of the sign-on belongs to another attempt")
+		return nil, saltpeter.Errorf(saltpeter.CodeForbidden, "the provider's answer belongs to another sign-in attempt")
 	}
 	claims := map[string]any{}
 	if err := id.Claims(&claims); err != nil {
@@ -378,7 +378,7 @@ func noGroup(set *saltpeter.OIDC, groups []string, name string) error {
 		shown += fmt.Sprintf(" and %d more", more)
 	}
 	return saltpeter.Errorf(saltpeter.CodeForbidden, "no group of %s may use this cluster; the provider sent these: %s", name, plain.Line(shown, maxShownText)).
-		WithHint("an admin gives groups their roles: oidc: {roles: …} in saltpeter_config")
+		WithHint("an admin maps groups to roles with oidc: {roles: …} in saltpeter_config")
 }
 
 // userName makes a name for tokens of what the provider says.

@@ -52,7 +52,7 @@ func (k *schemas) operation(method, path string, rt route) object {
 	if rt.access == needNothing {
 		op["security"] = []object{}
 	} else {
-		op["description"] = "Takes the role " + rights[rt.access].role.String() + "."
+		op["description"] = "Requires the role " + rights[rt.access].role.String() + "."
 	}
 	params := []object{}
 	for _, m := range inBraces.FindAllStringSubmatch(path, -1) {
@@ -68,7 +68,7 @@ func (k *schemas) operation(method, path string, rt route) object {
 	}
 	if path == "jobs/{job}/runs" && method == http.MethodPost {
 		params = append(params, object{"name": "Idempotency-Key", "in": "header", "schema": object{"type": "string"},
-			"description": "for 24 hours the same key gives the same run"})
+			"description": "repeating a key within 24 hours returns the same run"})
 	}
 	op["parameters"] = params
 	if rt.takes != nil {

@@ -35,7 +35,7 @@ func (c *call) getOutput() error {
 	}
 	limit := c.number("limit", -1, 1, 1<<62)
 	if limit >= 0 && format == "sse" {
-		c.refuse(badParam("limit", c.params["limit"], "for events, which go on until the output is final"))
+		c.refuse(badParam("limit", c.params["limit"], "allowed with format=sse"))
 	}
 	v, err := c.view()
 	if err != nil {
@@ -100,7 +100,7 @@ func (c *call) outputEvents(r *saltpeter.Run, t *saltpeter.Target, out summary.O
 	if last := c.r.Header.Get("Last-Event-ID"); last != "" {
 		var err error
 		if offset, err = strconv.ParseInt(last, 10, 64); err != nil || offset < 0 {
-			return badParam("header Last-Event-ID", last, "an offset, as the ids of this stream are")
+			return badParam("header Last-Event-ID", last, "an offset, like the ids in this stream")
 		}
 	}
 	release, err := c.stream()

@@ -116,6 +116,6 @@ func decodeNumber(list byte, cursor string, bits int) (uint64, error) {
 }
 
 func badCursor(cursor string) error {
-	return saltpeter.Errorf(saltpeter.CodeInvalid, "cursor %q is not one of this list", cursor).
-		WithHint("use next_cursor of the page before, unchanged, or leave it out")
+	return saltpeter.Errorf(saltpeter.CodeInvalid, "cursor %q does not belong to this list", cursor).
+		WithHint("pass next_cursor from the previous page unchanged, or leave it out")
 }

@@ -34,7 +34,7 @@ func parseQuery(raw string, allowed []string) (params, error) {
 	for name, given := range values {
 		if !slices.Contains(allowed, name) && !slices.Contains(common, name) {
 			return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "unknown parameter %q", name).
-				WithHint("this resource takes: %s", strings.Join(append(slices.Clone(allowed), common...), ", "))
+				WithHint("this resource accepts: %s", strings.Join(append(slices.Clone(allowed), common...), ", "))
 		}
 		if len(given) > 1 {
 			return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "parameter %q is given %d times", name, len(given))

@@ -44,7 +44,7 @@ func (c *call) matchTargets() error {
 	}
 	switch kind := body.TargetType; {
 	case len(body.Targets) == 0:
-		return fieldError("targets", "is missing", "want a list of texts")
+		return fieldError("targets", "is missing", "want a list of strings")
 	case kind == "" || strings.TrimSpace(kind) != kind:
 		return fieldError("target_type", "is not a target type", "glob, list, compound, …")
 	}
@@ -58,11 +58,11 @@ func (c *call) diagnose(body api.DoctorBody) error {
 	case err != nil:
 		return err
 	case len(machines) > maxDiagnosed:
-		return fieldError("machines", "names too many", "at most 100 at a time; all looks at every machine")
+		return fieldError("machines", "has too many names", "at most 100 at a time; all looks at every machine")
 	case body.All && len(machines) > 0:
-		return fieldError("machines", "is given beside all", "give one of them")
+		return fieldError("machines", "can't be combined with all", "give one of them")
 	case body.After != "" && !body.All:
-		return fieldError("after", "is given without all", "it is next of the answer before")
+		return fieldError("after", "requires all", "pass the value of next from the previous answer")
 	case body.All:
 		return c.tell(c.s.cfg.Machines.DiagnoseFleet(c.r.Context(), body.After))
 	}

@@ -80,7 +80,7 @@ func (c *call) startRun(body api.StartBody) error {
 // repeatFailed has a start repeat a run on the machines on which it went wrong.
 func (c *call) repeatFailed(req *saltpeter.StartRequest, id string) error {
 	if len(req.Machines) > 0 || req.Parent != "" {
-		return saltpeter.Errorf(saltpeter.CodeInvalid, "failed_of says which machines and which run: leave out machines and parent")
+		return saltpeter.Errorf(saltpeter.CodeInvalid, "failed_of already selects the run and its machines: leave out machines and parent")
 	}
 	v, err := c.view()
 	if err != nil {
@@ -91,10 +91,10 @@ func (c *call) repeatFailed(req *saltpeter.StartRequest, id string) error {
 		return err
 	}
 	if r.Job != req.Job {
-		return saltpeter.Errorf(saltpeter.CodeInvalid, "run %s is of the job %s, not of %s", r.ID, r.Job, req.Job)
+		return saltpeter.Errorf(saltpeter.CodeInvalid, "run %s belongs to job %s, not %s", r.ID, r.Job, req.Job)
 	}
 	if req.Parent, req.Machines = r.ID, summary.FailedOn(v, r); len(req.Machines) == 0 {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "run %s went wrong on no machine", r.ID)
+		return saltpeter.Errorf(saltpeter.CodeConflict, "run %s did not fail on any machine", r.ID)
 	}
 	return nil
 }

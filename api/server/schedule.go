@@ -20,7 +20,7 @@ func (c *call) explain() error {
 	case body.N < 1 || body.N > maxNext:
 		return fieldError("n", "is out of range", "1 to 1000")
 	case body.DayMatch != "" && body.DayMatch != "or" && body.DayMatch != "and":
-		return fieldError("day_match", "is neither and nor or", "and, or")
+		return fieldError("day_match", "is not a valid choice", "and, or")
 	}
 	return c.reply(http.StatusOK, cronexpr.Explain(cronexpr.Texts{Expr: body.Expr, Zone: body.Timezone, Match: body.DayMatch}, body.After.Time(), body.N))
 }

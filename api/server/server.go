@@ -342,7 +342,7 @@ func (c *call) wrongMethod(methods map[string]route) {
 		c.w.WriteHeader(http.StatusNoContent)
 		return
 	}
-	c.fail(&httpError{status: http.StatusMethodNotAllowed, err: saltpeter.Errorf(saltpeter.CodeInvalid, "%s is not for %s", c.r.Method, c.r.URL.EscapedPath()).
+	c.fail(&httpError{status: http.StatusMethodNotAllowed, err: saltpeter.Errorf(saltpeter.CodeInvalid, "%s is not allowed on %s", c.r.Method, c.r.URL.EscapedPath()).
 		WithHint("allowed: %s", strings.Join(allowed, ", "))})
 }
 
@@ -354,7 +354,7 @@ func (c *call) stream() (release func(), err error) {
 		room = c.s.admins
 	}
 	if !room.take(c.who.key) {
-		return nil, saltpeter.Errorf(saltpeter.CodeTooMany, "too many requests follow something on this node already").
+		return nil, saltpeter.Errorf(saltpeter.CodeTooMany, "this node has too many open streams").
 			WithHint("try another node, or follow fewer machines")
 	}
 	rc := http.NewResponseController(c.w)

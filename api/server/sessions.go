@@ -122,6 +122,6 @@ func (c *call) endSession(keep saltpeter.Digest) error {
 // replaceSession ends the session that the browser has had until now, where it gets another token. If that fails, it ends by itself.
 func (c *call) replaceSession(by saltpeter.Digest) {
 	if err := c.endSession(by); err != nil {
-		c.s.cfg.Log.Warn("the browser's last session stays valid", "request", c.by.Request, "err", err)
+		c.s.cfg.Log.Warn("the browser's previous session could not be revoked", "request", c.by.Request, "err", err)
 	}
 }

@@ -38,7 +38,7 @@ func (c *call) saveSnapshot() error {
 	w := &slowWriter{c: c}
 	err = c.s.cfg.Backups.Save(c.r.Context(), w, api.SaveOptions{Output: output, Stale: word == "stale"})
 	if err != nil && w.begun { // it has no end, so nobody takes it for whole
-		c.s.cfg.Log.Warn("backup broke off", "request", c.by.Request, "err", err)
+		c.s.cfg.Log.Warn("backup interrupted", "request", c.by.Request, "err", err)
 		return nil
 	}
 	return err
@@ -69,7 +69,7 @@ func (c *call) restoreSnapshot() error {
 		return c.invalid
 	}
 	if given := c.r.Header.Get("Content-Type"); given != "application/octet-stream" {
-		return &httpError{status: http.StatusUnsupportedMediaType, err: saltpeter.Errorf(saltpeter.CodeInvalid, "content type %q is not taken", given).
+		return &httpError{status: http.StatusUnsupportedMediaType, err: saltpeter.Errorf(saltpeter.CodeInvalid, "content type %q is not supported", given).
 			WithHint("send a backup with the header Content-Type: application/octet-stream")}
 	}
 	release, err := c.stream()

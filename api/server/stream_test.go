@@ -335,9 +335,9 @@ func TestHealth(t *testing.T) {
 		{"lags", func(s *summary.NodeStatus) { s.Unready = []string{"900 entries behind"} }, "/readyz?verbose=1", 503, "not ok: 900 entries behind\n"},
 		{"follows", func(s *summary.NodeStatus) { s.Role, s.Leader = "follower", "sp-2" }, "/leader", 503, "not ok\n"},
 		{"follows, and says so", func(s *summary.NodeStatus) { s.Role, s.Leader = "follower", "sp-2" }, "/leader?verbose", 503, "not ok: this node does not lead\n"},
-		{"behind", func(s *summary.NodeStatus) { s.Commit, s.Applied = 2000, 999 }, "/readyz?verbose", 503, "not ok: 1001 entries are to be applied yet (max_lag 1000)\n"},
+		{"behind", func(s *summary.NodeStatus) { s.Commit, s.Applied = 2000, 999 }, "/readyz?verbose", 503, "not ok: 1001 entries are not applied yet (max_lag 1000)\n"},
 		{"as far behind as may be", func(s *summary.NodeStatus) { s.Commit, s.Applied = 2000, 1000 }, "/readyz", 200, "ok\n"},
-		{"behind what was asked for", func(s *summary.NodeStatus) { s.Commit, s.Applied = 12, 10 }, "/readyz?max_lag=1&verbose", 503, "not ok: 2 entries are to be applied yet (max_lag 1)\n"},
+		{"behind what was asked for", func(s *summary.NodeStatus) { s.Commit, s.Applied = 12, 10 }, "/readyz?max_lag=1&verbose", 503, "not ok: 2 entries are not applied yet (max_lag 1)\n"},
 		{"not behind what was asked for", func(s *summary.NodeStatus) { s.Commit, s.Applied = 12, 10 }, "/readyz?max_lag=2", 200, "ok\n"},
 	}
 	for _, test := range tests {

@@ -20,7 +20,7 @@ func (c *call) outputOffset(out summary.Output) (int64, error) {
 		return offset, c.invalid
 	}
 	if _, both := c.params["offset"]; both {
-		return 0, saltpeter.Errorf(saltpeter.CodeInvalid, "tail and offset both say where to begin").WithHint("leave out one of them")
+		return 0, saltpeter.Errorf(saltpeter.CodeInvalid, "tail and offset can't be combined").WithHint("leave out one of them")
 	}
 	return tailOffset(out, lines)
 }

@@ -105,7 +105,7 @@ func (v *Visit) TransferLeader(ctx context.Context, to string) (api.Transferred,
 // Doctor looks for what is wrong on the way to a machine.
 func (v *Visit) Doctor(ctx context.Context, machine string) ([]api.Check, error) {
 	if v.c.s.cfg.Machines == nil {
-		return nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node starts nothing on machines")
+		return nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node can't start commands on machines")
 	}
 	machines, err := checkMachines([]string{machine})
 	if err != nil {

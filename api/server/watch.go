@@ -161,7 +161,7 @@ func (c *call) minIndex() uint64 {
 	}
 	n, err := strconv.ParseUint(strings.TrimSpace(text), 10, 63)
 	if err != nil {
-		c.refuse(badParam("header "+minIndexHeader, text, "an index, as X-Saltpeter-Index of an answer gives it"))
+		c.refuse(badParam("header "+minIndexHeader, text, "an index from an X-Saltpeter-Index header"))
 	}
 	return n
 }

@@ -161,7 +161,7 @@ func (sc *Scene) Machine(ctx context.Context, name, group string) (api.MachineSu
 		out.Recent, results = recentResults(m), slices.Clone(m.Results)
 	})
 	if err == nil && out.Name == "" {
-		err = saltpeter.Errorf(saltpeter.CodeNotFound, "machine %q took part in no run that is kept", name).WithHint("see GET /api/v1/summaries/machines")
+		err = saltpeter.Errorf(saltpeter.CodeNotFound, "machine %q is not in any run in the history", name).WithHint("see GET /api/v1/summaries/machines")
 	}
 	if err != nil {
 		return out, err

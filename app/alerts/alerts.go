@@ -133,10 +133,10 @@ func (w *Watch) wrong(ctx context.Context) (all []saltpeter.Alert) {
 		}
 	}
 	if len(broken) > 0 {
-		all = append(all, saltpeter.Alert{Kind: saltpeter.AlertConfig, Text: "The configuration files have errors, and changes to them are not active: on " + strings.Join(broken, ", ")})
+		all = append(all, saltpeter.Alert{Kind: saltpeter.AlertConfig, Text: "The configuration files have errors, so changes to them are not active. Affected nodes: " + strings.Join(broken, ", ")})
 	}
 	if len(certificates) > 0 {
-		all = append(all, saltpeter.Alert{Kind: saltpeter.AlertCertificate, Text: "The API's certificate needs renewing: on " + strings.Join(certificates, ", ")})
+		all = append(all, saltpeter.Alert{Kind: saltpeter.AlertCertificate, Text: "The API certificate needs renewing on " + strings.Join(certificates, ", ")})
 	}
 	if cl.Voters > 2 && cl.CanLose == 0 { // of two, none may ever fail: that is no news
 		all = append(all, saltpeter.Alert{Kind: saltpeter.AlertQuorum, Text: fmt.Sprintf("The cluster can't lose another of its %d nodes%s", cl.Voters, gone(&cl))})
@@ -172,7 +172,7 @@ func forgottenOf(v *fsm.View, now time.Time) (all []saltpeter.Alert) {
 		if win.Name != "" {
 			name += " " + win.Name
 		}
-		text := fmt.Sprintf("A maintenance of %s, without an end, is on since %s", name, time.UnixMilli(win.FromMillis).UTC().Format("2006-01-02 15:04 UTC"))
+		text := fmt.Sprintf("Maintenance of %s has no end time and has been active since %s", name, time.UnixMilli(win.FromMillis).UTC().Format("2006-01-02 15:04 UTC"))
 		if win.File {
 			text += " in the configuration files"
 		} else if win.Actor != "" {

@@ -34,9 +34,9 @@ func TestWhatIsWrongIsTold(t *testing.T) {
 	}{
 		{3, 1, nil, "", "", ""},
 		{2, 0, nil, "", "", ""},
-		{3, 1, map[string]health.Host{"2": {Certificate: "it expired"}}, "", saltpeter.AlertCertificate, "The API's certificate needs renewing: on sp-2 (it expired)"},
+		{3, 1, map[string]health.Host{"2": {Certificate: "it expired"}}, "", saltpeter.AlertCertificate, "The API certificate needs renewing on sp-2 (it expired)"},
 		{3, 1, map[string]health.Host{"1": {Errors: 1}, "2": {Errors: 2}}, "", saltpeter.AlertConfig,
-			"The configuration files have errors, and changes to them are not active: on sp-1 (1 error), sp-2 (2 errors)"},
+			"The configuration files have errors, so changes to them are not active. Affected nodes: sp-1 (1 error), sp-2 (2 errors)"},
 		{3, 0, nil, "", saltpeter.AlertQuorum, "The cluster can't lose another of its 3 nodes: sp-3 does not answer"},
 		{3, 1, nil, "refused", saltpeter.AlertSalt, "No machine can be reached: refused"},
 	} {
@@ -129,7 +129,7 @@ func TestTimeThatHasPassedIsTold(t *testing.T) {
 			{59 * time.Minute, ""},
 			{61 * time.Minute, "j late; "},
 			{24*time.Hour - time.Minute, "j late; "},
-			{24*time.Hour + time.Minute, " maintenance group db: A maintenance of group db, without an end, is on since 2000-01-01 00:00 UTC, by tester (disks); j late; "},
+			{24*time.Hour + time.Minute, " maintenance group db: Maintenance of group db has no end time and has been active since 2000-01-01 00:00 UTC, by tester (disks); j late; "},
 		} {
 			time.Sleep(time.Until(now.Add(step.after)))
 			synctest.Wait()

@@ -72,7 +72,7 @@ func Tidy(dir string) error {
 // Save writes the replicated state as it is after a barrier, or as this node knows it.
 func (b *Backups) Save(ctx context.Context, w io.Writer, opts api.SaveOptions) error {
 	if !b.Serves {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "this node is no member of a cluster: it has nothing to save")
+		return saltpeter.Errorf(saltpeter.CodeConflict, "this node is not a member of a cluster: it has nothing to save")
 	}
 	if !opts.Stale {
 		if err := b.Peers.Barrier(ctx); err != nil {
@@ -90,7 +90,7 @@ func (b *Backups) Save(ctx context.Context, w io.Writer, opts api.SaveOptions) e
 // Restore checks a backup as a whole, then puts it in the place of the replicated state.
 func (b *Backups) Restore(ctx context.Context, by saltpeter.Actor, r io.Reader, opts api.RestoreOptions) (api.Restored, error) {
 	if !b.Serves {
-		return api.Restored{}, saltpeter.Errorf(saltpeter.CodeConflict, "this node is no member of a cluster").WithHint("spctl cluster init makes it one")
+		return api.Restored{}, saltpeter.Errorf(saltpeter.CodeConflict, "this node is not a member of a cluster").WithHint("start a cluster with: spctl cluster init")
 	}
 	if err := b.Peers.Barrier(ctx); err != nil {
 		return api.Restored{}, err
@@ -112,8 +112,8 @@ func (b *Backups) Restore(ctx context.Context, by saltpeter.Actor, r io.Reader, 
 	out := api.Restored{DryRun: opts.DryRun, Backup: about, Totals: totals, Cluster: v.ClusterID(), Before: v.Index(), Epoch: v.Epoch(),
 		Members: len(b.Node.Members()), Unfinished: v.UnfinishedCount()}
 	if about.Cluster != v.ClusterID() && !opts.Foreign {
-		return out, saltpeter.Errorf(saltpeter.CodeConflict, "the backup is of cluster %s, this is cluster %s", about.Cluster, v.ClusterID()).
-			WithHint("--foreign takes it all the same, where this cluster takes the place of one that is lost")
+		return out, saltpeter.Errorf(saltpeter.CodeConflict, "the backup is from cluster %s, this is cluster %s", about.Cluster, v.ClusterID()).
+			WithHint("use --foreign if this cluster replaces one that was lost")
 	}
 	if err := commit.Lagging(b.Node.Members(), v.Nodes(), b.Roster.ID, used, commit.CommandName(used)); err != nil { // that member would halt at the change
 		return out, err
@@ -154,9 +154,9 @@ func takeBackup(r io.Reader, file io.Writer) (about backupfile.About, totals bac
 	case errors.Is(err, backupfile.ErrNewer), errors.Is(err, fsm.ErrNewer):
 		err = saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).WithHint("it was saved by version %s, this is %s: upgrade first", about.Program, buildinfo.Version())
 	case errors.Is(err, backupfile.ErrForeign), errors.Is(err, backupfile.ErrDamaged), errors.Is(err, fsm.ErrSnapshot):
-		err = saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).WithHint("nothing was changed; look at it with: spctl snapshot inspect FILE")
+		err = saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).WithHint("nothing was changed; check the file with: spctl snapshot inspect FILE")
 	default:
-		err = fmt.Errorf("take the backup: %w", err)
+		err = fmt.Errorf("receive the backup: %w", err)
 	}
 	return about, totals, used, err
 }

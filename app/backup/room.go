@@ -45,7 +45,7 @@ func (s *spool) Write(p []byte) (int, error) {
 func (b *Backups) checkRoom(ctx context.Context, file *os.File) error {
 	info, err := file.Stat()
 	if err != nil {
-		return fmt.Errorf("look at the backup: %w", err)
+		return fmt.Errorf("inspect the backup: %w", err)
 	}
 	need := roomFactor * uint64(info.Size())
 	room := b.Room(ctx)
@@ -58,6 +58,6 @@ func (b *Backups) checkRoom(ctx context.Context, file *os.File) error {
 	if len(short) == 0 {
 		return nil
 	}
-	return saltpeter.Errorf(saltpeter.CodeConflict, "this restore takes about %s on each node: %s", units.ShowSize(int64(need)), strings.Join(short, ", ")).
+	return saltpeter.Errorf(saltpeter.CodeConflict, "this restore needs about %s on each node: %s", units.ShowSize(int64(need)), strings.Join(short, ", ")).
 		WithHint("make room there; nothing was changed")
 }

@@ -101,7 +101,7 @@ func Lagging(members []cluster.Member, records []fsm.NodeRecord, self string, co
 // tooOld is the error about a node that doesn't know a command, a key or another thing that is new.
 func tooOld(node, version, what string) error {
 	e := saltpeter.Errorf(saltpeter.CodeConflict, "node %s (%s) doesn't know %s yet: upgrade it first", node, cmp.Or(version, "version unknown"), what).
-		WithHint("spctl cluster status shows the versions; a node that is gone for good is taken out by: spctl cluster remove %s", node)
+		WithHint("spctl cluster status shows the versions; remove a node that is gone for good with: spctl cluster remove %s", node)
 	e.Err = ErrTooOld
 	return e
 }

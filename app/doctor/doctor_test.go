@@ -147,11 +147,11 @@ func TestDoctorOnMachines(t *testing.T) {
 			wants(t, found(&h, "folder"), "fail wrapper: /usr/local/bin/sp_wrapper on folder is a directory: remove it there, then: salt 'folder' state.apply")
 			wants(t, found(&h, "mode"), "fail wrapper: /usr/local/bin/sp_wrapper on mode has no mode that lets it be executed: salt 'mode' state.apply")
 			wants(t, found(&h, "anew"), "fail key: minion anew does not answer, and a new key of that id is denied on n-a, n-b, where another one is accepted: "+
-				"after the host was set up anew: salt-key -d 'anew', restart salt-minion there, salt-key -a 'anew'")
+				"if the host was reinstalled: salt-key -d 'anew', restart salt-minion there, salt-key -a 'anew'")
 			wants(t, found(&h, "new-1"), "fail key: no master has accepted a key of minion new-1; one waits on n-a, n-b: accept it: salt-key -a 'new-1'")
 			wants(t, found(&h, "unloved"), "fail key: no master has accepted a key of minion unloved; one was rejected on n-a, n-b")
-			wants(t, found(&h, "blank"), "warn data: its grains and pillar are not known on n-a, n-b, so it is asked to start whatever these decide: salt 'blank' saltutil.refresh_pillar")
-			wants(t, found(&h, "waits"), "ok waiting: a wrapper waits there", "fail ping: minion waits does not answer")
+			wants(t, found(&h, "blank"), "warn data: its grains and pillar are not cached on n-a, n-b, so it receives every job that targets by them: salt 'blank' saltutil.refresh_pillar")
+			wants(t, found(&h, "waits"), "ok waiting: a wrapper is waiting there", "fail ping: minion waits does not answer")
 			if other := found(&h, "elsewhere"); len(other) != 6 {
 				t.Errorf("all is well with a machine that one of two masters remembers: %q", other)
 			}
@@ -159,8 +159,8 @@ func TestDoctorOnMachines(t *testing.T) {
 			wants(t, found(&h, "proto"), "fail wrapper: ")
 			wants(t, found(&h, "nokey"), "fail identity: the wrapper can't prove which machine it is: /k can't be read by user salt")
 			wants(t, found(&h, "otherkey"), "fail identity: the key in /etc/salt/pki/minion/minion.pem (SHA-256 0000000000000000…) is not the one that ")
-			wants(t, found(&h, "logs"), "warn logs: jobs run, and their logs can't be written in /l: permission denied: make it writable for the minion's user")
-			wants(t, found(&h, "state"), "fail state: no wrapper can keep its files in /s: read-only file system")
+			wants(t, found(&h, "logs"), "warn logs: jobs run, but their logs can't be written in /l: permission denied: make it writable for the minion's user")
+			wants(t, found(&h, "state"), "fail state: the wrapper can't write its state to /s: read-only file system")
 			wants(t, found(&h, "cutoff"), "fail gateway: cutoff does not reach wss://a: timeout after 6000 ms", "fail gateway: cutoff does not reach wss://b: pin-mismatch")
 			wants(t, found(&h, "half"), "warn gateway: half does not reach wss://b: refused")
 			wants(t, found(&h, "clock"), "warn clock: the clock of clock is -1m30s off", "warn wrapper: sp_wrapper is 0.0.1")
@@ -200,7 +200,7 @@ func TestDoctorOnMasters(t *testing.T) {
 			t.Errorf("warnings are no failure: %q", found(h, ""))
 		}
 		masters["a"].SetHealth(saltclient.Health{Minions: 603})
-		wants(t, found(diagnose(), ""), "warn master: n-a: version and zmq_filtering are unknown with this login: see on the master: salt --version")
+		wants(t, found(diagnose(), ""), "warn master: n-a: version and zmq_filtering are unknown with this login: check on the master: salt --version")
 		masters["a"].Fail(salttest.Fault{Err: saltclient.ErrDenied})
 		wants(t, found(diagnose(), ""), "warn master: n-a: salt denies it: the node must run as")
 		masters["b"].Fail(salttest.Fault{Err: saltclient.ErrUnreachable})
@@ -280,7 +280,7 @@ func TestDoctorWithoutMaster(t *testing.T) {
 		if err != nil || h.Healthy {
 			t.Fatalf("%+v, %v", h, err)
 		}
-		wants(t, found(&h, ""), "fail launcher: no node stands on a Salt master and no endpoint is given")
+		wants(t, found(&h, ""), "fail launcher: no node runs on a Salt master and no endpoint is given")
 	})
 }
 
@@ -291,9 +291,9 @@ func TestDoctorWhereThisHostPlays(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		wants(t, found(&h, ""), "ok launcher: this host plays")
+		wants(t, found(&h, ""), "ok launcher: this host simulates")
 		wants(t, found(&h, played), "ok machine: ", "fail wrapper: sp_wrapper is not at /usr/local/bin/sp_wrapper on the host of n-a")
-		wants(t, found(&h, "ghost"), "fail machine: this host does not play it")
+		wants(t, found(&h, "ghost"), "fail machine: not simulated on this host")
 	})
 }
 
@@ -312,12 +312,12 @@ func TestDoctorOnGateways(t *testing.T) {
 		salt bool
 		want []string
 	}{
-		"well":       {[]string{"wss://sp.example:8889", "wss://10.0.0.2:8889"}, true, []string{"ok gateway: launches carry wss://sp.example:8889, wss://10.0.0.2:8889"}},
-		"loopback":   {[]string{"wss://127.0.0.1:8889"}, true, []string{"warn gateway: launches carry wss://127.0.0.1:8889, which wrappers on other hosts can't reach: give"}},
+		"well":       {[]string{"wss://sp.example:8889", "wss://10.0.0.2:8889"}, true, []string{"ok gateway: wrappers are sent to wss://sp.example:8889, wss://10.0.0.2:8889"}},
+		"loopback":   {[]string{"wss://127.0.0.1:8889"}, true, []string{"warn gateway: wrappers are sent to wss://127.0.0.1:8889, which other hosts can't reach: give"}},
 		"local":      {[]string{"wss://127.0.0.1:8889"}, false, []string{"ok gateway: "}},
-		"debian":     {[]string{"wss://sp-1:8889"}, true, []string{"warn gateway: launches carry wss://sp-1:8889, which wrappers"}},
-		"everywhere": {[]string{"wss://[::]:8889"}, true, []string{"warn gateway: launches carry wss://[::]:8889"}},
-		"no name":    {[]string{"wss://nosuch:8889"}, true, []string{"warn gateway: launches carry wss://nosuch:8889, which this node can't resolve: no such host"}},
+		"debian":     {[]string{"wss://sp-1:8889"}, true, []string{"warn gateway: wrappers are sent to wss://sp-1:8889, which other hosts"}},
+		"everywhere": {[]string{"wss://[::]:8889"}, true, []string{"warn gateway: wrappers are sent to wss://[::]:8889"}},
+		"no name":    {[]string{"wss://nosuch:8889"}, true, []string{"warn gateway: wrappers are sent to wss://nosuch:8889, which this node can't resolve: no such host"}},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {

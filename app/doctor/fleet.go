@@ -21,7 +21,7 @@ func (d *Doctor) DiagnoseFleet(ctx context.Context, after string) (api.Diagnosis
 	defer cancel()
 	fleet, err := d.fleet(ctx)
 	if err != nil && after != "" {
-		return api.Diagnosis{}, saltpeter.Errorf(saltpeter.CodeUnavailable, "which machines there are is not known: %s", health.OneLine(err)).WithHint("see: spctl doctor")
+		return api.Diagnosis{}, saltpeter.Errorf(saltpeter.CodeUnavailable, "can't list the machines: %s", health.OneLine(err)).WithHint("see: spctl doctor")
 	}
 	from, found := slices.BinarySearch(fleet, after)
 	if found {
@@ -33,7 +33,7 @@ func (d *Doctor) DiagnoseFleet(ctx context.Context, after string) (api.Diagnosis
 		return api.Diagnosis{}, failed
 	}
 	if err != nil && f.Health().Healthy {
-		f.Add(api.LevelFail, "machines", "", "see what is said of the masters", "which machines there are is not known: %s", health.OneLine(err))
+		f.Add(api.LevelFail, "machines", "", "see the findings for the masters", "can't list the machines: %s", health.OneLine(err))
 	}
 	wrong := slices.DeleteFunc(append(f.Findings, theirs...), func(k api.Check) bool { return k.Level == api.LevelOK })
 	out := api.Diagnosis{Health: wrong.Health(), Machines: len(batch), Total: len(fleet)}

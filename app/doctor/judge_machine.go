@@ -61,7 +61,7 @@ func (j *machineJudge) saltKey(do string) string {
 // install says how a machine gets its wrapper.
 func (j *machineJudge) install() string {
 	if j.played {
-		return "install the one of this release there"
+		return "install this release's sp_wrapper there"
 	}
 	return j.salt("state.apply saltpeter.wrapper")
 }
@@ -71,7 +71,7 @@ func (j *machineJudge) install() string {
 func (f *findings) minion(m *minion, path string, began time.Time, byKey bool) {
 	j := machineJudge{f: f, m: m, path: path, began: began, byKey: byKey}
 	if m.Waits {
-		j.add(api.LevelOK, "waiting", "", "a wrapper waits there, so commands start without Salt")
+		j.add(api.LevelOK, "waiting", "", "a wrapper is waiting there, so commands start without Salt")
 	}
 	if j.key() && j.ping() && j.returned() {
 		j.wrapper()
@@ -86,13 +86,13 @@ func (j *machineJudge) key() bool {
 		j.add(api.LevelOK, "key", "", "accepted on %s", strings.Join(slices.Sorted(maps.Keys(m.Keys)), ", "))
 		return true
 	case len(m.Failed) > 0:
-		j.add(api.LevelFail, "key", "see what is said of the masters", "no master could say whether it has accepted a key: %s", joined(m.Failed))
+		j.add(api.LevelFail, "key", "see the findings for the masters", "no master could say whether it has accepted a key: %s", joined(m.Failed))
 	case j.standing(pending) != "":
 		j.add(api.LevelFail, "key", "accept it: "+j.saltKey("-a"), "no master has accepted a key of minion %s; one waits on %s", m.ID, j.standing(pending))
 	case j.standing(rejected) != "":
-		j.add(api.LevelFail, "key", "if that was not meant: "+j.saltKey("-a")+" --include-rejected", "no master has accepted a key of minion %s; one was rejected on %s", m.ID, j.standing(rejected))
+		j.add(api.LevelFail, "key", "if that was a mistake: "+j.saltKey("-a")+" --include-rejected", "no master has accepted a key of minion %s; one was rejected on %s", m.ID, j.standing(rejected))
 	default:
-		j.add(api.LevelFail, "key", "is the id right? salt-key -L lists those that wait; accept it on the master: "+j.saltKey("-a"),
+		j.add(api.LevelFail, "key", "is the id right? salt-key -L lists pending keys; accept it on the master: "+j.saltKey("-a"),
 			"no master has accepted a key of minion %s", m.ID)
 	}
 	return false
@@ -100,11 +100,11 @@ func (j *machineJudge) key() bool {
 
 func (j *machineJudge) ping() bool {
 	if j.m.Pinged != nil {
-		j.add(api.LevelFail, "ping", "see what is said of the masters", "it could not be pinged: %s", health.OneLine(j.m.Pinged))
+		j.add(api.LevelFail, "ping", "see the findings for the masters", "it could not be pinged: %s", health.OneLine(j.m.Pinged))
 		return false
 	}
 	if on := j.standing(denied); !j.m.Up && on != "" {
-		j.add(api.LevelFail, "key", "after the host was set up anew: "+j.saltKey("-d")+", restart salt-minion there, "+j.saltKey("-a")+"; else look whether salt-minion runs there",
+		j.add(api.LevelFail, "key", "if the host was reinstalled: "+j.saltKey("-d")+", restart salt-minion there, "+j.saltKey("-a")+"; otherwise check that salt-minion is running there",
 			"minion %s does not answer, and a new key of that id is denied on %s, where another one is accepted", j.m.ID, on)
 		return false
 	}
@@ -123,7 +123,7 @@ func (j *machineJudge) ping() bool {
 	}
 	j.add(api.LevelOK, "ping", "", "answers")
 	if on := j.standing(blank); on != "" && !j.remembered() {
-		j.add(api.LevelWarn, "data", j.salt("saltutil.refresh_pillar"), "its grains and pillar are not known on %s, so it is asked to start whatever these decide", on)
+		j.add(api.LevelWarn, "data", j.salt("saltutil.refresh_pillar"), "its grains and pillar are not cached on %s, so it receives every job that targets by them", on)
 	}
 	return true
 }
@@ -158,9 +158,9 @@ func (j *machineJudge) returned() bool {
 	m := j.m
 	switch {
 	case m.Asked != nil:
-		j.add(api.LevelFail, "wrapper", "see what is said of the masters", "it could not be asked about its wrapper: %s", health.OneLine(m.Asked))
+		j.add(api.LevelFail, "wrapper", "see the findings for the masters", "it could not be asked about its wrapper: %s", health.OneLine(m.Asked))
 	case m.Reply == nil:
-		j.add(api.LevelFail, "wrapper", "a busy minion returns late: try again; what hinders it is in /var/log/salt/minion there",
+		j.add(api.LevelFail, "wrapper", "a busy minion answers late: try again, or see /var/log/salt/minion there",
 			"minion %s answered ping but returned nothing within %s", m.ID, askLimit)
 	case m.Reply.Refused != "":
 		j.add(api.LevelFail, "wrapper", "the minion must have the execution module cmd, and /bin/sh", "minion %s can't run cmd.run_all: %s", m.ID, words(m.Reply.Refused))
@@ -196,7 +196,7 @@ func (j *machineJudge) program(c *wire.Checkup) bool {
 	}
 	switch own := buildinfo.Version(); {
 	case c.Protocol != wire.Version:
-		j.add(api.LevelFail, "wrapper", "bring both to one release: "+j.install(), "sp_wrapper %s speaks version %d of the protocol, the nodes %d", c.Version, c.Protocol, wire.Version)
+		j.add(api.LevelFail, "wrapper", "upgrade both to the same release: "+j.install(), "sp_wrapper %s speaks protocol version %d, the nodes %d", c.Version, c.Protocol, wire.Version)
 	case strings.TrimPrefix(c.Version, "v") != own:
 		j.add(api.LevelWarn, "wrapper", "finish the upgrade: "+j.install(), "sp_wrapper is %s, the node %s", c.Version, own)
 	default:
@@ -213,10 +213,10 @@ func (j *machineJudge) wrapper() {
 	}
 	j.ownKey(c.Key)
 	if s := c.State; s != nil && s.Error != "" {
-		j.add(api.LevelFail, "state", "make it writable for the minion's user, or set sp_wrapper_state in the minion's configuration", "no wrapper can keep its files in %s: %s", s.Path, s.Error)
+		j.add(api.LevelFail, "state", "make it writable for the minion's user, or set sp_wrapper_state in the minion's configuration", "the wrapper can't write its state to %s: %s", s.Path, s.Error)
 	}
 	if l := c.Logs; l != nil && l.Error != "" {
-		j.add(api.LevelWarn, "logs", "make it writable for the minion's user, or set wrapper_logdir", "jobs run, and their logs can't be written in %s: %s", l.Path, l.Error)
+		j.add(api.LevelWarn, "logs", "make it writable for the minion's user, or set wrapper_logdir", "jobs run, but their logs can't be written in %s: %s", l.Path, l.Error)
 	}
 	j.gateways(c.Gateways)
 	j.clock(time.UnixMilli(c.Millis))
@@ -228,7 +228,7 @@ func (j *machineJudge) ownKey(k *wire.KeyCheck) {
 		return
 	}
 	if k.Error != "" {
-		j.add(api.LevelFail, "identity", "run the minion as the user that its key belongs to, or set wrapper_identity: token (spctl help security says what that gives up)",
+		j.add(api.LevelFail, "identity", "run the minion as the user who owns its key, or set wrapper_identity: token (spctl help security explains the risk)",
 			"the wrapper can't prove which machine it is: %s", k.Error)
 		return
 	}
@@ -246,7 +246,7 @@ func (j *machineJudge) ownKey(k *wire.KeyCheck) {
 	if len(others) == len(j.m.Keys) {
 		level = api.LevelFail
 	}
-	j.add(level, "identity", "another host has this id, or the key was made anew: delete it there (salt-key -d), restart the minion, accept the new one",
+	j.add(level, "identity", "another host has this id, or the key was regenerated: delete it on the master (salt-key -d), restart the minion, accept the new key",
 		"the key in %s (SHA-256 %s…) is not the one that %s accepted", k.Path, hex.EncodeToString(k.Public[:min(len(k.Public), 8)]), strings.Join(others, ", "))
 }
 
@@ -262,12 +262,12 @@ func isKey(text, digest []byte) bool {
 
 // dialHints says what to do about a gateway that can't be used.
 var dialHints = map[string]string{
-	wire.DialHost:    "the machine can't resolve its name: give the node an address it can (--advertise, saltpeter_server_host)",
+	wire.DialHost:    "the machine can't resolve the node's name: give the node an address that it can resolve (--advertise, saltpeter_server_host)",
 	wire.DialRefused: "is the node up, and does its wrapper port (8889) listen on that address?",
-	wire.DialTimeout: "let the machine through to the node's wrapper port (8889): firewall, routes, or a node that stands still",
+	wire.DialTimeout: "check that the machine can reach the node's wrapper port (8889): firewall, routes, or a node that hangs",
 	wire.DialPin:     "a node with another key file, or of another cluster, answers at that address",
 	wire.DialCluster: "a node of another cluster answers at that address",
-	wire.DialFailed:  "something else than a Saltpeter node may listen there",
+	wire.DialFailed:  "something other than a Saltpeter node may be listening there",
 }
 
 // gateways judges whether the machine reaches nodes: one is enough to start, all are what failing over needs.

@@ -26,15 +26,15 @@ type findings struct{ health.Findings }
 
 // brokenSalt are versions of Salt that are known not to work well, and why.
 var brokenSalt = map[string]string{
-	"3008.0": "tokens of its API end within a minute, and its runners say that all minions are up",
-	"3008.1": "tokens of its API end within a minute, and its runners say that all minions are up",
+	"3008.0": "its API tokens expire within a minute, and its runners report all minions as up",
+	"3008.1": "its API tokens expire within a minute, and its runners report all minions as up",
 }
 
 // masters judges the connections to Salt.
 func (f *findings) masters(states []saltclient.MasterState) {
 	if len(states) == 0 {
-		f.Add(api.LevelFail, "launcher", "", "start a node on a master's host, write salt_api in saltpeter_config, or set launcher: local there to let this host play the machines",
-			"no node stands on a Salt master and no endpoint is given: nothing can be started")
+		f.Add(api.LevelFail, "launcher", "", "start a node on a Salt master, set salt_api in saltpeter_config, or set launcher: local there to simulate the machines on this host",
+			"no node runs on a Salt master and no endpoint is given: nothing can be started")
 		return
 	}
 	works := slices.ContainsFunc(states, func(s saltclient.MasterState) bool { return s.Err == nil })
@@ -51,7 +51,7 @@ func (f *findings) masters(states []saltclient.MasterState) {
 			f.master(s.Name, &s.Health)
 			continue
 		}
-		level, hint := api.LevelFail, "is salt-master running there? systemctl status salt-master; what its node says is in that node's log"
+		level, hint := api.LevelFail, "is salt-master running there? systemctl status salt-master; see also the log of the node on that host"
 		if works {
 			level = api.LevelWarn // the others launch
 		}
@@ -79,7 +79,7 @@ func (f *findings) master(name string, h *saltclient.Health) {
 	}
 	switch {
 	case h.Version == "": // an API user with the rights of docs/salt.md may not ask
-		f.Add(api.LevelWarn, "master", "", "see on the master: salt --version (salt-api of 3008.0 and 3008.1 is broken) and salt-run config.get zmq_filtering (True suits many minions)",
+		f.Add(api.LevelWarn, "master", "", "check on the master: salt --version (salt-api of 3008.0 and 3008.1 is broken) and salt-run config.get zmq_filtering (True suits many minions)",
 			"%s: version and zmq_filtering are unknown with this login", name)
 	case !h.Filtered && h.Minions > unfilteredMinions:
 		f.Add(api.LevelWarn, "master", "", "set zmq_filtering: True on the master and on all minions, and restart them",
@@ -98,17 +98,17 @@ func (f *findings) master(name string, h *saltclient.Health) {
 
 // noSalt says that there is nothing to judge.
 func (f *findings) noSalt() {
-	f.Add(api.LevelOK, "launcher", "", "", "this host plays the machines (launcher: local), Salt is not used")
+	f.Add(api.LevelOK, "launcher", "", "", "this host simulates the machines (launcher: local), Salt is not used")
 }
 
 // identity judges how machines prove who they are.
 func (f *findings) identity(kind string) {
 	if kind == saltpeter.IdentityToken {
 		f.Add(api.LevelWarn, "identity", "", "set wrapper_identity: salt-key where wrappers can read their minion's key (see: spctl help security)",
-			"wrapper_identity: token: whoever reads Salt's event bus can start as any machine of a launch")
+			"wrapper_identity: token: anyone who can read Salt's event bus can pose as any machine of a run")
 		return
 	}
-	f.Add(api.LevelOK, "identity", "", "", "machines prove themselves by their Salt keys")
+	f.Add(api.LevelOK, "identity", "", "", "machines authenticate with their Salt keys")
 }
 
 // clocks judges the members' clocks; that nobody leads leaves them unknown.
@@ -134,24 +134,24 @@ func (f *findings) gateways(ctx context.Context, urls []string, salt bool, looku
 	for _, text := range urls {
 		u, err := url.Parse(text)
 		if err != nil {
-			f.Add(api.LevelFail, "gateway", "", "see --advertise and default_saltpeter_server_host", "launches carry %q, which is no address", text)
+			f.Add(api.LevelFail, "gateway", "", "see --advertise and default_saltpeter_server_host", "wrappers are sent to %q, which is not an address", text)
 			continue
 		}
 		addrs := []string{u.Hostname()}
 		if _, err := netip.ParseAddr(u.Hostname()); err != nil {
 			if addrs, err = lookup(ctx, u.Hostname()); err != nil {
 				f.Add(api.LevelWarn, "gateway", "", "write an address, or a name that machines can resolve: --advertise of that node, or default_saltpeter_server_host",
-					"launches carry %s, which this node can't resolve: %v", text, err)
+					"wrappers are sent to %s, which this node can't resolve: %v", text, err)
 				continue
 			}
 		}
 		if salt && slices.ContainsFunc(addrs, nowhere) {
 			f.Add(api.LevelWarn, "gateway", "", "give the nodes addresses that machines reach: --advertise, or default_saltpeter_server_host in saltpeter_config",
-				"launches carry %s, which wrappers on other hosts can't reach", text)
+				"wrappers are sent to %s, which other hosts can't reach", text)
 		}
 	}
 	if len(f.Findings) == before {
-		f.Add(api.LevelOK, "gateway", "", "", "launches carry %s", list(urls))
+		f.Add(api.LevelOK, "gateway", "", "", "wrappers are sent to %s", list(urls))
 	}
 }
 

@@ -108,7 +108,7 @@ func (d *Doctor) askWrappers(ctx context.Context, set *saltpeter.Settings, machi
 	defer cancel()
 	replies, err := d.Salt.Client.Ask(ctx, p, machines)
 	if err != nil && ctx.Err() == nil {
-		d.Log.Info("no master took the question", "err", err)
+		d.Log.Info("no master accepted the request", "err", err)
 	}
 	return path, replies, err
 }

@@ -67,12 +67,12 @@ func (d *Doctor) lookAtPlayed(ctx context.Context, f *findings, machines []strin
 			checks = append(checks, playedCheck{path: paths[0], machine: id})
 			continue
 		}
-		f.AddMachine(api.LevelFail, "machine", id, "name it in local_minions of saltpeter_config", "this host does not play it (launcher: local)")
+		f.AddMachine(api.LevelFail, "machine", id, "add it to local_minions in saltpeter_config", "not simulated on this host (launcher: local)")
 	}
 	d.checkPlayed(ctx, checks, urls)
 	for i := range checks {
 		c := &checks[i]
-		f.AddMachine(api.LevelOK, "machine", c.machine, "", "this host plays it")
+		f.AddMachine(api.LevelOK, "machine", c.machine, "", "simulated on this host")
 		if c.err != nil {
 			f.AddMachine(api.LevelFail, "wrapper", c.machine, "", "%v", c.err)
 			continue

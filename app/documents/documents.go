@@ -67,7 +67,7 @@ func (w *Writers) write(ctx context.Context, lead commit.Term, name string, to p
 	defer cancel()
 	opened, err := to.open(w)
 	if err != nil {
-		w.Log.Error("no events are brought", "reader", name, "err", err)
+		w.Log.Error("event delivery can't start", "reader", name, "err", err)
 		w.waitForOther(ctx, name, to)
 		return
 	}
@@ -77,7 +77,7 @@ func (w *Writers) write(ctx context.Context, lead commit.Term, name string, to p
 	w.waitForOther(ctx, name, to)
 	cancel()
 	if err := g.Wait(); err != nil {
-		w.Log.Error("no events are brought", "reader", name, "err", err)
+		w.Log.Error("event delivery can't start", "reader", name, "err", err)
 	}
 }
 

@@ -107,7 +107,7 @@ func (f *Files) keep(s *saltpeter.Settings) {
 		err = wholefile.Replace(filepath.Join(f.node.DataDir, settingsFile), text)
 	}
 	if err != nil {
-		f.log.Warn("settings not kept: a start with errors in the files would use older ones", "err", err)
+		f.log.Warn("can't save the settings: a restart with errors in the files would use older ones", "err", err)
 		return
 	}
 	f.mu.Lock()
@@ -182,15 +182,15 @@ func (f *Files) Problems() []saltpeter.Problem {
 		out = append(out, f.restartProblems(f.latest.Settings)...)
 	}
 	if f.latest.Counts.Jobs == 0 && (f.untouched() || f.latest.OK()) {
-		out = append(out, saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelNote, Message: "holds no job yet", Hint: "write one there, such as hello.yaml: it counts within seconds"})
+		out = append(out, saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelNote, Message: "contains no jobs yet", Hint: "add a file such as hello.yaml: it becomes active within seconds"})
 	}
 	out = append(out, f.node.Exposed(f.latest.Settings)...)
 	if f.failed != nil {
 		out = append(out, f.notInForce())
 	}
 	if leads := f.tried != nil; !leads && f.latest.OK() && f.differs != nil && !f.differs.Empty() {
-		out = append(out, saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelWarning, Message: "the files of this node are not those in force: they would " + f.differs.String(),
-			Hint: "copy the same files to all nodes; they count when they change on the one that leads"})
+		out = append(out, saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelWarning, Message: "this node's files differ from the active configuration: they would " + f.differs.String(),
+			Hint: "copy the same files to all nodes; they apply when they change on the leader"})
 	}
 	return out
 }
@@ -219,13 +219,13 @@ func (f *Files) waitingProblems() (out []saltpeter.Problem) {
 
 // notInForce says why good files are not active where this node leads.
 func (f *Files) notInForce() saltpeter.Problem {
-	p := saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelError, Message: "not in force: " + f.failed.Error(),
-		Hint: "the configuration before it stays in force; it is tried again"}
+	p := saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelError, Message: "not active: " + f.failed.Error(),
+		Hint: "the previous configuration stays active; the node keeps trying"}
 	if h, ok := errors.AsType[*held](f.failed); ok {
 		p.Level, p.Hint = h.level, h.hint
 	}
 	if errors.Is(f.failed, errMaintenance) {
-		p.Level, p.Message, p.Hint = config.LevelWarning, f.failed.Error(), "everything else is in force; it is tried again"
+		p.Level, p.Message, p.Hint = config.LevelWarning, f.failed.Error(), "everything else is active; the node keeps trying"
 	}
 	return p
 }
@@ -240,11 +240,11 @@ func (f *Files) restartProblems(set saltpeter.Settings) []saltpeter.Problem {
 	is, will := config.Effective(*f.node, f.start), config.Effective(*f.node, set)
 	switch err := will.Check(f.alone); {
 	case err != nil:
-		p.Message = "with these settings this node can't start again: " + err.Error()
+		p.Message = "this node could not restart with these settings: " + err.Error()
 	case is.Wrapper != will.Wrapper || !slices.Equal(is.API, will.API):
 		p.Message = fmt.Sprintf("this node listens on %s (API) and %s (wrappers); its settings say %s and %s",
 			strings.Join(is.API, " "), is.Wrapper, strings.Join(will.API, " "), will.Wrapper)
-		p.Hint = "they count from its next start on"
+		p.Hint = "they apply after the next restart"
 	default:
 		return nil
 	}

@@ -66,7 +66,7 @@ func TestABeginningWithoutJobsIsNoFault(t *testing.T) {
 	dir := t.TempDir()
 	for _, files := range []map[string]string{nil, {"notes.txt": "x"}, {"a.yaml": "saltpeter_config: {}\n"}} {
 		started(t, dir, files)
-		if got := problem(dir); got != "note holds no job yet" {
+		if got := problem(dir); got != "note contains no jobs yet" {
 			t.Errorf("%v: %s", files, got)
 		}
 	}

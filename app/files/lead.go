@@ -159,7 +159,7 @@ func (f *Files) compare(ctx context.Context, l Leadership, r *config.Result, why
 		return err
 	}
 	f.compareWith(l.Active()) // it is remembered before this leadership may end
-	f.log.Info("configuration in force", "jobs", len(r.Jobs), "files", len(r.Files), "digest", r.Digest[:12])
+	f.log.Info("configuration activated", "jobs", len(r.Jobs), "files", len(r.Files), "digest", r.Digest[:12])
 	return nil
 }
 
@@ -169,7 +169,7 @@ func heldByPush(pushed *saltpeter.Revision, differs *api.ConfigChanges) error {
 	if differs != nil && !differs.Empty() {
 		why += ", and these files would " + differs.String()
 	}
-	return &held{why, "files wait until: spctl config source files", config.LevelNote}
+	return &held{why, "the files are ignored until you run: spctl config source files", config.LevelNote}
 }
 
 // mayReplace says why good files may not take the place of the active ones, nil if they may. Files that changed on their leader do, unless they would take
@@ -186,15 +186,15 @@ func (f *Files) mayReplace(l Leadership, c *comparison, why reason) error {
 	}
 	const force = "; if these are the right ones: spctl config reload --force"
 	if why.changed {
-		return &held{"these files were made from an older configuration than revision " + fmt.Sprint(c.active.Number) + ", and would take back what they never had: " + c.lost.String(),
-			"bring the newest files to this node" + force, config.LevelWarning}
+		return &held{"these files are based on an older configuration than revision " + fmt.Sprint(c.active.Number) + ", and would undo later changes: " + c.lost.String(),
+			"copy the newest files to this node" + force, config.LevelWarning}
 	}
-	return &held{"this node leads now, and its files are others than those of revision " + fmt.Sprint(c.active.Number) + ": they would " + c.differs.String(),
-		"they count when they change, or when all nodes have them" + force, config.LevelWarning}
+	return &held{"this node is now the leader, and its files differ from revision " + fmt.Sprint(c.active.Number) + ": they would " + c.differs.String(),
+		"they apply when they change, or when all nodes have them" + force, config.LevelWarning}
 }
 
 // errMaintenance says that files are active but for some of their maintenance.
-var errMaintenance = errors.New("some maintenance of the files covers nothing yet")
+var errMaintenance = errors.New("some maintenance in the files covers nothing yet")
 
 // maintain sees to the maintenance that the files ask for: what a revision doesn't bring, and what good files say while others are broken.
 func (f *Files) maintain(ctx context.Context, l Leadership, r *config.Result, changed bool) error {

@@ -268,8 +268,8 @@ func TestFilesTakeNothingBackThatTheyNeverHad(t *testing.T) {
 			jobs  []string
 			wants string // empty = they count
 		}{
-			{[]string{"a=1", "b=2"}, "take back what they never had: change a; remove fresh"},
-			{[]string{"a=2", "b=2"}, "take back what they never had: remove fresh"},
+			{[]string{"a=1", "b=2"}, "undo later changes: change a; remove fresh"},
+			{[]string{"a=2", "b=2"}, "undo later changes: remove fresh"},
 			{[]string{"a=2", "b=2", "fresh=1", "more=1"}, ""}, // the newest, and more
 			{[]string{"b=2"}, ""}, // now they had all that they drop
 		} {
@@ -392,7 +392,7 @@ func TestProblemsTellWhatKeepsFilesFromBeingActive(t *testing.T) {
 		c := &state{refuses: errors.New("too large")}
 		stop := n.lead(c, false)
 		n.check(c, "while it fails", false)
-		if p := n.Problems(); len(p) != 1 || p[0].Message != "not in force: too large" || p[0].Level != config.LevelError {
+		if p := n.Problems(); len(p) != 1 || p[0].Message != "not active: too large" || p[0].Level != config.LevelError {
 			t.Errorf("problems %+v", p)
 		}
 		c.set(Holders{}, scheduler.ErrNotLeading)

@@ -91,7 +91,7 @@ func (f *Files) compareWith(active *saltpeter.Revision) comparison {
 	}
 	switch {
 	case err != nil:
-		f.log.Warn("files not compared with what is active", "err", err)
+		f.log.Warn("can't compare the files with the active configuration", "err", err)
 	case !r.OK():
 	case r.Digest == active.FilesDigest:
 		f.memory.Holds, changed = now, true
@@ -140,7 +140,7 @@ func (f *Files) saveMemory() {
 		err = wholefile.Replace(filepath.Join(f.node.DataDir, memoryFile), text)
 	}
 	if err != nil {
-		f.log.Warn("not remembered what the files were made from", "err", err)
+		f.log.Warn("can't record which revision the files are based on", "err", err)
 	}
 }
 

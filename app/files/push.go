@@ -173,7 +173,7 @@ func invalid(r *config.Result) error {
 func outdated(v *fsm.View, from uint64, c *api.ConfigChanges) error {
 	now := v.Revision()
 	if now.Number == 0 || from > now.Number {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "there is no revision %d: %d is in force", from, now.Number).WithHint("see: spctl config history")
+		return saltpeter.Errorf(saltpeter.CodeConflict, "there is no revision %d: %d is active", from, now.Number).WithHint("see: spctl config history")
 	}
 	whose := "the files of " + now.Actor
 	if now.Pushed {
@@ -186,10 +186,10 @@ func outdated(v *fsm.View, from uint64, c *api.ConfigChanges) error {
 		})
 	}
 	back := api.ConfigChanges{Changed: newer(c.Changed), Removed: newer(c.Removed)}
-	hint := fmt.Sprintf("bring them up to date; if they are to replace revision %d as they are, name it: --from %[1]d", now.Number)
+	hint := fmt.Sprintf("update them, or replace revision %d with them as they are: --from %[1]d", now.Number)
 	if !back.Empty() {
-		hint = fmt.Sprintf("they would take back what came after revision %d: %s\n%s", from, back.String(), hint)
+		hint = fmt.Sprintf("they would undo the changes since revision %d: %s\n%s", from, back.String(), hint)
 	}
-	return saltpeter.Errorf(saltpeter.CodeConflict, "revision %d is in force (%s), and these files were made from revision %d: they would %s", now.Number, whose, from, c.String()).
+	return saltpeter.Errorf(saltpeter.CodeConflict, "revision %d is active (%s), and these files are based on revision %d: they would %s", now.Number, whose, from, c.String()).
 		WithHint("%s", hint)
 }

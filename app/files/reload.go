@@ -25,7 +25,7 @@ const maxTold = 200 << 10
 
 // Reload has this leader look at its files at once, and waits until they are active or something keeps them from it.
 func (f *Files) Reload(ctx context.Context, req ReloadRequest) (out api.FilesRead, err error) {
-	f.log.Info("configuration files are read by request", "actor", req.Name, "force", req.Force, "source", req.Source, "dry_run", req.DryRun)
+	f.log.Info("configuration reload requested", "actor", req.Name, "force", req.Force, "source", req.Source, "dry_run", req.DryRun)
 	if req.Source { // what they change can be told only before
 		if out.InForce, err = f.look(ctx, reason{}); err != nil {
 			return out, err
@@ -56,7 +56,7 @@ func (f *Files) pushedSince(from uint64, c *api.ConfigChanges) error {
 		return nil
 	}
 	return saltpeter.Errorf(saltpeter.CodeConflict, "revision %d was pushed by %s meanwhile: the files of %s would %s", f.pushed.Number, f.pushed.Actor, f.node.Name, c.String()).
-		WithHint("look again: spctl config source files --dry-run")
+		WithHint("check again: spctl config source files --dry-run")
 }
 
 // look has the files read now, and reports whether they are active then.

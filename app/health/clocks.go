@@ -189,7 +189,7 @@ func (k *Clocks) HandOnIfOff(ctx context.Context) (handed bool) {
 		t = k.agreeSoon(ctx)
 	}
 	if t.unknown && ctx.Err() == nil {
-		k.Log.Warn("leading without a majority that tells the time")
+		k.Log.Warn("leading without a majority to confirm the time")
 	}
 	return k.handOn(ctx, t)
 }
@@ -204,15 +204,15 @@ func (k *Clocks) handOn(ctx context.Context, t judgment) (handed bool) {
 	ahead := t.ahead.Round(time.Millisecond)
 	why := errNoAgreement.Error() + ": set their clocks"
 	if t.better != "" {
-		k.Log.Error("this node's wall clock is off: leadership is handed on", "by", ahead, "node", k.Voters.Roster.NameOf(t.better))
+		k.Log.Error("this node's wall clock is off: transferring leadership", "by", ahead, "node", k.Voters.Roster.NameOf(t.better))
 		err := k.Voters.handTo(ctx, t.better)
 		if err == nil {
 			return true
 		}
-		why = fmt.Sprintf("this node's wall clock is %s ahead of the median of the nodes, and leadership can't be handed on: %v", ahead, err)
+		why = fmt.Sprintf("this node's wall clock is %s ahead of the median of the nodes, and leadership can't be transferred: %v", ahead, err)
 	}
 	if old := k.alarm.Swap(&why); old == nil {
-		k.Log.Error("this node leads with a wall clock that is off", "err", why)
+		k.Log.Error("this node is the leader although its wall clock is off", "err", why)
 	}
 	return false
 }

@@ -165,7 +165,7 @@ func (g *DiskGuard) ReleaseReserve() error {
 		return nil
 	}
 	if err == nil {
-		g.log.Error("the disk is full: its reserve is in use now, make room", "data", g.dir, "free", free)
+		g.log.Error("the disk is full and its reserve is in use: free some space", "data", g.dir, "free", free)
 	}
 	return err
 }
@@ -181,9 +181,9 @@ func (g *DiskGuard) Watch(ctx context.Context) error {
 		floor := floorOf(all)
 		if short := free < floor; short != g.short.Swap(short) {
 			if short {
-				g.log.Error("the disk is nearly full: output is not taken any more and waits on the machines", "free", free, "floor", floor)
+				g.log.Error("the disk is nearly full: output is no longer accepted and waits on the machines", "free", free, "floor", floor)
 			} else {
-				g.log.Info("the disk has room again: output is taken", "free", free)
+				g.log.Info("the disk has room again: output is accepted", "free", free)
 			}
 		}
 		if roomy(free, all) {
@@ -206,8 +206,8 @@ func (g *DiskGuard) holdReserve(size int64) {
 }
 
 // noRoom is the fault of a leader that is short of room where no other node can lead instead.
-const noRoom = "the disk of this node, which leads, is nearly full, and no node with room can lead instead: output waits on the machines, " +
-	"and commands that have printed something are not recorded as ended"
+const noRoom = "the leader's disk is nearly full and no node with free space can take over: output waits on the machines, and commands that " +
+	"printed something are not recorded as ended"
 
 // HandOnIfShort hands leadership on once this node is short of room and a voter isn't. Where there is none it stays and says so.
 func (g *DiskGuard) HandOnIfShort(ctx context.Context, others Voters) error {
@@ -218,7 +218,7 @@ func (g *DiskGuard) HandOnIfShort(ctx context.Context, others Voters) error {
 			continue
 		}
 		if to := others.roomiest(ctx); to != "" && others.handTo(ctx, to) == nil {
-			g.log.Warn("leadership handed on: the disk of this node is nearly full", "node", others.Roster.NameOf(to))
+			g.log.Warn("leadership transferred: this node's disk is nearly full", "node", others.Roster.NameOf(to))
 			<-ctx.Done() // the cluster ends what is handed on
 			return nil
 		}

@@ -56,13 +56,13 @@ type Leading struct {
 func JudgeCluster(cl *api.Cluster, reports map[string]Host, others map[string]string) api.Health {
 	var f Findings
 	if cl.Forming != "" {
-		f.Add(api.LevelFail, "member", "", "", "this node is no working member: %s", cl.Forming)
+		f.Add(api.LevelFail, "member", "", "", "this node is not a working member: %s", cl.Forming)
 	}
 	for _, fault := range cl.Faults {
 		f.Add(api.LevelFail, "cluster", "", "", "%s", fault)
 	}
 	for _, addr := range slices.Sorted(maps.Keys(others)) {
-		f.Add(api.LevelFail, "cluster", "", "end the nodes of the one that is not to stay, empty their data directories, and start them with --join",
+		f.Add(api.LevelFail, "cluster", "", "stop the nodes of the cluster that you don't want, empty their data directories, and start them with --join",
 			"the node at %s belongs to cluster %s, with the same key: both clusters start the jobs", addr, others[addr])
 	}
 	if cl.Forming == "" || cl.Leader != "" { // else the cluster may have a leader whom this node can't know
@@ -80,7 +80,7 @@ func JudgeCluster(cl *api.Cluster, reports map[string]Host, others map[string]st
 		zones = reports[leader.ID].Zones
 	}
 	if zones != "" {
-		f.Add(api.LevelOK, "zones", "", "", "schedules are reckoned by the time zones of %s", zones)
+		f.Add(api.LevelOK, "zones", "", "", "schedules use the time zone data of %s", zones)
 	}
 	for i := range cl.Members {
 		before := len(f)
@@ -115,7 +115,7 @@ func (f *Findings) quorum(cl *api.Cluster) {
 	}
 	f.Add(api.LevelOK, "leader", "", "", "%s leads, term %d", cl.Leader, cl.Term)
 	if cl.Voters > 1 && cl.CanLose == 0 {
-		f.Add(api.LevelWarn, "quorum", "", "bring the missing nodes back, or add one", "no voter of %d may fail any more", cl.Voters)
+		f.Add(api.LevelWarn, "quorum", "", "bring the missing nodes back, or add one", "the cluster can't lose any of its %d voters", cl.Voters)
 	} else {
 		f.Add(api.LevelOK, "quorum", "", "", "%d of %d voters may fail", cl.CanLose, cl.Voters)
 	}
@@ -157,11 +157,11 @@ func (f *Findings) files(m *api.ClusterMember, inForce string) {
 	if m.State == "unreachable" || m.ConfigDigest == "" || inForce == "" || m.ConfigDigest == inForce {
 		return
 	}
-	hint := "bring the newest files to all nodes"
+	hint := "copy the newest files to all nodes"
 	if m.Leader {
-		hint += "; if these are: spctl config reload --force"
+		hint += "; if these are the newest: spctl config reload --force"
 	}
-	f.Add(api.LevelWarn, "files", m.Name, hint, "its configuration files are not those in force")
+	f.Add(api.LevelWarn, "files", m.Name, hint, "its configuration files differ from the active configuration")
 }
 
 // waitingFiles says that the nodes' files don't count after a push, and which of them are others.
@@ -172,11 +172,11 @@ func (f *Findings) waitingFiles(cl *api.Cluster) {
 			others = append(others, m.Name)
 		}
 	}
-	text := "what is in force was pushed, and the nodes' own files wait"
+	text := "the active configuration was pushed, so the nodes' own files are ignored"
 	if len(others) > 0 {
-		text += "; other files than it was made of are on " + strings.Join(others, ", ")
+		text += "; the files differ from it on " + strings.Join(others, ", ")
 	}
-	f.Add(api.LevelOK, "files", "", "to have them count again: spctl config source files", "%s", text)
+	f.Add(api.LevelOK, "files", "", "to use them again: spctl config source files", "%s", text)
 }
 
 // Clock judges how far a node's clock is off the leader's.
@@ -192,8 +192,8 @@ func (f *Findings) Clock(node string, off time.Duration) {
 // zones judges a node's time zones by the leader's, empty where that is not known.
 func (f *Findings) zones(node, own, leading string) {
 	if leading != "" && own != leading {
-		f.Add(api.LevelWarn, "zones", node, "finish the upgrade: where a zone has changed, jobs are due at other times while this node leads",
-			"reckons by the time zones of %s, the leader by those of %s", cmp.Or(own, "its host"), leading)
+		f.Add(api.LevelWarn, "zones", node, "finish the upgrade: jobs in a zone whose rules changed run at other times while this node is the leader",
+			"uses the time zone data of %s, the leader that of %s", cmp.Or(own, "its host"), leading)
 	}
 }
 
@@ -205,16 +205,16 @@ func (f *Findings) host(node string, r *Host) {
 	if r.DiskAll > 0 {
 		switch free := 100 * r.DiskFree / r.DiskAll; {
 		case free < DiskFail:
-			f.Add(api.LevelFail, "disk", node, "make room before the node ends; Saltpeter deletes its old output itself", "%d %% of its disk are free", free)
+			f.Add(api.LevelFail, "disk", node, "free some space before the node stops; Saltpeter deletes its old output itself", "%d %% of its disk is free", free)
 		case free < diskWarn:
-			f.Add(api.LevelWarn, "disk", node, "make room; Saltpeter deletes its old output itself", "%d %% of its disk are free", free)
+			f.Add(api.LevelWarn, "disk", node, "make room; Saltpeter deletes its old output itself", "%d %% of its disk is free", free)
 		}
 	}
 	if r.Missing > 0 {
 		f.Add(api.LevelWarn, "segments", node, "it fetches them from the others", "lacks %s of output", units.Count(r.Missing, "segment"))
 	}
 	if r.Damaged != "" {
-		f.Add(api.LevelWarn, "segments", node, "look at the disk and its file system; all other output can be read", "damaged output: %s", r.Damaged)
+		f.Add(api.LevelWarn, "segments", node, "check the disk and its file system; all other output can be read", "damaged output: %s", r.Damaged)
 	}
 	if r.Certificate != "" {
 		level := api.LevelWarn
@@ -224,6 +224,6 @@ func (f *Findings) host(node string, r *Host) {
 		f.Add(level, "certificate", node, api.CertificateHint, "API: %s", r.Certificate)
 	}
 	if r.Errors > 0 {
-		f.Add(api.LevelWarn, "files", node, "see spctl status on that node", "%s in its configuration files: the last good ones stay in force", units.Count(r.Errors, "error"))
+		f.Add(api.LevelWarn, "files", node, "see spctl status on that node", "%s in its configuration files: the last good ones stay active", units.Count(r.Errors, "error"))
 	}
 }

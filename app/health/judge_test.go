@@ -32,15 +32,15 @@ func TestHealth(t *testing.T) {
 	}{
 		"well":          {func(*api.Cluster, map[string]Host) {}, api.LevelOK, ""},
 		"no leader":     {func(c *api.Cluster, _ map[string]Host) { c.Leader = "" }, api.LevelFail, "leader//no leader"},
-		"none may fail": {func(c *api.Cluster, _ map[string]Host) { c.CanLose = 0 }, api.LevelWarn, "quorum//no voter of 3"},
+		"none may fail": {func(c *api.Cluster, _ map[string]Host) { c.CanLose = 0 }, api.LevelWarn, "quorum//any of its 3 voters"},
 		"down":          {func(c *api.Cluster, _ map[string]Host) { c.Members[2].State = "unreachable" }, api.LevelFail, "member/n3/does not answer"},
 		"no vote":       {func(c *api.Cluster, _ map[string]Host) { c.Members[2].Voter = false }, api.LevelWarn, "member/n3/does not vote"},
 		"behind":        {func(c *api.Cluster, _ map[string]Host) { *c.Members[2].Lag = 5000 }, api.LevelWarn, "lag/n2/5000"},
 		"clock shown":   {func(c *api.Cluster, _ map[string]Host) { *c.Members[1].ClockMillis = -1500 }, api.LevelWarn, "clock/n2/-1.5s off"},
 		"clock":         {func(c *api.Cluster, _ map[string]Host) { *c.Members[1].ClockMillis = 5100 }, api.LevelFail, "clock/n2/5.1s off"},
 		"version":       {func(c *api.Cluster, _ map[string]Host) { c.Members[1].Version = "0.9" }, api.LevelWarn, "version/n2/runs 0.9"},
-		"files differ":  {func(c *api.Cluster, _ map[string]Host) { c.Members[1].ConfigDigest = "e" }, api.LevelWarn, "files/n2/not those in force"},
-		"older leads":   {func(c *api.Cluster, _ map[string]Host) { c.Members[0].ConfigDigest = "e" }, api.LevelWarn, "files/n1/not those in force"},
+		"files differ":  {func(c *api.Cluster, _ map[string]Host) { c.Members[1].ConfigDigest = "e" }, api.LevelWarn, "files/n2/differ from the active configuration"},
+		"older leads":   {func(c *api.Cluster, _ map[string]Host) { c.Members[0].ConfigDigest = "e" }, api.LevelWarn, "files/n1/differ from the active configuration"},
 		"disk":          {func(_ *api.Cluster, r map[string]Host) { r["n3"] = Host{DiskFree: 9, DiskAll: 100} }, api.LevelWarn, "disk/n3/9 %"},
 		"disk full":     {func(_ *api.Cluster, r map[string]Host) { r["n3"] = Host{DiskFree: 2, DiskAll: 100} }, api.LevelFail, "disk/n3/2 %"},
 		"damaged":       {func(_ *api.Cluster, r map[string]Host) { r["n2"] = Host{Damaged: "segment 7"} }, api.LevelWarn, "segments/n2/segment 7"},
@@ -50,7 +50,7 @@ func TestHealth(t *testing.T) {
 		"no TLS": {func(_ *api.Cluster, r map[string]Host) {
 			r["n2"] = Host{Certificate: "expired", NoTLS: true}
 		}, api.LevelFail, "certificate/n2/API: expired"},
-		"other zones":  {func(_ *api.Cluster, r map[string]Host) { r["n2"] = Host{Zones: "2024a"} }, api.LevelWarn, "zones/n2/of 2024a, the leader by those of 2025c"},
+		"other zones":  {func(_ *api.Cluster, r map[string]Host) { r["n2"] = Host{Zones: "2024a"} }, api.LevelWarn, "zones/n2/of 2024a, the leader that of 2025c"},
 		"host's zones": {func(_ *api.Cluster, r map[string]Host) { r["n3"] = Host{} }, api.LevelWarn, "zones/n3/of its host"},
 		"faults": {func(_ *api.Cluster, r map[string]Host) {
 			r["n1"] = Host{Faults: []string{"store failed"}}
@@ -102,7 +102,7 @@ func TestFilesThatWaitAreNoFault(t *testing.T) {
 	cl.Members[0].ConfigDigest, cl.Members[1].ConfigDigest, cl.Members[2].ConfigDigest = "pushed", "own", ""
 	h := JudgeCluster(cl, reports, nil)
 	last := h.Checks[len(h.Checks)-1]
-	if h.Checks[0].Level != api.LevelOK || last.Check != "files" || !strings.HasSuffix(last.Text, " are on "+cl.Members[1].Name) || !strings.HasSuffix(last.Hint, "spctl config source files") {
+	if h.Checks[0].Level != api.LevelOK || last.Check != "files" || !strings.HasSuffix(last.Text, " differ from it on "+cl.Members[1].Name) || !strings.HasSuffix(last.Hint, "spctl config source files") {
 		t.Errorf("%+v", h.Checks)
 	}
 }

@@ -106,9 +106,9 @@ func (k *LaunchKeys) check() error {
 		if len(names) > namedRuns {
 			more = ", …"
 		}
-		return saltpeter.Errorf(saltpeter.CodeConfig, "%s does not list the key %s, under which runs were launched that are unfinished, or whose lost machines may come back (%d): %s%s",
+		return saltpeter.Errorf(saltpeter.CodeConfig, "%s does not list the key %s, which is needed by runs that are unfinished or whose lost machines may come back (%d): %s%s",
 			k.Path, key, len(names), strings.Join(names[:min(len(names), namedRuns)], ", "), more).
-			WithHint("put that key's line back below the first until they are finished (a lost machine is waited for, for a week), or kill them on another node: spctl kill RUN")
+			WithHint("put that key's line back below the first until they finish (up to a week for a lost machine), or kill them on another node: spctl kill RUN")
 	}
 	return nil
 }

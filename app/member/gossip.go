@@ -49,7 +49,7 @@ func (m *Membership) OpenGossip(keys [][]byte, listen string, files func() strin
 			return g
 		}
 	}
-	m.o.Log.Warn("no gossip: cluster status will not show who is seen where", "err", err)
+	m.o.Log.Warn("gossip is unavailable: cluster status will not show which nodes see each other", "err", err)
 	return Silent{}
 }
 

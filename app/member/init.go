@@ -16,7 +16,7 @@ import (
 func (m *Membership) Init(ctx context.Context, force bool) (clusterID string, err error) {
 	switch s := m.Standing; {
 	case s == Removed:
-		return "", saltpeter.Errorf(saltpeter.CodeConflict, "%w", ErrRemoved).WithHint("empty its data directory to use it anew")
+		return "", saltpeter.Errorf(saltpeter.CodeConflict, "%w", ErrRemoved).WithHint("empty its data directory to reuse it")
 	case s == Several || m.o.Static:
 		return m.identity().ClusterID, m.onlyMember()
 	}
@@ -41,14 +41,14 @@ func (m *Membership) mayBegin(ctx context.Context) error {
 		switch v, ok := answers[addr]; {
 		case !ok: // this node
 		case errors.Is(v.err, keys.ErrPeer):
-			absent = append(absent, addr+" has another key than this node")
+			absent = append(absent, addr+" has a different key than this node")
 		case v.err != nil:
 			absent = append(absent, addr+" does not answer")
 		case v.ClusterID != "" && !v.Idle:
 			member = append(member, fmt.Sprintf("%s belongs to cluster %s", addr, v.ClusterID))
 		}
 	}
-	const insist = "if the two are to be separate clusters, which both start the jobs: spctl cluster init --force"
+	const insist = "to run two separate clusters that both start the jobs: spctl cluster init --force"
 	switch {
 	case len(member) > 0:
 		return saltpeter.Errorf(saltpeter.CodeConflict, "there is a cluster at the join addresses already: %s", strings.Join(member, "; ")).

@@ -34,7 +34,7 @@ func (m *Membership) seekAdmission(ctx context.Context) error {
 			m.o.Log.Info("admitted", "cluster", v.ClusterID)
 			_, err := m.join(v.ClusterID, false)
 			if saltpeter.CodeOf(err) == saltpeter.CodeConflict { // the node begins again as what it has just become
-				m.o.Log.Warn("admission not taken", "err", err)
+				m.o.Log.Warn("admission could not be applied", "err", err)
 				return nil
 			}
 			return err
@@ -43,7 +43,7 @@ func (m *Membership) seekAdmission(ctx context.Context) error {
 			return m.renewID(why)
 		}
 		if (v.Outcome == cluster.Later || v.Outcome == otherKey) && m.Standing == Undecided {
-			why = "this node ran alone and is to join others, so it does nothing: spctl cluster init makes it the first of them and keeps its record; an empty data directory lets it join"
+			why = "this node ran alone and is now set to join others, so it is idle: run spctl cluster init to start a cluster with its data, or empty its data directory to let it join"
 		}
 		if ctx.Err() == nil && m.setProblem(why) {
 			m.o.Log.Warn("not part of a cluster yet", "reason", why)
@@ -93,7 +93,7 @@ func (m *Membership) sumUp(addrs []string, answers []answer) (cluster.Verdict, s
 	for i, v := range answers {
 		switch {
 		case errors.Is(v.err, keys.ErrPeer):
-			said = append(said, fmt.Sprintf("%s has another key than this node", addrs[i]))
+			said = append(said, fmt.Sprintf("%s has a different key than this node", addrs[i]))
 		case v.err != nil:
 			said = append(said, fmt.Sprintf("%s does not answer: %v", addrs[i], v.err))
 		case v.Instance != "" && v.Instance == m.node.Instance():
@@ -110,7 +110,7 @@ func (m *Membership) sumUp(addrs []string, answers []answer) (cluster.Verdict, s
 		return refused.Verdict, refused.Reason
 	}
 	if len(addrs) > 0 && !slices.ContainsFunc(answers, func(a answer) bool { return !errors.Is(a.err, keys.ErrOtherKey) }) {
-		return cluster.Verdict{Outcome: otherKey}, "all other nodes have another key than this node: copy the key file of one of them here, and restart this one"
+		return cluster.Verdict{Outcome: otherKey}, "all other nodes have a different key: copy the key file from one of them, and restart this node"
 	}
 	why := "not part of a cluster yet: run spctl cluster init on one node"
 	if len(said) > 0 {

@@ -18,7 +18,7 @@ import (
 
 // ErrRestart ends Run when the node's standing in a cluster has changed: it was admitted, removed, or has begun a cluster.
 // All its parts are to be made anew.
-var ErrRestart = errors.New("the node begins again")
+var ErrRestart = errors.New("the node is restarting")
 
 var (
 	// ErrRemoved says that this node is no member any more.
@@ -116,7 +116,7 @@ func (m *Membership) follow(ctx context.Context) error {
 		return m.watchMembership(ctx)
 	case Removed:
 		m.setProblem(ErrRemoved.Error() + ": " + m.identity().Removed)
-		m.o.Log.Error("this node does nothing", "err", m.Problem())
+		m.o.Log.Error("this node is idle", "err", m.Problem())
 	}
 	return nil
 }

@@ -103,7 +103,7 @@ func memberOf(m cluster.Member, rec fsm.NodeRecord, r, leader health.Report, lea
 		out.Address = ""
 	}
 	if r.Key {
-		out.Problem = "it lists no key of this node's: it was away while the cluster's key was exchanged"
+		out.Problem = "it has none of this node's keys: it was down while the cluster's key was rotated"
 	}
 	if !r.OK {
 		return out

@@ -56,7 +56,7 @@ func recoverable(n config.Node) (identity, string, error) {
 	case err != nil:
 		return id, "", err
 	case !known:
-		return id, "", saltpeter.Errorf(saltpeter.CodeNotFound, "%s is not a data directory of a node", n.DataDir).WithHint("name it with --data-dir")
+		return id, "", saltpeter.Errorf(saltpeter.CodeNotFound, "%s is not a node's data directory", n.DataDir).WithHint("name it with --data-dir")
 	case id.standing() == Removed:
 		return id, "", saltpeter.Errorf(saltpeter.CodeConflict, "%w: %s", ErrRemoved, id.Removed).WithHint("recover a node that was a member to the end")
 	case id.standing() != Several:
@@ -68,9 +68,9 @@ func recoverable(n config.Node) (identity, string, error) {
 func explainRecovery(n config.Node, err error) error {
 	switch {
 	case errors.Is(err, cluster.ErrNothingToRecover):
-		return saltpeter.Errorf(saltpeter.CodeNotFound, "%w", err).WithHint("recover a node that has its data directory still")
+		return saltpeter.Errorf(saltpeter.CodeNotFound, "%w", err).WithHint("recover a node that still has its data directory")
 	case errors.Is(err, cluster.ErrStore):
-		return saltpeter.Errorf(saltpeter.CodeConflict, "%w", err).WithHint("the node must be stopped, and its data directory %s whole", n.DataDir)
+		return saltpeter.Errorf(saltpeter.CodeConflict, "%w", err).WithHint("the node must be stopped, and its data directory %s intact", n.DataDir)
 	}
 	return err
 }

@@ -62,7 +62,7 @@ func (r *Registrar) Forget(ctx context.Context, env fsm.Envelope) error {
 			if _, err := r.Committer.ProposeTo(ctx, members, cluster.Normal, env, &fsm.ForgetNode{ID: id}); err != nil {
 				return err
 			}
-			r.Log.Info("record of a node that is no member forgotten", "node", id)
+			r.Log.Info("removed the record of a former member", "node", id)
 		}
 		return nil
 	})
@@ -81,7 +81,7 @@ func (r *Registrar) Vet(ctx context.Context, who cluster.Applicant) (reason stri
 	}
 	for _, m := range r.Node.Members() {
 		if m.ID != who.ID && r.Roster.NameOf(m.ID) == who.Name {
-			return fmt.Sprintf("the name %s is that of the member at %s: give this node another --name", who.Name, m.Addr), nil
+			return fmt.Sprintf("the name %s is taken by the member at %s: give this node another --name", who.Name, m.Addr), nil
 		}
 	}
 	about := commit.DecodeProgram(who.Program)
@@ -165,16 +165,16 @@ func (r *Registrar) HandOver(ctx context.Context, req Request) (Answer, error) {
 	}
 	err := r.Node.TransferTo(ctx, m.ID)
 	if errors.Is(err, cluster.ErrNoSuccessor) && m.ID != "" {
-		why := "can't take leadership over yet"
+		why := "can't take over leadership yet"
 		if !r.Node.Alive(ctx)[m.ID] {
 			why = "does not answer"
 		}
-		return Answer{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s %s", r.Roster.NameOf(m.ID), why).WithHint("name another node, or none: then any takes it that can")
+		return Answer{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s %s", r.Roster.NameOf(m.ID), why).WithHint("name another node, or name none to let the cluster choose")
 	}
 	if err != nil {
 		return Answer{}, refusal(err)
 	}
-	r.Log.Info("leadership handed on by request", "actor", req.By.Name)
+	r.Log.Info("leadership transferred on request", "actor", req.By.Name)
 	return Answer{}, nil
 }
 
@@ -184,7 +184,7 @@ func refusal(err error) error {
 		return &saltpeter.Error{Code: saltpeter.CodeConflict, Message: r.Reason, Hint: r.Hint}
 	}
 	if errors.Is(err, cluster.ErrNoSuccessor) {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "no follower can take leadership over").WithHint("see: spctl cluster status")
+		return saltpeter.Errorf(saltpeter.CodeConflict, "no follower can take over leadership").WithHint("see: spctl cluster status")
 	}
 	return err
 }

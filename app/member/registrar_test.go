@@ -77,9 +77,9 @@ func TestHandOver(t *testing.T) {
 		{"", nil, true, ""},
 		{"sp-3", nil, true, "sp-3 has no vote yet"},
 		{"sp-4", nil, true, `there is no member "sp-4"`},
-		{"sp-2", cluster.ErrNoSuccessor, true, "sp-2 can't take leadership over yet"},
+		{"sp-2", cluster.ErrNoSuccessor, true, "sp-2 can't take over leadership yet"},
 		{"sp-2", cluster.ErrNoSuccessor, false, "sp-2 does not answer"},
-		{"", cluster.ErrNoSuccessor, false, "no follower can take leadership over"},
+		{"", cluster.ErrNoSuccessor, false, "no follower can take over leadership"},
 	} {
 		node.transfer, node.alive = test.transfer, map[string]bool{"2": test.alive}
 		_, err := r.HandOver(t.Context(), Request{Node: test.to})

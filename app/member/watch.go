@@ -42,7 +42,7 @@ func (m *Membership) watchMembership(ctx context.Context) error {
 		}
 		// A node whose address was not confirmed when it asked is refused as well, and knows better why.
 		if v.Outcome == cluster.Refused && !silent && m.node.Status().Silent == "" && m.setProblem(why) {
-			m.o.Log.Error("not taken for a member", "reason", why)
+			m.o.Log.Error("the cluster does not accept this node as a member", "reason", why)
 		}
 	}
 	return nil

@@ -144,7 +144,7 @@ func (s Segments) KeepCopies(ctx context.Context, leaving cluster.Member, force 
 	}
 	e := saltpeter.Errorf(saltpeter.CodeConflict, "%s alone has %s of output", s.roster.NameOf(leaving.ID), units.Count(only, "segment"))
 	if answers {
-		return e.WithHint("the others fetch them: wait until spctl cluster health says nothing of segments")
+		return e.WithHint("the other nodes are fetching them: wait until spctl cluster health no longer mentions segments")
 	}
 	return e.WithHint("start it and wait until the others have fetched them, or use --force to give them up")
 }

@@ -132,7 +132,7 @@ func (s Segments) fetchMissing(ctx context.Context, store outlog.Segments, feed 
 	if len(missing) == 0 {
 		err := store.Reindex()
 		if err != nil {
-			log.Warn("segments are here and can't be read yet", "err", err)
+			log.Warn("segments are stored here but can't be read yet", "err", err)
 		}
 		return err == nil
 	}

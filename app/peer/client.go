@@ -83,7 +83,7 @@ func AskLeaderUntilKnown[Ans any](ctx context.Context, c *Client, kind LeaderKin
 // is none to wait for: the error says why.
 func (c *Client) boundWait(ctx context.Context) (context.Context, error) {
 	if why := c.working(); why != nil {
-		return ctx, saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", why).WithHint("ask another node, or see on this one: spctl status")
+		return ctx, saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", why).WithHint("ask another node, or run spctl status on this one")
 	}
 	return cluster.WithLeaderWait(ctx, api.LeaderWait), nil
 }

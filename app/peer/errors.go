@@ -15,7 +15,7 @@ func NoLeader(err error) error {
 
 // InDoubt is the error about a request that may have been handled, now or later. The API says what to do.
 func InDoubt(err error) error {
-	return &saltpeter.Error{Code: saltpeter.CodeTimeout, Message: "no leader said in time that it is done", Err: err}
+	return &saltpeter.Error{Code: saltpeter.CodeTimeout, Message: "no leader confirmed the change in time", Err: err}
 }
 
 // Explain puts for people what the cluster says of a request whose outcome it does not tell: nobody leads, or this node ends, or

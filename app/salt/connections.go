@@ -103,8 +103,8 @@ func (c *Connections) Run(ctx context.Context) error {
 
 // What people are told where Salt is to launch and nothing leads to it.
 const (
-	NoMaster     = "no Salt connection: no node stands on a Salt master and no endpoint is given"
-	NoMasterHint = "start a node on a master's host, write salt_api in saltpeter_config, or set launcher: local in saltpeter_config to let this host play the machines"
+	NoMaster     = "no Salt connection: no node runs on a Salt master and no endpoint is given"
+	NoMasterHint = "start a node on a Salt master, set salt_api in saltpeter_config, or set launcher: local in saltpeter_config to simulate the machines on this host"
 )
 
 // Keys gives the keys that masters have accepted for a machine: see wsgateway.ReadKeys.
@@ -128,7 +128,7 @@ func (c *Connections) Problem() string {
 	}
 	states := c.Client.States()
 	if len(states) == 0 {
-		return NoMaster + ", so ticks are recorded as skipped (" + NoMasterHint + ")"
+		return NoMaster + ", so scheduled times are skipped (" + NoMasterHint + ")"
 	}
 	failing, what := []string(nil), "works"
 	for _, s := range states {
@@ -176,7 +176,7 @@ func judgeSilence(masters []api.SaltMaster) {
 }
 
 func noneAnswers(master string, minions int) string {
-	return fmt.Sprintf("%s answers, but none of its minions does (accepted keys: %d): spctl doctor says what to do", master, minions)
+	return fmt.Sprintf("%s answers, but none of its minions does (accepted keys: %d): run spctl doctor", master, minions)
 }
 
 // publication makes what starts a launch's wrappers.

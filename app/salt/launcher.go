@@ -69,7 +69,7 @@ func LocalBase(n *config.Node) string {
 // launcher launches through Salt what can be launched so.
 type launcher struct{ *saltclient.Masters }
 
-var errDirect = saltpeter.Errorf(saltpeter.CodeInvalid, "start: direct is not done by this version: leave it out (sp_wrapper starts the command), or write use_wrapper: false (Salt alone runs it)")
+var errDirect = saltpeter.Errorf(saltpeter.CodeInvalid, "start: direct is not supported by this version: leave it out (sp_wrapper starts the command), or set use_wrapper: false (Salt alone runs it)")
 
 // Resolve refuses before anything is launched what would need the Python program's wrapper.
 func (l launcher) Resolve(ctx context.Context, job saltpeter.Job, subset []string, needUp bool) ([]saltpeter.Resolved, error) {

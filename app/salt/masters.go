@@ -70,7 +70,7 @@ func (c *Connections) remote(name, id string, term func() uint64) *saltclient.Re
 // Serve has this host's master answer another node.
 func (c *Connections) Serve(ctx context.Context, request []byte) ([]byte, error) {
 	if c.o.Own == nil {
-		return nil, errors.New("this node stands on no Salt master")
+		return nil, errors.New("this node does not run on a Salt master")
 	}
 	return saltclient.Serve(ctx, c.o.Own, c.o.Cluster.Status().Term, request)
 }

@@ -67,7 +67,7 @@ func (c *Connections) Match(ctx context.Context, kind string, targets []string, 
 	}
 	up, err := pinged(ctx, l, known)
 	if err != nil {
-		return api.Matched{}, saltpeter.Errorf(saltpeter.CodeUnavailable, "who is up can't be asked: %w", err).WithHint("see: spctl doctor")
+		return api.Matched{}, saltpeter.Errorf(saltpeter.CodeUnavailable, "can't ping the machines: %w", err).WithHint("see: spctl doctor")
 	}
 	for i := range out.Machines {
 		m := &out.Machines[i]
@@ -103,7 +103,7 @@ func (c *Connections) look(ctx context.Context, out *api.Matched) error {
 	switch {
 	case errors.Is(err, saltclient.ErrExpression):
 		return saltpeter.Errorf(saltpeter.CodeConfig, "%s: %s: %s", out.TargetType, strings.Join(out.Targets, ","), health.OneLine(err)).
-			WithHint("correct targets or target_type of the job; nodegroups and range servers stand in the master's configuration")
+			WithHint("correct the job's targets or target_type; nodegroups and range servers are defined in the master's configuration")
 	case err != nil && ctx.Err() == nil:
 		return noMaster(health.OneLine(err))
 	case err != nil:
@@ -119,5 +119,5 @@ func (c *Connections) look(ctx context.Context, out *api.Matched) error {
 }
 
 func noMaster(why string) error {
-	return saltpeter.Errorf(saltpeter.CodeUnavailable, "no Salt master could say: %s", why).WithHint("see: spctl doctor")
+	return saltpeter.Errorf(saltpeter.CodeUnavailable, "no Salt master could match the targets: %s", why).WithHint("see: spctl doctor")
 }

@@ -274,7 +274,7 @@ func TestNodesThatRanAloneDecideNothing(t *testing.T) {
 		got, err := r.nodes[1].Runs(ctx, url.Values{"job": {"tick"}}, 1)
 		return len(got.Items) > 0 && got.Items[0].ID != last[1], err
 	})
-	forms(2, "its data directory is of cluster")
+	forms(2, "its data directory belongs to cluster")
 	if got, err := r.nodes[2].InitCluster(t.Context()); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
 		t.Errorf("a second cluster: %+v, %v", got.Value, err)
 	}

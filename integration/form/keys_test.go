@@ -169,7 +169,7 @@ func TestAMemberThatMissedAKeyExchange(t *testing.T) {
 		r.until(fmt.Sprintf("n%d to say why n3 is not there", i), func(ctx context.Context) (bool, error) {
 			got, err := r.nodes[i].Health(ctx)
 			for _, c := range got.Value.Checks {
-				if c.Node == "n3" && strings.Contains(c.Text, "answers, but it lists no key of this node's: it was away while the cluster's key was exchanged") {
+				if c.Node == "n3" && strings.Contains(c.Text, "answers, but it has none of this node's keys: it was down while the cluster's key was rotated") {
 					return true, nil
 				}
 			}
@@ -178,7 +178,7 @@ func TestAMemberThatMissedAKeyExchange(t *testing.T) {
 	}
 	r.until("n3 to say what it lacks", func(ctx context.Context) (bool, error) {
 		got, err := r.nodes[3].Status(ctx)
-		return strings.Contains(got.Value.Forming, "copy the key file of one of them here, and restart this one"), cmp.Or(err, errors.New(got.Value.Forming))
+		return strings.Contains(got.Value.Forming, "copy the key file from one of them, and restart this node"), cmp.Or(err, errors.New(got.Value.Forming))
 	})
 	r.stop(3, syscall.SIGTERM)
 	r.keys[3] = r.keys[1]

@@ -63,12 +63,12 @@ func TestPushFromAnyNode(t *testing.T) {
 		got, err := r.nodes[other].Job(ctx, "fresh")
 		return err == nil && got.Value.Command == "hostname", err
 	})
-	r.prints(other, 5, []string{"config", "push", late, "--from", base[1]}, "they would add other; remove fresh", "came after revision "+base[1]+": remove fresh")
+	r.prints(other, 5, []string{"config", "push", late, "--from", base[1]}, "they would add other; remove fresh", "the changes since revision "+base[1]+": remove fresh")
 
 	r.addJob("waits: {schedule: never, targets: m1, command: date}\n")
 	r.start(leader, r.addr(1), r.addr(2), r.addr(3))
 	r.healthy(leader)
-	r.prints(leader, 8, []string{"config", "reload"}, "files wait until: spctl config source files", "add waits")
+	r.prints(leader, 8, []string{"config", "reload"}, "the files are ignored until you run: spctl config source files", "add waits")
 	r.prints(leader, 0, []string{"config", "source"}, "pushed by ", "files differ from the active configuration")
 	r.prints(leader, 3, []string{"jobs", "show", "waits"})
 

@@ -94,7 +94,7 @@ func (r *formed) recoverIsRefused() {
 	if err := os.Mkdir(empty, 0o700); err != nil {
 		r.t.Fatal(err)
 	}
-	if got := r.recover(3, 1, "-y", "--data-dir", empty); !strings.Contains(got, "not a data directory") {
+	if got := r.recover(3, 1, "-y", "--data-dir", empty); !strings.Contains(got, "not a node's data directory") {
 		r.t.Errorf("an empty directory: %s", got)
 	}
 	text, err := os.ReadFile(r.data(3) + "/node.json")

@@ -35,9 +35,9 @@ func TestDoctorNamesTheCause(t *testing.T) {
 	w.says(found, "m2", "fail ping: minion m2 does not answer test.ping within 6s: is salt-minion running there?")
 	w.says(found, "m3", "fail key: minion m3 does not answer, and a new key of that id is denied on ", "salt-key -d 'm3', restart salt-minion there, salt-key -a 'm3'")
 	w.says(found, "m4", "fail key: no master has accepted a key of minion m4; one waits on ", "accept it: salt-key -a 'm4'")
-	w.says(found, "m5", "warn data: its grains and pillar are not known on ", "salt 'm5' saltutil.refresh_pillar")
+	w.says(found, "m5", "warn data: its grains and pillar are not cached on ", "salt 'm5' saltutil.refresh_pillar")
 	w.says(found, "ghost", "fail key: no master has accepted a key of minion ghost: is the id right?")
-	w.says(found, "", "which wrappers on other hosts can't reach: give the nodes addresses that machines reach")
+	w.says(found, "", "which other hosts can't reach: give the nodes addresses that machines reach")
 	all := w.doctor("--all")
 	for _, id := range []string{"m1", "m2", "m3", "m5"} {
 		if all[id] != found[id] {

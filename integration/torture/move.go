@@ -82,7 +82,7 @@ func (t *torture) differ(ctx context.Context, r *result, h *host) error {
 			return err
 		}
 	} else {
-		err := rig.WaitFor(ctx, time.Minute, "a node that says how its files differ", func() error { return h.Says(ctx, "the files of this node are not those in force") })
+		err := rig.WaitFor(ctx, time.Minute, "a node that says how its files differ", func() error { return h.Says(ctx, "this node's files differ from the active configuration") })
 		if err == nil {
 			err = t.c.TransferTo(ctx, h.Node)
 		}
@@ -115,7 +115,7 @@ func (t *torture) stays(ctx context.Context, r *result, edition int, length time
 		if err != nil {
 			return err
 		}
-		return leader.Says(ctx, "this node leads now, and its files are others")
+		return leader.Says(ctx, "this node is now the leader, and its files differ")
 	})
 	if err != nil {
 		r.say("%v", err)

@@ -216,11 +216,11 @@ func (out *Change) late(e *saltpeter.Event) {
 
 // cluster has the command that tells more of what is wrong with a cluster, and how it sounds when it is over.
 var cluster = map[saltpeter.AlertKind]struct{ command, over string }{
-	saltpeter.AlertQuorum:      {"spctl cluster health", "The cluster can lose a node again"},
+	saltpeter.AlertQuorum:      {"spctl cluster health", "The cluster can survive a node failure again"},
 	saltpeter.AlertSalt:        {"spctl doctor", "A Salt master works again"},
-	saltpeter.AlertConfig:      {"spctl config check", "The configuration files have no errors any more"},
-	saltpeter.AlertCertificate: {"spctl cluster health", "The API's certificate is in order again"},
-	saltpeter.AlertMaintenance: {"spctl maintenance", "Not forgotten any more: the maintenance of "},
+	saltpeter.AlertConfig:      {"spctl config check", "The configuration files no longer have errors"},
+	saltpeter.AlertCertificate: {"spctl cluster health", "The API certificate is fine again"},
+	saltpeter.AlertMaintenance: {"spctl maintenance", "Ended or given an end time: the maintenance of "},
 }
 
 func (out *Change) ofCluster(e *saltpeter.Event) {

@@ -74,7 +74,7 @@ func refused(list []*mail.Msg, to []string) error {
 	for i, msg := range list {
 		if err := msg.SendError(); err != nil && !msg.IsDelivered() {
 			why, _, _ := strings.Cut(err.Error(), ", affected ") // the address again, and an id
-			errs = append(errs, fmt.Errorf("%s gets nothing: %s", to[i], why))
+			errs = append(errs, fmt.Errorf("not delivered to %s: %s", to[i], why))
 		}
 	}
 	if errs == nil {
@@ -108,7 +108,7 @@ func (e *Email) judge(id string, list []*mail.Msg, to []string, err error) error
 	if !arrived && !later { // somebody may mend that, or a shorter message is taken
 		clear(e.done)
 	}
-	err = cmp.Or(err, errors.New("it was not taken"))
+	err = cmp.Or(err, errors.New("the mail server did not accept it"))
 	out := &Refusal{Err: fmt.Errorf("%s: %s%s", e.Server, strings.ReplaceAll(messageID.ReplaceAllString(err.Error(), ""), "\n", "; "), e.hint(err)), Content: content && !arrived && !later}
 	if arrived || !read { // it has nothing to do with the message
 		out.Wait = retryFirst
@@ -132,7 +132,7 @@ func (e *Email) hint(err error) string {
 	text := err.Error()
 	switch noTLS := strings.Contains(text, "does not support STARTTLS"); {
 	case noTLS && e.User == "":
-		return " (tls: false does without)"
+		return " (tls: false sends without it)"
 	case noTLS, e.TLS == nil && strings.Contains(strings.ToUpper(text), "SMTP AUTH"):
 		return " (a login needs TLS: leave out tls: false, or user if the server takes mail without a login)"
 	}

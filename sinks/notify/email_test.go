@@ -139,7 +139,7 @@ func TestEmailGoesByTLSWithALogin(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, text)
 		}
 	}
-	if err := e.Send(t.Context(), composer("").Test("sp-1", "ops")); err == nil || !strings.HasPrefix(err.Error(), "gone@example.org gets nothing: ") || len(box.got["ops@example.org"]) != 2 {
+	if err := e.Send(t.Context(), composer("").Test("sp-1", "ops")); err == nil || !strings.HasPrefix(err.Error(), "not delivered to gone@example.org: ") || len(box.got["ops@example.org"]) != 2 {
 		t.Errorf("a test tells of a refused address: %v", err)
 	}
 	for what, spoil := range map[string]func(*Email){

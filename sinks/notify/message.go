@@ -171,7 +171,7 @@ func titleOf(changes []Change) string {
 		}
 	}
 	if len(parts) > 2 {
-		parts = append(parts[:2], fmt.Sprintf("%d more of the cluster", len(parts)-2))
+		parts = append(parts[:2], fmt.Sprintf("%d more cluster alerts", len(parts)-2))
 	}
 	for _, s := range sums {
 		if n := count[s.kind]; n == 1 {

@@ -133,7 +133,7 @@ func unanswered(r *http.Request, err error) error {
 // certificateHint says what to do about a receiver whose certificate is not trusted; empty for other errors.
 func certificateHint(err error) string {
 	if _, unknown := errors.AsType[x509.UnknownAuthorityError](err); unknown {
-		return " (ca_file names the one to trust)"
+		return " (set ca_file to the CA to trust)"
 	}
 	return ""
 }
@@ -151,7 +151,7 @@ func judge(host string, resp *http.Response, text []byte) error {
 		if at, err := resp.Location(); err == nil {
 			to = "to " + at.Host
 		}
-		return fmt.Errorf("%s answers %d and leads %s: redirects are not followed; write the right address", host, resp.StatusCode, to)
+		return fmt.Errorf("%s answers %d and redirects %s: redirects are not followed; use the final address", host, resp.StatusCode, to)
 	}
 	r := &Refusal{Err: fmt.Errorf("%s answers %d: %s", host, resp.StatusCode, plain.Line(string(text), maxLine))}
 	r.Content = slices.Contains([]int{http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity}, resp.StatusCode)

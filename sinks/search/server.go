@@ -20,7 +20,7 @@ const requestTimeout = time.Minute
 // maxAnswer bounds what is read of an answer.
 const maxAnswer = 64 << 20
 
-var errTooLarge = errors.New("the server takes no request of this size")
+var errTooLarge = errors.New("the server rejects requests of this size")
 
 // Server is a search server: Elasticsearch from 7 on, or OpenSearch. The two are alike in what is used here, and Elastic's own client
 // refuses the other.
@@ -67,7 +67,7 @@ func (s *Server) bulk(ctx context.Context, batch []*item) ([]answer, error) {
 	}
 	var got struct{ Items []map[string]answer }
 	if err := json.Unmarshal(text, &got); err != nil || len(got.Items) != len(batch) {
-		return nil, fmt.Errorf("the server's answer is none to %d documents: %.200s", len(batch), text)
+		return nil, fmt.Errorf("the server's answer does not match the %d documents sent: %.200s", len(batch), text)
 	}
 	answers := make([]answer, len(batch))
 	for i := range got.Items {

@@ -74,7 +74,7 @@ func (w *Writer) again(ctx context.Context, index string, tell sinks.Teller) err
 		if from == was.from {
 			delete(w.waiting, index) // what is refused waits again
 			if first != from {
-				w.Log.Warn("documents were dropped before their index took them: feed_total was too small", "index", index)
+				w.Log.Warn("documents were dropped before their index accepted them: feed_total was too small", "index", index)
 				tell.Refused(from, index+": its documents waited until feed_total dropped them")
 			}
 		}

@@ -162,7 +162,7 @@ func (w *Writer) toRetry(batch []*item, answers []answer, tell sinks.Teller) (le
 }
 
 func (w *Writer) refuse(it *item, why string, tell sinks.Teller) {
-	w.Log.Warn("the search server refused a document for good", "index", it.index, "job", it.doc.Job, "run", it.doc.Run, "type", it.doc.Type, "why", why)
+	w.Log.Warn("the search server rejected a document permanently", "index", it.index, "job", it.doc.Job, "run", it.doc.Run, "type", it.doc.Type, "why", why)
 	tell.Refused(it.event.Seq, fmt.Sprintf("%s of %s: %s", it.doc.Type, it.doc.Run, why))
 }
 
