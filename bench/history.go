@@ -72,6 +72,9 @@ func (b *bench) history(ctx context.Context, m month, empty time.Duration) error
 	b.table.add(row{what: "    heap in use", figure: mib(float64(used.HeapInUse))})
 	b.table.add(row{what: "  a whole garbage collection", figure: ms(used.Collection), budget: "≤ 10 ms", ok: used.Collection <= 10*time.Millisecond})
 	b.table.add(row{what: "    longest pause of one", figure: ms(used.LongestPause)})
+	if err := n.webRows(ctx); err != nil {
+		return n.explain(err)
+	}
 	if err := profiled(); err != nil {
 		return err
 	}
@@ -138,6 +141,20 @@ func (n *aNode) pageRows(ctx context.Context, m month) error {
 		}
 		n.b.table.add(row{what: "  page of " + page[0], figure: ms(took), limit: ms(bare) + " (GET version)", ratio: float64(took) / float64(bare),
 			budget: "≤ 1 ms more", ok: took-bare <= time.Millisecond})
+	}
+	return nil
+}
+
+// webRows measures the first request for each web page, which finds nothing remembered.
+func (n *aNode) webRows(ctx context.Context) error {
+	for _, page := range []string{"", "jobs", "jobs/job-00000", "runs", "timeline", "tonight", "machines", "machines/m-0", "activity"} {
+		began := time.Now()
+		body, err := fetch(ctx, http.DefaultClient, "http://"+n.API+"/ui/"+page)
+		if err != nil {
+			return err
+		}
+		took := time.Since(began)
+		n.b.table.add(row{what: "  web page /ui/" + page, figure: ms(took) + ", " + kib(float64(len(body))), budget: "≤ 300 ms", ok: took <= 300*time.Millisecond})
 	}
 	return nil
 }
