@@ -147,7 +147,7 @@ func (n *aNode) pageRows(ctx context.Context, m month) error {
 
 // webRows measures the first request for each web page, which finds nothing remembered.
 func (n *aNode) webRows(ctx context.Context) error {
-	for _, page := range []string{"", "jobs", "jobs/job-00000", "runs", "timeline", "tonight", "machines", "machines/m-0", "activity"} {
+	for _, page := range []string{"", "jobs", "jobs/job-00000", "runs", "timeline", "tonight", "machines", "machines?machine=m-0", "activity"} {
 		began := time.Now()
 		body, err := fetch(ctx, http.DefaultClient, "http://"+n.API+"/ui/"+page)
 		if err != nil {

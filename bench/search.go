@@ -86,8 +86,11 @@ func (b *bench) searchRows(ctx context.Context, c *client.Client, query string, 
 		return nil
 	})
 	took := time.Since(began)
-	if err != nil || !end.Complete || lines != searchRuns*searchMachines {
-		return fmt.Errorf("search %s: %d lines, %+v, error %w", query, lines, end, err)
+	if err != nil {
+		return err
+	}
+	if !end.Complete || lines != searchRuns*searchMachines {
+		return fmt.Errorf("search %s: %d lines, %+v", query, lines, end)
 	}
 	b.table.add(row{what: "search in 2 GiB, " + query, figure: ms(took), limit: ms(read) + " (to read the files)", ratio: float64(took) / float64(read),
 		budget: "≤ 3 s", ok: took <= 3*time.Second})

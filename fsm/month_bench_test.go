@@ -22,7 +22,9 @@ var monthBackup = flag.String("month-backup", "", "file to which BenchmarkMonth 
 func BenchmarkMonth(b *testing.B) {
 	for name, shape := range map[string]struct{ jobs, runs, machines int }{"large": {1, 8750, 4000}, "small": {400, 1_000_000, 1}} {
 		b.Run(name, func(b *testing.B) {
-			w := benchWorld(b, shape.jobs, saltpeter.DefaultSettings())
+			set := saltpeter.DefaultSettings()
+			set.Auth = "none" // the node that restores it is asked at once
+			w := benchWorld(b, shape.jobs, set)
 			w.month(shape.runs, shape.machines)
 			heap, v := heapMiB(), w.m.View()
 			collection := timed(runtime.GC)

@@ -8,7 +8,7 @@ import (
 )
 
 // RareWord stands once in the output of each machine of WritingJob.
-const RareWord = "timeout"
+const RareWord = "quarantined"
 
 // logLines are lines as programs log them, each with its own time and numbers.
 var logLines = sync.OnceValue(func() []byte {
