@@ -102,6 +102,11 @@ func (n *aNode) restoreMonth(ctx context.Context, m month) error {
 	if _, err := c.RestoreSnapshot(ctx, backup, false, true); err != nil {
 		return err
 	}
+	for range 1100 { // a node's log ends with a thousand usual entries, not with the parts of a backup
+		if err := n.Ask("barrier", nil, nil); err != nil {
+			return err
+		}
+	}
 	var last rig.Snapshot
 	if err := n.Ask("snapshot", nil, nil); err != nil {
 		return err
