@@ -1,10 +1,10 @@
 package files
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -138,13 +138,13 @@ func changedKeys(v *fsm.View, r *config.Result, c *api.ConfigChanges) (map[strin
 
 // differing gives the keys of two JSON objects whose values differ.
 func differing(a, b []byte) []string {
-	var was, is map[string]json.RawMessage
+	var was, is map[string]any // as values: one encoder escapes & and >, the other does not
 	if json.Unmarshal(a, &was) != nil || json.Unmarshal(b, &is) != nil { // one of them is not written at all
 		return []string{}
 	}
 	keys := []string{}
 	for key, value := range is {
-		if old, had := was[key]; !had || !bytes.Equal(old, value) {
+		if old, had := was[key]; !had || !reflect.DeepEqual(old, value) {
 			keys = append(keys, key)
 		}
 	}
