@@ -83,7 +83,7 @@ func checkSameAnswers(t failer, got, plain *View) {
 func asWritten(r *saltpeter.Run) string {
 	c := run{Run: *r}
 	c.setPacked(nil)
-	return fmt.Sprint(c.Counts, must(encMode.Marshal(c.Run)))
+	return fmt.Sprintf("%v %x", c.Counts, must(encMode.Marshal(c.Run)))
 }
 
 // fill gives every field that a snapshot has a value of its own.

@@ -85,6 +85,6 @@ func (d *retention) trimOutput(name string, share uint64, spare func(*run) bool)
 		d.trimmed += max(int(r.size()), 4)
 		more = d.trimmed >= 10*retainTargets
 	}
-	j.spared = append(spared, waiting...)
+	j.spared = append(spared, waiting...) //nolint:gocritic // the old list is shared with views
 	return more
 }
