@@ -138,7 +138,7 @@ func changedKeys(v *fsm.View, r *config.Result, c *api.ConfigChanges) (map[strin
 
 // differing gives the keys of two JSON objects whose values differ.
 func differing(a, b []byte) []string {
-	var was, is map[string]any // as values: one encoder escapes & and >, the other does not
+	var was, is map[string]any                                           // as values: one encoder escapes & and >, the other does not
 	if json.Unmarshal(a, &was) != nil || json.Unmarshal(b, &is) != nil { // one of them is not written at all
 		return []string{}
 	}
