@@ -51,7 +51,7 @@ fuzz: ## every fuzz target for 20 s
 bench: ## all benchmarks once
 	go test -run '^$$' -bench . -benchtime 200ms ./...
 
-bench-all: build ## measure nodes against their budgets, each beside its limit (docs/performance.md); 15 minutes, bench-ticks and others alone
+bench-all: build ## measure nodes against their budgets, each beside its limit (docs/performance.md); bench-ticks and others run one alone
 	go run ./bench $(BENCHFLAGS) all
 
 bench-history: build ## measure a month of history, and a search in 2 GiB of output

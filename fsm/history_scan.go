@@ -222,7 +222,7 @@ func (v *View) FindOutcomes(num uint64, wanted func(saltpeter.TargetState) bool,
 	}
 }
 
-// Outcomes gives the position, the machine and the state of each target of a run. It is twenty times faster than TargetsOf.
+// Outcomes gives the position, the machine and the state of each target of a run. It reads two columns, where TargetsOf reads all.
 func (v *View) Outcomes(num uint64, yield func(target uint32, machine string, state saltpeter.TargetState) bool) {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
