@@ -137,9 +137,21 @@ func (w *random) do(c Command) any {
 	return res
 }
 
+// isIdempotent reports whether applying c twice must leave the same state and answer as applying it once.
+func isIdempotent(c Command) bool {
+	switch c := c.(type) {
+	case *CompactOutput: // rewrites the same frames under another generation
+		return false
+	case *Retain: // only numbered rounds are deduplicated, and a leader proposes no others
+		return c.Round != 0
+	default:
+		return true
+	}
+}
+
 func (w *random) compare(c Command, once *raft.Log, b []byte, want any) {
 	double := &raft.Log{Index: w.index, Term: w.term, Data: entry.Append(entry.Append(nil, b), b)}
-	if c.Code() == CodeCompactOutput { // rewrites the same frames under another generation
+	if !isIdempotent(c) {
 		double = once
 	}
 	for i, res := range w.twice.apply(w.t, double) {
