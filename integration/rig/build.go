@@ -10,15 +10,17 @@ import (
 // Binaries are the programs under test and the jobs' helper.
 type Binaries struct{ Node, Wrapper, CLI, TestCommand string }
 
-// Build compiles them into a directory, with build tags if any.
+// Build compiles the programs into dir with the given build tags. Other flags come from the environment, as for the
+// test itself, so that both share their compiled packages.
 func Build(dir, tags string) (Binaries, error) {
 	root, err := ModuleRoot()
 	if err != nil {
 		return Binaries{}, err
 	}
 	b := Binaries{filepath.Join(dir, "saltpeter"), filepath.Join(dir, "sp_wrapper"), filepath.Join(dir, "spctl"), filepath.Join(dir, "testcommand")}
-	cmd := exec.Command("go", "build", "-trimpath", "-tags", tags, "-o", dir+"/", "./cmd/saltpeter", "./cmd/sp_wrapper", "./cmd/spctl", "./integration/rig/testcommand")
-	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=0")
+	cmd := exec.Command("go", "build", "-tags", tags, "-o", dir+"/",
+		"./cmd/saltpeter", "./cmd/sp_wrapper", "./cmd/spctl", "./integration/rig/testcommand")
+	cmd.Dir = root
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return b, fmt.Errorf("build programs (tags %q): %w\n%s", tags, err, out)
 	}

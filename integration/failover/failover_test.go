@@ -1,0 +1,111 @@
+package failover
+
+import (
+	"fmt"
+	"os"
+	"syscall"
+	"testing"
+	"time"
+
+	_ "github.com/syscollective/saltpeter/app" // invalidates the cached test result when the node changes
+	"github.com/syscollective/saltpeter/integration/rig"
+	_ "github.com/syscollective/saltpeter/wrapper" // the same for the wrapper
+)
+
+func TestEveryTickStartsOnceWhenLeaderIsKilled(t *testing.T) {
+	ctx := t.Context()
+	job := &rig.Job{Name: "tick", Every: 1, Targets: "m1", Machines: 1, Bytes: 100, Seconds: 1.5, Overlap: true}
+	cluster := startCluster(t, job)
+	history := rig.NewHistory()
+	history.Seen = time.Now()
+	waitForStarts(t, cluster, history.Seen, 3)
+
+	// Each command outlasts the next tick, so one is always running when the leader dies.
+	leader, err := cluster.Leader(ctx)
+	must(t, err)
+	must(t, leader.End(syscall.SIGKILL, 10*time.Second))
+	lastTick := waitForStarts(t, cluster, time.Now(), 3)
+	must(t, leader.Start())
+	must(t, cluster.AllWork(ctx))
+
+	operator := &rig.Operator{C: cluster, H: history}
+	maintenance, err := operator.Maintain(ctx, "all", "")
+	must(t, err)
+	must(t, cluster.Rest(ctx, time.Minute))
+	evidence, err := cluster.Collect(ctx, history, maintenance)
+	must(t, err)
+	for _, violation := range append(rig.Check(evidence), cluster.Complaints()...) {
+		t.Error(violation.Say())
+	}
+
+	// The checker accepts a tick that didn't start, if a valid reason is recorded. Here every tick must have run.
+	starts := startsByTick(t, cluster)
+	for tick := history.Seen.Unix() + 1; tick <= lastTick; tick++ {
+		if starts[tick] != 1 {
+			t.Errorf("the command for %s started %d times, want 1", time.Unix(tick, 0), starts[tick])
+		}
+	}
+}
+
+// startCluster builds the programs, starts three nodes and waits until job is active.
+func startCluster(t *testing.T, job *rig.Job) *rig.Cluster {
+	t.Helper()
+	binaries, err := rig.Build(t.TempDir(), "")
+	must(t, err)
+	dir, err := os.MkdirTemp("", "sp-failover.") // t.TempDir's name is too long for Unix sockets
+	must(t, err)
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	cluster, err := rig.NewCluster(dir, binaries, 3, []*rig.Job{job}, "")
+	must(t, err)
+	t.Cleanup(func() {
+		cluster.Kill()
+		if t.Failed() {
+			t.Log(cluster.LastWords())
+		}
+	})
+	for _, node := range cluster.Nodes {
+		node.Args = cluster.Joins()
+		must(t, node.Start())
+	}
+	must(t, cluster.Begun(t.Context()))
+	return cluster
+}
+
+// waitForStarts waits until the commands of the first n ticks after since have started. It returns the last of those
+// ticks in Unix seconds.
+func waitForStarts(t *testing.T, cluster *rig.Cluster, since time.Time, n int64) int64 {
+	t.Helper()
+	lastTick := since.Unix() + n
+	must(t, rig.WaitFor(t.Context(), time.Minute, "commands to start", func() error {
+		starts := startsByTick(t, cluster)
+		for tick := since.Unix() + 1; tick <= lastTick; tick++ {
+			if starts[tick] == 0 {
+				return fmt.Errorf("the command for %s has not started", time.Unix(tick, 0))
+			}
+		}
+		return nil
+	}))
+	return lastTick
+}
+
+// startsByTick counts how often each tick's command has started, according to the log that the commands write
+// themselves. Ticks are in Unix seconds.
+func startsByTick(t *testing.T, cluster *rig.Cluster) map[int64]int {
+	t.Helper()
+	runs, err := rig.List[rig.Run](t.Context(), cluster, "/runs")
+	must(t, err)
+	executions, err := rig.ReadExecutions(cluster.ExecutionLogDir())
+	must(t, err)
+	starts := map[int64]int{}
+	for _, run := range runs {
+		starts[run.Scheduled.Unix()] += len(executions[rig.Key{Instance: run.ID, Machine: "m1"}])
+	}
+	return starts
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
