@@ -1,7 +1,7 @@
 version: "2"
 run:
   timeout: 20m
-  build-tags: []
+  build-tags: [system, crashpoints, man]
 linters:
   default: standard
   enable:

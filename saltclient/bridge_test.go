@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/testenv"
 )
 
 // stubHead stands in for Salt: a program that speaks the bridge's lines. What follows it in a test is how it behaves.
@@ -53,7 +55,8 @@ func startBridge(t *testing.T, program string, log *bytes.Buffer) *Bridge {
 
 func startBridgeWithin(t *testing.T, start time.Duration, program string, log *bytes.Buffer) *Bridge {
 	t.Helper()
-	o := BridgeOptions{Name: "m", Python: "python3", Config: t.TempDir(), Logger: slog.New(slog.DiscardHandler), program: program,
+	python := testenv.RequireProgram(t, "python3")
+	o := BridgeOptions{Name: "m", Python: python, Config: t.TempDir(), Logger: slog.New(slog.DiscardHandler), program: program,
 		limits: bridgeLimits{start: start, hung: 200 * time.Millisecond, stuck: time.Second, pause: 10 * time.Millisecond}}
 	if log != nil {
 		o.Logger = slog.New(slog.NewTextHandler(log, nil))

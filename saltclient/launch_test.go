@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/testenv"
 )
 
 const (
@@ -101,14 +102,14 @@ type onMinion struct {
 	Argv []string
 }
 
-// onMinions gives what becomes of texts on minions with some options. It skips the test where Python has no jinja2; the same is
+// onMinions gives what becomes of texts on minions with some options. It needs Python with jinja2; the same is
 // tried with Salt itself in integration/salt.
 func onMinions(t *testing.T, texts []string, opts []map[string]any) (out [][]onMinion) {
 	t.Helper()
 	pythons := []string{"python3", "/usr/bin/python3"} // the system's own has what .ci/needs installs
 	i := slices.IndexFunc(pythons, func(p string) bool { return exec.Command(p, "-c", "import jinja2").Run() == nil })
 	if i < 0 {
-		t.Skip("needs python3 with jinja2")
+		testenv.Missing(t, "python3 with jinja2")
 	}
 	in, err := json.Marshal(map[string]any{"texts": texts, "opts": opts})
 	if err != nil {

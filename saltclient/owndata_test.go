@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/testenv"
 )
 
 // What a minion executes that matches by its own data, and what another one does: for each type that data decides, however it is written.
@@ -87,7 +88,9 @@ func TestAmongANodegroup(t *testing.T) {
 	if other := (Expression{Type: "grain", Text: []string{"a:b"}}).among(ids); other.Type != "list" || !slices.Equal(other.Text, ids) {
 		t.Errorf("got %q", other)
 	}
-	python := exec.Command("python3", "-c", "import re, sys; print([bool(re.match(sys.argv[1], i)) for i in sys.argv[2:]])", strings.TrimPrefix(want[7], "E@"))
+	python := exec.Command(testenv.RequireProgram(t, "python3"), "-c",
+		"import re, sys; print([bool(re.match(sys.argv[1], i)) for i in sys.argv[2:]])",
+		strings.TrimPrefix(want[7], "E@"))
 	python.Args = append(python.Args, ids[2], ids[3], "or", "x,y", "orb", "x", "Büro 1")
 	if out, err := python.Output(); err != nil || !regexp.MustCompile(`^\[True, True, True, True, False, False, False\]`).Match(out) {
 		t.Errorf("%v: the pattern matches %s", err, out)

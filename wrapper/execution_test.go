@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/testenv"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -217,9 +218,7 @@ func TestHomeOfTheAccount(t *testing.T) {
 }
 
 func TestUser(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	testenv.RequireRoot(t)
 	spec := newSpec(`id -u; id -g; id -G; echo $HOME $USER $LOGNAME $SHELL; grep -E '^(CapEff|Groups)' /proc/self/status | tr -d '\t '`)
 	spec.User = "nobody"
 	mine, err := os.Getgroups()
@@ -232,7 +231,7 @@ func TestUser(t *testing.T) {
 	defer syscall.Setgroups(mine)
 	who, err := user.Lookup("nobody")
 	if err != nil {
-		t.Skip("there is no user nobody")
+		testenv.Missing(t, "the user nobody")
 	}
 	r := execute(t, spec)
 	if r.ended == nil {

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/testenv"
 )
 
 // bothWays are the ways in which a command is kept waiting.
@@ -41,7 +42,7 @@ func TestCommandsFindTheSameWorld(t *testing.T) {
 	} {
 		said := map[string]string{}
 		for way, executor := range bothWays() {
-			s := newSpec("env | grep -v ^_= | sort; pwd; id; ulimit -a; umask; ls /proc/self/fd | wc -l; grep -E '^(Sig(Blk|Ign|Cgt)|TracerPid|NoNewPrivs|Cap)' /proc/self/status; cat /proc/self/oom_score_adj; cut -d' ' -f7 /proc/self/stat; [ $(ps -o sid= -p $$) = $$ ] && echo leads")
+			s := newSpec("env | grep -v ^_= | sort; pwd; id; ulimit -a; umask; ls /proc/self/fd | wc -l; grep -E '^(Sig(Blk|Ign|Cgt)|TracerPid|NoNewPrivs|Cap)' /proc/self/status; cat /proc/self/oom_score_adj; cut -d' ' -f7 /proc/self/stat; [ $(cut -d' ' -f6 /proc/$$/stat) = $$ ] && echo leads")
 			spec(s)
 			executor.oom = "300"
 			r := <-begin(t, s, executor).fate
@@ -101,7 +102,7 @@ func TestAHeldCommandHasNotBegun(t *testing.T) {
 			}
 			defer p.Close()
 			if p.(*process).held == nil {
-				t.Skip("nobody may trace here")
+				testenv.Missing(t, "permission to use ptrace")
 			}
 			if s, err := readStat(p.PID()); err != nil || s.state != 't' || s.start != p.Start() {
 				t.Errorf("it is %+v, %v", s, err)

@@ -20,6 +20,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/syscollective/saltpeter/internal/testenv"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -130,9 +131,7 @@ func TestKeysThatAreRefused(t *testing.T) {
 
 // A key that is root's: the error says whose it isn't.
 func TestUnreadableKeyNamesUserAndPath(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root, to be somebody else")
-	}
+	testenv.RequireRoot(t)
 	dir, err := os.MkdirTemp("", "key") // t.TempDir's parent is closed to others
 	if err != nil {
 		t.Fatal(err)

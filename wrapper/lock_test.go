@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/syscollective/saltpeter/internal/testenv"
 )
 
 // takeLockOnce is a process that takes a lock, writes into a ledger while it has it, and gives it back. It exits 3 if somebody
@@ -287,7 +289,7 @@ func TestJournal(t *testing.T) {
 func TestFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=64k,nr_inodes=32"); err != nil {
-		t.Skip("needs to mount a file system: ", err)
+		testenv.Missing(t, "permission to mount a file system: "+err.Error())
 	}
 	defer unix.Unmount(dir, unix.MNT_DETACH)
 	j := newJournal(dir, "boot-1")

@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/syscollective/saltpeter/internal/testenv"
 )
 
 const stranger = 65534
@@ -20,9 +22,7 @@ const stranger = 65534
 // openToAll makes a directory like /tmp, and a guard that only root can open.
 func openToAll(t *testing.T) (dir, guard string) {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	testenv.RequireRoot(t)
 	dir = t.TempDir()
 	if err := os.Chmod(dir, 0o777|os.ModeSticky); err != nil {
 		t.Fatal(err)

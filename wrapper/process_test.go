@@ -149,7 +149,7 @@ func poll(t testing.TB, what string, ok func() bool) {
 func TestProcess(t *testing.T) {
 	logs := t.TempDir()
 	spec := spec1()
-	spec.Command = "echo out; echo err >&2; ps -o comm= -p $PPID; ps -o sid= -p $PPID; exit 3"
+	spec.Command = "echo out; echo err >&2; cat /proc/$PPID/comm; cut -d' ' -f6 /proc/$PPID/stat; exit 3"
 	spec.LogDir = logs
 	m := newMachine(t, "", spec)
 	m.launch(t)

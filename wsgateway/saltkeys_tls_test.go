@@ -110,7 +110,9 @@ func TestStolenHellosStartNothing(t *testing.T) {
 func TestWrapperProvesItselfBySaltKey(t *testing.T) {
 	dir := t.TempDir()
 	program := filepath.Join(dir, "sp_wrapper")
-	if out, err := exec.Command("go", "build", "-o", program, "../cmd/sp_wrapper").CombinedOutput(); err != nil {
+	build := exec.Command("go", "build", "-trimpath", "-o", program, "../cmd/sp_wrapper")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0") // as released, also when this test runs with the race detector
+	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	r := oneTarget(t)

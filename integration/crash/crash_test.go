@@ -1,3 +1,5 @@
+//go:build system
+
 package crash
 
 import (
@@ -116,7 +118,7 @@ func TestProductHasNoCrashPoints(t *testing.T) {
 	}
 	dir := testDir(t)
 	built(t)
-	command(t, root, append([]string{"go", "build", "-trimpath", "-o", dir + "/"}, products...)...)
+	command(t, root, append([]string{"go", "build", "-o", dir + "/"}, products...)...)
 	for name, function := range map[string]string{"saltpeter": "crash/seams.", "sp_wrapper": "crash/wrapperseams."} {
 		if holds(t, filepath.Join(dir, name), function) {
 			t.Errorf("%s as it is shipped has crash points", name)
@@ -145,7 +147,7 @@ func deps(t *testing.T, root string, packages ...string) []string {
 func command(t *testing.T, dir string, args ...string) string {
 	t.Helper()
 	cmd := exec.Command(args[0], args[1:]...)
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
+	cmd.Dir = dir
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s: %v\n%s", strings.Join(args, " "), err, out)

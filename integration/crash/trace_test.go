@@ -1,3 +1,5 @@
+//go:build system
+
 package crash
 
 import (
@@ -16,16 +18,10 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
+	"github.com/syscollective/saltpeter/internal/testenv"
 )
 
 // These tests need strace: what is synced before what is only seen from outside.
-
-func needStrace(t *testing.T) {
-	t.Helper()
-	if _, err := exec.LookPath("strace"); err != nil {
-		t.Fatal("strace is not installed, and without it nobody sees whether a sync comes before a grant: apt-get install strace")
-	}
-}
 
 // traced is what a line of a trace of marks and syncs says.
 type traced struct {
@@ -122,7 +118,7 @@ func checkAtRest(t *testing.T, c *rig.Cluster, h *rig.History, op *rig.Operator)
 // before its outcome is known, so before any grant can be written.
 func TestSyncBetweenClaimAndGrant(t *testing.T) {
 	t.Parallel()
-	needStrace(t)
+	testenv.RequireProgram(t, "strace")
 	c, h := startCluster(t, 1, traceJobs(), "")
 	trace := filepath.Join(c.Dir, "trace")
 	c.Env = []string{"SP_CRASHMARKS=1"}
@@ -195,7 +191,7 @@ func checkSyncs(t *testing.T, trace []traced) {
 // acknowledged, and what it acknowledged before is in the replicated state when it is started again.
 func TestFailedSyncEndsTheNode(t *testing.T) {
 	t.Parallel()
-	needStrace(t)
+	testenv.RequireProgram(t, "strace")
 	c, h := startCluster(t, 1, traceJobs(), "")
 	c.Env = []string{"SP_CRASHMARKS=1"}
 	if err := c.StartAll(t.Context()); err != nil {

@@ -1,3 +1,5 @@
+//go:build system
+
 package demo
 
 import (
@@ -15,6 +17,7 @@ import (
 	"time"
 
 	_ "github.com/syscollective/saltpeter/app" // so that results are not cached over a change of the programs
+	"github.com/syscollective/saltpeter/integration/rig"
 	"github.com/syscollective/saltpeter/internal/vnet"
 	_ "github.com/syscollective/saltpeter/wrapper"
 )
@@ -30,10 +33,8 @@ func run(m *testing.M) int {
 		panic(err)
 	}
 	defer os.RemoveAll(dir)
-	build := exec.Command("go", "build", "-trimpath", "-o", dir+"/bin/", "./cmd/saltpeter", "./cmd/sp_wrapper", "./cmd/spctl")
-	build.Dir, build.Env = "../..", append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		panic(fmt.Sprintf("%v\n%s", err, out))
+	if _, err := rig.Build(dir+"/bin", ""); err != nil {
+		panic(err)
 	}
 	if err := os.CopyFS(dir+"/deploy/demo", os.DirFS("../../deploy/demo")); err != nil {
 		panic(err)

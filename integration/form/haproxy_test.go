@@ -1,3 +1,5 @@
+//go:build system
+
 package form
 
 import (
@@ -18,6 +20,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/testenv"
 )
 
 // TestBehindHAProxy uses three nodes through the load balancer of deploy/haproxy alone: writes, reads of what was written, events,
@@ -230,12 +233,7 @@ func (b *syncBuffer) String() string {
 // haproxy runs the real one with the file that people are given.
 func (r *formed) haproxy(bind string) *syncBuffer {
 	r.t.Helper()
-	program, err := exec.LookPath("haproxy")
-	if err != nil {
-		if program, err = exec.LookPath("/usr/sbin/haproxy"); err != nil {
-			r.t.Fatalf("%v: install Debian's package haproxy", err)
-		}
-	}
+	program := testenv.RequireProgram(r.t, "haproxy")
 	cmd := exec.Command(program, "-db", "-f", "../../deploy/haproxy/haproxy.cfg")
 	cmd.Env = append(os.Environ(), "SP_BIND="+bind)
 	for i := 1; i <= 3; i++ {

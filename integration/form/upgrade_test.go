@@ -1,3 +1,5 @@
+//go:build system
+
 package form
 
 import (
@@ -65,8 +67,10 @@ func TestUpgradeOneByOne(t *testing.T) {
 var older func() (string, error)
 
 func buildOlder(dir string) (string, error) {
-	cmd := exec.Command("go", "build", "-trimpath", "-tags", "baseprogram", "-ldflags", "-X github.com/syscollective/saltpeter/internal/buildinfo.version=0.9", "-o", dir+"/older/", "./cmd/saltpeter")
-	cmd.Dir, cmd.Env = "../..", append(os.Environ(), "CGO_ENABLED=0")
+	cmd := exec.Command("go", "build", "-tags", "baseprogram",
+		"-ldflags", "-X github.com/syscollective/saltpeter/internal/buildinfo.version=0.9",
+		"-o", dir+"/older/", "./cmd/saltpeter")
+	cmd.Dir = "../.."
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("%w: %s", err, out)
 	}

@@ -1,3 +1,5 @@
+//go:build system
+
 package hosts
 
 import (
@@ -17,6 +19,7 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 	_ "github.com/syscollective/saltpeter/app" // so that results are not cached over a change of the programs
 	"github.com/syscollective/saltpeter/integration/rig"
+	"github.com/syscollective/saltpeter/internal/testenv"
 	_ "github.com/syscollective/saltpeter/wrapper" // as above
 )
 
@@ -54,9 +57,7 @@ type fleet struct {
 func newFleet(t *testing.T, jobs []*rig.Job) *fleet {
 	t.Helper()
 	t.Parallel()
-	if os.Geteuid() != 0 {
-		t.Fatal("hosts of their own need root")
-	}
+	testenv.RequireRoot(t)
 	bin, err := built()
 	if err != nil {
 		t.Fatal(err)

@@ -4,6 +4,6 @@
 // A patch begins with lines "# what: …" and "# caught by: ./package TestName"; then come the changes as a unified diff. The
 // numbers of its hunks don't count: what a hunk takes away, with the lines around it, must stand in its file exactly once.
 //
-// `make test` checks that every patch still fits. `make mutations` applies each to a copy of the tree, runs the tests that it
-// names, and fails if one of them is still green.
+// `make test-system` checks that every patch still fits. `make mutations` applies each to a copy of the tree, runs the
+// tests that it names, and fails if one of them is still green.
 package mutation

@@ -70,11 +70,6 @@ func TestSim(t *testing.T) {
 	})
 	played := fmt.Sprintf("%d of %d seeds played", kinds.seeds, n)
 	t.Logf("%s, %.1f/s; faults and acts: %s", played, float64(kinds.seeds)/time.Since(began).Seconds(), &kinds)
-	if path := os.Getenv("SIM_TALLY"); path != "" && !t.Failed() { // go test is silent about tests that pass
-		if err := os.WriteFile(path, []byte("simulation: "+played+"\n"), 0o644); err != nil {
-			t.Error(err)
-		}
-	}
 }
 
 // tally counts faults over all seeds.

@@ -1,3 +1,5 @@
+//go:build system
+
 package ui
 
 import (
@@ -5,7 +7,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"strings"
 	"sync"
 	"testing"
@@ -17,6 +18,8 @@ import (
 	"github.com/chromedp/cdproto/log"
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
+
+	"github.com/syscollective/saltpeter/internal/testenv"
 )
 
 // patience is how long a page may take on a machine that does much else.
@@ -31,10 +34,7 @@ func openBrowser(t *testing.T) *browser {
 	if chrome != nil {
 		return chrome
 	}
-	path, err := exec.LookPath("chromium")
-	if err != nil {
-		t.Fatal("the tests of the pages need Chromium: .ci/needs installs it")
-	}
+	path := testenv.RequireProgram(t, "chromium")
 	profile, err := os.MkdirTemp("", "sp-ui-browser.")
 	if err != nil {
 		t.Fatal(err)

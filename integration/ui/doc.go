@@ -1,3 +1,2 @@
-// Package ui holds the tests of the web pages in a real browser, with real nodes behind them. The test of each page is part of all tests; the
-// others take minutes and run with `make test-ui`.
+// Package ui tests the web pages in Chromium, with real nodes behind them. "make test-ui" runs only these tests.
 package ui

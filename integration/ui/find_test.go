@@ -1,10 +1,11 @@
+//go:build system
+
 package ui
 
 import "testing"
 
 // TestFindingByTyping filters the jobs by a command that no row shows, and goes to a dialog with Ctrl-K.
 func TestFindingByTyping(t *testing.T) {
-	thorough(t)
 	c := nodes(t)
 	p := openBrowser(t).tab(t, look{width: 1440})
 	const ready = "!document.getElementById('keys').hidden"
@@ -25,7 +26,6 @@ func TestFindingByTyping(t *testing.T) {
 
 // TestChoosingAMachineOnAPhone shows its output, which is below the list.
 func TestChoosingAMachineOnAPhone(t *testing.T) {
-	thorough(t)
 	c := nodes(t)
 	run := start(t, c.Nodes[0], "patient")
 	defer kill(t, c.Nodes[0], run)

@@ -1,3 +1,5 @@
+//go:build system
+
 package ui
 
 import (
@@ -26,7 +28,6 @@ func everyLineOnce(t *testing.T, lines []string) {
 
 // TestOutputThroughChangeOfLeader follows output on a page while the leader is killed: it costs a notice at most, never a line.
 func TestOutputThroughChangeOfLeader(t *testing.T) {
-	thorough(t)
 	c := nodes(t)
 	lead, follower := leader(t, c)
 	run := start(t, follower, "counting")
@@ -49,7 +50,6 @@ func TestOutputThroughChangeOfLeader(t *testing.T) {
 // TestOutputThroughLoadBalancer follows output through something that gives each connection to any node that lives, and kills the one that the
 // browser is on.
 func TestOutputThroughLoadBalancer(t *testing.T) {
-	thorough(t)
 	c := nodes(t)
 	front := balance(t, c)
 	run := start(t, c.Nodes[0], "counting")
@@ -71,7 +71,6 @@ func TestOutputThroughLoadBalancer(t *testing.T) {
 
 // TestTenTabs opens ten tabs on a node without TLS, where a browser has six connections: all of them stay new.
 func TestTenTabs(t *testing.T) {
-	thorough(t)
 	c := nodes(t)
 	b := openBrowser(t)
 	var tabs []*tab
@@ -91,7 +90,6 @@ func TestTenTabs(t *testing.T) {
 
 // TestNothingMovesUnderThePointer changes a page while the pointer is on a button of it: that stays where it is until the pointer has left.
 func TestNothingMovesUnderThePointer(t *testing.T) {
-	thorough(t)
 	c := nodes(t)
 	p := openBrowser(t).tab(t, look{width: 390}) // where everything stands in one column
 	p.open(address(c.Nodes[0], "/ui/maintenance"))

@@ -1,3 +1,5 @@
+//go:build system
+
 package ui
 
 import (
@@ -54,17 +56,8 @@ func TestEachPage(t *testing.T) {
 	}
 }
 
-// thorough skips a test that is for `make test-ui` alone.
-func thorough(t *testing.T) {
-	t.Helper()
-	if os.Getenv("TEST_UI") == "" {
-		t.Skip("make test-ui has this one")
-	}
-}
-
 // TestLooks looks at every page wide and narrow, light and dark, with and without script: everybody can read it, and it fits.
 func TestLooks(t *testing.T) {
-	thorough(t)
 	axe, err := os.ReadFile("node_modules/axe-core/axe.min.js")
 	if err != nil {
 		t.Fatalf("%v: make test-ui installs it", err)

@@ -1,3 +1,5 @@
+//go:build system
+
 package ui
 
 import (
@@ -7,7 +9,6 @@ import (
 
 // TestWithTheMouse does everything that people do, and sees the effect on the page.
 func TestWithTheMouse(t *testing.T) {
-	thorough(t)
 	c := nodes(t)
 	p := openBrowser(t).tab(t, look{width: 1440})
 	p.open(address(c.Nodes[0], "/ui/jobs/patient"))
@@ -54,7 +55,6 @@ func TestWithTheMouse(t *testing.T) {
 
 // TestAskingWhileItRuns opens the question whether to start a job that runs: it can be answered as soon as the run has ended, and what was typed stays.
 func TestAskingWhileItRuns(t *testing.T) {
-	thorough(t)
 	c := nodes(t)
 	p := openBrowser(t).tab(t, look{width: 1440})
 	run := start(t, c.Nodes[1], "patient")
@@ -76,7 +76,6 @@ func TestAskingWhileItRuns(t *testing.T) {
 
 // TestWhatFollowsAFailure looks at a run that is tried again, and at who was told of another, and sends a test.
 func TestWhatFollowsAFailure(t *testing.T) {
-	thorough(t)
 	c := nodes(t)
 	p := openBrowser(t).tab(t, look{width: 390, dark: true})
 	run := start(t, c.Nodes[0], "tried")
@@ -110,7 +109,6 @@ func TestWhatFollowsAFailure(t *testing.T) {
 
 // TestWithTheKeyboard starts and kills a run, and pauses a job, without a mouse.
 func TestWithTheKeyboard(t *testing.T) {
-	thorough(t)
 	c := nodes(t)
 	p := openBrowser(t).tab(t, look{width: 1440})
 	p.open(address(c.Nodes[0], "/ui/"))

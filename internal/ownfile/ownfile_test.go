@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/syscollective/saltpeter/internal/testenv"
 )
 
 // stranger is another user.
@@ -12,9 +14,7 @@ const stranger = 65534
 
 // Whoever may write to a log's directory has no other file written by its writer.
 func TestNoWayToOtherFiles(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("makes links of another user")
-	}
+	testenv.RequireRoot(t)
 	dir := t.TempDir()
 	victim := filepath.Join(dir, "victim")
 	for name, test := range map[string]struct {

@@ -1,0 +1,120 @@
+# Test rigs and benchmarks, included by the Makefile. docs/testing.md says when to run which.
+# A default in parentheses can be changed on the command line: make torture SECONDS=60.
+
+# Without -count=1, go test would reuse a result although the programs that the test builds have changed.
+RUN_RIG = go test -tags system -count=1 -v
+
+.PHONY: race fuzz sim sim-twice crashpoints outage torture hosts hostile mutations planted mutate test-packages
+.PHONY: salt-up salt-down integration integration-smoke integration-all integration-search search-up
+.PHONY: bench bench-all bench-history bench-salt
+
+race: #: run make test with the race detector, on PKG (./...)
+	@.ci/needs race
+	CGO_ENABLED=1 go test -race -timeout 30m $(TESTFLAGS) $(or $(PKG),./...)
+
+fuzz: #: run every fuzz target for SECONDS (20)
+	@for package in $$(go list ./...); do \
+	  for target in $$(go test -list '^Fuzz' $$package | grep ^Fuzz); do \
+	    echo "$$package $$target"; \
+	    go test -run '^$$' -fuzz "^$$target$$" -fuzztime $(or $(SECONDS),20)s -fuzzminimizetime 10x $$package || exit 1; \
+	  done; \
+	done
+
+# Simulation
+
+sim: #: simulate SEEDS (2000) clusters, starting at seed FROM (1); SEED=n prints one history
+	set -o pipefail; \
+	SIM_SEEDS=$(or $(SEEDS),2000) SIM_FROM=$(or $(FROM),1) $(if $(SEED),SIM_SEED=$(SEED) SIM_LOG=1) \
+	  $(RUN_RIG) -timeout 4h -run TestSim ./integration/sim | grep -vE '^=== |^ *--- PASS: TestSim/'
+
+sim-twice: #: check whether SEEDS (10) seeds, starting at FROM (1), repeat exactly
+	SIM_TWICE=$(or $(SEEDS),10) SIM_FROM=$(or $(FROM),1) \
+	  $(RUN_RIG) -timeout 1h -run TestSameSeedSameRun ./integration/sim
+
+# Faults in real processes
+
+crashpoints: #: kill and pause processes at every crash point; SECONDS=60 takes a sample
+	go test -tags crashpoints ./integration/crash/seams
+	go run ./integration/crash/crashpoints $(if $(SECONDS),-seconds $(SECONDS))
+
+outage: #: kill nodes for five minutes while commands run, and pause wrappers after their grant
+	SP_OUTAGE=300 SP_WRAPPER_STOP=90 $(RUN_RIG) -timeout 30m -run 'Outage|StoppedWrapper' ./integration/crash
+
+torture: build #: break processes, networks and disks for SECONDS (600); SEED=n repeats a plan
+	@.ci/needs root system
+	go build -o bin/torture ./integration/torture
+	bin/torture -seconds $(or $(SECONDS),600) $(if $(SEED),-seed $(SEED)) $(if $(JOBS),-jobs $(JOBS))
+
+hosts: #: test DNS failures, new addresses, copied nodes, and slow links for SECONDS (60)
+	@.ci/needs root system
+	SP_STEADY=$(or $(SECONDS),60) $(RUN_RIG) -timeout 30m ./integration/hosts
+
+hostile: #: flood the nodes from one machine for SECONDS (60)
+	SP_HOSTILE=$(or $(SECONDS),60) $(RUN_RIG) -timeout 30m ./integration/hostile
+
+# Mutation tests
+
+mutations: #: check that the tests catch each known bug; BUG=name tries one
+	MUTATION=$(or $(BUG),all) $(RUN_RIG) -timeout 20m -run TestMutations ./integration/mutation
+
+planted: mutations
+
+mutate: #: make N (100) random changes from SEED (1), and list those no test catches; PKG="fsm cluster"
+	go run ./integration/mutate -n $(or $(N),100) -seed $(or $(SEED),1) $(PKG)
+
+# Packages
+
+test-packages: #: install, upgrade from OLD (78eab0a) and purge on three hosts; SHORT=1 skips the upgrade
+	@.ci/needs root packages
+	deploy/trial/upgrade $(if $(SHORT),,$(or $(OLD),78eab0a))
+
+# Real Salt and search servers
+
+salt-up: #: start two masters and six minions on loopback; ARGS="--version 3008 --minions 3"
+	@.ci/needs salt
+	@integration/salt/rig.py up $(ARGS)
+
+salt-down: #: stop them and delete their state
+	@integration/salt/rig.py down $(ARGS)
+
+integration: #: test with real Salt, Alertmanager and Elasticsearch; VERSION_SALT=3008 or RUN=name: only Salt
+	@.ci/needs salt
+	SALT_RIG=1 SALT_VERSION=$(VERSION_SALT) SALT_BENCH=$(SALT_BENCH) \
+	  $(RUN_RIG) -p 1 -timeout 45m $(if $(RUN),-run '$(RUN)') ./integration/salt/...
+ifeq ($(RUN)$(VERSION_SALT),)
+	ALERTMANAGER=$$(integration/form/alertmanager) $(RUN_RIG) -run Alertmanager ./integration/form
+	SWITCH_DAY=1 $(RUN_RIG) ./integration/migration
+	@$(MAKE) --no-print-directory integration-search SERVER=elasticsearch-8.19.5 RUNS=200
+endif
+
+integration-smoke: #: test every target type on real Salt, and kill a leader and a master
+	@$(MAKE) --no-print-directory integration RUN=TestSmokeOnSalt
+
+integration-all: #: run the Salt tests on 3006, 3007 and 3008
+	for version in 3006 3007 3008; do $(MAKE) integration VERSION_SALT=$$version || exit 1; done
+
+integration-search: #: test with real search servers under faults; SERVER=elasticsearch-8.19.5 RUNS=400
+	@.ci/needs search
+	SEARCH_SERVERS=$(or $(SERVER),all) SEARCH_RUNS=$(RUNS) \
+	  $(RUN_RIG) -timeout 4h -run TestDocuments ./integration/search
+
+search-up: #: run SERVER (elasticsearch-8.19.5) until Ctrl-C
+	@.ci/needs search
+	go run ./integration/search/up $(or $(SERVER),elasticsearch-8.19.5)
+
+# Benchmarks
+
+bench: #: run every Go benchmark once
+	go test -run '^$$' -bench . -benchtime 200ms ./...
+
+bench-all: build #: measure whole nodes against their budgets; BENCHFLAGS="-profile DIR"
+	go run ./bench $(BENCHFLAGS) all
+
+bench-%: build #: run one of those measurements, such as bench-ticks; N=n is its -n flag
+	go run ./bench $(BENCHFLAGS) $(if $(N),-n $(N)) $*
+
+bench-history: build #: measure a month of history, and a search in 2 GiB of output
+	go run ./bench $(BENCHFLAGS) history search
+
+bench-salt: #: measure starts on real Salt against LocalClient; VERSION_SALT=3008
+	@$(MAKE) --no-print-directory integration SALT_BENCH=1 RUN='TestThreeHundredJobs|TestSecondToCommand'

@@ -1,0 +1,5 @@
+//go:build system
+
+package testenv
+
+func init() { strict = true }
