@@ -102,8 +102,20 @@ func (w *three) writeText(name, text string) {
 // options are what a node is made of.
 func (w *three) options(name string) Options {
 	host := w.net.Host(name)
+	dir := filepath.Join(w.dir, name)
+	nodeFile := filepath.Join(w.dir, "node.yaml")
+	if err := os.WriteFile(nodeFile, nil, 0o600); err != nil {
+		w.t.Fatal(err)
+	}
+	// Every path is set, because the defaults are outside the test's directory.
+	node, err := config.NodeFromArgs("--name", "n-"+name, "-c", w.files(name), "--data-dir", w.data(name),
+		"--key-file", w.dir+"/key", "-l", dir+"/log", "--local-state", dir+"/machines", "--node-file", nodeFile)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	node.Socket = ""
 	o := Options{
-		Node:   config.Node{ConfigDir: w.files(name), DataDir: w.data(name), KeyFile: w.dir + "/key", Name: "n-" + name, NodePort: 8890, GossipPort: 8891},
+		Node:   node,
 		NodeID: name, ClusterID: "5a17be7e-0000-4000-8000-000000000001",
 		Seams: Seams{FS: w.disks[name], Memory: w.logs[name], Dial: host.Dial, Gossip: w.gossip,
 			Wall: func() time.Time { return time.Now().Round(0).Add(time.Duration(w.ahead[name].Load())) },

@@ -298,6 +298,7 @@ func TestBridgeWithoutPython(t *testing.T) {
 }
 
 func TestBridgeWithGarbageAndChatter(t *testing.T) {
+	testenv.RequireProgram(t, "python3") // before the cleanup, which would also run for a skipped test
 	var log bytes.Buffer
 	t.Cleanup(func() {
 		lines := strings.Count(log.String(), "\n")

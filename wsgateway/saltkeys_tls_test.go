@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 
@@ -108,7 +109,7 @@ func TestStolenHellosStartNothing(t *testing.T) {
 
 // The program itself, with a key file as Salt writes it, through TLS to a result; with another minion's key it never starts.
 func TestWrapperProvesItselfBySaltKey(t *testing.T) {
-	dir := t.TempDir()
+	dir, user := unprivilegedHome(t)
 	program := filepath.Join(dir, "sp_wrapper")
 	build := exec.Command("go", "build", "-trimpath", "-o", program, "../cmd/sp_wrapper")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0") // as released, also when this test runs with the race detector
@@ -124,10 +125,17 @@ func TestWrapperProvesItselfBySaltKey(t *testing.T) {
 		if err := os.WriteFile(path, text, 0o400); err != nil {
 			t.Fatal(err)
 		}
-		out, err := exec.Command(program, "launch", "--id", testLaunch.String(), "--machine", "web-1", "--cluster", clusterID,
+		if user != nil {
+			if err := os.Chown(path, int(user.Uid), int(user.Gid)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		cmd := exec.Command(program, "launch", "--id", testLaunch.String(), "--machine", "web-1", "--cluster", clusterID,
 			"--urls", "wss://"+n.addr, "--token", n.ring.StartToken(1, clusterID, testLaunch.String()), "--pin", n.ring.Pin().String(),
-			"--identity", "salt-key", "--key", path, "--state", filepath.Join(dir, state)).CombinedOutput()
-		if err != nil {
+			"--identity", "salt-key", "--key", path, "--state", filepath.Join(dir, state))
+		cmd.Env = append(os.Environ(), "HOME="+dir, "XDG_STATE_HOME="+dir)
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: user}
+		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
 	}
@@ -150,6 +158,25 @@ func TestWrapperProvesItselfBySaltKey(t *testing.T) {
 		t.Errorf("result %+v", got)
 	}
 	awaitTrue(t, "the wrapper's end", func() bool { return n.g.Sessions() == (Stats{}) })
+}
+
+// unprivilegedHome returns a temporary home directory for a wrapper and the user to run it as, or nil for the current
+// user. A wrapper that runs as root would keep its minion's state in /var/lib, whatever its flags say.
+func unprivilegedHome(t *testing.T) (string, *syscall.Credential) {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "sp-home.") // other users can't enter the parent of t.TempDir
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	if os.Geteuid() != 0 {
+		return dir, nil
+	}
+	const nobody = 65534
+	if err := os.Chown(dir, nobody, nobody); err != nil {
+		t.Fatal(err)
+	}
+	return dir, &syscall.Credential{Uid: nobody, Gid: nobody}
 }
 
 func awaitTrue(t *testing.T, what string, ok func() bool) {
