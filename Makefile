@@ -14,9 +14,10 @@ STATICCHECK_VERSION := v0.8.2
 UI := integration/ui
 TESTFLAGS ?=
 
-# The packages whose tests have the build tag "system" or use internal/testenv. The browser tests run on their own.
+# The packages whose tests have the build tag "system" or use internal/testenv, except those with a target of their own.
 SYSTEM_TESTS = $(shell grep -rlE --include='*_test.go' --exclude-dir=node_modules '^//go:build system|/testenv"' .)
-SYSTEM_PACKAGES = $(filter-out ./$(UI)/,$(sort $(dir $(SYSTEM_TESTS))))
+OWN_TARGET = $(addprefix ./integration/,ui/ salt/% search/ migration/)
+SYSTEM_PACKAGES = $(filter-out $(OWN_TARGET),$(sort $(dir $(SYSTEM_TESTS))))
 
 # "make help" lists the targets marked with ##, and "make help-all" also those marked with #:.
 list_targets = grep -hE '^[a-z%-]+:.* $(1) ' $(MAKEFILE_LIST) | sed -E 's/:.* $(1) /\t/' | expand -t 20

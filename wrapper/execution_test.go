@@ -354,6 +354,7 @@ func TestCommandDiesAtOnce(t *testing.T) {
 }
 
 func TestTimeoutAndKill(t *testing.T) {
+	t.Parallel()
 	tests := []struct {
 		name, command string
 		timeout       time.Duration
@@ -418,20 +419,31 @@ func TestKillDuringTheGraceOfATimeout(t *testing.T) {
 
 // What left the group and holds the output must not keep an ended run open for ever.
 func TestEscapedChildIsNotWaitedForAfterKill(t *testing.T) {
-	spec := newSpec("setsid sleep 60 & echo on; wait")
+	t.Parallel()
+	spec := newSpec("setsid sleep 60 & echo $!; wait")
 	spec.Timeout = 300 * time.Millisecond
 	r := execute(t, spec)
+	killEscapedChild(r.out.String())
 	if r.ended.cause != wire.CauseTimeout || r.ended.at > uint64(busy.Milliseconds()) {
 		t.Errorf("cause %s after %d ms", r.ended.cause, r.ended.at)
 	}
 }
 
+// killEscapedChild kills a child that left the command's session, if the command printed its PID.
+func killEscapedChild(output string) {
+	if pid, err := strconv.Atoi(strings.TrimSpace(output)); err == nil {
+		syscall.Kill(pid, syscall.SIGKILL)
+	}
+}
+
 // A command that has ended, and whose child keeps the run going, is told from one that takes too long.
 func TestWhatHoldsTheOutputIsToldApart(t *testing.T) {
-	for command, held := range map[string]bool{"sleep 60 & echo on": true, "setsid sleep 60 & exit 3": true, "sleep 60": false, "sleep 60 & wait": false} {
+	t.Parallel()
+	for command, held := range map[string]bool{"sleep 60 & echo on": true, "setsid sleep 60 & echo $!; exit 3": true, "sleep 60": false, "sleep 60 & wait": false} {
 		spec := newSpec(command)
 		spec.Timeout = 300 * time.Millisecond
 		r := execute(t, spec)
+		killEscapedChild(r.out.String())
 		text := whyEnded(*r.ended, spec.Timeout)
 		if r.ended.cause != wire.CauseTimeout || r.ended.held != held || strings.Contains(text, "wait_for_children: false") != held ||
 			!strings.HasPrefix(text, "Job exceeded timeout of 0.3 seconds") {

@@ -139,6 +139,7 @@ func TestLockWithoutDescription(t *testing.T) {
 }
 
 func TestLockGivesUp(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("waits 5 s")
 	}

@@ -159,6 +159,10 @@ func TestRunOnBothNames(t *testing.T) {
 
 // A minion's directory for its wrappers may have its name, too: both names are known in one place all the same.
 func TestRenamedWithItsDirectory(t *testing.T) {
+	t.Setenv("XDG_STATE_HOME", t.TempDir())
+	if _, err := os.Stat(stateBase()); os.IsNotExist(err) { // root's state directory is always in /var/lib
+		t.Cleanup(func() { os.Remove(stateBase()) })
+	}
 	o := Options{Cluster: "test " + t.Name(), SaltKey: "/k", State: t.TempDir()}
 	old := o.minion()
 	t.Cleanup(func() { os.Remove(old.dir) })

@@ -122,6 +122,7 @@ func alive(p *Peer) bool { return p != nil && p.State == Alive }
 func gone(p *Peer) bool  { return p != nil && p.State == Gone }
 
 func TestNodesSeeEachOther(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a", "b", "c")
 	a, _ := w.join("a", w.host(1), nil)
 	b, stopB := w.join("b", w.host(2), func(c *Config) { c.Wall = func() time.Time { return time.Now().Add(7 * time.Second) } })
@@ -140,6 +141,7 @@ func TestNodesSeeEachOther(t *testing.T) {
 }
 
 func TestUpdatesAreSent(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a", "b")
 	var mu sync.Mutex // guards files
 	files := "old"
@@ -159,6 +161,7 @@ func TestUpdatesAreSent(t *testing.T) {
 
 // Who lacks the key or names another cluster is ignored; with two keys both are accepted.
 func TestStrangersAreIgnored(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a", "b", "other key", "other cluster")
 	w.members["other key"], w.members["other cluster"] = w.host(3), w.host(4)
 	a, _ := w.join("a", w.host(1), func(c *Config) { c.Keys = [][]byte{keyA, keyB} })
@@ -182,6 +185,7 @@ func TestStrangersAreIgnored(t *testing.T) {
 
 // A node that has the key can't fill another's memory with nodes that don't exist, and is forgotten once it is no member.
 func TestOnlyMembersAreKept(t *testing.T) {
+	t.Parallel()
 	w := newTown(t, "a", "b")
 	a, _ := w.join("a", w.host(1), nil)
 	b, _ := w.join("b", w.host(2), nil)

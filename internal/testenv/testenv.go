@@ -1,7 +1,7 @@
 // Package testenv checks what a test needs from the host, such as root or Python.
 //
 // A plain "go test" skips a test whose requirement is missing. With the build tag "system" the test fails instead, so
-// that CI can't skip it unnoticed. "make test-system" runs every package whose tests import testenv or carry that tag.
+// that CI can't skip it unnoticed. "make test-system" finds the packages whose tests import testenv by itself.
 package testenv
 
 import (
