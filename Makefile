@@ -10,7 +10,6 @@ VERSION ?= $(shell deploy/version)
 GOBUILD = go build -ldflags "-s -w -X github.com/syscollective/saltpeter/internal/buildinfo.version=$(VERSION)"
 GOBIN = $(shell go env GOPATH)/bin
 GOLANGCI_VERSION := v2.15.0
-STATICCHECK_VERSION := v0.8.2
 UI := integration/ui
 TESTFLAGS ?=
 
@@ -52,7 +51,6 @@ test-ui: $(UI)/node_modules/.installed #: run only the browser tests of test-sys
 
 lint: tools lint-ui ## run the linters
 	$(GOBIN)/golangci-lint run ./...
-	$(GOBIN)/staticcheck -tags system ./...
 
 lint-ui: $(UI)/node_modules/.installed
 	$(UI)/node_modules/.bin/tsc -p $(UI)
@@ -63,10 +61,9 @@ $(UI)/node_modules/.installed: $(UI)/package-lock.json
 	npm ci --prefix $(UI) --no-audit --no-fund
 	@touch $@
 
-tools: #: install the Go linters
+tools: #: install golangci-lint
 	@test -x $(GOBIN)/golangci-lint || \
 	  go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
-	@test -x $(GOBIN)/staticcheck || go install honnef.co/go/tools/cmd/staticcheck@$(STATICCHECK_VERSION)
 
 fmt: ## format the code
 	gofmt -w $$(git ls-files '*.go')
