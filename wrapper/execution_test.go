@@ -439,7 +439,10 @@ func killEscapedChild(output string) {
 // A command that has ended, and whose child keeps the run going, is told from one that takes too long.
 func TestWhatHoldsTheOutputIsToldApart(t *testing.T) {
 	t.Parallel()
-	for command, held := range map[string]bool{"sleep 60 & echo on": true, "setsid sleep 60 & echo $!; exit 3": true, "sleep 60": false, "sleep 60 & wait": false} {
+	for command, held := range map[string]bool{
+		"sleep 60 & echo on": true, "setsid sleep 60 & echo $!; exit 3": true,
+		"sleep 60": false, "sleep 60 & wait": false,
+	} {
 		spec := newSpec(command)
 		spec.Timeout = 300 * time.Millisecond
 		r := execute(t, spec)

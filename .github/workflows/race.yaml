@@ -10,7 +10,7 @@ jobs:
   race:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
-    container: golang:1.26-bookworm # runs as root and has Python, so the tests that need them are not skipped
+    container: golang:1.26-bookworm # has root and Python, which some tests need
     steps:
       - uses: actions/checkout@v6
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
