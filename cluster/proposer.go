@@ -107,7 +107,8 @@ func (p *proposer) run(ctx context.Context) {
 		case <-timer:
 			timer, overdue = nil, true
 		}
-		for p.ready(overdue) {
+		// send can block in Raft, and select doesn't prefer ctx.Done, so ctx may have ended by now.
+		for ctx.Err() == nil && p.ready(overdue) {
 			p.send()
 			timer, overdue = nil, false
 		}
