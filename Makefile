@@ -8,10 +8,9 @@ export GOFLAGS := $(filter-out -trimpath,$(shell go env GOFLAGS 2> /dev/null)) -
 
 VERSION ?= $(shell deploy/version)
 GOBUILD = go build -ldflags "-s -w -X github.com/syscollective/saltpeter/internal/buildinfo.version=$(VERSION)"
-GOBIN = $(shell go env GOPATH)/bin
 GOLANGCI_VERSION := v2.15.0
+GOLANGCI := bin/tools/$(GOLANGCI_VERSION)/golangci-lint
 UI := integration/ui
-TESTFLAGS ?=
 
 # The packages whose tests have the build tag "system" or use internal/testenv, except those with a target of their own.
 SYSTEM_TESTS = $(shell grep -rlE --include='*_test.go' --exclude-dir=node_modules '^//go:build system|/testenv"' .)
@@ -37,33 +36,35 @@ build: ## build saltpeter, spctl and sp_wrapper into bin/
 demo: build ## run three nodes with sample jobs, until Ctrl-C
 	@deploy/demo/run
 
-test: ## run the tests that need only Go
-	go test $(TESTFLAGS) ./...
+test: ## run the tests that need only Go; PKG=./fsm TESTFLAGS=-v
+	go test $(TESTFLAGS) $(or $(PKG),./...)
 
-test-system: ## run the tests that need root or other programs
-	@.ci/needs root system ui
+test-system: needs-root-system-ui ## run the tests that need root or other programs
 	go test -tags system -count=1 -timeout 15m $(TESTFLAGS) $(SYSTEM_PACKAGES)
 	@$(MAKE) --no-print-directory test-ui
 
-test-ui: $(UI)/node_modules/.installed #: run only the browser tests of test-system
-	@.ci/needs ui
+test-ui: needs-ui $(UI)/node_modules/.installed #: run only the browser tests of test-system
 	go test -tags system -count=1 -timeout 20m $(TESTFLAGS) ./$(UI)
 
-lint: tools lint-ui ## run the linters
-	$(GOBIN)/golangci-lint run ./...
+lint: lint-ui tools ## run the linters
+	$(GOLANGCI) run ./...
 
-lint-ui: $(UI)/node_modules/.installed
+lint-ui: needs-npm $(UI)/node_modules/.installed #: lint only the scripts of the web pages
 	$(UI)/node_modules/.bin/tsc -p $(UI)
 	$(UI)/node_modules/.bin/biome lint --error-on-warnings --config-path=$(UI) ui/static/*.js
 
 $(UI)/node_modules/.installed: $(UI)/package-lock.json
-	@.ci/needs npm
 	npm ci --prefix $(UI) --no-audit --no-fund
 	@touch $@
 
-tools: #: install golangci-lint
-	@test -x $(GOBIN)/golangci-lint || \
-	  go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
+tools: $(GOLANGCI) #: build golangci-lint into bin/tools
+
+$(GOLANGCI):
+	GOBIN=$(CURDIR)/$(@D) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
+
+# As a first prerequisite, needs-root-ui runs ".ci/needs root ui" before any other work.
+needs-%:
+	@.ci/needs $(subst -, ,$*)
 
 fmt: ## format the code
 	gofmt -w $$(git ls-files '*.go')

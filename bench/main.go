@@ -93,7 +93,12 @@ func run(args []string) int {
 	fs.IntVar(&b.count, "n", 0, "trials of \"failover\" (20 of each kind), pairs of \"reads\" (100,000), jobs of \"cluster-runs\" that are due in each second (1,000), pairs of \"failures\" (5)")
 	fs.StringVar(&b.search, "search", "", "address of a search server for \"documents\" (make search-up), with 200 runs a second")
 	fs.StringVar(&b.trials, "trials", "bin/failover.trials", "file to which \"failover\" adds each trial; what is in it counts")
-	if err := fs.Parse(args); err != nil {
+	fs.Usage = func() { printUsage(fs) }
+	err := fs.Parse(args)
+	if errors.Is(err, flag.ErrHelp) {
+		return 0
+	}
+	if err != nil {
 		return 2
 	}
 	chosen, err := choose(fs.Args())
@@ -116,6 +121,16 @@ func run(args []string) int {
 	return 0
 }
 
+// printUsage lists the measurements and the flags.
+func printUsage(fs *flag.FlagSet) {
+	fmt.Fprint(fs.Output(), "Usage: bench [FLAGS] all|NAME...\n\nMeasurements:\n")
+	for _, p := range programs() {
+		fmt.Fprintf(fs.Output(), "  %-14s %s\n", p.name, p.what)
+	}
+	fmt.Fprint(fs.Output(), "\nFlags:\n")
+	fs.PrintDefaults()
+}
+
 func choose(names []string) ([]program, error) {
 	all := programs()
 	if slices.Equal(names, []string{"all"}) {
@@ -125,15 +140,12 @@ func choose(names []string) ([]program, error) {
 	for _, name := range names {
 		i := slices.IndexFunc(all, func(p program) bool { return p.name == name })
 		if i < 0 {
-			return nil, fmt.Errorf("no program is called %q", name)
+			return nil, fmt.Errorf("no measurement is called %q; -h lists them", name)
 		}
 		out = append(out, all[i])
 	}
 	if len(out) == 0 {
-		for _, p := range all {
-			fmt.Fprintf(os.Stderr, "  %-14s%s\n", p.name, p.what)
-		}
-		return nil, errors.New("name a program, or all")
+		return nil, errors.New("name a measurement, or all; -h lists them")
 	}
 	return out, nil
 }

@@ -8,12 +8,11 @@ RUN_RIG = go test -tags system -count=1 -v
 .PHONY: salt-up salt-down integration integration-smoke integration-all integration-search search-up
 .PHONY: bench bench-all bench-history bench-salt
 
-race: #: run make test with the race detector, on PKG (./...)
-	@.ci/needs race
+race: needs-race #: run make test with the race detector, on PKG (./...)
 	CGO_ENABLED=1 go test -race -timeout 30m $(TESTFLAGS) $(or $(PKG),./...)
 
-fuzz: #: run every fuzz target for SECONDS (20)
-	@for package in $$(go list ./...); do \
+fuzz: #: run every fuzz target in PKG (./...) for SECONDS (20)
+	@for package in $$(go list $(or $(PKG),./...)); do \
 	  for target in $$(go test -list '^Fuzz' $$package | grep ^Fuzz); do \
 	    echo "$$package $$target"; \
 	    go test -run '^$$' -fuzz "^$$target$$" -fuzztime $(or $(SECONDS),20)s -fuzzminimizetime 10x $$package || exit 1; \
@@ -40,13 +39,11 @@ crashpoints: #: kill and pause processes at every crash point; SECONDS=60 takes 
 outage: #: kill nodes for five minutes while commands run, and pause wrappers after their grant
 	SP_OUTAGE=300 SP_WRAPPER_STOP=90 $(RUN_RIG) -timeout 30m -run 'Outage|StoppedWrapper' ./integration/crash
 
-torture: build #: break processes, networks and disks for SECONDS (600); SEED=n repeats a plan
-	@.ci/needs root system
+torture: needs-root-system build #: break processes, networks and disks for SECONDS (600); SEED=n repeats a plan
 	go build -o bin/torture ./integration/torture
 	bin/torture -seconds $(or $(SECONDS),600) $(if $(SEED),-seed $(SEED)) $(if $(JOBS),-jobs $(JOBS))
 
-hosts: #: test DNS failures, new addresses, copied nodes, and slow links for SECONDS (60)
-	@.ci/needs root system
+hosts: needs-root-system #: test DNS failures, new addresses, copied nodes, and slow links for SECONDS (60)
 	SP_STEADY=$(or $(SECONDS),60) $(RUN_RIG) -timeout 30m ./integration/hosts
 
 hostile: #: flood the nodes from one machine for SECONDS (60)
@@ -57,28 +54,26 @@ hostile: #: flood the nodes from one machine for SECONDS (60)
 mutations: #: check that the tests catch each known bug; BUG=name tries one
 	MUTATION=$(or $(BUG),all) $(RUN_RIG) -timeout 20m -run TestMutations ./integration/mutation
 
-planted: mutations
+planted: mutations #: the same as mutations
 
 mutate: #: make N (100) random changes from SEED (1), and list those no test catches; PKG="fsm cluster"
 	go run ./integration/mutate -n $(or $(N),100) -seed $(or $(SEED),1) $(PKG)
 
 # Packages
 
-test-packages: #: install, upgrade from OLD (78eab0a) and purge on three hosts; SHORT=1 skips the upgrade
-	@.ci/needs root packages
-	deploy/trial/upgrade $(if $(SHORT),,$(or $(OLD),78eab0a))
+test-packages: needs-root-packages #: install, upgrade from OLD (78eab0a) and purge; SHORT=1: no upgrade
+	deploy/trial/upgrade $(if $(filter 1,$(SHORT)),,$(or $(OLD),78eab0a))
 
 # Real Salt and search servers
 
-salt-up: #: start two masters and six minions on loopback; ARGS="--version 3008 --minions 3"
-	@.ci/needs salt
+salt-up: needs-salt #: start two masters and six minions on loopback; ARGS="--version 3008 --minions 3"
 	@integration/salt/rig.py up $(ARGS)
 
 salt-down: #: stop them and delete their state
 	@integration/salt/rig.py down $(ARGS)
 
 integration: #: test with real Salt, Alertmanager and Elasticsearch; VERSION_SALT=3008 or RUN=name: only Salt
-	@.ci/needs salt
+	@.ci/needs salt $(if $(RUN)$(VERSION_SALT),,search)
 	SALT_RIG=1 SALT_VERSION=$(VERSION_SALT) SALT_BENCH=$(SALT_BENCH) \
 	  $(RUN_RIG) -p 1 -timeout 45m $(if $(RUN),-run '$(RUN)') ./integration/salt/...
 ifeq ($(RUN)$(VERSION_SALT),)
@@ -93,13 +88,11 @@ integration-smoke: #: test every target type on real Salt, and kill a leader and
 integration-all: #: run the Salt tests on 3006, 3007 and 3008
 	for version in 3006 3007 3008; do $(MAKE) integration VERSION_SALT=$$version || exit 1; done
 
-integration-search: #: test with real search servers under faults; SERVER=elasticsearch-8.19.5 RUNS=400
-	@.ci/needs search
+integration-search: needs-search #: test RUNS (2000) runs on SERVER (all), such as elasticsearch-8.19.5
 	SEARCH_SERVERS=$(or $(SERVER),all) SEARCH_RUNS=$(RUNS) \
 	  $(RUN_RIG) -timeout 4h -run TestDocuments ./integration/search
 
-search-up: #: run SERVER (elasticsearch-8.19.5) until Ctrl-C
-	@.ci/needs search
+search-up: needs-search #: run SERVER (elasticsearch-8.19.5) until Ctrl-C
 	go run ./integration/search/up $(or $(SERVER),elasticsearch-8.19.5)
 
 # Benchmarks
@@ -107,10 +100,10 @@ search-up: #: run SERVER (elasticsearch-8.19.5) until Ctrl-C
 bench: #: run every Go benchmark once
 	go test -run '^$$' -bench . -benchtime 200ms ./...
 
-bench-all: build #: measure whole nodes against their budgets; BENCHFLAGS="-profile DIR"
+bench-all: build #: measure whole nodes against their budgets; BENCHFLAGS=-h lists measurements and options
 	go run ./bench $(BENCHFLAGS) all
 
-bench-%: build #: run one of those measurements, such as bench-ticks; N=n is its -n flag
+bench-%: build #: run one measurement, such as bench-ticks
 	go run ./bench $(BENCHFLAGS) $(if $(N),-n $(N)) $*
 
 bench-history: build #: measure a month of history, and a search in 2 GiB of output

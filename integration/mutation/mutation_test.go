@@ -225,6 +225,9 @@ func TestMutations(t *testing.T) {
 	if which == "" {
 		t.Skip("make mutations runs this")
 	}
+	if _, err := os.Stat(which + ".patch"); which != "all" && err != nil {
+		t.Fatalf("no bug is called %q; use one of %s", which, strings.Join(wanted, ", "))
+	}
 	tree := t.TempDir()
 	copyTree(t, tree)
 	for _, b := range mutations(t) {

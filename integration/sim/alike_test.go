@@ -46,12 +46,12 @@ func seededRand() uint32 {
 // TestSameSeedSameRun plays SIM_TWICE seeds from SIM_FROM on at least twice each and compares their histories: of up to four plays two
 // must be equal to the last line. It builds the runtime anew, so it is only run where it is asked for.
 func TestSameSeedSameRun(t *testing.T) {
-	n, err := strconv.Atoi(os.Getenv("SIM_TWICE"))
-	if err != nil {
+	n, ok := numberFromEnv(t, "SIM_TWICE")
+	if !ok {
 		t.Skip("make sim-twice runs this")
 	}
-	from, err := strconv.Atoi(os.Getenv("SIM_FROM"))
-	if err != nil {
+	from, ok := numberFromEnv(t, "SIM_FROM")
+	if !ok {
 		from = 1
 	}
 	binary, atOnce := buildSeeded(t), 0
@@ -138,10 +138,11 @@ func buildSeeded(t *testing.T) (binary string) {
 var historyLine = regexp.MustCompile(`(?m)^ +\d+\.\d{3} .*\n`)
 
 // playSeeded plays a seed in a process of its own and gives its history.
-func playSeeded(t *testing.T, binary string, seed int) []byte {
+func playSeeded(t *testing.T, binary string, seed uint64) []byte {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), binary, "-test.v", "-test.count=1", "-test.run", "^TestSim$")
-	cmd.Env = append(os.Environ(), "SIM_ALIKE=1", "SIM_LOG=1", "SIM_SEED="+strconv.Itoa(seed), "GOMAXPROCS=1", "GOGC=off", "GODEBUG=asyncpreemptoff=1")
+	cmd.Env = append(os.Environ(), "SIM_ALIKE=1", "SIM_LOG=1", "SIM_SEED="+strconv.FormatUint(seed, 10),
+		"GOMAXPROCS=1", "GOGC=off", "GODEBUG=asyncpreemptoff=1")
 	out, err := cmd.CombinedOutput()
 	lines := bytes.Join(historyLine.FindAll(out, -1), nil)
 	if err != nil || len(lines) == 0 {

@@ -29,14 +29,17 @@ const (
 
 func TestSim(t *testing.T) {
 	from, n, limit := uint64(1), uint64(defaultSeeds), defaultTime
-	if v, err := strconv.ParseUint(os.Getenv("SIM_SEEDS"), 10, 64); err == nil {
+	if v, ok := numberFromEnv(t, "SIM_SEEDS"); ok {
 		n, limit = v, 24*time.Hour
 	}
-	if v, err := strconv.ParseUint(os.Getenv("SIM_FROM"), 10, 64); err == nil {
+	if v, ok := numberFromEnv(t, "SIM_FROM"); ok {
 		from = v
 	}
-	if v, err := strconv.ParseUint(os.Getenv("SIM_SEED"), 10, 64); err == nil {
+	if v, ok := numberFromEnv(t, "SIM_SEED"); ok {
 		from, n = v, 1
+	}
+	if n == 0 {
+		t.Fatal("SIM_SEEDS must be at least 1")
 	}
 	alike := os.Getenv("SIM_ALIKE") != ""
 	if alike {
@@ -70,6 +73,21 @@ func TestSim(t *testing.T) {
 	})
 	played := fmt.Sprintf("%d of %d seeds played", kinds.seeds, n)
 	t.Logf("%s, %.1f/s; faults and acts: %s", played, float64(kinds.seeds)/time.Since(began).Seconds(), &kinds)
+}
+
+// numberFromEnv returns the number in an environment variable, and whether the variable is set. A value that is not a
+// number fails the test, so that a mistyped seed doesn't look like one that passes.
+func numberFromEnv(t *testing.T, name string) (uint64, bool) {
+	t.Helper()
+	text := os.Getenv(name)
+	if text == "" {
+		return 0, false
+	}
+	n, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		t.Fatalf("%s=%s is not a number", name, text)
+	}
+	return n, true
 }
 
 // tally counts faults over all seeds.
