@@ -268,6 +268,7 @@ func TestKeyIsTakenAway(t *testing.T) {
 					t.Fatalf("%+v", m)
 				}
 			}
+			synctest.Wait() // the gateway closes the connection before it unregisters the wrapper
 			if count, _ := here.count(); id.n < 2 || (count == 0) != c.ends {
 				t.Errorf("%v: looked %d times, %d wait", c.err, id.n, count)
 			}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"os"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -42,8 +43,9 @@ func TestReserve(t *testing.T) {
 func TestShortDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const all = 100 << 30
-		free := uint64(all)
-		g := NewDiskGuard("/nowhere", func() (uint64, uint64) { return free, all }, slog.New(slog.DiscardHandler))
+		var free atomic.Uint64
+		free.Store(all)
+		g := NewDiskGuard("/nowhere", func() (uint64, uint64) { return free.Load(), all }, slog.New(slog.DiscardHandler))
 		ctx, cancel := context.WithCancel(t.Context())
 		defer synctest.Wait()
 		defer cancel()
@@ -53,7 +55,7 @@ func TestShortDisk(t *testing.T) {
 			short bool
 		}{{all, false}, {outputFloor - 1, true}, {outputFloor, false}, {0, true}, {all, false}} {
 			synctest.Wait()
-			free = c.free
+			free.Store(c.free)
 			time.Sleep(2 * diskLook)
 			synctest.Wait()
 			if g.Short() != c.short {

@@ -63,8 +63,9 @@ func newCluster(t *testing.T, nodes ...string) *cluster {
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(func() { cancel(); c.depose(); c.wg.Wait() })
 	for _, name := range nodes {
-		c.desks[name] = c.desk(name)
-		c.wg.Go(func() { _ = c.desks[name].Run(ctx) })
+		desk := c.desk(name)
+		c.desks[name] = desk
+		c.wg.Go(func() { _ = desk.Run(ctx) })
 	}
 	return c
 }
