@@ -102,8 +102,8 @@ type onMinion struct {
 	Argv []string
 }
 
-// onMinions gives what becomes of texts on minions with some options. It needs Python with jinja2; the same is
-// tried with Salt itself in integration/salt.
+// onMinions returns each text as rendered by a minion with each set of options. It needs Python with jinja2.
+// integration/salt tests the same with real Salt.
 func onMinions(t *testing.T, texts []string, opts []map[string]any) (out [][]onMinion) {
 	t.Helper()
 	pythons := []string{"python3", "/usr/bin/python3"} // the system's own has what .ci/needs installs

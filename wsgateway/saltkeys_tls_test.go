@@ -130,7 +130,8 @@ func TestWrapperProvesItselfBySaltKey(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		cmd := exec.Command(program, "launch", "--id", testLaunch.String(), "--machine", "web-1", "--cluster", clusterID,
+		cmd := exec.Command(program, "launch",
+			"--id", testLaunch.String(), "--machine", "web-1", "--cluster", clusterID,
 			"--urls", "wss://"+n.addr, "--token", n.ring.StartToken(1, clusterID, testLaunch.String()), "--pin", n.ring.Pin().String(),
 			"--identity", "salt-key", "--key", path, "--state", filepath.Join(dir, state))
 		cmd.Env = append(os.Environ(), "HOME="+dir, "XDG_STATE_HOME="+dir)

@@ -45,7 +45,8 @@ func TestShortDisk(t *testing.T) {
 		const all = 100 << 30
 		var free atomic.Uint64
 		free.Store(all)
-		g := NewDiskGuard("/nowhere", func() (uint64, uint64) { return free.Load(), all }, slog.New(slog.DiscardHandler))
+		g := NewDiskGuard("/nowhere", func() (uint64, uint64) { return free.Load(), all },
+			slog.New(slog.DiscardHandler))
 		ctx, cancel := context.WithCancel(t.Context())
 		defer synctest.Wait()
 		defer cancel()

@@ -41,7 +41,8 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// What is found is charged to the fault in whose time it falls, and errors in the log of a node whose disk is hurt are none.
+// A violation is charged to the fault during which it occurred.
+// Log errors are excused while that node has a disk fault.
 func TestChargeAndExcuse(t *testing.T) {
 	at := func(s int) time.Time { return time.Unix(1_700_000_000+int64(s), 0) }
 	results := []*result{
@@ -61,7 +62,10 @@ func TestChargeAndExcuse(t *testing.T) {
 			t.Errorf("%+v: excused %v", c.v, got)
 		}
 	}
-	charge(results, []rig.Violation{{Promise: "G1", At: at(5)}, {Promise: "G2", At: at(15)}, {Promise: "G3", At: at(21)}, {Promise: "G4", At: at(40)}})
+	charge(results, []rig.Violation{
+		{Promise: "G1", At: at(5)}, {Promise: "G2", At: at(15)},
+		{Promise: "G3", At: at(21)}, {Promise: "G4", At: at(40)},
+	})
 	if a, b := len(results[0].broken), len(results[1].broken); a != 2 || b != 2 {
 		t.Errorf("charged %d and %d", a, b)
 	}
