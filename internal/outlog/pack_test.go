@@ -181,6 +181,23 @@ func TestWhatIsPacked(t *testing.T) {
 	}
 }
 
+func TestSearchDoesNotJoinLineToDroppedOutput(t *testing.T) {
+	s := open(t, NewLossy(1), dir, Options{SegmentBytes: 1 << 10}, nil)
+	late := Key{1, 5}
+	must(t, s.Append(late, Frame{Kind: Data, Seq: 1, Data: []byte("dropped, no line feed")}))
+	must(t, s.DropRun(1))
+	printRun(t, s, 1, 3, func(int) []byte { return []byte("packed\n") })
+	packRun(t, s, 1)
+	printRun(t, s, 2, 1, func(int) []byte { return make([]byte, 1<<10) }) // fills the segment
+	must(t, s.Append(late, Frame{Kind: Data, Seq: 1, Data: []byte("first\n")}))
+	must(t, s.Append(late, Frame{Kind: Data, Seq: 2, Data: []byte("second\n")}))
+
+	got, want := linesOf(t, s, containing("second"), func() {}), []string{"{1 5} 0 second"}
+	if !slices.Equal(got, want) {
+		t.Errorf("found %q, want %q", got, want)
+	}
+}
+
 func TestReadsGoOnWhileRunsArePacked(t *testing.T) {
 	const runs = 200
 	s := open(t, NewLossy(1), dir, Options{SegmentBytes: 1 << 10}, nil)

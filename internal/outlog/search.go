@@ -331,6 +331,9 @@ func (f *search) keep(l Line) {
 func (f *search) join() {
 	for k, head := range f.heads {
 		i, here := f.last[k]
+		if here && len(f.list[i].Text) > 0 {
+			here = f.lives(k, f.seg, f.list[i].Place) // dropped output isn't the beginning of a later line
+		}
 		switch {
 		case !here && f.lives(k, f.seg, 0):
 			f.next[k] = head
