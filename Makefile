@@ -36,7 +36,7 @@ build: ## build saltpeter, spctl and sp_wrapper into bin/
 demo: build ## run three nodes with sample jobs, until Ctrl-C
 	@deploy/demo/run
 
-test: ## run the tests that need only Go; PKG=./fsm TESTFLAGS=-v
+test: ## run the tests that need only Go; PKG=./fsm TESTFLAGS='-v -run Retry'
 	go test $(TESTFLAGS) $(or $(PKG),./...)
 
 test-system: needs-root-system-ui ## run the tests that need root or other programs
@@ -67,14 +67,15 @@ needs-%:
 	@.ci/needs $(subst -, ,$*)
 
 fmt: ## format the code
-	gofmt -w $$(git ls-files '*.go')
+	gofmt -w .
 
 # ARCHES=amd64 and KINDS=deb build fewer packages.
 packages: ## build deb and rpm packages into dist/packages
 	VERSION=$(VERSION) deploy/packages/build dist/packages
 
 image: ## build a container image with docker or podman
-	$(if $(shell command -v docker),docker,podman) build -f deploy/docker/Dockerfile --build-arg VERSION=$(VERSION) \
+	$(or $(shell command -v docker podman | head -n 1),$(error make image needs docker or podman)) \
+	  build -f deploy/docker/Dockerfile --build-arg VERSION=$(VERSION) \
 	  -t saltpeter:$(subst +,_,$(VERSION)) -t saltpeter:latest .
 
 salt-states: build #: collect the files that a Salt master serves in dist/salt

@@ -8,16 +8,20 @@ RUN_RIG = go test -tags system -count=1 -v
 .PHONY: salt-up salt-down integration integration-smoke integration-all integration-search search-up
 .PHONY: bench bench-all bench-history bench-salt
 
+# The race detector needs cgo. The programs that tests build don't, so they share compiled packages with "make build".
 race: needs-race #: run make test with the race detector, on PKG (./...)
-	CGO_ENABLED=1 go test -race -timeout 30m $(TESTFLAGS) $(or $(PKG),./...)
+	CGO_ENABLED=1 go test -race -exec 'env CGO_ENABLED=0' -timeout 30m $(TESTFLAGS) $(or $(PKG),./...)
 
 fuzz: #: run every fuzz target in PKG (./...) for SECONDS (20)
-	@for package in $$(go list $(or $(PKG),./...)); do \
-	  for target in $$(go test -list '^Fuzz' $$package | grep ^Fuzz); do \
-	    echo "$$package $$target"; \
-	    go test -run '^$$' -fuzz "^$$target$$" -fuzztime $(or $(SECONDS),20)s -fuzzminimizetime 10x $$package || exit 1; \
+	@set -e; count=0; packages=$$(go list $(or $(PKG),./...)); \
+	for package in $$packages; do \
+	  targets=$$(go test -list '^Fuzz' $$package); \
+	  for target in $$(grep ^Fuzz <<< "$$targets"); do \
+	    echo "$$package $$target"; count=$$((count + 1)); \
+	    go test -run '^$$' -fuzz "^$$target$$" -fuzztime $(or $(SECONDS),20)s -fuzzminimizetime 10x $$package; \
 	  done; \
-	done
+	done; \
+	[ $$count -gt 0 ] || { echo "error: no fuzz targets in $(PKG)" >&2; exit 1; }
 
 # Simulation
 
@@ -32,9 +36,9 @@ sim-twice: #: check whether SEEDS (10) seeds, starting at FROM (1), repeat exact
 
 # Faults in real processes
 
-crashpoints: #: kill and pause processes at every crash point; SECONDS=60 takes a sample
+crashpoints: #: kill and pause processes at every crash point; SECONDS=60 takes a sample, SEED=n repeats a workload
 	go test -tags crashpoints ./integration/crash/seams
-	go run ./integration/crash/crashpoints $(if $(SECONDS),-seconds $(SECONDS))
+	go run ./integration/crash/crashpoints $(if $(SECONDS),-seconds $(SECONDS)) $(if $(SEED),-seed $(SEED))
 
 outage: #: kill nodes for five minutes while commands run, and pause wrappers after their grant
 	SP_OUTAGE=300 SP_WRAPPER_STOP=90 $(RUN_RIG) -timeout 30m -run 'Outage|StoppedWrapper' ./integration/crash
@@ -56,7 +60,7 @@ mutations: #: check that the tests catch each known bug; BUG=name tries one
 
 planted: mutations #: the same as mutations
 
-mutate: #: make N (100) random changes from SEED (1), and list those no test catches; PKG="fsm cluster"
+mutate: #: make N (100) random changes from SEED (1), and list those no test catches; PKG="./fsm ./cluster"
 	go run ./integration/mutate -n $(or $(N),100) -seed $(or $(SEED),1) $(PKG)
 
 # Packages
@@ -66,6 +70,9 @@ test-packages: needs-root-packages #: install, upgrade from OLD (78eab0a) and pu
 
 # Real Salt and search servers
 
+# The tests read SALT_VERSION, so that name works here too.
+VERSION_SALT ?= $(SALT_VERSION)
+
 salt-up: needs-salt #: start two masters and six minions on loopback; ARGS="--version 3008 --minions 3"
 	@integration/salt/rig.py up $(ARGS)
 
@@ -73,13 +80,13 @@ salt-down: #: stop them and delete their state
 	@integration/salt/rig.py down $(ARGS)
 
 integration: #: test with real Salt, Alertmanager and Elasticsearch; VERSION_SALT=3008 or RUN=name: only Salt
-	@.ci/needs salt $(if $(RUN)$(VERSION_SALT),,search)
+	@.ci/needs salt $(if $(RUN)$(VERSION_SALT),,root search)
 	SALT_RIG=1 SALT_VERSION=$(VERSION_SALT) SALT_BENCH=$(SALT_BENCH) \
 	  $(RUN_RIG) -p 1 -timeout 45m $(if $(RUN),-run '$(RUN)') ./integration/salt/...
 ifeq ($(RUN)$(VERSION_SALT),)
 	ALERTMANAGER=$$(integration/form/alertmanager) $(RUN_RIG) -run Alertmanager ./integration/form
 	SWITCH_DAY=1 $(RUN_RIG) ./integration/migration
-	@$(MAKE) --no-print-directory integration-search SERVER=elasticsearch-8.19.5 RUNS=200
+	@$(MAKE) --no-print-directory integration-search SERVER=$(or $(SERVER),elasticsearch-8.19.5) RUNS=$(or $(RUNS),200)
 endif
 
 integration-smoke: #: test every target type on real Salt, and kill a leader and a master
@@ -88,7 +95,7 @@ integration-smoke: #: test every target type on real Salt, and kill a leader and
 integration-all: #: run the Salt tests on 3006, 3007 and 3008
 	for version in 3006 3007 3008; do $(MAKE) integration VERSION_SALT=$$version || exit 1; done
 
-integration-search: needs-search #: test RUNS (2000) runs on SERVER (all), such as elasticsearch-8.19.5
+integration-search: needs-root-search #: test RUNS (2000) runs on SERVER (all), such as elasticsearch-8.19.5
 	SEARCH_SERVERS=$(or $(SERVER),all) SEARCH_RUNS=$(RUNS) \
 	  $(RUN_RIG) -timeout 4h -run TestDocuments ./integration/search
 
@@ -97,8 +104,8 @@ search-up: needs-search #: run SERVER (elasticsearch-8.19.5) until Ctrl-C
 
 # Benchmarks
 
-bench: #: run every Go benchmark once
-	go test -run '^$$' -bench . -benchtime 200ms ./...
+bench: #: run every Go benchmark in PKG (./...) once
+	go test -run '^$$' -bench . -benchtime 200ms $(or $(PKG),./...)
 
 bench-all: build #: measure whole nodes against their budgets; BENCHFLAGS=-h lists measurements and options
 	go run ./bench $(BENCHFLAGS) all
