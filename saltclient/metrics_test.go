@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,10 +21,11 @@ import (
 func TestMetrics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := &stub{name: "a", keys: []string{"m1"}}, &stub{name: "b", err: ErrUnreachable}
-		now := []Master{a, b}
+		var masters atomic.Pointer[[]Master]
+		masters.Store(&[]Master{a, b})
 		reg := prometheus.NewPedanticRegistry()
 		m := newStubs(Limits{InFlight: 1})
-		m.o.Masters, m.o.Registerer = func() []Master { return slices.Clone(now) }, reg
+		m.o.Masters, m.o.Registerer = func() []Master { return slices.Clone(*masters.Load()) }, reg
 		ctx, cancel := context.WithCancel(t.Context())
 		var g sync.WaitGroup
 		g.Go(func() {
@@ -61,7 +63,7 @@ saltpeter_saltclient_waiting{master="a"} 1
 		if got := metricLines(t, reg, `master_working{master="b"} 0`); len(got) != 1 {
 			t.Errorf("of a master that fails: %q", metricLines(t, reg, `master="b"`))
 		}
-		now = now[:1]
+		masters.Store(&[]Master{a})
 		if got := metricLines(t, reg, `master="b"`); len(got) != 0 {
 			t.Errorf("of a master that is gone: %v", got)
 		}

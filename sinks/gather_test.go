@@ -43,6 +43,7 @@ func TestReaderGathers(t *testing.T) {
 			time.Sleep(20 * time.Millisecond)
 		}
 		time.Sleep(time.Minute)
+		synctest.Wait()
 		if len(d.at) != 7 || d.at[0] != 0 || d.sizes[0] > 30 || m.mark.Next < seq-10 {
 			t.Errorf("%v at %v, mark %+v", d.sizes, d.at, m.mark)
 		}
@@ -53,6 +54,7 @@ func TestReaderGathers(t *testing.T) {
 		}
 		m.add(seq)
 		time.Sleep(time.Second)
+		synctest.Wait()
 		if len(d.at) != 8 {
 			t.Error("after a while without news the next one waits")
 		}

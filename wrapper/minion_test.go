@@ -87,9 +87,11 @@ func TestWaitingForARenamedMinion(t *testing.T) {
 		now.started(true)
 		w.launch(w.node("a"), 2)
 		time.Sleep(time.Second)
-		if n := len(w.node("a").waiting); n != 0 {
-			t.Errorf("%d still wait", n)
-		}
+		w.change(func() {
+			if n := len(w.node("a").waiting); n != 0 {
+				t.Errorf("%d still wait", n)
+			}
+		})
 		r := w.ended(t, 1)
 		checkOutput(t, *r, []byte("hello"))
 		w.wait(t, time.Minute)

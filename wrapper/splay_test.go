@@ -17,8 +17,11 @@ func TestWaitsForItsMoment(t *testing.T) {
 			time.Sleep(after / 2)
 			w.node("a").cutAll() // and finds its way back
 			time.Sleep(after/2 - time.Second)
-			if w.held != 0 || w.executor.executed() != 0 {
-				t.Errorf("before: %d locks, executed %d", w.held, w.executor.executed())
+			w.locker.mu.Lock()
+			held := w.held
+			w.locker.mu.Unlock()
+			if held != 0 || w.executor.executed() != 0 {
+				t.Errorf("before: %d locks, executed %d", held, w.executor.executed())
 			}
 			w.wait(t, time.Minute)
 			if w.executor.executed() != 1 {

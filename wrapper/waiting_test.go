@@ -161,6 +161,7 @@ func TestWaitingThroughBreaks(t *testing.T) {
 				}
 			}
 			time.Sleep(time.Minute)
+			synctest.Wait()
 			for _, r := range w.rec.targets { // what was lost on its way is handed over again
 				for _, nd := range w.net {
 					if r.grants == 0 {
@@ -169,6 +170,7 @@ func TestWaitingThroughBreaks(t *testing.T) {
 				}
 			}
 			time.Sleep(time.Minute)
+			synctest.Wait()
 			nonces := map[[32]byte]bool{}
 			for _, r := range w.rec.targets {
 				checkOutput(t, *r, []byte("hello"))

@@ -253,7 +253,7 @@ func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]salt
 	if err != nil {
 		return nil, err
 	}
-	answers := got.(fsm.Reported).Answers
+	answers := slices.Clone(got.(fsm.Reported).Answers) // the state machine's answer is read-only
 	for i := range answers {
 		answers[i].Later = taken[i].later
 		if cost := taken[i].cost; cost > 0 {

@@ -106,17 +106,17 @@ func TestDialTriesAllAddresses(t *testing.T) {
 // An address at which nobody answers holds up the next for a moment only. Who answers too late is not left with a connection.
 func TestASilentAddressHoldsNothingUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var ends []net.Conn
+		late, latePeer := net.Pipe()
 		dial := func(_ context.Context, _, addr string) (net.Conn, error) {
 			switch addr {
 			case "refused":
 				return nil, errors.New("refused")
 			case "late":
 				time.Sleep(time.Second)
+				return late, nil
 			}
-			here, there := net.Pipe()
-			ends = append(ends, there)
-			return here, nil
+			conn, _ := net.Pipe()
+			return conn, nil
 		}
 		began := time.Now()
 		conn, err := dialAny(t.Context(), []string{"refused", "late", "good"}, dial)
@@ -124,7 +124,7 @@ func TestASilentAddressHoldsNothingUp(t *testing.T) {
 			t.Fatalf("after %s: %v", took, err)
 		}
 		time.Sleep(time.Minute)
-		if _, err := ends[1].Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+		if _, err := latePeer.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 			t.Errorf("the late connection is open: %v", err)
 		}
 		conn.Close()
