@@ -71,7 +71,8 @@ func TestSaltAlone(t *testing.T) {
 	w.t.Log("the leader is killed while the commands run")
 	w.must(w.restart(w.leader(), 2*time.Second))
 	w.alone(id, "failed", minions, func(m rig.Target) bool {
-		return m.State == "failed" && m.Code != nil && *m.Code == 3 && !m.Presumed && m.Stored == len("out of alone\nerr\n")
+		const output = "out of alone\nerr" // Salt strips the last line feed
+		return m.State == "failed" && m.Code != nil && *m.Code == 3 && !m.Presumed && m.Stored == len(output)
 	})
 	w.lines(log, id, minions, minions)
 

@@ -21,6 +21,7 @@ const (
 // are checked, since others may use the machine, too; and as six minions share its cores, a second is not always enough for them with all up.
 func TestOneMinionDown(t *testing.T) {
 	w := begin(t, nil)
+	w.waiting(false) // a waiting wrapper would run the command without its minion
 	up := w.lateness("up", "")
 	w.must(w.salt.Kill("mn06"))
 	down := w.lateness("down", "m6")

@@ -96,7 +96,12 @@ func (w *world) play(p published, i int) {
 	for _, flag := range []string{"--id", "--cluster", "--urls", "--token", "--pin", "--window"} {
 		args = append(args, flag, p.field(w.t, flag))
 	}
-	args = append(args, "--identity", "salt-key", "--key", filepath.Join(w.salt.Minions[0].PKI, "minion.pem"))
+	// Each gets its own copy of the key: wrappers with the same key file count as one minion that was renamed.
+	key, err := os.ReadFile(filepath.Join(w.salt.Minions[0].PKI, "minion.pem"))
+	w.must(err)
+	keyFile := filepath.Join(w.c.Dir, playedName(i)+".pem")
+	w.must(os.WriteFile(keyFile, key, 0o600))
+	args = append(args, "--identity", "salt-key", "--key", keyFile)
 	if out, err := exec.CommandContext(w.ctx, w.c.Bin.Wrapper, args...).CombinedOutput(); err != nil {
 		w.t.Fatalf("wrapper of %s: %v: %s", playedName(i), err, out)
 	}
