@@ -60,6 +60,8 @@ func (j *Job) yaml(c *Cluster) string {
 		b.WriteString("  sec: '0'\n  min: '0'\n  hour: '0'\n  dom: '1'\n  mon: '1'\n  dow: '*'\n  year: '2099'\n")
 	case j.Every == 1:
 		b.WriteString("  schedule: '* * * * * *'\n")
+	case j.Every >= 60: // a step of 60 is refused
+		b.WriteString("  schedule: '0 * * * * *'\n")
 	default:
 		fmt.Fprintf(&b, "  schedule: '*/%d * * * * *'\n", j.Every)
 	}

@@ -31,6 +31,8 @@ for d in etc srv var usr run; do
 done
 mkdir -p /srv/salt /etc/salt /run/systemd
 mount -t tmpfs none /run/systemd
+# This network namespace can't download recommended packages.
+echo 'APT::Install-Recommends "false";' > /etc/apt/apt.conf.d/99no-recommends
 # Only a systemd that is process 1 can start units: this stands for it, and starts the program that the unit names.
 cat > /usr/local/bin/systemctl <<'END'
 #!/bin/sh
