@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -212,8 +213,12 @@ func TestProcessKilled(t *testing.T) {
 	m.g.nd.rec.targets[0].entry.AllowOverlap = false
 	m.launch(t)
 	poll(t, "start", func() bool { return m.first().started > 0 })
+	wrappers := m.pids()
 	m.endAll()
-	m.waitGone(t)
+	// waitGone would return too early: a dying process loses its command line before it counts as dead.
+	poll(t, "the wrapper's end", func() bool {
+		return !slices.ContainsFunc(wrappers, func(pid int) bool { return alive(pid, 0) })
+	})
 	orphans, err := newJournal(m.state, bootID()).Orphans()
 	if err != nil || len(orphans) != 1 || !alive(orphans[0].PID, orphans[0].Start) {
 		t.Fatalf("orphans %+v, %v", orphans, err)
