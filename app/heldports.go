@@ -7,6 +7,9 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // heldPorts keep the API's socket and ports open while the node begins again: who connects meanwhile waits for its answer, and is not turned
@@ -42,11 +45,11 @@ func (h *heldPorts) listen(addr string, wanted bool, open func() (net.Listener, 
 	p := &heldPort{used: wanted}
 	switch l := ln.(type) {
 	case *net.TCPListener:
-		p.file, err = l.File()
+		p.file, err = duplicateSocket(l)
 	case *net.UnixListener:
 		l.SetUnlinkOnClose(false)
 		p.path = l.Addr().String()
-		p.file, err = l.File()
+		p.file, err = duplicateSocket(l)
 	default:
 		return ln, nil
 	}
@@ -58,6 +61,26 @@ func (h *heldPorts) listen(addr string, wanted bool, open func() (net.Listener, 
 	}
 	h.ports[addr] = p
 	return ln, nil
+}
+
+// duplicateSocket returns a second descriptor for a listener's socket.
+//
+// The listeners' own File method is unsafe here: with such a file, net.FileListener briefly puts the shared socket into
+// blocking mode. A listener that accepts at that moment can't be closed until a client connects.
+func duplicateSocket(ln syscall.Conn) (*os.File, error) {
+	raw, err := ln.SyscallConn()
+	if err != nil {
+		return nil, err
+	}
+	var duplicate int
+	var dupErr error
+	err = raw.Control(func(fd uintptr) {
+		duplicate, dupErr = unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0)
+	})
+	if err := errors.Join(err, dupErr); err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(duplicate), "listener"), nil
 }
 
 // renew closes what the node that was just made did not ask for, and begins anew to note what the next one does.

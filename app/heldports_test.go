@@ -2,6 +2,7 @@ package app
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"io/fs"
 	"net"
@@ -11,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/syscollective/saltpeter/config"
 )
@@ -83,5 +86,25 @@ func TestNobodyIsTurnedAwayWhileANodeBeginsAgain(t *testing.T) {
 	}
 	if err := ask(socket, http.MethodGet, "/healthz"); err == nil || !strings.Contains(err.Error(), "no such file") {
 		t.Errorf("asked after its end: %v", err)
+	}
+}
+
+// A listener that accepts while its socket is in blocking mode can't be closed until a client connects.
+func TestHeldSocketStaysNonBlocking(t *testing.T) {
+	addresses := map[string]string{"tcp": "127.0.0.1:0", "unix": "@saltpeter-test-" + rand.Text()}
+	for network, addr := range addresses {
+		var held heldPorts
+		defer held.release()
+		ln, err := held.listen(addr, true, func() (net.Listener, error) { return net.Listen(network, addr) })
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer ln.Close()
+
+		// net.FileListener calls Fd too.
+		flags, err := unix.FcntlInt(held.ports[addr].file.Fd(), unix.F_GETFL, 0)
+		if err != nil || flags&unix.O_NONBLOCK == 0 {
+			t.Errorf("%s: flags %#x, error %v; want O_NONBLOCK", network, flags, err)
+		}
 	}
 }
