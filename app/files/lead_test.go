@@ -132,9 +132,10 @@ func inBubble(t *testing.T, test func(n *node)) {
 		n.Files = Open(&config.Node{Name: "n", ConfigDir: dir, DataDir: data, NodePort: 1, GossipPort: 2}, true, slog.New(slog.DiscardHandler), nil)
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan struct{})
+		first := n.Files // a test may replace n.Files
 		go func() {
 			defer close(ended)
-			_ = n.Run(ctx) // its context's error
+			_ = first.Run(ctx) // its context's error
 		}()
 		test(n)
 		cancel()
