@@ -57,8 +57,10 @@ func startBridgeWithin(t *testing.T, start time.Duration, program string, log *b
 	t.Helper()
 	python := testenv.RequireProgram(t, "python3")
 	o := BridgeOptions{Name: "m", Python: python, Config: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
-		program: program,
-		limits:  bridgeLimits{start: start, hung: 200 * time.Millisecond, stuck: time.Second, pause: 10 * time.Millisecond}}
+		program: program}
+	o.limits = bridgeLimits{
+		start: start, hung: 200 * time.Millisecond, stuck: time.Second, pause: 10 * time.Millisecond,
+	}
 	if log != nil {
 		o.Logger = slog.New(slog.NewTextHandler(log, nil))
 	}
