@@ -17,6 +17,9 @@ SYSTEM_TESTS = $(shell grep -rlE --include='*_test.go' --exclude-dir=node_module
 OWN_TARGET = $(addprefix ./integration/,ui/ salt/% search/ migration/)
 SYSTEM_PACKAGES = $(filter-out $(OWN_TARGET),$(sort $(dir $(SYSTEM_TESTS))))
 
+# "$(value RUN)" keeps make from expanding a $ in the pattern.
+RUN_FILTER = $(if $(value RUN),-run '$(value RUN)')
+
 # "make help" lists the targets marked with ##, and "make help-all" also those marked with #:.
 list_targets = grep -hE '^[a-z%-]+:.* $(1) ' $(MAKEFILE_LIST) | sed -E 's/:.* $(1) /\t/' | expand -t 20
 
@@ -36,15 +39,17 @@ build: ## build saltpeter, spctl and sp_wrapper into bin/
 demo: build ## run three nodes with sample jobs, until Ctrl-C
 	@deploy/demo/run
 
-test: ## run the tests that need only Go; PKG=./fsm TESTFLAGS='-v -run Retry'
-	go test $(TESTFLAGS) $(or $(PKG),./...)
+test: ## run the tests that need only Go; PKG=./fsm RUN='Retry|Kill' TESTFLAGS=-v
+	go test $(RUN_FILTER) $(TESTFLAGS) $(or $(PKG),./...)
 
-test-system: needs-root-system-ui ## run the tests that need root or other programs
-	go test -tags system -count=1 -timeout 15m $(TESTFLAGS) $(SYSTEM_PACKAGES)
+test-system: needs-root-system-ui $(if $(findstring $(UI),$(PKG)),$(UI)/node_modules/.installed) ## run the tests that need root or other programs; same options
+	go test -tags system -count=1 -timeout 15m $(RUN_FILTER) $(TESTFLAGS) $(or $(PKG),$(SYSTEM_PACKAGES))
+ifeq ($(PKG),)
 	@$(MAKE) --no-print-directory test-ui
+endif
 
 test-ui: needs-ui $(UI)/node_modules/.installed #: run only the browser tests of test-system
-	go test -tags system -count=1 -timeout 20m $(TESTFLAGS) ./$(UI)
+	go test -tags system -count=1 -timeout 20m $(RUN_FILTER) $(TESTFLAGS) ./$(UI)
 
 lint: lint-ui tools ## run the linters
 	$(GOLANGCI) run ./...
@@ -94,3 +99,10 @@ clean: ## remove bin/ and dist/
 	rm -rf bin dist
 
 include integration/targets.mk
+
+# Make accepts any NAME=value, so a mistyped option would silently run the default.
+OPTIONS = $(foreach name,$(.VARIABLES),$(if $(findstring command line,$(origin $(name))),$(name)))
+is_known = $(shell grep -lw -e '$(1)' $(MAKEFILE_LIST) .ci/needs)
+ifeq ($(MAKELEVEL),0)
+$(foreach name,$(filter-out GO%,$(OPTIONS)),$(if $(call is_known,$(name)),,$(warning no target has the option $(name))))
+endif

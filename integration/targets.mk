@@ -10,7 +10,7 @@ RUN_RIG = go test -tags system -count=1 -v
 
 # The race detector needs cgo. The programs that tests build don't, so they share compiled packages with "make build".
 race: needs-race #: run make test with the race detector, on PKG (./...)
-	CGO_ENABLED=1 go test -race -exec 'env CGO_ENABLED=0' -timeout 30m $(TESTFLAGS) $(or $(PKG),./...)
+	CGO_ENABLED=1 go test -race -exec 'env CGO_ENABLED=0' -timeout 30m $(RUN_FILTER) $(TESTFLAGS) $(or $(PKG),./...)
 
 fuzz: #: run every fuzz target in PKG (./...) for SECONDS (20)
 	@set -e; count=0; packages=$$(go list $(or $(PKG),./...)); \
@@ -30,8 +30,8 @@ sim: #: simulate SEEDS (2000) clusters, starting at seed FROM (1); SEED=n prints
 	SIM_SEEDS=$(or $(SEEDS),2000) SIM_FROM=$(or $(FROM),1) $(if $(SEED),SIM_SEED=$(SEED) SIM_LOG=1) \
 	  $(RUN_RIG) -timeout 4h -run TestSim ./integration/sim | grep -vE '^=== |^ *--- PASS: TestSim/'
 
-sim-twice: #: check whether SEEDS (10) seeds, starting at FROM (1), repeat exactly
-	SIM_TWICE=$(or $(SEEDS),10) SIM_FROM=$(or $(FROM),1) \
+sim-twice: #: check whether SEEDS (10) seeds, starting at FROM (1), repeat exactly; SEED=n checks one
+	SIM_TWICE=$(if $(SEED),1,$(or $(SEEDS),10)) SIM_FROM=$(or $(SEED),$(FROM),1) \
 	  $(RUN_RIG) -timeout 1h -run TestSameSeedSameRun ./integration/sim
 
 # Faults in real processes
@@ -82,7 +82,7 @@ salt-down: #: stop them and delete their state
 integration: #: test with real Salt, Alertmanager and Elasticsearch; VERSION_SALT=3008 or RUN=name: only Salt
 	@.ci/needs salt $(if $(RUN)$(VERSION_SALT),,root search)
 	SALT_RIG=1 SALT_VERSION=$(VERSION_SALT) SALT_BENCH=$(SALT_BENCH) \
-	  $(RUN_RIG) -p 1 -timeout 45m $(if $(RUN),-run '$(RUN)') ./integration/salt/...
+	  $(RUN_RIG) -p 1 -timeout 45m $(RUN_FILTER) ./integration/salt/...
 ifeq ($(RUN)$(VERSION_SALT),)
 	ALERTMANAGER=$$(integration/form/alertmanager) $(RUN_RIG) -run Alertmanager ./integration/form
 	SWITCH_DAY=1 $(RUN_RIG) ./integration/migration
