@@ -3,14 +3,11 @@
 package salt
 
 import (
-	"bufio"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -32,47 +29,31 @@ func TestTwoHundredMachinesAreFollowed(t *testing.T) {
 	w := begin(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}})
 	w.accept()
 	buses := []*bus{record(t, w.salt, w.salt.Masters[0]), record(t, w.salt, w.salt.Masters[1])}
+	w.setSilenceToPing("10m") // played machines answer no ping, and a busy host takes long to start them all
 	w.configure("fleet", map[string]map[string]any{"fleet": {"command": fleetCommand, "targets": "*", "target_type": "glob", "cwd": "/", "user": "root"}})
 
-	told := w.follow("fleet")
+	f := w.follow("fleet")
 	p := launchOn(w, buses, "fleet")
 	for i := silent + 1; i <= played; i++ {
 		w.play(p, i)
 	}
-	lines := told()
-	state := func(machine string) (states []string, last time.Time) {
-		for _, l := range lines {
-			if f := strings.Fields(l.text); len(f) > 1 && f[0] == machine && f[1] != "│" {
-				states, last = append(states, strings.Join(f[1:min(3, len(f))], " ")), l.at
-			}
-		}
-		return states, last
+	// The silent machines keep the run unfinished, so these results must be printed while it runs.
+	w.must(rig.WaitFor(w.ctx, 2*time.Minute, "the results of the machines that answer", func() error {
+		return f.checkStates(silent + 1)
+	}))
+	w.setSilenceToPing("5s")
+	if code := f.wait(); code != 1 { // some machines fail
+		t.Errorf("spctl start --follow exited with %d, want 1", code)
 	}
-	end := lines[len(lines)-1].at
-	early := 0
-	for i := 1; i <= played+minions; i++ {
-		machine, want := playedName(i), "✓ ok"
-		switch {
-		case i > played:
-			machine = fmt.Sprintf("m%d", i-played)
-		case i <= silent:
-			want = "✗ unreachable"
-		case i%50 == 0:
-			want = "✗ failed"
-		}
-		states, last := state(machine)
-		if len(states) < 2 || states[0] != "launched" || states[len(states)-1] != want {
-			t.Errorf("%s: was told as %q, want launched … %s", machine, states, want)
-		}
-		if end.Sub(last) > 5*time.Second {
-			early++
-		}
-	}
-	if early < played+minions-silent {
-		t.Errorf("%d ends were told 5 s before the run's", early)
-	}
-	t.Logf("%d machines, %d lines, the last %s after the first", played+minions, len(lines), end.Sub(lines[0].at).Round(time.Millisecond))
+	w.must(f.checkStates(1))
 	w.must(w.c.StopAll())
+}
+
+// setSilenceToPing sets how long a launched machine may be silent before it is pinged, and found unreachable.
+func (w *world) setSilenceToPing(silence string) {
+	w.t.Helper()
+	text := "saltpeter_config: {start_window: 15m, silence_to_ping: " + silence + "}\n"
+	w.must(os.WriteFile(filepath.Join(w.c.Dir, "config", "silence.yaml"), []byte(text), 0o600))
 }
 
 func playedName(i int) string { return fmt.Sprintf("s%03d", i) }
@@ -107,40 +88,59 @@ func (w *world) play(p published, i int) {
 	}
 }
 
-// toldLine is what spctl wrote, and when.
-type toldLine struct {
-	at   time.Time
-	text string
+// follower is a running "spctl start --follow", which prints to a file.
+type follower struct {
+	cmd *exec.Cmd
+	log string
 }
 
-// follow starts a job by spctl, as a person would; told waits for its end and gives what it said.
-func (w *world) follow(job string) (told func() []toldLine) {
+// follow starts a job with spctl, as a person would.
+func (w *world) follow(job string) follower {
 	w.t.Helper()
+	out, err := os.Create(filepath.Join(w.c.Dir, "follow.log"))
+	w.must(err)
+	defer out.Close()
 	cmd := exec.CommandContext(w.ctx, w.c.Bin.CLI, "start", job, "--follow")
 	cmd.Env = append(os.Environ(), "SPCTL_ADDR=http://"+w.c.Nodes[2].Addr+":8888")
-	r, out := io.Pipe()
 	cmd.Stdout, cmd.Stderr = out, out
 	w.must(cmd.Start())
-	var lines []toldLine
-	var reading sync.WaitGroup
-	reading.Go(func() {
-		for s := bufio.NewScanner(r); s.Scan(); {
-			lines = append(lines, toldLine{time.Now(), s.Text()})
-		}
-	})
-	return func() []toldLine {
-		w.t.Helper()
-		err := cmd.Wait()
-		w.must(out.Close())
-		reading.Wait()
-		if cmd.ProcessState.ExitCode() != 1 { // some machines fail
-			w.t.Errorf("spctl start --follow: %v", err)
-		}
-		if len(lines) == 0 {
-			w.t.Fatal("spctl start --follow said nothing")
-		}
-		return lines
+	return follower{cmd, out.Name()}
+}
+
+// wait returns spctl's exit code.
+func (f follower) wait() int {
+	_ = f.cmd.Wait() // the exit code says enough
+	return f.cmd.ProcessState.ExitCode()
+}
+
+// checkStates returns an error unless spctl has printed the launch and the expected result of every real minion, and of
+// the played machines from number first on.
+func (f follower) checkStates(first int) error {
+	text, err := os.ReadFile(f.log)
+	if err != nil {
+		return err
 	}
+	printed := make(map[string][]string)
+	for line := range strings.Lines(string(text)) {
+		if fields := strings.Fields(line); len(fields) > 1 && fields[1] != "│" {
+			printed[fields[0]] = append(printed[fields[0]], strings.Join(fields[1:min(3, len(fields))], " "))
+		}
+	}
+	for i := first; i <= played+minions; i++ {
+		machine, want := playedName(i), "✓ ok"
+		switch {
+		case i > played:
+			machine = fmt.Sprintf("m%d", i-played)
+		case i <= silent:
+			want = "✗ unreachable"
+		case i%50 == 0:
+			want = "✗ failed"
+		}
+		if states := printed[machine]; len(states) < 2 || states[0] != "launched" || states[len(states)-1] != want {
+			return fmt.Errorf("%s: spctl printed %q, want launched … %s", machine, states, want)
+		}
+	}
+	return nil
 }
 
 // launchOn waits for the launch of a job's newest run on one of the buses.
