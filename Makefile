@@ -32,7 +32,7 @@ help:
 help-all:
 	@$(call list_targets,#[#:])
 
-build: ## build saltpeter, spctl and sp_wrapper into bin/
+build: ## build saltpeter, spctl and sp_wrapper into bin/; VERSION=1.2.3 names the build
 	$(GOBUILD) -o bin/ ./cmd/saltpeter ./cmd/spctl ./cmd/sp_wrapper
 	GOARCH=arm64 $(GOBUILD) -o bin/sp_wrapper-linux-arm64 ./cmd/sp_wrapper
 
@@ -42,13 +42,16 @@ demo: build ## run three nodes with sample jobs, until Ctrl-C
 test: ## run the tests that need only Go; PKG=./fsm RUN='Retry|Kill' TESTFLAGS=-v
 	go test $(RUN_FILTER) $(TESTFLAGS) $(or $(PKG),./...)
 
-test-system: needs-root-system-ui $(if $(findstring $(UI),$(PKG)),$(UI)/node_modules/.installed) ## run the tests that need root or other programs; same options
+# With PKG, the tests themselves say what they lack.
+SYSTEM_NEEDS = $(if $(PKG),$(if $(findstring $(UI),$(PKG)),$(UI)/node_modules/.installed),needs-root-system-ui)
+
+test-system: $(SYSTEM_NEEDS) ## run the tests that need root or other programs; PKG, RUN, TESTFLAGS
 	go test -tags system -count=1 -timeout 15m $(RUN_FILTER) $(TESTFLAGS) $(or $(PKG),$(SYSTEM_PACKAGES))
 ifeq ($(PKG),)
 	@$(MAKE) --no-print-directory test-ui
 endif
 
-test-ui: needs-ui $(UI)/node_modules/.installed #: run only the browser tests of test-system
+test-ui: needs-ui $(UI)/node_modules/.installed #: run only the browser tests of test-system; RUN, TESTFLAGS
 	go test -tags system -count=1 -timeout 20m $(RUN_FILTER) $(TESTFLAGS) ./$(UI)
 
 lint: lint-ui tools ## run the linters
@@ -74,16 +77,15 @@ needs-%:
 fmt: ## format the code
 	gofmt -w .
 
-# ARCHES=amd64 and KINDS=deb build fewer packages.
-packages: ## build deb and rpm packages into dist/packages
+packages: ## build deb and rpm packages into dist/packages; ARCHES=amd64 KINDS=deb VERSION=1.2.3
 	VERSION=$(VERSION) deploy/packages/build dist/packages
 
-image: ## build a container image with docker or podman
+image: ## build a container image with docker or podman; VERSION
 	$(or $(shell command -v docker podman | head -n 1),$(error make image needs docker or podman)) \
 	  build -f deploy/docker/Dockerfile --build-arg VERSION=$(VERSION) \
 	  -t saltpeter:$(subst +,_,$(VERSION)) -t saltpeter:latest .
 
-salt-states: build #: collect the files that a Salt master serves in dist/salt
+salt-states: build #: collect the files that a Salt master serves in dist/salt; VERSION
 	@rm -rf dist/salt && mkdir -p dist/salt/saltpeter/files
 	@cp -r deploy/salt/_modules deploy/salt/saltpeter dist/salt/
 	@GOARCH=amd64 $(GOBUILD) -o dist/salt/saltpeter/files/sp_wrapper-linux-amd64 ./cmd/sp_wrapper
@@ -100,9 +102,12 @@ clean: ## remove bin/ and dist/
 
 include integration/targets.mk
 
-# Make accepts any NAME=value, so a mistyped option would silently run the default.
-OPTIONS = $(foreach name,$(.VARIABLES),$(if $(findstring command line,$(origin $(name))),$(name)))
-is_known = $(shell grep -lw -e '$(1)' $(MAKEFILE_LIST) .ci/needs)
+# Make accepts any NAME=value, so a mistyped option would silently run the default. A target's options are the
+# capitalized words in its help text.
+GIVEN = $(foreach name,$(.VARIABLES),$(if $(findstring command line,$(origin $(name))),$(name)))
+options_of = $(shell grep -hE '^($(1)|$(patsubst bench-%,bench-.,$(1))):' $(MAKEFILE_LIST) | grep -owE '[A-Z_]+')
+KNOWN = GO% INSTALL_MISSING SALT_VERSION $(foreach goal,$(MAKECMDGOALS),$(call options_of,$(goal)))
 ifeq ($(MAKELEVEL),0)
-$(foreach name,$(filter-out GO%,$(OPTIONS)),$(if $(call is_known,$(name)),,$(warning no target has the option $(name))))
+$(foreach name,$(if $(strip $(GIVEN)),$(filter-out $(KNOWN),$(GIVEN))),\
+  $(warning $(name) is not an option of "make $(MAKECMDGOALS)"; see "make help-all"))
 endif

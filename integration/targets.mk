@@ -9,7 +9,7 @@ RUN_RIG = go test -tags system -count=1 -v
 .PHONY: bench bench-all bench-history bench-salt
 
 # The race detector needs cgo. The programs that tests build don't, so they share compiled packages with "make build".
-race: needs-race #: run make test with the race detector, on PKG (./...)
+race: needs-race #: run make test with the race detector, on PKG (./...); RUN, TESTFLAGS
 	CGO_ENABLED=1 go test -race -exec 'env CGO_ENABLED=0' -timeout 30m $(RUN_FILTER) $(TESTFLAGS) $(or $(PKG),./...)
 
 fuzz: #: run every fuzz target in PKG (./...) for SECONDS (20)
@@ -43,7 +43,7 @@ crashpoints: #: kill and pause processes at every crash point; SECONDS=60 takes 
 outage: #: kill nodes for five minutes while commands run, and pause wrappers after their grant
 	SP_OUTAGE=300 SP_WRAPPER_STOP=90 $(RUN_RIG) -timeout 30m -run 'Outage|StoppedWrapper' ./integration/crash
 
-torture: needs-root-system build #: break processes, networks and disks for SECONDS (600); SEED=n repeats a plan
+torture: needs-root-system build #: break processes, networks and disks for SECONDS (600); SEED=n repeats a plan; JOBS
 	go build -o bin/torture ./integration/torture
 	bin/torture -seconds $(or $(SECONDS),600) $(if $(SEED),-seed $(SEED)) $(if $(JOBS),-jobs $(JOBS))
 
@@ -76,23 +76,24 @@ VERSION_SALT ?= $(SALT_VERSION)
 salt-up: needs-salt #: start two masters and six minions on loopback; ARGS="--version 3008 --minions 3"
 	@integration/salt/rig.py up $(ARGS)
 
-salt-down: #: stop them and delete their state
+salt-down: #: stop them and delete their state; ARGS
 	@integration/salt/rig.py down $(ARGS)
 
-integration: #: test with real Salt, Alertmanager and Elasticsearch; VERSION_SALT=3008 or RUN=name: only Salt
+integration: #: test with real Salt, Alertmanager and SERVER (RUNS); VERSION_SALT=3008 or RUN=name: only Salt
 	@.ci/needs salt $(if $(RUN)$(VERSION_SALT),,root search)
 	SALT_RIG=1 SALT_VERSION=$(VERSION_SALT) SALT_BENCH=$(SALT_BENCH) \
 	  $(RUN_RIG) -p 1 -timeout 45m $(RUN_FILTER) ./integration/salt/...
 ifeq ($(RUN)$(VERSION_SALT),)
-	ALERTMANAGER=$$(integration/form/alertmanager) $(RUN_RIG) -run Alertmanager ./integration/form
+	program=$$(integration/form/alertmanager) && \
+	  ALERTMANAGER=$$program $(RUN_RIG) -run Alertmanager ./integration/form
 	SWITCH_DAY=1 $(RUN_RIG) ./integration/migration
 	@$(MAKE) --no-print-directory integration-search SERVER=$(or $(SERVER),elasticsearch-8.19.5) RUNS=$(or $(RUNS),200)
 endif
 
-integration-smoke: #: test every target type on real Salt, and kill a leader and a master
+integration-smoke: #: test every target type on real Salt, and kill a leader and a master; VERSION_SALT
 	@$(MAKE) --no-print-directory integration RUN=TestSmokeOnSalt
 
-integration-all: #: run the Salt tests on 3006, 3007 and 3008
+integration-all: #: run the Salt tests on 3006, 3007 and 3008; RUN
 	for version in 3006 3007 3008; do $(MAKE) integration VERSION_SALT=$$version || exit 1; done
 
 integration-search: needs-root-search #: test RUNS (2000) runs on SERVER (all), such as elasticsearch-8.19.5
@@ -110,7 +111,7 @@ bench: #: run every Go benchmark in PKG (./...) once
 bench-all: build #: measure whole nodes against their budgets; BENCHFLAGS=-h lists measurements and options
 	go run ./bench $(BENCHFLAGS) all
 
-bench-%: build #: run one measurement, such as bench-ticks
+bench-%: build #: run one measurement, such as bench-ticks; N, BENCHFLAGS
 	go run ./bench $(BENCHFLAGS) $(if $(N),-n $(N)) $*
 
 bench-history: build #: measure a month of history, and a search in 2 GiB of output

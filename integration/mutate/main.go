@@ -30,6 +30,10 @@ func main() {
 	seed := flag.Uint64("seed", 1, "seed of the sample")
 	sample := flag.Int("n", 100, "number of places")
 	flag.Parse()
+	if *sample < 1 {
+		fmt.Fprintln(os.Stderr, "error: -n must be at least 1")
+		os.Exit(2)
+	}
 	if flag.NArg() > 0 {
 		packages = flag.Args()
 	}

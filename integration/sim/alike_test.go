@@ -50,10 +50,14 @@ func TestSameSeedSameRun(t *testing.T) {
 	if !ok {
 		t.Skip("make sim-twice runs this")
 	}
+	if n == 0 {
+		t.Fatal("SIM_TWICE must be at least 1")
+	}
 	from, ok := numberFromEnv(t, "SIM_FROM")
 	if !ok {
 		from = 1
 	}
+	t.Log("building with a patched Go runtime; the first time, this takes minutes")
 	binary, atOnce := buildSeeded(t), 0
 	for seed := from; seed < from+n; seed++ {
 		plays := [][]byte{playSeeded(t, binary, seed)}
