@@ -67,6 +67,19 @@ func (s *state) ready(j *job, other string) bool {
 	return true
 }
 
+// forgetSuccess is called when a job fails. Its earlier success no longer counts for jobs that start after a list.
+func (s *state) forgetSuccess(job string) {
+	if !s.follows(CodeRules5) {
+		return
+	}
+	for _, name := range s.after.success[job] {
+		j := s.mutJob(name)
+		if i := slices.Index(j.Ready, job); i >= 0 {
+			j.Ready = slices.Concat(j.Ready[:i], j.Ready[i+1:])
+		}
+	}
+}
+
 // startAfterFailure starts the jobs that come after a failure, once for each run that is why.
 func (a *applier) startAfterFailure(r *run) {
 	if !r.Mourned && !a.restored {
@@ -77,6 +90,7 @@ func (a *applier) startAfterFailure(r *run) {
 
 // mourn starts the jobs that come after a job's failure. There is no run where nobody could start it.
 func (a *applier) mourn(job, run string) {
+	a.s.forgetSuccess(job)
 	for _, name := range a.s.after.failure[job] {
 		a.startAfter(a.s.mutJob(name), run)
 	}

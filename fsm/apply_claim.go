@@ -306,6 +306,9 @@ func (a *applier) begin(j *job, r *run) {
 	j.Runs = append(j.Runs, r.Num)
 	j.Going++
 	j.InRow = false
+	if s.follows(CodeRules5) && s.whole(r) && r.retries() == 0 {
+		j.Ready = nil // the jobs in its after list must all succeed again
+	}
 	if len(j.Runs) > s.limits.Runs {
 		s.overfull.Set(j.Name, struct{}{})
 	}

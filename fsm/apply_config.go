@@ -142,6 +142,7 @@ func (a *applier) enforce(c *ApplyConfig, jobs []saltpeter.JobDigest, fm saltpet
 	a.event(saltpeter.Event{Type: saltpeter.EventConfigApplied, Actor: a.env.Actor, Text: c.FilesDigest, Counted: len(jobs)})
 	a.followSearch(&old.Settings, &settings)
 	a.followChannels(&settings)
+	a.endRunsOfRemovedResources()
 	return Done{}
 }
 

@@ -223,6 +223,9 @@ func (a *applier) pickBatch(r *run) []uint32 {
 	if len(room.uses) > 0 && len(r.Batches) == 0 {
 		why = a.needless(a.s.mutJob(r.Job), r)
 	}
+	if why != "" && a.s.follows(CodeRules5) {
+		r.Text = why // otherwise the run would blame a maintenance of its machines
+	}
 	for i := r.cursor; i < r.size() && len(picked) < r.BatchSize; i++ {
 		t, kept := r.at(i), why
 		if t.State == saltpeter.Waiting && kept == "" {

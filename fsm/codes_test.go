@@ -70,6 +70,7 @@ func goldenCommands() []Command {
 		&RunCommand{Definition: []byte("{}"), Request: saltpeter.StartRequest{Job: "exec", Key: "k", Note: "n"}},
 		&Rules4{},
 		&PackOutput{Parts: []PackPart{{Run: 9, Key: 1, Takes: 70, Part: 2, Last: true, Data: []byte("p")}}},
+		&Rules5{},
 	}
 }
 

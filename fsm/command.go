@@ -55,6 +55,7 @@ const (
 	CodeRunCommand     Code = 39
 	CodeRules4         Code = 40
 	CodePackOutput     Code = 41
+	CodeRules5         Code = 42
 )
 
 // commandVersion is the second byte of every encoding: the version of the envelope.
@@ -126,6 +127,7 @@ var newCommand = [...]func() Command{
 	CodeRunCommand:     func() Command { return new(RunCommand) },
 	CodeRules4:         func() Command { return new(Rules4) },
 	CodePackOutput:     func() Command { return new(PackOutput) },
+	CodeRules5:         func() Command { return new(Rules5) },
 }
 
 // NewestCode is the highest code that there is.

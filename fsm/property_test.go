@@ -301,7 +301,7 @@ func randomWorlds(t *testing.T, seen map[Code]int) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newRandom(t)
 		if w.chance(60, "new rules") {
-			w.do(pick[Command](w, "rules", &Rules3{}, NewestRules(), NewestRules()))
+			w.do(pick[Command](w, "rules", &Rules3{}, &Rules4{}, NewestRules(), NewestRules()))
 		}
 		w.config()
 		for range rapid.IntRange(20, 120).Draw(t, "steps") {

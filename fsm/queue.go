@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/jobparams"
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
@@ -107,12 +108,29 @@ func (a *applier) release(ended *run) {
 			a.finish(r, saltpeter.RunNoTargets)
 			continue
 		}
+		if why := a.s.parameterMismatch(j, r); why != "" {
+			r.Text = why
+			a.finish(r, saltpeter.RunLaunchFailed)
+			continue
+		}
 		if r.Digest != j.Digest {
 			a.s.ref(r.Digest, -1)
 			a.s.ref(j.Digest, +1)
 			r.Digest, r.Group, r.draft = j.Digest, j.Group, nil
 		}
 	}
+}
+
+// parameterMismatch returns why a run's parameters don't fit its job's present definition, or "" if they do.
+func (s *state) parameterMismatch(j *job, r *run) string {
+	if !s.follows(CodeRules5) || r.Digest == j.Digest {
+		return ""
+	}
+	problem := jobparams.Check(s.definition(j.Digest).job, r.Parameters)
+	if problem == nil {
+		return ""
+	}
+	return "the job's parameters have changed: " + problem.Message
 }
 
 // needless says why a start that has waited is not made any more, empty if it is. People may start a job that is paused.

@@ -197,6 +197,9 @@ func (a *applier) whyNoRetry(j *job, def *saltpeter.Job, r *run, machines []stri
 	if a.s.follows(CodeRules3) && r.State == saltpeter.RunFailed && len(machines) == 0 && !a.s.owes(j.Name, r.Num) {
 		return nothingLeft
 	}
+	if why := a.s.parameterMismatch(j, r); why != "" {
+		return why
+	}
 	kept, why := a.keptNow(j, def, machines, r)
 	switch {
 	case r.retries() >= def.Retry.Times:

@@ -158,6 +158,8 @@ type run struct {
 	assumed   int    // targets with an assumed outcome
 	stored    uint64 // bytes of output of all targets
 	rank      int    // in the lines for resources, plus 1; 0 = in none
+
+	turn saltpeter.LaunchID // orders runs of equal rank; see state.turnOf
 }
 
 // takes gives the bytes that the run's output takes in the store.

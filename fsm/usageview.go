@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -23,7 +24,10 @@ func (v *View) Resources() (list []saltpeter.ResourceUse) {
 			}
 			return true
 		})
-		slices.SortStableFunc(use.Waiting, func(a, b saltpeter.PlacesOf) int { return v.rankOf(a.Run) - v.rankOf(b.Run) })
+		slices.SortStableFunc(use.Waiting, func(a, b saltpeter.PlacesOf) int {
+			x, y := v.s.runs.named(a.Run), v.s.runs.named(b.Run)
+			return cmp.Or(cmp.Compare(x.holding(), y.holding()), cmp.Compare(v.s.turnOf(x), v.s.turnOf(y)))
+		})
 		list = append(list, use)
 	}
 	return list
@@ -41,10 +45,6 @@ func (v *View) addPlaces(use *saltpeter.ResourceUse, num uint64) {
 	if n := int(r.Counts[saltpeter.Waiting]); n > 0 {
 		use.Waiting = append(use.Waiting, saltpeter.PlacesOf{Run: r.ID, Job: r.Job, Machines: n})
 	}
-}
-
-func (v *View) rankOf(id string) int {
-	return v.s.runs.named(id).holding()
 }
 
 // WaitsFor says what keeps machines of a run from starting: another run of its job, or resources. It is empty for nothing.

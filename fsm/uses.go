@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"math"
+	"slices"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/tidwall/btree"
@@ -19,17 +20,20 @@ type usage struct {
 
 func newUsage() usage {
 	before := func(a, b placeInLine) bool {
-		return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.machine, b.machine), cmp.Compare(a.rank, b.rank), cmp.Compare(a.num, b.num)) < 0
+		return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.machine, b.machine), cmp.Compare(a.rank, b.rank),
+			cmp.Compare(a.turn, b.turn), cmp.Compare(a.num, b.num)) < 0
 	}
 	return usage{new(btree.Map[string, int]), btree.NewBTreeGOptions(before, btree.Options{NoLocks: true})}
 }
 
 func (u usage) copy() usage { return usage{u.inUse.Copy(), u.lines.Copy()} }
 
-// placeInLine is a run's place among those that wait for a resource: over all machines whoever holds least comes first, on one machine the oldest.
+// placeInLine is a run's position in the queue for a resource. For a resource of all machines, the run that holds the
+// fewest places is first, and then the one with the lowest turn. For a resource of one machine, the oldest run is.
 type placeInLine struct {
 	name, machine string
 	rank          int
+	turn          saltpeter.LaunchID
 	num           uint64
 }
 
@@ -47,10 +51,24 @@ func (s *state) usesOf(r *run) []string {
 		return nil
 	}
 	def := s.definition(r.Digest)
+	uses := def.job.Uses
 	if _, all := limits[saltpeter.EveryJob]; all {
-		return def.uses
+		uses = def.uses
 	}
-	return def.job.Uses
+	if !s.follows(CodeRules5) {
+		return uses
+	}
+	// A run also uses what its job has gained since the claim, so that it stays limited when a resource is renamed.
+	j, ok := s.jobs.Get(r.Job)
+	if !ok || !j.Active || j.Digest == r.Digest || def.job.OneOff {
+		return uses
+	}
+	for _, name := range s.definition(j.Digest).job.Uses {
+		if !slices.Contains(uses, name) {
+			uses = append(slices.Clip(uses), name)
+		}
+	}
+	return uses
 }
 
 // followResources counts anew where the settings have changed: another limit may be for all jobs, or for each machine.
@@ -59,6 +77,51 @@ func (a *applier) followResources(old *saltpeter.Settings) {
 		return
 	}
 	a.s.countUsage()
+	a.touchWaitingRuns()
+}
+
+// endRunsOfRemovedResources ends the waiting machines of runs whose job was removed together with one of its resources.
+// Nothing would limit them any more. It must run after followResources.
+func (a *applier) endRunsOfRemovedResources() {
+	if !a.s.follows(CodeRules5) {
+		return
+	}
+	var nums []uint64
+	a.s.unfinished.Scan(func(num uint64, _ struct{}) bool {
+		nums = append(nums, num)
+		return true
+	})
+	for _, num := range nums {
+		r, _ := a.s.runs.Get(num)
+		if j, ok := a.s.jobs.Get(r.Job); r.State.Final() || ok && j.Active {
+			continue
+		}
+		for _, name := range a.s.definition(r.Digest).job.Uses {
+			if _, exists := a.s.revision.Settings.Resources[name]; !exists {
+				a.endWaiting(a.s.mutRun(num), "the job and its resource "+name+" were removed")
+				break
+			}
+		}
+	}
+}
+
+// endWaiting ends what a run has not launched yet. Commands that were launched go on.
+func (a *applier) endWaiting(r *run, why string) {
+	if r.State == saltpeter.RunClaimed {
+		r.Text, r.Fate = why, fateNeedless
+		a.finish(r, saltpeter.RunNoTargets)
+		return
+	}
+	for i := range r.size() {
+		if r.at(i).State == saltpeter.Waiting {
+			a.end(r, i, ending{state: saltpeter.NotStarted, text: why})
+		}
+	}
+	a.finishIfDone(r)
+}
+
+// touchWaitingRuns tells the leader to look again at all runs with waiting machines.
+func (a *applier) touchWaitingRuns() {
 	a.s.unfinished.Scan(func(num uint64, _ struct{}) bool {
 		if r, _ := a.s.runs.Get(num); r.Counts[saltpeter.Waiting] > 0 {
 			a.touch(num)
@@ -83,7 +146,7 @@ func (s *state) countUsage() {
 	})
 	for _, num := range nums {
 		r := s.mutRun(num)
-		r.rank = 0
+		r.rank, r.turn = 0, 0
 		for i := uint32(0); i < r.size() && len(s.usesOf(r)) > 0; i++ {
 			if t := r.at(i); t.holds() {
 				s.countUse(r, t, +1)
@@ -147,21 +210,34 @@ func (r *run) holding() int {
 // lineUp puts a run where it belongs in the lines for what it uses.
 func (s *state) lineUp(r *run) {
 	uses, rank := s.usesOf(r), 0
+	var turn saltpeter.LaunchID
 	if len(uses) > 0 && s.waits(r) {
-		rank = r.holding() + 1
+		rank, turn = r.holding()+1, s.turnOf(r)
 	}
-	if rank == r.rank {
+	if rank == r.rank && turn == r.turn {
 		return
 	}
 	for _, name := range uses {
 		if r.rank > 0 {
-			s.usage.lines.Delete(placeInLine{name, "", r.rank, r.Num})
+			s.usage.lines.Delete(placeInLine{name, "", r.rank, r.turn, r.Num})
 		}
 		if rank > 0 {
-			s.usage.lines.Set(placeInLine{name, "", rank, r.Num})
+			s.usage.lines.Set(placeInLine{name, "", rank, turn, r.Num})
 		}
 	}
-	r.rank = rank
+	r.rank, r.turn = rank, turn
+}
+
+// turnOf returns when a run was last launched or, before its first launch, claimed. Runs that hold equally many places
+// are served in this order, so they take turns. Before Rules5 it is 0, and the oldest run always wins.
+func (s *state) turnOf(r *run) saltpeter.LaunchID {
+	if !s.follows(CodeRules5) {
+		return 0
+	}
+	if len(r.Batches) > 0 {
+		return r.Batches[len(r.Batches)-1].Launch
+	}
+	return saltpeter.LaunchID(r.ClaimedMillis * 1000)
 }
 
 // enterLines lines a run up that has its machines now.
@@ -169,7 +245,7 @@ func (s *state) enterLines(r *run) {
 	for _, name := range s.usesOf(r) {
 		for i := uint32(0); s.revision.Settings.Resources[name].Each && i < r.size(); i++ {
 			if t := r.at(i); t.State == saltpeter.Waiting {
-				s.usage.lines.Set(placeInLine{name, t.machine.Value(), 0, r.Num})
+				s.usage.lines.Set(placeInLine{name: name, machine: t.machine.Value(), num: r.Num})
 			}
 		}
 	}
@@ -179,7 +255,7 @@ func (s *state) enterLines(r *run) {
 func (s *state) leaveLine(r *run, t *target) {
 	for _, name := range s.usesOf(r) {
 		if s.revision.Settings.Resources[name].Each {
-			s.usage.lines.Delete(placeInLine{name, t.machine.Value(), 0, r.Num})
+			s.usage.lines.Delete(placeInLine{name: name, machine: t.machine.Value(), num: r.Num})
 		}
 	}
 }

@@ -2,17 +2,14 @@ package server
 
 import (
 	"cmp"
-	"fmt"
-	"maps"
 	"net/http"
-	"regexp"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/jobparams"
 )
 
 const (
@@ -76,22 +73,8 @@ func (c *call) checkParameters(req *saltpeter.StartRequest) error {
 			req.Parameters = parent.Parameters
 		}
 	}
-	known := slices.Sorted(maps.Keys(st.Job.Parameters))
-	for _, name := range slices.Sorted(maps.Keys(req.Parameters)) {
-		pattern, ok := st.Job.Parameters[name]
-		if !ok {
-			return parameterError(fmt.Sprintf("%s is not a parameter of the job", name), "known: "+cmp.Or(strings.Join(known, ", "), "none"))
-		}
-		whole, err := regexp.Compile(`^(?:` + pattern + `)$`)
-		if err != nil || !whole.MatchString(req.Parameters[name]) || strings.ContainsRune(req.Parameters[name], 0) {
-			return parameterError(fmt.Sprintf("%s=%q is not allowed", name, req.Parameters[name]), "the whole value must match "+pattern)
-		}
-	}
-	for _, name := range known {
-		_, set := req.Parameters[name]
-		if _, has := st.Job.Env[name]; !set && !has {
-			return parameterError(name+" is missing", "such as: spctl start "+req.Job+" "+name+"=…")
-		}
+	if problem := jobparams.Check(st.Job, req.Parameters); problem != nil {
+		return parameterError(problem.Message, problem.Hint)
 	}
 	req.Digest = st.Digest.String()
 	return nil

@@ -20,11 +20,12 @@ var siblings = []string{"api", "cluster", "config", "fsm", "saltclient", "schedu
 
 // allowed lists what a package may import of this module beside the root package. Subpackages without a line of their own belong to it.
 var allowed = map[string][]string{
-	"":           {},
-	"api":        {"internal/backup", "internal/units"},
-	"cluster":    {"internal/entry", "internal/keys", "internal/sleep"},
-	"config":     {"internal/cronexpr", "internal/match", "internal/script", "internal/suggest", "internal/units"},
-	"fsm":        {"internal/units", "internal/backup", "internal/column", "internal/entry", "internal/outlog", "internal/shelf"},
+	"":        {},
+	"api":     {"internal/backup", "internal/units"},
+	"cluster": {"internal/entry", "internal/keys", "internal/sleep"},
+	"config":  {"internal/cronexpr", "internal/match", "internal/script", "internal/suggest", "internal/units"},
+	"fsm": {"internal/units", "internal/backup", "internal/column", "internal/entry", "internal/outlog",
+		"internal/shelf", "internal/jobparams"},
 	"scheduler":  {"internal/cronexpr", "internal/sleep"},
 	"sinks":      {"internal/filename", "internal/ownfile", "internal/wholefile", "internal/plain", "internal/sleep", "internal/units"},
 	"wsgateway":  {"internal/pace", "internal/sleep", "internal/wire"},
@@ -36,7 +37,8 @@ var allowed = map[string][]string{
 
 	"api/index":   {},
 	"api/summary": {"api", "api/index", "internal/cronexpr", "internal/plain", "internal/suggest", "internal/grep"},
-	"api/server":  {"api", "api/index", "api/summary", "internal/cronexpr", "internal/pace", "internal/plain"},
+	"api/server": {"api", "api/index", "api/summary", "internal/cronexpr", "internal/pace", "internal/plain",
+		"internal/jobparams"},
 	"api/client":  {"api", "internal/sleep"},
 	"api/apitest": {"api", "api/summary", "internal/grep"},
 

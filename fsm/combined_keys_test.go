@@ -1,0 +1,197 @@
+package fsm
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// forOldAndNewRules runs a test under Rules4, whose results must not change, and under Rules5.
+func forOldAndNewRules(t *testing.T, test func(t *testing.T, w *world, isNew bool)) {
+	t.Helper()
+	for name, rules := range map[string]Command{"Rules4": &Rules4{}, "Rules5": &Rules5{}} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			w.do(rules)
+			test(t, w, rules.Code() == CodeRules5)
+		})
+	}
+}
+
+// startManually requests a run on all machines, one second later, and returns its number.
+func (w *world) startManually(job string, parameters map[string]string) uint64 {
+	w.t.Helper()
+	w.now += 1000
+	answer := w.do(&StartRun{Request: saltpeter.StartRequest{Job: job, Key: runID(job, w.now), Parameters: parameters}})
+	mustDone(w.t, answer)
+	return answer.(RunStarted).Run
+}
+
+// resolveTo records a run's machines.
+func (w *world) resolveTo(run uint64, machines ...string) uint64 {
+	w.t.Helper()
+	mustDone(w.t, w.plan(&SetTargets{Run: run, Attempt: "1", Last: true, Machines: machines}))
+	return run
+}
+
+// launchNext launches a run's next batch, one second later. It returns nil if no machine was launched.
+func (w *world) launchNext(run uint64) *saltpeter.Launch {
+	w.t.Helper()
+	w.now += 1000
+	answer := w.plan(&LaunchBatch{Run: run, Batch: len(w.run(run).Batches)})
+	mustDone(w.t, answer)
+	return answer.(BatchLaunched).Launch
+}
+
+// configureResource activates jobs that all use one resource with a single place.
+func (w *world) configureResource(resource string, jobNames ...string) {
+	w.t.Helper()
+	settings := saltpeter.DefaultSettings()
+	settings.Resources = map[string]saltpeter.Resource{resource: {Most: 1}}
+	var jobs []*saltpeter.Job
+	for _, name := range jobNames {
+		j := testJob(name)
+		j.Uses = []string{resource}
+		jobs = append(jobs, j)
+	}
+	w.config(settings, jobs...)
+}
+
+func TestRunsTakeTurnsAtResource(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
+		w.configureResource("db", "a", "b")
+		runs := []uint64{
+			w.resolveTo(w.startManually("a", nil), "m1", "m2", "m3"),
+			w.resolveTo(w.startManually("b", nil), "m1", "m2"),
+		}
+		order := ""
+		for range 5 {
+			next := slices.IndexFunc(runs, w.m.View().FindsPlace)
+			if next < 0 {
+				t.Fatalf("no run finds the free place after %q", order)
+			}
+			launch := w.launchNext(runs[next])
+			order += launch.Job
+			w.end(launch, 0)
+		}
+		if want := map[bool]string{false: "aaabb", true: "ababa"}[isNew]; order != want {
+			t.Errorf("commands ran in the order %s, want %s", order, want)
+		}
+	})
+}
+
+func TestRenamedResourceKeepsItsLimit(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
+		w.configureResource("oracle", "report")
+		run := w.resolveTo(w.startManually("report", nil), "m1", "m2", "m3")
+		first := w.launchNext(run)
+		w.configureResource("warehouse", "report")
+		if used := w.m.View().Resources()[0].Used; used != btoi(isNew) {
+			t.Errorf("%d places of the renamed resource are used, want %d", used, btoi(isNew))
+		}
+		w.end(first, 0)
+		want := map[bool]int{false: 2, true: 1}[isNew]
+		if got := w.launchNext(run).Machines; len(got) != want {
+			t.Errorf("launched %q together, want %d machines", got, want)
+		}
+	})
+}
+
+func TestWaitingMachinesEndWhenJobAndResourceAreRemoved(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
+		w.configureResource("oracle", "old")
+		run := w.resolveTo(w.startManually("old", nil), "m1", "m2", "m3")
+		w.launchNext(run)
+		w.configureResource("warehouse", "new")
+		counts := w.run(run).Counts
+		if want := uint32(2 * btoi(isNew)); counts[saltpeter.NotStarted] != want || counts[saltpeter.Launched] != 1 {
+			t.Errorf("counts %v, want %d not started and 1 launched", counts, want)
+		}
+	})
+}
+
+func TestRunThatWaitedForResourceNamesWhyItEnded(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
+		w.configureResource("db", "kept", "removed")
+		run := w.resolveTo(w.startManually("removed", nil), "m1")
+		w.configureResource("db", "kept")
+		w.launchNext(run)
+		want := map[bool]string{false: "under maintenance", true: "the job is no longer there"}[isNew]
+		if r := w.run(run); r.State != saltpeter.RunNoTargets || !strings.Contains(r.Text, want) {
+			t.Errorf("the run is %s with %q, want no-targets with %q", r.State, r.Text, want)
+		}
+	})
+}
+
+func TestParametersAreCheckedAgainAfterEdit(t *testing.T) {
+	edits := map[string]map[string]string{
+		"SHOP is missing":         {"DAYS": `\d+`, "SHOP": `\w+`},
+		`DAYS="2" is not allowed`: {"DAYS": `\d\d`},
+		"DAYS is not a parameter": nil,
+		"":                        {"DAYS": `\d`}, // still fits
+	}
+	configure := func(w *world, parameters map[string]string) {
+		j := testJob("clean")
+		j.Queue, j.Retry, j.Parameters = saltpeter.QueueWait, saltpeter.Retry{Times: 1}, parameters
+		w.config(saltpeter.DefaultSettings(), j)
+	}
+	values := map[string]string{"DAYS": "2"}
+	for problem, edited := range edits {
+		// launchThenEdit returns the launch of a first run. If queue is set, a second start waits behind it.
+		launchThenEdit := func(w *world, queue bool) *saltpeter.Launch {
+			configure(w, map[string]string{"DAYS": `\d+`})
+			launch := w.launchNext(w.resolveTo(w.startManually("clean", values), "m1"))
+			if queue {
+				w.startManually("clean", values)
+			}
+			configure(w, edited)
+			return launch
+		}
+		forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
+			launch := launchThenEdit(w, true)
+			w.end(launch, 0)
+			queued := w.run(launch.Run + 1)
+			refused := queued.State == saltpeter.RunLaunchFailed && strings.Contains(queued.Text, problem)
+			if refused != (isNew && problem != "") {
+				t.Errorf("%q: the queued start is %s with %q", problem, queued.State, queued.Text)
+			}
+		})
+		forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
+			launch := launchThenEdit(w, false)
+			w.end(launch, 1)
+			w.plan(&RetryRuns{Runs: []uint64{launch.Run}})
+			attempt := w.run(launch.Run).Attempt
+			refused := attempt.Next == "" && strings.Contains(attempt.Dropped, problem)
+			if refused != (isNew && problem != "") {
+				t.Errorf("%q: the retry is %+v", problem, attempt)
+			}
+		})
+	}
+}
+
+func TestAfterListForgetsOutdatedSuccess(t *testing.T) {
+	for name, outdate := range map[string]func(w *world){
+		"later failure": func(w *world) { w.ended("copy", 1) },
+		"manual run":    func(w *world) { w.end(w.launchNext(w.resolveTo(w.startManually("prune", nil), "m")), 0) },
+	} {
+		forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
+			prune := testJob("prune")
+			prune.AfterAll = []string{"copy", "dump"}
+			w.config(saltpeter.DefaultSettings(), testJob("copy"), testJob("dump"), prune)
+			isRunning := func() bool { return w.job("prune").Active > 0 }
+
+			w.ended("copy", 0)
+			outdate(w)
+			w.ended("dump", 0)
+			if isRunning() == isNew {
+				t.Errorf("%s: prune is running after dump alone: %t", name, isRunning())
+			}
+			w.ended("copy", 0)
+			if !isRunning() {
+				t.Errorf("%s: prune isn't running after both have succeeded", name)
+			}
+		})
+	}
+}

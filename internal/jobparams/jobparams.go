@@ -1,0 +1,47 @@
+// Package jobparams checks the values of a manual run against its job's parameters.
+//
+// The API checks them when the run is requested, and the state machine again if the job was edited before the run or
+// its retry starts. All nodes must decide alike, so a change to what Check returns needs new rules in package fsm.
+package jobparams
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// Problem describes a value that is unknown, invalid or missing.
+type Problem struct {
+	Message string
+	Hint    string // how to correct it
+}
+
+// Check returns the first problem with values, or nil if job accepts them.
+func Check(job *saltpeter.Job, values map[string]string) *Problem {
+	known := slices.Sorted(maps.Keys(job.Parameters))
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		pattern, ok := job.Parameters[name]
+		if !ok {
+			hint := "known: " + cmp.Or(strings.Join(known, ", "), "none")
+			return &Problem{name + " is not a parameter of the job", hint}
+		}
+		value := values[name]
+		whole, err := regexp.Compile(`^(?:` + pattern + `)$`)
+		if err != nil || !whole.MatchString(value) || strings.ContainsRune(value, 0) {
+			return &Problem{fmt.Sprintf("%s=%q is not allowed", name, value), "the whole value must match " + pattern}
+		}
+	}
+	for _, name := range known {
+		_, isSet := values[name]
+		_, hasDefault := job.Env[name]
+		if !isSet && !hasDefault {
+			return &Problem{name + " is missing", "such as: spctl start " + job.Name + " " + name + "=…"}
+		}
+	}
+	return nil
+}
