@@ -61,6 +61,7 @@ func readJob(rep *report, f field, settings *settings, c *compiler) *saltpeter.J
 	r.parameters()
 	r.start(settings)
 	r.splay()
+	r.warnOfDelaysBeyondStartWithin()
 	r.inherited()
 	r.notify(settings)
 	r.watched()

@@ -70,7 +70,8 @@ func (r jobReader) stopAfter() {
 	} else {
 		r.job.StopAfter.Machines = r.number("stop_after_failures", 0, 1, maxMachines)
 	}
-	if r.job.Batch.Size == 0 {
+	_, usesResources := r.get("uses") // then machines start in turns, too
+	if r.job.Batch.Size == 0 && !usesResources {
 		r.warn(f, "add batch_size, such as 10%", "has no effect without batch_size: all machines start at once")
 	}
 }
@@ -83,5 +84,21 @@ func (r jobReader) splay() {
 	r.job.Splay = r.duration("splay", 0, 0, maxSplay)
 	if f, ok := r.get("splay"); ok && r.job.Splay > 0 && !r.job.UseWrapper {
 		r.fail(f, "leave out splay or use_wrapper: false", "needs the wrapper, which does the waiting on each machine")
+	}
+}
+
+// warnOfDelaysBeyondStartWithin warns of a retry delay or splay that is at least as long as start_within.
+func (r jobReader) warnOfDelaysBeyondStartWithin() {
+	limit := r.job.StartWithin
+	if limit == 0 {
+		return
+	}
+	if f, ok := r.get("retry"); ok && r.job.Retry.Delay >= limit {
+		r.warn(f, "make the delay shorter, or start_within longer",
+			"never happens: retries must also start within %s (start_within)", units.ShowDuration(limit))
+	}
+	if f, ok := r.get("splay"); ok && r.job.Splay >= limit {
+		r.warn(f, "make splay shorter, or start_within longer",
+			"can start machines later than %s: start_within doesn't limit this delay", units.ShowDuration(limit))
 	}
 }

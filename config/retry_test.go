@@ -14,3 +14,20 @@ func TestRetryIsHeldAgainstTheScheduleInItsZone(t *testing.T) {
 		}
 	}
 }
+
+func TestWarningsForCombinedKeys(t *testing.T) {
+	for keys, want := range map[string]string{
+		"start_within: 1m, retry: {delay: 1m}":  "retries must also start within 1m",
+		"start_within: 1m, retry: {delay: 59s}": "",
+		"start_within: 1m, splay: 1m":           "start_within doesn't limit this delay",
+		"start_within: 1m, splay: 59s":          "",
+		"retry: {delay: 1h}, splay: 1h":         "",
+		"stop_after_failures: 1":                "has no effect without batch_size",
+		"stop_after_failures: 1, uses: db":      "",
+	} {
+		r := one("saltpeter_config: {resources: {db: 1}}\nj: {schedule: '@daily', command: c, targets: a, " + keys + "}")
+		if !r.OK() || len(r.Problems) != min(len(want), 1) || !strings.Contains(r.String(), want) {
+			t.Errorf("%s: want the warning %q, got\n%s", keys, want, r)
+		}
+	}
+}
