@@ -236,6 +236,8 @@ type JobStatus struct {
 	Known    *KnownFailure // nil if nobody said that its failure is known
 	Skipped  uint64        // ticks skipped, over all reasons, since the job is known
 	Trimmed  bool          // it has as many runs or skips as are kept of one job, so its history may be shorter than that of others
+	// AfterMissing names the jobs of Job.AfterAll that must still succeed before it starts.
+	AfterMissing []string
 }
 
 // Where sp_wrapper lies on machines: Salt's file server brings it to the first place, a package to the second.

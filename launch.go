@@ -51,6 +51,8 @@ type Launch struct {
 	// AllMatched says that the batch is all that the job's expression matched, so that a launcher may publish to the
 	// expression instead of to a list, also where only some of it are left.
 	AllMatched bool
+	// Variables is Run.Variables, for commands that run without the wrapper.
+	Variables map[string]string
 }
 
 // Unreached is the error of a publish that got through to some machines: why not to the others, by machine.

@@ -2,6 +2,7 @@ package saltpeter
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -104,6 +105,10 @@ type Run struct {
 	Command string `cbor:"43,keyasint,omitempty"`
 	// OutputDropped says that its output was deleted to make room.
 	OutputDropped bool `cbor:"44,keyasint,omitempty"`
+	// After is set on a retry or rerun of a run that was started after another job's run, and names that run.
+	After string `cbor:"48,keyasint,omitempty"`
+	// Splay is set on an unfinished run whose machines are launched only after their splay delay.
+	Splay *SplayProgress `cbor:"49,keyasint,omitempty"`
 	// Attempt tells of the other runs of the same start; nil where there is none, and none will be.
 	Attempt *Attempt `cbor:"36,keyasint,omitempty"`
 
@@ -124,6 +129,26 @@ type Run struct {
 	KilledMillis  int64      `cbor:"22,keyasint,omitempty"`
 	// Backs counts the targets whose winner came back after an assumed outcome: while > 0 the run counts for overlap.
 	Backs int `cbor:"23,keyasint,omitempty"`
+}
+
+// StartedAfter returns the other job's run that this one, or the run that it repeats, was started after.
+func (r *Run) StartedAfter() string {
+	if r.Cause == CauseAfter {
+		return r.Parent
+	}
+	return r.After
+}
+
+// Variables returns the environment variables that a run adds to those of its job: its parameters and SP_AFTER.
+func (r *Run) Variables() map[string]string {
+	after := r.StartedAfter()
+	if after == "" && r.Cause != CauseAfter {
+		return r.Parameters
+	}
+	variables := make(map[string]string)
+	maps.Copy(variables, r.Parameters)
+	variables["SP_AFTER"] = after
+	return variables
 }
 
 // RunBatch is one launched batch.

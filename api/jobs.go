@@ -51,6 +51,9 @@ type Job struct {
 	FinishWithin    float64                     `json:"finish_within,omitempty"`
 	HeartbeatURL    string                      `json:"heartbeat_url,omitempty"`
 
+	// AfterMissing names the jobs of AfterAll that must still succeed before it starts.
+	AfterMissing []string `json:"after_missing,omitempty"`
+
 	Active  int  `json:"active"` // runs that count for overlap
 	LastRun *Run `json:"last_run"`
 	LastEnd *Run `json:"last_end"` // the run that says how the job is doing: while it fails, the newest that did; or the last one, if it was killed or had no machine to run on

@@ -112,6 +112,13 @@ func (a *applier) startAfter(j *job, after string) {
 	a.begin(j, next)
 }
 
+// inheritAfter gives a retry or rerun the SP_AFTER of the run that it repeats, which may be nil.
+func (s *state) inheritAfter(r, repeated *run) {
+	if s.follows(CodeRules5) && repeated != nil && repeated.Job == r.Job {
+		r.After = repeated.StartedAfter()
+	}
+}
+
 // keptNow says what keeps a job from starting at this moment on some machines, or on all that it matches, 0 for nothing. The run but is not in
 // its way.
 func (a *applier) keptNow(j *job, def *saltpeter.Job, machines []string, but *run) (saltpeter.SkipReason, string) {

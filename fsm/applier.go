@@ -37,6 +37,8 @@ type applier struct {
 	late map[string]bool
 	// restored says that runs end because another epoch begins: nothing follows from that.
 	restored bool
+	// usageChanged says that a resource was taken, returned or queued for; see wakeFleetLines.
+	usageChanged bool
 	// changed says what a reader may want to look at again; given to the Store's subscriber after the entry.
 	changed Change
 }

@@ -110,6 +110,7 @@ func (a *applier) startByHand(j *job, def *saltpeter.Job, req *saltpeter.StartRe
 	r.Cause, r.Actor, r.Origin = cause, a.env.Actor, a.env.Origin
 	if r.Parent != "" {
 		r.Cause = saltpeter.CauseRerun
+		a.s.inheritAfter(r, a.s.runs.named(r.Parent))
 	}
 	if def.OneOff {
 		r.Command = strings.ToValidUTF8(def.Command[:min(len(def.Command), maxShownCommand)], "")

@@ -314,7 +314,7 @@ func (a *applier) begin(j *job, r *run) {
 	}
 	a.touch(r.Num)
 	a.runEvent(r, saltpeter.Event{Type: saltpeter.EventRunClaimed, Actor: r.Actor})
-	a.replaceOthers(r)
+	a.replaceAtClaim(r)
 }
 
 func liftHint(w *saltpeter.Window) string {

@@ -18,7 +18,7 @@ func (c *SetTargets) apply(a *applier) any {
 	if r == nil {
 		return refuseRun(c.Run)
 	}
-	if r.State != saltpeter.RunClaimed {
+	if r.State != saltpeter.RunClaimed || r.UsedAttempt != "" && r.UsedAttempt == c.Attempt {
 		return Done{} // a complete list was first, or the run was ended
 	}
 	if by := a.s.heldBy(r); by != nil {
@@ -43,7 +43,7 @@ func (c *SetTargets) apply(a *applier) any {
 		draft.Next++
 	}
 	r.draft = &draft
-	if c.Last {
+	if c.Last && (!a.s.replacesByMachine(r) || a.replaceOnMachines(r)) {
 		a.takeTargets(r)
 	}
 	return Done{}
@@ -64,7 +64,7 @@ func (a *applier) takeTargets(r *run) {
 		limit = len(r.Attempt.Instead)
 		a.drawOrder(r, draft, def.Retry.Lost)
 	}
-	r.draft = nil
+	r.draft, r.UsedAttempt = nil, ""
 	r.State = saltpeter.RunRunning
 	seen := make(map[string]bool, len(draft.Machines))
 	list := make([]target, 0, len(draft.Machines))
@@ -109,6 +109,11 @@ func (a *applier) takeTargets(r *run) {
 			list = append(list, t)
 		}
 	}
+	r.BatchSize = def.Batch.Of(r.Taken)
+	if a.s.delaysLaunches(r) {
+		r.Splay = new(saltpeter.SplayProgress)
+		sortBySplay(list, def, r.BatchSize)
+	}
 	r.setTargets(list)
 	if a.s.follows(CodeRules2) {
 		r.Down = int(r.Counts[saltpeter.Unreachable])
@@ -121,8 +126,7 @@ func (a *applier) takeTargets(r *run) {
 		a.s.noteResult(r, r.at(i))
 		a.outcomeEvents(r, i)
 	}
-	r.BatchSize = def.Batch.Of(r.Taken)
-	a.s.enterLines(r)
+	a.enterLines(r, 0)
 	a.touch(r.Num)
 	a.finishIfDone(r)
 }
@@ -183,6 +187,7 @@ func (a *applier) launchBatch(run uint64, batch int, granted bool) any {
 	case batch != len(r.Batches) || !s.mayLaunch(r):
 		return refuse(saltpeter.CodeConflict, "batch %d of %s is not next", batch, r.ID)
 	}
+	a.advanceSplay(r)
 	if batch > 0 {
 		a.stopAfterFailures(r)
 	}
@@ -226,7 +231,11 @@ func (a *applier) pickBatch(r *run) []uint32 {
 	if why != "" && a.s.follows(CodeRules5) {
 		r.Text = why // otherwise the run would blame a maintenance of its machines
 	}
-	for i := r.cursor; i < r.size() && len(picked) < r.BatchSize; i++ {
+	end := r.dueEnd()
+	if why != "" {
+		end = r.size()
+	}
+	for i := r.cursor; i < end && len(picked) < r.BatchSize; i++ {
 		t, kept := r.at(i), why
 		if t.State == saltpeter.Waiting && kept == "" {
 			if w := a.s.windows.activeForMachine(t.machine.Value(), a.env.Millis); w != nil {
@@ -253,6 +262,7 @@ func (a *applier) pickBatch(r *run) []uint32 {
 func launchOf(r *run, batch int) *saltpeter.Launch {
 	b := r.Batches[batch]
 	l := &saltpeter.Launch{ID: b.Launch, Run: r.Num, RunID: r.ID, Job: r.Job, Targets: b.Targets,
+		Variables:  r.Variables(),
 		AllMatched: r.AllTaken && len(r.Machines) == 0 && len(b.Targets) == int(r.size())}
 	for _, i := range b.Targets {
 		l.Machines = append(l.Machines, r.at(i).machine.Value())

@@ -195,3 +195,25 @@ func TestAfterListForgetsOutdatedSuccess(t *testing.T) {
 		})
 	}
 }
+
+func TestRepeatedRunsKeepSPAfter(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
+		ticket := testJob("ticket")
+		ticket.AfterFailure, ticket.Retry = "backup", saltpeter.Retry{Times: 1}
+		w.config(saltpeter.DefaultSettings(), testJob("backup"), ticket)
+		w.ended("backup", 1)
+		first := w.m.state.LastRun
+		want := w.run(first).Parent
+		w.end(w.launchNext(w.resolveTo(first, "m1")), 1)
+		w.plan(&RetryRuns{Runs: []uint64{first}})
+		retry := w.launchNext(w.resolveTo(first+1, "m1"))
+		w.end(retry, 1)
+		mustDone(t, w.do(&StartRun{Request: saltpeter.StartRequest{Job: "ticket", Key: "k", Parent: retry.RunID}}))
+		rerun := w.launchNext(w.resolveTo(first+2, "m1"))
+		for _, launch := range []*saltpeter.Launch{retry, rerun} {
+			if got := launch.Variables["SP_AFTER"]; (got == want) != isNew {
+				t.Errorf("%s has SP_AFTER=%q, and the first attempt %q", launch.RunID, got, want)
+			}
+		}
+	})
+}

@@ -109,6 +109,8 @@ func (a *applier) setBack(r *run, t *target, back bool) {
 	a.touch(r.Num)
 	if was && !r.blocksOverlap() {
 		a.release(r)
+	} else if !back {
+		a.wakeQueuedStarts(r)
 	}
 }
 
@@ -122,10 +124,15 @@ func btoi(b bool) int {
 	return 0
 }
 
-// finishIfDone finishes a run whose last target has an outcome.
+// finishIfDone is called after targets have ended. It finishes the run if all have, or else wakes what waited for them.
 func (a *applier) finishIfDone(r *run) {
-	if r.State == saltpeter.RunRunning && r.Counts.Unfinished() == 0 {
+	switch {
+	case r.State != saltpeter.RunRunning:
+	case r.Counts.Unfinished() == 0:
 		a.finish(r, a.decide(r))
+	default:
+		a.advanceSplay(r)
+		a.wakeQueuedStarts(r)
 	}
 }
 
@@ -133,6 +140,7 @@ func (a *applier) finish(r *run, state saltpeter.RunState) {
 	s := a.s
 	// Machines of a finished run are looked for rarely, and a million of them would need 31 MiB of maps (bench record).
 	r.State, r.draft, r.byMachine = state, nil, nil
+	r.Splay, r.UsedAttempt = nil, ""
 	r.EndedMillis = a.env.Millis
 	s.unfinished.Delete(r.Num)
 	s.noteGoing(r)

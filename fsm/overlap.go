@@ -64,7 +64,7 @@ func (s *state) busyWith(r *run) map[unique.Handle[string]]string {
 func (r *run) eachLeft(yield func(unique.Handle[string]) bool) {
 	left := r.Counts.Unfinished() + r.Backs
 	for i := uint32(0); i < r.size() && left > 0; i++ {
-		if t := r.at(i); !t.State.Final() || t.has(flagBack) {
+		if t := r.at(i); t.isLeft() {
 			if left--; !yield(t.machine) {
 				return
 			}
@@ -85,7 +85,10 @@ func (s *state) holdsAll(r *run, millis int64) bool {
 	case c[saltpeter.Launched] == 0, c.Unfinished() > int(c[saltpeter.Launched]), r.Backs > 0, c[saltpeter.OK]+c[saltpeter.Failed]+c[saltpeter.TimedOut] == 0:
 		return true
 	default:
-		launched := r.Batches[len(r.Batches)-1].Millis + s.definition(r.Digest).job.Splay.Milliseconds()
+		launched := r.Batches[len(r.Batches)-1].Millis
+		if r.Splay == nil {
+			launched += s.definition(r.Digest).job.Splay.Milliseconds()
+		}
 		return millis < launched+silentAfter
 	}
 }

@@ -125,7 +125,7 @@ func (w *random) do(c Command) any {
 		v := w.direct.m.View()
 		w.views = append(w.views, seenView{v, stateBytes(w.t, v.s)})
 	}
-	held := w.starting()
+	held, before := w.starting(), w.direct.m.View()
 	w.index++
 	once := &raft.Log{Index: w.index, Term: w.term, Data: entry.Append(nil, b)}
 	res := w.direct.apply(w.t, once)[0]
@@ -134,6 +134,7 @@ func (w *random) do(c Command) any {
 	checkConsistent(w.t, s)
 	w.hist.check(w.t, s, w.now/1000, c.Code() == CodePullMarks)
 	w.nothingStarts(c, env, held)
+	checkCombinedKeys(w.t, before.s, s, c, env)
 	return res
 }
 
@@ -357,6 +358,7 @@ func (w *random) config() {
 		if w.direct.m.View().Follows(CodeRules3) && w.chance(70, "control") {
 			j.Uses = pick(w, "uses", nil, []string{"db"}, []string{"db", "heavy"}, []string{"heavy"})
 			j.Queue = pick(w, "queue", "", saltpeter.QueueWait, saltpeter.QueueReplace)
+			j.Splay = pick(w, "splay", 0, 0, 2*time.Second)
 			j.StartWithin = pick(w, "start within", 0, time.Second, time.Hour)
 			if name != "a" && j.After == "" {
 				j.AfterAll, j.AfterFailure = pick(w, "after all", nil, []string{"a", "b"}), pick(w, "after failure", "", "a")

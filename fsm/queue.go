@@ -39,7 +39,7 @@ func (s *state) heldBy(r *run) (first *run) {
 		return nil
 	}
 	s.eachGoing(r.Job, func(o *run) bool {
-		if o.Num < r.Num && o.meets(r) {
+		if o.Num < r.Num && o.meets(r) && (!s.replacesByMachine(r) || o.blocksReplacement(r)) {
 			first = o
 		}
 		return first == nil && o.Num < r.Num
@@ -58,40 +58,13 @@ func (r *run) meets(next *run) bool {
 	})
 }
 
-// replaceOthers ends the runs for which a new one waits, if its job wants that. A retry is no new start: it only waits.
-func (a *applier) replaceOthers(r *run) {
-	if a.s.definition(r.Digest).job.Queue != saltpeter.QueueReplace || r.retries() > 0 {
-		return
-	}
-	var others []uint64
-	a.s.eachGoing(r.Job, func(o *run) bool {
-		if o.Num < r.Num && o.meets(r) {
-			others = append(others, o.Num)
-		}
-		return true
-	})
-	by := saltpeter.KilledByNextStart + r.ID
-	for _, num := range others {
-		last := a.s.mutRun(num)
-		if last.KilledBy == "" && !last.State.Final() { // else only a lost machine is back, and the outcome is there
-			last.KilledBy, last.KilledMillis, last.Fate = by, a.env.Millis, fateReplaced
-			a.runEvent(last, saltpeter.Event{Type: saltpeter.EventRunKilled, Actor: by})
-		}
-		which, _ := last.selectTargets(nil)
-		a.kill(last, which, by)
-		a.touch(num)
-		if last.State == saltpeter.RunClaimed {
-			a.finish(last, saltpeter.RunKilled)
-		}
-		a.finishIfDone(last)
-	}
-}
-
-// release lets the starts go on that waited for a run alone. They are done as the job is defined by now, unless something keeps that from starting.
+// release lets the starts go on that waited only for this run.
 func (a *applier) release(ended *run) {
+	a.wakeQueuedStarts(ended)
 	var next []uint64
 	a.s.eachGoing(ended.Job, func(o *run) bool {
-		if o.Num > ended.Num && o.State == saltpeter.RunClaimed && a.s.definition(o.Digest).job.Queue != "" && ended.meets(o) && a.s.heldBy(o) == nil {
+		queued := o.State == saltpeter.RunClaimed && a.s.definition(o.Digest).job.Queue != ""
+		if o.Num > ended.Num && queued && !a.s.replacesByMachine(o) && ended.meets(o) && a.s.heldBy(o) == nil {
 			next = append(next, o.Num)
 		}
 		return true
@@ -101,24 +74,48 @@ func (a *applier) release(ended *run) {
 		return
 	}
 	for _, num := range next {
-		r := a.s.mutRun(num)
-		a.touch(r.Num)
-		if why := a.needless(j, r); why != "" {
-			r.Text, r.Fate = why, fateNeedless
-			a.finish(r, saltpeter.RunNoTargets)
-			continue
-		}
-		if why := a.s.parameterMismatch(j, r); why != "" {
-			r.Text = why
-			a.finish(r, saltpeter.RunLaunchFailed)
-			continue
-		}
-		if r.Digest != j.Digest {
-			a.s.ref(r.Digest, -1)
-			a.s.ref(j.Digest, +1)
-			r.Digest, r.Group, r.draft = j.Digest, j.Group, nil
-		}
+		a.refreshQueued(j, a.s.mutRun(num))
 	}
+}
+
+// wakeQueuedStarts tells the leader to look again at the starts that may be waiting for a run.
+func (a *applier) wakeQueuedStarts(r *run) {
+	if a.s.definition(r.Digest).job.AllowOverlap && !a.s.queues(r.Job) {
+		return // with allow_overlap there may be thousands of runs, and none is queued
+	}
+	a.s.eachGoing(r.Job, func(o *run) bool {
+		if o.Num > r.Num && o.State == saltpeter.RunClaimed {
+			a.touch(o.Num)
+		}
+		return true
+	})
+}
+
+// queues reports whether a job is active and may queue a start.
+func (s *state) queues(job string) bool {
+	j, ok := s.jobs.Get(job)
+	return ok && j.Active && s.definition(j.Digest).job.Queue != ""
+}
+
+// refreshQueued gives a queued start its job's present definition. If the job can't start any more, it ends the run and
+// returns false.
+func (a *applier) refreshQueued(j *job, r *run) bool {
+	a.touch(r.Num)
+	if why := a.needless(j, r); why != "" {
+		a.endWaiting(r, why)
+		return false
+	}
+	if why := a.s.parameterMismatch(j, r); why != "" {
+		r.Text = why
+		a.finish(r, saltpeter.RunLaunchFailed)
+		return false
+	}
+	if r.Digest != j.Digest {
+		a.s.ref(r.Digest, -1)
+		a.s.ref(j.Digest, +1)
+		r.Digest, r.Group, r.draft = j.Digest, j.Group, nil
+	}
+	return true
 }
 
 // parameterMismatch returns why a run's parameters don't fit its job's present definition, or "" if they do.
@@ -183,6 +180,9 @@ func (v *View) StartBy(num uint64) (millis int64, why string) {
 	}
 	if millis = v.s.startBy(r); millis == 0 {
 		return 0, ""
+	}
+	if r.Splay != nil { // as for a launched machine, the delay comes on top
+		millis += v.s.definition(r.Digest).job.Splay.Milliseconds()
 	}
 	return millis, v.s.tooLate(r)
 }

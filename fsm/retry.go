@@ -179,6 +179,7 @@ func (a *applier) retry(r *run) {
 	next := a.newRun(j, def, a.env.Tick())
 	next.Machines, next.Parent, next.Cause, next.Actor, next.Origin = machines, r.ID, saltpeter.CauseRetry, a.env.Actor, a.env.Origin
 	next.Parameters = r.Parameters
+	a.s.inheritAfter(next, r)
 	next.Attempt = &saltpeter.Attempt{Number: was.Number + 1, First: was.First, Whole: was.Whole, Before: others}
 	if a.redraws(def, r) {
 		next.Machines, next.Attempt.Instead = nil, machines

@@ -317,6 +317,8 @@ func richWorld(t testing.TB) *world {
 	r.Command, r.OutputDropped, r.InPack = "c", true, 1
 	w.m.state.Packing = packDraft{Key: 1, Takes: 1, Next: 1, Bytes: 1}
 	r.Parameters, r.Mourned, r.Fate, j.Ready = map[string]string{"A": "1"}, true, fateReplaced, []string{"a"}
+	r.After, r.UsedAttempt = "a", "u"
+	r.Splay = &saltpeter.SplayProgress{BeganMillis: 1, NextMillis: 1, Due: 1, BatchEnd: 1}
 	r.Key, r.Note, r.Parent, r.Text, r.KilledBy, r.KilledMillis, r.Backs, r.Ignored = "k", "n", "p", "t", "b", 1, 1, 1
 	*r.mutAt(0) = target{machine: r.at(0).machine, sight: unique.Make(sight{"b", "h", "v"}), nonce: &saltpeter.Nonce{1}, progress: progress{
 		State: saltpeter.Failed, Flags: 0x7f, Code: 1, Signal: 9, Granted: 1, Started: 1, Ended: 1, NextSeq: 2, Stored: 1, LeftOut: 1, Text: "t"}}

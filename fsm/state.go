@@ -148,6 +148,8 @@ type run struct {
 	Fate      fate   `cbor:"41,keyasint,omitempty"`
 	Mourned   bool   `cbor:"42,keyasint,omitempty"` // the jobs that come after its failure were started for it
 	InPack    uint64 `cbor:"47,keyasint,omitempty"` // stored bytes that are in its pack; 0 = it has none
+	// UsedAttempt is the SetTargets attempt whose list served only to replace earlier commands.
+	UsedAttempt string `cbor:"50,keyasint,omitempty"`
 
 	pages  []*page
 	packed *packedTargets // in the place of pages, once it is settled

@@ -153,6 +153,7 @@ func (m *Store) applyOne(a *applier, index uint64, cmd []byte) any {
 		a.s.use(code)
 	}
 	result := c.apply(a)
+	a.wakeFleetLines()
 	if m.halted != nil { // by an effect
 		return m.halted
 	}

@@ -42,7 +42,11 @@ func (v *View) addPlaces(use *saltpeter.ResourceUse, num uint64) {
 		use.Used += n
 		use.Holders = append(use.Holders, saltpeter.PlacesOf{Run: r.ID, Job: r.Job, Machines: n})
 	}
-	if n := int(r.Counts[saltpeter.Waiting]); n > 0 {
+	n := int(r.Counts[saltpeter.Waiting])
+	for i := r.dueEnd(); i < r.size(); i++ {
+		n -= btoi(r.at(i).State == saltpeter.Waiting)
+	}
+	if n > 0 {
 		use.Waiting = append(use.Waiting, saltpeter.PlacesOf{Run: r.ID, Job: r.Job, Machines: n})
 	}
 }
@@ -55,6 +59,9 @@ func (v *View) WaitsFor(num uint64) string {
 	}
 	if by := v.s.heldBy(r); by != nil {
 		return "the end of " + by.ID
+	}
+	if r.Splay != nil && r.Splay.NextMillis != 0 && r.firstDue() == nil {
+		return "the delay of splay"
 	}
 	uses := v.s.usesOf(r)
 	if len(uses) == 0 || !v.s.waits(r) || v.FindsPlace(num) {

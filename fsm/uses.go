@@ -152,7 +152,7 @@ func (s *state) countUsage() {
 				s.countUse(r, t, +1)
 			}
 		}
-		s.enterLines(r)
+		s.enterLines(r, 0)
 	}
 }
 
@@ -174,6 +174,7 @@ func (a *applier) noteUse(r *run, t *target, from saltpeter.TargetState, held bo
 	if len(a.s.usesOf(r)) == 0 {
 		return
 	}
+	a.usageChanged = true
 	if holds := t.holds(); holds != held {
 		a.s.countUse(r, t, btoi(holds)-btoi(held))
 	}
@@ -191,7 +192,7 @@ func (a *applier) noteUse(r *run, t *target, from saltpeter.TargetState, held bo
 // its place; only the launch before must have arrived. Without the wrapper, one launch is followed at a time.
 func (s *state) mayLaunch(r *run) bool {
 	c, job := &r.Counts, s.definition(r.Digest).job
-	if len(s.usesOf(r)) > 0 && job.Batch.Size == 0 && job.UseWrapper {
+	if r.Splay != nil || len(s.usesOf(r)) > 0 && job.Batch.Size == 0 && job.UseWrapper {
 		return c[saltpeter.Launched] == 0
 	}
 	return c[saltpeter.Launched]+c[saltpeter.Granted]+c[saltpeter.Started] == 0
@@ -199,7 +200,8 @@ func (s *state) mayLaunch(r *run) bool {
 
 // waits reports whether a run has machines that would start if they found a place.
 func (s *state) waits(r *run) bool {
-	return r.State == saltpeter.RunRunning && r.Counts[saltpeter.Waiting] > 0 && s.mayLaunch(r)
+	return r.State == saltpeter.RunRunning && r.Counts[saltpeter.Waiting] > 0 && s.mayLaunch(r) &&
+		(r.Splay == nil || r.firstDue() != nil)
 }
 
 // holding is how many machines of a run hold places.
@@ -240,10 +242,15 @@ func (s *state) turnOf(r *run) saltpeter.LaunchID {
 	return saltpeter.LaunchID(r.ClaimedMillis * 1000)
 }
 
-// enterLines lines a run up that has its machines now.
-func (s *state) enterLines(r *run) {
+// enterLines queues a run for its resources, with the targets from a position on that are due.
+func (a *applier) enterLines(r *run, from uint32) {
+	a.s.enterLines(r, from)
+	a.usageChanged = a.usageChanged || len(a.s.usesOf(r)) > 0
+}
+
+func (s *state) enterLines(r *run, from uint32) {
 	for _, name := range s.usesOf(r) {
-		for i := uint32(0); s.revision.Settings.Resources[name].Each && i < r.size(); i++ {
+		for i := from; s.revision.Settings.Resources[name].Each && i < r.dueEnd(); i++ {
 			if t := r.at(i); t.State == saltpeter.Waiting {
 				s.usage.lines.Set(placeInLine{name: name, machine: t.machine.Value(), num: r.Num})
 			}
@@ -273,13 +280,28 @@ func (s *state) inLine(name, machine string, yield func(num uint64) bool) {
 	})
 }
 
+// reserves reports whether a free place of a fleet-wide resource is kept for a run. Since Rules5 it isn't while the run's
+// next machine is blocked by a per-machine resource. The two kinds of queue are ordered differently, so two runs could
+// otherwise wait for each other forever.
+func (s *state) reserves(num uint64) bool {
+	if !s.follows(CodeRules5) {
+		return true
+	}
+	r, _ := s.runs.Get(num)
+	anyRoom := room{s, r, s.usesOf(r), math.MaxInt}
+	if !slices.ContainsFunc(anyRoom.uses, func(name string) bool { return s.revision.Settings.Resources[name].Each }) {
+		return true
+	}
+	return anyRoom.takes(r.firstDue().machine.Value(), 0)
+}
+
 // ahead counts the runs before another in a line, up to most.
 func (s *state) ahead(r *run, name, machine string, most int) (n int) {
 	s.inLine(name, machine, func(num uint64) bool {
 		if num == r.Num || n >= most {
 			return false
 		}
-		n++
+		n += btoi(machine != "" || s.reserves(num))
 		return true
 	})
 	return n
@@ -326,7 +348,7 @@ func (m *room) takes(machine string, picked int) bool {
 // wakeWaiting has those looked at again that can have what a run gave back on a machine, or by leaving a line; on all of its machines if none is named.
 func (a *applier) wakeWaiting(r *run, machine string) {
 	for _, name := range a.s.usesOf(r) {
-		a.wakeLine(name, "")
+		a.usageChanged = true
 		if !a.s.revision.Settings.Resources[name].Each {
 			continue
 		}
@@ -340,6 +362,20 @@ func (a *applier) wakeWaiting(r *run, machine string) {
 	}
 }
 
+// wakeFleetLines is called after each command. If the usage has changed, it wakes the first runs in every fleet-wide
+// queue, since a change on one machine can decide which runs reserve places of any other resource.
+func (a *applier) wakeFleetLines() {
+	for from, more := "", a.usageChanged; more; {
+		more = false
+		a.s.usage.lines.Ascend(placeInLine{name: from}, func(p placeInLine) bool {
+			a.wakeLine(p.name, "")
+			from, more = p.name+"\x00", true // continue at the next resource
+			return false
+		})
+	}
+	a.usageChanged = false
+}
+
 // wakeLine wakes the first in a line, as many as there are places.
 func (a *applier) wakeLine(name, machine string) {
 	n := a.s.free(name, machine)
@@ -348,7 +384,7 @@ func (a *applier) wakeLine(name, machine string) {
 	}
 	a.s.inLine(name, machine, func(num uint64) bool {
 		a.touch(num)
-		n--
+		n -= btoi(machine != "" || a.s.reserves(num))
 		return n > 0
 	})
 }
@@ -360,7 +396,7 @@ func (v *View) FindsPlace(num uint64) bool {
 		return false
 	}
 	room := v.s.roomFor(r)
-	for i := r.cursor; i < r.size(); i++ {
+	for i := r.cursor; i < r.dueEnd(); i++ {
 		if t := r.at(i); t.State == saltpeter.Waiting && room.takes(t.machine.Value(), 0) {
 			return true
 		}

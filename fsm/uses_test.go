@@ -27,14 +27,14 @@ type flight struct {
 	granted bool
 }
 
-func newCrowd(t *testing.T, seed uint64) *crowd {
+func newCrowd(t *testing.T, seed uint64, rules Command) *crowd {
 	c := &crowd{world: newWorld(t), rnd: rand.New(rand.NewPCG(seed, 7)), touched: make(map[uint64]bool)}
 	c.m = New(Options{FS: outlog.NewLossy(1), Dir: "/d", Changed: func(ch Change) {
 		for _, num := range ch.Runs {
 			c.touched[num] = true
 		}
 	}})
-	c.do(&Rules3{})
+	c.do(rules)
 	return c
 }
 
@@ -43,7 +43,9 @@ func (c *crowd) look() {
 	nums := slices.Sorted(maps.Keys(c.touched))
 	num := nums[c.rnd.IntN(len(nums))]
 	delete(c.touched, num)
-	if !c.m.View().FindsPlace(num) {
+	splay := c.run(num).Splay
+	isDue := splay != nil && splay.NextMillis != 0 && splay.NextMillis <= c.now
+	if !c.m.View().FindsPlace(num) && !(isDue && c.run(num).Counts[saltpeter.Launched] == 0) {
 		return
 	}
 	answer, ok := c.plan(&LaunchBatch{Run: num, Batch: len(c.run(num).Batches)}).(BatchLaunched)
@@ -52,6 +54,20 @@ func (c *crowd) look() {
 	}
 	for i := range answer.Launch.Targets {
 		c.flying = append(c.flying, flight{launch: answer.Launch, at: i})
+	}
+}
+
+// awaitSplay advances the clock to the end of the next splay delay, if there is one, and wakes that run.
+func (c *crowd) awaitSplay() {
+	var next *saltpeter.Run
+	c.m.View().Unfinished(func(r *saltpeter.Run) bool {
+		if r.Splay != nil && r.Splay.NextMillis != 0 && (next == nil || r.Splay.NextMillis < next.Splay.NextMillis) {
+			next = r
+		}
+		return true
+	})
+	if next != nil {
+		c.now, c.touched[next.Num] = max(c.now, next.Splay.NextMillis), true
 	}
 }
 
@@ -85,7 +101,7 @@ func (c *crowd) proceed() {
 func TestWaitingRunsFindTheirPlaces(t *testing.T) {
 	limits := map[string]saltpeter.Resource{"db": {Most: 3}, "licence": {Most: 1}, "disk": {Most: 1, Each: true}}
 	for seed := range uint64(1000) {
-		c := newCrowd(t, seed)
+		c := newCrowd(t, seed, []Command{&Rules3{}, &Rules5{}, &Rules5{}, &Rules5{}}[seed%4])
 		set := saltpeter.DefaultSettings()
 		set.Resources = maps.Clone(limits)
 		if seed%3 == 0 {
@@ -102,6 +118,9 @@ func TestWaitingRunsFindTheirPlaces(t *testing.T) {
 			if c.rnd.IntN(3) == 0 {
 				j.Batch.Size = 2
 			}
+			if c.rnd.IntN(4) == 0 {
+				j.Splay = time.Minute
+			}
 			jobs = append(jobs, j)
 		}
 		c.config(set, jobs...)
@@ -116,6 +135,9 @@ func TestWaitingRunsFindTheirPlaces(t *testing.T) {
 			mustDone(t, c.plan(&SetTargets{Run: c.claim(j.Name, t0+1).Run, Attempt: "1", Last: true, Machines: machines}))
 		}
 		for steps := 0; c.m.state.unfinished.Len() > 0; steps++ {
+			if len(c.touched)+len(c.flying) == 0 || c.rnd.IntN(10) == 0 {
+				c.awaitSplay()
+			}
 			switch {
 			case steps > 5000, len(c.touched)+len(c.flying) == 0:
 				t.Fatalf("seed %d: after %d steps %d runs are left, and nobody is woken", seed, steps, c.m.state.unfinished.Len())
@@ -144,7 +166,7 @@ func TestWaitingRunsFindTheirPlaces(t *testing.T) {
 
 // A free place goes to the run that holds fewest, then to the oldest: one on many machines doesn't keep a small one out.
 func TestASmallRunGetsTheFirstFreePlace(t *testing.T) {
-	c := newCrowd(t, 1)
+	c := newCrowd(t, 1, &Rules3{})
 	set := saltpeter.DefaultSettings()
 	set.Resources = map[string]saltpeter.Resource{"db": {Most: 2}}
 	big, small := testJob("big"), testJob("small")

@@ -48,6 +48,11 @@ func (v *View) status(j *job) saltpeter.JobStatus {
 		Job: v.s.definition(j.Digest).job, Digest: j.Digest, Revision: j.Revision, Mark: j.Mark, Active: j.Going, Skipped: j.Skipped,
 		LastFail: j.LastFail, Known: j.Known, Trimmed: len(j.Runs) >= v.s.limits.Runs || v.s.skipsFull(j),
 	}
+	for _, name := range st.Job.AfterAll {
+		if !slices.Contains(j.Ready, name) {
+			st.AfterMissing = append(st.AfterMissing, name)
+		}
+	}
 	if len(j.Runs) > 0 {
 		st.LastRun, _ = v.Run(j.Runs[len(j.Runs)-1])
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -25,8 +26,7 @@ func directRun(launch *saltpeter.Launch, job *saltpeter.Job, until time.Time) Pu
 	kwargs := map[string]any{
 		"cmd": job.Command, "python_shell": true, "shell": "/bin/sh", "redirect_stderr": true,
 		"output_loglevel": "quiet",
-		// As the Python program did: nothing of the job's own env.
-		"env": map[string]string{"SP_JOB_NAME": launch.Job, "SP_JOB_INSTANCE_NAME": launch.RunID},
+		"env":             directEnv(launch, job),
 	}
 	if job.Cwd != "" {
 		kwargs["cwd"] = job.Cwd
@@ -47,6 +47,20 @@ func directRun(launch *saltpeter.Launch, job *saltpeter.Job, until time.Time) Pu
 	}
 	// cmd.run, by which the Python program did it, returns 0 for a command that was ended at its timeout.
 	return Publication{ID: launch.ID, Target: target, Function: "cmd.run_all", Kwargs: kwargs, Deadline: until, Output: outputOf(job)}
+}
+
+// directEnv returns the variables of a command that runs without the wrapper. As in the Python program, the job's env is
+// left out, except for the defaults of parameters.
+func directEnv(launch *saltpeter.Launch, job *saltpeter.Job) map[string]string {
+	env := make(map[string]string)
+	for name := range job.Parameters {
+		if value, ok := job.Env[name]; ok {
+			env[name] = value
+		}
+	}
+	maps.Copy(env, launch.Variables)
+	env["SP_JOB_NAME"], env["SP_JOB_INSTANCE_NAME"] = launch.Job, launch.RunID
+	return env
 }
 
 // outputOf is how much of a command's output is wanted, in bytes. It must fit into a line of the bridge, where a byte may take six.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -33,6 +34,20 @@ func executing(fakes ...*salttest.Fake) *saltclient.Masters {
 }
 
 // Every fault of a publish, with two masters: nobody executes twice, and who is said not to have been reached has not.
+func TestDirectRunGetsParametersButNotEnv(t *testing.T) {
+	job := &saltpeter.Job{
+		Env:        map[string]string{"COLOR": "blue", "SIZE": "1", "OTHER": "x"},
+		Parameters: map[string]string{"COLOR": ".*", "SIZE": ".*"},
+	}
+	launch := &saltpeter.Launch{Job: "j", RunID: "j_1", Variables: map[string]string{"SIZE": "2", "SP_AFTER": "a_1"}}
+	want := map[string]string{
+		"COLOR": "blue", "SIZE": "2", "SP_AFTER": "a_1", "SP_JOB_NAME": "j", "SP_JOB_INSTANCE_NAME": "j_1",
+	}
+	if got := directEnv(launch, job); !maps.Equal(got, want) {
+		t.Errorf("variables %v, want %v", got, want)
+	}
+}
+
 func TestExecuteOnce(t *testing.T) {
 	for what, c := range map[string]struct {
 		fault     salttest.Fault

@@ -59,6 +59,7 @@ func (r *runDriver) drive(ctx context.Context) {
 			case <-ctx.Done():
 			case <-r.ends.wake:
 			case <-r.untilLate():
+			case <-r.untilSplayDue():
 			}
 		}
 	}
@@ -130,6 +131,12 @@ func (r *runDriver) step(ctx context.Context) (after, error) {
 	switch {
 	case c[saltpeter.Launched] > 0:
 		return r.publishBatch(ctx, run, job)
+	case run.Splay != nil:
+		r.publish.stop()
+		if next := run.Splay.NextMillis; next != 0 && next <= r.l.options.Wall().UnixMilli() || v.FindsPlace(r.num) {
+			return r.launch(ctx, run, job)
+		}
+		return idle, nil
 	case c[saltpeter.Granted]+c[saltpeter.Started] > 0:
 		r.publish.stop() // each wrapper of the batch has come
 		r.followDirect(ctx, run, job)
@@ -157,6 +164,19 @@ func (r *runDriver) untilLate() <-chan time.Time {
 	}
 	return time.After(max(time.UnixMilli(by).Sub(r.l.options.Wall()), beatEvery))
 }
+
+// untilSplayDue fires when the run's next machine has waited for its splay delay. It is nil if there is none, or if the
+// last launch hasn't arrived yet.
+func (r *runDriver) untilSplayDue() <-chan time.Time {
+	run, ok := r.l.state.View().Run(r.num)
+	if !ok || run.Splay == nil || run.Splay.NextMillis == 0 || run.Counts[saltpeter.Launched] > 0 {
+		return nil
+	}
+	return time.After(max(time.UnixMilli(run.Splay.NextMillis).Sub(r.l.options.Wall()), minSplayWait))
+}
+
+// minSplayWait keeps a driver from spinning if the leader's clock is ahead of the times in its log entries.
+const minSplayWait = 20 * time.Millisecond
 
 // endUnstarted gives the ends of a run's machines in some states before the start.
 func endUnstarted(v View, run uint64, why string, in ...saltpeter.TargetState) (ends []saltpeter.TargetEnd) {
@@ -204,7 +224,7 @@ func (r *runDriver) watchInherited(v View) {
 // spread tells when the machines of a launch are to start, where the job does not start them all at once.
 func (r *runDriver) spread(b *batch, job *saltpeter.Job) {
 	run, ok := r.l.state.View().Run(r.num)
-	if job.Splay == 0 || !ok {
+	if job.Splay == 0 || !ok || run.Splay != nil {
 		return
 	}
 	for _, launched := range run.Batches {
@@ -305,7 +325,11 @@ func (r *runDriver) resolve(ctx context.Context, run *saltpeter.Run, job *saltpe
 		rand.Shuffle(len(machines), func(i, j int) { machines[i], machines[j] = machines[j], machines[i] })
 	}
 	r.watched = true // nothing is launched yet
-	return again, r.unclaimed(r.l.state.SetTargets(ctx, r.num, machines))
+	err = r.l.state.SetTargets(ctx, r.num, machines)
+	if err == nil && job.Queue == saltpeter.QueueReplace {
+		return again, nil // it stays claimed if the list was used to replace earlier commands, and is resolved again
+	}
+	return again, r.unclaimed(err)
 }
 
 // inOrder sorts machines as their names are listed.

@@ -38,6 +38,7 @@ func JobOf(s *saltpeter.JobStatus, now time.Time, next api.Time) api.Job {
 		UseWrapper: j.UseWrapper, Start: j.Start, Notify: j.Notify, NotifyAfter: j.NotifyAfter, FinishWithin: j.FinishWithin.Seconds(), HeartbeatURL: j.HeartbeatURL,
 		Active: s.Active, LastRun: runOrNil(s.LastRun), LastEnd: runOrNil(lastEnd(s)), FailsOn: failsOn(s), Skipped: s.Skipped,
 		Digest: s.Digest.String(), Revision: s.Revision, Paused: windowOrNil(s.Paused, now),
+		AfterMissing: s.AfterMissing,
 	}
 	schedule := cronexpr.Of(&j.Schedule)
 	_, due := schedule.Next(now)

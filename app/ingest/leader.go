@@ -63,7 +63,10 @@ func (l *Leader) Hello(ctx context.Context, s saltpeter.LaunchSight) ([]saltpete
 		if !ok {
 			continue
 		}
-		after := max(l.until(&t, def.Moment(t.Machine)), 0)
+		var after time.Duration
+		if r.Splay == nil { // otherwise the delay was before the launch
+			after = max(l.until(&t, def.Moment(t.Machine)), 0)
+		}
 		out = append(out, saltpeter.LaunchedRun{Ref: t.Ref, Run: r.ID, Job: r.Job, Lockfile: def.Lockfile, AllowOverlap: def.AllowOverlap,
 			State: t.State, Heartbeat: r.Heartbeat(), StartWindow: after + v.Settings().StartWindow, After: after})
 	}
@@ -133,8 +136,8 @@ const patience = 14 * time.Minute
 // early gives how much too early a machine asks to start. Only a wrapper does that which is older than splay: it is held off, and where it would
 // give up before its moment, all moments come sooner in the same proportion.
 func (l *Leader) early(t *saltpeter.Target) time.Duration {
-	_, def, ok := runOf(l.o.State.View(), t.Ref)
-	if !ok || t.State != saltpeter.Launched || def.Splay == 0 {
+	r, def, ok := runOf(l.o.State.View(), t.Ref)
+	if !ok || t.State != saltpeter.Launched || def.Splay == 0 || r.Splay != nil {
 		return 0
 	}
 	moment := def.Moment(t.Machine)
@@ -170,15 +173,13 @@ func (l *Leader) spec(ref saltpeter.TargetRef) *saltpeter.Spec {
 
 // environment gives a command its job's variables, with what a person has set for this run, and the run after which it comes.
 func environment(r *saltpeter.Run, def *saltpeter.Job) map[string]string {
-	if len(r.Parameters) == 0 && r.Cause != saltpeter.CauseAfter {
+	variables := r.Variables()
+	if len(variables) == 0 {
 		return def.Env
 	}
 	env := make(map[string]string)
 	maps.Copy(env, def.Env)
-	maps.Copy(env, r.Parameters)
-	if r.Cause == saltpeter.CauseAfter {
-		env["SP_AFTER"] = r.Parent
-	}
+	maps.Copy(env, variables)
 	return env
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/cronexpr"
 	"github.com/syscollective/saltpeter/internal/suggest"
 	"github.com/syscollective/saltpeter/internal/units"
 )
@@ -184,7 +185,7 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 	c.sheet([][2]string{
 		{"Job", j.Name}, {"Group", j.Group},
 		{"Schedule", scheduleText(&j.Schedule)},
-		{"Next", next},
+		{"Next", next}, {"Missing", missingLine(j)},
 		{"Targets", targetsLine(j)},
 		{"Command", j.Command}, {"Parameters", parametersLine(j)}, {"Secrets", strings.Join(slices.Sorted(maps.Keys(j.Secrets)), ", ")},
 		{"Uses", strings.Join(j.Uses, ", ")}, {"Waits", waitsLine(j)}, {"User", j.User}, {"Cwd", j.Cwd}, {"Timeout", timeout}, {"Retry", retry},
@@ -196,10 +197,25 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 
 // scheduleText tells when a job is due, in words and as the scheduler reads it.
 func scheduleText(s *api.Schedule) string {
-	if s.Words == "never" {
+	if s.Words == cronexpr.Never || s.Written == cronexpr.Never { // Expr is only a placeholder
 		return s.Words
 	}
 	return s.Words + " · " + s.Expr + " · " + s.Timezone + " · days: " + s.DayMatch
+}
+
+// missingLine says which jobs of an after list must still succeed. It is empty for other jobs.
+func missingLine(j *api.Job) string {
+	if len(j.AfterMissing) == 0 {
+		return ""
+	}
+	line := "a success of " + strings.Join(j.AfterMissing, " and ")
+	done := slices.DeleteFunc(slices.Clone(j.AfterAll), func(name string) bool {
+		return slices.Contains(j.AfterMissing, name)
+	})
+	if len(done) > 0 {
+		line += " (already succeeded: " + strings.Join(done, ", ") + ")"
+	}
+	return line
 }
 
 // parametersLine names what a manual start may set, with defaults.

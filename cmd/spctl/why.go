@@ -222,6 +222,9 @@ func (c *cli) tellStory(ctx context.Context, cl *client.Client, s *story, due mo
 	default:
 		lines = append(lines, "it has not run yet, and has not been due since it was added")
 	}
+	if missing := missingLine(j); missing != "" {
+		lines = append(lines, "it is waiting for "+missing)
+	}
 	if s.Failed != nil {
 		lines = append(append(lines, "it has failed on "+someNames(j.FailsOn)+", and not succeeded there since:"), c.runStory(s.Failed)...)
 	}

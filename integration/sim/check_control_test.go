@@ -85,7 +85,8 @@ func (w *world) checkWaits(v *fsm.View) {
 			}
 			if r.State == saltpeter.RunNoTargets && r.Counts.Total() == 0 {
 				w.hist.count("needless")
-				kept := strings.HasPrefix(r.Text, "maintenance") || strings.HasPrefix(r.Text, "pause")
+				kept := strings.HasPrefix(r.Text, "maintenance") || strings.HasPrefix(r.Text, "pause") ||
+					j.queue == saltpeter.QueueReplace && strings.HasSuffix(r.Text, "is under maintenance")
 				if !kept && !(edited && strings.Contains(r.Text, "no longer there")) {
 					w.hist.broken("wait", "%s was not started: %s", r.ID, r.Text)
 				}
@@ -97,7 +98,7 @@ func (w *world) checkWaits(v *fsm.View) {
 				}
 			}
 			v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-				late := time.UnixMilli(t.LaunchedMillis).Sub(due.Add(j.within))
+				late := time.UnixMilli(t.LaunchedMillis).Sub(due.Add(j.within + j.splay))
 				if j.within > 0 && t.LaunchedMillis != 0 && late > 2*w.plan.offset+time.Second && !w.plan.jumps {
 					w.hist.broken("wait", "%s was launched on %s %s after start_within", r.ID, t.Machine, late)
 				}

@@ -85,9 +85,10 @@ func (w *world) checkExecutions() {
 
 // checkSplay: each machine starts at its own moment or later, and that is the same one at every run.
 func (w *world) checkSplay() {
-	splay := map[string]time.Duration{}
+	splay, limited := map[string]time.Duration{}, map[string]bool{}
 	for _, j := range w.plan.jobs {
-		splay[j.name] = j.splay
+		_, limitsAll := w.plan.resources["*"]
+		splay[j.name], limited[j.name] = j.splay, len(j.uses) > 0 || limitsAll
 	}
 	known := w.factsByPlace()
 	for at, e := range w.execsByPlace() {
@@ -96,7 +97,12 @@ func (w *world) checkSplay() {
 			continue
 		}
 		w.hist.count("spread")
-		due := time.UnixMilli(f.last.LaunchedMillis).Add((&saltpeter.Job{Name: e.spec.Job, Splay: spread}).Moment(e.machine))
+		from := time.UnixMilli(f.last.LaunchedMillis)
+		if limited[e.spec.Job] { // the delay comes before the launch
+			w.hist.count("spread-limited")
+			from = f.claimed
+		}
+		due := from.Add((&saltpeter.Job{Name: e.spec.Job, Splay: spread}).Moment(e.machine))
 		if early := due.Sub(e.at); early > 2*w.plan.offset+10*time.Millisecond { // the clocks of two leaders
 			w.hist.broken("splay", "%s on %s started %s before its moment", e.run, e.machine, early)
 		}
@@ -276,7 +282,8 @@ func (w *world) checkSignals(log []*commit, v *fsm.View) {
 			}
 			timeout := e.spec.Timeout > 0 && s.at.Sub(e.at) >= e.spec.Timeout
 			killed := f != nil && !kills[f.ref.Run].IsZero() && !kills[f.ref.Run].After(s.at)
-			if !timeout && !killed {
+			replaced := f != nil && !f.replaced.IsZero() && !f.replaced.After(s.at)
+			if !timeout && !killed && !replaced {
 				w.hist.broken("G8", "%s on %s got %s at %s without a timeout or a kill", e.run, e.machine, s.sig, w.hist.clock(s.at))
 			}
 		}

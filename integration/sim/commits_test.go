@@ -35,6 +35,9 @@ type facts struct {
 	job     string
 	last    saltpeter.Target
 	changes []change
+
+	claimed  time.Time // when its run was
+	replaced time.Time // when the job's next start flagged it to be killed
 }
 
 type change struct {
@@ -114,7 +117,7 @@ func (c *commits) learn(l *life, log *raft.Log, results []any) {
 	}
 	for _, j := range c.w.plan.jobs {
 		v.RunsOfJob(j.name, 0, func(r *saltpeter.Run) bool { // the entry that begins the next start ends the last one
-			if strings.HasPrefix(r.KilledBy, nextStart) {
+			if strings.HasPrefix(r.KilledBy, nextStart) || j.queue == saltpeter.QueueReplace && k.setsTargets() {
 				c.look(k, v, r.Num)
 			}
 			return j.queue == saltpeter.QueueReplace
@@ -158,6 +161,24 @@ func (c *commits) checkOverlap(k *commit, v *fsm.View) {
 			c.w.hist.broken("overlap", "at %d %s begins while %s goes on", k.index, all, inTheWay)
 		}
 	}
+}
+
+func (k *commit) setsTargets() bool {
+	return slices.ContainsFunc(k.cmds, func(cmd fsm.Command) bool { return cmd.Code() == fsm.CodeSetTargets })
+}
+
+// replaces reports whether the entry lists a machine for a later start of a run's job, which replaces the run there.
+func (k *commit) replaces(v *fsm.View, earlier *saltpeter.Run, machine string) bool {
+	return slices.ContainsFunc(k.cmds, func(cmd fsm.Command) bool {
+		set, ok := cmd.(*fsm.SetTargets)
+		if !ok || set.Run <= earlier.Num {
+			return false
+		}
+		next, _ := v.Run(set.Run)
+		def, _ := v.Definition(next.Digest)
+		return next.Job == earlier.Job && def.Queue == saltpeter.QueueReplace &&
+			(slices.Contains(set.Machines, machine) || def.NumberOfTargets > 0)
+	})
 }
 
 // begun lists the runs that an entry began.
@@ -237,6 +258,7 @@ func (c *commits) look(k *commit, v *fsm.View, num uint64) {
 		f := c.targets[t.Ref]
 		if f == nil {
 			f = &facts{ref: t.Ref, run: r.ID, machine: t.Machine, job: r.Job, last: saltpeter.Target{State: saltpeter.Waiting}}
+			f.claimed = time.UnixMilli(r.ClaimedMillis)
 			c.targets[t.Ref] = f
 			f.changes = []change{{k.at, k.index, t.State, t.Presumed}}
 		} else if t.State != f.last.State || t.Presumed != f.last.Presumed || t.Back != f.last.Back {
@@ -251,6 +273,9 @@ func (c *commits) look(k *commit, v *fsm.View, num uint64) {
 		}
 		if t.NextSeq < f.last.NextSeq || t.Stored < f.last.Stored {
 			c.w.hist.broken("G3", "%s on %s: output went back at %d", f.run, f.machine, k.index)
+		}
+		if t.Killing && !f.last.Killing && k.replaces(v, r, t.Machine) {
+			f.replaced = k.at
 		}
 		f.last = t
 		return true
