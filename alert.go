@@ -14,6 +14,7 @@ const (
 	AlertConfig      AlertKind = "config"      // configuration files have errors
 	AlertMaintenance AlertKind = "maintenance" // one seems forgotten
 	AlertCertificate AlertKind = "certificate" // that of the API has expired or will soon, or can't be used
+	AlertHistory     AlertKind = "history"     // a lowered limit or a full disk deletes history, or is about to
 )
 
 // Alert is something that people were told of and that is not over. When it is, the same channels tell that too.

@@ -1,6 +1,7 @@
 package saltpeter
 
 import (
+	"cmp"
 	"encoding/json"
 	"maps"
 	"slices"
@@ -64,6 +65,8 @@ type Settings struct {
 	HistoryTargets int           `json:"history_targets"`
 	OutputTotal    int64         `json:"output_total"`
 	FeedTotal      int64         `json:"feed_total"`
+	// HistoryDelay is 0 for the default; see DeletionDelay.
+	HistoryDelay time.Duration `json:"history_delay,omitempty" since:"42,history_delay"`
 
 	Elasticsearch      string `json:"elasticsearch,omitempty"`
 	ElasticsearchIndex string `json:"elasticsearch_index,omitempty"`
@@ -176,6 +179,9 @@ func (s *Settings) SecretVariables() []string {
 func (s *Settings) Shadows(group string) bool {
 	return s.Shadow && !slices.ContainsFunc(s.TakenOver, func(name string) bool { return name == group || MatchPattern(name, group) })
 }
+
+// DeletionDelay returns history_delay: how long a lowered limit or a full disk waits before it deletes history.
+func (s *Settings) DeletionDelay() time.Duration { return cmp.Or(s.HistoryDelay, time.Hour) }
 
 // Sets reports whether the files give a key of saltpeter_config a value.
 func (s *Settings) Sets(key string) bool {

@@ -56,6 +56,8 @@ type ConfigChanges struct {
 	Settings    bool     `json:"settings"`           // saltpeter_config
 	Maintenance bool     `json:"maintenance"`        // saltpeter_maintenance
 	LeftOut     int      `json:"left_out,omitempty"` // jobs that are not named, as the answer would be too large
+	// Deletes is what lower limits delete of the stored history, after history_delay.
+	Deletes Deletion `json:"deletes,omitzero"`
 }
 
 // Empty says that nothing would change.

@@ -30,4 +30,6 @@ type Restored struct {
 	LeftOut    uint64        `json:"left_out"`   // bytes of output that neither the backup nor the cluster has
 	Members    int           `json:"members"`
 	Reached    int           `json:"reached"` // members that have applied it by now
+	// Deletes is what the cluster's present limits delete of the backup's history, after history_delay.
+	Deletes Deletion `json:"deletes,omitzero"`
 }

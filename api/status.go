@@ -46,6 +46,8 @@ type Status struct {
 	Maintenance []Window `json:"maintenance"`
 	Faults      []string `json:"faults"`
 	Shadow      *Shadow  `json:"shadow,omitempty"`
+	// Retention warns of history that lowered limits or full disks delete, or are about to.
+	Retention []string `json:"retention,omitempty"`
 	// Certificate is that of the answering node's API; omitted without TLS.
 	Certificate *Certificate `json:"certificate,omitempty"`
 }

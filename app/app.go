@@ -28,6 +28,7 @@ import (
 	"github.com/syscollective/saltpeter/app/files"
 	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/app/ingest"
+	"github.com/syscollective/saltpeter/app/internal/retention"
 	"github.com/syscollective/saltpeter/app/member"
 	"github.com/syscollective/saltpeter/app/output"
 	"github.com/syscollective/saltpeter/app/peer"
@@ -108,6 +109,8 @@ type App struct {
 
 	salt   *salt.Connections // to machines
 	doctor *doctor.Doctor
+
+	deletions retention.Announcer
 }
 
 type listeners struct {
@@ -282,6 +285,7 @@ func (a *App) open() error {
 	// What people ask for.
 	a.control = control{a}
 	a.members = &member.Overview{Membership: a.membership, Roster: a.roster, Peers: a.peers, Reports: a.reports, Gossip: a.gossip, Masters: a.salt.Masters, Wall: a.wall, Log: a.log}
+	a.members.Retention = a.retentionWarnings
 	a.doctor = &doctor.Doctor{ClusterID: a.membership.ClusterID, State: a.state, Salt: a.salt, Peers: a.peers, URLs: a.gateways.OfJob,
 		Secrets: a.launchKeys.Secrets, Waits: a.register.Waits, Lookup: lookup, Wall: a.wall, Log: a.log,
 		Leader: func() (string, bool) { return a.node.LeaderID(), a.leads.Load() != 0 },

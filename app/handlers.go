@@ -5,6 +5,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/commit"
+	"github.com/syscollective/saltpeter/app/files"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
 )
@@ -22,7 +23,7 @@ func (a *App) answers() peer.Handlers {
 		peer.RemoveMember:   peer.AsLeader(a.registrar.Remove),
 		peer.HandOver:       peer.AsLeader(a.registrar.HandOver),
 		peer.DiagnoseMinion: peer.AsLeader(a.doctor.LookAtMachines),
-		peer.ReloadFiles:    peer.AsLeader(a.files.Reload),
+		peer.ReloadFiles:    peer.AsLeader(files.Pusher{Files: a.files, Peers: a.peers, State: a.state}.Reload),
 		peer.Waiting:        peer.AsLeader(a.register.Hear),
 		peer.FinishPush:     peer.AsLeader(commit.FinishPush(a.scheduler)),
 	}, map[peer.Kind]peer.Handler{

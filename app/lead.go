@@ -11,7 +11,6 @@ import (
 	"github.com/syscollective/saltpeter/app/alerts"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/app/files"
-	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/app/output"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
@@ -93,7 +92,10 @@ func (a *App) leadEpoch(ctx context.Context, rec *commit.Leadership, anew bool) 
 	g.Go(func() error { return a.disk.HandOnIfShort(ctx, a.voters) })
 	g.Go(func() error { return a.documents().Lead(ctx, rec) })
 	g.Go(func() error {
-		return (&alerts.Watch{State: a.state, Cluster: a.members.Look, Salt: a.salt.Problem, Wall: a.wall}).Lead(ctx, rec)
+		watch := alerts.Watch{
+			State: a.state, Cluster: a.members.Look, Salt: a.salt.Problem, Wall: a.wall, Retention: a.retentionWarnings,
+		}
+		return watch.Lead(ctx, rec)
 	})
 	g.Go(func() error {
 		select {
@@ -110,7 +112,8 @@ func (a *App) leadEpoch(ctx context.Context, rec *commit.Leadership, anew bool) 
 func (a *App) keepHouse(ctx context.Context, rec *commit.Leadership) error {
 	tick := time.NewTicker(housekeepingEvery)
 	defer tick.Stop()
-	lost, packer, warned := a.segments.Losses(), output.NewPacker(a.state, a.log), false
+	lost, packer := a.segments.Losses(), output.NewPacker(a.state, a.log)
+	retainer := retainer{app: a, lead: rec, disk: a.state.View().DiskLimit()}
 	for {
 		select {
 		case <-ctx.Done():
@@ -122,36 +125,10 @@ func (a *App) keepHouse(ctx context.Context, rec *commit.Leadership) error {
 		if err == nil && !a.disk.Short() { // before retention, which must not judge a run that is about to shrink
 			err = packer.Pack(ctx, rec)
 		}
-		if err := errors.Join(err, a.retain(ctx, rec, &warned), a.compactor.Compact(ctx, rec), a.launchKeys.Name(ctx, rec), a.registrar.Forget(ctx, rec.Env()), lost.GiveUp(ctx, rec)); err != nil {
-			return endOfLead(ctx, err)
-		}
-	}
-}
-
-// retain proposes rounds of retention as long as they have something to do. It warns when a disk is too small for output_total, once until all have
-// room for it again.
-func (a *App) retain(ctx context.Context, rec *commit.Leadership, warned *bool) error {
-	var next fsm.Retain
-	var smallest string
-	if v := a.state.View(); v.Follows(fsm.CodeRules3) {
-		next.Output, next.Feed, smallest = health.SmallestDisk(a.reports.Hosts(ctx, a.node.Members()), v.Settings(), v.OutputByDisk())
-	}
-	if *warned = *warned && smallest != ""; smallest != "" && !*warned && a.state.View().OutputBytes() > next.Output {
-		*warned = true
-		a.log.Warn("deleting the oldest output before output_total is reached: a node's disk is short of space", "node", a.roster.NameOf(smallest), "output", next.Output)
-	}
-	for {
-		v := a.state.View()
-		next.Round, next.Doubt = v.NextRetain(), len(a.clockFaults()) > 0
-		if !v.RetainDue(a.wall().UnixMilli(), &next) && (next.Feed == 0 || a.state.Feed().Usage().Total <= next.Feed) {
-			return nil
-		}
-		got, err := rec.Propose(ctx, cluster.Low, &next)
+		err = errors.Join(err, retainer.retain(ctx), a.compactor.Compact(ctx, rec), a.launchKeys.Name(ctx, rec),
+			a.registrar.Forget(ctx, rec.Env()), lost.GiveUp(ctx, rec))
 		if err != nil {
-			return err
-		}
-		if !got.(fsm.Retained).More {
-			return nil
+			return endOfLead(ctx, err)
 		}
 	}
 }

@@ -34,7 +34,8 @@ func (w *three) onDisk(name string) (bytes int64) {
 // limitOutput has all nodes' files keep so much output.
 func (f *fed) limitOutput(limit string) {
 	for _, name := range threeNames {
-		f.writeText(name, "saltpeter_config: {launcher: local, auth: none, output_limit: 256KiB, output_total: "+limit+"}\n"+
+		f.writeText(name, "saltpeter_config: {launcher: local, auth: none, output_limit: 256KiB, output_total: "+limit+
+			", history_delay: 1s}\n"+
 			"j: {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n")
 	}
 	time.Sleep(10 * time.Second)

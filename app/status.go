@@ -40,6 +40,9 @@ func (a *App) status() summary.NodeStatus {
 		out.Feed = api.FeedInfo{First: b.First, Next: b.Next, Dropped: b.Dropped}
 	}
 	out.Faults, out.ClusterFaults = a.faults(), a.membership.Faults()
+	for _, w := range a.retentionWarnings() {
+		out.Retention = append(out.Retention, w.Text)
+	}
 	return out
 }
 

@@ -71,6 +71,11 @@ func (r *Result) AddCertificate(level, message, hint string) {
 	r.add(level, r.tls, join(configKey, "api_tls_cert"), hint, message)
 }
 
+// AddSettings adds a problem that somebody else has found with saltpeter_config as a whole.
+func (r *Result) AddSettings(level, message, hint string) {
+	r.add(level, place{}, configKey, hint, message)
+}
+
 func (r *Result) add(level string, at place, path, hint, message string) {
 	var more report
 	more.add(level, at, path, hint, message)

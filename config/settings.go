@@ -214,10 +214,20 @@ func (r settingsReader) either(keys ...string) field {
 	return field{name: keys[0], key: r.m, val: r.m}
 }
 
+const (
+	shortHistory    = 12 * time.Hour // a shorter history_age is probably a mistake
+	maxHistoryDelay = 7 * 24 * time.Hour
+)
+
 func (r settingsReader) limits() {
 	s := r.s
 	s.OutputLimit = r.size("output_limit", s.OutputLimit, minOutput, maxOutput)
 	s.HistoryAge = r.duration("history_age", s.HistoryAge, time.Hour, units.MaxDuration)
+	if f, ok := r.get("history_age"); ok && s.HistoryAge < shortHistory {
+		r.warn(f, "write days as 90d: m means minutes, and a bare number seconds",
+			"keeps runs for only %s", units.ShowDuration(s.HistoryAge))
+	}
+	s.HistoryDelay = r.duration("history_delay", 0, time.Second, maxHistoryDelay)
 	s.HistoryRuns = r.number("history_runs", s.HistoryRuns, 1, maxRecords)
 	s.HistoryTargets = r.number("history_targets", s.HistoryTargets, 100, 100*maxRecords)
 	s.OutputTotal = r.size("output_total", s.OutputTotal, minTotal, maxTotal)

@@ -121,7 +121,7 @@ func (a *applier) enforce(c *ApplyConfig, jobs []saltpeter.JobDigest, fm saltpet
 		Number: old.Number + 1, Millis: a.env.Millis, Actor: a.env.Actor, Proposal: c.ID, FilesDigest: c.FilesDigest,
 		Settings: settings, Maintenance: fm, Jobs: jobs, Pushed: c.Pushed,
 	}
-	s.setLimits()
+	a.changeLimits(old.Settings)
 	s.after = s.followers()
 	s.rememberFiles(c.FilesDigest)
 	for _, jd := range jobs {

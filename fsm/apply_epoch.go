@@ -182,6 +182,7 @@ func (c *Restore) apply(a *applier) any {
 	}
 	answer := Restored{Index: a.changed.Index, Epoch: max(s.Epoch, fresh.Epoch) + 1}
 	answer.LeftOut = a.swap(fresh)
+	a.delayAfterRestore()
 	s.Epoch = answer.Epoch
 	answer.Ended = a.beginEpoch("restored from a backup")
 	s.restored = lastRestore{ID: c.ID, Restored: answer}
@@ -238,7 +239,7 @@ func (a *applier) swap(fresh *state) (leftOut uint64) {
 	fresh.Retained, fresh.RetainNext, fresh.Aged = old.Retained, "", old.Aged
 	fresh.Early, fresh.Readers, fresh.Packing = old.Early, old.Readers, old.Packing
 	fresh.use(old.Used)
-	fresh.Told, fresh.Alerts = old.Told, old.Alerts
+	fresh.Told, fresh.Alerts, fresh.Disk = old.Told, old.Alerts, old.Disk
 	fresh.tokens, fresh.LaunchKeys = old.tokens, old.LaunchKeys // a revoked token must not come back
 	fresh.OutputKeys, fresh.Losses, fresh.restoring, fresh.configDraft = old.OutputKeys, old.Losses, nil, nil
 	*s = *fresh

@@ -38,6 +38,10 @@ func (c *Retain) apply(a *applier) any {
 	if c.Round != 0 {
 		now = s.age(now, c.Doubt)
 	}
+	if s.follows(CodeRules5) {
+		s.Disk = c.Disk
+	}
+	s.endDelay(now)
 	s.pruneWindows(now)
 	s.pruneKeys(now)
 	s.pruneGone(now / 1000)
@@ -65,20 +69,15 @@ const excessPace = 60 * 1000
 
 // mostOutput gives how much output may stay by a round of retention.
 func (s *state) mostOutput(c *Retain) int64 {
-	most := s.revision.Settings.OutputTotal
-	if c.Output > 0 && s.follows(CodeRules3) && (c.Output < most || s.outputByDisk()) {
+	most := s.inForce.Output
+	if c.Output > 0 && s.follows(CodeRules3) && (c.Output < most || s.inForce.ByDisk) {
 		most = c.Output
 	}
 	return most
 }
 
-func (s *state) outputByDisk() bool {
-	set := &s.revision.Settings
-	return s.follows(CodeRules4) && set.OutputTotal == saltpeter.DefaultSettings().OutputTotal && !set.Sets("output_total")
-}
-
 // OutputByDisk reports whether large disks raise output_total: no file sets it.
-func (v *View) OutputByDisk() bool { return v.s.outputByDisk() }
+func (v *View) OutputByDisk() bool { return v.s.inForce.ByDisk }
 
 // OutputBytes gives how many bytes count against output_total.
 func (v *View) OutputBytes() int64 { return int64(v.s.output) }
@@ -90,6 +89,8 @@ func (v *View) RetainDue(millis int64, next *Retain) bool {
 	since := millis - s.Aged
 	switch {
 	case s.Retained.Retained.More, s.tooMany(), int64(s.output) > s.mostOutput(next):
+		return true
+	case next.Disk.differsFrom(s.Disk), !next.Doubt && s.delayEnds() != 0 && millis >= s.delayEnds():
 		return true
 	case next.Doubt: // then nothing grows older
 		return s.overfull.Len() > 0
@@ -156,8 +157,11 @@ func (d *retention) tooMuch() bool { return int64(d.s.output) > d.output }
 
 // totals keeps the hard limits. Before Rules4, too much output costs the oldest runs that have some.
 func (d *retention) totals() (more bool) {
+	if d.s.follows(CodeRules5) {
+		return d.total(false, d.s.tooMany) || d.dropOutputNewestLast()
+	}
 	if d.s.follows(CodeRules4) {
-		return d.total(false, d.s.tooMany) || d.shareOutput()
+		return d.total(false, d.s.tooMany) || d.shareOutput(d.s.keptLonger, func(*run) bool { return false })
 	}
 	return d.total(false, d.s.tooMany) || d.total(true, d.tooMuch)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/backup"
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
@@ -98,11 +99,19 @@ func writeKey(w *backup.Writer, r *run, k outlog.Key, below uint64, read frameRe
 // CheckBackup reads the replicated state of a backup as Restore will, and says what is wrong with it. Used is the highest command that
 // its cluster had used: a program that doesn't know it halts at the Restore.
 func CheckBackup(chunks [][]byte) (used Code, err error) {
+	used, _, err = PreviewBackup(chunks, saltpeter.DefaultSettings(), 0)
+	return used, err
+}
+
+// PreviewBackup is like CheckBackup, and also estimates how much of the backup's history settings delete at a time.
+func PreviewBackup(chunks [][]byte, set saltpeter.Settings, millis int64) (Code, Deletion, error) {
 	s, err := readChunks(chunks, usualPacking(nil), func() {})
 	if err != nil {
-		return 0, err
+		return 0, Deletion{}, err
 	}
-	return s.Used, nil
+	used := s.Used
+	s.use(CodeRules4) // its default limits apply once the backup is restored
+	return used, s.excessOver(s.limitsOf(set), millis), nil
 }
 
 // readChunks reads the replicated state of a backup, and calls working at each chunk.

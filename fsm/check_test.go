@@ -268,7 +268,7 @@ func checkJobs(t failer, s *state, active map[string]int, runs map[string][]uint
 		if j.Going != active[j.Name] || !slices.Equal(j.Runs, runs[j.Name]) {
 			t.Fatalf("job %s: active %d want %d, runs %v want %v", j.Name, j.Going, active[j.Name], j.Runs, runs[j.Name])
 		}
-		if _, noted := s.overfull.Get(j.Name); len(j.Runs) > s.revision.Settings.HistoryRuns && !noted {
+		if _, noted := s.overfull.Get(j.Name); len(j.Runs) > s.limits.Runs && !noted {
 			t.Fatalf("job %s has %d runs and is not noted as overfull", j.Name, len(j.Runs))
 		}
 		if _, gone := s.gone.Get(j.Name); gone != (!j.Active && len(j.Runs) == 0) {

@@ -244,6 +244,8 @@ type Retain struct {
 	// they are. Output also raises output_total where View.OutputByDisk says so.
 	Output int64 `cbor:"3,keyasint,omitempty" since:"38,output_total by the size of the disk"`
 	Feed   int64 `cbor:"4,keyasint,omitempty" since:"38,feed_total by the size of the disk"`
+	// Disk says how Output came about, for warnings and for the next leader.
+	Disk DiskLimit `cbor:"5,keyasint,omitzero" since:"42,delayed deletion"`
 }
 
 // CompactOutput rewrites the sealed segments of output From..To as one, with their live frames.

@@ -26,13 +26,10 @@ type HistoryLimits struct {
 // HistoryLimits gives the limits that apply.
 func (v *View) HistoryLimits() HistoryLimits { return v.s.limits }
 
-// setLimits takes the limits from the settings. Since Rules4 all nodes pack their history, and the limits that no file sets keep a month.
+// setLimits works out the limits that are in force.
 func (s *state) setLimits() {
-	set := s.revision.Settings
-	if s.follows(CodeRules4) {
-		set = set.KeepingAMonth()
-	}
-	s.limits = HistoryLimits{set.HistoryAge.Milliseconds(), set.HistoryRuns, set.HistoryTargets, math.MaxInt}
+	s.inForce = s.limitsOf(s.revision.Settings).atLeast(s.Delayed.Limits)
+	s.limits = HistoryLimits{s.inForce.AgeMillis, s.inForce.Runs, s.inForce.Targets, math.MaxInt}
 	if !s.follows(CodeRules4) {
 		return
 	}

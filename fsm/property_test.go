@@ -321,6 +321,7 @@ func (w *random) config() {
 	set.HistoryRuns = pick(w, "runs", 1, 3, 100)
 	set.HistoryTargets = pick(w, "targets", 5, 20, 1000)
 	set.OutputTotal = pick(w, "output", int64(20), 1<<20)
+	set.HistoryDelay = pick(w, "delay", 0, time.Second)
 	set.FeedTotal = pick(w, "feed", int64(8<<10), 16<<10)
 	set.Resources = pick(w, "resources", nil, map[string]saltpeter.Resource{"db": {Most: 2}, "heavy": {Most: 1, Each: true}}, map[string]saltpeter.Resource{"db": {Most: 1}, "*": {Most: 3}})
 	settings, err := json.Marshal(set)

@@ -32,7 +32,8 @@ func (s *state) leaveOut(r *run) (bytes uint64) {
 }
 
 // shareOutput drops output, and keeps the runs, while there is too much of it. Only jobs above their fair share lose any, the largest first.
-func (d *retention) shareOutput() (more bool) {
+// It makes one pass over a job's runs for each of spares, and leaves the runs for which that is true.
+func (d *retention) shareOutput(spares ...func(*run) bool) (more bool) {
 	if !d.tooMuch() {
 		return false
 	}
@@ -51,8 +52,10 @@ func (d *retention) shareOutput() (more bool) {
 	}
 	for _, j := range slices.Backward(jobs) {
 		share := room / uint64(len(jobs))
-		if d.trimOutput(j.Name, share, d.s.keptLonger) || d.trimOutput(j.Name, share, func(*run) bool { return false }) {
-			return true
+		for _, spare := range spares {
+			if d.trimOutput(j.Name, share, spare) {
+				return true
+			}
 		}
 	}
 	return false
@@ -78,13 +81,18 @@ func (d *retention) trimOutput(name string, share uint64, spare func(*run) bool)
 			spared = append(spared, num)
 			continue
 		}
-		r := d.s.mutRun(num)
-		d.s.leaveOut(r)
-		r.OutputDropped = true
-		d.a.out.dropOutput(r.storedAs())
-		d.trimmed += max(int(r.size()), 4)
-		more = d.trimmed >= 10*retainTargets
+		more = d.dropOutput(num)
 	}
 	j.spared = append(spared, waiting...) //nolint:gocritic // the old list is shared with views
 	return more
+}
+
+// dropOutput deletes a run's output, and reports whether this round has done enough.
+func (d *retention) dropOutput(num uint64) (enough bool) {
+	r := d.s.mutRun(num)
+	d.s.leaveOut(r)
+	r.OutputDropped = true
+	d.a.out.dropOutput(r.storedAs())
+	d.trimmed += max(int(r.size()), 4)
+	return d.trimmed >= 10*retainTargets
 }

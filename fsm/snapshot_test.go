@@ -317,6 +317,8 @@ func richWorld(t testing.TB) *world {
 	r.Command, r.OutputDropped, r.InPack = "c", true, 1
 	w.m.state.Packing = packDraft{Key: 1, Takes: 1, Next: 1, Bytes: 1}
 	r.Parameters, r.Mourned, r.Fate, j.Ready = map[string]string{"A": "1"}, true, fateReplaced, []string{"a"}
+	w.m.state.Delayed = delayedLimits{retentionLimits{1, 1, 1, 1, true, 1}, 1}
+	w.m.state.Disk = DiskLimit{Bytes: 1, Node: "n", Allows: 1, LowerTo: 1, SinceMillis: 1}
 	r.After, r.UsedAttempt = "a", "u"
 	r.Splay = &saltpeter.SplayProgress{BeganMillis: 1, NextMillis: 1, Due: 1, BatchEnd: 1}
 	r.Key, r.Note, r.Parent, r.Text, r.KilledBy, r.KilledMillis, r.Backs, r.Ignored = "k", "n", "p", "t", "b", 1, 1, 1

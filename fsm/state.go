@@ -50,6 +50,8 @@ type state struct {
 	restoring *restoring // parts of a backup that is not active; replaced as a whole by a change
 	restored  lastRestore
 
+	inForce retentionLimits // the settings' limits, or the delayed ones where those are higher
+
 	windows windows
 	nodes   *btree.Map[string, NodeRecord]
 	tokens  *btree.Map[string, saltpeter.Token] // by hash
@@ -77,6 +79,8 @@ type header struct {
 	Told       []saltpeter.Event        `cbor:"30,keyasint,omitempty"` // the last alerts, newest last; views share it, so it only grows or is cut
 	Alerts     []saltpeter.Alert        `cbor:"31,keyasint,omitempty"` // about the cluster
 	Packing    packDraft                `cbor:"32,keyasint,omitzero"`
+	Delayed    delayedLimits            `cbor:"33,keyasint,omitzero"`
+	Disk       DiskLimit                `cbor:"34,keyasint,omitzero"`
 }
 
 type definition struct {

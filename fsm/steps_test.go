@@ -337,7 +337,8 @@ func (w *random) retain() {
 func (w *random) look() {
 	before := w.direct.m.View()
 	next := before.NextRetain()
-	res, _ := w.do(&Retain{Round: next + uint64(btoi(w.chance(5, "overtaken"))), Doubt: w.chance(5, "doubt")}).(Retained)
+	res, _ := w.do(&Retain{Round: next + uint64(btoi(w.chance(5, "overtaken"))), Doubt: w.chance(5, "doubt"),
+		Disk: pick(w, "disk", DiskLimit{}, DiskLimit{Bytes: 20, Node: "n"})}).(Retained)
 	set := before.Settings()
 	var kept saltpeter.Run
 	after, early := w.direct.m.View(), 0

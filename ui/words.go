@@ -176,7 +176,7 @@ func word(state string) string {
 		return "Salt was away"
 	case "shadow":
 		return "not ours"
-	case "quorum", "salt", "config", "certificate":
+	case "quorum", "salt", "config", "certificate", "history":
 		return "cluster"
 	default:
 		return state

@@ -129,6 +129,8 @@ type NodeStatus struct {
 	Faults []string
 	// ClusterFaults say what is wrong with its cluster, or its place there, and is no fault of this process.
 	ClusterFaults []string
+	// Retention warns of history that is, or will be, deleted early.
+	Retention []string
 	// Unready say why this node should not be sent requests yet, beside what the API sees by itself.
 	Unready []string
 	// Forming says why this node is no working member of a cluster: it waits, or was removed. Empty is well.

@@ -82,6 +82,7 @@ func (sc *Scene) Status(ctx context.Context) api.Status {
 		Jobs:        api.JobsInfo{Total: v.JobCount()},
 		Runs:        api.RunsInfo{DroppedEarly: v.DroppedEarly()},
 		Feed:        n.Feed,
+		Retention:   n.Retention,
 		Readers:     sc.readers(),
 		Channels:    deafChannels(v),
 		NotTold:     lossyChannels(v, now),

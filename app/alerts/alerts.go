@@ -33,13 +33,15 @@ const (
 	maxShown  = 20 // maintenances
 )
 
-// Watch looks for what people are to be told of. All fields are required.
+// Watch looks for what people are to be told of. All fields but Retention are required.
 type Watch struct {
 	State *fsm.Store
 	// Cluster asks the members how they are, and what is wrong with them; Salt says why no machine can be reached, empty if some can.
 	Cluster func(ctx context.Context) (api.Cluster, map[string]health.Host)
 	Salt    func() string
 	Wall    func() time.Time
+	// Retention returns the warnings about history that is deleted early.
+	Retention func() []saltpeter.Alert
 
 	since map[key]time.Time // from when on something was so, without a break
 }
@@ -143,6 +145,12 @@ func (w *Watch) wrong(ctx context.Context) (all []saltpeter.Alert) {
 	}
 	if problem := w.Salt(); problem != "" {
 		all = append(all, saltpeter.Alert{Kind: saltpeter.AlertSalt, Text: "No machine can be reached: " + problem})
+	}
+	if w.Retention != nil {
+		for _, warning := range w.Retention() {
+			warning.Text = "History: " + warning.Text
+			all = append(all, warning)
+		}
 	}
 	return all
 }

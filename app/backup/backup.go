@@ -104,13 +104,18 @@ func (b *Backups) Restore(ctx context.Context, by saltpeter.Actor, r io.Reader, 
 		_ = file.Close()
 		_ = os.Remove(file.Name())
 	}()
-	about, totals, used, err := takeBackup(r, &spool{File: file, room: b.OwnRoom})
+	var used fsm.Code
+	var deletes fsm.Deletion
+	about, totals, err := takeBackup(r, &spool{File: file, room: b.OwnRoom}, func(record [][]byte) (err error) {
+		used, deletes, err = fsm.PreviewBackup(record, *b.State.View().Settings(), b.Wall().UnixMilli())
+		return err
+	})
 	if err != nil {
 		return api.Restored{}, err
 	}
 	v := b.State.View()
 	out := api.Restored{DryRun: opts.DryRun, Backup: about, Totals: totals, Cluster: v.ClusterID(), Before: v.Index(), Epoch: v.Epoch(),
-		Members: len(b.Node.Members()), Unfinished: v.UnfinishedCount()}
+		Members: len(b.Node.Members()), Unfinished: v.UnfinishedCount(), Deletes: api.Deletion(deletes)}
 	if about.Cluster != v.ClusterID() && !opts.Foreign {
 		return out, saltpeter.Errorf(saltpeter.CodeConflict, "the backup is from cluster %s, this is cluster %s", about.Cluster, v.ClusterID()).
 			WithHint("use --foreign if this cluster replaces one that was lost")
@@ -134,18 +139,18 @@ func (b *Backups) Restore(ctx context.Context, by saltpeter.Actor, r io.Reader, 
 	return out, nil
 }
 
-// takeBackup keeps a backup in a file while it is checked, its record too. The cluster knows nothing of it yet. Used is what every
-// member must know to take it.
-func takeBackup(r io.Reader, file io.Writer) (about backupfile.About, totals backupfile.Totals, used fsm.Code, err error) {
+// takeBackup keeps a backup in a file while it is checked, and passes its record to check. The cluster knows
+// nothing of it yet.
+func takeBackup(r io.Reader, file io.Writer, check func([][]byte) error) (backupfile.About, backupfile.Totals, error) {
 	var record [][]byte
-	about, totals, err = backupfile.Read(io.TeeReader(r, file), func(kind backupfile.Kind, body []byte) error {
+	about, totals, err := backupfile.Read(io.TeeReader(r, file), func(kind backupfile.Kind, body []byte) error {
 		if kind == backupfile.KindRecord {
 			record = append(record, append([]byte(nil), body...))
 		}
 		return nil
 	})
 	if err == nil {
-		used, err = fsm.CheckBackup(record)
+		err = check(record)
 	}
 	switch {
 	case err == nil:
@@ -158,7 +163,7 @@ func takeBackup(r io.Reader, file io.Writer) (about backupfile.About, totals bac
 	default:
 		err = fmt.Errorf("receive the backup: %w", err)
 	}
-	return about, totals, used, err
+	return about, totals, err
 }
 
 // restore commits a checked backup part by part, then the change itself. Until the last step nothing changes; a restore that

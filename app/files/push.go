@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -101,8 +102,26 @@ func weigh(v *fsm.View, r *config.Result) (api.ConfigPushed, error) {
 		return out, err
 	}
 	out.Changes = changes(now, next, func(string) bool { return true })
+	out.Changes.Deletes = wouldDelete(v, r.Settings)
 	out.Keys, err = changedKeys(v, r, out.Changes)
 	return out, err
+}
+
+// Reload is Files.Reload. On the way back from a push, its answer also says how much history the files delete.
+func (p Pusher) Reload(ctx context.Context, req ReloadRequest) (api.FilesRead, error) {
+	out, err := p.Files.Reload(ctx, req)
+	p.Files.memoryMu.Lock()
+	files := p.Files.compared.files
+	p.Files.memoryMu.Unlock()
+	if req.DryRun && out.Changes != nil && files != nil {
+		out.Changes.Deletes = wouldDelete(p.State.View(), files.Settings)
+	}
+	return out, err
+}
+
+// wouldDelete estimates what settings delete of the stored history if they become active now.
+func wouldDelete(v *fsm.View, set saltpeter.Settings) api.Deletion {
+	return api.Deletion(v.WouldDelete(set, time.Now().Add(set.DeletionDelay()).UnixMilli()))
 }
 
 // changedKeys names what is written otherwise, of each changed job and of the settings; where nothing is, what became of it: a job may have another

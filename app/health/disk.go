@@ -125,7 +125,9 @@ func SmallestDisk(hosts map[string]Host, set *saltpeter.Settings, raise bool) (o
 	most, events := uint64(set.OutputTotal), uint64(set.FeedTotal) //nolint:gosec // never negative
 	share := uint64(mostOutput)                                    // if nobody answers, nothing that was kept so far is deleted for it
 	for _, h := range hosts {
-		share = min(share, h.DiskAll/outputShare)
+		if h.DiskAll > 0 {
+			share = min(share, h.DiskAll/outputShare)
+		}
 	}
 	if raise && share > most {
 		most, output = share, int64(share) //nolint:gosec // bounded

@@ -82,7 +82,7 @@ func TestLargeDisksRaiseOutputTotal(t *testing.T) {
 		"the smallest counts": {map[string]Host{"a": host(900*gib, 1024*gib), "b": host(45*gib, 50*gib)}, 5 * gib, ""},
 		"not large":           {map[string]Host{"a": host(9*gib, 10*gib)}, 0, ""},
 		"large, and filled":   {map[string]Host{"a": host(4*gib, 1024*gib)}, 4*gib - 512*mib - 100*mib, "a"},
-		"of unknown size":     {map[string]Host{"a": host(900*gib, 1024*gib), "b": host(0, 0)}, 0, ""},
+		"of unknown size":     {map[string]Host{"a": host(900*gib, 1024*gib), "b": host(0, 0)}, 8 * gib, ""},
 		"nobody answers":      {nil, 8 * gib, ""},
 	} {
 		if output, _, node := SmallestDisk(c.hosts, &set, true); output != c.output || node != c.node {

@@ -19,7 +19,7 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// Overview is the cluster as any node sees it, with what people do to it: an api.Cluster. All fields but Masters are required.
+// Overview is the cluster as any node sees it, with what people do to it: an api.Cluster. All fields but Masters and Retention are required.
 type Overview struct {
 	Membership *Membership
 	Roster     commit.Roster
@@ -28,8 +28,10 @@ type Overview struct {
 	Gossip     Gossip
 	// Masters tells how the Salt masters are; nil = nobody asks.
 	Masters func(context.Context) []api.SaltMaster
-	Wall    func() time.Time
-	Log     *slog.Logger
+	// Retention returns the warnings about history that is deleted early.
+	Retention func() []saltpeter.Alert
+	Wall      func() time.Time
+	Log       *slog.Logger
 }
 
 // Cluster asks every member and tells how they are.
@@ -191,6 +193,11 @@ func (o *Overview) Health(ctx context.Context) (api.Health, error) {
 	found := health.Findings(health.JudgeCluster(&cl, reports, o.Membership.Rivals()).Checks)
 	if o.Masters != nil {
 		found.Masters(o.Masters(ctx))
+	}
+	if o.Retention != nil {
+		for _, w := range o.Retention() {
+			found.Add(api.LevelWarn, "history", "", "", "%s", w.Text)
+		}
 	}
 	return found.Health(), nil
 }

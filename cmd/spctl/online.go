@@ -73,6 +73,21 @@ func (c *cli) checkTargets(ctx context.Context, result *config.Result) error {
 	return nil
 }
 
+// checkDeletion warns if the files' limits would delete stored history. A dry run of a push says so.
+func (c *cli) checkDeletion(ctx context.Context, dir string, result *config.Result) {
+	if !result.OK() {
+		return
+	}
+	files, _ := config.ReadDir(dir) // result has the problems
+	would, err := c.sendPush(ctx, api.ConfigPush{Files: filesToSend(files), DryRun: true})
+	switch changes := would.Value.Changes; {
+	case err != nil:
+		c.stderr("%s can't tell whether these files delete history: %s\n", c.paint(yellow, "!"), printable(err.Error()))
+	case changes != nil && changes.Deletes != (api.Deletion{}):
+		result.AddSettings(config.LevelWarning, deletionText(changes.Deletes), "check their numbers and units")
+	}
+}
+
 // checkMaintained warns of machines in saltpeter_maintenance that the launcher does not know: the maintenance covers nothing there.
 func checkMaintained(ctx context.Context, cl *client.Client, result *config.Result) error {
 	if len(result.Maintenance.Machines) == 0 || result.Settings.Launcher == saltpeter.LauncherLocal { // those the files name

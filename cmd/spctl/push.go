@@ -42,7 +42,7 @@ func (c *cli) configPushCommand() *cobra.Command {
 	}
 	cmd.Flags().Uint64Var(&p.from, "from", 0, "the revision that the files are based on; if another is active, nothing changes")
 	cmd.Flags().BoolVar(&p.dryRun, "dry-run", false, "only show what would change")
-	cmd.Flags().BoolVarP(&p.yes, "yes", "y", false, "do not ask before jobs are removed")
+	cmd.Flags().BoolVarP(&p.yes, "yes", "y", false, "do not ask before jobs are removed or history is deleted")
 	return cmd
 }
 
@@ -51,14 +51,7 @@ func (c *cli) push(ctx context.Context, p push) error {
 	if slices.ContainsFunc(problems, func(p saltpeter.Problem) bool { return p.Level == config.LevelError }) {
 		return c.showUnfit(problems, nil)
 	}
-	req := api.ConfigPush{Files: make([]api.ConfigFile, len(files)), From: p.from, DryRun: true}
-	for i, f := range files {
-		if req.Files[i].Name = f.Name; utf8.Valid(f.Data) {
-			req.Files[i].Text = string(f.Data)
-		} else {
-			req.Files[i].Data = f.Data
-		}
-	}
+	req := api.ConfigPush{Files: filesToSend(files), From: p.from, DryRun: true}
 	would, err := c.sendPush(ctx, req)
 	if err != nil {
 		return err
@@ -98,6 +91,18 @@ func (c *cli) push(ctx context.Context, p push) error {
 	})
 }
 
+func filesToSend(files []config.File) []api.ConfigFile {
+	sent := make([]api.ConfigFile, len(files))
+	for i, f := range files {
+		if sent[i].Name = f.Name; utf8.Valid(f.Data) {
+			sent[i].Text = string(f.Data)
+		} else {
+			sent[i].Data = f.Data
+		}
+	}
+	return sent
+}
+
 // showUnfit shows what is wrong with files that can't be active; told is what a node said of them, nil where none was asked.
 func (c *cli) showUnfit(problems []saltpeter.Problem, told *api.ConfigPushed) error {
 	var err error
@@ -112,12 +117,19 @@ func (c *cli) showUnfit(problems []saltpeter.Problem, told *api.ConfigPushed) er
 	return judged(err, false, exitInvalidConfig)
 }
 
-// sureToRemove asks whoever sits at a terminal before jobs go.
+// sureToRemove asks whoever sits at a terminal before jobs or history go.
 func (c *cli) sureToRemove(ctx context.Context, changes *api.ConfigChanges) error {
-	if len(changes.Removed) == 0 {
+	var lost []string
+	if len(changes.Removed) > 0 {
+		lost = append(lost, units.Count(len(changes.Removed), "job"))
+	}
+	if changes.Deletes != (api.Deletion{}) {
+		lost = append(lost, changes.Deletes.String())
+	}
+	if len(lost) == 0 {
 		return nil
 	}
-	return c.sure(ctx, fmt.Sprintf("Remove %s?", units.Count(len(changes.Removed), "job")))
+	return c.sure(ctx, "Remove "+strings.Join(lost, ", and ")+"?")
 }
 
 // maxChanges is how many changes are shown.
@@ -151,5 +163,12 @@ func (c *cli) tellChanges(title string, changes *api.ConfigChanges, keys map[str
 	if more := len(lines) - maxChanges; more > 0 {
 		lines = append(lines[:maxChanges], fmt.Sprintf("and %d more; -o json lists them", more+changes.LeftOut))
 	}
+	if changes.Deletes != (api.Deletion{}) {
+		lines = append(lines, c.paint(red, "- history: "+deletionText(changes.Deletes)))
+	}
 	c.stdoutUnlessQuiet("%s:\n%s\n", title, strings.Join(lines, "\n"))
+}
+
+func deletionText(d api.Deletion) string {
+	return "the lower limits delete " + d.String() + ", after history_delay"
 }

@@ -181,6 +181,7 @@ func (c *cli) showWarnings(s *api.Status) {
 		}
 		add(color, "%s", p)
 	}
+	addAll(yellow, s.Retention)
 	if n := s.Runs.DroppedEarly; n > 0 {
 		add(yellow, "%s deleted earlier than history_age and history_runs allow: raise history_targets or output_total, or give the nodes larger disks", units.Count(int(n), "run"))
 	}

@@ -101,6 +101,7 @@ func (c *Cluster) writeConfig(dir string) error {
 %s`, launcher, c.Wrapper, filepath.Join(c.Dir, "wrapper-log"), c.extra)
 	if c.OutputTotal > 0 {
 		fmt.Fprintf(&b, "  output_limit: %d\n  output_total: %d\n", c.OutputTotal/2, c.OutputTotal)
+		b.WriteString("  history_delay: 1s\n")
 	}
 	for _, j := range c.jobs {
 		b.WriteString(j.yaml(c))

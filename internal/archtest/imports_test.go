@@ -42,10 +42,12 @@ var allowed = map[string][]string{
 	"api/client":  {"api", "internal/sleep"},
 	"api/apitest": {"api", "api/summary", "internal/grep"},
 
-	"app/peer":    {"api", "cluster", "internal/sleep"},
-	"app/commit":  {"app/peer", "cluster", "config", "fsm", "internal/buildinfo", "internal/since", "internal/sleep", "internal/uuid", "scheduler"},
-	"app/output":  {"app/commit", "app/peer", "cluster", "fsm", "internal/outlog", "internal/sleep", "internal/units", "sinks", "internal/grep"},
-	"app/health":  {"api", "app/commit", "app/peer", "cluster", "internal/buildinfo", "internal/keys", "internal/sleep", "internal/units"},
+	"app/peer":               {"api", "cluster", "internal/sleep"},
+	"app/commit":             {"app/peer", "cluster", "config", "fsm", "internal/buildinfo", "internal/since", "internal/sleep", "internal/uuid", "scheduler"},
+	"app/output":             {"app/commit", "app/peer", "cluster", "fsm", "internal/outlog", "internal/sleep", "internal/units", "sinks", "internal/grep"},
+	"app/health":             {"api", "app/commit", "app/peer", "cluster", "internal/buildinfo", "internal/keys", "internal/sleep", "internal/units"},
+	"app/internal/retention": {"api", "app/health", "fsm", "internal/units"},
+
 	"app/ingest":  {"app/commit", "app/peer", "cluster", "config", "fsm", "internal/keys", "internal/pace", "internal/sleep", "internal/wire", "wsgateway"},
 	"app/member":  {"api", "app/health", "app/commit", "app/peer", "cluster", "cluster/gossip", "config", "fsm", "internal/buildinfo", "internal/keys", "internal/sleep", "internal/uuid", "internal/wholefile"},
 	"app/salt":    {"api", "app/health", "app/peer", "cluster", "config", "fsm", "internal/secret", "internal/sleep", "launcher/local", "saltclient", "scheduler", "wsgateway"},
@@ -60,7 +62,8 @@ var allowed = map[string][]string{
 }
 
 // parts are the packages below app, each of which may import those before it. None imports app.
-var parts = []string{"app/peer", "app/apptest", "app/commit", "app/output", "app/documents", "app/health", "app/alerts", "app/ingest", "app/waiting", "app/member", "app/salt", "app/doctor", "app/backup", "app/files"}
+var parts = []string{"app/peer", "app/apptest", "app/commit", "app/output", "app/documents", "app/health",
+	"app/internal/retention", "app/alerts", "app/ingest", "app/waiting", "app/member", "app/salt", "app/doctor", "app/backup", "app/files"}
 
 func TestPartsOfAppStandOnEachOther(t *testing.T) {
 	eachGoFile(t, func(dir, path string) {

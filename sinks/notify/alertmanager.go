@@ -41,7 +41,7 @@ var names = map[saltpeter.AlertKind]string{
 	saltpeter.AlertFailed: "SaltpeterJobFailed", saltpeter.AlertMissed: "SaltpeterJobFailed", saltpeter.AlertLate: "SaltpeterJobFailed",
 	saltpeter.AlertQuorum: "SaltpeterCannotLoseANode", saltpeter.AlertSalt: "SaltpeterNoSaltMaster", saltpeter.AlertConfig: "SaltpeterConfigInvalid",
 	saltpeter.AlertMaintenance: "SaltpeterMaintenanceForgotten", saltpeter.AlertCertificate: "SaltpeterCertificate", kindTest: "SaltpeterTest",
-	kindRefused: "SaltpeterAlertRefused",
+	kindRefused: "SaltpeterAlertRefused", saltpeter.AlertHistory: "SaltpeterHistoryDeleted",
 }
 
 // Send implements Sender: all members are told, each by itself. It is enough that one of them takes the alerts, since they are repeated; who tests a

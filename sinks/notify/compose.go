@@ -220,6 +220,7 @@ var cluster = map[saltpeter.AlertKind]struct{ command, over string }{
 	saltpeter.AlertSalt:        {"spctl doctor", "A Salt master works again"},
 	saltpeter.AlertConfig:      {"spctl config check", "The configuration files no longer have errors"},
 	saltpeter.AlertCertificate: {"spctl cluster health", "The API certificate is fine again"},
+	saltpeter.AlertHistory:     {"spctl status", "This warning about deleted history has ended: "},
 	saltpeter.AlertMaintenance: {"spctl maintenance", "Ended or given an end time: the maintenance of "},
 }
 

@@ -1,0 +1,28 @@
+package api
+
+import (
+	"strings"
+
+	"github.com/syscollective/saltpeter/internal/units"
+)
+
+// Deletion is an estimate of the history that a change deletes.
+type Deletion struct {
+	Runs   int   `json:"runs"`
+	Output int64 `json:"output"` // bytes
+}
+
+// String returns a text such as "about 12 runs and 30 MiB of output".
+func (d Deletion) String() string {
+	var parts []string
+	if d.Runs > 0 {
+		parts = append(parts, units.Count(d.Runs, "run"))
+	}
+	if d.Output > 0 {
+		parts = append(parts, units.ShowSize(d.Output)+" of output")
+	}
+	if len(parts) == 0 {
+		return "nothing"
+	}
+	return "about " + strings.Join(parts, " and ")
+}

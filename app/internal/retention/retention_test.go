@@ -1,0 +1,100 @@
+package retention
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/app/apptest"
+	"github.com/syscollective/saltpeter/app/health"
+	"github.com/syscollective/saltpeter/fsm"
+)
+
+const mib = 1 << 20
+
+// look is what a leader sees at one time. Sizes are MiB.
+type look struct {
+	minute int
+	rooms  []uint64 // of the nodes; 0 for one that can't tell
+	stored int64
+	want   int64
+}
+
+func TestLimit(t *testing.T) {
+	for name, looks := range map[string][]look{
+		"a passing shortage deletes nothing": {
+			{0, []uint64{900, 900, 900}, 500, 900}, {1, []uint64{900, 900, 16}, 500, 500}, {2, []uint64{900, 900, 900}, 500, 900},
+		},
+		"one full disk never shrinks the output": {
+			{0, []uint64{900, 900, 16}, 500, 500}, {1, []uint64{900, 900, 16}, 480, 500}, {999, []uint64{900, 900, 16}, 510, 500},
+		},
+		"most disks shrink it after the delay, to what they held meanwhile": {
+			{0, []uint64{900, 300, 16}, 500, 500}, {59, []uint64{900, 100, 16}, 500, 500}, {60, []uint64{900, 100, 16}, 500, 300},
+			{61, []uint64{900, 100, 16}, 300, 300}, {121, []uint64{900, 100, 16}, 300, 100},
+		},
+		"the delay restarts after a break": {
+			{0, []uint64{100}, 500, 500}, {30, []uint64{600}, 500, 600}, {40, []uint64{100}, 500, 500}, {99, []uint64{100}, 500, 500},
+		},
+		"output that grows to the smallest disk stays there": {
+			{0, []uint64{900, 900, 300}, 290, 300}, {1, []uint64{900, 900, 300}, 320, 300},
+		},
+		"unknown disks lower nothing": {{0, []uint64{0, 0}, 500, 2048}, {1, []uint64{900, 0}, 500, 900}, {2, nil, 500, 900}},
+	} {
+		var limit fsm.DiskLimit
+		for _, l := range looks {
+			d := Disks{
+				Hosts: map[string]health.Host{}, Settings: saltpeter.DefaultSettings(), Stored: l.stored * mib,
+				Now: time.Unix(1e9, 0).Add(time.Duration(l.minute) * time.Minute),
+			}
+			for i, room := range l.rooms {
+				d.Hosts[fmt.Sprint("n", i)] = health.Host{OutputRoom: room * mib, DiskAll: min(room, 1) << 34}
+			}
+			if limit = d.Limit(limit); limit.Bytes != l.want*mib {
+				t.Errorf("%s: at minute %d the limit is %d MiB, want %d", name, l.minute, limit.Bytes/mib, l.want)
+			}
+		}
+	}
+}
+
+func TestWarnings(t *testing.T) {
+	store := apptest.NewStore(t, nil)
+	store.Do(&fsm.Rules5{})
+	store.Activate(apptest.Job("j"))
+	for i := range 3 {
+		started := store.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: fmt.Sprint(i)}})
+		store.Do(&fsm.Kill{Run: started.(fsm.RunStarted).Run})
+	}
+	var announcer Announcer
+	wantWarning := func(want string) {
+		t.Helper()
+		got := announcer.Warnings(store.View())
+		if want == "" && len(got) > 0 || want != "" && (len(got) != 1 || !strings.Contains(got[0].Text, want)) {
+			t.Errorf("warnings %+v, want %q", got, want)
+		}
+	}
+	for _, c := range []struct {
+		disk fsm.DiskLimit
+		want string
+	}{
+		{fsm.DiskLimit{Bytes: 50 * mib, Node: "sp-3"}, "the disk of sp-3 limits the output to 50"},
+		{fsm.DiskLimit{Bytes: 50 * mib, Node: "sp-3", Allows: 16 * mib}, "the disk of sp-3 allows only 16"},
+		{fsm.DiskLimit{Bytes: 50 * mib, Node: "sp-3", LowerTo: mib, SinceMillis: 1}, "deleted at 1970-01-01 01:00 UTC"},
+		{fsm.DiskLimit{Bytes: 50 * mib}, ""},
+	} {
+		store.Do(&fsm.Retain{Disk: c.disk})
+		wantWarning(c.want)
+	}
+	for i, want := range []string{"will delete about 2 runs at", "will delete about 1 run at", ""} {
+		settings := saltpeter.DefaultSettings()
+		settings.HistoryRuns = i + 1
+		encoded, err := json.Marshal(settings)
+		if err != nil {
+			t.Fatal(err)
+		}
+		store.Do(&fsm.ApplyConfig{ID: fmt.Sprint("c", i), Last: true, Jobs: store.View().Revision().Jobs, Settings: encoded})
+		wantWarning(want)
+	}
+}

@@ -1,0 +1,132 @@
+package fsm
+
+import (
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// passTime lets the clock and the state's age advance, with a round of retention every ten minutes.
+func (w *world) passTime(d time.Duration) {
+	for end := w.now + d.Milliseconds(); w.now < end; {
+		w.now = min(w.now+agePace, end)
+		w.do(&Retain{Round: w.m.View().NextRetain()})
+	}
+}
+
+// storedHistory returns the number of runs and the bytes of their output.
+func (w *world) storedHistory() Deletion {
+	return Deletion{Runs: len(w.kept()), Output: w.m.View().OutputBytes()}
+}
+
+var lowerLimits = map[string]func(*saltpeter.Settings){
+	"history_age":     func(s *saltpeter.Settings) { s.HistoryAge = time.Hour },
+	"history_runs":    func(s *saltpeter.Settings) { s.HistoryRuns = 2 },
+	"history_targets": func(s *saltpeter.Settings) { s.HistoryTargets = 5 },
+	"output_total":    func(s *saltpeter.Settings) { s.OutputTotal = 4500 },
+}
+
+// fillHistory stores ten runs with output, which end two hours before it returns.
+func (w *world) fillHistory() {
+	w.config(limits(func(*saltpeter.Settings) {}), testJob("j"))
+	for range 10 {
+		w.printed("j", 1000, 0)
+	}
+	w.passTime(2 * time.Hour)
+}
+
+func TestLoweredLimitDeletesWhatWasEstimatedAfterDelay(t *testing.T) {
+	for name, lower := range lowerLimits {
+		forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
+			w.fillHistory()
+			before, estimate := w.storedHistory(), w.m.View().WouldDelete(limits(lower), w.now)
+			w.config(limits(lower), testJob("j"))
+			w.passTime(59 * time.Minute)
+			if kept := w.storedHistory() == before; kept != isNew {
+				t.Errorf("%s: everything is kept during the delay: %t", name, kept)
+			}
+			w.passTime(time.Minute)
+			after := w.storedHistory()
+			runs, output := before.Runs-after.Runs, before.Output-after.Output
+			if output == 0 || runs != estimate.Runs || max(output-estimate.Output, estimate.Output-output) > before.Output/10 {
+				t.Errorf("%s: deleted %d runs and %d bytes, estimated %+v", name, runs, output, estimate)
+			}
+		})
+	}
+}
+
+func TestLoweredLimitCanBeTakenBack(t *testing.T) {
+	for name, lower := range lowerLimits {
+		w := newWorld(t)
+		w.do(&Rules5{})
+		w.fillHistory()
+		before := w.storedHistory()
+		w.config(limits(lower), testJob("j"))
+		w.passTime(30 * time.Minute)
+		w.config(limits(func(*saltpeter.Settings) {}), testJob("j"))
+		ends := w.m.View().DelayEnds()
+		w.passTime(2 * time.Hour)
+		if got := w.storedHistory(); got != before || ends != 0 {
+			t.Errorf("%s: %+v is left of %+v, and the delay ends at %d", name, got, before, ends)
+		}
+	}
+}
+
+func TestOnlyLoweringRestartsDelay(t *testing.T) {
+	w := newWorld(t)
+	w.do(&Rules5{})
+	w.fillHistory()
+	for _, step := range []struct {
+		runs     int
+		restarts bool
+	}{{5, true}, {5, false}, {6, false}, {2, true}} {
+		want := w.m.View().DelayEnds()
+		if step.restarts {
+			want = w.now + hour
+		}
+		w.config(limits(func(s *saltpeter.Settings) { s.HistoryRuns = step.runs }), testJob("j"))
+		if got := w.m.View().DelayEnds(); got != want {
+			t.Errorf("history_runs: %d: the delay ends at %d, want %d", step.runs, got, want)
+		}
+		w.passTime(10 * time.Minute)
+	}
+}
+
+func TestRaisingHistoryTargetsEndsItsWarning(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
+		w.config(limits(func(s *saltpeter.Settings) { s.HistoryTargets = 1 }), testJob("j"))
+		w.ended("j", 0)
+		w.ended("j", 0)
+		w.do(&Retain{})
+		w.config(limits(func(s *saltpeter.Settings) { s.HistoryTargets = 100 }), testJob("j"))
+		if got := w.m.View().DroppedEarly(); got != uint64(btoi(!isNew)) {
+			t.Errorf("%d runs count as deleted early", got)
+		}
+	})
+}
+
+func TestOlderOutputOfAnyJobGoesBeforeNewest(t *testing.T) {
+	for _, code := range []int{0, 1} {
+		w := outputWorld(t, 10_000)
+		w.do(&Rules5{})
+		var routine []uint64
+		for range 4 {
+			routine = append(routine, w.printed("chatty", 1000, 0), w.printed("quiet", 1000, 0))
+		}
+		large := w.printed("flood", 4500, code) // above its share
+		w.wantOutput(append(routine[3:], large)...)
+	}
+}
+
+func TestNewestFailureStaysAboveTotal(t *testing.T) {
+	w := outputWorld(t, 10_000)
+	w.do(&Rules5{})
+	old, newer := w.printed("quiet", 1000, 0), w.printed("quiet", 1000, 0)
+	flood := w.printing("flood", 50_000)
+	w.wantOutput(old, newer, flood.Run)
+	w.say(flood, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 2, Code: 1})
+	w.wantOutput(old, newer, flood.Run)
+	next := w.printed("chatty", 1000, 1)
+	w.wantOutput(old, newer, next)
+}
