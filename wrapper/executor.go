@@ -147,7 +147,7 @@ func (e *processExecutor) Prepare(ctx context.Context, spec *saltpeter.Spec) (Pr
 		p.Reap()
 		return nil, err
 	}
-	return hide(p, secrets), nil
+	return maskSecrets(p, secrets), nil
 }
 
 // begin starts what is about to become the command.

@@ -11,16 +11,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/syscollective/saltpeter"
 )
 
 // Secrets are variables whose values stand in no file of Saltpeter's: the machine finds them after the grant, and nobody but the command sees them.
-
-// shortest is the length from which a value is hidden in the output: a shorter one would hide half of that.
-const shortest = 6
 
 // secretLimit bounds a file with secrets, in bytes.
 const secretLimit = 1 << 20
@@ -141,85 +137,4 @@ func fromPillar(ctx context.Context, saltConfig string, keys, found map[string]s
 		}
 	}
 	return nil
-}
-
-// discreet is a process whose output is read without some values.
-type discreet struct {
-	Process
-	values [][]byte // longest first
-	ready  []byte   // may be told
-	kept   []byte   // the end of what was read, as long as a value may have begun there
-	err    error    // comes after what is ready
-}
-
-// hide gives a process whose output has each line of the values replaced, or the process itself where none is long enough.
-func hide(p Process, secrets map[string]string) Process {
-	d := &discreet{Process: p}
-	for _, v := range secrets {
-		for line := range strings.Lines(v) {
-			if line = strings.TrimSpace(line); len(line) >= shortest {
-				d.values = append(d.values, []byte(line))
-			}
-		}
-	}
-	if len(d.values) == 0 {
-		return p
-	}
-	slices.SortFunc(d.values, func(a, b []byte) int { return len(b) - len(a) })
-	return d
-}
-
-// Read implements Process.
-func (d *discreet) Read(p []byte) (int, error) { return d.read(d.Process.Read, p) }
-
-// ReadRest implements Process.
-func (d *discreet) ReadRest(p []byte) (int, error) { return d.read(d.Process.ReadRest, p) }
-
-func (d *discreet) read(next func([]byte) (int, error), p []byte) (int, error) {
-	for len(d.ready) == 0 {
-		if err := d.err; err != nil {
-			d.err = nil
-			return 0, err
-		}
-		n, err := next(p)
-		d.err = err
-		d.take(p[:n], errors.Is(err, io.EOF))
-	}
-	n := copy(p, d.ready)
-	d.ready = d.ready[n:]
-	return n, nil
-}
-
-// take replaces the values in what was read. Last says that nothing follows.
-func (d *discreet) take(read []byte, last bool) {
-	all := slices.Concat(d.kept, read)
-	d.ready, d.kept = make([]byte, 0, len(all)), nil
-	for len(all) > 0 {
-		switch n, maybe := d.begins(all, last); {
-		case n > 0:
-			d.ready = append(d.ready, "***"...)
-			all = all[n:]
-		case maybe:
-			d.kept = all
-			return
-		default:
-			d.ready = append(d.ready, all[0])
-			all = all[1:]
-		}
-	}
-}
-
-// begins gives the length of the value with which a text begins, or says that it may be the beginning of one. A longer value comes first: what
-// it has more than a shorter one must not be seen either.
-func (d *discreet) begins(text []byte, last bool) (n int, maybe bool) {
-	for _, v := range d.values {
-		switch {
-		case v[0] != text[0]:
-		case bytes.HasPrefix(text, v):
-			return len(v), false
-		case !last && bytes.HasPrefix(v, text):
-			return 0, true
-		}
-	}
-	return 0, false
 }

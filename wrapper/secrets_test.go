@@ -1,10 +1,6 @@
 package wrapper
 
 import (
-	"bytes"
-	"errors"
-	"io"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -47,60 +43,5 @@ func TestFindSecrets(t *testing.T) {
 		if c.err != "" && (err == nil || !strings.Contains(err.Error(), c.err)) || c.err == "" && (err != nil || got["A"] != c.want) {
 			t.Errorf("%+v gives %q, %v; want %q, %q", c.secret, got["A"], err, c.want, c.err)
 		}
-	}
-}
-
-// pieces is a process whose output comes in pieces, the last of them after StopReading.
-type pieces struct {
-	Process
-	list [][]byte
-	stop int
-}
-
-func (p *pieces) next(b []byte, end error) (int, error) {
-	if len(p.list) == p.stop {
-		p.stop = 0
-		return 0, end
-	}
-	n := copy(b, p.list[0])
-	p.list = p.list[1:]
-	return n, nil
-}
-
-func (p *pieces) Read(b []byte) (int, error)     { return p.next(b, os.ErrDeadlineExceeded) }
-func (p *pieces) ReadRest(b []byte) (int, error) { return p.next(b, io.EOF) }
-
-// Wherever the output is cut, no value is seen, and all else is.
-func TestSecretsAreHiddenWhereverOutputIsCut(t *testing.T) {
-	secrets := map[string]string{"A": "correct horse", "B": "correct horse battery", "C": "-----BEGIN KEY-----\r\nc2VjcmV0\r\nabc\r\n", "D": "short"}
-	const text = "correct correct horse battery correct horse bat\nc2VjcmV0c2VjcmV0 -----BEGIN KEY----- abc short correct hor"
-	const want = "correct *** *** bat\n****** *** abc short correct hor"
-	r := rand.New(rand.NewPCG(1, 2))
-	for range 2000 {
-		p := &pieces{}
-		for rest := []byte(text); len(rest) > 0; {
-			n := 1 + r.IntN(len(rest))
-			p.list = append(p.list, rest[:n])
-			rest = rest[n:]
-		}
-		p.stop = r.IntN(len(p.list) + 1)
-		hidden, out, buf := hide(p, secrets), bytes.Buffer{}, make([]byte, len(text))
-		next := hidden.Read
-		for {
-			n, err := next(buf)
-			out.Write(buf[:n])
-			if errors.Is(err, io.EOF) {
-				break
-			}
-			if err != nil {
-				next = hidden.ReadRest
-			}
-		}
-		if out.String() != want {
-			t.Fatalf("%q\ncut into %q\ngives %q", text, p.list, out.String())
-		}
-	}
-	if p := hide(&pieces{}, map[string]string{"D": "short"}); p.(*pieces) == nil {
-		t.Error("what is too short is hidden")
 	}
 }

@@ -1,0 +1,74 @@
+package wrapper
+
+import (
+	"bytes"
+	"slices"
+)
+
+// matcher is an Aho-Corasick automaton: it finds many patterns in a stream, in a time per byte that hardly depends on
+// their number. A state is an index into nodes, and 0 is the initial state.
+type matcher struct {
+	nodes  []matcherNode // a trie in breadth-first order, so that a node's children are adjacent
+	labels []byte        // labels[i] is the byte that leads from its parent to nodes[i]
+	root   [256]int32    // the next state after state 0, where most output stays
+}
+
+// matcherNode is a prefix of at least one pattern.
+type matcherNode struct {
+	firstChild, endChild int32
+	fallback             int32 // the node of the longest proper suffix that is in the trie
+	matched              int32 // length of the longest pattern that ends here, or 0
+	partial              int32 // length of the longest suffix that more input can extend to a pattern
+}
+
+// newMatcher returns a matcher for patterns, which must not be empty strings. It sorts them in place.
+func newMatcher(patterns []string) *matcher {
+	slices.Sort(patterns)
+	// Each node has one entry in the queue: its depth, and the patterns that start with its prefix.
+	type entry struct {
+		depth    int32
+		patterns []string
+	}
+	queue := []entry{{0, slices.Compact(patterns)}}
+	m := &matcher{nodes: make([]matcherNode, 1), labels: make([]byte, 1)}
+	for i := 0; len(queue) > 0; i++ {
+		depth, rest := queue[0].depth, queue[0].patterns
+		queue = queue[1:]
+		node := m.nodes[i]
+		node.matched, node.partial = m.nodes[node.fallback].matched, m.nodes[node.fallback].partial
+		if len(rest) > 0 && len(rest[0]) == int(depth) {
+			node.matched, rest = depth, rest[1:]
+		}
+		node.firstChild = int32(len(m.nodes))
+		for len(rest) > 0 {
+			node.partial = depth
+			label, n := rest[0][depth], 1
+			for n < len(rest) && rest[n][depth] == label {
+				n++
+			}
+			var child matcherNode
+			if i == 0 {
+				m.root[label] = int32(len(m.nodes))
+			} else {
+				child.fallback = m.next(node.fallback, label)
+			}
+			m.nodes, m.labels = append(m.nodes, child), append(m.labels, label)
+			queue, rest = append(queue, entry{depth + 1, rest[:n]}), rest[n:]
+		}
+		node.endChild = int32(len(m.nodes))
+		m.nodes[i] = node
+	}
+	return m
+}
+
+// next returns the state after reading c.
+func (m *matcher) next(state int32, c byte) int32 {
+	for state != 0 {
+		node := &m.nodes[state]
+		if i := bytes.IndexByte(m.labels[node.firstChild:node.endChild], c); i >= 0 {
+			return node.firstChild + int32(i)
+		}
+		state = node.fallback
+	}
+	return m.root[c]
+}
