@@ -52,7 +52,7 @@ func processLimits(all saltpeter.Limits) (list []limit, err error) {
 // setLimits sets limits of a process that is about to become the command.
 func setLimits(pid int, list []limit) error {
 	for _, l := range list {
-		if err := unix.Prlimit(pid, resources[l.Name], &unix.Rlimit{Cur: l.Most, Max: l.Most}, nil); err != nil {
+		if err := setLimit(pid, l, unix.Prlimit); err != nil {
 			return fmt.Errorf("set limit %s: %w", l.Name, err)
 		}
 	}

@@ -119,14 +119,27 @@ func (x *execution) run(ctx context.Context) {
 	x.tell(ctx, event{kind: eventStarted, pid: p.PID(), began: x.began})
 	cause := x.watch(ctx, p)
 	at := x.since()
+	cpuTime := x.cpuTime(p)
 	status := p.Reap()
 	n := event{kind: eventEnded, code: status.ExitStatus(), cause: cause, held: x.held && cause != wire.CauseExit, at: at}
 	if status.Signaled() {
 		n.signal = int(status.Signal())
 		n.code = 128 + n.signal
 	}
+	if cause == wire.CauseExit {
+		n.text = exceededLimit(x.spec.Limits, n.code, cpuTime)
+	}
 	x.forget(&n)
 	x.tell(ctx, n)
+}
+
+// cpuTime returns the CPU time of a process that has ended but is not yet reaped, if the job limits it.
+func (x *execution) cpuTime(p Process) time.Duration {
+	if _, limited := x.spec.Limits["cpu"]; !limited {
+		return 0
+	}
+	stat, _ := readStat(p.PID())
+	return stat.cpuTime
 }
 
 // forget takes the entry out of the journal; the error is for the log.

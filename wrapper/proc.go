@@ -37,7 +37,12 @@ type procStat struct {
 	group   int
 	session int
 	start   uint64 // ticks since boot: with the pid it names a process for ever
+	// cpuTime is user and system time, including that of the children that the process waited for.
+	cpuTime time.Duration
 }
+
+// clockTick is the unit of times in /proc, on all architectures that Go supports.
+const clockTick = 10 * time.Millisecond
 
 // readStat reads a process's state; it works for zombies too.
 func readStat(pid int) (procStat, error) {
@@ -60,7 +65,12 @@ func parseStat(b []byte) (procStat, error) {
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return procStat{}, fmt.Errorf("parse stat: %w", err)
 	}
-	return procStat{state: fields[0][0], group: group, session: session, start: start}, nil
+	stat := procStat{state: fields[0][0], group: group, session: session, start: start}
+	for _, field := range fields[11:15] { // utime, stime, cutime, cstime
+		ticks, _ := strconv.ParseInt(field, 10, 64)
+		stat.cpuTime += time.Duration(ticks) * clockTick
+	}
+	return stat, nil
 }
 
 func (s procStat) dead() bool { return s.state == 'Z' || s.state == 'X' }

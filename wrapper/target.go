@@ -333,7 +333,7 @@ func (s *Session) onEnded(t *target, n event) {
 	s.note(t, t.log.ended(n, t.spec.Timeout))
 	t.phase, t.finalAt = phaseFinal, s.now
 	t.final = &wire.Message{Type: wire.TypeResult, AtMillis: n.at, Code: n.code, Signal: n.signal, Cause: n.cause, Seq: t.out.store.next}
-	t.final.Text = whyEnded(n, t.spec.Timeout)
+	t.final.Text = cmp.Or(whyEnded(n, t.spec.Timeout), n.text)
 	if t.disowned {
 		t.leave()
 	}

@@ -1,0 +1,90 @@
+package wrapper
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// prlimitFunc is the signature of unix.Prlimit, which tests replace.
+type prlimitFunc func(pid, resource int, limit, old *unix.Rlimit) error
+
+// setLimit sets the soft and hard limit of a process.
+//
+// Linux has no unlimited nofile, so that means the highest value that can be set: fs.nr_open, or without
+// CAP_SYS_RESOURCE the current hard limit.
+func setLimit(pid int, l limit, prlimit prlimitFunc) error {
+	resource := resources[l.Name]
+	set := func(value uint64) error { return prlimit(pid, resource, &unix.Rlimit{Cur: value, Max: value}, nil) }
+	err := set(l.Most)
+	var current unix.Rlimit
+	if !errors.Is(err, unix.EPERM) || prlimit(pid, resource, nil, &current) != nil {
+		return err
+	}
+	if resource == unix.RLIMIT_NOFILE {
+		ceiling := maxOpenFiles()
+		if l.Most == unix.RLIM_INFINITY {
+			if set(ceiling) == nil {
+				return nil
+			}
+			return set(min(ceiling, current.Max))
+		}
+		if l.Most > ceiling {
+			return fmt.Errorf("%w: the machine's fs.nr_open is %d", err, ceiling)
+		}
+	}
+	if l.Most > current.Max {
+		return fmt.Errorf("%w: raising it above the minion's hard limit of %d needs CAP_SYS_RESOURCE", err, current.Max)
+	}
+	return err
+}
+
+// maxOpenFiles returns fs.nr_open, or the kernel's default if that can't be read.
+func maxOpenFiles() uint64 {
+	text, _ := os.ReadFile("/proc/sys/fs/nr_open")
+	if n, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64); err == nil {
+		return n
+	}
+	return 1 << 20
+}
+
+// exceededLimit returns a remark that names the limit which explains a command's exit code, or "" if none does.
+// cpuTime includes the children that the command waited for.
+//
+// The kernel does not report why it sent a signal, and a shell passes on a child's signal only as 128 plus its number.
+func exceededLimit(limits saltpeter.Limits, code int, cpuTime time.Duration) string {
+	isSet := func(name string) bool {
+		value, ok := limits[name]
+		return ok && value != saltpeter.Unlimited
+	}
+	switch syscall.Signal(code - 128) {
+	case syscall.SIGKILL:
+		// The limit applies to sampled time, which differs a little from the time that /proc reports.
+		allowed := time.Duration(limits["cpu"]) * time.Second
+		if isSet("cpu") && cpuTime >= allowed-max(allowed/20, time.Second/2) {
+			return fmt.Sprintf("killed, probably for using up its CPU time of %v (limits: cpu)", allowed)
+		}
+		if isSet(saltpeter.LimitMemory) {
+			return "killed, probably for using too much memory (limits: memory)"
+		}
+	case syscall.SIGXFSZ:
+		if isSet("fsize") {
+			return "killed for writing too large a file (limits: fsize)"
+		}
+	case syscall.SIGSEGV:
+		for _, name := range []string{"stack", "as", "data"} {
+			if isSet(name) {
+				return fmt.Sprintf("segmentation fault, possibly for lack of memory (limits: %s)", name)
+			}
+		}
+	}
+	return ""
+}
