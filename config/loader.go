@@ -165,6 +165,13 @@ func (l *part) template(f field) {
 		l.warnf(f.key.at(), f.name, "begin their names at the left edge of the file", "is not a job, and its contents are ignored: jobs belong at the top level of a file")
 	case hasSchedule(f.val):
 		l.notef(f.key.at(), f.name, "", "is not a job: %s missing (a template for anchors?)", isAre(lacks))
+	case len(lacks) == 0 && cron && canonical(other.name) == "every":
+		hint := "add a schedule, such as schedule: '0 3 * * sat'"
+		if meant := scheduleFor(other.val.text); meant != "" {
+			hint = "write schedule: '" + meant + "' instead"
+		}
+		l.warnf(other.key.at(), join(f.name, other.name), hint,
+			"%s is not a job: every needs a schedule as well, from whose days it selects", f.name)
 	case len(lacks) == 0 && cron:
 		l.warnf(other.key.at(), join(f.name, other.name), "write schedule: instead", "%s is not a job without a schedule: %s is not a known key", f.name, other.name)
 	case len(lacks) == 0 && !strings.HasPrefix(f.name, "."):

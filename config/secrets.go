@@ -1,15 +1,10 @@
 package config
 
 import (
-	"cmp"
-	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/suggest"
-	"github.com/syscollective/saltpeter/internal/units"
 )
 
 // variableName is one that every shell can read.
@@ -57,69 +52,4 @@ func (r jobReader) secrets() {
 		}
 		r.job.Secrets[one.name] = s
 	}
-}
-
-// Limits by what they count.
-var (
-	sizeLimits  = []string{saltpeter.LimitMemory, "as", "core", "data", "fsize", "memlock", "stack"}
-	countLimits = []string{"nofile", "nproc", "sigpending"}
-)
-
-// confined reads limits: what a command may use.
-func (r jobReader) confined() {
-	f, ok := r.get("limits")
-	if !ok {
-		return
-	}
-	if f.val.kind != kindMap {
-		r.fail(f, "write limits: {memory: 2GiB, cpus: 1.5, nofile: 65536}", "is %s, expected a mapping", f.val.described())
-		return
-	}
-	in := newReader(r.report, f.val, r.inner(f.name))
-	limits := make(saltpeter.Limits)
-	for _, name := range sizeLimits {
-		if one, ok := in.get(name); ok && !in.unlimited(one, limits) {
-			if one.val.kind == kindInt { // limits.conf counts in KiB
-				in.fail(one, fmt.Sprintf("write %s: %sKiB for what limits.conf calls %s", name, one.val.text, one.val.text), "has no unit")
-			}
-			limits[name] = in.size(name, 0, 0, 1<<50)
-		}
-	}
-	for _, name := range countLimits {
-		if one, ok := in.get(name); ok && !in.unlimited(one, limits) {
-			limits[name] = int64(in.number(name, 0, 1, 1<<30))
-		}
-	}
-	if one, ok := in.get("cpu"); ok && !in.unlimited(one, limits) {
-		if one.val.kind == kindInt { // limits.conf counts in minutes
-			in.fail(one, fmt.Sprintf("write cpu: %sm for what limits.conf calls %s", one.val.text, one.val.text), "has no unit")
-		}
-		limits["cpu"] = int64(in.duration("cpu", 0, 1e9, units.MaxDuration).Seconds())
-	}
-	if one, ok := in.get(saltpeter.LimitCPUs); ok {
-		var n float64
-		if _, err := fmt.Sscan(one.val.text, &n); err != nil || n < 0.01 || n > 4096 {
-			in.fail(one, "write a number of processors, such as 1.5", "is %s", one.val.described())
-		}
-		limits[saltpeter.LimitCPUs] = int64(n * 1000)
-	}
-	if most, ok := limits[saltpeter.LimitMemory]; ok && most < 1<<20 {
-		one, _ := in.get(saltpeter.LimitMemory)
-		in.fail(one, "write 1MiB or more, or leave it out", "is too little memory for a command")
-	}
-	in.unknown(func(one field) {
-		known := slices.Concat([]string{"cpu", saltpeter.LimitCPUs}, sizeLimits, countLimits)
-		hint := cmp.Or(suggest.Question(one.name, known), "known: "+strings.Join(known, ", "))
-		in.errorf(one.key.at(), in.inner(one.name), hint, "%s is not a limit", printable(one.name))
-	})
-	r.job.Limits = limits
-}
-
-// unlimited takes up a limit that is to be none.
-func (r *reader) unlimited(f field, limits saltpeter.Limits) bool {
-	is := f.val.text == "unlimited" && f.name != saltpeter.LimitMemory
-	if is {
-		limits[f.name] = saltpeter.Unlimited
-	}
-	return is
 }

@@ -1,0 +1,53 @@
+package config
+
+import (
+	"maps"
+	"strings"
+	"testing"
+
+	"github.com/syscollective/saltpeter"
+)
+
+func TestLimitValues(t *testing.T) {
+	for limits, want := range map[string]saltpeter.Limits{
+		"{memory: unlimited, cpus: unlimited, core: 0}":         {"core": 0},
+		"{nofile: unlimited, cpu: unlimited, stack: unlimited}": {"nofile": -1, "cpu": -1, "stack": -1},
+		"{memory: 2GiB, cpus: 1.5, cpu: 2m, nproc: 9}":          {"memory": 2 << 30, "cpus": 1500, "cpu": 120, "nproc": 9},
+	} {
+		r := one(jobText("limits: " + limits))
+		if !r.OK() || !maps.Equal(r.Jobs[0].Limits, want) {
+			t.Errorf("%s: got %s, want %v", limits, r, want)
+		}
+	}
+}
+
+func TestInvalidLimitHasOneErrorWithAWorkingHint(t *testing.T) {
+	for limit, want := range map[string]string{
+		"memory: lots":     "such as 64KiB or 2GiB, or unlimited",
+		"memory: [1]":      "expected a size",
+		"memory: 512":      "write memory: 512KiB",
+		"memory: 0":        "too little memory",
+		"memory: infinity": "write memory: unlimited",
+		"nofile: -1":       "write nofile: unlimited",
+		"cpu: 0":           "such as 90s or 5m, or unlimited",
+		"cpu: long":        "such as 90s or 5m, or unlimited",
+		"cpus: nan":        "a number of processors",
+	} {
+		got := one(jobText("limits: {" + limit + "}")).String()
+		if strings.Count(got, "error:") != 1 || !strings.Contains(got, want) || strings.Contains(got, "as a number") {
+			t.Errorf("%s: got %s, want one error with %q", limit, got, want)
+		}
+	}
+}
+
+func TestEveryWithoutScheduleAsksForOne(t *testing.T) {
+	for every, want := range map[string]string{
+		"2 weeks from 2026-01-10": "add a schedule",
+		"5 minutes":               "write schedule: '*/5 * * * *' instead",
+	} {
+		got := one("patch:\n  every: " + every + "\n  targets: a\n  command: b\n").String()
+		if !strings.Contains(got, want) || strings.Contains(got, "known key") {
+			t.Errorf("%s: got %s, want %q", every, got, want)
+		}
+	}
+}
