@@ -189,6 +189,7 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 		{"Targets", targetsLine(j)},
 		{"Command", j.Command}, {"Parameters", parametersLine(j)}, {"Secrets", strings.Join(slices.Sorted(maps.Keys(j.Secrets)), ", ")},
 		{"Uses", strings.Join(j.Uses, ", ")}, {"Waits", waitsLine(j)}, {"User", j.User}, {"Cwd", j.Cwd}, {"Timeout", timeout}, {"Retry", retry},
+		{"Limits", formatLimits(j.Limits)},
 		{"Notify", notifyLine(j)}, {"Heartbeat", heartbeat}, {"Last", last}, {"Last ok", lastOK}, {"Takes", takes},
 		{"Fails on", someNames(j.FailsOn)}, {"Skipped", fmt.Sprint(j.Skipped)}, {"Source", j.Source},
 		{"Revision", fmt.Sprintf("%d · digest %s", j.Revision, j.Digest)},
