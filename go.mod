@@ -40,7 +40,7 @@ require (
 	golang.org/x/net v0.63.0 // tests: a name server
 	golang.org/x/oauth2 v0.38.0 // single sign-on: code flow with PKCE
 	golang.org/x/time v0.16.0 // rate limits
-	mvdan.cc/sh/v3 v3.15.0 // parses shell commands, for warnings and crontab imports
+	mvdan.cc/sh/v3 v3.15.0 // parses shell commands, for warnings and crontab imports, and env_file secrets
 )
 
 require (

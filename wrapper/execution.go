@@ -82,6 +82,8 @@ type execution struct {
 	held    bool // it had before it was to be ended: what it started held its output open
 	buf     chan []byte
 	reading atomic.Pointer[time.Time] // since when the output is read; nil while the session has what was read
+	// cancelPrepare interrupts Executor.Prepare, which may wait for a secret or a user's account.
+	cancelPrepare atomic.Pointer[context.CancelFunc]
 }
 
 // kill asks for the command's end. Asked again it changes nothing.
@@ -90,6 +92,25 @@ func (x *execution) kill(grace time.Duration) {
 	case x.kills <- grace:
 	default:
 	}
+	if cancel := x.cancelPrepare.Load(); cancel != nil {
+		(*cancel)()
+	}
+}
+
+// killedBeforeStart returns the event for a kill that prevented the start.
+func killedBeforeStart() event {
+	return event{kind: eventDeclined, text: "killed before it started", code: codeKilled, cause: wire.CauseKill}
+}
+
+// prepare calls Executor.Prepare with a context that a kill cancels.
+func (x *execution) prepare(ctx context.Context) (Process, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	x.cancelPrepare.Store(&cancel)
+	if len(x.kills) > 0 {
+		cancel()
+	}
+	return x.executor.Prepare(ctx, x.spec)
 }
 
 func (x *execution) tell(ctx context.Context, n event) {
@@ -101,9 +122,13 @@ func (x *execution) tell(ctx context.Context, n event) {
 }
 
 func (x *execution) run(ctx context.Context) {
-	p, err := x.executor.Prepare(ctx, x.spec)
+	p, err := x.prepare(ctx)
 	if err != nil {
-		x.tell(ctx, event{kind: eventDeclined, text: err.Error(), code: codeNotStart})
+		n := event{kind: eventDeclined, text: err.Error(), code: codeNotStart}
+		if len(x.kills) > 0 {
+			n = killedBeforeStart()
+		}
+		x.tell(ctx, n)
 		return
 	}
 	defer p.Close()
@@ -155,7 +180,7 @@ func (x *execution) start(ctx context.Context, p Process) event {
 	if err := x.journal.Write(x.entry); err != nil {
 		return event{kind: eventDeclined, text: err.Error(), code: codeNotStart}
 	}
-	killed := event{kind: eventDeclined, text: "killed before it started", code: codeKilled, cause: wire.CauseKill}
+	killed := killedBeforeStart()
 	select {
 	case <-x.kills:
 		return killed

@@ -21,6 +21,7 @@ import (
 // Executor is what a session needs to run commands.
 type Executor interface {
 	// Prepare starts a process that waits to become the spec's command. An error means that nothing was started.
+	// ctx applies to this call only, not to the process.
 	Prepare(ctx context.Context, spec *saltpeter.Spec) (Process, error)
 }
 

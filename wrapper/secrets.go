@@ -1,140 +1,131 @@
 package wrapper
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
-	"os/exec"
-	"path/filepath"
+	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/envfile"
 )
 
-// Secrets are variables whose values stand in no file of Saltpeter's: the machine finds them after the grant, and nobody but the command sees them.
+// maxSecretFile is the size limit of a file with secrets, in bytes.
+const maxSecretFile = 1 << 20
 
-// secretLimit bounds a file with secrets, in bytes.
-const secretLimit = 1 << 20
+// maxVariable is Linux's limit for NAME=VALUE and its closing NUL (MAX_ARG_STRLEN): 128 KiB with 4 KiB pages.
+var maxVariable = 32 * os.Getpagesize()
 
-// findSecrets gives the values by the names of their variables. The error names what is missing, and no value.
-func findSecrets(ctx context.Context, secrets map[string]saltpeter.Secret, saltConfig string) (map[string]string, error) {
-	found := make(map[string]string, len(secrets))
-	pillar := make(map[string]string) // by variable
-	for name, s := range secrets {
-		var err error
-		switch {
-		case s.Pillar != "":
-			pillar[name] = s.Pillar
+// findSecrets reads the secrets on this machine, and returns their values by variable name.
+// An error names the secret, but never a value.
+func findSecrets(ctx context.Context, secrets map[string]saltpeter.Secret, saltDir string) (map[string]string, error) {
+	values := make(map[string]string, len(secrets))
+	pillarKeys := make(map[string]string) // by variable name
+	names := slices.Sorted(maps.Keys(secrets))
+	for _, name := range names {
+		secret := secrets[name]
+		if secret.Pillar != "" {
+			pillarKeys[name] = secret.Pillar
 			continue
-		case s.EnvFile != "":
-			found[name], err = fromEnvFile(s.EnvFile, name)
-		default:
-			found[name], err = readSecret(s.File)
-			found[name] = strings.TrimRight(found[name], "\r\n")
 		}
-		if err == nil && strings.ContainsRune(found[name], 0) {
-			err = errors.New("holds a NUL character")
-		}
+		value, err := awaitResult(ctx, func() (string, error) { return readFileSecret(name, secret) })
 		if err != nil {
+			return nil, fmt.Errorf("secret %s: %s: %w", name, secret.File+secret.EnvFile, err)
+		}
+		values[name] = value
+	}
+	fromPillar, err := readPillarSecrets(ctx, saltDir, pillarKeys)
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(values, fromPillar)
+	for _, name := range names {
+		if err := checkVariable(name, values[name]); err != nil {
 			return nil, fmt.Errorf("secret %s: %w", name, err)
 		}
 	}
-	return found, fromPillar(ctx, saltConfig, pillar, found)
+	return values, nil
 }
 
-// saltConfigOf finds the minion's configuration beside its key, DIR/pki/minion/minion.pem. It is empty where that is elsewhere.
-func saltConfigOf(key string) string {
-	dir := filepath.Dir(filepath.Dir(filepath.Dir(key)))
-	if _, err := os.Stat(filepath.Join(dir, "minion")); key == "" || err != nil {
-		return ""
+// checkVariable returns an error if value can't be passed in the environment.
+func checkVariable(name, value string) error {
+	if strings.ContainsRune(value, 0) {
+		return errors.New("holds a NUL character")
 	}
-	return dir
+	if len(name)+len("=\x00")+len(value) > maxVariable {
+		return fmt.Errorf("is too long for an environment variable (%d KiB with its name): "+
+			"let the command read it from a file", maxVariable>>10)
+	}
+	return nil
 }
 
-func readSecret(path string) (string, error) {
-	f, err := os.Open(path)
-	if err == nil {
-		defer f.Close()
-		var b []byte
-		if b, err = io.ReadAll(io.LimitReader(f, secretLimit+1)); err == nil && len(b) > secretLimit {
-			err = errors.New("is too large")
-		}
-		if err == nil && len(bytes.TrimSpace(b)) == 0 {
-			err = errors.New("is empty")
-		}
-		if err == nil {
-			return string(b), nil
-		}
+// awaitResult returns the result of read, or an error as soon as ctx is done. In that case read is left running,
+// because a call into a dead file system can't be interrupted.
+func awaitResult[T any](ctx context.Context, read func() (T, error)) (T, error) {
+	var value, zero T
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		value, err = read()
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return value, err
+	case <-ctx.Done():
+		return zero, errors.New("no answer in time")
 	}
-	if e, ok := errors.AsType[*fs.PathError](err); ok {
-		err = e.Err
-	}
-	return "", fmt.Errorf("%s: %w", path, err)
 }
 
-// fromEnvFile reads one variable of a file such as /etc/default/NAME. Of several the last counts, as for a shell.
-func fromEnvFile(path, name string) (value string, err error) {
-	text, err := readSecret(path)
+// readFileSecret returns the value of a secret whose source is file or env_file.
+func readFileSecret(name string, secret saltpeter.Secret) (string, error) {
+	text, err := readSecretFile(secret.File + secret.EnvFile)
+	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
+		err = pathErr.Err
+	}
 	if err != nil {
 		return "", err
 	}
-	ok := false
-	for line := range strings.Lines(text) {
-		line = strings.TrimPrefix(strings.TrimSpace(line), "export ")
-		v, is := strings.CutPrefix(strings.TrimSpace(line), name+"=")
-		if !is {
-			continue
-		}
-		if n := len(v); n > 1 && (v[0] == '"' || v[0] == '\'') && v[n-1] == v[0] {
-			v = v[1 : n-1]
-		}
-		value, ok = v, true
+	if secret.EnvFile == "" {
+		return strings.TrimRight(text, "\r\n"), nil
 	}
-	if !ok {
-		return "", fmt.Errorf("%s has no line %s=", path, name)
+	file, err := envfile.Parse(text)
+	if err != nil {
+		return "", err
 	}
-	return value, nil
+	return file.Lookup(name)
 }
 
-// fromPillar asks the minion's master for all keys at once: each call takes seconds.
-func fromPillar(ctx context.Context, saltConfig string, keys, found map[string]string) error {
-	if len(keys) == 0 {
-		return nil
-	}
-	var args []string
-	if saltConfig != "" {
-		args = []string{"-c", saltConfig}
-	}
-	args = append(args, "--out=json", "--log-level=quiet", "pillar.item")
-	for _, key := range keys {
-		args = append(args, key)
-	}
-	out, err := exec.CommandContext(ctx, "salt-call", args...).Output()
-	if ctx.Err() != nil {
-		return errors.New("the pillar with its secrets did not arrive in time")
-	}
-	var answer struct{ Local map[string]any }
-	if err == nil {
-		dec := json.NewDecoder(bytes.NewReader(out))
-		dec.UseNumber() // as it is written there
-		err = dec.Decode(&answer)
-	}
+// readSecretFile returns the content of a regular file, without a byte order mark.
+func readSecretFile(path string) (string, error) {
+	info, err := os.Stat(path)
 	if err != nil {
-		return fmt.Errorf("ask for the pillar with its secrets: %w", err)
+		return "", err
 	}
-	for name, key := range keys {
-		switch v := answer.Local[key].(type) {
-		case string, json.Number, bool:
-			found[name] = fmt.Sprint(v)
-		}
-		if found[name] == "" {
-			return fmt.Errorf("secret %s: the machine's pillar has no text at %s", name, key)
-		}
+	if !info.Mode().IsRegular() { // a pipe or device may block, or end early with part of the value
+		return "", errors.New("is not a regular file")
 	}
-	return nil
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // in case it has just become a pipe
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	content, err := io.ReadAll(io.LimitReader(f, maxSecretFile+1))
+	if err != nil {
+		return "", err
+	}
+	if len(content) > maxSecretFile {
+		return "", errors.New("is larger than 1 MiB")
+	}
+	text := strings.TrimPrefix(string(content), "\ufeff")
+	if strings.TrimSpace(text) == "" {
+		return "", errors.New("is empty")
+	}
+	return text, nil
 }

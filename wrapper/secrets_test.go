@@ -1,15 +1,37 @@
 package wrapper
 
 import (
+	"context"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-func TestFindSecrets(t *testing.T) {
+// checkSecret checks the value that findSecrets returns for a secret named A, or its error if wantErr is set.
+func checkSecret(t *testing.T, secret saltpeter.Secret, want, wantErr string) {
+	t.Helper()
+	got, err := findSecrets(t.Context(), map[string]saltpeter.Secret{"A": secret}, "")
+	if wantErr == "" {
+		if err != nil || got["A"] != want {
+			t.Errorf("%+v: got %.50q, %v; want %.50q", secret, got["A"], err, want)
+		}
+		return
+	}
+	if err == nil || !strings.HasPrefix(err.Error(), "secret A: ") || !strings.Contains(err.Error(), wantErr) {
+		t.Errorf("%+v: got %.50q, %v; want the error %q", secret, got["A"], err, wantErr)
+	} else if strings.Contains(err.Error(), "hunter") {
+		t.Errorf("%+v: the error has the value: %v", secret, err)
+	}
+}
+
+func TestFindSecretsInFiles(t *testing.T) {
 	dir := t.TempDir()
 	put := func(name, text string) string {
 		path := filepath.Join(dir, name)
@@ -18,30 +40,108 @@ func TestFindSecrets(t *testing.T) {
 		}
 		return path
 	}
-	put("salt-call", "#!/bin/sh\ncase \"$*\" in *' pillar.item a:b') echo '{\"local\": {\"a:b\": \"from pillar\"}}';; *' pillar.item n') echo '{\"local\": {\"n\": 12345678}}';; *) exit 1;; esac\n")
-	if err := os.Chmod(filepath.Join(dir, "salt-call"), 0o700); err != nil {
+	pipe, link := filepath.Join(dir, "pipe"), filepath.Join(dir, "link")
+	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
-	env := put("env", "# x\nexport A='one two'\r\nB=\"2\"\nA=last one\n")
+	if err := os.Symlink("plain", link); err != nil {
+		t.Fatal(err)
+	}
 	for _, c := range []struct {
 		secret    saltpeter.Secret
 		want, err string
 	}{
 		{saltpeter.Secret{File: put("plain", "hunter22\n")}, "hunter22", ""},
-		{saltpeter.Secret{File: put("windows", "line 1\r\nline 2\r\n")}, "line 1\r\nline 2", ""},
-		{saltpeter.Secret{File: put("empty", "\n")}, "", "secret A: " + dir + "/empty: is empty"},
-		{saltpeter.Secret{File: dir + "/none"}, "", "secret A: " + dir + "/none: no such file or directory"},
-		{saltpeter.Secret{File: put("nul", "a\x00b")}, "", "NUL"},
-		{saltpeter.Secret{EnvFile: env}, "last one", ""},
+		{saltpeter.Secret{File: link}, "hunter22", ""},
+		{saltpeter.Secret{File: put("windows", "\ufeffline 1\r\nline 2\r\n")}, "line 1\r\nline 2", ""},
+		{saltpeter.Secret{File: put("empty", "\ufeff\n")}, "", dir + "/empty: is empty"},
+		{saltpeter.Secret{File: dir + "/none"}, "", "A: " + dir + "/none: no such file or directory"},
+		{saltpeter.Secret{File: put("nul", "hunter\x00b")}, "", "NUL"},
+		{saltpeter.Secret{File: put("huge", strings.Repeat("x", maxSecretFile+1))}, "", "larger than 1 MiB"},
+		{saltpeter.Secret{File: pipe}, "", pipe + ": is not a regular file"},
+		{saltpeter.Secret{File: os.DevNull}, "", "is not a regular file"},
+		{saltpeter.Secret{EnvFile: pipe}, "", "is not a regular file"},
+		{saltpeter.Secret{EnvFile: put("env", "\ufeffA=\"hunter\\$2\" # new\r\nB=2\r\n")}, "hunter$2", ""},
+		{saltpeter.Secret{EnvFile: put("words", "\nA=hunter two\n")}, "", dir + "/words: line 2: "},
 		{saltpeter.Secret{EnvFile: put("other", "AA=1\n")}, "", "has no line A="},
-		{saltpeter.Secret{Pillar: "a:b"}, "from pillar", ""},
-		{saltpeter.Secret{Pillar: "n"}, "12345678", ""},
-		{saltpeter.Secret{Pillar: "a:c"}, "", "ask for the pillar"},
 	} {
-		got, err := findSecrets(t.Context(), map[string]saltpeter.Secret{"A": c.secret}, "")
-		if c.err != "" && (err == nil || !strings.Contains(err.Error(), c.err)) || c.err == "" && (err != nil || got["A"] != c.want) {
-			t.Errorf("%+v gives %q, %v; want %q, %q", c.secret, got["A"], err, c.want, c.err)
+		checkSecret(t, c.secret, c.want, c.err)
+	}
+}
+
+func TestCheckVariableAgreesWithTheKernel(t *testing.T) {
+	longest := strings.Repeat("x", maxVariable-len("KEY=\x00"))
+	for value, fits := range map[string]bool{longest: true, longest + "x": false} {
+		_, err := written(t, testExecutor(), &saltpeter.Spec{Command: ":", Env: map[string]string{"KEY": value}})
+		if checkErr := checkVariable("KEY", value); (err == nil) != fits || (checkErr == nil) != fits {
+			t.Errorf("%d bytes: the start returns %v, and the check %v", len(value), err, checkErr)
 		}
 	}
+}
+
+// fakeSaltCall puts a salt-call that runs script first in PATH. The real one is tested in integration/salt.
+func fakeSaltCall(t *testing.T, script string) {
+	t.Helper()
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "salt-call"), []byte("#!/bin/sh\n"+script+"\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+}
+
+func TestFindSecretsInPillar(t *testing.T) {
+	for _, c := range []struct{ script, want, err string }{
+		{`echo noise; echo '{"values": ["hunter22"]}' >&3`, "hunter22", ""},
+		{`echo '{"values": [12345678901234567890]}' >&3`, "12345678901234567890", ""},
+		{`[ "$1" = --no-return-event ] && echo '{"values": [true]}' >&3`, "true", ""},
+		{`echo '{"values": [null]}' >&3`, "", "has no text at a:b"},
+		{`echo '{"values": ["**********"]}' >&3`, "", "Salt's mask at a:b"},
+		{`echo '{"values": ["hunter22"], "failed": true}' >&3`, "", "pillar has errors"},
+		{`printf %s '{"values": ["hunter\u0000"]}' >&3`, "", "NUL"},
+		{`printf '{"values": ["%0'$((32 * $(getconf PAGESIZE)))'d"]}' 0 >&3`, "", "too long for an environment"},
+		{`echo '{"values": []}' >&3`, "", "no valid answer"},
+		{`echo hunter22 >&3`, "", "no valid answer"},
+		{`printf '"' >&3; tr '\0' x </dev/zero >&3`, "", "ask for the pillar"},
+		{`echo hunter22 >&2; exit 1`, "", "exit status 1"},
+	} {
+		fakeSaltCall(t, c.script)
+		checkSecret(t, saltpeter.Secret{Pillar: "a:b"}, c.want, c.err)
+	}
+}
+
+func TestKillEndsTheWaitForASecret(t *testing.T) {
+	pipe := filepath.Join(t.TempDir(), "pipe")
+	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	fakeSaltCall(t, "sleep 600 >"+pipe+" & wait")
+	spec := newSpec("true")
+	spec.Secrets = map[string]saltpeter.Secret{"A": {Pillar: "a"}}
+	h := begin(t, spec, testExecutor())
+	fromChild, err := os.Open(pipe) // returns once salt-call's child runs
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer fromChild.Close()
+	h.x.kill(0)
+	if r := h.wait(t); r.declined == nil || r.declined.code != codeKilled || r.declined.cause != wire.CauseKill {
+		t.Errorf("got %+v", r.declined)
+	}
+	if _, err := io.ReadAll(fromChild); err != nil { // returns once that child has ended
+		t.Error(err)
+	}
+}
+
+func TestAwaitResultLeavesAReadThatHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), saltpeter.MaxExecWithin)
+		defer cancel()
+		_, err := awaitResult(ctx, func() (string, error) {
+			<-t.Context().Done()
+			return "late", nil
+		})
+		if err == nil {
+			t.Error("no error")
+		}
+	})
 }

@@ -1,0 +1,161 @@
+// Package envfile reads variables from files such as /etc/default/NAME, without running them.
+//
+// A variable has the value that a shell would give it, or an error where that value depends on the environment or on
+// a command. Errors name a line, but never quote the file, which holds secrets.
+package envfile
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"mvdan.cc/sh/v3/syntax"
+)
+
+// variable is the result of the last statement that sets a variable, or may set it.
+type variable struct {
+	value string
+	err   error // why the value is unknown
+}
+
+// File holds the variables of a parsed file.
+type File struct {
+	source    string // as given to the parser
+	variables map[string]variable
+	functions map[string]bool
+	// unlistedErr applies to all names outside variables. It is set by a command that may set any variable.
+	unlistedErr error
+	// skippedErr applies to all further assignments. It is set by a command that may end the file early.
+	skippedErr error
+	// expanded counts the bytes that references to variables have produced.
+	expanded int
+}
+
+// Parse evaluates the assignments in text. Unlike a shell, it reads CRLF as a line end.
+func Parse(text string) (*File, error) {
+	if before, _, found := strings.Cut(text, "\x00"); found {
+		return nil, fmt.Errorf("line %d: has a NUL character", 1+strings.Count(before, "\n"))
+	}
+	source := encodeBytes(strings.ReplaceAll(text, "\r\n", "\n"))
+	script, err := syntax.NewParser(syntax.Variant(syntax.LangBash)).Parse(strings.NewReader(source), "")
+	if err != nil {
+		return nil, redactSyntaxError(err)
+	}
+	f := &File{source: source, variables: make(map[string]variable), functions: make(map[string]bool)}
+	var onSameLine []*syntax.Assign
+	var lastLine uint
+	for _, stmt := range script.Stmts {
+		if stmt.Pos().Line() != lastLine {
+			onSameLine = nil
+		}
+		lastLine = stmt.End().Line()
+		if assigns, ok := f.applyAssignments(stmt); ok {
+			onSameLine = append(onSameLine, assigns...)
+			continue
+		}
+		// In KEY=abc;def the command is most likely the rest of the value.
+		for _, assign := range onSameLine {
+			f.variables[assign.Name.Value] = variable{err: errorAt(stmt, notPlain)}
+		}
+		onSameLine = nil
+		f.invalidate(stmt)
+	}
+	return f, nil
+}
+
+// Lookup returns the value of a variable.
+func (f *File) Lookup(name string) (string, error) {
+	if v, ok := f.variables[name]; ok {
+		return decodeBytes(v.value), v.err
+	}
+	if f.unlistedErr != nil {
+		return "", f.unlistedErr
+	}
+	return "", fmt.Errorf("has no line %s=", name)
+}
+
+// applyAssignments applies stmt and returns its assignments if it has the form [export] NAME=VALUE...
+func (f *File) applyAssignments(stmt *syntax.Stmt) ([]*syntax.Assign, bool) {
+	if stmt.Background || stmt.Negated || len(stmt.Redirs) > 0 {
+		return nil, false
+	}
+	switch cmd := stmt.Cmd.(type) {
+	case *syntax.CallExpr:
+		if len(cmd.Args) > 0 {
+			return nil, false
+		}
+		for _, assign := range cmd.Assigns {
+			f.variables[assign.Name.Value] = f.evaluate(assign)
+		}
+		return cmd.Assigns, true
+	case *syntax.DeclClause:
+		return f.applyExport(cmd)
+	}
+	return nil, false
+}
+
+// applyExport is applyAssignments for export, which expands all its arguments before it assigns any.
+func (f *File) applyExport(cmd *syntax.DeclClause) ([]*syntax.Assign, bool) {
+	if cmd.Variant.Value != "export" {
+		return nil, false
+	}
+	var assigns []*syntax.Assign
+	for _, arg := range cmd.Args {
+		if arg.Name == nil {
+			return nil, false
+		}
+		if !arg.Naked {
+			assigns = append(assigns, arg)
+		}
+	}
+	results := make([]variable, len(assigns))
+	for i, assign := range assigns {
+		results[i] = f.evaluate(assign)
+	}
+	for i, assign := range assigns {
+		f.variables[assign.Name.Value] = results[i]
+	}
+	// In export KEY=two words the bare name is most likely the rest of the value.
+	if n := len(assigns); n > 0 && cmd.Args[len(cmd.Args)-1].Naked {
+		f.variables[assigns[n-1].Name.Value] = variable{err: errorAt(assigns[n-1], notPlain)}
+	}
+	return assigns, true
+}
+
+// evaluate returns the result of one assignment.
+func (f *File) evaluate(assign *syntax.Assign) variable {
+	if f.skippedErr != nil {
+		return variable{err: f.skippedErr}
+	}
+	if assign.Append || assign.Index != nil || assign.Array != nil {
+		f.invalidate(assign)
+		return variable{err: errorAt(assign, notPlain)}
+	}
+	if assign.Value == nil {
+		return variable{}
+	}
+	var value strings.Builder
+	if err := f.expandParts(&value, assign.Value.Parts, false); err != nil {
+		f.invalidateSideEffects(assign.Value)
+		return variable{err: errorAt(assign, err.Error())}
+	}
+	return variable{value: value.String()}
+}
+
+const notPlain = "is not a plain NAME=VALUE: put a value with spaces or special characters in single quotes"
+
+func errorAt(node syntax.Node, problem string) error {
+	return fmt.Errorf("line %d: %s", node.Pos().Line(), problem)
+}
+
+// redactSyntaxError keeps only the line of a parser's error, whose text may quote the file.
+func redactSyntaxError(err error) error {
+	const problem = "is not valid shell syntax: check the quotes"
+	if e, ok := errors.AsType[syntax.ParseError](err); ok {
+		return fmt.Errorf("line %d: %s", e.Pos.Line(), problem)
+	}
+	if e, ok := errors.AsType[syntax.LangError](err); ok {
+		return fmt.Errorf("line %d: %s", e.Pos.Line(), problem)
+	}
+	return errors.New(problem)
+}
