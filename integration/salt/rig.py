@@ -16,6 +16,7 @@ import getpass
 import json
 import os
 import random
+import shlex
 import shutil
 import signal
 import socket
@@ -203,7 +204,17 @@ class Rig:
                 (home / "run" / f"process_responsibility_{kind}.pid").unlink(missing_ok=True)
             # Without --disable-keepalive a minion has a parent that starts it again: it ends itself to get a master back.
             argv = [self.venv / "bin" / f"salt-{kind}", "-c", home / "conf", *(["--disable-keepalive"] if kind == "master" else [])]
-            self.procs.start(n, argv, home / "logs" / f"{n}.out", env)
+            path = f"{self._salt_call(home)}:{env['PATH']}" if kind == "minion" else env["PATH"]
+            self.procs.start(n, argv, home / "logs" / f"{n}.out", env | {"PATH": path})
+
+    def _salt_call(self, home: Path) -> Path:
+        """Returns a directory with a salt-call that uses one minion's configuration, as on a real machine."""
+        script = home / "bin" / "salt-call"
+        script.parent.mkdir(exist_ok=True)
+        command = shlex.join([str(self.venv / "bin/salt-call"), "-c", str(home / "conf")])
+        script.write_text(f'#!/bin/sh\nexec {command} "$@"\n')
+        script.chmod(0o755)
+        return script.parent
 
     def ready(self, seconds: float) -> None:
         """Waits until all minions have answered through each master and each salt-api takes connections."""
