@@ -12,7 +12,8 @@ func TestLimitValues(t *testing.T) {
 	for limits, want := range map[string]saltpeter.Limits{
 		"{memory: unlimited, cpus: unlimited, core: 0}":         {"core": 0},
 		"{nofile: unlimited, cpu: unlimited, stack: unlimited}": {"nofile": -1, "cpu": -1, "stack": -1},
-		"{memory: 2GiB, cpus: 1.5, cpu: 2m, nproc: 9}":          {"memory": 2 << 30, "cpus": 1500, "cpu": 120, "nproc": 9},
+		"{memory: 2GiB, cpus: 1.5}":                             {"memory": 2 << 30, "cpus": 1500},
+		"{cpu: 2m, nproc: 9}":                                   {"cpu": 120, "nproc": 9},
 	} {
 		r := one(jobText("limits: " + limits))
 		if !r.OK() || !maps.Equal(r.Jobs[0].Limits, want) {
