@@ -41,6 +41,7 @@ type Result struct {
 
 	targets    map[string]place // of the jobs' targets, by name
 	maintained map[string]place // of the machines in saltpeter_maintenance, by name
+	settings   place // of saltpeter_config
 	tls        place            // of api_tls_cert
 }
 
@@ -73,7 +74,7 @@ func (r *Result) AddCertificate(level, message, hint string) {
 
 // AddSettings adds a problem that somebody else has found with saltpeter_config as a whole.
 func (r *Result) AddSettings(level, message, hint string) {
-	r.add(level, place{}, configKey, hint, message)
+	r.add(level, r.settings, configKey, hint, message)
 }
 
 func (r *Result) add(level string, at place, path, hint, message string) {

@@ -251,6 +251,7 @@ func (l *loader) result(m *memory) *Result {
 	m.settings = s
 	out := &Result{Settings: s.Settings, targets: make(map[string]place, len(l.jobs))}
 	if written != nil {
+		out.settings = written.at()
 		if cert, ok := written.field("api_tls_cert"); ok {
 			out.tls = cert.at()
 		}

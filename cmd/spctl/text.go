@@ -292,13 +292,4 @@ func (c *cli) span(from, to api.Time) string {
 	}
 }
 
-func size(n uint64) string {
-	switch {
-	case n < 1<<10:
-		return fmt.Sprintf("%d B", n)
-	case n < 1<<20:
-		return fmt.Sprintf("%.1f KiB", float64(n)/(1<<10))
-	default:
-		return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
-	}
-}
+func size(n uint64) string { return units.RoundSize(n) }

@@ -135,6 +135,20 @@ func ShowSpan(d time.Duration) string {
 	return ShowDuration(d.Round(time.Second))
 }
 
+// RoundSize returns a measured size with one decimal, such as "8.6 MiB".
+func RoundSize[T int64 | uint64](n T) string {
+	switch {
+	case n < 1<<10:
+		return fmt.Sprintf("%d B", n)
+	case n < 1<<20:
+		return fmt.Sprintf("%.1f KiB", float64(n)/(1<<10))
+	case n < 1<<30:
+		return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
+	default:
+		return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30))
+	}
+}
+
 // ShowSize gives a size as people would write it.
 func ShowSize(n int64) string {
 	for _, u := range []struct {

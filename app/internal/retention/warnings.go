@@ -41,10 +41,10 @@ func (a *Announcer) Warnings(v *fsm.View) []saltpeter.Alert {
 			api.Deletion{Output: max(min(v.OutputBytes(), disk.Bytes)-disk.LowerTo, 1)}, showTime(at), disk.Node)
 	case disk.Allows != 0:
 		add("disk", "the disk of %s allows only %s of output, but %s is stored; until it has room, new output replaces "+
-			"the oldest on all nodes", disk.Node, units.ShowSize(disk.Allows), units.ShowSize(v.OutputBytes()))
+			"the oldest on all nodes", disk.Node, units.RoundSize(disk.Allows), units.RoundSize(v.OutputBytes()))
 	case disk.Node != "":
 		add("disk", "the disk of %s limits the output to %s on all nodes, and the oldest is deleted beyond that; "+
-			"free space there, or lower output_total", disk.Node, units.ShowSize(disk.Bytes))
+			"free space there, or lower output_total", disk.Node, units.RoundSize(disk.Bytes))
 	}
 	return warnings
 }
