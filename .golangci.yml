@@ -1,7 +1,7 @@
 version: "2"
 run:
   timeout: 20m
-  build-tags: [system, crashpoints, man]
+  build-tags: [system, crashpoints, man, upgrade]
 linters:
   default: standard
   enable:

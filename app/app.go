@@ -234,7 +234,7 @@ func (a *App) open() error {
 	// What asks other nodes, and takes from them what this one lacks.
 	a.peers = peer.NewClient(a.node, a.membership.Working)
 	a.reports = health.NewReports(a.peers, a.node, a.wall)
-	a.segments = output.NewSegments(a.state, a.peers, a.roster, a.log)
+	a.segments = output.NewSegments(a.state, a.peers, a.roster, a.log).WithRoom(a.disk.Room)
 	a.scanner = output.NewScanner(a.state)
 	a.outputs = output.NewStore(a.state, a.peers, a.changes)
 	a.launchKeys = &ingest.LaunchKeys{Keyring: a.keyring, Path: member.KeyPath(n), Cluster: a.membership.ClusterID, State: a.state, Barrier: ingest.Together(a.barrier),

@@ -5,6 +5,7 @@
 RUN_RIG = go test -tags system -count=1 -v
 
 .PHONY: race fuzz sim sim-twice crashpoints outage torture hosts hostile mutations planted mutate test-packages
+.PHONY: test-upgrade
 .PHONY: salt-up salt-down integration integration-smoke integration-all integration-search search-up
 .PHONY: bench bench-all bench-history bench-salt
 
@@ -67,6 +68,11 @@ mutate: #: make N (100) random changes from SEED (1), and list those no test cat
 
 test-packages: needs-root-packages #: install, upgrade from OLD (78eab0a) and purge; SHORT=1: no upgrade
 	deploy/trial/upgrade $(if $(filter 1,$(SHORT)),,$(or $(OLD),78eab0a))
+
+test-upgrade: #: upgrade a cluster from the commit OLD (043a218) while starts wait for a resource
+	set -eo pipefail; old=$$(mktemp -d); trap 'rm -rf "$$old"' EXIT; \
+	git archive $(or $(OLD),043a218) | tar -x -C $$old; go build -C $$old ./cmd/saltpeter; \
+	OLD_PROGRAM=$$old/saltpeter go test -tags system,upgrade -count=1 -v -run TestUpgradeWhile ./integration/form
 
 # Real Salt and search servers
 

@@ -47,11 +47,18 @@ type Segments struct {
 	state  *fsm.Store
 	roster commit.Roster
 	log    *slog.Logger
+	room   func() uint64 // may be nil
 }
 
 // NewSegments gives those of a state machine.
 func NewSegments(m *fsm.Store, peers *peer.Client, roster commit.Roster, log *slog.Logger) Segments {
 	return Segments{state: m, peers: peers, roster: roster, log: log}
+}
+
+// WithRoom returns Segments that wait instead of filling the disk. The function returns how many bytes may be stored.
+func (s Segments) WithRoom(room func() uint64) Segments {
+	s.room = room
+	return s
 }
 
 // Lacking gives how many segments this node waits for; one that can't be read counts as well.
@@ -160,6 +167,9 @@ func (s Segments) fetchSegment(ctx context.Context, store outlog.Segments, feed 
 	for _, id := range s.peers.Others() {
 		r := &segmentStream{ctx: ctx, peers: s.peers, from: id, ask: segmentQuestion{Feed: feed, No: want.No}}
 		err := r.next()
+		if err == nil && !feed && s.room != nil && 2*uint64(max(r.info.Bytes, 0)) > s.room() { // leave half for new output
+			return errors.New("the disk has no room for it: see spctl cluster health")
+		}
 		if err == nil {
 			err = store.Supply(r.info, r)
 		}

@@ -19,6 +19,27 @@ import (
 // and each scheduled time has one run or a record of why it has none. No start that waits is lost, and none comes twice.
 func TestLimitsOutliveTheirNodes(t *testing.T) {
 	r := newRig(t)
+	r.checkResourceLimit(func(leader int, awaitCommands func(int)) {
+		r.stop(leader, syscall.SIGKILL)
+		awaitCommands(20)
+		all := []string{r.addr(1), r.addr(2), r.addr(3)}
+		r.start(leader, all...)
+		r.healthy(leader)
+		for i := 1; i <= 3; i++ {
+			r.stop(i, syscall.SIGTERM)
+		}
+		for i := 1; i <= 3; i++ {
+			r.start(i, all...)
+		}
+		r.healthy(1)
+		awaitCommands(35)
+	})
+}
+
+// checkResourceLimit forms a cluster whose jobs queue for a resource, calls disturb while they do, and checks the limit
+// and every start. awaitCommands waits until so many commands have begun in all.
+func (r *formed) checkResourceLimit(disturb func(leader int, awaitCommands func(int))) {
+	t := r.t
 	marks := r.dir + "/marks"
 	names := []string{"slow", "wide", "queue", "last"}
 	jobs := "saltpeter_config: {resources: {db: 2}}\n"
@@ -39,19 +60,7 @@ func TestLimitsOutliveTheirNodes(t *testing.T) {
 		})
 	}
 	began(10)
-	r.stop(leader, syscall.SIGKILL)
-	began(20)
-	all := []string{r.addr(1), r.addr(2), r.addr(3)}
-	r.start(leader, all...)
-	r.healthy(leader)
-	for i := 1; i <= 3; i++ {
-		r.stop(i, syscall.SIGTERM)
-	}
-	for i := 1; i <= 3; i++ {
-		r.start(i, all...)
-	}
-	r.healthy(1)
-	began(35)
+	disturb(leader, began)
 	if _, err := r.nodes[1].MaintenanceOn(t.Context(), "all", "", client.Span{Reason: "the end"}); err != nil {
 		t.Fatal(err)
 	}
