@@ -29,6 +29,7 @@ type dateItem struct {
 	yearly   bool  // then from and to are yearDays
 	first    yearDay
 	last     yearDay
+	wraps    bool // last is in the year after first
 }
 
 // yearDay is a day of each year: `25 dec`, `4th thu nov` or `last mon may`.
@@ -101,9 +102,7 @@ func (d *Dates) mark(it dateItem) {
 		return
 	}
 	for year := minYear - 1; year <= maxYear; year++ {
-		if from, to, ok := it.in(year); ok {
-			d.markSpan(from, to)
-		}
+		d.markSpan(it.in(year))
 	}
 }
 
@@ -150,35 +149,11 @@ func (it dateItem) has(day int64, year int) bool {
 		return it.from <= day && day <= it.to
 	}
 	for _, y := range [...]int{year - 1, year} {
-		if from, to, ok := it.in(y); ok && from <= day && day <= to {
+		if from, to := it.in(y); from <= day && day <= to {
 			return true
 		}
 	}
 	return false
-}
-
-// in gives the span that begins in a year; false where that year lacks one of its ends, as most lack 29 February.
-func (it dateItem) in(year int) (from, to int64, ok bool) {
-	from, ok = it.first.in(year)
-	to, okTo := it.last.in(year)
-	if ok && okTo && to < from { // over the turn of the year
-		to, okTo = it.last.in(year + 1)
-	}
-	return from, to, ok && okTo
-}
-
-func (y yearDay) in(year int) (int64, bool) {
-	first := daysBefore(year, y.month)
-	length := monthLen(year, y.month)
-	day := y.day
-	if y.nth > 0 {
-		if day = firstOn(y.day, (int(first%7)+11)%7); y.nth == 5 {
-			day += (length - day) / 7 * 7
-		} else {
-			day += 7 * (y.nth - 1)
-		}
-	}
-	return first + int64(day) - 1, day <= length
 }
 
 func (it dateItem) String() string {
@@ -223,7 +198,7 @@ func parseDate(text string) (it dateItem, err error) {
 	last, lastOK := parseYearDay(to)
 	switch {
 	case firstOK && lastOK:
-		return dateItem{yearly: true, first: first, last: last}, nil
+		return newYearlySpan(first, last), nil
 	case fromErr == nil && lastOK || toErr == nil && firstOK:
 		return it, fmt.Errorf("%q has a year at one end only", shown(text))
 	case fromErr == nil:
