@@ -34,6 +34,8 @@ type Schedule struct {
 	Except string `json:"except,omitempty" since:"38,except"` // days with the names of their calendars: `holidays(25 dec,2027-03-26),2026-12-24`
 	// LastWorking is set where Dom has LW, which older programs can't read.
 	LastWorking bool `json:"last_working,omitempty" since:"38,LW"`
+	// PackedDays is set if Except contains a calendar in packed form, which older versions can't read.
+	PackedDays bool `json:"packed_days,omitempty" since:"42,a calendar of more than 1000 dates"`
 }
 
 // Batch is the size of a batch: a number of machines, or a percentage of those taken. The zero value means all at once.

@@ -15,12 +15,13 @@ import (
 // brackets has no name.
 type Dates struct {
 	lists  []dateList
-	months [12 * (maxYear - minYear + 1)]uint32 // bit d set where day d is one of them
+	months daySet // the days of all lists
 }
 
 type dateList struct {
-	name  string
-	items []dateItem
+	name   string
+	items  []dateItem
+	packed []*daySet // see FormatSpans
 }
 
 // dateItem is a span of days, in one year or in each.
@@ -52,6 +53,9 @@ func ParseDate(text string) (string, error) {
 
 // ParseDates reads the text of Dates.
 func ParseDates(text string) (*Dates, error) {
+	if strings.Count(text, packedPrefix) > maxPacked {
+		return nil, fmt.Errorf("has more than %d large calendar files", maxPacked)
+	}
 	d := &Dates{}
 	for rest := text; rest != ""; {
 		end := strings.IndexAny(rest, ",(")
@@ -76,6 +80,11 @@ func ParseDates(text string) (*Dates, error) {
 		for _, it := range l.items {
 			d.mark(it)
 		}
+		for _, set := range l.packed {
+			for month, days := range set {
+				d.months[month] |= days
+			}
+		}
 	}
 	return d, nil
 }
@@ -85,6 +94,14 @@ func (d *Dates) add(name, items string) error {
 	for text := range strings.SplitSeq(items, ",") {
 		if text == "" {
 			continue // an empty calendar
+		}
+		if packed, ok := strings.CutPrefix(text, packedPrefix); ok && name != "" {
+			set, err := unpackDays(packed)
+			if err != nil {
+				return err
+			}
+			l.packed = append(l.packed, set)
+			continue
 		}
 		it, err := parseDate(text)
 		if err != nil {
@@ -98,21 +115,11 @@ func (d *Dates) add(name, items string) error {
 
 func (d *Dates) mark(it dateItem) {
 	if !it.yearly {
-		d.markSpan(it.from, it.to)
+		d.months.addSpan(it.from, it.to)
 		return
 	}
 	for year := minYear - 1; year <= maxYear; year++ {
-		d.markSpan(it.in(year))
-	}
-}
-
-func (d *Dates) markSpan(from, to int64) {
-	for day := max(from, 0); day <= to; day++ {
-		at := civil(day)
-		if at.year > maxYear {
-			return
-		}
-		d.months[(at.year-minYear)*12+at.month-1] |= 1 << at.day
+		d.months.addSpan(it.in(year))
 	}
 }
 
@@ -120,6 +127,9 @@ func (d *Dates) markSpan(from, to int64) {
 func (d *Dates) On(year, month, day int) string {
 	at := daysBefore(year, month) + int64(day) - 1
 	for _, l := range d.lists {
+		if slices.ContainsFunc(l.packed, func(set *daySet) bool { return set.has(at) }) {
+			return l.name
+		}
 		for _, it := range l.items {
 			if it.has(at, year) {
 				return cmp.Or(l.name, it.String())
