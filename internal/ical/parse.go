@@ -1,0 +1,236 @@
+package ical
+
+import (
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"unicode"
+)
+
+const downloadHint = "download or export the calendar again"
+
+// dateProperties decide an event's days, so a malformed one is an error.
+var dateProperties = []string{"DTSTART", "DTEND", "DURATION", "RRULE", "RDATE", "EXRULE", "EXDATE", "RECURRENCE-ID"}
+
+// otherProperties are the remaining properties that the package reads. Only the first of each name is kept.
+var otherProperties = append([]string{
+	"UID", "SEQUENCE", "SUMMARY", "DESCRIPTION", "CATEGORIES", "STATUS", "X-WR-TIMEZONE", appleSpecialDay,
+}, allDayFlags...)
+
+// maxEntries limits the components and date properties of a file, and with them the memory that it needs.
+const maxEntries = 500_000
+
+// component is a VCALENDAR or a VEVENT.
+type component struct {
+	line       int
+	properties map[string][]property
+	events     []*component
+}
+
+// property is one content line.
+type property struct {
+	name   string // in upper case
+	params string // each begins with a semicolon
+	value  string
+}
+
+// property returns the first property of a name.
+func (c *component) property(name string) (property, bool) {
+	if all := c.properties[name]; len(all) > 0 {
+		return all[0], true
+	}
+	return property{}, false
+}
+
+// value returns the value of the first property of a name, or "".
+func (c *component) value(name string) string {
+	p, _ := c.property(name)
+	return p.value
+}
+
+var unescaper = strings.NewReplacer(`\\`, `\`, `\n`, "\n", `\N`, "\n", `\,`, ",", `\;`, ";")
+
+// text is like value, and resolves escape sequences.
+func (c *component) text(name string) string { return unescaper.Replace(c.value(name)) }
+
+// name identifies an event in a message.
+func (c *component) name() string {
+	if summary := c.text("SUMMARY"); summary != "" {
+		return fmt.Sprintf("%.60q", summary)
+	}
+	return fmt.Sprintf("in line %d", c.line)
+}
+
+// param returns the value of a parameter, or "".
+func (p property) param(name string) string {
+	for param := range strings.SplitSeq(p.params, ";") {
+		if key, value, _ := strings.Cut(param, "="); strings.EqualFold(strings.TrimSpace(key), name) {
+			return strings.Trim(value, `" `)
+		}
+	}
+	return ""
+}
+
+// listItems splits comma-separated values into one property for each. Of the parameters, only TZID is kept.
+func listItems(properties []property) iter.Seq[property] {
+	return func(yield func(property) bool) {
+		for _, p := range properties {
+			params := fmt.Sprintf(";TZID=%.100s", p.param("TZID"))
+			for item := range strings.SplitSeq(removeSpaces(p.value), ",") {
+				if item != "" && !yield(property{p.name, params, item}) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func removeSpaces(text string) string { return strings.Join(strings.Fields(text), "") }
+
+// normalizer unifies line breaks, and repairs the seam between files that were joined with cat.
+var normalizer = strings.NewReplacer("\r\r\n", "\n", "\r\n", "\n", "\r", "\n",
+	"END:VCALENDARBEGIN:", "END:VCALENDAR\nBEGIN:", "\uFEFFBEGIN:", "\nBEGIN:")
+
+// unfoldedLines yields the content lines of text with their line numbers. It skips blank lines.
+func unfoldedLines(text string) iter.Seq2[int, string] {
+	isBlank := func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }
+	return func(yield func(int, string) bool) {
+		var unfolded []byte
+		number, first := 0, 0
+		for line := range strings.SplitSeq(normalizer.Replace(text), "\n") {
+			number++
+			if strings.TrimFunc(line, isBlank) == "" {
+				continue
+			}
+			if first > 0 && (line[0] == ' ' || line[0] == '\t') {
+				unfolded = append(unfolded, line[1:]...)
+				continue
+			}
+			if first > 0 && !yield(first, strings.TrimFunc(string(unfolded), isBlank)) {
+				return
+			}
+			unfolded = append(unfolded[:0], line...)
+			first = number
+		}
+		if first > 0 {
+			yield(first, strings.TrimFunc(string(unfolded), isBlank))
+		}
+	}
+}
+
+// parseProperty splits a content line at the first colon outside quotes. Without such a colon it returns false, and
+// only the first word as the name.
+func parseProperty(line string) (property, bool) {
+	nameEnd := strings.IndexAny(line+":", ";: \t")
+	p := property{name: strings.ToUpper(line[:nameEnd])}
+	quoted := false
+	for i := nameEnd; i < len(line); i++ {
+		if line[i] == '"' {
+			quoted = !quoted
+		}
+		if line[i] == ':' && !quoted {
+			p.params, p.value = line[nameEnd:i], strings.TrimSpace(line[i+1:])
+			return p, true
+		}
+	}
+	return p, false
+}
+
+// parse calls visit with each VCALENDAR in text.
+func parse(text string, visit func(*component) error) error {
+	p := parser{visit: visit}
+	for number, line := range unfoldedLines(text) {
+		if err := p.readLine(number, line); err != nil {
+			return err
+		}
+		if p.entries > maxEntries {
+			message := fmt.Sprintf("has more than %d events and dates", maxEntries)
+			return &Error{number, message, "export only the days off"}
+		}
+	}
+	if p.calendar == nil {
+		return &Error{0, "is empty", downloadHint}
+	}
+	if len(p.open) > 0 {
+		return &Error{0, "is incomplete: it ends without END:VCALENDAR", downloadHint}
+	}
+	return nil
+}
+
+// parser tracks the nesting of components. It keeps calendars and their events, and skips all other components.
+type parser struct {
+	visit    func(*component) error
+	open     []string   // names of the open components, the outermost first
+	calendar *component // the latest
+	event    *component // nil outside an event
+	entries  int        // see maxEntries
+}
+
+func (p *parser) readLine(number int, line string) error {
+	prop, ok := parseProperty(line)
+	switch {
+	case len(p.open) == 0 && p.calendar != nil && strings.HasPrefix(prop.name, "X-"): // a cache's remark
+	case len(p.open) == 0 && (prop.name != "BEGIN" || !strings.EqualFold(prop.value, "VCALENDAR")):
+		if p.calendar != nil {
+			return &Error{number, fmt.Sprintf("has %.40q after END:VCALENDAR", line), downloadHint}
+		}
+		return &Error{number, "is not an iCalendar file: it doesn't begin with BEGIN:VCALENDAR", downloadHint}
+	case !ok && slices.Contains(dateProperties, prop.name):
+		return &Error{number, prop.name + " has no value", downloadHint}
+	case !ok: // usually the rest of a description that wasn't folded
+	case prop.name == "BEGIN":
+		return p.begin(number, strings.ToUpper(prop.value))
+	case prop.name == "END":
+		return p.end(number, strings.ToUpper(prop.value))
+	case len(p.open) == 1:
+		p.keep(p.calendar, prop)
+	case len(p.open) == 2 && p.event != nil:
+		p.keep(p.event, prop)
+	}
+	return nil
+}
+
+// keep adds prop to c if the package reads it.
+func (p *parser) keep(c *component, prop property) {
+	if slices.Contains(dateProperties, prop.name) {
+		p.entries++
+	} else if !slices.Contains(otherProperties, prop.name) || c.properties[prop.name] != nil {
+		return
+	}
+	c.properties[prop.name] = append(c.properties[prop.name], prop)
+}
+
+func (p *parser) begin(number int, name string) error {
+	if (name == "VCALENDAR" && len(p.open) > 0) || (name == "VEVENT" && len(p.open) > 1) {
+		return p.missingEnd(number)
+	}
+	p.entries++
+	p.open = append(p.open, name)
+	switch name {
+	case "VCALENDAR":
+		p.calendar = &component{line: number, properties: make(map[string][]property)}
+	case "VEVENT":
+		p.event = &component{line: number, properties: make(map[string][]property)}
+		p.calendar.events = append(p.calendar.events, p.event)
+	}
+	return nil
+}
+
+func (p *parser) end(number int, name string) error {
+	if name != p.open[len(p.open)-1] {
+		return p.missingEnd(number)
+	}
+	p.open = p.open[:len(p.open)-1]
+	switch name {
+	case "VCALENDAR":
+		return p.visit(p.calendar)
+	case "VEVENT":
+		p.event = nil
+	}
+	return nil
+}
+
+func (p *parser) missingEnd(number int) error {
+	return &Error{number, fmt.Sprintf("is incomplete: expected END:%.40s", p.open[len(p.open)-1]), downloadHint}
+}

@@ -1,0 +1,48 @@
+package ical
+
+import (
+	"slices"
+	"strconv"
+)
+
+// revisionKey identifies what a later revision may replace. It includes the date, because some publishers give
+// different holidays the same UID.
+type revisionKey struct {
+	uid, date     string
+	isReplacement bool // date is a RECURRENCE-ID, not a DTSTART
+}
+
+func revisionKeyOf(e *component) revisionKey {
+	if id, ok := e.property("RECURRENCE-ID"); ok {
+		return revisionKey{e.value("UID"), id.value, true}
+	}
+	return revisionKey{e.value("UID"), e.value("DTSTART"), false}
+}
+
+func sequenceOf(e *component) int {
+	n, _ := strconv.Atoi(e.value("SEQUENCE")) // the default is 0
+	return n
+}
+
+// removeSuperseded removes the events that a revision with a higher SEQUENCE replaces, or deletes with an EXDATE.
+func removeSuperseded(events []*component) []*component {
+	newest := make(map[revisionKey]int)
+	for _, e := range events {
+		key, sequence := revisionKeyOf(e), sequenceOf(e)
+		if key.uid == "" || len(key.uid) > maxUID || sequence == 0 {
+			continue
+		}
+		newest[key] = max(newest[key], sequence)
+		for item := range listItems(e.properties["EXDATE"]) {
+			deleted := revisionKey{key.uid, item.value, true}
+			newest[deleted] = max(newest[deleted], sequence)
+		}
+	}
+	return slices.DeleteFunc(events, func(e *component) bool {
+		sequence, found := newest[revisionKeyOf(e)]
+		return found && sequenceOf(e) < sequence
+	})
+}
+
+// maxUID bounds the cost of hashing a UID once for each EXDATE.
+const maxUID = 1000

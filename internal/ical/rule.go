@@ -1,0 +1,270 @@
+package ical
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/teambition/rrule-go"
+)
+
+// rule is a recurrence rule, reduced to days. Its sets are nil if they don't restrict the days. Negative members count
+// from the end.
+type rule struct {
+	freq         rrule.Frequency
+	interval     int64
+	count        int // 0 means no limit
+	first, last  int64
+	weekStart    int64 // 0 is Monday
+	months       set
+	monthDays    set
+	yearDays     set
+	weeks        set
+	easterDays   set    // days from Easter Sunday; an extension of the standard
+	weekdays     [7]set // by weekday, its positions in the month or year; 0 means all
+	hasWeekdays  bool
+	positions    set   // BYSETPOS
+	shift        int64 // days to add to each match
+	monthAssumed bool  // a yearly rule has BYMONTHDAY but no BYMONTH
+}
+
+// set holds numbers from -maxMember to maxMember.
+type set []bool
+
+const maxMember = 366
+
+// newSet returns nil if there are no members.
+func newSet(members ...int) set {
+	if len(members) == 0 {
+		return nil
+	}
+	s := make(set, 2*maxMember+1)
+	for _, n := range members {
+		if -maxMember <= n && n <= maxMember {
+			s[n+maxMember] = true
+		}
+	}
+	return s
+}
+
+// allows reports whether s is nil or contains n.
+func (s set) allows(n int) bool { return s == nil || s[n+maxMember] }
+
+// allowsPosition reports whether s allows the nth of total items, counted from either end.
+func (s set) allowsPosition(n, total int) bool { return s.allows(n) || s.allows(n-total-1) }
+
+// parseRule reads a rule of an event with the given timing.
+func parseRule(text string, t timing) (*rule, error) {
+	r := &rule{first: t.day, last: lastDay}
+	var parts []string
+	for part := range strings.SplitSeq(strings.ToUpper(removeSpaces(unescaper.Replace(text))), ";") {
+		key, value, _ := strings.Cut(part, "=")
+		switch {
+		case key == "UNTIL" && value != "":
+			until, err := parseStamp(property{value: value})
+			if err != nil {
+				return nil, fmt.Errorf("UNTIL: %w", err)
+			}
+			r.last = min(t.dayOf(until), lastDay)
+		case key == "BYHOUR", key == "BYMINUTE", key == "BYSECOND": // these don't select days
+		case value == "", strings.HasPrefix(key, "X-"), part == "RSCALE=GREGORIAN", part == "SKIP=OMIT":
+		default:
+			parts = append(parts, part)
+		}
+	}
+	o, err := rrule.StrToROption(strings.Join(parts, ";"))
+	if err == nil {
+		o.Dtstart = dateOf(t.day)
+		_, err = rrule.NewRRule(*o) // checks the ranges of the numbers
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%.100s", err)
+	}
+	if o.Freq > rrule.DAILY {
+		return nil, errors.New("repeats more often than daily, which whole days can't")
+	}
+	if err := r.setFilters(o); err != nil {
+		return nil, err
+	}
+	// The rule of an event in UTC may describe the days in UTC or the local days. It must match the event's start.
+	if written := dayAt(t.start.wall); written != t.day && !r.matches(t.day) && r.matches(written) {
+		r.shift = t.day - written
+		r.first, r.last = written, r.last-r.shift
+	}
+	return r, nil
+}
+
+// setFilters copies o into r. It takes what o leaves open from the first day.
+func (r *rule) setFilters(o *rrule.ROption) error {
+	r.freq, r.interval, r.count, r.weekStart = o.Freq, int64(max(o.Interval, 1)), o.Count, int64(o.Wkst.Day())
+	r.months, r.monthDays, r.yearDays = newSet(o.Bymonth...), newSet(o.Bymonthday...), newSet(o.Byyearday...)
+	r.weeks, r.easterDays, r.positions = newSet(o.Byweekno...), newSet(o.Byeaster...), newSet(o.Bysetpos...)
+	var positions [7][]int
+	for _, day := range o.Byweekday {
+		n := day.N()
+		if r.freq > rrule.MONTHLY {
+			n = 0
+		}
+		if r.countsInMonth() && (n > 5 || n < -5) {
+			return fmt.Errorf("BYDAY=%s: a month has at most five of each weekday", day)
+		}
+		positions[day.Day()] = append(positions[day.Day()], n)
+	}
+	start := dateOf(r.first)
+	if len(o.Byyearday)+len(o.Byweekno)+len(o.Byeaster)+len(o.Byweekday) == 0 {
+		if r.freq == rrule.YEARLY && r.months == nil {
+			r.months, r.monthAssumed = newSet(int(start.Month())), r.monthDays != nil
+		}
+		if r.freq <= rrule.MONTHLY && r.monthDays == nil {
+			r.monthDays = newSet(start.Day())
+		}
+		if r.freq == rrule.WEEKLY && r.monthDays == nil {
+			positions[weekdayOf(r.first)] = []int{0}
+		}
+	}
+	for day, list := range positions {
+		r.weekdays[day] = newSet(list...)
+		r.hasWeekdays = r.hasWeekdays || len(list) > 0
+	}
+	return nil
+}
+
+// countsInMonth reports whether a weekday's position, as in 2MO, refers to the month instead of the year.
+func (r *rule) countsInMonth() bool { return r.freq == rrule.MONTHLY || r.months != nil }
+
+// ruleSteps is charged for parsing a rule.
+const ruleSteps = 200
+
+// expand calls visit with each matching day in order, and returns their number. The library's iterator isn't used,
+// because it can't be interrupted while it searches for a match, and it panics on some rules.
+func (r *rule) expand(budget *Reader, visit func(day int64)) (int, error) {
+	if err := budget.spend(ruleSteps); err != nil {
+		return 0, err
+	}
+	found := 0
+	var days []int64
+	interval := min(r.interval, 10_000_000) // a longer one ends the rule just the same, but may overflow
+	for n := int64(0); ; n += interval {
+		from, to := r.period(n)
+		if from > r.last {
+			return found, nil
+		}
+		var steps int64
+		days, steps = r.appendMatches(days[:0], from, to)
+		if err := budget.spend(steps); err != nil {
+			return found, err
+		}
+		for i, day := range days {
+			if day < r.first || day > r.last || !r.positions.allowsPosition(i+1, len(days)) {
+				continue
+			}
+			visit(day + r.shift)
+			found++
+			if found == r.count {
+				return found, nil
+			}
+		}
+	}
+}
+
+// period returns the first and last day of the nth year, month, week or day after the one that contains r.first.
+func (r *rule) period(n int64) (from, to int64) {
+	switch r.freq {
+	case rrule.YEARLY:
+		year := dateOf(r.first).Year() + int(n)
+		return firstOfMonth(year, 1), firstOfMonth(year+1, 1) - 1
+	case rrule.MONTHLY:
+		year, month, _ := dateOf(r.first).Date()
+		month += time.Month(n)
+		return firstOfMonth(year, month), firstOfMonth(year, month+1) - 1
+	case rrule.WEEKLY:
+		from = r.startOfWeek(r.first) + 7*n
+		return from, from + 6
+	default:
+		return r.first + n, r.first + n
+	}
+}
+
+// appendMatches appends the matching days between from and to. It also returns the number of steps that this took.
+func (r *rule) appendMatches(days []int64, from, to int64) (_ []int64, steps int64) {
+	for day := from; day <= to; day++ {
+		steps++
+		if r.months != nil {
+			if year, month, _ := dateOf(day).Date(); !r.months.allows(int(month)) {
+				day = firstOfMonth(year, month+1) - 1
+				continue
+			}
+		}
+		if r.matches(day) {
+			days = append(days, day)
+		}
+	}
+	return days, steps
+}
+
+// matches reports whether a day passes all filters but BYSETPOS.
+func (r *rule) matches(day int64) bool {
+	positions := r.weekdays[weekdayOf(day)]
+	if r.hasWeekdays && positions == nil {
+		return false
+	}
+	year, month, monthDay := dateOf(day).Date()
+	monthLength := int(firstOfMonth(year, month+1)-day) + monthDay - 1
+	if !r.months.allows(int(month)) || !r.monthDays.allowsPosition(monthDay, monthLength) {
+		return false
+	}
+	yearDay, yearLength := positionInYear(day)
+	if !positions.allows(0) {
+		n, length := yearDay, yearLength
+		if r.countsInMonth() {
+			n, length = monthDay, monthLength
+		}
+		if !positions.allowsPosition(countWeeks(n, length)) {
+			return false
+		}
+	}
+	// A week belongs to the year that contains its fourth day.
+	if r.weeks != nil && !r.weeks.allowsPosition(countWeeks(positionInYear(r.startOfWeek(day)+3))) {
+		return false
+	}
+	if r.easterDays != nil && !r.easterDays.allows(int(day-easterSunday(year))) {
+		return false
+	}
+	return r.yearDays.allowsPosition(yearDay, yearLength)
+}
+
+func (r *rule) startOfWeek(day int64) int64 { return day - (weekdayOf(day)-r.weekStart+7)%7 }
+
+// countWeeks takes the nth day of a period with length days. It returns which occurrence of its weekday that day is,
+// and how often the weekday occurs in the period.
+func countWeeks(n, length int) (position, total int) {
+	position = (n + 6) / 7
+	return position, position + (length-n)/7
+}
+
+func positionInYear(day int64) (yearDay, yearLength int) {
+	year := dateOf(day).Year()
+	first := firstOfMonth(year, 1)
+	return int(day-first) + 1, int(firstOfMonth(year+1, 1) - first)
+}
+
+// easterSunday returns the first Sunday after the Gregorian calendar's paschal full moon.
+func easterSunday(year int) int64 {
+	golden, century := year%19, year/100
+	moon := (19*golden + 15 + century - century/4 - (8*century+13)/25) % 30 // days after 21 March
+	if moon == 29 || (moon == 28 && golden > 10) {
+		moon--
+	}
+	next := firstOfMonth(year, time.March) + 21 + int64(moon)
+	return next + 6 - weekdayOf(next)
+}
+
+func dateOf(day int64) time.Time { return time.Unix(day*daySeconds, 0).UTC() }
+
+func firstOfMonth(year int, month time.Month) int64 {
+	return time.Date(year, month, 1, 0, 0, 0, 0, time.UTC).Unix() / daySeconds
+}
+
+// weekdayOf returns 0 for a Monday and 6 for a Sunday.
+func weekdayOf(day int64) int64 { return (day%7 + 10) % 7 }

@@ -1,0 +1,40 @@
+package ical
+
+import (
+	"regexp"
+	"strings"
+)
+
+// Public holiday calendars also list days on which people work. The standard has no property for that, so each
+// publisher marks them differently.
+
+const appleSpecialDay = "X-APPLE-SPECIAL-DAY"
+
+var (
+	// observanceLabel matches the labels with which Google and Thunderbird begin a description.
+	observanceLabel = regexp.MustCompile(
+		`(?i)^((local|state|worldwide|united nations|annual monthly) )?observances?( in .*| - .*)?(\n|$)`)
+	// googleHidingHint matches the second line of Google's observances in any language. It names the place in the
+	// settings that hides them.
+	googleHidingHint = regexp.MustCompile(`^.+\n.*Google.*>`)
+	// commonObservance matches names that are hardly anywhere a day off.
+	commonObservance = regexp.MustCompile(`(?i)valentin(e|stag)|halloween|groundhog|april fool|daylight saving`)
+)
+
+// isMarkedWorkingDay reports whether the publisher says that e is not a day off.
+func isMarkedWorkingDay(e *component) bool {
+	description := e.text("DESCRIPTION")
+	isGoogleObservance := strings.HasSuffix(e.value("UID"), "@google.com") && googleHidingHint.MatchString(description)
+	category := strings.ToLower(e.value("CATEGORIES"))
+	return isGoogleObservance || observanceLabel.MatchString(description) ||
+		category == "observance" || category == "observances" ||
+		strings.EqualFold(e.value(appleSpecialDay), "ALTERNATE-WORKDAY")
+}
+
+// isMarkedDayOff reports whether e has Apple's mark for a day off.
+func isMarkedDayOff(e *component) bool {
+	return strings.EqualFold(e.value(appleSpecialDay), "WORK-HOLIDAY")
+}
+
+// looksLikeWorkingDay reports whether e's name suggests a calendar that lists observances without marking them.
+func looksLikeWorkingDay(e *component) bool { return commonObservance.MatchString(e.value("SUMMARY")) }
