@@ -24,7 +24,6 @@ require (
 )
 
 require (
-	github.com/arran4/golang-ical v0.3.8 // holiday calendars in iCalendar files
 	github.com/chromedp/cdproto v0.161.4 // tests: Chromium's protocol
 	github.com/chromedp/chromedp v0.24.8 // tests: drives Chromium
 	github.com/coreos/go-oidc/v3 v3.22.0 // single sign-on: keys and signatures
@@ -34,7 +33,7 @@ require (
 	github.com/gobwas/ws v1.6.1 // benchmarks: simulated wrappers that use little CPU
 	github.com/santhosh-tekuri/jsonschema/v6 v6.0.3 // tests: checks answers against openapi.json
 	github.com/spf13/pflag v1.0.10 // flags
-	github.com/teambition/rrule-go v1.8.2 // recurring iCalendar events
+	github.com/teambition/rrule-go v1.8.2 // parses the rules of recurring iCalendar events; tests compare with its expansion
 	github.com/wneessen/go-mail v0.8.1 // mail with STARTTLS and logins; net/smtp is frozen
 	github.com/zitadel/oidc/v3 v3.55.1 // tests: a certified OpenID provider
 	golang.org/x/net v0.63.0 // tests: a name server

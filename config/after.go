@@ -60,17 +60,20 @@ func (l *loader) checkAfter(jobs []*saltpeter.Job) {
 func circles(jobs []field, after func(name string) []string) (found [][]string) {
 	const onWay, done = 1, 2
 	seen := make(map[string]int, len(jobs))
+	position := make(map[string]int, len(jobs)) // in way
 	var way []string
 	var visit func(name string)
 	visit = func(name string) {
 		seen[name] = onWay
+		position[name] = len(way)
 		way = append(way, name)
 		for _, before := range after(name) {
 			switch seen[before] {
 			case 0:
 				visit(before)
 			case onWay:
-				circle := slices.Clone(way[slices.Index(way, before):])
+				// A message names only maxCircle jobs, so the rest of a long circle isn't copied.
+				circle := append([]string{before}, way[max(position[before]+1, len(way)-maxCircle):]...)
 				slices.Reverse(circle[1:])
 				found = append(found, circle)
 			}

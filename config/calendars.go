@@ -1,7 +1,6 @@
 package config
 
 import (
-	"fmt"
 	"maps"
 	"regexp"
 	"slices"
@@ -9,12 +8,17 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/cronexpr"
-	"github.com/syscollective/saltpeter/internal/suggest"
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// calendars are the days of each calendar, by name, as a schedule has them.
-type calendars map[string]string
+// calendars maps names to calendars.
+type calendars map[string]calendar
+
+// calendar is a named list of days.
+type calendar struct {
+	days   []string // one item for each date and each file, as a schedule stores them
+	broken bool     // it has errors, so days are missing
+}
 
 // calendarName keeps names apart from dates, and out of the way of the text that a schedule keeps.
 var calendarName = regexp.MustCompile(`^[\pL_][\pL\pN_-]*$`)
@@ -22,7 +26,6 @@ var calendarName = regexp.MustCompile(`^[\pL_][\pL\pN_-]*$`)
 // readCalendars reads the key of that name. Beside days, it may name iCalendar files of the directory.
 func (l *loader) readCalendars(r *reader) calendars {
 	out := make(calendars)
-	used := make(map[string]bool)
 	f, ok := r.get("calendars")
 	switch {
 	case !ok:
@@ -35,96 +38,113 @@ func (l *loader) readCalendars(r *reader) calendars {
 				l.errorf(one.key.at(), in.inner(one.name), "write a name of letters, digits, - and _", "%s is not a valid calendar name", printable(one.name))
 				continue
 			}
-			days := l.days(in, one.name, used)
-			if last := lastDate(days); last != "" && last < l.today {
-				in.warn(one, "add this year's dates", "has no future dates: the last one was %s", last)
-			}
-			if len(days) == 0 {
-				in.warn(one, "write its days, or leave it out", "has no days")
-			}
-			out[one.name] = strings.Join(days, ",")
+			single := &value{scalar: scalar{kind: kindMap}, fields: []field{one}} // saves a search among all calendars
+			out[one.name] = l.readCalendar(newReader(&l.report, single, in.path), one)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.iCals)) {
-		if !used[name] {
+		if !l.iCals[name].used {
 			l.warnf(place{src: newSource(name, "")}, "", "for example, calendars: {holidays: "+name+"} in "+configKey, "no calendar uses this file")
 		}
 	}
 	return out
 }
 
-// lastDate gives the last day that has its year; empty if none has.
-func lastDate(days []string) (last string) {
-	for _, day := range days {
-		end := day[max(0, len(day)-len(time.DateOnly)):]
-		if _, err := time.Parse(time.DateOnly, end); err == nil {
-			last = max(last, end)
-		}
-	}
-	return last
-}
-
-// days reads the days of one calendar.
-func (l *loader) days(in *reader, name string, used map[string]bool) (days []string) {
-	for _, text := range in.texts(name, true) {
+// readCalendar reads the dates and files of one calendar.
+func (l *loader) readCalendar(in *reader, f field) calendar {
+	var c calendar
+	errorsBefore, lastDay := l.errors, ""
+	for item, text := range in.textItems(f.name, true) {
 		if !isICal(text) {
-			if day, ok := in.day(name, text, ""); ok {
-				days = append(days, day)
+			if day, ok := in.day(item, text, func() string { return "" }); ok {
+				c.days = append(c.days, day)
+				lastDay = max(lastDay, endDate(day))
 			}
 			continue
 		}
-		f, _ := in.get(name)
-		data, there := l.iCals[text]
-		if !there {
-			in.fail(f, "put the file into the same directory", "there is no file %s", printable(text))
+		file := l.iCals[text]
+		if file == nil {
+			in.fail(item, "put the file into the same directory", "there is no file %s", printable(text))
 			continue
 		}
-		used[text] = true
-		cal, err := readICal(data)
-		if err != nil {
-			l.errorf(place{src: newSource(text, "")}, "", "export the calendar again, or write its days in calendars", "%v", err)
-			continue
+		l.readICal(text, file)
+		l.guard.enter(f.key.src.name)
+		c.broken = c.broken || file.broken
+		if file.days != "" {
+			c.days = append(c.days, file.days)
+			lastDay = max(lastDay, file.lastDay)
 		}
-		if cal.partial > 0 {
-			l.notef(place{src: newSource(text, "")}, "", "", "%s ignored for not covering a whole day, such as %s", units.Count(cal.partial, "event"), printable(cal.such))
-		}
-		days = append(days, cal.days...)
 	}
-	return days
+	c.broken = c.broken || l.errors > errorsBefore
+	switch {
+	case c.broken:
+	case len(c.days) == 0:
+		in.warn(f, "write its days, or leave it out", "has no days")
+	case lastDay != "" && lastDay < l.today:
+		in.warn(f, "add this year's dates", "has no future dates: the last one was %s", lastDay)
+	}
+	return c
 }
 
-// day reads one day of a key's list.
-func (r *reader) day(key, text, others string) (string, bool) {
+// endDate returns the last day of a date or a span, or "" if it repeats every year.
+func endDate(day string) string {
+	end := day[max(0, len(day)-len(time.DateOnly)):]
+	if _, err := time.Parse(time.DateOnly, end); err != nil {
+		return ""
+	}
+	return end
+}
+
+// day reads one item of a list of days. If it is invalid, alternatives supplies the end of the hint.
+func (r *reader) day(item field, text string, alternatives func() string) (string, bool) {
 	day, err := cronexpr.ParseDate(text)
-	if err == nil {
-		return day, true
+	if err != nil {
+		r.fail(item, cronexpr.DateForms+alternatives(), "%v", err)
+		return "", false
 	}
-	f, _ := r.get(key)
-	if i := slices.IndexFunc(f.val.list, func(v *value) bool { return v.text == text }); i >= 0 {
-		f = field{fmt.Sprintf("%s[%d]", key, i), f.key, f.val.list[i]}
+	if warning := cronexpr.DateWarning(text, time.Now().UTC().Year()); warning != "" {
+		r.warn(item, "correct the span, or list its days separately", "%s", warning)
 	}
-	r.fail(f, cronexpr.DateForms+others, "%v", err)
-	return "", false
+	return day, true
 }
 
-// except reads on which days a job is not due, as a schedule keeps them: the days of a calendar stand there with its name.
+// except returns the days on which a job is not due, as a schedule stores them: each calendar's name with its days.
 func (s *scheduleReader) except() string {
 	var out []string
-	names := slices.Sorted(maps.Keys(s.calendars))
-	for _, text := range s.texts("except", true) {
-		if days, ok := s.calendars[text]; ok {
-			out = append(out, text+"("+days+")")
+	size := 0
+	for item, text := range s.textItems("except", true) {
+		c, isCalendar := s.calendars[text]
+		if !isCalendar {
+			if day, ok := s.day(item, text, func() string { return s.suggestCalendar(text) }); ok {
+				out = append(out, day)
+			}
 			continue
 		}
-		others := ", or the name of a calendar in " + configKey
-		if near := suggest.Question(text, names); near != "" {
-			others = "; " + near
-		} else if len(names) > 0 {
-			others = ", or a calendar: " + strings.Join(names, ", ")
+		if c.broken {
+			s.errors++ // the error is reported once, at the calendar
 		}
-		if day, ok := s.day("except", text, others); ok {
-			out = append(out, day)
+		for _, days := range c.days {
+			size += len(days)
 		}
+		if size > maxEncoded {
+			s.fail(item, "use fewer calendars", "the job's calendars have more than %s", units.ShowSize(maxEncoded))
+			return ""
+		}
+		out = append(out, text+"("+strings.Join(c.days, ",")+")")
 	}
 	return strings.Join(out, ",")
+}
+
+// maxCalendarsInHint is the most calendar names that a hint lists.
+const maxCalendarsInHint = 20
+
+// suggestCalendar returns the end of the hint for a text that is neither a date nor a calendar.
+func (s *scheduleReader) suggestCalendar(text string) string {
+	if near := didYouMeanInJob(s.reader.report, text, s.calendars); near != "" {
+		return "; " + near
+	}
+	if len(s.calendars) == 0 || len(s.calendars) > maxCalendarsInHint {
+		return ", or the name of a calendar in " + configKey
+	}
+	return ", or a calendar: " + strings.Join(slices.Sorted(maps.Keys(s.calendars)), ", ")
 }

@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -27,40 +28,6 @@ func events(list ...string) File {
 		text += fmt.Sprintf("BEGIN:VEVENT\nUID:%d\nDTSTAMP:20200101T000000Z\nSUMMARY:Day %d\n%s\nEND:VEVENT\n", i, i, strings.TrimSpace(e))
 	}
 	return File{"de.ics", []byte(strings.ReplaceAll(text+"END:VCALENDAR\n", "\n", "\r\n"))}
-}
-
-func TestICalendar(t *testing.T) {
-	for _, c := range []struct{ event, want string }{
-		{"DTSTART;VALUE=DATE:20260403", "2026-04-03"},
-		{"DTSTART;VALUE=DATE:20260403\nDTEND;VALUE=DATE:20260407", "2026-04-03..2026-04-06"},
-		{"DTSTART;VALUE=DATE:20260403\nDURATION:P2D", "2026-04-03..2026-04-04"},
-		{"DTSTART;TZID=Europe/Berlin:20260403T000000\nDTEND;TZID=Europe/Berlin:20260404T000000", "2026-04-03"}, // as Outlook writes it
-		{"DTSTART:20260403T120000Z\nDTEND:20260405T120000Z", "2026-04-04"},
-		{"DTSTART:20260403T120000Z\nDURATION:PT2H", ""},
-		{"DTSTART;VALUE=DATE:20260403\nSTATUS:CANCELLED", ""},
-		{"DTSTART;VALUE=DATE:20201225\nRRULE:FREQ=YEARLY", "25 dec"},
-		{"DTSTART;VALUE=DATE:20201126\nRRULE:FREQ=YEARLY;BYMONTH=11;BYDAY=4TH", "4th thu nov"},
-		{"DTSTART;VALUE=DATE:20200525\nRRULE:FREQ=YEARLY;BYDAY=-1MO;BYMONTH=5", "last mon may"},
-		{"DTSTART;VALUE=DATE:20260101\nRRULE:FREQ=YEARLY;COUNT=2", "2026-01-01,2027-01-01"},
-		{"DTSTART;VALUE=DATE:20260101\nRRULE:FREQ=YEARLY;UNTIL=20290101\nEXDATE;VALUE=DATE:20270101,20280101", "2026-01-01,2029-01-01"},
-		{"DTSTART;VALUE=DATE:20260102\nRRULE:FREQ=MONTHLY;COUNT=2\nRDATE;VALUE=DATE:20260501", "2026-01-02,2026-02-02,2026-05-01"},
-	} {
-		got, err := readICal(events(c.event).Data)
-		if days := strings.Join(got.days, ","); err != nil || days != c.want {
-			t.Errorf("%s\ngives %q, %v; want %q", c.event, days, err, c.want)
-		}
-	}
-	for event, want := range map[string]string{
-		"SUMMARY:x": "no DTSTART", "DTSTART;VALUE=DATE:20260230": "day out of range", "DTSTART;VALUE=DATE:20260101\nRRULE:FREQ=SOMETIMES": "RRULE",
-		"DTSTART;VALUE=DATE:20260101\nRRULE:FREQ=DAILY": "more than 1000 days", "DTSTART;VALUE=DATE:20260101\nDURATION:PXD": "DURATION",
-	} {
-		if _, err := readICal(events(event).Data); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", event, err, want)
-		}
-	}
-	if _, err := readICal([]byte("<html>sign in</html>")); err == nil {
-		t.Error("a web page is read as a calendar")
-	}
 }
 
 func TestCalendarReachesTheSchedule(t *testing.T) {
@@ -90,7 +57,10 @@ func TestCalendarProblems(t *testing.T) {
 		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "holidays:", "2026-12-24:"))}, events()}, "is not a valid calendar name"},
 		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "'0 0 * * *'", "never"))}, events()}, "has no effect"},
 		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "holidays\n", "1 jan..31 dec\n"))}, events()}, "never due"},
-		{[]File{{"a.yaml", []byte(holidayJob)}, events("DTSTART:20260101T100000")}, "1 event ignored for not covering a whole day"},
+		{[]File{{"a.yaml", []byte(holidayJob)}, events("DTSTART:20260101T100000")},
+			`de.ics:4:1: warning: 1 event ignored for not covering a whole day: "Day 0"`},
+		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "24 dec", "26 dec..24 dec"))}, events()},
+			`warning: saltpeter_config.calendars.holidays[1]: "26 dec..24 dec" ends in the following year`},
 		{[]File{{"a.yaml", []byte(holidayJob)}, events("DTSTART;VALUE=DATE:20200101")}, "has no future dates: the last one was 2020-01-01"},
 	} {
 		if r := Parse(c.files); !strings.Contains(r.String(), c.want) {
@@ -101,5 +71,47 @@ func TestCalendarProblems(t *testing.T) {
 		if r := one(jobText("every: " + every)); r.OK() || !strings.Contains(r.String(), want) {
 			t.Errorf("every: %s gives %s, want %q", every, r, want)
 		}
+	}
+}
+
+func TestBrokenCalendarRefusesItsJobs(t *testing.T) {
+	text := strings.ReplaceAll(holidayJob, ", 24 dec", "") + "other: {schedule: '@daily', command: c, targets: a}\n"
+	complete := events("DTSTART:20310501").Data
+	for _, data := range [][]byte{nil, []byte("<html>"), complete[:len(complete)-len("END:VCALENDAR\r\n")]} {
+		r := Parse([]File{{"a.yaml", []byte(text)}, {"de.ics", data}})
+		if r.OK() || len(r.Problems) != 1 || r.Problems[0].File != "de.ics" || !slices.Equal(r.Refused, []string{"j"}) {
+			t.Errorf("%q refuses %v: %s", data, r.Refused, r)
+		}
+	}
+}
+
+func TestLongCalendarIsPacked(t *testing.T) {
+	for rule, packed := range map[string]bool{"FREQ=WEEKLY;INTERVAL=2": true, "FREQ=WEEKLY;INTERVAL=2;COUNT=9": false} {
+		r := Parse([]File{{"a.yaml", []byte(holidayJob)}, events("DTSTART:20980103\nRDATE:20970101\nRRULE:"+rule,
+			"DTSTART:20260109\nRRULE:"+rule)})
+		if len(r.Problems) > 0 {
+			t.Fatal(r)
+		}
+		schedule := &jobOf(t, r, "j").Schedule
+		if schedule.PackedDays != packed || len(schedule.Except) > 2000 {
+			t.Errorf("%s: packed %v, %d bytes", rule, schedule.PackedDays, len(schedule.Except))
+		}
+		next, _ := cronexpr.Of(schedule).Next(time.Date(2026, 1, 22, 12, 0, 0, 0, time.UTC))
+		if got := next.Format(time.DateOnly); got != "2026-01-24" {
+			t.Errorf("%s: due on %s", rule, got)
+		}
+	}
+}
+
+func TestCalendarsCountTowardJobSize(t *testing.T) {
+	text, names := "saltpeter_config:\n  calendars:\n", ""
+	for i := range 20 {
+		text += fmt.Sprintf("    c%d: de.ics\n", i)
+		names += fmt.Sprintf("c%d,", i)
+	}
+	text += "j: {schedule: '@daily', command: c, targets: a, except: [" + names + "]}\n"
+	r := Parse([]File{{"a.yaml", []byte(text)}, events("DTSTART:20700101\nRRULE:FREQ=WEEKLY;COUNT=1000")})
+	if r.OK() || !strings.Contains(r.String(), "the job's calendars have more than 192KiB") {
+		t.Error(r)
 	}
 }

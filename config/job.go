@@ -41,6 +41,9 @@ type jobReader struct {
 // readJob gives the complete definition of a job. What is wrong is reported, and then the result is not meant for use.
 func readJob(rep *report, f field, settings *settings, c *compiler) *saltpeter.Job {
 	at := f.key.at()
+	if rep.refuseOversized(f, "the job is too large", oversizedJobHint(f)) {
+		return &saltpeter.Job{Name: f.name, Group: stem(at.src.name)}
+	}
 	r := jobReader{newReader(rep, f.val, f.name), &saltpeter.Job{
 		Name: f.name, Group: stem(at.src.name), Source: fmt.Sprintf("%s:%d", at.src.name, at.line), Written: f.val.written(),
 	}}
@@ -311,7 +314,7 @@ func (r jobReader) unknownKey(f field) {
 // checkSize refuses a definition that does not fit into an entry. Every text of it stands in Written too, and JSON makes six bytes
 // of one at most: most jobs are so far below that nothing has to be encoded.
 func (r jobReader) checkSize(f field) {
-	if 2*6*len(r.job.Written) < maxEncoded/2 {
+	if 2*6*len(r.job.Written)+len(r.job.Schedule.Except) < maxEncoded/2 {
 		return
 	}
 	encoded, err := r.job.Encode()
@@ -320,9 +323,11 @@ func (r jobReader) checkSize(f field) {
 		return
 	}
 	if len(encoded) > maxEncoded {
-		hint := "move the text into a script on the machines"
+		hint := largeTextHint
 		if targets := strings.Join(r.job.Targets, ","); 2*len(targets) > len(r.job.Written) {
-			hint = "name the machines by an expression, or by a nodegroup of the Salt master"
+			hint = largeTargetsHint
+		} else if 2*len(r.job.Schedule.Except) > len(r.job.Written) {
+			hint = largeExceptHint
 		}
 		r.errorf(f.key.at(), r.path, hint, "the job is too large: %d bytes (at most %d)", len(encoded), maxEncoded)
 	}

@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/ical"
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
@@ -216,17 +217,19 @@ type loader struct {
 	maintenance []field
 	channels    []field
 	jobs        []field
-	entries     []*entry          // the same jobs
-	first       map[string]field  // of each job's name
-	iCals       map[string][]byte // iCalendar files, by name
-	today       string            // as 2026-12-24
+	entries     []*entry             // the same jobs
+	first       map[string]field     // of each job's name
+	iCals       map[string]*iCalFile // by name
+	iCalReader  ical.Reader
+	guard       *loadGuard
+	today       string // as 2026-12-24
 }
 
 // take takes in the next file.
 func (l *loader) take(p *part) {
 	l.merge(&p.report)
 	if p.iCal != "" {
-		l.iCals[p.iCal] = p.data
+		l.iCals[p.iCal] = &iCalFile{data: p.data}
 	}
 	l.content, l.hidden = l.content || p.content, l.hidden || p.hidden
 	l.configs, l.maintenance, l.channels = append(l.configs, p.configs...), append(l.maintenance, p.maintenance...), append(l.channels, p.channels...)
@@ -243,8 +246,11 @@ func (l *loader) take(p *part) {
 
 // result reads settings, maintenance and jobs. It gives nil where some jobs were read with other settings.
 func (l *loader) result(m *memory) *Result {
+	l.enterSections(l.channels)
+	channels := readChannels(&l.report, l.channels)
+	l.enterSections(l.configs)
 	written := l.mergedConfig()
-	s := l.readSettings(written, readChannels(&l.report, l.channels))
+	s := l.readSettings(written, channels)
 	if m.settings != nil && !s.same(m.settings) {
 		return nil
 	}
@@ -260,6 +266,7 @@ func (l *loader) result(m *memory) *Result {
 	schedules.calendars = s.calendars
 	var read []*saltpeter.Job // with the refused ones
 	for i, e := range l.entries {
+		l.guard.enter(e.key.src.name)
 		e.read(s, schedules)
 		m.did(i+1, len(l.entries), 50)
 		read = append(read, e.job)
@@ -275,6 +282,7 @@ func (l *loader) result(m *memory) *Result {
 	checkTakenOver(&l.report, written, known.groups)
 	l.checkAfter(read)
 	before := l.errors
+	l.enterSections(l.maintenance)
 	out.Maintenance, out.maintained = readMaintenance(&l.report, l.maintenance, known)
 	out.MaintenanceWhole = !l.hidden && l.errors == before
 	l.checkNotified(&s.notified, known.groups)
@@ -287,16 +295,32 @@ func (l *loader) result(m *memory) *Result {
 	return out
 }
 
+// enterSections tells the guard which files have the sections that are read next.
+func (l *loader) enterSections(sections []field) {
+	var files []string
+	for _, section := range sections {
+		files = append(files, section.key.src.name)
+	}
+	if len(files) > 0 {
+		l.guard.enter(strings.Join(slices.Compact(files), ", "))
+	}
+}
+
 // mergedConfig merges saltpeter_config over the files. One key with two values would depend on the order of the files.
 func (l *loader) mergedConfig() *value {
 	if len(l.configs) == 0 {
 		return nil
 	}
 	merged := &value{scalar: scalar{kind: kindMap}, src: l.configs[0].val.src, line: l.configs[0].val.line, char: l.configs[0].val.char}
+	first := make(map[string]field)
 	for _, section := range l.configs {
+		if l.refuseOversized(section, "the settings are too large", "shorten them") {
+			continue
+		}
 		for _, f := range section.val.fields {
-			other, ok := merged.field(f.name)
+			other, ok := first[f.name]
 			if !ok {
+				first[f.name] = f
 				merged.fields = append(merged.fields, f)
 				continue
 			}

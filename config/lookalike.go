@@ -147,7 +147,10 @@ func (r *report) tidy(m *value, path string, known map[string]bool) *value {
 			continue
 		}
 		name := canonical(f.name)
-		if _, taken := out.field(name); !known[name] || taken {
+		if !known[name] {
+			continue
+		}
+		if _, taken := out.field(name); taken {
 			continue
 		}
 		if out == m {

@@ -85,7 +85,7 @@ func (m *maintenanceReader) names(r *reader, key string, known map[string]bool, 
 		r.warn(f, fmt.Sprintf("write %s: [a, b]", key), "is a string, and puts that name under maintenance (the Python program ignored anything but a list)")
 	}
 	seen := make(map[string]bool)
-	for _, text := range r.texts(key, true) {
+	for item, text := range r.textItems(key, true) {
 		parts := []string{text}
 		if !known[text] { // the name of a job may have a comma
 			parts = strings.Split(text, ",")
@@ -94,7 +94,10 @@ func (m *maintenanceReader) names(r *reader, key string, known map[string]bool, 
 			if name = strings.TrimSpace(name); name != "" && !seen[name] {
 				seen[name] = true
 				out = append(out, name)
-				m.check(r, f, name, known, unknown)
+				if key == "machines" && len(f.val.list) <= maxPlaces {
+					m.places[name] = item.at()
+				}
+				m.check(r, item, name, known, unknown)
 			}
 		}
 	}
@@ -106,9 +109,6 @@ func (m *maintenanceReader) names(r *reader, key string, known map[string]bool, 
 
 // check warns of a name that nobody has: the maintenance would cover nothing.
 func (m *maintenanceReader) check(r *reader, f field, name string, known map[string]bool, unknown string) {
-	if f.name == "machines" && len(f.val.list) <= maxPlaces {
-		m.places[name] = placeOf(f, name).at()
-	}
 	if known == nil || known[name] {
 		return
 	}
@@ -119,17 +119,7 @@ func (m *maintenanceReader) check(r *reader, f field, name string, known map[str
 			}
 		}
 	}
-	r.warn(placeOf(f, name), didYouMean(m.report, name, known), "%s: %s", name, unknown)
-}
-
-// placeOf gives the entry of a list in which a name stands.
-func placeOf(f field, name string) field {
-	for i, v := range f.val.list {
-		if strings.Contains(v.text, name) {
-			return field{fmt.Sprintf("%s[%d]", f.name, i), f.key, v}
-		}
-	}
-	return f
+	r.warn(f, didYouMean(m.report, name, known), "%s: %s", name, unknown)
 }
 
 // known gives the names that the files define. Which machines there are, they say only where this host plays them.

@@ -22,13 +22,18 @@ func (m *memory) did(n, all, before int) {
 	}
 }
 
-func (m *memory) load(files []File, problems []saltpeter.Problem) *Result {
-	l := &loader{first: make(map[string]field), iCals: make(map[string][]byte), today: time.Now().UTC().Format(time.DateOnly), hidden: count(problems, LevelError) > 0}
+// loadUnguarded does the work of load.
+func (m *memory) loadUnguarded(files []File, problems []saltpeter.Problem, guard *loadGuard) *Result {
+	l := &loader{
+		first: make(map[string]field), iCals: make(map[string]*iCalFile), guard: guard,
+		today: time.Now().UTC().Format(time.DateOnly), hidden: count(problems, LevelError) > 0,
+	}
 	for _, p := range problems {
 		l.addProblem(p)
 	}
 	parts := make(map[string]*part, len(files))
 	for i, f := range files {
+		guard.enter(f.Name)
 		p := m.parts[f.Name]
 		if p == nil || !bytes.Equal(p.data, f.Data) {
 			p = readPart(f)
@@ -40,7 +45,7 @@ func (m *memory) load(files []File, problems []saltpeter.Problem) *Result {
 	r := l.result(m)
 	if r == nil {
 		*m = memory{progress: m.progress}
-		return m.load(files, problems)
+		return m.loadUnguarded(files, problems, guard)
 	}
 	m.parts = parts
 	l.finish(r, files, count(problems, LevelError) > 0)

@@ -250,21 +250,28 @@ func (r *reader) channels(f field, known []saltpeter.Channel) []string {
 		return nil
 	}
 	in := &reader{report: r.report, m: &value{fields: []field{{f.name, f.key, f.val}}}, path: r.path, used: map[string]bool{}}
+	if len(known) > maxChannels { // that is an error already, and makes the search below slow
+		return nil
+	}
 	names := make([]string, len(known))
 	for i := range known {
 		names[i] = known[i].Name
 	}
-	out := in.texts(f.name, true)
+	var items []field
+	var out []string
+	for item, name := range in.textItems(f.name, true) {
+		items, out = append(items, item), append(out, name)
+	}
 	if len(names) == 0 { // files from before there were channels may have the key
 		r.warn(f, channelHint, "nobody is notified: there is no channel in %s", notifyKey)
 		return nil
 	}
-	for _, name := range out {
+	for i, name := range out {
 		if slices.Contains(names, name) {
 			continue
 		}
 		hint := cmp.Or(suggest.Question(name, names), "known: "+strings.Join(names, ", "))
-		r.fail(placeOf(f, name), hint, "there is no channel %s in %s", printable(name), notifyKey)
+		r.fail(items[i], hint, "there is no channel %s in %s", printable(name), notifyKey)
 	}
 	return out
 }

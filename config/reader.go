@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"slices"
 	"strconv"
 	"strings"
@@ -264,43 +265,67 @@ func (r *reader) choice(key string, words ...string) string {
 const maxItem = 32 << 10
 
 // texts gives a list of non-empty texts; a single one counts as a list of one where oneOK.
-func (r *reader) texts(key string, oneOK bool) []string {
-	f, ok := r.get(key)
-	if !ok {
-		return nil
-	}
-	items := f.val.list
-	if f.val.kind != kindList {
-		if !oneOK || f.val.kind == kindMap {
-			r.fail(f, fmt.Sprintf("write %s: [a, b]", key), "is %s, expected a list", f.val.described())
-			return nil
-		}
-		items = []*value{f.val}
-	}
-	var out []string
-	seen := make(map[string]bool, len(items))
-	for i, v := range items {
-		e := field{fmt.Sprintf("%s[%d]", key, i), f.key, v}
-		_, scalar := v.asText()
-		s := v.text
-		switch {
-		case v.kind == kindNull && s != "":
-			r.fail(e, fmt.Sprintf("write '%s' in quotes, or leave it out", s), "%s looks like text, but YAML reads it as empty", s)
-		case !scalar || strings.TrimSpace(s) == "":
-			r.fail(e, "write a string", "is %s, expected a string", v.described())
-		case strings.ContainsFunc(s, isControl):
-			r.fail(e, "leave it out", "contains a control character")
-		case len(s) > maxItem:
-			r.fail(e, "shorten it", "has %d bytes (at most %d)", len(s), maxItem)
-		case seen[s]:
-			r.warn(e, "leave one out", "%s appears twice", s)
-		default:
-			seen[s] = true
-			r.asWritten(e)
-			out = append(out, r.pasted(e, s))
-		}
+func (r *reader) texts(key string, oneOK bool) (out []string) {
+	for _, text := range r.textItems(key, oneOK) {
+		out = append(out, text)
 	}
 	return out
+}
+
+// textItems is like texts, and yields each text with its place in the list.
+func (r *reader) textItems(key string, oneOK bool) iter.Seq2[field, string] {
+	return func(yield func(field, string) bool) {
+		f, ok := r.get(key)
+		if !ok {
+			return
+		}
+		items := f.val.list
+		if f.val.kind != kindList {
+			if !oneOK || f.val.kind == kindMap {
+				r.fail(f, fmt.Sprintf("write %s: [a, b]", key), "is %s, expected a list", f.val.described())
+				return
+			}
+			items = []*value{f.val}
+		}
+		seen := make(map[string]bool, len(items))
+		for i, v := range items {
+			item := field{fmt.Sprintf("%s[%d]", key, i), f.key, v}
+			if !r.checkItem(item, seen) {
+				continue
+			}
+			text := r.pasted(item, v.text)
+			if f.val.kind != kindList {
+				item = f
+			}
+			if !yield(item, text) {
+				return
+			}
+		}
+	}
+}
+
+// checkItem reports whether an item of a list is a valid text that is not in seen, and then adds it to seen.
+func (r *reader) checkItem(e field, seen map[string]bool) bool {
+	v, s := e.val, e.val.text
+	_, scalar := v.asText()
+	switch {
+	case v.kind == kindNull && s != "":
+		r.fail(e, fmt.Sprintf("write '%s' in quotes, or leave it out", s),
+			"%s looks like text, but YAML reads it as empty", s)
+	case !scalar || strings.TrimSpace(s) == "":
+		r.fail(e, "write a string", "is %s, expected a string", v.described())
+	case strings.ContainsFunc(s, isControl):
+		r.fail(e, "leave it out", "contains a control character")
+	case len(s) > maxItem:
+		r.fail(e, "shorten it", "has %d bytes (at most %d)", len(s), maxItem)
+	case seen[s]:
+		r.warn(e, "leave one out", "%s appears twice", s)
+	default:
+		seen[s] = true
+		r.asWritten(e)
+		return true
+	}
+	return false
 }
 
 func isControl(c rune) bool { return c < 0x20 || (c >= 0x7f && c < 0xa0) }

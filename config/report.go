@@ -22,6 +22,7 @@ const (
 type report struct {
 	problems []saltpeter.Problem
 	seen     map[seenKey]bool
+	repeats  map[repeatKey]repeatCount
 	errors   int  // all that were found, repeated ones included
 	guessed  int  // missing names for which a near one was looked up
 	former   bool // the files have what the Python program's had
@@ -44,6 +45,17 @@ func didYouMean[V any](r *report, name string, known map[string]V) string {
 	return suggest.Question(name, slices.Collect(maps.Keys(known)))
 }
 
+// maxSuggestible is the most names among which each job may search for a near one.
+const maxSuggestible = 200
+
+// didYouMeanInJob is didYouMean for a job's own report. Every job may search, so the number of names is limited too.
+func didYouMeanInJob[V any](r *report, name string, known map[string]V) string {
+	if len(known) > maxSuggestible {
+		return ""
+	}
+	return didYouMean(r, name, known)
+}
+
 // add adds a problem at a place; p.length may be zero.
 func (r *report) add(level string, p place, path, hint, message string) {
 	r.addProblem(problemAt(level, p, path, hint, message, false))
@@ -61,6 +73,13 @@ func (r *report) addProblem(p saltpeter.Problem) {
 	if p.Level == LevelError {
 		r.errors++
 	}
+	if !r.seen[seenKey{p.File, p.Line, p.Col, p.Message}] && !r.summarize(p) {
+		r.appendOnce(p)
+	}
+}
+
+// appendOnce appends a problem unless the report has the same message at the same place.
+func (r *report) appendOnce(p saltpeter.Problem) {
 	key := seenKey{p.File, p.Line, p.Col, p.Message}
 	if r.seen[key] {
 		return
@@ -74,11 +93,11 @@ func (r *report) addProblem(p saltpeter.Problem) {
 
 // merge adds what another has gathered.
 func (r *report) merge(other *report) {
-	errors := r.errors + other.errors
 	for _, p := range other.problems {
-		r.addProblem(p)
+		r.appendOnce(p)
 	}
-	r.errors, r.former = errors, r.former || other.former
+	r.errors += other.errors
+	r.former = r.former || other.former
 }
 
 // errorf adds an error; hint may be empty.

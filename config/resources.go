@@ -2,13 +2,11 @@ package config
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
 const resourceHint = "write how many commands may use it at once: 4, or 1 per machine"
@@ -42,14 +40,14 @@ func (r settingsReader) resources() {
 
 // uses reads which resources the job needs.
 func (r jobReader) uses(s *settings) {
-	names := slices.Sorted(maps.Keys(s.Resources))
 	for _, name := range r.texts("uses", true) {
 		if _, ok := s.Resources[name]; ok && name != saltpeter.EveryJob {
 			r.job.Uses = append(r.job.Uses, name)
 			continue
 		}
 		f, _ := r.get("uses")
-		hint := cmp.Or(suggest.Question(name, names), "write in "+configKey+": resources: {"+name+": 1}")
+		hint := cmp.Or(didYouMeanInJob(r.report, name, s.Resources),
+			"write in "+configKey+": resources: {"+name+": 1}")
 		r.fail(f, hint, "there is no resource %s", printable(name))
 	}
 	slices.Sort(r.job.Uses)

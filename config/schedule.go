@@ -120,7 +120,8 @@ func (s *scheduleReader) compiled(key compileKey, out compiled) saltpeter.Schedu
 	}
 	f := out.fields
 	return saltpeter.Schedule{Sec: f.Sec, Min: f.Min, Hour: f.Hour, Dom: f.Dom, Mon: f.Mon, Dow: f.Dow, Year: f.Year,
-		Timezone: key.zone, MatchAny: key.or, Written: key.expr, Every: key.every, Except: key.except, LastWorking: strings.Contains(strings.ToUpper(f.Dom), "LW")}
+		Timezone: key.zone, MatchAny: key.or, Written: key.expr, Every: key.every, Except: key.except,
+		LastWorking: strings.Contains(strings.ToUpper(f.Dom), "LW"), PackedDays: cronexpr.HasPackedDays(key.except)}
 }
 
 // thinned reads which of the schedule's days are kept.

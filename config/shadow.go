@@ -1,5 +1,7 @@
 package config
 
+import "fmt"
+
 // shadow reads whose starts another scheduler still makes.
 func (r settingsReader) shadow() {
 	r.s.Shadow = r.flag("shadow", false)
@@ -24,7 +26,11 @@ func checkTakenOver(rep *report, settings *value, groups map[string]bool) {
 		names = []*value{f.val}
 	}
 	m := maintenanceReader{report: rep}
-	for _, name := range names {
-		m.check(r, f, name.text, groups, "no job is in this group")
+	for i, name := range names {
+		item := f
+		if f.val.kind == kindList {
+			item = field{fmt.Sprintf("%s[%d]", f.name, i), f.key, name}
+		}
+		m.check(r, item, name.text, groups, "no job is in this group")
 	}
 }

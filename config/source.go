@@ -11,10 +11,11 @@ const maxShown = 400
 
 // source is the text of one file, cut at YAML's line breaks so that line numbers are those of the parser.
 type source struct {
-	name  string
-	lines []string // without their breaks
-	ends  []string // the break of each line
-	plain bool     // all of it is ASCII
+	name   string
+	lines  []string // without their breaks
+	ends   []string // the break of each line
+	plain  bool     // all of it is ASCII
+	cursor cursor
 }
 
 func newSource(name, text string) *source {
@@ -99,7 +100,7 @@ func (p place) hidden() place {
 // inside the text are offsets in the line.
 func (s *source) place(line, char int, text string) place {
 	full := s.line(line)
-	col := byteOffset(full, char-1)
+	col := s.cursor.seek(full, char-1)
 	p := place{src: s, line: line, col: col + 1}
 	if i := strings.Index(full[col:], text); text != "" && i >= 0 {
 		p.col += i
@@ -108,6 +109,26 @@ func (s *source) place(line, char int, text string) place {
 	}
 	p.length = len(strings.TrimRight(full[col:], " \t"))
 	return p
+}
+
+// cursor remembers the latest position in a line, so that the items of a long one-line list are found in linear time.
+type cursor struct {
+	line         string
+	chars, bytes int
+}
+
+// seek returns the offset in bytes of the character at offset chars in line.
+func (c *cursor) seek(line string, chars int) int {
+	if len(line) <= maxShown {
+		return byteOffset(line, chars)
+	}
+	chars = max(chars, 0)
+	if line != c.line || chars < c.chars {
+		*c = cursor{line: line}
+	}
+	c.bytes += byteOffset(line[c.bytes:], chars-c.chars)
+	c.chars = chars
+	return c.bytes
 }
 
 // byteOffset turns an offset in characters into one in bytes.

@@ -100,6 +100,9 @@ func (v *value) none() bool {
 	}
 }
 
+// singleQuoter turns the contents of a double-quoted string into those of a single-quoted one.
+var singleQuoter = strings.NewReplacer(`\"`, `"`, "'", `\'`)
+
 // literal gives what Python's repr() gives, of which its str() of a list or a mapping is made; dates are texts here.
 func (v *value) literal() string {
 	var parts []string
@@ -119,7 +122,7 @@ func (v *value) literal() string {
 		if strings.Contains(v.text, "'") && !strings.Contains(v.text, `"`) {
 			return quoted
 		}
-		return "'" + strings.NewReplacer(`\"`, `"`, "'", `\'`).Replace(quoted[1:len(quoted)-1]) + "'"
+		return "'" + singleQuoter.Replace(quoted[1:len(quoted)-1]) + "'"
 	default:
 		s, _ := v.asText()
 		return s
