@@ -16,6 +16,7 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/units"
 )
 
 // maxExplained is the most instants that explain lists.
@@ -73,17 +74,40 @@ func (c *cli) explainFiles(name string, f explainFlags) error {
 	if err != nil {
 		return err
 	}
-	for _, j := range config.Load(f.files).Jobs {
-		if j.Name == name {
-			e := cronexpr.Of(&j.Schedule).Explain(after, f.n)
-			if c.json() {
-				return c.printValue(e)
-			}
-			f.Zone = j.Schedule.Timezone
-			return c.showExplanation(f, &e)
-		}
+	result := config.Load(f.files)
+	i := slices.IndexFunc(result.Jobs, func(j *saltpeter.Job) bool { return j.Name == name })
+	if i < 0 && result.OK() {
+		return saltpeter.Errorf(saltpeter.CodeNotFound, "%s has no job %s", f.files, name)
 	}
-	return saltpeter.Errorf(saltpeter.CodeNotFound, "%s has no valid job %s", f.files, name).WithHint("see: spctl config check %s", quote(f.files))
+	errs := slices.DeleteFunc(result.Problems, func(p saltpeter.Problem) bool { return p.Level != config.LevelError })
+	if i < 0 || slices.ContainsFunc(errs, func(p saltpeter.Problem) bool { return affects(p, result.Jobs[i]) }) {
+		c.stderr("%s", config.Format(errs))
+		return saltpeter.Errorf(saltpeter.CodeConfig, "can't explain %s: %s has %s",
+			name, f.files, units.Count(len(errs), "error"))
+	}
+	if len(errs) > 0 {
+		c.stderr("%s these files can't be activated because of %s elsewhere; see: spctl config check %s\n",
+			c.paint(yellow, "warning:"), units.Count(len(errs), "error"), quote(f.files))
+	}
+	schedule := &result.Jobs[i].Schedule
+	e := cronexpr.Of(schedule).Explain(after, f.n)
+	if c.json() {
+		return c.printValue(e)
+	}
+	f.Zone = schedule.Timezone
+	return c.showExplanation(f, &e)
+}
+
+// affects reports whether an error makes a job's schedule doubtful although the job itself could be read. That is so
+// if the job or its calendars are defined twice.
+func affects(p saltpeter.Problem, job *saltpeter.Job) bool {
+	within := func(path string) bool { return p.Path == path || strings.HasPrefix(p.Path, path+".") }
+	const calendars = "saltpeter_config.calendars"
+	names := cronexpr.Of(&job.Schedule).Except()
+	if within(job.Name) || (p.Path == calendars && len(names) > 0) {
+		return true
+	}
+	return slices.ContainsFunc(names, func(name string) bool { return within(calendars + "." + name) })
 }
 
 // explainJob shows when a job is due.
@@ -218,11 +242,30 @@ func (c *cli) showExplanation(f explainFlags, e *cronexpr.Explanation) error {
 	if apart { // a day there isn't the same day here
 		where = " in " + zone
 	}
-	for _, off := range e.Off {
-		if off.Rhythm() {
-			continue
-		}
-		c.stdout("not on %s%s: %s\n", off.Day, where, printable(off.For))
-	}
+	c.showDaysOff(e.Off, where)
 	return nil
+}
+
+// showDaysOff prints the excluded days. Consecutive days with the same reason share a line.
+func (c *cli) showDaysOff(days []cronexpr.DayOff, where string) {
+	for len(days) > 0 {
+		n := 1
+		for n < len(days) && days[n].For == days[0].For && isNextDay(days[n-1].Day, days[n].Day) {
+			n++
+		}
+		span := days[0].Day
+		if n > 1 {
+			span += ".." + days[n-1].Day
+		}
+		if !days[0].Rhythm() {
+			c.stdout("not on %s%s: %s\n", span, where, printable(days[0].For))
+		}
+		days = days[n:]
+	}
+}
+
+// isNextDay reports whether the date next is the day after the date day.
+func isNextDay(day, next string) bool {
+	at, err := time.Parse(time.DateOnly, day)
+	return err == nil && at.AddDate(0, 0, 1).Format(time.DateOnly) == next
 }
