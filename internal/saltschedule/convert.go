@@ -42,6 +42,9 @@ func (c *converter) convert(e *entry) {
 		return
 	}
 	times, err := c.times(e)
+	if err == nil {
+		err = checkTimes(times)
+	}
 	if err != nil {
 		c.note(e, true, "%v", err)
 		return

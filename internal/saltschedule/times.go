@@ -56,6 +56,16 @@ func (c *converter) times(e *entry) ([]timing, error) {
 	return []timing{t}, err
 }
 
+// checkTimes returns an error if a job can't have one of the schedules, for example because its year is out of range.
+func checkTimes(times []timing) error {
+	for _, t := range times {
+		if _, _, err := cronexpr.Parse(t.expr, cronexpr.Options{Or: t.match == "or", Every: t.every}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // interval writes a pause as the schedule with that pause, or the one that is nearest to it.
 func (c *converter) interval(e *entry, pause time.Duration) (timing, error) {
 	hours, all, err := c.hours(e)
