@@ -38,7 +38,8 @@ func TestLoadTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		defer close(release)
-		failingLoad(t, func() { <-release }, "b.yaml: error: reading the configuration was stopped in this file after 2m")
+		const want = "b.yaml: error: reading the configuration was stopped in this file after 2m"
+		failingLoad(t, func() { <-release }, want)
 	})
 }
 
