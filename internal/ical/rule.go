@@ -79,7 +79,7 @@ func parseRule(text string, t timing) (*rule, error) {
 		_, err = rrule.NewRRule(*o) // checks the ranges of the numbers
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%.100s", err)
+		return nil, fmt.Errorf("%.100s", err.Error()) // it may quote a long value
 	}
 	if o.Freq > rrule.DAILY {
 		return nil, errors.New("repeats more often than daily, which whole days can't")
