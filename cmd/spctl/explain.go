@@ -30,6 +30,8 @@ type explainFlags struct {
 	files string // a directory that is not active yet
 	n     int
 	given bool // --expr is
+
+	follows []string // the jobs after which the explained job starts
 }
 
 func (c *cli) explainCommand() *cobra.Command {
@@ -94,7 +96,7 @@ func (c *cli) explainFiles(name string, f explainFlags) error {
 	if c.json() {
 		return c.printValue(e)
 	}
-	f.Zone = schedule.Timezone
+	f.Zone, f.follows = schedule.Timezone, followedJobs(result.Jobs[i].Before(), result.Jobs[i].AfterFailure)
 	return c.showExplanation(f, &e)
 }
 
@@ -108,6 +110,17 @@ func affects(p saltpeter.Problem, job *saltpeter.Job) bool {
 		return true
 	}
 	return slices.ContainsFunc(names, func(name string) bool { return within(calendars + "." + name) })
+}
+
+// followedJobs describes the successes and the failure that start a job. Empty names are left out.
+func followedJobs(successes []string, failure string) (causes []string) {
+	if names := slices.DeleteFunc(slices.Clone(successes), func(name string) bool { return name == "" }); len(names) > 0 {
+		causes = append(causes, strings.Join(names, " and "))
+	}
+	if failure != "" {
+		causes = append(causes, "a failure of "+failure)
+	}
+	return causes
 }
 
 // explainJob shows when a job is due.
@@ -131,7 +144,8 @@ func (c *cli) explainJob(ctx context.Context, cl *client.Client, name string, f 
 	if err := json.Unmarshal(next.Raw, &e); err != nil {
 		return fmt.Errorf("read when %s is due: %w", name, err)
 	}
-	f.Zone = job.Value.Schedule.Timezone
+	j := &job.Value
+	f.Zone, f.follows = j.Schedule.Timezone, followedJobs(append([]string{j.After}, j.AfterAll...), j.AfterFailure)
 	return c.showExplanation(f, &e)
 }
 
@@ -213,6 +227,10 @@ func nameOf(zone *time.Location, at []time.Time) string {
 func (c *cli) showExplanation(f explainFlags, e *cronexpr.Explanation) error {
 	for _, w := range e.Warnings {
 		c.stderr("%s %s\n", c.paint(yellow, "warning:"), printable(w))
+	}
+	if e.Never && len(f.follows) > 0 {
+		c.stdout("it has no scheduled time, and starts after %s\n", printable(strings.Join(f.follows, ", and after ")))
+		return nil
 	}
 	if e.Never {
 		c.stdout("never due again\n")
