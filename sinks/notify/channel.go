@@ -2,13 +2,10 @@ package notify
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sleep"
 	"github.com/syscollective/saltpeter/sinks"
 )
 
@@ -73,83 +70,39 @@ func (c *Channel) Keep(ctx context.Context, _ sinks.Teller) sinks.Kept {
 	c.over = slices.DeleteFunc(c.over, func(r sinks.Record) bool { return time.Since(time.UnixMilli(r.Millis)) >= alertLife })
 	c.over = c.over[max(len(c.over)-maxOver, 0):]
 	if events := slices.Concat(c.over, c.Active()); len(events) > 0 {
-		m := c.Composer.message(events)
-		m.Changes = latest(m.Changes) // what is wrong again is not over
-		_ = c.Sender.Send(ctx, m)     // it is repeated, and what is new is told by Bring
+		c.repeat(ctx, latest(c.Composer.message(events).Changes)) // what is wrong again is not over
 	}
 	c.repeated = time.Now()
 	return sinks.Kept{Again: repeatEvery}
 }
 
+// repeat sends changes again, and splits them if the receiver refuses their content, so that one refused alert doesn't
+// let the others expire. It ignores other errors: Bring reports them, and the next repetition follows in a minute.
+func (c *Channel) repeat(ctx context.Context, changes []Change) {
+	parts := [][]Change{changes}
+	for splits := 0; len(parts) > 0; {
+		part := parts[0]
+		parts = parts[1:]
+		err := c.Sender.Send(ctx, c.Composer.of(part))
+		if isContentRefusal(err) && len(part) > 1 && splits < maxSplits {
+			parts = slices.Insert(parts, 0, part[:len(part)/2], part[len(part)/2:])
+			splits++
+		}
+	}
+}
+
 // Wants implements sinks.Place.
 func (c *Channel) Wants(e *saltpeter.Event) bool { return slices.Contains(e.Channels, c.Name) }
 
-// Bring implements sinks.Place: one message tells of all events. It is tried again, with growing pauses, until it has arrived. What is older
-// than a day then is given up.
-//
-// A receiver may refuse this message alone, for its length or a word in it. So it is sent shorter, and in the end a notice in its place: if that
-// arrives, the receiver works, and the message is given up, so that others don't wait behind it.
+// Bring implements sinks.Place. It sends one message for all events, and retries with growing pauses until the message
+// has arrived or its events are a day old. See delivery for messages that the receiver refuses.
 func (c *Channel) Bring(ctx context.Context, events []sinks.Record, tell sinks.Teller) error {
 	for i := range events {
 		if c.Active != nil && events[i].Type == saltpeter.EventAlertEnded {
 			c.over = append(c.over, events[i])
 		}
 	}
-	m := c.Composer.message(events)
-	now, next := whole, whole // forms: the one to send, and where to go on after a notice that arrived
-	works := false            // a notice has arrived
-	var why error             // the message was refused
-	for tries, pause := 1, retryFirst; len(events) > 0; {
-		if now == notice && works {
-			for i := range events {
-				tell.Refused(events[i].Seq, fmt.Sprintf("%q was refused: %v", m.Title, why))
-			}
-			return nil
-		}
-		err := c.Sender.Send(ctx, c.Composer.in(m, now))
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		refusal, _ := errors.AsType[*Refusal](err)
-		switch {
-		case err == nil && now != notice:
-			return nil
-		case err == nil:
-			works, now = true, next
-			continue
-		case refusal != nil && refusal.Wait > 0: // it is busy, whatever it is sent
-		case now == notice:
-			now = whole
-		case works || refusal != nil && refusal.Content:
-			if now, next, why = now+1, notice, err; c.Active != nil { // a shorter message would lack alerts
-				now = notice
-			}
-			continue
-		case tries%doubtAfter == 0:
-			now, next, why = notice, whole, err
-			tries++
-			continue
-		}
-		tell.Problem(err.Error())
-		fresh := slices.DeleteFunc(slices.Clone(events), func(r sinks.Record) bool {
-			old := time.Since(time.UnixMilli(r.Millis)) >= giveUp
-			if old {
-				tell.Refused(r.Seq, "not delivered within a day: "+err.Error())
-			}
-			return old
-		})
-		if len(fresh) > 0 && len(fresh) < len(events) {
-			m = c.Composer.message(fresh)
-		}
-		events = fresh
-		wait := pause
-		if refusal != nil {
-			wait = max(pause, min(refusal.Wait, waitMost))
-		}
-		if len(events) > 0 && !sleep.For(ctx, wait) {
-			return ctx.Err()
-		}
-		tries, pause = tries+1, min(2*pause, retryMost)
-	}
-	return nil
+	d := &delivery{channel: c, report: tell, tries: 1, pause: retryFirst}
+	d.restart(events)
+	return d.run(ctx)
 }

@@ -223,6 +223,7 @@ func TestMessagesAreRepeatedForADay(t *testing.T) {
 type picky struct {
 	takes func(m *Message) error
 	got   []string // titles, or texts where those are short
+	texts []string
 	tries int
 }
 
@@ -231,6 +232,7 @@ func (p *picky) Send(_ context.Context, m *Message) error {
 	err := p.takes(m)
 	if err == nil {
 		p.got = append(p.got, m.Title)
+		p.texts = append(p.texts, m.Text)
 	}
 	return err
 }
@@ -247,17 +249,16 @@ func TestARefusedMessageHoldsUpNoOthers(t *testing.T) {
 			return nil
 		}
 	}
-	const noticed = "Saltpeter could not deliver a message here"
 	for name, test := range map[string]struct {
 		takes   func() func(*Message) error
-		told    string // the last of what arrived
+		most    int // messages that arrive
 		refused int
 		within  time.Duration
 	}{
-		"too long":        {func() func(*Message) error { return longer(1500, odd) }, "40 jobs failed", 0, 0},
-		"far too long":    {func() func(*Message) error { return longer(200, odd) }, "40 jobs failed", 0, 0},
-		"a word in it":    {func() func(*Message) error { return longer(1<<20, odd) }, "40 jobs failed", 0, 0},
-		"a word, and 500": {func() func(*Message) error { return longer(1<<20, &Refusal{Err: errors.New("answers 500")}) }, "40 jobs failed", 0, time.Minute},
+		"too long":        {func() func(*Message) error { return longer(1500, odd) }, 4, 0, 0},
+		"far too long":    {func() func(*Message) error { return longer(200, odd) }, 40, 0, 0},
+		"a word in it":    {func() func(*Message) error { return longer(1<<20, odd) }, 4, 0, 0},
+		"a word, and 500": {func() func(*Message) error { return longer(1<<20, &Refusal{Err: errors.New("answers 500")}) }, 5, 0, time.Minute},
 		"by its id": {func() func(*Message) error {
 			return func(m *Message) error {
 				if strings.HasSuffix(m.ID, "-refused") {
@@ -265,7 +266,7 @@ func TestARefusedMessageHoldsUpNoOthers(t *testing.T) {
 				}
 				return odd
 			}
-		}, noticed, 40, 0},
+		}, 1, 40, 0},
 		"by its id, with 403": {func() func(*Message) error {
 			return func(m *Message) error {
 				if strings.HasSuffix(m.ID, "-refused") {
@@ -273,16 +274,16 @@ func TestARefusedMessageHoldsUpNoOthers(t *testing.T) {
 				}
 				return &Refusal{Err: errors.New("answers 403")}
 			}
-		}, noticed, 40, time.Minute},
+		}, maxSplits + 2, 40, time.Minute},
 		"busy between": {func() func(*Message) error {
 			n := 0
 			return func(m *Message) error {
 				if n++; n%2 == 0 {
 					return &Refusal{Err: errors.New("answers 429"), Wait: time.Second}
 				}
-				return longer(200, odd)(m)
+				return longer(1500, odd)(m)
 			}
-		}, "40 jobs failed", 0, time.Minute},
+		}, 4, 0, 10 * time.Minute},
 		"a wrong body for an hour": {func() func(*Message) error {
 			began := time.Now()
 			return func(*Message) error {
@@ -291,7 +292,7 @@ func TestARefusedMessageHoldsUpNoOthers(t *testing.T) {
 				}
 				return nil
 			}
-		}, "40 jobs failed", 0, time.Hour + time.Minute},
+		}, 1, 0, time.Hour + time.Minute},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var events []sinks.Record
@@ -306,11 +307,18 @@ func TestARefusedMessageHoldsUpNoOthers(t *testing.T) {
 			if err := (&Channel{Name: "ops", Sender: to, Composer: composer("EICAR")}).Bring(t.Context(), events, tell); err != nil {
 				t.Fatal(err)
 			}
-			if took := time.Since(began); len(to.got) == 0 || to.got[len(to.got)-1] != test.told || len(refused) != test.refused || took > test.within {
+			took := time.Since(began)
+			if len(to.got) == 0 || len(to.got) > test.most || len(refused) != test.refused || took > test.within {
 				t.Errorf("%s: %q arrived after %s and %d tries; refused: %.1q", name, to.got, took, to.tries, refused)
 			}
-			if test.refused > 0 && !strings.HasPrefix(refused[0], `"40 jobs failed" was refused: answers 40`) {
+			if test.refused > 0 && !strings.Contains(refused[0], `" was refused: answers 40`) {
 				t.Errorf("%s: %s", name, refused[0])
+			}
+			isShortened := len(to.got) > 1 && test.refused == 0
+			for i := range events {
+				if isShortened && !strings.Contains(strings.Join(to.texts, "\n"), events[i].Job+" failed") {
+					t.Errorf("%s: no message names %s", name, events[i].Job)
+				}
 			}
 		})
 	}

@@ -109,11 +109,23 @@ func (c *Composer) in(m *Message, form int) *Message {
 	}
 	short := *m
 	short.short, short.Text, short.Changes = true, textOf(all, formText[form]), all[:min(len(all), maxDetailed)]
+	if form == titles && len(all) > fewChanges { // to name as many as possible
+		short.Text = textOf(titlesOnly(all), formText[form])
+	}
 	if form == title {
 		short.Text, short.Changes = m.Title, []Change{}
 	}
 	short.LeftOut = len(all) - len(short.Changes)
 	return &short
+}
+
+// titlesOnly returns changes with nothing but their titles.
+func titlesOnly(changes []Change) []Change {
+	bare := make([]Change, len(changes))
+	for i := range changes {
+		bare[i].Title = changes[i].Title
+	}
+	return bare
 }
 
 func (c *Composer) change(r *sinks.Record, detailed bool) Change {
