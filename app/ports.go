@@ -27,6 +27,7 @@ import (
 	"github.com/syscollective/saltpeter/app/salt"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/bounded"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
 	"github.com/syscollective/saltpeter/launcher/local"
 	"github.com/syscollective/saltpeter/pythonapi"
@@ -212,7 +213,7 @@ func groupID(ctx context.Context, name string) int {
 	} else {
 		ctx, cancel := context.WithTimeout(ctx, lookupLimit)
 		defer cancel()
-		out, err := exec.CommandContext(ctx, "getent", "group", name).Output()
+		out, err := bounded.Output(exec.CommandContext(ctx, "getent", "group", name), maxGroupEntry)
 		if fields := strings.Split(string(out), ":"); err == nil && len(fields) > 2 {
 			text = fields[2]
 		}
@@ -223,6 +224,9 @@ func groupID(ctx context.Context, name string) int {
 	}
 	return id
 }
+
+// maxGroupEntry limits the output of getent, which lists all members of the group, in bytes.
+const maxGroupEntry = 1 << 20
 
 // lookupLimit bounds how long a directory may take to answer.
 const lookupLimit = 10 * time.Second

@@ -15,6 +15,8 @@ import (
 	"os"
 	"sync/atomic"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/bounded"
 )
 
 const (
@@ -40,6 +42,8 @@ func (a *API) http() (*http.Client, error) {
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
 			DialContext: a.o.Dial, IdleConnTimeout: idleLimit, MaxIdleConnsPerHost: 8, TLSHandshakeTimeout: a.o.Limit,
+			MaxResponseHeaderBytes: bounded.MaxHeader,
+
 			TLSClientConfig: &tls.Config{RootCAs: pool, InsecureSkipVerify: a.o.Insecure, MinVersion: tls.VersionTLS12}, //nolint:gosec // only where it is written down
 		},
 	}
@@ -139,7 +143,7 @@ func (a *API) post(ctx context.Context, path, token string, body, into any, lost
 		if !connected.Load() { // without a connection it can't have arrived
 			lost = ErrUnreachable
 		}
-		return fmt.Errorf("%w: %w", lost, err)
+		return fmt.Errorf("%w: %w", lost, bounded.Error(err))
 	}
 	defer func() { _ = resp.Body.Close() }()
 	b, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
@@ -147,7 +151,7 @@ func (a *API) post(ctx context.Context, path, token string, body, into any, lost
 	case resp.StatusCode != http.StatusOK:
 		return statusErrorOf(resp, b, lost)
 	case err != nil:
-		return fmt.Errorf("%w: read answer: %w", lost, err)
+		return fmt.Errorf("%w: read answer: %w", lost, bounded.Error(err))
 	case len(b) > maxAnswer:
 		return fmt.Errorf("%w: the answer is longer than %d bytes", lost, maxAnswer)
 	}
@@ -175,7 +179,7 @@ func decodeAnswer(raw json.RawMessage, into any, lost error) error {
 	var wrong *json.UnmarshalTypeError
 	switch {
 	case errors.As(err, &wrong):
-		return fmt.Errorf("%w: salt answers with %s instead of %s", lost, wrong.Value, wrong.Type)
+		return fmt.Errorf("%w: salt answers with %.100s instead of %s", lost, wrong.Value, wrong.Type)
 	case err != nil:
 		return fmt.Errorf("%w: the answer is empty", lost)
 	}

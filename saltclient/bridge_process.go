@@ -215,6 +215,9 @@ func (p *bridgeProcess) read(stdout io.Reader, ready func()) {
 			p.b.notices.say(p.b.o.Name, "not a line of the bridge: "+lines.Text())
 			continue
 		}
+		if len(l.Error) > noticeLimit { // it is copied into errors and logs
+			l.Error = strings.ToValidUTF8(l.Error[:noticeLimit], "") + "…"
+		}
 		switch {
 		case l.Event == "fatal":
 			p.kill(errors.New(l.Error))

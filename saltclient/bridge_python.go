@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/bounded"
 )
 
 // onedir is where Salt's own packages put the Python that they bring.
@@ -105,7 +107,7 @@ func hasSalt(ctx context.Context, python string) error {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, python, "-c", "import salt.version")
 	cmd.Env, cmd.Dir = bridgeEnvironment(os.Environ()), "/"
-	out, err := cmd.CombinedOutput()
+	out, err := bounded.CombinedOutput(cmd)
 	if err == nil {
 		return nil
 	}

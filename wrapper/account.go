@@ -13,7 +13,12 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/bounded"
 )
+
+// maxLookup limits the output of getent and id, in bytes. The 65,536 groups that Linux allows fit.
+const maxLookup = 1 << 20
 
 // account is the user that a command runs as.
 type account struct {
@@ -76,7 +81,7 @@ func passwdLine(ctx context.Context, name string) (string, error) {
 			}
 		}
 	}
-	out, err := exec.CommandContext(ctx, "getent", "passwd", name).Output()
+	out, err := bounded.Output(exec.CommandContext(ctx, "getent", "passwd", name), maxLookup)
 	if err != nil || len(out) == 0 {
 		return "", fmt.Errorf("look up user %q: %w", name, user.UnknownUserError(name))
 	}
@@ -87,7 +92,7 @@ func passwdLine(ctx context.Context, name string) (string, error) {
 // groupsOf lists the groups that initgroups would set. Where `id` is missing, the local file has to do.
 func groupsOf(ctx context.Context, a *account) ([]int, error) {
 	var ids []string
-	out, err := exec.CommandContext(ctx, "id", "-G", a.Name).Output()
+	out, err := bounded.Output(exec.CommandContext(ctx, "id", "-G", a.Name), maxLookup)
 	if err == nil {
 		ids = strings.Fields(string(out))
 	} else {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/syscollective/saltpeter/internal/bounded"
 	"github.com/syscollective/saltpeter/internal/keys"
 	"github.com/syscollective/saltpeter/internal/names"
 	"github.com/syscollective/saltpeter/internal/wire"
@@ -57,7 +58,8 @@ func (d *webSocketDialer) by(known *names.Names) *webSocketDialer {
 func (d *webSocketDialer) Dial(ctx context.Context, url string) (Link, error) {
 	var exporter []byte
 	transport := &http.Transport{
-		DisableKeepAlives: true,
+		DisableKeepAlives:      true,
+		MaxResponseHeaderBytes: bounded.MaxHeader,
 		DialTLSContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			conn, bytes, err := d.handshake(ctx, network, addr)
 			exporter = bytes
@@ -69,7 +71,7 @@ func (d *webSocketDialer) Dial(ctx context.Context, url string) (Link, error) {
 		CompressionMode: websocket.CompressionDisabled,
 	})
 	if err != nil {
-		return nil, fmt.Errorf("dial gateway: %w", err)
+		return nil, fmt.Errorf("dial gateway: %w", bounded.Error(err))
 	}
 	conn.SetReadLimit(wire.MaxToWrapper)
 	return &webSocketLink{conn: conn, exporter: exporter}, nil

@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"syscall"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/bounded"
 )
 
 // readyFile is the descriptor by which a wrapper that waits tells the one before it that it does.
@@ -84,7 +86,7 @@ func (p *program) detach(ctx context.Context, tell *os.File) error {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, p.path, slices.Concat([]string{modeWait}, p.args, []string{"--ready", strconv.Itoa(readyFile)})...)
 	cmd.Dir, cmd.ExtraFiles = "/", []*os.File{tell}
-	out, err := cmd.CombinedOutput()
+	out, err := bounded.CombinedOutput(cmd)
 	_, ended := errors.AsType[*exec.ExitError](err)
 	switch {
 	case err == nil:

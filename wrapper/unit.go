@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/bounded"
 )
 
 const (
@@ -55,7 +57,8 @@ func startUnit(ctx context.Context, unit, pid string, more ...[]string) (out []b
 		if policy != nil {
 			properties = append(slices.Clip(more), policy)
 		}
-		if out, err = exec.CommandContext(ctx, "busctl", unitCall(unit, pid, properties...)...).CombinedOutput(); err == nil {
+		cmd := exec.CommandContext(ctx, "busctl", unitCall(unit, pid, properties...)...)
+		if out, err = bounded.CombinedOutput(cmd); err == nil {
 			return out, nil
 		}
 	}

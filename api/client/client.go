@@ -29,6 +29,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/bounded"
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
@@ -120,6 +121,8 @@ func transport(a Addr, cfg Config) *http.Transport {
 		MaxIdleConnsPerHost: 16,
 		IdleConnTimeout:     time.Minute,
 		DisableCompression:  true,
+
+		MaxResponseHeaderBytes: bounded.MaxHeader,
 	}
 	if a.Socket != "" {
 		t.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -405,7 +408,8 @@ func problem(a Addr, resp *http.Response) error {
 	if media == "application/problem+json" && json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&p) == nil && p.Code != "" {
 		return p.Err()
 	}
-	e := saltpeter.Errorf(saltpeter.CodeInternal, "%s answers %s and does not look like a saltpeter node", a, resp.Status).
+	e := saltpeter.Errorf(saltpeter.CodeInternal, "%s answers %.100s and does not look like a saltpeter node",
+		a, resp.Status).
 		WithHint("is this the address of the HTTP API?")
 	switch resp.StatusCode {
 	case http.StatusServiceUnavailable:
@@ -425,7 +429,10 @@ func discard(body io.ReadCloser) {
 // read decodes a JSON answer; the caller closes its body.
 func read[T any](resp *http.Response) (Answer[T], error) {
 	var a Answer[T]
-	raw, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	raw, err := bounded.ReadAll(resp.Body, maxAnswer)
+	if errors.Is(err, bounded.ErrTooLarge) {
+		return a, saltpeter.Errorf(saltpeter.CodeInternal, "%w", err).WithHint("is this the address of the HTTP API?")
+	}
 	if err != nil {
 		return a, saltpeter.Errorf(saltpeter.CodeUnavailable, "the answer broke off: %w", err)
 	}

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// maxEvent bounds a line of a stream of events, in bytes.
+// maxEvent limits one event of a stream, and each of its lines, in bytes.
 const maxEvent = 8 << 20
 
 // sent is one server-sent event. Without data it only says where the stream is.
@@ -30,6 +30,9 @@ func (c *Client) stream(ctx context.Context, path string, query url.Values, foll
 	for lines.Scan() {
 		if lines.Text() != "" {
 			e.line(lines.Text())
+			if len(e.data) > maxEvent {
+				return false, bufio.ErrTooLong
+			}
 			continue
 		}
 		if e.id != "" || len(e.data) > 0 {

@@ -23,6 +23,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/bounded"
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
@@ -43,6 +44,9 @@ const (
 	providerWait  = 10 * time.Second
 	signOnOrigin  = "sign-on"
 	maxNameOfUser = saltpeter.MaxTokenName - 8
+
+	maxProviderAnswer = 1 << 20 // bytes
+	maxProviderURL    = 4 << 10
 
 	maxShownGroups = 20
 	maxShownText   = 300 // bytes of what the provider says
@@ -95,15 +99,22 @@ func (o *signOn) find(ctx context.Context, set *saltpeter.OIDC) (*oidc.Provider,
 	// The provider keeps the context for the keys that it fetches later.
 	provider, err := oidc.NewProvider(oidc.ClientContext(context.WithoutCancel(ctx), client), set.Issuer)
 	if err != nil {
+		err = bounded.Error(err)
 		return nil, nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "single sign-on at %s failed: %w", set.Issuer, err).
 			WithHint("sign in with a token, and see oidc in saltpeter_config")
+	}
+	if size := len(provider.Endpoint().AuthURL); size > maxProviderURL { // it is copied into every redirect
+		return nil, nil, saltpeter.Errorf(saltpeter.CodeUnavailable,
+			"single sign-on at %s failed: authorization_endpoint has %d bytes (limit %d)", set.Issuer, size, maxProviderURL)
 	}
 	o.of, o.provider, o.client = set, provider, client
 	return provider, client, nil
 }
 
 func clientOf(set *saltpeter.OIDC) (*http.Client, error) {
-	client := &http.Client{Timeout: providerWait}
+	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport.MaxResponseHeaderBytes = bounded.MaxHeader
+	client := &http.Client{Timeout: providerWait, Transport: bounded.Transport(transport, maxProviderAnswer)}
 	if set.CAFile == "" {
 		return client, nil
 	}
@@ -115,7 +126,7 @@ func clientOf(set *saltpeter.OIDC) (*http.Client, error) {
 	if !pool.AppendCertsFromPEM(text) {
 		return nil, fmt.Errorf("oidc: ca_file %s contains no certificate", set.CAFile)
 	}
-	client.Transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}, Proxy: http.ProxyFromEnvironment}
+	transport.TLSClientConfig = &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}
 	return client, nil
 }
 
@@ -262,11 +273,13 @@ func (c *call) redeem(set *saltpeter.OIDC, a *signInState, code string) (map[str
 	ctx := oidc.ClientContext(c.r.Context(), client)
 	token, err := cfg.Exchange(ctx, code, oauth2.VerifierOption(a.Verifier))
 	if err != nil {
+		err = bounded.Error(err)
 		return nil, saltpeter.Errorf(saltpeter.CodeForbidden, "the provider rejected the code: %w", err).WithHint("sign in again: %s", signOnPath)
 	}
 	raw, _ := token.Extra("id_token").(string)
 	id, err := p.Verifier(&oidc.Config{ClientID: set.ClientID, Now: c.s.cfg.Now}).Verify(ctx, raw)
 	if err != nil {
+		err = bounded.Error(err)
 		return nil, saltpeter.Errorf(saltpeter.CodeForbidden, "the provider's answer can't be verified: %w", err)
 	}
 	if id.Nonce != a.Nonce {
@@ -274,7 +287,7 @@ func (c *call) redeem(set *saltpeter.OIDC, a *signInState, code string) (map[str
 	}
 	claims := map[string]any{}
 	if err := id.Claims(&claims); err != nil {
-		return nil, fmt.Errorf("read claims: %w", err)
+		return nil, fmt.Errorf("read claims: %w", bounded.Error(err))
 	}
 	if claimAt(claims, set.GroupsClaim) == nil || claimAt(claims, set.NameClaim) == nil { // some providers tell them only when asked
 		if info, err := p.UserInfo(ctx, cfg.TokenSource(ctx, token)); err == nil && info.Subject == id.Subject {

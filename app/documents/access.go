@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/bounded"
 	"github.com/syscollective/saltpeter/internal/secret"
 	"github.com/syscollective/saltpeter/sinks/search"
 )
@@ -29,6 +30,7 @@ func serverOf(to target) (search.Server, error) {
 // clientOf makes a client that trusts whom the settings say, and goes through the proxy of the node's environment. Redirects are not followed: they would take the password elsewhere.
 func clientOf(access *saltpeter.SearchAccess) (*http.Client, error) {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport.MaxResponseHeaderBytes = bounded.MaxHeader
 	transport.OnProxyConnectResponse = judgeProxy
 	transport.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: access.Insecure} //nolint:gosec // said in the settings, and warned of
 	if access.CAFile != "" {
@@ -47,7 +49,7 @@ func clientOf(access *saltpeter.SearchAccess) (*http.Client, error) {
 // judgeProxy says that it was the proxy that refused a connection.
 func judgeProxy(_ context.Context, through *url.URL, _ *http.Request, resp *http.Response) error {
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("the proxy %s answers %s", through.Host, resp.Status)
+		return fmt.Errorf("the proxy %s answers %.100s", through.Host, resp.Status)
 	}
 	return nil
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/bounded"
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 	"github.com/syscollective/saltpeter/internal/crontab"
 	"github.com/syscollective/saltpeter/internal/units"
@@ -112,7 +113,7 @@ func (im *crontabImport) sources(cmd *cobra.Command, args []string) ([]crontab.S
 	if err != nil {
 		return nil, fmt.Errorf("find this host's name: %w", err)
 	}
-	text, err := exec.CommandContext(cmd.Context(), "/bin/sh", "-c", describe).Output()
+	text, err := bounded.Output(exec.CommandContext(cmd.Context(), "/bin/sh", "-c", describe), maxImported)
 	if err != nil {
 		return nil, fmt.Errorf("look at this host's cron: %w", err)
 	}

@@ -1,10 +1,10 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"os/exec"
@@ -12,9 +12,13 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/bounded"
 	"github.com/syscollective/saltpeter/internal/crontab"
 	"github.com/syscollective/saltpeter/internal/units"
 )
+
+// maxImported limits the output of a command that collects crontabs or schedules, in bytes.
+const maxImported = 256 << 20
 
 // describe prints a machine's time zone, which cron it has, and what that gives to jobs beside their crontabs.
 const describe = `zone=$(readlink -f /etc/localtime 2>/dev/null); case "$zone" in */zoneinfo/*) zone=${zone#*/zoneinfo/};; *) zone=$(cat /etc/timezone 2>/dev/null);; esac
@@ -71,15 +75,19 @@ func (f *importFlags) salt(ctx context.Context, into any, args ...string) (said 
 	if f.saltConfig != "" {
 		args = append([]string{"-c", f.saltConfig}, args...)
 	}
-	var out, errs bytes.Buffer
+	var errs bounded.Tail
 	cmd := exec.CommandContext(ctx, "salt", args...)
-	cmd.Stdout, cmd.Stderr = &out, &errs
-	if err := cmd.Run(); err != nil && out.Len() == 0 {
+	cmd.Stderr = &errs
+	out, err := bounded.Output(cmd, maxImported)
+	if errors.Is(err, bounded.ErrTooLarge) {
+		return "", usage("ask Salt: %v", err).WithHint("import fewer minions at a time")
+	}
+	if err != nil && len(out) == 0 {
 		return "", saltpeter.Errorf(saltpeter.CodeUnavailable, "ask Salt: %v: %.300s", err, strings.TrimSpace(errs.String())).
 			WithHint("--minions needs the salt command, so run it on a Salt master; or fetch the files yourself and name them instead")
 	}
-	_ = json.Unmarshal(out.Bytes(), into) // what is no JSON leaves it empty, and is shown
-	return strings.TrimSpace(out.String() + errs.String()), nil
+	_ = json.Unmarshal(out, into) // what is no JSON leaves it empty, and is shown
+	return strings.TrimSpace(string(out) + errs.String()), nil
 }
 
 // reportSilent names the minions of which nothing was imported since they gave no answer.

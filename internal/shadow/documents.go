@@ -6,13 +6,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/bounded"
 )
 
 // Server is a search server that has the Python program's documents.
@@ -92,19 +93,19 @@ func (s *Server) ask(ctx context.Context, method, path string, body any) (*page,
 		if inner := errors.Unwrap(err); inner != nil {
 			err = inner
 		}
-		return nil, fmt.Errorf("%s does not answer: %w", req.URL.Host, err)
+		return nil, fmt.Errorf("%s does not answer: %w", req.URL.Host, bounded.Error(err))
 	}
 	defer resp.Body.Close()
-	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	answer, err := bounded.ReadAll(resp.Body, maxAnswer)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", req.URL.Host, err)
+		return nil, fmt.Errorf("%s: %w", req.URL.Host, bounded.Error(err))
 	}
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%s answers %d: %.300s", req.URL.Host, resp.StatusCode, answer)
 	}
 	p := new(page)
 	if err := json.Unmarshal(answer, p); err != nil {
-		return nil, fmt.Errorf("%s: %w", req.URL.Host, err)
+		return nil, fmt.Errorf("%s: %w", req.URL.Host, bounded.Error(err))
 	}
 	return p, nil
 }

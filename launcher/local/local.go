@@ -25,6 +25,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/bounded"
 	"github.com/syscollective/saltpeter/internal/match"
 	"github.com/syscollective/saltpeter/internal/sleep"
 	"github.com/syscollective/saltpeter/internal/statedir"
@@ -204,9 +205,9 @@ func (l *Launcher) start(ctx context.Context, launch *saltpeter.Launch, job *sal
 	if launch != nil {
 		mode, own = []string{"launch", "--id", id.String()}, []string{"--token", token, "--pin", pin, "--window", window.String()}
 	}
-	out, err := l.command(ctx, job.WrapperPath, slices.Concat(mode,
+	out, err := bounded.CombinedOutput(l.command(ctx, job.WrapperPath, slices.Concat(mode,
 		[]string{"--machine", machine, "--cluster", l.o.Cluster, "--urls", strings.Join(l.o.URLs(job), ",")}, own,
-		[]string{"--identity", wire.ProofFileKey, "--key", m.key, "--state", m.state})).CombinedOutput()
+		[]string{"--identity", wire.ProofFileKey, "--key", m.key, "--state", m.state})))
 	if err == nil {
 		return nil
 	}

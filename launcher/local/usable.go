@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"strings"
 	"syscall"
+
+	"github.com/syscollective/saltpeter/internal/bounded"
 )
 
 // unusable says why nothing can be started with a program, until somebody does something about it.
@@ -38,7 +40,11 @@ func cause(err error) error {
 // Check has the program at a wrapper's path see whether it could work as a machine of this host, and gives what it says, as JSON. The error says why
 // that can't be known.
 func (l *Launcher) Check(ctx context.Context, path, machine string, urls []string, pin string) ([]byte, error) {
-	out, err := l.command(ctx, path, []string{"check", "--json", "--machine", machine, "--cluster", l.o.Cluster, "--urls", strings.Join(urls, ","), "--pin", pin, "--state", l.stateOf(machine)}).Output()
+	const maxReport = 1 << 20 // bytes
+	out, err := bounded.Output(l.command(ctx, path, []string{
+		"check", "--json", "--machine", machine, "--cluster", l.o.Cluster,
+		"--urls", strings.Join(urls, ","), "--pin", pin, "--state", l.stateOf(machine),
+	}), maxReport)
 	if _, ended := errors.AsType[*exec.ExitError](err); ended && len(out) > 0 { // it tells what is wrong
 		err = nil
 	}

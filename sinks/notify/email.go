@@ -14,6 +14,9 @@ import (
 	"time"
 
 	"github.com/wneessen/go-mail"
+
+	"github.com/syscollective/saltpeter/internal/bounded"
+	"github.com/syscollective/saltpeter/internal/plain"
 )
 
 // Email sends messages by SMTP, one to each address. Server, From and To are required.
@@ -34,6 +37,9 @@ type Email struct {
 
 // waitForOne is how long a message waits for an address that is told to come later, such as a full mailbox, while others have it.
 const waitForOne = 15 * time.Minute
+
+// maxReplies limits what is read from the server on one connection, in bytes.
+const maxReplies = 1 << 20
 
 // smtps is the port on which TLS begins at once; elsewhere the server is asked for it.
 const smtps = 465
@@ -74,7 +80,7 @@ func refused(list []*mail.Msg, to []string) error {
 	for i, msg := range list {
 		if err := msg.SendError(); err != nil && !msg.IsDelivered() {
 			why, _, _ := strings.Cut(err.Error(), ", affected ") // the address again, and an id
-			errs = append(errs, fmt.Errorf("not delivered to %s: %s", to[i], why))
+			errs = append(errs, fmt.Errorf("not delivered to %s: %s", to[i], plain.Line(why, maxLine)))
 		}
 	}
 	if errs == nil {
@@ -109,7 +115,11 @@ func (e *Email) judge(id string, list []*mail.Msg, to []string, err error) error
 		clear(e.done)
 	}
 	err = cmp.Or(err, errors.New("the mail server did not accept it"))
-	out := &Refusal{Err: fmt.Errorf("%s: %s%s", e.Server, strings.ReplaceAll(messageID.ReplaceAllString(err.Error(), ""), "\n", "; "), e.hint(err)), Content: content && !arrived && !later}
+	reason := strings.ReplaceAll(messageID.ReplaceAllString(err.Error(), ""), "\n", "; ")
+	out := &Refusal{
+		Err:     fmt.Errorf("%s: %s%s", e.Server, plain.Line(reason, 2*maxLine), e.hint(err)),
+		Content: content && !arrived && !later,
+	}
 	if arrived || !read { // it has nothing to do with the message
 		out.Wait = retryFirst
 	}
@@ -182,17 +192,24 @@ func (e *Email) client(ctx context.Context) (*mail.Client, error) {
 
 // dial connects for as long as ctx lives: the library's own deadlines are for single steps.
 func (e *Email) dial(ctx context.Context, network, address string, encrypted bool) (net.Conn, error) {
-	var conn net.Conn
-	var err error
-	if encrypted && e.TLS != nil {
-		conn, err = (&tls.Dialer{Config: e.TLS}).DialContext(ctx, network, address)
-	} else {
-		conn, err = (&net.Dialer{}).DialContext(ctx, network, address)
+	raw, err := (&net.Dialer{}).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
 	}
-	if err == nil {
-		context.AfterFunc(ctx, func() { _ = conn.Close() })
+	context.AfterFunc(ctx, func() { _ = raw.Close() })
+	conn := bounded.Conn(raw, maxReplies) // below TLS, because the library recognizes encryption by the type *tls.Conn
+	if !encrypted || e.TLS == nil {
+		return conn, nil
 	}
-	return conn, err
+	config := e.TLS.Clone()
+	if config.ServerName, _, err = net.SplitHostPort(address); err != nil {
+		return nil, err
+	}
+	secure := tls.Client(conn, config)
+	if err := secure.HandshakeContext(ctx); err != nil {
+		return nil, err
+	}
+	return secure, nil
 }
 
 func (e *Email) message(m *Message, to string) (*mail.Msg, error) {

@@ -17,6 +17,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/syscollective/saltpeter/internal/bounded"
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
@@ -127,7 +128,7 @@ func unanswered(r *http.Request, err error) error {
 			err = fmt.Errorf("the proxy can't be reached: %w", err)
 		}
 	}
-	return fmt.Errorf("%s does not answer: %w%s", r.URL.Host, err, certificateHint(err))
+	return fmt.Errorf("%s does not answer: %w%s", r.URL.Host, bounded.Error(err), certificateHint(err))
 }
 
 // certificateHint says what to do about a receiver whose certificate is not trusted; empty for other errors.
@@ -149,7 +150,7 @@ func judge(host string, resp *http.Response, text []byte) error {
 	case 3:
 		to := "elsewhere"
 		if at, err := resp.Location(); err == nil {
-			to = "to " + at.Host
+			to = "to " + plain.Line(at.Host, maxLine)
 		}
 		return fmt.Errorf("%s answers %d and redirects %s: redirects are not followed; use the final address", host, resp.StatusCode, to)
 	}

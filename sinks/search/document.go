@@ -66,7 +66,7 @@ func (w *Writer) documentOf(ctx context.Context, e *saltpeter.Event) (*document,
 		}
 	case saltpeter.EventMachineResult, saltpeter.EventMachineMaintenance:
 		d.Code = e.Code
-		var out bounded
+		var out outputBuffer
 		if err := w.texts.Body(ctx, &out, e); err != nil && !errors.Is(err, errFull) {
 			return nil, err
 		}
@@ -77,13 +77,13 @@ func (w *Writer) documentOf(ctx context.Context, e *saltpeter.Event) (*document,
 
 var errFull = errors.New("the document is full")
 
-// bounded takes so much of an output as a document holds.
-type bounded struct {
+// outputBuffer takes so much of an output as a document holds.
+type outputBuffer struct {
 	bytes.Buffer
 	cut bool
 }
 
-func (b *bounded) Write(p []byte) (int, error) {
+func (b *outputBuffer) Write(p []byte) (int, error) {
 	if left := maxOutput - b.Len(); len(p) > left {
 		b.cut = true
 		b.Buffer.Write(p[:left])
@@ -92,7 +92,7 @@ func (b *bounded) Write(p []byte) (int, error) {
 	return b.Buffer.Write(p)
 }
 
-func (b *bounded) text() string {
+func (b *outputBuffer) text() string {
 	if b.cut {
 		return b.String() + "\n[cut: a document holds 16 MiB]\n"
 	}

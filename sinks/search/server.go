@@ -12,13 +12,22 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/bounded"
+	"github.com/syscollective/saltpeter/internal/plain"
 )
 
 // requestTimeout bounds one request; a server under load may take long for a large one.
 const requestTimeout = time.Minute
 
-// maxAnswer bounds what is read of an answer.
-const maxAnswer = 64 << 20
+// Limits of what is read of an answer, in bytes.
+const (
+	maxAnswer      = 4 * bulkBytes // an error may quote a document's value more than once
+	maxErrorAnswer = 64 << 10
+)
+
+// maxReason limits how much of an answer is quoted, in bytes.
+const maxReason = 300
 
 var errTooLarge = errors.New("the server rejects requests of this size")
 
@@ -63,11 +72,12 @@ func (s *Server) bulk(ctx context.Context, batch []*item) ([]answer, error) {
 	case status == http.StatusRequestEntityTooLarge:
 		return nil, errTooLarge
 	case status != http.StatusOK:
-		return nil, fmt.Errorf("the server answers %d: %.300s", status, explain(text))
+		return nil, fmt.Errorf("the server answers %d: %s", status, plain.Line(explain(text), maxReason))
 	}
 	var got struct{ Items []map[string]answer }
 	if err := json.Unmarshal(text, &got); err != nil || len(got.Items) != len(batch) {
-		return nil, fmt.Errorf("the server's answer does not match the %d documents sent: %.200s", len(batch), text)
+		begin := plain.Line(string(text[:min(len(text), maxErrorAnswer)]), maxReason)
+		return nil, fmt.Errorf("the server's answer does not match the %d documents sent: %s", len(batch), begin)
 	}
 	answers := make([]answer, len(batch))
 	for i := range got.Items {
@@ -112,12 +122,18 @@ func (s *Server) askOne(ctx context.Context, at, method, path, kind string, body
 	}
 	resp, err := s.Client.Do(req)
 	if err != nil {
-		return 0, nil, fmt.Errorf("%s does not answer: %w", req.URL.Host, cmp.Or(errors.Unwrap(err), err)) // without the address that net/http adds
+		err = cmp.Or(errors.Unwrap(err), err) // without the address that net/http adds
+		return 0, nil, fmt.Errorf("%s does not answer: %w", req.URL.Host, bounded.Error(err))
 	}
 	defer resp.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	var text []byte
+	if resp.StatusCode == http.StatusOK {
+		text, err = bounded.ReadAll(resp.Body, maxAnswer)
+	} else {
+		text, err = io.ReadAll(io.LimitReader(resp.Body, maxErrorAnswer)) // it is only quoted
+	}
 	if err != nil {
-		return 0, nil, fmt.Errorf("%s: %w", req.URL.Host, err)
+		return 0, nil, fmt.Errorf("%s: %w", req.URL.Host, bounded.Error(err))
 	}
 	return resp.StatusCode, text, nil
 }
@@ -172,5 +188,5 @@ func (a *answer) reason() string {
 	if a.Error == nil {
 		return fmt.Sprintf("the server answers %d", a.Status)
 	}
-	return fmt.Sprintf("%s: %.300s", a.Error.Type, a.Error.Reason)
+	return plain.Line(a.Error.Type+": "+a.Error.Reason, maxReason)
 }

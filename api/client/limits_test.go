@@ -1,0 +1,31 @@
+package client
+
+import (
+	"bufio"
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+func TestStreamLimitsEventOfManyLines(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, strings.Repeat("data: "+strings.Repeat("x", maxEvent/4)+"\n", 5)+"\n")
+	}))
+	defer server.Close()
+	addrs, err := ParseAddrs(server.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := New(Config{Addrs: addrs})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	_, err = c.stream(t.Context(), "events", nil, false, func(sent) error { return nil })
+	if !errors.Is(err, bufio.ErrTooLong) {
+		t.Errorf("got %v", err)
+	}
+}

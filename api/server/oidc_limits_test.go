@@ -1,0 +1,97 @@
+package server_test
+
+import (
+	"bytes"
+	"encoding/base64"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/api/server"
+)
+
+const discoveryPath = "/.well-known/openid-configuration"
+
+// faultyProvider serves a provider that calls fault for path, and otherwise works far enough to be asked for its keys.
+func faultyProvider(t *testing.T, path string, fault http.HandlerFunc) (issuer string) {
+	t.Helper()
+	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		self := "http://" + r.Host
+		encode := base64.RawURLEncoding.EncodeToString
+		w.Header().Set("Content-Type", "application/json")
+		switch r.URL.Path {
+		case path:
+			fault(w, r)
+		case discoveryPath:
+			fmt.Fprintf(w, `{"issuer": "%s", "authorization_endpoint": "%[1]s/auth",
+				"token_endpoint": "%[1]s/token", "jwks_uri": "%[1]s/keys"}`, self)
+		case "/token":
+			claims := fmt.Appendf(nil, `{"iss": %q, "aud": "saltpeter", "exp": 9999999999}`, self)
+			fmt.Fprintf(w, `{"access_token": "a", "id_token": "%s.%s.c2ln"}`,
+				encode([]byte(`{"alg":"RS256"}`)), encode(claims))
+		}
+	}))
+	t.Cleanup(provider.Close)
+	return provider.URL
+}
+
+// trySignIn begins a sign-in and returns from the provider. It returns the last page and the node's log.
+func trySignIn(t *testing.T, issuer string) (page, log string) {
+	t.Helper()
+	n := apitest.New()
+	n.Configure(func(set *saltpeter.Settings) { set.OIDC = &saltpeter.OIDC{Issuer: issuer, ClientID: "saltpeter"} })
+	var lines bytes.Buffer
+	s, err := server.New(server.Config{Node: n, Now: time.Now, Log: slog.New(slog.NewTextHandler(&lines, nil))})
+	if err != nil {
+		t.Fatal(err)
+	}
+	answer := httptest.NewRecorder()
+	s.Handler(server.OriginNetwork).ServeHTTP(answer, httptest.NewRequest("GET", "http://127.0.0.1/ui/oidc", nil))
+	if to, err := answer.Result().Location(); err == nil {
+		back := httptest.NewRequest("GET", "http://127.0.0.1/ui/oidc/callback?code=c&state="+to.Query().Get("state"), nil)
+		back.AddCookie(answer.Result().Cookies()[0])
+		answer = httptest.NewRecorder()
+		s.Handler(server.OriginNetwork).ServeHTTP(answer, back)
+	}
+	return answer.Body.String(), lines.String()
+}
+
+func TestSignInLimitsProviderAnswers(t *testing.T) {
+	sends := func(status, size int) http.HandlerFunc {
+		return func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(status)
+			io.WriteString(w, strings.Repeat("x", size))
+		}
+	}
+	sendsHeader := func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X", strings.Repeat("x", 1<<17)) }
+	sendsLongURL := func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprintf(w, `{"issuer": "http://%s", "authorization_endpoint": "http://%05000d"}`, r.Host, 0)
+	}
+	for name, test := range map[string]struct {
+		path  string
+		fault http.HandlerFunc
+		want  string
+	}{
+		"large settings":       {discoveryPath, sends(200, 2<<20), "too large (limit 1 MiB)"},
+		"long settings error":  {discoveryPath, sends(500, 1<<19), "500 Internal Server Error: xxx"},
+		"long header":          {discoveryPath, sendsHeader, "headers exceeded"},
+		"long sign-in address": {discoveryPath, sendsLongURL, "authorization_endpoint has 5007 bytes"},
+		"long token error":     {"/token", sends(500, 1<<19), "rejected the code"},
+		"large keys":           {"/keys", sends(200, 2<<20), "too large (limit 1 MiB)"},
+		"long keys error":      {"/keys", sends(500, 1<<19), "500 Internal Server Error xxx"},
+	} {
+		page, log := trySignIn(t, faultyProvider(t, test.path, test.fault))
+		for _, text := range []string{page, log} {
+			if len(text) > 1500 || !strings.Contains(text, test.want) {
+				t.Errorf("%s: %d bytes, want %q in %.600s", name, len(text), test.want, text)
+			}
+		}
+	}
+}

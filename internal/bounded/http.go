@@ -1,0 +1,34 @@
+package bounded
+
+import (
+	"io"
+	"net/http"
+)
+
+// MaxHeader is the value for http.Transport.MaxResponseHeaderBytes. The default is 10 MiB.
+const MaxHeader = 64 << 10
+
+// Transport returns a transport whose response bodies fail with ErrTooLarge after limit bytes, counted after
+// decompression. It is for libraries that read whole responses.
+func Transport(next http.RoundTripper, limit int64) http.RoundTripper {
+	return &transport{next: next, limit: limit}
+}
+
+type transport struct {
+	next  http.RoundTripper
+	limit int64
+}
+
+func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
+	resp, err := t.next.RoundTrip(req)
+	if err != nil {
+		return nil, err
+	}
+	resp.Body = body{&reader{source: resp.Body, limit: t.limit}, resp.Body}
+	return resp, nil
+}
+
+type body struct {
+	io.Reader
+	io.Closer
+}
