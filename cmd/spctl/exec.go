@@ -1,23 +1,24 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/units"
 )
 
 func (c *cli) execCommand() *cobra.Command {
 	var body api.ExecBody
-	var timeout time.Duration
+	var timeout string
 	var background, yes bool
 	cmd := &cobra.Command{
 		Use:   "exec TARGETS -- COMMAND",
@@ -25,27 +26,40 @@ func (c *cli) execCommand() *cobra.Command {
 		Long: "Run one command on machines now, and show its output. This needs the admin role. " +
 			"The run is recorded like any other, with the user, command, machines and output: see spctl runs exec. " +
 			"The exit code is 1 if the command failed on any machine.\n\n" +
+			"TARGETS is one word: a quoted pattern, names separated by commas, or an expression of --type. " +
 			"Give COMMAND as separate words, or as one string for the shell: 'df -h | tail -1'.",
-		Args: atLeast(2, "TARGETS -- COMMAND"),
+		// Options after TARGETS are parsed here, so that they are set before the global ones are checked.
+		Args: func(cmd *cobra.Command, args []string) error {
+			if err := atLeast(1, "TARGETS -- COMMAND")(cmd, args); err != nil {
+				return err
+			}
+			words, err := parseExecCommand(cmd, args[1:])
+			body.Command = commandOf(words)
+			return err
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			body.Targets, body.Command = []string{args[0]}, commandOf(args[1:])
-			if body.TargetType == "list" {
-				body.Targets = strings.Split(args[0], ",")
+			var err error
+			if body.TargetType, body.Targets, err = parseExecTargets(body.TargetType, args[0]); err != nil {
+				return err
 			}
-			if timeout < 0 || body.AtOnce < 0 {
-				return usage("--timeout and --at-once can't be negative")
+			if body.AtOnce < 0 {
+				return usage("--at-once can't be negative")
 			}
-			body.Timeout = api.Duration(timeout)
+			limit, err := units.ParseDuration(cmp.Or(timeout, "0"))
+			if err != nil {
+				return usage("--timeout %q is not a duration", timeout).WithHint("write seconds, or 5m, 2h")
+			}
+			body.Timeout = api.Duration(limit)
 			return c.exec(cmd.Context(), body, !background, yes)
 		},
 	}
 	f := cmd.Flags()
-	f.SetInterspersed(true)
+	f.SetInterspersed(false)
 	f.StringVar(&body.TargetType, "type", "", "type of TARGETS: glob, list, grain, compound or another Salt target type (glob)")
 	f.IntVar(&body.AtOnce, "at-once", 0, "how many machines run it at a time (all)")
 	f.StringVar(&body.User, "user", "", "run it as this user")
 	f.StringVar(&body.Cwd, "cwd", "", "run it in this directory")
-	f.DurationVar(&timeout, "timeout", 0, "kill it after this time (1h)")
+	f.StringVar(&timeout, "timeout", "", "kill it after this time, such as 90, 90s or 5m (1h)")
 	f.StringVar(&body.Note, "note", "", "a note to store with the run")
 	f.BoolVar(&background, "background", false, "do not wait for it to finish")
 	f.BoolVarP(&yes, "yes", "y", false, "do not ask")

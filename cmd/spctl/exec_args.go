@@ -1,0 +1,77 @@
+package main
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// parseExecCommand parses the words after TARGETS: more options, then the command, which it returns.
+// It refuses words that could belong to either side, because a wrong guess runs the wrong command.
+func parseExecCommand(cmd *cobra.Command, words []string) ([]string, error) {
+	flags := cmd.Flags()
+	var err error
+	if flags.ArgsLenAtDash() < 0 {
+		if words, err = parseLeadingFlags(cmd, words); err != nil {
+			return nil, err
+		}
+	}
+	if len(words) == 0 {
+		return nil, usage("TARGETS -- COMMAND is missing").WithHint("usage: %s", cmd.UseLine())
+	}
+	if flags.ArgsLenAtDash() >= 0 {
+		return words, nil
+	}
+	if slices.Contains(words, "--") {
+		return nil, usage("unexpected %q between TARGETS and --", words[0]).
+			WithHint("separate machines with commas, as in web-1,web-2, and quote patterns, as in 'web-*'")
+	}
+	i := slices.IndexFunc(words, func(word string) bool { return len(word) > 1 && word[0] == '-' })
+	if i < 0 {
+		return words, nil
+	}
+	if isShellText := strings.ContainsAny(words[0], " \t\n"); isShellText && i == 1 { // it has its arguments inside
+		rest, err := parseLeadingFlags(cmd, words[1:])
+		if err != nil || len(rest) == 0 {
+			return words[:1], err
+		}
+	}
+	return nil, usage("%q could be an option of spctl or of the command", words[i]).
+		WithHint("write: spctl exec TARGETS [OPTIONS] -- COMMAND")
+}
+
+// parseLeadingFlags sets the flags at the beginning of words, and returns the remaining words.
+func parseLeadingFlags(cmd *cobra.Command, words []string) ([]string, error) {
+	if err := cmd.Flags().Parse(words); err != nil {
+		return nil, cmd.FlagErrorFunc()(cmd, err)
+	}
+	if help, _ := cmd.Flags().GetBool("help"); help {
+		return nil, pflag.ErrHelp // cobra prints the help
+	}
+	return cmd.Flags().Args(), nil
+}
+
+var characterClass = regexp.MustCompile(`\[[^]]*\]`)
+
+// parseExecTargets returns the target type and targets for the value of --type and TARGETS.
+// Without a type, commas make a list.
+func parseExecTargets(kind, text string) (string, []string, error) {
+	hasCommas := strings.Contains(characterClass.ReplaceAllString(text, ""), ",") // web-[1,2] is a glob
+	if kind == "" && hasCommas {
+		if saltpeter.IsPattern(text) || strings.ContainsAny(text, "@:") {
+			return "", nil, usage("a list takes only names of machines: %q", text).
+				WithHint("for several patterns, write: --type compound 'web-* or db-*'")
+		}
+		kind = "list"
+	}
+	if kind != "list" {
+		return kind, []string{text}, nil
+	}
+	names := strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ' ' })
+	return kind, names, nil
+}

@@ -1,0 +1,77 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/apitest"
+)
+
+// runExec runs spctl exec with words, in which _ stands for a space. It describes what was started, if anything.
+func runExec(t *testing.T, words string) (code int, started, printed string) {
+	t.Helper()
+	args := []string{"exec", "--background"}
+	for word := range strings.FieldsSeq(words) {
+		args = append(args, strings.ReplaceAll(word, "_", " "))
+	}
+	n := apitest.New()
+	code, out, errs := spctl(t.Context(), n, serve(t, n), nil, args...)
+	view, err := n.Read(t.Context(), true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if s, _ := view.Job(saltpeter.ExecJob); s.Job != nil {
+		started = fmt.Sprintf("%s %v %s: %s", s.Job.TargetType, s.Job.Targets, s.Job.Timeout, s.Job.Command)
+	}
+	return code, started, out + errs
+}
+
+func TestExecAcceptsClearArguments(t *testing.T) {
+	for words, want := range map[string]string{
+		"web-1 -- echo -q kept":          "glob [web-1] 1h0m0s: echo -q kept",
+		"web-1 -- git log -- file":       "glob [web-1] 1h0m0s: git log -- file",
+		"-- web-1 ls -l":                 "glob [web-1] 1h0m0s: ls -l",
+		"web-1 echo hello":               "glob [web-1] 1h0m0s: echo hello",
+		"web-1,web-2 -- true":            "list [web-1 web-2] 1h0m0s: true",
+		"web-1,_web-2, -- true":          "list [web-1 web-2] 1h0m0s: true",
+		"web-[1,2] -- true":              "glob [web-[1,2]] 1h0m0s: true",
+		"L@a,b --type compound -- true":  "compound [L@a,b] 1h0m0s: true",
+		"web-1 --timeout 90 -- true":     "glob [web-1] 1m30s: true",
+		"--timeout 2d web-1 true":        "glob [web-1] 48h0m0s: true",
+		"web-1 --timeout 0 df_-h":        "glob [web-1] 1h0m0s: df -h",
+		"web-1 df_-h --timeout 5m -y -q": "glob [web-1] 5m0s: df -h",
+	} {
+		if code, started, printed := runExec(t, words); code != 0 || started != want {
+			t.Errorf("%s: exit %d, started %q, want %q\n%s", words, code, started, want, printed)
+		}
+	}
+}
+
+func TestExecRefusesAmbiguousArguments(t *testing.T) {
+	for words, want := range map[string]string{
+		"web-1 web-2 -- echo restarting":  `unexpected "web-2" between TARGETS and --`,
+		"web-1 -y web-2 --note x -- true": `unexpected "web-2"`,
+		"web-1 git log -- file":           `unexpected "git"`,
+		"web-1 echo -q kept":              `"-q" could be an option`,
+		"web-1 df -h":                     `"-h" could be an option`,
+		"web-1 passwd --user root":        `"--user" could be an option`,
+		"web-1 ./my_script -q file":       `"-q" could be an option`,
+		"web-*,db-* -- true":              "--type compound",
+		"web-1 --":                        "COMMAND is missing",
+		"web-1 --timeout -5 -- true":      "not a duration",
+		"web-1 --nope -- true":            "unknown flag",
+		"web-1 --color sometimes -- true": "--color",
+	} {
+		if code, started, printed := runExec(t, words); code != exitUsage || started != "" || !strings.Contains(printed, want) {
+			t.Errorf("%s: exit %d, started %q, want %q in\n%s", words, code, started, want, printed)
+		}
+	}
+}
+
+func TestExecHelpAfterTargets(t *testing.T) {
+	if code, started, printed := runExec(t, "web-1 --help"); code != 0 || started != "" || !strings.Contains(printed, "Usage:") {
+		t.Errorf("exit %d, started %q\n%s", code, started, printed)
+	}
+}
