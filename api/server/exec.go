@@ -24,6 +24,7 @@ func (c *call) exec(body api.ExecBody) error {
 	}
 	for _, err := range []error{
 		checkText("command", body.Command, maxCommand), checkText("user", body.User, maxMachine), checkText("cwd", body.Cwd, maxNote), checkText("note", body.Note, maxNote),
+		checkVariableSizes("env", body.Env),
 	} {
 		if err != nil {
 			return err
@@ -73,8 +74,11 @@ func (c *call) checkParameters(req *saltpeter.StartRequest) error {
 			req.Parameters = parent.Parameters
 		}
 	}
+	if err := checkVariableSizes("parameters", req.Parameters); err != nil {
+		return err
+	}
 	if problem := jobparams.Check(st.Job, req.Parameters); problem != nil {
-		return parameterError(problem.Message, problem.Hint)
+		return parameterError(shortenMiddle(problem.Message), problem.Hint)
 	}
 	req.Digest = st.Digest.String()
 	return nil

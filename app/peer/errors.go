@@ -30,7 +30,10 @@ func Explain(err error, doubtful bool) error {
 	case leaderless:
 		return NoLeader(err)
 	case errors.Is(err, cluster.ErrTooLarge):
-		return &saltpeter.Error{Code: saltpeter.CodeTooLarge, Message: "the request is too large for one log entry", Err: err, Hint: "name fewer machines at a time"}
+		return &saltpeter.Error{
+			Code: saltpeter.CodeTooLarge, Message: "the request is too large for one log entry", Err: err,
+			Hint: "the limit is 256 KiB: name fewer machines at a time, or shorten the command or parameters",
+		}
 	}
 	return err
 }

@@ -1,0 +1,50 @@
+package server_test
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/api/server"
+)
+
+func TestVariableSizes(t *testing.T) {
+	const longest = 131072 - len("ROWS=\x00") // Linux's MAX_ARG_STRLEN
+	type values = map[string]string
+	zeros := func(n int) string { return strings.Repeat("0", n) }
+	for name, test := range map[string]struct {
+		field  string
+		values values
+		want   string // in the error; empty for none
+	}{
+		"longest value":    {"parameters", values{"ROWS": zeros(longest)}, ""},
+		"one byte more":    {"parameters", values{"ROWS": zeros(longest + 1)}, "ROWS is too long: 131072 bytes"},
+		"above an entry":   {"parameters", values{"ROWS": zeros(300_000)}, "(at most 131071)"},
+		"two long values":  {"parameters", values{"ROWS": zeros(130_000), "MORE": zeros(130_000)}, "in total"},
+		"long wrong value": {"parameters", values{"ROWS": zeros(100_000) + "x"}, `0x" is not allowed`},
+		"long name":        {"parameters", values{zeros(200_000): "1"}, "is too long"},
+		"env of a command": {"env", values{"ROWS": zeros(longest + 1)}, "env ROWS is too long"},
+	} {
+		n := apitest.New()
+		n.AddJob("load", func(s *saltpeter.JobStatus) {
+			s.Job.Parameters, s.Job.Env = values{"ROWS": `\d*`, "MORE": `\d*`}, values{"MORE": ""}
+		})
+		path, body := "/api/v1/jobs/load/runs", map[string]any{test.field: test.values}
+		if test.field == "env" {
+			path, body["command"], body["targets"] = "/api/v1/exec", "true", []string{"m1"}
+		}
+		text, _ := json.Marshal(body)
+		resp := ask(newServer(t, n).Handler(server.OriginSocket), "POST", path, string(text))
+		if test.want == "" {
+			if resp.StatusCode != 201 {
+				t.Errorf("%s: status %d", name, resp.StatusCode)
+			}
+			continue
+		}
+		if p := problemOf(t, resp); p.Status != 400 || !strings.Contains(p.Detail, test.want) || len(p.Detail) > 400 {
+			t.Errorf("%s: status %d: %.500s", name, p.Status, p.Detail)
+		}
+	}
+}
