@@ -314,7 +314,7 @@ func (r jobReader) unknownKey(f field) {
 // checkSize refuses a definition that does not fit into an entry. Every text of it stands in Written too, and JSON makes six bytes
 // of one at most: most jobs are so far below that nothing has to be encoded.
 func (r jobReader) checkSize(f field) {
-	if 2*6*len(r.job.Written)+len(r.job.Schedule.Except) < maxEncoded/2 {
+	if 6*(2*len(r.job.Written)+len(r.job.Schedule.Except)) < maxEncoded/2 {
 		return
 	}
 	encoded, err := r.job.Encode()
@@ -323,12 +323,8 @@ func (r jobReader) checkSize(f field) {
 		return
 	}
 	if len(encoded) > maxEncoded {
-		hint := largeTextHint
-		if targets := strings.Join(r.job.Targets, ","); 2*len(targets) > len(r.job.Written) {
-			hint = largeTargetsHint
-		} else if 2*len(r.job.Schedule.Except) > len(r.job.Written) {
-			hint = largeExceptHint
-		}
-		r.errorf(f.key.at(), r.path, hint, "the job is too large: %d bytes (at most %d)", len(encoded), maxEncoded)
+		largest, _ := largestField(r.m, map[string]int{"except": len(r.job.Schedule.Except)})
+		r.errorf(f.key.at(), r.path, shrinkHint(largest.name),
+			"the job is too large: %d bytes (at most %d); its largest key is %s", len(encoded), maxEncoded, largest.name)
 	}
 }

@@ -540,8 +540,9 @@ func TestSlipInALargeFileIsCheapToFind(t *testing.T) {
 func TestTooLarge(t *testing.T) {
 	long := strings.Repeat("machine.example.com,", 10_000)
 	for keys, hint := range map[string]string{
-		"targets: '*'\nenv: {A: '" + long + "'}":     "a script on the machines",
-		"targets: '" + long + "'\ntarget_type: list": "a nodegroup",
+		"targets: '*'\nenv: {A: '" + long + "'}":        "a script on the machines",
+		"targets: '" + long + "'\ntarget_type: list":    "a nodegroup",
+		"targets: '*'\nparameters: {A: '" + long + "'}": "fewer parameters",
 	} {
 		r := one("j:\n  schedule: '@daily'\n  command: c\n" + indent(keys))
 		if r.OK() || !strings.Contains(r.Problems[0].Message, "the job is too large") || !strings.Contains(r.Problems[0].Hint, hint) {

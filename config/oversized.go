@@ -4,13 +4,6 @@ package config
 // this size they are read first, so that their other problems are reported too.
 const maxReadable = 2 * maxEncoded
 
-// Hints for a job that is too large.
-const (
-	largeTextHint    = "move the text into a script on the machines"
-	largeTargetsHint = "name the machines by an expression, or by a nodegroup of the Salt master"
-	largeExceptHint  = "exclude fewer dates, or join them into spans"
-)
-
 // refuseOversized reports an error and returns true if f is far too large. A few bytes of anchors can stand for
 // megabytes, which would take seconds to write out.
 func (r *report) refuseOversized(f field, message, hint string) bool {
@@ -21,20 +14,14 @@ func (r *report) refuseOversized(f field, message, hint string) bool {
 	return true
 }
 
-// oversizedJobHint returns the hint that fits a job's largest keys.
+// oversizedJobHint returns the hint for a job's first key that is too large by itself.
 func oversizedJobHint(job field) string {
-	isLarge := func(key string) bool {
-		f, ok := job.val.field(key)
-		return ok && f.val.sizeUpTo(maxEncoded) > maxEncoded
+	for _, f := range job.val.fields {
+		if f.val.sizeUpTo(maxEncoded) > maxEncoded {
+			return shrinkHint(f.name)
+		}
 	}
-	switch {
-	case isLarge("targets"):
-		return largeTargetsHint
-	case isLarge("except"):
-		return largeExceptHint
-	default:
-		return largeTextHint
-	}
+	return "shorten its longest keys"
 }
 
 // sizeUpTo returns about the number of bytes in v's keys and values, with aliases expanded. It stops counting once

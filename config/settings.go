@@ -94,7 +94,14 @@ func (r settingsReader) checkSize() {
 	case err != nil:
 		r.errorf(r.m.at(), configKey, "", "%v", err)
 	case len(encoded) > maxEncoded:
-		r.fail(r.either("local_minions"), "shorten it", "the settings are too large: %d bytes (at most %d)", len(encoded), maxEncoded)
+		text := fmt.Sprintf("the settings are too large: %d bytes (at most %d)", len(encoded), maxEncoded)
+		channels, _ := json.Marshal(r.s.Channels) // they were just encoded as a part of the settings
+		largest, size := largestField(r.m, nil)
+		if len(channels) > 2*size { // a key of saltpeter_config is stored twice: parsed, and as written
+			r.errorf(r.m.at(), notifyKey, "shorten the channels' bodies or address lists", "%s", text)
+			return
+		}
+		r.fail(largest, "shorten it", "%s", text)
 	}
 }
 
