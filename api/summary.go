@@ -28,7 +28,7 @@ type JobSummary struct {
 	Words       string      `json:"words"`              // the schedule
 	Timezone    string      `json:"timezone"`           // of the schedule
 	Expr        string      `json:"expr"`               // the schedule
-	Targets     int         `json:"targets"`            // machines of the last finished run
+	Targets     int         `json:"targets"`            // machines of the last finished run that was not partial
 	Paused      *Window     `json:"paused"`             // active pause
 	Maintenance *Window     `json:"maintenance"`        // active maintenance that covers the job
 	Known       *Known      `json:"known"`              // what somebody said of its failure
@@ -70,4 +70,5 @@ type RunSummary struct {
 	WaitsFor    string        `json:"waits_for,omitempty"` // what keeps machines from starting: another run, or resources
 	Waiting     int           `json:"waiting,omitempty"`   // so many machines
 	Command     string        `json:"command,omitempty"`   // of spctl exec: its beginning
+	Partial     bool          `json:"partial,omitempty"`   // it was meant for only some of the job's machines
 }

@@ -80,10 +80,12 @@ func (u *UI) again(w http.ResponseWriter, r *http.Request, visit *server.Visit, 
 
 func startJob(ctx context.Context, v *server.Visit, r *http.Request) (string, error) {
 	job, parent := r.PathValue("job"), ""
-	var machines []string
-	switch r.PostFormValue("on") {
+	on, machines, err := readStartChoice(r)
+	if err != nil {
+		return "", err
+	}
+	switch on {
 	case "failed":
-		var err error
 		parent = r.PostFormValue("parent")
 		if machines, err = v.Failed(ctx, parent); err != nil {
 			return "", err
@@ -102,11 +104,6 @@ func startJob(ctx context.Context, v *server.Visit, r *http.Request) (string, er
 		}
 		if len(machines) == 0 {
 			return "", saltpeter.Errorf(saltpeter.CodeConflict, "no machine of that run matches")
-		}
-	case "some":
-		machines = strings.FieldsFunc(r.PostFormValue("machines"), func(r rune) bool { return r == ',' || r <= ' ' })
-		if len(machines) == 0 {
-			return "", saltpeter.Errorf(saltpeter.CodeInvalid, "no machine is named").WithHint("write their names, or choose all machines")
 		}
 	}
 	key := startKey(v, r, job)

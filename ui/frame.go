@@ -84,6 +84,8 @@ func (p *page) OnMachines(r *api.RunSummary) string {
 	switch {
 	case r == nil || r.Machines == 0:
 		return ""
+	case r.Partial && (r.Machines == 1 || r.Failed == r.Machines): // the job may have more
+		return "on " + count(r.Machines, "machine", "machines")
 	case r.Machines == 1:
 		return "on its only machine"
 	case r.Failed == r.Machines:

@@ -23,6 +23,7 @@ type job struct {
 	Local   string // the time of the next start in the schedule's own zone, where that is another
 	Failed  *api.RunSummary
 	Fields  []field // that a start may set
+	Choices startChoices
 }
 
 // stretch is a single start, or several in a row that ended in the same way.
@@ -77,6 +78,7 @@ func jobPage(ctx context.Context, p *page) (string, any, error) {
 		it.Local = p.elsewhere(d.Next, d.Timezone)
 	}
 	it.Fields = p.fields(it)
+	it.Choices = p.startChoices(it)
 	return "job", it, nil
 }
 
@@ -95,15 +97,6 @@ func (j *job) Clashes() bool {
 
 // Summary is the part of a job that lists have too.
 func (j *job) Summary() *api.JobSummary { return &j.JobSummary }
-
-// FailedNames names the machines that the job fails on.
-func (j *job) FailedNames() string {
-	names := make([]string, len(j.FailingMachines))
-	for i, m := range j.FailingMachines {
-		names[i] = m.Machine
-	}
-	return list(names, j.FailingCount, 5)
-}
 
 // MoreFailing counts the failing machines that the page doesn't list.
 func (j *job) MoreFailing() int { return j.FailingCount - len(j.FailingMachines) }

@@ -99,9 +99,11 @@ func (p *page) draft(ctx context.Context) draft {
 	if q.Has("for") {
 		d.For = cmp.Or(q.Get("for"), "forever")
 	}
-	if d.Scope == "all" {
-		d.Name = ""
-	} else if d.Name == "" {
+	if err := d.checkScope(); err != nil {
+		d.Problem = (&refused{Problem: api.NewProblem(err)}).Says()
+		return d
+	}
+	if d.Scope != "all" && d.Name == "" {
 		if q.Has("for") {
 			d.Problem = "Enter the name of a " + d.Scope + "."
 		}
@@ -125,6 +127,15 @@ func (p *page) draft(ctx context.Context) draft {
 		d.Instead = p.otherScope(ctx, d)
 	}
 	return d
+}
+
+// checkScope refuses names together with "Everything", which would stop far more than what was typed.
+func (d draft) checkScope() error {
+	if d.Scope != "all" || d.Name == "" {
+		return nil
+	}
+	return saltpeter.Errorf(saltpeter.CodeInvalid, "names are entered, but “Everything” is chosen").
+		WithHint("choose Machines, Groups or Jobs, or remove the names")
 }
 
 // otherScope looks for a scope in which the name of a draft does match.
@@ -171,9 +182,10 @@ func beginMaintenance(ctx context.Context, v *server.Visit, r *http.Request) (st
 		return "", err
 	}
 	d := draft{Scope: r.PostFormValue("scope"), Name: strings.TrimSpace(r.PostFormValue("name")), For: r.PostFormValue("for"), Reason: r.PostFormValue("reason")}
-	if d.Scope == "all" {
-		d.Name = ""
-	} else if d.Name == "" {
+	if err := d.checkScope(); err != nil {
+		return "", err
+	}
+	if d.Scope != "all" && d.Name == "" {
 		return "", saltpeter.Errorf(saltpeter.CodeInvalid, "the name of the %s is missing", d.Scope)
 	}
 	c, err := v.Impact(ctx, d.Scope, d.Name, until)

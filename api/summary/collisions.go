@@ -100,7 +100,7 @@ func (c *clash) shape() api.Collision {
 func (s *plannedStart) until() int64 { return max(s.end, s.at+1000) }
 
 // places gives on how many machines at once a job runs.
-func (s *plannedStart) places() int { return s.job.Job.Batch.Of(max(machinesOf(s.job.jobView), 1)) }
+func (s *plannedStart) places() int { return s.job.Job.Batch.Of(max(s.job.machines, 1)) }
 
 // shortages finds where several runs together need more places than a resource has: the worst moment of each stretch in which it is in use.
 func shortages(runs []*plannedStart, places int) (found []clash) {

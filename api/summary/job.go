@@ -134,7 +134,7 @@ func runSummary(r *saltpeter.Run, usual time.Duration) api.RunSummary {
 		ID: r.ID, Job: r.Job, Group: r.Group, State: r.State.String(), Started: cmp.Or(tick(r.Tick), api.Time(r.ClaimedMillis)), Ended: api.Time(r.EndedMillis),
 		Cause: r.Cause, Actor: r.Actor, Note: r.Note, Machines: r.Counts.Total(), Finished: r.Counts.Total() - r.Counts.Unfinished(),
 		Failed: r.Counts.Counted() - int(r.Counts[saltpeter.OK]) - r.Ignored, UsualMillis: usual.Milliseconds(),
-		Retry: attemptOf(r.Attempt),
+		Retry: attemptOf(r.Attempt), Partial: isPartial(r),
 	}
 }
 
@@ -142,7 +142,8 @@ func runSummary(r *saltpeter.Run, usual time.Duration) api.RunSummary {
 func (sc *Scene) jobSummary(j *jobView, said *listener) api.JobSummary {
 	out := api.JobSummary{
 		Name: j.Job.Name, Group: j.Job.Group, InARow: j.was.InARow, UsualMillis: j.was.Usual.Milliseconds(), Next: j.next,
-		Words: whenDue(j.Job, cronexpr.Of(&j.Job.Schedule).Words(), j.next != 0 || !sc.never(j)), Timezone: cmp.Or(j.Job.Schedule.Timezone, "UTC"), Expr: expression(&j.Job.Schedule), Targets: machinesOf(j),
+		Words:    whenDue(j.Job, cronexpr.Of(&j.Job.Schedule).Words(), j.next != 0 || !sc.never(j)),
+		Timezone: cmp.Or(j.Job.Schedule.Timezone, "UTC"), Expr: expression(&j.Job.Schedule), Targets: j.machines,
 		Recent: recentStarts(j.was.Recent, sc.skips(j.Job.Name, forever, 2*maxStarts)),
 	}
 	if r := j.LastEnd; r != nil {

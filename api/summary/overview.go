@@ -70,9 +70,10 @@ func (sc *Scene) Overview(ctx context.Context, group string, since time.Time) (a
 // jobView is a job with how it has been doing.
 type jobView struct {
 	saltpeter.JobStatus
-	was   *index.Job
-	next  api.Time
-	place string // in the list: by group, then by name. No name has a line feed in it
+	was      *index.Job
+	next     api.Time
+	machines int    // of its last run on all machines
+	place    string // in the list: by group, then by name. No name has a line feed in it
 }
 
 // jobLists are all jobs, by name and by place.
@@ -96,7 +97,8 @@ func (sc *Scene) allJobs(ctx context.Context) (*jobLists, error) {
 	}
 	jobs, names := []*jobView{}, []string{}
 	sc.View.Jobs("", func(j saltpeter.JobStatus) bool {
-		jobs, names = append(jobs, &jobView{JobStatus: j, place: j.Job.Group + "\n" + j.Job.Name}), append(names, j.Job.Name)
+		view := &jobView{JobStatus: j, machines: sc.lastMachineCount(&j), place: j.Job.Group + "\n" + j.Job.Name}
+		jobs, names = append(jobs, view), append(names, j.Job.Name)
 		return true
 	})
 	was, err := sc.m.index.Jobs(ctx, names, sc.View.Index())
@@ -133,18 +135,10 @@ func (sc *Scene) upcoming(jobs []*jobView) (next []api.Planned, left int) {
 			left++
 			continue
 		}
-		next = append(next, api.Planned{Job: j.Job.Name, Group: j.Job.Group, At: j.next, Machines: machinesOf(j)})
+		next = append(next, api.Planned{Job: j.Job.Name, Group: j.Job.Group, At: j.next, Machines: j.machines})
 	}
 	slices.SortStableFunc(next, func(a, b api.Planned) int { return cmp.Compare(a.At, b.At) })
 	return next[:min(len(next), maxNextListed)], left
-}
-
-// machinesOf gives on how many machines a job ran the last time.
-func machinesOf(j *jobView) int {
-	if j.LastEnd == nil {
-		return 0
-	}
-	return j.LastEnd.Counts.Total()
 }
 
 // running lists the runs that go on.

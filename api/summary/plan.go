@@ -301,7 +301,7 @@ func (j *plannedJob) count(out *api.Plan) {
 }
 
 func (j *plannedJob) planned(at int64) api.Planned {
-	return api.Planned{Job: j.Job.Name, Group: j.Job.Group, At: api.Time(at), Machines: machinesOf(j.jobView)}
+	return api.Planned{Job: j.Job.Name, Group: j.Job.Group, At: api.Time(at), Machines: j.machines}
 }
 
 func (s *plannedStart) shape() api.PlannedStart {

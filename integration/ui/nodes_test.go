@@ -44,6 +44,11 @@ patient:
   command: 'echo begun; sleep 300'
   parameters: {REASON: '[\w .-]*', COLOR: 'blue|green'}
   env: {REASON: '', COLOR: blue}
+uneven:
+  schedule: never
+  group: web
+  targets: '*'
+  command: 'test $SP_MACHINE_ID != m2'
 tried:
   schedule: never
   group: web

@@ -12,7 +12,7 @@ import (
 func pages(run string) map[string]string {
 	return map[string]string{
 		"/ui/":            "",
-		"/ui/jobs":        "6 jobs",
+		"/ui/jobs":        "7 jobs",
 		"/ui/jobs/broken": "broken",
 		"/ui/jobs/tried":  "tried",
 		"/ui/jobs/%3Cscript%3Ealert(1)%3C%2Fscript%3E%20&%20%22co%22": "<script>alert(1)</script> & \"co\"",

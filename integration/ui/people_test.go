@@ -114,7 +114,7 @@ func TestWithTheKeyboard(t *testing.T) {
 	p.open(address(c.Nodes[0], "/ui/"))
 	p.until("keys work", "!document.getElementById('keys').hidden")
 	p.keys("gj")
-	p.says("h1", "6 jobs")
+	p.says("h1", "7 jobs")
 	p.until("keys work", "!document.getElementById('keys').hidden")
 	p.keys("/")
 	p.keys("patient")

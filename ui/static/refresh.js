@@ -17,6 +17,7 @@ export function morph(old, next) {
   }
   if (old.isEqualNode(next) || old === document.activeElement && old.matches('input, select, textarea')) return;
   if (old.id === 'out' && old.getAttribute('data-machine') === next.getAttribute('data-machine')) return;
+  if (old.matches(':popover-open #start-label')) return; // it describes the dialog's choices, which stay as they are
   if (old.matches(':popover-open')) { // what the reader fills in stays, and whether it can be done is kept new
     for (const part of old.querySelectorAll('.fresh')) {
       const fresh = next.querySelector(`#${part.id}`);

@@ -164,9 +164,20 @@ if (chosen && !here.searchParams.has('machine')) {
   history.replaceState(null, '', here);
 }
 
+/** Counts the typed machines on the Start dialog's button, and returns their number. */
+function countTypedMachines() {
+  const field = byID('machines');
+  if (!(field instanceof HTMLTextAreaElement)) return 0;
+  const { size } = new Set(field.value.match(/[^\s,]+/g));
+  const machines = size === 1 ? '1 machine' : `${size ? size.toLocaleString('en') : 'these'} machines`;
+  put(document.querySelector('#start-label .on-some'), `Start on ${machines}`);
+  return size;
+}
+
 /** Does what has to be done anew whenever the page has changed. */
 function dress() {
   for (const e of all('[data-follow], [data-wrap], [data-copy]')) e.hidden = false;
+  countTypedMachines();
   follow(follows);
   tell();
   tick();
@@ -175,6 +186,10 @@ addEventListener('refreshed', dress);
 
 document.addEventListener('input', ({ target }) => {
   if (target instanceof HTMLInputElement && 'filter' in target.dataset) filter(target);
+  if (target instanceof HTMLTextAreaElement && target.id === 'machines' && countTypedMachines() > 0) {
+    const onlyThese = target.form?.querySelector('[name=on][value=some]');
+    if (onlyThese instanceof HTMLInputElement) onlyThese.checked = true;
+  }
 });
 document.addEventListener('change', ({ target }) => {
   if (target instanceof HTMLSelectElement && target.id === 'group') location.href = `/ui/group?${new URLSearchParams({ group: target.value, back: location.pathname + location.search })}`;
