@@ -325,6 +325,7 @@ func (r jobReader) checkSize(f field) {
 	if len(encoded) > maxEncoded {
 		largest, _ := largestField(r.m, map[string]int{"except": len(r.job.Schedule.Except)})
 		r.errorf(f.key.at(), r.path, shrinkHint(largest.name),
-			"the job is too large: %d bytes (at most %d); its largest key is %s", len(encoded), maxEncoded, largest.name)
+			"the job is too large: %d bytes (at most %d); its largest key is %s",
+			len(encoded), maxEncoded, largest.name)
 	}
 }

@@ -44,7 +44,8 @@ func readStartChoice(r *http.Request) (on string, typed []string, err error) {
 		}
 	case "", "all", "failed", "alike":
 		if len(typed) > 0 {
-			return "", nil, saltpeter.Errorf(saltpeter.CodeInvalid, "machines are named, but “only these” is not chosen").
+			return "", nil, saltpeter.Errorf(saltpeter.CodeInvalid,
+				"machines are named, but “only these” is not chosen").
 				WithHint("choose it, or remove the names")
 		}
 	default:

@@ -105,7 +105,8 @@ func (o *signOn) find(ctx context.Context, set *saltpeter.OIDC) (*oidc.Provider,
 	}
 	if size := len(provider.Endpoint().AuthURL); size > maxProviderURL { // it is copied into every redirect
 		return nil, nil, saltpeter.Errorf(saltpeter.CodeUnavailable,
-			"single sign-on at %s failed: authorization_endpoint has %d bytes (limit %d)", set.Issuer, size, maxProviderURL)
+			"single sign-on at %s failed: authorization_endpoint has %d bytes (limit %d)",
+			set.Issuer, size, maxProviderURL)
 	}
 	o.of, o.provider, o.client = set, provider, client
 	return provider, client, nil

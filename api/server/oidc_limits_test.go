@@ -55,7 +55,8 @@ func trySignIn(t *testing.T, issuer string) (page, log string) {
 	answer := httptest.NewRecorder()
 	s.Handler(server.OriginNetwork).ServeHTTP(answer, httptest.NewRequest("GET", "http://127.0.0.1/ui/oidc", nil))
 	if to, err := answer.Result().Location(); err == nil {
-		back := httptest.NewRequest("GET", "http://127.0.0.1/ui/oidc/callback?code=c&state="+to.Query().Get("state"), nil)
+		state := to.Query().Get("state")
+		back := httptest.NewRequest("GET", "http://127.0.0.1/ui/oidc/callback?code=c&state="+state, nil)
 		back.AddCookie(answer.Result().Cookies()[0])
 		answer = httptest.NewRecorder()
 		s.Handler(server.OriginNetwork).ServeHTTP(answer, back)

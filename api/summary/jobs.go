@@ -108,7 +108,8 @@ func (sc *Scene) Job(ctx context.Context, name string) (api.JobDetail, error) {
 	if err != nil {
 		return api.JobDetail{}, err
 	}
-	j := &jobView{JobStatus: status, was: was, next: sc.next(&status, was.Usual), machines: sc.lastMachineCount(&status)}
+	j := &jobView{JobStatus: status, was: was, next: sc.next(&status, was.Usual)}
+	j.machines = sc.lastMachineCount(&status)
 	said := sc.listen(ctx)
 	out := api.JobDetail{JobSummary: sc.jobSummary(j, said), Starts: sc.jobStarts(j, said), Upcoming: sc.upcomingOf(j)}
 	out.FailingMachines = sc.failingMachines(j, said)

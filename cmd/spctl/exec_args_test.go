@@ -64,14 +64,16 @@ func TestExecRefusesAmbiguousArguments(t *testing.T) {
 		"web-1 --nope -- true":            "unknown flag",
 		"web-1 --color sometimes -- true": "--color",
 	} {
-		if code, started, printed := runExec(t, words); code != exitUsage || started != "" || !strings.Contains(printed, want) {
+		code, started, printed := runExec(t, words)
+		if code != exitUsage || started != "" || !strings.Contains(printed, want) {
 			t.Errorf("%s: exit %d, started %q, want %q in\n%s", words, code, started, want, printed)
 		}
 	}
 }
 
 func TestExecHelpAfterTargets(t *testing.T) {
-	if code, started, printed := runExec(t, "web-1 --help"); code != 0 || started != "" || !strings.Contains(printed, "Usage:") {
+	code, started, printed := runExec(t, "web-1 --help")
+	if code != 0 || started != "" || !strings.Contains(printed, "Usage:") {
 		t.Errorf("exit %d, started %q\n%s", code, started, printed)
 	}
 }

@@ -12,7 +12,8 @@ func TestStartDialogUsesTypedMachines(t *testing.T) {
 	p := openBrowser(t).tab(t, look{width: 1280})
 	buttonSays := func(text string) {
 		t.Helper()
-		p.until("the button says "+text, fmt.Sprintf("document.querySelector('#start .primary').innerText.trim() === %q", text))
+		const label = "document.querySelector('#start .primary').innerText.trim()"
+		p.until("the button says "+text, fmt.Sprintf("%s === %q", label, text))
 	}
 	p.open(address(c.Nodes[0], "/ui/runs/"+start(t, c.Nodes[0], "uneven")))
 	p.says("h1", "1 of 3 machines failed")

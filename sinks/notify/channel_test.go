@@ -255,10 +255,12 @@ func TestARefusedMessageHoldsUpNoOthers(t *testing.T) {
 		refused int
 		within  time.Duration
 	}{
-		"too long":        {func() func(*Message) error { return longer(1500, odd) }, 4, 0, 0},
-		"far too long":    {func() func(*Message) error { return longer(200, odd) }, 40, 0, 0},
-		"a word in it":    {func() func(*Message) error { return longer(1<<20, odd) }, 4, 0, 0},
-		"a word, and 500": {func() func(*Message) error { return longer(1<<20, &Refusal{Err: errors.New("answers 500")}) }, 5, 0, time.Minute},
+		"too long":     {func() func(*Message) error { return longer(1500, odd) }, 4, 0, 0},
+		"far too long": {func() func(*Message) error { return longer(200, odd) }, 40, 0, 0},
+		"a word in it": {func() func(*Message) error { return longer(1<<20, odd) }, 4, 0, 0},
+		"a word, and 500": {func() func(*Message) error {
+			return longer(1<<20, &Refusal{Err: errors.New("answers 500")})
+		}, 5, 0, time.Minute},
 		"by its id": {func() func(*Message) error {
 			return func(m *Message) error {
 				if strings.HasSuffix(m.ID, "-refused") {
