@@ -186,8 +186,12 @@ func (a *App) open() error {
 	if seams.FS == nil {
 		if opts.Shelf, err = shelf.Open(filepath.Join(n.DataDir, "history.tmp")); err != nil {
 			a.log.Warn("the history stays in memory: can't create a file in the data directory", "error", err)
+		} else {
+			// Loading the history must not fill the disk: the node would exit again and never reach its reserve.
+			opts.Shelf.Room = a.disk.Room
 		}
 	}
+	a.registry.MustRegister(newHistoryFileGauge(opts.Shelf))
 	if seams.Machine != nil {
 		seams.Machine(&opts)
 	}

@@ -1,12 +1,17 @@
 package app
 
 import (
+	"crypto/rand"
 	"net"
 	"os"
+	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/shelf"
 )
 
 // A node that can't open one of its parts closes the others: the next try finds everything free.
@@ -50,4 +55,42 @@ func testNode(t *testing.T, dir string, args ...string) config.Node {
 		t.Fatal(err)
 	}
 	return node
+}
+
+// A node that starts on a nearly full disk must not fill it with its history.
+func TestHistoryFileRespectsDiskRoom(t *testing.T) {
+	const disk = 100 << 30
+	dir := t.TempDir()
+	if err := os.Mkdir(dir+"/config", 0o755); err != nil {
+		t.Fatal(err)
+	}
+	text := "saltpeter_config: {launcher: local, auth: none, api_ws_port: 0, machines_ws_port: 0}\n"
+	if err := os.WriteFile(dir+"/config/a.yaml", []byte(text), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	var free atomic.Uint64
+	var history *shelf.Shelf
+	free.Store(160 << 20) // more than the reserve, as after the previous process freed its history file
+	a, err := New(Options{Node: testNode(t, dir), Seams: Seams{
+		Room:    func() (uint64, uint64) { return free.Load(), disk },
+		Machine: func(o *fsm.Options) { history = o.Shelf },
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer a.Close()
+	const metric, size = "saltpeter_history_file_bytes", 1 << 20
+	data := make([]byte, size)
+	rand.Read(data) // the file system may compress
+	inHeap := history.Put(data)
+	if got, ok := gathered(t, a.registry)[metric]; !ok || got >= size {
+		t.Errorf("without room, the file has %v bytes (metric present: %t)", got, ok)
+	}
+	free.Store(disk)
+	onDisk := history.Put(data)
+	if got := gathered(t, a.registry)[metric]; got < size {
+		t.Errorf("with room, the file has %v bytes", got)
+	}
+	runtime.KeepAlive(inHeap)
+	runtime.KeepAlive(onDisk)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/syscollective/saltpeter/app/member"
 	"github.com/syscollective/saltpeter/app/output"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/shelf"
 )
 
 // jobLabel is not "job": Prometheus itself gives every series a label of that name.
@@ -32,6 +33,14 @@ var (
 	readerDropped = prometheus.NewDesc("saltpeter_reader_dropped_total", "Events dropped by feed_total before they reached a search server.", []string{"reader"}, nil)
 	fileErrors    = prometheus.NewDesc("saltpeter_config_errors", "Errors in this node's configuration files. Files with errors are not activated.", nil, nil)
 )
+
+// newHistoryFileGauge returns the metric for the size of history.tmp, which du can't see because it is unlinked.
+func newHistoryFileGauge(file *shelf.Shelf) prometheus.GaugeFunc {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "saltpeter_history_file_bytes",
+		Help: "Disk space that the packed history uses in the data directory (history.tmp, which du does not show).",
+	}, func() float64 { return float64(file.DiskUsage()) })
+}
 
 // recordMetrics makes metrics of the replicated state whenever somebody asks for them.
 type recordMetrics struct {

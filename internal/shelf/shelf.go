@@ -1,27 +1,37 @@
 // Package shelf keeps immutable bytes in a file instead of the heap, for as long as the process refers to them.
 //
 // The file has no name and is gone with the process: nothing in it needs to survive. Recently used parts stay in the kernel's page cache, which
-// gives them up when the host needs memory. An item's room is used again once the garbage collector has found the item unreachable.
+// gives them up when the host needs memory. An item's disk space is returned once the garbage collector has found
+// the item unreachable.
 package shelf
 
 import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"math/bits"
 	"os"
 	"runtime"
 	"slices"
 	"sync"
+
+	"golang.org/x/sys/unix"
 )
 
 // Shelf is the file. A nil Shelf keeps everything in the heap. It has no Close, since items may be read until the process ends.
 type Shelf struct {
-	file *os.File
+	// Room, if set, returns how many more bytes may be written to the disk. Set it before the first Put.
+	Room func() uint64
+	// OnReadError, if set, is called before a failed read panics, because the reader may recover from the panic.
+	// It must not block. Set it before the first Put.
+	OnReadError func(error)
 
-	mu   sync.Mutex // guards what follows
-	end  int64
-	free map[int][]int64 // offsets, by size
+	file      *os.File
+	blockSize int64 // of the file system
+
+	mu         sync.Mutex // guards what follows
+	end        int64
+	free       map[int][]int64 // offsets, by size
+	blockUsers []int32         // for each block of the file, how many allocated slots overlap it
 }
 
 // Open makes a shelf on the disk of path, which it creates and deletes at once.
@@ -30,10 +40,11 @@ func Open(path string) (*Shelf, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := os.Remove(path); err != nil {
+	var stat unix.Stat_t
+	if err := errors.Join(os.Remove(path), unix.Fstat(int(f.Fd()), &stat)); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	return &Shelf{file: f, free: map[int][]int64{}}, nil
+	return &Shelf{file: f, blockSize: max(int64(stat.Blksize), minBlockSize), free: map[int][]int64{}}, nil
 }
 
 // Item is some bytes on a shelf.
@@ -50,47 +61,18 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // Sum gives the checksum that Part needs.
 func Sum(part []byte) uint16 { return uint16(crc32.Checksum(part, castagnoli)) }
 
-// Put stores a copy of data. If the disk doesn't take it, it stays in the heap.
+// Put stores a copy of data. If the disk has no room or the write fails, the copy stays in the heap.
 func (s *Shelf) Put(data []byte) *Item {
-	if s != nil {
-		room := slot{size: roomFor(len(data))}
-		room.offset = s.take(room.size)
+	if s != nil && (s.Room == nil || s.Room() >= uint64(len(data))) {
+		room := s.allocate(roomFor(len(data)))
 		if _, err := s.file.WriteAt(data, room.offset); err == nil {
 			item := &Item{shelf: s, offset: room.offset, size: len(data), sum: crc32.Checksum(data, castagnoli)}
-			runtime.AddCleanup(item, s.giveBack, room)
+			runtime.AddCleanup(item, s.release, room)
 			return item
 		}
-		s.giveBack(room)
+		s.release(room)
 	}
 	return &Item{heap: slices.Clone(data), size: len(data)}
-}
-
-type slot struct {
-	offset int64
-	size   int
-}
-
-// roomFor rounds a size up to one of eight steps between two powers of two, so that freed room fits later items.
-func roomFor(size int) int {
-	step := 1 << max(bits.Len(uint(size))-4, 8)
-	return (size + step - 1) / step * step
-}
-
-func (s *Shelf) take(size int) (offset int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if free := s.free[size]; len(free) > 0 {
-		offset, s.free[size] = free[len(free)-1], free[:len(free)-1]
-		return offset
-	}
-	offset, s.end = s.end, s.end+int64(size)
-	return offset
-}
-
-func (s *Shelf) giveBack(room slot) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.free[room.size] = append(s.free[room.size], room.offset)
 }
 
 // All gives the item's bytes, which must not be changed. Like Part, it panics if the disk fails or returns other bytes than it was given:
@@ -118,7 +100,11 @@ func (it *Item) read(from, to int, intact func([]byte) bool) []byte {
 		err = errors.New("wrong checksum")
 	}
 	if err != nil {
-		panic(fmt.Errorf("read history from the data disk, which may be failing: %w", err))
+		err = fmt.Errorf("read history from the data disk, which may be failing: %w", err)
+		if it.shelf.OnReadError != nil {
+			it.shelf.OnReadError(err)
+		}
+		panic(err)
 	}
 	return b
 }

@@ -42,15 +42,7 @@ func TestTheRoomOfUnreachableItemsIsUsedAgain(t *testing.T) {
 	kept := s.Put(bytes.Repeat([]byte("k"), 5000))
 	s.Put(make([]byte, 5000))
 	end := s.end
-	for deadline, freed := time.Now().Add(time.Minute), 0; freed == 0; {
-		if time.Now().After(deadline) {
-			t.Fatal("nothing was freed")
-		}
-		runtime.GC()
-		s.mu.Lock()
-		freed = len(s.free[roomFor(5000)])
-		s.mu.Unlock()
-	}
+	waitForFreeSlots(t, s, 1)
 	if s.Put(make([]byte, 4990)); s.end != end || bytes.Count(kept.All(), []byte("k")) != 5000 {
 		t.Errorf("the file grew from %d to %d bytes, or the item that is kept has changed", end, s.end)
 	}
@@ -69,5 +61,71 @@ func TestChangedBytesAreNeverGivenOut(t *testing.T) {
 			}()
 			read()
 		}()
+	}
+}
+
+func TestPutUsesTheHeapWhileTheDiskHasNoRoom(t *testing.T) {
+	s, room := open(t), uint64(9999)
+	s.Room = func() uint64 { return room }
+	data := bytes.Repeat([]byte("x"), 10_000)
+	if item := s.Put(data); s.end != 0 || !bytes.Equal(item.All(), data) {
+		t.Errorf("without room: the file has %d bytes, the item %d", s.end, len(item.All()))
+	}
+	room++
+	if item := s.Put(data); item.heap != nil || !bytes.Equal(item.All(), data) {
+		t.Errorf("with room: %d of %d bytes are in the heap", len(item.heap), len(item.All()))
+	}
+}
+
+func TestUnreachableItemsReturnDiskSpace(t *testing.T) {
+	// Items below the block size share blocks, and growing items never fit a freed slot.
+	for name, size := range map[string]func(int) int{
+		"small":   func(int) int { return 200 },
+		"growing": func(i int) int { return 3000 + 7*i },
+	} {
+		t.Run(name, func(t *testing.T) {
+			const count, keepEvery = 2000, 500
+			s := open(t)
+			content := func(i int) []byte { return bytes.Repeat([]byte{byte(i%255 + 1)}, size(i)) }
+			items := make([]*Item, count)
+			for i := range items {
+				items[i] = s.Put(content(i))
+			}
+			full := s.DiskUsage()
+			for i := range items {
+				if i%keepEvery != 1 {
+					items[i] = nil
+				}
+			}
+			waitForFreeSlots(t, s, count-count/keepEvery)
+			if left := s.DiskUsage(); left >= full/10 {
+				t.Errorf("%d of %d bytes are still allocated", left, full)
+			}
+			for i := 1; i < count; i += keepEvery {
+				if reused := s.Put(content(i + 1)); !bytes.Equal(reused.All(), content(i+1)) {
+					t.Errorf("item %d differs in a reused slot", i+1)
+				}
+				if !bytes.Equal(items[i].All(), content(i)) {
+					t.Errorf("item %d has changed", i)
+				}
+			}
+		})
+	}
+}
+
+// waitForFreeSlots runs the garbage collector until at least want slots are free.
+func waitForFreeSlots(t *testing.T, s *Shelf, want int) {
+	t.Helper()
+	for deadline, free := time.Now().Add(time.Minute), 0; free < want; {
+		if time.Now().After(deadline) {
+			t.Fatalf("%d slots were freed, want %d", free, want)
+		}
+		runtime.GC()
+		s.mu.Lock()
+		free = 0
+		for _, offsets := range s.free {
+			free += len(offsets)
+		}
+		s.mu.Unlock()
 	}
 }
