@@ -311,3 +311,58 @@ func TestLimitsThatNoFileSetsRiseWithRules4(t *testing.T) {
 func recordsOf(b []byte) *snapshotReader {
 	return &snapshotReader{r: bufio.NewReader(bytes.NewReader(b)), sum: sha256.New()}
 }
+
+// A settled run with more than mostRowTargets is stored in pages. If it is the oldest run, no rows precede it.
+func TestSnapshotKeepsAnOldestRunThatIsTooLargeForARow(t *testing.T) {
+	w := monthWorld(t, 0)
+	w.ended("small", 0)
+	w.now += 1000
+	w.running("large", w.now/1000, "web-1")
+	for range 300 {
+		w.ended("small", 0)
+	}
+	oldest := w.m.state.mutRun(1)
+	oldest.unpack()
+	targets := make([]target, mostRowTargets+1)
+	for i := range targets {
+		targets[i] = *oldest.at(0)
+	}
+	oldest.pages, oldest.Counts = nil, saltpeter.Counts{}
+	for page := range slices.Chunk(targets, pageSize) {
+		oldest.addPage(page)
+	}
+
+	loaded, _, err := readSnapshot(bytes.NewReader(encodeState(t, w.m)), usualPacking(nil))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if counted, found := loaded.runs.Len(), len(loaded.runs.all()); counted != 302 || found != 302 {
+		t.Errorf("%d runs are counted and %d found, want 302", counted, found)
+	}
+}
+
+func TestFailedHistoryReadHaltsTheStore(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "history.tmp")
+	file := must(os.Create(path)) // stays usable after the shelf has unlinked it
+	defer file.Close()
+	m := New(Options{FS: outlog.NewLossy(1), Dir: "/d", Shelf: must(shelf.Open(path))})
+	defer m.Close()
+	if err := m.Restore(io.NopCloser(bytes.NewReader(encodeState(t, monthWorld(t, 1).m)))); err != nil {
+		t.Fatal(err)
+	}
+	if err := file.Truncate(0); err != nil {
+		t.Fatal(err)
+	}
+	func() {
+		defer func() { _ = recover() }() // as an API handler does
+		m.View().Runs(0, func(r *saltpeter.Run) bool {
+			m.View().TargetsOf(r.Num, 0, func(saltpeter.Target) bool { return true })
+			return true
+		})
+		t.Fatal("the history was read from an empty file")
+	}()
+	<-m.Halted()
+	if err := m.Err(); !errors.Is(err, ErrHalted) || !errors.Is(err, io.EOF) {
+		t.Errorf("halted with %v", err)
+	}
+}

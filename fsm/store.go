@@ -23,7 +23,7 @@ type Options struct {
 	// Output and Feed are the segments' settings.
 	Output outlog.Options
 	Feed   outlog.Options
-	// Shelf takes the packed history out of the heap; nil leaves it there.
+	// Shelf takes the packed history out of the heap; nil leaves it there. A failed read of it halts the store.
 	Shelf *shelf.Shelf
 	// PackAtOnce has each run packed as soon as it has settled, so that tests with few runs meet packed ones.
 	PackAtOnce bool
@@ -59,7 +59,11 @@ func New(o Options) *Store {
 	if o.PackAtOnce {
 		p.blockRuns, p.large, p.slack, p.eager = 4, 3, 1, true
 	}
-	return &Store{opts: o, state: newState(p), haltCh: make(chan struct{})}
+	m := &Store{opts: o, state: newState(p), haltCh: make(chan struct{})}
+	if o.Shelf != nil {
+		o.Shelf.OnReadError = m.haltAsync
+	}
+	return m
 }
 
 // Halted is closed when the store can't go on; Err says why.
@@ -78,6 +82,15 @@ func (m *Store) halt(err error) {
 		m.halted = fmt.Errorf("%w: %w", ErrHalted, err)
 		close(m.haltCh)
 	}
+}
+
+// haltAsync halts the store from a goroutine that may or may not hold m.mu.
+func (m *Store) haltAsync(err error) {
+	go func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.halt(err)
+	}()
 }
 
 // Close closes the files. Raft must have been stopped.

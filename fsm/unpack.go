@@ -242,7 +242,9 @@ func (b *builder) takeCurrent() error {
 	if !r.State.Final() {
 		r.indexMachines()
 	}
-	if len(b.words) == 0 { // an older snapshot: it is packed as it comes, or loading it would take the memory of an unpacked history
+	// An older snapshot has no rows, and is packed while it loads to save memory. A newer one must not be: finishBlock
+	// would overwrite the blocks that the sweep makes.
+	if !b.s.follows(CodeRules4) {
 		b.s.sweep()
 	}
 	return nil
