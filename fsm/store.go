@@ -61,7 +61,7 @@ func New(o Options) *Store {
 	}
 	m := &Store{opts: o, state: newState(p), haltCh: make(chan struct{})}
 	if o.Shelf != nil {
-		o.Shelf.OnReadError = m.haltAsync
+		o.Shelf.OnReadError = m.lockAndHalt
 	}
 	return m
 }
@@ -84,13 +84,11 @@ func (m *Store) halt(err error) {
 	}
 }
 
-// haltAsync halts the store from a goroutine that may or may not hold m.mu.
-func (m *Store) haltAsync(err error) {
-	go func() {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		m.halt(err)
-	}()
+// lockAndHalt is halt for a caller that doesn't hold m.mu.
+func (m *Store) lockAndHalt(err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.halt(err)
 }
 
 // Close closes the files. Raft must have been stopped.

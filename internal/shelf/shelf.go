@@ -21,8 +21,8 @@ import (
 type Shelf struct {
 	// Room, if set, returns how many more bytes may be written to the disk. Set it before the first Put.
 	Room func() uint64
-	// OnReadError, if set, is called before a failed read panics, because the reader may recover from the panic.
-	// It must not block. Set it before the first Put.
+	// OnReadError, if set, is called when a read fails, because the reader may recover from the panic that follows.
+	// It runs in its own goroutine, so it may take locks that the reader holds. Set it before the first Put.
 	OnReadError func(error)
 
 	file      *os.File
@@ -102,7 +102,7 @@ func (it *Item) read(from, to int, intact func([]byte) bool) []byte {
 	if err != nil {
 		err = fmt.Errorf("read history from the data disk, which may be failing: %w", err)
 		if it.shelf.OnReadError != nil {
-			it.shelf.OnReadError(err)
+			go it.shelf.OnReadError(err)
 		}
 		panic(err)
 	}
