@@ -213,12 +213,17 @@ type LockRefusal struct {
 type Gap struct {
 	Offset int64  `json:"offset"` // of the first stored byte after it
 	Bytes  uint64 `json:"bytes"`  // that were left out there
-	// Dropped says that they were deleted to make room (output_total).
+	// Dropped reports that they were stored once: they were deleted to make room, unless NotRestored is set.
 	Dropped bool `json:"dropped,omitempty"`
+	// NotRestored reports that the backup from which the run was restored lacked them.
+	NotRestored bool `json:"not_restored,omitempty"`
 }
 
 // Remark gives the words that readers see in the place of the missing bytes.
 func (g Gap) Remark() string {
+	if g.NotRestored {
+		return fmt.Sprintf("[%d bytes were not in the restored backup]", g.Bytes)
+	}
 	if g.Dropped {
 		return fmt.Sprintf("[%d bytes deleted to make room for newer output]", g.Bytes)
 	}

@@ -103,8 +103,11 @@ type Run struct {
 	Parameters map[string]string `cbor:"40,keyasint,omitempty"`
 	// Command is the beginning of the command that a person gave (spctl exec). That of a job is in its definition.
 	Command string `cbor:"43,keyasint,omitempty"`
-	// OutputDropped says that its output was deleted to make room.
+	// OutputDropped reports that its output is gone: it was deleted to make room, unless OutputNotRestored is set.
+	// A machine that was assumed lost may have sent more since.
 	OutputDropped bool `cbor:"44,keyasint,omitempty"`
+	// OutputNotRestored reports that the run came from a backup that lacked its output; since Rules5.
+	OutputNotRestored bool `cbor:"51,keyasint,omitempty"`
 	// After is set on a retry or rerun of a run that was started after another job's run, and names that run.
 	After string `cbor:"48,keyasint,omitempty"`
 	// Splay is set on an unfinished run whose machines are launched only after their splay delay.
@@ -172,6 +175,7 @@ type RunFilter struct {
 	Person                   string // started or killed it
 	NotAllOK                 bool   // a machine that took part has an outcome other than ok
 	Killed                   bool   // somebody killed it, whatever its state is
+	OutputDropped            bool   // its output is gone
 }
 
 // KilledByNextStart begins KilledBy of a run that no person killed: the job's next start replaced it.
@@ -182,7 +186,7 @@ func (f *RunFilter) Passes(r *Run) bool {
 	return (f.Before == 0 || r.Num < f.Before) && f.PassesJob(r.Job, r.Group) && f.PassesCause(r.Cause) && (f.State == nil || f.State(r.State)) &&
 		r.ClaimedMillis >= f.SinceMillis && (f.UntilMillis == 0 || r.ClaimedMillis < f.UntilMillis) &&
 		(f.Person == "" || r.Actor == f.Person || r.KilledBy == f.Person) && (!f.NotAllOK || r.Counts.NotAllOK()) &&
-		r.Num >= f.Lowest && (!f.Killed || r.KilledBy != "")
+		r.Num >= f.Lowest && (!f.Killed || r.KilledBy != "") && (!f.OutputDropped || r.OutputDropped)
 }
 
 // PassesJob reports whether runs of a job may pass.

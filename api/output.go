@@ -15,8 +15,8 @@ type OutputPiece struct {
 	Next     int64           `json:"next_offset"`
 	Size     int64           `json:"size"` // stored by now
 	Final    bool            `json:"final"`
-	LeftOut  uint64          `json:"left_out"`          // bytes beyond output_limit
-	Dropped  bool            `json:"dropped,omitempty"` // the run's output was deleted to make room
+	LeftOut  uint64          `json:"left_out"`          // bytes beyond output_limit, or gone; see Gaps
+	Dropped  bool            `json:"dropped,omitempty"` // the run's output is gone; Gaps has the reason
 	Gaps     []saltpeter.Gap `json:"gaps"`
 	Encoding string          `json:"encoding"` // of Data: "utf-8", or "base64" where the bytes are not UTF-8
 	Data     string          `json:"data"`

@@ -32,8 +32,10 @@ type Run struct {
 	Back       int               `json:"back,omitempty"` // machines whose command was taken for lost and still runs
 	Digest     string            `json:"digest"`         // of the definition that it executes
 	Term       uint64            `json:"term"`
-	// OutputDropped says that its output was deleted to make room.
+	// OutputDropped reports that its output is gone: it was deleted to make room, unless OutputNotRestored is set.
 	OutputDropped bool `json:"output_dropped,omitempty"`
+	// OutputNotRestored reports that the run came from a backup that lacked its output.
+	OutputNotRestored bool `json:"output_not_restored,omitempty"`
 	// Machine is one machine's own result, in a list that is filtered by that machine alone.
 	Machine *Machine `json:"machine,omitempty"`
 }

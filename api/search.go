@@ -21,12 +21,26 @@ type FoundRun struct {
 
 // SearchEnd says how far back in the history a search came.
 type SearchEnd struct {
-	Complete   bool   `json:"complete"`    // it reached the oldest run, and could read everything
+	Complete   bool   `json:"complete"`    // it reached the oldest run, and could read all stored output
 	NextCursor string `json:"next_cursor"` // continues with older runs; empty if there are none
 	Reached    Time   `json:"reached"`     // when the newest run that was not searched began
 	Unreadable int    `json:"unreadable"`  // damaged files of output on this node
+	// Missing counts the chosen runs, as far back as this answer reaches, whose output could not be searched.
+	Missing MissingOutput `json:"missing_output"`
+	// HistoryFrom is when the history begins, if the search has no more pages and its period begins earlier.
+	HistoryFrom Time `json:"history_from"`
+	// ShorterJobs counts the chosen jobs whose own history begins even later, and after the period does.
+	// RunCounts.Shorter names them.
+	ShorterJobs int `json:"shorter_jobs"`
 	// Before is what NextCursor is made of: runs with lower numbers were not searched.
 	Before uint64 `json:"-"`
+}
+
+// MissingOutput counts runs whose output is gone, by reason.
+type MissingOutput struct {
+	Deleted     int  `json:"deleted"`      // to make room
+	NotRestored int  `json:"not_restored"` // a restored backup lacked it
+	AtLeast     bool `json:"at_least"`     // counting stopped early, so there may be more
 }
 
 // Found is one page of a search, newest run first.
@@ -61,7 +75,9 @@ type Messages struct {
 	// Every chart begins at ChartFrom.
 	ChartFrom       Time  `json:"chart_from"`
 	ChartStepMillis int64 `json:"chart_step_ms"`
-	// Ungrouped counts lines that are in no message: there were too many different ones, or the output was deleted to make room.
+	// Ungrouped counts lines that are in no message: there were too many different ones, or the output is missing.
 	Ungrouped int `json:"ungrouped"`
+	// UngroupedMissing is the part of Ungrouped that belongs to the runs in Missing.
+	UngroupedMissing int `json:"ungrouped_missing"`
 	SearchEnd
 }

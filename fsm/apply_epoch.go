@@ -211,7 +211,11 @@ func (a *applier) swap(fresh *state) (leftOut uint64) {
 		if kept {
 			used[cmp.Or(key, r.Num)] = true
 		} else if r.takes() > 0 {
-			leftOut += fresh.leaveOut(fresh.mutRun(r.Num))
+			lacking := fresh.mutRun(r.Num)
+			leftOut += fresh.leaveOut(lacking)
+			if old.follows(CodeRules5) || fresh.follows(CodeRules5) {
+				lacking.OutputDropped, lacking.OutputNotRestored = true, true
+			}
 		}
 		fresh.sweep()
 		return true

@@ -40,13 +40,17 @@ const (
 	markOutput = 0x80 >> iota
 	markNotAllOK
 	markKilled
+	markOutputDropped
 )
 
 func marksOf(r *run) uint8 {
-	return uint8(int(r.State) | markOutput*btoi(r.takes() > 0) | markNotAllOK*btoi(r.Counts.NotAllOK()) | markKilled*btoi(r.KilledBy != ""))
+	return uint8(int(r.State) | markOutput*btoi(r.takes() > 0) | markNotAllOK*btoi(r.Counts.NotAllOK()) |
+		markKilled*btoi(r.KilledBy != "") | markOutputDropped*btoi(r.OutputDropped))
 }
 
-func (ref rowRef) state() saltpeter.RunState { return saltpeter.RunState(ref.marks % markKilled) }
+func (ref rowRef) state() saltpeter.RunState {
+	return saltpeter.RunState(ref.marks % markOutputDropped)
+}
 
 // extent is the range of some numbers.
 type extent struct{ least, most int64 }

@@ -157,8 +157,9 @@ func (v *View) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltp
 	wantsBlock := func(b *block) bool {
 		return b.first+v.s.runs.blockRuns > f.Lowest && b.claimed.meets(f.SinceMillis, last) && (f.Machine == "" || b.machines.mayHave(hash))
 	}
+	marks := uint8(markNotAllOK*btoi(f.NotAllOK) | markKilled*btoi(f.Killed) | markOutputDropped*btoi(f.OutputDropped))
 	wantsRow := func(ref rowRef) bool {
-		return (!f.NotAllOK || ref.marks&markNotAllOK != 0) && (!f.Killed || ref.marks&markKilled != 0) && (f.State == nil || f.State(ref.state()))
+		return ref.marks&marks == marks && (f.State == nil || f.State(ref.state()))
 	}
 	mayPass := func(b *block, i int, w *row) bool {
 		text := func(word int) string { return b.words[w.words[word]].text.Value() }
@@ -181,7 +182,9 @@ func (v *View) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltp
 	}
 	if j, ok := v.s.jobs.Get(f.Job); ok {
 		end, found := slices.BinarySearch(j.Runs, from)
-		v.s.runs.among(j.Runs[:end+btoi(found)], wantsBlock, wantsRow, take)
+		nums := j.Runs[:end+btoi(found)]
+		begin, _ := slices.BinarySearch(nums, f.Lowest)
+		v.s.runs.among(nums[begin:], wantsBlock, wantsRow, take)
 	}
 }
 

@@ -28,10 +28,12 @@ func checkSameAnswers(t failer, got, plain *View) {
 	slices.Reverse(all)
 	filters := []saltpeter.RunFilter{{}, {Job: "a"}, {Machine: "m1"}, {Job: "b", Machine: "m2"}, {Machine: "nobody"}, {NotAllOK: true}, {Job: "a", NotAllOK: true},
 		{Causes: []string{saltpeter.CauseManual, saltpeter.CauseRetry}}, {Jobs: func(name string) bool { return name > "a" }},
+		{OutputDropped: true}, {Job: "a", OutputDropped: true},
 		{State: func(s saltpeter.RunState) bool { return s == saltpeter.RunFailed }}}
 	for _, r := range all {
 		filters = append(filters, saltpeter.RunFilter{Before: r.Num}, saltpeter.RunFilter{Job: r.Job, Before: r.Num + 1},
 			saltpeter.RunFilter{SinceMillis: r.ClaimedMillis}, saltpeter.RunFilter{UntilMillis: r.ClaimedMillis},
+			saltpeter.RunFilter{Job: r.Job, Lowest: r.Num},
 			saltpeter.RunFilter{Group: r.Group, Person: cmp.Or(r.KilledBy, r.Actor)})
 		var notOK, want []string
 		got.FindOutcomes(r.Num, func(s saltpeter.TargetState) bool { return s != saltpeter.OK }, func(machine string) { notOK = append(notOK, machine) })

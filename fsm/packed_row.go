@@ -120,7 +120,8 @@ func (c *rowCoder) code(r *run) {
 		codeNumber(c, n)
 	}
 	hasPack := r.InPack > 0
-	if c.flags(&r.AllTaken, &r.Followed, &r.Mourned, &r.OutputDropped, &hasPack); hasPack || r.InPack > 0 { // read, or to be written
+	c.flags(&r.AllTaken, &r.Followed, &r.Mourned, &r.OutputDropped, &hasPack, &r.OutputNotRestored)
+	if hasPack || r.InPack > 0 { // read, or to be written
 		codeNumber(c, &r.InPack)
 	}
 	c.counts(&r.Counts)

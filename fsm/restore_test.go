@@ -175,6 +175,34 @@ func TestRestoreWithoutOutputKeepsWhatIsHere(t *testing.T) {
 	}
 }
 
+func TestRestoreMarksRunsWhoseOutputIsMissing(t *testing.T) {
+	for _, rules := range []Command{&Rules4{}, &Rules5{}} {
+		w, parts, done, live := past(t, false)
+		w.do(rules)
+		w.restore("r1", parts)
+		packed, _, err := readSnapshot(bytes.NewReader(encodeState(t, w.m)), eagerPacking)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var want []uint64
+		if rules.Code() == CodeRules5 {
+			want = []uint64{live.Run}
+		}
+		for _, v := range []*View{w.m.View(), {s: packed}} {
+			var got []uint64
+			v.FindRuns(saltpeter.RunFilter{OutputDropped: true}, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+				got = append(got, r.Num)
+				return true
+			})
+			kept, _ := v.Run(done.Run)
+			lacking, _ := v.Run(live.Run)
+			if !slices.Equal(got, want) || kept.OutputNotRestored || lacking.OutputNotRestored != (want != nil) {
+				t.Errorf("%T: runs %v lack output, want %v\n%+v\n%+v", rules, got, want, kept, lacking)
+			}
+		}
+	}
+}
+
 // TestRestoreTwice: the second restore of one backup is an epoch of its own and gives no number twice.
 func TestRestoreTwice(t *testing.T) {
 	w, parts, done, live := past(t, true)

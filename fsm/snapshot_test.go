@@ -357,6 +357,7 @@ func TestSnapshotsKeepTheirBytes(t *testing.T) {
 // TestSnapshotHoldsEverything: each field of each record is written for something in a world that has everything.
 func TestSnapshotHoldsEverything(t *testing.T) {
 	w := richWorld(t)
+	w.m.state.mutRun(4).OutputNotRestored = true // newer than the golden file of richWorld
 	sr := &snapshotReader{r: bufio.NewReader(bytes.NewReader(encodeState(t, w.m))), sum: sha256.New()}
 	sr.take(len(snapshotMagic) + 1)
 	set := make(map[string]bool)

@@ -40,7 +40,9 @@ func (r *Renderer) output(ctx context.Context, w io.Writer, e *saltpeter.Event) 
 	r.cr.reset()
 	gaps, err := r.outputs.Gaps(e.Ref)
 	if len(gaps) > 0 && gaps[0].Dropped && e.LeftOut < gaps[0].Bytes { // since the event
-		return true, r.put([]byte(saltpeter.Gap{Bytes: e.Stored + e.LeftOut, Dropped: true}.Remark()))
+		all := gaps[0]
+		all.Bytes = e.Stored + e.LeftOut
+		return true, r.put([]byte(all.Remark()))
 	}
 	gaps = until(gaps, e.LeftOut)
 	if err == nil {

@@ -45,9 +45,15 @@ type machine struct {
 	Output  *output
 	Raw     string        // address of all its output
 	Earlier string        // address of the page with the part before
-	Dropped bool          // its output was deleted to make room
+	Dropped bool          // the run's output is gone
 	New     *api.NewLines // of a machine that failed, if there is a success to compare with
+
+	NotRestored bool // the reason for Dropped is that a restored backup lacked the output
 }
+
+// OutputGone reports whether the machine has no output to show because the run's was dropped. A machine that was
+// assumed lost may have sent more since, or may still do so.
+func (m *machine) OutputGone() bool { return m.Dropped && m.Stored == 0 && !m.Back }
 
 func runPage(ctx context.Context, p *page) (string, any, error) {
 	id, query := p.r.PathValue("run"), p.r.URL.Query()
@@ -72,7 +78,8 @@ func runPage(ctx context.Context, p *page) (string, any, error) {
 		}
 	}
 	if m := it.Machine; m != nil {
-		if m.Dropped = d.Run.OutputDropped; class(m.State) == "bad" && m.Stored > 0 {
+		m.Dropped, m.NotRestored = d.Run.OutputDropped, d.Run.OutputNotRestored
+		if class(m.State) == "bad" && m.Stored > 0 {
 			if lines, err := p.state.NewLines(ctx, id, name); err == nil && lines.Run != "" { // the page does without it
 				m.New = &lines
 			}

@@ -271,6 +271,14 @@ func (r *runs) Active() string {
 	return strings.Join(set, ", ")
 }
 
+// Ungrouped returns the number of lines that are in no message, except those that End.Missing explains.
+func (r *runs) Ungrouped() int {
+	if r.Messages == nil {
+		return 0
+	}
+	return r.Messages.Ungrouped - r.Messages.UngroupedMissing
+}
+
 func (r *runs) headline(s summary.Search) string {
 	n, text := len(r.Runs), " printed “"+brief(s.Text)+"”"
 	if r.Messages != nil {
@@ -283,15 +291,19 @@ func (r *runs) headline(s summary.Search) string {
 	switch {
 	case n == 0 && r.Older != "":
 		return "Nothing found so far"
+	case n == 0 && r.End.Missing != (api.MissingOutput{}):
+		return "Nothing found in the output that is still stored"
 	case n == 0 && s.Text != "":
 		return "No run" + text
+	case n == 0 && r.Ungrouped() > 0:
+		return "No messages to show"
 	case n == 0 && r.Messages != nil && s.Outcome == nil:
 		return "No run failed on a machine"
 	case n == 0:
 		return "No run matches"
 	case r.Older != "" && s.Text == "" && r.Messages == nil:
 		return "Runs"
-	case r.Older != "":
+	case r.Older != "" || r.End.Missing != (api.MissingOutput{}):
 		what = "At least " + what
 	}
 	switch {

@@ -232,6 +232,26 @@ func TestARunWithoutItsOutputSaysSo(t *testing.T) {
 	omits(t, has(t, serve(t, f), "/ui/runs/"+r.ID, "output was deleted to make room"), "No output", "the same output", "Raw")
 }
 
+func TestPagesReportMissingOutput(t *testing.T) {
+	f := backupFleet()
+	deleted := f.printed("backup", 3*time.Hour, "x", "checksum mismatch\n")
+	restored := f.printed("backup", 2*time.Hour, "xx", "checksum mismatch\n", "early\n")
+	f.DropOutput(deleted.Num, false)
+	f.DropOutput(restored.Num, true)
+	f.Print(restored.Num, 1, []byte("sent after the restore\n"))
+	h := serve(t, f)
+	for _, query := range []string{"q=mismatch", "q=mismatch&view=list", "view=messages&machine=web-001"} {
+		page := has(t, h, "/ui/runs?long=1&"+query, "Nothing found in the output that is still stored",
+			"The output of 1 run could not be", "deleted to make room", "not in the restored backup")
+		omits(t, page, "No run ", "No output", "not shown")
+	}
+	page := has(t, h, "/ui/runs/"+restored.ID+"?machine=web-001", "run’s output was not in the restored backup. Its")
+	omits(t, page, "make room", "exceeded the limit", "No output")
+	page = has(t, h, "/ui/runs/"+restored.ID+"?machine=web-002",
+		"sent after the restore", "[6 bytes were not in the restored backup]")
+	omits(t, page, "make room", "exceeded the limit")
+}
+
 func TestNamesKeepTheirSpelling(t *testing.T) {
 	for text, want := range map[string]string{"no leader": "No leader", "can't, now": "Can't, now", "backup_17 is running": "backup_17 is running", "db-a: gone": "db-a: gone", "über": "über", "spctl logs": "spctl logs", "": ""} {
 		if got := capital(text); got != want {

@@ -264,6 +264,29 @@ func (n *Node) LeaveOut(num uint64, at int, bytes uint64) {
 	})
 }
 
+// DropOutput deletes a run's output as retention does, or as a restore without output does if notRestored is set.
+func (n *Node) DropOutput(num uint64, notRestored bool) {
+	var machines int
+	n.Edit(num, func(r *saltpeter.Run) {
+		r.OutputDropped, r.OutputNotRestored = true, notRestored
+		machines = r.Counts.Total()
+	})
+	for at := range machines {
+		gap := saltpeter.Gap{Dropped: true, NotRestored: notRestored}
+		n.Target(num, at, func(t *saltpeter.Target) {
+			t.Stored, t.LeftOut = 0, t.LeftOut+t.Stored
+			gap.Bytes = t.LeftOut
+		})
+		n.change(func(r *record) {
+			o := r.outputs[saltpeter.TargetRef{Run: num, Target: uint32(at)}]
+			o.data, o.gaps = nil, nil
+			if gap.Bytes > 0 {
+				o.gaps = []saltpeter.Gap{gap}
+			}
+		})
+	}
+}
+
 // Emit adds events to the change feed; their numbers are given here.
 func (n *Node) Emit(events ...saltpeter.Event) {
 	n.change(func(r *record) {

@@ -26,6 +26,7 @@ func (c *Client) Search(ctx context.Context, query url.Values, most int, each fu
 	maps.Copy(s.query, query)
 	most = cmp.Or(most, 1<<31-1)
 	unreadable := 0
+	var missing api.MissingOutput
 	for {
 		s.end = nil
 		err := c.keepOn(ctx, patienceOnce, nil, func() (moved, done bool, err error) {
@@ -39,11 +40,17 @@ func (c *Client) Search(ctx context.Context, query url.Values, most int, each fu
 			if s.end != nil {
 				return true, true, nil
 			}
-			return s.query.Get("cursor") != cursor, refused && !errors.Is(err, errBroken), cmp.Or(err, errBroken)
+			moved = s.query.Get("cursor") != cursor
+			missing.AtLeast = missing.AtLeast || moved // the count for the runs passed so far was in the lost end
+			return moved, refused && !errors.Is(err, errBroken), cmp.Or(err, errBroken)
 		})
 		if err != nil {
 			return api.SearchEnd{}, err
 		}
+		missing.Deleted += s.end.Missing.Deleted
+		missing.NotRestored += s.end.Missing.NotRestored
+		missing.AtLeast = missing.AtLeast || s.end.Missing.AtLeast
+		s.end.Missing = missing
 		if unreadable = max(unreadable, s.end.Unreadable); s.end.NextCursor == "" || s.runs == most {
 			s.end.Unreadable, s.end.Complete = unreadable, s.end.Complete && unreadable == 0
 			return *s.end, nil

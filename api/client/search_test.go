@@ -45,5 +45,8 @@ func TestSearchContinuesAfterABreak(t *testing.T) {
 		if err != nil || !slices.Equal(got, want) || end.Complete != (most == 0) || (end.NextCursor == "") != (most == 0) {
 			t.Errorf("at most %d: runs %v, %+v, %v", most, got, end, err)
 		}
+		if !end.Missing.AtLeast {
+			t.Errorf("at most %d: the count of missing output is reported as exact", most)
+		}
 	}
 }

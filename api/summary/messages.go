@@ -21,31 +21,33 @@ const (
 	maxExamples    = 5
 	maxJobNames    = 10
 	maxChartSteps  = 64
-	turnRuns       = 2048 // that are looked through in one turn
 )
 
 // Messages groups the lines that match a search by their message. Without a search text it groups the last line of each machine that failed,
 // or that has the outcome which the query asks for. Set Budget.
 func (sc *Scene) Messages(ctx context.Context, s Search) (api.Messages, error) {
-	oldest, _ := s.span(sc.View)
-	g := newMessageGroups(&s, oldest, sc.Now.UnixMilli())
-	var err error
-	switch {
-	case s.Text != "":
-		g.out.SearchEnd, err = sc.groupMatches(ctx, &s, g)
-	case oldest != nil:
-		g.out.SearchEnd, err = sc.groupFailures(ctx, &s, g, oldest)
-	default:
-		g.out.Complete = true
+	g := newMessageGroups(&s, nil, sc.Now.UnixMilli()) // replaced once the oldest run is known
+	var p *grep.Pattern
+	if s.Text != "" {
+		var err error
+		if p, err = s.pattern(); err != nil {
+			return g.sorted(s.Limit), err
+		}
 	}
+	end, err := sc.runSearch(ctx, &s, func(scope searchScope) (api.SearchEnd, error) {
+		g = newMessageGroups(&s, scope.oldest, sc.Now.UnixMilli())
+		if p == nil {
+			return sc.groupFailures(ctx, &s, scope, g)
+		}
+		return sc.groupMatches(ctx, &s, scope, p, g)
+	})
+	g.out.SearchEnd = end
 	return g.sorted(s.Limit), err
 }
 
-func (sc *Scene) groupMatches(ctx context.Context, s *Search, g *messageGroups) (api.SearchEnd, error) {
-	p, err := s.pattern()
-	if err != nil {
-		return api.SearchEnd{}, err
-	}
+func (sc *Scene) groupMatches(
+	ctx context.Context, s *Search, scope searchScope, p *grep.Pattern, g *messageGroups,
+) (api.SearchEnd, error) {
 	w := sweep[runMessages]{
 		add: func(m *runMessages, r *saltpeter.Run, t *saltpeter.Target, l *grep.Line) bool {
 			return g.addLine(m, matchingLine(r, t, l, p))
@@ -53,22 +55,20 @@ func (sc *Scene) groupMatches(ctx context.Context, s *Search, g *messageGroups) 
 		done:  func(r *saltpeter.Run, m *runMessages) bool { g.addRun(r, m); return true },
 		alive: func(uint64) bool { return true },
 	}
-	return w.run(ctx, sc, s, p)
+	return w.run(ctx, sc, s, scope, p)
 }
 
-func (sc *Scene) groupFailures(ctx context.Context, s *Search, g *messageGroups, oldest *saltpeter.Run) (api.SearchEnd, error) {
-	until := time.Now().Add(cmp.Or(s.Budget, time.Hour))
-	if err := sc.m.searches.admit(ctx); err != nil {
-		return api.SearchEnd{}, err
-	}
-	defer sc.m.searches.leave()
+func (sc *Scene) groupFailures(
+	ctx context.Context, s *Search, scope searchScope, g *messageGroups,
+) (api.SearchEnd, error) {
+	until := cmp.Or(scope.until, time.Now().Add(time.Hour))
 	if s.Outcome == nil {
 		s.Outcome = index.WentWrong
 	}
 	l := &listener{ctx, sc.m, sc.View, until.Add(overtime)}
 	for before, first := s.Before, true; ; {
 		var err error
-		before = s.Walk(sc.View, before, turnRuns, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		before = s.walkSlice(sc.View, before, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 			if !first && time.Now().After(until) {
 				return false
 			}
@@ -79,7 +79,9 @@ func (sc *Scene) groupFailures(ctx context.Context, s *Search, g *messageGroups,
 		})
 		sc.m.searches.pause(func() {})
 		if err = cmp.Or(ctx.Err(), err); err != nil || before == 0 || time.Now().After(until) {
-			return endAt(sc.View, before, oldest), err
+			end := endAt(sc.View, before, scope.oldest)
+			end.Missing = g.missing
+			return end, err
 		}
 	}
 }
@@ -87,15 +89,19 @@ func (sc *Scene) groupFailures(ctx context.Context, s *Search, g *messageGroups,
 // addLastLines adds the last line of each machine of a run that a query asks about.
 func (g *messageGroups) addLastLines(l *listener, q *RunQuery, r *saltpeter.Run) (err error) {
 	var m runMessages
+	missing := false
 	l.v.Outcomes(r.Num, func(i uint32, machine string, state saltpeter.TargetState) bool {
 		if !q.PassesTarget(machine, state) {
 			return true
 		}
 		l.v.TargetsOf(r.Num, i, func(t saltpeter.Target) bool {
-			if _, read := l.end(&t); !read && !r.OutputDropped {
+			gone := t.Stored == 0 && t.LeftOut > 0 // restores before Rules5 didn't set OutputDropped
+			missing = missing || gone
+			if _, read := l.end(&t); !read {
 				err = saltpeter.Errorf(saltpeter.CodeUnavailable, "this node can't read the output of %s in run %s", machine, r.ID).WithHint("try again, or ask another node")
-			} else if line := l.lastLine(&t); line == "" && r.OutputDropped {
+			} else if line := l.lastLine(&t); line == "" && gone {
 				m.ungrouped++
+				g.out.UngroupedMissing += btoi(r.OutputDropped)
 			} else {
 				g.addLine(&m, foundLine(r, &t, cmp.Or(t.EndedMillis, r.ClaimedMillis), line))
 			}
@@ -103,6 +109,9 @@ func (g *messageGroups) addLastLines(l *listener, q *RunQuery, r *saltpeter.Run)
 		})
 		return err == nil
 	})
+	if missing && r.OutputDropped {
+		addMissingRun(&g.missing, r)
+	}
 	g.addRun(r, &m)
 	return err
 }
@@ -126,7 +135,8 @@ type messageGroups struct {
 	byKey          map[string]*messageGroup
 	machines, jobs numbering
 	allMachines    numberSet
-	key            []byte // reused
+	missing        api.MissingOutput // runs whose last lines are gone
+	key            []byte            // reused
 }
 
 type messageGroup struct {

@@ -21,8 +21,9 @@ type RunQuery struct {
 	Causes  []string
 	Person  string // who started or killed it
 
-	lowest uint64 // as in RunFilter
-	killed bool
+	lowest        uint64 // as in RunFilter
+	killed        bool
+	outputDropped bool
 }
 
 // SplitNames reads a list with commas between its names.
@@ -87,7 +88,7 @@ type runMatcher struct {
 func (q *RunQuery) matcher(v View) *runMatcher {
 	m := &runMatcher{RunQuery: q, view: v, filter: saltpeter.RunFilter{
 		SinceMillis: q.SinceMillis, UntilMillis: q.UntilMillis, State: q.State, Group: q.Group, Causes: q.Causes, Person: q.Person, Machine: q.oneMachine(),
-		Lowest: q.lowest, Killed: q.killed,
+		Lowest: q.lowest, Killed: q.killed, OutputDropped: q.outputDropped,
 		NotAllOK: q.Outcome != nil && !slices.ContainsFunc(saltpeter.TargetStates(), func(s saltpeter.TargetState) bool {
 			return q.Outcome(s) && (s == saltpeter.OK || !s.Final() || s.LeftOut())
 		}),
@@ -106,6 +107,14 @@ func (q *RunQuery) matcher(v View) *runMatcher {
 		return matches
 	}
 	return m
+}
+
+// indexedFilter returns the part of the query that a view can apply without reading the runs that fail it.
+func (q *RunQuery) indexedFilter(v View) saltpeter.RunFilter {
+	return saltpeter.RunFilter{
+		Job: q.matcher(v).filter.Job, SinceMillis: q.SinceMillis, UntilMillis: q.UntilMillis,
+		OutputDropped: q.outputDropped,
+	}
 }
 
 // oneMachine gives the machine that the query names, if it names exactly one.

@@ -78,7 +78,11 @@ func (sc *Scene) Alike(ctx context.Context, id, machine, query string) ([]string
 		}
 		return true
 	})
-	if g.unread > 0 || r.OutputDropped {
+	if r.OutputDropped {
+		return nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "the output of run %s is no longer stored", r.ID).
+			WithHint("start it on all machines that failed")
+	}
+	if g.unread > 0 {
 		return nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node can't read the output of run %s", r.ID).WithHint("try again, or start it on all machines that failed")
 	}
 	return names, nil
@@ -125,9 +129,12 @@ func (g *grouping) add(v View, r *saltpeter.Run, query string) {
 	})
 }
 
+// isGone reports whether the run's output was dropped, and the machine has sent none since.
+func (g *grouping) isGone(t *saltpeter.Target) bool { return g.dropped && t.Stored == 0 }
+
 // matches reports whether a machine's name or output contains a text.
 func (g *grouping) matches(t *saltpeter.Target, text string, until time.Time) bool {
-	if named := strings.Contains(t.Machine, text); named || g.dropped {
+	if named := strings.Contains(t.Machine, text); named || g.isGone(t) {
 		return named
 	}
 	found, read := g.l.contains(t, text, until)
@@ -137,7 +144,7 @@ func (g *grouping) matches(t *saltpeter.Target, text string, until time.Time) bo
 
 func (g *grouping) keyOf(t *saltpeter.Target) groupKey {
 	key := groupKey{state: t.State, code: t.Code, signal: t.Signal, presumed: t.Presumed}
-	if !g.dropped && (t.State.Final() || g.live && t.State == saltpeter.Started) {
+	if !g.isGone(t) && (t.State.Final() || g.live && t.State == saltpeter.Started) {
 		end, read := g.l.end(t)
 		key.end, key.exact, key.read = end.sum, end.exact, read
 		g.unread += btoi(!read)

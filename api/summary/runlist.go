@@ -12,7 +12,7 @@ const sliceRuns = 20_000
 
 // walkUntil is RunQuery.Walk with a time at which it stops. It gets ahead even if that time has passed.
 func (q RunQuery) walkUntil(v View, before uint64, until time.Time, yield func(*saltpeter.Run, *saltpeter.Target) bool) (next uint64) {
-	span := saltpeter.RunFilter{Job: q.matcher(v).filter.Job, SinceMillis: q.SinceMillis, UntilMillis: q.UntilMillis}
+	span := q.indexedFilter(v)
 	for first := true; ; first = false {
 		r := newestBelow(v, span, before)
 		if r == nil {
@@ -32,6 +32,11 @@ func (q RunQuery) walkUntil(v View, before uint64, until time.Time, yield func(*
 		}
 		before = max(before, q.lowest)
 	}
+}
+
+// walkSlice is RunQuery.Walk for one slice of the history: its work is bounded, however few runs match.
+func (q RunQuery) walkSlice(v View, before uint64, yield func(*saltpeter.Run, *saltpeter.Target) bool) (next uint64) {
+	return q.walkUntil(v, before, time.Time{}, yield)
 }
 
 // Runs gives one page of the runs that a search chooses, newest first. It ignores the search text. Set Limit and Budget.

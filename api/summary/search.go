@@ -65,7 +65,9 @@ func (sc *Scene) StreamSearch(ctx context.Context, s Search, yield func(r *api.F
 		done:  func(r *saltpeter.Run, m *matches) bool { return yield(m.of(r), r.Num) },
 		alive: func(before uint64) bool { return yield(nil, before) },
 	}
-	return w.run(ctx, sc, &s, p)
+	return sc.runSearch(ctx, &s, func(scope searchScope) (api.SearchEnd, error) {
+		return w.run(ctx, sc, &s, scope, p)
+	})
 }
 
 func matchingLine(r *saltpeter.Run, t *saltpeter.Target, l *grep.Line, p *grep.Pattern) api.FoundLine {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"runtime"
-	"sort"
 	"time"
 
 	"github.com/tidwall/btree"
@@ -60,17 +59,6 @@ func newestBelow(v View, f saltpeter.RunFilter, before uint64) (found *saltpeter
 	return found
 }
 
-// span gives the oldest and the newest run that a search may concern, by its job and its times; nil if there is none.
-func (s *Search) span(v View) (oldest, newest *saltpeter.Run) {
-	f := s.matcher(v).filter
-	f.Machine, f.State = "", nil // finding the first of those may take long
-	if newest = newestBelow(v, f, s.Before); newest == nil {
-		return nil, nil
-	}
-	lowest := sort.Search(int(newest.Num), func(n int) bool { return newestBelow(v, f, uint64(n)+1) != nil })
-	return newestBelow(v, f, uint64(lowest)+1), newest
-}
-
 // endAt says how far a search came that has not read the runs below before.
 func endAt(v View, before uint64, oldest *saltpeter.Run) api.SearchEnd {
 	if before <= oldest.Num {
@@ -114,33 +102,30 @@ type waitingRun[T any] struct {
 // errStopped ends a scan whose caller has enough.
 var errStopped = errors.New("the search was stopped")
 
-func (w *sweep[T]) run(ctx context.Context, sc *Scene, s *Search, lines grep.Lines) (api.SearchEnd, error) {
-	if s.Budget > 0 {
-		w.until = time.Now().Add(s.Budget)
-	}
-	oldest, newest := s.span(sc.View)
-	if newest == nil {
-		return api.SearchEnd{Complete: true}, nil
-	}
-	if err := sc.m.searches.admit(ctx); err != nil {
-		return api.SearchEnd{}, err
-	}
-	defer sc.m.searches.leave()
-	ctx, w.cancel = context.WithCancelCause(ctx)
-	defer w.cancel(nil)
+// run scans the output of the runs in scope. The caller must hold a turn.
+func (w *sweep[T]) run(
+	ctx context.Context, sc *Scene, s *Search, scope searchScope, lines grep.Lines,
+) (api.SearchEnd, error) {
+	oldest, newest := scope.oldest, scope.newest
+	scanCtx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	w.until, w.cancel = scope.until, cancel
 	w.Lines, w.searches, w.filter, w.rejected = lines, sc.m.searches, s.matcher(sc.View), map[uint64]bool{}
 	w.start, w.before = newest.Num+1, newest.Num+1
 	unreadable := 0
 	for w.before > oldest.Num && !w.stopped {
 		w.floor, w.putOff = oldest.Num, 0
-		unread, err := sc.m.Node.Scan(ctx, &grep.Scan{Lines: w, Lowest: w.floor, Highest: w.before - 1, Wants: w.wants, Found: w.found, Passed: w.passed})
-		if err != nil && !errors.Is(context.Cause(ctx), errStopped) {
+		unread, err := sc.m.Node.Scan(scanCtx, &grep.Scan{
+			Lines: w, Lowest: w.floor, Highest: w.before - 1, Wants: w.wants, Found: w.found, Passed: w.passed,
+		})
+		if err != nil && !errors.Is(context.Cause(scanCtx), errStopped) {
 			return api.SearchEnd{}, err
 		}
 		unreadable = max(unreadable, unread)
 	}
 	end := endAt(sc.View, w.before, oldest)
 	end.Unreadable, end.Complete = unreadable, end.Complete && unreadable == 0
+	end.Missing = sc.countMissingOutput(ctx, s, end.Before, func() { w.alive(w.before) })
 	return end, nil
 }
 

@@ -63,7 +63,7 @@ func RunOf(r *saltpeter.Run) api.Run {
 		Claimed: api.Time(r.ClaimedMillis), Started: api.Time(r.StartedMillis), Ended: api.Time(r.EndedMillis),
 		Cause: r.Cause, Actor: r.Actor, Origin: r.Origin, Note: r.Note, Parent: r.Parent, Parameters: r.Parameters, Command: r.Command, Retry: attemptOf(r.Attempt), Key: r.Key, Subset: r.Machines,
 		Counts: counts, Text: r.Text, KilledBy: r.KilledBy, Killed: api.Time(r.KilledMillis), Back: r.Backs,
-		Digest: r.Digest.String(), Term: r.Term, OutputDropped: r.OutputDropped,
+		Digest: r.Digest.String(), Term: r.Term, OutputDropped: r.OutputDropped, OutputNotRestored: r.OutputNotRestored,
 	}
 }
 

@@ -44,8 +44,8 @@ func (s Store) read(ref saltpeter.TargetRef, p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// gaps tells where bytes were left out, in order. What the replicated state counts and the store doesn't have, as after a restore
-// without output, is a gap at the end. What retention has dropped is one at the beginning: a lost machine may send more.
+// gaps tells where bytes were left out, in order. Output that retention deleted or a restore lacked is a gap at the
+// beginning, because a lost machine may send more. Other bytes that the store lacks are a gap at the end.
 func (s Store) gaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) {
 	v, store := s.state.View(), s.state.Output()
 	t, known := v.Target(ref)
@@ -70,7 +70,8 @@ func (s Store) gaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) {
 		err = nil
 	}
 	if r, _ := v.Run(ref.Run); err == nil && r.OutputDropped && left < t.LeftOut {
-		out, left = slices.Insert(out, 0, saltpeter.Gap{Bytes: t.LeftOut - left, Dropped: true}), t.LeftOut
+		gone := saltpeter.Gap{Bytes: t.LeftOut - left, Dropped: true, NotRestored: r.OutputNotRestored}
+		out, left = slices.Insert(out, 0, gone), t.LeftOut
 	}
 	if have, want := uint64(off)+left, t.Stored+t.LeftOut; err == nil && have < want {
 		out = append(out, saltpeter.Gap{Offset: off, Bytes: want - have})

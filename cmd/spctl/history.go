@@ -42,9 +42,14 @@ func (c *cli) explainEmpty(ctx context.Context, cl *client.Client, query url.Val
 	}
 	from, err := historyFrom(ctx, cl, job)
 	if since := timeIn(query, "since"); from > since && (since != 0 || from > timeIn(query, "until")) {
-		c.stderr("the history begins at %s; older runs may be missing\n", c.stamp(from))
+		c.printHistoryFrom(from)
 	}
 	return err
+}
+
+// printHistoryFrom warns that the requested period begins before the history.
+func (c *cli) printHistoryFrom(from api.Time) {
+	c.stderr("the history begins at %s; older runs may be missing\n", c.stamp(from))
 }
 
 // trendLines tell when a job last succeeded and how long it takes. Older nodes give no trend.

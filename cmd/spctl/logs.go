@@ -74,9 +74,17 @@ func (c *cli) logsSince(ctx context.Context, cl *client.Client, job string, f lo
 	if _, err := cl.Job(ctx, job); err != nil {
 		return missingJob(ctx, cl, job, err)
 	}
-	runs, err := cl.Runs(ctx, url.Values{"job": {job}, "since": {since}}, 0)
+	query := url.Values{"job": {job}, "since": {since}}
+	runs, err := cl.Runs(ctx, query, 0)
 	if err != nil {
 		return err
+	}
+	from, err := historyFrom(ctx, cl, job)
+	if err != nil {
+		return err
+	}
+	if from > timeIn(query, "since") {
+		c.printHistoryFrom(from)
 	}
 	if len(runs.Items) == 0 {
 		c.stderrUnlessQuiet("no runs since then\n")
@@ -133,8 +141,8 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 		if err := show.output(ctx, m.Machine, false, w); err != nil {
 			return err
 		}
-		if m.LeftOut > 0 && !c.json() {
-			c.stderr("%s: %s of output were dropped (output_limit)\n", printable(m.Machine), size(m.LeftOut))
+		if m.LeftOut > 0 && !run.OutputDropped && !c.json() {
+			c.printLeftOut(m)
 		}
 	}
 	if !slices.ContainsFunc(machines, started) {
@@ -143,10 +151,38 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 	return nil
 }
 
+// printLeftOut reports the bytes that a machine's output lacks, in a run that isn't marked as having lost its output.
+func (c *cli) printLeftOut(m *api.Machine) {
+	if m.Stored == 0 { // output_limit always keeps the beginning
+		c.stderr("%s: %s of output are missing\n", printable(m.Machine), size(m.LeftOut))
+		return
+	}
+	c.stderr("%s: %s of output were dropped (output_limit)\n", printable(m.Machine), size(m.LeftOut))
+}
+
+// Reasons why a run's output is gone. Each follows "was".
+const (
+	reasonDeleted     = "deleted to make room (output_total)"
+	reasonNotRestored = "not in the restored backup"
+)
+
+// dropReason returns why a run's output is gone, or "" if it isn't.
+func dropReason(run *api.Run) string {
+	switch {
+	case run.OutputNotRestored:
+		return reasonNotRestored
+	case run.OutputDropped:
+		return reasonDeleted
+	default:
+		return ""
+	}
+}
+
 // sayDropped tells why a run has no output any more.
 func (c *cli) sayDropped(run *api.Run) {
 	if run.OutputDropped {
-		c.stderr("the output of run %s was deleted to make room (output_total); its results are kept: spctl runs machines %s\n", printable(run.ID), quote(run.ID))
+		c.stderr("the output of run %s was %s; its results are kept: spctl runs machines %s\n",
+			printable(run.ID), dropReason(run), quote(run.ID))
 	}
 }
 

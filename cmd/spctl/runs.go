@@ -169,10 +169,7 @@ func (c *cli) showRun(r *api.Run, waits string) {
 	if r.Back > 0 {
 		back = units.Count(r.Back, "machine") + " assumed lost, still running the command"
 	}
-	output := ""
-	if r.OutputDropped {
-		output = "deleted to make room (output_total)"
-	}
+	output := dropReason(r)
 	c.sheet([][2]string{
 		{"Run", r.ID}, {"Job", r.Job}, {"State", r.State + okOf(r)}, {"Waits for", waits}, {"Command", r.Command}, {"Why", r.Text},
 		{"Scheduled", c.stamp(r.Scheduled)}, {"Claimed", c.stamp(r.Claimed)}, {"Started", c.stamp(r.Started)}, {"Ended", c.stamp(r.Ended)},

@@ -113,6 +113,10 @@ func (c *cli) endSearch(ctx context.Context, cl *client.Client, f *searchFlags, 
 	if end.NextCursor != "" {
 		c.stderrUnlessQuiet("older runs were not searched; continue with --cursor %s\n", printable(end.NextCursor))
 	}
+	c.printMissingOutput(end.Missing)
+	if f.since != "" || !found {
+		c.printHistoryStart(end)
+	}
 	switch {
 	case end.Unreadable > 0:
 		return saltpeter.Errorf(saltpeter.CodeInternal, "the result is incomplete: the node could not read %s of output", units.Count(end.Unreadable, "file")).WithHint("ask another node")
@@ -125,8 +129,40 @@ func (c *cli) endSearch(ctx context.Context, cl *client.Client, f *searchFlags, 
 			return missingJob(ctx, cl, f.job, err)
 		}
 	}
+	if end.Missing != (api.MissingOutput{}) {
+		none = "nothing was found in the output that is still stored"
+	}
 	c.stderrUnlessQuiet("%s\n", none)
 	return exitError(exitNotFound)
+}
+
+// printMissingOutput reports the runs that a search could not read because their output is gone.
+func (c *cli) printMissingOutput(missing api.MissingOutput) {
+	atLeast := ""
+	if missing.AtLeast {
+		atLeast = "at least "
+	}
+	report := func(runs int, reason string) {
+		if runs > 0 {
+			c.stderr("the output of %s%s could not be searched: it was %s\n", atLeast, units.Count(runs, "run"), reason)
+		}
+	}
+	report(missing.Deleted, reasonDeleted)
+	report(missing.NotRestored, reasonNotRestored)
+	if missing == (api.MissingOutput{AtLeast: true}) {
+		c.stderr("some output may have been deleted: not all runs were checked for that\n")
+	}
+}
+
+// printHistoryStart reports that a search's period begins before the history, if it does.
+func (c *cli) printHistoryStart(end api.SearchEnd) {
+	if end.HistoryFrom != 0 {
+		c.printHistoryFrom(end.HistoryFrom)
+	}
+	if end.ShorterJobs > 0 {
+		c.stderr("older runs may be missing for %s with more runs or skips than are kept\n",
+			units.Count(end.ShorterJobs, "job"))
+	}
 }
 
 func (c *cli) messagesCommand() *cobra.Command {
@@ -167,7 +203,8 @@ func (c *cli) showMessages(all *api.Messages) {
 	if more := all.Messages - len(all.Items); more > 0 {
 		c.stderrUnlessQuiet("%s not shown: raise --limit\n", units.Count(more, "message"))
 	}
-	if all.Ungrouped > 0 {
-		c.stderrUnlessQuiet("%s not grouped: too many different messages, or the output was deleted\n", units.Count(all.Ungrouped, "line"))
+	if lines := all.Ungrouped - all.UngroupedMissing; lines > 0 { // endSearch reports the others
+		c.stderrUnlessQuiet("%s not grouped: too many different messages, or the output is missing\n",
+			units.Count(lines, "line"))
 	}
 }

@@ -1,0 +1,164 @@
+package summary_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/api/summary"
+)
+
+// fleetWithMissingOutput has six failed runs, one per hour. The output of runs 1 and 2 was not restored, and that of
+// runs 3 and 5 was deleted. Run 3 is of another job and machine.
+func fleetWithMissingOutput() *apitest.Node {
+	n := apitest.New()
+	for i := range 6 {
+		job, machine := "sync", "web-1"
+		if i == 2 {
+			job, machine = "dump", "db-1"
+		}
+		r := n.AddRun(job, n.Now().Add(time.Duration(i-6)*time.Hour), machine)
+		n.Print(r.Num, 0, []byte("giving up\n"))
+		n.Finish(r.Num, 0, saltpeter.Failed, 1)
+	}
+	for num, notRestored := range map[uint64]bool{1: true, 2: true, 3: false, 5: false} {
+		n.DropOutput(num, notRestored)
+	}
+	return n
+}
+
+func TestSearchesCountMissingOutput(t *testing.T) {
+	n := fleetWithMissingOutput()
+	sc := searchScene(t, n)
+	begins := sc.View.HistoryFrom("")
+	hoursAgo := func(hours time.Duration) int64 { return n.Now().Add(-hours * time.Hour).UnixMilli() }
+	for name, tc := range map[string]struct {
+		query                summary.RunQuery
+		deleted, notRestored int
+		from                 int64
+	}{
+		"all":                {summary.RunQuery{}, 2, 2, begins},
+		"job":                {summary.RunQuery{Job: "dump"}, 1, 0, sc.View.HistoryFrom("dump")},
+		"job pattern":        {summary.RunQuery{Job: "s*"}, 1, 2, begins},
+		"machine":            {summary.RunQuery{Machines: []string{"db-1"}}, 1, 0, begins},
+		"machine pattern":    {summary.RunQuery{Machines: []string{"web*"}}, 1, 2, begins},
+		"cause":              {summary.RunQuery{Causes: []string{saltpeter.CauseManual}}, 0, 0, begins},
+		"within the history": {summary.RunQuery{SinceMillis: hoursAgo(3)}, 1, 0, 0},
+		"before the history": {summary.RunQuery{SinceMillis: hoursAgo(9), UntilMillis: hoursAgo(8)}, 0, 0, begins},
+	} {
+		want := api.SearchEnd{
+			Complete: true, HistoryFrom: api.Time(tc.from),
+			Missing: api.MissingOutput{Deleted: tc.deleted, NotRestored: tc.notRestored},
+		}
+		found, err := sc.Search(t.Context(), summary.Search{RunQuery: tc.query, Text: "mismatch"})
+		if err != nil || found.SearchEnd != want {
+			t.Errorf("%s: search ends with %+v, %v; want %+v", name, found.SearchEnd, err, want)
+		}
+		for _, text := range []string{"", "giving"} {
+			got, err := sc.Messages(t.Context(), summary.Search{RunQuery: tc.query, Text: text})
+			if err != nil || got.SearchEnd != want || got.Ungrouped != got.UngroupedMissing || len(got.Items) > 1 {
+				t.Errorf("%s: messages for %q are %+v, %v; want the end %+v", name, text, got, err, want)
+			}
+		}
+	}
+}
+
+func TestSearchPagesCountEachMissingRunOnce(t *testing.T) {
+	sc := searchScene(t, fleetWithMissingOutput())
+	s := summary.Search{Text: "giving", Limit: 1}
+	for page, want := range []api.MissingOutput{{}, {Deleted: 1}, {Deleted: 1, NotRestored: 2}} {
+		found, err := sc.Search(t.Context(), s)
+		if err != nil || found.Missing != want || (found.HistoryFrom != 0) != (page == 2) {
+			t.Errorf("page %d ends with %+v, %v; want %+v", page, found.SearchEnd, err, want)
+		}
+		s.Before = found.Before
+	}
+}
+
+func TestSearchCountsJobsWithAShorterHistory(t *testing.T) {
+	n := fleetWithMissingOutput()
+	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.Trimmed = true })
+	for since, want := range map[time.Duration]int{5 * time.Hour: 1, 3 * time.Hour: 0} {
+		query := summary.RunQuery{SinceMillis: n.Now().Add(-since).UnixMilli()}
+		found, err := searchScene(t, n).Search(t.Context(), summary.Search{RunQuery: query, Text: "x"})
+		if err != nil || found.ShorterJobs != want {
+			t.Errorf("since %s: %+v, %v", since, found.SearchEnd, err)
+		}
+	}
+}
+
+// A machine that printed nothing lost nothing. Output that an older version left out at a restore has no known reason.
+func TestMessagesTellMissingOutputFromNone(t *testing.T) {
+	n := apitest.New()
+	dropped := n.AddRun("sync", n.Now().Add(-2*time.Hour), "loud", "silent")
+	n.Print(dropped.Num, 0, []byte("giving up\n"))
+	n.Finish(dropped.Num, 0, saltpeter.Failed, 1)
+	n.Finish(dropped.Num, 1, saltpeter.Failed, 2)
+	n.DropOutput(dropped.Num, false)
+	unmarked := n.AddRun("sync", n.Now().Add(-time.Hour), "loud")
+	n.LeaveOut(unmarked.Num, 0, 10)
+	n.Finish(unmarked.Num, 0, saltpeter.Failed, 1)
+	got, err := searchScene(t, n).Messages(t.Context(), summary.Search{})
+	if err != nil || len(got.Items) != 1 || got.Items[0].Examples[0].Machine != "silent" {
+		t.Fatalf("%+v, %v", got, err)
+	}
+	if got.Ungrouped != 2 || got.UngroupedMissing != 1 || got.Missing != (api.MissingOutput{Deleted: 1}) {
+		t.Errorf("%+v", got)
+	}
+}
+
+// longHistory is a view of many runs, all scheduled and without their output. It counts the runs that a real view
+// would have to read: those that pass the filters by number, job, time and dropped output.
+type longHistory struct {
+	summary.View
+	runs uint64
+	read int
+}
+
+func (v *longHistory) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
+	for num := min(f.Before-1, v.runs); num >= max(f.Lowest, 1); num-- {
+		r := &saltpeter.Run{Num: num, Cause: "tick", ClaimedMillis: int64(num), OutputDropped: true}
+		v.read++
+		if f.Passes(r) && !yield(r, nil) {
+			return
+		}
+	}
+}
+
+// newestIsManual is a longHistory whose newest run was started manually.
+type newestIsManual struct{ *longHistory }
+
+func (v newestIsManual) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
+	manual := &saltpeter.Run{Num: v.runs + 1, Cause: saltpeter.CauseManual, ClaimedMillis: int64(v.runs + 1)}
+	if !f.Passes(manual) || yield(manual, nil) {
+		v.longHistory.FindRuns(f, yield)
+	}
+}
+
+func TestFilteredSearchReadsTheHistoryOnce(t *testing.T) {
+	const runs = 50_000
+	query := summary.RunQuery{Causes: []string{saltpeter.CauseManual}}
+	for _, text := range []string{"", "hello"} {
+		sc := searchScene(t, &oneFile{Node: apitest.New()})
+		history := &longHistory{View: sc.View, runs: runs}
+		sc.View = newestIsManual{history}
+		if _, err := sc.Messages(t.Context(), summary.Search{RunQuery: query, Text: text}); err != nil {
+			t.Fatal(err)
+		}
+		if history.read > runs+100 {
+			t.Errorf("messages for %q read %d runs of %d", text, history.read, runs)
+		}
+	}
+}
+
+func TestCountingMissingOutputStopsAtTheBudget(t *testing.T) {
+	const runs = 50_000
+	sc := searchScene(t, &oneFile{Node: apitest.New()})
+	sc.View = &longHistory{View: sc.View, runs: runs}
+	found, err := sc.Search(t.Context(), summary.Search{Text: "hello", Budget: 1})
+	if got := found.Missing; err != nil || !got.AtLeast || got.Deleted == 0 || got.Deleted >= runs {
+		t.Errorf("%+v, %v", got, err)
+	}
+}
