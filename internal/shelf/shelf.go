@@ -44,7 +44,8 @@ func Open(path string) (*Shelf, error) {
 	if err := errors.Join(os.Remove(path), unix.Fstat(int(f.Fd()), &stat)); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	return &Shelf{file: f, blockSize: max(int64(stat.Blksize), minBlockSize), free: map[int][]int64{}}, nil
+	blockSize := max(int64(stat.Blksize), minBlockSize) //nolint:unconvert // Blksize is an int32 on arm64
+	return &Shelf{file: f, blockSize: blockSize, free: map[int][]int64{}}, nil
 }
 
 // Item is some bytes on a shelf.
