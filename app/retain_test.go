@@ -38,7 +38,7 @@ func TestFullDiskOfOneNodeDeletesNothing(t *testing.T) {
 		f.start(f.late)
 		time.Sleep(2 * time.Minute)
 		warnings := strings.Join(f.nodes[f.late].status().Retention, "\n")
-		if missing, _ := f.missing(); len(missing) == 0 || !strings.Contains(warnings, "the disk of "+f.late) {
+		if missing, _ := f.missing(); len(missing) == 0 || !strings.Contains(warnings, "the disk of n-"+f.late) {
 			f.t.Errorf("%d segments wait for room, and the warnings are %q", len(missing), warnings)
 		}
 		fullNode.Store("")

@@ -49,6 +49,8 @@ func TestReference(t *testing.T) {
 		switch key {
 		case "written":
 			continue
+		case "history_delay": // 0 stands for the default
+			value = shown(new(saltpeter.Settings).DeletionDelay())
 		case "none_waits": // written the other way round
 			key, value = "waiting_wrappers", quoted("true")
 		}

@@ -127,7 +127,7 @@ func (s *state) parameterMismatch(j *job, r *run) string {
 	if problem == nil {
 		return ""
 	}
-	return "the job's parameters have changed: " + problem.Message
+	return fmt.Sprintf("the job's parameters have changed: %.300s", problem.Message) // it may quote a long value
 }
 
 // needless says why a start that has waited is not made any more, empty if it is. People may start a job that is paused.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -34,20 +33,6 @@ func executing(fakes ...*salttest.Fake) *saltclient.Masters {
 }
 
 // Every fault of a publish, with two masters: nobody executes twice, and who is said not to have been reached has not.
-func TestDirectRunGetsParametersButNotEnv(t *testing.T) {
-	job := &saltpeter.Job{
-		Env:        map[string]string{"COLOR": "blue", "SIZE": "1", "OTHER": "x"},
-		Parameters: map[string]string{"COLOR": ".*", "SIZE": ".*"},
-	}
-	launch := &saltpeter.Launch{Job: "j", RunID: "j_1", Variables: map[string]string{"SIZE": "2", "SP_AFTER": "a_1"}}
-	want := map[string]string{
-		"COLOR": "blue", "SIZE": "2", "SP_AFTER": "a_1", "SP_JOB_NAME": "j", "SP_JOB_INSTANCE_NAME": "j_1",
-	}
-	if got := directEnv(launch, job); !maps.Equal(got, want) {
-		t.Errorf("variables %v, want %v", got, want)
-	}
-}
-
 func TestExecuteOnce(t *testing.T) {
 	for what, c := range map[string]struct {
 		fault     salttest.Fault
@@ -130,13 +115,16 @@ func TestExecutionArguments(t *testing.T) {
 		until := time.Now().Add(time.Second)
 		job := &saltpeter.Job{Command: "echo $HOME | cat", Cwd: "/srv", User: "web", Timeout: 1500 * time.Millisecond, Env: map[string]string{"X": "secret"}}
 		launch := &saltpeter.Launch{ID: 9, Job: "j", RunID: "j_1", Machines: []string{"a"}}
+		job.Parameters, job.Env["COLOR"], job.Env["SIZE"] = map[string]string{"COLOR": ".*", "SIZE": ".*"}, "blue", "1"
+		launch.Variables = map[string]string{"SIZE": "2", "SP_AFTER": "a_1"}
 		if left, err := executing(fleet.Master("m")).Execute(t.Context(), launch, job, until); len(left) > 0 || err != nil {
 			t.Fatal(left, err)
 		}
 		want := saltclient.Publication{ID: 9, Target: saltclient.Expression{Type: "list", Text: []string{"a"}}, Function: "cmd.run_all", Deadline: until,
 			Kwargs: map[string]any{"cmd": "echo $HOME | cat", "cwd": "/srv", "runas": "web", "timeout": 2, "python_shell": true, "shell": "/bin/sh",
 				"redirect_stderr": true, "output_loglevel": "quiet",
-				"env": map[string]string{"SP_JOB_NAME": "j", "SP_JOB_INSTANCE_NAME": "j_1"}}}
+				"env": map[string]string{"SP_JOB_NAME": "j", "SP_JOB_INSTANCE_NAME": "j_1",
+					"COLOR": "blue", "SIZE": "2", "SP_AFTER": "a_1"}}}
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("got  %+v\nwant %+v", got, want)
 		}

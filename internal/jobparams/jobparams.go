@@ -33,8 +33,7 @@ func Check(job *saltpeter.Job, values map[string]string) *Problem {
 		value := values[name]
 		whole, err := regexp.Compile(`^(?:` + pattern + `)$`)
 		if err != nil || !whole.MatchString(value) || strings.ContainsRune(value, 0) {
-			text := fmt.Sprintf("%s=%.200q is not allowed", name, value) // the text may be stored with a run
-			return &Problem{text, "the whole value must match " + pattern}
+			return &Problem{fmt.Sprintf("%s=%q is not allowed", name, value), "the whole value must match " + pattern}
 		}
 	}
 	for _, name := range known {
