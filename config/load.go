@@ -41,7 +41,7 @@ type Result struct {
 
 	targets    map[string]place // of the jobs' targets, by name
 	maintained map[string]place // of the machines in saltpeter_maintenance, by name
-	settings   place // of saltpeter_config
+	settings   place            // of saltpeter_config
 	tls        place            // of api_tls_cert
 }
 
