@@ -25,7 +25,8 @@ func TestWarningsForCombinedKeys(t *testing.T) {
 		"stop_after_failures: 1":                "has no effect without batch_size",
 		"stop_after_failures: 1, uses: db":      "",
 	} {
-		r := one("saltpeter_config: {resources: {db: 1}}\nj: {schedule: '@daily', command: c, targets: a, " + keys + "}")
+		r := one("saltpeter_config: {resources: {db: 1}}\n" +
+			"j: {schedule: '@daily', command: c, targets: a, " + keys + "}")
 		if !r.OK() || len(r.Problems) != min(len(want), 1) || !strings.Contains(r.String(), want) {
 			t.Errorf("%s: want the warning %q, got\n%s", keys, want, r)
 		}

@@ -42,7 +42,7 @@ func checkLaunchedTarget(t failer, s *state, r *run, machine string, env Envelop
 			}
 		}
 		if limited && holders > limit.Most {
-			t.Fatalf("%s was launched on %s as holder %d of %s, which allows %d", r.ID, machine, holders, name, limit.Most)
+			t.Fatalf("%s on %s is holder %d of %s, which allows %d", r.ID, machine, holders, name, limit.Most)
 		}
 	}
 	if r.Splay == nil {
@@ -62,7 +62,8 @@ func checkReplacedTarget(t failer, before *state, r *run, machine string, c Comm
 		t.Fatalf("%T killed %s on %s", c, r.ID, machine)
 	}
 	next, _ := before.runs.Get(set.Run)
-	listed := slices.Contains(set.Machines, machine) || next.draft != nil && slices.Contains(next.draft.Machines, machine)
+	listed := slices.Contains(set.Machines, machine) ||
+		next.draft != nil && slices.Contains(next.draft.Machines, machine)
 	starts := listed && before.windows.activeForMachine(machine, env.Millis) == nil
 	anywhere := before.definition(next.Digest).job.NumberOfTargets > 0 && len(next.Machines) == 0
 	if next.Job != r.Job || !before.isReplacing(next) || !starts && !anywhere {

@@ -124,7 +124,8 @@ func (r *run) blocksReplacement(next *run) bool {
 	}
 	for i := range r.size() {
 		t := r.at(i)
-		if t.has(flagKilling) && t.isLeft() && (len(next.Machines) == 0 || slices.Contains(next.Machines, t.machine.Value())) {
+		isDying := t.has(flagKilling) && t.isLeft()
+		if isDying && (len(next.Machines) == 0 || slices.Contains(next.Machines, t.machine.Value())) {
 			return true
 		}
 	}

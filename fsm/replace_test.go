@@ -23,7 +23,8 @@ func (w *world) runReplaceableJob(numberOfTargets int, machines ...string) *salt
 // startOn requests a run of "j" on some machines, or on all, and brings its list of machines unless it has to wait.
 func (w *world) startOn(named []string, matched ...string) uint64 {
 	w.now += 1000
-	run := w.do(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: runID("j", w.now), Machines: named}}).(RunStarted).Run
+	request := saltpeter.StartRequest{Job: "j", Key: runID("j", w.now), Machines: named}
+	run := w.do(&StartRun{Request: request}).(RunStarted).Run
 	if w.m.View().Held(run) == nil {
 		w.resolveTo(run, matched...)
 	}
@@ -82,7 +83,8 @@ func TestReplacingStartWaitsOnlyForKilledCommands(t *testing.T) {
 	if w.m.View().Held(second) == nil {
 		t.Fatal("the start doesn't wait for the killed command")
 	}
-	w.say(refOf(first, 1), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: 143, Cause: saltpeter.EndKill})
+	killed := saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: 143, Cause: saltpeter.EndKill}
+	w.say(refOf(first, 1), 1, killed)
 	mustDone(t, w.plan(&SetTargets{Run: second, Attempt: "2", Last: true, Machines: []string{"m2"}}))
 	if launch := w.launchNext(second); launch == nil || w.run(first.Run).State != saltpeter.RunRunning {
 		t.Errorf("launched %+v while the first run is %s, want both running", launch, w.run(first.Run).State)
@@ -98,7 +100,8 @@ func TestReplaceWithNumberOfTargets(t *testing.T) {
 		second := w.run(w.startOn(nil, "m2", "m1"))
 		killed, refused := len(w.beingKilled(first)) == 1, strings.Contains(second.Text, "still runs on m1")
 		if want := maintained == "m1"; refused != want || killed == want {
-			t.Errorf("maintenance of %s: killed %t, and the start is %s with %q", maintained, killed, second.State, second.Text)
+			t.Errorf("maintenance of %s: killed %t, and the start is %s with %q",
+				maintained, killed, second.State, second.Text)
 		}
 	}
 }
@@ -113,7 +116,8 @@ func TestEditedJobIsResolvedAgainBeforeItReplaces(t *testing.T) {
 	w.config(saltpeter.DefaultSettings(), edited)
 	w.resolveTo(second, "m1")
 	def, _ := w.m.View().Definition(w.run(second).Digest)
-	if killed := w.beingKilled(first); killed != nil || def.Command != "edited" || w.run(second).State != saltpeter.RunClaimed {
+	killed := w.beingKilled(first)
+	if killed != nil || def.Command != "edited" || w.run(second).State != saltpeter.RunClaimed {
 		t.Errorf("kills on %q, and the start is %s with the command %q", killed, w.run(second).State, def.Command)
 	}
 }

@@ -49,7 +49,8 @@ func TestLoweredLimitDeletesWhatWasEstimatedAfterDelay(t *testing.T) {
 			w.passTime(time.Minute)
 			after := w.storedHistory()
 			runs, output := before.Runs-after.Runs, before.Output-after.Output
-			if output == 0 || runs != estimate.Runs || max(output-estimate.Output, estimate.Output-output) > before.Output/10 {
+			miss := max(output-estimate.Output, estimate.Output-output)
+			if output == 0 || runs != estimate.Runs || miss > before.Output/10 {
 				t.Errorf("%s: deleted %d runs and %d bytes, estimated %+v", name, runs, output, estimate)
 			}
 		})

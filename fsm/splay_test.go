@@ -51,7 +51,8 @@ func TestSplayDelaysCountFromStartOfBatch(t *testing.T) {
 			for range batch {
 				launch := w.launchWhenDue(run)
 				machine := launch.Machines[0]
-				if got, want := w.now-began, job.Moment(machine).Milliseconds(); got != want || !slices.Contains(batch, machine) {
+				got, want := w.now-began, job.Moment(machine).Milliseconds()
+				if got != want || !slices.Contains(batch, machine) {
 					t.Errorf("%s was launched %d ms into the batch %q, want %d", machine, got, batch, want)
 				}
 				w.end(launch, 0)

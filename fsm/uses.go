@@ -280,9 +280,9 @@ func (s *state) inLine(name, machine string, yield func(num uint64) bool) {
 	})
 }
 
-// reserves reports whether a free place of a fleet-wide resource is kept for a run. Since Rules5 it isn't while the run's
-// next machine is blocked by a per-machine resource. The two kinds of queue are ordered differently, so two runs could
-// otherwise wait for each other forever.
+// reserves reports whether a free place of a fleet-wide resource is kept for a run. Since Rules5 it isn't while the
+// run's next machine is blocked by a per-machine resource. The two kinds of queue are ordered differently, so two runs
+// could otherwise wait for each other forever.
 func (s *state) reserves(num uint64) bool {
 	if !s.follows(CodeRules5) {
 		return true

@@ -49,8 +49,8 @@ func directRun(launch *saltpeter.Launch, job *saltpeter.Job, until time.Time) Pu
 	return Publication{ID: launch.ID, Target: target, Function: "cmd.run_all", Kwargs: kwargs, Deadline: until, Output: outputOf(job)}
 }
 
-// directEnv returns the variables of a command that runs without the wrapper. As in the Python program, the job's env is
-// left out, except for the defaults of parameters.
+// directEnv returns the variables of a command that runs without the wrapper. As in the Python program, the job's
+// env is left out, except for the defaults of parameters.
 func directEnv(launch *saltpeter.Launch, job *saltpeter.Job) map[string]string {
 	env := make(map[string]string)
 	for name := range job.Parameters {

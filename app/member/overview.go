@@ -19,7 +19,8 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// Overview is the cluster as any node sees it, with what people do to it: an api.Cluster. All fields but Masters and Retention are required.
+// Overview is the cluster as any node sees it, with what people do to it: an api.Cluster.
+// All fields but Masters and Retention are required.
 type Overview struct {
 	Membership *Membership
 	Roster     commit.Roster

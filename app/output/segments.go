@@ -167,7 +167,8 @@ func (s Segments) fetchSegment(ctx context.Context, store outlog.Segments, feed 
 	for _, id := range s.peers.Others() {
 		r := &segmentStream{ctx: ctx, peers: s.peers, from: id, ask: segmentQuestion{Feed: feed, No: want.No}}
 		err := r.next()
-		if err == nil && !feed && s.room != nil && 2*uint64(max(r.info.Bytes, 0)) > s.room() { // leave half for new output
+		// Half of the room is left for new output.
+		if err == nil && !feed && s.room != nil && 2*uint64(max(r.info.Bytes, 0)) > s.room() {
 			return errors.New("the disk has no room for it: see spctl cluster health")
 		}
 		if err == nil {

@@ -31,7 +31,8 @@ func (c *cli) configCheckCommand() *cobra.Command {
 		Long: "Check the *.yaml files of a directory (/etc/saltpeter) without a node. The exit code is 8 if they could not be activated.\n\n" +
 			"With --online, a node also matches every job's targets; this needs the admin role. " +
 			"An unknown nodegroup or a malformed compound expression is an error. " +
-			"An expression that matches no machine is a warning, and so is an unknown machine in a list or in saltpeter_maintenance. " +
+			"An expression that matches no machine is a warning, " +
+			"and so is an unknown machine in a list or in saltpeter_maintenance. " +
 			"Another warning says how much history lower limits would delete.",
 		Args: between(0, "DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {

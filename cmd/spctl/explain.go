@@ -114,7 +114,8 @@ func affects(p saltpeter.Problem, job *saltpeter.Job) bool {
 
 // followedJobs describes the successes and the failure that start a job. Empty names are left out.
 func followedJobs(successes []string, failure string) (causes []string) {
-	if names := slices.DeleteFunc(slices.Clone(successes), func(name string) bool { return name == "" }); len(names) > 0 {
+	names := slices.DeleteFunc(slices.Clone(successes), func(name string) bool { return name == "" })
+	if len(names) > 0 {
 		causes = append(causes, strings.Join(names, " and "))
 	}
 	if failure != "" {

@@ -28,8 +28,8 @@ var allowed = map[string][]string{
 	"fsm": {"internal/units", "internal/backup", "internal/column", "internal/entry", "internal/outlog",
 		"internal/shelf", "internal/jobparams"},
 	"scheduler": {"internal/cronexpr", "internal/sleep"},
-	"sinks": {"internal/filename", "internal/ownfile", "internal/wholefile", "internal/plain", "internal/sleep", "internal/units",
-		"internal/bounded"},
+	"sinks": {"internal/filename", "internal/ownfile", "internal/wholefile", "internal/plain", "internal/sleep",
+		"internal/units", "internal/bounded"},
 	"wsgateway": {"internal/pace", "internal/sleep", "internal/wire"},
 	"launcher": {"internal/match", "internal/sleep", "internal/wire", "internal/statedir", "internal/wholefile",
 		"internal/bounded"},
@@ -62,15 +62,19 @@ var allowed = map[string][]string{
 
 	"app/internal/retention": {"api", "app/health", "fsm", "internal/units"},
 
-	"cmd/saltpeter": {"app", "app/member", "config", "internal/buildinfo", "internal/demo", "internal/names", "integration/crash/seams"},
-	"cmd/spctl": {"docs", "internal/zones", "internal/backup", "api", "api/client", "config", "internal/cronexpr", "internal/crontab", "internal/buildinfo", "internal/keys", "internal/plain", "internal/saltschedule", "internal/shadow", "internal/sleep", "internal/suggest", "internal/units", "internal/wholefile",
+	"cmd/saltpeter": {"app", "app/member", "config", "internal/buildinfo", "internal/demo", "internal/names",
+		"integration/crash/seams"},
+	"cmd/spctl": {"docs", "internal/zones", "internal/backup", "api", "api/client", "config", "internal/cronexpr",
+		"internal/crontab", "internal/buildinfo", "internal/keys", "internal/plain", "internal/saltschedule",
+		"internal/shadow", "internal/sleep", "internal/suggest", "internal/units", "internal/wholefile",
 		"internal/bounded"},
 	"cmd/sp_wrapper": {"wrapper", "internal/buildinfo", "integration/crash/wrapperseams"},
 }
 
 // parts are the packages below app, each of which may import those before it. None imports app.
 var parts = []string{"app/peer", "app/apptest", "app/commit", "app/output", "app/documents", "app/health",
-	"app/internal/retention", "app/alerts", "app/ingest", "app/waiting", "app/member", "app/salt", "app/doctor", "app/backup", "app/files"}
+	"app/internal/retention", "app/alerts", "app/ingest", "app/waiting", "app/member", "app/salt", "app/doctor",
+	"app/backup", "app/files"}
 
 func TestPartsOfAppStandOnEachOther(t *testing.T) {
 	eachGoFile(t, func(dir, path string) {

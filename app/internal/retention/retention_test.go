@@ -26,22 +26,37 @@ type look struct {
 func TestLimit(t *testing.T) {
 	for name, looks := range map[string][]look{
 		"a passing shortage deletes nothing": {
-			{0, []uint64{900, 900, 900}, 500, 900}, {1, []uint64{900, 900, 16}, 500, 500}, {2, []uint64{900, 900, 900}, 500, 900},
+			{0, []uint64{900, 900, 900}, 500, 900},
+			{1, []uint64{900, 900, 16}, 500, 500},
+			{2, []uint64{900, 900, 900}, 500, 900},
 		},
 		"one full disk never shrinks the output": {
-			{0, []uint64{900, 900, 16}, 500, 500}, {1, []uint64{900, 900, 16}, 480, 500}, {999, []uint64{900, 900, 16}, 510, 500},
+			{0, []uint64{900, 900, 16}, 500, 500},
+			{1, []uint64{900, 900, 16}, 480, 500},
+			{999, []uint64{900, 900, 16}, 510, 500},
 		},
 		"most disks shrink it after the delay, to what they held meanwhile": {
-			{0, []uint64{900, 300, 16}, 500, 500}, {59, []uint64{900, 100, 16}, 500, 500}, {60, []uint64{900, 100, 16}, 500, 300},
-			{61, []uint64{900, 100, 16}, 300, 300}, {121, []uint64{900, 100, 16}, 300, 100},
+			{0, []uint64{900, 300, 16}, 500, 500},
+			{59, []uint64{900, 100, 16}, 500, 500},
+			{60, []uint64{900, 100, 16}, 500, 300},
+			{61, []uint64{900, 100, 16}, 300, 300},
+			{121, []uint64{900, 100, 16}, 300, 100},
 		},
 		"the delay restarts after a break": {
-			{0, []uint64{100}, 500, 500}, {30, []uint64{600}, 500, 600}, {40, []uint64{100}, 500, 500}, {99, []uint64{100}, 500, 500},
+			{0, []uint64{100}, 500, 500},
+			{30, []uint64{600}, 500, 600},
+			{40, []uint64{100}, 500, 500},
+			{99, []uint64{100}, 500, 500},
 		},
 		"output that grows to the smallest disk stays there": {
-			{0, []uint64{900, 900, 300}, 290, 300}, {1, []uint64{900, 900, 300}, 320, 300},
+			{0, []uint64{900, 900, 300}, 290, 300},
+			{1, []uint64{900, 900, 300}, 320, 300},
 		},
-		"unknown disks lower nothing": {{0, []uint64{0, 0}, 500, 2048}, {1, []uint64{900, 0}, 500, 900}, {2, nil, 500, 900}},
+		"unknown disks lower nothing": {
+			{0, []uint64{0, 0}, 500, 2048},
+			{1, []uint64{900, 0}, 500, 900},
+			{2, nil, 500, 900},
+		},
 	} {
 		var limit fsm.DiskLimit
 		for _, l := range looks {
@@ -94,7 +109,8 @@ func TestWarnings(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		store.Do(&fsm.ApplyConfig{ID: fmt.Sprint("c", i), Last: true, Jobs: store.View().Revision().Jobs, Settings: encoded})
+		jobs := store.View().Revision().Jobs
+		store.Do(&fsm.ApplyConfig{ID: fmt.Sprint("c", i), Last: true, Jobs: jobs, Settings: encoded})
 		wantWarning(want)
 	}
 }

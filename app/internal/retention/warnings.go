@@ -40,8 +40,9 @@ func (a *Announcer) Warnings(v *fsm.View) []saltpeter.Alert {
 		add("disks", "%s will be deleted at %s, because the disks of most nodes are too full; free space on %s first",
 			api.Deletion{Output: max(min(v.OutputBytes(), disk.Bytes)-disk.LowerTo, 1)}, showTime(at), disk.Node)
 	case disk.Allows != 0:
-		add("disk", "the disk of %s allows only %s of output, but %s is stored; until it has room, new output replaces "+
-			"the oldest on all nodes", disk.Node, units.RoundSize(disk.Allows), units.RoundSize(v.OutputBytes()))
+		add("disk", "the disk of %s allows only %s of output, but %s is stored; until it has room, "+
+			"new output replaces the oldest on all nodes",
+			disk.Node, units.RoundSize(disk.Allows), units.RoundSize(v.OutputBytes()))
 	case disk.Node != "":
 		add("disk", "the disk of %s limits the output to %s on all nodes, and the oldest is deleted beyond that; "+
 			"free space there, or lower output_total", disk.Node, units.RoundSize(disk.Bytes))
