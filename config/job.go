@@ -65,6 +65,7 @@ func readJob(rep *report, f field, settings *settings, c *compiler) *saltpeter.J
 	r.start(settings)
 	r.splay()
 	r.warnOfDelaysBeyondStartWithin()
+	r.warnOfUnfinishedReplacement()
 	r.inherited()
 	r.notify(settings)
 	r.watched()

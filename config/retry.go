@@ -87,6 +87,21 @@ func (r jobReader) splay() {
 	}
 }
 
+// warnOfUnfinishedReplacement warns of keys that can keep a start from happening after it has killed the previous run.
+func (r jobReader) warnOfUnfinishedReplacement() {
+	j := r.job
+	f, ok := r.get("overlap")
+	switch {
+	case !ok || j.Queue != saltpeter.QueueReplace:
+	case j.StartWithin > 0 && (len(j.Uses) > 0 || j.Batch.Size > 0 || j.KillGrace >= j.StartWithin):
+		r.warn(f, "leave out start_within, or write overlap: wait",
+			"can kill commands without replacing them: start_within may pass before the new ones start")
+	case j.StopAfter != (saltpeter.Limit{}):
+		r.warn(f, "leave out stop_after_failures, or write overlap: wait",
+			"can kill commands without replacing them: stop_after_failures may end the new run early")
+	}
+}
+
 // warnOfDelaysBeyondStartWithin warns of a retry delay or splay that is at least as long as start_within.
 func (r jobReader) warnOfDelaysBeyondStartWithin() {
 	limit := r.job.StartWithin

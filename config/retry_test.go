@@ -32,3 +32,19 @@ func TestWarningsForCombinedKeys(t *testing.T) {
 		}
 	}
 }
+
+func TestReplaceWarnsIfNothingMayStart(t *testing.T) {
+	for keys, warns := range map[string]bool{
+		"start_within: 1h, uses: db":            true,
+		"start_within: 5s, kill_grace: 8s":      true,
+		"batch_size: 1, stop_after_failures: 1": true,
+		"start_within: 1h":                      false,
+		"uses: db, batch_size: 1":               false,
+	} {
+		r := one("saltpeter_config: {resources: {db: 1}}\n" +
+			"j: {schedule: '@daily', command: c, targets: a, overlap: replace, " + keys + "}")
+		if got := strings.Contains(r.String(), "without replacing them"); got != warns || !r.OK() {
+			t.Errorf("%s: %s", keys, r)
+		}
+	}
+}

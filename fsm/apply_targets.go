@@ -193,6 +193,10 @@ func (a *applier) launchBatch(run uint64, batch int, granted bool) any {
 	}
 	picked := a.pickBatch(r)
 	if len(picked) == 0 {
+		isAllLeftOut := r.Counts.LeftOut() == r.Counts.Total()
+		if r.Text == "" && batch == 0 && isAllLeftOut && s.follows(CodeRules5) {
+			r.Text = "its machines came under maintenance while they waited"
+		}
 		a.finishIfDone(r)
 		return BatchLaunched{}
 	}

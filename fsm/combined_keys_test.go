@@ -217,3 +217,41 @@ func TestRepeatedRunsKeepSPAfter(t *testing.T) {
 		}
 	})
 }
+
+func TestRetrySkipsMachineOfNewerRun(t *testing.T) {
+	for _, queue := range []string{saltpeter.QueueWait, saltpeter.QueueReplace} {
+		forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
+			j := testJob("j")
+			j.Queue, j.Retry = queue, saltpeter.Retry{Times: 1}
+			w.config(saltpeter.DefaultSettings(), j)
+			first := w.launchNext(w.resolveTo(w.startManually("j", nil), "m1", "m2"))
+			for i := range first.Targets {
+				w.ask(first, i, 1)
+				w.say(refOf(first, i), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: 1})
+			}
+			w.launchNext(w.startOn([]string{"m1"}, "m1"))
+			retry := w.plan(&RetryRuns{Runs: []uint64{first.Run}}).(Retried).Runs[0]
+			if waits := w.m.View().Held(retry) != nil; waits == isNew {
+				t.Fatalf("overlap: %s: the retry waits: %t", queue, waits)
+			}
+			if isNew && !slices.Equal(w.launchNext(w.resolveTo(retry, "m1", "m2")).Machines, []string{"m2"}) {
+				t.Errorf("overlap: %s: the retry doesn't run on m2 alone", queue)
+			}
+		})
+	}
+}
+
+func TestWaitsForNamesOnlyFullResources(t *testing.T) {
+	w := newWorld(t)
+	w.do(&Rules5{})
+	settings := saltpeter.DefaultSettings()
+	settings.Resources = map[string]saltpeter.Resource{"db": {Most: 5}, "disk": {Most: 1, Each: true}, "*": {Most: 9}}
+	a, b := testJob("a"), testJob("b")
+	a.Uses, b.Uses = []string{"db", "disk"}, []string{"db", "disk"}
+	w.config(settings, a, b)
+	w.launchNext(w.resolveTo(w.startManually("a", nil), "m1"))
+	second := w.resolveTo(w.startManually("b", nil), "m1")
+	if got := w.m.View().WaitsFor(second); got != "disk" {
+		t.Errorf("it waits for %q, want disk", got)
+	}
+}

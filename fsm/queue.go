@@ -38,6 +38,9 @@ func (s *state) heldBy(r *run) (first *run) {
 	if r.State != saltpeter.RunClaimed || s.definition(r.Digest).job.Queue == "" {
 		return nil
 	}
+	if r.retries() > 0 && s.follows(CodeRules5) {
+		return nil // it skips the busy machines; if it waited, it would undo what the newer run has done there
+	}
 	s.eachGoing(r.Job, func(o *run) bool {
 		if o.Num < r.Num && o.meets(r) && (!s.replacesByMachine(r) || o.blocksReplacement(r)) {
 			first = o
@@ -64,7 +67,8 @@ func (a *applier) release(ended *run) {
 	var next []uint64
 	a.s.eachGoing(ended.Job, func(o *run) bool {
 		queued := o.State == saltpeter.RunClaimed && a.s.definition(o.Digest).job.Queue != ""
-		if o.Num > ended.Num && queued && !a.s.replacesByMachine(o) && ended.meets(o) && a.s.heldBy(o) == nil {
+		queued = queued && !a.s.replacesByMachine(o) && (o.retries() == 0 || !a.s.follows(CodeRules5))
+		if o.Num > ended.Num && queued && ended.meets(o) && a.s.heldBy(o) == nil {
 			next = append(next, o.Num)
 		}
 		return true

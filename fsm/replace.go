@@ -10,7 +10,7 @@ import (
 // claimed. Since Rules5 it waits for its list of machines, and kills only the commands on those. It then stays claimed
 // until they have ended, and the leader resolves its machines again.
 
-// isReplacing reports whether a run replaces earlier ones. A retry only waits for them.
+// isReplacing reports whether a run replaces earlier ones. A retry never does.
 func (s *state) isReplacing(r *run) bool {
 	return s.definition(r.Digest).job.Queue == saltpeter.QueueReplace && r.retries() == 0
 }

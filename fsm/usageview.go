@@ -70,7 +70,7 @@ func (v *View) WaitsFor(num uint64) string {
 	var parts []string
 	for _, name := range uses {
 		limit := v.s.revision.Settings.Resources[name]
-		if limit.Most == 0 {
+		if limit.Most == 0 || !v.s.isBlockedBy(r, name) {
 			continue
 		}
 		part := name
@@ -83,6 +83,16 @@ func (v *View) WaitsFor(num uint64) string {
 		parts = append(parts, part)
 	}
 	return strings.Join(parts, ", ")
+}
+
+// isBlockedBy reports whether a resource has no place for the next machine of a run that waits.
+func (s *state) isBlockedBy(r *run, resource string) bool {
+	machine := ""
+	if s.revision.Settings.Resources[resource].Each {
+		machine = r.firstDue().machine.Value()
+	}
+	free := s.free(resource, machine)
+	return free <= s.ahead(r, resource, machine, free)
 }
 
 // maxNamedAhead bounds the number that a run is told to have before it.

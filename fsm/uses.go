@@ -120,10 +120,10 @@ func (a *applier) endWaiting(r *run, why string) {
 	a.finishIfDone(r)
 }
 
-// touchWaitingRuns tells the leader to look again at all runs with waiting machines.
+// touchWaitingRuns tells the leader to look again at all runs that wait, or have waiting machines.
 func (a *applier) touchWaitingRuns() {
 	a.s.unfinished.Scan(func(num uint64, _ struct{}) bool {
-		if r, _ := a.s.runs.Get(num); r.Counts[saltpeter.Waiting] > 0 {
+		if r, _ := a.s.runs.Get(num); r.Counts[saltpeter.Waiting] > 0 || r.State == saltpeter.RunClaimed {
 			a.touch(num)
 		}
 		return true

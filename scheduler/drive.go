@@ -321,7 +321,7 @@ func (r *runDriver) resolve(ctx context.Context, run *saltpeter.Run, job *saltpe
 	switch {
 	case len(run.Machines) > 0: // as they were named: of a retry, those that failed come before those that had no turn
 		inOrder(machines, run.Machines)
-	case some:
+	case some || isCutShort(job) && len(r.l.state.View().UsesOf(r.num)) > 0: // not always the same ones miss their turn
 		rand.Shuffle(len(machines), func(i, j int) { machines[i], machines[j] = machines[j], machines[i] })
 	}
 	r.watched = true // nothing is launched yet
@@ -330,6 +330,11 @@ func (r *runDriver) resolve(ctx context.Context, run *saltpeter.Run, job *saltpe
 		return again, nil // it stays claimed if the list was used to replace earlier commands, and is resolved again
 	}
 	return again, r.unclaimed(err)
+}
+
+// isCutShort reports whether a job's runs may end before all their machines have had a turn.
+func isCutShort(job *saltpeter.Job) bool {
+	return job.Queue == saltpeter.QueueReplace || job.StartWithin > 0
 }
 
 // inOrder sorts machines as their names are listed.

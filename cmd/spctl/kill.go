@@ -47,7 +47,8 @@ func (c *cli) kill(ctx context.Context, cl *client.Client, run string, machines 
 	err = missingMachine(ctx, cl, run, machines, missingRun(ctx, cl, run, err))
 	return answered(c, answer, err, func(k *api.Killed) {
 		if k.Killed == 0 { // it had none yet, or waited to be tried again
-			c.stdoutUnlessQuiet("ended %s, which ran on no machine; see: spctl runs show %s\n", printable(run), quote(run))
+			c.stdoutUnlessQuiet("ended %s, which had no command running; see: spctl runs show %s\n",
+				printable(run), quote(run))
 		} else {
 			c.stdoutUnlessQuiet("killing %s of %s; see: spctl runs machines %s\n", units.Count(k.Killed, "machine"), printable(run), quote(run))
 		}

@@ -279,6 +279,16 @@ func (c *cli) skipStory(told *story) []string {
 	return append(lines, advice, start+quote(s.Job)+" --follow")
 }
 
+// isAboutTargets reports whether a run got no machines for a reason that checking its targets may show.
+func isAboutTargets(r *api.Run) bool {
+	for _, otherReason := range []string{"maintenance", "pause", "parameters have changed", "no longer there"} {
+		if strings.Contains(r.Text, otherReason) {
+			return false
+		}
+	}
+	return r.State == saltpeter.RunNoTargets.String() || r.State == saltpeter.RunLaunchFailed.String()
+}
+
 // maxListed is how many machines a line names.
 const maxListed = 8
 
@@ -341,8 +351,9 @@ func (c *cli) runStory(d *api.RunDetail) []string {
 		}
 	}
 	if late {
-		lines = append(lines, "see what holds the resource: spctl resources; or raise start_within")
-	} else if r.State == saltpeter.RunNoTargets.String() || r.State == saltpeter.RunLaunchFailed.String() {
+		lines = append(lines,
+			"see what it waited for: spctl resources; spctl runs "+quote(r.Job)+"; or raise start_within")
+	} else if isAboutTargets(r) {
 		lines = append(lines, "check what the targets match now: spctl config check --online; spctl jobs targets "+quote(r.Job))
 	}
 	if spoke {
