@@ -255,3 +255,17 @@ func TestWaitsForNamesOnlyFullResources(t *testing.T) {
 		t.Errorf("it waits for %q, want disk", got)
 	}
 }
+
+func TestFailedLaunchKeepsNewerFailure(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
+		j := testJob("j")
+		j.AllowOverlap = true
+		w.config(saltpeter.DefaultSettings(), j)
+		older := w.do(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: []string{"m"}}})
+		newer := w.ended("j", 1)
+		w.plan(&EndRun{Run: older.(RunStarted).Run, State: saltpeter.RunLaunchFailed})
+		if owed := w.m.state.owedBy("j"); len(owed) != 1 || (owed[0].Run == newer) != isNew {
+			t.Errorf("the job fails by %+v, and the newer run is %d", owed, newer)
+		}
+	})
+}

@@ -100,12 +100,21 @@ func (s *state) sumUp(r *run) {
 		}
 	case !wentWrong(r), r.retries() > 0: // what a retry was for is owed already
 	case len(r.Machines) == 0:
-		s.owed.Set(debt{Job: r.Job, Run: r.Num, Sure: r.Num})
+		s.oweLaunch(r, "")
 	case r.State == saltpeter.RunLaunchFailed:
 		for _, machine := range r.Machines {
-			s.owed.Set(debt{Job: r.Job, Machine: machine, Run: r.Num, Sure: r.Num})
+			s.oweLaunch(r, machine)
 		}
 	}
+}
+
+// oweLaunch records that a run could not be launched on a machine. Before Rules5, that replaced a newer run's failure.
+func (s *state) oweLaunch(r *run, machine string) {
+	d := debt{Job: r.Job, Machine: machine, Run: r.Num, Sure: r.Num}
+	if newer, ok := s.owed.Get(d); ok && s.follows(CodeRules5) {
+		d.Run, d.Sure = max(d.Run, newer.Run), max(d.Sure, newer.Sure)
+	}
+	s.owed.Set(d)
 }
 
 // settleAll takes a success of the whole job. It says nothing of machines that were left out because the job still runs there.

@@ -10,10 +10,14 @@ type owedModel struct {
 	before map[uint64]bool                       // runs that were over when the rule began
 	ok     map[[2]string]uint64                  // job and machine → the newest run that settled it
 	whole  map[string]map[uint64]map[string]bool // job → successes of the whole job → machines that they left out since the job ran there
+
+	// overwritten has the jobs in which, before Rules5, a failed launch may have replaced a newer run's failure.
+	overwritten map[string]bool
 }
 
 func newOwedModel(s *state) *owedModel {
 	m := &owedModel{before: make(map[uint64]bool), ok: make(map[[2]string]uint64), whole: make(map[string]map[uint64]map[string]bool)}
+	m.overwritten = make(map[string]bool)
 	for _, r := range s.runs.all() {
 		m.before[r.Num] = r.State.Final()
 	}
@@ -22,6 +26,9 @@ func newOwedModel(s *state) *owedModel {
 
 // see remembers successes: retention may drop their runs.
 func (m *owedModel) see(s *state, r *run) {
+	if j, ok := s.jobs.Get(r.Job); ok && r.State == saltpeter.RunLaunchFailed && !s.follows(CodeRules5) {
+		m.overwritten[r.Job] = m.overwritten[r.Job] || j.Runs[len(j.Runs)-1] > r.Num
+	}
 	left := make(map[string]bool)
 	for i := range r.size() {
 		switch t := r.at(i); t.State {
@@ -57,7 +64,7 @@ func (m *owedModel) check(t failer, s *state) {
 		m.see(s, r)
 	}
 	for _, r := range s.runs.all() {
-		for i := uint32(0); i < r.size() && wentWrong(r) && !m.before[r.Num]; i++ {
+		for i := uint32(0); i < r.size() && wentWrong(r) && !m.before[r.Num] && !m.overwritten[r.Job]; i++ {
 			tg := r.at(i)
 			if !tg.wrong() || tg.State == saltpeter.Unreachable && r.Ignored > 0 || m.settled(r.Job, tg.machine.Value()) >= r.Num {
 				continue
@@ -69,7 +76,7 @@ func (m *owedModel) check(t failer, s *state) {
 	}
 	for _, d := range s.owed.Items() {
 		j, ok := s.jobs.Get(d.Job)
-		if !ok || d.Sure > d.Run || d.Run > s.LastRun {
+		if !ok || d.Sure > d.Run && !m.overwritten[d.Job] || d.Run > s.LastRun {
 			t.Fatalf("%+v is owed by %+v", d, j)
 		}
 		if num := m.settled(d.Job, d.Machine); num >= d.Run {
