@@ -30,6 +30,8 @@ type Restored struct {
 	LeftOut    uint64        `json:"left_out"`   // bytes of output that neither the backup nor the cluster has
 	Members    int           `json:"members"`
 	Reached    int           `json:"reached"` // members that have applied it by now
-	// Deletes is what the cluster's present limits delete of the backup's history, after history_delay.
+	// Deletes is what the limits that are active after the restore delete of the backup's history, after history_delay.
 	Deletes Deletion `json:"deletes,omitzero"`
+	// Pushed reports that the backup's configuration was pushed, so that it stays active instead of the nodes' files.
+	Pushed bool `json:"pushed,omitempty"`
 }

@@ -296,6 +296,12 @@ func (a *App) open() error {
 		Nodes:  func(ctx context.Context) api.Cluster { cl, _ := a.members.Look(ctx); return cl }}
 	a.backups = &backup.Backups{Dir: n.DataDir, Serves: a.membership.Serves(), State: a.state, Roster: a.roster, Peers: a.peers,
 		Node: a.node, Applied: a.reports.Applied, Room: a.reports.Room, OwnRoom: a.disk.Room, Wall: a.wall, Log: a.log}
+	a.backups.FileSettings = func() saltpeter.Settings {
+		if valid := a.files.Valid(); valid != nil {
+			return valid.Settings
+		}
+		return *a.state.View().Settings()
+	}
 	a.handlers = a.answers()
 
 	// The ports.

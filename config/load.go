@@ -41,7 +41,7 @@ type Result struct {
 
 	targets    map[string]place // of the jobs' targets, by name
 	maintained map[string]place // of the machines in saltpeter_maintenance, by name
-	settings   place            // of saltpeter_config
+	settings   place            // of a limit of history, or else of saltpeter_config
 	tls        place            // of api_tls_cert
 }
 
@@ -72,7 +72,7 @@ func (r *Result) AddCertificate(level, message, hint string) {
 	r.add(level, r.tls, join(configKey, "api_tls_cert"), hint, message)
 }
 
-// AddSettings adds a problem that somebody else has found with saltpeter_config as a whole.
+// AddSettings adds a problem that somebody else has found with the limits of history in saltpeter_config.
 func (r *Result) AddSettings(level, message, hint string) {
 	r.add(level, r.settings, configKey, hint, message)
 }

@@ -258,6 +258,11 @@ func (l *loader) result(m *memory) *Result {
 	out := &Result{Settings: s.Settings, targets: make(map[string]place, len(l.jobs))}
 	if written != nil {
 		out.settings = written.at()
+		for _, key := range []string{"history_targets", "history_runs", "history_age", "output_total"} {
+			if limit, ok := written.field(key); ok {
+				out.settings = limit.at()
+			}
+		}
 		if cert, ok := written.field("api_tls_cert"); ok {
 			out.tls = cert.at()
 		}

@@ -161,7 +161,8 @@ func (d *retention) totals() (more bool) {
 		return d.total(false, d.s.tooMany) || d.dropOutputNewestLast()
 	}
 	if d.s.follows(CodeRules4) {
-		return d.total(false, d.s.tooMany) || d.shareOutput(d.s.keptLonger, func(*run) bool { return false })
+		return d.total(false, d.s.tooMany) ||
+			d.shareOutput(nothingReserved, d.s.keptLonger, func(*run) bool { return false })
 	}
 	return d.total(false, d.s.tooMany) || d.total(true, d.tooMuch)
 }

@@ -99,19 +99,31 @@ func writeKey(w *backup.Writer, r *run, k outlog.Key, below uint64, read frameRe
 // CheckBackup reads the replicated state of a backup as Restore will, and says what is wrong with it. Used is the highest command that
 // its cluster had used: a program that doesn't know it halts at the Restore.
 func CheckBackup(chunks [][]byte) (used Code, err error) {
-	used, _, err = PreviewBackup(chunks, saltpeter.DefaultSettings(), 0)
-	return used, err
+	preview, err := PreviewBackup(chunks, saltpeter.DefaultSettings(), 0)
+	return preview.Used, err
 }
 
-// PreviewBackup is like CheckBackup, and also estimates how much of the backup's history settings delete at a time.
-func PreviewBackup(chunks [][]byte, set saltpeter.Settings, millis int64) (Code, Deletion, error) {
+// BackupPreview is what restoring a backup would do.
+type BackupPreview struct {
+	Used    Code     // as for CheckBackup
+	Pushed  bool     // its configuration was pushed, so it stays active instead of the nodes' files
+	Deletes Deletion // of its history, by the limits that are active afterwards
+}
+
+// PreviewBackup checks a backup like CheckBackup, and says what restoring it at a time would do. files are the settings
+// in the nodes' files.
+func PreviewBackup(chunks [][]byte, files saltpeter.Settings, millis int64) (BackupPreview, error) {
 	s, err := readChunks(chunks, usualPacking(nil), func() {})
 	if err != nil {
-		return 0, Deletion{}, err
+		return BackupPreview{}, err
 	}
-	used := s.Used
+	preview, active := BackupPreview{Used: s.Used, Pushed: s.revision.Pushed}, files
+	if preview.Pushed {
+		active = s.revision.Settings
+	}
 	s.use(CodeRules4) // its default limits apply once the backup is restored
-	return used, s.excessOver(s.limitsOf(set), millis), nil
+	preview.Deletes = s.excessOver(s.limitsOf(active), millis)
+	return preview, nil
 }
 
 // readChunks reads the replicated state of a backup, and calls working at each chunk.

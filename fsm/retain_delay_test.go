@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -107,17 +108,25 @@ func TestRaisingHistoryTargetsEndsItsWarning(t *testing.T) {
 	})
 }
 
-func TestOlderOutputOfAnyJobGoesBeforeNewest(t *testing.T) {
-	for _, code := range []int{0, 1} {
-		w := outputWorld(t, 10_000)
-		w.do(&Rules5{})
-		var routine []uint64
-		for range 4 {
-			routine = append(routine, w.printed("chatty", 1000, 0), w.printed("quiet", 1000, 0))
-		}
-		large := w.printed("flood", 4500, code) // above its share
-		w.wantOutput(append(routine[3:], large)...)
+func TestOlderOutputOfLargeJobsGoesBeforeNewest(t *testing.T) {
+	w := outputWorld(t, 10_000)
+	w.do(&Rules5{})
+	tiny := []uint64{w.printed("quiet", 10, 0), w.printed("quiet", 10, 0)} // the oldest, but not worth deleting
+	var routine []uint64
+	for range 4 {
+		routine = append(routine, w.printed("chatty", 1000, 0)) // within its share
 	}
+	large := w.printed("flood", 7000, 0)
+	w.wantOutput(slices.Concat(tiny, routine[2:], []uint64{large})...)
+}
+
+func TestLastSuccessLosesOutputBeforeLastFailure(t *testing.T) {
+	w := outputWorld(t, 10_000)
+	w.do(&Rules5{})
+	failure := w.printed("quiet", 4000, 1)
+	w.printed("chatty", 4000, 0)
+	newest := w.printed("flood", 4000, 1)
+	w.wantOutput(failure, newest)
 }
 
 func TestNewestFailureStaysAboveTotal(t *testing.T) {

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"math"
+	"slices"
 
 	"github.com/syscollective/saltpeter"
 )
@@ -9,7 +10,7 @@ import (
 // dropOutputNewestLast keeps output_total since Rules5. Output is deleted in this order:
 //
 //  1. older runs of the jobs above their fair share, and runs that are larger than the total
-//  2. older runs of any job
+//  2. older runs of the jobs above their share of what the newest runs leave
 //  3. each job's newest success
 //  4. each job's newest failure
 func (d *retention) dropOutputNewestLast() (more bool) {
@@ -25,7 +26,7 @@ func (d *retention) dropOutputNewestLast() (more bool) {
 		d.output += max(int64(failure.takes())-d.output/2, 0)
 	}
 	spare := func(r *run) bool { return r.Num == exempt || s.keptLonger(r) && int64(r.takes()) <= d.output }
-	if d.shareOutput(spare) {
+	if d.shareOutput(nothingReserved, spare) {
 		return true
 	}
 	// A command that floods its output must not cost other jobs theirs while it runs.
@@ -34,8 +35,10 @@ func (d *retention) dropOutputNewestLast() (more bool) {
 		d.output += int64(r.takes())
 		return true
 	})
+	if d.shareOutput(func(j *job) uint64 { return s.newestOutput(j, spare) }, spare) {
+		return true
+	}
 	for _, may := range [...]func(*run) bool{
-		func(r *run) bool { return !s.keptLonger(r) },
 		func(r *run) bool { return r.State == saltpeter.RunOK },
 		func(*run) bool { return true },
 	} {
@@ -54,6 +57,20 @@ func (d *retention) dropOutputNewestLast() (more bool) {
 		}
 	}
 	return false
+}
+
+// newestOutput returns the bytes of a job's unfinished runs, and of those of its last results that are spared.
+func (s *state) newestOutput(j *job, spare func(*run) bool) (bytes uint64) {
+	s.eachGoing(j.Name, func(r *run) bool {
+		bytes += r.takes()
+		return true
+	})
+	for _, num := range slices.Compact(slices.Sorted(slices.Values([]uint64{j.LastOK, j.LastFail, j.LastEnd}))) {
+		if r, ok := s.runs.Get(num); ok && r.settled() && spare(r) {
+			bytes += r.takes()
+		}
+	}
+	return bytes
 }
 
 // newestFailureWithOutput returns the newest of the jobs' last failures that still has output, or nil.

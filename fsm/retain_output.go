@@ -31,35 +31,42 @@ func (s *state) leaveOut(r *run) (bytes uint64) {
 	return bytes
 }
 
-// shareOutput drops output, and keeps the runs, while there is too much of it. Only jobs above their fair share lose any, the largest first.
-// It makes one pass over a job's runs for each of spares, and leaves the runs for which that is true.
-func (d *retention) shareOutput(spares ...func(*run) bool) (more bool) {
+// shareOutput deletes output while there is too much, and keeps the runs. Only jobs above their fair share lose any,
+// the largest first. reserved returns the bytes of a job that stay outside the shares. There is one pass over a job's
+// runs for each of spares, which returns true for the runs to leave.
+func (d *retention) shareOutput(reserved func(*job) uint64, spares ...func(*run) bool) (more bool) {
 	if !d.tooMuch() {
 		return false
 	}
-	var jobs []*job
-	d.s.jobs.Scan(func(_ string, j *job) bool {
+	type user struct {
+		name             string
+		shared, reserved uint64
+	}
+	var users []user
+	room := uint64(d.output)
+	d.s.jobs.Scan(func(name string, j *job) bool {
 		if j.output > 0 {
-			jobs = append(jobs, j)
+			kept := reserved(j)
+			users, room = append(users, user{name, j.output - kept, kept}), room-min(room, kept)
 		}
 		return true
 	})
-	slices.SortStableFunc(jobs, func(a, b *job) int { return cmp.Compare(a.output, b.output) })
+	slices.SortStableFunc(users, func(a, b user) int { return cmp.Compare(a.shared, b.shared) })
 	// What small jobs leave of an equal share goes to the others.
-	room := uint64(d.output)
-	for len(jobs) > 1 && jobs[0].output <= room/uint64(len(jobs)) {
-		room, jobs = room-jobs[0].output, jobs[1:]
+	for len(users) > 1 && users[0].shared <= room/uint64(len(users)) {
+		room, users = room-users[0].shared, users[1:]
 	}
-	for _, j := range slices.Backward(jobs) {
-		share := room / uint64(len(jobs))
+	for _, u := range slices.Backward(users) {
 		for _, spare := range spares {
-			if d.trimOutput(j.Name, share, spare) {
+			if d.trimOutput(u.name, u.reserved+room/uint64(len(users)), spare) {
 				return true
 			}
 		}
 	}
 	return false
 }
+
+func nothingReserved(*job) uint64 { return 0 }
 
 // trimOutput drops the output of a job's oldest runs until the job is within its share, or the total is kept.
 func (d *retention) trimOutput(name string, share uint64, spare func(*run) bool) (more bool) {

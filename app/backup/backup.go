@@ -57,6 +57,8 @@ type Backups struct {
 	OwnRoom func() uint64
 	Wall    func() time.Time
 	Log     *slog.Logger
+	// FileSettings returns the settings in this node's files. If it is nil, the active ones stand in for them.
+	FileSettings func() saltpeter.Settings
 }
 
 // Tidy removes what a crash left of backups that were being restored. It comes before all else that a node does with its disk, which they
@@ -104,10 +106,13 @@ func (b *Backups) Restore(ctx context.Context, by saltpeter.Actor, r io.Reader, 
 		_ = file.Close()
 		_ = os.Remove(file.Name())
 	}()
-	var used fsm.Code
-	var deletes fsm.Deletion
+	var preview fsm.BackupPreview
+	files := *b.State.View().Settings()
+	if b.FileSettings != nil {
+		files = b.FileSettings()
+	}
 	about, totals, err := takeBackup(r, &spool{File: file, room: b.OwnRoom}, func(record [][]byte) (err error) {
-		used, deletes, err = fsm.PreviewBackup(record, *b.State.View().Settings(), b.Wall().UnixMilli())
+		preview, err = fsm.PreviewBackup(record, files, b.Wall().UnixMilli())
 		return err
 	})
 	if err != nil {
@@ -115,7 +120,9 @@ func (b *Backups) Restore(ctx context.Context, by saltpeter.Actor, r io.Reader, 
 	}
 	v := b.State.View()
 	out := api.Restored{DryRun: opts.DryRun, Backup: about, Totals: totals, Cluster: v.ClusterID(), Before: v.Index(), Epoch: v.Epoch(),
-		Members: len(b.Node.Members()), Unfinished: v.UnfinishedCount(), Deletes: api.Deletion(deletes)}
+		Members: len(b.Node.Members()), Unfinished: v.UnfinishedCount(),
+		Deletes: api.Deletion(preview.Deletes), Pushed: preview.Pushed}
+	used := preview.Used
 	if about.Cluster != v.ClusterID() && !opts.Foreign {
 		return out, saltpeter.Errorf(saltpeter.CodeConflict, "the backup is from cluster %s, this is cluster %s", about.Cluster, v.ClusterID()).
 			WithHint("use --foreign if this cluster replaces one that was lost")

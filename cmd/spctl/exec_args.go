@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -20,6 +21,12 @@ func parseExecCommand(cmd *cobra.Command, words []string) ([]string, error) {
 		if words, err = parseLeadingFlags(cmd, words); err != nil {
 			return nil, err
 		}
+	}
+	if flag := flags.Lookup("user"); flag.Changed && flag.Value.String() == "" {
+		return nil, usage("--user is empty").WithHint("name a user, or leave it out")
+	}
+	if i := slices.IndexFunc(words, func(word string) bool { return !utf8.ValidString(word) }); i >= 0 {
+		return nil, usage("%q is not UTF-8", words[i]).WithHint("write such bytes with printf")
 	}
 	if len(words) == 0 {
 		return nil, usage("TARGETS -- COMMAND is missing").WithHint("usage: %s", cmd.UseLine())
@@ -66,6 +73,10 @@ func parseExecTargets(kind, text string) (string, []string, error) {
 		if saltpeter.IsPattern(text) || strings.ContainsAny(text, "@:") {
 			return "", nil, usage("a list takes only names of machines: %q", text).
 				WithHint("for several patterns, write: --type compound 'web-* or db-*'")
+		}
+		if strings.HasSuffix(text, ",") {
+			return "", nil, usage("the list %q ends with a comma", text).
+				WithHint("write it without spaces: web-1,web-2")
 		}
 		kind = "list"
 	}

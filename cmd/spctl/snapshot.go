@@ -158,8 +158,11 @@ func (c *cli) restore(ctx context.Context, cl *client.Client, file *os.File, abo
 		c.stderr("The backup is from another cluster: %s.\n", printable(about.Cluster))
 	}
 	c.stderr("Runs in progress (%d) are forgotten, or end as 253 (restored) if they are in the backup; their commands keep running. Maintenance will be on.\n", p.Unfinished)
+	if p.Pushed {
+		c.stderr("The backup's pushed configuration becomes active, with its jobs, and the nodes' files are ignored.\n")
+	}
 	if p.Deletes != (api.Deletion{}) {
-		c.stderr("This cluster's limits of history delete %s of the backup, after history_delay.\n", p.Deletes)
+		c.stderr("The limits of history then delete %s of the backup, after history_delay.\n", p.Deletes)
 	}
 	if f.dry {
 		c.stderr("Nothing was changed (--dry-run).\n")

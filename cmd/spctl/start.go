@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -72,6 +73,9 @@ func parametersOf(args []string) (map[string]string, error) {
 		name, value, ok := strings.Cut(arg, "=")
 		if !ok || name == "" {
 			return nil, usage("%q is not a parameter", arg).WithHint("write NAME=VALUE; spctl jobs show JOB has the names")
+		}
+		if !utf8.ValidString(arg) {
+			return nil, usage("the parameter %q is not UTF-8", arg)
 		}
 		if set == nil {
 			set = make(map[string]string)

@@ -86,7 +86,7 @@ func TestWarnings(t *testing.T) {
 	wantWarning := func(want string) {
 		t.Helper()
 		got := announcer.Warnings(store.View())
-		if want == "" && len(got) > 0 || want != "" && (len(got) != 1 || !strings.Contains(got[0].Text, want)) {
+		if want == "" && len(got) > 0 || want != "" && (len(got) == 0 || !strings.Contains(got[0].Text, want)) {
 			t.Errorf("warnings %+v, want %q", got, want)
 		}
 	}

@@ -34,11 +34,13 @@ func (a *Announcer) Warnings(v *fsm.View) []saltpeter.Alert {
 		add("limits", "the limits of history will delete %s at %s; to prevent it, raise them in saltpeter_config",
 			deletion, showTime(time.UnixMilli(v.DelayEnds())))
 	}
-	switch disk := v.DiskLimit(); {
-	case disk.LowerTo != 0:
+	disk := v.DiskLimit()
+	if disk.LowerTo != 0 {
 		at := time.UnixMilli(disk.SinceMillis).Add(v.Settings().DeletionDelay())
 		add("disks", "%s will be deleted at %s, because the disks of most nodes are too full; free space on %s first",
 			api.Deletion{Output: max(min(v.OutputBytes(), disk.Bytes)-disk.LowerTo, 1)}, showTime(at), disk.Node)
+	}
+	switch {
 	case disk.Allows != 0:
 		add("disk", "the disk of %s allows only %s of output, but %s is stored; until it has room, "+
 			"new output replaces the oldest on all nodes",
