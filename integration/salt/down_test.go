@@ -12,22 +12,23 @@ import (
 )
 
 const (
-	downStart = time.Second      // after the tick, by which all that are up have started
+	downDelay = 2 * time.Second  // allowed beyond the usual start; the shortest timeout in the rig is 3 s
 	downEnd   = 25 * time.Second // after the slowest command's end, by which the run has ended
 	downWork  = 2.0              // seconds that commands take
 )
 
-// One of six minions is down: no other waits for it, the run ends soon after the others, and it alone is unreachable. Medians of three runs
-// are checked, since others may use the machine, too; and as six minions share its cores, a second is not always enough for them with all up.
+// One of six minions is down: no other waits for it, the run ends soon after the others, and it alone is unreachable.
+// Waiting would delay every run by a timeout, while a busy host delays only some. So the fastest of three runs counts.
 func TestOneMinionDown(t *testing.T) {
 	w := begin(t, nil)
 	w.waiting(false) // a waiting wrapper would run the command without its minion
 	up := w.lateness("up", "")
 	w.must(w.salt.Kill("mn06"))
 	down := w.lateness("down", "m6")
-	limit := max(downStart, up[1]*5/4)
-	t.Logf("the last start after the tick: all up %v; one of %d down %v, the median may be %s", up, minions, down, limit)
-	if up[0] < 0 || down[0] < 0 || down[1] > limit {
+	limit := up[1] + downDelay
+	t.Logf("the last start after the tick: all up %v; one of %d down %v, the fastest may take %s",
+		up, minions, down, limit)
+	if up[0] < 0 || down[0] < 0 || down[0] > limit {
 		t.Errorf("the last of the others started %v after the tick", down)
 	}
 	w.must(w.c.StopAll())
