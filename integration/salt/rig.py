@@ -381,7 +381,7 @@ def main() -> None:
     ap.add_argument("--subnet", help="first three numbers of the masters' addresses (default: one that is free)")
     ap.add_argument("--master-opts", type=json.loads, help="JSON object laid over every master's configuration")
     ap.add_argument("--minion-opts", type=json.loads, help="JSON object laid over every minion's configuration")
-    ap.add_argument("--timeout", type=float, default=120, help="seconds to wait for all minions (default 120)")
+    ap.add_argument("--timeout", type=float, default=300, help="seconds to wait for all minions (default 300)")
     args = ap.parse_args()
     try:
         run(args)
