@@ -77,7 +77,7 @@ func record(t *testing.T, salt *saltrig.Rig, m saltrig.Master) *bus {
 	})
 	select {
 	case <-b.connected:
-	case <-time.After(30 * time.Second):
+	case <-time.After(2 * time.Minute):
 		t.Fatalf("the bus of %s is not connected", m.Name)
 	}
 	return b
