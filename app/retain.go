@@ -54,7 +54,7 @@ func (r *retainer) plan(ctx context.Context) fsm.Retain {
 		Hosts: hosts, Settings: *v.Settings(), Raise: v.OutputByDisk(), Stored: v.OutputBytes(),
 		Now: a.wall(), Doubt: next.Doubt,
 	}
-	disks.Settings.OutputTotal, disks.Settings.FeedTotal = v.TotalsInForce()
+	disks.Settings.OutputTotal, disks.Settings.FeedTotal = v.ActiveTotals()
 	r.disk = disks.Limit(r.disk)
 	next.Output = r.disk.Bytes
 	_, next.Feed, _ = health.SmallestDisk(hosts, &disks.Settings, false)

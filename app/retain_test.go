@@ -11,7 +11,7 @@ import (
 )
 
 // A node with a full disk joins. The others keep their output, all say why it can't grow, and the node fetches only
-// once it has room.
+// once it has room. The clock is synctest's, so the sleeps only let rounds of retention pass.
 func TestFullDiskOfOneNodeDeletesNothing(t *testing.T) {
 	const disk = 100 << 30
 	var fullNode atomic.Value

@@ -92,7 +92,7 @@ func (a *applier) event(e saltpeter.Event) saltpeter.Event {
 	if err != nil { // an Event holds nothing that CBOR can't encode
 		return e
 	}
-	a.out.appendEvent(e.Seq, b, a.s.inForce.Feed)
+	a.out.appendEvent(e.Seq, b, a.s.activeLimits.Feed)
 	a.s.FeedNext++
 	return e
 }

@@ -69,15 +69,15 @@ const excessPace = 60 * 1000
 
 // mostOutput gives how much output may stay by a round of retention.
 func (s *state) mostOutput(c *Retain) int64 {
-	most := s.inForce.Output
-	if c.Output > 0 && s.follows(CodeRules3) && (c.Output < most || s.inForce.ByDisk) {
+	most := s.activeLimits.Output
+	if c.Output > 0 && s.follows(CodeRules3) && (c.Output < most || s.activeLimits.ByDisk) {
 		most = c.Output
 	}
 	return most
 }
 
 // OutputByDisk reports whether large disks raise output_total: no file sets it.
-func (v *View) OutputByDisk() bool { return v.s.inForce.ByDisk }
+func (v *View) OutputByDisk() bool { return v.s.activeLimits.ByDisk }
 
 // OutputBytes gives how many bytes count against output_total.
 func (v *View) OutputBytes() int64 { return int64(v.s.output) }

@@ -28,8 +28,8 @@ func (v *View) HistoryLimits() HistoryLimits { return v.s.limits }
 
 // setLimits works out the limits that are in force.
 func (s *state) setLimits() {
-	s.inForce = s.limitsOf(s.revision.Settings).atLeast(s.Delayed.Limits)
-	s.limits = HistoryLimits{s.inForce.AgeMillis, s.inForce.Runs, s.inForce.Targets, math.MaxInt}
+	s.activeLimits = s.limitsOf(s.revision.Settings).atLeast(s.Delayed.Limits)
+	s.limits = HistoryLimits{s.activeLimits.AgeMillis, s.activeLimits.Runs, s.activeLimits.Targets, math.MaxInt}
 	if !s.follows(CodeRules4) {
 		return
 	}

@@ -58,7 +58,7 @@ func (a *applier) changeLimits(old saltpeter.Settings) {
 		before, now := s.limitsOf(old), s.limitsOf(s.revision.Settings)
 		switch {
 		case now.isLowerThan(before) && s.runs.Len() > 0:
-			s.Delayed = delayedLimits{s.inForce, a.env.Millis}
+			s.Delayed = delayedLimits{s.activeLimits, a.env.Millis}
 		case !now.isLowerThan(s.Delayed.Limits):
 			s.Delayed = delayedLimits{}
 		}
@@ -72,7 +72,7 @@ func (a *applier) changeLimits(old saltpeter.Settings) {
 // delayAfterRestore keeps the runs of a restored backup for history_delay, however old they are.
 func (a *applier) delayAfterRestore() {
 	if s := a.s; s.follows(CodeRules5) {
-		s.Delayed = delayedLimits{s.inForce, a.env.Millis}
+		s.Delayed = delayedLimits{s.activeLimits, a.env.Millis}
 		s.Delayed.Limits.AgeMillis = math.MaxInt64 / 2
 		s.setLimits()
 	}
@@ -98,8 +98,10 @@ func (s *state) endDelay(now int64) {
 // DelayEnds returns when lowered limits of history come into force, in ms, or 0 if none is waiting.
 func (v *View) DelayEnds() int64 { return v.s.delayEnds() }
 
-// TotalsInForce returns output_total and feed_total. While a lower value is delayed, that is the earlier one.
-func (v *View) TotalsInForce() (output, feed int64) { return v.s.inForce.Output, v.s.inForce.Feed }
+// ActiveTotals returns output_total and feed_total. While a lower value is delayed, that is the earlier one.
+func (v *View) ActiveTotals() (output, feed int64) {
+	return v.s.activeLimits.Output, v.s.activeLimits.Feed
+}
 
 // Deletion is an estimate of the history that some limits delete.
 type Deletion struct {
@@ -111,10 +113,10 @@ type Deletion struct {
 // each job.
 func (v *View) WouldDelete(set saltpeter.Settings, millis int64) Deletion {
 	limits := v.s.limitsOf(set)
-	if !limits.isLowerThan(v.s.inForce) {
+	if !limits.isLowerThan(v.s.activeLimits) {
 		return Deletion{}
 	}
-	with, without := v.s.excessOver(limits, millis), v.s.excessOver(v.s.inForce, millis)
+	with, without := v.s.excessOver(limits, millis), v.s.excessOver(v.s.activeLimits, millis)
 	return Deletion{Runs: max(with.Runs-without.Runs, 0), Output: max(with.Output-without.Output, 0)}
 }
 

@@ -50,7 +50,7 @@ type state struct {
 	restoring *restoring // parts of a backup that is not active; replaced as a whole by a change
 	restored  lastRestore
 
-	inForce retentionLimits // the settings' limits, or the delayed ones where those are higher
+	activeLimits retentionLimits // the settings' limits, or the delayed ones where those are higher
 
 	windows windows
 	nodes   *btree.Map[string, NodeRecord]

@@ -57,7 +57,7 @@ type Backups struct {
 	OwnRoom func() uint64
 	Wall    func() time.Time
 	Log     *slog.Logger
-	// FileSettings returns the settings in this node's files. If it is nil, the active ones stand in for them.
+	// FileSettings returns the settings in this node's files. If it is nil, the active ones are used.
 	FileSettings func() saltpeter.Settings
 }
 

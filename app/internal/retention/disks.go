@@ -15,7 +15,7 @@ import (
 // Disks is what the leader knows when it limits the output.
 type Disks struct {
 	Hosts    map[string]health.Host // by node name; only those that answered
-	Settings saltpeter.Settings     // with the totals that are in force
+	Settings saltpeter.Settings     // with the active totals
 	Raise    bool                   // large disks raise output_total
 	Stored   int64                  // bytes of output
 	Now      time.Time
