@@ -1,11 +1,13 @@
 package fsm
 
 import (
+	"encoding/json"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/backup"
 )
 
 // passTime lets the clock and the state's age advance, with a round of retention every ten minutes.
@@ -139,4 +141,28 @@ func TestNewestFailureStaysAboveTotal(t *testing.T) {
 	w.wantOutput(old, newer, flood.Run)
 	next := w.printed("chatty", 1000, 1)
 	w.wantOutput(old, newer, next)
+}
+
+func TestPreviewBackupUsesLimitsThatBecomeActive(t *testing.T) {
+	keepRuns := func(n int) saltpeter.Settings { return limits(func(s *saltpeter.Settings) { s.HistoryRuns = n }) }
+	for pushed, wantDeleted := range map[bool]int{false: 8, true: 3} {
+		w := newWorld(t)
+		w.do(&Rules5{})
+		w.fillHistory()
+		active := w.m.View().Revision()
+		mustDone(t, w.plan(&ApplyConfig{
+			ID: "new", Last: true, From: active.Number, Pushed: pushed,
+			Jobs: active.Jobs, Settings: must(json.Marshal(keepRuns(7))),
+		}))
+		var chunks [][]byte
+		for _, part := range w.save(false) {
+			if part.Kind == backup.KindRecord {
+				chunks = append(chunks, part.Data)
+			}
+		}
+		got, err := PreviewBackup(chunks, keepRuns(2), w.now)
+		if err != nil || got.Pushed != pushed || got.Deletes.Runs != wantDeleted {
+			t.Errorf("pushed %t: got %+v, %v; want %d runs deleted", pushed, got, err, wantDeleted)
+		}
+	}
 }

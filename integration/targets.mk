@@ -69,7 +69,7 @@ mutate: #: make N (100) random changes from SEED (1), and list those no test cat
 test-packages: needs-root-packages #: install, upgrade from OLD (78eab0a) and purge; SHORT=1: no upgrade
 	deploy/trial/upgrade $(if $(filter 1,$(SHORT)),,$(or $(OLD),78eab0a))
 
-test-upgrade: #: upgrade a cluster from the commit OLD (043a218) while starts wait for a resource
+test-upgrade: #: upgrade a cluster from the commit OLD (043a218) while starts or edits wait
 	set -eo pipefail; old=$$(mktemp -d); trap 'rm -rf "$$old"' EXIT; \
 	git archive $(or $(OLD),043a218) | tar -x -C $$old; go build -C $$old ./cmd/saltpeter; \
 	OLD_PROGRAM=$$old/saltpeter go test -tags system,upgrade -count=1 -v -run TestUpgradeWhile ./integration/form

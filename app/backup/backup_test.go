@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -118,5 +119,28 @@ func TestWhatACrashLeftIsRemoved(t *testing.T) {
 	}
 	if _, err := os.Stat(left); !os.IsNotExist(err) {
 		t.Errorf("%s is there still: %v", left, err)
+	}
+}
+
+func TestRestoreDryRunEstimatesWithFileSettings(t *testing.T) {
+	n := newNode(t)
+	n.introduce(int(fsm.NewestCode))
+	n.Activate(apptest.Job("j"))
+	for _, key := range []string{"a", "b", "c"} {
+		started := n.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: key}})
+		n.Do(&fsm.Kill{Run: started.(fsm.RunStarted).Run})
+	}
+	var saved bytes.Buffer
+	if err := n.Save(t.Context(), &saved, api.SaveOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	n.FileSettings = func() saltpeter.Settings {
+		settings := saltpeter.DefaultSettings()
+		settings.HistoryRuns, settings.HistoryAge = 1, math.MaxInt64
+		return settings
+	}
+	got, err := n.Backups.Restore(t.Context(), saltpeter.Actor{}, &saved, api.RestoreOptions{DryRun: true})
+	if err != nil || got.Deletes.Runs != 2 {
+		t.Errorf("got %+v, %v; want 2 runs deleted", got.Deletes, err)
 	}
 }

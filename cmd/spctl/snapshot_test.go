@@ -35,7 +35,8 @@ func backupNode(t *testing.T) (addr string, whole []byte, got *bytes.Buffer) {
 		}
 		got.Reset()
 		_, _ = io.Copy(got, r.Body)
-		_, _ = io.WriteString(w, `{"cluster": "c", "reached": 1, "members": 1}`)
+		const answer = `{"cluster": "c", "reached": 1, "members": 1, "pushed": true, "deletes": {"runs": 12}}`
+		_, _ = io.WriteString(w, answer)
 	}))
 	t.Cleanup(srv.Close)
 	return srv.URL, b.Bytes(), got
@@ -151,5 +152,19 @@ func TestSnapshotFromStandardInput(t *testing.T) {
 	}
 	if code, _, errs := piped("restore", "-", "-y"); code != 0 || !bytes.Equal(got.Bytes(), whole) {
 		t.Errorf("restore: exit %d, the node got %d of %d bytes; %s", code, got.Len(), len(whole), errs)
+	}
+}
+
+func TestRestoreDryRunAnnouncesDeletionAndPushedConfig(t *testing.T) {
+	addr, data, _ := backupNode(t)
+	path := filepath.Join(t.TempDir(), "backup")
+	if err := os.WriteFile(path, data, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	code, _, errs := spctl(t.Context(), apitest.New(), addr, nil, "snapshot", "restore", path, "--dry-run")
+	for _, want := range []string{"pushed configuration becomes active", "delete about 12 runs of the backup"} {
+		if code != 0 || !strings.Contains(errs, want) {
+			t.Errorf("exit %d, want %q in\n%s", code, want, errs)
+		}
 	}
 }
