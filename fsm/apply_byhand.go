@@ -31,7 +31,8 @@ func (c *StartRun) apply(a *applier) any {
 	}
 	if by := s.inTheWay(j, def, req.Machines, nil, a.env.Millis); by != "" && !s.mayQueue(j, def) {
 		if def.Queue != "" {
-			return refuse(saltpeter.CodeConflict, "not started: another start waits for the end of %s already", by).hint("see: spctl runs %s", j.Name)
+			return refuse(saltpeter.CodeConflict, "not started: another start is waiting already, and only one may").
+				hint("see: spctl runs %s", j.Name)
 		}
 		return refuse(saltpeter.CodeConflict, "not started: previous run %s is still running (allow_overlap is off)", by).
 			hint("wait for it, or: spctl kill %s", (&saltpeter.Skip{Detail: by}).Blocker())

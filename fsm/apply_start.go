@@ -91,7 +91,8 @@ func (v *View) Settled(ref saltpeter.TargetRef, seen *saltpeter.LaunchSight, non
 func (a *applier) grant(r *run, ask *saltpeter.StartAsk) TargetAsked {
 	i := ask.Ref.Target
 	if w := a.s.windows.activeForMachine(ask.Sight.Machine, a.env.Millis); w != nil {
-		a.end(r, i, ending{state: saltpeter.InMaintenance, text: describeWindow(w)})
+		state := a.s.skippedState(r, ask.Sight.Machine, saltpeter.InMaintenance)
+		a.end(r, i, ending{state: state, text: describeWindow(w)})
 		a.finishIfDone(r)
 		return TargetAsked{Refusal: refusedMaint}
 	}

@@ -82,6 +82,10 @@ func (a *applier) takeTargets(r *run) {
 		if run := busy[t.machine]; run != "" && !t.State.LeftOut() {
 			t.State, t.Code, t.Ended, t.Text = saltpeter.Overlapping, 0, a.env.Millis, run+" still goes on here"
 		}
+		if t.State.LeftOut() {
+			t.State = a.s.skippedState(r, name, t.State)
+			t.Code = int32(t.State.Code())
+		}
 		switch {
 		case t.State.Final():
 			r.AllTaken = false
@@ -250,7 +254,7 @@ func (a *applier) pickBatch(r *run) []uint32 {
 		case t.State != saltpeter.Waiting:
 		case kept != "":
 			r.AllTaken = false
-			a.end(r, i, ending{state: saltpeter.InMaintenance, text: kept})
+			a.end(r, i, ending{state: a.s.skippedState(r, t.machine.Value(), saltpeter.InMaintenance), text: kept})
 		case room.takes(t.machine.Value(), len(picked)):
 			picked = append(picked, i)
 		default:

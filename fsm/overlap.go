@@ -60,6 +60,11 @@ func (s *state) busyWith(r *run) map[unique.Handle[string]]string {
 	return busy
 }
 
+// busyMachines returns the machines on which any run of a job is in progress, each with that run's id.
+func (s *state) busyMachines(job string) map[unique.Handle[string]]string {
+	return s.busyWith(&run{Run: saltpeter.Run{Num: math.MaxUint64, Job: job}})
+}
+
 // eachLeft gives the machines on which a run goes on.
 func (r *run) eachLeft(yield func(unique.Handle[string]) bool) {
 	left := r.Counts.Unfinished() + r.Backs
@@ -120,7 +125,7 @@ func (s *state) inTheWay(j *job, def *saltpeter.Job, machines []string, but *run
 	if len(machines) == 0 {
 		machines = s.foreseen(j, def)
 	}
-	busy, where := s.busyWith(&run{Run: saltpeter.Run{Num: math.MaxUint64, Job: j.Name}}), ""
+	busy, where := s.busyMachines(j.Name), ""
 	for _, name := range machines {
 		id := busy[unique.Make(name)]
 		if id == "" {

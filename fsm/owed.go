@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"slices"
+	"unique"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/tidwall/btree"
@@ -17,8 +18,10 @@ type debt struct {
 	_       struct{} `cbor:",toarray"`
 	Job     string   `cbor:"-"`
 	Machine string
-	Run     uint64 // the newest run that failed there. It may not be over yet, or the job may put up with that
-	Sure    uint64 // the newest that is over and counts, 0 for none: then nothing is owed
+	// Run is the newest run that failed there, or that took the failure over (passOn, yieldToNewerRuns). It may not
+	// be over yet, or the job may put up with that.
+	Run  uint64
+	Sure uint64 // the newest that is over and counts, 0 for none: then nothing is owed
 }
 
 func newOwed() *btree.BTreeG[debt] {
@@ -153,14 +156,44 @@ func (s *state) sumUpMachines(r *run) {
 // passOn has a run's next attempt answer for what it has left.
 func (s *state) passOn(r, next *run) {
 	for _, d := range s.owedBy(r.Job) {
-		if d.Run != r.Num {
+		if d.Run != r.Num && !s.follows(CodeRules5) {
 			continue
 		}
-		if d.Run = next.Num; d.Sure == r.Num {
+		if d.Run == r.Num {
+			d.Run = next.Num
+		}
+		if d.Sure == r.Num {
 			d.Sure = next.Num
 		}
 		s.owed.Set(d)
 	}
+}
+
+// yieldToNewerRuns is called before r is retried. Where a newer run is in progress on a machine that failed in r, that
+// run takes over the failure: its success clears it, and its own retries repeat it. r's retry skips the machine.
+func (s *state) yieldToNewerRuns(r *run, def *saltpeter.Job) {
+	if !s.follows(CodeRules5) || def.AllowOverlap {
+		return
+	}
+	busy := s.busyMachines(r.Job)
+	for _, d := range s.owedBy(r.Job) {
+		if newer := s.runs.numberOf(busy[unique.Make(d.Machine)]); d.Run == r.Num && newer > r.Num {
+			d.Run = newer
+			s.owed.Set(d)
+		}
+	}
+}
+
+// skippedState returns the outcome of a machine that a run must skip: usually skipped, which doesn't count. But if the
+// run retries a failure there, the machine still fails. Otherwise the retry would clear that failure without running.
+func (s *state) skippedState(r *run, machine string, skipped saltpeter.TargetState) saltpeter.TargetState {
+	if !s.follows(CodeRules5) || r.retries() == 0 || len(r.Machines) == 0 {
+		return skipped
+	}
+	if d, _ := s.owed.Get(debt{Job: r.Job, Machine: machine}); d.Run == r.Num && d.Sure != 0 {
+		return saltpeter.NotStarted
+	}
+	return skipped
 }
 
 // answersFor reports whether no newer run has dealt with a machine that failed in a run.

@@ -76,7 +76,8 @@ func (m *owedModel) check(t failer, s *state) {
 	}
 	for _, d := range s.owed.Items() {
 		j, ok := s.jobs.Get(d.Job)
-		if !ok || d.Sure > d.Run && !m.overwritten[d.Job] || d.Run > s.LastRun {
+		yielded := s.follows(CodeRules5) // a retry may be newer than the run that took over its failure
+		if !ok || (d.Sure > d.Run && !m.overwritten[d.Job] && !yielded) || d.Run > s.LastRun {
 			t.Fatalf("%+v is owed by %+v", d, j)
 		}
 		if num := m.settled(d.Job, d.Machine); num >= d.Run {

@@ -169,6 +169,7 @@ func (a *applier) retry(r *run) {
 		return
 	}
 	def := a.s.definition(j.Digest).job
+	a.s.yieldToNewerRuns(r, def)
 	machines, others := a.s.divide(r, def.Retry.Lost)
 	if why := a.whyNoRetry(j, def, r, machines); why != "" {
 		a.dropRetry(r, why)
@@ -197,6 +198,9 @@ func (a *applier) retry(r *run) {
 func (a *applier) whyNoRetry(j *job, def *saltpeter.Job, r *run, machines []string) string {
 	if a.s.follows(CodeRules3) && r.State == saltpeter.RunFailed && len(machines) == 0 && !a.s.owes(j.Name, r.Num) {
 		return nothingLeft
+	}
+	if some, left := a.s.anyAgain(r, def.Retry.Lost); some && !left && a.s.follows(CodeRules5) {
+		return "a newer run is in progress on its machines"
 	}
 	if why := a.s.parameterMismatch(j, r); why != "" {
 		return why
