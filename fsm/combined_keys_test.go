@@ -269,3 +269,20 @@ func TestFailedLaunchKeepsNewerFailure(t *testing.T) {
 		}
 	})
 }
+
+func TestWaitingRunReservesOnlyItsNextMachine(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
+		settings := saltpeter.DefaultSettings()
+		settings.Resources = map[string]saltpeter.Resource{"db": {Most: 1}, "disk": {Most: 1, Each: true}}
+		large, small := testJob("large"), testJob("small")
+		large.Uses, small.Uses = []string{"db", "disk"}, []string{"disk"}
+		w.config(settings, large, small)
+		first := w.launchNext(w.resolveTo(w.startManually("large", nil), "m1", "m2", "m3"))
+		w.ask(first, 0, 1)
+		run := w.resolveTo(w.startManually("small", nil), "m2", "m3")
+		launch := w.launchNext(run)
+		if started := launch != nil && slices.Equal(launch.Machines, []string{"m3"}); started != isNew {
+			t.Errorf("launched %+v; m3 is free, and m2 is reserved", launch)
+		}
+	})
+}

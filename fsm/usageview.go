@@ -77,7 +77,7 @@ func (v *View) WaitsFor(num uint64) string {
 		if name == saltpeter.EveryJob {
 			part = "the limit for all jobs"
 		}
-		if first := v.s.ahead(r, name, "", maxNamedAhead); !limit.Each && first > 0 {
+		if first := v.s.ahead(r, name, v.s.queueMachine(r, name), maxNamedAhead); first > 0 {
 			part += fmt.Sprintf(" (%d before it)", first)
 		}
 		parts = append(parts, part)
@@ -87,12 +87,17 @@ func (v *View) WaitsFor(num uint64) string {
 
 // isBlockedBy reports whether a resource has no place for the next machine of a run that waits.
 func (s *state) isBlockedBy(r *run, resource string) bool {
-	machine := ""
-	if s.revision.Settings.Resources[resource].Each {
-		machine = r.firstDue().machine.Value()
-	}
+	machine := s.queueMachine(r, resource)
 	free := s.free(resource, machine)
 	return free <= s.ahead(r, resource, machine, free)
+}
+
+// queueMachine returns the next machine of a run that waits, or "" if the resource is fleet-wide.
+func (s *state) queueMachine(r *run, resource string) string {
+	if !s.revision.Settings.Resources[resource].Each {
+		return ""
+	}
+	return r.firstDue().machine.Value()
 }
 
 // maxNamedAhead bounds the number that a run is told to have before it.

@@ -280,19 +280,31 @@ func (s *state) inLine(name, machine string, yield func(num uint64) bool) {
 	})
 }
 
-// reserves reports whether a free place of a fleet-wide resource is kept for a run. Since Rules5 it isn't while the
-// run's next machine is blocked by a per-machine resource. The two kinds of queue are ordered differently, so two runs
-// could otherwise wait for each other forever.
-func (s *state) reserves(num uint64) bool {
+// reserves reports whether a free place is kept for a waiting run, on a machine or, if that is empty, of a fleet-wide
+// resource. Without reservations, a run that needs two busy resources might never get both.
+//
+// Since Rules5, a run that uses both kinds reserves less. It reserves a per-machine place only on its next machine,
+// because the others may wait for hours. It reserves no fleet-wide place while that machine is blocked: the two kinds
+// of queue are ordered differently, so two runs could otherwise wait for each other forever.
+func (s *state) reserves(num uint64, machine string) bool {
 	if !s.follows(CodeRules5) {
 		return true
 	}
 	r, _ := s.runs.Get(num)
-	anyRoom := room{s, r, s.usesOf(r), math.MaxInt}
-	if !slices.ContainsFunc(anyRoom.uses, func(name string) bool { return s.revision.Settings.Resources[name].Each }) {
+	uses := s.usesOf(r)
+	isOtherKind := func(name string) bool {
+		resource, limited := s.revision.Settings.Resources[name]
+		return limited && resource.Each == (machine == "")
+	}
+	if !slices.ContainsFunc(uses, isOtherKind) {
 		return true
 	}
-	return anyRoom.takes(r.firstDue().machine.Value(), 0)
+	next := r.firstDue().machine.Value()
+	if machine != "" {
+		return machine == next
+	}
+	anyRoom := room{s, r, uses, math.MaxInt}
+	return anyRoom.takes(next, 0)
 }
 
 // ahead counts the runs before another in a line, up to most.
@@ -301,7 +313,7 @@ func (s *state) ahead(r *run, name, machine string, most int) (n int) {
 		if num == r.Num || n >= most {
 			return false
 		}
-		n += btoi(machine != "" || s.reserves(num))
+		n += btoi(s.reserves(num, machine))
 		return true
 	})
 	return n
@@ -384,7 +396,7 @@ func (a *applier) wakeLine(name, machine string) {
 	}
 	a.s.inLine(name, machine, func(num uint64) bool {
 		a.touch(num)
-		n -= btoi(machine != "" || a.s.reserves(num))
+		n -= btoi(a.s.reserves(num, machine))
 		return n > 0
 	})
 }
