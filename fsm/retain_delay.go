@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"math"
-	"sort"
 
 	"github.com/syscollective/saltpeter"
 )
@@ -101,46 +100,6 @@ func (v *View) DelayEnds() int64 { return v.s.delayEnds() }
 // ActiveTotals returns output_total and feed_total. While a lower value is delayed, that is the earlier one.
 func (v *View) ActiveTotals() (output, feed int64) {
 	return v.s.activeLimits.Output, v.s.activeLimits.Feed
-}
-
-// Deletion is an estimate of the history that some limits delete.
-type Deletion struct {
-	Runs   int
-	Output int64 // bytes
-}
-
-// WouldDelete estimates what settings delete at a time, beyond what the limits in force do. It takes a few lookups for
-// each job.
-func (v *View) WouldDelete(set saltpeter.Settings, millis int64) Deletion {
-	limits := v.s.limitsOf(set)
-	if !limits.isLowerThan(v.s.activeLimits) {
-		return Deletion{}
-	}
-	with, without := v.s.excessOver(limits, millis), v.s.excessOver(v.s.activeLimits, millis)
-	return Deletion{Runs: max(with.Runs-without.Runs, 0), Output: max(with.Output-without.Output, 0)}
-}
-
-// excessOver estimates how much history is beyond some limits. It assumes that the runs of a job are of equal size.
-func (s *state) excessOver(limits retentionLimits, millis int64) (excess Deletion) {
-	results := s.targets + s.empty
-	tooMany := float64(max(results-limits.Targets, 0)) / float64(max(results, 1)) // as a share of all runs
-	s.jobs.Scan(func(_ string, j *job) bool {
-		all := len(j.Runs)
-		old := sort.Search(all, func(i int) bool {
-			r, _ := s.runs.Get(j.Runs[i])
-			return r.ClaimedMillis >= millis-limits.AgeMillis
-		})
-		n := min(max(old, all-limits.Runs, int(math.Ceil(tooMany*float64(all)))), all-btoi(j.Active))
-		if n > 0 {
-			excess.Runs += n
-			excess.Output += int64(float64(j.output) * float64(n) / float64(all))
-		}
-		return true
-	})
-	if !limits.ByDisk {
-		excess.Output = max(excess.Output, int64(s.output)-limits.Output)
-	}
-	return excess
 }
 
 // DiskLimit is how the nodes' disks limit the stored output. The leader works it out, and Retain records it.

@@ -60,6 +60,25 @@ func TestLoweredLimitDeletesWhatWasEstimatedAfterDelay(t *testing.T) {
 	}
 }
 
+func TestEstimateCountsOldestRunsFirst(t *testing.T) {
+	for _, runs := range []int{60, 2 * maxSamples} {
+		w := newWorld(t)
+		w.do(&Rules5{})
+		w.unchecked, w.m.state.runs.packing = true, usualPacking(nil)
+		w.config(limits(func(*saltpeter.Settings) {}), testJob("narrow"), testJob("wide"))
+		for range runs {
+			w.endAll(w.launchNext(w.resolveTo(w.startManually("narrow", nil), "m1")), 0)
+		}
+		for range runs / 10 {
+			w.endAll(w.launchNext(w.resolveTo(w.startManually("wide", nil), "a", "b", "c", "d", "e")), 0)
+		}
+		lower := limits(func(s *saltpeter.Settings) { s.HistoryTargets = runs })
+		if got := w.m.View().WouldDelete(lower, w.now); got.Runs != runs/2 {
+			t.Errorf("estimated %+v, want %d of the narrow runs", got, runs/2)
+		}
+	}
+}
+
 func TestLoweredLimitCanBeTakenBack(t *testing.T) {
 	for name, lower := range lowerLimits {
 		w := newWorld(t)

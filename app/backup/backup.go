@@ -119,6 +119,9 @@ func (b *Backups) Restore(ctx context.Context, by saltpeter.Actor, r io.Reader, 
 		return api.Restored{}, err
 	}
 	v := b.State.View()
+	if !about.Output { // only what the cluster still has is restored
+		preview.Deletes.Output = min(preview.Deletes.Output, v.OutputBytes())
+	}
 	out := api.Restored{DryRun: opts.DryRun, Backup: about, Totals: totals, Cluster: v.ClusterID(), Before: v.Index(), Epoch: v.Epoch(),
 		Members: len(b.Node.Members()), Unfinished: v.UnfinishedCount(),
 		Deletes: api.Deletion(preview.Deletes), Pushed: preview.Pushed}

@@ -102,7 +102,7 @@ func TestWarnings(t *testing.T) {
 		store.Do(&fsm.Retain{Disk: c.disk})
 		wantWarning(c.want)
 	}
-	for i, want := range []string{"will delete about 2 runs at", "will delete about 1 run at", ""} {
+	for i, want := range []string{"will delete about 2 runs after", "will delete about 1 run after", ""} {
 		settings := saltpeter.DefaultSettings()
 		settings.HistoryRuns = i + 1
 		encoded, err := json.Marshal(settings)
@@ -112,5 +112,9 @@ func TestWarnings(t *testing.T) {
 		jobs := store.View().Revision().Jobs
 		store.Do(&fsm.ApplyConfig{ID: fmt.Sprint("c", i), Last: true, Jobs: jobs, Settings: encoded})
 		wantWarning(want)
+		due := showTime(time.UnixMilli(store.View().DelayEnds()))
+		if got := announcer.Warnings(store.View()); want != "" && !strings.HasSuffix(got[0].Name, due) {
+			t.Errorf("the alert %q would not be sent again for a later time than %s", got[0].Name, due)
+		}
 	}
 }

@@ -31,8 +31,11 @@ func (a *Announcer) Warnings(v *fsm.View) []saltpeter.Alert {
 		warnings = append(warnings, saltpeter.Alert{Kind: saltpeter.AlertHistory, Name: name, Text: text})
 	}
 	if deletion := a.delayedDeletion(v); deletion != (api.Deletion{}) {
-		add("limits", "the limits of history will delete %s at %s; to prevent it, raise them in saltpeter_config",
-			deletion, showTime(time.UnixMilli(v.DelayEnds())))
+		// Lowering a limit again restarts the delay. With the time in its name, that is a new alert.
+		at := showTime(time.UnixMilli(v.DelayEnds()))
+		add("limits due at "+at,
+			"the limits of history will delete %s after %s; to prevent it, raise them in saltpeter_config",
+			deletion, at)
 	}
 	disk := v.DiskLimit()
 	if disk.LowerTo != 0 {
