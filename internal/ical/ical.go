@@ -79,7 +79,8 @@ type collector struct {
 
 // addCalendar adds the events of one VCALENDAR.
 func (c *collector) addCalendar(cal *component) error {
-	cal.events = removeSuperseded(cal.events)
+	cal.events = c.removeMoved(removeSuperseded(cal.events))
+	allCanceled := strings.EqualFold(cal.value("METHOD"), "CANCEL")
 	zone := loadZone(cal.value("X-WR-TIMEZONE"))
 	replaced := make(map[string][]stamp) // RECURRENCE-IDs, by UID
 	marksDaysOff := false
@@ -102,7 +103,7 @@ func (c *collector) addCalendar(cal *component) error {
 		if strings.EqualFold(id.param("RANGE"), "THISANDFUTURE") {
 			c.doubts.add(changesSeries, e)
 		}
-		if strings.EqualFold(e.value("STATUS"), "CANCELLED") {
+		if allCanceled || strings.EqualFold(e.value("STATUS"), "CANCELLED") {
 			if !isReplacement {
 				c.doubts.add(canceled, e)
 			}

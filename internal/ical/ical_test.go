@@ -81,6 +81,9 @@ var eventCases = []struct{ events, spans, warning string }{
 	{"DTSTART:20310101 RRULE:FREQ=YEARLY;UNTIL=20340101 EXDATE:20310101,20330101", "2032-01-01 2034-01-01", ""},
 	{"DTSTART:20310101 RRULE:FREQ=DAILY;UNTIL=20310102T230000Z", "01-01..01-03", ""},
 	{"DTSTART:20310101 RRULE:FREQ=DAILY;UNTIL=20310102T235959Z", "01-01..01-02", ""},
+	{"DTSTART:20310101 RRULE:FREQ=DAILY;UNTIL=20310103T045959Z", "01-01..01-02", ""}, // New York
+	{"DTSTART:20310101 RRULE:FREQ=DAILY;UNTIL=20310102T182959Z", "01-01..01-02", ""}, // India
+	{"DTSTART:20310101 RRULE:FREQ=DAILY;UNTIL=20310102T105959Z", "01-01..01-02", ""}, // New Zealand
 	{"DTSTART:20310101 RRULE:FREQ=DAILY;COUNT=7 EXRULE:FREQ=WEEKLY;BYDAY=SA,SU", "01-01..01-03 01-06..01-07", ""},
 	{"DTSTART:20310101 RDATE:20310201,20310301 EXDATE:20310201", "01-01 03-01", ""},
 	{"DTSTART:20310101T000000 RDATE;VALUE=PERIOD:20310201T000000/P2D", "01-01 02-01..02-02", ""},
@@ -104,6 +107,7 @@ var eventCases = []struct{ events, spans, warning string }{
 	{"DTSTART:20310103T180000 DURATION:PT60H RRULE:FREQ=WEEKLY;BYDAY=FR;COUNT=2", "01-04..01-05 01-11..01-12", "cut"},
 	{"DTSTART:20310501 DTEND:20310401", "05-01", "end before the start"},
 	{"DTSTART:20310501 STATUS:CANCELLED", "", "canceled"},
+	{"DTSTART:20310504 SUMMARY:Fair|DTSTART:20310506 SUMMARY:Fair SEQUENCE:1", "05-06", "later revision"},
 	{"DTSTART:20310501 RRULE:FREQ=DAILY;BYMONTH=2;BYMONTHDAY=30", "05-01", "matches no day"},
 	{"DTSTART:20310501 RRULE:FREQ=YEARLY;BYMONTHDAY=1;COUNT=2", "05-01 2032-05-01", "without BYMONTH"},
 	{"RECURRENCE-ID;RANGE=THISANDFUTURE:20310201 DTSTART:20310203", "02-03", "one occurrence only"},
@@ -134,6 +138,13 @@ func TestReadUsesCalendarZone(t *testing.T) {
 	text := calendar("DTSTART:20310430T220000Z DTEND:20310501T220000Z", "DTSTART:20310601T000000Z DURATION:P1D")
 	text = strings.Replace(text, "VERSION:2.0", "X-WR-TIMEZONE:Europe/Zurich", 1)
 	if spans, warnings := read(t, text); spans != "05-01 06-01" || warnings != "" {
+		t.Errorf("got %q, %q", spans, warnings)
+	}
+}
+
+func TestReadIgnoresCancellationMessage(t *testing.T) {
+	text := strings.Replace(calendar("DTSTART:20310501"), "VERSION:2.0", "METHOD:CANCEL", 1)
+	if spans, warnings := read(t, text); spans != "" || !strings.Contains(warnings, "canceled") {
 		t.Errorf("got %q, %q", spans, warnings)
 	}
 }

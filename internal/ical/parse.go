@@ -15,7 +15,7 @@ var dateProperties = []string{"DTSTART", "DTEND", "DURATION", "RRULE", "RDATE", 
 
 // otherProperties are the remaining properties that the package reads. Only the first of each name is kept.
 var otherProperties = append([]string{
-	"UID", "SEQUENCE", "SUMMARY", "DESCRIPTION", "CATEGORIES", "STATUS", "X-WR-TIMEZONE", appleSpecialDay,
+	"UID", "SEQUENCE", "SUMMARY", "DESCRIPTION", "CATEGORIES", "STATUS", "METHOD", "X-WR-TIMEZONE", appleSpecialDay,
 }, allDayFlags...)
 
 // maxEntries limits the components and date properties of a file, and with them the memory that it needs.

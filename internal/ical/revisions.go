@@ -44,5 +44,28 @@ func removeSuperseded(events []*component) []*component {
 	})
 }
 
+// removeMoved removes the events that a revision with a higher SEQUENCE moved to another date. Since a shared UID
+// proves little, the summaries must be equal too, and a warning names the event.
+func (c *collector) removeMoved(events []*component) []*component {
+	keyOf := func(e *component) (key [2]string, ok bool) {
+		_, isReplacement := e.property("RECURRENCE-ID")
+		return [2]string{e.value("UID"), e.value("SUMMARY")}, e.value("UID") != "" && !isReplacement
+	}
+	newest := make(map[[2]string]int)
+	for _, e := range events {
+		if key, ok := keyOf(e); ok {
+			newest[key] = max(newest[key], sequenceOf(e))
+		}
+	}
+	return slices.DeleteFunc(events, func(e *component) bool {
+		key, ok := keyOf(e)
+		if !ok || max(sequenceOf(e), 0) == newest[key] {
+			return false
+		}
+		c.doubts.add(moved, e)
+		return true
+	})
+}
+
 // maxUID bounds the cost of hashing a UID once for each EXDATE.
 const maxUID = 1000

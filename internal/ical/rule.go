@@ -66,7 +66,7 @@ func parseRule(text string, t timing) (*rule, error) {
 			if err != nil {
 				return nil, fmt.Errorf("UNTIL: %w", err)
 			}
-			r.last = min(t.dayOf(until), lastDay)
+			r.last = min(t.lastDayOf(until), lastDay)
 		case key == "BYHOUR", key == "BYMINUTE", key == "BYSECOND": // these don't select days
 		case value == "", strings.HasPrefix(key, "X-"), part == "RSCALE=GREGORIAN", part == "SKIP=OMIT":
 		default:

@@ -130,6 +130,15 @@ func (t *timing) dayOf(s stamp) int64 {
 	return dayAt(wall)
 }
 
+// lastDayOf returns the start day of the last occurrence that a rule's UNTIL allows.
+func (t *timing) lastDayOf(until stamp) int64 {
+	// Apple ends a series of dates one second before the author's midnight, written in UTC.
+	if t.start.isDate && until.zone == time.UTC && (until.wall+1)%(hourSeconds/4) == 0 {
+		return nearestDay(until.wall+1) - 1
+	}
+	return t.dayOf(until)
+}
+
 // occurrence returns the timing of an item of RDATE, which is a start or a period.
 func (t timing) occurrence(item property) (timing, error) {
 	var rest string

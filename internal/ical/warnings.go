@@ -21,6 +21,7 @@ var (
 	partlyCovered    = &doubt{"cut to whole days, without a partly covered first or last day", allDayHint}
 	endsBeforeStart  = &doubt{"with the end before the start, read as one day", "correct DTEND"}
 	canceled         = &doubt{"ignored for being canceled", ""}
+	moved            = &doubt{"ignored for having a later revision on another date", checkHint}
 	markedWorkingDay = &doubt{"ignored for being marked as an observance or working day",
 		"if one is a day off, add its date to the calendar's list"}
 	likelyWorkingDay = &doubt{"counted as time off, but probably on working days",
