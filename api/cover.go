@@ -31,6 +31,9 @@ type Covers struct {
 	Next     []Next   `json:"next"`     // the first of these starts, in order: they will be skipped, or leave the machines out
 	Runs     int      `json:"runs"`     // in progress: they go on
 	RunIDs   []string `json:"run_ids"`  // the first of them
+	// Waiting counts the runs that still wait for a resource or a previous run. They are dropped if their turn comes
+	// during the maintenance, and are not in Runs.
+	Waiting int `json:"waiting,omitempty"`
 }
 
 // Next is a start that is to come.

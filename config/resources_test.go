@@ -51,7 +51,10 @@ func TestParameterProblems(t *testing.T) {
 			t.Errorf("%s gives %s, want %q", keys, r, want)
 		}
 	}
-	for command, warned := range map[string]bool{`deploy "$V"`: false, `deploy $V`: true, `deploy --v=$V`: true, `X=$V; echo '$V' "${V}"`: false, `deploy "$(echo $V)"`: true} {
+	for command, warned := range map[string]bool{
+		`deploy "$V"`: false, `deploy $V`: true, `deploy --v=$V`: true, `X=$V; echo '$V' "${V}"`: false,
+		`deploy "$(echo $V)"`: true, `echo ${#V}`: false,
+	} {
 		text := strings.Replace(jobText("parameters: {V: '.*'}\nenv: {V: x}"), "command: c", "command: '"+strings.ReplaceAll(command, "'", "''")+"'", 1)
 		if r := one(text); strings.Contains(r.String(), "is not quoted") != warned {
 			t.Errorf("%s gives %s", command, r)

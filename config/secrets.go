@@ -30,7 +30,10 @@ func (r jobReader) secrets() {
 		path := r.inner("secrets." + one.name)
 		_, twice := r.job.Env[one.name]
 		switch {
-		case !variableName.MatchString(one.name) || strings.HasPrefix(one.name, "SP_"):
+		case strings.HasPrefix(one.name, "SP_"):
+			r.errorf(one.key.at().hidden(), r.inner("secrets"), "use another name",
+				"%s is not a valid secret name: names that begin with SP_ are reserved", printable(one.name))
+		case !variableName.MatchString(one.name):
 			r.errorf(one.key.at().hidden(), r.inner("secrets"), "write letters, digits and _", "%s is not a valid secret name", printable(one.name))
 			continue
 		case twice:

@@ -175,10 +175,11 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 
 // ask gives the answer of the first node that serves the request.
 func (c *Client) ask(ctx context.Context, r request) (*http.Response, error) {
-	var body []byte
+	var body bytes.Buffer
 	if r.body != nil {
-		var err error
-		if body, err = json.Marshal(r.body); err != nil {
+		encoder := json.NewEncoder(&body)
+		encoder.SetEscapeHTML(false) // escaped, a "<" would count six times toward the limit of a request
+		if err := encoder.Encode(r.body); err != nil {
 			return nil, fmt.Errorf("encode request: %w", err)
 		}
 	}
@@ -194,7 +195,7 @@ func (c *Client) ask(ctx context.Context, r request) (*http.Response, error) {
 			}
 		}
 		at := (start + try) % len(c.nodes)
-		resp, again, err := c.try(ctx, c.nodes[at], r, body)
+		resp, again, err := c.try(ctx, c.nodes[at], r, body.Bytes())
 		if err == nil {
 			c.last.Store(int64(at))
 			return resp, nil
@@ -266,7 +267,7 @@ func (c *Client) try(ctx context.Context, n *node, r request, body []byte) (resp
 			err = errSilent
 		}
 		cancel(nil)
-		return nil, r.stream == nil && (!r.once || unsent(err)), &unreachable{n.addr.String(), err}
+		return nil, unsent(err) || (r.stream == nil && !r.once), &unreachable{n.addr.String(), err}
 	}
 	if resp.Header.Get("X-Saltpeter-Auth") == "none" {
 		n.open.Store(true)

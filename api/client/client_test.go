@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -80,6 +81,28 @@ func TestGoesOnToTheNextAddress(t *testing.T) {
 	}
 	if _, err := c.Start(t.Context(), client.Start{Job: "backup_databases"}); err != nil {
 		t.Errorf("start without a key, the first address dead: %v", err)
+	}
+}
+
+func TestRestoreGoesOnToTheNextAddress(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		backup, _ := io.ReadAll(r.Body)
+		fmt.Fprintf(w, `{"cluster": %q}`, backup)
+	}))
+	defer node.Close()
+	got, err := connect(t, dead(t), node.URL).RestoreSnapshot(t.Context(), strings.NewReader("whole"), false, false)
+	if err != nil || got.Value.Cluster != "whole" {
+		t.Errorf("the second node received %q, %v", got.Value.Cluster, err)
+	}
+}
+
+func TestRequestDoesNotEscapeHTML(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("load", func(s *saltpeter.JobStatus) { s.Job.Parameters = map[string]string{"A": ".*", "B": ".*"} })
+	value := strings.Repeat("<", 100_000)
+	start := client.Start{Job: "load", Parameters: map[string]string{"A": value, "B": value}}
+	if _, err := connect(t, serve(t, n, nil)).Start(t.Context(), start); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -30,6 +30,11 @@ func (c *call) exec(body api.ExecBody) error {
 			return err
 		}
 	}
+	for i := 0; i < len(body.Targets) && body.TargetType == "list"; i++ {
+		if err := checkText("targets", body.Targets[i], maxMachine); err != nil {
+			return err
+		}
+	}
 	if body.AtOnce < 0 || body.Timeout < 0 {
 		return saltpeter.Errorf(saltpeter.CodeInvalid, "at_once or timeout is negative")
 	}

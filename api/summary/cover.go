@@ -39,7 +39,7 @@ func (sc *Scene) Impact(ctx context.Context, windows []saltpeter.Window) api.Imp
 		out.First, out.FirstJob = next[0].At, next[0].Job
 	}
 	for r := range sc.View.Unfinished {
-		out.Running += btoi(k.coversRun(r))
+		out.Running += btoi(k.coversRun(r) && !k.dropsRun(r))
 	}
 	return out
 }
@@ -90,7 +90,7 @@ func (sc *Scene) Maintenance(ctx context.Context) []api.WindowDetail {
 	})
 	for r := range sc.View.Unfinished {
 		for i := range out {
-			out[i].Running += btoi(out[i].Active && covers[i].coversRun(r))
+			out[i].Running += btoi(out[i].Active && covers[i].coversRun(r) && !covers[i].dropsRun(r))
 		}
 	}
 	return out

@@ -57,10 +57,16 @@ func (sc *Scene) Covers(ctx context.Context, windows []saltpeter.Window) (api.Co
 	k, warnings := sc.coverage(ctx, windows)
 	out := api.Covers{Machines: len(k.covered.names), RunIDs: []string{}}
 	for r := range sc.View.Unfinished {
-		if k.coversRun(r) {
-			if out.Runs++; out.Runs <= maxCovered {
-				out.RunIDs = append(out.RunIDs, r.ID)
-			}
+		if !k.coversRun(r) {
+			continue
+		}
+		if k.dropsRun(r) {
+			out.Waiting++
+			continue
+		}
+		out.Runs++
+		if out.Runs <= maxCovered {
+			out.RunIDs = append(out.RunIDs, r.ID)
 		}
 	}
 	out.Next = k.nextStarts(func(*cronexpr.Schedule) {})
@@ -146,6 +152,11 @@ func (k *coverage) coversRun(r *saltpeter.Run) bool {
 		}
 	}
 	return false
+}
+
+// dropsRun reports whether a covered run has not begun, so that the windows keep it from starting.
+func (k *coverage) dropsRun(r *saltpeter.Run) bool {
+	return k.windows[0].Scope != saltpeter.ScopeMachine && r.StartedMillis == 0 && k.sc.View.WaitsFor(r.Num) != ""
 }
 
 // coversJob reports whether the windows affect a job's starts.

@@ -19,6 +19,7 @@ import (
 func (c *cli) execCommand() *cobra.Command {
 	var body api.ExecBody
 	var timeout string
+	var maybeTarget string // the command's first word, if it may be meant as a second target
 	var background, yes bool
 	cmd := &cobra.Command{
 		Use:   "exec TARGETS -- COMMAND",
@@ -35,6 +36,9 @@ func (c *cli) execCommand() *cobra.Command {
 			}
 			words, err := parseExecCommand(cmd, args[1:])
 			body.Command = commandOf(words)
+			if len(words) > 1 && cmd.Flags().ArgsLenAtDash() < 0 {
+				maybeTarget = words[0]
+			}
 			return err
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -50,7 +54,7 @@ func (c *cli) execCommand() *cobra.Command {
 				return usage("--timeout %q is not a duration", timeout).WithHint("write seconds, or 5m, 2h")
 			}
 			body.Timeout = api.Duration(limit)
-			return c.exec(cmd.Context(), body, !background, yes)
+			return c.exec(cmd.Context(), body, maybeTarget, !background, yes)
 		},
 	}
 	f := cmd.Flags()
@@ -78,13 +82,17 @@ func commandOf(words []string) string {
 	return strings.Join(quoted, " ")
 }
 
-func (c *cli) exec(ctx context.Context, body api.ExecBody, follow, yes bool) error {
+func (c *cli) exec(ctx context.Context, body api.ExecBody, maybeTarget string, follow, yes bool) error {
 	cl, err := c.connect()
 	if err != nil {
 		return err
 	}
 	ask, cancel := c.within(ctx)
 	defer cancel()
+	if isMachine(ask, cl, maybeTarget) {
+		return usage("%q could be a machine or the command", maybeTarget).
+			WithHint("separate machines with commas, and put -- before the command")
+	}
 	if !yes && c.asks && c.tty {
 		found, err := cl.Match(ask, body.TargetType, body.Targets)
 		if err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"regexp"
 	"slices"
 	"strings"
@@ -10,6 +11,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/api/client"
 )
 
 // parseExecCommand parses the words after TARGETS: more options, then the command, which it returns.
@@ -20,6 +23,11 @@ func parseExecCommand(cmd *cobra.Command, words []string) ([]string, error) {
 	if flags.ArgsLenAtDash() < 0 {
 		if words, err = parseLeadingFlags(cmd, words); err != nil {
 			return nil, err
+		}
+	}
+	for _, name := range []string{"user", "cwd", "note", "type"} {
+		if flags.Lookup(name).Value.String() == "--" {
+			return nil, usage("--%s needs a value before --", name)
 		}
 	}
 	if flag := flags.Lookup("user"); flag.Changed && flag.Value.String() == "" {
@@ -61,6 +69,16 @@ func parseLeadingFlags(cmd *cobra.Command, words []string) ([]string, error) {
 		return nil, pflag.ErrHelp // cobra prints the help
 	}
 	return cmd.Flags().Args(), nil
+}
+
+// isMachine reports whether word is the name of a known machine, or a pattern that matches one. If the node can't
+// say, it reports false, and the start itself fails with the better error.
+func isMachine(ctx context.Context, cl *client.Client, word string) bool {
+	if word == "" {
+		return false
+	}
+	found, err := cl.Match(ctx, "glob", []string{word})
+	return err == nil && slices.ContainsFunc(found.Value.Machines, func(m api.MatchedMachine) bool { return m.Known })
 }
 
 var characterClass = regexp.MustCompile(`\[[^]]*\]`)

@@ -60,6 +60,7 @@ func TestExecRefusesAmbiguousArguments(t *testing.T) {
 		"web-1 ./my_script -q file":       `"-q" could be an option`,
 		"web-*,db-* -- true":              "--type compound",
 		"web-1, web-2 echo hi":            "ends with a comma",
+		"web-1 --note -- echo hi":         "--note needs a value",
 		"web-1 --user= -- id":             "--user is empty",
 		"web-1 -- touch caf\xe9":          "not UTF-8",
 		"web-1 --":                        "COMMAND is missing",
@@ -78,5 +79,13 @@ func TestExecHelpAfterTargets(t *testing.T) {
 	code, started, printed := runExec(t, "web-1 --help")
 	if code != 0 || started != "" || !strings.Contains(printed, "Usage:") {
 		t.Errorf("exit %d, started %q\n%s", code, started, printed)
+	}
+}
+
+func TestExecRefusesMachineAsCommand(t *testing.T) {
+	n, addr := reachServer(t)
+	code, _, errs := spctl(t.Context(), n, addr, nil, "exec", "--background", "db19", "db07", "uptime")
+	if code != exitUsage || !strings.Contains(errs, `"db07" could be a machine`) {
+		t.Errorf("exit %d: %s", code, errs)
 	}
 }

@@ -49,6 +49,9 @@ func (c *cli) explainCommand() *cobra.Command {
 				return c.explainExpr(f)
 			case f.given:
 				return usage("--job and --expr can't be combined")
+			case f.Texts != cronexpr.Texts{}:
+				return usage("--job can't be combined with --timezone, --day-match, --every or --except").
+					WithHint("to try a change, edit a copy of the files and use --files DIR")
 			case f.files != "":
 				return c.explainFiles(f.job, f)
 			default:

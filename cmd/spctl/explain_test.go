@@ -9,6 +9,13 @@ import (
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
+func TestExplainRefusesScheduleOptionsWithJob(t *testing.T) {
+	code, _, errs := spctl(t.Context(), apitest.New(), "", nil, "jobs", "explain", "--job", "j", "--except", "1 jan")
+	if code != exitUsage || !strings.Contains(errs, "can't be combined") {
+		t.Errorf("exit %d: %s", code, errs)
+	}
+}
+
 func TestExplainFiles(t *testing.T) {
 	const jobs = "saltpeter_config: {calendars: {off: [off.ics, 3 may]}}\n" +
 		"bill: {schedule: '0 6 * * *', except: 'off', targets: a, command: c}\n" +

@@ -174,7 +174,9 @@ func TestLogsBeforeTheFirstRun(t *testing.T) {
 	addr := serve(t, n)
 	for _, name := range []string{"long", "long_1795417500"} {
 		code, _, errs := spctl(t.Context(), n, addr, nil, "logs", name)
-		if want := "error: job long has not run yet\n  start it with: spctl start long --follow\n"; code != exitNotFound || errs != want {
+		const want = "error: the history has no run of job long\n" +
+			"  it has not run yet, or its runs were deleted; see: spctl why long\n"
+		if code != exitNotFound || errs != want {
 			t.Errorf("logs %s: exit %d, %q, want %q", name, code, errs, want)
 		}
 	}

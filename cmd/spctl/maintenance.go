@@ -247,6 +247,10 @@ func (c *cli) sayCovered(what string, m *api.Maintenance) {
 	case k.Runs > 1:
 		c.stderrUnlessQuiet("%d runs in progress continue: %s\n", k.Runs, ids)
 	}
+	if k.Waiting > 0 {
+		c.stderrUnlessQuiet("%s will be dropped, unless the maintenance ends first\n",
+			units.Count(k.Waiting, "waiting run"))
+	}
 	for _, w := range m.Warnings {
 		c.stderr("%s %s\n", c.paint(yellow, "!"), printable(w))
 	}

@@ -283,7 +283,8 @@ func missingRun(ctx context.Context, cl *client.Client, id string, err error) er
 		return e.WithHint("the newest run of %s is %s\nsee: spctl runs %s", job, runs.Items[0].ID, quote(job))
 	}
 	if _, unknown := cl.Job(ctx, job); unknown == nil {
-		return saltpeter.Errorf(saltpeter.CodeNotFound, "job %s has not run yet", job).WithHint("start it with: spctl start %s --follow", quote(job))
+		return saltpeter.Errorf(saltpeter.CodeNotFound, "the history has no run of job %s", job).
+			WithHint("it has not run yet, or its runs were deleted; see: spctl why %s", quote(job))
 	}
 	return e.WithHint("%s", meant(suggest.Nearest(job, allJobs(ctx, cl)), "see: spctl runs"))
 }

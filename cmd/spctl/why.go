@@ -220,7 +220,7 @@ func (c *cli) tellStory(ctx context.Context, cl *client.Client, s *story, due mo
 	case !due.from.IsZero():
 		lines = append(lines, fmt.Sprintf("no record of a start at %s: it was not due then, or that was too long ago", c.stamp(api.TimeOf(due.from))), "when it is due: spctl jobs show "+quote(j.Name))
 	default:
-		lines = append(lines, "it has not run yet, and has not been due since it was added")
+		lines = append(lines, "the history has no run of it: it has not been due yet, or its runs were deleted")
 	}
 	if missing := missingLine(j); missing != "" {
 		lines = append(lines, "it is waiting for "+missing)

@@ -142,7 +142,7 @@ func (f *File) evaluate(assign *syntax.Assign) variable {
 	return variable{value: value.String()}
 }
 
-const notPlain = "is not a plain NAME=VALUE: put a value with spaces or special characters in single quotes"
+const notPlain = "is not a plain NAME=VALUE; if it is meant to be one, put the value in single quotes"
 
 func errorAt(node syntax.Node, problem string) error {
 	return fmt.Errorf("line %d: %s", node.Pos().Line(), problem)
@@ -150,7 +150,7 @@ func errorAt(node syntax.Node, problem string) error {
 
 // redactSyntaxError keeps only the line of a parser's error, whose text may quote the file.
 func redactSyntaxError(err error) error {
-	const problem = "is not valid shell syntax: check the quotes"
+	const problem = "is not valid shell syntax: check the quotes, and that comments begin with #"
 	if e, ok := errors.AsType[syntax.ParseError](err); ok {
 		return fmt.Errorf("line %d: %s", e.Pos.Line(), problem)
 	}

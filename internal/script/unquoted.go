@@ -12,7 +12,8 @@ func Unquoted(command string, of func(name string) bool) (found string) {
 			}
 			for _, word := range call.Args {
 				for _, part := range word.Parts {
-					if p, ok := part.(*syntax.ParamExp); ok && found == "" && p.Param != nil && of(p.Param.Value) {
+					p, ok := part.(*syntax.ParamExp)
+					if ok && found == "" && p.Param != nil && !p.Length && of(p.Param.Value) {
 						found = p.Param.Value
 					}
 				}
