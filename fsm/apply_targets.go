@@ -70,6 +70,7 @@ func (a *applier) takeTargets(r *run) {
 	list := make([]target, 0, len(draft.Machines))
 	var busy map[unique.Handle[string]]string
 	if !def.AllowOverlap && (def.Overlap == saltpeter.OverlapMachine || a.s.follows(CodeRules3)) {
+		a.endOvertakenRetries(r, draft.Machines)
 		busy = a.s.busyWith(r)
 	}
 	r.AllTaken = !again
@@ -232,29 +233,15 @@ func (a *applier) grantExecution(r *run, i uint32) {
 // has started yet, what keeps the job from starting by now keeps it too.
 func (a *applier) pickBatch(r *run) []uint32 {
 	picked := make([]uint32, 0, max(0, min(r.BatchSize, int(r.size()-r.cursor))))
-	room, why, held := a.s.roomFor(r), "", false // held: a target goes on waiting, and the cursor stays there
-	if len(room.uses) > 0 && len(r.Batches) == 0 {
-		why = a.needless(a.s.mutJob(r.Job), r)
-	}
-	if why != "" && a.s.follows(CodeRules5) {
-		r.Text = why // otherwise the run would blame a maintenance of its machines
-	}
+	room, why := a.s.roomFor(r), a.explainDroppedRun(r)
+	held := false // a target goes on waiting, and the cursor stays there
 	end := r.dueEnd()
 	if why != "" {
 		end = r.size()
 	}
 	for i := r.cursor; i < end && len(picked) < r.BatchSize; i++ {
-		t, kept := r.at(i), why
-		if t.State == saltpeter.Waiting && kept == "" {
-			if w := a.s.windows.activeForMachine(t.machine.Value(), a.env.Millis); w != nil {
-				kept = describeWindow(w)
-			}
-		}
-		switch {
-		case t.State != saltpeter.Waiting:
-		case kept != "":
-			r.AllTaken = false
-			a.end(r, i, ending{state: a.s.skippedState(r, t.machine.Value(), saltpeter.InMaintenance), text: kept})
+		switch t := r.at(i); {
+		case t.State != saltpeter.Waiting, a.skipUnderMaintenance(r, i, why):
 		case room.takes(t.machine.Value(), len(picked)):
 			picked = append(picked, i)
 		default:
@@ -265,6 +252,35 @@ func (a *applier) pickBatch(r *run) []uint32 {
 		}
 	}
 	return picked
+}
+
+// explainDroppedRun returns why a run that has waited for its first resource may no longer start, or "" if it may.
+// It also records that reason with the run.
+func (a *applier) explainDroppedRun(r *run) string {
+	if len(a.s.usesOf(r)) == 0 || len(r.Batches) > 0 {
+		return ""
+	}
+	why := a.needless(a.s.mutJob(r.Job), r)
+	if why != "" && a.s.follows(CodeRules5) {
+		r.Text = why // otherwise the run would blame a maintenance of its machines
+	}
+	return why
+}
+
+// skipUnderMaintenance ends a waiting target if its machine is under maintenance, or if runReason, the result of
+// explainDroppedRun, is set. It reports whether it did.
+func (a *applier) skipUnderMaintenance(r *run, i uint32, runReason string) bool {
+	machine, why := r.at(i).machine.Value(), runReason
+	if why == "" {
+		w := a.s.windows.activeForMachine(machine, a.env.Millis)
+		if w == nil {
+			return false
+		}
+		why = describeWindow(w)
+	}
+	r.AllTaken = false
+	a.end(r, i, ending{state: a.s.skippedState(r, machine, saltpeter.InMaintenance), text: why})
+	return true
 }
 
 func launchOf(r *run, batch int) *saltpeter.Launch {
@@ -286,9 +302,15 @@ func (c *EndTargets) apply(a *applier) any {
 	if r == nil {
 		return refuseRun(c.Run)
 	}
+	// Since Rules5, a machine that maintenance keeps from starting doesn't fail for missing start_within.
+	maySkip, runReason := a.s.follows(CodeRules5) && r.State == saltpeter.RunRunning, ""
+	if maySkip {
+		runReason = a.explainDroppedRun(r)
+	}
 	for _, e := range c.Ends {
 		switch {
 		case e.Target >= r.size() || r.at(e.Target).State != e.From:
+		case maySkip && e.From == saltpeter.Waiting && a.skipUnderMaintenance(r, e.Target, runReason):
 		case maySilence(e.From, e.State), e.From == saltpeter.Launched && e.State == saltpeter.Unmatched && a.s.follows(CodeRules2), mayForce(r.at(e.Target), e.State):
 			a.end(r, e.Target, ending{state: e.State, text: e.Text, assumed: mayRun(e.From)})
 		case e.State == saltpeter.Failed && a.s.mayBeRestarted(r.at(e.Target)):
@@ -345,6 +367,12 @@ func (c *EndRun) apply(a *applier) any {
 	}
 	if r.State != saltpeter.RunClaimed || c.State != saltpeter.RunLaunchFailed && c.State != saltpeter.RunNoTargets {
 		return Done{}
+	}
+	if a.s.follows(CodeRules5) && a.s.heldBy(r) != nil { // a queued start has missed start_within
+		if why := a.needless(a.s.mutJob(r.Job), r); why != "" {
+			a.endWaiting(r, why)
+			return Done{}
+		}
 	}
 	r.Text = c.Text
 	if c.State == saltpeter.RunLaunchFailed {

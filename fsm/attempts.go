@@ -112,10 +112,10 @@ func (a *applier) whyNotAgain(j *job, r *run, retry *saltpeter.Retry) string {
 	if r.retries() >= retry.Times {
 		return fmt.Sprintf("its job is tried again %s at most", times(retry.Times))
 	}
-	if r.Counts[saltpeter.Killed] > 0 && a.s.follows(CodeRules5) {
+	if r.Tally()[saltpeter.Killed] > 0 && a.s.follows(CodeRules5) {
 		return "killed machines are not retried"
 	}
-	return "no machine is left on which it certainly ended"
+	return a.s.noMachineToRetry()
 }
 
 func times(n int) string {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/syscollective/saltpeter"
 )
@@ -283,6 +284,52 @@ func TestWaitingRunReservesOnlyItsNextMachine(t *testing.T) {
 		launch := w.launchNext(run)
 		if started := launch != nil && slices.Equal(launch.Machines, []string{"m3"}); started != isNew {
 			t.Errorf("launched %+v; m3 is free, and m2 is reserved", launch)
+		}
+	})
+}
+
+func TestMissedStartWithinIsNoFailureUnderMaintenance(t *testing.T) {
+	for _, window := range []saltpeter.Window{
+		{Scope: saltpeter.ScopeJob, Name: "j"}, {Scope: saltpeter.ScopeMachine, Name: "m1"},
+	} {
+		forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
+			w.configureResource("db", "j")
+			run := w.resolveTo(w.startManually("j", nil), "m1")
+			mustDone(t, w.do(&SetWindow{Window: window}))
+			late := saltpeter.TargetEnd{From: saltpeter.Waiting, State: saltpeter.NotStarted}
+			w.plan(&EndTargets{Run: run, Ends: []saltpeter.TargetEnd{late}})
+			if got := w.run(run).State; (got == saltpeter.RunNoTargets) != isNew {
+				t.Errorf("maintenance of %s: the run is %s", window.Name, got)
+			}
+		})
+	}
+}
+
+func TestLateQueuedStartIsDroppedUnderMaintenance(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
+		j := testJob("j")
+		j.Queue = saltpeter.QueueWait
+		w.config(saltpeter.DefaultSettings(), j)
+		w.launchNext(w.startOn(nil, "m1"))
+		queued := w.startOn(nil, "m1")
+		mustDone(t, w.do(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j"}}))
+		w.plan(&EndRun{Run: queued, State: saltpeter.RunLaunchFailed})
+		if got := w.run(queued).State; (got == saltpeter.RunNoTargets) != isNew {
+			t.Errorf("the queued start is %s", got)
+		}
+	})
+}
+
+func TestAfterListForgetsSuccessWhileRetryIsPending(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
+		a, last := testJob("a"), testJob("last")
+		a.Retry, last.AfterAll = saltpeter.Retry{Times: 1, Delay: time.Hour}, []string{"a", "b"}
+		w.config(saltpeter.DefaultSettings(), a, testJob("b"), last)
+		w.ended("a", 0)
+		w.ended("a", 1)
+		w.ended("b", 0)
+		if started := w.job("last").Active > 0; started == isNew {
+			t.Errorf("it started although a has failed again: %t", started)
 		}
 	})
 }

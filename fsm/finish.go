@@ -164,7 +164,10 @@ func (a *applier) finish(r *run, state saltpeter.RunState) {
 		j.noteOutcome(r)
 		a.planRetry(j, r)
 		a.sayNoRetry(j, r)
-		well = a.isWell(j, r) && (s.whole(r) || s.failsOrWaits(j))
+		if r.awaitsRetry() && s.whole(r) {
+			s.forgetSuccess(j.Name)
+		}
+		well = a.isWell(j, r) && (s.whole(r) || s.failsOrWaits(j) || s.isWholeRunUnresolved(j))
 	}
 	if state == saltpeter.RunNoTargets {
 		r.Text = cmp.Or(r.Text, noTargetsText(r))

@@ -122,13 +122,14 @@ func (s *state) inTheWay(j *job, def *saltpeter.Job, machines []string, but *run
 	if by != nil {
 		return by.ID + by.whereLeft()
 	}
+	overtakes := len(machines) == 0 && but == nil && s.follows(CodeRules5) // see endOvertakenRetries
 	if len(machines) == 0 {
 		machines = s.foreseen(j, def)
 	}
 	busy, where := s.busyMachines(j.Name), ""
 	for _, name := range machines {
 		id := busy[unique.Make(name)]
-		if id == "" {
+		if id == "" || (overtakes && s.runs.named(id).isUnstartedRetryOn(name)) {
 			return ""
 		}
 		where = cmp.Or(where, id+" on "+name)

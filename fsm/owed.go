@@ -235,6 +235,21 @@ func (s *state) forgetOwed(job string) {
 // failsOrWaits reports whether a job fails, or would if no retry was to come: then it may become ok by a run on some machines.
 func (s *state) failsOrWaits(j *job) bool { return j.Failures > 0 || len(s.awaiting(j.Name)) > 0 }
 
+// isWholeRunUnresolved reports whether the job's newest run on all machines has failed, and no later run has started
+// the jobs that come after it. A failure that a manual run took over is not counted in job.Failures.
+func (s *state) isWholeRunUnresolved(j *job) bool {
+	if !s.follows(CodeRules5) {
+		return false
+	}
+	for _, num := range slices.Backward(j.Runs[max(0, len(j.Runs)-maxLookBack):]) {
+		r, _ := s.runs.Get(num)
+		if r.Followed || s.whole(r) {
+			return !r.Followed && wentWrong(r)
+		}
+	}
+	return false
+}
+
 // isWell reports whether nothing is left that a job owes after a run that is over, and that run is why.
 func (a *applier) isWell(j *job, r *run) bool {
 	all := r.Tally()
@@ -276,6 +291,9 @@ func (a *applier) conclude(j *job, r *run, first, before, well bool) {
 		if j.Active && own && r.State == saltpeter.RunOK { // on some machines: it may have been late
 			a.tellOK(j, r, about)
 		}
+	}
+	if newer, ok := s.runs.Get(j.LastOK); ok && s.follows(CodeRules5) && newer.Num > r.Num && newer.Followed {
+		well = false // that run has cleared r's failures, and has started the followers
 	}
 	decides := first || j.Runs[len(j.Runs)-1] == r.Num
 	if well || decides && r.State == saltpeter.RunOK && s.whole(r) && !r.TriedAgain() { // whatever else the job owes by now

@@ -117,6 +117,9 @@ func (s *state) overtaker(j *job, r *run) *run {
 		if !ok || num <= r.Num {
 			return nil
 		}
+		if by.Counts[saltpeter.Overlapping] > 0 && s.follows(CodeRules5) {
+			continue // it skipped busy machines, which r may have to retry
+		}
 		if !s.follows(CodeRules3) || s.whole(by) && by.retries() == 0 {
 			return by
 		}
@@ -128,7 +131,7 @@ func (s *state) overtaker(j *job, r *run) *run {
 func (s *state) anyAgain(r *run, lost bool) (some, left bool) {
 	for i := uint32(0); i < r.size() && !left; i++ {
 		t := r.at(i)
-		some = some || t.again(lost)
+		some = some || (t.again(lost) && (t.wrong() || !s.follows(CodeRules5)))
 		left = t.again(lost) && s.answersFor(r, t)
 	}
 	return some, left
@@ -212,7 +215,7 @@ func (a *applier) whyNoRetry(j *job, def *saltpeter.Job, r *run, machines []stri
 	case kept != 0:
 		return why
 	case len(machines) == 0 && r.State == saltpeter.RunFailed:
-		return "no machine is left on which it certainly ended"
+		return a.s.noMachineToRetry()
 	case a.s.named+len(machines) > a.s.mostUnpacked():
 		return "too many machines are named by runs that have none yet (history_targets)"
 	default:
@@ -273,6 +276,45 @@ func (a *applier) overtake(j *job, by *run) {
 	if r, ok := a.s.runs.Get(newest); ok && r.awaitsRetry() {
 		a.dropRetry(a.s.mutRun(newest), overtakenBy(by))
 	}
+}
+
+// endOvertakenRetries is called when a new run on all machines gets its list. It ends the commands of older retries that
+// have not started on these machines, which would otherwise run instead of it, with older parameters.
+func (a *applier) endOvertakenRetries(by *run, machines []string) {
+	if !a.s.follows(CodeRules5) || len(by.Machines) > 0 || by.retries() > 0 {
+		return
+	}
+	var retries []uint64
+	a.s.eachGoing(by.Job, func(r *run) bool {
+		if r.Num < by.Num && r.retries() > 0 && r.State == saltpeter.RunRunning {
+			retries = append(retries, r.Num)
+		}
+		return r.Num < by.Num
+	})
+	for _, num := range retries {
+		r := a.s.mutRun(num)
+		for _, machine := range machines {
+			if r.isUnstartedRetryOn(machine) {
+				i, _ := r.find(machine)
+				a.end(r, i, ending{state: saltpeter.NotStarted, text: overtakenBy(by)})
+			}
+		}
+		a.finishIfDone(r)
+	}
+}
+
+// isUnstartedRetryOn reports whether r is a retry whose command on a machine has not been granted yet.
+func (r *run) isUnstartedRetryOn(machine string) bool {
+	i, ok := r.find(machine)
+	return ok && r.retries() > 0 && (r.at(i).State == saltpeter.Waiting || r.at(i).State == saltpeter.Launched)
+}
+
+// noMachineToRetry returns why a failed run isn't retried if no other reason applies.
+func (s *state) noMachineToRetry() string {
+	if s.follows(CodeRules5) {
+		return "it has no failed machine that can be retried"
+	}
+	return "no machine is left on which it certainly ended"
 }
 
 func overtakenBy(r *run) string {

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -132,5 +133,55 @@ func TestRetryNamesWhyItIsDropped(t *testing.T) {
 	w.endAll(manual, 0)
 	if got := w.run(manual.Run).Attempt; got == nil || got.Dropped != "killed machines are not retried" {
 		t.Errorf("the retry of a killed machine: %+v", got)
+	}
+}
+
+func TestRetryOfManualRunStartsFollowers(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
+		first := w.failOnBothMachines(1)
+		manual := w.launchNext(w.startOn([]string{"m1", "m2"}, "m1", "m2"))
+		w.endAll(manual, 1)
+		w.retryNow(first) // dropped: the manual run has taken over
+		w.endAll(w.launchNext(w.retryNow(manual.Run)), 0)
+		if got := w.startedFollowers(); (got == "verify") != isNew {
+			t.Errorf("%q started", got)
+		}
+		before := len(w.kept())
+		w.endAll(w.launchNext(w.startOn([]string{"m1"}, "m1")), 0)
+		if added := len(w.kept()) - before; added != 1 || w.job("verify").Skipped > 0 {
+			t.Errorf("a further manual run added %d runs, or tried to start verify again", added)
+		}
+	})
+}
+
+func TestNewRunTakesMachinesThatRetryHasNotStarted(t *testing.T) {
+	w := newWorld(t)
+	w.do(&Rules5{})
+	retry := w.launchNext(w.retryNow(w.failOnBothMachines(2)))
+	w.ask(retry, 0, 1) // it runs on m1, and has not started on m2
+	next := w.launchNext(w.startOn(nil, "m1", "m2"))
+	if !slices.Equal(next.Machines, []string{"m2"}) {
+		t.Errorf("the new run starts on %q, want m2", next.Machines)
+	}
+	w.endAll(next, 0)
+	w.endAll(retry, 1)
+	if again := w.retryNow(retry.Run); again == 0 || !slices.Equal(w.run(again).Machines, []string{"m1"}) {
+		t.Errorf("m1, which the new run skipped, isn't retried alone: %+v", w.run(retry.Run).Attempt)
+	}
+}
+
+func TestReplacedRunDoesNotStartFollowersAgain(t *testing.T) {
+	w := newWorld(t)
+	w.do(&Rules5{})
+	j, verify := testJob("j"), testJob("verify")
+	j.Queue, verify.After, verify.AllowOverlap = saltpeter.QueueReplace, "j", true
+	w.config(saltpeter.DefaultSettings(), j, verify)
+	first := w.launchNext(w.resolveTo(w.startManually("j", nil), "m1", "m2"))
+	w.ask(first, 0, 1)
+	second := w.startOn(nil, "m2") // replaces the first run only there
+	w.endAll(w.launchNext(second), 0)
+	w.say(refOf(first, 0), 1, result(1, 0))
+	if got := w.job("verify").Active; got != 1 || w.run(first.Run).State != saltpeter.RunFailed {
+		t.Errorf("verify started %d times, and the first run is %s", got, w.run(first.Run).State)
 	}
 }
