@@ -30,8 +30,8 @@ func (c *call) exec(body api.ExecBody) error {
 			return err
 		}
 	}
-	for i := 0; i < len(body.Targets) && body.TargetType == "list"; i++ {
-		if err := checkText("targets", body.Targets[i], maxMachine); err != nil {
+	if body.TargetType == "list" {
+		if _, err := checkMachines(body.Targets); err != nil {
 			return err
 		}
 	}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,6 +13,8 @@ const (
 	maxVariable = 128<<10 - 1
 	// maxVariables limits all variables of a request, in bytes, so that they fit into one log entry.
 	maxVariables = 240 << 10
+	// maxEscapedVariables limits them as JSON, so that they fit into a wrapper's message together with the largest job.
+	maxEscapedVariables = 512 << 10
 
 	variableHint = "put the data in a file on the machines, and pass its path"
 )
@@ -30,6 +33,11 @@ func checkVariableSizes(key string, values map[string]string) error {
 	}
 	if total > maxVariables {
 		wrong := fmt.Sprintf("has %d bytes in total (at most %d)", total, maxVariables)
+		return fieldError(key, wrong, variableHint)
+	}
+	if escaped, _ := json.Marshal(values); len(escaped) > maxEscapedVariables { // strings always encode
+		wrong := fmt.Sprintf("has %d bytes when <, >, & and control characters count six times (at most %d)",
+			len(escaped), maxEscapedVariables)
 		return fieldError(key, wrong, variableHint)
 	}
 	return nil

@@ -23,6 +23,7 @@ func TestVariableSizes(t *testing.T) {
 		"one byte more":    {"parameters", values{"ROWS": zeros(longest + 1)}, "ROWS is too long: 131072 bytes"},
 		"above an entry":   {"parameters", values{"ROWS": zeros(300_000)}, "(at most 131071)"},
 		"two long values":  {"parameters", values{"ROWS": zeros(130_000), "MORE": zeros(130_000)}, "in total"},
+		"many escapes":     {"parameters", values{"ROWS": strings.Repeat("\x01", 90_000)}, "count six times"},
 		"long wrong value": {"parameters", values{"ROWS": zeros(100_000) + "x"}, `0x" is not allowed`},
 		"long name":        {"parameters", values{zeros(200_000): "1"}, "is too long"},
 		"env of a command": {"env", values{"ROWS": zeros(longest + 1)}, "env ROWS is too long"},
