@@ -40,9 +40,17 @@ func (r jobReader) retry() {
 		return
 	}
 	r.job.Retry = got
-	if every := longestPause(&r.job.Schedule); every > 0 && every <= got.Delay {
-		r.warn(f, "make the delay shorter", "never happens: the job is due again after %s, and a new run replaces a pending retry", units.ShowDuration(every))
+	if isDueWithin(&r.job.Schedule, got.Delay) {
+		r.warn(f, "make the delay shorter",
+			"never happens: the job is due again after %s, and a new run replaces a pending retry",
+			units.ShowDuration(longestPause(&r.job.Schedule)))
 	}
+}
+
+// isDueWithin reports whether a schedule is always due again within d.
+func isDueWithin(s *saltpeter.Schedule, d time.Duration) bool {
+	every := longestPause(s)
+	return every > 0 && every <= d
 }
 
 // longestPause gives the longest time between two of the next starts of a schedule, 0 where it can't be said.
@@ -96,6 +104,9 @@ func (r jobReader) warnOfUnfinishedReplacement() {
 	case j.StartWithin > 0 && (len(j.Uses) > 0 || j.Batch.Size > 0 || j.KillGrace >= j.StartWithin):
 		r.warn(f, "leave out start_within, or write overlap: wait",
 			"can kill commands without replacing them: start_within may pass before the new ones start")
+	case j.Splay > 0 && isDueWithin(&j.Schedule, j.Splay):
+		r.warn(f, "make splay shorter, or write overlap: wait",
+			"never starts on some machines: the next run replaces them during their splay delay")
 	case j.StopAfter != (saltpeter.Limit{}):
 		r.warn(f, "leave out stop_after_failures, or write overlap: wait",
 			"can kill commands without replacing them: stop_after_failures may end the new run early")

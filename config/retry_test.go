@@ -48,3 +48,12 @@ func TestReplaceWarnsIfNothingMayStart(t *testing.T) {
 		}
 	}
 }
+
+func TestReplaceWarnsOfSplayBeyondInterval(t *testing.T) {
+	for splay, warns := range map[string]bool{"2h": true, "30m": false} {
+		r := one("j: {schedule: '@hourly', command: c, targets: a, overlap: replace, splay: " + splay + "}")
+		if got := strings.Contains(r.String(), "never starts on some machines"); got != warns {
+			t.Errorf("splay: %s: %s", splay, r)
+		}
+	}
+}

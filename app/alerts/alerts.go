@@ -106,7 +106,8 @@ func (w *Watch) look(ctx context.Context, v *fsm.View, old []saltpeter.Alert) []
 	}
 	var out []saltpeter.Alert
 	for _, a := range now {
-		if slices.ContainsFunc(old, func(b saltpeter.Alert) bool { return same(a, b) }) || settled(a) {
+		hasDeadline := a.Kind == saltpeter.AlertHistory // a change of leader must not delay it by another minute
+		if slices.ContainsFunc(old, func(b saltpeter.Alert) bool { return same(a, b) }) || hasDeadline || settled(a) {
 			out = append(out, a)
 		}
 	}

@@ -148,3 +148,19 @@ func TestTimeThatHasPassedIsTold(t *testing.T) {
 		}
 	})
 }
+
+func TestHistoryWarningIsRaisedAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		noProblem := func() string { return "" }
+		m, end := watched(t, noProblem)
+		end()
+		w := Watch{
+			Wall: time.Now, Salt: noProblem,
+			Cluster:   func(context.Context) (api.Cluster, map[string]health.Host) { return api.Cluster{}, nil },
+			Retention: func() []saltpeter.Alert { return []saltpeter.Alert{{Kind: saltpeter.AlertHistory}} },
+		}
+		if got := w.look(t.Context(), m.View(), nil); len(got) != 1 {
+			t.Errorf("the first check raises %+v", got)
+		}
+	})
+}

@@ -119,8 +119,8 @@ func (b *Backups) Restore(ctx context.Context, by saltpeter.Actor, r io.Reader, 
 		return api.Restored{}, err
 	}
 	v := b.State.View()
-	if !about.Output { // only what the cluster still has is restored
-		preview.Deletes.Output = min(preview.Deletes.Output, v.OutputBytes())
+	if !about.Output { // the backup's state counts output that it doesn't contain
+		preview.Deletes.Output = 0
 	}
 	out := api.Restored{DryRun: opts.DryRun, Backup: about, Totals: totals, Cluster: v.ClusterID(), Before: v.Index(), Epoch: v.Epoch(),
 		Members: len(b.Node.Members()), Unfinished: v.UnfinishedCount(),

@@ -82,7 +82,8 @@ func (c *collector) addCalendar(cal *component) error {
 	cal.events = c.removeMoved(removeSuperseded(cal.events))
 	allCanceled := strings.EqualFold(cal.value("METHOD"), "CANCEL")
 	zone := loadZone(cal.value("X-WR-TIMEZONE"))
-	replaced := make(map[string][]stamp) // RECURRENCE-IDs, by UID
+	replaced := make(map[string][]stamp)    // RECURRENCE-IDs, by UID
+	canceledSeries := make(map[string]bool) // by UID
 	marksDaysOff := false
 	for _, e := range cal.events {
 		if id, ok := e.property("RECURRENCE-ID"); ok && e.value("UID") != "" {
@@ -91,6 +92,9 @@ func (c *collector) addCalendar(cal *component) error {
 				return eventError(e, fmt.Errorf("RECURRENCE-ID: %w", err))
 			}
 			replaced[e.value("UID")] = append(replaced[e.value("UID")], at)
+		}
+		if isCanceled(e) && e.value("RRULE") != "" && e.value("RECURRENCE-ID") == "" {
+			canceledSeries[e.value("UID")] = true
 		}
 		marksDaysOff = marksDaysOff || isMarkedDayOff(e)
 	}
@@ -103,7 +107,7 @@ func (c *collector) addCalendar(cal *component) error {
 		if strings.EqualFold(id.param("RANGE"), "THISANDFUTURE") {
 			c.doubts.add(changesSeries, e)
 		}
-		if allCanceled || strings.EqualFold(e.value("STATUS"), "CANCELLED") {
+		if allCanceled || isCanceled(e) || (isReplacement && canceledSeries[e.value("UID")]) {
 			if !isReplacement {
 				c.doubts.add(canceled, e)
 			}
@@ -119,6 +123,8 @@ func (c *collector) addCalendar(cal *component) error {
 	}
 	return nil
 }
+
+func isCanceled(e *component) bool { return strings.EqualFold(e.value("STATUS"), "CANCELLED") }
 
 func eventError(e *component, err error) error {
 	hint := "correct or remove the event"

@@ -107,6 +107,7 @@ var eventCases = []struct{ events, spans, warning string }{
 	{"DTSTART:20310103T180000 DURATION:PT60H RRULE:FREQ=WEEKLY;BYDAY=FR;COUNT=2", "01-04..01-05 01-11..01-12", "cut"},
 	{"DTSTART:20310501 DTEND:20310401", "05-01", "end before the start"},
 	{"DTSTART:20310501 STATUS:CANCELLED", "", "canceled"},
+	{"DTSTART:20310101 RRULE:FREQ=DAILY STATUS:CANCELLED|RECURRENCE-ID:20310201 DTSTART:20310203", "", "canceled"},
 	{"DTSTART:20310504 SUMMARY:Fair|DTSTART:20310506 SUMMARY:Fair SEQUENCE:1", "05-06", "later revision"},
 	{"DTSTART:20310501 RRULE:FREQ=DAILY;BYMONTH=2;BYMONTHDAY=30", "05-01", "matches no day"},
 	{"DTSTART:20310501 RRULE:FREQ=YEARLY;BYMONTHDAY=1;COUNT=2", "05-01 2032-05-01", "without BYMONTH"},
@@ -158,6 +159,7 @@ func TestReadAcceptsUntidyFiles(t *testing.T) {
 		strings.TrimSpace(first) + second,
 		first + "\uFEFF" + second,
 		"\n " + both + "\n\x1a",
+		both + "\x00\x00",
 		strings.ReplaceAll(both, "\r\n", " \t\n"),
 		strings.ReplaceAll(both, "\r\n", "\r"),
 		strings.ReplaceAll(both, "\r\n", "\n\n"),
@@ -177,6 +179,7 @@ func TestReadRejects(t *testing.T) {
 	for text, want := range map[string]string{
 		" \n":                          "0: is empty",
 		"<html>Not found</html>":       "1: is not an iCalendar file",
+		good[:30] + "\x00" + good[31:]: "3: is damaged",
 		good + "<html>":                `9: has "<html>" after END:VCALENDAR`,
 		good[:30] + good:               "3: is incomplete: expected END:VCALENDAR",
 		calendar("CLASS:PUBLIC"):       `3: event "Day 0": has no DTSTART`,

@@ -139,6 +139,9 @@ func parseProperty(line string) (property, bool) {
 
 // parse calls visit with each VCALENDAR in text.
 func parse(text string, visit func(*component) error) error {
+	if before, rest, found := strings.Cut(text, "\x00"); found && strings.Trim(rest, "\x00\r\n") != "" {
+		return &Error{1 + strings.Count(before, "\n"), "is damaged: it has NUL bytes", downloadHint}
+	}
 	p := parser{visit: visit}
 	for number, line := range unfoldedLines(text) {
 		if err := p.readLine(number, line); err != nil {
