@@ -278,8 +278,8 @@ func (a *applier) overtake(j *job, by *run) {
 	}
 }
 
-// endOvertakenRetries is called when a new run on all machines gets its list. It ends the commands of older retries that
-// have not started on these machines, which would otherwise run instead of it, with older parameters.
+// endOvertakenRetries is called when a new run on all machines gets its list. It ends the commands of older retries
+// that have not started on these machines, which would otherwise run instead of it, with older parameters.
 func (a *applier) endOvertakenRetries(by *run, machines []string) {
 	if !a.s.follows(CodeRules5) || len(by.Machines) > 0 || by.retries() > 0 {
 		return
