@@ -16,6 +16,7 @@ own. Nothing here retries: whoever asks knows what is safe.
 """
 import collections
 import contextlib
+import copy
 import functools
 import glob
 import hashlib
@@ -181,7 +182,9 @@ class Config:
         self._check()
         have = self._local.__dict__.get(make)
         if have is None or have[0] is not self.opts:
-            have = self._local.__dict__[make] = (self.opts, make(self.opts))
+            opts = self.opts
+            # Salt changes the options that it is given, while another thread may be iterating over them.
+            have = self._local.__dict__[make] = (opts, make(copy.deepcopy(opts)))
         return have[1]
 
     def drop(self, make):

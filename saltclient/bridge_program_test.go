@@ -356,3 +356,26 @@ open(conf + "/groups/a", "w").close()
 		}
 	}
 }
+
+// Salt changes the options that it is given. If threads shared them, one would fail while iterating over them.
+func TestBridgeGivesEachThreadItsOwnOptions(t *testing.T) {
+	b := playSalt(t, `
+def matcher_init(self, opts, init=CkMinions.__init__):
+    if "changed" in opts:
+        raise RuntimeError("the options are shared")
+    init(self, opts)
+CkMinions.__init__ = matcher_init
+def changing_client(mopts):
+    client = LocalClient(dict(mopts))
+    mopts["changed"] = True
+    return client
+sys.modules["salt"].client.LocalClient = changing_client
+`)
+	started(t, b)
+	if _, err := b.Publish(within(t, patience), &Publication{Target: everyone, Function: "test.ping"}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := b.Resolve(within(t, patience), everyone); err != nil {
+		t.Error(err)
+	}
+}
