@@ -63,7 +63,9 @@ func (s *state) ready(j *job, other string) bool {
 	if len(j.Ready) < len(all) {
 		return false
 	}
-	j.Ready = nil
+	if !s.follows(CodeRules5) { // since then the start itself clears it, so that a skipped one doesn't
+		j.Ready = nil
+	}
 	return true
 }
 

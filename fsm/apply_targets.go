@@ -111,6 +111,9 @@ func (a *applier) takeTargets(r *run) {
 			t := bareTarget(name)
 			t.State, t.Code, t.Ended = saltpeter.NotStarted, int32(saltpeter.NotStarted.Code()), a.env.Millis
 			t.Text = notMatched
+			if a.s.isRetryOfEditedJob(r) { // the edit has removed the machine
+				t.State, t.Code = saltpeter.Unmatched, 0
+			}
 			list = append(list, t)
 		}
 	}

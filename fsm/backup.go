@@ -107,6 +107,7 @@ func CheckBackup(chunks [][]byte) (used Code, err error) {
 type BackupPreview struct {
 	Used    Code     // as for CheckBackup
 	Pushed  bool     // its configuration was pushed, so it stays active instead of the nodes' files
+	Output  int64    // bytes that its runs had stored, whether or not the backup contains them
 	Deletes Deletion // of its history, by the limits that are active afterwards
 }
 
@@ -117,7 +118,7 @@ func PreviewBackup(chunks [][]byte, files saltpeter.Settings, millis int64) (Bac
 	if err != nil {
 		return BackupPreview{}, err
 	}
-	preview, active := BackupPreview{Used: s.Used, Pushed: s.revision.Pushed}, files
+	preview, active := BackupPreview{Used: s.Used, Pushed: s.revision.Pushed, Output: int64(s.output)}, files
 	if preview.Pushed {
 		active = s.revision.Settings
 	}

@@ -333,3 +333,50 @@ func TestAfterListForgetsSuccessWhileRetryIsPending(t *testing.T) {
 		}
 	})
 }
+
+func TestSkippedStartKeepsSuccessesOfAfterList(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
+		last := testJob("last")
+		last.AfterAll = []string{"a", "b"}
+		w.config(saltpeter.DefaultSettings(), testJob("a"), testJob("b"), last)
+		window := saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "last", UntilMillis: w.now + 10_000}
+		mustDone(t, w.do(&SetWindow{Window: window}))
+		w.ended("a", 0)
+		w.ended("b", 0)
+		w.now += 10_000
+		w.ended("a", 0)
+		if started := w.job("last").Active > 0; started != isNew {
+			t.Errorf("it started after the maintenance: %t", started)
+		}
+	})
+}
+
+func TestStartWithinAddsSplayOfEachBatch(t *testing.T) {
+	w := newWorld(t)
+	w.do(&Rules5{})
+	j := testJob("j")
+	j.StartWithin, j.Splay, j.Batch.Size = time.Second, time.Minute, 1
+	w.config(saltpeter.DefaultSettings(), j)
+	run := w.resolveTo(w.startManually("j", nil), "m1", "m2", "m3")
+	first, _ := w.m.View().StartBy(run)
+	w.end(w.launchNext(run), 0)
+	w.end(w.launchNext(run), 0)
+	if last, _ := w.m.View().StartBy(run); last-first != 2*j.Splay.Milliseconds() {
+		t.Errorf("two batches moved the limit by %d ms", last-first)
+	}
+}
+
+func TestQueuedStartFollowsEditedStartWithin(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
+		j := testJob("j")
+		j.Queue, j.StartWithin = saltpeter.QueueWait, time.Minute
+		w.config(saltpeter.DefaultSettings(), j)
+		w.launchNext(w.startOn(nil, "m1"))
+		queued := w.startOn(nil, "m1")
+		j.StartWithin = 0
+		w.config(saltpeter.DefaultSettings(), j)
+		if limit, _ := w.m.View().StartBy(queued); (limit == 0) != isNew {
+			t.Errorf("it must start by %d", limit)
+		}
+	})
+}

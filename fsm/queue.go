@@ -153,15 +153,34 @@ func (a *applier) needless(j *job, r *run) string {
 
 // startBy gives until when a run's machines may start, in ms; 0 = there is no limit. It counts from the scheduled time, also for retries.
 func (s *state) startBy(r *run) int64 {
-	within := s.definition(r.Digest).job.StartWithin
+	within := s.deadlineDefinition(r).StartWithin
 	if within <= 0 {
 		return 0
 	}
 	return s.due(r) + within.Milliseconds()
 }
 
+// deadlineDefinition returns the definition with a run's start_within. Since Rules5, for a queued start that is the
+// job's latest one.
+func (s *state) deadlineDefinition(r *run) *saltpeter.Job {
+	if j, ok := s.jobs.Get(r.Job); ok && j.Active && s.follows(CodeRules5) && s.heldBy(r) != nil {
+		return s.definition(j.Digest).job
+	}
+	return s.definition(r.Digest).job
+}
+
+// splayedBatches returns how many batches of a run have begun their splay delay.
+func (r *run) splayedBatches() int64 {
+	if r.Splay == nil {
+		return int64(len(r.Batches))
+	}
+	size := int64(max(r.BatchSize, 1))
+	return max((int64(r.Splay.BatchEnd)+size-1)/size, 1)
+}
+
 func (s *state) tooLate(r *run) string {
-	return fmt.Sprintf("its turn did not come within %s (start_within)", units.ShowDuration(s.definition(r.Digest).job.StartWithin))
+	within := s.deadlineDefinition(r).StartWithin
+	return fmt.Sprintf("its turn did not come within %s (start_within)", units.ShowDuration(within))
 }
 
 // Held gives the run for whose end another one waits, nil for none.
@@ -185,8 +204,6 @@ func (v *View) StartBy(num uint64) (millis int64, why string) {
 	if millis = v.s.startBy(r); millis == 0 {
 		return 0, ""
 	}
-	if r.Splay != nil { // as for a launched machine, the delay comes on top
-		millis += v.s.definition(r.Digest).job.Splay.Milliseconds()
-	}
+	millis += r.splayedBatches() * v.s.definition(r.Digest).job.Splay.Milliseconds() // the delays come on top
 	return millis, v.s.tooLate(r)
 }

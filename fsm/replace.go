@@ -49,6 +49,11 @@ func (a *applier) replaceOnMachines(r *run) bool {
 	if !a.refreshQueued(a.s.mutJob(r.Job), r) || r.Digest != digest {
 		return false
 	}
+	if by := a.s.startBy(r); by != 0 && a.env.Millis >= by && len(a.s.earlierRuns(r)) > 0 {
+		r.Text = a.s.tooLate(r) // it would kill commands, and then start none
+		a.finish(r, saltpeter.RunLaunchFailed)
+		return false
+	}
 	starts := make(map[string]bool, len(draft.Machines))
 	for i, name := range draft.Machines {
 		if !draft.Down[i] && a.s.windows.activeForMachine(name, a.env.Millis) == nil {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/syscollective/saltpeter"
 )
@@ -119,5 +120,21 @@ func TestEditedJobIsResolvedAgainBeforeItReplaces(t *testing.T) {
 	killed := w.beingKilled(first)
 	if killed != nil || def.Command != "edited" || w.run(second).State != saltpeter.RunClaimed {
 		t.Errorf("kills on %q, and the start is %s with the command %q", killed, w.run(second).State, def.Command)
+	}
+}
+
+func TestExpiredStartReplacesNothing(t *testing.T) {
+	w := newWorld(t)
+	w.do(&Rules5{})
+	j := testJob("j")
+	j.Queue, j.StartWithin = saltpeter.QueueReplace, time.Minute
+	w.config(saltpeter.DefaultSettings(), j)
+	first := w.launchNext(w.startOn(nil, "m1"))
+	w.ask(first, 0, 1)
+	second := w.startManually("j", nil)
+	w.now += j.StartWithin.Milliseconds()
+	w.resolveTo(second, "m1")
+	if killed := w.beingKilled(first); killed != nil || w.run(second).State != saltpeter.RunLaunchFailed {
+		t.Errorf("kills on %q, and the start is %s", killed, w.run(second).State)
 	}
 }

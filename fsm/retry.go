@@ -309,6 +309,12 @@ func (r *run) isUnstartedRetryOn(machine string) bool {
 	return ok && r.retries() > 0 && (r.at(i).State == saltpeter.Waiting || r.at(i).State == saltpeter.Launched)
 }
 
+// isRetryOfEditedJob reports whether a run repeats one with another definition. It is false before Rules5.
+func (s *state) isRetryOfEditedJob(r *run) bool {
+	repeated := s.runs.named(r.Parent)
+	return s.follows(CodeRules5) && r.retries() > 0 && repeated != nil && repeated.Digest != r.Digest
+}
+
 // noMachineToRetry returns why a failed run isn't retried if no other reason applies.
 func (s *state) noMachineToRetry() string {
 	if s.follows(CodeRules5) {

@@ -185,3 +185,17 @@ func TestReplacedRunDoesNotStartFollowersAgain(t *testing.T) {
 		t.Errorf("verify started %d times, and the first run is %s", got, w.run(first.Run).State)
 	}
 }
+
+func TestRetryLeavesOutMachineThatAnEditRemoved(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
+		first := w.failOnBothMachines(1)
+		edited := testJob("j")
+		edited.Retry, edited.Targets = saltpeter.Retry{Times: 1}, []string{"m1"}
+		w.config(saltpeter.DefaultSettings(), edited)
+		retry := w.plan(&RetryRuns{Runs: []uint64{first}}).(Retried).Runs[0]
+		w.endAll(w.launchNext(w.resolveTo(retry, "m1")), 0)
+		if got := w.run(retry).State; (got == saltpeter.RunOK) != isNew || w.m.state.owes("j", 0) == isNew {
+			t.Errorf("the retry is %s, and the job fails by %+v", got, w.m.state.owedBy("j"))
+		}
+	})
+}

@@ -119,8 +119,9 @@ func (b *Backups) Restore(ctx context.Context, by saltpeter.Actor, r io.Reader, 
 		return api.Restored{}, err
 	}
 	v := b.State.View()
-	if !about.Output { // the backup's state counts output that it doesn't contain
-		preview.Deletes.Output = 0
+	if !about.Output { // its runs get back only the output that the cluster still has
+		gone := max(preview.Output-v.OutputBytes(), 0)
+		preview.Deletes.Output = max(preview.Deletes.Output-gone, 0)
 	}
 	out := api.Restored{DryRun: opts.DryRun, Backup: about, Totals: totals, Cluster: v.ClusterID(), Before: v.Index(), Epoch: v.Epoch(),
 		Members: len(b.Node.Members()), Unfinished: v.UnfinishedCount(),

@@ -98,7 +98,8 @@ func (w *world) checkWaits(v *fsm.View) {
 				}
 			}
 			v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-				late := time.UnixMilli(t.LaunchedMillis).Sub(due.Add(j.within + j.splay))
+				delays := time.Duration(len(r.Batches)) * j.splay
+				late := time.UnixMilli(t.LaunchedMillis).Sub(due.Add(j.within + delays))
 				if j.within > 0 && t.LaunchedMillis != 0 && late > 2*w.plan.offset+time.Second && !w.plan.jumps {
 					w.hist.broken("wait", "%s was launched on %s %s after start_within", r.ID, t.Machine, late)
 				}

@@ -112,7 +112,7 @@ func TestWarnings(t *testing.T) {
 		jobs := store.View().Revision().Jobs
 		store.Do(&fsm.ApplyConfig{ID: fmt.Sprint("c", i), Last: true, Jobs: jobs, Settings: encoded})
 		wantWarning(want)
-		due := showTime(time.UnixMilli(store.View().DelayEnds()))
+		due := time.UnixMilli(store.View().DelayEnds()).UTC().Format(time.RFC3339)
 		if got := announcer.Warnings(store.View()); want != "" && !strings.HasSuffix(got[0].Name, due) {
 			t.Errorf("the alert %q would not be sent again for a later time than %s", got[0].Name, due)
 		}

@@ -32,10 +32,10 @@ func (a *Announcer) Warnings(v *fsm.View) []saltpeter.Alert {
 	}
 	if deletion := a.delayedDeletion(v); deletion != (api.Deletion{}) {
 		// Lowering a limit again restarts the delay. With the time in its name, that is a new alert.
-		at := showTime(time.UnixMilli(v.DelayEnds()))
-		add("limits due at "+at,
+		at := time.UnixMilli(v.DelayEnds())
+		add("limits due at "+at.UTC().Format(time.RFC3339),
 			"the limits of history will delete %s after %s; to prevent it, raise them in saltpeter_config",
-			deletion, at)
+			deletion, showTime(at))
 	}
 	disk := v.DiskLimit()
 	if disk.LowerTo != 0 {
