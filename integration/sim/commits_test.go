@@ -116,11 +116,14 @@ func (c *commits) learn(l *life, log *raft.Log, results []any) {
 		c.look(k, v, num)
 	}
 	for _, j := range c.w.plan.jobs {
-		v.RunsOfJob(j.name, 0, func(r *saltpeter.Run) bool { // the entry that begins the next start ends the last one
-			if strings.HasPrefix(r.KilledBy, nextStart) || j.queue == saltpeter.QueueReplace && k.setsTargets() {
+		// The entry that begins a start may end earlier runs: those that it replaces, and retries that it overtakes.
+		replaces := j.queue == saltpeter.QueueReplace
+		v.RunsOfJob(j.name, 0, func(r *saltpeter.Run) bool {
+			mayHaveEnded := k.setsTargets() && (replaces || r.Cause == saltpeter.CauseRetry)
+			if mayHaveEnded || strings.HasPrefix(r.KilledBy, nextStart) {
 				c.look(k, v, r.Num)
 			}
-			return j.queue == saltpeter.QueueReplace
+			return replaces || k.setsTargets()
 		})
 	}
 	c.checkOverlap(k, v)
