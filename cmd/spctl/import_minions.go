@@ -140,11 +140,15 @@ func (im *crontabImport) collected(machine, text string) (c collected, err error
 				attributes = nil
 			}
 		case "file":
-			name, err := base64.StdEncoding.DecodeString(strings.Join(f[1:2], ""))
+			if len(f) < 2 {
+				return c, saltpeter.Errorf(saltpeter.CodeUnavailable, "%s sent a crontab without its name", machine).
+					WithHint("is base64 installed there?")
+			}
+			name, err := base64.StdEncoding.DecodeString(f[1])
 			if err != nil {
 				return c, fmt.Errorf("read crontabs of %s: %w", machine, err)
 			}
-			content, err := base64.StdEncoding.DecodeString(strings.Join(f[min(2, len(f)):], ""))
+			content, err := base64.StdEncoding.DecodeString(strings.Join(f[2:], ""))
 			if err != nil {
 				return c, fmt.Errorf("read %s of %s: %w", name, machine, err)
 			}

@@ -141,3 +141,10 @@ func TestImportSaltpeter(t *testing.T) {
 		t.Errorf("code %d", code)
 	}
 }
+
+func TestCollectedRefusesMinionWithoutBase64(t *testing.T) {
+	_, err := new(crontabImport).collected("web-1", "zone UTC\nfile  \n")
+	if err == nil || !strings.Contains(err.Error(), "web-1 sent a crontab without its name") {
+		t.Errorf("got %v", err)
+	}
+}
