@@ -69,6 +69,11 @@ func TestUpgradeWhileLongCalendarWaits(t *testing.T) {
 		_, err := r.nodes[1].TransferLeader(ctx, "n1")
 		return err == nil, err
 	})
+	// A new leader holds back files that differed when it took over, so it must read them before the edit.
+	r.until("n1 has read its files as leader", func(ctx context.Context) (bool, error) {
+		got, err := r.nodes[1].Reload(ctx, false)
+		return got.Value.InForce && got.Value.Node == "n1", err
+	})
 
 	const fridays = "BEGIN:VCALENDAR\nBEGIN:VEVENT\nDTSTART:20260102\nRRULE:FREQ=WEEKLY\nEND:VEVENT\nEND:VCALENDAR\n"
 	if err := os.WriteFile(r.dir+"/config/fridays.ics", []byte(fridays), 0o600); err != nil {
