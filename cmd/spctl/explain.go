@@ -44,14 +44,15 @@ func (c *cli) explainCommand() *cobra.Command {
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f.given = cmd.Flags().Changed("expr")
+			if f.job != "" && !f.given && f.Texts != (cronexpr.Texts{}) {
+				c.stderr("%s --timezone, --day-match, --every and --except are ignored with --job; "+
+					"to try a change, use --files DIR\n", c.paint(yellow, "warning:"))
+			}
 			switch {
 			case f.job == "":
 				return c.explainExpr(f)
 			case f.given:
 				return usage("--job and --expr can't be combined")
-			case f.Texts != cronexpr.Texts{}:
-				return usage("--job can't be combined with --timezone, --day-match, --every or --except").
-					WithHint("to try a change, edit a copy of the files and use --files DIR")
 			case f.files != "":
 				return c.explainFiles(f.job, f)
 			default:

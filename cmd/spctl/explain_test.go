@@ -9,9 +9,11 @@ import (
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
-func TestExplainRefusesScheduleOptionsWithJob(t *testing.T) {
-	code, _, errs := spctl(t.Context(), apitest.New(), "", nil, "jobs", "explain", "--job", "j", "--except", "1 jan")
-	if code != exitUsage || !strings.Contains(errs, "can't be combined") {
+func TestExplainWarnsOfIgnoredScheduleOptions(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("j", nil)
+	code, _, errs := spctl(t.Context(), n, serve(t, n), nil, "jobs", "explain", "--job", "j", "--except", "1 jan")
+	if code != 0 || !strings.Contains(errs, "are ignored with --job") {
 		t.Errorf("exit %d: %s", code, errs)
 	}
 }
