@@ -12,7 +12,7 @@ func TestSecretsAndLimitsProblems(t *testing.T) {
 		"secrets: {A: {file: hunter22}}":               "not an absolute",
 		"secrets: {A: {file: /a, pillar: hunter22}}":   "one source",
 		"secrets: {A: {value: hunter22}}":              "one source",
-		"secrets: {SP_A: {file: /a}}":                  "is not a valid",
+		"secrets: {SP_A: {file: /a}}":                  "SP_ are reserved",
 		"secrets: {A: {file: /a}}\nenv: {A: 1}":        "is in env too",
 		"secrets: {A: {file: /a}}\nuse_wrapper: false": "needs sp_wrapper",
 		"limits: {memlock: 64}":                        "write memlock: 64KiB",

@@ -366,6 +366,21 @@ func TestStartWithinAddsSplayOfEachBatch(t *testing.T) {
 	}
 }
 
+func TestLateClaimNamesTheMissingLeader(t *testing.T) {
+	for late, want := range map[int64]string{0: "its turn did not come", 10: "no leader was ready"} {
+		w := newWorld(t)
+		w.do(&Rules5{})
+		j := testJob("j")
+		j.StartWithin = 10 * time.Second
+		w.config(saltpeter.DefaultSettings(), j)
+		w.now += time.Hour.Milliseconds()
+		run := w.claim("j", w.now/1000-late).Run
+		if _, why := w.m.View().StartBy(run); !strings.HasPrefix(why, want) {
+			t.Errorf("claimed %d s late: %q, want %q", late, why, want)
+		}
+	}
+}
+
 func TestQueuedStartFollowsEditedStartWithin(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
 		j := testJob("j")

@@ -13,11 +13,14 @@ type owedModel struct {
 
 	// overwritten has the jobs in which, before Rules5, a failed launch may have replaced a newer run's failure.
 	overwritten map[string]bool
+	// firstAttempt maps each retry to the first run of its start.
+	firstAttempt map[uint64]uint64
 }
 
 func newOwedModel(s *state) *owedModel {
 	m := &owedModel{before: make(map[uint64]bool), ok: make(map[[2]string]uint64), whole: make(map[string]map[uint64]map[string]bool)}
 	m.overwritten = make(map[string]bool)
+	m.firstAttempt = make(map[uint64]uint64)
 	for _, r := range s.runs.all() {
 		m.before[r.Num] = r.State.Final()
 	}
@@ -28,6 +31,9 @@ func newOwedModel(s *state) *owedModel {
 func (m *owedModel) see(s *state, r *run) {
 	if j, ok := s.jobs.Get(r.Job); ok && r.State == saltpeter.RunLaunchFailed && !s.follows(CodeRules5) {
 		m.overwritten[r.Job] = m.overwritten[r.Job] || j.Runs[len(j.Runs)-1] > r.Num
+	}
+	if r.retries() > 0 && m.firstAttempt[r.Num] == 0 {
+		m.firstAttempt[r.Num] = max(s.runs.numberOf(r.Attempt.First), 1) // 1 if retention has deleted it
 	}
 	left := make(map[string]bool)
 	for i := range r.size() {
@@ -76,7 +82,9 @@ func (m *owedModel) check(t failer, s *state) {
 	}
 	for _, d := range s.owed.Items() {
 		j, ok := s.jobs.Get(d.Job)
-		yielded := s.follows(CodeRules5) // a retry may be newer than the run that took over its failure
+		// A run that began between two attempts may take a failure over, and is then older than the retry.
+		first := m.firstAttempt[d.Sure]
+		yielded := s.follows(CodeRules5) && first != 0 && first < d.Run
 		if !ok || (d.Sure > d.Run && !m.overwritten[d.Job] && !yielded) || d.Run > s.LastRun {
 			t.Fatalf("%+v is owed by %+v", d, j)
 		}

@@ -179,8 +179,11 @@ func (r *run) splayedBatches() int64 {
 }
 
 func (s *state) tooLate(r *run) string {
-	within := s.deadlineDefinition(r).StartWithin
-	return fmt.Sprintf("its turn did not come within %s (start_within)", units.ShowDuration(within))
+	within := units.ShowDuration(s.deadlineDefinition(r).StartWithin)
+	if s.follows(CodeRules5) && r.Tick != 0 && r.ClaimedMillis >= s.startBy(r) {
+		return fmt.Sprintf("no leader was ready to start it within %s (start_within)", within)
+	}
+	return fmt.Sprintf("its turn did not come within %s (start_within)", within)
 }
 
 // Held gives the run for whose end another one waits, nil for none.

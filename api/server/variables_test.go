@@ -2,6 +2,7 @@ package server_test
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 
@@ -9,6 +10,19 @@ import (
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
 )
+
+func TestExecLimitsItsListOfMachines(t *testing.T) {
+	for want, machines := range map[string][]string{
+		"10001 names": slices.Repeat([]string{"m"}, 10_001),
+		"255":         {strings.Repeat("m", 256)},
+	} {
+		text, _ := json.Marshal(map[string]any{"command": "true", "target_type": "list", "targets": machines})
+		resp := ask(newServer(t, apitest.New()).Handler(server.OriginSocket), "POST", "/api/v1/exec", string(text))
+		if p := problemOf(t, resp); p.Status != 400 || !strings.Contains(p.Detail+p.Hint, want) {
+			t.Errorf("got %+v, want %q", p, want)
+		}
+	}
+}
 
 func TestVariableSizes(t *testing.T) {
 	const longest = 131072 - len("ROWS=\x00") // Linux's MAX_ARG_STRLEN

@@ -122,6 +122,33 @@ func TestWhatACrashLeftIsRemoved(t *testing.T) {
 	}
 }
 
+func TestRestoreDryRunCountsOnlyOutputThatExists(t *testing.T) {
+	const size = 50_000
+	n, empty := newNode(t), newNode(t)
+	n.Activate(apptest.Job("j"))
+	updates := []saltpeter.Update{
+		{Kind: saltpeter.UpdateOutput, Seq: 1, Data: make([]byte, size)}, {Kind: saltpeter.UpdateResult, Seq: 2},
+	}
+	n.Do(&fsm.Report{Reports: []saltpeter.Report{{Ref: n.Grant("j"), Nonce: saltpeter.Nonce{1}, Updates: updates}}})
+	var saved bytes.Buffer
+	if err := n.Save(t.Context(), &saved, api.SaveOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	for into, hasOutput := range map[*node]bool{n: true, empty: false} {
+		into.introduce(int(fsm.NewestCode))
+		into.FileSettings = func() saltpeter.Settings {
+			settings := saltpeter.DefaultSettings()
+			settings.OutputTotal = 1000
+			return settings
+		}
+		backup := bytes.NewReader(saved.Bytes())
+		got, err := into.Backups.Restore(t.Context(), saltpeter.Actor{}, backup, api.RestoreOptions{DryRun: true})
+		if err != nil || (got.Deletes.Output > 0) != hasOutput {
+			t.Errorf("the cluster has the output: %t; deletes %+v, %v", hasOutput, got.Deletes, err)
+		}
+	}
+}
+
 func TestRestoreDryRunEstimatesWithFileSettings(t *testing.T) {
 	n := newNode(t)
 	n.introduce(int(fsm.NewestCode))

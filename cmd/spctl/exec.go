@@ -87,23 +87,11 @@ func (c *cli) exec(ctx context.Context, body api.ExecBody, maybeTarget string, f
 	if err != nil {
 		return err
 	}
-	ask, cancel := c.within(ctx)
+	if err := c.confirmExec(ctx, cl, body, maybeTarget, yes); err != nil {
+		return err
+	}
+	ask, cancel := c.within(ctx) // the time for the checks and the user's answer doesn't count
 	defer cancel()
-	if isMachine(ask, cl, maybeTarget) {
-		return usage("%q could be a machine or the command", maybeTarget).
-			WithHint("separate machines with commas, and put -- before the command")
-	}
-	if !yes && c.asks && c.tty {
-		found, err := cl.Match(ask, body.TargetType, body.Targets)
-		if err != nil {
-			return err
-		}
-		if n := len(found.Value.Machines); n > fewMachines {
-			if err := c.sure(ctx, fmt.Sprintf("Run %s on %d machines?", printable(body.Command), n)); err != nil {
-				return err
-			}
-		}
-	}
 	answer, err := cl.Exec(ask, body, "spctl-"+rand.Text())
 	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == saltpeter.CodeTimeout {
 		return e.WithHint("the run may or may not have started; see: spctl runs %s", saltpeter.ExecJob)
@@ -115,6 +103,27 @@ func (c *cli) exec(ctx context.Context, body api.ExecBody, maybeTarget string, f
 		return c.followStart(ctx, cl, &answer.Value)
 	}
 	return c.sayStarted(answer)
+}
+
+// confirmExec refuses a command that begins with a machine's name. At a terminal, it asks before a large run.
+func (c *cli) confirmExec(ctx context.Context, cl *client.Client, body api.ExecBody, firstWord string, yes bool) error {
+	ask, cancel := c.within(ctx)
+	defer cancel()
+	if isMachine(ask, cl, firstWord) {
+		return usage("%q could be a machine or the command", firstWord).
+			WithHint("separate machines with commas, and put -- before the command")
+	}
+	if yes || !c.asks || !c.tty {
+		return nil
+	}
+	found, err := cl.Match(ask, body.TargetType, body.Targets)
+	if err != nil {
+		return err
+	}
+	if n := len(found.Value.Machines); n > fewMachines {
+		return c.sure(ctx, fmt.Sprintf("Run %s on %d machines?", printable(body.Command), n))
+	}
+	return nil
 }
 
 // sayStarted tells of a run that is not waited for.

@@ -98,7 +98,7 @@ func (w *world) checkWaits(v *fsm.View) {
 				}
 			}
 			v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-				delays := time.Duration(len(r.Batches)) * j.splay
+				delays := time.Duration(splaysBeforeLaunch(j, r, t)) * j.splay
 				late := time.UnixMilli(t.LaunchedMillis).Sub(due.Add(j.within + delays))
 				if j.within > 0 && t.LaunchedMillis != 0 && late > 2*w.plan.offset+time.Second && !w.plan.jumps {
 					w.hist.broken("wait", "%s was launched on %s %s after start_within", r.ID, t.Machine, late)
@@ -111,6 +111,18 @@ func (w *world) checkWaits(v *fsm.View) {
 			return true
 		})
 	}
+}
+
+// splaysBeforeLaunch returns how many splay delays may pass before a machine is launched: one for each earlier batch,
+// and its own if the job uses resources.
+func splaysBeforeLaunch(j job, r *saltpeter.Run, t saltpeter.Target) int {
+	if len(j.uses) == 0 {
+		return slices.IndexFunc(r.Batches, func(b saltpeter.RunBatch) bool { return b.Launch == t.Launch })
+	}
+	if slices.Contains(j.extra, "batch_size: 1") {
+		return int(t.Ref.Target) + 1
+	}
+	return 1
 }
 
 // checkAfterFailure: each failure of a job starts those that come after it, once, when it is not tried again.
