@@ -65,10 +65,14 @@ type commits struct {
 	byIndex map[uint64]*commit
 	targets map[saltpeter.TargetRef]*facts
 	acked   map[saltpeter.TargetRef]uint64 // the highest number that a wrapper was told
+	begun   map[uint64]bool                // runs that an earlier entry began
 }
 
 func newCommits(w *world) *commits {
-	return &commits{w: w, byIndex: map[uint64]*commit{}, targets: map[saltpeter.TargetRef]*facts{}, acked: map[saltpeter.TargetRef]uint64{}}
+	return &commits{
+		w: w, byIndex: map[uint64]*commit{}, targets: map[saltpeter.TargetRef]*facts{},
+		acked: map[saltpeter.TargetRef]uint64{}, begun: map[uint64]bool{},
+	}
 }
 
 // applied is told of every apply of every node, replays after a restart included.
@@ -133,7 +137,11 @@ func (c *commits) learn(l *life, log *raft.Log, results []any) {
 // checkOverlap: a job that doesn't allow it has one run at a time on each machine, whoever asks for another. A run on all machines begins while another
 // one goes on only if that is for some machines, or waits for silent ones alone.
 func (c *commits) checkOverlap(k *commit, v *fsm.View) {
-	begun := k.begun()
+	// A repeated request returns its run again.
+	begun := slices.DeleteFunc(k.begun(), func(num uint64) bool { return c.begun[num] })
+	for _, num := range begun {
+		c.begun[num] = true
+	}
 	for _, j := range c.w.plan.jobs {
 		if j.overlaps() {
 			continue
