@@ -27,7 +27,7 @@ func (r jobReader) parameters() {
 	for _, one := range f.val.fields {
 		path := r.inner("parameters." + one.name)
 		_, secret := r.job.Secrets[one.name]
-		pattern, err := regexp.Compile(`^(?:` + one.val.text + `)$`)
+		pattern, err := compileWholeMatch(one.val.text)
 		fallback, has := r.job.Env[one.name]
 		switch {
 		case !variableName.MatchString(one.name):
@@ -56,4 +56,12 @@ func (r jobReader) parameters() {
 		command, _ := r.get("command")
 		r.warn(command, `write "$`+name+`"`, "$%s is not quoted: the shell splits its value at spaces and expands * to file names", name)
 	}
+}
+
+// compileWholeMatch returns a pattern that must match a whole value.
+func compileWholeMatch(pattern string) (*regexp.Regexp, error) {
+	if _, err := regexp.Compile(pattern); err != nil { // "a)|(b" would be valid inside the parentheses
+		return nil, err
+	}
+	return regexp.Compile(`^(?:` + pattern + `)$`)
 }

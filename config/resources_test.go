@@ -42,6 +42,7 @@ func TestParameterProblems(t *testing.T) {
 		"parameters: {SP_X: '.*'}":                 "changes which programs run",
 		"parameters: {a-b: '.*'}":                  "is not a valid variable name",
 		"parameters: {A: '('}":                     "is not a valid pattern",
+		"parameters: {A: 'a)|(b'}":                 "is not a valid pattern",
 		"parameters: {A: }":                        "a pattern for the whole value",
 		"parameters: {A: '[0-9]+'}\nenv: {A: 12x}": "does not match the default",
 		"parameters: {A: 'x+'}":                    "A has no value unless someone gives one",

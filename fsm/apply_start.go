@@ -96,6 +96,11 @@ func (a *applier) grant(r *run, ask *saltpeter.StartAsk) TargetAsked {
 		a.finishIfDone(r)
 		return TargetAsked{Refusal: refusedMaint}
 	}
+	if why := a.s.lateGrantReason(r, a.env.Millis); why != "" {
+		a.end(r, i, ending{state: saltpeter.NotStarted, text: why})
+		a.finishIfDone(r)
+		return r.at(i).answer(ask.Nonce)
+	}
 	t := a.move(r, i, saltpeter.Granted)
 	nonce := ask.Nonce
 	t.nonce = &nonce

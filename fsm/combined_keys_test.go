@@ -381,6 +381,23 @@ func TestLateClaimNamesTheMissingLeader(t *testing.T) {
 	}
 }
 
+func TestLaunchedMachineMissesStartWithin(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
+		j := testJob("j")
+		j.StartWithin, j.Splay = time.Minute, time.Minute
+		w.config(saltpeter.DefaultSettings(), j)
+		launch := w.launchNext(w.startOn(nil, "m1", "m2"))
+		w.now += 2 * time.Minute.Milliseconds()
+		if !w.ask(launch, 0, 1).Granted {
+			t.Error("a machine was refused at the end of its splay delay")
+		}
+		w.now += 2 * launchGraceMillis
+		if got := w.ask(launch, 1, 2); got.Granted == isNew {
+			t.Errorf("a late machine gets %+v", got)
+		}
+	})
+}
+
 func TestQueuedStartFollowsEditedStartWithin(t *testing.T) {
 	forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
 		j := testJob("j")

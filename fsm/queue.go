@@ -204,9 +204,30 @@ func (v *View) StartBy(num uint64) (millis int64, why string) {
 	if !ok || r.State.Final() {
 		return 0, ""
 	}
-	if millis = v.s.startBy(r); millis == 0 {
+	if millis = v.s.startByWithSplay(r); millis == 0 {
 		return 0, ""
 	}
-	millis += r.splayedBatches() * v.s.definition(r.Digest).job.Splay.Milliseconds() // the delays come on top
 	return millis, v.s.tooLate(r)
+}
+
+// startByWithSplay returns startBy plus the splay delays that have begun, or 0 if there is no limit.
+func (s *state) startByWithSplay(r *run) int64 {
+	millis := s.startBy(r)
+	if millis == 0 {
+		return 0
+	}
+	return millis + r.splayedBatches()*s.definition(r.Digest).job.Splay.Milliseconds()
+}
+
+// launchGraceMillis is the time that a launch just within start_within has to reach its machine.
+const launchGraceMillis = 5000
+
+// lateGrantReason returns why a launched machine may no longer start, as after an outage, or "" if it still may.
+func (s *state) lateGrantReason(r *run, millis int64) string {
+	limit := s.startByWithSplay(r)
+	if !s.follows(CodeRules5) || limit == 0 || millis <= limit+launchGraceMillis {
+		return ""
+	}
+	within := units.ShowDuration(s.deadlineDefinition(r).StartWithin)
+	return fmt.Sprintf("the machine did not reach a leader within %s (start_within)", within)
 }

@@ -71,13 +71,16 @@ func (c *call) checkParameters(req *saltpeter.StartRequest) error {
 		return err
 	}
 	st, ok := v.Job(req.Job)
-	if !ok || len(st.Job.Parameters)+len(req.Parameters) == 0 {
+	if !ok {
 		return nil // the start says that there is no such job
 	}
 	if req.Parent != "" && len(req.Parameters) == 0 { // a run that is repeated keeps its own
-		if parent, ok := v.RunByID(req.Parent); ok {
+		if parent, ok := v.RunByID(req.Parent); ok && (parent.Job == req.Job || len(st.Job.Parameters) > 0) {
 			req.Parameters = parent.Parameters
 		}
+	}
+	if len(st.Job.Parameters)+len(req.Parameters) == 0 {
+		return nil
 	}
 	if err := checkVariableSizes("parameters", req.Parameters); err != nil {
 		return err

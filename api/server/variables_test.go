@@ -24,6 +24,18 @@ func TestExecLimitsItsListOfMachines(t *testing.T) {
 	}
 }
 
+func TestRerunRefusesRemovedParameter(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("load", nil)
+	run := n.AddRun("load", n.Now(), "m1")
+	run.Parameters = map[string]string{"ROWS": "1"}
+	handler := newServer(t, n).Handler(server.OriginSocket)
+	resp := ask(handler, "POST", "/api/v1/jobs/load/runs", `{"parent": "`+run.ID+`"}`)
+	if p := problemOf(t, resp); !strings.Contains(p.Detail, "ROWS is not a parameter") {
+		t.Errorf("got %+v", p)
+	}
+}
+
 func TestVariableSizes(t *testing.T) {
 	const longest = 131072 - len("ROWS=\x00") // Linux's MAX_ARG_STRLEN
 	type values = map[string]string

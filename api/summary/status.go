@@ -101,7 +101,9 @@ func (sc *Scene) Status(ctx context.Context) api.Status {
 		switch shape := WindowOf(&w, now); {
 		case !shape.Active:
 		case shape.Pause:
-			st.Jobs.Paused++
+			if _, ok := v.Job(w.Name); ok { // a pause outlasts the removal of its job
+				st.Jobs.Paused++
+			}
 		default:
 			st.Maintenance = append(st.Maintenance, shape)
 		}

@@ -217,6 +217,9 @@ func (c *collector) expandRules(e *component, name string, t timing, visit func(
 			return false, err
 		}
 		ended = ended || r.last < r.first
+		if r.hasBadLimit {
+			c.doubts.add(ignoredLimit, e)
+		}
 		if matches == 0 && t.day <= lastDay {
 			c.doubts.add(neverRepeats, e)
 		} else if r.monthAssumed {

@@ -100,6 +100,10 @@ var eventCases = []struct{ events, spans, warning string }{
 		"01-01 03-01 04-01", ""},
 
 	// Warnings.
+	{"DTSTART:20310501 RRULE:FREQ=YEARLY;COUNT=0", "05-01 2032-05-01 2033-05-01", "invalid COUNT"},
+	{"DTSTART:20310501 RRULE:FREQ=YEARLY;COUNT=-1", "05-01 2032-05-01 2033-05-01", "invalid COUNT"},
+	{"DTSTART:20310501 RRULE:FREQ=YEARLY;INTERVAL=0", "05-01 2032-05-01 2033-05-01", "invalid COUNT"},
+	{"DTSTART:20310501 RRULE:FREQ=YEARLY;UNTIL=", "05-01 2032-05-01 2033-05-01", "invalid COUNT"},
 	{"DTSTART:20310501 RRULE:FREQ=DAILY;UNTIL=20310430", "", "matches no day"},
 	{"DTSTART:20310501T120000Z DURATION:PT2H RRULE:FREQ=HOURLY", "", `ignored for not covering a whole day: "Day 0"`},
 	{"DTSTART:20310501T120000 DTEND:20310503T000000", "05-02", `cut to whole days`},
@@ -192,8 +196,8 @@ func TestReadRejects(t *testing.T) {
 		withRule("FREQ=YEARLY;RSCALE=CHINESE"):        `3: event "Day 0": RRULE`,
 		withRule("FREQ=YEARLY;BYMONTH=12;BYDAY=51MO"): "at most five",
 		withRule("FREQ=MONTHLY;BYDAY=-6FR"):           "at most five",
-		withRule("FREQ=HOURLY;INTERVAL=24;BYHOUR=9"):  "more often than daily",
-		withRule("FREQ=SECONDLY;BYSETPOS=2"):          "more often than daily",
+		withRule("FREQ=HOURLY;INTERVAL=24;BYHOUR=9"):  "repeats by hours",
+		withRule("FREQ=SECONDLY;BYSETPOS=2"):          "repeats by hours",
 	} {
 		_, err := new(Reader).Read(text)
 		if e, ok := errors.AsType[*Error](err); !ok || !strings.Contains(fmt.Sprintf("%d: %v", e.Line, e), want) {

@@ -3,6 +3,7 @@ package ical
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -27,6 +28,7 @@ type rule struct {
 	positions    set   // BYSETPOS
 	shift        int64 // days to add to each match
 	monthAssumed bool  // a yearly rule has BYMONTHDAY but no BYMONTH
+	hasBadLimit  bool  // COUNT, INTERVAL or UNTIL is empty or not positive, and is ignored
 }
 
 // set holds numbers from -maxMember to maxMember.
@@ -54,12 +56,15 @@ func (s set) allows(n int) bool { return s == nil || s[n+maxMember] }
 // allowsPosition reports whether s allows the nth of total items, counted from either end.
 func (s set) allowsPosition(n, total int) bool { return s.allows(n) || s.allows(n-total-1) }
 
+var badLimit = regexp.MustCompile(`^(COUNT=(0*|-\d+)|INTERVAL=0*|UNTIL=)$`)
+
 // parseRule reads a rule of an event with the given timing.
 func parseRule(text string, t timing) (*rule, error) {
 	r := &rule{first: t.day, last: lastDay}
 	var parts []string
 	for part := range strings.SplitSeq(strings.ToUpper(removeSpaces(unescaper.Replace(text))), ";") {
 		key, value, _ := strings.Cut(part, "=")
+		r.hasBadLimit = r.hasBadLimit || badLimit.MatchString(part)
 		switch {
 		case key == "UNTIL" && value != "":
 			until, err := parseStamp(property{value: value})
@@ -82,7 +87,7 @@ func parseRule(text string, t timing) (*rule, error) {
 		return nil, fmt.Errorf("%.100s", err.Error()) // it may quote a long value
 	}
 	if o.Freq > rrule.DAILY {
-		return nil, errors.New("repeats more often than daily, which whole days can't")
+		return nil, errors.New("repeats by hours, minutes or seconds, which whole days can't")
 	}
 	if err := r.setFilters(o); err != nil {
 		return nil, err

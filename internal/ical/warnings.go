@@ -27,6 +27,7 @@ var (
 	likelyWorkingDay = &doubt{"counted as time off, but probably on working days",
 		"remove such events, or use a calendar that has only public holidays"}
 	neverRepeats  = &doubt{"with a rule that matches no day", "correct the rule"}
+	ignoredLimit  = &doubt{"repeated as if its invalid COUNT, INTERVAL or UNTIL were absent", "correct the rule"}
 	monthAssumed  = &doubt{"with a yearly rule without BYMONTH, repeated only in the month of DTSTART", checkHint}
 	changesSeries = &doubt{"with RANGE=THISANDFUTURE, applied to one occurrence only", checkHint}
 )
