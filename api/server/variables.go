@@ -19,11 +19,14 @@ const (
 	variableHint = "put the data in a file on the machines, and pass its path"
 )
 
-// checkVariableSizes refuses parameters or environment variables that are too long to reach a command.
+// checkVariableSizes refuses parameters or environment variables that can't reach a command as they are.
 // key is their field in the request.
 func checkVariableSizes(key string, values map[string]string) error {
 	total := 0
 	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if name == "" || strings.ContainsAny(name, "=\x00") {
+			return fieldError(key, fmt.Sprintf("has the invalid name %.100q", name), "use letters, digits and _")
+		}
 		size := len(name) + len("=") + len(values[name])
 		if size > maxVariable {
 			wrong := fmt.Sprintf("is too long: %d bytes with its name (at most %d)", size, maxVariable)

@@ -52,6 +52,7 @@ func TestVariableSizes(t *testing.T) {
 		"many escapes":     {"parameters", values{"ROWS": strings.Repeat("\x01", 90_000)}, "count six times"},
 		"long wrong value": {"parameters", values{"ROWS": zeros(100_000) + "x"}, `0x" is not allowed`},
 		"long name":        {"parameters", values{zeros(200_000): "1"}, "is too long"},
+		"name with =":      {"env", values{"A=B": "x"}, `invalid name "A=B"`},
 		"env of a command": {"env", values{"ROWS": zeros(longest + 1)}, "env ROWS is too long"},
 	} {
 		n := apitest.New()

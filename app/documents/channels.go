@@ -60,6 +60,7 @@ func (w *Writers) senderOf(c *saltpeter.Channel) (notify.Sender, error) {
 	case saltpeter.ChannelEmail:
 		out := &notify.Email{Server: c.Server, From: cmp.Or(c.From, "saltpeter@"+w.Node), To: c.To, User: c.Access.User, Cluster: w.Cluster,
 			Password: func() (string, error) { return secret.Read("password", c.Access.PasswordFile, c.Access.PasswordEnv) }}
+		out.Log = w.Log
 		if !c.Plain {
 			out.TLS = client.Transport.(*http.Transport).TLSClientConfig
 		}

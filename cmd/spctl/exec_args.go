@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"regexp"
 	"slices"
@@ -71,13 +72,17 @@ func parseLeadingFlags(cmd *cobra.Command, words []string) ([]string, error) {
 	return cmd.Flags().Args(), nil
 }
 
-// isMachine reports whether word is the name of a known machine, or a pattern that matches one. If the node can't
+// isMachine reports whether word names a known machine, alone, in a list or by a pattern. If the node can't
 // say, it reports false, and the start itself fails with the better error.
 func isMachine(ctx context.Context, cl *client.Client, word string) bool {
 	if word == "" {
 		return false
 	}
-	found, err := cl.Match(ctx, "glob", []string{word})
+	kind, names, err := parseExecTargets("", word)
+	if err != nil {
+		return false
+	}
+	found, err := cl.Match(ctx, cmp.Or(kind, "glob"), names)
 	return err == nil && slices.ContainsFunc(found.Value.Machines, func(m api.MatchedMachine) bool { return m.Known })
 }
 

@@ -84,8 +84,10 @@ func TestExecHelpAfterTargets(t *testing.T) {
 
 func TestExecRefusesMachineAsCommand(t *testing.T) {
 	n, addr := reachServer(t)
-	code, _, errs := spctl(t.Context(), n, addr, nil, "exec", "--background", "db19", "db07", "uptime")
-	if code != exitUsage || !strings.Contains(errs, `"db07" could be a machine`) {
-		t.Errorf("exit %d: %s", code, errs)
+	for _, word := range []string{"db07", "db07,db08"} {
+		code, _, errs := spctl(t.Context(), n, addr, nil, "exec", "--background", "db19", word, "uptime")
+		if code != exitUsage || !strings.Contains(errs, word+`" could be a machine`) {
+			t.Errorf("exit %d: %s", code, errs)
+		}
 	}
 }

@@ -183,7 +183,8 @@ func (c *cli) showWarnings(s *api.Status) {
 	}
 	addAll(yellow, s.Retention)
 	if n := s.Runs.DroppedEarly; n > 0 {
-		add(yellow, "%s deleted earlier than history_age and history_runs allow: raise history_targets or output_total, or give the nodes larger disks", units.Count(int(n), "run"))
+		add(yellow, "%s deleted earlier than history_age and history_runs allow: raise history_targets",
+			units.Count(int(n), "run"))
 	}
 	if !s.Config.Valid {
 		add(red, "the files have errors: the last good configuration stays active; see: spctl config check")

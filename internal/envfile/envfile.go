@@ -23,6 +23,8 @@ type File struct {
 	source    string // as given to the parser
 	variables map[string]variable
 	functions map[string]bool
+	// declared has the names in readonly, declare or typeset, whose attributes change what later assignments do.
+	declared map[string]error
 	// unlistedErr applies to all names outside variables. It is set by a command that may set any variable.
 	unlistedErr error
 	// skippedErr applies to all further assignments. It is set by a command that may end the file early.
@@ -42,6 +44,7 @@ func Parse(text string) (*File, error) {
 		return nil, redactSyntaxError(err)
 	}
 	f := &File{source: source, variables: make(map[string]variable), functions: make(map[string]bool)}
+	f.declared = make(map[string]error)
 	var onSameLine []*syntax.Assign
 	var lastLine uint
 	for _, stmt := range script.Stmts {
@@ -59,8 +62,22 @@ func Parse(text string) (*File, error) {
 		}
 		onSameLine = nil
 		f.invalidate(stmt)
+		f.recordDeclared(stmt)
 	}
 	return f, nil
+}
+
+// recordDeclared remembers the variables to which stmt may give attributes.
+func (f *File) recordDeclared(stmt *syntax.Stmt) {
+	decl, ok := stmt.Cmd.(*syntax.DeclClause)
+	if !ok || decl.Variant.Value == "export" {
+		return
+	}
+	for _, arg := range decl.Args {
+		if arg.Name != nil {
+			f.declared[arg.Name.Value] = errorAt(stmt, notPlain)
+		}
+	}
 }
 
 // Lookup returns the value of a variable.
@@ -126,6 +143,10 @@ func (f *File) applyExport(cmd *syntax.DeclClause) ([]*syntax.Assign, bool) {
 func (f *File) evaluate(assign *syntax.Assign) variable {
 	if f.skippedErr != nil {
 		return variable{err: f.skippedErr}
+	}
+	if err := f.declared[assign.Name.Value]; err != nil {
+		f.invalidate(assign)
+		return variable{err: err}
 	}
 	if assign.Append || assign.Index != nil || assign.Array != nil {
 		f.invalidate(assign)

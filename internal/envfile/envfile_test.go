@@ -49,6 +49,7 @@ var values = map[string]string{
 var refusals = map[string]string{
 	"KEYS=hunter\n#KEY=hunter":             "has no line KEY=",
 	"\nKEY=hunter two":                     "line 2: is not a plain",
+	"readonly KEY=hunter\nKEY=two":         "line 1: is not a plain",
 	"export KEY=hunter two":                "line 1: is not a plain",
 	"KEY=hunter;two":                       "line 1: is not a plain",
 	"KEY=hunter&two":                       "line 1: is not a plain",

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"regexp"
 	"slices"
@@ -29,6 +30,7 @@ type Email struct {
 	Password func() (string, error)
 	TLS      *tls.Config // nil = without
 	Cluster  string
+	Log      *slog.Logger // gets the addresses that were rejected while others had the message; may be nil
 
 	done map[string]bool // by id and address: who has a message, or never takes it
 	id   string
@@ -68,13 +70,20 @@ func (e *Email) Send(ctx context.Context, m *Message) error {
 		list, to = append(list, msg), append(to, address)
 	}
 	err = client.DialAndSendWithContext(ctx, list...)
-	if err := e.judge(m.ID, list, to, err); err != nil || !m.test() {
+	if err := e.judge(m.ID, list, to, err); err != nil {
 		return err
 	}
-	return refused(list, to)
+	err = refused(list, to)
+	if m.test() {
+		return err
+	}
+	if err != nil && e.Log != nil {
+		e.Log.Warn("a notification did not reach all recipients", "err", err)
+	}
+	return nil
 }
 
-// refused names the addresses that were refused for good, for who tests a channel: of other messages it is enough that somebody has them.
+// refused names the addresses that were refused for good.
 func refused(list []*mail.Msg, to []string) error {
 	var errs []error
 	for i, msg := range list {

@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"io"
+	"log/slog"
 	"net"
 	"net/http/httptest"
 	"strings"
@@ -112,6 +113,21 @@ func serveMail(t *testing.T, box *mailbox) (address string, roots *x509.CertPool
 	go func() { _ = s.Serve(ln) }()
 	t.Cleanup(func() { _ = s.Close() })
 	return ln.Addr().String(), roots
+}
+
+func TestEmailLogsRejectedRecipient(t *testing.T) {
+	rejected := &smtp.SMTPError{Code: 550, Message: "no such user"}
+	box := &mailbox{got: map[string][]string{}, refuse: map[string]error{"gone@example.org": rejected}}
+	address, _ := serveMail(t, box)
+	var log strings.Builder
+	e := &Email{
+		Server: address, From: "saltpeter@sp-1", To: []string{"gone@example.org", "ops@example.org"},
+		Log: slog.New(slog.NewTextHandler(&log, nil)),
+	}
+	err := e.Send(t.Context(), composer("").message([]sinks.Record{event(1, saltpeter.AlertFailed, false)}))
+	if err != nil || !strings.Contains(log.String(), "not delivered to gone@example.org") {
+		t.Errorf("error %v, log %q", err, &log)
+	}
 }
 
 func TestEmailGoesByTLSWithALogin(t *testing.T) {

@@ -113,7 +113,7 @@ func exchange(client *http.Client, req *http.Request) error {
 	}
 	defer resp.Body.Close()
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxAnswer)) // what it says is only shown
-	return judge(req.URL.Host, resp, text)
+	return judge(req, resp, text)
 }
 
 var errAddress = errors.New("the address can't be used") // without it: it may be a secret
@@ -140,10 +140,12 @@ func certificateHint(err error) string {
 }
 
 // judge says what an answer means.
-func judge(host string, resp *http.Response, text []byte) error {
+func judge(req *http.Request, resp *http.Response, text []byte) error {
+	host := req.URL.Host
+	shown := plain.Line(redactEcho(req, string(text)), maxLine)
 	switch resp.StatusCode / 100 {
 	case 2:
-		if why := refusedIn(text); why != "" {
+		if why := refusedIn(text, shown); why != "" {
 			return &Refusal{Err: fmt.Errorf("%s answers: %s", host, why), Content: true}
 		}
 		return nil
@@ -154,7 +156,7 @@ func judge(host string, resp *http.Response, text []byte) error {
 		}
 		return fmt.Errorf("%s answers %d and redirects %s: redirects are not followed; use the final address", host, resp.StatusCode, to)
 	}
-	r := &Refusal{Err: fmt.Errorf("%s answers %d: %s", host, resp.StatusCode, plain.Line(string(text), maxLine))}
+	r := &Refusal{Err: fmt.Errorf("%s answers %d: %s", host, resp.StatusCode, shown)}
 	r.Content = slices.Contains([]int{http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity}, resp.StatusCode)
 	if seconds, err := strconv.Atoi(resp.Header.Get("Retry-After")); err == nil && seconds > 0 {
 		r.Wait = time.Duration(min(seconds, int(waitMost/time.Second))) * time.Second
@@ -166,8 +168,7 @@ func judge(host string, resp *http.Response, text []byte) error {
 
 // refusedIn finds the refusal in an answer whose status says that all is well; empty if there is none. Healthchecks answers "OK (not found)", Slack's
 // and Uptime Kuma's API {"ok": false, …}, DingTalk and WeCom {"errcode": 310000, …}.
-func refusedIn(text []byte) string {
-	line := plain.Line(string(text), maxLine)
+func refusedIn(text []byte, line string) string {
 	if why, found := strings.CutPrefix(line, "OK ("); found {
 		return strings.TrimSuffix(why, ")")
 	}

@@ -1,0 +1,25 @@
+package notify
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+func TestWebhookErrorHidesEchoedSecrets(t *testing.T) {
+	for _, status := range []int{http.StatusOK, http.StatusNotFound} {
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.WriteHeader(status)
+			escaped := strings.ReplaceAll(r.URL.Path, "/", `\/`)
+			fmt.Fprintf(w, `{"ok": false, "error": "Cannot POST %s %s %s"}`,
+				r.RequestURI, escaped, r.Header.Get("Authorization"))
+		}))
+		err := webhookTo(s.URL+"/hooks/hunter2hunter2?key=hunter3").Send(t.Context(), &Message{})
+		s.Close()
+		if err == nil || strings.Contains(err.Error(), "hunter") || !strings.Contains(err.Error(), "Cannot POST ***") {
+			t.Errorf("status %d: %v", status, err)
+		}
+	}
+}
