@@ -254,6 +254,7 @@ func (c *checker) checkNotStarted(bad func(promise, format string, args ...any),
 	case c.restored(r): // its token was of another epoch
 	case t.State == "not-started" && !j.Overlap && c.locked(j.Name, t.Machine, r):
 	case t.State == "not-started" && c.stopped(j, r, t):
+	case t.State == "not-started" && c.retryHadToSkip(r, t):
 	case t.State == "not-started" && j.Lockfile != "":
 	case t.State == "not-started" && !j.Overlap && c.hurt(j.Name, t.Machine): // its lock is held by a command without a wrapper
 	default:

@@ -41,6 +41,18 @@ func (c *checker) checkRetries(j *Job) {
 	}
 }
 
+// retryHadToSkip reports whether r is a retry whose machine was under maintenance, or taken by another run of the job.
+// Such a machine keeps its failure, so it ends as not-started.
+func (c *checker) retryHadToSkip(r *Run, t *Target) bool {
+	if r.Cause != "retry" {
+		return false
+	}
+	isNamed := func(other Run) bool {
+		return other.Job == r.Job && other.ID != r.ID && slices.Contains(strings.Fields(t.Text), other.ID)
+	}
+	return c.machineCovered(t.Machine, r) || slices.ContainsFunc(c.runs, isNamed)
+}
+
 // checkAfter checks that each success of the job that another comes after started that one, once, or that there is a record that says why not.
 func (c *checker) checkAfter(j *Job) {
 	if j.After == "" {

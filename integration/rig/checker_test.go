@@ -182,3 +182,16 @@ func TestExecutionLogLines(t *testing.T) {
 		t.Error("an end without a start is taken")
 	}
 }
+
+func TestCheckAcceptsRetryThatSkipsMachine(t *testing.T) {
+	for text, isValid := range map[string]bool{"the next start came first: a_30": true, "no reason": false} {
+		e := flawless()
+		delete(e.executions, Key{"a_10", "m1"})
+		e.runs[0].Cause = "retry"
+		e.Targets["a_10"][0] = Target{Machine: "m1", State: "not-started", Text: text}
+		found := Check(e)
+		if slices.ContainsFunc(found, func(v Violation) bool { return v.Promise == "start" }) == isValid {
+			t.Errorf("%q: %v", text, found)
+		}
+	}
+}
