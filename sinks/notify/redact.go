@@ -2,6 +2,7 @@ package notify
 
 import (
 	"cmp"
+	"encoding/base64"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -18,14 +19,18 @@ func redactEcho(req *http.Request, response string) string {
 	query, _ := url.QueryUnescape(req.URL.RawQuery) // if it is malformed, the raw form is still hidden
 	_, credential, _ := strings.Cut(req.Header.Get("Authorization"), " ")
 	_, password, _ := req.BasicAuth()
-	urlPassword, _ := req.URL.User.Password()
-	secrets := []string{
-		req.URL.Path, req.URL.EscapedPath(), req.URL.RawQuery, query, credential, password, urlPassword,
+	secrets := []string{req.URL.Path, req.URL.EscapedPath(), req.URL.RawQuery, query, credential, password}
+	if login := req.URL.User; login != nil { // the client sends it as basic authentication
+		password, _ := login.Password()
+		secrets = append(secrets, password, base64.StdEncoding.EncodeToString([]byte(login.Username()+":"+password)))
+	}
+	for _, secret := range slices.Clone(secrets) {
+		secrets = append(secrets, strings.ReplaceAll(secret, "/", `\/`)) // as in JSON
 	}
 	secrets = append(secrets, longToken.FindAllString(strings.Join(secrets, " "), -1)...)
 	slices.SortFunc(secrets, func(a, b string) int { return cmp.Compare(len(b), len(a)) })
 	for _, secret := range secrets {
-		if len(secret) > len("/") {
+		if strings.Trim(secret, `\/`) != "" {
 			response = strings.ReplaceAll(response, secret, "***")
 		}
 	}

@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -21,5 +22,21 @@ func TestWebhookErrorHidesEchoedSecrets(t *testing.T) {
 		if err == nil || strings.Contains(err.Error(), "hunter") || !strings.Contains(err.Error(), "Cannot POST ***") {
 			t.Errorf("status %d: %v", status, err)
 		}
+	}
+}
+
+func TestRedactEchoHidesEncodedCredentials(t *testing.T) {
+	req := httptest.NewRequest(http.MethodPost, "http://u:hunter@host/", nil)
+	req.Header.Set("Authorization", "Bearer ab/cd")
+	if got := redactEcho(req, `Basic dTpodW50ZXI= Bearer ab\/cd a/b`); got != "Basic *** Bearer *** a/b" {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestMalformedResponseHidesEchoedPath(t *testing.T) {
+	req := httptest.NewRequest(http.MethodPost, "http://host/hunter", nil)
+	err := unanswered(req, errors.New(`malformed HTTP status code "/hunter"`))
+	if strings.Contains(err.Error(), "hunter") {
+		t.Errorf("got %v", err)
 	}
 }

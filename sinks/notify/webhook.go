@@ -128,6 +128,9 @@ func unanswered(r *http.Request, err error) error {
 			err = fmt.Errorf("the proxy can't be reached: %w", err)
 		}
 	}
+	if redacted := redactEcho(r, err.Error()); redacted != err.Error() { // it quotes a malformed response
+		err = errors.New(redacted)
+	}
 	return fmt.Errorf("%s does not answer: %w%s", r.URL.Host, bounded.Error(err), certificateHint(err))
 }
 
