@@ -45,7 +45,7 @@ linters:
         - os.RemoveAll
         - (*github.com/coder/websocket.Conn).CloseNow
         - (*github.com/syscollective/saltpeter/internal/outlog.SegmentReader).Close
-        - (*github.com/syscollective/saltpeter/internal/vnet.listener).Close
+        - (*github.com/syscollective/saltpeter/internal/test/vnet.listener).Close
         - (*github.com/syscollective/saltpeter/cluster.portConn).Close
         - fmt.Fprintln
         - fmt.Fprintf

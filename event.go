@@ -1,6 +1,13 @@
 package saltpeter
 
-import "fmt"
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+)
 
 // EventType says what an event of the change feed tells.
 type EventType uint8
@@ -86,4 +93,155 @@ type Event struct {
 	Name     string   `cbor:"22,keyasint,omitempty"` // of what an alert is about, where that is neither a job nor the whole cluster
 	// Success says at a run-finished whether the job is ok by that, "yes" or "no"; empty where older rules didn't say so.
 	Success string `cbor:"23,keyasint,omitempty"`
+}
+
+// AlertKind says what people are told of.
+type AlertKind string
+
+// The kinds. They are in snapshots, log entries and messages: what a word means never changes.
+const (
+	AlertFailed AlertKind = "failed" // a job's run
+	AlertMissed AlertKind = "missed" // a job's start
+	AlertLate   AlertKind = "late"   // a job is not done in time
+
+	AlertQuorum      AlertKind = "quorum"      // no node may fail any more
+	AlertSalt        AlertKind = "salt"        // no Salt master works
+	AlertConfig      AlertKind = "config"      // configuration files have errors
+	AlertMaintenance AlertKind = "maintenance" // one seems forgotten
+	AlertCertificate AlertKind = "certificate" // that of the API has expired or will soon, or can't be used
+	AlertHistory     AlertKind = "history"     // a lowered limit or a full disk deletes history, or is about to
+)
+
+// Alert is something that people were told of and that is not over. When it is, the same channels tell that too.
+type Alert struct {
+	Kind     AlertKind `cbor:"1,keyasint"`
+	Run      string    `cbor:"2,keyasint,omitempty"` // that it is about
+	Text     string    `cbor:"3,keyasint,omitempty"` // why, in words
+	Millis   int64     `cbor:"4,keyasint"`           // when it began
+	Channels []string  `cbor:"5,keyasint,omitempty"`
+	Name     string    `cbor:"6,keyasint,omitempty"` // of what it is about, where that is neither a job nor the whole cluster
+}
+
+// JobAlert is an alert about a job, or about the cluster where Job is empty.
+type JobAlert struct {
+	Alert
+	Job, Group string
+}
+
+// Kinds of channels.
+const (
+	ChannelWebhook      = "webhook"
+	ChannelEmail        = "email"
+	ChannelAlertmanager = "alertmanager"
+)
+
+// Channel is a way on which people are told what happens, as saltpeter_notify names it. It holds no secret, but says where each node finds it.
+type Channel struct {
+	Name string `json:"name"`
+	Kind string `json:"kind"`
+	// URLs are where it leads; a webhook's may be a secret, which is then in a file or a variable.
+	URLs    []string        `json:"urls,omitempty"`
+	URLFile string          `json:"url_file,omitempty"`
+	URLEnv  string          `json:"url_env,omitempty"`
+	Body    json.RawMessage `json:"body,omitempty"` // of a webhook: its template
+	// Of email: the server as host:port, whether it is spoken to without TLS, and the addresses.
+	Server string       `json:"server,omitempty"`
+	Plain  bool         `json:"plain,omitempty"`
+	From   string       `json:"from,omitempty"`
+	To     []string     `json:"to,omitempty"`
+	Access SearchAccess `json:"access,omitzero"`
+}
+
+// ChannelWords are what stands behind a $ in the template of a webhook's body.
+var ChannelWords = []string{"title", "text", "link", "state", "cluster", "id"}
+
+const channelReader = "notify:"
+
+// ReaderOfChannel names the reader that brings events to a channel.
+func ReaderOfChannel(name string) string { return channelReader + name }
+
+// ChannelOfReader is the inverse of ReaderOfChannel.
+func ChannelOfReader(reader string) string { return strings.TrimPrefix(reader, channelReader) }
+
+// IsChannelReader reports whether a reader is one of a channel.
+func IsChannelReader(reader string) bool { return strings.HasPrefix(reader, channelReader) }
+
+// Reader is how far somebody has come who brings the replicated events to another place, such as a search server. Every leader goes on
+// from here.
+type Reader struct {
+	Name string `cbor:"1,keyasint"`
+	Next uint64 `cbor:"2,keyasint"` // number of the first event that is not there yet
+	// Millis is when it moved last.
+	Millis int64 `cbor:"3,keyasint,omitempty"`
+	// Refused counts events that the place will never take; Refusal is why the last one was refused. Dropped counts those that feed_total
+	// made go before they were read.
+	Refused uint64 `cbor:"4,keyasint,omitempty"`
+	Refusal string `cbor:"5,keyasint,omitempty"`
+	Dropped uint64 `cbor:"6,keyasint,omitempty"`
+	// Problem is why nothing moves, and Since from when on.
+	Problem string `cbor:"7,keyasint,omitempty"`
+	Since   int64  `cbor:"8,keyasint,omitempty"`
+	// RefusedMillis is when the place refused something last.
+	RefusedMillis int64 `cbor:"9,keyasint,omitempty" since:"38,when a place refused something"`
+	// NotTold has the numbers of the last events that were refused.
+	NotTold Numbers `cbor:"10,keyasint,omitempty" since:"38,what a place refused"`
+}
+
+// Numbers are the last ones of a list, separated by blanks.
+type Numbers string
+
+// maxNumbers bounds their text, in bytes.
+const maxNumbers = 1000
+
+// With adds a number, and drops the oldest where there are too many.
+func (n Numbers) With(number uint64) Numbers {
+	n += Numbers(strconv.FormatUint(number, 10) + " ")
+	for len(n) > maxNumbers {
+		_, rest, _ := strings.Cut(string(n), " ")
+		n = Numbers(rest)
+	}
+	return n
+}
+
+// Has reports whether a number is among them.
+func (n Numbers) Has(number uint64) bool {
+	return strings.Contains(" "+string(n), " "+strconv.FormatUint(number, 10)+" ")
+}
+
+// Names of readers.
+const (
+	ReaderElasticsearch = "elasticsearch"
+	ReaderOpensearch    = "opensearch"
+	ReaderHeartbeat     = "heartbeat" // calls the jobs' heartbeat_url
+)
+
+// JobProblems are the Problem of a Reader that works for each job by itself: what is wrong, by job.
+type JobProblems map[string]string
+
+// maxJobProblems bounds their text, in bytes: a reader keeps no longer one.
+const maxJobProblems = 1000
+
+// String gives as many as have room, a line for each.
+func (p JobProblems) String() string {
+	var lines []string
+	size := 0
+	for _, job := range slices.Sorted(maps.Keys(p)) {
+		line := job + "\t" + p[job]
+		if size += len(line) + 1; size > maxJobProblems {
+			break
+		}
+		lines = append(lines, line)
+	}
+	return strings.Join(lines, "\n")
+}
+
+// ParseJobProblems reads what String has written.
+func ParseJobProblems(text string) JobProblems {
+	p := JobProblems{}
+	for line := range strings.Lines(text) {
+		if job, problem, ok := strings.Cut(strings.TrimSuffix(line, "\n"), "\t"); ok {
+			p[job] = problem
+		}
+	}
+	return p
 }

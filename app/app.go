@@ -28,6 +28,7 @@ import (
 	"github.com/syscollective/saltpeter/app/files"
 	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/app/ingest"
+	"github.com/syscollective/saltpeter/app/internal/gctune"
 	"github.com/syscollective/saltpeter/app/internal/retention"
 	"github.com/syscollective/saltpeter/app/member"
 	"github.com/syscollective/saltpeter/app/output"
@@ -37,12 +38,11 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/collector"
+	"github.com/syscollective/saltpeter/internal/dnscache"
 	"github.com/syscollective/saltpeter/internal/keys"
-	"github.com/syscollective/saltpeter/internal/names"
 	"github.com/syscollective/saltpeter/internal/outlog"
-	"github.com/syscollective/saltpeter/internal/shelf"
 	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/spill"
 	"github.com/syscollective/saltpeter/scheduler"
 	"github.com/syscollective/saltpeter/sinks"
 	"github.com/syscollective/saltpeter/wsgateway"
@@ -56,7 +56,7 @@ type App struct {
 	started  time.Time
 	registry *prometheus.Registry
 	keyring  *keys.Keyring
-	names    *names.Names
+	names    *dnscache.Names
 	listen   config.Listen
 	failed   chan error // what failed the cluster's node
 
@@ -127,7 +127,7 @@ func New(opts Options) (*App, error) {
 		a.wall = time.Now
 	}
 	if opts.OwnsProcess {
-		collector.Spare()
+		gctune.Spare()
 	}
 	a.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	if err := a.open(); err != nil {
@@ -153,7 +153,7 @@ func (a *App) open() error {
 	if lookup == nil {
 		lookup = net.DefaultResolver.LookupHost
 	}
-	a.names = names.Open(filepath.Join(n.DataDir, "names.json"), lookup)
+	a.names = dnscache.Open(filepath.Join(n.DataDir, "names.json"), lookup)
 	var err error
 	a.membership, err = member.Open(member.Options{Node: n, NodeID: a.opts.NodeID, ClusterID: a.opts.ClusterID, Static: len(a.opts.Peers) > 0, TryPort: a.tryNodePort,
 		Lookup: a.names.Addresses, Log: a.log})
@@ -184,7 +184,7 @@ func (a *App) open() error {
 	segments := outlog.Options{Origin: a.membership.NodeID, Copies: a.membership.Standing == member.Several || len(a.opts.Peers) > 1}
 	opts := fsm.Options{FS: disk, Dir: filepath.Join(n.DataDir, "segments"), Changed: a.changed, Output: segments, Feed: segments}
 	if seams.FS == nil {
-		if opts.Shelf, err = shelf.Open(filepath.Join(n.DataDir, "history.tmp")); err != nil {
+		if opts.Shelf, err = spill.Open(filepath.Join(n.DataDir, "history.tmp")); err != nil {
 			a.log.Warn("the history stays in memory: can't create a file in the data directory", "error", err)
 		} else {
 			// Loading the history must not fill the disk: the node would exit again and never reach its reserve.
@@ -351,7 +351,7 @@ func (a *App) Run(ctx context.Context) error {
 	g.Go(func() error { return a.membership.Run(ctx) })
 	g.Go(func() error { return a.disk.Watch(ctx) })
 	if a.opts.OwnsProcess {
-		g.Go(func() error { return collector.Follow(ctx) })
+		g.Go(func() error { return gctune.Follow(ctx) })
 	}
 	g.Go(func() error { return a.gossip.Run(ctx) })
 	if a.membership.Serves() {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/shelf"
+	"github.com/syscollective/saltpeter/internal/spill"
 )
 
 // A node that can't open one of its parts closes the others: the next try finds everything free.
@@ -69,7 +69,7 @@ func TestHistoryFileRespectsDiskRoom(t *testing.T) {
 		t.Fatal(err)
 	}
 	var free atomic.Uint64
-	var history *shelf.Shelf
+	var history *spill.Shelf
 	free.Store(160 << 20) // more than the reserve, as after the previous process freed its history file
 	a, err := New(Options{Node: testNode(t, dir), Seams: Seams{
 		Room:    func() (uint64, uint64) { return free.Load(), disk },

@@ -21,8 +21,8 @@ import (
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/test/vnet"
 	"github.com/syscollective/saltpeter/internal/uuid"
-	"github.com/syscollective/saltpeter/internal/vnet"
 )
 
 // formNode lays out a node's files, with a key, on an address of its own.

@@ -10,7 +10,7 @@ import (
 	"github.com/syscollective/saltpeter/app/member"
 	"github.com/syscollective/saltpeter/app/output"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/shelf"
+	"github.com/syscollective/saltpeter/internal/spill"
 )
 
 // jobLabel is not "job": Prometheus itself gives every series a label of that name.
@@ -35,7 +35,7 @@ var (
 )
 
 // newHistoryFileGauge returns the metric for the size of history.tmp, which du can't see because it is unlinked.
-func newHistoryFileGauge(file *shelf.Shelf) prometheus.GaugeFunc {
+func newHistoryFileGauge(file *spill.Shelf) prometheus.GaugeFunc {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "saltpeter_history_file_bytes",
 		Help: "Disk space that the packed history uses in the data directory (history.tmp, which du does not show).",

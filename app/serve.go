@@ -9,9 +9,9 @@ import (
 
 	"github.com/coreos/go-systemd/v22/daemon"
 
+	"github.com/syscollective/saltpeter/app/internal/orphans"
 	"github.com/syscollective/saltpeter/app/member"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
-	"github.com/syscollective/saltpeter/internal/orphans"
 )
 
 // ErrRestart ends Run when the node's standing in a cluster has changed: see member.ErrRestart.

@@ -21,7 +21,7 @@ import (
 
 	"github.com/syscollective/saltpeter/internal/entry"
 	"github.com/syscollective/saltpeter/internal/keys"
-	"github.com/syscollective/saltpeter/internal/vnet"
+	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
 // journal is a state machine that keeps every command in order. The command "halt" is one that it can't apply.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/vnet"
+	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
 // history is what the clients of one run saw.

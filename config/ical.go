@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/syscollective/saltpeter/config/internal/ical"
 	"github.com/syscollective/saltpeter/internal/cronexpr"
-	"github.com/syscollective/saltpeter/internal/ical"
 )
 
 // iCalEnding is that of files in which companies and countries publish their holidays.

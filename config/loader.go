@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/ical"
+	"github.com/syscollective/saltpeter/config/internal/ical"
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 

@@ -15,14 +15,14 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/entry"
 	"github.com/syscollective/saltpeter/internal/outlog"
-	"github.com/syscollective/saltpeter/internal/shelf"
+	"github.com/syscollective/saltpeter/internal/spill"
 )
 
 // benchWorld has jobs j0, j1, … , on a disk that is thrown away.
 func benchWorld(b *testing.B, jobs int, set saltpeter.Settings) *world {
 	b.Helper()
 	w := &world{t: b, term: 1, now: t0 * 1000}
-	w.m = New(Options{FS: outlog.OS(), Dir: b.TempDir(), Shelf: must(shelf.Open(b.TempDir() + "/shelf"))})
+	w.m = New(Options{FS: outlog.OS(), Dir: b.TempDir(), Shelf: must(spill.Open(b.TempDir() + "/shelf"))})
 	w.do(&Rules4{})
 	b.Cleanup(func() {
 		if err := w.m.Close(); err != nil {
@@ -325,7 +325,7 @@ func restoreFrom(b *testing.B, name string, targets int) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	m := New(Options{FS: outlog.NewLossy(1), Dir: "/d", Shelf: must(shelf.Open(name + ".shelf"))})
+	m := New(Options{FS: outlog.NewLossy(1), Dir: "/d", Shelf: must(spill.Open(name + ".shelf"))})
 	if err := m.Restore(f); err != nil {
 		b.Fatal(err)
 	}

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/column"
-	"github.com/syscollective/saltpeter/internal/shelf"
+	"github.com/syscollective/saltpeter/fsm/internal/column"
+	"github.com/syscollective/saltpeter/internal/spill"
 )
 
 // block holds settled runs with neighbouring numbers as rows. It is immutable. The rows are on the shelf; the heap has eight bytes for each,
@@ -18,7 +18,7 @@ type block struct {
 	rows  []rowRef
 	gone  [2]uint64 // bits, by place in rows: dropped, or loose again
 	alive int
-	item  *shelf.Item
+	item  *spill.Item
 	words []listed
 	large []*packedTargets // by row, up to the last whose targets are too many to stand in it
 
@@ -102,7 +102,7 @@ func (m *blockMaker) take(slot, marks uint8, count int, large *packedTargets) {
 	if large != nil {
 		m.large = append(append(m.large, make([]*packedTargets, len(m.rows)-len(m.large))...), large)
 	}
-	m.rows = append(m.rows, rowRef{end: uint32(len(m.data)), sum: shelf.Sum(m.data[m.begin(len(m.rows)):]), slot: slot, marks: marks})
+	m.rows = append(m.rows, rowRef{end: uint32(len(m.data)), sum: spill.Sum(m.data[m.begin(len(m.rows)):]), slot: slot, marks: marks})
 	m.results += count
 }
 
@@ -120,7 +120,7 @@ func (m *blockMaker) takeRun(r *run, large *packedTargets) {
 }
 
 // finish puts the rows, whose words are in a list, on the shelf.
-func (m *blockMaker) finish(on *shelf.Shelf, words []listed, old *block) *block {
+func (m *blockMaker) finish(on *spill.Shelf, words []listed, old *block) *block {
 	b := m.block
 	b.rows, b.alive, b.item, b.words, b.machines = slices.Clone(b.rows), len(b.rows), on.Put(m.data), words, newSieve(m.results)
 	sieved := old != nil && len(old.machines) == len(b.machines)

@@ -7,7 +7,7 @@ import (
 	"unique"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/column"
+	"github.com/syscollective/saltpeter/fsm/internal/column"
 	"github.com/tidwall/btree"
 )
 

@@ -18,7 +18,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/outlog"
-	"github.com/syscollective/saltpeter/internal/shelf"
+	"github.com/syscollective/saltpeter/internal/spill"
 )
 
 // checkSameAnswers holds what a view says of its runs against a plain search in another, which has packed none.
@@ -162,7 +162,7 @@ func TestPackedTargetsKeepEveryField(t *testing.T) {
 // monthWorld has runs of all sizes under the newest rules, packed as nodes do, on a real shelf.
 func monthWorld(t testing.TB, small int) *world {
 	w := newWorld(t)
-	w.m.state.runs.packing = usualPacking(must(shelf.Open(filepath.Join(t.TempDir(), "shelf"))))
+	w.m.state.runs.packing = usualPacking(must(spill.Open(filepath.Join(t.TempDir(), "shelf"))))
 	w.unchecked = true
 	w.do(&Rules4{})
 	w.config(limits(func(*saltpeter.Settings) {}), testJob("large"), testJob("small"))
@@ -347,7 +347,7 @@ func TestFailedHistoryReadHaltsTheStore(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "history.tmp")
 	file := must(os.Create(path)) // stays usable after the shelf has unlinked it
 	defer file.Close()
-	m := New(Options{FS: outlog.NewLossy(1), Dir: "/d", Shelf: must(shelf.Open(path))})
+	m := New(Options{FS: outlog.NewLossy(1), Dir: "/d", Shelf: must(spill.Open(path))})
 	defer m.Close()
 	if err := m.Restore(io.NopCloser(bytes.NewReader(encodeState(t, monthWorld(t, 1).m)))); err != nil {
 		t.Fatal(err)

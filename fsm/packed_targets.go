@@ -9,8 +9,8 @@ import (
 	"weak"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/column"
-	"github.com/syscollective/saltpeter/internal/shelf"
+	"github.com/syscollective/saltpeter/fsm/internal/column"
+	"github.com/syscollective/saltpeter/internal/spill"
 )
 
 // The targets of a settled run are packed by columns, in some four bytes each instead of 104. The bytes are: the column of hosts; a mask of
@@ -38,7 +38,7 @@ type packedTargets struct {
 	count  int
 	words  []listed
 	inline []byte      // of a small run: a part of its row
-	item   *shelf.Item // of a large one
+	item   *spill.Item // of a large one
 	// opened lasts until the next garbage collection. Readers ask for one target after the other, and should not read the disk each time.
 	opened atomic.Pointer[weak.Pointer[columns]]
 	small  atomic.Pointer[columns] // those of a small run go with it

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/manual"
+	"github.com/syscollective/saltpeter/internal/test/manual"
 )
 
 // TestStatesDoc holds docs/states.md to the code: what stands between its markers is written by this test (-update).

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/syscollective/saltpeter/internal/entry"
 	"github.com/syscollective/saltpeter/internal/outlog"
-	"github.com/syscollective/saltpeter/internal/shelf"
+	"github.com/syscollective/saltpeter/internal/spill"
 )
 
 // ErrHalted is under every error of a state that can't go on: an entry that it doesn't understand, or a store that
@@ -24,7 +24,7 @@ type Options struct {
 	Output outlog.Options
 	Feed   outlog.Options
 	// Shelf takes the packed history out of the heap; nil leaves it there. A failed read of it halts the store.
-	Shelf *shelf.Shelf
+	Shelf *spill.Shelf
 	// PackAtOnce has each run packed as soon as it has settled, so that tests with few runs meet packed ones.
 	PackAtOnce bool
 	// Changed is called after each entry, by raft's goroutine: it must not block and must not call the store.

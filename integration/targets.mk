@@ -62,12 +62,12 @@ mutations: #: check that the tests catch each known bug; BUG=name tries one
 planted: mutations #: the same as mutations
 
 mutate: #: make N (100) random changes from SEED (1), and list those no test catches; PKG="./fsm ./cluster"
-	go run ./integration/mutate -n $(or $(N),100) -seed $(or $(SEED),1) $(PKG)
+	go run ./integration/mutation/random -n $(or $(N),100) -seed $(or $(SEED),1) $(PKG)
 
 # Packages
 
 test-packages: needs-root-packages #: install, upgrade from OLD (78eab0a) and purge; SHORT=1: no upgrade
-	deploy/trial/upgrade $(if $(filter 1,$(SHORT)),,$(or $(OLD),78eab0a))
+	integration/packages/upgrade $(if $(filter 1,$(SHORT)),,$(or $(OLD),78eab0a))
 
 test-upgrade: #: upgrade a cluster from the commit OLD (043a218) while starts or edits wait
 	set -eo pipefail; old=$$(mktemp -d); trap 'rm -rf "$$old"' EXIT; \

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/testenv"
+	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
 // stubHead stands in for Salt: a program that speaks the bridge's lines. What follows it in a test is how it behaves.

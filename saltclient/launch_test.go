@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/testenv"
+	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
 const (

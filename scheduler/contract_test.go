@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/contract"
+	"github.com/syscollective/saltpeter/internal/test/contract"
 )
 
 func TestModelKeepsTheContract(t *testing.T) {

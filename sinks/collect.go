@@ -2,7 +2,7 @@ package sinks
 
 import (
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/filename"
+	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
 const (
@@ -56,7 +56,7 @@ func (l *LogFiles) collect(from, to uint64, gaps string, keep func(name string) 
 		w.next = e.Seq + 1
 		scanned++
 		if written(e.Type) && e.Job != "" {
-			if name := filename.Of(e.Job); keep(name) {
+			if name := fileutil.SafeName(e.Job); keep(name) {
 				w.items = append(w.items, item{name, e})
 				names[name] = true
 				texts += len(e.Text)

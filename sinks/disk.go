@@ -7,8 +7,7 @@ import (
 	"os"
 	"syscall"
 
-	"github.com/syscollective/saltpeter/internal/ownfile"
-	"github.com/syscollective/saltpeter/internal/wholefile"
+	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
 // fileID tells one file from another whatever their names. The zero value is no file.
@@ -54,7 +53,7 @@ func (osDisk) open(path string, create bool) (logFile, error) {
 	if create {
 		more |= os.O_CREATE
 	}
-	f, _, err := ownfile.Append(path, more)
+	f, _, err := fileutil.OpenAppend(path, more)
 	if err != nil {
 		return nil, err
 	}
@@ -93,8 +92,8 @@ func (osDisk) probe(dir string) error {
 	return errors.Join(f.Close(), os.Remove(f.Name()))
 }
 
-func (osDisk) syncDir(dir string) error { return wholefile.SyncDir(dir) }
+func (osDisk) syncDir(dir string) error { return fileutil.SyncDir(dir) }
 
 func (osDisk) read(path string) ([]byte, error) { return os.ReadFile(path) }
 
-func (osDisk) replace(path string, data []byte) error { return wholefile.Replace(path, data) }
+func (osDisk) replace(path string, data []byte) error { return fileutil.WriteAtomic(path, data) }

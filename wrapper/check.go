@@ -16,8 +16,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/syscollective/saltpeter/internal/fileutil"
 	"github.com/syscollective/saltpeter/internal/keys"
-	"github.com/syscollective/saltpeter/internal/statedir"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -124,7 +124,7 @@ func checkKey(path string) *wire.KeyCheck {
 // checkState makes the directory as a launch does, and writes there.
 func checkState(dir string) *wire.StateCheck {
 	out := &wire.StateCheck{Path: dir}
-	if err := statedir.Make(statedir.Wrapper, dir); err != nil {
+	if err := fileutil.MakeStateDir(fileutil.WrapperProgram, dir); err != nil {
 		out.Error = err.Error()
 		return out
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/contract"
+	"github.com/syscollective/saltpeter/internal/test/contract"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 

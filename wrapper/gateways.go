@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/syscollective/saltpeter/internal/wholefile"
+	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
 // Gateways is what the wrappers of one machine tell each other of where nodes are. All nodes may get new addresses while a command runs. Its
@@ -28,7 +28,7 @@ func gatewaysIn(state string) gatewaysFile { return gatewaysFile(filepath.Join(s
 func (f gatewaysFile) Note(urls []string) {
 	text := []byte(strings.Join(slices.Sorted(slices.Values(urls)), "\n") + "\n")
 	if old, err := os.ReadFile(string(f)); err != nil || !bytes.Equal(old, text) {
-		_ = wholefile.Replace(string(f), text) // see above
+		_ = fileutil.WriteAtomic(string(f), text) // see above
 	}
 }
 

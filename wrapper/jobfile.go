@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/syscollective/saltpeter/internal/ownfile"
+	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
 // maxJobLog is how long a job's log gets, in bytes, before it is moved aside: some days of a job that runs each second.
@@ -18,7 +18,7 @@ const olderLog = ".old"
 // openLog opens a job's log to append to it, or makes it.
 func openLog(path string) (*os.File, error) {
 	for {
-		f, linked, err := ownfile.Append(path, os.O_CREATE)
+		f, linked, err := fileutil.OpenAppend(path, os.O_CREATE)
 		if err != nil || linked {
 			return f, err
 		}

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/syscollective/saltpeter/internal/ownfile"
+	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
 func TestAJobLogIsNoOtherFile(t *testing.T) {
@@ -17,7 +17,7 @@ func TestAJobLogIsNoOtherFile(t *testing.T) {
 	if err := errors.Join(os.WriteFile(victim, []byte("precious"), 0o600), os.Link(victim, path)); err != nil {
 		t.Fatal(err)
 	}
-	if err := appendFile(path, []byte("x")); !errors.Is(err, ownfile.ErrStrange) {
+	if err := appendFile(path, []byte("x")); !errors.Is(err, fileutil.ErrUntrustedLink) {
 		t.Error(err)
 	}
 	if text, err := os.ReadFile(victim); err != nil || string(text) != "precious" {

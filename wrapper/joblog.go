@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/filename"
+	"github.com/syscollective/saltpeter/internal/fileutil"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -39,7 +39,7 @@ func newJobLog(files *logFiles, spec *saltpeter.Spec) *jobLog {
 	if spec.LogDir == "" || silentLevels[spec.LogLevel] {
 		return nil
 	}
-	return &jobLog{files: files, path: filepath.Join(spec.LogDir, filename.Of(spec.Job)+".log"), run: spec.Run}
+	return &jobLog{files: files, path: filepath.Join(spec.LogDir, fileutil.SafeName(spec.Job)+".log"), run: spec.Run}
 }
 
 // write appends one record.

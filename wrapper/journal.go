@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/wholefile"
+	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
 // Entry is what the journal tells of a command that may run: enough to find it after its wrapper died. The secret is not
@@ -76,7 +76,7 @@ func (j *fileJournal) Write(e Entry) error {
 	if err := os.MkdirAll(j.dir, 0o700); err != nil {
 		return fmt.Errorf("make journal: %w", err)
 	}
-	err = wholefile.Replace(j.path(e), b)
+	err = fileutil.WriteAtomic(j.path(e), b)
 	if errors.Is(err, unix.ENOSPC) {
 		err = j.writeSpare(j.path(e), b)
 	}
@@ -86,7 +86,7 @@ func (j *fileJournal) Write(e Entry) error {
 	return nil
 }
 
-// writeSpare is wholefile.Replace without a new file.
+// writeSpare is fileutil.WriteAtomic without a new file.
 func (j *fileJournal) writeSpare(path string, b []byte) error {
 	own := path + ".new"
 	if err := j.spares.take(own); err != nil {
@@ -104,7 +104,7 @@ func (j *fileJournal) writeSpare(path string, b []byte) error {
 	if err := os.Rename(own, path); err != nil {
 		return err
 	}
-	return wholefile.SyncDir(j.dir)
+	return fileutil.SyncDir(j.dir)
 }
 
 // Remove needs no sync: an entry that comes back after a power loss is of another boot.

@@ -12,8 +12,8 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/syscollective/saltpeter/internal/bounded"
+	"github.com/syscollective/saltpeter/internal/dnscache"
 	"github.com/syscollective/saltpeter/internal/keys"
-	"github.com/syscollective/saltpeter/internal/names"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -49,7 +49,7 @@ func newDialer(pin keys.Pin) *webSocketDialer {
 }
 
 // by has it find hosts by names that are remembered.
-func (d *webSocketDialer) by(known *names.Names) *webSocketDialer {
+func (d *webSocketDialer) by(known *dnscache.Names) *webSocketDialer {
 	d.dial = func(ctx context.Context, _, addr string) (net.Conn, error) { return known.Dial(ctx, addr) }
 	return d
 }

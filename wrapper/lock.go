@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/syscollective/saltpeter/internal/filename"
+	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
 // lockWait is how long a lock is waited for: a job that is due every second must not collide with its own predecessor.
@@ -122,7 +122,7 @@ func (l fileLocker) place(req LockRequest) (path, second string, open func(path 
 	if req.Path != "" {
 		return req.Path, "", openLock
 	}
-	name := "sp_wrapper_" + filename.Of(req.Job) + ".lock"
+	name := "sp_wrapper_" + fileutil.SafeName(req.Job) + ".lock"
 	if l.guard == "" {
 		return filepath.Join(l.dir, name), "", openLock
 	}

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/syscollective/saltpeter/internal/testenv"
+	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
 // takeLockOnce is a process that takes a lock, writes into a ledger while it has it, and gives it back. It exits 3 if somebody

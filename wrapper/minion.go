@@ -16,8 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/syscollective/saltpeter/internal/statedir"
-	"github.com/syscollective/saltpeter/internal/wholefile"
+	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
 // Minion is what the wrappers of one Salt minion know together. An administrator may rename it while they wait and run commands: then one machine
@@ -58,7 +57,7 @@ func newMinion(o *Options) Minion {
 // be made they are in the state directory.
 func (o *Options) minion() *minionFiles {
 	dir := filepath.Dir(defaultState(o.Cluster, o.Machine))
-	if statedir.Make(statedir.Wrapper, dir) != nil {
+	if fileutil.MakeStateDir(fileutil.WrapperProgram, dir) != nil {
 		dir = o.State
 	}
 	return &minionFiles{dir: dir, key: o.SaltKey, name: o.Machine}
@@ -124,7 +123,7 @@ func (m *minionFiles) started(byMinion bool) {
 		n.Shared = time.Since(n.Turns[0].At) < turnsWithin
 	}
 	if text, err := json.Marshal(n); err == nil {
-		_ = wholefile.Replace(path, text)
+		_ = fileutil.WriteAtomic(path, text)
 	}
 }
 

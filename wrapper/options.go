@@ -14,9 +14,8 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/filename"
+	"github.com/syscollective/saltpeter/internal/fileutil"
 	"github.com/syscollective/saltpeter/internal/keys"
-	"github.com/syscollective/saltpeter/internal/statedir"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -244,9 +243,9 @@ func preferred(urls []string) (once, first []string) {
 }
 
 // stateBase holds what all wrappers of this host have in common, and a directory for each cluster.
-func stateBase() string { return statedir.Of(statedir.Wrapper) }
+func stateBase() string { return fileutil.StateDir(fileutil.WrapperProgram) }
 
 // defaultState is where a wrapper of this cluster and machine keeps its files.
 func defaultState(cluster, machine string) string {
-	return filepath.Join(stateBase(), filename.Of(cluster), filename.Of(machine))
+	return filepath.Join(stateBase(), fileutil.SafeName(cluster), fileutil.SafeName(machine))
 }

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/syscollective/saltpeter/internal/testenv"
+	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
 const stranger = 65534

@@ -15,8 +15,8 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/syscollective/saltpeter/internal/names"
-	"github.com/syscollective/saltpeter/internal/statedir"
+	"github.com/syscollective/saltpeter/internal/dnscache"
+	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
 // The modes in which the program runs: its first argument.
@@ -111,7 +111,7 @@ func wait(args []string, version string, std Streams) error {
 }
 
 func detach(opts *Options, args []string, version string, std Streams) error {
-	if err := statedir.Make(statedir.Wrapper, opts.State); err != nil {
+	if err := fileutil.MakeStateDir(fileutil.WrapperProgram, opts.State); err != nil {
 		return fmt.Errorf("make state directory: %w", err)
 	}
 	if opts.SaltKey != "" {
@@ -170,7 +170,7 @@ func run(args []string, version string, parse func([]string) (*Options, error), 
 	if opts.Waits {
 		next = newProgram(opts.path, opts.again, opts.ready)
 	}
-	hosts := names.Open(filepath.Join(opts.State, "names.json"), nil) // a name server that is away holds no start up
+	hosts := dnscache.Open(filepath.Join(opts.State, "names.json"), nil) // a name server that is away holds no start up
 	defer hosts.Close()
 	parts := Parts{
 		Dialer:   newDialer(opts.Pin).by(hosts),

@@ -13,7 +13,7 @@ import (
 	"syscall"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/envfile"
+	"github.com/syscollective/saltpeter/wrapper/internal/envfile"
 )
 
 // maxSecretFile is the size limit of a file with secrets, in bytes.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/contract"
+	"github.com/syscollective/saltpeter/internal/test/contract"
 )
 
 func TestRecordKeepsTheContract(t *testing.T) {

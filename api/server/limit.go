@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/pace"
+	"github.com/syscollective/saltpeter/internal/ratelimit"
 )
 
 // Rates. They are those of one node.
@@ -78,11 +78,11 @@ func neighbourhood(remote string) string {
 // refusals logs what was refused, at a bounded rate.
 type refusals struct {
 	log   *slog.Logger
-	lines *pace.Lines
+	lines *ratelimit.Lines
 }
 
 func newRefusals(log *slog.Logger) *refusals {
-	return &refusals{log: log, lines: pace.NewLines(refusedEvery, refusedBurst)}
+	return &refusals{log: log, lines: ratelimit.NewLines(refusedEvery, refusedBurst)}
 }
 
 func (r *refusals) note(ctx context.Context, c *call, err error) {

@@ -15,7 +15,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
 	"github.com/syscollective/saltpeter/api/summary"
-	"github.com/syscollective/saltpeter/internal/pace"
+	"github.com/syscollective/saltpeter/internal/ratelimit"
 )
 
 // Origin says through which listener a request came; it decides what needs no token.
@@ -79,9 +79,9 @@ type Config struct {
 type Server struct {
 	cfg Config
 
-	readers, admins *places             // of requests that follow something: readers never keep an admin from a backup
-	writes          *pace.Pacer[string] // of principals
-	failures        *pace.Pacer[string] // of addresses
+	readers, admins *places                  // of requests that follow something: readers never keep an admin from a backup
+	writes          *ratelimit.Pacer[string] // of principals
+	failures        *ratelimit.Pacer[string] // of addresses
 	refused         *refusals
 
 	mounted map[string]func(Origin) http.Handler // by pattern
@@ -111,7 +111,7 @@ func New(cfg Config) (*Server, error) {
 		cfg.MaxStreams = defaultStreams
 	}
 	s := &Server{
-		cfg: cfg, refused: newRefusals(cfg.Log), writes: pace.New[string](time.Second/writeRate, writeBurst), failures: pace.New[string](failEvery, failBurst),
+		cfg: cfg, refused: newRefusals(cfg.Log), writes: ratelimit.New[string](time.Second/writeRate, writeBurst), failures: ratelimit.New[string](failEvery, failBurst),
 		readers: newPlaces(cfg.MaxStreams, max(cfg.MaxStreams/4, 1)), admins: newPlaces(cfg.MaxStreams, cfg.MaxStreams),
 		summaries: summary.New(summary.Config{Node: cfg.Node, Launcher: cfg.Machines, Touched: cfg.Touched, Now: cfg.Now, Show: cfg.ShowProblem, Log: cfg.Log}),
 	}

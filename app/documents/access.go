@@ -12,8 +12,8 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/app/internal/secret"
 	"github.com/syscollective/saltpeter/internal/bounded"
-	"github.com/syscollective/saltpeter/internal/secret"
 	"github.com/syscollective/saltpeter/sinks/search"
 )
 

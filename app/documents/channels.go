@@ -9,8 +9,8 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/index"
+	"github.com/syscollective/saltpeter/app/internal/secret"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/secret"
 	"github.com/syscollective/saltpeter/sinks"
 	"github.com/syscollective/saltpeter/sinks/notify"
 )

@@ -17,7 +17,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/config"
-	"github.com/syscollective/saltpeter/internal/wholefile"
+	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
 // Files is this node's configuration directory: what it says by now.
@@ -104,7 +104,7 @@ func (f *Files) keep(s *saltpeter.Settings) {
 	same := bytes.Equal(text, f.kept)
 	f.mu.Unlock()
 	if err == nil && !same {
-		err = wholefile.Replace(filepath.Join(f.node.DataDir, settingsFile), text)
+		err = fileutil.WriteAtomic(filepath.Join(f.node.DataDir, settingsFile), text)
 	}
 	if err != nil {
 		f.log.Warn("can't save the settings: a restart with errors in the files would use older ones", "err", err)

@@ -9,8 +9,8 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/fileutil"
 	"github.com/syscollective/saltpeter/internal/sleep"
-	"github.com/syscollective/saltpeter/internal/wholefile"
 )
 
 // memoryFile holds, in the data directory, what a node remembers of its files.
@@ -137,7 +137,7 @@ func (f *Files) followPush(r *config.Result, active *saltpeter.Revision) {
 func (f *Files) saveMemory() {
 	text, err := json.Marshal(f.memory)
 	if err == nil {
-		err = wholefile.Replace(filepath.Join(f.node.DataDir, memoryFile), text)
+		err = fileutil.WriteAtomic(filepath.Join(f.node.DataDir, memoryFile), text)
 	}
 	if err != nil {
 		f.log.Warn("can't record which revision the files are based on", "err", err)

@@ -6,7 +6,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/contract"
+	"github.com/syscollective/saltpeter/internal/test/contract"
 )
 
 func TestContract(t *testing.T) {

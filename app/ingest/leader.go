@@ -11,7 +11,7 @@ import (
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/pace"
+	"github.com/syscollective/saltpeter/internal/ratelimit"
 )
 
 // Scheduler is what is told of signs of life.
@@ -33,13 +33,13 @@ type Options struct {
 // Leader takes what the gateways of all nodes pass on to the one that leads.
 type Leader struct {
 	o        Options
-	together func(context.Context) error      // the barrier of those who ask in vain, as it seems
-	pieces   *pace.Pacer[saltpeter.TargetRef] // holds small pieces of output to their pace
+	together func(context.Context) error           // the barrier of those who ask in vain, as it seems
+	pieces   *ratelimit.Pacer[saltpeter.TargetRef] // holds small pieces of output to their pace
 }
 
 // NewLeader gives that of a node.
 func NewLeader(o Options) *Leader {
-	return &Leader{o: o, together: Together(o.Barrier), pieces: pace.New[saltpeter.TargetRef](pieceEvery, pieceBurst)}
+	return &Leader{o: o, together: Together(o.Barrier), pieces: ratelimit.New[saltpeter.TargetRef](pieceEvery, pieceBurst)}
 }
 
 // Hello tells a wrapper its runs of a launch. That there is none is said only after a barrier; to name one needs none,

@@ -9,8 +9,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/syscollective/saltpeter/internal/fileutil"
 	"github.com/syscollective/saltpeter/internal/uuid"
-	"github.com/syscollective/saltpeter/internal/wholefile"
 )
 
 // identity is who a node is, for as long as its data directory lives: a lost directory means a new id.
@@ -60,7 +60,7 @@ func (id *identity) save(dir string) error {
 	if err != nil {
 		return fmt.Errorf("encode node identity: %w", err)
 	}
-	return wholefile.Replace(nodeFile(dir), append(text, '\n'))
+	return fileutil.WriteAtomic(nodeFile(dir), append(text, '\n'))
 }
 
 // loadIdentity reads node.json of the data directory, or writes it: with the ids that are given, else with new ones. A

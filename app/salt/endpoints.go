@@ -4,7 +4,7 @@ import (
 	"sync"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/secret"
+	"github.com/syscollective/saltpeter/app/internal/secret"
 	"github.com/syscollective/saltpeter/saltclient"
 )
 

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
-	"github.com/syscollective/saltpeter/internal/vnet"
+	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
 var (

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/syscollective/saltpeter/internal/demo"
+	"github.com/syscollective/saltpeter/cmd/saltpeter/internal/demo"
 )
 
 // showDemo runs three nodes with sample jobs on this host until Ctrl-C.

@@ -17,7 +17,7 @@ import (
 	"github.com/syscollective/saltpeter/app"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
-	"github.com/syscollective/saltpeter/internal/names"
+	"github.com/syscollective/saltpeter/internal/dnscache"
 )
 
 // Exit codes.
@@ -133,7 +133,7 @@ func serve(node config.Node) error {
 
 // locate finds out under which address others reach this node. A name server that is away does not change where it was found before.
 func locate(node *config.Node) {
-	known := names.Open(filepath.Join(node.DataDir, "names.json"), nil)
+	known := dnscache.Open(filepath.Join(node.DataDir, "names.json"), nil)
 	defer known.Close()
 	node.Locate(ownAddresses(), func(host string) ([]string, error) { return known.Addresses(context.Background(), host) })
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/internal/backup"
-	"github.com/syscollective/saltpeter/internal/wholefile"
+	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
 // standard stands for standard input or output where a file is named.
@@ -84,7 +84,7 @@ func saveFile(ctx context.Context, cl *client.Client, path string, flags saveFla
 	if err != nil {
 		return got, fileError("write", path, err)
 	}
-	f, err := wholefile.New(place)
+	f, err := fileutil.NewAtomicFile(place)
 	if err != nil {
 		return got, fileError("write", path, err)
 	}

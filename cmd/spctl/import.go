@@ -18,12 +18,12 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/bounded"
 	"github.com/syscollective/saltpeter/internal/cronexpr"
-	"github.com/syscollective/saltpeter/internal/crontab"
+	"github.com/syscollective/saltpeter/internal/fileutil"
 	"github.com/syscollective/saltpeter/internal/units"
-	"github.com/syscollective/saltpeter/internal/wholefile"
 )
 
 func (c *cli) importCommand() *cobra.Command {
@@ -234,7 +234,7 @@ func (c *cli) writeJobs(dir string, jobs []crontab.Job) error {
 		texts[path] = text
 	}
 	for _, path := range slices.Sorted(maps.Keys(texts)) {
-		if err := wholefile.Create(path, texts[path]); err != nil {
+		if err := fileutil.CreateAtomic(path, texts[path]); err != nil {
 			return fmt.Errorf("write jobs: %w", err)
 		}
 		c.stderr("wrote %s\n", path)

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/saltschedule"
 	"github.com/syscollective/saltpeter/internal/cronexpr"
-	"github.com/syscollective/saltpeter/internal/saltschedule"
 	"github.com/syscollective/saltpeter/internal/units"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/shadow"
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/shadow"
 	"github.com/syscollective/saltpeter/internal/units"
 )
 

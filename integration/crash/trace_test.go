@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/integration/rig"
-	"github.com/syscollective/saltpeter/internal/testenv"
+	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
 // These tests need strace: what is synced before what is only seen from outside.

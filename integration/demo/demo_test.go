@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/vnet"
+	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
 // TestDemo does what the demo prints, in another order, and then ends it with Ctrl-C while runs are under way.

@@ -18,7 +18,7 @@ import (
 
 	_ "github.com/syscollective/saltpeter/app" // so that results are not cached over a change of the programs
 	"github.com/syscollective/saltpeter/integration/rig"
-	"github.com/syscollective/saltpeter/internal/vnet"
+	"github.com/syscollective/saltpeter/internal/test/vnet"
 	_ "github.com/syscollective/saltpeter/wrapper"
 )
 

@@ -20,7 +20,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	"github.com/syscollective/saltpeter/internal/testenv"
+	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
 // TestBehindHAProxy uses three nodes through the load balancer of deploy/haproxy alone: writes, reads of what was written, events,

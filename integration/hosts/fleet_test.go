@@ -19,7 +19,7 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 	_ "github.com/syscollective/saltpeter/app" // so that results are not cached over a change of the programs
 	"github.com/syscollective/saltpeter/integration/rig"
-	"github.com/syscollective/saltpeter/internal/testenv"
+	"github.com/syscollective/saltpeter/internal/test/testenv"
 	_ "github.com/syscollective/saltpeter/wrapper" // as above
 )
 

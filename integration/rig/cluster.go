@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/syscollective/saltpeter/internal/vnet"
+	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
 // Cluster is one node or three, with the machines that they play.

@@ -17,7 +17,7 @@ func TestCheckerKnowsNothingOfTheProduct(t *testing.T) {
 		switch {
 		case strings.HasSuffix(pkg, "/integration/rig"):
 			own++
-		case strings.HasSuffix(pkg, "/internal/vnet"): // a part of tests as well
+		case strings.HasSuffix(pkg, "/internal/test/vnet"): // a part of tests as well
 		case strings.Contains(pkg, "syscollective/saltpeter"), strings.Contains(pkg, "gronx"):
 			t.Errorf("the checker's package imports %s", pkg)
 		}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/keys"
-	"github.com/syscollective/saltpeter/internal/vnet"
+	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
 const clusterID = "5a17be7e-0000-4000-8000-000000000001"

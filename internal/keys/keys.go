@@ -26,7 +26,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/syscollective/saltpeter/internal/wholefile"
+	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
 // Size is the length of a key in bytes.
@@ -160,7 +160,7 @@ func LoadOrCreate(path string) (*Keyring, error) {
 		return keyring, err
 	}
 	key := Generate()
-	if err := wholefile.Create(path, []byte(key.Hex()+"\n")); err != nil { // one cut short by a crash would lock the node out of its cluster
+	if err := fileutil.CreateAtomic(path, []byte(key.Hex()+"\n")); err != nil { // one cut short by a crash would lock the node out of its cluster
 		return nil, fmt.Errorf("create key file: %w", err)
 	}
 	return NewKeyring(key)

@@ -8,7 +8,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/syscollective/saltpeter/internal/vnet"
+	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
 // shake runs a handshake and returns both sides' states and errors.

@@ -26,9 +26,9 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/bounded"
+	"github.com/syscollective/saltpeter/internal/fileutil"
 	"github.com/syscollective/saltpeter/internal/match"
 	"github.com/syscollective/saltpeter/internal/sleep"
-	"github.com/syscollective/saltpeter/internal/statedir"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -73,7 +73,7 @@ func New(o Options) *Launcher {
 }
 
 // DefaultBase gives the directory below which machines keep their state: the one of all wrappers.
-func DefaultBase() string { return statedir.Of(statedir.Wrapper) }
+func DefaultBase() string { return fileutil.StateDir(fileutil.WrapperProgram) }
 
 // Resolve gives the machines that a job's expression matches. Those that this host plays are up; others can only come from a
 // list, and are among them as with Salt.

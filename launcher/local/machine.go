@@ -14,8 +14,7 @@ import (
 	"path/filepath"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/statedir"
-	"github.com/syscollective/saltpeter/internal/wholefile"
+	"github.com/syscollective/saltpeter/internal/fileutil"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -41,13 +40,13 @@ func (l *Launcher) prepare(launch saltpeter.LaunchID, name string) (machine, err
 	if l.o.Key != nil {
 		if id, key, ok := l.o.Key(launch, name); ok {
 			m.key = filepath.Join(m.state, "key-"+id+".pem")
-			return m, errors.Join(statedir.Make(statedir.Wrapper, m.state), keep(m.key, key))
+			return m, errors.Join(fileutil.MakeStateDir(fileutil.WrapperProgram, m.state), keep(m.key, key))
 		}
 	}
 	m.key = filepath.Join(m.state, "key.pem")
 	public := filepath.Join(KeysDir(l.o.Base, l.o.Cluster), wire.KeyFileName(name))
 	for _, dir := range []string{m.state, filepath.Dir(public)} {
-		if err := statedir.Make(statedir.Wrapper, dir); err != nil {
+		if err := fileutil.MakeStateDir(fileutil.WrapperProgram, dir); err != nil {
 			return m, err
 		}
 	}
@@ -67,7 +66,7 @@ func replace(path string, text []byte) error {
 	if now, err := os.ReadFile(path); err == nil && bytes.Equal(now, text) {
 		return nil
 	}
-	return wholefile.Replace(path, text)
+	return fileutil.WriteAtomic(path, text)
 }
 
 // keep writes a private key to a file.
@@ -123,5 +122,5 @@ func makeKey(path string) error {
 	if err != nil {
 		return err
 	}
-	return wholefile.Create(path, text)
+	return fileutil.CreateAtomic(path, text)
 }

@@ -1,0 +1,142 @@
+package saltschedule
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
+	"github.com/syscollective/saltpeter/config"
+)
+
+// converted gives the jobs as YAML and the notes, for a pillar.
+func converted(t *testing.T, text string) (jobs, notes string) {
+	t.Helper()
+	list, all := Convert([]Source{{Name: "p.sls", Targets: "web-*", Text: []byte(text)}}, Options{Today: time.Date(2026, 12, 23, 0, 0, 0, 0, time.UTC)})
+	yaml, err := crontab.YAML(list)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range all {
+		notes += n.String() + "\n"
+	}
+	if r := config.Parse([]config.File{{Name: "a.yaml", Data: yaml}}); len(list) > 0 && !r.OK() {
+		t.Errorf("%s\nmakes what is no configuration: %s\n%s", text, r, yaml)
+	}
+	return string(yaml), notes
+}
+
+func TestTimes(t *testing.T) {
+	for job, want := range map[string]string{
+		"seconds: 10":                "'*/10 * * * * *'",
+		"minutes: 30":                "'*/30 * * * *'",
+		"seconds: 1800":              "'*/30 * * * *'",
+		"minutes: 30, seconds: 1800": "'0 * * * *'",
+		"hours: 1":                   "'0 * * * *'",
+		"hours: 6":                   "'0 */6 * * *'",
+		"days: 1":                    "'0 0 * * *'",
+		"days: 3":                    "every: 3 days from 2026-12-23",
+		"minutes: 50":                "'0 * * * *'",
+		"hours: 36":                  "'0 */12 * * *'",
+		"cron: '*/15 * * * *'":       "'*/15 * * * *'",
+		"cron: '0 3 1 * 5'":          "day_match: or",
+		"cron: '0 3 * * 1 30'":       "'30 0 3 * * 1'",
+		"when: '5:00pm'":             "'0 17 * * *'",
+		"when: ['5:00pm', '8:00am']": "'0 8,17 * * *'",
+		"when: 'Monday 17:30'":       "'30 17 * * mon'",
+		"once: 2027-04-22T20:21:00":  "'0 21 20 22 4 * 2027'",
+		"minutes: 30, range: {start: 8:00am, end: 5:00pm}":              "'*/30 8-16 * * *'",
+		"hours: 4, range: {start: 8:00am, end: 5:00pm}":                 "'0 8,12,16 * * *'",
+		"minutes: 30, skip_during_range: {start: 8:00am, end: 5:00pm}":  "'*/30 0-7,17-23 * * *'",
+		"minutes: 5, range: {start: 8:00am, end: 5:00pm, invert: True}": "'*/5 0-7,17-23 * * *'",
+		"minutes: 5, splay: {start: 10, end: 90}":                       "splay: 1m30s",
+		"hours: 1, splay: 600":                                          "splay: 10m",
+	} {
+		if jobs, notes := converted(t, "schedule: {j: {function: test.ping, "+job+"}}"); !strings.Contains(jobs, want) {
+			t.Errorf("%s gives\n%s%swant %s", job, jobs, notes, want)
+		}
+	}
+}
+
+func TestCommands(t *testing.T) {
+	for job, want := range map[string]string{
+		"function: state.apply": "command: salt-call --retcode-passthrough state.apply\n",
+		"function: state.sls, args: [httpd, 'yes', '12', 3], kwargs: {test: True, saltenv: dev}": `state.sls httpd '"yes"' '"12"' 3 saltenv=dev test=true`,
+		"function: state.apply, kwargs: {pillar: {a: [1, b]}}":                                   `'pillar={"a":[1,"b"]}'`,
+		"function: cmd.run, args: ['df -h | mail root']":                                         "command: df -h | mail root\n",
+		"function: cmd.run, args: [x], kwargs: {runas: www, cwd: /srv, env: {A: 1}}":             "user: www\n  cwd: /srv\n  env:\n    A: \"1\"\n",
+		"function: cmd.run, args: [x], kwargs: {stdin: y}":                                       "salt-call --retcode-passthrough cmd.run x 'stdin=\"y\"'",
+		"function: test.arg, args: [\"it's\", a=b]":                                              `test.arg '"it'\''s"' '"a=b"'`,
+	} {
+		if jobs, notes := converted(t, "schedule: {j: {minutes: 1, "+job+"}}"); !strings.Contains(jobs, want) {
+			t.Errorf("%s gives\n%s%swant %s", job, jobs, notes, want)
+		}
+	}
+}
+
+// What can't be carried over, or is another thing now, is named.
+func TestNotes(t *testing.T) {
+	for text, want := range map[string]string{
+		"schedule: {j: {function: a.b, minutes: 50}}":                                             "ran every 50m; the closest regular schedule runs every 1h",
+		"schedule: {j: {function: a.b, minutes: 1, enabled: False}}":                              "j: is disabled",
+		"schedule: {j: {function: a.b}}":                                                          "has no time",
+		"schedule: {j: {function: [a.b, c.d], minutes: 1}}":                                       "has no function, or several",
+		"schedule: {j: {function: a.b, when: tomorrow}}":                                          "neither a time of day",
+		"schedule: {j: {function: a.b, cron: '61 * * * *'}}":                                      "61",
+		"schedule: {j: {function: a.b, minutes: 1, run_on_start: True, maxrunning: 3, magic: 1}}": "systemd unit",
+		"schedule: {j: {function: a.b, minutes: 1, range: {start: 8:00am, end: 7:00am}}}":         "not a daily time range",
+		"schedule: {j: {function: a.b, when: 5:00pm, range: {start: 8:00am, end: 9:00am}}}":       "range has no effect",
+		"{% if grains.os %}\nschedule: {}":                                                        "is a template",
+		"a: [":                                                                                    "p.sls",
+		"web-1: Minion did not return":                                                            "web-1: has no schedule",
+	} {
+		if _, notes := converted(t, text); !strings.Contains(notes, want) {
+			t.Errorf("%s gives the notes\n%s, want %q", text, notes, want)
+		}
+	}
+}
+
+// Minions that say the same share a job, whichever way schedule.list has written its answer. Salt's own jobs are none of people's.
+func TestMinionsThatSayTheSame(t *testing.T) {
+	const one = `"schedule": {"patch": {"function": "state.apply", "hours": 1, "name": "patch"}, "__mine_interval": {"function": "mine.update", "minutes": 60}}`
+	jobs, notes := converted(t, `{"web-2": {`+one+`}, "web-1": "schedule:\n  patch:\n    function: state.apply\n    hours: 1\n    name: patch\n", "web-3": {"schedule": {"patch": {"function": "state.apply", "hours": 2}}}, "web-4": {"schedule": {}},
+		"web-5": {}, "web-6": {"enabled": true}, "web-7": {"enabled": false, "patch": {"function": "a.b", "hours": 3}}, "web-8": {"patch": {"function": "state.apply", "hours": 2}}}`)
+	if strings.Count(jobs, "schedule:") != 2 || !strings.Contains(jobs, "targets:\n    - web-1\n    - web-2\n") || !strings.Contains(jobs, "patch-2:") || !strings.Contains(jobs, "- web-8") || notes != "p.sls: web-7: the whole schedule is disabled\n" {
+		t.Errorf("%s\n%s", jobs, notes)
+	}
+}
+
+// testdata/schedule.list.json is what Salt 3007.14 printed for a minion with a schedule in its configuration: salt '*' schedule.list return_yaml=False
+// show_all=True --out=json --static.
+func TestAnswerOfSalt(t *testing.T) {
+	text, err := os.ReadFile("testdata/schedule.list.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	jobs, notes := converted(t, string(text))
+	for name, want := range map[string]string{
+		"disk":      "schedule: '*/2 * * * *'\n  targets: web-1\n  command: df -h / | tail -1\n  user: nobody\n  env:\n    LC_ALL: C\n",
+		"highstate": "schedule: '*/30 * * * *'\n  splay: 1m\n  targets: web-1\n  command: salt-call --retcode-passthrough state.apply\n",
+		"nightly":   "schedule: '15 2 * * 1-5'\n  targets: web-1\n  command: salt-call --retcode-passthrough test.arg 1 '\"2\"' three 'a=[1,\"x\"]' test=true\n",
+		"quiet":     "schedule: '*/10 0-7,17-23 * * *'\n",
+		"spread":    "schedule: '0 * * * *'\n  splay: 1m30s\n",
+		"sync":      "schedule: '0 8,12,16 * * *'\n",
+		"weekly":    "schedule: '30 17 * * mon'\n",
+	} {
+		if !strings.Contains(jobs, "\n"+name+":\n  "+want) {
+			t.Errorf("job %s is not\n  %s", name, want)
+		}
+	}
+	const want = "p.sls: disk: ran every 1m30s; the closest regular schedule runs every 2m\np.sls: dormant: is disabled\n"
+	if strings.Count(jobs, "schedule:") != 7 || notes != want {
+		t.Errorf("%s\n%s", jobs, notes)
+	}
+}
+
+func TestMastersRunRunners(t *testing.T) {
+	list, _ := Convert([]Source{{Name: "master", Targets: "salt-1", Master: true, Text: []byte("schedule: {o: {function: state.orchestrate, args: [orch.x], hours: 1}}")}}, Options{})
+	if len(list) != 1 || list[0].Command != "salt-run state.orchestrate orch.x" || list[0].Splay != "" {
+		t.Errorf("%+v", list)
+	}
+}

@@ -1,0 +1,50 @@
+package fileutil
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestForUser(t *testing.T) {
+	t.Setenv("TMPDIR", "/tmp")
+	for _, c := range []struct{ state, home, want string }{
+		{"/state", "/home/a", "/state/p"},
+		{"state", "/home/a", "/home/a/.local/state/p"},
+		{"", "/home/a", "/home/a/.local/state/p"},
+		{"", "", fmt.Sprintf("/tmp/p-%d", os.Geteuid())},
+	} {
+		t.Setenv("XDG_STATE_HOME", c.state)
+		t.Setenv("HOME", c.home)
+		if got := forUser("p"); got != c.want {
+			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
+func TestMakeStateDir(t *testing.T) {
+	me, base := os.Geteuid(), filepath.Join(t.TempDir(), "p")
+	if err := makeIn(base, filepath.Join(base, "c", "m"), me); err != nil {
+		t.Errorf("own: %v", err)
+	}
+	other := me + 1
+	if err := makeIn(base, filepath.Join(base, "new"), other); err == nil {
+		t.Error("another user's directory is taken")
+	}
+	link := filepath.Join(t.TempDir(), "p")
+	if err := os.Symlink("/", link); err != nil {
+		t.Fatal(err)
+	}
+	if err := makeIn(link, filepath.Join(link, "tmp"), other); err == nil {
+		t.Error("another user's link is followed")
+	}
+	for _, dir := range []string{filepath.Join(base, "new"), filepath.Join(link, "new")} {
+		if _, err := os.Stat(dir); err == nil {
+			t.Errorf("%s was made", dir)
+		}
+	}
+	if err := makeIn(base, base+"-2", other); err != nil { // somebody named it
+		t.Errorf("elsewhere: %v", err)
+	}
+}

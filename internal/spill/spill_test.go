@@ -1,0 +1,131 @@
+package spill
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+)
+
+func open(t *testing.T) *Shelf {
+	t.Helper()
+	dir := t.TempDir()
+	s, err := Open(filepath.Join(dir, "shelf"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if left, _ := os.ReadDir(dir); len(left) > 0 {
+		t.Fatalf("the file has a name: %v", left)
+	}
+	return s
+}
+
+func TestItemsAreReadWhereverTheyAre(t *testing.T) {
+	full := open(t)
+	full.file.Close() // every write fails
+	for name, s := range map[string]*Shelf{"file": open(t), "none": nil, "full": full} {
+		data := []byte("0123456789")
+		first, second := s.Put(data), s.Put(bytes.Repeat(data, 1000))
+		data[0] = 'x'
+		if got := string(first.All()) + string(second.Part(9995, 9998, Sum([]byte("567")))); got != "0123456789567" {
+			t.Errorf("%s: %q", name, got)
+		}
+	}
+}
+
+func TestTheRoomOfUnreachableItemsIsUsedAgain(t *testing.T) {
+	s := open(t)
+	kept := s.Put(bytes.Repeat([]byte("k"), 5000))
+	s.Put(make([]byte, 5000))
+	end := s.end
+	waitForFreeSlots(t, s, 1)
+	if s.Put(make([]byte, 4990)); s.end != end || bytes.Count(kept.All(), []byte("k")) != 5000 {
+		t.Errorf("the file grew from %d to %d bytes, or the item that is kept has changed", end, s.end)
+	}
+}
+
+func TestChangedBytesAreNeverGivenOut(t *testing.T) {
+	s := open(t)
+	item := s.Put([]byte("0123456789"))
+	s.file.WriteAt([]byte("x"), 3)
+	for name, read := range map[string]func(){"all": func() { item.All() }, "part": func() { item.Part(2, 5, Sum([]byte("234"))) }} {
+		func() {
+			defer func() {
+				if got := fmt.Sprint(recover()); !strings.Contains(got, "wrong checksum") {
+					t.Errorf("%s: %s", name, got)
+				}
+			}()
+			read()
+		}()
+	}
+}
+
+func TestPutUsesTheHeapWhileTheDiskHasNoRoom(t *testing.T) {
+	s, room := open(t), uint64(9999)
+	s.Room = func() uint64 { return room }
+	data := bytes.Repeat([]byte("x"), 10_000)
+	if item := s.Put(data); s.end != 0 || !bytes.Equal(item.All(), data) {
+		t.Errorf("without room: the file has %d bytes, the item %d", s.end, len(item.All()))
+	}
+	room++
+	if item := s.Put(data); item.heap != nil || !bytes.Equal(item.All(), data) {
+		t.Errorf("with room: %d of %d bytes are in the heap", len(item.heap), len(item.All()))
+	}
+}
+
+func TestUnreachableItemsReturnDiskSpace(t *testing.T) {
+	// Items below the block size share blocks, and growing items never fit a freed slot.
+	for name, size := range map[string]func(int) int{
+		"small":   func(int) int { return 200 },
+		"growing": func(i int) int { return 3000 + 7*i },
+	} {
+		t.Run(name, func(t *testing.T) {
+			const count, keepEvery = 2000, 500
+			s := open(t)
+			content := func(i int) []byte { return bytes.Repeat([]byte{byte(i%255 + 1)}, size(i)) }
+			items := make([]*Item, count)
+			for i := range items {
+				items[i] = s.Put(content(i))
+			}
+			full := s.DiskUsage()
+			for i := range items {
+				if i%keepEvery != 1 {
+					items[i] = nil
+				}
+			}
+			waitForFreeSlots(t, s, count-count/keepEvery)
+			if left := s.DiskUsage(); left >= full/10 {
+				t.Errorf("%d of %d bytes are still allocated", left, full)
+			}
+			for i := 1; i < count; i += keepEvery {
+				if reused := s.Put(content(i + 1)); !bytes.Equal(reused.All(), content(i+1)) {
+					t.Errorf("item %d differs in a reused slot", i+1)
+				}
+				if !bytes.Equal(items[i].All(), content(i)) {
+					t.Errorf("item %d has changed", i)
+				}
+			}
+		})
+	}
+}
+
+// waitForFreeSlots runs the garbage collector until at least want slots are free.
+func waitForFreeSlots(t *testing.T, s *Shelf, want int) {
+	t.Helper()
+	for deadline, free := time.Now().Add(time.Minute), 0; free < want; {
+		if time.Now().After(deadline) {
+			t.Fatalf("%d slots were freed, want %d", free, want)
+		}
+		runtime.GC()
+		s.mu.Lock()
+		free = 0
+		for _, offsets := range s.free {
+			free += len(offsets)
+		}
+		s.mu.Unlock()
+	}
+}

@@ -1,0 +1,269 @@
+package saltpeter
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+)
+
+func TestLaunchIDIsAJid(t *testing.T) {
+	at := time.Date(2026, 11, 23, 13, 47, 30, 123456000, time.UTC)
+	if got := LaunchIDAt(at).String(); got != "20261123134730123456" {
+		t.Fatalf("got %s", got)
+	}
+	rapid.Check(t, func(t *rapid.T) {
+		id := LaunchID(rapid.Int64Range(0, 4_000_000_000_000_000).Draw(t, "micros"))
+		back, err := ParseLaunchID(id.String())
+		if err != nil || back != id {
+			t.Fatalf("%d became %s became %d, %v", id, id, back, err)
+		}
+		if next := (id + 1).String(); next <= id.String() {
+			t.Fatalf("%s does not lie after %s", next, id)
+		}
+	})
+	for _, bad := range []string{"", "2026112313473012345", "20261323134730123456", "2026112313473012345x", "202611231347301234567"} {
+		if _, err := ParseLaunchID(bad); err == nil {
+			t.Errorf("%q was taken", bad)
+		}
+	}
+}
+
+func TestBatchOf(t *testing.T) {
+	for _, c := range []struct {
+		b       Batch
+		n, want int
+	}{
+		{Batch{}, 7, 7}, {Batch{Size: 3}, 7, 3}, {Batch{Size: 9}, 7, 7}, {Batch{Size: 10, Percent: true}, 7, 1},
+		{Batch{Size: 50, Percent: true}, 7, 4}, {Batch{Size: 100, Percent: true}, 7, 7}, {Batch{Size: 5}, 0, 0},
+	} {
+		if got := c.b.Of(c.n); got != c.want {
+			t.Errorf("%+v of %d: got %d, want %d", c.b, c.n, got, c.want)
+		}
+	}
+}
+
+func TestJobNames(t *testing.T) {
+	for _, good := range []string{"a", "backup db/1", "größe", strings.Repeat("x", 128)} {
+		if err := CheckJobName(good); err != nil {
+			t.Errorf("%q: %v", good, err)
+		}
+	}
+	for _, bad := range []string{"", "a\nb", "\x00", "\xff", strings.Repeat("x", 129), "a\u0085"} {
+		if CheckJobName(bad) == nil {
+			t.Errorf("%q was taken", bad)
+		}
+	}
+}
+
+func TestWordsAreReadBack(t *testing.T) {
+	for _, s := range TargetStates() {
+		if got, ok := ParseTargetState(s.String()); !ok || got != s {
+			t.Errorf("target state %d: %s is read as %d", s, s, got)
+		}
+		if s.Final() != (len(s.Nexts()) == 0) {
+			t.Errorf("%s: final and still has states that follow", s)
+		}
+	}
+	for s := RunClaimed; s <= RunNoTargets; s++ {
+		if got, ok := ParseRunState(s.String()); !ok || got != s {
+			t.Errorf("run state %d: %s is read as %d", s, s, got)
+		}
+	}
+	for s := ScopeAll; s <= ScopeMachine; s++ {
+		if got, ok := ParseScope(s.String()); !ok || got != s {
+			t.Errorf("scope %d: %s is read as %d", s, s, got)
+		}
+	}
+}
+
+func TestWindowEnds(t *testing.T) {
+	w := Window{FromMillis: 10, UntilMillis: 20}
+	for at, want := range map[int64]bool{9: false, 10: true, 19: true, 20: false} {
+		if w.ActiveAt(at) != want {
+			t.Errorf("at %d: active %v", at, !want)
+		}
+	}
+	w.OffMillis = 15
+	if w.ActiveAt(15) || !w.ActiveAt(14) {
+		t.Error("lifted at 15, but active then or not before")
+	}
+	w.OffMillis = 30
+	if w.End() != 20 {
+		t.Errorf("lifted after its end: end %d", w.End())
+	}
+}
+
+func TestErrorKeepsItsCause(t *testing.T) {
+	err := error(Errorf(CodeNotFound, "read thing: %w", io.EOF).WithHint("look %s", "there"))
+	if !errors.Is(err, io.EOF) || CodeOf(err) != CodeNotFound || err.Error() != "read thing: EOF" {
+		t.Fatalf("%v, code %s", err, CodeOf(err))
+	}
+	if e, ok := errors.AsType[*Error](err); !ok || e.Hint != "look there" {
+		t.Fatalf("%+v", e)
+	}
+	if CodeOf(io.EOF) != CodeInternal {
+		t.Fatal("a plain error has a code")
+	}
+}
+
+func TestDigestLeavesOutTheJobsPlace(t *testing.T) {
+	a, b := Job{Name: "j", Source: "a.yaml:1"}, Job{Name: "j", Source: "a.yaml:2"}
+	ea, err := a.Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	eb, err := b.Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if DigestOf(ea) != DigestOf(eb) {
+		t.Fatal("a line more at the top of a file makes another definition")
+	}
+	back, err := DecodeJob(ea)
+	if err != nil || back.Name != "j" {
+		t.Fatalf("%+v, %v", back, err)
+	}
+}
+
+func TestGrantLimitIsWellBelowLost(t *testing.T) {
+	for lost, want := range map[time.Duration]time.Duration{time.Minute: 20 * time.Second, time.Hour: 20 * time.Second, 6 * time.Second: 2 * time.Second} {
+		if got := GrantLimit(lost); got != want {
+			t.Errorf("lost after %s: got %s, want %s", lost, got, want)
+		}
+	}
+}
+
+func TestParseGrant(t *testing.T) {
+	for text, want := range map[string]string{"viewer": "viewer", "admin": "admin", "operator": "operator", "operator:db": "operator:db", "operator: db, web ,db": "operator:db,web"} {
+		role, groups, err := ParseGrant(text)
+		if got := GrantText(role, groups); err != nil || got != want {
+			t.Errorf("%q: %s, %v", text, got, err)
+		}
+	}
+	for _, text := range []string{"", "root", "viewer:db", "admin:db", "operator:", "operator:db,,web", "operator:a\nb", "operator:" + strings.Repeat("a", MaxJobName+1)} {
+		if role, groups, err := ParseGrant(text); err == nil {
+			t.Errorf("%q is taken as %s", text, GrantText(role, groups))
+		}
+	}
+}
+
+func TestMatchPattern(t *testing.T) {
+	tests := []struct {
+		pattern string
+		yes, no []string
+	}{
+		{"web-*", []string{"web-", "web-1", "web-1.example.com"}, []string{"web", "xweb-1", "Web-1"}},
+		{"*", []string{"", "a", "a/b"}, nil},
+		{"*.db.*", []string{"a.db.b", ".db.", "a.db.db.c"}, []string{"a.db", "db.b"}},
+		{"db?", []string{"db1", "db☃"}, []string{"db", "db12"}},
+		{"db[1-3]", []string{"db1", "db3"}, []string{"db4", "db-", "db"}},
+		{"db[!1-3]", []string{"db4", "db-", "db☃"}, []string{"db1", "db"}},
+		{"db[]a]", []string{"db]", "dba"}, []string{"db[", "dbb"}},
+		{"db[1", []string{"db[1"}, []string{"db1"}},
+		{"db[!", []string{"db[!"}, []string{"db!"}},
+		{"[ä-ö]x", []string{"äx", "öx"}, []string{"ax", "üx"}},
+		{"[-a]", []string{"-", "a"}, []string{"b"}},
+		{"[a-]", []string{"-", "a"}, []string{"b"}},
+		{"a**b", []string{"ab", "axxb"}, []string{"a", "abc"}},
+		{"", []string{""}, []string{"a"}},
+		{"☃*", []string{"☃", "☃1"}, []string{"1"}},
+	}
+	for _, test := range tests {
+		for _, name := range test.yes {
+			if !MatchPattern(test.pattern, name) {
+				t.Errorf("%q does not match %q", test.pattern, name)
+			}
+		}
+		for _, name := range test.no {
+			if MatchPattern(test.pattern, name) {
+				t.Errorf("%q matches %q", test.pattern, name)
+			}
+		}
+	}
+}
+
+// TestMatchPatternTakesNoLongTime: a pattern comes from users, and is matched while a log is applied.
+func TestMatchPatternTakesNoLongTime(t *testing.T) {
+	pattern, name := "", ""
+	for range 40 {
+		pattern, name = pattern+"*a", name+"aaaaa"
+	}
+	began := time.Now()
+	if MatchPattern(pattern+"*b", name) || time.Since(began) > 5*time.Second {
+		t.Errorf("took %s", time.Since(began))
+	}
+}
+
+func TestNumbers(t *testing.T) {
+	var n Numbers
+	for i := range uint64(1000) {
+		n = n.With(i)
+	}
+	for number, has := range map[uint64]bool{999: true, 950: true, 99: false, 9: false, 0: false, 1000: false} {
+		if n.Has(number) != has {
+			t.Errorf("%d: %t in %q", number, n.Has(number), n)
+		}
+	}
+	if Numbers("").Has(0) || len(n) > maxNumbers {
+		t.Errorf("%d bytes", len(n))
+	}
+}
+
+func TestParseShare(t *testing.T) {
+	for text, want := range map[string]Share{"0%": 0, "2%": 200, " 2 % ": 200, "99.5%": 9950, "0.25%": 25, "100%": Whole, "007%": 700} {
+		got, err := ParseShare(text)
+		if err != nil || got != want {
+			t.Errorf("%q: %v, %v", text, got, err)
+		}
+		if again, err := ParseShare(got.String()); err != nil || again != got {
+			t.Errorf("%q comes back as %v, %v", got, again, err)
+		}
+	}
+	for _, text := range []string{"", "%", "2", "-1%", "+1%", "101%", "100.01%", "1.234%", "1.%", ".5%", "1e1%", "1_0%", "1 0%", "٢%", "99999999999999999999%"} {
+		if got, err := ParseShare(text); err == nil {
+			t.Errorf("%q is taken as %v", text, got)
+		}
+	}
+}
+
+// A share has no rounding: 2 % of 50 machines is one, of 49 none.
+func TestShareOf(t *testing.T) {
+	for _, test := range []struct {
+		share Share
+		n     int
+		all   int
+		more  bool
+		less  bool
+	}{{200, 1, 50, false, false}, {200, 1, 49, true, false}, {200, 80, 4000, false, false}, {200, 81, 4000, true, false}, {9950, 199, 200, false, false},
+		{9950, 198, 200, false, true}, {Whole, 3, 3, false, false}, {Whole, 2, 3, false, true}, {200, 1_000_000, 1_000_000, true, false}} {
+		if got := test.share.Of(test.n, test.all); got > 0 != test.more || got < 0 != test.less {
+			t.Errorf("%d of %d against %s: %d", test.n, test.all, test.share, got)
+		}
+	}
+}
+
+// The moments of machines are promised: who plans by them must find them again after an upgrade.
+func TestMomentsStayTheSame(t *testing.T) {
+	j := &Job{Name: "backup", Splay: 10 * time.Minute}
+	sum, least, most := time.Duration(0), j.Splay, time.Duration(0)
+	for i := range 5000 {
+		m := j.Moment(fmt.Sprintf("web-%04d", i))
+		sum, least, most = sum+m, min(least, m), max(most, m)
+	}
+	if mean := sum / 5000; least < 0 || least > time.Second || most >= j.Splay || most < j.Splay-time.Second || mean < 290*time.Second || mean > 310*time.Second {
+		t.Errorf("from %s to %s, mean %s", least, most, mean)
+	}
+	for machine, want := range map[string]string{"web-0001": "1m6.491s", "db07": "2m13.221s"} {
+		if got := j.Moment(machine).Round(time.Millisecond).String(); got != want {
+			t.Errorf("%s starts after %s, not %s", machine, got, want)
+		}
+	}
+	if got := (&Job{Name: "backup"}).Moment("db07"); got != 0 {
+		t.Errorf("without splay after %s", got)
+	}
+}
