@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// LaunchSight is what a wrapper tells of itself when it says hello.
-type LaunchSight struct {
+// WrapperInfo is what a wrapper tells of itself when it says hello.
+type WrapperInfo struct {
 	Launch  LaunchID `cbor:"1,keyasint"`
 	Machine string   `cbor:"2,keyasint"`
 	BootID  string   `cbor:"3,keyasint,omitempty"`
@@ -15,8 +15,8 @@ type LaunchSight struct {
 	Remark  string   `cbor:"6,keyasint,omitempty"` // "command may still run: …", from the journal
 }
 
-// WaitSight is what a wrapper tells of itself that takes its machine's launches as they come.
-type WaitSight struct {
+// StandbyInfo is what a wrapper tells of itself that takes its machine's launches as they come.
+type StandbyInfo struct {
 	Machine string        `cbor:"1,keyasint"`
 	BootID  string        `cbor:"2,keyasint,omitempty"`
 	Host    string        `cbor:"3,keyasint,omitempty"`
@@ -38,16 +38,16 @@ type LaunchedRun struct {
 	After        time.Duration `cbor:"9,keyasint,omitempty"` // the wrapper is to ask only then; StartWindow has it in it
 }
 
-// StartAsk is a wrapper's request to execute one target: the start claim.
-type StartAsk struct {
-	Sight LaunchSight `cbor:"1,keyasint"`
+// GrantRequest is a wrapper's request to execute one target: the start claim.
+type GrantRequest struct {
+	Sight WrapperInfo `cbor:"1,keyasint"`
 	Ref   TargetRef   `cbor:"2,keyasint"`
 	Nonce Nonce       `cbor:"3,keyasint"`
 	Ask   uint32      `cbor:"4,keyasint"` // numbered from 1 by the wrapper; the grant names the ask that it answers
 }
 
-// StartAnswer is the leader's answer to a StartAsk, after it was committed.
-type StartAnswer struct {
+// GrantResponse is the leader's answer to a GrantRequest, after it was committed.
+type GrantResponse struct {
 	Granted bool   `cbor:"1,keyasint,omitempty"`
 	Refusal string `cbor:"2,keyasint,omitempty"` // why not; the wrapper exits 0 without executing
 	Spec    *Spec  `cbor:"3,keyasint,omitempty"`
@@ -117,14 +117,14 @@ func (s *Spec) ExecLimit() time.Duration {
 	return MaxExecWithin
 }
 
-// ResumeAsk is a wrapper's return after a break. Nonce is computed by the gateway from the secret that was presented.
-type ResumeAsk struct {
+// ResumeRequest is a wrapper's return after a break. Nonce is computed by the gateway from the secret that was presented.
+type ResumeRequest struct {
 	Ref   TargetRef `cbor:"1,keyasint"`
 	Nonce Nonce     `cbor:"2,keyasint"`
 }
 
-// ResumeAnswer is the leader's answer to a ResumeAsk, after a barrier.
-type ResumeAnswer struct {
+// ResumeResponse is the leader's answer to a ResumeRequest, after a barrier.
+type ResumeResponse struct {
 	// Unknown says that the replicated state has no such run (any more): the command goes on, its output goes to the job's log on its machine.
 	Unknown bool        `cbor:"1,keyasint,omitempty"`
 	State   TargetState `cbor:"2,keyasint,omitempty"`
@@ -191,8 +191,8 @@ type Report struct {
 	Updates []Update  `cbor:"3,keyasint"`
 }
 
-// ReportAnswer is what became of a Report once it was committed: everything numbered below Next is in the replicated state.
-type ReportAnswer struct {
+// ReportResponse is what became of a Report once it was committed: everything numbered below Next is in the replicated state.
+type ReportResponse struct {
 	Ref     TargetRef `cbor:"1,keyasint"`
 	Next    uint64    `cbor:"2,keyasint,omitempty"`
 	Started bool      `cbor:"3,keyasint,omitempty"`
@@ -204,7 +204,7 @@ type ReportAnswer struct {
 
 // LockRefusal is a wrapper's message that the job's lock on its machine is held by another run.
 type LockRefusal struct {
-	Sight LaunchSight `cbor:"1,keyasint"`
+	Sight WrapperInfo `cbor:"1,keyasint"`
 	Ref   TargetRef   `cbor:"2,keyasint"`
 	Text  string      `cbor:"3,keyasint"`
 }

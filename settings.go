@@ -112,12 +112,12 @@ type ResourceUse struct {
 	Name string
 	Resource
 	Used    int // places that machines hold
-	Holders []PlacesOf
-	Waiting []PlacesOf // in the order in which free places are given
+	Holders []SlotUsage
+	Waiting []SlotUsage // in the order in which free places are given
 }
 
-// PlacesOf is a run with so many machines that hold a place, or wait for one.
-type PlacesOf struct {
+// SlotUsage is a run with so many machines that hold a place, or wait for one.
+type SlotUsage struct {
 	Run, Job string
 	Machines int
 }

@@ -56,7 +56,7 @@ type App struct {
 	started  time.Time
 	registry *prometheus.Registry
 	keyring  *keys.Keyring
-	names    *dnscache.Names
+	names    *dnscache.Cache
 	listen   config.Listen
 	failed   chan error // what failed the cluster's node
 
@@ -89,18 +89,18 @@ type App struct {
 	compactor  output.Compactor
 	gateways   *ingest.Gateways
 	launchKeys *ingest.LaunchKeys
-	desk       *waiting.Desk // who waits at this node's gateway
+	desk       *waiting.LocalRegistry // who waits at this node's gateway
 
 	caughtUp atomic.Bool // see catchUp
 
 	// While this node leads:
-	leads     atomic.Uint64     // its term, 0 = it doesn't
-	committer *commit.Committer // commits changes of the replicated state
-	ingest    *ingest.Leader    // takes what gateways pass on
-	register  *waiting.Register // knows at which node who waits
-	registrar *member.Registrar // admits members and takes them out
-	clocks    *health.Clocks    // compares them
-	claims    health.Claims     // how late they are
+	leads     atomic.Uint64           // its term, 0 = it doesn't
+	committer *commit.Committer       // commits changes of the replicated state
+	ingest    *ingest.Leader          // takes what gateways pass on
+	register  *waiting.LeaderRegistry // knows at which node who waits
+	registrar *member.Admitter        // admits members and takes them out
+	clocks    *health.Clocks          // compares them
+	claims    health.Claims           // how late they are
 
 	// For the API, beside reach:
 	control control
@@ -210,7 +210,7 @@ func (a *App) open() error {
 		Advertise: a.membership.NodeID, Peers: a.opts.Peers, Timings: a.opts.Timings,
 		Lead: a.lead, Handler: a.serveLeader, PeerHandler: a.handlers.ServeNode, SnapshotDue: a.compactor.SnapshotDue,
 		Elsewhere: func() []string { return a.membership.Elsewhere(a.gossip) }, Met: a.membership.Met, Idle: a.membership.Standing == member.Undecided,
-		Vet:   func(ctx context.Context, who cluster.Applicant) (string, error) { return a.registrar.Vet(ctx, who) },
+		Vet:   func(ctx context.Context, who cluster.JoinRequest) (string, error) { return a.registrar.Vet(ctx, who) },
 		LogOf: func(id string) uint64 { return max(a.roster.About(id).Log, a.reports.LogEnd(id)) }, NameOf: a.roster.NameOf, Program: commit.EncodeProgram(),
 		Logger: a.log, Registerer: a.registry,
 	}
@@ -241,7 +241,7 @@ func (a *App) open() error {
 	a.segments = output.NewSegments(a.state, a.peers, a.roster, a.log).WithRoom(a.disk.Room)
 	a.scanner = output.NewScanner(a.state)
 	a.outputs = output.NewStore(a.state, a.peers, a.changes)
-	a.launchKeys = &ingest.LaunchKeys{Keyring: a.keyring, Path: member.KeyPath(n), Cluster: a.membership.ClusterID, State: a.state, Barrier: ingest.Together(a.barrier),
+	a.launchKeys = &ingest.LaunchKeys{Keyring: a.keyring, Path: member.KeyPath(n), Cluster: a.membership.ClusterID, State: a.state, Barrier: ingest.SharedBarrier(a.barrier),
 		Wall: a.wall, Log: a.log}
 	a.gateways = &ingest.Gateways{Roster: a.roster, Members: a.node.Members}
 	ownMaster, err := a.saltMaster()
@@ -253,9 +253,9 @@ func (a *App) open() error {
 	}}
 	a.salt = salt.New(salt.Options{Node: n, ClusterID: a.membership.ClusterID, Own: ownMaster, State: a.state, Changed: a.changes.Next,
 		Cluster: a.node, Peers: a.peers, Term: a.leads.Load, URLs: a.gateways.OfJob, Secrets: a.launchKeys.Secrets, PlayedKey: a.launchKeys.PlayedKey, Wall: a.wall, Log: a.log, Metrics: a.registry})
-	a.desk = waiting.NewDesk(waiting.DeskOptions{Node: a.membership.NodeID, Wanted: func() bool { return a.state.View().Settings().Waits() }, Log: a.log.With("component", "waiting"),
-		Tell: func(ctx context.Context, w waiting.Update) (waiting.Heed, error) {
-			return peer.AskLeader[waiting.Heed](ctx, a.peers, peer.Waiting, w)
+	a.desk = waiting.NewLocalRegistry(waiting.LocalRegistryOptions{Node: a.membership.NodeID, Wanted: func() bool { return a.state.View().Settings().Waits() }, Log: a.log.With("component", "waiting"),
+		Tell: func(ctx context.Context, w waiting.Update) (waiting.UpdateResponse, error) {
+			return peer.AskLeader[waiting.UpdateResponse](ctx, a.peers, peer.Waiting, w)
 		}})
 
 	// What works while this node leads.
@@ -267,8 +267,8 @@ func (a *App) open() error {
 	a.voters = health.Voters{Reports: a.reports, Roster: a.roster}
 	a.clocks = &health.Clocks{Voters: a.voters, Log: a.log}
 	a.registry.MustRegister(health.Metrics{Disk: a.disk, Clocks: a.clocks})
-	a.register = &waiting.Register{Ask: a.askWhoWaits, Log: a.log.With("component", "waiting"),
-		HandAt: func(ctx context.Context, node string, h waiting.Handing) ([]uint32, error) {
+	a.register = &waiting.LeaderRegistry{Ask: a.askWhoWaits, Log: a.log.With("component", "waiting"),
+		HandAt: func(ctx context.Context, node string, h waiting.Dispatch) ([]uint32, error) {
 			return peer.Ask[[]uint32](ctx, a.peers, node, peer.HandOverLaunch, h)
 		},
 		Came: func(machines []string) { a.scheduler.Awaited(machines) },
@@ -283,7 +283,7 @@ func (a *App) open() error {
 	})
 	a.ingest = ingest.NewLeader(ingest.Options{State: a.state, Committer: a.committer, Barrier: a.barrier, Scheduler: a.scheduler, Launched: a.heardLaunch,
 		DiskShort: a.disk.Short})
-	a.registrar = &member.Registrar{Membership: a.membership, Committer: a.committer, Roster: a.roster, Node: a.node,
+	a.registrar = &member.Admitter{Membership: a.membership, Committer: a.committer, Roster: a.roster, Node: a.node,
 		KeepCopies: a.segments.KeepCopies, Wall: a.wall, Log: a.log}
 
 	// What people ask for.
@@ -351,7 +351,7 @@ func (a *App) Run(ctx context.Context) error {
 	g.Go(func() error { return a.membership.Run(ctx) })
 	g.Go(func() error { return a.disk.Watch(ctx) })
 	if a.opts.OwnsProcess {
-		g.Go(func() error { return gctune.Follow(ctx) })
+		g.Go(func() error { return gctune.Run(ctx) })
 	}
 	g.Go(func() error { return a.gossip.Run(ctx) })
 	if a.membership.Serves() {

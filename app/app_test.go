@@ -69,9 +69,9 @@ func TestHistoryFileRespectsDiskRoom(t *testing.T) {
 		t.Fatal(err)
 	}
 	var free atomic.Uint64
-	var history *spill.Shelf
+	var history *spill.File
 	free.Store(160 << 20) // more than the reserve, as after the previous process freed its history file
-	a, err := New(Options{Node: testNode(t, dir), Seams: Seams{
+	a, err := New(Options{Node: testNode(t, dir), Seams: Hooks{
 		Room:    func() (uint64, uint64) { return free.Load(), disk },
 		Machine: func(o *fsm.Options) { history = o.Shelf },
 	}})

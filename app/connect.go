@@ -47,7 +47,7 @@ func (a *App) askWhoWaits(ctx context.Context, heard func(waiting.Update)) {
 }
 
 // heardLaunch tells all who wait for it that a launch's wrapper gave a sign.
-func (a *App) heardLaunch(s saltpeter.LaunchSight) {
+func (a *App) heardLaunch(s saltpeter.WrapperInfo) {
 	a.scheduler.Came(s)
 	a.salt.Client.WrapperCame(s.Launch, s.Machine)
 }

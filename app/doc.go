@@ -4,5 +4,5 @@
 // fields of [App]. What stands here connects them: New opens a node and connect makes its parts, Run starts them on every node and lead on the
 // one that leads, answers is the table of which request goes to whom.
 //
-// Run owns every goroutine. Three nodes start from it in one test: network, file layer, clocks and launcher can be given ([Seams]).
+// Run owns every goroutine. Three nodes start from it in one test: network, file layer, clocks and launcher can be given ([Hooks]).
 package app

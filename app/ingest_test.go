@@ -20,11 +20,11 @@ func TestStrangersAreNoSignOfAWinner(t *testing.T) {
 		time.Sleep(10 * time.Second) // the files are active
 		strangers := map[string]func(*App, saltpeter.TargetRef) error{
 			"resumes": func(a *App, ref saltpeter.TargetRef) error {
-				_, err := a.ingest.Resume(f.t.Context(), saltpeter.ResumeAsk{Ref: ref})
+				_, err := a.ingest.Resume(f.t.Context(), saltpeter.ResumeRequest{Ref: ref})
 				return err
 			},
 			"starts": func(a *App, ref saltpeter.TargetRef) error {
-				_, err := a.ingest.Start(f.t.Context(), saltpeter.StartAsk{Ref: ref, Ask: 1, Sight: saltpeter.LaunchSight{Launch: 1, Machine: "m2"}})
+				_, err := a.ingest.Start(f.t.Context(), saltpeter.GrantRequest{Ref: ref, Ask: 1, Sight: saltpeter.WrapperInfo{Launch: 1, Machine: "m2"}})
 				return err
 			},
 			"declines": func(a *App, ref saltpeter.TargetRef) error {

@@ -269,7 +269,7 @@ func TestAllAddressesOfANameAreAsked(t *testing.T) {
 	subnet := vnet.Loopback()
 	own := subnet + ".2"
 	second := testNode(t, dir, "--key-file", dir+"/key", "--bind", own, "--join", "sp.test", "--data-dir", dir+"/second", "--socket", dir+"/s2", "--name", "n2")
-	b, err := New(Options{Node: second, Seams: Seams{Lookup: func(_ context.Context, host string) ([]string, error) {
+	b, err := New(Options{Node: second, Seams: Hooks{Lookup: func(_ context.Context, host string) ([]string, error) {
 		if host != "sp.test" {
 			return nil, errors.New("no such host")
 		}

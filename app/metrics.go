@@ -35,7 +35,7 @@ var (
 )
 
 // newHistoryFileGauge returns the metric for the size of history.tmp, which du can't see because it is unlinked.
-func newHistoryFileGauge(file *spill.Shelf) prometheus.GaugeFunc {
+func newHistoryFileGauge(file *spill.File) prometheus.GaugeFunc {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "saltpeter_history_file_bytes",
 		Help: "Disk space that the packed history uses in the data directory (history.tmp, which du does not show).",

@@ -37,13 +37,13 @@ type Options struct {
 
 	Reload <-chan struct{} // each has the configuration files read at once; nil = never
 
-	Seams Seams
+	Seams Hooks
 
 	held *heldPorts // set by Serve
 }
 
-// Seams are where tests put their own parts or decorate ours. None is set in production.
-type Seams struct {
+// Hooks are where tests put their own parts or decorate ours. None is set in production.
+type Hooks struct {
 	Wall     func() time.Time                                         // this node's wall clock
 	FS       outlog.FS                                                // holds the segments
 	Memory   *cluster.Memory                                          // holds the raft log

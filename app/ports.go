@@ -161,11 +161,11 @@ func (a *App) proofs() wsgateway.Identity {
 	if a.opts.Seams.Identity != nil {
 		return a.opts.Seams.Identity
 	}
-	played := wsgateway.PlayedKeys{Made: wsgateway.NewFileKeys(local.KeysDir(salt.LocalBase(&a.opts.Node), a.membership.ClusterID)),
+	played := wsgateway.LocalMachineKeys{Made: wsgateway.NewFileKeys(local.KeysDir(salt.LocalBase(&a.opts.Node), a.membership.ClusterID)),
 		Derived: func(machine string) []ed25519.PublicKey {
 			return a.keyring.MachineKeys(a.membership.ClusterID, machine)
 		}}
-	return ingest.NewProofs(func() *saltpeter.Settings { return a.state.View().Settings() }, ingest.Together(a.barrier), played, wsgateway.NewSaltKeys(a.salt.Keys))
+	return ingest.NewProofs(func() *saltpeter.Settings { return a.state.View().Settings() }, ingest.SharedBarrier(a.barrier), played, wsgateway.NewSaltKeys(a.salt.Keys))
 }
 
 func (a *App) openGateway() error {

@@ -48,7 +48,7 @@ func TestASocketTakesNoOtherFilesPlace(t *testing.T) {
 func TestNoPortBetweenNodesWhileAlone(t *testing.T) {
 	_, node := formNode(t)
 	var opened []string
-	a, err := New(Options{Node: node, Seams: Seams{Listen: func(what, addr string) (net.Listener, error) {
+	a, err := New(Options{Node: node, Seams: Hooks{Listen: func(what, addr string) (net.Listener, error) {
 		opened = append(opened, what)
 		return net.Listen("tcp", addr)
 	}}})

@@ -159,7 +159,7 @@ func TestMatchOnMachinesOfThisHost(t *testing.T) {
 	inThree(t, nil, func(w *three) {
 		time.Sleep(15 * time.Second) // the files are active
 		r := reachOf(w.leader())
-		played := salt.Played(w.leader().state.View().Settings())
+		played := salt.LocalMachines(w.leader().state.View().Settings())
 		got, err := r.Match(context.Background(), "list", []string{played[0], "ghost"}, true)
 		if err != nil || got.Launcher != saltpeter.LauncherLocal || got.Unknown != 1 || len(got.Machines) != 2 {
 			t.Fatalf("%+v, %v", got, err)

@@ -76,13 +76,13 @@ func TestARecoveredNodeServesNobodyBeforeItsEpoch(t *testing.T) {
 	changeIdentity(t, node.DataDir, func(id map[string]any) { id["recovered"] = true }) // as saltpeter recover leaves it
 	a, stop = running(t, o)
 	defer stop()
-	if _, err := a.registrar.Vet(t.Context(), cluster.Applicant{ID: "late", Name: "late"}); err == nil {
+	if _, err := a.registrar.Vet(t.Context(), cluster.JoinRequest{ID: "late", Name: "late"}); err == nil {
 		t.Error("another node is let in before the epoch")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	sight := saltpeter.LaunchSight{Launch: launch, Machine: "m1", BootID: "b"}
-	got, err := ingest.Link{Peers: a.peers, Alive: a.repeatKills}.Start(ctx, saltpeter.StartAsk{Sight: sight, Ref: ref, Nonce: saltpeter.Nonce{9}, Ask: 1}) // it waits for a leader
+	sight := saltpeter.WrapperInfo{Launch: launch, Machine: "m1", BootID: "b"}
+	got, err := ingest.Link{Peers: a.peers, Alive: a.repeatKills}.Start(ctx, saltpeter.GrantRequest{Sight: sight, Ref: ref, Nonce: saltpeter.Nonce{9}, Ask: 1}) // it waits for a leader
 	if err != nil || got.Granted {
 		t.Errorf("a wrapper of the lost epoch was told %+v, %v", got, err)
 	}

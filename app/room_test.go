@@ -15,7 +15,7 @@ func TestShortOfRoomTakesNoOutput(t *testing.T) {
 	var free atomic.Uint64
 	free.Store(disk)
 	inFedAs(t, func(o *Options) { o.Seams.Room = func() (uint64, uint64) { return free.Load(), disk } }, func(f *fed) {
-		say := func(words ...saltpeter.Update) saltpeter.ReportAnswer {
+		say := func(words ...saltpeter.Update) saltpeter.ReportResponse {
 			f.t.Helper()
 			got, err := f.leader().ingest.Report(f.t.Context(), []saltpeter.Report{{Ref: f.grows, Nonce: nonceOf(f.grows), Updates: words}})
 			if err != nil {

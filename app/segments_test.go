@@ -171,8 +171,8 @@ func (f *fed) begin(key string) saltpeter.TargetRef {
 		if !ok || t.State != saltpeter.Launched {
 			continue
 		}
-		sight := saltpeter.LaunchSight{Launch: t.Launch, Machine: "m1", BootID: "b"}
-		got, err := lead.ingest.Start(f.t.Context(), saltpeter.StartAsk{Sight: sight, Ref: ref, Nonce: nonceOf(ref), Ask: 1})
+		sight := saltpeter.WrapperInfo{Launch: t.Launch, Machine: "m1", BootID: "b"}
+		got, err := lead.ingest.Start(f.t.Context(), saltpeter.GrantRequest{Sight: sight, Ref: ref, Nonce: nonceOf(ref), Ask: 1})
 		if err != nil || !got.Granted {
 			f.t.Fatalf("%+v, %v", got, err)
 		}

@@ -29,7 +29,7 @@ func TestANodeThatTakesLongToStartSaysSo(t *testing.T) {
 	for _, ports := range [][2]string{{one, other}, {one, other}, {other, one}} {
 		listen(ports[0], ports[1])
 		waits := make(chan struct{})
-		opts := Options{Node: node, Seams: Seams{Machine: func(*fsm.Options) { <-waits }}}
+		opts := Options{Node: node, Seams: Hooks{Machine: func(*fsm.Options) { <-waits }}}
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- Serve(ctx, opts) }()

@@ -70,7 +70,7 @@ func (f *fleetOf) run(job string, machines ...string) {
 	l := f.Do(&fsm.LaunchBatch{Run: num}).(fsm.BatchLaunched).Launch
 	for i, machine := range machines {
 		ref := saltpeter.TargetRef{Run: num, Target: uint32(i)}
-		f.Do(&fsm.StartTarget{Ask: saltpeter.StartAsk{Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 1, Sight: saltpeter.LaunchSight{Launch: l.ID, Machine: machine, BootID: "b"}}})
+		f.Do(&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 1, Sight: saltpeter.WrapperInfo{Launch: l.ID, Machine: machine, BootID: "b"}}})
 		code := 0
 		if f.runs%100 == 0 || len(machines) > 1 && i%100 == 0 {
 			code = 1

@@ -25,7 +25,7 @@ type three struct {
 	dir   string
 	net   *vnet.Network
 	nodes map[string]*App
-	disks map[string]*outlog.Lossy
+	disks map[string]*outlog.CrashFS
 	logs  map[string]*cluster.Memory
 	stops map[string]func()
 	ahead map[string]*atomic.Int64 // by how much each node's wall clock is ahead, ns
@@ -52,7 +52,7 @@ func inThreeAs(t *testing.T, prepare, test func(w *three)) {
 		t.Fatal(err)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		w := &three{t: t, dir: dir, net: vnet.New(1), nodes: map[string]*App{}, disks: map[string]*outlog.Lossy{}, logs: map[string]*cluster.Memory{},
+		w := &three{t: t, dir: dir, net: vnet.New(1), nodes: map[string]*App{}, disks: map[string]*outlog.CrashFS{}, logs: map[string]*cluster.Memory{},
 			stops: map[string]func(){}, ahead: map[string]*atomic.Int64{}, dead: map[string]bool{}}
 		prepare(w)
 		for i, name := range threeNames {
@@ -117,7 +117,7 @@ func (w *three) options(name string) Options {
 	o := Options{
 		Node:   node,
 		NodeID: name, ClusterID: "5a17be7e-0000-4000-8000-000000000001",
-		Seams: Seams{FS: w.disks[name], Memory: w.logs[name], Dial: host.Dial, Gossip: w.gossip,
+		Seams: Hooks{FS: w.disks[name], Memory: w.logs[name], Dial: host.Dial, Gossip: w.gossip,
 			Wall: func() time.Time { return time.Now().Round(0).Add(time.Duration(w.ahead[name].Load())) },
 			Listen: func(what, _ string) (net.Listener, error) {
 				return host.Listen(map[string]int{"api": 8888, "wrapper": 8889, "node": 8890}[what])

@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Applicant is what a node says of itself when it asks to be admitted, or whether it still is a member.
-type Applicant struct {
+// JoinRequest is what a node says of itself when it asks to be admitted, or whether it still is a member.
+type JoinRequest struct {
 	ID, Name  string
 	Addr      string // of its node port
 	ClusterID string // of its data directory; empty = it belongs to none yet
@@ -54,9 +54,9 @@ type Verdict struct {
 	Idle               bool   `json:",omitempty"` // see Config.Idle
 
 	// Where the one who answered has an applicant that asks for it, and how far its own log goes.
-	Place                  Place  `json:",omitempty"`
-	At                     string `json:",omitempty"`
-	Last, LastTerm, Commit uint64 `json:",omitempty"`
+	Place                  AddressStatus `json:",omitempty"`
+	At                     string        `json:",omitempty"`
+	Last, LastTerm, Commit uint64        `json:",omitempty"`
 
 	// Of the leader that admitted: who the members are, in its term, at this index of its log.
 	Members     []string `json:",omitempty"`
@@ -70,7 +70,7 @@ const joinLimit = 10 * time.Second
 // configuration becomes a member, and how one that hears of no leader learns that it was removed. An error means that
 // nobody answered; keys.ErrPeer is in its chain if the other side has another key.
 func (n *Node) RequestJoin(ctx context.Context, addr string) (Verdict, error) {
-	v, err := n.inquire(ctx, "", addr, Applicant{})
+	v, err := n.inquire(ctx, "", addr, JoinRequest{})
 	if err == nil {
 		n.vouch(v)
 	}
@@ -79,7 +79,7 @@ func (n *Node) RequestJoin(ctx context.Context, addr string) (Verdict, error) {
 
 // Who asks who is at an address, and of which cluster. That changes nothing.
 func (n *Node) Who(ctx context.Context, addr string) (Verdict, error) {
-	return n.inquire(ctx, "", addr, Applicant{Returns: true})
+	return n.inquire(ctx, "", addr, JoinRequest{Returns: true})
 }
 
 // Instance tells this process from all others: also from one that has a copy of its data directory.
@@ -95,7 +95,7 @@ func (n *Node) Outdated(ctx context.Context) (reason, original string) {
 	}
 	others := slices.DeleteFunc(n.Members(), func(m Member) bool { return m.Self })
 	v, _ := firstOf(ctx, others, func(ctx context.Context, m Member) (Verdict, bool) {
-		v, err := n.inquire(ctx, m.ID, m.Addr, Applicant{Returns: true})
+		v, err := n.inquire(ctx, m.ID, m.Addr, JoinRequest{Returns: true})
 		return v, err == nil && v.Outcome == Outdated
 	})
 	return v.Reason, v.At
@@ -122,7 +122,7 @@ func firstOf[T any](ctx context.Context, members []Member, ask func(context.Cont
 }
 
 // inquire puts an applicant's question to the node at an address, and to no other than the one with the id, if there is one.
-func (n *Node) inquire(ctx context.Context, to, addr string, a Applicant) (Verdict, error) {
+func (n *Node) inquire(ctx context.Context, to, addr string, a JoinRequest) (Verdict, error) {
 	ctx, cancel := context.WithTimeout(ctx, joinLimit)
 	defer cancel()
 	conn, err := n.port.connect(ctx, speakJoin, to, addr)
@@ -170,7 +170,7 @@ func (n *Node) answerApplicant(ctx context.Context, conn net.Conn, id string) er
 	if f.typ != frameJoin {
 		return fmt.Errorf("%w: type %d from an applicant", errFrame, f.typ)
 	}
-	var a Applicant
+	var a JoinRequest
 	if err := json.Unmarshal(f.payload, &a); err != nil || a.ID != id || a.Addr == "" {
 		return fmt.Errorf("%w: application of node %q", errFrame, id)
 	}
@@ -189,7 +189,7 @@ func (n *Node) answerApplicant(ctx context.Context, conn net.Conn, id string) er
 }
 
 // remember compares the log of a member that starts with what this node knows of it, and its address if it asks for that.
-func (n *Node) remember(ctx context.Context, a Applicant) Verdict {
+func (n *Node) remember(ctx context.Context, a JoinRequest) Verdict {
 	v := n.introduce(Verdict{Outcome: Admitted})
 	if a.ClusterID != n.cfg.ClusterID || a.ClusterID == "" {
 		return v
@@ -240,7 +240,7 @@ func (n *Node) decide(ctx context.Context, f *frame) ([]byte, error) {
 
 // answerApplication decides, if this node leads.
 func (n *Node) answerApplication(ctx context.Context, payload []byte) ([]byte, error) {
-	var a Applicant
+	var a JoinRequest
 	if err := json.Unmarshal(payload, &a); err != nil {
 		return nil, fmt.Errorf("%w: application: %w", errFrame, err)
 	}
@@ -267,7 +267,7 @@ func (n *Node) answerApplication(ctx context.Context, payload []byte) ([]byte, e
 }
 
 // admit checks an applicant and makes it a member that does not vote yet.
-func (n *Node) admit(ctx context.Context, a Applicant) (Verdict, error) {
+func (n *Node) admit(ctx context.Context, a JoinRequest) (Verdict, error) {
 	v := n.checkApplicant(a)
 	if v.Outcome == "" && n.cfg.Vet != nil {
 		switch reason, err := n.cfg.Vet(ctx, a); {
@@ -292,7 +292,7 @@ func (n *Node) admit(ctx context.Context, a Applicant) (Verdict, error) {
 }
 
 // checkApplicant compares an applicant with the members. No outcome means that nothing speaks against it.
-func (n *Node) checkApplicant(a Applicant) Verdict {
+func (n *Node) checkApplicant(a JoinRequest) Verdict {
 	refuse := func(format string, args ...any) Verdict {
 		return Verdict{Outcome: Refused, Reason: fmt.Sprintf(format, args...)}
 	}

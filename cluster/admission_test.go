@@ -173,7 +173,7 @@ func TestApplicantsAreRefusedWithTheReason(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r, leader := three(t, func(_ string, cfg *Config) {
 			cfg.NameOf = func(id string) string { return "node-" + id }
-			cfg.Vet = func(_ context.Context, a Applicant) (string, error) {
+			cfg.Vet = func(_ context.Context, a JoinRequest) (string, error) {
 				if a.Name == "taken" {
 					return "the name is taken", nil
 				}
@@ -186,19 +186,19 @@ func TestApplicantsAreRefusedWithTheReason(t *testing.T) {
 			follower = r.ids[1]
 		}
 		tests := map[string]struct {
-			a       Applicant
+			a       JoinRequest
 			outcome Outcome
 			reason  string
 		}{
-			"another cluster":         {Applicant{ID: "d", Addr: "d:8890", ClusterID: "other"}, Refused, "belongs to cluster other"},
-			"a copy of a directory":   {Applicant{ID: "b", Addr: "d:8890", ClusterID: "test", LastIndex: 9}, Refused, "a copy of that node's"},
-			"a lost directory":        {Applicant{ID: "d", Addr: follower + ":8890"}, Refused, "spctl cluster remove node-" + follower},
-			"one name for all":        {Applicant{ID: "d", Addr: leader + ":8890"}, Refused, "each node needs its own"},
-			"a lost log":              {Applicant{ID: "b", Addr: "b:8890", ClusterID: "test"}, Refused, "log is gone"},
-			"one that was removed":    {Applicant{ID: "d", Addr: "d:8890", ClusterID: "test", LastIndex: 9}, Removed, "empty its data directory"},
-			"a taken name":            {Applicant{ID: "d", Addr: "d:8890", Name: "taken"}, Refused, "name is taken"},
-			"a member that asks":      {Applicant{ID: "b", Addr: "b:8890", ClusterID: "test", LastIndex: 3}, Admitted, ""},
-			"a new one, the last try": {Applicant{ID: "z", Addr: "z:8890", Name: "z"}, Admitted, ""},
+			"another cluster":         {JoinRequest{ID: "d", Addr: "d:8890", ClusterID: "other"}, Refused, "belongs to cluster other"},
+			"a copy of a directory":   {JoinRequest{ID: "b", Addr: "d:8890", ClusterID: "test", LastIndex: 9}, Refused, "a copy of that node's"},
+			"a lost directory":        {JoinRequest{ID: "d", Addr: follower + ":8890"}, Refused, "spctl cluster remove node-" + follower},
+			"one name for all":        {JoinRequest{ID: "d", Addr: leader + ":8890"}, Refused, "each node needs its own"},
+			"a lost log":              {JoinRequest{ID: "b", Addr: "b:8890", ClusterID: "test"}, Refused, "log is gone"},
+			"one that was removed":    {JoinRequest{ID: "d", Addr: "d:8890", ClusterID: "test", LastIndex: 9}, Removed, "empty its data directory"},
+			"a taken name":            {JoinRequest{ID: "d", Addr: "d:8890", Name: "taken"}, Refused, "name is taken"},
+			"a member that asks":      {JoinRequest{ID: "b", Addr: "b:8890", ClusterID: "test", LastIndex: 3}, Admitted, ""},
+			"a new one, the last try": {JoinRequest{ID: "z", Addr: "z:8890", Name: "z"}, Admitted, ""},
 		}
 		for name, tt := range tests {
 			if name == "a new one, the last try" {

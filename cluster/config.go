@@ -71,13 +71,13 @@ type Config struct {
 	SnapshotDue func(since time.Duration) bool
 
 	// Vet is asked by the leader before a node is admitted, one at a time; a reason refuses it. May be nil.
-	Vet func(ctx context.Context, a Applicant) (reason string, err error)
+	Vet func(ctx context.Context, a JoinRequest) (reason string, err error)
 	// LogOf gives an entry that a member's log is known to have had, 0 if none is known. May be nil. See Outdated.
 	LogOf func(id string) uint64
 	// Elsewhere gives addresses at which members may be beside those of the configuration. May be nil.
 	Elsewhere func() []string
 	// Met is told of a node of another cluster that has the same key and asks something here. May be nil.
-	Met func(a Applicant)
+	Met func(a JoinRequest)
 	// Idle says that this node has a cluster of its own in which nothing is decided: others may begin theirs.
 	Idle bool
 	// Program is what this program says of itself to Vet when it asks to be admitted, in Vet's own encoding.

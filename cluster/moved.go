@@ -39,14 +39,14 @@ var errSilent = errors.New("this node's address is not confirmed")
 // errUnreached keeps a node from asking for votes that nobody has reached.
 var errUnreached = errors.New("no other node has reached this one at its address")
 
-// Place is where a node has a member that asks for it.
-type Place string
+// AddressStatus is where a node has a member that asks for it.
+type AddressStatus string
 
 // The places.
 const (
-	PlaceKnown Place = "known" // the member is reached at the address that the node has
-	PlaceFree  Place = "free"  // nobody answers at that address, and the member does at its new one
-	PlaceTaken Place = "taken" // the new address is confirmed
+	PlaceKnown AddressStatus = "known" // the member is reached at the address that the node has
+	PlaceFree  AddressStatus = "free"  // nobody answers at that address, and the member does at its new one
+	PlaceTaken AddressStatus = "taken" // the new address is confirmed
 )
 
 // presence is what a node knows of its own address.
@@ -280,7 +280,7 @@ func (n *Node) askPlaces(ctx context.Context, settle bool) poll {
 	var mu sync.Mutex // guards p.answers
 	ask := func(id, addr string) {
 		group.Go(func() {
-			v, err := n.inquire(ctx, id, addr, Applicant{Returns: true, Where: true, Settle: settle, Insist: n.presence.insisted.Load()})
+			v, err := n.inquire(ctx, id, addr, JoinRequest{Returns: true, Where: true, Settle: settle, Insist: n.presence.insisted.Load()})
 			if err != nil || v.ClusterID != n.cfg.ClusterID || v.Instance == n.presence.instance {
 				return
 			}

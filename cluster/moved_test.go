@@ -234,7 +234,7 @@ func TestAConfirmedAddressIsTheMembers(t *testing.T) {
 		m := newMoving(t)
 		defer m.stopAll()
 		leader := m.nodes[m.leader()]
-		a := Applicant{ID: "c", Name: "c", Addr: "x:8890", ClusterID: leader.cfg.ClusterID, LastIndex: 1}
+		a := JoinRequest{ID: "c", Name: "c", Addr: "x:8890", ClusterID: leader.cfg.ClusterID, LastIndex: 1}
 		if v := leader.checkApplicant(a); v.Outcome != Refused {
 			t.Errorf("before: %+v", v)
 		}

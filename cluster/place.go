@@ -6,7 +6,7 @@ import (
 )
 
 // place tells a member where this node has it. It finds out who is there now.
-func (n *Node) place(ctx context.Context, a Applicant, v *Verdict) {
+func (n *Node) place(ctx context.Context, a JoinRequest, v *Verdict) {
 	configured := n.configured(a.ID)
 	if configured == "" {
 		return
@@ -42,7 +42,7 @@ func (n *Node) place(ctx context.Context, a Applicant, v *Verdict) {
 
 // original gives where another process runs as the member that an applicant says it is, empty if none is found at once: the applicant itself may
 // be there, and not answer yet.
-func (n *Node) original(ctx context.Context, a Applicant) string {
+func (n *Node) original(ctx context.Context, a JoinRequest) string {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Timings.Election)
 	defer cancel()
 	addr := n.book.of(a.ID, n.configured(a.ID))
@@ -53,7 +53,7 @@ func (n *Node) original(ctx context.Context, a Applicant) string {
 }
 
 // confirm has this node reach a member at its new address from now on.
-func (n *Node) confirm(a Applicant, v *Verdict) {
+func (n *Node) confirm(a JoinRequest, v *Verdict) {
 	if err := n.book.put(a.ID, a.Addr); err != nil {
 		v.Place, v.Reason = "", err.Error()
 		return
@@ -65,7 +65,7 @@ func (n *Node) confirm(a Applicant, v *Verdict) {
 func (n *Node) whoAnswers(ctx context.Context, id, addr string) (v Verdict, answers bool) {
 	ctx, cancel := context.WithTimeout(ctx, n.reachLimit())
 	defer cancel()
-	v, err := n.inquire(ctx, id, addr, Applicant{Returns: true})
+	v, err := n.inquire(ctx, id, addr, JoinRequest{Returns: true})
 	return v, err == nil
 }
 

@@ -50,16 +50,16 @@ func (l *leaderships) note(term uint64) {
 	}
 }
 
-// Pace is how well the nodes keep up with each other.
-type Pace struct {
+// LinkStats is how well the nodes keep up with each other.
+type LinkStats struct {
 	Slow      int                      // see Timings
 	Trips     map[string]time.Duration // to the others, by id, as far as this node has led
 	Elections int                      // leaders of the last ten minutes, a hundred at most
 }
 
 // Pace says how this node has found the links.
-func (n *Node) Pace() Pace {
-	out := Pace{Slow: n.cfg.Timings.Slow}
+func (n *Node) Pace() LinkStats {
+	out := LinkStats{Slow: n.cfg.Timings.Slow}
 	n.trans.trips.mu.Lock()
 	out.Trips = maps.Clone(n.trans.trips.to)
 	n.trans.trips.mu.Unlock()

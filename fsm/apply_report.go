@@ -19,7 +19,7 @@ func (c *Report) apply(a *applier) any {
 		a.report(&c.Reports[i])
 	}
 	// Answers tell of the state after the whole command, so that they are the same when it comes again.
-	out := Reported{Answers: make([]saltpeter.ReportAnswer, len(c.Reports))}
+	out := Reported{Answers: make([]saltpeter.ReportResponse, len(c.Reports))}
 	for i := range c.Reports {
 		out.Answers[i] = a.answer(&c.Reports[i])
 	}
@@ -53,8 +53,8 @@ func (a *applier) refuses(rep *saltpeter.Report) string {
 	return ""
 }
 
-func (a *applier) answer(rep *saltpeter.Report) saltpeter.ReportAnswer {
-	ans := saltpeter.ReportAnswer{Ref: rep.Ref, Refused: a.refuses(rep)}
+func (a *applier) answer(rep *saltpeter.Report) saltpeter.ReportResponse {
+	ans := saltpeter.ReportResponse{Ref: rep.Ref, Refused: a.refuses(rep)}
 	if ans.Refused != "" {
 		return ans
 	}

@@ -16,7 +16,7 @@ const (
 )
 
 // asked gives the run of a wrapper's ask, for reading; a refusal if launch, machine and target do not belong together.
-func (s *state) asked(ref saltpeter.TargetRef, seen *saltpeter.LaunchSight) (*run, string) {
+func (s *state) asked(ref saltpeter.TargetRef, seen *saltpeter.WrapperInfo) (*run, string) {
 	r, ok := s.runs.Get(ref.Run)
 	if !ok || ref.Target >= r.size() {
 		return nil, refusedUnknown
@@ -62,20 +62,20 @@ func (t *target) answer(nonce saltpeter.Nonce) TargetAsked {
 }
 
 // noteBoot marks a machine under whose id a second boot id asks within one launch, after the winner's.
-func (a *applier) noteBoot(r *run, i uint32, seen *saltpeter.LaunchSight) {
+func (a *applier) noteBoot(r *run, i uint32, seen *saltpeter.WrapperInfo) {
 	if r.at(i).isNewHost(seen) {
 		r.mutAt(i).Flags |= flagTwoHosts
 		a.touch(r.Num)
 	}
 }
 
-func (t *target) isNewHost(seen *saltpeter.LaunchSight) bool {
+func (t *target) isNewHost(seen *saltpeter.WrapperInfo) bool {
 	return t.Granted != 0 && !t.has(flagTwoHosts) && !t.has(flagRestarted) && seen.BootID != t.sight.Value().bootID
 }
 
 // Settled reports whether a start claim, or a wrapper's word that the job's lock is held, would change nothing: it is decided what becomes of
 // that target. The answer is that to a start claim; it counts only after a barrier.
-func (v *View) Settled(ref saltpeter.TargetRef, seen *saltpeter.LaunchSight, nonce saltpeter.Nonce) (ans TargetAsked, settled bool) {
+func (v *View) Settled(ref saltpeter.TargetRef, seen *saltpeter.WrapperInfo, nonce saltpeter.Nonce) (ans TargetAsked, settled bool) {
 	r, refusal := v.s.asked(ref, seen)
 	if r == nil {
 		return TargetAsked{Refusal: refusal}, true
@@ -88,7 +88,7 @@ func (v *View) Settled(ref saltpeter.TargetRef, seen *saltpeter.LaunchSight, non
 }
 
 // grant gives the start to the one who asks. It is given only from Launched; a kill would have ended the target.
-func (a *applier) grant(r *run, ask *saltpeter.StartAsk) TargetAsked {
+func (a *applier) grant(r *run, ask *saltpeter.GrantRequest) TargetAsked {
 	i := ask.Ref.Target
 	if w := a.s.windows.activeForMachine(ask.Sight.Machine, a.env.Millis); w != nil {
 		state := a.s.skippedState(r, ask.Sight.Machine, saltpeter.InMaintenance)

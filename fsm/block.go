@@ -120,7 +120,7 @@ func (m *blockMaker) takeRun(r *run, large *packedTargets) {
 }
 
 // finish puts the rows, whose words are in a list, on the shelf.
-func (m *blockMaker) finish(on *spill.Shelf, words []listed, old *block) *block {
+func (m *blockMaker) finish(on *spill.File, words []listed, old *block) *block {
 	b := m.block
 	b.rows, b.alive, b.item, b.words, b.machines = slices.Clone(b.rows), len(b.rows), on.Put(m.data), words, newSieve(m.results)
 	sieved := old != nil && len(old.machines) == len(b.machines)

@@ -20,7 +20,7 @@ var goldenEnvelope = Envelope{Millis: 1795392000123, Term: 7, Actor: "ann", Orig
 func goldenCommands() []Command {
 	digest := saltpeter.DigestOf([]byte("definition"))
 	ref := saltpeter.TargetRef{Run: 9, Target: 3}
-	sight := saltpeter.LaunchSight{Launch: 1795392000123456, Machine: "web-1", BootID: "b", Host: "h", Version: "1.0", Remark: "r"}
+	sight := saltpeter.WrapperInfo{Launch: 1795392000123456, Machine: "web-1", BootID: "b", Host: "h", Version: "1.0", Remark: "r"}
 	return []Command{
 		&InitCluster{ClusterID: "c-1"},
 		&PutDefinitions{Encoded: [][]byte{[]byte("definition")}},
@@ -31,7 +31,7 @@ func goldenCommands() []Command {
 		&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Note: "n", Machines: []string{"m"}, Parent: "j_1"}},
 		&SetTargets{Run: 9, Attempt: "a", Part: 1, Last: true, Machines: []string{"m", "n"}, Down: []int{1}},
 		&LaunchBatch{Run: 9, Batch: 1},
-		&StartTarget{Ask: saltpeter.StartAsk{Sight: sight, Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 2}},
+		&StartTarget{Ask: saltpeter.GrantRequest{Sight: sight, Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 2}},
 		&RefuseLock{Refusal: saltpeter.LockRefusal{Sight: sight, Ref: ref, Text: "held"}},
 		&Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{
 			{Kind: saltpeter.UpdateOutput, Seq: 1, AtMillis: 2, Data: []byte("x")},

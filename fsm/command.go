@@ -189,7 +189,7 @@ type LaunchBatch struct {
 
 // StartTarget is a start claim.
 type StartTarget struct {
-	Ask saltpeter.StartAsk `cbor:"1,keyasint"`
+	Ask saltpeter.GrantRequest `cbor:"1,keyasint"`
 }
 
 // RefuseLock is a wrapper's word that the job's lock on its machine is held.

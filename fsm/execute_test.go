@@ -17,7 +17,7 @@ func (w *world) executed(tick int64, machines ...string) (*saltpeter.Run, *saltp
 }
 
 // tell brings what came back of an execution.
-func (w *world) tell(l *saltpeter.Launch, i int, words ...saltpeter.Update) saltpeter.ReportAnswer {
+func (w *world) tell(l *saltpeter.Launch, i int, words ...saltpeter.Update) saltpeter.ReportResponse {
 	w.t.Helper()
 	rep := saltpeter.Report{Ref: refOf(l, i), Nonce: saltpeter.ExecutionNonce(l.ID), Updates: words}
 	return w.do(&Report{Reports: []saltpeter.Report{rep}}).(Reported).Answers[0]

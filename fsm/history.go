@@ -32,7 +32,7 @@ type history struct {
 
 // packing says how a history packs. Tests set other figures than usualPacking.
 type packing struct {
-	shelf     *spill.Shelf
+	shelf     *spill.File
 	blockRuns uint64 // numbers that a block covers; 128 at most
 	large     uint32 // targets from which they are stored apart from their row
 	slack     int    // weight that may gather before a sweep: a run weighs runWeight, a target 1
@@ -42,7 +42,7 @@ type packing struct {
 const runWeight = 128
 
 // usualPacking sweeps after 500 small runs, or 16 on 4,000 machines each.
-func usualPacking(s *spill.Shelf) packing {
+func usualPacking(s *spill.File) packing {
 	return packing{shelf: s, blockRuns: 128, large: 16, slack: 64 << 10}
 }
 

@@ -48,7 +48,7 @@ func TestKnowledge(t *testing.T) {
 	if k := Known(); !k.Covers(newestKnown) || k.Covers(newestKnown+1) {
 		t.Errorf("%+v", k)
 	}
-	if k := (Knowledge{}); !k.Covers(BaseCode) || k.Covers(BaseCode+1) {
+	if k := (Capabilities{}); !k.Covers(BaseCode) || k.Covers(BaseCode+1) {
 		t.Error("who says nothing knows the base")
 	}
 	rec := NodeRecord{Commands: 33, Envelope: 1, Snapshot: 1}

@@ -190,11 +190,11 @@ func TestAsksThatDoNotBelongTogether(t *testing.T) {
 	w := newWorld(t)
 	w.config(saltpeter.DefaultSettings(), testJob("j"))
 	_, l := w.running("j", t0+1, "m", "n")
-	tests := map[string]func(*saltpeter.StartAsk){
-		"another machine": func(a *saltpeter.StartAsk) { a.Sight.Machine = "n" },
-		"another launch":  func(a *saltpeter.StartAsk) { a.Sight.Launch++ },
-		"another run":     func(a *saltpeter.StartAsk) { a.Ref.Run++ },
-		"no such target":  func(a *saltpeter.StartAsk) { a.Ref.Target = 2 },
+	tests := map[string]func(*saltpeter.GrantRequest){
+		"another machine": func(a *saltpeter.GrantRequest) { a.Sight.Machine = "n" },
+		"another launch":  func(a *saltpeter.GrantRequest) { a.Sight.Launch++ },
+		"another run":     func(a *saltpeter.GrantRequest) { a.Ref.Run++ },
+		"no such target":  func(a *saltpeter.GrantRequest) { a.Ref.Target = 2 },
 	}
 	for name, spoil := range tests {
 		a := askOf(l, 0, 1)

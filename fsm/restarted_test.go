@@ -16,8 +16,8 @@ func (w *world) restart(ref saltpeter.TargetRef, from saltpeter.TargetState) {
 
 // askFrom has a wrapper of another boot ask to start the first target of a launch.
 func (w *world) askFrom(l *saltpeter.Launch, boot string) {
-	w.do(&StartTarget{Ask: saltpeter.StartAsk{Ref: refOf(l, 0), Nonce: saltpeter.Nonce{9}, Ask: 1,
-		Sight: saltpeter.LaunchSight{Launch: l.ID, Machine: l.Machines[0], BootID: boot}}})
+	w.do(&StartTarget{Ask: saltpeter.GrantRequest{Ref: refOf(l, 0), Nonce: saltpeter.Nonce{9}, Ask: 1,
+		Sight: saltpeter.WrapperInfo{Launch: l.ID, Machine: l.Machines[0], BootID: boot}}})
 }
 
 // What ran on a machine that was restarted has certainly ended, and is tried again; also where it was taken for lost before.

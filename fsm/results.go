@@ -52,7 +52,7 @@ type TargetAsked struct {
 
 // Reported is the result of Report: one answer per report, in order.
 type Reported struct {
-	Answers []saltpeter.ReportAnswer
+	Answers []saltpeter.ReportResponse
 }
 
 // KillTaken is the result of Kill: how many machines ended at once, and how many are asked to end.

@@ -135,7 +135,7 @@ func (w *random) ask() {
 	// Mostly the newest ones: older runs are done or gone.
 	l := w.launches[max(0, len(w.launches)-1-w.intn(4, "launch"))]
 	i := w.intn(len(l.Targets), "target")
-	sight := saltpeter.LaunchSight{Launch: l.ID, Machine: l.Machines[i], BootID: pick(w, "boot", "b1", "b1", "b2"), Remark: pick(w, "remark", "", "may still run")}
+	sight := saltpeter.WrapperInfo{Launch: l.ID, Machine: l.Machines[i], BootID: pick(w, "boot", "b1", "b1", "b2"), Remark: pick(w, "remark", "", "may still run")}
 	if w.chance(5, "wrong machine") {
 		sight.Machine = "other"
 	}
@@ -143,7 +143,7 @@ func (w *random) ask() {
 		w.do(&RefuseLock{Refusal: saltpeter.LockRefusal{Sight: sight, Ref: refOf(l, i), Text: "held"}})
 		return
 	}
-	w.do(&StartTarget{Ask: saltpeter.StartAsk{Sight: sight, Ref: refOf(l, i), Nonce: w.nonce(), Ask: 1}})
+	w.do(&StartTarget{Ask: saltpeter.GrantRequest{Sight: sight, Ref: refOf(l, i), Nonce: w.nonce(), Ask: 1}})
 }
 
 // someTarget gives a target, mostly one with a winner whose word is to come.
@@ -202,7 +202,7 @@ func (w *random) report() {
 }
 
 // note remembers the output that an answer says was taken.
-func (w *random) note(before *View, rep saltpeter.Report, ans saltpeter.ReportAnswer) {
+func (w *random) note(before *View, rep saltpeter.Report, ans saltpeter.ReportResponse) {
 	t, ok := before.Target(rep.Ref)
 	if !ok || ans.Refused != "" {
 		return

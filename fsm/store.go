@@ -24,7 +24,7 @@ type Options struct {
 	Output outlog.Options
 	Feed   outlog.Options
 	// Shelf takes the packed history out of the heap; nil leaves it there. A failed read of it halts the store.
-	Shelf *spill.Shelf
+	Shelf *spill.File
 	// PackAtOnce has each run packed as soon as it has settled, so that tests with few runs meet packed ones.
 	PackAtOnce bool
 	// Changed is called after each entry, by raft's goroutine: it must not block and must not call the store.

@@ -24,7 +24,7 @@ func (v *View) Resources() (list []saltpeter.ResourceUse) {
 			}
 			return true
 		})
-		slices.SortStableFunc(use.Waiting, func(a, b saltpeter.PlacesOf) int {
+		slices.SortStableFunc(use.Waiting, func(a, b saltpeter.SlotUsage) int {
 			x, y := v.s.runs.named(a.Run), v.s.runs.named(b.Run)
 			return cmp.Or(cmp.Compare(x.holding(), y.holding()), cmp.Compare(v.s.turnOf(x), v.s.turnOf(y)))
 		})
@@ -40,14 +40,14 @@ func (v *View) addPlaces(use *saltpeter.ResourceUse, num uint64) {
 	}
 	if n := r.holding(); n > 0 {
 		use.Used += n
-		use.Holders = append(use.Holders, saltpeter.PlacesOf{Run: r.ID, Job: r.Job, Machines: n})
+		use.Holders = append(use.Holders, saltpeter.SlotUsage{Run: r.ID, Job: r.Job, Machines: n})
 	}
 	n := int(r.Counts[saltpeter.Waiting])
 	for i := r.dueEnd(); i < r.size(); i++ {
 		n -= btoi(r.at(i).State == saltpeter.Waiting)
 	}
 	if n > 0 {
-		use.Waiting = append(use.Waiting, saltpeter.PlacesOf{Run: r.ID, Job: r.Job, Machines: n})
+		use.Waiting = append(use.Waiting, saltpeter.SlotUsage{Run: r.ID, Job: r.Job, Machines: n})
 	}
 }
 

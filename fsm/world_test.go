@@ -132,16 +132,16 @@ func (w *world) ask(l *saltpeter.Launch, target int, nonce byte) TargetAsked {
 	return w.do(&StartTarget{Ask: askOf(l, target, nonce)}).(TargetAsked)
 }
 
-func askOf(l *saltpeter.Launch, target int, nonce byte) saltpeter.StartAsk {
-	return saltpeter.StartAsk{Ref: refOf(l, target), Nonce: saltpeter.Nonce{nonce}, Ask: 1,
-		Sight: saltpeter.LaunchSight{Launch: l.ID, Machine: l.Machines[target], BootID: "boot", Host: "host"}}
+func askOf(l *saltpeter.Launch, target int, nonce byte) saltpeter.GrantRequest {
+	return saltpeter.GrantRequest{Ref: refOf(l, target), Nonce: saltpeter.Nonce{nonce}, Ask: 1,
+		Sight: saltpeter.WrapperInfo{Launch: l.ID, Machine: l.Machines[target], BootID: "boot", Host: "host"}}
 }
 
 func refOf(l *saltpeter.Launch, target int) saltpeter.TargetRef {
 	return saltpeter.TargetRef{Run: l.Run, Target: l.Targets[target]}
 }
 
-func (w *world) say(ref saltpeter.TargetRef, nonce byte, words ...saltpeter.Update) saltpeter.ReportAnswer {
+func (w *world) say(ref saltpeter.TargetRef, nonce byte, words ...saltpeter.Update) saltpeter.ReportResponse {
 	w.t.Helper()
 	return w.do(&Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{nonce}, Updates: words}}}).(Reported).Answers[0]
 }

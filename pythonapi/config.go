@@ -28,7 +28,7 @@ type maintenance struct {
 	Machines []string `json:"machines"`
 }
 
-func (s *service) getConfig(r *http.Request, _ *server.Visit) (any, error) {
+func (s *service) getConfig(r *http.Request, _ *server.PageRequest) (any, error) {
 	v, err := s.Node.Read(r.Context(), true)
 	if err != nil {
 		return nil, err

@@ -68,7 +68,7 @@ func forbidden() error {
 }
 
 // kill kills the runs of a job that go on, or one of them, or machines in them.
-func (s *service) kill(ctx context.Context, visit *server.Visit, job, run string, machines []string) error {
+func (s *service) kill(ctx context.Context, visit *server.PageRequest, job, run string, machines []string) error {
 	if !visit.May(server.NeedKill) {
 		return forbidden()
 	}

@@ -53,7 +53,7 @@ func (o ordered) MarshalJSON() ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-func (s *service) getRunning(r *http.Request, _ *server.Visit) (any, error) {
+func (s *service) getRunning(r *http.Request, _ *server.PageRequest) (any, error) {
 	v, err := s.Node.Read(r.Context(), true)
 	if err != nil {
 		return nil, err
@@ -124,7 +124,7 @@ func (s *service) statusOf(v summary.View, asNew bool) *status {
 }
 
 // postKill kills all runs of a job that go on.
-func (s *service) postKill(r *http.Request, visit *server.Visit) (any, error) {
+func (s *service) postKill(r *http.Request, visit *server.PageRequest) (any, error) {
 	var body struct{ Job string }
 	if err := json.NewDecoder(http.MaxBytesReader(nil, r.Body, 64<<10)).Decode(&body); err != nil || body.Job == "" {
 		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "the body names no job").WithHint(`send {"job": "NAME"}`)

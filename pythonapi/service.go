@@ -67,7 +67,7 @@ func Mount(cfg Config) {
 type route struct {
 	need   server.Need
 	method string
-	answer func(r *http.Request, v *server.Visit) (any, error)
+	answer func(r *http.Request, v *server.PageRequest) (any, error)
 }
 
 func (s *service) handler(origin server.Origin, rt route) http.Handler {
@@ -122,11 +122,13 @@ func (s *service) refuse(w http.ResponseWriter, err error) {
 	}
 }
 
-func (s *service) getVersion(*http.Request, *server.Visit) (any, error) {
+func (s *service) getVersion(*http.Request, *server.PageRequest) (any, error) {
 	return map[string]string{"version": s.Version, "last_build": s.Built.UTC().Format(time.DateOnly)}, nil
 }
 
-func (s *service) getTimeline(*http.Request, *server.Visit) (any, error) { return struct{}{}, nil }
+func (s *service) getTimeline(*http.Request, *server.PageRequest) (any, error) {
+	return struct{}{}, nil
+}
 
 // instant writes a time as the old program did.
 func instant(millis int64) string {

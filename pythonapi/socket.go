@@ -30,7 +30,7 @@ const (
 type connection struct {
 	*service
 	ws       *websocket.Conn
-	visit    *server.Visit
+	visit    *server.PageRequest
 	asked    chan request
 	followed map[string]*follower
 	config   float64 // serial of the configuration that was sent

@@ -39,7 +39,7 @@ type result struct {
 	Heartbeat string `json:"last_heartbeat"`
 }
 
-func (s *service) getStatus(r *http.Request, _ *server.Visit) (any, error) {
+func (s *service) getStatus(r *http.Request, _ *server.PageRequest) (any, error) {
 	v, err := s.Node.Read(r.Context(), true)
 	if err != nil {
 		return nil, err

@@ -98,7 +98,7 @@ func (a *API) Publish(ctx context.Context, p *Publication) ([]string, error) {
 	case wrong == nil && len(m.Minions) == 0:
 		return nil, nil
 	default:
-		return nil, fmt.Errorf("%w: salt-api named no minion for a target that has some, as it does when it is overloaded", ErrDoubtful)
+		return nil, fmt.Errorf("%w: salt-api named no minion for a target that has some, as it does when it is overloaded", ErrOutcomeUnknown)
 	}
 }
 
@@ -118,7 +118,7 @@ func (a *API) publish(ctx context.Context, p *Publication, jid string) (publishe
 		low["jid"] = jid
 	}
 	var got published
-	err := a.call(ctx, &lowstate{fields: low, into: &got, lost: ErrDoubtful, until: p.Deadline, limit: p.Target.patience()})
+	err := a.call(ctx, &lowstate{fields: low, into: &got, lost: ErrOutcomeUnknown, until: p.Deadline, limit: p.Target.patience()})
 	return got, err
 }
 
@@ -150,7 +150,7 @@ func (a *API) Ping(ctx context.Context, q Ping, answered func(minion string)) er
 		}
 		if len(p.Minions) == 0 {
 			if m, err := a.Resolve(ctx, target); err != nil || len(m.Minions) > 0 {
-				return fmt.Errorf("%w: salt-api named no minion for a ping", ErrDoubtful)
+				return fmt.Errorf("%w: salt-api named no minion for a ping", ErrOutcomeUnknown)
 			}
 			continue
 		}

@@ -260,21 +260,21 @@ func TestAPIClassesOfErrors(t *testing.T) {
 		want    error
 		text    string
 	}{
-		"500":               {[]http.HandlerFunc{says(500, `{"status": 500, "return": "An unexpected error occurred"}`)}, list("a"), ErrDoubtful, "An unexpected error occurred"},
-		"503":               {[]http.HandlerFunc{page(503, "Message timed out")}, list("a"), ErrDoubtful, "Message timed out"},
-		"hang":              {[]http.HandlerFunc{hangs}, list("a"), ErrDoubtful, ""},
-		"cut":               {[]http.HandlerFunc{cuts}, list("a"), ErrDoubtful, ""},
-		"empty, known":      {[]http.HandlerFunc{none}, list("a"), ErrDoubtful, "overloaded"},
-		"empty, expression": {[]http.HandlerFunc{none}, one("grain", "role:web"), ErrDoubtful, "overloaded"},
+		"500":               {[]http.HandlerFunc{says(500, `{"status": 500, "return": "An unexpected error occurred"}`)}, list("a"), ErrOutcomeUnknown, "An unexpected error occurred"},
+		"503":               {[]http.HandlerFunc{page(503, "Message timed out")}, list("a"), ErrOutcomeUnknown, "Message timed out"},
+		"hang":              {[]http.HandlerFunc{hangs}, list("a"), ErrOutcomeUnknown, ""},
+		"cut":               {[]http.HandlerFunc{cuts}, list("a"), ErrOutcomeUnknown, ""},
+		"empty, known":      {[]http.HandlerFunc{none}, list("a"), ErrOutcomeUnknown, "overloaded"},
+		"empty, expression": {[]http.HandlerFunc{none}, one("grain", "role:web"), ErrOutcomeUnknown, "overloaded"},
 		"empty, unknown":    {[]http.HandlerFunc{none}, list("x"), nil, ""},
 		"empty, wrong":      {[]http.HandlerFunc{none}, one("nodegroup", "nope"), ErrExpression, ""},
 		"wrong":             {nil, one("pillar_exact", "a:b"), ErrExpression, "pillar_exact"},
 		"500, wrong":        {[]http.HandlerFunc{says(500, "")}, one("nodegroup", "nope"), ErrExpression, ""},
-		"true":              {[]http.HandlerFunc{says(200, `{"return":[true]}`)}, list("a"), ErrDoubtful, "bool"},
-		"text":              {[]http.HandlerFunc{says(200, `{"return":["Traceback:\n  x\nOops: why"]}`)}, list("a"), ErrDoubtful, "Oops: why"},
-		"list":              {[]http.HandlerFunc{says(200, `{"return":[["a"]]}`)}, list("a"), ErrDoubtful, "array"},
-		"no element":        {[]http.HandlerFunc{says(200, `{"return":[]}`)}, list("a"), ErrDoubtful, "not salt-api's"},
-		"another server":    {[]http.HandlerFunc{says(200, `<html>hello`)}, list("a"), ErrDoubtful, "not salt-api's"},
+		"true":              {[]http.HandlerFunc{says(200, `{"return":[true]}`)}, list("a"), ErrOutcomeUnknown, "bool"},
+		"text":              {[]http.HandlerFunc{says(200, `{"return":["Traceback:\n  x\nOops: why"]}`)}, list("a"), ErrOutcomeUnknown, "Oops: why"},
+		"list":              {[]http.HandlerFunc{says(200, `{"return":[["a"]]}`)}, list("a"), ErrOutcomeUnknown, "array"},
+		"no element":        {[]http.HandlerFunc{says(200, `{"return":[]}`)}, list("a"), ErrOutcomeUnknown, "not salt-api's"},
+		"another server":    {[]http.HandlerFunc{says(200, `<html>hello`)}, list("a"), ErrOutcomeUnknown, "not salt-api's"},
 		"not there":         {[]http.HandlerFunc{page(404, "The path '/' was not found.")}, list("a"), ErrUnreachable, "404"},
 		"too big":           {[]http.HandlerFunc{page(413, "too big")}, list("a"), ErrUnreachable, "413"},
 		"disabled":          {[]http.HandlerFunc{page(400, "Client disabled: &#39;local_async&#39;. Add")}, list("a"), ErrDenied, "Client disabled: 'local_async'"},
@@ -470,7 +470,7 @@ func TestAPIPings(t *testing.T) {
 		t.Error("nobody could look who has answered:", err)
 	}
 	s.next("test.ping", says(200, `{"return":[{}]}`))
-	if err := a.Ping(t.Context(), Ping{Minions: []string{"a"}}, note); !errors.Is(err, ErrDoubtful) {
+	if err := a.Ping(t.Context(), Ping{Minions: []string{"a"}}, note); !errors.Is(err, ErrOutcomeUnknown) {
 		t.Error("nobody named:", err)
 	}
 	s.next("test.ping", page(401, "Authorization error occurred."))
@@ -514,7 +514,7 @@ func TestAPIHealth(t *testing.T) {
 	}
 	a = s.open(APIOptions{Limit: 300 * time.Millisecond})
 	s.next("test.ping", hangs) // salt-api is there, its master is not
-	if _, err := a.Health(t.Context()); !errors.Is(err, ErrDoubtful) {
+	if _, err := a.Health(t.Context()); !errors.Is(err, ErrOutcomeUnknown) {
 		t.Error(err)
 	}
 	s = newSaltAPI(t)
@@ -577,7 +577,7 @@ func TestAPITellsHowMinionsStand(t *testing.T) {
 	s.next("key.list_all", says(200, `{"return":[{"tag":"t","data":{"success":true,"return":{"minions":["a","b","c"],"minions_pre":["d","e"],"minions_denied":["a"],"minions_rejected":["f"]}}}]}`))
 	s.next("cache.grains", says(200, `{"return":[{"a":{"os":"Debian"},"b":{}}]}`))
 	got, err := s.open(APIOptions{}).Standings(t.Context(), []string{"a", "b", "d", "f", "x"})
-	if want := map[string]Standing{"a": {Denied: true}, "b": {Blank: true}, "d": {Pending: true}, "f": {Rejected: true}}; err != nil || !maps.Equal(got, want) {
+	if want := map[string]KeyStatus{"a": {Denied: true}, "b": {Blank: true}, "d": {Pending: true}, "f": {Rejected: true}}; err != nil || !maps.Equal(got, want) {
 		t.Errorf("%+v, %v", got, err)
 	}
 }

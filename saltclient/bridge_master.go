@@ -21,7 +21,7 @@ const (
 
 // bridgeClasses are bridge.py's words for the errors.
 var bridgeClasses = map[string]error{
-	"unreachable": ErrUnreachable, "doubtful": ErrDoubtful, "denied": ErrDenied, "expression": ErrExpression, "nokey": ErrNoKey,
+	"unreachable": ErrUnreachable, "doubtful": ErrOutcomeUnknown, "denied": ErrDenied, "expression": ErrExpression, "nokey": ErrNoKey,
 }
 
 // Resolve gives the minions that an expression matches, by the master's caches.
@@ -56,7 +56,7 @@ func (b *Bridge) publish(ctx context.Context, jid string, p *Publication) ([]str
 		fields["expires"] = p.Deadline
 	}
 	var got struct{ Minions []string }
-	err := b.call(ctx, "publish", fields, &got, ErrDoubtful, nil)
+	err := b.call(ctx, "publish", fields, &got, ErrOutcomeUnknown, nil)
 	return got.Minions, err
 }
 

@@ -319,7 +319,7 @@ salt.config.master_config = lambda file: dict(master_config(file), **{"keys.cach
 `} {
 		b := playSalt(t, change+driver)
 		got, err := b.Standings(within(t, patience), []string{"m1", "m2", "new", "bad", "none", "../master", ""})
-		want := map[string]Standing{"m1": {Blank: true}, "m2": {Denied: true}, "new": {Pending: true}, "bad": {Rejected: true}}
+		want := map[string]KeyStatus{"m1": {Blank: true}, "m2": {Denied: true}, "new": {Pending: true}, "bad": {Rejected: true}}
 		if err != nil || !maps.Equal(got, want) {
 			t.Errorf("%s: %+v, %v", name, got, err)
 		}

@@ -180,7 +180,7 @@ for r in requests():
     if lives() < 3: os._exit(3)
     say(id=r["id"], ok={"minions": ["m1"]})
 `, nil)
-	if _, err := b.Publish(within(t, 5*time.Second), &Publication{Target: everyone}); !errors.Is(err, ErrDoubtful) {
+	if _, err := b.Publish(within(t, 5*time.Second), &Publication{Target: everyone}); !errors.Is(err, ErrOutcomeUnknown) {
 		t.Errorf("publish: %v", err)
 	}
 	if _, err := b.Resolve(within(t, 5*time.Second), everyone); !errors.Is(err, ErrUnreachable) {
@@ -205,7 +205,7 @@ for r in requests():
 			started(t, b)
 			began := time.Now()
 			_, err := b.Publish(within(t, 300*time.Millisecond), &Publication{Target: everyone})
-			if !errors.Is(err, ErrDoubtful) || !errors.Is(err, context.DeadlineExceeded) {
+			if !errors.Is(err, ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("publish: %v", err)
 			}
 			if took := time.Since(began); took > 3*time.Second {
@@ -230,7 +230,7 @@ for r in requests():
     else: say(id=r["id"], ok={"minions": ["m1"]})
 `, nil)
 	started(t, b)
-	if _, err := b.Publish(within(t, 50*time.Millisecond), &Publication{Target: everyone}); !errors.Is(err, ErrDoubtful) {
+	if _, err := b.Publish(within(t, 50*time.Millisecond), &Publication{Target: everyone}); !errors.Is(err, ErrOutcomeUnknown) {
 		t.Errorf("publish: %v", err)
 	}
 	for end := time.Now().Add(900 * time.Millisecond); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
@@ -251,7 +251,7 @@ for r in requests(): say(id=r["id"], ok={"minions": ["m1"]})
 	started(t, b)
 	big := &Publication{Target: Expression{"list", []string{strings.Repeat("x", 1<<20)}}}
 	_, first := b.Publish(within(t, 300*time.Millisecond), big)
-	if !errors.Is(first, ErrDoubtful) {
+	if !errors.Is(first, ErrOutcomeUnknown) {
 		t.Errorf("half written: %v", first)
 	}
 	resolves(t, b)
@@ -331,7 +331,7 @@ hello()
 for r in requests(): say(id=r["id"], error="why", **{"class": r["text"][0]})
 `, nil)
 	for class, want := range map[string]error{"unreachable": ErrUnreachable, "denied": ErrDenied, "expression": ErrExpression,
-		"nokey": ErrNoKey, "doubtful": ErrDoubtful, "failed": ErrDoubtful, "new word": ErrDoubtful} {
+		"nokey": ErrNoKey, "doubtful": ErrOutcomeUnknown, "failed": ErrOutcomeUnknown, "new word": ErrOutcomeUnknown} {
 		e := Expression{"glob", []string{class}}
 		if _, err := b.Publish(within(t, 5*time.Second), &Publication{Target: e}); !errors.Is(err, want) || !strings.Contains(err.Error(), "why") {
 			t.Errorf("publish %s: %v", class, err)

@@ -172,7 +172,7 @@ func (c *connection) call(ctx context.Context, limit time.Duration, size int, f 
 		return nil
 	}
 	if errors.Is(err, context.DeadlineExceeded) && call.Err() != nil && ctx.Err() == nil {
-		err = fmt.Errorf("%w within %s", ErrDoubtful, limit)
+		err = fmt.Errorf("%w within %s", ErrOutcomeUnknown, limit)
 	}
 	err = fmt.Errorf("%s: %w", c.get().Name(), err)
 	switch {

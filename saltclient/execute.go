@@ -119,7 +119,7 @@ func (m *Masters) executePart(ctx context.Context, c *connection, p Publication,
 
 // notPublished reports whether an error says for certain that nothing was published.
 func notPublished(err error) bool {
-	return !errors.Is(err, ErrDoubtful) && (errors.Is(err, ErrUnreachable) || errors.Is(err, ErrDenied) || errors.Is(err, ErrExpression))
+	return !errors.Is(err, ErrOutcomeUnknown) && (errors.Is(err, ErrUnreachable) || errors.Is(err, ErrDenied) || errors.Is(err, ErrExpression))
 }
 
 // Returned gives what came back of an execution on the launch's machines to any master, as far as those say within a moment. Where a machine's

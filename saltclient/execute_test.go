@@ -44,8 +44,8 @@ func TestExecuteOnce(t *testing.T) {
 		"denied":           {salttest.Fault{Ops: []string{"publish"}, Err: saltclient.ErrDenied}, 2, 0},
 		"resolve failed":   {salttest.Fault{Ops: []string{"resolve"}, Err: saltclient.ErrUnreachable}, 2, 0},
 		"resolve hangs":    {salttest.Fault{Ops: []string{"resolve"}, Hang: true}, 2, 0}, // there is time for the other
-		"doubtful, gone":   {salttest.Fault{Ops: []string{"publish"}, Err: saltclient.ErrDoubtful}, 0, 0},
-		"doubtful, there":  {salttest.Fault{Ops: []string{"publish"}, Err: saltclient.ErrDoubtful, Delivered: true}, 2, 0},
+		"doubtful, gone":   {salttest.Fault{Ops: []string{"publish"}, Err: saltclient.ErrOutcomeUnknown}, 0, 0},
+		"doubtful, there":  {salttest.Fault{Ops: []string{"publish"}, Err: saltclient.ErrOutcomeUnknown, Delivered: true}, 2, 0},
 		"hangs, there":     {salttest.Fault{Ops: []string{"publish"}, Hang: true, Delivered: true}, 2, 0},
 		"empty, there":     {salttest.Fault{Ops: []string{"publish"}, Empty: true, Delivered: true}, 2, 0},
 		"empty, gone":      {salttest.Fault{Ops: []string{"publish"}, Empty: true}, 0, 0},

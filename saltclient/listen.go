@@ -75,7 +75,7 @@ func (m *Masters) Listen(ctx context.Context) []MasterState {
 // listen asks one round. A master that fails, or has no minions, is not listened to; one with a new key is being started.
 func (c *connection) listen(ctx context.Context) {
 	c.mu.Lock()
-	minions, most, well := slices.Collect(maps.Keys(c.marks.Marks.Marks)), fewAsked, c.err == nil || c.hearing.newKey
+	minions, most, well := slices.Collect(maps.Keys(c.marks.KeyFingerprints.Marks)), fewAsked, c.err == nil || c.hearing.newKey
 	if c.hearing.rounds > 0 {
 		most = listLimit
 	}

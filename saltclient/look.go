@@ -26,15 +26,15 @@ const (
 // answerLimit is how much of an answer to a question is taken, in bytes: a wrapper's answer on 64 gateways is a quarter of it.
 const answerLimit = 64 << 10
 
-// Sight is one machine that an expression matches.
-type Sight struct {
+// MinionMatch is one machine that an expression matches.
+type MinionMatch struct {
 	Machine string
 	Masters []string // names of those that match it and have accepted its key, sorted; none has where it is empty
 }
 
 // Look gives the machines that an expression matches, by machine, each with the masters that say so, and why other masters
 // say nothing. Nobody but the masters is asked. An error means that none could tell.
-func (m *Masters) Look(ctx context.Context, e Expression) (seen []Sight, failed []error, err error) {
+func (m *Masters) Look(ctx context.Context, e Expression) (seen []MinionMatch, failed []error, err error) {
 	order := m.order()
 	if len(order) == 0 {
 		return nil, nil, errNoMaster
@@ -61,7 +61,7 @@ func (m *Masters) Look(ctx context.Context, e Expression) (seen []Sight, failed 
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(by)) {
-		seen = append(seen, Sight{Machine: id, Masters: sorted(by[id])})
+		seen = append(seen, MinionMatch{Machine: id, Masters: sorted(by[id])})
 	}
 	return seen, failed, nil
 }
@@ -229,7 +229,7 @@ func (a *asking) publish(c *connection, list int) bool {
 	if err != nil {
 		a.errs = append(a.errs, err)
 	}
-	took := err == nil || errors.Is(err, ErrDoubtful) // a doubtful one may have arrived: its returns tell
+	took := err == nil || errors.Is(err, ErrOutcomeUnknown) // a doubtful one may have arrived: its returns tell
 	a.published[list] = a.published[list] || took
 	return took
 }

@@ -34,7 +34,7 @@ func TestLook(t *testing.T) {
 		list := saltclient.Expression{Type: "list", Text: []string{"b", "a", "ghost"}}
 		seen, failed, err := m.Look(t.Context(), list)
 		both := []string{"one", "two"}
-		want := []saltclient.Sight{{Machine: "a", Masters: both}, {Machine: "b", Masters: both}, {Machine: "ghost"}}
+		want := []saltclient.MinionMatch{{Machine: "a", Masters: both}, {Machine: "b", Masters: both}, {Machine: "ghost"}}
 		if err != nil || len(failed) > 0 || !reflect.DeepEqual(seen, want) {
 			t.Errorf("%+v, %v, %v", seen, failed, err)
 		}

@@ -15,8 +15,8 @@ import (
 // marksEvery is how often masters are asked whether they accept the same keys as before.
 const marksEvery = 2 * time.Second
 
-// Marks are what changes with each key that a master has accepted.
-type Marks struct {
+// KeyFingerprints are what changes with each key that a master has accepted.
+type KeyFingerprints struct {
 	State string            `json:"state" cbor:"1,keyasint"`
 	Marks map[string]string `json:"marks" cbor:"2,keyasint"`         // by minion; the same for the same key. Nil = as in the state that was known
 	Own   string            `json:"own" cbor:"3,keyasint,omitempty"` // of the master's own key; empty = unknown
@@ -25,12 +25,12 @@ type Marks struct {
 // registrar is a master that can tell cheaply whether it still accepts the same keys.
 type registrar interface {
 	// KeyMarks gives the marks, unless they are those of a state that is known.
-	KeyMarks(ctx context.Context, known string) (Marks, error)
+	KeyMarks(ctx context.Context, known string) (KeyFingerprints, error)
 }
 
 // keyMarks are the marks of one master as they were told last.
 type keyMarks struct {
-	Marks
+	KeyFingerprints
 	lost map[string]bool // minions whose key it does not accept any more
 }
 
@@ -67,8 +67,8 @@ func (c *connection) lookAtKeys(ctx context.Context) {
 		return
 	}
 	got.Own = cmp.Or(got.Own, known.Own)
-	now := keyMarks{Marks: got, lost: make(map[string]bool)}
-	for _, before := range []map[string]bool{known.lost, setOf(slices.Collect(maps.Keys(known.Marks.Marks)))} {
+	now := keyMarks{KeyFingerprints: got, lost: make(map[string]bool)}
+	for _, before := range []map[string]bool{known.lost, setOf(slices.Collect(maps.Keys(known.KeyFingerprints.Marks)))} {
 		for minion := range before {
 			if _, accepted := got.Marks[minion]; !accepted {
 				now.lost[minion] = true
@@ -83,7 +83,7 @@ func (c *connection) lookAtKeys(ctx context.Context) {
 func (c *connection) markOf(machine string) (mark string, lost bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.marks.Marks.Marks[machine], c.marks.lost[machine]
+	return c.marks.KeyFingerprints.Marks[machine], c.marks.lost[machine]
 }
 
 // KeyMark gives what changes when a master accepts another key of a machine, or none any more, as far as masters tell. It asks nobody.
@@ -101,7 +101,7 @@ func (m *Masters) KeyMark(machine string) string {
 func (m *Masters) SameKey(machine string) (others []string) {
 	for _, c := range m.all() {
 		c.mu.Lock()
-		marks := c.marks.Marks.Marks // is not changed
+		marks := c.marks.KeyFingerprints.Marks // is not changed
 		c.mu.Unlock()
 		own := marks[machine]
 		for other, mark := range marks {
@@ -114,16 +114,16 @@ func (m *Masters) SameKey(machine string) (others []string) {
 }
 
 // KeyMarks implements registrar.
-func (b *Bridge) KeyMarks(ctx context.Context, known string) (got Marks, err error) {
+func (b *Bridge) KeyMarks(ctx context.Context, known string) (got KeyFingerprints, err error) {
 	err = b.call(ctx, "marks", map[string]any{"known": known}, &got, ErrUnreachable, nil)
 	return got, err
 }
 
 // KeyMarks implements registrar. A node that doesn't know the question says so.
-func (r *Remote) KeyMarks(ctx context.Context, known string) (Marks, error) {
+func (r *Remote) KeyMarks(ctx context.Context, known string) (KeyFingerprints, error) {
 	a, err := r.do(ctx, &request{Verb: verbMarks, Known: known})
 	if err != nil || a.Marks == nil {
-		return Marks{}, err
+		return KeyFingerprints{}, err
 	}
 	return *a.Marks, nil
 }
@@ -132,7 +132,7 @@ func (r *Remote) KeyMarks(ctx context.Context, known string) (Marks, error) {
 const namesEvery = time.Minute
 
 // KeyMarks implements registrar, by the names alone: keys themselves are dear.
-func (a *API) KeyMarks(ctx context.Context, known string) (Marks, error) {
+func (a *API) KeyMarks(ctx context.Context, known string) (KeyFingerprints, error) {
 	a.mu.Lock()
 	soon := time.Since(a.listed) < namesEvery
 	if !soon {
@@ -140,7 +140,7 @@ func (a *API) KeyMarks(ctx context.Context, known string) (Marks, error) {
 	}
 	a.mu.Unlock()
 	if soon {
-		return Marks{State: known}, nil
+		return KeyFingerprints{State: known}, nil
 	}
 	var keys struct{ Minions []string }
 	if err := a.wheel(ctx, "key.list_all", map[string]any{}, a.o.Limit, &keys); err != nil {
@@ -149,9 +149,9 @@ func (a *API) KeyMarks(ctx context.Context, known string) (Marks, error) {
 			defer a.mu.Unlock()
 			a.listed = time.Now().Add(time.Hour)
 		}
-		return Marks{}, err
+		return KeyFingerprints{}, err
 	}
-	got := Marks{State: "listed", Marks: make(map[string]string, len(keys.Minions))}
+	got := KeyFingerprints{State: "listed", Marks: make(map[string]string, len(keys.Minions))}
 	for _, id := range keys.Minions {
 		got.Marks[id] = id
 	}

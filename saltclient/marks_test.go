@@ -19,10 +19,10 @@ type registry struct {
 	own string
 }
 
-func (r *registry) KeyMarks(ctx context.Context, _ string) (Marks, error) {
+func (r *registry) KeyMarks(ctx context.Context, _ string) (KeyFingerprints, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	got := Marks{State: "s", Marks: map[string]string{}, Own: r.own}
+	got := KeyFingerprints{State: "s", Marks: map[string]string{}, Own: r.own}
 	for _, id := range r.keys {
 		got.Marks[id] = "mark of " + id
 	}
@@ -74,7 +74,7 @@ func TestDeletedKeyIsMissed(t *testing.T) {
 func TestSameKey(t *testing.T) {
 	_, _, m := twoStubs()
 	for i, c := range m.all() {
-		c.marks.Marks.Marks = map[string]string{"old": "k", "new": []string{"k", "other"}[i], "x": "y"}
+		c.marks.KeyFingerprints.Marks = map[string]string{"old": "k", "new": []string{"k", "other"}[i], "x": "y"}
 	}
 	expect(t, "same key", m.SameKey("old"), "new")
 	expect(t, "same key", m.SameKey("x"))
@@ -86,7 +86,7 @@ func TestNobodyWaitsForAnOldName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := twoStubs()
 		for _, c := range m.all() {
-			c.marks.Marks.Marks = map[string]string{"m1": "k", "m2": "k", "m3": "other"}
+			c.marks.KeyFingerprints.Marks = map[string]string{"m1": "k", "m2": "k", "m3": "other"}
 		}
 		a.connected, b.connected = []string{"m2"}, []string{"m2"}
 		publish := func() strangers {
@@ -161,7 +161,7 @@ func TestBridgeMarksKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	look := func(known string) Marks {
+	look := func(known string) KeyFingerprints {
 		t.Helper()
 		got, err := b.KeyMarks(within(t, patience), known)
 		if err != nil {

@@ -118,8 +118,8 @@ type Health struct {
 var (
 	// ErrUnreachable says that it certainly did not get there: nothing was published. Try another master.
 	ErrUnreachable = errors.New("salt master can't be reached")
-	// ErrDoubtful says that it may or may not have been published: do it again under the same id, there or elsewhere.
-	ErrDoubtful = errors.New("salt gave no clear answer")
+	// ErrOutcomeUnknown says that it may or may not have been published: do it again under the same id, there or elsewhere.
+	ErrOutcomeUnknown = errors.New("salt gave no clear answer")
 	// ErrDenied says that Salt does not let us: login, permission, client not enabled. Another master may.
 	ErrDenied = errors.New("salt denies it")
 	// ErrExpression says that the expression is wrong or needs something that the master has not: an unknown nodegroup, a

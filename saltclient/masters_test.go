@@ -365,8 +365,8 @@ func TestPublishTakesTheNext(t *testing.T) {
 		expect(t, "a that failed lately", a.took())
 		b.took()
 
-		b.fails(ErrDoubtful)
-		if err := publish(4, "m1"); !errors.Is(err, ErrDoubtful) || !errors.Is(err, ErrUnreachable) {
+		b.fails(ErrOutcomeUnknown)
+		if err := publish(4, "m1"); !errors.Is(err, ErrOutcomeUnknown) || !errors.Is(err, ErrUnreachable) {
 			t.Errorf("both failing: %v", err)
 		}
 		a.took()

@@ -16,7 +16,7 @@ import (
 // Remote is the master of another node, reached over the nodes' own link.
 type Remote struct {
 	Node string // its name
-	// Ask brings a request (see Serve) to that node and its answer back. An error wraps ErrDoubtful if the request may have
+	// Ask brings a request (see Serve) to that node and its answer back. An error wraps ErrOutcomeUnknown if the request may have
 	// arrived.
 	Ask func(ctx context.Context, request []byte) ([]byte, error)
 	// Term gives the term in which this node leads, 0 if it doesn't: only a leader publishes, and a node that knows of a newer
@@ -72,12 +72,12 @@ type answer struct {
 	More    bool          `cbor:"8,keyasint,omitempty"` // returns, or the rest of the last one's text
 	Clock   time.Duration `cbor:"9,keyasint,omitempty"` // that node's own
 
-	Standings map[string]Standing `cbor:"10,keyasint,omitempty"`
-	Marks     *Marks              `cbor:"11,keyasint,omitempty"`
+	Standings map[string]KeyStatus `cbor:"10,keyasint,omitempty"`
+	Marks     *KeyFingerprints     `cbor:"11,keyasint,omitempty"`
 }
 
 // classes are on the link by their place: append only.
-var classes = []error{ErrDoubtful, ErrUnreachable, ErrDenied, ErrExpression, ErrNoKey}
+var classes = []error{ErrOutcomeUnknown, ErrUnreachable, ErrDenied, ErrExpression, ErrNoKey}
 
 // These keep nested maps usable as JSON, times exact, and texts that are cut anywhere.
 var (
@@ -180,19 +180,19 @@ func (r *Remote) do(ctx context.Context, q *request) (answer, error) {
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return answer{}, ctx.Err()
-	case err != nil && errors.Is(err, ErrDoubtful):
+	case err != nil && errors.Is(err, ErrOutcomeUnknown):
 		return answer{}, err
 	case err != nil:
 		return answer{}, fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
 	var a answer
 	if err := decoding.Unmarshal(b, &a); err != nil {
-		return answer{}, fmt.Errorf("%w: decode answer: %w", ErrDoubtful, err)
+		return answer{}, fmt.Errorf("%w: decode answer: %w", ErrOutcomeUnknown, err)
 	}
 	if a.Class == 0 {
 		return a, nil
 	}
-	e := &remoteError{class: ErrDoubtful, text: a.Error}
+	e := &remoteError{class: ErrOutcomeUnknown, text: a.Error}
 	if i := int(a.Class) - 1; i < len(classes) {
 		e.class = classes[i]
 	}
@@ -267,7 +267,7 @@ func (q *request) put(ctx context.Context, m Master, newest uint64, a *answer) (
 		if !ok {
 			return fmt.Errorf("%w: this master can't tell which keys have changed", ErrUnreachable)
 		}
-		a.Marks = new(Marks)
+		a.Marks = new(KeyFingerprints)
 		*a.Marks, err = who.KeyMarks(ctx, q.Known)
 	default:
 		err = fmt.Errorf("%w: this node's version does not know request %d", ErrUnreachable, q.Verb)

@@ -78,7 +78,7 @@ func TestRemoteSaysWhatTheMasterSays(t *testing.T) {
 			}
 		}
 		w.fails(errors.New("something else"))
-		if _, err := r.Health(ctx); !errors.Is(err, ErrDoubtful) {
+		if _, err := r.Health(ctx); !errors.Is(err, ErrOutcomeUnknown) {
 			t.Errorf("an error without a class: %v", err)
 		}
 	})
@@ -105,7 +105,7 @@ func TestRemoteHangs(t *testing.T) {
 		defer cancel()
 		began := time.Now()
 		_, err := remoteOf(w, 5).Resolve(ctx, Expression{})
-		if !errors.Is(err, ErrDoubtful) || time.Since(began) != 2*time.Second-travel {
+		if !errors.Is(err, ErrOutcomeUnknown) || time.Since(began) != 2*time.Second-travel {
 			t.Errorf("%v after %s", err, time.Since(began))
 		}
 	})
@@ -177,9 +177,9 @@ func TestRemoteThatCantBeAsked(t *testing.T) {
 		want error
 	}{
 		{ask(nil, errors.New("no link")), ErrUnreachable},
-		{ask(nil, fmt.Errorf("%w: link lost", ErrDoubtful)), ErrDoubtful},
-		{ask([]byte{0xff}, nil), ErrDoubtful},
-		{ask([]byte{0xa1, 0x01, 0x63}, nil), ErrDoubtful}, // a class that this version doesn't know comes cut
+		{ask(nil, fmt.Errorf("%w: link lost", ErrOutcomeUnknown)), ErrOutcomeUnknown},
+		{ask([]byte{0xff}, nil), ErrOutcomeUnknown},
+		{ask([]byte{0xa1, 0x01, 0x63}, nil), ErrOutcomeUnknown}, // a class that this version doesn't know comes cut
 	} {
 		if _, err := c.r.Publish(t.Context(), &Publication{}); !errors.Is(err, c.want) {
 			t.Errorf("got %v, want %v", err, c.want)

@@ -8,8 +8,8 @@ import (
 	"sync"
 )
 
-// Standing is what a master has of a minion beside the key that it has accepted. The zero value is nothing remarkable.
-type Standing struct {
+// KeyStatus is what a master has of a minion beside the key that it has accepted. The zero value is nothing remarkable.
+type KeyStatus struct {
 	Pending  bool `json:"pending" cbor:"1,keyasint,omitempty"` // a key that waits to be accepted
 	Rejected bool `json:"rejected" cbor:"2,keyasint,omitempty"`
 	Denied   bool `json:"denied" cbor:"3,keyasint,omitempty"` // a minion of that id came with another key than the one that is here
@@ -20,16 +20,16 @@ type Standing struct {
 // clerk is a master that tells how minions stand.
 type clerk interface {
 	// Standings gives what is remarkable, by minion.
-	Standings(ctx context.Context, minions []string) (map[string]Standing, error)
+	Standings(ctx context.Context, minions []string) (map[string]KeyStatus, error)
 }
 
 // Standings gives how machines stand with masters, by machine and the masters' names. It is for people who look for a fault: masters that can't tell, or
 // take longer than others, are left out, and count as failing for nobody.
-func (m *Masters) Standings(ctx context.Context, machines []string) map[string]map[string]Standing {
+func (m *Masters) Standings(ctx context.Context, machines []string) map[string]map[string]KeyStatus {
 	ctx, cancel := context.WithTimeout(ctx, callLimit)
 	defer cancel()
 	var mu sync.Mutex // guards out
-	out := make(map[string]map[string]Standing)
+	out := make(map[string]map[string]KeyStatus)
 	m.each(func(c *connection) {
 		master := c.get()
 		who, ok := master.(clerk)
@@ -45,7 +45,7 @@ func (m *Masters) Standings(ctx context.Context, machines []string) map[string]m
 		defer mu.Unlock()
 		for machine, s := range got {
 			if out[machine] == nil {
-				out[machine] = make(map[string]Standing)
+				out[machine] = make(map[string]KeyStatus)
 			}
 			out[machine][master.Name()] = s
 		}
@@ -54,19 +54,19 @@ func (m *Masters) Standings(ctx context.Context, machines []string) map[string]m
 }
 
 // Standings implements clerk.
-func (b *Bridge) Standings(ctx context.Context, minions []string) (got map[string]Standing, err error) {
+func (b *Bridge) Standings(ctx context.Context, minions []string) (got map[string]KeyStatus, err error) {
 	err = b.call(ctx, "standings", map[string]any{"minions": minions}, &got, ErrUnreachable, nil)
 	return got, err
 }
 
 // Standings implements clerk. A node that doesn't know the question says so.
-func (r *Remote) Standings(ctx context.Context, minions []string) (map[string]Standing, error) {
+func (r *Remote) Standings(ctx context.Context, minions []string) (map[string]KeyStatus, error) {
 	a, err := r.do(ctx, &request{Verb: verbStandings, Minions: minions})
 	return a.Standings, err
 }
 
 // Standings implements clerk by the rights that are needed anyhow.
-func (a *API) Standings(ctx context.Context, minions []string) (map[string]Standing, error) {
+func (a *API) Standings(ctx context.Context, minions []string) (map[string]KeyStatus, error) {
 	var keys struct {
 		Minions  []string
 		Pending  []string `json:"minions_pre"`
@@ -76,8 +76,8 @@ func (a *API) Standings(ctx context.Context, minions []string) (map[string]Stand
 	if err := a.wheel(ctx, "key.list_all", map[string]any{}, keysLimit, &keys); err != nil {
 		return nil, err
 	}
-	wanted, out := setOf(minions), make(map[string]Standing)
-	mark := func(ids []string, set func(*Standing)) {
+	wanted, out := setOf(minions), make(map[string]KeyStatus)
+	mark := func(ids []string, set func(*KeyStatus)) {
 		for _, id := range ids {
 			if wanted[id] {
 				s := out[id]
@@ -86,11 +86,11 @@ func (a *API) Standings(ctx context.Context, minions []string) (map[string]Stand
 			}
 		}
 	}
-	mark(keys.Pending, func(s *Standing) { s.Pending = true })
-	mark(keys.Rejected, func(s *Standing) { s.Rejected = true })
-	mark(keys.Denied, func(s *Standing) { s.Denied = true })
+	mark(keys.Pending, func(s *KeyStatus) { s.Pending = true })
+	mark(keys.Rejected, func(s *KeyStatus) { s.Rejected = true })
+	mark(keys.Denied, func(s *KeyStatus) { s.Denied = true })
 	accepted := slices.DeleteFunc(keys.Minions, func(id string) bool { return !wanted[id] })
-	mark(a.blank(ctx, accepted), func(s *Standing) { s.Blank = true })
+	mark(a.blank(ctx, accepted), func(s *KeyStatus) { s.Blank = true })
 	return out, nil
 }
 

@@ -61,7 +61,7 @@ func (m *Masters) gather(ctx context.Context, c *connection, p *parcel) ([]strin
 	case <-p.done:
 		return p.got, p.err
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: wait for %s: %w", ErrDoubtful, c.get().Name(), ctx.Err())
+		return nil, fmt.Errorf("%w: wait for %s: %w", ErrOutcomeUnknown, c.get().Name(), ctx.Err())
 	}
 }
 
@@ -192,5 +192,5 @@ func (r *Return) about(launch saltpeter.LaunchID) *Return {
 	return nil
 }
 
-// Gathers implements scheduler.Gatherer.
+// Gathers implements scheduler.BatchLauncher.
 func (m *Masters) Gathers() bool { return m.o.Together != nil && m.o.Together() }

@@ -37,7 +37,7 @@ func (s *Starter) Waiting(job *saltpeter.Job, spread time.Duration) (*Publicatio
 	return &Publication{Function: "cmd.run_all", Kwargs: runAll(strings.Join(words, " ")+stateWords, startLimit)}, nil
 }
 
-// Place implements scheduler.Summoner: a job may name a wrapper of its own.
+// Place implements scheduler.Prestarter: a job may name a wrapper of its own.
 func (m *Masters) Place(job *saltpeter.Job) string {
 	if m.Judged(job) && expressionOf(job).beside([]string{"x"}).Type == "list" { // it can't stand in a ping's target
 		return ""
@@ -45,15 +45,15 @@ func (m *Masters) Place(job *saltpeter.Job) string {
 	return job.WrapperPath
 }
 
-// Judged implements scheduler.Summoner: whether the machines' own data decides.
+// Judged implements scheduler.Prestarter: whether the machines' own data decides.
 func (m *Masters) Judged(job *saltpeter.Job) bool { return expressionOf(job).dataWords() != nil }
 
-// Judge implements scheduler.Summoner: who matches by its own data answers the ping.
+// Judge implements scheduler.Prestarter: who matches by its own data answers the ping.
 func (m *Masters) Judge(ctx context.Context, job *saltpeter.Job, machines []string) ([]string, error) {
 	return m.ping(ctx, machines, expressionOf(job), pingQuiet, nil)
 }
 
-// Summon implements scheduler.Summoner.
+// Summon implements scheduler.Prestarter.
 func (m *Masters) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {
 	p, err := m.o.Waiting(job, spread)
 	if err != nil {

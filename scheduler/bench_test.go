@@ -216,7 +216,7 @@ func drive10000(b *testing.B) {
 	ctx, cancel := context.WithCancel(b.Context())
 	defer cancel()
 	f.started = func(l *saltpeter.Launch) {
-		s.Came(saltpeter.LaunchSight{Launch: l.ID, Machine: "a"})
+		s.Came(saltpeter.WrapperInfo{Launch: l.ID, Machine: "a"})
 		for _, state := range []saltpeter.TargetState{saltpeter.Granted, saltpeter.Started, saltpeter.OK} {
 			m.set(l.Run, "a", state)
 		}

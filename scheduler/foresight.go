@@ -197,7 +197,7 @@ func (f *foresight) ask(ctx context.Context, key string, job *saltpeter.Job, due
 }
 
 // judge has machines look at their own data, if what they said is old, and gives those that match.
-func (f *foresight) judge(ctx context.Context, summoner Summoner, key string, job *saltpeter.Job, found []saltpeter.Resolved) (fit []saltpeter.Resolved) {
+func (f *foresight) judge(ctx context.Context, summoner Prestarter, key string, job *saltpeter.Job, found []saltpeter.Resolved) (fit []saltpeter.Resolved) {
 	f.mu.Lock()
 	p := f.known[key]
 	ask := p != nil && time.Since(p.judged) > judgeAgain

@@ -105,7 +105,7 @@ func TestClaimErrorEndsLeadership(t *testing.T) {
 		}
 		s.sched.Changed([]uint64{1}, true) // nobody leads: no harm
 		s.sched.Contact(saltpeter.TargetRef{Run: 1})
-		s.sched.Came(saltpeter.LaunchSight{Launch: 1, Machine: "a"})
+		s.sched.Came(saltpeter.WrapperInfo{Launch: 1, Machine: "a"})
 	})
 }
 
@@ -364,7 +364,7 @@ func TestCrowdQueues(t *testing.T) {
 			sent[l.ID] = true
 			if came < crowd { // the wrappers of the others never come
 				came++
-				time.AfterFunc(time.Second, func() { s.sched.Came(saltpeter.LaunchSight{Launch: l.ID, Machine: l.Machines[0]}) })
+				time.AfterFunc(time.Second, func() { s.sched.Came(saltpeter.WrapperInfo{Launch: l.ID, Machine: l.Machines[0]}) })
 			}
 		}
 		for i := range 10 * crowd {
@@ -400,7 +400,7 @@ func TestBusyMachinesAreNotMatchedAgain(t *testing.T) {
 		s.m.put(testJob("j"), time.Now().Unix())
 		s.lead()
 		time.Sleep(64 * time.Second)
-		s.sched.Came(saltpeter.LaunchSight{Launch: 99, Machine: "a"})
+		s.sched.Came(saltpeter.WrapperInfo{Launch: 99, Machine: "a"})
 		time.Sleep(12 * time.Second)
 		synctest.Wait()
 		if want := []string{"[a b] true", "[b] false", "[a b] true"}; !slices.Equal(published, want) {

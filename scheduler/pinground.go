@@ -21,7 +21,7 @@ type pingRound struct {
 
 // listen pings, and returns when all have answered or ctx ends.
 func (h *pingRound) listen(ctx context.Context, launcher Launcher, machines []string) error {
-	if t, ok := launcher.(PingTeller); ok {
+	if t, ok := launcher.(StreamingPinger); ok {
 		return t.PingEach(ctx, machines, h.answered)
 	}
 	answered, err := launcher.Ping(ctx, machines)

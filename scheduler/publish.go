@@ -45,7 +45,7 @@ func (p *publish) queue(ctx context.Context) {
 	for began := l.clock.now(); ctx.Err() == nil; {
 		set, now := l.state.View().Settings(), l.clock.now()
 		launcher := l.launcherOf(set)
-		if g, ok := launcher.(Gatherer); ok && g.Gathers() {
+		if g, ok := launcher.(BatchLauncher); ok && g.Gathers() {
 			return
 		}
 		if launcher == nil || launcher.Certain() || now >= p.batch.first+set.StartWindow/2 || l.silence.admit(p.batch, now, set.SilenceToPing) {

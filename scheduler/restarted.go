@@ -49,7 +49,7 @@ func newRestarts(l *leadership) *restarts {
 }
 
 // heard takes a sign of a launch's wrapper, and reports whether it is none of life: that launch was granted to a wrapper that is silent.
-func (r *restarts) heard(s *saltpeter.LaunchSight) (strange bool) {
+func (r *restarts) heard(s *saltpeter.WrapperInfo) (strange bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, d := range r.doubts {

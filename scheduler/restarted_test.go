@@ -32,7 +32,7 @@ func TestMachinesThatWereRestarted(t *testing.T) {
 				s.m.put(j, time.Now().Unix())
 				var began time.Time
 				s.f.started = func(l *saltpeter.Launch) {
-					sight := saltpeter.LaunchSight{Launch: l.ID, Machine: "a", BootID: "old"}
+					sight := saltpeter.WrapperInfo{Launch: l.ID, Machine: "a", BootID: "old"}
 					if !began.IsZero() {
 						sight.BootID = c.boot
 						s.sched.Came(sight)

@@ -392,7 +392,7 @@ func (s *stage) event(f []string) error {
 	for _, name := range f[2:] {
 		switch f[0] {
 		case "hello":
-			s.sched.Came(saltpeter.LaunchSight{Launch: saltpeter.LaunchID(num), Machine: name})
+			s.sched.Came(saltpeter.WrapperInfo{Launch: saltpeter.LaunchID(num), Machine: name})
 		case "heartbeat":
 			s.hear(num, name)
 		case "result":

@@ -97,20 +97,20 @@ type Unknown interface {
 	Unknown() map[string]string
 }
 
-// PingTeller is a Launcher that tells of each machine as it answers a ping.
-type PingTeller interface {
+// StreamingPinger is a Launcher that tells of each machine as it answers a ping.
+type StreamingPinger interface {
 	// PingEach is Ping that calls answered for each, from any goroutine, and not after it has returned.
 	PingEach(ctx context.Context, machines []string, answered func(machine string)) error
 }
 
-// Informer is what the scheduler asks, of a launcher that knows it, where a machine is up and no wrapper comes from it.
-type Informer interface {
+// LaunchErrorSource is what the scheduler asks, of a launcher that knows it, where a machine is up and no wrapper comes from it.
+type LaunchErrorSource interface {
 	// Refused gives what machines said that started no wrapper for a launch: Text says why.
 	Refused(ctx context.Context, launch saltpeter.LaunchID, machines []string) []saltpeter.Returned
 }
 
-// Gatherer is a launcher that may bring launches together which are published at once: none need wait for another then.
-type Gatherer interface {
+// BatchLauncher is a launcher that may bring launches together which are published at once: none need wait for another then.
+type BatchLauncher interface {
 	Gathers() bool
 }
 
@@ -194,7 +194,7 @@ func (s *Scheduler) Contact(ref saltpeter.TargetRef) {
 
 // Came tells that a launch's wrapper came on a machine. Where the start was granted to another one that is silent since, it is no sign of life of
 // that, but tells whether the machine was restarted.
-func (s *Scheduler) Came(sight saltpeter.LaunchSight) {
+func (s *Scheduler) Came(sight saltpeter.WrapperInfo) {
 	l := s.current.Load()
 	if l != nil && !l.restarts.heard(&sight) {
 		l.silence.contactOfLaunch(sight.Launch, sight.Machine, l.clock.now())

@@ -87,7 +87,7 @@ func (l *leadership) ping(ctx context.Context, machines []string) {
 // askWhy asks what machines said that are up and whose wrappers are silent, once for each launch.
 func (l *leadership) askWhy(ctx context.Context, which func() []*watchedTarget) {
 	set := l.state.View().Settings()
-	informer, ok := l.launcherOf(set).(Informer)
+	informer, ok := l.launcherOf(set).(LaunchErrorSource)
 	if !ok {
 		return
 	}

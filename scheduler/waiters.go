@@ -19,8 +19,8 @@ type Waiters interface {
 	Hand(ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) (left []uint32)
 }
 
-// Summoner is a launcher that can have wrappers wait before there is anything to launch.
-type Summoner interface {
+// Prestarter is a launcher that can have wrappers wait before there is anything to launch.
+type Prestarter interface {
 	// Place says which wrappers may be handed a job's launches: those that Summon started for a job of the same place. Empty = none.
 	Place(job *saltpeter.Job) string
 	// Summon has wrappers wait on machines. They connect within spread; whether one does is seen when it comes.
@@ -36,11 +36,11 @@ type Summoner interface {
 const takeUp = time.Second
 
 // summonerFor gives what has wrappers wait for a job, and its place; nil where its launches go through the launcher alone.
-func (l *leadership) summonerFor(set *saltpeter.Settings, job *saltpeter.Job) (Summoner, string) {
+func (l *leadership) summonerFor(set *saltpeter.Settings, job *saltpeter.Job) (Prestarter, string) {
 	if l.options.Waiters == nil || !set.Waits() || !job.UseWrapper || job.Splay > 0 { // who waits is handed what starts at once
 		return nil, ""
 	}
-	summoner, ok := l.launcherOf(set).(Summoner)
+	summoner, ok := l.launcherOf(set).(Prestarter)
 	if !ok {
 		return nil, ""
 	}

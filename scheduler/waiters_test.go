@@ -41,7 +41,7 @@ func (w *waiters) Hand(_ context.Context, _ string, l *saltpeter.Launch, run sal
 		if asks {
 			ref := saltpeter.TargetRef{Run: run.Ref.Run, Target: l.Targets[i]}
 			go func() {
-				w.s.sched.Came(saltpeter.LaunchSight{Launch: l.ID, Machine: name})
+				w.s.sched.Came(saltpeter.WrapperInfo{Launch: l.ID, Machine: name})
 				w.s.sched.Contact(ref)
 				w.s.end(run.Ref.Run, name)
 			}()
@@ -86,7 +86,7 @@ func waitingStage(t *testing.T, on map[string]bool) (*stage, *waiters) {
 	s.f.lossy = true
 	s.f.started = func(l *saltpeter.Launch) {
 		for _, name := range l.Machines {
-			s.sched.Came(saltpeter.LaunchSight{Launch: l.ID, Machine: name})
+			s.sched.Came(saltpeter.WrapperInfo{Launch: l.ID, Machine: name})
 			go s.end(l.Run, name)
 		}
 	}
@@ -203,7 +203,7 @@ func TestOwnDataUnderANewLeader(t *testing.T) {
 			defer s.depose()
 			s.byGrain()
 			s.f.started = func(l *saltpeter.Launch) { // a says that its own data does not match
-				s.sched.Came(saltpeter.LaunchSight{Launch: l.ID, Machine: "a"})
+				s.sched.Came(saltpeter.WrapperInfo{Launch: l.ID, Machine: "a"})
 				go s.m.set(l.Run, "a", saltpeter.Unmatched)
 			}
 			s.lead()

@@ -18,7 +18,7 @@ type deliveries struct {
 	began time.Time
 }
 
-func (d *deliveries) Bring(ctx context.Context, events []Record, tell Teller) error {
+func (d *deliveries) Bring(ctx context.Context, events []Record, tell StatusReporter) error {
 	if err := d.memory.Bring(ctx, events, tell); err != nil {
 		return err
 	}

@@ -65,18 +65,18 @@ type Marks interface {
 	Move(ctx context.Context, r saltpeter.Reader) error
 }
 
-// Place is where events are brought.
-type Place interface {
+// Destination is where events are brought.
+type Destination interface {
 	// Wants reports whether the place is told of an event.
 	Wants(e *saltpeter.Event) bool
 	// Bring returns once every event is there, or refused for good. It goes on until then; the error is ctx's.
-	Bring(ctx context.Context, events []Record, tell Teller) error
+	Bring(ctx context.Context, events []Record, tell StatusReporter) error
 }
 
-// Keeper is a Place with something to do without events too.
-type Keeper interface {
+// BackgroundWorker is a Place with something to do without events too.
+type BackgroundWorker interface {
 	// Keep is called between deliveries, and when it asked for it.
-	Keep(ctx context.Context, tell Teller) Kept
+	Keep(ctx context.Context, tell StatusReporter) Kept
 }
 
 // Kept is what a Keeper still works on.
@@ -86,8 +86,8 @@ type Kept struct {
 	Problem string        // what is wrong although events are brought
 }
 
-// Teller takes what people should know of a place.
-type Teller struct {
+// StatusReporter takes what people should know of a place.
+type StatusReporter struct {
 	Problem func(text string)               // holds everything up
 	Refused func(event uint64, text string) // an event that will never be taken, and why
 }
@@ -98,7 +98,7 @@ type Reader struct {
 	Name  string
 	Feed  Records
 	Marks Marks
-	Place Place
+	Place Destination
 	Log   *slog.Logger
 	// Every is the least time from one delivery to the next: what happens meanwhile is brought together. 0 = as it comes.
 	Every time.Duration
@@ -163,7 +163,7 @@ func (r *Reader) Run(ctx context.Context) error {
 // keep has a Keeper do what is due, and tells what is wrong meanwhile. It reports whether something that was worked on, or was wrong, is done.
 func (r *Reader) keep(ctx context.Context, brought bool) (again time.Duration, done bool) {
 	var now Kept
-	if k, ok := r.Place.(Keeper); ok {
+	if k, ok := r.Place.(BackgroundWorker); ok {
 		now = k.Keep(ctx, r.teller(ctx))
 	}
 	if ctx.Err() != nil {
@@ -194,8 +194,8 @@ func (r *Reader) gather(ctx context.Context, moved <-chan struct{}, again time.D
 	}
 }
 
-func (r *Reader) teller(ctx context.Context) Teller {
-	return Teller{
+func (r *Reader) teller(ctx context.Context) StatusReporter {
+	return StatusReporter{
 		Problem: func(text string) { r.problem(ctx, text) },
 		Refused: func(event uint64, text string) {
 			r.mark.Refused, r.mark.Refusal, r.mark.RefusedMillis = r.mark.Refused+1, text, time.Now().UnixMilli()

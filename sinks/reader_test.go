@@ -73,7 +73,7 @@ func (m *memory) Move(_ context.Context, r saltpeter.Reader) error {
 
 func (m *memory) Wants(e *saltpeter.Event) bool { return e.Seq%10 != 0 }
 
-func (m *memory) Bring(ctx context.Context, events []Record, tell Teller) error {
+func (m *memory) Bring(ctx context.Context, events []Record, tell StatusReporter) error {
 	for {
 		m.mu.Lock()
 		if !m.away {
@@ -139,7 +139,7 @@ type choosy struct {
 	until time.Time
 }
 
-func (c *choosy) Keep(context.Context, Teller) Kept {
+func (c *choosy) Keep(context.Context, StatusReporter) Kept {
 	if wait := time.Until(c.until); wait > 0 {
 		return Kept{Again: wait, Oldest: 2, Problem: "2 waits"}
 	}

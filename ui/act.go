@@ -19,12 +19,12 @@ import (
 const maxForm = 1 << 20
 
 // act does what a form asks for, and gives the address of the page where its effect is seen.
-type act func(ctx context.Context, v *server.Visit, r *http.Request) (string, error)
+type act func(ctx context.Context, v *server.PageRequest, r *http.Request) (string, error)
 
 // form serves the forms of people who may do what they need. Sent twice, each leaves the same as sent once. Where a page is given, it shows what was
 // refused, beside its form.
 func (u *UI) form(need server.Need, do act, back ...builder) http.HandlerFunc {
-	return u.visited(need, func(w http.ResponseWriter, r *http.Request, visit *server.Visit) error {
+	return u.visited(need, func(w http.ResponseWriter, r *http.Request, visit *server.PageRequest) error {
 		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
 		if err := r.ParseForm(); err != nil {
 			return saltpeter.Errorf(saltpeter.CodeInvalid, "read form: %w", err)
@@ -67,7 +67,7 @@ func (p *page) Typed(field string) string {
 }
 
 // again shows a page with its form as it was sent, and why it was refused.
-func (u *UI) again(w http.ResponseWriter, r *http.Request, visit *server.Visit, b builder, why error) error {
+func (u *UI) again(w http.ResponseWriter, r *http.Request, visit *server.PageRequest, b builder, why error) error {
 	p := newPage(r, visit)
 	p.Refused = &refused{api.NewProblem(why), r.PostForm}
 	v, err := p.buildFresh(b)
@@ -78,7 +78,7 @@ func (u *UI) again(w http.ResponseWriter, r *http.Request, visit *server.Visit, 
 	return u.sendDocument(w, r, p, v)
 }
 
-func startJob(ctx context.Context, v *server.Visit, r *http.Request) (string, error) {
+func startJob(ctx context.Context, v *server.PageRequest, r *http.Request) (string, error) {
 	job, parent := r.PathValue("job"), ""
 	on, machines, err := readStartChoice(r)
 	if err != nil {
@@ -115,7 +115,7 @@ func startJob(ctx context.Context, v *server.Visit, r *http.Request) (string, er
 }
 
 // startKey makes the idempotency key of a start from the form's key. Readers with the same rights get the same page, and each starts their own run.
-func startKey(v *server.Visit, r *http.Request, job string) string {
+func startKey(v *server.PageRequest, r *http.Request, job string) string {
 	key := r.PostFormValue("key")
 	if key == "" {
 		return ""
@@ -140,13 +140,13 @@ func parametersOf(form url.Values) (set map[string]string) {
 	return set
 }
 
-func killRun(ctx context.Context, v *server.Visit, r *http.Request) (string, error) {
+func killRun(ctx context.Context, v *server.PageRequest, r *http.Request) (string, error) {
 	run := r.PathValue("run")
 	_, err := v.Kill(ctx, run, r.PostForm["machine"])
 	return "/ui/runs/" + escape(run), err
 }
 
-func pauseJob(ctx context.Context, v *server.Visit, r *http.Request) (string, error) {
+func pauseJob(ctx context.Context, v *server.PageRequest, r *http.Request) (string, error) {
 	job := r.PathValue("job")
 	until, err := end(ctx, v, r)
 	if err != nil {
@@ -156,19 +156,19 @@ func pauseJob(ctx context.Context, v *server.Visit, r *http.Request) (string, er
 	return "/ui/jobs/" + escape(job), err
 }
 
-func resumeJob(ctx context.Context, v *server.Visit, r *http.Request) (string, error) {
+func resumeJob(ctx context.Context, v *server.PageRequest, r *http.Request) (string, error) {
 	job := r.PathValue("job")
 	_, err := v.LiftWindow(ctx, "job", job, true)
 	return "/ui/jobs/" + escape(job), err
 }
 
-func markKnown(ctx context.Context, v *server.Visit, r *http.Request) (string, error) {
+func markKnown(ctx context.Context, v *server.PageRequest, r *http.Request) (string, error) {
 	job := r.PathValue("job")
 	return "/ui/jobs/" + escape(job), v.MarkKnown(ctx, job, r.PostFormValue("remark"))
 }
 
 // end reads when the maintenance or pause of a form ends; 0 is when somebody ends it.
-func end(ctx context.Context, v *server.Visit, r *http.Request) (api.Time, error) {
+func end(ctx context.Context, v *server.PageRequest, r *http.Request) (api.Time, error) {
 	state, err := v.Look(ctx)
 	if err != nil {
 		return 0, err

@@ -100,7 +100,7 @@ func (p *page) Led(c *cluster) api.Time {
 	return p.Frame.Now - api.Time(*c.LedMillis)
 }
 
-func moveLeadership(ctx context.Context, v *server.Visit, r *http.Request) (string, error) {
+func moveLeadership(ctx context.Context, v *server.PageRequest, r *http.Request) (string, error) {
 	_, err := v.TransferLeader(ctx, r.PostFormValue("to"))
 	return "/ui/cluster", err
 }

@@ -29,7 +29,7 @@ type fleet struct {
 
 // newFleet has a job that fails, one that runs, and one that is paused.
 func newFleet() *fleet {
-	f := &fleet{Node: apitest.Scene()}
+	f := &fleet{Node: apitest.SampleNode()}
 	f.Configure(func(s *saltpeter.Settings) {
 		s.Channels = []saltpeter.Channel{{Name: "chat", Kind: "webhook", URLs: []string{"https://chat.example.org/secret"}}, {Name: "ops", Kind: "email", To: []string{"ops@example.org"}}}
 	})

@@ -56,7 +56,7 @@ type follow struct {
 }
 
 type stream struct {
-	visit   *server.Visit
+	visit   *server.PageRequest
 	w       http.ResponseWriter
 	rc      *http.ResponseController
 	follows []*follow
@@ -66,7 +66,7 @@ type stream struct {
 	buf     bytes.Buffer
 }
 
-func live(w http.ResponseWriter, r *http.Request, visit *server.Visit) error {
+func live(w http.ResponseWriter, r *http.Request, visit *server.PageRequest) error {
 	s := &stream{visit: visit, w: w, rc: http.NewResponseController(w)}
 	if err := s.parse(r); err != nil {
 		return err

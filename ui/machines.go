@@ -104,7 +104,7 @@ func (m *machines) Address(name string) string {
 
 // look serves the forms that ask machines or receivers something: the answer is the page with what they said.
 func (u *UI) look(b builder) http.HandlerFunc {
-	return u.visited(server.NeedDiagnose, func(w http.ResponseWriter, r *http.Request, visit *server.Visit) error {
+	return u.visited(server.NeedDiagnose, func(w http.ResponseWriter, r *http.Request, visit *server.PageRequest) error {
 		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
 		p := newPage(r, visit)
 		v, err := p.buildFresh(b)

@@ -176,7 +176,7 @@ func (p *page) Covers(d draft) string {
 	}
 }
 
-func beginMaintenance(ctx context.Context, v *server.Visit, r *http.Request) (string, error) {
+func beginMaintenance(ctx context.Context, v *server.PageRequest, r *http.Request) (string, error) {
 	until, err := end(ctx, v, r)
 	if err != nil {
 		return "", err
@@ -199,7 +199,7 @@ func beginMaintenance(ctx context.Context, v *server.Visit, r *http.Request) (st
 	return "/ui/maintenance", err
 }
 
-func endMaintenance(ctx context.Context, v *server.Visit, r *http.Request) (string, error) {
+func endMaintenance(ctx context.Context, v *server.PageRequest, r *http.Request) (string, error) {
 	_, err := v.LiftWindow(ctx, r.PostFormValue("scope"), r.PostFormValue("name"), r.PostFormValue("pause") == "true")
 	return "/ui/maintenance", err
 }

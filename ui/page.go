@@ -44,8 +44,8 @@ type page struct {
 	// Refused is the form that led here, nil on all pages that are only looked at.
 	Refused *refused
 
-	visit *server.Visit
-	state *summary.Scene // that the page shows
+	visit *server.PageRequest
+	state *summary.Summarizer // that the page shows
 	r     *http.Request
 	zone  *time.Location
 	now   time.Time

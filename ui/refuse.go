@@ -13,7 +13,7 @@ import (
 )
 
 // visited serves who may do what they need. An error of do becomes the answer.
-func (u *UI) visited(need server.Need, do func(w http.ResponseWriter, r *http.Request, visit *server.Visit) error) http.HandlerFunc {
+func (u *UI) visited(need server.Need, do func(w http.ResponseWriter, r *http.Request, visit *server.PageRequest) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		visit, err := u.door.Visit(w, r, u.origin, need)
 		if err == nil {

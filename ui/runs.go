@@ -103,7 +103,7 @@ func (f filters) menu(label, name string, choices ...string) menu {
 // still serves a page that reads the history. It is made for one reader, so that a long search delays nobody else, and the script does not refresh
 // it. What a form sent is first tidied into an address that means the same in every time zone.
 func (u *UI) still(b builder) http.Handler {
-	return u.visited(server.NeedRead, func(w http.ResponseWriter, r *http.Request, visit *server.Visit) error {
+	return u.visited(server.NeedRead, func(w http.ResponseWriter, r *http.Request, visit *server.PageRequest) error {
 		p := newPage(r, visit)
 		if query, changed := tidy(r.URL.Query(), p.zone); changed {
 			http.Redirect(w, r, strings.TrimSuffix(r.URL.Path+"?"+query.Encode(), "?"), http.StatusSeeOther)

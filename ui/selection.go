@@ -94,7 +94,7 @@ func (p *page) obstacle(j *api.JobSummary, start bool) string {
 	}
 }
 
-func startSelected(ctx context.Context, v *server.Visit, r *http.Request) (string, error) {
+func startSelected(ctx context.Context, v *server.PageRequest, r *http.Request) (string, error) {
 	var runs []string
 	err := eachSelected(r, "started", func(job string) error {
 		run, err := v.StartAgain(ctx, job, startKey(v, r, job), r.PostFormValue("note"))
@@ -107,7 +107,7 @@ func startSelected(ctx context.Context, v *server.Visit, r *http.Request) (strin
 	return "/ui/", err
 }
 
-func markSelected(ctx context.Context, v *server.Visit, r *http.Request) (string, error) {
+func markSelected(ctx context.Context, v *server.PageRequest, r *http.Request) (string, error) {
 	remark := strings.TrimSpace(r.PostFormValue("remark"))
 	if remark == "" {
 		return "", saltpeter.Errorf(saltpeter.CodeInvalid, "the remark is empty").WithHint("say what others should know")

@@ -1,6 +1,6 @@
 // Package ui serves the web pages of a node: they show what the API gives, as HTML that is complete without a script.
 //
-// Every page is a function of what a summary.Scene tells, rendered at most once a second for all readers with the same rights, group and time
+// Every page is a function of what a summary.Summarizer tells, rendered at most once a second for all readers with the same rights, group and time
 // zone. A small script keeps an open page new (live.go). What people do are forms, which answer with the page where the effect is seen
 // (act.go). The package starts no goroutines.
 package ui

@@ -196,7 +196,7 @@ func TestAStateIsShownForAsLongAsItsPagesTook(t *testing.T) {
 		m := &moment{began: time.Now().Add(-3 * time.Second), took: took}
 		m.done = make(chan struct{})
 		close(m.done)
-		m.it = &summary.Scene{View: listed{View: must(apitest.New().Read(t.Context(), true))}}
+		m.it = &summary.Summarizer{View: listed{View: must(apitest.New().Read(t.Context(), true))}}
 		if m.over(0) != want {
 			t.Errorf("after 3 s, with pages that took %s: over %v", took, !want)
 		}

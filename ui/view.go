@@ -100,7 +100,7 @@ type moments struct {
 // moment is one state of the cluster with the pages that were made of it: many readers cost what one does, and their pages share what takes long.
 type moment struct {
 	began time.Time
-	made[*summary.Scene]
+	made[*summary.Summarizer]
 
 	mu    sync.Mutex // guards what follows
 	pages map[string]*made[*view]
@@ -145,12 +145,12 @@ func (m *made[T]) failed() bool {
 }
 
 // get gives a moment that has at least the state at index, and looks at the state if there is none that is fresh.
-func (s *moments) get(ctx context.Context, index uint64, look func(context.Context) (*summary.Scene, error)) (*moment, error) {
+func (s *moments) get(ctx context.Context, index uint64, look func(context.Context) (*summary.Summarizer, error)) (*moment, error) {
 	for {
 		s.mu.Lock()
 		m := s.last
 		if m == nil || m.over(index) {
-			m = &moment{began: time.Now(), made: made[*summary.Scene]{done: make(chan struct{})}, pages: map[string]*made[*view]{}}
+			m = &moment{began: time.Now(), made: made[*summary.Summarizer]{done: make(chan struct{})}, pages: map[string]*made[*view]{}}
 			s.last = m
 			s.mu.Unlock()
 			time.AfterFunc(2*renderTime, func() { s.forget(m) })
@@ -210,7 +210,7 @@ func (m *moment) page(ctx context.Context, key string, build func(context.Contex
 
 // page serves a page, or its view alone to the script of an open one.
 func (u *UI) page(b builder) http.Handler {
-	return u.visited(server.NeedRead, func(w http.ResponseWriter, r *http.Request, visit *server.Visit) error {
+	return u.visited(server.NeedRead, func(w http.ResponseWriter, r *http.Request, visit *server.PageRequest) error {
 		p := newPage(r, visit)
 		who := visit.Who()
 		key := strings.Join([]string{p.Path, who.Role, strings.Join(who.Groups, "\x00"), p.zone.String()}, "\x00\x00")
@@ -236,7 +236,7 @@ func (u *UI) page(b builder) http.Handler {
 	})
 }
 
-func newPage(r *http.Request, visit *server.Visit) *page {
+func newPage(r *http.Request, visit *server.PageRequest) *page {
 	p := &page{Nav: r.URL.Path, visit: visit, r: r, zone: zoneOf(r), now: time.Now()}
 	query := r.URL.Query()
 	p.Path = r.URL.EscapedPath()

@@ -67,35 +67,35 @@ func answer(ctx context.Context, l Link, types ...wire.Type) (*wire.Message, err
 	}
 }
 
-func (s spoken) Start(ctx context.Context, a saltpeter.StartAsk) (saltpeter.StartAnswer, error) {
+func (s spoken) Start(ctx context.Context, a saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
 	l, err := s.dial(ctx, a.Nonce)
 	if err != nil {
-		return saltpeter.StartAnswer{}, err
+		return saltpeter.GrantResponse{}, err
 	}
 	if _, err := ask(ctx, l, &wire.Message{Type: wire.TypeHello, Nonce: a.Nonce[:]}, wire.TypeRuns); err != nil {
-		return saltpeter.StartAnswer{}, err
+		return saltpeter.GrantResponse{}, err
 	}
 	m, err := ask(ctx, l, &wire.Message{Type: wire.TypeStart, Ask: a.Ask}, wire.TypeGrant, wire.TypeRefused)
 	if err != nil {
-		return saltpeter.StartAnswer{}, err
+		return saltpeter.GrantResponse{}, err
 	}
-	return saltpeter.StartAnswer{Granted: m.Type == wire.TypeGrant, Spec: m.Spec}, nil
+	return saltpeter.GrantResponse{Granted: m.Type == wire.TypeGrant, Spec: m.Spec}, nil
 }
 
-func (s spoken) Resume(ctx context.Context, a saltpeter.ResumeAsk) (saltpeter.ResumeAnswer, error) {
+func (s spoken) Resume(ctx context.Context, a saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
 	l, err := s.dial(ctx, a.Nonce)
 	if err != nil {
-		return saltpeter.ResumeAnswer{}, err
+		return saltpeter.ResumeResponse{}, err
 	}
 	m, err := ask(ctx, l, &wire.Message{Type: wire.TypeResume, RunNum: a.Ref.Run, Secret: secretOf(a.Nonce)}, wire.TypeGrant, wire.TypeResumed)
 	if err != nil {
-		return saltpeter.ResumeAnswer{}, err
+		return saltpeter.ResumeResponse{}, err
 	}
 	state, _ := saltpeter.ParseTargetState(m.State)
-	return saltpeter.ResumeAnswer{Winner: m.Next > 0, State: state, Done: m.Done, Next: m.Next, Spec: m.Spec}, nil
+	return saltpeter.ResumeResponse{Winner: m.Next > 0, State: state, Done: m.Done, Next: m.Next, Spec: m.Spec}, nil
 }
 
-func (s spoken) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportAnswer, error) {
+func (s spoken) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
 	l := s.links[reports[0].Nonce]
 	var last *wire.Message
 	for _, u := range reports[0].Updates {
@@ -121,13 +121,13 @@ func (s spoken) Report(ctx context.Context, reports []saltpeter.Report) ([]saltp
 			return nil, err
 		}
 	}
-	return []saltpeter.ReportAnswer{{Ref: reports[0].Ref, Next: last.Next, Started: last.Started, Done: last.Ended}}, nil
+	return []saltpeter.ReportResponse{{Ref: reports[0].Ref, Next: last.Next, Started: last.Started, Done: last.Ended}}, nil
 }
 
 func TestFakeNodesKeepTheContract(t *testing.T) {
-	contract.TestWrappers(t, true, func(t *testing.T) (contract.Wrappers, saltpeter.StartAsk) {
+	contract.TestWrappers(t, true, func(t *testing.T) (contract.Wrappers, saltpeter.GrantRequest) {
 		s := spoken{net: fakeNet{"wss://a": &node{rec: newRecord(spec1())}}, links: map[saltpeter.Nonce]Link{}}
 		t.Cleanup(s.net["wss://a"].cutAll)
-		return s, saltpeter.StartAsk{Ref: saltpeter.TargetRef{Run: 1}}
+		return s, saltpeter.GrantRequest{Ref: saltpeter.TargetRef{Run: 1}}
 	})
 }

@@ -49,7 +49,7 @@ func newDialer(pin keys.Pin) *webSocketDialer {
 }
 
 // by has it find hosts by names that are remembered.
-func (d *webSocketDialer) by(known *dnscache.Names) *webSocketDialer {
+func (d *webSocketDialer) by(known *dnscache.Cache) *webSocketDialer {
 	d.dial = func(ctx context.Context, _, addr string) (net.Conn, error) { return known.Dial(ctx, addr) }
 	return d
 }

@@ -166,7 +166,7 @@ func run(args []string, version string, parse func([]string) (*Options, error), 
 	defer cancel()
 	executor := &processExecutor{holds: true, self: selfChild(), env: withUTF8(os.Environ()), oom: shield(), ready: moveToUnit(ctx, name, log), salt: saltConfigOf(opts.SaltKey)}
 	journal := newJournal(opts.State, boot)
-	var next Succession
+	var next Handover
 	if opts.Waits {
 		next = newProgram(opts.path, opts.again, opts.ready)
 	}

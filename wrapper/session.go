@@ -45,7 +45,7 @@ type Parts struct {
 	// Gateways is what this machine's wrappers know together; nil = nothing.
 	Gateways Gateways
 	// Succession is for a wrapper that waits; nil = it has none.
-	Succession Succession
+	Succession Handover
 	// Minion is who started the wrapper; nil = unknown, or no minion.
 	Minion Minion
 }

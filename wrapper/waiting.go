@@ -23,8 +23,8 @@ const (
 	maxNumbers   = 1 << 15          // ordinals of one connection; frames have room for twice as many
 )
 
-// Succession is how one wrapper that waits follows another.
-type Succession interface {
+// Handover is how one wrapper that waits follows another.
+type Handover interface {
 	// Replaced reports whether the program's file is another than the one that runs.
 	Replaced() bool
 	// Start starts the program as it is now, and returns when that waits in this one's place. ErrNoSuccessor says that it can't.

@@ -120,12 +120,12 @@ func checkHello(m *wire.Message) (*claimed, error) {
 }
 
 // sightOf reads what hello and resume have in common, nil if it is not usable.
-func sightOf(m *wire.Message) *saltpeter.LaunchSight {
+func sightOf(m *wire.Message) *saltpeter.WrapperInfo {
 	launch, err := saltpeter.ParseLaunchID(m.Launch)
 	if err != nil || m.Machine == "" || max(len(m.Machine), len(m.BootID), len(m.Host), len(m.Build)) > maxName {
 		return nil
 	}
-	return &saltpeter.LaunchSight{Launch: launch, Machine: m.Machine, BootID: m.BootID, Host: m.Host, Version: m.Build}
+	return &saltpeter.WrapperInfo{Launch: launch, Machine: m.Machine, BootID: m.BootID, Host: m.Host, Version: m.Build}
 }
 
 // identify checks the machine's proof. Without an error and without ok the wrapper was refused, or told to try another node: there
@@ -257,7 +257,7 @@ func (s *session) askStart(ctx context.Context, l *targetSession, c *claimed, m 
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.g.lim.Ask)
 	defer cancel()
-	a, err := s.g.cfg.Leader.Start(ctx, saltpeter.StartAsk{Sight: c.sight, Ref: l.ref, Nonce: c.nonce, Ask: m.Ask})
+	a, err := s.g.cfg.Leader.Start(ctx, saltpeter.GrantRequest{Sight: c.sight, Ref: l.ref, Nonce: c.nonce, Ask: m.Ask})
 	if err == nil && a.Granted && a.Spec == nil {
 		err = errNoSpec
 	}
@@ -279,7 +279,7 @@ func (s *session) askStart(ctx context.Context, l *targetSession, c *claimed, m 
 		return s.refuse(l, a.Refusal)
 	}
 	s.g.stats.asks.WithLabelValues("granted").Inc()
-	return s.grant(l, c.nonce, m.Ask, &saltpeter.ResumeAnswer{State: saltpeter.Granted, Spec: a.Spec, Kill: a.Kill})
+	return s.grant(l, c.nonce, m.Ask, &saltpeter.ResumeResponse{State: saltpeter.Granted, Spec: a.Spec, Kill: a.Kill})
 }
 
 // speaker is who asks to start: the winner who resumed the run here, else the machine that said hello, else nobody.
@@ -309,7 +309,7 @@ func (s *session) resume(ctx context.Context, m *wire.Message) error {
 	nonce := saltpeter.Nonce(sha256.Sum256(m.Secret))
 	ctx, cancel := context.WithTimeout(ctx, s.g.lim.Ask)
 	defer cancel()
-	a, err := s.g.cfg.Leader.Resume(ctx, saltpeter.ResumeAsk{Ref: l.ref, Nonce: nonce})
+	a, err := s.g.cfg.Leader.Resume(ctx, saltpeter.ResumeRequest{Ref: l.ref, Nonce: nonce})
 	if err != nil {
 		s.g.log.Debug("resume not answered", "run", l.ref.Run, "target", l.ref.Target, "err", err)
 		if err := s.bearStranger(); err != nil { // it may be the winner, and is to ask again
@@ -341,7 +341,7 @@ func (s *session) resume(ctx context.Context, m *wire.Message) error {
 
 // grant makes the session the winner's and says so: with the grant while the target is granted, else with the number to go
 // on from. The target is held and the message queued in one step, so that a kill comes after it.
-func (s *session) grant(l *targetSession, nonce saltpeter.Nonce, ask uint32, a *saltpeter.ResumeAnswer) error {
+func (s *session) grant(l *targetSession, nonce saltpeter.Nonce, ask uint32, a *saltpeter.ResumeResponse) error {
 	for _, other := range s.g.attach(l) {
 		other.s.supersede(other, nonce)
 	}

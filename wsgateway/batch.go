@@ -251,7 +251,7 @@ func (b *batcher) report(ctx context.Context, c *call) error {
 	return nil
 }
 
-func (b *batcher) ask(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportAnswer, error) {
+func (b *batcher) ask(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.lim.Report)
 	defer cancel()
 	answers, err := b.leader.Report(ctx, reports)

@@ -31,26 +31,26 @@ func newInstant(delay time.Duration) *instant {
 	return &instant{delay: delay, next: map[saltpeter.TargetRef]uint64{}}
 }
 
-func (l *instant) Hello(context.Context, saltpeter.LaunchSight) ([]saltpeter.LaunchedRun, error) {
+func (l *instant) Hello(context.Context, saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
 	return []saltpeter.LaunchedRun{{Ref: saltpeter.TargetRef{Run: l.runs.Add(1)}, Run: "job_1", Job: "job", State: saltpeter.Launched}}, nil
 }
 
-func (l *instant) Start(_ context.Context, ask saltpeter.StartAsk) (saltpeter.StartAnswer, error) {
-	return saltpeter.StartAnswer{Granted: true, Spec: &saltpeter.Spec{Ref: ask.Ref, Run: "job_1", Job: "job", Command: "true"}}, nil
+func (l *instant) Start(_ context.Context, ask saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
+	return saltpeter.GrantResponse{Granted: true, Spec: &saltpeter.Spec{Ref: ask.Ref, Run: "job_1", Job: "job", Command: "true"}}, nil
 }
 
-func (l *instant) Resume(context.Context, saltpeter.ResumeAsk) (saltpeter.ResumeAnswer, error) {
-	return saltpeter.ResumeAnswer{Unknown: true}, nil
+func (l *instant) Resume(context.Context, saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
+	return saltpeter.ResumeResponse{Unknown: true}, nil
 }
 
-func (l *instant) Report(_ context.Context, reports []saltpeter.Report) ([]saltpeter.ReportAnswer, error) {
+func (l *instant) Report(_ context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
 	l.calls.Add(1)
 	if l.delay > 0 {
 		time.Sleep(l.delay)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	answers := make([]saltpeter.ReportAnswer, len(reports))
+	answers := make([]saltpeter.ReportResponse, len(reports))
 	for i := range reports {
 		r := &reports[i]
 		next := max(l.next[r.Ref], 1)
@@ -60,7 +60,7 @@ func (l *instant) Report(_ context.Context, reports []saltpeter.Report) ([]saltp
 			}
 		}
 		l.next[r.Ref] = next
-		answers[i] = saltpeter.ReportAnswer{Ref: r.Ref, Next: next, Started: true}
+		answers[i] = saltpeter.ReportResponse{Ref: r.Ref, Next: next, Started: true}
 	}
 	return answers, nil
 }

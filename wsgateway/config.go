@@ -18,15 +18,15 @@ import (
 type Leader interface {
 	// Hello tells which runs of a launch are meant for a machine. An error of code not-found is the leader's own answer,
 	// after a barrier, that there is no such launch; every other error means "not answered".
-	Hello(ctx context.Context, sight saltpeter.LaunchSight) ([]saltpeter.LaunchedRun, error)
+	Hello(ctx context.Context, sight saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error)
 	// Start makes the start claim; an error means "not answered", the claim may have committed.
-	Start(ctx context.Context, ask saltpeter.StartAsk) (saltpeter.StartAnswer, error)
+	Start(ctx context.Context, ask saltpeter.GrantRequest) (saltpeter.GrantResponse, error)
 	// Resume tells, after a barrier, where a wrapper that presents a secret stands.
-	Resume(ctx context.Context, ask saltpeter.ResumeAsk) (saltpeter.ResumeAnswer, error)
+	Resume(ctx context.Context, ask saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error)
 	// Report takes updates. Without an error they are committed, and there is one answer per report in the same order. An
 	// error means "not taken, or unknown": the gateway reports the same updates again. What is wrong with one report is said
 	// in its answer, never as an error of the call.
-	Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportAnswer, error)
+	Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error)
 	// Lock commits that the job's lock on the machine is held by another run.
 	Lock(ctx context.Context, refusal saltpeter.LockRefusal) error
 	// Heard tells whose heartbeats came since the last call.

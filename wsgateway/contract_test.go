@@ -8,9 +8,9 @@ import (
 )
 
 func TestRecordKeepsTheContract(t *testing.T) {
-	contract.TestWrappers(t, false, func(t *testing.T) (contract.Wrappers, saltpeter.StartAsk) {
+	contract.TestWrappers(t, false, func(t *testing.T) (contract.Wrappers, saltpeter.GrantRequest) {
 		r := oneTarget(t)
 		r.tolerate(true)
-		return r, saltpeter.StartAsk{Ref: testRef, Sight: saltpeter.LaunchSight{Launch: testLaunch, Machine: "web-1"}}
+		return r, saltpeter.GrantRequest{Ref: testRef, Sight: saltpeter.WrapperInfo{Launch: testLaunch, Machine: "web-1"}}
 	})
 }

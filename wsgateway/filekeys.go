@@ -64,15 +64,15 @@ type AnyMachine struct{}
 // Verify accepts.
 func (AnyMachine) Verify(context.Context, string, *wire.Proof, []byte) error { return nil }
 
-// PlayedKeys verifies proofs of kind wire.ProofFileKey of machines that any node's host plays: by keys that all nodes can derive, or by those that
+// LocalMachineKeys verifies proofs of kind wire.ProofFileKey of machines that any node's host plays: by keys that all nodes can derive, or by those that
 // this host has made where older programs launched.
-type PlayedKeys struct {
+type LocalMachineKeys struct {
 	Derived func(machine string) []ed25519.PublicKey
 	Made    FileKeys
 }
 
 // Verify checks the machine's signature.
-func (k PlayedKeys) Verify(ctx context.Context, machine string, proof *wire.Proof, transcript []byte) error {
+func (k LocalMachineKeys) Verify(ctx context.Context, machine string, proof *wire.Proof, transcript []byte) error {
 	if proof != nil && proof.Kind == wire.ProofFileKey {
 		for _, key := range k.Derived(machine) {
 			if ed25519.Verify(key, transcript, proof.Signature) {

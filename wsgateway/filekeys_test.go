@@ -76,7 +76,7 @@ func TestPlayedKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	keys := PlayedKeys{Made: NewFileKeys(dir), Derived: func(machine string) []ed25519.PublicKey {
+	keys := LocalMachineKeys{Made: NewFileKeys(dir), Derived: func(machine string) []ed25519.PublicKey {
 		if machine == "other" {
 			return nil
 		}

@@ -42,7 +42,7 @@ type Gateway struct {
 	bufs       sync.Pool           // *bytes.Buffer, for messages while they are read
 
 	urls     atomic.Pointer[string] // of all nodes' gateways, as wrappers are told
-	lines    *ratelimit.Lines       // of the log, about what wrappers do wrong
+	lines    *ratelimit.LogLimiter  // of the log, about what wrappers do wrong
 	served   atomic.Bool
 	fresh    chan *session // from the upgrade to Serve, which starts the reader
 	open     atomic.Int64  // sessions, from the upgrade to the closed connection
@@ -70,7 +70,7 @@ func New(cfg Config) *Gateway {
 		sessions: map[*session]struct{}{}, targets: map[saltpeter.TargetRef][]*targetSession{}, machines: map[string]int{},
 	}
 	g.bufs.New = newBuffer
-	g.lines = ratelimit.NewLines(linesEvery, linesBurst)
+	g.lines = ratelimit.NewLogLimiter(linesEvery, linesBurst)
 	g.batch = newBatcher(cfg.Leader, lim, g.log, g.stats, g.budget.Release)
 	g.heartbeats = newHeartbeats(cfg.Leader, lim, g.log)
 	g.farewell = newFarewell()

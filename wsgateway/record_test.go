@@ -30,7 +30,7 @@ type record struct {
 	calls   map[string]int
 	updates int
 	locks   []saltpeter.LockRefusal
-	sights  []saltpeter.LaunchSight
+	sights  []saltpeter.WrapperInfo
 }
 
 type recorded struct {
@@ -99,7 +99,7 @@ func (r *record) count(op string) int {
 	return r.calls[op]
 }
 
-func (r *record) Hello(_ context.Context, sight saltpeter.LaunchSight) ([]saltpeter.LaunchedRun, error) {
+func (r *record) Hello(_ context.Context, sight saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
 	if commits, heard := r.enter("hello"); !commits || !heard {
 		return nil, errNoLeader
 	}
@@ -118,45 +118,45 @@ func (r *record) Hello(_ context.Context, sight saltpeter.LaunchSight) ([]saltpe
 	return runs, nil
 }
 
-func (r *record) Start(_ context.Context, ask saltpeter.StartAsk) (saltpeter.StartAnswer, error) {
+func (r *record) Start(_ context.Context, ask saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
 	commits, heard := r.enter("start")
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var a saltpeter.StartAnswer
+	var a saltpeter.GrantResponse
 	if commits {
 		a = r.start(ask)
 	}
 	if !commits || !heard {
-		return saltpeter.StartAnswer{}, errNoLeader
+		return saltpeter.GrantResponse{}, errNoLeader
 	}
 	return a, nil
 }
 
-func (r *record) start(ask saltpeter.StartAsk) saltpeter.StartAnswer {
+func (r *record) start(ask saltpeter.GrantRequest) saltpeter.GrantResponse {
 	x := r.targets[ask.Ref]
 	switch {
 	case x == nil || x.gone:
-		return saltpeter.StartAnswer{Refusal: "no such target"}
+		return saltpeter.GrantResponse{Refusal: "no such target"}
 	case x.state == saltpeter.Launched && !x.kill:
 		x.state, x.nonce = saltpeter.Granted, ask.Nonce
 	case x.state == saltpeter.Granted && x.nonce == ask.Nonce:
 	default:
-		return saltpeter.StartAnswer{Refusal: "the target is " + x.state.String()}
+		return saltpeter.GrantResponse{Refusal: "the target is " + x.state.String()}
 	}
-	return saltpeter.StartAnswer{Granted: true, Kill: x.kill, Spec: &saltpeter.Spec{Ref: ask.Ref, Run: "job_1", Job: "job", Command: "true"}}
+	return saltpeter.GrantResponse{Granted: true, Kill: x.kill, Spec: &saltpeter.Spec{Ref: ask.Ref, Run: "job_1", Job: "job", Command: "true"}}
 }
 
-func (r *record) Resume(_ context.Context, ask saltpeter.ResumeAsk) (saltpeter.ResumeAnswer, error) {
+func (r *record) Resume(_ context.Context, ask saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
 	if commits, heard := r.enter("resume"); !commits || !heard {
-		return saltpeter.ResumeAnswer{}, errNoLeader
+		return saltpeter.ResumeResponse{}, errNoLeader
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	x := r.targets[ask.Ref]
 	if x == nil || x.gone {
-		return saltpeter.ResumeAnswer{Unknown: true}, nil
+		return saltpeter.ResumeResponse{Unknown: true}, nil
 	}
-	a := saltpeter.ResumeAnswer{State: x.state, Done: x.done}
+	a := saltpeter.ResumeResponse{State: x.state, Done: x.done}
 	if x.state >= saltpeter.Granted && x.nonce == ask.Nonce {
 		a.Winner, a.Next, a.Kill = true, x.next, x.kill
 		if x.state == saltpeter.Granted {
@@ -167,7 +167,7 @@ func (r *record) Resume(_ context.Context, ask saltpeter.ResumeAsk) (saltpeter.R
 }
 
 // Report commits, or not, and tells so, or not.
-func (r *record) Report(_ context.Context, reports []saltpeter.Report) ([]saltpeter.ReportAnswer, error) {
+func (r *record) Report(_ context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
 	r.mu.Lock()
 	gate := r.gate
 	r.mu.Unlock()
@@ -177,7 +177,7 @@ func (r *record) Report(_ context.Context, reports []saltpeter.Report) ([]saltpe
 	commits, heard := r.enter("report")
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	answers := make([]saltpeter.ReportAnswer, len(reports))
+	answers := make([]saltpeter.ReportResponse, len(reports))
 	if commits {
 		for i := range reports {
 			answers[i] = r.take(&reports[i])
@@ -189,8 +189,8 @@ func (r *record) Report(_ context.Context, reports []saltpeter.Report) ([]saltpe
 	return answers, nil
 }
 
-func (r *record) take(report *saltpeter.Report) saltpeter.ReportAnswer {
-	a := saltpeter.ReportAnswer{Ref: report.Ref}
+func (r *record) take(report *saltpeter.Report) saltpeter.ReportResponse {
+	a := saltpeter.ReportResponse{Ref: report.Ref}
 	x := r.targets[report.Ref]
 	switch {
 	case x == nil || x.gone:
@@ -316,7 +316,7 @@ func (m *misanswering) set(bad bool) {
 	m.mu.Unlock()
 }
 
-func (m *misanswering) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportAnswer, error) {
+func (m *misanswering) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
 	m.mu.Lock()
 	bad := m.bad
 	m.mu.Unlock()
@@ -337,7 +337,7 @@ type watched struct {
 	inCalls int
 }
 
-func (w *watched) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportAnswer, error) {
+func (w *watched) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
 	w.takeOff(reports)
 	defer w.land(reports)
 	return w.Leader.Report(ctx, reports)

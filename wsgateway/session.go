@@ -56,7 +56,7 @@ type session struct {
 
 // claimed is who the peer proved to be.
 type claimed struct {
-	sight saltpeter.LaunchSight
+	sight saltpeter.WrapperInfo
 	nonce saltpeter.Nonce
 }
 

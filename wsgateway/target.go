@@ -109,7 +109,7 @@ func (l *targetSession) hold(nonce saltpeter.Nonce, next uint64) (dropped []salt
 
 // settle takes the answer to the updates that were flying. It returns those waiting updates that are dropped: nobody takes them any
 // more, or the wrapper has to send them again.
-func (l *targetSession) settle(a *saltpeter.ReportAnswer) (dropped []saltpeter.Update) {
+func (l *targetSession) settle(a *saltpeter.ReportResponse) (dropped []saltpeter.Update) {
 	var last uint64
 	for i := range l.flying {
 		if numbered(l.flying[i].Kind) {

@@ -171,7 +171,7 @@ func (s *session) failed(l *targetSession) {
 }
 
 // answered takes the answer to a target's updates, which are committed.
-func (s *session) answered(l *targetSession, a *saltpeter.ReportAnswer) {
+func (s *session) answered(l *targetSession, a *saltpeter.ReportResponse) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.forget(l.flying)

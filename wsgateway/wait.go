@@ -25,7 +25,7 @@ type Waiters interface {
 
 // Waiter is a wrapper that waits.
 type Waiter interface {
-	Sight() saltpeter.WaitSight
+	Sight() saltpeter.StandbyInfo
 	// Launch hands over a launch's runs; false says that the wrapper certainly did not get them.
 	Launch(id saltpeter.LaunchID, runs []saltpeter.LaunchedRun) bool
 }
@@ -45,7 +45,7 @@ const (
 // waiter is what a session has beside that takes launches as they come. A nil one says that the session is for one launch.
 type waiter struct {
 	s          *session
-	sight      saltpeter.WaitSight
+	sight      saltpeter.StandbyInfo
 	proof      *wire.Proof
 	transcript []byte
 
@@ -109,19 +109,19 @@ func (s *session) wait(ctx context.Context, m *wire.Message) error {
 	return nil
 }
 
-func checkWait(m *wire.Message) (*saltpeter.WaitSight, error) {
+func checkWait(m *wire.Message) (*saltpeter.StandbyInfo, error) {
 	switch {
 	case m.Version != wire.Version:
 		return nil, violation("protocol version is not spoken here")
 	case m.Machine == "" || max(len(m.Machine), len(m.BootID), len(m.Host), len(m.Build)) > maxName || len(m.Place) > maxPlace || m.SinceMS < 0:
 		return nil, malformed("wait without machine, or too long")
 	}
-	return &saltpeter.WaitSight{Machine: m.Machine, BootID: m.BootID, Host: m.Host, Version: m.Build, Place: m.Place,
+	return &saltpeter.StandbyInfo{Machine: m.Machine, BootID: m.BootID, Host: m.Host, Version: m.Build, Place: m.Place,
 		Since: time.Duration(m.SinceMS) * time.Millisecond}, nil
 }
 
 // Sight implements Waiter.
-func (w *waiter) Sight() saltpeter.WaitSight { return w.sight }
+func (w *waiter) Sight() saltpeter.StandbyInfo { return w.sight }
 
 // Launch implements Waiter.
 func (w *waiter) Launch(id saltpeter.LaunchID, runs []saltpeter.LaunchedRun) bool {
@@ -212,7 +212,7 @@ func (s *session) named(m *wire.Message) (*targetSession, error) {
 		return nil, err
 	}
 	w.numbers = max(w.numbers, m.Run+1)
-	c := &claimed{nonce: saltpeter.Nonce(m.Nonce), sight: saltpeter.LaunchSight{
+	c := &claimed{nonce: saltpeter.Nonce(m.Nonce), sight: saltpeter.WrapperInfo{
 		Launch: launch, Machine: w.sight.Machine, BootID: w.sight.BootID, Host: w.sight.Host, Version: w.sight.Version,
 	}}
 	if m.Type == wire.TypeStart {

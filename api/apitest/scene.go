@@ -8,10 +8,10 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// Scene gives a node with a bit of everything, the same in all tests that compare screens or shapes: three jobs, one
+// SampleNode gives a node with a bit of everything, the same in all tests that compare screens or shapes: three jobs, one
 // of them paused and one never due; five runs, among them one in progress, one failed on some machines and one that
 // found no machines; skips; a maintenance of the files.
-func Scene() *Node {
+func SampleNode() *Node {
 	n := New()
 	n.AddJob("backup_databases", func(s *saltpeter.JobStatus) {
 		s.Job.Group, s.Job.Command, s.Job.User, s.Job.Timeout = "db", "/usr/local/bin/backup --all", "backup", time.Hour

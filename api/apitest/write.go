@@ -103,7 +103,7 @@ func (n *Node) Wait(run *saltpeter.Run, holder *saltpeter.Run, resource string) 
 		r.waits = map[uint64]string{run.Num: resource + " (1 before it)"}
 		r.resources = []saltpeter.ResourceUse{{
 			Name: resource, Resource: saltpeter.Resource{Most: 1}, Used: 1,
-			Holders: []saltpeter.PlacesOf{{Run: holder.ID, Job: holder.Job, Machines: 1}}, Waiting: []saltpeter.PlacesOf{{Run: run.ID, Job: run.Job, Machines: 2}},
+			Holders: []saltpeter.SlotUsage{{Run: holder.ID, Job: holder.Job, Machines: 1}}, Waiting: []saltpeter.SlotUsage{{Run: run.ID, Job: run.Job, Machines: 2}},
 		}}
 	})
 }

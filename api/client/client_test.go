@@ -73,7 +73,7 @@ func connectAs(t *testing.T, cfg client.Config, addrs ...string) *client.Client 
 }
 
 func TestGoesOnToTheNextAddress(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	c := connect(t, dead(t), serve(t, n, nil))
 	status, err := c.Status(t.Context())
 	if err != nil || status.Value.Node.Name != "sp-1" {
@@ -110,7 +110,7 @@ func TestRequestDoesNotEscapeHTML(t *testing.T) {
 
 // TestStaleWithoutALeader: who takes stale answers gets them while there is no leader, but not for what is followed.
 func TestStaleWithoutALeader(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
 	var calls atomic.Int64
 	addr := serve(t, n, count(&calls, 0, nil))
@@ -280,7 +280,7 @@ func TestRepeats(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
 			var calls atomic.Int64
-			err := test.call(connect(t, serve(t, apitest.Scene(), count(&calls, test.first, test.answer))))
+			err := test.call(connect(t, serve(t, apitest.SampleNode(), count(&calls, test.first, test.answer))))
 			if test.code == "" && err != nil || test.code != "" && (err == nil || saltpeter.CodeOf(err) != test.code) {
 				t.Errorf("error = %v, want %s", err, test.code)
 			}
@@ -294,7 +294,7 @@ func TestRepeats(t *testing.T) {
 func TestGivesUp(t *testing.T) {
 	var calls atomic.Int64
 	hang := func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
-	c := connect(t, serve(t, apitest.Scene(), count(&calls, 100, hang)))
+	c := connect(t, serve(t, apitest.SampleNode(), count(&calls, 100, hang)))
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if _, err := c.Status(ctx); saltpeter.CodeOf(err) != saltpeter.CodeTimeout {
@@ -413,7 +413,7 @@ type full struct{}
 func (full) Write([]byte) (int, error) { return 0, errors.New("no space left") }
 
 func TestOutputStopsWhereItCanNotWrite(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	var calls atomic.Int64
 	c := connect(t, serve(t, n, count(&calls, 0, nil)))
 	err := c.Output(t.Context(), "backup_databases_1795399500", "db07", 0, true, full{})

@@ -99,7 +99,7 @@ func (x *Index) readOlder(v View) {
 		needed = needed[:0]
 		v.Outcomes(r.Num, func(target uint32, name string, state saltpeter.TargetState) bool {
 			m := x.fleet[name]
-			if m == nil || len(m.Results) < keepRecent || len(m.Failed) < keepRecent && WentWrong(state) || m.Heard == 0 && state == saltpeter.OK {
+			if m == nil || len(m.Results) < keepRecent || len(m.Failed) < keepRecent && IsFailure(state) || m.Heard == 0 && state == saltpeter.OK {
 				needed = append(needed, target)
 			}
 			return true
@@ -147,14 +147,14 @@ func (x *Index) machine(name string) *Machine {
 func (m *Machine) take(r *saltpeter.Run, t *saltpeter.Target) {
 	res := Result{Run: r.Num, Target: t.Ref.Target, Began: cmp.Or(t.StartedMillis, t.LaunchedMillis, r.ClaimedMillis), At: t.EndedMillis, State: t.State}
 	m.Results = put(m.Results, res, true)
-	m.Failed = put(m.Failed, res, WentWrong(t.State))
+	m.Failed = put(m.Failed, res, IsFailure(t.State))
 	if heard := heard(t); heard >= m.Heard && heard != 0 {
 		m.Heard, m.Version, m.Host = heard, cmp.Or(t.WrapperVersion, m.Version), cmp.Or(t.Host, m.Host)
 	}
 }
 
-// WentWrong reports whether a machine's outcome counts as a failure.
-func WentWrong(s saltpeter.TargetState) bool {
+// IsFailure reports whether a machine's outcome counts as a failure.
+func IsFailure(s saltpeter.TargetState) bool {
 	return s.Final() && s != saltpeter.OK && s != saltpeter.Killed && !s.LeftOut()
 }
 

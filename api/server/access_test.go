@@ -23,7 +23,7 @@ import (
 // that was revoked.
 func guarded(t *testing.T) (*apitest.Node, map[string]string) {
 	t.Helper()
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	n.Configure(func(s *saltpeter.Settings) { s.Auth = "token" })
 	tokens := map[string]string{"": "", "unknown": "sp_" + strings.Repeat("a", 48)}
 	h := newServer(t, n).Handler(server.OriginSocket)
@@ -201,7 +201,7 @@ func FuzzAuthorization(f *testing.F) {
 	for _, seed := range []string{"Bearer " + good, "Bearer sp_", "Basic x", "", " ", "Bearer\t" + good, good} {
 		f.Add(seed)
 	}
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	n.Configure(func(s *saltpeter.Settings) { s.Auth = "token" })
 	if _, err := n.PutToken(context.Background(), saltpeter.Actor{}, saltpeter.Token{Name: "ci", Role: saltpeter.RoleAdmin, Hash: saltpeter.DigestOf([]byte(good))}); err != nil {
 		f.Fatal(err)
@@ -348,7 +348,7 @@ func TestHostOnLoopback(t *testing.T) {
 
 // TestOriginOfPages: a page of another origin changes nothing, and reads nothing that a browser would show it.
 func TestOriginOfPages(t *testing.T) {
-	h := newServer(t, apitest.Scene()).Handler(server.OriginNetwork) // auth: none, the worst case
+	h := newServer(t, apitest.SampleNode()).Handler(server.OriginNetwork) // auth: none, the worst case
 	for _, test := range []struct {
 		header string
 		status int

@@ -27,7 +27,7 @@ func (c *call) activityQuery() summary.ActivityQuery {
 	return q
 }
 
-func (c *call) activity(sc *summary.Scene, q summary.ActivityQuery) (api.Activity, error) {
+func (c *call) activity(sc *summary.Summarizer, q summary.ActivityQuery) (api.Activity, error) {
 	out, err := sc.Activity(c.r.Context(), q)
 	if out.Before != 0 {
 		out.NextCursor = numberCursor(cursorActivity, uint64(out.Before))

@@ -127,7 +127,7 @@ func TestShapes(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			n := apitest.Scene()
+			n := apitest.SampleNode()
 			h := newServer(t, n).Handler(server.OriginNetwork)
 			resp := ask(h, test.method, "/api/v1/"+test.path, test.body)
 			var pretty bytes.Buffer
@@ -173,7 +173,7 @@ func TestEveryErrorCodeHasAStatus(t *testing.T) {
 		"too-many": 429, "no-leader": 503, "unavailable": 503, "timeout": 504, "invalid-config": 422, "internal": 500,
 	}
 	for _, code := range codes {
-		n := apitest.Scene()
+		n := apitest.SampleNode()
 		n.Fail(saltpeter.Errorf(code, "it went wrong").WithHint("mend it"))
 		resp := ask(newServer(t, n).Handler(server.OriginNetwork), "GET", "/api/v1/jobs", "")
 		p := problemOf(t, resp)
@@ -205,7 +205,7 @@ func (brokenFeed) Moved() <-chan struct{}       { panic("no such event") }
 
 // TestPanicsAreTold to the log, with a stack, and to the client where nothing was answered yet.
 func TestPanicsAreTold(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	var log bytes.Buffer
 	s, err := server.New(server.Config{Node: broken{n}, Log: slog.New(slog.NewTextHandler(&log, nil))})
 	if err != nil {
@@ -230,7 +230,7 @@ func TestPanicsAreTold(t *testing.T) {
 
 // TestDoubtIsNotRetryable: who would do a thing twice by asking again is told to look first.
 func TestDoubtIsNotRetryable(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	n.Fail(saltpeter.Errorf(saltpeter.CodeTimeout, "it went wrong"))
 	h := newServer(t, n).Handler(server.OriginSocket)
 	for _, test := range []struct {
@@ -256,7 +256,7 @@ func TestDoubtIsNotRetryable(t *testing.T) {
 }
 
 func TestErrorWithoutCodeTellsNothing(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	n.Fail(fmt.Errorf("open /var/lib/secret: %w", io.ErrUnexpectedEOF))
 	resp := ask(newServer(t, n).Handler(server.OriginNetwork), "GET", "/api/v1/jobs", "")
 	raw := bodyOf(t, resp)
@@ -330,7 +330,7 @@ func TestRefusals(t *testing.T) {
 		{"POST", "/api/v1/schedule/explain", `{"expr":"* * * * *","after":"noon"}`, 400, "the body has invalid fields"},
 	}
 	for _, test := range tests {
-		n := apitest.Scene()
+		n := apitest.SampleNode()
 		resp := ask(newServer(t, n).Handler(server.OriginNetwork), test.method, test.path, test.body)
 		p := problemOf(t, resp)
 		if resp.StatusCode != test.status || !strings.Contains(p.Detail, test.says) {
@@ -343,7 +343,7 @@ func TestRefusals(t *testing.T) {
 }
 
 func TestMethods(t *testing.T) {
-	h := newServer(t, apitest.Scene()).Handler(server.OriginNetwork)
+	h := newServer(t, apitest.SampleNode()).Handler(server.OriginNetwork)
 	resp := ask(h, "OPTIONS", "/api/v1/maintenance/all", "")
 	if got := resp.Header.Get("Allow"); resp.StatusCode != 204 || got != "DELETE, GET, HEAD, OPTIONS, PUT" {
 		t.Errorf("OPTIONS: %d, Allow %q", resp.StatusCode, got)
@@ -364,7 +364,7 @@ func TestMethods(t *testing.T) {
 // TestPages walks lists with every page size while runs are added, and must see each item of the beginning once.
 func TestPages(t *testing.T) {
 	for limit := 1; limit <= 6; limit++ {
-		n := apitest.Scene()
+		n := apitest.SampleNode()
 		for i := range 3 {
 			name := strconv.Itoa(i)
 			n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: name, FromMillis: n.Now().UnixMilli()})
@@ -409,7 +409,7 @@ func TestPages(t *testing.T) {
 }
 
 func TestIdempotencyKey(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	h := newServer(t, n).Handler(server.OriginSocket)
 	const path = "/api/v1/jobs/backup_databases/runs"
 	id := func(resp *http.Response) string {
@@ -441,7 +441,7 @@ func TestIdempotencyKey(t *testing.T) {
 }
 
 func TestConsistency(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
 	h := newServer(t, n).Handler(server.OriginSocket)
 	resp := ask(h, "GET", "/api/v1/jobs", "")

@@ -109,7 +109,7 @@ func (c *call) listResources() error {
 	})
 }
 
-func placesOf(list []saltpeter.PlacesOf) []api.PlacesOf {
+func placesOf(list []saltpeter.SlotUsage) []api.PlacesOf {
 	out := make([]api.PlacesOf, len(list))
 	for i, p := range list {
 		out[i] = api.PlacesOf(p)

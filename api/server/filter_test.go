@@ -23,7 +23,7 @@ func list[T any](t *testing.T, n *apitest.Node, path string) []T {
 
 func TestRunsAreFiltered(t *testing.T) {
 	const both = "backup_databases_1795399500 backup_databases_1795313100"
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	tests := map[string]string{
 		"runs?machine=db07":                       both,
 		"runs?machine=db0*,nobody":                both,
@@ -45,7 +45,7 @@ func TestRunsAreFiltered(t *testing.T) {
 }
 
 func TestSkipsOfAllJobs(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	all := list[api.JobSkip](t, n, "skips")
 	if len(all) < 2 {
 		t.Fatalf("%+v", all)

@@ -78,11 +78,11 @@ func neighbourhood(remote string) string {
 // refusals logs what was refused, at a bounded rate.
 type refusals struct {
 	log   *slog.Logger
-	lines *ratelimit.Lines
+	lines *ratelimit.LogLimiter
 }
 
 func newRefusals(log *slog.Logger) *refusals {
-	return &refusals{log: log, lines: ratelimit.NewLines(refusedEvery, refusedBurst)}
+	return &refusals{log: log, lines: ratelimit.NewLogLimiter(refusedEvery, refusedBurst)}
 }
 
 func (r *refusals) note(ctx context.Context, c *call, err error) {

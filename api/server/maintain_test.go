@@ -41,7 +41,7 @@ func TestMaintenanceMeansWhatItSays(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			n := apitest.Scene()
+			n := apitest.SampleNode()
 			s, err := server.New(server.Config{Node: n, Now: n.Now})
 			if err != nil {
 				t.Fatal(err)
@@ -81,7 +81,7 @@ func TestMaintenanceMeansWhatItSays(t *testing.T) {
 
 // TestCoverageOfNothing: programs that look first were always answered, also where nobody knows the name.
 func TestCoverageOfNothing(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	s, err := server.New(server.Config{Node: n, Now: n.Now})
 	if err != nil {
 		t.Fatal(err)

@@ -51,7 +51,7 @@ func providerWith(t *testing.T, claims map[string]any) (site string, n *apitest.
 	t.Cleanup(func() { slog.SetDefault(logger) }) // which the provider replaces
 	op := httptest.NewUnstartedServer(nil)
 	issuer := "http://" + op.Listener.Addr().String()
-	n = apitest.Scene()
+	n = apitest.SampleNode()
 	s, err := server.New(server.Config{Node: n, Now: time.Now})
 	if err != nil {
 		t.Fatal(err)

@@ -98,7 +98,7 @@ var paths = strings.NewReplacer("{job}", "backup_databases", "{run}", "cache%2Fw
 
 func wholeServer(t *testing.T) http.Handler {
 	t.Helper()
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	if _, err := n.PutToken(t.Context(), saltpeter.Actor{}, saltpeter.Token{Name: "mira", Role: saltpeter.RoleViewer, Hash: saltpeter.DigestOf([]byte("x"))}); err != nil {
 		t.Fatal(err)
 	}

@@ -67,7 +67,7 @@ func following(h handler, params ...string) route {
 }
 
 // summed is waiting for what package summary makes.
-func summed(sum func(c *call, sc *summary.Scene) (any, error), params ...string) route {
+func summed(sum func(c *call, sc *summary.Summarizer) (any, error), params ...string) route {
 	return waiting(func(c *call) error {
 		return c.watch(func(v summary.View) (any, error) { return sum(c, c.s.summaries.At(v)) })
 	}, params...)

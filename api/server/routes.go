@@ -29,10 +29,10 @@ func (s *Server) routes() map[string]route {
 		// Runs.
 		"GET runs":       waiting((*call).listRuns, paged(runFilters...)...).says("List runs, newest first", api.Page[api.Run]{}),
 		"GET runs/{run}": waiting((*call).getRun).says("Show a run", api.Run{}),
-		"GET runs/{run}/groups": summed(func(c *call, sc *summary.Scene) (any, error) {
+		"GET runs/{run}/groups": summed(func(c *call, sc *summary.Summarizer) (any, error) {
 			return sc.Run(c.r.Context(), c.r.PathValue("run"), c.params["q"])
 		}, "q").says("List a run's machines, grouped by outcome and output", api.RunDetail{}),
-		"GET runs/{run}/machines/{machine}/new-lines": summed(func(c *call, sc *summary.Scene) (any, error) {
+		"GET runs/{run}/machines/{machine}/new-lines": summed(func(c *call, sc *summary.Summarizer) (any, error) {
 			return sc.NewLines(c.r.Context(), c.r.PathValue("run"), c.r.PathValue("machine"))
 		}).says("List the lines of a machine's output that the job's last success did not print", api.NewLines{}),
 		"POST runs/{run}/kill":                     taking(NeedKill, (*call).killRun).says("Kill a run, on all or some of its machines", api.Killed{}, `{}`),
@@ -50,20 +50,20 @@ func (s *Server) routes() map[string]route {
 
 		// People.
 		"GET activity":        reading((*call).getActivity, paged("person", "kind", "group")...).says("List user actions, newest first; token actions only if the caller may list tokens", api.Activity{}),
-		"GET summaries/names": summed(func(c *call, sc *summary.Scene) (any, error) { return sc.Names(c.r.Context(), c.params["q"]) }, "q").says("Find jobs, machines and runs by part of their name", api.Names{}),
+		"GET summaries/names": summed(func(c *call, sc *summary.Summarizer) (any, error) { return sc.Names(c.r.Context(), c.params["q"]) }, "q").says("Find jobs, machines and runs by part of their name", api.Names{}),
 
 		// What pages are made of.
 		"GET overview":             waiting((*call).getOverview, "group", "new_since").says("Summarize the current state", api.Overview{}),
 		"GET summaries/jobs":       waiting((*call).getJobSummaries, paged("q", "state", "group")...).says("Summarize the recent runs of each job", api.JobList{}),
-		"GET summaries/jobs/{job}": summed(func(c *call, sc *summary.Scene) (any, error) { return sc.Job(c.r.Context(), c.r.PathValue("job")) }).says("Summarize a job's recent runs", api.JobDetail{}),
+		"GET summaries/jobs/{job}": summed(func(c *call, sc *summary.Summarizer) (any, error) { return sc.Job(c.r.Context(), c.r.PathValue("job")) }).says("Summarize a job's recent runs", api.JobDetail{}),
 		"GET summaries/machines":   waiting((*call).getMachineSummaries, "q", "state", "group").says("Summarize the recent runs on each machine", api.MachineList{}),
-		"GET summaries/machines/{machine}": summed(func(c *call, sc *summary.Scene) (any, error) {
+		"GET summaries/machines/{machine}": summed(func(c *call, sc *summary.Summarizer) (any, error) {
 			return sc.Machine(c.r.Context(), c.r.PathValue("machine"), c.params["group"])
 		}, "group").says("Summarize the recent runs on a machine", api.MachineSummary{}),
 		"GET summaries/runs":          reading((*call).countRuns, append([]string{"cursor"}, runFilters...)...).says("Count runs by state, and show how far back the history goes", api.RunCounts{}),
 		"GET summaries/failures":      reading((*call).rankMachines, append([]string{"limit"}, runFilters...)...).says("Rank the machines that fail where others don't", api.MachineRanking{}),
 		"GET summaries/maintenance":   waiting((*call).listWindowDetails).says("List maintenance windows and pauses, with what they cover", api.Page[api.WindowDetail]{}),
-		"GET summaries/config":        summed(func(c *call, sc *summary.Scene) (any, error) { return sc.Config(c.r.Context()), nil }).says("Show the configuration and any problems in its files", api.ConfigDetail{}),
+		"GET summaries/config":        summed(func(c *call, sc *summary.Summarizer) (any, error) { return sc.Config(c.r.Context()), nil }).says("Show the configuration and any problems in its files", api.ConfigDetail{}),
 		"GET summaries/timeline":      waiting((*call).getTimeline, "from", "to", "q", "group").says("Summarize past and upcoming runs in a time range", api.Timeline{}),
 		"GET summaries/plan":          reading((*call).getPlan, "from", "to", "q", "group").says("List upcoming runs by hour, with collisions; by default for the next 24 hours", api.Plan{}),
 		"GET coverage/{scope}":        reading((*call).getImpact, "until").says("Preview which runs a maintenance would block", api.Impact{}),
@@ -74,7 +74,7 @@ func (s *Server) routes() map[string]route {
 		"GET version":                       reading((*call).getVersion).says("Show this node's version", api.Version{}),
 		"GET openapi.json":                  open((*call).openapi).says("Get this API description", map[string]any{}),
 		"GET events":                        following((*call).getEvents, "topics", "since", "follow").says("Stream events", anyEvents),
-		"GET notifications":                 summed(func(_ *call, sc *summary.Scene) (any, error) { return sc.Notifications(), nil }).says("Show notifications and their delivery status", api.Notifications{}),
+		"GET notifications":                 summed(func(_ *call, sc *summary.Summarizer) (any, error) { return sc.Notifications(), nil }).says("Show notifications and their delivery status", api.Notifications{}),
 		"POST notifications/{channel}/test": acting(NeedDiagnose, func(c *call) error { return c.tell(c.tryChannel(c.r.PathValue("channel"))) }).says("Have every node send a test message to a channel", api.ChannelTested{}),
 		"GET config":                        waiting((*call).getSource).says("Show the active configuration and its source", api.ConfigSource{}),
 		"PUT config":                        route{handle: (*call).pushConfig, takes: api.PushBody{}, access: NeedCluster}.says("Activate pushed files instead of the nodes' own", api.ConfigPushed{}, `{"files": [{"name": "jobs.yaml", "text": "saltpeter_config: {}"}], "from": 7, "dry_run": true}`),

@@ -34,7 +34,7 @@ func (c *call) searchQuery() summary.Search {
 }
 
 // searching has answer carry out the search of the request.
-func (c *call) searching(answer func(*summary.Scene, summary.Search) error) error {
+func (c *call) searching(answer func(*summary.Summarizer, summary.Search) error) error {
 	s := c.searchQuery()
 	v, err := c.view()
 	if err != nil {
@@ -62,7 +62,7 @@ func setCursor(end *api.SearchEnd) {
 }
 
 func (c *call) getMessages() error {
-	return c.searching(func(sc *summary.Scene, s summary.Search) error {
+	return c.searching(func(sc *summary.Summarizer, s summary.Search) error {
 		messages, err := sc.Messages(c.r.Context(), s)
 		return c.tellSearch(&messages, &messages.SearchEnd, err)
 	})
@@ -73,7 +73,7 @@ func (c *call) search() error {
 	if last := c.r.Header.Get("Last-Event-ID"); last != "" && format == "sse" {
 		c.params["cursor"] = last
 	}
-	return c.searching(func(sc *summary.Scene, s summary.Search) error {
+	return c.searching(func(sc *summary.Summarizer, s summary.Search) error {
 		if format == "sse" {
 			return c.searchEvents(sc, s)
 		}
@@ -83,7 +83,7 @@ func (c *call) search() error {
 }
 
 // searchEvents sends an event "run" for each run as it is found, and then "end" or "error". The ids are cursors.
-func (c *call) searchEvents(sc *summary.Scene, s summary.Search) error {
+func (c *call) searchEvents(sc *summary.Summarizer, s summary.Search) error {
 	var events *eventStream // begun late, so that a search that can't begin is refused with a status
 	s.Budget = 0
 	end, err := sc.StreamSearch(c.r.Context(), s, func(r *api.FoundRun, before uint64) bool {

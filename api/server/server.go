@@ -79,9 +79,9 @@ type Config struct {
 type Server struct {
 	cfg Config
 
-	readers, admins *places                  // of requests that follow something: readers never keep an admin from a backup
-	writes          *ratelimit.Pacer[string] // of principals
-	failures        *ratelimit.Pacer[string] // of addresses
+	readers, admins *places                        // of requests that follow something: readers never keep an admin from a backup
+	writes          *ratelimit.RateLimiter[string] // of principals
+	failures        *ratelimit.RateLimiter[string] // of addresses
 	refused         *refusals
 
 	mounted map[string]func(Origin) http.Handler // by pattern
@@ -92,7 +92,7 @@ type Server struct {
 
 	starting func() error // see Starting
 
-	summaries *summary.Maker
+	summaries *summary.Service
 	jobTexts  texts[string, jobKey]
 }
 

@@ -63,7 +63,7 @@ func certifyFor(t *testing.T, files api.TLSFiles, serial int64, from, until time
 // serveTLS has a server with a certificate run until the test ends, and gives its address.
 func serveTLS(t *testing.T, files api.TLSFiles) (s *server.Server, addr string) {
 	t.Helper()
-	s, err := server.New(server.Config{Node: apitest.Scene(), TLS: &files})
+	s, err := server.New(server.Config{Node: apitest.SampleNode(), TLS: &files})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +136,7 @@ func TestThePortSpeaksTLS(t *testing.T) {
 func TestCertificatesThatEnd(t *testing.T) {
 	const day = 24 * time.Hour
 	files := api.TLSFiles{Cert: filepath.Join(t.TempDir(), "cert.pem"), Key: filepath.Join(t.TempDir(), "key.pem")}
-	s, err := server.New(server.Config{Node: apitest.Scene(), TLS: &files})
+	s, err := server.New(server.Config{Node: apitest.SampleNode(), TLS: &files})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -272,7 +272,7 @@ func TestExpiredCertificate(t *testing.T) {
 func TestHTTP2HoldsNoStopUp(t *testing.T) {
 	files := api.TLSFiles{Cert: filepath.Join(t.TempDir(), "cert.pem"), Key: filepath.Join(t.TempDir(), "key.pem")}
 	trust := certify(t, files, 1)
-	s, err := server.New(server.Config{Node: apitest.Scene(), TLS: &files})
+	s, err := server.New(server.Config{Node: apitest.SampleNode(), TLS: &files})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,23 +10,23 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// Visit is a request for a page. It passed the check that requests of the API pass, and gives pages what the API gives programs.
-type Visit struct {
+// PageRequest is a request for a page. It passed the check that requests of the API pass, and gives pages what the API gives programs.
+type PageRequest struct {
 	c     *call
-	scene *summary.Scene // what its summaries are made of, once one was asked for
+	scene *summary.Summarizer // what its summaries are made of, once one was asked for
 }
 
 // Visit checks who asks for a page. The error is one that api.NewProblem shows.
-func (s *Server) Visit(w http.ResponseWriter, r *http.Request, origin Origin, need Need) (*Visit, error) {
+func (s *Server) Visit(w http.ResponseWriter, r *http.Request, origin Origin, need Need) (*PageRequest, error) {
 	c := s.call(w, r, origin)
 	if err := c.admit(need); err != nil {
 		return nil, err
 	}
-	return &Visit{c: c}, nil
+	return &PageRequest{c: c}, nil
 }
 
 // Who tells who asks.
-func (v *Visit) Who() api.Who {
+func (v *PageRequest) Who() api.Who {
 	who := v.c.who
 	out := api.Who{Name: who.name, How: who.how, Groups: who.groups}
 	if who.role != 0 {
@@ -36,13 +36,13 @@ func (v *Visit) Who() api.Who {
 }
 
 // May reports whether the person may do what needs that.
-func (v *Visit) May(need Need) bool { return v.c.who.role >= rights[need].role }
+func (v *PageRequest) May(need Need) bool { return v.c.who.role >= rights[need].role }
 
 // pageWait is how long a page waits for a leader before it shows what this node knows.
 const pageWait = 500 * time.Millisecond
 
 // Look gives what the summaries of this visit are made of: all of them show the same state.
-func (v *Visit) Look(ctx context.Context) (*summary.Scene, error) {
+func (v *PageRequest) Look(ctx context.Context) (*summary.Summarizer, error) {
 	if v.scene != nil {
 		return v.scene, nil
 	}
@@ -69,16 +69,16 @@ func (v *Visit) Look(ctx context.Context) (*summary.Scene, error) {
 
 // Stream reserves a place among those who follow something, and lifts the deadlines that are made for short answers. The caller gives the
 // place back.
-func (v *Visit) Stream() (release func(), err error) { return v.c.stream() }
+func (v *PageRequest) Stream() (release func(), err error) { return v.c.stream() }
 
 // Ended reports whether a page that is followed has to end because its token is not good any more.
-func (v *Visit) Ended() bool { return v.c.ended() }
+func (v *PageRequest) Ended() bool { return v.c.ended() }
 
 // Stopping gives a channel that is closed when the server is about to stop.
-func (v *Visit) Stopping() <-chan struct{} { return v.c.stopping() }
+func (v *PageRequest) Stopping() <-chan struct{} { return v.c.stopping() }
 
 // Index gives the index of the newest entry in this node's replicated state that changed something. It costs nothing.
-func (v *Visit) Index() uint64 {
+func (v *PageRequest) Index() uint64 {
 	if v.c.s.cfg.Touched != nil {
 		last, _ := v.c.s.cfg.Touched.Last()
 		return last

@@ -11,13 +11,13 @@ import (
 // What people do on pages is what the handlers of the API do. The visit has to be one that needed the right for it.
 
 // with has the visit's calls end with ctx.
-func (v *Visit) with(ctx context.Context) *call {
+func (v *PageRequest) with(ctx context.Context) *call {
 	v.c.r = v.c.r.WithContext(ctx)
 	return v.c
 }
 
 // Start claims a run by hand, on some machines or, if none is named, on all that the job matches. The same key gives the same run again.
-func (v *Visit) Start(ctx context.Context, req saltpeter.StartRequest) (api.Run, error) {
+func (v *PageRequest) Start(ctx context.Context, req saltpeter.StartRequest) (api.Run, error) {
 	var err error
 	if req.Machines, err = checkMachines(req.Machines); err != nil {
 		return api.Run{}, err
@@ -30,7 +30,7 @@ func (v *Visit) Start(ctx context.Context, req saltpeter.StartRequest) (api.Run,
 }
 
 // Failed names the machines on which a run failed.
-func (v *Visit) Failed(ctx context.Context, run string) ([]string, error) {
+func (v *PageRequest) Failed(ctx context.Context, run string) ([]string, error) {
 	view, err := v.with(ctx).view()
 	if err != nil {
 		return nil, err
@@ -43,7 +43,7 @@ func (v *Visit) Failed(ctx context.Context, run string) ([]string, error) {
 }
 
 // StartAgain starts a failing job on the machines on which it fails, with the parameters of its last failed run.
-func (v *Visit) StartAgain(ctx context.Context, job, key, note string) (api.Run, error) {
+func (v *PageRequest) StartAgain(ctx context.Context, job, key, note string) (api.Run, error) {
 	view, err := v.with(ctx).view()
 	if err != nil {
 		return api.Run{}, err
@@ -56,12 +56,12 @@ func (v *Visit) StartAgain(ctx context.Context, job, key, note string) (api.Run,
 }
 
 // Kill kills a run, or machines of it.
-func (v *Visit) Kill(ctx context.Context, run string, machines []string) (api.Killed, error) {
+func (v *PageRequest) Kill(ctx context.Context, run string, machines []string) (api.Killed, error) {
 	return v.with(ctx).kill(run, machines)
 }
 
 // SetWindow begins a maintenance or, of a job, a pause; until 0 is until somebody ends it.
-func (v *Visit) SetWindow(ctx context.Context, scope, name string, pause bool, reason string, until api.Time) (api.Window, error) {
+func (v *PageRequest) SetWindow(ctx context.Context, scope, name string, pause bool, reason string, until api.Time) (api.Window, error) {
 	kind, ok := saltpeter.ParseScope(scope)
 	if !ok {
 		return api.Window{}, saltpeter.Errorf(saltpeter.CodeInvalid, "there is no scope %q", scope)
@@ -70,7 +70,7 @@ func (v *Visit) SetWindow(ctx context.Context, scope, name string, pause bool, r
 }
 
 // LiftWindow ends what SetWindow began.
-func (v *Visit) LiftWindow(ctx context.Context, scope, name string, pause bool) (api.Lifted, error) {
+func (v *PageRequest) LiftWindow(ctx context.Context, scope, name string, pause bool) (api.Lifted, error) {
 	kind, ok := saltpeter.ParseScope(scope)
 	if !ok {
 		return api.Lifted{}, saltpeter.Errorf(saltpeter.CodeInvalid, "there is no scope %q", scope)
@@ -79,7 +79,7 @@ func (v *Visit) LiftWindow(ctx context.Context, scope, name string, pause bool) 
 }
 
 // Cluster tells how every member is.
-func (v *Visit) Cluster(ctx context.Context) (api.Cluster, error) {
+func (v *PageRequest) Cluster(ctx context.Context) (api.Cluster, error) {
 	if v.c.s.cfg.Cluster == nil {
 		return api.Cluster{}, nil
 	}
@@ -87,7 +87,7 @@ func (v *Visit) Cluster(ctx context.Context) (api.Cluster, error) {
 }
 
 // Health looks for everything that somebody should do something about.
-func (v *Visit) Health(ctx context.Context) (api.Health, error) {
+func (v *PageRequest) Health(ctx context.Context) (api.Health, error) {
 	if v.c.s.cfg.Cluster == nil {
 		return api.Health{Healthy: true}, nil
 	}
@@ -95,7 +95,7 @@ func (v *Visit) Health(ctx context.Context) (api.Health, error) {
 }
 
 // TransferLeader hands the leadership to a member, or to the one that is the furthest if none is named.
-func (v *Visit) TransferLeader(ctx context.Context, to string) (api.Transferred, error) {
+func (v *PageRequest) TransferLeader(ctx context.Context, to string) (api.Transferred, error) {
 	if v.c.s.cfg.Cluster == nil {
 		return api.Transferred{}, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node has no members")
 	}
@@ -103,7 +103,7 @@ func (v *Visit) TransferLeader(ctx context.Context, to string) (api.Transferred,
 }
 
 // Doctor looks for what is wrong on the way to a machine.
-func (v *Visit) Doctor(ctx context.Context, machine string) ([]api.Check, error) {
+func (v *PageRequest) Doctor(ctx context.Context, machine string) ([]api.Check, error) {
 	if v.c.s.cfg.Machines == nil {
 		return nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node can't start commands on machines")
 	}
@@ -116,20 +116,20 @@ func (v *Visit) Doctor(ctx context.Context, machine string) ([]api.Check, error)
 }
 
 // Leader names the leader that this node knows of; empty if there is none.
-func (v *Visit) Leader() string { return v.c.s.cfg.Node.Contact().Leader }
+func (v *PageRequest) Leader() string { return v.c.s.cfg.Node.Contact().Leader }
 
 // MarkKnown says that a job's failure is known, until its next success; an empty remark takes that back.
-func (v *Visit) MarkKnown(ctx context.Context, job, remark string) error {
+func (v *PageRequest) MarkKnown(ctx context.Context, job, remark string) error {
 	return v.with(ctx).markKnown(job, remark, remark == "")
 }
 
 // TestChannel has every node send a test message to a channel.
-func (v *Visit) TestChannel(ctx context.Context, name string) (api.ChannelTested, error) {
+func (v *PageRequest) TestChannel(ctx context.Context, name string) (api.ChannelTested, error) {
 	return v.with(ctx).tryChannel(name)
 }
 
 // Impact tells what a maintenance would keep from starting, until a time or, if that is 0, until somebody ends it.
-func (v *Visit) Impact(ctx context.Context, scope, name string, until api.Time) (api.Impact, error) {
+func (v *PageRequest) Impact(ctx context.Context, scope, name string, until api.Time) (api.Impact, error) {
 	kind, ok := saltpeter.ParseScope(scope)
 	if !ok {
 		return api.Impact{}, saltpeter.Errorf(saltpeter.CodeInvalid, "there is no scope %q", scope)

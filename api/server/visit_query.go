@@ -10,7 +10,7 @@ import (
 // Pages read their filters as the API does, with the same names, cursors and errors.
 
 // asking gives a call with a page's parameters. An empty field of a form is no filter.
-func (v *Visit) asking(query url.Values) *call {
+func (v *PageRequest) asking(query url.Values) *call {
 	v.c.params, v.c.invalid = params{}, nil
 	for name := range query {
 		if value := query.Get(name); value != "" {
@@ -21,19 +21,19 @@ func (v *Visit) asking(query url.Values) *call {
 }
 
 // Search reads the parameters of GET search.
-func (v *Visit) Search(query url.Values) (summary.Search, error) {
+func (v *PageRequest) Search(query url.Values) (summary.Search, error) {
 	s := v.asking(query).searchQuery()
 	return s, v.c.invalid
 }
 
 // Cursor gives the value of "cursor" that continues a search; empty if it is at its end.
-func (v *Visit) Cursor(end api.SearchEnd) string {
+func (v *PageRequest) Cursor(end api.SearchEnd) string {
 	setCursor(&end)
 	return end.NextCursor
 }
 
 // Activity answers as GET activity does.
-func (v *Visit) Activity(sc *summary.Scene, query url.Values) (api.Activity, error) {
+func (v *PageRequest) Activity(sc *summary.Summarizer, query url.Values) (api.Activity, error) {
 	q := v.asking(query).activityQuery()
 	if v.c.invalid != nil {
 		return api.Activity{}, v.c.invalid
@@ -42,4 +42,4 @@ func (v *Visit) Activity(sc *summary.Scene, query url.Values) (api.Activity, err
 }
 
 // MayListTokens reports whether the person may see tokens.
-func (v *Visit) MayListTokens() bool { return v.May(needTokens) }
+func (v *PageRequest) MayListTokens() bool { return v.May(needTokens) }

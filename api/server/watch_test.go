@@ -20,7 +20,7 @@ func TestListsCanBeWaitedFor(t *testing.T) {
 		"runs/backup_databases_1795399500/machines", "runs/backup_databases_1795399500"} {
 		t.Run(path, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := apitest.Scene()
+				n := apitest.SampleNode()
 				h := newServer(t, n).Handler(server.OriginNetwork)
 				first := ask(h, "GET", "/api/v1/"+path, "")
 				tag, index := first.Header.Get("Etag"), first.Header.Get("X-Saltpeter-Index")
@@ -53,7 +53,7 @@ func TestListsCanBeWaitedFor(t *testing.T) {
 // TestKnownTags: what a proxy makes of a tag, or who names several, is recognized. A browser behind one would else be answered at once
 // each time that it waits.
 func TestKnownTags(t *testing.T) {
-	h := newServer(t, apitest.Scene()).Handler(server.OriginNetwork)
+	h := newServer(t, apitest.SampleNode()).Handler(server.OriginNetwork)
 	tag := ask(h, "GET", "/api/v1/jobs", "").Header.Get("Etag")
 	for given, want := range map[string]int{
 		tag: 304, "W/" + tag: 304, `"a", W/"b" , ` + tag: 304, "*": 304,

@@ -39,7 +39,7 @@ type activity struct {
 }
 
 // Activity gives one page of what people did, newest first. A page never ends between actions of the same millisecond.
-func (sc *Scene) Activity(ctx context.Context, q ActivityQuery) (api.Activity, error) {
+func (sc *Summarizer) Activity(ctx context.Context, q ActivityQuery) (api.Activity, error) {
 	q.Before = cmp.Or(q.Before, math.MaxInt64)
 	a, out := &activity{ActivityQuery: q, view: sc.View}, api.Activity{}
 	if q.wants(api.ActionStart) {

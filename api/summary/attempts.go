@@ -8,7 +8,7 @@ import (
 )
 
 // attempts gives the runs of a start that was tried again, the first one first, as far as they are kept; none where it was not.
-func (sc *Scene) attempts(r *saltpeter.Run) (all []*saltpeter.Run) {
+func (sc *Summarizer) attempts(r *saltpeter.Run) (all []*saltpeter.Run) {
 	if r.Attempt == nil || r.Attempt.Number == 0 && r.Attempt.Next == "" {
 		return nil
 	}

@@ -40,7 +40,7 @@ func TestAttemptsOfAStart(t *testing.T) {
 	runs["c"].Attempt.Before[saltpeter.OK] = 10
 	see := func(id string) (ids []string, sum *api.Together) {
 		var d api.RunDetail
-		tellAttempts(&d, (&Scene{View: kept{runs: runs}}).attempts(runs[id]), 0)
+		tellAttempts(&d, (&Summarizer{View: kept{runs: runs}}).attempts(runs[id]), 0)
 		for _, r := range d.Attempts {
 			ids = append(ids, r.ID)
 		}

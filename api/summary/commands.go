@@ -10,7 +10,7 @@ import (
 )
 
 // told is runSummary with what the replicated state says beside the run: for what it waits, and which command it is if it is no job's.
-func (sc *Scene) told(r *saltpeter.Run, usual time.Duration) api.RunSummary {
+func (sc *Summarizer) told(r *saltpeter.Run, usual time.Duration) api.RunSummary {
 	out := runSummary(r, usual)
 	if !r.State.Final() {
 		out.WaitsFor = sc.View.WaitsFor(r.Num)
@@ -25,7 +25,7 @@ func (sc *Scene) told(r *saltpeter.Run, usual time.Duration) api.RunSummary {
 }
 
 // commands gives what stands for the single commands where jobs are shown, nil if none was run. A job of the files may have their name.
-func (sc *Scene) commands() *jobView {
+func (sc *Summarizer) commands() *jobView {
 	if _, taken := sc.View.Job(saltpeter.ExecJob); taken {
 		return nil
 	}
@@ -38,10 +38,10 @@ func (sc *Scene) commands() *jobView {
 }
 
 // HasCommands reports whether a person has run a single command that is kept.
-func (sc *Scene) HasCommands() bool { return sc.commands() != nil }
+func (sc *Summarizer) HasCommands() bool { return sc.commands() != nil }
 
 // Commands gives the newest single commands that people ran, at most 50.
-func (sc *Scene) Commands(ctx context.Context) []api.JobStart {
+func (sc *Summarizer) Commands(ctx context.Context) []api.JobStart {
 	j := sc.commands()
 	if j == nil {
 		return nil

@@ -20,7 +20,7 @@ const (
 )
 
 // Impact tells what windows of one scope and time would keep from starting.
-func (sc *Scene) Impact(ctx context.Context, windows []saltpeter.Window) api.Impact {
+func (sc *Summarizer) Impact(ctx context.Context, windows []saltpeter.Window) api.Impact {
 	end := sc.Now.Add(coverAhead)
 	if until := windows[0].UntilMillis; until != 0 {
 		end = time.UnixMilli(until)
@@ -55,7 +55,7 @@ func startsUntil(s *cronexpr.Schedule, from, until int64) (n int) {
 }
 
 // Maintenance lists maintenances and pauses, also those that ended not long ago, the newest first.
-func (sc *Scene) Maintenance(ctx context.Context) []api.WindowDetail {
+func (sc *Summarizer) Maintenance(ctx context.Context) []api.WindowDetail {
 	windows := sc.View.Windows()
 	slices.SortStableFunc(windows, func(a, b saltpeter.Window) int { return cmp.Compare(b.FromMillis, a.FromMillis) })
 	// If there are too many, those that have ended are omitted.
@@ -97,7 +97,7 @@ func (sc *Scene) Maintenance(ctx context.Context) []api.WindowDetail {
 }
 
 // machinesUnder finds the machines under each window, among those that took part in runs: this is asked too often to ask Salt.
-func (sc *Scene) machinesUnder(ctx context.Context, windows []saltpeter.Window) []*coverage {
+func (sc *Summarizer) machinesUnder(ctx context.Context, windows []saltpeter.Window) []*coverage {
 	out, fleet := make([]*coverage, len(windows)), []string(nil)
 	for i := range windows {
 		out[i] = &coverage{sc: sc, windows: windows[i : i+1], covered: sc.machineSet()}

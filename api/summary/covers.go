@@ -25,13 +25,13 @@ const (
 
 // coverage finds out what windows cover. All of them are of one scope and time.
 type coverage struct {
-	sc      *Scene
+	sc      *Summarizer
 	windows []saltpeter.Window
 	covered *machineSet // the known machines under these windows
 }
 
 // coverage finds the machines under windows, and warns of names and patterns that match nothing.
-func (sc *Scene) coverage(ctx context.Context, windows []saltpeter.Window) (k *coverage, warnings []string) {
+func (sc *Summarizer) coverage(ctx context.Context, windows []saltpeter.Window) (k *coverage, warnings []string) {
 	k = &coverage{sc: sc, windows: windows, covered: sc.machineSet()}
 	switch scope := windows[0].Scope; scope {
 	case saltpeter.ScopeAll:
@@ -53,7 +53,7 @@ func (sc *Scene) coverage(ctx context.Context, windows []saltpeter.Window) (k *c
 }
 
 // Covers tells what windows cover, and what about them is probably a typing error.
-func (sc *Scene) Covers(ctx context.Context, windows []saltpeter.Window) (api.Covers, []string) {
+func (sc *Summarizer) Covers(ctx context.Context, windows []saltpeter.Window) (api.Covers, []string) {
 	k, warnings := sc.coverage(ctx, windows)
 	out := api.Covers{Machines: len(k.covered.names), RunIDs: []string{}}
 	for r := range sc.View.Unfinished {
@@ -97,7 +97,7 @@ func (k *coverage) nextStarts(each func(*cronexpr.Schedule)) []api.Next {
 }
 
 // fleet lists the machines that took part in runs and, if it may ask, those that the launcher knows.
-func (sc *Scene) fleet(ctx context.Context, ask bool) []string {
+func (sc *Summarizer) fleet(ctx context.Context, ask bool) []string {
 	ctx, cancel := context.WithTimeout(ctx, fleetWait)
 	defer cancel()
 	known := map[string]bool{}

@@ -9,7 +9,7 @@ import (
 )
 
 // Fleet gives the machines that the launcher knows or that took part in runs, by name.
-func (sc *Scene) Fleet(ctx context.Context) (map[string]api.FleetMachine, error) {
+func (sc *Summarizer) Fleet(ctx context.Context) (map[string]api.FleetMachine, error) {
 	found := map[string]api.FleetMachine{}
 	for _, name := range sc.fleet(ctx, true) {
 		found[name] = api.FleetMachine{Machine: name}
@@ -43,7 +43,7 @@ func (sc *Scene) Fleet(ctx context.Context) (map[string]api.FleetMachine, error)
 }
 
 // Targets tells what a job would run on now, of the machines that it matches, and what keeps it or them from that.
-func (sc *Scene) Targets(job *saltpeter.Job, matched api.Matched) api.JobTargets {
+func (sc *Summarizer) Targets(job *saltpeter.Job, matched api.Matched) api.JobTargets {
 	out := api.JobTargets{Job: job.Name, NumberOfTargets: job.NumberOfTargets, Batch: batchText(job.Batch), Matched: matched}
 	now := sc.Now.UnixMilli()
 	for _, w := range sc.View.Windows() {

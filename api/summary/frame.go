@@ -9,7 +9,7 @@ import (
 )
 
 // Frame gives what stands around every page, with the counts of one group or of all jobs. It does without a leader.
-func (sc *Scene) Frame(ctx context.Context, group string) api.Frame {
+func (sc *Summarizer) Frame(ctx context.Context, group string) api.Frame {
 	contact, n := sc.m.Node.Contact(), sc.m.Node.Status(ctx)
 	f := api.Frame{
 		Cluster: clusterName(sc.View), Node: n.Name, Leader: n.Leader, Version: n.Version, Now: api.TimeOf(sc.Now), Index: sc.View.Index(),
@@ -48,7 +48,7 @@ func (sc *Scene) Frame(ctx context.Context, group string) api.Frame {
 // tally counts the failing jobs of a group.
 type tally struct{ known, failing int }
 
-func (sc *Scene) count() map[string]tally {
+func (sc *Summarizer) count() map[string]tally {
 	groups := map[string]tally{}
 	sc.View.Jobs("", func(j saltpeter.JobStatus) bool {
 		t := groups[j.Job.Group]

@@ -15,7 +15,7 @@ import (
 
 const day = 24 * time.Hour
 
-func sceneOf(t *testing.T, n *apitest.Node) *summary.Scene {
+func sceneOf(t *testing.T, n *apitest.Node) *summary.Summarizer {
 	t.Helper()
 	v, err := n.Read(t.Context(), true)
 	if err != nil {

@@ -139,7 +139,7 @@ func runSummary(r *saltpeter.Run, usual time.Duration) api.RunSummary {
 }
 
 // jobSummary puts together what is known of a job. With said, it has the first failure of the last run.
-func (sc *Scene) jobSummary(j *jobView, said *listener) api.JobSummary {
+func (sc *Summarizer) jobSummary(j *jobView, said *listener) api.JobSummary {
 	out := api.JobSummary{
 		Name: j.Job.Name, Group: j.Job.Group, InARow: j.was.InARow, UsualMillis: j.was.Usual.Milliseconds(), Next: j.next,
 		Words:    whenDue(j.Job, cronexpr.Of(&j.Job.Schedule).Words(), j.next != 0 || !sc.never(j)),

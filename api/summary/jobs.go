@@ -22,7 +22,7 @@ type JobFilter struct {
 var JobStates = []string{"failing", "running", "paused", "skipped", "hand"}
 
 // Jobs gives up to limit jobs behind a place in the list. NextCursor is the place of the last one.
-func (sc *Scene) Jobs(ctx context.Context, f JobFilter, after string, limit int) (api.JobList, error) {
+func (sc *Summarizer) Jobs(ctx context.Context, f JobFilter, after string, limit int) (api.JobList, error) {
 	out := api.JobList{Jobs: []api.JobSummary{}, Total: sc.View.JobCount(), Counts: map[string]int{}}
 	all, err := sc.allJobs(ctx)
 	if err != nil {
@@ -55,7 +55,7 @@ func (sc *Scene) Jobs(ctx context.Context, f JobFilter, after string, limit int)
 }
 
 // statesOf tells by which states a job is found.
-func (sc *Scene) statesOf(j *jobView) (states []string) {
+func (sc *Summarizer) statesOf(j *jobView) (states []string) {
 	_, pause := sc.holds.of(j.Job.Name, j.Job.Group)
 	for state, in := range map[string]bool{
 		"failing": failing(&j.JobStatus),
@@ -72,7 +72,7 @@ func (sc *Scene) statesOf(j *jobView) (states []string) {
 }
 
 // skippedLast reports whether the last start of a job did not happen, and was due within a day.
-func (sc *Scene) skippedLast(j *jobView) bool {
+func (sc *Summarizer) skippedLast(j *jobView) bool {
 	if j.Skipped == 0 {
 		return false
 	}
@@ -85,7 +85,7 @@ func (sc *Scene) skippedLast(j *jobView) bool {
 }
 
 // never reports whether a job is not due any more: people start it.
-func (sc *Scene) never(j *jobView) bool {
+func (sc *Summarizer) never(j *jobView) bool {
 	_, due := cronexpr.Of(&j.Job.Schedule).NextUnix(sc.Now.Unix())
 	return !due
 }
@@ -99,7 +99,7 @@ const (
 )
 
 // Job gives all that is known of a job.
-func (sc *Scene) Job(ctx context.Context, name string) (api.JobDetail, error) {
+func (sc *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error) {
 	status, err := FindJob(sc.View, name)
 	if err != nil {
 		return api.JobDetail{}, err
@@ -129,7 +129,7 @@ func (sc *Scene) Job(ctx context.Context, name string) (api.JobDetail, error) {
 }
 
 // jobStarts lists a job's last starts.
-func (sc *Scene) jobStarts(j *jobView, said *listener) []api.JobStart {
+func (sc *Summarizer) jobStarts(j *jobView, said *listener) []api.JobStart {
 	starts := []api.JobStart{}
 	sc.View.RunsOfJob(j.Job.Name, 0, func(r *saltpeter.Run) bool {
 		sum := sc.told(r, j.was.Usual)
@@ -148,7 +148,7 @@ func (sc *Scene) jobStarts(j *jobView, said *listener) []api.JobStart {
 }
 
 // upcomingOf lists the next starts of a job.
-func (sc *Scene) upcomingOf(j *jobView) []api.Time {
+func (sc *Summarizer) upcomingOf(j *jobView) []api.Time {
 	next := []api.Time{}
 	if j.next == 0 {
 		return next
@@ -161,7 +161,7 @@ func (sc *Scene) upcomingOf(j *jobView) []api.Time {
 }
 
 // daysOff lists the next days that a job's schedule has, and that are excepted. Those that its rhythm leaves out are most.
-func (sc *Scene) daysOff(schedule *saltpeter.Schedule) (list []api.DayOff) {
+func (sc *Summarizer) daysOff(schedule *saltpeter.Schedule) (list []api.DayOff) {
 	if schedule.Except == "" {
 		return nil
 	}
@@ -182,7 +182,7 @@ func (sc *Scene) daysOff(schedule *saltpeter.Schedule) (list []api.DayOff) {
 }
 
 // whereFailing names the machines on which a job fails. While an older program is a member they are those of its last run.
-func (sc *Scene) whereFailing(j *jobView) []string {
+func (sc *Summarizer) whereFailing(j *jobView) []string {
 	names := failsOn(&j.JobStatus)
 	if len(names) > 0 {
 		return names
@@ -197,7 +197,7 @@ func (sc *Scene) whereFailing(j *jobView) []string {
 }
 
 // failingMachines tells of the machines on which a job fails, and for how many runs in a row.
-func (sc *Scene) failingMachines(j *jobView, said *listener) []api.FailingMachine {
+func (sc *Summarizer) failingMachines(j *jobView, said *listener) []api.FailingMachine {
 	out := []api.FailingMachine{}
 	if !failing(&j.JobStatus) {
 		return out

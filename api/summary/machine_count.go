@@ -13,7 +13,7 @@ const maxPartialRuns = 200
 func isPartial(r *saltpeter.Run) bool { return len(r.Machines) > 0 || r.Cause == saltpeter.CauseRetry }
 
 // lastFullRun returns the job's newest finished run that was not limited to some machines, or nil.
-func (sc *Scene) lastFullRun(j *saltpeter.JobStatus) (full *saltpeter.Run) {
+func (sc *Summarizer) lastFullRun(j *saltpeter.JobStatus) (full *saltpeter.Run) {
 	if j.LastEnd == nil || !isPartial(j.LastEnd) {
 		return j.LastEnd
 	}
@@ -29,7 +29,7 @@ func (sc *Scene) lastFullRun(j *saltpeter.JobStatus) (full *saltpeter.Run) {
 }
 
 // lastMachineCount returns the number of machines of the job's last full run, or 0 if there is none.
-func (sc *Scene) lastMachineCount(j *saltpeter.JobStatus) int {
+func (sc *Summarizer) lastMachineCount(j *saltpeter.JobStatus) int {
 	if r := sc.lastFullRun(j); r != nil {
 		return r.Counts.Total()
 	}
@@ -38,7 +38,7 @@ func (sc *Scene) lastMachineCount(j *saltpeter.JobStatus) int {
 
 // ExpectedMachines returns how many machines a start of job will probably reach, judging by its last full run.
 // It returns 0 if there is no such run, or if the job's targets were edited since.
-func (sc *Scene) ExpectedMachines(job string) int {
+func (sc *Summarizer) ExpectedMachines(job string) int {
 	j, ok := sc.View.Job(job)
 	if !ok {
 		return 0

@@ -40,7 +40,7 @@ type ranks struct {
 }
 
 // ranksOf ranks the machines by the jobs of a group, once for all who ask.
-func (sc *Scene) ranksOf(group string) *ranks {
+func (sc *Summarizer) ranksOf(group string) *ranks {
 	sc.ranksMu.Lock()
 	defer sc.ranksMu.Unlock()
 	if r := sc.ranks[group]; r != nil {
@@ -59,7 +59,7 @@ func (sc *Scene) ranksOf(group string) *ranks {
 }
 
 // Machines gives the machines whose names contain a text, in one state or, if none is named, in any. With a group, only its jobs' failures count.
-func (sc *Scene) Machines(ctx context.Context, query, state, group string) (api.MachineList, error) {
+func (sc *Summarizer) Machines(ctx context.Context, query, state, group string) (api.MachineList, error) {
 	ranks := sc.ranksOf(group)
 	out := api.MachineList{Counts: map[string]int{}, Notable: []api.MachineSummary{}, Fine: []string{}, Down: []string{}, CutAt: ranks.cutAt}
 	version := sc.m.Node.Status(ctx).Version
@@ -113,7 +113,7 @@ func machineRank(m *api.MachineSummary) int {
 	}
 }
 
-func (sc *Scene) machineSummary(m *index.Machine, version string, ranks *ranks) api.MachineSummary {
+func (sc *Summarizer) machineSummary(m *index.Machine, version string, ranks *ranks) api.MachineSummary {
 	out := api.MachineSummary{Name: m.Name, State: machineAnswers, Heard: api.Time(m.Heard), Version: m.Version, Old: m.Version != "" && m.Version != version, Last: []api.MachineRun{}}
 	for _, r := range m.Results {
 		switch {
@@ -152,7 +152,7 @@ func recentResults(m *index.Machine) []api.Start {
 }
 
 // Machine gives all that is known of one machine. With a group, only its jobs' failures count.
-func (sc *Scene) Machine(ctx context.Context, name, group string) (api.MachineSummary, error) {
+func (sc *Summarizer) Machine(ctx context.Context, name, group string) (api.MachineSummary, error) {
 	ranks := sc.ranksOf(group)
 	var out api.MachineSummary
 	var results []index.Result

@@ -25,7 +25,7 @@ const (
 
 // Messages groups the lines that match a search by their message. Without a search text it groups the last line of each machine that failed,
 // or that has the outcome which the query asks for. Set Budget.
-func (sc *Scene) Messages(ctx context.Context, s Search) (api.Messages, error) {
+func (sc *Summarizer) Messages(ctx context.Context, s Search) (api.Messages, error) {
 	g := newMessageGroups(&s, nil, sc.Now.UnixMilli()) // replaced once the oldest run is known
 	var p *grep.Pattern
 	if s.Text != "" {
@@ -45,7 +45,7 @@ func (sc *Scene) Messages(ctx context.Context, s Search) (api.Messages, error) {
 	return g.sorted(s.Limit), err
 }
 
-func (sc *Scene) groupMatches(
+func (sc *Summarizer) groupMatches(
 	ctx context.Context, s *Search, scope searchScope, p *grep.Pattern, g *messageGroups,
 ) (api.SearchEnd, error) {
 	w := sweep[runMessages]{
@@ -58,12 +58,12 @@ func (sc *Scene) groupMatches(
 	return w.run(ctx, sc, s, scope, p)
 }
 
-func (sc *Scene) groupFailures(
+func (sc *Summarizer) groupFailures(
 	ctx context.Context, s *Search, scope searchScope, g *messageGroups,
 ) (api.SearchEnd, error) {
 	until := cmp.Or(scope.until, time.Now().Add(time.Hour))
 	if s.Outcome == nil {
-		s.Outcome = index.WentWrong
+		s.Outcome = index.IsFailure
 	}
 	l := &listener{ctx, sc.m, sc.View, until.Add(overtime)}
 	for before, first := s.Before, true; ; {

@@ -13,7 +13,7 @@ import (
 const minutesAhead = 60
 
 // minutes counts the starts of jobs.
-func (sc *Scene) minutes(ctx context.Context, jobs []*jobView, group string) (api.Minutes, error) {
+func (sc *Summarizer) minutes(ctx context.Context, jobs []*jobView, group string) (api.Minutes, error) {
 	now := sc.Now.Unix()
 	size := index.MinutesBack + 1 + minutesAhead
 	first := now/60 - index.MinutesBack
@@ -45,7 +45,7 @@ func (sc *Scene) minutes(ctx context.Context, jobs []*jobView, group string) (ap
 }
 
 // plan adds the starts of a job that will happen, from the present minute on.
-func (sc *Scene) plan(j *jobView, minutes []int) {
+func (sc *Summarizer) plan(j *jobView, minutes []int) {
 	if j.next == 0 {
 		return
 	}

@@ -57,7 +57,7 @@ func (words Typed) rank(name string) int {
 }
 
 // Names finds jobs by name or command, machines by name, and runs by id or job. An empty text finds only unfinished runs.
-func (sc *Scene) Names(ctx context.Context, text string) (api.Names, error) {
+func (sc *Summarizer) Names(ctx context.Context, text string) (api.Names, error) {
 	out, words := api.Names{Jobs: []api.NamedJob{}, Machines: []string{}, Runs: []api.RunSummary{}}, WordsOf(text)
 	addRun := func(r *saltpeter.Run) bool {
 		if r != nil && !slices.ContainsFunc(out.Runs, func(had api.RunSummary) bool { return had.ID == r.ID }) {

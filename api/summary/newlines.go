@@ -20,7 +20,7 @@ const (
 )
 
 // NewLines compares a machine's output with the last success of the job before that run, on the same machine if possible.
-func (sc *Scene) NewLines(ctx context.Context, run, machine string) (api.NewLines, error) {
+func (sc *Summarizer) NewLines(ctx context.Context, run, machine string) (api.NewLines, error) {
 	out := api.NewLines{Lines: []string{}}
 	r, err := FindRun(sc.View, run)
 	if err != nil {
@@ -76,7 +76,7 @@ func messagesOf(tail []byte, t *saltpeter.Target) iter.Seq2[string, string] {
 }
 
 // lastSuccess finds the newest earlier run whose output is kept and that succeeded on a machine, or else on any machine.
-func (sc *Scene) lastSuccess(r *saltpeter.Run, machine string) (found *saltpeter.Run, there saltpeter.Target) {
+func (sc *Summarizer) lastSuccess(r *saltpeter.Run, machine string) (found *saltpeter.Run, there saltpeter.Target) {
 	var elsewhere *saltpeter.Run
 	looks := 0
 	sc.View.RunsOfJob(r.Job, r.Num, func(old *saltpeter.Run) bool {

@@ -12,7 +12,7 @@ import (
 )
 
 // Notifications tells what people are told.
-func (sc *Scene) Notifications() api.Notifications {
+func (sc *Summarizer) Notifications() api.Notifications {
 	v := sc.View
 	out := api.Notifications{Channels: []api.Channel{}, Alerts: []api.Alert{}, Recent: []api.Notification{}, Heartbeats: lostHeartbeats(v)}
 	arrived := arrivals(v)

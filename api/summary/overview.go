@@ -24,7 +24,7 @@ const (
 )
 
 // Overview gives the overview of a group, or of everything. Failures that began after since are new; the zero time means 24 hours ago.
-func (sc *Scene) Overview(ctx context.Context, group string, since time.Time) (api.Overview, error) {
+func (sc *Summarizer) Overview(ctx context.Context, group string, since time.Time) (api.Overview, error) {
 	if since.IsZero() {
 		since = sc.Now.Add(-lately)
 	}
@@ -80,7 +80,7 @@ type jobView struct {
 type jobLists struct{ named, placed []*jobView }
 
 // jobs gives the jobs of a group, by name. The list is the caller's own.
-func (sc *Scene) jobs(ctx context.Context, group string) ([]*jobView, error) {
+func (sc *Summarizer) jobs(ctx context.Context, group string) ([]*jobView, error) {
 	all, err := sc.allJobs(ctx)
 	if err != nil {
 		return nil, err
@@ -89,7 +89,7 @@ func (sc *Scene) jobs(ctx context.Context, group string) ([]*jobView, error) {
 }
 
 // allJobs makes the lists once: whoever has this state asks for the same.
-func (sc *Scene) allJobs(ctx context.Context) (*jobLists, error) {
+func (sc *Summarizer) allJobs(ctx context.Context) (*jobLists, error) {
 	sc.listsMu.Lock()
 	defer sc.listsMu.Unlock()
 	if sc.lists != nil {
@@ -115,7 +115,7 @@ func (sc *Scene) allJobs(ctx context.Context) (*jobLists, error) {
 }
 
 // failedLately reports whether a job that is ok had a failure in the last 24 hours.
-func (sc *Scene) failedLately(j *jobView) bool {
+func (sc *Summarizer) failedLately(j *jobView) bool {
 	if j.LastEnd == nil || j.LastEnd.State != saltpeter.RunOK || j.LastFail == 0 {
 		return false
 	}
@@ -124,7 +124,7 @@ func (sc *Scene) failedLately(j *jobView) bool {
 }
 
 // upcoming lists the next starts of the jobs that are not due every few minutes, and counts those that are.
-func (sc *Scene) upcoming(jobs []*jobView) (next []api.Planned, left int) {
+func (sc *Summarizer) upcoming(jobs []*jobView) (next []api.Planned, left int) {
 	next = []api.Planned{}
 	for _, j := range jobs {
 		if j.next == 0 {
@@ -142,7 +142,7 @@ func (sc *Scene) upcoming(jobs []*jobView) (next []api.Planned, left int) {
 }
 
 // running lists the runs that go on.
-func (sc *Scene) running(jobs []*jobView, group string) (runs []api.RunSummary, count int) {
+func (sc *Summarizer) running(jobs []*jobView, group string) (runs []api.RunSummary, count int) {
 	usual := make(map[string]time.Duration, len(jobs))
 	for _, j := range jobs {
 		usual[j.Job.Name] = j.was.Usual

@@ -49,7 +49,7 @@ type plannedStart struct {
 
 // forecast works out a plan. It plans the jobs outside the filter too: they start other jobs, and collide with them.
 type forecast struct {
-	sc       *Scene
+	sc       *Summarizer
 	begin    int64 // ms: starts after this are planned
 	from, to int64 // ms: the period
 	most     int   // a job with more starts is frequent
@@ -61,7 +61,7 @@ type forecast struct {
 }
 
 // Plan tells what will run from one time until before another.
-func (sc *Scene) Plan(ctx context.Context, from, to time.Time, filter JobFilter) (api.Plan, error) {
+func (sc *Summarizer) Plan(ctx context.Context, from, to time.Time, filter JobFilter) (api.Plan, error) {
 	out := api.Plan{From: api.TimeOf(from), To: api.TimeOf(to), Hours: []api.PlanHour{}, Frequent: []api.FrequentJob{}, Collisions: []api.Collision{}, Maintenance: []api.Window{}}
 	if err := checkPeriod(from, to, maxPlanRange, "48 hours"); err != nil || !to.After(sc.Now) {
 		return out, err

@@ -29,7 +29,7 @@ func RankMachines(v View, q RunQuery, limit int) api.MachineRanking {
 func rankMachines(v View, q RunQuery, limit, work int) api.MachineRanking {
 	asked := q
 	q.Outcome = func(s saltpeter.TargetState) bool {
-		return index.WentWrong(s) && (asked.Outcome == nil || asked.Outcome(s))
+		return index.IsFailure(s) && (asked.Outcome == nil || asked.Outcome(s))
 	}
 	if q.oneMachine() == "" {
 		q.Machines = nil // only the failed ones are matched, below

@@ -27,7 +27,7 @@ const (
 )
 
 // Run gives a run with its machines in groups. With a query, the groups have only machines whose name or output contains it.
-func (sc *Scene) Run(ctx context.Context, id, query string) (api.RunDetail, error) {
+func (sc *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, error) {
 	r, err := FindRun(sc.View, id)
 	if err != nil {
 		return api.RunDetail{}, err
@@ -58,7 +58,7 @@ func (sc *Scene) Run(ctx context.Context, id, query string) (api.RunDetail, erro
 }
 
 // Alike names all machines of a run that are in the same group as one that did not succeed. query is that of Run.
-func (sc *Scene) Alike(ctx context.Context, id, machine, query string) ([]string, error) {
+func (sc *Summarizer) Alike(ctx context.Context, id, machine, query string) ([]string, error) {
 	r, err := FindRun(sc.View, id)
 	if err != nil {
 		return nil, err
@@ -236,11 +236,11 @@ func join(m, other *api.MachineGroup) {
 	m.MinMillis, m.MaxMillis = min(m.MinMillis, other.MinMillis), max(m.MaxMillis, other.MaxMillis)
 }
 
-func wentWrong(t *saltpeter.Target) bool { return index.WentWrong(t.State) }
+func wentWrong(t *saltpeter.Target) bool { return index.IsFailure(t.State) }
 
 func rank(s saltpeter.TargetState) int {
 	switch {
-	case index.WentWrong(s):
+	case index.IsFailure(s):
 		return 0
 	case s == saltpeter.Killed:
 		return 1
@@ -289,7 +289,7 @@ func (l *listener) contains(t *saltpeter.Target, text string, until time.Time) (
 }
 
 // Target gives one machine of a run.
-func (sc *Scene) Target(run, machine string) (saltpeter.Target, error) {
+func (sc *Summarizer) Target(run, machine string) (saltpeter.Target, error) {
 	r, err := FindRun(sc.View, run)
 	if err != nil {
 		return saltpeter.Target{}, err
@@ -298,7 +298,7 @@ func (sc *Scene) Target(run, machine string) (saltpeter.Target, error) {
 }
 
 // Output opens what a machine of a run has printed.
-func (sc *Scene) Output(ctx context.Context, run, machine string) (Output, error) {
+func (sc *Summarizer) Output(ctx context.Context, run, machine string) (Output, error) {
 	t, err := sc.Target(run, machine)
 	if err != nil {
 		return nil, err

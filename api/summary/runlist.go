@@ -40,7 +40,7 @@ func (q RunQuery) walkSlice(v View, before uint64, yield func(*saltpeter.Run, *s
 }
 
 // Runs gives one page of the runs that a search chooses, newest first. It ignores the search text. Set Limit and Budget.
-func (sc *Scene) Runs(s Search) (runs []api.Run, end api.SearchEnd) {
+func (sc *Summarizer) Runs(s Search) (runs []api.Run, end api.SearchEnd) {
 	runs = []api.Run{}
 	end.Before = s.walkUntil(sc.View, s.Before, time.Now().Add(s.Budget), func(r *saltpeter.Run, t *saltpeter.Target) bool {
 		if len(runs) == s.Limit {

@@ -29,12 +29,12 @@ const (
 // listener reads the last lines of outputs, for one answer. It stops to read when that takes too long: the rest is there the next time.
 type listener struct {
 	ctx   context.Context //nolint:containedctx // of the one answer that it is made for
-	m     *Maker
+	m     *Service
 	v     View
 	until time.Time
 }
 
-func (sc *Scene) listen(ctx context.Context) *listener {
+func (sc *Summarizer) listen(ctx context.Context) *listener {
 	return &listener{ctx, sc.m, sc.View, time.Now().Add(listenTime)}
 }
 
@@ -86,7 +86,7 @@ func (l *listener) end(t *saltpeter.Target) (ending, bool) {
 }
 
 // tail reads the last bytes of a machine's output.
-func (m *Maker) tail(ctx context.Context, t *saltpeter.Target, most uint64) ([]byte, error) {
+func (m *Service) tail(ctx context.Context, t *saltpeter.Target, most uint64) ([]byte, error) {
 	if t.Stored == 0 {
 		return nil, nil
 	}
@@ -179,7 +179,7 @@ func (m *lines) firstOf(v View, r *saltpeter.Run) (found saltpeter.Target, ok bo
 	from := m.firsts[key]
 	m.mu.Unlock()
 	v.TargetsOf(r.Num, from, func(t saltpeter.Target) bool {
-		if ok = index.WentWrong(t.State); ok {
+		if ok = index.IsFailure(t.State); ok {
 			found = t
 		}
 		return !ok

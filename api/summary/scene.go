@@ -24,8 +24,8 @@ type Config struct {
 	Log  *slog.Logger
 }
 
-// Maker makes the summaries of one node, and remembers what they have in common.
-type Maker struct {
+// Service makes the summaries of one node, and remembers what they have in common.
+type Service struct {
 	Config
 	index *index.Index
 	plans plans
@@ -36,24 +36,24 @@ type Maker struct {
 }
 
 // New starts nothing.
-func New(cfg Config) *Maker {
+func New(cfg Config) *Service {
 	if cfg.Show == nil {
 		cfg.Show = saltpeter.Problem.String
 	}
-	return &Maker{Config: cfg, searches: newSearches(), index: index.New(cfg.Touched, func(ctx context.Context) (index.View, error) { return cfg.Node.Read(ctx, true) })}
+	return &Service{Config: cfg, searches: newSearches(), index: index.New(cfg.Touched, func(ctx context.Context) (index.View, error) { return cfg.Node.Read(ctx, true) })}
 }
 
 // Keep keeps what summaries are made of up to date until ctx ends. Touched has to be set.
-func (m *Maker) Keep(ctx context.Context) error { return m.index.Keep(ctx) }
+func (m *Service) Keep(ctx context.Context) error { return m.index.Keep(ctx) }
 
 // Matcher asks the launcher which machines there are.
 type Matcher interface {
 	Match(ctx context.Context, kind string, targets []string, ping bool) (api.Matched, error)
 }
 
-// Scene is what summaries are made of: the replicated state at one instant.
-type Scene struct {
-	m     *Maker
+// Summarizer is what summaries are made of: the replicated state at one instant.
+type Summarizer struct {
+	m     *Service
 	View  View
 	Now   time.Time
 	Stale bool // no leader has confirmed the state
@@ -68,9 +68,9 @@ type Scene struct {
 }
 
 // At gives what is made of one state, now.
-func (m *Maker) At(v View) *Scene {
+func (m *Service) At(v View) *Summarizer {
 	now := m.Now()
-	sc := &Scene{m: m, View: v, Now: now, holds: holdsAt(v, now)}
+	sc := &Summarizer{m: m, View: v, Now: now, holds: holdsAt(v, now)}
 	sc.tally = sync.OnceValue(sc.count)
 	return sc
 }
@@ -81,7 +81,7 @@ func failing(j *saltpeter.JobStatus) bool {
 }
 
 // Next gives the next starts of jobs of which nothing is known yet.
-func (sc *Scene) Next(ctx context.Context, jobs []*saltpeter.JobStatus) ([]api.Time, error) {
+func (sc *Summarizer) Next(ctx context.Context, jobs []*saltpeter.JobStatus) ([]api.Time, error) {
 	names := make([]string, len(jobs))
 	for i, j := range jobs {
 		names[i] = j.Job.Name
@@ -99,7 +99,7 @@ func (sc *Scene) Next(ctx context.Context, jobs []*saltpeter.JobStatus) ([]api.T
 
 // next gives the next start of a job that will happen, as far as that is known: after what keeps it from starting, and after the run that
 // goes on, if that takes as long as usual.
-func (sc *Scene) next(j *saltpeter.JobStatus, usual time.Duration) api.Time {
+func (sc *Summarizer) next(j *saltpeter.JobStatus, usual time.Duration) api.Time {
 	after := sc.Now.Unix()
 	if r := j.LastRun; r != nil && j.Active > 0 && !j.Job.MayOverlap() && !r.State.Final() && len(r.Machines) == 0 && usual > 0 {
 		after = max(after, (index.Began(r)+usual.Milliseconds())/1000)

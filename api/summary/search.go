@@ -37,7 +37,7 @@ func (s *Search) pattern() (*grep.Pattern, error) {
 }
 
 // Search gives one page of the runs whose output matches, newest first. Set Limit and Budget.
-func (sc *Scene) Search(ctx context.Context, s Search) (api.Found, error) {
+func (sc *Summarizer) Search(ctx context.Context, s Search) (api.Found, error) {
 	out := api.Found{Items: []api.FoundRun{}}
 	lines := 0
 	var err error
@@ -52,7 +52,7 @@ func (sc *Scene) Search(ctx context.Context, s Search) (api.Found, error) {
 
 // StreamSearch gives the runs whose output matches as they are found, newest first, until yield returns false. Each comes with the value of
 // Before that continues after it. While the search works, yield is also called often with no run.
-func (sc *Scene) StreamSearch(ctx context.Context, s Search, yield func(r *api.FoundRun, before uint64) bool) (api.SearchEnd, error) {
+func (sc *Summarizer) StreamSearch(ctx context.Context, s Search, yield func(r *api.FoundRun, before uint64) bool) (api.SearchEnd, error) {
 	p, err := s.pattern()
 	if err != nil {
 		return api.SearchEnd{}, err

@@ -21,7 +21,7 @@ type searchScope struct {
 
 // runSearch waits until the node admits a search, and calls read unless the search covers no runs. It adds to the
 // result how far the history reaches.
-func (sc *Scene) runSearch(
+func (sc *Summarizer) runSearch(
 	ctx context.Context, s *Search, read func(searchScope) (api.SearchEnd, error),
 ) (api.SearchEnd, error) {
 	var scope searchScope
@@ -69,7 +69,7 @@ func (s *Search) addHistoryStart(v View, end *api.SearchEnd) {
 
 // countMissingOutput counts the runs that a search chooses and whose output is gone, down to run number lowest.
 // The caller must hold a turn. Between slices of the history, the turn is released and keepAlive is called.
-func (sc *Scene) countMissingOutput(ctx context.Context, s *Search, lowest uint64, keepAlive func()) api.MissingOutput {
+func (sc *Summarizer) countMissingOutput(ctx context.Context, s *Search, lowest uint64, keepAlive func()) api.MissingOutput {
 	var missing api.MissingOutput
 	until := time.Now().Add(min(cmp.Or(s.Budget, maxCountTime), maxCountTime))
 	q := s.RunQuery

@@ -104,7 +104,7 @@ var errStopped = errors.New("the search was stopped")
 
 // run scans the output of the runs in scope. The caller must hold a turn.
 func (w *sweep[T]) run(
-	ctx context.Context, sc *Scene, s *Search, scope searchScope, lines grep.Lines,
+	ctx context.Context, sc *Summarizer, s *Search, scope searchScope, lines grep.Lines,
 ) (api.SearchEnd, error) {
 	oldest, newest := scope.oldest, scope.newest
 	scanCtx, cancel := context.WithCancelCause(ctx)

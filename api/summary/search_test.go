@@ -18,7 +18,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/grep"
 )
 
-func searchScene(t *testing.T, n summary.Node) *summary.Scene {
+func searchScene(t *testing.T, n summary.Node) *summary.Summarizer {
 	t.Helper()
 	v, err := n.Read(t.Context(), true)
 	if err != nil {

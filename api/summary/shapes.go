@@ -78,7 +78,7 @@ func runOrNil(r *saltpeter.Run) *api.Run {
 func FailedOn(v View, r *saltpeter.Run) []string {
 	names := []string{}
 	v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-		if index.WentWrong(t.State) || t.State == saltpeter.Killed {
+		if index.IsFailure(t.State) || t.State == saltpeter.Killed {
 			names = append(names, t.Machine)
 		}
 		return true

@@ -27,7 +27,7 @@ type skipKey struct {
 
 // skips gives the starts of a job that should have been and were not. Those that another scheduler makes are none.
 // since and few are those of View.LastSkips.
-func (sc *Scene) skips(job string, since int64, few int) []saltpeter.Skip {
+func (sc *Summarizer) skips(job string, since int64, few int) []saltpeter.Skip {
 	all := sc.View.LastSkips(job, since, few)
 	if !slices.ContainsFunc(all, isShadow) {
 		return all
@@ -36,7 +36,7 @@ func (sc *Scene) skips(job string, since int64, few int) []saltpeter.Skip {
 }
 
 // skipsBetween gives a job's series of skips that lie in a period. Those that go on after it are cut at its end.
-func (sc *Scene) skipsBetween(job string, from, to int64) (list []saltpeter.Skip) {
+func (sc *Summarizer) skipsBetween(job string, from, to int64) (list []saltpeter.Skip) {
 	for _, s := range sc.skips(job, from, 0) {
 		if s.Last < from || s.First > to {
 			continue
@@ -54,7 +54,7 @@ func (sc *Scene) skipsBetween(job string, from, to int64) (list []saltpeter.Skip
 func isShadow(s saltpeter.Skip) bool { return s.Reason == saltpeter.SkipShadow }
 
 // skipped sums up what did not start in a period, the newest first; until is a tick.
-func (sc *Scene) skipped(jobs []*jobView, since time.Time, until int64) []api.SkipSummary {
+func (sc *Summarizer) skipped(jobs []*jobView, since time.Time, until int64) []api.SkipSummary {
 	found := map[skipKey]*skipSum{}
 	var order []*skipSum
 	for _, j := range jobs {
@@ -142,7 +142,7 @@ func skipsSince(s *saltpeter.Skip, since int64) (first int64, count uint64) {
 }
 
 // explainSkip adds what was in the way.
-func (sc *Scene) explainSkip(sum *skipSum) {
+func (sc *Summarizer) explainSkip(sum *skipSum) {
 	switch sum.Reason {
 	case saltpeter.SkipOverlap.String():
 		if r, ok := sc.View.RunByID(sum.Detail); ok {

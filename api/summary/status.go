@@ -12,7 +12,7 @@ import (
 const maxPastShown = 20
 
 // Config tells how the configuration is, and what is wrong in this node's files.
-func (sc *Scene) Config(ctx context.Context) api.ConfigDetail {
+func (sc *Summarizer) Config(ctx context.Context) api.ConfigDetail {
 	n := sc.m.Node.Status(ctx)
 	out := api.ConfigDetail{ConfigInfo: configInfo(sc.View, &n), Texts: []string{}, History: []api.Revision{}}
 	for _, p := range n.Problems {
@@ -26,7 +26,7 @@ func (sc *Scene) Config(ctx context.Context) api.ConfigDetail {
 	return out
 }
 
-func (sc *Scene) readers() []api.Reader {
+func (sc *Summarizer) readers() []api.Reader {
 	out := []api.Reader{}
 	_, next := sc.m.Node.Events().Bounds()
 	for _, r := range sc.View.Readers() {
@@ -70,7 +70,7 @@ func shadowOf(set *saltpeter.Settings) *api.Shadow {
 }
 
 // Status tells how the node, its cluster and the replicated state are. Masters and Certificate are for who knows them.
-func (sc *Scene) Status(ctx context.Context) api.Status {
+func (sc *Summarizer) Status(ctx context.Context) api.Status {
 	v, now, set, n := sc.View, sc.Now, sc.View.Settings(), sc.m.Node.Status(ctx)
 	st := api.Status{
 		Node: api.NodeInfo{

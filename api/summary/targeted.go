@@ -21,7 +21,7 @@ type machineSet struct {
 // maxComparisons limits how many names a machineSet compares with expressions. After that it finds only jobs that name a machine.
 const maxComparisons = 2_000_000
 
-func (sc *Scene) machineSet() *machineSet {
+func (sc *Summarizer) machineSet() *machineSet {
 	return &machineSet{view: sc.View, has: map[string]bool{}, known: map[[2]string]bool{}}
 }
 
@@ -64,7 +64,7 @@ func (s *machineSet) usedBy(j *saltpeter.JobStatus) (uses bool) {
 }
 
 // finder gives a test for whether a job matches every word of a query: by its description, or by a machine that it runs on.
-func (sc *Scene) finder(ctx context.Context, query string) func(*jobView) bool {
+func (sc *Summarizer) finder(ctx context.Context, query string) func(*jobView) bool {
 	words := strings.Fields(strings.ToLower(query))
 	if len(words) == 0 {
 		return func(*jobView) bool { return true }
@@ -92,7 +92,7 @@ const maxMeant = 5
 
 // machinesCalled gives the machines that a word in lower case means: by their name, with or without the domain, by a pattern, or by a part of
 // the name that few machines have.
-func (sc *Scene) machinesCalled(word string, fleet []string) *machineSet {
+func (sc *Summarizer) machinesCalled(word string, fleet []string) *machineSet {
 	set, pattern := sc.machineSet(), saltpeter.IsPattern(word)
 	var partly []string
 	for _, name := range fleet {

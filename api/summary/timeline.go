@@ -35,7 +35,7 @@ type laneView struct {
 }
 
 // Timeline tells what happened between two times, and what will.
-func (sc *Scene) Timeline(ctx context.Context, from, to time.Time, f JobFilter) (api.Timeline, error) {
+func (sc *Summarizer) Timeline(ctx context.Context, from, to time.Time, f JobFilter) (api.Timeline, error) {
 	out := api.Timeline{Lanes: []api.Lane{}, Calm: []string{}, Events: []api.TimelineEvent{}}
 	if err := checkPeriod(from, to, maxRange, "36 days"); err != nil {
 		return out, err
@@ -96,7 +96,7 @@ func (sc *Scene) Timeline(ctx context.Context, from, to time.Time, f JobFilter) 
 
 // lanes gathers what jobs did in a period, in one walk over its runs. It keeps no runs: a month has millions.
 // If there are too many, it omits the successful runs before cutAt.
-func (sc *Scene) lanes(ctx context.Context, jobs []*jobView, from, to time.Time) (lanes []*laneView, cutAt api.Time) {
+func (sc *Summarizer) lanes(ctx context.Context, jobs []*jobView, from, to time.Time) (lanes []*laneView, cutAt api.Time) {
 	lanes = make([]*laneView, len(jobs))
 	byName := make(map[string]*laneView, len(jobs))
 	for i, j := range jobs {
@@ -161,7 +161,7 @@ func addOlderSpan(spans []api.Span, s api.Span, near api.Time) []api.Span {
 }
 
 // lane draws a job.
-func (sc *Scene) lane(l *laneView, from, to time.Time) api.Lane {
+func (sc *Summarizer) lane(l *laneView, from, to time.Time) api.Lane {
 	out, near := api.Lane{Job: l.Job.Name, Group: l.Job.Group, OK: l.spans.ok, Failed: l.spans.failed, Running: l.spans.running}, nearIn(from, to)
 	for _, spans := range [][]api.Span{out.OK, out.Failed, out.Running} {
 		slices.Reverse(spans)
@@ -192,7 +192,7 @@ func (sc *Scene) lane(l *laneView, from, to time.Time) api.Lane {
 }
 
 // firstStart gives the first start of a job that will happen in a period, in seconds; 0 if there is none.
-func (sc *Scene) firstStart(j *jobView, from, to time.Time) int64 {
+func (sc *Summarizer) firstStart(j *jobView, from, to time.Time) int64 {
 	if j.next == 0 || j.next > api.TimeOf(to) {
 		return 0
 	}
@@ -204,7 +204,7 @@ func (sc *Scene) firstStart(j *jobView, from, to time.Time) int64 {
 }
 
 // plannedSpans lists the starts of a job that will happen in a period.
-func (sc *Scene) plannedSpans(j *jobView, from, to time.Time) (spans []api.Span) {
+func (sc *Summarizer) plannedSpans(j *jobView, from, to time.Time) (spans []api.Span) {
 	s, windows, first := cronexpr.Of(&j.Job.Schedule), sc.holds.over(j.Job.Name, j.Job.Group), sc.firstStart(j, from, to)
 	for at, due := first, first != 0; due && at <= to.Unix(); at, due = free(s, windows, at) {
 		spans = addSpan(spans, api.Span{From: tick(at), To: tick(at), N: 1}, nearIn(from, to))
@@ -223,7 +223,7 @@ func addSpan(spans []api.Span, s api.Span, near api.Time) []api.Span {
 }
 
 // timelineEvents tells what did not go as planned.
-func (sc *Scene) timelineEvents(ctx context.Context, jobs []*jobView, lanes []*laneView, from, to time.Time) []api.TimelineEvent {
+func (sc *Summarizer) timelineEvents(ctx context.Context, jobs []*jobView, lanes []*laneView, from, to time.Time) []api.TimelineEvent {
 	var events []api.TimelineEvent
 	for _, s := range sc.skipped(jobs, from, to.Unix()) {
 		e := api.TimelineEvent{State: s.Reason, First: s.First, Last: s.Last, N: s.Starts, Jobs: s.Jobs, JobCount: s.JobCount, Window: s.Window}
@@ -241,7 +241,7 @@ func (sc *Scene) timelineEvents(ctx context.Context, jobs []*jobView, lanes []*l
 
 // failureEvents groups each job's failed runs by message. It reads the newest run of every job first, then the one before, and so on: a job
 // that fails all the time hides no other.
-func (sc *Scene) failureEvents(ctx context.Context, lanes []*laneView) (events []api.TimelineEvent) {
+func (sc *Summarizer) failureEvents(ctx context.Context, lanes []*laneView) (events []api.TimelineEvent) {
 	said, known := sc.listen(ctx), map[[3]string]int{}
 	lanes = slices.Clone(lanes)
 	for round, read := 0, 0; len(lanes) > 0 && read < maxRead; round++ {

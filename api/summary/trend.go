@@ -21,7 +21,7 @@ const (
 const slowerBy = 5 * time.Second
 
 // trend tells when a job last succeeded, and whether it has become slower.
-func (sc *Scene) trend(job string) *api.Trend {
+func (sc *Summarizer) trend(job string) *api.Trend {
 	out, walk := &api.Trend{}, saltpeter.RunFilter{Job: job, State: func(s saltpeter.RunState) bool { return s == saltpeter.RunOK }}
 	last := sc.firstRun(walk)
 	if last == nil {
@@ -51,13 +51,13 @@ func (sc *Scene) trend(job string) *api.Trend {
 }
 
 // firstRun gives the newest run that passes a filter, nil if there is none.
-func (sc *Scene) firstRun(f saltpeter.RunFilter) (found *saltpeter.Run) {
+func (sc *Summarizer) firstRun(f saltpeter.RunFilter) (found *saltpeter.Run) {
 	sc.View.FindRuns(f, func(r *saltpeter.Run, _ *saltpeter.Target) bool { found = r; return false })
 	return found
 }
 
 // durations samples how long the runs took that pass a filter, from one of them backwards, in ms.
-func (sc *Scene) durations(f saltpeter.RunFilter, r *saltpeter.Run) (took []int64) {
+func (sc *Summarizer) durations(f saltpeter.RunFilter, r *saltpeter.Run) (took []int64) {
 	newest := r.ClaimedMillis
 	for looks := 0; r != nil && looks < maxLooks; looks++ {
 		age := time.Duration(newest-r.ClaimedMillis) * time.Millisecond

@@ -43,7 +43,7 @@ type message struct {
 }
 
 // triage sorts failing jobs, given with the newest failure first.
-func (sc *Scene) triage(failed []*jobView, since time.Time, said *listener) api.Triage {
+func (sc *Summarizer) triage(failed []*jobView, since time.Time, said *listener) api.Triage {
 	out := api.Triage{Since: api.TimeOf(since), Old: []api.FailingJob{}}
 	var fresh []*suspect
 	var old, known []*jobView
@@ -77,7 +77,7 @@ func (sc *Scene) triage(failed []*jobView, since time.Time, said *listener) api.
 func failedIn(r *saltpeter.Run) int { return runSummary(r, 0).Failed }
 
 // newFailure returns nil if a job has failed in much the same way since before a time.
-func (sc *Scene) newFailure(j *jobView, since int64) *suspect {
+func (sc *Summarizer) newFailure(j *jobView, since int64) *suspect {
 	began := sc.failingSince(j, since)
 	if began >= since {
 		return &suspect{jobView: j, since: began}
@@ -89,7 +89,7 @@ func (sc *Scene) newFailure(j *jobView, since int64) *suspect {
 	// It fails on twice as many machines as it did. Those that succeeded then are news.
 	wasOK, only := map[string]bool{}, map[string]bool{}
 	sc.View.FindOutcomes(before.Num, func(s saltpeter.TargetState) bool { return s == saltpeter.OK }, func(machine string) { wasOK[machine] = true })
-	sc.View.FindOutcomes(j.LastEnd.Num, index.WentWrong, func(machine string) {
+	sc.View.FindOutcomes(j.LastEnd.Num, index.IsFailure, func(machine string) {
 		if wasOK[machine] && j.stillFailsOn(machine) {
 			only[machine] = true
 		}
@@ -102,7 +102,7 @@ func (sc *Scene) newFailure(j *jobView, since int64) *suspect {
 
 // failingSince returns when the first of a job's failed runs in a row ended, or any time before limit if it was earlier than that.
 // It reads the runs, because JobStatus.Failures starts again after a restore.
-func (sc *Scene) failingSince(j *jobView, limit int64) int64 {
+func (sc *Summarizer) failingSince(j *jobView, limit int64) int64 {
 	began, fixed, walked, wasOK := j.LastEnd.EndedMillis, 0, 0, false
 	sc.View.RunsOfJob(j.Job.Name, j.LastEnd.Num, func(r *saltpeter.Run) bool {
 		switch {
@@ -128,7 +128,7 @@ func (sc *Scene) failingSince(j *jobView, limit int64) int64 {
 }
 
 // lastRun returns the newest run that matches, or nil.
-func (sc *Scene) lastRun(q RunQuery) (last *saltpeter.Run) {
+func (sc *Summarizer) lastRun(q RunQuery) (last *saltpeter.Run) {
 	q.Walk(sc.View, 0, 0, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 		last = new(*r)
 		return false
@@ -208,7 +208,7 @@ func (s *suspect) saidOn(machine string) (m *message) {
 }
 
 // problems groups jobs: by machine, then the rest by message.
-func (sc *Scene) problems(all []*suspect) []api.Trouble {
+func (sc *Summarizer) problems(all []*suspect) []api.Trouble {
 	out := []api.Trouble{}
 	for _, jobs := range sharing(all, func(s *suspect) string {
 		if len(s.failures) != 1 {
@@ -277,7 +277,7 @@ func commonMessage(jobs []*suspect, machine string) (common *message, most int) 
 	return common, most
 }
 
-func (sc *Scene) trouble(kind, machine string, jobs []*suspect) api.Trouble {
+func (sc *Summarizer) trouble(kind, machine string, jobs []*suspect) api.Trouble {
 	t := api.Trouble{Kind: kind, Machine: machine, Only: machine != "", Since: api.Time(jobs[0].since)}
 	if m, n := commonMessage(jobs, machine); m != nil {
 		t.Line, t.Saying = m.Line, n
@@ -289,7 +289,7 @@ func (sc *Scene) trouble(kind, machine string, jobs []*suspect) api.Trouble {
 	return t
 }
 
-func (sc *Scene) failingJob(s *suspect) api.FailingJob {
+func (sc *Summarizer) failingJob(s *suspect) api.FailingJob {
 	j := sc.jobSummary(s.jobView, nil)
 	out := api.FailingJob{
 		Name: j.Name, Group: j.Group, Since: api.Time(s.since), InARow: j.InARow, Last: j.Last, Machines: j.Last.Failed, Recent: j.Recent, Known: j.Known,

@@ -118,7 +118,7 @@ func (m *Store) Grant(job string) saltpeter.TargetRef {
 	m.Do(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
 	l := m.Do(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch
 	ref := saltpeter.TargetRef{Run: 1}
-	m.Do(&fsm.StartTarget{Ask: saltpeter.StartAsk{Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 1,
-		Sight: saltpeter.LaunchSight{Launch: l.ID, Machine: "m", BootID: "b"}}})
+	m.Do(&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 1,
+		Sight: saltpeter.WrapperInfo{Launch: l.ID, Machine: "m", BootID: "b"}}})
 	return ref
 }

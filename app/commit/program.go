@@ -23,8 +23,8 @@ var ErrTooOld = errors.New("a member's program is too old")
 
 // Program is what a node's program says of itself.
 type Program struct {
-	Version string        `cbor:"1,keyasint,omitempty"`
-	Knows   fsm.Knowledge `cbor:"2,keyasint,omitzero"`
+	Version string           `cbor:"1,keyasint,omitempty"`
+	Knows   fsm.Capabilities `cbor:"2,keyasint,omitzero"`
 }
 
 // OwnProgram is that of this node.

@@ -47,7 +47,7 @@ func (d *Doctor) DiagnoseFleet(ctx context.Context, after string) (api.Diagnosis
 func (d *Doctor) fleet(ctx context.Context) (all []string, err error) {
 	set := d.State.View().Settings()
 	if set.Launcher == saltpeter.LauncherLocal {
-		return slices.Sorted(slices.Values(salt.Played(set))), nil
+		return slices.Sorted(slices.Values(salt.LocalMachines(set))), nil
 	}
 	seen, _, err := d.Salt.Client.Look(ctx, saltclient.Expression{Type: "glob", Text: []string{"*"}})
 	for _, s := range seen {

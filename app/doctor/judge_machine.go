@@ -130,10 +130,10 @@ func (j *machineJudge) ping() bool {
 
 // What may be remarkable in a machine's standing with a master.
 var (
-	pending  = func(s saltclient.Standing) bool { return s.Pending }
-	rejected = func(s saltclient.Standing) bool { return s.Rejected }
-	denied   = func(s saltclient.Standing) bool { return s.Denied }
-	blank    = func(s saltclient.Standing) bool { return s.Blank }
+	pending  = func(s saltclient.KeyStatus) bool { return s.Pending }
+	rejected = func(s saltclient.KeyStatus) bool { return s.Rejected }
+	denied   = func(s saltclient.KeyStatus) bool { return s.Denied }
+	blank    = func(s saltclient.KeyStatus) bool { return s.Blank }
 )
 
 // remembered reports whether a master that has accepted the machine's key has its data, as far as is known. A machine may listen to one of several.
@@ -142,7 +142,7 @@ func (j *machineJudge) remembered() bool {
 }
 
 // standing names the masters with which a machine stands so; empty = with none.
-func (j *machineJudge) standing(so func(saltclient.Standing) bool) string {
+func (j *machineJudge) standing(so func(saltclient.KeyStatus) bool) string {
 	var on []string
 	for master, s := range j.m.Stands {
 		if so(s) {
@@ -310,9 +310,9 @@ func (j *machineJudge) clock(at time.Time) {
 // minion is what was found about one machine.
 type minion struct {
 	ID     string
-	Keys   map[string][]byte              // accepted ones, by master
-	Failed []error                        // why masters could not tell
-	Stands map[string]saltclient.Standing // by master
+	Keys   map[string][]byte               // accepted ones, by master
+	Failed []error                         // why masters could not tell
+	Stands map[string]saltclient.KeyStatus // by master
 	Up     bool
 	// SameKey are other machines whose accepted key is the same, Unheard the master that it listens to if no minion answers through that.
 	SameKey []string

@@ -35,7 +35,7 @@ func (d *Doctor) LookAtMachines(ctx context.Context, machines []string) ([]api.C
 	}
 	keys, failed := d.Salt.Client.Accepted(ctx, machines)
 	known := slices.DeleteFunc(slices.Clone(machines), func(id string) bool { return len(keys[id]) == 0 })
-	var stands map[string]map[string]saltclient.Standing
+	var stands map[string]map[string]saltclient.KeyStatus
 	var g sync.WaitGroup
 	g.Go(func() { stands = d.Salt.Client.Standings(ctx, machines) })
 	up, unpinged := d.whoIsUp(ctx, known)

@@ -45,7 +45,7 @@ func (d *Doctor) checkPlayed(ctx context.Context, checks []playedCheck, urls []s
 func (d *Doctor) lookAtHost(ctx context.Context, f *findings, paths, urls []string) {
 	var checks []playedCheck
 	for _, path := range paths[:min(len(paths), maxPaths)] {
-		checks = append(checks, playedCheck{path: path, machine: salt.Played(d.State.View().Settings())[0]})
+		checks = append(checks, playedCheck{path: path, machine: salt.LocalMachines(d.State.View().Settings())[0]})
 	}
 	d.checkPlayed(ctx, checks, urls)
 	for i := range checks {
@@ -63,7 +63,7 @@ func (d *Doctor) lookAtPlayed(ctx context.Context, f *findings, machines []strin
 	var checks []playedCheck
 	paths, urls := d.wrappersInUse()
 	for _, id := range machines {
-		if slices.Contains(salt.Played(d.State.View().Settings()), id) {
+		if slices.Contains(salt.LocalMachines(d.State.View().Settings()), id) {
 			checks = append(checks, playedCheck{path: paths[0], machine: id})
 			continue
 		}

@@ -32,7 +32,7 @@ func channelNamed(set *saltpeter.Settings, reader string) place {
 
 func (channel) every() time.Duration { return notify.Every }
 
-func (c channel) open(w *Writers) (sinks.Place, error) {
+func (c channel) open(w *Writers) (sinks.Destination, error) {
 	var set saltpeter.Channel
 	if err := json.Unmarshal([]byte(c), &set); err != nil {
 		return nil, err
@@ -137,7 +137,7 @@ type heartbeats struct{}
 
 func (heartbeats) every() time.Duration { return time.Second }
 
-func (heartbeats) open(w *Writers) (sinks.Place, error) {
+func (heartbeats) open(w *Writers) (sinks.Destination, error) {
 	client, err := clientOf(&saltpeter.SearchAccess{})
 	return &notify.Heartbeats{
 		Client:  client,
@@ -175,7 +175,7 @@ func (w wrong) Retries(run uint64) int {
 
 func (w wrong) Wrong(run uint64, most int) (first []saltpeter.Target) {
 	w.state.View().TargetsOf(run, 0, func(t saltpeter.Target) bool {
-		if index.WentWrong(t.State) {
+		if index.IsFailure(t.State) {
 			first = append(first, t)
 		}
 		return len(first) < most

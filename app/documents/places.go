@@ -12,7 +12,7 @@ import (
 
 // place is one as the settings name it. It must be comparable: while it equals what is set, the same reader goes on.
 type place interface {
-	open(w *Writers) (sinks.Place, error)
+	open(w *Writers) (sinks.Destination, error)
 	every() time.Duration // the least time between two deliveries
 }
 
@@ -61,7 +61,7 @@ func searchServer(addresses, index string, access saltpeter.SearchAccess) place 
 	return target{addresses, index, access}
 }
 
-func (t target) open(w *Writers) (sinks.Place, error) {
+func (t target) open(w *Writers) (sinks.Destination, error) {
 	server, err := serverOf(t)
 	if err != nil {
 		return nil, err

@@ -51,9 +51,9 @@ type Leading struct {
 	Lag     int64  `cbor:"5,keyasint,omitempty"` // ms, at the 99th percentile
 }
 
-// JudgeCluster makes checks of what the members say, the worst first. Others are the clusters beside this one that have its key: their
+// CheckCluster makes checks of what the members say, the worst first. Others are the clusters beside this one that have its key: their
 // ids by the address of a node.
-func JudgeCluster(cl *api.Cluster, reports map[string]Host, others map[string]string) api.Health {
+func CheckCluster(cl *api.Cluster, reports map[string]Host, others map[string]string) api.Health {
 	var f Findings
 	if cl.Forming != "" {
 		f.Add(api.LevelFail, "member", "", "", "this node is not a working member: %s", cl.Forming)

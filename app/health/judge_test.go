@@ -60,7 +60,7 @@ func TestHealth(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			cl, reports := healthyCluster()
 			test.spoil(cl, reports)
-			h := JudgeCluster(cl, reports, nil)
+			h := CheckCluster(cl, reports, nil)
 			worst := h.Checks[0]
 			if worst.Level != test.level || h.Healthy != (test.level != api.LevelFail) {
 				t.Errorf("healthy %t, worst %+v", h.Healthy, worst)
@@ -78,7 +78,7 @@ func TestHealth(t *testing.T) {
 
 // TestHealthOfANodeThatWaits: it can't know whether the cluster that does not let it in has a leader.
 func TestHealthOfANodeThatWaits(t *testing.T) {
-	h := JudgeCluster(&api.Cluster{Forming: "refused by 10.0.1.11:8890"}, nil, nil)
+	h := CheckCluster(&api.Cluster{Forming: "refused by 10.0.1.11:8890"}, nil, nil)
 	if h.Healthy || len(h.Checks) != 1 || h.Checks[0].Check != "member" {
 		t.Errorf("%+v", h)
 	}
@@ -88,7 +88,7 @@ func TestHealthOfANodeThatWaits(t *testing.T) {
 func TestHealthWithoutALeader(t *testing.T) {
 	cl, reports := healthyCluster()
 	cl.Leader, cl.Members[0].Leader, cl.Members[0].State = "", false, "unreachable"
-	for _, c := range JudgeCluster(cl, reports, nil).Checks {
+	for _, c := range CheckCluster(cl, reports, nil).Checks {
 		if strings.Contains(c.Text, "agrees") || strings.Contains(c.Hint, "cluster remove") {
 			t.Errorf("%+v", c)
 		}
@@ -100,7 +100,7 @@ func TestFilesThatWaitAreNoFault(t *testing.T) {
 	cl, reports := healthyCluster()
 	cl.ConfigSource, cl.ConfigDigest = api.SourcePushed, "pushed"
 	cl.Members[0].ConfigDigest, cl.Members[1].ConfigDigest, cl.Members[2].ConfigDigest = "pushed", "own", ""
-	h := JudgeCluster(cl, reports, nil)
+	h := CheckCluster(cl, reports, nil)
 	last := h.Checks[len(h.Checks)-1]
 	if h.Checks[0].Level != api.LevelOK || last.Check != "files" || !strings.HasSuffix(last.Text, " differ from it on "+cl.Members[1].Name) || !strings.HasSuffix(last.Hint, "spctl config source files") {
 		t.Errorf("%+v", h.Checks)

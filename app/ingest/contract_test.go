@@ -10,12 +10,12 @@ import (
 )
 
 func TestContract(t *testing.T) {
-	contract.TestWrappers(t, false, func(t *testing.T) (contract.Wrappers, saltpeter.StartAsk) {
+	contract.TestWrappers(t, false, func(t *testing.T) (contract.Wrappers, saltpeter.GrantRequest) {
 		m, in := newLeader(t, nil)
 		m.Activate(apptest.Job("j"))
 		m.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
 		m.Do(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
 		launch := m.Do(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch
-		return in, saltpeter.StartAsk{Ref: saltpeter.TargetRef{Run: 1}, Sight: saltpeter.LaunchSight{Launch: launch.ID, Machine: "m"}}
+		return in, saltpeter.GrantRequest{Ref: saltpeter.TargetRef{Run: 1}, Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: "m"}}
 	})
 }

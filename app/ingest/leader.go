@@ -26,25 +26,25 @@ type Options struct {
 	Committer *commit.Committer
 	Barrier   func(context.Context) error // after it the replicated state is as new as what was acknowledged
 	Scheduler Scheduler
-	Launched  func(saltpeter.LaunchSight) // told of each sign that a launch's wrapper gives
+	Launched  func(saltpeter.WrapperInfo) // told of each sign that a launch's wrapper gives
 	DiskShort func() bool                 // output must wait
 }
 
 // Leader takes what the gateways of all nodes pass on to the one that leads.
 type Leader struct {
 	o        Options
-	together func(context.Context) error           // the barrier of those who ask in vain, as it seems
-	pieces   *ratelimit.Pacer[saltpeter.TargetRef] // holds small pieces of output to their pace
+	together func(context.Context) error                 // the barrier of those who ask in vain, as it seems
+	pieces   *ratelimit.RateLimiter[saltpeter.TargetRef] // holds small pieces of output to their pace
 }
 
 // NewLeader gives that of a node.
 func NewLeader(o Options) *Leader {
-	return &Leader{o: o, together: Together(o.Barrier), pieces: ratelimit.New[saltpeter.TargetRef](pieceEvery, pieceBurst)}
+	return &Leader{o: o, together: SharedBarrier(o.Barrier), pieces: ratelimit.New[saltpeter.TargetRef](pieceEvery, pieceBurst)}
 }
 
 // Hello tells a wrapper its runs of a launch. That there is none is said only after a barrier; to name one needs none,
 // since only a committed grant executes anything.
-func (l *Leader) Hello(ctx context.Context, s saltpeter.LaunchSight) ([]saltpeter.LaunchedRun, error) {
+func (l *Leader) Hello(ctx context.Context, s saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
 	l.o.Launched(s)
 	v := l.o.State.View()
 	targets := v.LaunchedOn(s.Launch, s.Machine)
@@ -82,7 +82,7 @@ func runOf(v *fsm.View, ref saltpeter.TargetRef) (r *saltpeter.Run, def *saltpet
 }
 
 // Start commits a start claim; the grant brings the spec. One that changes nothing is answered after a barrier.
-func (l *Leader) Start(ctx context.Context, s saltpeter.StartAsk) (saltpeter.StartAnswer, error) {
+func (l *Leader) Start(ctx context.Context, s saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
 	// What is granted is watched from the ask on, so it is noted before; of a target that is not this machine's it says nothing.
 	if t, ok := l.o.State.View().Target(s.Ref); ok && t.Launch == s.Sight.Launch && t.Machine == s.Sight.Machine {
 		l.o.Launched(s.Sight)
@@ -90,7 +90,7 @@ func (l *Leader) Start(ctx context.Context, s saltpeter.StartAsk) (saltpeter.Sta
 			l.o.Scheduler.Contact(s.Ref)
 		}
 		if after := l.early(&t); after > 0 {
-			return saltpeter.StartAnswer{After: after}, nil
+			return saltpeter.GrantResponse{After: after}, nil
 		}
 	}
 	asked, settled, err := l.settled(ctx, s.Ref, &s.Sight, s.Nonce)
@@ -101,9 +101,9 @@ func (l *Leader) Start(ctx context.Context, s saltpeter.StartAsk) (saltpeter.Sta
 		}
 	}
 	if err != nil {
-		return saltpeter.StartAnswer{}, err
+		return saltpeter.GrantResponse{}, err
 	}
-	ans := saltpeter.StartAnswer{Granted: asked.Granted, Refusal: asked.Refusal, Kill: asked.Kill}
+	ans := saltpeter.GrantResponse{Granted: asked.Granted, Refusal: asked.Refusal, Kill: asked.Kill}
 	if asked.Granted {
 		if ans.Spec = l.spec(s.Ref); ans.Spec == nil {
 			return ans, fmt.Errorf("spec of granted target %+v is gone", s.Ref)
@@ -113,7 +113,7 @@ func (l *Leader) Start(ctx context.Context, s saltpeter.StartAsk) (saltpeter.Sta
 }
 
 // settled answers what would change nothing, after a barrier. A machine that may have been restarted is no second one.
-func (l *Leader) settled(ctx context.Context, ref saltpeter.TargetRef, seen *saltpeter.LaunchSight, nonce saltpeter.Nonce) (ans fsm.TargetAsked, settled bool, err error) {
+func (l *Leader) settled(ctx context.Context, ref saltpeter.TargetRef, seen *saltpeter.WrapperInfo, nonce saltpeter.Nonce) (ans fsm.TargetAsked, settled bool, err error) {
 	if t, _ := l.o.State.View().Target(ref); l.o.Scheduler.Doubts(ref) && t.Nonce != nonce {
 		return fsm.TargetAsked{Refusal: "another wrapper was granted this start, and is silent"}, true, nil
 	}
@@ -184,19 +184,19 @@ func environment(r *saltpeter.Run, def *saltpeter.Job) map[string]string {
 }
 
 // Resume tells a wrapper that comes back where it stands, after a barrier.
-func (l *Leader) Resume(ctx context.Context, r saltpeter.ResumeAsk) (saltpeter.ResumeAnswer, error) {
+func (l *Leader) Resume(ctx context.Context, r saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
 	barrier := l.together
 	if t, _ := l.o.State.View().Target(r.Ref); t.Won && t.Nonce == r.Nonce {
 		barrier = l.o.Barrier
 	}
 	if err := barrier(ctx); err != nil {
-		return saltpeter.ResumeAnswer{}, err
+		return saltpeter.ResumeResponse{}, err
 	}
 	t, ok := l.o.State.View().Target(r.Ref)
 	if !ok {
-		return saltpeter.ResumeAnswer{Unknown: true}, nil
+		return saltpeter.ResumeResponse{Unknown: true}, nil
 	}
-	ans := saltpeter.ResumeAnswer{State: t.State, Winner: t.Won && t.Nonce == r.Nonce, Done: t.Done, Next: t.NextSeq, Kill: t.Killing}
+	ans := saltpeter.ResumeResponse{State: t.State, Winner: t.Won && t.Nonce == r.Nonce, Done: t.Done, Next: t.NextSeq, Kill: t.Killing}
 	if !ans.Winner { // anybody may have asked: that is no sign of the target
 		return ans, nil
 	}
@@ -238,7 +238,7 @@ func (l *Leader) Heartbeats(ctx context.Context, refs []saltpeter.TargetRef) (st
 
 // Report commits what winners say. On a disk that is short of room numbered words are taken up to the first output, and of a machine that sends
 // more small pieces than any should, as many as fit its pace; the answer says so, and the rest comes again.
-func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportAnswer, error) {
+func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
 	reports = slices.Clone(reports) // the gateway on this node keeps its own until they are taken
 	taken, v, short := make([]admitted, len(reports)), l.o.State.View(), l.o.DiskShort()
 	for i := range reports {

@@ -25,7 +25,7 @@ func newLeader(t *testing.T, short func() bool) (*apptest.Store, *Leader) {
 	m := apptest.NewStore(t, nil)
 	c := &commit.Committer{Roster: commit.Roster{State: m.Store}, Members: m, Proposer: m, Wall: time.Now}
 	return m, NewLeader(Options{State: m.Store, Committer: c, Barrier: func(context.Context) error { return nil }, Scheduler: contacts{},
-		Launched: func(saltpeter.LaunchSight) {}, DiskShort: short})
+		Launched: func(saltpeter.WrapperInfo) {}, DiskShort: short})
 }
 
 // TestWrappersKeepTheTimesOfTheirRun: what they are told of heartbeats, and until when a grant holds, is what their silence is
@@ -43,7 +43,7 @@ func TestWrappersKeepTheTimesOfTheirRun(t *testing.T) {
 		t.Errorf("a grant says %s, %s", spec.Heartbeat, spec.ExecWithin)
 	}
 	target, _ := m.View().Target(ref)
-	runs, err := in.Hello(t.Context(), saltpeter.LaunchSight{Launch: target.Launch, Machine: "m"})
+	runs, err := in.Hello(t.Context(), saltpeter.WrapperInfo{Launch: target.Launch, Machine: "m"})
 	if err != nil || len(runs) != 1 || runs[0].Heartbeat != 5*time.Second {
 		t.Errorf("%+v, %v", runs, err)
 	}
@@ -58,7 +58,7 @@ func TestOutputWaitsForRoom(t *testing.T) {
 	ref := m.Grant("j")
 	words := []saltpeter.Update{{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("x")}, {Kind: saltpeter.UpdateRemark, Text: "said once"}, {Kind: saltpeter.UpdateResult, Seq: 2}}
 	reports := []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: words}}
-	for _, want := range []saltpeter.ReportAnswer{{Later: true, Next: 1}, {Next: 3, Done: true}} {
+	for _, want := range []saltpeter.ReportResponse{{Later: true, Next: 1}, {Next: 3, Done: true}} {
 		got, err := in.Report(t.Context(), reports)
 		if err != nil || len(got) != 1 || got[0].Later != want.Later || got[0].Next != want.Next || got[0].Done != want.Done {
 			t.Fatalf("short %t: %+v, %v", short, got, err)

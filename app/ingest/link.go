@@ -14,23 +14,23 @@ type Link struct {
 }
 
 // Hello asks which runs of a launch are meant for a machine.
-func (l Link) Hello(ctx context.Context, s saltpeter.LaunchSight) ([]saltpeter.LaunchedRun, error) {
+func (l Link) Hello(ctx context.Context, s saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
 	return peer.AskLeader[[]saltpeter.LaunchedRun](ctx, l.Peers, peer.Hello, s)
 }
 
 // Start makes a start claim.
-func (l Link) Start(ctx context.Context, s saltpeter.StartAsk) (saltpeter.StartAnswer, error) {
-	return peer.AskLeader[saltpeter.StartAnswer](ctx, l.Peers, peer.Start, s)
+func (l Link) Start(ctx context.Context, s saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
+	return peer.AskLeader[saltpeter.GrantResponse](ctx, l.Peers, peer.Start, s)
 }
 
 // Resume asks where a wrapper that comes back stands.
-func (l Link) Resume(ctx context.Context, r saltpeter.ResumeAsk) (saltpeter.ResumeAnswer, error) {
-	return peer.AskLeader[saltpeter.ResumeAnswer](ctx, l.Peers, peer.Resume, r)
+func (l Link) Resume(ctx context.Context, r saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
+	return peer.AskLeader[saltpeter.ResumeResponse](ctx, l.Peers, peer.Resume, r)
 }
 
 // Report passes on what winners say.
-func (l Link) Report(ctx context.Context, r []saltpeter.Report) ([]saltpeter.ReportAnswer, error) {
-	return peer.AskLeader[[]saltpeter.ReportAnswer](ctx, l.Peers, peer.Report, r)
+func (l Link) Report(ctx context.Context, r []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
+	return peer.AskLeader[[]saltpeter.ReportResponse](ctx, l.Peers, peer.Report, r)
 }
 
 // Lock passes on that a job's lock is taken.

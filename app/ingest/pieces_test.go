@@ -112,24 +112,24 @@ func TestAsksInVainShareBarriers(t *testing.T) {
 		var barriers atomic.Int32
 		_, in := newLeader(t, nil)
 		in.o.State, in.o.Committer, in.o.Scheduler = m.Store, nil, nobody{} // an entry would be a panic
-		in.together = Together(func(context.Context) error { barriers.Add(1); return nil })
+		in.together = SharedBarrier(func(context.Context) error { barriers.Add(1); return nil })
 		target, _ := m.View().Target(ref)
-		sight := saltpeter.LaunchSight{Launch: target.Launch, Machine: "m", BootID: "b"}
+		sight := saltpeter.WrapperInfo{Launch: target.Launch, Machine: "m", BootID: "b"}
 		began := time.Now()
 		for range 20 {
 			var group sync.WaitGroup
 			for range 50 {
 				group.Go(func() {
-					if a, err := in.Start(t.Context(), saltpeter.StartAsk{Sight: sight, Ref: ref, Nonce: saltpeter.Nonce{2}, Ask: 1}); err != nil || a.Granted || a.Refusal == "" {
+					if a, err := in.Start(t.Context(), saltpeter.GrantRequest{Sight: sight, Ref: ref, Nonce: saltpeter.Nonce{2}, Ask: 1}); err != nil || a.Granted || a.Refusal == "" {
 						t.Errorf("a second wrapper: %+v, %v", a, err)
 					}
-					if a, err := in.Start(t.Context(), saltpeter.StartAsk{Sight: sight, Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 2}); err != nil || !a.Granted || a.Spec == nil {
+					if a, err := in.Start(t.Context(), saltpeter.GrantRequest{Sight: sight, Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 2}); err != nil || !a.Granted || a.Spec == nil {
 						t.Errorf("the winner again: %+v, %v", a, err)
 					}
 					if _, err := in.RefuseLock(t.Context(), saltpeter.LockRefusal{Sight: sight, Ref: ref}); err != nil {
 						t.Errorf("a lock after the grant: %v", err)
 					}
-					if a, err := in.Resume(t.Context(), saltpeter.ResumeAsk{Ref: ref, Nonce: saltpeter.Nonce{3}}); err != nil || a.Winner {
+					if a, err := in.Resume(t.Context(), saltpeter.ResumeRequest{Ref: ref, Nonce: saltpeter.Nonce{3}}); err != nil || a.Winner {
 						t.Errorf("a stranger resumes: %+v, %v", a, err)
 					}
 				})
@@ -145,7 +145,7 @@ func TestAsksInVainShareBarriers(t *testing.T) {
 func TestTogetherTellsEverybodyWhatFailed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broken := errors.New("no leader")
-		wait := Together(func(context.Context) error { time.Sleep(time.Second); return broken })
+		wait := SharedBarrier(func(context.Context) error { time.Sleep(time.Second); return broken })
 		var group sync.WaitGroup
 		for range 10 {
 			group.Go(func() {
@@ -175,7 +175,7 @@ func TestTogetherTellsEverybodyWhatFailed(t *testing.T) {
 func TestWhoComesLateGetsTheNextBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var begun atomic.Int32
-		wait := Together(func(context.Context) error { begun.Add(1); time.Sleep(time.Second); return nil })
+		wait := SharedBarrier(func(context.Context) error { begun.Add(1); time.Sleep(time.Second); return nil })
 		go func() { _ = wait(t.Context()) }()
 		synctest.Wait()
 		time.Sleep(500 * time.Millisecond)

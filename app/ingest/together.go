@@ -11,10 +11,10 @@ import (
 // togetherEvery is how often those who wait together have a barrier.
 const togetherEvery = 100 * time.Millisecond
 
-// Together gives a barrier for answers that change nothing: that something is not there, or was decided long ago. Anybody can ask for them
+// SharedBarrier gives a barrier for answers that change nothing: that something is not there, or was decided long ago. Anybody can ask for them
 // again and again, and a barrier is an entry of the log. So all who wait for one share it, and there are ten a second at most, however
 // many ask.
-func Together(barrier func(context.Context) error) func(context.Context) error {
+func SharedBarrier(barrier func(context.Context) error) func(context.Context) error {
 	return (&together{barrier: barrier}).wait
 }
 

@@ -27,19 +27,19 @@ type identity struct {
 	Epoch     uint64 `json:"epoch,omitempty"`     // that one, once it is known
 }
 
-// Standing is what a node is to a cluster. Only a restart of the node changes it.
-type Standing int
+// MemberState is what a node is to a cluster. Only a restart of the node changes it.
+type MemberState int
 
 // A node's standings.
 const (
-	Alone     Standing = iota // a cluster by itself, whose node port is closed
-	Undecided                 // alone, and told to join others: it does nothing, since they may run the same jobs
-	Waiting                   // asks to be admitted; it never becomes a cluster by itself
-	Several                   // a member of a cluster with an open node port
-	Removed                   // was a member
+	Alone     MemberState = iota // a cluster by itself, whose node port is closed
+	Undecided                    // alone, and told to join others: it does nothing, since they may run the same jobs
+	Waiting                      // asks to be admitted; it never becomes a cluster by itself
+	Several                      // a member of a cluster with an open node port
+	Removed                      // was a member
 )
 
-func (id *identity) standing() Standing {
+func (id *identity) standing() MemberState {
 	switch {
 	case id.Removed != "":
 		return Removed

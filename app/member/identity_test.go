@@ -33,7 +33,7 @@ func TestIdentityStaysWithItsDirectory(t *testing.T) {
 func TestStandingFollowsTheFile(t *testing.T) {
 	tests := map[string]struct {
 		id   identity
-		want Standing
+		want MemberState
 	}{
 		"as before there were clusters": {identity{NodeID: "n", ClusterID: "c"}, Alone},
 		"to be admitted":                {identity{NodeID: "n"}, Waiting},

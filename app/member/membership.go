@@ -53,7 +53,7 @@ type Options struct {
 type Membership struct {
 	// Who this node was when it started: only its next start changes that.
 	NodeID, ClusterID string
-	Standing          Standing
+	Standing          MemberState
 
 	o       Options
 	node    Cluster // nil until Attach

@@ -191,7 +191,7 @@ func (o *Overview) Health(ctx context.Context) (api.Health, error) {
 	}
 	cl, reports := o.Look(ctx)
 	cl.Faults = o.Membership.silence() // of rivals it says more
-	found := health.Findings(health.JudgeCluster(&cl, reports, o.Membership.Rivals()).Checks)
+	found := health.Findings(health.CheckCluster(&cl, reports, o.Membership.DuplicateClusters()).Checks)
 	if o.Masters != nil {
 		found.Masters(o.Masters(ctx))
 	}

@@ -24,8 +24,8 @@ type Leader interface {
 	TransferTo(ctx context.Context, id string) error
 }
 
-// Registrar admits members and takes them out, where this node leads.
-type Registrar struct {
+// Admitter admits members and takes them out, where this node leads.
+type Admitter struct {
 	Membership *Membership
 	Committer  *commit.Committer
 	Roster     commit.Roster
@@ -50,7 +50,7 @@ func strangers(members []cluster.Member, nodes []fsm.NodeRecord) (ids []string) 
 // applied and was not admitted after all. It is done by looking, not by whoever removes, so that no crash leaves one behind. The
 // members are held meanwhile: an applicant's record is written just before it becomes one. While a member's program is too old
 // for it, the records stay.
-func (r *Registrar) Forget(ctx context.Context, env fsm.Envelope) error {
+func (r *Admitter) Forget(ctx context.Context, env fsm.Envelope) error {
 	if len(strangers(r.Node.Members(), r.Roster.State.View().Nodes())) == 0 {
 		return nil
 	}
@@ -75,7 +75,7 @@ func (r *Registrar) Forget(ctx context.Context, env fsm.Envelope) error {
 
 // Vet looks at what the cluster itself does not know of an applicant, its name and its program, and notes both: so the name is
 // reserved, and what the program knows counts from the moment in which it is a member.
-func (r *Registrar) Vet(ctx context.Context, who cluster.Applicant) (reason string, err error) {
+func (r *Admitter) Vet(ctx context.Context, who cluster.JoinRequest) (reason string, err error) {
 	if r.Membership.Recovering() {
 		return "", errors.New("a new epoch is about to begin")
 	}
@@ -110,7 +110,7 @@ type Answer struct {
 }
 
 // find gives the member that a person means.
-func (r *Registrar) find(node string) (cluster.Member, error) {
+func (r *Admitter) find(node string) (cluster.Member, error) {
 	var names []string
 	list := r.Node.Members()
 	for _, m := range list {
@@ -123,7 +123,7 @@ func (r *Registrar) find(node string) (cluster.Member, error) {
 }
 
 // Remove is the leader's part of Overview.Remove.
-func (r *Registrar) Remove(ctx context.Context, req Request) (Answer, error) {
+func (r *Admitter) Remove(ctx context.Context, req Request) (Answer, error) {
 	m, err := r.find(req.Node)
 	if err != nil {
 		return Answer{}, err
@@ -149,7 +149,7 @@ func (r *Registrar) Remove(ctx context.Context, req Request) (Answer, error) {
 }
 
 // HandOver is the leader's part of Overview.Transfer.
-func (r *Registrar) HandOver(ctx context.Context, req Request) (Answer, error) {
+func (r *Admitter) HandOver(ctx context.Context, req Request) (Answer, error) {
 	var m cluster.Member
 	if req.Node != "" {
 		var err error

@@ -33,7 +33,7 @@ func TestANameBelongsToOneMember(t *testing.T) {
 	m := apptest.NewStore(t, nil)
 	roster := commit.Roster{ID: "1", Name: "sp-1", State: m.Store}
 	node := &leaderOf{members: []cluster.Member{{ID: "1", Addr: "a:1", Self: true}}}
-	r := &Registrar{
+	r := &Admitter{
 		Membership: &Membership{}, Roster: roster, Node: node, Wall: time.Now, Log: slog.New(slog.DiscardHandler),
 		Committer: &commit.Committer{Roster: roster, Members: m, Proposer: m, Wall: time.Now},
 	}
@@ -44,7 +44,7 @@ func TestANameBelongsToOneMember(t *testing.T) {
 		{"2", "sp-2", ""}, // it lost the answer, and asks again
 		{"3", "sp-3", ""},
 	} {
-		reason, err := r.Vet(t.Context(), cluster.Applicant{ID: ask.id, Name: ask.name, Program: commit.EncodeProgram()})
+		reason, err := r.Vet(t.Context(), cluster.JoinRequest{ID: ask.id, Name: ask.name, Program: commit.EncodeProgram()})
 		if err != nil || (reason == "") != (ask.holder == "") || !strings.Contains(reason, ask.holder) {
 			t.Errorf("%s as %s: %q, %v; the name is that of %q", ask.id, ask.name, reason, err, ask.holder)
 		}
@@ -64,7 +64,7 @@ func TestHandOver(t *testing.T) {
 		m.Do(&fsm.SetNode{Node: fsm.NodeRecord{ID: id, Name: "sp-" + id}})
 	}
 	node := &leaderOf{members: []cluster.Member{{ID: "1", Voter: true, Self: true}, {ID: "2", Voter: true}, {ID: "3"}}}
-	r := &Registrar{Roster: commit.Roster{ID: "1", Name: "sp-1", State: m.Store}, Node: node, Log: slog.New(slog.DiscardHandler)}
+	r := &Admitter{Roster: commit.Roster{ID: "1", Name: "sp-1", State: m.Store}, Node: node, Log: slog.New(slog.DiscardHandler)}
 	for _, test := range []struct {
 		to       string
 		transfer error

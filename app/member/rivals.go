@@ -48,8 +48,8 @@ func (r *rivals) forget(addr string) {
 	delete(r.seen, addr)
 }
 
-// Rivals gives the ids of other clusters with this one's key, by the address of a node.
-func (m *Membership) Rivals() map[string]string {
+// DuplicateClusters gives the ids of other clusters with this one's key, by the address of a node.
+func (m *Membership) DuplicateClusters() map[string]string {
 	m.rivals.mu.Lock()
 	defer m.rivals.mu.Unlock()
 	maps.DeleteFunc(m.rivals.seen, func(_ string, r rival) bool { return time.Since(r.at) > rivalKept })
@@ -62,7 +62,7 @@ func (m *Membership) Rivals() map[string]string {
 
 // Faults says what is wrong with this node's place in its cluster, beside what keeps it from being a working member (Problem).
 func (m *Membership) Faults() []string {
-	faults, found := m.silence(), m.Rivals()
+	faults, found := m.silence(), m.DuplicateClusters()
 	for _, addr := range slices.Sorted(maps.Keys(found)) {
 		faults = append(faults, fmt.Sprintf("the node at %s belongs to cluster %s, with the same key: both clusters start the jobs", addr, found[addr]))
 	}
@@ -78,7 +78,7 @@ func (m *Membership) silence() []string {
 }
 
 // Met takes note of a node of another cluster that asked here.
-func (m *Membership) Met(a cluster.Applicant) {
+func (m *Membership) Met(a cluster.JoinRequest) {
 	if m.Standing == Several && a.Addr != a.ID { // a node that ran alone and is to join others has no address, and decides nothing
 		m.rivals.note(a.Addr, a.ClusterID)
 	}
@@ -90,7 +90,7 @@ func (m *Membership) lookForRivals(ctx context.Context) {
 	list := slices.DeleteFunc(m.joinAddresses(ctx), func(addr string) bool {
 		return slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Addr == addr })
 	})
-	list = slices.AppendSeq(list, maps.Keys(m.Rivals())) // they may have been fixed
+	list = slices.AppendSeq(list, maps.Keys(m.DuplicateClusters())) // they may have been fixed
 	slices.Sort(list)
 	for addr, v := range m.ask(ctx, slices.Compact(list)) {
 		switch {

@@ -46,7 +46,7 @@ func (d *node) printing(machines int) (refs []saltpeter.TargetRef) {
 	l := d.Do(&fsm.LaunchBatch{Run: run}).(fsm.BatchLaunched).Launch
 	for i, machine := range set.Machines {
 		ref := saltpeter.TargetRef{Run: run, Target: uint32(i)}
-		d.Do(&fsm.StartTarget{Ask: saltpeter.StartAsk{Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 1, Sight: saltpeter.LaunchSight{Launch: l.ID, Machine: machine}}})
+		d.Do(&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 1, Sight: saltpeter.WrapperInfo{Launch: l.ID, Machine: machine}}})
 		d.say(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte(textOf(i))})
 		refs = append(refs, ref)
 	}

@@ -42,7 +42,7 @@ func newSearchable(t *testing.T) *searchable {
 	return &searchable{Scanner: NewScanner(d.Store.Store), node: d, printed: map[saltpeter.TargetRef]string{}, seq: map[saltpeter.TargetRef]uint64{}}
 }
 
-func (s *searchable) scene() *summary.Scene {
+func (s *searchable) scene() *summary.Summarizer {
 	return summary.New(summary.Config{Node: s, Now: time.Now, Log: slog.New(slog.DiscardHandler)}).At(s.node.View())
 }
 
@@ -55,7 +55,7 @@ func (s *searchable) start(job string) (refs []saltpeter.TargetRef) {
 	s.node.Do(&fsm.SetTargets{Run: run, Attempt: "1", Last: true, Machines: []string{"m0", "m1"}})
 	l := s.node.Do(&fsm.LaunchBatch{Run: run}).(fsm.BatchLaunched).Launch
 	s.node.View().TargetsOf(run, 0, func(t saltpeter.Target) bool {
-		s.node.Do(&fsm.StartTarget{Ask: saltpeter.StartAsk{Ref: t.Ref, Nonce: saltpeter.Nonce{1}, Ask: 1, Sight: saltpeter.LaunchSight{Launch: l.ID, Machine: t.Machine, BootID: "b"}}})
+		s.node.Do(&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: t.Ref, Nonce: saltpeter.Nonce{1}, Ask: 1, Sight: saltpeter.WrapperInfo{Launch: l.ID, Machine: t.Machine, BootID: "b"}}})
 		refs = append(refs, t.Ref)
 		return true
 	})

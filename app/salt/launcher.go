@@ -40,7 +40,7 @@ type host struct {
 
 func (c *Connections) newHost(set *saltpeter.Settings) *local.Launcher {
 	return local.New(local.Options{
-		Base: LocalBase(c.o.Node), Cluster: c.o.ClusterID, URLs: c.o.URLs, Secrets: c.o.Secrets, Machines: func() []string { return Played(set) },
+		Base: LocalBase(c.o.Node), Cluster: c.o.ClusterID, URLs: c.o.URLs, Secrets: c.o.Secrets, Machines: func() []string { return LocalMachines(set) },
 		Key: c.o.PlayedKey, Node: c.o.Node.Name, Withhold: set.SecretVariables(),
 	})
 }
@@ -50,8 +50,8 @@ func (c *Connections) CheckPlayed(ctx context.Context, path, machine string, url
 	return c.host(c.o.State.View().Settings()).Check(ctx, path, machine, urls, pin)
 }
 
-// Played lists the machines that this host plays where settings say so.
-func Played(set *saltpeter.Settings) []string {
+// LocalMachines lists the machines that this host plays where settings say so.
+func LocalMachines(set *saltpeter.Settings) []string {
 	if len(set.LocalMinions) == 0 {
 		return saltpeter.DefaultLocalMinions()
 	}

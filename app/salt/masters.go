@@ -60,7 +60,7 @@ func (c *Connections) remote(name, id string, term func() uint64) *saltclient.Re
 	ask := func(ctx context.Context, request []byte) ([]byte, error) {
 		b, err := c.o.Peers.AskBytes(ctx, id, peer.Salt, request)
 		if errors.Is(err, cluster.ErrUnknown) {
-			return nil, fmt.Errorf("%w: %w", saltclient.ErrDoubtful, err)
+			return nil, fmt.Errorf("%w: %w", saltclient.ErrOutcomeUnknown, err)
 		}
 		return b, err
 	}

@@ -25,17 +25,17 @@ const (
 	tellLimit, tellAgain = 5 * time.Second, time.Second
 )
 
-// DeskOptions are what a Desk is made of. All are required.
-type DeskOptions struct {
-	Node   string                                            // this node's id
-	Wanted func() bool                                       // wrappers may wait, by the settings that this node knows
-	Tell   func(ctx context.Context, w Update) (Heed, error) // the leader
+// LocalRegistryOptions are what a Desk is made of. All are required.
+type LocalRegistryOptions struct {
+	Node   string                                                      // this node's id
+	Wanted func() bool                                                 // wrappers may wait, by the settings that this node knows
+	Tell   func(ctx context.Context, w Update) (UpdateResponse, error) // the leader
 	Log    *slog.Logger
 }
 
-// Desk has the wrappers that wait at this node's gateway.
-type Desk struct {
-	o    DeskOptions
+// LocalRegistry has the wrappers that wait at this node's gateway.
+type LocalRegistry struct {
+	o    LocalRegistryOptions
 	life uint64
 	wake chan struct{} // capacity 1
 	stay atomic.Bool
@@ -49,20 +49,20 @@ type Desk struct {
 	all     bool              // the leader needs all
 }
 
-// NewDesk makes one. It tells nobody until Run.
-func NewDesk(o DeskOptions) *Desk {
-	return &Desk{o: o, life: rand.Uint64(), wake: make(chan struct{}, 1), all: true,
+// NewLocalRegistry makes one. It tells nobody until Run.
+func NewLocalRegistry(o LocalRegistryOptions) *LocalRegistry {
+	return &LocalRegistry{o: o, life: rand.Uint64(), wake: make(chan struct{}, 1), all: true,
 		ids: make(map[wsgateway.Waiter]uint64), here: make(map[uint64]wsgateway.Waiter), changed: make(map[uint64]uint64)}
 }
 
 // Wanted implements wsgateway.Waiters.
-func (d *Desk) Wanted() bool { return d.o.Wanted() }
+func (d *LocalRegistry) Wanted() bool { return d.o.Wanted() }
 
 // Stay implements wsgateway.Waiters.
-func (d *Desk) Stay() bool { return d.stay.Load() && d.o.Wanted() }
+func (d *LocalRegistry) Stay() bool { return d.stay.Load() && d.o.Wanted() }
 
 // Came implements wsgateway.Waiters.
-func (d *Desk) Came(w wsgateway.Waiter) {
+func (d *LocalRegistry) Came(w wsgateway.Waiter) {
 	d.mu.Lock()
 	d.number++
 	id := d.number
@@ -72,7 +72,7 @@ func (d *Desk) Came(w wsgateway.Waiter) {
 }
 
 // Gone implements wsgateway.Waiters.
-func (d *Desk) Gone(w wsgateway.Waiter) {
+func (d *LocalRegistry) Gone(w wsgateway.Waiter) {
 	d.mu.Lock()
 	id := d.ids[w]
 	delete(d.ids, w)
@@ -84,23 +84,23 @@ func (d *Desk) Gone(w wsgateway.Waiter) {
 }
 
 // All tells a new leader who waits here.
-func (d *Desk) All(struct{}) (Update, error) {
+func (d *LocalRegistry) All(struct{}) (Update, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.everybody(), nil
 }
 
 // everybody needs the lock.
-func (d *Desk) everybody() Update {
+func (d *LocalRegistry) everybody() Update {
 	w := Update{Node: d.o.Node, Life: d.life, To: d.number, All: true}
 	for _, id := range slices.Sorted(maps.Keys(d.here)) {
-		w.Came = append(w.Came, Waits{ID: id, Sight: d.here[id].Sight()})
+		w.Came = append(w.Came, StandbyWrapper{ID: id, Sight: d.here[id].Sight()})
 	}
 	return w
 }
 
 // update gives what the leader is to be told now.
-func (d *Desk) update() Update {
+func (d *LocalRegistry) update() Update {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.all {
@@ -109,7 +109,7 @@ func (d *Desk) update() Update {
 	w := Update{Node: d.o.Node, Life: d.life, From: d.heeded, To: d.number}
 	for _, id := range slices.Sorted(maps.Keys(d.changed)) {
 		if here := d.here[id]; here != nil {
-			w.Came = append(w.Came, Waits{ID: id, Sight: here.Sight()})
+			w.Came = append(w.Came, StandbyWrapper{ID: id, Sight: here.Sight()})
 		} else {
 			w.Gone = append(w.Gone, id)
 		}
@@ -117,7 +117,7 @@ func (d *Desk) update() Update {
 	return w
 }
 
-func (d *Desk) settle(w *Update, h Heed) {
+func (d *LocalRegistry) settle(w *Update, h UpdateResponse) {
 	d.stay.Store(h.Stay)
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -129,7 +129,7 @@ func (d *Desk) settle(w *Update, h Heed) {
 }
 
 // Run tells the leader of each change, until ctx ends.
-func (d *Desk) Run(ctx context.Context) error {
+func (d *LocalRegistry) Run(ctx context.Context) error {
 	tick := time.NewTicker(remind)
 	defer tick.Stop()
 	for {
@@ -148,14 +148,14 @@ func (d *Desk) Run(ctx context.Context) error {
 }
 
 // idle reports whether nobody waits here, and the leader knows it.
-func (d *Desk) idle() bool {
+func (d *LocalRegistry) idle() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.here)+len(d.changed) == 0
 }
 
 // tell goes on until the leader knows all.
-func (d *Desk) tell(ctx context.Context) {
+func (d *LocalRegistry) tell(ctx context.Context) {
 	for ctx.Err() == nil {
 		w := d.update()
 		limit, cancel := context.WithTimeout(ctx, tellLimit)
@@ -176,7 +176,7 @@ func (d *Desk) tell(ctx context.Context) {
 }
 
 // Hand hands a launch to wrappers that wait here, and gives the targets of those that certainly did not get it.
-func (d *Desk) Hand(h Handing) (missed []uint32, err error) {
+func (d *LocalRegistry) Hand(h Dispatch) (missed []uint32, err error) {
 	run := h.Run
 	for i, id := range h.IDs[:min(len(h.IDs), len(h.Targets))] {
 		d.mu.Lock()

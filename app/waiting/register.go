@@ -18,12 +18,12 @@ const (
 	handLimit = time.Second
 )
 
-// Register says, while this node leads, at which node a machine's wrapper waits. All exported fields are required.
-type Register struct {
-	Ask    func(ctx context.Context, heard func(Update))                       // all nodes, who waits there; each as it answers
-	HandAt func(ctx context.Context, node string, h Handing) ([]uint32, error) // to wrappers at a node; see Desk.Hand
-	Came   func(machines []string)                                             // told on which machines wrappers begin to wait
-	Stay   func() bool                                                         // wrappers are to stay though nothing is launched
+// LeaderRegistry says, while this node leads, at which node a machine's wrapper waits. All exported fields are required.
+type LeaderRegistry struct {
+	Ask    func(ctx context.Context, heard func(Update))                        // all nodes, who waits there; each as it answers
+	HandAt func(ctx context.Context, node string, h Dispatch) ([]uint32, error) // to wrappers at a node; see Desk.Hand
+	Came   func(machines []string)                                              // told on which machines wrappers begin to wait
+	Stay   func() bool                                                          // wrappers are to stay though nothing is launched
 	Log    *slog.Logger
 
 	mu    sync.Mutex    // guards what follows
@@ -53,7 +53,7 @@ type book struct {
 }
 
 // Lead asks all nodes, and keeps what they say until ctx ends.
-func (r *Register) Lead(ctx context.Context) error {
+func (r *LeaderRegistry) Lead(ctx context.Context) error {
 	ready := make(chan struct{})
 	r.mu.Lock()
 	r.began = time.Now()
@@ -74,12 +74,12 @@ func (r *Register) Lead(ctx context.Context) error {
 }
 
 // Hear takes a node's word.
-func (r *Register) Hear(_ context.Context, w Update) (Heed, error) {
-	return Heed{Again: !r.take(&w), Stay: r.Stay()}, nil
+func (r *LeaderRegistry) Hear(_ context.Context, w Update) (UpdateResponse, error) {
+	return UpdateResponse{Again: !r.take(&w), Stay: r.Stay()}, nil
 }
 
 // take reports whether it was enough to know all that wait there.
-func (r *Register) take(w *Update) bool {
+func (r *LeaderRegistry) take(w *Update) bool {
 	came, ok := r.enter(w)
 	if len(came) > 0 {
 		r.Came(came)
@@ -87,7 +87,7 @@ func (r *Register) take(w *Update) bool {
 	return ok
 }
 
-func (r *Register) enter(w *Update) (came []string, ok bool) {
+func (r *LeaderRegistry) enter(w *Update) (came []string, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.nodes == nil {
@@ -99,7 +99,7 @@ func (r *Register) enter(w *Update) (came []string, ok bool) {
 		return nil, true
 	case w.All && b != nil && b.life == w.Life:
 		for id := range b.keys {
-			_, there := slices.BinarySearchFunc(w.Came, id, func(c Waits, id uint64) int { return cmp.Compare(c.ID, id) })
+			_, there := slices.BinarySearchFunc(w.Came, id, func(c StandbyWrapper, id uint64) int { return cmp.Compare(c.ID, id) })
 			if !there {
 				r.remove(w.Node, b, id)
 			}
@@ -134,7 +134,7 @@ func (r *Register) enter(w *Update) (came []string, ok bool) {
 }
 
 // forget drops a node. It needs the lock.
-func (r *Register) forget(node string) {
+func (r *LeaderRegistry) forget(node string) {
 	b := r.nodes[node]
 	if b == nil {
 		return
@@ -146,7 +146,7 @@ func (r *Register) forget(node string) {
 }
 
 // remove needs the lock.
-func (r *Register) remove(node string, b *book, id uint64) {
+func (r *LeaderRegistry) remove(node string, b *book, id uint64) {
 	k, known := b.keys[id]
 	if !known {
 		return
@@ -161,7 +161,7 @@ func (r *Register) remove(node string, b *book, id uint64) {
 }
 
 // Waits implements scheduler.Waiters.
-func (r *Register) Waits(machine, place string) bool {
+func (r *LeaderRegistry) Waits(machine, place string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.posts[key{machine, place}]) > 0
@@ -182,7 +182,7 @@ func takers(posts []post) []post {
 }
 
 // Hand implements scheduler.Waiters.
-func (r *Register) Hand(ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) (left []uint32) {
+func (r *LeaderRegistry) Hand(ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) (left []uint32) {
 	nodes, left := r.address(place, launch, run)
 	if len(left) > 0 && r.awaitWords(ctx) {
 		nodes, left = r.address(place, launch, run)
@@ -199,7 +199,7 @@ func (r *Register) Hand(ctx context.Context, place string, launch *saltpeter.Lau
 }
 
 // awaitWords waits until the nodes have said who waits there, at the beginning of a leadership, and reports whether it had to.
-func (r *Register) awaitWords(ctx context.Context) bool {
+func (r *LeaderRegistry) awaitWords(ctx context.Context) bool {
 	r.mu.Lock()
 	ready, left := r.ready, time.Until(r.began.Add(firstWords))
 	r.mu.Unlock()
@@ -215,10 +215,10 @@ func (r *Register) awaitWords(ctx context.Context) bool {
 }
 
 // address parts a launch by the nodes where its machines' wrappers wait; left are the targets that have none.
-func (r *Register) address(place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) (nodes map[string]*Handing, left []uint32) {
+func (r *LeaderRegistry) address(place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) (nodes map[string]*Dispatch, left []uint32) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	nodes = make(map[string]*Handing)
+	nodes = make(map[string]*Dispatch)
 	for i, machine := range launch.Machines {
 		posts := takers(r.posts[key{machine, place}])
 		if len(posts) == 0 {
@@ -227,7 +227,7 @@ func (r *Register) address(place string, launch *saltpeter.Launch, run saltpeter
 		for _, p := range posts {
 			h := nodes[p.node]
 			if h == nil {
-				h = &Handing{Launch: launch.ID, Run: run}
+				h = &Dispatch{Launch: launch.ID, Run: run}
 				nodes[p.node] = h
 			}
 			h.IDs, h.Targets = append(h.IDs, p.id), append(h.Targets, launch.Targets[i])
@@ -237,7 +237,7 @@ func (r *Register) address(place string, launch *saltpeter.Launch, run saltpeter
 }
 
 // handTo gives the targets that certainly nobody was handed. A node that doesn't answer is forgotten until it speaks again.
-func (r *Register) handTo(ctx context.Context, node string, h *Handing) []uint32 {
+func (r *LeaderRegistry) handTo(ctx context.Context, node string, h *Dispatch) []uint32 {
 	limit, cancel := context.WithTimeout(ctx, handLimit)
 	defer cancel()
 	missed, err := r.HandAt(limit, node, *h)

@@ -16,14 +16,14 @@ import (
 
 // waiter is a wrapper that waits, and notes what it is handed.
 type waiter struct {
-	sight saltpeter.WaitSight
+	sight saltpeter.StandbyInfo
 	deaf  bool
 
 	mu  sync.Mutex
 	got []uint32 // targets
 }
 
-func (w *waiter) Sight() saltpeter.WaitSight { return w.sight }
+func (w *waiter) Sight() saltpeter.StandbyInfo { return w.sight }
 func (w *waiter) Launch(_ saltpeter.LaunchID, runs []saltpeter.LaunchedRun) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -40,15 +40,15 @@ func (w *waiter) took() []uint32 {
 }
 
 func on(machine, boot string, since time.Duration) *waiter {
-	return &waiter{sight: saltpeter.WaitSight{Machine: machine, BootID: boot, Place: "p", Since: since}}
+	return &waiter{sight: saltpeter.StandbyInfo{Machine: machine, BootID: boot, Place: "p", Since: since}}
 }
 
 // cluster is some nodes, of which any may lead.
 type cluster struct {
 	t     *testing.T
 	mu    sync.Mutex
-	lead  *Register
-	desks map[string]*Desk
+	lead  *LeaderRegistry
+	desks map[string]*LocalRegistry
 	cut   map[string]bool
 	came  []string
 	words int
@@ -59,7 +59,7 @@ type cluster struct {
 var errCut = errors.New("cut off")
 
 func newCluster(t *testing.T, nodes ...string) *cluster {
-	c := &cluster{t: t, desks: make(map[string]*Desk), cut: make(map[string]bool)}
+	c := &cluster{t: t, desks: make(map[string]*LocalRegistry), cut: make(map[string]bool)}
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(func() { cancel(); c.depose(); c.wg.Wait() })
 	for _, name := range nodes {
@@ -70,15 +70,15 @@ func newCluster(t *testing.T, nodes ...string) *cluster {
 	return c
 }
 
-func (c *cluster) desk(name string) *Desk {
-	return NewDesk(DeskOptions{Node: name, Wanted: func() bool { return true }, Log: slog.New(slog.DiscardHandler),
-		Tell: func(ctx context.Context, w Update) (Heed, error) {
+func (c *cluster) desk(name string) *LocalRegistry {
+	return NewLocalRegistry(LocalRegistryOptions{Node: name, Wanted: func() bool { return true }, Log: slog.New(slog.DiscardHandler),
+		Tell: func(ctx context.Context, w Update) (UpdateResponse, error) {
 			c.mu.Lock()
 			lead, cut := c.lead, c.cut[name]
 			c.words++
 			c.mu.Unlock()
 			if lead == nil || cut {
-				return Heed{}, errCut
+				return UpdateResponse{}, errCut
 			}
 			return lead.Hear(ctx, w)
 		}})
@@ -92,9 +92,9 @@ func (c *cluster) setCut(name string, cut bool) {
 }
 
 // elect begins a leadership.
-func (c *cluster) elect() *Register {
+func (c *cluster) elect() *LeaderRegistry {
 	c.depose()
-	r := &Register{Log: slog.New(slog.DiscardHandler), Stay: func() bool { return true },
+	r := &LeaderRegistry{Log: slog.New(slog.DiscardHandler), Stay: func() bool { return true },
 		Ask: func(ctx context.Context, heard func(Update)) {
 			for name, d := range c.desks {
 				if w, _ := d.All(struct{}{}); !c.isCut(name) {
@@ -102,7 +102,7 @@ func (c *cluster) elect() *Register {
 				}
 			}
 		},
-		HandAt: func(ctx context.Context, node string, h Handing) ([]uint32, error) {
+		HandAt: func(ctx context.Context, node string, h Dispatch) ([]uint32, error) {
 			if c.isCut(node) {
 				<-ctx.Done()
 				return nil, ctx.Err()

@@ -104,8 +104,8 @@ func (n *node) answerAll(ctx context.Context, launch *saltpeter.Launch) error {
 
 func (n *node) claimStart(ctx context.Context, launch *saltpeter.Launch, i int) error {
 	ref := saltpeter.TargetRef{Run: launch.Run, Target: launch.Targets[i]}
-	res, err := n.commit(ctx, cluster.High, &fsm.StartTarget{Ask: saltpeter.StartAsk{Ref: ref, Nonce: nonceOf(ref), Ask: 1,
-		Sight: saltpeter.LaunchSight{Launch: launch.ID, Machine: launch.Machines[i], BootID: "boot-" + launch.Machines[i], Host: launch.Machines[i], Version: "bench"}}})
+	res, err := n.commit(ctx, cluster.High, &fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: nonceOf(ref), Ask: 1,
+		Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: launch.Machines[i], BootID: "boot-" + launch.Machines[i], Host: launch.Machines[i], Version: "bench"}}})
 	if err != nil {
 		return err
 	}

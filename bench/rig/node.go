@@ -183,8 +183,8 @@ func (n *node) clusterID() (string, error) {
 	return id.Cluster, nil
 }
 
-func (n *node) seams() app.Seams {
-	s := app.Seams{
+func (n *node) seams() app.Hooks {
+	s := app.Hooks{
 		FSM: func(m *fsm.Store) raft.FSM {
 			n.state.Store(m)
 			return &notedMachine{Store: m, notes: &n.snaps}

@@ -30,7 +30,7 @@ const (
 // ringing is a launcher whose machines all have a wrapper that waits. Who comes to it all the same is counted.
 type ringing struct{ launcher }
 
-var _ scheduler.Summoner = ringing{}
+var _ scheduler.Prestarter = ringing{}
 
 func (ringing) Place(*saltpeter.Job) string { return waitingPlace }
 

@@ -22,7 +22,7 @@ type fakeMembers struct {
 
 func (f *fakeMembers) Cluster(context.Context) (api.Cluster, error) {
 	contact, clock, lag := int64(31), int64(1800), int64(7)
-	led, late, next := int64(6*24*3_600_000), int64(18), api.TimeOf(apitest.Scene().Now().Add(3*time.Second))
+	led, late, next := int64(6*24*3_600_000), int64(18), api.TimeOf(apitest.SampleNode().Now().Add(3*time.Second))
 	disk, wrappers := 4, 3402
 	return api.Cluster{ID: "prod", Leader: cmp.Or(f.leader, "sp-2"), Term: 41, Voters: 3, ConfigDigest: "new", LedMillis: &led, Schedules: &api.Schedules{
 		Jobs: 412, Running: 7, Missed: 2, Next: &next, NextJob: "cache_warm", LagMillis: &late,
@@ -86,7 +86,7 @@ func TestClusterCommands(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			n := apitest.Scene()
+			n := apitest.SampleNode()
 			s, err := server.New(server.Config{Node: n, Cluster: new(fakeMembers), Now: n.Now})
 			if err != nil {
 				t.Fatal(err)

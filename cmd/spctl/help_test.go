@@ -9,7 +9,7 @@ import (
 )
 
 func TestHelpShowsPages(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	output := func(line string) string {
 		t.Helper()
 		code, out, errs := spctl(t.Context(), n, "", nil, strings.Fields(line)...)

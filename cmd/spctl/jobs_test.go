@@ -13,7 +13,7 @@ import (
 
 // The node looks for the text, so that not all jobs have to travel. One that is older than the parameter refuses it.
 func TestNodeLooksForJobs(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	target, err := url.Parse(serve(t, n))
 	if err != nil {
 		t.Fatal(err)

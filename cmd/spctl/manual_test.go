@@ -132,7 +132,7 @@ func tryCommand(t *testing.T, where string, args []string) {
 		return
 	}
 	t.Chdir(t.TempDir())
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	n.AddJob("backup", nil)
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond) // what follows something never ends
 	defer cancel()

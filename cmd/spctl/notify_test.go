@@ -11,7 +11,7 @@ import (
 
 // noisy is a node that tells of a job on two channels, of which one is down.
 func noisy() *apitest.Node {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	at := func(ago time.Duration) int64 { return n.Now().Add(-ago).UnixMilli() }
 	n.Configure(func(s *saltpeter.Settings) {
 		s.Channels = []saltpeter.Channel{{Name: "chat", Kind: saltpeter.ChannelWebhook, URLFile: "/slack"}, {Name: "ops", Kind: saltpeter.ChannelWebhook, URLs: []string{"https://ops.example/secret"}}}
@@ -56,7 +56,7 @@ func TestNotifyScreens(t *testing.T) {
 	if _, out, errs := spctl(t.Context(), deaf, serve(t, deaf), nil, "status"); strings.Contains(out, "not notified") || !strings.Contains(out, "notifications to chat are failing: hooks.slack.com does not answer: EOF; see: spctl notify") || strings.Contains(out, "notifications to ops") {
 		t.Errorf("%s%s", out, errs)
 	}
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	if code, out, errs := spctl(t.Context(), n, serve(t, n), nil, "notify"); code != 0 || out != "" || errs == "" {
 		t.Errorf("without channels: exit %d, %q, %q", code, out, errs)
 	}

@@ -14,7 +14,7 @@ func (full) Write([]byte) (int, error) { return 0, errors.New("no space left") }
 
 // Scripts see when what they asked for could not be written, help included.
 func TestLostOutputIsAFailure(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	addr := serve(t, n)
 	before, err := n.Read(t.Context(), true)
 	if err != nil {

@@ -78,7 +78,7 @@ func (fakeReach) DiagnoseFleet(_ context.Context, after string) (api.Diagnosis, 
 // reachServer gives the address of a node with that reach, and its scene with jobs for it.
 func reachServer(t *testing.T) (*apitest.Node, string) {
 	t.Helper()
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	job := func(name, kind, target string, f func(*saltpeter.Job)) {
 		n.AddJob(name, func(j *saltpeter.JobStatus) {
 			j.Job.TargetType, j.Job.Targets = kind, []string{target}

@@ -293,7 +293,7 @@ func TestScreens(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
-			n := apitest.Scene()
+			n := apitest.SampleNode()
 			code, out, errs := spctl(t.Context(), n, serve(t, n), nil, test.args...)
 			if test.name == "version" {
 				out = regexp.MustCompile(`"version":"devel[^"]*"`).ReplaceAllString(out, `"version":"BUILD"`)
@@ -316,7 +316,7 @@ func TestExitCodes(t *testing.T) {
 	for code, exit := range want {
 		t.Run(string(code), func(t *testing.T) {
 			t.Parallel()
-			n := apitest.Scene()
+			n := apitest.SampleNode()
 			n.Fail(saltpeter.Errorf(code, "it went wrong").WithHint("mend it"))
 			addr := serve(t, n)
 			got, out, errs := spctl(t.Context(), n, addr, nil, "config", "reload")
@@ -366,7 +366,7 @@ func TestUnreachable(t *testing.T) {
 }
 
 func TestNotAuthenticated(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	n.Configure(func(s *saltpeter.Settings) { s.Auth = "token" })
 	code, _, errs := spctl(t.Context(), n, serve(t, n), nil, "jobs")
 	if code != exitForbidden || !strings.Contains(errs, "\n  SPCTL_ADDR=unix:///run/saltpeter/admin.sock spctl token create") {
@@ -391,7 +391,7 @@ func TestWithoutALeader(t *testing.T) {
 	for name, args := range tests {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			n := apitest.Scene()
+			n := apitest.SampleNode()
 			n.SetStatus(func(s *summary.NodeStatus) {
 				s.Role, s.Leader, s.Members[0].Leader = "candidate", "", false
 				s.Members = append(s.Members, api.Member{Name: "sp-2", ID: "2", Address: "10.0.1.12:8890", Voter: true, Seen: "gone"},
@@ -405,7 +405,7 @@ func TestWithoutALeader(t *testing.T) {
 }
 
 func TestStatusTellsIllHealth(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	n.SetStatus(func(s *summary.NodeStatus) { s.Leader = "" })
 	n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
 	code, out, _ := spctl(t.Context(), n, serve(t, n), nil, "status")
@@ -426,7 +426,7 @@ func TestStatusOfAWaitingNode(t *testing.T) {
 
 // TestJobsUnderMaintenance: when a job is due next says little while a maintenance covers it.
 func TestJobsUnderMaintenance(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "db", FromMillis: 1, Actor: "mira", Reason: "SAN firmware"})
 	for job, held := range map[string]bool{"backup_databases": true, "rotate_certs": false, "": true} {
 		args := []string{"jobs"}
@@ -454,7 +454,7 @@ func TestStatusNamesFewMachines(t *testing.T) {
 
 // TestMaintenanceOff: without a scope it ends that of all jobs, and tells which others still stop some.
 func TestMaintenanceOff(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	addr := serve(t, n)
 	for _, on := range []string{"--all", "--group=db"} {
 		if code, _, errs := spctl(t.Context(), n, addr, nil, "maintenance", "on", on, "--forever"); code != 0 {
@@ -468,7 +468,7 @@ func TestMaintenanceOff(t *testing.T) {
 
 // What keeps the leader's files from being active is all there is to see of a reload, and its exit code says so.
 func TestReloadOfBrokenFiles(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	n.SetStatus(func(s *summary.NodeStatus) {
 		s.Problems = []saltpeter.Problem{{File: "a.yaml", Line: 2, Col: 3, Level: "error", Message: "no"}, {File: "b.yaml", Level: "error", Message: "neither"}}
 	})
@@ -481,7 +481,7 @@ func TestReloadOfBrokenFiles(t *testing.T) {
 
 // Thousands of mistakes in the files don't bury what else the status says.
 func TestStatusOfManyProblems(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	n.SetStatus(func(s *summary.NodeStatus) {
 		s.Problems = slices.Repeat([]saltpeter.Problem{{File: "a.yaml", Level: "error", Message: "no"}}, 5000)
 	})
@@ -493,7 +493,7 @@ func TestStatusOfManyProblems(t *testing.T) {
 
 // TestAddresses pins the order of flag, variable, socket and default.
 func TestAddresses(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	addr := serve(t, n)
 	path := filepath.Join(t.TempDir(), "admin.sock")
 	ln, err := net.Listen("unix", path)
@@ -604,7 +604,7 @@ func TestNothingOfOthersSteersTheTerminal(t *testing.T) {
 
 // TestConfigCheckLooksAtTheCertificate, where this host has its files.
 func TestConfigCheckLooksAtTheCertificate(t *testing.T) {
-	n, dir := apitest.Scene(), t.TempDir()
+	n, dir := apitest.SampleNode(), t.TempDir()
 	check := func(cert string) (int, string) {
 		text := fmt.Sprintf("saltpeter_config:\n  api_tls_cert: %s\n  api_tls_key: /none\n", cert)
 		if err := os.WriteFile(filepath.Join(dir, "a.yaml"), []byte(text), 0o600); err != nil {

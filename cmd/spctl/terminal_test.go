@@ -35,13 +35,13 @@ func TestQuestions(t *testing.T) {
 		{[]string{"maintenance", "on", "--all", "--for", "1h"}, "Keep all jobs from starting? [y/N]"},
 	} {
 		for typed, want := range map[string]int{"\n": exitConflict, "no\n": exitConflict, "y\n": 0, "": exitConflict} {
-			n := apitest.Scene()
+			n := apitest.SampleNode()
 			code, _, errs := atTerminal(t, n, typed, test.args...)
 			if code != want || !strings.Contains(errs, test.question) || (len(n.Actors()) > 0) != (want == 0) {
 				t.Errorf("%v, %q: exit %d, %d changes, %s", test.args, typed, code, len(n.Actors()), errs)
 			}
 		}
-		if code, _, errs := atTerminal(t, apitest.Scene(), "", append(test.args, "-y")...); code != 0 || strings.Contains(errs, "[y/N]") {
+		if code, _, errs := atTerminal(t, apitest.SampleNode(), "", append(test.args, "-y")...); code != 0 || strings.Contains(errs, "[y/N]") {
 			t.Errorf("%v -y: exit %d, %s", test.args, code, errs)
 		}
 	}
@@ -68,7 +68,7 @@ func TestOutputDoesNotSteerTheTerminal(t *testing.T) {
 
 func TestTablesFitTheTerminal(t *testing.T) {
 	for _, args := range [][]string{{"jobs"}, {"runs"}, {"machines"}, {"jobs", "skips"}} {
-		_, out, _ := atTerminal(t, apitest.Scene(), "", args...)
+		_, out, _ := atTerminal(t, apitest.SampleNode(), "", args...)
 		for line := range strings.Lines(out) {
 			if n := len([]rune(line)); n > 90 { // 80 and what is wide or told in words
 				t.Errorf("%v: %d columns: %s", args, n, line)
@@ -92,7 +92,7 @@ func TestASecretInAFile(t *testing.T) {
 
 // TestTheNoticeComesOnce for each user, and status has it always.
 func TestTheNoticeComesOnce(t *testing.T) {
-	n, home := apitest.Scene(), t.TempDir()
+	n, home := apitest.SampleNode(), t.TempDir()
 	addr := serve(t, n)
 	for i, want := range []bool{true, false} {
 		var o, e buffer
@@ -107,7 +107,7 @@ func TestTheNoticeComesOnce(t *testing.T) {
 
 // TestStatusOfBrokenFiles lets monitoring notice.
 func TestStatusOfBrokenFiles(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	n.SetStatus(func(s *summary.NodeStatus) { s.Problems = []saltpeter.Problem{{Level: "error", Message: "broken"}} })
 	if code, _, _ := spctl(t.Context(), n, serve(t, n), nil, "status"); code != exitFailed {
 		t.Errorf("exit %d", code)

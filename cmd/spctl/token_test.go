@@ -29,7 +29,7 @@ func guarded(t *testing.T, n *apitest.Node) (port, socket string) {
 }
 
 func TestTokenCommands(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	port, socket := guarded(t, n)
 	sp := func(addr, token string, args ...string) (int, string, string) {
 		return spctl(t.Context(), n, addr, map[string]string{"SPCTL_TOKEN": token}, args...)
@@ -99,7 +99,7 @@ func TestTokenCommands(t *testing.T) {
 
 // TestTokensInFiles: only their owner reads them, and one that can't be written is revoked.
 func TestTokensInFiles(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	_, socket := guarded(t, n)
 	create := func(out *os.File, args ...string) (int, string) {
 		var errs buffer
@@ -140,7 +140,7 @@ func TestTokensInFiles(t *testing.T) {
 
 // TestBanner: that nobody is asked for a token is told with every answer, but never between the bytes of one.
 func TestBanner(t *testing.T) {
-	n := apitest.Scene()
+	n := apitest.SampleNode()
 	addr := serve(t, n)
 	for _, test := range []struct {
 		args []string

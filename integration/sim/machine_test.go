@@ -161,17 +161,17 @@ type heir struct {
 	once  sync.Once
 }
 
-// Replaced implements wrapper.Succession: there is a new program now and then.
+// Replaced implements wrapper.Handover: there is a new program now and then.
 func (h *heir) Replaced() bool { return h.m.w.draw(50) == 0 }
 
-// Ready implements wrapper.Succession.
+// Ready implements wrapper.Handover.
 func (h *heir) Ready() {
 	if h.ready != nil {
 		h.once.Do(func() { close(h.ready) })
 	}
 }
 
-// Start implements wrapper.Succession.
+// Start implements wrapper.Handover.
 func (h *heir) Start(ctx context.Context) error {
 	ready := make(chan struct{})
 	p := h.m.spawnWaiting(0, ready)
@@ -190,7 +190,7 @@ func (h *heir) Start(ctx context.Context) error {
 	}
 }
 
-func (m *machine) run(opts *wrapper.Options, next wrapper.Succession) *wrapperProcess {
+func (m *machine) run(opts *wrapper.Options, next wrapper.Handover) *wrapperProcess {
 	w := m.w
 	m.gate.pass()
 	m.mu.Lock()

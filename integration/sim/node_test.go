@@ -43,7 +43,7 @@ type node struct {
 	config  string // directory of configuration files
 	data    string
 	memory  *cluster.Memory
-	disk    *outlog.Lossy
+	disk    *outlog.CrashFS
 	gate    gate         // shut while the process is stopped
 	offset  atomic.Int64 // of the wall clock, in ns
 	stopped atomic.Int64 // Unix ns of the last stop of the process, which excuses much
@@ -193,7 +193,7 @@ func (n *node) options(l *life) app.Options {
 		ClusterID: clusterID,
 		Timings:   w.plan.timings,
 		Log:       w.logger(n.name),
-		Seams: app.Seams{
+		Seams: app.Hooks{
 			Wall: n.wall, FS: n.disk, Memory: n.memory, Listen: n.listen, Identity: trusting{},
 			Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 				n.gate.pass()

@@ -93,18 +93,18 @@ func (s saltOf) Publish(ctx context.Context, launch *saltpeter.Launch, _ *saltpe
 	return nil
 }
 
-// Place implements scheduler.Summoner.
+// Place implements scheduler.Prestarter.
 func (saltOf) Place(*saltpeter.Job) string { return place }
 
-// Judged implements scheduler.Summoner.
+// Judged implements scheduler.Prestarter.
 func (saltOf) Judged(*saltpeter.Job) bool { return false }
 
-// Judge implements scheduler.Summoner.
+// Judge implements scheduler.Prestarter.
 func (saltOf) Judge(_ context.Context, _ *saltpeter.Job, machines []string) ([]string, error) {
 	return machines, nil
 }
 
-// Summon implements scheduler.Summoner, with the faults of Publish.
+// Summon implements scheduler.Prestarter, with the faults of Publish.
 func (s saltOf) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {
 	s.n.gate.pass()
 	p := &s.w.plan.salt

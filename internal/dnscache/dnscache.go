@@ -34,8 +34,8 @@ const (
 // Lookup asks for the addresses of a host.
 type Lookup func(ctx context.Context, host string) ([]string, error)
 
-// Names is what this host knows of others' addresses. Its methods are safe for concurrent use.
-type Names struct {
+// Cache is what this host knows of others' addresses. Its methods are safe for concurrent use.
+type Cache struct {
 	lookup Lookup
 	file   string // empty = nothing outlives this process
 	ctx    context.Context
@@ -58,11 +58,11 @@ type host struct {
 
 // Open gives what the file has of earlier times, which is nothing where it can't be read. A nil lookup is this host's resolver. Close ends
 // what it started.
-func Open(file string, lookup Lookup) *Names {
+func Open(file string, lookup Lookup) *Cache {
 	if lookup == nil {
 		lookup = net.DefaultResolver.LookupHost
 	}
-	n := &Names{lookup: lookup, file: file, hosts: map[string]*host{}}
+	n := &Cache{lookup: lookup, file: file, hosts: map[string]*host{}}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	var known map[string][]string
 	if text, err := os.ReadFile(file); err == nil && json.Unmarshal(text, &known) == nil {
@@ -74,13 +74,13 @@ func Open(file string, lookup Lookup) *Names {
 }
 
 // Close ends the questions that are on their way.
-func (n *Names) Close() {
+func (n *Cache) Close() {
 	n.cancel()
 	n.asking.Wait()
 }
 
 // Addresses gives those of a host, in the order in which they are to be tried. An address is its own.
-func (n *Names) Addresses(ctx context.Context, name string) ([]string, error) {
+func (n *Cache) Addresses(ctx context.Context, name string) ([]string, error) {
 	if net.ParseIP(name) != nil {
 		return []string{name}, nil
 	}
@@ -112,7 +112,7 @@ func (n *Names) Addresses(ctx context.Context, name string) ([]string, error) {
 }
 
 // known gives what is known of a host, and unless that is fresh a channel that is closed when the question for more is answered.
-func (n *Names) known(name string) (addrs []string, asked <-chan struct{}) {
+func (n *Cache) known(name string) (addrs []string, asked <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	h := n.hosts[name]
@@ -138,7 +138,7 @@ func (n *Names) known(name string) (addrs []string, asked <-chan struct{}) {
 }
 
 // ask asks for one host and notes the answer.
-func (n *Names) ask(name string, h *host, limit time.Duration) {
+func (n *Cache) ask(name string, h *host, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(n.ctx, limit)
 	defer cancel()
 	addrs, err := n.lookup(ctx, name)
@@ -149,7 +149,7 @@ func (n *Names) ask(name string, h *host, limit time.Duration) {
 
 // note notes an answer, and says whether it is another than before. A failure leaves the older one as good as new for a while: who dials again
 // and again is not to wait for a name server each time.
-func (n *Names) note(h *host, addrs []string, err error) (changed bool) {
+func (n *Cache) note(h *host, addrs []string, err error) (changed bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if err == nil && len(addrs) > 0 {
@@ -163,7 +163,7 @@ func (n *Names) note(h *host, addrs []string, err error) (changed bool) {
 }
 
 // save writes down what is known, while others go on to ask. Without the file a node is slower after a restart at worst.
-func (n *Names) save() {
+func (n *Cache) save() {
 	if n.file == "" {
 		return
 	}
@@ -175,7 +175,7 @@ func (n *Names) save() {
 }
 
 // all gives the hosts whose addresses are known.
-func (n *Names) all() map[string][]string {
+func (n *Cache) all() map[string][]string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	known := map[string][]string{}
@@ -188,7 +188,7 @@ func (n *Names) all() map[string][]string {
 }
 
 // Dial connects to host:port. Another address of the host is tried beside one that has not answered for a while.
-func (n *Names) Dial(ctx context.Context, addr string) (net.Conn, error) {
+func (n *Cache) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	name, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return nil, err

@@ -11,10 +11,10 @@ import (
 	"sync"
 )
 
-// Lossy is a file system in memory that can lose, at a Crash, what was not synced: writes (whole, in part, and not in
+// CrashFS is a file system in memory that can lose, at a Crash, what was not synced: writes (whole, in part, and not in
 // order), cuts, and directory entries. It can be told to fail. It starts no goroutine and uses no clock, so it works in
 // testing/synctest bubbles. The zero value is not usable: see NewLossy.
-type Lossy struct {
+type CrashFS struct {
 	// mu guards what follows, and all files.
 	mu      sync.Mutex
 	rand    *rand.Rand
@@ -62,8 +62,8 @@ type change struct {
 }
 
 // NewLossy gives an empty file system. What a Crash loses is drawn from the seed.
-func NewLossy(seed uint64) *Lossy {
-	return &Lossy{
+func NewLossy(seed uint64) *CrashFS {
+	return &CrashFS{
 		rand:    rand.New(rand.NewPCG(seed, 0)),
 		names:   make(map[string]*inode),
 		durable: make(map[string]*inode),
@@ -72,21 +72,21 @@ func NewLossy(seed uint64) *Lossy {
 
 // FailWrites makes writes, cuts and the making of files fail with err after n more of them; nil ends that. A write
 // that fails may have been done in part.
-func (l *Lossy) FailWrites(err error, n int) {
+func (l *CrashFS) FailWrites(err error, n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.writes = faults{err, n}
 }
 
 // FailSyncs makes syncs fail with err after n more of them; nil ends that.
-func (l *Lossy) FailSyncs(err error, n int) {
+func (l *CrashFS) FailSyncs(err error, n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.syncs = faults{err, n}
 }
 
 // Crash is a power loss: of what was not synced some is kept, some lost, some torn. Open files are dead after it.
-func (l *Lossy) Crash() {
+func (l *CrashFS) Crash() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.epoch++
@@ -111,7 +111,7 @@ func (l *Lossy) Crash() {
 }
 
 // reachable lists all files that may survive, in an order that the seed decides alone.
-func (l *Lossy) reachable() []*inode {
+func (l *CrashFS) reachable() []*inode {
 	var nodes []*inode
 	for _, name := range slices.Sorted(maps.Keys(l.durable)) {
 		nodes = append(nodes, l.durable[name])
@@ -125,7 +125,7 @@ func (l *Lossy) reachable() []*inode {
 }
 
 // tear decides what becomes of a file's unsynced writes.
-func (l *Lossy) tear(n *inode) {
+func (l *CrashFS) tear(n *inode) {
 	keepAll := l.rand.IntN(3) == 0
 	for _, w := range n.pending {
 		switch draw := l.rand.IntN(3); {
@@ -154,7 +154,7 @@ func (w write) apply(b []byte) []byte {
 }
 
 // Corrupt flips the bits of mask in one byte of a file, on the disk and before the program's eyes.
-func (l *Lossy) Corrupt(name string, off int64, mask byte) bool {
+func (l *CrashFS) Corrupt(name string, off int64, mask byte) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := l.names[filepath.Clean(name)]
@@ -169,7 +169,7 @@ func (l *Lossy) Corrupt(name string, off int64, mask byte) bool {
 }
 
 // Open is FS.Open.
-func (l *Lossy) Open(name string, create bool) (File, error) {
+func (l *CrashFS) Open(name string, create bool) (File, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	name = filepath.Clean(name)
@@ -195,7 +195,7 @@ func (l *Lossy) Open(name string, create bool) (File, error) {
 }
 
 // Remove is FS.Remove.
-func (l *Lossy) Remove(name string) error {
+func (l *CrashFS) Remove(name string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	name = filepath.Clean(name)
@@ -208,7 +208,7 @@ func (l *Lossy) Remove(name string) error {
 }
 
 // Names is FS.Names.
-func (l *Lossy) Names(dir string) ([]string, error) {
+func (l *CrashFS) Names(dir string) ([]string, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var names []string
@@ -222,10 +222,10 @@ func (l *Lossy) Names(dir string) ([]string, error) {
 }
 
 // MkdirAll is FS.MkdirAll. Directories need no making here, and none is lost.
-func (l *Lossy) MkdirAll(string) error { return nil }
+func (l *CrashFS) MkdirAll(string) error { return nil }
 
 // SyncDir is FS.SyncDir.
-func (l *Lossy) SyncDir(dir string) error {
+func (l *CrashFS) SyncDir(dir string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.syncs.take(); err != nil {
@@ -246,7 +246,7 @@ func (l *Lossy) SyncDir(dir string) error {
 }
 
 type lossyFile struct {
-	l     *Lossy
+	l     *CrashFS
 	n     *inode
 	epoch int
 }

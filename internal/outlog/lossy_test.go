@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func content(t *testing.T, l *Lossy, name string) (string, bool) {
+func content(t *testing.T, l *CrashFS, name string) (string, bool) {
 	t.Helper()
 	f, err := l.Open(name, false)
 	if errors.Is(err, fs.ErrNotExist) {

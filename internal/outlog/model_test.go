@@ -236,7 +236,7 @@ func viaCBOR(t fataler, m Manifest) Manifest {
 
 // machine drives a store through anything that can happen to a node, beside one to which nothing happens.
 type machine struct {
-	disk    *Lossy
+	disk    *CrashFS
 	s       *Store
 	calm    *Store
 	m       model

@@ -12,7 +12,7 @@ import (
 )
 
 // pair gives a store with some segments, and one on another node that was restored from its manifest.
-func pair(t *testing.T) (a, b *Store, disk *Lossy, m model) {
+func pair(t *testing.T) (a, b *Store, disk *CrashFS, m model) {
 	a = open(t, NewLossy(1), dir, testOpts, nil)
 	m = grow(t, a, 4, 60, Key{1, 1}, Key{1, 2})
 	opts := testOpts
@@ -226,7 +226,7 @@ func TestVouch(t *testing.T) {
 	a, b, _, m := pair(t)
 	must(t, fetch(a, b, b.Missing()[0]))
 	damaged := a.Manifest().Segments[0]
-	a.fs.(*Lossy).Corrupt(segPath(damaged), 30, 4)
+	a.fs.(*CrashFS).Corrupt(segPath(damaged), 30, 4)
 	mustBe(t, a.Vouch(damaged.No), ErrCorrupt)
 	must(t, a.Vouch(damaged.No+1))
 	if l := a.Missing(); len(l) != 1 || !l[0].is(damaged) {

@@ -81,20 +81,20 @@ func TestFramesStopsWhenTold(t *testing.T) {
 
 // TestOpenRefusesWhatDiffers damages the files under a node's own manifest.
 func TestOpenRefusesWhatDiffers(t *testing.T) {
-	for name, harm := range map[string]func(*Lossy, Manifest){
-		"sealed segment gone": func(l *Lossy, m Manifest) { _ = l.Remove(segPath(m.Segments[1])) },
-		"sealed segment cut": func(l *Lossy, m Manifest) {
+	for name, harm := range map[string]func(*CrashFS, Manifest){
+		"sealed segment gone": func(l *CrashFS, m Manifest) { _ = l.Remove(segPath(m.Segments[1])) },
+		"sealed segment cut": func(l *CrashFS, m Manifest) {
 			f, _ := l.Open(segPath(m.Segments[1]), false)
 			_ = f.Truncate(m.Segments[1].Bytes - 1)
 		},
-		"head gone": func(l *Lossy, m Manifest) { _ = l.Remove(segPath(m.Segments[len(m.Segments)-1])) },
-		"head cut": func(l *Lossy, m Manifest) {
+		"head gone": func(l *CrashFS, m Manifest) { _ = l.Remove(segPath(m.Segments[len(m.Segments)-1])) },
+		"head cut": func(l *CrashFS, m Manifest) {
 			head := m.Segments[len(m.Segments)-1]
 			f, _ := l.Open(segPath(head), false)
 			_ = f.Truncate(head.Bytes - 1)
 		},
-		"bit flipped in the head": func(l *Lossy, m Manifest) { l.Corrupt(segPath(m.Segments[len(m.Segments)-1]), 40, 1) },
-		"bit flipped and no index": func(l *Lossy, m Manifest) {
+		"bit flipped in the head": func(l *CrashFS, m Manifest) { l.Corrupt(segPath(m.Segments[len(m.Segments)-1]), 40, 1) },
+		"bit flipped and no index": func(l *CrashFS, m Manifest) {
 			l.Corrupt(segPath(m.Segments[0]), 40, 1)
 			_ = l.Remove(filepath.Join(dir, m.Segments[0].index()))
 		},
@@ -209,11 +209,11 @@ func TestSyncRefusesWhatCannotBeReadBack(t *testing.T) {
 func TestFailuresLatch(t *testing.T) {
 	for _, cause := range []error{syscall.ENOSPC, syscall.EIO} {
 		for name, c := range map[string]struct {
-			arm func(*Lossy, error)
+			arm func(*CrashFS, error)
 			do  func(*Store) error
 		}{
 			"write": {
-				func(l *Lossy, err error) { l.FailWrites(err, 3) },
+				func(l *CrashFS, err error) { l.FailWrites(err, 3) },
 				func(s *Store) error {
 					for i := uint64(1); i < 1000; i++ {
 						if err := s.Append(Key{7, 0}, data(i, 50)); err != nil {
@@ -224,19 +224,19 @@ func TestFailuresLatch(t *testing.T) {
 				},
 			},
 			"write in sync": {
-				func(l *Lossy, err error) { l.FailWrites(err, 0) },
+				func(l *CrashFS, err error) { l.FailWrites(err, 0) },
 				func(s *Store) error { return s.Sync(s.Manifest()) },
 			},
 			"sync": {
-				func(l *Lossy, err error) { l.FailSyncs(err, 0) },
+				func(l *CrashFS, err error) { l.FailSyncs(err, 0) },
 				func(s *Store) error { return s.Sync(s.Manifest()) },
 			},
 			"sync of the directory": {
-				func(l *Lossy, err error) { l.FailSyncs(err, 5) }, // three segments, two index files
+				func(l *CrashFS, err error) { l.FailSyncs(err, 5) }, // three segments, two index files
 				func(s *Store) error { return s.Sync(s.Manifest()) },
 			},
 			"compact": {
-				func(l *Lossy, err error) { l.FailWrites(err, 0) },
+				func(l *CrashFS, err error) { l.FailWrites(err, 0) },
 				func(s *Store) error { return s.Compact(1, 2) },
 			},
 		} {

@@ -9,9 +9,9 @@ import (
 // maxKnown bounds how many are remembered, twice.
 const maxKnown = 4096
 
-// Pacer is a token bucket for everyone, of which only the instant is kept at which it would be full again. Who is idle for long is
+// RateLimiter is a token bucket for everyone, of which only the instant is kept at which it would be full again. Who is idle for long is
 // forgotten when there are many.
-type Pacer[K comparable] struct {
+type RateLimiter[K comparable] struct {
 	every time.Duration
 	burst int
 
@@ -20,12 +20,12 @@ type Pacer[K comparable] struct {
 }
 
 // New gives one that allows everyone so many things at once, and then one each interval.
-func New[K comparable](every time.Duration, burst int) *Pacer[K] {
-	return &Pacer[K]{every: every, burst: burst, young: map[K]time.Time{}}
+func New[K comparable](every time.Duration, burst int) *RateLimiter[K] {
+	return &RateLimiter[K]{every: every, burst: burst, young: map[K]time.Time{}}
 }
 
 // Take lets one thing pass, or says how long to wait for it.
-func (p *Pacer[K]) Take(who K) (wait time.Duration) {
+func (p *RateLimiter[K]) Take(who K) (wait time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	full := p.full(who)
@@ -38,28 +38,28 @@ func (p *Pacer[K]) Take(who K) (wait time.Duration) {
 }
 
 // Wait says how long the next thing would have to wait.
-func (p *Pacer[K]) Wait(who K) time.Duration {
+func (p *RateLimiter[K]) Wait(who K) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.wait(p.full(who))
 }
 
 // Room says how many things may pass now.
-func (p *Pacer[K]) Room(who K) int {
+func (p *RateLimiter[K]) Room(who K) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.burst - int((time.Until(p.full(who))+p.every-1)/p.every)
 }
 
 // Spend notes that so many things have passed.
-func (p *Pacer[K]) Spend(who K, things int) {
+func (p *RateLimiter[K]) Spend(who K, things int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.note(who, p.full(who).Add(time.Duration(things)*p.every))
 }
 
 // full gives the instant at which the bucket is full, now at the earliest. p.mu must be held, as for what follows.
-func (p *Pacer[K]) full(who K) time.Time {
+func (p *RateLimiter[K]) full(who K) time.Time {
 	at, known := p.young[who]
 	if !known {
 		at = p.old[who]
@@ -70,12 +70,12 @@ func (p *Pacer[K]) full(who K) time.Time {
 	return at
 }
 
-func (p *Pacer[K]) wait(full time.Time) time.Duration {
+func (p *RateLimiter[K]) wait(full time.Time) time.Duration {
 	return max(0, time.Until(full)-time.Duration(p.burst-1)*p.every)
 }
 
 // note remembers; when there are too many, those that were not seen since the last time are forgotten.
-func (p *Pacer[K]) note(who K, full time.Time) {
+func (p *RateLimiter[K]) note(who K, full time.Time) {
 	if _, known := p.young[who]; !known && len(p.young) >= maxKnown {
 		p.young, p.old = make(map[K]time.Time, maxKnown), p.young
 	}

@@ -79,7 +79,7 @@ func TestPacerForgets(t *testing.T) {
 
 func TestLines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, written := NewLines(time.Second, 20), 0
+		l, written := NewLogLimiter(time.Second, 20), 0
 		for range 1000 {
 			if _, ok := l.Take("a"); ok {
 				written++

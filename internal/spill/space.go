@@ -22,12 +22,12 @@ func roomFor(size int) int {
 }
 
 // blockRange returns the first and last file system block that a slot overlaps.
-func (s *Shelf) blockRange(room slot) (first, last int64) {
+func (s *File) blockRange(room slot) (first, last int64) {
 	return room.offset / s.blockSize, (room.offset + int64(room.size) - 1) / s.blockSize
 }
 
 // allocate returns a free slot of the given size, or a new one at the end of the file.
-func (s *Shelf) allocate(size int) slot {
+func (s *File) allocate(size int) slot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	room := slot{offset: s.end, size: size}
@@ -48,7 +48,7 @@ func (s *Shelf) allocate(size int) slot {
 
 // release frees a slot, and returns the blocks that no other item uses to the file system. It punches the hole under
 // the lock, because a concurrent Put could otherwise write to one of those blocks first.
-func (s *Shelf) release(room slot) {
+func (s *File) release(room slot) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	first, last := s.blockRange(room)
@@ -71,7 +71,7 @@ func (s *Shelf) release(room slot) {
 }
 
 // DiskUsage returns the bytes that the file occupies on disk, or 0 if there is no file or its size is unknown.
-func (s *Shelf) DiskUsage() int64 {
+func (s *File) DiskUsage() int64 {
 	var stat unix.Stat_t
 	if s == nil || unix.Fstat(int(s.file.Fd()), &stat) != nil {
 		return 0

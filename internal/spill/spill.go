@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Shelf is the file. A nil Shelf keeps everything in the heap. It has no Close, since items may be read until the process ends.
-type Shelf struct {
+// File is the file. A nil Shelf keeps everything in the heap. It has no Close, since items may be read until the process ends.
+type File struct {
 	// Room, if set, returns how many more bytes may be written to the disk. Set it before the first Put.
 	Room func() uint64
 	// OnReadError, if set, is called when a read fails, because the reader may recover from the panic that follows.
@@ -35,7 +35,7 @@ type Shelf struct {
 }
 
 // Open makes a shelf on the disk of path, which it creates and deletes at once.
-func Open(path string) (*Shelf, error) {
+func Open(path string) (*File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return nil, err
@@ -45,12 +45,12 @@ func Open(path string) (*Shelf, error) {
 		return nil, errors.Join(err, f.Close())
 	}
 	blockSize := max(int64(stat.Blksize), minBlockSize) //nolint:unconvert // Blksize is an int32 on arm64
-	return &Shelf{file: f, blockSize: blockSize, free: map[int][]int64{}}, nil
+	return &File{file: f, blockSize: blockSize, free: map[int][]int64{}}, nil
 }
 
 // Item is some bytes on a shelf.
 type Item struct {
-	shelf  *Shelf
+	shelf  *File
 	offset int64
 	size   int
 	sum    uint32
@@ -63,7 +63,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func Sum(part []byte) uint16 { return uint16(crc32.Checksum(part, castagnoli)) }
 
 // Put stores a copy of data. If the disk has no room or the write fails, the copy stays in the heap.
-func (s *Shelf) Put(data []byte) *Item {
+func (s *File) Put(data []byte) *Item {
 	if s != nil && (s.Room == nil || s.Room() >= uint64(len(data))) {
 		room := s.allocate(roomFor(len(data)))
 		if _, err := s.file.WriteAt(data, room.offset); err == nil {

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-func open(t *testing.T) *Shelf {
+func open(t *testing.T) *File {
 	t.Helper()
 	dir := t.TempDir()
 	s, err := Open(filepath.Join(dir, "shelf"))
@@ -27,7 +27,7 @@ func open(t *testing.T) *Shelf {
 func TestItemsAreReadWhereverTheyAre(t *testing.T) {
 	full := open(t)
 	full.file.Close() // every write fails
-	for name, s := range map[string]*Shelf{"file": open(t), "none": nil, "full": full} {
+	for name, s := range map[string]*File{"file": open(t), "none": nil, "full": full} {
 		data := []byte("0123456789")
 		first, second := s.Put(data), s.Put(bytes.Repeat(data, 1000))
 		data[0] = 'x'
@@ -114,7 +114,7 @@ func TestUnreachableItemsReturnDiskSpace(t *testing.T) {
 }
 
 // waitForFreeSlots runs the garbage collector until at least want slots are free.
-func waitForFreeSlots(t *testing.T, s *Shelf, want int) {
+func waitForFreeSlots(t *testing.T, s *File, want int) {
 	t.Helper()
 	for deadline, free := time.Now().Add(time.Minute), 0; free < want; {
 		if time.Now().After(deadline) {

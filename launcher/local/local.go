@@ -159,7 +159,7 @@ func failures(errs []error) error {
 	return fmt.Errorf("%w (and %d more failed)", errs[0], len(errs)-1)
 }
 
-// Place implements scheduler.Summoner: machines are those of this host.
+// Place implements scheduler.Prestarter: machines are those of this host.
 func (l *Launcher) Place(job *saltpeter.Job) string {
 	host, err := os.Hostname()
 	if err != nil {
@@ -168,15 +168,15 @@ func (l *Launcher) Place(job *saltpeter.Job) string {
 	return host + " " + l.o.Base + " " + job.WrapperPath
 }
 
-// Judged implements scheduler.Summoner: names decide here.
+// Judged implements scheduler.Prestarter: names decide here.
 func (l *Launcher) Judged(*saltpeter.Job) bool { return false }
 
-// Judge implements scheduler.Summoner.
+// Judge implements scheduler.Prestarter.
 func (l *Launcher) Judge(_ context.Context, _ *saltpeter.Job, machines []string) ([]string, error) {
 	return machines, nil
 }
 
-// Summon implements scheduler.Summoner.
+// Summon implements scheduler.Prestarter.
 func (l *Launcher) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {
 	return l.onEach(ctx, machines, func(machine string) error { return l.start(ctx, nil, job, machine, spread) })
 }

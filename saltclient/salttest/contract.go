@@ -468,7 +468,7 @@ func fails(t *testing.T, s *Subject) {
 			took := time.Since(began)
 			cancel()
 			asksMaster := name == "publish" || name == "health"
-			if asksMaster && !errors.Is(err, saltclient.ErrUnreachable) && !errors.Is(err, saltclient.ErrDoubtful) {
+			if asksMaster && !errors.Is(err, saltclient.ErrUnreachable) && !errors.Is(err, saltclient.ErrOutcomeUnknown) {
 				t.Errorf("%s: %s: %v", f.Name, name, err)
 			}
 			if took > limit+2*time.Second {

@@ -80,7 +80,7 @@ func (m *Fake) fault(ctx context.Context, op string, through func()) (Fault, err
 	}
 	lost := saltclient.ErrUnreachable
 	if op == "publish" {
-		lost = saltclient.ErrDoubtful
+		lost = saltclient.ErrOutcomeUnknown
 	}
 	wait := time.After(f.After)
 	if f.Hang {
@@ -348,18 +348,18 @@ func (m *Fake) Health(ctx context.Context) (saltclient.Health, error) {
 }
 
 // Standings tells of a minion what it says itself, and who remembers nothing of it.
-func (m *Fake) Standings(ctx context.Context, minions []string) (map[string]saltclient.Standing, error) {
+func (m *Fake) Standings(ctx context.Context, minions []string) (map[string]saltclient.KeyStatus, error) {
 	if _, err := m.fault(ctx, "standings", nil); err != nil {
 		return nil, err
 	}
 	m.fleet.mu.Lock()
 	defer m.fleet.mu.Unlock()
-	out := make(map[string]saltclient.Standing)
+	out := make(map[string]saltclient.KeyStatus)
 	for _, id := range minions {
 		if k := m.fleet.minions[id]; k != nil {
 			s := k.Stands
 			s.Blank = s.Blank || slices.Contains(k.Unknown, m.name)
-			if s != (saltclient.Standing{}) {
+			if s != (saltclient.KeyStatus{}) {
 				out[id] = s
 			}
 		}

@@ -57,7 +57,7 @@ func fakeSubject() *Subject {
 		Fails:      named("fails"), Refused: named("refused"),
 		Faults: []SubjectFault{
 			fault("dead", Fault{Err: saltclient.ErrUnreachable}), fault("hangs", Fault{Hang: true}),
-			fault("500 after 9 s", Fault{After: 9 * time.Second, Err: saltclient.ErrDoubtful}),
+			fault("500 after 9 s", Fault{After: 9 * time.Second, Err: saltclient.ErrOutcomeUnknown}),
 		},
 	}
 }
@@ -107,10 +107,10 @@ func TestFakeFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := NewFleet("a", "b")
 		m := f.Master("m1")
-		m.Fail(Fault{Ops: []string{"publish"}, Calls: 1, After: 9 * time.Second, Err: saltclient.ErrDoubtful, Delivered: true})
+		m.Fail(Fault{Ops: []string{"publish"}, Calls: 1, After: 9 * time.Second, Err: saltclient.ErrOutcomeUnknown, Delivered: true})
 		began := time.Now()
 		_, err := m.Publish(t.Context(), count(1, "a"))
-		if !errors.Is(err, saltclient.ErrDoubtful) || time.Since(began) != 9*time.Second || f.Executions(1)["a"] != 1 {
+		if !errors.Is(err, saltclient.ErrOutcomeUnknown) || time.Since(began) != 9*time.Second || f.Executions(1)["a"] != 1 {
 			t.Errorf("%v after %s, %v", err, time.Since(began), f.Executions(1))
 		}
 		if got, err := m.Publish(t.Context(), count(2, "a")); err != nil || len(got) != 1 {

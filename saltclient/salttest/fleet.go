@@ -37,8 +37,8 @@ type Minion struct {
 	NoKey   bool          // its key is not accepted: masters don't know it
 	Grains  map[string]string
 	Pillar  map[string]string
-	Stands  saltclient.Standing // by all masters
-	Unknown []string            // masters that remember nothing of its grains and pillar: it counts as matched there
+	Stands  saltclient.KeyStatus // by all masters
+	Unknown []string             // masters that remember nothing of its grains and pillar: it counts as matched there
 
 	key    []byte
 	recent []string // ids of jobs, oldest first

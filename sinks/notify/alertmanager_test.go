@@ -59,7 +59,7 @@ func TestWhatIsNotOverIsRepeated(t *testing.T) {
 		a := &answers{}
 		c := &Channel{Name: "ops", Sender: a, Composer: composer("x"), Ended: func() []sinks.Record { return nil }, Active: func() []sinks.Record { return []sinks.Record{event(1, saltpeter.AlertFailed, false)} }}
 		for range 10 {
-			c.Keep(t.Context(), sinks.Teller{})
+			c.Keep(t.Context(), sinks.StatusReporter{})
 			time.Sleep(repeatEvery / 2)
 		}
 		if len(a.got) != 5 {
@@ -83,7 +83,7 @@ func TestAlertmanagersThatWereAwayHearWhatIsOver(t *testing.T) {
 		}
 		told := func() string {
 			a.got = nil
-			time.Sleep(c.Keep(t.Context(), sinks.Teller{}).Again)
+			time.Sleep(c.Keep(t.Context(), sinks.StatusReporter{}).Again)
 			var all []string
 			for _, m := range a.got {
 				for _, change := range m.Changes {
@@ -95,7 +95,7 @@ func TestAlertmanagersThatWereAwayHearWhatIsOver(t *testing.T) {
 		if got := told(); got != "before true, again false" {
 			t.Error(got)
 		}
-		if err := c.Bring(t.Context(), []sinks.Record{job("now", true)}, sinks.Teller{}); err != nil {
+		if err := c.Bring(t.Context(), []sinks.Record{job("now", true)}, sinks.StatusReporter{}); err != nil {
 			t.Fatal(err)
 		}
 		for range 5 {
@@ -137,7 +137,7 @@ func TestHeartbeats(t *testing.T) {
 	if !h.Wants(&ok.Event) || !h.Wants(&late.Event) {
 		t.Error("does not want a success")
 	}
-	tell := sinks.Teller{Refused: func(_ uint64, text string) { t.Error(text) }}
+	tell := sinks.StatusReporter{Refused: func(_ uint64, text string) { t.Error(text) }}
 	if err := h.Bring(t.Context(), []sinks.Record{ok}, tell); err != nil {
 		t.Fatal(err)
 	}
@@ -168,7 +168,7 @@ func TestHeartbeatsThatNobodyTakes(t *testing.T) {
 		}
 		return address
 	}}
-	if kept := h.Keep(t.Context(), sinks.Teller{}); kept.Problem != "backup\twhat the last leader knew" {
+	if kept := h.Keep(t.Context(), sinks.StatusReporter{}); kept.Problem != "backup\twhat the last leader knew" {
 		t.Errorf("a new leader: %+v", kept)
 	}
 	for text, want := range map[string]string{
@@ -176,22 +176,22 @@ func TestHeartbeatsThatNobodyTakes(t *testing.T) {
 		"OK": "", "": "", `{"ok":true}`: "", "Got it, thanks.": "", "<html>ok</html>": "",
 	} {
 		answer = text
-		if err := h.Bring(t.Context(), []sinks.Record{{Event: saltpeter.Event{Seq: 1, Type: saltpeter.EventRunFinished, Job: "backup"}}}, sinks.Teller{}); err != nil {
+		if err := h.Bring(t.Context(), []sinks.Record{{Event: saltpeter.Event{Seq: 1, Type: saltpeter.EventRunFinished, Job: "backup"}}}, sinks.StatusReporter{}); err != nil {
 			t.Fatal(err)
 		}
 		if want != "" {
 			want = "backup\t" + host + " answers: " + want
 		}
-		if kept := h.Keep(t.Context(), sinks.Teller{}); kept.Problem != want {
+		if kept := h.Keep(t.Context(), sinks.StatusReporter{}); kept.Problem != want {
 			t.Errorf("%q: %q, want %q", text, kept.Problem, want)
 		}
 	}
 	answer = "OK (not found)"
-	if err := h.Bring(t.Context(), []sinks.Record{{Event: saltpeter.Event{Seq: 1, Type: saltpeter.EventRunFinished, Job: "backup"}}}, sinks.Teller{}); err != nil {
+	if err := h.Bring(t.Context(), []sinks.Record{{Event: saltpeter.Event{Seq: 1, Type: saltpeter.EventRunFinished, Job: "backup"}}}, sinks.StatusReporter{}); err != nil {
 		t.Fatal(err)
 	}
 	address += "/right"
-	if kept := h.Keep(t.Context(), sinks.Teller{}); kept.Problem != "" {
+	if kept := h.Keep(t.Context(), sinks.StatusReporter{}); kept.Problem != "" {
 		t.Errorf("the address was changed: %+v", kept)
 	}
 }

@@ -43,7 +43,7 @@ func (r *Refusal) Error() string { return r.Err.Error() }
 // Unwrap gives the error itself.
 func (r *Refusal) Unwrap() error { return r.Err }
 
-// Channel is a sinks.Place that tells people. All fields are required.
+// Channel is a sinks.Destination that tells people. All fields are required.
 type Channel struct {
 	Name     string
 	Sender   Sender
@@ -56,8 +56,8 @@ type Channel struct {
 	over     []sinks.Record // the last alerts that have ended
 }
 
-// Keep implements sinks.Keeper.
-func (c *Channel) Keep(ctx context.Context, _ sinks.Teller) sinks.Kept {
+// Keep implements sinks.BackgroundWorker.
+func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.Kept {
 	if c.Active == nil {
 		return sinks.Kept{}
 	}
@@ -91,12 +91,12 @@ func (c *Channel) repeat(ctx context.Context, changes []Change) {
 	}
 }
 
-// Wants implements sinks.Place.
+// Wants implements sinks.Destination.
 func (c *Channel) Wants(e *saltpeter.Event) bool { return slices.Contains(e.Channels, c.Name) }
 
-// Bring implements sinks.Place. It sends one message for all events, and retries with growing pauses until the message
+// Bring implements sinks.Destination. It sends one message for all events, and retries with growing pauses until the message
 // has arrived or its events are a day old. See delivery for messages that the receiver refuses.
-func (c *Channel) Bring(ctx context.Context, events []sinks.Record, tell sinks.Teller) error {
+func (c *Channel) Bring(ctx context.Context, events []sinks.Record, tell sinks.StatusReporter) error {
 	for i := range events {
 		if c.Active != nil && events[i].Type == saltpeter.EventAlertEnded {
 			c.over = append(c.over, events[i])

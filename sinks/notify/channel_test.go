@@ -187,7 +187,7 @@ func (a *answers) Send(_ context.Context, m *Message) error {
 func TestMessagesAreRepeatedForADay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var problems, refused []string
-		tell := sinks.Teller{Problem: func(text string) { problems = append(problems, text) }, Refused: func(event uint64, text string) { refused = append(refused, fmt.Sprint(event, text)) }}
+		tell := sinks.StatusReporter{Problem: func(text string) { problems = append(problems, text) }, Refused: func(event uint64, text string) { refused = append(refused, fmt.Sprint(event, text)) }}
 		bring := func(a *answers, events ...sinks.Record) {
 			if err := (&Channel{Name: "ops", Sender: a, Composer: composer("x")}).Bring(t.Context(), events, tell); err != nil {
 				t.Error(err)
@@ -304,7 +304,7 @@ func TestARefusedMessageHoldsUpNoOthers(t *testing.T) {
 				events = append(events, e)
 			}
 			var refused []string
-			tell := sinks.Teller{Problem: func(string) {}, Refused: func(_ uint64, text string) { refused = append(refused, text) }}
+			tell := sinks.StatusReporter{Problem: func(string) {}, Refused: func(_ uint64, text string) { refused = append(refused, text) }}
 			to, began := &picky{takes: test.takes()}, time.Now()
 			if err := (&Channel{Name: "ops", Sender: to, Composer: composer("EICAR")}).Bring(t.Context(), events, tell); err != nil {
 				t.Fatal(err)

@@ -28,7 +28,7 @@ const (
 // refused too, nothing is dropped, and the remaining events are retried as one message.
 type delivery struct {
 	channel *Channel
-	report  sinks.Teller
+	report  sinks.StatusReporter
 
 	parts         [][]sinks.Record // the events still to send; each part is one message
 	splits        int

@@ -47,7 +47,7 @@ func filteringReceiver(err error, jobs *[]string) *picky {
 // deliver returns the numbers of the events that the channel dropped.
 func deliver(t *testing.T, c *Channel, events []sinks.Record) (dropped []uint64) {
 	t.Helper()
-	report := sinks.Teller{
+	report := sinks.StatusReporter{
 		Problem: func(string) {},
 		Refused: func(event uint64, _ string) { dropped = append(dropped, event) },
 	}
@@ -151,7 +151,7 @@ func TestRefusedAlertDoesNotBlockOtherAlerts(t *testing.T) {
 		Active: func() []sinks.Record { return events }, Ended: func() []sinks.Record { return nil },
 	}
 	dropped := deliver(t, c, events)
-	c.Keep(t.Context(), sinks.Teller{})
+	c.Keep(t.Context(), sinks.StatusReporter{})
 	if !slices.Equal(dropped, []uint64{4}) || !slices.Equal(jobs, slices.Repeat(unfilteredJobs(events), 2)) {
 		t.Errorf("dropped %v, delivered and repeated %v", dropped, jobs)
 	}

@@ -206,7 +206,7 @@ func TestMailServersRefuseAMessage(t *testing.T) {
 	address, _ := serveMail(t, box)
 	e := &Email{Server: address, From: "a@b", To: []string{"ops@example.org"}}
 	var refused []string
-	tell := sinks.Teller{Problem: func(text string) { t.Error(text) }, Refused: func(_ uint64, text string) { refused = append(refused, text) }}
+	tell := sinks.StatusReporter{Problem: func(text string) { t.Error(text) }, Refused: func(_ uint64, text string) { refused = append(refused, text) }}
 	c := &Channel{Name: "ops", Sender: e, Composer: composer("EICAR")}
 	bring := func(job string) {
 		r := event(uint64(len(job)), saltpeter.AlertFailed, false)

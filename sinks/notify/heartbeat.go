@@ -20,7 +20,7 @@ const (
 	beatsAtOnce = 64
 )
 
-// Heartbeats is a sinks.Place that calls a job's address after each success. One that hangs keeps the others for beatTimeout at most.
+// Heartbeats is a sinks.Destination that calls a job's address after each success. One that hangs keeps the others for beatTimeout at most.
 type Heartbeats struct {
 	Client *http.Client
 	// Address gives that of a job; empty if it has none.
@@ -44,15 +44,15 @@ type beat struct {
 	err   error // of the last try
 }
 
-// Wants implements sinks.Place: the end of a run by which its job is ok, or a late result that may have made it so.
+// Wants implements sinks.Destination: the end of a run by which its job is ok, or a late result that may have made it so.
 func (h *Heartbeats) Wants(e *saltpeter.Event) bool {
 	ok := e.Success == "yes" || e.Success == "" && e.State == saltpeter.RunOK.String()
 	ended := e.Type == saltpeter.EventRunFinished && ok || e.Type == saltpeter.EventMachineResult && e.Again
 	return ended && h.Address(e.Job) != ""
 }
 
-// Bring implements sinks.Place. Of a job's successes the newest counts.
-func (h *Heartbeats) Bring(ctx context.Context, events []sinks.Record, tell sinks.Teller) error {
+// Bring implements sinks.Destination. Of a job's successes the newest counts.
+func (h *Heartbeats) Bring(ctx context.Context, events []sinks.Record, tell sinks.StatusReporter) error {
 	if h.waiting == nil {
 		h.waiting, h.called = map[string]*beat{}, map[string]string{}
 	}
@@ -70,8 +70,8 @@ func (h *Heartbeats) Bring(ctx context.Context, events []sinks.Record, tell sink
 	return ctx.Err()
 }
 
-// Keep implements sinks.Keeper: it makes the calls whose time has come.
-func (h *Heartbeats) Keep(ctx context.Context, tell sinks.Teller) (kept sinks.Kept) {
+// Keep implements sinks.BackgroundWorker: it makes the calls whose time has come.
+func (h *Heartbeats) Keep(ctx context.Context, tell sinks.StatusReporter) (kept sinks.Kept) {
 	var group errgroup.Group
 	group.SetLimit(beatsAtOnce)
 	now := time.Now()

@@ -122,7 +122,7 @@ func TestAWebhookThatHangsIsTriedAgain(t *testing.T) {
 		var problems []string
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
-		err := (&Channel{Name: "ops", Sender: w, Composer: composer("x")}).Bring(ctx, []sinks.Record{event(1, saltpeter.AlertFailed, false)}, sinks.Teller{Problem: func(text string) { problems = append(problems, text) }})
+		err := (&Channel{Name: "ops", Sender: w, Composer: composer("x")}).Bring(ctx, []sinks.Record{event(1, saltpeter.AlertFailed, false)}, sinks.StatusReporter{Problem: func(text string) { problems = append(problems, text) }})
 		if !errors.Is(err, context.DeadlineExceeded) || len(problems) < 8 || len(problems) > 20 || problems[0] != "hook.example does not answer: context deadline exceeded" {
 			t.Errorf("%v, %d problems: %.3q", err, len(problems), problems)
 		}

@@ -25,7 +25,7 @@ type wait struct {
 }
 
 // leave has a document wait for its index, for a week at most.
-func (w *Writer) leave(it *item, why string, tell sinks.Teller) {
+func (w *Writer) leave(it *item, why string, tell sinks.StatusReporter) {
 	if time.Since(time.UnixMilli(it.event.Millis)) > waitMost {
 		w.refuse(it, why, tell)
 		return
@@ -40,8 +40,8 @@ func (w *Writer) leave(it *item, why string, tell sinks.Teller) {
 	at.from, at.why = min(at.from, it.event.Seq), why
 }
 
-// Keep implements sinks.Keeper: it tries again what waits for its index.
-func (w *Writer) Keep(ctx context.Context, tell sinks.Teller) (kept sinks.Kept) {
+// Keep implements sinks.BackgroundWorker: it tries again what waits for its index.
+func (w *Writer) Keep(ctx context.Context, tell sinks.StatusReporter) (kept sinks.Kept) {
 	if len(w.waiting) > 0 && time.Since(w.tried) >= waitRetry {
 		for _, index := range slices.Sorted(maps.Keys(w.waiting)) {
 			if err := w.again(ctx, index, tell); err != nil && ctx.Err() == nil {
@@ -61,7 +61,7 @@ func (w *Writer) Keep(ctx context.Context, tell sinks.Teller) (kept sinks.Kept) 
 }
 
 // again sends the documents that wait for an index, as long as it takes any.
-func (w *Writer) again(ctx context.Context, index string, tell sinks.Teller) error {
+func (w *Writer) again(ctx context.Context, index string, tell sinks.StatusReporter) error {
 	was := w.waiting[index]
 	for from := was.from; ; {
 		events, first, next, err := w.read(index, from)

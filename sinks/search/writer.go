@@ -45,8 +45,8 @@ type Writer struct {
 // Wants reports whether an event makes a document.
 func (w *Writer) Wants(e *saltpeter.Event) bool { return types[e.Type] != "" && e.Job != "" }
 
-// Bring implements sinks.Place.
-func (w *Writer) Bring(ctx context.Context, events []sinks.Record, tell sinks.Teller) error {
+// Bring implements sinks.Destination.
+func (w *Writer) Bring(ctx context.Context, events []sinks.Record, tell sinks.StatusReporter) error {
 	if w.texts == nil {
 		w.texts, w.made, w.strict, w.waiting = sinks.NewRenderer(w.Outputs), map[string]bool{}, map[string]bool{}, map[string]*wait{}
 	}
@@ -77,7 +77,7 @@ func (w *Writer) Bring(ctx context.Context, events []sinks.Record, tell sinks.Te
 }
 
 // send returns when each document is there, refused for good, or waits for its index.
-func (w *Writer) send(ctx context.Context, batch []*item, tell sinks.Teller) error {
+func (w *Writer) send(ctx context.Context, batch []*item, tell sinks.StatusReporter) error {
 	for len(batch) > 0 {
 		w.makeIndices(ctx, batch)
 		answers, err := w.Server.bulk(ctx, batch)
@@ -116,7 +116,7 @@ func (w *Writer) makeIndices(ctx context.Context, batch []*item) {
 }
 
 // sendLess sends what was too large in two parts, or a single document with less output.
-func (w *Writer) sendLess(ctx context.Context, batch []*item, tell sinks.Teller) error {
+func (w *Writer) sendLess(ctx context.Context, batch []*item, tell sinks.StatusReporter) error {
 	if half := len(batch) / 2; half > 0 {
 		if err := w.send(ctx, batch[:half], tell); err != nil {
 			return err
@@ -136,7 +136,7 @@ func (w *Writer) sendLess(ctx context.Context, batch []*item, tell sinks.Teller)
 
 // toRetry gives the documents that have to be sent again, and says whether something is to be waited for. A document that the server will not take
 // is sent once more without the fields that are ours alone: a strict mapping may know those of the Python program only.
-func (w *Writer) toRetry(batch []*item, answers []answer, tell sinks.Teller) (left []*item, busy bool) {
+func (w *Writer) toRetry(batch []*item, answers []answer, tell sinks.StatusReporter) (left []*item, busy bool) {
 	why := ""
 	for i, it := range batch {
 		switch a := &answers[i]; a.verdict() {
@@ -161,7 +161,7 @@ func (w *Writer) toRetry(batch []*item, answers []answer, tell sinks.Teller) (le
 	return left, busy
 }
 
-func (w *Writer) refuse(it *item, why string, tell sinks.Teller) {
+func (w *Writer) refuse(it *item, why string, tell sinks.StatusReporter) {
 	w.Log.Warn("the search server rejected a document permanently", "index", it.index, "job", it.doc.Job, "run", it.doc.Run, "type", it.doc.Type, "why", why)
 	tell.Refused(it.event.Seq, fmt.Sprintf("%s of %s: %s", it.doc.Type, it.doc.Run, why))
 }

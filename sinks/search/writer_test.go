@@ -128,7 +128,7 @@ func bring(t *testing.T, f *fakeServer, o outputs, events ...saltpeter.Event) (p
 	w.Feed = all
 	ctx, cancel := context.WithTimeout(t.Context(), 30*24*time.Hour)
 	defer cancel()
-	tell := sinks.Teller{Problem: func(text string) { problems = append(problems, text) }, Refused: func(_ uint64, text string) { refused = append(refused, text) }}
+	tell := sinks.StatusReporter{Problem: func(text string) { problems = append(problems, text) }, Refused: func(_ uint64, text string) { refused = append(refused, text) }}
 	if err := w.Bring(ctx, all, tell); err != nil {
 		t.Fatal(err)
 	}
@@ -207,7 +207,7 @@ func TestOneIndexHoldsUpNoOthers(t *testing.T) {
 			server := Server{Addresses: []string{"http://es"}, Index: "saltpeter", Client: &http.Client{Transport: f}, Authorize: func(*http.Request) error { return nil }}
 			w := &Writer{Cluster: "c", Server: server, Outputs: outputs{}, History: noHistory{}, Feed: all, Log: slog.New(slog.DiscardHandler)}
 			refused := 0
-			tell := sinks.Teller{Problem: func(text string) { t.Error(text) }, Refused: func(uint64, string) { refused++ }}
+			tell := sinks.StatusReporter{Problem: func(text string) { t.Error(text) }, Refused: func(uint64, string) { refused++ }}
 			if err := w.Bring(t.Context(), all, tell); err != nil {
 				t.Fatal(err)
 			}
@@ -239,7 +239,7 @@ func TestDocumentsThatWaitTooLong(t *testing.T) {
 		server := Server{Addresses: []string{"http://es"}, Index: "saltpeter", Client: &http.Client{Transport: f}, Authorize: func(*http.Request) error { return nil }}
 		w := &Writer{Cluster: "c", Server: server, Outputs: outputs{}, History: noHistory{}, Feed: all, Log: slog.New(slog.DiscardHandler)}
 		refused := ""
-		tell := sinks.Teller{Problem: func(text string) { t.Error(text) }, Refused: func(event uint64, text string) { refused += fmt.Sprint(event, text) }}
+		tell := sinks.StatusReporter{Problem: func(text string) { t.Error(text) }, Refused: func(event uint64, text string) { refused += fmt.Sprint(event, text) }}
 		if err := w.Bring(t.Context(), all, tell); err != nil {
 			t.Fatal(err)
 		}

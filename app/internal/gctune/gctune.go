@@ -30,8 +30,8 @@ func Spare() {
 	}
 }
 
-// Follow sets it anew after each collection, by what that found alive, until ctx ends. An operator's GOGC wins.
-func Follow(ctx context.Context) error {
+// Run sets it anew after each collection, by what that found alive, until ctx ends. An operator's GOGC wins.
+func Run(ctx context.Context) error {
 	if os.Getenv("GOGC") != "" {
 		return nil
 	}

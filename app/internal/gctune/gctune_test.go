@@ -24,7 +24,7 @@ func TestCollectorFollowsTheHeap(t *testing.T) {
 	defer debug.SetGCPercent(before)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
-	go func() { ended <- Follow(ctx) }()
+	go func() { ended <- Run(ctx) }()
 	large := make([]byte, 100<<20)
 	// Its percentage can be read only by setting it: the collector's goal tells it too.
 	for {

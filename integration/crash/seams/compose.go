@@ -152,7 +152,7 @@ type granter struct {
 	c *crash
 }
 
-func (g granter) Start(ctx context.Context, ask saltpeter.StartAsk) (saltpeter.StartAnswer, error) {
+func (g granter) Start(ctx context.Context, ask saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
 	ans, err := g.Leader.Start(ctx, ask)
 	if err == nil && ans.Granted {
 		g.c.mark("grant " + claimOf(&ask))
@@ -161,7 +161,7 @@ func (g granter) Start(ctx context.Context, ask saltpeter.StartAsk) (saltpeter.S
 }
 
 // claimOf names who wants to start what: a wrapper that asks again makes the same claim.
-func claimOf(ask *saltpeter.StartAsk) string {
+func claimOf(ask *saltpeter.GrantRequest) string {
 	return fmt.Sprintf("%d/%d/%x", ask.Ref.Run, ask.Ref.Target, ask.Nonce[:4])
 }
 
@@ -173,19 +173,19 @@ type launcher struct {
 // launcher puts points around a launcher, which stays what else it is.
 func (c *crash) launcher(l scheduler.Launcher) scheduler.Launcher {
 	own := launcher{l, c}
-	summoner, summons := l.(scheduler.Summoner)
-	gatherer, gathers := l.(scheduler.Gatherer)
+	summoner, summons := l.(scheduler.Prestarter)
+	gatherer, gathers := l.(scheduler.BatchLauncher)
 	switch {
 	case summons && gathers:
 		return struct {
 			launcher
-			scheduler.Summoner
-			scheduler.Gatherer
+			scheduler.Prestarter
+			scheduler.BatchLauncher
 		}{own, summoner, gatherer}
 	case summons:
 		return struct {
 			launcher
-			scheduler.Summoner
+			scheduler.Prestarter
 		}{own, summoner}
 	}
 	return own

@@ -58,7 +58,7 @@ func newNode(t *testing.T, s *salted) *node {
 	if err := errors.Join(err, os.Mkdir(dir+"/config", 0o755), os.WriteFile(dir+"/config/a.yaml", conf, 0o644), os.WriteFile(dir+"/node.yaml", []byte("{}"), 0o644)); err != nil {
 		t.Fatal(err)
 	}
-	a, err := app.New(app.Options{Node: ownSettings(t, dir, apiPort), Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Seams: app.Seams{
+	a, err := app.New(app.Options{Node: ownSettings(t, dir, apiPort), Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Seams: app.Hooks{
 		FSM:      func(m *fsm.Store) raft.FSM { n.state = m; return m },
 		Launcher: func(scheduler.Launcher) scheduler.Launcher { return launcher{n} },
 		Identity: wsgateway.NewSaltKeys(n.keys),

@@ -13,9 +13,9 @@ import (
 
 // Wrappers is the replicated state as wrappers meet it.
 type Wrappers interface {
-	Start(ctx context.Context, ask saltpeter.StartAsk) (saltpeter.StartAnswer, error)
-	Resume(ctx context.Context, ask saltpeter.ResumeAsk) (saltpeter.ResumeAnswer, error)
-	Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportAnswer, error)
+	Start(ctx context.Context, ask saltpeter.GrantRequest) (saltpeter.GrantResponse, error)
+	Resume(ctx context.Context, ask saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error)
+	Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error)
 }
 
 // Secrets are those of the two wrappers in TestWrappers: their nonces are the hashes.
@@ -96,7 +96,7 @@ var strangers = []step{
 
 // TestWrappers checks what wrappers and gateways rely on. Launched gives one target that was launched. Honest says that strangers can't
 // even speak.
-func TestWrappers(t *testing.T, honest bool, launched func(t *testing.T) (Wrappers, saltpeter.StartAsk)) {
+func TestWrappers(t *testing.T, honest bool, launched func(t *testing.T) (Wrappers, saltpeter.GrantRequest)) {
 	play := func(t *testing.T, story []step) {
 		w, ask := launched(t)
 		for i, s := range story {
@@ -115,7 +115,7 @@ func TestWrappers(t *testing.T, honest bool, launched func(t *testing.T) (Wrappe
 	}
 }
 
-func (s *step) take(t *testing.T, w Wrappers, ask saltpeter.StartAsk) string {
+func (s *step) take(t *testing.T, w Wrappers, ask saltpeter.GrantRequest) string {
 	t.Helper()
 	switch s.does {
 	case start:
@@ -128,7 +128,7 @@ func (s *step) take(t *testing.T, w Wrappers, ask saltpeter.StartAsk) string {
 		}
 		return "refused"
 	case resume:
-		a, err := w.Resume(t.Context(), saltpeter.ResumeAsk{Ref: ask.Ref, Nonce: ask.Nonce})
+		a, err := w.Resume(t.Context(), saltpeter.ResumeRequest{Ref: ask.Ref, Nonce: ask.Nonce})
 		switch {
 		case err != nil:
 			return err.Error()
