@@ -1,0 +1,38 @@
+package waiting
+
+// Desk is the former name of [LocalRegistry].
+//
+// Deprecated: Use [LocalRegistry].
+type Desk = LocalRegistry
+
+// DeskOptions is the former name of [LocalRegistryOptions].
+//
+// Deprecated: Use [LocalRegistryOptions].
+type DeskOptions = LocalRegistryOptions
+
+// NewDesk is the former name of [NewLocalRegistry].
+//
+// Deprecated: Use [NewLocalRegistry].
+func NewDesk(o LocalRegistryOptions) *LocalRegistry {
+	return NewLocalRegistry(o)
+}
+
+// Register is the former name of [LeaderRegistry].
+//
+// Deprecated: Use [LeaderRegistry].
+type Register = LeaderRegistry
+
+// Waits is the former name of [StandbyWrapper].
+//
+// Deprecated: Use [StandbyWrapper].
+type Waits = StandbyWrapper
+
+// Heed is the former name of [UpdateResponse].
+//
+// Deprecated: Use [UpdateResponse].
+type Heed = UpdateResponse
+
+// Handing is the former name of [Dispatch].
+//
+// Deprecated: Use [Dispatch].
+type Handing = Dispatch

@@ -1,0 +1,6 @@
+package wrapper
+
+// Succession is the former name of [Handover].
+//
+// Deprecated: Use [Handover].
+type Succession = Handover
