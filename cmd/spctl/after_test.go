@@ -9,12 +9,12 @@ import (
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
-func TestAfterListShowsWhatIsMissing(t *testing.T) {
+func TestJobShowsPendingDependencies(t *testing.T) {
 	j := &api.Job{
 		AfterAll: []string{"copy", "dump", "scan"}, AfterMissing: []string{"dump", "scan"},
 		Schedule: api.Schedule{Words: "after copy and dump and scan", Written: "never", Expr: "0 0 0 30 2 * *"},
 	}
-	if got, want := missingLine(j), "a success of dump and scan (already succeeded: copy)"; got != want {
+	if got, want := pendingDependenciesLine(j), "a success of dump and scan (already succeeded: copy)"; got != want {
 		t.Errorf("missing: %q, want %q", got, want)
 	}
 	if got := scheduleText(&j.Schedule); got != j.Schedule.Words {
@@ -22,7 +22,7 @@ func TestAfterListShowsWhatIsMissing(t *testing.T) {
 	}
 }
 
-func TestExplainNamesJobsThatStartAJob(t *testing.T) {
+func TestExplainListsTriggeringJobs(t *testing.T) {
 	dir := t.TempDir()
 	const jobs = `
 a: {schedule: never, targets: m, command: 'true'}
@@ -32,7 +32,7 @@ c: {after: [a, b], targets: m, command: 'true'}
 	if err := os.WriteFile(filepath.Join(dir, "jobs.yaml"), []byte(jobs), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	code, out, errs := spctl(t.Context(), apitest.New(), "", nil, "jobs", "explain", "--job", "c", "--files", dir)
+	code, out, errs := runSpctl(t.Context(), apitest.New(), "", nil, "jobs", "explain", "--job", "c", "--files", dir)
 	if want := "it has no scheduled time, and starts after a and b\n"; code != 0 || out != want {
 		t.Errorf("exit %d with %q and %q, want %q", code, out, errs, want)
 	}

@@ -9,68 +9,71 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// group makes a command that only holds others.
-func (c *cli) group(name, short string, subs ...*cobra.Command) *cobra.Command {
-	cmd := &cobra.Command{Use: name, Short: short, Args: c.noCommand, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
-	cmd.AddCommand(subs...)
+// groupCommand returns a command that only contains subcommands. Run by itself, it prints its help.
+func (c *cli) groupCommand(name, short string, subcommands ...*cobra.Command) *cobra.Command {
+	cmd := &cobra.Command{Use: name, Short: short, Args: c.rejectUnknownCommand, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
+	cmd.AddCommand(subcommands...)
 	return cmd
 }
 
-// ask does what asks a node and answers, for as long as that may take.
-func (c *cli) ask(ctx context.Context, f func(ctx context.Context, cl *client.Client) error) error {
+// withClient calls f with the API client and a context that expires after the request timeout.
+func (c *cli) withClient(ctx context.Context, f func(ctx context.Context, cl *client.Client) error) error {
 	cl, err := c.connect()
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.within(ctx)
+	ctx, cancel := c.requestContext(ctx)
 	defer cancel()
 	return f(ctx, cl)
 }
 
-// asking makes a command of what asks a node and answers.
-func (c *cli) asking(f func(ctx context.Context, cl *client.Client, args []string) error) func(*cobra.Command, []string) error {
+// clientRunE turns f into a cobra RunE function that calls f through withClient.
+func (c *cli) clientRunE(f func(ctx context.Context, cl *client.Client, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		return c.ask(cmd.Context(), func(ctx context.Context, cl *client.Client) error { return f(ctx, cl, args) })
+		return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error { return f(ctx, cl, args) })
 	}
 }
 
-// answered shows what a node said: to programs as it came, to people by show.
-func answered[T any](c *cli, answer client.Answer[T], err error, show func(*T)) error {
+// printResponse prints a node's response: the raw object for JSON and YAML output, and otherwise by calling show. If
+// err is not nil, it prints nothing and returns err.
+func printResponse[T any](c *cli, resp client.Answer[T], err error, show func(*T)) error {
 	switch {
 	case err != nil:
 		return err
-	case c.json():
-		return c.printJSON(answer.Raw)
+	case c.wantsJSONOrYAML():
+		return c.printRaw(resp.Raw)
 	}
-	show(&answer.Value)
+	show(&resp.Value)
 	return c.outErr
 }
 
-// listed shows a list: to programs as it came, to people by show, or that there is nothing in it.
-func listed[T any](c *cli, list client.List[T], err error, none string, show func([]T)) error {
+// printList is like printResponse, but for a list. With text output, an empty list prints emptyMessage to standard
+// error instead of calling show.
+func printList[T any](c *cli, list client.List[T], err error, emptyMessage string, show func([]T)) error {
 	switch {
 	case err != nil:
 		return err
-	case c.json():
-		return printList(c, list)
+	case c.wantsJSONOrYAML():
+		return printRawList(c, list)
 	case len(list.Items) == 0:
-		c.stderrUnlessQuiet("%s\n", none)
+		c.stderrUnlessQuiet("%s\n", emptyMessage)
 		return nil
 	}
 	show(list.Items)
 	return c.outErr
 }
 
-// judged ends spctl with a code if all was shown, and is not as it should be.
-func judged(err error, good bool, code exitError) error {
-	if err == nil && !good {
+// exitUnless returns code, which makes spctl exit with that code, unless ok is true. A non-nil err takes precedence and
+// is returned as is.
+func exitUnless(err error, ok bool, code exitError) error {
+	if err == nil && !ok {
 		return code
 	}
 	return err
 }
 
-// queryOf makes a query of the values that are not empty.
-func queryOf(values map[string]string) url.Values {
+// buildQuery returns a URL query with the non-empty entries of values.
+func buildQuery(values map[string]string) url.Values {
 	query := url.Values{}
 	for name, value := range values {
 		if value != "" {
@@ -80,8 +83,9 @@ func queryOf(values map[string]string) url.Values {
 	return query
 }
 
-// namesOf gives the names in a list, none if it could not be had: they are only offered.
-func namesOf[T any](items []T, err error, name func(*T) string) []string {
+// collectNames returns the name of each item. It returns nil if err is not nil, because the names are only used for
+// suggestions.
+func collectNames[T any](items []T, err error, name func(*T) string) []string {
 	if err != nil {
 		return nil
 	}
@@ -92,10 +96,10 @@ func namesOf[T any](items []T, err error, name func(*T) string) []string {
 	return names
 }
 
-// optional gives an argument that may be left out.
-func optional(args []string, otherwise string) string {
+// firstArgOr returns the first argument, or fallback if there are no arguments.
+func firstArgOr(args []string, fallback string) string {
 	if len(args) == 0 {
-		return otherwise
+		return fallback
 	}
 	return args[0]
 }

@@ -8,15 +8,15 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// authorities reads the file of --ca-file or SPCTL_CA_FILE; nil where there is none.
-func (c *cli) authorities() (*x509.CertPool, error) {
-	file := cmp.Or(c.caFile, c.env("SPCTL_CA_FILE"))
+// loadCACerts reads the certificates in the file named by --ca-file or SPCTL_CA_FILE. It returns nil if neither is set.
+func (c *cli) loadCACerts() (*x509.CertPool, error) {
+	file := cmp.Or(c.caFile, c.getenv("SPCTL_CA_FILE"))
 	if file == "" {
 		return nil, nil //nolint:nilnil // it stands for this host's own
 	}
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return nil, usage("--ca-file: %w", err)
+		return nil, usageErrorf("--ca-file: %w", err)
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(text) {

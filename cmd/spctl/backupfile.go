@@ -16,195 +16,200 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
-// standard stands for standard input or output where a file is named.
-const standard = "-"
+// stdioPath is the file name that means standard input or standard output.
+const stdioPath = "-"
 
-type saveFlags struct{ output, stale, force bool }
+type saveFlags struct{ withOutput, stale, force bool }
 
-// saved is a backup that was checked.
-type saved struct {
+// checkedBackup describes a backup that was read to the end and verified.
+type checkedBackup struct {
 	about  backup.About
 	totals backup.Totals
 	bytes  uint64
 }
 
-// save writes a backup to where path leads: to a file as a whole, into everything else as it comes.
-func (c *cli) save(ctx context.Context, cl *client.Client, path string, f saveFlags) error {
+// saveBackup downloads a backup to path and prints a summary. A regular file is replaced atomically. Standard output,
+// devices and pipes receive the data as it arrives.
+func (c *cli) saveBackup(ctx context.Context, cl *client.Client, path string, flags saveFlags) error {
 	info, err := os.Stat(path)
-	there := err == nil
-	var got saved
-	begin := "wrote " + path
+	exists := err == nil
+	var checked checkedBackup
+	prefix := "wrote " + path
 	switch {
-	case path == standard || there && c.isOutput(info):
-		if c.tty {
-			return usage("can't write a backup to a terminal").WithHint("redirect it: spctl snapshot save - > monday.backup")
+	case path == stdioPath || exists && c.isStdout(info):
+		if c.stdoutTTY {
+			return usageErrorf("can't write a backup to a terminal").WithHint("redirect it: spctl snapshot save - > monday.backup")
 		}
 		out := c.out
-		c.out, begin = c.errs, "wrote to standard output:" // only the backup goes there
-		got, err = unlessInterrupted(ctx, func() (saved, error) { return saveInto(ctx, cl, out, f) })
-		if err == nil && c.quiet && !c.json() {
+		// Only the backup may go to standard output, so redirect all other output.
+		c.out, prefix = c.errOut, "wrote to standard output:"
+		checked, err = runInterruptibly(ctx, func() (checkedBackup, error) { return streamBackup(ctx, cl, out, flags) })
+		if err == nil && c.quiet && !c.wantsJSONOrYAML() {
 			return nil
 		}
-	case there && info.IsDir():
-		return usage("%s is a directory", path).WithHint("name a file in it: %s", filepath.Join(path, "saltpeter.backup"))
-	case there && !f.force && (info.Mode().IsRegular() || isDisk(info)):
+	case exists && info.IsDir():
+		return usageErrorf("%s is a directory", path).WithHint("name a file in it: %s", filepath.Join(path, "saltpeter.backup"))
+	case exists && !flags.force && (info.Mode().IsRegular() || isBlockDevice(info)):
 		return saltpeter.Errorf(saltpeter.CodeConflict, "%s already exists", path).WithHint("--force overwrites it")
-	case there && !info.Mode().IsRegular():
-		got, err = unlessInterrupted(ctx, func() (saved, error) { return saveToDevice(ctx, cl, path, f) })
+	case exists && !info.Mode().IsRegular():
+		checked, err = runInterruptibly(ctx, func() (checkedBackup, error) { return saveToDevice(ctx, cl, path, flags) })
 	default:
-		got, err = saveFile(ctx, cl, path, f)
+		checked, err = saveToFile(ctx, cl, path, flags)
 	}
 	if err != nil {
 		return err
 	}
-	if c.json() {
-		return c.printValue(backupInfo{path, got.about, got.totals})
+	if c.wantsJSONOrYAML() {
+		return c.printValue(backupInfo{path, checked.about, checked.totals})
 	}
-	c.showBackup(begin, got)
+	c.showBackup(prefix, checked)
 	return nil
 }
 
-// isOutput reports whether a file, such as /dev/stdout, is this process's standard output.
-func (c *cli) isOutput(info fs.FileInfo) bool {
+// isStdout reports whether info describes this process's standard output, as it does for /dev/stdout.
+func (c *cli) isStdout(info fs.FileInfo) bool {
 	f, ok := c.out.(*os.File)
 	if !ok {
 		return false
 	}
-	own, err := f.Stat()
-	return err == nil && os.SameFile(info, own)
+	stdoutInfo, err := f.Stat()
+	return err == nil && os.SameFile(info, stdoutInfo)
 }
 
-func isDisk(info fs.FileInfo) bool {
+func isBlockDevice(info fs.FileInfo) bool {
 	return info.Mode()&(fs.ModeDevice|fs.ModeCharDevice) == fs.ModeDevice
 }
 
-// saveFile writes a backup that is checked, so that path leads to a whole one or to what was there.
-func saveFile(ctx context.Context, cl *client.Client, path string, flags saveFlags) (got saved, err error) {
-	place, err := behindLinks(path)
+// saveToFile downloads a backup to a temporary file, verifies it, and then moves it into place. Afterwards path holds
+// either a complete backup or its previous content.
+func saveToFile(ctx context.Context, cl *client.Client, path string, flags saveFlags) (checked checkedBackup, err error) {
+	target, err := resolveSymlinks(path)
 	if err != nil {
-		return got, fileError("write", path, err)
+		return checked, fileError("write", path, err)
 	}
-	f, err := fileutil.NewAtomicFile(place)
+	f, err := fileutil.NewAtomicFile(target)
 	if err != nil {
-		return got, fileError("write", path, err)
+		return checked, fileError("write", path, err)
 	}
 	defer f.Discard()
-	if err := cl.SaveSnapshot(ctx, f, flags.output, flags.stale); err != nil {
-		return got, writeError(path, err)
+	if err := cl.SaveSnapshot(ctx, f, flags.withOutput, flags.stale); err != nil {
+		return checked, backupWriteError(path, err)
 	}
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
-		return got, fileError("read", path, err)
+		return checked, fileError("read", path, err)
 	}
-	if got, err = check(f); err != nil {
-		return got, brokenOff(err)
+	if checked, err = verifyBackup(f); err != nil {
+		return checked, interruptedBackupError(err)
 	}
 	if err := f.Replace(); err != nil {
-		return got, fileError("write", path, err)
+		return checked, fileError("write", path, err)
 	}
-	return got, nil
+	return checked, nil
 }
 
-// behindLinks gives where the file lies that a path leads to. It need not be there yet.
-func behindLinks(path string) (string, error) {
-	for range 40 { // as the kernel has it
-		to, err := os.Readlink(path)
+// resolveSymlinks follows symbolic links at path and returns the final target, which need not exist yet.
+func resolveSymlinks(path string) (string, error) {
+	for range 40 { // the kernel's limit on symbolic links in one lookup
+		target, err := os.Readlink(path)
 		if err != nil {
 			return path, nil //nolint:nilerr // it is no link
 		}
-		if !filepath.IsAbs(to) {
+		if !filepath.IsAbs(target) {
 			dir, err := filepath.EvalSymlinks(filepath.Dir(path))
 			if err != nil {
 				return "", err
 			}
-			to = filepath.Join(dir, to)
+			target = filepath.Join(dir, target)
 		}
-		path = to
+		path = target
 	}
 	return "", unix.ELOOP
 }
 
-// saveToDevice writes a backup into a device or a named pipe.
-func saveToDevice(ctx context.Context, cl *client.Client, path string, flags saveFlags) (got saved, err error) {
+// saveToDevice writes a backup to a device or a named pipe.
+func saveToDevice(ctx context.Context, cl *client.Client, path string, flags saveFlags) (checked checkedBackup, err error) {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
-		return got, fileError("write", path, err)
+		return checked, fileError("write", path, err)
 	}
 	defer f.Close()
-	if got, err = saveInto(ctx, cl, f, flags); err != nil {
-		return got, writeError(path, err)
+	if checked, err = streamBackup(ctx, cl, f, flags); err != nil {
+		return checked, backupWriteError(path, err)
 	}
-	if err := f.Sync(); err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOTSUP) { // only disks can
-		return got, fileError("write", path, err)
+	// Only disks support Sync.
+	if err := f.Sync(); err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOTSUP) {
+		return checked, fileError("write", path, err)
 	}
-	return got, nil
+	return checked, nil
 }
 
-// saveInto checks a backup while it is written.
-func saveInto(ctx context.Context, cl *client.Client, to io.Writer, flags saveFlags) (got saved, err error) {
+// streamBackup downloads a backup to dst and verifies it along the way.
+func streamBackup(ctx context.Context, cl *client.Client, dst io.Writer, flags saveFlags) (checked checkedBackup, err error) {
 	r, w := io.Pipe()
-	checked := make(chan error, 1)
+	verified := make(chan error, 1)
 	go func() {
 		var err error
-		got, err = check(r)
-		_, _ = io.Copy(io.Discard, r) // the writer must not wait
-		checked <- err
+		checked, err = verifyBackup(r)
+		_, _ = io.Copy(io.Discard, r) // drain the pipe, so that the writer never blocks
+		verified <- err
 	}()
-	err = cl.SaveSnapshot(ctx, io.MultiWriter(to, w), flags.output, flags.stale)
-	_ = w.Close() // it never fails
-	if bad := <-checked; err == nil && bad != nil {
-		err = brokenOff(bad)
+	err = cl.SaveSnapshot(ctx, io.MultiWriter(dst, w), flags.withOutput, flags.stale)
+	_ = w.Close() // closing a pipe never fails
+	if verifyErr := <-verified; err == nil && verifyErr != nil {
+		err = interruptedBackupError(verifyErr)
 	}
-	return got, err
+	return checked, err
 }
 
-func brokenOff(err error) error {
+func interruptedBackupError(err error) error {
 	return saltpeter.Errorf(saltpeter.CodeUnavailable, "the backup was interrupted: %w", err).WithHint("try again; the node's log has details")
 }
 
-// writeError names the file that people know where it can't be written, and leaves a node's errors as they are.
-func writeError(path string, err error) error {
+// backupWriteError rewrites a file system error to name path, which is the file name that the user gave. Other errors,
+// such as those from the node, are returned unchanged.
+func backupWriteError(path string, err error) error {
 	if _, ok := errors.AsType[*fs.PathError](err); ok {
 		return fileError("write", path, err)
 	}
 	return err
 }
 
-// check reads a whole backup.
-func check(from io.Reader) (got saved, err error) {
-	counted := &counter{from: from}
-	got.about, got.totals, err = backup.Read(counted, nil)
-	got.bytes = counted.bytes
-	return got, err
+// verifyBackup reads a backup to the end, which verifies it, and returns its description.
+func verifyBackup(src io.Reader) (checked checkedBackup, err error) {
+	reader := &countingReader{src: src}
+	checked.about, checked.totals, err = backup.Read(reader, nil)
+	checked.bytes = reader.bytes
+	return checked, err
 }
 
-type counter struct {
-	from  io.Reader
+type countingReader struct {
+	src   io.Reader
 	bytes uint64
 }
 
-func (c *counter) Read(p []byte) (int, error) {
-	n, err := c.from.Read(p)
+func (c *countingReader) Read(p []byte) (int, error) {
+	n, err := c.src.Read(p)
 	c.bytes += uint64(n) //nolint:gosec // never negative
 	return n, err
 }
 
-// readBackup checks the whole backup at a path.
-func (c *cli) readBackup(ctx context.Context, path string) (saved, error) {
-	return unlessInterrupted(ctx, func() (saved, error) {
+// readBackup reads and verifies the backup at path.
+func (c *cli) readBackup(ctx context.Context, path string) (checkedBackup, error) {
+	return runInterruptibly(ctx, func() (checkedBackup, error) {
 		f, err := c.openBackup(path)
 		if err != nil {
-			return saved{}, err
+			return checkedBackup{}, err
 		}
 		defer f.Close()
-		got, err := check(f)
-		return got, explainBackup(path, err)
+		checked, err := verifyBackup(f)
+		return checked, backupReadError(path, err)
 	})
 }
 
 func (c *cli) openBackup(path string) (io.ReadCloser, error) {
-	if path == standard {
-		if c.asks {
-			return nil, usage("standard input is a terminal").WithHint("name a file, or redirect one: < monday.backup")
+	if path == stdioPath {
+		if c.stdinTTY {
+			return nil, usageErrorf("standard input is a terminal").WithHint("name a file, or redirect one: < monday.backup")
 		}
 		return io.NopCloser(c.in), nil
 	}
@@ -215,24 +220,25 @@ func (c *cli) openBackup(path string) (io.ReadCloser, error) {
 	return f, nil
 }
 
-// keepBackup opens a backup that is to be read more than once. What can't be, such as a pipe, is copied to a file that nobody else sees.
-func (c *cli) keepBackup(ctx context.Context, path string) (*os.File, error) {
-	return unlessInterrupted(ctx, func() (*os.File, error) {
-		from, err := c.openBackup(path)
+// openSeekableBackup opens the backup at path so that it can be read more than once. Anything but a regular file, such
+// as a pipe, is first copied to an unlinked temporary file.
+func (c *cli) openSeekableBackup(ctx context.Context, path string) (*os.File, error) {
+	return runInterruptibly(ctx, func() (*os.File, error) {
+		src, err := c.openBackup(path)
 		if err != nil {
 			return nil, err
 		}
-		if f, ok := from.(*os.File); ok {
+		if f, ok := src.(*os.File); ok {
 			if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
 				return f, nil
 			}
 		}
-		defer from.Close()
+		defer src.Close()
 		f, err := os.CreateTemp("", "saltpeter-*.backup")
 		if err != nil {
 			return nil, fileError("copy", path, err)
 		}
-		_, err = io.Copy(f, from)
+		_, err = io.Copy(f, src)
 		if err = errors.Join(os.Remove(f.Name()), err); err != nil {
 			f.Close()
 			return nil, saltpeter.Errorf(saltpeter.CodeInternal, "copy %s: %w", path, err).WithHint("it needs space in %s; set TMPDIR to use another directory", os.TempDir())
@@ -242,22 +248,24 @@ func (c *cli) keepBackup(ctx context.Context, path string) (*os.File, error) {
 	})
 }
 
-// unlessInterrupted does what may wait for another program, such as one at the other end of a pipe. After Ctrl-C only the end of spctl ends it.
-func unlessInterrupted[T any](ctx context.Context, do func() (T, error)) (T, error) {
+// runInterruptibly calls f in a goroutine and returns its result, or returns early when ctx is canceled. Use it for
+// calls that can block on another process, such as reading a pipe. After cancellation, the goroutine may keep running
+// until spctl exits.
+func runInterruptibly[T any](ctx context.Context, f func() (T, error)) (T, error) {
 	type result struct {
 		value T
 		err   error
 	}
 	done := make(chan result, 1)
 	go func() {
-		v, err := do()
+		v, err := f()
 		done <- result{v, err}
 	}()
 	select {
 	case r := <-done:
 		return r.value, r.err
 	case <-ctx.Done():
-		var none T
-		return none, ctx.Err()
+		var zero T
+		return zero, ctx.Err()
 	}
 }

@@ -2,7 +2,7 @@ package main
 
 import "testing"
 
-func TestCleanLine(t *testing.T) {
+func TestSanitizeLine(t *testing.T) {
 	tests := map[string]string{
 		"plain\ttext": "plain\ttext", "größe ☃ 👩‍💻": "größe ☃ 👩‍💻", "dos\r": "dos",
 		"copying 10%\rcopying 100%": "copying 100%", "abcdef\rXY": "XYcdef", "ab\bc": "ac",
@@ -13,23 +13,23 @@ func TestCleanLine(t *testing.T) {
 		"\x1b[31ma\rb": "b",
 	}
 	for in, want := range tests {
-		if got := cleanLine(in); got != want {
+		if got := sanitizeLine(in); got != want {
 			t.Errorf("%q: got %q, want %q", in, got, want)
 		}
 	}
 }
 
-func FuzzCleanLine(f *testing.F) {
+func FuzzSanitizeLine(f *testing.F) {
 	f.Add("a\x1b[31mb\rc\u009b2J")
 	f.Fuzz(func(t *testing.T, in string) {
-		out := cleanLine(in)
-		if left := sequences.ReplaceAllStringFunc(out, func(s string) string {
-			if colours.MatchString(s) {
+		out := sanitizeLine(in)
+		if rest := escapeSequence.ReplaceAllStringFunc(out, func(s string) string {
+			if colorSequence.MatchString(s) {
 				return ""
 			}
 			return s
-		}); !isPlain(left) {
-			for _, r := range left {
+		}); !isPlainASCII(rest) {
+			for _, r := range rest {
 				if r < ' ' && r != '\t' || r >= 0x7f && r < 0xa0 {
 					t.Fatalf("%q gives %q", in, out)
 				}

@@ -20,48 +20,51 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// defaultTimeout bounds every command that does not follow something.
+// defaultTimeout is the time limit for all commands except those that follow a run or a stream.
 const defaultTimeout = 30 * time.Second
 
-// environment is what spctl takes from its process.
+// environment holds everything that spctl uses from its process, so that tests can replace it.
 type environment struct {
-	in        io.Reader
-	out, errs io.Writer
-	tty       bool // out is a terminal
-	asks      bool // in is one: there is somebody to ask
-	env       func(string) string
-	now       func() time.Time
-	local     *time.Location // this host's zone
-	width     int            // of the terminal; 0 = not known
-	socket    string         // the node's unix socket, used where it can be opened and no address is given
+	in          io.Reader
+	out, errOut io.Writer
+	stdoutTTY   bool // out is a terminal
+	stdinTTY    bool // in is a terminal, so the user can answer prompts
+	getenv      func(string) string
+	now         func() time.Time
+	localZone   *time.Location // this host's time zone
+	termWidth   int            // terminal width in columns, or 0 if unknown
+	// socketPath is the node's unix socket. It is used if no address is given and the user may open it.
+	socketPath string
 }
 
-// cli is one invocation.
+// cli holds the global flags and the state of one spctl invocation.
 type cli struct {
 	environment
-	addr      string
-	caFile    string
-	cred      credentials
-	warned    bool // that nobody is asked for a token
-	quiet     bool
-	format    string
-	documents int // of YAML that were written
-	zone      zoneFlags
-	color     string
-	timeout   string
-	limit     time.Duration // what --timeout says; 0 if it is not given
-	client    *client.Client
-	outErr    error // of the first write to standard output that failed
+	addr        string
+	caFile      string
+	cred        credentials
+	authWarned  bool // suppresses the warning that authentication is off
+	quiet       bool
+	format      string
+	yamlDocs    int // number of YAML documents written so far
+	zone        zoneFlags
+	color       string
+	timeoutFlag string
+	timeout     time.Duration // parsed value of --timeout, or 0 if it is not given
+	client      *client.Client
+	outErr      error // error of the first failed write to standard output
 }
 
-// run executes one command line and gives the exit code.
-func run(ctx context.Context, e environment, args []string) int {
-	c := &cli{environment: e, format: "table", color: "auto"}
+// run executes one command line and returns the exit code.
+func run(ctx context.Context, env environment, args []string) int {
+	c := &cli{environment: env, format: "table", color: "auto"}
 	root := c.root()
-	root.SetArgs(append([]string{}, args...)) // nil would mean the process's own
-	var help strings.Builder                  // cobra overlooks errors of what it writes
+	// Pass a non-nil slice, because cobra uses os.Args for nil.
+	root.SetArgs(append([]string{}, args...))
+	// Buffer cobra's output, because cobra ignores write errors.
+	var help strings.Builder
 	root.SetOut(&help)
-	root.SetErr(e.errs)
+	root.SetErr(env.errOut)
 	err := root.ExecuteContext(ctx)
 	if help.Len() > 0 {
 		c.stdout("%s", &help)
@@ -69,9 +72,9 @@ func run(ctx context.Context, e environment, args []string) int {
 	if _, silent := errors.AsType[exitError](err); err == nil || silent {
 		err = cmp.Or(c.outErr, err)
 	}
-	code := c.finish(ctx, err)
+	code := c.reportError(ctx, err)
 	if c.client != nil {
-		c.warn(err)
+		c.printClientWarnings(err)
 		c.client.Close()
 	}
 	return code
@@ -85,15 +88,15 @@ func (c *cli) root() *cobra.Command {
 			"Without a command, spctl shows the status. " +
 			"It looks for a node in this order: --addr, SPCTL_ADDR, this host's unix socket if you may open it, http://127.0.0.1:8888.",
 		Version:           version(),
-		Args:              c.noCommand,
-		RunE:              c.asking(c.status),
+		Args:              c.rejectUnknownCommand,
+		RunE:              c.clientRunE(c.status),
 		PersistentPreRunE: c.checkFlags,
 		SilenceErrors:     true,
 		SilenceUsage:      true,
 	}
 	root.SetVersionTemplate("spctl {{.Version}}\n")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return usage("%w", err).WithHint("see: %s --help", cmd.CommandPath())
+		return usageErrorf("%w", err).WithHint("see: %s --help", cmd.CommandPath())
 	})
 	flags := root.PersistentFlags()
 	flags.StringVar(&c.addr, "addr", "", "node addresses, comma-separated: http://IP:PORT or unix:///PATH (SPCTL_ADDR)")
@@ -105,66 +108,68 @@ func (c *cli) root() *cobra.Command {
 	flags.BoolVar(&c.zone.utc, "utc", false, "show and read times in UTC")
 	flags.StringVar(&c.zone.name, "tz", "", "show and read times in this zone, such as Europe/Zurich (SPCTL_TZ, else this host's)")
 	flags.StringVar(&c.color, "color", c.color, "auto, always or never (NO_COLOR, CLICOLOR_FORCE)")
-	flags.StringVar(&c.timeout, "timeout", "", "give up after this time, such as 90, 90s or 5m (30s; no limit while following)")
-	c.completeFlag(root, "output", words(formats...))
-	c.completeFlag(root, "color", words("auto", "always", "never"))
+	flags.StringVar(&c.timeoutFlag, "timeout", "", "give up after this time, such as 90, 90s or 5m (30s; no limit while following)")
+	c.completeFlag(root, "output", fixedCompleter(formats...))
+	c.completeFlag(root, "color", fixedCompleter("auto", "always", "never"))
 	root.AddCommand(c.statusCommand(), c.reportCommand(), c.whyCommand(), c.machinesCommand(), c.jobsCommand(), c.startCommand(), c.execCommand(), c.runsCommand(), c.resourcesCommand(), c.logsCommand(), c.searchCommand(), c.messagesCommand(), c.eventsCommand(), c.killCommand(),
 		c.maintenanceCommand(), c.notifyCommand(), c.doctorCommand(), c.clusterCommand(), c.snapshotCommand(), c.tokenCommand(), c.whoamiCommand(), c.keygenCommand(), c.configCommand(), c.importCommand(), c.shadowCommand(), c.versionCommand())
 	root.SetHelpCommand(c.helpCommand(root))
-	giveExamples(root)
+	addExamples(root)
 	return root
 }
 
-// checkFlags checks the flags that all commands have.
+// checkFlags validates the global flags.
 func (c *cli) checkFlags(cmd *cobra.Command, _ []string) error {
 	if err := c.checkFormat(); err != nil {
 		return err
 	}
-	if err := c.checkZone(); err != nil {
+	if err := c.resolveZone(); err != nil {
 		return err
 	}
 	if c.color != "auto" && c.color != "always" && c.color != "never" {
-		wrong := c.color
+		invalid := c.color
 		c.color = "auto"
-		return usage("--color %q is unknown", wrong).WithHint("use auto, always or never")
+		return usageErrorf("--color %q is unknown", invalid).WithHint("use auto, always or never")
 	}
-	if c.timeout == "" {
+	if c.timeoutFlag == "" {
 		return nil
 	}
 	var err error
-	if c.limit, err = units.ParseDuration(c.timeout); err != nil || c.limit == 0 {
-		return usage("--timeout %q is not a duration", c.timeout).WithHint("write seconds, or 5m, 2h")
+	if c.timeout, err = units.ParseDuration(c.timeoutFlag); err != nil || c.timeout == 0 {
+		return usageErrorf("--timeout %q is not a duration", c.timeoutFlag).WithHint("write seconds, or 5m, 2h")
 	}
 	return nil
 }
 
-// within gives the context of a command that asks and answers.
-func (c *cli) within(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, cmp.Or(c.limit, defaultTimeout))
+// requestContext returns the context for an ordinary request. It expires after --timeout, or after defaultTimeout if
+// the flag is not given.
+func (c *cli) requestContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, cmp.Or(c.timeout, defaultTimeout))
 }
 
-// follow gives the context of a command that follows something: it is bounded only by --timeout.
-func (c *cli) follow(ctx context.Context) (context.Context, context.CancelFunc) {
-	if c.limit > 0 {
-		return context.WithTimeout(ctx, c.limit)
+// followContext returns the context for a long-running command, such as one that follows a run. It has a deadline only
+// if --timeout is given.
+func (c *cli) followContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	if c.timeout > 0 {
+		return context.WithTimeout(ctx, c.timeout)
 	}
 	return context.WithCancel(ctx)
 }
 
-// connect gives the client; it does not talk to a node yet.
+// connect returns the API client, creating it on first use. It does not contact a node.
 func (c *cli) connect() (*client.Client, error) {
 	if c.client != nil {
 		return c.client, nil
 	}
-	addrs, err := client.ParseAddrs(c.where())
+	addrs, err := client.ParseAddrs(c.nodeAddrs())
 	if err != nil {
 		return nil, err
 	}
-	secret, err := c.secret()
+	secret, err := c.loadToken()
 	if err != nil {
 		return nil, err
 	}
-	cas, err := c.authorities()
+	cas, err := c.loadCACerts()
 	if err != nil {
 		return nil, err
 	}
@@ -172,21 +177,21 @@ func (c *cli) connect() (*client.Client, error) {
 	return c.client, err
 }
 
-// where gives the addresses of nodes: those that are given, else this host's socket, or its port for who may not open that.
-func (c *cli) where() string {
-	if list := cmp.Or(c.addr, c.env("SPCTL_ADDR")); list != "" {
+// nodeAddrs returns the comma-separated node addresses from --addr or SPCTL_ADDR. Without either, it returns this
+// host's unix socket, or the local API port if the user may not open the socket.
+func (c *cli) nodeAddrs() string {
+	if list := cmp.Or(c.addr, c.getenv("SPCTL_ADDR")); list != "" {
 		return list
 	}
-	info, err := os.Stat(c.socket)
-	if err == nil && info.Mode()&os.ModeSocket != 0 && unix.Access(c.socket, unix.W_OK) == nil {
-		return "unix://" + c.socket
+	info, err := os.Stat(c.socketPath)
+	if err == nil && info.Mode()&os.ModeSocket != 0 && unix.Access(c.socketPath, unix.W_OK) == nil {
+		return "unix://" + c.socketPath
 	}
 	return "http://127.0.0.1:8888"
 }
 
-// stderr writes to standard error.
 func (c *cli) stderr(format string, args ...any) {
-	fmt.Fprintf(c.errs, format, args...) //nolint:errcheck // there is nowhere left to say it
+	fmt.Fprintf(c.errOut, format, args...) //nolint:errcheck // there is nowhere left to say it
 }
 
 // stdout writes to standard output. After a failed write it writes nothing more, and the command ends with that error.
@@ -196,17 +201,17 @@ func (c *cli) stdout(format string, args ...any) {
 		return
 	}
 	text := fmt.Sprintf(format, args...)
-	if c.tty {
-		text = cleanText(text) // it must not steer the terminal
+	if c.stdoutTTY {
+		text = sanitizeText(text) // keep escape sequences from controlling the terminal
 	}
 	if _, err := io.WriteString(c.out, text); err != nil {
 		c.outErr = fmt.Errorf("write to standard output: %w", err)
 	}
 }
 
-// printJSON writes an API object as it came.
-func (c *cli) printJSON(raw json.RawMessage) error {
-	text, err := c.encoded(raw)
+// printRaw prints a JSON object as received from the API, or converts it to YAML for -o yaml.
+func (c *cli) printRaw(raw json.RawMessage) error {
+	text, err := c.encodeRaw(raw)
 	if err != nil {
 		return err
 	}
@@ -214,12 +219,12 @@ func (c *cli) printJSON(raw json.RawMessage) error {
 	return c.outErr
 }
 
-// printList writes a list as the API gives it, all its pages in one.
-func printList[T any](c *cli, l client.List[T]) error {
+// printRawList prints the items of all fetched pages as a single API page, in JSON or YAML.
+func printRawList[T any](c *cli, l client.List[T]) error {
 	return c.printValue(api.Page[json.RawMessage]{Items: l.Raw, NextCursor: l.Next, Index: l.Index})
 }
 
-// printValue writes what is not an answer of a node.
+// printValue prints a Go value as JSON or YAML. Use printRaw for a node's response.
 func (c *cli) printValue(v any) error {
 	var b strings.Builder
 	enc := json.NewEncoder(&b)
@@ -227,47 +232,50 @@ func (c *cli) printValue(v any) error {
 	if err := enc.Encode(v); err != nil {
 		return fmt.Errorf("encode output: %w", err)
 	}
-	return c.printJSON(json.RawMessage(b.String()))
+	return c.printRaw(json.RawMessage(b.String()))
 }
 
-// exactly takes n arguments, named in the order of the command line.
-func exactly(names ...string) cobra.PositionalArgs { return between(len(names), names...) }
+// exactArgs returns a validator that requires one argument for each name, in command-line order.
+func exactArgs(names ...string) cobra.PositionalArgs { return rangeArgs(len(names), names...) }
 
-// atLeast takes arguments of which some must be given.
-func atLeast(least int, usageOf string) cobra.PositionalArgs {
+// minArgs returns a validator that requires at least the given number of arguments, of which the first must not be
+// empty. The error message uses name for the missing arguments.
+func minArgs(required int, name string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
-		if len(args) < least || args[0] == "" {
-			return usage("%s is missing", usageOf).WithHint("usage: %s", cmd.UseLine())
+		if len(args) < required || args[0] == "" {
+			return usageErrorf("%s is missing", name).WithHint("usage: %s", cmd.UseLine())
 		}
 		return nil
 	}
 }
 
-// between takes the first least arguments, and the others if they are given.
-func between(least int, names ...string) cobra.PositionalArgs {
+// rangeArgs returns a validator that accepts one non-empty argument for each name. The first required arguments must be
+// given, and the rest are optional.
+func rangeArgs(required int, names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
-		case len(args) < least:
-			return usage("%s is missing", names[len(args)]).WithHint("usage: %s", cmd.UseLine())
+		case len(args) < required:
+			return usageErrorf("%s is missing", names[len(args)]).WithHint("usage: %s", cmd.UseLine())
 		case len(args) > len(names):
-			return usage("unexpected argument %q", args[len(names)]).WithHint("usage: %s", cmd.UseLine())
+			return usageErrorf("unexpected argument %q", args[len(names)]).WithHint("usage: %s", cmd.UseLine())
 		}
 		for i, arg := range args {
 			if arg == "" {
-				return usage("%s is empty", names[i]).WithHint("usage: %s", cmd.UseLine())
+				return usageErrorf("%s is empty", names[i]).WithHint("usage: %s", cmd.UseLine())
 			}
 		}
 		return nil
 	}
 }
 
-// noCommand refuses an argument that is no command, and guesses what was meant.
-func (c *cli) noCommand(cmd *cobra.Command, args []string) error {
+// rejectUnknownCommand is the argument validator for a command that only takes subcommands. It rejects any argument and
+// suggests similar command names.
+func (c *cli) rejectUnknownCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
-	e := usage("unknown command %q for %s", args[0], cmd.CommandPath())
-	return e.WithHint("%s", meant(suggest.Nearest(args[0], commandNames(cmd)), "see: "+cmd.CommandPath()+" --help"))
+	err := usageErrorf("unknown command %q for %s", args[0], cmd.CommandPath())
+	return err.WithHint("%s", didYouMean(suggest.Nearest(args[0], commandNames(cmd)), "see: "+cmd.CommandPath()+" --help"))
 }
 
 func commandNames(cmd *cobra.Command) (names []string) {

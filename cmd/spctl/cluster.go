@@ -21,196 +21,202 @@ func (c *cli) clusterCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
 		Short: "Show or create the cluster, and change its members",
-		Args:  c.noCommand,
-		RunE:  c.asking(c.clusterStatus),
+		Args:  c.rejectUnknownCommand,
+		RunE:  c.clientRunE(c.clusterStatus),
 	}
-	var force, beside bool
+	var force, forceInit bool
 	remove := &cobra.Command{
-		Use: "remove NODE", Short: "Remove a node from the cluster, by name or id", Args: exactly("NODE"),
-		RunE: c.asking(func(ctx context.Context, cl *client.Client, args []string) error {
-			got, err := cl.RemoveMember(ctx, args[0], force)
-			return c.gone(got, err)
+		Use: "remove NODE", Short: "Remove a node from the cluster, by name or id", Args: exactArgs("NODE"),
+		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
+			resp, err := cl.RemoveMember(ctx, args[0], force)
+			return c.showRemoved(resp, err)
 		}),
 	}
 	leave := &cobra.Command{
-		Use: "leave", Short: "Remove the node at the first address from the cluster", Args: exactly(),
-		RunE: c.asking(func(ctx context.Context, cl *client.Client, _ []string) error {
-			got, err := cl.LeaveCluster(ctx, force)
-			return c.gone(got, err)
+		Use: "leave", Short: "Remove the node at the first address from the cluster", Args: exactArgs(),
+		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
+			resp, err := cl.LeaveCluster(ctx, force)
+			return c.showRemoved(resp, err)
 		}),
 	}
 	for _, sub := range []*cobra.Command{remove, leave} {
 		sub.Flags().BoolVar(&force, "force", false, "even if the cluster can't lose another node afterwards; a majority always remains")
 	}
-	c.completing(remove, (*cli).nodeNames)
-	begin := &cobra.Command{
-		Use: "init", Short: "Create a cluster on the node at the first address; run it once, on one node", Args: exactly(),
-		RunE: c.asking(func(ctx context.Context, cl *client.Client, _ []string) error { return c.clusterInit(ctx, cl, beside) }),
+	c.completeFirstArg(remove, (*cli).nodeNames)
+	initCmd := &cobra.Command{
+		Use: "init", Short: "Create a cluster on the node at the first address; run it once, on one node", Args: exactArgs(),
+		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
+			return c.clusterInit(ctx, cl, forceInit)
+		}),
 	}
-	begin.Flags().BoolVar(&beside, "force", false, "even if a node in --join doesn't answer or is in a cluster; two clusters would start the same jobs")
+	initCmd.Flags().BoolVar(&forceInit, "force", false, "even if a node in --join doesn't answer or is in a cluster; two clusters would start the same jobs")
 	cmd.AddCommand(&cobra.Command{
-		Use: "status", Short: "Show the state of the members; the exit code is 1 while something is wrong", Args: exactly(), RunE: c.asking(c.clusterStatus),
+		Use: "status", Short: "Show the state of the members; the exit code is 1 while something is wrong", Args: exactArgs(), RunE: c.clientRunE(c.clusterStatus),
 	}, &cobra.Command{
-		Use: "members", Short: "List the members", Args: exactly(), RunE: c.asking(c.clusterMembers),
+		Use: "members", Short: "List the members", Args: exactArgs(), RunE: c.clientRunE(c.clusterMembers),
 	}, &cobra.Command{
-		Use: "health", Short: "Check all members; the exit code is 1 if a check fails", Args: exactly(), RunE: c.asking(c.clusterHealth),
-	}, begin, &cobra.Command{
-		Use: "moved", Short: "Confirm that the node at the first address has moved and that no copy of its data directory is running", Args: exactly(), RunE: c.asking(c.clusterMoved),
-	}, c.completing(&cobra.Command{
-		Use: "transfer-leader [NODE]", Short: "Transfer leadership to a node, or to any node that can take it", Args: between(0, "NODE"), RunE: c.asking(c.transferLeader),
+		Use: "health", Short: "Check all members; the exit code is 1 if a check fails", Args: exactArgs(), RunE: c.clientRunE(c.clusterHealth),
+	}, initCmd, &cobra.Command{
+		Use: "moved", Short: "Confirm that the node at the first address has moved and that no copy of its data directory is running", Args: exactArgs(), RunE: c.clientRunE(c.clusterMoved),
+	}, c.completeFirstArg(&cobra.Command{
+		Use: "transfer-leader [NODE]", Short: "Transfer leadership to a node, or to any node that can take it", Args: rangeArgs(0, "NODE"), RunE: c.clientRunE(c.transferLeader),
 	}, (*cli).nodeNames), remove, leave, c.recoverCommand())
 	return cmd
 }
 
 func (c *cli) clusterStatus(ctx context.Context, cl *client.Client, _ []string) error {
-	answer, err := cl.Cluster(ctx)
-	err = answered(c, answer, err, func(is *api.Cluster) {
-		if c.showCluster(is); is.Leader != "" {
-			c.countMasters(ctx, cl)
+	resp, err := cl.Cluster(ctx)
+	err = printResponse(c, resp, err, func(cluster *api.Cluster) {
+		if c.showCluster(cluster); cluster.Leader != "" {
+			c.showMasterCount(ctx, cl)
 		}
 	})
-	return judged(err, answer.Value.Healthy, exitFailed)
+	return exitUnless(err, resp.Value.Healthy, exitFailed)
 }
 
-// countMasters tells how many Salt masters work, where Salt is the launcher. It is only a remark: without a status there is none.
-func (c *cli) countMasters(ctx context.Context, cl *client.Client) {
+// showMasterCount prints how many Salt masters are working, if Salt is the launcher. The line is optional, so it is
+// omitted if the status request fails.
+func (c *cli) showMasterCount(ctx context.Context, cl *client.Client) {
 	status, err := cl.Status(ctx)
 	if err != nil || status.Value.Launcher.Kind != saltpeter.LauncherSalt {
 		return
 	}
-	masters, ok := status.Value.Launcher.Masters, 0
+	masters, working := status.Value.Launcher.Masters, 0
 	for i := range masters {
 		if masters[i].Problem == "" {
-			ok++
+			working++
 		}
 	}
 	color := plain
-	if ok < max(len(masters), 1) {
+	if working < max(len(masters), 1) {
 		color = yellow
 	}
-	c.stdout("%s\n", c.paint(color, fmt.Sprintf("Salt      %d of %s ok", ok, units.Count(len(masters), "master"))))
+	c.stdout("%s\n", c.colorize(color, fmt.Sprintf("Salt      %d of %s ok", working, units.Count(len(masters), "master"))))
 }
 
-func (c *cli) showCluster(cl *api.Cluster) {
-	health := c.paint(green, "HEALTHY")
-	if !cl.Healthy {
-		health = c.paint(red, "NOT HEALTHY")
+func (c *cli) showCluster(cluster *api.Cluster) {
+	health := c.colorize(green, "HEALTHY")
+	if !cluster.Healthy {
+		health = c.colorize(red, "NOT HEALTHY")
 	}
-	leader := "none"
-	if cl.Leader != "" {
-		leader = cl.Leader
-		if cl.LedMillis != nil {
-			leader += " for " + round(time.Duration(*cl.LedMillis)*time.Millisecond)
+	leaderText := "none"
+	if cluster.Leader != "" {
+		leaderText = cluster.Leader
+		if cluster.LedMillis != nil {
+			leaderText += " for " + formatRoughDuration(time.Duration(*cluster.LedMillis)*time.Millisecond)
 		}
-		leader += fmt.Sprintf(", term %d", cl.Term)
-		if cl.Schedules != nil && cl.Schedules.LagMillis != nil {
-			leader += " · firing lag p99 " + short(*cl.Schedules.LagMillis, " ")
+		leaderText += fmt.Sprintf(", term %d", cluster.Term)
+		if cluster.Schedules != nil && cluster.Schedules.LagMillis != nil {
+			leaderText += " · firing lag p99 " + formatMillis(*cluster.Schedules.LagMillis, " ")
 		}
 	}
-	c.stdout("Cluster   %s (%s) · %s · can lose %s\nLeader    %s\n", shortID(cl.ID), units.Count(cl.Voters, "voter"), health, units.Count(cl.CanLose, "node"), printable(leader))
-	if len(cl.Members) > 0 {
-		t := &table{tight: true, head: []string{"NODE", "ROLE", "VOTE", "ADDRESS", "VERSION", "APPLIED", "LAG", "HEARD", "CLOCK", "DISK", "WRAPPERS"}}
-		lead := leaderOf(cl)
-		for i := range cl.Members {
-			t.row(memberRow(&cl.Members[i], lead)...)
+	c.stdout("Cluster   %s (%s) · %s · can lose %s\nLeader    %s\n", shortID(cluster.ID), units.Count(cluster.Voters, "voter"), health, units.Count(cluster.CanLose, "node"), printable(leaderText))
+	if len(cluster.Members) > 0 {
+		t := &table{tight: true, header: []string{"NODE", "ROLE", "VOTE", "ADDRESS", "VERSION", "APPLIED", "LAG", "HEARD", "CLOCK", "DISK", "WRAPPERS"}}
+		leader := findLeader(cluster)
+		for i := range cluster.Members {
+			t.addRow(memberRow(&cluster.Members[i], leader)...)
 		}
-		c.show(t)
+		c.printTable(t)
 	}
-	c.heed(remarks(cl)...)
-	if cl.Schedules != nil {
-		c.stdout("%s\n", printable(c.scheduleLine(cl.Schedules)))
+	c.printWarnings(clusterWarnings(cluster)...)
+	if cluster.Schedules != nil {
+		c.stdout("%s\n", printable(c.scheduleLine(cluster.Schedules)))
 	}
 }
 
-// shortID gives as much of a cluster's UUID as tells clusters apart.
+// shortID returns the first group of a cluster's UUID, which is enough to distinguish clusters.
 func shortID(id string) string {
 	first, _, _ := strings.Cut(id, "-")
 	return printable(cmp.Or(first, "none"))
 }
 
-// memberRow shows a member; * is the node that answers, ! what differs from the leader or is beyond its limit.
-func memberRow(m, lead *api.ClusterMember) []any {
-	name, version, clock, heard := m.Name, cell{text: m.Version}, cell{text: clockText(m.ClockMillis)}, "-"
+// memberRow returns a member's row in the cluster table. A "*" marks the node that responded. A "!" marks a version
+// that differs from the leader's, or a clock offset above the limit.
+func memberRow(m, leader *api.ClusterMember) []any {
+	name, version, clock, lastContact := m.Name, cell{text: m.Version}, cell{text: formatClockOffset(m.ClockMillis)}, "-"
 	if m.ContactMillis != nil {
-		heard = short(*m.ContactMillis, "")
+		lastContact = formatMillis(*m.ContactMillis, "")
 	}
 	if m.Self {
 		name += "*"
 	}
-	if otherVersion(m, lead) {
+	if versionDiffers(m, leader) {
 		version = cell{m.Version + " !", yellow}
 	}
-	if clockOff(m) {
+	if isClockSkewed(m) {
 		clock = cell{clock.text + " !", yellow}
 	}
-	return []any{name, role(m), yes(m.Voter), m.Address, version, known(m.Applied, "%d"), known(m.Lag, "%d"), heard, clock,
-		known(m.DiskUsed, "%d%%"), known(m.Wrappers, "%d")}
+	return []any{name, roleCell(m), yesNo(m.Voter), m.Address, version, formatOptional(m.Applied, "%d"), formatOptional(m.Lag, "%d"), lastContact, clock,
+		formatOptional(m.DiskUsed, "%d%%"), formatOptional(m.Wrappers, "%d")}
 }
 
-func leaderOf(cl *api.Cluster) *api.ClusterMember {
-	for i := range cl.Members {
-		if cl.Members[i].Leader {
-			return &cl.Members[i]
+func findLeader(cluster *api.Cluster) *api.ClusterMember {
+	for i := range cluster.Members {
+		if cluster.Members[i].Leader {
+			return &cluster.Members[i]
 		}
 	}
 	return nil
 }
 
-func otherVersion(m, lead *api.ClusterMember) bool {
-	return lead != nil && m.Version != "" && m.Version != lead.Version
+func versionDiffers(m, leader *api.ClusterMember) bool {
+	return leader != nil && m.Version != "" && m.Version != leader.Version
 }
 
-func clockOff(m *api.ClusterMember) bool {
+func isClockSkewed(m *api.ClusterMember) bool {
 	return m.ClockMillis != nil && clockOffset(m).Abs() > api.ClockShown
 }
 
-// clockOffset gives how far a member's clock is ahead, where that is known.
+// clockOffset returns how far a member's clock is ahead. m.ClockMillis must not be nil.
 func clockOffset(m *api.ClusterMember) time.Duration {
 	return time.Duration(*m.ClockMillis) * time.Millisecond
 }
 
-// clockText shows an offset in ms, from a second on in seconds.
-func clockText(ms *int64) string {
+// formatClockOffset formats a clock offset given in milliseconds. Offsets of a second or more are shown in seconds.
+func formatClockOffset(ms *int64) string {
 	if ms != nil && max(*ms, -*ms) >= 1000 {
 		return fmt.Sprintf("%+.1fs", float64(*ms)/1000)
 	}
-	return known(ms, "%+dms")
+	return formatOptional(ms, "%+dms")
 }
 
-// short shows a time in the unit that it is read in, behind a gap: nobody sees at a glance that 69014 ms are a minute.
-func short(ms int64, gap string) string {
+// formatMillis formats a number of milliseconds in a unit that is easy to read, such as "1m" for 69014. For
+// milliseconds and seconds, sep separates the number from the unit.
+func formatMillis(ms int64, sep string) string {
 	switch d := time.Duration(ms) * time.Millisecond; {
 	case d < time.Second:
-		return fmt.Sprintf("%d%sms", ms, gap)
+		return fmt.Sprintf("%d%sms", ms, sep)
 	case d < time.Minute:
-		return fmt.Sprintf("%.1f%ss", d.Seconds(), gap)
+		return fmt.Sprintf("%.1f%ss", d.Seconds(), sep)
 	default:
-		return round(d)
+		return formatRoughDuration(d)
 	}
 }
 
-// known shows a number that may not be known.
-func known[N int | int64 | uint64](n *N, format string) string {
+// formatOptional formats *n with format, or returns "-" if n is nil.
+func formatOptional[N int | int64 | uint64](n *N, format string) string {
 	if n == nil {
 		return "-"
 	}
 	return fmt.Sprintf(format, *n)
 }
 
-// scheduleLine tells in one line how the cluster's jobs are.
+// scheduleLine returns a one-line summary of the cluster's jobs: their number, the next tick, and the running and
+// missed counts.
 func (c *cli) scheduleLine(s *api.Schedules) string {
 	line := "Schedules " + units.Count(s.Jobs, "job")
 	if s.Next != nil {
-		in := "now"
+		dueIn := "now"
 		if d := s.Next.Time().Sub(c.now()); d > 0 {
-			in = "in " + round(d)
+			dueIn = "in " + formatRoughDuration(d)
 		}
-		line += fmt.Sprintf(", next %s (%s)", in, s.NextJob)
+		line += fmt.Sprintf(", next %s (%s)", dueIn, s.NextJob)
 	}
 	return line + fmt.Sprintf(" · running %d · missed 24h %d", s.Running, s.Missed)
 }
 
-func role(m *api.ClusterMember) cell {
+func roleCell(m *api.ClusterMember) cell {
 	switch m.State {
 	case "leader":
 		return cell{m.State, green}
@@ -221,56 +227,56 @@ func role(m *api.ClusterMember) cell {
 	}
 }
 
-func yes(is bool) string {
-	if is {
+func yesNo(b bool) string {
+	if b {
 		return "yes"
 	}
 	return "no"
 }
 
-// remarks tells what somebody should look at.
-func remarks(cl *api.Cluster) []string {
-	var out []string
-	if cl.Forming != "" {
-		out = append(out, cl.Forming)
+// clusterWarnings returns the problems of the cluster and its members that need an operator's attention.
+func clusterWarnings(cluster *api.Cluster) []string {
+	var warnings []string
+	if cluster.Forming != "" {
+		warnings = append(warnings, cluster.Forming)
 	}
-	out = append(out, cl.Faults...)
-	leader := leaderOf(cl)
-	for i := range cl.Members {
-		m := &cl.Members[i]
-		var why []string
+	warnings = append(warnings, cluster.Faults...)
+	leader := findLeader(cluster)
+	for i := range cluster.Members {
+		m := &cluster.Members[i]
+		var problems []string
 		switch {
 		case m.Problem != "":
-			why = append(why, m.Problem)
+			problems = append(problems, m.Problem)
 		case m.State == "unreachable":
-			why = append(why, "does not answer"+gossiped(m))
+			problems = append(problems, "does not answer"+gossipNote(m))
 		case !m.Voter:
-			why = append(why, "is catching up and does not vote yet")
+			problems = append(problems, "is catching up and does not vote yet")
 		case m.Lag != nil && *m.Lag > api.HealthyLag:
-			why = append(why, fmt.Sprintf("is catching up (%d entries behind)", *m.Lag))
+			problems = append(problems, fmt.Sprintf("is catching up (%d entries behind)", *m.Lag))
 		}
-		if otherVersion(m, leader) {
-			why = append(why, "version differs from the leader's")
+		if versionDiffers(m, leader) {
+			problems = append(problems, "version differs from the leader's")
 		}
-		if m.ConfigDigest != "" && cl.ConfigDigest != "" && m.ConfigDigest != cl.ConfigDigest && cl.ConfigSource != api.SourcePushed {
-			why = append(why, "configuration files differ from the active ones")
+		if m.ConfigDigest != "" && cluster.ConfigDigest != "" && m.ConfigDigest != cluster.ConfigDigest && cluster.ConfigSource != api.SourcePushed {
+			problems = append(problems, "configuration files differ from the active ones")
 		}
-		if clockOff(m) {
-			way := "ahead"
+		if isClockSkewed(m) {
+			direction := "ahead"
 			if *m.ClockMillis < 0 {
-				way = "behind"
+				direction = "behind"
 			}
-			why = append(why, fmt.Sprintf("clock is %s %s (limit %s)", clockOffset(m).Abs(), way, api.ClockShown))
+			problems = append(problems, fmt.Sprintf("clock is %s %s (limit %s)", clockOffset(m).Abs(), direction, api.ClockShown))
 		}
-		if len(why) > 0 {
-			out = append(out, m.Name+": "+strings.Join(why, "; ")+" — run: spctl cluster health")
+		if len(problems) > 0 {
+			warnings = append(warnings, m.Name+": "+strings.Join(problems, "; ")+" — run: spctl cluster health")
 		}
 	}
-	return out
+	return warnings
 }
 
-// gossiped tells what gossip says of a member that does not answer.
-func gossiped(m *api.ClusterMember) string {
+// gossipNote returns a message suffix with the gossip state of an unreachable member, or "" if gossip has none.
+func gossipNote(m *api.ClusterMember) string {
 	switch {
 	case m.Seen == "":
 		return ""
@@ -282,108 +288,111 @@ func gossiped(m *api.ClusterMember) string {
 }
 
 func (c *cli) clusterMembers(ctx context.Context, cl *client.Client, _ []string) error {
-	answer, err := cl.Cluster(ctx)
+	resp, err := cl.Cluster(ctx)
 	if err != nil {
 		return err
 	}
-	if c.json() {
-		return c.printValue(api.Page[api.ClusterMember]{Items: answer.Value.Members})
+	if c.wantsJSONOrYAML() {
+		return c.printValue(api.Page[api.ClusterMember]{Items: resp.Value.Members})
 	}
-	t := &table{head: []string{"NODE", "ID", "ADDRESS", "VOTER", "LEADER"}}
-	for i := range answer.Value.Members {
-		m := &answer.Value.Members[i]
-		t.row(m.Name, m.ID, m.Address, yes(m.Voter), yes(m.Leader))
+	t := &table{header: []string{"NODE", "ID", "ADDRESS", "VOTER", "LEADER"}}
+	for i := range resp.Value.Members {
+		m := &resp.Value.Members[i]
+		t.addRow(m.Name, m.ID, m.Address, yesNo(m.Voter), yesNo(m.Leader))
 	}
-	c.show(t)
+	c.printTable(t)
 	return nil
 }
 
-// clusterInit waits until the node leads what it has begun: it begins again in between.
-func (c *cli) clusterInit(ctx context.Context, cl *client.Client, beside bool) error {
-	begin := cl.InitCluster
-	if beside {
-		begin = cl.InitClusterBeside
+// clusterInit creates a cluster and waits until the node is its leader. The wait is needed because the node
+// reinitializes itself in between.
+func (c *cli) clusterInit(ctx context.Context, cl *client.Client, forceInit bool) error {
+	initCluster := cl.InitCluster
+	if forceInit {
+		initCluster = cl.InitClusterBeside
 	}
-	answer, err := begin(ctx)
+	resp, err := initCluster(ctx)
 	if err != nil {
 		return err
 	}
-	begun, first := answer.Value, cl.First()
-	// The cluster of a node that was alone has no address of it at first.
-	reachable := func(m api.ClusterMember) bool { return m.Address == begun.Address }
+	created, firstNode := resp.Value, cl.First()
+	// If the node was running alone before, its cluster does not list its address at first.
+	hasAddress := func(m api.ClusterMember) bool { return m.Address == created.Address }
 	for {
-		now, err := first.Cluster(ctx)
-		if err == nil && now.Value.ID == begun.ID && now.Value.Forming == "" && now.Value.Leader != "" && slices.ContainsFunc(now.Value.Members, reachable) {
+		current, err := firstNode.Cluster(ctx)
+		if err == nil && current.Value.ID == created.ID && current.Value.Forming == "" && current.Value.Leader != "" && slices.ContainsFunc(current.Value.Members, hasAddress) {
 			break
 		}
 		if !sleep.For(ctx, 100*time.Millisecond) {
-			return saltpeter.Errorf(saltpeter.CodeTimeout, "cluster %s is created, but %s is not its leader yet", begun.ID, begun.Node).WithHint("see: spctl cluster status, and the node's log")
+			return saltpeter.Errorf(saltpeter.CodeTimeout, "cluster %s is created, but %s is not its leader yet", created.ID, created.Node).WithHint("see: spctl cluster status, and the node's log")
 		}
 	}
-	return answered(c, answer, nil, func(*api.ClusterBegun) {
-		c.stdout("cluster %s created on %s\nto add a node, give it the same key file and start it with: --join %s\n", begun.ID, printable(begun.Node), begun.Address)
+	return printResponse(c, resp, nil, func(*api.ClusterBegun) {
+		c.stdout("cluster %s created on %s\nto add a node, give it the same key file and start it with: --join %s\n", created.ID, printable(created.Node), created.Address)
 	})
 }
 
-// clusterMoved settles what only a person can know: whether a node has moved, or is a copy.
+// clusterMoved confirms that the node has moved to a new address and is not a copy. Only an operator can know that.
 func (c *cli) clusterMoved(ctx context.Context, cl *client.Client, _ []string) error {
-	answer, err := cl.ConfirmMove(ctx)
-	return answered(c, answer, err, func(m *api.Member) { c.stdout("%s is at %s\n", printable(m.Name), m.Address) })
+	resp, err := cl.ConfirmMove(ctx)
+	return printResponse(c, resp, err, func(m *api.Member) { c.stdout("%s is at %s\n", printable(m.Name), m.Address) })
 }
 
 func (c *cli) transferLeader(ctx context.Context, cl *client.Client, args []string) error {
-	var before client.Answer[api.Cluster] // for people; without it nothing is said of the price
-	if !c.json() {
+	// Text output compares with the state before the transfer. If this request fails, the impact is not reported.
+	var before client.Answer[api.Cluster]
+	if !c.wantsJSONOrYAML() {
 		before, _ = cl.Cluster(ctx)
 	}
-	answer, err := cl.TransferLeader(ctx, optional(args, ""))
-	return answered(c, answer, err, func(t *api.Transferred) {
+	resp, err := cl.TransferLeader(ctx, firstArgOr(args, ""))
+	return printResponse(c, resp, err, func(t *api.Transferred) {
 		if t.From == t.To {
 			c.stdout("%s is already the leader (term %d)\n", printable(t.To), t.Term)
 		} else {
-			c.stdout("leadership %s → %s in %d ms (term %d)%s\n", printable(t.From), printable(t.To), t.Millis, t.Term, c.priceOf(ctx, cl, &before.Value, t.To))
+			c.stdout("leadership %s → %s in %d ms (term %d)%s\n", printable(t.From), printable(t.To), t.Millis, t.Term, c.transferImpact(ctx, cl, &before.Value, t.To))
 		}
 	})
 }
 
-// priceWait bounds how long a transfer is watched for what it has cost.
-const priceWait = 3 * time.Second
+// transferImpactTimeout limits how long transferImpact waits for the new leader.
+const transferImpactTimeout = 3 * time.Second
 
-// priceOf says what a transfer has cost: ticks that were recorded as missed since before, and connections of wrappers, which stay
-// where they are. It is empty if the next leader hasn't planned beyond the present in time.
-func (c *cli) priceOf(ctx context.Context, cl *client.Client, before *api.Cluster, leader string) string {
+// transferImpact describes the effect of a leadership transfer: how many ticks were recorded as missed since the state
+// in before, and how many wrapper connections stayed in place. It returns "" if the new leader has not scheduled a
+// future tick within transferImpactTimeout.
+func (c *cli) transferImpact(ctx context.Context, cl *client.Client, before *api.Cluster, leader string) string {
 	if before.Schedules == nil {
 		return ""
 	}
-	ctx, cancel := context.WithTimeout(ctx, priceWait)
+	ctx, cancel := context.WithTimeout(ctx, transferImpactTimeout)
 	defer cancel()
 	for more := true; more; more = sleep.For(ctx, 50*time.Millisecond) {
-		asked := c.now()
-		answer, err := cl.Cluster(ctx)
-		if now := &answer.Value; err == nil && now.Leader == leader && now.Schedules != nil &&
-			(now.Schedules.Jobs == 0 || now.Schedules.Next != nil && now.Schedules.Next.Time().After(asked)) {
+		requestedAt := c.now()
+		resp, err := cl.Cluster(ctx)
+		if current := &resp.Value; err == nil && current.Leader == leader && current.Schedules != nil &&
+			(current.Schedules.Jobs == 0 || current.Schedules.Next != nil && current.Schedules.Next.Time().After(requestedAt)) {
 			wrappers := 0
-			for i := range now.Members {
-				if w := now.Members[i].Wrappers; w != nil {
+			for i := range current.Members {
+				if w := current.Members[i].Wrappers; w != nil {
 					wrappers += *w
 				}
 			}
-			// Those of yesterday leave the count meanwhile.
-			missed := max(int(now.Schedules.Missed)-int(before.Schedules.Missed), 0)
+			// Missed covers the last 24 hours, so it can also drop as old ticks expire.
+			missed := max(int(current.Schedules.Missed)-int(before.Schedules.Missed), 0)
 			return fmt.Sprintf("; %s missed, %s untouched", units.Count(missed, "start"), units.Count(wrappers, "wrapper connection"))
 		}
 	}
 	return ""
 }
 
-func (c *cli) gone(answer client.Answer[api.Removed], err error) error {
-	return answered(c, answer, err, func(r *api.Removed) {
+func (c *cli) showRemoved(resp client.Answer[api.Removed], err error) error {
+	return printResponse(c, resp, err, func(r *api.Removed) {
 		c.stdout("%s is removed; %s left\n", printable(r.Name), units.Count(r.Voters, "voter"))
 	})
 }
 
 func (c *cli) clusterHealth(ctx context.Context, cl *client.Client, _ []string) error {
-	answer, err := cl.Health(ctx)
-	err = answered(c, answer, err, func(h *api.Health) { c.showChecks(h, "NODE", " — ") })
-	return judged(err, answer.Value.Healthy, exitFailed)
+	resp, err := cl.Health(ctx)
+	err = printResponse(c, resp, err, func(h *api.Health) { c.showChecks(h, "NODE", " — ") })
+	return exitUnless(err, resp.Value.Healthy, exitFailed)
 }

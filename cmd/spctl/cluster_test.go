@@ -14,13 +14,13 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-// fakeMembers is a cluster of three of which one is down.
-type fakeMembers struct {
-	asked  []string
-	leader string // after a transfer
+// fakeCluster is a three-node cluster with one node down.
+type fakeCluster struct {
+	removeRequests []string
+	leader         string // set by Transfer
 }
 
-func (f *fakeMembers) Cluster(context.Context) (api.Cluster, error) {
+func (f *fakeCluster) Cluster(context.Context) (api.Cluster, error) {
 	contact, clock, lag := int64(31), int64(1800), int64(7)
 	led, late, next := int64(6*24*3_600_000), int64(18), api.TimeOf(apitest.SampleNode().Now().Add(3*time.Second))
 	disk, wrappers := 4, 3402
@@ -33,7 +33,7 @@ func (f *fakeMembers) Cluster(context.Context) (api.Cluster, error) {
 	}}, nil
 }
 
-func (f *fakeMembers) Health(context.Context) (api.Health, error) {
+func (f *fakeCluster) Health(context.Context) (api.Health, error) {
 	return api.Health{Checks: []api.Check{
 		{Level: api.LevelFail, Check: "member", Node: "sp-3", Text: "does not answer", Hint: "is it running? spctl cluster remove sp-3 if it is gone for good"},
 		{Level: api.LevelWarn, Check: "clock", Node: "sp-1", Text: "1.8s ahead (limit 1s)"},
@@ -41,27 +41,27 @@ func (f *fakeMembers) Health(context.Context) (api.Health, error) {
 	}}, nil
 }
 
-func (f *fakeMembers) Init(context.Context, saltpeter.Actor, bool) (api.ClusterBegun, error) {
+func (f *fakeCluster) Init(context.Context, saltpeter.Actor, bool) (api.ClusterBegun, error) {
 	return api.ClusterBegun{}, saltpeter.Errorf(saltpeter.CodeConflict, "this node is a member of cluster prod already")
 }
 
-func (f *fakeMembers) Moved(context.Context, saltpeter.Actor) (api.Member, error) {
+func (f *fakeCluster) Moved(context.Context, saltpeter.Actor) (api.Member, error) {
 	return api.Member{Name: "sp-2", Address: "10.0.2.12:8890"}, nil
 }
 
-func (f *fakeMembers) Remove(_ context.Context, _ saltpeter.Actor, node string, force bool) (api.Removed, error) {
-	f.asked = append(f.asked, node)
+func (f *fakeCluster) Remove(_ context.Context, _ saltpeter.Actor, node string, force bool) (api.Removed, error) {
+	f.removeRequests = append(f.removeRequests, node)
 	if !force {
 		return api.Removed{}, saltpeter.Errorf(saltpeter.CodeConflict, "removing %s leaves 2 voters (no node may fail)", node).WithHint("add a node first, or use --force")
 	}
 	return api.Removed{ID: "3", Name: node, Voters: 2}, nil
 }
 
-func (f *fakeMembers) Leave(ctx context.Context, by saltpeter.Actor, force bool) (api.Removed, error) {
+func (f *fakeCluster) Leave(ctx context.Context, by saltpeter.Actor, force bool) (api.Removed, error) {
 	return f.Remove(ctx, by, "sp-2", force)
 }
 
-func (f *fakeMembers) Transfer(_ context.Context, _ saltpeter.Actor, node string) (api.Transferred, error) {
+func (f *fakeCluster) Transfer(_ context.Context, _ saltpeter.Actor, node string) (api.Transferred, error) {
 	f.leader = node
 	return api.Transferred{From: "sp-2", To: node, Term: 42, Millis: 12}, nil
 }
@@ -87,48 +87,47 @@ func TestClusterCommands(t *testing.T) {
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			n := apitest.SampleNode()
-			s, err := server.New(server.Config{Node: n, Cluster: new(fakeMembers), Now: n.Now})
+			s, err := server.New(server.Config{Node: n, Cluster: new(fakeCluster), Now: n.Now})
 			if err != nil {
 				t.Fatal(err)
 			}
 			srv := httptest.NewServer(s.Handler(server.OriginNetwork))
 			defer srv.Close()
 			args := strings.Fields(tt.args)
-			code, out, errs := spctl(t.Context(), n, srv.URL, nil, args...)
+			code, out, errs := runSpctl(t.Context(), n, srv.URL, nil, args...)
 			if code != tt.code {
 				t.Errorf("exit code %d, want %d", code, tt.code)
 			}
-			apitest.Golden(t, name+".golden", screen(code, out, errs, args))
+			apitest.Golden(t, name+".golden", transcript(code, out, errs, args))
 		})
 	}
 }
 
-// TestClusterStatusFits: a healthy cluster is shown in 80 columns.
-func TestClusterStatusFits(t *testing.T) {
-	cl, err := new(fakeMembers).Cluster(t.Context())
+func TestClusterStatusFitsIn80Columns(t *testing.T) {
+	cluster, err := new(fakeCluster).Cluster(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	cl.ID, cl.Healthy = "5a17be7e-0000-4000-8000-000000000001", true
+	cluster.ID, cluster.Healthy = "5a17be7e-0000-4000-8000-000000000001", true
 	lag, contact, clock, disk, wrappers := int64(31), int64(31), int64(-12), 61, 3310
-	for i := range cl.Members {
-		m := &cl.Members[i]
+	for i := range cluster.Members {
+		m := &cluster.Members[i]
 		m.Version, m.ConfigDigest, m.State, m.Seen, m.Applied, m.Lag = "1.4.0", "new", "follower", "", new(uint64(1893021)), &lag
 		m.ContactMillis, m.ClockMillis, m.DiskUsed, m.Wrappers = &contact, &clock, &disk, &wrappers
 	}
-	var out buffer
-	c := &cli{environment: environment{out: &out, now: apitest.New().Now, env: func(string) string { return "" }}, color: "never"}
-	c.showCluster(&cl)
+	var out syncBuffer
+	c := &cli{environment: environment{out: &out, now: apitest.New().Now, getenv: func(string) string { return "" }}, color: "never"}
+	c.showCluster(&cluster)
 	for line := range strings.Lines(out.String()) {
-		if len([]rune(line)) > 81 || strings.HasPrefix(line, "!") { // with its end
+		if len([]rune(line)) > 81 || strings.HasPrefix(line, "!") { // 80 columns and the newline
 			t.Errorf("%d columns: %s", len([]rune(line))-1, line)
 		}
 	}
 }
 
-func TestShort(t *testing.T) {
+func TestFormatMillis(t *testing.T) {
 	for ms, want := range map[int64]string{0: "0 ms", 999: "999 ms", 2138: "2.1 s", 69014: "1m", 7_200_000: "2h"} {
-		if got := short(ms, " "); got != want {
+		if got := formatMillis(ms, " "); got != want {
 			t.Errorf("%d: %s, want %s", ms, got, want)
 		}
 	}

@@ -13,103 +13,104 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// completeWait bounds how long a shell waits for names.
-const completeWait = 2 * time.Second
+// completionTimeout limits how long shell completion waits for a node.
+const completionTimeout = 2 * time.Second
 
-// namer gives names of one sort that a node knows.
-type namer func(c *cli, ctx context.Context, cl *client.Client) []string
+// completer returns the candidates for shell completion, such as the names of all jobs.
+type completer func(c *cli, ctx context.Context, cl *client.Client) []string
 
-// completing has a command's first argument completed by names, all of them if it takes many.
-func (c *cli) completing(cmd *cobra.Command, names namer) *cobra.Command {
+// completeFirstArg sets up shell completion for the first argument of cmd, and returns cmd.
+func (c *cli) completeFirstArg(cmd *cobra.Command, complete completer) *cobra.Command {
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		return c.names(cmd.Context(), names), cobra.ShellCompDirectiveNoFileComp
+		return c.completions(cmd.Context(), complete), cobra.ShellCompDirectiveNoFileComp
 	}
 	return cmd
 }
 
-// completeFlag has the last name of a flag's list completed.
-func (c *cli) completeFlag(cmd *cobra.Command, flag string, names namer) {
+// completeFlag sets up shell completion for a flag. In a comma-separated list, it completes the last element.
+func (c *cli) completeFlag(cmd *cobra.Command, flag string, complete completer) {
 	err := cmd.RegisterFlagCompletionFunc(flag, func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
-		before := typed[:strings.LastIndexByte(typed, ',')+1]
-		all := c.names(cmd.Context(), names)
-		for i := range all {
-			all[i] = before + all[i]
+		prefix := typed[:strings.LastIndexByte(typed, ',')+1]
+		candidates := c.completions(cmd.Context(), complete)
+		for i := range candidates {
+			candidates[i] = prefix + candidates[i]
 		}
-		return all, cobra.ShellCompDirectiveNoFileComp
+		return candidates, cobra.ShellCompDirectiveNoFileComp
 	})
 	if err != nil {
-		panic(err) // the flag is not there, or completed twice
+		panic(err) // the flag does not exist, or already has a completion function
 	}
 }
 
-// names asks a node. A shell that completes shows no errors: without an answer there are no names.
-func (c *cli) names(ctx context.Context, names namer) []string {
-	c.warned, c.quiet = true, true
+// completions returns the candidates from complete. Shell completion can't show errors, so it returns nil if no node
+// responds.
+func (c *cli) completions(ctx context.Context, complete completer) []string {
+	c.authWarned, c.quiet = true, true
 	cl, err := c.connect()
 	if err != nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, completeWait)
+	ctx, cancel := context.WithTimeout(ctx, completionTimeout)
 	defer cancel()
-	return names(c, ctx, cl)
+	return complete(c, ctx, cl)
 }
 
-// words completes from a fixed list.
-func words(list ...string) namer {
+// fixedCompleter returns a completer that offers a fixed list of values.
+func fixedCompleter(list ...string) completer {
 	return func(*cli, context.Context, *client.Client) []string { return list }
 }
 
 func (c *cli) jobNames(ctx context.Context, cl *client.Client) []string {
-	return allJobs(ctx, cl)
+	return allJobNames(ctx, cl)
 }
 
 func (c *cli) groupNames(ctx context.Context, cl *client.Client) []string {
 	jobs, err := cl.Jobs(ctx, nil, 0)
-	names := namesOf(jobs.Items, err, func(j *api.Job) string { return j.Group })
-	slices.Sort(names)
-	return slices.Compact(names)
+	groups := collectNames(jobs.Items, err, func(j *api.Job) string { return j.Group })
+	slices.Sort(groups)
+	return slices.Compact(groups)
 }
 
-// maxOffered is how many runs are offered: the newest.
-const maxOffered = 50
+// maxRunSuggestions is how many of the newest runs shell completion offers.
+const maxRunSuggestions = 50
 
-func (c *cli) runNames(ctx context.Context, cl *client.Client) []string {
+func (c *cli) recentRunIDs(ctx context.Context, cl *client.Client) []string {
 	return runIDs(ctx, cl, nil)
 }
 
-func (c *cli) unfinishedRuns(ctx context.Context, cl *client.Client) []string {
+func (c *cli) unfinishedRunIDs(ctx context.Context, cl *client.Client) []string {
 	return runIDs(ctx, cl, url.Values{"state": {"unfinished"}})
 }
 
-// runsAndJobs is for what takes a run, or a job for its newest run.
-func (c *cli) runsAndJobs(ctx context.Context, cl *client.Client) []string {
+// jobNamesAndRunIDs is the completer for an argument that is either a run ID or a job name.
+func (c *cli) jobNamesAndRunIDs(ctx context.Context, cl *client.Client) []string {
 	return append(c.jobNames(ctx, cl), runIDs(ctx, cl, nil)...)
 }
 
 func runIDs(ctx context.Context, cl *client.Client, query url.Values) []string {
-	runs, err := cl.Runs(ctx, query, maxOffered)
-	return namesOf(runs.Items, err, func(r *api.Run) string { return r.ID })
+	runs, err := cl.Runs(ctx, query, maxRunSuggestions)
+	return collectNames(runs.Items, err, func(r *api.Run) string { return r.ID })
 }
 
 func (c *cli) machineNames(ctx context.Context, cl *client.Client) []string {
 	machines, err := cl.Fleet(ctx)
-	return namesOf(machines.Items, err, func(m *api.FleetMachine) string { return m.Machine })
+	return collectNames(machines.Items, err, func(m *api.FleetMachine) string { return m.Machine })
 }
 
 func (c *cli) nodeNames(ctx context.Context, cl *client.Client) []string {
 	cluster, err := cl.Cluster(ctx)
-	return namesOf(cluster.Value.Members, err, func(m *api.ClusterMember) string { return m.Name })
+	return collectNames(cluster.Value.Members, err, func(m *api.ClusterMember) string { return m.Name })
 }
 
 func (c *cli) tokenNames(ctx context.Context, cl *client.Client) []string {
 	tokens, err := cl.Tokens(ctx, false)
-	return namesOf(tokens.Items, err, func(t *api.Token) string { return t.Name })
+	return collectNames(tokens.Items, err, func(t *api.Token) string { return t.Name })
 }
 
 func (c *cli) channelNames(ctx context.Context, cl *client.Client) []string {
-	answer, err := cl.Notifications(ctx)
-	return namesOf(answer.Value.Channels, err, func(ch *api.Channel) string { return ch.Name })
+	resp, err := cl.Notifications(ctx)
+	return collectNames(resp.Value.Channels, err, func(ch *api.Channel) string { return ch.Name })
 }

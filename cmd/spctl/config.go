@@ -10,8 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// checked is what spctl config check -o json shows.
-type checked struct {
+// configCheckResult is the output of spctl config check -o json.
+type configCheckResult struct {
 	Valid    bool                `json:"valid"`
 	Jobs     int                 `json:"jobs"`
 	Files    int                 `json:"files"`
@@ -19,7 +19,7 @@ type checked struct {
 }
 
 func (c *cli) configCommand() *cobra.Command {
-	return c.group("config", "Check and push configuration files, show the active configuration and its history",
+	return c.groupCommand("config", "Check and push configuration files, show the active configuration and its history",
 		c.configCheckCommand(), c.configPushCommand(), c.configSourceCommand(), c.configReloadCommand(), c.configHistoryCommand())
 }
 
@@ -34,47 +34,48 @@ func (c *cli) configCheckCommand() *cobra.Command {
 			"An expression that matches no machine is a warning, " +
 			"and so is an unknown machine in a list or in saltpeter_maintenance. " +
 			"Another warning says how much history lower limits would delete.",
-		Args: between(0, "DIR"),
+		Args: rangeArgs(0, "DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			dir := optional(args, "/etc/saltpeter")
+			dir := firstArgOr(args, "/etc/saltpeter")
 			result := config.Load(dir)
 			c.checkCertificate(result)
 			if online {
-				ctx, cancel := c.within(cmd.Context())
+				ctx, cancel := c.requestContext(cmd.Context())
 				defer cancel()
 				if err := c.checkTargets(ctx, result); err != nil {
 					return err
 				}
 				c.checkDeletion(ctx, dir, result)
 			}
-			return c.showChecked(result)
+			return c.showConfigCheck(result)
 		},
 	}
 	cmd.Flags().BoolVar(&online, "online", false, "ask a node what the jobs' targets match")
 	return cmd
 }
 
-// checkCertificate looks at the files of the API's certificate, if this host has them. A node with a bad one still takes the other files.
+// checkCertificate checks the API's TLS certificate, if this host has the file, and adds any problem to result. A node
+// with a bad certificate still accepts the other configuration files.
 func (c *cli) checkCertificate(result *config.Result) {
 	files := api.TLSFiles{Cert: result.Settings.APITLSCert, Key: result.Settings.APITLSKey}
 	if _, err := os.Stat(files.Cert); files.Cert == "" || err != nil {
 		return
 	}
 	level := map[string]string{api.LevelWarn: config.LevelWarning, api.LevelFail: config.LevelError}
-	if is := files.Check(c.now()); is.Level != "" {
-		result.AddCertificate(level[is.Level], is.Problem, api.CertificateHint)
+	if status := files.Check(c.now()); status.Level != "" {
+		result.AddCertificate(level[status.Level], status.Problem, api.CertificateHint)
 	}
 }
 
-func (c *cli) showChecked(result *config.Result) error {
+func (c *cli) showConfigCheck(result *config.Result) error {
 	var err error
-	if c.json() {
-		err = c.printValue(checked{
+	if c.wantsJSONOrYAML() {
+		err = c.printValue(configCheckResult{
 			Valid: result.OK(), Jobs: result.Counts.Jobs, Files: result.Counts.Files,
 			Problems: append([]saltpeter.Problem{}, result.Problems...),
 		})
 	} else {
 		c.stdout("%s", result)
 	}
-	return judged(err, result.OK(), exitInvalidConfig)
+	return exitUnless(err, result.OK(), exitInvalidConfig)
 }

@@ -11,7 +11,7 @@ import (
 
 func (c *cli) doctorCommand() *cobra.Command {
 	all := false
-	cmd := c.completing(&cobra.Command{
+	cmd := c.completeFirstArg(&cobra.Command{
 		Use:   "doctor [MACHINE...]",
 		Short: "Find problems between the nodes, Salt and machines, and suggest fixes",
 		Long: "Find problems between the node, Salt and machines. Each problem gets one line with a suggested fix, worst first. " +
@@ -20,16 +20,16 @@ func (c *cli) doctorCommand() *cobra.Command {
 			"The exit code is 1 if a check fails.",
 		RunE: func(cmd *cobra.Command, machines []string) error {
 			if !all {
-				return c.asking(c.doctor)(cmd, machines)
+				return c.clientRunE(c.doctor)(cmd, machines)
 			}
 			if len(machines) > 0 {
-				return usage("--all can't be combined with machine names").WithHint("name some, or give --all")
+				return usageErrorf("--all can't be combined with machine names").WithHint("name some, or give --all")
 			}
 			cl, err := c.connect()
 			if err != nil {
 				return err
 			}
-			ctx, cancel := c.follow(cmd.Context()) // a fleet takes minutes
+			ctx, cancel := c.followContext(cmd.Context()) // checking a whole fleet takes minutes
 			defer cancel()
 			return c.doctorAll(ctx, cl)
 		},
@@ -39,19 +39,21 @@ func (c *cli) doctorCommand() *cobra.Command {
 }
 
 func (c *cli) doctor(ctx context.Context, cl *client.Client, machines []string) error {
-	answer, err := cl.Doctor(ctx, machines)
-	err = answered(c, answer, err, func(h *api.Health) { c.showChecks(h, "WHERE", ": ") })
-	return judged(err, answer.Value.Healthy, exitFailed)
+	resp, err := cl.Doctor(ctx, machines)
+	err = printResponse(c, resp, err, func(h *api.Health) { c.showChecks(h, "WHERE", ": ") })
+	return exitUnless(err, resp.Value.Healthy, exitFailed)
 }
 
-// showChecks lists checks, each with what was found and, behind a sign, what to do.
-func (c *cli) showChecks(h *api.Health, where, sign string) {
-	t := &table{head: []string{"LEVEL", "CHECK", where, "FOUND"}}
+// showChecks prints a table of health checks. locationHeader is the title of the node or machine column, and hintSep
+// separates each finding from its suggested fix.
+func (c *cli) showChecks(h *api.Health, locationHeader, hintSep string) {
+	t := &table{header: []string{"LEVEL", "CHECK", locationHeader, "FOUND"}}
 	for i := range h.Checks {
-		k := &h.Checks[i]
-		t.row(levelCell(k.Level), k.Check, k.Node+k.Machine, joined(sign, k.Text, k.Hint)) // never both
+		check := &h.Checks[i]
+		// A check names a node or a machine, never both.
+		t.addRow(levelCell(check.Level), check.Check, check.Node+check.Machine, joinNonEmpty(hintSep, check.Text, check.Hint))
 	}
-	c.show(t)
+	c.printTable(t)
 }
 
 func levelCell(level string) cell {

@@ -12,99 +12,100 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// doctorAll looks at the whole fleet, one part after the other.
+// doctorAll checks all machines, one page at a time, and prints the combined result.
 func (c *cli) doctorAll(ctx context.Context, cl *client.Client) error {
 	all := api.Diagnosis{Health: api.Health{Healthy: true, Checks: []api.Check{}}}
 	for more := true; more; more = all.Next != "" {
-		answer, err := cl.DoctorAll(ctx, all.Next)
+		resp, err := cl.DoctorAll(ctx, all.Next)
 		if err != nil {
 			return err
 		}
-		d := &answer.Value
-		all.Healthy = all.Healthy && d.Healthy
-		all.Checks = append(all.Checks, d.Checks...)
-		all.Machines, all.Total, all.Next = all.Machines+d.Machines, d.Total, d.Next
-		if all.Next != "" && c.tty {
+		page := &resp.Value
+		all.Healthy = all.Healthy && page.Healthy
+		all.Checks = append(all.Checks, page.Checks...)
+		all.Machines, all.Total, all.Next = all.Machines+page.Machines, page.Total, page.Next
+		if all.Next != "" && c.stdoutTTY {
 			c.stderr("%d of %s checked\n", all.Machines, units.Count(all.Total, "machine"))
 		}
 	}
 	var err error
-	if c.json() {
+	if c.wantsJSONOrYAML() {
 		err = c.printValue(all)
 	} else {
 		c.showFaults(&all)
 	}
-	return judged(err, all.Healthy, exitFailed)
+	return exitUnless(err, all.Healthy, exitFailed)
 }
 
-// fault is what is wrong, with all machines that have it.
-type fault struct {
+// faultGroup is a failed check together with all machines that have the same problem.
+type faultGroup struct {
 	api.Check
 	machines []string
 }
 
-// showFaults shows each fault once.
+// showFaults prints one row for each distinct problem, followed by a summary line.
 func (c *cli) showFaults(d *api.Diagnosis) {
-	ill := make(map[string]bool)
-	t := &table{head: []string{"LEVEL", "CHECK", "WHERE", "FOUND"}}
-	for _, f := range faultsOf(d.Checks) {
+	faulty := make(map[string]bool)
+	t := &table{header: []string{"LEVEL", "CHECK", "WHERE", "FOUND"}}
+	for _, f := range groupFaults(d.Checks) {
 		for _, m := range f.machines {
-			ill[m] = true
+			faulty[m] = true
 		}
-		t.row(levelCell(f.Level), f.Check.Check, f.where(c.format == formatWide), joined(": ", f.Text, f.Hint))
+		t.addRow(levelCell(f.Level), f.Check.Check, f.location(c.format == formatWide), joinNonEmpty(": ", f.Text, f.Hint))
 	}
 	if len(d.Checks) > 0 {
-		c.show(t)
+		c.printTable(t)
 	}
-	c.stdout("%s, %d with faults\n", units.Count(d.Machines, "machine"), len(ill))
+	c.stdout("%s, %d with faults\n", units.Count(d.Machines, "machine"), len(faulty))
 }
 
-// spent is how long something took on one machine: on another with the same fault it is something else.
-var spent = regexp.MustCompile(` after \d+ ms`)
+// elapsedPattern matches the elapsed time in a check's text, which differs between machines with the same problem.
+var elapsedPattern = regexp.MustCompile(` after \d+ ms`)
 
-// anyMachine stands for the names of machines that have a fault in common.
-const anyMachine = "MACHINE"
+// machinePlaceholder replaces the machine name in the text of a problem that several machines share.
+const machinePlaceholder = "MACHINE"
 
-// faultsOf puts machines together that have the same fault, the worst and then the most frequent first.
-func faultsOf(checks []api.Check) []*fault {
-	var faults []*fault
-	known := make(map[api.Check]*fault)
-	for _, k := range checks {
-		common := k
-		if k.Machine != "" {
+// groupFaults groups machines that have the same problem. The groups are sorted by severity, then by size.
+func groupFaults(checks []api.Check) []*faultGroup {
+	var faults []*faultGroup
+	byCheck := make(map[api.Check]*faultGroup)
+	for _, check := range checks {
+		common := check
+		if check.Machine != "" {
 			common.Machine = ""
-			common.Text = spent.ReplaceAllString(strings.ReplaceAll(k.Text, k.Machine, anyMachine), "")
-			common.Hint = strings.ReplaceAll(k.Hint, k.Machine, anyMachine)
+			common.Text = elapsedPattern.ReplaceAllString(strings.ReplaceAll(check.Text, check.Machine, machinePlaceholder), "")
+			common.Hint = strings.ReplaceAll(check.Hint, check.Machine, machinePlaceholder)
 		}
-		f := known[common]
+		f := byCheck[common]
 		if f == nil {
-			f = &fault{Check: k}
-			known[common], faults = f, append(faults, f)
+			f = &faultGroup{Check: check}
+			byCheck[common], faults = f, append(faults, f)
 		} else {
 			f.Text, f.Hint = common.Text, common.Hint
 		}
-		if k.Machine != "" {
-			f.machines = append(f.machines, k.Machine)
+		if check.Machine != "" {
+			f.machines = append(f.machines, check.Machine)
 		}
 	}
-	slices.SortStableFunc(faults, func(a, b *fault) int {
+	slices.SortStableFunc(faults, func(a, b *faultGroup) int {
 		if a.Level != b.Level {
-			return strings.Compare(a.Level, b.Level) // fail, ok, warn: of these "ok" is never here
+			return strings.Compare(a.Level, b.Level) // "fail" sorts before "warn"; "ok" never occurs here
 		}
 		return len(b.machines) - len(a.machines)
 	})
 	return faults
 }
 
-// where names the machines: some of them, or all.
-func (f *fault) where(all bool) string {
-	const most = 3
+// location returns the affected machines, or the node if there are none. Unless all is true, it names only the first
+// few machines.
+func (f *faultGroup) location(all bool) string {
+	const maxNamed = 3
 	switch n := len(f.machines); {
 	case n == 0:
 		return f.Node
-	case all || n <= most:
+	case all || n <= maxNamed:
 		return strings.Join(f.machines, " ")
 	default:
-		return fmt.Sprintf("%s and %d more", strings.Join(f.machines[:most], " "), n-most)
+		return fmt.Sprintf("%s and %d more", strings.Join(f.machines[:maxNamed], " "), n-maxNamed)
 	}
 }

@@ -12,65 +12,65 @@ import (
 )
 
 func (c *cli) eventsCommand() *cobra.Command {
-	want := client.EventsAfter{Since: "0"}
+	req := client.EventsAfter{Since: "0"}
 	var since string
 	cmd := &cobra.Command{
 		Use:   "events [-f] [--topics LIST] [--since ID]",
 		Short: "Show events: runs, machines, skipped runs, maintenance, the cluster",
 		Long: "Show events, one per line. -f follows new events, starting now unless --since is given. " +
 			"If the node dies, spctl continues on another node without losing an event.",
-		Args: exactly(),
+		Args: exactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case cmd.Flags().Changed("since"):
-				want.Since = since
-			case want.Follow:
-				want.Since = ""
+				req.Since = since
+			case req.Follow:
+				req.Since = ""
 			}
 			cl, err := c.connect()
 			if err != nil {
 				return err
 			}
-			return c.events(cmd.Context(), cl, want)
+			return c.streamEvents(cmd.Context(), cl, req)
 		},
 	}
-	cmd.Flags().BoolVarP(&want.Follow, "follow", "f", false, "follow new events")
-	cmd.Flags().StringArrayVar(&want.Topics, "topics", nil, "only these: runs, machines, skips, maintenance, alerts, cluster, job:NAME, run:ID (a comma in a name is %2C)")
+	cmd.Flags().BoolVarP(&req.Follow, "follow", "f", false, "follow new events")
+	cmd.Flags().StringArrayVar(&req.Topics, "topics", nil, "only these: runs, machines, skips, maintenance, alerts, cluster, job:NAME, run:ID (a comma in a name is %2C)")
 	cmd.Flags().StringVar(&since, "since", "0", "only events after the one with this id")
 	return cmd
 }
 
-func (c *cli) events(ctx context.Context, cl *client.Client, want client.EventsAfter) error {
-	ctx, cancel := c.follow(ctx)
+func (c *cli) streamEvents(ctx context.Context, cl *client.Client, req client.EventsAfter) error {
+	ctx, cancel := c.followContext(ctx)
 	defer cancel()
-	want.Trouble = c.sayTrouble
-	return cl.Events(ctx, want, func(e client.StreamEvent) error {
+	req.Trouble = c.printRetrying
+	return cl.Events(ctx, req, func(e client.StreamEvent) error {
 		if e.Gap != nil {
 			c.stderr("events after %s are no longer kept\n", printable(e.Gap.Since))
 			return nil
 		}
-		if c.json() {
-			return c.printJSON(e.Raw)
+		if c.wantsJSONOrYAML() {
+			return c.printRaw(e.Raw)
 		}
 		c.stdout("%s\n", c.eventLine(&e.Event))
 		return c.outErr
 	})
 }
 
-// eventLine says what an event tells.
+// eventLine formats an event as one line.
 func (c *cli) eventLine(e *api.Event) string {
-	about := []string{cmp.Or(e.Run, e.Job), e.Machine, e.State}
+	fields := []string{cmp.Or(e.Run, e.Job), e.Machine, e.State}
 	if e.Code != nil {
-		about = append(about, fmt.Sprintf("code %d", *e.Code))
+		fields = append(fields, fmt.Sprintf("code %d", *e.Code))
 	}
 	if e.OK != nil && e.Counted != nil {
-		about = append(about, fmt.Sprintf("%d/%d", *e.OK, *e.Counted))
+		fields = append(fields, fmt.Sprintf("%d/%d", *e.OK, *e.Counted))
 	}
 	if e.Again {
-		about = append(about, "(after an assumed result)")
+		fields = append(fields, "(after an assumed result)")
 	}
 	if e.Actor != "" {
-		about = append(about, "by "+e.Actor)
+		fields = append(fields, "by "+e.Actor)
 	}
-	return fmt.Sprintf("%-9s %s  %-19s %s", e.ID, c.stamp(e.Time), e.Type, printable(joined("  ", append(about, e.Text)...)))
+	return fmt.Sprintf("%-9s %s  %-19s %s", e.ID, c.formatTime(e.Time), e.Type, printable(joinNonEmpty("  ", append(fields, e.Text)...)))
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// examples has one or more for every command. Tests run them.
+// examples maps each command path to one or more example command lines. The tests run them.
 var examples = map[string]string{
 	"spctl":                         "spctl",
 	"spctl status":                  "spctl status",
@@ -77,12 +77,12 @@ var examples = map[string]string{
 	"spctl token":    "spctl token list",
 }
 
-// giveExamples puts the examples into the help of a command and of those below it.
-func giveExamples(c *cobra.Command) {
-	if text := examples[c.CommandPath()]; text != "" {
-		c.Example = "  " + strings.ReplaceAll(text, "\n", "\n  ")
+// addExamples adds the examples to the help of cmd and all its subcommands.
+func addExamples(cmd *cobra.Command) {
+	if text := examples[cmd.CommandPath()]; text != "" {
+		cmd.Example = "  " + strings.ReplaceAll(text, "\n", "\n  ")
 	}
-	for _, sub := range c.Commands() {
-		giveExamples(sub)
+	for _, sub := range cmd.Commands() {
+		addExamples(sub)
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// parseExecCommand parses the words after TARGETS: more options, then the command, which it returns.
-// It refuses words that could belong to either side, because a wrong guess runs the wrong command.
+// parseExecCommand parses the words after TARGETS, which are more options followed by the command, and returns the
+// command. It rejects words that could belong to either, because a wrong guess would run the wrong command.
 func parseExecCommand(cmd *cobra.Command, words []string) ([]string, error) {
 	flags := cmd.Flags()
 	var err error
@@ -28,36 +28,37 @@ func parseExecCommand(cmd *cobra.Command, words []string) ([]string, error) {
 	}
 	for _, name := range []string{"user", "cwd", "note", "type"} {
 		if flags.Lookup(name).Value.String() == "--" {
-			return nil, usage("--%s needs a value before --", name)
+			return nil, usageErrorf("--%s needs a value before --", name)
 		}
 	}
 	if flag := flags.Lookup("user"); flag.Changed && flag.Value.String() == "" {
-		return nil, usage("--user is empty").WithHint("name a user, or leave it out")
+		return nil, usageErrorf("--user is empty").WithHint("name a user, or leave it out")
 	}
 	if i := slices.IndexFunc(words, func(word string) bool { return !utf8.ValidString(word) }); i >= 0 {
-		return nil, usage("%q is not UTF-8", words[i]).WithHint("write such bytes with printf")
+		return nil, usageErrorf("%q is not UTF-8", words[i]).WithHint("write such bytes with printf")
 	}
 	if len(words) == 0 {
-		return nil, usage("TARGETS -- COMMAND is missing").WithHint("usage: %s", cmd.UseLine())
+		return nil, usageErrorf("TARGETS -- COMMAND is missing").WithHint("usage: %s", cmd.UseLine())
 	}
 	if flags.ArgsLenAtDash() >= 0 {
 		return words, nil
 	}
 	if slices.Contains(words, "--") {
-		return nil, usage("unexpected %q between TARGETS and --", words[0]).
+		return nil, usageErrorf("unexpected %q between TARGETS and --", words[0]).
 			WithHint("separate machines with commas, as in web-1,web-2, and quote patterns, as in 'web-*'")
 	}
 	i := slices.IndexFunc(words, func(word string) bool { return len(word) > 1 && word[0] == '-' })
 	if i < 0 {
 		return words, nil
 	}
-	if isShellText := strings.ContainsAny(words[0], " \t\n"); isShellText && i == 1 { // it has its arguments inside
+	// The quoted command already includes its arguments, so the remaining words are options for spctl.
+	if isShellText := strings.ContainsAny(words[0], " \t\n"); isShellText && i == 1 {
 		rest, err := parseLeadingFlags(cmd, words[1:])
 		if err != nil || len(rest) == 0 {
 			return words[:1], err
 		}
 	}
-	return nil, usage("%q could be an option of spctl or of the command", words[i]).
+	return nil, usageErrorf("%q could be an option of spctl or of the command", words[i]).
 		WithHint("write: spctl exec TARGETS [OPTIONS] -- COMMAND")
 }
 
@@ -72,8 +73,8 @@ func parseLeadingFlags(cmd *cobra.Command, words []string) ([]string, error) {
 	return cmd.Flags().Args(), nil
 }
 
-// isMachine reports whether word names a known machine, alone, in a list or by a pattern. If the node can't
-// say, it reports false, and the start itself fails with the better error.
+// isMachine reports whether word names a known machine, directly, in a list or as a pattern. It returns false if the
+// request fails, because starting the run will then fail with a more useful error.
 func isMachine(ctx context.Context, cl *client.Client, word string) bool {
 	if word == "" {
 		return false
@@ -82,23 +83,23 @@ func isMachine(ctx context.Context, cl *client.Client, word string) bool {
 	if err != nil {
 		return false
 	}
-	found, err := cl.Match(ctx, cmp.Or(kind, "glob"), names)
-	return err == nil && slices.ContainsFunc(found.Value.Machines, func(m api.MatchedMachine) bool { return m.Known })
+	matched, err := cl.Match(ctx, cmp.Or(kind, "glob"), names)
+	return err == nil && slices.ContainsFunc(matched.Value.Machines, func(m api.MatchedMachine) bool { return m.Known })
 }
 
 var characterClass = regexp.MustCompile(`\[[^]]*\]`)
 
-// parseExecTargets returns the target type and targets for the value of --type and TARGETS.
-// Without a type, commas make a list.
+// parseExecTargets returns the target type and the targets for the given --type value and TARGETS argument. Without a
+// type, text that contains commas is a list.
 func parseExecTargets(kind, text string) (string, []string, error) {
 	hasCommas := strings.Contains(characterClass.ReplaceAllString(text, ""), ",") // web-[1,2] is a glob
 	if kind == "" && hasCommas {
 		if saltpeter.IsPattern(text) || strings.ContainsAny(text, "@:") {
-			return "", nil, usage("a list takes only names of machines: %q", text).
+			return "", nil, usageErrorf("a list takes only names of machines: %q", text).
 				WithHint("for several patterns, write: --type compound 'web-* or db-*'")
 		}
 		if strings.HasSuffix(text, ",") {
-			return "", nil, usage("the list %q ends with a comma", text).
+			return "", nil, usageErrorf("the list %q ends with a comma", text).
 				WithHint("write it without spaces: web-1,web-2")
 		}
 		kind = "list"

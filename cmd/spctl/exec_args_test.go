@@ -9,7 +9,8 @@ import (
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
-// runExec runs spctl exec with words, in which _ stands for a space. It describes what was started, if anything.
+// runExec runs spctl exec with the space-separated words, in which "_" represents a space. It returns the exit code, a
+// description of the started run (empty if none), and everything that was printed.
 func runExec(t *testing.T, words string) (code int, started, printed string) {
 	t.Helper()
 	args := []string{"exec", "--background"}
@@ -17,7 +18,7 @@ func runExec(t *testing.T, words string) (code int, started, printed string) {
 		args = append(args, strings.ReplaceAll(word, "_", " "))
 	}
 	n := apitest.New()
-	code, out, errs := spctl(t.Context(), n, serve(t, n), nil, args...)
+	code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, args...)
 	view, err := n.Read(t.Context(), true)
 	if err != nil {
 		t.Fatal(err)
@@ -49,7 +50,7 @@ func TestExecAcceptsClearArguments(t *testing.T) {
 	}
 }
 
-func TestExecRefusesAmbiguousArguments(t *testing.T) {
+func TestExecRejectsAmbiguousArguments(t *testing.T) {
 	for words, want := range map[string]string{
 		"web-1 web-2 -- echo restarting":  `unexpected "web-2" between TARGETS and --`,
 		"web-1 -y web-2 --note x -- true": `unexpected "web-2"`,
@@ -82,10 +83,10 @@ func TestExecHelpAfterTargets(t *testing.T) {
 	}
 }
 
-func TestExecRefusesMachineAsCommand(t *testing.T) {
-	n, addr := reachServer(t)
+func TestExecRejectsMachineAsCommand(t *testing.T) {
+	n, addr := serveWithFakeSalt(t)
 	for _, word := range []string{"db07", "db07,db08"} {
-		code, _, errs := spctl(t.Context(), n, addr, nil, "exec", "--background", "db19", word, "uptime")
+		code, _, errs := runSpctl(t.Context(), n, addr, nil, "exec", "--background", "db19", word, "uptime")
 		if code != exitUsage || !strings.Contains(errs, word+`" could be a machine`) {
 			t.Errorf("exit %d: %s", code, errs)
 		}

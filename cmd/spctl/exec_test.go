@@ -9,23 +9,23 @@ import (
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
-// What is typed as words reaches the shell as the same words, and one text as it is.
-func TestExecCommands(t *testing.T) {
+// Separate words must reach the shell as the same words, and a single string must reach it unchanged.
+func TestExecQuotesCommand(t *testing.T) {
 	for want, words := range map[string][]string{
 		"df -h | tail -1":     {"df -h | tail -1"},
 		"echo 'a  b' '$HOME'": {"echo", "a  b", "$HOME"},
 		"systemctl restart x": {"systemctl", "restart", "x"},
 	} {
-		if got := commandOf(words); got != want {
+		if got := shellCommand(words); got != want {
 			t.Errorf("%q gives %s, want %s", words, got, want)
 		}
 	}
 	n := apitest.New()
-	code, out, errs := spctl(t.Context(), n, serve(t, n), nil, "exec", "web-*", "--note", "ticket 4711", "--background", "--", "systemctl", "restart", "nginx")
+	code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, "exec", "web-*", "--note", "ticket 4711", "--background", "--", "systemctl", "restart", "nginx")
 	if code != 0 || !strings.Contains(out, "started exec_") {
 		t.Errorf("exit %d: %s%s", code, out, errs)
 	}
-	if code, _, errs := spctl(t.Context(), n, serve(t, n), nil, "exec", "web-*"); code != exitUsage || !strings.Contains(errs, "COMMAND is missing") {
+	if code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "exec", "web-*"); code != exitUsage || !strings.Contains(errs, "COMMAND is missing") {
 		t.Errorf("without a command: exit %d: %s", code, errs)
 	}
 }
@@ -39,12 +39,12 @@ func TestStartWithParameters(t *testing.T) {
 	for args, want := range map[string]string{
 		"": "VERSION is missing", "VERSION=x": "must match", "VERSION=1.2 SPEED=9": "known: COLOR, VERSION", "VERSION": "write NAME=VALUE", "VERSION=1.2 COLOR=green": "started deploy_",
 	} {
-		_, out, errs := spctl(t.Context(), n, addr, nil, append([]string{"start", "deploy"}, strings.Fields(args)...)...)
+		_, out, errs := runSpctl(t.Context(), n, addr, nil, append([]string{"start", "deploy"}, strings.Fields(args)...)...)
 		if !strings.Contains(out+errs, want) {
 			t.Errorf("%q: %s%s, want %q", args, out, errs, want)
 		}
 	}
-	if _, out, _ := spctl(t.Context(), n, addr, nil, "runs", "show", "deploy_1795417500"); !strings.Contains(out, "Parameters COLOR=green VERSION=1.2") {
+	if _, out, _ := runSpctl(t.Context(), n, addr, nil, "runs", "show", "deploy_1795417500"); !strings.Contains(out, "Parameters COLOR=green VERSION=1.2") {
 		t.Errorf("the run shows\n%s", out)
 	}
 }
@@ -56,10 +56,10 @@ func TestWaitingRunsAndResourcesAreShown(t *testing.T) {
 	waiting := n.AddRun("report", n.Now(), "b", "c")
 	n.Wait(waiting, holder, "oracle")
 	addr := serve(t, n)
-	if _, out, errs := spctl(t.Context(), n, addr, nil, "resources"); !strings.Contains(out, "1 of 1  "+waiting.ID+"  2         waiting") {
+	if _, out, errs := runSpctl(t.Context(), n, addr, nil, "resources"); !strings.Contains(out, "1 of 1  "+waiting.ID+"  2         waiting") {
 		t.Errorf("%s%s", out, errs)
 	}
-	if _, out, errs := spctl(t.Context(), n, addr, nil, "runs", "show", waiting.ID); !strings.Contains(out, "oracle (1 before it)") {
+	if _, out, errs := runSpctl(t.Context(), n, addr, nil, "runs", "show", waiting.ID); !strings.Contains(out, "oracle (1 before it)") {
 		t.Errorf("%s%s", out, errs)
 	}
 }

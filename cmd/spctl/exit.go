@@ -12,20 +12,20 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// The exit codes. 0 is success.
+// These are spctl's exit codes. 0 means success.
 const (
-	exitFailed        = 1 // the thing failed: a run that was followed, health, an internal error
+	exitFailed        = 1 // a followed run or a health check failed, or an internal error occurred
 	exitUsage         = 2
 	exitNotFound      = 3
-	exitForbidden     = 4 // or not authenticated
-	exitConflict      = 5 // refused in the present state
-	exitUnreachable   = 6 // or no leader
+	exitForbidden     = 4 // not permitted, or not authenticated
+	exitConflict      = 5 // rejected in the current state
+	exitUnreachable   = 6 // no node responded, or there is no leader
 	exitTimeout       = 7 // gave up waiting
 	exitInvalidConfig = 8
 	exitInterrupted   = 130
 )
 
-// exitCodes is the one table of what spctl's caller makes of an error's code.
+// exitCodes maps each API error code to spctl's exit code.
 var exitCodes = map[saltpeter.ErrorCode]int{
 	saltpeter.CodeInvalid:         exitUsage,
 	saltpeter.CodeTooLarge:        exitUsage,
@@ -42,13 +42,13 @@ var exitCodes = map[saltpeter.ErrorCode]int{
 	saltpeter.CodeInternal:        exitFailed,
 }
 
-// exitError ends spctl with a code after everything has been said.
+// exitError makes spctl exit with the given code without printing an error message.
 type exitError int
 
 func (e exitError) Error() string { return fmt.Sprintf("exit code %d", int(e)) }
 
-// finish shows an error and gives the exit code.
-func (c *cli) finish(ctx context.Context, err error) int {
+// reportError prints err, if there is anything to print, and returns the exit code for it.
+func (c *cli) reportError(ctx context.Context, err error) int {
 	if err == nil {
 		return 0
 	}
@@ -58,63 +58,63 @@ func (c *cli) finish(ctx context.Context, err error) int {
 	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 		return exitInterrupted
 	}
-	e, ok := errors.AsType[*saltpeter.Error](err)
+	apiErr, ok := errors.AsType[*saltpeter.Error](err)
 	if !ok {
-		e = &saltpeter.Error{Code: saltpeter.CodeInternal, Message: err.Error(), Err: err}
+		apiErr = &saltpeter.Error{Code: saltpeter.CodeInternal, Message: err.Error(), Err: err}
 	}
-	if c.json() {
-		c.problem(e)
+	if c.wantsJSONOrYAML() {
+		c.printErrorJSON(apiErr)
 	} else {
-		c.explain(e)
+		c.printError(apiErr)
 	}
-	return exitCodes[e.Code]
+	return exitCodes[apiErr.Code]
 }
 
-// byItself says what an answer is worth while there is no leader.
-func (c *cli) byItself() string {
+// staleWarning returns the warning that a response is the node's local view, because there is no leader.
+func (c *cli) staleWarning() string {
 	text := "this is the node's local view"
 	if age := c.client.Age(); age >= time.Second {
-		text += ", as of " + round(age) + " ago"
+		text += ", as of " + formatRoughDuration(age) + " ago"
 	}
 	return text + ": nothing new starts until there is a leader"
 }
 
-// warn tells on standard error what there is to know of all answers: that they are stale, and that the cluster lets everybody in. An
-// error as JSON stands alone there.
-func (c *cli) warn(err error) {
-	if _, silent := errors.AsType[exitError](err); err != nil && !silent && c.json() {
+// printClientWarnings warns on standard error if the responses were stale or authentication is off. It prints nothing
+// after an error in JSON, so that standard error stays valid JSON.
+func (c *cli) printClientWarnings(err error) {
+	if _, silent := errors.AsType[exitError](err); err != nil && !silent && c.wantsJSONOrYAML() {
 		return
 	}
 	if c.client.Stale() {
-		c.stderr("%s\n", c.paint(red, "! "+c.byItself()))
+		c.stderr("%s\n", c.colorize(red, "! "+c.staleWarning()))
 	}
 	if c.client.Unguarded() {
-		c.warnOnce()
+		c.warnAuthOffOnce()
 	}
 }
 
-// problem shows an error as the API tells it.
-func (c *cli) problem(e *saltpeter.Error) {
-	enc := json.NewEncoder(c.errs)
+// printErrorJSON writes e to standard error in the API's JSON error format.
+func (c *cli) printErrorJSON(e *saltpeter.Error) {
+	enc := json.NewEncoder(c.errOut)
 	enc.SetEscapeHTML(false)
 	if err := enc.Encode(api.NewProblem(e)); err != nil {
-		c.explain(e)
+		c.printError(e)
 	}
 }
 
-// explain shows what is wrong and the next step.
-func (c *cli) explain(e *saltpeter.Error) {
-	c.stderr("%s %s\n", c.paint(red, "error:"), printable(e.Message))
+// printError writes e to standard error as text, with its problems and its hint.
+func (c *cli) printError(e *saltpeter.Error) {
+	c.stderr("%s %s\n", c.colorize(red, "error:"), printable(e.Message))
 	for _, p := range e.Problems {
-		place := p.Path
+		position := p.Path
 		if p.Line > 0 {
-			place = strings.TrimSpace(fmt.Sprintf("%s line %d column %d", place, p.Line, p.Col))
+			position = strings.TrimSpace(fmt.Sprintf("%s line %d column %d", position, p.Line, p.Col))
 		}
 		text := p.Message
 		if p.Hint != "" {
 			text += " (" + p.Hint + ")"
 		}
-		c.stderr("  %s: %s\n", printable(place), printable(text))
+		c.stderr("  %s: %s\n", printable(position), printable(text))
 	}
 	if e.Hint == "" {
 		return
@@ -124,7 +124,7 @@ func (c *cli) explain(e *saltpeter.Error) {
 	}
 }
 
-// usage makes an error about the command line.
-func usage(format string, args ...any) *saltpeter.Error {
+// usageErrorf returns an error for an invalid command line.
+func usageErrorf(format string, args ...any) *saltpeter.Error {
 	return saltpeter.Errorf(saltpeter.CodeInvalid, format, args...)
 }

@@ -19,19 +19,19 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// maxExplained is the most instants that explain lists.
-const maxExplained = 1000
+// maxExplainedTicks is the largest number of scheduled times that spctl jobs explain lists.
+const maxExplainedTicks = 1000
 
-// explainFlags are the flags of jobs explain.
+// explainFlags holds the flags of spctl jobs explain.
 type explainFlags struct {
 	cronexpr.Texts
-	after string
-	job   string
-	files string // a directory that is not active yet
-	n     int
-	given bool // --expr is
+	after    string
+	job      string
+	filesDir string // directory with configuration files that are not active yet
+	count    int
+	hasExpr  bool // --expr was given
 
-	follows []string // the jobs after which the explained job starts
+	triggers []string // results of other jobs that start the explained job
 }
 
 func (c *cli) explainCommand() *cobra.Command {
@@ -41,22 +41,22 @@ func (c *cli) explainCommand() *cobra.Command {
 		Short: "Show when a job or a schedule is due; a schedule needs no node",
 		Long: "Show when a schedule is due. EXPR has 5 fields (min hour dom mon dow), 6 (seconds first) or 7 (sec min hour dom mon dow year), " +
 			"or is @hourly, @daily, @weekly, @monthly or @yearly. The exit code is 8 if it is not valid.",
-		Args: exactly(),
+		Args: exactArgs(),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			f.given = cmd.Flags().Changed("expr")
-			if f.job != "" && !f.given && f.Texts != (cronexpr.Texts{}) {
+			f.hasExpr = cmd.Flags().Changed("expr")
+			if f.job != "" && !f.hasExpr && f.Texts != (cronexpr.Texts{}) {
 				c.stderr("%s --timezone, --day-match, --every and --except are ignored with --job; "+
-					"to try a change, use --files DIR\n", c.paint(yellow, "warning:"))
+					"to try a change, use --files DIR\n", c.colorize(yellow, "warning:"))
 			}
 			switch {
 			case f.job == "":
 				return c.explainExpr(f)
-			case f.given:
-				return usage("--job and --expr can't be combined")
-			case f.files != "":
+			case f.hasExpr:
+				return usageErrorf("--job and --expr can't be combined")
+			case f.filesDir != "":
 				return c.explainFiles(f.job, f)
 			default:
-				return c.asking(func(ctx context.Context, cl *client.Client, _ []string) error { return c.explainJob(ctx, cl, f.job, f) })(cmd, args)
+				return c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error { return c.explainJob(ctx, cl, f.job, f) })(cmd, args)
 			}
 		},
 	}
@@ -67,137 +67,137 @@ func (c *cli) explainCommand() *cobra.Command {
 	flags.StringVar(&f.Every, "every", "", "keep only some of these days, such as 2 weeks from 2026-01-10")
 	flags.StringVar(&f.Except, "except", "", "days to skip, such as 25 dec,2026-12-28..2026-12-31")
 	flags.StringVar(&f.job, "job", "", "a job, instead of an expression")
-	flags.StringVar(&f.files, "files", "", "with --job: read the job from this directory instead of the active configuration")
+	flags.StringVar(&f.filesDir, "files", "", "with --job: read the job from this directory instead of the active configuration")
 	flags.StringVar(&f.after, "after", "", "list times after this one, such as 2026-01-02T15:04:05Z (now)")
-	flags.IntVarP(&f.n, "n", "n", 5, "how many to list")
+	flags.IntVarP(&f.count, "n", "n", 5, "how many to list")
 	c.completeFlag(cmd, "job", (*cli).jobNames)
 	return cmd
 }
 
-// explainFiles shows when a job of files that are not active yet would be due.
+// explainFiles prints when a job would be due according to configuration files that are not active yet.
 func (c *cli) explainFiles(name string, f explainFlags) error {
-	after, err := f.start(c)
+	after, err := f.startTime(c)
 	if err != nil {
 		return err
 	}
-	result := config.Load(f.files)
+	result := config.Load(f.filesDir)
 	i := slices.IndexFunc(result.Jobs, func(j *saltpeter.Job) bool { return j.Name == name })
 	if i < 0 && result.OK() {
-		return saltpeter.Errorf(saltpeter.CodeNotFound, "%s has no job %s", f.files, name)
+		return saltpeter.Errorf(saltpeter.CodeNotFound, "%s has no job %s", f.filesDir, name)
 	}
 	errs := slices.DeleteFunc(result.Problems, func(p saltpeter.Problem) bool { return p.Level != config.LevelError })
-	if i < 0 || slices.ContainsFunc(errs, func(p saltpeter.Problem) bool { return affects(p, result.Jobs[i]) }) {
+	if i < 0 || slices.ContainsFunc(errs, func(p saltpeter.Problem) bool { return affectsSchedule(p, result.Jobs[i]) }) {
 		c.stderr("%s", config.Format(errs))
 		return saltpeter.Errorf(saltpeter.CodeConfig, "can't explain %s: %s has %s",
-			name, f.files, units.Count(len(errs), "error"))
+			name, f.filesDir, units.Count(len(errs), "error"))
 	}
 	if len(errs) > 0 {
 		c.stderr("%s these files can't be activated because of %s elsewhere; see: spctl config check %s\n",
-			c.paint(yellow, "warning:"), units.Count(len(errs), "error"), quote(f.files))
+			c.colorize(yellow, "warning:"), units.Count(len(errs), "error"), shellQuote(f.filesDir))
 	}
 	schedule := &result.Jobs[i].Schedule
-	e := cronexpr.Of(schedule).Explain(after, f.n)
-	if c.json() {
-		return c.printValue(e)
+	explanation := cronexpr.Of(schedule).Explain(after, f.count)
+	if c.wantsJSONOrYAML() {
+		return c.printValue(explanation)
 	}
-	f.Zone, f.follows = schedule.Timezone, followedJobs(result.Jobs[i].Before(), result.Jobs[i].AfterFailure)
-	return c.showExplanation(f, &e)
+	f.Zone, f.triggers = schedule.Timezone, describeTriggers(result.Jobs[i].Before(), result.Jobs[i].AfterFailure)
+	return c.showExplanation(f, &explanation)
 }
 
-// affects reports whether an error makes a job's schedule doubtful although the job itself could be read. That is so
-// if the job or its calendars are defined twice.
-func affects(p saltpeter.Problem, job *saltpeter.Job) bool {
-	within := func(path string) bool { return p.Path == path || strings.HasPrefix(p.Path, path+".") }
+// affectsSchedule reports whether the error p makes job's schedule unreliable, although the job itself could be parsed.
+// That happens if the job or one of its calendars is defined twice.
+func affectsSchedule(p saltpeter.Problem, job *saltpeter.Job) bool {
+	isUnder := func(path string) bool { return p.Path == path || strings.HasPrefix(p.Path, path+".") }
 	const calendars = "saltpeter_config.calendars"
 	names := cronexpr.Of(&job.Schedule).Except()
-	if within(job.Name) || (p.Path == calendars && len(names) > 0) {
+	if isUnder(job.Name) || (p.Path == calendars && len(names) > 0) {
 		return true
 	}
-	return slices.ContainsFunc(names, func(name string) bool { return within(calendars + "." + name) })
+	return slices.ContainsFunc(names, func(name string) bool { return isUnder(calendars + "." + name) })
 }
 
-// followedJobs describes the successes and the failure that start a job. Empty names are left out.
-func followedJobs(successes []string, failure string) (causes []string) {
+// describeTriggers describes the successes and the failure of other jobs that start a job. It ignores empty names.
+func describeTriggers(successes []string, failure string) (triggers []string) {
 	names := slices.DeleteFunc(slices.Clone(successes), func(name string) bool { return name == "" })
 	if len(names) > 0 {
-		causes = append(causes, strings.Join(names, " and "))
+		triggers = append(triggers, strings.Join(names, " and "))
 	}
 	if failure != "" {
-		causes = append(causes, "a failure of "+failure)
+		triggers = append(triggers, "a failure of "+failure)
 	}
-	return causes
+	return triggers
 }
 
-// explainJob shows when a job is due.
+// explainJob prints when a job of the active configuration is due.
 func (c *cli) explainJob(ctx context.Context, cl *client.Client, name string, f explainFlags) error {
-	after, err := f.start(c)
+	after, err := f.startTime(c)
 	if err != nil {
 		return err
 	}
 	job, err := cl.Job(ctx, name)
 	if err != nil {
-		return missingJob(ctx, cl, name, err)
+		return withJobHint(ctx, cl, name, err)
 	}
-	next, err := cl.NextOf(ctx, name, after, f.n)
+	next, err := cl.NextOf(ctx, name, after, f.count)
 	if err != nil {
 		return err
 	}
-	if c.json() {
-		return c.printJSON(next.Raw)
+	if c.wantsJSONOrYAML() {
+		return c.printRaw(next.Raw)
 	}
-	var e cronexpr.Explanation
-	if err := json.Unmarshal(next.Raw, &e); err != nil {
+	var explanation cronexpr.Explanation
+	if err := json.Unmarshal(next.Raw, &explanation); err != nil {
 		return fmt.Errorf("read when %s is due: %w", name, err)
 	}
 	j := &job.Value
-	f.Zone, f.follows = j.Schedule.Timezone, followedJobs(append([]string{j.After}, j.AfterAll...), j.AfterFailure)
-	return c.showExplanation(f, &e)
+	f.Zone, f.triggers = j.Schedule.Timezone, describeTriggers(append([]string{j.After}, j.AfterAll...), j.AfterFailure)
+	return c.showExplanation(f, &explanation)
 }
 
-// start gives the time after which starts are listed.
-func (f *explainFlags) start(c *cli) (time.Time, error) {
+// startTime returns the time after which scheduled times are listed. It also validates -n.
+func (f *explainFlags) startTime(c *cli) (time.Time, error) {
 	now := c.now()
-	if f.n < 0 || f.n > maxExplained {
-		return now, usage("-n %d is out of range", f.n).WithHint("0 to %d", maxExplained)
+	if f.count < 0 || f.count > maxExplainedTicks {
+		return now, usageErrorf("-n %d is out of range", f.count).WithHint("0 to %d", maxExplainedTicks)
 	}
 	if f.after == "" {
 		return now, nil
 	}
 	for _, layout := range []string{time.RFC3339, time.DateOnly} {
-		if after, err := time.ParseInLocation(layout, f.after, cmp.Or(c.zone.at, time.UTC)); err == nil {
+		if after, err := time.ParseInLocation(layout, f.after, cmp.Or(c.zone.location, time.UTC)); err == nil {
 			return after, nil
 		}
 	}
-	return now, usage("--after %q is not a time", f.after).WithHint("write it like 2026-01-02T15:04:05Z or 2026-01-02")
+	return now, usageErrorf("--after %q is not a time", f.after).WithHint("write it like 2026-01-02T15:04:05Z or 2026-01-02")
 }
 
 func (c *cli) explainExpr(f explainFlags) error {
 	switch {
-	case !f.given:
-		return usage("--expr is missing").WithHint("usage: spctl jobs explain --expr '0 2 * * *'")
+	case !f.hasExpr:
+		return usageErrorf("--expr is missing").WithHint("usage: spctl jobs explain --expr '0 2 * * *'")
 	case f.Match != "" && f.Match != "or" && f.Match != "and":
-		return usage("--day-match %q is unknown", f.Match).WithHint("use and, or")
+		return usageErrorf("--day-match %q is unknown", f.Match).WithHint("use and, or")
 	}
-	after, err := f.start(c)
+	after, err := f.startTime(c)
 	if err != nil {
 		return err
 	}
-	e := cronexpr.Explain(f.Texts, after, f.n)
-	if c.json() {
-		return judged(c.printValue(e), e.Valid, exitInvalidConfig)
+	explanation := cronexpr.Explain(f.Texts, after, f.count)
+	if c.wantsJSONOrYAML() {
+		return exitUnless(c.printValue(explanation), explanation.Valid, exitInvalidConfig)
 	}
-	if !e.Valid {
-		return c.invalidExpr(f.Expr, e.Errors)
+	if !explanation.Valid {
+		return c.printExprErrors(f.Expr, explanation.Errors)
 	}
-	return c.showExplanation(f, &e)
+	return c.showExplanation(f, &explanation)
 }
 
-// invalidExpr underlines what is wrong.
-func (c *cli) invalidExpr(expr string, errs cronexpr.Errors) error {
+// printExprErrors prints the errors of a schedule expression, underlining the invalid part. It returns an exitError.
+func (c *cli) printExprErrors(expr string, errs cronexpr.Errors) error {
 	for _, e := range errs {
-		c.stderr("%s %s: %s\n", c.paint(red, "error:"), e.Field, printable(e.Msg))
+		c.stderr("%s %s: %s\n", c.colorize(red, "error:"), e.Field, printable(e.Msg))
 		if strings.TrimSpace(expr) != "" && !slices.Contains([]string{"timezone", "every", "except"}, e.Field) && e.Offset >= 0 && e.Offset+e.Len <= len(expr) {
-			c.stderr("  %s\n  %s%s\n", printable(expr), strings.Repeat(" ", runes(expr[:e.Offset])), strings.Repeat("^", max(runes(expr[e.Offset:e.Offset+e.Len]), 1)))
+			c.stderr("  %s\n  %s%s\n", printable(expr), strings.Repeat(" ", runeCount(expr[:e.Offset])), strings.Repeat("^", max(runeCount(expr[e.Offset:e.Offset+e.Len]), 1)))
 		}
 		if e.Field == "except" {
 			c.stderr("  calendars are defined in configuration files: spctl jobs explain --job JOB --files DIR\n")
@@ -209,35 +209,36 @@ func (c *cli) invalidExpr(expr string, errs cronexpr.Errors) error {
 	return exitError(exitInvalidConfig)
 }
 
-func runes(s string) int { return len([]rune(s)) }
+func runeCount(s string) int { return len([]rune(s)) }
 
-// offsetIn gives by how much a zone's clocks are ahead at an instant, in seconds.
-func offsetIn(at time.Time, zone *time.Location) int {
+// utcOffset returns zone's offset from UTC at the given time, in seconds.
+func utcOffset(at time.Time, zone *time.Location) int {
 	_, offset := at.In(zone).Zone()
 	return offset
 }
 
-// nameOf gives a zone's name for people. That of this host has only the short one of each season.
-func nameOf(zone *time.Location, at []time.Time) string {
-	if zone != time.Local || len(at) == 0 {
+// zoneLabel returns the name to display for zone. The local zone has only abbreviations such as CET and CEST, so it is
+// labeled "this host" if the first and last of times have different ones.
+func zoneLabel(zone *time.Location, times []time.Time) string {
+	if zone != time.Local || len(times) == 0 {
 		return zone.String()
 	}
-	name, _ := at[0].In(zone).Zone()
-	if last, _ := at[len(at)-1].In(zone).Zone(); last != name {
+	name, _ := times[0].In(zone).Zone()
+	if last, _ := times[len(times)-1].In(zone).Zone(); last != name {
 		return "this host"
 	}
 	return name
 }
 
-func (c *cli) showExplanation(f explainFlags, e *cronexpr.Explanation) error {
-	for _, w := range e.Warnings {
-		c.stderr("%s %s\n", c.paint(yellow, "warning:"), printable(w))
+func (c *cli) showExplanation(f explainFlags, explanation *cronexpr.Explanation) error {
+	for _, w := range explanation.Warnings {
+		c.stderr("%s %s\n", c.colorize(yellow, "warning:"), printable(w))
 	}
-	if e.Never && len(f.follows) > 0 {
-		c.stdout("it has no scheduled time, and starts after %s\n", printable(strings.Join(f.follows, ", and after ")))
+	if explanation.Never && len(f.triggers) > 0 {
+		c.stdout("it has no scheduled time, and starts after %s\n", printable(strings.Join(f.triggers, ", and after ")))
 		return nil
 	}
-	if e.Never {
+	if explanation.Never {
 		c.stdout("never due again\n")
 		return nil
 	}
@@ -245,32 +246,32 @@ func (c *cli) showExplanation(f explainFlags, e *cronexpr.Explanation) error {
 	if err != nil {
 		return saltpeter.Errorf(saltpeter.CodeConfig, "%w", err)
 	}
-	const shown = "Mon 2006-01-02 15:04:05"
-	zone, here := cmp.Or(f.Zone, "UTC"), cmp.Or(c.zone.at, time.UTC)
-	apart := slices.ContainsFunc(e.Next, func(at time.Time) bool { return offsetIn(at, here) != offsetIn(at, loc) })
-	t := &table{head: []string{fmt.Sprintf("NEXT (%s)", zone), "IN"}}
-	if apart {
-		t.head = []string{fmt.Sprintf("NEXT (%s)", nameOf(here, e.Next)), "IN " + zone, "IN"}
+	const layout = "Mon 2006-01-02 15:04:05"
+	zone, userZone := cmp.Or(f.Zone, "UTC"), cmp.Or(c.zone.location, time.UTC)
+	zonesDiffer := slices.ContainsFunc(explanation.Next, func(at time.Time) bool { return utcOffset(at, userZone) != utcOffset(at, loc) })
+	t := &table{header: []string{fmt.Sprintf("NEXT (%s)", zone), "IN"}}
+	if zonesDiffer {
+		t.header = []string{fmt.Sprintf("NEXT (%s)", zoneLabel(userZone, explanation.Next)), "IN " + zone, "IN"}
 	}
-	for _, at := range e.Next {
-		in := c.when(api.TimeOf(at))
-		if apart {
-			t.row(at.In(here).Format(shown), at.In(loc).Format(shown+" -07:00"), in)
+	for _, at := range explanation.Next {
+		dueIn := c.relativeTime(api.TimeOf(at))
+		if zonesDiffer {
+			t.addRow(at.In(userZone).Format(layout), at.In(loc).Format(layout+" -07:00"), dueIn)
 		} else {
-			t.row(at.In(loc).Format(shown), in)
+			t.addRow(at.In(loc).Format(layout), dueIn)
 		}
 	}
-	c.show(t)
-	where := ""
-	if apart { // a day there isn't the same day here
-		where = " in " + zone
+	c.printTable(t)
+	zoneSuffix := ""
+	if zonesDiffer { // the dates are in the job's zone, not the user's
+		zoneSuffix = " in " + zone
 	}
-	c.showDaysOff(e.Off, where)
+	c.showDaysOff(explanation.Off, zoneSuffix)
 	return nil
 }
 
 // showDaysOff prints the excluded days. Consecutive days with the same reason share a line.
-func (c *cli) showDaysOff(days []cronexpr.DayOff, where string) {
+func (c *cli) showDaysOff(days []cronexpr.DayOff, zoneSuffix string) {
 	for len(days) > 0 {
 		n := 1
 		for n < len(days) && days[n].For == days[0].For && isNextDay(days[n-1].Day, days[n].Day) {
@@ -281,13 +282,13 @@ func (c *cli) showDaysOff(days []cronexpr.DayOff, where string) {
 			span += ".." + days[n-1].Day
 		}
 		if !days[0].Rhythm() {
-			c.stdout("not on %s%s: %s\n", span, where, printable(days[0].For))
+			c.stdout("not on %s%s: %s\n", span, zoneSuffix, printable(days[0].For))
 		}
 		days = days[n:]
 	}
 }
 
-// isNextDay reports whether the date next is the day after the date day.
+// isNextDay reports whether next is the day after day. Both are dates in the form 2006-01-02.
 func isNextDay(day, next string) bool {
 	at, err := time.Parse(time.DateOnly, day)
 	return err == nil && at.AddDate(0, 0, 1).Format(time.DateOnly) == next

@@ -21,269 +21,273 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// Bounds of following.
+// These are the limits for following a run.
 const (
-	followWait    = 30 * time.Second // one request for a change
-	followRetry   = 2 * time.Second  // between tries while no node answers
-	followTries   = 2 * time.Minute  // without an answer until following fails
-	followStreams = 64               // machines whose output is followed at a time
-	followEnded   = 8                // and that are read to their end beside them
-	maxPrefix     = 24               // columns of a machine's name before its lines
-	maxPartial    = 64 << 10         // bytes of a line that has no end yet
+	longPollTimeout    = 30 * time.Second // how long one request waits for a change
+	followRetryDelay   = 2 * time.Second  // delay between retries while no node responds
+	followRetryTimeout = 2 * time.Minute  // how long to retry before following fails
+	maxLiveStreams     = 64               // concurrent output streams of running machines
+	maxEndedStreams    = 8                // additional streams for machines that have ended
+	maxPrefixWidth     = 24               // columns for the machine name before each line
+	maxPartialLine     = 64 << 10         // bytes buffered of a line that has no newline yet
 )
 
-// follower shows a run until it is finished, or the machines are that alone are shown: states as they change, output as it
-// comes. Its goroutines, one for each machine's output, end before follow returns.
+// follower prints a run's state changes and output as they happen, until the run finishes or all selected machines have
+// ended. It starts a goroutine for each machine's output. All goroutines end before follow returns.
 type follower struct {
-	c      *cli
-	cl     *client.Client
-	run    string
-	only   map[string]bool // machines whose output is shown; nil = all
-	states bool            // tell states
-	silent bool            // show no output
-	raw    bool            // there must be one machine only
-	tail   int             // lines of each machine to begin with; -1 = all
-	failed bool            // show only output of machines on which it went wrong
-	enough bool            // all of only have their outcome
+	c             *cli
+	cl            *client.Client
+	runID         string
+	selected      map[string]bool // machines whose output is printed; nil means all
+	showStates    bool            // print each machine's state changes
+	hideOutput    bool
+	raw           bool // print the exact bytes; requires a single machine
+	tail          int  // start this many lines before the end of each output; -1 means all
+	failedOnly    bool // print only the output of machines that failed
+	selectedEnded bool // all selected machines have a final result
 
-	seen    map[string]string   // state that was told, by machine
-	reads   map[string]*reading // of output, by machine
-	slots   chan struct{}       // of those that go on, which may take hours
-	ended   chan struct{}       // of those that have ended while they waited for one
-	streams errgroup.Group      // their first failure counts
+	printedStates map[string]string        // last state printed, by machine
+	streams       map[string]*outputStream // by machine
+	liveSlots     chan struct{}            // semaphore for running machines, which may take hours
+	endedSlots    chan struct{}            // semaphore for machines that ended while waiting for a slot
+	group         errgroup.Group           // runs the goroutines and keeps their first error
 
-	outMu sync.Mutex // lines of different machines are not mixed
+	outMu sync.Mutex // keeps lines of different machines from interleaving
 }
 
-func newFollower(c *cli, cl *client.Client, run string, machines []string) *follower {
+func newFollower(c *cli, cl *client.Client, runID string, machines []string) *follower {
 	f := &follower{
-		c: c, cl: cl, run: run, seen: map[string]string{}, reads: map[string]*reading{},
-		tail: -1, slots: make(chan struct{}, followStreams), ended: make(chan struct{}, followEnded),
+		c: c, cl: cl, runID: runID, printedStates: map[string]string{}, streams: map[string]*outputStream{},
+		tail: -1, liveSlots: make(chan struct{}, maxLiveStreams), endedSlots: make(chan struct{}, maxEndedStreams),
 	}
 	if len(machines) > 0 {
-		f.only = map[string]bool{}
+		f.selected = map[string]bool{}
 		for _, m := range machines {
-			f.only[m] = true
+			f.selected[m] = true
 		}
 	}
 	return f
 }
 
-// follow returns the run as it was at the end.
+// follow prints the run's progress until the end, and returns the run's last state.
 func (f *follower) follow(ctx context.Context) (client.Answer[api.Run], error) {
 	ctx, cancel := context.WithCancel(ctx)
 	run, err := f.watch(ctx)
 	if err != nil {
-		cancel() // the streams have nothing to wait for
+		cancel() // stop the streams, which would otherwise keep waiting
 	}
-	failed := f.streams.Wait()
+	streamErr := f.group.Wait()
 	cancel()
-	return run, cmp.Or(err, failed)
+	return run, cmp.Or(err, streamErr)
 }
 
 func (f *follower) watch(ctx context.Context) (run client.Answer[api.Run], err error) {
-	tag, alive := "", f.c.now()
+	tag, lastResponse := "", f.c.now()
 	for {
-		a, changed, err := f.cl.WaitRun(ctx, f.run, tag, followWait)
-		if err == nil && changed != tag {
-			if err = f.update(ctx, &a.Value); err == nil {
-				run, tag = a, changed
+		resp, newTag, err := f.cl.WaitRun(ctx, f.runID, tag, longPollTimeout)
+		if err == nil && newTag != tag {
+			if err = f.update(ctx, &resp.Value); err == nil {
+				run, tag = resp, newTag
 			}
 		}
-		if err = f.c.endure(ctx, err, &alive); err != nil {
+		if err = f.c.waitIfTransient(ctx, err, &lastResponse); err != nil {
 			return run, err
 		}
-		if tag != "" && (run.Value.Final() || f.enough) {
+		if tag != "" && (run.Value.Final() || f.selectedEnded) {
 			return run, nil
 		}
-		// A list of many machines is not asked for at every change.
+		// Pause for 1 ms per machine, up to a second, so that a long machine list is not fetched on every change.
 		if !sleep.For(ctx, min(time.Duration(run.Value.Counts["total"])*time.Millisecond, time.Second)) {
 			return run, ctx.Err()
 		}
 	}
 }
 
-// endure waits where the nodes may come back: one restarts, or a leader is being elected. alive is when they answered last.
-func (c *cli) endure(ctx context.Context, err error, alive *time.Time) error {
+// waitIfTransient handles the result of a request while following. If err is nil, it updates *lastResponse. If err may
+// be temporary, because a node is restarting or a leader is being elected, it waits and returns nil so that the caller
+// retries. It returns all other errors, and also temporary ones once *lastResponse is more than followRetryTimeout ago.
+func (c *cli) waitIfTransient(ctx context.Context, err error, lastResponse *time.Time) error {
 	if err == nil {
-		*alive = c.now()
+		*lastResponse = c.now()
 		return nil
 	}
 	code := saltpeter.CodeOf(err)
-	if ctx.Err() != nil || code != saltpeter.CodeUnavailable && code != saltpeter.CodeNoLeader || c.now().Sub(*alive) > followTries {
+	if ctx.Err() != nil || code != saltpeter.CodeUnavailable && code != saltpeter.CodeNoLeader || c.now().Sub(*lastResponse) > followRetryTimeout {
 		return err
 	}
-	if !c.json() {
-		c.sayTrouble(err)
+	if !c.wantsJSONOrYAML() {
+		c.printRetrying(err)
 	}
-	sleep.For(ctx, followRetry)
+	sleep.For(ctx, followRetryDelay)
 	return ctx.Err()
 }
 
-// sayTrouble tells why nothing comes while it is tried again.
-func (c *cli) sayTrouble(err error) {
-	c.stderr("%s %s; trying again\n", c.paint(yellow, "!"), printable(err.Error()))
+// printRetrying prints err with a note that spctl is trying again.
+func (c *cli) printRetrying(err error) {
+	c.stderr("%s %s; trying again\n", c.colorize(yellow, "!"), printable(err.Error()))
 }
 
-// update tells what changed and begins to read the output of the machines that started.
+// update prints the machines' state changes and starts streaming the output of machines that have started.
 func (f *follower) update(ctx context.Context, run *api.Run) error {
 	if run.Counts["total"] == 0 {
-		return nil // its machines are not known yet, or there are none
+		return nil // the run's machines are not known yet, or it has none
 	}
-	machines, err := f.cl.Machines(ctx, f.run, nil, 0)
+	machines, err := f.cl.Machines(ctx, f.runID, nil, 0)
 	if err != nil {
 		return err
 	}
-	if err := f.missing(ctx, machines.Items); err != nil {
+	if err := f.checkSelected(ctx, machines.Items); err != nil {
 		return err
 	}
-	width := widest(machines.Items)
-	alone := len(machines.Items) == 1 || len(f.only) == 1
-	if f.raw && !alone {
-		return manyRaw(machines.Items)
+	width := prefixWidth(machines.Items)
+	single := len(machines.Items) == 1 || len(f.selected) == 1
+	if f.raw && !single {
+		return rawNeedsOneMachineError(machines.Items)
 	}
 	for i := range machines.Items {
 		m := &machines.Items[i]
-		if f.only != nil && !f.only[m.Machine] {
+		if f.selected != nil && !f.selected[m.Machine] {
 			continue
 		}
-		if f.states && !m.Final() {
-			f.tell(m, width)
+		if f.showStates && !m.Final() {
+			f.printStateIfChanged(m, width)
 		}
-		if r := f.reads[m.Machine]; r != nil && m.Back && run.Final() {
-			r.end() // it was taken for lost and still runs: the run is finished without it
+		if stream := f.streams[m.Machine]; stream != nil && m.Back && run.Final() {
+			// The machine was assumed lost and is still running, but the run finished without it.
+			stream.cancel()
 		}
-		if f.reads[m.Machine] == nil && f.shows(m) {
-			f.read(ctx, m, f.writer(m.Machine, width, alone))
+		if f.streams[m.Machine] == nil && f.shouldStream(m) {
+			f.startStream(ctx, m, f.newWriter(m.Machine, width, single))
 		}
-		if r := f.reads[m.Machine]; r != nil && m.Final() {
-			r.machineEnded()
+		if stream := f.streams[m.Machine]; stream != nil && m.Final() {
+			stream.markEnded()
 		}
-		if f.states && m.Final() {
-			f.tellEnd(m, width)
+		if f.showStates && m.Final() {
+			f.printResult(m, width)
 		}
 	}
-	f.enough = f.only != nil && f.allEnded(machines.Items)
+	f.selectedEnded = f.selected != nil && f.allSelectedEnded(machines.Items)
 	return nil
 }
 
-// allEnded reports whether nothing more can come of the machines that are shown.
-func (f *follower) allEnded(machines []api.Machine) bool {
+// allSelectedEnded reports whether all selected machines have a final result and none is still running.
+func (f *follower) allSelectedEnded(machines []api.Machine) bool {
 	for i := range machines {
-		if m := &machines[i]; f.only[m.Machine] && (!m.Final() || m.Back) {
+		if m := &machines[i]; f.selected[m.Machine] && (!m.Final() || m.Back) {
 			return false
 		}
 	}
 	return true
 }
 
-// shows reports whether a machine has something to read by now; in JSON that there is no output is something as well.
-func (f *follower) shows(m *api.Machine) bool {
-	if f.failed && !wentWrong(m) {
+// shouldStream reports whether m's output should be streamed now. With JSON output, a machine that ended without output
+// is included too, so that its empty output is reported.
+func (f *follower) shouldStream(m *api.Machine) bool {
+	if f.failedOnly && !isFailure(m) {
 		return false
 	}
-	return !f.silent && (m.State == "started" || m.Stored > 0 || f.c.json() && m.Final())
+	return !f.hideOutput && (m.State == "started" || m.Stored > 0 || f.c.wantsJSONOrYAML() && m.Final())
 }
 
-// missing refuses machines that are not in the run: they would be waited for in vain.
-func (f *follower) missing(ctx context.Context, machines []api.Machine) error {
-	left := maps.Clone(f.only)
+// checkSelected returns an error if a selected machine is not in the run, because its output would never arrive.
+func (f *follower) checkSelected(ctx context.Context, machines []api.Machine) error {
+	missing := maps.Clone(f.selected)
 	for i := range machines {
-		delete(left, machines[i].Machine)
+		delete(missing, machines[i].Machine)
 	}
-	for name := range left {
-		err := saltpeter.Errorf(saltpeter.CodeNotFound, "machine %q is not in run %s", name, f.run)
-		return missingMachine(ctx, f.cl, f.run, []string{name}, err)
+	for name := range missing {
+		err := saltpeter.Errorf(saltpeter.CodeNotFound, "machine %q is not in run %s", name, f.runID)
+		return withMachineHint(ctx, f.cl, f.runID, []string{name}, err)
 	}
 	return nil
 }
 
-// tellEnd shows a machine's outcome behind the last of its output.
-func (f *follower) tellEnd(m *api.Machine, width int) {
-	r := f.reads[m.Machine]
-	if r == nil || f.seen[m.Machine] == m.State {
-		f.tell(m, width)
+// printResult prints a machine's final state after all its output has been printed.
+func (f *follower) printResult(m *api.Machine, width int) {
+	stream := f.streams[m.Machine]
+	if stream == nil || f.printedStates[m.Machine] == m.State {
+		f.printStateIfChanged(m, width)
 		return
 	}
-	f.seen[m.Machine] = m.State
-	f.streams.Go(func() error {
-		<-r.done
-		f.show(m, width)
+	f.printedStates[m.Machine] = m.State
+	f.group.Go(func() error {
+		<-stream.done
+		f.printState(m, width)
 		return nil
 	})
 }
 
-// tell shows the state of a machine if it is new.
-func (f *follower) tell(m *api.Machine, width int) {
-	if f.seen[m.Machine] != m.State {
-		f.seen[m.Machine] = m.State
-		f.show(m, width)
+func (f *follower) printStateIfChanged(m *api.Machine, width int) {
+	if f.printedStates[m.Machine] != m.State {
+		f.printedStates[m.Machine] = m.State
+		f.printState(m, width)
 	}
 }
 
-func (f *follower) show(m *api.Machine, width int) {
-	state := machineState(m)
+func (f *follower) printState(m *api.Machine, width int) {
+	state := machineStateCell(m)
 	line := state.text
 	switch {
 	case m.State == "ok":
 		line = "✓ ok"
-	case m.Final() && !leftOut(m.State):
+	case m.Final() && !isSkipped(m.State):
 		line = "✗ " + m.State
 		if m.Code != nil {
 			line += fmt.Sprintf(" %d", *m.Code)
 		}
 	}
 	if m.Final() && m.Started != 0 {
-		line += " " + f.c.span(m.Started, m.Ended)
+		line += " " + f.c.formatElapsed(m.Started, m.Ended)
 	}
-	if r := remark(m); r != "" {
-		line += " (" + r + ")"
+	if notes := machineNotes(m); notes != "" {
+		line += " (" + notes + ")"
 	}
 	f.outMu.Lock()
 	defer f.outMu.Unlock()
-	f.c.stderr("%s  %s\n", pad(m.Machine, width), f.c.paint(state.color, printable(line)))
+	f.c.stderr("%s  %s\n", padName(m.Machine, width), f.c.colorize(state.color, printable(line)))
 }
 
-// reading is the reading of one machine's output.
-type reading struct {
-	end  context.CancelFunc
-	done chan struct{}
-	over chan struct{} // closed once the machine has its outcome
+// outputStream tracks the goroutine that reads one machine's output.
+type outputStream struct {
+	cancel context.CancelFunc
+	done   chan struct{}
+	ended  chan struct{} // closed when the machine has a final result
 }
 
-func (r *reading) machineEnded() {
-	if r.going() {
-		close(r.over)
+func (s *outputStream) markEnded() {
+	if s.isRunning() {
+		close(s.ended)
 	}
 }
 
-func (r *reading) going() bool {
+func (s *outputStream) isRunning() bool {
 	select {
-	case <-r.over:
+	case <-s.ended:
 		return false
 	default:
 		return true
 	}
 }
 
-// read shows one machine's output until it has its outcome; of a winner that is back only what is there.
-func (f *follower) read(ctx context.Context, m *api.Machine, w *lines) {
+// startStream starts a goroutine that prints m's output until m has a final result. If m was assumed lost and has
+// reconnected, only the output stored so far is printed.
+func (f *follower) startStream(ctx context.Context, m *api.Machine, w *lineWriter) {
 	ctx, cancel := context.WithCancel(ctx)
-	r := &reading{cancel, make(chan struct{}), make(chan struct{})}
-	f.reads[m.Machine] = r
+	stream := &outputStream{cancel, make(chan struct{}), make(chan struct{})}
+	f.streams[m.Machine] = stream
 	if m.Final() {
-		r.machineEnded()
+		stream.markEnded()
 	}
 	machine := m.Machine
-	f.streams.Go(func() error {
-		defer close(r.done)
+	f.group.Go(func() error {
+		defer close(stream.done)
 		defer cancel()
-		place := f.place(ctx, r)
-		if place == nil {
+		semaphore := f.acquireSlot(ctx, stream)
+		if semaphore == nil {
 			return nil
 		}
-		err := f.output(ctx, machine, r.going(), w)
-		<-place
+		err := f.printOutput(ctx, machine, stream.isRunning(), w)
+		<-semaphore
 		if ctx.Err() != nil {
 			return nil //nolint:nilerr // it was given up
 		}
@@ -291,100 +295,104 @@ func (f *follower) read(ctx context.Context, m *api.Machine, w *lines) {
 	})
 }
 
-// output shows a machine's output in w, or in pieces as the API has them.
-func (f *follower) output(ctx context.Context, machine string, follow bool, w *lines) error {
-	if f.c.json() {
-		return f.cl.Pieces(ctx, f.run, machine, follow, func(piece json.RawMessage) error {
+// printOutput writes a machine's output to w. With JSON or YAML output, it prints the API's chunks instead.
+func (f *follower) printOutput(ctx context.Context, machine string, follow bool, w *lineWriter) error {
+	if f.c.wantsJSONOrYAML() {
+		return f.cl.Pieces(ctx, f.runID, machine, follow, func(chunk json.RawMessage) error {
 			f.outMu.Lock()
 			defer f.outMu.Unlock()
-			return f.c.printJSON(piece)
+			return f.c.printRaw(chunk)
 		})
 	}
 	from := int64(0)
 	if f.tail >= 0 {
 		var err error
-		if from, err = f.cl.TailOffset(ctx, f.run, machine, f.tail); err != nil {
+		if from, err = f.cl.TailOffset(ctx, f.runID, machine, f.tail); err != nil {
 			return err
 		}
 	}
-	show := func() error {
-		return f.cl.PiecesFrom(ctx, f.run, machine, from, follow, func(piece json.RawMessage) error { return w.piece(piece, follow) })
+	copyOutput := func() error {
+		return f.cl.PiecesFrom(ctx, f.runID, machine, from, follow, func(chunk json.RawMessage) error { return w.writeChunk(chunk, follow) })
 	}
 	if f.raw {
-		show = func() error { return f.cl.Output(ctx, f.run, machine, from, follow, w) }
+		copyOutput = func() error { return f.cl.Output(ctx, f.runID, machine, from, follow, w) }
 	}
-	err := show()
-	if flushed := w.flush(); err == nil {
-		err = flushed
+	err := copyOutput()
+	if flushErr := w.flush(); err == nil {
+		err = flushErr
 	}
 	return err
 }
 
-// place waits for a place to read from, nil if ctx ends before. A machine that has ended does not wait for those that go on.
-func (f *follower) place(ctx context.Context, r *reading) chan struct{} {
+// acquireSlot waits for a free stream slot and returns the semaphore that it came from, which the caller must release.
+// It returns nil if ctx ends first. A machine that has ended uses endedSlots, so that it does not wait for running
+// machines.
+func (f *follower) acquireSlot(ctx context.Context, stream *outputStream) chan struct{} {
 	select {
-	case f.slots <- struct{}{}:
-		return f.slots
-	case <-r.over:
+	case f.liveSlots <- struct{}{}:
+		return f.liveSlots
+	case <-stream.ended:
 	case <-ctx.Done():
 		return nil
 	}
 	select {
-	case f.ended <- struct{}{}:
-		return f.ended
+	case f.endedSlots <- struct{}{}:
+		return f.endedSlots
 	case <-ctx.Done():
 		return nil
 	}
 }
 
-// writer gives where a machine's output goes: as it is where there is one machine, else in lines behind its name.
-func (f *follower) writer(machine string, width int, alone bool) *lines {
-	w := &lines{out: f.c.out, mu: &f.outMu, clean: f.c.tty && !f.raw}
-	if !alone {
-		w.prefix = f.c.paint(faint, pad(machine, width)+" │ ")
+// newWriter returns the writer for a machine's output. Unless single is true, each line is prefixed with the machine's
+// name.
+func (f *follower) newWriter(machine string, width int, single bool) *lineWriter {
+	w := &lineWriter{out: f.c.out, mu: &f.outMu, sanitize: f.c.stdoutTTY && !f.raw}
+	if !single {
+		w.prefix = f.c.colorize(faint, padName(machine, width)+" │ ")
 	}
 	return w
 }
 
-// pad makes a name width columns wide.
-func pad(name string, width int) string {
-	name = text.Trim(printable(name), maxPrefix)
+// padName truncates name to maxPrefixWidth columns and pads it to width.
+func padName(name string, width int) string {
+	name = text.Trim(printable(name), maxPrefixWidth)
 	return text.Pad(name, width, ' ')
 }
 
-// lines writes whole lines behind a prefix. Without a prefix it writes bytes as they come.
-type lines struct {
-	out     io.Writer
-	mu      *sync.Mutex // of out
-	prefix  string
-	partial []byte
-	clean   bool // for a terminal: whole lines that can't steer it, also without a prefix
-	within  bool // what was written last ends within a line
+// lineWriter writes complete lines, each with a prefix. If it has no prefix and does not sanitize, it writes bytes as
+// they arrive.
+type lineWriter struct {
+	out      io.Writer
+	mu       *sync.Mutex // guards out
+	prefix   string
+	partial  []byte
+	sanitize bool // write complete, sanitized lines even without a prefix; for terminals
+	midLine  bool // the last unbuffered write did not end with a newline
 }
 
-// piece writes a piece of output as the API has it. Where bytes were left out a line says so.
-func (l *lines) piece(raw json.RawMessage, follow bool) error {
-	var p api.OutputPiece
-	if err := json.Unmarshal(raw, &p); err != nil {
+// writeChunk writes an output chunk from the API. Where output was truncated, it inserts a line that says so.
+func (w *lineWriter) writeChunk(raw json.RawMessage, follow bool) error {
+	var chunk api.OutputPiece
+	if err := json.Unmarshal(raw, &chunk); err != nil {
 		return fmt.Errorf("read output: %w", err)
 	}
-	data := []byte(p.Data)
-	if p.Encoding == "base64" {
+	data := []byte(chunk.Data)
+	if chunk.Encoding == "base64" {
 		var err error
-		if data, err = base64.StdEncoding.DecodeString(p.Data); err != nil {
+		if data, err = base64.StdEncoding.DecodeString(chunk.Data); err != nil {
 			return fmt.Errorf("read output: %w", err)
 		}
 	}
-	last := p.Next >= p.Size
-	if follow { // more may come, until a piece without any
-		last = p.Final && len(data) == 0
+	last := chunk.Next >= chunk.Size
+	if follow { // while following, only an empty final chunk marks the end
+		last = chunk.Final && len(data) == 0
 	}
-	for _, s := range api.Stretches(data, p.Offset, p.Gaps, last) {
-		if _, err := l.Write(s.Text); err != nil {
+	for _, part := range api.Stretches(data, chunk.Offset, chunk.Gaps, last) {
+		if _, err := w.Write(part.Text); err != nil {
 			return err
 		}
-		if s.LeftOut > 0 {
-			if err := l.remark(s.Remark); err != nil {
+		if part.LeftOut > 0 {
+			if err := w.writeNote(part.Remark); err != nil {
 				return err
 			}
 		}
@@ -392,33 +400,34 @@ func (l *lines) piece(raw json.RawMessage, follow bool) error {
 	return nil
 }
 
-// remark writes a line of its own.
-func (l *lines) remark(text string) error {
-	if l.within || len(l.partial) > 0 {
+// writeNote writes text on a line of its own.
+func (w *lineWriter) writeNote(text string) error {
+	if w.midLine || len(w.partial) > 0 {
 		text = "\n" + text
 	}
-	_, err := l.Write([]byte(text + "\n"))
+	_, err := w.Write([]byte(text + "\n"))
 	return err
 }
 
-// Write takes bytes; the last line waits for its end.
-func (l *lines) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.prefix == "" && !l.clean {
+// Write implements io.Writer. When writing complete lines, it buffers an incomplete last line until its newline
+// arrives.
+func (w *lineWriter) Write(p []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.prefix == "" && !w.sanitize {
 		if len(p) > 0 {
-			l.within = p[len(p)-1] != '\n'
+			w.midLine = p[len(p)-1] != '\n'
 		}
-		return l.out.Write(p)
+		return w.out.Write(p)
 	}
 	rest := p
 	for {
 		line, after, found := bytes.Cut(rest, []byte("\n"))
-		l.partial = append(l.partial, line...)
-		if !found && len(l.partial) < maxPartial {
+		w.partial = append(w.partial, line...)
+		if !found && len(w.partial) < maxPartialLine {
 			return len(p), nil
 		}
-		if err := l.line(); err != nil {
+		if err := w.writeLine(); err != nil {
 			return 0, err
 		}
 		if !found {
@@ -428,22 +437,22 @@ func (l *lines) Write(p []byte) (int, error) {
 	}
 }
 
-func (l *lines) line() error {
-	text := string(l.partial)
-	if l.clean {
-		text = cleanLine(text)
+func (w *lineWriter) writeLine() error {
+	text := string(w.partial)
+	if w.sanitize {
+		text = sanitizeLine(text)
 	}
-	_, err := fmt.Fprintf(l.out, "%s%s\n", l.prefix, text)
-	l.partial = l.partial[:0]
+	_, err := fmt.Fprintf(w.out, "%s%s\n", w.prefix, text)
+	w.partial = w.partial[:0]
 	return err
 }
 
-// flush writes a last line that has no end.
-func (l *lines) flush() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.partial) == 0 {
+// flush writes the buffered incomplete line, if there is one.
+func (w *lineWriter) flush() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.partial) == 0 {
 		return nil
 	}
-	return l.line()
+	return w.writeLine()
 }

@@ -17,47 +17,47 @@ import (
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
-// wait looks until a condition holds; it fails the test after ten seconds.
-func wait(t *testing.T, what string, is func() bool) {
+// waitFor polls until condition returns true. It fails the test after ten seconds.
+func waitFor(t *testing.T, what string, condition func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(10 * time.Second); !is(); time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(10 * time.Second); !condition(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("timeout: %s", what)
 		}
 	}
 }
 
-// running is a command in the background.
-type running struct {
-	out, errs buffer
+// backgroundCommand holds the output and exit code of an spctl command that runs in a goroutine.
+type backgroundCommand struct {
+	out, errs syncBuffer
 	code      chan int
 }
 
-func begin(ctx context.Context, n *apitest.Node, addr string, args ...string) *running {
-	r := &running{code: make(chan int, 1)}
-	env := environment{out: &r.out, errs: &r.errs, now: n.Now, env: func(k string) string {
+func startSpctl(ctx context.Context, n *apitest.Node, addr string, args ...string) *backgroundCommand {
+	r := &backgroundCommand{code: make(chan int, 1)}
+	env := environment{out: &r.out, errOut: &r.errs, now: n.Now, getenv: func(k string) string {
 		return map[string]string{"SPCTL_ADDR": addr}[k]
 	}}
 	go func() { r.code <- run(ctx, env, args) }()
 	return r
 }
 
-// TestStartFollow plays a run on two machines of which one fails.
+// TestStartFollow follows a run on two machines, one of which fails.
 func TestStartFollow(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
-	r := begin(t.Context(), n, serve(t, n), "start", "j", "--follow")
-	wait(t, "the run", func() bool { return strings.Contains(r.errs.String(), "▶ j_1795417500 by anonymous\n") })
+	r := startSpctl(t.Context(), n, serve(t, n), "start", "j", "--follow")
+	waitFor(t, "the run", func() bool { return strings.Contains(r.errs.String(), "▶ j_1795417500 by anonymous\n") })
 	n.Draw(1, "db07", "db19")
-	wait(t, "waiting", func() bool { return strings.Contains(r.errs.String(), "db19  waiting\n") })
+	waitFor(t, "waiting", func() bool { return strings.Contains(r.errs.String(), "db19  waiting\n") })
 	n.Begin(1, 0)
 	n.Begin(1, 1)
 	n.Print(1, 0, []byte("one\ntw"))
-	wait(t, "a first line", func() bool { return r.out.String() == "db07 │ one\n" })
+	waitFor(t, "a first line", func() bool { return r.out.String() == "db07 │ one\n" })
 	n.Print(1, 0, []byte("o\nlast"))
-	wait(t, "a second line", func() bool { return r.out.String() == "db07 │ one\ndb07 │ two\n" })
+	waitFor(t, "a second line", func() bool { return r.out.String() == "db07 │ one\ndb07 │ two\n" })
 	n.Finish(1, 0, saltpeter.OK, 0)
-	wait(t, "db07's end", func() bool { return strings.Contains(r.errs.String(), "db07  ✓ ok") })
+	waitFor(t, "db07's end", func() bool { return strings.Contains(r.errs.String(), "db07  ✓ ok") })
 	n.Print(1, 1, []byte("disk full\n"))
 	n.Finish(1, 1, saltpeter.Failed, 28)
 	if code := <-r.code; code != exitFailed {
@@ -77,14 +77,14 @@ func TestStartFollowSucceeds(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	for _, format := range []string{"table", "json"} {
-		r := begin(t.Context(), n, serve(t, n), "start", "j", "--follow", "-m", "only", "-o", format)
+		r := startSpctl(t.Context(), n, serve(t, n), "start", "j", "--follow", "-m", "only", "-o", format)
 		num := uint64(1)
 		if format == "json" {
 			num = 2
 		}
-		wait(t, "the run", func() bool { return len(n.Actors()) == int(num) })
+		waitFor(t, "the run", func() bool { return len(n.Actors()) == int(num) })
 		n.Begin(num, 0)
-		n.Print(num, 0, []byte("a\x00b")) // one machine: as it is
+		n.Print(num, 0, []byte("a\x00b")) // a single machine's output is printed unchanged
 		n.Finish(num, 0, saltpeter.OK, 0)
 		if code := <-r.code; code != 0 {
 			t.Errorf("%s: exit %d, %s", format, code, &r.errs)
@@ -92,21 +92,22 @@ func TestStartFollowSucceeds(t *testing.T) {
 		if format == "table" && r.out.String() != "a\x00b" {
 			t.Errorf("output %q", &r.out)
 		}
-		if format == "json" && (!strings.Contains(r.out.String(), `"state":"ok"`) || r.errs.String() != bannerLine) {
+		if format == "json" && (!strings.Contains(r.out.String(), `"state":"ok"`) || r.errs.String() != authWarningLine) {
 			t.Errorf("json: %q, %q", &r.out, &r.errs)
 		}
 	}
 }
 
-// TestLastLineOnATerminal: a machine's outcome does not stand behind a last line that has no end.
-func TestLastLineOnATerminal(t *testing.T) {
+// On a terminal, an unterminated last line gets a newline, so that the machine's result is not printed on the same
+// line.
+func TestFollowEndsLastLineOnTerminal(t *testing.T) {
 	for _, tty := range []bool{true, false} {
-		var out buffer
-		f := newFollower(&cli{environment: environment{out: &out, tty: tty}}, nil, "r", nil)
-		f.states = true
-		w := f.writer("only", 4, true)
-		for _, piece := range []string{"one\ntw", "o"} {
-			if _, err := w.Write([]byte(piece)); err != nil {
+		var out syncBuffer
+		f := newFollower(&cli{environment: environment{out: &out, stdoutTTY: tty}}, nil, "r", nil)
+		f.showStates = true
+		w := f.newWriter("only", 4, true)
+		for _, chunk := range []string{"one\ntw", "o"} {
+			if _, err := w.Write([]byte(chunk)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -123,65 +124,65 @@ func TestLastLineOnATerminal(t *testing.T) {
 func TestStartFollowWithoutMachines(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
-	r := begin(t.Context(), n, serve(t, n), "start", "j", "--follow")
-	wait(t, "the run", func() bool { return strings.Contains(r.errs.String(), "▶") })
+	r := startSpctl(t.Context(), n, serve(t, n), "start", "j", "--follow")
+	waitFor(t, "the run", func() bool { return strings.Contains(r.errs.String(), "▶") })
 	n.End(1, saltpeter.RunNoTargets, "nothing matched")
 	if code := <-r.code; code != exitFailed || !strings.Contains(r.errs.String(), "✗ no-targets — nothing matched in 0.0s\n") {
 		t.Errorf("exit %d\n%s", code, &r.errs)
 	}
 }
 
-// TestInterrupted: who leaves is told that the run does not.
-func TestInterrupted(t *testing.T) {
+// After Ctrl-C, spctl must report that the run continues.
+func TestStartFollowInterrupted(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j j", nil)
 	ctx, cancel := context.WithCancel(t.Context())
-	r := begin(ctx, n, serve(t, n), "start", "j j", "-f", "-m", "m")
-	wait(t, "the run", func() bool { return strings.Contains(r.errs.String(), "m  waiting") })
+	r := startSpctl(ctx, n, serve(t, n), "start", "j j", "-f", "-m", "m")
+	waitFor(t, "the run", func() bool { return strings.Contains(r.errs.String(), "m  waiting") })
 	n.Begin(1, 0)
-	wait(t, "the start", func() bool { return strings.Contains(r.errs.String(), "m  started") })
+	waitFor(t, "the start", func() bool { return strings.Contains(r.errs.String(), "m  started") })
 	cancel()
-	if code := <-r.code; code != exitInterrupted || !strings.HasSuffix(r.errs.String(), "the run continues; kill it with: spctl kill 'j j_1795417500'\n"+bannerLine) {
+	if code := <-r.code; code != exitInterrupted || !strings.HasSuffix(r.errs.String(), "the run continues; kill it with: spctl kill 'j j_1795417500'\n"+authWarningLine) {
 		t.Errorf("exit %d\n%s", code, &r.errs)
 	}
 }
 
-// TestFollowEndsWithTheRun though a machine that was taken for lost came back and still writes.
-func TestFollowEndsWithTheRun(t *testing.T) {
+// Following ends when the run finishes, even if a machine that was assumed lost has reconnected and is still running.
+func TestFollowEndsWhileLostMachineRuns(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	addr := serve(t, n)
-	r := begin(t.Context(), n, addr, "start", "j", "-f", "-m", "m")
-	wait(t, "the run", func() bool { return strings.Contains(r.errs.String(), "m  waiting") })
+	r := startSpctl(t.Context(), n, addr, "start", "j", "-f", "-m", "m")
+	waitFor(t, "the run", func() bool { return strings.Contains(r.errs.String(), "m  waiting") })
 	n.Begin(1, 0)
 	n.Print(1, 0, []byte("one\n"))
-	wait(t, "output", func() bool { return r.out.String() == "one\n" })
+	waitFor(t, "output", func() bool { return r.out.String() == "one\n" })
 	n.Target(1, 0, func(t *saltpeter.Target) {
 		t.State, t.Code, t.Presumed, t.Back = saltpeter.Lost, 253, true, true
 	})
 	if code := <-r.code; code != exitFailed || !strings.Contains(r.errs.String(), "✗ lost 253 0.0s (assumed · came back, still running)") {
 		t.Errorf("exit %d\n%s", code, &r.errs)
 	}
-	if code, out, errs := spctl(t.Context(), n, addr, nil, "logs", "j", "-f"); code != 0 || out != "one\n" || !strings.HasSuffix(errs, " is failed\n") {
+	if code, out, errs := runSpctl(t.Context(), n, addr, nil, "logs", "j", "-f"); code != 0 || out != "one\n" || !strings.HasSuffix(errs, " is failed\n") {
 		t.Errorf("logs -f afterwards: exit %d, %q, %q", code, out, errs)
 	}
 }
 
-// TestLogsBeforeTheFirstRun of a job: there is nothing to show yet, and to follow is to wait for it.
-func TestLogsBeforeTheFirstRun(t *testing.T) {
+// If a job has not run yet, spctl logs fails, and spctl logs -f waits for the first run.
+func TestLogsBeforeFirstRun(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("long", nil)
 	addr := serve(t, n)
 	for _, name := range []string{"long", "long_1795417500"} {
-		code, _, errs := spctl(t.Context(), n, addr, nil, "logs", name)
+		code, _, errs := runSpctl(t.Context(), n, addr, nil, "logs", name)
 		const want = "error: the history has no run of job long\n" +
 			"  it has not run yet, or its runs were deleted; see: spctl why long\n"
 		if code != exitNotFound || errs != want {
 			t.Errorf("logs %s: exit %d, %q, want %q", name, code, errs, want)
 		}
 	}
-	r := begin(t.Context(), n, addr, "logs", "long", "-f")
-	wait(t, "that it waits", func() bool { return strings.Contains(r.errs.String(), "job long has not run yet: waiting") })
+	r := startSpctl(t.Context(), n, addr, "logs", "long", "-f")
+	waitFor(t, "that it waits", func() bool { return strings.Contains(r.errs.String(), "job long has not run yet: waiting") })
 	run := n.AddRun("long", n.Now(), "m")
 	n.Print(run.Num, 0, []byte("one\n"))
 	n.Finish(run.Num, 0, saltpeter.OK, 0)
@@ -190,16 +191,16 @@ func TestLogsBeforeTheFirstRun(t *testing.T) {
 	}
 }
 
-// TestLogsOfOneMachine end with it, while the run goes on elsewhere.
-func TestLogsOfOneMachine(t *testing.T) {
+// Following one machine ends when that machine ends, even though the run continues on others.
+func TestLogsFollowEndsWithSelectedMachine(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	run := n.AddRun("j", n.Now(), "quick", "slow")
 	n.Begin(run.Num, 0)
 	n.Begin(run.Num, 1)
-	r := begin(t.Context(), n, serve(t, n), "logs", run.ID, "-f", "-m", "quick", "--raw", "--timeout", "20s")
+	r := startSpctl(t.Context(), n, serve(t, n), "logs", run.ID, "-f", "-m", "quick", "--raw", "--timeout", "20s")
 	n.Print(run.Num, 0, []byte("one\n"))
-	wait(t, "output", func() bool { return r.out.String() == "one\n" })
+	waitFor(t, "output", func() bool { return r.out.String() == "one\n" })
 	n.Print(run.Num, 0, []byte("two\n"))
 	n.Finish(run.Num, 0, saltpeter.OK, 0)
 	if code := <-r.code; code != 0 || r.out.String() != "one\ntwo\n" {
@@ -207,36 +208,36 @@ func TestLogsOfOneMachine(t *testing.T) {
 	}
 }
 
-func TestFollowGivesUp(t *testing.T) {
+func TestStartFollowTimeout(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
-	code, _, errs := spctl(t.Context(), n, serve(t, n), nil, "start", "j", "--follow", "--timeout", "300ms")
+	code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "start", "j", "--follow", "--timeout", "300ms")
 	if code != exitTimeout || !strings.Contains(errs, "the run continues") || !strings.Contains(errs, "error: gave up waiting") {
 		t.Errorf("exit %d\n%s", code, errs)
 	}
 }
 
-// TestLogsRaw writes random bytes while they are followed; not one may differ.
+// TestLogsRaw checks that --raw prints random bytes unchanged, both while following and afterwards.
 func TestLogsRaw(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	run := n.AddRun("j", n.Now(), "m")
 	n.Begin(run.Num, 0)
 	addr := serve(t, n)
-	followed := begin(t.Context(), n, addr, "logs", run.ID, "-f", "--raw")
+	followed := startSpctl(t.Context(), n, addr, "logs", run.ID, "-f", "--raw")
 	source := rand.NewChaCha8([32]byte{7})
 	var want bytes.Buffer
 	for want.Len() < 900_000 {
-		piece := make([]byte, 1+want.Len()%30_011)
-		source.Read(piece)
-		want.Write(piece)
-		n.Print(run.Num, 0, piece)
+		chunk := make([]byte, 1+want.Len()%30_011)
+		source.Read(chunk)
+		want.Write(chunk)
+		n.Print(run.Num, 0, chunk)
 	}
 	n.Finish(run.Num, 0, saltpeter.Failed, 1)
 	if code := <-followed.code; code != 0 {
 		t.Errorf("logs -f of a run that failed: exit %d, %s", code, &followed.errs)
 	}
-	code, out, _ := spctl(t.Context(), n, addr, nil, "logs", run.ID, "-m", "m", "--raw")
+	code, out, _ := runSpctl(t.Context(), n, addr, nil, "logs", run.ID, "-m", "m", "--raw")
 	sum := sha256.Sum256(want.Bytes())
 	for name, got := range map[string]string{"followed": followed.out.String(), "at once": out} {
 		if sha256.Sum256([]byte(got)) != sum {
@@ -245,18 +246,19 @@ func TestLogsRaw(t *testing.T) {
 	}
 }
 
-// TestLogsJSON puts the output of two machines together from pieces, at once and while they write; a third never started.
+// TestLogsJSON reassembles the output of two machines from JSON chunks, both while following and afterwards. A third
+// machine never starts.
 func TestLogsJSON(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	run := n.AddRun("j", n.Now(), "bytes", "text", "silent")
 	addr := serve(t, n)
-	followed := begin(t.Context(), n, addr, "logs", run.ID, "-f", "-o", "json")
+	followed := startSpctl(t.Context(), n, addr, "logs", run.ID, "-f", "-o", "json")
 	want := map[string]string{"bytes": strings.Repeat("\xff\x00\n", 50_000), "text": strings.Repeat("é\n", 50_000), "silent": ""}
 	for i, machine := range []string{"bytes", "text"} {
 		n.Begin(run.Num, i)
 		n.Print(run.Num, i, []byte(want[machine][:100_000]))
-		wait(t, "the first pieces of "+machine, func() bool { return len(outputOf(t, followed.out.String(), machine)) == 100_000 })
+		waitFor(t, "the first pieces of "+machine, func() bool { return len(joinChunks(t, followed.out.String(), machine)) == 100_000 })
 		n.Print(run.Num, i, []byte(want[machine][100_000:]))
 		n.Finish(run.Num, i, saltpeter.OK, 0)
 	}
@@ -264,18 +266,18 @@ func TestLogsJSON(t *testing.T) {
 	if code := <-followed.code; code != 0 {
 		t.Errorf("exit %d, %s", code, &followed.errs)
 	}
-	_, out, _ := spctl(t.Context(), n, addr, nil, "logs", run.ID, "-o", "json")
-	for how, lines := range map[string]string{"followed": followed.out.String(), "at once": out} {
+	_, out, _ := runSpctl(t.Context(), n, addr, nil, "logs", run.ID, "-o", "json")
+	for mode, lines := range map[string]string{"followed": followed.out.String(), "at once": out} {
 		for machine, output := range want {
-			if got := outputOf(t, lines, machine); got != output || !strings.Contains(lines, `"machine":"`+machine+`"`) {
-				t.Errorf("%s: %d bytes of %s that differ from the %d written", how, len(got), machine, len(output))
+			if got := joinChunks(t, lines, machine); got != output || !strings.Contains(lines, `"machine":"`+machine+`"`) {
+				t.Errorf("%s: %d bytes of %s that differ from the %d written", mode, len(got), machine, len(output))
 			}
 		}
 	}
 }
 
-// outputOf puts a machine's output together from pieces, one a line.
-func outputOf(t *testing.T, lines, machine string) string {
+// joinChunks reassembles a machine's output from JSON chunks, one per line.
+func joinChunks(t *testing.T, lines, machine string) string {
 	t.Helper()
 	var out []byte
 	for line := range strings.Lines(lines) {
@@ -297,9 +299,9 @@ func outputOf(t *testing.T, lines, machine string) string {
 	return string(out)
 }
 
-// TestFollowManyMachines follows more machines than there are streams; all output comes, in whole lines.
+// TestFollowManyMachines follows more machines than there are streams. All output must arrive in complete lines.
 func TestFollowManyMachines(t *testing.T) {
-	const machines, lines = 3 * followStreams, 20
+	const machines, lines = 3 * maxLiveStreams, 20
 	n := apitest.New()
 	n.AddJob("j", nil)
 	var names []string
@@ -307,7 +309,7 @@ func TestFollowManyMachines(t *testing.T) {
 		names = append(names, fmt.Sprintf("web%03d", i))
 	}
 	run := n.AddRun("j", n.Now(), names...)
-	r := begin(t.Context(), n, serve(t, n), "logs", run.ID, "-f")
+	r := startSpctl(t.Context(), n, serve(t, n), "logs", run.ID, "-f")
 	for i := range machines {
 		n.Begin(run.Num, i)
 		for j := range lines {
@@ -333,43 +335,43 @@ func TestFollowManyMachines(t *testing.T) {
 	}
 }
 
-// TestOutcomesDoNotWaitForThoseThatGoOn: a machine that fails is told at once, though more go on than are followed at a time.
-func TestOutcomesDoNotWaitForThoseThatGoOn(t *testing.T) {
+// A failed machine is reported immediately, even if running machines occupy all live streams.
+func TestFollowReportsFailuresWhenStreamsAreFull(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	ctx, cancel := context.WithCancel(t.Context())
-	r := begin(ctx, n, serve(t, n), "start", "j", "--follow")
-	wait(t, "the run", func() bool { return strings.Contains(r.errs.String(), "▶") })
+	r := startSpctl(ctx, n, serve(t, n), "start", "j", "--follow")
+	waitFor(t, "the run", func() bool { return strings.Contains(r.errs.String(), "▶") })
 	var names []string
-	for i := range followStreams + 20 {
+	for i := range maxLiveStreams + 20 {
 		names = append(names, fmt.Sprintf("m%02d", i))
 	}
 	n.Draw(1, names...)
-	for i := range followStreams {
+	for i := range maxLiveStreams {
 		n.Begin(1, i)
 	}
-	wait(t, "the first have started", func() bool { return strings.Count(r.errs.String(), "started") == followStreams })
-	for i := followStreams; i < len(names); i++ {
+	waitFor(t, "the first have started", func() bool { return strings.Count(r.errs.String(), "started") == maxLiveStreams })
+	for i := maxLiveStreams; i < len(names); i++ {
 		n.Begin(1, i)
 		n.Print(1, i, []byte("broken\n"))
 		n.Finish(1, i, saltpeter.Failed, 3)
 	}
-	wait(t, "the failures", func() bool {
+	waitFor(t, "the failures", func() bool {
 		return strings.Count(r.errs.String(), "✗ failed 3") == 20 && strings.Count(r.out.String(), "broken\n") == 20
 	})
 	cancel()
 	<-r.code
 }
 
-// TestFollowEndures: while the cluster has no leader, or its only node restarts, following goes on.
-func TestFollowEndures(t *testing.T) {
+// Following continues while the cluster has no leader or its only node restarts.
+func TestFollowRetriesWithoutLeader(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
-	r := begin(t.Context(), n, serve(t, n), "start", "j", "-f", "-m", "m")
-	wait(t, "the run", func() bool { return strings.Contains(r.errs.String(), "m  waiting") })
+	r := startSpctl(t.Context(), n, serve(t, n), "start", "j", "-f", "-m", "m")
+	waitFor(t, "the run", func() bool { return strings.Contains(r.errs.String(), "m  waiting") })
 	n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
 	n.Begin(1, 0)
-	wait(t, "the notice", func() bool { return strings.Contains(r.errs.String(), "! no leader; trying again\n") })
+	waitFor(t, "the notice", func() bool { return strings.Contains(r.errs.String(), "! no leader; trying again\n") })
 	n.Fail(nil)
 	n.Print(1, 0, []byte("there\n"))
 	n.Finish(1, 0, saltpeter.OK, 0)
@@ -378,21 +380,21 @@ func TestFollowEndures(t *testing.T) {
 	}
 }
 
-// TestOutcomeIsToldBehindTheOutput, also of a command that ended before anyone looked.
-func TestOutcomeIsToldBehindTheOutput(t *testing.T) {
+// The result must follow the output even if the command ended before following began.
+func TestFollowPrintsResultAfterOutput(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	run := n.AddRun("j", n.Now(), "m")
 	n.Print(run.Num, 0, bytes.Repeat([]byte("line\n"), 50_000))
 	n.Finish(run.Num, 0, saltpeter.OK, 0)
-	var both buffer
-	c := &cli{environment: environment{out: &both, errs: &both, now: n.Now, env: func(string) string { return "" }}, addr: serve(t, n), color: "never"}
+	var both syncBuffer
+	c := &cli{environment: environment{out: &both, errOut: &both, now: n.Now, getenv: func(string) string { return "" }}, addr: serve(t, n), color: "never"}
 	cl, err := c.connect()
 	if err != nil {
 		t.Fatal(err)
 	}
 	f := newFollower(c, cl, run.ID, nil)
-	f.states = true
+	f.showStates = true
 	if _, err := f.follow(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,7 @@ func TestHelpShowsPages(t *testing.T) {
 	n := apitest.SampleNode()
 	output := func(line string) string {
 		t.Helper()
-		code, out, errs := spctl(t.Context(), n, "", nil, strings.Fields(line)...)
+		code, out, errs := runSpctl(t.Context(), n, "", nil, strings.Fields(line)...)
 		if code != 0 {
 			t.Errorf("spctl %s: exit %d, %s", line, code, errs)
 		}
@@ -37,7 +37,7 @@ func TestHelpShowsPages(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		want := readable(string(page), false)
+		want := renderPage(string(page), false)
 		if tc.isCommand {
 			want += "\nFor the command's flags and examples: spctl " + tc.topic + " --help\n"
 		}

@@ -11,17 +11,20 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// historyFrom gives when the history of a job begins, or the whole history. It is 0 if there is none, or if the node is too old to say.
-func historyFrom(ctx context.Context, cl *client.Client, job string) (api.Time, error) {
-	counts, err := cl.CountRuns(ctx, queryOf(map[string]string{"job": job, "state": saltpeter.RunClaimed.String()})) // a state with few runs to count
+// fetchHistoryStart returns when the history of job begins, or that of all jobs if job is empty. It returns 0 if there
+// is no history, or if the node is too old to report it.
+func fetchHistoryStart(ctx context.Context, cl *client.Client, job string) (api.Time, error) {
+	// Filter by a rare state, so that the node has few runs to count.
+	counts, err := cl.CountRuns(ctx, buildQuery(map[string]string{"job": job, "state": saltpeter.RunClaimed.String()}))
 	if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
 		return 0, nil
 	}
 	return counts.HistoryFrom, err
 }
 
-// timeIn gives a time of a query that pastSpan made, 0 if it is not there.
-func timeIn(query url.Values, name string) api.Time {
+// queryTime returns the time in the named query parameter, as formatted by parsePeriod. It returns 0 if the parameter
+// is missing.
+func queryTime(query url.Values, name string) api.Time {
 	t, err := time.Parse(time.RFC3339, query.Get(name))
 	if err != nil {
 		return 0
@@ -29,19 +32,20 @@ func timeIn(query url.Values, name string) api.Time {
 	return api.TimeOf(t)
 }
 
-// explainEmpty looks for the reason why a query found no runs: a job that doesn't exist is an error, and a period before the history gets a note.
-func (c *cli) explainEmpty(ctx context.Context, cl *client.Client, query url.Values) error {
+// explainNoRuns looks for the reason why a query matched no runs. It returns an error if the job does not exist, and
+// prints a note if the period begins before the history.
+func (c *cli) explainNoRuns(ctx context.Context, cl *client.Client, query url.Values) error {
 	job := query.Get("job")
 	if job != "" && !saltpeter.IsPattern(job) && !strings.Contains(job, ",") {
 		if _, err := cl.Job(ctx, job); err != nil {
-			return missingJob(ctx, cl, job, err)
+			return withJobHint(ctx, cl, job, err)
 		}
 	}
 	if !query.Has("since") && !query.Has("until") {
 		return nil
 	}
-	from, err := historyFrom(ctx, cl, job)
-	if since := timeIn(query, "since"); from > since && (since != 0 || from > timeIn(query, "until")) {
+	from, err := fetchHistoryStart(ctx, cl, job)
+	if since := queryTime(query, "since"); from > since && (since != 0 || from > queryTime(query, "until")) {
 		c.printHistoryFrom(from)
 	}
 	return err
@@ -49,26 +53,27 @@ func (c *cli) explainEmpty(ctx context.Context, cl *client.Client, query url.Val
 
 // printHistoryFrom warns that the requested period begins before the history.
 func (c *cli) printHistoryFrom(from api.Time) {
-	c.stderr("the history begins at %s; older runs may be missing\n", c.stamp(from))
+	c.stderr("the history begins at %s; older runs may be missing\n", c.formatTime(from))
 }
 
-// trendLines tell when a job last succeeded and how long it takes. Older nodes give no trend.
-func (c *cli) trendLines(t *api.Trend) (lastOK, takes string) {
+// trendLines describes a job's last success and its usual duration. Both are empty if t is nil, which is the case with
+// older nodes.
+func (c *cli) trendLines(t *api.Trend) (lastOK, duration string) {
 	switch {
 	case t == nil:
 		return "", ""
 	case t.LastOK == nil:
 		return "none is known", ""
 	}
-	show := func(words string, millis int64) string {
+	format := func(label string, millis int64) string {
 		if millis == 0 {
 			return ""
 		}
-		return words + took(time.Duration(millis)*time.Millisecond)
+		return label + formatDuration(time.Duration(millis)*time.Millisecond)
 	}
-	takes = joined(", ", show("", t.NowMillis), show("a week ago ", t.WeekAgoMillis), show("a month ago ", t.MonthAgoMillis))
+	duration = joinNonEmpty(", ", format("", t.NowMillis), format("a week ago ", t.WeekAgoMillis), format("a month ago ", t.MonthAgoMillis))
 	if t.SlowerThan != "" {
-		takes += " · slower than a " + t.SlowerThan + " ago"
+		duration += " · slower than a " + t.SlowerThan + " ago"
 	}
-	return t.LastOK.ID + " " + c.when(t.LastOK.Started), takes
+	return t.LastOK.ID + " " + c.relativeTime(t.LastOK.Started), duration
 }

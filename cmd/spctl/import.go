@@ -27,36 +27,37 @@ import (
 )
 
 func (c *cli) importCommand() *cobra.Command {
-	return c.group("import", "Convert another scheduler's entries into jobs", c.importCrontabCommand(), c.importSaltCommand(), c.importSaltpeterCommand())
+	return c.groupCommand("import", "Convert another scheduler's entries into jobs", c.importCrontabCommand(), c.importSaltCommand(), c.importSaltpeterCommand())
 }
 
-// crontabImport is one call of spctl import crontab.
+// crontabImport holds the options of spctl import crontab.
 type crontabImport struct {
 	crontab.Options
 	importFlags
 }
 
-// importFlags are those of all imports that write jobs.
+// importFlags holds the flags and state that the crontab and Salt imports share.
 type importFlags struct {
-	write      string // a directory; empty = standard output
-	minions    string
-	saltConfig string   // a directory; empty = Salt's own
-	silent     []string // minions that match and gave no answer
+	outputDir    string // empty means standard output
+	minions      string
+	saltConfig   string   // Salt's configuration directory; empty means its default
+	unresponsive []string // minions that matched but did not respond
 }
 
-func (f *importFlags) add(flags *pflag.FlagSet, what, where string) {
-	flags.StringVar(&f.write, "write", "", "write the jobs into "+where+", instead of standard output")
-	flags.StringVar(&f.minions, "minions", "", "fetch the "+what+" of the minions that this compound expression matches")
+func (f *importFlags) register(flags *pflag.FlagSet, kind, destination string) {
+	flags.StringVar(&f.outputDir, "write", "", "write the jobs into "+destination+", instead of standard output")
+	flags.StringVar(&f.minions, "minions", "", "fetch the "+kind+" of the minions that this compound expression matches")
 	flags.StringVar(&f.saltConfig, "salt-config", "", "with --minions: Salt's configuration directory, if it isn't /etc/salt")
 }
 
-// taken gives the names of the jobs that are there already.
-func (f *importFlags) taken() (names []string) {
-	if f.write == standard {
-		f.write = "" // the jobs go there without it
+// existingJobNames returns the names of the jobs that are already in the output directory. It also normalizes an
+// outputDir of "-" to "".
+func (f *importFlags) existingJobNames() (names []string) {
+	if f.outputDir == stdioPath {
+		f.outputDir = "" // empty already means standard output
 	}
-	if f.write != "" {
-		for _, j := range config.Load(f.write).Jobs {
+	if f.outputDir != "" {
+		for _, j := range config.Load(f.outputDir).Jobs {
 			names = append(names, j.Name)
 		}
 	}
@@ -72,90 +73,91 @@ func (c *cli) importCrontabCommand() *cobra.Command {
 			"A file belongs to this host unless you write MACHINE=FILE. A directory means all files in it, and - means standard input. " +
 			"Identical lines from several machines become one job. On a Salt master, --minions fetches the crontabs of all matching machines with the salt command.",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			sources, err := im.sources(cmd, args)
+			sources, err := im.readSources(cmd, args)
 			if err != nil {
 				return err
 			}
 			return c.importCrontabs(&im, sources)
 		},
 	}
-	f := cmd.Flags()
-	im.add(f, "crontabs", "this directory, one file per crontab")
-	f.StringVar(&im.Zone, "timezone", "", "time zone of the crontabs (their machine's)")
-	f.StringVar(&im.User, "user", "", "user for crontabs that have no user column")
-	f.BoolVar(&im.System, "system", false, "the lines name a user, as in /etc/crontab")
-	f.BoolVar(&im.Personal, "personal", false, "the lines name no user, as in crontab -l")
-	f.StringVar(&im.Cron, "cron", "", "which cron the crontabs are for: debian (also Ubuntu) or cronie (Red Hat, SUSE, Arch); by default their machine's")
+	flags := cmd.Flags()
+	im.register(flags, "crontabs", "this directory, one file per crontab")
+	flags.StringVar(&im.Zone, "timezone", "", "time zone of the crontabs (their machine's)")
+	flags.StringVar(&im.User, "user", "", "user for crontabs that have no user column")
+	flags.BoolVar(&im.System, "system", false, "the lines name a user, as in /etc/crontab")
+	flags.BoolVar(&im.Personal, "personal", false, "the lines name no user, as in crontab -l")
+	flags.StringVar(&im.Cron, "cron", "", "which cron the crontabs are for: debian (also Ubuntu) or cronie (Red Hat, SUSE, Arch); by default their machine's")
 	cmd.MarkFlagsMutuallyExclusive("system", "personal")
 	return cmd
 }
 
-// sources reads the crontabs that are asked for.
-func (im *crontabImport) sources(cmd *cobra.Command, args []string) ([]crontab.Source, error) {
+// readSources reads the crontabs named in args, or fetches them from the minions if --minions is given.
+func (im *crontabImport) readSources(cmd *cobra.Command, args []string) ([]crontab.Source, error) {
 	if im.Zone != "" {
 		if _, err := cronexpr.LoadLocation(im.Zone); err != nil {
-			return nil, usage("--timezone %q is not a time zone", im.Zone).WithHint("write a name such as Europe/Zurich")
+			return nil, usageErrorf("--timezone %q is not a time zone", im.Zone).WithHint("write a name such as Europe/Zurich")
 		}
 	}
 	if !slices.Contains([]string{"", crontab.Debian, crontab.Cronie}, im.Cron) {
-		return nil, usage("--cron %q is not known", im.Cron).WithHint("allowed: debian, cronie")
+		return nil, usageErrorf("--cron %q is not known", im.Cron).WithHint("allowed: debian, cronie")
 	}
 	if im.minions != "" {
 		if len(args) > 0 {
-			return nil, usage("--minions can't be combined with files")
+			return nil, usageErrorf("--minions can't be combined with files")
 		}
-		return im.fetch(cmd.Context())
+		return im.fetchFromMinions(cmd.Context())
 	}
 	if len(args) == 0 {
-		return nil, usage("no crontab given").WithHint("for example: spctl import crontab /etc/crontab /etc/cron.d")
+		return nil, usageErrorf("no crontab given").WithHint("for example: spctl import crontab /etc/crontab /etc/cron.d")
 	}
 	host, err := os.Hostname()
 	if err != nil {
 		return nil, fmt.Errorf("find this host's name: %w", err)
 	}
-	text, err := bounded.Output(exec.CommandContext(cmd.Context(), "/bin/sh", "-c", describe), maxImported)
+	text, err := bounded.Output(exec.CommandContext(cmd.Context(), "/bin/sh", "-c", describeHostScript), maxImportBytes)
 	if err != nil {
 		return nil, fmt.Errorf("look at this host's cron: %w", err)
 	}
-	here, err := im.collected(host, string(text))
+	local, err := im.parseScriptOutput(host, string(text))
 	if err != nil {
 		return nil, err
 	}
-	im.Guess = here.host.Cron
+	im.Guess = local.host.Cron
 	var sources []crontab.Source
 	for _, arg := range args {
 		machine, path, named := strings.Cut(arg, "=")
 		if !named || strings.Contains(machine, "/") {
 			machine, path = host, arg
 		}
-		more, err := readCrontabs(machine, path)
+		found, err := readCrontabs(machine, path)
 		if err != nil {
 			return nil, err
 		}
-		for i := range more {
-			more[i].Zone = here.zone
+		for i := range found {
+			found[i].Zone = local.zone
 			if machine == host {
-				more[i].Host = here.host
+				found[i].Host = local.host
 			} else {
-				more[i].Name, more[i].Attributes = machine+":"+more[i].Name, nil
+				found[i].Name, found[i].Attributes = machine+":"+found[i].Name, nil
 			}
 		}
-		sources = append(sources, more...)
+		sources = append(sources, found...)
 	}
 	return sources, nil
 }
 
-// readCrontabs reads a file, or the files of a directory. Which of these cron ignores is found out later.
+// readCrontabs reads the file at path, or all files in it if it is a directory. This includes files that cron ignores,
+// which the conversion detects later.
 func readCrontabs(machine, path string) ([]crontab.Source, error) {
-	if path == standard {
+	if path == stdioPath {
 		path = "/dev/stdin"
 	}
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no %s", path)
 	}
-	paths, whole := []string{path}, err == nil && info.IsDir()
-	if whole {
+	paths, isDir := []string{path}, err == nil && info.IsDir()
+	if isDir {
 		var entries []os.DirEntry
 		entries, err = os.ReadDir(path)
 		paths = nil
@@ -172,16 +174,16 @@ func readCrontabs(machine, path string) ([]crontab.Source, error) {
 		if err != nil {
 			return nil, fmt.Errorf("find %s: %w", p, err)
 		}
-		src := crontab.Source{Name: p, Path: abs, Machine: machine, InPlace: whole || crontab.InPlace(abs)}
+		src := crontab.Source{Name: p, Path: abs, Machine: machine, InPlace: isDir || crontab.InPlace(abs)}
 		info, err := os.Stat(p)
 		switch {
 		case err == nil && info.IsDir():
 			src.Directory = true
-		case err == nil || !whole:
+		case err == nil || !isDir:
 			if src.Text, err = os.ReadFile(p); err != nil {
 				return nil, fmt.Errorf("read crontab: %w", err)
 			}
-		default: // a link to nowhere
+		default: // a dangling symbolic link
 			continue
 		}
 		if st, ok := info.Sys().(*syscall.Stat_t); ok && crontab.InPlace(abs) {
@@ -197,18 +199,18 @@ func readCrontabs(machine, path string) ([]crontab.Source, error) {
 }
 
 func (c *cli) importCrontabs(im *crontabImport, sources []crontab.Source) error {
-	im.Taken = im.taken()
+	im.Taken = im.existingJobNames()
 	jobs, notes := crontab.Convert(sources, im.Options)
-	if err := c.writeJobs(im.write, jobs); err != nil {
+	if err := c.writeJobs(im.outputDir, jobs); err != nil {
 		return err
 	}
-	c.reportSilent(&im.importFlags, "crontabs")
+	c.reportUnresponsive(&im.importFlags, "crontabs")
 	c.reportImport(sources, jobs, notes)
-	return judged(nil, len(jobs) > 0, exitFailed)
+	return exitUnless(nil, len(jobs) > 0, exitFailed)
 }
 
-// writeJobs writes jobs to standard output, or into a directory: a file for each crontab. It replaces none, and writes nothing if
-// one of them is there.
+// writeJobs writes jobs as YAML to standard output if dir is empty, and otherwise to one file per crontab in dir. It
+// never overwrites a file, and writes nothing if one of the files already exists.
 func (c *cli) writeJobs(dir string, jobs []crontab.Job) error {
 	files := map[string][]crontab.Job{}
 	for _, j := range jobs {
@@ -219,8 +221,8 @@ func (c *cli) writeJobs(dir string, jobs []crontab.Job) error {
 		files[path] = append(files[path], j)
 	}
 	texts := map[string][]byte{}
-	for path, in := range files {
-		text, err := crontab.YAML(in)
+	for path, fileJobs := range files {
+		text, err := crontab.YAML(fileJobs)
 		if err != nil {
 			return err
 		}
@@ -242,48 +244,49 @@ func (c *cli) writeJobs(dir string, jobs []crontab.Job) error {
 	return nil
 }
 
-// reportNotes shows what is no job first, then the other notes. It gives the number of the former.
-func (c *cli) reportNotes(notes []crontab.Note) (left int) {
+// reportNotes prints the notes about entries that were not converted, followed by all other notes. It returns the
+// number of entries that were not converted.
+func (c *cli) reportNotes(notes []crontab.Note) (omitted int) {
 	for _, n := range notes {
 		if n.Left {
-			left++
-			c.stderr("%s %s\n", c.paint(red, "left out:"), printable(n.String()))
+			omitted++
+			c.stderr("%s %s\n", c.colorize(red, "left out:"), printable(n.String()))
 		}
 	}
 	for _, n := range notes {
 		if !n.Left {
-			c.stderr("%s %s\n", c.paint(yellow, "note:"), printable(n.String()))
+			c.stderr("%s %s\n", c.colorize(yellow, "note:"), printable(n.String()))
 		}
 	}
-	return left
+	return omitted
 }
 
-// reportImport says what became of the crontabs.
+// reportImport prints the notes and a summary of a crontab import.
 func (c *cli) reportImport(sources []crontab.Source, jobs []crontab.Job, notes []crontab.Note) {
-	left, files := c.reportNotes(notes), 0
+	omitted, omittedFiles := c.reportNotes(notes), 0
 	for _, n := range notes {
 		if n.Left && n.Line == 0 {
-			left--
-			files++
+			omitted--
+			omittedFiles++
 		}
 	}
-	unowned := 0
+	withoutUser := 0
 	for _, j := range jobs {
 		if j.User == "" {
-			unowned++
+			withoutUser++
 		}
 	}
-	if unowned > 0 {
-		c.stderr("%s no user is named for %s: the jobs run as root unless you give --user\n", c.paint(yellow, "note:"), units.Count(unowned, "job"))
+	if withoutUser > 0 {
+		c.stderr("%s no user is named for %s: the jobs run as root unless you give --user\n", c.colorize(yellow, "note:"), units.Count(withoutUser, "job"))
 	}
 	if slices.ContainsFunc(sources, func(s crontab.Source) bool { return s.Host == nil }) && len(jobs) > 0 {
-		c.stderr("%s cron also gave jobs the variables in /etc/environment and the limits in /etc/security/limits.conf; to keep them, see: spctl help crontabs\n", c.paint(yellow, "note:"))
+		c.stderr("%s cron also gave jobs the variables in /etc/environment and the limits in /etc/security/limits.conf; to keep them, see: spctl help crontabs\n", c.colorize(yellow, "note:"))
 	}
-	what := units.Count(left, "line")
-	if files > 0 {
-		what += " and " + units.Count(files, "file")
+	omittedText := units.Count(omitted, "line")
+	if omittedFiles > 0 {
+		omittedText += " and " + units.Count(omittedFiles, "file")
 	}
-	c.stderr("%s from %s; %s left out\n", units.Count(len(jobs), "job"), units.Count(len(sources), "crontab"), what)
+	c.stderr("%s from %s; %s left out\n", units.Count(len(jobs), "job"), units.Count(len(sources), "crontab"), omittedText)
 	if len(jobs) > 0 {
 		c.stderr("Unlike under cron, a job does not start while its previous run is still running. Remove the lines from the crontabs before you activate the jobs, or both will run.\n")
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// saltImport is one call of spctl import salt.
+// saltImport holds the options of spctl import salt.
 type saltImport struct {
 	saltschedule.Options
 	importFlags
@@ -30,37 +30,37 @@ func (c *cli) importSaltCommand() *cobra.Command {
 			"A file can be a pillar, a minion or master configuration, or the output of salt '*' schedule.list --out=json; - means standard input. " +
 			"On a Salt master, --minions fetches the schedules of all matching machines with the salt command.",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			sources, err := im.sources(cmd, args)
+			sources, err := im.readSources(cmd, args)
 			if err != nil {
 				return err
 			}
 			return c.importSalt(&im, sources)
 		},
 	}
-	f := cmd.Flags()
-	im.add(f, "schedules", "this directory")
-	f.StringVar(&im.zone, "timezone", "", "time zone of the schedules, which is the minions' zone (UTC)")
+	flags := cmd.Flags()
+	im.register(flags, "schedules", "this directory")
+	flags.StringVar(&im.zone, "timezone", "", "time zone of the schedules, which is the minions' zone (UTC)")
 	return cmd
 }
 
-// sources reads the schedules that are asked for.
-func (im *saltImport) sources(cmd *cobra.Command, args []string) (list []saltschedule.Source, err error) {
+// readSources reads the schedules from the files named in args, or fetches them from the minions if --minions is given.
+func (im *saltImport) readSources(cmd *cobra.Command, args []string) (sources []saltschedule.Source, err error) {
 	if _, err := cronexpr.LoadLocation(im.zone); err != nil {
-		return nil, usage("--timezone %q is not a time zone", im.zone).WithHint("write a name such as Europe/Zurich")
+		return nil, usageErrorf("--timezone %q is not a time zone", im.zone).WithHint("write a name such as Europe/Zurich")
 	}
 	if im.minions != "" {
 		if len(args) > 0 {
-			return nil, usage("--minions can't be combined with files")
+			return nil, usageErrorf("--minions can't be combined with files")
 		}
-		answers, err := im.askMinions(cmd.Context(), "schedule.list", "return_yaml=False")
+		responses, err := im.callMinions(cmd.Context(), "schedule.list", "return_yaml=False")
 		if err != nil {
 			return nil, err
 		}
-		text, err := json.Marshal(answers)
+		text, err := json.Marshal(responses)
 		return []saltschedule.Source{{Name: "schedule.list", Zone: im.zone, Text: text}}, err
 	}
 	if len(args) == 0 {
-		return nil, usage("no file given").WithHint("for example: spctl import salt --minions '*', or spctl import salt 'web-*=/srv/pillar/schedule.sls'")
+		return nil, usageErrorf("no file given").WithHint("for example: spctl import salt --minions '*', or spctl import salt 'web-*=/srv/pillar/schedule.sls'")
 	}
 	for _, arg := range args {
 		src := saltschedule.Source{Name: arg, Zone: im.zone}
@@ -68,45 +68,45 @@ func (im *saltImport) sources(cmd *cobra.Command, args []string) (list []saltsch
 			src.Name, src.Targets = path, targets
 		}
 		path := src.Name
-		if path == standard {
+		if path == stdioPath {
 			path, src.Name = "/dev/stdin", "standard input"
 		}
 		if src.Text, err = os.ReadFile(path); err != nil {
 			return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "read schedules: %w", err)
 		}
 		src.Master = strings.Contains(path, "/etc/salt/master")
-		list = append(list, src)
+		sources = append(sources, src)
 	}
-	return list, nil
+	return sources, nil
 }
 
 func (c *cli) importSalt(im *saltImport, sources []saltschedule.Source) error {
-	im.Taken, im.Today = im.taken(), c.now()
+	im.Taken, im.Today = im.existingJobNames(), c.now()
 	jobs, notes := saltschedule.Convert(sources, im.Options)
-	if err := c.writeJobs(im.write, jobs); err != nil {
+	if err := c.writeJobs(im.outputDir, jobs); err != nil {
 		return err
 	}
-	c.reportSilent(&im.importFlags, "schedules")
-	left := c.reportNotes(notes)
-	everywhere, spread := 0, 0
+	c.reportUnresponsive(&im.importFlags, "schedules")
+	omitted := c.reportNotes(notes)
+	onAllMachines, withSplay := 0, 0
 	for _, j := range jobs {
 		if len(j.Machines) == 1 && j.Machines[0] == "*" {
-			everywhere++
+			onAllMachines++
 		}
 		if j.Splay != "" {
-			spread++
+			withSplay++
 		}
 	}
-	if everywhere > 0 {
-		c.stderr("%s %s on all machines, since the file doesn't say which minions have it: write TARGETS=FILE, or use --minions\n", c.paint(yellow, "note:"), units.Count(everywhere, "job"))
+	if onAllMachines > 0 {
+		c.stderr("%s %s on all machines, since the file doesn't say which minions have it: write TARGETS=FILE, or use --minions\n", c.colorize(yellow, "note:"), units.Count(onAllMachines, "job"))
 	}
 	if im.zone == "" && len(jobs) > 0 {
-		c.stderr("%s times are read as UTC, but Salt used the minions' time zone: set it with --timezone\n", c.paint(yellow, "note:"))
+		c.stderr("%s times are read as UTC, but Salt used the minions' time zone: set it with --timezone\n", c.colorize(yellow, "note:"))
 	}
-	if spread > 0 {
-		c.stderr("%s each minion counted intervals from its own start; splay keeps them apart for %s\n", c.paint(yellow, "note:"), units.Count(spread, "job"))
+	if withSplay > 0 {
+		c.stderr("%s each minion counted intervals from its own start; splay keeps them apart for %s\n", c.colorize(yellow, "note:"), units.Count(withSplay, "job"))
 	}
-	c.stderr("%s; %s left out\n", units.Count(len(jobs), "job"), fmt.Sprint(left))
+	c.stderr("%s; %s left out\n", units.Count(len(jobs), "job"), fmt.Sprint(omitted))
 	if len(jobs) == 0 {
 		return exitError(exitFailed)
 	}

@@ -14,11 +14,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// judgedStarts is how many starts are shown of each job.
-const judgedStarts = 10
+// ticksShown is how many upcoming scheduled times spctl import saltpeter lists for each job.
+const ticksShown = 10
 
-// judgedJob says what becomes of a job of the Python program.
-type judgedJob struct {
+// jobCompatibility describes how a job of the Python Saltpeter behaves in this version.
+type jobCompatibility struct {
 	Name    string              `json:"name"`
 	Verdict string              `json:"verdict"` // "as before", "different" or "refused"
 	Why     []saltpeter.Problem `json:"why"`
@@ -31,78 +31,78 @@ func (c *cli) importSaltpeterCommand() *cobra.Command {
 		Short: "Check whether each job of the Python Saltpeter runs as before, and when",
 		Long: "For each job of the Python Saltpeter, show whether it runs as before, runs differently or is refused, and list its next ten starts. " +
 			"This version reads the files in DIR (/etc/saltpeter) as they are, so nothing is converted or changed. The exit code is 8 if a job is refused.",
-		Args: between(0, "DIR"),
+		Args: rangeArgs(0, "DIR"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			return c.judgeFiles(config.Load(optional(args, "/etc/saltpeter")))
+			return c.reportCompatibility(config.Load(firstArgOr(args, "/etc/saltpeter")))
 		},
 	}
 }
 
-func (c *cli) judgeFiles(r *config.Result) error {
-	jobs, rest := c.judge(r)
-	if c.json() {
-		return judged(c.printValue(map[string]any{"jobs": jobs, "problems": rest}), r.OK(), exitInvalidConfig)
+func (c *cli) reportCompatibility(result *config.Result) error {
+	jobs, otherProblems := c.classifyJobs(result)
+	if c.wantsJSONOrYAML() {
+		return exitUnless(c.printValue(map[string]any{"jobs": jobs, "problems": otherProblems}), result.OK(), exitInvalidConfig)
 	}
-	c.showJudged(jobs, rest)
-	return judged(nil, r.OK(), exitInvalidConfig)
+	c.showCompatibility(jobs, otherProblems)
+	return exitUnless(nil, result.OK(), exitInvalidConfig)
 }
 
-// judge sorts what was found by job. What concerns none is the rest.
-func (c *cli) judge(r *config.Result) (jobs []judgedJob, rest []saltpeter.Problem) {
-	for _, j := range r.Jobs {
-		jobs = append(jobs, judgedJob{Name: j.Name, Verdict: "as before", Why: []saltpeter.Problem{}, Next: cronexpr.Of(&j.Schedule).Explain(c.now(), judgedStarts).Next})
+// classifyJobs returns the compatibility of each job, sorted by name, and the problems that belong to no job.
+func (c *cli) classifyJobs(result *config.Result) (jobs []jobCompatibility, otherProblems []saltpeter.Problem) {
+	for _, j := range result.Jobs {
+		jobs = append(jobs, jobCompatibility{Name: j.Name, Verdict: "as before", Why: []saltpeter.Problem{}, Next: cronexpr.Of(&j.Schedule).Explain(c.now(), ticksShown).Next})
 	}
-	for _, name := range r.Refused {
-		jobs = append(jobs, judgedJob{Name: name, Verdict: "refused", Why: []saltpeter.Problem{}, Next: []time.Time{}})
+	for _, name := range result.Refused {
+		jobs = append(jobs, jobCompatibility{Name: name, Verdict: "refused", Why: []saltpeter.Problem{}, Next: []time.Time{}})
 	}
-	slices.SortFunc(jobs, func(a, b judgedJob) int { return strings.Compare(a.Name, b.Name) })
-	rest = []saltpeter.Problem{}
-	for _, p := range r.Problems {
-		of := slices.IndexFunc(jobs, func(j judgedJob) bool { return p.Path == j.Name || strings.HasPrefix(p.Path, j.Name+".") })
-		if of < 0 {
-			rest = append(rest, p)
+	slices.SortFunc(jobs, func(a, b jobCompatibility) int { return strings.Compare(a.Name, b.Name) })
+	otherProblems = []saltpeter.Problem{}
+	for _, p := range result.Problems {
+		i := slices.IndexFunc(jobs, func(j jobCompatibility) bool { return p.Path == j.Name || strings.HasPrefix(p.Path, j.Name+".") })
+		if i < 0 {
+			otherProblems = append(otherProblems, p)
 			continue
 		}
-		jobs[of].Why = append(jobs[of].Why, p)
-		if p.Level == config.LevelWarning && !p.Always && jobs[of].Verdict == "as before" {
-			jobs[of].Verdict = "different"
+		jobs[i].Why = append(jobs[i].Why, p)
+		if p.Level == config.LevelWarning && !p.Always && jobs[i].Verdict == "as before" {
+			jobs[i].Verdict = "different"
 		}
 	}
-	return jobs, rest
+	return jobs, otherProblems
 }
 
-func (c *cli) showJudged(jobs []judgedJob, rest []saltpeter.Problem) {
+func (c *cli) showCompatibility(jobs []jobCompatibility, otherProblems []saltpeter.Problem) {
 	counts := map[string]int{}
 	var b strings.Builder
 	for _, j := range jobs {
 		counts[j.Verdict]++
 		color := map[string]string{"as before": green, "different": yellow, "refused": red}[j.Verdict]
-		fmt.Fprintf(&b, "%s  %s\n", printable(j.Name), c.paint(color, j.Verdict))
+		fmt.Fprintf(&b, "%s  %s\n", printable(j.Name), c.colorize(color, j.Verdict))
 		for _, p := range j.Why {
 			fmt.Fprintf(&b, "  %s\n", printable(p.String()))
 		}
-		fmt.Fprintf(&b, "  next (UTC): %s\n", startsText(j.Next))
+		fmt.Fprintf(&b, "  next (UTC): %s\n", formatStarts(j.Next))
 	}
-	for _, p := range rest {
+	for _, p := range otherProblems {
 		fmt.Fprintf(&b, "%s\n", printable(p.String()))
 	}
 	fmt.Fprintf(&b, "%s: %d as before, %d different, %d refused\n", units.Count(len(jobs), "job"), counts["as before"], counts["different"], counts["refused"])
 	c.stdout("%s", b.String())
 }
 
-// startsText lists instants, a date only where it changes.
-func startsText(starts []time.Time) string {
+// formatStarts joins start times with commas. It includes the date only when it changes.
+func formatStarts(starts []time.Time) string {
 	if len(starts) == 0 {
 		return "never"
 	}
 	var parts []string
 	day := ""
 	for _, at := range starts {
-		form := "15:04:05"
+		layout := "15:04:05"
 		if d := at.Format(time.DateOnly); d != day {
-			form, day = "2006-01-02 15:04:05", d
+			layout, day = "2006-01-02 15:04:05", d
 		}
-		parts = append(parts, at.Format(form))
+		parts = append(parts, at.Format(layout))
 	}
 	return strings.Join(parts, ", ")
 }

@@ -12,62 +12,62 @@ import (
 
 func TestImportCrontab(t *testing.T) {
 	dir := t.TempDir()
-	tab := filepath.Join(dir, "web.tab")
-	write(t, tab, "MAILTO=a@b\n0 3 * * * root /usr/bin/tidy\n@reboot root /usr/bin/greet\n")
+	crontabPath := filepath.Join(dir, "web.tab")
+	mustWriteFile(t, crontabPath, "MAILTO=a@b\n0 3 * * * root /usr/bin/tidy\n@reboot root /usr/bin/greet\n")
 
-	code, out, errs := spctl(t.Context(), nil, "", nil, "import", "crontab", "web-1="+tab, "web-2="+tab)
+	code, out, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "web-1="+crontabPath, "web-2="+crontabPath)
 	if code != 0 || !strings.Contains(out, "targets:\n    - web-1\n    - web-2\n") || strings.Count(out, "/usr/bin/tidy") != 1 {
 		t.Errorf("code %d, output:\n%s", code, out)
 	}
-	for _, want := range []string{"left out: web-1:" + tab + ":3: @reboot", "no mail is sent", "1 job from 2 crontabs; 2 lines left out"} {
+	for _, want := range []string{"left out: web-1:" + crontabPath + ":3: @reboot", "no mail is sent", "1 job from 2 crontabs; 2 lines left out"} {
 		if !strings.Contains(errs, want) {
 			t.Errorf("%q is missing in:\n%s", want, errs)
 		}
 	}
 
-	if _, same, errs := spctl(t.Context(), nil, "", nil, "import", "crontab", "--write", "-", "web-1="+tab, "web-2="+tab); same != out {
+	if _, same, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "--write", "-", "web-1="+crontabPath, "web-2="+crontabPath); same != out {
 		t.Errorf("to standard output:\n%s%s", same, errs)
 	}
-	if _, _, errs := spctl(t.Context(), nil, "", nil, "import", "crontab", "web-1=-"); !strings.Contains(errs, "from 1 crontab") { // nothing is piped to tests
+	if _, _, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "web-1=-"); !strings.Contains(errs, "from 1 crontab") { // the test's standard input is empty
 		t.Errorf("from standard input: %s", errs)
 	}
 
-	into := filepath.Join(dir, "jobs")
-	if err := os.Mkdir(into, 0o755); err != nil {
+	outputDir := filepath.Join(dir, "jobs")
+	if err := os.Mkdir(outputDir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	write(t, filepath.Join(into, "old.yaml"), "tidy: {schedule: never, targets: a, command: b}\n")
-	if code, _, errs := spctl(t.Context(), nil, "", nil, "import", "crontab", "--write", into, tab); code != 0 {
+	mustWriteFile(t, filepath.Join(outputDir, "old.yaml"), "tidy: {schedule: never, targets: a, command: b}\n")
+	if code, _, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "--write", outputDir, crontabPath); code != 0 {
 		t.Fatalf("code %d: %s", code, errs)
 	}
-	if r := config.Load(into); !r.OK() || len(r.Jobs) != 2 {
+	if r := config.Load(outputDir); !r.OK() || len(r.Jobs) != 2 {
 		t.Errorf("what was written is not a configuration: %s", r)
 	}
-	if code, _, errs := spctl(t.Context(), nil, "", nil, "import", "crontab", "--write", into, tab); code != exitConflict || !strings.Contains(errs, "nothing was written") {
+	if code, _, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "--write", outputDir, crontabPath); code != exitConflict || !strings.Contains(errs, "nothing was written") {
 		t.Errorf("written twice: code %d: %s", code, errs)
 	}
 }
 
-// Of a directory, the files that its cron ignores are named, and become no jobs.
-func TestImportCrontabsOfADirectory(t *testing.T) {
+// When importing a directory, the files that cron ignores are reported and not converted to jobs.
+func TestImportCrontabDirectory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "cron.d")
 	if err := os.MkdirAll(filepath.Join(dir, "old"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	write(t, filepath.Join(dir, "tidy"), "0 3 * * * root /usr/bin/tidy\n")
-	write(t, filepath.Join(dir, "sweep.off"), "0 4 * * * root /usr/bin/sweep\n")
+	mustWriteFile(t, filepath.Join(dir, "tidy"), "0 3 * * * root /usr/bin/tidy\n")
+	mustWriteFile(t, filepath.Join(dir, "sweep.off"), "0 4 * * * root /usr/bin/sweep\n")
 	for cron, want := range map[string]int{"debian": 1, "cronie": 2} {
-		code, out, errs := spctl(t.Context(), nil, "", nil, "import", "crontab", "--cron", cron, dir)
+		code, out, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "--cron", cron, dir)
 		if code != 0 || strings.Count(out, "command: ") != want || strings.Contains(errs, "sweep.off: Debian's cron ignores") != (want == 1) || !strings.Contains(errs, "old: is a directory") {
 			t.Errorf("%s: code %d, %s%s", cron, code, out, errs)
 		}
 	}
 }
 
-// A command named salt that answers as the real one does, for two machines.
-func TestImportCrontabOfMinions(t *testing.T) {
+// This test uses a fake salt command that responds like the real one for two machines.
+func TestImportCrontabFromMinions(t *testing.T) {
 	bin := t.TempDir()
-	write(t, filepath.Join(bin, "salt"), `#!/bin/sh
+	mustWriteFile(t, filepath.Join(bin, "salt"), `#!/bin/sh
 for a; do case "$a" in *zoneinfo*) script=$a;; --preview-target) echo '["web-1", "web-2"]'; exit;; esac; done
 mkdir -p "$0.d/etc" && printf '5 4 * * * root /usr/bin/tidy\n' > "$0.d/tab"
 answer="zone Europe/Zurich\nfile $(printf /etc/crontab | base64) $(base64 < "$0.d/tab")"
@@ -77,16 +77,16 @@ printf '{"web-1": "%s", "web-2": "%s"}' "$answer" "$answer"
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
-	code, out, errs := spctl(t.Context(), nil, "", nil, "import", "crontab", "--minions", "web-*")
+	code, out, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "--minions", "web-*")
 	if code != 0 || !strings.Contains(out, "timezone: Europe/Zurich") || !strings.Contains(out, "- web-2") || !strings.Contains(out, "user: root") {
 		t.Errorf("code %d, %s\n%s", code, errs, out)
 	}
 }
 
-// A command named salt that answers schedule.list as the real one does.
+// This test uses a fake salt command that responds to schedule.list like the real one.
 func TestImportSalt(t *testing.T) {
 	bin := t.TempDir()
-	write(t, filepath.Join(bin, "salt"), `#!/bin/sh
+	mustWriteFile(t, filepath.Join(bin, "salt"), `#!/bin/sh
 case "$*" in *"-C web-* schedule.list return_yaml=False") ;; *"--preview-target -C web-*") echo '["web-4", "web-1", "web-2", "web-3"]'; exit;; *) exit 1;; esac
 echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1}, "off": {"function": "a.b", "enabled": false}}}, "web-2": false}'
 `)
@@ -94,7 +94,7 @@ echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1}, 
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
-	code, out, errs := spctl(t.Context(), nil, "", nil, "import", "salt", "--minions", "web-*", "--timezone", "Europe/Zurich")
+	code, out, errs := runSpctl(t.Context(), nil, "", nil, "import", "salt", "--minions", "web-*", "--timezone", "Europe/Zurich")
 	if code != 0 || !strings.Contains(out, "timezone: Europe/Zurich") || !strings.Contains(out, "targets: web-1") {
 		t.Errorf("code %d, %s\n%s", code, errs, out)
 	}
@@ -104,23 +104,23 @@ echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1}, 
 		}
 	}
 	pillar := filepath.Join(bin, "schedule.sls")
-	write(t, pillar, "schedule: {patch: {function: state.apply, days: 2}}\n")
-	into := filepath.Join(bin, "jobs")
-	if err := os.Mkdir(into, 0o755); err != nil {
+	mustWriteFile(t, pillar, "schedule: {patch: {function: state.apply, days: 2}}\n")
+	outputDir := filepath.Join(bin, "jobs")
+	if err := os.Mkdir(outputDir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if code, _, errs := spctl(t.Context(), nil, "", nil, "import", "salt", "--write", into, "db-*="+pillar); code != 0 {
+	if code, _, errs := runSpctl(t.Context(), nil, "", nil, "import", "salt", "--write", outputDir, "db-*="+pillar); code != 0 {
 		t.Fatalf("code %d: %s", code, errs)
 	}
-	if r := config.Load(into); !r.OK() || len(r.Jobs) != 1 || r.Jobs[0].Targets[0] != "db-*" {
+	if r := config.Load(outputDir); !r.OK() || len(r.Jobs) != 1 || r.Jobs[0].Targets[0] != "db-*" {
 		t.Errorf("what was written is not a configuration: %s", r)
 	}
-	if code, _, errs := spctl(t.Context(), nil, "", nil, "import", "salt", pillar); code != 0 || !strings.Contains(errs, "1 job on all machines") {
+	if code, _, errs := runSpctl(t.Context(), nil, "", nil, "import", "salt", pillar); code != 0 || !strings.Contains(errs, "1 job on all machines") {
 		t.Errorf("without targets: code %d: %s", code, errs)
 	}
 }
 
-func write(t *testing.T, path, text string) {
+func mustWriteFile(t *testing.T, path, text string) {
 	t.Helper()
 	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
@@ -130,8 +130,8 @@ func write(t *testing.T, path, text string) {
 func TestImportSaltpeter(t *testing.T) {
 	dir := t.TempDir()
 	const times = "min: 0, hour: 3, dom: '*', mon: '*', dow: '*', targets: a"
-	write(t, filepath.Join(dir, "old.yaml"), "same: {"+times+", command: x | gzip}\nother.one: {"+times+", command: x, hard_timeout: 60}\nbad: {"+times+", command: x, timeout: soon}\n")
-	code, out, errs := spctl(t.Context(), apitest.New(), "", nil, "import", "saltpeter", dir)
+	mustWriteFile(t, filepath.Join(dir, "old.yaml"), "same: {"+times+", command: x | gzip}\nother.one: {"+times+", command: x, hard_timeout: 60}\nbad: {"+times+", command: x, timeout: soon}\n")
+	code, out, errs := runSpctl(t.Context(), apitest.New(), "", nil, "import", "saltpeter", dir)
 	for _, want := range []string{"same  as before\n  old.yaml:1:76: warning: same.command: the run is ok even if x fails", "2026-11-24 03:00:00, 2026-11-25 03:00:00", "other.one  different\n  old.yaml:2", "bad  refused\n  old.yaml:3", "3 jobs: 1 as before, 1 different, 1 refused"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is missing in:\n%s%s", want, out, errs)
@@ -142,8 +142,8 @@ func TestImportSaltpeter(t *testing.T) {
 	}
 }
 
-func TestCollectedRefusesMinionWithoutBase64(t *testing.T) {
-	_, err := new(crontabImport).collected("web-1", "zone UTC\nfile  \n")
+func TestParseScriptOutputRejectsMinionWithoutBase64(t *testing.T) {
+	_, err := new(crontabImport).parseScriptOutput("web-1", "zone UTC\nfile  \n")
 	if err == nil || !strings.Contains(err.Error(), "web-1 sent a crontab without its name") {
 		t.Errorf("got %v", err)
 	}

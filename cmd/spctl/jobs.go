@@ -26,28 +26,28 @@ func (c *cli) jobsCommand() *cobra.Command {
 		Use:   "jobs [TEXT]",
 		Short: "List the active jobs, or those with TEXT in their names; show, targets, explain, skips, pause, resume, known",
 		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 1 { // what more is given belongs to a command
-				return c.noCommand(cmd, args)
+			if len(args) > 1 { // several arguments mean that the first is a mistyped subcommand
+				return c.rejectUnknownCommand(cmd, args)
 			}
-			return between(0, "TEXT")(cmd, args)
+			return rangeArgs(0, "TEXT")(cmd, args)
 		},
 	}
-	cmd.RunE = c.asking(func(ctx context.Context, cl *client.Client, args []string) error {
-		query, which := queryOf(map[string]string{"group": group}), "no job"
+	cmd.RunE = c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
+		query, subject := buildQuery(map[string]string{"group": group}), "no job"
 		if group != "" {
-			which += " of group " + group
+			subject += " of group " + group
 		}
-		jobs, err := jobsNamed(ctx, cl, query, args)
+		jobs, err := listJobsByName(ctx, cl, query, args)
 		if err != nil {
 			return err
 		}
-		if len(args) == 1 && len(jobs.Items) == 0 { // perhaps it is a command, misspelt
-			return saltpeter.Errorf(saltpeter.CodeNotFound, "%s has %q in its name", which, args[0]).
-				WithHint("%s", meant(suggest.Nearest(args[0], append(commandNames(cmd), allJobs(ctx, cl)...)), "see: spctl jobs, spctl jobs --help"))
+		if len(args) == 1 && len(jobs.Items) == 0 { // the text may be a mistyped subcommand
+			return saltpeter.Errorf(saltpeter.CodeNotFound, "%s has %q in its name", subject, args[0]).
+				WithHint("%s", didYouMean(suggest.Nearest(args[0], append(commandNames(cmd), allJobNames(ctx, cl)...)), "see: spctl jobs, spctl jobs --help"))
 		}
-		return listed(c, jobs, nil, "no jobs", func(jobs []api.Job) {
+		return printList(c, jobs, nil, "no jobs", func(jobs []api.Job) {
 			c.showJobs(jobs)
-			c.sayHeld(ctx, cl, jobs)
+			c.warnAboutMaintenance(ctx, cl, jobs)
 		})
 	})
 	cmd.Flags().StringVar(&group, "group", "", "only the jobs of this group")
@@ -56,39 +56,41 @@ func (c *cli) jobsCommand() *cobra.Command {
 	return cmd
 }
 
-// jobsNamed lists jobs, with a text only those that have it in their names.
-func jobsNamed(ctx context.Context, cl *client.Client, query url.Values, text []string) (client.List[api.Job], error) {
-	if len(text) == 0 {
+// listJobsByName lists the jobs that match query. If args is not empty, it lists only the jobs whose names contain
+// args[0].
+func listJobsByName(ctx context.Context, cl *client.Client, query url.Values, args []string) (client.List[api.Job], error) {
+	if len(args) == 0 {
 		return cl.Jobs(ctx, query, 0)
 	}
-	asked := maps.Clone(query)
-	asked.Set("name", text[0])
-	jobs, err := cl.Jobs(ctx, asked, 0)
+	filtered := maps.Clone(query)
+	filtered.Set("name", args[0])
+	jobs, err := cl.Jobs(ctx, filtered, 0)
 	if e, ok := errors.AsType[*saltpeter.Error](err); !ok || e.Code != saltpeter.CodeInvalid {
 		return jobs, err
 	}
-	all, err := cl.Jobs(ctx, query, 0) // of an older node, which does not know the parameter
-	return all.Where(func(j *api.Job) bool { return api.HasText(j.Name, text[0]) }), err
+	// Older nodes reject the name parameter, so fetch all jobs and filter them here.
+	all, err := cl.Jobs(ctx, query, 0)
+	return all.Where(func(j *api.Job) bool { return api.HasText(j.Name, args[0]) }), err
 }
 
 func (c *cli) showJobs(jobs []api.Job) {
-	t := &table{head: []string{"JOB", "GROUP", "SCHEDULE", "LAST", "TOOK", "RESULT", "NEXT", "TARGETS", "COMMAND"}, more: 2}
+	t := &table{header: []string{"JOB", "GROUP", "SCHEDULE", "LAST", "TOOK", "RESULT", "NEXT", "TARGETS", "COMMAND"}, wideColumns: 2}
 	for i := range jobs {
 		j := &jobs[i]
-		last, span, result := "-", "-", cell{"-", plain}
+		last, elapsed, result := "-", "-", cell{"-", plain}
 		if r := j.LastRun; r != nil {
-			last, span, result = c.when(r.Claimed), c.span(r.Claimed, r.Ended), c.result(r)
+			last, elapsed, result = c.relativeTime(r.Claimed), c.formatElapsed(r.Claimed, r.Ended), c.resultCell(r)
 		}
 		if r := j.LastRun; len(j.FailsOn) > 0 && r != nil && j.LastEnd != nil && (r.ID != j.LastEnd.ID || r.State == saltpeter.RunKilled.String()) {
-			result = cell{result.text + ", failed on " + someNames(j.FailsOn), red}
+			result = cell{result.text + ", failed on " + joinFirstNames(j.FailsOn), red}
 		}
-		t.row(j.Name, j.Group, j.Schedule.Words, last, span, result, c.next(j), targetsLine(j), j.Command)
+		t.addRow(j.Name, j.Group, j.Schedule.Words, last, elapsed, result, c.nextRunCell(j), targetsLine(j), j.Command)
 	}
-	c.show(t)
+	c.printTable(t)
 }
 
-// next tells when a job is due, or why it is not.
-func (c *cli) next(j *api.Job) cell {
+// nextRunCell returns when a job is due next, or why it has no next scheduled time.
+func (c *cli) nextRunCell(j *api.Job) cell {
 	switch {
 	case j.Paused != nil && j.Paused.Active:
 		return cell{"paused", yellow}
@@ -97,31 +99,31 @@ func (c *cli) next(j *api.Job) cell {
 	case j.Never:
 		return cell{"never", yellow}
 	default:
-		return cell{c.when(j.Next), plain}
+		return cell{c.relativeTime(j.Next), plain}
 	}
 }
 
-// sayHeld tells of the maintenances that keep jobs from starting when they are due next.
-func (c *cli) sayHeld(ctx context.Context, cl *client.Client, jobs []api.Job) {
-	all, err := cl.Maintenance(ctx)
+// warnAboutMaintenance prints the active maintenance windows that keep any of jobs from starting.
+func (c *cli) warnAboutMaintenance(ctx context.Context, cl *client.Client, jobs []api.Job) {
+	windows, err := cl.Maintenance(ctx)
 	if err != nil {
-		return // the jobs are shown; this was only a remark
+		return // the warning is optional, and the jobs are already printed
 	}
-	for i := range all.Items {
-		w := &all.Items[i]
-		if slices.ContainsFunc(jobs, func(j api.Job) bool { return holds(w, &j) }) {
-			c.stderr("%s %s\n", c.paint(yellow, "!"), printable(c.windowLine(w)))
+	for i := range windows.Items {
+		w := &windows.Items[i]
+		if slices.ContainsFunc(jobs, func(j api.Job) bool { return blocksJob(w, &j) }) {
+			c.stderr("%s %s\n", c.colorize(yellow, "!"), printable(c.windowLine(w)))
 		}
 	}
 }
 
-// holds reports whether a maintenance keeps a job from starting on any machine.
-func holds(w *api.Window, j *api.Job) bool {
+// blocksJob reports whether the maintenance window w keeps j from starting on all its machines.
+func blocksJob(w *api.Window, j *api.Job) bool {
 	return w.Scope == "all" || w.Scope == "group" && w.Name == j.Group || w.Scope == "job" && w.Name == j.Name
 }
 
-// result tells a run's state in one word, with the machines that are ok out of those that count.
-func (c *cli) result(r *api.Run) cell {
+// resultCell returns a run's state and success ratio, such as "ok 3/3", in the color of the state.
+func (c *cli) resultCell(r *api.Run) cell {
 	var color string
 	switch r.State {
 	case "ok":
@@ -131,10 +133,12 @@ func (c *cli) result(r *api.Run) cell {
 	default:
 		color = red
 	}
-	return cell{r.State + okOf(r), color}
+	return cell{r.State + successRatio(r), color}
 }
 
-func okOf(r *api.Run) string {
+// successRatio returns " N/M" with a leading space, where N of the run's M machines succeeded. M excludes skipped and
+// ignored machines. It returns "" if the run has no machines.
+func successRatio(r *api.Run) string {
 	if r.Counts["total"] == 0 {
 		return ""
 	}
@@ -142,30 +146,30 @@ func okOf(r *api.Run) string {
 }
 
 func (c *cli) jobsShowCommand() *cobra.Command {
-	return c.completing(&cobra.Command{
+	return c.completeFirstArg(&cobra.Command{
 		Use:   "show JOB",
 		Short: "Show one job: definition, schedule, last run, last success and usual duration",
-		Args:  exactly("JOB"),
-		RunE: c.asking(func(ctx context.Context, cl *client.Client, args []string) error {
-			answer, err := cl.Job(ctx, args[0])
-			return answered(c, answer, missingJob(ctx, cl, args[0], err), func(j *api.Job) {
-				detail, _ := cl.JobDetail(ctx, j.Name) // without it, only the trend is missing
+		Args:  exactArgs("JOB"),
+		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
+			resp, err := cl.Job(ctx, args[0])
+			return printResponse(c, resp, withJobHint(ctx, cl, args[0], err), func(j *api.Job) {
+				detail, _ := cl.JobDetail(ctx, j.Name) // if this fails, only the trend is missing
 				c.showJob(j, detail.Value.Trend)
-				c.sayHeld(ctx, cl, []api.Job{*j})
+				c.warnAboutMaintenance(ctx, cl, []api.Job{*j})
 			})
 		}),
 	}, (*cli).jobNames)
 }
 
 func (c *cli) showJob(j *api.Job, trend *api.Trend) {
-	lastOK, takes := c.trendLines(trend)
+	lastOK, duration := c.trendLines(trend)
 	last := "-"
 	if j.LastRun != nil {
-		last = j.LastRun.ID + " " + c.result(j.LastRun).text + " " + c.when(j.LastRun.Claimed)
+		last = j.LastRun.ID + " " + c.resultCell(j.LastRun).text + " " + c.relativeTime(j.LastRun.Claimed)
 	}
-	next := c.next(j).text
+	next := c.nextRunCell(j).text
 	if j.Paused != nil && j.Paused.Active {
-		next += " " + c.background(j.Paused)
+		next += " " + c.windowDetails(j.Paused)
 	}
 	timeout := "none"
 	if j.Timeout > 0 {
@@ -173,7 +177,7 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 	}
 	retry := ""
 	if r := j.Retry; r != nil {
-		retry = fmt.Sprintf("%s where it failed, %s later", timesOf(r.Times), units.ShowDuration(time.Duration(r.Delay*float64(time.Second))))
+		retry = fmt.Sprintf("%s where it failed, %s later", formatRetryCount(r.Times), units.ShowDuration(time.Duration(r.Delay*float64(time.Second))))
 		if r.Lost {
 			retry += "; also where it may still be running"
 		}
@@ -182,21 +186,21 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 	if j.HeartbeatURL != "" {
 		heartbeat = api.Masked(j.HeartbeatURL) + " after each success"
 	}
-	c.sheet([][2]string{
+	c.printFields([][2]string{
 		{"Job", j.Name}, {"Group", j.Group},
 		{"Schedule", scheduleText(&j.Schedule)},
-		{"Next", next}, {"Missing", missingLine(j)},
+		{"Next", next}, {"Missing", pendingDependenciesLine(j)},
 		{"Targets", targetsLine(j)},
 		{"Command", j.Command}, {"Parameters", parametersLine(j)}, {"Secrets", strings.Join(slices.Sorted(maps.Keys(j.Secrets)), ", ")},
-		{"Uses", strings.Join(j.Uses, ", ")}, {"Waits", waitsLine(j)}, {"User", j.User}, {"Cwd", j.Cwd}, {"Timeout", timeout}, {"Retry", retry},
+		{"Uses", strings.Join(j.Uses, ", ")}, {"Waits", waitPolicyLine(j)}, {"User", j.User}, {"Cwd", j.Cwd}, {"Timeout", timeout}, {"Retry", retry},
 		{"Limits", formatLimits(j.Limits)},
-		{"Notify", notifyLine(j)}, {"Heartbeat", heartbeat}, {"Last", last}, {"Last ok", lastOK}, {"Takes", takes},
-		{"Fails on", someNames(j.FailsOn)}, {"Skipped", fmt.Sprint(j.Skipped)}, {"Source", j.Source},
+		{"Notify", notifyLine(j)}, {"Heartbeat", heartbeat}, {"Last", last}, {"Last ok", lastOK}, {"Takes", duration},
+		{"Fails on", joinFirstNames(j.FailsOn)}, {"Skipped", fmt.Sprint(j.Skipped)}, {"Source", j.Source},
 		{"Revision", fmt.Sprintf("%d · digest %s", j.Revision, j.Digest)},
 	})
 }
 
-// scheduleText tells when a job is due, in words and as the scheduler reads it.
+// scheduleText returns a job's schedule in words, followed by the expression and options that the scheduler uses.
 func scheduleText(s *api.Schedule) string {
 	if s.Words == cronexpr.Never || s.Written == cronexpr.Never { // Expr is only a placeholder
 		return s.Words
@@ -204,8 +208,8 @@ func scheduleText(s *api.Schedule) string {
 	return s.Words + " · " + s.Expr + " · " + s.Timezone + " · days: " + s.DayMatch
 }
 
-// missingLine says which jobs of an after list must still succeed. It is empty for other jobs.
-func missingLine(j *api.Job) string {
+// pendingDependenciesLine lists the jobs in j's after list that must still succeed. It returns "" if there are none.
+func pendingDependenciesLine(j *api.Job) string {
 	if len(j.AfterMissing) == 0 {
 		return ""
 	}
@@ -219,7 +223,7 @@ func missingLine(j *api.Job) string {
 	return line
 }
 
-// parametersLine names what a manual start may set, with defaults.
+// parametersLine lists the parameters that a manual run can set, with their defaults.
 func parametersLine(j *api.Job) string {
 	var parts []string
 	for _, name := range slices.Sorted(maps.Keys(j.Parameters)) {
@@ -231,8 +235,8 @@ func parametersLine(j *api.Job) string {
 	return strings.Join(parts, ", ")
 }
 
-// waitsLine tells what becomes of starts that have to wait.
-func waitsLine(j *api.Job) string {
+// waitPolicyLine describes what a new run of j waits for, and for how long at most.
+func waitPolicyLine(j *api.Job) string {
 	var parts []string
 	switch j.Overlap {
 	case saltpeter.QueueWait:
@@ -246,14 +250,14 @@ func waitsLine(j *api.Job) string {
 	return strings.Join(parts, ", ")
 }
 
-func timesOf(n int) string {
+func formatRetryCount(n int) string {
 	if n == 1 {
 		return "once"
 	}
 	return fmt.Sprintf("up to %d times", n)
 }
 
-// notifyLine tells who hears of a job's failures.
+// notifyLine describes which channels are notified of a job's failures, and when.
 func notifyLine(j *api.Job) string {
 	line := strings.Join(j.Notify, ", ")
 	if j.NotifyAfter > 0 {
@@ -265,7 +269,7 @@ func notifyLine(j *api.Job) string {
 	return line
 }
 
-// targetsLine tells which machines a job runs on, how many of them, and how many at a time.
+// targetsLine describes a job's targets and the options that control how it runs on them, such as the batch size.
 func targetsLine(j *api.Job) string {
 	line := j.TargetType + ": " + strings.Join(j.Targets, ", ")
 	if j.NumberOfTargets > 0 {
@@ -292,12 +296,12 @@ func targetsLine(j *api.Job) string {
 	return line
 }
 
-// sheet writes names and values under each other; what is empty is left out.
-func (c *cli) sheet(lines [][2]string) {
-	for _, l := range lines {
-		if l[1] == "" {
+// printFields prints one name and value per line. It skips fields with an empty value.
+func (c *cli) printFields(fields [][2]string) {
+	for _, field := range fields {
+		if field[1] == "" {
 			continue
 		}
-		c.stdout("%s %s\n", c.paint(faint, fmt.Sprintf("%-10s", l[0])), printable(l[1]))
+		c.stdout("%s %s\n", c.colorize(faint, fmt.Sprintf("%-10s", field[0])), printable(field[1]))
 	}
 }

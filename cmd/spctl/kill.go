@@ -19,9 +19,9 @@ func (c *cli) killCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "kill RUN [-m MACHINE]",
 		Short: "Kill a run, or some of its machines: TERM, then KILL after the job's kill_grace",
-		Args:  exactly("RUN"),
+		Args:  exactArgs("RUN"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			names, err := machineNames(machines)
+			names, err := parseMachineNames(machines)
 			if err != nil {
 				return err
 			}
@@ -30,43 +30,44 @@ func (c *cli) killCommand() *cobra.Command {
 				return err
 			}
 			if !yes {
-				if err := c.sureToKill(cmd.Context(), cl, args[0], names); err != nil {
+				if err := c.confirmKill(cmd.Context(), cl, args[0], names); err != nil {
 					return err
 				}
 			}
-			return c.ask(cmd.Context(), func(ctx context.Context, cl *client.Client) error { return c.kill(ctx, cl, args[0], names) })
+			return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error { return c.kill(ctx, cl, args[0], names) })
 		},
 	}
-	c.addMachines(cmd, &machines)
+	c.addMachineFlag(cmd, &machines)
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
-	return c.completing(cmd, (*cli).unfinishedRuns)
+	return c.completeFirstArg(cmd, (*cli).unfinishedRunIDs)
 }
 
 func (c *cli) kill(ctx context.Context, cl *client.Client, run string, machines []string) error {
-	answer, err := cl.Kill(ctx, run, machines)
-	err = missingMachine(ctx, cl, run, machines, missingRun(ctx, cl, run, err))
-	return answered(c, answer, err, func(k *api.Killed) {
-		if k.Killed == 0 { // it had none yet, or waited to be tried again
+	resp, err := cl.Kill(ctx, run, machines)
+	err = withMachineHint(ctx, cl, run, machines, withRunHint(ctx, cl, run, err))
+	return printResponse(c, resp, err, func(k *api.Killed) {
+		if k.Killed == 0 { // the run had no machines yet, or was waiting for a retry
 			c.stdoutUnlessQuiet("ended %s, which had no command running; see: spctl runs show %s\n",
-				printable(run), quote(run))
+				printable(run), shellQuote(run))
 		} else {
-			c.stdoutUnlessQuiet("killing %s of %s; see: spctl runs machines %s\n", units.Count(k.Killed, "machine"), printable(run), quote(run))
+			c.stdoutUnlessQuiet("killing %s of %s; see: spctl runs machines %s\n", units.Count(k.Killed, "machine"), printable(run), shellQuote(run))
 		}
 	})
 }
 
-// sureToKill asks whoever sits at a terminal before commands are ended that go on. Other mistakes the kill itself tells.
-func (c *cli) sureToKill(ctx context.Context, cl *client.Client, run string, machines []string) error {
-	if !c.asks || !c.tty {
+// confirmKill asks for confirmation on a terminal before a run in progress is killed. If the run can't be fetched or
+// has finished, it returns nil and leaves the error to the kill request.
+func (c *cli) confirmKill(ctx context.Context, cl *client.Client, run string, machines []string) error {
+	if !c.stdinTTY || !c.stdoutTTY {
 		return nil
 	}
-	ask, cancel := c.within(ctx)
+	reqCtx, cancel := c.requestContext(ctx)
 	defer cancel()
-	answer, err := cl.Run(ask, run)
-	if err != nil || answer.Value.Final() {
+	resp, err := cl.Run(reqCtx, run)
+	if err != nil || resp.Value.Final() {
 		return nil //nolint:nilerr // as above
 	}
-	r := &answer.Value
+	r := &resp.Value
 	n := len(machines)
 	if n == 0 {
 		for _, s := range saltpeter.TargetStates() {
@@ -75,16 +76,17 @@ func (c *cli) sureToKill(ctx context.Context, cl *client.Client, run string, mac
 			}
 		}
 	}
-	return c.sure(ctx, fmt.Sprintf("Kill %s on %s?", printable(r.ID), units.Count(n, "machine")))
+	return c.confirm(ctx, fmt.Sprintf("Kill %s on %s?", printable(r.ID), units.Count(n, "machine")))
 }
 
-// sure asks whoever sits at a terminal; scripts are not asked.
-func (c *cli) sure(ctx context.Context, question string) error {
-	if !c.asks || !c.tty {
+// confirm asks a yes/no question and returns an error unless the user answers yes. Without a terminal, it returns nil
+// without asking.
+func (c *cli) confirm(ctx context.Context, question string) error {
+	if !c.stdinTTY || !c.stdoutTTY {
 		return nil
 	}
 	c.stderr("%s [y/N] ", question)
-	answer, err := c.answer(ctx)
+	answer, err := c.readLine(ctx)
 	if err != nil {
 		return err
 	}
@@ -94,23 +96,23 @@ func (c *cli) sure(ctx context.Context, question string) error {
 	return nil
 }
 
-func (c *cli) addMachines(cmd *cobra.Command, machines *[]string) {
+func (c *cli) addMachineFlag(cmd *cobra.Command, machines *[]string) {
 	cmd.Flags().StringArrayVarP(machines, "machine", "m", nil, "only these machines, comma-separated or repeated")
 	c.completeFlag(cmd, "machine", (*cli).machineNames)
 }
 
-// machineNames splits what -m was given.
-func machineNames(given []string) ([]string, error) {
+// parseMachineNames splits the comma-separated values of -m into machine names.
+func parseMachineNames(values []string) ([]string, error) {
 	var names []string
-	for _, list := range given {
+	for _, list := range values {
 		for name := range strings.SplitSeq(list, ",") {
 			if name = strings.TrimSpace(name); name != "" {
 				names = append(names, name)
 			}
 		}
 	}
-	if len(names) == 0 && len(given) > 0 {
-		return nil, usage("-m names no machine")
+	if len(names) == 0 && len(values) > 0 {
+		return nil, usageErrorf("-m names no machine")
 	}
 	return names, nil
 }

@@ -14,19 +14,19 @@ func (c *cli) knownCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "known JOB [REMARK]",
 		Short: "Mark a job's failure as known until its next success, so that new failures stand out",
-		Args:  between(1, "JOB", "REMARK"),
-		RunE: c.asking(func(ctx context.Context, cl *client.Client, args []string) error {
+		Args:  rangeArgs(1, "JOB", "REMARK"),
+		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			if off && len(args) > 1 {
-				return usage("--off takes no remark")
+				return usageErrorf("--off takes no remark")
 			}
-			var answer client.Answer[api.KnownJob]
+			var resp client.Answer[api.KnownJob]
 			var err error
 			if off {
-				answer, err = cl.UnmarkKnown(ctx, args[0])
+				resp, err = cl.UnmarkKnown(ctx, args[0])
 			} else {
-				answer, err = cl.MarkKnown(ctx, args[0], optional(args[1:], ""))
+				resp, err = cl.MarkKnown(ctx, args[0], firstArgOr(args[1:], ""))
 			}
-			return answered(c, answer, missingJob(ctx, cl, args[0], err), func(*api.KnownJob) {
+			return printResponse(c, resp, withJobHint(ctx, cl, args[0], err), func(*api.KnownJob) {
 				if off {
 					c.stdout("the failure of %s is not marked as known\n", printable(args[0]))
 				} else {

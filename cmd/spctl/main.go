@@ -1,7 +1,14 @@
-// Command spctl operates saltpeter: it shows what runs, starts and kills runs, sets maintenance, and checks
-// configuration files and schedules without a node.
+// Command spctl is the command-line client for Saltpeter. It shows jobs, runs and their output, starts and kills runs,
+// and manages maintenance windows and the cluster. It can also check configuration files and schedules without a node.
 //
-// Data goes to standard output, everything else to standard error. The exit codes are in exit.go.
+// The cli type holds the state of one invocation, and its methods build and run the cobra commands. The environment
+// type holds everything that comes from the process. A table formats text output, and a follower prints a run while it
+// is in progress.
+//
+// A command waits for the goroutines that it starts. The exception is runInterruptibly, whose goroutine may outlive a
+// canceled command.
+//
+// Data goes to standard output, and everything else to standard error. The exit codes are in exit.go.
 package main
 
 import (
@@ -12,14 +19,14 @@ import (
 	"time"
 )
 
-func main() { os.Exit(start()) }
+func main() { os.Exit(realMain()) }
 
-func start() int {
+func realMain() int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	return run(ctx, environment{
-		in: os.Stdin, out: os.Stdout, errs: os.Stderr, tty: isTerminal(os.Stdout), asks: isTerminal(os.Stdin), env: os.Getenv, now: time.Now,
-		local: time.Local, width: widthOf(os.Stdout),
-		socket: "/run/saltpeter/admin.sock",
+		in: os.Stdin, out: os.Stdout, errOut: os.Stderr, stdoutTTY: isTerminal(os.Stdout), stdinTTY: isTerminal(os.Stdin), getenv: os.Getenv, now: time.Now,
+		localZone: time.Local, termWidth: terminalWidth(os.Stdout),
+		socketPath: "/run/saltpeter/admin.sock",
 	}, os.Args[1:])
 }

@@ -18,48 +18,49 @@ func (c *cli) maintenanceCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "maintenance",
 		Short: "Show, start and end maintenance, which keeps jobs from starting",
-		Args:  c.noCommand,
-		RunE:  c.asking(c.maintenance),
+		Args:  c.rejectUnknownCommand,
+		RunE:  c.clientRunE(c.listMaintenance),
 	}
 	cmd.AddCommand(&cobra.Command{
-		Use: "show", Short: "Show the active maintenance windows", Args: exactly(), RunE: c.asking(c.maintenance),
+		Use: "show", Short: "Show the active maintenance windows", Args: exactArgs(), RunE: c.clientRunE(c.listMaintenance),
 	}, c.maintenanceOnCommand(), c.maintenanceOffCommand())
 	return cmd
 }
 
-func (c *cli) maintenance(ctx context.Context, cl *client.Client, _ []string) error {
-	ask := cl.PlannedMaintenance
-	if c.json() {
-		ask = cl.Maintenance
+func (c *cli) listMaintenance(ctx context.Context, cl *client.Client, _ []string) error {
+	list := cl.PlannedMaintenance
+	if c.wantsJSONOrYAML() {
+		list = cl.Maintenance
 	}
-	windows, err := ask(ctx)
-	return listed(c, windows, err, "no maintenance", c.showWindows)
+	windows, err := list(ctx)
+	return printList(c, windows, err, "no maintenance", c.showWindows)
 }
 
 func (c *cli) showWindows(windows []api.Window) {
-	t := &table{head: []string{"SCOPE", "NAME", "SINCE", "UNTIL", "BY", "REASON"}, name: 1}
+	t := &table{header: []string{"SCOPE", "NAME", "SINCE", "UNTIL", "BY", "REASON"}, nameColumn: 1}
 	for i := range windows {
 		w := &windows[i]
-		until, by := "forever", w.Actor // "lifted" would read as if it were
+		// Say "forever", because "lifted" would read as if the window had already ended.
+		until, by := "forever", w.Actor
 		if w.Until != 0 {
-			until = c.when(w.Until)
+			until = c.relativeTime(w.Until)
 		}
 		if w.File {
 			by = "configuration files"
 		}
-		t.row(cell{w.Scope, yellow}, w.Name, c.when(w.From), until, by, w.Reason)
+		t.addRow(cell{w.Scope, yellow}, w.Name, c.relativeTime(w.From), until, by, w.Reason)
 	}
-	c.show(t)
+	c.printTable(t)
 }
 
-// scopeFlags say what a maintenance is about.
+// scopeFlags holds the flags that select what a maintenance window covers.
 type scopeFlags struct {
 	all                    bool
 	groups, jobs, machines []string
-	bare                   bool // without a flag all jobs are meant
+	defaultAll             bool // giving no scope flag means all jobs
 }
 
-func (s *scopeFlags) add(c *cli, cmd *cobra.Command) {
+func (s *scopeFlags) register(c *cli, cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.BoolVar(&s.all, "all", false, "all jobs")
 	flags.StringArrayVar(&s.groups, "group", nil, "the jobs of groups: db,web or db*")
@@ -70,39 +71,40 @@ func (s *scopeFlags) add(c *cli, cmd *cobra.Command) {
 	c.completeFlag(cmd, "machine", (*cli).machineNames)
 }
 
-// scope gives the one scope that is meant, and the names in it.
-func (s *scopeFlags) scope(cmd *cobra.Command) (scope, name string, err error) {
+// parse returns the selected scope and its comma-separated names. It returns an error unless exactly one scope is
+// selected.
+func (s *scopeFlags) parse(cmd *cobra.Command) (scope, name string, err error) {
 	given := 0
-	for _, one := range []struct {
+	for _, option := range []struct {
 		flag, scope string
 		names       []string
 	}{
 		{"all", "all", nil}, {"group", "group", s.groups}, {"job", "job", s.jobs}, {"machine", "machine", s.machines},
 	} {
-		if !cmd.Flags().Changed(one.flag) || one.flag == "all" && !s.all {
+		if !cmd.Flags().Changed(option.flag) || option.flag == "all" && !s.all {
 			continue
 		}
-		if one.flag != "all" && strings.Join(one.names, "") == "" {
-			return "", "", usage("--%s is empty", one.flag)
+		if option.flag != "all" && strings.Join(option.names, "") == "" {
+			return "", "", usageErrorf("--%s is empty", option.flag)
 		}
-		scope, name = one.scope, strings.Join(one.names, ",")
+		scope, name = option.scope, strings.Join(option.names, ",")
 		given++
 	}
-	if given == 0 && s.bare && !cmd.Flags().Changed("all") {
+	if given == 0 && s.defaultAll && !cmd.Flags().Changed("all") {
 		return "all", "", nil
 	}
 	if given != 1 {
-		wrong := "the maintenance has no scope"
+		message := "the maintenance has no scope"
 		if given > 1 {
-			wrong = "a maintenance can have only one scope"
+			message = "a maintenance can have only one scope"
 		}
-		return "", "", usage("%s", wrong).WithHint("give exactly one of --all, --group G, --job J, -m MACHINE")
+		return "", "", usageErrorf("%s", message).WithHint("give exactly one of --all, --group G, --job J, -m MACHINE")
 	}
 	return scope, name, nil
 }
 
-// covered names what a scope covers.
-func covered(scope, name string) string {
+// describeScope returns a scope and its names as text for messages, such as "group db".
+func describeScope(scope, name string) string {
 	if scope == "all" {
 		return "everything"
 	}
@@ -112,14 +114,14 @@ func covered(scope, name string) string {
 	return scope + " " + printable(name)
 }
 
-// planFlags say when a maintenance is on.
+// planFlags holds the flags of spctl maintenance on, other than the scope.
 type planFlags struct {
-	from, until, length, reason string
-	forever, yes                bool
+	from, until, duration, reason string
+	forever, yes                  bool
 }
 
 func (c *cli) maintenanceOnCommand() *cobra.Command {
-	var scope scopeFlags
+	var scopes scopeFlags
 	var f planFlags
 	cmd := &cobra.Command{
 		Use:   "on (--all|--group G|--job J|-m MACHINE) (--for 2h|--until 06:00|--forever) [--from 22:00]",
@@ -130,24 +132,24 @@ func (c *cli) maintenanceOnCommand() *cobra.Command {
 			"--from 22:00 --until 06:00 means the coming night, or the current one if it has begun.",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return usage("%q: is it a machine, a job or a group?", args[0]).WithHint("write -m %[1]s, --job %[1]s or --group %[1]s", quote(args[0]))
+				return usageErrorf("%q: is it a machine, a job or a group?", args[0]).WithHint("write -m %[1]s, --job %[1]s or --group %[1]s", shellQuote(args[0]))
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			what, name, err := scope.scope(cmd)
+			scopeKind, name, err := scopes.parse(cmd)
 			if err != nil {
 				return err
 			}
-			plan, err := c.plan(f)
+			plan, err := c.parsePlan(f)
 			if err != nil {
 				return err
 			}
-			return c.maintenanceOn(cmd, what, name, plan, f.yes)
+			return c.maintenanceOn(cmd, scopeKind, name, plan, f.yes)
 		},
 	}
-	scope.add(c, cmd)
-	cmd.Flags().StringVar(&f.length, "for", "", "for how long, such as 90s, 5m, 2h, 7d")
+	scopes.register(c, cmd)
+	cmd.Flags().StringVar(&f.duration, "for", "", "for how long, such as 90s, 5m, 2h, 7d")
 	cmd.Flags().StringVar(&f.from, "from", "", "when it begins (now)")
 	cmd.Flags().StringVar(&f.until, "until", "", "when it ends")
 	cmd.Flags().BoolVar(&f.forever, "forever", false, "until it is lifted")
@@ -156,63 +158,63 @@ func (c *cli) maintenanceOnCommand() *cobra.Command {
 	return cmd
 }
 
-// plan reads when a maintenance is to be on.
-func (c *cli) plan(f planFlags) (client.Plan, error) {
-	p := client.Plan{Reason: f.reason}
-	length, err := duration("--for", f.length)
+// parsePlan returns the start, end and reason of a maintenance window from its flags.
+func (c *cli) parsePlan(f planFlags) (client.Plan, error) {
+	plan := client.Plan{Reason: f.reason}
+	duration, err := parseDurationFlag("--for", f.duration)
 	if err != nil {
-		return p, err
+		return plan, err
 	}
 	given := 0
-	for _, is := range []bool{length > 0, f.until != "", f.forever} {
-		if is {
+	for _, set := range []bool{duration > 0, f.until != "", f.forever} {
+		if set {
 			given++
 		}
 	}
 	if given != 1 {
-		return p, usage("the maintenance needs exactly one duration or end").WithHint("give --for 2h or --forever, or --until 06:00")
+		return plan, usageErrorf("the maintenance needs exactly one duration or end").WithHint("give --for 2h or --forever, or --until 06:00")
 	}
 	var from, until units.Moment
-	zone := c.zone.at
+	zone := c.zone.location
 	if f.from != "" {
-		if from, err = c.moment("--from", f.from, zone); err != nil {
-			return p, err
+		if from, err = c.parseMoment("--from", f.from, zone); err != nil {
+			return plan, err
 		}
-		zone = cmp.Or(from.Zone(), zone) // who names a zone once means both
-		p.From = from.After(c.now())
+		zone = cmp.Or(from.Zone(), zone) // a zone given in --from also applies to --until
+		plan.From = from.After(c.now())
 	}
 	if f.until != "" {
-		if until, err = c.moment("--until", f.until, zone); err != nil {
-			return p, err
+		if until, err = c.parseMoment("--until", f.until, zone); err != nil {
+			return plan, err
 		}
-		p.Until = until.After(c.now())
+		plan.Until = until.After(c.now())
 	}
 	if f.from != "" && f.until != "" {
-		p.From, p.Until = units.Span(from, until, c.now())
+		plan.From, plan.Until = units.Span(from, until, c.now())
 	}
-	p.For = length
-	if !p.From.After(c.now()) {
-		p.From = time.Time{}
+	plan.For = duration
+	if !plan.From.After(c.now()) {
+		plan.From = time.Time{}
 	}
-	return p, nil
+	return plan, nil
 }
 
-func (c *cli) maintenanceOn(cmd *cobra.Command, what, name string, plan client.Plan, yes bool) error {
-	if what == "all" && !yes {
-		if err := c.sure(cmd.Context(), "Keep all jobs from starting?"); err != nil {
+func (c *cli) maintenanceOn(cmd *cobra.Command, scope, name string, plan client.Plan, yes bool) error {
+	if scope == "all" && !yes {
+		if err := c.confirm(cmd.Context(), "Keep all jobs from starting?"); err != nil {
 			return err
 		}
 	}
-	return c.ask(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
-		answer, err := cl.BeginMaintenance(ctx, what, name, plan)
-		if what == "job" {
-			err = missingJob(ctx, cl, name, err)
+	return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
+		resp, err := cl.BeginMaintenance(ctx, scope, name, plan)
+		if scope == "job" {
+			err = withJobHint(ctx, cl, name, err)
 		}
-		return answered(c, answer, err, func(m *api.Maintenance) { c.showBegun(what, name, m) })
+		return printResponse(c, resp, err, func(m *api.Maintenance) { c.showMaintenanceOn(scope, name, m) })
 	})
 }
 
-func (c *cli) showBegun(what, name string, m *api.Maintenance) {
+func (c *cli) showMaintenanceOn(scope, name string, m *api.Maintenance) {
 	state, reason := "ON", ""
 	if m.Planned {
 		state = "PLANNED"
@@ -220,85 +222,87 @@ func (c *cli) showBegun(what, name string, m *api.Maintenance) {
 	if m.Reason != "" {
 		reason = fmt.Sprintf(" — %q", m.Reason)
 	}
-	c.stdoutUnlessQuiet("Maintenance %s for %s %s%s\n", state, covered(what, name), c.until(&m.Window), printable(reason))
-	c.sayCovered(what, m)
+	c.stdoutUnlessQuiet("Maintenance %s for %s %s%s\n", state, describeScope(scope, name), c.windowPeriod(&m.Window), printable(reason))
+	c.printMaintenanceImpact(scope, m)
 }
 
-// sayCovered tells which starts a maintenance takes away, which runs go on, and what may be a typing error.
-func (c *cli) sayCovered(what string, m *api.Maintenance) {
-	k := &m.Covers
-	if what == "machine" && len(m.Warnings) < len(m.Windows) {
-		c.stderrUnlessQuiet("covered now: %s\n", units.Count(k.Machines, "known machine"))
+// printMaintenanceImpact prints which starts a maintenance window skips and which runs continue. It also prints the
+// node's warnings about names that may be mistyped.
+func (c *cli) printMaintenanceImpact(scope string, m *api.Maintenance) {
+	covers := &m.Covers
+	if scope == "machine" && len(m.Warnings) < len(m.Windows) {
+		c.stderrUnlessQuiet("covered now: %s\n", units.Count(covers.Machines, "known machine"))
 	}
-	if len(k.Next) > 0 {
+	if len(covers.Next) > 0 {
 		effect := "will be skipped"
-		if what == "machine" {
+		if scope == "machine" {
 			effect = "will skip these machines"
 		}
-		next := make([]string, min(len(k.Next), 3))
+		next := make([]string, min(len(covers.Next), 3))
 		for i := range next {
-			next[i] = k.Next[i].Job + " " + c.clock(k.Next[i].At)
+			next[i] = covers.Next[i].Job + " " + c.formatShortTime(covers.Next[i].At)
 		}
-		c.stderrUnlessQuiet("starts of %s %s, first: %s\n", units.Count(k.Jobs, "job"), effect, printable(strings.Join(next, ", ")))
+		c.stderrUnlessQuiet("starts of %s %s, first: %s\n", units.Count(covers.Jobs, "job"), effect, printable(strings.Join(next, ", ")))
 	}
-	switch ids := printable(strings.Join(k.RunIDs[:min(len(k.RunIDs), 3)], ", ")); {
-	case k.Runs == 1:
+	switch ids := printable(strings.Join(covers.RunIDs[:min(len(covers.RunIDs), 3)], ", ")); {
+	case covers.Runs == 1:
 		c.stderrUnlessQuiet("1 run in progress continues: %s\n", ids)
-	case k.Runs > 1:
-		c.stderrUnlessQuiet("%d runs in progress continue: %s\n", k.Runs, ids)
+	case covers.Runs > 1:
+		c.stderrUnlessQuiet("%d runs in progress continue: %s\n", covers.Runs, ids)
 	}
-	if k.Waiting > 0 {
+	if covers.Waiting > 0 {
 		c.stderrUnlessQuiet("%s will be dropped, unless the maintenance ends first\n",
-			units.Count(k.Waiting, "waiting run"))
+			units.Count(covers.Waiting, "waiting run"))
 	}
 	for _, w := range m.Warnings {
-		c.stderr("%s %s\n", c.paint(yellow, "!"), printable(w))
+		c.stderr("%s %s\n", c.colorize(yellow, "!"), printable(w))
 	}
 }
 
 func (c *cli) maintenanceOffCommand() *cobra.Command {
-	scope := scopeFlags{bare: true}
+	scopes := scopeFlags{defaultAll: true}
 	cmd := &cobra.Command{
 		Use:   "off [--all|--group G|--job J|-m MACHINE]",
 		Short: "End a maintenance; without flags, the one for all jobs",
-		Args:  exactly(),
+		Args:  exactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			what, name, err := scope.scope(cmd)
+			scopeKind, name, err := scopes.parse(cmd)
 			if err != nil {
 				return err
 			}
-			return c.ask(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
-				answer, err := cl.MaintenanceOff(ctx, what, name)
-				return answered(c, answer, err, func(l *api.Lifted) {
-					c.showLifted(what, name, l)
-					c.sayRest(ctx, cl, what, l.Active)
+			return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
+				resp, err := cl.MaintenanceOff(ctx, scopeKind, name)
+				return printResponse(c, resp, err, func(l *api.Lifted) {
+					c.showMaintenanceOff(scopeKind, name, l)
+					c.printRemainingWindows(ctx, cl, scopeKind, l.Active)
 				})
 			})
 		},
 	}
-	scope.add(c, cmd)
+	scopes.register(c, cmd)
 	return cmd
 }
 
-func (c *cli) showLifted(what, name string, l *api.Lifted) {
+func (c *cli) showMaintenanceOff(scope, name string, ended *api.Lifted) {
 	text := "Maintenance OFF for %s\n"
 	switch {
-	case l.Lifted == 0 && len(l.Active) > 0:
+	case ended.Lifted == 0 && len(ended.Active) > 0:
 		text = "Maintenance stays ON for %s\n"
-	case l.Lifted == 0:
+	case ended.Lifted == 0:
 		text = "no maintenance was on for %s\n"
 	}
-	c.stdoutUnlessQuiet(text, covered(what, name))
+	c.stdoutUnlessQuiet(text, describeScope(scope, name))
 }
 
-// sayRest tells what still holds: of the same scope, and after that of all jobs any other.
-func (c *cli) sayRest(ctx context.Context, cl *client.Client, what string, rest []api.Window) {
-	if what == "all" {
-		if all, err := cl.Maintenance(ctx); err == nil { // else the maintenance is off all the same
-			rest = all.Items
+// printRemainingWindows prints the maintenance windows that still apply after one has ended. These are the remaining
+// windows of the same scope or, if scope is "all", those of every scope.
+func (c *cli) printRemainingWindows(ctx context.Context, cl *client.Client, scope string, remaining []api.Window) {
+	if scope == "all" {
+		if all, err := cl.Maintenance(ctx); err == nil { // ignore errors, because the window has already ended
+			remaining = all.Items
 		}
 	}
-	for _, line := range c.windowLines(rest) {
-		c.stderr("%s still applies: %s\n", c.paint(yellow, "!"), printable(line))
+	for _, line := range c.windowLines(remaining) {
+		c.stderr("%s still applies: %s\n", c.colorize(yellow, "!"), printable(line))
 	}
 }

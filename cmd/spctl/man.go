@@ -15,33 +15,33 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// With the build tag man the program writes the manual pages into a directory, and is nothing else:
+// With the man build tag, the program only writes the man pages to a directory and exits:
 //
 //	go run -tags man ./cmd/spctl DIR
 func init() {
 	spctl := (&cli{format: "table", color: "auto"}).root()
-	if err := errors.Join(writePages(spctl, "1", os.Args[1]+"/man1"), writePages(node(), "8", os.Args[1]+"/man8")); err != nil {
+	if err := errors.Join(writePages(spctl, "1", os.Args[1]+"/man1"), writePages(nodeCommand(), "8", os.Args[1]+"/man8")); err != nil {
 		log.Fatal(err)
 	}
 	os.Exit(0)
 }
 
-// node stands for saltpeter, which has flags alone.
-func node() *cobra.Command {
+// nodeCommand returns a command that describes the saltpeter program for its man page. It has flags but no subcommands.
+func nodeCommand() *cobra.Command {
 	flags := pflag.NewFlagSet("saltpeter", pflag.ContinueOnError)
 	config.AddFlags(flags)
-	c := &cobra.Command{Use: "saltpeter", Short: "a node of Saltpeter, cron for fleets of machines", Run: func(*cobra.Command, []string) {},
+	cmd := &cobra.Command{Use: "saltpeter", Short: "a node of Saltpeter, cron for fleets of machines", Run: func(*cobra.Command, []string) {},
 		Long: "A node starts jobs while it is the leader, receives the machines' output and serves the API. Each flag can also be set in /etc/saltpeter-node.yaml (node_port: 8890) or in the environment (SALTPETER_NODE_PORT). " +
 			"Use spctl(1) to talk to a node."}
-	c.Flags().AddFlagSet(flags)
-	return c
+	cmd.Flags().AddFlagSet(flags)
+	return cmd
 }
 
-func writePages(c *cobra.Command, section, dir string) error {
+func writePages(cmd *cobra.Command, section, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	c.DisableAutoGenTag = true
+	cmd.DisableAutoGenTag = true
 	epoch := time.Unix(0, 0).UTC()
-	return doc.GenManTree(c, &doc.GenManHeader{Section: section, Source: "Saltpeter", Manual: "Saltpeter", Date: &epoch}, dir)
+	return doc.GenManTree(cmd, &doc.GenManHeader{Section: section, Source: "Saltpeter", Manual: "Saltpeter", Date: &epoch}, dir)
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
-// everyCommand gives the commands that do something, by their path.
-func everyCommand() map[string]*cobra.Command {
+// runnableCommands returns all visible, runnable commands by their command path.
+func runnableCommands() map[string]*cobra.Command {
 	all := map[string]*cobra.Command{}
 	var add func(*cobra.Command)
 	add = func(c *cobra.Command) {
@@ -33,7 +33,7 @@ func everyCommand() map[string]*cobra.Command {
 }
 
 func TestCommandsHaveExamples(t *testing.T) {
-	all := everyCommand()
+	all := runnableCommands()
 	for path := range all {
 		if examples[path] == "" {
 			t.Errorf("%s has no example: add one to examples.go", path)
@@ -43,24 +43,24 @@ func TestCommandsHaveExamples(t *testing.T) {
 		if all[path] == nil {
 			t.Errorf("there is no command %s", path)
 		}
-		for _, args := range commandsIn(t, text) {
-			tryCommand(t, "examples.go", args)
+		for _, args := range extractCommands(t, text) {
+			assertValidCommand(t, "examples.go", args)
 		}
 	}
 }
 
 var (
-	blocks  = regexp.MustCompile("(?ms)^```\n(.*?)^```$")
-	spans   = regexp.MustCompile("`(spctl [^`]+)`")
-	options = regexp.MustCompile(`\[[^]]*\]|…|\(see.*`)
+	codeBlock      = regexp.MustCompile("(?ms)^```\n(.*?)^```$")
+	inlineCommand  = regexp.MustCompile("`(spctl [^`]+)`")
+	optionalSyntax = regexp.MustCompile(`\[[^]]*\]|…|\(see.*`)
 )
 
-// placeholders stand in documents for what readers have: names in the scene of the tests.
+// placeholders maps the placeholders used in the documentation to values that the tests substitute for them.
 var placeholders = map[string]string{
 	"JOB": "backup", "CHANNEL": "ops", "RUN": "backup_1795399500", "MACHINE": "db07", "NODE": "sp-1", "NAME": "ci", "FILE": "monday.backup", "DIR": "files", "TOPIC": "quickstart", "DATA-DIR": "files", "REMARK": "known",
 }
 
-// TestCommandsInDocuments runs every command of spctl that a page names: none may be one that spctl doesn't understand.
+// TestCommandsInDocuments runs every spctl command in the documentation and checks that none is a usage error.
 func TestCommandsInDocuments(t *testing.T) {
 	pages, err := filepath.Glob("../../docs/*.md")
 	if err != nil {
@@ -76,19 +76,19 @@ func TestCommandsInDocuments(t *testing.T) {
 	}
 	seen := 0
 	for page, text := range texts {
-		var said []string
-		for _, m := range blocks.FindAllStringSubmatch(text, -1) {
-			if !strings.HasPrefix(m[1], "$ ") { // what a terminal shows
-				said = append(said, m[1])
+		var scripts []string
+		for _, m := range codeBlock.FindAllStringSubmatch(text, -1) {
+			if !strings.HasPrefix(m[1], "$ ") { // blocks that start with a prompt are terminal transcripts
+				scripts = append(scripts, m[1])
 			}
 		}
-		for _, m := range spans.FindAllStringSubmatch(text, -1) {
-			said = append(said, options.ReplaceAllString(strings.ReplaceAll(m[1], "\\|", "|"), ""))
+		for _, m := range inlineCommand.FindAllStringSubmatch(text, -1) {
+			scripts = append(scripts, optionalSyntax.ReplaceAllString(strings.ReplaceAll(m[1], "\\|", "|"), ""))
 		}
-		for _, script := range said {
-			for _, args := range commandsIn(t, script) {
+		for _, script := range scripts {
+			for _, args := range extractCommands(t, script) {
 				seen++
-				tryCommand(t, page, args)
+				assertValidCommand(t, page, args)
 			}
 		}
 	}
@@ -97,8 +97,9 @@ func TestCommandsInDocuments(t *testing.T) {
 	}
 }
 
-// commandsIn gives the arguments of each call of spctl in a script. What is no script, such as the settings of a program, has none.
-func commandsIn(t *testing.T, script string) (list [][]string) {
+// extractCommands returns the arguments of each spctl call in a shell script. It returns nil if the text is not a valid
+// script, such as a configuration file.
+func extractCommands(t *testing.T, script string) (list [][]string) {
 	t.Helper()
 	f, err := syntax.NewParser().Parse(strings.NewReader(script), "")
 	if err != nil {
@@ -124,8 +125,8 @@ func commandsIn(t *testing.T, script string) (list [][]string) {
 	return list
 }
 
-// tryCommand runs a command line against a node of the tests. It may fail, but not because it is wrong.
-func tryCommand(t *testing.T, where string, args []string) {
+// assertValidCommand runs a command line against a test node. The command may fail, but not with a usage error.
+func assertValidCommand(t *testing.T, source string, args []string) {
 	t.Helper()
 	line := strings.Join(args, " ")
 	if strings.HasPrefix(line, "cluster recover") || strings.Contains(line, "--minions") { // these run other programs
@@ -134,9 +135,10 @@ func tryCommand(t *testing.T, where string, args []string) {
 	t.Chdir(t.TempDir())
 	n := apitest.SampleNode()
 	n.AddJob("backup", nil)
-	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond) // what follows something never ends
+	// Commands that follow a run or events would never end without a timeout.
+	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
-	if code, _, errs := spctl(ctx, n, serve(t, n), nil, args...); code == exitUsage {
-		t.Errorf("%s: spctl %s: %s", where, line, errs)
+	if code, _, errs := runSpctl(ctx, n, serve(t, n), nil, args...); code == exitUsage {
+		t.Errorf("%s: spctl %s: %s", source, line, errs)
 	}
 }

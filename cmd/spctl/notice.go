@@ -9,38 +9,40 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// warnOnce tells that the nodes ask nobody for a token: once for each user and address, since status says it each time.
-func (c *cli) warnOnce() {
-	if c.warned {
+// warnAuthOffOnce warns that authentication is off. It warns only once per user and node address, because spctl status
+// always shows the warning.
+func (c *cli) warnAuthOffOnce() {
+	if c.authWarned {
 		return
 	}
-	seen := c.noticeFile()
-	if seen != "" {
-		if _, err := os.Stat(seen); err == nil {
+	marker := c.authWarningMarker()
+	if marker != "" {
+		if _, err := os.Stat(marker); err == nil {
 			return
 		}
 	}
-	c.stderrUnlessQuiet("%s\n", c.paint(yellow, "! "+api.Banner))
-	if seen == "" {
+	c.stderrUnlessQuiet("%s\n", c.colorize(yellow, "! "+api.Banner))
+	if marker == "" {
 		return
 	}
-	if err := os.MkdirAll(filepath.Dir(seen), 0o700); err != nil {
-		return // then it is told again
+	if err := os.MkdirAll(filepath.Dir(marker), 0o700); err != nil {
+		return // without the marker file, the warning is repeated next time
 	}
-	if f, err := os.OpenFile(seen, os.O_CREATE|os.O_WRONLY, 0o600); err == nil {
+	if f, err := os.OpenFile(marker, os.O_CREATE|os.O_WRONLY, 0o600); err == nil {
 		f.Close()
 	}
 }
 
-// noticeFile says by being there that the notice was seen. It is empty where this user keeps no files.
-func (c *cli) noticeFile() string {
-	dir := c.env("XDG_CACHE_HOME")
-	if dir == "" && c.env("HOME") != "" {
-		dir = filepath.Join(c.env("HOME"), ".cache")
+// authWarningMarker returns the path of the file whose existence records that the user has seen the warning. It returns
+// "" if the user has no cache directory.
+func (c *cli) authWarningMarker() string {
+	dir := c.getenv("XDG_CACHE_HOME")
+	if dir == "" && c.getenv("HOME") != "" {
+		dir = filepath.Join(c.getenv("HOME"), ".cache")
 	}
 	if !filepath.IsAbs(dir) {
 		return ""
 	}
-	sum := sha256.Sum256([]byte(c.where()))
+	sum := sha256.Sum256([]byte(c.nodeAddrs()))
 	return filepath.Join(dir, "spctl", "unguarded-"+hex.EncodeToString(sum[:6]))
 }

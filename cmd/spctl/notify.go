@@ -20,54 +20,54 @@ func (c *cli) notifyCommand() *cobra.Command {
 		Short: "Show notification channels and their sent and pending messages; test a channel",
 		Long: "Show the notification channels, recent notifications, and those waiting because a channel doesn't accept them.\n\n" +
 			"Channels are defined in the configuration files: spctl help notifications.",
-		Args: c.noCommand,
-		RunE: c.asking(c.notifications),
+		Args: c.rejectUnknownCommand,
+		RunE: c.clientRunE(c.listNotifications),
 	}
-	cmd.AddCommand(c.completing(&cobra.Command{
+	cmd.AddCommand(c.completeFirstArg(&cobra.Command{
 		Use:   "test CHANNEL",
 		Short: "Send a test message from every node, since any node can become the leader",
-		Args:  exactly("CHANNEL"),
-		RunE:  c.asking(c.testChannel),
+		Args:  exactArgs("CHANNEL"),
+		RunE:  c.clientRunE(c.testChannel),
 	}, (*cli).channelNames))
 	return cmd
 }
 
-func (c *cli) notifications(ctx context.Context, cl *client.Client, _ []string) error {
-	answer, err := cl.Notifications(ctx)
-	return answered(c, answer, err, c.showNotifications)
+func (c *cli) listNotifications(ctx context.Context, cl *client.Client, _ []string) error {
+	resp, err := cl.Notifications(ctx)
+	return printResponse(c, resp, err, c.showNotifications)
 }
 
 func (c *cli) showNotifications(n *api.Notifications) {
 	for _, h := range n.Heartbeats {
-		c.heed(heartbeatLine(h))
+		c.printWarnings(heartbeatLine(h))
 	}
 	if len(n.Channels) == 0 {
 		c.stderrUnlessQuiet("nobody is notified: the configuration has no channel; see: spctl help notifications\n")
 		return
 	}
-	t := &table{head: []string{"CHANNEL", "KIND", "TO", "WAITING", "LAST"}}
+	t := &table{header: []string{"CHANNEL", "KIND", "TO", "WAITING", "LAST"}}
 	for i := range n.Channels {
 		ch := &n.Channels[i]
 		waiting := cell{fmt.Sprint(ch.Waiting), plain}
 		if ch.Waiting > 0 {
 			waiting.color = yellow
 		}
-		t.row(ch.Name, ch.Kind, ch.To, waiting, c.when(ch.Last))
+		t.addRow(ch.Name, ch.Kind, ch.To, waiting, c.relativeTime(ch.Last))
 	}
-	c.show(t)
+	c.printTable(t)
 	for i := range n.Channels {
-		c.heed(c.channelWarnings(&n.Channels[i])...)
+		c.printWarnings(c.channelWarnings(&n.Channels[i])...)
 	}
-	c.showTold(n.Recent)
+	c.showRecentNotifications(n.Recent)
 }
 
-// channelWarnings says what somebody should do about a channel.
+// channelWarnings returns the problems of a notification channel that need an operator's attention.
 func (c *cli) channelWarnings(ch *api.Channel) (lines []string) {
 	if ch.Problem != "" {
-		lines = append(lines, fmt.Sprintf("%s is not accepting messages: %s (began %s)", ch.Name, ch.Problem, c.when(ch.Since)))
+		lines = append(lines, fmt.Sprintf("%s is not accepting messages: %s (began %s)", ch.Name, ch.Problem, c.relativeTime(ch.Since)))
 	}
 	if ch.Refused > 0 {
-		lines = append(lines, refusedLine(ch))
+		lines = append(lines, undeliveredLine(ch))
 	}
 	if ch.Dropped > 0 {
 		lines = append(lines, fmt.Sprintf("%s may have missed notifications: feed_total dropped %s before they were read", ch.Name, units.Count(int(ch.Dropped), "event"))) //nolint:gosec // a count
@@ -75,7 +75,7 @@ func (c *cli) channelWarnings(ch *api.Channel) (lines []string) {
 	return lines
 }
 
-func refusedLine(ch *api.Channel) string {
+func undeliveredLine(ch *api.Channel) string {
 	return fmt.Sprintf("%s was not notified of %s; last error: %s", ch.Name, units.Count(int(ch.Refused), "change"), ch.Refusal) //nolint:gosec // a count
 }
 
@@ -83,45 +83,45 @@ func heartbeatLine(h api.Heartbeat) string {
 	return fmt.Sprintf("heartbeat of %s is failing: %s", h.Job, h.Problem)
 }
 
-// showTold lists what was told, and what is to be.
-func (c *cli) showTold(all []api.Notification) {
-	if len(all) == 0 {
+// showRecentNotifications prints a table of sent and pending notifications.
+func (c *cli) showRecentNotifications(recent []api.Notification) {
+	if len(recent) == 0 {
 		c.stderrUnlessQuiet("no notifications yet\n")
 		return
 	}
 	c.stdout("\n")
-	t := &table{head: []string{"TIME", "WHAT", "JOB", "RUN", "TOLD", "WAITS FOR"}}
-	lost := slices.ContainsFunc(all, func(n api.Notification) bool { return len(n.NotTold) > 0 })
-	if lost {
-		t.head = append(t.head, "NOT TOLD")
+	t := &table{header: []string{"TIME", "WHAT", "JOB", "RUN", "TOLD", "WAITS FOR"}}
+	hasUndelivered := slices.ContainsFunc(recent, func(n api.Notification) bool { return len(n.NotTold) > 0 })
+	if hasUndelivered {
+		t.header = append(t.header, "NOT TOLD")
 	}
-	for i := range all {
-		n := &all[i]
-		what := cell{n.Kind, red}
+	for i := range recent {
+		n := &recent[i]
+		kind := cell{n.Kind, red}
 		if n.Over {
-			what = cell{"ok again", green}
+			kind = cell{"ok again", green}
 		}
-		cells := []any{c.when(n.Time), what, cmp.Or(n.Job, n.Text), n.Run, strings.Join(n.Told(), ", "), cell{strings.Join(n.Waiting, ", "), yellow}}
-		if lost {
+		cells := []any{c.relativeTime(n.Time), kind, cmp.Or(n.Job, n.Text), n.Run, strings.Join(n.Told(), ", "), cell{strings.Join(n.Waiting, ", "), yellow}}
+		if hasUndelivered {
 			cells = append(cells, cell{strings.Join(n.NotTold, ", "), red})
 		}
-		t.row(cells...)
+		t.addRow(cells...)
 	}
-	c.show(t)
+	c.printTable(t)
 }
 
 func (c *cli) testChannel(ctx context.Context, cl *client.Client, args []string) error {
-	answer, err := cl.TestChannel(ctx, args[0])
-	good := true
-	t := &table{head: []string{"NODE", "TEST MESSAGE"}}
-	for _, n := range answer.Value.Nodes {
+	resp, err := cl.TestChannel(ctx, args[0])
+	allSent := true
+	t := &table{header: []string{"NODE", "TEST MESSAGE"}}
+	for _, n := range resp.Value.Nodes {
 		if n.Problem == "" {
-			t.row(n.Node, cell{"sent", green})
+			t.addRow(n.Node, cell{"sent", green})
 		} else {
-			t.row(n.Node, cell{"not sent: " + n.Problem, red})
-			good = false
+			t.addRow(n.Node, cell{"not sent: " + n.Problem, red})
+			allSent = false
 		}
 	}
-	err = answered(c, answer, err, func(*api.ChannelTested) { c.show(t) })
-	return judged(err, good, exitFailed)
+	err = printResponse(c, resp, err, func(*api.ChannelTested) { c.printTable(t) })
+	return exitUnless(err, allSent, exitFailed)
 }

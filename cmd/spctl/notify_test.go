@@ -9,8 +9,8 @@ import (
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
-// noisy is a node that tells of a job on two channels, of which one is down.
-func noisy() *apitest.Node {
+// newNotifyingNode returns a node with a job's notifications on two channels, one of which is down.
+func newNotifyingNode() *apitest.Node {
 	n := apitest.SampleNode()
 	at := func(ago time.Duration) int64 { return n.Now().Add(-ago).UnixMilli() }
 	n.Configure(func(s *saltpeter.Settings) {
@@ -36,28 +36,28 @@ func TestNotifyScreens(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			n := noisy()
-			code, out, errs := spctl(t.Context(), n, serve(t, n), nil, args...)
-			apitest.Golden(t, name+".golden", screen(code, out, errs, args))
+			n := newNotifyingNode()
+			code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, args...)
+			apitest.Golden(t, name+".golden", transcript(code, out, errs, args))
 		})
 	}
-	deaf := noisy()
-	deaf.SetReaders(
+	failing := newNotifyingNode()
+	failing.SetReaders(
 		saltpeter.Reader{Name: saltpeter.ReaderOfChannel("chat"), Next: 5, Problem: "hooks.slack.com does not answer: EOF", Since: 1},
-		saltpeter.Reader{Name: saltpeter.ReaderOfChannel("ops"), Next: 30, Refused: 1, Refusal: "the receiver answers 400", RefusedMillis: deaf.Now().Add(-time.Hour).UnixMilli()},
+		saltpeter.Reader{Name: saltpeter.ReaderOfChannel("ops"), Next: 30, Refused: 1, Refusal: "the receiver answers 400", RefusedMillis: failing.Now().Add(-time.Hour).UnixMilli()},
 	)
-	if _, out, errs := spctl(t.Context(), deaf, serve(t, deaf), nil, "status"); !strings.Contains(out, "ops was not notified of 1 change; last error: the receiver answers 400") {
+	if _, out, errs := runSpctl(t.Context(), failing, serve(t, failing), nil, "status"); !strings.Contains(out, "ops was not notified of 1 change; last error: the receiver answers 400") {
 		t.Errorf("%s%s", out, errs)
 	}
-	deaf.SetReaders(
+	failing.SetReaders(
 		saltpeter.Reader{Name: saltpeter.ReaderOfChannel("chat"), Next: 5, Problem: "hooks.slack.com does not answer: EOF", Since: 1},
-		saltpeter.Reader{Name: saltpeter.ReaderOfChannel("ops"), Next: 30, Refused: 1, RefusedMillis: deaf.Now().Add(-25 * time.Hour).UnixMilli()},
+		saltpeter.Reader{Name: saltpeter.ReaderOfChannel("ops"), Next: 30, Refused: 1, RefusedMillis: failing.Now().Add(-25 * time.Hour).UnixMilli()},
 	)
-	if _, out, errs := spctl(t.Context(), deaf, serve(t, deaf), nil, "status"); strings.Contains(out, "not notified") || !strings.Contains(out, "notifications to chat are failing: hooks.slack.com does not answer: EOF; see: spctl notify") || strings.Contains(out, "notifications to ops") {
+	if _, out, errs := runSpctl(t.Context(), failing, serve(t, failing), nil, "status"); strings.Contains(out, "not notified") || !strings.Contains(out, "notifications to chat are failing: hooks.slack.com does not answer: EOF; see: spctl notify") || strings.Contains(out, "notifications to ops") {
 		t.Errorf("%s%s", out, errs)
 	}
 	n := apitest.SampleNode()
-	if code, out, errs := spctl(t.Context(), n, serve(t, n), nil, "notify"); code != 0 || out != "" || errs == "" {
+	if code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, "notify"); code != 0 || out != "" || errs == "" {
 		t.Errorf("without channels: exit %d, %q, %q", code, out, errs)
 	}
 }

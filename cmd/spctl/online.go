@@ -17,24 +17,24 @@ import (
 )
 
 const (
-	// matchesAtOnce is how many expressions a node is asked for at a time.
-	matchesAtOnce = 4
-	// namedUnknown is how many unknown machines a warning names.
-	namedUnknown = 5
+	// maxConcurrentMatches is how many target expressions are sent to a node at the same time.
+	maxConcurrentMatches = 4
+	// maxUnknownNamed is how many unknown machines a warning lists by name.
+	maxUnknownNamed = 5
 )
 
-// expressionKey tells expressions apart.
+// expressionKey identifies a target expression, so that jobs with the same expression share one request.
 type expressionKey struct{ kind, targets string }
 
-// checkedMatch is what a node said of an expression.
-type checkedMatch struct {
-	job     *saltpeter.Job // the first that has it
+// matchResult holds a node's response for one target expression.
+type matchResult struct {
+	job     *saltpeter.Job // the first job that uses the expression
 	matched api.Matched
 	err     error
 }
 
-// checkTargets has a node match the targets of all jobs, each expression once, and adds what is wrong with them. Its error says
-// that they could not be checked.
+// checkTargets asks a node to match each distinct target expression of the jobs, and adds any problems to result. It
+// returns an error only if the expressions could not be checked.
 func (c *cli) checkTargets(ctx context.Context, result *config.Result) error {
 	cl, err := c.connect()
 	if err != nil {
@@ -43,61 +43,64 @@ func (c *cli) checkTargets(ctx context.Context, result *config.Result) error {
 	keyOf := func(j *saltpeter.Job) expressionKey {
 		return expressionKey{j.TargetType, strings.Join(j.Targets, "\x00")}
 	}
-	matches := map[expressionKey]*checkedMatch{}
+	matches := map[expressionKey]*matchResult{}
 	for _, j := range result.Jobs {
 		if matches[keyOf(j)] == nil {
-			matches[keyOf(j)] = &checkedMatch{job: j}
+			matches[keyOf(j)] = &matchResult{job: j}
 		}
 	}
 	var g errgroup.Group
-	g.SetLimit(matchesAtOnce)
+	g.SetLimit(maxConcurrentMatches)
 	for _, m := range matches {
-		g.Go(func() error { return m.ask(ctx, cl) })
+		g.Go(func() error { return m.fetch(ctx, cl) })
 	}
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	if err := checkMaintained(ctx, cl, result); err != nil {
+	if err := checkMaintenanceMachines(ctx, cl, result); err != nil {
 		return err
 	}
 	var failed []string
 	for _, j := range result.Jobs {
 		m := matches[keyOf(j)]
-		m.report(result, j.Name)
+		m.addProblems(result, j.Name)
 		failed = append(failed, m.matched.Failed...)
 	}
 	slices.Sort(failed)
 	for _, f := range slices.Compact(failed) {
-		c.stderr("%s %s\n", c.paint(yellow, "!"), printable(f))
+		c.stderr("%s %s\n", c.colorize(yellow, "!"), printable(f))
 	}
 	return nil
 }
 
-// checkDeletion warns if the files' limits would delete stored history. A dry run of a push says so.
+// checkDeletion adds a warning to result if the limits in the files would delete stored history. It finds out with a
+// dry run of a push.
 func (c *cli) checkDeletion(ctx context.Context, dir string, result *config.Result) {
 	if !result.OK() {
 		return
 	}
-	files, _ := config.ReadDir(dir) // result has the problems
-	would, err := c.sendPush(ctx, api.ConfigPush{Files: filesToSend(files), DryRun: true})
-	switch changes := would.Value.Changes; {
+	files, _ := config.ReadDir(dir) // result already has these problems
+	dryRun, err := c.sendPush(ctx, api.ConfigPush{Files: filesToSend(files), DryRun: true})
+	switch changes := dryRun.Value.Changes; {
 	case err != nil:
-		c.stderr("%s can't tell whether these files delete history: %s\n", c.paint(yellow, "!"), printable(err.Error()))
+		c.stderr("%s can't tell whether these files delete history: %s\n", c.colorize(yellow, "!"), printable(err.Error()))
 	case changes != nil && changes.Deletes != (api.Deletion{}):
 		result.AddSettings(config.LevelWarning, deletionText(changes.Deletes), "check their numbers and units")
 	}
 }
 
-// checkMaintained warns of machines in saltpeter_maintenance that the launcher does not know: the maintenance covers nothing there.
-func checkMaintained(ctx context.Context, cl *client.Client, result *config.Result) error {
-	if len(result.Maintenance.Machines) == 0 || result.Settings.Launcher == saltpeter.LauncherLocal { // those the files name
+// checkMaintenanceMachines adds a warning for each machine in saltpeter_maintenance that the launcher does not know,
+// because such an entry has no effect.
+func checkMaintenanceMachines(ctx context.Context, cl *client.Client, result *config.Result) error {
+	// The local launcher's machines are defined by the files themselves.
+	if len(result.Maintenance.Machines) == 0 || result.Settings.Launcher == saltpeter.LauncherLocal {
 		return nil
 	}
-	answer, err := cl.Match(ctx, "glob", []string{"*"})
-	if err != nil || len(answer.Value.Machines) == 0 {
+	resp, err := cl.Match(ctx, "glob", []string{"*"})
+	if err != nil || len(resp.Value.Machines) == 0 {
 		return err
 	}
-	fleet := namesOf(answer.Value.Machines, nil, func(m *api.MatchedMachine) string { return m.Machine })
+	fleet := collectNames(resp.Value.Machines, nil, func(m *api.MatchedMachine) string { return m.Machine })
 	for _, name := range result.Maintenance.Machines {
 		if slices.ContainsFunc(fleet, func(m string) bool { return m == name || saltpeter.IsPattern(name) && saltpeter.MatchPattern(name, m) }) {
 			continue
@@ -107,24 +110,25 @@ func checkMaintained(ctx context.Context, cl *client.Client, result *config.Resu
 	return nil
 }
 
-// ask has a node match; only what is wrong with the expression is no error.
-func (m *checkedMatch) ask(ctx context.Context, cl *client.Client) error {
-	answer, err := cl.Match(ctx, m.job.TargetType, m.job.Targets)
+// fetch asks a node to match the expression and stores the response in m. An error about the expression itself is
+// stored in m.err, and any other error is returned.
+func (m *matchResult) fetch(ctx context.Context, cl *client.Client) error {
+	resp, err := cl.Match(ctx, m.job.TargetType, m.job.Targets)
 	switch saltpeter.CodeOf(err) {
 	case saltpeter.CodeConfig, saltpeter.CodeInvalid, saltpeter.CodeTooLarge:
 		m.err = err
 		return nil
 	}
-	m.matched = answer.Value
+	m.matched = resp.Value
 	return err
 }
 
-// report adds to a job's problems.
-func (m *checkedMatch) report(result *config.Result, job string) {
+// addProblems adds the expression's errors and warnings to result, as problems of the given job.
+func (m *matchResult) addProblems(result *config.Result, job string) {
 	if e, ok := errors.AsType[*saltpeter.Error](m.err); ok {
 		level := config.LevelError
 		if e.Code == saltpeter.CodeTooLarge {
-			level = config.LevelNote // a list that is longer than what a node is asked at a time
+			level = config.LevelNote // the list is too long to check in one request
 		}
 		result.AddTarget(job, level, e.Message, e.Hint)
 		return
@@ -138,9 +142,9 @@ func (m *checkedMatch) report(result *config.Result, job string) {
 	switch {
 	case len(m.matched.Machines) == 0:
 		result.AddTarget(job, config.LevelWarning, "matches no machine now", "a run would end as no-targets")
-	case len(unknown) > namedUnknown:
-		result.AddTarget(job, config.LevelWarning, fmt.Sprintf("%s and %d more: %s", strings.Join(unknown[:namedUnknown], ", "), len(unknown)-namedUnknown, unknownText(m.matched.Launcher)), "")
+	case len(unknown) > maxUnknownNamed:
+		result.AddTarget(job, config.LevelWarning, fmt.Sprintf("%s and %d more: %s", strings.Join(unknown[:maxUnknownNamed], ", "), len(unknown)-maxUnknownNamed, unknownMachineText(m.matched.Launcher)), "")
 	case len(unknown) > 0:
-		result.AddTarget(job, config.LevelWarning, strings.Join(unknown, ", ")+": "+unknownText(m.matched.Launcher), "")
+		result.AddTarget(job, config.LevelWarning, strings.Join(unknown, ", ")+": "+unknownMachineText(m.matched.Launcher), "")
 	}
 }

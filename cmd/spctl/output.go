@@ -11,7 +11,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// The formats of -o. Programs read json and yaml, which have the same keys; name gives names alone, one a line.
+// These are the output formats of -o. JSON and YAML are for scripts and have the same keys. The name format prints only
+// names, one per line.
 const (
 	formatTable = "table"
 	formatWide  = "wide"
@@ -22,91 +23,93 @@ const (
 
 var formats = []string{formatTable, formatWide, formatJSON, formatYAML, formatName}
 
-// checkFormat refuses an unknown format.
+// checkFormat rejects an unknown output format.
 func (c *cli) checkFormat() error {
 	if slices.Contains(formats, c.format) {
 		return nil
 	}
-	wrong := c.format
+	invalid := c.format
 	c.format = formatTable
-	return usage("unknown output format %q", wrong).WithHint("use -o %s", strings.Join(formats, ", "))
+	return usageErrorf("unknown output format %q", invalid).WithHint("use -o %s", strings.Join(formats, ", "))
 }
 
-// json reports whether the output is for programs.
-func (c *cli) json() bool { return c.format == formatJSON || c.format == formatYAML }
+func (c *cli) wantsJSONOrYAML() bool { return c.format == formatJSON || c.format == formatYAML }
 
-// encoded gives an object of the API as the format has it.
-func (c *cli) encoded(raw json.RawMessage) (string, error) {
+// encodeRaw returns a JSON object as JSON or YAML text, depending on the output format. YAML documents after the first
+// start with a separator.
+func (c *cli) encodeRaw(raw json.RawMessage) (string, error) {
 	if c.format != formatYAML {
 		return string(bytes.TrimRight(raw, "\n")) + "\n", nil
 	}
-	var doc yaml.Node // JSON is YAML, and so the keys keep their order
+	var doc yaml.Node // JSON is valid YAML, and a yaml.Node keeps the order of the keys
 	if err := yaml.Unmarshal(raw, &doc); err != nil {
 		return "", fmt.Errorf("read answer: %w", err)
 	}
 	var b strings.Builder
 	enc := yaml.NewEncoder(&b)
 	enc.SetIndent(2)
-	plainStyle(&doc)
+	useBlockStyle(&doc)
 	if err := enc.Encode(&doc); err != nil {
 		return "", fmt.Errorf("encode output: %w", err)
 	}
-	if c.documents++; c.documents > 1 {
+	if c.yamlDocs++; c.yamlDocs > 1 {
 		return "---\n" + b.String(), nil
 	}
 	return b.String(), nil
 }
 
-// plainStyle has a node written as people write YAML.
-func plainStyle(n *yaml.Node) {
+// useBlockStyle resets the JSON styling of n and its children, so that they are encoded as ordinary block YAML. Empty
+// lists and maps keep the flow style.
+func useBlockStyle(n *yaml.Node) {
 	n.Style = 0
 	if len(n.Content) == 0 && n.Kind != yaml.ScalarNode {
 		n.Style = yaml.FlowStyle
 	}
-	for _, inner := range n.Content {
-		plainStyle(inner)
+	for _, child := range n.Content {
+		useBlockStyle(child)
 	}
 }
 
-// stdoutUnlessQuiet reports what was done, except with --quiet or -o name.
+// stdoutUnlessQuiet writes a status message to standard output, except with --quiet or -o name.
 func (c *cli) stdoutUnlessQuiet(format string, args ...any) {
 	if !c.quiet && c.format != formatName {
 		c.stdout(format, args...)
 	}
 }
 
-// stderrUnlessQuiet writes a remark to standard error, if --quiet was not given.
+// stderrUnlessQuiet writes a note to standard error, except with --quiet.
 func (c *cli) stderrUnlessQuiet(format string, args ...any) {
 	if !c.quiet {
 		c.stderr(format, args...)
 	}
 }
 
-// heed writes what somebody should look at, a line each.
-func (c *cli) heed(remarks ...string) {
-	for _, remark := range remarks {
-		c.stdout("%s\n", c.paint(yellow, "! "+printable(remark)))
+// printWarnings writes each warning on its own line to standard output.
+func (c *cli) printWarnings(warnings ...string) {
+	for _, warning := range warnings {
+		c.stdout("%s\n", c.colorize(yellow, "! "+printable(warning)))
 	}
 }
 
-// printSecret writes what nobody else may read. A file that the shell has made for it is readable by everybody, as a rule.
+// printSecret writes a secret to standard output. If that is a regular file, printSecret first makes it private,
+// because files created by shell redirection are usually world-readable.
 func (c *cli) printSecret(text string) error {
 	f, _ := c.out.(*os.File)
-	info, err := f.Stat() // an error where it is no file
+	info, err := f.Stat() // fails if f is nil, that is, if the output is not a file
 	regular := err == nil && info.Mode().IsRegular()
 	if regular {
-		c.closeFile(f, info)
+		c.makePrivate(f, info)
 	}
 	if c.stdout("%s", text); c.outErr != nil || !regular {
 		return c.outErr
 	}
-	if err := f.Sync(); err != nil { // some file systems tell only now that they are full
+	if err := f.Sync(); err != nil { // some file systems report a full disk only on Sync
 		return fmt.Errorf("write to standard output: %w", err)
 	}
 	return nil
 }
 
-func (c *cli) closeFile(f *os.File, info os.FileInfo) {
+func (c *cli) makePrivate(f *os.File, info os.FileInfo) {
 	if info.Mode().Perm()&0o077 == 0 {
 		return
 	}

@@ -15,17 +15,17 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// push is a call of spctl config push.
-type push struct {
-	dir    string
-	from   uint64
-	given  bool // from was
-	dryRun bool
-	yes    bool
+// pushOptions holds the argument and flags of spctl config push.
+type pushOptions struct {
+	dir     string
+	from    uint64
+	hasFrom bool // --from was given
+	dryRun  bool
+	yes     bool
 }
 
 func (c *cli) configPushCommand() *cobra.Command {
-	var p push
+	var opts pushOptions
 	cmd := &cobra.Command{
 		Use:   "push DIR",
 		Short: "Activate the files of a directory, from any host",
@@ -34,59 +34,59 @@ func (c *cli) configPushCommand() *cobra.Command {
 			"Files and variables that it refers to, such as password files, must exist on the nodes. Each node keeps its own /etc/saltpeter-node.yaml.\n\n" +
 			"If the files are based on a revision other than the active one, the push is refused and the differences are shown (exit code 5). " +
 			"The base is --from, or else the revision that the displayed changes refer to. Files with errors change nothing (exit code 8).",
-		Args: exactly("DIR"),
+		Args: exactArgs("DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			p.dir, p.given = args[0], cmd.Flags().Changed("from")
-			return c.push(cmd.Context(), p)
+			opts.dir, opts.hasFrom = args[0], cmd.Flags().Changed("from")
+			return c.pushConfig(cmd.Context(), opts)
 		},
 	}
-	cmd.Flags().Uint64Var(&p.from, "from", 0, "the revision that the files are based on; if another is active, nothing changes")
-	cmd.Flags().BoolVar(&p.dryRun, "dry-run", false, "only show what would change")
-	cmd.Flags().BoolVarP(&p.yes, "yes", "y", false, "do not ask before jobs are removed or history is deleted")
+	cmd.Flags().Uint64Var(&opts.from, "from", 0, "the revision that the files are based on; if another is active, nothing changes")
+	cmd.Flags().BoolVar(&opts.dryRun, "dry-run", false, "only show what would change")
+	cmd.Flags().BoolVarP(&opts.yes, "yes", "y", false, "do not ask before jobs are removed or history is deleted")
 	return cmd
 }
 
-func (c *cli) push(ctx context.Context, p push) error {
-	files, problems := config.ReadDir(p.dir)
+func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
+	files, problems := config.ReadDir(opts.dir)
 	if slices.ContainsFunc(problems, func(p saltpeter.Problem) bool { return p.Level == config.LevelError }) {
-		return c.showUnfit(problems, nil)
+		return c.showInvalidConfig(problems, nil)
 	}
-	req := api.ConfigPush{Files: filesToSend(files), From: p.from, DryRun: true}
-	would, err := c.sendPush(ctx, req)
+	req := api.ConfigPush{Files: filesToSend(files), From: opts.from, DryRun: true}
+	preview, err := c.sendPush(ctx, req)
 	if err != nil {
 		return err
 	}
-	would.Value.Problems = slices.Concat([]saltpeter.Problem{}, problems, would.Value.Problems)
-	if !would.Value.Valid {
-		return c.showUnfit(would.Value.Problems, &would.Value)
+	preview.Value.Problems = slices.Concat([]saltpeter.Problem{}, problems, preview.Value.Problems)
+	if !preview.Value.Valid {
+		return c.showInvalidConfig(preview.Value.Problems, &preview.Value)
 	}
-	c.stderrUnlessQuiet("%s", config.Format(would.Value.Problems))
-	if !c.json() {
+	c.stderrUnlessQuiet("%s", config.Format(preview.Value.Problems))
+	if !c.wantsJSONOrYAML() {
 		title := "no configuration is active yet; these files add"
-		if now := would.Value.Revision; now > 0 {
-			title = fmt.Sprintf("changes to revision %d", now)
+		if revision := preview.Value.Revision; revision > 0 {
+			title = fmt.Sprintf("changes to revision %d", revision)
 		}
-		if c.tellChanges(title, would.Value.Changes, would.Value.Keys); c.outErr != nil {
-			return c.outErr // nobody has seen the changes
+		if c.showChanges(title, preview.Value.Changes, preview.Value.Keys); c.outErr != nil {
+			return c.outErr // don't push changes that the user could not see
 		}
 	}
-	if p.dryRun {
-		if c.json() {
-			return c.printValue(would.Value)
+	if opts.dryRun {
+		if c.wantsJSONOrYAML() {
+			return c.printValue(preview.Value)
 		}
-		c.stdoutUnlessQuiet("nothing was changed; to activate exactly this: spctl config push %s --from %d\n", quote(p.dir), would.Value.Revision)
+		c.stdoutUnlessQuiet("nothing was changed; to activate exactly this: spctl config push %s --from %d\n", shellQuote(opts.dir), preview.Value.Revision)
 		return nil
 	}
-	if !p.yes {
-		if err := c.sureToRemove(ctx, would.Value.Changes); err != nil {
+	if !opts.yes {
+		if err := c.confirmRemoval(ctx, preview.Value.Changes); err != nil {
 			return err
 		}
 	}
-	if req.DryRun = false; !p.given {
-		req.From = would.Value.Revision
+	if req.DryRun = false; !opts.hasFrom {
+		req.From = preview.Value.Revision
 	}
-	got, err := c.sendPush(ctx, req)
-	return answered(c, got, err, func(p *api.ConfigPushed) {
+	resp, err := c.sendPush(ctx, req)
+	return printResponse(c, resp, err, func(p *api.ConfigPushed) {
 		c.stdoutUnlessQuiet("revision %d is active, with %s; the nodes' own files are ignored until: spctl config source files\n", p.Revision, units.Count(p.Jobs, "job"))
 	})
 }
@@ -103,52 +103,54 @@ func filesToSend(files []config.File) []api.ConfigFile {
 	return sent
 }
 
-// showUnfit shows what is wrong with files that can't be active; told is what a node said of them, nil where none was asked.
-func (c *cli) showUnfit(problems []saltpeter.Problem, told *api.ConfigPushed) error {
+// showInvalidConfig prints the problems of files that can't be activated, and returns an error that exits with
+// exitInvalidConfig. resp is the node's response, or nil if no node was asked.
+func (c *cli) showInvalidConfig(problems []saltpeter.Problem, resp *api.ConfigPushed) error {
 	var err error
-	if c.json() {
-		if told == nil {
-			told = &api.ConfigPushed{Problems: problems}
+	if c.wantsJSONOrYAML() {
+		if resp == nil {
+			resp = &api.ConfigPushed{Problems: problems}
 		}
-		err = c.printValue(told)
+		err = c.printValue(resp)
 	} else {
 		c.stdout("%snothing was changed: the files have errors\n", config.Format(problems))
 	}
-	return judged(err, false, exitInvalidConfig)
+	return exitUnless(err, false, exitInvalidConfig)
 }
 
-// sureToRemove asks whoever sits at a terminal before jobs or history go.
-func (c *cli) sureToRemove(ctx context.Context, changes *api.ConfigChanges) error {
-	var lost []string
+// confirmRemoval asks for confirmation on a terminal if changes remove jobs or delete history.
+func (c *cli) confirmRemoval(ctx context.Context, changes *api.ConfigChanges) error {
+	var losses []string
 	if len(changes.Removed) > 0 {
-		lost = append(lost, units.Count(len(changes.Removed), "job"))
+		losses = append(losses, units.Count(len(changes.Removed), "job"))
 	}
 	if changes.Deletes != (api.Deletion{}) {
-		lost = append(lost, changes.Deletes.String())
+		losses = append(losses, changes.Deletes.String())
 	}
-	if len(lost) == 0 {
+	if len(losses) == 0 {
 		return nil
 	}
-	return c.sure(ctx, "Remove "+strings.Join(lost, ", and ")+"?")
+	return c.confirm(ctx, "Remove "+strings.Join(losses, ", and ")+"?")
 }
 
-// maxChanges is how many changes are shown.
-const maxChanges = 100
+// maxChangesShown is how many configuration changes are listed.
+const maxChangesShown = 100
 
-// tellChanges shows what becomes of the configuration that is in force, a line for each job. Keys say what of one changes, where that is known.
-func (c *cli) tellChanges(title string, changes *api.ConfigChanges, keys map[string][]string) {
+// showChanges prints the changes to the active configuration, one line per job. keys maps a job's name to its changed
+// keys, where they are known.
+func (c *cli) showChanges(title string, changes *api.ConfigChanges, keys map[string][]string) {
 	if changes.Empty() {
 		c.stdoutUnlessQuiet("%s: none\n", title)
 		return
 	}
 	var lines []string
-	add := func(color, mark string, names ...string) {
+	add := func(color, symbol string, names ...string) {
 		for _, name := range names {
-			line := mark + " " + printable(name)
-			if of := keys[name]; len(of) > 0 {
-				line += ": " + printable(strings.Join(of, ", "))
+			line := symbol + " " + printable(name)
+			if changedKeys := keys[name]; len(changedKeys) > 0 {
+				line += ": " + printable(strings.Join(changedKeys, ", "))
 			}
-			lines = append(lines, c.paint(color, line))
+			lines = append(lines, c.colorize(color, line))
 		}
 	}
 	add(green, "+", changes.Added...)
@@ -160,11 +162,11 @@ func (c *cli) tellChanges(title string, changes *api.ConfigChanges, keys map[str
 	if changes.Maintenance {
 		add(yellow, "~", "saltpeter_maintenance")
 	}
-	if more := len(lines) - maxChanges; more > 0 {
-		lines = append(lines[:maxChanges], fmt.Sprintf("and %d more; -o json lists them", more+changes.LeftOut))
+	if more := len(lines) - maxChangesShown; more > 0 {
+		lines = append(lines[:maxChangesShown], fmt.Sprintf("and %d more; -o json lists them", more+changes.LeftOut))
 	}
 	if changes.Deletes != (api.Deletion{}) {
-		lines = append(lines, c.paint(red, "- history: "+deletionText(changes.Deletes)))
+		lines = append(lines, c.colorize(red, "- history: "+deletionText(changes.Deletes)))
 	}
 	c.stdoutUnlessQuiet("%s:\n%s\n", title, strings.Join(lines, "\n"))
 }

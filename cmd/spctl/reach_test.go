@@ -15,10 +15,10 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-// fakeReach is two masters with some machines, of which one is known to neither.
-type fakeReach struct{}
+// fakeSalt fakes several Salt masters and their machines. One machine is unknown to all masters.
+type fakeSalt struct{}
 
-func (fakeReach) Masters(context.Context) []api.SaltMaster {
+func (fakeSalt) Masters(context.Context) []api.SaltMaster {
 	return []api.SaltMaster{
 		{Name: "salt01", Version: "3007.14", PingMillis: 3, Minions: 812, Waiting: 41, InFlight: 8},
 		{Name: "salt02", Version: "3007.14", PingMillis: 5, Minions: 1, Waiting: 1},
@@ -27,7 +27,7 @@ func (fakeReach) Masters(context.Context) []api.SaltMaster {
 	}
 }
 
-func (fakeReach) Match(_ context.Context, kind string, targets []string, ping bool) (api.Matched, error) {
+func (fakeSalt) Match(_ context.Context, kind string, targets []string, ping bool) (api.Matched, error) {
 	out := api.Matched{TargetType: kind, Targets: targets, Launcher: "salt", Pinged: ping, Machines: []api.MatchedMachine{}}
 	switch {
 	case kind == "nodegroup":
@@ -48,7 +48,7 @@ func (fakeReach) Match(_ context.Context, kind string, targets []string, ping bo
 	return out, nil
 }
 
-func (fakeReach) Diagnose(_ context.Context, machines []string) (api.Health, error) {
+func (fakeSalt) Diagnose(_ context.Context, machines []string) (api.Health, error) {
 	if len(machines) == 0 {
 		return api.Health{Healthy: true, Checks: []api.Check{{Level: api.LevelOK, Check: "master", Text: "salt01 answers"}}}, nil
 	}
@@ -59,24 +59,25 @@ func (fakeReach) Diagnose(_ context.Context, machines []string) (api.Health, err
 	}}, nil
 }
 
-// DiagnoseFleet has a thousand machines in two parts: of most the wrapper is missing, and one can't reach a node.
-func (fakeReach) DiagnoseFleet(_ context.Context, after string) (api.Diagnosis, error) {
+// DiagnoseFleet reports on 1,000 machines in two pages. Four machines lack the wrapper, and two can't reach a node.
+func (fakeSalt) DiagnoseFleet(_ context.Context, after string) (api.Diagnosis, error) {
 	missing := func(id string) api.Check {
 		return api.Check{Level: api.LevelFail, Check: "wrapper", Machine: id, Text: "minion " + id + " answered ping but sp_wrapper is missing (exit 127)", Hint: "install with: salt '" + id + "' state.apply saltpeter.wrapper"}
 	}
-	cut := func(id string, ms int) api.Check {
+	unreachable := func(id string, ms int) api.Check {
 		return api.Check{Level: api.LevelWarn, Check: "gateway", Machine: id, Text: fmt.Sprintf("%s does not reach wss://10.0.0.2:8889: timeout after %d ms", id, ms)}
 	}
 	if after == "" {
 		return api.Diagnosis{Health: api.Health{Checks: []api.Check{
-			missing("web-1"), missing("web-2"), {Level: api.LevelWarn, Check: "master", Text: "salt02: salt master can't be reached"}, cut("db07", 6007),
+			missing("web-1"), missing("web-2"), {Level: api.LevelWarn, Check: "master", Text: "salt02: salt master can't be reached"}, unreachable("db07", 6007),
 		}}, Machines: 500, Total: 1000, Next: "web-2"}, nil
 	}
-	return api.Diagnosis{Health: api.Health{Checks: []api.Check{missing("web-3"), missing("web-4"), cut("web-9", 6002)}}, Machines: 500, Total: 1000}, nil
+	return api.Diagnosis{Health: api.Health{Checks: []api.Check{missing("web-3"), missing("web-4"), unreachable("web-9", 6002)}}, Machines: 500, Total: 1000}, nil
 }
 
-// reachServer gives the address of a node with that reach, and its scene with jobs for it.
-func reachServer(t *testing.T) (*apitest.Node, string) {
+// serveWithFakeSalt serves a sample node that uses fakeSalt and has jobs with various targets. It returns the node and
+// its address.
+func serveWithFakeSalt(t *testing.T) (*apitest.Node, string) {
 	t.Helper()
 	n := apitest.SampleNode()
 	job := func(name, kind, target string, f func(*saltpeter.Job)) {
@@ -94,7 +95,7 @@ func reachServer(t *testing.T) (*apitest.Node, string) {
 	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "db07", FromMillis: 1, Reason: "new disk"})
 	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "db19", FromMillis: 1, OffMillis: 2})
 	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "frozen", FromMillis: 1, Reason: "SAN firmware"})
-	s, err := server.New(server.Config{Node: n, Machines: fakeReach{}, Cluster: new(fakeMembers), Now: n.Now})
+	s, err := server.New(server.Config{Node: n, Machines: fakeSalt{}, Cluster: new(fakeCluster), Now: n.Now})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -104,7 +105,7 @@ func reachServer(t *testing.T) (*apitest.Node, string) {
 }
 
 func TestTargetsCommand(t *testing.T) {
-	n, addr := reachServer(t)
+	n, addr := serveWithFakeSalt(t)
 	tests := map[string]struct {
 		args string
 		code int
@@ -121,36 +122,36 @@ func TestTargetsCommand(t *testing.T) {
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			args := strings.Fields(tt.args)
-			code, out, errs := spctl(t.Context(), n, addr, nil, args...)
+			code, out, errs := runSpctl(t.Context(), n, addr, nil, args...)
 			if code != tt.code {
 				t.Errorf("exit code %d, want %d", code, tt.code)
 			}
-			apitest.Golden(t, name+".golden", screen(code, out, errs, args))
+			apitest.Golden(t, name+".golden", transcript(code, out, errs, args))
 		})
 	}
 }
 
-// crowd is so many machines that every expression matches; fewer than none can't be told.
-type crowd struct {
-	fakeReach
+// fixedSizeFleet matches size machines for every expression. If size is negative, matching fails.
+type fixedSizeFleet struct {
+	fakeSalt
 	size int
 }
 
-func (c crowd) Match(context.Context, string, []string, bool) (api.Matched, error) {
-	if c.size < 0 {
+func (f fixedSizeFleet) Match(context.Context, string, []string, bool) (api.Matched, error) {
+	if f.size < 0 {
 		return api.Matched{}, saltpeter.Errorf(saltpeter.CodeConfig, "no such nodegroup")
 	}
-	return api.Matched{Machines: make([]api.MatchedMachine, c.size)}, nil
+	return api.Matched{Machines: make([]api.MatchedMachine, f.size)}, nil
 }
 
-// TestStartAsks before it starts on many machines, only where somebody sits at a terminal, and only if they can be counted.
-func TestStartAsks(t *testing.T) {
+// spctl start asks for confirmation only on a terminal, and only if it can determine that the run has many machines.
+func TestStartConfirmation(t *testing.T) {
 	tests := map[string]struct {
-		size         int
-		args, answer string
-		in, out      bool // are terminals
-		asks         bool
-		code         int
+		size                int
+		args, answer        string
+		stdinTTY, stdoutTTY bool
+		wantPrompt          bool
+		code                int
 	}{
 		"yes":             {11, "all", "y\n", true, true, true, 0},
 		"no":              {11, "all", "\n", true, true, true, exitConflict},
@@ -170,16 +171,16 @@ func TestStartAsks(t *testing.T) {
 			n := apitest.New()
 			n.AddJob("all", nil)
 			n.AddJob("some", func(j *saltpeter.JobStatus) { j.Job.NumberOfTargets = 3 })
-			s, err := server.New(server.Config{Node: n, Machines: crowd{size: tt.size}, Now: n.Now})
+			s, err := server.New(server.Config{Node: n, Machines: fixedSizeFleet{size: tt.size}, Now: n.Now})
 			if err != nil {
 				t.Fatal(err)
 			}
 			srv := httptest.NewServer(s.Handler(server.OriginNetwork))
 			defer srv.Close()
-			var errs buffer
-			env := environment{in: strings.NewReader(tt.answer), out: io.Discard, errs: &errs, asks: tt.in, tty: tt.out, now: n.Now, env: func(string) string { return "" }}
+			var errs syncBuffer
+			env := environment{in: strings.NewReader(tt.answer), out: io.Discard, errOut: &errs, stdinTTY: tt.stdinTTY, stdoutTTY: tt.stdoutTTY, now: n.Now, getenv: func(string) string { return "" }}
 			code := run(t.Context(), env, append([]string{"--addr", srv.URL, "start"}, strings.Fields(tt.args)...))
-			if asked := strings.Contains(errs.String(), "Start all on 11 machines? [y/N] "); asked != tt.asks || code != tt.code {
+			if asked := strings.Contains(errs.String(), "Start all on 11 machines? [y/N] "); asked != tt.wantPrompt || code != tt.code {
 				t.Errorf("asked %v, exit %d: %s", asked, code, &errs)
 			}
 			if started := len(n.Actors()) > 0; started != (code != exitConflict) {
@@ -189,20 +190,20 @@ func TestStartAsks(t *testing.T) {
 	}
 }
 
-// TestInterruptedQuestion: Ctrl-C ends a question, though nobody types on.
-func TestInterruptedQuestion(t *testing.T) {
+// Ctrl-C ends a confirmation prompt without further input.
+func TestConfirmationInterrupted(t *testing.T) {
 	n := apitest.New()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	in, typed := io.Pipe()
 	defer typed.Close()
-	var errs buffer
+	var errs syncBuffer
 	code := make(chan int, 1)
-	env := environment{in: in, out: io.Discard, errs: &errs, asks: true, tty: true, now: n.Now, env: func(string) string { return "" }}
+	env := environment{in: in, out: io.Discard, errOut: &errs, stdinTTY: true, stdoutTTY: true, now: n.Now, getenv: func(string) string { return "" }}
 	go func() {
 		code <- run(ctx, env, []string{"--addr", serve(t, n), "start", "j", "-m", strings.Join(strings.Fields(manyMachines(11)), ",")})
 	}()
-	wait(t, "the question", func() bool { return strings.Contains(errs.String(), "[y/N]") })
+	waitFor(t, "the question", func() bool { return strings.Contains(errs.String(), "[y/N]") })
 	cancel()
 	if got := <-code; got != exitInterrupted || len(n.Actors()) > 0 {
 		t.Errorf("exit %d, %s", got, &errs)
@@ -210,7 +211,7 @@ func TestInterruptedQuestion(t *testing.T) {
 }
 
 func TestDoctorCommand(t *testing.T) {
-	n, addr := reachServer(t)
+	n, addr := serveWithFakeSalt(t)
 	tests := map[string]struct {
 		args string
 		code int
@@ -227,25 +228,25 @@ func TestDoctorCommand(t *testing.T) {
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			args := strings.Fields(tt.args)
-			code, out, errs := spctl(t.Context(), n, addr, nil, args...)
+			code, out, errs := runSpctl(t.Context(), n, addr, nil, args...)
 			if code != tt.code {
 				t.Errorf("exit code %d, want %d", code, tt.code)
 			}
-			apitest.Golden(t, name+".golden", screen(code, out, errs, args))
+			apitest.Golden(t, name+".golden", transcript(code, out, errs, args))
 		})
 	}
 }
 
-func TestStatusOfMasters(t *testing.T) {
-	n, addr := reachServer(t)
+func TestStatusShowsSaltMasters(t *testing.T) {
+	n, addr := serveWithFakeSalt(t)
 	n.Configure(func(s *saltpeter.Settings) { s.Launcher = saltpeter.LauncherSalt })
 	for name, args := range map[string][]string{"status-salt": {"status"}, "cluster-salt": {"cluster", "status"}} {
-		code, out, errs := spctl(t.Context(), n, addr, nil, args...)
-		apitest.Golden(t, name+".golden", screen(code, out, errs, args))
+		code, out, errs := runSpctl(t.Context(), n, addr, nil, args...)
+		apitest.Golden(t, name+".golden", transcript(code, out, errs, args))
 	}
 }
 
-// manyMachines names n machines.
+// manyMachines returns n machine names, each preceded by a space.
 func manyMachines(n int) string {
 	var b strings.Builder
 	for i := range n {
@@ -255,7 +256,7 @@ func manyMachines(n int) string {
 }
 
 func TestConfigCheckOnline(t *testing.T) {
-	n, addr := reachServer(t)
+	n, addr := serveWithFakeSalt(t)
 	tests := map[string]struct {
 		args string
 		code int
@@ -268,11 +269,11 @@ func TestConfigCheckOnline(t *testing.T) {
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			args := strings.Fields(tt.args)
-			code, out, errs := spctl(t.Context(), n, addr, nil, args...)
+			code, out, errs := runSpctl(t.Context(), n, addr, nil, args...)
 			if code != tt.code {
 				t.Errorf("exit code %d, want %d", code, tt.code)
 			}
-			apitest.Golden(t, name+".golden", screen(code, out, errs, args))
+			apitest.Golden(t, name+".golden", transcript(code, out, errs, args))
 		})
 	}
 }

@@ -7,15 +7,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// readerLine tells how far the events were brought to a place, such as a search server.
+// readerLine describes how far a destination, such as a search server, lags behind the change feed.
 func (c *cli) readerLine(r *api.Reader) string {
 	if r.Behind == 0 {
 		return r.Name + " · up to date"
 	}
-	return fmt.Sprintf("%s · %s behind, since %s", r.Name, units.Count(int(r.Behind), "event"), c.when(r.Oldest)) //nolint:gosec // a count
+	return fmt.Sprintf("%s · %s behind, since %s", r.Name, units.Count(int(r.Behind), "event"), c.relativeTime(r.Oldest)) //nolint:gosec // a count
 }
 
-// readerWarnings says what somebody should do about a place.
+// readerWarnings returns the problems of a change feed destination that need an operator's attention.
 func readerWarnings(r *api.Reader) (lines []string) {
 	if r.Problem != "" {
 		lines = append(lines, fmt.Sprintf("documents wait for %s: %s", r.Name, r.Problem))

@@ -20,13 +20,13 @@ func (c *cli) reportCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "report [--since 18:00] [--until 06:00]",
 		Short: "Summarize last night: what failed, what did not run, what is still running",
-		Args:  exactly(),
+		Args:  exactArgs(),
 	}
-	cmd.RunE = c.asking(func(ctx context.Context, cl *client.Client, _ []string) error {
-		if _, _, err := c.pastSpan(since, until); err != nil && !cmd.Flags().Changed("since") {
-			since = "18:00" // --until names an earlier night
+	cmd.RunE = c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
+		if _, _, err := c.parsePeriod(since, until); err != nil && !cmd.Flags().Changed("since") {
+			since = "18:00" // --until is before the default --since, so start at the 18:00 before it
 		}
-		return c.report(ctx, cl, group, since, until)
+		return c.runReport(ctx, cl, group, since, until)
 	})
 	cmd.Flags().StringVar(&since, "since", "yesterday 18:00", "start of the period: 12h, 22:00, yesterday 18:00, 2026-12-24")
 	cmd.Flags().StringVar(&until, "until", "", "end of the period (now); on an earlier day, the period starts at the preceding 18:00")
@@ -35,54 +35,56 @@ func (c *cli) reportCommand() *cobra.Command {
 	return cmd
 }
 
-// night is what happened in a time.
-type night struct {
-	Since  string        `json:"since"`
-	Until  string        `json:"until"` // empty = now
-	OK     int           `json:"ok"`
-	Failed []api.Run     `json:"failed"`
-	Going  []api.Run     `json:"going"`
-	Skips  []api.JobSkip `json:"skips"`
-	// HistoryFrom is when the history begins, if that is after Since. Shorter has the jobs whose own history begins even later.
-	HistoryFrom api.Time            `json:"history_from,omitempty"`
-	Shorter     map[string]api.Time `json:"shorter,omitempty"`
+// periodReport summarizes the runs and skips of a period. It is the output of spctl report.
+type periodReport struct {
+	Since   string        `json:"since"`
+	Until   string        `json:"until"` // empty means now
+	OK      int           `json:"ok"`
+	Failed  []api.Run     `json:"failed"`
+	Running []api.Run     `json:"going"`
+	Skips   []api.JobSkip `json:"skips"`
+	// HistoryFrom is when the history begins, if that is after Since.
+	HistoryFrom api.Time `json:"history_from,omitempty"`
+	// Shorter maps each job whose own history begins even later to that time.
+	Shorter map[string]api.Time `json:"shorter,omitempty"`
 }
 
-func (c *cli) report(ctx context.Context, cl *client.Client, group, since, until string) error {
-	n := night{Failed: []api.Run{}, Going: []api.Run{}}
+func (c *cli) runReport(ctx context.Context, cl *client.Client, group, since, until string) error {
+	report := periodReport{Failed: []api.Run{}, Running: []api.Run{}}
 	var err error
-	if n.Since, n.Until, err = c.pastSpan(since, until); err != nil {
+	if report.Since, report.Until, err = c.parsePeriod(since, until); err != nil {
 		return err
 	}
-	query := queryOf(map[string]string{"since": n.Since, "until": n.Until, "group": group})
-	runs, err := n.count(ctx, cl, query)
+	query := buildQuery(map[string]string{"since": report.Since, "until": report.Until, "group": group})
+	runs, err := report.countOKRuns(ctx, cl, query)
 	if err != nil {
 		return err
 	}
 	for _, r := range runs.Items {
 		switch {
-		case r.Retry != nil && r.Retry.Next != "": // the last attempt stands for all
+		case r.Retry != nil && r.Retry.Next != "": // only the last attempt counts
 		case !r.Final() || r.TriedAgain():
-			n.Going = append(n.Going, r)
+			report.Running = append(report.Running, r)
 		case r.State == "ok":
-			n.OK++
+			report.OK++
 		default:
-			n.Failed = append(n.Failed, r)
+			report.Failed = append(report.Failed, r)
 		}
 	}
 	skips, err := cl.AllSkips(ctx, query, 0)
 	if err != nil {
 		return err
 	}
-	n.Skips = slices.DeleteFunc(skips.Items, func(s api.JobSkip) bool { return s.Reason == saltpeter.SkipShadow.String() })
-	if c.json() {
-		return c.printValue(n)
+	report.Skips = slices.DeleteFunc(skips.Items, func(s api.JobSkip) bool { return s.Reason == saltpeter.SkipShadow.String() })
+	if c.wantsJSONOrYAML() {
+		return c.printValue(report)
 	}
-	return c.showNight(&n)
+	return c.showReport(&report)
 }
 
-// count has the node count the successful runs, which may be a million, and gives the others. An older node gives all.
-func (n *night) count(ctx context.Context, cl *client.Client, query url.Values) (client.List[api.Run], error) {
+// countOKRuns asks the node to count the successful runs, of which there may be a million, and returns the other runs.
+// It stores the count and the start of the history in p. An older node can't count, so all runs are returned.
+func (p *periodReport) countOKRuns(ctx context.Context, cl *client.Client, query url.Values) (client.List[api.Run], error) {
 	counts, err := cl.CountRuns(ctx, query)
 	if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
 		return cl.Runs(ctx, query, 0)
@@ -90,51 +92,51 @@ func (n *night) count(ctx context.Context, cl *client.Client, query url.Values) 
 	if err != nil {
 		return client.List[api.Run]{}, err
 	}
-	since, ok := timeIn(query, "since"), saltpeter.RunOK.String()
-	n.OK, n.Shorter = counts.States[ok], counts.Shorter
-	maps.DeleteFunc(n.Shorter, func(_ string, from api.Time) bool { return from <= since })
+	since, okState := queryTime(query, "since"), saltpeter.RunOK.String()
+	p.OK, p.Shorter = counts.States[okState], counts.Shorter
+	maps.DeleteFunc(p.Shorter, func(_ string, from api.Time) bool { return from <= since })
 	if counts.HistoryFrom > since {
-		n.HistoryFrom = counts.HistoryFrom
+		p.HistoryFrom = counts.HistoryFrom
 	}
 	others := maps.Clone(query)
-	others.Set("state", strings.Join(slices.DeleteFunc(api.RunWords(), func(state string) bool { return state == ok }), ","))
+	others.Set("state", strings.Join(slices.DeleteFunc(api.RunWords(), func(state string) bool { return state == okState }), ","))
 	return cl.Runs(ctx, others, 0)
 }
 
-func (c *cli) showNight(n *night) error {
-	span := url.Values{"since": {n.Since}, "until": {n.Until}}
-	period, until := "Since "+c.stamp(timeIn(span, "since")), timeIn(span, "until")
+func (c *cli) showReport(report *periodReport) error {
+	span := url.Values{"since": {report.Since}, "until": {report.Until}}
+	period, until := "Since "+c.formatTime(queryTime(span, "since")), queryTime(span, "until")
 	if until != 0 {
-		period += " until " + c.stamp(until)
+		period += " until " + c.formatTime(until)
 	}
-	if until != 0 && until <= n.HistoryFrom && n.OK+len(n.Failed)+len(n.Going)+len(n.Skips) == 0 {
-		c.stdout("%s: nothing is known, because the history begins at %s\n", period, c.stamp(n.HistoryFrom))
+	if until != 0 && until <= report.HistoryFrom && report.OK+len(report.Failed)+len(report.Running)+len(report.Skips) == 0 {
+		c.stdout("%s: nothing is known, because the history begins at %s\n", period, c.formatTime(report.HistoryFrom))
 		return nil
 	}
 	c.stdoutUnlessQuiet("%s: %s ok, %d failed, %d still running; %s did not run when due\n", period,
-		units.Count(n.OK, "run"), len(n.Failed), len(n.Going), units.Count(len(skippedJobs(n.Skips)), "job"))
-	if n.HistoryFrom != 0 {
-		c.stdoutUnlessQuiet("The history begins at %s; older runs may be missing\n", c.stamp(n.HistoryFrom))
+		units.Count(report.OK, "run"), len(report.Failed), len(report.Running), units.Count(len(skippedJobs(report.Skips)), "job"))
+	if report.HistoryFrom != 0 {
+		c.stdoutUnlessQuiet("The history begins at %s; older runs may be missing\n", c.formatTime(report.HistoryFrom))
 	}
-	if len(n.Shorter) > 0 {
-		c.stdoutUnlessQuiet("Incomplete for jobs with more runs or skips than are kept: %s\n", printable(someNames(slices.Sorted(maps.Keys(n.Shorter)))))
+	if len(report.Shorter) > 0 {
+		c.stdoutUnlessQuiet("Incomplete for jobs with more runs or skips than are kept: %s\n", printable(joinFirstNames(slices.Sorted(maps.Keys(report.Shorter)))))
 	}
 	for _, part := range []struct {
 		title string
 		runs  []api.Run
-	}{{"Failed", n.Failed}, {"Still running", n.Going}} {
+	}{{"Failed", report.Failed}, {"Still running", report.Running}} {
 		if len(part.runs) == 0 {
 			continue
 		}
 		c.stdoutUnlessQuiet("\n%s\n", part.title)
 		c.showRuns(client.List[api.Run]{Items: part.runs})
 	}
-	if len(n.Skips) > 0 {
+	if len(report.Skips) > 0 {
 		c.stdoutUnlessQuiet("\nDid not run\n")
-		c.showAllSkips(n.Skips)
+		c.showAllSkips(report.Skips)
 	}
-	if job := firstTrouble(n); job != "" {
-		c.stderrUnlessQuiet("\nwhy, and what to do: spctl why %s\n", quote(job))
+	if job := firstProblemJob(report); job != "" {
+		c.stderrUnlessQuiet("\nwhy, and what to do: spctl why %s\n", shellQuote(job))
 	}
 	return nil
 }
@@ -147,12 +149,12 @@ func skippedJobs(skips []api.JobSkip) map[string]bool {
 	return jobs
 }
 
-func firstTrouble(n *night) string {
+func firstProblemJob(report *periodReport) string {
 	switch {
-	case len(n.Failed) > 0 && n.Failed[0].Cause != saltpeter.CauseExec:
-		return n.Failed[0].Job
-	case len(n.Skips) > 0:
-		return n.Skips[0].Job
+	case len(report.Failed) > 0 && report.Failed[0].Cause != saltpeter.CauseExec:
+		return report.Failed[0].Job
+	case len(report.Skips) > 0:
+		return report.Skips[0].Job
 	}
 	return ""
 }

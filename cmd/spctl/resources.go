@@ -14,16 +14,16 @@ func (c *cli) resourcesCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "resources",
 		Short: "Show which runs hold each resource, and which are waiting for it",
-		Args:  exactly(),
-		RunE: c.asking(func(ctx context.Context, cl *client.Client, _ []string) error {
+		Args:  exactArgs(),
+		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
 			all, err := cl.Resources(ctx)
-			return listed(c, all, err, "no resources are defined; see: spctl help jobs", c.showResources)
+			return printList(c, all, err, "no resources are defined; see: spctl help jobs", c.showResources)
 		}),
 	}
 }
 
 func (c *cli) showResources(all []api.ResourceUse) {
-	t := &table{head: []string{"RESOURCE", "USED", "RUN", "MACHINES", "STATE"}}
+	t := &table{header: []string{"RESOURCE", "USED", "RUN", "MACHINES", "STATE"}}
 	for i := range all {
 		r := &all[i]
 		used := fmt.Sprintf("%d of %d", r.Used, r.Most)
@@ -31,14 +31,14 @@ func (c *cli) showResources(all []api.ResourceUse) {
 			used = fmt.Sprintf("%d, %d per machine", r.Used, r.Most)
 		}
 		if len(r.Holders)+len(r.Waiting) == 0 {
-			t.row(r.Name, used, "-", "-", "-")
+			t.addRow(r.Name, used, "-", "-", "-")
 		}
 		for _, p := range r.Holders {
-			t.row(r.Name, used, p.Run, p.Machines, cell{"running", blue})
+			t.addRow(r.Name, used, p.Run, p.Machines, cell{"running", blue})
 		}
 		for _, p := range r.Waiting {
-			t.row(r.Name, used, p.Run, p.Machines, cell{"waiting", yellow})
+			t.addRow(r.Name, used, p.Run, p.Machines, cell{"waiting", yellow})
 		}
 	}
-	c.show(t)
+	c.printTable(t)
 }

@@ -9,13 +9,13 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// runFlags choose among runs, in every command that asks about the history.
+// runFlags holds the flags that filter runs. All commands that query the history share them.
 type runFlags struct {
 	state, job, group, outcome, cause, person, since, until string
 	machines                                                []string
 }
 
-// addRunFlags gives a command the flags that choose among runs.
+// addRunFlags adds the flags that filter runs to cmd.
 func (c *cli) addRunFlags(cmd *cobra.Command, f *runFlags) {
 	flags := cmd.Flags()
 	states, outcomes := append(api.RunWords(), "unfinished"), append(api.MachineWords(), "unfinished")
@@ -31,22 +31,22 @@ func (c *cli) addRunFlags(cmd *cobra.Command, f *runFlags) {
 	c.completeFlag(cmd, "machine", (*cli).machineNames)
 	c.completeFlag(cmd, "group", (*cli).groupNames)
 	c.completeFlag(cmd, "job", (*cli).jobNames)
-	c.completeFlag(cmd, "state", words(states...))
-	c.completeFlag(cmd, "outcome", words(outcomes...))
-	c.completeFlag(cmd, "cause", words(api.CauseWords()...))
+	c.completeFlag(cmd, "state", fixedCompleter(states...))
+	c.completeFlag(cmd, "outcome", fixedCompleter(outcomes...))
+	c.completeFlag(cmd, "cause", fixedCompleter(api.CauseWords()...))
 }
 
-// runQuery makes the query of the API.
+// runQuery converts the flags that filter runs to an API query.
 func (c *cli) runQuery(f runFlags) (url.Values, error) {
-	machines, err := machineNames(f.machines)
+	machines, err := parseMachineNames(f.machines)
 	if err != nil {
 		return nil, err
 	}
-	since, until, err := c.pastSpan(f.since, f.until)
+	since, until, err := c.parsePeriod(f.since, f.until)
 	if err != nil {
 		return nil, err
 	}
-	return queryOf(map[string]string{
+	return buildQuery(map[string]string{
 		"job": f.job, "state": f.state, "group": f.group, "machine": strings.Join(machines, ","), "outcome": f.outcome, "cause": f.cause,
 		"person": f.person, "since": since, "until": until,
 	}), nil

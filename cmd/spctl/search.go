@@ -26,24 +26,24 @@ type searchFlags struct {
 	cursor             string
 }
 
-func (c *cli) addSearchFlags(cmd *cobra.Command, f *searchFlags, limit string) {
+func (c *cli) addSearchFlags(cmd *cobra.Command, f *searchFlags, limitUsage string) {
 	c.addRunFlags(cmd, &f.runFlags)
 	flags := cmd.Flags()
 	flags.BoolVarP(&f.regexp, "regexp", "E", false, "TEXT is a regular expression (RE2)")
 	flags.BoolVarP(&f.ignoreCase, "ignore-case", "i", false, "ignore upper and lower case")
-	flags.IntVar(&f.limit, "limit", 20, limit)
+	flags.IntVar(&f.limit, "limit", 20, limitUsage)
 	flags.StringVar(&f.cursor, "cursor", "", "continue with the runs that an earlier search did not reach")
 }
 
 func (c *cli) searchQuery(f *searchFlags, text string) (url.Values, error) {
 	if f.limit < 0 {
-		return nil, usage("--limit %d is out of range", f.limit).WithHint("1 or more, or 0 for all")
+		return nil, usageErrorf("--limit %d is out of range", f.limit).WithHint("1 or more, or 0 for all")
 	}
 	query, err := c.runQuery(f.runFlags)
 	if err != nil {
 		return nil, err
 	}
-	maps.Copy(query, queryOf(map[string]string{
+	maps.Copy(query, buildQuery(map[string]string{
 		"q": text, "regexp": strconv.FormatBool(f.regexp), "ignore_case": strconv.FormatBool(f.ignoreCase), "cursor": f.cursor,
 	}))
 	return query, nil
@@ -57,7 +57,7 @@ func (c *cli) searchCommand() *cobra.Command {
 		Short: "Find the runs whose output contains a text, newest first",
 		Long: "Find the runs whose output contains a text, newest first, and show the matching lines as they are found. " +
 			"-o json prints one object for each run, -o name only the runs. The exit code is 3 if nothing matches.",
-		Args: exactly("TEXT"),
+		Args: exactArgs("TEXT"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			query, err := c.searchQuery(&f, args[0])
 			if err != nil {
@@ -68,17 +68,17 @@ func (c *cli) searchCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			ctx, cancel := c.follow(cmd.Context())
+			ctx, cancel := c.followContext(cmd.Context())
 			defer cancel()
 			found := false
 			end, err := cl.Search(ctx, query, f.limit, func(r client.Answer[api.FoundRun]) error {
 				found = true
-				return answered(c, r, nil, c.showFound)
+				return printResponse(c, r, nil, c.showFound)
 			})
 			if err != nil {
 				return err
 			}
-			return c.endSearch(ctx, cl, &f, end, found, "no output matches")
+			return c.finishSearch(ctx, cl, &f, end, found, "no output matches")
 		},
 	}
 	c.addSearchFlags(cmd, &f, "how many runs; 0 for all")
@@ -91,25 +91,25 @@ func (c *cli) showFound(r *api.FoundRun) {
 		c.stdout("%s\n", printable(r.Run.ID))
 		return
 	}
-	c.stdout("%s  %s  %s on %s\n", printable(r.Run.ID), c.paint(c.result(&r.Run).color, r.Run.State), units.Count(r.Matches, "line"), units.Count(r.Machines, "machine"))
+	c.stdout("%s  %s  %s on %s\n", printable(r.Run.ID), c.colorize(c.resultCell(&r.Run).color, r.Run.State), units.Count(r.Matches, "line"), units.Count(r.Machines, "machine"))
 	for i := range r.Lines {
 		l := &r.Lines[i]
-		c.stdout("  %s  %s  %s  %s\n", c.stamp(l.Time), printable(l.Machine), outcomeOf(l), printable(l.Line))
+		c.stdout("  %s  %s  %s  %s\n", c.formatTime(l.Time), printable(l.Machine), formatOutcome(l), printable(l.Line))
 	}
 	if more := r.Matches - len(r.Lines); more > 0 && len(r.Lines) > 0 {
 		c.stdout("  and %d more\n", more)
 	}
 }
 
-func outcomeOf(l *api.FoundLine) string {
+func formatOutcome(l *api.FoundLine) string {
 	if l.State == saltpeter.Failed.String() {
 		return fmt.Sprintf("%s (%d)", l.State, l.Code)
 	}
 	return l.State
 }
 
-// endSearch says what a search has left out, and gives the exit code.
-func (c *cli) endSearch(ctx context.Context, cl *client.Client, f *searchFlags, end api.SearchEnd, found bool, none string) error {
+// finishSearch reports what a search could not cover, and returns the error that determines the exit code.
+func (c *cli) finishSearch(ctx context.Context, cl *client.Client, f *searchFlags, end api.SearchEnd, found bool, emptyMessage string) error {
 	if end.NextCursor != "" {
 		c.stderrUnlessQuiet("older runs were not searched; continue with --cursor %s\n", printable(end.NextCursor))
 	}
@@ -126,13 +126,13 @@ func (c *cli) endSearch(ctx context.Context, cl *client.Client, f *searchFlags, 
 		return exitError(exitTimeout)
 	case f.job != "" && !saltpeter.IsPattern(f.job) && !strings.Contains(f.job, ","):
 		if _, err := cl.Job(ctx, f.job); err != nil {
-			return missingJob(ctx, cl, f.job, err)
+			return withJobHint(ctx, cl, f.job, err)
 		}
 	}
 	if end.Missing != (api.MissingOutput{}) {
-		none = "nothing was found in the output that is still stored"
+		emptyMessage = "nothing was found in the output that is still stored"
 	}
-	c.stderrUnlessQuiet("%s\n", none)
+	c.stderrUnlessQuiet("%s\n", emptyMessage)
 	return exitError(exitNotFound)
 }
 
@@ -172,18 +172,18 @@ func (c *cli) messagesCommand() *cobra.Command {
 		Short: "Group the last lines of failed machines, or the lines that contain a text",
 		Long: "Group the last lines of machines that failed, or with TEXT all lines that contain it. Numbers, ids, addresses, times and " +
 			"the machine's own name are ignored. The message with the most runs is first. The exit code is 3 if there is none.",
-		Args: between(0, "TEXT"),
-		RunE: c.asking(func(ctx context.Context, cl *client.Client, args []string) error {
-			query, err := c.searchQuery(&f, optional(args, ""))
+		Args: rangeArgs(0, "TEXT"),
+		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
+			query, err := c.searchQuery(&f, firstArgOr(args, ""))
 			if err != nil {
 				return err
 			}
 			query.Set("limit", strconv.Itoa(cmp.Or(f.limit, math.MaxInt32)))
 			messages, err := cl.Messages(ctx, query)
-			if err := answered(c, messages, err, c.showMessages); err != nil {
+			if err := printResponse(c, messages, err, c.showMessages); err != nil {
 				return err
 			}
-			return c.endSearch(ctx, cl, &f, messages.Value.SearchEnd, len(messages.Value.Items) > 0, "no messages")
+			return c.finishSearch(ctx, cl, &f, messages.Value.SearchEnd, len(messages.Value.Items) > 0, "no messages")
 		}),
 	}
 	c.addSearchFlags(cmd, &f, "how many messages; 0 for all")
@@ -191,19 +191,19 @@ func (c *cli) messagesCommand() *cobra.Command {
 }
 
 func (c *cli) showMessages(all *api.Messages) {
-	t := &table{head: []string{"RUNS", "MACHINES", "JOBS", "FIRST", "LAST", "EXAMPLE", "LINES", "RUN", "MACHINE"}, more: 3, name: 5}
+	t := &table{header: []string{"RUNS", "MACHINES", "JOBS", "FIRST", "LAST", "EXAMPLE", "LINES", "RUN", "MACHINE"}, wideColumns: 3, nameColumn: 5}
 	for i := range all.Items {
 		m := &all.Items[i]
 		l := &m.Examples[0]
-		t.row(m.Runs, m.Machines, m.Jobs, c.clock(m.First), c.clock(m.Last), cmp.Or(l.Line, "no output, "+outcomeOf(l)), m.Lines, l.Run, l.Machine)
+		t.addRow(m.Runs, m.Machines, m.Jobs, c.formatShortTime(m.First), c.formatShortTime(m.Last), cmp.Or(l.Line, "no output, "+formatOutcome(l)), m.Lines, l.Run, l.Machine)
 	}
 	if len(t.rows) > 0 {
-		c.show(t)
+		c.printTable(t)
 	}
 	if more := all.Messages - len(all.Items); more > 0 {
 		c.stderrUnlessQuiet("%s not shown: raise --limit\n", units.Count(more, "message"))
 	}
-	if lines := all.Ungrouped - all.UngroupedMissing; lines > 0 { // endSearch reports the others
+	if lines := all.Ungrouped - all.UngroupedMissing; lines > 0 { // finishSearch reports the others
 		c.stderrUnlessQuiet("%s not grouped: too many different messages, or the output is missing\n",
 			units.Count(lines, "line"))
 	}

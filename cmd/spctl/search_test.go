@@ -9,7 +9,7 @@ import (
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
-func TestMissingOutputIsReportedWithItsReason(t *testing.T) {
+func TestMissingOutputReportsReason(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("sync", func(*saltpeter.JobStatus) {})
 	var ids []string
@@ -29,9 +29,9 @@ func TestMissingOutputIsReportedWithItsReason(t *testing.T) {
 	)
 	addr := serve(t, n)
 	for _, tc := range []struct {
-		args        string
-		code        int
-		want, wrong string
+		args           string
+		code           int
+		want, unwanted string
 	}{
 		{"search mismatch --since 7d", exitNotFound, deleted + restored + begins, "no output matches"},
 		{"search mismatch --since 150m", exitNotFound, "no output matches", begins},
@@ -43,9 +43,9 @@ func TestMissingOutputIsReportedWithItsReason(t *testing.T) {
 		{"logs sync --since 7d", 0, begins, "output_limit"},
 		{"runs show " + ids[0], 0, "not in the restored backup", "output_total"},
 	} {
-		code, out, errs := spctl(t.Context(), n, addr, nil, strings.Fields(tc.args)...)
-		if all := out + errs; code != tc.code || !strings.Contains(all, tc.want) || strings.Contains(all, tc.wrong) {
-			t.Errorf("%s: exit %d, want %d with %q and without %q:\n%s", tc.args, code, tc.code, tc.want, tc.wrong, all)
+		code, out, errs := runSpctl(t.Context(), n, addr, nil, strings.Fields(tc.args)...)
+		if all := out + errs; code != tc.code || !strings.Contains(all, tc.want) || strings.Contains(all, tc.unwanted) {
+			t.Errorf("%s: exit %d, want %d with %q and without %q:\n%s", tc.args, code, tc.code, tc.want, tc.unwanted, all)
 		}
 	}
 }

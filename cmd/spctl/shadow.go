@@ -19,199 +19,200 @@ import (
 )
 
 func (c *cli) shadowCommand() *cobra.Command {
-	return c.group("shadow", "Compare this cluster with the scheduler that it will replace", c.shadowReportCommand())
+	return c.groupCommand("shadow", "Compare this cluster with the scheduler that it will replace", c.shadowReportCommand())
 }
 
-// shadowReport is one call of spctl shadow report.
-type shadowReport struct {
+// shadowOptions holds the flags of spctl shadow report, and their parsed values.
+type shadowOptions struct {
 	logs, documents, index string
 	since, late            string
 
-	from time.Time
-	slow time.Duration
+	from          time.Time
+	lateThreshold time.Duration
 }
 
 func (c *cli) shadowReportCommand() *cobra.Command {
-	r := shadowReport{}
+	opts := shadowOptions{}
 	cmd := &cobra.Command{
 		Use:   "report --old-logs DIR",
 		Short: "Show which starts the Python Saltpeter missed, made twice or made late",
 		Long: "Show which starts the Python Saltpeter missed, made twice or made late while this cluster ran as its shadow (shadow: true in saltpeter_config) and recorded each scheduled time.\n\n" +
 			"The Python program's starts are read from its job logs (copies work too), or from its documents in Elasticsearch or OpenSearch. " +
 			"If the URL has a user, put the password in SPCTL_SEARCH_PASSWORD.",
-		Args: exactly(),
+		Args: exactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cl, err := c.connect()
 			if err != nil {
 				return err
 			}
-			return c.compareShadow(cmd.Context(), cl, &r)
+			return c.runShadowReport(cmd.Context(), cl, &opts)
 		},
 	}
-	f := cmd.Flags()
-	f.StringVar(&r.logs, "old-logs", "", "directory with the Python program's job logs (JOB.log)")
-	f.StringVar(&r.documents, "old-documents", "", "address of the search server that has its documents")
-	f.StringVar(&r.index, "index", "saltpeter", "with --old-documents: the prefix of the index names")
-	f.StringVar(&r.since, "since", "24h", "start of the period: 24h, 7d, yesterday 18:00")
-	f.StringVar(&r.late, "late", "10s", "a machine is late if it starts this long after the scheduled time")
+	flags := cmd.Flags()
+	flags.StringVar(&opts.logs, "old-logs", "", "directory with the Python program's job logs (JOB.log)")
+	flags.StringVar(&opts.documents, "old-documents", "", "address of the search server that has its documents")
+	flags.StringVar(&opts.index, "index", "saltpeter", "with --old-documents: the prefix of the index names")
+	flags.StringVar(&opts.since, "since", "24h", "start of the period: 24h, 7d, yesterday 18:00")
+	flags.StringVar(&opts.late, "late", "10s", "a machine is late if it starts this long after the scheduled time")
 	cmd.MarkFlagsMutuallyExclusive("old-logs", "old-documents")
 	cmd.MarkFlagsOneRequired("old-logs", "old-documents")
 	return cmd
 }
 
-// compared is what became of the starts of all jobs.
-type compared struct {
-	Since   string        `json:"since"`
-	Jobs    []comparedJob `json:"jobs"`
-	Unknown []string      `json:"unknown"` // jobs that only the other program has
-	Last    api.Time      `json:"last"`    // entry of the other program
-	After   int           `json:"after"`   // starts that were due later
+// shadowComparison compares the scheduled times of all jobs with the starts that the Python Saltpeter made.
+type shadowComparison struct {
+	Since   string          `json:"since"`
+	Jobs    []jobComparison `json:"jobs"`
+	Unknown []string        `json:"unknown"` // jobs that only the Python Saltpeter has
+	Last    api.Time        `json:"last"`    // time of the Python Saltpeter's last entry
+	After   int             `json:"after"`   // number of starts that were due after Last
 	due     int
 	made    int
 }
 
-// comparedJob is what became of a job's starts.
-type comparedJob struct {
+// jobComparison compares one job's scheduled times with the starts that the Python Saltpeter made.
+type jobComparison struct {
 	Job      string           `json:"job"`
 	Due      int              `json:"due"`
 	Made     int              `json:"made"`
-	Skipped  int              `json:"skipped"` // since the last run went on
+	Skipped  int              `json:"skipped"` // because the previous run was still running
 	Findings []shadow.Finding `json:"findings"`
 	result   shadow.Result
 }
 
-func (c *cli) compareShadow(ctx context.Context, cl *client.Client, r *shadowReport) error {
+func (c *cli) runShadowReport(ctx context.Context, cl *client.Client, opts *shadowOptions) error {
 	var err error
-	if r.from, err = c.past("--since", r.since, c.now()); err != nil {
+	if opts.from, err = c.parsePastTime("--since", opts.since, c.now()); err != nil {
 		return err
 	}
-	if r.slow, err = units.ParseDuration(r.late); err != nil {
-		return usage("--late %q is not a duration", r.late).WithHint("write seconds, or 10s, 1m")
+	if opts.lateThreshold, err = units.ParseDuration(opts.late); err != nil {
+		return usageErrorf("--late %q is not a duration", opts.late).WithHint("write seconds, or 10s, 1m")
 	}
-	records, err := c.oldRecords(ctx, r)
+	records, err := c.readOldRecords(ctx, opts)
 	if err != nil {
 		return saltpeter.Errorf(saltpeter.CodeNotFound, "%v", err)
 	}
-	ctx, cancel := c.follow(ctx) // a day of a large fleet takes a while
+	ctx, cancel := c.followContext(ctx) // a day of a large fleet's runs can exceed the default timeout
 	defer cancel()
-	out, err := c.matchShadow(ctx, cl, r, records)
+	comparison, err := c.compareStarts(ctx, cl, opts, records)
 	if err != nil {
 		return err
 	}
-	if c.json() {
-		return c.printValue(out)
+	if c.wantsJSONOrYAML() {
+		return c.printValue(comparison)
 	}
-	c.showShadow(out)
+	c.showShadow(comparison)
 	return nil
 }
 
-// oldRecords reads what the other program has written. That may take longer than a node's answers.
-func (c *cli) oldRecords(ctx context.Context, r *shadowReport) (*shadow.Records, error) {
-	if r.logs != "" {
-		return shadow.ReadLogs(r.logs, r.from)
+// readOldRecords reads the Python Saltpeter's job logs or search documents. This can take longer than the timeout for a
+// node's response.
+func (c *cli) readOldRecords(ctx context.Context, opts *shadowOptions) (*shadow.Records, error) {
+	if opts.logs != "" {
+		return shadow.ReadLogs(opts.logs, opts.from)
 	}
-	if !strings.Contains(r.documents, "://") {
-		r.documents = "http://" + r.documents
+	if !strings.Contains(opts.documents, "://") {
+		opts.documents = "http://" + opts.documents
 	}
-	if u, err := url.Parse(r.documents); err == nil && u.User != nil {
+	if u, err := url.Parse(opts.documents); err == nil && u.User != nil {
 		if _, given := u.User.Password(); !given {
-			u.User = url.UserPassword(u.User.Username(), c.env("SPCTL_SEARCH_PASSWORD"))
-			r.documents = u.String()
+			u.User = url.UserPassword(u.User.Username(), c.getenv("SPCTL_SEARCH_PASSWORD"))
+			opts.documents = u.String()
 		}
 	}
-	return shadow.ReadDocuments(ctx, shadow.Server{Address: r.documents, Index: r.index, Client: http.DefaultClient}, r.from)
+	return shadow.ReadDocuments(ctx, shadow.Server{Address: opts.documents, Index: opts.index, Client: http.DefaultClient}, opts.from)
 }
 
-// matchShadow compares what the cluster has noted with the other program's records.
-func (c *cli) matchShadow(ctx context.Context, cl *client.Client, r *shadowReport, records *shadow.Records) (*compared, error) {
-	due, err := dueStarts(ctx, cl, r.from, records)
+// compareStarts compares the scheduled times that this cluster recorded with the Python Saltpeter's records.
+func (c *cli) compareStarts(ctx context.Context, cl *client.Client, opts *shadowOptions, records *shadow.Records) (*shadowComparison, error) {
+	due, err := fetchDueTimes(ctx, cl, opts.from, records)
 	if err != nil {
 		return nil, err
 	}
-	out := &compared{Since: r.from.UTC().Format(time.RFC3339), Jobs: []comparedJob{}, Unknown: []string{}, Last: api.TimeOf(records.Last)}
-	o := shadow.Options{Until: c.now().Add(-time.Minute), Begin: records.First, End: records.Last.Add(-5 * time.Second), Late: r.slow}
+	comparison := &shadowComparison{Since: opts.from.UTC().Format(time.RFC3339), Jobs: []jobComparison{}, Unknown: []string{}, Last: api.TimeOf(records.Last)}
+	compareOpts := shadow.Options{Until: c.now().Add(-time.Minute), Begin: records.First, End: records.Last.Add(-5 * time.Second), Late: opts.lateThreshold}
 	for _, job := range due.names {
-		res := shadow.Compare(job, due.of[job], records.Jobs[job], o)
-		if res.Due == 0 && len(res.Findings) == 0 {
+		result := shadow.Compare(job, due.byJob[job], records.Jobs[job], compareOpts)
+		if result.Due == 0 && len(result.Findings) == 0 {
 			continue
 		}
-		out.due, out.made, out.After = out.due+res.Due, out.made+res.Made, out.After+res.Unknown
-		out.Jobs = append(out.Jobs, comparedJob{Job: job, Due: res.Due, Made: res.Made, Skipped: res.Overlapped, Findings: append([]shadow.Finding{}, res.Findings...), result: res})
+		comparison.due, comparison.made, comparison.After = comparison.due+result.Due, comparison.made+result.Made, comparison.After+result.Unknown
+		comparison.Jobs = append(comparison.Jobs, jobComparison{Job: job, Due: result.Due, Made: result.Made, Skipped: result.Overlapped, Findings: append([]shadow.Finding{}, result.Findings...), result: result})
 	}
-	out.Unknown = append(out.Unknown, due.lacking(records)...)
-	if out.due == 0 {
-		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "this cluster has recorded no start in shadow mode since %s", c.stamp(api.TimeOf(r.from))).
+	comparison.Unknown = append(comparison.Unknown, due.unknownJobs(records)...)
+	if comparison.due == 0 {
+		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "this cluster has recorded no start in shadow mode since %s", c.formatTime(api.TimeOf(opts.from))).
 			WithHint("set shadow: true in saltpeter_config, and try again a minute after a job was due")
 	}
-	return out, nil
+	return comparison, nil
 }
 
-// maxFindings is how many findings are listed.
-const maxFindings = 50
+// maxFindingsShown is how many findings the text output of spctl shadow report lists.
+const maxFindingsShown = 50
 
-func (c *cli) showShadow(out *compared) {
+func (c *cli) showShadow(comparison *shadowComparison) {
 	counts, skipped := map[string]int{}, 0
-	for i := range out.Jobs {
-		skipped += out.Jobs[i].Skipped
-		for _, f := range out.Jobs[i].Findings {
+	for i := range comparison.Jobs {
+		skipped += comparison.Jobs[i].Skipped
+		for _, f := range comparison.Jobs[i].Findings {
 			counts[f.What] += f.Times
 		}
 	}
-	line := fmt.Sprintf("%s of %s were due. The other scheduler made %d", units.Count(out.due, "start"), units.Count(len(out.Jobs), "job"), out.made)
+	line := fmt.Sprintf("%s of %s were due. The other scheduler made %d", units.Count(comparison.due, "start"), units.Count(len(comparison.Jobs), "job"), comparison.made)
 	if skipped > 0 {
 		line += fmt.Sprintf(" and skipped %d because the previous run was still running", skipped)
 	}
 	c.stdoutUnlessQuiet("%s.\n%d missed, %d late, %d made twice\n", line, counts[shadow.Missed], counts[shadow.Late], counts[shadow.Twice])
-	c.showTroubled(out)
+	c.showFindings(comparison)
 	if n := counts[shadow.Both]; n > 0 {
-		c.stderrUnlessQuiet("%s\n", c.paint(red, fmt.Sprintf("! both schedulers made %s: remove the files of the groups you took over from the other scheduler", units.Count(n, "start"))))
+		c.stderrUnlessQuiet("%s\n", c.colorize(red, fmt.Sprintf("! both schedulers made %s: remove the files of the groups you took over from the other scheduler", units.Count(n, "start"))))
 	}
-	if out.After > 0 {
-		c.stderrUnlessQuiet("%s\n", c.paint(yellow, fmt.Sprintf("! its last entry is from %s, and %s fell due since: it has stopped, or this is an old copy", c.stamp(out.Last), units.Count(out.After, "start"))))
+	if comparison.After > 0 {
+		c.stderrUnlessQuiet("%s\n", c.colorize(yellow, fmt.Sprintf("! its last entry is from %s, and %s fell due since: it has stopped, or this is an old copy", c.formatTime(comparison.Last), units.Count(comparison.After, "start"))))
 	}
-	if len(out.Unknown) > 0 {
-		c.stderrUnlessQuiet("%s\n", c.paint(yellow, "! it also starts jobs that this cluster does not know: "+printable(strings.Join(out.Unknown, ", "))))
+	if len(comparison.Unknown) > 0 {
+		c.stderrUnlessQuiet("%s\n", c.colorize(yellow, "! it also starts jobs that this cluster does not know: "+printable(strings.Join(comparison.Unknown, ", "))))
 	}
 }
 
-// showTroubled lists the jobs with findings, and the newest of these.
-func (c *cli) showTroubled(out *compared) {
-	jobs := &table{head: []string{"JOB", "DUE", "MADE", "SKIPPED", "MISSED", "LATE", "AT MOST", "TWICE"}}
+// showFindings prints a table of the jobs that have findings, and a table of the newest findings.
+func (c *cli) showFindings(comparison *shadowComparison) {
+	jobs := &table{header: []string{"JOB", "DUE", "MADE", "SKIPPED", "MISSED", "LATE", "AT MOST", "TWICE"}}
 	var all []shadow.Finding
-	for i := range out.Jobs {
-		j := &out.Jobs[i]
+	for i := range comparison.Jobs {
+		j := &comparison.Jobs[i]
 		if len(j.Findings) == 0 {
 			continue
 		}
 		all = append(all, j.Findings...)
-		most := "-"
+		maxDelay := "-"
 		if d := j.result.Latest(); d > 0 {
-			most = round(d)
+			maxDelay = formatRoughDuration(d)
 		}
-		jobs.row(j.Job, j.Due, j.Made, j.Skipped, j.result.Count(shadow.Missed), j.result.Count(shadow.Late), most, j.result.Count(shadow.Twice))
+		jobs.addRow(j.Job, j.Due, j.Made, j.Skipped, j.result.Count(shadow.Missed), j.result.Count(shadow.Late), maxDelay, j.result.Count(shadow.Twice))
 	}
 	if len(all) == 0 {
 		return
 	}
 	c.stdoutUnlessQuiet("\n")
-	c.show(jobs)
+	c.printTable(jobs)
 	slices.SortStableFunc(all, func(a, b shadow.Finding) int { return b.Last.Compare(a.Last) })
-	times := &table{head: []string{"JOB", "WHAT", "TIMES", "FIRST", "LAST"}}
-	for _, f := range all[:min(len(all), maxFindings)] {
-		what := f.What
+	findings := &table{header: []string{"JOB", "WHAT", "TIMES", "FIRST", "LAST"}}
+	for _, f := range all[:min(len(all), maxFindingsShown)] {
+		description := f.What
 		if f.Late > 0 {
-			what += " by up to " + round(time.Duration(f.Late*float64(time.Second)))
+			description += " by up to " + formatRoughDuration(time.Duration(f.Late*float64(time.Second)))
 		}
-		times.row(f.Job, what, fmt.Sprint(f.Times), c.clock(api.TimeOf(f.First)), c.clock(api.TimeOf(f.Last)))
+		findings.addRow(f.Job, description, fmt.Sprint(f.Times), c.formatShortTime(api.TimeOf(f.First)), c.formatShortTime(api.TimeOf(f.Last)))
 	}
 	c.stdoutUnlessQuiet("\n")
-	c.show(times)
-	if left := len(all) - maxFindings; left > 0 {
-		c.stderrUnlessQuiet("and %d older ones: -o json lists all\n", left)
+	c.printTable(findings)
+	if older := len(all) - maxFindingsShown; older > 0 {
+		c.stderrUnlessQuiet("and %d older ones: -o json lists all\n", older)
 	}
 }
 
-// shadowLine says who starts the jobs.
+// shadowLine returns the status line for shadow mode, which says which jobs another scheduler starts.
 func shadowLine(s *api.Shadow) string {
 	if len(s.TakenOver) == 0 {
 		return "shadow: another scheduler starts the jobs; to compare: spctl shadow report"

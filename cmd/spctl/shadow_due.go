@@ -15,16 +15,16 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// dueTimes has when each job was due, and who was to start it.
+// dueTimes records when each job was due, and which scheduler was responsible for each start.
 type dueTimes struct {
-	names []string // of all jobs, in order
-	of    map[string][]shadow.Due
-	from  map[string]int64 // a job can be compared after it: before, it had another schedule
+	names           []string // all job names, sorted
+	byJob           map[string][]shadow.Due
+	comparableAfter map[string]int64 // Unix time by job; until then, the job had a different schedule
 }
 
-// dueStarts gathers when jobs were due since a time: starts that were skipped, and those that this cluster made. What it has itself written
-// of the latter is taken out of the records.
-func dueStarts(ctx context.Context, cl *client.Client, since time.Time, records *shadow.Records) (*dueTimes, error) {
+// fetchDueTimes returns the times at which jobs were due since the given time, based on this cluster's skips and runs.
+// It also removes entries from records that this cluster wrote itself or that can't be compared.
+func fetchDueTimes(ctx context.Context, cl *client.Client, since time.Time, records *shadow.Records) (*dueTimes, error) {
 	jobs, err := cl.Jobs(ctx, nil, 0)
 	if err != nil {
 		return nil, err
@@ -38,39 +38,39 @@ func dueStarts(ctx context.Context, cl *client.Client, since time.Time, records 
 	if err != nil {
 		return nil, err
 	}
-	d := &dueTimes{of: map[string][]shadow.Due{}, from: map[string]int64{}}
+	times := &dueTimes{byJob: map[string][]shadow.Due{}, comparableAfter: map[string]int64{}}
 	schedules := map[string]*cronexpr.Schedule{}
 	for i := range jobs.Items {
 		j := &jobs.Items[i]
-		d.names = append(d.names, j.Name)
-		schedules[j.Name] = compiled(&j.Schedule)
+		times.names = append(times.names, j.Name)
+		schedules[j.Name] = compileSchedule(&j.Schedule)
 	}
 	for i := range skips.Items {
 		s := &skips.Items[i]
-		d.addSeries(s, schedules[s.Job], since.Unix())
+		times.addSkipSeries(s, schedules[s.Job], since.Unix())
 	}
-	own := map[string]api.Time{}
+	claimedAt := map[string]api.Time{}
 	for i := range runs.Items {
 		r := &runs.Items[i]
-		own[r.ID] = r.Claimed
+		claimedAt[r.ID] = r.Claimed
 		if r.Scheduled != 0 {
-			d.of[r.Job] = append(d.of[r.Job], shadow.Due{At: r.Scheduled.Time().Unix(), Whose: shadow.Ours})
+			times.byJob[r.Job] = append(times.byJob[r.Job], shadow.Due{At: r.Scheduled.Time().Unix(), Whose: shadow.Ours})
 		}
 	}
-	for job, due := range d.of {
-		due = slices.DeleteFunc(due, func(at shadow.Due) bool { return at.At <= d.from[job] })
+	for job, due := range times.byJob {
+		due = slices.DeleteFunc(due, func(at shadow.Due) bool { return at.At <= times.comparableAfter[job] })
 		slices.SortFunc(due, func(a, b shadow.Due) int { return cmp.Compare(a.At, b.At) })
-		d.of[job] = due
+		times.byJob[job] = due
 	}
 	records.Drop(func(job string, e *shadow.Entry) bool {
-		claimed, ours := own[e.Run]
-		return e.At.Unix() <= d.from[job] || ours && (e.Kind != shadow.Started || api.TimeOf(e.At) == claimed && e.At.Nanosecond()%int(time.Millisecond) == 0)
+		claimed, ours := claimedAt[e.Run]
+		return e.At.Unix() <= times.comparableAfter[job] || ours && (e.Kind != shadow.Started || api.TimeOf(e.At) == claimed && e.At.Nanosecond()%int(time.Millisecond) == 0)
 	})
-	return d, nil
+	return times, nil
 }
 
-// compiled gives a job's schedule, nil for one that this program can't read.
-func compiled(s *api.Schedule) *cronexpr.Schedule {
+// compileSchedule parses a job's schedule. It returns nil if this version of spctl can't parse it.
+func compileSchedule(s *api.Schedule) *cronexpr.Schedule {
 	loc, err := cronexpr.LoadLocation(s.Timezone)
 	if err != nil {
 		return nil
@@ -82,25 +82,26 @@ func compiled(s *api.Schedule) *cronexpr.Schedule {
 	return schedule
 }
 
-// addSeries adds the starts of a series since a time. Only its ends are recorded; what lies between follows from the schedule, as long as that is
-// still the one by which they were due.
-func (d *dueTimes) addSeries(s *api.JobSkip, schedule *cronexpr.Schedule, since int64) {
+// addSkipSeries adds the ticks of a series of skips, starting at the Unix time since. A series records only its first
+// and last tick, so the others are computed from schedule. If schedule no longer matches the series, the job can only
+// be compared after the series ends.
+func (d *dueTimes) addSkipSeries(s *api.JobSkip, schedule *cronexpr.Schedule, since int64) {
 	first, last := s.First.Time().Unix(), s.Last.Time().Unix()
 	if schedule == nil || !schedule.Due(first) || !schedule.Due(last) {
-		d.from[s.Job] = max(d.from[s.Job], last)
+		d.comparableAfter[s.Job] = max(d.comparableAfter[s.Job], last)
 		return
 	}
-	whose := shadow.Nobody
+	owner := shadow.Nobody
 	if s.Reason == saltpeter.SkipShadow.String() {
-		whose = shadow.Theirs
+		owner = shadow.Theirs
 	}
 	for at, ok := schedule.NextUnix(max(first, since) - 1); ok && at <= last; at, ok = schedule.NextUnix(at) {
-		d.of[s.Job] = append(d.of[s.Job], shadow.Due{At: at, Whose: whose})
+		d.byJob[s.Job] = append(d.byJob[s.Job], shadow.Due{At: at, Whose: owner})
 	}
 }
 
-// lacking gives the jobs that the other program started and this cluster does not know.
-func (d *dueTimes) lacking(records *shadow.Records) (names []string) {
+// unknownJobs returns the jobs that the Python Saltpeter started but this cluster does not have.
+func (d *dueTimes) unknownJobs(records *shadow.Records) (names []string) {
 	for _, name := range slices.Sorted(maps.Keys(records.Jobs)) {
 		if _, known := slices.BinarySearch(d.names, name); !known && len(records.Jobs[name]) > 0 {
 			names = append(names, name)

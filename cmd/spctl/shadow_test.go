@@ -13,15 +13,16 @@ import (
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
-// shadowed gives a node that was a shadow for two hours, with a job that was due every ten minutes, and one that it has taken over.
-func shadowed() *apitest.Node {
+// newShadowNode returns a node that has been in shadow mode for two hours. It has two jobs that are due every ten
+// minutes, and it has taken over one of them.
+func newShadowNode() *apitest.Node {
 	n := apitest.New()
 	n.Configure(func(s *saltpeter.Settings) { s.Shadow, s.TakenOver = true, []string{"db"} })
-	every := func(s *saltpeter.JobStatus) {
+	everyTenMinutes := func(s *saltpeter.JobStatus) {
 		s.Job.Schedule.Min, s.Job.Schedule.Hour, s.Skipped = "*/10", "*", 12
 	}
-	n.AddJob("web", every)
-	n.AddJob("db", func(s *saltpeter.JobStatus) { every(s); s.Job.Group = "db" })
+	n.AddJob("web", everyTenMinutes)
+	n.AddJob("db", func(s *saltpeter.JobStatus) { everyTenMinutes(s); s.Job.Group = "db" })
 	first := n.Now().Add(-2 * time.Hour).Truncate(10 * time.Minute)
 	n.AddSkips("web", saltpeter.Skip{Reason: saltpeter.SkipShadow, First: first.Unix(), Last: first.Add(110 * time.Minute).Unix(), Count: 12})
 	n.AddSkips("db", saltpeter.Skip{Reason: saltpeter.SkipShadow, First: first.Unix(), Last: first.Add(10 * time.Minute).Unix(), Count: 2})
@@ -29,12 +30,12 @@ func shadowed() *apitest.Node {
 	return n
 }
 
-// pythonLog writes a job's log with starts at such a distance from the first one that was due.
-func pythonLog(t *testing.T, n *apitest.Node, dir, job string, after ...time.Duration) {
+// writePythonLog writes a job log of the Python Saltpeter with a start at each offset from the first scheduled time.
+func writePythonLog(t *testing.T, n *apitest.Node, dir, job string, offsets ...time.Duration) {
 	t.Helper()
 	first := n.Now().Add(-2 * time.Hour).Truncate(10 * time.Minute)
 	var b strings.Builder
-	for _, d := range after {
+	for _, d := range offsets {
 		at := first.Add(d).Add(51234 * time.Microsecond)
 		b.WriteString("###### Starting " + job + "_" + at.Format("150405") + " at " + at.Format("2006-01-02 15:04:05.000000-07:00") + " ################\n")
 	}
@@ -44,16 +45,16 @@ func pythonLog(t *testing.T, n *apitest.Node, dir, job string, after ...time.Dur
 }
 
 func TestShadowReport(t *testing.T) {
-	n, dir := shadowed(), t.TempDir()
+	n, dir := newShadowNode(), t.TempDir()
 	const m = time.Minute
-	pythonLog(t, n, dir, "web", 0, 10*m, 20*m, 20*m+time.Second, 40*m, 50*m+30*time.Second, 60*m, 70*m)
-	pythonLog(t, n, dir, "db", 0, 10*m, 20*m)
-	pythonLog(t, n, dir, "forgotten", 5*m)
+	writePythonLog(t, n, dir, "web", 0, 10*m, 20*m, 20*m+time.Second, 40*m, 50*m+30*time.Second, 60*m, 70*m)
+	writePythonLog(t, n, dir, "db", 0, 10*m, 20*m)
+	writePythonLog(t, n, dir, "forgotten", 5*m)
 	for _, format := range []string{"table", "json"} {
 		args := []string{"shadow", "report", "--old-logs", dir, "-o", format}
-		code, out, errs := spctl(t.Context(), n, serve(t, n), nil, args...)
+		code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, args...)
 		args[3] = "DIR"
-		apitest.Golden(t, "shadow-"+format+".golden", screen(code, out, errs, args))
+		apitest.Golden(t, "shadow-"+format+".golden", transcript(code, out, errs, args))
 	}
 	for name, args := range map[string][]string{
 		"at least one of the flags":       {},
@@ -62,26 +63,26 @@ func TestShadowReport(t *testing.T) {
 		`--late "soon" is no`:             {"--old-logs", dir, "--late", "soon"},
 		"has recorded no start in shadow": {"--old-logs", dir, "--since", "5m"},
 	} {
-		code, _, errs := spctl(t.Context(), n, serve(t, n), nil, append([]string{"shadow", "report"}, args...)...)
+		code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, append([]string{"shadow", "report"}, args...)...)
 		if code == 0 || !strings.Contains(errs, name) {
 			t.Errorf("%q: exit %d, %s", args, code, errs)
 		}
 	}
 }
 
-// What another scheduler starts has not failed to run: nothing that tells of trouble has it.
-func TestAShadowAlarmsNobody(t *testing.T) {
-	n := shadowed()
+// A start that is left to another scheduler is not a problem, so no command or summary may report it as one.
+func TestShadowSkipsAreNotProblems(t *testing.T) {
+	n := newShadowNode()
 	addr := serve(t, n)
-	_, out, _ := spctl(t.Context(), n, addr, nil, "report", "--since", "3h")
+	_, out, _ := runSpctl(t.Context(), n, addr, nil, "report", "--since", "3h")
 	if !strings.Contains(out, "0 jobs did not run when due") {
 		t.Error(out)
 	}
-	_, out, _ = spctl(t.Context(), n, addr, nil, "status")
+	_, out, _ = runSpctl(t.Context(), n, addr, nil, "status")
 	if !strings.Contains(out, "→ shadow: another scheduler starts the jobs, except for the groups db") {
 		t.Error(out)
 	}
-	_, out, _ = spctl(t.Context(), n, addr, nil, "why", "web")
+	_, out, _ = runSpctl(t.Context(), n, addr, nil, "why", "web")
 	if !strings.Contains(out, "left to another scheduler") || strings.Contains(out, "spctl start") {
 		t.Error(out)
 	}

@@ -14,55 +14,56 @@ func (c *cli) skipsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "skips [JOB]",
 		Short: "List skipped runs of one job or all jobs, with their reasons",
-		Args:  between(0, "JOB"),
-		RunE: c.asking(func(ctx context.Context, cl *client.Client, args []string) error {
+		Args:  rangeArgs(0, "JOB"),
+		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			if len(args) == 0 || since+until+group != "" {
-				return c.allSkips(ctx, cl, args, group, since, until)
+				return c.listSkips(ctx, cl, args, group, since, until)
 			}
 			skips, err := cl.Skips(ctx, args[0], 0)
-			return listed(c, skips, missingJob(ctx, cl, args[0], err), "no run was skipped", c.showSkips)
+			return printList(c, skips, withJobHint(ctx, cl, args[0], err), "no run was skipped", c.showSkips)
 		}),
 	}
 	cmd.Flags().StringVar(&since, "since", "", "only since then: 2h, 22:00, yesterday 18:00")
 	cmd.Flags().StringVar(&until, "until", "", "only before")
 	cmd.Flags().StringVar(&group, "group", "", "only the jobs of this group")
 	c.completeFlag(cmd, "group", (*cli).groupNames)
-	return c.completing(cmd, (*cli).jobNames)
+	return c.completeFirstArg(cmd, (*cli).jobNames)
 }
 
-// allSkips lists what did not run over all jobs, or of one within a time.
-func (c *cli) allSkips(ctx context.Context, cl *client.Client, jobs []string, group, since, until string) error {
-	from, to, err := c.pastSpan(since, until)
+// listSkips prints the skips that match the group and period. If jobs is not empty, it prints only the skips of
+// jobs[0].
+func (c *cli) listSkips(ctx context.Context, cl *client.Client, jobs []string, group, since, until string) error {
+	from, to, err := c.parsePeriod(since, until)
 	if err != nil {
 		return err
 	}
-	skips, err := cl.AllSkips(ctx, queryOf(map[string]string{"group": group, "since": from, "until": to}), 0)
+	skips, err := cl.AllSkips(ctx, buildQuery(map[string]string{"group": group, "since": from, "until": to}), 0)
 	if err != nil {
 		return err
 	}
 	if len(jobs) > 0 {
 		if _, err := cl.Job(ctx, jobs[0]); err != nil {
-			return missingJob(ctx, cl, jobs[0], err)
+			return withJobHint(ctx, cl, jobs[0], err)
 		}
 		skips = skips.Where(func(s *api.JobSkip) bool { return s.Job == jobs[0] })
 	}
-	return listed(c, skips, nil, "nothing was skipped", c.showAllSkips)
+	return printList(c, skips, nil, "nothing was skipped", c.showAllSkips)
 }
 
 func (c *cli) showAllSkips(skips []api.JobSkip) {
-	t := &table{head: []string{"JOB", "REASON", "TIMES", "FIRST", "LAST", "DETAIL"}}
+	t := &table{header: []string{"JOB", "REASON", "TIMES", "FIRST", "LAST", "DETAIL"}}
 	for i := range skips {
 		s := &skips[i]
-		t.row(s.Job, cell{s.Reason, yellow}, s.Count, c.clock(s.First), c.clock(s.Last), s.Detail)
+		t.addRow(s.Job, cell{s.Reason, yellow}, s.Count, c.formatShortTime(s.First), c.formatShortTime(s.Last), s.Detail)
 	}
-	c.show(t)
+	c.printTable(t)
 }
 
 func (c *cli) showSkips(skips []api.Skip) {
-	t := &table{head: []string{"REASON", "TICKS", "FIRST", "LAST", "DETAIL"}}
+	t := &table{header: []string{"REASON", "TICKS", "FIRST", "LAST", "DETAIL"}}
 	for i := range skips {
 		s := &skips[i]
-		t.row(cell{s.Reason, yellow}, s.Count, c.stamp(s.First), c.stamp(s.Last), s.Detail)
+		t.addRow(cell{s.Reason, yellow}, s.Count, c.formatTime(s.First), c.formatTime(s.Last), s.Detail)
 	}
-	c.show(t)
+	c.printTable(t)
 }

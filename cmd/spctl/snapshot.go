@@ -21,20 +21,20 @@ import (
 )
 
 func (c *cli) snapshotCommand() *cobra.Command {
-	return c.group("snapshot", "Save the cluster's state to a file, inspect a backup, or restore it", c.snapshotSave(), &cobra.Command{
-		Use: "inspect FILE", Short: "Check a backup and show what it contains; needs no node", Args: exactly("FILE"),
+	return c.groupCommand("snapshot", "Save the cluster's state to a file, inspect a backup, or restore it", c.snapshotSaveCommand(), &cobra.Command{
+		Use: "inspect FILE", Short: "Check a backup and show what it contains; needs no node", Args: exactArgs("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx, cancel := c.follow(cmd.Context())
+			ctx, cancel := c.followContext(cmd.Context())
 			defer cancel()
-			return c.inspect(ctx, args[0])
+			return c.inspectBackup(ctx, args[0])
 		},
-	}, c.snapshotRestore())
+	}, c.snapshotRestoreCommand())
 }
 
-func (c *cli) snapshotSave() *cobra.Command {
+func (c *cli) snapshotSaveCommand() *cobra.Command {
 	var f saveFlags
 	cmd := &cobra.Command{
-		Use: "save FILE", Short: "Save the state: active jobs, runs, results, maintenance; with --with-output the output too", Args: exactly("FILE"),
+		Use: "save FILE", Short: "Save the state: active jobs, runs, results, maintenance; with --with-output the output too", Args: exactArgs("FILE"),
 		Long: "Save the state: active jobs, runs, results, maintenance; with --with-output the output too. " +
 			"If FILE is -, the backup goes to standard output: spctl snapshot save - | ssh nas 'cat > saltpeter.backup'",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -42,12 +42,12 @@ func (c *cli) snapshotSave() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			ctx, cancel := c.follow(cmd.Context())
+			ctx, cancel := c.followContext(cmd.Context())
 			defer cancel()
-			return c.save(ctx, cl, args[0], f)
+			return c.saveBackup(ctx, cl, args[0], f)
 		},
 	}
-	cmd.Flags().BoolVar(&f.output, "with-output", false, "include the output of all runs")
+	cmd.Flags().BoolVar(&f.withOutput, "with-output", false, "include the output of all runs")
 	cmd.Flags().BoolVar(&f.stale, "stale", false, "save the node's local state; works without a leader")
 	cmd.Flags().BoolVar(&f.force, "force", false, "overwrite an existing file")
 	return cmd
@@ -64,38 +64,38 @@ func fileError(verb, path string, err error) error {
 	return saltpeter.Errorf(code, "%s %s: %w", verb, path, err)
 }
 
-// backupInfo is what -o json tells of a backup.
+// backupInfo describes a backup in JSON output.
 type backupInfo struct {
 	File   string        `json:"file"`
 	Backup backup.About  `json:"backup"`
 	Totals backup.Totals `json:"totals"`
 }
 
-func (c *cli) showBackup(begin string, b saved) {
+func (c *cli) showBackup(prefix string, b checkedBackup) {
 	output := "without output"
 	if b.about.Output {
-		output = "output " + size(b.totals.Output)
+		output = "output " + formatSize(b.totals.Output)
 	}
-	c.stdout("%s %s, index %d, term %d, %s, %s, %s, %s, sha256 %s\n", printable(begin), size(b.bytes), b.about.Index, b.about.Term,
+	c.stdout("%s %s, index %d, term %d, %s, %s, %s, %s, sha256 %s\n", printable(prefix), formatSize(b.bytes), b.about.Index, b.about.Term,
 		units.Count(b.about.Jobs, "job"), units.Count(b.about.Runs, "run"), units.Count(b.about.Targets, "machine"), output, b.totals.SHA256)
 }
 
-func (c *cli) inspect(ctx context.Context, path string) error {
-	got, err := c.readBackup(ctx, path)
+func (c *cli) inspectBackup(ctx context.Context, path string) error {
+	checked, err := c.readBackup(ctx, path)
 	if err != nil {
 		return err
 	}
-	about := got.about
-	if c.json() {
-		return c.printValue(backupInfo{path, about, got.totals})
+	about := checked.about
+	if c.wantsJSONOrYAML() {
+		return c.printValue(backupInfo{path, about, checked.totals})
 	}
 	c.stdout("Cluster   %s, epoch %d\nSaved     %s on %s (version %s)\n", printable(about.Cluster), about.Epoch,
-		c.stamp(api.Time(about.Created)), printable(about.Node), printable(about.Program))
-	c.showBackup("Holds    ", got)
+		c.formatTime(api.Time(about.Created)), printable(about.Node), printable(about.Program))
+	c.showBackup("Holds    ", checked)
 	return nil
 }
 
-func explainBackup(path string, err error) error {
+func backupReadError(path string, err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -109,72 +109,72 @@ func explainBackup(path string, err error) error {
 	return fileError("read", path, err)
 }
 
-func (c *cli) snapshotRestore() *cobra.Command {
-	var yes, dry, foreign bool
+func (c *cli) snapshotRestoreCommand() *cobra.Command {
+	var yes, dryRun, foreign bool
 	cmd := &cobra.Command{
-		Use: "restore FILE", Short: "Replace the running cluster's state, on all nodes, with a backup", Args: exactly("FILE"),
+		Use: "restore FILE", Short: "Replace the running cluster's state, on all nodes, with a backup", Args: exactArgs("FILE"),
 		Long: "Replace the running cluster's state, on all nodes, with a backup. A new epoch begins. " +
 			"Runs that were unfinished in the backup end as 253 (restored), and scheduled times up to now are not caught up. " +
 			"Maintenance is turned on, so nothing starts until you end it. Commands running on machines are not touched.",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx, cancel := c.follow(cmd.Context())
+			ctx, cancel := c.followContext(cmd.Context())
 			defer cancel()
-			f, err := c.keepBackup(ctx, args[0])
+			f, err := c.openSeekableBackup(ctx, args[0])
 			if err != nil {
 				return err
 			}
 			defer f.Close()
-			got, err := check(f) // before anything is asked
+			checked, err := verifyBackup(f) // verify the file before contacting a node or prompting
 			if err != nil {
-				return explainBackup(args[0], err)
+				return backupReadError(args[0], err)
 			}
 			cl, err := c.connect()
 			if err != nil {
 				return err
 			}
-			return c.restore(ctx, cl, f, got.about, restoreFlags{yes, dry, foreign})
+			return c.restoreBackup(ctx, cl, f, checked.about, restoreFlags{yes, dryRun, foreign})
 		},
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
-	cmd.Flags().BoolVar(&dry, "dry-run", false, "check the file against the cluster, and show what would be done")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check the file against the cluster, and show what would be done")
 	cmd.Flags().BoolVar(&foreign, "foreign", false, "accept the backup of another cluster, which this one replaces")
 	return cmd
 }
 
-type restoreFlags struct{ yes, dry, foreign bool }
+type restoreFlags struct{ yes, dryRun, foreign bool }
 
-func (c *cli) restore(ctx context.Context, cl *client.Client, file *os.File, about backup.About, f restoreFlags) error {
-	plan, err := sendBackup(ctx, cl, file, true, f.foreign)
+func (c *cli) restoreBackup(ctx context.Context, cl *client.Client, file *os.File, about backup.About, flags restoreFlags) error {
+	preview, err := sendBackup(ctx, cl, file, true, flags.foreign)
 	if err != nil {
 		return err
 	}
-	if f.dry && c.json() {
-		return c.printJSON(plan.Raw)
+	if flags.dryRun && c.wantsJSONOrYAML() {
+		return c.printRaw(preview.Raw)
 	}
-	p := plan.Value
+	plan := preview.Value
 	age := c.now().Sub(time.UnixMilli(about.Created)).Round(time.Second)
-	c.stderr("This REPLACES the state of cluster %s (index %d → %d, saved %s ago) on %s.\n", printable(p.Cluster), p.Before, about.Index, took(max(age, 0)), units.Count(p.Members, "node"))
-	if about.Cluster != p.Cluster {
+	c.stderr("This REPLACES the state of cluster %s (index %d → %d, saved %s ago) on %s.\n", printable(plan.Cluster), plan.Before, about.Index, formatDuration(max(age, 0)), units.Count(plan.Members, "node"))
+	if about.Cluster != plan.Cluster {
 		c.stderr("The backup is from another cluster: %s.\n", printable(about.Cluster))
 	}
-	c.stderr("Runs in progress (%d) are forgotten, or end as 253 (restored) if they are in the backup; their commands keep running. Maintenance will be on.\n", p.Unfinished)
-	if p.Pushed {
+	c.stderr("Runs in progress (%d) are forgotten, or end as 253 (restored) if they are in the backup; their commands keep running. Maintenance will be on.\n", plan.Unfinished)
+	if plan.Pushed {
 		c.stderr("The backup's pushed configuration becomes active, with its jobs, and the nodes' files are ignored.\n")
 	}
-	if p.Deletes != (api.Deletion{}) {
-		c.stderr("The limits of history then delete %s of the backup, after history_delay.\n", p.Deletes)
+	if plan.Deletes != (api.Deletion{}) {
+		c.stderr("The limits of history then delete %s of the backup, after history_delay.\n", plan.Deletes)
 	}
-	if f.dry {
+	if flags.dryRun {
 		c.stderr("Nothing was changed (--dry-run).\n")
 		return nil
 	}
-	if !f.yes {
-		if err := c.confirm(ctx, "the cluster's UUID", p.Cluster); err != nil {
+	if !flags.yes {
+		if err := c.confirmByTyping(ctx, "the cluster's UUID", plan.Cluster); err != nil {
 			return err
 		}
 	}
-	answer, err := sendBackup(ctx, cl, file, false, f.foreign)
-	return answered(c, answer, err, c.showRestored)
+	resp, err := sendBackup(ctx, cl, file, false, flags.foreign)
+	return printResponse(c, resp, err, c.showRestored)
 }
 
 func (c *cli) showRestored(r *api.Restored) {
@@ -183,7 +183,7 @@ func (c *cli) showRestored(r *api.Restored) {
 		text += fmt.Sprintf("machines that were unfinished in the backup ended as 253 (restored): %d\n", r.Ended)
 	}
 	if r.LeftOut > 0 {
-		text += size(r.LeftOut) + " of output are missing: neither the backup nor the cluster has them\n"
+		text += formatSize(r.LeftOut) + " of output are missing: neither the backup nor the cluster has them\n"
 	}
 	if r.Reached < r.Members {
 		text += "the other nodes restore when they are back\n"
@@ -191,31 +191,33 @@ func (c *cli) showRestored(r *api.Restored) {
 	c.stdout("%s", text)
 }
 
-func sendBackup(ctx context.Context, cl *client.Client, f *os.File, dry, foreign bool) (client.Answer[api.Restored], error) {
+func sendBackup(ctx context.Context, cl *client.Client, f *os.File, dryRun, foreign bool) (client.Answer[api.Restored], error) {
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return client.Answer[api.Restored]{}, fileError("read", f.Name(), err)
 	}
-	return cl.RestoreSnapshot(ctx, f, dry, foreign)
+	return cl.RestoreSnapshot(ctx, f, dryRun, foreign)
 }
 
-// confirm has a person type something before what can't be undone.
-func (c *cli) confirm(ctx context.Context, what, want string) error {
-	if !c.asks {
+// confirmByTyping makes the user type want before an action that can't be undone. label describes want in the prompt.
+// Without a terminal, it returns an error.
+func (c *cli) confirmByTyping(ctx context.Context, label, want string) error {
+	if !c.stdinTTY {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "this needs confirmation").WithHint("there is no terminal to ask on: give -y")
 	}
-	c.stderr("Type %s to continue (%s): ", what, printable(want))
-	answer, err := c.answer(ctx)
+	c.stderr("Type %s to continue (%s): ", label, printable(want))
+	answer, err := c.readLine(ctx)
 	if err == nil && answer != want {
 		c.stderr("\n")
-		return saltpeter.Errorf(saltpeter.CodeConflict, "that is not %s: nothing was changed", what)
+		return saltpeter.Errorf(saltpeter.CodeConflict, "that is not %s: nothing was changed", label)
 	}
 	return err
 }
 
-// answer gives the line that a person types. Only the end of spctl ends the reading, so it is not waited for after Ctrl-C.
-func (c *cli) answer(ctx context.Context) (string, error) {
-	return unlessInterrupted(ctx, func() (string, error) {
-		line, _ := bufio.NewReader(c.in).ReadString('\n') // what came before an error counts
+// readLine returns the next line that the user types, without surrounding space. The read can't be canceled, so after
+// Ctrl-C readLine returns without waiting for it.
+func (c *cli) readLine(ctx context.Context) (string, error) {
+	return runInterruptibly(ctx, func() (string, error) {
+		line, _ := bufio.NewReader(c.in).ReadString('\n') // on an error, use the text read so far
 		return strings.TrimSpace(line), nil
 	})
 }

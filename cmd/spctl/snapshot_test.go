@@ -16,8 +16,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/backup"
 )
 
-// backupNode answers like a node that is asked for a backup, and takes one. It gives its backup, and what it was sent.
-func backupNode(t *testing.T) (addr string, whole []byte, got *bytes.Buffer) {
+// newFakeBackupServer starts a server that sends and accepts backups like a node. It returns the address, the backup
+// that it sends, and a buffer with the last backup that it received.
+func newFakeBackupServer(t *testing.T) (addr string, data []byte, received *bytes.Buffer) {
 	t.Helper()
 	var b bytes.Buffer
 	w := backup.NewWriter(&b, backup.About{Cluster: "c", Node: "n1"})
@@ -27,36 +28,36 @@ func backupNode(t *testing.T) (addr string, whole []byte, got *bytes.Buffer) {
 	if _, err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	got = new(bytes.Buffer)
+	received = new(bytes.Buffer)
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet {
 			_, _ = w.Write(b.Bytes())
 			return
 		}
-		got.Reset()
-		_, _ = io.Copy(got, r.Body)
-		const answer = `{"cluster": "c", "reached": 1, "members": 1, "pushed": true, "deletes": {"runs": 12}}`
-		_, _ = io.WriteString(w, answer)
+		received.Reset()
+		_, _ = io.Copy(received, r.Body)
+		const response = `{"cluster": "c", "reached": 1, "members": 1, "pushed": true, "deletes": {"runs": 12}}`
+		_, _ = io.WriteString(w, response)
 	}))
 	t.Cleanup(srv.Close)
-	return srv.URL, b.Bytes(), got
+	return srv.URL, b.Bytes(), received
 }
 
-func TestSnapshotSaveGoesWhereThePathLeads(t *testing.T) {
-	addr, want, _ := backupNode(t)
+func TestSnapshotSaveDestinations(t *testing.T) {
+	addr, want, _ := newFakeBackupServer(t)
 	n, dir := apitest.New(), t.TempDir()
-	at := func(name string) string { return filepath.Join(dir, name) }
+	inDir := func(name string) string { return filepath.Join(dir, name) }
 	save := func(code int, args ...string) (out, errs string) {
 		t.Helper()
-		got, out, errs := spctl(t.Context(), n, addr, nil, append([]string{"snapshot", "save"}, args...)...)
+		got, out, errs := runSpctl(t.Context(), n, addr, nil, append([]string{"snapshot", "save"}, args...)...)
 		if got != code {
 			t.Errorf("save %v: exit %d, want %d: %s", args, got, code, errs)
 		}
 		return out, errs
 	}
-	holds := func(name string, want []byte) {
+	assertContent := func(name string, want []byte) {
 		t.Helper()
-		if got, err := os.ReadFile(at(name)); err != nil || !bytes.Equal(got, want) {
+		if got, err := os.ReadFile(inDir(name)); err != nil || !bytes.Equal(got, want) {
 			t.Errorf("%s holds %d bytes, want %d; %v", name, len(got), len(want), err)
 		}
 	}
@@ -78,52 +79,54 @@ func TestSnapshotSaveGoesWhereThePathLeads(t *testing.T) {
 		t.Errorf("- made a file: %v", list)
 	}
 
-	must(os.Mkdir(at("disk"), 0o700))
-	must(os.Symlink("disk/new", at("dangling")))
+	must(os.Mkdir(inDir("disk"), 0o700))
+	must(os.Symlink("disk/new", inDir("dangling")))
 	save(0, "dangling")
-	holds("disk/new", want)
-	must(os.WriteFile(at("disk/old"), []byte("old"), 0o600))
-	must(os.Symlink("link", at("chain")))
-	must(os.Symlink(at("disk/old"), at("link")))
+	assertContent("disk/new", want)
+	must(os.WriteFile(inDir("disk/old"), []byte("old"), 0o600))
+	must(os.Symlink("link", inDir("chain")))
+	must(os.Symlink(inDir("disk/old"), inDir("link")))
 	save(exitConflict, "chain")
-	holds("disk/old", []byte("old"))
+	assertContent("disk/old", []byte("old"))
 	save(0, "--force", "chain")
-	holds("disk/old", want)
+	assertContent("disk/old", want)
 	for _, link := range []string{"dangling", "chain", "link"} {
-		if info, err := os.Lstat(at(link)); err != nil || info.Mode()&os.ModeSymlink == 0 {
+		if info, err := os.Lstat(inDir(link)); err != nil || info.Mode()&os.ModeSymlink == 0 {
 			t.Errorf("the link %s was replaced: %v", link, err)
 		}
 	}
-	must(os.Symlink("disk", at("directory")))
+	must(os.Symlink("disk", inDir("directory")))
 	save(exitUsage, "--force", "directory")
-	must(os.Symlink("ring", at("ring")))
+	must(os.Symlink("ring", inDir("ring")))
 	save(exitFailed, "ring")
 
-	must(unix.Mkfifo(at("pipe"), 0o600))
+	must(unix.Mkfifo(inDir("pipe"), 0o600))
 	read := make(chan []byte)
 	go func() {
-		got, _ := os.ReadFile(at("pipe"))
+		got, _ := os.ReadFile(inDir("pipe"))
 		read <- got
 	}()
 	save(0, "pipe")
 	if got := <-read; !bytes.Equal(got, want) {
 		t.Errorf("%d bytes came through the pipe, want %d", len(got), len(want))
 	}
-	if device(t, at("null"), 3) && device(t, at("full"), 7) { // not those of /dev: a fault here would replace them
+	// Use new device files, because a bug could replace those in /dev.
+	if makeMemoryDevice(t, inDir("null"), 3) && makeMemoryDevice(t, inDir("full"), 7) {
 		save(0, "null")
 		if _, errs := save(exitFailed, "--force", "full"); !strings.Contains(errs, "write full: no space left") {
 			t.Errorf("a full device: %s", errs)
 		}
 	}
 	for _, name := range []string{"null", "full", "pipe"} {
-		if info, err := os.Lstat(at(name)); err == nil && info.Mode().IsRegular() {
+		if info, err := os.Lstat(inDir(name)); err == nil && info.Mode().IsRegular() {
 			t.Errorf("%s was replaced", name)
 		}
 	}
 }
 
-// device makes one of the kernel's memory devices, where that is allowed and works.
-func device(t *testing.T, path string, minor uint32) bool {
+// makeMemoryDevice creates a memory device file, like /dev/null, at path. It reports whether that is permitted and the
+// device can be opened.
+func makeMemoryDevice(t *testing.T, path string, minor uint32) bool {
 	t.Helper()
 	if err := unix.Mknod(path, unix.S_IFCHR|0o600, int(unix.Mkdev(1, minor))); err != nil {
 		t.Log("no devices here:", err)
@@ -137,31 +140,31 @@ func device(t *testing.T, path string, minor uint32) bool {
 	return f.Close() == nil
 }
 
-// A backup can come through a pipe: it is read whole before anything is asked.
+// A backup can come from a pipe. It is read completely before spctl contacts a node.
 func TestSnapshotFromStandardInput(t *testing.T) {
-	addr, whole, got := backupNode(t)
+	addr, data, received := newFakeBackupServer(t)
 	n := apitest.New()
-	piped := func(args ...string) (code int, out, errs string) {
-		var o, e buffer
-		env := environment{in: bytes.NewReader(whole), out: &o, errs: &e, now: n.Now, socket: "/nonexistent", env: func(string) string { return "" }}
+	runWithStdin := func(args ...string) (code int, out, errs string) {
+		var o, e syncBuffer
+		env := environment{in: bytes.NewReader(data), out: &o, errOut: &e, now: n.Now, socketPath: "/nonexistent", getenv: func(string) string { return "" }}
 		code = run(t.Context(), env, append([]string{"--addr", addr, "snapshot"}, args...))
 		return code, o.String(), e.String()
 	}
-	if code, out, errs := piped("inspect", "-"); code != 0 || !strings.Contains(out, "Holds     "+size(uint64(len(whole)))+",") {
+	if code, out, errs := runWithStdin("inspect", "-"); code != 0 || !strings.Contains(out, "Holds     "+formatSize(uint64(len(data)))+",") {
 		t.Errorf("inspect: exit %d, %s%s", code, out, errs)
 	}
-	if code, _, errs := piped("restore", "-", "-y"); code != 0 || !bytes.Equal(got.Bytes(), whole) {
-		t.Errorf("restore: exit %d, the node got %d of %d bytes; %s", code, got.Len(), len(whole), errs)
+	if code, _, errs := runWithStdin("restore", "-", "-y"); code != 0 || !bytes.Equal(received.Bytes(), data) {
+		t.Errorf("restore: exit %d, the node got %d of %d bytes; %s", code, received.Len(), len(data), errs)
 	}
 }
 
 func TestRestoreDryRunAnnouncesDeletionAndPushedConfig(t *testing.T) {
-	addr, data, _ := backupNode(t)
+	addr, data, _ := newFakeBackupServer(t)
 	path := filepath.Join(t.TempDir(), "backup")
 	if err := os.WriteFile(path, data, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	code, _, errs := spctl(t.Context(), apitest.New(), addr, nil, "snapshot", "restore", path, "--dry-run")
+	code, _, errs := runSpctl(t.Context(), apitest.New(), addr, nil, "snapshot", "restore", path, "--dry-run")
 	for _, want := range []string{"pushed configuration becomes active", "delete about 12 runs of the backup"} {
 		if code != 0 || !strings.Contains(errs, want) {
 			t.Errorf("exit %d, want %q in\n%s", code, want, errs)

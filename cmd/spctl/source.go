@@ -17,27 +17,27 @@ func (c *cli) configSourceCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "source",
 		Short: "Show the active configuration's revision and where it came from",
-		Args:  c.noCommand,
-		RunE:  c.asking(c.source),
+		Args:  c.rejectUnknownCommand,
+		RunE:  c.clientRunE(c.configSource),
 	}
 	var dryRun, yes bool
-	back := &cobra.Command{
+	filesCmd := &cobra.Command{
 		Use:   "files",
 		Short: "Switch back to the nodes' own files after a push",
 		Long: "Switch back to the nodes' own files after a push. The leader's files replace the pushed configuration, and later changes to the files apply again. " +
 			"The changes are shown first. If the files have errors, the pushed configuration stays active and the exit code is 8.",
-		Args: exactly(),
+		Args: exactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.useFiles(cmd.Context(), dryRun, yes) },
 	}
-	back.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would change")
-	back.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask before jobs are removed")
-	cmd.AddCommand(back)
+	filesCmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would change")
+	filesCmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask before jobs are removed")
+	cmd.AddCommand(filesCmd)
 	return cmd
 }
 
-func (c *cli) source(ctx context.Context, cl *client.Client, _ []string) error {
-	answer, err := cl.ConfigSource(ctx)
-	return answered(c, answer, err, c.showSource)
+func (c *cli) configSource(ctx context.Context, cl *client.Client, _ []string) error {
+	resp, err := cl.ConfigSource(ctx)
+	return printResponse(c, resp, err, c.showSource)
 }
 
 func (c *cli) showSource(s *api.ConfigSource) {
@@ -45,81 +45,84 @@ func (c *cli) showSource(s *api.ConfigSource) {
 		c.stdout("no configuration is active yet\n")
 		return
 	}
-	whose := "the files of " + s.Actor
+	origin := "the files of " + s.Actor
 	if s.Source == api.SourcePushed {
-		whose = "pushed by " + s.Actor
+		origin = "pushed by " + s.Actor
 	}
-	c.stdout("revision %d: %s, with %s, since %s\n", s.Revision, printable(whose), units.Count(s.Jobs, "job"), c.stamp(s.Since))
-	var others []string
+	c.stdout("revision %d: %s, with %s, since %s\n", s.Revision, printable(origin), units.Count(s.Jobs, "job"), c.formatTime(s.Since))
+	var differing []string
 	for _, n := range s.Nodes {
 		if n.Same != nil && !*n.Same {
-			others = append(others, n.Node)
+			differing = append(differing, n.Node)
 		}
 	}
-	if len(others) > 0 {
-		c.heed(strings.Join(others, ", ") + ": files differ from the active configuration")
+	if len(differing) > 0 {
+		c.printWarnings(strings.Join(differing, ", ") + ": files differ from the active configuration")
 	}
 	if s.Source == api.SourcePushed {
 		c.stdout("the nodes' own files are ignored until: spctl config source files\n")
 	}
 }
 
-// useFiles looks first, so that whoever sits at a terminal sees what goes.
+// useFiles switches from a pushed configuration back to the nodes' own files. It does a dry run first, so that the user
+// sees the changes and can confirm removals.
 func (c *cli) useFiles(ctx context.Context, dryRun, yes bool) error {
-	would, err := c.askForFiles(ctx, 0, true)
+	preview, err := c.sendUseFiles(ctx, 0, true)
 	if err != nil {
 		return err
 	}
-	got := &would.Value
-	broken := got.Changes == nil && !got.InForce
-	if got.Changes != nil && !c.json() {
-		if c.tellChanges(fmt.Sprintf("changes to revision %d from the files of the leader, %s", got.Revision, printable(got.Node)), got.Changes, nil); c.outErr != nil {
-			return c.outErr // nobody has seen the changes
+	reloaded := &preview.Value
+	invalid := reloaded.Changes == nil && !reloaded.InForce
+	if reloaded.Changes != nil && !c.wantsJSONOrYAML() {
+		if c.showChanges(fmt.Sprintf("changes to revision %d from the files of the leader, %s", reloaded.Revision, printable(reloaded.Node)), reloaded.Changes, nil); c.outErr != nil {
+			return c.outErr // don't apply changes that the user could not see
 		}
-		if len(got.Others) > 0 {
-			c.stderrUnlessQuiet("%s\n", c.paint(yellow, "! "+printable(strings.Join(got.Others, ", "))+": files differ from those of "+printable(got.Node)))
+		if len(reloaded.Others) > 0 {
+			c.stderrUnlessQuiet("%s\n", c.colorize(yellow, "! "+printable(strings.Join(reloaded.Others, ", "))+": files differ from those of "+printable(reloaded.Node)))
 		}
 	}
-	if broken || dryRun {
-		return c.showDryFiles(would, broken)
+	if invalid || dryRun {
+		return c.showFilesUnchanged(preview, invalid)
 	}
-	if !yes && got.Changes != nil {
-		if err := c.sureToRemove(ctx, got.Changes); err != nil {
+	if !yes && reloaded.Changes != nil {
+		if err := c.confirmRemoval(ctx, reloaded.Changes); err != nil {
 			return err
 		}
 	}
-	return c.showReloaded(c.askForFiles(ctx, got.Revision, false))
+	return c.showReloaded(c.sendUseFiles(ctx, reloaded.Revision, false))
 }
 
-// showDryFiles ends a command that changes nothing, as that was wanted or the files are broken.
-func (c *cli) showDryFiles(would client.Answer[api.Reloaded], broken bool) error {
-	err := answered(c, would, nil, func(got *api.Reloaded) {
+// showFilesUnchanged prints the result of spctl config source files when nothing was changed, either because of
+// --dry-run or because the files are invalid.
+func (c *cli) showFilesUnchanged(preview client.Answer[api.Reloaded], invalid bool) error {
+	err := printResponse(c, preview, nil, func(reloaded *api.Reloaded) {
 		text := "nothing was changed"
-		if broken {
-			text += fmt.Sprintf(": the files of the leader, %s, have errors", printable(got.Node))
+		if invalid {
+			text += fmt.Sprintf(": the files of the leader, %s, have errors", printable(reloaded.Node))
 		}
-		c.stdout("%s%s\n", config.Format(got.Problems), text)
+		c.stdout("%s%s\n", config.Format(reloaded.Problems), text)
 	})
-	return judged(err, !broken, exitInvalidConfig)
+	return exitUnless(err, !invalid, exitInvalidConfig)
 }
 
-func (c *cli) askForFiles(ctx context.Context, from uint64, dryRun bool) (client.Answer[api.Reloaded], error) {
-	return within(ctx, c, func(ctx context.Context, cl *client.Client) (client.Answer[api.Reloaded], error) {
+func (c *cli) sendUseFiles(ctx context.Context, from uint64, dryRun bool) (client.Answer[api.Reloaded], error) {
+	return callWithTimeout(ctx, c, func(ctx context.Context, cl *client.Client) (client.Answer[api.Reloaded], error) {
 		return cl.UseFiles(ctx, from, dryRun)
 	})
 }
 
 func (c *cli) sendPush(ctx context.Context, p api.ConfigPush) (client.Answer[api.ConfigPushed], error) {
-	return within(ctx, c, func(ctx context.Context, cl *client.Client) (client.Answer[api.ConfigPushed], error) {
+	return callWithTimeout(ctx, c, func(ctx context.Context, cl *client.Client) (client.Answer[api.ConfigPushed], error) {
 		return cl.PushConfig(ctx, p)
 	})
 }
 
-// within asks once, for as long as one question may take: what a person thinks meanwhile does not count.
-func within[T any](ctx context.Context, c *cli, ask func(context.Context, *client.Client) (client.Answer[T], error)) (answer client.Answer[T], err error) {
-	err = c.ask(ctx, func(ctx context.Context, cl *client.Client) error {
-		answer, err = ask(ctx, cl)
+// callWithTimeout makes one request with its own timeout, so that time spent at a prompt between requests does not
+// count.
+func callWithTimeout[T any](ctx context.Context, c *cli, call func(context.Context, *client.Client) (client.Answer[T], error)) (resp client.Answer[T], err error) {
+	err = c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
+		resp, err = call(ctx, cl)
 		return err
 	})
-	return answer, err
+	return resp, err
 }

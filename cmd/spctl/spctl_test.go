@@ -27,25 +27,25 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// buffer is what a command writes to, from several goroutines.
-type buffer struct {
+// syncBuffer is a buffer that is safe for concurrent use. It captures a command's output.
+type syncBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-func (b *buffer) Write(p []byte) (int, error) {
+func (b *syncBuffer) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.b.Write(p)
 }
 
-func (b *buffer) String() string {
+func (b *syncBuffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.b.String()
 }
 
-// serve gives the address of a node that anyone may use.
+// serve starts an API server for n and returns its address.
 func serve(t *testing.T, n *apitest.Node) string {
 	t.Helper()
 	s, err := server.New(server.Config{Node: n, Now: n.Now, Socket: "/run/saltpeter/admin.sock"})
@@ -57,15 +57,15 @@ func serve(t *testing.T, n *apitest.Node) string {
 	return srv.URL
 }
 
-// bannerLine is what follows everything on standard error where nobody is asked for a token.
-const bannerLine = "! " + api.Banner + "\n"
+// authWarningLine is the last line on standard error when authentication is off.
+const authWarningLine = "! " + api.Banner + "\n"
 
-// spctl runs a command line against addr. The banner is taken off: TestBanner looks for it.
-func spctl(ctx context.Context, n *apitest.Node, addr string, vars map[string]string, args ...string) (code int, out, errs string) {
-	var o, e buffer
+// runSpctl runs a command line against addr. It strips the authentication warning, which TestAuthWarning covers.
+func runSpctl(ctx context.Context, n *apitest.Node, addr string, vars map[string]string, args ...string) (code int, out, errs string) {
+	var o, e syncBuffer
 	env := environment{
-		out: &o, errs: &e, now: n.Now, socket: "/nonexistent",
-		env: func(name string) string {
+		out: &o, errOut: &e, now: n.Now, socketPath: "/nonexistent",
+		getenv: func(name string) string {
 			if v, ok := vars[name]; ok {
 				return v
 			}
@@ -73,30 +73,31 @@ func spctl(ctx context.Context, n *apitest.Node, addr string, vars map[string]st
 		},
 	}
 	code = run(ctx, env, args)
-	return code, o.String(), strings.TrimSuffix(e.String(), bannerLine)
+	return code, o.String(), strings.TrimSuffix(e.String(), authWarningLine)
 }
 
 var (
-	drawnKey  = regexp.MustCompile(`spctl-[A-Z2-7]{26}`)
-	requestID = regexp.MustCompile(`"request_id":"[0-9a-f]{16}"`)
-	localAddr = regexp.MustCompile(`127\.0\.0\.1:\d+`)
+	generatedKey = regexp.MustCompile(`spctl-[A-Z2-7]{26}`)
+	requestID    = regexp.MustCompile(`"request_id":"[0-9a-f]{16}"`)
+	localAddr    = regexp.MustCompile(`127\.0\.0\.1:\d+`)
 )
 
-// screen gives all that a command line showed, without what differs each time.
-func screen(code int, out, errs string, args []string) []byte {
+// transcript formats a command line, its output and its exit code for a golden file. Values that vary between runs are
+// replaced with placeholders.
+func transcript(code int, out, errs string, args []string) []byte {
 	text := fmt.Sprintf("$ spctl %s\n%s--- stderr\n%s--- exit %d\n", strings.Join(args, " "), out, errs, code)
-	text = drawnKey.ReplaceAllString(text, "spctl-KEY")
+	text = generatedKey.ReplaceAllString(text, "spctl-KEY")
 	text = requestID.ReplaceAllString(text, `"request_id":"ID"`)
 	return []byte(localAddr.ReplaceAllString(text, "ADDR"))
 }
 
 const (
 	failedRun = "backup_databases_1795399500"
-	goingRun  = "cache/warm ☃ 100%_1795417495"
+	activeRun = "cache/warm ☃ 100%_1795417495"
 	binaryRun = "cache/warm ☃ 100%_1795417490"
 )
 
-// TestScreens pins what every command shows, for people and as JSON, and its exit code.
+// TestScreens compares the text or JSON output and the exit code of each command with a golden file.
 func TestScreens(t *testing.T) {
 	tests := []struct {
 		name string
@@ -175,7 +176,7 @@ func TestScreens(t *testing.T) {
 		{"runs-show-job", []string{"runs", "show", "backup_databases"}},
 		{"runs-machines", []string{"runs", "machines", failedRun}},
 		{"runs-machines-state", []string{"runs", "machines", failedRun, "--state", "failed,unreachable"}},
-		{"runs-machines-json", []string{"runs", "machines", goingRun, "-o", "json"}},
+		{"runs-machines-json", []string{"runs", "machines", activeRun, "-o", "json"}},
 		{"logs", []string{"logs", failedRun}},
 		{"logs-machine", []string{"logs", failedRun, "-m", "db19"}},
 		{"logs-machine-typo", []string{"logs", failedRun, "-m", "db9"}},
@@ -186,10 +187,10 @@ func TestScreens(t *testing.T) {
 		{"logs-json-binary", []string{"logs", binaryRun, "-o", "json"}},
 		{"logs-json-raw", []string{"logs", failedRun, "-m", "db07", "--raw", "-o", "json"}},
 		{"logs-none", []string{"logs", "rotate_certs_1795410300"}},
-		{"kill", []string{"kill", goingRun}},
-		{"kill-machine", []string{"kill", goingRun, "-m", "web2"}},
-		{"kill-machine-typo", []string{"kill", goingRun, "-m", "web3"}},
-		{"kill-json", []string{"kill", goingRun, "-o", "json"}},
+		{"kill", []string{"kill", activeRun}},
+		{"kill-machine", []string{"kill", activeRun, "-m", "web2"}},
+		{"kill-machine-typo", []string{"kill", activeRun, "-m", "web3"}},
+		{"kill-json", []string{"kill", activeRun, "-o", "json"}},
 		{"kill-finished", []string{"kill", failedRun}},
 		{"kill-unknown", []string{"kill", "nothing"}},
 		{"maintenance", []string{"maintenance"}},
@@ -294,16 +295,16 @@ func TestScreens(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
 			n := apitest.SampleNode()
-			code, out, errs := spctl(t.Context(), n, serve(t, n), nil, test.args...)
+			code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, test.args...)
 			if test.name == "version" {
 				out = regexp.MustCompile(`"version":"devel[^"]*"`).ReplaceAllString(out, `"version":"BUILD"`)
 			}
-			apitest.Golden(t, test.name+".golden", screen(code, out, errs, test.args))
+			apitest.Golden(t, test.name+".golden", transcript(code, out, errs, test.args))
 		})
 	}
 }
 
-// TestExitCodes pins the exit code of every error code that a node may answer with, and the form of the error.
+// TestExitCodes checks the exit code and the error format for every error code that a node can return.
 func TestExitCodes(t *testing.T) {
 	want := map[saltpeter.ErrorCode]int{
 		saltpeter.CodeInvalid: 2, saltpeter.CodeTooLarge: 2, saltpeter.CodeNotFound: 3, saltpeter.CodeUnauthenticated: 4, saltpeter.CodeForbidden: 4,
@@ -319,11 +320,11 @@ func TestExitCodes(t *testing.T) {
 			n := apitest.SampleNode()
 			n.Fail(saltpeter.Errorf(code, "it went wrong").WithHint("mend it"))
 			addr := serve(t, n)
-			got, out, errs := spctl(t.Context(), n, addr, nil, "config", "reload")
+			got, out, errs := runSpctl(t.Context(), n, addr, nil, "config", "reload")
 			if got != exit || out != "" || errs != "error: it went wrong\n  mend it\n" {
 				t.Errorf("exit %d, stdout %q, stderr %q; want exit %d", got, out, errs, exit)
 			}
-			got, out, errs = spctl(t.Context(), n, addr, nil, "config", "reload", "-o", "json")
+			got, out, errs = runSpctl(t.Context(), n, addr, nil, "config", "reload", "-o", "json")
 			var p api.Problem
 			if err := json.Unmarshal([]byte(errs), &p); err != nil || got != exit || out != "" || p.Code != code || p.Hint != "mend it" {
 				t.Errorf("json: exit %d, stdout %q, stderr %q (%v)", got, out, errs, err)
@@ -332,14 +333,14 @@ func TestExitCodes(t *testing.T) {
 	}
 }
 
-// TestStartInDoubtCanBeRepeated: who asks again as it says gets the same run.
-func TestStartInDoubtCanBeRepeated(t *testing.T) {
+// If the outcome of a start is unknown, spctl prints a command that retries it with the same idempotency key.
+func TestStartTimeoutPrintsRetryCommand(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("a b", nil)
 	n.Fail(saltpeter.Errorf(saltpeter.CodeTimeout, "no word of it"))
 	addr := serve(t, n)
-	code, _, errs := spctl(t.Context(), n, addr, nil, "start", "a b", "-m", "x,y", "--note", "why not")
-	key := drawnKey.FindString(errs)
+	code, _, errs := runSpctl(t.Context(), n, addr, nil, "start", "a b", "-m", "x,y", "--note", "why not")
+	key := generatedKey.FindString(errs)
 	want := "error: no word of it\n  the run may or may not have started; this command retries without starting a second run:\n" +
 		"  spctl start 'a b' --idempotency-key " + key + " -m 'x,y' --note 'why not'\n"
 	if code != exitTimeout || errs != want {
@@ -355,11 +356,11 @@ func TestUnreachable(t *testing.T) {
 	addr := ln.Addr().String()
 	ln.Close()
 	n := apitest.New()
-	code, _, errs := spctl(t.Context(), n, "http://"+addr, nil, "status")
+	code, _, errs := runSpctl(t.Context(), n, "http://"+addr, nil, "status")
 	if code != exitUnreachable || !strings.HasPrefix(errs, "error: http://"+addr+" does not answer: ") {
 		t.Errorf("exit %d, %q", code, errs)
 	}
-	code, out, _ := spctl(t.Context(), n, "http://"+addr, nil, "version")
+	code, out, _ := runSpctl(t.Context(), n, "http://"+addr, nil, "version")
 	if code != 0 || !strings.Contains(out, "does not answer") {
 		t.Errorf("version: exit %d, %q", code, out)
 	}
@@ -368,17 +369,18 @@ func TestUnreachable(t *testing.T) {
 func TestNotAuthenticated(t *testing.T) {
 	n := apitest.SampleNode()
 	n.Configure(func(s *saltpeter.Settings) { s.Auth = "token" })
-	code, _, errs := spctl(t.Context(), n, serve(t, n), nil, "jobs")
+	code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "jobs")
 	if code != exitForbidden || !strings.Contains(errs, "\n  SPCTL_ADDR=unix:///run/saltpeter/admin.sock spctl token create") {
 		t.Errorf("exit %d, %q", code, errs)
 	}
-	if _, out, _ := spctl(t.Context(), n, serve(t, n), nil, "version"); !strings.Contains(out, "none was given") { // it does answer
+	if _, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "version"); !strings.Contains(out, "none was given") { // the node responds, but requires a token
 		t.Errorf("version: %q", out)
 	}
 }
 
-// TestWithoutALeader: what is read is what the node knows, with a mark that leaves standard output as it is; changes are refused.
-func TestWithoutALeader(t *testing.T) {
+// Without a leader, reads return the node's local view with a warning that does not alter the data on standard output.
+// Changes are rejected.
+func TestCommandsWithoutLeader(t *testing.T) {
 	tests := map[string][]string{
 		"leaderless-runs":      {"runs", "backup_databases"},
 		"leaderless-json":      {"runs", "backup_databases", "--limit", "1", "-o", "json"},
@@ -398,101 +400,101 @@ func TestWithoutALeader(t *testing.T) {
 					api.Member{Name: "sp-3", ID: "3", Address: "10.0.1.13:8890", Voter: true, Seen: "alive"}, api.Member{Name: "sp-4", ID: "4", Address: "10.0.1.14:8890"})
 			})
 			n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader answered in time"))
-			code, out, errs := spctl(t.Context(), n, serve(t, n), nil, args...)
-			apitest.Golden(t, name+".golden", screen(code, out, errs, args))
+			code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, args...)
+			apitest.Golden(t, name+".golden", transcript(code, out, errs, args))
 		})
 	}
 }
 
-func TestStatusTellsIllHealth(t *testing.T) {
+func TestStatusFailsWithoutLeader(t *testing.T) {
 	n := apitest.SampleNode()
 	n.SetStatus(func(s *summary.NodeStatus) { s.Leader = "" })
 	n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
-	code, out, _ := spctl(t.Context(), n, serve(t, n), nil, "status")
+	code, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "status")
 	if code != exitFailed || !strings.Contains(out, "no leader") || !strings.Contains(out, "! this is the node's local view") {
 		t.Errorf("exit %d\n%s", code, out)
 	}
 }
 
-// TestStatusOfAWaitingNode: what it would launch with is not known before it is a member.
-func TestStatusOfAWaitingNode(t *testing.T) {
+// A node does not know its launcher until it is a member of the cluster.
+func TestStatusOfJoiningNode(t *testing.T) {
 	n := apitest.New()
 	n.SetStatus(func(s *summary.NodeStatus) {
 		s.Role, s.Leader, s.Members, s.Forming, s.Launcher = "follower", "", nil, "waiting to be admitted", "no Salt connection"
 	})
-	code, out, errs := spctl(t.Context(), n, serve(t, n), nil, "status")
-	apitest.Golden(t, "status-waiting.golden", screen(code, out, errs, []string{"status"}))
+	code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, "status")
+	apitest.Golden(t, "status-waiting.golden", transcript(code, out, errs, []string{"status"}))
 }
 
-// TestJobsUnderMaintenance: when a job is due next says little while a maintenance covers it.
+// spctl jobs must mention a maintenance window that covers a job, because the next scheduled time alone is misleading.
 func TestJobsUnderMaintenance(t *testing.T) {
 	n := apitest.SampleNode()
 	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "db", FromMillis: 1, Actor: "mira", Reason: "SAN firmware"})
-	for job, held := range map[string]bool{"backup_databases": true, "rotate_certs": false, "": true} {
+	for job, covered := range map[string]bool{"backup_databases": true, "rotate_certs": false, "": true} {
 		args := []string{"jobs"}
 		if job != "" {
 			args = append(args, "show", job)
 		}
-		_, _, errs := spctl(t.Context(), n, serve(t, n), nil, args...)
-		if strings.Contains(errs, "! maintenance of group db since") != held || strings.Contains(errs, "server01") {
+		_, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, args...)
+		if strings.Contains(errs, "! maintenance of group db since") != covered || strings.Contains(errs, "server01") {
 			t.Errorf("%q: %s", job, errs)
 		}
 	}
 }
 
-func TestStatusNamesFewMachines(t *testing.T) {
+func TestStatusLimitsMachineWindows(t *testing.T) {
 	n := apitest.New()
 	for i := range 10_000 {
 		n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: fmt.Sprintf("web%d", i), File: true})
 	}
 	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "backup", File: true})
-	_, out, _ := spctl(t.Context(), n, serve(t, n), nil, "status")
+	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "status")
 	if strings.Count(out, "! maintenance of ") != 7 || !strings.Contains(out, "\n! maintenance of job backup") || !strings.Contains(out, "\n! maintenance of 9995 machines more: spctl maintenance\n") {
 		t.Errorf("%s", out)
 	}
 }
 
-// TestMaintenanceOff: without a scope it ends that of all jobs, and tells which others still stop some.
+// Without a scope, spctl maintenance off ends the window for all jobs and lists the windows that still apply.
 func TestMaintenanceOff(t *testing.T) {
 	n := apitest.SampleNode()
 	addr := serve(t, n)
 	for _, on := range []string{"--all", "--group=db"} {
-		if code, _, errs := spctl(t.Context(), n, addr, nil, "maintenance", "on", on, "--forever"); code != 0 {
+		if code, _, errs := runSpctl(t.Context(), n, addr, nil, "maintenance", "on", on, "--forever"); code != 0 {
 			t.Fatal(errs)
 		}
 	}
 	args := []string{"maintenance", "off"}
-	code, out, errs := spctl(t.Context(), n, addr, nil, args...)
-	apitest.Golden(t, "maintenance-off-bare.golden", screen(code, out, errs, args))
+	code, out, errs := runSpctl(t.Context(), n, addr, nil, args...)
+	apitest.Golden(t, "maintenance-off-bare.golden", transcript(code, out, errs, args))
 }
 
-// What keeps the leader's files from being active is all there is to see of a reload, and its exit code says so.
-func TestReloadOfBrokenFiles(t *testing.T) {
+// A reload of invalid files prints the errors that keep them from being activated, and exits with exitInvalidConfig.
+func TestReloadWithInvalidFiles(t *testing.T) {
 	n := apitest.SampleNode()
 	n.SetStatus(func(s *summary.NodeStatus) {
 		s.Problems = []saltpeter.Problem{{File: "a.yaml", Line: 2, Col: 3, Level: "error", Message: "no"}, {File: "b.yaml", Level: "error", Message: "neither"}}
 	})
-	code, out, _ := spctl(t.Context(), n, serve(t, n), nil, "config", "reload")
+	code, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "config", "reload")
 	want := "a.yaml:2:3: error: no\nb.yaml: error: neither\nthe files of sp-1 are not active: revision 7 stays, with 3 jobs, since 2026-11-23 05:05:00 UTC\n"
 	if code != exitInvalidConfig || out != want {
 		t.Errorf("exit %d\n%s", code, out)
 	}
 }
 
-// Thousands of mistakes in the files don't bury what else the status says.
-func TestStatusOfManyProblems(t *testing.T) {
+// Thousands of configuration errors must not bury the rest of the status.
+func TestStatusLimitsProblems(t *testing.T) {
 	n := apitest.SampleNode()
 	n.SetStatus(func(s *summary.NodeStatus) {
 		s.Problems = slices.Repeat([]saltpeter.Problem{{File: "a.yaml", Level: "error", Message: "no"}}, 5000)
 	})
-	_, out, _ := spctl(t.Context(), n, serve(t, n), nil, "status")
+	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "status")
 	if !strings.Contains(out, "! 4980 more problems with the files; see: spctl config check\n") || strings.Count(out, "a.yaml") != 20 {
 		t.Errorf("%.3000s", out)
 	}
 }
 
-// TestAddresses pins the order of flag, variable, socket and default.
-func TestAddresses(t *testing.T) {
+// --addr takes precedence over SPCTL_ADDR, which takes precedence over the unix socket.
+func TestAddressPrecedence(t *testing.T) {
 	n := apitest.SampleNode()
 	addr := serve(t, n)
 	path := filepath.Join(t.TempDir(), "admin.sock")
@@ -513,8 +515,8 @@ func TestAddresses(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	ask := func(vars map[string]string, socket string, args ...string) int {
-		return run(t.Context(), environment{out: io.Discard, errs: io.Discard, now: n.Now, socket: socket, env: func(k string) string { return vars[k] }}, append(args, "jobs", "pause", "rotate_certs"))
+	pauseJob := func(vars map[string]string, socket string, args ...string) int {
+		return run(t.Context(), environment{out: io.Discard, errOut: io.Discard, now: n.Now, socketPath: socket, getenv: func(k string) string { return vars[k] }}, append(args, "jobs", "pause", "rotate_certs"))
 	}
 	tests := []struct {
 		name   string
@@ -529,7 +531,7 @@ func TestAddresses(t *testing.T) {
 		{"a list", map[string]string{"SPCTL_ADDR": "unix:///nonexistent," + addr}, path, nil, "127.0.0.1"},
 	}
 	for _, test := range tests {
-		if code := ask(test.vars, test.socket, test.args...); code != 0 {
+		if code := pauseJob(test.vars, test.socket, test.args...); code != 0 {
 			t.Errorf("%s: exit %d", test.name, code)
 		}
 		actors := n.Actors()
@@ -539,9 +541,9 @@ func TestAddresses(t *testing.T) {
 	}
 }
 
-// TestSocketOfOthers: who may not open the node's socket has its port, where a token counts.
-func TestSocketOfOthers(t *testing.T) {
-	dir, err := os.MkdirTemp("", "spctl") // t.TempDir's parent is closed to others
+// A user who may not open the node's socket uses its port instead, where a token is required.
+func TestAddressFallsBackToPort(t *testing.T) {
+	dir, err := os.MkdirTemp("", "spctl") // other users can't access the parent of t.TempDir
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -552,16 +554,16 @@ func TestSocketOfOthers(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	c := &cli{environment: environment{socket: path, env: func(string) string { return "" }}}
+	c := &cli{environment: environment{socketPath: path, getenv: func(string) string { return "" }}}
 	for mode, want := range map[os.FileMode]string{0o666: "unix://" + path, 0: "http://127.0.0.1:8888"} {
 		if err := errors.Join(os.Chmod(dir, 0o755), os.Chmod(path, mode)); err != nil {
 			t.Fatal(err)
 		}
 		got := make(chan string)
 		go func() {
-			runtime.LockOSThread() // the thread ends with this goroutine, and with it what follows
+			runtime.LockOSThread() // never unlocked, so the thread and its changed user ID end with this goroutine
 			unix.RawSyscall(unix.SYS_SETRESUID, 65534, 65534, 65534)
-			got <- c.where()
+			got <- c.nodeAddrs()
 		}()
 		if got := <-got; got != want {
 			t.Errorf("mode %o: %s, want %s", mode, got, want)
@@ -581,36 +583,36 @@ func TestColor(t *testing.T) {
 		{true, "auto", map[string]string{"TERM": "dumb"}, false}, {false, "auto", map[string]string{"CLICOLOR_FORCE": "0"}, false},
 	}
 	for _, test := range tests {
-		c := &cli{environment: environment{tty: test.tty, env: func(k string) string { return test.vars[k] }}, color: test.flag}
-		if got := c.paint(red, "x") != "x"; got != test.want {
+		c := &cli{environment: environment{stdoutTTY: test.tty, getenv: func(k string) string { return test.vars[k] }}, color: test.flag}
+		if got := c.colorize(red, "x") != "x"; got != test.want {
 			t.Errorf("%+v: painted %v", test, got)
 		}
 	}
 }
 
-// TestNothingOfOthersSteersTheTerminal: names and notes come from files and people.
-func TestNothingOfOthersSteersTheTerminal(t *testing.T) {
+// Names and notes come from files and users, so they must not be able to control the terminal.
+func TestControlCharactersInNamesAreReplaced(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("evil\u009b31m", func(s *saltpeter.JobStatus) { s.Job.Group = "g\x1b[2J" })
 	n.AddRun("evil\u009b31m", n.Now(), "m\r\x07")
 	addr := serve(t, n)
 	for _, args := range [][]string{{"jobs"}, {"runs"}, {"status"}, {"jobs", "show", "evil\u009b31m"}, {"jobs", "show", "evil\u009b31"}, {"jobs", "pause", "evil\u009b31m"}} {
-		_, out, errs := spctl(t.Context(), n, addr, nil, args...)
+		_, out, errs := runSpctl(t.Context(), n, addr, nil, args...)
 		if strings.ContainsAny(out+errs, "\x1b\r\x07\u009b") {
 			t.Errorf("%q shows control characters:\n%q\n%q", args, out, errs)
 		}
 	}
 }
 
-// TestConfigCheckLooksAtTheCertificate, where this host has its files.
-func TestConfigCheckLooksAtTheCertificate(t *testing.T) {
+// The certificate is checked only if this host has its file.
+func TestConfigCheckValidatesCertificate(t *testing.T) {
 	n, dir := apitest.SampleNode(), t.TempDir()
 	check := func(cert string) (int, string) {
 		text := fmt.Sprintf("saltpeter_config:\n  api_tls_cert: %s\n  api_tls_key: /none\n", cert)
 		if err := os.WriteFile(filepath.Join(dir, "a.yaml"), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		code, out, _ := spctl(t.Context(), n, "", nil, "config", "check", dir)
+		code, out, _ := runSpctl(t.Context(), n, "", nil, "config", "check", dir)
 		return code, out
 	}
 	if code, out := check("/nowhere.pem"); code != 0 {

@@ -26,127 +26,130 @@ func (c *cli) startCommand() *cobra.Command {
 		Short: "Start a run of a job now",
 		Long: "Start a run of a job now. With --follow it shows states and output until the run is finished, and exits with 1 if it is not ok. " +
 			"On a terminal it asks before it starts on more than 10 machines. NAME=VALUE sets a parameter of the job.",
-		Args: atLeast(1, "JOB"),
+		Args: minArgs(1, "JOB"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var err error
-			if req.Machines, err = machineNames(machines); err != nil {
+			if req.Machines, err = parseMachineNames(machines); err != nil {
 				return err
 			}
 			if req.Key == "" && cmd.Flags().Changed("idempotency-key") {
-				return usage("--idempotency-key is empty")
+				return usageErrorf("--idempotency-key is empty")
 			}
 			req.Job = args[0]
-			if req.Parameters, err = parametersOf(args[1:]); err != nil {
+			if req.Parameters, err = parseParameters(args[1:]); err != nil {
 				return err
 			}
 			if failedOf != "" {
 				if len(req.Machines) > 0 {
-					return usage("-m and --failed-of can't be combined").WithHint("leave out one of them")
+					return usageErrorf("-m and --failed-of can't be combined").WithHint("leave out one of them")
 				}
-				err := c.ask(cmd.Context(), func(ctx context.Context, cl *client.Client) error { return c.failedOf(ctx, cl, failedOf, &req) })
+				err := c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
+					return c.selectFailedMachines(ctx, cl, failedOf, &req)
+				})
 				if err != nil {
 					return err
 				}
 			}
 			if !yes {
-				if err := c.agree(cmd.Context(), req); err != nil {
+				if err := c.confirmStart(cmd.Context(), req); err != nil {
 					return err
 				}
 			}
 			return c.startRun(cmd.Context(), req, follow)
 		},
 	}
-	c.addMachines(cmd, &machines)
+	c.addMachineFlag(cmd, &machines)
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "show states and output until the run is finished")
 	cmd.Flags().StringVar(&failedOf, "failed-of", "", "only the machines that failed in this run")
-	c.completeFlag(cmd, "failed-of", (*cli).runNames)
+	c.completeFlag(cmd, "failed-of", (*cli).recentRunIDs)
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	cmd.Flags().StringVar(&req.Note, "note", "", "a note to store with the run")
 	cmd.Flags().StringVar(&req.Key, "idempotency-key", "", "the same key gives the same run for 24 hours")
-	return c.completing(cmd, (*cli).jobNames)
+	return c.completeFirstArg(cmd, (*cli).jobNames)
 }
 
-// parametersOf reads what a start sets for the command.
-func parametersOf(args []string) (map[string]string, error) {
-	var set map[string]string
+// parseParameters parses the NAME=VALUE arguments of spctl start.
+func parseParameters(args []string) (map[string]string, error) {
+	var params map[string]string
 	for _, arg := range args {
 		name, value, ok := strings.Cut(arg, "=")
 		if !ok || name == "" {
-			return nil, usage("%q is not a parameter", arg).WithHint("write NAME=VALUE; spctl jobs show JOB has the names")
+			return nil, usageErrorf("%q is not a parameter", arg).WithHint("write NAME=VALUE; spctl jobs show JOB has the names")
 		}
 		if !utf8.ValidString(arg) {
-			return nil, usage("the parameter %q is not UTF-8", arg)
+			return nil, usageErrorf("the parameter %q is not UTF-8", arg)
 		}
-		if set == nil {
-			set = make(map[string]string)
+		if params == nil {
+			params = make(map[string]string)
 		}
-		set[name] = value
+		params[name] = value
 	}
-	return set, nil
+	return params, nil
 }
 
-// failedOf has a start repeat a run on the machines on which it went wrong.
-func (c *cli) failedOf(ctx context.Context, cl *client.Client, id string, req *client.Start) error {
+// selectFailedMachines limits req to the machines that failed in the run id, and makes that run its parent.
+func (c *cli) selectFailedMachines(ctx context.Context, cl *client.Client, id string, req *client.Start) error {
 	run, err := c.findRun(ctx, cl, id, false)
 	if err != nil {
 		return err
 	}
 	if run.Job != req.Job {
-		return usage("run %s belongs to job %s, not %s", run.ID, run.Job, req.Job)
+		return usageErrorf("run %s belongs to job %s, not %s", run.ID, run.Job, req.Job)
 	}
 	machines, err := cl.Machines(ctx, run.ID, nil, 0)
 	if err != nil {
 		return err
 	}
 	for i := range machines.Items {
-		if wentWrong(&machines.Items[i]) {
+		if isFailure(&machines.Items[i]) {
 			req.Machines = append(req.Machines, machines.Items[i].Machine)
 		}
 	}
 	if len(req.Machines) == 0 {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "run %s failed on no machine", run.ID).WithHint("see: spctl runs machines %s", quote(run.ID))
+		return saltpeter.Errorf(saltpeter.CodeConflict, "run %s failed on no machine", run.ID).WithHint("see: spctl runs machines %s", shellQuote(run.ID))
 	}
 	req.Parent = run.ID
 	return nil
 }
 
-// Bounds of the question before a start.
+// These limits apply to the confirmation prompt before a manual run.
 const (
-	fewMachines = 10 // so many are started on without one
-	countLimit  = 2 * time.Second
+	maxUnconfirmedMachines = 10 // runs on more machines need confirmation
+	countTargetsTimeout    = 2 * time.Second
 )
 
-// agree asks whoever sits at the terminal before a start on many machines.
-func (c *cli) agree(ctx context.Context, req client.Start) error {
-	if !c.asks || !c.tty {
+// confirmStart asks for confirmation on a terminal before a run on many machines.
+func (c *cli) confirmStart(ctx context.Context, req client.Start) error {
+	if !c.stdinTTY || !c.stdoutTTY {
 		return nil
 	}
 	cl, err := c.connect()
 	if err != nil {
 		return err
 	}
-	n := reaches(ctx, cl, req)
-	if n <= fewMachines {
+	n := countTargets(ctx, cl, req)
+	if n <= maxUnconfirmedMachines {
 		return nil
 	}
-	return c.sure(ctx, fmt.Sprintf("Start %s on %d machines?", printable(req.Job), n))
+	return c.confirm(ctx, fmt.Sprintf("Start %s on %d machines?", printable(req.Job), n))
 }
 
-// reaches gives how many machines a start is for, 0 where it can't be known soon: the start itself does not depend on it.
-func reaches(ctx context.Context, cl *client.Client, req client.Start) int {
+// countTargets returns how many machines req would run on. It returns 0 if that can't be determined quickly, because
+// starting the run does not depend on it.
+func countTargets(ctx context.Context, cl *client.Client, req client.Start) int {
 	if len(req.Machines) > 0 {
 		return len(req.Machines)
 	}
-	ctx, cancel := context.WithTimeout(ctx, countLimit)
+	ctx, cancel := context.WithTimeout(ctx, countTargetsTimeout)
 	defer cancel()
-	t, err := cl.Targets(ctx, req.Job, false)
-	switch most := t.Value.NumberOfTargets; {
+	targets, err := cl.Targets(ctx, req.Job, false)
+	switch limit := targets.Value.NumberOfTargets; {
 	case err != nil:
 		return 0
-	case most > 0:
-		return min(most, len(t.Value.Machines))
+	case limit > 0:
+		return min(limit, len(targets.Value.Machines))
 	}
-	return len(t.Value.Machines)
+	return len(targets.Value.Machines)
 }
 
 func (c *cli) startRun(ctx context.Context, req client.Start, follow bool) error {
@@ -155,77 +158,77 @@ func (c *cli) startRun(ctx context.Context, req client.Start, follow bool) error
 		return err
 	}
 	if req.Key == "" {
-		// A key of its own makes the request safe to repeat when an answer is lost.
+		// An idempotency key makes the request safe to repeat if the response is lost.
 		req.Key = "spctl-" + rand.Text()
 	}
-	ask, cancel := c.within(ctx)
+	reqCtx, cancel := c.requestContext(ctx)
 	defer cancel()
-	answer, err := cl.Start(ask, req)
+	resp, err := cl.Start(reqCtx, req)
 	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == saltpeter.CodeTimeout {
-		return e.WithHint("the run may or may not have started; this command retries without starting a second run:\n%s", repeated(req))
+		return e.WithHint("the run may or may not have started; this command retries without starting a second run:\n%s", retryCommandLine(req))
 	}
 	if err != nil {
-		return missingJob(ask, cl, req.Job, err)
+		return withJobHint(reqCtx, cl, req.Job, err)
 	}
 	if !follow {
-		return c.sayStarted(answer)
+		return c.printStarted(resp)
 	}
-	return c.followStart(ctx, cl, &answer.Value)
+	return c.followStart(ctx, cl, &resp.Value)
 }
 
-// repeated is the command line that asks for the same run again.
-func repeated(req client.Start) string {
-	line := "spctl start " + quote(req.Job) + " --idempotency-key " + quote(req.Key)
+// retryCommandLine returns the spctl command line that repeats req with the same idempotency key.
+func retryCommandLine(req client.Start) string {
+	line := "spctl start " + shellQuote(req.Job) + " --idempotency-key " + shellQuote(req.Key)
 	if len(req.Parameters) > 0 {
-		line += " " + assignments(req.Parameters)
+		line += " " + formatParameters(req.Parameters)
 	}
 	if len(req.Machines) > 0 && req.Parent == "" {
-		line += " -m " + quote(strings.Join(req.Machines, ","))
+		line += " -m " + shellQuote(strings.Join(req.Machines, ","))
 	}
 	if req.Parent != "" {
-		line += " --failed-of " + quote(req.Parent)
+		line += " --failed-of " + shellQuote(req.Parent)
 	}
 	if req.Note != "" {
-		line += " --note " + quote(req.Note)
+		line += " --note " + shellQuote(req.Note)
 	}
 	return line
 }
 
-// followStart shows a run until it is finished; one that is not ok is a failure.
+// followStart prints a run's progress until it finishes. If the run is not ok, spctl exits with exitFailed.
 func (c *cli) followStart(ctx context.Context, cl *client.Client, started *api.Run) error {
-	ctx, cancel := c.follow(ctx)
+	ctx, cancel := c.followContext(ctx)
 	defer cancel()
-	if !c.json() {
-		c.stderr("%s %s by %s\n", c.paint(blue, "▶"), printable(started.ID), printable(started.Actor))
+	if !c.wantsJSONOrYAML() {
+		c.stderr("%s %s by %s\n", c.colorize(blue, "▶"), printable(started.ID), printable(started.Actor))
 	}
 	run, err := c.followAttempts(ctx, cl, started.ID)
 	if err != nil {
 		return err
 	}
-	if c.json() {
-		if err := c.printJSON(run.Raw); err != nil {
+	if c.wantsJSONOrYAML() {
+		if err := c.printRaw(run.Raw); err != nil {
 			return err
 		}
 	} else {
-		c.sayEnd(&run.Value)
+		c.printRunResult(&run.Value)
 	}
-	return judged(nil, run.Value.State == saltpeter.RunOK.String(), exitFailed)
+	return exitUnless(nil, run.Value.State == saltpeter.RunOK.String(), exitFailed)
 }
 
-// followAttempts shows a run and, where it is tried again, the runs that follow it. It gives the last one, which decides.
+// followAttempts follows a run and all its retries. It returns the last attempt, which decides the result.
 func (c *cli) followAttempts(ctx context.Context, cl *client.Client, id string) (client.Answer[api.Run], error) {
 	for {
 		f := newFollower(c, cl, id, nil)
-		f.states, f.silent = !c.json(), c.json()
+		f.showStates, f.hideOutput = !c.wantsJSONOrYAML(), c.wantsJSONOrYAML()
 		run, err := f.follow(ctx)
 		if err == nil && run.Value.TriedAgain() {
-			if !c.json() {
-				c.sayEnd(&run.Value)
+			if !c.wantsJSONOrYAML() {
+				c.printRunResult(&run.Value)
 			}
 			run, err = c.awaitRetry(ctx, cl, run)
 		}
 		if err != nil {
-			return run, c.leave(id, err)
+			return run, c.noteRunContinues(id, err)
 		}
 		if run.Value.Retry == nil || run.Value.Retry.Next == "" {
 			return run, nil
@@ -234,39 +237,40 @@ func (c *cli) followAttempts(ctx context.Context, cl *client.Client, id string) 
 	}
 }
 
-// awaitRetry waits until a run is tried again, or is not after all.
+// awaitRetry waits until the pending retry of run has started or was dropped, and returns the updated run.
 func (c *cli) awaitRetry(ctx context.Context, cl *client.Client, run client.Answer[api.Run]) (client.Answer[api.Run], error) {
-	tag, alive := "", c.now()
+	tag, lastResponse := "", c.now()
 	for run.Value.Retry.At != 0 {
-		a, changed, err := cl.WaitRun(ctx, run.Value.ID, tag, followWait)
-		if err == nil && changed != tag {
-			run, tag = a, changed
+		resp, newTag, err := cl.WaitRun(ctx, run.Value.ID, tag, longPollTimeout)
+		if err == nil && newTag != tag {
+			run, tag = resp, newTag
 		}
-		if err := c.endure(ctx, err, &alive); err != nil {
+		if err := c.waitIfTransient(ctx, err, &lastResponse); err != nil {
 			return run, err
 		}
 	}
 	return run, nil
 }
 
-// leave tells, when the following ends before the run, that the run does not.
-func (c *cli) leave(run string, err error) error {
-	if !c.json() && (errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || saltpeter.CodeOf(err) == saltpeter.CodeTimeout) {
-		c.stderr("the run continues; kill it with: spctl kill %s\n", quote(run))
+// noteRunContinues prints that the run continues if err means that following was interrupted or timed out. It returns
+// err.
+func (c *cli) noteRunContinues(run string, err error) error {
+	if !c.wantsJSONOrYAML() && (errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || saltpeter.CodeOf(err) == saltpeter.CodeTimeout) {
+		c.stderr("the run continues; kill it with: spctl kill %s\n", shellQuote(run))
 	}
 	return err
 }
 
-// sayEnd tells how a run went.
-func (c *cli) sayEnd(r *api.Run) {
-	mark := c.paint(red, "✗")
+// printRunResult prints a one-line summary of a finished run to standard error.
+func (c *cli) printRunResult(r *api.Run) {
+	symbol := c.colorize(red, "✗")
 	if r.State == saltpeter.RunOK.String() {
-		mark = c.paint(green, "✓")
+		symbol = c.colorize(green, "✓")
 	}
 	text := r.State
 	if n := r.Counts["counted"]; n > 0 {
 		text = fmt.Sprintf("%s: %d of %d succeeded", r.State, r.Counts["ok"], n)
 	}
-	text = joined(" — ", text, r.Text) + " in " + c.span(r.Claimed, r.Ended)
-	c.stderr("%s %s\n", mark, printable(joined("; ", text, c.retryOf(r))))
+	text = joinNonEmpty(" — ", text, r.Text) + " in " + c.formatElapsed(r.Claimed, r.Ended)
+	c.stderr("%s %s\n", symbol, printable(joinNonEmpty("; ", text, c.retryLine(r))))
 }

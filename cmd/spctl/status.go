@@ -19,39 +19,39 @@ func (c *cli) statusCommand() *cobra.Command {
 		Long: "Show the state of the node, the cluster and the configuration. " +
 			"The exit code is 1 while something is broken, the files have errors, no leader is known or no Salt master works. " +
 			"One node being down doesn't count: use spctl cluster health for that.",
-		Args: exactly(),
-		RunE: c.asking(c.status),
+		Args: exactArgs(),
+		RunE: c.clientRunE(c.status),
 	}
 }
 
 func (c *cli) status(ctx context.Context, cl *client.Client, _ []string) error {
-	answer, err := cl.Status(ctx)
-	err = answered(c, answer, err, c.showStatus)
-	s := &answer.Value
-	good := len(s.Faults) == 0 && s.Cluster.Leader != "" && s.Config.Valid && s.Launcher.Problem == "" && (s.Certificate == nil || s.Certificate.Level != api.LevelFail)
-	return judged(err, good, exitFailed)
+	resp, err := cl.Status(ctx)
+	err = printResponse(c, resp, err, c.showStatus)
+	s := &resp.Value
+	healthy := len(s.Faults) == 0 && s.Cluster.Leader != "" && s.Config.Valid && s.Launcher.Problem == "" && (s.Certificate == nil || s.Certificate.Level != api.LevelFail)
+	return exitUnless(err, healthy, exitFailed)
 }
 
 func (c *cli) showStatus(s *api.Status) {
 	var b strings.Builder
 	line := func(name, format string, args ...any) {
-		fmt.Fprintf(&b, "%s %s\n", c.paint(faint, fmt.Sprintf("%-11s", name)), printable(fmt.Sprintf(format, args...)))
+		fmt.Fprintf(&b, "%s %s\n", c.colorize(faint, fmt.Sprintf("%-11s", name)), printable(fmt.Sprintf(format, args...)))
 	}
-	up := "-"
+	uptime := "-"
 	if s.Node.Started != 0 {
-		up = round(s.Time.Time().Sub(s.Node.Started.Time()))
+		uptime = formatRoughDuration(s.Time.Time().Sub(s.Node.Started.Time()))
 	}
-	line("Node", "%s · %s · up %s · version %s", s.Node.Name, s.Node.Role, up, s.Version)
+	line("Node", "%s · %s · up %s · version %s", s.Node.Name, s.Node.Role, uptime, s.Version)
 	leader := "no leader"
 	if s.Cluster.Leader != "" {
 		leader = "leader " + s.Cluster.Leader
 	}
 	line("Cluster", "%s · %s · term %d", units.Count(max(len(s.Cluster.Members), 1), "node"), leader, s.Cluster.Term)
 	line("Jobs", "%d · %d paused", s.Jobs.Total, s.Jobs.Paused)
-	line("Runs", "%d in progress · last: %s", s.Runs.Unfinished, c.lastRun(s.Runs.Last))
+	line("Runs", "%d in progress · last: %s", s.Runs.Unfinished, c.lastRunLine(s.Runs.Last))
 	line("Config", "%s", c.configLine(&s.Config))
 	if s.Launcher.Kind != "" {
-		line("Launcher", "%s", joined(" · ", s.Launcher.Kind, s.Launcher.Problem))
+		line("Launcher", "%s", joinNonEmpty(" · ", s.Launcher.Kind, s.Launcher.Problem))
 	}
 	for _, m := range s.Launcher.Masters {
 		line("Salt master", "%s", masterLine(&m))
@@ -63,37 +63,38 @@ func (c *cli) showStatus(s *api.Status) {
 	if len(s.Cluster.Members) > 1 {
 		c.showMembers(s)
 	}
-	c.showWarnings(s)
+	c.showStatusWarnings(s)
 }
 
-func (c *cli) lastRun(r *api.Run) string {
+func (c *cli) lastRunLine(r *api.Run) string {
 	if r == nil {
 		return "none"
 	}
-	return fmt.Sprintf("%s %s %s", r.ID, r.State, c.when(r.Claimed))
+	return fmt.Sprintf("%s %s %s", r.ID, r.State, c.relativeTime(r.Claimed))
 }
 
-func (c *cli) configLine(i *api.ConfigInfo) string {
-	if i.Revision == 0 {
+func (c *cli) configLine(info *api.ConfigInfo) string {
+	if info.Revision == 0 {
 		return "none is active yet"
 	}
-	if i.Source == api.SourcePushed {
-		return fmt.Sprintf("revision %d · since %s · pushed by %s; files are ignored until: spctl config source files", i.Revision, c.when(i.Since), i.Actor)
+	if info.Source == api.SourcePushed {
+		return fmt.Sprintf("revision %d · since %s · pushed by %s; files are ignored until: spctl config source files", info.Revision, c.relativeTime(info.Since), info.Actor)
 	}
-	return fmt.Sprintf("revision %d · since %s · from %s", i.Revision, c.when(i.Since), i.Actor)
+	return fmt.Sprintf("revision %d · since %s · from %s", info.Revision, c.relativeTime(info.Since), info.Actor)
 }
 
 func (c *cli) showMembers(s *api.Status) {
-	t := &table{head: []string{"NODE", "ROLE", "VOTER", "ADDRESS", "VERSION"}}
+	t := &table{header: []string{"NODE", "ROLE", "VOTER", "ADDRESS", "VERSION"}}
 	for i := range s.Cluster.Members {
 		m := &s.Cluster.Members[i]
-		t.row(m.Name, seenRole(s, m), yes(m.Voter), m.Address, m.Version)
+		t.addRow(m.Name, observedRoleCell(s, m), yesNo(m.Voter), m.Address, m.Version)
 	}
-	c.show(t)
+	c.printTable(t)
 }
 
-// seenRole gives what a member is as far as the node knows without asking it; of one that it has not heard of that is nothing.
-func seenRole(s *api.Status, m *api.Member) cell {
+// observedRoleCell returns m's role as far as the responding node knows it without contacting m. The cell is empty if
+// the node has no information about m.
+func observedRoleCell(s *api.Status, m *api.Member) cell {
 	switch {
 	case m.ID == s.Node.ID:
 		return cell{s.Node.Role, plain}
@@ -107,20 +108,22 @@ func seenRole(s *api.Status, m *api.Member) cell {
 	return cell{}
 }
 
-// There may be thousands of each.
+// These constants limit lists in the status, which could otherwise have thousands of entries.
 const (
-	maxMachines = 5  // under maintenance that are named
-	maxProblems = 20 // of the configuration files that are shown
+	maxMachineWindowsShown = 5  // maintenance windows of machines
+	maxProblemsShown       = 20 // problems in the configuration files
 )
 
-// showWarnings says what somebody should look at.
-func (c *cli) showWarnings(s *api.Status) {
+// showStatusWarnings prints everything in the status that needs an operator's attention.
+func (c *cli) showStatusWarnings(s *api.Status) {
 	var lines []cell
 	add := func(color, format string, args ...any) {
 		lines = append(lines, cell{fmt.Sprintf(format, args...), color})
 	}
-	if s.Stale && s.Forming == "" { // else the cluster may well have a leader, and go on without this node
-		add(red, "%s", c.byItself())
+	// Skip this warning while the node is still joining, because the cluster may have a leader and be running without
+	// it.
+	if s.Stale && s.Forming == "" {
+		add(red, "%s", c.staleWarning())
 	}
 	addAll := func(color string, texts []string) {
 		for _, text := range texts {
@@ -141,7 +144,7 @@ func (c *cli) showWarnings(s *api.Status) {
 		add(yellow, "notifications to %s are failing: %s; see: spctl notify", s.Channels[i].Name, s.Channels[i].Problem)
 	}
 	for i := range s.NotTold {
-		add(yellow, "%s", refusedLine(&s.NotTold[i]))
+		add(yellow, "%s", undeliveredLine(&s.NotTold[i]))
 	}
 	for _, h := range s.Heartbeats {
 		add(yellow, "%s", heartbeatLine(h))
@@ -149,26 +152,26 @@ func (c *cli) showWarnings(s *api.Status) {
 	if s.Shadow != nil {
 		add(plain, "%s", shadowLine(s.Shadow))
 	}
-	if c.warned = s.Banner != ""; c.warned {
+	if c.authWarned = s.Banner != ""; c.authWarned {
 		add(yellow, "%s", s.Banner)
 	}
 	addAll(yellow, c.windowLines(s.Maintenance))
-	var waiting []string // with other files than what was pushed
+	var differing []string // nodes whose files differ from the pushed configuration
 	for i := range s.Cluster.Members {
 		m := &s.Cluster.Members[i]
 		switch differs := m.ConfigDigest != "" && s.Config.Digest != "" && m.ConfigDigest != s.Config.Digest; {
 		case !differs:
 		case s.Config.Source == api.SourcePushed:
-			waiting = append(waiting, m.Name)
+			differing = append(differing, m.Name)
 		case m.ID != s.Node.ID:
 			add(yellow, "%s: its configuration files differ from the active ones", m.Name)
 		}
 	}
-	if len(waiting) > 0 {
-		add(plain, "%s: files differ from the pushed configuration", strings.Join(waiting, ", "))
+	if len(differing) > 0 {
+		add(plain, "%s: files differ from the pushed configuration", strings.Join(differing, ", "))
 	}
 	for i, p := range s.Config.Problems {
-		if i == maxProblems {
+		if i == maxProblemsShown {
 			add(yellow, "%s with the files; see: spctl config check", units.Count(len(s.Config.Problems)-i, "more problem"))
 			break
 		}
@@ -190,15 +193,16 @@ func (c *cli) showWarnings(s *api.Status) {
 		add(red, "the files have errors: the last good configuration stays active; see: spctl config check")
 	}
 	for _, l := range lines {
-		mark := "! "
-		if l.color == plain { // a next step, no fault
-			mark = "→ "
+		symbol := "! "
+		if l.color == plain { // a suggestion, not a problem
+			symbol = "→ "
 		}
-		c.stdout("%s\n", c.paint(l.color, mark+printable(l.text)))
+		c.stdout("%s\n", c.colorize(l.color, symbol+printable(l.text)))
 	}
 }
 
-// windowLines tells maintenances, a line each.
+// windowLines returns one line per maintenance window. Machine windows beyond maxMachineWindowsShown are summarized in
+// one line.
 func (c *cli) windowLines(windows []api.Window) []string {
 	var lines []string
 	machines := 0
@@ -206,35 +210,35 @@ func (c *cli) windowLines(windows []api.Window) []string {
 		if windows[i].Scope == "machine" {
 			machines++
 		}
-		if machines <= maxMachines || windows[i].Scope != "machine" {
+		if machines <= maxMachineWindowsShown || windows[i].Scope != "machine" {
 			lines = append(lines, c.windowLine(&windows[i]))
 		}
 	}
-	if machines > maxMachines {
-		lines = append(lines, fmt.Sprintf("maintenance of %s more: spctl maintenance", units.Count(machines-maxMachines, "machine")))
+	if machines > maxMachineWindowsShown {
+		lines = append(lines, fmt.Sprintf("maintenance of %s more: spctl maintenance", units.Count(machines-maxMachineWindowsShown, "machine")))
 	}
 	return lines
 }
 
-// windowLine tells a maintenance in one line.
+// windowLine describes a maintenance window in one line.
 func (c *cli) windowLine(w *api.Window) string {
-	what := "everything"
+	scope := "everything"
 	if w.Scope != "all" {
-		what = w.Scope + " " + w.Name
+		scope = w.Scope + " " + w.Name
 	}
-	return "maintenance of " + what + " " + c.background(w)
+	return "maintenance of " + scope + " " + c.windowDetails(w)
 }
 
-// background tells of a maintenance or pause how long it lasts, who began it, and why.
-func (c *cli) background(w *api.Window) string {
+// windowDetails describes how long a maintenance window or pause lasts, who started it, and why.
+func (c *cli) windowDetails(w *api.Window) string {
 	var line string
 	switch {
 	case w.File:
 		line = "from the configuration files"
 	case w.Until != 0:
-		line = fmt.Sprintf("until %s (%s) by %s", c.stamp(w.Until), c.when(w.Until), w.Actor)
+		line = fmt.Sprintf("until %s (%s) by %s", c.formatTime(w.Until), c.relativeTime(w.Until), w.Actor)
 	default:
-		line = fmt.Sprintf("since %s until it is lifted, by %s", c.when(w.From), w.Actor)
+		line = fmt.Sprintf("since %s until it is lifted, by %s", c.relativeTime(w.From), w.Actor)
 	}
 	if w.Reason != "" {
 		line += fmt.Sprintf(" — %q", w.Reason)
@@ -242,7 +246,7 @@ func (c *cli) background(w *api.Window) string {
 	return line
 }
 
-// masterLine says how a Salt master is.
+// masterLine describes the state of a Salt master in one line.
 func masterLine(m *api.SaltMaster) string {
 	if m.Problem != "" {
 		return m.Problem
@@ -254,5 +258,5 @@ func masterLine(m *api.SaltMaster) string {
 	if m.Waiting > 0 {
 		text += fmt.Sprintf(" · %s waiting", units.Count(m.Waiting, "call"))
 	}
-	return joined(" · ", text, m.Notes)
+	return joinNonEmpty(" · ", text, m.Notes)
 }

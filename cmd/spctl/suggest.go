@@ -12,43 +12,44 @@ import (
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
-// meant gives the hint of an error: guesses, and where to look.
-func meant(guesses []string, see string) string {
-	if len(guesses) == 0 {
-		return see
+// didYouMean returns an error hint that lists the suggestions, if there are any, followed by nextStep.
+func didYouMean(suggestions []string, nextStep string) string {
+	if len(suggestions) == 0 {
+		return nextStep
 	}
-	return "did you mean: " + strings.Join(guesses, ", ") + "\n" + see
+	return "did you mean: " + strings.Join(suggestions, ", ") + "\n" + nextStep
 }
 
-// missingJob adds guesses to the error of a job that is not there.
-func missingJob(ctx context.Context, cl *client.Client, name string, err error) error {
-	e, ok := errors.AsType[*saltpeter.Error](err)
-	if !ok || e.Code != saltpeter.CodeNotFound {
+// withJobHint adds similar job names to a not-found error. It returns other errors unchanged.
+func withJobHint(ctx context.Context, cl *client.Client, name string, err error) error {
+	apiErr, ok := errors.AsType[*saltpeter.Error](err)
+	if !ok || apiErr.Code != saltpeter.CodeNotFound {
 		return err
 	}
-	return e.WithHint("%s", meant(suggest.Nearest(name, allJobs(ctx, cl)), "see: spctl jobs"))
+	return apiErr.WithHint("%s", didYouMean(suggest.Nearest(name, allJobNames(ctx, cl)), "see: spctl jobs"))
 }
 
-// allJobs gives the names of all jobs, none if they can't be had.
-func allJobs(ctx context.Context, cl *client.Client) []string {
+// allJobNames returns the names of all jobs, or nil if the request fails.
+func allJobNames(ctx context.Context, cl *client.Client) []string {
 	jobs, err := cl.Jobs(ctx, nil, 0)
-	return namesOf(jobs.Items, err, func(j *api.Job) string { return j.Name })
+	return collectNames(jobs.Items, err, func(j *api.Job) string { return j.Name })
 }
 
-// missingMachine adds guesses to the error of a machine that is not in a run.
-func missingMachine(ctx context.Context, cl *client.Client, run string, names []string, err error) error {
-	e, ok := errors.AsType[*saltpeter.Error](err)
-	if !ok || e.Code != saltpeter.CodeNotFound || len(names) == 0 {
+// withMachineHint adds similar machine names to a not-found error if one of names is not in the run. It returns other
+// errors unchanged.
+func withMachineHint(ctx context.Context, cl *client.Client, run string, names []string, err error) error {
+	apiErr, ok := errors.AsType[*saltpeter.Error](err)
+	if !ok || apiErr.Code != saltpeter.CodeNotFound || len(names) == 0 {
 		return err
 	}
-	machines, failed := cl.Machines(ctx, run, nil, 0)
-	if failed != nil {
+	machines, listErr := cl.Machines(ctx, run, nil, 0)
+	if listErr != nil {
 		return err
 	}
-	have := namesOf(machines.Items, nil, func(m *api.Machine) string { return m.Machine })
+	inRun := collectNames(machines.Items, nil, func(m *api.Machine) string { return m.Machine })
 	for _, name := range names {
-		if !slices.Contains(have, name) {
-			return e.WithHint("%s", meant(suggest.Nearest(name, have), "see: spctl runs machines "+quote(run)))
+		if !slices.Contains(inRun, name) {
+			return apiErr.WithHint("%s", didYouMean(suggest.Nearest(name, inRun), "see: spctl runs machines "+shellQuote(run)))
 		}
 	}
 	return err

@@ -22,49 +22,50 @@ func (c *cli) targetsCommand() *cobra.Command {
 		Long: "Show the machines that a job's expression matches now, according to the Salt masters. " +
 			"This includes machines that are down, and listed ids whose key no master has accepted. Nothing is started. " +
 			"--ping checks which machines are up (10 s at most).",
-		Args: exactly("JOB"),
-		RunE: c.asking(func(ctx context.Context, cl *client.Client, args []string) error {
-			answer, err := cl.Targets(ctx, args[0], ping)
-			return answered(c, answer, missingJob(ctx, cl, args[0], err), c.showTargets)
+		Args: exactArgs("JOB"),
+		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
+			resp, err := cl.Targets(ctx, args[0], ping)
+			return printResponse(c, resp, withJobHint(ctx, cl, args[0], err), c.showTargets)
 		}),
 	}
 	cmd.Flags().BoolVar(&ping, "ping", false, "check which machines are up")
-	return c.completing(cmd, (*cli).jobNames)
+	return c.completeFirstArg(cmd, (*cli).jobNames)
 }
 
 func (c *cli) showTargets(t *api.JobTargets) {
 	if len(t.Machines) > 0 {
-		c.show(targetTable(t))
+		c.printTable(targetTable(t))
 	}
 	c.stdout("%s\n", printable(targetSummary(t)))
-	remarks := slices.Clone(t.Failed)
+	warnings := slices.Clone(t.Failed)
 	if t.Maintenance != "" {
-		remarks = append(remarks, "the job does not start now: "+t.Maintenance)
+		warnings = append(warnings, "the job does not start now: "+t.Maintenance)
 	}
-	c.heed(remarks...)
+	c.printWarnings(warnings...)
 }
 
-// targetTable lists the machines; a column that says nothing is left out.
+// targetTable returns a table of the matched machines. It has a MASTER column only with Salt, and an UP column only if
+// the machines were pinged.
 func targetTable(t *api.JobTargets) *table {
-	salt := t.Launcher == saltpeter.LauncherSalt
-	out := &table{head: []string{"MACHINE"}}
-	if salt {
-		out.head = append(out.head, "MASTER")
+	isSalt := t.Launcher == saltpeter.LauncherSalt
+	out := &table{header: []string{"MACHINE"}}
+	if isSalt {
+		out.header = append(out.header, "MASTER")
 	}
 	if t.Pinged {
-		out.head = append(out.head, "UP")
+		out.header = append(out.header, "UP")
 	}
-	out.head = append(out.head, "NOTE")
+	out.header = append(out.header, "NOTE")
 	for i := range t.Machines {
 		m := &t.Machines[i]
 		row := []any{m.Machine}
-		if salt {
+		if isSalt {
 			row = append(row, strings.Join(m.Masters, ", "))
 		}
 		if t.Pinged {
 			row = append(row, upCell(m.Up))
 		}
-		out.row(append(row, targetNote(t, m))...)
+		out.addRow(append(row, targetNote(t, m))...)
 	}
 	return out
 }
@@ -84,18 +85,18 @@ func targetNote(t *api.JobTargets, m *api.MatchedMachine) cell {
 	if m.Known {
 		return cell{m.Maintenance, yellow}
 	}
-	return cell{unknownText(t.Launcher), red}
+	return cell{unknownMachineText(t.Launcher), red}
 }
 
-// unknownText says why a machine is unknown to a launcher.
-func unknownText(launcher string) string {
+// unknownMachineText explains why the given launcher does not know a machine.
+func unknownMachineText(launcher string) string {
 	if launcher == saltpeter.LauncherSalt {
 		return "unknown: no master has accepted a key"
 	}
 	return "unknown: not in local_minions"
 }
 
-// targetSummary says what is matched, and what a run would take of it.
+// targetSummary returns one line with the number of matched machines and how a run would use them.
 func targetSummary(t *api.JobTargets) string {
 	up, maintenance := 0, 0
 	for i := range t.Machines {

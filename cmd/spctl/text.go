@@ -16,7 +16,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// Colours, as ANSI parameters.
+// These are the colors, as ANSI SGR parameters.
 const (
 	plain  = ""
 	red    = "31"
@@ -31,8 +31,8 @@ func isTerminal(f *os.File) bool {
 	return err == nil
 }
 
-// widthOf gives the columns of a terminal, 0 where there is none.
-func widthOf(f *os.File) int {
+// terminalWidth returns the width of the terminal f in columns, or 0 if f is not a terminal.
+func terminalWidth(f *os.File) int {
 	size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ)
 	if err != nil {
 		return 0
@@ -40,27 +40,27 @@ func widthOf(f *os.File) int {
 	return int(size.Col)
 }
 
-// colored reports whether to paint.
-func (c *cli) colored() bool {
+// useColor reports whether output should be colored.
+func (c *cli) useColor() bool {
 	switch {
 	case c.color == "always":
 		return true
-	case c.color == "never" || c.env("NO_COLOR") != "":
+	case c.color == "never" || c.getenv("NO_COLOR") != "":
 		return false
-	case c.env("CLICOLOR_FORCE") != "" && c.env("CLICOLOR_FORCE") != "0":
+	case c.getenv("CLICOLOR_FORCE") != "" && c.getenv("CLICOLOR_FORCE") != "0":
 		return true
 	}
-	return c.tty && c.env("TERM") != "dumb"
+	return c.stdoutTTY && c.getenv("TERM") != "dumb"
 }
 
-func (c *cli) paint(color, s string) string {
-	if color == plain || s == "" || !c.colored() {
+func (c *cli) colorize(color, s string) string {
+	if color == plain || s == "" || !c.useColor() {
 		return s
 	}
 	return "\x1b[" + color + "m" + s + "\x1b[0m"
 }
 
-// printable keeps names and texts of others from steering the terminal.
+// printable replaces the control characters in s, so that untrusted names and text can't control the terminal.
 func printable(s string) string {
 	return strings.Map(func(r rune) rune {
 		if r == '\n' || r == '\t' {
@@ -73,119 +73,122 @@ func printable(s string) string {
 	}, s)
 }
 
-// joined joins the parts that are not empty.
-func joined(sep string, parts ...string) string {
+func joinNonEmpty(sep string, parts ...string) string {
 	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), sep)
 }
 
-// quote makes an argument of a shell out of a name.
-func quote(name string) string { return shown.Word(printable(name)) }
+// shellQuote returns name as a single printable shell word, quoted if necessary.
+func shellQuote(name string) string { return shown.Word(printable(name)) }
 
-// cell is a text of a table with its colour.
+// cell is a table cell's text and color.
 type cell struct{ text, color string }
 
-// table lays out columns with two blanks between, a tight one with one; the last column is as long as it wants to be.
+// table holds rows of text to print in aligned columns. The last column is not padded.
 type table struct {
-	head  []string
-	rows  [][]cell
+	header []string
+	rows   [][]cell
+	// tight separates columns with one space instead of two.
 	tight bool
-	more  int // the last columns, so many, are for -o wide
-	name  int // the column that names a row, for -o name
+	// wideColumns is how many trailing columns are printed only with -o wide.
+	wideColumns int
+	// nameColumn is the index of the column that -o name prints.
+	nameColumn int
 }
 
-// row adds a row; an argument is a string or a cell.
-func (t *table) row(cells ...any) {
+// addRow appends a row. Each argument is a cell, or any other value, which is formatted with fmt.Sprint. Empty cells
+// are shown as "-".
+func (t *table) addRow(cells ...any) {
 	var row []cell
 	for _, v := range cells {
-		one, ok := v.(cell)
+		item, ok := v.(cell)
 		if !ok {
-			one = cell{text: fmt.Sprint(v)}
+			item = cell{text: fmt.Sprint(v)}
 		}
-		one.text = printable(one.text)
-		if one.text == "" {
-			one.text = "-"
+		item.text = printable(item.text)
+		if item.text == "" {
+			item.text = "-"
 		}
-		row = append(row, one)
+		row = append(row, item)
 	}
 	t.rows = append(t.rows, row)
 }
 
-// show writes the table.
-func (c *cli) show(t *table) {
+// printTable writes t to standard output. On a terminal, it truncates cells to fit the width, except with -o wide.
+func (c *cli) printTable(t *table) {
 	if c.format == formatName {
 		c.showNames(t)
 		return
 	}
-	if t.more > 0 && c.format != formatWide {
-		t.head = t.head[:len(t.head)-t.more]
+	if t.wideColumns > 0 && c.format != formatWide {
+		t.header = t.header[:len(t.header)-t.wideColumns]
 		for i := range t.rows {
-			t.rows[i] = t.rows[i][:len(t.head)]
+			t.rows[i] = t.rows[i][:len(t.header)]
 		}
 	}
 	gap := 2
 	if t.tight {
 		gap = 1
 	}
-	narrowed := func(widths []int) []int {
-		if c.tty && c.width > 0 && c.format != formatWide {
-			fit(widths, c.width-gap*(len(widths)-1))
+	fitToTerminal := func(widths []int) []int {
+		if c.stdoutTTY && c.termWidth > 0 && c.format != formatWide {
+			shrinkColumns(widths, c.termWidth-gap*(len(widths)-1))
 		}
 		return widths
 	}
-	usual := t.widths()
-	common := narrowed(slices.Clone(usual))
+	natural := t.columnWidths()
+	common := fitToTerminal(slices.Clone(natural))
 	var b strings.Builder
-	line := func(row []cell) {
+	writeRow := func(row []cell) {
 		widths := common
-		if own := widened(common, usual, row); own != nil {
-			widths = narrowed(own)
+		if rowWidths := widenForRow(common, natural, row); rowWidths != nil {
+			widths = fitToTerminal(rowWidths)
 		}
-		for i, one := range row {
-			shown := one.text
-			if text.StringWidth(shown) > widths[i] {
-				shown = text.Trim(shown, widths[i]-1) + "…"
+		for i, item := range row {
+			content := item.text
+			if text.StringWidth(content) > widths[i] {
+				content = text.Trim(content, widths[i]-1) + "…"
 			}
-			b.WriteString(c.paint(one.color, shown))
+			b.WriteString(c.colorize(item.color, content))
 			if i < len(row)-1 {
-				b.WriteString(strings.Repeat(" ", max(widths[i]-text.StringWidth(shown), 0)+gap))
+				b.WriteString(strings.Repeat(" ", max(widths[i]-text.StringWidth(content), 0)+gap))
 			}
 		}
 		b.WriteByte('\n')
 	}
-	head := make([]cell, len(t.head))
-	for i, h := range t.head {
-		head[i] = cell{h, faint}
+	header := make([]cell, len(t.header))
+	for i, h := range t.header {
+		header[i] = cell{h, faint}
 	}
-	line(head)
+	writeRow(header)
 	for _, row := range t.rows {
-		line(row)
+		writeRow(row)
 	}
 	c.stdout("%s", b.String())
 }
 
 func (c *cli) showNames(t *table) {
 	for _, row := range t.rows {
-		c.stdout("%s\n", row[t.name].text)
+		c.stdout("%s\n", row[t.nameColumn].text)
 	}
 }
 
-// longCell is the width up to which a cell always widens its column.
-const longCell = 40
+// longCellWidth is the width up to which a cell always widens its column.
+const longCellWidth = 40
 
-// widths gives how wide each column wants to be. Cells that are far longer than most in their column don't count: one long name would
-// otherwise pad every row.
-func (t *table) widths() []int {
-	widths, cells := make([]int, len(t.head)), make([]int, 0, len(t.rows))
-	for i, h := range t.head {
-		widths[i], cells = text.StringWidth(h), cells[:0]
+// columnWidths returns the natural width of each column. It ignores cells that are far longer than their column's
+// median, because one long name would otherwise pad every row.
+func (t *table) columnWidths() []int {
+	widths, cellWidths := make([]int, len(t.header)), make([]int, 0, len(t.rows))
+	for i, h := range t.header {
+		widths[i], cellWidths = text.StringWidth(h), cellWidths[:0]
 		for _, row := range t.rows {
 			if i < len(row) {
-				cells = append(cells, text.StringWidth(row[i].text))
+				cellWidths = append(cellWidths, text.StringWidth(row[i].text))
 			}
 		}
-		slices.Sort(cells)
-		for _, width := range cells {
-			if width <= max(longCell, 2*cells[(len(cells)-1)/2]) || i == len(t.head)-1 {
+		slices.Sort(cellWidths)
+		for _, width := range cellWidths {
+			if width <= max(longCellWidth, 2*cellWidths[(len(cellWidths)-1)/2]) || i == len(t.header)-1 {
 				widths[i] = max(widths[i], width)
 			}
 		}
@@ -193,53 +196,56 @@ func (t *table) widths() []int {
 	return widths
 }
 
-// widened gives the widths for a row that has a cell longer than usual, and nil for any other row.
-func widened(common, usual []int, row []cell) (own []int) {
-	for i, one := range row {
-		if width := text.StringWidth(one.text); width > usual[i] {
-			if own == nil {
-				own = slices.Clone(common)
+// widenForRow returns a copy of common that is wide enough for the cells of row that exceed their column's natural
+// width. It returns nil if row has no such cell.
+func widenForRow(common, natural []int, row []cell) (rowWidths []int) {
+	for i, item := range row {
+		if width := text.StringWidth(item.text); width > natural[i] {
+			if rowWidths == nil {
+				rowWidths = slices.Clone(common)
 			}
-			own[i] = width
+			rowWidths[i] = width
 		}
 	}
-	return own
+	return rowWidths
 }
 
-// leastColumn and leastName are as narrow as columns are made for a terminal.
+// minColumnWidth and minNameWidth limit how far columns shrink to fit a terminal. minNameWidth applies to the first
+// column.
 const (
-	leastColumn = 8
-	leastName   = 24
+	minColumnWidth = 8
+	minNameWidth   = 24
 )
 
-// fit takes from the widest columns until all fit into a line, from the first one last: it names the row, and people copy it.
-func fit(widths []int, room int) {
+// shrinkColumns narrows the widest columns until their sum fits in available, or all are at their minimum. The first
+// column shrinks last, because it names the row and users copy it.
+func shrinkColumns(widths []int, available int) {
 	sum := 0
 	for _, w := range widths {
 		sum += w
 	}
-	for ; sum > room; sum-- {
+	for ; sum > available; sum-- {
 		widest := 0
 		for i := 1; i < len(widths); i++ {
-			if widths[i] > leastColumn && (widest == 0 || widths[i] > widths[widest]) {
+			if widths[i] > minColumnWidth && (widest == 0 || widths[i] > widths[widest]) {
 				widest = i
 			}
 		}
-		if widest == 0 && widths[0] <= leastName {
+		if widest == 0 && widths[0] <= minNameWidth {
 			return
 		}
 		widths[widest]--
 	}
 }
 
-// took gives a duration as people say it: 0.4s, 42s, 15m02s, 3h05m, 2d4h.
-func took(d time.Duration) string {
+// formatDuration formats d compactly, such as 0.4s, 42s, 15m02s, 3h05m or 2d4h.
+func formatDuration(d time.Duration) string {
 	if d >= 10*time.Second {
 		d = d.Round(time.Second)
 	}
 	switch {
 	case d < 0:
-		return "0.0s" // clocks of machines differ
+		return "0.0s" // caused by clock differences between machines
 	case d < 10*time.Second:
 		return fmt.Sprintf("%.1fs", d.Seconds())
 	case d < time.Minute:
@@ -253,8 +259,8 @@ func took(d time.Duration) string {
 	}
 }
 
-// round gives a duration in its largest unit alone.
-func round(d time.Duration) string {
+// formatRoughDuration formats d in a single unit, such as 42s, 15m, 3h or 2d.
+func formatRoughDuration(d time.Duration) string {
 	d = d.Round(time.Second)
 	switch {
 	case d < time.Minute:
@@ -268,8 +274,8 @@ func round(d time.Duration) string {
 	}
 }
 
-// when gives an instant relative to now; null is a dash.
-func (c *cli) when(t api.Time) string {
+// relativeTime formats t relative to now, such as "5m ago". It returns "-" if t is 0.
+func (c *cli) relativeTime(t api.Time) string {
 	if t == 0 {
 		return "-"
 	}
@@ -277,19 +283,19 @@ func (c *cli) when(t api.Time) string {
 	if d < 0 {
 		return "in " + units.ShowSpan(-d)
 	}
-	return round(d) + " ago"
+	return formatRoughDuration(d) + " ago"
 }
 
-// span gives how long something took, or has taken by now.
-func (c *cli) span(from, to api.Time) string {
+// formatElapsed formats the time between from and to. If to is 0, it measures until now. It returns "-" if from is 0.
+func (c *cli) formatElapsed(from, to api.Time) string {
 	switch {
 	case from == 0:
 		return "-"
 	case to == 0:
-		return took(c.now().Sub(from.Time()))
+		return formatDuration(c.now().Sub(from.Time()))
 	default:
-		return took(to.Time().Sub(from.Time()))
+		return formatDuration(to.Time().Sub(from.Time()))
 	}
 }
 
-func size(n uint64) string { return units.RoundSize(n) }
+func formatSize(n uint64) string { return units.RoundSize(n) }

@@ -14,54 +14,55 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-// guarded gives the addresses of a node that asks for tokens: its port, and what stands for its unix socket.
-func guarded(t *testing.T, n *apitest.Node) (port, socket string) {
+// serveWithAuth serves n with token authentication. It returns the address of its network port, and that of a second
+// server that acts as its unix socket.
+func serveWithAuth(t *testing.T, n *apitest.Node) (port, socket string) {
 	t.Helper()
 	n.Configure(func(s *saltpeter.Settings) { s.Auth = "token" })
 	s, err := server.New(server.Config{Node: n, Now: n.Now, Socket: "/run/saltpeter/admin.sock"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	out, in := httptest.NewServer(s.Handler(server.OriginNetwork)), httptest.NewServer(s.Handler(server.OriginSocket))
-	t.Cleanup(out.Close)
-	t.Cleanup(in.Close)
-	return out.URL, in.URL
+	portServer, socketServer := httptest.NewServer(s.Handler(server.OriginNetwork)), httptest.NewServer(s.Handler(server.OriginSocket))
+	t.Cleanup(portServer.Close)
+	t.Cleanup(socketServer.Close)
+	return portServer.URL, socketServer.URL
 }
 
 func TestTokenCommands(t *testing.T) {
 	n := apitest.SampleNode()
-	port, socket := guarded(t, n)
-	sp := func(addr, token string, args ...string) (int, string, string) {
-		return spctl(t.Context(), n, addr, map[string]string{"SPCTL_TOKEN": token}, args...)
+	port, socket := serveWithAuth(t, n)
+	runWithToken := func(addr, token string, args ...string) (int, string, string) {
+		return runSpctl(t.Context(), n, addr, map[string]string{"SPCTL_TOKEN": token}, args...)
 	}
-	code, secret, errs := sp(socket, "", "token", "create", "ci", "--role", "viewer", "--expires", "90d")
+	code, secret, errs := runWithToken(socket, "", "token", "create", "ci", "--role", "viewer", "--expires", "90d")
 	secret = strings.TrimSuffix(secret, "\n")
 	if code != 0 || !api.IsSecret(secret) || errs != "token ci, role viewer, until 2027-02-21 07:05:00 UTC; it is not shown again:\n" {
 		t.Fatalf("exit %d, %q, %q", code, secret, errs)
 	}
-	code, out, errs := sp(socket, "", "token", "create", "boss", "--role", "admin", "-o", "json")
-	var boss api.Token
-	if err := json.Unmarshal([]byte(out), &boss); err != nil || code != 0 || errs != "" || !api.IsSecret(boss.Secret) || boss.Role != "admin" || boss.Expires != 0 {
+	code, out, errs := runWithToken(socket, "", "token", "create", "boss", "--role", "admin", "-o", "json")
+	var admin api.Token
+	if err := json.Unmarshal([]byte(out), &admin); err != nil || code != 0 || errs != "" || !api.IsSecret(admin.Secret) || admin.Role != "admin" || admin.Expires != 0 {
 		t.Fatalf("exit %d, %q, %q, %v", code, out, errs, err)
 	}
 	file := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(file, []byte(secret+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	open := filepath.Join(t.TempDir(), "open")
-	if err := os.WriteFile(open, []byte(secret), 0o604); err != nil {
+	worldReadable := filepath.Join(t.TempDir(), "open")
+	if err := os.WriteFile(worldReadable, []byte(secret), 0o604); err != nil {
 		t.Fatal(err)
 	}
 	steps := []struct {
 		addr, token string
 		args        []string
 		code        int
-		out, errs   string // parts
+		out, errs   string // expected substrings
 	}{
 		{port, "", []string{"jobs"}, 4, "", "error: this needs a token of the role viewer or higher, and none was given\n"},
 		{port, secret, []string{"jobs"}, 0, "backup_databases", ""},
 		{port, "", []string{"jobs", "--token-file", file}, 0, "backup_databases", ""},
-		{port, "", []string{"jobs", "--token-file", open}, 0, "backup_databases", "warning: every user of this host can read " + open},
+		{port, "", []string{"jobs", "--token-file", worldReadable}, 0, "backup_databases", "warning: every user of this host can read " + worldReadable},
 		{port, "", []string{"jobs", "--token-file", file + "x"}, 2, "", "no such file"},
 		{port, "", []string{"jobs", "--token", secret}, 0, "backup_databases", "warning: --token shows the token"},
 		{port, "nonsense", []string{"jobs"}, 2, "", "error: SPCTL_TOKEN does not contain a token\n"},
@@ -70,40 +71,40 @@ func TestTokenCommands(t *testing.T) {
 		{port, secret, []string{"start", "backup_databases"}, 4, "", "error: ci has the role viewer, and this needs operator\n"},
 		{port, secret, []string{"start", "backup_databases", "-o", "json"}, 4, "", `"code":"forbidden"`},
 		{port, secret, []string{"token", "list"}, 4, "", "this needs admin"},
-		{port, boss.Secret, []string{"start", "backup_databases", "-o", "json"}, 0, `"actor":"boss"`, ""},
-		{port, boss.Secret, []string{"token"}, 0, "ci", ""},
+		{port, admin.Secret, []string{"start", "backup_databases", "-o", "json"}, 0, `"actor":"boss"`, ""},
+		{port, admin.Secret, []string{"token"}, 0, "ci", ""},
 		{socket, "", []string{"token", "create", "ci", "--role", "viewer"}, 5, "", `there is a token "ci" already`},
 		{socket, "", []string{"token", "create", "c i", "--role", "viewer"}, 2, "", `"c i" can't name a token`},
 		{socket, "", []string{"token", "create", "x"}, 2, "", `--role "" is none of viewer, operator, admin`},
 		{socket, "", []string{"token", "create", "x", "--role", "root"}, 2, "", `--role "root" is none of`},
 		{socket, "", []string{"token", "create", "x", "--role", "admin", "--expires", "never"}, 2, "", `--expires "never" is not a duration`},
 		{socket, "", []string{"token", "create", "--role", "admin"}, 2, "", "NAME is missing"},
-		{port, boss.Secret, []string{"token", "revoke", "ci"}, 0, "token ci (viewer) is revoked\n", ""},
-		{port, boss.Secret, []string{"token", "revoke", "ci"}, 3, "", `there is no token "ci"`},
+		{port, admin.Secret, []string{"token", "revoke", "ci"}, 0, "token ci (viewer) is revoked\n", ""},
+		{port, admin.Secret, []string{"token", "revoke", "ci"}, 3, "", `there is no token "ci"`},
 		{port, secret, []string{"jobs"}, 4, "", "error: token ci was revoked at 2026-11-23T07:05:00Z\n"},
 		{socket, "", []string{"token", "list", "--all"}, 0, "revoked", ""},
 	}
 	for _, s := range steps {
-		code, out, errs := sp(s.addr, s.token, s.args...)
+		code, out, errs := runWithToken(s.addr, s.token, s.args...)
 		if code != s.code || !strings.Contains(out, s.out) || !strings.Contains(errs, s.errs) {
 			t.Errorf("%v: exit %d, %q, %q; want exit %d, %q, %q", s.args, code, out, errs, s.code, s.out, s.errs)
 		}
-		if strings.Contains(out+errs, secret) || strings.Contains(out+errs, boss.Secret) {
+		if strings.Contains(out+errs, secret) || strings.Contains(out+errs, admin.Secret) {
 			t.Errorf("%v: shows a secret: %q, %q", s.args, out, errs)
 		}
 	}
-	if _, out, _ := sp(socket, "", "token", "list"); strings.Contains(out, "ci") || !strings.Contains(out, "boss") {
+	if _, out, _ := runWithToken(socket, "", "token", "list"); strings.Contains(out, "ci") || !strings.Contains(out, "boss") {
 		t.Errorf("list: %q", out)
 	}
 }
 
-// TestTokensInFiles: only their owner reads them, and one that can't be written is revoked.
-func TestTokensInFiles(t *testing.T) {
+// A file that receives a new token becomes private. A token that can't be written is revoked.
+func TestTokenCreateIntoFile(t *testing.T) {
 	n := apitest.SampleNode()
-	_, socket := guarded(t, n)
+	_, socket := serveWithAuth(t, n)
 	create := func(out *os.File, args ...string) (int, string) {
-		var errs buffer
-		env := environment{out: out, errs: &errs, now: n.Now, socket: "/nonexistent", env: func(string) string { return "" }}
+		var errs syncBuffer
+		env := environment{out: out, errOut: &errs, now: n.Now, socketPath: "/nonexistent", getenv: func(string) string { return "" }}
 		return run(t.Context(), env, append([]string{"--addr", socket, "token", "create", "--role", "viewer"}, args...)), errs.String()
 	}
 	for _, format := range []string{"table", "json", "yaml", "name"} {
@@ -123,12 +124,12 @@ func TestTokensInFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer full.Close()
-	gone, pipe, err := os.Pipe()
+	readEnd, pipe, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer pipe.Close()
-	gone.Close()
+	readEnd.Close()
 	for _, out := range []*os.File{full, pipe} {
 		for _, format := range []string{"table", "json"} {
 			if code, errs := create(out, "lost", "-o", format); code != 1 || !strings.Contains(errs, "the token was revoked") {
@@ -138,21 +139,21 @@ func TestTokensInFiles(t *testing.T) {
 	}
 }
 
-// TestBanner: that nobody is asked for a token is told with every answer, but never between the bytes of one.
-func TestBanner(t *testing.T) {
+// The warning that authentication is off accompanies each response, but is never mixed into JSON.
+func TestAuthWarning(t *testing.T) {
 	n := apitest.SampleNode()
 	addr := serve(t, n)
 	for _, test := range []struct {
-		args []string
-		ends bool
+		args            []string
+		endsWithWarning bool
 	}{
 		{[]string{"jobs"}, true}, {[]string{"jobs", "-o", "json"}, true}, {[]string{"runs", "show", "nothing"}, true},
 		{[]string{"runs", "show", "nothing", "-o", "json"}, false}, {[]string{"status"}, false}, {[]string{"status", "-o", "json"}, true},
 	} {
-		var out, errs buffer
-		env := environment{out: &out, errs: &errs, now: n.Now, socket: "/nonexistent", env: func(string) string { return "" }}
+		var out, errs syncBuffer
+		env := environment{out: &out, errOut: &errs, now: n.Now, socketPath: "/nonexistent", getenv: func(string) string { return "" }}
 		run(t.Context(), env, append([]string{"--addr", addr}, test.args...))
-		if strings.HasSuffix(errs.String(), bannerLine) != test.ends || strings.Count(out.String()+errs.String(), api.Banner) > 2 {
+		if strings.HasSuffix(errs.String(), authWarningLine) != test.endsWithWarning || strings.Count(out.String()+errs.String(), api.Banner) > 2 {
 			t.Errorf("%v: %q, %q", test.args, out.String(), errs.String())
 		}
 		if test.args[0] == "status" && !strings.Contains(out.String(), api.Banner) {

@@ -10,35 +10,35 @@ import (
 	"github.com/syscollective/saltpeter/internal/buildinfo"
 )
 
-// versionWait is how long the version waits for a node.
-const versionWait = 2 * time.Second
+// versionTimeout is how long spctl version waits for a node.
+const versionTimeout = 2 * time.Second
 
 func version() string { return buildinfo.Version() }
 
-// versions is what spctl version -o json shows.
-type versions struct {
-	Version string       `json:"version"` // of spctl
-	Node    *api.Version `json:"node"`    // null if no node tells it
+// versionInfo is the output of spctl version -o json.
+type versionInfo struct {
+	Version string       `json:"version"` // spctl's own version
+	Node    *api.Version `json:"node"`    // null if the request to the node failed
 }
 
 func (c *cli) versionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
 		Short: "Show the versions of spctl and of the node",
-		Args:  exactly(),
+		Args:  exactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cl, err := c.connect()
 			if err != nil {
 				return err
 			}
-			ctx, cancel := context.WithTimeout(cmd.Context(), versionWait)
+			ctx, cancel := context.WithTimeout(cmd.Context(), versionTimeout)
 			defer cancel()
-			v := versions{Version: version()}
-			answer, err := cl.Version(ctx)
+			v := versionInfo{Version: version()}
+			resp, err := cl.Version(ctx)
 			if err == nil {
-				v.Node = &answer.Value
+				v.Node = &resp.Value
 			}
-			if c.json() {
+			if c.wantsJSONOrYAML() {
 				return c.printValue(v)
 			}
 			if err != nil {

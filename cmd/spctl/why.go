@@ -25,83 +25,87 @@ func (c *cli) whyCommand() *cobra.Command {
 		Short: "Explain what happened to a job's last start, and what to do about it",
 		Long: "Explain what happened to a job's last start, or to the one given with --at, and what to do about it. " +
 			"If the job ran, show which machines failed and what they printed. If it didn't, show why.",
-		Args: exactly("JOB"),
-		RunE: c.asking(func(ctx context.Context, cl *client.Client, args []string) error { return c.why(ctx, cl, args[0], at) }),
+		Args: exactArgs("JOB"),
+		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
+			return c.diagnoseJob(ctx, cl, args[0], at)
+		}),
 	}
 	cmd.Flags().StringVar(&at, "at", "", "when it was due: 02:00, yesterday 02:00, 2026-12-24 02:00; or a day")
-	return c.completing(cmd, (*cli).jobNames)
+	return c.completeFirstArg(cmd, (*cli).jobNames)
 }
 
-// story is what is known of a job's last start.
-type story struct {
+// diagnosis holds what is known about a job's last start, or the start at a given time. It is the output of spctl why.
+type diagnosis struct {
 	Job  api.Job        `json:"job"`
-	Run  *api.RunDetail `json:"run"`  // null if there was none
-	Skip *api.JobSkip   `json:"skip"` // why it did not run; null if it ran
-	// Blocker is the run that was still going on, where that is why.
+	Run  *api.RunDetail `json:"run"`  // null if there was no run
+	Skip *api.JobSkip   `json:"skip"` // why the job did not run; null if it ran
+	// Blocker is the earlier run that was still in progress, if the start was skipped because of it.
 	Blocker *api.RunDetail `json:"blocker,omitempty"`
-	// Failed is the run for which the job still fails, where that is another one.
+	// Failed is the run that caused the job's open failures, if that is a different run than Run.
 	Failed *api.RunDetail `json:"failed,omitempty"`
-	// Off says why the job is not due on the day that is asked for: the name of a calendar, or its rhythm.
+	// Off is why the job is not due on the requested day: the name of a calendar, or the job's "every" interval.
 	Off string `json:"off,omitempty"`
-	// Next is when it is due from the time on that is asked for, where nothing is known of a start then.
+	// Next is the first scheduled time at or after the requested time. It is set only if no run or skip was found.
 	Next api.Time `json:"next_due,omitempty"`
-	// HistoryFrom is when the job's history begins, if that is after the time that is asked for.
+	// HistoryFrom is when the job's history begins, if that is after the requested time.
 	HistoryFrom api.Time `json:"history_from,omitempty"`
 }
 
-// moment is the time, or the day, that is asked for.
-type moment struct{ from, to time.Time }
+// timeRange is the time or the day given with --at. Both ends are inclusive. The zero value means that none was given.
+type timeRange struct{ from, to time.Time }
 
-// dayOrTime reads a time; a date alone is the whole day.
-func (c *cli) dayOrTime(text string) (m moment, err error) {
+// parseDayOrTime parses the value of --at. A date without a time covers the whole day.
+func (c *cli) parseDayOrTime(text string) (due timeRange, err error) {
 	if text == "" {
-		return m, nil
+		return due, nil
 	}
-	if day, err := time.ParseInLocation(time.DateOnly, strings.TrimSpace(text), cmp.Or(c.zone.at, time.UTC)); err == nil {
-		return moment{day, day.AddDate(0, 0, 1).Add(-time.Second)}, nil
+	if day, err := time.ParseInLocation(time.DateOnly, strings.TrimSpace(text), cmp.Or(c.zone.location, time.UTC)); err == nil {
+		return timeRange{day, day.AddDate(0, 0, 1).Add(-time.Second)}, nil
 	}
-	m.from, err = c.past("--at", text, c.now())
-	m.to = m.from
-	return m, err
+	due.from, err = c.parsePastTime("--at", text, c.now())
+	due.to = due.from
+	return due, err
 }
 
-func (m moment) has(t api.Time) bool { return !t.Time().Before(m.from) && !t.Time().After(m.to) }
+func (r timeRange) contains(t api.Time) bool {
+	return !t.Time().Before(r.from) && !t.Time().After(r.to)
+}
 
-func (c *cli) why(ctx context.Context, cl *client.Client, name, at string) error {
+func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at string) error {
 	job, err := cl.Job(ctx, name)
 	if err != nil {
-		return missingJob(ctx, cl, name, err)
+		return withJobHint(ctx, cl, name, err)
 	}
-	s := story{Job: job.Value}
-	due, err := c.dayOrTime(at)
+	diag := diagnosis{Job: job.Value}
+	due, err := c.parseDayOrTime(at)
 	if err != nil {
 		return err
 	}
-	run, skip, err := lastStart(ctx, cl, &s.Job, due)
+	run, skip, err := findStart(ctx, cl, &diag.Job, due)
 	if err != nil {
 		return err
 	}
-	s.Skip = skip
+	diag.Skip = skip
 	if run != nil {
 		detail, err := cl.RunGroups(ctx, run.ID)
 		if err != nil {
 			return err
 		}
-		s.Run = &detail.Value
+		diag.Run = &detail.Value
 	}
 	if run == nil && skip == nil && at != "" {
-		if s.Off, s.Next, err = dayOff(ctx, cl, &s.Job, due); err != nil {
+		if diag.Off, diag.Next, err = findDayOff(ctx, cl, &diag.Job, due); err != nil {
 			return err
 		}
-		from, err := historyFrom(ctx, cl, name)
+		from, err := fetchHistoryStart(ctx, cl, name)
 		if err != nil {
 			return err
 		}
 		if from.Time().After(due.from) {
-			s.HistoryFrom = from
+			diag.HistoryFrom = from
 		}
 	}
-	if s.Blocker, err = blocker(ctx, cl, &s); err != nil {
+	if diag.Blocker, err = findBlocker(ctx, cl, &diag); err != nil {
 		return err
 	}
 	if last := job.Value.LastEnd; at == "" && len(job.Value.FailsOn) > 0 && last != nil && (run == nil || run.ID != last.ID) {
@@ -109,23 +113,24 @@ func (c *cli) why(ctx context.Context, cl *client.Client, name, at string) error
 		if err != nil {
 			return err
 		}
-		s.Failed = &detail.Value
+		diag.Failed = &detail.Value
 	}
-	if c.json() {
-		return c.printValue(s)
+	if c.wantsJSONOrYAML() {
+		return c.printValue(diag)
 	}
-	c.tellStory(ctx, cl, &s, due)
+	c.printDiagnosis(ctx, cl, &diag, due)
 	return nil
 }
 
-// dayOff says when a job is due from a time on, and why not on the day itself where its schedule has that.
-func dayOff(ctx context.Context, cl *client.Client, j *api.Job, due moment) (off string, at api.Time, err error) {
+// findDayOff returns the reason why j's schedule excludes the day of due, if it does. It also returns the first
+// scheduled time at or after the start of due.
+func findDayOff(ctx context.Context, cl *client.Client, j *api.Job, due timeRange) (reason string, nextDue api.Time, err error) {
 	next, err := cl.NextOf(ctx, j.Name, due.from.Add(-time.Second), 1)
 	if err != nil {
 		return "", 0, err
 	}
 	if len(next.Value.Next) > 0 {
-		at = next.Value.Next[0]
+		nextDue = next.Value.Next[0]
 	}
 	zone, err := cronexpr.LoadLocation(j.Schedule.Timezone)
 	if err != nil {
@@ -133,20 +138,21 @@ func dayOff(ctx context.Context, cl *client.Client, j *api.Job, due moment) (off
 	}
 	for _, off := range next.Value.Off {
 		if off.Day == due.from.In(zone).Format(time.DateOnly) || off.Day == due.to.In(zone).Format(time.DateOnly) {
-			return off.For, at, nil
+			return off.For, nextDue, nil
 		}
 	}
-	return "", at, nil
+	return "", nextDue, nil
 }
 
-// blocker gives the run for which a start was left out, nil if there is none or it is not kept any more.
-func blocker(ctx context.Context, cl *client.Client, s *story) (*api.RunDetail, error) {
-	if s.Skip == nil || s.Skip.Reason != saltpeter.SkipOverlap.String() || s.Skip.Detail == "" {
+// findBlocker returns the run that caused a start to be skipped for overlap. It returns nil if there is none, or if
+// that run is no longer in the history.
+func findBlocker(ctx context.Context, cl *client.Client, diag *diagnosis) (*api.RunDetail, error) {
+	if diag.Skip == nil || diag.Skip.Reason != saltpeter.SkipOverlap.String() || diag.Skip.Detail == "" {
 		return nil, nil
 	}
-	id := (&saltpeter.Skip{Detail: s.Skip.Detail}).Blocker()
-	if s.Run != nil && s.Run.Run.ID == id {
-		return s.Run, nil
+	id := (&saltpeter.Skip{Detail: diag.Skip.Detail}).Blocker()
+	if diag.Run != nil && diag.Run.Run.ID == id {
+		return diag.Run, nil
 	}
 	detail, err := cl.RunGroups(ctx, id)
 	if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
@@ -155,9 +161,10 @@ func blocker(ctx context.Context, cl *client.Client, s *story) (*api.RunDetail, 
 	return &detail.Value, err
 }
 
-// lastStart finds the newest run or skipped start of a job; with a time, what became of the start that was due then.
-func lastStart(ctx context.Context, cl *client.Client, j *api.Job, due moment) (*api.Run, *api.JobSkip, error) {
-	run, err := runDue(ctx, cl, j, due)
+// findStart returns the newest run of j, and its newest skip if that is more recent. If due is set, it returns the run
+// or the skip that was scheduled in that range instead.
+func findStart(ctx context.Context, cl *client.Client, j *api.Job, due timeRange) (*api.Run, *api.JobSkip, error) {
+	run, err := findScheduledRun(ctx, cl, j, due)
 	if err != nil || run != nil && !due.from.IsZero() {
 		return run, nil, err
 	}
@@ -176,8 +183,9 @@ func lastStart(ctx context.Context, cl *client.Client, j *api.Job, due moment) (
 	return run, skip, nil
 }
 
-// runDue finds the newest run of a job that was due at a time; without a time, its newest run.
-func runDue(ctx context.Context, cl *client.Client, j *api.Job, due moment) (*api.Run, error) {
+// findScheduledRun returns the newest run of j that was scheduled in the range due. If due is not set, it returns the
+// newest run.
+func findScheduledRun(ctx context.Context, cl *client.Client, j *api.Job, due timeRange) (*api.Run, error) {
 	if due.from.IsZero() {
 		runs, err := cl.Runs(ctx, url.Values{"job": {j.Name}}, 1)
 		if err != nil || len(runs.Items) == 0 {
@@ -185,12 +193,13 @@ func runDue(ctx context.Context, cl *client.Client, j *api.Job, due moment) (*ap
 		}
 		return &runs.Items[0], nil
 	}
-	// A run is claimed when it is due, or up to misfire_grace later. That setting may have been longer then.
+	// A run is claimed at its scheduled time or up to misfire_grace later. The second search adds an hour, because
+	// misfire_grace may have been longer at the time.
 	since := due.from.Add(-time.Minute)
 	for _, late := range []time.Duration{time.Minute, time.Hour + time.Duration(j.MisfireGrace*float64(time.Second))} {
 		until := due.to.Add(late)
 		runs, err := cl.Runs(ctx, url.Values{"job": {j.Name}, "since": {since.UTC().Format(time.RFC3339)}, "until": {until.UTC().Format(time.RFC3339)}}, 0)
-		if i := slices.IndexFunc(runs.Items, func(r api.Run) bool { return due.has(r.Scheduled) }); i >= 0 {
+		if i := slices.IndexFunc(runs.Items, func(r api.Run) bool { return due.contains(r.Scheduled) }); i >= 0 {
 			return &runs.Items[i], nil
 		}
 		if err != nil {
@@ -201,41 +210,41 @@ func runDue(ctx context.Context, cl *client.Client, j *api.Job, due moment) (*ap
 	return nil, nil
 }
 
-func (c *cli) tellStory(ctx context.Context, cl *client.Client, s *story, due moment) {
-	j := &s.Job
-	lines := []string{fmt.Sprintf("%s is due %s; next: %s", j.Name, j.Schedule.Words, c.next(j).text)}
+func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *diagnosis, due timeRange) {
+	j := &diag.Job
+	lines := []string{fmt.Sprintf("%s is due %s; next: %s", j.Name, j.Schedule.Words, c.nextRunCell(j).text)}
 	switch {
-	case s.Skip != nil:
-		lines = append(lines, c.skipStory(s)...)
-	case s.Run != nil:
-		lines = append(lines, c.runStory(s.Run)...)
-	case s.Off != "":
-		lines = append(lines, fmt.Sprintf("it is not due on %s: %s", due.from.Format("Mon 2006-01-02"), s.Off))
-	case !due.from.IsZero() && !due.has(s.Next):
-		lines = append(lines, "it is not due then; next due: "+cmp.Or(c.stamp(s.Next), "never"))
+	case diag.Skip != nil:
+		lines = append(lines, c.describeSkip(diag)...)
+	case diag.Run != nil:
+		lines = append(lines, c.describeRun(diag.Run)...)
+	case diag.Off != "":
+		lines = append(lines, fmt.Sprintf("it is not due on %s: %s", due.from.Format("Mon 2006-01-02"), diag.Off))
+	case !due.from.IsZero() && !due.contains(diag.Next):
+		lines = append(lines, "it is not due then; next due: "+cmp.Or(c.formatTime(diag.Next), "never"))
 	case due.from.After(c.now()):
-		lines = append(lines, "that is in the future: it is due at "+c.stamp(s.Next))
-	case s.HistoryFrom != 0:
-		lines = append(lines, fmt.Sprintf("no record of a start at %s: the job's history begins at %s", c.stamp(s.Next), c.stamp(s.HistoryFrom)))
+		lines = append(lines, "that is in the future: it is due at "+c.formatTime(diag.Next))
+	case diag.HistoryFrom != 0:
+		lines = append(lines, fmt.Sprintf("no record of a start at %s: the job's history begins at %s", c.formatTime(diag.Next), c.formatTime(diag.HistoryFrom)))
 	case !due.from.IsZero():
-		lines = append(lines, fmt.Sprintf("no record of a start at %s: it was not due then, or that was too long ago", c.stamp(api.TimeOf(due.from))), "when it is due: spctl jobs show "+quote(j.Name))
+		lines = append(lines, fmt.Sprintf("no record of a start at %s: it was not due then, or that was too long ago", c.formatTime(api.TimeOf(due.from))), "when it is due: spctl jobs show "+shellQuote(j.Name))
 	default:
 		lines = append(lines, "the history has no run of it: it has not been due yet, or its runs were deleted")
 	}
-	if missing := missingLine(j); missing != "" {
+	if missing := pendingDependenciesLine(j); missing != "" {
 		lines = append(lines, "it is waiting for "+missing)
 	}
-	if s.Failed != nil {
-		lines = append(append(lines, "it has failed on "+someNames(j.FailsOn)+", and not succeeded there since:"), c.runStory(s.Failed)...)
+	if diag.Failed != nil {
+		lines = append(append(lines, "it has failed on "+joinFirstNames(j.FailsOn)+", and not succeeded there since:"), c.describeRun(diag.Failed)...)
 	}
 	for _, line := range lines {
 		c.stdout("%s\n", printable(line))
 	}
-	c.sayHeld(ctx, cl, []api.Job{*j})
+	c.warnAboutMaintenance(ctx, cl, []api.Job{*j})
 }
 
-// reasons say what to do about a start that was skipped.
-var reasons = map[string]string{
+// skipAdvice maps each skip reason to advice for the user. A %s is replaced with the job's name.
+var skipAdvice = map[string]string{
 	saltpeter.SkipMaintenance.String(): "a maintenance was on; see what is still on: spctl maintenance",
 	saltpeter.SkipPaused.String():      "the job was paused; resume it with: spctl jobs resume %s",
 	saltpeter.SkipOverlap.String():     "the previous run was still running; see: spctl runs %s",
@@ -244,43 +253,43 @@ var reasons = map[string]string{
 	saltpeter.SkipChanged.String():     "the job was deleted or rescheduled while all nodes were down; see: spctl config history",
 }
 
-func (c *cli) skipStory(told *story) []string {
-	s := told.Skip
-	if s.Reason == saltpeter.SkipShadow.String() {
-		return []string{"it was due at " + c.stamp(s.Last) + ", and left to another scheduler (shadow: true)", "to see whether that scheduler started it: spctl shadow report"}
+func (c *cli) describeSkip(diag *diagnosis) []string {
+	skip := diag.Skip
+	if skip.Reason == saltpeter.SkipShadow.String() {
+		return []string{"it was due at " + c.formatTime(skip.Last) + ", and left to another scheduler (shadow: true)", "to see whether that scheduler started it: spctl shadow report"}
 	}
-	times := "at " + c.stamp(s.Last)
-	if s.Count > 1 {
-		times = fmt.Sprintf("%d times from %s to %s", s.Count, c.stamp(s.First), c.stamp(s.Last))
+	times := "at " + c.formatTime(skip.Last)
+	if skip.Count > 1 {
+		times = fmt.Sprintf("%d times from %s to %s", skip.Count, c.formatTime(skip.First), c.formatTime(skip.Last))
 	}
-	line := "it did not run " + times + ": " + s.Reason
-	if s.Detail != "" {
-		line += " (" + s.Detail + ")"
+	line := "it did not run " + times + ": " + skip.Reason
+	if skip.Detail != "" {
+		line += " (" + skip.Detail + ")"
 	}
-	advice := reasons[s.Reason]
+	advice := skipAdvice[skip.Reason]
 	if strings.Contains(advice, "%s") {
-		advice = fmt.Sprintf(advice, quote(s.Job))
+		advice = fmt.Sprintf(advice, shellQuote(skip.Job))
 	}
 	lines := []string{line}
-	if b := told.Blocker; b != nil {
-		lines = append(append(lines, "it was blocked by:"), c.runStory(b)...)
-		if !b.Run.Final() {
-			return append(lines, "if it hangs, end it: spctl kill "+quote(b.Run.ID))
+	if blocker := diag.Blocker; blocker != nil {
+		lines = append(append(lines, "it was blocked by:"), c.describeRun(blocker)...)
+		if !blocker.Run.Final() {
+			return append(lines, "if it hangs, end it: spctl kill "+shellQuote(blocker.Run.ID))
 		}
-		return append(lines, "start it now with: spctl start "+quote(s.Job)+" --follow")
+		return append(lines, "start it now with: spctl start "+shellQuote(skip.Job)+" --follow")
 	}
-	if told.Run != nil {
-		lines = append(lines, "before that, "+c.runLine(&told.Run.Run))
+	if diag.Run != nil {
+		lines = append(lines, "before that, "+c.runLine(&diag.Run.Run))
 	}
 	start := "start it now with: spctl start "
-	if s.Reason == saltpeter.SkipMaintenance.String() {
+	if skip.Reason == saltpeter.SkipMaintenance.String() {
 		start = "once maintenance is over, start it with: spctl start "
 	}
-	return append(lines, advice, start+quote(s.Job)+" --follow")
+	return append(lines, advice, start+shellQuote(skip.Job)+" --follow")
 }
 
-// isAboutTargets reports whether a run got no machines for a reason that checking its targets may show.
-func isAboutTargets(r *api.Run) bool {
+// isTargetingProblem reports whether a run got no machines for a reason that checking the job's targets may reveal.
+func isTargetingProblem(r *api.Run) bool {
 	for _, otherReason := range []string{"maintenance", "pause", "parameters have changed", "no longer there"} {
 		if strings.Contains(r.Text, otherReason) {
 			return false
@@ -289,81 +298,82 @@ func isAboutTargets(r *api.Run) bool {
 	return r.State == saltpeter.RunNoTargets.String() || r.State == saltpeter.RunLaunchFailed.String()
 }
 
-// maxListed is how many machines a line names.
-const maxListed = 8
+// maxNamesListed is how many names one line of output lists.
+const maxNamesListed = 8
 
-// someNames names machines, the first ones where there are many.
-func someNames(names []string) string {
-	text := strings.Join(names[:min(len(names), maxListed)], ", ")
-	if len(names) > maxListed {
+// joinFirstNames joins up to maxNamesListed names with commas, and adds "and others" if there are more.
+func joinFirstNames(names []string) string {
+	text := strings.Join(names[:min(len(names), maxNamesListed)], ", ")
+	if len(names) > maxNamesListed {
 		text += " and others"
 	}
 	return text
 }
 
-// runLine tells in one line how a run went.
+// runLine summarizes a run in one line.
 func (c *cli) runLine(r *api.Run) string {
-	line := fmt.Sprintf("run %s of %s: %s", r.ID, c.stamp(r.Claimed), r.State+okOf(r))
+	line := fmt.Sprintf("run %s of %s: %s", r.ID, c.formatTime(r.Claimed), r.State+successRatio(r))
 	if r.Ended != 0 {
-		line += " after " + c.span(r.Claimed, r.Ended)
+		line += " after " + c.formatElapsed(r.Claimed, r.Ended)
 	}
 	if r.Text != "" {
 		line += " (" + r.Text + ")"
 	}
-	return joined("; ", line, c.retryOf(r))
+	return joinNonEmpty("; ", line, c.retryLine(r))
 }
 
-// toldWhy reports whether a machine said itself what kept the command from starting: nothing is wrong on the way to it.
-func toldWhy(line string) bool {
-	return slices.ContainsFunc([]string{"(start_within)", "secret ", "set limit", "limits for"}, func(known string) bool { return strings.Contains(line, known) })
+// isWrapperReason reports whether line is the machine's own explanation of why the command did not start. In that case,
+// the connection to the machine is not the problem.
+func isWrapperReason(line string) bool {
+	return slices.ContainsFunc([]string{"(start_within)", "secret ", "set limit", "limits for"}, func(phrase string) bool { return strings.Contains(line, phrase) })
 }
 
-func (c *cli) runStory(d *api.RunDetail) []string {
-	r := &d.Run
-	lines, wrong, spoke, silent := []string{c.runLine(r)}, 0, false, ""
-	late := strings.Contains(r.Text, "(start_within)")
-	if d.WaitsFor != "" {
-		lines = append(lines, "it waits for "+d.WaitsFor)
+func (c *cli) describeRun(detail *api.RunDetail) []string {
+	r := &detail.Run
+	lines, failedCount, hasOutput, silentMachine := []string{c.runLine(r)}, 0, false, ""
+	waitedTooLong := strings.Contains(r.Text, "(start_within)")
+	if detail.WaitsFor != "" {
+		lines = append(lines, "it waits for "+detail.WaitsFor)
 	}
-	for i := range d.Groups {
-		g := &d.Groups[i]
-		if g.State == saltpeter.OK.String() {
+	for i := range detail.Groups {
+		group := &detail.Groups[i]
+		if group.State == saltpeter.OK.String() {
 			continue
 		}
-		names := strings.Join(g.Machines[:min(len(g.Machines), maxListed)], ", ")
-		if g.Count > maxListed {
-			names += fmt.Sprintf(" and %d more", g.Count-maxListed)
+		names := strings.Join(group.Machines[:min(len(group.Machines), maxNamesListed)], ", ")
+		if group.Count > maxNamesListed {
+			names += fmt.Sprintf(" and %d more", group.Count-maxNamesListed)
 		}
-		state := g.State
-		if g.State == saltpeter.Failed.String() {
-			state += fmt.Sprintf(" with %d", g.Code)
+		state := group.State
+		if group.State == saltpeter.Failed.String() {
+			state += fmt.Sprintf(" with %d", group.Code)
 		}
-		text := fmt.Sprintf("  %s on %s: %s", state, units.Count(g.Count, "machine"), names)
-		lines = append(lines, joined(" — ", text, g.Line))
-		if s, ok := saltpeter.ParseTargetState(g.State); ok && s.Final() && !s.LeftOut() {
-			wrong += g.Count
-			late = late || strings.Contains(g.Line, "(start_within)")
-			if s == saltpeter.Unreachable || s == saltpeter.NotStarted && !toldWhy(g.Line) {
-				silent = cmp.Or(silent, g.Machines[0])
+		text := fmt.Sprintf("  %s on %s: %s", state, units.Count(group.Count, "machine"), names)
+		lines = append(lines, joinNonEmpty(" — ", text, group.Line))
+		if s, ok := saltpeter.ParseTargetState(group.State); ok && s.Final() && !s.LeftOut() {
+			failedCount += group.Count
+			waitedTooLong = waitedTooLong || strings.Contains(group.Line, "(start_within)")
+			if s == saltpeter.Unreachable || s == saltpeter.NotStarted && !isWrapperReason(group.Line) {
+				silentMachine = cmp.Or(silentMachine, group.Machines[0])
 			} else {
-				spoke = true
+				hasOutput = true
 			}
 		}
 	}
-	if late {
+	if waitedTooLong {
 		lines = append(lines,
-			"see what it waited for: spctl resources; spctl runs "+quote(r.Job)+"; or raise start_within")
-	} else if isAboutTargets(r) {
-		lines = append(lines, "check what the targets match now: spctl config check --online; spctl jobs targets "+quote(r.Job))
+			"see what it waited for: spctl resources; spctl runs "+shellQuote(r.Job)+"; or raise start_within")
+	} else if isTargetingProblem(r) {
+		lines = append(lines, "check what the targets match now: spctl config check --online; spctl jobs targets "+shellQuote(r.Job))
 	}
-	if spoke {
-		lines = append(lines, "see their output: spctl logs "+quote(r.ID)+" --failed")
+	if hasOutput {
+		lines = append(lines, "see their output: spctl logs "+shellQuote(r.ID)+" --failed")
 	}
-	if silent != "" {
-		lines = append(lines, "find out why "+silent+" did not run it: spctl doctor "+quote(silent))
+	if silentMachine != "" {
+		lines = append(lines, "find out why "+silentMachine+" did not run it: spctl doctor "+shellQuote(silentMachine))
 	}
-	if wrong > 0 {
-		lines = append(lines, "run it again on those machines: spctl start "+quote(r.Job)+" --failed-of "+quote(r.ID)+" --follow")
+	if failedCount > 0 {
+		lines = append(lines, "run it again on those machines: spctl start "+shellQuote(r.Job)+" --failed-of "+shellQuote(r.ID)+" --follow")
 	}
 	return lines
 }

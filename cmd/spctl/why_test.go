@@ -9,15 +9,16 @@ import (
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
-// A start that was left out for an earlier run has its cause there. Machines that never started the command have said nothing.
-func TestWhyTellsOfTheRunInTheWay(t *testing.T) {
+// If a start was skipped because of an earlier run, spctl why describes that run. It does not suggest spctl logs for
+// machines that never started the command.
+func TestWhyShowsBlockingRun(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("sync", nil)
 	run := n.AddRun("sync", n.Now().Add(-time.Hour), "web1", "web2")
 	n.Finish(run.Num, 0, saltpeter.Unreachable, 255)
 	n.AddSkips("sync", saltpeter.Skip{Reason: saltpeter.SkipOverlap, First: n.Now().Unix(), Last: n.Now().Unix(), Count: 1, Detail: run.ID})
 	addr := serve(t, n)
-	code, out, errs := spctl(t.Context(), n, addr, nil, "why", "sync")
+	code, out, errs := runSpctl(t.Context(), n, addr, nil, "why", "sync")
 	for _, want := range []string{"overlap (" + run.ID + ")\nit was blocked by:\nrun " + run.ID, "unreachable on 1 machine: web1", "waiting on 1 machine: web2", "spctl doctor web1", "spctl kill " + run.ID} {
 		if !strings.Contains(out, want) {
 			t.Errorf("no %q", want)
@@ -26,13 +27,13 @@ func TestWhyTellsOfTheRunInTheWay(t *testing.T) {
 	if code != 0 || strings.Contains(out, "spctl logs") {
 		t.Errorf("exit %d\n%s%s", code, out, errs)
 	}
-	if _, out, _ := spctl(t.Context(), n, addr, nil, "why", "sync", "-o", "json"); !strings.Contains(out, `"blocker":{`) {
+	if _, out, _ := runSpctl(t.Context(), n, addr, nil, "why", "sync", "-o", "json"); !strings.Contains(out, `"blocker":{`) {
 		t.Errorf("%s", out)
 	}
 }
 
-// A day on which a job is not due has its cause in a calendar, whether it is over or yet to come.
-func TestWhyNamesTheCalendar(t *testing.T) {
+// spctl why explains why a job is not due on a given day, whether that day is in the past or the future.
+func TestWhyExplainsDayOff(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("patch", func(j *saltpeter.JobStatus) {
 		j.Job.Schedule.Hour, j.Job.Schedule.Dow, j.Job.Schedule.Except = "3", "sat", "holidays(2026-12-26),2026-11-21"
@@ -42,17 +43,17 @@ func TestWhyNamesTheCalendar(t *testing.T) {
 	for at, want := range map[string]string{
 		"2026-12-26": "it is not due on Sat 2026-12-26: every 2 weeks from 2026-11-07", "2026-12-19": "in the future", "2026-12-20": "it is not due then", "2026-11-21": "it is not due on Sat 2026-11-21: 2026-11-21",
 	} {
-		if code, out, errs := spctl(t.Context(), n, addr, nil, "why", "patch", "--at", at); code != 0 || !strings.Contains(out, want) {
+		if code, out, errs := runSpctl(t.Context(), n, addr, nil, "why", "patch", "--at", at); code != 0 || !strings.Contains(out, want) {
 			t.Errorf("%s: exit %d, no %q in\n%s%s", at, code, want, out, errs)
 		}
 	}
-	if code, out, errs := spctl(t.Context(), n, addr, nil, "jobs", "explain", "--job", "patch", "-n", "2", "--after", "2026-11-10T00:00:00Z"); code != 0 || !strings.Contains(out, "2026-12-05 03:00:00") || !strings.Contains(out, "not on 2026-11-21") {
+	if code, out, errs := runSpctl(t.Context(), n, addr, nil, "jobs", "explain", "--job", "patch", "-n", "2", "--after", "2026-11-10T00:00:00Z"); code != 0 || !strings.Contains(out, "2026-12-05 03:00:00") || !strings.Contains(out, "not on 2026-11-21") {
 		t.Errorf("exit %d\n%s%s", code, out, errs)
 	}
 }
 
 // A run on the healthy machine doesn't hide the failure on the broken one.
-func TestAJobIsShownToFailWhereItDid(t *testing.T) {
+func TestOpenFailureShownAfterSuccessElsewhere(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("sync", func(j *saltpeter.JobStatus) { j.FailsOn = []string{"web2"} })
 	failed := n.AddRun("sync", n.Now().Add(-time.Hour), "web1", "web2")
@@ -66,30 +67,30 @@ func TestAJobIsShownToFailWhereItDid(t *testing.T) {
 		"jobs show": "Fails on   web2",
 		"why":       "it has failed on web2, and not succeeded there since:\nrun " + failed.ID,
 	} {
-		code, out, errs := spctl(t.Context(), n, addr, nil, append(strings.Fields(command), "sync")...)
+		code, out, errs := runSpctl(t.Context(), n, addr, nil, append(strings.Fields(command), "sync")...)
 		if code != 0 || !strings.Contains(out, want) {
 			t.Errorf("%s: exit %d, no %q in\n%s%s", command, code, want, out, errs)
 		}
 	}
-	if _, out, _ := spctl(t.Context(), n, addr, nil, "jobs", "show", "sync", "-o", "json"); !strings.Contains(out, `"fails_on":["web2"]`) {
+	if _, out, _ := runSpctl(t.Context(), n, addr, nil, "jobs", "show", "sync", "-o", "json"); !strings.Contains(out, `"fails_on":["web2"]`) {
 		t.Errorf("%s", out)
 	}
 }
 
-// A run that started nowhere has no output; what to ask instead is said.
-func TestLogsOfARunThatStartedNowhere(t *testing.T) {
+// A run that started on no machine has no output, so spctl logs suggests spctl why.
+func TestLogsWhenNoMachineStarted(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("sync", nil)
 	run := n.AddRun("sync", n.Now().Add(-time.Hour), "web1", "web2")
 	n.Finish(run.Num, 0, saltpeter.Unreachable, 255)
 	n.Finish(run.Num, 1, saltpeter.NotStarted, 254)
-	code, out, errs := spctl(t.Context(), n, serve(t, n), nil, "logs", "sync")
+	code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, "logs", "sync")
 	if code != 0 || out != "" || !strings.HasSuffix(errs, "started on none of these machines; see: spctl why sync\n") {
 		t.Errorf("exit %d\n%s%s", code, out, errs)
 	}
 }
 
-func TestOldNightsAreExplained(t *testing.T) {
+func TestCommandsFindOldRuns(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.Job.Schedule.Hour, s.Job.Schedule.Min = "2", "0" })
 	today := n.Now().Truncate(24 * time.Hour).Add(2 * time.Hour)
@@ -102,7 +103,8 @@ func TestOldNightsAreExplained(t *testing.T) {
 		}
 		old = r
 		n.Finish(r.Num, 0, saltpeter.Failed, 3)
-		n.Edit(r.Num, func(r *saltpeter.Run) { r.ClaimedMillis, r.OutputDropped = r.ClaimedMillis+20*60_000, true }) // it started late
+		// The run started late, and its output has been deleted.
+		n.Edit(r.Num, func(r *saltpeter.Run) { r.ClaimedMillis, r.OutputDropped = r.ClaimedMillis+20*60_000, true })
 	}
 	addr, day := serve(t, n), today.AddDate(0, 0, -20).Format(time.DateOnly)
 	for want, args := range map[string][]string{
@@ -111,7 +113,7 @@ func TestOldNightsAreExplained(t *testing.T) {
 		"20 runs ok, 1 failed":     {"report", "--since", day},
 		"was deleted to make room": {"logs", old.ID},
 	} {
-		if code, out, errs := spctl(t.Context(), n, addr, nil, args...); code != 0 || !strings.Contains(out+errs, want) {
+		if code, out, errs := runSpctl(t.Context(), n, addr, nil, args...); code != 0 || !strings.Contains(out+errs, want) {
 			t.Errorf("%v: exit %d, want %q in\n%s%s", args, code, want, out, errs)
 		}
 	}
