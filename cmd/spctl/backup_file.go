@@ -36,20 +36,21 @@ func (c *cli) saveBackup(ctx context.Context, cl *client.Client, path string, fl
 	var checked checkedBackup
 	prefix := "wrote " + path
 	switch {
-	case path == stdioPath || exists && c.isStdout(info):
+	case path == stdioPath || (exists && c.isStdout(info)):
 		if c.stdoutTTY {
 			return usageErrorf("can't write a backup to a terminal").WithHint("redirect it: spctl snapshot save - > monday.backup")
 		}
 		out := c.out
 		// Only the backup may go to standard output, so redirect all other output.
-		c.out, prefix = c.errOut, "wrote to standard output:"
+		c.out = c.errOut
+		prefix = "wrote to standard output:"
 		checked, err = runInterruptibly(ctx, func() (checkedBackup, error) { return streamBackup(ctx, cl, out, flags) })
 		if err == nil && c.quiet && !c.wantsJSONOrYAML() {
 			return nil
 		}
 	case exists && info.IsDir():
 		return usageErrorf("%s is a directory", path).WithHint("name a file in it: %s", filepath.Join(path, "saltpeter.backup"))
-	case exists && !flags.force && (info.Mode().IsRegular() || isBlockDevice(info)):
+	case exists && !flags.force && storesData(info):
 		return saltpeter.Errorf(saltpeter.CodeConflict, "%s already exists", path).WithHint("--force overwrites it")
 	case exists && !info.Mode().IsRegular():
 		checked, err = runInterruptibly(ctx, func() (checkedBackup, error) { return saveToDevice(ctx, cl, path, flags) })
@@ -74,6 +75,11 @@ func (c *cli) isStdout(info fs.FileInfo) bool {
 	}
 	stdoutInfo, err := f.Stat()
 	return err == nil && os.SameFile(info, stdoutInfo)
+}
+
+// storesData reports whether info describes a regular file or a disk, whose content a backup would overwrite.
+func storesData(info fs.FileInfo) bool {
+	return info.Mode().IsRegular() || isBlockDevice(info)
 }
 
 func isBlockDevice(info fs.FileInfo) bool {
@@ -112,7 +118,7 @@ func resolveSymlinks(path string) (string, error) {
 	for range 40 { // the kernel's limit on symbolic links in one lookup
 		target, err := os.Readlink(path)
 		if err != nil {
-			return path, nil //nolint:nilerr // it is no link
+			return path, nil //nolint:nilerr // path is not a symbolic link
 		}
 		if !filepath.IsAbs(target) {
 			dir, err := filepath.EvalSymlinks(filepath.Dir(path))
@@ -189,7 +195,7 @@ type countingReader struct {
 
 func (c *countingReader) Read(p []byte) (int, error) {
 	n, err := c.src.Read(p)
-	c.bytes += uint64(n) //nolint:gosec // never negative
+	c.bytes += uint64(n) //nolint:gosec // n is never negative
 	return n, err
 }
 

@@ -12,7 +12,7 @@ import (
 func (c *cli) loadCACerts() (*x509.CertPool, error) {
 	file := cmp.Or(c.caFile, c.getenv("SPCTL_CA_FILE"))
 	if file == "" {
-		return nil, nil //nolint:nilnil // it stands for this host's own
+		return nil, nil //nolint:nilnil // nil means the system's CA certificates
 	}
 	text, err := os.ReadFile(file)
 	if err != nil {

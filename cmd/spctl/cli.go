@@ -111,8 +111,34 @@ func (c *cli) root() *cobra.Command {
 	flags.StringVar(&c.timeoutFlag, "timeout", "", "give up after this time, such as 90, 90s or 5m (30s; no limit while following)")
 	c.completeFlag(root, "output", fixedCompleter(formats...))
 	c.completeFlag(root, "color", fixedCompleter("auto", "always", "never"))
-	root.AddCommand(c.statusCommand(), c.reportCommand(), c.whyCommand(), c.machinesCommand(), c.jobsCommand(), c.startCommand(), c.execCommand(), c.runsCommand(), c.resourcesCommand(), c.logsCommand(), c.searchCommand(), c.messagesCommand(), c.eventsCommand(), c.killCommand(),
-		c.maintenanceCommand(), c.notifyCommand(), c.doctorCommand(), c.clusterCommand(), c.snapshotCommand(), c.tokenCommand(), c.whoamiCommand(), c.keygenCommand(), c.configCommand(), c.importCommand(), c.shadowCommand(), c.versionCommand())
+	root.AddCommand(
+		c.statusCommand(),
+		c.reportCommand(),
+		c.whyCommand(),
+		c.machinesCommand(),
+		c.jobsCommand(),
+		c.startCommand(),
+		c.execCommand(),
+		c.runsCommand(),
+		c.resourcesCommand(),
+		c.logsCommand(),
+		c.searchCommand(),
+		c.messagesCommand(),
+		c.eventsCommand(),
+		c.killCommand(),
+		c.maintenanceCommand(),
+		c.notifyCommand(),
+		c.doctorCommand(),
+		c.clusterCommand(),
+		c.snapshotCommand(),
+		c.tokenCommand(),
+		c.whoamiCommand(),
+		c.keygenCommand(),
+		c.configCommand(),
+		c.importCommand(),
+		c.shadowCommand(),
+		c.versionCommand(),
+	)
 	root.SetHelpCommand(c.helpCommand(root))
 	addExamples(root)
 	return root
@@ -191,7 +217,7 @@ func (c *cli) nodeAddrs() string {
 }
 
 func (c *cli) stderr(format string, args ...any) {
-	fmt.Fprintf(c.errOut, format, args...) //nolint:errcheck // there is nowhere left to say it
+	fmt.Fprintf(c.errOut, format, args...) //nolint:errcheck // there is nowhere to report this error
 }
 
 // stdout writes to standard output. After a failed write it writes nothing more, and the command ends with that error.

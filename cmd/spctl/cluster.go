@@ -67,7 +67,8 @@ func (c *cli) clusterCommand() *cobra.Command {
 func (c *cli) clusterStatus(ctx context.Context, cl *client.Client, _ []string) error {
 	resp, err := cl.Cluster(ctx)
 	err = printResponse(c, resp, err, func(cluster *api.Cluster) {
-		if c.showCluster(cluster); cluster.Leader != "" {
+		c.showCluster(cluster)
+		if cluster.Leader != "" {
 			c.showMasterCount(ctx, cl)
 		}
 	})
@@ -81,7 +82,8 @@ func (c *cli) showMasterCount(ctx context.Context, cl *client.Client) {
 	if err != nil || status.Value.Launcher.Kind != saltpeter.LauncherSalt {
 		return
 	}
-	masters, working := status.Value.Launcher.Masters, 0
+	masters := status.Value.Launcher.Masters
+	working := 0
 	for i := range masters {
 		if masters[i].Problem == "" {
 			working++
@@ -134,7 +136,10 @@ func shortID(id string) string {
 // memberRow returns a member's row in the cluster table. A "*" marks the node that responded. A "!" marks a version
 // that differs from the leader's, or a clock offset above the limit.
 func memberRow(m, leader *api.ClusterMember) []any {
-	name, version, clock, lastContact := m.Name, cell{text: m.Version}, cell{text: formatClockOffset(m.ClockMillis)}, "-"
+	name := m.Name
+	version := cell{text: m.Version}
+	clock := cell{text: formatClockOffset(m.ClockMillis)}
+	lastContact := "-"
 	if m.ContactMillis != nil {
 		lastContact = formatMillis(*m.ContactMillis, "")
 	}
@@ -184,7 +189,8 @@ func formatClockOffset(ms *int64) string {
 // formatMillis formats a number of milliseconds in a unit that is easy to read, such as "1m" for 69014. For
 // milliseconds and seconds, sep separates the number from the unit.
 func formatMillis(ms int64, sep string) string {
-	switch d := time.Duration(ms) * time.Millisecond; {
+	d := time.Duration(ms) * time.Millisecond
+	switch {
 	case d < time.Second:
 		return fmt.Sprintf("%d%sms", ms, sep)
 	case d < time.Minute:
@@ -369,8 +375,8 @@ func (c *cli) transferImpact(ctx context.Context, cl *client.Client, before *api
 	for more := true; more; more = sleep.For(ctx, 50*time.Millisecond) {
 		requestedAt := c.now()
 		resp, err := cl.Cluster(ctx)
-		if current := &resp.Value; err == nil && current.Leader == leader && current.Schedules != nil &&
-			(current.Schedules.Jobs == 0 || current.Schedules.Next != nil && current.Schedules.Next.Time().After(requestedAt)) {
+		current := &resp.Value
+		if err == nil && current.Leader == leader && isScheduledBeyond(current.Schedules, requestedAt) {
 			wrappers := 0
 			for i := range current.Members {
 				if w := current.Members[i].Wrappers; w != nil {
@@ -383,6 +389,17 @@ func (c *cli) transferImpact(ctx context.Context, cl *client.Client, before *api
 		}
 	}
 	return ""
+}
+
+// isScheduledBeyond reports whether the leader's next tick is after t, or there are no jobs to schedule.
+func isScheduledBeyond(s *api.Schedules, t time.Time) bool {
+	if s == nil {
+		return false
+	}
+	if s.Jobs == 0 {
+		return true
+	}
+	return s.Next != nil && s.Next.Time().After(t)
 }
 
 func (c *cli) showRemoved(resp client.Answer[api.Removed], err error) error {

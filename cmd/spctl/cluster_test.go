@@ -21,8 +21,12 @@ type fakeCluster struct {
 }
 
 func (f *fakeCluster) Cluster(context.Context) (api.Cluster, error) {
-	contact, clock, lag := int64(31), int64(1800), int64(7)
-	led, late, next := int64(6*24*3_600_000), int64(18), api.TimeOf(apitest.SampleNode().Now().Add(3*time.Second))
+	contact := int64(31)
+	clock := int64(1800)
+	lag := int64(7)
+	led := int64(6 * 24 * 3_600_000)
+	late := int64(18)
+	next := api.TimeOf(apitest.SampleNode().Now().Add(3 * time.Second))
 	disk, wrappers := 4, 3402
 	return api.Cluster{ID: "prod", Leader: cmp.Or(f.leader, "sp-2"), Term: 41, Voters: 3, ConfigDigest: "new", LedMillis: &led, Schedules: &api.Schedules{
 		Jobs: 412, Running: 7, Missed: 2, Next: &next, NextJob: "cache_warm", LagMillis: &late,
@@ -109,11 +113,23 @@ func TestClusterStatusFitsIn80Columns(t *testing.T) {
 		t.Fatal(err)
 	}
 	cluster.ID, cluster.Healthy = "5a17be7e-0000-4000-8000-000000000001", true
-	lag, contact, clock, disk, wrappers := int64(31), int64(31), int64(-12), 61, 3310
+	lag := int64(31)
+	contact := int64(31)
+	clock := int64(-12)
+	disk := 61
+	wrappers := 3310
 	for i := range cluster.Members {
 		m := &cluster.Members[i]
-		m.Version, m.ConfigDigest, m.State, m.Seen, m.Applied, m.Lag = "1.4.0", "new", "follower", "", new(uint64(1893021)), &lag
-		m.ContactMillis, m.ClockMillis, m.DiskUsed, m.Wrappers = &contact, &clock, &disk, &wrappers
+		m.Version = "1.4.0"
+		m.ConfigDigest = "new"
+		m.State = "follower"
+		m.Seen = ""
+		m.Applied = new(uint64(1893021))
+		m.Lag = &lag
+		m.ContactMillis = &contact
+		m.ClockMillis = &clock
+		m.DiskUsed = &disk
+		m.Wrappers = &wrappers
 	}
 	var out syncBuffer
 	c := &cli{environment: environment{out: &out, now: apitest.New().Now, getenv: func(string) string { return "" }}, color: "never"}

@@ -81,10 +81,11 @@ func (c *cli) checkDeletion(ctx context.Context, dir string, result *config.Resu
 	}
 	files, _ := config.ReadDir(dir) // result already has these problems
 	dryRun, err := c.sendPush(ctx, api.ConfigPush{Files: filesToSend(files), DryRun: true})
-	switch changes := dryRun.Value.Changes; {
-	case err != nil:
+	if err != nil {
 		c.stderr("%s can't tell whether these files delete history: %s\n", c.colorize(yellow, "!"), printable(err.Error()))
-	case changes != nil && changes.Deletes != (api.Deletion{}):
+		return
+	}
+	if changes := dryRun.Value.Changes; changes != nil && changes.Deletes != (api.Deletion{}) {
 		result.AddSettings(config.LevelWarning, deletionText(changes.Deletes), "check their numbers and units")
 	}
 }
@@ -102,7 +103,10 @@ func checkMaintenanceMachines(ctx context.Context, cl *client.Client, result *co
 	}
 	fleet := collectNames(resp.Value.Machines, nil, func(m *api.MatchedMachine) string { return m.Machine })
 	for _, name := range result.Maintenance.Machines {
-		if slices.ContainsFunc(fleet, func(m string) bool { return m == name || saltpeter.IsPattern(name) && saltpeter.MatchPattern(name, m) }) {
+		matches := func(m string) bool {
+			return m == name || (saltpeter.IsPattern(name) && saltpeter.MatchPattern(name, m))
+		}
+		if slices.ContainsFunc(fleet, matches) {
 			continue
 		}
 		result.AddMaintained(name, config.LevelWarning, "no known machine is called "+name, suggest.Question(name, fleet))

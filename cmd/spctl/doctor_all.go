@@ -23,7 +23,9 @@ func (c *cli) doctorAll(ctx context.Context, cl *client.Client) error {
 		page := &resp.Value
 		all.Healthy = all.Healthy && page.Healthy
 		all.Checks = append(all.Checks, page.Checks...)
-		all.Machines, all.Total, all.Next = all.Machines+page.Machines, page.Total, page.Next
+		all.Machines += page.Machines
+		all.Total = page.Total
+		all.Next = page.Next
 		if all.Next != "" && c.stdoutTTY {
 			c.stderr("%d of %s checked\n", all.Machines, units.Count(all.Total, "machine"))
 		}
@@ -79,7 +81,8 @@ func groupFaults(checks []api.Check) []*faultGroup {
 		f := byCheck[common]
 		if f == nil {
 			f = &faultGroup{Check: check}
-			byCheck[common], faults = f, append(faults, f)
+			byCheck[common] = f
+			faults = append(faults, f)
 		} else {
 			f.Text, f.Hint = common.Text, common.Hint
 		}
@@ -100,7 +103,8 @@ func groupFaults(checks []api.Check) []*faultGroup {
 // few machines.
 func (f *faultGroup) location(all bool) string {
 	const maxNamed = 3
-	switch n := len(f.machines); {
+	n := len(f.machines)
+	switch {
 	case n == 0:
 		return f.Node
 	case all || n <= maxNamed:

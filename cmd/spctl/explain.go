@@ -247,7 +247,8 @@ func (c *cli) showExplanation(f explainFlags, explanation *cronexpr.Explanation)
 		return saltpeter.Errorf(saltpeter.CodeConfig, "%w", err)
 	}
 	const layout = "Mon 2006-01-02 15:04:05"
-	zone, userZone := cmp.Or(f.Zone, "UTC"), cmp.Or(c.zone.location, time.UTC)
+	zone := cmp.Or(f.Zone, "UTC")
+	userZone := cmp.Or(c.zone.location, time.UTC)
 	zonesDiffer := slices.ContainsFunc(explanation.Next, func(at time.Time) bool { return utcOffset(at, userZone) != utcOffset(at, loc) })
 	t := &table{header: []string{fmt.Sprintf("NEXT (%s)", zone), "IN"}}
 	if zonesDiffer {

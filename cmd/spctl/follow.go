@@ -112,7 +112,8 @@ func (c *cli) waitIfTransient(ctx context.Context, err error, lastResponse *time
 		return nil
 	}
 	code := saltpeter.CodeOf(err)
-	if ctx.Err() != nil || code != saltpeter.CodeUnavailable && code != saltpeter.CodeNoLeader || c.now().Sub(*lastResponse) > followRetryTimeout {
+	transient := code == saltpeter.CodeUnavailable || code == saltpeter.CodeNoLeader
+	if ctx.Err() != nil || !transient || c.now().Sub(*lastResponse) > followRetryTimeout {
 		return err
 	}
 	if !c.wantsJSONOrYAML() {
@@ -186,7 +187,13 @@ func (f *follower) shouldStream(m *api.Machine) bool {
 	if f.failedOnly && !isFailure(m) {
 		return false
 	}
-	return !f.hideOutput && (m.State == "started" || m.Stored > 0 || f.c.wantsJSONOrYAML() && m.Final())
+	if f.hideOutput {
+		return false
+	}
+	if m.State == "started" || m.Stored > 0 {
+		return true
+	}
+	return f.c.wantsJSONOrYAML() && m.Final()
 }
 
 // checkSelected returns an error if a selected machine is not in the run, because its output would never arrive.
@@ -289,7 +296,7 @@ func (f *follower) startStream(ctx context.Context, m *api.Machine, w *lineWrite
 		err := f.printOutput(ctx, machine, stream.isRunning(), w)
 		<-semaphore
 		if ctx.Err() != nil {
-			return nil //nolint:nilerr // it was given up
+			return nil //nolint:nilerr // the stream was canceled on purpose
 		}
 		return err
 	})

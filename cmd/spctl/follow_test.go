@@ -158,7 +158,10 @@ func TestFollowEndsWhileLostMachineRuns(t *testing.T) {
 	n.Print(1, 0, []byte("one\n"))
 	waitFor(t, "output", func() bool { return r.out.String() == "one\n" })
 	n.Target(1, 0, func(t *saltpeter.Target) {
-		t.State, t.Code, t.Presumed, t.Back = saltpeter.Lost, 253, true, true
+		t.State = saltpeter.Lost
+		t.Code = 253
+		t.Presumed = true
+		t.Back = true
 	})
 	if code := <-r.code; code != exitFailed || !strings.Contains(r.errs.String(), "✗ lost 253 0.0s (assumed · came back, still running)") {
 		t.Errorf("exit %d\n%s", code, &r.errs)
@@ -292,7 +295,8 @@ func joinChunks(t *testing.T, lines, machine string) string {
 		if p.Encoding == "base64" {
 			data, _ = base64.StdEncoding.DecodeString(p.Data)
 		}
-		if out = append(out, data...); int64(len(out)) != p.Next {
+		out = append(out, data...)
+		if int64(len(out)) != p.Next {
 			t.Fatalf("%s: %d bytes where next_offset is %d", machine, len(out), p.Next)
 		}
 	}

@@ -138,7 +138,8 @@ func (im *crontabImport) readSources(cmd *cobra.Command, args []string) ([]cront
 			if machine == host {
 				found[i].Host = local.host
 			} else {
-				found[i].Name, found[i].Attributes = machine+":"+found[i].Name, nil
+				found[i].Name = machine + ":" + found[i].Name
+				found[i].Attributes = nil
 			}
 		}
 		sources = append(sources, found...)
@@ -156,7 +157,8 @@ func readCrontabs(machine, path string) ([]crontab.Source, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no %s", path)
 	}
-	paths, isDir := []string{path}, err == nil && info.IsDir()
+	paths := []string{path}
+	isDir := err == nil && info.IsDir()
 	if isDir {
 		var entries []os.DirEntry
 		entries, err = os.ReadDir(path)
@@ -263,7 +265,8 @@ func (c *cli) reportNotes(notes []crontab.Note) (omitted int) {
 
 // reportImport prints the notes and a summary of a crontab import.
 func (c *cli) reportImport(sources []crontab.Source, jobs []crontab.Job, notes []crontab.Note) {
-	omitted, omittedFiles := c.reportNotes(notes), 0
+	omitted := c.reportNotes(notes)
+	omittedFiles := 0
 	for _, n := range notes {
 		if n.Left && n.Line == 0 {
 			omitted--

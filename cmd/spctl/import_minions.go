@@ -131,7 +131,8 @@ func (im *crontabImport) parseScriptOutput(machine, text string) (result hostCro
 		}
 		switch fields[0] {
 		case "zone":
-			result.zone, hasZone = strings.Join(fields[1:], " "), true
+			result.zone = strings.Join(fields[1:], " ")
+			hasZone = true
 		case "cron":
 			result.host.Cron = strings.Join(fields[1:], " ")
 		case "variables":
@@ -140,7 +141,8 @@ func (im *crontabImport) parseScriptOutput(machine, text string) (result hostCro
 			result.host.Limited = fields[1:]
 		case "stat":
 			attributes = &crontab.Attributes{}
-			if _, err := fmt.Sscanf(line, "stat %o %d %s", &attributes.Mode, &attributes.Links, &attributes.Owner); err != nil {
+			_, err := fmt.Sscanf(line, "stat %o %d %s", &attributes.Mode, &attributes.Links, &attributes.Owner)
+			if err != nil {
 				attributes = nil
 			}
 		case "file":

@@ -69,7 +69,8 @@ func (im *saltImport) readSources(cmd *cobra.Command, args []string) (sources []
 		}
 		path := src.Name
 		if path == stdioPath {
-			path, src.Name = "/dev/stdin", "standard input"
+			path = "/dev/stdin"
+			src.Name = "standard input"
 		}
 		if src.Text, err = os.ReadFile(path); err != nil {
 			return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "read schedules: %w", err)

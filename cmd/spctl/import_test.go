@@ -25,7 +25,8 @@ func TestImportCrontab(t *testing.T) {
 		}
 	}
 
-	if _, same, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "--write", "-", "web-1="+crontabPath, "web-2="+crontabPath); same != out {
+	_, same, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "--write", "-", "web-1="+crontabPath, "web-2="+crontabPath)
+	if same != out {
 		t.Errorf("to standard output:\n%s%s", same, errs)
 	}
 	if _, _, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "web-1=-"); !strings.Contains(errs, "from 1 crontab") { // the test's standard input is empty
@@ -37,13 +38,15 @@ func TestImportCrontab(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustWriteFile(t, filepath.Join(outputDir, "old.yaml"), "tidy: {schedule: never, targets: a, command: b}\n")
-	if code, _, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "--write", outputDir, crontabPath); code != 0 {
+	code, _, errs = runSpctl(t.Context(), nil, "", nil, "import", "crontab", "--write", outputDir, crontabPath)
+	if code != 0 {
 		t.Fatalf("code %d: %s", code, errs)
 	}
 	if r := config.Load(outputDir); !r.OK() || len(r.Jobs) != 2 {
 		t.Errorf("what was written is not a configuration: %s", r)
 	}
-	if code, _, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "--write", outputDir, crontabPath); code != exitConflict || !strings.Contains(errs, "nothing was written") {
+	code, _, errs = runSpctl(t.Context(), nil, "", nil, "import", "crontab", "--write", outputDir, crontabPath)
+	if code != exitConflict || !strings.Contains(errs, "nothing was written") {
 		t.Errorf("written twice: code %d: %s", code, errs)
 	}
 }
@@ -109,7 +112,8 @@ echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1}, 
 	if err := os.Mkdir(outputDir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if code, _, errs := runSpctl(t.Context(), nil, "", nil, "import", "salt", "--write", outputDir, "db-*="+pillar); code != 0 {
+	code, _, errs = runSpctl(t.Context(), nil, "", nil, "import", "salt", "--write", outputDir, "db-*="+pillar)
+	if code != 0 {
 		t.Fatalf("code %d: %s", code, errs)
 	}
 	if r := config.Load(outputDir); !r.OK() || len(r.Jobs) != 1 || r.Jobs[0].Targets[0] != "db-*" {

@@ -33,7 +33,8 @@ func (c *cli) jobsCommand() *cobra.Command {
 		},
 	}
 	cmd.RunE = c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
-		query, subject := buildQuery(map[string]string{"group": group}), "no job"
+		query := buildQuery(map[string]string{"group": group})
+		subject := "no job"
 		if group != "" {
 			subject += " of group " + group
 		}
@@ -77,11 +78,15 @@ func (c *cli) showJobs(jobs []api.Job) {
 	t := &table{header: []string{"JOB", "GROUP", "SCHEDULE", "LAST", "TOOK", "RESULT", "NEXT", "TARGETS", "COMMAND"}, wideColumns: 2}
 	for i := range jobs {
 		j := &jobs[i]
-		last, elapsed, result := "-", "-", cell{"-", plain}
+		last := "-"
+		elapsed := "-"
+		result := cell{"-", plain}
 		if r := j.LastRun; r != nil {
-			last, elapsed, result = c.relativeTime(r.Claimed), c.formatElapsed(r.Claimed, r.Ended), c.resultCell(r)
+			last = c.relativeTime(r.Claimed)
+			elapsed = c.formatElapsed(r.Claimed, r.Ended)
+			result = c.resultCell(r)
 		}
-		if r := j.LastRun; len(j.FailsOn) > 0 && r != nil && j.LastEnd != nil && (r.ID != j.LastEnd.ID || r.State == saltpeter.RunKilled.String()) {
+		if lastRunHidesFailures(j) {
 			result = cell{result.text + ", failed on " + joinFirstNames(j.FailsOn), red}
 		}
 		t.addRow(j.Name, j.Group, j.Schedule.Words, last, elapsed, result, c.nextRunCell(j), targetsLine(j), j.Command)
@@ -117,9 +122,26 @@ func (c *cli) warnAboutMaintenance(ctx context.Context, cl *client.Client, jobs 
 	}
 }
 
+// lastRunHidesFailures reports whether j has open failures that the result of its last run does not show.
+func lastRunHidesFailures(j *api.Job) bool {
+	if len(j.FailsOn) == 0 || j.LastRun == nil || j.LastEnd == nil {
+		return false
+	}
+	return j.LastRun.ID != j.LastEnd.ID || j.LastRun.State == saltpeter.RunKilled.String()
+}
+
 // blocksJob reports whether the maintenance window w keeps j from starting on all its machines.
 func blocksJob(w *api.Window, j *api.Job) bool {
-	return w.Scope == "all" || w.Scope == "group" && w.Name == j.Group || w.Scope == "job" && w.Name == j.Name
+	switch w.Scope {
+	case "all":
+		return true
+	case "group":
+		return w.Name == j.Group
+	case "job":
+		return w.Name == j.Name
+	default:
+		return false
+	}
 }
 
 // resultCell returns a run's state and success ratio, such as "ok 3/3", in the color of the state.

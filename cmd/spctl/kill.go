@@ -65,7 +65,7 @@ func (c *cli) confirmKill(ctx context.Context, cl *client.Client, run string, ma
 	defer cancel()
 	resp, err := cl.Run(reqCtx, run)
 	if err != nil || resp.Value.Final() {
-		return nil //nolint:nilerr // as above
+		return nil //nolint:nilerr // the kill request reports the error
 	}
 	r := &resp.Value
 	n := len(machines)
@@ -90,7 +90,8 @@ func (c *cli) confirm(ctx context.Context, question string) error {
 	if err != nil {
 		return err
 	}
-	if answer = strings.ToLower(answer); answer != "y" && answer != "yes" {
+	answer = strings.ToLower(answer)
+	if answer != "y" && answer != "yes" {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "nothing was changed").WithHint("answer y, or give -y")
 	}
 	return nil
@@ -106,7 +107,8 @@ func parseMachineNames(values []string) ([]string, error) {
 	var names []string
 	for _, list := range values {
 		for name := range strings.SplitSeq(list, ",") {
-			if name = strings.TrimSpace(name); name != "" {
+			name = strings.TrimSpace(name)
+			if name != "" {
 				names = append(names, name)
 			}
 		}

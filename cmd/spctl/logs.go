@@ -280,10 +280,17 @@ func (c *cli) followLogs(ctx context.Context, cl *client.Client, run *api.Run, f
 		return usageErrorf("--raw gives one machine's bytes, and %d are named", len(names))
 	}
 	printer := newFollower(c, cl, run.ID, names)
-	printer.raw, printer.tail, printer.failedOnly = f.raw, f.tail, f.failed
+	printer.raw = f.raw
+	printer.tail = f.tail
+	printer.failedOnly = f.failed
 	last, err := printer.follow(ctx)
-	if ended := &last.Value; err == nil && ended.Final() && ended.State != saltpeter.RunOK.String() && !f.raw && !c.wantsJSONOrYAML() {
+	if err != nil {
+		return err
+	}
+	ended := &last.Value
+	failed := ended.Final() && ended.State != saltpeter.RunOK.String()
+	if failed && !f.raw && !c.wantsJSONOrYAML() {
 		c.stderr("run %s is %s\n", printable(ended.ID), ended.State)
 	}
-	return err
+	return nil
 }

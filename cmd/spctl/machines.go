@@ -46,16 +46,18 @@ func (c *cli) machinesCommand() *cobra.Command {
 }
 
 func (c *cli) rankMachines(ctx context.Context, cl *client.Client, f runFlags, text string, limit int) error {
-	switch {
-	case limit < 1:
+	if limit < 1 {
 		return usageErrorf("--limit %d is out of range", limit).WithHint("1 or more")
-	case text == "":
-	case len(f.machines) > 0:
-		return usageErrorf("the machines are given twice").WithHint("leave out %s or -m", shellQuote(text))
-	case saltpeter.IsPattern(text):
-		f.machines = []string{text}
-	default:
-		f.machines = []string{"*" + text + "*"}
+	}
+	if text != "" {
+		if len(f.machines) > 0 {
+			return usageErrorf("the machines are given twice").WithHint("leave out %s or -m", shellQuote(text))
+		}
+		pattern := text
+		if !saltpeter.IsPattern(text) {
+			pattern = "*" + text + "*"
+		}
+		f.machines = []string{pattern}
 	}
 	query, err := c.runQuery(f)
 	if err != nil {
@@ -72,7 +74,8 @@ func (c *cli) rankMachines(ctx context.Context, cl *client.Client, f runFlags, t
 func (c *cli) showRanking(r *api.MachineRanking) {
 	t := &table{header: []string{"RANK", "MACHINE", "ALONE", "FAILED", "LAST", "FAILS ALONE IN", "LAST RUN"}, wideColumns: 1}
 	for _, m := range r.Machines {
-		jobs, named := "", min(m.AloneJobCount, len(m.Jobs), 3)
+		jobs := ""
+		named := min(m.AloneJobCount, len(m.Jobs), 3)
 		for _, j := range m.Jobs[:named] {
 			jobs = joinNonEmpty(", ", jobs, fmt.Sprintf("%s (%d)", j.Job, j.Alone))
 		}

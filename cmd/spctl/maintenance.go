@@ -81,7 +81,7 @@ func (s *scopeFlags) parse(cmd *cobra.Command) (scope, name string, err error) {
 	}{
 		{"all", "all", nil}, {"group", "group", s.groups}, {"job", "job", s.jobs}, {"machine", "machine", s.machines},
 	} {
-		if !cmd.Flags().Changed(option.flag) || option.flag == "all" && !s.all {
+		if !cmd.Flags().Changed(option.flag) || (option.flag == "all" && !s.all) {
 			continue
 		}
 		if option.flag != "all" && strings.Join(option.names, "") == "" {
@@ -244,7 +244,8 @@ func (c *cli) printMaintenanceImpact(scope string, m *api.Maintenance) {
 		}
 		c.stderrUnlessQuiet("starts of %s %s, first: %s\n", units.Count(covers.Jobs, "job"), effect, printable(strings.Join(next, ", ")))
 	}
-	switch ids := printable(strings.Join(covers.RunIDs[:min(len(covers.RunIDs), 3)], ", ")); {
+	ids := printable(strings.Join(covers.RunIDs[:min(len(covers.RunIDs), 3)], ", "))
+	switch {
 	case covers.Runs == 1:
 		c.stderrUnlessQuiet("1 run in progress continues: %s\n", ids)
 	case covers.Runs > 1:

@@ -20,7 +20,9 @@ import (
 //	go run -tags man ./cmd/spctl DIR
 func init() {
 	spctl := (&cli{format: "table", color: "auto"}).root()
-	if err := errors.Join(writePages(spctl, "1", os.Args[1]+"/man1"), writePages(nodeCommand(), "8", os.Args[1]+"/man8")); err != nil {
+	dir := os.Args[1]
+	err := errors.Join(writePages(spctl, "1", dir+"/man1"), writePages(nodeCommand(), "8", dir+"/man8"))
+	if err != nil {
 		log.Fatal(err)
 	}
 	os.Exit(0)

@@ -70,13 +70,13 @@ func (c *cli) channelWarnings(ch *api.Channel) (lines []string) {
 		lines = append(lines, undeliveredLine(ch))
 	}
 	if ch.Dropped > 0 {
-		lines = append(lines, fmt.Sprintf("%s may have missed notifications: feed_total dropped %s before they were read", ch.Name, units.Count(int(ch.Dropped), "event"))) //nolint:gosec // a count
+		lines = append(lines, fmt.Sprintf("%s may have missed notifications: feed_total dropped %s before they were read", ch.Name, units.Count(int(ch.Dropped), "event"))) //nolint:gosec // the count fits in an int
 	}
 	return lines
 }
 
 func undeliveredLine(ch *api.Channel) string {
-	return fmt.Sprintf("%s was not notified of %s; last error: %s", ch.Name, units.Count(int(ch.Refused), "change"), ch.Refusal) //nolint:gosec // a count
+	return fmt.Sprintf("%s was not notified of %s; last error: %s", ch.Name, units.Count(int(ch.Refused), "change"), ch.Refusal) //nolint:gosec // the count fits in an int
 }
 
 func heartbeatLine(h api.Heartbeat) string {

@@ -52,7 +52,8 @@ func (c *cli) encodeRaw(raw json.RawMessage) (string, error) {
 	if err := enc.Encode(&doc); err != nil {
 		return "", fmt.Errorf("encode output: %w", err)
 	}
-	if c.yamlDocs++; c.yamlDocs > 1 {
+	c.yamlDocs++
+	if c.yamlDocs > 1 {
 		return "---\n" + b.String(), nil
 	}
 	return b.String(), nil
@@ -100,7 +101,8 @@ func (c *cli) printSecret(text string) error {
 	if regular {
 		c.makePrivate(f, info)
 	}
-	if c.stdout("%s", text); c.outErr != nil || !regular {
+	c.stdout("%s", text)
+	if c.outErr != nil || !regular {
 		return c.outErr
 	}
 	if err := f.Sync(); err != nil { // some file systems report a full disk only on Sync

@@ -25,7 +25,8 @@ func TestWriteErrorFailsCommand(t *testing.T) {
 		"runs", "config check testdata/config/broken", "config push testdata/config/good -y"} {
 		var errs syncBuffer
 		env := environment{out: fullDiskWriter{}, errOut: &errs, now: n.Now, socketPath: "/nonexistent", getenv: func(string) string { return "" }}
-		if code := run(t.Context(), env, append([]string{"--addr", addr}, strings.Fields(line)...)); code != exitFailed || !strings.Contains(errs.String(), "no space left") {
+		code := run(t.Context(), env, append([]string{"--addr", addr}, strings.Fields(line)...))
+		if code != exitFailed || !strings.Contains(errs.String(), "no space left") {
 			t.Errorf("spctl %s: exit %d, %s", line, code, errs.String())
 		}
 	}

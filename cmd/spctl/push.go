@@ -66,7 +66,8 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 		if revision := preview.Value.Revision; revision > 0 {
 			title = fmt.Sprintf("changes to revision %d", revision)
 		}
-		if c.showChanges(title, preview.Value.Changes, preview.Value.Keys); c.outErr != nil {
+		c.showChanges(title, preview.Value.Changes, preview.Value.Keys)
+		if c.outErr != nil {
 			return c.outErr // don't push changes that the user could not see
 		}
 	}
@@ -82,7 +83,8 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 			return err
 		}
 	}
-	if req.DryRun = false; !opts.hasFrom {
+	req.DryRun = false
+	if !opts.hasFrom {
 		req.From = preview.Value.Revision
 	}
 	resp, err := c.sendPush(ctx, req)
@@ -94,7 +96,8 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 func filesToSend(files []config.File) []api.ConfigFile {
 	sent := make([]api.ConfigFile, len(files))
 	for i, f := range files {
-		if sent[i].Name = f.Name; utf8.Valid(f.Data) {
+		sent[i].Name = f.Name
+		if utf8.Valid(f.Data) {
 			sent[i].Text = string(f.Data)
 		} else {
 			sent[i].Data = f.Data

@@ -46,7 +46,9 @@ func (c *cli) runNodeBinary(ctx context.Context, args []string) error {
 			WithHint("run on the node's host: saltpeter recover --data-dir %s", args[2])
 	}
 	cmd := exec.CommandContext(ctx, binary, args...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = c.in, c.out, c.errOut
+	cmd.Stdin = c.in
+	cmd.Stdout = c.out
+	cmd.Stderr = c.errOut
 	err = cmd.Run()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() > 0 {
 		return exitError(exit.ExitCode())

@@ -61,8 +61,10 @@ func (c *cli) runReport(ctx context.Context, cl *client.Client, group, since, un
 		return err
 	}
 	for _, r := range runs.Items {
+		if r.Retry != nil && r.Retry.Next != "" {
+			continue // only the last attempt counts
+		}
 		switch {
-		case r.Retry != nil && r.Retry.Next != "": // only the last attempt counts
 		case !r.Final() || r.TriedAgain():
 			report.Running = append(report.Running, r)
 		case r.State == "ok":
@@ -92,8 +94,10 @@ func (p *periodReport) countOKRuns(ctx context.Context, cl *client.Client, query
 	if err != nil {
 		return client.List[api.Run]{}, err
 	}
-	since, okState := queryTime(query, "since"), saltpeter.RunOK.String()
-	p.OK, p.Shorter = counts.States[okState], counts.Shorter
+	since := queryTime(query, "since")
+	okState := saltpeter.RunOK.String()
+	p.OK = counts.States[okState]
+	p.Shorter = counts.Shorter
 	maps.DeleteFunc(p.Shorter, func(_ string, from api.Time) bool { return from <= since })
 	if counts.HistoryFrom > since {
 		p.HistoryFrom = counts.HistoryFrom
@@ -105,7 +109,8 @@ func (p *periodReport) countOKRuns(ctx context.Context, cl *client.Client, query
 
 func (c *cli) showReport(report *periodReport) error {
 	span := url.Values{"since": {report.Since}, "until": {report.Until}}
-	period, until := "Since "+c.formatTime(queryTime(span, "since")), queryTime(span, "until")
+	period := "Since " + c.formatTime(queryTime(span, "since"))
+	until := queryTime(span, "until")
 	if until != 0 {
 		period += " until " + c.formatTime(until)
 	}

@@ -92,7 +92,8 @@ func (c *cli) listRevisions(ctx context.Context, cl *client.Client, limit int) e
 		}
 		t.addRow(r.Revision, c.formatTime(r.Since), from, r.Jobs, r.Added, r.Changed, r.Removed)
 	}
-	if c.printTable(t); list.Next != "" {
+	c.printTable(t)
+	if list.Next != "" {
 		c.stderr("there are more: --limit\n")
 	}
 	return nil

@@ -18,7 +18,8 @@ type runFlags struct {
 // addRunFlags adds the flags that filter runs to cmd.
 func (c *cli) addRunFlags(cmd *cobra.Command, f *runFlags) {
 	flags := cmd.Flags()
-	states, outcomes := append(api.RunWords(), "unfinished"), append(api.MachineWords(), "unfinished")
+	states := append(api.RunWords(), "unfinished")
+	outcomes := append(api.MachineWords(), "unfinished")
 	flags.StringVar(&f.since, "since", "", "only runs that started since: 2h, 22:00, yesterday 18:00, 2026-12-24")
 	flags.StringVar(&f.until, "until", "", "only runs that started before this time")
 	flags.StringVar(&f.job, "job", "", "only runs of these jobs, comma-separated; patterns such as backup-* work")

@@ -42,10 +42,11 @@ func sanitizeLine(line string) string {
 		return s
 	})
 	if strings.ContainsAny(line, "\r\b") {
-		line, colored = applyOverwrites(escapeSequence.ReplaceAllString(line, "")), false
+		line = applyOverwrites(escapeSequence.ReplaceAllString(line, ""))
+		colored = false
 	}
 	line = strings.Map(func(r rune) rune {
-		if r == '\t' || r == '\x1b' && colored || unicode.IsPrint(r) || r == '\u200c' || r == '\u200d' || unicode.Is(unicode.Zs, r) {
+		if isVisibleText(r) || (r == '\x1b' && colored) {
 			return r
 		}
 		return -1
@@ -56,9 +57,15 @@ func sanitizeLine(line string) string {
 	return line
 }
 
+// isVisibleText reports whether r is safe to print as text: a printable character, a tab, a space of any width, or a
+// zero-width joiner or non-joiner.
+func isVisibleText(r rune) bool {
+	return r == '\t' || unicode.IsPrint(r) || r == '\u200c' || r == '\u200d' || unicode.Is(unicode.Zs, r)
+}
+
 func isPlainASCII(line string) bool {
 	for i := range len(line) {
-		if line[i] < ' ' && line[i] != '\t' || line[i] >= 0x7f {
+		if (line[i] < ' ' && line[i] != '\t') || line[i] >= 0x7f {
 			return false
 		}
 	}

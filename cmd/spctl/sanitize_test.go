@@ -30,7 +30,7 @@ func FuzzSanitizeLine(f *testing.F) {
 			return s
 		}); !isPlainASCII(rest) {
 			for _, r := range rest {
-				if r < ' ' && r != '\t' || r >= 0x7f && r < 0xa0 {
+				if (r < ' ' && r != '\t') || (r >= 0x7f && r < 0xa0) {
 					t.Fatalf("%q gives %q", in, out)
 				}
 			}

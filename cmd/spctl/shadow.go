@@ -136,7 +136,9 @@ func (c *cli) compareStarts(ctx context.Context, cl *client.Client, opts *shadow
 		if result.Due == 0 && len(result.Findings) == 0 {
 			continue
 		}
-		comparison.due, comparison.made, comparison.After = comparison.due+result.Due, comparison.made+result.Made, comparison.After+result.Unknown
+		comparison.due += result.Due
+		comparison.made += result.Made
+		comparison.After += result.Unknown
 		comparison.Jobs = append(comparison.Jobs, jobComparison{Job: job, Due: result.Due, Made: result.Made, Skipped: result.Overlapped, Findings: append([]shadow.Finding{}, result.Findings...), result: result})
 	}
 	comparison.Unknown = append(comparison.Unknown, due.unknownJobs(records)...)

@@ -63,8 +63,18 @@ func fetchDueTimes(ctx context.Context, cl *client.Client, since time.Time, reco
 		times.byJob[job] = due
 	}
 	records.Drop(func(job string, e *shadow.Entry) bool {
+		if e.At.Unix() <= times.comparableAfter[job] {
+			return true
+		}
 		claimed, ours := claimedAt[e.Run]
-		return e.At.Unix() <= times.comparableAfter[job] || ours && (e.Kind != shadow.Started || api.TimeOf(e.At) == claimed && e.At.Nanosecond()%int(time.Millisecond) == 0)
+		if !ours {
+			return false
+		}
+		if e.Kind != shadow.Started {
+			return true
+		}
+		// A start is this cluster's own only if it has exactly the run's claim time, in whole milliseconds.
+		return api.TimeOf(e.At) == claimed && e.At.Nanosecond()%int(time.Millisecond) == 0
 	})
 	return times, nil
 }
@@ -86,7 +96,8 @@ func compileSchedule(s *api.Schedule) *cronexpr.Schedule {
 // and last tick, so the others are computed from schedule. If schedule no longer matches the series, the job can only
 // be compared after the series ends.
 func (d *dueTimes) addSkipSeries(s *api.JobSkip, schedule *cronexpr.Schedule, since int64) {
-	first, last := s.First.Time().Unix(), s.Last.Time().Unix()
+	first := s.First.Time().Unix()
+	last := s.Last.Time().Unix()
 	if schedule == nil || !schedule.Due(first) || !schedule.Due(last) {
 		d.comparableAfter[s.Job] = max(d.comparableAfter[s.Job], last)
 		return

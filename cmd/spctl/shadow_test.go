@@ -19,7 +19,9 @@ func newShadowNode() *apitest.Node {
 	n := apitest.New()
 	n.Configure(func(s *saltpeter.Settings) { s.Shadow, s.TakenOver = true, []string{"db"} })
 	everyTenMinutes := func(s *saltpeter.JobStatus) {
-		s.Job.Schedule.Min, s.Job.Schedule.Hour, s.Skipped = "*/10", "*", 12
+		s.Job.Schedule.Min = "*/10"
+		s.Job.Schedule.Hour = "*"
+		s.Skipped = 12
 	}
 	n.AddJob("web", everyTenMinutes)
 	n.AddJob("db", func(s *saltpeter.JobStatus) { everyTenMinutes(s); s.Job.Group = "db" })

@@ -74,7 +74,9 @@ func (c *cli) useFiles(ctx context.Context, dryRun, yes bool) error {
 	reloaded := &preview.Value
 	invalid := reloaded.Changes == nil && !reloaded.InForce
 	if reloaded.Changes != nil && !c.wantsJSONOrYAML() {
-		if c.showChanges(fmt.Sprintf("changes to revision %d from the files of the leader, %s", reloaded.Revision, printable(reloaded.Node)), reloaded.Changes, nil); c.outErr != nil {
+		title := fmt.Sprintf("changes to revision %d from the files of the leader, %s", reloaded.Revision, printable(reloaded.Node))
+		c.showChanges(title, reloaded.Changes, nil)
+		if c.outErr != nil {
 			return c.outErr // don't apply changes that the user could not see
 		}
 		if len(reloaded.Others) > 0 {

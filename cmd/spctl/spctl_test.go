@@ -395,7 +395,9 @@ func TestCommandsWithoutLeader(t *testing.T) {
 			t.Parallel()
 			n := apitest.SampleNode()
 			n.SetStatus(func(s *summary.NodeStatus) {
-				s.Role, s.Leader, s.Members[0].Leader = "candidate", "", false
+				s.Role = "candidate"
+				s.Leader = ""
+				s.Members[0].Leader = false
 				s.Members = append(s.Members, api.Member{Name: "sp-2", ID: "2", Address: "10.0.1.12:8890", Voter: true, Seen: "gone"},
 					api.Member{Name: "sp-3", ID: "3", Address: "10.0.1.13:8890", Voter: true, Seen: "alive"}, api.Member{Name: "sp-4", ID: "4", Address: "10.0.1.14:8890"})
 			})
@@ -420,7 +422,11 @@ func TestStatusFailsWithoutLeader(t *testing.T) {
 func TestStatusOfJoiningNode(t *testing.T) {
 	n := apitest.New()
 	n.SetStatus(func(s *summary.NodeStatus) {
-		s.Role, s.Leader, s.Members, s.Forming, s.Launcher = "follower", "", nil, "waiting to be admitted", "no Salt connection"
+		s.Role = "follower"
+		s.Leader = ""
+		s.Members = nil
+		s.Forming = "waiting to be admitted"
+		s.Launcher = "no Salt connection"
 	})
 	code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, "status")
 	apitest.Golden(t, "status-waiting.golden", transcript(code, out, errs, []string{"status"}))

@@ -143,10 +143,10 @@ func countTargets(ctx context.Context, cl *client.Client, req client.Start) int 
 	ctx, cancel := context.WithTimeout(ctx, countTargetsTimeout)
 	defer cancel()
 	targets, err := cl.Targets(ctx, req.Job, false)
-	switch limit := targets.Value.NumberOfTargets; {
-	case err != nil:
+	if err != nil {
 		return 0
-	case limit > 0:
+	}
+	if limit := targets.Value.NumberOfTargets; limit > 0 {
 		return min(limit, len(targets.Value.Machines))
 	}
 	return len(targets.Value.Machines)
@@ -255,7 +255,9 @@ func (c *cli) awaitRetry(ctx context.Context, cl *client.Client, run client.Answ
 // noteRunContinues prints that the run continues if err means that following was interrupted or timed out. It returns
 // err.
 func (c *cli) noteRunContinues(run string, err error) error {
-	if !c.wantsJSONOrYAML() && (errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || saltpeter.CodeOf(err) == saltpeter.CodeTimeout) {
+	timedOut := errors.Is(err, context.DeadlineExceeded) || saltpeter.CodeOf(err) == saltpeter.CodeTimeout
+	stoppedEarly := timedOut || errors.Is(err, context.Canceled)
+	if stoppedEarly && !c.wantsJSONOrYAML() {
 		c.stderr("the run continues; kill it with: spctl kill %s\n", shellQuote(run))
 	}
 	return err

@@ -28,7 +28,8 @@ func (c *cli) status(ctx context.Context, cl *client.Client, _ []string) error {
 	resp, err := cl.Status(ctx)
 	err = printResponse(c, resp, err, c.showStatus)
 	s := &resp.Value
-	healthy := len(s.Faults) == 0 && s.Cluster.Leader != "" && s.Config.Valid && s.Launcher.Problem == "" && (s.Certificate == nil || s.Certificate.Level != api.LevelFail)
+	certOK := s.Certificate == nil || s.Certificate.Level != api.LevelFail
+	healthy := len(s.Faults) == 0 && s.Cluster.Leader != "" && s.Config.Valid && s.Launcher.Problem == "" && certOK
 	return exitUnless(err, healthy, exitFailed)
 }
 
@@ -152,15 +153,19 @@ func (c *cli) showStatusWarnings(s *api.Status) {
 	if s.Shadow != nil {
 		add(plain, "%s", shadowLine(s.Shadow))
 	}
-	if c.authWarned = s.Banner != ""; c.authWarned {
+	c.authWarned = s.Banner != ""
+	if c.authWarned {
 		add(yellow, "%s", s.Banner)
 	}
 	addAll(yellow, c.windowLines(s.Maintenance))
 	var differing []string // nodes whose files differ from the pushed configuration
 	for i := range s.Cluster.Members {
 		m := &s.Cluster.Members[i]
-		switch differs := m.ConfigDigest != "" && s.Config.Digest != "" && m.ConfigDigest != s.Config.Digest; {
-		case !differs:
+		differs := m.ConfigDigest != "" && s.Config.Digest != "" && m.ConfigDigest != s.Config.Digest
+		if !differs {
+			continue
+		}
+		switch {
 		case s.Config.Source == api.SourcePushed:
 			differing = append(differing, m.Name)
 		case m.ID != s.Node.ID:

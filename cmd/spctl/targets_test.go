@@ -43,7 +43,9 @@ func (fakeSalt) Match(_ context.Context, kind string, targets []string, ping boo
 	out.Machines = []api.MatchedMachine{{Machine: "db07", Known: true, Masters: []string{"salt01", "salt03"}}, {Machine: "db19", Known: true, Masters: []string{"salt01"}}, {Machine: "ghost"}}
 	out.Unknown = 1
 	if ping {
-		out.Machines[0].Up, out.Machines[1].Up, out.Machines[2].Up = &yes, &no, &no
+		out.Machines[0].Up = &yes
+		out.Machines[1].Up = &no
+		out.Machines[2].Up = &no
 	}
 	return out, nil
 }

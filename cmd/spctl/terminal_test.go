@@ -41,7 +41,8 @@ func TestConfirmationPrompts(t *testing.T) {
 				t.Errorf("%v, %q: exit %d, %d changes, %s", test.args, typed, code, len(n.Actors()), errs)
 			}
 		}
-		if code, _, errs := runOnTerminal(t, apitest.SampleNode(), "", append(test.args, "-y")...); code != 0 || strings.Contains(errs, "[y/N]") {
+		code, _, errs := runOnTerminal(t, apitest.SampleNode(), "", append(test.args, "-y")...)
+		if code != 0 || strings.Contains(errs, "[y/N]") {
 			t.Errorf("%v -y: exit %d, %s", test.args, code, errs)
 		}
 	}
@@ -58,10 +59,12 @@ func TestLogsSanitizesOutputOnTerminal(t *testing.T) {
 	if want := "a │ 100%\na │ \x1b[31mred\x1b[0m\na │ not red\n"; out != want {
 		t.Errorf("got %q, want %q", out, want)
 	}
-	if _, out, _ = runOnTerminal(t, n, "", "logs", r.ID, "-m", "a"); out != "100%\n\x1b[31mred\x1b[0m\nnot red\n" {
+	_, out, _ = runOnTerminal(t, n, "", "logs", r.ID, "-m", "a")
+	if out != "100%\n\x1b[31mred\x1b[0m\nnot red\n" {
 		t.Errorf("of one machine: %q", out)
 	}
-	if _, out, _ = runOnTerminal(t, n, "", "logs", r.ID, "-m", "a", "--raw"); out != printed {
+	_, out, _ = runOnTerminal(t, n, "", "logs", r.ID, "-m", "a", "--raw")
+	if out != printed {
 		t.Errorf("raw: %q", out)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/syscollective/saltpeter/api"
-	shown "github.com/syscollective/saltpeter/internal/plain"
+	plaintext "github.com/syscollective/saltpeter/internal/plain"
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
@@ -78,7 +78,7 @@ func joinNonEmpty(sep string, parts ...string) string {
 }
 
 // shellQuote returns name as a single printable shell word, quoted if necessary.
-func shellQuote(name string) string { return shown.Word(printable(name)) }
+func shellQuote(name string) string { return plaintext.Word(printable(name)) }
 
 // cell is a table cell's text and color.
 type cell struct{ text, color string }
@@ -178,9 +178,11 @@ const longCellWidth = 40
 // columnWidths returns the natural width of each column. It ignores cells that are far longer than their column's
 // median, because one long name would otherwise pad every row.
 func (t *table) columnWidths() []int {
-	widths, cellWidths := make([]int, len(t.header)), make([]int, 0, len(t.rows))
+	widths := make([]int, len(t.header))
+	cellWidths := make([]int, 0, len(t.rows))
 	for i, h := range t.header {
-		widths[i], cellWidths = text.StringWidth(h), cellWidths[:0]
+		widths[i] = text.StringWidth(h)
+		cellWidths = cellWidths[:0]
 		for _, row := range t.rows {
 			if i < len(row) {
 				cellWidths = append(cellWidths, text.StringWidth(row[i].text))

@@ -61,7 +61,8 @@ func (c *cli) listTokens(ctx context.Context, cl *client.Client, all bool) error
 func (c *cli) showTokens(tokens []api.Token) {
 	t := &table{header: []string{"NAME", "ROLE", "STATE", "CREATED", "BY", "EXPIRES"}}
 	for _, token := range tokens {
-		state, expires := cell{token.State, plain}, "never"
+		state := cell{token.State, plain}
+		expires := "never"
 		if token.State != "active" {
 			state.color = faint
 		}
@@ -155,7 +156,9 @@ type credentials struct {
 func (c *cli) loadToken() (string, error) {
 	text, source := c.cred.token, "--token"
 	var err error
-	switch file, envToken := c.getenv("SPCTL_TOKEN_FILE"), c.getenv("SPCTL_TOKEN"); {
+	file := c.getenv("SPCTL_TOKEN_FILE")
+	envToken := c.getenv("SPCTL_TOKEN")
+	switch {
 	case text != "":
 		c.stderr("warning: --token shows the token to every user of this host (ps), and to the shell's history: use SPCTL_TOKEN_FILE or --token-file\n")
 	case c.cred.file != "":

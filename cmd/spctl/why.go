@@ -59,7 +59,8 @@ func (c *cli) parseDayOrTime(text string) (due timeRange, err error) {
 	if text == "" {
 		return due, nil
 	}
-	if day, err := time.ParseInLocation(time.DateOnly, strings.TrimSpace(text), cmp.Or(c.zone.location, time.UTC)); err == nil {
+	zone := cmp.Or(c.zone.location, time.UTC)
+	if day, err := time.ParseInLocation(time.DateOnly, strings.TrimSpace(text), zone); err == nil {
 		return timeRange{day, day.AddDate(0, 0, 1).Add(-time.Second)}, nil
 	}
 	due.from, err = c.parsePastTime("--at", text, c.now())
@@ -108,7 +109,10 @@ func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at strin
 	if diag.Blocker, err = findBlocker(ctx, cl, &diag); err != nil {
 		return err
 	}
-	if last := job.Value.LastEnd; at == "" && len(job.Value.FailsOn) > 0 && last != nil && (run == nil || run.ID != last.ID) {
+	last := job.Value.LastEnd
+	hasOpenFailures := len(job.Value.FailsOn) > 0 && last != nil
+	alreadyShown := run != nil && last != nil && run.ID == last.ID
+	if at == "" && hasOpenFailures && !alreadyShown {
 		detail, err := cl.RunGroups(ctx, last.ID)
 		if err != nil {
 			return err
@@ -165,17 +169,22 @@ func findBlocker(ctx context.Context, cl *client.Client, diag *diagnosis) (*api.
 // or the skip that was scheduled in that range instead.
 func findStart(ctx context.Context, cl *client.Client, j *api.Job, due timeRange) (*api.Run, *api.JobSkip, error) {
 	run, err := findScheduledRun(ctx, cl, j, due)
-	if err != nil || run != nil && !due.from.IsZero() {
+	if err != nil || (run != nil && !due.from.IsZero()) {
 		return run, nil, err
 	}
 	skips, err := cl.Skips(ctx, j.Name, 0)
 	if err != nil {
 		return nil, nil, err
 	}
+	matches := func(s *api.Skip) bool {
+		if due.from.IsZero() {
+			return run == nil || s.Last > max(run.Scheduled, run.Claimed)
+		}
+		return run == nil && !due.to.Before(s.First.Time()) && !due.from.After(s.Last.Time())
+	}
 	var skip *api.JobSkip
 	for _, s := range slices.Backward(skips.Items) {
-		if due.from.IsZero() && (run == nil || s.Last > max(run.Scheduled, run.Claimed)) ||
-			!due.from.IsZero() && run == nil && !due.to.Before(s.First.Time()) && !due.from.After(s.Last.Time()) {
+		if matches(&s) {
 			skip = &api.JobSkip{Job: j.Name, Skip: s}
 			break
 		}
@@ -325,12 +334,16 @@ func (c *cli) runLine(r *api.Run) string {
 // isWrapperReason reports whether line is the machine's own explanation of why the command did not start. In that case,
 // the connection to the machine is not the problem.
 func isWrapperReason(line string) bool {
-	return slices.ContainsFunc([]string{"(start_within)", "secret ", "set limit", "limits for"}, func(phrase string) bool { return strings.Contains(line, phrase) })
+	phrases := []string{"(start_within)", "secret ", "set limit", "limits for"}
+	return slices.ContainsFunc(phrases, func(phrase string) bool { return strings.Contains(line, phrase) })
 }
 
 func (c *cli) describeRun(detail *api.RunDetail) []string {
 	r := &detail.Run
-	lines, failedCount, hasOutput, silentMachine := []string{c.runLine(r)}, 0, false, ""
+	lines := []string{c.runLine(r)}
+	failedCount := 0
+	hasOutput := false
+	silentMachine := ""
 	waitedTooLong := strings.Contains(r.Text, "(start_within)")
 	if detail.WaitsFor != "" {
 		lines = append(lines, "it waits for "+detail.WaitsFor)
@@ -353,7 +366,7 @@ func (c *cli) describeRun(detail *api.RunDetail) []string {
 		if s, ok := saltpeter.ParseTargetState(group.State); ok && s.Final() && !s.LeftOut() {
 			failedCount += group.Count
 			waitedTooLong = waitedTooLong || strings.Contains(group.Line, "(start_within)")
-			if s == saltpeter.Unreachable || s == saltpeter.NotStarted && !isWrapperReason(group.Line) {
+			if s == saltpeter.Unreachable || (s == saltpeter.NotStarted && !isWrapperReason(group.Line)) {
 				silentMachine = cmp.Or(silentMachine, group.Machines[0])
 			} else {
 				hasOutput = true

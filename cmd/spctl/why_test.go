@@ -36,7 +36,9 @@ func TestWhyShowsBlockingRun(t *testing.T) {
 func TestWhyExplainsDayOff(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("patch", func(j *saltpeter.JobStatus) {
-		j.Job.Schedule.Hour, j.Job.Schedule.Dow, j.Job.Schedule.Except = "3", "sat", "holidays(2026-12-26),2026-11-21"
+		j.Job.Schedule.Hour = "3"
+		j.Job.Schedule.Dow = "sat"
+		j.Job.Schedule.Except = "holidays(2026-12-26),2026-11-21"
 		j.Job.Schedule.Every = "2 weeks from 2026-11-07"
 	})
 	addr := serve(t, n)
@@ -47,7 +49,8 @@ func TestWhyExplainsDayOff(t *testing.T) {
 			t.Errorf("%s: exit %d, no %q in\n%s%s", at, code, want, out, errs)
 		}
 	}
-	if code, out, errs := runSpctl(t.Context(), n, addr, nil, "jobs", "explain", "--job", "patch", "-n", "2", "--after", "2026-11-10T00:00:00Z"); code != 0 || !strings.Contains(out, "2026-12-05 03:00:00") || !strings.Contains(out, "not on 2026-11-21") {
+	code, out, errs := runSpctl(t.Context(), n, addr, nil, "jobs", "explain", "--job", "patch", "-n", "2", "--after", "2026-11-10T00:00:00Z")
+	if code != 0 || !strings.Contains(out, "2026-12-05 03:00:00") || !strings.Contains(out, "not on 2026-11-21") {
 		t.Errorf("exit %d\n%s%s", code, out, errs)
 	}
 }
@@ -72,7 +75,8 @@ func TestOpenFailureShownAfterSuccessElsewhere(t *testing.T) {
 			t.Errorf("%s: exit %d, no %q in\n%s%s", command, code, want, out, errs)
 		}
 	}
-	if _, out, _ := runSpctl(t.Context(), n, addr, nil, "jobs", "show", "sync", "-o", "json"); !strings.Contains(out, `"fails_on":["web2"]`) {
+	_, out, _ := runSpctl(t.Context(), n, addr, nil, "jobs", "show", "sync", "-o", "json")
+	if !strings.Contains(out, `"fails_on":["web2"]`) {
 		t.Errorf("%s", out)
 	}
 }

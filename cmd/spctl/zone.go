@@ -53,7 +53,8 @@ func (c *cli) formatShortTime(t api.Time) string {
 	if t == 0 {
 		return "-"
 	}
-	at, now := c.inUserZone(t), c.now().In(cmp.Or(c.zone.location, time.UTC))
+	at := c.inUserZone(t)
+	now := c.now().In(cmp.Or(c.zone.location, time.UTC))
 	if at.Format(time.DateOnly) == now.Format(time.DateOnly) {
 		return at.Format("15:04:05")
 	}
