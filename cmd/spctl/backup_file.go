@@ -38,7 +38,8 @@ func (c *cli) saveBackup(ctx context.Context, cl *client.Client, path string, fl
 	switch {
 	case path == stdioPath || (exists && c.isStdout(info)):
 		if c.stdoutTTY {
-			return usageErrorf("can't write a backup to a terminal").WithHint("redirect it: spctl snapshot save - > monday.backup")
+			return usageErrorf("can't write a backup to a terminal").
+				WithHint("redirect it: spctl snapshot save - > monday.backup")
 		}
 		out := c.out
 		// Only the backup may go to standard output, so redirect all other output.
@@ -49,11 +50,14 @@ func (c *cli) saveBackup(ctx context.Context, cl *client.Client, path string, fl
 			return nil
 		}
 	case exists && info.IsDir():
-		return usageErrorf("%s is a directory", path).WithHint("name a file in it: %s", filepath.Join(path, "saltpeter.backup"))
+		return usageErrorf("%s is a directory", path).
+			WithHint("name a file in it: %s", filepath.Join(path, "saltpeter.backup"))
 	case exists && !flags.force && storesData(info):
 		return saltpeter.Errorf(saltpeter.CodeConflict, "%s already exists", path).WithHint("--force overwrites it")
 	case exists && !info.Mode().IsRegular():
-		checked, err = runInterruptibly(ctx, func() (checkedBackup, error) { return saveToDevice(ctx, cl, path, flags) })
+		checked, err = runInterruptibly(ctx, func() (checkedBackup, error) {
+			return saveToDevice(ctx, cl, path, flags)
+		})
 	default:
 		checked, err = saveToFile(ctx, cl, path, flags)
 	}
@@ -88,7 +92,9 @@ func isBlockDevice(info fs.FileInfo) bool {
 
 // saveToFile downloads a backup to a temporary file, verifies it, and then moves it into place. Afterwards path holds
 // either a complete backup or its previous content.
-func saveToFile(ctx context.Context, cl *client.Client, path string, flags saveFlags) (checked checkedBackup, err error) {
+func saveToFile(
+	ctx context.Context, cl *client.Client, path string, flags saveFlags,
+) (checked checkedBackup, err error) {
 	target, err := resolveSymlinks(path)
 	if err != nil {
 		return checked, fileError("write", path, err)
@@ -133,7 +139,9 @@ func resolveSymlinks(path string) (string, error) {
 }
 
 // saveToDevice writes a backup to a device or a named pipe.
-func saveToDevice(ctx context.Context, cl *client.Client, path string, flags saveFlags) (checked checkedBackup, err error) {
+func saveToDevice(
+	ctx context.Context, cl *client.Client, path string, flags saveFlags,
+) (checked checkedBackup, err error) {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return checked, fileError("write", path, err)
@@ -150,7 +158,9 @@ func saveToDevice(ctx context.Context, cl *client.Client, path string, flags sav
 }
 
 // streamBackup downloads a backup to dst and verifies it along the way.
-func streamBackup(ctx context.Context, cl *client.Client, dst io.Writer, flags saveFlags) (checked checkedBackup, err error) {
+func streamBackup(
+	ctx context.Context, cl *client.Client, dst io.Writer, flags saveFlags,
+) (checked checkedBackup, err error) {
 	r, w := io.Pipe()
 	verified := make(chan error, 1)
 	go func() {
@@ -168,7 +178,8 @@ func streamBackup(ctx context.Context, cl *client.Client, dst io.Writer, flags s
 }
 
 func interruptedBackupError(err error) error {
-	return saltpeter.Errorf(saltpeter.CodeUnavailable, "the backup was interrupted: %w", err).WithHint("try again; the node's log has details")
+	return saltpeter.Errorf(saltpeter.CodeUnavailable, "the backup was interrupted: %w", err).
+		WithHint("try again; the node's log has details")
 }
 
 // backupWriteError rewrites a file system error to name path, which is the file name that the user gave. Other errors,
@@ -215,7 +226,8 @@ func (c *cli) readBackup(ctx context.Context, path string) (checkedBackup, error
 func (c *cli) openBackup(path string) (io.ReadCloser, error) {
 	if path == stdioPath {
 		if c.stdinTTY {
-			return nil, usageErrorf("standard input is a terminal").WithHint("name a file, or redirect one: < monday.backup")
+			return nil, usageErrorf("standard input is a terminal").
+				WithHint("name a file, or redirect one: < monday.backup")
 		}
 		return io.NopCloser(c.in), nil
 	}
@@ -247,7 +259,8 @@ func (c *cli) openSeekableBackup(ctx context.Context, path string) (*os.File, er
 		_, err = io.Copy(f, src)
 		if err = errors.Join(os.Remove(f.Name()), err); err != nil {
 			f.Close()
-			return nil, saltpeter.Errorf(saltpeter.CodeInternal, "copy %s: %w", path, err).WithHint("it needs space in %s; set TMPDIR to use another directory", os.TempDir())
+			return nil, saltpeter.Errorf(saltpeter.CodeInternal, "copy %s: %w", path, err).
+				WithHint("it needs space in %s; set TMPDIR to use another directory", os.TempDir())
 		}
 		_, err = f.Seek(0, io.SeekStart)
 		return f, err

@@ -20,7 +20,8 @@ func (c *cli) loadCACerts() (*x509.CertPool, error) {
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(text) {
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s contains no certificate", file).WithHint("it must be PEM: -----BEGIN CERTIFICATE-----")
+		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s contains no certificate", file).
+			WithHint("it must be PEM: -----BEGIN CERTIFICATE-----")
 	}
 	return pool, nil
 }

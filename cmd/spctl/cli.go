@@ -86,7 +86,8 @@ func (c *cli) root() *cobra.Command {
 		Short: "Operate saltpeter: jobs, runs, output, maintenance",
 		Long: "Operate saltpeter: jobs, runs, output, maintenance.\n\n" +
 			"Without a command, spctl shows the status. " +
-			"It looks for a node in this order: --addr, SPCTL_ADDR, this host's unix socket if you may open it, http://127.0.0.1:8888.",
+			"It looks for a node in this order: --addr, SPCTL_ADDR, this host's unix socket if you may open it, " +
+			"http://127.0.0.1:8888.",
 		Version:           version(),
 		Args:              c.rejectUnknownCommand,
 		RunE:              c.clientRunE(c.status),
@@ -100,15 +101,19 @@ func (c *cli) root() *cobra.Command {
 	})
 	flags := root.PersistentFlags()
 	flags.StringVar(&c.addr, "addr", "", "node addresses, comma-separated: http://IP:PORT or unix:///PATH (SPCTL_ADDR)")
-	flags.StringVar(&c.caFile, "ca-file", "", "file with the CA certificates to trust for https:// nodes (SPCTL_CA_FILE)")
-	flags.StringVar(&c.cred.file, "token-file", "", "file with an API token (SPCTL_TOKEN_FILE, or the token itself in SPCTL_TOKEN)")
+	flags.StringVar(&c.caFile, "ca-file", "",
+		"file with the CA certificates to trust for https:// nodes (SPCTL_CA_FILE)")
+	flags.StringVar(&c.cred.file, "token-file", "",
+		"file with an API token (SPCTL_TOKEN_FILE, or the token itself in SPCTL_TOKEN)")
 	flags.StringVar(&c.cred.token, "token", "", "API token; visible to every user of this host, so prefer --token-file")
 	flags.StringVarP(&c.format, "output", "o", c.format, "table, wide, json, yaml or name")
 	flags.BoolVarP(&c.quiet, "quiet", "q", false, "print only data and errors")
 	flags.BoolVar(&c.zone.utc, "utc", false, "show and read times in UTC")
-	flags.StringVar(&c.zone.name, "tz", "", "show and read times in this zone, such as Europe/Zurich (SPCTL_TZ, else this host's)")
+	flags.StringVar(&c.zone.name, "tz", "",
+		"show and read times in this zone, such as Europe/Zurich (SPCTL_TZ, else this host's)")
 	flags.StringVar(&c.color, "color", c.color, "auto, always or never (NO_COLOR, CLICOLOR_FORCE)")
-	flags.StringVar(&c.timeoutFlag, "timeout", "", "give up after this time, such as 90, 90s or 5m (30s; no limit while following)")
+	flags.StringVar(&c.timeoutFlag, "timeout", "",
+		"give up after this time, such as 90, 90s or 5m (30s; no limit while following)")
 	c.completeFlag(root, "output", fixedCompleter(formats...))
 	c.completeFlag(root, "color", fixedCompleter("auto", "always", "never"))
 	root.AddCommand(
@@ -199,7 +204,9 @@ func (c *cli) connect() (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.client, err = client.New(client.Config{Addrs: addrs, CAs: cas, UserAgent: "spctl/" + version(), Token: secret, Stale: true})
+	c.client, err = client.New(client.Config{
+		Addrs: addrs, CAs: cas, UserAgent: "spctl/" + version(), Token: secret, Stale: true,
+	})
 	return c.client, err
 }
 
@@ -301,7 +308,8 @@ func (c *cli) rejectUnknownCommand(cmd *cobra.Command, args []string) error {
 		return nil
 	}
 	err := usageErrorf("unknown command %q for %s", args[0], cmd.CommandPath())
-	return err.WithHint("%s", didYouMean(suggest.Nearest(args[0], commandNames(cmd)), "see: "+cmd.CommandPath()+" --help"))
+	return err.WithHint("%s",
+		didYouMean(suggest.Nearest(args[0], commandNames(cmd)), "see: "+cmd.CommandPath()+" --help"))
 }
 
 func commandNames(cmd *cobra.Command) (names []string) {

@@ -40,26 +40,42 @@ func (c *cli) clusterCommand() *cobra.Command {
 		}),
 	}
 	for _, sub := range []*cobra.Command{remove, leave} {
-		sub.Flags().BoolVar(&force, "force", false, "even if the cluster can't lose another node afterwards; a majority always remains")
+		sub.Flags().BoolVar(&force, "force", false,
+			"even if the cluster can't lose another node afterwards; a majority always remains")
 	}
 	c.completeFirstArg(remove, (*cli).nodeNames)
 	initCmd := &cobra.Command{
-		Use: "init", Short: "Create a cluster on the node at the first address; run it once, on one node", Args: exactArgs(),
+		Use:   "init",
+		Short: "Create a cluster on the node at the first address; run it once, on one node",
+		Args:  exactArgs(),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
 			return c.clusterInit(ctx, cl, forceInit)
 		}),
 	}
-	initCmd.Flags().BoolVar(&forceInit, "force", false, "even if a node in --join doesn't answer or is in a cluster; two clusters would start the same jobs")
+	initCmd.Flags().BoolVar(&forceInit, "force", false,
+		"even if a node in --join doesn't answer or is in a cluster; two clusters would start the same jobs")
 	cmd.AddCommand(&cobra.Command{
-		Use: "status", Short: "Show the state of the members; the exit code is 1 while something is wrong", Args: exactArgs(), RunE: c.clientRunE(c.clusterStatus),
+		Use:   "status",
+		Short: "Show the state of the members; the exit code is 1 while something is wrong",
+		Args:  exactArgs(),
+		RunE:  c.clientRunE(c.clusterStatus),
 	}, &cobra.Command{
 		Use: "members", Short: "List the members", Args: exactArgs(), RunE: c.clientRunE(c.clusterMembers),
 	}, &cobra.Command{
-		Use: "health", Short: "Check all members; the exit code is 1 if a check fails", Args: exactArgs(), RunE: c.clientRunE(c.clusterHealth),
+		Use:   "health",
+		Short: "Check all members; the exit code is 1 if a check fails",
+		Args:  exactArgs(),
+		RunE:  c.clientRunE(c.clusterHealth),
 	}, initCmd, &cobra.Command{
-		Use: "moved", Short: "Confirm that the node at the first address has moved and that no copy of its data directory is running", Args: exactArgs(), RunE: c.clientRunE(c.clusterMoved),
+		Use:   "moved",
+		Short: "Confirm that the node at the first address has moved and that no copy of its data directory is running",
+		Args:  exactArgs(),
+		RunE:  c.clientRunE(c.clusterMoved),
 	}, c.completeFirstArg(&cobra.Command{
-		Use: "transfer-leader [NODE]", Short: "Transfer leadership to a node, or to any node that can take it", Args: rangeArgs(0, "NODE"), RunE: c.clientRunE(c.transferLeader),
+		Use:   "transfer-leader [NODE]",
+		Short: "Transfer leadership to a node, or to any node that can take it",
+		Args:  rangeArgs(0, "NODE"),
+		RunE:  c.clientRunE(c.transferLeader),
 	}, (*cli).nodeNames), remove, leave, c.recoverCommand())
 	return cmd
 }
@@ -93,7 +109,8 @@ func (c *cli) showMasterCount(ctx context.Context, cl *client.Client) {
 	if working < max(len(masters), 1) {
 		color = yellow
 	}
-	c.stdout("%s\n", c.colorize(color, fmt.Sprintf("Salt      %d of %s ok", working, units.Count(len(masters), "master"))))
+	c.stdout("%s\n",
+		c.colorize(color, fmt.Sprintf("Salt      %d of %s ok", working, units.Count(len(masters), "master"))))
 }
 
 func (c *cli) showCluster(cluster *api.Cluster) {
@@ -112,9 +129,15 @@ func (c *cli) showCluster(cluster *api.Cluster) {
 			leaderText += " · firing lag p99 " + formatMillis(*cluster.Schedules.LagMillis, " ")
 		}
 	}
-	c.stdout("Cluster   %s (%s) · %s · can lose %s\nLeader    %s\n", shortID(cluster.ID), units.Count(cluster.Voters, "voter"), health, units.Count(cluster.CanLose, "node"), printable(leaderText))
+	c.stdout("Cluster   %s (%s) · %s · can lose %s\nLeader    %s\n", shortID(cluster.ID),
+		units.Count(cluster.Voters, "voter"), health, units.Count(cluster.CanLose, "node"), printable(leaderText))
 	if len(cluster.Members) > 0 {
-		t := &table{tight: true, header: []string{"NODE", "ROLE", "VOTE", "ADDRESS", "VERSION", "APPLIED", "LAG", "HEARD", "CLOCK", "DISK", "WRAPPERS"}}
+		t := &table{
+			tight: true,
+			header: []string{
+				"NODE", "ROLE", "VOTE", "ADDRESS", "VERSION", "APPLIED", "LAG", "HEARD", "CLOCK", "DISK", "WRAPPERS",
+			},
+		}
 		leader := findLeader(cluster)
 		for i := range cluster.Members {
 			t.addRow(memberRow(&cluster.Members[i], leader)...)
@@ -152,8 +175,11 @@ func memberRow(m, leader *api.ClusterMember) []any {
 	if isClockSkewed(m) {
 		clock = cell{clock.text + " !", yellow}
 	}
-	return []any{name, roleCell(m), yesNo(m.Voter), m.Address, version, formatOptional(m.Applied, "%d"), formatOptional(m.Lag, "%d"), lastContact, clock,
-		formatOptional(m.DiskUsed, "%d%%"), formatOptional(m.Wrappers, "%d")}
+	return []any{
+		name, roleCell(m), yesNo(m.Voter), m.Address, version, formatOptional(m.Applied, "%d"),
+		formatOptional(m.Lag, "%d"), lastContact, clock,
+		formatOptional(m.DiskUsed, "%d%%"), formatOptional(m.Wrappers, "%d"),
+	}
 }
 
 func findLeader(cluster *api.Cluster) *api.ClusterMember {
@@ -264,7 +290,8 @@ func clusterWarnings(cluster *api.Cluster) []string {
 		if versionDiffers(m, leader) {
 			problems = append(problems, "version differs from the leader's")
 		}
-		if m.ConfigDigest != "" && cluster.ConfigDigest != "" && m.ConfigDigest != cluster.ConfigDigest && cluster.ConfigSource != api.SourcePushed {
+		if m.ConfigDigest != "" && cluster.ConfigDigest != "" && m.ConfigDigest != cluster.ConfigDigest &&
+			cluster.ConfigSource != api.SourcePushed {
 			problems = append(problems, "configuration files differ from the active ones")
 		}
 		if isClockSkewed(m) {
@@ -272,7 +299,8 @@ func clusterWarnings(cluster *api.Cluster) []string {
 			if *m.ClockMillis < 0 {
 				direction = "behind"
 			}
-			problems = append(problems, fmt.Sprintf("clock is %s %s (limit %s)", clockOffset(m).Abs(), direction, api.ClockShown))
+			problems = append(problems,
+				fmt.Sprintf("clock is %s %s (limit %s)", clockOffset(m).Abs(), direction, api.ClockShown))
 		}
 		if len(problems) > 0 {
 			warnings = append(warnings, m.Name+": "+strings.Join(problems, "; ")+" — run: spctl cluster health")
@@ -326,15 +354,18 @@ func (c *cli) clusterInit(ctx context.Context, cl *client.Client, forceInit bool
 	hasAddress := func(m api.ClusterMember) bool { return m.Address == created.Address }
 	for {
 		current, err := firstNode.Cluster(ctx)
-		if err == nil && current.Value.ID == created.ID && current.Value.Forming == "" && current.Value.Leader != "" && slices.ContainsFunc(current.Value.Members, hasAddress) {
+		if err == nil && current.Value.ID == created.ID && current.Value.Forming == "" && current.Value.Leader != "" &&
+			slices.ContainsFunc(current.Value.Members, hasAddress) {
 			break
 		}
 		if !sleep.For(ctx, 100*time.Millisecond) {
-			return saltpeter.Errorf(saltpeter.CodeTimeout, "cluster %s is created, but %s is not its leader yet", created.ID, created.Node).WithHint("see: spctl cluster status, and the node's log")
+			return saltpeter.Errorf(saltpeter.CodeTimeout, "cluster %s is created, but %s is not its leader yet",
+				created.ID, created.Node).WithHint("see: spctl cluster status, and the node's log")
 		}
 	}
 	return printResponse(c, resp, nil, func(*api.ClusterBegun) {
-		c.stdout("cluster %s created on %s\nto add a node, give it the same key file and start it with: --join %s\n", created.ID, printable(created.Node), created.Address)
+		c.stdout("cluster %s created on %s\nto add a node, give it the same key file and start it with: --join %s\n",
+			created.ID, printable(created.Node), created.Address)
 	})
 }
 
@@ -355,7 +386,8 @@ func (c *cli) transferLeader(ctx context.Context, cl *client.Client, args []stri
 		if t.From == t.To {
 			c.stdout("%s is already the leader (term %d)\n", printable(t.To), t.Term)
 		} else {
-			c.stdout("leadership %s → %s in %d ms (term %d)%s\n", printable(t.From), printable(t.To), t.Millis, t.Term, c.transferImpact(ctx, cl, &before.Value, t.To))
+			c.stdout("leadership %s → %s in %d ms (term %d)%s\n",
+				printable(t.From), printable(t.To), t.Millis, t.Term, c.transferImpact(ctx, cl, &before.Value, t.To))
 		}
 	})
 }
@@ -385,7 +417,8 @@ func (c *cli) transferImpact(ctx context.Context, cl *client.Client, before *api
 			}
 			// Missed covers the last 24 hours, so it can also drop as old ticks expire.
 			missed := max(int(current.Schedules.Missed)-int(before.Schedules.Missed), 0)
-			return fmt.Sprintf("; %s missed, %s untouched", units.Count(missed, "start"), units.Count(wrappers, "wrapper connection"))
+			return fmt.Sprintf("; %s missed, %s untouched",
+				units.Count(missed, "start"), units.Count(wrappers, "wrapper connection"))
 		}
 	}
 	return ""

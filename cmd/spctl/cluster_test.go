@@ -28,18 +28,68 @@ func (f *fakeCluster) Cluster(context.Context) (api.Cluster, error) {
 	late := int64(18)
 	next := api.TimeOf(apitest.SampleNode().Now().Add(3 * time.Second))
 	disk, wrappers := 4, 3402
-	return api.Cluster{ID: "prod", Leader: cmp.Or(f.leader, "sp-2"), Term: 41, Voters: 3, ConfigDigest: "new", LedMillis: &led, Schedules: &api.Schedules{
-		Jobs: 412, Running: 7, Missed: 2, Next: &next, NextJob: "cache_warm", LagMillis: &late,
-	}, Members: []api.ClusterMember{
-		{Member: api.Member{Name: "sp-1", ID: "1", Address: "10.0.1.11:8890", Voter: true, Version: "1.3.2", ConfigDigest: "old"}, State: "follower", Applied: new(uint64(93)), ContactMillis: &contact, ClockMillis: &clock, Lag: &lag},
-		{Member: api.Member{Name: "sp-2", ID: "2", Address: "10.0.1.12:8890", Voter: true, Leader: true, Version: "1.4.0", ConfigDigest: "new"}, State: "leader", Applied: new(uint64(100)), Self: true, DiskUsed: &disk, Wrappers: &wrappers},
-		{Member: api.Member{Name: "sp-3", ID: "3", Address: "10.0.1.13:8890", Voter: true, Version: "1.4.0", Seen: "alive"}, State: "unreachable", SeenAddress: "10.0.1.99:8890"},
-	}}, nil
+	return api.Cluster{
+		ID:           "prod",
+		Leader:       cmp.Or(f.leader, "sp-2"),
+		Term:         41,
+		Voters:       3,
+		ConfigDigest: "new",
+		LedMillis:    &led,
+		Schedules: &api.Schedules{
+			Jobs: 412, Running: 7, Missed: 2, Next: &next, NextJob: "cache_warm", LagMillis: &late,
+		},
+		Members: []api.ClusterMember{
+			{
+				Member: api.Member{
+					Name:         "sp-1",
+					ID:           "1",
+					Address:      "10.0.1.11:8890",
+					Voter:        true,
+					Version:      "1.3.2",
+					ConfigDigest: "old",
+				},
+				State:         "follower",
+				Applied:       new(uint64(93)),
+				ContactMillis: &contact,
+				ClockMillis:   &clock,
+				Lag:           &lag,
+			},
+			{
+				Member: api.Member{
+					Name:         "sp-2",
+					ID:           "2",
+					Address:      "10.0.1.12:8890",
+					Voter:        true,
+					Leader:       true,
+					Version:      "1.4.0",
+					ConfigDigest: "new",
+				},
+				State:    "leader",
+				Applied:  new(uint64(100)),
+				Self:     true,
+				DiskUsed: &disk,
+				Wrappers: &wrappers,
+			},
+			{
+				Member: api.Member{
+					Name: "sp-3", ID: "3", Address: "10.0.1.13:8890", Voter: true, Version: "1.4.0", Seen: "alive",
+				},
+				State:       "unreachable",
+				SeenAddress: "10.0.1.99:8890",
+			},
+		},
+	}, nil
 }
 
 func (f *fakeCluster) Health(context.Context) (api.Health, error) {
 	return api.Health{Checks: []api.Check{
-		{Level: api.LevelFail, Check: "member", Node: "sp-3", Text: "does not answer", Hint: "is it running? spctl cluster remove sp-3 if it is gone for good"},
+		{
+			Level: api.LevelFail,
+			Check: "member",
+			Node:  "sp-3",
+			Text:  "does not answer",
+			Hint:  "is it running? spctl cluster remove sp-3 if it is gone for good",
+		},
 		{Level: api.LevelWarn, Check: "clock", Node: "sp-1", Text: "1.8s ahead (limit 1s)"},
 		{Level: api.LevelOK, Check: "leader", Text: "sp-2 leads"},
 	}}, nil
@@ -56,7 +106,8 @@ func (f *fakeCluster) Moved(context.Context, saltpeter.Actor) (api.Member, error
 func (f *fakeCluster) Remove(_ context.Context, _ saltpeter.Actor, node string, force bool) (api.Removed, error) {
 	f.removeRequests = append(f.removeRequests, node)
 	if !force {
-		return api.Removed{}, saltpeter.Errorf(saltpeter.CodeConflict, "removing %s leaves 2 voters (no node may fail)", node).WithHint("add a node first, or use --force")
+		return api.Removed{}, saltpeter.Errorf(saltpeter.CodeConflict, "removing %s leaves 2 voters (no node may fail)",
+			node).WithHint("add a node first, or use --force")
 	}
 	return api.Removed{ID: "3", Name: node, Voters: 2}, nil
 }
@@ -132,7 +183,10 @@ func TestClusterStatusFitsIn80Columns(t *testing.T) {
 		m.Wrappers = &wrappers
 	}
 	var out syncBuffer
-	c := &cli{environment: environment{out: &out, now: apitest.New().Now, getenv: func(string) string { return "" }}, color: "never"}
+	c := &cli{
+		environment: environment{out: &out, now: apitest.New().Now, getenv: func(string) string { return "" }},
+		color:       "never",
+	}
 	c.showCluster(&cluster)
 	for line := range strings.Lines(out.String()) {
 		if len([]rune(line)) > 81 || strings.HasPrefix(line, "!") { // 80 columns and the newline

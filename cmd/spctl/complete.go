@@ -32,14 +32,15 @@ func (c *cli) completeFirstArg(cmd *cobra.Command, complete completer) *cobra.Co
 
 // completeFlag sets up shell completion for a flag. In a comma-separated list, it completes the last element.
 func (c *cli) completeFlag(cmd *cobra.Command, flag string, complete completer) {
-	err := cmd.RegisterFlagCompletionFunc(flag, func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
-		prefix := typed[:strings.LastIndexByte(typed, ',')+1]
-		candidates := c.completions(cmd.Context(), complete)
-		for i := range candidates {
-			candidates[i] = prefix + candidates[i]
-		}
-		return candidates, cobra.ShellCompDirectiveNoFileComp
-	})
+	err := cmd.RegisterFlagCompletionFunc(flag,
+		func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
+			prefix := typed[:strings.LastIndexByte(typed, ',')+1]
+			candidates := c.completions(cmd.Context(), complete)
+			for i := range candidates {
+				candidates[i] = prefix + candidates[i]
+			}
+			return candidates, cobra.ShellCompDirectiveNoFileComp
+		})
 	if err != nil {
 		panic(err) // the flag does not exist, or already has a completion function
 	}

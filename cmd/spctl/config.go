@@ -20,7 +20,8 @@ type configCheckResult struct {
 
 func (c *cli) configCommand() *cobra.Command {
 	return c.groupCommand("config", "Check and push configuration files, show the active configuration and its history",
-		c.configCheckCommand(), c.configPushCommand(), c.configSourceCommand(), c.configReloadCommand(), c.configHistoryCommand())
+		c.configCheckCommand(), c.configPushCommand(), c.configSourceCommand(), c.configReloadCommand(),
+		c.configHistoryCommand())
 }
 
 func (c *cli) configCheckCommand() *cobra.Command {
@@ -28,7 +29,8 @@ func (c *cli) configCheckCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check [DIR]",
 		Short: "Check the *.yaml files of a directory (/etc/saltpeter); needs no node",
-		Long: "Check the *.yaml files of a directory (/etc/saltpeter) without a node. The exit code is 8 if they could not be activated.\n\n" +
+		Long: "Check the *.yaml files of a directory (/etc/saltpeter) without a node. " +
+			"The exit code is 8 if they could not be activated.\n\n" +
 			"With --online, a node also matches every job's targets; this needs the admin role. " +
 			"An unknown nodegroup or a malformed compound expression is an error. " +
 			"An expression that matches no machine is a warning, " +

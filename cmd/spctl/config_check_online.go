@@ -82,7 +82,8 @@ func (c *cli) checkDeletion(ctx context.Context, dir string, result *config.Resu
 	files, _ := config.ReadDir(dir) // result already has these problems
 	dryRun, err := c.sendPush(ctx, api.ConfigPush{Files: filesToSend(files), DryRun: true})
 	if err != nil {
-		c.stderr("%s can't tell whether these files delete history: %s\n", c.colorize(yellow, "!"), printable(err.Error()))
+		c.stderr("%s can't tell whether these files delete history: %s\n",
+			c.colorize(yellow, "!"), printable(err.Error()))
 		return
 	}
 	if changes := dryRun.Value.Changes; changes != nil && changes.Deletes != (api.Deletion{}) {
@@ -109,7 +110,8 @@ func checkMaintenanceMachines(ctx context.Context, cl *client.Client, result *co
 		if slices.ContainsFunc(fleet, matches) {
 			continue
 		}
-		result.AddMaintained(name, config.LevelWarning, "no known machine is called "+name, suggest.Question(name, fleet))
+		result.AddMaintained(name, config.LevelWarning, "no known machine is called "+name,
+			suggest.Question(name, fleet))
 	}
 	return nil
 }
@@ -147,8 +149,11 @@ func (m *matchResult) addProblems(result *config.Result, job string) {
 	case len(m.matched.Machines) == 0:
 		result.AddTarget(job, config.LevelWarning, "matches no machine now", "a run would end as no-targets")
 	case len(unknown) > maxUnknownNamed:
-		result.AddTarget(job, config.LevelWarning, fmt.Sprintf("%s and %d more: %s", strings.Join(unknown[:maxUnknownNamed], ", "), len(unknown)-maxUnknownNamed, unknownMachineText(m.matched.Launcher)), "")
+		result.AddTarget(job, config.LevelWarning,
+			fmt.Sprintf("%s and %d more: %s", strings.Join(unknown[:maxUnknownNamed], ", "),
+				len(unknown)-maxUnknownNamed, unknownMachineText(m.matched.Launcher)), "")
 	case len(unknown) > 0:
-		result.AddTarget(job, config.LevelWarning, strings.Join(unknown, ", ")+": "+unknownMachineText(m.matched.Launcher), "")
+		result.AddTarget(job, config.LevelWarning,
+			strings.Join(unknown, ", ")+": "+unknownMachineText(m.matched.Launcher), "")
 	}
 }

@@ -53,7 +53,8 @@ func (c *cli) showFaults(d *api.Diagnosis) {
 		for _, m := range f.machines {
 			faulty[m] = true
 		}
-		t.addRow(levelCell(f.Level), f.Check.Check, f.location(c.format == formatWide), joinNonEmpty(": ", f.Text, f.Hint))
+		t.addRow(levelCell(f.Level), f.Check.Check, f.location(c.format == formatWide),
+			joinNonEmpty(": ", f.Text, f.Hint))
 	}
 	if len(d.Checks) > 0 {
 		c.printTable(t)
@@ -75,7 +76,8 @@ func groupFaults(checks []api.Check) []*faultGroup {
 		common := check
 		if check.Machine != "" {
 			common.Machine = ""
-			common.Text = elapsedPattern.ReplaceAllString(strings.ReplaceAll(check.Text, check.Machine, machinePlaceholder), "")
+			common.Text = elapsedPattern.ReplaceAllString(
+				strings.ReplaceAll(check.Text, check.Machine, machinePlaceholder), "")
 			common.Hint = strings.ReplaceAll(check.Hint, check.Machine, machinePlaceholder)
 		}
 		f := byCheck[common]

@@ -35,7 +35,8 @@ func (c *cli) eventsCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVarP(&req.Follow, "follow", "f", false, "follow new events")
-	cmd.Flags().StringArrayVar(&req.Topics, "topics", nil, "only these: runs, machines, skips, maintenance, alerts, cluster, job:NAME, run:ID (a comma in a name is %2C)")
+	cmd.Flags().StringArrayVar(&req.Topics, "topics", nil,
+		"only these: runs, machines, skips, maintenance, alerts, cluster, job:NAME, run:ID (a comma in a name is %2C)")
 	cmd.Flags().StringVar(&since, "since", "0", "only events after the one with this id")
 	return cmd
 }
@@ -72,5 +73,6 @@ func (c *cli) eventLine(e *api.Event) string {
 	if e.Actor != "" {
 		fields = append(fields, "by "+e.Actor)
 	}
-	return fmt.Sprintf("%-9s %s  %-19s %s", e.ID, c.formatTime(e.Time), e.Type, printable(joinNonEmpty("  ", append(fields, e.Text)...)))
+	return fmt.Sprintf("%-9s %s  %-19s %s",
+		e.ID, c.formatTime(e.Time), e.Type, printable(joinNonEmpty("  ", append(fields, e.Text)...)))
 }

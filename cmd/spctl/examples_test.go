@@ -57,7 +57,17 @@ var (
 
 // placeholders maps the placeholders used in the documentation to values that the tests substitute for them.
 var placeholders = map[string]string{
-	"JOB": "backup", "CHANNEL": "ops", "RUN": "backup_1795399500", "MACHINE": "db07", "NODE": "sp-1", "NAME": "ci", "FILE": "monday.backup", "DIR": "files", "TOPIC": "quickstart", "DATA-DIR": "files", "REMARK": "known",
+	"JOB":      "backup",
+	"CHANNEL":  "ops",
+	"RUN":      "backup_1795399500",
+	"MACHINE":  "db07",
+	"NODE":     "sp-1",
+	"NAME":     "ci",
+	"FILE":     "monday.backup",
+	"DIR":      "files",
+	"TOPIC":    "quickstart",
+	"DATA-DIR": "files",
+	"REMARK":   "known",
 }
 
 // TestCommandsInDocuments runs every spctl command in the documentation and checks that none is a usage error.

@@ -59,7 +59,8 @@ func (c *cli) execCommand() *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.SetInterspersed(false)
-	flags.StringVar(&body.TargetType, "type", "", "type of TARGETS: glob, list, grain, compound or another Salt target type (glob)")
+	flags.StringVar(&body.TargetType, "type", "",
+		"type of TARGETS: glob, list, grain, compound or another Salt target type (glob)")
 	flags.IntVar(&body.AtOnce, "at-once", 0, "how many machines run it at a time (all)")
 	flags.StringVar(&body.User, "user", "", "run it as this user")
 	flags.StringVar(&body.Cwd, "cwd", "", "run it in this directory")

@@ -21,11 +21,13 @@ func TestExecQuotesCommand(t *testing.T) {
 		}
 	}
 	n := apitest.New()
-	code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, "exec", "web-*", "--note", "ticket 4711", "--background", "--", "systemctl", "restart", "nginx")
+	code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, "exec", "web-*", "--note", "ticket 4711",
+		"--background", "--", "systemctl", "restart", "nginx")
 	if code != 0 || !strings.Contains(out, "started exec_") {
 		t.Errorf("exit %d: %s%s", code, out, errs)
 	}
-	if code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "exec", "web-*"); code != exitUsage || !strings.Contains(errs, "COMMAND is missing") {
+	if code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "exec", "web-*"); code != exitUsage ||
+		!strings.Contains(errs, "COMMAND is missing") {
 		t.Errorf("without a command: exit %d: %s", code, errs)
 	}
 }
@@ -33,18 +35,26 @@ func TestExecQuotesCommand(t *testing.T) {
 func TestStartWithParameters(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("deploy", func(s *saltpeter.JobStatus) {
-		s.Job.Parameters, s.Job.Env = map[string]string{"VERSION": `\d+\.\d+`, "COLOR": "blue|green"}, map[string]string{"COLOR": "blue"}
+		s.Job.Parameters, s.Job.Env = map[string]string{
+			"VERSION": `\d+\.\d+`, "COLOR": "blue|green",
+		}, map[string]string{"COLOR": "blue"}
 	})
 	addr := serve(t, n)
 	for args, want := range map[string]string{
-		"": "VERSION is missing", "VERSION=x": "must match", "VERSION=1.2 SPEED=9": "known: COLOR, VERSION", "VERSION": "write NAME=VALUE", "VERSION=1.2 COLOR=green": "started deploy_",
+		"":                        "VERSION is missing",
+		"VERSION=x":               "must match",
+		"VERSION=1.2 SPEED=9":     "known: COLOR, VERSION",
+		"VERSION":                 "write NAME=VALUE",
+		"VERSION=1.2 COLOR=green": "started deploy_",
 	} {
-		_, out, errs := runSpctl(t.Context(), n, addr, nil, append([]string{"start", "deploy"}, strings.Fields(args)...)...)
+		_, out, errs := runSpctl(t.Context(), n, addr, nil,
+			append([]string{"start", "deploy"}, strings.Fields(args)...)...)
 		if !strings.Contains(out+errs, want) {
 			t.Errorf("%q: %s%s, want %q", args, out, errs, want)
 		}
 	}
-	if _, out, _ := runSpctl(t.Context(), n, addr, nil, "runs", "show", "deploy_1795417500"); !strings.Contains(out, "Parameters COLOR=green VERSION=1.2") {
+	if _, out, _ := runSpctl(t.Context(), n, addr, nil, "runs", "show", "deploy_1795417500"); !strings.Contains(out,
+		"Parameters COLOR=green VERSION=1.2") {
 		t.Errorf("the run shows\n%s", out)
 	}
 }
@@ -56,10 +66,12 @@ func TestWaitingRunsAndResourcesAreShown(t *testing.T) {
 	waiting := n.AddRun("report", n.Now(), "b", "c")
 	n.Wait(waiting, holder, "oracle")
 	addr := serve(t, n)
-	if _, out, errs := runSpctl(t.Context(), n, addr, nil, "resources"); !strings.Contains(out, "1 of 1  "+waiting.ID+"  2         waiting") {
+	if _, out, errs := runSpctl(t.Context(), n, addr, nil, "resources"); !strings.Contains(out,
+		"1 of 1  "+waiting.ID+"  2         waiting") {
 		t.Errorf("%s%s", out, errs)
 	}
-	if _, out, errs := runSpctl(t.Context(), n, addr, nil, "runs", "show", waiting.ID); !strings.Contains(out, "oracle (1 before it)") {
+	if _, out, errs := runSpctl(t.Context(), n, addr, nil, "runs", "show", waiting.ID); !strings.Contains(out,
+		"oracle (1 before it)") {
 		t.Errorf("%s%s", out, errs)
 	}
 }

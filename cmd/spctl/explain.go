@@ -39,7 +39,8 @@ func (c *cli) explainCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "explain --expr EXPR|--job JOB",
 		Short: "Show when a job or a schedule is due; a schedule needs no node",
-		Long: "Show when a schedule is due. EXPR has 5 fields (min hour dom mon dow), 6 (seconds first) or 7 (sec min hour dom mon dow year), " +
+		Long: "Show when a schedule is due. EXPR has 5 fields (min hour dom mon dow), 6 (seconds first) or 7 (sec " +
+			"min hour dom mon dow year), " +
 			"or is @hourly, @daily, @weekly, @monthly or @yearly. The exit code is 8 if it is not valid.",
 		Args: exactArgs(),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -56,7 +57,9 @@ func (c *cli) explainCommand() *cobra.Command {
 			case f.filesDir != "":
 				return c.explainFiles(f.job, f)
 			default:
-				return c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error { return c.explainJob(ctx, cl, f.job, f) })(cmd, args)
+				return c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
+					return c.explainJob(ctx, cl, f.job, f)
+				})(cmd, args)
 			}
 		},
 	}
@@ -67,7 +70,8 @@ func (c *cli) explainCommand() *cobra.Command {
 	flags.StringVar(&f.Every, "every", "", "keep only some of these days, such as 2 weeks from 2026-01-10")
 	flags.StringVar(&f.Except, "except", "", "days to skip, such as 25 dec,2026-12-28..2026-12-31")
 	flags.StringVar(&f.job, "job", "", "a job, instead of an expression")
-	flags.StringVar(&f.filesDir, "files", "", "with --job: read the job from this directory instead of the active configuration")
+	flags.StringVar(&f.filesDir, "files", "",
+		"with --job: read the job from this directory instead of the active configuration")
 	flags.StringVar(&f.after, "after", "", "list times after this one, such as 2026-01-02T15:04:05Z (now)")
 	flags.IntVarP(&f.count, "n", "n", 5, "how many to list")
 	c.completeFlag(cmd, "job", (*cli).jobNames)
@@ -86,7 +90,8 @@ func (c *cli) explainFiles(name string, f explainFlags) error {
 		return saltpeter.Errorf(saltpeter.CodeNotFound, "%s has no job %s", f.filesDir, name)
 	}
 	errs := slices.DeleteFunc(result.Problems, func(p saltpeter.Problem) bool { return p.Level != config.LevelError })
-	if i < 0 || slices.ContainsFunc(errs, func(p saltpeter.Problem) bool { return affectsSchedule(p, result.Jobs[i]) }) {
+	if i < 0 ||
+		slices.ContainsFunc(errs, func(p saltpeter.Problem) bool { return affectsSchedule(p, result.Jobs[i]) }) {
 		c.stderr("%s", config.Format(errs))
 		return saltpeter.Errorf(saltpeter.CodeConfig, "can't explain %s: %s has %s",
 			name, f.filesDir, units.Count(len(errs), "error"))
@@ -168,7 +173,8 @@ func (f *explainFlags) startTime(c *cli) (time.Time, error) {
 			return after, nil
 		}
 	}
-	return now, usageErrorf("--after %q is not a time", f.after).WithHint("write it like 2026-01-02T15:04:05Z or 2026-01-02")
+	return now, usageErrorf("--after %q is not a time", f.after).
+		WithHint("write it like 2026-01-02T15:04:05Z or 2026-01-02")
 }
 
 func (c *cli) explainExpr(f explainFlags) error {
@@ -196,8 +202,10 @@ func (c *cli) explainExpr(f explainFlags) error {
 func (c *cli) printExprErrors(expr string, errs cronexpr.Errors) error {
 	for _, e := range errs {
 		c.stderr("%s %s: %s\n", c.colorize(red, "error:"), e.Field, printable(e.Msg))
-		if strings.TrimSpace(expr) != "" && !slices.Contains([]string{"timezone", "every", "except"}, e.Field) && e.Offset >= 0 && e.Offset+e.Len <= len(expr) {
-			c.stderr("  %s\n  %s%s\n", printable(expr), strings.Repeat(" ", runeCount(expr[:e.Offset])), strings.Repeat("^", max(runeCount(expr[e.Offset:e.Offset+e.Len]), 1)))
+		if strings.TrimSpace(expr) != "" && !slices.Contains([]string{"timezone", "every", "except"}, e.Field) &&
+			e.Offset >= 0 && e.Offset+e.Len <= len(expr) {
+			c.stderr("  %s\n  %s%s\n", printable(expr), strings.Repeat(" ", runeCount(expr[:e.Offset])),
+				strings.Repeat("^", max(runeCount(expr[e.Offset:e.Offset+e.Len]), 1)))
 		}
 		if e.Field == "except" {
 			c.stderr("  calendars are defined in configuration files: spctl jobs explain --job JOB --files DIR\n")
@@ -249,7 +257,9 @@ func (c *cli) showExplanation(f explainFlags, explanation *cronexpr.Explanation)
 	const layout = "Mon 2006-01-02 15:04:05"
 	zone := cmp.Or(f.Zone, "UTC")
 	userZone := cmp.Or(c.zone.location, time.UTC)
-	zonesDiffer := slices.ContainsFunc(explanation.Next, func(at time.Time) bool { return utcOffset(at, userZone) != utcOffset(at, loc) })
+	zonesDiffer := slices.ContainsFunc(explanation.Next, func(at time.Time) bool {
+		return utcOffset(at, userZone) != utcOffset(at, loc)
+	})
 	t := &table{header: []string{fmt.Sprintf("NEXT (%s)", zone), "IN"}}
 	if zonesDiffer {
 		t.header = []string{fmt.Sprintf("NEXT (%s)", zoneLabel(userZone, explanation.Next)), "IN " + zone, "IN"}

@@ -319,7 +319,9 @@ func (f *follower) printOutput(ctx context.Context, machine string, follow bool,
 		}
 	}
 	copyOutput := func() error {
-		return f.cl.PiecesFrom(ctx, f.runID, machine, from, follow, func(chunk json.RawMessage) error { return w.writeChunk(chunk, follow) })
+		return f.cl.PiecesFrom(ctx, f.runID, machine, from, follow, func(chunk json.RawMessage) error {
+			return w.writeChunk(chunk, follow)
+		})
 	}
 	if f.raw {
 		copyOutput = func() error { return f.cl.Output(ctx, f.runID, machine, from, follow, w) }

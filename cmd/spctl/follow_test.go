@@ -66,7 +66,9 @@ func TestStartFollow(t *testing.T) {
 	if got, want := r.out.String(), "db07 │ one\ndb07 │ two\ndb07 │ last\ndb19 │ disk full\n"; got != want {
 		t.Errorf("output\n%s\nwant\n%s", got, want)
 	}
-	for _, line := range []string{"db07  started\n", "db19  ✗ failed 28 0.0s\n", "✗ failed: 1 of 2 succeeded in 0.0s\n"} {
+	for _, line := range []string{
+		"db07  started\n", "db19  ✗ failed 28 0.0s\n", "✗ failed: 1 of 2 succeeded in 0.0s\n",
+	} {
 		if !strings.Contains(r.errs.String(), line) {
 			t.Errorf("no %q in\n%s", line, &r.errs)
 		}
@@ -92,7 +94,8 @@ func TestStartFollowSucceeds(t *testing.T) {
 		if format == "table" && r.out.String() != "a\x00b" {
 			t.Errorf("output %q", &r.out)
 		}
-		if format == "json" && (!strings.Contains(r.out.String(), `"state":"ok"`) || r.errs.String() != authWarningLine) {
+		if format == "json" &&
+			(!strings.Contains(r.out.String(), `"state":"ok"`) || r.errs.String() != authWarningLine) {
 			t.Errorf("json: %q, %q", &r.out, &r.errs)
 		}
 	}
@@ -127,7 +130,8 @@ func TestStartFollowWithoutMachines(t *testing.T) {
 	r := startSpctl(t.Context(), n, serve(t, n), "start", "j", "--follow")
 	waitFor(t, "the run", func() bool { return strings.Contains(r.errs.String(), "▶") })
 	n.End(1, saltpeter.RunNoTargets, "nothing matched")
-	if code := <-r.code; code != exitFailed || !strings.Contains(r.errs.String(), "✗ no-targets — nothing matched in 0.0s\n") {
+	if code := <-r.code; code != exitFailed ||
+		!strings.Contains(r.errs.String(), "✗ no-targets — nothing matched in 0.0s\n") {
 		t.Errorf("exit %d\n%s", code, &r.errs)
 	}
 }
@@ -142,7 +146,8 @@ func TestStartFollowInterrupted(t *testing.T) {
 	n.Begin(1, 0)
 	waitFor(t, "the start", func() bool { return strings.Contains(r.errs.String(), "m  started") })
 	cancel()
-	if code := <-r.code; code != exitInterrupted || !strings.HasSuffix(r.errs.String(), "the run continues; kill it with: spctl kill 'j j_1795417500'\n"+authWarningLine) {
+	if code := <-r.code; code != exitInterrupted || !strings.HasSuffix(r.errs.String(),
+		"the run continues; kill it with: spctl kill 'j j_1795417500'\n"+authWarningLine) {
 		t.Errorf("exit %d\n%s", code, &r.errs)
 	}
 }
@@ -163,10 +168,12 @@ func TestFollowEndsWhileLostMachineRuns(t *testing.T) {
 		t.Presumed = true
 		t.Back = true
 	})
-	if code := <-r.code; code != exitFailed || !strings.Contains(r.errs.String(), "✗ lost 253 0.0s (assumed · came back, still running)") {
+	if code := <-r.code; code != exitFailed ||
+		!strings.Contains(r.errs.String(), "✗ lost 253 0.0s (assumed · came back, still running)") {
 		t.Errorf("exit %d\n%s", code, &r.errs)
 	}
-	if code, out, errs := runSpctl(t.Context(), n, addr, nil, "logs", "j", "-f"); code != 0 || out != "one\n" || !strings.HasSuffix(errs, " is failed\n") {
+	if code, out, errs := runSpctl(t.Context(), n, addr, nil, "logs", "j", "-f"); code != 0 || out != "one\n" ||
+		!strings.HasSuffix(errs, " is failed\n") {
 		t.Errorf("logs -f afterwards: exit %d, %q, %q", code, out, errs)
 	}
 }
@@ -185,7 +192,8 @@ func TestLogsBeforeFirstRun(t *testing.T) {
 		}
 	}
 	r := startSpctl(t.Context(), n, addr, "logs", "long", "-f")
-	waitFor(t, "that it waits", func() bool { return strings.Contains(r.errs.String(), "job long has not run yet: waiting") })
+	waitFor(t, "that it waits",
+		func() bool { return strings.Contains(r.errs.String(), "job long has not run yet: waiting") })
 	run := n.AddRun("long", n.Now(), "m")
 	n.Print(run.Num, 0, []byte("one\n"))
 	n.Finish(run.Num, 0, saltpeter.OK, 0)
@@ -215,7 +223,8 @@ func TestStartFollowTimeout(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "start", "j", "--follow", "--timeout", "300ms")
-	if code != exitTimeout || !strings.Contains(errs, "the run continues") || !strings.Contains(errs, "error: gave up waiting") {
+	if code != exitTimeout || !strings.Contains(errs, "the run continues") ||
+		!strings.Contains(errs, "error: gave up waiting") {
 		t.Errorf("exit %d\n%s", code, errs)
 	}
 }
@@ -257,11 +266,15 @@ func TestLogsJSON(t *testing.T) {
 	run := n.AddRun("j", n.Now(), "bytes", "text", "silent")
 	addr := serve(t, n)
 	followed := startSpctl(t.Context(), n, addr, "logs", run.ID, "-f", "-o", "json")
-	want := map[string]string{"bytes": strings.Repeat("\xff\x00\n", 50_000), "text": strings.Repeat("é\n", 50_000), "silent": ""}
+	want := map[string]string{
+		"bytes": strings.Repeat("\xff\x00\n", 50_000), "text": strings.Repeat("é\n", 50_000), "silent": "",
+	}
 	for i, machine := range []string{"bytes", "text"} {
 		n.Begin(run.Num, i)
 		n.Print(run.Num, i, []byte(want[machine][:100_000]))
-		waitFor(t, "the first pieces of "+machine, func() bool { return len(joinChunks(t, followed.out.String(), machine)) == 100_000 })
+		waitFor(t, "the first pieces of "+machine, func() bool {
+			return len(joinChunks(t, followed.out.String(), machine)) == 100_000
+		})
 		n.Print(run.Num, i, []byte(want[machine][100_000:]))
 		n.Finish(run.Num, i, saltpeter.OK, 0)
 	}
@@ -272,7 +285,8 @@ func TestLogsJSON(t *testing.T) {
 	_, out, _ := runSpctl(t.Context(), n, addr, nil, "logs", run.ID, "-o", "json")
 	for mode, lines := range map[string]string{"followed": followed.out.String(), "at once": out} {
 		for machine, output := range want {
-			if got := joinChunks(t, lines, machine); got != output || !strings.Contains(lines, `"machine":"`+machine+`"`) {
+			if got := joinChunks(t, lines, machine); got != output ||
+				!strings.Contains(lines, `"machine":"`+machine+`"`) {
 				t.Errorf("%s: %d bytes of %s that differ from the %d written", mode, len(got), machine, len(output))
 			}
 		}
@@ -354,7 +368,8 @@ func TestFollowReportsFailuresWhenStreamsAreFull(t *testing.T) {
 	for i := range maxLiveStreams {
 		n.Begin(1, i)
 	}
-	waitFor(t, "the first have started", func() bool { return strings.Count(r.errs.String(), "started") == maxLiveStreams })
+	waitFor(t, "the first have started",
+		func() bool { return strings.Count(r.errs.String(), "started") == maxLiveStreams })
 	for i := maxLiveStreams; i < len(names); i++ {
 		n.Begin(1, i)
 		n.Print(1, i, []byte("broken\n"))
@@ -392,7 +407,11 @@ func TestFollowPrintsResultAfterOutput(t *testing.T) {
 	n.Print(run.Num, 0, bytes.Repeat([]byte("line\n"), 50_000))
 	n.Finish(run.Num, 0, saltpeter.OK, 0)
 	var both syncBuffer
-	c := &cli{environment: environment{out: &both, errOut: &both, now: n.Now, getenv: func(string) string { return "" }}, addr: serve(t, n), color: "never"}
+	c := &cli{
+		environment: environment{out: &both, errOut: &both, now: n.Now, getenv: func(string) string { return "" }},
+		addr:        serve(t, n),
+		color:       "never",
+	}
 	cl, err := c.connect()
 	if err != nil {
 		t.Fatal(err)

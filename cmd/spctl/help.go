@@ -15,9 +15,10 @@ import (
 // installed hosts don't have its files.
 func (c *cli) helpCommand(root *cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "help [COMMAND|TOPIC]",
-		Short:   "Show the help of a command, or a page of the manual",
-		Long:    "Show the help of a command, or a page of the manual. If both have the same name, the page is shown.\n\nTopics: " + strings.Join(helpTopics(), ", ") + ".",
+		Use:   "help [COMMAND|TOPIC]",
+		Short: "Show the help of a command, or a page of the manual",
+		Long: "Show the help of a command, or a page of the manual. If both have the same name, " +
+			"the page is shown.\n\nTopics: " + strings.Join(helpTopics(), ", ") + ".",
 		Example: "  spctl help start\n  spctl help quickstart",
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -48,7 +49,9 @@ func helpTopics() (names []string) {
 }
 
 // movedTopics maps topics that no longer have a page of their own to the page that covers them.
-var movedTopics = map[string]string{"operations": "cluster", "members": "cluster", "backup": "recovery", "dependencies": "testing"}
+var movedTopics = map[string]string{
+	"operations": "cluster", "members": "cluster", "backup": "recovery", "dependencies": "testing",
+}
 
 // showHelp prints the manual page or command help named by args. If both exist, it prefers the page, because the
 // command's help is also available through --help.
@@ -69,7 +72,8 @@ func (c *cli) showHelp(root *cobra.Command, args []string) error {
 		return command.Help()
 	}
 	nearest := suggest.Nearest(requested, append(helpTopics(), commandNames(root)...))
-	return usageErrorf("there is no command or topic %q", requested).WithHint("%s", didYouMean(nearest, "see: spctl help"))
+	return usageErrorf("there is no command or topic %q", requested).
+		WithHint("%s", didYouMean(nearest, "see: spctl help"))
 }
 
 var (

@@ -71,7 +71,8 @@ func (c *cli) trendLines(t *api.Trend) (lastOK, duration string) {
 		}
 		return label + formatDuration(time.Duration(millis)*time.Millisecond)
 	}
-	duration = joinNonEmpty(", ", format("", t.NowMillis), format("a week ago ", t.WeekAgoMillis), format("a month ago ", t.MonthAgoMillis))
+	duration = joinNonEmpty(", ",
+		format("", t.NowMillis), format("a week ago ", t.WeekAgoMillis), format("a month ago ", t.MonthAgoMillis))
 	if t.SlowerThan != "" {
 		duration += " · slower than a " + t.SlowerThan + " ago"
 	}

@@ -27,7 +27,8 @@ import (
 )
 
 func (c *cli) importCommand() *cobra.Command {
-	return c.groupCommand("import", "Convert another scheduler's entries into jobs", c.importCrontabCommand(), c.importSaltCommand(), c.importSaltpeterCommand())
+	return c.groupCommand("import", "Convert another scheduler's entries into jobs",
+		c.importCrontabCommand(), c.importSaltCommand(), c.importSaltpeterCommand())
 }
 
 // crontabImport holds the options of spctl import crontab.
@@ -46,8 +47,10 @@ type importFlags struct {
 
 func (f *importFlags) register(flags *pflag.FlagSet, kind, destination string) {
 	flags.StringVar(&f.outputDir, "write", "", "write the jobs into "+destination+", instead of standard output")
-	flags.StringVar(&f.minions, "minions", "", "fetch the "+kind+" of the minions that this compound expression matches")
-	flags.StringVar(&f.saltConfig, "salt-config", "", "with --minions: Salt's configuration directory, if it isn't /etc/salt")
+	flags.StringVar(&f.minions, "minions", "",
+		"fetch the "+kind+" of the minions that this compound expression matches")
+	flags.StringVar(&f.saltConfig, "salt-config", "",
+		"with --minions: Salt's configuration directory, if it isn't /etc/salt")
 }
 
 // existingJobNames returns the names of the jobs that are already in the output directory. It also normalizes an
@@ -69,9 +72,12 @@ func (c *cli) importCrontabCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "crontab [MACHINE=]FILE...",
 		Short: "Convert crontabs into jobs",
-		Long: "Convert crontabs into jobs. The YAML goes to standard output. Standard error lists what could not be converted or now behaves differently.\n\n" +
-			"A file belongs to this host unless you write MACHINE=FILE. A directory means all files in it, and - means standard input. " +
-			"Identical lines from several machines become one job. On a Salt master, --minions fetches the crontabs of all matching machines with the salt command.",
+		Long: "Convert crontabs into jobs. The YAML goes to standard output. " +
+			"Standard error lists what could not be converted or now behaves differently.\n\n" +
+			"A file belongs to this host unless you write MACHINE=FILE. A directory means all files in it, " +
+			"and - means standard input. " +
+			"Identical lines from several machines become one job. On a Salt master, --minions fetches the crontabs " +
+			"of all matching machines with the salt command.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			sources, err := im.readSources(cmd, args)
 			if err != nil {
@@ -86,7 +92,9 @@ func (c *cli) importCrontabCommand() *cobra.Command {
 	flags.StringVar(&im.User, "user", "", "user for crontabs that have no user column")
 	flags.BoolVar(&im.System, "system", false, "the lines name a user, as in /etc/crontab")
 	flags.BoolVar(&im.Personal, "personal", false, "the lines name no user, as in crontab -l")
-	flags.StringVar(&im.Cron, "cron", "", "which cron the crontabs are for: debian (also Ubuntu) or cronie (Red Hat, SUSE, Arch); by default their machine's")
+	flags.StringVar(&im.Cron, "cron", "",
+		"which cron the crontabs are for: debian (also Ubuntu) or cronie (Red Hat, SUSE, Arch); "+
+			"by default their machine's")
 	cmd.MarkFlagsMutuallyExclusive("system", "personal")
 	return cmd
 }
@@ -95,7 +103,8 @@ func (c *cli) importCrontabCommand() *cobra.Command {
 func (im *crontabImport) readSources(cmd *cobra.Command, args []string) ([]crontab.Source, error) {
 	if im.Zone != "" {
 		if _, err := cronexpr.LoadLocation(im.Zone); err != nil {
-			return nil, usageErrorf("--timezone %q is not a time zone", im.Zone).WithHint("write a name such as Europe/Zurich")
+			return nil, usageErrorf("--timezone %q is not a time zone", im.Zone).
+				WithHint("write a name such as Europe/Zurich")
 		}
 	}
 	if !slices.Contains([]string{"", crontab.Debian, crontab.Cronie}, im.Cron) {
@@ -108,7 +117,8 @@ func (im *crontabImport) readSources(cmd *cobra.Command, args []string) ([]cront
 		return im.fetchFromMinions(cmd.Context())
 	}
 	if len(args) == 0 {
-		return nil, usageErrorf("no crontab given").WithHint("for example: spctl import crontab /etc/crontab /etc/cron.d")
+		return nil, usageErrorf("no crontab given").
+			WithHint("for example: spctl import crontab /etc/crontab /etc/cron.d")
 	}
 	host, err := os.Hostname()
 	if err != nil {
@@ -233,7 +243,8 @@ func (c *cli) writeJobs(dir string, jobs []crontab.Job) error {
 			return c.outErr
 		}
 		if _, err := os.Lstat(path); err == nil {
-			return saltpeter.Errorf(saltpeter.CodeConflict, "%s already exists: nothing was written", path).WithHint("move it away, or write into another directory")
+			return saltpeter.Errorf(saltpeter.CodeConflict, "%s already exists: nothing was written", path).
+				WithHint("move it away, or write into another directory")
 		}
 		texts[path] = text
 	}
@@ -280,17 +291,23 @@ func (c *cli) reportImport(sources []crontab.Source, jobs []crontab.Job, notes [
 		}
 	}
 	if withoutUser > 0 {
-		c.stderr("%s no user is named for %s: the jobs run as root unless you give --user\n", c.colorize(yellow, "note:"), units.Count(withoutUser, "job"))
+		c.stderr("%s no user is named for %s: the jobs run as root unless you give --user\n",
+			c.colorize(yellow, "note:"), units.Count(withoutUser, "job"))
 	}
 	if slices.ContainsFunc(sources, func(s crontab.Source) bool { return s.Host == nil }) && len(jobs) > 0 {
-		c.stderr("%s cron also gave jobs the variables in /etc/environment and the limits in /etc/security/limits.conf; to keep them, see: spctl help crontabs\n", c.colorize(yellow, "note:"))
+		c.stderr(
+			"%s cron also gave jobs the variables in /etc/environment and the limits in /etc/security/limits.conf; "+
+				"to keep them, see: spctl help crontabs\n", c.colorize(yellow, "note:"))
 	}
 	omittedText := units.Count(omitted, "line")
 	if omittedFiles > 0 {
 		omittedText += " and " + units.Count(omittedFiles, "file")
 	}
-	c.stderr("%s from %s; %s left out\n", units.Count(len(jobs), "job"), units.Count(len(sources), "crontab"), omittedText)
+	c.stderr("%s from %s; %s left out\n",
+		units.Count(len(jobs), "job"), units.Count(len(sources), "crontab"), omittedText)
 	if len(jobs) > 0 {
-		c.stderr("Unlike under cron, a job does not start while its previous run is still running. Remove the lines from the crontabs before you activate the jobs, or both will run.\n")
+		c.stderr(
+			"Unlike under cron, a job does not start while its previous run is still running. " +
+				"Remove the lines from the crontabs before you activate the jobs, or both will run.\n")
 	}
 }

@@ -33,7 +33,8 @@ set +f
 
 // collectCrontabsScript runs describeHostScript and then prints the machine's crontabs. Each is base64-encoded on one
 // line, because a crontab can contain anything.
-const collectCrontabsScript = describeHostScript + `for f in /etc/crontab /etc/cron.d/* /etc/cron.d/.[!.]* /var/spool/cron/* /var/spool/cron/crontabs/* /var/spool/cron/tabs/*; do
+const collectCrontabsScript = describeHostScript +
+	`for f in /etc/crontab /etc/cron.d/* /etc/cron.d/.[!.]* /var/spool/cron/* /var/spool/cron/crontabs/* /var/spool/cron/tabs/*; do
   [ -f "$f" ] && [ -r "$f" ] && echo "stat $(stat -L -c '%a %h %U' "$f" 2>/dev/null)" && echo "file $(printf %s "$f" | base64 | tr -d '\n') $(base64 < "$f" | tr -d '\n')"
 done; true`
 
@@ -48,7 +49,8 @@ type hostCrontabs struct {
 // response. It records the minions that did not respond in f.unresponsive.
 func (f *importFlags) callMinions(ctx context.Context, function ...string) (map[string]any, error) {
 	var responses map[string]any
-	output, err := f.runSalt(ctx, &responses, append([]string{"--static", "--hide-timeout", "-C", f.minions}, function...)...)
+	output, err := f.runSalt(ctx, &responses,
+		append([]string{"--static", "--hide-timeout", "-C", f.minions}, function...)...)
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +63,8 @@ func (f *importFlags) callMinions(ctx context.Context, function ...string) (map[
 		return nil, err
 	}
 	if len(matched) == 0 {
-		return nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "ask Salt which minions match %q: %.300s", f.minions, output)
+		return nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "ask Salt which minions match %q: %.300s",
+			f.minions, output)
 	}
 	for _, minion := range matched {
 		if _, responded := responses[minion]; !responded {
@@ -87,8 +90,11 @@ func (f *importFlags) runSalt(ctx context.Context, result any, args ...string) (
 		return "", usageErrorf("ask Salt: %v", err).WithHint("import fewer minions at a time")
 	}
 	if err != nil && len(out) == 0 {
-		return "", saltpeter.Errorf(saltpeter.CodeUnavailable, "ask Salt: %v: %.300s", err, strings.TrimSpace(stderr.String())).
-			WithHint("--minions needs the salt command, so run it on a Salt master; or fetch the files yourself and name them instead")
+		return "", saltpeter.Errorf(saltpeter.CodeUnavailable, "ask Salt: %v: %.300s",
+			err, strings.TrimSpace(stderr.String())).
+			WithHint(
+				"--minions needs the salt command, so run it on a Salt master; " +
+					"or fetch the files yourself and name them instead")
 	}
 	_ = json.Unmarshal(out, result) // invalid JSON leaves result empty, and the caller then reports the output
 	return strings.TrimSpace(string(out) + stderr.String()), nil
@@ -97,7 +103,8 @@ func (f *importFlags) runSalt(ctx context.Context, result any, args ...string) (
 // reportUnresponsive lists the minions from which nothing was imported because they did not respond.
 func (c *cli) reportUnresponsive(f *importFlags, kind string) {
 	if len(f.unresponsive) > 0 {
-		c.stderr("%s the %s of %s, which did not answer: %s\n", c.colorize(red, "left out:"), kind, units.Count(len(f.unresponsive), "minion"), printable(strings.Join(f.unresponsive, ", ")))
+		c.stderr("%s the %s of %s, which did not answer: %s\n", c.colorize(red, "left out:"), kind,
+			units.Count(len(f.unresponsive), "minion"), printable(strings.Join(f.unresponsive, ", ")))
 	}
 }
 
@@ -147,7 +154,8 @@ func (im *crontabImport) parseScriptOutput(machine, text string) (result hostCro
 			}
 		case "file":
 			if len(fields) < 2 {
-				return result, saltpeter.Errorf(saltpeter.CodeUnavailable, "%s sent a crontab without its name", machine).
+				return result, saltpeter.Errorf(saltpeter.CodeUnavailable, "%s sent a crontab without its name",
+					machine).
 					WithHint("is base64 installed there?")
 			}
 			name, err := base64.StdEncoding.DecodeString(fields[1])
@@ -158,12 +166,21 @@ func (im *crontabImport) parseScriptOutput(machine, text string) (result hostCro
 			if err != nil {
 				return result, fmt.Errorf("read %s of %s: %w", name, machine, err)
 			}
-			result.sources = append(result.sources, crontab.Source{Name: machine + ":" + string(name), Path: string(name), Machine: machine, Zone: result.zone, Text: content,
-				InPlace: true, Attributes: attributes, Host: result.host})
+			result.sources = append(result.sources, crontab.Source{
+				Name:       machine + ":" + string(name),
+				Path:       string(name),
+				Machine:    machine,
+				Zone:       result.zone,
+				Text:       content,
+				InPlace:    true,
+				Attributes: attributes,
+				Host:       result.host,
+			})
 		}
 	}
 	if !hasZone {
-		return result, saltpeter.Errorf(saltpeter.CodeUnavailable, "%s sent no crontabs: %.200s", machine, strings.TrimSpace(text))
+		return result, saltpeter.Errorf(saltpeter.CodeUnavailable, "%s sent no crontabs: %.200s",
+			machine, strings.TrimSpace(text))
 	}
 	return result, nil
 }

@@ -26,8 +26,10 @@ func (c *cli) importSaltCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "salt [TARGETS=]FILE...",
 		Short: "Convert Salt schedules into jobs",
-		Long: "Convert Salt schedules into jobs. The YAML goes to standard output. Standard error lists what could not be converted or now behaves differently.\n\n" +
-			"A file can be a pillar, a minion or master configuration, or the output of salt '*' schedule.list --out=json; - means standard input. " +
+		Long: "Convert Salt schedules into jobs. The YAML goes to standard output. " +
+			"Standard error lists what could not be converted or now behaves differently.\n\n" +
+			"A file can be a pillar, a minion or master configuration, or the output of salt '*' schedule.list " +
+			"--out=json; - means standard input. " +
 			"On a Salt master, --minions fetches the schedules of all matching machines with the salt command.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			sources, err := im.readSources(cmd, args)
@@ -46,7 +48,8 @@ func (c *cli) importSaltCommand() *cobra.Command {
 // readSources reads the schedules from the files named in args, or fetches them from the minions if --minions is given.
 func (im *saltImport) readSources(cmd *cobra.Command, args []string) (sources []saltschedule.Source, err error) {
 	if _, err := cronexpr.LoadLocation(im.zone); err != nil {
-		return nil, usageErrorf("--timezone %q is not a time zone", im.zone).WithHint("write a name such as Europe/Zurich")
+		return nil, usageErrorf("--timezone %q is not a time zone", im.zone).
+			WithHint("write a name such as Europe/Zurich")
 	}
 	if im.minions != "" {
 		if len(args) > 0 {
@@ -60,7 +63,9 @@ func (im *saltImport) readSources(cmd *cobra.Command, args []string) (sources []
 		return []saltschedule.Source{{Name: "schedule.list", Zone: im.zone, Text: text}}, err
 	}
 	if len(args) == 0 {
-		return nil, usageErrorf("no file given").WithHint("for example: spctl import salt --minions '*', or spctl import salt 'web-*=/srv/pillar/schedule.sls'")
+		return nil, usageErrorf("no file given").
+			WithHint(
+				"for example: spctl import salt --minions '*', or spctl import salt 'web-*=/srv/pillar/schedule.sls'")
 	}
 	for _, arg := range args {
 		src := saltschedule.Source{Name: arg, Zone: im.zone}
@@ -99,13 +104,17 @@ func (c *cli) importSalt(im *saltImport, sources []saltschedule.Source) error {
 		}
 	}
 	if onAllMachines > 0 {
-		c.stderr("%s %s on all machines, since the file doesn't say which minions have it: write TARGETS=FILE, or use --minions\n", c.colorize(yellow, "note:"), units.Count(onAllMachines, "job"))
+		c.stderr(
+			"%s %s on all machines, since the file doesn't say which minions have it: write TARGETS=FILE, "+
+				"or use --minions\n", c.colorize(yellow, "note:"), units.Count(onAllMachines, "job"))
 	}
 	if im.zone == "" && len(jobs) > 0 {
-		c.stderr("%s times are read as UTC, but Salt used the minions' time zone: set it with --timezone\n", c.colorize(yellow, "note:"))
+		c.stderr("%s times are read as UTC, but Salt used the minions' time zone: set it with --timezone\n",
+			c.colorize(yellow, "note:"))
 	}
 	if withSplay > 0 {
-		c.stderr("%s each minion counted intervals from its own start; splay keeps them apart for %s\n", c.colorize(yellow, "note:"), units.Count(withSplay, "job"))
+		c.stderr("%s each minion counted intervals from its own start; splay keeps them apart for %s\n",
+			c.colorize(yellow, "note:"), units.Count(withSplay, "job"))
 	}
 	c.stderr("%s; %s left out\n", units.Count(len(jobs), "job"), fmt.Sprint(omitted))
 	if len(jobs) == 0 {

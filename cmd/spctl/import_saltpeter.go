@@ -29,8 +29,10 @@ func (c *cli) importSaltpeterCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "saltpeter [DIR]",
 		Short: "Check whether each job of the Python Saltpeter runs as before, and when",
-		Long: "For each job of the Python Saltpeter, show whether it runs as before, runs differently or is refused, and list its next ten starts. " +
-			"This version reads the files in DIR (/etc/saltpeter) as they are, so nothing is converted or changed. The exit code is 8 if a job is refused.",
+		Long: "For each job of the Python Saltpeter, show whether it runs as before, runs differently or is refused, " +
+			"and list its next ten starts. " +
+			"This version reads the files in DIR (/etc/saltpeter) as they are, so nothing is converted or changed. " +
+			"The exit code is 8 if a job is refused.",
 		Args: rangeArgs(0, "DIR"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return c.reportCompatibility(config.Load(firstArgOr(args, "/etc/saltpeter")))
@@ -41,7 +43,8 @@ func (c *cli) importSaltpeterCommand() *cobra.Command {
 func (c *cli) reportCompatibility(result *config.Result) error {
 	jobs, otherProblems := c.classifyJobs(result)
 	if c.wantsJSONOrYAML() {
-		return exitUnless(c.printValue(map[string]any{"jobs": jobs, "problems": otherProblems}), result.OK(), exitInvalidConfig)
+		return exitUnless(c.printValue(map[string]any{"jobs": jobs, "problems": otherProblems}), result.OK(),
+			exitInvalidConfig)
 	}
 	c.showCompatibility(jobs, otherProblems)
 	return exitUnless(nil, result.OK(), exitInvalidConfig)
@@ -50,15 +53,24 @@ func (c *cli) reportCompatibility(result *config.Result) error {
 // classifyJobs returns the compatibility of each job, sorted by name, and the problems that belong to no job.
 func (c *cli) classifyJobs(result *config.Result) (jobs []jobCompatibility, otherProblems []saltpeter.Problem) {
 	for _, j := range result.Jobs {
-		jobs = append(jobs, jobCompatibility{Name: j.Name, Verdict: "as before", Why: []saltpeter.Problem{}, Next: cronexpr.Of(&j.Schedule).Explain(c.now(), ticksShown).Next})
+		jobs = append(jobs, jobCompatibility{
+			Name:    j.Name,
+			Verdict: "as before",
+			Why:     []saltpeter.Problem{},
+			Next:    cronexpr.Of(&j.Schedule).Explain(c.now(), ticksShown).Next,
+		})
 	}
 	for _, name := range result.Refused {
-		jobs = append(jobs, jobCompatibility{Name: name, Verdict: "refused", Why: []saltpeter.Problem{}, Next: []time.Time{}})
+		jobs = append(jobs, jobCompatibility{
+			Name: name, Verdict: "refused", Why: []saltpeter.Problem{}, Next: []time.Time{},
+		})
 	}
 	slices.SortFunc(jobs, func(a, b jobCompatibility) int { return strings.Compare(a.Name, b.Name) })
 	otherProblems = []saltpeter.Problem{}
 	for _, p := range result.Problems {
-		i := slices.IndexFunc(jobs, func(j jobCompatibility) bool { return p.Path == j.Name || strings.HasPrefix(p.Path, j.Name+".") })
+		i := slices.IndexFunc(jobs, func(j jobCompatibility) bool {
+			return p.Path == j.Name || strings.HasPrefix(p.Path, j.Name+".")
+		})
 		if i < 0 {
 			otherProblems = append(otherProblems, p)
 			continue
@@ -86,7 +98,8 @@ func (c *cli) showCompatibility(jobs []jobCompatibility, otherProblems []saltpet
 	for _, p := range otherProblems {
 		fmt.Fprintf(&b, "%s\n", printable(p.String()))
 	}
-	fmt.Fprintf(&b, "%s: %d as before, %d different, %d refused\n", units.Count(len(jobs), "job"), counts["as before"], counts["different"], counts["refused"])
+	fmt.Fprintf(&b, "%s: %d as before, %d different, %d refused\n",
+		units.Count(len(jobs), "job"), counts["as before"], counts["different"], counts["refused"])
 	c.stdout("%s", b.String())
 }
 

@@ -15,21 +15,28 @@ func TestImportCrontab(t *testing.T) {
 	crontabPath := filepath.Join(dir, "web.tab")
 	mustWriteFile(t, crontabPath, "MAILTO=a@b\n0 3 * * * root /usr/bin/tidy\n@reboot root /usr/bin/greet\n")
 
-	code, out, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "web-1="+crontabPath, "web-2="+crontabPath)
-	if code != 0 || !strings.Contains(out, "targets:\n    - web-1\n    - web-2\n") || strings.Count(out, "/usr/bin/tidy") != 1 {
+	code, out, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "web-1="+crontabPath,
+		"web-2="+crontabPath)
+	if code != 0 || !strings.Contains(out, "targets:\n    - web-1\n    - web-2\n") ||
+		strings.Count(out, "/usr/bin/tidy") != 1 {
 		t.Errorf("code %d, output:\n%s", code, out)
 	}
-	for _, want := range []string{"left out: web-1:" + crontabPath + ":3: @reboot", "no mail is sent", "1 job from 2 crontabs; 2 lines left out"} {
+	for _, want := range []string{
+		"left out: web-1:" + crontabPath + ":3: @reboot", "no mail is sent", "1 job from 2 crontabs; 2 lines left out",
+	} {
 		if !strings.Contains(errs, want) {
 			t.Errorf("%q is missing in:\n%s", want, errs)
 		}
 	}
 
-	_, same, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "--write", "-", "web-1="+crontabPath, "web-2="+crontabPath)
+	_, same, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "--write", "-", "web-1="+crontabPath,
+		"web-2="+crontabPath)
 	if same != out {
 		t.Errorf("to standard output:\n%s%s", same, errs)
 	}
-	if _, _, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "web-1=-"); !strings.Contains(errs, "from 1 crontab") { // the test's standard input is empty
+	// the test's standard input is empty
+	if _, _, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "web-1=-"); !strings.Contains(errs,
+		"from 1 crontab") {
 		t.Errorf("from standard input: %s", errs)
 	}
 
@@ -61,7 +68,9 @@ func TestImportCrontabDirectory(t *testing.T) {
 	mustWriteFile(t, filepath.Join(dir, "sweep.off"), "0 4 * * * root /usr/bin/sweep\n")
 	for cron, want := range map[string]int{"debian": 1, "cronie": 2} {
 		code, out, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "--cron", cron, dir)
-		if code != 0 || strings.Count(out, "command: ") != want || strings.Contains(errs, "sweep.off: Debian's cron ignores") != (want == 1) || !strings.Contains(errs, "old: is a directory") {
+		if code != 0 || strings.Count(out, "command: ") != want ||
+			strings.Contains(errs, "sweep.off: Debian's cron ignores") != (want == 1) ||
+			!strings.Contains(errs, "old: is a directory") {
 			t.Errorf("%s: code %d, %s%s", cron, code, out, errs)
 		}
 	}
@@ -81,7 +90,8 @@ printf '{"web-1": "%s", "web-2": "%s"}' "$answer" "$answer"
 	}
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
 	code, out, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "--minions", "web-*")
-	if code != 0 || !strings.Contains(out, "timezone: Europe/Zurich") || !strings.Contains(out, "- web-2") || !strings.Contains(out, "user: root") {
+	if code != 0 || !strings.Contains(out, "timezone: Europe/Zurich") || !strings.Contains(out, "- web-2") ||
+		!strings.Contains(out, "user: root") {
 		t.Errorf("code %d, %s\n%s", code, errs, out)
 	}
 }
@@ -97,11 +107,16 @@ echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1}, 
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
-	code, out, errs := runSpctl(t.Context(), nil, "", nil, "import", "salt", "--minions", "web-*", "--timezone", "Europe/Zurich")
+	code, out, errs := runSpctl(t.Context(), nil, "", nil, "import", "salt", "--minions", "web-*", "--timezone",
+		"Europe/Zurich")
 	if code != 0 || !strings.Contains(out, "timezone: Europe/Zurich") || !strings.Contains(out, "targets: web-1") {
 		t.Errorf("code %d, %s\n%s", code, errs, out)
 	}
-	for _, want := range []string{"off: is disabled", "web-2: has no schedule", "the schedules of 2 minions, which did not answer: web-3, web-4\n", "splay keeps them apart for 1 job", "1 job; 2 left out"} {
+	for _, want := range []string{
+		"off: is disabled", "web-2: has no schedule",
+		"the schedules of 2 minions, which did not answer: web-3, web-4\n", "splay keeps them apart for 1 job",
+		"1 job; 2 left out",
+	} {
 		if !strings.Contains(errs, want) {
 			t.Errorf("%q is missing in:\n%s", want, errs)
 		}
@@ -119,7 +134,8 @@ echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1}, 
 	if r := config.Load(outputDir); !r.OK() || len(r.Jobs) != 1 || r.Jobs[0].Targets[0] != "db-*" {
 		t.Errorf("what was written is not a configuration: %s", r)
 	}
-	if code, _, errs := runSpctl(t.Context(), nil, "", nil, "import", "salt", pillar); code != 0 || !strings.Contains(errs, "1 job on all machines") {
+	if code, _, errs := runSpctl(t.Context(), nil, "", nil, "import", "salt", pillar); code != 0 ||
+		!strings.Contains(errs, "1 job on all machines") {
 		t.Errorf("without targets: code %d: %s", code, errs)
 	}
 }
@@ -134,9 +150,14 @@ func mustWriteFile(t *testing.T, path, text string) {
 func TestImportSaltpeter(t *testing.T) {
 	dir := t.TempDir()
 	const times = "min: 0, hour: 3, dom: '*', mon: '*', dow: '*', targets: a"
-	mustWriteFile(t, filepath.Join(dir, "old.yaml"), "same: {"+times+", command: x | gzip}\nother.one: {"+times+", command: x, hard_timeout: 60}\nbad: {"+times+", command: x, timeout: soon}\n")
+	mustWriteFile(t, filepath.Join(dir, "old.yaml"), "same: {"+times+", command: x | gzip}\nother.one: {"+times+
+		", command: x, hard_timeout: 60}\nbad: {"+times+", command: x, timeout: soon}\n")
 	code, out, errs := runSpctl(t.Context(), apitest.New(), "", nil, "import", "saltpeter", dir)
-	for _, want := range []string{"same  as before\n  old.yaml:1:76: warning: same.command: the run is ok even if x fails", "2026-11-24 03:00:00, 2026-11-25 03:00:00", "other.one  different\n  old.yaml:2", "bad  refused\n  old.yaml:3", "3 jobs: 1 as before, 1 different, 1 refused"} {
+	for _, want := range []string{
+		"same  as before\n  old.yaml:1:76: warning: same.command: the run is ok even if x fails",
+		"2026-11-24 03:00:00, 2026-11-25 03:00:00", "other.one  different\n  old.yaml:2", "bad  refused\n  old.yaml:3",
+		"3 jobs: 1 as before, 1 different, 1 refused",
+	} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is missing in:\n%s%s", want, out, errs)
 		}

@@ -23,8 +23,9 @@ import (
 func (c *cli) jobsCommand() *cobra.Command {
 	var group string
 	cmd := &cobra.Command{
-		Use:   "jobs [TEXT]",
-		Short: "List the active jobs, or those with TEXT in their names; show, targets, explain, skips, pause, resume, known",
+		Use: "jobs [TEXT]",
+		Short: "List the active jobs, or those with TEXT in their names; show, targets, explain, skips, pause, " +
+			"resume, known",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 { // several arguments mean that the first is a mistyped subcommand
 				return c.rejectUnknownCommand(cmd, args)
@@ -44,7 +45,8 @@ func (c *cli) jobsCommand() *cobra.Command {
 		}
 		if len(args) == 1 && len(jobs.Items) == 0 { // the text may be a mistyped subcommand
 			return saltpeter.Errorf(saltpeter.CodeNotFound, "%s has %q in its name", subject, args[0]).
-				WithHint("%s", didYouMean(suggest.Nearest(args[0], append(commandNames(cmd), allJobNames(ctx, cl)...)), "see: spctl jobs, spctl jobs --help"))
+				WithHint("%s", didYouMean(suggest.Nearest(args[0], append(commandNames(cmd), allJobNames(ctx, cl)...)),
+					"see: spctl jobs, spctl jobs --help"))
 		}
 		return printList(c, jobs, nil, "no jobs", func(jobs []api.Job) {
 			c.showJobs(jobs)
@@ -53,13 +55,16 @@ func (c *cli) jobsCommand() *cobra.Command {
 	})
 	cmd.Flags().StringVar(&group, "group", "", "only the jobs of this group")
 	c.completeFlag(cmd, "group", (*cli).groupNames)
-	cmd.AddCommand(c.jobsShowCommand(), c.skipsCommand(), c.targetsCommand(), c.explainCommand(), c.pauseCommand(), c.resumeCommand(), c.knownCommand())
+	cmd.AddCommand(c.jobsShowCommand(), c.skipsCommand(), c.targetsCommand(), c.explainCommand(), c.pauseCommand(),
+		c.resumeCommand(), c.knownCommand())
 	return cmd
 }
 
 // listJobsByName lists the jobs that match query. If args is not empty, it lists only the jobs whose names contain
 // args[0].
-func listJobsByName(ctx context.Context, cl *client.Client, query url.Values, args []string) (client.List[api.Job], error) {
+func listJobsByName(
+	ctx context.Context, cl *client.Client, query url.Values, args []string,
+) (client.List[api.Job], error) {
 	if len(args) == 0 {
 		return cl.Jobs(ctx, query, 0)
 	}
@@ -75,7 +80,10 @@ func listJobsByName(ctx context.Context, cl *client.Client, query url.Values, ar
 }
 
 func (c *cli) showJobs(jobs []api.Job) {
-	t := &table{header: []string{"JOB", "GROUP", "SCHEDULE", "LAST", "TOOK", "RESULT", "NEXT", "TARGETS", "COMMAND"}, wideColumns: 2}
+	t := &table{
+		header:      []string{"JOB", "GROUP", "SCHEDULE", "LAST", "TOOK", "RESULT", "NEXT", "TARGETS", "COMMAND"},
+		wideColumns: 2,
+	}
 	for i := range jobs {
 		j := &jobs[i]
 		last := "-"
@@ -164,7 +172,8 @@ func successRatio(r *api.Run) string {
 	if r.Counts["total"] == 0 {
 		return ""
 	}
-	return fmt.Sprintf(" %d/%d", r.Counts["ok"], r.Counts["total"]-r.Counts["maintenance"]-r.Counts["overlap"]-r.Counts["unmatched"]-r.Counts["ignored"])
+	return fmt.Sprintf(" %d/%d", r.Counts["ok"],
+		r.Counts["total"]-r.Counts["maintenance"]-r.Counts["overlap"]-r.Counts["unmatched"]-r.Counts["ignored"])
 }
 
 func (c *cli) jobsShowCommand() *cobra.Command {
@@ -199,7 +208,8 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 	}
 	retry := ""
 	if r := j.Retry; r != nil {
-		retry = fmt.Sprintf("%s where it failed, %s later", formatRetryCount(r.Times), units.ShowDuration(time.Duration(r.Delay*float64(time.Second))))
+		retry = fmt.Sprintf("%s where it failed, %s later",
+			formatRetryCount(r.Times), units.ShowDuration(time.Duration(r.Delay*float64(time.Second))))
 		if r.Lost {
 			retry += "; also where it may still be running"
 		}
@@ -213,8 +223,10 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 		{"Schedule", scheduleText(&j.Schedule)},
 		{"Next", next}, {"Missing", pendingDependenciesLine(j)},
 		{"Targets", targetsLine(j)},
-		{"Command", j.Command}, {"Parameters", parametersLine(j)}, {"Secrets", strings.Join(slices.Sorted(maps.Keys(j.Secrets)), ", ")},
-		{"Uses", strings.Join(j.Uses, ", ")}, {"Waits", waitPolicyLine(j)}, {"User", j.User}, {"Cwd", j.Cwd}, {"Timeout", timeout}, {"Retry", retry},
+		{"Command", j.Command}, {"Parameters", parametersLine(j)},
+		{"Secrets", strings.Join(slices.Sorted(maps.Keys(j.Secrets)), ", ")},
+		{"Uses", strings.Join(j.Uses, ", ")}, {"Waits", waitPolicyLine(j)}, {"User", j.User}, {"Cwd", j.Cwd},
+		{"Timeout", timeout}, {"Retry", retry},
 		{"Limits", formatLimits(j.Limits)},
 		{"Notify", notifyLine(j)}, {"Heartbeat", heartbeat}, {"Last", last}, {"Last ok", lastOK}, {"Takes", duration},
 		{"Fails on", joinFirstNames(j.FailsOn)}, {"Skipped", fmt.Sprint(j.Skipped)}, {"Source", j.Source},

@@ -34,8 +34,10 @@ func TestJobsFilterByName(t *testing.T) {
 		for _, text := range []string{"cert", "rotate*"} {
 			listRequests = 0
 			code, out, errs := runSpctl(t.Context(), n, srv.URL, nil, "jobs", text, "-o", "json")
-			if code != 0 || strings.Count(out, `"schedule":`) != 1 || !strings.Contains(out, `{"items":[{"name":"rotate_certs"`) || (listRequests != 1 && !oldNode) {
-				t.Errorf("%s of an older node %v: exit %d, %d lists, %s%s", text, oldNode, code, listRequests, out, errs)
+			if code != 0 || strings.Count(out, `"schedule":`) != 1 ||
+				!strings.Contains(out, `{"items":[{"name":"rotate_certs"`) || (listRequests != 1 && !oldNode) {
+				t.Errorf("%s of an older node %v: exit %d, %d lists, %s%s",
+					text, oldNode, code, listRequests, out, errs)
 			}
 		}
 		srv.Close()

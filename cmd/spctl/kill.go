@@ -34,7 +34,9 @@ func (c *cli) killCommand() *cobra.Command {
 					return err
 				}
 			}
-			return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error { return c.kill(ctx, cl, args[0], names) })
+			return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
+				return c.kill(ctx, cl, args[0], names)
+			})
 		},
 	}
 	c.addMachineFlag(cmd, &machines)
@@ -50,7 +52,8 @@ func (c *cli) kill(ctx context.Context, cl *client.Client, run string, machines 
 			c.stdoutUnlessQuiet("ended %s, which had no command running; see: spctl runs show %s\n",
 				printable(run), shellQuote(run))
 		} else {
-			c.stdoutUnlessQuiet("killing %s of %s; see: spctl runs machines %s\n", units.Count(k.Killed, "machine"), printable(run), shellQuote(run))
+			c.stdoutUnlessQuiet("killing %s of %s; see: spctl runs machines %s\n",
+				units.Count(k.Killed, "machine"), printable(run), shellQuote(run))
 		}
 	})
 }

@@ -29,7 +29,8 @@ func (c *cli) logsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "logs RUN|JOB [-m MACHINE] [-f] [--failed] [--tail N] [--since 22:00]",
 		Short: "Show the output of a run, or of the newest run of a job",
-		Long: "Show the output of a run, or of the newest run of a job. With several machines, each line starts with the machine's name. " +
+		Long: "Show the output of a run, or of the newest run of a job. " +
+			"With several machines, each line starts with the machine's name. " +
 			"--raw prints the exact bytes of one machine. -o json prints the API's output chunks, one per line.",
 		Args: exactArgs("RUN"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -57,7 +58,8 @@ func (c *cli) logsCommand() *cobra.Command {
 		},
 	}
 	c.addMachineFlag(cmd, &machines)
-	cmd.Flags().BoolVarP(&f.follow, "follow", "f", false, "follow until the run finishes, or the machines given with -m do")
+	cmd.Flags().BoolVarP(&f.follow, "follow", "f", false,
+		"follow until the run finishes, or the machines given with -m do")
 	cmd.Flags().BoolVar(&f.raw, "raw", false, "the exact bytes of one machine")
 	cmd.Flags().BoolVar(&f.failed, "failed", false, "only machines that failed")
 	cmd.Flags().IntVar(&f.tail, "tail", -1, "only this many lines from the end of each machine's output")
@@ -91,7 +93,8 @@ func (c *cli) logsSince(ctx context.Context, cl *client.Client, job string, f lo
 	}
 	for i := range slices.Backward(runs.Items) {
 		r := &runs.Items[i]
-		c.stderrUnlessQuiet("%s\n", c.colorize(blue, fmt.Sprintf("▶ %s %s %s", printable(r.ID), c.formatTime(r.Claimed), r.State)))
+		c.stderrUnlessQuiet("%s\n",
+			c.colorize(blue, fmt.Sprintf("▶ %s %s %s", printable(r.ID), c.formatTime(r.Claimed), r.State)))
 		if err := c.showLogs(ctx, cl, r, f); err != nil {
 			return err
 		}
@@ -146,7 +149,8 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 		}
 	}
 	if !slices.ContainsFunc(machines, mayHaveStarted) {
-		c.stderrUnlessQuiet("run %s is %s, and started on none of these machines; see: spctl why %s\n", printable(run.ID), run.State, shellQuote(run.Job))
+		c.stderrUnlessQuiet("run %s is %s, and started on none of these machines; see: spctl why %s\n",
+			printable(run.ID), run.State, shellQuote(run.Job))
 	}
 	return nil
 }

@@ -31,7 +31,8 @@ func (c *cli) machinesCommand() *cobra.Command {
 			return c.rankMachines(ctx, cl, f, firstArgOr(args, ""), limit)
 		}
 		if !reflect.ValueOf(f).IsZero() || cmd.Flags().Changed("limit") {
-			return usageErrorf("flags that filter runs need --failing").WithHint("the runs of one machine: spctl runs -m MACHINE")
+			return usageErrorf("flags that filter runs need --failing").
+				WithHint("the runs of one machine: spctl runs -m MACHINE")
 		}
 		fleet, err := cl.Fleet(ctx)
 		if len(args) == 1 {
@@ -72,7 +73,9 @@ func (c *cli) rankMachines(ctx context.Context, cl *client.Client, f runFlags, t
 }
 
 func (c *cli) showRanking(r *api.MachineRanking) {
-	t := &table{header: []string{"RANK", "MACHINE", "ALONE", "FAILED", "LAST", "FAILS ALONE IN", "LAST RUN"}, wideColumns: 1}
+	t := &table{
+		header: []string{"RANK", "MACHINE", "ALONE", "FAILED", "LAST", "FAILS ALONE IN", "LAST RUN"}, wideColumns: 1,
+	}
 	for _, m := range r.Machines {
 		jobs := ""
 		named := min(m.AloneJobCount, len(m.Jobs), 3)
@@ -93,7 +96,8 @@ func (c *cli) showRanking(r *api.MachineRanking) {
 		c.stderrUnlessQuiet("%d of %d machines with failures; more: --limit\n", len(r.Machines), r.Total)
 	}
 	if r.CutAt != 0 {
-		c.stderr("too many failures: only runs after %s are counted; for older ones use --until, --job or --group\n", c.formatTime(r.CutAt))
+		c.stderr("too many failures: only runs after %s are counted; for older ones use --until, --job or --group\n",
+			c.formatTime(r.CutAt))
 	}
 }
 

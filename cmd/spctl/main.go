@@ -25,8 +25,15 @@ func realMain() int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	return run(ctx, environment{
-		in: os.Stdin, out: os.Stdout, errOut: os.Stderr, stdoutTTY: isTerminal(os.Stdout), stdinTTY: isTerminal(os.Stdin), getenv: os.Getenv, now: time.Now,
-		localZone: time.Local, termWidth: terminalWidth(os.Stdout),
+		in:         os.Stdin,
+		out:        os.Stdout,
+		errOut:     os.Stderr,
+		stdoutTTY:  isTerminal(os.Stdout),
+		stdinTTY:   isTerminal(os.Stdin),
+		getenv:     os.Getenv,
+		now:        time.Now,
+		localZone:  time.Local,
+		termWidth:  terminalWidth(os.Stdout),
 		socketPath: "/run/saltpeter/admin.sock",
 	}, os.Args[1:])
 }

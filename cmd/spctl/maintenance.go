@@ -22,7 +22,10 @@ func (c *cli) maintenanceCommand() *cobra.Command {
 		RunE:  c.clientRunE(c.listMaintenance),
 	}
 	cmd.AddCommand(&cobra.Command{
-		Use: "show", Short: "Show the active maintenance windows", Args: exactArgs(), RunE: c.clientRunE(c.listMaintenance),
+		Use:   "show",
+		Short: "Show the active maintenance windows",
+		Args:  exactArgs(),
+		RunE:  c.clientRunE(c.listMaintenance),
 	}, c.maintenanceOnCommand(), c.maintenanceOffCommand())
 	return cmd
 }
@@ -127,12 +130,14 @@ func (c *cli) maintenanceOnCommand() *cobra.Command {
 		Use:   "on (--all|--group G|--job J|-m MACHINE) (--for 2h|--until 06:00|--forever) [--from 22:00]",
 		Short: "Start or schedule maintenance; runs in progress continue",
 		Long: "Start or schedule maintenance. Nothing that it covers starts; runs in progress continue.\n\n" +
-			"Names can be lists (web-1,web-2) and patterns (web-*, db[1-3]). A pattern also covers names that appear later.\n" +
+			"Names can be lists (web-1,web-2) and patterns (web-*, db[1-3]). " +
+			"A pattern also covers names that appear later.\n" +
 			"Times are in your time zone: 22:00, tomorrow 06:00, sat 22:00, 2026-12-24 22:00, 22:00 Europe/Zurich. " +
 			"--from 22:00 --until 06:00 means the coming night, or the current one if it has begun.",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return usageErrorf("%q: is it a machine, a job or a group?", args[0]).WithHint("write -m %[1]s, --job %[1]s or --group %[1]s", shellQuote(args[0]))
+				return usageErrorf("%q: is it a machine, a job or a group?", args[0]).
+					WithHint("write -m %[1]s, --job %[1]s or --group %[1]s", shellQuote(args[0]))
 			}
 			return nil
 		},
@@ -172,7 +177,8 @@ func (c *cli) parsePlan(f planFlags) (client.Plan, error) {
 		}
 	}
 	if given != 1 {
-		return plan, usageErrorf("the maintenance needs exactly one duration or end").WithHint("give --for 2h or --forever, or --until 06:00")
+		return plan, usageErrorf("the maintenance needs exactly one duration or end").
+			WithHint("give --for 2h or --forever, or --until 06:00")
 	}
 	var from, until units.Moment
 	zone := c.zone.location
@@ -222,7 +228,8 @@ func (c *cli) showMaintenanceOn(scope, name string, m *api.Maintenance) {
 	if m.Reason != "" {
 		reason = fmt.Sprintf(" — %q", m.Reason)
 	}
-	c.stdoutUnlessQuiet("Maintenance %s for %s %s%s\n", state, describeScope(scope, name), c.windowPeriod(&m.Window), printable(reason))
+	c.stdoutUnlessQuiet("Maintenance %s for %s %s%s\n",
+		state, describeScope(scope, name), c.windowPeriod(&m.Window), printable(reason))
 	c.printMaintenanceImpact(scope, m)
 }
 
@@ -242,7 +249,8 @@ func (c *cli) printMaintenanceImpact(scope string, m *api.Maintenance) {
 		for i := range next {
 			next[i] = covers.Next[i].Job + " " + c.formatShortTime(covers.Next[i].At)
 		}
-		c.stderrUnlessQuiet("starts of %s %s, first: %s\n", units.Count(covers.Jobs, "job"), effect, printable(strings.Join(next, ", ")))
+		c.stderrUnlessQuiet("starts of %s %s, first: %s\n",
+			units.Count(covers.Jobs, "job"), effect, printable(strings.Join(next, ", ")))
 	}
 	ids := printable(strings.Join(covers.RunIDs[:min(len(covers.RunIDs), 3)], ", "))
 	switch {

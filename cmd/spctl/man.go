@@ -32,9 +32,15 @@ func init() {
 func nodeCommand() *cobra.Command {
 	flags := pflag.NewFlagSet("saltpeter", pflag.ContinueOnError)
 	config.AddFlags(flags)
-	cmd := &cobra.Command{Use: "saltpeter", Short: "a node of Saltpeter, cron for fleets of machines", Run: func(*cobra.Command, []string) {},
-		Long: "A node starts jobs while it is the leader, receives the machines' output and serves the API. Each flag can also be set in /etc/saltpeter-node.yaml (node_port: 8890) or in the environment (SALTPETER_NODE_PORT). " +
-			"Use spctl(1) to talk to a node."}
+	cmd := &cobra.Command{
+		Use:   "saltpeter",
+		Short: "a node of Saltpeter, cron for fleets of machines",
+		Run:   func(*cobra.Command, []string) {},
+		Long: "A node starts jobs while it is the leader, receives the machines' output and serves the API. " +
+			"Each flag can also be set in /etc/saltpeter-node.yaml (node_port: 8890) or in the environment " +
+			"(SALTPETER_NODE_PORT). " +
+			"Use spctl(1) to talk to a node.",
+	}
 	cmd.Flags().AddFlagSet(flags)
 	return cmd
 }
@@ -45,5 +51,7 @@ func writePages(cmd *cobra.Command, section, dir string) error {
 	}
 	cmd.DisableAutoGenTag = true
 	epoch := time.Unix(0, 0).UTC()
-	return doc.GenManTree(cmd, &doc.GenManHeader{Section: section, Source: "Saltpeter", Manual: "Saltpeter", Date: &epoch}, dir)
+	return doc.GenManTree(cmd, &doc.GenManHeader{
+		Section: section, Source: "Saltpeter", Manual: "Saltpeter", Date: &epoch,
+	}, dir)
 }

@@ -18,7 +18,8 @@ func (c *cli) notifyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "notify",
 		Short: "Show notification channels and their sent and pending messages; test a channel",
-		Long: "Show the notification channels, recent notifications, and those waiting because a channel doesn't accept them.\n\n" +
+		Long: "Show the notification channels, recent notifications, and those waiting because a channel doesn't " +
+			"accept them.\n\n" +
 			"Channels are defined in the configuration files: spctl help notifications.",
 		Args: c.rejectUnknownCommand,
 		RunE: c.clientRunE(c.listNotifications),
@@ -64,19 +65,23 @@ func (c *cli) showNotifications(n *api.Notifications) {
 // channelWarnings returns the problems of a notification channel that need an operator's attention.
 func (c *cli) channelWarnings(ch *api.Channel) (lines []string) {
 	if ch.Problem != "" {
-		lines = append(lines, fmt.Sprintf("%s is not accepting messages: %s (began %s)", ch.Name, ch.Problem, c.relativeTime(ch.Since)))
+		lines = append(lines,
+			fmt.Sprintf("%s is not accepting messages: %s (began %s)", ch.Name, ch.Problem, c.relativeTime(ch.Since)))
 	}
 	if ch.Refused > 0 {
 		lines = append(lines, undeliveredLine(ch))
 	}
 	if ch.Dropped > 0 {
-		lines = append(lines, fmt.Sprintf("%s may have missed notifications: feed_total dropped %s before they were read", ch.Name, units.Count(int(ch.Dropped), "event"))) //nolint:gosec // the count fits in an int
+		lines = append(lines,
+			fmt.Sprintf("%s may have missed notifications: feed_total dropped %s before they were read",
+				ch.Name, units.Count(int(ch.Dropped), "event"))) //nolint:gosec // the count fits in an int
 	}
 	return lines
 }
 
 func undeliveredLine(ch *api.Channel) string {
-	return fmt.Sprintf("%s was not notified of %s; last error: %s", ch.Name, units.Count(int(ch.Refused), "change"), ch.Refusal) //nolint:gosec // the count fits in an int
+	return fmt.Sprintf("%s was not notified of %s; last error: %s",
+		ch.Name, units.Count(int(ch.Refused), "change"), ch.Refusal) //nolint:gosec // the count fits in an int
 }
 
 func heartbeatLine(h api.Heartbeat) string {
@@ -101,7 +106,10 @@ func (c *cli) showRecentNotifications(recent []api.Notification) {
 		if n.Over {
 			kind = cell{"ok again", green}
 		}
-		cells := []any{c.relativeTime(n.Time), kind, cmp.Or(n.Job, n.Text), n.Run, strings.Join(n.Told(), ", "), cell{strings.Join(n.Waiting, ", "), yellow}}
+		cells := []any{
+			c.relativeTime(n.Time), kind, cmp.Or(n.Job, n.Text), n.Run, strings.Join(n.Told(), ", "),
+			cell{strings.Join(n.Waiting, ", "), yellow},
+		}
 		if hasUndelivered {
 			cells = append(cells, cell{strings.Join(n.NotTold, ", "), red})
 		}

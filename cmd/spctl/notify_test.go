@@ -14,25 +14,72 @@ func newNotifyingNode() *apitest.Node {
 	n := apitest.SampleNode()
 	at := func(ago time.Duration) int64 { return n.Now().Add(-ago).UnixMilli() }
 	n.Configure(func(s *saltpeter.Settings) {
-		s.Channels = []saltpeter.Channel{{Name: "chat", Kind: saltpeter.ChannelWebhook, URLFile: "/slack"}, {Name: "ops", Kind: saltpeter.ChannelWebhook, URLs: []string{"https://ops.example/secret"}}}
+		s.Channels = []saltpeter.Channel{
+			{Name: "chat", Kind: saltpeter.ChannelWebhook, URLFile: "/slack"},
+			{Name: "ops", Kind: saltpeter.ChannelWebhook, URLs: []string{"https://ops.example/secret"}},
+		}
 	})
 	n.SetReaders(
-		saltpeter.Reader{Name: saltpeter.ReaderOfChannel("chat"), Next: 5, Problem: "hooks.slack.com does not answer: EOF", Since: at(time.Hour), Refused: 2, Refusal: "not delivered within a day", NotTold: "3 4 ", Dropped: 1},
+		saltpeter.Reader{
+			Name:    saltpeter.ReaderOfChannel("chat"),
+			Next:    5,
+			Problem: "hooks.slack.com does not answer: EOF",
+			Since:   at(time.Hour),
+			Refused: 2,
+			Refusal: "not delivered within a day",
+			NotTold: "3 4 ",
+			Dropped: 1,
+		},
 		saltpeter.Reader{Name: saltpeter.ReaderOfChannel("ops"), Next: 30},
 	)
 	both := []string{"chat", "ops"}
-	n.Alert([]saltpeter.JobAlert{{Alert: saltpeter.Alert{Kind: saltpeter.AlertFailed, Run: failedRun, Millis: at(4 * time.Hour), Channels: both}, Job: "backup_databases", Group: "db"}},
-		saltpeter.Event{Seq: 3, Millis: at(29 * time.Hour), Type: saltpeter.EventAlertRaised, State: "missed", Job: "backup_databases", Channels: both},
-		saltpeter.Event{Seq: 4, Millis: at(28 * time.Hour), Type: saltpeter.EventAlertEnded, State: "missed", Job: "backup_databases", Run: "backup_databases_1795313100", Channels: both},
-		saltpeter.Event{Seq: 9, Millis: at(4 * time.Hour), Type: saltpeter.EventAlertRaised, State: "failed", Job: "backup_databases", Run: failedRun, Channels: both},
+	n.Alert([]saltpeter.JobAlert{
+		{
+			Alert: saltpeter.Alert{
+				Kind: saltpeter.AlertFailed, Run: failedRun, Millis: at(4 * time.Hour), Channels: both,
+			},
+			Job:   "backup_databases",
+			Group: "db",
+		},
+	},
+		saltpeter.Event{
+			Seq:      3,
+			Millis:   at(29 * time.Hour),
+			Type:     saltpeter.EventAlertRaised,
+			State:    "missed",
+			Job:      "backup_databases",
+			Channels: both,
+		},
+		saltpeter.Event{
+			Seq:      4,
+			Millis:   at(28 * time.Hour),
+			Type:     saltpeter.EventAlertEnded,
+			State:    "missed",
+			Job:      "backup_databases",
+			Run:      "backup_databases_1795313100",
+			Channels: both,
+		},
+		saltpeter.Event{
+			Seq:      9,
+			Millis:   at(4 * time.Hour),
+			Type:     saltpeter.EventAlertRaised,
+			State:    "failed",
+			Job:      "backup_databases",
+			Run:      failedRun,
+			Channels: both,
+		},
 	)
 	return n
 }
 
 func TestNotifyScreens(t *testing.T) {
 	for name, args := range map[string][]string{
-		"notify": {"notify"}, "notify-json": {"notify", "-o", "json"}, "notify-test": {"notify", "test", "ops"}, "notify-test-typo": {"notify", "test", "opps"},
-		"notify-typo": {"notify", "tset"}, "complete-channel": {"__complete", "notify", "test", ""},
+		"notify":           {"notify"},
+		"notify-json":      {"notify", "-o", "json"},
+		"notify-test":      {"notify", "test", "ops"},
+		"notify-test-typo": {"notify", "test", "opps"},
+		"notify-typo":      {"notify", "tset"},
+		"complete-channel": {"__complete", "notify", "test", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -43,17 +90,37 @@ func TestNotifyScreens(t *testing.T) {
 	}
 	failing := newNotifyingNode()
 	failing.SetReaders(
-		saltpeter.Reader{Name: saltpeter.ReaderOfChannel("chat"), Next: 5, Problem: "hooks.slack.com does not answer: EOF", Since: 1},
-		saltpeter.Reader{Name: saltpeter.ReaderOfChannel("ops"), Next: 30, Refused: 1, Refusal: "the receiver answers 400", RefusedMillis: failing.Now().Add(-time.Hour).UnixMilli()},
+		saltpeter.Reader{
+			Name: saltpeter.ReaderOfChannel("chat"), Next: 5, Problem: "hooks.slack.com does not answer: EOF", Since: 1,
+		},
+		saltpeter.Reader{
+			Name:          saltpeter.ReaderOfChannel("ops"),
+			Next:          30,
+			Refused:       1,
+			Refusal:       "the receiver answers 400",
+			RefusedMillis: failing.Now().Add(-time.Hour).UnixMilli(),
+		},
 	)
-	if _, out, errs := runSpctl(t.Context(), failing, serve(t, failing), nil, "status"); !strings.Contains(out, "ops was not notified of 1 change; last error: the receiver answers 400") {
+	if _, out, errs := runSpctl(t.Context(), failing, serve(t, failing), nil, "status"); !strings.Contains(out,
+		"ops was not notified of 1 change; last error: the receiver answers 400") {
 		t.Errorf("%s%s", out, errs)
 	}
 	failing.SetReaders(
-		saltpeter.Reader{Name: saltpeter.ReaderOfChannel("chat"), Next: 5, Problem: "hooks.slack.com does not answer: EOF", Since: 1},
-		saltpeter.Reader{Name: saltpeter.ReaderOfChannel("ops"), Next: 30, Refused: 1, RefusedMillis: failing.Now().Add(-25 * time.Hour).UnixMilli()},
+		saltpeter.Reader{
+			Name: saltpeter.ReaderOfChannel("chat"), Next: 5, Problem: "hooks.slack.com does not answer: EOF", Since: 1,
+		},
+		saltpeter.Reader{
+			Name:          saltpeter.ReaderOfChannel("ops"),
+			Next:          30,
+			Refused:       1,
+			RefusedMillis: failing.Now().Add(-25 * time.Hour).UnixMilli(),
+		},
 	)
-	if _, out, errs := runSpctl(t.Context(), failing, serve(t, failing), nil, "status"); strings.Contains(out, "not notified") || !strings.Contains(out, "notifications to chat are failing: hooks.slack.com does not answer: EOF; see: spctl notify") || strings.Contains(out, "notifications to ops") {
+	if _, out, errs := runSpctl(t.Context(), failing, serve(t, failing), nil,
+		"status"); strings.Contains(out, "not notified") ||
+		!strings.Contains(out,
+			"notifications to chat are failing: hooks.slack.com does not answer: EOF; see: spctl notify") ||
+		strings.Contains(out, "notifications to ops") {
 		t.Errorf("%s%s", out, errs)
 	}
 	n := apitest.SampleNode()

@@ -21,10 +21,19 @@ func TestWriteErrorFailsCommand(t *testing.T) {
 		t.Fatal(err)
 	}
 	revision := before.Revision().Number
-	for _, line := range []string{"--help", "--version", "help", "help jobs", "help backup", "jobs --help", "completion bash", "jobs", "status -o json", "version", "keygen",
-		"runs", "config check testdata/config/broken", "config push testdata/config/good -y"} {
+	for _, line := range []string{
+		"--help", "--version", "help", "help jobs", "help backup", "jobs --help", "completion bash", "jobs",
+		"status -o json", "version", "keygen",
+		"runs", "config check testdata/config/broken", "config push testdata/config/good -y",
+	} {
 		var errs syncBuffer
-		env := environment{out: fullDiskWriter{}, errOut: &errs, now: n.Now, socketPath: "/nonexistent", getenv: func(string) string { return "" }}
+		env := environment{
+			out:        fullDiskWriter{},
+			errOut:     &errs,
+			now:        n.Now,
+			socketPath: "/nonexistent",
+			getenv:     func(string) string { return "" },
+		}
 		code := run(t.Context(), env, append([]string{"--addr", addr}, strings.Fields(line)...))
 		if code != exitFailed || !strings.Contains(errs.String(), "no space left") {
 			t.Errorf("spctl %s: exit %d, %s", line, code, errs.String())

@@ -29,18 +29,24 @@ func (c *cli) configPushCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "push DIR",
 		Short: "Activate the files of a directory, from any host",
-		Long: "Activate the *.yaml files of a directory for the whole cluster, from any host. A node checks them like its own files and shows what they change.\n\n" +
-			"After a push, the nodes' own files are ignored until you run: spctl config source files. A push includes jobs, settings, channels and maintenance. " +
-			"Files and variables that it refers to, such as password files, must exist on the nodes. Each node keeps its own /etc/saltpeter-node.yaml.\n\n" +
-			"If the files are based on a revision other than the active one, the push is refused and the differences are shown (exit code 5). " +
-			"The base is --from, or else the revision that the displayed changes refer to. Files with errors change nothing (exit code 8).",
+		Long: "Activate the *.yaml files of a directory for the whole cluster, from any host. " +
+			"A node checks them like its own files and shows what they change.\n\n" +
+			"After a push, the nodes' own files are ignored until you run: spctl config source files. " +
+			"A push includes jobs, settings, channels and maintenance. " +
+			"Files and variables that it refers to, such as password files, must exist on the nodes. " +
+			"Each node keeps its own /etc/saltpeter-node.yaml.\n\n" +
+			"If the files are based on a revision other than the active one, the push is refused and the differences " +
+			"are shown (exit code 5). " +
+			"The base is --from, or else the revision that the displayed changes refer to. " +
+			"Files with errors change nothing (exit code 8).",
 		Args: exactArgs("DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			opts.dir, opts.hasFrom = args[0], cmd.Flags().Changed("from")
 			return c.pushConfig(cmd.Context(), opts)
 		},
 	}
-	cmd.Flags().Uint64Var(&opts.from, "from", 0, "the revision that the files are based on; if another is active, nothing changes")
+	cmd.Flags().Uint64Var(&opts.from, "from", 0,
+		"the revision that the files are based on; if another is active, nothing changes")
 	cmd.Flags().BoolVar(&opts.dryRun, "dry-run", false, "only show what would change")
 	cmd.Flags().BoolVarP(&opts.yes, "yes", "y", false, "do not ask before jobs are removed or history is deleted")
 	return cmd
@@ -75,7 +81,8 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 		if c.wantsJSONOrYAML() {
 			return c.printValue(preview.Value)
 		}
-		c.stdoutUnlessQuiet("nothing was changed; to activate exactly this: spctl config push %s --from %d\n", shellQuote(opts.dir), preview.Value.Revision)
+		c.stdoutUnlessQuiet("nothing was changed; to activate exactly this: spctl config push %s --from %d\n",
+			shellQuote(opts.dir), preview.Value.Revision)
 		return nil
 	}
 	if !opts.yes {
@@ -89,7 +96,9 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 	}
 	resp, err := c.sendPush(ctx, req)
 	return printResponse(c, resp, err, func(p *api.ConfigPushed) {
-		c.stdoutUnlessQuiet("revision %d is active, with %s; the nodes' own files are ignored until: spctl config source files\n", p.Revision, units.Count(p.Jobs, "job"))
+		c.stdoutUnlessQuiet(
+			"revision %d is active, with %s; the nodes' own files are ignored until: spctl config source files\n",
+			p.Revision, units.Count(p.Jobs, "job"))
 	})
 }
 

@@ -12,7 +12,8 @@ func (c *cli) readerLine(r *api.Reader) string {
 	if r.Behind == 0 {
 		return r.Name + " · up to date"
 	}
-	return fmt.Sprintf("%s · %s behind, since %s", r.Name, units.Count(int(r.Behind), "event"), c.relativeTime(r.Oldest)) //nolint:gosec // the count fits in an int
+	return fmt.Sprintf("%s · %s behind, since %s", r.Name, units.Count(int(r.Behind), "event"),
+		c.relativeTime(r.Oldest)) //nolint:gosec // the count fits in an int
 }
 
 // readerWarnings returns the problems of a change feed destination that need an operator's attention.
@@ -21,10 +22,12 @@ func readerWarnings(r *api.Reader) (lines []string) {
 		lines = append(lines, fmt.Sprintf("documents wait for %s: %s", r.Name, r.Problem))
 	}
 	if r.Refused > 0 {
-		lines = append(lines, fmt.Sprintf("%s has permanently rejected %s; last error: %s", r.Name, units.Count(int(r.Refused), "document"), r.Refusal)) //nolint:gosec // the count fits in an int
+		lines = append(lines, fmt.Sprintf("%s has permanently rejected %s; last error: %s",
+			r.Name, units.Count(int(r.Refused), "document"), r.Refusal)) //nolint:gosec // the count fits in an int
 	}
 	if r.Dropped > 0 {
-		lines = append(lines, fmt.Sprintf("%s is missing %s: feed_total dropped them before they were written", r.Name, units.Count(int(r.Dropped), "event"))) //nolint:gosec // the count fits in an int
+		lines = append(lines, fmt.Sprintf("%s is missing %s: feed_total dropped them before they were written",
+			r.Name, units.Count(int(r.Dropped), "event"))) //nolint:gosec // the count fits in an int
 	}
 	return lines
 }

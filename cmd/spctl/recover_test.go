@@ -22,7 +22,8 @@ func TestClusterRecoverRunsNodeBinary(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "saltpeter"), []byte(script), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	code, out, errs := runSpctl(t.Context(), n, "http://127.0.0.1:1", nil, "cluster", "recover", "/var/lib/sp", "--dry-run", "-y")
+	code, out, errs := runSpctl(t.Context(), n, "http://127.0.0.1:1", nil, "cluster", "recover", "/var/lib/sp",
+		"--dry-run", "-y")
 	if code != 3 || out != "recover --data-dir /var/lib/sp --yes --dry-run\n" || errs != "oh\n" {
 		t.Errorf("exit %d, %q, %q", code, out, errs)
 	}

@@ -28,8 +28,10 @@ func (c *cli) reportCommand() *cobra.Command {
 		}
 		return c.runReport(ctx, cl, group, since, until)
 	})
-	cmd.Flags().StringVar(&since, "since", "yesterday 18:00", "start of the period: 12h, 22:00, yesterday 18:00, 2026-12-24")
-	cmd.Flags().StringVar(&until, "until", "", "end of the period (now); on an earlier day, the period starts at the preceding 18:00")
+	cmd.Flags().StringVar(&since, "since", "yesterday 18:00",
+		"start of the period: 12h, 22:00, yesterday 18:00, 2026-12-24")
+	cmd.Flags().StringVar(&until, "until", "",
+		"end of the period (now); on an earlier day, the period starts at the preceding 18:00")
 	cmd.Flags().StringVar(&group, "group", "", "only the jobs of this group")
 	c.completeFlag(cmd, "group", (*cli).groupNames)
 	return cmd
@@ -77,7 +79,9 @@ func (c *cli) runReport(ctx context.Context, cl *client.Client, group, since, un
 	if err != nil {
 		return err
 	}
-	report.Skips = slices.DeleteFunc(skips.Items, func(s api.JobSkip) bool { return s.Reason == saltpeter.SkipShadow.String() })
+	report.Skips = slices.DeleteFunc(skips.Items, func(s api.JobSkip) bool {
+		return s.Reason == saltpeter.SkipShadow.String()
+	})
 	if c.wantsJSONOrYAML() {
 		return c.printValue(report)
 	}
@@ -86,7 +90,9 @@ func (c *cli) runReport(ctx context.Context, cl *client.Client, group, since, un
 
 // countOKRuns asks the node to count the successful runs, of which there may be a million, and returns the other runs.
 // It stores the count and the start of the history in p. An older node can't count, so all runs are returned.
-func (p *periodReport) countOKRuns(ctx context.Context, cl *client.Client, query url.Values) (client.List[api.Run], error) {
+func (p *periodReport) countOKRuns(
+	ctx context.Context, cl *client.Client, query url.Values,
+) (client.List[api.Run], error) {
 	counts, err := cl.CountRuns(ctx, query)
 	if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
 		return cl.Runs(ctx, query, 0)
@@ -103,7 +109,8 @@ func (p *periodReport) countOKRuns(ctx context.Context, cl *client.Client, query
 		p.HistoryFrom = counts.HistoryFrom
 	}
 	others := maps.Clone(query)
-	others.Set("state", strings.Join(slices.DeleteFunc(api.RunWords(), func(state string) bool { return state == okState }), ","))
+	others.Set("state",
+		strings.Join(slices.DeleteFunc(api.RunWords(), func(state string) bool { return state == okState }), ","))
 	return cl.Runs(ctx, others, 0)
 }
 
@@ -114,17 +121,20 @@ func (c *cli) showReport(report *periodReport) error {
 	if until != 0 {
 		period += " until " + c.formatTime(until)
 	}
-	if until != 0 && until <= report.HistoryFrom && report.OK+len(report.Failed)+len(report.Running)+len(report.Skips) == 0 {
+	if until != 0 && until <= report.HistoryFrom &&
+		report.OK+len(report.Failed)+len(report.Running)+len(report.Skips) == 0 {
 		c.stdout("%s: nothing is known, because the history begins at %s\n", period, c.formatTime(report.HistoryFrom))
 		return nil
 	}
 	c.stdoutUnlessQuiet("%s: %s ok, %d failed, %d still running; %s did not run when due\n", period,
-		units.Count(report.OK, "run"), len(report.Failed), len(report.Running), units.Count(len(skippedJobs(report.Skips)), "job"))
+		units.Count(report.OK, "run"), len(report.Failed), len(report.Running),
+		units.Count(len(skippedJobs(report.Skips)), "job"))
 	if report.HistoryFrom != 0 {
 		c.stdoutUnlessQuiet("The history begins at %s; older runs may be missing\n", c.formatTime(report.HistoryFrom))
 	}
 	if len(report.Shorter) > 0 {
-		c.stdoutUnlessQuiet("Incomplete for jobs with more runs or skips than are kept: %s\n", printable(joinFirstNames(slices.Sorted(maps.Keys(report.Shorter)))))
+		c.stdoutUnlessQuiet("Incomplete for jobs with more runs or skips than are kept: %s\n",
+			printable(joinFirstNames(slices.Sorted(maps.Keys(report.Shorter)))))
 	}
 	for _, part := range []struct {
 		title string

@@ -11,7 +11,12 @@ import (
 
 // groupCommand returns a command that only contains subcommands. Run by itself, it prints its help.
 func (c *cli) groupCommand(name, short string, subcommands ...*cobra.Command) *cobra.Command {
-	cmd := &cobra.Command{Use: name, Short: short, Args: c.rejectUnknownCommand, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
+	cmd := &cobra.Command{
+		Use:   name,
+		Short: short,
+		Args:  c.rejectUnknownCommand,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
 	cmd.AddCommand(subcommands...)
 	return cmd
 }
@@ -28,9 +33,13 @@ func (c *cli) withClient(ctx context.Context, f func(ctx context.Context, cl *cl
 }
 
 // clientRunE turns f into a cobra RunE function that calls f through withClient.
-func (c *cli) clientRunE(f func(ctx context.Context, cl *client.Client, args []string) error) func(*cobra.Command, []string) error {
+func (c *cli) clientRunE(
+	f func(ctx context.Context, cl *client.Client, args []string) error,
+) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error { return f(ctx, cl, args) })
+		return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
+			return f(ctx, cl, args)
+		})
 	}
 }
 

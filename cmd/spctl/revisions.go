@@ -17,8 +17,10 @@ func (c *cli) configReloadCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "reload",
 		Short: "Make the leader read its files now, and show whether they are active",
-		Long: "Make the leader read its configuration files now, and show whether they are active. Otherwise it notices a change within seconds.\n\n" +
-			"The exit code is 8 if the files can't be activated: they have errors, which are all listed, or they are outdated and would undo newer changes. " +
+		Long: "Make the leader read its configuration files now, and show whether they are active. " +
+			"Otherwise it notices a change within seconds.\n\n" +
+			"The exit code is 8 if the files can't be activated: they have errors, which are all listed, " +
+			"or they are outdated and would undo newer changes. " +
 			"spctl also reports if the files on the node that you asked differ from the active ones.",
 		Args: exactArgs(),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
@@ -26,7 +28,8 @@ func (c *cli) configReloadCommand() *cobra.Command {
 			return c.showReloaded(resp, err)
 		}),
 	}
-	cmd.Flags().BoolVar(&force, "force", false, "even if the files were active before: reverts a change that a node that is down still has")
+	cmd.Flags().BoolVar(&force, "force", false,
+		"even if the files were active before: reverts a change that a node that is down still has")
 	return cmd
 }
 
@@ -36,7 +39,8 @@ func (c *cli) showReloaded(resp client.Answer[api.Reloaded], err error) error {
 		if !reloaded.InForce {
 			format = "the files of %s are not active: revision %d stays, with %s, since %s\n"
 		}
-		c.stdout("%s"+format, config.Format(reloaded.Problems), printable(reloaded.Node), reloaded.Revision, units.Count(reloaded.Jobs, "job"), c.formatTime(reloaded.Since))
+		c.stdout("%s"+format, config.Format(reloaded.Problems), printable(reloaded.Node), reloaded.Revision,
+			units.Count(reloaded.Jobs, "job"), c.formatTime(reloaded.Since))
 		if reloaded.Here != nil {
 			c.stderr("%s\n", c.colorize(yellow, "! "+printable(localFilesWarning(reloaded))))
 		}
@@ -47,9 +51,12 @@ func (c *cli) showReloaded(resp client.Answer[api.Reloaded], err error) error {
 // localFilesWarning returns the warning that the responding node's own files differ from the active configuration.
 func localFilesWarning(reloaded *api.Reloaded) string {
 	if !reloaded.Here.Valid {
-		return fmt.Sprintf("the files of %s, the node you asked, have errors; run there: spctl config check", reloaded.Here.Node)
+		return fmt.Sprintf("the files of %s, the node you asked, have errors; run there: spctl config check",
+			reloaded.Here.Node)
 	}
-	return fmt.Sprintf("the files of %s, the node you asked, are not active: they would %s — copy them to the leader, %s, too", reloaded.Here.Node, reloaded.Here.String(), reloaded.Node)
+	return fmt.Sprintf(
+		"the files of %s, the node you asked, are not active: they would %s — copy them to the leader, %s, too",
+		reloaded.Here.Node, reloaded.Here.String(), reloaded.Node)
 }
 
 func (c *cli) configHistoryCommand() *cobra.Command {
@@ -62,7 +69,9 @@ func (c *cli) configHistoryCommand() *cobra.Command {
 			if limit < 1 {
 				return usageErrorf("--limit %d is out of range", limit).WithHint("1 or more")
 			}
-			return c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error { return c.listRevisions(ctx, cl, limit) })(cmd, args)
+			return c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
+				return c.listRevisions(ctx, cl, limit)
+			})(cmd, args)
 		},
 	}
 	cmd.Flags().IntVar(&limit, "limit", 20, "how many")

@@ -24,10 +24,13 @@ func (c *cli) addRunFlags(cmd *cobra.Command, f *runFlags) {
 	flags.StringVar(&f.until, "until", "", "only runs that started before this time")
 	flags.StringVar(&f.job, "job", "", "only runs of these jobs, comma-separated; patterns such as backup-* work")
 	flags.StringVar(&f.group, "group", "", "only runs of this group's jobs")
-	flags.StringArrayVarP(&f.machines, "machine", "m", nil, "only runs on one of these machines; patterns such as web-* work")
+	flags.StringArrayVarP(&f.machines, "machine", "m", nil,
+		"only runs on one of these machines; patterns such as web-* work")
 	flags.StringVar(&f.state, "state", "", "only runs in these states, comma-separated: "+strings.Join(states, ", "))
-	flags.StringVar(&f.outcome, "outcome", "", "only runs in which a machine (one of -m, if given) has one of these states, such as failed,lost")
-	flags.StringVar(&f.cause, "cause", "", "only runs with these causes, comma-separated: "+strings.Join(api.CauseWords(), ", "))
+	flags.StringVar(&f.outcome, "outcome", "",
+		"only runs in which a machine (one of -m, if given) has one of these states, such as failed,lost")
+	flags.StringVar(&f.cause, "cause", "",
+		"only runs with these causes, comma-separated: "+strings.Join(api.CauseWords(), ", "))
 	flags.StringVar(&f.person, "person", "", "only runs that this person started or killed")
 	c.completeFlag(cmd, "machine", (*cli).machineNames)
 	c.completeFlag(cmd, "group", (*cli).groupNames)
@@ -48,7 +51,14 @@ func (c *cli) runQuery(f runFlags) (url.Values, error) {
 		return nil, err
 	}
 	return buildQuery(map[string]string{
-		"job": f.job, "state": f.state, "group": f.group, "machine": strings.Join(machines, ","), "outcome": f.outcome, "cause": f.cause,
-		"person": f.person, "since": since, "until": until,
+		"job":     f.job,
+		"state":   f.state,
+		"group":   f.group,
+		"machine": strings.Join(machines, ","),
+		"outcome": f.outcome,
+		"cause":   f.cause,
+		"person":  f.person,
+		"since":   since,
+		"until":   until,
 	}), nil
 }

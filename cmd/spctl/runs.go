@@ -44,7 +44,9 @@ func (c *cli) runsCommand() *cobra.Command {
 			if cursor != "" {
 				query.Set("cursor", cursor)
 			}
-			return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error { return c.listRuns(ctx, cl, query, limit) })
+			return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
+				return c.listRuns(ctx, cl, query, limit)
+			})
 		},
 	}
 	c.addRunFlags(cmd, &f)
@@ -87,20 +89,33 @@ func (c *cli) showRuns(runs client.List[api.Run]) {
 }
 
 func (c *cli) runsTable(runs []api.Run) *table {
-	t := &table{header: []string{"RUN", "STARTED", "BY", "TOOK", "RESULT", "NOTE", "GROUP", "BEGAN", "ENDED", "CAUSE", "ORIGIN"}, wideColumns: 5}
+	t := &table{
+		header: []string{
+			"RUN", "STARTED", "BY", "TOOK", "RESULT", "NOTE", "GROUP", "BEGAN", "ENDED", "CAUSE", "ORIGIN",
+		},
+		wideColumns: 5,
+	}
 	for i := range runs {
 		r := &runs[i]
-		t.addRow(r.ID, c.relativeTime(r.Claimed), r.Actor, c.formatElapsed(r.Claimed, r.Ended), c.resultCell(r), c.runNote(r), r.Group, c.formatTime(r.Claimed), c.formatTime(r.Ended), r.Cause, r.Origin)
+		t.addRow(r.ID, c.relativeTime(r.Claimed), r.Actor, c.formatElapsed(r.Claimed, r.Ended), c.resultCell(r),
+			c.runNote(r), r.Group, c.formatTime(r.Claimed), c.formatTime(r.Ended), r.Cause, r.Origin)
 	}
 	return t
 }
 
 // machineRunsTable returns a table of runs that also shows one machine's result in each run.
 func (c *cli) machineRunsTable(runs []api.Run) *table {
-	t := &table{header: []string{"RUN", "STARTED", "BY", "TOOK", "RESULT", "NOTE", "THIS MACHINE", "CODE", "ITS TIME", "GROUP", "BEGAN", "ENDED", "CAUSE", "ORIGIN"}, wideColumns: 5}
+	t := &table{
+		header: []string{
+			"RUN", "STARTED", "BY", "TOOK", "RESULT", "NOTE", "THIS MACHINE", "CODE", "ITS TIME", "GROUP", "BEGAN",
+			"ENDED", "CAUSE", "ORIGIN",
+		},
+		wideColumns: 5,
+	}
 	for i := range runs {
 		r, m := &runs[i], cmp.Or(runs[i].Machine, &api.Machine{}) // a later page may come from an older node
-		t.addRow(r.ID, c.relativeTime(r.Claimed), r.Actor, c.formatElapsed(r.Claimed, r.Ended), c.resultCell(r), c.runNote(r), machineStateCell(m), formatOptional(m.Code, "%d"), c.formatElapsed(m.Started, m.Ended),
+		t.addRow(r.ID, c.relativeTime(r.Claimed), r.Actor, c.formatElapsed(r.Claimed, r.Ended), c.resultCell(r),
+			c.runNote(r), machineStateCell(m), formatOptional(m.Code, "%d"), c.formatElapsed(m.Started, m.Ended),
 			r.Group, c.formatTime(r.Claimed), c.formatTime(r.Ended), r.Cause, r.Origin)
 	}
 	return t
@@ -117,7 +132,9 @@ func failureCountsLine(r *api.Run) string {
 		return ""
 	}
 	var parts []string
-	for _, s := range []saltpeter.TargetState{saltpeter.TimedOut, saltpeter.Killed, saltpeter.Lost, saltpeter.NotStarted, saltpeter.Unreachable} {
+	for _, s := range []saltpeter.TargetState{
+		saltpeter.TimedOut, saltpeter.Killed, saltpeter.Lost, saltpeter.NotStarted, saltpeter.Unreachable,
+	} {
 		if n := r.Counts[s.String()]; n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", n, s))
 		}
@@ -172,10 +189,29 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 	}
 	output := dropReason(r)
 	c.printFields([][2]string{
-		{"Run", r.ID}, {"Job", r.Job}, {"State", r.State + successRatio(r)}, {"Waits for", waitsFor}, {"Command", r.Command}, {"Why", r.Text},
-		{"Scheduled", c.formatTime(r.Scheduled)}, {"Claimed", c.formatTime(r.Claimed)}, {"Started", c.formatTime(r.Started)}, {"Ended", c.formatTime(r.Ended)},
-		{"Took", c.formatElapsed(r.Claimed, r.Ended)}, {"By", r.Actor + " (" + r.Cause + ", " + r.Origin + ")"}, {"Note", r.Note}, {"Parameters", formatParameters(r.Parameters)},
-		{"Machines", stateCountsLine(r)}, {"Killed", killed}, {"Retry", c.retryLine(r)}, {"Back", reconnected}, {"Output", output}, {"Digest", r.Digest},
+		{"Run", r.ID},
+		{"Job", r.Job},
+		{"State", r.State + successRatio(r)},
+		{"Waits for", waitsFor},
+		{"Command", r.Command},
+		{"Why", r.Text},
+		{"Scheduled", c.formatTime(r.Scheduled)},
+		{"Claimed", c.formatTime(r.Claimed)},
+		{"Started",
+			c.formatTime(r.Started)},
+		{"Ended", c.formatTime(r.Ended)},
+		{"Took", c.formatElapsed(r.Claimed, r.Ended)},
+		{"By", r.Actor + " (" + r.Cause + ", " + r.Origin +
+			")"},
+		{"Note", r.Note},
+		{"Parameters", formatParameters(r.Parameters)},
+		{"Machines", stateCountsLine(r)},
+		{"Killed", killed},
+		{"Retry", c.retryLine(r)},
+		{"Back",
+			reconnected},
+		{"Output", output},
+		{"Digest", r.Digest},
 	})
 }
 
@@ -215,10 +251,16 @@ func (c *cli) runsMachinesCommand() *cobra.Command {
 }
 
 func (c *cli) showMachines(machines []api.Machine) {
-	t := &table{header: []string{"MACHINE", "STATE", "CODE", "STARTED", "TOOK", "OUTPUT", "REMARK", "BEGAN", "ENDED", "HOST", "WRAPPER"}, wideColumns: 4}
+	t := &table{
+		header: []string{
+			"MACHINE", "STATE", "CODE", "STARTED", "TOOK", "OUTPUT", "REMARK", "BEGAN", "ENDED", "HOST", "WRAPPER",
+		},
+		wideColumns: 4,
+	}
 	for i := range machines {
 		m := &machines[i]
-		t.addRow(m.Machine, machineStateCell(m), formatOptional(m.Code, "%d"), c.relativeTime(m.Started), c.formatElapsed(m.Started, m.Ended), formatSize(m.Stored), machineNotes(m),
+		t.addRow(m.Machine, machineStateCell(m), formatOptional(m.Code, "%d"), c.relativeTime(m.Started),
+			c.formatElapsed(m.Started, m.Ended), formatSize(m.Stored), machineNotes(m),
 			c.formatTime(m.Started), c.formatTime(m.Ended), m.Host, m.WrapperVersion)
 	}
 	c.printTable(t)

@@ -6,10 +6,14 @@ func TestSanitizeLine(t *testing.T) {
 	tests := map[string]string{
 		"plain\ttext": "plain\ttext", "größe ☃ 👩‍💻": "größe ☃ 👩‍💻", "dos\r": "dos",
 		"copying 10%\rcopying 100%": "copying 100%", "abcdef\rXY": "XYcdef", "ab\bc": "ac",
-		"\x1b[31mred": "\x1b[31mred\x1b[0m", "\x1b[1;31mred\x1b[0m": "\x1b[1;31mred\x1b[0m", "\x1b[38;5;208mx\x1b[m": "\x1b[38;5;208mx\x1b[m\x1b[0m",
-		"a\x1b[2Jb": "ab", "a\x1b[1;1Hb": "ab", "\x1b]0;title\x07x": "x", "\x1b]0;title\x1b\\x": "x", "\x1b]0;never ends": "",
-		"\x1b]52;c;ZXZpbA==\x07x": "x", "\x1bPq#0\x1b\\x": "x", "\x1bcx": "x", "\x1b(0x": "x", "\x1b[?1049hx": "x", "\x1b[6nx": "x", "\x1b[8mhidden": "hidden",
-		"a\u009b2Jb": "ab", "a\u009d0;t\u009cb": "ab", "a\x07\x00\x7f\x0eb": "ab", "\xff\xfe": "\uFFFD", "a\u202eb": "ab", "a\x1b": "a",
+		"\x1b[31mred": "\x1b[31mred\x1b[0m", "\x1b[1;31mred\x1b[0m": "\x1b[1;31mred\x1b[0m",
+		"\x1b[38;5;208mx\x1b[m": "\x1b[38;5;208mx\x1b[m\x1b[0m",
+		"a\x1b[2Jb":             "ab", "a\x1b[1;1Hb": "ab", "\x1b]0;title\x07x": "x", "\x1b]0;title\x1b\\x": "x",
+		"\x1b]0;never ends":       "",
+		"\x1b]52;c;ZXZpbA==\x07x": "x", "\x1bPq#0\x1b\\x": "x", "\x1bcx": "x", "\x1b(0x": "x", "\x1b[?1049hx": "x",
+		"\x1b[6nx": "x", "\x1b[8mhidden": "hidden",
+		"a\u009b2Jb": "ab", "a\u009d0;t\u009cb": "ab", "a\x07\x00\x7f\x0eb": "ab", "\xff\xfe": "\uFFFD",
+		"a\u202eb": "ab", "a\x1b": "a",
 		"\x1b[31ma\rb": "b",
 	}
 	for in, want := range tests {

@@ -44,7 +44,10 @@ func (c *cli) searchQuery(f *searchFlags, text string) (url.Values, error) {
 		return nil, err
 	}
 	maps.Copy(query, buildQuery(map[string]string{
-		"q": text, "regexp": strconv.FormatBool(f.regexp), "ignore_case": strconv.FormatBool(f.ignoreCase), "cursor": f.cursor,
+		"q":           text,
+		"regexp":      strconv.FormatBool(f.regexp),
+		"ignore_case": strconv.FormatBool(f.ignoreCase),
+		"cursor":      f.cursor,
 	}))
 	return query, nil
 }
@@ -55,7 +58,8 @@ func (c *cli) searchCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "search TEXT",
 		Short: "Find the runs whose output contains a text, newest first",
-		Long: "Find the runs whose output contains a text, newest first, and show the matching lines as they are found. " +
+		Long: "Find the runs whose output contains a text, newest first, and show the matching lines as they are " +
+			"found. " +
 			"-o json prints one object for each run, -o name only the runs. The exit code is 3 if nothing matches.",
 		Args: exactArgs("TEXT"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -91,7 +95,8 @@ func (c *cli) showFound(r *api.FoundRun) {
 		c.stdout("%s\n", printable(r.Run.ID))
 		return
 	}
-	c.stdout("%s  %s  %s on %s\n", printable(r.Run.ID), c.colorize(c.resultCell(&r.Run).color, r.Run.State), units.Count(r.Matches, "line"), units.Count(r.Machines, "machine"))
+	c.stdout("%s  %s  %s on %s\n", printable(r.Run.ID), c.colorize(c.resultCell(&r.Run).color, r.Run.State),
+		units.Count(r.Matches, "line"), units.Count(r.Machines, "machine"))
 	for i := range r.Lines {
 		l := &r.Lines[i]
 		c.stdout("  %s  %s  %s  %s\n", c.formatTime(l.Time), printable(l.Machine), formatOutcome(l), printable(l.Line))
@@ -109,7 +114,9 @@ func formatOutcome(l *api.FoundLine) string {
 }
 
 // finishSearch reports what a search could not cover, and returns the error that determines the exit code.
-func (c *cli) finishSearch(ctx context.Context, cl *client.Client, f *searchFlags, end api.SearchEnd, found bool, emptyMessage string) error {
+func (c *cli) finishSearch(
+	ctx context.Context, cl *client.Client, f *searchFlags, end api.SearchEnd, found bool, emptyMessage string,
+) error {
 	if end.NextCursor != "" {
 		c.stderrUnlessQuiet("older runs were not searched; continue with --cursor %s\n", printable(end.NextCursor))
 	}
@@ -119,7 +126,9 @@ func (c *cli) finishSearch(ctx context.Context, cl *client.Client, f *searchFlag
 	}
 	switch {
 	case end.Unreadable > 0:
-		return saltpeter.Errorf(saltpeter.CodeInternal, "the result is incomplete: the node could not read %s of output", units.Count(end.Unreadable, "file")).WithHint("ask another node")
+		return saltpeter.Errorf(saltpeter.CodeInternal,
+			"the result is incomplete: the node could not read %s of output", units.Count(end.Unreadable, "file")).
+			WithHint("ask another node")
 	case found:
 		return nil
 	case !end.Complete:
@@ -170,8 +179,10 @@ func (c *cli) messagesCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "messages [TEXT]",
 		Short: "Group the last lines of failed machines, or the lines that contain a text",
-		Long: "Group the last lines of machines that failed, or with TEXT all lines that contain it. Numbers, ids, addresses, times and " +
-			"the machine's own name are ignored. The message with the most runs is first. The exit code is 3 if there is none.",
+		Long: "Group the last lines of machines that failed, or with TEXT all lines that contain it. " +
+			"Numbers, ids, addresses, times and " +
+			"the machine's own name are ignored. The message with the most runs is first. " +
+			"The exit code is 3 if there is none.",
 		Args: rangeArgs(0, "TEXT"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			query, err := c.searchQuery(&f, firstArgOr(args, ""))
@@ -191,11 +202,16 @@ func (c *cli) messagesCommand() *cobra.Command {
 }
 
 func (c *cli) showMessages(all *api.Messages) {
-	t := &table{header: []string{"RUNS", "MACHINES", "JOBS", "FIRST", "LAST", "EXAMPLE", "LINES", "RUN", "MACHINE"}, wideColumns: 3, nameColumn: 5}
+	t := &table{
+		header:      []string{"RUNS", "MACHINES", "JOBS", "FIRST", "LAST", "EXAMPLE", "LINES", "RUN", "MACHINE"},
+		wideColumns: 3,
+		nameColumn:  5,
+	}
 	for i := range all.Items {
 		m := &all.Items[i]
 		l := &m.Examples[0]
-		t.addRow(m.Runs, m.Machines, m.Jobs, c.formatShortTime(m.First), c.formatShortTime(m.Last), cmp.Or(l.Line, "no output, "+formatOutcome(l)), m.Lines, l.Run, l.Machine)
+		t.addRow(m.Runs, m.Machines, m.Jobs, c.formatShortTime(m.First), c.formatShortTime(m.Last),
+			cmp.Or(l.Line, "no output, "+formatOutcome(l)), m.Lines, l.Run, l.Machine)
 	}
 	if len(t.rows) > 0 {
 		c.printTable(t)

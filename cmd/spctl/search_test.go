@@ -45,7 +45,8 @@ func TestMissingOutputReportsReason(t *testing.T) {
 	} {
 		code, out, errs := runSpctl(t.Context(), n, addr, nil, strings.Fields(tc.args)...)
 		if all := out + errs; code != tc.code || !strings.Contains(all, tc.want) || strings.Contains(all, tc.unwanted) {
-			t.Errorf("%s: exit %d, want %d with %q and without %q:\n%s", tc.args, code, tc.code, tc.want, tc.unwanted, all)
+			t.Errorf("%s: exit %d, want %d with %q and without %q:\n%s",
+				tc.args, code, tc.code, tc.want, tc.unwanted, all)
 		}
 	}
 }

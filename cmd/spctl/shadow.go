@@ -19,7 +19,8 @@ import (
 )
 
 func (c *cli) shadowCommand() *cobra.Command {
-	return c.groupCommand("shadow", "Compare this cluster with the scheduler that it will replace", c.shadowReportCommand())
+	return c.groupCommand("shadow", "Compare this cluster with the scheduler that it will replace",
+		c.shadowReportCommand())
 }
 
 // shadowOptions holds the flags of spctl shadow report, and their parsed values.
@@ -36,8 +37,10 @@ func (c *cli) shadowReportCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "report --old-logs DIR",
 		Short: "Show which starts the Python Saltpeter missed, made twice or made late",
-		Long: "Show which starts the Python Saltpeter missed, made twice or made late while this cluster ran as its shadow (shadow: true in saltpeter_config) and recorded each scheduled time.\n\n" +
-			"The Python program's starts are read from its job logs (copies work too), or from its documents in Elasticsearch or OpenSearch. " +
+		Long: "Show which starts the Python Saltpeter missed, made twice or made late while this cluster ran as its " +
+			"shadow (shadow: true in saltpeter_config) and recorded each scheduled time.\n\n" +
+			"The Python program's starts are read from its job logs (copies work too), or from its documents in " +
+			"Elasticsearch or OpenSearch. " +
 			"If the URL has a user, put the password in SPCTL_SEARCH_PASSWORD.",
 		Args: exactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -120,17 +123,31 @@ func (c *cli) readOldRecords(ctx context.Context, opts *shadowOptions) (*shadow.
 			opts.documents = u.String()
 		}
 	}
-	return shadow.ReadDocuments(ctx, shadow.Server{Address: opts.documents, Index: opts.index, Client: http.DefaultClient}, opts.from)
+	return shadow.ReadDocuments(ctx, shadow.Server{
+		Address: opts.documents, Index: opts.index, Client: http.DefaultClient,
+	}, opts.from)
 }
 
 // compareStarts compares the scheduled times that this cluster recorded with the Python Saltpeter's records.
-func (c *cli) compareStarts(ctx context.Context, cl *client.Client, opts *shadowOptions, records *shadow.Records) (*shadowComparison, error) {
+func (c *cli) compareStarts(
+	ctx context.Context, cl *client.Client, opts *shadowOptions, records *shadow.Records,
+) (*shadowComparison, error) {
 	due, err := fetchDueTimes(ctx, cl, opts.from, records)
 	if err != nil {
 		return nil, err
 	}
-	comparison := &shadowComparison{Since: opts.from.UTC().Format(time.RFC3339), Jobs: []jobComparison{}, Unknown: []string{}, Last: api.TimeOf(records.Last)}
-	compareOpts := shadow.Options{Until: c.now().Add(-time.Minute), Begin: records.First, End: records.Last.Add(-5 * time.Second), Late: opts.lateThreshold}
+	comparison := &shadowComparison{
+		Since:   opts.from.UTC().Format(time.RFC3339),
+		Jobs:    []jobComparison{},
+		Unknown: []string{},
+		Last:    api.TimeOf(records.Last),
+	}
+	compareOpts := shadow.Options{
+		Until: c.now().Add(-time.Minute),
+		Begin: records.First,
+		End:   records.Last.Add(-5 * time.Second),
+		Late:  opts.lateThreshold,
+	}
 	for _, job := range due.names {
 		result := shadow.Compare(job, due.byJob[job], records.Jobs[job], compareOpts)
 		if result.Due == 0 && len(result.Findings) == 0 {
@@ -139,11 +156,19 @@ func (c *cli) compareStarts(ctx context.Context, cl *client.Client, opts *shadow
 		comparison.due += result.Due
 		comparison.made += result.Made
 		comparison.After += result.Unknown
-		comparison.Jobs = append(comparison.Jobs, jobComparison{Job: job, Due: result.Due, Made: result.Made, Skipped: result.Overlapped, Findings: append([]shadow.Finding{}, result.Findings...), result: result})
+		comparison.Jobs = append(comparison.Jobs, jobComparison{
+			Job:      job,
+			Due:      result.Due,
+			Made:     result.Made,
+			Skipped:  result.Overlapped,
+			Findings: append([]shadow.Finding{}, result.Findings...),
+			result:   result,
+		})
 	}
 	comparison.Unknown = append(comparison.Unknown, due.unknownJobs(records)...)
 	if comparison.due == 0 {
-		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "this cluster has recorded no start in shadow mode since %s", c.formatTime(api.TimeOf(opts.from))).
+		return nil, saltpeter.Errorf(saltpeter.CodeConflict,
+			"this cluster has recorded no start in shadow mode since %s", c.formatTime(api.TimeOf(opts.from))).
 			WithHint("set shadow: true in saltpeter_config, and try again a minute after a job was due")
 	}
 	return comparison, nil
@@ -160,20 +185,32 @@ func (c *cli) showShadow(comparison *shadowComparison) {
 			counts[f.What] += f.Times
 		}
 	}
-	line := fmt.Sprintf("%s of %s were due. The other scheduler made %d", units.Count(comparison.due, "start"), units.Count(len(comparison.Jobs), "job"), comparison.made)
+	line := fmt.Sprintf("%s of %s were due. The other scheduler made %d",
+		units.Count(comparison.due, "start"), units.Count(len(comparison.Jobs), "job"), comparison.made)
 	if skipped > 0 {
 		line += fmt.Sprintf(" and skipped %d because the previous run was still running", skipped)
 	}
-	c.stdoutUnlessQuiet("%s.\n%d missed, %d late, %d made twice\n", line, counts[shadow.Missed], counts[shadow.Late], counts[shadow.Twice])
+	c.stdoutUnlessQuiet("%s.\n%d missed, %d late, %d made twice\n",
+		line, counts[shadow.Missed], counts[shadow.Late], counts[shadow.Twice])
 	c.showFindings(comparison)
 	if n := counts[shadow.Both]; n > 0 {
-		c.stderrUnlessQuiet("%s\n", c.colorize(red, fmt.Sprintf("! both schedulers made %s: remove the files of the groups you took over from the other scheduler", units.Count(n, "start"))))
+		c.stderrUnlessQuiet("%s\n",
+			c.colorize(red,
+				fmt.Sprintf(
+					"! both schedulers made %s: remove the files of the groups you took over from the other scheduler",
+					units.Count(n, "start"))))
 	}
 	if comparison.After > 0 {
-		c.stderrUnlessQuiet("%s\n", c.colorize(yellow, fmt.Sprintf("! its last entry is from %s, and %s fell due since: it has stopped, or this is an old copy", c.formatTime(comparison.Last), units.Count(comparison.After, "start"))))
+		c.stderrUnlessQuiet("%s\n",
+			c.colorize(yellow,
+				fmt.Sprintf(
+					"! its last entry is from %s, and %s fell due since: it has stopped, or this is an old copy",
+					c.formatTime(comparison.Last), units.Count(comparison.After, "start"))))
 	}
 	if len(comparison.Unknown) > 0 {
-		c.stderrUnlessQuiet("%s\n", c.colorize(yellow, "! it also starts jobs that this cluster does not know: "+printable(strings.Join(comparison.Unknown, ", "))))
+		c.stderrUnlessQuiet("%s\n",
+			c.colorize(yellow, "! it also starts jobs that this cluster does not know: "+
+				printable(strings.Join(comparison.Unknown, ", "))))
 	}
 }
 
@@ -191,7 +228,8 @@ func (c *cli) showFindings(comparison *shadowComparison) {
 		if d := j.result.Latest(); d > 0 {
 			maxDelay = formatRoughDuration(d)
 		}
-		jobs.addRow(j.Job, j.Due, j.Made, j.Skipped, j.result.Count(shadow.Missed), j.result.Count(shadow.Late), maxDelay, j.result.Count(shadow.Twice))
+		jobs.addRow(j.Job, j.Due, j.Made, j.Skipped, j.result.Count(shadow.Missed), j.result.Count(shadow.Late),
+			maxDelay, j.result.Count(shadow.Twice))
 	}
 	if len(all) == 0 {
 		return
@@ -205,7 +243,8 @@ func (c *cli) showFindings(comparison *shadowComparison) {
 		if f.Late > 0 {
 			description += " by up to " + formatRoughDuration(time.Duration(f.Late*float64(time.Second)))
 		}
-		findings.addRow(f.Job, description, fmt.Sprint(f.Times), c.formatShortTime(api.TimeOf(f.First)), c.formatShortTime(api.TimeOf(f.Last)))
+		findings.addRow(f.Job, description, fmt.Sprint(f.Times), c.formatShortTime(api.TimeOf(f.First)),
+			c.formatShortTime(api.TimeOf(f.Last)))
 	}
 	c.stdoutUnlessQuiet("\n")
 	c.printTable(findings)

@@ -24,7 +24,9 @@ type dueTimes struct {
 
 // fetchDueTimes returns the times at which jobs were due since the given time, based on this cluster's skips and runs.
 // It also removes entries from records that this cluster wrote itself or that can't be compared.
-func fetchDueTimes(ctx context.Context, cl *client.Client, since time.Time, records *shadow.Records) (*dueTimes, error) {
+func fetchDueTimes(
+	ctx context.Context, cl *client.Client, since time.Time, records *shadow.Records,
+) (*dueTimes, error) {
 	jobs, err := cl.Jobs(ctx, nil, 0)
 	if err != nil {
 		return nil, err
@@ -54,7 +56,9 @@ func fetchDueTimes(ctx context.Context, cl *client.Client, since time.Time, reco
 		r := &runs.Items[i]
 		claimedAt[r.ID] = r.Claimed
 		if r.Scheduled != 0 {
-			times.byJob[r.Job] = append(times.byJob[r.Job], shadow.Due{At: r.Scheduled.Time().Unix(), Whose: shadow.Ours})
+			times.byJob[r.Job] = append(times.byJob[r.Job], shadow.Due{
+				At: r.Scheduled.Time().Unix(), Whose: shadow.Ours,
+			})
 		}
 	}
 	for job, due := range times.byJob {

@@ -26,8 +26,12 @@ func newShadowNode() *apitest.Node {
 	n.AddJob("web", everyTenMinutes)
 	n.AddJob("db", func(s *saltpeter.JobStatus) { everyTenMinutes(s); s.Job.Group = "db" })
 	first := n.Now().Add(-2 * time.Hour).Truncate(10 * time.Minute)
-	n.AddSkips("web", saltpeter.Skip{Reason: saltpeter.SkipShadow, First: first.Unix(), Last: first.Add(110 * time.Minute).Unix(), Count: 12})
-	n.AddSkips("db", saltpeter.Skip{Reason: saltpeter.SkipShadow, First: first.Unix(), Last: first.Add(10 * time.Minute).Unix(), Count: 2})
+	n.AddSkips("web", saltpeter.Skip{
+		Reason: saltpeter.SkipShadow, First: first.Unix(), Last: first.Add(110 * time.Minute).Unix(), Count: 12,
+	})
+	n.AddSkips("db", saltpeter.Skip{
+		Reason: saltpeter.SkipShadow, First: first.Unix(), Last: first.Add(10 * time.Minute).Unix(), Count: 2,
+	})
 	n.AddRun("db", first.Add(20*time.Minute), "db1")
 	return n
 }
@@ -39,7 +43,8 @@ func writePythonLog(t *testing.T, n *apitest.Node, dir, job string, offsets ...t
 	var b strings.Builder
 	for _, d := range offsets {
 		at := first.Add(d).Add(51234 * time.Microsecond)
-		b.WriteString("###### Starting " + job + "_" + at.Format("150405") + " at " + at.Format("2006-01-02 15:04:05.000000-07:00") + " ################\n")
+		b.WriteString("###### Starting " + job + "_" + at.Format("150405") + " at " +
+			at.Format("2006-01-02 15:04:05.000000-07:00") + " ################\n")
 	}
 	if err := os.WriteFile(filepath.Join(dir, job+".log"), []byte(b.String()), 0o600); err != nil {
 		t.Fatal(err)

@@ -54,7 +54,8 @@ func (c *cli) showAllSkips(skips []api.JobSkip) {
 	t := &table{header: []string{"JOB", "REASON", "TIMES", "FIRST", "LAST", "DETAIL"}}
 	for i := range skips {
 		s := &skips[i]
-		t.addRow(s.Job, cell{s.Reason, yellow}, s.Count, c.formatShortTime(s.First), c.formatShortTime(s.Last), s.Detail)
+		t.addRow(s.Job, cell{s.Reason, yellow}, s.Count, c.formatShortTime(s.First),
+			c.formatShortTime(s.Last), s.Detail)
 	}
 	c.printTable(t)
 }

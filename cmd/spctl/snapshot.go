@@ -21,22 +21,28 @@ import (
 )
 
 func (c *cli) snapshotCommand() *cobra.Command {
-	return c.groupCommand("snapshot", "Save the cluster's state to a file, inspect a backup, or restore it", c.snapshotSaveCommand(), &cobra.Command{
-		Use: "inspect FILE", Short: "Check a backup and show what it contains; needs no node", Args: exactArgs("FILE"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx, cancel := c.followContext(cmd.Context())
-			defer cancel()
-			return c.inspectBackup(ctx, args[0])
-		},
-	}, c.snapshotRestoreCommand())
+	return c.groupCommand("snapshot", "Save the cluster's state to a file, inspect a backup, or restore it",
+		c.snapshotSaveCommand(), &cobra.Command{
+			Use:   "inspect FILE",
+			Short: "Check a backup and show what it contains; needs no node",
+			Args:  exactArgs("FILE"),
+			RunE: func(cmd *cobra.Command, args []string) error {
+				ctx, cancel := c.followContext(cmd.Context())
+				defer cancel()
+				return c.inspectBackup(ctx, args[0])
+			},
+		}, c.snapshotRestoreCommand())
 }
 
 func (c *cli) snapshotSaveCommand() *cobra.Command {
 	var f saveFlags
 	cmd := &cobra.Command{
-		Use: "save FILE", Short: "Save the state: active jobs, runs, results, maintenance; with --with-output the output too", Args: exactArgs("FILE"),
+		Use:   "save FILE",
+		Short: "Save the state: active jobs, runs, results, maintenance; with --with-output the output too",
+		Args:  exactArgs("FILE"),
 		Long: "Save the state: active jobs, runs, results, maintenance; with --with-output the output too. " +
-			"If FILE is -, the backup goes to standard output: spctl snapshot save - | ssh nas 'cat > saltpeter.backup'",
+			"If FILE is -, the backup goes to standard output: spctl snapshot save - | ssh nas 'cat > " +
+			"saltpeter.backup'",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			cl, err := c.connect()
 			if err != nil {
@@ -76,8 +82,10 @@ func (c *cli) showBackup(prefix string, b checkedBackup) {
 	if b.about.Output {
 		output = "output " + formatSize(b.totals.Output)
 	}
-	c.stdout("%s %s, index %d, term %d, %s, %s, %s, %s, sha256 %s\n", printable(prefix), formatSize(b.bytes), b.about.Index, b.about.Term,
-		units.Count(b.about.Jobs, "job"), units.Count(b.about.Runs, "run"), units.Count(b.about.Targets, "machine"), output, b.totals.SHA256)
+	c.stdout("%s %s, index %d, term %d, %s, %s, %s, %s, sha256 %s\n",
+		printable(prefix), formatSize(b.bytes), b.about.Index, b.about.Term,
+		units.Count(b.about.Jobs, "job"), units.Count(b.about.Runs, "run"), units.Count(b.about.Targets, "machine"),
+		output, b.totals.SHA256)
 }
 
 func (c *cli) inspectBackup(ctx context.Context, path string) error {
@@ -100,11 +108,14 @@ func backupReadError(path string, err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, backup.ErrForeign):
-		return saltpeter.Errorf(saltpeter.CodeInvalid, "%s is %w", path, err).WithHint("backups are made by: spctl snapshot save FILE")
+		return saltpeter.Errorf(saltpeter.CodeInvalid, "%s is %w", path, err).
+			WithHint("backups are made by: spctl snapshot save FILE")
 	case errors.Is(err, backup.ErrNewer):
-		return saltpeter.Errorf(saltpeter.CodeInvalid, "%s: %w", path, err).WithHint("use the spctl and the nodes of the version that saved it")
+		return saltpeter.Errorf(saltpeter.CodeInvalid, "%s: %w", path, err).
+			WithHint("use the spctl and the nodes of the version that saved it")
 	case errors.Is(err, backup.ErrDamaged):
-		return saltpeter.Errorf(saltpeter.CodeInvalid, "%s: %w", path, err).WithHint("take another backup; compare its sha256 with what snapshot save printed")
+		return saltpeter.Errorf(saltpeter.CodeInvalid, "%s: %w", path, err).
+			WithHint("take another backup; compare its sha256 with what snapshot save printed")
 	}
 	return fileError("read", path, err)
 }
@@ -112,10 +123,14 @@ func backupReadError(path string, err error) error {
 func (c *cli) snapshotRestoreCommand() *cobra.Command {
 	var yes, dryRun, foreign bool
 	cmd := &cobra.Command{
-		Use: "restore FILE", Short: "Replace the running cluster's state, on all nodes, with a backup", Args: exactArgs("FILE"),
+		Use:   "restore FILE",
+		Short: "Replace the running cluster's state, on all nodes, with a backup",
+		Args:  exactArgs("FILE"),
 		Long: "Replace the running cluster's state, on all nodes, with a backup. A new epoch begins. " +
-			"Runs that were unfinished in the backup end as 253 (restored), and scheduled times up to now are not caught up. " +
-			"Maintenance is turned on, so nothing starts until you end it. Commands running on machines are not touched.",
+			"Runs that were unfinished in the backup end as 253 (restored), and scheduled times up to now are not " +
+			"caught up. " +
+			"Maintenance is turned on, so nothing starts until you end it. " +
+			"Commands running on machines are not touched.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, cancel := c.followContext(cmd.Context())
 			defer cancel()
@@ -143,7 +158,9 @@ func (c *cli) snapshotRestoreCommand() *cobra.Command {
 
 type restoreFlags struct{ yes, dryRun, foreign bool }
 
-func (c *cli) restoreBackup(ctx context.Context, cl *client.Client, file *os.File, about backup.About, flags restoreFlags) error {
+func (c *cli) restoreBackup(
+	ctx context.Context, cl *client.Client, file *os.File, about backup.About, flags restoreFlags,
+) error {
 	preview, err := sendBackup(ctx, cl, file, true, flags.foreign)
 	if err != nil {
 		return err
@@ -153,11 +170,14 @@ func (c *cli) restoreBackup(ctx context.Context, cl *client.Client, file *os.Fil
 	}
 	plan := preview.Value
 	age := c.now().Sub(time.UnixMilli(about.Created)).Round(time.Second)
-	c.stderr("This REPLACES the state of cluster %s (index %d → %d, saved %s ago) on %s.\n", printable(plan.Cluster), plan.Before, about.Index, formatDuration(max(age, 0)), units.Count(plan.Members, "node"))
+	c.stderr("This REPLACES the state of cluster %s (index %d → %d, saved %s ago) on %s.\n", printable(plan.Cluster),
+		plan.Before, about.Index, formatDuration(max(age, 0)), units.Count(plan.Members, "node"))
 	if about.Cluster != plan.Cluster {
 		c.stderr("The backup is from another cluster: %s.\n", printable(about.Cluster))
 	}
-	c.stderr("Runs in progress (%d) are forgotten, or end as 253 (restored) if they are in the backup; their commands keep running. Maintenance will be on.\n", plan.Unfinished)
+	c.stderr(
+		"Runs in progress (%d) are forgotten, or end as 253 (restored) if they are in the backup; "+
+			"their commands keep running. Maintenance will be on.\n", plan.Unfinished)
 	if plan.Pushed {
 		c.stderr("The backup's pushed configuration becomes active, with its jobs, and the nodes' files are ignored.\n")
 	}
@@ -178,7 +198,9 @@ func (c *cli) restoreBackup(ctx context.Context, cl *client.Client, file *os.Fil
 }
 
 func (c *cli) showRestored(r *api.Restored) {
-	text := fmt.Sprintf("restored on %d/%d nodes (epoch %d, index %d); maintenance is ON so nothing starts. Check, then: spctl maintenance off --all\n", r.Reached, r.Members, r.Epoch, r.Index)
+	text := fmt.Sprintf(
+		"restored on %d/%d nodes (epoch %d, index %d); maintenance is ON so nothing starts. "+
+			"Check, then: spctl maintenance off --all\n", r.Reached, r.Members, r.Epoch, r.Index)
 	if r.Ended > 0 {
 		text += fmt.Sprintf("machines that were unfinished in the backup ended as 253 (restored): %d\n", r.Ended)
 	}
@@ -191,7 +213,9 @@ func (c *cli) showRestored(r *api.Restored) {
 	c.stdout("%s", text)
 }
 
-func sendBackup(ctx context.Context, cl *client.Client, f *os.File, dryRun, foreign bool) (client.Answer[api.Restored], error) {
+func sendBackup(
+	ctx context.Context, cl *client.Client, f *os.File, dryRun, foreign bool,
+) (client.Answer[api.Restored], error) {
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return client.Answer[api.Restored]{}, fileError("read", f.Name(), err)
 	}
@@ -202,7 +226,8 @@ func sendBackup(ctx context.Context, cl *client.Client, f *os.File, dryRun, fore
 // Without a terminal, it returns an error.
 func (c *cli) confirmByTyping(ctx context.Context, label, want string) error {
 	if !c.stdinTTY {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "this needs confirmation").WithHint("there is no terminal to ask on: give -y")
+		return saltpeter.Errorf(saltpeter.CodeConflict, "this needs confirmation").
+			WithHint("there is no terminal to ask on: give -y")
 	}
 	c.stderr("Type %s to continue (%s): ", label, printable(want))
 	answer, err := c.readLine(ctx)

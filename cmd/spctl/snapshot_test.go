@@ -146,11 +146,19 @@ func TestSnapshotFromStandardInput(t *testing.T) {
 	n := apitest.New()
 	runWithStdin := func(args ...string) (code int, out, errs string) {
 		var o, e syncBuffer
-		env := environment{in: bytes.NewReader(data), out: &o, errOut: &e, now: n.Now, socketPath: "/nonexistent", getenv: func(string) string { return "" }}
+		env := environment{
+			in:         bytes.NewReader(data),
+			out:        &o,
+			errOut:     &e,
+			now:        n.Now,
+			socketPath: "/nonexistent",
+			getenv:     func(string) string { return "" },
+		}
 		code = run(t.Context(), env, append([]string{"--addr", addr, "snapshot"}, args...))
 		return code, o.String(), e.String()
 	}
-	if code, out, errs := runWithStdin("inspect", "-"); code != 0 || !strings.Contains(out, "Holds     "+formatSize(uint64(len(data)))+",") {
+	if code, out, errs := runWithStdin("inspect", "-"); code != 0 ||
+		!strings.Contains(out, "Holds     "+formatSize(uint64(len(data)))+",") {
 		t.Errorf("inspect: exit %d, %s%s", code, out, errs)
 	}
 	if code, _, errs := runWithStdin("restore", "-", "-y"); code != 0 || !bytes.Equal(received.Bytes(), data) {

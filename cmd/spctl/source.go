@@ -24,8 +24,10 @@ func (c *cli) configSourceCommand() *cobra.Command {
 	filesCmd := &cobra.Command{
 		Use:   "files",
 		Short: "Switch back to the nodes' own files after a push",
-		Long: "Switch back to the nodes' own files after a push. The leader's files replace the pushed configuration, and later changes to the files apply again. " +
-			"The changes are shown first. If the files have errors, the pushed configuration stays active and the exit code is 8.",
+		Long: "Switch back to the nodes' own files after a push. " +
+			"The leader's files replace the pushed configuration, and later changes to the files apply again. " +
+			"The changes are shown first. If the files have errors, the pushed configuration stays active and the " +
+			"exit code is 8.",
 		Args: exactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.useFiles(cmd.Context(), dryRun, yes) },
 	}
@@ -49,7 +51,8 @@ func (c *cli) showSource(s *api.ConfigSource) {
 	if s.Source == api.SourcePushed {
 		origin = "pushed by " + s.Actor
 	}
-	c.stdout("revision %d: %s, with %s, since %s\n", s.Revision, printable(origin), units.Count(s.Jobs, "job"), c.formatTime(s.Since))
+	c.stdout("revision %d: %s, with %s, since %s\n",
+		s.Revision, printable(origin), units.Count(s.Jobs, "job"), c.formatTime(s.Since))
 	var differing []string
 	for _, n := range s.Nodes {
 		if n.Same != nil && !*n.Same {
@@ -74,13 +77,16 @@ func (c *cli) useFiles(ctx context.Context, dryRun, yes bool) error {
 	reloaded := &preview.Value
 	invalid := reloaded.Changes == nil && !reloaded.InForce
 	if reloaded.Changes != nil && !c.wantsJSONOrYAML() {
-		title := fmt.Sprintf("changes to revision %d from the files of the leader, %s", reloaded.Revision, printable(reloaded.Node))
+		title := fmt.Sprintf("changes to revision %d from the files of the leader, %s",
+			reloaded.Revision, printable(reloaded.Node))
 		c.showChanges(title, reloaded.Changes, nil)
 		if c.outErr != nil {
 			return c.outErr // don't apply changes that the user could not see
 		}
 		if len(reloaded.Others) > 0 {
-			c.stderrUnlessQuiet("%s\n", c.colorize(yellow, "! "+printable(strings.Join(reloaded.Others, ", "))+": files differ from those of "+printable(reloaded.Node)))
+			c.stderrUnlessQuiet("%s\n",
+				c.colorize(yellow, "! "+printable(strings.Join(reloaded.Others, ", "))+": files differ from those of "+
+					printable(reloaded.Node)))
 		}
 	}
 	if invalid || dryRun {
@@ -114,14 +120,17 @@ func (c *cli) sendUseFiles(ctx context.Context, from uint64, dryRun bool) (clien
 }
 
 func (c *cli) sendPush(ctx context.Context, p api.ConfigPush) (client.Answer[api.ConfigPushed], error) {
-	return callWithTimeout(ctx, c, func(ctx context.Context, cl *client.Client) (client.Answer[api.ConfigPushed], error) {
-		return cl.PushConfig(ctx, p)
-	})
+	return callWithTimeout(ctx, c,
+		func(ctx context.Context, cl *client.Client) (client.Answer[api.ConfigPushed], error) {
+			return cl.PushConfig(ctx, p)
+		})
 }
 
 // callWithTimeout makes one request with its own timeout, so that time spent at a prompt between requests does not
 // count.
-func callWithTimeout[T any](ctx context.Context, c *cli, call func(context.Context, *client.Client) (client.Answer[T], error)) (resp client.Answer[T], err error) {
+func callWithTimeout[T any](
+	ctx context.Context, c *cli, call func(context.Context, *client.Client) (client.Answer[T], error),
+) (resp client.Answer[T], err error) {
 	err = c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
 		resp, err = call(ctx, cl)
 		return err

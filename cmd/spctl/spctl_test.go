@@ -61,7 +61,9 @@ func serve(t *testing.T, n *apitest.Node) string {
 const authWarningLine = "! " + api.Banner + "\n"
 
 // runSpctl runs a command line against addr. It strips the authentication warning, which TestAuthWarning covers.
-func runSpctl(ctx context.Context, n *apitest.Node, addr string, vars map[string]string, args ...string) (code int, out, errs string) {
+func runSpctl(
+	ctx context.Context, n *apitest.Node, addr string, vars map[string]string, args ...string,
+) (code int, out, errs string) {
 	var o, e syncBuffer
 	env := environment{
 		out: &o, errOut: &e, now: n.Now, socketPath: "/nonexistent",
@@ -136,11 +138,25 @@ func TestScreens(t *testing.T) {
 		{"jobs-pause-duration", []string{"jobs", "pause", "backup_databases", "--for", "soon"}},
 		{"jobs-resume", []string{"jobs", "resume", "rotate_certs"}},
 		{"jobs-resume-not-paused", []string{"jobs", "resume", "backup_databases"}},
-		{"explain", []string{"jobs", "explain", "--expr", "30 2 * * mon", "--timezone", "Europe/Bucharest", "--after", "2026-11-23T00:00:00Z", "-n", "3"}},
-		{"explain-elsewhere", []string{"jobs", "explain", "--expr", "30 23 * * thu", "--timezone", "America/New_York", "--except", "2026-12-03", "--after", "2026-11-27", "--tz", "Asia/Tokyo", "-n", "2"}},
-		{"explain-json", []string{"jobs", "explain", "--expr", "0 0 2 13 * 5 *", "--after", "2026-11-23T00:00:00Z", "-n", "2", "-o", "json"}},
-		{"explain-or", []string{"jobs", "explain", "--expr", "0 2 13 * 5", "--day-match", "or", "--after", "2026-11-23T00:00:00Z", "-n", "3"}},
-		{"explain-and", []string{"jobs", "explain", "--expr", "0 2 13 * 5", "--day-match", "and", "--after", "2026-11-23T00:00:00Z", "-n", "2"}},
+		{"explain", []string{
+			"jobs", "explain", "--expr", "30 2 * * mon", "--timezone", "Europe/Bucharest", "--after",
+			"2026-11-23T00:00:00Z", "-n", "3",
+		}},
+		{"explain-elsewhere", []string{
+			"jobs", "explain", "--expr", "30 23 * * thu", "--timezone", "America/New_York", "--except", "2026-12-03",
+			"--after", "2026-11-27", "--tz", "Asia/Tokyo", "-n", "2",
+		}},
+		{"explain-json", []string{
+			"jobs", "explain", "--expr", "0 0 2 13 * 5 *", "--after", "2026-11-23T00:00:00Z", "-n", "2", "-o", "json",
+		}},
+		{"explain-or", []string{
+			"jobs", "explain", "--expr", "0 2 13 * 5", "--day-match", "or", "--after",
+			"2026-11-23T00:00:00Z", "-n", "3",
+		}},
+		{"explain-and", []string{
+			"jobs", "explain", "--expr", "0 2 13 * 5", "--day-match", "and", "--after",
+			"2026-11-23T00:00:00Z", "-n", "2",
+		}},
 		{"explain-never", []string{"jobs", "explain", "--expr", "0 0 2 30 2 * *"}},
 		{"explain-invalid", []string{"jobs", "explain", "--expr", "*/60 25 * * *"}},
 		{"explain-invalid-json", []string{"jobs", "explain", "--expr", "*/60 * * * *", "-o", "json"}},
@@ -263,7 +279,9 @@ func TestScreens(t *testing.T) {
 		{"report-partly-kept", []string{"report", "--since", "7d"}},
 		{"why-too-old", []string{"why", "backup_databases", "--at", "2026-11-01"}},
 		{"runs-too-old", []string{"runs", "--until", "2026-11-01"}},
-		{"runs-outcome", []string{"runs", "--job", "backup_*,nothing", "-m", "db19", "--outcome", "failed", "--cause", "tick"}},
+		{"runs-outcome", []string{
+			"runs", "--job", "backup_*,nothing", "-m", "db19", "--outcome", "failed", "--cause", "tick",
+		}},
 		{"runs-bad-cause", []string{"runs", "--cause", "cron"}},
 		{"machines-wide", []string{"machines", "db*", "-o", "wide"}},
 		{"skips", []string{"jobs", "skips"}},
@@ -281,7 +299,9 @@ func TestScreens(t *testing.T) {
 		{"start-failed-of-other", []string{"start", "rotate_certs", "--failed-of", failedRun}},
 		{"start-quiet", []string{"start", "backup_databases", "-q"}},
 		{"maintenance-on-list", []string{"maintenance", "on", "-m", "db07,db19", "-m", "bd33", "--for", "1h30m"}},
-		{"maintenance-on-planned", []string{"maintenance", "on", "--group", "d*", "--from", "22:00 Europe/Bucharest", "--until", "06:00"}},
+		{"maintenance-on-planned", []string{
+			"maintenance", "on", "--group", "d*", "--from", "22:00 Europe/Bucharest", "--until", "06:00",
+		}},
 		{"maintenance-on-salts", []string{"maintenance", "on", "-m", "G@role:db", "--for", "1h"}},
 		{"maintenance-on-time-bad", []string{"maintenance", "on", "--all", "--until", "soon"}},
 		{"format-typo", []string{"status", "-o", "xml"}},
@@ -307,9 +327,19 @@ func TestScreens(t *testing.T) {
 // TestExitCodes checks the exit code and the error format for every error code that a node can return.
 func TestExitCodes(t *testing.T) {
 	want := map[saltpeter.ErrorCode]int{
-		saltpeter.CodeInvalid: 2, saltpeter.CodeTooLarge: 2, saltpeter.CodeNotFound: 3, saltpeter.CodeUnauthenticated: 4, saltpeter.CodeForbidden: 4,
-		saltpeter.CodeConflict: 5, saltpeter.CodeMismatch: 5, saltpeter.CodeTooMany: 6, saltpeter.CodeNoLeader: 6, saltpeter.CodeUnavailable: 6,
-		saltpeter.CodeTimeout: 7, saltpeter.CodeConfig: 8, saltpeter.CodeInternal: 1,
+		saltpeter.CodeInvalid:         2,
+		saltpeter.CodeTooLarge:        2,
+		saltpeter.CodeNotFound:        3,
+		saltpeter.CodeUnauthenticated: 4,
+		saltpeter.CodeForbidden:       4,
+		saltpeter.CodeConflict:        5,
+		saltpeter.CodeMismatch:        5,
+		saltpeter.CodeTooMany:         6,
+		saltpeter.CodeNoLeader:        6,
+		saltpeter.CodeUnavailable:     6,
+		saltpeter.CodeTimeout:         7,
+		saltpeter.CodeConfig:          8,
+		saltpeter.CodeInternal:        1,
 	}
 	if len(want) != len(exitCodes) {
 		t.Errorf("the table has %d codes, the test %d", len(exitCodes), len(want))
@@ -326,7 +356,8 @@ func TestExitCodes(t *testing.T) {
 			}
 			got, out, errs = runSpctl(t.Context(), n, addr, nil, "config", "reload", "-o", "json")
 			var p api.Problem
-			if err := json.Unmarshal([]byte(errs), &p); err != nil || got != exit || out != "" || p.Code != code || p.Hint != "mend it" {
+			if err := json.Unmarshal([]byte(errs), &p); err != nil || got != exit || out != "" || p.Code != code ||
+				p.Hint != "mend it" {
 				t.Errorf("json: exit %d, stdout %q, stderr %q (%v)", got, out, errs, err)
 			}
 		})
@@ -341,7 +372,8 @@ func TestStartTimeoutPrintsRetryCommand(t *testing.T) {
 	addr := serve(t, n)
 	code, _, errs := runSpctl(t.Context(), n, addr, nil, "start", "a b", "-m", "x,y", "--note", "why not")
 	key := generatedKey.FindString(errs)
-	want := "error: no word of it\n  the run may or may not have started; this command retries without starting a second run:\n" +
+	want := "error: no word of it\n" +
+		"  the run may or may not have started; this command retries without starting a second run:\n" +
 		"  spctl start 'a b' --idempotency-key " + key + " -m 'x,y' --note 'why not'\n"
 	if code != exitTimeout || errs != want {
 		t.Errorf("exit %d\n%s\nwant\n%s", code, errs, want)
@@ -370,10 +402,12 @@ func TestNotAuthenticated(t *testing.T) {
 	n := apitest.SampleNode()
 	n.Configure(func(s *saltpeter.Settings) { s.Auth = "token" })
 	code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "jobs")
-	if code != exitForbidden || !strings.Contains(errs, "\n  SPCTL_ADDR=unix:///run/saltpeter/admin.sock spctl token create") {
+	if code != exitForbidden ||
+		!strings.Contains(errs, "\n  SPCTL_ADDR=unix:///run/saltpeter/admin.sock spctl token create") {
 		t.Errorf("exit %d, %q", code, errs)
 	}
-	if _, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "version"); !strings.Contains(out, "none was given") { // the node responds, but requires a token
+	// the node responds, but requires a token
+	if _, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "version"); !strings.Contains(out, "none was given") {
 		t.Errorf("version: %q", out)
 	}
 }
@@ -398,8 +432,11 @@ func TestCommandsWithoutLeader(t *testing.T) {
 				s.Role = "candidate"
 				s.Leader = ""
 				s.Members[0].Leader = false
-				s.Members = append(s.Members, api.Member{Name: "sp-2", ID: "2", Address: "10.0.1.12:8890", Voter: true, Seen: "gone"},
-					api.Member{Name: "sp-3", ID: "3", Address: "10.0.1.13:8890", Voter: true, Seen: "alive"}, api.Member{Name: "sp-4", ID: "4", Address: "10.0.1.14:8890"})
+				s.Members = append(s.Members, api.Member{
+					Name: "sp-2", ID: "2", Address: "10.0.1.12:8890", Voter: true, Seen: "gone",
+				},
+					api.Member{Name: "sp-3", ID: "3", Address: "10.0.1.13:8890", Voter: true, Seen: "alive"},
+					api.Member{Name: "sp-4", ID: "4", Address: "10.0.1.14:8890"})
 			})
 			n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader answered in time"))
 			code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, args...)
@@ -413,7 +450,8 @@ func TestStatusFailsWithoutLeader(t *testing.T) {
 	n.SetStatus(func(s *summary.NodeStatus) { s.Leader = "" })
 	n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
 	code, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "status")
-	if code != exitFailed || !strings.Contains(out, "no leader") || !strings.Contains(out, "! this is the node's local view") {
+	if code != exitFailed || !strings.Contains(out, "no leader") ||
+		!strings.Contains(out, "! this is the node's local view") {
 		t.Errorf("exit %d\n%s", code, out)
 	}
 }
@@ -435,7 +473,9 @@ func TestStatusOfJoiningNode(t *testing.T) {
 // spctl jobs must mention a maintenance window that covers a job, because the next scheduled time alone is misleading.
 func TestJobsUnderMaintenance(t *testing.T) {
 	n := apitest.SampleNode()
-	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "db", FromMillis: 1, Actor: "mira", Reason: "SAN firmware"})
+	n.AddWindow(saltpeter.Window{
+		Scope: saltpeter.ScopeGroup, Name: "db", FromMillis: 1, Actor: "mira", Reason: "SAN firmware",
+	})
 	for job, covered := range map[string]bool{"backup_databases": true, "rotate_certs": false, "": true} {
 		args := []string{"jobs"}
 		if job != "" {
@@ -455,7 +495,8 @@ func TestStatusLimitsMachineWindows(t *testing.T) {
 	}
 	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "backup", File: true})
 	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "status")
-	if strings.Count(out, "! maintenance of ") != 7 || !strings.Contains(out, "\n! maintenance of job backup") || !strings.Contains(out, "\n! maintenance of 9995 machines more: spctl maintenance\n") {
+	if strings.Count(out, "! maintenance of ") != 7 || !strings.Contains(out, "\n! maintenance of job backup") ||
+		!strings.Contains(out, "\n! maintenance of 9995 machines more: spctl maintenance\n") {
 		t.Errorf("%s", out)
 	}
 }
@@ -478,10 +519,14 @@ func TestMaintenanceOff(t *testing.T) {
 func TestReloadWithInvalidFiles(t *testing.T) {
 	n := apitest.SampleNode()
 	n.SetStatus(func(s *summary.NodeStatus) {
-		s.Problems = []saltpeter.Problem{{File: "a.yaml", Line: 2, Col: 3, Level: "error", Message: "no"}, {File: "b.yaml", Level: "error", Message: "neither"}}
+		s.Problems = []saltpeter.Problem{
+			{File: "a.yaml", Line: 2, Col: 3, Level: "error", Message: "no"},
+			{File: "b.yaml", Level: "error", Message: "neither"},
+		}
 	})
 	code, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "config", "reload")
-	want := "a.yaml:2:3: error: no\nb.yaml: error: neither\nthe files of sp-1 are not active: revision 7 stays, with 3 jobs, since 2026-11-23 05:05:00 UTC\n"
+	want := "a.yaml:2:3: error: no\nb.yaml: error: neither\n" +
+		"the files of sp-1 are not active: revision 7 stays, with 3 jobs, since 2026-11-23 05:05:00 UTC\n"
 	if code != exitInvalidConfig || out != want {
 		t.Errorf("exit %d\n%s", code, out)
 	}
@@ -494,7 +539,8 @@ func TestStatusLimitsProblems(t *testing.T) {
 		s.Problems = slices.Repeat([]saltpeter.Problem{{File: "a.yaml", Level: "error", Message: "no"}}, 5000)
 	})
 	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "status")
-	if !strings.Contains(out, "! 4980 more problems with the files; see: spctl config check\n") || strings.Count(out, "a.yaml") != 20 {
+	if !strings.Contains(out, "! 4980 more problems with the files; see: spctl config check\n") ||
+		strings.Count(out, "a.yaml") != 20 {
 		t.Errorf("%.3000s", out)
 	}
 }
@@ -522,7 +568,13 @@ func TestAddressPrecedence(t *testing.T) {
 		}
 	}()
 	pauseJob := func(vars map[string]string, socket string, args ...string) int {
-		return run(t.Context(), environment{out: io.Discard, errOut: io.Discard, now: n.Now, socketPath: socket, getenv: func(k string) string { return vars[k] }}, append(args, "jobs", "pause", "rotate_certs"))
+		return run(t.Context(), environment{
+			out:        io.Discard,
+			errOut:     io.Discard,
+			now:        n.Now,
+			socketPath: socket,
+			getenv:     func(k string) string { return vars[k] },
+		}, append(args, "jobs", "pause", "rotate_certs"))
 	}
 	tests := []struct {
 		name   string
@@ -533,7 +585,8 @@ func TestAddressPrecedence(t *testing.T) {
 	}{
 		{"socket", nil, path, nil, "unix socket"},
 		{"variable before socket", map[string]string{"SPCTL_ADDR": addr}, path, nil, "127.0.0.1"},
-		{"flag before variable", map[string]string{"SPCTL_ADDR": addr}, path, []string{"--addr", "unix://" + path}, "unix socket"},
+		{"flag before variable", map[string]string{"SPCTL_ADDR": addr}, path, []string{"--addr", "unix://" + path},
+			"unix socket"},
 		{"a list", map[string]string{"SPCTL_ADDR": "unix:///nonexistent," + addr}, path, nil, "127.0.0.1"},
 	}
 	for _, test := range tests {
@@ -584,12 +637,22 @@ func TestColor(t *testing.T) {
 		vars map[string]string
 		want bool
 	}{
-		{false, "auto", nil, false}, {true, "auto", nil, true}, {true, "never", nil, false}, {false, "always", nil, true},
-		{true, "auto", map[string]string{"NO_COLOR": "1"}, false}, {false, "auto", map[string]string{"CLICOLOR_FORCE": "1"}, true},
-		{true, "auto", map[string]string{"TERM": "dumb"}, false}, {false, "auto", map[string]string{"CLICOLOR_FORCE": "0"}, false},
+		{false, "auto", nil, false},
+		{true, "auto", nil, true},
+		{true, "never", nil, false},
+		{false, "always", nil, true},
+		{true, "auto", map[string]string{"NO_COLOR": "1"}, false},
+		{false, "auto",
+			map[string]string{"CLICOLOR_FORCE": "1"}, true},
+		{true, "auto", map[string]string{"TERM": "dumb"}, false},
+		{false, "auto",
+			map[string]string{"CLICOLOR_FORCE": "0"}, false},
 	}
 	for _, test := range tests {
-		c := &cli{environment: environment{stdoutTTY: test.tty, getenv: func(k string) string { return test.vars[k] }}, color: test.flag}
+		c := &cli{
+			environment: environment{stdoutTTY: test.tty, getenv: func(k string) string { return test.vars[k] }},
+			color:       test.flag,
+		}
 		if got := c.colorize(red, "x") != "x"; got != test.want {
 			t.Errorf("%+v: painted %v", test, got)
 		}
@@ -602,7 +665,14 @@ func TestControlCharactersInNamesAreReplaced(t *testing.T) {
 	n.AddJob("evil\u009b31m", func(s *saltpeter.JobStatus) { s.Job.Group = "g\x1b[2J" })
 	n.AddRun("evil\u009b31m", n.Now(), "m\r\x07")
 	addr := serve(t, n)
-	for _, args := range [][]string{{"jobs"}, {"runs"}, {"status"}, {"jobs", "show", "evil\u009b31m"}, {"jobs", "show", "evil\u009b31"}, {"jobs", "pause", "evil\u009b31m"}} {
+	for _, args := range [][]string{
+		{"jobs"},
+		{"runs"},
+		{"status"},
+		{"jobs", "show", "evil\u009b31m"},
+		{"jobs", "show", "evil\u009b31"},
+		{"jobs", "pause", "evil\u009b31m"},
+	} {
 		_, out, errs := runSpctl(t.Context(), n, addr, nil, args...)
 		if strings.ContainsAny(out+errs, "\x1b\r\x07\u009b") {
 			t.Errorf("%q shows control characters:\n%q\n%q", args, out, errs)
@@ -624,7 +694,8 @@ func TestConfigCheckValidatesCertificate(t *testing.T) {
 	if code, out := check("/nowhere.pem"); code != 0 {
 		t.Errorf("exit %d, %s", code, out)
 	}
-	if code, out := check(filepath.Join(dir, "a.yaml")); code != exitInvalidConfig || !strings.Contains(out, "a.yaml:2:17: error: saltpeter_config.api_tls_cert: ") {
+	if code, out := check(filepath.Join(dir, "a.yaml")); code != exitInvalidConfig ||
+		!strings.Contains(out, "a.yaml:2:17: error: saltpeter_config.api_tls_cert: ") {
 		t.Errorf("exit %d, %s", code, out)
 	}
 }

@@ -24,7 +24,8 @@ func (c *cli) startCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "start JOB [NAME=VALUE...]",
 		Short: "Start a run of a job now",
-		Long: "Start a run of a job now. With --follow it shows states and output until the run is finished, and exits with 1 if it is not ok. " +
+		Long: "Start a run of a job now. With --follow it shows states and output until the run is finished, " +
+			"and exits with 1 if it is not ok. " +
 			"On a terminal it asks before it starts on more than 10 machines. NAME=VALUE sets a parameter of the job.",
 		Args: minArgs(1, "JOB"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -74,7 +75,8 @@ func parseParameters(args []string) (map[string]string, error) {
 	for _, arg := range args {
 		name, value, ok := strings.Cut(arg, "=")
 		if !ok || name == "" {
-			return nil, usageErrorf("%q is not a parameter", arg).WithHint("write NAME=VALUE; spctl jobs show JOB has the names")
+			return nil, usageErrorf("%q is not a parameter", arg).
+				WithHint("write NAME=VALUE; spctl jobs show JOB has the names")
 		}
 		if !utf8.ValidString(arg) {
 			return nil, usageErrorf("the parameter %q is not UTF-8", arg)
@@ -106,7 +108,8 @@ func (c *cli) selectFailedMachines(ctx context.Context, cl *client.Client, id st
 		}
 	}
 	if len(req.Machines) == 0 {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "run %s failed on no machine", run.ID).WithHint("see: spctl runs machines %s", shellQuote(run.ID))
+		return saltpeter.Errorf(saltpeter.CodeConflict, "run %s failed on no machine", run.ID).
+			WithHint("see: spctl runs machines %s", shellQuote(run.ID))
 	}
 	req.Parent = run.ID
 	return nil
@@ -165,7 +168,9 @@ func (c *cli) startRun(ctx context.Context, req client.Start, follow bool) error
 	defer cancel()
 	resp, err := cl.Start(reqCtx, req)
 	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == saltpeter.CodeTimeout {
-		return e.WithHint("the run may or may not have started; this command retries without starting a second run:\n%s", retryCommandLine(req))
+		return e.WithHint(
+			"the run may or may not have started; this command retries without starting a second run:\n%s",
+			retryCommandLine(req))
 	}
 	if err != nil {
 		return withJobHint(reqCtx, cl, req.Job, err)
@@ -238,7 +243,9 @@ func (c *cli) followAttempts(ctx context.Context, cl *client.Client, id string) 
 }
 
 // awaitRetry waits until the pending retry of run has started or was dropped, and returns the updated run.
-func (c *cli) awaitRetry(ctx context.Context, cl *client.Client, run client.Answer[api.Run]) (client.Answer[api.Run], error) {
+func (c *cli) awaitRetry(
+	ctx context.Context, cl *client.Client, run client.Answer[api.Run],
+) (client.Answer[api.Run], error) {
 	tag, lastResponse := "", c.now()
 	for run.Value.Retry.At != 0 {
 		resp, newTag, err := cl.WaitRun(ctx, run.Value.ID, tag, longPollTimeout)

@@ -17,7 +17,8 @@ func (c *cli) statusCommand() *cobra.Command {
 		Use:   "status",
 		Short: "Show the state of the node, the cluster and the configuration",
 		Long: "Show the state of the node, the cluster and the configuration. " +
-			"The exit code is 1 while something is broken, the files have errors, no leader is known or no Salt master works. " +
+			"The exit code is 1 while something is broken, the files have errors, no leader is known or no Salt " +
+			"master works. " +
 			"One node being down doesn't count: use spctl cluster health for that.",
 		Args: exactArgs(),
 		RunE: c.clientRunE(c.status),
@@ -36,7 +37,8 @@ func (c *cli) status(ctx context.Context, cl *client.Client, _ []string) error {
 func (c *cli) showStatus(s *api.Status) {
 	var b strings.Builder
 	line := func(name, format string, args ...any) {
-		fmt.Fprintf(&b, "%s %s\n", c.colorize(faint, fmt.Sprintf("%-11s", name)), printable(fmt.Sprintf(format, args...)))
+		fmt.Fprintf(&b, "%s %s\n",
+			c.colorize(faint, fmt.Sprintf("%-11s", name)), printable(fmt.Sprintf(format, args...)))
 	}
 	uptime := "-"
 	if s.Node.Started != 0 {
@@ -79,7 +81,8 @@ func (c *cli) configLine(info *api.ConfigInfo) string {
 		return "none is active yet"
 	}
 	if info.Source == api.SourcePushed {
-		return fmt.Sprintf("revision %d · since %s · pushed by %s; files are ignored until: spctl config source files", info.Revision, c.relativeTime(info.Since), info.Actor)
+		return fmt.Sprintf("revision %d · since %s · pushed by %s; files are ignored until: spctl config source files",
+			info.Revision, c.relativeTime(info.Since), info.Actor)
 	}
 	return fmt.Sprintf("revision %d · since %s · from %s", info.Revision, c.relativeTime(info.Since), info.Actor)
 }
@@ -133,7 +136,8 @@ func (c *cli) showStatusWarnings(s *api.Status) {
 	}
 	addAll(red, s.Faults)
 	if cert := s.Certificate; cert != nil && cert.Level != "" {
-		add(map[string]string{api.LevelWarn: yellow, api.LevelFail: red}[cert.Level], "API: %s (%s)", cert.Problem, api.CertificateHint)
+		add(map[string]string{api.LevelWarn: yellow, api.LevelFail: red}[cert.Level], "API: %s (%s)",
+			cert.Problem, api.CertificateHint)
 	}
 	if s.Forming != "" {
 		add(yellow, "%s", s.Forming)
@@ -177,7 +181,8 @@ func (c *cli) showStatusWarnings(s *api.Status) {
 	}
 	for i, p := range s.Config.Problems {
 		if i == maxProblemsShown {
-			add(yellow, "%s with the files; see: spctl config check", units.Count(len(s.Config.Problems)-i, "more problem"))
+			add(yellow, "%s with the files; see: spctl config check",
+				units.Count(len(s.Config.Problems)-i, "more problem"))
 			break
 		}
 		color := yellow
@@ -220,7 +225,8 @@ func (c *cli) windowLines(windows []api.Window) []string {
 		}
 	}
 	if machines > maxMachineWindowsShown {
-		lines = append(lines, fmt.Sprintf("maintenance of %s more: spctl maintenance", units.Count(machines-maxMachineWindowsShown, "machine")))
+		lines = append(lines, fmt.Sprintf("maintenance of %s more: spctl maintenance",
+			units.Count(machines-maxMachineWindowsShown, "machine")))
 	}
 	return lines
 }

@@ -49,7 +49,8 @@ func withMachineHint(ctx context.Context, cl *client.Client, run string, names [
 	inRun := collectNames(machines.Items, nil, func(m *api.Machine) string { return m.Machine })
 	for _, name := range names {
 		if !slices.Contains(inRun, name) {
-			return apiErr.WithHint("%s", didYouMean(suggest.Nearest(name, inRun), "see: spctl runs machines "+shellQuote(run)))
+			return apiErr.WithHint("%s",
+				didYouMean(suggest.Nearest(name, inRun), "see: spctl runs machines "+shellQuote(run)))
 		}
 	}
 	return err

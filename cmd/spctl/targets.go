@@ -20,7 +20,8 @@ func (c *cli) targetsCommand() *cobra.Command {
 		Use:   "targets JOB",
 		Short: "Show the machines that a job's expression matches now; nothing is started",
 		Long: "Show the machines that a job's expression matches now, according to the Salt masters. " +
-			"This includes machines that are down, and listed ids whose key no master has accepted. Nothing is started. " +
+			"This includes machines that are down, and listed ids whose key no master has accepted. " +
+			"Nothing is started. " +
 			"--ping checks which machines are up (10 s at most).",
 		Args: exactArgs("JOB"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
@@ -108,7 +109,10 @@ func targetSummary(t *api.JobTargets) string {
 			maintenance++
 		}
 	}
-	parts := []string{fmt.Sprintf("%s: %s matches %s", t.TargetType, strings.Join(t.Targets, ","), units.Count(len(t.Machines), "machine"))}
+	parts := []string{
+		fmt.Sprintf("%s: %s matches %s",
+			t.TargetType, strings.Join(t.Targets, ","), units.Count(len(t.Machines), "machine")),
+	}
 	if t.Pinged {
 		parts = append(parts, fmt.Sprintf("%d up", up))
 	}

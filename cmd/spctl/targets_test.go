@@ -28,19 +28,27 @@ func (fakeSalt) Masters(context.Context) []api.SaltMaster {
 }
 
 func (fakeSalt) Match(_ context.Context, kind string, targets []string, ping bool) (api.Matched, error) {
-	out := api.Matched{TargetType: kind, Targets: targets, Launcher: "salt", Pinged: ping, Machines: []api.MatchedMachine{}}
+	out := api.Matched{
+		TargetType: kind, Targets: targets, Launcher: "salt", Pinged: ping, Machines: []api.MatchedMachine{},
+	}
 	switch {
 	case kind == "nodegroup":
-		return out, saltpeter.Errorf(saltpeter.CodeConfig, "nodegroup: %s: salt01: target expression is not understood by salt: unknown nodegroup", targets[0]).
+		return out, saltpeter.Errorf(saltpeter.CodeConfig,
+			"nodegroup: %s: salt01: target expression is not understood by salt: unknown nodegroup", targets[0]).
 			WithHint("correct targets or target_type of the job")
 	case kind == "range":
-		return out, saltpeter.Errorf(saltpeter.CodeUnavailable, "no Salt master could say: no Salt master is known").WithHint("see: spctl doctor")
+		return out, saltpeter.Errorf(saltpeter.CodeUnavailable, "no Salt master could say: no Salt master is known").
+			WithHint("see: spctl doctor")
 	case slices.Contains(targets, "nothing*"):
 		return out, nil
 	}
 	out.Failed = []string{"salt02: salt denies it: no right for wheel"}
 	yes, no := true, false
-	out.Machines = []api.MatchedMachine{{Machine: "db07", Known: true, Masters: []string{"salt01", "salt03"}}, {Machine: "db19", Known: true, Masters: []string{"salt01"}}, {Machine: "ghost"}}
+	out.Machines = []api.MatchedMachine{
+		{Machine: "db07", Known: true, Masters: []string{"salt01", "salt03"}},
+		{Machine: "db19", Known: true, Masters: []string{"salt01"}},
+		{Machine: "ghost"},
+	}
 	out.Unknown = 1
 	if ping {
 		out.Machines[0].Up = &yes
@@ -52,11 +60,25 @@ func (fakeSalt) Match(_ context.Context, kind string, targets []string, ping boo
 
 func (fakeSalt) Diagnose(_ context.Context, machines []string) (api.Health, error) {
 	if len(machines) == 0 {
-		return api.Health{Healthy: true, Checks: []api.Check{{Level: api.LevelOK, Check: "master", Text: "salt01 answers"}}}, nil
+		return api.Health{
+			Healthy: true, Checks: []api.Check{{Level: api.LevelOK, Check: "master", Text: "salt01 answers"}},
+		}, nil
 	}
 	return api.Health{Checks: []api.Check{
-		{Level: api.LevelFail, Check: "wrapper", Machine: "web-12", Text: "minion web-12 answered ping but sp_wrapper is missing (exit 127)", Hint: "install with: salt 'web-12' state.apply saltpeter.wrapper"},
-		{Level: api.LevelWarn, Check: "clock", Node: "sp-1", Text: "1.8s off the leader's (limit 1s)", Hint: "check NTP on it and on the leader"},
+		{
+			Level:   api.LevelFail,
+			Check:   "wrapper",
+			Machine: "web-12",
+			Text:    "minion web-12 answered ping but sp_wrapper is missing (exit 127)",
+			Hint:    "install with: salt 'web-12' state.apply saltpeter.wrapper",
+		},
+		{
+			Level: api.LevelWarn,
+			Check: "clock",
+			Node:  "sp-1",
+			Text:  "1.8s off the leader's (limit 1s)",
+			Hint:  "check NTP on it and on the leader",
+		},
 		{Level: api.LevelOK, Check: "ping", Machine: "web-12", Text: "answers"},
 	}}, nil
 }
@@ -64,17 +86,34 @@ func (fakeSalt) Diagnose(_ context.Context, machines []string) (api.Health, erro
 // DiagnoseFleet reports on 1,000 machines in two pages. Four machines lack the wrapper, and two can't reach a node.
 func (fakeSalt) DiagnoseFleet(_ context.Context, after string) (api.Diagnosis, error) {
 	missing := func(id string) api.Check {
-		return api.Check{Level: api.LevelFail, Check: "wrapper", Machine: id, Text: "minion " + id + " answered ping but sp_wrapper is missing (exit 127)", Hint: "install with: salt '" + id + "' state.apply saltpeter.wrapper"}
+		return api.Check{
+			Level:   api.LevelFail,
+			Check:   "wrapper",
+			Machine: id,
+			Text:    "minion " + id + " answered ping but sp_wrapper is missing (exit 127)",
+			Hint:    "install with: salt '" + id + "' state.apply saltpeter.wrapper",
+		}
 	}
 	unreachable := func(id string, ms int) api.Check {
-		return api.Check{Level: api.LevelWarn, Check: "gateway", Machine: id, Text: fmt.Sprintf("%s does not reach wss://10.0.0.2:8889: timeout after %d ms", id, ms)}
+		return api.Check{
+			Level:   api.LevelWarn,
+			Check:   "gateway",
+			Machine: id,
+			Text:    fmt.Sprintf("%s does not reach wss://10.0.0.2:8889: timeout after %d ms", id, ms),
+		}
 	}
 	if after == "" {
 		return api.Diagnosis{Health: api.Health{Checks: []api.Check{
-			missing("web-1"), missing("web-2"), {Level: api.LevelWarn, Check: "master", Text: "salt02: salt master can't be reached"}, unreachable("db07", 6007),
+			missing("web-1"), missing("web-2"),
+			{Level: api.LevelWarn, Check: "master", Text: "salt02: salt master can't be reached"},
+			unreachable("db07", 6007),
 		}}, Machines: 500, Total: 1000, Next: "web-2"}, nil
 	}
-	return api.Diagnosis{Health: api.Health{Checks: []api.Check{missing("web-3"), missing("web-4"), unreachable("web-9", 6002)}}, Machines: 500, Total: 1000}, nil
+	return api.Diagnosis{
+		Health:   api.Health{Checks: []api.Check{missing("web-3"), missing("web-4"), unreachable("web-9", 6002)}},
+		Machines: 500,
+		Total:    1000,
+	}, nil
 }
 
 // serveWithFakeSalt serves a sample node that uses fakeSalt and has jobs with various targets. It returns the node and
@@ -90,7 +129,8 @@ func serveWithFakeSalt(t *testing.T) (*apitest.Node, string) {
 			}
 		})
 	}
-	job("match", "compound", "G@role:db or L@ghost", func(j *saltpeter.Job) { j.NumberOfTargets, j.Batch = 1, saltpeter.Batch{Size: 10} })
+	job("match", "compound", "G@role:db or L@ghost",
+		func(j *saltpeter.Job) { j.NumberOfTargets, j.Batch = 1, saltpeter.Batch{Size: 10} })
 	job("group", "nodegroup", "nosuch", nil)
 	job("range", "range", "%x", nil)
 	job("none", "glob", "nothing*", func(j *saltpeter.Job) { j.Group = "frozen" })
@@ -180,9 +220,18 @@ func TestStartConfirmation(t *testing.T) {
 			srv := httptest.NewServer(s.Handler(server.OriginNetwork))
 			defer srv.Close()
 			var errs syncBuffer
-			env := environment{in: strings.NewReader(tt.answer), out: io.Discard, errOut: &errs, stdinTTY: tt.stdinTTY, stdoutTTY: tt.stdoutTTY, now: n.Now, getenv: func(string) string { return "" }}
+			env := environment{
+				in:        strings.NewReader(tt.answer),
+				out:       io.Discard,
+				errOut:    &errs,
+				stdinTTY:  tt.stdinTTY,
+				stdoutTTY: tt.stdoutTTY,
+				now:       n.Now,
+				getenv:    func(string) string { return "" },
+			}
 			code := run(t.Context(), env, append([]string{"--addr", srv.URL, "start"}, strings.Fields(tt.args)...))
-			if asked := strings.Contains(errs.String(), "Start all on 11 machines? [y/N] "); asked != tt.wantPrompt || code != tt.code {
+			if asked := strings.Contains(errs.String(), "Start all on 11 machines? [y/N] "); asked != tt.wantPrompt ||
+				code != tt.code {
 				t.Errorf("asked %v, exit %d: %s", asked, code, &errs)
 			}
 			if started := len(n.Actors()) > 0; started != (code != exitConflict) {
@@ -201,9 +250,19 @@ func TestConfirmationInterrupted(t *testing.T) {
 	defer typed.Close()
 	var errs syncBuffer
 	code := make(chan int, 1)
-	env := environment{in: in, out: io.Discard, errOut: &errs, stdinTTY: true, stdoutTTY: true, now: n.Now, getenv: func(string) string { return "" }}
+	env := environment{
+		in:        in,
+		out:       io.Discard,
+		errOut:    &errs,
+		stdinTTY:  true,
+		stdoutTTY: true,
+		now:       n.Now,
+		getenv:    func(string) string { return "" },
+	}
 	go func() {
-		code <- run(ctx, env, []string{"--addr", serve(t, n), "start", "j", "-m", strings.Join(strings.Fields(manyMachines(11)), ",")})
+		code <- run(ctx, env, []string{
+			"--addr", serve(t, n), "start", "j", "-m", strings.Join(strings.Fields(manyMachines(11)), ","),
+		})
 	}()
 	waitFor(t, "the question", func() bool { return strings.Contains(errs.String(), "[y/N]") })
 	cancel()

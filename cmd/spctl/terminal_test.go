@@ -19,8 +19,15 @@ func runOnTerminal(t *testing.T, n *apitest.Node, typed string, args ...string) 
 	var o, e syncBuffer
 	addr := serve(t, n)
 	code = run(t.Context(), environment{
-		in: strings.NewReader(typed), out: &o, errOut: &e, stdoutTTY: true, stdinTTY: true, termWidth: 80, now: n.Now, socketPath: "/nonexistent",
-		getenv: func(name string) string { return map[string]string{"SPCTL_ADDR": addr, "NO_COLOR": "1"}[name] },
+		in:         strings.NewReader(typed),
+		out:        &o,
+		errOut:     &e,
+		stdoutTTY:  true,
+		stdinTTY:   true,
+		termWidth:  80,
+		now:        n.Now,
+		socketPath: "/nonexistent",
+		getenv:     func(name string) string { return map[string]string{"SPCTL_ADDR": addr, "NO_COLOR": "1"}[name] },
 	}, args)
 	return code, o.String(), e.String()
 }
@@ -87,7 +94,9 @@ func TestKeygenMakesOutputFilePrivate(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	code := run(t.Context(), environment{out: f, errOut: io.Discard, now: apitest.New().Now, getenv: func(string) string { return "" }}, []string{"keygen"})
+	code := run(t.Context(), environment{
+		out: f, errOut: io.Discard, now: apitest.New().Now, getenv: func(string) string { return "" },
+	}, []string{"keygen"})
 	if info, err := f.Stat(); err != nil || code != 0 || info.Mode().Perm() != 0o600 || info.Size() == 0 {
 		t.Errorf("exit %d, %v %v", code, info.Mode(), err)
 	}

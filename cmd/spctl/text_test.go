@@ -9,7 +9,12 @@ func TestTableLongNameDoesNotPadOtherRows(t *testing.T) {
 	long := strings.Repeat("x", 100)
 	for width, want := range map[int]string{0: long + "  ok", 200: long + "  ok", 50: long[:42] + "…  ok"} {
 		var out syncBuffer
-		c := &cli{environment: environment{out: &out, stdoutTTY: width > 0, termWidth: width, getenv: func(string) string { return "" }}, color: "never"}
+		c := &cli{
+			environment: environment{
+				out: &out, stdoutTTY: width > 0, termWidth: width, getenv: func(string) string { return "" },
+			},
+			color: "never",
+		}
 		jobs := &table{header: []string{"JOB", "STATE"}}
 		for _, name := range []string{"backup", long, "vacuum"} {
 			jobs.addRow(name, "ok")

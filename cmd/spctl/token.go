@@ -22,15 +22,20 @@ func (c *cli) tokenCommand() *cobra.Command {
 		Use:   "token",
 		Short: "List, create and revoke API tokens",
 		Long: "List, create and revoke API tokens. The API requires one everywhere except on the unix socket.\n\n" +
-			"Roles: viewer reads; operator also starts, kills, pauses and sets maintenance; admin may do everything.\n" +
+			"Roles: viewer reads; operator also starts, kills, pauses and sets maintenance; " +
+			"admin may do everything.\n" +
 			"operator:db,web is an operator for the jobs of these groups only.",
 		Args: c.rejectUnknownCommand,
-		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error { return c.listTokens(ctx, cl, false) }),
+		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
+			return c.listTokens(ctx, cl, false)
+		}),
 	}
 	var all bool
 	list := &cobra.Command{
 		Use: "list", Short: "List the tokens, without their secrets", Args: exactArgs(),
-		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error { return c.listTokens(ctx, cl, all) }),
+		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
+			return c.listTokens(ctx, cl, all)
+		}),
 	}
 	list.Flags().BoolVar(&all, "all", false, "include recently revoked tokens")
 	cmd.AddCommand(list, c.tokenCreateCommand(), c.completeFirstArg(&cobra.Command{
@@ -48,7 +53,9 @@ func (c *cli) whoamiCommand() *cobra.Command {
 		Use: "whoami", Short: "Show your identity and role", Args: exactArgs(),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
 			resp, err := cl.Whoami(ctx)
-			return printResponse(c, resp, err, func(w *api.Whoami) { c.stdout("%s, role %s (%s)\n", printable(w.Name), w.Role, w.How) })
+			return printResponse(c, resp, err, func(w *api.Whoami) {
+				c.stdout("%s, role %s (%s)\n", printable(w.Name), w.Role, w.How)
+			})
 		}),
 	}
 }
@@ -82,8 +89,11 @@ func (c *cli) tokenCreateCommand() *cobra.Command {
 		Args:  exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if _, _, err := saltpeter.ParseGrant(role); err != nil {
-				return usageErrorf("--role %v", err).WithHint("viewer reads; operator also starts, kills, pauses and sets maintenance; admin may do everything;\n" +
-					"operator:db,web is an operator for the jobs of these groups only")
+				return usageErrorf("--role %v", err).
+					WithHint(
+						"viewer reads; operator also starts, kills, pauses and sets maintenance; " +
+							"admin may do everything;\n" +
+							"operator:db,web is an operator for the jobs of these groups only")
 			}
 			lifetime, err := parseDurationFlag("--expires", expires)
 			if err != nil {
@@ -107,7 +117,8 @@ func (c *cli) tokenCreateCommand() *cobra.Command {
 			})(cmd, args)
 		},
 	}
-	cmd.Flags().StringVar(&role, "role", "", "viewer, operator or admin; or operator:GROUP,GROUP for the jobs of these groups only")
+	cmd.Flags().StringVar(&role, "role", "",
+		"viewer, operator or admin; or operator:GROUP,GROUP for the jobs of these groups only")
 	c.completeFlag(cmd, "role", fixedCompleter("viewer", "operator", "admin"))
 	cmd.Flags().StringVar(&expires, "expires", "", "how long it is valid, such as 12h or 90d (forever)")
 	return cmd
@@ -137,7 +148,9 @@ func (c *cli) printNewToken(resp client.Answer[api.Token]) error {
 func (c *cli) revokeTokens(ctx context.Context, cl *client.Client, names []string) error {
 	for _, name := range names {
 		resp, err := cl.RevokeToken(ctx, name)
-		err = printResponse(c, resp, err, func(t *api.Token) { c.stdout("token %s (%s) is revoked\n", printable(t.Name), t.Role) })
+		err = printResponse(c, resp, err, func(t *api.Token) {
+			c.stdout("token %s (%s) is revoked\n", printable(t.Name), t.Role)
+		})
 		if err != nil {
 			return err
 		}
@@ -160,7 +173,9 @@ func (c *cli) loadToken() (string, error) {
 	envToken := c.getenv("SPCTL_TOKEN")
 	switch {
 	case text != "":
-		c.stderr("warning: --token shows the token to every user of this host (ps), and to the shell's history: use SPCTL_TOKEN_FILE or --token-file\n")
+		c.stderr(
+			"warning: --token shows the token to every user of this host (ps), and to the shell's history: " +
+				"use SPCTL_TOKEN_FILE or --token-file\n")
 	case c.cred.file != "":
 		source = "--token-file (" + c.cred.file + ")"
 		text, err = c.readTokenFile(c.cred.file)
@@ -178,7 +193,8 @@ func (c *cli) loadToken() (string, error) {
 	text = strings.TrimSpace(text)
 	// Don't include text in the error, because it may be a real token with an extra character.
 	if !api.IsSecret(text) {
-		return "", usageErrorf("%s does not contain a token", source).WithHint("a token begins with sp_ and has 51 characters, as spctl token create printed it")
+		return "", usageErrorf("%s does not contain a token", source).
+			WithHint("a token begins with sp_ and has 51 characters, as spctl token create printed it")
 	}
 	return text, nil
 }

@@ -23,7 +23,8 @@ func serveWithAuth(t *testing.T, n *apitest.Node) (port, socket string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	portServer, socketServer := httptest.NewServer(s.Handler(server.OriginNetwork)), httptest.NewServer(s.Handler(server.OriginSocket))
+	portServer, socketServer := httptest.NewServer(s.Handler(server.OriginNetwork)), httptest.NewServer(
+		s.Handler(server.OriginSocket))
 	t.Cleanup(portServer.Close)
 	t.Cleanup(socketServer.Close)
 	return portServer.URL, socketServer.URL
@@ -37,12 +38,14 @@ func TestTokenCommands(t *testing.T) {
 	}
 	code, secret, errs := runWithToken(socket, "", "token", "create", "ci", "--role", "viewer", "--expires", "90d")
 	secret = strings.TrimSuffix(secret, "\n")
-	if code != 0 || !api.IsSecret(secret) || errs != "token ci, role viewer, until 2027-02-21 07:05:00 UTC; it is not shown again:\n" {
+	if code != 0 || !api.IsSecret(secret) ||
+		errs != "token ci, role viewer, until 2027-02-21 07:05:00 UTC; it is not shown again:\n" {
 		t.Fatalf("exit %d, %q, %q", code, secret, errs)
 	}
 	code, out, errs := runWithToken(socket, "", "token", "create", "boss", "--role", "admin", "-o", "json")
 	var admin api.Token
-	if err := json.Unmarshal([]byte(out), &admin); err != nil || code != 0 || errs != "" || !api.IsSecret(admin.Secret) || admin.Role != "admin" || admin.Expires != 0 {
+	if err := json.Unmarshal([]byte(out), &admin); err != nil || code != 0 || errs != "" ||
+		!api.IsSecret(admin.Secret) || admin.Role != "admin" || admin.Expires != 0 {
 		t.Fatalf("exit %d, %q, %q, %v", code, out, errs, err)
 	}
 	file := filepath.Join(t.TempDir(), "token")
@@ -59,16 +62,19 @@ func TestTokenCommands(t *testing.T) {
 		code        int
 		out, errs   string // expected substrings
 	}{
-		{port, "", []string{"jobs"}, 4, "", "error: this needs a token of the role viewer or higher, and none was given\n"},
+		{port, "", []string{"jobs"}, 4, "",
+			"error: this needs a token of the role viewer or higher, and none was given\n"},
 		{port, secret, []string{"jobs"}, 0, "backup_databases", ""},
 		{port, "", []string{"jobs", "--token-file", file}, 0, "backup_databases", ""},
-		{port, "", []string{"jobs", "--token-file", worldReadable}, 0, "backup_databases", "warning: every user of this host can read " + worldReadable},
+		{port, "", []string{"jobs", "--token-file", worldReadable}, 0, "backup_databases",
+			"warning: every user of this host can read " + worldReadable},
 		{port, "", []string{"jobs", "--token-file", file + "x"}, 2, "", "no such file"},
 		{port, "", []string{"jobs", "--token", secret}, 0, "backup_databases", "warning: --token shows the token"},
 		{port, "nonsense", []string{"jobs"}, 2, "", "error: SPCTL_TOKEN does not contain a token\n"},
 		{port, secret, []string{"whoami"}, 0, "ci, role viewer (token)\n", ""},
 		{socket, "", []string{"whoami"}, 0, "unknown user, role admin (socket)\n", ""},
-		{port, secret, []string{"start", "backup_databases"}, 4, "", "error: ci has the role viewer, and this needs operator\n"},
+		{port, secret, []string{"start", "backup_databases"}, 4, "",
+			"error: ci has the role viewer, and this needs operator\n"},
 		{port, secret, []string{"start", "backup_databases", "-o", "json"}, 4, "", `"code":"forbidden"`},
 		{port, secret, []string{"token", "list"}, 4, "", "this needs admin"},
 		{port, admin.Secret, []string{"start", "backup_databases", "-o", "json"}, 0, `"actor":"boss"`, ""},
@@ -77,7 +83,8 @@ func TestTokenCommands(t *testing.T) {
 		{socket, "", []string{"token", "create", "c i", "--role", "viewer"}, 2, "", `"c i" can't name a token`},
 		{socket, "", []string{"token", "create", "x"}, 2, "", `--role "" is none of viewer, operator, admin`},
 		{socket, "", []string{"token", "create", "x", "--role", "root"}, 2, "", `--role "root" is none of`},
-		{socket, "", []string{"token", "create", "x", "--role", "admin", "--expires", "never"}, 2, "", `--expires "never" is not a duration`},
+		{socket, "", []string{"token", "create", "x", "--role", "admin", "--expires", "never"}, 2, "",
+			`--expires "never" is not a duration`},
 		{socket, "", []string{"token", "create", "--role", "admin"}, 2, "", "NAME is missing"},
 		{port, admin.Secret, []string{"token", "revoke", "ci"}, 0, "token ci (viewer) is revoked\n", ""},
 		{port, admin.Secret, []string{"token", "revoke", "ci"}, 3, "", `there is no token "ci"`},
@@ -93,7 +100,8 @@ func TestTokenCommands(t *testing.T) {
 			t.Errorf("%v: shows a secret: %q, %q", s.args, out, errs)
 		}
 	}
-	if _, out, _ := runWithToken(socket, "", "token", "list"); strings.Contains(out, "ci") || !strings.Contains(out, "boss") {
+	if _, out, _ := runWithToken(socket, "", "token", "list"); strings.Contains(out, "ci") ||
+		!strings.Contains(out, "boss") {
 		t.Errorf("list: %q", out)
 	}
 }
@@ -104,8 +112,11 @@ func TestTokenCreateIntoFile(t *testing.T) {
 	_, socket := serveWithAuth(t, n)
 	create := func(out *os.File, args ...string) (int, string) {
 		var errs syncBuffer
-		env := environment{out: out, errOut: &errs, now: n.Now, socketPath: "/nonexistent", getenv: func(string) string { return "" }}
-		return run(t.Context(), env, append([]string{"--addr", socket, "token", "create", "--role", "viewer"}, args...)), errs.String()
+		env := environment{
+			out: out, errOut: &errs, now: n.Now, socketPath: "/nonexistent", getenv: func(string) string { return "" },
+		}
+		return run(t.Context(), env,
+			append([]string{"--addr", socket, "token", "create", "--role", "viewer"}, args...)), errs.String()
 	}
 	for _, format := range []string{"table", "json", "yaml", "name"} {
 		f, err := os.OpenFile(filepath.Join(t.TempDir(), format), os.O_CREATE|os.O_RDWR, 0o644)
@@ -115,7 +126,8 @@ func TestTokenCreateIntoFile(t *testing.T) {
 		defer f.Close()
 		code, errs := create(f, format, "-o", format)
 		text, err := os.ReadFile(f.Name())
-		if info, statErr := f.Stat(); code != 0 || err != nil || statErr != nil || info.Mode().Perm() != 0o600 || !strings.Contains(string(text), "sp_") {
+		if info, statErr := f.Stat(); code != 0 || err != nil || statErr != nil || info.Mode().Perm() != 0o600 ||
+			!strings.Contains(string(text), "sp_") {
 			t.Errorf("-o %s: exit %d, %v, %q, %q", format, code, info.Mode(), text, errs)
 		}
 	}
@@ -132,7 +144,8 @@ func TestTokenCreateIntoFile(t *testing.T) {
 	readEnd.Close()
 	for _, out := range []*os.File{full, pipe} {
 		for _, format := range []string{"table", "json"} {
-			if code, errs := create(out, "lost", "-o", format); code != 1 || !strings.Contains(errs, "the token was revoked") {
+			if code, errs := create(out, "lost", "-o", format); code != 1 ||
+				!strings.Contains(errs, "the token was revoked") {
 				t.Errorf("%s, -o %s: exit %d, %q", out.Name(), format, code, errs)
 			}
 		}
@@ -147,13 +160,20 @@ func TestAuthWarning(t *testing.T) {
 		args            []string
 		endsWithWarning bool
 	}{
-		{[]string{"jobs"}, true}, {[]string{"jobs", "-o", "json"}, true}, {[]string{"runs", "show", "nothing"}, true},
-		{[]string{"runs", "show", "nothing", "-o", "json"}, false}, {[]string{"status"}, false}, {[]string{"status", "-o", "json"}, true},
+		{[]string{"jobs"}, true},
+		{[]string{"jobs", "-o", "json"}, true},
+		{[]string{"runs", "show", "nothing"}, true},
+		{[]string{"runs", "show", "nothing", "-o", "json"}, false},
+		{[]string{"status"}, false},
+		{[]string{"status", "-o", "json"}, true},
 	} {
 		var out, errs syncBuffer
-		env := environment{out: &out, errOut: &errs, now: n.Now, socketPath: "/nonexistent", getenv: func(string) string { return "" }}
+		env := environment{
+			out: &out, errOut: &errs, now: n.Now, socketPath: "/nonexistent", getenv: func(string) string { return "" },
+		}
 		run(t.Context(), env, append([]string{"--addr", addr}, test.args...))
-		if strings.HasSuffix(errs.String(), authWarningLine) != test.endsWithWarning || strings.Count(out.String()+errs.String(), api.Banner) > 2 {
+		if strings.HasSuffix(errs.String(), authWarningLine) != test.endsWithWarning ||
+			strings.Count(out.String()+errs.String(), api.Banner) > 2 {
 			t.Errorf("%v: %q, %q", test.args, out.String(), errs.String())
 		}
 		if test.args[0] == "status" && !strings.Contains(out.String(), api.Banner) {

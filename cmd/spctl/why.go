@@ -128,7 +128,9 @@ func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at strin
 
 // findDayOff returns the reason why j's schedule excludes the day of due, if it does. It also returns the first
 // scheduled time at or after the start of due.
-func findDayOff(ctx context.Context, cl *client.Client, j *api.Job, due timeRange) (reason string, nextDue api.Time, err error) {
+func findDayOff(
+	ctx context.Context, cl *client.Client, j *api.Job, due timeRange,
+) (reason string, nextDue api.Time, err error) {
 	next, err := cl.NextOf(ctx, j.Name, due.from.Add(-time.Second), 1)
 	if err != nil {
 		return "", 0, err
@@ -207,7 +209,9 @@ func findScheduledRun(ctx context.Context, cl *client.Client, j *api.Job, due ti
 	since := due.from.Add(-time.Minute)
 	for _, late := range []time.Duration{time.Minute, time.Hour + time.Duration(j.MisfireGrace*float64(time.Second))} {
 		until := due.to.Add(late)
-		runs, err := cl.Runs(ctx, url.Values{"job": {j.Name}, "since": {since.UTC().Format(time.RFC3339)}, "until": {until.UTC().Format(time.RFC3339)}}, 0)
+		runs, err := cl.Runs(ctx, url.Values{
+			"job": {j.Name}, "since": {since.UTC().Format(time.RFC3339)}, "until": {until.UTC().Format(time.RFC3339)},
+		}, 0)
 		if i := slices.IndexFunc(runs.Items, func(r api.Run) bool { return due.contains(r.Scheduled) }); i >= 0 {
 			return &runs.Items[i], nil
 		}
@@ -234,9 +238,11 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *diagn
 	case due.from.After(c.now()):
 		lines = append(lines, "that is in the future: it is due at "+c.formatTime(diag.Next))
 	case diag.HistoryFrom != 0:
-		lines = append(lines, fmt.Sprintf("no record of a start at %s: the job's history begins at %s", c.formatTime(diag.Next), c.formatTime(diag.HistoryFrom)))
+		lines = append(lines, fmt.Sprintf("no record of a start at %s: the job's history begins at %s",
+			c.formatTime(diag.Next), c.formatTime(diag.HistoryFrom)))
 	case !due.from.IsZero():
-		lines = append(lines, fmt.Sprintf("no record of a start at %s: it was not due then, or that was too long ago", c.formatTime(api.TimeOf(due.from))), "when it is due: spctl jobs show "+shellQuote(j.Name))
+		lines = append(lines, fmt.Sprintf("no record of a start at %s: it was not due then, or that was too long ago",
+			c.formatTime(api.TimeOf(due.from))), "when it is due: spctl jobs show "+shellQuote(j.Name))
 	default:
 		lines = append(lines, "the history has no run of it: it has not been due yet, or its runs were deleted")
 	}
@@ -244,7 +250,8 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *diagn
 		lines = append(lines, "it is waiting for "+missing)
 	}
 	if diag.Failed != nil {
-		lines = append(append(lines, "it has failed on "+joinFirstNames(j.FailsOn)+", and not succeeded there since:"), c.describeRun(diag.Failed)...)
+		lines = append(append(lines, "it has failed on "+joinFirstNames(j.FailsOn)+", and not succeeded there since:"),
+			c.describeRun(diag.Failed)...)
 	}
 	for _, line := range lines {
 		c.stdout("%s\n", printable(line))
@@ -257,15 +264,20 @@ var skipAdvice = map[string]string{
 	saltpeter.SkipMaintenance.String(): "a maintenance was on; see what is still on: spctl maintenance",
 	saltpeter.SkipPaused.String():      "the job was paused; resume it with: spctl jobs resume %s",
 	saltpeter.SkipOverlap.String():     "the previous run was still running; see: spctl runs %s",
-	saltpeter.SkipMissed.String():      "no node could start it in time (misfire_grace); see: spctl events --topics cluster",
-	saltpeter.SkipNoLauncher.String():  "nothing could start it on machines; see: spctl doctor",
-	saltpeter.SkipChanged.String():     "the job was deleted or rescheduled while all nodes were down; see: spctl config history",
+	saltpeter.SkipMissed.String(): "no node could start it in time (misfire_grace); " +
+		"see: spctl events --topics cluster",
+	saltpeter.SkipNoLauncher.String(): "nothing could start it on machines; see: spctl doctor",
+	saltpeter.SkipChanged.String(): "the job was deleted or rescheduled while all nodes were down; " +
+		"see: spctl config history",
 }
 
 func (c *cli) describeSkip(diag *diagnosis) []string {
 	skip := diag.Skip
 	if skip.Reason == saltpeter.SkipShadow.String() {
-		return []string{"it was due at " + c.formatTime(skip.Last) + ", and left to another scheduler (shadow: true)", "to see whether that scheduler started it: spctl shadow report"}
+		return []string{
+			"it was due at " + c.formatTime(skip.Last) + ", and left to another scheduler (shadow: true)",
+			"to see whether that scheduler started it: spctl shadow report",
+		}
 	}
 	times := "at " + c.formatTime(skip.Last)
 	if skip.Count > 1 {
@@ -377,7 +389,8 @@ func (c *cli) describeRun(detail *api.RunDetail) []string {
 		lines = append(lines,
 			"see what it waited for: spctl resources; spctl runs "+shellQuote(r.Job)+"; or raise start_within")
 	} else if isTargetingProblem(r) {
-		lines = append(lines, "check what the targets match now: spctl config check --online; spctl jobs targets "+shellQuote(r.Job))
+		lines = append(lines,
+			"check what the targets match now: spctl config check --online; spctl jobs targets "+shellQuote(r.Job))
 	}
 	if hasOutput {
 		lines = append(lines, "see their output: spctl logs "+shellQuote(r.ID)+" --failed")
@@ -386,7 +399,8 @@ func (c *cli) describeRun(detail *api.RunDetail) []string {
 		lines = append(lines, "find out why "+silentMachine+" did not run it: spctl doctor "+shellQuote(silentMachine))
 	}
 	if failedCount > 0 {
-		lines = append(lines, "run it again on those machines: spctl start "+shellQuote(r.Job)+" --failed-of "+shellQuote(r.ID)+" --follow")
+		lines = append(lines, "run it again on those machines: spctl start "+shellQuote(r.Job)+" --failed-of "+
+			shellQuote(r.ID)+" --follow")
 	}
 	return lines
 }

@@ -16,10 +16,15 @@ func TestWhyShowsBlockingRun(t *testing.T) {
 	n.AddJob("sync", nil)
 	run := n.AddRun("sync", n.Now().Add(-time.Hour), "web1", "web2")
 	n.Finish(run.Num, 0, saltpeter.Unreachable, 255)
-	n.AddSkips("sync", saltpeter.Skip{Reason: saltpeter.SkipOverlap, First: n.Now().Unix(), Last: n.Now().Unix(), Count: 1, Detail: run.ID})
+	n.AddSkips("sync", saltpeter.Skip{
+		Reason: saltpeter.SkipOverlap, First: n.Now().Unix(), Last: n.Now().Unix(), Count: 1, Detail: run.ID,
+	})
 	addr := serve(t, n)
 	code, out, errs := runSpctl(t.Context(), n, addr, nil, "why", "sync")
-	for _, want := range []string{"overlap (" + run.ID + ")\nit was blocked by:\nrun " + run.ID, "unreachable on 1 machine: web1", "waiting on 1 machine: web2", "spctl doctor web1", "spctl kill " + run.ID} {
+	for _, want := range []string{
+		"overlap (" + run.ID + ")\nit was blocked by:\nrun " + run.ID, "unreachable on 1 machine: web1",
+		"waiting on 1 machine: web2", "spctl doctor web1", "spctl kill " + run.ID,
+	} {
 		if !strings.Contains(out, want) {
 			t.Errorf("no %q", want)
 		}
@@ -27,7 +32,8 @@ func TestWhyShowsBlockingRun(t *testing.T) {
 	if code != 0 || strings.Contains(out, "spctl logs") {
 		t.Errorf("exit %d\n%s%s", code, out, errs)
 	}
-	if _, out, _ := runSpctl(t.Context(), n, addr, nil, "why", "sync", "-o", "json"); !strings.Contains(out, `"blocker":{`) {
+	if _, out, _ := runSpctl(t.Context(), n, addr, nil, "why", "sync", "-o", "json"); !strings.Contains(out,
+		`"blocker":{`) {
 		t.Errorf("%s", out)
 	}
 }
@@ -43,13 +49,18 @@ func TestWhyExplainsDayOff(t *testing.T) {
 	})
 	addr := serve(t, n)
 	for at, want := range map[string]string{
-		"2026-12-26": "it is not due on Sat 2026-12-26: every 2 weeks from 2026-11-07", "2026-12-19": "in the future", "2026-12-20": "it is not due then", "2026-11-21": "it is not due on Sat 2026-11-21: 2026-11-21",
+		"2026-12-26": "it is not due on Sat 2026-12-26: every 2 weeks from 2026-11-07",
+		"2026-12-19": "in the future",
+		"2026-12-20": "it is not due then",
+		"2026-11-21": "it is not due on Sat 2026-11-21: 2026-11-21",
 	} {
-		if code, out, errs := runSpctl(t.Context(), n, addr, nil, "why", "patch", "--at", at); code != 0 || !strings.Contains(out, want) {
+		if code, out, errs := runSpctl(t.Context(), n, addr, nil, "why", "patch", "--at", at); code != 0 ||
+			!strings.Contains(out, want) {
 			t.Errorf("%s: exit %d, no %q in\n%s%s", at, code, want, out, errs)
 		}
 	}
-	code, out, errs := runSpctl(t.Context(), n, addr, nil, "jobs", "explain", "--job", "patch", "-n", "2", "--after", "2026-11-10T00:00:00Z")
+	code, out, errs := runSpctl(t.Context(), n, addr, nil, "jobs", "explain", "--job", "patch", "-n", "2", "--after",
+		"2026-11-10T00:00:00Z")
 	if code != 0 || !strings.Contains(out, "2026-12-05 03:00:00") || !strings.Contains(out, "not on 2026-11-21") {
 		t.Errorf("exit %d\n%s%s", code, out, errs)
 	}
@@ -117,7 +128,8 @@ func TestCommandsFindOldRuns(t *testing.T) {
 		"20 runs ok, 1 failed":     {"report", "--since", day},
 		"was deleted to make room": {"logs", old.ID},
 	} {
-		if code, out, errs := runSpctl(t.Context(), n, addr, nil, args...); code != 0 || !strings.Contains(out+errs, want) {
+		if code, out, errs := runSpctl(t.Context(), n, addr, nil, args...); code != 0 ||
+			!strings.Contains(out+errs, want) {
 			t.Errorf("%v: exit %d, want %q in\n%s%s", args, code, want, out, errs)
 		}
 	}

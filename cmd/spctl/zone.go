@@ -101,7 +101,8 @@ func (c *cli) parsePastTime(flag, text string, before time.Time) (time.Time, err
 	}
 	m, err := units.ParseMoment(text, c.now(), cmp.Or(c.zone.location, time.UTC))
 	if err != nil {
-		return before, usageErrorf("%s %q is neither a duration nor a time", flag, text).WithHint("for example 2h, 3d, 22:00, yesterday 18:00 or 2026-12-24 22:00")
+		return before, usageErrorf("%s %q is neither a duration nor a time", flag, text).
+			WithHint("for example 2h, 3d, 22:00, yesterday 18:00 or 2026-12-24 22:00")
 	}
 	return m.Before(before), nil
 }
