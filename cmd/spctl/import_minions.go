@@ -22,20 +22,29 @@ const maxImportBytes = 256 << 20
 
 // describeHostScript prints a machine's time zone, its cron implementation, and the variables and limits that cron
 // applies to jobs in addition to their crontabs.
-const describeHostScript = `zone=$(readlink -f /etc/localtime 2>/dev/null); case "$zone" in */zoneinfo/*) zone=${zone#*/zoneinfo/};; *) zone=$(cat /etc/timezone 2>/dev/null);; esac
+const describeHostScript = `zone=$(readlink -f /etc/localtime 2>/dev/null)
+case "$zone" in */zoneinfo/*) zone=${zone#*/zoneinfo/};; *) zone=$(cat /etc/timezone 2>/dev/null);; esac
 echo "zone $zone"
-if [ -e /etc/debian_version ] && [ ! -e /var/lib/dpkg/info/cronie.list ]; then echo cron debian; else echo cron cronie; fi
-echo variables $(sed -n 's/^[[:space:]]*\(export[[:space:]]\{1,\}\)\{0,1\}\([A-Za-z_][A-Za-z0-9_]*\)=.*/\2/p' /etc/environment /etc/default/locale 2>/dev/null)
+if [ -e /etc/debian_version ] && [ ! -e /var/lib/dpkg/info/cronie.list ]; then
+  echo cron debian
+else
+  echo cron cronie
+fi
+echo variables $(sed -n 's/^[[:space:]]*\(export[[:space:]]\{1,\}\)\{0,1\}\([A-Za-z_][A-Za-z0-9_]*\)=.*/\2/p' \
+  /etc/environment /etc/default/locale 2>/dev/null)
 set -f
-echo limits $(cat /etc/security/limits.conf /etc/security/limits.d/*.conf 2>/dev/null | sed -n 's/^[[:space:]]*\([^#[:space:]]\{1,\}\)[[:space:]].*/\1/p' | sort -u)
+echo limits $(cat /etc/security/limits.conf /etc/security/limits.d/*.conf 2>/dev/null |
+  sed -n 's/^[[:space:]]*\([^#[:space:]]\{1,\}\)[[:space:]].*/\1/p' | sort -u)
 set +f
 `
 
 // collectCrontabsScript runs describeHostScript and then prints the machine's crontabs. Each is base64-encoded on one
 // line, because a crontab can contain anything.
 const collectCrontabsScript = describeHostScript +
-	`for f in /etc/crontab /etc/cron.d/* /etc/cron.d/.[!.]* /var/spool/cron/* /var/spool/cron/crontabs/* /var/spool/cron/tabs/*; do
-  [ -f "$f" ] && [ -r "$f" ] && echo "stat $(stat -L -c '%a %h %U' "$f" 2>/dev/null)" && echo "file $(printf %s "$f" | base64 | tr -d '\n') $(base64 < "$f" | tr -d '\n')"
+	`for f in /etc/crontab /etc/cron.d/* /etc/cron.d/.[!.]* \
+  /var/spool/cron/* /var/spool/cron/crontabs/* /var/spool/cron/tabs/*; do
+  [ -f "$f" ] && [ -r "$f" ] && echo "stat $(stat -L -c '%a %h %U' "$f" 2>/dev/null)" &&
+    echo "file $(printf %s "$f" | base64 | tr -d '\n') $(base64 < "$f" | tr -d '\n')"
 done; true`
 
 // hostCrontabs holds the time zone, cron settings and crontabs that a machine reported.

@@ -100,8 +100,13 @@ printf '{"web-1": "%s", "web-2": "%s"}' "$answer" "$answer"
 func TestImportSalt(t *testing.T) {
 	bin := t.TempDir()
 	mustWriteFile(t, filepath.Join(bin, "salt"), `#!/bin/sh
-case "$*" in *"-C web-* schedule.list return_yaml=False") ;; *"--preview-target -C web-*") echo '["web-4", "web-1", "web-2", "web-3"]'; exit;; *) exit 1;; esac
-echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1}, "off": {"function": "a.b", "enabled": false}}}, "web-2": false}'
+case "$*" in
+  *"-C web-* schedule.list return_yaml=False") ;;
+  *"--preview-target -C web-*") echo '["web-4", "web-1", "web-2", "web-3"]'; exit;;
+  *) exit 1;;
+esac
+echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1},' \
+  '"off": {"function": "a.b", "enabled": false}}}, "web-2": false}'
 `)
 	if err := os.Chmod(filepath.Join(bin, "salt"), 0o755); err != nil {
 		t.Fatal(err)
