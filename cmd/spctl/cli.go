@@ -85,9 +85,8 @@ func (c *cli) root() *cobra.Command {
 		Use:   "spctl",
 		Short: "Operate saltpeter: jobs, runs, output, maintenance",
 		Long: "Operate saltpeter: jobs, runs, output, maintenance.\n\n" +
-			"Without a command, spctl shows the status. " +
-			"It looks for a node in this order: --addr, SPCTL_ADDR, this host's unix socket if you may open it, " +
-			"http://127.0.0.1:8888.",
+			"Without a command, spctl shows the status. It looks for a node in this order: --addr, SPCTL_ADDR, this " +
+			"host's unix socket if you may open it, http://127.0.0.1:8888.",
 		Version:           version(),
 		Args:              c.rejectUnknownCommand,
 		RunE:              c.clientRunE(c.status),

@@ -15,12 +15,10 @@ func (c *cli) doctorCommand() *cobra.Command {
 		Use:   "doctor [MACHINE...]",
 		Short: "Find problems between the nodes, Salt and machines, and suggest fixes",
 		Long: "Find problems between the node, Salt and machines. Each problem gets one line with a suggested fix, " +
-			"worst first. " +
-			"Named machines are pinged, and a Salt job checks that their wrapper is installed, can read its key and " +
-			"reaches the nodes. " +
-			"--all checks every machine, 500 at a time, and shows only problems, grouping machines that have the " +
-			"same one. None of your jobs is started. " +
-			"The exit code is 1 if a check fails.",
+			"worst first. Named machines are pinged, and a Salt job checks that their wrapper is installed, can read " +
+			"its key and reaches the nodes. --all checks every machine, 500 at a time, and shows only problems, " +
+			"grouping machines that have the same one. None of your jobs is started. The exit code is 1 if a check " +
+			"fails.",
 		RunE: func(cmd *cobra.Command, machines []string) error {
 			if !all {
 				return c.clientRunE(c.doctor)(cmd, machines)

@@ -26,8 +26,8 @@ func TestExecQuotesCommand(t *testing.T) {
 	if code != 0 || !strings.Contains(out, "started exec_") {
 		t.Errorf("exit %d: %s%s", code, out, errs)
 	}
-	if code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "exec", "web-*"); code != exitUsage ||
-		!strings.Contains(errs, "COMMAND is missing") {
+	code, _, errs = runSpctl(t.Context(), n, serve(t, n), nil, "exec", "web-*")
+	if code != exitUsage || !strings.Contains(errs, "COMMAND is missing") {
 		t.Errorf("without a command: exit %d: %s", code, errs)
 	}
 }
@@ -35,9 +35,8 @@ func TestExecQuotesCommand(t *testing.T) {
 func TestStartWithParameters(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("deploy", func(s *saltpeter.JobStatus) {
-		s.Job.Parameters, s.Job.Env = map[string]string{
-			"VERSION": `\d+\.\d+`, "COLOR": "blue|green",
-		}, map[string]string{"COLOR": "blue"}
+		s.Job.Parameters = map[string]string{"VERSION": `\d+\.\d+`, "COLOR": "blue|green"}
+		s.Job.Env = map[string]string{"COLOR": "blue"}
 	})
 	addr := serve(t, n)
 	for args, want := range map[string]string{
@@ -53,8 +52,8 @@ func TestStartWithParameters(t *testing.T) {
 			t.Errorf("%q: %s%s, want %q", args, out, errs, want)
 		}
 	}
-	if _, out, _ := runSpctl(t.Context(), n, addr, nil, "runs", "show", "deploy_1795417500"); !strings.Contains(out,
-		"Parameters COLOR=green VERSION=1.2") {
+	_, out, _ := runSpctl(t.Context(), n, addr, nil, "runs", "show", "deploy_1795417500")
+	if !strings.Contains(out, "Parameters COLOR=green VERSION=1.2") {
 		t.Errorf("the run shows\n%s", out)
 	}
 }
@@ -66,12 +65,12 @@ func TestWaitingRunsAndResourcesAreShown(t *testing.T) {
 	waiting := n.AddRun("report", n.Now(), "b", "c")
 	n.Wait(waiting, holder, "oracle")
 	addr := serve(t, n)
-	if _, out, errs := runSpctl(t.Context(), n, addr, nil, "resources"); !strings.Contains(out,
-		"1 of 1  "+waiting.ID+"  2         waiting") {
+	_, out, errs := runSpctl(t.Context(), n, addr, nil, "resources")
+	if !strings.Contains(out, "1 of 1  "+waiting.ID+"  2         waiting") {
 		t.Errorf("%s%s", out, errs)
 	}
-	if _, out, errs := runSpctl(t.Context(), n, addr, nil, "runs", "show", waiting.ID); !strings.Contains(out,
-		"oracle (1 before it)") {
+	_, out, errs = runSpctl(t.Context(), n, addr, nil, "runs", "show", waiting.ID)
+	if !strings.Contains(out, "oracle (1 before it)") {
 		t.Errorf("%s%s", out, errs)
 	}
 }

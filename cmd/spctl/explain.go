@@ -40,8 +40,8 @@ func (c *cli) explainCommand() *cobra.Command {
 		Use:   "explain --expr EXPR|--job JOB",
 		Short: "Show when a job or a schedule is due; a schedule needs no node",
 		Long: "Show when a schedule is due. EXPR has 5 fields (min hour dom mon dow), 6 (seconds first) or 7 (sec " +
-			"min hour dom mon dow year), " +
-			"or is @hourly, @daily, @weekly, @monthly or @yearly. The exit code is 8 if it is not valid.",
+			"min hour dom mon dow year), or is @hourly, @daily, @weekly, @monthly or @yearly. The exit code is 8 if " +
+			"it is not valid.",
 		Args: exactArgs(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f.hasExpr = cmd.Flags().Changed("expr")

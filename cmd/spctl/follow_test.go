@@ -172,8 +172,8 @@ func TestFollowEndsWhileLostMachineRuns(t *testing.T) {
 		!strings.Contains(r.errs.String(), "✗ lost 253 0.0s (assumed · came back, still running)") {
 		t.Errorf("exit %d\n%s", code, &r.errs)
 	}
-	if code, out, errs := runSpctl(t.Context(), n, addr, nil, "logs", "j", "-f"); code != 0 || out != "one\n" ||
-		!strings.HasSuffix(errs, " is failed\n") {
+	code, out, errs := runSpctl(t.Context(), n, addr, nil, "logs", "j", "-f")
+	if code != 0 || out != "one\n" || !strings.HasSuffix(errs, " is failed\n") {
 		t.Errorf("logs -f afterwards: exit %d, %q, %q", code, out, errs)
 	}
 }

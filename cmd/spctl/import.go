@@ -72,12 +72,11 @@ func (c *cli) importCrontabCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "crontab [MACHINE=]FILE...",
 		Short: "Convert crontabs into jobs",
-		Long: "Convert crontabs into jobs. The YAML goes to standard output. " +
-			"Standard error lists what could not be converted or now behaves differently.\n\n" +
-			"A file belongs to this host unless you write MACHINE=FILE. A directory means all files in it, " +
-			"and - means standard input. " +
-			"Identical lines from several machines become one job. On a Salt master, --minions fetches the crontabs " +
-			"of all matching machines with the salt command.",
+		Long: "Convert crontabs into jobs. The YAML goes to standard output. Standard error lists what could not be " +
+			"converted or now behaves differently.\n\n" +
+			"A file belongs to this host unless you write MACHINE=FILE. A directory means all files in it, and - " +
+			"means standard input. Identical lines from several machines become one job. On a Salt master, --minions " +
+			"fetches the crontabs of all matching machines with the salt command.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			sources, err := im.readSources(cmd, args)
 			if err != nil {
@@ -306,8 +305,7 @@ func (c *cli) reportImport(sources []crontab.Source, jobs []crontab.Job, notes [
 	c.stderr("%s from %s; %s left out\n",
 		units.Count(len(jobs), "job"), units.Count(len(sources), "crontab"), omittedText)
 	if len(jobs) > 0 {
-		c.stderr(
-			"Unlike under cron, a job does not start while its previous run is still running. " +
-				"Remove the lines from the crontabs before you activate the jobs, or both will run.\n")
+		c.stderr("Unlike under cron, a job does not start while its previous run is still running. " +
+			"Remove the lines from the crontabs before you activate the jobs, or both will run.\n")
 	}
 }

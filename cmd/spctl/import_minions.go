@@ -101,9 +101,8 @@ func (f *importFlags) runSalt(ctx context.Context, result any, args ...string) (
 	if err != nil && len(out) == 0 {
 		return "", saltpeter.Errorf(saltpeter.CodeUnavailable, "ask Salt: %v: %.300s",
 			err, strings.TrimSpace(stderr.String())).
-			WithHint(
-				"--minions needs the salt command, so run it on a Salt master; " +
-					"or fetch the files yourself and name them instead")
+			WithHint("--minions needs the salt command, so run it on a Salt master; " +
+				"or fetch the files yourself and name them instead")
 	}
 	_ = json.Unmarshal(out, result) // invalid JSON leaves result empty, and the caller then reports the output
 	return strings.TrimSpace(string(out) + stderr.String()), nil
@@ -163,8 +162,8 @@ func (im *crontabImport) parseScriptOutput(machine, text string) (result hostCro
 			}
 		case "file":
 			if len(fields) < 2 {
-				return result, saltpeter.Errorf(saltpeter.CodeUnavailable, "%s sent a crontab without its name",
-					machine).
+				return result, saltpeter.Errorf(saltpeter.CodeUnavailable,
+					"%s sent a crontab without its name", machine).
 					WithHint("is base64 installed there?")
 			}
 			name, err := base64.StdEncoding.DecodeString(fields[1])

@@ -26,11 +26,11 @@ func (c *cli) importSaltCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "salt [TARGETS=]FILE...",
 		Short: "Convert Salt schedules into jobs",
-		Long: "Convert Salt schedules into jobs. The YAML goes to standard output. " +
-			"Standard error lists what could not be converted or now behaves differently.\n\n" +
+		Long: "Convert Salt schedules into jobs. The YAML goes to standard output. Standard error lists what could " +
+			"not be converted or now behaves differently.\n\n" +
 			"A file can be a pillar, a minion or master configuration, or the output of salt '*' schedule.list " +
-			"--out=json; - means standard input. " +
-			"On a Salt master, --minions fetches the schedules of all matching machines with the salt command.",
+			"--out=json; - means standard input. On a Salt master, --minions fetches the schedules of all matching " +
+			"machines with the salt command.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			sources, err := im.readSources(cmd, args)
 			if err != nil {
@@ -64,8 +64,8 @@ func (im *saltImport) readSources(cmd *cobra.Command, args []string) (sources []
 	}
 	if len(args) == 0 {
 		return nil, usageErrorf("no file given").
-			WithHint(
-				"for example: spctl import salt --minions '*', or spctl import salt 'web-*=/srv/pillar/schedule.sls'")
+			WithHint("for example: spctl import salt --minions '*', " +
+				"or spctl import salt 'web-*=/srv/pillar/schedule.sls'")
 	}
 	for _, arg := range args {
 		src := saltschedule.Source{Name: arg, Zone: im.zone}
@@ -104,9 +104,8 @@ func (c *cli) importSalt(im *saltImport, sources []saltschedule.Source) error {
 		}
 	}
 	if onAllMachines > 0 {
-		c.stderr(
-			"%s %s on all machines, since the file doesn't say which minions have it: write TARGETS=FILE, "+
-				"or use --minions\n", c.colorize(yellow, "note:"), units.Count(onAllMachines, "job"))
+		c.stderr("%s %s on all machines, since the file doesn't say which minions have it: write TARGETS=FILE, "+
+			"or use --minions\n", c.colorize(yellow, "note:"), units.Count(onAllMachines, "job"))
 	}
 	if im.zone == "" && len(jobs) > 0 {
 		c.stderr("%s times are read as UTC, but Salt used the minions' time zone: set it with --timezone\n",

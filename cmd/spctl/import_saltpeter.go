@@ -30,9 +30,8 @@ func (c *cli) importSaltpeterCommand() *cobra.Command {
 		Use:   "saltpeter [DIR]",
 		Short: "Check whether each job of the Python Saltpeter runs as before, and when",
 		Long: "For each job of the Python Saltpeter, show whether it runs as before, runs differently or is refused, " +
-			"and list its next ten starts. " +
-			"This version reads the files in DIR (/etc/saltpeter) as they are, so nothing is converted or changed. " +
-			"The exit code is 8 if a job is refused.",
+			"and list its next ten starts. This version reads the files in DIR (/etc/saltpeter) as they are, so " +
+			"nothing is converted or changed. The exit code is 8 if a job is refused.",
 		Args: rangeArgs(0, "DIR"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return c.reportCompatibility(config.Load(firstArgOr(args, "/etc/saltpeter")))

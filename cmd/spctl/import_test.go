@@ -34,9 +34,9 @@ func TestImportCrontab(t *testing.T) {
 	if same != out {
 		t.Errorf("to standard output:\n%s%s", same, errs)
 	}
-	// the test's standard input is empty
-	if _, _, errs := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "web-1=-"); !strings.Contains(errs,
-		"from 1 crontab") {
+	// The test's standard input is empty.
+	_, _, errs = runSpctl(t.Context(), nil, "", nil, "import", "crontab", "web-1=-")
+	if !strings.Contains(errs, "from 1 crontab") {
 		t.Errorf("from standard input: %s", errs)
 	}
 
@@ -139,8 +139,8 @@ echo '{"web-1": {"schedule": {"patch": {"function": "state.apply", "hours": 1},'
 	if r := config.Load(outputDir); !r.OK() || len(r.Jobs) != 1 || r.Jobs[0].Targets[0] != "db-*" {
 		t.Errorf("what was written is not a configuration: %s", r)
 	}
-	if code, _, errs := runSpctl(t.Context(), nil, "", nil, "import", "salt", pillar); code != 0 ||
-		!strings.Contains(errs, "1 job on all machines") {
+	code, _, errs = runSpctl(t.Context(), nil, "", nil, "import", "salt", pillar)
+	if code != 0 || !strings.Contains(errs, "1 job on all machines") {
 		t.Errorf("without targets: code %d: %s", code, errs)
 	}
 }

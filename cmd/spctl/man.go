@@ -36,10 +36,9 @@ func nodeCommand() *cobra.Command {
 		Use:   "saltpeter",
 		Short: "a node of Saltpeter, cron for fleets of machines",
 		Run:   func(*cobra.Command, []string) {},
-		Long: "A node starts jobs while it is the leader, receives the machines' output and serves the API. " +
-			"Each flag can also be set in /etc/saltpeter-node.yaml (node_port: 8890) or in the environment " +
-			"(SALTPETER_NODE_PORT). " +
-			"Use spctl(1) to talk to a node.",
+		Long: "A node starts jobs while it is the leader, receives the machines' output and serves the API. Each " +
+			"flag can also be set in /etc/saltpeter-node.yaml (node_port: 8890) or in the environment " +
+			"(SALTPETER_NODE_PORT). Use spctl(1) to talk to a node.",
 	}
 	cmd.Flags().AddFlagSet(flags)
 	return cmd

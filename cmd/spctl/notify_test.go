@@ -101,8 +101,8 @@ func TestNotifyScreens(t *testing.T) {
 			RefusedMillis: failing.Now().Add(-time.Hour).UnixMilli(),
 		},
 	)
-	if _, out, errs := runSpctl(t.Context(), failing, serve(t, failing), nil, "status"); !strings.Contains(out,
-		"ops was not notified of 1 change; last error: the receiver answers 400") {
+	_, out, errs := runSpctl(t.Context(), failing, serve(t, failing), nil, "status")
+	if !strings.Contains(out, "ops was not notified of 1 change; last error: the receiver answers 400") {
 		t.Errorf("%s%s", out, errs)
 	}
 	failing.SetReaders(
@@ -116,8 +116,8 @@ func TestNotifyScreens(t *testing.T) {
 			RefusedMillis: failing.Now().Add(-25 * time.Hour).UnixMilli(),
 		},
 	)
-	if _, out, errs := runSpctl(t.Context(), failing, serve(t, failing), nil,
-		"status"); strings.Contains(out, "not notified") ||
+	_, out, errs = runSpctl(t.Context(), failing, serve(t, failing), nil, "status")
+	if strings.Contains(out, "not notified") ||
 		!strings.Contains(out,
 			"notifications to chat are failing: hooks.slack.com does not answer: EOF; see: spctl notify") ||
 		strings.Contains(out, "notifications to ops") {

@@ -29,15 +29,13 @@ func (c *cli) configPushCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "push DIR",
 		Short: "Activate the files of a directory, from any host",
-		Long: "Activate the *.yaml files of a directory for the whole cluster, from any host. " +
-			"A node checks them like its own files and shows what they change.\n\n" +
-			"After a push, the nodes' own files are ignored until you run: spctl config source files. " +
-			"A push includes jobs, settings, channels and maintenance. " +
-			"Files and variables that it refers to, such as password files, must exist on the nodes. " +
-			"Each node keeps its own /etc/saltpeter-node.yaml.\n\n" +
+		Long: "Activate the *.yaml files of a directory for the whole cluster, from any host. A node checks them " +
+			"like its own files and shows what they change.\n\n" +
+			"After a push, the nodes' own files are ignored until you run: spctl config source files. A push " +
+			"includes jobs, settings, channels and maintenance. Files and variables that it refers to, such as " +
+			"password files, must exist on the nodes. Each node keeps its own /etc/saltpeter-node.yaml.\n\n" +
 			"If the files are based on a revision other than the active one, the push is refused and the differences " +
-			"are shown (exit code 5). " +
-			"The base is --from, or else the revision that the displayed changes refer to. " +
+			"are shown (exit code 5). The base is --from, or else the revision that the displayed changes refer to. " +
 			"Files with errors change nothing (exit code 8).",
 		Args: exactArgs("DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {

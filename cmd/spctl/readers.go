@@ -12,8 +12,8 @@ func (c *cli) readerLine(r *api.Reader) string {
 	if r.Behind == 0 {
 		return r.Name + " · up to date"
 	}
-	return fmt.Sprintf("%s · %s behind, since %s", r.Name, units.Count(int(r.Behind), "event"),
-		c.relativeTime(r.Oldest)) //nolint:gosec // the count fits in an int
+	return fmt.Sprintf("%s · %s behind, since %s", r.Name,
+		units.Count(int(r.Behind), "event"), c.relativeTime(r.Oldest)) //nolint:gosec // the count fits in an int
 }
 
 // readerWarnings returns the problems of a change feed destination that need an operator's attention.

@@ -20,8 +20,8 @@ func (c *cli) recoverCommand() *cobra.Command {
 		Use:   "recover DIR",
 		Short: "Make the stopped node with data directory DIR the only member, after a permanent loss of the majority",
 		Long: "Make this host's stopped node the only member of its cluster, after most members are permanently " +
-			"lost. DIR is its data directory. " +
-			"This runs saltpeter recover --data-dir DIR, using the saltpeter program next to spctl or in PATH.",
+			"lost. DIR is its data directory. This runs saltpeter recover --data-dir DIR, using the saltpeter " +
+			"program next to spctl or in PATH.",
 		Args: exactArgs("DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			recoverArgs := []string{"recover", "--data-dir", args[0]}
@@ -43,8 +43,8 @@ func (c *cli) recoverCommand() *cobra.Command {
 func (c *cli) runNodeBinary(ctx context.Context, args []string) error {
 	binary, err := findNodeBinary()
 	if err != nil {
-		return saltpeter.Errorf(saltpeter.CodeInvalid, "the saltpeter program is neither beside spctl nor in PATH: %w",
-			err).
+		return saltpeter.Errorf(saltpeter.CodeInvalid,
+			"the saltpeter program is neither beside spctl nor in PATH: %w", err).
 			WithHint("run on the node's host: saltpeter recover --data-dir %s", args[2])
 	}
 	cmd := exec.CommandContext(ctx, binary, args...)

@@ -12,9 +12,11 @@ import (
 
 var (
 	// escapeSequence matches terminal escape sequences: CSI sequences, strings such as window titles, and all others.
-	escapeSequence = regexp.MustCompile(
-		"(?s)\x1b\\[[0-?]*[ -/]*[@-~]|\x1b[\\]PX^_].*?(?:\x07|\x1b\\\\|$)|\x1b[ -/]*[0-~]|\u009b[0-?]*[ " +
-			"-/]*[@-~]|[\u0090\u0098\u009d\u009e\u009f].*?(?:\x07|\u009c|\x1b\\\\|$)")
+	escapeSequence = regexp.MustCompile("(?s)\x1b\\[[0-?]*[ -/]*[@-~]" +
+		"|\x1b[\\]PX^_].*?(?:\x07|\x1b\\\\|$)" +
+		"|\x1b[ -/]*[0-~]" +
+		"|\u009b[0-?]*[ -/]*[@-~]" +
+		"|[\u0090\u0098\u009d\u009e\u009f].*?(?:\x07|\u009c|\x1b\\\\|$)")
 	colorSequence = regexp.MustCompile("^\x1b\\[[0-9;:]*m$")
 	concealParam  = regexp.MustCompile(`(^|;)0*8(;|$)`) // the SGR parameter that makes text invisible
 )

@@ -59,8 +59,8 @@ func (c *cli) searchCommand() *cobra.Command {
 		Use:   "search TEXT",
 		Short: "Find the runs whose output contains a text, newest first",
 		Long: "Find the runs whose output contains a text, newest first, and show the matching lines as they are " +
-			"found. " +
-			"-o json prints one object for each run, -o name only the runs. The exit code is 3 if nothing matches.",
+			"found. -o json prints one object for each run, -o name only the runs. The exit code is 3 if nothing " +
+			"matches.",
 		Args: exactArgs("TEXT"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			query, err := c.searchQuery(&f, args[0])
@@ -179,10 +179,9 @@ func (c *cli) messagesCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "messages [TEXT]",
 		Short: "Group the last lines of failed machines, or the lines that contain a text",
-		Long: "Group the last lines of machines that failed, or with TEXT all lines that contain it. " +
-			"Numbers, ids, addresses, times and " +
-			"the machine's own name are ignored. The message with the most runs is first. " +
-			"The exit code is 3 if there is none.",
+		Long: "Group the last lines of machines that failed, or with TEXT all lines that contain it. Numbers, ids, " +
+			"addresses, times and the machine's own name are ignored. The message with the most runs is first. The " +
+			"exit code is 3 if there is none.",
 		Args: rangeArgs(0, "TEXT"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			query, err := c.searchQuery(&f, firstArgOr(args, ""))

@@ -40,8 +40,7 @@ func (c *cli) shadowReportCommand() *cobra.Command {
 		Long: "Show which starts the Python Saltpeter missed, made twice or made late while this cluster ran as its " +
 			"shadow (shadow: true in saltpeter_config) and recorded each scheduled time.\n\n" +
 			"The Python program's starts are read from its job logs (copies work too), or from its documents in " +
-			"Elasticsearch or OpenSearch. " +
-			"If the URL has a user, put the password in SPCTL_SEARCH_PASSWORD.",
+			"Elasticsearch or OpenSearch. If the URL has a user, put the password in SPCTL_SEARCH_PASSWORD.",
 		Args: exactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cl, err := c.connect()
@@ -194,18 +193,14 @@ func (c *cli) showShadow(comparison *shadowComparison) {
 		line, counts[shadow.Missed], counts[shadow.Late], counts[shadow.Twice])
 	c.showFindings(comparison)
 	if n := counts[shadow.Both]; n > 0 {
-		c.stderrUnlessQuiet("%s\n",
-			c.colorize(red,
-				fmt.Sprintf(
-					"! both schedulers made %s: remove the files of the groups you took over from the other scheduler",
-					units.Count(n, "start"))))
+		c.stderrUnlessQuiet("%s\n", c.colorize(red, fmt.Sprintf(
+			"! both schedulers made %s: remove the files of the groups you took over from the other scheduler",
+			units.Count(n, "start"))))
 	}
 	if comparison.After > 0 {
-		c.stderrUnlessQuiet("%s\n",
-			c.colorize(yellow,
-				fmt.Sprintf(
-					"! its last entry is from %s, and %s fell due since: it has stopped, or this is an old copy",
-					c.formatTime(comparison.Last), units.Count(comparison.After, "start"))))
+		c.stderrUnlessQuiet("%s\n", c.colorize(yellow, fmt.Sprintf(
+			"! its last entry is from %s, and %s fell due since: it has stopped, or this is an old copy",
+			c.formatTime(comparison.Last), units.Count(comparison.After, "start"))))
 	}
 	if len(comparison.Unknown) > 0 {
 		c.stderrUnlessQuiet("%s\n",

@@ -41,8 +41,8 @@ func (c *cli) snapshotSaveCommand() *cobra.Command {
 		Short: "Save the state: active jobs, runs, results, maintenance; with --with-output the output too",
 		Args:  exactArgs("FILE"),
 		Long: "Save the state: active jobs, runs, results, maintenance; with --with-output the output too. " +
-			"If FILE is -, the backup goes to standard output: spctl snapshot save - | ssh nas 'cat > " +
-			"saltpeter.backup'",
+			"If FILE is -, the backup goes to standard output: " +
+			"spctl snapshot save - | ssh nas 'cat > saltpeter.backup'",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			cl, err := c.connect()
 			if err != nil {
@@ -126,11 +126,10 @@ func (c *cli) snapshotRestoreCommand() *cobra.Command {
 		Use:   "restore FILE",
 		Short: "Replace the running cluster's state, on all nodes, with a backup",
 		Args:  exactArgs("FILE"),
-		Long: "Replace the running cluster's state, on all nodes, with a backup. A new epoch begins. " +
-			"Runs that were unfinished in the backup end as 253 (restored), and scheduled times up to now are not " +
-			"caught up. " +
-			"Maintenance is turned on, so nothing starts until you end it. " +
-			"Commands running on machines are not touched.",
+		Long: "Replace the running cluster's state, on all nodes, with a backup. A new epoch begins. Runs that were " +
+			"unfinished in the backup end as 253 (restored), and scheduled times up to now are not caught up. " +
+			"Maintenance is turned on, so nothing starts until you end it. Commands running on machines are not " +
+			"touched.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, cancel := c.followContext(cmd.Context())
 			defer cancel()
@@ -175,9 +174,8 @@ func (c *cli) restoreBackup(
 	if about.Cluster != plan.Cluster {
 		c.stderr("The backup is from another cluster: %s.\n", printable(about.Cluster))
 	}
-	c.stderr(
-		"Runs in progress (%d) are forgotten, or end as 253 (restored) if they are in the backup; "+
-			"their commands keep running. Maintenance will be on.\n", plan.Unfinished)
+	c.stderr("Runs in progress (%d) are forgotten, or end as 253 (restored) if they are in the backup; "+
+		"their commands keep running. Maintenance will be on.\n", plan.Unfinished)
 	if plan.Pushed {
 		c.stderr("The backup's pushed configuration becomes active, with its jobs, and the nodes' files are ignored.\n")
 	}
@@ -198,9 +196,8 @@ func (c *cli) restoreBackup(
 }
 
 func (c *cli) showRestored(r *api.Restored) {
-	text := fmt.Sprintf(
-		"restored on %d/%d nodes (epoch %d, index %d); maintenance is ON so nothing starts. "+
-			"Check, then: spctl maintenance off --all\n", r.Reached, r.Members, r.Epoch, r.Index)
+	text := fmt.Sprintf("restored on %d/%d nodes (epoch %d, index %d); maintenance is ON so nothing starts. "+
+		"Check, then: spctl maintenance off --all\n", r.Reached, r.Members, r.Epoch, r.Index)
 	if r.Ended > 0 {
 		text += fmt.Sprintf("machines that were unfinished in the backup ended as 253 (restored): %d\n", r.Ended)
 	}

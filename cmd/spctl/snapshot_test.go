@@ -157,8 +157,8 @@ func TestSnapshotFromStandardInput(t *testing.T) {
 		code = run(t.Context(), env, append([]string{"--addr", addr, "snapshot"}, args...))
 		return code, o.String(), e.String()
 	}
-	if code, out, errs := runWithStdin("inspect", "-"); code != 0 ||
-		!strings.Contains(out, "Holds     "+formatSize(uint64(len(data)))+",") {
+	code, out, errs := runWithStdin("inspect", "-")
+	if code != 0 || !strings.Contains(out, "Holds     "+formatSize(uint64(len(data)))+",") {
 		t.Errorf("inspect: exit %d, %s%s", code, out, errs)
 	}
 	if code, _, errs := runWithStdin("restore", "-", "-y"); code != 0 || !bytes.Equal(received.Bytes(), data) {

@@ -406,7 +406,7 @@ func TestNotAuthenticated(t *testing.T) {
 		!strings.Contains(errs, "\n  SPCTL_ADDR=unix:///run/saltpeter/admin.sock spctl token create") {
 		t.Errorf("exit %d, %q", code, errs)
 	}
-	// the node responds, but requires a token
+	// The node responds, but requires a token.
 	if _, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "version"); !strings.Contains(out, "none was given") {
 		t.Errorf("version: %q", out)
 	}
@@ -432,9 +432,8 @@ func TestCommandsWithoutLeader(t *testing.T) {
 				s.Role = "candidate"
 				s.Leader = ""
 				s.Members[0].Leader = false
-				s.Members = append(s.Members, api.Member{
-					Name: "sp-2", ID: "2", Address: "10.0.1.12:8890", Voter: true, Seen: "gone",
-				},
+				s.Members = append(s.Members,
+					api.Member{Name: "sp-2", ID: "2", Address: "10.0.1.12:8890", Voter: true, Seen: "gone"},
 					api.Member{Name: "sp-3", ID: "3", Address: "10.0.1.13:8890", Voter: true, Seen: "alive"},
 					api.Member{Name: "sp-4", ID: "4", Address: "10.0.1.14:8890"})
 			})
@@ -642,11 +641,9 @@ func TestColor(t *testing.T) {
 		{true, "never", nil, false},
 		{false, "always", nil, true},
 		{true, "auto", map[string]string{"NO_COLOR": "1"}, false},
-		{false, "auto",
-			map[string]string{"CLICOLOR_FORCE": "1"}, true},
+		{false, "auto", map[string]string{"CLICOLOR_FORCE": "1"}, true},
 		{true, "auto", map[string]string{"TERM": "dumb"}, false},
-		{false, "auto",
-			map[string]string{"CLICOLOR_FORCE": "0"}, false},
+		{false, "auto", map[string]string{"CLICOLOR_FORCE": "0"}, false},
 	}
 	for _, test := range tests {
 		c := &cli{
@@ -694,8 +691,8 @@ func TestConfigCheckValidatesCertificate(t *testing.T) {
 	if code, out := check("/nowhere.pem"); code != 0 {
 		t.Errorf("exit %d, %s", code, out)
 	}
-	if code, out := check(filepath.Join(dir, "a.yaml")); code != exitInvalidConfig ||
-		!strings.Contains(out, "a.yaml:2:17: error: saltpeter_config.api_tls_cert: ") {
+	code, out := check(filepath.Join(dir, "a.yaml"))
+	if code != exitInvalidConfig || !strings.Contains(out, "a.yaml:2:17: error: saltpeter_config.api_tls_cert: ") {
 		t.Errorf("exit %d, %s", code, out)
 	}
 }

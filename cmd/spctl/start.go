@@ -24,9 +24,9 @@ func (c *cli) startCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "start JOB [NAME=VALUE...]",
 		Short: "Start a run of a job now",
-		Long: "Start a run of a job now. With --follow it shows states and output until the run is finished, " +
-			"and exits with 1 if it is not ok. " +
-			"On a terminal it asks before it starts on more than 10 machines. NAME=VALUE sets a parameter of the job.",
+		Long: "Start a run of a job now. With --follow it shows states and output until the run is finished, and " +
+			"exits with 1 if it is not ok. On a terminal it asks before it starts on more than 10 machines. " +
+			"NAME=VALUE sets a parameter of the job.",
 		Args: minArgs(1, "JOB"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var err error

@@ -16,10 +16,9 @@ func (c *cli) statusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Show the state of the node, the cluster and the configuration",
-		Long: "Show the state of the node, the cluster and the configuration. " +
-			"The exit code is 1 while something is broken, the files have errors, no leader is known or no Salt " +
-			"master works. " +
-			"One node being down doesn't count: use spctl cluster health for that.",
+		Long: "Show the state of the node, the cluster and the configuration. The exit code is 1 while something is " +
+			"broken, the files have errors, no leader is known or no Salt master works. One node being down doesn't " +
+			"count: use spctl cluster health for that.",
 		Args: exactArgs(),
 		RunE: c.clientRunE(c.status),
 	}

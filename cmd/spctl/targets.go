@@ -19,10 +19,9 @@ func (c *cli) targetsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "targets JOB",
 		Short: "Show the machines that a job's expression matches now; nothing is started",
-		Long: "Show the machines that a job's expression matches now, according to the Salt masters. " +
-			"This includes machines that are down, and listed ids whose key no master has accepted. " +
-			"Nothing is started. " +
-			"--ping checks which machines are up (10 s at most).",
+		Long: "Show the machines that a job's expression matches now, according to the Salt masters. This includes " +
+			"machines that are down, and listed ids whose key no master has accepted. Nothing is started. --ping " +
+			"checks which machines are up (10 s at most).",
 		Args: exactArgs("JOB"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			resp, err := cl.Targets(ctx, args[0], ping)

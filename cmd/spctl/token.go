@@ -90,10 +90,9 @@ func (c *cli) tokenCreateCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if _, _, err := saltpeter.ParseGrant(role); err != nil {
 				return usageErrorf("--role %v", err).
-					WithHint(
-						"viewer reads; operator also starts, kills, pauses and sets maintenance; " +
-							"admin may do everything;\n" +
-							"operator:db,web is an operator for the jobs of these groups only")
+					WithHint("viewer reads; operator also starts, kills, pauses and sets maintenance; " +
+						"admin may do everything;\n" +
+						"operator:db,web is an operator for the jobs of these groups only")
 			}
 			lifetime, err := parseDurationFlag("--expires", expires)
 			if err != nil {
@@ -173,9 +172,8 @@ func (c *cli) loadToken() (string, error) {
 	envToken := c.getenv("SPCTL_TOKEN")
 	switch {
 	case text != "":
-		c.stderr(
-			"warning: --token shows the token to every user of this host (ps), and to the shell's history: " +
-				"use SPCTL_TOKEN_FILE or --token-file\n")
+		c.stderr("warning: --token shows the token to every user of this host (ps), and to the shell's history: " +
+			"use SPCTL_TOKEN_FILE or --token-file\n")
 	case c.cred.file != "":
 		source = "--token-file (" + c.cred.file + ")"
 		text, err = c.readTokenFile(c.cred.file)

@@ -23,8 +23,8 @@ func serveWithAuth(t *testing.T, n *apitest.Node) (port, socket string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	portServer, socketServer := httptest.NewServer(s.Handler(server.OriginNetwork)), httptest.NewServer(
-		s.Handler(server.OriginSocket))
+	portServer := httptest.NewServer(s.Handler(server.OriginNetwork))
+	socketServer := httptest.NewServer(s.Handler(server.OriginSocket))
 	t.Cleanup(portServer.Close)
 	t.Cleanup(socketServer.Close)
 	return portServer.URL, socketServer.URL
@@ -100,8 +100,8 @@ func TestTokenCommands(t *testing.T) {
 			t.Errorf("%v: shows a secret: %q, %q", s.args, out, errs)
 		}
 	}
-	if _, out, _ := runWithToken(socket, "", "token", "list"); strings.Contains(out, "ci") ||
-		!strings.Contains(out, "boss") {
+	_, out, _ = runWithToken(socket, "", "token", "list")
+	if strings.Contains(out, "ci") || !strings.Contains(out, "boss") {
 		t.Errorf("list: %q", out)
 	}
 }
@@ -144,8 +144,8 @@ func TestTokenCreateIntoFile(t *testing.T) {
 	readEnd.Close()
 	for _, out := range []*os.File{full, pipe} {
 		for _, format := range []string{"table", "json"} {
-			if code, errs := create(out, "lost", "-o", format); code != 1 ||
-				!strings.Contains(errs, "the token was revoked") {
+			code, errs := create(out, "lost", "-o", format)
+			if code != 1 || !strings.Contains(errs, "the token was revoked") {
 				t.Errorf("%s, -o %s: exit %d, %q", out.Name(), format, code, errs)
 			}
 		}

@@ -32,8 +32,8 @@ func TestWhyShowsBlockingRun(t *testing.T) {
 	if code != 0 || strings.Contains(out, "spctl logs") {
 		t.Errorf("exit %d\n%s%s", code, out, errs)
 	}
-	if _, out, _ := runSpctl(t.Context(), n, addr, nil, "why", "sync", "-o", "json"); !strings.Contains(out,
-		`"blocker":{`) {
+	_, out, _ = runSpctl(t.Context(), n, addr, nil, "why", "sync", "-o", "json")
+	if !strings.Contains(out, `"blocker":{`) {
 		t.Errorf("%s", out)
 	}
 }
@@ -54,8 +54,8 @@ func TestWhyExplainsDayOff(t *testing.T) {
 		"2026-12-20": "it is not due then",
 		"2026-11-21": "it is not due on Sat 2026-11-21: 2026-11-21",
 	} {
-		if code, out, errs := runSpctl(t.Context(), n, addr, nil, "why", "patch", "--at", at); code != 0 ||
-			!strings.Contains(out, want) {
+		code, out, errs := runSpctl(t.Context(), n, addr, nil, "why", "patch", "--at", at)
+		if code != 0 || !strings.Contains(out, want) {
 			t.Errorf("%s: exit %d, no %q in\n%s%s", at, code, want, out, errs)
 		}
 	}
@@ -128,8 +128,8 @@ func TestCommandsFindOldRuns(t *testing.T) {
 		"20 runs ok, 1 failed":     {"report", "--since", day},
 		"was deleted to make room": {"logs", old.ID},
 	} {
-		if code, out, errs := runSpctl(t.Context(), n, addr, nil, args...); code != 0 ||
-			!strings.Contains(out+errs, want) {
+		code, out, errs := runSpctl(t.Context(), n, addr, nil, args...)
+		if code != 0 || !strings.Contains(out+errs, want) {
 			t.Errorf("%v: exit %d, want %q in\n%s%s", args, code, want, out, errs)
 		}
 	}
