@@ -8,83 +8,83 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// after reads which jobs this one comes after.
-func (r jobReader) after() {
-	names := r.texts("after", true)
+// readDependencies reads the keys after and after_failure, which name the jobs that trigger this job.
+func (r jobReader) readDependencies() {
+	names := r.readStrings("after", true)
 	if len(names) == 1 {
 		r.job.After = names[0]
 	} else {
 		r.job.AfterAll = names
 	}
-	r.job.AfterFailure = r.text("after_failure", "")
+	r.job.AfterFailure = r.readString("after_failure", "")
 }
 
-// maxCircle is how many jobs of a circle are named.
-const maxCircle = 20
+// maxJobsInCycleMessage is the maximum number of jobs that an error about a dependency cycle lists.
+const maxJobsInCycleMessage = 20
 
-// checkAfter refuses jobs that come after one that is not there, or after each other in a circle.
-func (l *loader) checkAfter(jobs []*saltpeter.Job) {
-	before := make(map[string][]string)
-	for _, j := range jobs {
-		for key, names := range map[string][]string{"after": j.Before(), "after_failure": {j.AfterFailure}} {
+// checkDependencies reports an error for each dependency on an undefined job, and for each dependency cycle.
+func (l *loader) checkDependencies(jobs []*saltpeter.Job) {
+	predecessors := make(map[string][]string)
+	for _, job := range jobs {
+		for key, names := range map[string][]string{"after": job.Before(), "after_failure": {job.AfterFailure}} {
 			for _, name := range names {
 				if name == "" {
 					continue
 				}
-				if _, known := l.first[name]; known {
-					before[j.Name] = append(before[j.Name], name)
+				if _, known := l.jobsByName[name]; known {
+					predecessors[job.Name] = append(predecessors[job.Name], name)
 					continue
 				}
-				f, _ := l.first[j.Name].val.field(key)
-				hint := cmp.Or(didYouMean(&l.report, name, l.first), "write the name of a job in these files")
-				l.errorf(f.at(), join(j.Name, key), hint, "there is no job %s", printable(name))
+				f, _ := l.jobsByName[job.Name].val.field(key)
+				hint := cmp.Or(didYouMean(&l.report, name, l.jobsByName), "write the name of a job in these files")
+				l.errorf(f.pos(), joinPath(job.Name, key), hint, "there is no job %s", printable(name))
 			}
 		}
 	}
-	for _, circle := range circles(l.jobs, func(name string) []string { return before[name] }) {
+	for _, cycle := range findCycles(l.jobs, func(name string) []string { return predecessors[name] }) {
 		key := "after"
-		f, ok := l.first[circle[0]].val.field(key)
+		f, ok := l.jobsByName[cycle[0]].val.field(key)
 		if !ok {
 			key = "after_failure"
-			f, _ = l.first[circle[0]].val.field(key)
+			f, _ = l.jobsByName[cycle[0]].val.field(key)
 		}
-		if circle = append(circle, circle[0]); len(circle) > maxCircle {
-			circle = append(circle[:maxCircle], "…")
+		if cycle = append(cycle, cycle[0]); len(cycle) > maxJobsInCycleMessage {
+			cycle = append(cycle[:maxJobsInCycleMessage], "…")
 		}
-		l.errorf(f.at(), join(circle[0], key), "leave out one of them", "these jobs would start each other forever: %s", printable(strings.Join(circle, " → ")))
+		l.errorf(f.pos(), joinPath(cycle[0], key), "leave out one of them", "these jobs would start each other forever: %s", printable(strings.Join(cycle, " → ")))
 	}
 }
 
-// circles finds jobs that would start each other for ever, each circle in the order in which they would. It asks once for each job what that comes
-// after.
-func circles(jobs []field, after func(name string) []string) (found [][]string) {
-	const onWay, done = 1, 2
-	seen := make(map[string]int, len(jobs))
-	position := make(map[string]int, len(jobs)) // in way
-	var way []string
+// findCycles returns the dependency cycles among jobs. Each cycle lists its jobs in the order in which they would
+// trigger each other. It calls predecessorsOf once per job.
+func findCycles(jobs []field, predecessorsOf func(name string) []string) (cycles [][]string) {
+	const onPath, done = 1, 2
+	state := make(map[string]int, len(jobs))
+	pathIndex := make(map[string]int, len(jobs)) // each job's index in path
+	var path []string
 	var visit func(name string)
 	visit = func(name string) {
-		seen[name] = onWay
-		position[name] = len(way)
-		way = append(way, name)
-		for _, before := range after(name) {
-			switch seen[before] {
+		state[name] = onPath
+		pathIndex[name] = len(path)
+		path = append(path, name)
+		for _, predecessor := range predecessorsOf(name) {
+			switch state[predecessor] {
 			case 0:
-				visit(before)
-			case onWay:
-				// A message names only maxCircle jobs, so the rest of a long circle isn't copied.
-				circle := append([]string{before}, way[max(position[before]+1, len(way)-maxCircle):]...)
-				slices.Reverse(circle[1:])
-				found = append(found, circle)
+				visit(predecessor)
+			case onPath:
+				// A message lists at most maxJobsInCycleMessage jobs, so don't copy the rest of a long cycle.
+				cycle := append([]string{predecessor}, path[max(pathIndex[predecessor]+1, len(path)-maxJobsInCycleMessage):]...)
+				slices.Reverse(cycle[1:])
+				cycles = append(cycles, cycle)
 			}
 		}
-		way = way[:len(way)-1]
-		seen[name] = done
+		path = path[:len(path)-1]
+		state[name] = done
 	}
 	for _, f := range jobs {
-		if seen[f.name] == 0 {
+		if state[f.name] == 0 {
 			visit(f.name)
 		}
 	}
-	return found
+	return cycles
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// NodeFromArgs gives a node's own settings from a command line alone, for whoever runs a node in their process. Warnings are left out; an
-// error says the first that is wrong.
+// NodeFromArgs returns the node settings for a command line, ignoring environment variables. It is meant for programs
+// that embed a node. It drops warnings and returns the first error.
 func NodeFromArgs(args ...string) (Node, error) {
 	fs := pflag.NewFlagSet("saltpeter", pflag.ContinueOnError)
 	AddFlags(fs)

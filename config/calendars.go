@@ -11,83 +11,86 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// calendars maps names to calendars.
+// calendars maps calendar names to their definitions.
 type calendars map[string]calendar
 
 // calendar is a named list of days.
 type calendar struct {
-	days   []string // one item for each date and each file, as a schedule stores them
-	broken bool     // it has errors, so days are missing
+	days      []string // one item per date or iCalendar file, in the form that a schedule stores
+	hasErrors bool     // if set, days is incomplete
 }
 
-// calendarName keeps names apart from dates, and out of the way of the text that a schedule keeps.
-var calendarName = regexp.MustCompile(`^[\pL_][\pL\pN_-]*$`)
+// namePattern matches valid calendar and resource names. A calendar name must not look like a date, or contain the
+// punctuation that a schedule uses to store its excluded days.
+var namePattern = regexp.MustCompile(`^[\pL_][\pL\pN_-]*$`)
 
-// readCalendars reads the key of that name. Beside days, it may name iCalendar files of the directory.
-func (l *loader) readCalendars(r *reader) calendars {
+// readCalendars reads the calendars setting. A calendar can list dates, and iCalendar files in the configuration
+// directory.
+func (l *loader) readCalendars(r *mapReader) calendars {
 	out := make(calendars)
 	f, ok := r.get("calendars")
 	switch {
 	case !ok:
 	case f.val.kind != kindMap:
-		r.fail(f, "write calendars: {holidays: [25 dec, 2027-03-26]}", "is %s, expected named lists of days", f.val.described())
+		r.fail(f, "write calendars: {holidays: [25 dec, 2027-03-26]}", "is %s, expected named lists of days", f.val.describe())
 	default:
-		in := newReader(&l.report, f.val, r.inner(f.name))
-		for _, one := range f.val.fields {
-			if _, err := cronexpr.ParseDate(one.name); err == nil || !calendarName.MatchString(one.name) {
-				l.errorf(one.key.at(), in.inner(one.name), "write a name of letters, digits, - and _", "%s is not a valid calendar name", printable(one.name))
+		sub := newMapReader(&l.report, f.val, r.keyPath(f.name))
+		for _, entry := range f.val.fields {
+			if _, err := cronexpr.ParseDate(entry.name); err == nil || !namePattern.MatchString(entry.name) {
+				l.errorf(entry.key.pos(), sub.keyPath(entry.name), "write a name of letters, digits, - and _", "%s is not a valid calendar name", printable(entry.name))
 				continue
 			}
-			single := &value{scalar: scalar{kind: kindMap}, fields: []field{one}} // saves a search among all calendars
-			out[one.name] = l.readCalendar(newReader(&l.report, single, in.path), one)
+			// A mapping with only this calendar avoids a linear search through all calendars.
+			single := &value{scalar: scalar{kind: kindMap}, fields: []field{entry}}
+			out[entry.name] = l.readCalendar(newMapReader(&l.report, single, sub.path), entry)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.iCals)) {
 		if !l.iCals[name].used {
-			l.warnf(place{src: newSource(name, "")}, "", "for example, calendars: {holidays: "+name+"} in "+configKey, "no calendar uses this file")
+			l.warnf(position{src: newSource(name, "")}, "", "for example, calendars: {holidays: "+name+"} in "+configKey, "no calendar uses this file")
 		}
 	}
 	return out
 }
 
-// readCalendar reads the dates and files of one calendar.
-func (l *loader) readCalendar(in *reader, f field) calendar {
-	var c calendar
-	errorsBefore, lastDay := l.errors, ""
-	for item, text := range in.textItems(f.name, true) {
+// readCalendar reads the dates and iCalendar files of one calendar.
+func (l *loader) readCalendar(r *mapReader, f field) calendar {
+	var cal calendar
+	errorsBefore, lastDay := l.errorCount, ""
+	for item, text := range r.stringItems(f.name, true) {
 		if !isICal(text) {
-			if day, ok := in.day(item, text, func() string { return "" }); ok {
-				c.days = append(c.days, day)
-				lastDay = max(lastDay, endDate(day))
+			if day, ok := r.readDay(item, text, func() string { return "" }); ok {
+				cal.days = append(cal.days, day)
+				lastDay = max(lastDay, lastDayOf(day))
 			}
 			continue
 		}
 		file := l.iCals[text]
 		if file == nil {
-			in.fail(item, "put the file into the same directory", "there is no file %s", printable(text))
+			r.fail(item, "put the file into the same directory", "there is no file %s", printable(text))
 			continue
 		}
 		l.readICal(text, file)
-		l.guard.enter(f.key.src.name)
-		c.broken = c.broken || file.broken
+		l.guard.enterFile(f.key.src.name)
+		cal.hasErrors = cal.hasErrors || file.hasErrors
 		if file.days != "" {
-			c.days = append(c.days, file.days)
+			cal.days = append(cal.days, file.days)
 			lastDay = max(lastDay, file.lastDay)
 		}
 	}
-	c.broken = c.broken || l.errors > errorsBefore
+	cal.hasErrors = cal.hasErrors || l.errorCount > errorsBefore
 	switch {
-	case c.broken:
-	case len(c.days) == 0:
-		in.warn(f, "write its days, or leave it out", "has no days")
+	case cal.hasErrors:
+	case len(cal.days) == 0:
+		r.warn(f, "write its days, or leave it out", "has no days")
 	case lastDay != "" && lastDay < l.today:
-		in.warn(f, "add this year's dates", "has no future dates: the last one was %s", lastDay)
+		r.warn(f, "add this year's dates", "has no future dates: the last one was %s", lastDay)
 	}
-	return c
+	return cal
 }
 
-// endDate returns the last day of a date or a span, or "" if it repeats every year.
-func endDate(day string) string {
+// lastDayOf returns the last day of a date or date range, or "" if it repeats every year.
+func lastDayOf(day string) string {
 	end := day[max(0, len(day)-len(time.DateOnly)):]
 	if _, err := time.Parse(time.DateOnly, end); err != nil {
 		return ""
@@ -95,11 +98,12 @@ func endDate(day string) string {
 	return end
 }
 
-// day reads one item of a list of days. If it is invalid, alternatives supplies the end of the hint.
-func (r *reader) day(item field, text string, alternatives func() string) (string, bool) {
+// readDay parses one item of a list of days. If the item is invalid, it reports an error whose hint ends with the
+// result of hintSuffix.
+func (r *mapReader) readDay(item field, text string, hintSuffix func() string) (string, bool) {
 	day, err := cronexpr.ParseDate(text)
 	if err != nil {
-		r.fail(item, cronexpr.DateForms+alternatives(), "%v", err)
+		r.fail(item, cronexpr.DateForms+hintSuffix(), "%v", err)
 		return "", false
 	}
 	if warning := cronexpr.DateWarning(text, time.Now().UTC().Year()); warning != "" {
@@ -108,40 +112,42 @@ func (r *reader) day(item field, text string, alternatives func() string) (strin
 	return day, true
 }
 
-// except returns the days on which a job is not due, as a schedule stores them: each calendar's name with its days.
-func (s *scheduleReader) except() string {
+// readExcept returns the days on which a job is not due, in the form that a schedule stores. Each calendar is expanded
+// to its name followed by its days.
+func (s *scheduleReader) readExcept() string {
 	var out []string
 	size := 0
-	for item, text := range s.textItems("except", true) {
-		c, isCalendar := s.calendars[text]
+	for item, text := range s.stringItems("except", true) {
+		cal, isCalendar := s.calendars[text]
 		if !isCalendar {
-			if day, ok := s.day(item, text, func() string { return s.suggestCalendar(text) }); ok {
+			if day, ok := s.readDay(item, text, func() string { return s.suggestCalendar(text) }); ok {
 				out = append(out, day)
 			}
 			continue
 		}
-		if c.broken {
-			s.errors++ // the error is reported once, at the calendar
+		if cal.hasErrors {
+			// Reject the job without a message, because the error was already reported at the calendar.
+			s.errorCount++
 		}
-		for _, days := range c.days {
+		for _, days := range cal.days {
 			size += len(days)
 		}
-		if size > maxEncoded {
-			s.fail(item, "use fewer calendars", "the job's calendars have more than %s", units.ShowSize(maxEncoded))
+		if size > maxEncodedSize {
+			s.fail(item, "use fewer calendars", "the job's calendars have more than %s", units.ShowSize(maxEncodedSize))
 			return ""
 		}
-		out = append(out, text+"("+strings.Join(c.days, ",")+")")
+		out = append(out, text+"("+strings.Join(cal.days, ",")+")")
 	}
 	return strings.Join(out, ",")
 }
 
-// maxCalendarsInHint is the most calendar names that a hint lists.
+// maxCalendarsInHint is the maximum number of calendar names that a hint lists.
 const maxCalendarsInHint = 20
 
-// suggestCalendar returns the end of the hint for a text that is neither a date nor a calendar.
+// suggestCalendar returns the end of the hint for an except item that is neither a date nor a calendar name.
 func (s *scheduleReader) suggestCalendar(text string) string {
-	if near := didYouMeanInJob(s.reader.report, text, s.calendars); near != "" {
-		return "; " + near
+	if suggestion := didYouMeanInJob(s.mapReader.report, text, s.calendars); suggestion != "" {
+		return "; " + suggestion
 	}
 	if len(s.calendars) == 0 || len(s.calendars) > maxCalendarsInHint {
 		return ", or the name of a calendar in " + configKey

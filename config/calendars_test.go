@@ -21,21 +21,22 @@ j:
   targets: a
 `
 
-// events makes an iCalendar file, with the line ends of its standard.
-func events(list ...string) File {
+// newICalFile returns the iCalendar file de.ics with the given events. It uses CRLF line endings, as the standard
+// requires.
+func newICalFile(events ...string) File {
 	text := "BEGIN:VCALENDAR\nVERSION:2.0\nPRODID:x\n"
-	for i, e := range list {
+	for i, e := range events {
 		text += fmt.Sprintf("BEGIN:VEVENT\nUID:%d\nDTSTAMP:20200101T000000Z\nSUMMARY:Day %d\n%s\nEND:VEVENT\n", i, i, strings.TrimSpace(e))
 	}
 	return File{"de.ics", []byte(strings.ReplaceAll(text+"END:VCALENDAR\n", "\n", "\r\n"))}
 }
 
-func TestCalendarReachesTheSchedule(t *testing.T) {
-	r := Parse([]File{{"a.yaml", []byte(holidayJob)}, events("DTSTART;VALUE=DATE:20261226", "DTSTART;VALUE=DATE:20990101")})
+func TestCalendarExcludesDaysFromSchedule(t *testing.T) {
+	r := Parse([]File{{"a.yaml", []byte(holidayJob)}, newICalFile("DTSTART;VALUE=DATE:20261226", "DTSTART;VALUE=DATE:20990101")})
 	if !r.OK() || len(r.Problems) > 0 {
 		t.Fatal(r)
 	}
-	s := cronexpr.Of(&jobOf(t, r, "j").Schedule)
+	s := cronexpr.Of(&mustFindJob(t, r, "j").Schedule)
 	next, _ := s.Next(time.Date(2026, 12, 23, 12, 0, 0, 0, time.UTC))
 	if got := next.Format(time.DateOnly); got != "2026-12-25" {
 		t.Errorf("due on %s", got)
@@ -51,32 +52,32 @@ func TestCalendarProblems(t *testing.T) {
 		want  string
 	}{
 		{[]File{{"a.yaml", []byte(holidayJob)}}, "there is no file de.ics"},
-		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "except: holidays", "except: holiday"))}, events()}, "did you mean holidays?"},
-		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "24 dec", "24.12."))}, events()}, `"24.12." is no date`},
-		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "de.ics, ", ""))}, events()}, "no calendar uses this file"},
-		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "holidays:", "2026-12-24:"))}, events()}, "is not a valid calendar name"},
-		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "'0 0 * * *'", "never"))}, events()}, "has no effect"},
-		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "holidays\n", "1 jan..31 dec\n"))}, events()}, "never due"},
-		{[]File{{"a.yaml", []byte(holidayJob)}, events("DTSTART:20260101T100000")},
+		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "except: holidays", "except: holiday"))}, newICalFile()}, "did you mean holidays?"},
+		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "24 dec", "24.12."))}, newICalFile()}, `"24.12." is no date`},
+		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "de.ics, ", ""))}, newICalFile()}, "no calendar uses this file"},
+		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "holidays:", "2026-12-24:"))}, newICalFile()}, "is not a valid calendar name"},
+		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "'0 0 * * *'", "never"))}, newICalFile()}, "has no effect"},
+		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "holidays\n", "1 jan..31 dec\n"))}, newICalFile()}, "never due"},
+		{[]File{{"a.yaml", []byte(holidayJob)}, newICalFile("DTSTART:20260101T100000")},
 			`de.ics:4:1: warning: 1 event ignored for not covering a whole day: "Day 0"`},
-		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "24 dec", "26 dec..24 dec"))}, events()},
+		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "24 dec", "26 dec..24 dec"))}, newICalFile()},
 			`warning: saltpeter_config.calendars.holidays[1]: "26 dec..24 dec" ends in the following year`},
-		{[]File{{"a.yaml", []byte(holidayJob)}, events("DTSTART;VALUE=DATE:20200101")}, "has no future dates: the last one was 2020-01-01"},
+		{[]File{{"a.yaml", []byte(holidayJob)}, newICalFile("DTSTART;VALUE=DATE:20200101")}, "has no future dates: the last one was 2020-01-01"},
 	} {
 		if r := Parse(c.files); !strings.Contains(r.String(), c.want) {
 			t.Errorf("%s\ngives %s, want %q", c.files[0].Data, r, c.want)
 		}
 	}
 	for every, want := range map[string]string{"5 minutes": "'*/5 * * * *' alone", "2 weeks": "from which date"} {
-		if r := one(jobText("every: " + every)); r.OK() || !strings.Contains(r.String(), want) {
+		if r := loadYAML(jobYAML("every: " + every)); r.OK() || !strings.Contains(r.String(), want) {
 			t.Errorf("every: %s gives %s, want %q", every, r, want)
 		}
 	}
 }
 
-func TestBrokenCalendarRefusesItsJobs(t *testing.T) {
+func TestInvalidCalendarRejectsItsJobs(t *testing.T) {
 	text := strings.ReplaceAll(holidayJob, ", 24 dec", "") + "other: {schedule: '@daily', command: c, targets: a}\n"
-	complete := events("DTSTART:20310501").Data
+	complete := newICalFile("DTSTART:20310501").Data
 	for _, data := range [][]byte{nil, []byte("<html>"), complete[:len(complete)-len("END:VCALENDAR\r\n")]} {
 		r := Parse([]File{{"a.yaml", []byte(text)}, {"de.ics", data}})
 		if r.OK() || len(r.Problems) != 1 || r.Problems[0].File != "de.ics" || !slices.Equal(r.Refused, []string{"j"}) {
@@ -87,12 +88,12 @@ func TestBrokenCalendarRefusesItsJobs(t *testing.T) {
 
 func TestLongCalendarIsPacked(t *testing.T) {
 	for rule, packed := range map[string]bool{"FREQ=WEEKLY;INTERVAL=2": true, "FREQ=WEEKLY;INTERVAL=2;COUNT=9": false} {
-		r := Parse([]File{{"a.yaml", []byte(holidayJob)}, events("DTSTART:20980103\nRDATE:20970101\nRRULE:"+rule,
+		r := Parse([]File{{"a.yaml", []byte(holidayJob)}, newICalFile("DTSTART:20980103\nRDATE:20970101\nRRULE:"+rule,
 			"DTSTART:20260109\nRRULE:"+rule)})
 		if len(r.Problems) > 0 {
 			t.Fatal(r)
 		}
-		schedule := &jobOf(t, r, "j").Schedule
+		schedule := &mustFindJob(t, r, "j").Schedule
 		if schedule.PackedDays != packed || len(schedule.Except) > 2000 {
 			t.Errorf("%s: packed %v, %d bytes", rule, schedule.PackedDays, len(schedule.Except))
 		}
@@ -110,7 +111,7 @@ func TestCalendarsCountTowardJobSize(t *testing.T) {
 		names += fmt.Sprintf("c%d,", i)
 	}
 	text += "j: {schedule: '@daily', command: c, targets: a, except: [" + names + "]}\n"
-	r := Parse([]File{{"a.yaml", []byte(text)}, events("DTSTART:20700101\nRRULE:FREQ=WEEKLY;COUNT=1000")})
+	r := Parse([]File{{"a.yaml", []byte(text)}, newICalFile("DTSTART:20700101\nRRULE:FREQ=WEEKLY;COUNT=1000")})
 	if r.OK() || !strings.Contains(r.String(), "the job's calendars have more than 192KiB") {
 		t.Error(r)
 	}

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// toldOf gives what is said of a key's value in a job.
-func toldOf(r *Result, path string) string {
+// problemsAtPath returns the problems reported for the key at path, one per line.
+func problemsAtPath(r *Result, path string) string {
 	var all []string
 	for _, p := range r.Problems {
 		if p.Path == path {
@@ -17,21 +17,21 @@ func toldOf(r *Result, path string) string {
 	return strings.Join(all, "\n")
 }
 
-func TestValuesThatAShellWouldExpand(t *testing.T) {
-	const as, set = "warning: contains %s, which the command gets literally: nothing in env is expanded (set it in the command: export V=\"%s\"; …)", "…"
+func TestEnvWarnsAboutUnexpandedValues(t *testing.T) {
+	const warningFormat, elided = "warning: contains %s, which the command gets literally: nothing in env is expanded (set it in the command: export V=\"%s\"; …)", "…"
 	for value, want := range map[string][2]string{
 		"$HOME/bin:$PATH":           {"$HOME", "$HOME/bin:$PATH"},
 		"/opt/bin:${PATH}":          {"$PATH", "/opt/bin:${PATH}"},
 		"~/backup":                  {"~", "$HOME/backup"},
 		"%h/backup":                 {"%h", "$HOME/backup"},
 		"/opt/bin:~/bin":            {"~", "/opt/bin:$HOME/bin"},
-		"$OTHER":                    {"$OTHER", set},
-		"-Xmx1g -Dhome=${HOME:-/}":  {"$HOME", set},
-		"run $SP_JOB_NAME":          {"$SP_JOB_NAME", set},
-		"at most ${SP_TIMEOUT}s":    {"$SP_TIMEOUT", set},
-		"$DATA/x":                   {"a variable", set},
-		"$(cat /run/password)":      {"a command", set},
-		"backup-`date +%F`.tar":     {"a command", set},
+		"$OTHER":                    {"$OTHER", elided},
+		"-Xmx1g -Dhome=${HOME:-/}":  {"$HOME", elided},
+		"run $SP_JOB_NAME":          {"$SP_JOB_NAME", elided},
+		"at most ${SP_TIMEOUT}s":    {"$SP_TIMEOUT", elided},
+		"$DATA/x":                   {"a variable", elided},
+		"$(cat /run/password)":      {"a command", elided},
+		"backup-`date +%F`.tar":     {"a command", elided},
 		"pa$$word":                  {},
 		"p$a/b:$1$c":                {},
 		"$2y$10$abcdefgh/ijklm.nop": {},
@@ -40,21 +40,21 @@ func TestValuesThatAShellWouldExpand(t *testing.T) {
 		"a `b` c":                   {},
 		"5$":                        {},
 	} {
-		r := one("j: {schedule: never, targets: a, command: b, env: {OTHER: x, V: '" + value + "'}}\n")
-		got, expected := toldOf(r, "j.env.V"), ""
+		r := loadYAML("j: {schedule: never, targets: a, command: b, env: {OTHER: x, V: '" + value + "'}}\n")
+		got, expected := problemsAtPath(r, "j.env.V"), ""
 		if want[0] != "" {
-			expected = fmt.Sprintf(as, want[0], want[1])
+			expected = fmt.Sprintf(warningFormat, want[0], want[1])
 		}
 		if got != expected {
 			t.Errorf("%s:\ngot  %s\nwant %s", value, got, expected)
 		}
 	}
-	if got := toldOf(one("j: {schedule: never, targets: a, command: b, env: {DB_PASSWORD: '$abc/def'}}\n"), "j.env.DB_PASSWORD"); got != "" {
+	if got := problemsAtPath(loadYAML("j: {schedule: never, targets: a, command: b, env: {DB_PASSWORD: '$abc/def'}}\n"), "j.env.DB_PASSWORD"); got != "" {
 		t.Errorf("a password is taken for a folder: %s", got)
 	}
 }
 
-func TestVariablesOfThePythonProgram(t *testing.T) {
+func TestCommandWarnsAboutLegacyVariables(t *testing.T) {
 	for job, want := range map[string]string{
 		"command: logger $SP_COMMAND":                                    "SP_COMMAND",
 		"command: 'logger ${SP_TIMEOUT}s', timeout: 5m":                  "write 300 instead",
@@ -64,16 +64,16 @@ func TestVariablesOfThePythonProgram(t *testing.T) {
 		"command: logger $SP_JOB_INSTANCE_NAME $SP_MACHINE_ID $SP_USERS": "",
 		"command: logger $SP_COMMAND, use_wrapper: false":                "",
 	} {
-		got := toldOf(one("j: {schedule: never, targets: a, "+job+"}\n"), "j.command")
+		got := problemsAtPath(loadYAML("j: {schedule: never, targets: a, "+job+"}\n"), "j.command")
 		if want == "" && got != "" || !strings.Contains(got, want) || strings.Count(got, "warning: ") != min(len(want), 1) {
 			t.Errorf("%s: %q, want %q", job, got, want)
 		}
 	}
 }
 
-func TestPipesThatHideFailures(t *testing.T) {
+func TestCommandWarnsAboutHiddenPipeFailure(t *testing.T) {
 	const want = "warning: the run is ok even if pg_dump fails: only the exit code of the pipe's last command counts (run the pipe with bash -o pipefail -c '…')"
-	if got := toldOf(one("j: {schedule: never, targets: a, command: pg_dump a | gzip}\n"), "j.command"); got != want {
+	if got := problemsAtPath(loadYAML("j: {schedule: never, targets: a, command: pg_dump a | gzip}\n"), "j.command"); got != want {
 		t.Errorf("got %q", got)
 	}
 }

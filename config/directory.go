@@ -15,59 +15,62 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// maxFile bounds one file, in bytes.
-const maxFile = 32 << 20
+// maxFileSize is the maximum size of a configuration file, in bytes.
+const maxFileSize = 32 << 20
 
-// ReadDir reads every *.yaml and *.ics directly in a directory, hidden ones included but for what programs put beside a file, sorted by
-// name. A directory that can't be read or has none is an error among the problems.
+// ReadDir reads the *.yaml and *.ics files in dir, sorted by name. It does not read subdirectories. Hidden files are
+// included, except for Emacs lock files and macOS metadata files. A directory that is unreadable or has no YAML file is
+// reported as a problem of level error.
 func ReadDir(dir string) ([]File, []saltpeter.Problem) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		hint := "the active configuration stays"
-		if errors.Is(err, syscall.ENOTDIR) { // somebody wants one file checked
+		if errors.Is(err, syscall.ENOTDIR) { // the user passed a file instead of a directory
 			hint = "name the directory: its files are read together"
 		}
-		return nil, []saltpeter.Problem{{File: dir, Level: LevelError, Message: fmt.Sprintf("read directory: %v", cause(err)), Hint: hint}}
+		return nil, []saltpeter.Problem{{File: dir, Level: LevelError, Message: fmt.Sprintf("read directory: %v", stripPath(err)), Hint: hint}}
 	}
 	var files []File
 	var problems []saltpeter.Problem
-	for _, e := range entries {
-		name := e.Name()
+	for _, entry := range entries {
+		name := entry.Name()
 		switch {
-		case isRead(name):
+		case isConfigFile(name):
 			data, err := readFile(filepath.Join(dir, name))
 			if err != nil {
-				problems = append(problems, saltpeter.Problem{File: name, Level: LevelError, Message: fmt.Sprintf("read file: %v", cause(err))})
+				problems = append(problems, saltpeter.Problem{File: name, Level: LevelError, Message: fmt.Sprintf("read file: %v", stripPath(err))})
 				continue
 			}
 			files = append(files, File{name, data})
 		default:
-			if p, ok := overlooked(dir, e); ok {
+			if p, ok := ignoredEntryWarning(dir, entry); ok {
 				problems = append(problems, p)
 			}
 		}
 	}
-	if !slices.ContainsFunc(files, func(f File) bool { return !isICal(f.Name) }) && count(problems, LevelError) == 0 {
+	if !slices.ContainsFunc(files, func(f File) bool { return !isICal(f.Name) }) && countLevel(problems, LevelError) == 0 {
 		problems = append(problems, saltpeter.Problem{File: dir, Level: LevelError, Message: "contains no *.yaml file",
 			Hint: "add a job, such as hello.yaml, or saltpeter_config: {} for no jobs; until then the active configuration stays"})
 	}
 	return files, problems
 }
 
-// otherEnding are endings that files get by mistake: renamed copies (.bak, ~) are left out on purpose.
-var otherEnding = regexp.MustCompile(`(?i)^([^.].*)\.(?:ya?ml(?:\.txt)?)$`)
+// wrongExtensionPattern matches YAML files with a mistaken extension, such as .yml or .yaml.txt. It deliberately does
+// not match backup copies (.bak, ~).
+var wrongExtensionPattern = regexp.MustCompile(`(?i)^([^.].*)\.(?:ya?ml(?:\.txt)?)$`)
 
-// overlooked warns of what looks as if it were to be read, and is not.
-func overlooked(dir string, e os.DirEntry) (saltpeter.Problem, bool) {
-	p := saltpeter.Problem{File: e.Name(), Level: LevelWarning, Message: "is not read: only *.yaml is"}
-	if m := otherEnding.FindStringSubmatch(e.Name()); m != nil && !e.IsDir() {
+// ignoredEntryWarning returns a warning and true if a directory entry looks like configuration but is not read. That
+// applies to files with a wrong extension and to subdirectories that contain YAML files.
+func ignoredEntryWarning(dir string, entry os.DirEntry) (saltpeter.Problem, bool) {
+	p := saltpeter.Problem{File: entry.Name(), Level: LevelWarning, Message: "is not read: only *.yaml is"}
+	if m := wrongExtensionPattern.FindStringSubmatch(entry.Name()); m != nil && !entry.IsDir() {
 		p.Hint = "rename it to " + m[1] + ".yaml"
 		return p, true
 	}
-	if e.Type().IsRegular() {
+	if entry.Type().IsRegular() {
 		return p, false
 	}
-	names := filesBelow(dir, e.Name())
+	names := yamlFilesUnder(dir, entry.Name())
 	if len(names) == 0 {
 		return p, false
 	}
@@ -77,66 +80,70 @@ func overlooked(dir string, e os.DirEntry) (saltpeter.Problem, bool) {
 }
 
 const (
-	// maxBelow is how many entries of a subfolder are looked at, every two seconds: somebody may keep a whole disk there.
-	maxBelow = 5000
-	// maxNamed is how many files one warning names.
-	maxNamed = 100
+	// maxScannedEntries is the maximum number of entries scanned under one subdirectory. The scan runs every two
+	// seconds, and the subdirectory may be huge.
+	maxScannedEntries = 5000
+	// maxFilesInWarning is the maximum number of files that one warning lists.
+	maxFilesInWarning = 100
 )
 
-// filesBelow names the YAML files in a subfolder, however deep.
-func filesBelow(dir, folder string) []string {
-	top, err := os.Stat(dir)
+// yamlFilesUnder returns the paths of the configuration files in subdir, at any depth. A truncated list ends with "and
+// others".
+func yamlFilesUnder(dir, subdir string) []string {
+	dirInfo, err := os.Stat(dir)
 	if err != nil {
 		return nil
 	}
-	s := subfolders{dir: dir, left: maxBelow}
-	s.walk(folder, []os.FileInfo{top})
-	if n := len(s.files); n > maxNamed || n > 0 && s.left < 0 {
-		s.files = append(s.files[:min(n, maxNamed)], "and others")
+	s := subdirScanner{dir: dir, remaining: maxScannedEntries}
+	s.walk(subdir, []os.FileInfo{dirInfo})
+	if n := len(s.files); n > maxFilesInWarning || n > 0 && s.remaining < 0 {
+		s.files = append(s.files[:min(n, maxFilesInWarning)], "and others")
 	}
 	return s.files
 }
 
-type subfolders struct {
-	dir   string
-	files []string
-	left  int // entries that may still be looked at
+// subdirScanner collects the configuration files in a subdirectory, so that a warning can list them.
+type subdirScanner struct {
+	dir       string
+	files     []string
+	remaining int // number of entries that may still be scanned
 }
 
-// walk reports whether a path is a folder that can be read. Hidden ones are none of ours: checkouts and Kubernetes keep theirs there. A link that leads back
-// to a folder above it is not followed.
-func (s *subfolders) walk(name string, above []os.FileInfo) bool {
+// walk collects the configuration files under name, and reports whether name is a readable directory. It skips hidden
+// directories, which belong to version control or Kubernetes, and symlinks that point back to one of ancestors.
+func (s *subdirScanner) walk(name string, ancestors []os.FileInfo) bool {
 	path := filepath.Join(s.dir, name)
 	info, err := os.Stat(path)
-	if err != nil || !info.IsDir() || strings.HasPrefix(filepath.Base(name), ".") || slices.ContainsFunc(above, func(a os.FileInfo) bool { return os.SameFile(a, info) }) {
+	if err != nil || !info.IsDir() || strings.HasPrefix(filepath.Base(name), ".") || slices.ContainsFunc(ancestors, func(a os.FileInfo) bool { return os.SameFile(a, info) }) {
 		return false
 	}
 	entries, err := os.ReadDir(path)
 	if err != nil {
-		return false // not ours to read
+		return false // ignore unreadable directories
 	}
-	for _, e := range entries {
-		if s.left--; s.left < 0 {
+	for _, entry := range entries {
+		if s.remaining--; s.remaining < 0 {
 			break
 		}
-		inner := filepath.Join(name, e.Name())
+		child := filepath.Join(name, entry.Name())
 		switch {
-		case !e.Type().IsRegular() && s.walk(inner, append(slices.Clip(above), info)):
-		case !strings.HasPrefix(e.Name(), ".") && (isRead(e.Name()) || otherEnding.MatchString(e.Name())):
-			s.files = append(s.files, inner)
+		case !entry.Type().IsRegular() && s.walk(child, append(slices.Clip(ancestors), info)):
+		case !strings.HasPrefix(entry.Name(), ".") && (isConfigFile(entry.Name()) || wrongExtensionPattern.MatchString(entry.Name())):
+			s.files = append(s.files, child)
 		}
 	}
 	return true
 }
 
-// isRead reports whether a file is read by its name: it ends in .yaml or .ics, and is neither a lock of Emacs (.#a.yaml, a link to nowhere) nor what macOS
-// keeps beside a file (._a.yaml).
-func isRead(name string) bool {
-	base := strings.TrimSuffix(strings.TrimSuffix(name, ".yaml"), iCalEnding)
+// isConfigFile reports whether a file with this name is part of the configuration. The name must end in .yaml or .ics.
+// Emacs lock files (.#a.yaml, a dangling symlink) and macOS metadata files (._a.yaml) are excluded.
+func isConfigFile(name string) bool {
+	base := strings.TrimSuffix(strings.TrimSuffix(name, ".yaml"), iCalExtension)
 	return base != "" && base != name && !strings.HasPrefix(name, ".#") && !strings.HasPrefix(name, "._")
 }
 
-// readFile reads a regular file of bounded size; reading a pipe would never end.
+// readFile reads a file of up to maxFileSize bytes. It accepts only regular files, because reading a pipe could block
+// forever.
 func readFile(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -150,9 +157,9 @@ func readFile(path string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, maxFile+1))
-	if err == nil && len(data) > maxFile {
-		err = fmt.Errorf("more than %s", units.ShowSize(maxFile))
+	data, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
+	if err == nil && len(data) > maxFileSize {
+		err = fmt.Errorf("more than %s", units.ShowSize(maxFileSize))
 	}
 	return data, err
 }

@@ -1,13 +1,25 @@
-// Package config reads what operators write: the YAML files of the configuration directory, which are for the whole cluster
-// (jobs, saltpeter_config, saltpeter_maintenance), and the settings of one node (flags, SALTPETER_* variables, its own file).
+// Package config reads and validates Saltpeter's configuration, which has two parts:
 //
-// YAML is read as PyYAML reads YAML 1.1, with positions: that is what the Python Saltpeter did. Only where a text is meant the text in the
-// file counts, whatever type YAML gives it (3.10, yes, 0123). Where a number is meant and the reading surprises (010 is 8, 1:30 is 90) the
-// problem names both readings. Load never stops at the first problem: it gathers all of them as saltpeter.Problem, with file, line,
-// column and what to write instead. What may be a secret (variables, passwords) stands in no message and in no line that is shown.
+//   - The YAML files in the configuration directory apply to the whole cluster. They contain jobs and the sections
+//     saltpeter_config, saltpeter_maintenance and saltpeter_notify. [Load] and [Parse] return them as a [Result], and a
+//     [Watcher] reloads them when they change.
+//   - The settings of one [Node] come from flags, SALTPETER_* environment variables and the node file. See [ReadNode].
 //
-// Invariants: a Result without errors holds complete jobs, every one of whose schedules compiles, sorted by name; the same files
-// give the same Result. An empty or unreadable directory is an error, never "no jobs".
+// For compatibility with the Python Saltpeter, files are parsed as YAML 1.1, the way PyYAML parses them. There is one
+// exception: where a string is expected, the text is used as written, even if YAML would convert it (3.10, yes, 0123).
+// Where a number is expected and YAML reads it in a surprising way (010 is 8, 1:30 is 90), the message shows both
+// interpretations.
 //
-// The one goroutine is the caller's in Watcher.Run; everything else is plain functions of their arguments and the files.
+// Loading does not stop at the first problem. It collects every problem as a [saltpeter.Problem] with the file, line,
+// column and a suggested fix. Messages and quoted source lines never contain values that may be secret, such as
+// environment variables and passwords.
+//
+// The package guarantees that:
+//
+//   - A Result without errors contains complete jobs, sorted by name, and all their schedules compile.
+//   - The same files produce the same Result.
+//   - An empty or unreadable directory is an error. It never means "no jobs".
+//
+// The caller owns the goroutine that runs [Watcher.Run]. Each load also starts a temporary goroutine and waits for it,
+// so that a panic or a timeout can be reported as an error.
 package config

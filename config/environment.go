@@ -6,83 +6,86 @@ import (
 	"github.com/syscollective/saltpeter/internal/script"
 )
 
-// env reads the environment. Values are taken as they are written. They may be secrets, so what is told of them names the variable only.
-func (r jobReader) env() {
+// readEnv reads a job's environment variables. Values are used exactly as written. They may be secrets, so messages
+// name only the variable.
+func (r jobReader) readEnv() {
 	f, ok := r.get("env")
-	if !ok || f.val.none() {
+	if !ok || f.val.isEmptyOrFalse() {
 		return
 	}
 	if f.val.kind != kindMap {
-		r.errorf(f.at().hidden(), r.inner(f.name), "write env: {NAME: value}", "%s", noMapping(f))
+		r.errorf(f.pos().redacted(), r.keyPath(f.name), "write env: {NAME: value}", "%s", notMappingMessage(f))
 		return
 	}
 	r.job.Env = make(map[string]string, len(f.val.fields))
-	for _, e := range f.val.fields {
-		r.envValue(e)
+	for _, entry := range f.val.fields {
+		r.readEnvVar(entry)
 	}
-	for _, e := range f.val.fields {
-		others := func(name string) bool { _, ok := r.job.Env[name]; return ok }
-		if found, works := script.Unexpanded(e.key.text, e.val.text, others); found != "" && e.val.kind == kindText {
-			r.alwaysf(e.at().hidden(), r.inner("env."+e.key.text), "set it in the command: "+works, "contains %s, which the command gets literally: nothing in env is expanded", found)
+	for _, entry := range f.val.fields {
+		isDefined := func(name string) bool { _, ok := r.job.Env[name]; return ok }
+		if found, fix := script.Unexpanded(entry.key.text, entry.val.text, isDefined); found != "" && entry.val.kind == kindString {
+			r.preexistingWarnf(entry.pos().redacted(), r.keyPath("env."+entry.key.text), "set it in the command: "+fix, "contains %s, which the command gets literally: nothing in env is expanded", found)
 		}
 	}
 }
 
-func (r jobReader) envValue(e field) {
-	name := e.key.text
-	at, path := e.at().hidden(), r.inner("env."+name)
-	text, was := e.val.text, ""
-	if e.val.kind == kindList || e.val.kind == kindMap {
-		text = e.val.literal()
+func (r jobReader) readEnvVar(entry field) {
+	name := entry.key.text
+	pos, path := entry.pos().redacted(), r.keyPath("env."+name)
+	text, pythonText := entry.val.text, ""
+	if entry.val.kind == kindList || entry.val.kind == kindMap {
+		text = entry.val.pythonRepr()
 	} else {
-		was, _ = e.val.asText()
+		pythonText, _ = entry.val.pythonStr()
 	}
-	swallowed := e.swallowed()
+	emptyReason := entry.emptyValueReason()
 	switch {
-	case e.val.kind == kindNull && strings.Contains(name, ":") && e.val.text == "":
-		r.errorf(e.key.at().hidden(), r.inner("env"), "write NAME: value", "a variable has a colon in its name: is a space missing after it?")
+	case entry.val.kind == kindNull && strings.Contains(name, ":") && entry.val.text == "":
+		r.errorf(entry.key.pos().redacted(), r.keyPath("env"), "write NAME: value", "a variable has a colon in its name: is a space missing after it?")
 	case name == "" || strings.ContainsAny(name, "=\x00"):
-		r.errorf(e.key.at().hidden(), r.inner("env"), "write NAME: value", "a variable name can't be empty or contain =")
+		r.errorf(entry.key.pos().redacted(), r.keyPath("env"), "write NAME: value", "a variable name can't be empty or contain =")
 	case strings.ContainsRune(text, 0):
-		r.errorf(at, path, "leave it out", "contains a NUL character")
-	case e.val.kind == kindList || e.val.kind == kindMap:
-		r.warnf(at, path, "quote the whole value", "is %s: the command gets it formatted as in Python, as before", e.val.kind)
-	case swallowed != "":
-		r.warnf(at, path, "quote the value", "%s: the command gets an empty string", swallowed)
-	case text == "" && e.val.kind == kindNull:
-		r.pythonf(at, path, `write "" if you mean that`, "is empty: the command gets an empty string (the Python program passed the word None)")
-	case was != text:
-		r.pythonf(at, path, "quote the value", "is %s to YAML: the command gets it as it is written (the Python program changed its form)", e.val.kind)
+		r.errorf(pos, path, "leave it out", "contains a NUL character")
+	case entry.val.kind == kindList || entry.val.kind == kindMap:
+		r.warnf(pos, path, "quote the whole value", "is %s: the command gets it formatted as in Python, as before", entry.val.kind)
+	case emptyReason != "":
+		r.warnf(pos, path, "quote the value", "%s: the command gets an empty string", emptyReason)
+	case text == "" && entry.val.kind == kindNull:
+		r.legacyNotef(pos, path, `write "" if you mean that`, "is empty: the command gets an empty string (the Python program passed the word None)")
+	case pythonText != text:
+		r.legacyNotef(pos, path, "quote the value", "is %s to YAML: the command gets it as it is written (the Python program changed its form)", entry.val.kind)
 	default:
-		r.envText(e, path)
+		r.checkEnvString(entry, path)
 	}
 	r.job.Env[name] = text
 }
 
-// envText looks at a value that is a text to everybody.
-func (r jobReader) envText(e field, path string) {
-	if change := r.changedByPython(e.val.text); change != "" {
-		r.pythonf(e.at().hidden(), path, "", "is passed as it is written (%s)", change)
+// checkEnvString checks a variable whose value YAML did not convert. It reports differences from the Python Saltpeter,
+// and lookalike characters around the value.
+func (r jobReader) checkEnvString(entry field, path string) {
+	if change := r.describePythonMangling(entry.val.text); change != "" {
+		r.legacyNotef(entry.pos().redacted(), path, "", "is passed as it is written (%s)", change)
 	}
-	if e.val.src.plain || e.val.quoted {
+	if entry.val.src.asciiOnly || entry.val.quoted {
 		return
 	}
-	if clean := unwrapped(e.val.text); clean != e.val.text {
-		_, found := findLookalike(e.val.text)
-		r.warnf(e.at().hidden(), path, "retype it", "there is %s around the value, and the command gets that too", found.name)
+	if clean := trimLookalikes(entry.val.text); clean != entry.val.text {
+		_, found := findLookalike(entry.val.text)
+		r.warnf(entry.pos().redacted(), path, "retype it", "there is %s around the value, and the command gets that too", found.description)
 	}
 }
 
-// swallowed says what YAML took the beginning of a value for, where nothing is left of it.
-func (f field) swallowed() string {
+// emptyValueReason explains why a value is empty although text follows the key: YAML parsed that text as a comment, an
+// anchor or a tag. It returns "" in all other cases.
+func (f field) emptyValueReason() string {
 	if f.val.kind != kindNull || f.val.text != "" || f.val.src != f.key.src || f.val.line != f.key.line {
 		return ""
 	}
-	p := f.key.at()
-	if !p.hit {
+	keyPos := f.key.pos()
+	if !keyPos.verbatim {
 		return ""
 	}
-	rest := strings.TrimLeft(f.key.src.line(f.key.line)[p.col-1+p.length:], `'": `)
+	rest := strings.TrimLeft(f.key.src.line(f.key.line)[keyPos.col-1+keyPos.length:], `'": `)
 	switch {
 	case strings.HasPrefix(rest, "#"):
 		return "the value begins with #, which starts a YAML comment"

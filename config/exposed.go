@@ -8,13 +8,13 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// exposed warns of settings that open the cluster to whoever reaches its ports.
-func (r settingsReader) exposed() {
-	s := r.s
-	if f, ok := r.get("auth"); ok && s.Auth == "none" && r.onNetwork() {
+// warnInsecureSettings warns about settings that open the cluster to anyone who can reach its ports.
+func (r settingsReader) warnInsecureSettings() {
+	s := r.settings
+	if f, ok := r.get("auth"); ok && s.Auth == "none" && r.apiIsOnNetwork() {
 		r.warn(f, "remove auth, and give people tokens", "anyone who can reach port %d can start commands on all machines: api_ws opens it to the network", s.APIPort)
 	}
-	if f, ok := r.get("api_read"); ok && s.APIRead == "open" && r.onNetwork() {
+	if f, ok := r.get("api_read"); ok && s.APIRead == "open" && r.apiIsOnNetwork() {
 		r.warn(f, "remove api_read, and give people tokens", "anyone who can reach port %d can read commands, their variables and their output: api_ws opens it to the network", s.APIPort)
 	}
 	if f, ok := r.get("wrapper_identity"); ok && s.WrapperIdentity == saltpeter.IdentityToken {
@@ -22,47 +22,50 @@ func (r settingsReader) exposed() {
 	}
 }
 
-func (r settingsReader) onNetwork() bool {
-	return r.s.APIWS && !isLoopback(r.s.APIBind)
+func (r settingsReader) apiIsOnNetwork() bool {
+	return r.settings.APIWS && !isLoopback(r.settings.APIBind)
 }
 
-// Exposed warns of what this node's own options open to the network, with the settings of the files.
+// Exposed returns warnings if this node's own settings open the API to the network while the cluster settings s allow
+// access without a token.
 func (n *Node) Exposed(s saltpeter.Settings) []saltpeter.Problem {
-	if !n.given("api") || !n.API || s.APIWS || n.given("bind") && isLoopback(listenAddress(n.Bind)) {
-		return nil // the files are warned of themselves
+	if !n.isSet("api") || !n.API || s.APIWS || n.isSet("bind") && isLoopback(normalizeAddress(n.Bind)) {
+		// If the cluster settings open the API, loading them has already produced a warning.
+		return nil
 	}
 	var out []saltpeter.Problem
-	for _, open := range []struct {
-		is         bool
-		name, what string
+	for _, setting := range []struct {
+		enabled      bool
+		name, allows string
 	}{{s.Auth == "none", "auth: none", "start commands on all machines"}, {s.APIRead == "open", "api_read: open", "read commands, their variables and their output"}} {
-		if open.is {
+		if setting.enabled {
 			out = append(out, saltpeter.Problem{File: n.Source("api"), Level: LevelWarning, Hint: "remove one of the two, and give people tokens",
-				Message: fmt.Sprintf("the API is open to the network, and %s lets everybody %s", open.name, open.what)})
+				Message: fmt.Sprintf("the API is open to the network, and %s lets everybody %s", setting.name, setting.allows)})
 		}
 	}
 	return out
 }
 
-// exposedEndpoint warns of what gives away the password of a salt-api.
-func (r *reader) exposedEndpoint(e *saltpeter.SaltAPI) {
-	if u, err := url.Parse(e.URL); err == nil && u.Scheme == "http" && !localHost(u.Hostname()) {
+// warnInsecureEndpoint warns about settings that could leak the password of a salt-api endpoint.
+func (r *mapReader) warnInsecureEndpoint(endpoint *saltpeter.SaltAPI) {
+	if u, err := url.Parse(endpoint.URL); err == nil && u.Scheme == "http" && !isLocalHost(u.Hostname()) {
 		f, _ := r.get("url")
 		r.warn(f, "write https://, and have salt-api use TLS", "the password is sent over the network unencrypted")
 	}
-	if f, ok := r.get("insecure"); ok && e.Insecure {
+	if f, ok := r.get("insecure"); ok && endpoint.Insecure {
 		r.warn(f, "write ca_file: /path to the CA certificate", "anyone on the network path can impersonate the master and get the password")
 	}
 	if f, ok := r.get("password_file"); ok {
-		r.readable(f, e.PasswordFile)
+		r.warnIfWorldReadable(f, endpoint.PasswordFile)
 	}
 }
 
-// readable warns of a file with a secret that everybody on this host may read. On hosts that lack it there is nothing to say.
-func (r *reader) readable(f field, path string) {
+// warnIfWorldReadable warns if every user of this host can read the secret file at path. It does nothing if the file
+// does not exist on this host.
+func (r *mapReader) warnIfWorldReadable(f field, path string) {
 	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Mode()&0o004 != 0 {
-		r.warnf(f.key.at().hidden(), r.inner(f.name), "chmod 600 it", "every user of this host can read the file")
+		r.warnf(f.key.pos().redacted(), r.keyPath(f.name), "chmod 600 it", "every user of this host can read the file")
 	}
 }
 
-func localHost(name string) bool { return name == "localhost" || isLoopback(name) }
+func isLocalHost(name string) bool { return name == "localhost" || isLoopback(name) }

@@ -12,7 +12,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// Whatever a file holds, Load comes back, says where, and lets no job through that can't be scheduled or stored.
+// For any input, loading must return, report valid positions, and accept only jobs that can be scheduled and stored.
 func FuzzLoad(f *testing.F) {
 	paths, err := filepath.Glob("testdata/*/*.yaml")
 	if err != nil {
@@ -28,7 +28,7 @@ func FuzzLoad(f *testing.F) {
 	f.Add([]byte("j: &j\n  <<: *j\n  schedule: '@daily'\n"))
 	f.Add([]byte("a: [\n  *\n"))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		r := new(memory).load([]File{{"x.yaml", data}}, nil)
+		r := new(parseCache).load([]File{{"x.yaml", data}}, nil)
 		for _, p := range r.Problems {
 			if p.Message == "" || p.Level == "" || (p.Source != "" && (p.Col < 1 || p.Col > len(p.Source)+1)) {
 				t.Errorf("%+v has no place", p)
@@ -37,14 +37,14 @@ func FuzzLoad(f *testing.F) {
 		_ = r.String()
 		if r.OK() {
 			for _, j := range r.Jobs {
-				checkJob(t, j)
+				assertValidJob(t, j)
 			}
 		}
 	})
 }
 
-// checkJob holds a job of a good result against what the rest of the program relies on.
-func checkJob(t *testing.T, j *saltpeter.Job) {
+// assertValidJob checks that an accepted job meets the assumptions of the other packages.
+func assertValidJob(t *testing.T, j *saltpeter.Job) {
 	t.Helper()
 	if err := cronexpr.Of(&j.Schedule).Err(); err != nil {
 		t.Errorf("%s: %v", j.Name, err)
@@ -56,7 +56,7 @@ func checkJob(t *testing.T, j *saltpeter.Job) {
 	if err != nil || !json.Valid(j.Written) {
 		t.Errorf("%s: %v, written %s", j.Name, err, j.Written)
 	}
-	if back, err := saltpeter.DecodeJob(b); err != nil || back.Name != j.Name {
+	if roundTripped, err := saltpeter.DecodeJob(b); err != nil || roundTripped.Name != j.Name {
 		t.Errorf("%s: %v", j.Name, err)
 	}
 	if strings.TrimSpace(j.Command) == "" || len(j.Targets) == 0 {
@@ -80,7 +80,7 @@ func BenchmarkLoad(b *testing.B) {
 	b.SetBytes(int64(size))
 	b.ReportAllocs()
 	for b.Loop() {
-		if r := new(memory).load(files, nil); !r.OK() || len(r.Jobs) != 10_000 {
+		if r := new(parseCache).load(files, nil); !r.OK() || len(r.Jobs) != 10_000 {
 			b.Fatal(r.Summary())
 		}
 	}

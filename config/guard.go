@@ -10,50 +10,53 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// loadTimeout ends a load that the limits on sizes and steps failed to keep short. 10,000 jobs load within a second.
+// loadTimeout aborts a load that takes too long despite the limits on size and work. For comparison, 10,000 jobs load
+// within a second.
 const loadTimeout = 2 * time.Minute
 
-// loadGuard connects a load in its own goroutine with the caller that waits for it.
+// loadGuard is the state shared between the goroutine that performs a load and the caller that waits for it.
 type loadGuard struct {
-	file      atomic.Value // string: the name of the file that is being read
+	file      atomic.Value // string: the name of the file being read
 	abandoned atomic.Bool
 }
 
-// enter records that the load turns to a file. It ends the load's goroutine if the caller no longer waits.
-func (g *loadGuard) enter(file string) {
+// enterFile records which file is being read. It exits the calling goroutine if the load was abandoned after a timeout.
+func (g *loadGuard) enterFile(file string) {
 	if g.abandoned.Load() {
 		runtime.Goexit()
 	}
 	g.file.Store(file)
 }
 
-// load reads the files. A panic or a timeout becomes an error that names the file, so neither can stop a node.
-func (m *memory) load(files []File, problems []saltpeter.Problem) *Result {
+// load parses and validates files. problems lists any problems that were found while reading them. A panic or timeout
+// is returned as an error that names the file, so that neither can take down a node.
+func (c *parseCache) load(files []File, problems []saltpeter.Problem) *Result {
 	guard := new(loadGuard)
-	work := *m
+	cacheCopy := *c
 	loaded, panicked := make(chan *Result, 1), make(chan any, 1)
 	go func() {
 		defer func() {
-			if cause := recover(); cause != nil {
-				panicked <- cause
+			if panicValue := recover(); panicValue != nil {
+				panicked <- panicValue
 			}
 		}()
-		loaded <- work.loadUnguarded(files, problems, guard)
+		loaded <- cacheCopy.loadUnguarded(files, problems, guard)
 	}()
 	failure := saltpeter.Problem{Level: LevelError, Hint: "undo the last change to this file, and report this as a bug"}
 	select {
-	case r := <-loaded:
-		*m = work
-		return r
-	case cause := <-panicked:
-		failure.Message = fmt.Sprintf("internal error while reading the file: %v", cause)
+	case result := <-loaded:
+		*c = cacheCopy
+		return result
+	case panicValue := <-panicked:
+		failure.Message = fmt.Sprintf("internal error while reading the file: %v", panicValue)
 	case <-time.After(loadTimeout):
 		guard.abandoned.Store(true)
 		failure.Message = "reading the configuration was stopped in this file after " + units.ShowDuration(loadTimeout)
 	}
-	*m = memory{progress: m.progress} // the failed load may have changed cached parts, or may still do so
+	// Discard the cache, because the failed load may have modified cached files or may still be doing so.
+	*c = parseCache{progress: c.progress}
 	failure.File, _ = guard.file.Load().(string)
-	r := &Result{Settings: saltpeter.DefaultSettings(), Problems: append([]saltpeter.Problem{failure}, problems...)}
-	(&loader{content: true}).finish(r, files, count(problems, LevelError) > 0)
-	return r
+	result := &Result{Settings: saltpeter.DefaultSettings(), Problems: append([]saltpeter.Problem{failure}, problems...)}
+	(&loader{hasContent: true}).finishResult(result, files, countLevel(problems, LevelError) > 0)
+	return result
 }

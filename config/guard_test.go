@@ -7,31 +7,31 @@ import (
 	"testing/synctest"
 )
 
-// failingLoad loads two files and calls fail while the second file's job is read. It checks the result, and that the
-// next load succeeds.
-func failingLoad(t *testing.T, fail func(), want string) {
+// assertLoadFailsAndRecovers loads two files and calls fail while the second file's job is being read. It checks that
+// the result contains want, and that the next load succeeds.
+func assertLoadFailsAndRecovers(t *testing.T, fail func(), want string) {
 	t.Helper()
 	job := ": {schedule: '@daily', targets: a, command: c}\n"
 	files := []File{{"a.yaml", []byte("a" + job)}, {"b.yaml", []byte("b" + job)}}
-	first := make(chan bool, 1)
-	first <- true
-	close(first)
-	m := &memory{progress: func(percent int) {
-		if percent == 100 && <-first {
+	firstCall := make(chan bool, 1)
+	firstCall <- true
+	close(firstCall)
+	cache := &parseCache{progress: func(percent int) {
+		if percent == 100 && <-firstCall {
 			fail()
 		}
 	}}
-	r := m.load(files, nil)
+	r := cache.load(files, nil)
 	if r.OK() || r.MaintenanceWhole || len(r.Jobs) > 0 || !strings.Contains(r.String(), want) {
 		t.Errorf("got %s, want %q", r, want)
 	}
-	if again := m.load(files, nil); !again.OK() || len(again.Jobs) != 2 || again.Digest != r.Digest {
+	if again := cache.load(files, nil); !again.OK() || len(again.Jobs) != 2 || again.Digest != r.Digest {
 		t.Errorf("the next load: %s", again)
 	}
 }
 
 func TestLoadSurvivesPanic(t *testing.T) {
-	failingLoad(t, func() { panic("boom") }, "b.yaml: error: internal error while reading the file: boom")
+	assertLoadFailsAndRecovers(t, func() { panic("boom") }, "b.yaml: error: internal error while reading the file: boom")
 }
 
 func TestLoadTimesOut(t *testing.T) {
@@ -39,43 +39,43 @@ func TestLoadTimesOut(t *testing.T) {
 		release := make(chan struct{})
 		defer close(release)
 		const want = "b.yaml: error: reading the configuration was stopped in this file after 2m"
-		failingLoad(t, func() { <-release }, want)
+		assertLoadFailsAndRecovers(t, func() { <-release }, want)
 	})
 }
 
-func TestLongListGetsFewMessages(t *testing.T) {
+func TestReportLimitsRepeatedProblems(t *testing.T) {
 	for _, key := range []string{"except", "uses"} {
 		var items []string
 		for i := range 100 {
 			items = append(items, fmt.Sprintf("wrong%d", i))
 		}
-		r := one(jobText(key + ": [" + strings.Join(items, ", ") + "]"))
+		r := loadYAML(jobYAML(key + ": [" + strings.Join(items, ", ") + "]"))
 		if r.Counts.Errors != maxRepeats+1 || !strings.Contains(r.String(), key+": 95 more problems not shown") {
 			t.Errorf("%s: %s", key, r)
 		}
 	}
 }
 
-func TestOversizedValueIsRefusedUnread(t *testing.T) {
+func TestLoadRejectsOversizedValueEarly(t *testing.T) {
 	anchors := "{A0: &a0 [x,x,x,x,x,x,x,x,x]"
 	for i := 1; i < 7; i++ {
 		anchors += fmt.Sprintf(", A%d: &a%d [%s]", i, i, strings.Repeat(fmt.Sprintf("*a%d,", i-1), 9))
 	}
 	anchors += "}"
 	for text, want := range map[string]string{
-		jobText("env: " + anchors):     "the job is too large: more than",
+		jobYAML("env: " + anchors):     "the job is too large: more than",
 		"saltpeter_config: " + anchors: "the settings are too large: more than",
 	} {
-		if r := one(text); len(r.Problems) != 1 || !strings.Contains(r.String(), want) {
+		if r := loadYAML(text); len(r.Problems) != 1 || !strings.Contains(r.String(), want) {
 			t.Errorf("got %s, want %q", r, want)
 		}
 	}
 }
 
-func TestCursorSeek(t *testing.T) {
-	var c cursor
-	for _, line := range []string{strings.Repeat("aé", maxShown), strings.Repeat("€b", maxShown)} {
-		for _, chars := range []int{3, 3, 500, 7, -1, 10 * maxShown, 8} {
+func TestColumnCursorSeek(t *testing.T) {
+	var c columnCursor
+	for _, line := range []string{strings.Repeat("aé", maxShownLineLen), strings.Repeat("€b", maxShownLineLen)} {
+		for _, chars := range []int{3, 3, 500, 7, -1, 10 * maxShownLineLen, 8} {
 			if got, want := c.seek(line, chars), byteOffset(line, chars); got != want {
 				t.Errorf("character %d is at %d, want %d", chars, got, want)
 			}

@@ -9,42 +9,42 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// iCalEnding is that of files in which companies and countries publish their holidays.
-const iCalEnding = ".ics"
+// iCalExtension is the file extension of iCalendar files, the format in which holidays are commonly published.
+const iCalExtension = ".ics"
 
-func isICal(name string) bool { return strings.HasSuffix(name, iCalEnding) }
+func isICal(name string) bool { return strings.HasSuffix(name, iCalExtension) }
 
-// iCalFile is an iCalendar file of the directory. It is parsed when the first calendar names it.
+// iCalFile is an iCalendar file in the configuration directory. It is parsed when a calendar first refers to it.
 type iCalFile struct {
-	data    []byte
-	used    bool
-	broken  bool
-	days    string // as cronexpr.FormatSpans writes them
-	lastDay string // such as 2026-12-24
+	data      []byte
+	used      bool
+	hasErrors bool
+	days      string // formatted by cronexpr.FormatSpans
+	lastDay   string // a date such as 2026-12-24
 }
 
-// readICal parses a file, unless that was done before, and reports its problems.
+// readICal parses an iCalendar file and reports its problems. It does nothing if the file was already parsed.
 func (l *loader) readICal(name string, file *iCalFile) {
 	if file.used {
 		return
 	}
 	file.used = true
-	l.guard.enter(name)
+	l.guard.enterFile(name)
 	src := newSource(name, "")
 	text, err := decodeText(file.data)
 	if err != nil {
-		file.broken = true
-		l.errorf(place{src: src}, "", "save it as UTF-8", "%v", err)
+		file.hasErrors = true
+		l.errorf(position{src: src}, "", "save it as UTF-8", "%v", err)
 		return
 	}
 	cal, err := l.iCalReader.Read(text)
-	if e, failed := errors.AsType[*ical.Error](err); failed {
-		file.broken = true
-		l.errorf(place{src: src, line: e.Line, col: min(e.Line, 1)}, "", e.Hint, "%s", e.Message)
+	if parseErr, failed := errors.AsType[*ical.Error](err); failed {
+		file.hasErrors = true
+		l.errorf(position{src: src, line: parseErr.Line, col: min(parseErr.Line, 1)}, "", parseErr.Hint, "%s", parseErr.Message)
 		return
 	}
-	for _, w := range cal.Warnings {
-		l.warnf(place{src: src, line: w.Line, col: 1}, "", w.Hint, "%s", w.Message)
+	for _, warning := range cal.Warnings {
+		l.warnf(position{src: src, line: warning.Line, col: 1}, "", warning.Hint, "%s", warning.Message)
 	}
 	file.days = cronexpr.FormatSpans(cal.Spans)
 	if n := len(cal.Spans); n > 0 {

@@ -8,35 +8,36 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// settingKeys gives the keys of saltpeter_config: those that an empty section is asked for.
+// settingKeys returns the valid keys of saltpeter_config. It finds them by reading an empty section and recording which
+// keys are looked up.
 var settingKeys = sync.OnceValue(func() map[string]bool {
-	r := settingsReader{newReader(new(report), &value{scalar: scalar{kind: kindMap}}, configKey), &settings{Settings: saltpeter.DefaultSettings()}}
-	r.read()
+	r := settingsReader{newMapReader(new(report), &value{scalar: scalar{kind: kindMap}}, configKey), &settings{Settings: saltpeter.DefaultSettings()}}
+	r.readAll()
 	return r.used
 })
 
 var jobKeySet = sync.OnceValue(func() map[string]bool { return setOf(jobKeys) })
 
-// allKeys gives every key that files may hold, but for names that users choose.
+// allKeys returns every predefined key that a configuration file can contain. User-chosen names are not included.
 var allKeys = sync.OnceValue(func() map[string]bool {
-	all := setOf(slices.Concat(jobKeys, maintenanceKeys, saltAPIKeys, oidcKeys, retryKeys, channelKeys, sections))
+	all := setOf(slices.Concat(jobKeys, maintenanceKeys, saltAPIKeys, oidcKeys, retryKeys, channelKeys, sectionKeys))
 	maps.Copy(all, settingKeys())
 	return all
 })
 
-// nodeKeys gives the keys of a node's own file.
-func nodeKeys() map[string]bool {
+// nodeFileKeys returns the valid keys of the node file.
+func nodeFileKeys() map[string]bool {
 	known := make(map[string]bool)
-	for _, o := range options() {
-		known[keyName(o.flag)] = true
+	for _, o := range nodeOptions() {
+		known[fileKey(o.flag)] = true
 	}
 	return known
 }
 
-func setOf(words []string) map[string]bool {
-	set := make(map[string]bool, len(words))
-	for _, w := range words {
-		set[w] = true
+func setOf(items []string) map[string]bool {
+	set := make(map[string]bool, len(items))
+	for _, item := range items {
+		set[item] = true
 	}
 	return set
 }

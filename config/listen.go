@@ -10,40 +10,44 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Listen says where a node listens, each as host:port.
+// Listen holds the addresses on which a node listens. All except Socket have the form host:port.
 type Listen struct {
-	API     []string // loopback first; one address that covers loopback stands alone
+	API     []string // loopback first, or a single wildcard address that includes loopback
 	Wrapper string
 	Node    string
 	Gossip  string
-	Socket  string // path
+	Socket  string // path of the Unix socket
 }
 
-// Effective works out where a node listens. A flag, variable or key of the node's file wins over the cluster's files, and the
-// narrower of a node's settings over the wider: --websocket-host over --bind. The API is on loopback always, which an address of
-// 127/8 in --bind moves, and on other addresses only with -a or api_ws.
+// Effective returns the addresses on which a node listens.
+//
+// The node's own settings (flags, environment variables and the node file) override the cluster settings s. A specific
+// setting overrides a general one, so --websocket-host overrides --bind.
+//
+// The API always listens on loopback, and a --bind address in 127.0.0.0/8 selects which loopback address it uses. It
+// listens on other addresses only with -a or api_ws.
 func Effective(n Node, s saltpeter.Settings) Listen {
 	apiPort, wrapperPort := s.APIPort, s.WrapperPort
-	if n.given("port") {
+	if n.isSet("port") {
 		apiPort = n.APIPort
 	}
-	if n.given("websocket-port") {
+	if n.isSet("websocket-port") {
 		wrapperPort = n.WrapperPort
 	}
 	bind := ""
-	if n.given("bind") {
-		bind = listenAddress(n.Bind)
+	if n.isSet("bind") {
+		bind = normalizeAddress(n.Bind)
 	}
-	wrapper := cmp.Or(bind, s.WrapperBind)
-	if n.given("websocket-host") {
-		wrapper = n.WebsocketHost
+	wrapperHost := cmp.Or(bind, s.WrapperBind)
+	if n.isSet("websocket-host") {
+		wrapperHost = n.WebsocketHost
 	}
-	others := cmp.Or(bind, "0.0.0.0")
+	peerHost := cmp.Or(bind, "0.0.0.0")
 	return Listen{
 		API:     apiAddresses(n, s, bind, apiPort),
-		Wrapper: hostPort(listenAddress(wrapper), wrapperPort),
-		Node:    hostPort(others, n.NodePort),
-		Gossip:  hostPort(others, n.GossipPort),
+		Wrapper: hostPort(normalizeAddress(wrapperHost), wrapperPort),
+		Node:    hostPort(peerHost, n.NodePort),
+		Gossip:  hostPort(peerHost, n.GossipPort),
 		Socket:  n.Socket,
 	}
 }
@@ -53,25 +57,25 @@ func apiAddresses(n Node, s saltpeter.Settings, bind string, port int) []string 
 	if isLoopback(bind) {
 		loopback = bind
 	}
-	everywhere := s.APIWS
-	if n.given("api") {
-		everywhere = n.API
+	onNetwork := s.APIWS
+	if n.isSet("api") {
+		onNetwork = n.API
 	}
-	if !everywhere {
+	if !onNetwork {
 		return []string{hostPort(loopback, port)}
 	}
-	other := cmp.Or(bind, listenAddress(s.APIBind))
-	switch a, err := netip.ParseAddr(other); {
+	external := cmp.Or(bind, normalizeAddress(s.APIBind))
+	switch a, err := netip.ParseAddr(external); {
 	case err == nil && a.IsUnspecified():
-		return []string{hostPort(other, port)}
-	case other == loopback:
+		return []string{hostPort(external, port)}
+	case external == loopback:
 		return []string{hostPort(loopback, port)}
 	}
-	return []string{hostPort(loopback, port), hostPort(other, port)}
+	return []string{hostPort(loopback, port), hostPort(external, port)}
 }
 
-// listenAddress brings an address into its usual form; it has been checked before.
-func listenAddress(text string) string {
+// normalizeAddress returns the canonical form of a listen address that has already been validated.
+func normalizeAddress(text string) string {
 	addr, err := parseAddress(text)
 	if err != nil {
 		return text
@@ -86,19 +90,20 @@ func isLoopback(addr string) bool {
 
 func hostPort(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(port)) }
 
-// Check refuses two listeners with the same port on addresses that overlap. A node that is alone does not listen for other nodes.
+// Check returns an error if two listeners would use the same port on overlapping addresses. If alone is true, it
+// ignores the node and gossip ports, which a standalone node does not open.
 func (l Listen) Check(alone bool) error {
 	type listener struct{ name, addr string }
-	all := []listener{{"wrappers", l.Wrapper}}
+	listeners := []listener{{"wrappers", l.Wrapper}}
 	if !alone {
-		all = append(all, listener{"nodes", l.Node}, listener{"gossip", l.Gossip})
+		listeners = append(listeners, listener{"nodes", l.Node}, listener{"gossip", l.Gossip})
 	}
 	for _, a := range l.API {
-		all = append(all, listener{"API", a})
+		listeners = append(listeners, listener{"API", a})
 	}
-	for i, a := range all {
-		for _, b := range all[i+1:] {
-			if a.name != b.name && meet(a.addr, b.addr) {
+	for i, a := range listeners {
+		for _, b := range listeners[i+1:] {
+			if a.name != b.name && addressesOverlap(a.addr, b.addr) {
 				return saltpeter.Errorf(saltpeter.CodeConfig, "%s and %s would both listen on %s", a.name, b.name, a.addr).
 					WithHint("give each a port of its own: -p API, -w wrappers, --node-port nodes, --gossip-port gossip")
 			}
@@ -107,26 +112,26 @@ func (l Listen) Check(alone bool) error {
 	return nil
 }
 
-func meet(a, b string) bool {
+func addressesOverlap(a, b string) bool {
 	hostA, portA, _ := net.SplitHostPort(a)
 	hostB, portB, _ := net.SplitHostPort(b)
 	if portA != portB {
 		return false
 	}
-	wild := []string{"0.0.0.0", "::"}
-	return hostA == hostB || slices.Contains(wild, hostA) || slices.Contains(wild, hostB)
+	wildcards := []string{"0.0.0.0", "::"}
+	return hostA == hostB || slices.Contains(wildcards, hostA) || slices.Contains(wildcards, hostB)
 }
 
-// Override puts --elasticsearch, --opensearch and --index of this node in the place of what the files say, in the configuration
-// that it proposes. All other options are for this node alone.
+// Override returns s with this node's --elasticsearch, --opensearch and --index settings applied. These three become
+// part of the cluster configuration that the node proposes. All other node settings affect only this node.
 func (n Node) Override(s saltpeter.Settings) saltpeter.Settings {
-	if n.given("elasticsearch") {
+	if n.isSet("elasticsearch") {
 		s.Elasticsearch = n.Elasticsearch
 	}
-	if n.given("opensearch") {
+	if n.isSet("opensearch") {
 		s.Opensearch = n.Opensearch
 	}
-	if n.given("index") {
+	if n.isSet("index") {
 		s.ElasticsearchIndex, s.OpensearchIndex = n.Index, n.Index
 	}
 	return s

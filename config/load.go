@@ -11,146 +11,151 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// The top-level keys that are not jobs.
+// Top-level keys that name sections rather than jobs.
 const (
 	configKey      = "saltpeter_config"
 	maintenanceKey = "saltpeter_maintenance"
 	notifyKey      = "saltpeter_notify"
 )
 
-var sections = []string{configKey, maintenanceKey, notifyKey}
+var sectionKeys = []string{configKey, maintenanceKey, notifyKey}
 
-// File is one file of the configuration directory: its name in the directory and what it holds.
+// File is the name and contents of one file in the configuration directory. The name is relative to the directory.
 type File struct {
 	Name string
 	Data []byte
 }
 
-// Result is what the files of a directory say, as a whole.
+// Result is the parsed and validated contents of a configuration directory.
 type Result struct {
-	Jobs        []*saltpeter.Job // those without errors, sorted by name
-	Refused     []string         // names of the others
+	Jobs        []*saltpeter.Job // the jobs without errors, sorted by name
+	Refused     []string         // the names of the jobs with errors
 	Settings    saltpeter.Settings
-	Maintenance saltpeter.FileMaintenance // also where other files, or other parts of them, have errors
-	Problems    []saltpeter.Problem       // in the order of the files
-	Digest      string                    // hexadecimal SHA-256 over names and contents; empty where the directory can't be read
-	Files       []string                  // names, sorted
-	Counts      Counts
-	// MaintenanceWhole says that what can't be read for errors holds no more maintenance: what is not in Maintenance is over.
+	Maintenance saltpeter.FileMaintenance // filled in even if the files have errors
+	Problems    []saltpeter.Problem       // sorted by file and position
+	// Digest is the hex SHA-256 of the file names and contents. It is empty if the files could not all be read.
+	Digest string
+	Files  []string // the file names, sorted
+	Counts Counts
+	// MaintenanceWhole reports whether Maintenance is complete, even if the files have errors elsewhere. If it is true,
+	// any maintenance that is not listed in Maintenance has ended.
 	MaintenanceWhole bool
 
-	targets    map[string]place // of the jobs' targets, by name
-	maintained map[string]place // of the machines in saltpeter_maintenance, by name
-	settings   place            // of a limit of history, or else of saltpeter_config
-	tls        place            // of api_tls_cert
+	targetsPos     map[string]position // position of each job's targets, by job name
+	maintenancePos map[string]position // position of each machine in saltpeter_maintenance
+	settingsPos    position            // position of a history limit, or else of saltpeter_config
+	certPos        position            // position of api_tls_cert
 }
 
-// Counts are the figures of the summary.
+// Counts holds the numbers of jobs, files and problems that [Result.Summary] shows.
 type Counts struct {
-	Jobs     int // all that the files define, with errors or without
+	Jobs     int // includes jobs with errors
 	Files    int
 	Errors   int
 	Warnings int
 	Notes    int
 }
 
-// OK reports whether the files may go into force.
+// OK reports whether the configuration has no errors and can be activated.
 func (r *Result) OK() bool { return r.Counts.Errors == 0 }
 
-// AddTarget adds a problem that somebody else has found with a job's targets, at their place.
+// AddTarget adds a problem that the caller found with a job's targets. The problem points at the job's targets key.
 func (r *Result) AddTarget(job, level, message, hint string) {
-	r.add(level, r.targets[job], join(job, "targets"), hint, message)
+	r.addProblem(level, r.targetsPos[job], joinPath(job, "targets"), hint, message)
 }
 
-// AddMaintained adds a problem that somebody else has found with a machine in saltpeter_maintenance, at its place.
+// AddMaintained adds a problem that the caller found with a machine listed in saltpeter_maintenance. The problem points
+// at that list item.
 func (r *Result) AddMaintained(machine, level, message, hint string) {
-	r.add(level, r.maintained[machine], join(maintenanceKey, "machines"), hint, message)
+	r.addProblem(level, r.maintenancePos[machine], joinPath(maintenanceKey, "machines"), hint, message)
 }
 
-// AddCertificate adds a problem that somebody else has found with the certificate of the API's port.
+// AddCertificate adds a problem that the caller found with the API's TLS certificate.
 func (r *Result) AddCertificate(level, message, hint string) {
-	r.add(level, r.tls, join(configKey, "api_tls_cert"), hint, message)
+	r.addProblem(level, r.certPos, joinPath(configKey, "api_tls_cert"), hint, message)
 }
 
-// AddSettings adds a problem that somebody else has found with the limits of history in saltpeter_config.
+// AddSettings adds a problem that the caller found with the history limits in saltpeter_config.
 func (r *Result) AddSettings(level, message, hint string) {
-	r.add(level, r.settings, configKey, hint, message)
+	r.addProblem(level, r.settingsPos, configKey, hint, message)
 }
 
-func (r *Result) add(level string, at place, path, hint, message string) {
-	var more report
-	more.add(level, at, path, hint, message)
-	r.Problems = append(r.Problems, more.problems...)
+func (r *Result) addProblem(level string, pos position, path, hint, message string) {
+	var rep report
+	rep.add(level, pos, path, hint, message)
+	r.Problems = append(r.Problems, rep.problems...)
 	sortProblems(r.Problems)
-	r.count()
+	r.updateCounts()
 }
 
-// count counts the problems by level.
-func (r *Result) count() {
-	r.Counts.Errors = count(r.Problems, LevelError)
-	r.Counts.Warnings = count(r.Problems, LevelWarning)
-	r.Counts.Notes = count(r.Problems, LevelNote)
+// updateCounts recounts the problems of each level.
+func (r *Result) updateCounts() {
+	r.Counts.Errors = countLevel(r.Problems, LevelError)
+	r.Counts.Warnings = countLevel(r.Problems, LevelWarning)
+	r.Counts.Notes = countLevel(r.Problems, LevelNote)
 }
 
-// Load reads every *.yaml directly in a directory. It always gives a Result; what is wrong is among its problems.
+// Load reads and validates the configuration files in dir, as listed by [ReadDir]. It always returns a Result. Errors
+// are reported in the Result's Problems.
 func Load(dir string) *Result {
 	files, problems := ReadDir(dir)
-	return new(memory).load(files, problems)
+	return new(parseCache).load(files, problems)
 }
 
-// Parse is Load for files that were read elsewhere, in any order.
+// Parse is like [Load], but takes files that have already been read. They may be in any order.
 func Parse(files []File) *Result {
 	files = slices.Clone(files)
 	slices.SortFunc(files, func(a, b File) int { return strings.Compare(a.Name, b.Name) })
 	var problems []saltpeter.Problem
-	wrong := func(name, message, hint string) {
+	addError := func(name, message, hint string) {
 		problems = append(problems, saltpeter.Problem{File: name, Level: LevelError, Message: message, Hint: hint})
 	}
 	for i, f := range files {
 		switch {
-		case !isRead(f.Name) || strings.ContainsRune(f.Name, '/'):
-			wrong(f.Name, "is not read: only *.yaml and *.ics files directly in the directory are", "")
-		case len(f.Data) > maxFile:
-			wrong(f.Name, "has more than "+units.ShowSize(maxFile), "")
+		case !isConfigFile(f.Name) || strings.ContainsRune(f.Name, '/'):
+			addError(f.Name, "is not read: only *.yaml and *.ics files directly in the directory are", "")
+		case len(f.Data) > maxFileSize:
+			addError(f.Name, "has more than "+units.ShowSize(maxFileSize), "")
 		case i > 0 && files[i-1].Name == f.Name:
-			wrong(f.Name, "appears twice", "")
+			addError(f.Name, "appears twice", "")
 		}
 	}
 	if len(files) == 0 {
-		wrong("", "there is no file", "send saltpeter_config: {} if you want no jobs")
+		addError("", "there is no file", "send saltpeter_config: {} if you want no jobs")
 	}
-	return new(memory).load(files, problems)
+	return new(parseCache).load(files, problems)
 }
 
-// finish adds what is said of the files as a whole. Unreadable says that there are others.
-func (l *loader) finish(r *Result, files []File, unreadable bool) {
+// finishResult fills in the parts of r that describe all files together: their names, the digest and the counts. It
+// also rejects a configuration in which every file is empty. incomplete is true if some files could not be read.
+func (l *loader) finishResult(r *Result, files []File, incomplete bool) {
 	for _, f := range files {
 		r.Files = append(r.Files, f.Name)
 	}
-	if len(files) > 0 && !unreadable && !l.content {
+	if len(files) > 0 && !incomplete && !l.hasContent {
 		r.Problems = append(r.Problems, saltpeter.Problem{File: files[0].Name, Level: LevelError,
 			Message: "all files are empty", Hint: "write saltpeter_config: {} if you want no jobs"})
 	}
-	if !unreadable {
+	if !incomplete {
 		r.Digest = digest(files)
 	}
 	sortProblems(r.Problems)
 	r.Counts.Files = len(files)
-	r.count()
+	r.updateCounts()
 }
 
-// digest identifies the files: names and contents, each with its length.
+// digest returns the hex SHA-256 of the files' names and contents, each prefixed with its length.
 func digest(files []File) string {
 	h := sha256.New()
-	put := func(b []byte) {
+	writeWithLength := func(b []byte) {
 		var n [8]byte
 		binary.BigEndian.PutUint64(n[:], uint64(len(b)))
 		h.Write(n[:])
 		h.Write(b)
 	}
 	for _, f := range files {
-		put([]byte(f.Name))
-		put(f.Data)
+		writeWithLength([]byte(f.Name))
+		writeWithLength(f.Data)
 	}
 	return hex.EncodeToString(h.Sum(nil))
 }

@@ -16,20 +16,20 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden files")
 
-// Each directory of testdata has its problems, as people see them, in a golden file beside it.
-func TestProblems(t *testing.T) {
+// Each directory in testdata has a golden file with its problems, formatted as users see them.
+func TestLoadProblemsMatchGoldenFiles(t *testing.T) {
 	for _, dir := range []string{"python", "broken", "syntax", "warnings", "conflict", "templates"} {
 		t.Run(dir, func(t *testing.T) {
 			r := Load(filepath.Join("testdata", dir))
-			checkGolden(t, filepath.Join("testdata", dir+".golden"), r.String())
+			assertGolden(t, filepath.Join("testdata", dir+".golden"), r.String())
 			for _, p := range r.Problems {
-				checkPlace(t, dir, p)
+				assertValidPosition(t, dir, p)
 			}
 		})
 	}
 }
 
-func checkGolden(t *testing.T, name, got string) {
+func assertGolden(t *testing.T, name, got string) {
 	t.Helper()
 	if *update {
 		if err := os.WriteFile(name, []byte(got), 0o644); err != nil {
@@ -45,8 +45,9 @@ func checkGolden(t *testing.T, name, got string) {
 	}
 }
 
-// checkPlace holds a problem against its file: the line is the one that is shown, the underlined part lies in it.
-func checkPlace(t *testing.T, dir string, p saltpeter.Problem) {
+// assertValidPosition checks that a problem's source line matches the file, and that the underlined range is within
+// that line.
+func assertValidPosition(t *testing.T, dir string, p saltpeter.Problem) {
 	t.Helper()
 	if p.Line == 0 {
 		return
@@ -57,7 +58,7 @@ func checkPlace(t *testing.T, dir string, p saltpeter.Problem) {
 	}
 	lines := strings.Split(string(data), "\n")
 	if p.Source == "" && p.Line <= len(lines) && strings.Contains(p.Path, ".env") || strings.Contains(p.Path, ".elasticsearch") {
-		return // it may hold a secret
+		return // the line is omitted because it may contain a secret
 	}
 	if p.Line > len(lines) || strings.TrimSuffix(lines[p.Line-1], "\r") != p.Source {
 		t.Errorf("%v: line is not %q", p, p.Source)
@@ -67,11 +68,13 @@ func checkPlace(t *testing.T, dir string, p saltpeter.Problem) {
 	}
 }
 
-// one loads a text as the only file.
-func one(text string) *Result { return new(memory).load([]File{{"x.yaml", []byte(text)}}, nil) }
+// loadYAML loads a configuration that consists of one file, x.yaml, with the given text.
+func loadYAML(text string) *Result {
+	return new(parseCache).load([]File{{"x.yaml", []byte(text)}}, nil)
+}
 
-// jobText makes a file with one job of some more keys.
-func jobText(keys string) string {
+// jobYAML returns a file that defines a minimal job named j, with the given extra keys.
+func jobYAML(keys string) string {
 	return "j:\n  schedule: '@daily'\n  command: c\n  targets: '*'\n" + indent(keys)
 }
 
@@ -84,12 +87,12 @@ func indent(keys string) string {
 }
 
 func TestJobDefaults(t *testing.T) {
-	r := one("saltpeter_config: {kill_grace: 3, misfire_grace: 5m, output_limit: 64KiB, default_wrapper_path: /opt/w, " +
-		"default_wrapper_loglevel: debug, default_wrapper_logdir: /tmp/l, default_saltpeter_server_host: h}\n" + jobText(""))
+	r := loadYAML("saltpeter_config: {kill_grace: 3, misfire_grace: 5m, output_limit: 64KiB, default_wrapper_path: /opt/w, " +
+		"default_wrapper_loglevel: debug, default_wrapper_logdir: /tmp/l, default_saltpeter_server_host: h}\n" + jobYAML(""))
 	if !r.OK() {
 		t.Fatal(r)
 	}
-	got := *jobOf(t, r, "j")
+	got := *mustFindJob(t, r, "j")
 	got.Written = nil
 	want := saltpeter.Job{
 		Name: "j", Group: "x", Command: "c", Targets: []string{"*"}, TargetType: "glob", Timeout: time.Hour,
@@ -97,12 +100,12 @@ func TestJobDefaults(t *testing.T) {
 		KillGrace: 3 * time.Second, MisfireGrace: 5 * time.Minute, OutputLimit: 64 << 10, WaitForChildren: true, UseWrapper: true,
 		Start: saltpeter.StartClaim, WrapperPath: "/opt/w", WrapperLogLevel: "debug", WrapperLogDir: "/tmp/l", ServerHost: "h", Source: "x.yaml:2",
 	}
-	if a, b := encoded(t, &got), encoded(t, &want); a != b {
+	if a, b := mustEncode(t, &got), mustEncode(t, &want); a != b {
 		t.Errorf("got\n%s\nwant\n%s", a, b)
 	}
 }
 
-func encoded(t *testing.T, j *saltpeter.Job) string {
+func mustEncode(t *testing.T, j *saltpeter.Job) string {
 	t.Helper()
 	b, err := j.Encode()
 	if err != nil {
@@ -111,7 +114,7 @@ func encoded(t *testing.T, j *saltpeter.Job) string {
 	return string(b)
 }
 
-// Every key of a job does what it says.
+// Each job key sets the corresponding fields of the job.
 func TestJobKeys(t *testing.T) {
 	tests := []struct {
 		keys string
@@ -156,7 +159,8 @@ func TestJobKeys(t *testing.T) {
 		{"finish_within: 3h\nheartbeat_url: 'https://hc.example/x?a=b'", func(j *saltpeter.Job) bool {
 			return j.FinishWithin == 3*time.Hour && j.HeartbeatURL == "https://hc.example/x?a=b"
 		}},
-		{"notify: []\nnotify_after: 3", func(j *saltpeter.Job) bool { return len(j.Notify) == 0 && j.NotifyAfter == 0 }}, // more in notify_test.go
+		// See notify_test.go for more cases.
+		{"notify: []\nnotify_after: 3", func(j *saltpeter.Job) bool { return len(j.Notify) == 0 && j.NotifyAfter == 0 }},
 		{"group: web", func(j *saltpeter.Job) bool { return j.Group == "web" }},
 		{"group: ''", func(j *saltpeter.Job) bool { return j.Group == "x" }},
 		{"group: [a]", func(j *saltpeter.Job) bool { return j.Group == "x" }},
@@ -187,25 +191,25 @@ func TestJobKeys(t *testing.T) {
 		}},
 	}
 	for _, tt := range tests {
-		r := one(jobText(tt.keys))
-		if !r.OK() || !tt.ok(jobOf(t, r, "j")) {
-			t.Errorf("%s\ngives %s\n%s", tt.keys, encoded(t, r.Jobs[0]), r)
+		r := loadYAML(jobYAML(tt.keys))
+		if !r.OK() || !tt.ok(mustFindJob(t, r, "j")) {
+			t.Errorf("%s\ngives %s\n%s", tt.keys, mustEncode(t, r.Jobs[0]), r)
 		}
 	}
 }
 
-// Numbers as people write them in schedules, and what the Python program made of them.
+// Numbers in schedule fields are read as the Python Saltpeter read them.
 func TestScheduleNumbers(t *testing.T) {
 	for text, want := range map[string]string{"05": "5", "00": "0", "08": "08", "7": "7", "'010'": "010", "1_0": "10", "+5": "5", "'*/5'": "*/5", "0,30": "0,30"} {
-		r := one("j: {min: " + text + ", hour: 0, dom: '*', mon: jan, dow: '?', command: c, targets: a}\n")
+		r := loadYAML("j: {min: " + text + ", hour: 0, dom: '*', mon: jan, dow: '?', command: c, targets: a}\n")
 		if strings.Contains(text, ",") {
-			r = one("j:\n  min: " + text + "\n  hour: 0\n  dom: '*'\n  mon: jan\n  dow: '?'\n  command: c\n  targets: a\n")
+			r = loadYAML("j:\n  min: " + text + "\n  hour: 0\n  dom: '*'\n  mon: jan\n  dow: '?'\n  command: c\n  targets: a\n")
 		}
 		if !r.OK() {
 			t.Errorf("%s: %s", text, r)
 			continue
 		}
-		got := jobOf(t, r, "j").Schedule.Min
+		got := mustFindJob(t, r, "j").Schedule.Min
 		if got != want {
 			t.Errorf("%s is %q, want %q", text, got, want)
 		}
@@ -214,7 +218,7 @@ func TestScheduleNumbers(t *testing.T) {
 
 func TestTargets(t *testing.T) {
 	tests := []struct {
-		keys, want string // joined with |
+		keys, want string // want is the targets, joined with |
 	}{
 		{"targets: 'web*'", "web*"},
 		{"targets: [web1]", "web1"},
@@ -225,29 +229,29 @@ func TestTargets(t *testing.T) {
 		{"targets: 'role:db'\ntarget_type: pillar_exact", "role:db"},
 	}
 	for _, tt := range tests {
-		r := one("j:\n  schedule: '@daily'\n  command: c\n" + indent(tt.keys))
+		r := loadYAML("j:\n  schedule: '@daily'\n  command: c\n" + indent(tt.keys))
 		if !r.OK() {
 			t.Errorf("%s: %s", tt.keys, r)
 			continue
 		}
-		if got := strings.Join(jobOf(t, r, "j").Targets, "|"); got != tt.want {
+		if got := strings.Join(mustFindJob(t, r, "j").Targets, "|"); got != tt.want {
 			t.Errorf("%s: targets %q, want %q", tt.keys, got, tt.want)
 		}
 	}
 }
 
-// A job that is only started by hand says so without a warning; one whose day never comes has it.
-func TestNeverDue(t *testing.T) {
+// An explicit "never" gets no warning, but a schedule with an impossible date does.
+func TestScheduleWarnsIfNeverDue(t *testing.T) {
 	for expr, warnings := range map[string]int{"never": 0, "' never '": 0, "0 0 30 2 *": 1} {
-		r := one("j:\n  schedule: " + expr + "\n  command: c\n  targets: a\n")
+		r := loadYAML("j:\n  schedule: " + expr + "\n  command: c\n  targets: a\n")
 		if !r.OK() || len(r.Problems) != warnings {
 			t.Errorf("%s: got %v, want %d warnings", expr, r.Problems, warnings)
 		}
 	}
 }
 
-// What the local launcher can never match is said before a run waits for it in vain, wherever the launcher is set.
-func TestTargetsWithoutSalt(t *testing.T) {
+// Targets that the local launcher can't evaluate are rejected at load time, even if another file selects the launcher.
+func TestLocalLauncherRejectsUnsupportedTargets(t *testing.T) {
 	for keys, want := range map[string]string{
 		"targets: 'G@os:Debian', target_type: compound": "a.yaml:1:74: error: j.target_type: the local launcher can't match target_type compound (it knows glob, list, pcre",
 		"targets: 'os:Debian', target_type: grain":      "a.yaml:1:72: error: j.target_type: the local launcher can't match target_type grain",
@@ -256,31 +260,31 @@ func TestTargetsWithoutSalt(t *testing.T) {
 		"targets: [a, b], target_type: list":            "",
 	} {
 		job := File{"a.yaml", []byte("j: {schedule: '@daily', command: c, " + keys + "}\n")}
-		if r := new(memory).load([]File{job}, nil); !r.OK() {
+		if r := new(parseCache).load([]File{job}, nil); !r.OK() {
 			t.Errorf("%s: refused with Salt: %v", keys, r.Problems)
 		}
-		r := new(memory).load([]File{job, {"b.yaml", []byte("saltpeter_config: {launcher: local}\n")}}, nil)
+		r := new(parseCache).load([]File{job, {"b.yaml", []byte("saltpeter_config: {launcher: local}\n")}}, nil)
 		if r.OK() != (want == "") || want != "" && !strings.HasPrefix(r.Problems[0].String(), want) {
 			t.Errorf("%s: got %v, want %q", keys, r.Problems, want)
 		}
 	}
 }
 
-// What is said of each, and where: the messages are part of the interface.
-func TestMessages(t *testing.T) {
+// The messages and their positions are part of the user interface, so this test compares them exactly.
+func TestProblemMessages(t *testing.T) {
 	tests := []struct{ text, want string }{
-		{jobText("min: 5"), "x.yaml:5:8: error: j.min: min can't be combined with schedule: (keep one of the two forms)"},
+		{jobYAML("min: 5"), "x.yaml:5:8: error: j.min: min can't be combined with schedule: (keep one of the two forms)"},
 		{"j: {min: 0, hour: 010, dom: '*', mon: '*', dow: '*', command: c, targets: a}",
 			"x.yaml:1:19: error: j.hour: 010 is 8 to the Python program (YAML reads it as octal) and 10 to people (write hour: 8 or hour: '10')"},
 		{"j: {min: 1:30, hour: 0, dom: '*', mon: '*', dow: '*', command: c, targets: a}",
 			"x.yaml:1:10: error: j.min: 1:30 is 90 to the Python program (YAML reads it as base 60) and 1:30 to people (write min: 90 or min: '1:30')"},
-		{jobText("allow_overlap: sure"), "x.yaml:5:18: warning: j.allow_overlap: overlap stays off: only the exact sentence turns it on (write allow_overlap: 'i know what i am doing!')"},
-		{jobText("utc: false"), "x.yaml:5:8: warning: j.utc: has no effect: schedules are in UTC, as they always were (leave it out; write timezone: Europe/Bucharest for local time)"},
-		{jobText("excpt: holidays"), "x.yaml:5:3: warning: j.excpt: excpt is not a key of a job: the job also runs on the days that you meant to skip (did you mean except? it is kept and shown, and does nothing)"},
-		{jobText("ulimit: 5"), "x.yaml:5:3: warning: j.ulimit: ulimit is not a key of a job: the command has no limits (write limits? it is kept and shown, and does nothing)"},
-		{jobText("limit: 5\nlimits: {nofile: 5}"), "x.yaml:5:3: warning: j.limit: limit is not a key of a job (did you mean limits? it is kept and shown, and does nothing)"},
-		{jobText("comand: x"), "x.yaml:5:3: warning: j.comand: comand is not a key of a job (did you mean command? it is kept and shown, and does nothing)"},
-		{jobText("user: on"), "x.yaml:5:9: note: j.user: is on, as written (the Python program got True from YAML) (quote it: 'on')"},
+		{jobYAML("allow_overlap: sure"), "x.yaml:5:18: warning: j.allow_overlap: overlap stays off: only the exact sentence turns it on (write allow_overlap: 'i know what i am doing!')"},
+		{jobYAML("utc: false"), "x.yaml:5:8: warning: j.utc: has no effect: schedules are in UTC, as they always were (leave it out; write timezone: Europe/Bucharest for local time)"},
+		{jobYAML("excpt: holidays"), "x.yaml:5:3: warning: j.excpt: excpt is not a key of a job: the job also runs on the days that you meant to skip (did you mean except? it is kept and shown, and does nothing)"},
+		{jobYAML("ulimit: 5"), "x.yaml:5:3: warning: j.ulimit: ulimit is not a key of a job: the command has no limits (write limits? it is kept and shown, and does nothing)"},
+		{jobYAML("limit: 5\nlimits: {nofile: 5}"), "x.yaml:5:3: warning: j.limit: limit is not a key of a job (did you mean limits? it is kept and shown, and does nothing)"},
+		{jobYAML("comand: x"), "x.yaml:5:3: warning: j.comand: comand is not a key of a job (did you mean command? it is kept and shown, and does nothing)"},
+		{jobYAML("user: on"), "x.yaml:5:9: note: j.user: is on, as written (the Python program got True from YAML) (quote it: 'on')"},
 		{"saltpeter_config: {join: [a]}", "x.yaml:1:20: warning: saltpeter_config.join: join has no effect here: it differs from node to node, and these files are for the whole cluster (write join in /etc/saltpeter-node.yaml, or use --join or SALTPETER_JOIN on each node)"},
 		{"j:\n  schedule: '*/61 * * * *'\n  command: c\n  targets: a", `x.yaml:2:14: error: j.schedule: "*/61": the step is larger than the field's maximum 59 (write "0", the only value that it could match)`},
 		{"é: {schedule: '@daily', command: c, targets: {}}", "x.yaml:1:47: error: é.targets: is a mapping, expected a string (write a single string)"},
@@ -288,7 +292,7 @@ func TestMessages(t *testing.T) {
 		{"j:\n  hour: *\n", "x.yaml:2:9: error: j.hour: unquoted * starts a YAML alias (the Python program dropped this whole file) (write hour: '*')"},
 	}
 	for _, tt := range tests {
-		r := one(tt.text)
+		r := loadYAML(tt.text)
 		var got []string
 		for _, p := range r.Problems {
 			got = append(got, p.String())
@@ -299,35 +303,35 @@ func TestMessages(t *testing.T) {
 	}
 }
 
-func TestNoTargets(t *testing.T) {
+func TestLoadRejectsEmptyTargets(t *testing.T) {
 	for _, keys := range []string{"targets: []", "targets: ''", "targets: ', ,'\ntarget_type: list", "targets:", "user: x"} {
-		r := one("j:\n  schedule: '@daily'\n  command: c\n" + indent(keys))
+		r := loadYAML("j:\n  schedule: '@daily'\n  command: c\n" + indent(keys))
 		if r.Counts.Errors != 1 || !strings.Contains(r.String(), "target") {
 			t.Errorf("%s gives\n%s", keys, r)
 		}
 	}
 }
 
-// What a check prints may be read by others, in the log of a build for one.
-func TestPasswordsAreNotShown(t *testing.T) {
+// The output of a configuration check may be visible to others, for example in a build log.
+func TestProblemsOmitPasswords(t *testing.T) {
 	for text, other := range map[string]string{
 		"saltpeter_config: {elasticsearch: 'https://ann:hunter2@es:9200'}\n":               "saltpeter_config: {elasticsearch: 'https://es'}\n",
 		"saltpeter_config: {elasticsearch: 'ann:hunter2@es:9200'}\n":                       "saltpeter_config: {elasticsearch: 'https://es'}\n",
 		"saltpeter_config: {salt_api: [{user: ann, password: hunter2}]}\n":                 "saltpeter_config: {salt_api: []}\n",
 		"saltpeter_config:\n  opensearch: https://ann:hunter2@es: 9200\n":                  "",
-		jobText("env: {DB_PASSWORD: hunter2, X: }") + "  comand: curl ftp://a:hunter2@b\n": "",
+		jobYAML("env: {DB_PASSWORD: hunter2, X: }") + "  comand: curl ftp://a:hunter2@b\n": "",
 	} {
-		r := new(memory).load([]File{{"a.yaml", []byte(text)}, {"b.yaml", []byte(other)}}, nil)
+		r := new(parseCache).load([]File{{"a.yaml", []byte(text)}, {"b.yaml", []byte(other)}}, nil)
 		if len(r.Problems) == 0 || strings.Contains(r.String(), "hunter2") {
 			t.Errorf("%s gives\n%s", text, r)
 		}
 	}
 }
 
-func TestMerged(t *testing.T) {
+func TestLoadMergesSections(t *testing.T) {
 	a := File{"a.yaml", []byte("saltpeter_config: {heartbeat: 2, launcher: local}\nsaltpeter_maintenance: {machines: [b, a]}\n")}
-	b := File{"b.yaml", []byte("saltpeter_config: {launcher: local, auth: none}\nsaltpeter_maintenance: {global: true, machines: [b, c]}\n" + jobText(""))}
-	r := new(memory).load([]File{a, b}, nil)
+	b := File{"b.yaml", []byte("saltpeter_config: {launcher: local, auth: none}\nsaltpeter_maintenance: {global: true, machines: [b, c]}\n" + jobYAML(""))}
+	r := new(parseCache).load([]File{a, b}, nil)
 	if !r.OK() {
 		t.Fatal(r)
 	}
@@ -343,30 +347,30 @@ func TestMerged(t *testing.T) {
 	}
 }
 
-// What the Python program ignored in its maintenance section keeps no configuration from going into force, and no machine that is
-// named there runs a job.
-func TestMaintenanceOfOtherTypes(t *testing.T) {
+// Maintenance values that the Python Saltpeter ignored must not be errors. A machine that is named in such a value is
+// put under maintenance.
+func TestMaintenanceAcceptsNonListValues(t *testing.T) {
 	for text, want := range map[string]string{"[]": "", "false": "", "''": "", "{machines: []}": "", "{machines: ''}": "", "{machines: web1}": "web1"} {
-		r := one("saltpeter_maintenance: " + text + "\n" + jobText(""))
+		r := loadYAML("saltpeter_maintenance: " + text + "\n" + jobYAML(""))
 		if !r.OK() || strings.Join(r.Maintenance.Machines, " ") != want || r.Counts.Warnings != len(r.Maintenance.Machines) {
 			t.Errorf("%s gives %v\n%s", text, r.Maintenance.Machines, r)
 		}
 	}
 }
 
-// PyYAML reads these, the library does not by itself.
-func TestWhatTheLibraryRefuses(t *testing.T) {
+// PyYAML accepts these files, but the Go YAML library needs a workaround for them.
+func TestLoadAcceptsPyYAMLOnlySyntax(t *testing.T) {
 	for text, want := range map[string]string{
-		"%YAML 1.2\n---\n" + jobText(""): "c",
+		"%YAML 1.2\n---\n" + jobYAML(""): "c",
 		"j:\n  schedule: '@daily'\n  targets: a\n  cwd: |-  # a tab first\n\n      \tc\n  command: |\n    \tb\n": "\tb\n",
 	} {
-		if r := one(text); !r.OK() || jobOf(t, r, "j").Command != want {
+		if r := loadYAML(text); !r.OK() || mustFindJob(t, r, "j").Command != want {
 			t.Errorf("%q gives %s", text, r)
 		}
 	}
 }
 
-func TestDirectory(t *testing.T) {
+func TestLoadDirectory(t *testing.T) {
 	dir := t.TempDir()
 	if r := Load(dir); r.OK() || r.Digest != "" || len(r.Jobs) != 0 {
 		t.Errorf("an empty directory gives %s", r)
@@ -374,15 +378,16 @@ func TestDirectory(t *testing.T) {
 	if r := Load(filepath.Join(dir, "absent")); r.OK() {
 		t.Errorf("an absent directory gives %s", r)
 	}
-	write(t, dir, "a.yaml", "# all taken out\n")
+	mustWriteFile(t, dir, "a.yaml", "# all taken out\n")
 	if r := Load(dir); r.OK() {
 		t.Errorf("files that hold nothing give %s", r)
 	}
-	write(t, dir, "b.yaml", jobText(""))
-	write(t, dir, "c.yaml~", "not: read")
-	write(t, dir, ".yaml", "not: read")
-	write(t, dir, "._b.yaml", "\x00\x05\x16\x07")                                                  // of macOS
-	if err := os.Symlink("ann@host.4711:1795392000", filepath.Join(dir, ".#b.yaml")); err != nil { // of Emacs, while somebody edits the file
+	mustWriteFile(t, dir, "b.yaml", jobYAML(""))
+	mustWriteFile(t, dir, "c.yaml~", "not: read")
+	mustWriteFile(t, dir, ".yaml", "not: read")
+	mustWriteFile(t, dir, "._b.yaml", "\x00\x05\x16\x07") // macOS metadata file
+	// Emacs creates this lock file while b.yaml is being edited.
+	if err := os.Symlink("ann@host.4711:1795392000", filepath.Join(dir, ".#b.yaml")); err != nil {
 		t.Fatal(err)
 	}
 	r := Load(dir)
@@ -406,7 +411,7 @@ func TestDirectory(t *testing.T) {
 	}
 }
 
-func write(t *testing.T, dir, name, text string) {
+func mustWriteFile(t *testing.T, dir, name, text string) {
 	t.Helper()
 	if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 		t.Fatal(err)
@@ -414,15 +419,15 @@ func write(t *testing.T, dir, name, text string) {
 }
 
 func TestDigest(t *testing.T) {
-	d := func(files ...File) string { return new(memory).load(files, nil).Digest }
-	base := d(File{"a.yaml", []byte("x")}, File{"b.yaml", []byte("y")})
-	if len(base) != 64 || base != d(File{"a.yaml", []byte("x")}, File{"b.yaml", []byte("y")}) {
+	digestOf := func(files ...File) string { return new(parseCache).load(files, nil).Digest }
+	base := digestOf(File{"a.yaml", []byte("x")}, File{"b.yaml", []byte("y")})
+	if len(base) != 64 || base != digestOf(File{"a.yaml", []byte("x")}, File{"b.yaml", []byte("y")}) {
 		t.Errorf("digest %q is not stable", base)
 	}
 	for name, other := range map[string]string{
-		"content": d(File{"a.yaml", []byte("x")}, File{"b.yaml", []byte("z")}),
-		"name":    d(File{"a.yaml", []byte("x")}, File{"c.yaml", []byte("y")}),
-		"cut":     d(File{"a.yaml", []byte("xb.yamly")}),
+		"content": digestOf(File{"a.yaml", []byte("x")}, File{"b.yaml", []byte("z")}),
+		"name":    digestOf(File{"a.yaml", []byte("x")}, File{"c.yaml", []byte("y")}),
+		"cut":     digestOf(File{"a.yaml", []byte("xb.yamly")}),
 	} {
 		if other == base {
 			t.Errorf("another %s has the same digest", name)
@@ -430,7 +435,7 @@ func TestDigest(t *testing.T) {
 	}
 }
 
-// Files that are sent give the same as in a directory. None is left out silently.
+// Parse returns the same result as Load for the same files, and never ignores a file silently.
 func TestParse(t *testing.T) {
 	files, _ := ReadDir("testdata/conflict")
 	slices.Reverse(files)
@@ -450,30 +455,30 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// A few lines of anchors must not become gigabytes.
-func TestAnchorBomb(t *testing.T) {
+// A few lines of aliases must not expand to gigabytes.
+func TestLoadRejectsAliasBomb(t *testing.T) {
 	var b strings.Builder
 	b.WriteString("a0: &a0 {x: 1}\n")
 	for i := range 40 {
-		n, m := string(rune('A'+i)), string(rune('A'+i-1))
+		anchor, previous := string(rune('A'+i)), string(rune('A'+i-1))
 		if i == 0 {
-			m = "a0"
+			previous = "a0"
 		}
-		b.WriteString("k" + n + ": &" + n + " [*" + m + ", *" + m + ", *" + m + "]\n")
+		b.WriteString("k" + anchor + ": &" + anchor + " [*" + previous + ", *" + previous + ", *" + previous + "]\n")
 	}
-	r := one(b.String())
+	r := loadYAML(b.String())
 	if r.OK() || !strings.Contains(r.String(), "anchors copy more than 32MiB into it") {
 		t.Errorf("got %.500s", r)
 	}
 	long := "a: &a " + strings.Repeat("x", 1<<20) + "\n"
-	r = one(long + "b: {x: [" + strings.Repeat("*a , ", 20) + "]}\nc: {x: [" + strings.Repeat("*a , ", 20) + "]}\n")
+	r = loadYAML(long + "b: {x: [" + strings.Repeat("*a , ", 20) + "]}\nc: {x: [" + strings.Repeat("*a , ", 20) + "]}\n")
 	if len(r.Problems) != 1 || r.Problems[0].String() != "x.yaml:1:1: error: anchors copy more than 32MiB into it (use fewer anchors)" {
 		t.Errorf("got %.500s", r)
 	}
 }
 
-// A file may hold as many jobs as a cluster, also where each takes over a template.
-func TestTenThousandJobsInOneFile(t *testing.T) {
+// One file can hold as many jobs as a whole cluster, even if each job merges a template.
+func TestLoadTenThousandJobsInOneFile(t *testing.T) {
 	const keys = "min: 0, hour: 1, dom: '*', mon: '*', user: root, cwd: /, timeout: 600, target_type: glob"
 	plain, merged := new(strings.Builder), new(strings.Builder)
 	merged.WriteString(".t: &t {" + keys + "}\n")
@@ -482,33 +487,33 @@ func TestTenThousandJobsInOneFile(t *testing.T) {
 		fmt.Fprintf(merged, "j%d: {<<: *t, dow: '*', command: x, targets: '*'}\n", i)
 	}
 	for _, text := range []*strings.Builder{plain, merged} {
-		if r := one(text.String()); !r.OK() || len(r.Jobs) != 10_000 {
+		if r := loadYAML(text.String()); !r.OK() || len(r.Jobs) != 10_000 {
 			t.Errorf("%d jobs, %.500s", len(r.Jobs), r)
 		}
 	}
 }
 
-// Whatever stands unquoted in how many jobs, each is named, and so is what is wrong below.
-func TestManySyntaxErrors(t *testing.T) {
+// Every unquoted * is reported, and so are the problems later in the file.
+func TestSyntaxRecoveryReportsManyErrors(t *testing.T) {
 	var b strings.Builder
 	for i := range 50 {
 		fmt.Fprintf(&b, "j%d:\n  min: 1\n  hour: 2\n  dom: *\n  mon: *\n  dow: *\n  command: a\n  targets: *\n", i)
 	}
 	b.WriteString("last:\n  schedule: '99 * * * *'\n  command: a\n  targets: b\n")
-	r := one(b.String())
+	r := loadYAML(b.String())
 	if r.Counts.Errors != 50*4+1 || r.Counts.Jobs != 51 {
 		t.Errorf("%s", r.Summary())
 	}
-	b.WriteString(strings.Repeat("- @x\n", 2*maxSlips))
-	r = one(b.String())
-	if last := r.Problems[len(r.Problems)-1]; r.Counts.Errors != maxSlips+2 || !strings.Contains(last.Message, "it may have more mistakes") || r.Counts.Jobs != 51 {
+	b.WriteString(strings.Repeat("- @x\n", 2*maxSyntaxErrors))
+	r = loadYAML(b.String())
+	if last := r.Problems[len(r.Problems)-1]; r.Counts.Errors != maxSyntaxErrors+2 || !strings.Contains(last.Message, "it may have more mistakes") || r.Counts.Jobs != 51 {
 		t.Errorf("%s, the last is %v", r.Summary(), last)
 	}
 }
 
-// A slip hides nothing but its own job, and those that take it over.
-func TestSlipsAmongAnchors(t *testing.T) {
-	r := one("a: &a\n  schedule: '@daily'\n  command: a\n  targets: 'b'c'\nb: {<<: *a, command: b}\n" +
+// A syntax error hides only its own job and the jobs that merge it.
+func TestSyntaxRecoveryWithAnchors(t *testing.T) {
+	r := loadYAML("a: &a\n  schedule: '@daily'\n  command: a\n  targets: 'b'c'\nb: {<<: *a, command: b}\n" +
 		"c: &c {schedule: '@daily', targets: x, command: c}\nd: {<<: *c, command: d, user: on}\nstray\ne: {<<: *c}\n")
 	var got []string
 	for _, p := range r.Problems {
@@ -521,38 +526,39 @@ func TestSlipsAmongAnchors(t *testing.T) {
 	}
 }
 
-// One slip in a large file doesn't have the file read again and again to find it.
-func TestSlipInALargeFileIsCheapToFind(t *testing.T) {
+// Locating one syntax error in a large file must not parse the whole file repeatedly.
+func TestSyntaxRecoveryIsCheapInLargeFile(t *testing.T) {
 	text := ""
 	for i := range 500 {
 		text += fmt.Sprintf("j%d:\n  schedule: '@daily'\n  command: a\n  targets: b\n", i)
 	}
-	good := testing.AllocsPerRun(1, func() { one(text) })
+	validAllocs := testing.AllocsPerRun(1, func() { loadYAML(text) })
 	text = strings.Replace(text, "j490:\n  schedule: '@daily'", "j490:\n  schedule: '@daily", 1)
-	if r := one(text); r.Counts.Errors != 1 || r.Problems[0].Line != 490*4+2 {
+	if r := loadYAML(text); r.Counts.Errors != 1 || r.Problems[0].Line != 490*4+2 {
 		t.Errorf("%s", r)
 	}
-	if bad := testing.AllocsPerRun(1, func() { one(text) }); bad > 3*good {
-		t.Errorf("%.0f allocations, without the slip %.0f", bad, good)
+	if invalidAllocs := testing.AllocsPerRun(1, func() { loadYAML(text) }); invalidAllocs > 3*validAllocs {
+		t.Errorf("%.0f allocations, without the slip %.0f", invalidAllocs, validAllocs)
 	}
 }
 
-func TestTooLarge(t *testing.T) {
+func TestLoadRejectsOversizedJob(t *testing.T) {
 	long := strings.Repeat("machine.example.com,", 10_000)
 	for keys, hint := range map[string]string{
 		"targets: '*'\nenv: {A: '" + long + "'}":        "a script on the machines",
 		"targets: '" + long + "'\ntarget_type: list":    "a nodegroup",
 		"targets: '*'\nparameters: {A: '" + long + "'}": "fewer parameters",
 	} {
-		r := one("j:\n  schedule: '@daily'\n  command: c\n" + indent(keys))
+		r := loadYAML("j:\n  schedule: '@daily'\n  command: c\n" + indent(keys))
 		if r.OK() || !strings.Contains(r.Problems[0].Message, "the job is too large") || !strings.Contains(r.Problems[0].Hint, hint) {
 			t.Errorf("got %.500s, want a hint at %s", r, hint)
 		}
 	}
 }
 
-// What could not be put into force later, because it fits into no entry of the record's log, is refused where it stands.
-func TestTooLargeForTheRecord(t *testing.T) {
+// Sections that are too large for an entry of the replicated log are rejected at load time, with their position, rather
+// than on activation.
+func TestLoadRejectsOversizedSections(t *testing.T) {
 	names := func(n, length int) string {
 		var list []string
 		for i := range n {
@@ -562,17 +568,17 @@ func TestTooLargeForTheRecord(t *testing.T) {
 	}
 	for text, want := range map[string]string{
 		"saltpeter_config: {launcher: local, local_minions: " + names(9000, 10) + "}": "x.yaml:1:52: error: saltpeter_config.local_minions: the settings are too large",
-		"saltpeter_maintenance: {machines: " + names(2, maxItem+1) + "}":              "x.yaml:1:37: error: saltpeter_maintenance.machines[0]: has 32769 bytes",
-		"saltpeter_maintenance: {machines: " + names(maxMaintained+1, 6) + "}":        "x.yaml:1:35: error: saltpeter_maintenance.machines: more than 100000 machines",
+		"saltpeter_maintenance: {machines: " + names(2, maxItemSize+1) + "}":          "x.yaml:1:37: error: saltpeter_maintenance.machines[0]: has 32769 bytes",
+		"saltpeter_maintenance: {machines: " + names(maxMaintenanceNames+1, 6) + "}":  "x.yaml:1:35: error: saltpeter_maintenance.machines: more than 100000 machines",
 	} {
-		if r := one(text + "\n" + jobText("")); r.OK() || !strings.HasPrefix(r.Problems[0].String(), want) {
+		if r := loadYAML(text + "\n" + jobYAML("")); r.OK() || !strings.HasPrefix(r.Problems[0].String(), want) {
 			t.Errorf("got %.300s\nwant %s", r, want)
 		}
 	}
 }
 
-// The settings' relations, each broken once.
-func TestSettingsRules(t *testing.T) {
+// Each case violates one constraint on the settings.
+func TestSettingsValidation(t *testing.T) {
 	tests := []struct{ keys, want string }{
 		{"heartbeat: 10ms", "out of range"},
 		{"heartbeat: 5s, lost_after: 9s", "one late heartbeat"},
@@ -589,22 +595,22 @@ func TestSettingsRules(t *testing.T) {
 		{"local_minions: [a, '']", "expected a string"},
 	}
 	for _, tt := range tests {
-		r := one("saltpeter_config: {" + tt.keys + "}\n")
+		r := loadYAML("saltpeter_config: {" + tt.keys + "}\n")
 		if r.OK() || !strings.Contains(r.String(), tt.want) {
 			t.Errorf("%s gives\n%swant %q", tt.keys, r, tt.want)
 		}
 	}
-	r := one("saltpeter_config: {launcher: local, local_minions: [m1, m2], auth: none, api_read: open, heartbeat: 200ms, lost_after: 1s, " +
+	r := loadYAML("saltpeter_config: {launcher: local, local_minions: [m1, m2], auth: none, api_read: open, heartbeat: 200ms, lost_after: 1s, " +
 		"silence_to_ping: 300ms, ping_timeout: 300ms, start_window: 1s, default_wrapper_path: /w, history_age: 7d, history_runs: 10, " +
 		"history_targets: 1000, output_total: 1GiB, feed_total: 64MiB, wrapper_identity: salt-key, debug: on, resolve_retry: 2s}\n")
 	if !r.OK() || len(r.Problems) > 0 {
 		t.Errorf("good settings give\n%s", r)
 	}
-	r = one("saltpeter_config: {salt_launch: saltpeter.launch}\n")
+	r = loadYAML("saltpeter_config: {salt_launch: saltpeter.launch}\n")
 	if !r.OK() || len(r.Problems) > 0 || r.Settings.SaltLaunch != saltpeter.SaltLaunchModule {
 		t.Errorf("%+v\n%s", r.Settings, r)
 	}
-	r = one("saltpeter_config: {launcher: local, salt_launch: saltpeter.launch}\n")
+	r = loadYAML("saltpeter_config: {launcher: local, salt_launch: saltpeter.launch}\n")
 	if !r.OK() || !strings.Contains(r.String(), "has no effect with launcher: local") {
 		t.Errorf("without Salt: %s", r)
 	}
@@ -622,11 +628,11 @@ func TestStartDirectNeedsThePythonWrapper(t *testing.T) {
 	}
 }
 
-// Jobs in subfolders don't run: each file is named, however deep it is.
-func TestFilesInSubfoldersAreNamed(t *testing.T) {
+// Jobs in subdirectories don't run, so a warning lists each such file, at any depth.
+func TestLoadWarnsAboutFilesInSubdirectories(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{
-		"jobs.yaml": sample, "teams/jobs.yaml": "", "teams/db/eu/jobs.yaml": "", "teams/db/old.yml": "", "teams/db/README.md": "", "teams/.git/x.yaml": "", "empty/notes.txt": "", ".cache/y.yaml": "",
+		"jobs.yaml": sampleYAML, "teams/jobs.yaml": "", "teams/db/eu/jobs.yaml": "", "teams/db/old.yml": "", "teams/db/README.md": "", "teams/.git/x.yaml": "", "empty/notes.txt": "", ".cache/y.yaml": "",
 	} {
 		path := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -636,8 +642,8 @@ func TestFilesInSubfoldersAreNamed(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for link, to := range map[string]string{"teams/db/up": "..", "top": ".", "linked": "teams/db/eu"} {
-		if err := os.Symlink(filepath.Join(dir, to), filepath.Join(dir, link)); err != nil {
+	for link, target := range map[string]string{"teams/db/up": "..", "top": ".", "linked": "teams/db/eu"} {
+		if err := os.Symlink(filepath.Join(dir, target), filepath.Join(dir, link)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -14,94 +14,94 @@ import (
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
-// part is what one file says by itself.
-type part struct {
+// parsedFile is the result of parsing one file on its own, before it is combined with the other files.
+type parsedFile struct {
 	report
-	data        []byte
-	content     bool // it holds something
-	hidden      bool // it can't be read where it may speak of maintenance
-	configs     []field
-	maintenance []field
-	channels    []field
-	jobs        []*entry
-	iCal        string // the file's name, if it is an iCalendar file
+	data               []byte
+	hasContent         bool // the file is not empty
+	mayHideMaintenance bool // the file has errors that may hide maintenance entries
+	configs            []field
+	maintenance        []field
+	channels           []field
+	jobs               []*jobEntry
+	iCalName           string // the file name, set only for an iCalendar file
 }
 
-// readPart reads one file.
-func readPart(f File) *part {
-	l := &part{data: f.Data}
-	l.file(f)
-	return l
+// parseFile parses one configuration file and splits it into sections and jobs.
+func parseFile(f File) *parsedFile {
+	p := &parsedFile{data: f.Data}
+	p.parse(f)
+	return p
 }
 
-func (l *part) file(f File) {
+func (p *parsedFile) parse(f File) {
 	if isICal(f.Name) {
-		l.iCal = f.Name
+		p.iCalName = f.Name
 		return
 	}
 	text, err := decodeText(f.Data)
 	src := newSource(f.Name, text)
-	whole := place{src: src}
+	filePos := position{src: src}
 	if err != nil {
-		l.hidden = true
-		l.errorf(whole, "", "save it as UTF-8", "%v", err)
+		p.mayHideMaintenance = true
+		p.errorf(filePos, "", "save it as UTF-8", "%v", err)
 		return
 	}
 	if !utf8.ValidString(f.Name) {
-		l.errorf(whole, "", "rename the file", "the file's name is not UTF-8")
+		p.errorf(filePos, "", "rename the file", "the file's name is not UTF-8")
 		return
 	}
-	before := l.errors
-	root := parse(src, &l.report)
-	l.hidden = l.errors > before && strings.Contains(strings.ToLower(text), "maintenance")
+	errorsBefore := p.errorCount
+	root := parseSource(src, &p.report)
+	p.mayHideMaintenance = p.errorCount > errorsBefore && strings.Contains(strings.ToLower(text), "maintenance")
 	if root == nil || (root.Value == "" && len(root.Content) == 0 && root.Tag == "!!null") {
-		if l.errors == before {
-			l.notef(whole, "", "", "the file is empty")
+		if p.errorCount == errorsBefore {
+			p.notef(filePos, "", "", "the file is empty")
 		} else {
-			l.content = true
+			p.hasContent = true
 		}
 		return
 	}
-	l.content = true
-	top := newDecoder(src, &l.report).decode(root, "", 0).val
+	p.hasContent = true
+	top := newDecoder(src, &p.report).decode(root, "", 0).val
 	switch {
-	case top.kind == kindNull && l.errors > before: // refused as a whole
+	case top.kind == kindNull && p.errorCount > errorsBefore: // the whole document was already rejected
 		return
 	case top.kind != kindMap:
-		l.errorf(top.at(), "", "write the name of a job, a colon, and its keys below", "the file is %s, expected a mapping of jobs", top.kind)
+		p.errorf(top.pos(), "", "write the name of a job, a colon, and its keys below", "the file is %s, expected a mapping of jobs", top.kind)
 		return
 	}
 	for _, entry := range top.fields {
-		l.entry(entry)
+		p.addEntry(entry)
 	}
 }
 
-// entry sorts a top-level entry.
-func (l *part) entry(f field) {
-	f = l.tidyEntry(f)
-	special := slices.Contains(sections, f.name)
+// addEntry classifies a top-level entry as a section, a job or neither, and records or reports it.
+func (p *parsedFile) addEntry(f field) {
+	f = p.normalizeEntry(f)
+	isSection := slices.Contains(sectionKeys, f.name)
 	switch {
-	case special && f.val.none():
+	case isSection && f.val.isEmptyOrFalse():
 	case f.val.kind != kindMap:
-		l.errorf(f.at(), f.name, "indent its keys below it", "%s (the Python program dropped this whole file)", noMapping(f))
+		p.errorf(f.pos(), f.name, "indent its keys below it", "%s (the Python program dropped this whole file)", notMappingMessage(f))
 	case f.name == configKey:
-		l.configs = append(l.configs, f)
+		p.configs = append(p.configs, f)
 	case f.name == maintenanceKey:
-		l.maintenance = append(l.maintenance, f)
+		p.maintenance = append(p.maintenance, f)
 	case f.name == notifyKey:
-		l.channels = append(l.channels, f)
-	case l.isSlip(f):
+		p.channels = append(p.channels, f)
+	case p.rejectMisspelledSection(f):
 	case !isJob(f.val):
-		l.template(f)
-	case l.nameOK(f):
-		l.jobs = append(l.jobs, &entry{field: f})
+		p.reportNonJob(f)
+	case p.checkJobName(f):
+		p.jobs = append(p.jobs, &jobEntry{field: f})
 	}
 }
 
-// tidyEntry gives a top-level entry with its known keys in their usual form.
-func (l *part) tidyEntry(f field) field {
-	if name := canonical(f.name); name != f.name && slices.Contains(sections, name) && !isJob(f.val) {
-		l.warnf(f.key.at(), name, "write "+name, "%s is read as %s", printable(f.name), name)
+// normalizeEntry returns a top-level entry with its section name and known keys in canonical spelling.
+func (p *parsedFile) normalizeEntry(f field) field {
+	if name := canonicalKey(f.name); name != f.name && slices.Contains(sectionKeys, name) && !isJob(f.val) {
+		p.warnf(f.key.pos(), name, "write "+name, "%s is read as %s", printable(f.name), name)
 		f.name = name
 	}
 	if f.val.kind != kindMap {
@@ -109,240 +109,248 @@ func (l *part) tidyEntry(f field) field {
 	}
 	switch f.name {
 	case configKey:
-		f.val = l.tidy(f.val, f.name, settingKeys())
+		f.val = p.normalizeKeys(f.val, f.name, settingKeys())
 	case maintenanceKey:
-		f.val = l.tidy(f.val, f.name, setOf(maintenanceKeys))
-	case notifyKey: // its keys are names
+		f.val = p.normalizeKeys(f.val, f.name, setOf(maintenanceKeys))
+	case notifyKey:
+		// Its keys are user-chosen channel names.
 	default:
-		f.val = l.tidy(f.val, f.name, jobKeySet())
+		f.val = p.normalizeKeys(f.val, f.name, jobKeySet())
 	}
 	return f
 }
 
-// isSlip recognises a special key that is misspelt: as a job it would be ignored silently.
-func (l *part) isSlip(f field) bool {
+// rejectMisspelledSection reports an error and returns true if f looks like a misspelled section name. Such an entry
+// would otherwise be silently ignored.
+func (p *parsedFile) rejectMisspelledSection(f field) bool {
 	if isJob(f.val) || !strings.HasPrefix(f.name, "saltpeter") {
 		return false
 	}
-	hint := cmp.Or(suggest.Question(f.name, sections), "known: "+strings.Join(sections, ", "))
-	l.errorf(f.key.at(), f.name, hint, "%s is neither a job nor a section", f.name)
+	hint := cmp.Or(suggest.Question(f.name, sectionKeys), "known: "+strings.Join(sectionKeys, ", "))
+	p.errorf(f.key.pos(), f.name, hint, "%s is neither a job nor a section", f.name)
 	return true
 }
 
-// isJob reports whether a mapping is a job: it has a schedule (the Python program took those with all five keys) or comes after another,
-// and it has command and targets. Without one of the latter it is a job that lacks it, unless others take it over by <<.
+// isJob reports whether a mapping defines a job. A job has a command, targets, and a schedule or a dependency on
+// another job. (The Python Saltpeter required all five schedule fields.)
+//
+// A mapping that lacks only command or only targets is treated as a job with an error, unless other mappings merge it
+// with <<.
 func isJob(m *value) bool {
 	if !hasSchedule(m) {
 		return false
 	}
-	lacks := absent(m, "command", "targets")
-	return len(lacks) == 0 || len(lacks) == 1 && !m.merged
+	missing := missingKeys(m, "command", "targets")
+	return len(missing) == 0 || len(missing) == 1 && !m.isMergeSource
 }
 
 func hasSchedule(m *value) bool {
-	_, short := m.field("schedule")
-	_, after := m.field("after")
-	_, afterFailure := m.field("after_failure")
-	return short || after || afterFailure || len(absent(m, requiredFields...)) == 0
+	_, hasScheduleKey := m.field("schedule")
+	_, hasAfter := m.field("after")
+	_, hasAfterFailure := m.field("after_failure")
+	return hasScheduleKey || hasAfter || hasAfterFailure || len(missingKeys(m, requiredScheduleFields...)) == 0
 }
 
-// absent gives those of the names that are no keys of a mapping.
-func absent(m *value, names ...string) (out []string) {
+// missingKeys returns the names that are not keys of the mapping m.
+func missingKeys(m *value, names ...string) (missing []string) {
 	for _, name := range names {
 		if _, ok := m.field(name); !ok {
-			out = append(out, name)
+			missing = append(missing, name)
 		}
 	}
-	return out
+	return missing
 }
 
-// template says that a mapping is not a job: people keep anchors in such. One that has all that a job needs but a part of its
-// schedule is more likely a slip.
-func (l *part) template(f field) {
-	lacks := absent(f.val, "command", "targets")
-	other, cron := otherWord(f.val, "schedule")
+// reportNonJob reports a top-level mapping that is not a job. Most such mappings are templates that hold anchors, and
+// get a note. Likely mistakes, such as a job with an incomplete schedule, get a warning.
+func (p *parsedFile) reportNonJob(f field) {
+	missing := missingKeys(f.val, "command", "targets")
+	synonym, hasSynonym := findSynonym(f.val, "schedule")
 	switch {
-	case slices.ContainsFunc(f.val.fields, func(in field) bool { return in.val.kind == kindMap && hasSchedule(in.val) }):
-		l.warnf(f.key.at(), f.name, "begin their names at the left edge of the file", "is not a job, and its contents are ignored: jobs belong at the top level of a file")
+	case slices.ContainsFunc(f.val.fields, func(child field) bool { return child.val.kind == kindMap && hasSchedule(child.val) }):
+		p.warnf(f.key.pos(), f.name, "begin their names at the left edge of the file", "is not a job, and its contents are ignored: jobs belong at the top level of a file")
 	case hasSchedule(f.val):
-		l.notef(f.key.at(), f.name, "", "is not a job: %s missing (a template for anchors?)", isAre(lacks))
-	case len(lacks) == 0 && cron && canonical(other.name) == "every":
+		p.notef(f.key.pos(), f.name, "", "is not a job: %s missing (a template for anchors?)", joinWithIsOrAre(missing))
+	case len(missing) == 0 && hasSynonym && canonicalKey(synonym.name) == "every":
 		hint := "add a schedule, such as schedule: '0 3 * * sat'"
-		if meant := scheduleFor(other.val.text); meant != "" {
-			hint = "write schedule: '" + meant + "' instead"
+		if schedule := suggestSchedule(synonym.val.text); schedule != "" {
+			hint = "write schedule: '" + schedule + "' instead"
 		}
-		l.warnf(other.key.at(), join(f.name, other.name), hint,
+		p.warnf(synonym.key.pos(), joinPath(f.name, synonym.name), hint,
 			"%s is not a job: every needs a schedule as well, from whose days it selects", f.name)
-	case len(lacks) == 0 && cron:
-		l.warnf(other.key.at(), join(f.name, other.name), "write schedule: instead", "%s is not a job without a schedule: %s is not a known key", f.name, other.name)
-	case len(lacks) == 0 && !strings.HasPrefix(f.name, "."):
-		l.warnf(f.key.at(), f.name, "add what is missing, or schedule:", "is not a job and is ignored, as before: %s missing", isAre(absent(f.val, requiredFields...)))
+	case len(missing) == 0 && hasSynonym:
+		p.warnf(synonym.key.pos(), joinPath(f.name, synonym.name), "write schedule: instead", "%s is not a job without a schedule: %s is not a known key", f.name, synonym.name)
+	case len(missing) == 0 && !strings.HasPrefix(f.name, "."):
+		p.warnf(f.key.pos(), f.name, "add what is missing, or schedule:", "is not a job and is ignored, as before: %s missing", joinWithIsOrAre(missingKeys(f.val, requiredScheduleFields...)))
 	default:
-		l.notef(f.key.at(), f.name, "", "has no schedule and is not a job (a template for anchors?)")
+		p.notef(f.key.pos(), f.name, "", "has no schedule and is not a job (a template for anchors?)")
 	}
 }
 
-func isAre(names []string) string {
+// joinWithIsOrAre joins names into the start of a sentence, such as "a is" or "a, b and c are".
+func joinWithIsOrAre(names []string) string {
 	if len(names) == 1 {
 		return names[0] + " is"
 	}
 	return strings.Join(names[:len(names)-1], ", ") + " and " + names[len(names)-1] + " are"
 }
 
-// nameOK checks the name of a job.
-func (l *part) nameOK(f field) bool {
+// checkJobName reports whether a job's name is valid, and adds any problems with it to the report.
+func (p *parsedFile) checkJobName(f field) bool {
 	if f.key.kind == kindNull {
-		l.errorf(f.key.at(), f.name, "write a name", "YAML reads the job's name as empty")
+		p.errorf(f.key.pos(), f.name, "write a name", "YAML reads the job's name as empty")
 		return false
 	}
-	if at, found := findLookalike(f.name); at >= 0 {
-		l.warnf(f.key.at(), f.name, "retype it", "there is %s in the job's name: is that intended?", found.name)
+	if offset, found := findLookalike(f.name); offset >= 0 {
+		p.warnf(f.key.pos(), f.name, "retype it", "there is %s in the job's name: is that intended?", found.description)
 	}
 	if err := saltpeter.CheckJobName(f.name); err != nil {
-		l.errorf(f.key.at(), f.name, "", "%v", err)
+		p.errorf(f.key.pos(), f.name, "", "%v", err)
 		return false
 	}
 	if f.name == saltpeter.ExecJob {
-		l.warnf(f.key.at(), f.name, "rename the job", "spctl exec stores its runs under this name, and won't work while a job uses it")
+		p.warnf(f.key.pos(), f.name, "rename the job", "spctl exec stores its runs under this name, and won't work while a job uses it")
 	}
 	return true
 }
 
-// loader puts together what the files say.
+// loader combines the parsed files of one load into a Result.
 type loader struct {
 	report
-	content     bool // some file holds something
-	hidden      bool // some file can't be read where it may speak of maintenance
-	configs     []field
-	maintenance []field
-	channels    []field
-	jobs        []field
-	entries     []*entry             // the same jobs
-	first       map[string]field     // of each job's name
-	iCals       map[string]*iCalFile // by name
-	iCalReader  ical.Reader
-	guard       *loadGuard
-	today       string // as 2026-12-24
+	hasContent         bool // at least one file is not empty
+	mayHideMaintenance bool // at least one file has errors that may hide maintenance entries
+	configs            []field
+	maintenance        []field
+	channels           []field
+	jobs               []field
+	entries            []*jobEntry          // parallel to jobs
+	jobsByName         map[string]field     // the first definition of each job
+	iCals              map[string]*iCalFile // by file name
+	iCalReader         ical.Reader
+	guard              *loadGuard
+	today              string // a date such as 2026-12-24
 }
 
-// take takes in the next file.
-func (l *loader) take(p *part) {
-	l.merge(&p.report)
-	if p.iCal != "" {
-		l.iCals[p.iCal] = &iCalFile{data: p.data}
+// addFile adds the sections, jobs and problems of a parsed file. It rejects jobs that are already defined.
+func (l *loader) addFile(file *parsedFile) {
+	l.merge(&file.report)
+	if file.iCalName != "" {
+		l.iCals[file.iCalName] = &iCalFile{data: file.data}
 	}
-	l.content, l.hidden = l.content || p.content, l.hidden || p.hidden
-	l.configs, l.maintenance, l.channels = append(l.configs, p.configs...), append(l.maintenance, p.maintenance...), append(l.channels, p.channels...)
-	for _, e := range p.jobs {
-		if other, ok := l.first[e.name]; ok {
-			at := other.key.at()
-			l.errorf(e.key.at(), e.name, "rename one of them", "the job is defined in %s:%d:%d too", at.src.name, at.line, at.col)
+	l.hasContent, l.mayHideMaintenance = l.hasContent || file.hasContent, l.mayHideMaintenance || file.mayHideMaintenance
+	l.configs, l.maintenance, l.channels = append(l.configs, file.configs...), append(l.maintenance, file.maintenance...), append(l.channels, file.channels...)
+	for _, entry := range file.jobs {
+		if previous, ok := l.jobsByName[entry.name]; ok {
+			pos := previous.key.pos()
+			l.errorf(entry.key.pos(), entry.name, "rename one of them", "the job is defined in %s:%d:%d too", pos.src.name, pos.line, pos.col)
 			continue
 		}
-		l.first[e.name] = e.field
-		l.jobs, l.entries = append(l.jobs, e.field), append(l.entries, e)
+		l.jobsByName[entry.name] = entry.field
+		l.jobs, l.entries = append(l.jobs, entry.field), append(l.entries, entry)
 	}
 }
 
-// result reads settings, maintenance and jobs. It gives nil where some jobs were read with other settings.
-func (l *loader) result(m *memory) *Result {
+// buildResult reads the settings, jobs and maintenance of all files. It returns nil if the cached jobs were read with
+// different settings. The caller must then clear the cache and start over.
+func (l *loader) buildResult(cache *parseCache) *Result {
 	l.enterSections(l.channels)
 	channels := readChannels(&l.report, l.channels)
 	l.enterSections(l.configs)
-	written := l.mergedConfig()
-	s := l.readSettings(written, channels)
-	if m.settings != nil && !s.same(m.settings) {
+	configSection := l.mergedConfig()
+	s := l.readSettings(configSection, channels)
+	if cache.settings != nil && !s.equivalentTo(cache.settings) {
 		return nil
 	}
-	m.settings = s
-	out := &Result{Settings: s.Settings, targets: make(map[string]place, len(l.jobs))}
-	if written != nil {
-		out.settings = written.at()
+	cache.settings = s
+	out := &Result{Settings: s.Settings, targetsPos: make(map[string]position, len(l.jobs))}
+	if configSection != nil {
+		out.settingsPos = configSection.pos()
 		for _, key := range []string{"history_targets", "history_runs", "history_age", "output_total"} {
-			if limit, ok := written.field(key); ok {
-				out.settings = limit.at()
+			if limit, ok := configSection.field(key); ok {
+				out.settingsPos = limit.pos()
 			}
 		}
-		if cert, ok := written.field("api_tls_cert"); ok {
-			out.tls = cert.at()
+		if cert, ok := configSection.field("api_tls_cert"); ok {
+			out.certPos = cert.pos()
 		}
 	}
-	schedules := newCompiler()
+	schedules := newScheduleCompiler()
 	schedules.calendars = s.calendars
-	var read []*saltpeter.Job // with the refused ones
-	for i, e := range l.entries {
-		l.guard.enter(e.key.src.name)
-		e.read(s, schedules)
-		m.did(i+1, len(l.entries), 50)
-		read = append(read, e.job)
-		l.merge(&e.report)
-		if e.report.errors == 0 {
-			out.Jobs, out.targets[e.name] = append(out.Jobs, e.job), e.targets
+	var allJobs []*saltpeter.Job // includes jobs with errors
+	for i, entry := range l.entries {
+		l.guard.enterFile(entry.key.src.name)
+		entry.readOnce(s, schedules)
+		cache.reportProgress(i+1, len(l.entries), 50)
+		allJobs = append(allJobs, entry.job)
+		l.merge(&entry.report)
+		if entry.report.errorCount == 0 {
+			out.Jobs, out.targetsPos[entry.name] = append(out.Jobs, entry.job), entry.targetsPos
 		} else {
-			out.Refused = append(out.Refused, e.name)
+			out.Refused = append(out.Refused, entry.name)
 		}
 	}
 	slices.SortFunc(out.Jobs, func(a, b *saltpeter.Job) int { return strings.Compare(a.Name, b.Name) })
-	known := l.known(out.Jobs, s)
-	checkTakenOver(&l.report, written, known.groups)
-	l.checkAfter(read)
-	before := l.errors
+	known := l.collectNames(out.Jobs, s)
+	checkTakenOver(&l.report, configSection, known.groups)
+	l.checkDependencies(allJobs)
+	errorsBefore := l.errorCount
 	l.enterSections(l.maintenance)
-	out.Maintenance, out.maintained = readMaintenance(&l.report, l.maintenance, known)
-	out.MaintenanceWhole = !l.hidden && l.errors == before
-	l.checkNotified(&s.notified, known.groups)
+	out.Maintenance, out.maintenancePos = readMaintenance(&l.report, l.maintenance, known)
+	out.MaintenanceWhole = !l.mayHideMaintenance && l.errorCount == errorsBefore
+	l.checkNotifyGroups(&s.notify, known.groups)
 	if len(out.Refused) == 0 && len(out.Jobs) > 0 {
 		l.checkChannelsUsed(s, out.Jobs)
 	}
 	out.Counts.Jobs = len(l.jobs)
-	l.settle()
+	l.promoteLegacyNotes()
 	out.Problems = l.problems
 	return out
 }
 
-// enterSections tells the guard which files have the sections that are read next.
+// enterSections records in the guard which files contain the sections that are about to be read.
 func (l *loader) enterSections(sections []field) {
 	var files []string
 	for _, section := range sections {
 		files = append(files, section.key.src.name)
 	}
 	if len(files) > 0 {
-		l.guard.enter(strings.Join(slices.Compact(files), ", "))
+		l.guard.enterFile(strings.Join(slices.Compact(files), ", "))
 	}
 }
 
-// mergedConfig merges saltpeter_config over the files. One key with two values would depend on the order of the files.
+// mergedConfig merges the saltpeter_config sections of all files, or returns nil if there are none. A key with two
+// different values is an error, because the result would depend on the order of the files.
 func (l *loader) mergedConfig() *value {
 	if len(l.configs) == 0 {
 		return nil
 	}
-	merged := &value{scalar: scalar{kind: kindMap}, src: l.configs[0].val.src, line: l.configs[0].val.line, char: l.configs[0].val.char}
+	merged := &value{scalar: scalar{kind: kindMap}, src: l.configs[0].val.src, line: l.configs[0].val.line, charCol: l.configs[0].val.charCol}
 	first := make(map[string]field)
 	for _, section := range l.configs {
-		if l.refuseOversized(section, "the settings are too large", "shorten them") {
+		if l.rejectOversized(section, "the settings are too large", "shorten them") {
 			continue
 		}
 		for _, f := range section.val.fields {
-			other, ok := first[f.name]
+			previous, ok := first[f.name]
 			if !ok {
 				first[f.name] = f
 				merged.fields = append(merged.fields, f)
 				continue
 			}
-			if !bytes.Equal(other.val.written(), f.val.written()) {
-				at := other.at()
-				l.errorf(f.at(), join(configKey, f.name), "keep one of them",
-					"%s has a different value in %s:%d:%d (the Python program used either one)", f.name, at.src.name, at.line, at.col)
+			if !bytes.Equal(previous.val.toJSON(), f.val.toJSON()) {
+				pos := previous.pos()
+				l.errorf(f.pos(), joinPath(configKey, f.name), "keep one of them",
+					"%s has a different value in %s:%d:%d (the Python program used either one)", f.name, pos.src.name, pos.line, pos.col)
 			}
 		}
 	}
 	return merged
 }
 
-// cause strips the path from an error of the file system: the problem names the file already.
-func cause(err error) error {
-	if e, ok := errors.AsType[*fs.PathError](err); ok {
-		return e.Err
+// stripPath removes the path from a file system error, because the problem already names the file.
+func stripPath(err error) error {
+	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
+		return pathErr.Err
 	}
 	return err
 }

@@ -7,9 +7,10 @@ import (
 	"strconv"
 )
 
-// Locate finds out under which address others reach this node, where neither --advertise nor --bind says it: under the one of
-// --join that is this host's. So one node file can serve all hosts. own are the addresses of this host's interfaces.
-func (n *Node) Locate(own []netip.Addr, lookup func(host string) ([]string, error)) {
+// Locate sets the advertised address if neither --advertise nor --bind determines it. It picks the --join entry that
+// refers to this host, so that all hosts can share one node file. localAddrs holds the addresses of this host's
+// interfaces.
+func (n *Node) Locate(localAddrs []netip.Addr, lookup func(host string) ([]string, error)) {
 	if n.AdvertiseHost() != "" {
 		return
 	}
@@ -17,16 +18,18 @@ func (n *Node) Locate(own []netip.Addr, lookup func(host string) ([]string, erro
 	for _, entry := range n.JoinAddresses() {
 		host, port, err := net.SplitHostPort(entry)
 		if err != nil || port != strconv.Itoa(n.NodePort) {
-			continue // another node on this host
+			// An entry with a different port is another node, even if it is on this host.
+			continue
 		}
-		if at := ownAddress(host, own, lookup); at != "" && !slices.Contains(found, at) {
-			found = append(found, at)
+		if addr := addressIfLocal(host, localAddrs, lookup); addr != "" && !slices.Contains(found, addr) {
+			found = append(found, addr)
 		}
 	}
 	if len(found) != 1 {
 		return
 	}
-	// A single entry may be an address that wanders between hosts: the node's name is better, where others can reach it by that.
+	// A single entry may be a floating address that moves between hosts. Prefer the node's name if other nodes can
+	// reach it by that name.
 	if len(n.Join) == 1 {
 		if _, err := n.AdvertiseNode(lookup); err == nil {
 			return
@@ -35,10 +38,11 @@ func (n *Node) Locate(own []netip.Addr, lookup func(host string) ([]string, erro
 	n.Advertise, n.sources["advertise"] = found[0], n.Source("join")
 }
 
-// ownAddress gives how others call this host by an entry of --join, "" if that is another host's.
-func ownAddress(host string, own []netip.Addr, lookup func(host string) ([]string, error)) string {
-	if a, err := netip.ParseAddr(host); err == nil {
-		if !a.IsLoopback() && slices.Contains(own, a.Unmap()) {
+// addressIfLocal returns the address to advertise if host, taken from a --join entry, refers to this host. Otherwise it
+// returns "".
+func addressIfLocal(host string, localAddrs []netip.Addr, lookup func(host string) ([]string, error)) string {
+	if ip, err := netip.ParseAddr(host); err == nil {
+		if !ip.IsLoopback() && slices.Contains(localAddrs, ip.Unmap()) {
 			return host
 		}
 		return ""
@@ -48,13 +52,14 @@ func ownAddress(host string, own []netip.Addr, lookup func(host string) ([]strin
 		return ""
 	}
 	for _, text := range addrs {
-		a, err := netip.ParseAddr(text)
+		ip, err := netip.ParseAddr(text)
 		switch {
 		case err != nil:
-		case a.IsLoopback() && host != "localhost": // Debian's /etc/hosts gives a host's own name such an address
+		case ip.IsLoopback() && host != "localhost":
+			// Debian's /etc/hosts maps the host's own name to a loopback address.
 			return host
-		case !a.IsLoopback() && slices.Contains(own, a.Unmap()):
-			if len(addrs) > 1 { // a name of several nodes
+		case !ip.IsLoopback() && slices.Contains(localAddrs, ip.Unmap()):
+			if len(addrs) > 1 { // the name resolves to several nodes
 				return text
 			}
 			return host

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// Every host has the same list in its file, and finds itself in it.
-func TestANodeFindsItselfInJoin(t *testing.T) {
+// All hosts share one join list, and each host finds its own address in it.
+func TestLocateFindsOwnJoinAddress(t *testing.T) {
 	names := map[string][]string{"sp-1": {"10.0.1.11"}, "sp-2": {"10.0.1.12"}, "debian": {"127.0.1.1"}, "all": {"10.0.1.11", "10.0.1.12"}, "localhost": {"127.0.0.1"}}
 	lookup := func(host string) ([]string, error) {
 		if a, ok := names[host]; ok {
@@ -15,11 +15,11 @@ func TestANodeFindsItselfInJoin(t *testing.T) {
 		}
 		return nil, errors.New("no such host")
 	}
-	own := []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("10.0.1.11"), netip.MustParseAddr("fd00::11"), netip.MustParseAddr("192.0.2.7")}
+	localAddrs := []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("10.0.1.11"), netip.MustParseAddr("fd00::11"), netip.MustParseAddr("192.0.2.7")}
 	tests := map[string]struct {
 		name, bind, advertise string
 		join                  []string
-		want                  string // "" = an error
+		want                  string // empty if an error is expected
 	}{
 		"addresses":                          {name: "x", join: []string{"10.0.1.11", "10.0.1.12"}, want: "10.0.1.11:8890"},
 		"addresses of IPv6":                  {name: "x", join: []string{"fd00::12", "fd00::11"}, want: "[fd00::11]:8890"},
@@ -43,7 +43,7 @@ func TestANodeFindsItselfInJoin(t *testing.T) {
 			if tt.bind != "" {
 				n.sources["bind"] = "--bind"
 			}
-			n.Locate(own, lookup)
+			n.Locate(localAddrs, lookup)
 			got, err := n.AdvertiseNode(lookup)
 			if got != tt.want || (err == nil) != (tt.want != "") {
 				t.Fatalf("%q, %v", got, err)

@@ -8,8 +8,8 @@ import (
 	"unicode/utf8"
 )
 
-// lookalikes are the characters that web pages, chats and word processors put in the place of those that people typed, with what was meant.
-// YAML, shells and Salt take them as any other letter.
+// lookalikes maps characters that web pages, chat programs and word processors insert to the ASCII text that the user
+// meant. YAML, shells and Salt treat these characters as ordinary letters.
 var lookalikes = map[rune]lookalike{
 	'\u00A0': {"a no-break space", " "}, '\u202F': {"a narrow no-break space", " "}, '\u2007': {"a figure space", " "}, '\u3000': {"a wide space", " "},
 	'\u2002': {"a wide space", " "}, '\u2003': {"a wide space", " "}, '\u2009': {"a thin space", " "}, '\u200A': {"a thin space", " "},
@@ -21,13 +21,15 @@ var lookalikes = map[rune]lookalike{
 	'\uFF1A': {"a full-width colon", ":"}, '\uFF0A': {"a full-width star", "*"}, '\uFF0C': {"a full-width comma", ","}, '\uFFFD': {"a character that was lost when the file was converted", ""},
 }
 
-type lookalike struct{ name, plain string }
+// lookalike describes a Unicode character that is easily mistaken for ASCII text, or is invisible. ascii is its
+// replacement, which is empty if the character should be dropped.
+type lookalike struct{ description, ascii string }
 
-func (l lookalike) isQuote() bool { return l.plain == "'" || l.plain == `"` }
-func (l lookalike) isBlank() bool { return l.plain == " " }
+func (l lookalike) isQuote() bool { return l.ascii == "'" || l.ascii == `"` }
+func (l lookalike) isSpace() bool { return l.ascii == " " }
 
-// findLookalike gives the first of them in a text: its offset, and -1 where there is none.
-func findLookalike(text string) (at int, found lookalike) {
+// findLookalike returns the first lookalike character in text and its byte offset. The offset is -1 if there is none.
+func findLookalike(text string) (offset int, found lookalike) {
 	for i, c := range text {
 		if c >= utf8.RuneSelf {
 			if l, ok := lookalikes[c]; ok {
@@ -38,15 +40,15 @@ func findLookalike(text string) (at int, found lookalike) {
 	return -1, lookalike{}
 }
 
-// typed gives a text with the characters that were meant.
-func typed(text string) string {
-	if at, _ := findLookalike(text); at < 0 {
+// replaceLookalikes returns text with each lookalike character replaced by its ASCII equivalent.
+func replaceLookalikes(text string) string {
+	if offset, _ := findLookalike(text); offset < 0 {
 		return text
 	}
 	var b strings.Builder
 	for _, c := range text {
 		if l, ok := lookalikes[c]; ok {
-			b.WriteString(l.plain)
+			b.WriteString(l.ascii)
 		} else {
 			b.WriteRune(c)
 		}
@@ -54,25 +56,27 @@ func typed(text string) string {
 	return b.String()
 }
 
-// unwrapped takes off what stands around a text and can't be part of it: curly quotes, and characters that nobody sees.
-func unwrapped(text string) string {
+// trimLookalikes removes invisible characters, non-ASCII spaces and an enclosing pair of curly quotes from the ends of
+// text.
+func trimLookalikes(text string) string {
 	text = strings.TrimFunc(text, func(c rune) bool {
 		l, ok := lookalikes[c]
-		return ok && (l.plain == "" && c != utf8.RuneError || l.isBlank())
+		return ok && (l.ascii == "" && c != utf8.RuneError || l.isSpace())
 	})
-	first, n := utf8.DecodeRuneInString(text)
-	last, m := utf8.DecodeLastRuneInString(text)
-	if len(text) < n+m || !lookalikes[first].isQuote() || !lookalikes[last].isQuote() {
+	first, firstSize := utf8.DecodeRuneInString(text)
+	last, lastSize := utf8.DecodeLastRuneInString(text)
+	if len(text) < firstSize+lastSize || !lookalikes[first].isQuote() || !lookalikes[last].isQuote() {
 		return text
 	}
-	if inner := text[n : len(text)-m]; !strings.ContainsFunc(inner, func(c rune) bool { return lookalikes[c].isQuote() }) {
+	if inner := text[firstSize : len(text)-lastSize]; !strings.ContainsFunc(inner, func(c rune) bool { return lookalikes[c].isQuote() }) {
 		return inner
 	}
 	return text
 }
 
-// unquotedLookalike finds the first of them that stands outside of a shell command's quotes: inside they may well be meant.
-func unquotedLookalike(command string) (at int, found lookalike) {
+// findUnquotedLookalike is like findLookalike for a shell command. It skips quoted text, where such characters may be
+// intended.
+func findUnquotedLookalike(command string) (offset int, found lookalike) {
 	quote := rune(0)
 	for i, c := range command {
 		switch l, ok := lookalikes[c]; {
@@ -89,48 +93,50 @@ func unquotedLookalike(command string) (at int, found lookalike) {
 	return -1, lookalike{}
 }
 
-// pasted gives a text without what an editor or a web page put around it, and names what is left of such characters.
-func (r *reader) pasted(f field, text string) string {
-	if f.val.src == nil || f.val.src.plain || r.secret {
+// cleanPastedText removes lookalike characters that an editor or web page put around an unquoted value, and returns the
+// result. It warns about the removed characters and about any that remain.
+func (r *mapReader) cleanPastedText(f field, text string) string {
+	if f.val.src == nil || f.val.src.asciiOnly || r.secret {
 		return text
 	}
-	at, found := findLookalike(text)
-	if at < 0 {
+	offset, found := findLookalike(text)
+	if offset < 0 {
 		return text
 	}
-	if clean := unwrapped(text); clean != text && !f.val.quoted {
-		r.warn(f, fmt.Sprintf("write '%s'", strings.ReplaceAll(clean, "'", "''")), "%s is not part of the value, and is ignored", found.name)
+	if clean := trimLookalikes(text); clean != text && !f.val.quoted {
+		r.warn(f, fmt.Sprintf("write '%s'", strings.ReplaceAll(clean, "'", "''")), "%s is not part of the value, and is ignored", found.description)
 		text = clean
-		if at, found = findLookalike(text); at < 0 {
+		if offset, found = findLookalike(text); offset < 0 {
 			return text
 		}
 	}
-	r.warnf(f.inside(at), r.inner(f.name), "retype it", "contains %s: is that intended?", found.name)
+	r.warnf(f.posAtOffset(offset), r.keyPath(f.name), "retype it", "contains %s: is that intended?", found.description)
 	return text
 }
 
-// noMapping says why a value is no mapping where one is wanted.
-func noMapping(f field) string {
-	if f.val.kind == kindText && !f.val.quoted && straightened(f.val.text) != f.val.text {
+// notMappingMessage returns the error message for a value that should be a mapping but is not.
+func notMappingMessage(f field) string {
+	if f.val.kind == kindString && !f.val.quoted && normalizeLine(f.val.text) != f.val.text {
 		_, found := findLookalike(f.val.text)
-		return fmt.Sprintf("has %s next to a colon, where YAML needs an ordinary character", found.name)
+		return fmt.Sprintf("has %s next to a colon, where YAML needs an ordinary character", found.description)
 	}
 	return fmt.Sprintf("is %s, expected a mapping", f.val.kind)
 }
 
-// inside gives the place of a character in a scalar's text, or that of the text where it is written in another way.
-func (f field) inside(at int) place {
-	p := f.at()
-	if p.hit && at < p.length {
-		_, n := utf8.DecodeRuneInString(f.val.text[at:])
-		p.col, p.length = p.col+at, n
+// posAtOffset returns the position of the character at a byte offset in the field's scalar value. If the value does not
+// appear verbatim in the source line, it returns the position of the whole value.
+func (f field) posAtOffset(offset int) position {
+	pos := f.pos()
+	if pos.verbatim && offset < pos.length {
+		_, n := utf8.DecodeRuneInString(f.val.text[offset:])
+		pos.col, pos.length = pos.col+offset, n
 	}
-	return p
+	return pos
 }
 
-// canonical gives the form in which keys are known: target_type for Target-Type.
-func canonical(name string) string {
-	name = strings.ToLower(strings.Trim(typed(name), " \t'\""))
+// canonicalKey returns the canonical spelling of a key, such as target_type for Target-Type.
+func canonicalKey(name string) string {
+	name = strings.ToLower(strings.Trim(replaceLookalikes(name), " \t'\""))
 	return strings.Map(func(c rune) rune {
 		if c == '-' || unicode.IsSpace(c) {
 			return '_'
@@ -139,18 +145,20 @@ func canonical(name string) string {
 	}, name)
 }
 
-// tidy gives a mapping in which known keys have their usual form. What another key stands beside already is left alone, and reported as unknown.
-func (r *report) tidy(m *value, path string, known map[string]bool) *value {
+// normalizeKeys returns m with variant spellings of known keys replaced by the canonical ones, and warns about each. It
+// does not modify m. A variant is left unchanged if the canonical key is also present, so it is later reported as
+// unknown.
+func (r *report) normalizeKeys(m *value, path string, known map[string]bool) *value {
 	out := m
 	for i, f := range m.fields {
 		if known[f.name] {
 			continue
 		}
-		name := canonical(f.name)
+		name := canonicalKey(f.name)
 		if !known[name] {
 			continue
 		}
-		if _, taken := out.field(name); taken {
+		if _, exists := out.field(name); exists {
 			continue
 		}
 		if out == m {
@@ -158,7 +166,7 @@ func (r *report) tidy(m *value, path string, known map[string]bool) *value {
 			copied.fields = slices.Clone(m.fields)
 			out = &copied
 		}
-		r.warnf(f.key.at(), join(path, name), "write "+name, "%s is read as %s", printable(f.name), name)
+		r.warnf(f.key.pos(), joinPath(path, name), "write "+name, "%s is read as %s", printable(f.name), name)
 		out.fields[i].name = name
 	}
 	return out

@@ -8,133 +8,139 @@ import (
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
-// maintenanceKeys are what saltpeter_maintenance may hold.
+// maintenanceKeys lists the valid keys of saltpeter_maintenance.
 var maintenanceKeys = []string{"global", "machines", "groups", "jobs"}
 
 const (
-	// maxMaintained bounds the names of each kind in saltpeter_maintenance.
-	maxMaintained = 100_000
-	// maxPlaces is the longest list whose machines are known by their places.
-	maxPlaces = 1000
+	// maxMaintenanceNames is the maximum number of machines, groups or jobs in one list of saltpeter_maintenance.
+	maxMaintenanceNames = 100_000
+	// maxMachinePositions is the maximum length of a machines list for which the position of each item is recorded.
+	maxMachinePositions = 1000
 )
 
-// maintenanceReader unites saltpeter_maintenance of all files.
+// maintenanceReader merges the saltpeter_maintenance sections of all files.
 type maintenanceReader struct {
 	*report
-	out     saltpeter.FileMaintenance
-	yes, no *field           // where global is true, and where it is false
-	places  map[string]place // of the machines
+	out                 saltpeter.FileMaintenance
+	globalOn, globalOff *field              // the first global: true and the first global: false
+	positions           map[string]position // by machine name
 }
 
-// names are those that a maintenance may be about. Nil means that they are not known here.
-type names struct{ machines, groups, jobs map[string]bool }
+// knownNames holds the names that saltpeter_maintenance can refer to. A nil map means that the names of that kind can't
+// be determined from the files.
+type knownNames struct{ machines, groups, jobs map[string]bool }
 
-// readMaintenance reads saltpeter_maintenance of all files: global is on if any says so, and the names are united.
-func readMaintenance(rep *report, sections []field, known names) (saltpeter.FileMaintenance, map[string]place) {
-	m := maintenanceReader{report: rep, places: make(map[string]place)}
+// readMaintenance merges the saltpeter_maintenance sections of all files. Global maintenance is on if any section
+// enables it, and the lists of names are combined. It also returns the position of each machine name.
+func readMaintenance(rep *report, sections []field, known knownNames) (saltpeter.FileMaintenance, map[string]position) {
+	m := maintenanceReader{report: rep, positions: make(map[string]position)}
 	for _, f := range sections {
-		r := newReader(rep, f.val, maintenanceKey)
-		m.global(r)
-		m.out.Machines = append(m.out.Machines, m.names(r, "machines", known.machines, "no machine has this name")...)
-		m.out.Groups = append(m.out.Groups, m.names(r, "groups", known.groups, "no job is in this group")...)
-		m.out.Jobs = append(m.out.Jobs, m.names(r, "jobs", known.jobs, "no job has this name")...)
-		r.unknown(func(f field) {
-			say, hint := r.errorf, unknownHint(f.name, maintenanceKeys)
-			if f.val.kind == kindText && suggest.Question(f.name, maintenanceKeys) == "" {
-				say = r.warnf // a remark; anything else is meant to cover something, and would not
+		r := newMapReader(rep, f.val, maintenanceKey)
+		m.readGlobal(r)
+		m.out.Machines = append(m.out.Machines, m.readNames(r, "machines", known.machines, "no machine has this name")...)
+		m.out.Groups = append(m.out.Groups, m.readNames(r, "groups", known.groups, "no job is in this group")...)
+		m.out.Jobs = append(m.out.Jobs, m.readNames(r, "jobs", known.jobs, "no job has this name")...)
+		r.forEachUnknownKey(func(f field) {
+			reportf, hint := r.errorf, unknownKeyHint(f.name, maintenanceKeys)
+			if f.val.kind == kindString && suggest.Question(f.name, maintenanceKeys) == "" {
+				// A string is probably just a note. Any other value is an error, because it was meant to put something
+				// under maintenance and would fail to.
+				reportf = r.warnf
 			}
-			say(f.key.at(), r.inner(f.name), hint, "%s is not a key of %s", f.name, maintenanceKey)
+			reportf(f.key.pos(), r.keyPath(f.name), hint, "%s is not a key of %s", f.name, maintenanceKey)
 		})
 	}
 	switch {
-	case m.yes == nil:
-	case m.no == nil:
-		m.notef(m.yes.at(), join(maintenanceKey, "global"), "remove it to resume", "nothing new starts on any machine while this is set")
+	case m.globalOn == nil:
+	case m.globalOff == nil:
+		m.notef(m.globalOn.pos(), joinPath(maintenanceKey, "global"), "remove it to resume", "nothing new starts on any machine while this is set")
 	default:
-		at := m.no.at()
-		m.warnf(m.yes.at(), join(maintenanceKey, "global"), "remove one of them",
-			"nothing starts on any machine: global is true here, whatever %s:%d says", at.src.name, at.line)
+		pos := m.globalOff.pos()
+		m.warnf(m.globalOn.pos(), joinPath(maintenanceKey, "global"), "remove one of them",
+			"nothing starts on any machine: global is true here, whatever %s:%d says", pos.src.name, pos.line)
 	}
 	m.out.Machines, m.out.Groups, m.out.Jobs = uniqueSorted(m.out.Machines), uniqueSorted(m.out.Groups), uniqueSorted(m.out.Jobs)
-	return m.out, m.places
+	return m.out, m.positions
 }
 
-func (m *maintenanceReader) global(r *reader) {
+func (m *maintenanceReader) readGlobal(r *mapReader) {
 	f, ok := r.get("global")
 	if f.val != nil && !ok {
 		r.warn(f, "write true or false", "is empty: it puts nothing under maintenance")
 	}
-	switch yes := r.flag("global", false); {
-	case yes:
+	switch enabled := r.readBool("global", false); {
+	case enabled:
 		m.out.Global = true
-		if m.yes == nil {
-			m.yes = &f
+		if m.globalOn == nil {
+			m.globalOn = &f
 		}
-	case ok && m.no == nil:
-		m.no = &f
+	case ok && m.globalOff == nil:
+		m.globalOff = &f
 	}
 }
 
-// names reads a list of names. A text with commas is such a list too: somebody who writes it in a hurry means all of them.
-func (m *maintenanceReader) names(r *reader, key string, known map[string]bool, unknown string) (out []string) {
+// readNames reads a list of machine, group or job names. It also splits strings at commas, because an operator who
+// writes "a, b" in a hurry means both.
+func (m *maintenanceReader) readNames(r *mapReader, key string, known map[string]bool, unknownMessage string) (out []string) {
 	f, ok := r.get(key)
-	if !ok || f.val.none() {
+	if !ok || f.val.isEmptyOrFalse() {
 		return nil
 	}
 	if f.val.kind != kindList && f.val.kind != kindMap {
 		r.warn(f, fmt.Sprintf("write %s: [a, b]", key), "is a string, and puts that name under maintenance (the Python program ignored anything but a list)")
 	}
 	seen := make(map[string]bool)
-	for item, text := range r.textItems(key, true) {
+	for item, text := range r.stringItems(key, true) {
 		parts := []string{text}
-		if !known[text] { // the name of a job may have a comma
+		if !known[text] { // a job name may contain a comma
 			parts = strings.Split(text, ",")
 		}
 		for _, name := range parts {
 			if name = strings.TrimSpace(name); name != "" && !seen[name] {
 				seen[name] = true
 				out = append(out, name)
-				if key == "machines" && len(f.val.list) <= maxPlaces {
-					m.places[name] = item.at()
+				if key == "machines" && len(f.val.list) <= maxMachinePositions {
+					m.positions[name] = item.pos()
 				}
-				m.check(r, item, name, known, unknown)
+				m.warnIfUnknown(r, item, name, known, unknownMessage)
 			}
 		}
 	}
-	if len(out) > maxMaintained {
-		r.fail(f, "write global: true", "more than %d %s are under maintenance", maxMaintained, key)
+	if len(out) > maxMaintenanceNames {
+		r.fail(f, "write global: true", "more than %d %s are under maintenance", maxMaintenanceNames, key)
 	}
 	return out
 }
 
-// check warns of a name that nobody has: the maintenance would cover nothing.
-func (m *maintenanceReader) check(r *reader, f field, name string, known map[string]bool, unknown string) {
+// warnIfUnknown warns if a name or pattern matches none of the known names. It does nothing if known is nil.
+func (m *maintenanceReader) warnIfUnknown(r *mapReader, f field, name string, known map[string]bool, unknownMessage string) {
 	if known == nil || known[name] {
 		return
 	}
 	if saltpeter.IsPattern(name) {
-		for k := range known {
-			if saltpeter.MatchPattern(name, k) {
+		for candidate := range known {
+			if saltpeter.MatchPattern(name, candidate) {
 				return
 			}
 		}
 	}
-	r.warn(f, didYouMean(m.report, name, known), "%s: %s", name, unknown)
+	r.warn(f, didYouMean(m.report, name, known), "%s: %s", name, unknownMessage)
 }
 
-// known gives the names that the files define. Which machines there are, they say only where this host plays them.
-func (l *loader) known(jobs []*saltpeter.Job, s *settings) names {
-	k := names{groups: make(map[string]bool), jobs: make(map[string]bool)}
+// collectNames returns the job, group and machine names that the files define. Machine names are known only with the
+// local launcher, which simulates them.
+func (l *loader) collectNames(jobs []*saltpeter.Job, s *settings) knownNames {
+	known := knownNames{groups: make(map[string]bool), jobs: make(map[string]bool)}
 	for _, j := range jobs {
-		k.jobs[j.Name], k.groups[j.Group] = true, true
+		known.jobs[j.Name], known.groups[j.Group] = true, true
 	}
 	for _, f := range l.jobs {
-		if !k.jobs[f.name] { // it has errors
-			k.jobs[f.name], k.groups[stem(f.key.src.name)] = true, true
+		if !known.jobs[f.name] { // the job has errors
+			known.jobs[f.name], known.groups[defaultGroup(f.key.src.name)] = true, true
 		}
 	}
 	if s.Launcher == saltpeter.LauncherLocal {
-		k.machines = setOf(s.LocalMinions)
+		known.machines = setOf(s.LocalMinions)
 	}
-	return k
+	return known
 }

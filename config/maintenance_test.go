@@ -6,14 +6,15 @@ import (
 	"testing"
 )
 
-// Maintenance in files means what it says, whatever else is in them. Files are named a.yaml, b.yaml and so on.
-func TestMaintenanceOfFiles(t *testing.T) {
+// Maintenance is read correctly even if the files have errors. The files of each case are named a.yaml, b.yaml and so
+// on.
+func TestLoadMaintenance(t *testing.T) {
 	const jobs = "backup: {schedule: never, command: c, targets: a, group: db}\nreport: {schedule: never, command: c, targets: a}\n"
 	const local = "saltpeter_config: {launcher: local, local_minions: [web-1, web-2]}\n"
 	for _, c := range []struct {
-		files string // with | between them
-		want  string // global, machines, groups, jobs; ? at the end where more may be hidden in what is broken
-		said  string
+		files       string // the files' contents, separated by |
+		want        string // global, machines, groups and jobs, then ? if MaintenanceWhole is false
+		wantProblem string
 	}{
 		{"saltpeter_maintenance: {global: true}|broken: [", "true [] [] []", "b.yaml:1"},
 		{"saltpeter_maintenance: {global: true}\nbroken: [", "true [] [] []?", "a.yaml:2"},
@@ -40,18 +41,18 @@ func TestMaintenanceOfFiles(t *testing.T) {
 		for i, text := range strings.Split(c.files, "|") {
 			files = append(files, File{string(rune('a'+i)) + ".yaml", []byte(text)})
 		}
-		r := new(memory).load(files, nil)
+		r := new(parseCache).load(files, nil)
 		m := r.Maintenance
 		got := fmt.Sprint(m.Global, " ", m.Machines, " ", m.Groups, " ", m.Jobs)
 		if !r.MaintenanceWhole {
 			got += "?"
 		}
-		var said strings.Builder
+		var problems strings.Builder
 		for _, p := range r.Problems {
-			said.WriteString(p.String() + "\n")
+			problems.WriteString(p.String() + "\n")
 		}
-		if got != c.want || !strings.Contains(said.String(), c.said) {
-			t.Errorf("%q\nis %s, want %s, with %q:\n%s", c.files, got, c.want, c.said, &said)
+		if got != c.want || !strings.Contains(problems.String(), c.wantProblem) {
+			t.Errorf("%q\nis %s, want %s, with %q:\n%s", c.files, got, c.want, c.wantProblem, &problems)
 		}
 	}
 }

@@ -8,79 +8,82 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// memory holds what files say by themselves from one load to the next: most are as they were. What comes out is the same as without it.
-type memory struct {
-	parts    map[string]*part  // by name
-	settings *settings         // with which their jobs were read
-	progress func(percent int) // hears how far a load is, if not nil
+// parseCache keeps parsed files from one load to the next, because most files don't change. It never affects the result
+// of a load.
+type parseCache struct {
+	files    map[string]*parsedFile // by file name
+	settings *settings              // the settings with which the cached jobs were read
+	progress func(percent int)      // optional callback for the progress of a load
 }
 
-// did notes that something of all files or jobs is read; both take about as long.
-func (m *memory) did(n, all, before int) {
-	if m.progress != nil {
-		m.progress(before + 50*n/all)
+// reportProgress reports that done of total items have been read in the phase that starts at basePercent. The two
+// phases, files and jobs, take about equally long and count for 50% each.
+func (c *parseCache) reportProgress(done, total, basePercent int) {
+	if c.progress != nil {
+		c.progress(basePercent + 50*done/total)
 	}
 }
 
-// loadUnguarded does the work of load.
-func (m *memory) loadUnguarded(files []File, problems []saltpeter.Problem, guard *loadGuard) *Result {
+// loadUnguarded implements load, without the protection against panics and timeouts.
+func (c *parseCache) loadUnguarded(files []File, problems []saltpeter.Problem, guard *loadGuard) *Result {
 	l := &loader{
-		first: make(map[string]field), iCals: make(map[string]*iCalFile), guard: guard,
-		today: time.Now().UTC().Format(time.DateOnly), hidden: count(problems, LevelError) > 0,
+		jobsByName: make(map[string]field), iCals: make(map[string]*iCalFile), guard: guard,
+		today: time.Now().UTC().Format(time.DateOnly), mayHideMaintenance: countLevel(problems, LevelError) > 0,
 	}
 	for _, p := range problems {
 		l.addProblem(p)
 	}
-	parts := make(map[string]*part, len(files))
+	parsedFiles := make(map[string]*parsedFile, len(files))
 	for i, f := range files {
-		guard.enter(f.Name)
-		p := m.parts[f.Name]
-		if p == nil || !bytes.Equal(p.data, f.Data) {
-			p = readPart(f)
+		guard.enterFile(f.Name)
+		parsed := c.files[f.Name]
+		if parsed == nil || !bytes.Equal(parsed.data, f.Data) {
+			parsed = parseFile(f)
 		}
-		parts[f.Name] = p
-		l.take(p)
-		m.did(i+1, len(files), 0)
+		parsedFiles[f.Name] = parsed
+		l.addFile(parsed)
+		c.reportProgress(i+1, len(files), 0)
 	}
-	r := l.result(m)
-	if r == nil {
-		*m = memory{progress: m.progress}
-		return m.loadUnguarded(files, problems, guard)
+	result := l.buildResult(c)
+	if result == nil {
+		*c = parseCache{progress: c.progress}
+		return c.loadUnguarded(files, problems, guard)
 	}
-	m.parts = parts
-	l.finish(r, files, count(problems, LevelError) > 0)
-	return r
+	c.files = parsedFiles
+	l.finishResult(result, files, countLevel(problems, LevelError) > 0)
+	return result
 }
 
-// entry is a job in a file.
-type entry struct {
+// jobEntry is the YAML entry of a job, together with the cached result of reading it.
+type jobEntry struct {
 	field
-	report  report
-	job     *saltpeter.Job // nil = not read yet; not meant for use where the report has errors
-	targets place
+	report     report
+	job        *saltpeter.Job // nil until read; must not be used if report has errors
+	targetsPos position
 }
 
-// read reads the job once, and then lets go of what nobody asks for any more.
-func (e *entry) read(s *settings, c *compiler) {
+// readOnce reads the job unless it is already cached. To save memory, it then drops all YAML values except those that
+// checkDependencies needs.
+func (e *jobEntry) readOnce(s *settings, schedules *scheduleCompiler) {
 	if e.job != nil {
 		return
 	}
-	e.job = readJob(&e.report, e.field, s, c)
+	e.job = readJob(&e.report, e.field, s, schedules)
 	if targets, ok := e.val.field("targets"); ok {
-		e.targets = targets.at()
+		e.targetsPos = targets.pos()
 	}
-	left := new(value)
+	retained := new(value)
 	for _, key := range []string{"after", "after_failure"} {
 		if after, ok := e.val.field(key); ok {
-			left.fields = append(left.fields, after)
+			retained.fields = append(retained.fields, after)
 		}
 	}
-	e.val = left
+	e.val = retained
 }
 
-// same reports whether jobs that were read with these settings are the same with others.
-func (s *settings) same(others *settings) bool {
-	a, b := *s, *others
-	a.notified.written, b.notified.written = nil, nil
+// equivalentTo reports whether jobs that were read with s would come out the same with other.
+func (s *settings) equivalentTo(other *settings) bool {
+	a, b := *s, *other
+	a.notify.groupFields, b.notify.groupFields = nil, nil
 	return reflect.DeepEqual(a, b)
 }

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// pieces are what files of the random edits are made of; %s is a name.
-var pieces = []string{
+// yamlFragments are the building blocks of randomly edited files. %s is replaced by a name.
+var yamlFragments = []string{
 	"job-%s: {schedule: '@daily', command: c, targets: '*'}\n",
 	"job-%s: {schedule: '5 * * * *', command: c, targets: 'a b', hard_timeout: 5m, notify: ops}\n",
 	"job-%s: {after: job-a, command: c, targets: m1, target_type: grain}\n",
@@ -29,22 +29,22 @@ var pieces = []string{
 	"\xff%s\n",
 }
 
-// What is known of files that did not change makes no difference to what comes out.
-func TestLoadsAfterEditsAreAsFreshOnes(t *testing.T) {
+// After each random edit, a cached load returns the same result as a load without a cache.
+func TestParseCacheMatchesFreshLoad(t *testing.T) {
 	seed := rand.Uint64()
 	t.Log("seed", seed)
-	r := rand.New(rand.NewPCG(seed, 0))
-	name := func() string { return string(rune('a' + r.IntN(4))) }
-	texts, m, kept := map[string]string{}, new(memory), 0
+	rng := rand.New(rand.NewPCG(seed, 0))
+	randomName := func() string { return string(rune('a' + rng.IntN(4))) }
+	texts, cache, cacheHits := map[string]string{}, new(parseCache), 0
 	var before *Result
 	for range 400 {
-		file := fmt.Sprintf("f%d.yaml", r.IntN(5))
-		switch texts[file] = ""; r.IntN(8) {
+		file := fmt.Sprintf("f%d.yaml", rng.IntN(5))
+		switch texts[file] = ""; rng.IntN(8) {
 		case 0:
 			delete(texts, file)
 		default:
-			for range r.IntN(4) {
-				texts[file] += strings.ReplaceAll(pieces[r.IntN(len(pieces))], "%s", name())
+			for range rng.IntN(4) {
+				texts[file] += strings.ReplaceAll(yamlFragments[rng.IntN(len(yamlFragments))], "%s", randomName())
 			}
 		}
 		var files []File
@@ -52,42 +52,41 @@ func TestLoadsAfterEditsAreAsFreshOnes(t *testing.T) {
 			files = append(files, File{file, []byte(text)})
 		}
 		slices.SortFunc(files, func(a, b File) int { return strings.Compare(a.Name, b.Name) })
-		want, got := new(memory).load(files, nil), m.load(files, nil)
+		want, got := new(parseCache).load(files, nil), cache.load(files, nil)
 		if !reflect.DeepEqual(got, want) {
 			t.Fatalf("after an edit of %s:\n%q\ngot  %+v\nwant %+v", file, texts, got, want)
 		}
 		if before != nil && len(got.Jobs) > 0 && slices.Contains(before.Jobs, got.Jobs[0]) {
-			kept++
+			cacheHits++
 		}
 		before = got
 	}
-	if kept == 0 {
+	if cacheHits == 0 {
 		t.Error("each load read everything anew")
 	}
 }
 
-// An edit of one file costs what that file does.
-func TestOnlyWhatChangedIsReadAnew(t *testing.T) {
+func TestParseCacheRereadsOnlyChangedFile(t *testing.T) {
 	var files []File
 	for i := range 100 {
 		files = append(files, File{fmt.Sprintf("f%02d.yaml", i), fmt.Appendf(nil, "j%02d: {schedule: '@daily', command: c, targets: '*'}\n", i)})
 	}
-	m := new(memory)
-	before := m.load(files, nil)
+	cache := new(parseCache)
+	before := cache.load(files, nil)
 	files[50].Data = []byte("j50: {schedule: '@daily', command: other, targets: '*'}\n")
-	for i, job := range m.load(files, nil).Jobs {
+	for i, job := range cache.load(files, nil).Jobs {
 		if same := job == before.Jobs[i]; same == (i == 50) {
 			t.Errorf("%s: read anew: %v", job.Name, !same)
 		}
 	}
 }
 
-func TestALoadTellsHowFarItIs(t *testing.T) {
-	var told []int
-	m := &memory{progress: func(percent int) { told = append(told, percent) }}
+func TestLoadReportsProgress(t *testing.T) {
+	var reported []int
+	cache := &parseCache{progress: func(percent int) { reported = append(reported, percent) }}
 	job := ": {schedule: '* * * * *', targets: '*', command: 'true'}\n"
-	m.load([]File{{Name: "a.yaml", Data: []byte("a" + job)}, {Name: "b.yaml", Data: []byte("b" + job)}}, nil)
-	if want := []int{25, 50, 75, 100}; !slices.Equal(told, want) {
-		t.Errorf("%v, want %v", told, want)
+	cache.load([]File{{Name: "a.yaml", Data: []byte("a" + job)}, {Name: "b.yaml", Data: []byte("b" + job)}}, nil)
+	if want := []int{25, 50, 75, 100}; !slices.Equal(reported, want) {
+		t.Errorf("%v, want %v", reported, want)
 	}
 }

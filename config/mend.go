@@ -10,329 +10,340 @@ import (
 )
 
 const (
-	// maxSlips bounds the syntax errors that are reported of one file.
-	maxSlips = 1000
-	// maxSearch bounds the bytes that are parsed again to find the lines of a file's syntax errors.
-	maxSearch = 8 << 20
+	// maxSyntaxErrors is the maximum number of syntax errors reported for one file.
+	maxSyntaxErrors = 1000
+	// maxReparseBytes is the maximum number of bytes that are parsed again to locate the syntax errors of one file.
+	maxReparseBytes = 8 << 20
 )
 
-// mender reports the syntax errors of a file and takes out what is broken. It reads each top-level entry by itself: an open quote, for
-// one, would have the parser stumble somewhere below.
-type mender struct {
-	*source  // what is left: lines are emptied, never removed
-	original *source
-	rep      *report
-	budget   int             // bytes that may still be parsed
-	slips    int             // that were reported
-	anchors  map[string]bool // of the entries so far; false = of one that was taken out
-	kind     yaml.Kind       // of the entries
+// syntaxRecovery reports the syntax errors of a file and repairs or removes the broken lines, so that the rest can be
+// read. It parses each top-level entry separately. Otherwise an error such as an unclosed quote would be reported far
+// below its cause.
+type syntaxRecovery struct {
+	*source    // the working copy; lines are blanked, never removed
+	original   *source
+	rep        *report
+	budget     int             // number of bytes that may still be parsed
+	errorCount int             // number of syntax errors reported so far
+	anchors    map[string]bool // the anchors seen so far; false if the defining entry was removed
+	entryKind  yaml.Kind       // the node kind that all top-level entries must have
 }
 
-func (m *mender) mend() {
-	starts := m.entries()
+func (r *syntaxRecovery) run() {
+	starts := r.entryStarts()
 	for i, from := range starts {
-		to := len(m.lines)
+		to := len(r.lines)
 		if i+1 < len(starts) {
 			to = starts[i+1]
 		}
-		if m.slips >= maxSlips {
-			m.rep.errorf(m.original.place(from+1, 1, ""), "", "fix the errors above first", "the rest of the file is not read: it may have more mistakes")
-			clear(m.lines[from:])
+		if r.errorCount >= maxSyntaxErrors {
+			r.rep.errorf(r.original.locate(from+1, 1, ""), "", "fix the errors above first", "the rest of the file is not read: it may have more mistakes")
+			clear(r.lines[from:])
 			return
 		}
-		m.entry(from, to)
+		r.recoverEntry(from, to)
 	}
 }
 
-// entries gives the indices of the lines that begin a top-level entry; the first line always does.
-func (m *mender) entries() []int {
+// entryStarts returns the zero-based indexes of the lines that begin a top-level entry. The first line is always
+// included.
+func (r *syntaxRecovery) entryStarts() []int {
 	starts := []int{0}
-	for i, l := range m.lines {
-		if i > 0 && l != "" && !strings.ContainsRune(" \t#]}", rune(l[0])) {
+	for i, text := range r.lines {
+		if i > 0 && text != "" && !strings.ContainsRune(" \t#]}", rune(text[0])) {
 			starts = append(starts, i)
 		}
 	}
 	return starts
 }
 
-// entry mends the lines of one entry, or reports what is wrong and takes them out.
-func (m *mender) entry(from, to int) {
-	root, bad := m.read(from, to)
+// recoverEntry repairs the syntax errors in the entry in lines[from:to]. If that fails, it reports the error and blanks
+// the lines.
+func (r *syntaxRecovery) recoverEntry(from, to int) {
+	root, syntaxErr := r.parseLines(from, to)
 	line := from + 1
-	for bad != nil {
-		if line = m.failing(from, to, bad); m.budget <= 0 || !m.quoteStar(line) && !m.countIndent(line) && !m.straightenAbove(from, to, line) {
+	for syntaxErr != nil {
+		if line = r.findErrorLine(from, to, syntaxErr); r.budget <= 0 || !r.quoteStar(line) && !r.addIndentIndicator(line) && !r.tryNormalizeWhitespace(from, to, line) {
 			break
 		}
-		root, bad = m.read(from, to)
+		root, syntaxErr = r.parseLines(from, to)
 	}
-	if bad == nil && root != nil {
-		if m.kind == 0 && root.Kind != yaml.ScalarNode {
-			m.kind = root.Kind
+	if syntaxErr == nil && root != nil {
+		if r.entryKind == 0 && root.Kind != yaml.ScalarNode {
+			r.entryKind = root.Kind
 		}
-		if root.Kind != m.kind {
-			line, bad = from+1, &fault{text: "expected a key with a colon here"}
+		if root.Kind != r.entryKind {
+			line, syntaxErr = from+1, &syntaxError{message: "expected a key with a colon here"}
 		}
 	}
-	for _, found := range anchorForm.FindAllStringSubmatch(m.text(from, to), -1) {
-		m.anchors[found[1]] = bad == nil
+	for _, found := range anchorPattern.FindAllStringSubmatch(r.joinLines(from, to), -1) {
+		r.anchors[found[1]] = syntaxErr == nil
 	}
-	if bad != nil {
-		m.explain(line, bad)
-		clear(m.lines[from:to])
+	if syntaxErr != nil {
+		r.explainError(line, syntaxErr)
+		clear(r.lines[from:to])
 	}
 }
 
-// fault is an error of the library, which has no types for them.
-type fault struct {
-	line   int    // of the file, as the library sees it; 0 = it doesn't say
-	text   string // without prefix and line
-	anchor string // that is not defined
+// syntaxError is an error from the YAML library, parsed from its message because the library has no typed errors.
+type syntaxError struct {
+	line    int    // the line in the file according to the library, or 0 if unknown
+	message string // without the "yaml:" prefix and the line number
+	anchor  string // the undefined anchor, if that is the error
 }
 
 var (
-	faultForm  = regexp.MustCompile(`^yaml: (?:line (\d+): )?(?:unknown anchor '(.*)' referenced|(.*))`)
-	anchorForm = regexp.MustCompile(`&([\w.-]+)`)
-	aliasUse   = regexp.MustCompile(`(?:^|[\s\[{,])\*([\w.-]+)`)
+	yamlErrorPattern = regexp.MustCompile(`^yaml: (?:line (\d+): )?(?:unknown anchor '(.*)' referenced|(.*))`)
+	anchorPattern    = regexp.MustCompile(`&([\w.-]+)`)
+	aliasUsePattern  = regexp.MustCompile(`(?:^|[\s\[{,])\*([\w.-]+)`)
 )
 
-// read parses some lines of an entry. The anchors of entries above that it uses are put before it, in a line of their own.
-func (m *mender) read(from, to int) (*yaml.Node, *fault) {
-	text, first := m.text(from, to), from
-	m.budget -= len(text)
-	var known []string
-	for _, use := range aliasUse.FindAllStringSubmatch(text, -1) {
-		if m.anchors[use[1]] {
-			known = append(known, "&"+use[1]+" 0")
+// parseLines parses lines[from:to] as a document. If the lines use anchors of earlier entries, it prepends a line with
+// dummy definitions of those anchors.
+func (r *syntaxRecovery) parseLines(from, to int) (*yaml.Node, *syntaxError) {
+	text, lineOffset := r.joinLines(from, to), from
+	r.budget -= len(text)
+	var anchorStubs []string
+	for _, use := range aliasUsePattern.FindAllStringSubmatch(text, -1) {
+		if r.anchors[use[1]] {
+			anchorStubs = append(anchorStubs, "&"+use[1]+" 0")
 		}
 	}
-	if len(known) > 0 {
-		mark := "?"
+	if len(anchorStubs) > 0 {
+		indicator := "?"
 		if strings.HasPrefix(text, "-") {
-			mark = "-"
+			indicator = "-"
 		}
-		text, first = fmt.Sprintf("%s [%s]\n%s", mark, strings.Join(known, ", "), text), from-1
+		text, lineOffset = fmt.Sprintf("%s [%s]\n%s", indicator, strings.Join(anchorStubs, ", "), text), from-1
 	}
-	root, _, err := readYAML(text)
+	root, _, err := parseYAML(text)
 	if err == nil {
 		return root, nil
 	}
-	found := faultForm.FindStringSubmatch(err.Error())
+	found := yamlErrorPattern.FindStringSubmatch(err.Error())
 	if found == nil {
-		return nil, &fault{text: err.Error()}
+		return nil, &syntaxError{message: err.Error()}
 	}
-	bad := &fault{anchor: found[2], text: found[3]}
+	syntaxErr := &syntaxError{anchor: found[2], message: found[3]}
 	if n, err := strconv.Atoi(found[1]); err == nil {
-		bad.line = min(max(first+n, from+1), to)
+		syntaxErr.line = min(max(lineOffset+n, from+1), to)
 	}
-	return nil, bad
+	return nil, syntaxErr
 }
 
-// failing gives the line at which an entry stops being YAML. The library's is right about stars; else it may be the beginning of the
-// mapping around, and the last line up to which the entry can be read tells more. Where there is none, or the budget is used up, the
-// library's has to do.
-func (m *mender) failing(from, to int, bad *fault) int {
-	if bad.line > 0 && findStar(m.line(bad.line)) != nil {
-		return bad.line
+// findErrorLine returns the one-based number of the line that causes syntaxErr in lines[from:to].
+//
+// The library's line number is right for unquoted stars, but otherwise it may point at the start of the enclosing
+// mapping. So this function looks for the longest prefix of the entry that parses. If there is none, or the budget runs
+// out, it falls back to the library's line number.
+func (r *syntaxRecovery) findErrorLine(from, to int, syntaxErr *syntaxError) int {
+	if syntaxErr.line > 0 && findUnquotedStar(r.line(syntaxErr.line)) != nil {
+		return syntaxErr.line
 	}
-	for i := from; i < to && bad.anchor != ""; i++ {
-		for _, use := range aliasUse.FindAllStringSubmatch(m.lines[i], -1) {
-			if use[1] == bad.anchor {
+	for i := from; i < to && syntaxErr.anchor != ""; i++ {
+		for _, use := range aliasUsePattern.FindAllStringSubmatch(r.lines[i], -1) {
+			if use[1] == syntaxErr.anchor {
 				return i + 1
 			}
 		}
 	}
-	for n := to - 1; n > from && m.budget > 0; n-- {
-		if _, worse := m.read(from, n); worse == nil {
+	for n := to - 1; n > from && r.budget > 0; n-- {
+		if _, prefixErr := r.parseLines(from, n); prefixErr == nil {
 			return n + 1
 		}
 	}
-	return max(bad.line, from+1)
+	return max(syntaxErr.line, from+1)
 }
 
-// starForm is a value, in a mapping or a list, that begins with a star: to YAML an alias.
+// starValuePattern matches a line whose mapping value or list item begins with *, which YAML reads as an alias.
+// aliasPattern matches a well-formed alias.
 var (
-	starForm  = regexp.MustCompile(`^(\s*(?:- +)*(?:([^\s#'"&*!{}\[\],:][^\s:]*) *:\s+)?)(\*(?:[^\s#]|\S#|[ \t]+[^\s#])*)(\s*(?:#.*)?)$`)
-	aliasForm = regexp.MustCompile(`^\*[A-Za-z_.][\w.-]*$`)
+	starValuePattern = regexp.MustCompile(`^(\s*(?:- +)*(?:([^\s#'"&*!{}\[\],:][^\s:]*) *:\s+)?)(\*(?:[^\s#]|\S#|[ \t]+[^\s#])*)(\s*(?:#.*)?)$`)
+	aliasPattern     = regexp.MustCompile(`^\*[A-Za-z_.][\w.-]*$`)
 )
 
-// findStar gives the places of key and star in a line whose value begins with an unquoted star, as starForm has them; nil if there is none.
-// An alias is no such star, even if its anchor is missing.
-func findStar(text string) []int {
-	at := starForm.FindStringSubmatchIndex(text)
-	if at == nil || aliasForm.MatchString(text[at[6]:at[7]]) || strings.Contains(text[at[6]:at[7]]+" ", ": ") {
+// findUnquotedStar returns the submatch indexes of starValuePattern if the line's value begins with an unquoted *, and
+// nil otherwise. A well-formed alias does not match, even if its anchor is undefined.
+func findUnquotedStar(text string) []int {
+	loc := starValuePattern.FindStringSubmatchIndex(text)
+	if loc == nil || aliasPattern.MatchString(text[loc[6]:loc[7]]) || strings.Contains(text[loc[6]:loc[7]]+" ", ": ") {
 		return nil
 	}
-	return at
+	return loc
 }
 
-// quoteStar reports an unquoted star and quotes it, so that the entry can be read on.
-func (m *mender) quoteStar(line int) bool {
-	text := m.line(line)
-	at := findStar(text)
-	if at == nil {
-		return m.quoteInline(line)
+// quoteStar reports a value that begins with an unquoted * as an error, and quotes it so that parsing can continue. It
+// returns true if it changed the line.
+func (r *syntaxRecovery) quoteStar(line int) bool {
+	text := r.line(line)
+	loc := findUnquotedStar(text)
+	if loc == nil {
+		return r.quoteInlineStars(line)
 	}
-	key, star := "", text[at[6]:at[7]]
-	if at[4] >= 0 {
-		key = text[at[4]:at[5]]
+	key, star := "", text[loc[6]:loc[7]]
+	if loc[4] >= 0 {
+		key = text[loc[4]:loc[5]]
 	}
-	example := "'" + strings.ReplaceAll(star, "'", "''") + "'"
-	hint, p := "write "+example, place{src: m.original, line: line, col: at[6] + 1, length: len(star), secret: m.original.inVariables(line)}
+	quoted := "'" + strings.ReplaceAll(star, "'", "''") + "'"
+	hint, pos := "write "+quoted, position{src: r.original, line: line, col: loc[6] + 1, length: len(star), secret: r.original.isInEnv(line)}
 	switch {
-	case p.secret:
+	case pos.secret:
 		hint = "quote the value"
 	case key != "":
-		hint = "write " + key + ": " + example
+		hint = "write " + key + ": " + quoted
 	}
-	m.slip(p, m.pathOf(line, key), hint,
+	r.reportError(pos, r.guessPath(line, key), hint,
 		"unquoted * starts a YAML alias (the Python program dropped this whole file)")
-	m.lines[line-1] = text[:at[6]] + example + text[at[7]:]
+	r.lines[line-1] = text[:loc[6]] + quoted + text[loc[7]:]
 	return true
 }
 
-// inlineStar is a value with an unquoted star inside {…} or […], with what stands before it: a key, or nothing in a list.
-var inlineStar = regexp.MustCompile(`((?:[{,]\s*([\w-]+) *: +|[\[,] *))(\*[^,\]}]*)`)
+// inlineStarPattern matches a value that begins with an unquoted * inside {…} or […], along with its key, if any.
+var inlineStarPattern = regexp.MustCompile(`((?:[{,]\s*([\w-]+) *: +|[\[,] *))(\*[^,\]}]*)`)
 
-// quoteInline is quoteStar for mappings and lists in one line.
-func (m *mender) quoteInline(line int) bool {
-	text, from, done := m.line(line), 0, false
+// quoteInlineStars is like quoteStar for values inside {…} or […].
+func (r *syntaxRecovery) quoteInlineStars(line int) bool {
+	text, from, changed := r.line(line), 0, false
 	var b strings.Builder
-	for _, at := range inlineStar.FindAllStringSubmatchIndex(text, -1) {
-		star := strings.TrimRight(text[at[6]:at[7]], " \t")
-		if aliasForm.MatchString(star) {
+	for _, loc := range inlineStarPattern.FindAllStringSubmatchIndex(text, -1) {
+		star := strings.TrimRight(text[loc[6]:loc[7]], " \t")
+		if aliasPattern.MatchString(star) {
 			continue
 		}
-		key, example := "", "'"+strings.ReplaceAll(star, "'", "''")+"'"
-		if at[4] >= 0 {
-			key = text[at[4]:at[5]]
+		key, quoted := "", "'"+strings.ReplaceAll(star, "'", "''")+"'"
+		if loc[4] >= 0 {
+			key = text[loc[4]:loc[5]]
 		}
-		p := place{src: m.original, line: line, col: at[6] + 1, length: len(star), secret: m.original.inVariables(line)}
+		pos := position{src: r.original, line: line, col: loc[6] + 1, length: len(star), secret: r.original.isInEnv(line)}
 		hint := "quote the value"
-		if !p.secret {
-			hint = "write " + example
+		if !pos.secret {
+			hint = "write " + quoted
 		}
-		path := m.pathOf(line, key)
+		path := r.guessPath(line, key)
 		if top, _, ok := strings.Cut(text, ":"); ok && text[0] != ' ' {
-			path = join(top, key)
+			path = joinPath(top, key)
 		}
-		m.slip(p, path, hint, "unquoted * starts a YAML alias (the Python program dropped this whole file)")
-		b.WriteString(text[from:at[6]] + example)
-		from, done = at[6]+len(star), true
+		r.reportError(pos, path, hint, "unquoted * starts a YAML alias (the Python program dropped this whole file)")
+		b.WriteString(text[from:loc[6]] + quoted)
+		from, changed = loc[6]+len(star), true
 	}
-	if done {
-		m.lines[line-1] = b.String() + text[from:]
+	if changed {
+		r.lines[line-1] = b.String() + text[from:]
 	}
-	return done
+	return changed
 }
 
-// blockForm is the line above a block of text, up to its key (if it has one), its bar, and the rest.
-var blockForm = regexp.MustCompile(`^( *(?:- +)*)([^ ].*: +)?([|>])([+-]?\s*(?:#.*)?)$`)
+// blockHeaderPattern matches the header line of a block scalar. Its groups are the indentation, the optional key, the |
+// or > indicator, and the rest of the line.
+var blockHeaderPattern = regexp.MustCompile(`^( *(?:- +)*)([^ ].*: +)?([|>])([+-]?\s*(?:#.*)?)$`)
 
-// countIndent lets a block of text begin with a tab: the library takes that for indentation unless it is told where the text begins.
-func (s *source) countIndent(line int) bool {
+// addIndentIndicator repairs a block scalar whose text begins with a tab, by adding an explicit indentation indicator
+// to its header. Without one, the library mistakes the tab for indentation. It returns true if it changed the header.
+func (s *source) addIndentIndicator(line int) bool {
 	text := strings.TrimLeft(s.line(line), " ")
-	above := line - 1
-	for above > 0 && strings.TrimSpace(s.line(above)) == "" {
-		above--
+	headerLine := line - 1
+	for headerLine > 0 && strings.TrimSpace(s.line(headerLine)) == "" {
+		headerLine--
 	}
-	m := blockForm.FindStringSubmatch(s.line(above))
+	m := blockHeaderPattern.FindStringSubmatch(s.line(headerLine))
 	if !strings.HasPrefix(text, "\t") || m == nil {
 		return false
 	}
-	parent := len(m[1])
+	parentIndent := len(m[1])
 	if m[2] == "" {
-		parent = strings.LastIndex(m[1], "-")
+		parentIndent = strings.LastIndex(m[1], "-")
 	}
-	indent := len(s.line(line)) - len(text) - parent
+	indent := len(s.line(line)) - len(text) - parentIndent
 	if indent < 1 || indent > 9 {
 		return false
 	}
-	s.lines[above-1] = fmt.Sprintf("%s%s%s%d%s", m[1], m[2], m[3], indent, m[4])
+	s.lines[headerLine-1] = fmt.Sprintf("%s%s%s%d%s", m[1], m[2], m[3], indent, m[4])
 	return true
 }
 
-// pathOf guesses the path of a key in a block mapping from the top-level key above it.
-func (s *source) pathOf(line int, key string) string {
+// guessPath guesses the path of the key on the given line from the nearest top-level key above it.
+func (s *source) guessPath(line int, key string) string {
 	for i := line - 1; i >= 0; i-- {
-		l := s.lines[i]
-		if l == "" || strings.ContainsRune(" \t#-", rune(l[0])) {
+		text := s.lines[i]
+		if text == "" || strings.ContainsRune(" \t#-", rune(text[0])) {
 			continue
 		}
-		if name, _, ok := strings.Cut(l, ":"); ok && i != line-1 {
-			return join(strings.Trim(name, `'" `), key)
+		if name, _, ok := strings.Cut(text, ":"); ok && i != line-1 {
+			return joinPath(strings.Trim(name, `'" `), key)
 		}
 		break
 	}
 	return key
 }
 
-// inVariables reports whether a line belongs to a job's env: what stands there may be a secret.
-func (s *source) inVariables(line int) bool {
+// isInEnv reports whether a line is inside a job's env, and so may contain a secret.
+func (s *source) isInEnv(line int) bool {
 	depth := len(s.line(line)) + 1
 	for i := line; i > 0; i-- {
 		body := strings.TrimLeft(s.line(i), " \t")
-		in := len(s.line(i)) - len(body)
-		if body == "" || in >= depth && i != line {
+		indent := len(s.line(i)) - len(body)
+		if body == "" || indent >= depth && i != line {
 			continue
 		}
-		if depth = in; strings.HasPrefix(body, "env:") || i == line && strings.Contains(body, "env:") {
+		if depth = indent; strings.HasPrefix(body, "env:") || i == line && strings.Contains(body, "env:") {
 			return true
 		}
-		if in == 0 {
+		if indent == 0 {
 			return false
 		}
 	}
 	return false
 }
 
-// explain reports the syntax error of a line in words for people.
-func (m *mender) explain(line int, bad *fault) {
-	text := m.line(line)
+// explainError reports the syntax error on a line with a user-friendly message.
+func (r *syntaxRecovery) explainError(line int, syntaxErr *syntaxError) {
+	text := r.line(line)
 	body := strings.TrimLeft(text, " ")
-	p := place{src: m.original, line: line, col: len(text) - len(body) + 1, length: len(strings.TrimRight(body, " \t")), secret: m.original.inVariables(line)}
-	if bad.anchor != "" {
-		if _, broken := m.anchors[bad.anchor]; !broken { // else it stood in an entry that was taken out, and that has been reported
-			if p.secret {
-				m.slip(p, "", "quote the value", "a value that begins with * is a YAML alias, and no such anchor is defined above")
+	pos := position{src: r.original, line: line, col: len(text) - len(body) + 1, length: len(strings.TrimRight(body, " \t")), secret: r.original.isInEnv(line)}
+	if syntaxErr.anchor != "" {
+		// If the anchor was defined in a removed entry, that entry's error has already been reported.
+		if _, wasDefined := r.anchors[syntaxErr.anchor]; !wasDefined {
+			if pos.secret {
+				r.reportError(pos, "", "quote the value", "a value that begins with * is a YAML alias, and no such anchor is defined above")
 				return
 			}
-			m.slip(p, "", "an anchor works only in its own file, below the line that has &"+bad.anchor, "the anchor %s is not defined above this line", bad.anchor)
+			r.reportError(pos, "", "an anchor works only in its own file, below the line that has &"+syntaxErr.anchor, "the anchor %s is not defined above this line", syntaxErr.anchor)
 		}
 		return
 	}
-	if above := m.tightColon(line); above > 0 {
-		p.line, p.col, p.length = above, 1, len(m.line(above))
-		m.slip(p, "", "add a space after it", "this is not YAML: the colon after a key needs a space after it")
+	if colonLine := r.findMissingSpace(line); colonLine > 0 {
+		pos.line, pos.col, pos.length = colonLine, 1, len(r.line(colonLine))
+		r.reportError(pos, "", "add a space after it", "this is not YAML: the colon after a key needs a space after it")
 		return
 	}
-	message, hint := diagnose(body)
+	message, hint := diagnoseLine(body)
 	if message == "" {
-		message, hint = bad.text, "check indentation, quotes and brackets here and above"
+		message, hint = syntaxErr.message, "check indentation, quotes and brackets here and above"
 	}
-	m.slip(p, "", hint, "this is not YAML: %s", message)
+	r.reportError(pos, "", hint, "this is not YAML: %s", message)
 }
 
-// tightForm is a key that is followed by its value without a blank.
-var tightForm = regexp.MustCompile(`^ *(?:- +)?([\w-]+):[^\s/\\]`)
+// missingSpacePattern matches a key whose colon is not followed by a space.
+var missingSpacePattern = regexp.MustCompile(`^ *(?:- +)?([\w-]+):[^\s/\\]`)
 
-// tightColon looks for a known key without a blank after its colon, in a line or in the one above it: the parser stumbles below. It gives 0
-// where there is none.
-func (m *mender) tightColon(line int) int {
+// findMissingSpace returns the number of the line with a known key that lacks a space after its colon, or 0 if there is
+// none. It checks the given line and the one above, because the parser may fail one line late.
+func (r *syntaxRecovery) findMissingSpace(line int) int {
 	for _, n := range []int{line, line - 1} {
-		if found := tightForm.FindStringSubmatch(m.line(n)); found != nil && allKeys()[found[1]] {
+		if found := missingSpacePattern.FindStringSubmatch(r.line(n)); found != nil && allKeys()[found[1]] {
 			return n
 		}
 	}
 	return 0
 }
 
-func (m *mender) slip(p place, path, hint, format string, args ...any) {
-	m.slips++
-	m.rep.errorf(p, path, hint, format, args...)
+func (r *syntaxRecovery) reportError(pos position, path, hint, format string, args ...any) {
+	r.errorCount++
+	r.rep.errorf(pos, path, hint, format, args...)
 }
 
-// diagnose knows the usual slips by the look of the line.
-func diagnose(body string) (message, hint string) {
+// diagnoseLine returns a message and a hint if the line shows a common syntax mistake, and empty strings otherwise.
+func diagnoseLine(body string) (message, hint string) {
 	if strings.HasPrefix(body, "```") {
 		return "``` is Markdown, probably pasted from a web page or chat", "remove the line"
 	}

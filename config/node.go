@@ -16,7 +16,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
-// Defaults of a node's own settings.
+// Default values of the node settings.
 const (
 	DefaultConfigDir = "/etc/saltpeter"
 	DefaultNodeFile  = "/etc/saltpeter-node.yaml"
@@ -28,59 +28,63 @@ const (
 	envPrefix         = "SALTPETER_"
 )
 
-// Node holds what is set for one node: by a flag, else by a SALTPETER_* variable, else in the node's file, else by default.
+// Node holds the settings of one node. In order of precedence, each comes from a flag, a SALTPETER_* environment
+// variable, the node file, or its default.
 type Node struct {
 	ConfigDir, LogDir                string
-	API                              bool // listen for the API on other addresses than loopback too
+	API                              bool // serve the API on the network, not only on loopback
 	APIPort, WrapperPort             int
 	WebsocketHost                    string
 	Elasticsearch, Opensearch, Index string
 	Version                          bool // print the version and exit
 	DataDir, Socket                  string
-	LocalState                       string // where the machines that this host plays keep their state; empty = the launcher's default
+	LocalState                       string // state directory of simulated machines; empty for the launcher's default
 	Bind, Name, Advertise            string
 	Join                             []string
 	KeyFile, NodeFile                string
 	NodePort, GossipPort             int
-	RaftMultiplier                   int    // by how much nodes wait longer for each other
-	SaltConfig, SaltPython           string // of the Salt master on this host: its configuration's directory, the interpreter that it runs in (empty = found)
-	sources                          map[string]string
+	RaftMultiplier                   int // factor that scales the timeouts between nodes
+	// SaltConfig is the configuration directory of the Salt master on this host. SaltPython is the master's Python
+	// interpreter, which is detected automatically if empty.
+	SaltConfig, SaltPython string
+	sources                map[string]string
 }
 
-// option is one setting of a node.
-type option struct {
+// nodeOption describes one node setting and its command-line flag.
+type nodeOption struct {
 	flag, short string
 	usage       string
-	target      func(n *Node) any // *string, *int, *bool or *[]string
-	check       func(text string) error
+	valuePtr    func(n *Node) any // returns a *string, *int, *bool or *[]string
+	validate    func(text string) error
 }
 
-// options lists a node's settings. The name of a variable and of a key in the node's file follow from the flag's.
-func options() []option {
-	return []option{
-		{"configdir", "c", "configuration directory", func(n *Node) any { return &n.ConfigDir }, notEmpty},
+// nodeOptions returns all node settings. The names of each setting's environment variable and node file key are derived
+// from its flag.
+func nodeOptions() []nodeOption {
+	return []nodeOption{
+		{"configdir", "c", "configuration directory", func(n *Node) any { return &n.ConfigDir }, checkNotEmpty},
 		{"logdir", "l", "log directory; empty = no job log files", func(n *Node) any { return &n.LogDir }, nil},
 		{"api", "a", "serve the HTTP API on all addresses, not only loopback", func(n *Node) any { return &n.API }, nil},
 		{"port", "p", "HTTP API port", func(n *Node) any { return &n.APIPort }, nil},
 		{"websocket-port", "w", "port for wrappers", func(n *Node) any { return &n.WrapperPort }, nil},
-		{"websocket-host", "", "address to listen on for wrappers", func(n *Node) any { return &n.WebsocketHost }, addressOK},
-		{"elasticsearch", "e", "Elasticsearch server for documents of runs", func(n *Node) any { return &n.Elasticsearch }, checkURL},
-		{"opensearch", "o", "OpenSearch server for documents of runs", func(n *Node) any { return &n.Opensearch }, checkURL},
-		{"index", "i", "index name for Elasticsearch and OpenSearch", func(n *Node) any { return &n.Index }, checkIndex},
-		{"data-dir", "", "directory for this node's state", func(n *Node) any { return &n.DataDir }, notEmpty},
-		{"local-state", "", "state directory for the machines that this host simulates", func(n *Node) any { return &n.LocalState }, notEmpty},
-		{"socket", "", "unix socket of the API", func(n *Node) any { return &n.Socket }, socketOK},
-		{"bind", "", "address to listen on for API, wrappers, nodes and gossip", func(n *Node) any { return &n.Bind }, addressOK},
-		{"name", "", "name of this node (default: the host's name)", func(n *Node) any { return &n.Name }, nameOK},
-		{"advertise", "", "address at which other nodes and wrappers reach this node", func(n *Node) any { return &n.Advertise }, hostOK},
-		{"join", "", "address of a node of the cluster to join (repeatable)", func(n *Node) any { return &n.Join }, hostOK},
-		{"key-file", "", "file with the cluster's key (default: in the data directory)", func(n *Node) any { return &n.KeyFile }, keyFileOK},
-		{"node-file", "", "file with this node's own settings", func(n *Node) any { return &n.NodeFile }, notEmpty},
+		{"websocket-host", "", "address to listen on for wrappers", func(n *Node) any { return &n.WebsocketHost }, checkListenAddress},
+		{"elasticsearch", "e", "Elasticsearch server for documents of runs", func(n *Node) any { return &n.Elasticsearch }, checkSearchURLs},
+		{"opensearch", "o", "OpenSearch server for documents of runs", func(n *Node) any { return &n.Opensearch }, checkSearchURLs},
+		{"index", "i", "index name for Elasticsearch and OpenSearch", func(n *Node) any { return &n.Index }, checkIndexName},
+		{"data-dir", "", "directory for this node's state", func(n *Node) any { return &n.DataDir }, checkNotEmpty},
+		{"local-state", "", "state directory for the machines that this host simulates", func(n *Node) any { return &n.LocalState }, checkNotEmpty},
+		{"socket", "", "unix socket of the API", func(n *Node) any { return &n.Socket }, checkSocketPath},
+		{"bind", "", "address to listen on for API, wrappers, nodes and gossip", func(n *Node) any { return &n.Bind }, checkListenAddress},
+		{"name", "", "name of this node (default: the host's name)", func(n *Node) any { return &n.Name }, checkNodeName},
+		{"advertise", "", "address at which other nodes and wrappers reach this node", func(n *Node) any { return &n.Advertise }, checkHost},
+		{"join", "", "address of a node of the cluster to join (repeatable)", func(n *Node) any { return &n.Join }, checkHost},
+		{"key-file", "", "file with the cluster's key (default: in the data directory)", func(n *Node) any { return &n.KeyFile }, checkKeyFile},
+		{"node-file", "", "file with this node's own settings", func(n *Node) any { return &n.NodeFile }, checkNotEmpty},
 		{"node-port", "", "port for other nodes", func(n *Node) any { return &n.NodePort }, nil},
 		{"gossip-port", "", "port for gossip (TCP and UDP)", func(n *Node) any { return &n.GossipPort }, nil},
-		{"raft-multiplier", "", "multiplier for timeouts between nodes, for slow links: 1 to 10", func(n *Node) any { return &n.RaftMultiplier }, multiplierOK},
-		{"salt-config", "", "directory with the configuration of the Salt master on this host", func(n *Node) any { return &n.SaltConfig }, notEmpty},
-		{"salt-python", "", "Python that Salt is installed in (default: found by its salt-master program)", func(n *Node) any { return &n.SaltPython }, notEmpty},
+		{"raft-multiplier", "", "multiplier for timeouts between nodes, for slow links: 1 to 10", func(n *Node) any { return &n.RaftMultiplier }, checkRaftMultiplier},
+		{"salt-config", "", "directory with the configuration of the Salt master on this host", func(n *Node) any { return &n.SaltConfig }, checkNotEmpty},
+		{"salt-python", "", "Python that Salt is installed in (default: found by its salt-master program)", func(n *Node) any { return &n.SaltPython }, checkNotEmpty},
 	}
 }
 
@@ -91,11 +95,11 @@ func defaultNode() Node {
 		NodePort: defaultNodePort, GossipPort: defaultGossipPort, RaftMultiplier: 1, SaltConfig: "/etc/salt", sources: make(map[string]string)}
 }
 
-// AddFlags defines a node's flags, with their defaults, on a flag set.
+// AddFlags defines the node's flags and their defaults on fs.
 func AddFlags(fs *pflag.FlagSet) {
 	n := defaultNode()
-	for _, o := range options() {
-		switch v := o.target(&n).(type) {
+	for _, o := range nodeOptions() {
+		switch v := o.valuePtr(&n).(type) {
 		case *string:
 			fs.StringP(o.flag, o.short, *v, o.usage)
 		case *int:
@@ -109,26 +113,27 @@ func AddFlags(fs *pflag.FlagSet) {
 	fs.BoolP("version", "v", false, "print the version and exit")
 }
 
-// ReadNode works out a node's settings from parsed flags (see AddFlags), the environment (as os.Environ gives it) and the node's
-// file. Everything that is wrong is among the problems; those of level error forbid the start. The default file may be absent.
+// ReadNode returns the node settings from the parsed flags (see [AddFlags]), the environment (in the format of
+// [os.Environ]) and the node file. The default node file may be missing. The node must not start if any returned
+// problem has level error.
 func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []saltpeter.Problem) {
 	n, rep := defaultNode(), new(report)
 	n.Version, _ = fs.GetBool("version")
-	env := environment(environ, rep)
-	fileFrom := "default"
+	env := envByFlag(environ, rep)
+	fileSource := "default"
 	if v := env["node-file"]; v != "" {
-		n.NodeFile, fileFrom = v, "variable"
+		n.NodeFile, fileSource = v, "variable"
 	}
 	if f := fs.Lookup("node-file"); f != nil && f.Changed {
-		n.NodeFile, fileFrom = f.Value.String(), "flag"
+		n.NodeFile, fileSource = f.Value.String(), "flag"
 	}
-	n.readFile(rep, fileFrom != "default")
-	for _, o := range options() {
+	n.readNodeFile(rep, fileSource != "default")
+	for _, o := range nodeOptions() {
 		if text, ok := env[o.flag]; ok {
-			n.set(rep, o, split(text), envName(o.flag))
+			n.setOption(rep, o, splitCommaList(text), envName(o.flag))
 		}
 		if f := fs.Lookup(o.flag); f != nil && f.Changed {
-			n.set(rep, o, flagTexts(f), "--"+o.flag)
+			n.setOption(rep, o, flagValues(f), "--"+o.flag)
 		}
 	}
 	if n.Name == "" {
@@ -140,7 +145,8 @@ func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []saltpeter.Problem) {
 	return n, rep.problems
 }
 
-// Source says where a setting, named as its flag, comes from: "--port", "SALTPETER_PORT", "/etc/saltpeter-node.yaml:3" or "default".
+// Source returns where the setting with the given flag name comes from, such as "--port", "SALTPETER_PORT",
+// "/etc/saltpeter-node.yaml:3" or "default".
 func (n *Node) Source(flag string) string {
 	if s, ok := n.sources[flag]; ok {
 		return s
@@ -148,14 +154,14 @@ func (n *Node) Source(flag string) string {
 	return "default"
 }
 
-// given reports whether a setting is written anywhere.
-func (n *Node) given(flag string) bool { return n.sources[flag] != "" }
+// isSet reports whether a setting was set explicitly, by a flag, an environment variable or the node file.
+func (n *Node) isSet(flag string) bool { return n.sources[flag] != "" }
 
-// environment picks the variables that set something, by the name of the flag.
-func environment(environ []string, rep *report) map[string]string {
+// envByFlag returns the values of the SALTPETER_* variables that correspond to node settings, keyed by flag name.
+func envByFlag(environ []string, rep *report) map[string]string {
 	env := make(map[string]string)
 	var known []string
-	for _, o := range options() {
+	for _, o := range nodeOptions() {
 		known = append(known, envName(o.flag))
 	}
 	for _, line := range environ {
@@ -165,36 +171,37 @@ func environment(environ []string, rep *report) map[string]string {
 		}
 		if slices.Contains(known, name) {
 			if strings.HasPrefix(text, "tcp://") {
-				// Kubernetes and Docker set SALTPETER_PORT for a service of that name.
+				// Kubernetes and Docker set SALTPETER_PORT automatically if a service is named saltpeter.
 				rep.addProblem(saltpeter.Problem{File: name, Level: LevelWarning, Message: "is ignored: a container platform set it"})
 				continue
 			}
 			env[strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(name, envPrefix)), "_", "-")] = text
 			continue
 		}
-		if near := suggest.Question(name, known); near != "" {
-			rep.addProblem(saltpeter.Problem{File: name, Level: LevelWarning, Message: "no setting has this name", Hint: near})
+		if suggestion := suggest.Question(name, known); suggestion != "" {
+			rep.addProblem(saltpeter.Problem{File: name, Level: LevelWarning, Message: "no setting has this name", Hint: suggestion})
 		}
 	}
 	return env
 }
 
-// envName gives the variable of a flag or key: SALTPETER_DATA_DIR.
+// envName returns the environment variable for a flag, such as SALTPETER_DATA_DIR for data-dir.
 func envName(flag string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-func keyName(flag string) string { return strings.ReplaceAll(flag, "-", "_") }
+// fileKey returns the node file key for a flag, such as data_dir for data-dir.
+func fileKey(flag string) string { return strings.ReplaceAll(flag, "-", "_") }
 
-func flagTexts(f *pflag.Flag) []string {
+func flagValues(f *pflag.Flag) []string {
 	if list, ok := f.Value.(pflag.SliceValue); ok {
 		return list.GetSlice()
 	}
 	return []string{f.Value.String()}
 }
 
-// split cuts "a, b" into its parts.
-func split(text string) []string {
+// splitCommaList splits text at commas, trims the items and drops empty ones.
+func splitCommaList(text string) []string {
 	var out []string
 	for part := range strings.SplitSeq(text, ",") {
 		if part = strings.TrimSpace(part); part != "" {
@@ -204,30 +211,30 @@ func split(text string) []string {
 	return out
 }
 
-// set sets one option from texts and remembers where from.
-func (n *Node) set(rep *report, o option, texts []string, source string) {
-	if err := o.assign(n, texts); err != nil {
+// setOption sets one option to values and records its source. Invalid values are added to rep as an error.
+func (n *Node) setOption(rep *report, o nodeOption, values []string, source string) {
+	if err := o.assign(n, values); err != nil {
 		rep.addProblem(saltpeter.Problem{File: source, Level: LevelError, Message: err.Error()})
 		return
 	}
 	n.sources[o.flag] = source
 }
 
-func (o option) assign(n *Node, texts []string) error {
-	text := strings.Join(texts, ",")
-	for _, t := range texts {
-		if o.check == nil {
+func (o nodeOption) assign(n *Node, values []string) error {
+	text := strings.Join(values, ",")
+	for _, text := range values {
+		if o.validate == nil {
 			break
 		}
-		if err := o.check(t); err != nil {
+		if err := o.validate(text); err != nil {
 			return err
 		}
 	}
-	switch v := o.target(n).(type) {
+	switch v := o.valuePtr(n).(type) {
 	case *string:
 		*v = text
 	case *[]string:
-		*v = texts
+		*v = values
 	case *int:
 		port, err := strconv.Atoi(text)
 		if err != nil || port < 1 || port > 65535 {
@@ -235,39 +242,39 @@ func (o option) assign(n *Node, texts []string) error {
 		}
 		*v = port
 	case *bool:
-		yes, err := strconv.ParseBool(strings.ToLower(text))
-		if s := resolve(text); err != nil && s.kind == kindBool {
-			yes, err = s.yes, nil
+		enabled, err := strconv.ParseBool(strings.ToLower(text))
+		if s := resolveScalar(text); err != nil && s.kind == kindBool {
+			enabled, err = s.boolVal, nil
 		}
 		if err != nil {
 			return fmt.Errorf("%q is neither true nor false", text)
 		}
-		*v = yes
+		*v = enabled
 	}
 	return nil
 }
 
-// readFile reads the node's file; must says that it has to exist.
-func (n *Node) readFile(rep *report, must bool) {
+// readNodeFile reads the node file. A missing file is an error only if mustExist is true.
+func (n *Node) readNodeFile(rep *report, mustExist bool) {
 	data, err := readFile(n.NodeFile)
 	switch {
-	case errors.Is(err, os.ErrNotExist) && !must:
+	case errors.Is(err, os.ErrNotExist) && !mustExist:
 		return
 	case err != nil:
-		rep.addProblem(saltpeter.Problem{File: n.NodeFile, Level: LevelError, Message: fmt.Sprintf("read file: %v", cause(err))})
+		rep.addProblem(saltpeter.Problem{File: n.NodeFile, Level: LevelError, Message: fmt.Sprintf("read file: %v", stripPath(err))})
 		return
 	}
-	n.readYAML(rep, data)
+	n.parseNodeFile(rep, data)
 }
 
-func (n *Node) readYAML(rep *report, data []byte) {
+func (n *Node) parseNodeFile(rep *report, data []byte) {
 	text, err := decodeText(data)
 	src := newSource(n.NodeFile, text)
 	if err != nil {
-		rep.errorf(place{src: src}, "", "save it as UTF-8", "%v", err)
+		rep.errorf(position{src: src}, "", "save it as UTF-8", "%v", err)
 		return
 	}
-	root := parse(src, rep)
+	root := parseSource(src, rep)
 	if root == nil {
 		return
 	}
@@ -276,81 +283,82 @@ func (n *Node) readYAML(rep *report, data []byte) {
 		return
 	}
 	if top.kind != kindMap {
-		rep.errorf(top.at(), "", "for example, bind: 10.0.0.1", "the file is %s, expected a mapping", top.kind)
+		rep.errorf(top.pos(), "", "for example, bind: 10.0.0.1", "the file is %s, expected a mapping", top.kind)
 		return
 	}
-	r := newReader(rep, rep.tidy(top, "", nodeKeys()), "")
+	r := newMapReader(rep, rep.normalizeKeys(top, "", nodeFileKeys()), "")
 	var known []string
-	for _, o := range options() {
+	for _, o := range nodeOptions() {
 		if o.flag == "node-file" {
 			continue
 		}
-		known = append(known, keyName(o.flag))
-		n.fromFile(r, o)
+		known = append(known, fileKey(o.flag))
+		n.setFromFile(r, o)
 	}
-	r.unknown(func(f field) {
-		r.errorf(f.key.at(), f.name, unknownHint(f.name, known), "%s is not a setting of a node", f.name)
+	r.forEachUnknownKey(func(f field) {
+		r.errorf(f.key.pos(), f.name, unknownKeyHint(f.name, known), "%s is not a setting of a node", f.name)
 	})
 }
 
-// fromFile takes one option from the node's file.
-func (n *Node) fromFile(r *reader, o option) {
-	f, ok := r.get(keyName(o.flag))
+// setFromFile sets one option from the node file, if the file has its key.
+func (n *Node) setFromFile(r *mapReader, o nodeOption) {
+	f, ok := r.get(fileKey(o.flag))
 	if !ok {
 		return
 	}
-	var texts []string
-	switch o.target(n).(type) {
+	var values []string
+	switch o.valuePtr(n).(type) {
 	case *[]string:
-		texts = split(strings.Join(r.texts(f.name, true), ","))
+		values = splitCommaList(strings.Join(r.readStrings(f.name, true), ","))
 	case *bool:
-		texts = []string{strconv.FormatBool(r.flag(f.name, false))}
+		values = []string{strconv.FormatBool(r.readBool(f.name, false))}
 	case *int:
-		texts = []string{strconv.Itoa(r.number(f.name, 1, 1, 65535))}
+		values = []string{strconv.Itoa(r.readInt(f.name, 1, 1, 65535))}
 	default:
-		texts = []string{r.text(f.name, "")}
+		values = []string{r.readString(f.name, "")}
 	}
-	if err := o.assign(n, texts); err != nil {
+	if err := o.assign(n, values); err != nil {
 		r.fail(f, "", "%v", err)
 		return
 	}
-	n.sources[o.flag] = fmt.Sprintf("%s:%d", n.NodeFile, f.at().line)
+	n.sources[o.flag] = fmt.Sprintf("%s:%d", n.NodeFile, f.pos().line)
 }
 
-func notEmpty(text string) error {
+func checkNotEmpty(text string) error {
 	if strings.TrimSpace(text) == "" {
 		return errors.New("is empty")
 	}
 	return nil
 }
 
-// keyForm is what a key looks like, in hexadecimal digits or base64.
-var keyForm = regexp.MustCompile(`^(?:[0-9a-fA-F]{64}|[A-Za-z0-9+_-][A-Za-z0-9+/_-]{42}=?)$`)
+// clusterKeyPattern matches a cluster key in hexadecimal or base64.
+var clusterKeyPattern = regexp.MustCompile(`^(?:[0-9a-fA-F]{64}|[A-Za-z0-9+_-][A-Za-z0-9+/_-]{42}=?)$`)
 
-// keyFileOK refuses the key itself, which must get into no log.
-func keyFileOK(text string) error {
-	if keyForm.MatchString(text) {
+// checkKeyFile validates the path of the key file. It rejects a value that looks like the key itself, which must never
+// reach a log.
+func checkKeyFile(text string) error {
+	if clusterKeyPattern.MatchString(text) {
 		return errors.New("this looks like the key itself: write the path of the key file")
 	}
-	return notEmpty(text)
+	return checkNotEmpty(text)
 }
 
-func addressOK(text string) error {
+func checkListenAddress(text string) error {
 	_, err := parseAddress(text)
 	return err
 }
 
-// maxSocket is the longest path that a unix socket can have on Linux.
-const maxSocket = 107
+// maxSocketPathLen is the maximum length of a Unix socket path on Linux.
+const maxSocketPathLen = 107
 
-func socketOK(text string) error {
-	if len(text) > maxSocket {
-		return fmt.Errorf("a unix socket path can have at most %d bytes", maxSocket)
+func checkSocketPath(text string) error {
+	if len(text) > maxSocketPathLen {
+		return fmt.Errorf("a unix socket path can have at most %d bytes", maxSocketPathLen)
 	}
-	return notEmpty(text)
+	return checkNotEmpty(text)
 }
 
-func nameOK(text string) error {
+func checkNodeName(text string) error {
 	if text == "" || len(text) > 64 || strings.ContainsFunc(text, func(c rune) bool {
 		return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && !strings.ContainsRune("._-", c)
 	}) {
@@ -359,15 +367,15 @@ func nameOK(text string) error {
 	return nil
 }
 
-func multiplierOK(text string) error {
+func checkRaftMultiplier(text string) error {
 	if n, err := strconv.Atoi(text); err != nil || n < 1 || n > 10 {
 		return fmt.Errorf("%q is not allowed here (allowed: 1 to 10)", text)
 	}
 	return nil
 }
 
-// hostOK accepts a host name or an address, with a port or without.
-func hostOK(text string) error {
+// checkHost validates a host name or IP address with an optional port.
+func checkHost(text string) error {
 	host := text
 	if h, port, err := net.SplitHostPort(text); err == nil {
 		host = h

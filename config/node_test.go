@@ -11,7 +11,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// readNode reads a node's settings from a command line, variables and the text of a file ("" = no file).
+// readNode reads node settings from a command line, environment variables and the text of a node file. If file is
+// empty, no node file is created. It returns the problems as text, with the file's path replaced by NODE.
 func readNode(t *testing.T, args, environ []string, file string) (Node, string) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "node.yaml")
@@ -52,19 +53,20 @@ func TestNodeDefaults(t *testing.T) {
 	}
 }
 
-// An empty log directory switches the job log files off, wherever it is given. An empty variable is none.
+// An empty log directory disables the job log files, whether it comes from a flag or the node file. An empty
+// environment variable counts as unset.
 func TestNodeWithoutLogDir(t *testing.T) {
-	for from, read := range map[string]func() (Node, string){
+	for source, read := range map[string]func() (Node, string){
 		"--logdir": func() (Node, string) { return readNode(t, []string{"-l", ""}, nil, "") },
 		"NODE:1":   func() (Node, string) { return readNode(t, nil, nil, "logdir: ''") },
 	} {
-		if n, problems := read(); problems != "" || n.LogDir != "" || n.Source("logdir") != from {
-			t.Errorf("%s: %q from %s; %s", from, n.LogDir, n.Source("logdir"), problems)
+		if n, problems := read(); problems != "" || n.LogDir != "" || n.Source("logdir") != source {
+			t.Errorf("%s: %q from %s; %s", source, n.LogDir, n.Source("logdir"), problems)
 		}
 	}
 }
 
-// The command line of the service file that people have.
+// The command lines in existing service files must keep working.
 func TestNodeCommandLine(t *testing.T) {
 	n, problems := readNode(t, strings.Fields("-c /c -l /l -a -p 1 -w 2 --websocket-host 127.0.0.9 -e http://e:9200 -o https://o -i ix -v "+
 		"--data-dir /d --socket /s --bind 10.0.0.1 --name n1 --advertise n1.example:8890 --join a:1 --join b,c --key-file /k --node-port 3 --gossip-port 4"),
@@ -160,7 +162,7 @@ func TestEffective(t *testing.T) {
 	tests := []struct {
 		name, args string
 		set        func(s *saltpeter.Settings)
-		want       string // API, wrapper, node, gossip
+		want       string // the API, wrapper, node and gossip addresses
 	}{
 		{"default", "", nil, "127.0.0.1:8888 | 0.0.0.0:8889 0.0.0.0:8890 0.0.0.0:8891"},
 		{"-a", "-a", nil, "0.0.0.0:8888 | 0.0.0.0:8889 0.0.0.0:8890 0.0.0.0:8891"},
@@ -196,8 +198,8 @@ func TestEffective(t *testing.T) {
 }
 
 func TestEffectiveCollision(t *testing.T) {
-	for args, collides := range map[string]struct{ alone, several bool }{
-		"-p 8889":                                 {true, true}, // loopback lies in 0.0.0.0
+	for args, collides := range map[string]struct{ alone, clustered bool }{
+		"-p 8889":                                 {true, true}, // 0.0.0.0 includes loopback
 		"-w 8890":                                 {false, true},
 		"-p 8890 -w 8891":                         {false, true},
 		"--node-port 8891":                        {false, true},
@@ -206,7 +208,7 @@ func TestEffectiveCollision(t *testing.T) {
 		"-p 1 -w 2 --node-port 3 --gossip-port 4": {false, false},
 	} {
 		n, _ := readNode(t, strings.Fields(args), nil, "")
-		for alone, want := range map[bool]bool{true: collides.alone, false: collides.several} {
+		for alone, want := range map[bool]bool{true: collides.alone, false: collides.clustered} {
 			err := Effective(n, saltpeter.DefaultSettings()).Check(alone)
 			if (err != nil) != want || want && saltpeter.CodeOf(err) != saltpeter.CodeConfig {
 				t.Errorf("%s, alone %v: %v", args, alone, err)
@@ -229,8 +231,8 @@ func TestOverride(t *testing.T) {
 	}
 }
 
-// Who writes the key where its file belongs is told so, and reads the key nowhere.
-func TestKeyInPlaceOfItsFile(t *testing.T) {
+// Passing the key instead of its path is an error, and the message must not contain the key.
+func TestKeyFileRejectsLiteralKey(t *testing.T) {
 	key := strings.Repeat("0123456789abcdef", 4)
 	for name, args := range map[string][]string{"flag": {"--key-file", key}, "file": nil} {
 		file := ""

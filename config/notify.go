@@ -21,95 +21,99 @@ import (
 )
 
 const (
-	// maxChannels bounds the channels: each reads all events by itself.
+	// maxChannels limits the number of channels, because each channel reads all events independently.
 	maxChannels    = 50
 	maxNotifyAfter = 1000
 
 	channelHint = "for example, saltpeter_notify: {ops: {email: ops@example.org, smtp: 'mail.example.org:587'}}"
 )
 
-// channelKeys are what a channel in saltpeter_notify may hold.
+// channelKeys lists the valid keys of a channel in saltpeter_notify.
 var channelKeys = []string{"email", "smtp", "from", "tls", "webhook", "webhook_file", "webhook_env", "body", "alertmanager", "user", "password_file", "password_env", "token_file", "token_env", "ca_file", "insecure"}
 
-var channelForm = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,64}$`)
+var channelNamePattern = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,64}$`)
 
-// readChannels reads saltpeter_notify of all files. Each channel may be there once.
+// readChannels returns the channels in the saltpeter_notify sections of all files, sorted by name. Defining a channel
+// twice is an error.
 func readChannels(rep *report, sections []field) []saltpeter.Channel {
-	var all []saltpeter.Channel
+	var channels []saltpeter.Channel
 	first := make(map[string]field)
 	for _, section := range sections {
 		for _, f := range section.val.fields {
-			path := join(notifyKey, f.name)
-			switch other, twice := first[f.name]; {
-			case twice:
-				at := other.key.at()
-				rep.errorf(f.key.at(), path, "rename one of them", "the channel is defined in %s:%d:%d too", at.src.name, at.line, at.col)
-			case !channelForm.MatchString(f.name):
-				rep.errorf(f.key.at(), path, "letters, digits, . _ and - are allowed, 64 at most", "%s is not a valid channel name", printable(f.name))
+			path := joinPath(notifyKey, f.name)
+			switch previous, isDuplicate := first[f.name]; {
+			case isDuplicate:
+				pos := previous.key.pos()
+				rep.errorf(f.key.pos(), path, "rename one of them", "the channel is defined in %s:%d:%d too", pos.src.name, pos.line, pos.col)
+			case !channelNamePattern.MatchString(f.name):
+				rep.errorf(f.key.pos(), path, "letters, digits, . _ and - are allowed, 64 at most", "%s is not a valid channel name", printable(f.name))
 			case f.val.kind != kindMap:
-				rep.errorf(f.key.at(), path, channelHint, "is %s, expected a mapping", f.val.kind) // it may be a secret
+				// Don't show the value, which may be a secret.
+				rep.errorf(f.key.pos(), path, channelHint, "is %s, expected a mapping", f.val.kind)
 			default:
-				all = append(all, channelReader{newReader(rep, rep.tidy(f.val, path, setOf(channelKeys)), path)}.read(f))
+				channels = append(channels, channelReader{newMapReader(rep, rep.normalizeKeys(f.val, path, setOf(channelKeys)), path)}.readChannel(f))
 			}
-			if _, twice := first[f.name]; !twice {
+			if _, isDuplicate := first[f.name]; !isDuplicate {
 				first[f.name] = f
 			}
 		}
 	}
-	if len(all) > maxChannels {
-		rep.errorf(sections[0].key.at(), notifyKey, "", "there are %d channels (allowed: up to %d)", len(all), maxChannels)
+	if len(channels) > maxChannels {
+		rep.errorf(sections[0].key.pos(), notifyKey, "", "there are %d channels (allowed: up to %d)", len(channels), maxChannels)
 	}
-	slices.SortFunc(all, func(a, b saltpeter.Channel) int { return strings.Compare(a.Name, b.Name) })
-	return all
+	slices.SortFunc(channels, func(a, b saltpeter.Channel) int { return strings.Compare(a.Name, b.Name) })
+	return channels
 }
 
-// channelReader reads one channel.
-type channelReader struct{ *reader }
+// channelReader reads the keys of one notification channel.
+type channelReader struct{ *mapReader }
 
-func (r channelReader) read(f field) saltpeter.Channel {
+func (r channelReader) readChannel(f field) saltpeter.Channel {
 	r.secret = true
-	c := saltpeter.Channel{Name: f.name, Kind: saltpeter.ChannelWebhook, Access: r.access("token", "write the user name for the receiver")}
-	_, mail := r.m.field("email")
-	_, alerts := r.m.field("alertmanager")
+	c := saltpeter.Channel{Name: f.name, Kind: saltpeter.ChannelWebhook, Access: r.readCredentials("token", "write the user name for the receiver")}
+	_, isEmail := r.mapping.field("email")
+	_, isAlertmanager := r.mapping.field("alertmanager")
 	switch {
-	case mail:
-		r.email(&c)
-	case alerts:
+	case isEmail:
+		r.readEmail(&c)
+	case isAlertmanager:
 		c.Kind = saltpeter.ChannelAlertmanager
-		r.alertmanager(&c)
+		r.readAlertmanager(&c)
 	default:
-		r.webhook(f, &c)
-		c.Body = r.body()
+		r.readWebhook(f, &c)
+		c.Body = r.readBody()
 	}
-	r.oneSecret(f, &c.Access, "token")
-	r.unknownOf("a channel for "+c.Kind, channelKeys)
+	r.checkCredentials(f, &c.Access, "token")
+	r.rejectUnknownKeys("a channel for "+c.Kind, channelKeys)
 	return c
 }
 
-// webhook reads where a webhook is: an address, or where each node finds it if nobody else may see it.
-func (r channelReader) webhook(f field, c *saltpeter.Channel) {
-	c.URLFile = r.absolute("webhook_file")
-	c.URLEnv = r.optional("webhook_env", variableName, variableHint)
-	if at, ok := r.get("webhook"); ok {
-		text := r.text("webhook", "")
-		if err := checkWebhook(text); err != nil {
-			r.fail(at, "for example, https://chat.example/hook", "%v", err)
-		} else if isSecretAddress(text) {
-			r.warn(at, "put it in a file that only the nodes can read, and write webhook_file: /path", "anyone who has this URL can post to the channel, and anyone who may read the configuration can see it")
+// readWebhook reads a webhook's URL. A secret URL can instead be stored in a file or an environment variable on each
+// node.
+func (r channelReader) readWebhook(f field, c *saltpeter.Channel) {
+	c.URLFile = r.readAbsolutePath("webhook_file")
+	c.URLEnv = r.readOptionalMatch("webhook_env", variableNamePattern, variableHint)
+	if urlField, ok := r.get("webhook"); ok {
+		text := r.readString("webhook", "")
+		if err := checkWebhookURL(text); err != nil {
+			r.fail(urlField, "for example, https://chat.example/hook", "%v", err)
+		} else if isSecretURL(text) {
+			r.warn(urlField, "put it in a file that only the nodes can read, and write webhook_file: /path", "anyone who has this URL can post to the channel, and anyone who may read the configuration can see it")
 		}
 		c.URLs = []string{text}
 	}
 	if f, ok := r.get("webhook_file"); ok {
-		r.readable(f, c.URLFile)
+		r.warnIfWorldReadable(f, c.URLFile)
 	}
-	if written(c.URLFile, c.URLEnv, r.text("webhook", "")) != 1 {
-		r.errorf(f.key.at(), r.path, channelHint, "needs one of email, alertmanager, webhook, webhook_file and webhook_env")
+	if countNonEmpty(c.URLFile, c.URLEnv, r.readString("webhook", "")) != 1 {
+		r.errorf(f.key.pos(), r.path, channelHint, "needs one of email, alertmanager, webhook, webhook_file and webhook_env")
 	}
 }
 
-// email reads whom a message goes to, and by which server. A relay on the node itself needs no TLS.
-func (r channelReader) email(c *saltpeter.Channel) {
-	c.Kind, c.To, c.From = saltpeter.ChannelEmail, r.texts("email", true), r.text("from", "")
+// readEmail reads the recipients, sender and SMTP server of an email channel. TLS is on by default, except for a relay
+// on the node itself that needs no login.
+func (r channelReader) readEmail(c *saltpeter.Channel) {
+	c.Kind, c.To, c.From = saltpeter.ChannelEmail, r.readStrings("email", true), r.readString("from", "")
 	for _, key := range []string{"email", "from"} {
 		for _, address := range map[string][]string{"email": c.To, "from": {c.From}}[key] {
 			if f, ok := r.get(key); ok {
@@ -119,31 +123,31 @@ func (r channelReader) email(c *saltpeter.Channel) {
 			}
 		}
 	}
-	c.Server = r.text("smtp", "localhost:25")
+	c.Server = r.readString("smtp", "localhost:25")
 	host, port, err := net.SplitHostPort(c.Server)
-	if n, bad := strconv.Atoi(port); err != nil || host == "" || bad != nil || n < 1 || n > 65535 {
+	if n, portErr := strconv.Atoi(port); err != nil || host == "" || portErr != nil || n < 1 || n > 65535 {
 		f, _ := r.get("smtp")
 		r.fail(f, "for example, mail.example.org:587", "expected host:port")
 	}
-	c.Plain = !r.flag("tls", !localHost(host) || c.Access.User != "")
-	if f, ok := r.get("user"); ok && c.Plain && !localHost(host) {
+	c.Plain = !r.readBool("tls", !isLocalHost(host) || c.Access.User != "")
+	if f, ok := r.get("user"); ok && c.Plain && !isLocalHost(host) {
 		r.fail(f, "leave tls: false out", "a login needs TLS: otherwise the password is sent unencrypted")
 	}
 }
 
-// alertmanager reads the addresses of one cluster of Alertmanagers.
-func (r channelReader) alertmanager(c *saltpeter.Channel) {
-	c.URLs = r.texts("alertmanager", true)
+// readAlertmanager reads the URLs of one Alertmanager cluster.
+func (r channelReader) readAlertmanager(c *saltpeter.Channel) {
+	c.URLs = r.readStrings("alertmanager", true)
 	for _, address := range c.URLs {
-		if err := checkWebhook(address); err != nil {
+		if err := checkWebhookURL(address); err != nil {
 			f, _ := r.get("alertmanager")
 			r.fail(f, "for example, http://alerts.example:9093", "%v", err)
 		}
 	}
 }
 
-// checkWebhook says what is wrong without the text: it may be a secret.
-func checkWebhook(text string) error {
+// checkWebhookURL validates an HTTP or HTTPS URL. The error does not include the URL, which may be a secret.
+func checkWebhookURL(text string) error {
 	u, err := url.Parse(text)
 	switch {
 	case err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https":
@@ -154,83 +158,86 @@ func checkWebhook(text string) error {
 	return nil
 }
 
-// isSecretAddress knows services whose webhooks ask for nothing but their address.
-func isSecretAddress(text string) bool {
+// isSecretURL reports whether a webhook URL is itself a credential. That is assumed for URLs with a query and for
+// well-known chat services.
+func isSecretURL(text string) bool {
 	u, err := url.Parse(text)
 	return err == nil && (u.RawQuery != "" || slices.ContainsFunc([]string{"hooks.slack.com", "discord.com", "webhook.office.com", "chat.googleapis.com"}, func(host string) bool {
 		return u.Hostname() == host || strings.HasSuffix(u.Hostname(), "."+host)
 	}))
 }
 
-// body reads the template of what a webhook is sent: a mapping, or the same as JSON in a text.
-func (r channelReader) body() json.RawMessage {
+// readBody reads the template for a webhook's request body, which is either a mapping or a string of JSON.
+func (r channelReader) readBody() json.RawMessage {
 	f, ok := r.get("body")
 	if !ok {
 		return nil
 	}
-	text := f.val.written()
-	if f.val.kind == kindText {
+	text := f.val.toJSON()
+	if f.val.kind == kindString {
 		text = json.RawMessage(strings.TrimSpace(f.val.text))
 	}
-	if (f.val.kind != kindText && f.val.kind != kindMap) || !json.Valid(text) {
+	if (f.val.kind != kindString && f.val.kind != kindMap) || !json.Valid(text) {
 		r.fail(f, "write body: {text: $text}", "is neither a mapping nor JSON")
 		return nil
 	}
-	os.Expand(string(text), func(word string) string {
-		if word != "$" && !slices.Contains(saltpeter.ChannelWords, word) {
-			r.fail(f, "known: $"+strings.Join(saltpeter.ChannelWords, ", $")+"; $$ stands for $", "there is no $%s", word)
+	os.Expand(string(text), func(variable string) string {
+		if variable != "$" && !slices.Contains(saltpeter.ChannelWords, variable) {
+			r.fail(f, "known: $"+strings.Join(saltpeter.ChannelWords, ", $")+"; $$ stands for $", "there is no $%s", variable)
 		}
 		return ""
 	})
 	return text
 }
 
-// notified is who is told of what, by saltpeter_config.
-type notified struct {
-	groups  map[string][]string // channels by group; "*" are those of all others, and of the cluster itself
-	written []field             // those groups
-	after   int
+// notifyDefaults holds the notification settings from saltpeter_config, which apply to jobs that don't override them.
+type notifyDefaults struct {
+	// groups maps job groups to channels. The entry "*" applies to all other groups and to the cluster itself.
+	groups      map[string][]string
+	groupFields []field // the keys of groups in the file, for reporting problems
+	notifyAfter int
 }
 
-// of gives the channels of a group.
-func (n *notified) of(group string) []string {
+// channelsFor returns the default channels for the jobs in a group.
+func (n *notifyDefaults) channelsFor(group string) []string {
 	if channels, ok := n.groups[group]; ok {
 		return channels
 	}
 	return n.groups["*"]
 }
 
-// notify reads who is told, for all jobs or by group.
-func (r settingsReader) notify() {
-	r.s.notified = notified{groups: make(map[string][]string), after: r.number("notify_after", 0, 1, maxNotifyAfter)}
+// readNotify reads the default notification channels, which are either one list for all jobs or a list per group.
+func (r settingsReader) readNotify() {
+	r.settings.notify = notifyDefaults{groups: make(map[string][]string), notifyAfter: r.readInt("notify_after", 0, 1, maxNotifyAfter)}
 	f, ok := r.get("notify")
 	if !ok {
 		return
 	}
 	if f.val.kind != kindMap {
-		r.s.notified.groups["*"] = r.channels(f, r.s.Channels)
+		r.settings.notify.groups["*"] = r.readChannelNames(f, r.settings.Channels)
 	}
 	for _, group := range f.val.fields {
-		r.s.notified.groups[group.name] = r.channels(field{"notify." + group.name, group.key, group.val}, r.s.Channels)
-		r.s.notified.written = append(r.s.notified.written, field{group.name, group.key, group.key})
+		r.settings.notify.groups[group.name] = r.readChannelNames(field{"notify." + group.name, group.key, group.val}, r.settings.Channels)
+		r.settings.notify.groupFields = append(r.settings.notify.groupFields, field{group.name, group.key, group.key})
 	}
-	r.s.Notify = r.s.notified.groups["*"]
+	r.settings.Notify = r.settings.notify.groups["*"]
 }
 
-// notify reads who is told of a job: whom the settings name, if the job does not.
-func (r jobReader) notify(s *settings) {
-	r.job.Notify = s.notified.of(r.job.Group)
+// readNotify reads a job's notify and notify_after keys, falling back to the defaults in s.
+func (r jobReader) readNotify(s *settings) {
+	r.job.Notify = s.notify.channelsFor(r.job.Group)
 	if f, ok := r.get("notify"); ok {
-		r.job.Notify = r.channels(f, s.Channels)
+		r.job.Notify = r.readChannelNames(f, s.Channels)
 	}
-	if r.job.NotifyAfter = r.number("notify_after", s.notified.after, 1, maxNotifyAfter); r.job.NotifyAfter == 1 || len(r.job.Notify) == 0 {
-		r.job.NotifyAfter = 0 // as if nothing was written: the definition stays the same
+	if r.job.NotifyAfter = r.readInt("notify_after", s.notify.notifyAfter, 1, maxNotifyAfter); r.job.NotifyAfter == 1 || len(r.job.Notify) == 0 {
+		// Store the same value as when the key is absent, so that the encoded job does not change.
+		r.job.NotifyAfter = 0
 	}
 }
 
-// watched reads how a job is watched beside its outcome.
-func (r jobReader) watched() {
-	r.job.FinishWithin = r.duration("finish_within", 0, time.Second, units.MaxDuration)
+// readMonitoring reads the keys finish_within and heartbeat_url.
+func (r jobReader) readMonitoring() {
+	r.job.FinishWithin = r.readDuration("finish_within", 0, time.Second, units.MaxDuration)
 	if f, ok := r.get("finish_within"); ok && len(r.job.Notify) == 0 {
 		r.warn(f, "write notify: [CHANNEL]", "nobody is notified about this job")
 	}
@@ -238,19 +245,20 @@ func (r jobReader) watched() {
 	if !ok {
 		return
 	}
-	r.job.HeartbeatURL = r.text("heartbeat_url", "")
-	if err := checkWebhook(r.job.HeartbeatURL); err != nil {
+	r.job.HeartbeatURL = r.readString("heartbeat_url", "")
+	if err := checkWebhookURL(r.job.HeartbeatURL); err != nil {
 		r.fail(f, "for example, https://hc-ping.com/your-uuid", "%v", err)
 	}
 }
 
-// channels gives the channels that a key names; none where it is empty.
-func (r *reader) channels(f field, known []saltpeter.Channel) []string {
-	if f.val.none() {
+// readChannelNames returns the channel names listed in f, and reports an error for each one that is not in known.
+func (r *mapReader) readChannelNames(f field, known []saltpeter.Channel) []string {
+	if f.val.isEmptyOrFalse() {
 		return nil
 	}
-	in := &reader{report: r.report, m: &value{fields: []field{{f.name, f.key, f.val}}}, path: r.path, used: map[string]bool{}}
-	if len(known) > maxChannels { // that is an error already, and makes the search below slow
+	sub := &mapReader{report: r.report, mapping: &value{fields: []field{{f.name, f.key, f.val}}}, path: r.path, used: map[string]bool{}}
+	// This was already reported as an error, and the search below would be slow.
+	if len(known) > maxChannels {
 		return nil
 	}
 	names := make([]string, len(known))
@@ -259,10 +267,11 @@ func (r *reader) channels(f field, known []saltpeter.Channel) []string {
 	}
 	var items []field
 	var out []string
-	for item, name := range in.textItems(f.name, true) {
+	for item, name := range sub.stringItems(f.name, true) {
 		items, out = append(items, item), append(out, name)
 	}
-	if len(names) == 0 { // files from before there were channels may have the key
+	// Only warn, because files written before channels existed may have this key.
+	if len(names) == 0 {
 		r.warn(f, channelHint, "nobody is notified: there is no channel in %s", notifyKey)
 		return nil
 	}
@@ -276,7 +285,8 @@ func (r *reader) channels(f field, known []saltpeter.Channel) []string {
 	return out
 }
 
-// checkChannelsUsed warns of channels on which nobody is ever told: that one is there is not enough.
+// checkChannelsUsed warns about channels that no notify key refers to. Defining a channel is not enough to receive
+// notifications.
 func (l *loader) checkChannelsUsed(s *settings, jobs []*saltpeter.Job) {
 	used := setOf(s.Notify)
 	for _, job := range jobs {
@@ -286,19 +296,20 @@ func (l *loader) checkChannelsUsed(s *settings, jobs []*saltpeter.Job) {
 	}
 	for _, section := range l.channels {
 		for _, f := range section.val.fields {
-			if channelForm.MatchString(f.name) && !used[f.name] {
-				l.warnf(f.key.at(), join(notifyKey, f.name), fmt.Sprintf("write notify: [%s] in %s, or in a job", f.name, configKey), "this channel is unused: no notify names it")
+			if channelNamePattern.MatchString(f.name) && !used[f.name] {
+				l.warnf(f.key.pos(), joinPath(notifyKey, f.name), fmt.Sprintf("write notify: [%s] in %s, or in a job", f.name, configKey), "this channel is unused: no notify names it")
 			}
 		}
 	}
 }
 
-// checkNotified warns of groups that nobody is in: people believe that they are told.
-func (l *loader) checkNotified(n *notified, known map[string]bool) {
+// checkNotifyGroups warns about groups in the notify setting that contain no jobs, because operators would expect
+// notifications that never arrive.
+func (l *loader) checkNotifyGroups(defaults *notifyDefaults, known map[string]bool) {
 	m := maintenanceReader{report: &l.report}
-	for _, f := range n.written {
+	for _, f := range defaults.groupFields {
 		if f.name != "*" {
-			m.check(newReader(&l.report, &value{}, join(configKey, "notify")), f, f.name, known, "no job is in this group")
+			m.warnIfUnknown(newMapReader(&l.report, &value{}, joinPath(configKey, "notify")), f, f.name, known, "no job is in this group")
 		}
 	}
 }

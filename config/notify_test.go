@@ -8,8 +8,8 @@ import (
 
 const twoChannels = "saltpeter_notify:\n  ops: {webhook: 'https://ops.example/hook'}\n  chat: {webhook_file: /slack, token_env: T, body: {text: $title, n: [1, $$]}}\n"
 
-func TestChannels(t *testing.T) {
-	r := one(twoChannels)
+func TestWebhookChannels(t *testing.T) {
+	r := loadYAML(twoChannels)
 	if !r.OK() || len(r.Settings.Channels) != 2 {
 		t.Fatal(r)
 	}
@@ -25,8 +25,8 @@ func TestChannels(t *testing.T) {
 	}
 }
 
-func TestOtherChannels(t *testing.T) {
-	r := one("saltpeter_notify:\n  a: {email: [a@b.c, d@e.f], smtp: 'm.example:587', user: u, password_env: P}\n  b: {email: root@localhost}\n" +
+func TestEmailAndAlertmanagerChannels(t *testing.T) {
+	r := loadYAML("saltpeter_notify:\n  a: {email: [a@b.c, d@e.f], smtp: 'm.example:587', user: u, password_env: P}\n  b: {email: root@localhost}\n" +
 		"  c: {alertmanager: 'http://am:9093', token_file: /t}\n")
 	if !r.OK() || r.Counts.Warnings != 0 {
 		t.Fatal(r)
@@ -42,14 +42,14 @@ func TestOtherChannels(t *testing.T) {
 		"{alertmanager: am}":                   "not an address",
 		"{email: a@b.c, smtp: 'm:25', tls: false, user: u, password_env: P}": "the password is sent unencrypted",
 	} {
-		if r := one("saltpeter_notify:\n  ops: " + entry + "\n"); r.OK() || !strings.Contains(r.String(), want) {
+		if r := loadYAML("saltpeter_notify:\n  ops: " + entry + "\n"); r.OK() || !strings.Contains(r.String(), want) {
 			t.Errorf("%s:\n%s", entry, r)
 		}
 	}
 }
 
-// What is wrong is said without the values, any of which may be a secret.
-func TestChannelsThatAreWrong(t *testing.T) {
+// Messages must not include the values, any of which may be a secret.
+func TestChannelProblems(t *testing.T) {
 	for entry, want := range map[string]string{
 		"{}":                                "needs one of email, alertmanager, webhook, webhook_file and webhook_env",
 		"{webhook: hunter2}":                "not an address",
@@ -62,23 +62,23 @@ func TestChannelsThatAreWrong(t *testing.T) {
 		"{webhook: 'https://b/', body: {a: ${text}}}":          "error",
 		"{webhook: 'https://b/', user: x}":                     "needs a user with password_file",
 	} {
-		if r := one("saltpeter_notify:\n  ops: " + entry + "\n"); r.OK() || !strings.Contains(r.String(), want) || strings.Contains(r.String(), "hunter2") && entry != "hunter2" {
+		if r := loadYAML("saltpeter_notify:\n  ops: " + entry + "\n"); r.OK() || !strings.Contains(r.String(), want) || strings.Contains(r.String(), "hunter2") && entry != "hunter2" {
 			t.Errorf("%s:\n%s", entry, r)
 		}
 	}
 	for _, secret := range []string{"https://hooks.slack.com/services/T0/B0/x", "https://x.example/?sig=1"} {
-		if r := one("saltpeter_notify: {ops: {webhook: '" + secret + "'}}\n"); !r.OK() || !strings.Contains(r.String(), "anyone who has this URL") {
+		if r := loadYAML("saltpeter_notify: {ops: {webhook: '" + secret + "'}}\n"); !r.OK() || !strings.Contains(r.String(), "anyone who has this URL") {
 			t.Errorf("%s:\n%s", secret, r)
 		}
 	}
-	r := new(memory).load([]File{{"a.yaml", []byte(twoChannels)}, {"b.yaml", []byte("saltpeter_notify:\n  ops: {webhook: 'https://b/'}\n")}}, nil)
+	r := new(parseCache).load([]File{{"a.yaml", []byte(twoChannels)}, {"b.yaml", []byte("saltpeter_notify:\n  ops: {webhook: 'https://b/'}\n")}}, nil)
 	if r.OK() || !strings.Contains(r.String(), "b.yaml:2:3: error: saltpeter_notify.ops: the channel is defined in a.yaml:2:3 too") {
 		t.Error(r)
 	}
 }
 
-// A job's own list wins over its group's, and that over the one for all; an empty one is silence.
-func TestWhoIsNotified(t *testing.T) {
+// A job's own list overrides its group's list, which overrides the default. An empty list disables notifications.
+func TestNotifyPrecedence(t *testing.T) {
 	for _, test := range []struct {
 		config, keys string
 		want         []string
@@ -94,41 +94,41 @@ func TestWhoIsNotified(t *testing.T) {
 		{"notify: {'*': [ops], x: []}", "", nil, 0},
 		{"notify: {'*': [ops]}", "group: other", []string{"ops"}, 0},
 	} {
-		r := one(twoChannels + "saltpeter_config: {" + test.config + "}\n" + jobText(test.keys))
+		r := loadYAML(twoChannels + "saltpeter_config: {" + test.config + "}\n" + jobYAML(test.keys))
 		if !r.OK() {
 			t.Errorf("%s, %s:\n%s", test.config, test.keys, r)
 			continue
 		}
-		if j := jobOf(t, r, "j"); !slices.Equal(j.Notify, test.want) || j.NotifyAfter != test.after {
+		if j := mustFindJob(t, r, "j"); !slices.Equal(j.Notify, test.want) || j.NotifyAfter != test.after {
 			t.Errorf("%s, %s: %v after %d, want %v after %d", test.config, test.keys, j.Notify, j.NotifyAfter, test.want, test.after)
 		}
-		if all := strings.Contains(test.config, "notify: [ops]") || strings.Contains(test.config, "'*'"); all != slices.Equal(r.Settings.Notify, []string{"ops"}) {
+		if hasDefault := strings.Contains(test.config, "notify: [ops]") || strings.Contains(test.config, "'*'"); hasDefault != slices.Equal(r.Settings.Notify, []string{"ops"}) {
 			t.Errorf("%s: %v is told of the cluster", test.config, r.Settings.Notify)
 		}
 	}
 	for text, want := range map[string]string{
-		twoChannels + jobText("notify: [opps]"):                                        "x.yaml:8:12: error: j.notify[0]: there is no channel opps in saltpeter_notify (did you mean ops?)",
-		jobText("notify: ops"):                                                         "warning: j.notify: nobody is notified: there is no channel in saltpeter_notify (for example, saltpeter_notify",
-		twoChannels + "saltpeter_config: {notify: {y: [ops]}}\n" + jobText(""):         "warning: saltpeter_config.notify.y: y: no job is in this group",
-		twoChannels + "saltpeter_config: {notify: {x: [other]}}\n" + jobText(""):       "there is no channel other in saltpeter_notify (known: chat, ops)",
-		twoChannels + "saltpeter_config: {notify: [chat]}\n" + jobText(""):             "warning: saltpeter_notify.ops: this channel is unused: no notify names it (write notify: [ops] in saltpeter_config, or in a job)",
-		"saltpeter_config: {saltpeter_notify: {}}\n" + jobText(""):                     "warning: saltpeter_config.saltpeter_notify: has no effect here (move it to the left margin, beside saltpeter_config)",
+		twoChannels + jobYAML("notify: [opps]"):                                        "x.yaml:8:12: error: j.notify[0]: there is no channel opps in saltpeter_notify (did you mean ops?)",
+		jobYAML("notify: ops"):                                                         "warning: j.notify: nobody is notified: there is no channel in saltpeter_notify (for example, saltpeter_notify",
+		twoChannels + "saltpeter_config: {notify: {y: [ops]}}\n" + jobYAML(""):         "warning: saltpeter_config.notify.y: y: no job is in this group",
+		twoChannels + "saltpeter_config: {notify: {x: [other]}}\n" + jobYAML(""):       "there is no channel other in saltpeter_notify (known: chat, ops)",
+		twoChannels + "saltpeter_config: {notify: [chat]}\n" + jobYAML(""):             "warning: saltpeter_notify.ops: this channel is unused: no notify names it (write notify: [ops] in saltpeter_config, or in a job)",
+		"saltpeter_config: {saltpeter_notify: {}}\n" + jobYAML(""):                     "warning: saltpeter_config.saltpeter_notify: has no effect here (move it to the left margin, beside saltpeter_config)",
 		strings.Replace(twoChannels, "saltpeter_notify", "saltpeter_notifi", 1) + "\n": "did you mean saltpeter_notify?",
 	} {
-		r, all := one(text), ""
+		r, problems := loadYAML(text), ""
 		for _, p := range r.Problems {
-			all += p.String() + "\n"
+			problems += p.String() + "\n"
 		}
-		if !strings.Contains(all, want) {
-			t.Errorf("%s\ngives\n%s\nwant %s", text, all, want)
+		if !strings.Contains(problems, want) {
+			t.Errorf("%s\ngives\n%s\nwant %s", text, problems, want)
 		}
 	}
 }
 
-// Without channels settings and definitions are encoded as they always were: an older member takes them.
-func TestNothingNewWithoutChannels(t *testing.T) {
-	r := one("saltpeter_config: {kill_grace: 3}\n" + jobText(""))
-	if j := encoded(t, jobOf(t, r, "j")); strings.Contains(j, "notify") || r.Settings.Channels != nil || r.Settings.Notify != nil {
+// Without channels, settings and jobs keep their original encoding, so that older nodes accept them.
+func TestEncodingUnchangedWithoutChannels(t *testing.T) {
+	r := loadYAML("saltpeter_config: {kill_grace: 3}\n" + jobYAML(""))
+	if j := mustEncode(t, mustFindJob(t, r, "j")); strings.Contains(j, "notify") || r.Settings.Channels != nil || r.Settings.Notify != nil {
 		t.Errorf("%s\n%+v", j, r.Settings)
 	}
 }

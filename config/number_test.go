@@ -2,16 +2,15 @@ package config
 
 import "testing"
 
-// Quotes make no difference to a whole number.
-func TestWholeNumbersInQuotes(t *testing.T) {
+func TestAsIntAcceptsQuotedIntegers(t *testing.T) {
 	for text, want := range map[string]int64{"0": 0, "12": 12, "-5": -5, "007": 7} {
-		v := value{scalar: scalar{kind: kindText}, text: text}
+		v := value{scalar: scalar{kind: kindString}, text: text}
 		if n, ok := v.asInt(); !ok || n != want {
 			t.Errorf("%q is %d, %v", text, n, ok)
 		}
 	}
 	for _, text := range []string{"", "-", "--5", "5-", "+5", "1.5", "5 ", "a"} {
-		v := value{scalar: scalar{kind: kindText}, text: text}
+		v := value{scalar: scalar{kind: kindString}, text: text}
 		if n, ok := v.asInt(); ok {
 			t.Errorf("%q is taken for %d", text, n)
 		}

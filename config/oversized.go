@@ -1,31 +1,31 @@
 package config
 
-// maxReadable is the size above which a job or the settings are refused without being read. Between maxEncoded and
-// this size they are read first, so that their other problems are reported too.
-const maxReadable = 2 * maxEncoded
+// maxReadableSize is the size in bytes above which a job or the settings are rejected without being read. Between
+// maxEncodedSize and this size they are read first, so that their other problems are reported too.
+const maxReadableSize = 2 * maxEncodedSize
 
-// refuseOversized reports an error and returns true if f is far too large. A few bytes of anchors can stand for
-// megabytes, which would take seconds to write out.
-func (r *report) refuseOversized(f field, message, hint string) bool {
-	if f.val.sizeUpTo(maxReadable) <= maxReadable {
+// rejectOversized reports an error and returns true if f is larger than maxReadableSize. A few bytes of aliases can
+// expand to megabytes, which would take seconds to encode.
+func (r *report) rejectOversized(f field, message, hint string) bool {
+	if f.val.sizeUpTo(maxReadableSize) <= maxReadableSize {
 		return false
 	}
-	r.errorf(f.key.at(), f.name, hint, "%s: more than %d bytes (at most %d)", message, maxReadable, maxEncoded)
+	r.errorf(f.key.pos(), f.name, hint, "%s: more than %d bytes (at most %d)", message, maxReadableSize, maxEncodedSize)
 	return true
 }
 
-// oversizedJobHint returns the hint for a job's first key that is too large by itself.
+// oversizedJobHint returns advice on shrinking the first key of the job that exceeds the size limit on its own.
 func oversizedJobHint(job field) string {
 	for _, f := range job.val.fields {
-		if f.val.sizeUpTo(maxEncoded) > maxEncoded {
+		if f.val.sizeUpTo(maxEncodedSize) > maxEncodedSize {
 			return shrinkHint(f.name)
 		}
 	}
 	return "shorten its longest keys"
 }
 
-// sizeUpTo returns about the number of bytes in v's keys and values, with aliases expanded. It stops counting once
-// they exceed limit.
+// sizeUpTo returns the approximate number of bytes in v's keys and values, with aliases expanded. It stops counting
+// once the total exceeds limit.
 func (v *value) sizeUpTo(limit int) int {
 	size := 1 + len(v.text)
 	for i := 0; i < len(v.list) && size <= limit; i++ {

@@ -10,45 +10,46 @@ import (
 	"github.com/syscollective/saltpeter/internal/script"
 )
 
-// reserved are variables that change how programs are found or run: whoever may start the job could run anything with them.
-var reserved = []string{"PATH", "IFS", "ENV", "BASH_ENV", "SHELLOPTS", "BASHOPTS", "PS4", "PYTHONPATH", "PERL5LIB", "PERL5OPT", "RUBYOPT", "NODE_OPTIONS"}
+// reservedVariables can't be job parameters, because they change how programs are found or run. Any user who may start
+// the job could use them to run arbitrary code.
+var reservedVariables = []string{"PATH", "IFS", "ENV", "BASH_ENV", "SHELLOPTS", "BASHOPTS", "PS4", "PYTHONPATH", "PERL5LIB", "PERL5OPT", "RUBYOPT", "NODE_OPTIONS"}
 
-// parameters reads what a manual start may set.
-func (r jobReader) parameters() {
+// readParameters reads the variables that a manual run may set, and the pattern that each value must match.
+func (r jobReader) readParameters() {
 	f, ok := r.get("parameters")
 	if !ok {
 		return
 	}
 	if f.val.kind != kindMap {
-		r.fail(f, `write parameters: {VERSION: '\d+\.\d+'}`, "is %s, expected a pattern for each variable", f.val.described())
+		r.fail(f, `write parameters: {VERSION: '\d+\.\d+'}`, "is %s, expected a pattern for each variable", f.val.describe())
 		return
 	}
 	r.job.Parameters = make(map[string]string, len(f.val.fields))
-	for _, one := range f.val.fields {
-		path := r.inner("parameters." + one.name)
-		_, secret := r.job.Secrets[one.name]
-		pattern, err := compileWholeMatch(one.val.text)
-		fallback, has := r.job.Env[one.name]
+	for _, param := range f.val.fields {
+		path := r.keyPath("parameters." + param.name)
+		_, isSecret := r.job.Secrets[param.name]
+		pattern, err := compileWholeMatch(param.val.text)
+		defaultValue, hasDefault := r.job.Env[param.name]
 		switch {
-		case !variableName.MatchString(one.name):
-			r.errorf(one.key.at(), path, "write letters, digits and _", "%s is not a valid variable name", printable(one.name))
-		case strings.HasPrefix(one.name, "SP_"), strings.HasPrefix(one.name, "LD_"), slices.Contains(reserved, one.name):
-			r.errorf(one.key.at(), path, "use another name", "%s changes which programs run", one.name)
-		case secret:
-			r.errorf(one.key.at(), path, "leave one out", "is in secrets too")
-		case one.val.kind == kindMap || one.val.kind == kindList || one.val.text == "":
-			r.errorf(one.at(), path, "write '.*' for any text", "is %s, expected a pattern for the whole value", one.val.described())
+		case !variableNamePattern.MatchString(param.name):
+			r.errorf(param.key.pos(), path, "write letters, digits and _", "%s is not a valid variable name", printable(param.name))
+		case strings.HasPrefix(param.name, "SP_"), strings.HasPrefix(param.name, "LD_"), slices.Contains(reservedVariables, param.name):
+			r.errorf(param.key.pos(), path, "use another name", "%s changes which programs run", param.name)
+		case isSecret:
+			r.errorf(param.key.pos(), path, "leave one out", "is in secrets too")
+		case param.val.kind == kindMap || param.val.kind == kindList || param.val.text == "":
+			r.errorf(param.pos(), path, "write '.*' for any text", "is %s, expected a pattern for the whole value", param.val.describe())
 		case err != nil:
-			r.errorf(one.at(), path, "see https://github.com/google/re2/wiki/Syntax", "is not a valid pattern: %v", err)
-		case has && !pattern.MatchString(fallback):
-			r.errorf(one.at(), path, "change one of them", "does not match the default in env")
+			r.errorf(param.pos(), path, "see https://github.com/google/re2/wiki/Syntax", "is not a valid pattern: %v", err)
+		case hasDefault && !pattern.MatchString(defaultValue):
+			r.errorf(param.pos(), path, "change one of them", "does not match the default in env")
 		default:
-			r.job.Parameters[one.name] = one.val.text
+			r.job.Parameters[param.name] = param.val.text
 		}
 	}
-	byHand := r.job.Schedule.Written == cronexpr.Never && len(r.job.Before()) == 0 && r.job.AfterFailure == ""
+	manualOnly := r.job.Schedule.Written == cronexpr.Never && len(r.job.Before()) == 0 && r.job.AfterFailure == ""
 	for _, name := range slices.Sorted(maps.Keys(r.job.Parameters)) {
-		if _, has := r.job.Env[name]; !has && !byHand {
+		if _, hasDefault := r.job.Env[name]; !hasDefault && !manualOnly {
 			r.fail(f, "write its default: env: {"+name+": …}, or schedule: never", "%s has no value unless someone gives one", name)
 		}
 	}
@@ -58,9 +59,10 @@ func (r jobReader) parameters() {
 	}
 }
 
-// compileWholeMatch returns a pattern that must match a whole value.
+// compileWholeMatch compiles pattern so that it matches only a whole string.
 func compileWholeMatch(pattern string) (*regexp.Regexp, error) {
-	if _, err := regexp.Compile(pattern); err != nil { // "a)|(b" would be valid inside the parentheses
+	// Check the pattern on its own first, because "a)|(b" would become valid inside the parentheses.
+	if _, err := regexp.Compile(pattern); err != nil {
 		return nil, err
 	}
 	return regexp.Compile(`^(?:` + pattern + `)$`)

@@ -10,40 +10,43 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// parse reads the text of one file. Where it is no YAML, the broken entries are reported and the others read, so that one slip does
-// not hide the other problems of the file. It gives nil where nothing is left.
-func parse(src *source, rep *report) *yaml.Node {
-	if !checkText(src, rep) {
+// parseSource parses one file and returns its root node, or nil if nothing could be parsed. It reports the entries with
+// syntax errors and still parses the others, so that one mistake does not hide the file's other problems.
+func parseSource(src *source, rep *report) *yaml.Node {
+	if !checkUTF8(src, rep) {
 		return nil
 	}
-	work := *src
-	work.lines = slices.Clone(src.lines)
-	if len(work.lines) > 0 && strings.HasPrefix(work.lines[0], "%YAML 1.") { // the library refuses 1.2, which is read as 1.1 in any case
-		work.lines[0] = ""
+	working := *src
+	working.lines = slices.Clone(src.lines)
+	// Drop the version directive. The library rejects 1.2, and every file is read as 1.1 anyway.
+	if len(working.lines) > 0 && strings.HasPrefix(working.lines[0], "%YAML 1.") {
+		working.lines[0] = ""
 	}
-	if !src.plain {
-		work.straighten(src, rep)
+	if !src.asciiOnly {
+		working.normalizeWhitespace(src, rep)
 	}
-	text := work.text(0, len(work.lines))
-	root, second, err := readYAML(text)
+	text := working.joinLines(0, len(working.lines))
+	root, secondDocLine, err := parseYAML(text)
 	if err != nil {
-		m := mender{source: &work, original: src, rep: rep, budget: len(text) + maxSearch, anchors: make(map[string]bool)}
-		m.mend()
-		root, second, err = readYAML(work.text(0, len(work.lines)))
-		if err != nil { // each entry can be read, but not all together
-			m.entry(0, len(work.lines))
+		recovery := syntaxRecovery{source: &working, original: src, rep: rep, budget: len(text) + maxReparseBytes, anchors: make(map[string]bool)}
+		recovery.run()
+		root, secondDocLine, err = parseYAML(working.joinLines(0, len(working.lines)))
+		// Each entry parses on its own, but the file as a whole does not.
+		if err != nil {
+			recovery.recoverEntry(0, len(working.lines))
 		}
 	}
-	if second > 0 {
-		rep.errorf(src.place(second, 1, ""), "", "put each document into a file of its own",
+	if secondDocLine > 0 {
+		rep.errorf(src.locate(secondDocLine, 1, ""), "", "put each document into a file of its own",
 			"a second YAML document begins here (the Python program dropped this whole file)")
 	}
 	return root
 }
 
-// readYAML parses a text of one document. second is the line at which a second one begins, 0 if there is none.
-func readYAML(text string) (root *yaml.Node, second int, err error) {
-	// The library panics on its own inconsistencies; a file must never take the daemon down.
+// parseYAML parses the first YAML document in text. secondDocLine is the line on which a second document begins, or 0
+// if there is none.
+func parseYAML(text string) (root *yaml.Node, secondDocLine int, err error) {
+	// The library panics on internal errors, and a configuration file must never crash the node.
 	defer func() {
 		if r := recover(); r != nil {
 			root, err = nil, fmt.Errorf("parse YAML: %v", r)
@@ -62,10 +65,10 @@ func readYAML(text string) (root *yaml.Node, second int, err error) {
 	case err != nil:
 		return nil, 0, err
 	default:
-		second = max(next.Line, 1)
+		secondDocLine = max(next.Line, 1)
 	}
 	if len(doc.Content) == 0 {
-		return nil, second, nil
+		return nil, secondDocLine, nil
 	}
-	return doc.Content[0], second, nil
+	return doc.Content[0], secondDocLine, nil
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// JoinAddresses gives where the nodes to join listen for nodes, each as host:port.
+// JoinAddresses returns the --join addresses as host:port, adding the default node port where it is missing.
 func (n *Node) JoinAddresses() []string {
 	var out []string
 	for _, addr := range n.Join {
@@ -20,7 +20,8 @@ func (n *Node) JoinAddresses() []string {
 	return out
 }
 
-// AdvertiseHost gives the host under which others reach this node, "" where only its name is left.
+// AdvertiseHost returns the host at which others reach this node, from --advertise or --bind. It returns "" if neither
+// specifies a host, in which case only the node's name can be used.
 func (n *Node) AdvertiseHost() string {
 	if n.Advertise != "" {
 		if host, _, err := net.SplitHostPort(n.Advertise); err == nil {
@@ -28,17 +29,18 @@ func (n *Node) AdvertiseHost() string {
 		}
 		return n.Advertise
 	}
-	if !n.given("bind") {
+	if !n.isSet("bind") {
 		return ""
 	}
-	if a, err := netip.ParseAddr(listenAddress(n.Bind)); err != nil || a.IsUnspecified() {
+	if a, err := netip.ParseAddr(normalizeAddress(n.Bind)); err != nil || a.IsUnspecified() {
 		return ""
 	}
-	return listenAddress(n.Bind)
+	return normalizeAddress(n.Bind)
 }
 
-// AdvertiseNode gives the host:port under which other nodes reach this node's port: what --advertise says, else --bind, else
-// its name, which then must not lead other hosts to themselves.
+// AdvertiseNode returns the host:port at which other nodes reach this node. It uses --advertise, then --bind, then the
+// node's name. It returns an error if it needs the name and the name does not resolve, or resolves to a loopback
+// address.
 func (n *Node) AdvertiseNode(lookup func(host string) ([]string, error)) (string, error) {
 	if _, _, err := net.SplitHostPort(n.Advertise); err == nil {
 		return n.Advertise, nil

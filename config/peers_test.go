@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestWhereOtherNodesAre(t *testing.T) {
+func TestJoinAddresses(t *testing.T) {
 	n := Node{Join: []string{"10.0.0.1", "sp-2:9000", "fe80::1", "sp-3"}}
 	want := []string{"10.0.0.1:8890", "sp-2:9000", "[fe80::1]:8890", "sp-3:8890"}
 	if got := n.JoinAddresses(); !slices.Equal(got, want) {
@@ -14,7 +14,7 @@ func TestWhereOtherNodesAre(t *testing.T) {
 	}
 }
 
-func TestWhereOthersReachThisNode(t *testing.T) {
+func TestAdvertiseNode(t *testing.T) {
 	names := map[string][]string{"sp-1": {"10.0.0.7"}, "debian": {"127.0.1.1"}}
 	lookup := func(host string) ([]string, error) {
 		if a, ok := names[host]; ok {
@@ -24,7 +24,7 @@ func TestWhereOthersReachThisNode(t *testing.T) {
 	}
 	tests := map[string]struct {
 		name, bind, advertise string
-		want                  string // "" = an error
+		want                  string // empty if an error is expected
 	}{
 		"advertised with a port": {"x", "10.0.0.1", "nat.example:9999", "nat.example:9999"},
 		"advertised":             {"x", "10.0.0.1", "192.0.2.1", "192.0.2.1:8890"},

@@ -15,14 +15,14 @@ func TestLimitValues(t *testing.T) {
 		"{memory: 2GiB, cpus: 1.5}":                             {"memory": 2 << 30, "cpus": 1500},
 		"{cpu: 2m, nproc: 9}":                                   {"cpu": 120, "nproc": 9},
 	} {
-		r := one(jobText("limits: " + limits))
+		r := loadYAML(jobYAML("limits: " + limits))
 		if !r.OK() || !maps.Equal(r.Jobs[0].Limits, want) {
 			t.Errorf("%s: got %s, want %v", limits, r, want)
 		}
 	}
 }
 
-func TestInvalidLimitHasOneErrorWithAWorkingHint(t *testing.T) {
+func TestInvalidLimitReportsOneErrorWithHint(t *testing.T) {
 	for limit, want := range map[string]string{
 		"memory: lots":     "such as 64KiB or 2GiB, or unlimited",
 		"memory: [1]":      "expected a size",
@@ -34,19 +34,19 @@ func TestInvalidLimitHasOneErrorWithAWorkingHint(t *testing.T) {
 		"cpu: long":        "such as 90s or 5m, or unlimited",
 		"cpus: nan":        "a number of processors",
 	} {
-		got := one(jobText("limits: {" + limit + "}")).String()
+		got := loadYAML(jobYAML("limits: {" + limit + "}")).String()
 		if strings.Count(got, "error:") != 1 || !strings.Contains(got, want) || strings.Contains(got, "as a number") {
 			t.Errorf("%s: got %s, want one error with %q", limit, got, want)
 		}
 	}
 }
 
-func TestEveryWithoutScheduleAsksForOne(t *testing.T) {
+func TestEveryWithoutScheduleSuggestsSchedule(t *testing.T) {
 	for every, want := range map[string]string{
 		"2 weeks from 2026-01-10": "add a schedule",
 		"5 minutes":               "write schedule: '*/5 * * * *' instead",
 	} {
-		got := one("patch:\n  every: " + every + "\n  targets: a\n  command: b\n").String()
+		got := loadYAML("patch:\n  every: " + every + "\n  targets: a\n  command: b\n").String()
 		if !strings.Contains(got, want) || strings.Contains(got, "known key") {
 			t.Errorf("%s: got %s, want %q", every, got, want)
 		}

@@ -6,75 +6,81 @@ import (
 	"strings"
 )
 
-// changedByPython says what the Python program did to a text on its way to the machine: it put it into a YAML text of its own, in which a
-// backslash stands for itself unless the text has a ' in it. It is empty where the text arrived.
-func (r jobReader) changedByPython(text string) string {
-	single := strings.Contains(text, "'")
+// describePythonMangling describes how the Python Saltpeter altered text on its way to the machine, or returns "" if
+// the text arrived unchanged. The Python Saltpeter embedded the text in a YAML string, in which backslash escapes were
+// taken literally unless the text contained a single quote.
+func (r jobReader) describePythonMangling(text string) string {
+	hasSingleQuote := strings.Contains(text, "'")
 	switch {
 	case !strings.ContainsAny(text, "'\"\\\n\t\r"):
 		return ""
-	case r.saltAlone():
+	case r.wrapperDisabled():
 		return ""
-	case single && strings.Contains(text, `"`):
+	case hasSingleQuote && strings.Contains(text, `"`):
 		return `the Python program never started a job with both ' and " in one text`
-	case single:
+	case hasSingleQuote:
 		return ""
 	}
-	var changed []string
+	var changes []string
 	if strings.Contains(text, `\`) {
-		changed = append(changed, "doubled the backslashes")
+		changes = append(changes, "doubled the backslashes")
 	}
 	if strings.Contains(text, "\n") {
-		changed = append(changed, `turned each line break into the characters \n`)
+		changes = append(changes, `turned each line break into the characters \n`)
 	}
 	if strings.Contains(text, "\t") {
-		changed = append(changed, `turned each tab into the characters \t`)
+		changes = append(changes, `turned each tab into the characters \t`)
 	}
-	if len(changed) == 0 {
+	if len(changes) == 0 {
 		return ""
 	}
-	return "the Python program " + strings.Join(changed, " and ")
+	return "the Python program " + strings.Join(changes, " and ")
 }
 
-// saltAlone reports whether the job has use_wrapper: false. Its text did not go through a wrapper's variables.
-func (r jobReader) saltAlone() bool {
-	f, ok := r.m.field("use_wrapper")
-	return ok && f.val.kind == kindBool && !f.val.yes
+// wrapperDisabled reports whether the job has use_wrapper: false. The Python Saltpeter did not pass the command of such
+// a job through the wrapper's variables.
+func (r jobReader) wrapperDisabled() bool {
+	f, ok := r.mapping.field("use_wrapper")
+	return ok && f.val.kind == kindBool && !f.val.boolVal
 }
 
-// formerVariable finds the variables that commands got from the Python program, and get no more.
-var formerVariable = regexp.MustCompile(`\bSP_(?:COMMAND|TIMEOUT|CWD|USER|LOCKFILE|ALLOW_OVERLAP|WEBSOCKET_URL|WRAPPER_LOGLEVEL|WRAPPER_LOGDIR)\b=?`)
+// legacyVariablePattern matches the environment variables that the Python Saltpeter passed to commands and that are no
+// longer set.
+var legacyVariablePattern = regexp.MustCompile(`\bSP_(?:COMMAND|TIMEOUT|CWD|USER|LOCKFILE|ALLOW_OVERLAP|WEBSOCKET_URL|WRAPPER_LOGLEVEL|WRAPPER_LOGDIR)\b=?`)
 
-// formerVariables names those that a command uses, and what does the same now.
-func (r jobReader) formerVariables() {
+// noteLegacyVariables reports each variable in the command that only the Python Saltpeter set, and suggests a
+// replacement.
+func (r jobReader) noteLegacyVariables() {
 	f, ok := r.get("command")
-	if !ok || r.saltAlone() {
+	if !ok || r.wrapperDisabled() {
 		return
 	}
-	told := map[string]bool{}
-	for _, found := range formerVariable.FindAllString(r.job.Command, -1) {
-		name, sets := strings.CutSuffix(found, "=")
-		if _, own := r.job.Env[name]; own || sets || told[name] {
-			told[name] = true
+	seen := map[string]bool{}
+	for _, found := range legacyVariablePattern.FindAllString(r.job.Command, -1) {
+		name, isAssignment := strings.CutSuffix(found, "=")
+		if _, inEnv := r.job.Env[name]; inEnv || isAssignment || seen[name] {
+			seen[name] = true
 			continue
 		}
-		told[name] = true
-		instead := map[string]string{
+		seen[name] = true
+		replacement := map[string]string{
 			"SP_TIMEOUT": strconv.Itoa(int(r.job.Timeout.Seconds())), "SP_CWD": "$PWD", "SP_USER": "$(id -un)", "SP_COMMAND": "the intended text",
 		}[name]
 		hint := "there is no replacement: remove it"
-		if instead != "" {
-			hint = "write " + instead + " instead"
+		if replacement != "" {
+			hint = "write " + replacement + " instead"
 		}
-		r.former = r.former || name != "SP_USER" // which others may use, too
-		r.python(f, hint, "%s is empty now (the Python program passed it to commands)", name)
+		// Unrelated software may use SP_USER too, so it is no evidence of a legacy file.
+		r.isLegacy = r.isLegacy || name != "SP_USER"
+		r.noteLegacy(f, hint, "%s is empty now (the Python program passed it to commands)", name)
 	}
 }
 
-// formerKeys are found in files that were written for the Python program, and hardly in others.
-var formerKeys = []string{"elasticsearch", "opensearch", "default_wrapper_loglevel", "default_saltpeter_server_host", "utc", "hard_timeout"}
+// legacyKeys lists keys that are common in files written for the Python Saltpeter and rare in other files.
+var legacyKeys = []string{"elasticsearch", "opensearch", "default_wrapper_loglevel", "default_saltpeter_server_host", "utc", "hard_timeout"}
 
-// noteFormer notes whether a mapping has what the Python program's files had: then it matters what that one did otherwise.
-func (r *report) noteFormer(m *value) {
-	r.former = r.former || len(absent(m, formerKeys...)) < len(formerKeys) || len(absent(m, requiredFields...)) == 0
+// detectLegacy marks the configuration as written for the Python Saltpeter if m has a legacy key or all five schedule
+// fields. Differences from the Python Saltpeter are then reported as warnings instead of notes.
+func (r *report) detectLegacy(m *value) {
+	r.isLegacy = r.isLegacy || len(missingKeys(m, legacyKeys...)) < len(legacyKeys) || len(missingKeys(m, requiredScheduleFields...)) == 0
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// eachLine decodes every line of a JSON lines file.
-func eachLine[T any](t *testing.T, name string, use func(T)) {
+// forEachJSONLine decodes each line of a JSON Lines file in testdata and passes it to fn.
+func forEachJSONLine[T any](t *testing.T, name string, fn func(T)) {
 	t.Helper()
 	f, err := os.Open(filepath.Join("testdata", name))
 	if err != nil {
@@ -25,36 +25,36 @@ func eachLine[T any](t *testing.T, name string, use func(T)) {
 		if err := json.Unmarshal(s.Bytes(), &v); err != nil {
 			t.Fatalf("%s: %v", s.Text(), err)
 		}
-		use(v)
+		fn(v)
 	}
 	if lines == 0 {
 		t.Fatalf("%s holds nothing", name)
 	}
 }
 
-// The vectors are what PyYAML 6.0.3's FullLoader made of each text, and Python's str() of that.
-func TestScalarsAsPyYAML(t *testing.T) {
-	types := map[kind]string{kindNull: "null", kindBool: "bool", kindInt: "int", kindFloat: "float", kindDate: "date", kindText: "str"}
+// Each vector holds the type that PyYAML 6.0.3's FullLoader assigned to a scalar, and Python's str() of its value.
+func TestResolveScalarMatchesPyYAML(t *testing.T) {
+	types := map[kind]string{kindNull: "null", kindBool: "bool", kindInt: "int", kindFloat: "float", kindDate: "date", kindString: "str"}
 	type vector struct{ Text, Type, Str string }
-	eachLine(t, "pyyaml_scalars.jsonl", func(v vector) {
-		got := value{scalar: resolve(v.Text), text: v.Text}
+	forEachJSONLine(t, "pyyaml_scalars.jsonl", func(v vector) {
+		got := value{scalar: resolveScalar(v.Text), text: v.Text}
 		if types[got.kind] != v.Type {
 			t.Errorf("%q is %s, PyYAML says %s", v.Text, types[got.kind], v.Type)
 			return
 		}
-		if s, _ := got.asText(); s != v.Str {
+		if s, _ := got.pythonStr(); s != v.Str {
 			t.Errorf("str of %q is %q, Python says %q", v.Text, s, v.Str)
 		}
 	})
 }
 
-// Merges, block scalars, keys and tags: the documents as Python's json writes them.
-func TestDocumentsAsPyYAML(t *testing.T) {
+// The vectors cover merges, block scalars, keys and tags. Each holds a document as Python's json module wrote it.
+func TestDecoderMatchesPyYAML(t *testing.T) {
 	type vector struct{ YAML, JSON string }
-	eachLine(t, "pyyaml_documents.jsonl", func(v vector) {
+	forEachJSONLine(t, "pyyaml_documents.jsonl", func(v vector) {
 		var rep report
 		src := newSource("x.yaml", v.YAML)
-		got := newDecoder(src, &rep).decode(parse(src, &rep), "", 0).val.written()
+		got := newDecoder(src, &rep).decode(parseSource(src, &rep), "", 0).val.toJSON()
 		if len(rep.problems) > 0 {
 			t.Errorf("%q: %v", v.YAML, rep.problems)
 		}
@@ -68,7 +68,7 @@ func TestDocumentsAsPyYAML(t *testing.T) {
 	})
 }
 
-// The example of the Python program's README loads, and means what it meant there.
+// The example from the Python Saltpeter's README loads and keeps its meaning.
 func TestPythonExample(t *testing.T) {
 	r := Load("testdata/python")
 	if !r.OK() {
@@ -77,12 +77,12 @@ func TestPythonExample(t *testing.T) {
 	if got, want := r.Summary(), "3 jobs in 3 files: 2 warnings, 1 note"; got != want {
 		t.Errorf("summary %q, want %q", got, want)
 	}
-	job := jobOf(t, r, "example")
+	job := mustFindJob(t, r, "example")
 	want := saltpeter.Schedule{Sec: "0,15,30,45", Min: "*/2", Hour: "1-23", Dom: "*", Mon: "*", Dow: "*", Year: "*"}
 	if job.Schedule != want || job.Group != "example" || job.User != "root" || job.Cwd != "/" || job.TargetType != "glob" {
 		t.Errorf("example is %+v", job)
 	}
-	backup := jobOf(t, r, "backup")
+	backup := mustFindJob(t, r, "backup")
 	for name, want := range map[string]string{"DRY": "false", "LEVEL": "3", "RATIO": "1.50", "SINCE": "2025-01-01"} {
 		if backup.Env[name] != want {
 			t.Errorf("env %s is %q, want %q", name, backup.Env[name], want)
@@ -91,7 +91,7 @@ func TestPythonExample(t *testing.T) {
 	if backup.Schedule.Min != "08" || backup.Schedule.Hour != "4" || backup.Targets[0] != "G@role:db and not db99" {
 		t.Errorf("backup is %+v", backup)
 	}
-	if vacuum := jobOf(t, r, "vacuum"); !vacuum.AllowOverlap || vacuum.Schedule.Min != "10" || !vacuum.UseWrapper {
+	if vacuum := mustFindJob(t, r, "vacuum"); !vacuum.AllowOverlap || vacuum.Schedule.Min != "10" || !vacuum.UseWrapper {
 		t.Errorf("vacuum is %+v", vacuum)
 	}
 	if !r.Settings.APIWS || r.Settings.Elasticsearch != "http://es:9200" {
@@ -102,7 +102,7 @@ func TestPythonExample(t *testing.T) {
 	}
 }
 
-func jobOf(t *testing.T, r *Result, name string) *saltpeter.Job {
+func mustFindJob(t *testing.T, r *Result, name string) *saltpeter.Job {
 	t.Helper()
 	for _, j := range r.Jobs {
 		if j.Name == name {
@@ -113,12 +113,12 @@ func jobOf(t *testing.T, r *Result, name string) *saltpeter.Job {
 	return nil
 }
 
-// The wrapper that files of the Python program name is not ours: it would be started, and end at once.
-func TestPythonWrapperIsNotTaken(t *testing.T) {
-	r := one("saltpeter_config: {default_wrapper_path: /usr/local/bin/sp_wrapper.py}\n" +
+// Legacy files may name the Python Saltpeter's wrapper, which would exit immediately if it were started.
+func TestPythonWrapperPathIsIgnored(t *testing.T) {
+	r := loadYAML("saltpeter_config: {default_wrapper_path: /usr/local/bin/sp_wrapper.py}\n" +
 		"a: {schedule: '@daily', command: x, targets: y}\nb: {schedule: '@daily', command: x, targets: y, wrapper_path: /opt/w.py}\n")
 	for _, name := range []string{"a", "b"} {
-		if got := jobOf(t, r, name).WrapperPath; got != defaultWrapper {
+		if got := mustFindJob(t, r, name).WrapperPath; got != defaultWrapperPath {
 			t.Errorf("%s takes %s", name, got)
 		}
 	}

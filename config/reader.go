@@ -13,50 +13,54 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// reader takes the known keys out of a mapping, one by one, and reports what is wrong with their values. What nobody asked for
-// is unknown. An empty value (`key:`) counts as absent.
-type reader struct {
+// mapReader reads typed values from the keys of a YAML mapping and reports invalid ones. It records which keys were
+// looked up, so that the others can be reported as unknown. A key with an empty value (`key:`) counts as absent.
+//
+// The read methods return their fallback argument if the key is absent or its value is invalid.
+type mapReader struct {
 	*report
-	m    *value
-	path string
-	used map[string]bool
-	// secret says that a password may have got among the values: what is told names the key only.
+	mapping *value
+	path    string
+	used    map[string]bool
+	// secret is true if the values may contain a password. Problems then name only the key, and omit the source line.
 	secret bool
 }
 
-func newReader(rep *report, m *value, path string) *reader {
-	return &reader{report: rep, m: m, path: path, used: make(map[string]bool, len(m.fields))}
+func newMapReader(rep *report, mapping *value, path string) *mapReader {
+	return &mapReader{report: rep, mapping: mapping, path: path, used: make(map[string]bool, len(mapping.fields))}
 }
 
-func (r *reader) inner(key string) string { return join(r.path, key) }
+func (r *mapReader) keyPath(key string) string { return joinPath(r.path, key) }
 
-// within gives a reader for a mapping that is the value of a key, and knows these keys.
-func (r *reader) within(f field, keys []string) *reader {
-	path := r.inner(f.name)
-	return newReader(r.report, r.tidy(f.val, path, setOf(keys)), path)
+// subReader returns a reader for the nested mapping in f. keys lists the valid keys of that mapping.
+func (r *mapReader) subReader(f field, keys []string) *mapReader {
+	path := r.keyPath(f.name)
+	return newMapReader(r.report, r.normalizeKeys(f.val, path, setOf(keys)), path)
 }
 
-// unknownOf refuses every key that nobody asked for; what names the mapping.
-func (r *reader) unknownOf(what string, keys []string) {
-	r.unknown(func(f field) {
-		r.errorf(f.key.at(), r.inner(f.name), unknownHint(f.name, keys), "%s is not a key of %s", f.name, what)
+// rejectUnknownKeys reports an error for every key that was not looked up. The message refers to the mapping as
+// mappingName, and the hint suggests one of keys.
+func (r *mapReader) rejectUnknownKeys(mappingName string, keys []string) {
+	r.forEachUnknownKey(func(f field) {
+		r.errorf(f.key.pos(), r.keyPath(f.name), unknownKeyHint(f.name, keys), "%s is not a key of %s", f.name, mappingName)
 	})
 }
 
-// get gives a key's field and marks it as known.
-func (r *reader) get(key string) (field, bool) {
+// get returns the field for key and marks the key as known. The boolean is false if the key is absent or its value is
+// empty.
+func (r *mapReader) get(key string) (field, bool) {
 	r.used[key] = true
-	f, ok := r.m.field(key)
+	f, ok := r.mapping.field(key)
 	return f, ok && f.val.kind != kindNull
 }
 
-// required are the keys whose absence is an error of its own.
-var required = setOf(append([]string{"schedule", "command", "targets"}, requiredFields...))
+// requiredKeys holds the keys that get their own error when they are missing, so warnEmptyKeys skips them.
+var requiredKeys = setOf(append([]string{"schedule", "command", "targets"}, requiredScheduleFields...))
 
-// emptied warns of known keys without a value: what counts in their place may not be what was meant.
-func (r *reader) emptied() {
-	for _, f := range r.m.fields {
-		if f.val.kind != kindNull || !r.used[f.name] || required[f.name] {
+// warnEmptyKeys warns about known keys that have no value, because the default may not be what the user intended.
+func (r *mapReader) warnEmptyKeys() {
+	for _, f := range r.mapping.fields {
+		if f.val.kind != kindNull || !r.used[f.name] || requiredKeys[f.name] {
 			continue
 		}
 		hint := "leave it out, or write a value"
@@ -67,39 +71,39 @@ func (r *reader) emptied() {
 	}
 }
 
-// fail reports an error at a key's value.
-func (r *reader) fail(f field, hint, format string, args ...any) {
-	r.errorf(r.at(f), r.inner(f.name), hint, format, args...)
+// fail reports an error at the value of f.
+func (r *mapReader) fail(f field, hint, format string, args ...any) {
+	r.errorf(r.valuePos(f), r.keyPath(f.name), hint, format, args...)
 }
 
-// at gives the place of a value, without its line where a password may stand in it.
-func (r *reader) at(f field) place {
+// valuePos returns the position of the value of f. The position is redacted if the mapping may contain a password.
+func (r *mapReader) valuePos(f field) position {
 	if r.secret {
-		return f.at().hidden()
+		return f.pos().redacted()
 	}
-	return f.at()
+	return f.pos()
 }
 
-func (r *reader) warn(f field, hint, format string, args ...any) {
-	r.warnf(r.at(f), r.inner(f.name), hint, format, args...)
+func (r *mapReader) warn(f field, hint, format string, args ...any) {
+	r.warnf(r.valuePos(f), r.keyPath(f.name), hint, format, args...)
 }
 
-// python tells what the Python program did otherwise with a value.
-func (r *reader) python(f field, hint, format string, args ...any) {
-	r.pythonf(f.at(), r.inner(f.name), hint, format, args...)
+// noteLegacy reports that the Python Saltpeter handled the value of f differently.
+func (r *mapReader) noteLegacy(f field, hint, format string, args ...any) {
+	r.legacyNotef(f.pos(), r.keyPath(f.name), hint, format, args...)
 }
 
-// unknown calls report for every key that nobody asked for.
-func (r *reader) unknown(report func(f field)) {
-	for _, f := range r.m.fields {
+// forEachUnknownKey calls fn for every key that was not looked up.
+func (r *mapReader) forEachUnknownKey(fn func(f field)) {
+	for _, f := range r.mapping.fields {
 		if !r.used[f.name] {
-			report(f)
+			fn(f)
 		}
 	}
 }
 
-// text gives a text as it stands in the file, whatever type YAML takes it for.
-func (r *reader) text(key, fallback string) string {
+// readString returns a scalar's text as written in the file, even if YAML reads it as another type.
+func (r *mapReader) readString(key, fallback string) string {
 	f, ok := r.get(key)
 	if !ok {
 		return fallback
@@ -112,59 +116,63 @@ func (r *reader) text(key, fallback string) string {
 		r.fail(f, "leave it out", "contains a NUL character")
 		return fallback
 	}
-	r.asWritten(f)
-	return r.pasted(f, f.val.text)
+	r.noteLegacyConversion(f)
+	return r.cleanPastedText(f, f.val.text)
 }
 
-// asWritten tells of a text that the Python program took for a number or a boolean, and passed on in another form.
-func (r *reader) asWritten(f field) {
+// noteLegacyConversion adds a note if the Python Saltpeter read the string in f as a number or boolean, and so passed
+// it on in a different form.
+func (r *mapReader) noteLegacyConversion(f field) {
 	if r.secret {
-		return // and it is new
+		// Keys with secrets did not exist in the Python Saltpeter, and the note would show the value.
+		return
 	}
-	if was, _ := f.val.asText(); was != f.val.text {
-		r.python(f, fmt.Sprintf("quote it: '%s'", f.val.text), "is %s, as written (the Python program got %s from YAML)", f.val.text, was)
+	if pythonText, _ := f.val.pythonStr(); pythonText != f.val.text {
+		r.noteLegacy(f, fmt.Sprintf("quote it: '%s'", f.val.text), "is %s, as written (the Python program got %s from YAML)", f.val.text, pythonText)
 	}
 }
 
-// surprise warns of a number that YAML 1.1 reads otherwise than it looks, where a number is meant.
-func (r *reader) surprise(f field) {
-	if form := f.val.odd(); form != "" {
-		s, _ := f.val.asText()
+// warnUnusualBase warns if YAML 1.1 reads the number in f in a base other than 10, such as 010 (octal) or 1:30 (base
+// 60).
+func (r *mapReader) warnUnusualBase(f field) {
+	if base := f.val.unusualBase(); base != "" {
+		s, _ := f.val.pythonStr()
 		r.warn(f, fmt.Sprintf("write %s: %s, or '%s' in quotes for the text", f.key.text, s, f.val.text),
-			"%s is %s to YAML (%s), as it was to the Python program", f.val.text, s, form)
+			"%s is %s to YAML (%s), as it was to the Python program", f.val.text, s, base)
 	}
 }
 
-// odd gives the form of an unquoted number that people may read otherwise.
-func (v *value) odd() string {
+// unusualBase returns the name of the base if v is an unquoted number that is not decimal, and "" otherwise.
+func (v *value) unusualBase() string {
 	if v.quoted || (v.kind != kindInt && v.kind != kindFloat) {
 		return ""
 	}
-	return odd(v.text)
+	return unusualBase(v.text)
 }
 
-// flag gives a boolean; 0 and 1 count as such.
-func (r *reader) flag(key string, fallback bool) bool {
+// readBool returns a boolean value. It also accepts 0, 1 and quoted booleans.
+func (r *mapReader) readBool(key string, fallback bool) bool {
 	f, ok := r.get(key)
 	if !ok {
 		return fallback
 	}
-	switch s, _ := f.val.asText(); {
+	switch s, _ := f.val.pythonStr(); {
 	case f.val.kind == kindBool:
-		return f.val.yes
+		return f.val.boolVal
 	case f.val.kind == kindInt && (s == "0" || s == "1"):
 		return s == "1"
-	case f.val.kind == kindText:
-		if meant := resolve(unwrapped(strings.TrimSpace(f.val.text))); meant.kind == kindBool { // in quotes
-			return meant.yes
+	case f.val.kind == kindString:
+		if resolved := resolveScalar(trimLookalikes(strings.TrimSpace(f.val.text))); resolved.kind == kindBool { // a quoted boolean
+			return resolved.boolVal
 		}
 	}
-	r.fail(f, "write true or false", "is %s, expected true or false", f.val.described())
+	r.fail(f, "write true or false", "is %s, expected true or false", f.val.describe())
 	return fallback
 }
 
-// described names a value in a message: its text, or its kind.
-func (v *value) described() string {
+// describe returns a short description of v for a message. That is its quoted text, or its kind if it is long or has no
+// text.
+func (v *value) describe() string {
 	if v.kind == kindList || v.kind == kindMap || v.kind == kindNull {
 		return v.kind.String()
 	}
@@ -174,42 +182,42 @@ func (v *value) described() string {
 	return fmt.Sprintf("%q", v.text)
 }
 
-// number gives a whole number from low to high.
-func (r *reader) number(key string, fallback, low, high int) int {
+// readInt returns an integer between low and high, inclusive.
+func (r *mapReader) readInt(key string, fallback, low, high int) int {
 	f, ok := r.get(key)
 	if !ok {
 		return fallback
 	}
 	if n, ok := f.val.asInt(); ok && n >= int64(low) && n <= int64(high) {
-		r.surprise(f)
+		r.warnUnusualBase(f)
 		return int(n)
 	}
-	r.fail(f, fmt.Sprintf("allowed: %d to %d", low, high), "is %s, expected a whole number from %d to %d", f.val.described(), low, high)
+	r.fail(f, fmt.Sprintf("allowed: %d to %d", low, high), "is %s, expected a whole number from %d to %d", f.val.describe(), low, high)
 	return fallback
 }
 
-// asInt gives a whole number, also one in quotes.
+// asInt returns v as an integer, and reports whether it is one. Quoted integers are accepted.
 func (v *value) asInt() (int64, bool) {
-	if v.kind == kindInt && v.num.IsInt64() {
-		return v.num.Int64(), true
+	if v.kind == kindInt && v.intVal.IsInt64() {
+		return v.intVal.Int64(), true
 	}
 	n, err := strconv.ParseInt(v.text, 10, 64)
-	return n, v.kind == kindText && err == nil && v.text[0] != '+'
+	return n, v.kind == kindString && err == nil && v.text[0] != '+'
 }
 
-// duration gives a duration from low to high.
-func (r *reader) duration(key string, fallback, low, high time.Duration) time.Duration {
+// readDuration returns a duration between low and high, inclusive.
+func (r *mapReader) readDuration(key string, fallback, low, high time.Duration) time.Duration {
 	f, ok := r.get(key)
 	if !ok {
 		return fallback
 	}
-	s, _ := f.val.asText()
+	s, _ := f.val.pythonStr()
 	if f.val.kind == kindBool || f.val.kind == kindList || f.val.kind == kindMap || f.val.kind == kindDate {
-		r.fail(f, units.DurationHint, "is %s, expected a duration", f.val.described())
+		r.fail(f, units.DurationHint, "is %s, expected a duration", f.val.describe())
 		return fallback
 	}
-	r.surprise(f)
-	if strings.EqualFold(s, "none") { // a text to YAML
+	r.warnUnusualBase(f)
+	if strings.EqualFold(s, "none") { // YAML reads none as a string
 		s = "0"
 	}
 	switch d, err := units.ParseDuration(s); {
@@ -223,18 +231,18 @@ func (r *reader) duration(key string, fallback, low, high time.Duration) time.Du
 	return fallback
 }
 
-// size gives a number of bytes from low to high.
-func (r *reader) size(key string, fallback, low, high int64) int64 {
+// readSize returns a size in bytes between low and high, inclusive.
+func (r *mapReader) readSize(key string, fallback, low, high int64) int64 {
 	f, ok := r.get(key)
 	if !ok {
 		return fallback
 	}
-	s, _ := f.val.asText()
-	if f.val.kind != kindInt && f.val.kind != kindText && f.val.kind != kindFloat {
-		r.fail(f, units.SizeHint, "is %s, expected a size", f.val.described())
+	s, _ := f.val.pythonStr()
+	if f.val.kind != kindInt && f.val.kind != kindString && f.val.kind != kindFloat {
+		r.fail(f, units.SizeHint, "is %s, expected a size", f.val.describe())
 		return fallback
 	}
-	r.surprise(f)
+	r.warnUnusualBase(f)
 	switch n, err := units.ParseSize(s); {
 	case err != nil:
 		r.fail(f, units.SizeHint, "%v", err)
@@ -246,34 +254,34 @@ func (r *reader) size(key string, fallback, low, high int64) int64 {
 	return fallback
 }
 
-// choice gives one of some words; the first is the default.
-func (r *reader) choice(key string, words ...string) string {
-	s := r.text(key, words[0])
-	if slices.Contains(words, s) {
+// readChoice returns the value of key, which must be one of choices. The first choice is the default.
+func (r *mapReader) readChoice(key string, choices ...string) string {
+	s := r.readString(key, choices[0])
+	if slices.Contains(choices, s) {
 		return s
 	}
 	f, _ := r.get(key)
-	hint := "allowed: " + strings.Join(words, ", ")
-	if near := suggest.Question(s, words); near != "" {
-		hint = near + " " + hint
+	hint := "allowed: " + strings.Join(choices, ", ")
+	if suggestion := suggest.Question(s, choices); suggestion != "" {
+		hint = suggestion + " " + hint
 	}
-	r.fail(f, hint, "%s is not known here", cmp.Or(f.val.described(), s))
-	return words[0]
+	r.fail(f, hint, "%s is not known here", cmp.Or(f.val.describe(), s))
+	return choices[0]
 }
 
-// maxItem bounds one text of a list, in bytes.
-const maxItem = 32 << 10
+// maxItemSize is the maximum size of one string in a list, in bytes.
+const maxItemSize = 32 << 10
 
-// texts gives a list of non-empty texts; a single one counts as a list of one where oneOK.
-func (r *reader) texts(key string, oneOK bool) (out []string) {
-	for _, text := range r.textItems(key, oneOK) {
+// readStrings returns a list of non-empty strings. If allowScalar is true, a single string counts as a list of one.
+func (r *mapReader) readStrings(key string, allowScalar bool) (out []string) {
+	for _, text := range r.stringItems(key, allowScalar) {
 		out = append(out, text)
 	}
 	return out
 }
 
-// textItems is like texts, and yields each text with its place in the list.
-func (r *reader) textItems(key string, oneOK bool) iter.Seq2[field, string] {
+// stringItems is like readStrings, but yields each string together with a field that locates it in the file.
+func (r *mapReader) stringItems(key string, allowScalar bool) iter.Seq2[field, string] {
 	return func(yield func(field, string) bool) {
 		f, ok := r.get(key)
 		if !ok {
@@ -281,8 +289,8 @@ func (r *reader) textItems(key string, oneOK bool) iter.Seq2[field, string] {
 		}
 		items := f.val.list
 		if f.val.kind != kindList {
-			if !oneOK || f.val.kind == kindMap {
-				r.fail(f, fmt.Sprintf("write %s: [a, b]", key), "is %s, expected a list", f.val.described())
+			if !allowScalar || f.val.kind == kindMap {
+				r.fail(f, fmt.Sprintf("write %s: [a, b]", key), "is %s, expected a list", f.val.describe())
 				return
 			}
 			items = []*value{f.val}
@@ -293,7 +301,7 @@ func (r *reader) textItems(key string, oneOK bool) iter.Seq2[field, string] {
 			if !r.checkItem(item, seen) {
 				continue
 			}
-			text := r.pasted(item, v.text)
+			text := r.cleanPastedText(item, v.text)
 			if f.val.kind != kindList {
 				item = f
 			}
@@ -304,25 +312,26 @@ func (r *reader) textItems(key string, oneOK bool) iter.Seq2[field, string] {
 	}
 }
 
-// checkItem reports whether an item of a list is a valid text that is not in seen, and then adds it to seen.
-func (r *reader) checkItem(e field, seen map[string]bool) bool {
-	v, s := e.val, e.val.text
-	_, scalar := v.asText()
+// checkItem reports whether a list item is a valid string that is not yet in seen. If so, it adds the string to seen.
+// Otherwise it reports a problem.
+func (r *mapReader) checkItem(item field, seen map[string]bool) bool {
+	v, s := item.val, item.val.text
+	_, isScalar := v.pythonStr()
 	switch {
 	case v.kind == kindNull && s != "":
-		r.fail(e, fmt.Sprintf("write '%s' in quotes, or leave it out", s),
+		r.fail(item, fmt.Sprintf("write '%s' in quotes, or leave it out", s),
 			"%s looks like text, but YAML reads it as empty", s)
-	case !scalar || strings.TrimSpace(s) == "":
-		r.fail(e, "write a string", "is %s, expected a string", v.described())
+	case !isScalar || strings.TrimSpace(s) == "":
+		r.fail(item, "write a string", "is %s, expected a string", v.describe())
 	case strings.ContainsFunc(s, isControl):
-		r.fail(e, "leave it out", "contains a control character")
-	case len(s) > maxItem:
-		r.fail(e, "shorten it", "has %d bytes (at most %d)", len(s), maxItem)
+		r.fail(item, "leave it out", "contains a control character")
+	case len(s) > maxItemSize:
+		r.fail(item, "shorten it", "has %d bytes (at most %d)", len(s), maxItemSize)
 	case seen[s]:
-		r.warn(e, "leave one out", "%s appears twice", s)
+		r.warn(item, "leave one out", "%s appears twice", s)
 	default:
 		seen[s] = true
-		r.asWritten(e)
+		r.noteLegacyConversion(item)
 		return true
 	}
 	return false

@@ -16,9 +16,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// TestReference holds docs/jobs.md and docs/configuration.md to the code: they have a line for every key and setting, with the default
-// that is active.
-func TestReference(t *testing.T) {
+// docs/jobs.md and docs/configuration.md must have a table row for every key and setting, with the current default.
+func TestDocsListEveryKeyAndDefault(t *testing.T) {
 	section := func(page, title string) string {
 		text, err := os.ReadFile("../docs/" + page)
 		if err != nil {
@@ -31,30 +30,30 @@ func TestReference(t *testing.T) {
 		before, _, _ := strings.Cut(after, "\n## ")
 		return before
 	}
-	wants := func(in, line string) {
+	assertHasLine := func(text, line string) {
 		t.Helper()
-		if !strings.Contains(in, "\n"+line) {
+		if !strings.Contains(text, "\n"+line) {
 			t.Errorf("no line begins with: %s", line)
 		}
 	}
 	jobs := section("jobs.md", "Keys")
 	for _, key := range jobKeys {
-		wants(jobs, fmt.Sprintf("| `%s` |", key))
+		assertHasLine(jobs, fmt.Sprintf("| `%s` |", key))
 	}
 	settings := section("configuration.md", "Settings of the cluster")
 	defaults := reflect.ValueOf(saltpeter.DefaultSettings().KeepingAMonth())
 	for i := range defaults.NumField() {
 		key, _, _ := strings.Cut(defaults.Type().Field(i).Tag.Get("json"), ",")
-		value := shown(defaults.Field(i).Interface())
+		value := defaultCell(defaults.Field(i).Interface())
 		switch key {
 		case "written":
 			continue
-		case "history_delay": // 0 stands for the default
-			value = shown(new(saltpeter.Settings).DeletionDelay())
-		case "none_waits": // written the other way round
-			key, value = "waiting_wrappers", quoted("true")
+		case "history_delay": // 0 means the default
+			value = defaultCell(new(saltpeter.Settings).DeletionDelay())
+		case "none_waits": // the YAML key has the opposite meaning
+			key, value = "waiting_wrappers", tableCell("true")
 		}
-		wants(settings, fmt.Sprintf("| `%s` |%s|", key, value))
+		assertHasLine(settings, fmt.Sprintf("| `%s` |%s|", key, value))
 	}
 	for _, key := range append(slices.Clone(saltAPIKeys), searchAccessKeys...) {
 		if !strings.Contains(settings, "`"+key+"`") {
@@ -64,7 +63,7 @@ func TestReference(t *testing.T) {
 	node := section("configuration.md", "Settings of one node")
 	fs := pflag.NewFlagSet("", pflag.ContinueOnError)
 	AddFlags(fs)
-	for _, o := range options() {
+	for _, o := range nodeOptions() {
 		name := "`--" + o.flag + "`"
 		if o.short != "" {
 			name = "`-" + o.short + "`, " + name
@@ -74,41 +73,42 @@ func TestReference(t *testing.T) {
 		if f.Value.Type() == "stringSlice" {
 			value = ""
 		}
-		wants(node, fmt.Sprintf("| %s |%s|", name, quoted(value)))
+		assertHasLine(node, fmt.Sprintf("| %s |%s|", name, tableCell(value)))
 	}
 }
 
-// quoted gives the cell of a table with a default, which may be none.
-func quoted(text string) string {
+// tableCell formats a default value, which may be empty, as a Markdown table cell.
+func tableCell(text string) string {
 	if text == "" {
 		return " "
 	}
 	return " `" + text + "` "
 }
 
-// shown gives a default as an operator would write it.
-func shown(v any) string {
+// defaultCell returns the table cell for a default value, written as an operator would write it.
+func defaultCell(v any) string {
 	switch v := v.(type) {
 	case time.Duration:
-		return quoted(units.ShowDuration(v))
+		return tableCell(units.ShowDuration(v))
 	case int64:
-		return quoted(units.ShowSize(v))
+		return tableCell(units.ShowSize(v))
 	case []string, []saltpeter.SaltAPI, saltpeter.SearchAccess, *saltpeter.OIDC, []saltpeter.Channel, map[string]saltpeter.Resource:
-		return quoted("")
+		return tableCell("")
 	default:
-		return quoted(fmt.Sprint(v))
+		return tableCell(fmt.Sprint(v))
 	}
 }
 
-// Each key of a job stands in an example in docs/jobs.md or docs/examples.md, but for those that always give a warning, for people from the Python program.
-func TestEveryKeyHasAnExample(t *testing.T) {
+// Every job key must appear in an example in the documentation. The exceptions are keys from the Python Saltpeter that
+// always cause a warning.
+func TestDocsHaveExampleForEveryJobKey(t *testing.T) {
 	var examples strings.Builder
 	for _, name := range []string{"jobs.md", "examples.md", "rollouts.md", "notifications.md"} {
 		text, err := os.ReadFile("../docs/" + name)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, m := range yamlBlocks.FindAllStringSubmatch(string(text), -1) {
+		for _, m := range yamlExamplePattern.FindAllStringSubmatch(string(text), -1) {
 			examples.WriteString(m[1])
 		}
 	}
@@ -119,31 +119,34 @@ func TestEveryKeyHasAnExample(t *testing.T) {
 	}
 }
 
-// yamlBlocks are the examples of files in a document: blocks marked as such, and what commands write into *.yaml files.
-var yamlBlocks = regexp.MustCompile("(?ms)^```yaml\n(.*?)^```$|\\.yaml <<'END'\n(.*?)^END$")
+// yamlExamplePattern matches the example files in a document: yaml code blocks, and here-documents that are written to
+// *.yaml files.
+var yamlExamplePattern = regexp.MustCompile("(?ms)^```yaml\n(.*?)^```$|\\.yaml <<'END'\n(.*?)^END$")
 
-// The examples in the documents are read without a word, but for those that show how it looks when nothing starts.
-func TestExamplesInDocuments(t *testing.T) {
-	for name, least := range map[string]int{"local.md": 1, "examples.md": 10, "jobs.md": 2, "notifications.md": 2, "configuration.md": 1, "quickstart.md": 1, "search.md": 1, "security.md": 1} {
+// The examples in the documentation must load without problems, except for references to jobs that an example does not
+// define, and differences from the Python Saltpeter.
+func TestDocsExamplesLoadCleanly(t *testing.T) {
+	for name, minExamples := range map[string]int{"local.md": 1, "examples.md": 10, "jobs.md": 2, "notifications.md": 2, "configuration.md": 1, "quickstart.md": 1, "search.md": 1, "security.md": 1} {
 		text, err := os.ReadFile("../docs/" + name)
 		if err != nil {
 			t.Fatal(err)
 		}
 		found := 0
-		for _, m := range yamlBlocks.FindAllStringSubmatch(string(text), -1) {
+		for _, m := range yamlExamplePattern.FindAllStringSubmatch(string(text), -1) {
 			example := m[1] + m[2]
-			if strings.HasPrefix(example, "name: ") { // a node's own file
+			if strings.HasPrefix(example, "name: ") { // a node file, not cluster configuration
 				continue
 			}
 			found++
-			for _, p := range one(example).Problems {
-				if !p.Python && !strings.Contains(p.Message, "no job") && !strings.Contains(p.Message, "no future dates") { // in some years
+			for _, p := range loadYAML(example).Problems {
+				// The dates in the examples will eventually be in the past.
+				if !p.Python && !strings.Contains(p.Message, "no job") && !strings.Contains(p.Message, "no future dates") {
 					t.Errorf("%s: %v in\n%s", name, p, example)
 				}
 			}
 		}
-		if found < least {
-			t.Errorf("%s has %d examples, want %d at least", name, found, least)
+		if found < minExamples {
+			t.Errorf("%s has %d examples, want %d at least", name, found, minExamples)
 		}
 	}
 }

@@ -7,23 +7,24 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// maxRepeats is the most problems of one level that are shown for one key, which is usually a list.
+// maxRepeats is the maximum number of problems of one level that are shown for one key. It mostly affects long lists.
 const maxRepeats = 5
 
-// repeatKey identifies the problems that share a limit.
+// repeatKey identifies a group of problems that share the maxRepeats limit.
 type repeatKey struct {
 	file, path, level string
 	python            bool
 }
 
-// repeatCount counts the problems of a repeatKey.
+// repeatCount counts the problems with one repeatKey.
 type repeatCount struct {
-	total   int
-	summary int // the index in report.problems of the problem that stands for those above the limit
+	total        int
+	summaryIndex int // index in report.problems of the "N more problems" entry
 }
 
-// summarize counts p. Above the limit it returns true, and updates a problem that says how many are left out.
-func (r *report) summarize(p saltpeter.Problem) bool {
+// suppressRepeat counts p, and reports whether it exceeds maxRepeats and should be dropped. In that case it adds or
+// updates a summary problem with the number of dropped problems.
+func (r *report) suppressRepeat(p saltpeter.Problem) bool {
 	if p.Path == "" {
 		return false
 	}
@@ -34,17 +35,17 @@ func (r *report) summarize(p saltpeter.Problem) bool {
 	if r.repeats == nil {
 		r.repeats = make(map[repeatKey]repeatCount)
 	}
-	n := r.repeats[key]
-	n.total++
-	if n.total == maxRepeats+1 {
-		n.summary = len(r.problems)
+	count := r.repeats[key]
+	count.total++
+	if count.total == maxRepeats+1 {
+		count.summaryIndex = len(r.problems)
 		p.Path, p.Source, p.Hint = key.path, "", ""
 		r.problems = append(r.problems, p)
 	}
-	r.repeats[key] = n
-	if n.total <= maxRepeats {
+	r.repeats[key] = count
+	if count.total <= maxRepeats {
 		return false
 	}
-	r.problems[n.summary].Message = units.Count(n.total-maxRepeats, "more problem") + " not shown"
+	r.problems[count.summaryIndex].Message = units.Count(count.total-maxRepeats, "more problem") + " not shown"
 	return true
 }

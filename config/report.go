@@ -11,21 +11,21 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// Levels of a saltpeter.Problem.
+// The values of [saltpeter.Problem.Level].
 const (
-	LevelError   = "error"   // the configuration does not go into force
-	LevelWarning = "warning" // it does, but probably not as meant
-	LevelNote    = "note"    // worth knowing
+	LevelError   = "error"   // the configuration can't be activated
+	LevelWarning = "warning" // the configuration works, but probably not as intended
+	LevelNote    = "note"    // for information only
 )
 
-// report gathers problems. A line that several jobs share by an anchor is reported once.
+// report collects problems. A problem in a line that several jobs share through an anchor is reported only once.
 type report struct {
-	problems []saltpeter.Problem
-	seen     map[seenKey]bool
-	repeats  map[repeatKey]repeatCount
-	errors   int  // all that were found, repeated ones included
-	guessed  int  // missing names for which a near one was looked up
-	former   bool // the files have what the Python program's had
+	problems        []saltpeter.Problem
+	seen            map[seenKey]bool
+	repeats         map[repeatKey]repeatCount
+	errorCount      int  // includes duplicate and suppressed errors
+	suggestionCount int  // number of "did you mean" searches so far
+	isLegacy        bool // the files appear to be written for the Python Saltpeter
 }
 
 type seenKey struct {
@@ -34,51 +34,53 @@ type seenKey struct {
 	message   string
 }
 
-// maxGuessed bounds the missing names for which a near one is looked up: each time all names are looked at.
-const maxGuessed = 20
+// maxSuggestions limits the "did you mean" searches of one report, because each search scans all names.
+const maxSuggestions = 20
 
-// didYouMean suggests names in place of one that is missing. It is empty if none is near, and once there were many.
+// didYouMean returns a hint that suggests known names similar to name. It returns "" if none is similar, or if r has
+// already used maxSuggestions searches.
 func didYouMean[V any](r *report, name string, known map[string]V) string {
-	if r.guessed++; r.guessed > maxGuessed {
+	if r.suggestionCount++; r.suggestionCount > maxSuggestions {
 		return ""
 	}
 	return suggest.Question(name, slices.Collect(maps.Keys(known)))
 }
 
-// maxSuggestible is the most names among which each job may search for a near one.
-const maxSuggestible = 200
+// maxSuggestionCandidates is the maximum number of known names that didYouMeanInJob searches.
+const maxSuggestionCandidates = 200
 
-// didYouMeanInJob is didYouMean for a job's own report. Every job may search, so the number of names is limited too.
+// didYouMeanInJob is like didYouMean for a job's own report. Each job has its own allowance of searches, so it also
+// returns "" if there are too many known names.
 func didYouMeanInJob[V any](r *report, name string, known map[string]V) string {
-	if len(known) > maxSuggestible {
+	if len(known) > maxSuggestionCandidates {
 		return ""
 	}
 	return didYouMean(r, name, known)
 }
 
-// add adds a problem at a place; p.length may be zero.
-func (r *report) add(level string, p place, path, hint, message string) {
-	r.addProblem(problemAt(level, p, path, hint, message, false))
+// add adds a problem at pos, whose length may be zero.
+func (r *report) add(level string, pos position, path, hint, message string) {
+	r.addProblem(newProblem(level, pos, path, hint, message, false))
 }
 
-func problemAt(level string, p place, path, hint, message string, python bool) saltpeter.Problem {
-	problem := saltpeter.Problem{Line: p.line, Col: p.col, Len: p.length, Path: path, Level: level, Message: message, Hint: hint, Source: p.shown(), Python: python}
-	if p.src != nil {
-		problem.File = p.src.name
+func newProblem(level string, pos position, path, hint, message string, python bool) saltpeter.Problem {
+	problem := saltpeter.Problem{Line: pos.line, Col: pos.col, Len: pos.length, Path: path, Level: level, Message: message, Hint: hint, Source: pos.sourceLine(), Python: python}
+	if pos.src != nil {
+		problem.File = pos.src.name
 	}
 	return problem
 }
 
 func (r *report) addProblem(p saltpeter.Problem) {
 	if p.Level == LevelError {
-		r.errors++
+		r.errorCount++
 	}
-	if !r.seen[seenKey{p.File, p.Line, p.Col, p.Message}] && !r.summarize(p) {
+	if !r.seen[seenKey{p.File, p.Line, p.Col, p.Message}] && !r.suppressRepeat(p) {
 		r.appendOnce(p)
 	}
 }
 
-// appendOnce appends a problem unless the report has the same message at the same place.
+// appendOnce appends a problem unless the report already has the same message at the same position.
 func (r *report) appendOnce(p saltpeter.Problem) {
 	key := seenKey{p.File, p.Line, p.Col, p.Message}
 	if r.seen[key] {
@@ -91,73 +93,75 @@ func (r *report) appendOnce(p saltpeter.Problem) {
 	r.problems = append(r.problems, p)
 }
 
-// merge adds what another has gathered.
+// merge adds the problems of another report to r.
 func (r *report) merge(other *report) {
 	for _, p := range other.problems {
 		r.appendOnce(p)
 	}
-	r.errors += other.errors
-	r.former = r.former || other.former
+	r.errorCount += other.errorCount
+	r.isLegacy = r.isLegacy || other.isLegacy
 }
 
-// errorf adds an error; hint may be empty.
-func (r *report) errorf(p place, path, hint, format string, args ...any) {
-	r.add(LevelError, p, path, hint, fmt.Sprintf(format, args...))
+// errorf adds an error. The hint may be empty.
+func (r *report) errorf(pos position, path, hint, format string, args ...any) {
+	r.add(LevelError, pos, path, hint, fmt.Sprintf(format, args...))
 }
 
-func (r *report) warnf(p place, path, hint, format string, args ...any) {
-	r.add(LevelWarning, p, path, hint, fmt.Sprintf(format, args...))
+func (r *report) warnf(pos position, path, hint, format string, args ...any) {
+	r.add(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
 }
 
-// pythonf tells what the Python program did otherwise: a note, and a warning in files that come from there.
-func (r *report) pythonf(p place, path, hint, format string, args ...any) {
-	r.addProblem(problemAt(LevelNote, p, path, hint, fmt.Sprintf(format, args...), true))
+// legacyNotef adds a note about a difference from the Python Saltpeter. promoteLegacyNotes turns it into a warning if
+// the files were written for the Python Saltpeter.
+func (r *report) legacyNotef(pos position, path, hint, format string, args ...any) {
+	r.addProblem(newProblem(LevelNote, pos, path, hint, fmt.Sprintf(format, args...), true))
 }
 
-// alwaysf adds a warning of what was the same under the Python program.
-func (r *report) alwaysf(p place, path, hint, format string, args ...any) {
-	problem := problemAt(LevelWarning, p, path, hint, fmt.Sprintf(format, args...), false)
+// preexistingWarnf adds a warning about behavior that was the same in the Python Saltpeter.
+func (r *report) preexistingWarnf(pos position, path, hint, format string, args ...any) {
+	problem := newProblem(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...), false)
 	problem.Always = true
 	r.addProblem(problem)
 }
 
-// settle gives what is told of the Python program its level.
-func (r *report) settle() {
+// promoteLegacyNotes turns the notes from legacyNotef into warnings if the files were written for the Python Saltpeter.
+func (r *report) promoteLegacyNotes() {
 	for i := range r.problems {
-		if r.problems[i].Python && r.former {
+		if r.problems[i].Python && r.isLegacy {
 			r.problems[i].Level = LevelWarning
 		}
 	}
 }
 
-func (r *report) notef(p place, path, hint, format string, args ...any) {
-	r.add(LevelNote, p, path, hint, fmt.Sprintf(format, args...))
+func (r *report) notef(pos position, path, hint, format string, args ...any) {
+	r.add(LevelNote, pos, path, hint, fmt.Sprintf(format, args...))
 }
 
-// News gives the problems that a running node reports. What the Python program did otherwise is left to those who check the files, and warnings that
-// differ only in their places are one, which says how many they are.
+// News returns the problems that a running node should report. It drops differences from the Python Saltpeter, which
+// only a configuration check shows. Warnings and notes that differ only in position are merged into one that includes
+// their count.
 func News(problems []saltpeter.Problem) []saltpeter.Problem {
-	news, first, more := []saltpeter.Problem{}, map[saltpeter.Problem]int{}, map[int]int{}
+	condensed, indexByKey, duplicates := []saltpeter.Problem{}, map[saltpeter.Problem]int{}, map[int]int{}
 	for _, p := range problems {
-		same := saltpeter.Problem{Level: p.Level, Message: p.Message, Hint: p.Hint}
-		at, known := first[same]
+		key := saltpeter.Problem{Level: p.Level, Message: p.Message, Hint: p.Hint}
+		index, known := indexByKey[key]
 		switch {
 		case p.Python:
 		case known && p.Level != LevelError:
-			more[at]++
+			duplicates[index]++
 		default:
-			first[same] = len(news)
-			news = append(news, p)
+			indexByKey[key] = len(condensed)
+			condensed = append(condensed, p)
 		}
 	}
-	for at, n := range more {
-		news[at].Message += "; the same in " + units.Count(n, "more place")
+	for index, n := range duplicates {
+		condensed[index].Message += "; the same in " + units.Count(n, "more place")
 	}
-	return news
+	return condensed
 }
 
-// count gives the number of problems of one level.
-func count(problems []saltpeter.Problem, level string) int {
+// countLevel returns the number of problems with the given level.
+func countLevel(problems []saltpeter.Problem, level string) int {
 	n := 0
 	for _, p := range problems {
 		if p.Level == level {
@@ -167,7 +171,7 @@ func count(problems []saltpeter.Problem, level string) int {
 	return n
 }
 
-// sortProblems brings them into the order of the files.
+// sortProblems sorts problems by file, line and column.
 func sortProblems(problems []saltpeter.Problem) {
 	slices.SortStableFunc(problems, func(a, b saltpeter.Problem) int {
 		return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line), cmp.Compare(a.Col, b.Col))

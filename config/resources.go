@@ -11,36 +11,36 @@ import (
 
 const resourceHint = "write how many commands may use it at once: 4, or 1 per machine"
 
-// resources reads of what there is only so much.
-func (r settingsReader) resources() {
+// readResources reads the resources setting, which defines each shared resource and its number of slots.
+func (r settingsReader) readResources() {
 	f, ok := r.get("resources")
 	if !ok {
 		return
 	}
 	if f.val.kind != kindMap {
-		r.fail(f, "write resources: {oracle: 4, disk: 1 per machine}", "is %s, expected a mapping", f.val.described())
+		r.fail(f, "write resources: {oracle: 4, disk: 1 per machine}", "is %s, expected a mapping", f.val.describe())
 		return
 	}
-	r.s.Resources = make(map[string]saltpeter.Resource, len(f.val.fields))
-	for _, one := range f.val.fields {
-		path := r.inner("resources." + one.name)
-		if one.name != saltpeter.EveryJob && !calendarName.MatchString(one.name) {
-			r.errorf(one.key.at(), path, "write letters, digits, - and _; or '*' for all jobs", "%s is not a valid resource name", printable(one.name))
+	r.settings.Resources = make(map[string]saltpeter.Resource, len(f.val.fields))
+	for _, entry := range f.val.fields {
+		path := r.keyPath("resources." + entry.name)
+		if entry.name != saltpeter.EveryJob && !namePattern.MatchString(entry.name) {
+			r.errorf(entry.key.pos(), path, "write letters, digits, - and _; or '*' for all jobs", "%s is not a valid resource name", printable(entry.name))
 			continue
 		}
-		text, each := strings.CutSuffix(strings.Join(strings.Fields(one.val.text), " "), " per machine")
-		most, err := strconv.Atoi(text)
-		if err != nil || most < 1 || most > maxMachines {
-			r.errorf(one.at(), path, resourceHint, "is %s", one.val.described())
+		text, perMachine := strings.CutSuffix(strings.Join(strings.Fields(entry.val.text), " "), " per machine")
+		slots, err := strconv.Atoi(text)
+		if err != nil || slots < 1 || slots > maxMachines {
+			r.errorf(entry.pos(), path, resourceHint, "is %s", entry.val.describe())
 			continue
 		}
-		r.s.Resources[one.name] = saltpeter.Resource{Most: most, Each: each}
+		r.settings.Resources[entry.name] = saltpeter.Resource{Most: slots, Each: perMachine}
 	}
 }
 
-// uses reads which resources the job needs.
-func (r jobReader) uses(s *settings) {
-	for _, name := range r.texts("uses", true) {
+// readUses reads the uses key, which lists the resources that the job needs.
+func (r jobReader) readUses(s *settings) {
+	for _, name := range r.readStrings("uses", true) {
 		if _, ok := s.Resources[name]; ok && name != saltpeter.EveryJob {
 			r.job.Uses = append(r.job.Uses, name)
 			continue

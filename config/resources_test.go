@@ -10,26 +10,26 @@ import (
 
 func TestResourcesAndUses(t *testing.T) {
 	const settings = "saltpeter_config: {resources: {oracle: 4, heavy: 1 per machine, '*': 100}}\n"
-	r := one(settings + jobText("uses: [oracle, heavy]"))
+	r := loadYAML(settings + jobYAML("uses: [oracle, heavy]"))
 	if !r.OK() || r.Settings.Resources["heavy"] != (saltpeter.Resource{Most: 1, Each: true}) || r.Settings.Resources["*"].Most != 100 {
 		t.Errorf("%+v %s", r.Settings.Resources, r)
 	}
-	if got := jobOf(t, r, "j").Uses; !slices.Equal(got, []string{"heavy", "oracle"}) {
+	if got := mustFindJob(t, r, "j").Uses; !slices.Equal(got, []string{"heavy", "oracle"}) {
 		t.Errorf("it uses %v", got)
 	}
 	for text, want := range map[string]string{
-		settings + jobText("uses: oracel"):                                 "did you mean oracle?",
-		jobText("uses: disk"):                                              "resources: {disk: 1}",
-		settings + jobText("uses: '*'"):                                    "there is no resource *",
+		settings + jobYAML("uses: oracel"):                                 "did you mean oracle?",
+		jobYAML("uses: disk"):                                              "resources: {disk: 1}",
+		settings + jobYAML("uses: '*'"):                                    "there is no resource *",
 		"saltpeter_config: {resources: {a: none}}\n":                       "how many commands",
 		"saltpeter_config: {resources: {a b: 1}}\n":                        "is not a valid",
 		"saltpeter_config: {resources: [a]}\n":                             "expected a mapping",
-		jobText("overlap: wait\nallow_overlap: 'i know what i am doing!'"): "can't be combined with overlap",
-		jobText("pool: oracle"):                                            "uses",
-		jobText("on_failure: x"):                                           "write in x: after_failure: j",
-		jobText("args: x"):                                                 "write the arguments into command",
+		jobYAML("overlap: wait\nallow_overlap: 'i know what i am doing!'"): "can't be combined with overlap",
+		jobYAML("pool: oracle"):                                            "uses",
+		jobYAML("on_failure: x"):                                           "write in x: after_failure: j",
+		jobYAML("args: x"):                                                 "write the arguments into command",
 	} {
-		if r := one(text); !strings.Contains(r.String(), want) {
+		if r := loadYAML(text); !strings.Contains(r.String(), want) {
 			t.Errorf("%s gives %s, want %q", text, r, want)
 		}
 	}
@@ -48,7 +48,7 @@ func TestParameterProblems(t *testing.T) {
 		"parameters: {A: 'x+'}":                    "A has no value unless someone gives one",
 		"parameters: A":                            "a pattern for each variable",
 	} {
-		if r := one(jobText(keys)); r.OK() || !strings.Contains(r.String(), want) {
+		if r := loadYAML(jobYAML(keys)); r.OK() || !strings.Contains(r.String(), want) {
 			t.Errorf("%s gives %s, want %q", keys, r, want)
 		}
 	}
@@ -56,8 +56,8 @@ func TestParameterProblems(t *testing.T) {
 		`deploy "$V"`: false, `deploy $V`: true, `deploy --v=$V`: true, `X=$V; echo '$V' "${V}"`: false,
 		`deploy "$(echo $V)"`: true, `echo ${#V}`: false,
 	} {
-		text := strings.Replace(jobText("parameters: {V: '.*'}\nenv: {V: x}"), "command: c", "command: '"+strings.ReplaceAll(command, "'", "''")+"'", 1)
-		if r := one(text); strings.Contains(r.String(), "is not quoted") != warned {
+		text := strings.Replace(jobYAML("parameters: {V: '.*'}\nenv: {V: x}"), "command: c", "command: '"+strings.ReplaceAll(command, "'", "''")+"'", 1)
+		if r := loadYAML(text); strings.Contains(r.String(), "is not quoted") != warned {
 			t.Errorf("%s gives %s", command, r)
 		}
 	}
@@ -65,8 +65,8 @@ func TestParameterProblems(t *testing.T) {
 
 func TestAfterSeveralJobs(t *testing.T) {
 	job := func(name, keys string) string { return name + ": {command: c, targets: a, " + keys + "}\n" }
-	r := one(job("a", "schedule: never") + job("b", "schedule: never") + job("c", "after: [a, b]") + job("d", "after_failure: a"))
-	if !r.OK() || !slices.Equal(jobOf(t, r, "c").Before(), []string{"a", "b"}) || jobOf(t, r, "d").AfterFailure != "a" {
+	r := loadYAML(job("a", "schedule: never") + job("b", "schedule: never") + job("c", "after: [a, b]") + job("d", "after_failure: a"))
+	if !r.OK() || !slices.Equal(mustFindJob(t, r, "c").Before(), []string{"a", "b"}) || mustFindJob(t, r, "d").AfterFailure != "a" {
 		t.Error(r)
 	}
 	for text, want := range map[string]string{
@@ -75,7 +75,7 @@ func TestAfterSeveralJobs(t *testing.T) {
 		job("a", "schedule: never, after_failure: a"):                                                              "a → a",
 		job("a", "after: [b, c]") + job("b", "after: c") + job("c", "after: [d, a]") + job("d", "schedule: never"): "forever",
 	} {
-		if r := one(text); r.OK() || !strings.Contains(r.String(), want) {
+		if r := loadYAML(text); r.OK() || !strings.Contains(r.String(), want) {
 			t.Errorf("%s gives %s, want %q", text, r, want)
 		}
 	}

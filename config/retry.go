@@ -9,57 +9,58 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// retryKeys are what retry may hold.
+// retryKeys lists the valid keys of a job's retry mapping.
 var retryKeys = []string{"times", "delay", "lost"}
 
 const (
-	maxRetries   = 100
-	maxDelay     = 7 * 24 * time.Hour
-	defaultDelay = time.Minute
+	maxRetries        = 100
+	maxRetryDelay     = 7 * 24 * time.Hour
+	defaultRetryDelay = time.Minute
 )
 
-// retry reads how often the job is tried again where it failed.
-func (r jobReader) retry() {
+// readRetry reads the retry key, which is either a number of retries or a mapping with retryKeys.
+func (r jobReader) readRetry() {
 	f, ok := r.get("retry")
 	if !ok {
 		return
 	}
 	if f.val.kind != kindMap {
-		if n := r.number("retry", 0, 0, maxRetries); n > 0 {
-			r.job.Retry = saltpeter.Retry{Times: n, Delay: defaultDelay}
+		if n := r.readInt("retry", 0, 0, maxRetries); n > 0 {
+			r.job.Retry = saltpeter.Retry{Times: n, Delay: defaultRetryDelay}
 		}
 		return
 	}
-	in := r.within(f, retryKeys)
-	got := saltpeter.Retry{
-		Times: in.number("times", 1, 0, maxRetries), Delay: in.duration("delay", defaultDelay, 0, maxDelay), Lost: in.flag("lost", false),
+	sub := r.subReader(f, retryKeys)
+	retry := saltpeter.Retry{
+		Times: sub.readInt("times", 1, 0, maxRetries), Delay: sub.readDuration("delay", defaultRetryDelay, 0, maxRetryDelay), Lost: sub.readBool("lost", false),
 	}
-	in.unknownOf("retry", retryKeys)
-	in.emptied()
-	if got.Times == 0 {
+	sub.rejectUnknownKeys("retry", retryKeys)
+	sub.warnEmptyKeys()
+	if retry.Times == 0 {
 		return
 	}
-	r.job.Retry = got
-	if isDueWithin(&r.job.Schedule, got.Delay) {
+	r.job.Retry = retry
+	if isDueWithin(&r.job.Schedule, retry.Delay) {
 		r.warn(f, "make the delay shorter",
 			"never happens: the job is due again after %s, and a new run replaces a pending retry",
-			units.ShowDuration(longestPause(&r.job.Schedule)))
+			units.ShowDuration(longestInterval(&r.job.Schedule)))
 	}
 }
 
 // isDueWithin reports whether a schedule is always due again within d.
 func isDueWithin(s *saltpeter.Schedule, d time.Duration) bool {
-	every := longestPause(s)
-	return every > 0 && every <= d
+	interval := longestInterval(s)
+	return interval > 0 && interval <= d
 }
 
-// longestPause gives the longest time between two of the next starts of a schedule, 0 where it can't be said.
-func longestPause(s *saltpeter.Schedule) (longest time.Duration) {
+// longestInterval returns the longest of the next 100 intervals between the schedule's ticks. It returns 0 if the
+// schedule ends before that.
+func longestInterval(s *saltpeter.Schedule) (longest time.Duration) {
 	compiled := cronexpr.Of(s)
-	last, due := compiled.NextUnix(time.Now().Unix())
+	last, hasLast := compiled.NextUnix(time.Now().Unix())
 	for range 100 {
-		next, again := compiled.NextUnix(last)
-		if !due || !again {
+		next, hasNext := compiled.NextUnix(last)
+		if !hasLast || !hasNext {
 			return 0
 		}
 		longest, last = max(longest, time.Duration(next-last)*time.Second), next
@@ -67,36 +68,38 @@ func longestPause(s *saltpeter.Schedule) (longest time.Duration) {
 	return longest
 }
 
-// stopAfter reads after how many failures no further batch starts: a number of machines or a share.
-func (r jobReader) stopAfter() {
+// readStopAfterFailures reads the failure limit after which no further batch starts. It is a number of machines or a
+// percentage.
+func (r jobReader) readStopAfterFailures() {
 	f, ok := r.get("stop_after_failures")
 	if !ok {
 		return
 	}
-	if text, _ := f.val.asText(); strings.HasSuffix(strings.TrimSpace(text), "%") {
-		r.job.StopAfter.Share = r.share("stop_after_failures", 0, nil)
+	if text, _ := f.val.pythonStr(); strings.HasSuffix(strings.TrimSpace(text), "%") {
+		r.job.StopAfter.Share = r.readPercentage("stop_after_failures", 0, nil)
 	} else {
-		r.job.StopAfter.Machines = r.number("stop_after_failures", 0, 1, maxMachines)
+		r.job.StopAfter.Machines = r.readInt("stop_after_failures", 0, 1, maxMachines)
 	}
-	_, usesResources := r.get("uses") // then machines start in turns, too
+	_, usesResources := r.get("uses") // resources also make machines start in turns
 	if r.job.Batch.Size == 0 && !usesResources {
 		r.warn(f, "add batch_size, such as 10%", "has no effect without batch_size: all machines start at once")
 	}
 }
 
-// maxSplay is as long as a wrapper is let wait on its machine.
+// maxSplay is the longest time that a wrapper may wait before it starts the command.
 const maxSplay = 24 * time.Hour
 
-// splay reads over which time the starts are spread.
-func (r jobReader) splay() {
-	r.job.Splay = r.duration("splay", 0, 0, maxSplay)
+// readSplay reads the splay key, the period over which the starts on different machines are spread.
+func (r jobReader) readSplay() {
+	r.job.Splay = r.readDuration("splay", 0, 0, maxSplay)
 	if f, ok := r.get("splay"); ok && r.job.Splay > 0 && !r.job.UseWrapper {
 		r.fail(f, "leave out splay or use_wrapper: false", "needs the wrapper, which does the waiting on each machine")
 	}
 }
 
-// warnOfUnfinishedReplacement warns of keys that can keep a start from happening after it has killed the previous run.
-func (r jobReader) warnOfUnfinishedReplacement() {
+// warnIfReplaceMayNotStart warns if a job with overlap: replace has keys that can prevent the new run from starting
+// after it has killed the previous one.
+func (r jobReader) warnIfReplaceMayNotStart() {
 	j := r.job
 	f, ok := r.get("overlap")
 	switch {
@@ -113,8 +116,8 @@ func (r jobReader) warnOfUnfinishedReplacement() {
 	}
 }
 
-// warnOfDelaysBeyondStartWithin warns of a retry delay or splay that is at least as long as start_within.
-func (r jobReader) warnOfDelaysBeyondStartWithin() {
+// warnIfDelaysExceedStartWithin warns if the retry delay or splay is at least as long as start_within.
+func (r jobReader) warnIfDelaysExceedStartWithin() {
 	limit := r.job.StartWithin
 	if limit == 0 {
 		return

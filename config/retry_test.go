@@ -5,12 +5,13 @@ import (
 	"testing"
 )
 
-// In a zone with summer time one week a year is an hour longer than the others: there a retry after a week still comes before the next start.
-func TestRetryIsHeldAgainstTheScheduleInItsZone(t *testing.T) {
-	for zone, never := range map[string]bool{"UTC": true, "Asia/Tokyo": true, "Europe/Zurich": false} {
-		r := one("j: {schedule: '@weekly', timezone: " + zone + ", command: c, targets: a, retry: {delay: 7d}}")
-		if got := strings.Contains(r.String(), "never happens: the job is due again after 7d"); !r.OK() || got != never {
-			t.Errorf("%s: said that it never happens: %v, want %v\n%s", zone, got, never, r)
+// With daylight saving time, one week a year is an hour longer. In that week, a retry after seven days still happens
+// before the next tick.
+func TestRetryDelayWarningUsesTimeZone(t *testing.T) {
+	for zone, wantWarning := range map[string]bool{"UTC": true, "Asia/Tokyo": true, "Europe/Zurich": false} {
+		r := loadYAML("j: {schedule: '@weekly', timezone: " + zone + ", command: c, targets: a, retry: {delay: 7d}}")
+		if got := strings.Contains(r.String(), "never happens: the job is due again after 7d"); !r.OK() || got != wantWarning {
+			t.Errorf("%s: said that it never happens: %v, want %v\n%s", zone, got, wantWarning, r)
 		}
 	}
 }
@@ -25,7 +26,7 @@ func TestWarningsForCombinedKeys(t *testing.T) {
 		"stop_after_failures: 1":                "has no effect without batch_size",
 		"stop_after_failures: 1, uses: db":      "",
 	} {
-		r := one("saltpeter_config: {resources: {db: 1}}\n" +
+		r := loadYAML("saltpeter_config: {resources: {db: 1}}\n" +
 			"j: {schedule: '@daily', command: c, targets: a, " + keys + "}")
 		if !r.OK() || len(r.Problems) != min(len(want), 1) || !strings.Contains(r.String(), want) {
 			t.Errorf("%s: want the warning %q, got\n%s", keys, want, r)
@@ -41,7 +42,7 @@ func TestReplaceWarnsIfNothingMayStart(t *testing.T) {
 		"start_within: 1h":                      false,
 		"uses: db, batch_size: 1":               false,
 	} {
-		r := one("saltpeter_config: {resources: {db: 1}}\n" +
+		r := loadYAML("saltpeter_config: {resources: {db: 1}}\n" +
 			"j: {schedule: '@daily', command: c, targets: a, overlap: replace, " + keys + "}")
 		if got := strings.Contains(r.String(), "without replacing them"); got != warns || !r.OK() {
 			t.Errorf("%s: %s", keys, r)
@@ -49,9 +50,9 @@ func TestReplaceWarnsIfNothingMayStart(t *testing.T) {
 	}
 }
 
-func TestReplaceWarnsOfSplayBeyondInterval(t *testing.T) {
+func TestReplaceWarnsIfSplayExceedsInterval(t *testing.T) {
 	for splay, warns := range map[string]bool{"2h": true, "30m": false} {
-		r := one("j: {schedule: '@hourly', command: c, targets: a, overlap: replace, splay: " + splay + "}")
+		r := loadYAML("j: {schedule: '@hourly', command: c, targets: a, overlap: replace, splay: " + splay + "}")
 		if got := strings.Contains(r.String(), "never starts on some machines"); got != warns {
 			t.Errorf("splay: %s: %s", splay, r)
 		}

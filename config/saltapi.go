@@ -10,16 +10,16 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// maxEndpoints bounds salt_api: each is asked how it is every few seconds, by every node.
+// maxEndpoints limits the entries of salt_api, because every node checks the health of each one every few seconds.
 const maxEndpoints = 32
 
-// saltAPIKeys are what an entry of salt_api may hold.
+// saltAPIKeys lists the valid keys of a salt_api entry.
 var saltAPIKeys = []string{"url", "eauth", "user", "password_file", "password_env", "ca_file", "insecure"}
 
 const saltAPIHint = "write salt_api: [{url: 'https://salt:8000', eauth: sharedsecret, user: saltpeter, password_file: /etc/saltpeter-salt-api}]"
 
-// saltAPI reads the endpoints of Salt masters on which no node stands.
-func (r settingsReader) saltAPI() {
+// readSaltAPI reads the salt-api endpoints, which are used for Salt masters that don't run a node.
+func (r settingsReader) readSaltAPI() {
 	f, ok := r.get("salt_api")
 	if !ok {
 		return
@@ -34,71 +34,72 @@ func (r settingsReader) saltAPI() {
 	}
 	seen := make(map[string]bool)
 	for i, v := range f.val.list {
-		e := field{fmt.Sprintf("salt_api[%d]", i), f.key, v}
+		item := field{fmt.Sprintf("salt_api[%d]", i), f.key, v}
 		if v.kind != kindMap {
-			r.fail(e, saltAPIHint, "is %s, expected a mapping with url, eauth, user and password_file", v.kind)
+			r.fail(item, saltAPIHint, "is %s, expected a mapping with url, eauth, user and password_file", v.kind)
 			continue
 		}
-		endpoint := r.endpoint(e)
+		endpoint := r.readEndpoint(item)
 		if endpoint.URL != "" && seen[endpoint.URL] {
-			r.fail(e, "leave one out", "the endpoint %s appears twice", endpoint.URL)
+			r.fail(item, "leave one out", "the endpoint %s appears twice", endpoint.URL)
 		}
 		seen[endpoint.URL] = true
-		r.s.SaltAPI = append(r.s.SaltAPI, endpoint)
+		r.settings.SaltAPI = append(r.settings.SaltAPI, endpoint)
 	}
 }
 
-// endpoint reads one entry.
-func (r settingsReader) endpoint(e field) saltpeter.SaltAPI {
-	in := r.within(e, saltAPIKeys)
-	in.secret = true
+// readEndpoint reads one entry of salt_api.
+func (r settingsReader) readEndpoint(item field) saltpeter.SaltAPI {
+	sub := r.subReader(item, saltAPIKeys)
+	sub.secret = true
 	out := saltpeter.SaltAPI{
-		EAuth: in.matching("eauth", variableName, "write the module of external_auth: sharedsecret, pam, ldap, file, ..."),
-		User:  in.matching("user", userForm, "write a user of external_auth"),
-		URL:   in.endpointURL(), PasswordFile: in.absolute("password_file"), CAFile: in.absolute("ca_file"),
-		Insecure: in.flag("insecure", false),
+		EAuth: sub.readRequiredMatch("eauth", variableNamePattern, "write the module of external_auth: sharedsecret, pam, ldap, file, ..."),
+		User:  sub.readRequiredMatch("user", userPattern, "write a user of external_auth"),
+		URL:   sub.readEndpointURL(), PasswordFile: sub.readAbsolutePath("password_file"), CAFile: sub.readAbsolutePath("ca_file"),
+		Insecure: sub.readBool("insecure", false),
 	}
-	out.PasswordEnv = in.optional("password_env", variableName, variableHint+", such as SALT_API_PASSWORD")
-	if f, ok := in.m.field("password"); ok {
-		in.used["password"] = true
-		// At the key, and without the value: problems are shown.
-		in.errorf(f.key.at(), in.inner("password"), "write password_file: /path or password_env: NAME",
+	out.PasswordEnv = sub.readOptionalMatch("password_env", variableNamePattern, variableHint+", such as SALT_API_PASSWORD")
+	if f, ok := sub.mapping.field("password"); ok {
+		sub.used["password"] = true
+		// Point at the key and leave the password out of the message, because problems are displayed.
+		sub.errorf(f.key.pos(), sub.keyPath("password"), "write password_file: /path or password_env: NAME",
 			"a password can't be written here: every node stores and shows the configuration")
 	} else if (out.PasswordFile == "") == (out.PasswordEnv == "") {
-		in.errorf(e.at(), in.path, "write one of password_file: /path and password_env: NAME", "needs password_file or password_env")
+		sub.errorf(item.pos(), sub.path, "write one of password_file: /path and password_env: NAME", "needs password_file or password_env")
 	}
 	if out.Insecure && out.CAFile != "" {
-		f, _ := in.get("insecure")
-		in.fail(f, "leave out insecure or ca_file", "insecure accepts any certificate, so ca_file has no effect")
+		f, _ := sub.get("insecure")
+		sub.fail(f, "leave out insecure or ca_file", "insecure accepts any certificate, so ca_file has no effect")
 	}
-	in.exposedEndpoint(&out)
-	in.unknownOf("salt_api", saltAPIKeys)
+	sub.warnInsecureEndpoint(&out)
+	sub.rejectUnknownKeys("salt_api", saltAPIKeys)
 	return out
 }
 
-var userForm = regexp.MustCompile(`^[^\x00-\x20\x7f]{1,256}$`)
+var userPattern = regexp.MustCompile(`^[^\x00-\x20\x7f]{1,256}$`)
 
-// matching gives a text that must be there, of a form.
-func (r *reader) matching(key string, form *regexp.Regexp, hint string) string {
+// readRequiredMatch returns the string value of a required key, which must match pattern.
+func (r *mapReader) readRequiredMatch(key string, pattern *regexp.Regexp, hint string) string {
 	if _, ok := r.get(key); !ok {
-		r.errorf(r.m.at(), r.inner(key), hint, "%s is missing", key)
+		r.errorf(r.mapping.pos(), r.keyPath(key), hint, "%s is missing", key)
 	}
-	return r.optional(key, form, hint)
+	return r.readOptionalMatch(key, pattern, hint)
 }
 
-// optional is matching for a key that may be left out.
-func (r *reader) optional(key string, form *regexp.Regexp, hint string) string {
-	text := r.text(key, "")
-	if f, _ := r.get(key); text != "" && !form.MatchString(text) {
+// readOptionalMatch returns the string value of an optional key, which must match pattern. It returns "" if the key is
+// absent or invalid.
+func (r *mapReader) readOptionalMatch(key string, pattern *regexp.Regexp, hint string) string {
+	text := r.readString(key, "")
+	if f, _ := r.get(key); text != "" && !pattern.MatchString(text) {
 		r.fail(f, hint, "this is not valid: check the allowed values")
 		return ""
 	}
 	return text
 }
 
-// absolute gives a file's path, empty where there is none.
-func (r *reader) absolute(key string) string {
-	text := r.text(key, "")
+// readAbsolutePath returns the absolute file path in key, or "" if the key is absent or invalid.
+func (r *mapReader) readAbsolutePath(key string) string {
+	text := r.readString(key, "")
 	if text != "" && !filepath.IsAbs(text) {
 		f, _ := r.get(key)
 		r.fail(f, "write the file's absolute path, the same on every node", "is not an absolute file path")
@@ -107,23 +108,23 @@ func (r *reader) absolute(key string) string {
 	return text
 }
 
-func (r *reader) endpointURL() string {
+func (r *mapReader) readEndpointURL() string {
 	const hint = "for example, https://salt.example:8000"
 	f, ok := r.get("url")
 	if !ok {
-		r.errorf(r.m.at(), r.inner("url"), hint, "url is missing")
+		r.errorf(r.mapping.pos(), r.keyPath("url"), hint, "url is missing")
 		return ""
 	}
-	text := r.text("url", "")
-	if err := checkEndpoint(text); err != nil {
+	text := r.readString("url", "")
+	if err := checkEndpointURL(text); err != nil {
 		r.fail(f, hint, "%v", err)
 		return ""
 	}
 	return text
 }
 
-// checkEndpoint says what is wrong without the text: it may hold a password.
-func checkEndpoint(text string) error {
+// checkEndpointURL validates the URL of a salt-api. The error does not include the URL, which may contain a password.
+func checkEndpointURL(text string) error {
 	u, err := url.Parse(text)
 	switch {
 	case err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https"):

@@ -24,7 +24,7 @@ func TestSaltAPI(t *testing.T) {
 		{"url: 'https://sp:hunter2@salt', eauth: pam, user: sp, password_file: /a", "can't contain a user or password"},
 		{"url: salt, eauth: pam, user: sp, password_file: /a", "not the address of a salt-api"},
 	} {
-		r := one("saltpeter_config: {salt_api: [{" + c.entry + "}]}\n")
+		r := loadYAML("saltpeter_config: {salt_api: [{" + c.entry + "}]}\n")
 		if r.OK() || !strings.Contains(r.String(), c.want) || !strings.Contains(r.String(), "salt_api[0]") || strings.Contains(r.String(), "hunter2") {
 			t.Errorf("%s gives\n%swant %q", c.entry, r, c.want)
 		}
@@ -33,11 +33,11 @@ func TestSaltAPI(t *testing.T) {
 		"salt_api: x": "expected a list of endpoints", "salt_api: [x]": "a mapping with url",
 		"salt_api: [{" + good + "password_file: /a}, {" + good + "password_file: /b}]": "appears twice",
 	} {
-		if r := one("saltpeter_config: {" + text + "}\n"); r.OK() || !strings.Contains(r.String(), want) {
+		if r := loadYAML("saltpeter_config: {" + text + "}\n"); r.OK() || !strings.Contains(r.String(), want) {
 			t.Errorf("%s gives\n%swant %q", text, r, want)
 		}
 	}
-	r := one("saltpeter_config: {salt_api: [{" + good + "password_file: /a, ca_file: /b}, {url: 'http://127.0.0.1:8000/api', eauth: file, user: x, password_env: P, insecure: off}]}\n")
+	r := loadYAML("saltpeter_config: {salt_api: [{" + good + "password_file: /a, ca_file: /b}, {url: 'http://127.0.0.1:8000/api', eauth: file, user: x, password_env: P, insecure: off}]}\n")
 	want := []saltpeter.SaltAPI{
 		{URL: "https://salt:8000", EAuth: "pam", User: "sp", PasswordFile: "/a", CAFile: "/b"},
 		{URL: "http://127.0.0.1:8000/api", EAuth: "file", User: "x", PasswordEnv: "P"},

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// kind is the type of a value in the files, after YAML 1.1.
+// kind is the YAML 1.1 type of a value.
 type kind uint8
 
 const (
@@ -17,71 +17,72 @@ const (
 	kindBool
 	kindInt
 	kindFloat
-	kindDate // kept as the text that was written
-	kindText
+	kindDate // stored as the original text
+	kindString
 	kindList
 	kindMap
 )
 
-var kindWords = [...]string{
+var kindDescriptions = [...]string{
 	kindNull: "empty", kindBool: "a boolean", kindInt: "a number", kindFloat: "a number", kindDate: "a date",
-	kindText: "a string", kindList: "a list", kindMap: "a mapping",
+	kindString: "a string", kindList: "a list", kindMap: "a mapping",
 }
 
-func (k kind) String() string { return kindWords[k] }
+func (k kind) String() string { return kindDescriptions[k] }
 
-// PyYAML's own expressions for unquoted scalars. Go's YAML libraries follow other rules, so none of their types is used.
+// These are PyYAML's patterns for unquoted scalars. Go's YAML libraries follow different rules, so their type detection
+// is not used.
 var (
-	intForm  = regexp.MustCompile(`^(?:[-+]?0b[0-1_]+|[-+]?0[0-7_]+|[-+]?(?:0|[1-9][0-9_]*)|[-+]?0x[0-9a-fA-F_]+|[-+]?[1-9][0-9_]*(?::[0-5]?[0-9])+)$`)
-	realForm = regexp.MustCompile(`^(?:[-+]?[0-9][0-9_]*\.[0-9_]*(?:[eE][-+][0-9]+)?|\.[0-9][0-9_]*(?:[eE][-+][0-9]+)?|` +
+	intPattern   = regexp.MustCompile(`^(?:[-+]?0b[0-1_]+|[-+]?0[0-7_]+|[-+]?(?:0|[1-9][0-9_]*)|[-+]?0x[0-9a-fA-F_]+|[-+]?[1-9][0-9_]*(?::[0-5]?[0-9])+)$`)
+	floatPattern = regexp.MustCompile(`^(?:[-+]?[0-9][0-9_]*\.[0-9_]*(?:[eE][-+][0-9]+)?|\.[0-9][0-9_]*(?:[eE][-+][0-9]+)?|` +
 		`[-+]?[0-9][0-9_]*(?::[0-5]?[0-9])+\.[0-9_]*|[-+]?\.(?:inf|Inf|INF)|\.(?:nan|NaN|NAN))$`)
-	dateForm = regexp.MustCompile(`^(?:[0-9]{4}-[0-9]{2}-[0-9]{2}|[0-9]{4}-[0-9][0-9]?-[0-9][0-9]?(?:[Tt]|[ \t]+)[0-9][0-9]?:[0-9]{2}:[0-9]{2}` +
+	datePattern = regexp.MustCompile(`^(?:[0-9]{4}-[0-9]{2}-[0-9]{2}|[0-9]{4}-[0-9][0-9]?-[0-9][0-9]?(?:[Tt]|[ \t]+)[0-9][0-9]?:[0-9]{2}:[0-9]{2}` +
 		`(?:\.[0-9]*)?(?:[ \t]*(?:Z|[-+][0-9][0-9]?(?::[0-9]{2})?))?)$`)
 )
 
-// scalar is one resolved scalar.
+// scalar is the type and parsed value of a YAML scalar.
 type scalar struct {
-	kind kind
-	yes  bool     // of kindBool
-	num  *big.Int // of kindInt
-	real float64  // of kindFloat
+	kind     kind
+	boolVal  bool     // for kindBool
+	intVal   *big.Int // for kindInt
+	floatVal float64  // for kindFloat
 }
 
-// resolve reads the text of an unquoted scalar as PyYAML does.
-func resolve(text string) scalar {
+// resolveScalar determines the type and value of an unquoted scalar in the same way as PyYAML.
+func resolveScalar(text string) scalar {
 	switch text {
 	case "", "~", "null", "Null", "NULL":
 		return scalar{kind: kindNull}
 	case "yes", "Yes", "YES", "true", "True", "TRUE", "on", "On", "ON":
-		return scalar{kind: kindBool, yes: true}
+		return scalar{kind: kindBool, boolVal: true}
 	case "no", "No", "NO", "false", "False", "FALSE", "off", "Off", "OFF":
 		return scalar{kind: kindBool}
 	}
 	if c := text[0]; c != '-' && c != '+' && c != '.' && (c < '0' || c > '9') {
-		return scalar{kind: kindText}
+		return scalar{kind: kindString}
 	}
 	switch {
-	case intForm.MatchString(text):
-		if n := readInt(text); n != nil {
-			return scalar{kind: kindInt, num: n}
+	case intPattern.MatchString(text):
+		if n := parseInt(text); n != nil {
+			return scalar{kind: kindInt, intVal: n}
 		}
-	case realForm.MatchString(text):
-		if f, ok := readReal(text); ok {
-			return scalar{kind: kindFloat, real: f}
+	case floatPattern.MatchString(text):
+		if f, ok := parseFloat(text); ok {
+			return scalar{kind: kindFloat, floatVal: f}
 		}
-	case dateForm.MatchString(text):
+	case datePattern.MatchString(text):
 		return scalar{kind: kindDate}
 	}
-	return scalar{kind: kindText}
+	return scalar{kind: kindString}
 }
 
-// maxDigits bounds the numbers that are worked out; longer ones stay texts.
+// maxDigits is the maximum length of a number. Longer numbers are treated as strings.
 const maxDigits = 100
 
-// readInt gives the value of a text that intForm matches, nil where there is no digit in it.
-func readInt(text string) *big.Int {
+// parseInt returns the value of a string that matches intPattern, or nil if it has no digits or too many.
+func parseInt(text string) *big.Int {
 	digits := strings.ReplaceAll(text, "_", "")
-	sign := strings.HasPrefix(digits, "-")
+	negative := strings.HasPrefix(digits, "-")
 	digits = strings.TrimLeft(digits, "+-")
 	if len(digits) > maxDigits {
 		return nil
@@ -96,21 +97,21 @@ func readInt(text string) *big.Int {
 	case len(digits) > 1 && digits[0] == '0':
 		n, ok = n.SetString(digits[1:], 8)
 	case strings.Contains(digits, ":"):
-		n, ok = base60(digits), true
+		n, ok = parseBase60(digits), true
 	default:
 		n, ok = n.SetString(digits, 10)
 	}
 	if !ok {
 		return nil
 	}
-	if sign {
+	if negative {
 		n.Neg(n)
 	}
 	return n
 }
 
-// base60 reads 1:30 as 90, as YAML 1.1 does.
-func base60(digits string) *big.Int {
+// parseBase60 parses a YAML 1.1 base 60 integer. For example, 1:30 is 90.
+func parseBase60(digits string) *big.Int {
 	n, sixty := new(big.Int), big.NewInt(60)
 	for part := range strings.SplitSeq(digits, ":") {
 		if p, ok := new(big.Int).SetString(part, 10); ok {
@@ -120,29 +121,30 @@ func base60(digits string) *big.Int {
 	return n
 }
 
-// readReal gives the value of a text that realForm matches.
-func readReal(text string) (float64, bool) {
-	low := strings.ToLower(strings.ReplaceAll(text, "_", ""))
-	switch strings.TrimLeft(low, "+-") {
+// parseFloat returns the value of a string that matches floatPattern.
+func parseFloat(text string) (float64, bool) {
+	lower := strings.ToLower(strings.ReplaceAll(text, "_", ""))
+	switch strings.TrimLeft(lower, "+-") {
 	case ".inf":
-		if low[0] == '-' {
+		if lower[0] == '-' {
 			return math.Inf(-1), true
 		}
 		return math.Inf(1), true
 	case ".nan":
 		return math.NaN(), true
 	}
-	if len(low) > maxDigits {
+	if len(lower) > maxDigits {
 		return 0, false
 	}
-	whole, sign := strings.TrimLeft(low, "+-"), 1.0
-	if low[0] == '-' {
+	unsigned, sign := strings.TrimLeft(lower, "+-"), 1.0
+	if lower[0] == '-' {
 		sign = -1
 	}
 	value := 0.0
-	for part := range strings.SplitSeq(whole, ":") {
+	for part := range strings.SplitSeq(unsigned, ":") {
 		p, err := strconv.ParseFloat(part, 64)
-		if err != nil && !errors.Is(err, strconv.ErrRange) { // out of range is infinite, as in Python
+		// An out-of-range value becomes infinity, as in Python.
+		if err != nil && !errors.Is(err, strconv.ErrRange) {
 			return 0, false
 		}
 		value = value*60 + p
@@ -150,18 +152,19 @@ func readReal(text string) (float64, bool) {
 	return sign * value, true
 }
 
-// odd says how YAML 1.1 reads a number that people may read otherwise: the name of the form, empty for plain ones.
-func odd(text string) string {
-	bare := strings.TrimLeft(text, "+-")
+// unusualBase returns the name of the base in which YAML 1.1 reads a number, such as "octal" for 010. It returns "" if
+// the number has the same value as in decimal.
+func unusualBase(text string) string {
+	digits := strings.TrimLeft(text, "+-")
 	switch {
-	case strings.HasPrefix(bare, "0b"):
+	case strings.HasPrefix(digits, "0b"):
 		return "binary"
-	case strings.HasPrefix(bare, "0x"):
+	case strings.HasPrefix(digits, "0x"):
 		return "hexadecimal"
-	case strings.Contains(bare, ":"):
+	case strings.Contains(digits, ":"):
 		return "base 60"
-	case len(bare) > 1 && bare[0] == '0' && !strings.Contains(bare, "."):
-		if len(bare) == 2 { // 00 to 07: the same number in both readings
+	case len(digits) > 1 && digits[0] == '0' && !strings.Contains(digits, "."):
+		if len(digits) == 2 { // 00 to 07 are the same in octal and decimal
 			return ""
 		}
 		return "octal"
@@ -169,19 +172,20 @@ func odd(text string) string {
 	return ""
 }
 
-// otherReading gives what a person means by a number of an odd form: 010 is ten, 1:30 stays what it is.
-func otherReading(text string) string {
-	bare := strings.ReplaceAll(strings.TrimLeft(text, "+-"), "_", "")
-	if odd(text) == "octal" {
-		if bare = strings.TrimLeft(bare, "0"); bare == "" {
+// intendedNumber returns what a user probably means by a number in an unusual base. For example, 010 becomes 10, and
+// 1:30 is unchanged.
+func intendedNumber(text string) string {
+	digits := strings.ReplaceAll(strings.TrimLeft(text, "+-"), "_", "")
+	if unusualBase(text) == "octal" {
+		if digits = strings.TrimLeft(digits, "0"); digits == "" {
 			return "0"
 		}
 	}
-	return bare
+	return digits
 }
 
-// pythonReal gives a float as Python's str() does.
-func pythonReal(f float64) string {
+// formatPythonFloat formats f like Python's str().
+func formatPythonFloat(f float64) string {
 	switch {
 	case math.IsInf(f, 1):
 		return "inf"

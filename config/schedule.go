@@ -11,43 +11,43 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// fieldNames are the keys of a schedule; all but sec and year must be written.
-var fieldNames = []string{"sec", "min", "hour", "dom", "mon", "dow", "year"}
+// scheduleFields lists the keys that define a schedule field by field. All except sec and year are required.
+var scheduleFields = []string{"sec", "min", "hour", "dom", "mon", "dow", "year"}
 
-var requiredFields = []string{"min", "hour", "dom", "mon", "dow"}
+var requiredScheduleFields = []string{"min", "hour", "dom", "mon", "dow"}
 
-// compiler compiles schedules and remembers them for the time of one load: many jobs share a schedule.
-type compiler struct {
-	done      map[compileKey]compiled
+// scheduleCompiler compiles schedules and caches them for the duration of one load, because many jobs share a schedule.
+type scheduleCompiler struct {
+	cache     map[compileKey]compileResult
 	calendars calendars
 }
 
 type compileKey struct {
-	expr    string
-	fields  cronexpr.Fields
-	zone    string
-	or, and bool
+	expr               string
+	fields             cronexpr.Fields
+	zone               string
+	matchAny, matchAll bool
 
 	every, except string
 }
 
-type compiled struct {
+type compileResult struct {
 	fields   cronexpr.Fields
 	warnings []string
-	never    bool
+	neverDue bool
 	err      error
 }
 
-func newCompiler() *compiler {
-	return &compiler{done: make(map[compileKey]compiled)}
+func newScheduleCompiler() *scheduleCompiler {
+	return &scheduleCompiler{cache: make(map[compileKey]compileResult)}
 }
 
-func (c *compiler) compile(key compileKey, loc *time.Location) compiled {
-	if known, ok := c.done[key]; ok {
-		return known
+func (c *scheduleCompiler) compile(key compileKey, loc *time.Location) compileResult {
+	if cached, ok := c.cache[key]; ok {
+		return cached
 	}
-	options := cronexpr.Options{Location: loc, Or: key.or, And: key.and, Every: key.every, Except: key.except}
-	var out compiled
+	options := cronexpr.Options{Location: loc, Or: key.matchAny, And: key.matchAll, Every: key.every, Except: key.except}
+	var out compileResult
 	var s *cronexpr.Schedule
 	if key.expr != "" {
 		out.fields, s, out.err = cronexpr.Parse(key.expr, options)
@@ -55,237 +55,243 @@ func (c *compiler) compile(key compileKey, loc *time.Location) compiled {
 		s, out.err = cronexpr.Compile(key.fields, options)
 	}
 	if out.err == nil {
-		out.fields, out.warnings, out.never = s.Fields(), s.Warnings(), s.Never(time.Unix(-1, 0))
+		out.fields, out.warnings, out.neverDue = s.Fields(), s.Warnings(), s.Never(time.Unix(-1, 0))
 	}
-	c.done[key] = out
+	c.cache[key] = out
 	return out
 }
 
 // scheduleReader reads the keys of one job's schedule.
 type scheduleReader struct {
-	*reader
-	*compiler
-	fields map[string]field // those that are there, by the name under which cronexpr reports
-	bad    bool
+	*mapReader
+	*scheduleCompiler
+	fields map[string]field // the keys that are present, by the name that cronexpr uses in errors
+	failed bool
 }
 
-// readSchedule reads the schedule of a job. What is wrong is reported, and then the result is not meant for use.
-func readSchedule(r *reader, c *compiler) saltpeter.Schedule {
-	s := &scheduleReader{reader: r, compiler: c, fields: make(map[string]field, 9)}
+// readSchedule reads a job's schedule and reports its problems. The result must not be used if there were errors.
+func readSchedule(r *mapReader, c *scheduleCompiler) saltpeter.Schedule {
+	s := &scheduleReader{mapReader: r, scheduleCompiler: c, fields: make(map[string]field, 9)}
 	var key compileKey
-	written := s.short(&key)
-	if !written && len(absent(r.m, requiredFields...)) == len(requiredFields) { // of a job that comes after another
-		written, key.expr = true, cronexpr.Never
+	hasExpr := s.readExpression(&key)
+	// A job without any schedule keys runs only after another job.
+	if !hasExpr && len(missingKeys(r.mapping, requiredScheduleFields...)) == len(requiredScheduleFields) {
+		hasExpr, key.expr = true, cronexpr.Never
 	}
-	if !written {
-		for _, name := range absent(r.m, requiredFields...) {
-			s.bad = true
-			r.errorf(r.m.at(), r.inner(name), fmt.Sprintf("write %s: '*' for every value, or replace all fields with schedule:", name), "%s is missing", name)
+	if !hasExpr {
+		for _, name := range missingKeys(r.mapping, requiredScheduleFields...) {
+			s.failed = true
+			r.errorf(r.mapping.pos(), r.keyPath(name), fmt.Sprintf("write %s: '*' for every value, or replace all fields with schedule:", name), "%s is missing", name)
 		}
-		key.fields = cronexpr.Fields{Sec: s.text("sec"), Min: s.text("min"), Hour: s.text("hour"), Dom: s.text("dom"),
-			Mon: s.text("mon"), Dow: s.text("dow"), Year: s.text("year")}
+		key.fields = cronexpr.Fields{Sec: s.readField("sec"), Min: s.readField("min"), Hour: s.readField("hour"), Dom: s.readField("dom"),
+			Mon: s.readField("mon"), Dow: s.readField("dow"), Year: s.readField("year")}
 	}
-	key.zone = r.text("timezone", "")
-	s.dayMatch(&key)
-	s.thinned(&key, written && strings.TrimSpace(key.expr) == cronexpr.Never)
+	key.zone = r.readString("timezone", "")
+	s.readDayMatch(&key)
+	s.readDayFilters(&key, hasExpr && strings.TrimSpace(key.expr) == cronexpr.Never)
 	f, _ := r.get("timezone")
 	s.fields["timezone"] = f
 	loc, err := cronexpr.LoadLocation(key.zone)
 	if err != nil {
-		s.report(err)
+		s.reportScheduleError(err)
 	}
-	if written && key.expr == "" {
+	if hasExpr && key.expr == "" {
 		return saltpeter.Schedule{}
 	}
-	return s.compiled(key, c.compile(key, loc)) // also where a key was refused: the others may have problems too
+	// Compile even if a field was rejected, to find the problems in the other fields.
+	return s.toSchedule(key, c.compile(key, loc))
 }
 
-// compiled turns what came out of the compiler into the job's schedule.
-func (s *scheduleReader) compiled(key compileKey, out compiled) saltpeter.Schedule {
-	if out.err != nil {
-		s.report(out.err)
+// toSchedule reports the errors and warnings in result, and converts it to the job's schedule.
+func (s *scheduleReader) toSchedule(key compileKey, result compileResult) saltpeter.Schedule {
+	if result.err != nil {
+		s.reportScheduleError(result.err)
 	}
-	if s.bad {
+	if s.failed {
 		return saltpeter.Schedule{}
 	}
-	for _, w := range out.warnings {
-		s.warn(s.first("dom", "schedule"), "", "%s", w)
+	for _, warning := range result.warnings {
+		s.warn(s.firstPresent("dom", "schedule"), "", "%s", warning)
 	}
-	if out.never && strings.TrimSpace(key.expr) != cronexpr.Never {
+	if result.neverDue && strings.TrimSpace(key.expr) != cronexpr.Never {
 		fields := "dom, mon, dow and year"
 		if key.every+key.except != "" {
 			fields = "the schedule, every and except"
 		}
-		s.warn(s.first("dom", "schedule"), "", "the job is never due: no day matches all of %s", fields)
+		s.warn(s.firstPresent("dom", "schedule"), "", "the job is never due: no day matches all of %s", fields)
 	}
-	f := out.fields
+	f := result.fields
 	return saltpeter.Schedule{Sec: f.Sec, Min: f.Min, Hour: f.Hour, Dom: f.Dom, Mon: f.Mon, Dow: f.Dow, Year: f.Year,
-		Timezone: key.zone, MatchAny: key.or, Written: key.expr, Every: key.every, Except: key.except,
+		Timezone: key.zone, MatchAny: key.matchAny, Written: key.expr, Every: key.every, Except: key.except,
 		LastWorking: strings.Contains(strings.ToUpper(f.Dom), "LW"), PackedDays: cronexpr.HasPackedDays(key.except)}
 }
 
-// thinned reads which of the schedule's days are kept.
-func (s *scheduleReader) thinned(key *compileKey, never bool) {
+// readDayFilters reads the keys every and except, which restrict the days on which the schedule is due.
+func (s *scheduleReader) readDayFilters(key *compileKey, isNever bool) {
 	for _, name := range []string{"every", "except"} {
 		f, ok := s.get(name)
 		if !ok {
 			continue
 		}
 		s.fields[name] = f
-		if never {
+		if isNever {
 			s.warn(f, "leave it out", "has no effect: the job has no schedule")
 		}
 	}
-	key.except = s.except()
-	key.every = s.reader.text("every", "")
-	if meant := scheduleFor(key.every); meant != "" {
-		s.refuse(s.fields["every"], "write schedule: '"+meant+"' alone", "selects which days of the schedule are kept, such as 2 weeks from 2026-01-10")
+	key.except = s.readExcept()
+	key.every = s.mapReader.readString("every", "")
+	if suggestion := suggestSchedule(key.every); suggestion != "" {
+		s.reject(s.fields["every"], "write schedule: '"+suggestion+"' alone", "selects which days of the schedule are kept, such as 2 weeks from 2026-01-10")
 		key.every = ""
 	}
 }
 
-// short reads the short form and reports whether the job is written with it.
-func (s *scheduleReader) short(key *compileKey) bool {
+// readExpression reads the cron expression in the schedule key, and reports whether the job has that key.
+func (s *scheduleReader) readExpression(key *compileKey) bool {
 	f, ok := s.get("schedule")
 	if !ok {
-		if f, ok = s.m.field("schedule"); ok {
-			s.refuse(f, `for example, schedule: "*/5 * * * *", or schedule: never`, "is empty: the job has no time to run")
+		if f, ok = s.mapping.field("schedule"); ok {
+			s.reject(f, `for example, schedule: "*/5 * * * *", or schedule: never`, "is empty: the job has no time to run")
 		}
 		return ok
 	}
 	s.fields["schedule"] = f
-	for _, name := range fieldNames {
+	for _, name := range scheduleFields {
 		if other, ok := s.get(name); ok {
-			s.refuse(other, "keep one of the two forms", "%s can't be combined with schedule:", name)
+			s.reject(other, "keep one of the two forms", "%s can't be combined with schedule:", name)
 		}
 	}
 	text := f.val.text
 	if f.val.kind == kindList || f.val.kind == kindMap || strings.TrimSpace(text) == "" {
-		s.refuse(f, `for example, schedule: "*/5 * * * *"`, "is %s, expected 5 to 7 fields or a macro", f.val.described())
+		s.reject(f, `for example, schedule: "*/5 * * * *"`, "is %s, expected 5 to 7 fields or a macro", f.val.describe())
 		return true
 	}
-	key.expr = s.plain(f, text)
+	key.expr = s.fixLookalikes(f, text)
 	return true
 }
 
-func (s *scheduleReader) dayMatch(key *compileKey) {
+func (s *scheduleReader) readDayMatch(key *compileKey) {
 	f, ok := s.get("day_match")
 	if !ok {
 		return
 	}
-	word := f.val.text
-	key.or, key.and = word == "or", word == "and"
-	if !key.or && !key.and {
-		s.fail(f, "allowed: and, or", "is %s", f.val.described())
+	mode := f.val.text
+	key.matchAny, key.matchAll = mode == "or", mode == "and"
+	if !key.matchAny && !key.matchAll {
+		s.fail(f, "allowed: and, or", "is %s", f.val.describe())
 	}
 }
 
-// text gives the text of one field as the Python program saw it. What YAML 1.1 read as another number than it looks is refused with
-// both readings. A refused or missing field stands as a star, so that the others can be compiled.
-func (s *scheduleReader) text(name string) string {
+// readField returns the text of one schedule field as the Python Saltpeter saw it. A number in an unusual base is
+// rejected with a message that shows both interpretations. A rejected field or a missing required field is returned as
+// "*", so that the other fields can still be compiled.
+func (s *scheduleReader) readField(name string) string {
 	f, ok := s.get(name)
 	if !ok {
-		if !slices.Contains(requiredFields, name) {
+		if !slices.Contains(requiredScheduleFields, name) {
 			return ""
 		}
-		if f, ok := s.m.field(name); ok {
-			s.refuse(f, fmt.Sprintf("write %s: '*' for every value", name), "is empty")
+		if f, ok := s.mapping.field(name); ok {
+			s.reject(f, fmt.Sprintf("write %s: '*' for every value", name), "is empty")
 		}
 		return "*"
 	}
 	s.fields[name] = f
-	text, _ := f.val.asText()
-	if s.refused(f, text) {
+	text, _ := f.val.pythonStr()
+	if s.rejectInvalidType(f, text) {
 		return "*"
 	}
-	return s.plain(f, text)
+	return s.fixLookalikes(f, text)
 }
 
-// plain gives the text of a schedule without curly quotes, dashes and blanks that only look like the usual ones.
-func (s *scheduleReader) plain(f field, text string) string {
-	at, found := findLookalike(text)
-	if at < 0 || f.val.src.plain {
+// fixLookalikes returns the text of a schedule with lookalike quotes, dashes and spaces replaced. It warns if there
+// were any.
+func (s *scheduleReader) fixLookalikes(f field, text string) string {
+	offset, found := findLookalike(text)
+	if offset < 0 || f.val.src.asciiOnly {
 		return text
 	}
-	s.warnf(f.inside(at), s.inner(f.name), "retype it", "contains %s, which is read as the usual character", found.name)
-	return typed(unwrapped(text))
+	s.warnf(f.posAtOffset(offset), s.keyPath(f.name), "retype it", "contains %s, which is read as the usual character", found.description)
+	return replaceLookalikes(trimLookalikes(text))
 }
 
-// refused reports what YAML made of a field and what can't be its text.
-func (s *scheduleReader) refused(f field, text string) bool {
+// rejectInvalidType reports an error and returns true if YAML read a schedule field as something unusable, such as a
+// boolean, a list or an octal number.
+func (s *scheduleReader) rejectInvalidType(f field, text string) bool {
 	name := f.name
-	switch form := f.val.odd(); {
-	case form != "":
-		s.refuse(f, fmt.Sprintf("write %s: %s or %s: '%s'", name, text, name, otherReading(f.val.text)),
-			"%s is %s to the Python program (YAML reads it as %s) and %s to people", f.val.text, text, form, otherReading(f.val.text))
+	switch base := f.val.unusualBase(); {
+	case base != "":
+		s.reject(f, fmt.Sprintf("write %s: %s or %s: '%s'", name, text, name, intendedNumber(f.val.text)),
+			"%s is %s to the Python program (YAML reads it as %s) and %s to people", f.val.text, text, base, intendedNumber(f.val.text))
 	case f.val.kind == kindBool:
-		s.refuse(f, fmt.Sprintf("write %s: '*', or a range such as '1-5'", name), "%s is a boolean in YAML", f.val.text)
+		s.reject(f, fmt.Sprintf("write %s: '*', or a range such as '1-5'", name), "%s is a boolean in YAML", f.val.text)
 	case f.val.kind == kindFloat:
-		s.refuse(f, "write whole numbers, lists in quotes: '1,5'", "%s is a number with a fraction", f.val.text)
+		s.reject(f, "write whole numbers, lists in quotes: '1,5'", "%s is a number with a fraction", f.val.text)
 	case f.val.kind == kindList:
-		s.refuse(f, fmt.Sprintf("write %s: '%s'", name, joinList(f.val.list)), "is a YAML list")
+		s.reject(f, fmt.Sprintf("write %s: '%s'", name, joinList(f.val.list)), "is a YAML list")
 	case f.val.kind == kindMap:
-		s.refuse(f, "write a string such as '*/5'", "is a mapping")
+		s.reject(f, "write a string such as '*/5'", "is a mapping")
 	case text == "":
-		s.refuse(f, fmt.Sprintf("write %s: '*' for every value", name), "is empty")
+		s.reject(f, fmt.Sprintf("write %s: '*' for every value", name), "is empty")
 	default:
 		return false
 	}
 	return true
 }
 
-func (s *scheduleReader) refuse(f field, hint, format string, args ...any) {
-	s.bad = true
+func (s *scheduleReader) reject(f field, hint, format string, args ...any) {
+	s.failed = true
 	s.fail(f, hint, format, args...)
 }
 
 func joinList(list []*value) string {
 	var parts []string
 	for _, v := range list {
-		t, _ := v.asText()
+		t, _ := v.pythonStr()
 		parts = append(parts, t)
 	}
 	return strings.Join(parts, ",")
 }
 
-// first gives the first of some keys that is written.
-func (s *scheduleReader) first(names ...string) field {
+// firstPresent returns the first of the named schedule keys that is present. If there is none, it returns a field that
+// points at the job.
+func (s *scheduleReader) firstPresent(names ...string) field {
 	for _, n := range names {
 		if f, ok := s.fields[n]; ok {
 			return f
 		}
 	}
-	return field{name: names[0], key: s.m, val: s.m}
+	return field{name: names[0], key: s.mapping, val: s.mapping}
 }
 
-// report places the problems of the schedule's texts in the file.
-func (s *scheduleReader) report(err error) {
-	s.bad = true
-	if one, ok := errors.AsType[cronexpr.FieldError](err); ok && !errors.As(err, new(cronexpr.Errors)) {
-		err = cronexpr.Errors{one}
+// reportScheduleError reports each problem in an error from cronexpr at its position in the file.
+func (s *scheduleReader) reportScheduleError(err error) {
+	s.failed = true
+	if fieldErr, ok := errors.AsType[cronexpr.FieldError](err); ok && !errors.As(err, new(cronexpr.Errors)) {
+		err = cronexpr.Errors{fieldErr}
 	}
-	all, ok := errors.AsType[cronexpr.Errors](err)
+	fieldErrs, ok := errors.AsType[cronexpr.Errors](err)
 	if !ok {
-		s.fail(s.first("schedule", "min"), "", "%v", err)
+		s.fail(s.firstPresent("schedule", "min"), "", "%v", err)
 		return
 	}
-	for _, e := range all {
-		f := s.first(e.Field, "schedule", "min")
-		p := f.at()
-		if p.hit && e.Len > 0 {
-			p.col += e.Offset
-			p.length = e.Len
+	for _, fieldErr := range fieldErrs {
+		f := s.firstPresent(fieldErr.Field, "schedule", "min")
+		pos := f.pos()
+		if pos.verbatim && fieldErr.Len > 0 {
+			pos.col += fieldErr.Offset
+			pos.length = fieldErr.Len
 		}
-		message := e.Msg
-		if e.Text != "" {
-			message = fmt.Sprintf("%q: %s", e.Text, e.Msg)
+		message := fieldErr.Msg
+		if fieldErr.Text != "" {
+			message = fmt.Sprintf("%q: %s", fieldErr.Text, fieldErr.Msg)
 		}
-		hint := e.Hint
+		hint := fieldErr.Hint
 		if f.name == "schedule" && f.val != nil {
-			if meant := scheduleFor(f.val.text); meant != "" {
-				hint = "write schedule: '" + meant + "'"
+			if suggestion := suggestSchedule(f.val.text); suggestion != "" {
+				hint = "write schedule: '" + suggestion + "'"
 			}
 		}
-		s.errorf(p, s.inner(f.name), hint, "%s", message)
+		s.errorf(pos, s.keyPath(f.name), hint, "%s", message)
 	}
 }

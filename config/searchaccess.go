@@ -6,42 +6,45 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// searchAccessKeys are what elasticsearch_access and opensearch_access may hold.
+// searchAccessKeys lists the valid keys of elasticsearch_access and opensearch_access.
 var searchAccessKeys = []string{"user", "password_file", "password_env", "api_key_file", "api_key_env", "ca_file", "insecure"}
 
 const searchAccessHint = "for example, {user: saltpeter, password_file: /etc/saltpeter-search}"
 
-// searchAccess reads how the nodes are let into a search server.
-func (r settingsReader) searchAccess(key, servers string) (out saltpeter.SearchAccess) {
+// readSearchAccess reads the credentials and TLS options for a search server. servers is the comma-separated list of
+// its URLs.
+func (r settingsReader) readSearchAccess(key, servers string) (out saltpeter.SearchAccess) {
 	f, ok := r.get(key)
 	if !ok {
 		return out
 	}
 	if f.val.kind != kindMap {
-		r.errorf(f.val.at().hidden(), r.inner(key), searchAccessHint, "is %s, expected a mapping", f.val.kind) // it may be the secret itself
+		// Don't show the value, which may be the secret itself.
+		r.errorf(f.val.pos().redacted(), r.keyPath(key), searchAccessHint, "is %s, expected a mapping", f.val.kind)
 		return out
 	}
-	in := r.within(f, searchAccessKeys)
-	in.secret = true
-	out = in.access("api_key", "write a user of the search server")
-	in.oneSecret(f, &out, "api_key")
+	sub := r.subReader(f, searchAccessKeys)
+	sub.secret = true
+	out = sub.readCredentials("api_key", "write a user of the search server")
+	sub.checkCredentials(f, &out, "api_key")
 	if strings.Contains(servers, "http://") {
-		in.warnf(f.key.at(), in.path, "write https://", "the secret is sent over the network unencrypted")
+		sub.warnf(f.key.pos(), sub.path, "write https://", "the secret is sent over the network unencrypted")
 	}
-	in.unknownOf(key, searchAccessKeys)
+	sub.rejectUnknownKeys(key, searchAccessKeys)
 	return out
 }
 
-// access reads how the nodes are let in somewhere: by a user with a password, or by a key, whose name is given.
-func (r *reader) access(key, userHint string) saltpeter.SearchAccess {
+// readCredentials reads the TLS options and credentials for an external service. The credentials are a user with a
+// password, or a token in the key tokenPrefix+"_file" or tokenPrefix+"_env".
+func (r *mapReader) readCredentials(tokenPrefix, userHint string) saltpeter.SearchAccess {
 	out := saltpeter.SearchAccess{
-		PasswordFile: r.absolute("password_file"), APIKeyFile: r.absolute(key + "_file"), CAFile: r.absolute("ca_file"), Insecure: r.flag("insecure", false),
-		PasswordEnv: r.optional("password_env", variableName, variableHint), APIKeyEnv: r.optional(key+"_env", variableName, variableHint),
-		User: r.optional("user", userForm, userHint),
+		PasswordFile: r.readAbsolutePath("password_file"), APIKeyFile: r.readAbsolutePath(tokenPrefix + "_file"), CAFile: r.readAbsolutePath("ca_file"), Insecure: r.readBool("insecure", false),
+		PasswordEnv: r.readOptionalMatch("password_env", variableNamePattern, variableHint), APIKeyEnv: r.readOptionalMatch(tokenPrefix+"_env", variableNamePattern, variableHint),
+		User: r.readOptionalMatch("user", userPattern, userHint),
 	}
-	for _, key := range []string{"password_file", key + "_file"} {
-		if s, ok := r.get(key); ok {
-			r.readable(s, r.text(key, ""))
+	for _, key := range []string{"password_file", tokenPrefix + "_file"} {
+		if fileField, ok := r.get(key); ok {
+			r.warnIfWorldReadable(fileField, r.readString(key, ""))
 		}
 	}
 	if f, ok := r.get("insecure"); ok && out.Insecure {
@@ -50,8 +53,7 @@ func (r *reader) access(key, userHint string) saltpeter.SearchAccess {
 	return out
 }
 
-// written counts the texts that are there.
-func written(texts ...string) (n int) {
+func countNonEmpty(texts ...string) (n int) {
 	for _, text := range texts {
 		if text != "" {
 			n++
@@ -60,11 +62,11 @@ func written(texts ...string) (n int) {
 	return n
 }
 
-// oneSecret wants a user with one password, or one key, or nothing of that.
-func (r *reader) oneSecret(f field, a *saltpeter.SearchAccess, key string) {
-	password := a.PasswordFile != "" || a.PasswordEnv != ""
-	if written(a.PasswordFile, a.PasswordEnv, a.APIKeyFile, a.APIKeyEnv) > 1 || password != (a.User != "") {
-		r.errorf(f.key.at(), r.path, "for example, user: saltpeter, password_file: /etc/saltpeter-secret",
-			"needs a user with password_file or password_env, or else %[1]s_file or %[1]s_env", key)
+// checkCredentials reports an error unless access has a user with one password, or one token, or no credentials.
+func (r *mapReader) checkCredentials(f field, access *saltpeter.SearchAccess, tokenPrefix string) {
+	hasPassword := access.PasswordFile != "" || access.PasswordEnv != ""
+	if countNonEmpty(access.PasswordFile, access.PasswordEnv, access.APIKeyFile, access.APIKeyEnv) > 1 || hasPassword != (access.User != "") {
+		r.errorf(f.key.pos(), r.path, "for example, user: saltpeter, password_file: /etc/saltpeter-secret",
+			"needs a user with password_file or password_env, or else %[1]s_file or %[1]s_env", tokenPrefix)
 	}
 }

@@ -23,7 +23,7 @@ func TestSecretsAndLimitsProblems(t *testing.T) {
 		"limits: {memory: 2KiB}":                       "too little memory",
 		"limits: 3":                                    "a mapping",
 	} {
-		r := one(jobText(keys))
+		r := loadYAML(jobYAML(keys))
 		if r.OK() || !strings.Contains(r.String(), want) {
 			t.Errorf("%s gives %s, want %q", keys, r, want)
 		}

@@ -9,17 +9,18 @@ import (
 	"strings"
 )
 
-// hostForm is what a host's name may have: what else stands in an address of wrappers does not get through Salt.
-var hostForm = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]*$`)
+// hostNamePattern matches the host names that wrappers can be sent. Other characters would not get through Salt.
+var hostNamePattern = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]*$`)
 
-// ServerAddress gives where wrappers dial by saltpeter_server_host, which is HOST or HOST:PORT; port is that of the nodes.
+// ServerAddress returns the host:port that wrappers dial for a saltpeter_server_host value, which is HOST or HOST:PORT.
+// port is the nodes' wrapper port, and is used if text has none.
 func ServerAddress(text, port string) (string, error) {
 	host := text
 	if h, p, err := net.SplitHostPort(text); err == nil {
 		host, port = h, p
 	}
 	host = strings.TrimSuffix(strings.TrimPrefix(host, "["), "]")
-	if a, err := netip.ParseAddr(host); (err != nil || a.Zone() != "") && !hostForm.MatchString(host) {
+	if a, err := netip.ParseAddr(host); (err != nil || a.Zone() != "") && !hostNamePattern.MatchString(host) {
 		return "", fmt.Errorf("%q is not the address of a host", text)
 	}
 	if n, err := strconv.Atoi(port); err != nil || n < 1 || n > 65535 {
@@ -28,9 +29,9 @@ func ServerAddress(text, port string) (string, error) {
 	return net.JoinHostPort(host, port), nil
 }
 
-// serverHost gives what wrappers dial first, and warns of what nobody could dial.
-func (r *reader) serverHost(key, fallback string) string {
-	text := r.text(key, fallback)
+// readServerHost returns the address that wrappers dial first, and warns if it is invalid.
+func (r *mapReader) readServerHost(key, fallback string) string {
+	text := r.readString(key, fallback)
 	if f, ok := r.get(key); ok && text != "" {
 		if _, err := ServerAddress(text, "1"); err != nil {
 			r.warn(f, "write HOST or HOST:PORT", "%v: wrappers connect only to the nodes", err)

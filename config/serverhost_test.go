@@ -17,10 +17,10 @@ func TestServerAddress(t *testing.T) {
 	}
 }
 
-// Such files were taken before, so they still are.
-func TestAnAddressThatNobodyCanDialIsWarnedOf(t *testing.T) {
+// Earlier versions accepted such files, so they must still load.
+func TestInvalidServerHostIsOnlyWarning(t *testing.T) {
 	dir := t.TempDir()
-	write(t, dir, "a.yaml", "saltpeter_config: {default_saltpeter_server_host: 'http://lb'}\n"+jobText("saltpeter_server_host: 'lb:port'"))
+	mustWriteFile(t, dir, "a.yaml", "saltpeter_config: {default_saltpeter_server_host: 'http://lb'}\n"+jobYAML("saltpeter_server_host: 'lb:port'"))
 	r := Load(dir)
 	if !r.OK() || r.Counts.Warnings != 2 {
 		t.Fatal(r)

@@ -18,127 +18,132 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// Limits that settings and jobs share.
+// Allowed ranges of the cluster settings. Some also apply to the job keys of the same name.
 const (
-	maxGrace   = time.Hour
-	maxMisfire = 7 * 24 * time.Hour
-	minOutput  = 1 << 10
-	maxOutput  = 256 << 20
+	maxKillGrace    = time.Hour
+	maxMisfireGrace = 7 * 24 * time.Hour
+	minOutputLimit  = 1 << 10
+	maxOutputLimit  = 256 << 20
 
-	minPeriod  = 100 * time.Millisecond
-	maxPeriod  = 15 * time.Minute
-	minTotal   = 1 << 20
-	minFeed    = 32 << 20 // two segments: the feed is dropped by segments, and never the newest
-	maxTotal   = 1 << 40
-	maxRecords = 10_000_000
+	minInterval    = 100 * time.Millisecond
+	maxInterval    = 15 * time.Minute
+	minOutputTotal = 1 << 20
+	// minFeedTotal is two segments, because the change feed is trimmed in whole segments and always keeps the newest.
+	minFeedTotal   = 32 << 20
+	maxTotalSize   = 1 << 40
+	maxHistoryRuns = 10_000_000
 )
 
-// Defaults of the wrapper's keys.
+// Default values of the wrapper settings.
 const (
-	defaultWrapper  = saltpeter.WrapperPath
-	defaultLogLevel = "normal"
-	defaultLogDir   = "/var/log/sp_wrapper"
+	defaultWrapperPath = saltpeter.WrapperPath
+	defaultLogLevel    = "normal"
+	defaultLogDir      = "/var/log/sp_wrapper"
 )
 
-// settings are the cluster's settings and the defaults that jobs take over.
+// settings holds the cluster settings and the defaults that jobs inherit.
 type settings struct {
 	saltpeter.Settings
 	wrapperPath, wrapperLogLevel, wrapperLogDir, serverHost string
-	outcome
-	notified  notified
+	runThresholds
+	notify    notifyDefaults
 	calendars calendars
 }
 
-// readSettings reads saltpeter_config, merged over the files; m is nil where no file has it.
-func (l *loader) readSettings(m *value, channels []saltpeter.Channel) *settings {
+// readSettings reads the merged saltpeter_config section, which is nil if no file has one.
+func (l *loader) readSettings(section *value, channels []saltpeter.Channel) *settings {
 	s := &settings{Settings: saltpeter.DefaultSettings(), wrapperLogLevel: defaultLogLevel, wrapperLogDir: defaultLogDir}
 	s.Channels = channels
-	if m == nil {
-		m = &value{scalar: scalar{kind: kindMap}}
+	if section == nil {
+		section = &value{scalar: scalar{kind: kindMap}}
 	}
-	r := settingsReader{newReader(&l.report, m, configKey), s}
-	s.Written = m.written()
-	l.noteFormer(m)
-	r.read()
-	s.calendars = l.readCalendars(r.reader)
-	r.exposed()
-	r.unknown(r.unknownKey)
+	r := settingsReader{newMapReader(&l.report, section, configKey), s}
+	s.Written = section.toJSON()
+	l.detectLegacy(section)
+	r.readAll()
+	s.calendars = l.readCalendars(r.mapReader)
+	r.warnInsecureSettings()
+	r.forEachUnknownKey(r.warnUnknownKey)
 	r.checkSize()
 	return s
 }
 
-// read takes all settings out of the section.
-func (r settingsReader) read() {
-	s := r.s
-	r.launcher()
-	r.addresses()
-	r.web()
-	r.saltAPI()
-	r.times()
-	r.limits()
-	r.sinks()
-	r.shadow()
-	r.notify()
-	r.resources()
-	s.outcome = r.readOutcome(outcome{})
-	s.wrapperPath = r.wrapper("default_wrapper_path", "")
-	s.wrapperLogLevel = r.text("default_wrapper_loglevel", s.wrapperLogLevel)
-	s.wrapperLogDir = r.text("default_wrapper_logdir", s.wrapperLogDir)
-	s.serverHost = r.serverHost("default_saltpeter_server_host", "")
+// readAll reads every setting except calendars from saltpeter_config.
+func (r settingsReader) readAll() {
+	s := r.settings
+	r.readGeneral()
+	r.readListenAddresses()
+	r.readWebSettings()
+	r.readSaltAPI()
+	r.readTimeouts()
+	r.readStorageLimits()
+	r.readSearchSettings()
+	r.readShadow()
+	r.readNotify()
+	r.readResources()
+	s.runThresholds = r.readThresholds(runThresholds{})
+	s.wrapperPath = r.readWrapperPath("default_wrapper_path", "")
+	s.wrapperLogLevel = r.readString("default_wrapper_loglevel", s.wrapperLogLevel)
+	s.wrapperLogDir = r.readString("default_wrapper_logdir", s.wrapperLogDir)
+	s.serverHost = r.readServerHost("default_saltpeter_server_host", "")
 }
 
-// checkSize refuses settings that don't fit into an entry.
+// checkSize rejects settings that don't fit into one entry of the replicated log.
 func (r settingsReader) checkSize() {
-	encoded, err := json.Marshal(r.s.Settings)
+	encoded, err := json.Marshal(r.settings.Settings)
 	switch {
 	case err != nil:
-		r.errorf(r.m.at(), configKey, "", "%v", err)
-	case len(encoded) > maxEncoded:
-		text := fmt.Sprintf("the settings are too large: %d bytes (at most %d)", len(encoded), maxEncoded)
-		channels, _ := json.Marshal(r.s.Channels) // they were just encoded as a part of the settings
-		largest, size := largestField(r.m, nil)
-		if len(channels) > 2*size { // a key of saltpeter_config is stored twice: parsed, and as written
-			r.errorf(r.m.at(), notifyKey, "shorten the channels' bodies or address lists", "%s", text)
+		r.errorf(r.mapping.pos(), configKey, "", "%v", err)
+	case len(encoded) > maxEncodedSize:
+		message := fmt.Sprintf("the settings are too large: %d bytes (at most %d)", len(encoded), maxEncodedSize)
+		// This can't fail, because the channels were just encoded as part of the settings.
+		channels, _ := json.Marshal(r.settings.Channels)
+		largest, size := largestField(r.mapping, nil)
+		// Each key of saltpeter_config is stored twice: parsed, and as written.
+		if len(channels) > 2*size {
+			r.errorf(r.mapping.pos(), notifyKey, "shorten the channels' bodies or address lists", "%s", message)
 			return
 		}
-		r.fail(largest, "shorten it", "%s", text)
+		r.fail(largest, "shorten it", "%s", message)
 	}
 }
 
+// settingsReader reads the keys of saltpeter_config into settings.
 type settingsReader struct {
-	*reader
-	s *settings
+	*mapReader
+	settings *settings
 }
 
-func (r settingsReader) launcher() {
-	s := r.s
-	s.Launcher = r.choice("launcher", saltpeter.LauncherSalt, saltpeter.LauncherLocal)
-	s.LocalMinions = r.texts("local_minions", false)
+// readGeneral reads the settings for the launcher, authentication and logging.
+func (r settingsReader) readGeneral() {
+	s := r.settings
+	s.Launcher = r.readChoice("launcher", saltpeter.LauncherSalt, saltpeter.LauncherLocal)
+	s.LocalMinions = r.readStrings("local_minions", false)
 	if f, ok := r.get("local_minions"); ok && s.Launcher != saltpeter.LauncherLocal {
 		r.warn(f, "write launcher: local to simulate these machines on this host", "has no effect with launcher: %s", s.Launcher)
 	}
 	if s.Launcher == saltpeter.LauncherLocal && len(s.LocalMinions) == 0 {
 		s.LocalMinions = saltpeter.DefaultLocalMinions()
 	}
-	s.Auth = r.choice("auth", "token", "none")
-	s.APIRead = r.choice("api_read", "token", "open")
-	s.WrapperIdentity = r.choice("wrapper_identity", saltpeter.IdentitySaltKey, saltpeter.IdentityToken)
-	s.NoneWaits = !r.flag("waiting_wrappers", !s.NoneWaits)
-	s.SaltLaunch = r.choice("salt_launch", saltpeter.SaltLaunchRunAll, saltpeter.SaltLaunchModule)
+	s.Auth = r.readChoice("auth", "token", "none")
+	s.APIRead = r.readChoice("api_read", "token", "open")
+	s.WrapperIdentity = r.readChoice("wrapper_identity", saltpeter.IdentitySaltKey, saltpeter.IdentityToken)
+	s.NoneWaits = !r.readBool("waiting_wrappers", !s.NoneWaits)
+	s.SaltLaunch = r.readChoice("salt_launch", saltpeter.SaltLaunchRunAll, saltpeter.SaltLaunchModule)
 	if f, ok := r.get("salt_launch"); ok && s.Launcher != saltpeter.LauncherSalt {
 		r.warn(f, "leave it out", "has no effect with launcher: %s", s.Launcher)
 	}
-	s.Debug = r.flag("debug", s.Debug)
-	s.LogDir = r.text("logdir", s.LogDir)
+	s.Debug = r.readBool("debug", s.Debug)
+	s.LogDir = r.readString("logdir", s.LogDir)
 }
 
-func (r settingsReader) addresses() {
-	s := r.s
-	s.APIWS = r.flag("api_ws", s.APIWS)
-	s.APIPort = r.number("api_ws_port", s.APIPort, 1, 65535)
-	s.WrapperPort = r.number("machines_ws_port", s.WrapperPort, 1, 65535)
-	s.APIBind = r.address("api_ws_bind_addr", s.APIBind)
-	s.WrapperBind = r.address("machines_ws_bind_addr", s.WrapperBind)
+func (r settingsReader) readListenAddresses() {
+	s := r.settings
+	s.APIWS = r.readBool("api_ws", s.APIWS)
+	s.APIPort = r.readInt("api_ws_port", s.APIPort, 1, 65535)
+	s.WrapperPort = r.readInt("machines_ws_port", s.WrapperPort, 1, 65535)
+	s.APIBind = r.readAddress("api_ws_bind_addr", s.APIBind)
+	s.WrapperBind = r.readAddress("machines_ws_bind_addr", s.WrapperBind)
 	if f, ok := r.get("machines_ws_port"); ok && s.APIPort == s.WrapperPort {
 		r.fail(f, "give each a port of its own", "the API also uses port %d (api_ws_port)", s.APIPort)
 	} else if f, ok := r.get("api_ws_port"); ok && s.APIPort == s.WrapperPort {
@@ -146,11 +151,11 @@ func (r settingsReader) addresses() {
 	}
 }
 
-func (r settingsReader) address(key, fallback string) string {
-	text := r.text(key, fallback)
+func (r settingsReader) readAddress(key, fallback string) string {
+	text := r.readString(key, fallback)
 	addr, err := parseAddress(text)
-	if err != nil && hostOK(text) == nil {
-		addr, err = lookUp(text)
+	if err != nil && checkHost(text) == nil {
+		addr, err = resolveHost(text)
 	}
 	if err != nil {
 		f, _ := r.get(key)
@@ -160,12 +165,13 @@ func (r settingsReader) address(key, fallback string) string {
 	return addr
 }
 
-// lookUpLimit bounds how long a name server may take.
-const lookUpLimit = 2 * time.Second
+// lookupTimeout limits the duration of a DNS lookup.
+const lookupTimeout = 2 * time.Second
 
-// lookUp gives the address that a name has on this host: what the files say of it counts for each node by itself.
-func lookUp(name string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), lookUpLimit)
+// resolveHost returns the first IP address of a host name. Each node resolves the name itself, so the result can differ
+// between nodes.
+func resolveHost(name string) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
 	found, err := net.DefaultResolver.LookupHost(ctx, name)
 	if err != nil || len(found) == 0 {
@@ -174,14 +180,15 @@ func lookUp(name string) (string, error) {
 	return parseAddress(found[0])
 }
 
-// parseAddress reads an address to listen on. Host names are refused, but for localhost: what they stand for may change.
+// parseAddress parses an IP address to listen on. It rejects host names other than localhost, because their addresses
+// may change.
 func parseAddress(text string) (string, error) {
 	text = strings.TrimSuffix(strings.TrimPrefix(text, "["), "]")
 	if text == "localhost" {
 		return "127.0.0.1", nil
 	}
 	if text == "" {
-		return "0.0.0.0", nil // as in the Python program
+		return "0.0.0.0", nil // as in the Python Saltpeter
 	}
 	a, err := netip.ParseAddr(text)
 	if err != nil {
@@ -190,77 +197,79 @@ func parseAddress(text string) (string, error) {
 	return a.Unmap().String(), nil
 }
 
-func (r settingsReader) times() {
-	s := r.s
-	s.Heartbeat = r.duration("heartbeat", s.Heartbeat, minPeriod, maxPeriod)
-	s.LostAfter = r.duration("lost_after", s.LostAfter, 2*minPeriod, 24*time.Hour)
-	s.StartWindow = r.duration("start_window", s.StartWindow, minPeriod, maxPeriod)
-	s.SilenceToPing = r.duration("silence_to_ping", s.SilenceToPing, minPeriod, maxPeriod)
-	s.PingTimeout = r.duration("ping_timeout", s.PingTimeout, minPeriod, maxPeriod)
-	s.ResolveRetry = r.duration("resolve_retry", s.ResolveRetry, 0, maxPeriod)
-	s.MisfireGrace = r.duration("misfire_grace", s.MisfireGrace, 0, maxMisfire)
-	s.KillGrace = r.duration("kill_grace", s.KillGrace, 0, maxGrace)
+func (r settingsReader) readTimeouts() {
+	s := r.settings
+	s.Heartbeat = r.readDuration("heartbeat", s.Heartbeat, minInterval, maxInterval)
+	s.LostAfter = r.readDuration("lost_after", s.LostAfter, 2*minInterval, 24*time.Hour)
+	s.StartWindow = r.readDuration("start_window", s.StartWindow, minInterval, maxInterval)
+	s.SilenceToPing = r.readDuration("silence_to_ping", s.SilenceToPing, minInterval, maxInterval)
+	s.PingTimeout = r.readDuration("ping_timeout", s.PingTimeout, minInterval, maxInterval)
+	s.ResolveRetry = r.readDuration("resolve_retry", s.ResolveRetry, 0, maxInterval)
+	s.MisfireGrace = r.readDuration("misfire_grace", s.MisfireGrace, 0, maxMisfireGrace)
+	s.KillGrace = r.readDuration("kill_grace", s.KillGrace, 0, maxKillGrace)
 	if s.LostAfter < 2*s.Heartbeat {
-		r.fail(r.either("lost_after", "heartbeat"), "make lost_after at least twice the heartbeat",
+		r.fail(r.firstPresent("lost_after", "heartbeat"), "make lost_after at least twice the heartbeat",
 			"lost_after is %s and heartbeat %s: one late heartbeat would mark a machine as lost", units.ShowDuration(s.LostAfter), units.ShowDuration(s.Heartbeat))
 	}
 	if s.SilenceToPing+s.PingTimeout > s.StartWindow {
-		r.warn(r.either("start_window", "silence_to_ping", "ping_timeout"), "make start_window at least silence_to_ping + ping_timeout",
+		r.warn(r.firstPresent("start_window", "silence_to_ping", "ping_timeout"), "make start_window at least silence_to_ping + ping_timeout",
 			"a silent machine's start window (%s) ends before its ping times out (%s)",
 			units.ShowDuration(s.StartWindow), units.ShowDuration(s.SilenceToPing+s.PingTimeout))
 	}
 }
 
-// either gives the first of some keys that is written.
-func (r settingsReader) either(keys ...string) field {
+// firstPresent returns the first of the keys that is set. If there is none, it returns a field that points at the
+// section.
+func (r settingsReader) firstPresent(keys ...string) field {
 	for _, k := range keys {
 		if f, ok := r.get(k); ok {
 			return f
 		}
 	}
-	return field{name: keys[0], key: r.m, val: r.m}
+	return field{name: keys[0], key: r.mapping, val: r.mapping}
 }
 
 const (
-	shortHistory    = 12 * time.Hour // a shorter history_age is probably a mistake
+	shortHistoryAge = 12 * time.Hour // a shorter history_age is probably a mistake
 	maxHistoryDelay = 7 * 24 * time.Hour
 )
 
-func (r settingsReader) limits() {
-	s := r.s
-	s.OutputLimit = r.size("output_limit", s.OutputLimit, minOutput, maxOutput)
-	s.HistoryAge = r.duration("history_age", s.HistoryAge, time.Hour, units.MaxDuration)
-	if f, ok := r.get("history_age"); ok && s.HistoryAge < shortHistory {
+func (r settingsReader) readStorageLimits() {
+	s := r.settings
+	s.OutputLimit = r.readSize("output_limit", s.OutputLimit, minOutputLimit, maxOutputLimit)
+	s.HistoryAge = r.readDuration("history_age", s.HistoryAge, time.Hour, units.MaxDuration)
+	if f, ok := r.get("history_age"); ok && s.HistoryAge < shortHistoryAge {
 		r.warn(f, "write days as 90d: m means minutes, and a bare number seconds",
 			"keeps runs for only %s", units.ShowDuration(s.HistoryAge))
 	}
-	s.HistoryDelay = r.duration("history_delay", 0, time.Second, maxHistoryDelay)
-	s.HistoryRuns = r.number("history_runs", s.HistoryRuns, 1, maxRecords)
-	s.HistoryTargets = r.number("history_targets", s.HistoryTargets, 100, 100*maxRecords)
-	s.OutputTotal = r.size("output_total", s.OutputTotal, minTotal, maxTotal)
-	s.FeedTotal = r.size("feed_total", s.FeedTotal, minFeed, maxTotal)
-	// A machine may store its limit and half of it again.
-	if most := s.OutputLimit / 2 * 3; s.OutputTotal < most {
-		r.fail(r.either("output_total", "output_limit"), "make output_total at least 1.5 times output_limit",
-			"output_total is %s: one machine may store %d bytes", units.ShowSize(s.OutputTotal), most)
+	s.HistoryDelay = r.readDuration("history_delay", 0, time.Second, maxHistoryDelay)
+	s.HistoryRuns = r.readInt("history_runs", s.HistoryRuns, 1, maxHistoryRuns)
+	s.HistoryTargets = r.readInt("history_targets", s.HistoryTargets, 100, 100*maxHistoryRuns)
+	s.OutputTotal = r.readSize("output_total", s.OutputTotal, minOutputTotal, maxTotalSize)
+	s.FeedTotal = r.readSize("feed_total", s.FeedTotal, minFeedTotal, maxTotalSize)
+	// One machine can store up to 1.5 times output_limit.
+	if maxPerMachine := s.OutputLimit / 2 * 3; s.OutputTotal < maxPerMachine {
+		r.fail(r.firstPresent("output_total", "output_limit"), "make output_total at least 1.5 times output_limit",
+			"output_total is %s: one machine may store %d bytes", units.ShowSize(s.OutputTotal), maxPerMachine)
 	}
 }
 
-func (r settingsReader) sinks() {
-	s := r.s
-	s.Elasticsearch = r.urls("elasticsearch")
-	s.Opensearch = r.urls("opensearch")
-	s.ElasticsearchIndex = r.index("elasticsearch_index", s.ElasticsearchIndex)
-	s.OpensearchIndex = r.index("opensearch_index", s.OpensearchIndex)
-	s.ElasticsearchAccess = r.searchAccess("elasticsearch_access", s.Elasticsearch)
-	s.OpensearchAccess = r.searchAccess("opensearch_access", s.Opensearch)
+func (r settingsReader) readSearchSettings() {
+	s := r.settings
+	s.Elasticsearch = r.readSearchURLs("elasticsearch")
+	s.Opensearch = r.readSearchURLs("opensearch")
+	s.ElasticsearchIndex = r.readIndexName("elasticsearch_index", s.ElasticsearchIndex)
+	s.OpensearchIndex = r.readIndexName("opensearch_index", s.OpensearchIndex)
+	s.ElasticsearchAccess = r.readSearchAccess("elasticsearch_access", s.Elasticsearch)
+	s.OpensearchAccess = r.readSearchAccess("opensearch_access", s.Opensearch)
 }
 
-// urls gives the addresses of search servers, with commas between them: a list, or one text. False means none, as before.
-func (r settingsReader) urls(key string) string {
+// readSearchURLs returns the URLs of search servers, joined by commas. The value is a list or a single string. As in
+// the Python Saltpeter, false means no servers.
+func (r settingsReader) readSearchURLs(key string) string {
 	f, ok := r.get(key)
 	switch {
-	case !ok || f.val.kind == kindBool && !f.val.yes:
+	case !ok || f.val.kind == kindBool && !f.val.boolVal:
 		return ""
 	case f.val.kind == kindMap:
 		r.fail(f, "for example, https://es.example:9200", "is a mapping, expected an address or a list of addresses")
@@ -272,12 +281,12 @@ func (r settingsReader) urls(key string) string {
 	}
 	var out []string
 	for _, v := range items {
-		err := checkURL(v.text)
+		err := checkSearchURLs(v.text)
 		if v.kind == kindList || v.kind == kindMap {
-			err = errNoServer
+			err = errInvalidSearchURL
 		}
 		if err != nil {
-			r.errorf(v.at().hidden(), r.inner(key), "for example, https://es.example:9200", "%v", err)
+			r.errorf(v.pos().redacted(), r.keyPath(key), "for example, https://es.example:9200", "%v", err)
 			return ""
 		}
 		if v.text != "" {
@@ -287,19 +296,21 @@ func (r settingsReader) urls(key string) string {
 	return strings.Join(out, ",")
 }
 
-var errNoServer = errors.New("not the address of a search server") // without the text: it may hold a password
+// errInvalidSearchURL does not include the URL, which may contain a password.
+var errInvalidSearchURL = errors.New("not the address of a search server")
 
-// checkURL accepts http and https addresses, and host:port as the Python program's clients did; several with commas between them.
-func checkURL(text string) error {
-	for one := range strings.SplitSeq(text, ",") {
-		if err := checkServer(strings.TrimSpace(one)); err != nil {
+// checkSearchURLs validates a comma-separated list of search servers. Each is an HTTP or HTTPS URL, or a plain
+// host:port, which the Python Saltpeter also accepted.
+func checkSearchURLs(text string) error {
+	for server := range strings.SplitSeq(text, ",") {
+		if err := checkSearchURL(strings.TrimSpace(server)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func checkServer(text string) error {
+func checkSearchURL(text string) error {
 	if text == "" {
 		return nil
 	}
@@ -309,14 +320,14 @@ func checkServer(text string) error {
 	}
 	u, err := url.Parse(full)
 	if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
-		return errNoServer
+		return errInvalidSearchURL
 	}
 	return nil
 }
 
-func (r settingsReader) index(key, fallback string) string {
-	text := r.text(key, fallback)
-	if err := checkIndex(text); err != nil {
+func (r settingsReader) readIndexName(key, fallback string) string {
+	text := r.readString(key, fallback)
+	if err := checkIndexName(text); err != nil {
 		f, _ := r.get(key)
 		r.warn(f, "write lower-case letters, digits, - and _", "%v: %s is used instead", err, fallback)
 		return fallback
@@ -324,36 +335,37 @@ func (r settingsReader) index(key, fallback string) string {
 	return text
 }
 
-// checkIndex refuses what search servers refuse in the name of an index.
-func checkIndex(name string) error {
+// checkIndexName rejects index names that search servers don't accept.
+func checkIndexName(name string) error {
 	if name == "" || strings.ToLower(name) != name || strings.ContainsAny(name, `\/*?"<>| ,#:`) || strings.ContainsAny(name[:1], "-_+.") || len(name) > 200 {
 		return fmt.Errorf("%q is not a valid index name", name)
 	}
 	return nil
 }
 
-// unknownKey warns of a key of saltpeter_config that is not known. It does nothing, as before.
-func (r settingsReader) unknownKey(f field) {
-	for _, o := range options() {
-		if f.name == keyName(o.flag) {
-			r.warnf(f.key.at(), r.inner(f.name), fmt.Sprintf("write %s in %s, or use --%s or %s on each node",
+// warnUnknownKey warns about an unknown key in saltpeter_config. As in the Python Saltpeter, the key is ignored.
+func (r settingsReader) warnUnknownKey(f field) {
+	for _, o := range nodeOptions() {
+		if f.name == fileKey(o.flag) {
+			r.warnf(f.key.pos(), r.keyPath(f.name), fmt.Sprintf("write %s in %s, or use --%s or %s on each node",
 				f.name, DefaultNodeFile, o.flag, envName(o.flag)),
 				"%s has no effect here: it differs from node to node, and these files are for the whole cluster", f.name)
 			return
 		}
 	}
 	if f.name == notifyKey || f.name == maintenanceKey {
-		r.warnf(f.key.at(), r.inner(f.name), "move it to the left margin, beside "+configKey, "has no effect here")
+		r.warnf(f.key.pos(), r.keyPath(f.name), "move it to the left margin, beside "+configKey, "has no effect here")
 		return
 	}
-	r.warnf(f.key.at(), r.inner(f.name), unknownHint(f.name, slices.Collect(maps.Keys(r.used))), "%s is not a setting, and has no effect", f.name)
+	r.warnf(f.key.pos(), r.keyPath(f.name), unknownKeyHint(f.name, slices.Collect(maps.Keys(r.used))), "%s is not a setting, and has no effect", f.name)
 }
 
-// unknownHint suggests a known key, or lists them where they are few.
-func unknownHint(name string, known []string) string {
+// unknownKeyHint returns the hint for an unknown key. It suggests a similar known key, or lists the known keys if there
+// are only a few.
+func unknownKeyHint(name string, known []string) string {
 	known = slices.Sorted(slices.Values(known))
-	if near := suggest.Question(name, known); near != "" {
-		return near
+	if suggestion := suggest.Question(name, known); suggestion != "" {
+		return suggestion
 	}
 	if len(known) <= 5 {
 		return "known: " + strings.Join(known, ", ")

@@ -2,21 +2,23 @@ package config
 
 import "fmt"
 
-// shadow reads whose starts another scheduler still makes.
-func (r settingsReader) shadow() {
-	r.s.Shadow = r.flag("shadow", false)
-	r.s.TakenOver = r.texts("taken_over", true)
-	if f, ok := r.get("taken_over"); ok && !r.s.Shadow {
+// readShadow reads shadow and taken_over. In shadow mode, another scheduler still starts the jobs of all groups that
+// are not listed in taken_over.
+func (r settingsReader) readShadow() {
+	r.settings.Shadow = r.readBool("shadow", false)
+	r.settings.TakenOver = r.readStrings("taken_over", true)
+	if f, ok := r.get("taken_over"); ok && !r.settings.Shadow {
 		r.warn(f, "leave it out, or write shadow: true", "has no effect without shadow: this cluster starts the jobs of all groups")
 	}
 }
 
-// checkTakenOver warns of groups that no job is in: nobody would start those that are meant.
-func checkTakenOver(rep *report, settings *value, groups map[string]bool) {
-	if settings == nil {
+// checkTakenOver warns about groups in taken_over that contain no jobs. If a group is misspelled, neither scheduler
+// starts its jobs.
+func checkTakenOver(rep *report, section *value, groups map[string]bool) {
+	if section == nil {
 		return
 	}
-	r := newReader(rep, settings, configKey)
+	r := newMapReader(rep, section, configKey)
 	f, ok := r.get("taken_over")
 	if !ok {
 		return
@@ -31,6 +33,6 @@ func checkTakenOver(rep *report, settings *value, groups map[string]bool) {
 		if f.val.kind == kindList {
 			item = field{fmt.Sprintf("%s[%d]", f.name, i), f.key, name}
 		}
-		m.check(r, item, name.text, groups, "no job is in this group")
+		m.warnIfUnknown(r, item, name.text, groups, "no job is in this group")
 	}
 }

@@ -5,12 +5,12 @@ import (
 	"testing"
 )
 
-// A group that is misspelt would be started by nobody.
+// A misspelled group in taken_over gets a warning, because neither scheduler would start its jobs.
 func TestShadow(t *testing.T) {
 	const job = "j: {schedule: never, command: c, targets: a}\n"
 	for text, c := range map[string]struct {
-		shadow bool
-		said   string
+		shadow      bool
+		wantProblem string
 	}{
 		"saltpeter_config: {shadow: true}":                       {true, ""},
 		"saltpeter_config: {shadow: true, taken_over: [db]}":     {true, ""},
@@ -19,12 +19,12 @@ func TestShadow(t *testing.T) {
 		"saltpeter_config: {taken_over: [db]}":                   {false, "has no effect without shadow"},
 		"saltpeter_config: {shadow: perhaps}":                    {false, "expected true or false"},
 	} {
-		r := new(memory).load([]File{{"db.yaml", []byte(job + text)}}, nil)
-		var said []string
+		r := new(parseCache).load([]File{{"db.yaml", []byte(job + text)}}, nil)
+		var problems []string
 		for _, p := range r.Problems {
-			said = append(said, p.String())
+			problems = append(problems, p.String())
 		}
-		if got := strings.Join(said, "\n"); r.Settings.Shadow != c.shadow || !strings.Contains(got, c.said) || c.said == "" && got != "" {
+		if got := strings.Join(problems, "\n"); r.Settings.Shadow != c.shadow || !strings.Contains(got, c.wantProblem) || c.wantProblem == "" && got != "" {
 			t.Errorf("%s: %v, %s", text, r.Settings.Shadow, got)
 		}
 	}

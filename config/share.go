@@ -6,41 +6,43 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// outcome is what a run needs to be ok: of a job, or the default of all.
-type outcome struct{ unreachable, success saltpeter.Share }
+// runThresholds determines whether a run is ok. unreachable is the share of machines that may be unreachable, and
+// success is the share that must succeed. A success of 0 means all machines.
+type runThresholds struct{ unreachable, success saltpeter.Share }
 
-// readOutcome reads it from a job, or from saltpeter_config.
-func (r *reader) readOutcome(fallback outcome) outcome {
-	out := outcome{
-		unreachable: r.share("unreachable", fallback.unreachable, map[string]saltpeter.Share{"fail": 0, "ignore": saltpeter.Whole}),
-		success:     r.share("success", fallback.success, nil),
+// readThresholds reads the keys unreachable and success from a job or from saltpeter_config.
+func (r *mapReader) readThresholds(fallback runThresholds) runThresholds {
+	out := runThresholds{
+		unreachable: r.readPercentage("unreachable", fallback.unreachable, map[string]saltpeter.Share{"fail": 0, "ignore": saltpeter.Whole}),
+		success:     r.readPercentage("success", fallback.success, nil),
 	}
 	if f, ok := r.get("success"); ok && out.success == 0 {
 		r.fail(f, "write 1% or more; to ignore machines that are down, use unreachable: ignore", "a run that needs no machine would be ok whatever happens")
 	}
-	if out.success == saltpeter.Whole { // as if nothing was written: the definition stays the same
+	// Store 100% as the zero value, so that the encoded job is the same as without the key.
+	if out.success == saltpeter.Whole {
 		out.success = 0
 	}
 	return out
 }
 
-// share gives a percentage, or what a word stands for.
-func (r *reader) share(key string, fallback saltpeter.Share, words map[string]saltpeter.Share) saltpeter.Share {
+// readPercentage returns the value of a key that holds a percentage or one of keywords.
+func (r *mapReader) readPercentage(key string, fallback saltpeter.Share, keywords map[string]saltpeter.Share) saltpeter.Share {
 	f, ok := r.get(key)
 	if !ok {
 		return fallback
 	}
-	text, _ := f.val.asText()
-	if s, ok := words[strings.ToLower(strings.TrimSpace(text))]; ok {
+	text, _ := f.val.pythonStr()
+	if s, ok := keywords[strings.ToLower(strings.TrimSpace(text))]; ok {
 		return s
 	}
 	s, err := saltpeter.ParseShare(text)
 	if err != nil {
 		hint := "write a percentage from 0% to 100%, such as 95%"
-		if words != nil {
+		if keywords != nil {
 			hint = "write fail, ignore, or the share that may be unreachable, such as 2%"
 		}
-		r.fail(f, hint, "is %s", f.val.described())
+		r.fail(f, hint, "is %s", f.val.describe())
 		return fallback
 	}
 	return s

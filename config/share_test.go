@@ -7,7 +7,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-func TestWhatARunNeeds(t *testing.T) {
+func TestJobThresholds(t *testing.T) {
 	for keys, want := range map[string][2]saltpeter.Share{
 		"":                              {0, 0},
 		"unreachable: fail":             {0, 0},
@@ -17,7 +17,7 @@ func TestWhatARunNeeds(t *testing.T) {
 		"success: 99.5%":                {0, 9950},
 		"success: 100%":                 {0, 0},
 	} {
-		r := one(jobText(keys))
+		r := loadYAML(jobYAML(keys))
 		if !r.OK() || len(r.Problems) > 0 {
 			t.Errorf("%s: %s", keys, r)
 			continue
@@ -34,20 +34,20 @@ func TestWhatARunNeeds(t *testing.T) {
 		"success: 101%":      "such as 95%",
 		"success: 0%":        "machines that are down, use unreachable: ignore",
 	} {
-		if r := one(jobText(keys)); r.OK() || !strings.Contains(r.String(), hint) {
+		if r := loadYAML(jobYAML(keys)); r.OK() || !strings.Contains(r.String(), hint) {
 			t.Errorf("%s: %s", keys, r)
 		}
 	}
 }
 
-func TestTheClusterSaysWhatRunsNeed(t *testing.T) {
+func TestJobThresholdsInheritClusterDefaults(t *testing.T) {
 	config := "saltpeter_config: {unreachable: ignore, success: 90%}\n"
 	for keys, want := range map[string][2]saltpeter.Share{
 		"":                                 {saltpeter.Whole, 9000},
 		"unreachable: fail\nsuccess: 100%": {0, 0},
 		"unreachable: 5%":                  {500, 9000},
 	} {
-		r := one(config + jobText(keys))
+		r := loadYAML(config + jobYAML(keys))
 		if got := [2]saltpeter.Share{r.Jobs[0].Unreachable, r.Jobs[0].Success}; !r.OK() || got != want {
 			t.Errorf("%s: %v, want %v; %s", keys, got, want, r)
 		}

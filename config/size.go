@@ -1,10 +1,10 @@
 package config
 
-// largestField returns the field of m that takes the most room, and its size in bytes. expanded has the sizes of the
-// fields that are stored longer than they are written.
-func largestField(m *value, expanded map[string]int) (largest field, size int) {
+// largestField returns the largest field of m and its size in bytes. storedSizes holds the sizes of the fields whose
+// stored form is larger than their text in the file.
+func largestField(m *value, storedSizes map[string]int) (largest field, size int) {
 	for _, f := range m.fields {
-		if n := max(len(f.val.written()), expanded[f.name]); n > size {
+		if n := max(len(f.val.toJSON()), storedSizes[f.name]); n > size {
 			largest, size = f, n
 		}
 	}

@@ -6,24 +6,24 @@ import (
 	"unicode/utf8"
 )
 
-// maxShown is the longest line, in bytes, that a problem repeats for its caret.
-const maxShown = 400
+// maxShownLineLen is the maximum length in bytes of a source line that is shown with a problem.
+const maxShownLineLen = 400
 
-// source is the text of one file, cut at YAML's line breaks so that line numbers are those of the parser.
+// source is the text of one file, split at YAML's line breaks so that line numbers match the parser's.
 type source struct {
-	name   string
-	lines  []string // without their breaks
-	ends   []string // the break of each line
-	plain  bool     // all of it is ASCII
-	cursor cursor
+	name      string
+	lines     []string // without line breaks
+	lineEnds  []string // the line break that ends each line
+	asciiOnly bool     // the file has only ASCII characters
+	cursor    columnCursor
 }
 
 func newSource(name, text string) *source {
-	s := &source{name: name, plain: isASCII(text)}
+	s := &source{name: name, asciiOnly: isASCII(text)}
 	for text != "" {
-		i, n := nextBreak(text)
+		i, n := nextLineBreak(text)
 		s.lines = append(s.lines, text[:i])
-		s.ends = append(s.ends, text[i:i+n])
+		s.lineEnds = append(s.lineEnds, text[i:i+n])
 		text = text[i+n:]
 	}
 	return s
@@ -38,8 +38,9 @@ func isASCII(text string) bool {
 	return true
 }
 
-// nextBreak finds the first line break: its offset and length. Besides CR and LF, YAML 1.1 knows NEL, LS and PS.
-func nextBreak(text string) (at, length int) {
+// nextLineBreak returns the offset and length of the first line break in text, or len(text) and 0 if there is none.
+// YAML 1.1 treats NEL, LS and PS as line breaks, in addition to CR and LF.
+func nextLineBreak(text string) (offset, length int) {
 	for i := 0; i < len(text); i++ {
 		switch text[i] {
 		case '\n':
@@ -62,17 +63,17 @@ func nextBreak(text string) (at, length int) {
 	return len(text), 0
 }
 
-// text gives the text of some lines again, from 0.
-func (s *source) text(from, to int) string {
+// joinLines returns the text of lines[from:to], including the line breaks.
+func (s *source) joinLines(from, to int) string {
 	var b strings.Builder
 	for i := from; i < to; i++ {
 		b.WriteString(s.lines[i])
-		b.WriteString(s.ends[i])
+		b.WriteString(s.lineEnds[i])
 	}
 	return b.String()
 }
 
-// line gives the text of a line, from 1; empty where there is none.
+// line returns the text of line n, counting from 1, or "" if there is no such line.
 func (s *source) line(n int) string {
 	if n < 1 || n > len(s.lines) {
 		return ""
@@ -80,77 +81,80 @@ func (s *source) line(n int) string {
 	return s.lines[n-1]
 }
 
-// place is where something stands in a file.
-type place struct {
+// position is a location in a file. If verbatim is true, the value appears there exactly as parsed, so offsets into the
+// value can be added to col.
+type position struct {
 	src       *source
-	line, col int // from 1; col in bytes
-	length    int // bytes to underline
-	hit       bool
-	secret    bool // the line is not to be shown
+	line, col int // one-based; col is in bytes
+	length    int // number of bytes to underline
+	verbatim  bool
+	secret    bool // the line must not be shown
 }
 
-// hidden gives the place without its line: that may hold a secret.
-func (p place) hidden() place {
+// redacted returns a copy of p whose source line is not shown, because it may contain a secret.
+func (p position) redacted() position {
 	p.secret = true
 	return p
 }
 
-// place gives the place of a scalar's text that the parser saw at a line and column (in characters). The text is looked for
-// from there on, because an anchor, a tag or a quote may stand before it; hit says that it was found as it is, so that offsets
-// inside the text are offsets in the line.
-func (s *source) place(line, char int, text string) place {
-	full := s.line(line)
-	col := s.cursor.seek(full, char-1)
-	p := place{src: s, line: line, col: col + 1}
-	if i := strings.Index(full[col:], text); text != "" && i >= 0 {
-		p.col += i
-		p.length, p.hit = len(text), true
-		return p
+// locate returns the position of a scalar's text, given the line and the column in characters that the parser reported.
+// It searches for the text from that column on, because an anchor, a tag or a quote may precede it. If the text is not
+// found verbatim, the position covers the rest of the line.
+func (s *source) locate(line, charCol int, text string) position {
+	lineText := s.line(line)
+	col := s.cursor.seek(lineText, charCol-1)
+	pos := position{src: s, line: line, col: col + 1}
+	if i := strings.Index(lineText[col:], text); text != "" && i >= 0 {
+		pos.col += i
+		pos.length, pos.verbatim = len(text), true
+		return pos
 	}
-	p.length = len(strings.TrimRight(full[col:], " \t"))
-	return p
+	pos.length = len(strings.TrimRight(lineText[col:], " \t"))
+	return pos
 }
 
-// cursor remembers the latest position in a line, so that the items of a long one-line list are found in linear time.
-type cursor struct {
+// columnCursor converts character offsets in a line to byte offsets. It remembers the last result, so that locating all
+// items of a long one-line list takes linear time.
+type columnCursor struct {
 	line         string
 	chars, bytes int
 }
 
-// seek returns the offset in bytes of the character at offset chars in line.
-func (c *cursor) seek(line string, chars int) int {
-	if len(line) <= maxShown {
+// seek returns the byte offset in line of the character with index chars.
+func (c *columnCursor) seek(line string, chars int) int {
+	if len(line) <= maxShownLineLen {
 		return byteOffset(line, chars)
 	}
 	chars = max(chars, 0)
 	if line != c.line || chars < c.chars {
-		*c = cursor{line: line}
+		*c = columnCursor{line: line}
 	}
 	c.bytes += byteOffset(line[c.bytes:], chars-c.chars)
 	c.chars = chars
 	return c.bytes
 }
 
-// byteOffset turns an offset in characters into one in bytes.
+// byteOffset converts a character offset in line to a byte offset.
 func byteOffset(line string, chars int) int {
-	at := 0
-	for ; chars > 0 && at < len(line); chars-- {
-		_, n := utf8.DecodeRuneInString(line[at:])
-		at += n
+	offset := 0
+	for ; chars > 0 && offset < len(line); chars-- {
+		_, n := utf8.DecodeRuneInString(line[offset:])
+		offset += n
 	}
-	return at
+	return offset
 }
 
-// secretForm finds what may be a password: a value of that name, or one in an address.
-var secretForm = regexp.MustCompile(`(?i)(?:passw|secret|token|key.file)[\w-]*['"]?\s*[:=]\s*\S|[^\s/:]+:[^\s@]+@`)
+// secretPattern matches text that may contain a password: the value of a key with a name like "password" or "token", or
+// credentials in a URL.
+var secretPattern = regexp.MustCompile(`(?i)(?:passw|secret|token|key.file)[\w-]*['"]?\s*[:=]\s*\S|[^\s/:]+:[^\s@]+@`)
 
-// shown gives the line for the caret, empty where it is too long to help, or may hold a password: files are checked where others read
-// what came out.
-func (p place) shown() string {
+// sourceLine returns the line to show with a problem. It returns "" if the line is too long to be useful or may contain
+// a password, because others may read the output of a configuration check.
+func (p position) sourceLine() string {
 	if p.src == nil || p.secret {
 		return ""
 	}
-	if l := p.src.line(p.line); len(l) <= maxShown && !secretForm.MatchString(l) {
+	if l := p.src.line(p.line); len(l) <= maxShownLineLen && !secretPattern.MatchString(l) {
 		return l
 	}
 	return ""

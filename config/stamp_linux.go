@@ -5,9 +5,9 @@ import (
 	"syscall"
 )
 
-// fileStamp gives what changes when a file is written or replaced, beside size and mtime: the inode and the time of its last
-// change, which no tool sets back.
-func fileStamp(info fs.FileInfo) (inode uint64, changed int64) {
+// fileStamp returns a file's inode number and ctime in nanoseconds. They reveal a write or replacement that keeps the
+// size and mtime, because tools can't set the ctime back.
+func fileStamp(info fs.FileInfo) (inode uint64, ctime int64) {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
 		return st.Ino, st.Ctim.Nano()
 	}

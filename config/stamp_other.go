@@ -4,5 +4,5 @@ package config
 
 import "io/fs"
 
-// fileStamp is for Linux only: elsewhere size and mtime have to do.
+// fileStamp returns zeros. On systems other than Linux, changes are detected by size and mtime.
 func fileStamp(fs.FileInfo) (inode uint64, changed int64) { return 0, 0 }

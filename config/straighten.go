@@ -5,74 +5,78 @@ import (
 	"strings"
 )
 
-// oddBlank are the characters that look like a blank, or like nothing, and are none to YAML.
-const oddBlank = `[\x{A0}\x{202F}\x{2007}\x{3000}\x{2002}\x{2003}\x{2009}\x{200A}\x{200B}\x{200C}\x{2060}\x{FEFF}]`
+// unicodeSpaceClass is a regexp class of the characters that look like a space or are invisible, but are not whitespace
+// in YAML.
+const unicodeSpaceClass = `[\x{A0}\x{202F}\x{2007}\x{3000}\x{2002}\x{2003}\x{2009}\x{200A}\x{200B}\x{200C}\x{2060}\x{FEFF}]`
 
 var (
-	oddIndent = regexp.MustCompile(`^ *(?:- *)*` + oddBlank + `[ ` + oddBlank[1:] + `*`)
-	oddColon  = regexp.MustCompile(`^( *(?:- +)*)("[^"]*"|'[^']*'|[^\s'":#\x{FF1A}]+)` + oddBlank + `*(?::` + oddBlank + `|\x{FF1A}|` + oddBlank + `:)[ ` + oddBlank[1:] + `*`)
+	unicodeIndentPattern = regexp.MustCompile(`^ *(?:- *)*` + unicodeSpaceClass + `[ ` + unicodeSpaceClass[1:] + `*`)
+	unicodeColonPattern  = regexp.MustCompile(`^( *(?:- +)*)("[^"]*"|'[^']*'|[^\s'":#\x{FF1A}]+)` + unicodeSpaceClass + `*(?::` + unicodeSpaceClass + `|\x{FF1A}|` + unicodeSpaceClass + `:)[ ` + unicodeSpaceClass[1:] + `*`)
 )
 
-// straightened gives a line with ordinary blanks where YAML needs them: before it begins, and around the colon of its key.
-func straightened(line string) string {
-	if lead := oddIndent.FindString(line); lead != "" {
-		line = typed(lead) + line[len(lead):]
+// normalizeLine replaces lookalike characters where YAML needs ASCII: in the line's indentation and around the colon
+// after its key.
+func normalizeLine(line string) string {
+	if indent := unicodeIndentPattern.FindString(line); indent != "" {
+		line = replaceLookalikes(indent) + line[len(indent):]
 	}
-	if at := oddColon.FindStringSubmatchIndex(line); at != nil {
-		line = line[:at[5]] + ": " + line[at[1]:]
+	if loc := unicodeColonPattern.FindStringSubmatchIndex(line); loc != nil {
+		line = line[:loc[5]] + ": " + line[loc[1]:]
 	}
 	return line
 }
 
-// straighten replaces the characters that only look like blanks in the lines of a file where that is certain: where a line begins with one, or
-// its key is one that is known here. The rest is tried where a file is no YAML.
-func (s *source) straighten(original *source, rep *report) {
-	for i, l := range s.lines {
-		if strings.Trim(s.ends[i], "\r\n") != "" {
-			rep.warnf(place{src: original, line: i + 1, col: len(l) + 1}, "", "retype the two lines as one", "this line ends with an invisible line separator")
+// normalizeWhitespace applies normalizeLine where the fix is certainly right: to lines that begin with a lookalike
+// character, top-level lines, and lines with a known key. tryNormalizeWhitespace tries the other lines after a syntax
+// error. normalizeWhitespace also warns about invisible line separators.
+func (s *source) normalizeWhitespace(original *source, rep *report) {
+	for i, line := range s.lines {
+		if strings.Trim(s.lineEnds[i], "\r\n") != "" {
+			rep.warnf(position{src: original, line: i + 1, col: len(line) + 1}, "", "retype the two lines as one", "this line ends with an invisible line separator")
 		}
-		at, found := findLookalike(l)
-		if at < 0 || !found.isBlank() && found.plain != "" && found.plain != ":" {
+		offset, found := findLookalike(line)
+		if offset < 0 || !found.isSpace() && found.ascii != "" && found.ascii != ":" {
 			continue
 		}
-		better := straightened(l)
-		if better == l {
+		normalized := normalizeLine(line)
+		if normalized == line {
 			continue
 		}
-		key, _, _ := strings.Cut(strings.TrimLeft(better, " -"), ":")
-		if known := canonical(key); at == 0 || l[0] != ' ' || allKeys()[known] {
-			s.replace(i, better, original, rep)
+		key, _, _ := strings.Cut(strings.TrimLeft(normalized, " -"), ":")
+		if canonical := canonicalKey(key); offset == 0 || line[0] != ' ' || allKeys()[canonical] {
+			s.replaceLine(i, normalized, original, rep)
 		}
 	}
 }
 
-// replace puts another text in the place of a line, and says so.
-func (s *source) replace(i int, better string, original *source, rep *report) {
-	at, found := findLookalike(original.lines[i])
-	p := place{src: original, line: i + 1, col: at + 1, length: len(original.lines[i][at:]) - len(strings.TrimLeftFunc(original.lines[i][at:], isLookalike))}
-	rep.warnf(p, "", "retype it", "there is %s where YAML needs an ordinary character: it is read as one (the Python program dropped this whole file)", found.name)
-	s.lines[i] = better
+// replaceLine replaces lines[i] with its normalized form and warns about the lookalike character.
+func (s *source) replaceLine(i int, normalized string, original *source, rep *report) {
+	offset, found := findLookalike(original.lines[i])
+	pos := position{src: original, line: i + 1, col: offset + 1, length: len(original.lines[i][offset:]) - len(strings.TrimLeftFunc(original.lines[i][offset:], isLookalike))}
+	rep.warnf(pos, "", "retype it", "there is %s where YAML needs an ordinary character: it is read as one (the Python program dropped this whole file)", found.description)
+	s.lines[i] = normalized
 }
 
 func isLookalike(c rune) bool { _, ok := lookalikes[c]; return ok }
 
-// straightenAbove tries to mend a syntax error by straightening the nearest such line, at it or above. What doesn't help is left as it was.
-func (m *mender) straightenAbove(from, to, line int) bool {
-	if m.plain {
+// tryNormalizeWhitespace tries to fix the syntax error on a line by normalizing that line or an earlier one in the
+// entry, nearest first. It undoes changes that don't help, and reports whether one did.
+func (r *syntaxRecovery) tryNormalizeWhitespace(from, to, line int) bool {
+	if r.asciiOnly {
 		return false
 	}
-	for i := line - 1; i >= from && m.budget > 0; i-- {
-		was := m.lines[i]
-		better := straightened(was)
-		if better == was {
+	for i := line - 1; i >= from && r.budget > 0; i-- {
+		previous := r.lines[i]
+		normalized := normalizeLine(previous)
+		if normalized == previous {
 			continue
 		}
-		m.lines[i] = better
-		if _, bad := m.read(from, to); bad == nil || m.failing(from, to, bad) > line {
-			m.replace(i, better, m.original, m.rep)
+		r.lines[i] = normalized
+		if _, syntaxErr := r.parseLines(from, to); syntaxErr == nil || r.findErrorLine(from, to, syntaxErr) > line {
+			r.replaceLine(i, normalized, r.original, r.rep)
 			return true
 		}
-		m.lines[i] = was
+		r.lines[i] = previous
 	}
 	return false
 }

@@ -11,40 +11,41 @@ import (
 	"github.com/syscollective/saltpeter/internal/match"
 )
 
-func (r jobReader) targets() {
+func (r jobReader) readTargets() {
 	j := r.job
-	j.TargetType = r.targetType()
-	j.NumberOfTargets = r.number("number_of_targets", 0, 0, maxMachines)
-	r.batch()
+	j.TargetType = r.readTargetType()
+	j.NumberOfTargets = r.readInt("number_of_targets", 0, 0, maxMachines)
+	r.readBatchSize()
 	f, ok := r.get("targets")
 	if !ok {
-		r.missing("targets", "write targets: '*' for all machines")
+		r.reportMissingKey("targets", "write targets: '*' for all machines")
 		return
 	}
 	if f.val.kind == kindList {
-		j.Targets = r.texts("targets", false)
-		r.listOf(f)
+		j.Targets = r.readStrings("targets", false)
+		r.checkTargetList(f)
 		return
 	}
-	if text := strings.TrimSpace(r.text("targets", "")); text != "" {
+	if text := strings.TrimSpace(r.readString("targets", "")); text != "" {
 		j.Targets = []string{text}
 	}
 	if j.TargetType == "list" {
-		j.Targets = split(strings.Join(j.Targets, ","))
+		j.Targets = splitCommaList(strings.Join(j.Targets, ","))
 	}
-	if len(j.Targets) == 0 && f.val.kind == kindText {
+	if len(j.Targets) == 0 && f.val.kind == kindString {
 		r.fail(f, "write targets: '*' for all machines", "is empty")
 	}
-	r.doubtful(f)
+	r.warnSuspiciousTargets(f)
 }
 
-// matchable refuses targets that the launcher in the settings can never match. What Salt can, only Salt knows.
-func (r jobReader) matchable(s *settings) {
+// checkLocalTargets rejects targets that the local launcher can't evaluate. It does nothing with the Salt launcher,
+// because only Salt knows what it supports.
+func (r jobReader) checkLocalTargets(s *settings) {
 	if s.Launcher != saltpeter.LauncherLocal {
 		return
 	}
 	_, err := match.Machines(nil, r.job.TargetType, r.job.Targets)
-	e, ok := errors.AsType[*saltpeter.Error](err)
+	matchErr, ok := errors.AsType[*saltpeter.Error](err)
 	if !ok {
 		return
 	}
@@ -52,34 +53,36 @@ func (r jobReader) matchable(s *settings) {
 	if !slices.Contains(match.Types, r.job.TargetType) {
 		f, _ = r.get("target_type")
 	}
-	r.fail(f, e.Hint, "%s", e.Message)
+	r.fail(f, matchErr.Hint, "%s", matchErr.Message)
 }
 
-// targetType reads target_type. pillar_exact is pillar without * and ?: where there are none, the two mean the same.
-func (r jobReader) targetType() string {
+// readTargetType reads target_type. It accepts pillar_exact as pillar if the expression has no wildcards, because the
+// two are then equivalent.
+func (r jobReader) readTargetType() string {
 	f, ok := r.get("target_type")
-	expr, _ := r.get("targets")
+	targets, _ := r.get("targets")
 	switch {
-	case ok && f.val.text == "pillar_exact" && expr.val != nil && !strings.ContainsAny(expr.val.text, "*?["):
+	case ok && f.val.text == "pillar_exact" && targets.val != nil && !strings.ContainsAny(targets.val.text, "*?["):
 		return "pillar"
-	case !ok && expr.val != nil && len(expr.val.list) > 1 && !slices.ContainsFunc(expr.val.list, func(v *value) bool { return !plainID.MatchString(v.text) }):
-		return "list" // nothing else can be meant
+	case !ok && targets.val != nil && len(targets.val.list) > 1 && !slices.ContainsFunc(targets.val.list, func(v *value) bool { return !minionIDPattern.MatchString(v.text) }):
+		return "list" // several plain IDs can only be a list
 	}
-	return r.choice("target_type", targetTypes...)
+	return r.readChoice("target_type", targetTypes...)
 }
 
-// plainID is what ids of minions look like.
-var plainID = regexp.MustCompile(`^[\p{L}\p{N}_.-]+$`)
+// minionIDPattern matches a typical minion ID.
+var minionIDPattern = regexp.MustCompile(`^[\p{L}\p{N}_.-]+$`)
 
-// listOf says what a YAML list of targets is under each target type.
-func (r jobReader) listOf(f field) {
+// checkTargetList checks that targets written as a YAML list suit the target type. For the compound type, it joins the
+// items into one expression.
+func (r jobReader) checkTargetList(f field) {
 	switch {
 	case len(f.val.list) == 0:
 		r.fail(f, "write targets: '*' with target_type: glob for all machines", "is an empty list")
 	case r.job.TargetType == "list":
-		r.doubtful(f)
+		r.warnSuspiciousTargets(f)
 	case len(r.job.Targets) < 2:
-		r.doubtful(f)
+		r.warnSuspiciousTargets(f)
 	case r.job.TargetType == "compound":
 		r.job.Targets = []string{strings.Join(r.job.Targets, " ")}
 	case r.job.TargetType == "glob":
@@ -89,42 +92,44 @@ func (r jobReader) listOf(f field) {
 	}
 }
 
-// everybody are words for all machines that are names to Salt.
-var everybody = map[string]bool{"all": true, "any": true, "everybody": true, "everything": true, ".*": true}
+// allMachinesWords holds words that users write to mean all machines, but that Salt treats as a minion ID.
+var allMachinesWords = map[string]bool{"all": true, "any": true, "everybody": true, "everything": true, ".*": true}
 
 var (
-	plainGlob    = regexp.MustCompile(`^[\w.*?-]+$`)
-	classForm    = regexp.MustCompile(`\[[^\]]*\]`)
-	compoundForm = regexp.MustCompile(`(?:^|[\s(])(?:[GEPILJSRN]@|(?:and|or|not)\s)`)
-	networkForm  = regexp.MustCompile(`^[0-9a-fA-F.:]+/\d+$`)
-	patternForm  = regexp.MustCompile(`\.\*|\.\+|\\|[\^$|()+]`)
+	simpleGlobPattern   = regexp.MustCompile(`^[\w.*?-]+$`)
+	charClassPattern    = regexp.MustCompile(`\[[^\]]*\]`)
+	compoundExprPattern = regexp.MustCompile(`(?:^|[\s(])(?:[GEPILJSRN]@|(?:and|or|not)\s)`)
+	cidrPattern         = regexp.MustCompile(`^[0-9a-fA-F.:]+/\d+$`)
+	regexpSyntaxPattern = regexp.MustCompile(`\.\*|\.\+|\\|[\^$|()+]`)
 )
 
-// doubtful warns of an expression that no machine's id looks like: it would match nobody, every night, and nobody would hear of it.
-func (r jobReader) doubtful(f field) {
+// warnSuspiciousTargets warns about the first target expression that probably matches no machine. Otherwise the job
+// could silently run nowhere, night after night.
+func (r jobReader) warnSuspiciousTargets(f field) {
 	for i, text := range r.job.Targets {
-		at := f
+		item := f
 		if f.val.kind == kindList && len(f.val.list) == len(r.job.Targets) {
-			at = field{fmt.Sprintf("targets[%d]", i), f.key, f.val.list[i]}
+			item = field{fmt.Sprintf("targets[%d]", i), f.key, f.val.list[i]}
 		}
-		if message, hint := doubt(r.job.TargetType, text); message != "" {
-			r.warn(at, hint, "%s", message)
+		if message, hint := diagnoseTarget(r.job.TargetType, text); message != "" {
+			r.warn(item, hint, "%s", message)
 			return
 		}
 	}
 }
 
-// doubt says why an expression of a target type can't match what is probably meant, and what to write.
-func doubt(kind, text string) (message, hint string) {
-	patterns := strings.ContainsAny(text, "*?[")
-	switch kind {
+// diagnoseTarget returns a message and a hint if an expression of the given target type probably does not match what
+// the user intended. Otherwise it returns empty strings.
+func diagnoseTarget(targetType, text string) (message, hint string) {
+	hasWildcards := strings.ContainsAny(text, "*?[")
+	switch targetType {
 	case "list":
-		if patterns {
+		if hasWildcards {
 			return "a list takes names, not patterns: no machine has this name", fmt.Sprintf("write target_type: compound and targets: '%s'", strings.ReplaceAll(text, ",", " or "))
 		}
-		return doubtID(text)
+		return diagnoseMinionID(text)
 	case "compound":
-		if strings.Contains(text, ",") && !strings.Contains(text, "@") && !patterns {
+		if strings.Contains(text, ",") && !strings.Contains(text, "@") && !hasWildcards {
 			return "no machine's id looks like this", fmt.Sprintf("write targets: 'L@%s', or target_type: list", text)
 		}
 	case "grain", "grain_pcre", "pillar", "pillar_pcre":
@@ -132,39 +137,40 @@ func doubt(kind, text string) (message, hint string) {
 			return "has no colon", "write NAME:VALUE, such as 'os:Debian'"
 		}
 	case "glob":
-		return doubtID(text)
+		return diagnoseMinionID(text)
 	}
 	return "", ""
 }
 
-// doubtID says why a text can't be the id of a machine, or a glob of such.
-func doubtID(text string) (message, hint string) {
-	if everybody[strings.ToLower(text)] {
+// diagnoseMinionID returns a message and a hint if text does not look like a minion ID or a glob of minion IDs.
+// Otherwise it returns empty strings.
+func diagnoseMinionID(text string) (message, hint string) {
+	if allMachinesWords[strings.ToLower(text)] {
 		return fmt.Sprintf("means a machine named %s", text), "write targets: '*' for all machines"
 	}
-	if plainGlob.MatchString(text) {
+	if simpleGlobPattern.MatchString(text) {
 		return "", ""
 	}
 	message = "no machine's id looks like this"
-	bare := classForm.ReplaceAllString(text, "")
+	withoutClasses := charClassPattern.ReplaceAllString(text, "")
 	switch {
-	case compoundForm.MatchString(text):
+	case compoundExprPattern.MatchString(text):
 		return message, "write target_type: compound"
-	case networkForm.MatchString(text):
+	case cidrPattern.MatchString(text):
 		return message, "write target_type: ipcidr"
-	case strings.Contains(bare, ",") && strings.ContainsAny(text, "*?["):
-		return message, fmt.Sprintf("write target_type: compound and targets: '%s'", strings.Join(split(text), " or "))
-	case strings.Contains(bare, ",") && !strings.ContainsAny(bare, "{}"):
+	case strings.Contains(withoutClasses, ",") && strings.ContainsAny(text, "*?["):
+		return message, fmt.Sprintf("write target_type: compound and targets: '%s'", strings.Join(splitCommaList(text), " or "))
+	case strings.Contains(withoutClasses, ",") && !strings.ContainsAny(withoutClasses, "{}"):
 		return message, "write target_type: list"
-	case patternForm.MatchString(text):
+	case regexpSyntaxPattern.MatchString(text):
 		return message, "write target_type: pcre for a regular expression"
-	case strings.ContainsAny(bare, "{}"):
+	case strings.ContainsAny(withoutClasses, "{}"):
 		return message, "write target_type: compound, with ' or ' between patterns"
-	case strings.Contains(bare, ":"):
+	case strings.Contains(withoutClasses, ":"):
 		return message, "write target_type: grain, or pillar"
-	case strings.ContainsAny(bare, " \t"):
+	case strings.ContainsAny(withoutClasses, " \t"):
 		return message, "put commas between the machines, and write target_type: list"
-	case strings.ContainsAny(bare, "/"):
+	case strings.ContainsAny(withoutClasses, "/"):
 		return message, "a machine's id can't contain /"
 	}
 	return "", ""

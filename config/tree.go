@@ -11,215 +11,221 @@ import (
 )
 
 const (
-	// maxCopied bounds what aliases put into one file, in bytes: a few lines of anchors can stand for terabytes.
-	maxCopied = maxFile
-	// maxMerged bounds the keys that merges copy in one file.
-	maxMerged = 1_000_000
-	// maxDepth bounds nesting.
+	// maxAliasedBytes limits the bytes that aliases may add to one file. A few lines of aliases can expand to
+	// terabytes.
+	maxAliasedBytes = maxFileSize
+	// maxMergedKeys limits the keys that << merges may copy in one file.
+	maxMergedKeys = 1_000_000
+	// maxDepth limits how deeply lists and mappings may be nested.
 	maxDepth = 100
 )
 
-// decoder turns the parser's nodes of one file into values: it reads scalars as YAML 1.1 does, follows aliases, does merges and
-// reports what can't be read. A node is decoded once, however many aliases lead to it.
+// decoder converts the YAML nodes of one file to values. It resolves scalars by the rules of YAML 1.1, follows aliases,
+// applies merges and reports invalid nodes. Each node is decoded only once, however many aliases refer to it.
 type decoder struct {
-	src    *source
-	rep    *report
-	done   map[*yaml.Node]decoded
-	open   map[*yaml.Node]bool
-	merged int
+	src        *source
+	rep        *report
+	cache      map[*yaml.Node]decoded
+	inProgress map[*yaml.Node]bool
+	mergedKeys int
 }
 
+// decoded is a decoded value with its size.
 type decoded struct {
-	val    *value
-	weight int // bytes of its keys and values, aliases followed
-	copied int // those of them that stand there by an alias
+	val         *value
+	size        int // bytes in all keys and values, with aliases expanded
+	aliasedSize int // the part of size that comes from aliases
 }
 
-// hold counts a key or value that lies in this one.
-func (d *decoded) hold(in decoded) {
-	d.weight = min(d.weight+in.weight, maxCopied+1)
-	d.copied = min(d.copied+in.copied, maxCopied+1)
+// addChild adds the sizes of a nested value to d. Both sizes are capped just above maxAliasedBytes.
+func (d *decoded) addChild(child decoded) {
+	d.size = min(d.size+child.size, maxAliasedBytes+1)
+	d.aliasedSize = min(d.aliasedSize+child.aliasedSize, maxAliasedBytes+1)
 }
 
 func newDecoder(src *source, rep *report) *decoder {
-	return &decoder{src: src, rep: rep, done: make(map[*yaml.Node]decoded), open: make(map[*yaml.Node]bool)}
+	return &decoder{src: src, rep: rep, cache: make(map[*yaml.Node]decoded), inProgress: make(map[*yaml.Node]bool)}
 }
 
-// decode gives the value of a node. It never gives nil: what can't be read is reported and stands as empty.
+// decode returns the value of a node. The value is never nil. An invalid node is reported and decoded as null.
 func (d *decoder) decode(n *yaml.Node, path string, depth int) decoded {
 	if n.Kind == yaml.AliasNode && n.Alias != nil {
-		if d.open[n.Alias] {
-			return d.refuse(n, path, "write the value out", "the anchor %s contains itself", n.Value)
+		if d.inProgress[n.Alias] {
+			return d.reject(n, path, "write the value out", "the anchor %s contains itself", n.Value)
 		}
 		out := d.decode(n.Alias, path, depth)
-		out.copied = out.weight
+		out.aliasedSize = out.size
 		return out
 	}
-	if known, ok := d.done[n]; ok {
-		return known
+	if cached, ok := d.cache[n]; ok {
+		return cached
 	}
 	if depth > maxDepth {
-		return d.refuse(n, path, "", "nested more than %d levels deep", maxDepth)
+		return d.reject(n, path, "", "nested more than %d levels deep", maxDepth)
 	}
-	d.open[n] = true
-	out := d.build(n, path, depth)
-	delete(d.open, n)
-	if out.copied > maxCopied {
-		out = d.refuse(n, path, "use fewer anchors", "anchors copy more than %s into it", units.ShowSize(maxCopied))
+	d.inProgress[n] = true
+	out := d.decodeByKind(n, path, depth)
+	delete(d.inProgress, n)
+	if out.aliasedSize > maxAliasedBytes {
+		out = d.reject(n, path, "use fewer anchors", "anchors copy more than %s into it", units.ShowSize(maxAliasedBytes))
 	}
-	d.done[n] = out
+	d.cache[n] = out
 	return out
 }
 
-func (d *decoder) build(n *yaml.Node, path string, depth int) decoded {
-	v := d.valueAt(n)
+func (d *decoder) decodeByKind(n *yaml.Node, path string, depth int) decoded {
+	v := d.newValue(n)
 	switch n.Kind {
 	case yaml.ScalarNode:
-		d.scalar(n, v, path)
-		return decoded{val: v, weight: 1 + len(n.Value)}
+		d.decodeScalar(n, v, path)
+		return decoded{val: v, size: 1 + len(n.Value)}
 	case yaml.SequenceNode:
 		d.checkTag(n, path, "!!seq")
-		return d.list(n, v, path, depth)
+		return d.decodeList(n, v, path, depth)
 	case yaml.MappingNode:
 		d.checkTag(n, path, "!!map")
-		return d.mapping(n, v, path, depth)
+		return d.decodeMapping(n, v, path, depth)
 	default:
-		return decoded{val: v, weight: 1}
+		return decoded{val: v, size: 1}
 	}
 }
 
-func (d *decoder) valueAt(n *yaml.Node) *value {
-	return &value{src: d.src, line: n.Line, char: n.Column}
+func (d *decoder) newValue(n *yaml.Node) *value {
+	return &value{src: d.src, line: n.Line, charCol: n.Column}
 }
 
-func (d *decoder) refuse(n *yaml.Node, path, hint, format string, args ...any) decoded {
-	v := d.valueAt(n)
-	p := v.at()
-	d.rep.errorf(p, path, hint, format, args...)
-	return decoded{val: v, weight: 1}
+func (d *decoder) reject(n *yaml.Node, path, hint, format string, args ...any) decoded {
+	v := d.newValue(n)
+	pos := v.pos()
+	d.rep.errorf(pos, path, hint, format, args...)
+	return decoded{val: v, size: 1}
 }
 
 func (d *decoder) checkTag(n *yaml.Node, path, want string) {
 	if n.Tag != want && n.Tag != "" {
-		d.refuse(n, path, "leave the tag out", "the tag %s is not known here", n.Tag)
+		d.reject(n, path, "leave the tag out", "the tag %s is not known here", n.Tag)
 	}
 }
 
-// scalar resolves a scalar. An explicit tag is followed where it says one of YAML's own types.
-func (d *decoder) scalar(n *yaml.Node, v *value, path string) {
+// decodeScalar stores the scalar n in v. An explicit tag is honored if it names one of YAML's standard types.
+func (d *decoder) decodeScalar(n *yaml.Node, v *value, path string) {
 	v.text = n.Value
 	v.quoted = n.Style&(yaml.DoubleQuotedStyle|yaml.SingleQuotedStyle|yaml.LiteralStyle|yaml.FoldedStyle) != 0
 	switch {
 	case n.Style&yaml.TaggedStyle == 0:
 		if v.quoted {
-			v.kind = kindText
+			v.kind = kindString
 			return
 		}
-		v.scalar = resolve(n.Value)
+		v.scalar = resolveScalar(n.Value)
 	case n.Tag == "!!str":
-		v.kind, v.quoted = kindText, true
+		v.kind, v.quoted = kindString, true
 	case n.Tag == "!!int" || n.Tag == "!!float" || n.Tag == "!!bool" || n.Tag == "!!null" || n.Tag == "!!timestamp":
-		if v.scalar = resolve(n.Value); v.kind == kindText {
-			d.refuse(n, path, "leave the tag out, or write such a value", "%q is not a value for the tag %s", n.Value, n.Tag)
+		if v.scalar = resolveScalar(n.Value); v.kind == kindString {
+			d.reject(n, path, "leave the tag out, or write such a value", "%q is not a value for the tag %s", n.Value, n.Tag)
 		}
 		if n.Tag == "!!float" && v.kind == kindInt {
 			v.kind = kindFloat
-			v.real, _ = new(big.Float).SetInt(v.num).Float64()
+			v.floatVal, _ = new(big.Float).SetInt(v.intVal).Float64()
 		}
-	case strings.Contains(path, ".env."): // the value may be a secret
-		d.rep.errorf(v.at().hidden(), path, "quote the value", "a value that begins with ! has a YAML tag, and this tag is unknown")
-		v.kind = kindText
+	case strings.Contains(path, ".env."):
+		// The value may be a secret, so don't show it.
+		d.rep.errorf(v.pos().redacted(), path, "quote the value", "a value that begins with ! has a YAML tag, and this tag is unknown")
+		v.kind = kindString
 	default:
-		d.refuse(n, path, "leave the tag out", "the tag %s is not known here", n.Tag)
-		v.kind = kindText
+		d.reject(n, path, "leave the tag out", "the tag %s is not known here", n.Tag)
+		v.kind = kindString
 	}
 }
 
-func (d *decoder) list(n *yaml.Node, v *value, path string, depth int) decoded {
+func (d *decoder) decodeList(n *yaml.Node, v *value, path string, depth int) decoded {
 	v.kind = kindList
-	out := decoded{val: v, weight: 1}
-	for i, c := range n.Content {
-		e := d.decode(c, fmt.Sprintf("%s[%d]", path, i), depth+1)
-		v.list = append(v.list, e.val)
-		out.hold(e)
+	out := decoded{val: v, size: 1}
+	for i, child := range n.Content {
+		item := d.decode(child, fmt.Sprintf("%s[%d]", path, i), depth+1)
+		v.list = append(v.list, item.val)
+		out.addChild(item)
 	}
 	return out
 }
 
-// mapping decodes a mapping. As in PyYAML, merged keys come first and the mapping's own win.
-func (d *decoder) mapping(n *yaml.Node, v *value, path string, depth int) decoded {
+// decodeMapping stores the mapping n in v. As in PyYAML, merged keys come first, and the mapping's own keys override
+// them.
+func (d *decoder) decodeMapping(n *yaml.Node, v *value, path string, depth int) decoded {
 	v.kind = kindMap
-	out := decoded{val: v, weight: 1}
-	m := merger{into: v, index: make(map[string]int, len(n.Content)/2)}
+	out := decoded{val: v, size: 1}
+	builder := mapBuilder{mapping: v, index: make(map[string]int, len(n.Content)/2)}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		if n.Content[i].Tag == "!!merge" {
-			out.hold(d.merge(&m, n.Content[i+1], path, depth))
+			out.addChild(d.applyMerge(&builder, n.Content[i+1], path, depth))
 		}
 	}
-	own := make(map[string]*value)
+	ownKeys := make(map[string]*value)
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		if n.Content[i].Tag == "!!merge" {
 			continue
 		}
-		key := d.key(n.Content[i], path)
-		name := key.name()
-		inner := join(path, name)
-		if first := own[name]; first != nil {
-			d.twice(key, inner, first, path)
+		key := d.decodeKey(n.Content[i], path)
+		name := key.keyName()
+		keyPath := joinPath(path, name)
+		if first := ownKeys[name]; first != nil {
+			d.reportDuplicateKey(key, keyPath, first, path)
 		} else {
-			own[name] = key
+			ownKeys[name] = key
 		}
-		e := d.decode(n.Content[i+1], inner, depth+1)
-		e.weight += len(name)
-		out.hold(e)
-		m.set(field{name, key, e.val})
+		child := d.decode(n.Content[i+1], keyPath, depth+1)
+		child.size += len(name)
+		out.addChild(child)
+		builder.set(field{name, key, child.val})
 	}
 	return out
 }
 
-// twice reports a key that a mapping has already. In a job the last one counts, as in PyYAML; of two jobs with one name none may get
-// lost, and in our own sections every slip is an error.
-func (d *decoder) twice(key *value, inner string, first *value, path string) {
-	at, say, what := first.at(), d.rep.warnf, "the last one applies, as before"
+// reportDuplicateKey reports a key that appears twice in a mapping. Inside a job this is a warning and the last value
+// applies, as in PyYAML. At the top level it is an error, because a job would be lost. It is also an error in
+// saltpeter_config and saltpeter_maintenance.
+func (d *decoder) reportDuplicateKey(key *value, keyPath string, first *value, path string) {
+	pos, reportf, detail := first.pos(), d.rep.warnf, "the last one applies, as before"
 	if path == "" || strings.HasPrefix(path, configKey) || strings.HasPrefix(path, maintenanceKey) {
-		say, what = d.rep.errorf, "the Python program took the last"
+		reportf, detail = d.rep.errorf, "the Python program took the last"
 	}
-	say(key.at(), inner, "keep one of them", "the key %s is written twice, first in line %d column %d (%s)", key.name(), at.line, at.col, what)
+	reportf(key.pos(), keyPath, "keep one of them", "the key %s is written twice, first in line %d column %d (%s)", key.keyName(), pos.line, pos.col, detail)
 }
 
-// key decodes a key: a scalar, else it is reported.
-func (d *decoder) key(n *yaml.Node, path string) *value {
-	at := n
+// decodeKey decodes a mapping key. It reports an error if the key is not a scalar.
+func (d *decoder) decodeKey(n *yaml.Node, path string) *value {
+	original := n
 	for n.Kind == yaml.AliasNode && n.Alias != nil {
 		n = n.Alias
 	}
-	v := d.valueAt(at)
+	v := d.newValue(original)
 	if n.Kind != yaml.ScalarNode {
-		d.refuse(at, path, "write a string", "a key is a list or a mapping")
-		v.kind, v.text = kindText, fmt.Sprintf("?%d:%d", at.Line, at.Column)
+		d.reject(original, path, "write a string", "a key is a list or a mapping")
+		v.kind, v.text = kindString, fmt.Sprintf("?%d:%d", original.Line, original.Column)
 		return v
 	}
-	d.scalar(n, v, path)
+	d.decodeScalar(n, v, path)
 	return v
 }
 
-// merger fills a mapping so that later fields take the place of earlier ones of the same name.
-type merger struct {
-	into  *value
-	index map[string]int
+// mapBuilder adds fields to a mapping. A later field replaces an earlier one with the same name.
+type mapBuilder struct {
+	mapping *value
+	index   map[string]int
 }
 
-func (m *merger) set(f field) {
-	if i, ok := m.index[f.name]; ok {
-		m.into.fields[i] = f
+func (b *mapBuilder) set(f field) {
+	if i, ok := b.index[f.name]; ok {
+		b.mapping.fields[i] = f
 		return
 	}
-	m.index[f.name] = len(m.into.fields)
-	m.into.fields = append(m.into.fields, f)
+	b.index[f.name] = len(b.mapping.fields)
+	b.mapping.fields = append(b.mapping.fields, f)
 }
 
-// merge does `<<: *a` or `<<: [*a, *b]`, where a's keys win over b's. It gives what came.
-func (d *decoder) merge(m *merger, n *yaml.Node, path string, depth int) decoded {
+// applyMerge applies `<<: *a` or `<<: [*a, *b]`, where a's keys take precedence over b's. It returns the decoded merge
+// source, so that the caller can count its size.
+func (d *decoder) applyMerge(builder *mapBuilder, n *yaml.Node, path string, depth int) decoded {
 	from := d.decode(n, path, depth+1)
 	sources := []*value{from.val}
 	if from.val.kind == kindList {
@@ -227,23 +233,23 @@ func (d *decoder) merge(m *merger, n *yaml.Node, path string, depth int) decoded
 	}
 	for i := len(sources) - 1; i >= 0; i-- {
 		if sources[i].kind != kindMap {
-			d.refuse(n, path, "write <<: *anchor of a mapping", "<< takes a mapping or a list of mappings, not %s", sources[i].kind)
+			d.reject(n, path, "write <<: *anchor of a mapping", "<< takes a mapping or a list of mappings, not %s", sources[i].kind)
 			continue
 		}
-		if d.merged += len(sources[i].fields); d.merged > maxMerged {
-			d.refuse(n, path, "merge smaller mappings", "merges copy more than %d keys in this file", maxMerged)
+		if d.mergedKeys += len(sources[i].fields); d.mergedKeys > maxMergedKeys {
+			d.reject(n, path, "merge smaller mappings", "merges copy more than %d keys in this file", maxMergedKeys)
 			return decoded{}
 		}
-		sources[i].merged = true
+		sources[i].isMergeSource = true
 		for _, f := range sources[i].fields {
-			m.set(f)
+			builder.set(f)
 		}
 	}
 	return from
 }
 
-// join puts a key behind a path.
-func join(path, name string) string {
+// joinPath appends a key to a dotted path.
+func joinPath(path, name string) string {
 	if path == "" {
 		return name
 	}

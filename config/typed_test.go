@@ -12,34 +12,35 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// forms are texts that YAML takes for something else if they stand without quotes. A form that somebody meets is one more line.
-var forms = []string{
+// ambiguousScalars lists strings that YAML may read as another type when they are unquoted. Add new cases as users run
+// into them.
+var ambiguousScalars = []string{
 	"3.10", "1.0", "0123", "0o17", "08", "1e3", "1E3", "1.5e+3", "0x1F", "0b11", "1_000", ".5", "5.", "+5", "-0", "00", "1:30", "12:30", "190:20:30.15",
 	"2024-01-01", "2024-01-01 10:00:00", "2024-01-01T10:00:00Z", "YES", "yes", "No", "off", "On", "true", "FALSE", "y", "n", ".inf", "-.INF", ".nan", "=", "1.2.3",
 }
 
-// Wherever a text is meant, a value without quotes is the text in the file.
-func TestTextsAsWritten(t *testing.T) {
-	places := map[string]struct {
-		text string // with $ for the form
+// Wherever a string is expected, an unquoted value keeps the text that is in the file.
+func TestStringKeysKeepTextAsWritten(t *testing.T) {
+	cases := map[string]struct {
+		text string // $ is replaced by each ambiguous scalar
 		get  func(r *Result) []string
 	}{
-		"env":           {jobText("env: {A: $}"), func(r *Result) []string { return []string{r.Jobs[0].Env["A"]} }},
-		"env, in lines": {jobText("env:\n  A: $  # remark\n  B: x"), func(r *Result) []string { return []string{r.Jobs[0].Env["A"]} }},
-		"anchor":        {jobText("env: {B: &a $, A: *a}"), func(r *Result) []string { return []string{r.Jobs[0].Env["A"]} }},
-		"merge": {".e: &e {A: $}\n" + jobText("env: {<<: *e, B: x}"), func(r *Result) []string {
+		"env":           {jobYAML("env: {A: $}"), func(r *Result) []string { return []string{r.Jobs[0].Env["A"]} }},
+		"env, in lines": {jobYAML("env:\n  A: $  # remark\n  B: x"), func(r *Result) []string { return []string{r.Jobs[0].Env["A"]} }},
+		"anchor":        {jobYAML("env: {B: &a $, A: *a}"), func(r *Result) []string { return []string{r.Jobs[0].Env["A"]} }},
+		"merge": {".e: &e {A: $}\n" + jobYAML("env: {<<: *e, B: x}"), func(r *Result) []string {
 			return []string{r.Jobs[0].Env["A"]}
 		}},
 		"target":        {"j: {schedule: never, command: c, targets: $}\n", func(r *Result) []string { return r.Jobs[0].Targets }},
 		"targets":       {"j: {schedule: never, command: c, target_type: list, targets: [$]}\n", func(r *Result) []string { return r.Jobs[0].Targets }},
 		"command":       {"j: {schedule: never, command: $, targets: a}\n", func(r *Result) []string { return []string{r.Jobs[0].Command} }},
-		"user":          {jobText("user: $"), func(r *Result) []string { return []string{r.Jobs[0].User} }},
-		"group":         {jobText("group: $"), func(r *Result) []string { return []string{r.Jobs[0].Group} }},
-		"cwd":           {jobText("cwd: $"), func(r *Result) []string { return []string{r.Jobs[0].Cwd} }},
-		"server host":   {jobText("saltpeter_server_host: $"), func(r *Result) []string { return []string{r.Jobs[0].ServerHost} }},
+		"user":          {jobYAML("user: $"), func(r *Result) []string { return []string{r.Jobs[0].User} }},
+		"group":         {jobYAML("group: $"), func(r *Result) []string { return []string{r.Jobs[0].Group} }},
+		"cwd":           {jobYAML("cwd: $"), func(r *Result) []string { return []string{r.Jobs[0].Cwd} }},
+		"server host":   {jobYAML("saltpeter_server_host: $"), func(r *Result) []string { return []string{r.Jobs[0].ServerHost} }},
 		"job's name":    {"$: {schedule: never, command: c, targets: a}\n", func(r *Result) []string { return []string{r.Jobs[0].Name} }},
 		"local_minions": {"saltpeter_config: {launcher: local, local_minions: [$]}\n", func(r *Result) []string { return r.Settings.LocalMinions }},
-		"log level": {"saltpeter_config: {default_wrapper_loglevel: $}\n" + jobText(""), func(r *Result) []string {
+		"log level": {"saltpeter_config: {default_wrapper_loglevel: $}\n" + jobYAML(""), func(r *Result) []string {
 			return []string{r.Jobs[0].WrapperLogLevel}
 		}},
 		"maintenance": {"saltpeter_maintenance: {machines: [$]}\n", func(r *Result) []string { return r.Maintenance.Machines }},
@@ -47,59 +48,61 @@ func TestTextsAsWritten(t *testing.T) {
 			return r.Maintenance.Machines
 		}},
 	}
-	for name, place := range places {
-		for _, form := range forms {
-			r := one(strings.ReplaceAll(place.text, "$", form))
-			if !r.OK() || !slices.Equal(place.get(r), []string{form}) {
-				t.Errorf("%s: %s is not itself\n%s", name, form, r)
+	for name, tt := range cases {
+		for _, input := range ambiguousScalars {
+			r := loadYAML(strings.ReplaceAll(tt.text, "$", input))
+			if !r.OK() || !slices.Equal(tt.get(r), []string{input}) {
+				t.Errorf("%s: %s is not itself\n%s", name, input, r)
 			}
 		}
 	}
 }
 
-// Nothing, and what YAML takes for nothing: in a variable it is the text; where it can't be told, somebody hears of it.
-func TestNothingAsWritten(t *testing.T) {
-	for _, form := range []string{"", "~", "null", "Null", "NULL"} {
-		if r := one(jobText("env: {A: " + form + "}")); !r.OK() || r.Jobs[0].Env["A"] != form || len(r.Problems) != 1 {
-			t.Errorf("variable %q is %v", form, r)
+// An environment variable keeps the text of a null value. In other keys the intent is unclear, so a problem is
+// reported.
+func TestNullValues(t *testing.T) {
+	for _, input := range []string{"", "~", "null", "Null", "NULL"} {
+		if r := loadYAML(jobYAML("env: {A: " + input + "}")); !r.OK() || r.Jobs[0].Env["A"] != input || len(r.Problems) != 1 {
+			t.Errorf("variable %q is %v", input, r)
 		}
-		if r := one(jobText("user: " + form)); !r.OK() || r.Jobs[0].User != "" || !strings.Contains(r.String(), "j.user: is empty, and is treated as not set") {
-			t.Errorf("user %q: %s", form, r)
+		if r := loadYAML(jobYAML("user: " + input)); !r.OK() || r.Jobs[0].User != "" || !strings.Contains(r.String(), "j.user: is empty, and is treated as not set") {
+			t.Errorf("user %q: %s", input, r)
 		}
 		for _, list := range []string{"saltpeter_maintenance: {machines: [a, $]}\n", "saltpeter_config: {launcher: local, local_minions: [a, $]}\n", "j: {schedule: never, command: c, target_type: list, targets: [a, $]}\n"} {
-			if r := one(strings.ReplaceAll(list, "$", form)); form != "" && r.OK() {
-				t.Errorf("%s of %q: %s", list, form, r)
+			if r := loadYAML(strings.ReplaceAll(list, "$", input)); input != "" && r.OK() {
+				t.Errorf("%s of %q: %s", list, input, r)
 			}
 		}
-		if r := one("j:\n  schedule: " + form + "\n  command: c\n  targets: a\n"); r.OK() || !strings.Contains(r.Problems[0].Message, "is empty") {
-			t.Errorf("schedule %q: %s", form, r)
+		if r := loadYAML("j:\n  schedule: " + input + "\n  command: c\n  targets: a\n"); r.OK() || !strings.Contains(r.Problems[0].Message, "is empty") {
+			t.Errorf("schedule %q: %s", input, r)
 		}
 	}
 }
 
-// What is told of variables and passwords names the key and never the value: it gets into logs, and before people who only may look.
-func TestSecretsAreNotQuoted(t *testing.T) {
+// Problems with variables and passwords name the key but never the value, because they are logged and shown to
+// read-only users.
+func TestProblemsOmitSecretValues(t *testing.T) {
 	const salt = "saltpeter_config: {salt_api: [{url: 'https://salt:8000', eauth: pam, user: sp, "
 	for _, text := range []string{
-		jobText("env: {PIN: 0074711}"), jobText("env: {PIN: [74711]}"), jobText("env: {PIN: {a: 74711}}"),
-		jobText("env: {PIN: 'a\"''74711'}"), jobText("env: {PIN: “74711”}"), jobText("env: PIN=74711"), jobText("env: [PIN=74711]"),
-		jobText("env:\n  PIN: *74711!"), jobText("env:\n  PIN: *x74711"), jobText("env:\n  PIN: !74711"), jobText("env:\n  PIN: #74711"), jobText("env:\n  PIN: &x74711"),
-		jobText("env:\n  PIN: @74711"), jobText("env:\n  PIN: '74711'1"), jobText("env:\n  PIN: a: 74711"), jobText("env: {PIN:74711}"), jobText("env:\n  PIN: \"\\d74711\""),
+		jobYAML("env: {PIN: 0074711}"), jobYAML("env: {PIN: [74711]}"), jobYAML("env: {PIN: {a: 74711}}"),
+		jobYAML("env: {PIN: 'a\"''74711'}"), jobYAML("env: {PIN: “74711”}"), jobYAML("env: PIN=74711"), jobYAML("env: [PIN=74711]"),
+		jobYAML("env:\n  PIN: *74711!"), jobYAML("env:\n  PIN: *x74711"), jobYAML("env:\n  PIN: !74711"), jobYAML("env:\n  PIN: #74711"), jobYAML("env:\n  PIN: &x74711"),
+		jobYAML("env:\n  PIN: @74711"), jobYAML("env:\n  PIN: '74711'1"), jobYAML("env:\n  PIN: a: 74711"), jobYAML("env: {PIN:74711}"), jobYAML("env:\n  PIN: \"\\d74711\""),
 		salt + "password_file: x74711}]}\n", salt + "password_env: x-74711}]}\n", salt + "password_file: [x74711]}]}\n", salt + "password_file: 0074711}]}\n",
 		salt + "password_file: “x74711”}]}\n", salt + "password: 74711}]}\n", "saltpeter_config: {elasticsearch: 'ftp://74711@x'}\n", "saltpeter_config: {elasticsearch: ['http://a', 'a:74711@ x']}\n",
 	} {
-		r := one(text)
+		r := loadYAML(text)
 		if len(r.Problems) == 0 || strings.Contains(r.String(), "74711") {
 			t.Errorf("%s gives\n%s", text, r)
 		}
 	}
 }
 
-const sample = "saltpeter_config: {launcher: salt}\n# Zürich\nnightly:\n  schedule: '30 2 * * *'\n  targets: db-1\n  command: /usr/local/bin/backup\n  env:\n    CITY: Zürich\n"
+const sampleYAML = "saltpeter_config: {launcher: salt}\n# Zürich\nnightly:\n  schedule: '30 2 * * *'\n  targets: db-1\n  command: /usr/local/bin/backup\n  env:\n    CITY: Zürich\n"
 
-func wide(text string, order binary.AppendByteOrder, mark bool) string {
+func encodeUTF16(text string, order binary.AppendByteOrder, withBOM bool) string {
 	var out []byte
-	if mark {
+	if withBOM {
 		out = order.AppendUint16(out, 0xFEFF)
 	}
 	for _, u := range utf16.Encode([]rune(text)) {
@@ -108,68 +111,69 @@ func wide(text string, order binary.AppendByteOrder, mark bool) string {
 	return string(out)
 }
 
-// Files as editors, web pages and other systems leave them read like clean ones, or the message names the cause and the line.
-func TestFilesAsSaved(t *testing.T) {
-	latin := func(s string) string { return strings.ReplaceAll(s, "ü", "\xfc") }
-	change := strings.NewReplacer
+// A file that was altered by an editor, a web page or another system either loads like a clean one, or gets a message
+// with the cause and the line.
+func TestLoadHandlesEncodingsAndPastedText(t *testing.T) {
+	toLatin1 := func(s string) string { return strings.ReplaceAll(s, "ü", "\xfc") }
+	newReplacer := strings.NewReplacer
 	for name, c := range map[string]struct{ text, want string }{
-		"mark":                         {"\uFEFF" + sample, ""},
-		"UTF-16":                       {wide(sample, binary.LittleEndian, true), ""},
-		"UTF-16, the other order":      {wide(sample, binary.BigEndian, true), ""},
-		"UTF-16 without mark":          {wide(sample, binary.LittleEndian, false), ""},
-		"UTF-16, cut off":              {wide(sample, binary.LittleEndian, true) + "a", "x.yaml: error: the file is UTF-16 and ends in the middle"},
-		"Latin-1":                      {latin(sample), "x.yaml:8:12: error: the file is not UTF-8: it has the byte FC, which is ü in Windows-1252"},
-		"Latin-1 in a remark":          {latin(strings.Replace(sample, "CITY: Zürich", "CITY: Bern", 1)), ""},
-		"quotes of Windows":            {strings.ReplaceAll(sample, "db-1", "\x93db-1\x94"), "it has the byte 93, which is “ in Windows-1252"},
-		"CRLF":                         {strings.ReplaceAll(sample, "\n", "\r\n"), ""},
-		"CR":                           {strings.ReplaceAll(sample, "\n", "\r"), ""},
-		"tabs after":                   {strings.ReplaceAll(sample, "\n", "\t\n"), ""},
-		"tab after a colon":            {strings.ReplaceAll(sample, "targets: ", "targets:\t"), ""},
-		"tab indents":                  {strings.ReplaceAll(sample, "  targets", "\ttargets"), "x.yaml:5:1: error: this is not YAML: a tab indents this line"},
-		"no-break space after a colon": {strings.ReplaceAll(sample, "targets: ", "targets:\u00a0"), "x.yaml:5:11: warning: there is a no-break space"},
-		"no-break space after a name":  {strings.ReplaceAll(sample, "CITY: ", "CITY:\u00a0"), "x.yaml:8:5: error: nightly.env: has a no-break space next to a colon"},
+		"mark":                         {"\uFEFF" + sampleYAML, ""},
+		"UTF-16":                       {encodeUTF16(sampleYAML, binary.LittleEndian, true), ""},
+		"UTF-16, the other order":      {encodeUTF16(sampleYAML, binary.BigEndian, true), ""},
+		"UTF-16 without mark":          {encodeUTF16(sampleYAML, binary.LittleEndian, false), ""},
+		"UTF-16, cut off":              {encodeUTF16(sampleYAML, binary.LittleEndian, true) + "a", "x.yaml: error: the file is UTF-16 and ends in the middle"},
+		"Latin-1":                      {toLatin1(sampleYAML), "x.yaml:8:12: error: the file is not UTF-8: it has the byte FC, which is ü in Windows-1252"},
+		"Latin-1 in a remark":          {toLatin1(strings.Replace(sampleYAML, "CITY: Zürich", "CITY: Bern", 1)), ""},
+		"quotes of Windows":            {strings.ReplaceAll(sampleYAML, "db-1", "\x93db-1\x94"), "it has the byte 93, which is “ in Windows-1252"},
+		"CRLF":                         {strings.ReplaceAll(sampleYAML, "\n", "\r\n"), ""},
+		"CR":                           {strings.ReplaceAll(sampleYAML, "\n", "\r"), ""},
+		"tabs after":                   {strings.ReplaceAll(sampleYAML, "\n", "\t\n"), ""},
+		"tab after a colon":            {strings.ReplaceAll(sampleYAML, "targets: ", "targets:\t"), ""},
+		"tab indents":                  {strings.ReplaceAll(sampleYAML, "  targets", "\ttargets"), "x.yaml:5:1: error: this is not YAML: a tab indents this line"},
+		"no-break space after a colon": {strings.ReplaceAll(sampleYAML, "targets: ", "targets:\u00a0"), "x.yaml:5:11: warning: there is a no-break space"},
+		"no-break space after a name":  {strings.ReplaceAll(sampleYAML, "CITY: ", "CITY:\u00a0"), "x.yaml:8:5: error: nightly.env: has a no-break space next to a colon"},
 		"no-break space after a job":   {"nightly:\u00a0{schedule: '30 2 * * *', targets: db-1, command: /usr/local/bin/backup, env: {CITY: Zürich}}\n", "x.yaml:1:9: warning: there is a no-break space"},
-		"no-break spaces indent":       {change("  schedule", "\u00a0\u00a0schedule", "  targets", "\u00a0 targets").Replace(sample), "x.yaml:4:1: warning: there is a no-break space"},
-		"no-break space at the end":    {strings.ReplaceAll(sample, "db-1", "db-1\u00a0"), "x.yaml:5:12: warning: nightly.targets: a no-break space is not part of the value"},
-		"no-break space in a schedule": {strings.ReplaceAll(sample, "30 2", "30\u00a02"), "x.yaml:4:16: warning: nightly.schedule: contains a no-break space"},
-		"zero width":                   {strings.ReplaceAll(sample, "targets:", "targets\u200b:"), "x.yaml:5:10: warning: there is a zero-width space"},
-		"zero width in a machine":      {strings.ReplaceAll(sample, "db-1", "'db\u200b-1'"), "x.yaml:5:15: warning: nightly.targets: contains a zero-width space"},
-		"mark in the middle":           {strings.ReplaceAll(sample, "nightly", "\uFEFFnightly"), "x.yaml:3:1: warning: there is a byte-order mark"},
-		"curly quotes":                 {strings.ReplaceAll(sample, "db-1", "‘db-1’"), "x.yaml:5:12: warning: nightly.targets: a curly quote is not part"},
-		"curly quotes, schedule":       {strings.ReplaceAll(sample, "'30 2 * * *'", "“30 2 * * *”"), "x.yaml:4:13: warning: nightly.schedule: contains a curly quote, which is read"},
-		"curly quotes, command":        {strings.ReplaceAll(sample, "/usr/local/bin/backup", "“/usr/local/bin/backup”"), "x.yaml:6:12: warning: nightly.command: a curly quote"},
-		"dash in a schedule":           {strings.ReplaceAll(sample, "* * *'", "* * 1–5'"), "x.yaml:4:24: warning: nightly.schedule: contains a dash"},
-		"line separator":               {strings.ReplaceAll(sample, "/local/", "/local\u2028/"), "x.yaml:6:22: warning: this line ends with an invisible line separator"},
-		"web page's characters":        {sample + "b: {schedule: never, targets: a, command: 'a &amp;&amp; b'}\n", "x.yaml:9:44: warning: b.command: contains &amp;"},
+		"no-break spaces indent":       {newReplacer("  schedule", "\u00a0\u00a0schedule", "  targets", "\u00a0 targets").Replace(sampleYAML), "x.yaml:4:1: warning: there is a no-break space"},
+		"no-break space at the end":    {strings.ReplaceAll(sampleYAML, "db-1", "db-1\u00a0"), "x.yaml:5:12: warning: nightly.targets: a no-break space is not part of the value"},
+		"no-break space in a schedule": {strings.ReplaceAll(sampleYAML, "30 2", "30\u00a02"), "x.yaml:4:16: warning: nightly.schedule: contains a no-break space"},
+		"zero width":                   {strings.ReplaceAll(sampleYAML, "targets:", "targets\u200b:"), "x.yaml:5:10: warning: there is a zero-width space"},
+		"zero width in a machine":      {strings.ReplaceAll(sampleYAML, "db-1", "'db\u200b-1'"), "x.yaml:5:15: warning: nightly.targets: contains a zero-width space"},
+		"mark in the middle":           {strings.ReplaceAll(sampleYAML, "nightly", "\uFEFFnightly"), "x.yaml:3:1: warning: there is a byte-order mark"},
+		"curly quotes":                 {strings.ReplaceAll(sampleYAML, "db-1", "‘db-1’"), "x.yaml:5:12: warning: nightly.targets: a curly quote is not part"},
+		"curly quotes, schedule":       {strings.ReplaceAll(sampleYAML, "'30 2 * * *'", "“30 2 * * *”"), "x.yaml:4:13: warning: nightly.schedule: contains a curly quote, which is read"},
+		"curly quotes, command":        {strings.ReplaceAll(sampleYAML, "/usr/local/bin/backup", "“/usr/local/bin/backup”"), "x.yaml:6:12: warning: nightly.command: a curly quote"},
+		"dash in a schedule":           {strings.ReplaceAll(sampleYAML, "* * *'", "* * 1–5'"), "x.yaml:4:24: warning: nightly.schedule: contains a dash"},
+		"line separator":               {strings.ReplaceAll(sampleYAML, "/local/", "/local\u2028/"), "x.yaml:6:22: warning: this line ends with an invisible line separator"},
+		"web page's characters":        {sampleYAML + "b: {schedule: never, targets: a, command: 'a &amp;&amp; b'}\n", "x.yaml:9:44: warning: b.command: contains &amp;"},
 		"stars in one line":            {"j: {schedule: */5 * * * *, command: c, targets: [*]}\n", "x.yaml:1:15: error: j.schedule: unquoted * starts a YAML alias"},
-		"no blank after a colon":       {strings.ReplaceAll(sample, "schedule: ", "schedule:"), "x.yaml:4:1: error: this is not YAML: the colon after a key needs a space"},
-		"jobs below another key":       {sample + "jobs:\n  a: {schedule: never, command: c, targets: a}\n", "x.yaml:9:1: warning: jobs: is not a job, and its contents are ignored"},
-		"full-width colon":             {strings.ReplaceAll(sample, "targets: ", "targets："), "x.yaml:5:10: warning: there is a full-width colon"},
-		"case of keys":                 {change("schedule", "Schedule", "targets", "TARGETS", "saltpeter_config", "Saltpeter-Config", "launcher", "Launcher").Replace(sample), "x.yaml:4:3: warning: nightly.schedule: Schedule is read as schedule"},
-		"doubled key":                  {strings.ReplaceAll(sample, "  targets:", "  targets: x\n  targets:"), "x.yaml:6:3: warning: nightly.targets: the key targets is written twice"},
-		"code fence":                   {"```yaml\n" + sample + "```\n", "x.yaml:1:1: error: this is not YAML: ``` is Markdown"},
-		"document mark":                {"---\n" + sample + "...\n", ""},
+		"no blank after a colon":       {strings.ReplaceAll(sampleYAML, "schedule: ", "schedule:"), "x.yaml:4:1: error: this is not YAML: the colon after a key needs a space"},
+		"jobs below another key":       {sampleYAML + "jobs:\n  a: {schedule: never, command: c, targets: a}\n", "x.yaml:9:1: warning: jobs: is not a job, and its contents are ignored"},
+		"full-width colon":             {strings.ReplaceAll(sampleYAML, "targets: ", "targets："), "x.yaml:5:10: warning: there is a full-width colon"},
+		"case of keys":                 {newReplacer("schedule", "Schedule", "targets", "TARGETS", "saltpeter_config", "Saltpeter-Config", "launcher", "Launcher").Replace(sampleYAML), "x.yaml:4:3: warning: nightly.schedule: Schedule is read as schedule"},
+		"doubled key":                  {strings.ReplaceAll(sampleYAML, "  targets:", "  targets: x\n  targets:"), "x.yaml:6:3: warning: nightly.targets: the key targets is written twice"},
+		"code fence":                   {"```yaml\n" + sampleYAML + "```\n", "x.yaml:1:1: error: this is not YAML: ``` is Markdown"},
+		"document mark":                {"---\n" + sampleYAML + "...\n", ""},
 	} {
-		r := one(c.text)
-		var all strings.Builder
+		r := loadYAML(c.text)
+		var problems strings.Builder
 		for _, p := range r.Problems {
-			all.WriteString(p.String() + "\n")
+			problems.WriteString(p.String() + "\n")
 		}
-		if c.want == "" && len(r.Problems) > 0 || !strings.Contains(all.String(), c.want) {
-			t.Errorf("%s: got\n%swant %q", name, all.String(), c.want)
+		if c.want == "" && len(r.Problems) > 0 || !strings.Contains(problems.String(), c.want) {
+			t.Errorf("%s: got\n%swant %q", name, problems.String(), c.want)
 		}
 		if !r.OK() {
 			continue
 		}
-		j := jobOf(t, r, "nightly")
+		j := mustFindJob(t, r, "nightly")
 		if j.Schedule.Hour != "2" || j.Targets[0] != "db-1" && name != "zero width in a machine" || j.Command != "/usr/local/bin/backup" || !strings.HasPrefix(j.Env["CITY"], "Zürich") && name != "Latin-1 in a remark" {
 			t.Errorf("%s: read %+v", name, j)
 		}
 	}
 }
 
-// An expression that no machine's id looks like is told, with what it probably is.
-func TestDoubtfulTargets(t *testing.T) {
+// An expression that does not look like a minion ID gets a warning that suggests the likely fix.
+func TestSuspiciousTargetsGetHints(t *testing.T) {
 	for keys, want := range map[string]string{
 		"targets: 'G@role:web'": "target_type: compound", "targets: web-* and not web-9": "target_type: compound", "targets: (E@db or web*)": "target_type: compound",
 		"targets: 'not db-1'": "target_type: compound", "targets: web-1,web-2": "target_type: list", "targets: 'web-*, db-*'": "targets: 'web-* or db-*'",
@@ -177,23 +181,24 @@ func TestDoubtfulTargets(t *testing.T) {
 		"targets: '^web'": "target_type: pcre", "targets: 'web-(1|2)'": "target_type: pcre", "targets: 'web-{1,2}'": "target_type: compound",
 		"targets: [web-*, db-1]\ntarget_type: list": "target_type: compound", "targets: web-1,web-2\ntarget_type: compound": "L@web-1,web-2",
 		"targets: Debian\ntarget_type: grain": "NAME:VALUE", "targets: [web-1 web-2]\ntarget_type: list": "commas",
-		// and these are fine
+		// These get no warning.
 		"targets: 'web-[1,2]*'": "", "targets: '*'": "", "targets: zürich.example.com": "", "targets: [web-1, db-1]": "", "targets: 10.0.0.1": "", "targets: 'web-?'": "",
 		"targets: 'G@role:web and *.example.com'\ntarget_type: compound": "", "targets: 'os:Debian'\ntarget_type: grain": "", "targets: web-1,web-2\ntarget_type: list": "", "targets: band": "", "targets: or-1": "",
 	} {
-		r := one("j:\n  schedule: never\n  command: c\n" + indent(keys))
+		r := loadYAML("j:\n  schedule: never\n  command: c\n" + indent(keys))
 		if !r.OK() || (len(r.Problems) > 0) != (want != "") || want != "" && !strings.Contains(r.Problems[0].Hint, want) {
 			t.Errorf("%s: got %v, want %q", keys, r.Problems, want)
 		}
 	}
-	r := one("j: {schedule: never, command: c, targets: [web-1, db-1]}\n")
-	if j := jobOf(t, r, "j"); j.TargetType != "list" || len(j.Targets) != 2 {
+	r := loadYAML("j: {schedule: never, command: c, targets: [web-1, db-1]}\n")
+	if j := mustFindJob(t, r, "j"); j.TargetType != "list" || len(j.Targets) != 2 {
 		t.Errorf("a list of machines is %s %q", j.TargetType, j.Targets)
 	}
 }
 
-// What worked with the Python program works, and what a job did otherwise there is told: as a warning where the files come from there.
-func TestPythonDidOtherwise(t *testing.T) {
+// Files that worked with the Python Saltpeter still load. Differences in behavior are notes, or warnings if the files
+// were written for the Python Saltpeter.
+func TestLoadReportsDifferencesFromPython(t *testing.T) {
 	for keys, want := range map[string]string{
 		`command: find . -name \*.tmp`: "doubled the backslashes", `command: grep 'a\.b'`: "", `command: sed 's/"//'`: "never started", "command: |\n  a\n  b": "each line break",
 		"command: \"a\\tb\"": "each tab", "timeout: 0": "ended it at once", "timeout: 1": "", "env: {A: 'x\\y'}": "doubled the backslashes", "env: {A: yes}": "as it is written",
@@ -203,11 +208,11 @@ func TestPythonDidOtherwise(t *testing.T) {
 		if !strings.Contains(keys, "command:") {
 			text += "  command: c\n"
 		}
-		r := one(text + indent(keys))
+		r := loadYAML(text + indent(keys))
 		if !r.OK() || (len(r.Problems) > 0) != (want != "") || want != "" && (!strings.Contains(r.Problems[0].Message, want) || r.Problems[0].Level != LevelNote || !r.Problems[0].Python) {
 			t.Errorf("%s: got %v, want %q", keys, r.Problems, want)
 		}
-		if r = one("saltpeter_config: {default_wrapper_loglevel: quiet}\n" + text + indent(keys)); want != "" && r.Problems[0].Level != LevelWarning {
+		if r = loadYAML("saltpeter_config: {default_wrapper_loglevel: quiet}\n" + text + indent(keys)); want != "" && r.Problems[0].Level != LevelWarning {
 			t.Errorf("%s, in a file that comes from there: %v", keys, r.Problems)
 		}
 	}
@@ -215,21 +220,21 @@ func TestPythonDidOtherwise(t *testing.T) {
 		"elasticsearch: ['http://a:9200', 'b:9200']": "http://a:9200,b:9200", "elasticsearch: 'http://a:9200'": "http://a:9200", "elasticsearch: ''": "", "elasticsearch: no": "", "elasticsearch: []": "",
 		"elasticsearch: 'a:9200,b:9200'": "a:9200,b:9200", "my_own: 5": "", "data_dir: /x": "", "api_ws_bind_addr: localhost": "", "elasticsearch_index: Big Index": "", "api_ws: 'yes'": "", "default_wrapper_loglevel: off": "",
 	} {
-		if r := one("saltpeter_config: {" + keys + "}\n"); !r.OK() || r.Settings.Elasticsearch != want {
+		if r := loadYAML("saltpeter_config: {" + keys + "}\n"); !r.OK() || r.Settings.Elasticsearch != want {
 			t.Errorf("%s: %q\n%s", keys, r.Settings.Elasticsearch, r)
 		}
 	}
 }
 
-// Settings that let others in are told.
-func TestExposed(t *testing.T) {
+// Settings that weaken access control get a warning.
+func TestSecurityWarnings(t *testing.T) {
 	const salt = "salt_api: [{eauth: pam, user: sp, password_file: /nowhere/x, "
 	for keys, want := range map[string]string{
 		"auth: none, api_ws: true": "can start commands", "api_read: open, api_ws: true": "can read commands", "wrapper_identity: token": "anyone who can see the Salt job",
 		salt + "url: 'http://salt:8000'}]": "unencrypted", salt + "url: 'https://salt:8000', insecure: true}]": "impersonate the master",
 		"auth: none": "", "api_read: open": "", "auth: none, api_ws: true, api_ws_bind_addr: 127.0.0.1": "", salt + "url: 'http://localhost:8000'}]": "", salt + "url: 'https://salt:8000'}]": "",
 	} {
-		r := one("saltpeter_config: {" + keys + "}\n")
+		r := loadYAML("saltpeter_config: {" + keys + "}\n")
 		if !r.OK() || (r.Counts.Warnings == 1) != (want != "") || !strings.Contains(r.String(), want) {
 			t.Errorf("%s: want %q\n%s", keys, want, r)
 		}
@@ -245,8 +250,8 @@ func TestExposed(t *testing.T) {
 	}
 }
 
-// What people write who come from other programs is told in the words that are known here.
-func TestOtherWords(t *testing.T) {
+// Keys and schedules in the style of other schedulers get a hint with the Saltpeter equivalent.
+func TestKeySynonymsGetHints(t *testing.T) {
 	for text, want := range map[string]string{
 		"schedule: daily": "write schedule: '@daily'", "schedule: 12:30": "write schedule: '30 12 * * *'", "schedule: '09:05'": "'5 9 * * *'", "schedule: every 5 minutes": "'*/5 * * * *'",
 		"schedule: 2h": "'0 */2 * * *'", "schedule: every hour": "'@hourly'", "schedule: every 7 minutes": "write 5 (min hour dom mon dow)", "schedule: 10s": "'*/10 * * * * *'",
@@ -259,16 +264,16 @@ func TestOtherWords(t *testing.T) {
 		if !strings.Contains(text, "hosts:") && !strings.Contains(text, "targets:") {
 			text += "\ntargets: a"
 		}
-		if r := one("j:\n" + indent(text)); !strings.Contains(r.String(), want) {
+		if r := loadYAML("j:\n" + indent(text)); !strings.Contains(r.String(), want) {
 			t.Errorf("%s\ngives\n%swant %s", text, r, want)
 		}
 	}
 }
 
-// Files that look as if they were to be read, and are not, are told; those that are left out on purpose are not.
-func TestOverlookedFiles(t *testing.T) {
+// Files that look like configuration but are not read get a warning. Backups and hidden files don't.
+func TestLoadWarnsAboutIgnoredFiles(t *testing.T) {
 	dir := t.TempDir()
-	write(t, dir, "a.yaml", jobText(""))
+	mustWriteFile(t, dir, "a.yaml", jobYAML(""))
 	for _, sub := range []string{"web", ".git", "empty"} {
 		if err := os.Mkdir(filepath.Join(dir, sub), 0o755); err != nil {
 			t.Fatal(err)
@@ -276,7 +281,7 @@ func TestOverlookedFiles(t *testing.T) {
 	}
 	want := map[string]string{"b.yml": "rename it to b.yaml", "C.YAML": "rename it to C.yaml", "d.yaml.txt": "rename it to d.yaml", "web": "move the files up"}
 	for _, name := range []string{"b.yml", "C.YAML", "d.yaml.txt", "web/e.yaml", ".git/f.yaml", "g.yaml~", "h.yaml.bak", "i.yaml.rpmsave", ".#j.yml", "empty/k.txt"} {
-		write(t, dir, name, "not: read")
+		mustWriteFile(t, dir, name, "not: read")
 	}
 	r := Load(dir)
 	for _, p := range r.Problems {
@@ -290,11 +295,11 @@ func TestOverlookedFiles(t *testing.T) {
 	}
 }
 
-// Of one key in two forms the usual one counts, else the first; the other does nothing, and is told.
-func TestKeysInTwoForms(t *testing.T) {
+// If a key appears in two spellings, the canonical one applies, or else the first. The other is reported as unknown.
+func TestKeyInTwoSpellings(t *testing.T) {
 	for keys, want := range map[string]string{"User: a\nuser: b": "b", "User: a\nUSER: b": "a"} {
-		r := one(jobText(keys))
-		if j := jobOf(t, r, "j"); j.User != want || !strings.Contains(r.String(), "is not a key of a job") {
+		r := loadYAML(jobYAML(keys))
+		if j := mustFindJob(t, r, "j"); j.User != want || !strings.Contains(r.String(), "is not a key of a job") {
 			t.Errorf("%s: user %s\n%s", keys, j.User, r)
 		}
 	}

@@ -9,55 +9,55 @@ import (
 	"strings"
 )
 
-// value is one node of a file after YAML 1.1, with aliases followed and merges done.
+// value is a YAML node decoded by the rules of YAML 1.1, with aliases resolved and merges applied.
 type value struct {
 	scalar
-	text   string // of a scalar, as written
-	quoted bool   // or written as a block: a text whatever it looks like
-	list   []*value
-	fields []field // of a mapping, in order, each key once
-	merged bool    // into others, by <<
-	src    *source
-	line   int
-	char   int // column in characters, from 1
+	text          string // a scalar's text as written
+	quoted        bool   // a quoted or block scalar, which is a string whatever it looks like
+	list          []*value
+	fields        []field // a mapping's fields in order, with unique keys
+	isMergeSource bool    // another mapping merges this one with <<
+	src           *source
+	line          int
+	charCol       int // one-based column, in characters
 }
 
-// field is one key of a mapping with its value.
+// field is a key and its value in a mapping.
 type field struct {
-	name string // the key as it is written
+	name string // the key's text
 	key  *value
 	val  *value
 }
 
-// at gives the place of the value, or of its key where the value is empty.
-func (f field) at() place {
+// pos returns the position of the field's value, or of its key if the value is empty.
+func (f field) pos() position {
 	if f.val.kind == kindNull && f.val.text == "" {
-		return f.key.at()
+		return f.key.pos()
 	}
-	return f.val.at()
+	return f.val.pos()
 }
 
-// at gives the place of the value: of its text, or of its beginning.
-func (v *value) at() place {
+// pos returns the position of a scalar's text, or of the start of a list or mapping.
+func (v *value) pos() position {
 	if v == nil || v.src == nil {
-		return place{}
+		return position{}
 	}
 	if v.kind == kindList || v.kind == kindMap {
-		p := v.src.place(v.line, v.char, "")
-		if v.kind == kindMap && len(v.fields) > 0 && v.fields[0].key.line == v.line && v.fields[0].key.char == v.char {
-			return v.fields[0].key.at()
+		p := v.src.locate(v.line, v.charCol, "")
+		if v.kind == kindMap && len(v.fields) > 0 && v.fields[0].key.line == v.line && v.fields[0].key.charCol == v.charCol {
+			return v.fields[0].key.pos()
 		}
 		p.length = min(p.length, 1)
 		return p
 	}
-	p := v.src.place(v.line, v.char, v.text)
+	p := v.src.locate(v.line, v.charCol, v.text)
 	if v.quoted && v.text == "" {
 		p.length = min(p.length, len("''"))
 	}
 	return p
 }
 
-// field finds a key of a mapping.
+// field returns the mapping's field with the given name, and whether it exists.
 func (v *value) field(name string) (field, bool) {
 	for _, f := range v.fields {
 		if f.name == name {
@@ -67,155 +67,158 @@ func (v *value) field(name string) (field, bool) {
 	return field{}, false
 }
 
-// asText gives what Python's str() gives of a scalar, and whether the value is one.
-func (v *value) asText() (string, bool) {
+// pythonStr formats a scalar like Python's str(). It returns false if v is a list or a mapping.
+func (v *value) pythonStr() (string, bool) {
 	switch v.kind {
 	case kindNull:
 		return "None", true
 	case kindBool:
-		if v.yes {
+		if v.boolVal {
 			return "True", true
 		}
 		return "False", true
 	case kindInt:
-		return v.num.String(), true
+		return v.intVal.String(), true
 	case kindFloat:
-		return pythonReal(v.real), true
-	case kindDate, kindText:
+		return formatPythonFloat(v.floatVal), true
+	case kindDate, kindString:
 		return v.text, true
 	default:
 		return "", false
 	}
 }
 
-// none reports whether a value says that there is nothing: empty, an empty list, false.
-func (v *value) none() bool {
+// isEmptyOrFalse reports whether v is null, false, or an empty string, list or mapping.
+func (v *value) isEmptyOrFalse() bool {
 	switch v.kind {
 	case kindBool:
-		return !v.yes
-	case kindInt, kindFloat, kindDate, kindText:
+		return !v.boolVal
+	case kindInt, kindFloat, kindDate, kindString:
 		return v.text == ""
 	default:
 		return len(v.list)+len(v.fields) == 0
 	}
 }
 
-// singleQuoter turns the contents of a double-quoted string into those of a single-quoted one.
+// singleQuoter converts the contents of a double-quoted string literal to those of a single-quoted one.
 var singleQuoter = strings.NewReplacer(`\"`, `"`, "'", `\'`)
 
-// literal gives what Python's repr() gives, of which its str() of a list or a mapping is made; dates are texts here.
-func (v *value) literal() string {
+// pythonRepr formats v like Python's repr(), which is also what str() returns for a list or mapping. Dates are
+// formatted as strings.
+func (v *value) pythonRepr() string {
 	var parts []string
 	switch v.kind {
 	case kindList:
-		for _, e := range v.list {
-			parts = append(parts, e.literal())
+		for _, item := range v.list {
+			parts = append(parts, item.pythonRepr())
 		}
 		return "[" + strings.Join(parts, ", ") + "]"
 	case kindMap:
 		for _, f := range v.fields {
-			parts = append(parts, f.key.literal()+": "+f.val.literal())
+			parts = append(parts, f.key.pythonRepr()+": "+f.val.pythonRepr())
 		}
 		return "{" + strings.Join(parts, ", ") + "}"
-	case kindText, kindDate:
+	case kindString, kindDate:
 		quoted := strconv.Quote(v.text)
 		if strings.Contains(v.text, "'") && !strings.Contains(v.text, `"`) {
 			return quoted
 		}
 		return "'" + singleQuoter.Replace(quoted[1:len(quoted)-1]) + "'"
 	default:
-		s, _ := v.asText()
+		s, _ := v.pythonStr()
 		return s
 	}
 }
 
-// name gives a key as it is written.
-func (v *value) name() string {
+// keyName returns the text of a mapping key as written, or "null" for a null key.
+func (v *value) keyName() string {
 	if v.kind == kindNull {
 		return "null"
 	}
 	return v.text
 }
 
-// jsonName gives the name of a key as Python's json writes it.
-func (v *value) jsonName() string {
+// jsonKeyName returns a mapping key as Python's json module would write it.
+func (v *value) jsonKeyName() string {
 	switch v.kind {
 	case kindNull, kindBool:
-		return string(v.written())
+		return string(v.toJSON())
 	default:
-		s, _ := v.asText()
+		s, _ := v.pythonStr()
 		return s
 	}
 }
 
-// written gives the value as JSON with the types that YAML gave it. Numbers that JSON lacks (.inf, .nan) are texts.
-func (v *value) written() json.RawMessage {
+// toJSON returns v as JSON, keeping the YAML types. Numbers that JSON can't represent (.inf, .nan) become strings.
+func (v *value) toJSON() json.RawMessage {
 	var b bytes.Buffer
-	v.write(&b)
+	v.writeJSON(&b)
 	return b.Bytes()
 }
 
-func (v *value) write(b *bytes.Buffer) {
+func (v *value) writeJSON(b *bytes.Buffer) {
 	switch v.kind {
 	case kindNull:
 		b.WriteString("null")
 	case kindBool:
-		fmt.Fprint(b, v.yes)
+		fmt.Fprint(b, v.boolVal)
 	case kindInt:
-		b.WriteString(v.num.String())
+		b.WriteString(v.intVal.String())
 	case kindFloat:
-		v.writeReal(b)
-	case kindDate, kindText:
-		writeText(b, v.text)
+		v.writeJSONFloat(b)
+	case kindDate, kindString:
+		writeJSONString(b, v.text)
 	case kindList:
-		v.writeList(b)
+		v.writeJSONArray(b)
 	case kindMap:
-		v.writeMap(b)
+		v.writeJSONObject(b)
 	}
 }
 
-func (v *value) writeReal(b *bytes.Buffer) {
-	if math.IsInf(v.real, 0) || math.IsNaN(v.real) {
-		writeText(b, v.text)
+func (v *value) writeJSONFloat(b *bytes.Buffer) {
+	if math.IsInf(v.floatVal, 0) || math.IsNaN(v.floatVal) {
+		writeJSONString(b, v.text)
 		return
 	}
-	b.WriteString(pythonReal(v.real))
+	b.WriteString(formatPythonFloat(v.floatVal))
 }
 
-func (v *value) writeList(b *bytes.Buffer) {
+func (v *value) writeJSONArray(b *bytes.Buffer) {
 	b.WriteByte('[')
-	for i, e := range v.list {
+	for i, item := range v.list {
 		if i > 0 {
 			b.WriteByte(',')
 		}
-		e.write(b)
+		item.writeJSON(b)
 	}
 	b.WriteByte(']')
 }
 
-func (v *value) writeMap(b *bytes.Buffer) {
+func (v *value) writeJSONObject(b *bytes.Buffer) {
 	b.WriteByte('{')
 	for i, f := range v.fields {
 		if i > 0 {
 			b.WriteByte(',')
 		}
-		writeText(b, f.key.jsonName())
+		writeJSONString(b, f.key.jsonKeyName())
 		b.WriteByte(':')
-		f.val.write(b)
+		f.val.writeJSON(b)
 	}
 	b.WriteByte('}')
 }
 
-// writeText writes a JSON string without the HTML escapes that json.Marshal adds by itself. Encoding a string can't fail.
-func writeText(b *bytes.Buffer, s string) {
-	if isASCII(s) && !strings.ContainsFunc(s, func(c rune) bool { return c < ' ' || c == '"' || c == '\\' }) { // most texts
+// writeJSONString writes s as a JSON string, without the HTML escaping that json.Marshal applies. Encoding a string
+// can't fail.
+func writeJSONString(b *bytes.Buffer, s string) {
+	// Most strings need no escaping.
+	if isASCII(s) && !strings.ContainsFunc(s, func(c rune) bool { return c < ' ' || c == '"' || c == '\\' }) {
 		b.WriteString(`"` + s + `"`)
 		return
 	}
 	var quoted bytes.Buffer
-	e := json.NewEncoder(&quoted)
-	e.SetEscapeHTML(false)
-	if err := e.Encode(s); err != nil {
+	enc := json.NewEncoder(&quoted)
+	enc.SetEscapeHTML(false)
+	if err := enc.Encode(s); err != nil {
 		quoted.WriteString(`""`)
 	}
 	b.WriteString(strings.TrimSuffix(quoted.String(), "\n"))

@@ -14,53 +14,58 @@ import (
 )
 
 const (
-	// pollEvery is the time between two looks at the directory, at least.
-	pollEvery = 2 * time.Second
-	// pollEach is how much longer it is for each file: looks at thousands take their share of a core.
-	pollEach = 400 * time.Microsecond
-	// quietPolls is how many polls in a row must see nothing new before a change is read: an editor or a deployment may be at work.
-	quietPolls = 2
+	// minPollInterval is the minimum time between two polls of the directory.
+	minPollInterval = 2 * time.Second
+	// pollIntervalPerFile scales the poll interval with the number of files, because polling thousands of files takes
+	// noticeable CPU time.
+	pollIntervalPerFile = 400 * time.Microsecond
+	// minQuietPolls is the number of consecutive polls without a change after which a changed directory is loaded.
+	// Until then, an editor or a deployment may still be writing.
+	minQuietPolls = 2
 )
 
-// ErrStopped is returned by Reload once the watcher doesn't run any more.
+// ErrStopped is returned by [Watcher.Reload] after [Watcher.Run] has returned.
 var ErrStopped = errors.New("configuration watcher has stopped")
 
-// Watcher loads a directory and loads it again when it has changed and been quiet for two polls. It decides nothing: who gets its
-// results lets the last good one stay active.
+// Watcher loads a configuration directory, and reloads it once a change has been stable for two polls. It delivers
+// results with and without errors. The receiver is responsible for keeping the last good configuration active.
 type Watcher struct {
 	dir     string
 	deliver func(*Result)
 	log     *slog.Logger
-	read    func(dir string) *Result // Load, but for tests
+	loadDir func(dir string) *Result // tests can replace it
 	reload  chan chan *Result
 	stopped chan struct{}
 
-	// What follows is Run's own.
-	loaded string // the directory's stamp when it was read
-	seen   string // at the last poll
-	quiet  int    // polls in a row without a change
-	last   string // what was delivered, see fingerprint
-	told   map[saltpeter.Problem]bool
-	files  int // in the directory when it was read
+	// The remaining fields are owned by the goroutine that calls Run.
+	loadedStamp     string // the directory's stamp at the last load
+	polledStamp     string // the directory's stamp at the last poll
+	quietPolls      int    // number of consecutive polls without a change
+	lastFingerprint string // fingerprint of the last delivered result
+	logged          map[saltpeter.Problem]bool
+	fileCount       int // number of files at the last load
 }
 
-// NewWatcher makes a watcher of a directory and loads it. deliver is called with every new result, good or broken: at once, and then
-// from Run's goroutine; while it works nothing is polled. progress, which may be nil, hears how far it is with a load.
+// NewWatcher creates a watcher for dir and performs the first load.
+//
+// deliver is called with every new result, even one with errors. The first call happens before NewWatcher returns, and
+// later calls come from the goroutine that runs [Watcher.Run]. Polling pauses while deliver runs. If progress is not
+// nil, it is called with the progress of each load.
 func NewWatcher(dir string, log *slog.Logger, deliver func(*Result), progress func(percent int)) *Watcher {
-	m := &memory{progress: progress}
-	return newWatcher(dir, log, deliver, func(dir string) *Result { return m.load(ReadDir(dir)) })
+	cache := &parseCache{progress: progress}
+	return newWatcher(dir, log, deliver, func(dir string) *Result { return cache.load(ReadDir(dir)) })
 }
 
-func newWatcher(dir string, log *slog.Logger, deliver func(*Result), read func(string) *Result) *Watcher {
-	w := &Watcher{dir: dir, deliver: deliver, log: log, read: read, reload: make(chan chan *Result), stopped: make(chan struct{})}
+func newWatcher(dir string, log *slog.Logger, deliver func(*Result), loadDir func(string) *Result) *Watcher {
+	w := &Watcher{dir: dir, deliver: deliver, log: log, loadDir: loadDir, reload: make(chan chan *Result), stopped: make(chan struct{})}
 	w.load(true)
 	return w
 }
 
-// Run polls until the context ends; it always returns the context's error. It may be called once.
+// Run polls the directory until ctx is done, and then returns the context's error. It must be called at most once.
 func (w *Watcher) Run(ctx context.Context) error {
 	defer close(w.stopped)
-	ticker := time.NewTicker(pollEvery)
+	ticker := time.NewTicker(minPollInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -70,12 +75,12 @@ func (w *Watcher) Run(ctx context.Context) error {
 			reply <- w.load(true)
 		case <-ticker.C:
 			w.poll()
-			ticker.Reset(max(pollEvery, time.Duration(w.files)*pollEach))
+			ticker.Reset(max(minPollInterval, time.Duration(w.fileCount)*pollIntervalPerFile))
 		}
 	}
 }
 
-// Reload loads now, whether something changed or not, and delivers and returns the result.
+// Reload loads the directory immediately, even if nothing changed. It delivers the result and also returns it.
 func (w *Watcher) Reload(ctx context.Context) (*Result, error) {
 	reply := make(chan *Result, 1)
 	select {
@@ -88,57 +93,60 @@ func (w *Watcher) Reload(ctx context.Context) (*Result, error) {
 	}
 }
 
-// poll looks at the directory and loads a change that has been quiet.
+// poll checks the directory for changes, and loads it once a change has been stable for minQuietPolls polls.
 func (w *Watcher) poll() {
-	stamp := stampDir(w.dir)
+	stamp := dirStamp(w.dir)
 	switch {
-	case stamp == w.loaded:
-		w.seen, w.quiet = stamp, 0
+	case stamp == w.loadedStamp:
+		w.polledStamp, w.quietPolls = stamp, 0
 		return
-	case stamp != w.seen:
-		w.seen, w.quiet = stamp, 0
+	case stamp != w.polledStamp:
+		w.polledStamp, w.quietPolls = stamp, 0
 		return
 	}
-	if w.quiet++; w.quiet >= quietPolls {
+	if w.quietPolls++; w.quietPolls >= minQuietPolls {
 		w.load(false)
 	}
 }
 
-// load reads the directory as a whole and delivers what is new, or anything where force is set. If the directory changes while it is
-// being read, the result may be of two halves: it waits for the polls that follow, except where force is set.
+// load reads the whole directory and delivers the result if it differs from the last one. If the directory changes
+// during the read, the result may mix old and new files, so load leaves delivery to a later poll. If force is true, the
+// result is always delivered.
 func (w *Watcher) load(force bool) *Result {
-	w.loaded = stampDir(w.dir)
-	w.seen, w.quiet = w.loaded, 0
-	r := w.read(w.dir)
-	w.files = len(r.Files)
-	if after := stampDir(w.dir); after != w.loaded && !force {
-		w.loaded, w.seen = "", after
-		return r
+	w.loadedStamp = dirStamp(w.dir)
+	w.polledStamp, w.quietPolls = w.loadedStamp, 0
+	result := w.loadDir(w.dir)
+	w.fileCount = len(result.Files)
+	if stampAfter := dirStamp(w.dir); stampAfter != w.loadedStamp && !force {
+		w.loadedStamp, w.polledStamp = "", stampAfter
+		return result
 	}
-	now := fingerprint(r)
-	if now == w.last && !force {
-		return r
+	current := fingerprint(result)
+	if current == w.lastFingerprint && !force {
+		return result
 	}
-	w.last = now
-	w.log.Info("configuration read", "dir", w.dir, "summary", r.Summary(), "digest", r.Digest)
-	w.tell(r.Problems)
-	w.deliver(r)
-	return r
+	w.lastFingerprint = current
+	w.log.Info("configuration read", "dir", w.dir, "summary", result.Summary(), "digest", result.Digest)
+	w.logNewProblems(result.Problems)
+	w.deliver(result)
+	return result
 }
 
-// tell logs the problems that the last result didn't have.
-func (w *Watcher) tell(problems []saltpeter.Problem) {
-	now := make(map[saltpeter.Problem]bool, len(problems))
+// logNewProblems logs the problems that the previous result did not have.
+func (w *Watcher) logNewProblems(problems []saltpeter.Problem) {
+	current := make(map[saltpeter.Problem]bool, len(problems))
 	for _, p := range News(problems) {
-		same := saltpeter.Problem{File: p.File, Path: p.Path, Message: p.Message} // wherever it stands by now
-		if now[same] = true; !w.told[same] {
+		// Ignore the line and column, so that a problem that only moved is not logged again.
+		key := saltpeter.Problem{File: p.File, Path: p.Path, Message: p.Message}
+		if current[key] = true; !w.logged[key] {
 			w.log.Warn("configuration", "problem", p.String())
 		}
 	}
-	w.told = now
+	w.logged = current
 }
 
-// fingerprint tells results apart: the contents, and the problems that don't come from them.
+// fingerprint returns a string that identifies a result. It covers the file contents and the problems, because some
+// problems don't depend on the contents.
 func fingerprint(r *Result) string {
 	var b strings.Builder
 	b.WriteString(r.Digest)
@@ -148,32 +156,34 @@ func fingerprint(r *Result) string {
 	return b.String()
 }
 
-// stampDir gives a text that changes when something in the directory that matters does.
-func stampDir(dir string) string {
+// dirStamp returns a string that changes whenever a relevant file in dir changes.
+func dirStamp(dir string) string {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return "unreadable: " + cause(err).Error()
+		return "unreadable: " + stripPath(err).Error()
 	}
 	b := make([]byte, 0, 100*len(entries))
 	for _, e := range entries {
-		if name := e.Name(); isRead(name) {
-			b = stampFile(b, dir+"/"+name, name)
-		} else if p, ok := overlooked(dir, e); ok {
+		if name := e.Name(); isConfigFile(name) {
+			b = appendFileStamp(b, dir+"/"+name, name)
+		} else if p, ok := ignoredEntryWarning(dir, e); ok {
 			b = append(b, p.String()+"\n"...)
 		}
 	}
 	return string(b)
 }
 
-// stampFile is called for thousands of files every two seconds.
-func stampFile(b []byte, path, name string) []byte {
+// appendFileStamp appends a file's name and metadata to b. It must be cheap, because it runs for thousands of files
+// every two seconds.
+func appendFileStamp(b []byte, path, name string) []byte {
 	b = append(b, name...)
-	info, err := os.Stat(path) // through links: /etc may hold links into a checkout
+	// Follow symlinks, because /etc may link to files in a checkout.
+	info, err := os.Stat(path)
 	if err != nil {
-		return append(b, "/"+cause(err).Error()+"\n"...)
+		return append(b, "/"+stripPath(err).Error()+"\n"...)
 	}
-	inode, changed := fileStamp(info)
-	for _, n := range [...]int64{info.Size(), info.ModTime().UnixNano(), int64(inode), changed, int64(info.Mode())} {
+	inode, ctime := fileStamp(info)
+	for _, n := range [...]int64{info.Size(), info.ModTime().UnixNano(), int64(inode), ctime, int64(info.Mode())} {
 		b = strconv.AppendInt(append(b, '/'), n, 36)
 	}
 	return append(b, '\n')

@@ -14,211 +14,210 @@ import (
 	"time"
 )
 
-// watched runs a watcher of a directory in a bubble and collects what it delivers.
-type watched struct {
+// testWatcher runs a Watcher in a synctest bubble and collects the results that it delivers.
+type testWatcher struct {
 	*Watcher
-	gotMu  sync.Mutex
-	got    []*Result
-	said   bytes.Buffer // the log: read after the end
-	cancel context.CancelFunc
-	ended  chan error
+	resultsMu sync.Mutex
+	results   []*Result
+	logOutput bytes.Buffer // read it only after stop
+	cancel    context.CancelFunc
+	runErr    chan error
 }
 
-func watch(t *testing.T, dir string) *watched {
+func startWatcher(t *testing.T, dir string) *testWatcher {
 	t.Helper()
-	return watchWith(t, dir, Load)
+	return startWatcherWithLoader(t, dir, Load)
 }
 
-func watchWith(t *testing.T, dir string, read func(string) *Result) *watched {
+func startWatcherWithLoader(t *testing.T, dir string, loadDir func(string) *Result) *testWatcher {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	w := &watched{cancel: cancel, ended: make(chan error, 1)}
-	w.Watcher = newWatcher(dir, slog.New(slog.NewTextHandler(&w.said, nil)), func(r *Result) {
-		w.gotMu.Lock()
-		defer w.gotMu.Unlock()
-		w.got = append(w.got, r)
-	}, read)
-	go func() { w.ended <- w.Run(ctx) }()
+	w := &testWatcher{cancel: cancel, runErr: make(chan error, 1)}
+	w.Watcher = newWatcher(dir, slog.New(slog.NewTextHandler(&w.logOutput, nil)), func(r *Result) {
+		w.resultsMu.Lock()
+		defer w.resultsMu.Unlock()
+		w.results = append(w.results, r)
+	}, loadDir)
+	go func() { w.runErr <- w.Run(ctx) }()
 	synctest.Wait()
 	return w
 }
 
-// polls lets the time of n polls pass.
-func polls(n int) {
-	time.Sleep(time.Duration(n) * pollEvery)
+// waitForPolls advances the fake clock by n poll intervals.
+func waitForPolls(n int) {
+	time.Sleep(time.Duration(n) * minPollInterval)
 	synctest.Wait()
 }
 
-func (w *watched) stop(t *testing.T) {
+func (w *testWatcher) stop(t *testing.T) {
 	t.Helper()
 	w.cancel()
-	if err := <-w.ended; !errors.Is(err, context.Canceled) {
+	if err := <-w.runErr; !errors.Is(err, context.Canceled) {
 		t.Errorf("Run returned %v", err)
 	}
 }
 
-// check compares the number of results so far, and of the jobs and errors in the last one.
-func (w *watched) check(t *testing.T, when string, results, jobs, errors int) {
+// assertResults checks the number of results delivered so far, and the numbers of jobs and errors in the last one.
+func (w *testWatcher) assertResults(t *testing.T, step string, wantResults, wantJobs, wantErrors int) {
 	t.Helper()
-	w.gotMu.Lock()
-	defer w.gotMu.Unlock()
-	if len(w.got) != results {
-		t.Fatalf("%s: %d results, want %d", when, len(w.got), results)
+	w.resultsMu.Lock()
+	defer w.resultsMu.Unlock()
+	if len(w.results) != wantResults {
+		t.Fatalf("%s: %d results, want %d", step, len(w.results), wantResults)
 	}
-	if last := w.got[results-1]; last.Counts.Jobs != jobs || last.Counts.Errors != errors {
-		t.Errorf("%s: %s, want %d jobs and %d errors", when, last.Summary(), jobs, errors)
+	if last := w.results[wantResults-1]; last.Counts.Jobs != wantJobs || last.Counts.Errors != wantErrors {
+		t.Errorf("%s: %s, want %d jobs and %d errors", step, last.Summary(), wantJobs, wantErrors)
 	}
 }
 
 func TestWatcherDeliversQuietChanges(t *testing.T) {
 	dir := t.TempDir()
-	write(t, dir, "a.yaml", jobText(""))
+	mustWriteFile(t, dir, "a.yaml", jobYAML(""))
 	synctest.Test(t, func(t *testing.T) {
-		w := watch(t, dir)
-		w.check(t, "at once", 1, 1, 0)
-		polls(10)
-		w.check(t, "unchanged", 1, 1, 0)
+		w := startWatcher(t, dir)
+		w.assertResults(t, "at once", 1, 1, 0)
+		waitForPolls(10)
+		w.assertResults(t, "unchanged", 1, 1, 0)
 
-		write(t, dir, "a.yaml", "other:\n  schedule: '@daily'\n  command: c\n  targets: '*'\n")
-		polls(2)
-		w.check(t, "changed, not quiet yet", 1, 1, 0)
-		polls(1)
-		w.check(t, "quiet for two polls", 2, 1, 0)
-		write(t, dir, "b.yaml", "broken: [")
-		polls(3)
-		w.check(t, "broken", 3, 1, 1)
-		remove(t, dir, "b.yaml")
-		polls(3)
-		w.check(t, "mended", 4, 1, 0)
+		mustWriteFile(t, dir, "a.yaml", "other:\n  schedule: '@daily'\n  command: c\n  targets: '*'\n")
+		waitForPolls(2)
+		w.assertResults(t, "changed, not quiet yet", 1, 1, 0)
+		waitForPolls(1)
+		w.assertResults(t, "quiet for two polls", 2, 1, 0)
+		mustWriteFile(t, dir, "b.yaml", "broken: [")
+		waitForPolls(3)
+		w.assertResults(t, "broken", 3, 1, 1)
+		mustRemove(t, dir, "b.yaml")
+		waitForPolls(3)
+		w.assertResults(t, "mended", 4, 1, 0)
 		w.stop(t)
-		if name := w.got[1].Jobs[0].Name; name != "other" {
+		if name := w.results[1].Jobs[0].Name; name != "other" {
 			t.Errorf("the second result has job %s", name)
 		}
 	})
 }
 
-// While somebody keeps writing, nothing is read; then the end of it is, once.
+// The watcher does not load a file that is still being written. It loads the final version once.
 func TestWatcherWaitsForQuiet(t *testing.T) {
 	dir := t.TempDir()
-	write(t, dir, "a.yaml", jobText(""))
+	mustWriteFile(t, dir, "a.yaml", jobYAML(""))
 	synctest.Test(t, func(t *testing.T) {
-		w := watch(t, dir)
-		text := jobText("")
+		w := startWatcher(t, dir)
+		text := jobYAML("")
 		for range 8 {
 			text += "# more\n"
-			write(t, dir, "a.yaml", text)
-			polls(1)
+			mustWriteFile(t, dir, "a.yaml", text)
+			waitForPolls(1)
 		}
-		w.check(t, "being written", 1, 1, 0)
-		polls(3)
-		w.check(t, "written", 2, 1, 0)
+		w.assertResults(t, "being written", 1, 1, 0)
+		waitForPolls(3)
+		w.assertResults(t, "written", 2, 1, 0)
 		w.stop(t)
 	})
 }
 
-// Touching or rewriting a file with what it held is no change.
+// Touching a file, or rewriting it with the same contents, delivers no new result.
 func TestWatcherIgnoresSameContents(t *testing.T) {
 	dir := t.TempDir()
-	write(t, dir, "a.yaml", jobText(""))
+	mustWriteFile(t, dir, "a.yaml", jobYAML(""))
 	synctest.Test(t, func(t *testing.T) {
-		w := watch(t, dir)
+		w := startWatcher(t, dir)
 		now := time.Now().Add(time.Hour)
 		if err := os.Chtimes(filepath.Join(dir, "a.yaml"), now, now); err != nil {
 			t.Fatal(err)
 		}
-		polls(6)
-		remove(t, dir, "a.yaml")
-		write(t, dir, "a.yaml", jobText(""))
-		polls(6)
-		w.check(t, "rewritten", 1, 1, 0)
+		waitForPolls(6)
+		mustRemove(t, dir, "a.yaml")
+		mustWriteFile(t, dir, "a.yaml", jobYAML(""))
+		waitForPolls(6)
+		w.assertResults(t, "rewritten", 1, 1, 0)
 		w.stop(t)
 	})
 }
 
-// An edit in place that keeps the size and sets the time of the file back is seen all the same.
-func TestWatcherSeesHiddenEdit(t *testing.T) {
+func TestWatcherDetectsEditWithSameSizeAndMtime(t *testing.T) {
 	dir := t.TempDir()
-	write(t, dir, "a.yaml", jobText("cwd: /a"))
+	mustWriteFile(t, dir, "a.yaml", jobYAML("cwd: /a"))
 	synctest.Test(t, func(t *testing.T) {
-		w := watch(t, dir)
+		w := startWatcher(t, dir)
 		path := filepath.Join(dir, "a.yaml")
 		before, err := os.Stat(path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		write(t, dir, "a.yaml", jobText("cwd: /b"))
+		mustWriteFile(t, dir, "a.yaml", jobYAML("cwd: /b"))
 		if err := os.Chtimes(path, before.ModTime(), before.ModTime()); err != nil {
 			t.Fatal(err)
 		}
-		polls(3)
-		w.check(t, "edited", 2, 1, 0)
+		waitForPolls(3)
+		w.assertResults(t, "edited", 2, 1, 0)
 		w.stop(t)
 	})
 }
 
-// A result that was read while somebody wrote may be of two halves: it is not delivered.
+// A result is not delivered if the directory changed during the load, because it may mix old and new files.
 func TestWatcherDropsTornRead(t *testing.T) {
 	dir := t.TempDir()
-	write(t, dir, "a.yaml", jobText(""))
+	mustWriteFile(t, dir, "a.yaml", jobYAML(""))
 	synctest.Test(t, func(t *testing.T) {
 		reads := 0
-		w := watchWith(t, dir, func(dir string) *Result {
+		w := startWatcherWithLoader(t, dir, func(dir string) *Result {
 			r := Load(dir)
 			if reads++; reads == 2 {
-				write(t, dir, "b.yaml", "broken: [")
+				mustWriteFile(t, dir, "b.yaml", "broken: [")
 			}
 			return r
 		})
-		write(t, dir, "a.yaml", jobText("cwd: /b"))
-		polls(3)
-		w.check(t, "torn", 1, 1, 0)
-		polls(2)
-		w.check(t, "whole", 2, 1, 1)
+		mustWriteFile(t, dir, "a.yaml", jobYAML("cwd: /b"))
+		waitForPolls(3)
+		w.assertResults(t, "torn", 1, 1, 0)
+		waitForPolls(2)
+		w.assertResults(t, "whole", 2, 1, 1)
 		w.stop(t)
 	})
 }
 
-// An empty directory, or one that went away, is an error and never "no jobs"; coming back ends it.
+// An empty or missing directory is an error, never "no jobs". The error clears when the files return.
 func TestWatcherEmptyDirectory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "d")
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	write(t, dir, "a.yaml", jobText(""))
+	mustWriteFile(t, dir, "a.yaml", jobYAML(""))
 	synctest.Test(t, func(t *testing.T) {
-		w := watch(t, dir)
-		remove(t, dir, "a.yaml")
-		polls(3)
-		w.check(t, "empty", 2, 0, 1)
-		remove(t, dir, "")
-		polls(3)
-		w.check(t, "absent", 3, 0, 1)
+		w := startWatcher(t, dir)
+		mustRemove(t, dir, "a.yaml")
+		waitForPolls(3)
+		w.assertResults(t, "empty", 2, 0, 1)
+		mustRemove(t, dir, "")
+		waitForPolls(3)
+		w.assertResults(t, "absent", 3, 0, 1)
 		if err := os.Mkdir(dir, 0o755); err != nil {
 			t.Fatal(err)
 		}
-		write(t, dir, "a.yaml", jobText(""))
-		polls(3)
-		w.check(t, "back", 4, 1, 0)
+		mustWriteFile(t, dir, "a.yaml", jobYAML(""))
+		waitForPolls(3)
+		w.assertResults(t, "back", 4, 1, 0)
 		w.stop(t)
 	})
 }
 
-// The log tells each problem when it comes up, not again with every other change.
-func TestWatcherTellsNewProblems(t *testing.T) {
+// A problem is logged when it appears, and not again after unrelated changes.
+func TestWatcherLogsOnlyNewProblems(t *testing.T) {
 	dir := t.TempDir()
-	write(t, dir, "a.yaml", jobText("utc: true"))
+	mustWriteFile(t, dir, "a.yaml", jobYAML("utc: true"))
 	synctest.Test(t, func(t *testing.T) {
-		w := watch(t, dir)
-		write(t, dir, "a.yaml", "# more\n"+jobText("utc: true\nuser: {}"))
-		polls(3)
-		write(t, dir, "a.yaml", jobText("utc: true"))
-		polls(3)
-		write(t, dir, "a.yaml", jobText("utc: true\nuser: {}"))
-		polls(3)
+		w := startWatcher(t, dir)
+		mustWriteFile(t, dir, "a.yaml", "# more\n"+jobYAML("utc: true\nuser: {}"))
+		waitForPolls(3)
+		mustWriteFile(t, dir, "a.yaml", jobYAML("utc: true"))
+		waitForPolls(3)
+		mustWriteFile(t, dir, "a.yaml", jobYAML("utc: true\nuser: {}"))
+		waitForPolls(3)
 		w.stop(t)
 		for text, want := range map[string]int{"j.utc: has no effect": 1, "j.user: is a mapping": 2} {
-			if got := strings.Count(w.said.String(), text); got != want {
-				t.Errorf("%q was told %d times, want %d:\n%s", text, got, want, &w.said)
+			if got := strings.Count(w.logOutput.String(), text); got != want {
+				t.Errorf("%q was told %d times, want %d:\n%s", text, got, want, &w.logOutput)
 			}
 		}
 	})
@@ -226,20 +225,20 @@ func TestWatcherTellsNewProblems(t *testing.T) {
 
 func TestWatcherReload(t *testing.T) {
 	dir := t.TempDir()
-	write(t, dir, "a.yaml", jobText(""))
+	mustWriteFile(t, dir, "a.yaml", jobYAML(""))
 	synctest.Test(t, func(t *testing.T) {
-		w := watch(t, dir)
+		w := startWatcher(t, dir)
 		if r, err := w.Reload(t.Context()); err != nil || r.Counts.Jobs != 1 {
 			t.Errorf("reload: %v, %v", r, err)
 		}
-		w.check(t, "forced without a change", 2, 1, 0)
-		write(t, dir, "b.yaml", "two:\n  schedule: '@daily'\n  command: c\n  targets: '*'\n")
+		w.assertResults(t, "forced without a change", 2, 1, 0)
+		mustWriteFile(t, dir, "b.yaml", "two:\n  schedule: '@daily'\n  command: c\n  targets: '*'\n")
 		if _, err := w.Reload(t.Context()); err != nil {
 			t.Error(err)
 		}
-		w.check(t, "forced at once", 3, 2, 0)
-		polls(5)
-		w.check(t, "and not again", 3, 2, 0)
+		w.assertResults(t, "forced at once", 3, 2, 0)
+		waitForPolls(5)
+		w.assertResults(t, "and not again", 3, 2, 0)
 		w.stop(t)
 		if _, err := w.Reload(context.Background()); !errors.Is(err, ErrStopped) {
 			t.Errorf("reload after the end: %v", err)
@@ -247,7 +246,7 @@ func TestWatcherReload(t *testing.T) {
 	})
 }
 
-func remove(t *testing.T, dir, name string) {
+func mustRemove(t *testing.T, dir, name string) {
 	t.Helper()
 	if err := os.Remove(filepath.Join(dir, name)); err != nil {
 		t.Fatal(err)

@@ -9,35 +9,35 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// oidcKeys are what oidc may hold.
+// oidcKeys lists the valid keys of the oidc setting.
 var oidcKeys = []string{"issuer", "client_id", "client_secret_file", "client_secret_env", "ca_file", "url", "scopes", "name_claim", "groups_claim", "roles"}
 
 const oidcHint = "write oidc: {issuer: 'https://sso.example', client_id: saltpeter, client_secret_file: /etc/saltpeter-oidc, roles: {ops: operator}}"
 
-var clientForm = regexp.MustCompile(`^[^\x00-\x20\x7f]{1,256}$`)
+var clientIDPattern = regexp.MustCompile(`^[^\x00-\x20\x7f]{1,256}$`)
 
-// web reads what the web UI and its port are set to.
-func (r settingsReader) web() {
-	s := r.s
-	s.ClusterName = r.text("cluster_name", "")
+// readWebSettings reads the settings for the web UI: the cluster name, the TLS certificate and single sign-on.
+func (r settingsReader) readWebSettings() {
+	s := r.settings
+	s.ClusterName = r.readString("cluster_name", "")
 	if f, ok := r.get("cluster_name"); ok && len(s.ClusterName) > 64 {
 		r.fail(f, "at most 64 bytes", "is too long")
 	}
-	s.APITLSCert, s.APITLSKey = r.absolute("api_tls_cert"), r.absolute("api_tls_key")
+	s.APITLSCert, s.APITLSKey = r.readAbsolutePath("api_tls_cert"), r.readAbsolutePath("api_tls_key")
 	if (s.APITLSCert == "") != (s.APITLSKey == "") {
-		given, missing := "api_tls_cert", "api_tls_key"
+		present, missing := "api_tls_cert", "api_tls_key"
 		if s.APITLSCert == "" {
-			given, missing = missing, given
+			present, missing = missing, present
 		}
-		if f, ok := r.get(given); ok {
+		if f, ok := r.get(present); ok {
 			r.fail(f, "write both or neither", "%s is missing", missing)
 		}
 	}
-	r.oidc()
+	r.readOIDC()
 }
 
-// oidc reads how people sign in with the accounts of their company.
-func (r settingsReader) oidc() {
+// readOIDC reads the settings for single sign-on with OpenID Connect.
+func (r settingsReader) readOIDC() {
 	f, ok := r.get("oidc")
 	if !ok {
 		return
@@ -46,41 +46,41 @@ func (r settingsReader) oidc() {
 		r.fail(f, oidcHint, "is %s, expected a mapping with issuer, client_id and roles", f.val.kind)
 		return
 	}
-	in := r.within(f, oidcKeys)
-	in.secret = true
+	sub := r.subReader(f, oidcKeys)
+	sub.secret = true
 	out := &saltpeter.OIDC{
-		Issuer: in.webURL("issuer", true), URL: in.webURL("url", false), ClientID: in.matching("client_id", clientForm, "write the id that the provider gave this client"),
-		SecretFile: in.absolute("client_secret_file"), CAFile: in.absolute("ca_file"), Scopes: in.texts("scopes", true),
-		NameClaim: in.text("name_claim", "email"), GroupsClaim: in.text("groups_claim", "groups"), Roles: in.roles(),
+		Issuer: sub.readWebURL("issuer", true), URL: sub.readWebURL("url", false), ClientID: sub.readRequiredMatch("client_id", clientIDPattern, "write the id that the provider gave this client"),
+		SecretFile: sub.readAbsolutePath("client_secret_file"), CAFile: sub.readAbsolutePath("ca_file"), Scopes: sub.readStrings("scopes", true),
+		NameClaim: sub.readString("name_claim", "email"), GroupsClaim: sub.readString("groups_claim", "groups"), Roles: sub.readRoles(),
 	}
-	if _, ok := in.get("client_secret_env"); ok {
-		out.SecretEnv = in.matching("client_secret_env", variableName, "write the name of an environment variable on the nodes")
+	if _, ok := sub.get("client_secret_env"); ok {
+		out.SecretEnv = sub.readRequiredMatch("client_secret_env", variableNamePattern, "write the name of an environment variable on the nodes")
 	}
 	if out.SecretFile != "" && out.SecretEnv != "" {
-		in.errorf(f.at(), in.path, "leave one out", "client_secret_file and client_secret_env are both set")
+		sub.errorf(f.pos(), sub.path, "leave one out", "client_secret_file and client_secret_env are both set")
 	}
-	in.everybody(out.Issuer)
-	if at, err := url.Parse(out.URL); err == nil && strings.Trim(at.Path, "/") != "" {
-		f, _ := in.get("url")
-		in.warn(f, "write "+at.Scheme+"://"+at.Host+", and give Saltpeter a host name of its own", "the web pages don't work under a path, such as %s", at.Path)
+	sub.warnWildcardRoles(out.Issuer)
+	if publicURL, err := url.Parse(out.URL); err == nil && strings.Trim(publicURL.Path, "/") != "" {
+		f, _ := sub.get("url")
+		sub.warn(f, "write "+publicURL.Scheme+"://"+publicURL.Host+", and give Saltpeter a host name of its own", "the web pages don't work under a path, such as %s", publicURL.Path)
 	}
-	in.unknownOf("oidc", oidcKeys)
-	r.s.OIDC = out
+	sub.rejectUnknownKeys("oidc", oidcKeys)
+	r.settings.OIDC = out
 }
 
-// roles reads which groups of the provider get which role.
-func (r *reader) roles() map[string]string {
+// readRoles reads the mapping from the identity provider's groups to Saltpeter roles.
+func (r *mapReader) readRoles() map[string]string {
 	const hint = "write roles: {GROUP: viewer, operator, operator:GROUP-OF-JOBS or admin}; '*' is everybody"
 	f, ok := r.get("roles")
 	if !ok || f.val.kind != kindMap || len(f.val.fields) == 0 {
-		r.errorf(r.m.at(), r.inner("roles"), hint, "roles is missing or not a mapping: nobody could sign in")
+		r.errorf(r.mapping.pos(), r.keyPath("roles"), hint, "roles is missing or not a mapping: nobody could sign in")
 		return nil
 	}
 	out := make(map[string]string, len(f.val.fields))
 	for _, role := range f.val.fields {
-		text, ok := role.val.asText()
+		text, ok := role.val.pythonStr()
 		if _, _, err := saltpeter.ParseGrant(text); !ok || err != nil {
-			r.errorf(role.at(), r.inner("roles")+"."+role.name, hint, "this is not a role")
+			r.errorf(role.pos(), r.keyPath("roles")+"."+role.name, hint, "this is not a role")
 			continue
 		}
 		out[role.name] = text
@@ -88,18 +88,19 @@ func (r *reader) roles() map[string]string {
 	return out
 }
 
-// openProviders are providers at which anybody can get an account, by their hosts. Where a path is named, that is so only below it.
+// openProviders lists identity providers at which anyone can create an account. An entry with a path applies only to
+// issuers under that path.
 var openProviders = []struct{ host, path, hint string }{
 	{"accounts.google.com", "", "to allow only your company's accounts, write groups_claim: hd and roles: {YOUR-DOMAIN: viewer}"},
 	{"login.microsoftonline.com", "/common", microsoftHint},
 	{"login.microsoftonline.com", "/consumers", microsoftHint},
 	{"login.microsoftonline.com", "/organizations", microsoftHint},
-	{"login.microsoftonline.com", "/9188040d-6c67-4c5b-b112-36a304b66dad", microsoftHint}, // personal accounts
+	{"login.microsoftonline.com", "/9188040d-6c67-4c5b-b112-36a304b66dad", microsoftHint}, // the tenant of personal accounts
 	{"login.live.com", "", microsoftHint},
 	{"gitlab.com", "", groupsHint}, {"github.com", "", groupsHint}, {"codeberg.org", "", groupsHint}, {"gitea.com", "", groupsHint},
 	{"appleid.apple.com", "", groupsHint}, {"facebook.com", "", groupsHint}, {"linkedin.com", "", groupsHint}, {"login.yahoo.com", "", groupsHint},
 	{"slack.com", "", groupsHint}, {"login.salesforce.com", "", groupsHint}, {"id.twitch.tv", "", groupsHint}, {"discord.com", "", groupsHint},
-	// Each company has its own of these, but people may sign up by themselves unless that was turned off.
+	// These providers have a separate tenant per customer, but allow self-service sign-up unless it is disabled.
 	{"auth0.com", "", signUpHint}, {"amazonaws.com", "", signUpHint}, {"securetoken.google.com", "", signUpHint},
 	{"zitadel.cloud", "", signUpHint}, {"clerk.accounts.dev", "", signUpHint},
 }
@@ -110,8 +111,9 @@ const (
 	signUpHint    = "give roles to groups, or make sure that sign-up is turned off at the provider"
 )
 
-// everybody warns of '*' where that is anybody on the internet, and of wildcards that aren't any.
-func (r *reader) everybody(issuer string) {
+// warnWildcardRoles warns if the group '*' grants a role to anyone on the internet. It also warns about other group
+// names that contain *, because they are not treated as patterns.
+func (r *mapReader) warnWildcardRoles(issuer string) {
 	f, ok := r.get("roles")
 	if !ok || f.val.kind != kindMap {
 		return
@@ -121,33 +123,34 @@ func (r *reader) everybody(issuer string) {
 		return
 	}
 	for _, role := range f.val.fields {
-		path, text := r.inner("roles")+"."+role.name, role.val.text
+		path, text := r.keyPath("roles")+"."+role.name, role.val.text
 		if role.name != "*" {
 			if strings.Contains(role.name, "*") {
-				r.warnf(role.key.at(), path, "name each group; only '*' by itself means everybody", "this is not a pattern: it means a group called %s", role.name)
+				r.warnf(role.key.pos(), path, "name each group; only '*' by itself means everybody", "this is not a pattern: it means a group called %s", role.name)
 			}
 			continue
 		}
-		for _, p := range openProviders {
-			if (u.Hostname() == p.host || strings.HasSuffix(u.Hostname(), "."+p.host)) && strings.HasPrefix(u.Path+"/", p.path+"/") {
-				r.warnf(role.key.at(), path, p.hint, "anybody can get an account at %s, and '*' makes each of them %s here", u.Hostname(), text)
+		for _, provider := range openProviders {
+			if (u.Hostname() == provider.host || strings.HasSuffix(u.Hostname(), "."+provider.host)) && strings.HasPrefix(u.Path+"/", provider.path+"/") {
+				r.warnf(role.key.pos(), path, provider.hint, "anybody can get an account at %s, and '*' makes each of them %s here", u.Hostname(), text)
 				break
 			}
 		}
 	}
 }
 
-// webURL reads an address without anything secret in it.
-func (r *reader) webURL(key string, needed bool) string {
+// readWebURL reads an HTTP or HTTPS URL. It must not have credentials, a query or a fragment, which could contain
+// secrets.
+func (r *mapReader) readWebURL(key string, required bool) string {
 	const hint = "for example, https://sso.example"
 	f, ok := r.get(key)
 	if !ok {
-		if needed {
-			r.errorf(r.m.at(), r.inner(key), hint, "%s is missing", key)
+		if required {
+			r.errorf(r.mapping.pos(), r.keyPath(key), hint, "%s is missing", key)
 		}
 		return ""
 	}
-	text := r.text(key, "")
+	text := r.readString(key, "")
 	if err := checkWebURL(text); err != nil {
 		r.fail(f, hint, "%v", err)
 		return ""

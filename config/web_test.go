@@ -10,8 +10,8 @@ func oidcFile(issuer, roles string) string {
 	return "saltpeter_config:\n  oidc: {issuer: '" + issuer + "', client_id: sp, client_secret_env: S, roles: " + roles + "}\n"
 }
 
-// TestEverybodyOnTheInternet: with some providers, '*' is not the people of a company.
-func TestEverybodyOnTheInternet(t *testing.T) {
+// At some providers, '*' includes anyone on the internet, not only the organization's own users.
+func TestOIDCWarnsAboutWildcardAtOpenProvider(t *testing.T) {
 	const anybody = "anybody can get an account"
 	for _, c := range []struct{ issuer, roles, want string }{
 		{"https://accounts.google.com", "{'*': viewer}", "groups_claim: hd"},
@@ -29,7 +29,7 @@ func TestEverybodyOnTheInternet(t *testing.T) {
 		{"https://sso.example", "{'*@example.org': viewer}", "this is not a pattern"},
 		{"https://sso.example", "{'*': viewer}", ""},
 	} {
-		r := one(oidcFile(c.issuer, c.roles))
+		r := loadYAML(oidcFile(c.issuer, c.roles))
 		if !r.OK() || (c.want == "") != (r.Counts.Warnings == 0) || !strings.Contains(r.String(), c.want) {
 			t.Errorf("%s, %s: want %q\n%s", c.issuer, c.roles, c.want, r)
 		}
@@ -39,11 +39,11 @@ func TestEverybodyOnTheInternet(t *testing.T) {
 	}
 }
 
-func TestURLWithPath(t *testing.T) {
-	for at, want := range map[string]string{"https://sp.example": "", "https://sp.example/": "", "https://tools.example/sp/": "write https://tools.example, and"} {
-		r := one(oidcFile("https://sso.example', url: '"+at, "{ops: operator}"))
+func TestOIDCWarnsAboutURLWithPath(t *testing.T) {
+	for publicURL, want := range map[string]string{"https://sp.example": "", "https://sp.example/": "", "https://tools.example/sp/": "write https://tools.example, and"} {
+		r := loadYAML(oidcFile("https://sso.example', url: '"+publicURL, "{ops: operator}"))
 		if !r.OK() || (want == "") != (r.Counts.Warnings == 0) || !strings.Contains(r.String(), want) {
-			t.Errorf("%s: want %q\n%s", at, want, r)
+			t.Errorf("%s: want %q\n%s", publicURL, want, r)
 		}
 	}
 }

@@ -9,23 +9,24 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// WrapperDefaults gives a job that stands in no file what the active settings say of the wrappers of all jobs.
+// WrapperDefaults sets the wrapper options of j to the defaults in the cluster settings s. It is meant for jobs that
+// are not defined in a file, such as those of spctl exec.
 func WrapperDefaults(s *saltpeter.Settings, j *saltpeter.Job) error {
-	var all struct {
+	var defaults struct {
 		Path     string `json:"default_wrapper_path"`
 		LogLevel string `json:"default_wrapper_loglevel"`
 		LogDir   string `json:"default_wrapper_logdir"`
 		Server   string `json:"default_saltpeter_server_host"`
 	}
 	if len(s.Written) > 0 {
-		if err := json.Unmarshal(s.Written, &all); err != nil {
+		if err := json.Unmarshal(s.Written, &defaults); err != nil {
 			return fmt.Errorf("read the settings of wrappers: %w", err)
 		}
 	}
-	if strings.HasSuffix(all.Path, ".py") { // the Python program's
-		all.Path = ""
+	if strings.HasSuffix(defaults.Path, ".py") { // ignore the Python Saltpeter's wrapper
+		defaults.Path = ""
 	}
-	j.WrapperPath, j.WrapperLogLevel = cmp.Or(all.Path, defaultWrapper), cmp.Or(all.LogLevel, defaultLogLevel)
-	j.WrapperLogDir, j.ServerHost = cmp.Or(all.LogDir, defaultLogDir), all.Server
+	j.WrapperPath, j.WrapperLogLevel = cmp.Or(defaults.Path, defaultWrapperPath), cmp.Or(defaults.LogLevel, defaultLogLevel)
+	j.WrapperLogDir, j.ServerHost = cmp.Or(defaults.LogDir, defaultLogDir), defaults.Server
 	return nil
 }

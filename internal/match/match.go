@@ -1,4 +1,5 @@
-// Package match tells which of the machines that a host plays an expression means, without Salt.
+// Package match evaluates Salt target expressions against simulated machines, without using Salt. [Machines] is the
+// entry point. The package starts no goroutines.
 package match
 
 import (
@@ -9,34 +10,36 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Types are the target types that can be matched here.
+// Types lists the target types that this package supports.
 var Types = []string{"glob", "list", "pcre"}
 
-// Machines gives the machines that an expression means, as Salt reads it: a glob matches the whole id of one that is played, a pcre
-// its beginning; a list names whom it likes. Its error does not depend on who is played.
-func Machines(played []string, kind string, targets []string) ([]string, error) {
+// Machines returns the machines that a target expression selects, following Salt's rules. A glob must match the whole
+// ID of a simulated machine, and a pcre must match the beginning. A list may name any machine, simulated or not.
+//
+// The error does not depend on simulated, so callers can pass nil to validate an expression.
+func Machines(simulated []string, targetType string, targets []string) ([]string, error) {
 	expr := strings.Join(targets, ",")
-	switch kind {
+	switch targetType {
 	case "list":
-		return listed(expr), nil
+		return parseList(expr), nil
 	case "glob", "":
-		if !strings.ContainsAny(expr, "*?[") { // most name one machine
-			if slices.Contains(played, expr) {
+		if !strings.ContainsAny(expr, "*?[") { // most globs name a single machine
+			if slices.Contains(simulated, expr) {
 				return []string{expr}, nil
 			}
 			return nil, nil
 		}
-		return find(played, kind, expr, globPattern(expr)+`$`)
+		return filterByPattern(simulated, targetType, expr, globToRegexp(expr)+`$`)
 	case "pcre":
-		return find(played, kind, expr, expr)
+		return filterByPattern(simulated, targetType, expr, expr)
 	default:
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "the local launcher can't match target_type %s", kind).
+		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "the local launcher can't match target_type %s", targetType).
 			WithHint("it knows %s; the others need Salt", strings.Join(Types, ", "))
 	}
 }
 
-// listed gives the names of a list, sorted, each once.
-func listed(expr string) []string {
+// parseList returns the names in a comma-separated list, sorted and without duplicates.
+func parseList(expr string) []string {
 	var names []string
 	for name := range strings.SplitSeq(expr, ",") {
 		if name = strings.TrimSpace(name); name != "" {
@@ -47,21 +50,22 @@ func listed(expr string) []string {
 	return slices.Compact(names)
 }
 
-// find gives the machines whose beginning a pattern matches.
-func find(machines []string, kind, expr, pattern string) ([]string, error) {
+// filterByPattern returns the machines whose ID begins with a match of the regular expression pattern. targetType and
+// expr are used only in the error message.
+func filterByPattern(machines []string, targetType, expr, pattern string) ([]string, error) {
 	re, err := regexp.Compile(pattern)
 	if err != nil {
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "the local launcher can't read %q as %s: %w", expr, kind, err)
+		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "the local launcher can't read %q as %s: %w", expr, targetType, err)
 	}
 	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool {
-		at := re.FindStringIndex(m)
-		return at == nil || at[0] > 0
+		loc := re.FindStringIndex(m)
+		return loc == nil || loc[0] > 0
 	}), nil
 }
 
-// globPattern turns a glob of Python's fnmatch into a regular expression: * and ? match any character, also a slash, and
-// [!…] is the complement. A bracket that is never closed stands for itself.
-func globPattern(glob string) string {
+// globToRegexp converts a glob in the syntax of Python's fnmatch to a regular expression. The wildcards * and ? also
+// match slashes, and [!…] is a negated class. An unclosed bracket is a literal.
+func globToRegexp(glob string) string {
 	var b strings.Builder
 	for i := 0; i < len(glob); i++ {
 		switch c := glob[i]; c {
@@ -70,7 +74,7 @@ func globPattern(glob string) string {
 		case '?':
 			b.WriteString(`(?s:.)`)
 		case '[':
-			class, n := bracket(glob[i:])
+			class, n := translateCharClass(glob[i:])
 			b.WriteString(class)
 			i += n - 1
 		default:
@@ -80,20 +84,21 @@ func globPattern(glob string) string {
 	return b.String()
 }
 
-// bracket translates the class that s begins with and gives how many bytes of s it took.
-func bracket(s string) (string, int) {
-	from := 1
-	if from < len(s) && s[from] == '!' {
-		from++
+// translateCharClass converts the glob character class at the start of s to regexp syntax. It also returns the number
+// of bytes that it consumed.
+func translateCharClass(s string) (string, int) {
+	start := 1
+	if start < len(s) && s[start] == '!' {
+		start++
 	}
-	// A bracket that closes at once belongs to the class.
-	end := strings.IndexByte(s[min(from+1, len(s)):], ']')
+	// A ] at the very start of the class is a literal.
+	end := strings.IndexByte(s[min(start+1, len(s)):], ']')
 	if end < 0 {
 		return `\[`, 1
 	}
-	end += from + 1
-	body := strings.NewReplacer(`\`, `\\`, `[`, `\[`, `]`, `\]`, `^`, `\^`).Replace(s[from:end])
-	if from == 2 {
+	end += start + 1
+	body := strings.NewReplacer(`\`, `\\`, `[`, `\[`, `]`, `\]`, `^`, `\^`).Replace(s[start:end])
+	if start == 2 {
 		return "[^" + body + "]", end + 1
 	}
 	return "[" + body + "]", end + 1

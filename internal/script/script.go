@@ -1,4 +1,5 @@
-// Package script looks at commands as the shell will read them.
+// Package script parses shell commands to detect common mistakes, such as a pipeline that hides a failure (see
+// [HiddenFailure]) or an unquoted variable. It never runs a command and starts no goroutines.
 package script
 
 import (
@@ -8,16 +9,16 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// maxLength is the longest command that is looked at, in bytes: the parser's depth grows with it.
-const maxLength = 32 << 10
+// maxCommandLen is the maximum length in bytes of a command that is analyzed. It bounds the parser's recursion depth.
+const maxCommandLen = 32 << 10
 
-// HiddenFailure is a pipe that succeeds although a program in it fails.
+// HiddenFailure describes a pipeline that succeeds even if one of its programs fails.
 type HiddenFailure struct {
-	Program string // the one that may fail
-	Follows bool   // other commands follow the pipe, so that its exit code is not the script's
+	Program string // the program whose failure is hidden
+	Follows bool   // more commands follow, so the pipeline does not determine the script's exit code
 }
 
-// Fix says how the failure becomes the script's.
+// Fix returns a bash invocation under which the hidden failure makes the script fail.
 func (h HiddenFailure) Fix() string {
 	if h.Follows {
 		return "bash -e -o pipefail -c '…'"
@@ -25,22 +26,22 @@ func (h HiddenFailure) Fix() string {
 	return "bash -o pipefail -c '…'"
 }
 
-// FindHiddenFailure finds the first pipe that hides the failure of a program whose failure matters. Pipes that begin with something like echo or grep don't
-// count, and neither do those in the arguments of a command, as in kill $(…).
+// FindHiddenFailure returns the first pipeline in command that hides an important failure. It ignores failures of
+// harmless programs such as echo or grep, and pipelines in the arguments of a command, as in kill $(…).
 func FindHiddenFailure(command string) (HiddenFailure, bool) {
 	if !strings.Contains(command, "|") {
 		return HiddenFailure{}, false
 	}
-	var s search
-	if list := parse(command); !checksPipes(list) {
-		s.list(list, false)
+	var finder pipeFinder
+	if stmts := parseScript(command); !handlesPipeFailures(stmts) {
+		finder.visitStmts(stmts, false)
 	}
-	return s.found, s.found.Program != ""
+	return finder.found, finder.found.Program != ""
 }
 
-// parse gives the commands of a script, none if it can't be read.
-func parse(text string) []*syntax.Stmt {
-	if len(text) > maxLength {
+// parseScript returns the statements of a bash script, or nil if the script is too long or has a syntax error.
+func parseScript(text string) []*syntax.Stmt {
+	if len(text) > maxCommandLen {
 		return nil
 	}
 	file, err := syntax.NewParser(syntax.Variant(syntax.LangBash)).Parse(strings.NewReader(text), "")
@@ -50,109 +51,113 @@ func parse(text string) []*syntax.Stmt {
 	return file.Stmts
 }
 
-// checksPipes reports whether a script takes care of failures in its pipes itself.
-func checksPipes(list []*syntax.Stmt) (checks bool) {
-	for _, stmt := range list {
+// handlesPipeFailures reports whether a script detects pipeline failures itself, with pipefail or PIPESTATUS.
+func handlesPipeFailures(stmts []*syntax.Stmt) (handles bool) {
+	for _, stmt := range stmts {
 		syntax.Walk(stmt, func(n syntax.Node) bool {
 			switch n := n.(type) {
 			case *syntax.CallExpr:
-				args := words(n)
-				checks = checks || len(args) > 1 && (args[0] == "set" || args[0] == "shopt") && slices.Contains(args, "pipefail")
+				args := callArgs(n)
+				handles = handles || len(args) > 1 && (args[0] == "set" || args[0] == "shopt") && slices.Contains(args, "pipefail")
 			case *syntax.ParamExp:
-				checks = checks || n.Param != nil && n.Param.Value == "PIPESTATUS"
+				handles = handles || n.Param != nil && n.Param.Value == "PIPESTATUS"
 			}
-			return !checks
+			return !handles
 		})
 	}
-	return checks
+	return handles
 }
 
-type search struct{ found HiddenFailure }
+// pipeFinder walks a script until it finds a pipeline that hides a failure.
+type pipeFinder struct{ found HiddenFailure }
 
-// list searches commands in a row; follows says that others come after them.
-func (s *search) list(list []*syntax.Stmt, follows bool) {
-	for i, stmt := range list {
-		s.stmt(stmt, follows || i < len(list)-1)
+// visitStmts searches a sequence of statements. hasLaterCommands is true if more commands run after the sequence.
+func (f *pipeFinder) visitStmts(stmts []*syntax.Stmt, hasLaterCommands bool) {
+	for i, stmt := range stmts {
+		f.visitStmt(stmt, hasLaterCommands || i < len(stmts)-1)
 	}
 }
 
-func (s *search) stmt(stmt *syntax.Stmt, follows bool) {
-	if s.found.Program != "" || stmt == nil || stmt.Background {
+func (f *pipeFinder) visitStmt(stmt *syntax.Stmt, hasLaterCommands bool) {
+	if f.found.Program != "" || stmt == nil || stmt.Background {
 		return
 	}
 	switch cmd := stmt.Cmd.(type) {
 	case *syntax.BinaryCmd:
-		s.binary(cmd, follows)
+		f.visitBinary(cmd, hasLaterCommands)
 	case *syntax.CallExpr:
 		if len(cmd.Args) == 0 {
-			s.assigned(cmd, follows)
-		} else if inner, ok := innerScript(words(cmd)); ok {
-			s.found, _ = FindHiddenFailure(inner)
-			s.found.Follows = s.found.Follows || follows
+			f.visitAssignment(cmd, hasLaterCommands)
+		} else if inner, ok := innerScript(callArgs(cmd)); ok {
+			f.found, _ = FindHiddenFailure(inner)
+			f.found.Follows = f.found.Follows || hasLaterCommands
 		}
 	case *syntax.Subshell:
-		s.list(cmd.Stmts, follows)
+		f.visitStmts(cmd.Stmts, hasLaterCommands)
 	case *syntax.Block:
-		s.list(cmd.Stmts, follows)
+		f.visitStmts(cmd.Stmts, hasLaterCommands)
 	case *syntax.FuncDecl:
-		s.stmt(cmd.Body, follows)
+		f.visitStmt(cmd.Body, hasLaterCommands)
 	case *syntax.TimeClause:
-		s.stmt(cmd.Stmt, follows)
+		f.visitStmt(cmd.Stmt, hasLaterCommands)
 	case *syntax.IfClause:
 		for c := cmd; c != nil; c = c.Else {
-			s.list(c.Cond, false)
-			s.list(c.Then, follows)
+			f.visitStmts(c.Cond, false)
+			f.visitStmts(c.Then, hasLaterCommands)
 		}
 	case *syntax.WhileClause:
-		s.list(cmd.Cond, false)
-		s.list(cmd.Do, true)
+		f.visitStmts(cmd.Cond, false)
+		f.visitStmts(cmd.Do, true)
 	case *syntax.ForClause:
-		s.list(cmd.Do, true)
+		f.visitStmts(cmd.Do, true)
 	case *syntax.CaseClause:
 		for _, item := range cmd.Items {
-			s.list(item.Stmts, follows)
+			f.visitStmts(item.Stmts, hasLaterCommands)
 		}
 	}
 }
 
-// assigned searches what a variable is set to: x=$(a | b) succeeds as b does.
-func (s *search) assigned(call *syntax.CallExpr, follows bool) {
+// visitAssignment searches the command substitutions in a variable assignment, because x=$(a | b) has the exit code of
+// b.
+func (f *pipeFinder) visitAssignment(call *syntax.CallExpr, hasLaterCommands bool) {
 	syntax.Walk(call, func(n syntax.Node) bool {
 		inner, ok := n.(*syntax.CmdSubst)
 		if ok {
-			s.list(inner.Stmts, follows)
+			f.visitStmts(inner.Stmts, hasLaterCommands)
 		}
 		return !ok
 	})
 }
 
-func (s *search) binary(cmd *syntax.BinaryCmd, follows bool) {
-	switch pipe := cmd.Op == syntax.Pipe || cmd.Op == syntax.PipeAll; {
-	case pipe && !stopsReading(cmd.Y):
-		if s.found = (HiddenFailure{canFail(cmd.X), follows}); s.found.Program != "" {
+func (f *pipeFinder) visitBinary(cmd *syntax.BinaryCmd, hasLaterCommands bool) {
+	switch isPipe := cmd.Op == syntax.Pipe || cmd.Op == syntax.PipeAll; {
+	case isPipe && !mayStopReading(cmd.Y):
+		if f.found = (HiddenFailure{firstFallibleProgram(cmd.X), hasLaterCommands}); f.found.Program != "" {
 			return
 		}
-	case cmd.Op == syntax.OrStmt && calls(cmd.Y, "true", ":"): // the failure is meant not to count
+	case cmd.Op == syntax.OrStmt && isCallTo(cmd.Y, "true", ":"):
+		// The script ignores the failure on purpose.
 	default:
-		s.stmt(cmd.X, follows)
+		f.visitStmt(cmd.X, hasLaterCommands)
 	}
-	s.stmt(cmd.Y, follows)
+	f.visitStmt(cmd.Y, hasLaterCommands)
 }
 
-// stopsReading reports whether the end of a pipe may stop before everything is read, as head does. That ends the command before it, which is no failure.
-func stopsReading(last *syntax.Stmt) bool {
+// mayStopReading reports whether the last command of a pipeline may exit before reading all its input, as head does.
+// That kills the preceding command, which is not a real failure.
+func mayStopReading(last *syntax.Stmt) bool {
 	call, ok := last.Cmd.(*syntax.CallExpr)
 	if !ok {
 		return false
 	}
-	args := program(words(call))
+	args := effectiveCommand(callArgs(call))
 	return len(args) > 0 && (args[0] == "head" || strings.HasSuffix(args[0], "grep") && slices.ContainsFunc(args[1:], func(arg string) bool {
 		return arg == "--quiet" || strings.HasPrefix(arg, "-") && !strings.HasPrefix(arg, "--") && strings.ContainsAny(arg, "qm")
 	}))
 }
 
-// canFail names the first program in a part of a pipe whose failure matters; empty if there is none.
-func canFail(part *syntax.Stmt) (name string) {
+// firstFallibleProgram returns the first program in part of a pipeline whose failure matters, or "" if there is none.
+func firstFallibleProgram(part *syntax.Stmt) (name string) {
 	syntax.Walk(part, func(n syntax.Node) bool {
 		if name != "" {
 			return false
@@ -161,21 +166,22 @@ func canFail(part *syntax.Stmt) (name string) {
 		case *syntax.CmdSubst, *syntax.ProcSubst, *syntax.FuncDecl:
 			return false
 		case *syntax.BinaryCmd:
-			if n.Op == syntax.OrStmt && !calls(n.Y, "exit", "return", "false") { // the failure is taken care of
-				name = canFail(n.Y)
+			// The right side handles a failure of the left side.
+			if n.Op == syntax.OrStmt && !isCallTo(n.Y, "exit", "return", "false") {
+				name = firstFallibleProgram(n.Y)
 				return false
 			}
 		case *syntax.CallExpr:
-			args := words(n)
+			args := callArgs(n)
 			if inner, ok := innerScript(args); ok {
-				for _, stmt := range parse(inner) {
+				for _, stmt := range parseScript(inner) {
 					if name == "" {
-						name = canFail(stmt)
+						name = firstFallibleProgram(stmt)
 					}
 				}
 				return false
 			}
-			if args = program(args); len(args) > 0 && !slices.Contains(harmless, args[0]) {
+			if args = effectiveCommand(args); len(args) > 0 && !slices.Contains(harmlessPrograms, args[0]) {
 				name = args[0]
 			}
 		}
@@ -184,8 +190,8 @@ func canFail(part *syntax.Stmt) (name string) {
 	return name
 }
 
-// calls reports whether a command is one of these.
-func calls(stmt *syntax.Stmt, names ...string) bool {
+// isCallTo reports whether stmt is a call to one of the named commands.
+func isCallTo(stmt *syntax.Stmt, names ...string) bool {
 	call, ok := stmt.Cmd.(*syntax.CallExpr)
-	return ok && len(call.Args) > 0 && slices.Contains(names, text(call.Args[0]))
+	return ok && len(call.Args) > 0 && slices.Contains(names, wordText(call.Args[0]))
 }

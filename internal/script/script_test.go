@@ -60,7 +60,7 @@ func TestFindHiddenFailure(t *testing.T) {
 		"grep -c 'a | b' x":                                             "",
 		"echo $(curl -s http://a/b | jq .c)":                            "",
 		"if true; then ( |":                                             "",
-		"pg_dump a | gzip > " + strings.Repeat("x", maxLength):          "",
+		"pg_dump a | gzip > " + strings.Repeat("x", maxCommandLen):      "",
 		"flock /run/lock | cat":                                         "",
 		strings.Repeat("w | ", 8000) + "w":                              "",
 		strings.Repeat("( ", 16000) + "a | b" + strings.Repeat(" )", 5): "",

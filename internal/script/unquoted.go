@@ -2,9 +2,10 @@ package script
 
 import "mvdan.cc/sh/v3/syntax"
 
-// Unquoted names the first of some variables that a command has outside of quotes, where the shell takes its value apart.
-func Unquoted(command string, of func(name string) bool) (found string) {
-	for _, stmt := range parse(command) {
+// Unquoted returns the first variable that command uses outside quotes, where the shell splits its value into words. It
+// considers only variables for which include returns true, and returns "" if there is none.
+func Unquoted(command string, include func(name string) bool) (found string) {
+	for _, stmt := range parseScript(command) {
 		syntax.Walk(stmt, func(n syntax.Node) bool {
 			call, ok := n.(*syntax.CallExpr)
 			if !ok {
@@ -13,7 +14,7 @@ func Unquoted(command string, of func(name string) bool) (found string) {
 			for _, word := range call.Args {
 				for _, part := range word.Parts {
 					p, ok := part.(*syntax.ParamExp)
-					if ok && found == "" && p.Param != nil && !p.Length && of(p.Param.Value) {
+					if ok && found == "" && p.Param != nil && !p.Length && include(p.Param.Value) {
 						found = p.Param.Value
 					}
 				}

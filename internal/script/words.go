@@ -8,36 +8,37 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// harmless programs print, look or filter: they hardly fail, and if they do, little is lost.
-var harmless = strings.Fields(`echo printf cat tac head tail sort uniq cut tr sed awk gawk mawk grep egrep fgrep zgrep rg wc nl rev paste column fold fmt expand seq yes true
+// harmlessPrograms lists programs that only print, inspect or filter data. They rarely fail, and little is lost if they
+// do.
+var harmlessPrograms = strings.Fields(`echo printf cat tac head tail sort uniq cut tr sed awk gawk mawk grep egrep fgrep zgrep rg wc nl rev paste column fold fmt expand seq yes true
 	false : test [ read cd export exit return set shift local sleep date cal hostname uname whoami id who w last lastlog uptime free df du ls stat file find locate which type ps
 	pgrep top vmstat iostat mpstat sar netstat ss ip ifconfig lsof mount printenv pwd basename dirname realpath readlink history jobs dmesg journalctl crontab getent
 	lsblk sensors md5sum sha1sum sha256sum strings xxd od hexdump base64 bc expr jq shuf tee logger nproc tput dig host nslookup ping mailq postqueue exim dpkg dpkg-query rpm
 	trap wait umask ulimit`)
 
-// carrier is a program that runs another one.
-type carrier struct {
-	valued string // letters of its options that have a value
-	before int    // arguments before the other program
+// prefixCommand describes the arguments of a program that runs another program, such as nice or sudo.
+type prefixCommand struct {
+	optionsWithValue string // the letters of the short options that take a value
+	positionalArgs   int    // number of positional arguments before the other program's name
 }
 
-var carriers = map[string]carrier{
+var prefixCommands = map[string]prefixCommand{
 	"nice": {"n", 0}, "ionice": {"cnpPu", 0}, "timeout": {"ks", 1}, "sudo": {"ughpCrtTDR", 0}, "doas": {"uC", 0}, "env": {"uCS", 0}, "flock": {"wE", 1}, "setsid": {}, "nohup": {},
 	"chronic": {}, "stdbuf": {"ioe", 0}, "exec": {"a", 0}, "command": {}, "runuser": {"ugGs", 0}, "chrt": {"TPD", 1}, "taskset": {"", 1}, "xargs": {"aEdIiLlnPs", 0},
 	"time": {"fo", 0}, "eval": {}, "systemd-cat": {"tp", 0},
 }
 
-var ssh = carrier{"BbcDEeFIiJLlmOopQRSWw", 1}
+var sshCommand = prefixCommand{"BbcDEeFIiJLlmOopQRSWw", 1}
 
-// carried cuts off a carrier's own arguments.
-func (c carrier) carried(args []string) []string {
-	for before := c.before; len(args) > 0; args = args[1:] {
+// stripOwnArgs removes the prefix command's own arguments from args, and returns the command that it runs.
+func (c prefixCommand) stripOwnArgs(args []string) []string {
+	for remaining := c.positionalArgs; len(args) > 0; args = args[1:] {
 		switch arg := args[0]; {
-		case len(arg) == 2 && arg[0] == '-' && strings.Contains(c.valued, arg[1:]) && len(args) > 1:
+		case len(arg) == 2 && arg[0] == '-' && strings.Contains(c.optionsWithValue, arg[1:]) && len(args) > 1:
 			args = args[1:]
 		case strings.HasPrefix(arg, "-"), strings.Contains(arg, "="):
-		case before > 0:
-			before--
+		case remaining > 0:
+			remaining--
 		default:
 			return args
 		}
@@ -45,59 +46,62 @@ func (c carrier) carried(args []string) []string {
 	return nil
 }
 
-// program gives the program that a command runs in the end, by its name without a folder, and its arguments.
-func program(args []string) []string {
+// effectiveCommand strips all prefix commands from args. It returns the base name of the program that finally runs,
+// followed by its arguments.
+func effectiveCommand(args []string) []string {
 	for len(args) > 0 {
 		name := path.Base(args[0])
-		c, ok := carriers[name]
+		prefix, ok := prefixCommands[name]
 		if !ok {
 			return append([]string{name}, args[1:]...)
 		}
-		args = c.carried(args[1:])
+		args = prefix.stripOwnArgs(args[1:])
 	}
 	return nil
 }
 
-// shells take a script after -c.
+// shells lists the programs that run a script passed with -c.
 var shells = []string{"sh", "bash", "dash", "ash", "ksh", "zsh", "su", "runuser", "flock"}
 
-// innerScript gives the script that a command has another shell run, here or on another machine, unless that shell has pipefail.
+// innerScript returns the script that a command passes to another shell, either with -c or through ssh. ok is false if
+// there is no such script, or if that shell is started with pipefail.
 func innerScript(args []string) (script string, ok bool) {
-	if final := program(args); len(final) > 0 && final[0] == "ssh" {
-		script = strings.Join(ssh.carried(final[1:]), " ")
+	if command := effectiveCommand(args); len(command) > 0 && command[0] == "ssh" {
+		script = strings.Join(sshCommand.stripOwnArgs(command[1:]), " ")
 		return script, strings.Contains(script, "|")
-	} else if len(final) > 0 && slices.Contains(harmless, final[0]) {
+	} else if len(command) > 0 && slices.Contains(harmlessPrograms, command[0]) {
 		return "", false
 	}
-	at := slices.IndexFunc(args, func(arg string) bool { return slices.Contains(shells, path.Base(arg)) })
-	if at < 0 {
+	shellIndex := slices.IndexFunc(args, func(arg string) bool { return slices.Contains(shells, path.Base(arg)) })
+	if shellIndex < 0 {
 		return "", false
 	}
-	for i, arg := range args[at:] {
-		if short := strings.HasPrefix(arg, "-") && !strings.HasPrefix(arg, "--"); (short && strings.HasSuffix(arg, "c") || arg == "--command") && at+i+1 < len(args) {
-			return args[at+i+1], !slices.Contains(args[at:at+i], "pipefail")
+	for i, arg := range args[shellIndex:] {
+		if isShortOption := strings.HasPrefix(arg, "-") && !strings.HasPrefix(arg, "--"); (isShortOption && strings.HasSuffix(arg, "c") || arg == "--command") && shellIndex+i+1 < len(args) {
+			return args[shellIndex+i+1], !slices.Contains(args[shellIndex:shellIndex+i], "pipefail")
 		}
 	}
 	return "", false
 }
 
-func words(call *syntax.CallExpr) []string {
+func callArgs(call *syntax.CallExpr) []string {
 	out := make([]string, len(call.Args))
 	for i, w := range call.Args {
-		out[i] = text(w)
+		out[i] = wordText(w)
 	}
 	return out
 }
 
-// text gives a word as a program gets it, with variables by their names. An underscore stands for what else the shell would put there.
-func text(w *syntax.Word) string {
+// wordText returns a shell word with its quotes removed. Variables are written as $NAME, and any other expansion as an
+// underscore.
+func wordText(w *syntax.Word) string {
 	var b strings.Builder
 	var add func(parts []syntax.WordPart, quoted bool)
 	add = func(parts []syntax.WordPart, quoted bool) {
 		for _, p := range parts {
 			switch p := p.(type) {
 			case *syntax.Lit:
-				unescape(&b, p.Value, quoted)
+				writeUnescaped(&b, p.Value, quoted)
 			case *syntax.SglQuoted:
 				b.WriteString(p.Value)
 			case *syntax.DblQuoted:
@@ -115,8 +119,8 @@ func text(w *syntax.Word) string {
 	return b.String()
 }
 
-// unescape writes a text without the backslashes that the shell takes away.
-func unescape(b *strings.Builder, lit string, quoted bool) {
+// writeUnescaped writes lit to b without the backslashes that the shell would remove.
+func writeUnescaped(b *strings.Builder, lit string, quoted bool) {
 	for i := 0; i < len(lit); i++ {
 		if lit[i] == '\\' && i+1 < len(lit) && (!quoted || strings.IndexByte("\\\"$`", lit[i+1]) >= 0) {
 			i++
