@@ -53,8 +53,10 @@ func addressIfLocal(host string, localAddrs []netip.Addr, lookup func(host strin
 	}
 	for _, text := range addrs {
 		ip, err := netip.ParseAddr(text)
+		if err != nil {
+			continue
+		}
 		switch {
-		case err != nil:
 		case ip.IsLoopback() && host != "localhost":
 			// Debian's /etc/hosts maps the host's own name to a loopback address.
 			return host

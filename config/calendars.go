@@ -29,11 +29,9 @@ var namePattern = regexp.MustCompile(`^[\pL_][\pL\pN_-]*$`)
 func (l *loader) readCalendars(r *mapReader) calendars {
 	out := make(calendars)
 	f, ok := r.get("calendars")
-	switch {
-	case !ok:
-	case f.val.kind != kindMap:
+	if ok && f.val.kind != kindMap {
 		r.fail(f, "write calendars: {holidays: [25 dec, 2027-03-26]}", "is %s, expected named lists of days", f.val.describe())
-	default:
+	} else if ok {
 		sub := newMapReader(&l.report, f.val, r.keyPath(f.name))
 		for _, entry := range f.val.fields {
 			if _, err := cronexpr.ParseDate(entry.name); err == nil || !namePattern.MatchString(entry.name) {
@@ -79,8 +77,10 @@ func (l *loader) readCalendar(r *mapReader, f field) calendar {
 		}
 	}
 	cal.hasErrors = cal.hasErrors || l.errorCount > errorsBefore
+	if cal.hasErrors {
+		return cal
+	}
 	switch {
-	case cal.hasErrors:
 	case len(cal.days) == 0:
 		r.warn(f, "write its days, or leave it out", "has no days")
 	case lastDay != "" && lastDay < l.today:

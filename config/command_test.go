@@ -49,7 +49,8 @@ func TestEnvWarnsAboutUnexpandedValues(t *testing.T) {
 			t.Errorf("%s:\ngot  %s\nwant %s", value, got, expected)
 		}
 	}
-	if got := problemsAtPath(loadYAML("j: {schedule: never, targets: a, command: b, env: {DB_PASSWORD: '$abc/def'}}\n"), "j.env.DB_PASSWORD"); got != "" {
+	r := loadYAML("j: {schedule: never, targets: a, command: b, env: {DB_PASSWORD: '$abc/def'}}\n")
+	if got := problemsAtPath(r, "j.env.DB_PASSWORD"); got != "" {
 		t.Errorf("a password is taken for a folder: %s", got)
 	}
 }
@@ -65,7 +66,7 @@ func TestCommandWarnsAboutLegacyVariables(t *testing.T) {
 		"command: logger $SP_COMMAND, use_wrapper: false":                "",
 	} {
 		got := problemsAtPath(loadYAML("j: {schedule: never, targets: a, "+job+"}\n"), "j.command")
-		if want == "" && got != "" || !strings.Contains(got, want) || strings.Count(got, "warning: ") != min(len(want), 1) {
+		if (want == "" && got != "") || !strings.Contains(got, want) || strings.Count(got, "warning: ") != min(len(want), 1) {
 			t.Errorf("%s: %q, want %q", job, got, want)
 		}
 	}
@@ -73,7 +74,8 @@ func TestCommandWarnsAboutLegacyVariables(t *testing.T) {
 
 func TestCommandWarnsAboutHiddenPipeFailure(t *testing.T) {
 	const want = "warning: the run is ok even if pg_dump fails: only the exit code of the pipe's last command counts (run the pipe with bash -o pipefail -c '…')"
-	if got := problemsAtPath(loadYAML("j: {schedule: never, targets: a, command: pg_dump a | gzip}\n"), "j.command"); got != want {
+	r := loadYAML("j: {schedule: never, targets: a, command: pg_dump a | gzip}\n")
+	if got := problemsAtPath(r, "j.command"); got != want {
 		t.Errorf("got %q", got)
 	}
 }

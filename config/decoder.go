@@ -121,7 +121,8 @@ func (d *decoder) decodeScalar(n *yaml.Node, v *value, path string) {
 	case n.Tag == "!!str":
 		v.kind, v.quoted = kindString, true
 	case n.Tag == "!!int" || n.Tag == "!!float" || n.Tag == "!!bool" || n.Tag == "!!null" || n.Tag == "!!timestamp":
-		if v.scalar = resolveScalar(n.Value); v.kind == kindString {
+		v.scalar = resolveScalar(n.Value)
+		if v.kind == kindString {
 			d.reject(n, path, "leave the tag out, or write such a value", "%q is not a value for the tag %s", n.Value, n.Tag)
 		}
 		if n.Tag == "!!float" && v.kind == kindInt {
@@ -185,9 +186,12 @@ func (d *decoder) decodeMapping(n *yaml.Node, v *value, path string, depth int) 
 // applies, as in PyYAML. At the top level it is an error, because a job would be lost. It is also an error in
 // saltpeter_config and saltpeter_maintenance.
 func (d *decoder) reportDuplicateKey(key *value, keyPath string, first *value, path string) {
-	pos, reportf, detail := first.pos(), d.rep.warnf, "the last one applies, as before"
+	pos := first.pos()
+	reportf := d.rep.warnf
+	detail := "the last one applies, as before"
 	if path == "" || strings.HasPrefix(path, configKey) || strings.HasPrefix(path, maintenanceKey) {
-		reportf, detail = d.rep.errorf, "the Python program took the last"
+		reportf = d.rep.errorf
+		detail = "the Python program took the last"
 	}
 	reportf(key.pos(), keyPath, "keep one of them", "the key %s is written twice, first in line %d column %d (%s)", key.keyName(), pos.line, pos.col, detail)
 }
@@ -236,7 +240,8 @@ func (d *decoder) applyMerge(builder *mapBuilder, n *yaml.Node, path string, dep
 			d.reject(n, path, "write <<: *anchor of a mapping", "<< takes a mapping or a list of mappings, not %s", sources[i].kind)
 			continue
 		}
-		if d.mergedKeys += len(sources[i].fields); d.mergedKeys > maxMergedKeys {
+		d.mergedKeys += len(sources[i].fields)
+		if d.mergedKeys > maxMergedKeys {
 			d.reject(n, path, "merge smaller mappings", "merges copy more than %d keys in this file", maxMergedKeys)
 			return decoded{}
 		}

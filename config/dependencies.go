@@ -48,7 +48,8 @@ func (l *loader) checkDependencies(jobs []*saltpeter.Job) {
 			key = "after_failure"
 			f, _ = l.jobsByName[cycle[0]].val.field(key)
 		}
-		if cycle = append(cycle, cycle[0]); len(cycle) > maxJobsInCycleMessage {
+		cycle = append(cycle, cycle[0])
+		if len(cycle) > maxJobsInCycleMessage {
 			cycle = append(cycle[:maxJobsInCycleMessage], "…")
 		}
 		l.errorf(f.pos(), joinPath(cycle[0], key), "leave out one of them", "these jobs would start each other forever: %s", printable(strings.Join(cycle, " → ")))

@@ -37,7 +37,7 @@ func TestLoadChecksDependencies(t *testing.T) {
 		"j: {command: c, targets: '*', after: k, min: 5}\nk: {command: c, targets: '*', schedule: never}": "hour is missing",
 	} {
 		r := loadYAML(text)
-		if got := r.String(); want == "" && !r.OK() || !strings.Contains(got, want) || want != "" && r.OK() {
+		if got := r.String(); (want == "" && !r.OK()) || !strings.Contains(got, want) || (want != "" && r.OK()) {
 			t.Errorf("%s\ngives %s\nwant %q", text, got, want)
 		}
 	}
@@ -64,11 +64,13 @@ func TestCheckDependenciesScalesToManyJobs(t *testing.T) {
 		for i := 1; i <= n; i++ {
 			job, predecessor := fmt.Sprint("j", i), fmt.Sprint("j", tt.predecessor(i))
 			f := field{name: job, val: &value{fields: []field{{name: "after", val: &value{text: predecessor}}}}}
-			l.jobs, l.jobsByName[job], predecessors[job] = append(l.jobs, f), f, predecessor
+			l.jobs = append(l.jobs, f)
+			l.jobsByName[job] = f
+			predecessors[job] = predecessor
 			jobs = append(jobs, &saltpeter.Job{Name: job, After: predecessor})
 		}
 		l.checkDependencies(jobs)
-		if len(l.problems) != tt.errors || tt.errors > 0 && (!strings.HasPrefix(l.problems[0].Message, tt.firstMessage) || len(l.problems[0].Message) > 300) {
+		if len(l.problems) != tt.errors || (tt.errors > 0 && (!strings.HasPrefix(l.problems[0].Message, tt.firstMessage) || len(l.problems[0].Message) > 300)) {
 			t.Errorf("%s: %d errors, %.500v", name, len(l.problems), l.problems)
 		}
 		suggestions, visits := 0, map[string]int{}

@@ -96,7 +96,7 @@ func yamlFilesUnder(dir, subdir string) []string {
 	}
 	s := subdirScanner{dir: dir, remaining: maxScannedEntries}
 	s.walk(subdir, []os.FileInfo{dirInfo})
-	if n := len(s.files); n > maxFilesInWarning || n > 0 && s.remaining < 0 {
+	if n := len(s.files); n > maxFilesInWarning || (n > 0 && s.remaining < 0) {
 		s.files = append(s.files[:min(n, maxFilesInWarning)], "and others")
 	}
 	return s.files
@@ -114,7 +114,10 @@ type subdirScanner struct {
 func (s *subdirScanner) walk(name string, ancestors []os.FileInfo) bool {
 	path := filepath.Join(s.dir, name)
 	info, err := os.Stat(path)
-	if err != nil || !info.IsDir() || strings.HasPrefix(filepath.Base(name), ".") || slices.ContainsFunc(ancestors, func(a os.FileInfo) bool { return os.SameFile(a, info) }) {
+	if err != nil || !info.IsDir() || strings.HasPrefix(filepath.Base(name), ".") {
+		return false
+	}
+	if slices.ContainsFunc(ancestors, func(ancestor os.FileInfo) bool { return os.SameFile(ancestor, info) }) {
 		return false
 	}
 	entries, err := os.ReadDir(path)
@@ -122,13 +125,18 @@ func (s *subdirScanner) walk(name string, ancestors []os.FileInfo) bool {
 		return false // ignore unreadable directories
 	}
 	for _, entry := range entries {
-		if s.remaining--; s.remaining < 0 {
+		s.remaining--
+		if s.remaining < 0 {
 			break
 		}
 		child := filepath.Join(name, entry.Name())
-		switch {
-		case !entry.Type().IsRegular() && s.walk(child, append(slices.Clip(ancestors), info)):
-		case !strings.HasPrefix(entry.Name(), ".") && (isConfigFile(entry.Name()) || wrongExtensionPattern.MatchString(entry.Name())):
+		if !entry.Type().IsRegular() && s.walk(child, append(slices.Clip(ancestors), info)) {
+			continue
+		}
+		if strings.HasPrefix(entry.Name(), ".") {
+			continue
+		}
+		if isConfigFile(entry.Name()) || wrongExtensionPattern.MatchString(entry.Name()) {
 			s.files = append(s.files, child)
 		}
 	}

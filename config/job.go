@@ -58,7 +58,8 @@ func readJob(rep *report, f field, settings *settings, schedules *scheduleCompil
 	r.readTimeoutsAndOutputLimit(settings)
 	r.noteLegacyVariables()
 	thresholds := r.readThresholds(settings.runThresholds)
-	r.job.Unreachable, r.job.Success = thresholds.unreachable, thresholds.success
+	r.job.Unreachable = thresholds.unreachable
+	r.job.Success = thresholds.success
 	r.readStopAfterFailures()
 	r.readRetry()
 	r.readOverlap()
@@ -223,7 +224,9 @@ func (r jobReader) readOverlap() {
 	}
 	text := f.val.text
 	r.job.AllowOverlap = f.val.kind == kindString && text == saltpeter.OverlapSentence
-	if isFalse := f.val.kind == kindBool && !f.val.boolVal; !r.job.AllowOverlap && !isFalse && text != "0" && text != "" {
+	isFalse := f.val.kind == kindBool && !f.val.boolVal
+	meansOff := isFalse || text == "0" || text == ""
+	if !r.job.AllowOverlap && !meansOff {
 		r.warn(f, fmt.Sprintf("write allow_overlap: '%s'", saltpeter.OverlapSentence), "overlap stays off: only the exact sentence turns it on")
 	}
 	if r.job.AllowOverlap && r.job.Queue != "" {
@@ -299,7 +302,8 @@ func (r jobReader) warnUnknownKey(f field) {
 		r.warnf(f.key.pos(), r.keyPath(f.name), "write schedule: never, or pause it: spctl pause", "%s does nothing: the job still runs", f.name)
 		return
 	}
-	switch key := canonicalKey(f.name); {
+	key := canonicalKey(f.name)
+	switch {
 	case successorKeys[key] != "" && f.val.kind == kindString:
 		r.warnf(f.key.pos(), r.keyPath(f.name), fmt.Sprintf("write in %s: %s: %s", printable(f.val.text), successorKeys[key], r.path), "%s does nothing: the later job must name the earlier one", f.name)
 		return
@@ -310,7 +314,8 @@ func (r jobReader) warnUnknownKey(f field) {
 	if intended != "" {
 		hint = "write " + intended + "? " + hint
 	} else if nearest := suggest.Nearest(f.name, jobKeys); len(nearest) > 0 {
-		hint, intended = suggest.Question(f.name, jobKeys)+" "+hint, nearest[0]
+		hint = suggest.Question(f.name, jobKeys) + " " + hint
+		intended = nearest[0]
 	}
 	message := f.name + " is not a key of a job"
 	if _, isSet := r.mapping.field(intended); !isSet && missingKeyEffects[intended] != "" {

@@ -23,7 +23,8 @@ func (r jobReader) readEnv() {
 	}
 	for _, entry := range f.val.fields {
 		isDefined := func(name string) bool { _, ok := r.job.Env[name]; return ok }
-		if found, fix := script.Unexpanded(entry.key.text, entry.val.text, isDefined); found != "" && entry.val.kind == kindString {
+		found, fix := script.Unexpanded(entry.key.text, entry.val.text, isDefined)
+		if found != "" && entry.val.kind == kindString {
 			r.preexistingWarnf(entry.pos().redacted(), r.keyPath("env."+entry.key.text), "set it in the command: "+fix, "contains %s, which the command gets literally: nothing in env is expanded", found)
 		}
 	}
@@ -31,7 +32,8 @@ func (r jobReader) readEnv() {
 
 func (r jobReader) readEnvVar(entry field) {
 	name := entry.key.text
-	pos, path := entry.pos().redacted(), r.keyPath("env."+name)
+	pos := entry.pos().redacted()
+	path := r.keyPath("env." + name)
 	text, pythonText := entry.val.text, ""
 	if entry.val.kind == kindList || entry.val.kind == kindMap {
 		text = entry.val.pythonRepr()

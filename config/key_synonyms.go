@@ -85,8 +85,12 @@ func suggestSchedule(text string) string {
 		return ""
 	}
 	n, err := strconv.Atoi(m[1])
+	unitsPerCycle := 60
+	if m[3] != "" { // hours
+		unitsPerCycle = 24
+	}
 	switch {
-	case err != nil || n == 0 || m[3] == "" && 60%n != 0 || m[3] != "" && 24%n != 0:
+	case err != nil || n == 0 || unitsPerCycle%n != 0:
 		// The interval must divide the minute, hour or day evenly.
 		return ""
 	case m[2] != "":

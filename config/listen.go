@@ -27,7 +27,8 @@ type Listen struct {
 // The API always listens on loopback, and a --bind address in 127.0.0.0/8 selects which loopback address it uses. It
 // listens on other addresses only with -a or api_ws.
 func Effective(n Node, s saltpeter.Settings) Listen {
-	apiPort, wrapperPort := s.APIPort, s.WrapperPort
+	apiPort := s.APIPort
+	wrapperPort := s.WrapperPort
 	if n.isSet("port") {
 		apiPort = n.APIPort
 	}
@@ -65,8 +66,9 @@ func apiAddresses(n Node, s saltpeter.Settings, bind string, port int) []string 
 		return []string{hostPort(loopback, port)}
 	}
 	external := cmp.Or(bind, normalizeAddress(s.APIBind))
-	switch a, err := netip.ParseAddr(external); {
-	case err == nil && a.IsUnspecified():
+	addr, err := netip.ParseAddr(external)
+	switch {
+	case err == nil && addr.IsUnspecified():
 		return []string{hostPort(external, port)}
 	case external == loopback:
 		return []string{hostPort(loopback, port)}
@@ -132,7 +134,8 @@ func (n Node) Override(s saltpeter.Settings) saltpeter.Settings {
 		s.Opensearch = n.Opensearch
 	}
 	if n.isSet("index") {
-		s.ElasticsearchIndex, s.OpensearchIndex = n.Index, n.Index
+		s.ElasticsearchIndex = n.Index
+		s.OpensearchIndex = n.Index
 	}
 	return s
 }

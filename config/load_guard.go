@@ -33,7 +33,8 @@ func (g *loadGuard) enterFile(file string) {
 func (c *parseCache) load(files []File, problems []saltpeter.Problem) *Result {
 	guard := new(loadGuard)
 	cacheCopy := *c
-	loaded, panicked := make(chan *Result, 1), make(chan any, 1)
+	loaded := make(chan *Result, 1)
+	panicked := make(chan any, 1)
 	go func() {
 		defer func() {
 			if panicValue := recover(); panicValue != nil {

@@ -57,7 +57,7 @@ func assertValidPosition(t *testing.T, dir string, p saltpeter.Problem) {
 		t.Fatal(err)
 	}
 	lines := strings.Split(string(data), "\n")
-	if p.Source == "" && p.Line <= len(lines) && strings.Contains(p.Path, ".env") || strings.Contains(p.Path, ".elasticsearch") {
+	if (p.Source == "" && p.Line <= len(lines) && strings.Contains(p.Path, ".env")) || strings.Contains(p.Path, ".elasticsearch") {
 		return // the line is omitted because it may contain a secret
 	}
 	if p.Line > len(lines) || strings.TrimSuffix(lines[p.Line-1], "\r") != p.Source {
@@ -264,7 +264,7 @@ func TestLocalLauncherRejectsUnsupportedTargets(t *testing.T) {
 			t.Errorf("%s: refused with Salt: %v", keys, r.Problems)
 		}
 		r := new(parseCache).load([]File{job, {"b.yaml", []byte("saltpeter_config: {launcher: local}\n")}}, nil)
-		if r.OK() != (want == "") || want != "" && !strings.HasPrefix(r.Problems[0].String(), want) {
+		if r.OK() != (want == "") || (want != "" && !strings.HasPrefix(r.Problems[0].String(), want)) {
 			t.Errorf("%s: got %v, want %q", keys, r.Problems, want)
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"go.yaml.in/yaml/v3"
+
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/config/internal/ical"
 	"github.com/syscollective/saltpeter/internal/suggest"
@@ -54,7 +56,7 @@ func (p *parsedFile) parse(f File) {
 	errorsBefore := p.errorCount
 	root := parseSource(src, &p.report)
 	p.mayHideMaintenance = p.errorCount > errorsBefore && strings.Contains(strings.ToLower(text), "maintenance")
-	if root == nil || (root.Value == "" && len(root.Content) == 0 && root.Tag == "!!null") {
+	if isEmptyDocument(root) {
 		if p.errorCount == errorsBefore {
 			p.notef(filePos, "", "", "the file is empty")
 		} else {
@@ -76,12 +78,21 @@ func (p *parsedFile) parse(f File) {
 	}
 }
 
+func isEmptyDocument(root *yaml.Node) bool {
+	if root == nil {
+		return true
+	}
+	return root.Value == "" && len(root.Content) == 0 && root.Tag == "!!null"
+}
+
 // addEntry classifies a top-level entry as a section, a job or neither, and records or reports it.
 func (p *parsedFile) addEntry(f field) {
 	f = p.normalizeEntry(f)
 	isSection := slices.Contains(sectionKeys, f.name)
+	if isSection && f.val.isEmptyOrFalse() {
+		return
+	}
 	switch {
-	case isSection && f.val.isEmptyOrFalse():
 	case f.val.kind != kindMap:
 		p.errorf(f.pos(), f.name, "indent its keys below it", "%s (the Python program dropped this whole file)", notMappingMessage(f))
 	case f.name == configKey:
@@ -90,11 +101,14 @@ func (p *parsedFile) addEntry(f field) {
 		p.maintenance = append(p.maintenance, f)
 	case f.name == notifyKey:
 		p.channels = append(p.channels, f)
-	case p.rejectMisspelledSection(f):
-	case !isJob(f.val):
-		p.reportNonJob(f)
-	case p.checkJobName(f):
-		p.jobs = append(p.jobs, &jobEntry{field: f})
+	case isJob(f.val):
+		if p.checkJobName(f) {
+			p.jobs = append(p.jobs, &jobEntry{field: f})
+		}
+	default:
+		if !p.rejectMisspelledSection(f) {
+			p.reportNonJob(f)
+		}
 	}
 }
 
@@ -120,10 +134,10 @@ func (p *parsedFile) normalizeEntry(f field) field {
 	return f
 }
 
-// rejectMisspelledSection reports an error and returns true if f looks like a misspelled section name. Such an entry
-// would otherwise be silently ignored.
+// rejectMisspelledSection reports an error and returns true if f, which is not a job, looks like a misspelled section
+// name. Such an entry would otherwise be silently ignored.
 func (p *parsedFile) rejectMisspelledSection(f field) bool {
-	if isJob(f.val) || !strings.HasPrefix(f.name, "saltpeter") {
+	if !strings.HasPrefix(f.name, "saltpeter") {
 		return false
 	}
 	hint := cmp.Or(suggest.Question(f.name, sectionKeys), "known: "+strings.Join(sectionKeys, ", "))
@@ -141,7 +155,7 @@ func isJob(m *value) bool {
 		return false
 	}
 	missing := missingKeys(m, "command", "targets")
-	return len(missing) == 0 || len(missing) == 1 && !m.isMergeSource
+	return len(missing) == 0 || (len(missing) == 1 && !m.isMergeSource)
 }
 
 func hasSchedule(m *value) bool {
@@ -237,8 +251,11 @@ func (l *loader) addFile(file *parsedFile) {
 	if file.iCalName != "" {
 		l.iCals[file.iCalName] = &iCalFile{data: file.data}
 	}
-	l.hasContent, l.mayHideMaintenance = l.hasContent || file.hasContent, l.mayHideMaintenance || file.mayHideMaintenance
-	l.configs, l.maintenance, l.channels = append(l.configs, file.configs...), append(l.maintenance, file.maintenance...), append(l.channels, file.channels...)
+	l.hasContent = l.hasContent || file.hasContent
+	l.mayHideMaintenance = l.mayHideMaintenance || file.mayHideMaintenance
+	l.configs = append(l.configs, file.configs...)
+	l.maintenance = append(l.maintenance, file.maintenance...)
+	l.channels = append(l.channels, file.channels...)
 	for _, entry := range file.jobs {
 		if previous, ok := l.jobsByName[entry.name]; ok {
 			pos := previous.key.pos()
@@ -246,7 +263,8 @@ func (l *loader) addFile(file *parsedFile) {
 			continue
 		}
 		l.jobsByName[entry.name] = entry.field
-		l.jobs, l.entries = append(l.jobs, entry.field), append(l.entries, entry)
+		l.jobs = append(l.jobs, entry.field)
+		l.entries = append(l.entries, entry)
 	}
 }
 
@@ -284,7 +302,8 @@ func (l *loader) buildResult(cache *parseCache) *Result {
 		allJobs = append(allJobs, entry.job)
 		l.merge(&entry.report)
 		if entry.report.errorCount == 0 {
-			out.Jobs, out.targetsPos[entry.name] = append(out.Jobs, entry.job), entry.targetsPos
+			out.Jobs = append(out.Jobs, entry.job)
+			out.targetsPos[entry.name] = entry.targetsPos
 		} else {
 			out.Refused = append(out.Refused, entry.name)
 		}

@@ -61,14 +61,16 @@ func replaceLookalikes(text string) string {
 func trimLookalikes(text string) string {
 	text = strings.TrimFunc(text, func(c rune) bool {
 		l, ok := lookalikes[c]
-		return ok && (l.ascii == "" && c != utf8.RuneError || l.isSpace())
+		isInvisible := l.ascii == "" && c != utf8.RuneError
+		return ok && (isInvisible || l.isSpace())
 	})
 	first, firstSize := utf8.DecodeRuneInString(text)
 	last, lastSize := utf8.DecodeLastRuneInString(text)
 	if len(text) < firstSize+lastSize || !lookalikes[first].isQuote() || !lookalikes[last].isQuote() {
 		return text
 	}
-	if inner := text[firstSize : len(text)-lastSize]; !strings.ContainsFunc(inner, func(c rune) bool { return lookalikes[c].isQuote() }) {
+	inner := text[firstSize : len(text)-lastSize]
+	if !strings.ContainsFunc(inner, func(c rune) bool { return lookalikes[c].isQuote() }) {
 		return inner
 	}
 	return text
@@ -79,7 +81,8 @@ func trimLookalikes(text string) string {
 func findUnquotedLookalike(command string) (offset int, found lookalike) {
 	quote := rune(0)
 	for i, c := range command {
-		switch l, ok := lookalikes[c]; {
+		l, ok := lookalikes[c]
+		switch {
 		case quote != 0:
 			if c == quote {
 				quote = 0
@@ -106,7 +109,8 @@ func (r *mapReader) cleanPastedText(f field, text string) string {
 	if clean := trimLookalikes(text); clean != text && !f.val.quoted {
 		r.warn(f, fmt.Sprintf("write '%s'", strings.ReplaceAll(clean, "'", "''")), "%s is not part of the value, and is ignored", found.description)
 		text = clean
-		if offset, found = findLookalike(text); offset < 0 {
+		offset, found = findLookalike(text)
+		if offset < 0 {
 			return text
 		}
 	}

@@ -41,7 +41,8 @@ func readMaintenance(rep *report, sections []field, known knownNames) (saltpeter
 		m.out.Groups = append(m.out.Groups, m.readNames(r, "groups", known.groups, "no job is in this group")...)
 		m.out.Jobs = append(m.out.Jobs, m.readNames(r, "jobs", known.jobs, "no job has this name")...)
 		r.forEachUnknownKey(func(f field) {
-			reportf, hint := r.errorf, unknownKeyHint(f.name, maintenanceKeys)
+			reportf := r.errorf
+			hint := unknownKeyHint(f.name, maintenanceKeys)
 			if f.val.kind == kindString && suggest.Question(f.name, maintenanceKeys) == "" {
 				// A string is probably just a note. Any other value is an error, because it was meant to put something
 				// under maintenance and would fail to.
@@ -51,15 +52,16 @@ func readMaintenance(rep *report, sections []field, known knownNames) (saltpeter
 		})
 	}
 	switch {
-	case m.globalOn == nil:
-	case m.globalOff == nil:
+	case m.globalOn != nil && m.globalOff == nil:
 		m.notef(m.globalOn.pos(), joinPath(maintenanceKey, "global"), "remove it to resume", "nothing new starts on any machine while this is set")
-	default:
+	case m.globalOn != nil:
 		pos := m.globalOff.pos()
 		m.warnf(m.globalOn.pos(), joinPath(maintenanceKey, "global"), "remove one of them",
 			"nothing starts on any machine: global is true here, whatever %s:%d says", pos.src.name, pos.line)
 	}
-	m.out.Machines, m.out.Groups, m.out.Jobs = uniqueSorted(m.out.Machines), uniqueSorted(m.out.Groups), uniqueSorted(m.out.Jobs)
+	m.out.Machines = uniqueSorted(m.out.Machines)
+	m.out.Groups = uniqueSorted(m.out.Groups)
+	m.out.Jobs = uniqueSorted(m.out.Jobs)
 	return m.out, m.positions
 }
 
@@ -68,7 +70,8 @@ func (m *maintenanceReader) readGlobal(r *mapReader) {
 	if f.val != nil && !ok {
 		r.warn(f, "write true or false", "is empty: it puts nothing under maintenance")
 	}
-	switch enabled := r.readBool("global", false); {
+	enabled := r.readBool("global", false)
+	switch {
 	case enabled:
 		m.out.Global = true
 		if m.globalOn == nil {
@@ -96,7 +99,8 @@ func (m *maintenanceReader) readNames(r *mapReader, key string, known map[string
 			parts = strings.Split(text, ",")
 		}
 		for _, name := range parts {
-			if name = strings.TrimSpace(name); name != "" && !seen[name] {
+			name = strings.TrimSpace(name)
+			if name != "" && !seen[name] {
 				seen[name] = true
 				out = append(out, name)
 				if key == "machines" && len(f.val.list) <= maxMachinePositions {
@@ -132,7 +136,8 @@ func (m *maintenanceReader) warnIfUnknown(r *mapReader, f field, name string, kn
 func (l *loader) collectNames(jobs []*saltpeter.Job, s *settings) knownNames {
 	known := knownNames{groups: make(map[string]bool), jobs: make(map[string]bool)}
 	for _, j := range jobs {
-		known.jobs[j.Name], known.groups[j.Group] = true, true
+		known.jobs[j.Name] = true
+		known.groups[j.Group] = true
 	}
 	for _, f := range l.jobs {
 		if !known.jobs[f.name] { // the job has errors

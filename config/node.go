@@ -125,7 +125,8 @@ func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []saltpeter.Problem) {
 		n.NodeFile, fileSource = v, "variable"
 	}
 	if f := fs.Lookup("node-file"); f != nil && f.Changed {
-		n.NodeFile, fileSource = f.Value.String(), "flag"
+		n.NodeFile = f.Value.String()
+		fileSource = "flag"
 	}
 	n.readNodeFile(rep, fileSource != "default")
 	for _, o := range nodeOptions() {
@@ -204,7 +205,8 @@ func flagValues(f *pflag.Flag) []string {
 func splitCommaList(text string) []string {
 	var out []string
 	for part := range strings.SplitSeq(text, ",") {
-		if part = strings.TrimSpace(part); part != "" {
+		part = strings.TrimSpace(part)
+		if part != "" {
 			out = append(out, part)
 		}
 	}
@@ -359,9 +361,11 @@ func checkSocketPath(text string) error {
 }
 
 func checkNodeName(text string) error {
-	if text == "" || len(text) > 64 || strings.ContainsFunc(text, func(c rune) bool {
-		return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && !strings.ContainsRune("._-", c)
-	}) {
+	isInvalid := func(c rune) bool {
+		isLetter := (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z')
+		return !isLetter && !strings.ContainsRune("0123456789._-", c)
+	}
+	if text == "" || len(text) > 64 || strings.ContainsFunc(text, isInvalid) {
 		return fmt.Errorf("%q is not a valid node name (letters, digits, . _ -, at most 64)", text)
 	}
 	return nil

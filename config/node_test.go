@@ -174,10 +174,18 @@ func TestEffective(t *testing.T) {
 		{"IPv6", "-a --bind ::1", nil, "[::1]:8888 | [::1]:8889 [::1]:8890 [::1]:8891"},
 		{"all of IPv6", "-a --bind ::", nil, "[::]:8888 | [::]:8889 [::]:8890 [::]:8891"},
 		{"files", "", func(s *saltpeter.Settings) {
-			s.APIWS, s.APIBind, s.APIPort, s.WrapperBind, s.WrapperPort = true, "10.0.0.7", 1, "10.0.0.8", 2
+			s.APIWS = true
+			s.APIBind = "10.0.0.7"
+			s.APIPort = 1
+			s.WrapperBind = "10.0.0.8"
+			s.WrapperPort = 2
 		}, "127.0.0.1:1 10.0.0.7:1 | 10.0.0.8:2 0.0.0.0:8890 0.0.0.0:8891"},
 		{"flags over files", "-p 3 -w 4 --bind 10.0.0.1", func(s *saltpeter.Settings) {
-			s.APIWS, s.APIBind, s.APIPort, s.WrapperBind, s.WrapperPort = true, "10.0.0.7", 1, "10.0.0.8", 2
+			s.APIWS = true
+			s.APIBind = "10.0.0.7"
+			s.APIPort = 1
+			s.WrapperBind = "10.0.0.8"
+			s.WrapperPort = 2
 		}, "127.0.0.1:3 10.0.0.1:3 | 10.0.0.1:4 10.0.0.1:8890 10.0.0.1:8891"},
 		{"--api=false over files", "--api=false", func(s *saltpeter.Settings) { s.APIWS = true }, "127.0.0.1:8888 | 0.0.0.0:8889 0.0.0.0:8890 0.0.0.0:8891"},
 	}
@@ -210,7 +218,7 @@ func TestEffectiveCollision(t *testing.T) {
 		n, _ := readNode(t, strings.Fields(args), nil, "")
 		for alone, want := range map[bool]bool{true: collides.alone, false: collides.clustered} {
 			err := Effective(n, saltpeter.DefaultSettings()).Check(alone)
-			if (err != nil) != want || want && saltpeter.CodeOf(err) != saltpeter.CodeConfig {
+			if (err != nil) != want || (want && saltpeter.CodeOf(err) != saltpeter.CodeConfig) {
 				t.Errorf("%s, alone %v: %v", args, alone, err)
 			}
 		}
@@ -219,7 +227,9 @@ func TestEffectiveCollision(t *testing.T) {
 
 func TestOverride(t *testing.T) {
 	base := saltpeter.DefaultSettings()
-	base.Elasticsearch, base.OpensearchIndex, base.LogDir = "http://files", "files", "/files"
+	base.Elasticsearch = "http://files"
+	base.OpensearchIndex = "files"
+	base.LogDir = "/files"
 	n, _ := readNode(t, nil, nil, "")
 	if s := n.Override(base); s.Elasticsearch != "http://files" || s.OpensearchIndex != "files" || s.LogDir != "/files" {
 		t.Errorf("nothing given, but %+v", s)
@@ -243,7 +253,8 @@ func TestKeyFileRejectsLiteralKey(t *testing.T) {
 			t.Errorf("%s: %s", name, problems)
 		}
 	}
-	if _, problems := readNode(t, []string{"--key-file", "/etc/saltpeter/keys/of-the-cluster-in-zurich"}, nil, ""); problems != "" {
+	args := []string{"--key-file", "/etc/saltpeter/keys/of-the-cluster-in-zurich"}
+	if _, problems := readNode(t, args, nil, ""); problems != "" {
 		t.Error(problems)
 	}
 }

@@ -41,7 +41,8 @@ func readChannels(rep *report, sections []field) []saltpeter.Channel {
 	for _, section := range sections {
 		for _, f := range section.val.fields {
 			path := joinPath(notifyKey, f.name)
-			switch previous, isDuplicate := first[f.name]; {
+			previous, isDuplicate := first[f.name]
+			switch {
 			case isDuplicate:
 				pos := previous.key.pos()
 				rep.errorf(f.key.pos(), path, "rename one of them", "the channel is defined in %s:%d:%d too", pos.src.name, pos.line, pos.col)
@@ -51,9 +52,11 @@ func readChannels(rep *report, sections []field) []saltpeter.Channel {
 				// Don't show the value, which may be a secret.
 				rep.errorf(f.key.pos(), path, channelHint, "is %s, expected a mapping", f.val.kind)
 			default:
-				channels = append(channels, channelReader{newMapReader(rep, rep.normalizeKeys(f.val, path, setOf(channelKeys)), path)}.readChannel(f))
+				mapping := rep.normalizeKeys(f.val, path, setOf(channelKeys))
+				r := channelReader{newMapReader(rep, mapping, path)}
+				channels = append(channels, r.readChannel(f))
 			}
-			if _, isDuplicate := first[f.name]; !isDuplicate {
+			if !isDuplicate {
 				first[f.name] = f
 			}
 		}
@@ -113,7 +116,9 @@ func (r channelReader) readWebhook(f field, c *saltpeter.Channel) {
 // readEmail reads the recipients, sender and SMTP server of an email channel. TLS is on by default, except for a relay
 // on the node itself that needs no login.
 func (r channelReader) readEmail(c *saltpeter.Channel) {
-	c.Kind, c.To, c.From = saltpeter.ChannelEmail, r.readStrings("email", true), r.readString("from", "")
+	c.Kind = saltpeter.ChannelEmail
+	c.To = r.readStrings("email", true)
+	c.From = r.readString("from", "")
 	for _, key := range []string{"email", "from"} {
 		for _, address := range map[string][]string{"email": c.To, "from": {c.From}}[key] {
 			if f, ok := r.get(key); ok {
@@ -150,7 +155,7 @@ func (r channelReader) readAlertmanager(c *saltpeter.Channel) {
 func checkWebhookURL(text string) error {
 	u, err := url.Parse(text)
 	switch {
-	case err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https":
+	case err != nil || !isHTTPURL(u):
 		return errors.New("not an address")
 	case u.User != nil:
 		return errors.New("the address can't contain a user or password: use the keys user and password_file")
@@ -162,9 +167,13 @@ func checkWebhookURL(text string) error {
 // well-known chat services.
 func isSecretURL(text string) bool {
 	u, err := url.Parse(text)
-	return err == nil && (u.RawQuery != "" || slices.ContainsFunc([]string{"hooks.slack.com", "discord.com", "webhook.office.com", "chat.googleapis.com"}, func(host string) bool {
+	if err != nil {
+		return false
+	}
+	chatHosts := []string{"hooks.slack.com", "discord.com", "webhook.office.com", "chat.googleapis.com"}
+	return u.RawQuery != "" || slices.ContainsFunc(chatHosts, func(host string) bool {
 		return u.Hostname() == host || strings.HasSuffix(u.Hostname(), "."+host)
-	}))
+	})
 }
 
 // readBody reads the template for a webhook's request body, which is either a mapping or a string of JSON.
@@ -229,7 +238,8 @@ func (r jobReader) readNotify(s *settings) {
 	if f, ok := r.get("notify"); ok {
 		r.job.Notify = r.readChannelNames(f, s.Channels)
 	}
-	if r.job.NotifyAfter = r.readInt("notify_after", s.notify.notifyAfter, 1, maxNotifyAfter); r.job.NotifyAfter == 1 || len(r.job.Notify) == 0 {
+	r.job.NotifyAfter = r.readInt("notify_after", s.notify.notifyAfter, 1, maxNotifyAfter)
+	if r.job.NotifyAfter == 1 || len(r.job.Notify) == 0 {
 		// Store the same value as when the key is absent, so that the encoded job does not change.
 		r.job.NotifyAfter = 0
 	}
@@ -268,7 +278,8 @@ func (r *mapReader) readChannelNames(f field, known []saltpeter.Channel) []strin
 	var items []field
 	var out []string
 	for item, name := range sub.stringItems(f.name, true) {
-		items, out = append(items, item), append(out, name)
+		items = append(items, item)
+		out = append(out, name)
 	}
 	// Only warn, because files written before channels existed may have this key.
 	if len(names) == 0 {

@@ -62,7 +62,7 @@ func TestChannelProblems(t *testing.T) {
 		"{webhook: 'https://b/', body: {a: ${text}}}":          "error",
 		"{webhook: 'https://b/', user: x}":                     "needs a user with password_file",
 	} {
-		if r := loadYAML("saltpeter_notify:\n  ops: " + entry + "\n"); r.OK() || !strings.Contains(r.String(), want) || strings.Contains(r.String(), "hunter2") && entry != "hunter2" {
+		if r := loadYAML("saltpeter_notify:\n  ops: " + entry + "\n"); r.OK() || !strings.Contains(r.String(), want) || (strings.Contains(r.String(), "hunter2") && entry != "hunter2") {
 			t.Errorf("%s:\n%s", entry, r)
 		}
 	}
@@ -102,7 +102,8 @@ func TestNotifyPrecedence(t *testing.T) {
 		if j := mustFindJob(t, r, "j"); !slices.Equal(j.Notify, test.want) || j.NotifyAfter != test.after {
 			t.Errorf("%s, %s: %v after %d, want %v after %d", test.config, test.keys, j.Notify, j.NotifyAfter, test.want, test.after)
 		}
-		if hasDefault := strings.Contains(test.config, "notify: [ops]") || strings.Contains(test.config, "'*'"); hasDefault != slices.Equal(r.Settings.Notify, []string{"ops"}) {
+		hasDefault := strings.Contains(test.config, "notify: [ops]") || strings.Contains(test.config, "'*'")
+		if hasDefault != slices.Equal(r.Settings.Notify, []string{"ops"}) {
 			t.Errorf("%s: %v is told of the cluster", test.config, r.Settings.Notify)
 		}
 	}

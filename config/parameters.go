@@ -53,7 +53,8 @@ func (r jobReader) readParameters() {
 			r.fail(f, "write its default: env: {"+name+": …}, or schedule: never", "%s has no value unless someone gives one", name)
 		}
 	}
-	if name := script.Unquoted(r.job.Command, func(name string) bool { return r.job.Parameters[name] != "" }); name != "" {
+	isParameter := func(name string) bool { return r.job.Parameters[name] != "" }
+	if name := script.Unquoted(r.job.Command, isParameter); name != "" {
 		command, _ := r.get("command")
 		r.warn(command, `write "$`+name+`"`, "$%s is not quoted: the shell splits its value at spaces and expands * to file names", name)
 	}

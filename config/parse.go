@@ -54,18 +54,15 @@ func parseYAML(text string) (root *yaml.Node, secondDocLine int, err error) {
 	}()
 	dec := yaml.NewDecoder(strings.NewReader(text))
 	var doc, next yaml.Node
-	switch err := dec.Decode(&doc); {
-	case errors.Is(err, io.EOF):
+	if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
 		return nil, 0, nil
-	case err != nil:
+	} else if err != nil {
 		return nil, 0, err
 	}
-	switch err := dec.Decode(&next); {
-	case errors.Is(err, io.EOF):
-	case err != nil:
-		return nil, 0, err
-	default:
+	if err := dec.Decode(&next); err == nil {
 		secondDocLine = max(next.Line, 1)
+	} else if !errors.Is(err, io.EOF) {
+		return nil, 0, err
 	}
 	if len(doc.Content) == 0 {
 		return nil, secondDocLine, nil

@@ -35,14 +35,16 @@ func TestParseCacheMatchesFreshLoad(t *testing.T) {
 	t.Log("seed", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	randomName := func() string { return string(rune('a' + rng.IntN(4))) }
-	texts, cache, cacheHits := map[string]string{}, new(parseCache), 0
+	texts := map[string]string{}
+	cache := new(parseCache)
+	cacheHits := 0
 	var before *Result
 	for range 400 {
 		file := fmt.Sprintf("f%d.yaml", rng.IntN(5))
-		switch texts[file] = ""; rng.IntN(8) {
-		case 0:
+		texts[file] = ""
+		if rng.IntN(8) == 0 {
 			delete(texts, file)
-		default:
+		} else {
 			for range rng.IntN(4) {
 				texts[file] += strings.ReplaceAll(yamlFragments[rng.IntN(len(yamlFragments))], "%s", randomName())
 			}

@@ -156,13 +156,16 @@ func (r *mapReader) readBool(key string, fallback bool) bool {
 	if !ok {
 		return fallback
 	}
-	switch s, _ := f.val.pythonStr(); {
+	s, _ := f.val.pythonStr()
+	switch {
 	case f.val.kind == kindBool:
 		return f.val.boolVal
 	case f.val.kind == kindInt && (s == "0" || s == "1"):
 		return s == "1"
 	case f.val.kind == kindString:
-		if resolved := resolveScalar(trimLookalikes(strings.TrimSpace(f.val.text))); resolved.kind == kindBool { // a quoted boolean
+		// Accept a quoted boolean.
+		resolved := resolveScalar(trimLookalikes(strings.TrimSpace(f.val.text)))
+		if resolved.kind == kindBool {
 			return resolved.boolVal
 		}
 	}
@@ -220,7 +223,8 @@ func (r *mapReader) readDuration(key string, fallback, low, high time.Duration) 
 	if strings.EqualFold(s, "none") { // YAML reads none as a string
 		s = "0"
 	}
-	switch d, err := units.ParseDuration(s); {
+	d, err := units.ParseDuration(s)
+	switch {
 	case err != nil:
 		r.fail(f, units.DurationHint, "%v", err)
 	case d < low || d > high:
@@ -243,7 +247,8 @@ func (r *mapReader) readSize(key string, fallback, low, high int64) int64 {
 		return fallback
 	}
 	r.warnUnusualBase(f)
-	switch n, err := units.ParseSize(s); {
+	n, err := units.ParseSize(s)
+	switch {
 	case err != nil:
 		r.fail(f, units.SizeHint, "%v", err)
 	case n < low || n > high:

@@ -39,7 +39,9 @@ func (r *report) suppressRepeat(p saltpeter.Problem) bool {
 	count.total++
 	if count.total == maxRepeats+1 {
 		count.summaryIndex = len(r.problems)
-		p.Path, p.Source, p.Hint = key.path, "", ""
+		p.Path = key.path
+		p.Source = ""
+		p.Hint = ""
 		r.problems = append(r.problems, p)
 	}
 	r.repeats[key] = count

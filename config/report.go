@@ -40,7 +40,8 @@ const maxSuggestions = 20
 // didYouMean returns a hint that suggests known names similar to name. It returns "" if none is similar, or if r has
 // already used maxSuggestions searches.
 func didYouMean[V any](r *report, name string, known map[string]V) string {
-	if r.suggestionCount++; r.suggestionCount > maxSuggestions {
+	r.suggestionCount++
+	if r.suggestionCount > maxSuggestions {
 		return ""
 	}
 	return suggest.Question(name, slices.Collect(maps.Keys(known)))
@@ -141,18 +142,21 @@ func (r *report) notef(pos position, path, hint, format string, args ...any) {
 // only a configuration check shows. Warnings and notes that differ only in position are merged into one that includes
 // their count.
 func News(problems []saltpeter.Problem) []saltpeter.Problem {
-	condensed, indexByKey, duplicates := []saltpeter.Problem{}, map[saltpeter.Problem]int{}, map[int]int{}
+	condensed := []saltpeter.Problem{}
+	indexByKey := map[saltpeter.Problem]int{}
+	duplicates := map[int]int{}
 	for _, p := range problems {
 		key := saltpeter.Problem{Level: p.Level, Message: p.Message, Hint: p.Hint}
 		index, known := indexByKey[key]
-		switch {
-		case p.Python:
-		case known && p.Level != LevelError:
-			duplicates[index]++
-		default:
-			indexByKey[key] = len(condensed)
-			condensed = append(condensed, p)
+		if p.Python {
+			continue
 		}
+		if known && p.Level != LevelError {
+			duplicates[index]++
+			continue
+		}
+		indexByKey[key] = len(condensed)
+		condensed = append(condensed, p)
 	}
 	for index, n := range duplicates {
 		condensed[index].Message += "; the same in " + units.Count(n, "more place")

@@ -63,7 +63,8 @@ func longestInterval(s *saltpeter.Schedule) (longest time.Duration) {
 		if !hasLast || !hasNext {
 			return 0
 		}
-		longest, last = max(longest, time.Duration(next-last)*time.Second), next
+		longest = max(longest, time.Duration(next-last)*time.Second)
+		last = next
 	}
 	return longest
 }
@@ -102,9 +103,12 @@ func (r jobReader) readSplay() {
 func (r jobReader) warnIfReplaceMayNotStart() {
 	j := r.job
 	f, ok := r.get("overlap")
+	if !ok || j.Queue != saltpeter.QueueReplace {
+		return
+	}
+	mayStartLate := len(j.Uses) > 0 || j.Batch.Size > 0 || j.KillGrace >= j.StartWithin
 	switch {
-	case !ok || j.Queue != saltpeter.QueueReplace:
-	case j.StartWithin > 0 && (len(j.Uses) > 0 || j.Batch.Size > 0 || j.KillGrace >= j.StartWithin):
+	case j.StartWithin > 0 && mayStartLate:
 		r.warn(f, "leave out start_within, or write overlap: wait",
 			"can kill commands without replacing them: start_within may pass before the new ones start")
 	case j.Splay > 0 && isDueWithin(&j.Schedule, j.Splay):

@@ -127,7 +127,7 @@ func (r *mapReader) readEndpointURL() string {
 func checkEndpointURL(text string) error {
 	u, err := url.Parse(text)
 	switch {
-	case err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https"):
+	case err != nil || !isHTTPURL(u):
 		return errors.New("not the address of a salt-api")
 	case u.User != nil:
 		return errors.New("the address can't contain a user or password: every node shows it")

@@ -58,7 +58,7 @@ func resolveScalar(text string) scalar {
 	case "no", "No", "NO", "false", "False", "FALSE", "off", "Off", "OFF":
 		return scalar{kind: kindBool}
 	}
-	if c := text[0]; c != '-' && c != '+' && c != '.' && (c < '0' || c > '9') {
+	if !strings.ContainsRune("-+.0123456789", rune(text[0])) {
 		return scalar{kind: kindString}
 	}
 	switch {
@@ -136,7 +136,8 @@ func parseFloat(text string) (float64, bool) {
 	if len(lower) > maxDigits {
 		return 0, false
 	}
-	unsigned, sign := strings.TrimLeft(lower, "+-"), 1.0
+	unsigned := strings.TrimLeft(lower, "+-")
+	sign := 1.0
 	if lower[0] == '-' {
 		sign = -1
 	}
@@ -177,7 +178,8 @@ func unusualBase(text string) string {
 func intendedNumber(text string) string {
 	digits := strings.ReplaceAll(strings.TrimLeft(text, "+-"), "_", "")
 	if unusualBase(text) == "octal" {
-		if digits = strings.TrimLeft(digits, "0"); digits == "" {
+		digits = strings.TrimLeft(digits, "0")
+		if digits == "" {
 			return "0"
 		}
 	}

@@ -55,7 +55,9 @@ func (c *scheduleCompiler) compile(key compileKey, loc *time.Location) compileRe
 		s, out.err = cronexpr.Compile(key.fields, options)
 	}
 	if out.err == nil {
-		out.fields, out.warnings, out.neverDue = s.Fields(), s.Warnings(), s.Never(time.Unix(-1, 0))
+		out.fields = s.Fields()
+		out.warnings = s.Warnings()
+		out.neverDue = s.Never(time.Unix(-1, 0))
 	}
 	c.cache[key] = out
 	return out
@@ -150,7 +152,8 @@ func (s *scheduleReader) readDayFilters(key *compileKey, isNever bool) {
 func (s *scheduleReader) readExpression(key *compileKey) bool {
 	f, ok := s.get("schedule")
 	if !ok {
-		if f, ok = s.mapping.field("schedule"); ok {
+		f, ok = s.mapping.field("schedule")
+		if ok {
 			s.reject(f, `for example, schedule: "*/5 * * * *", or schedule: never`, "is empty: the job has no time to run")
 		}
 		return ok
@@ -176,7 +179,8 @@ func (s *scheduleReader) readDayMatch(key *compileKey) {
 		return
 	}
 	mode := f.val.text
-	key.matchAny, key.matchAll = mode == "or", mode == "and"
+	key.matchAny = mode == "or"
+	key.matchAll = mode == "and"
 	if !key.matchAny && !key.matchAll {
 		s.fail(f, "allowed: and, or", "is %s", f.val.describe())
 	}
@@ -219,7 +223,8 @@ func (s *scheduleReader) fixLookalikes(f field, text string) string {
 // boolean, a list or an octal number.
 func (s *scheduleReader) rejectInvalidType(f field, text string) bool {
 	name := f.name
-	switch base := f.val.unusualBase(); {
+	base := f.val.unusualBase()
+	switch {
 	case base != "":
 		s.reject(f, fmt.Sprintf("write %s: %s or %s: '%s'", name, text, name, intendedNumber(f.val.text)),
 			"%s is %s to the Python program (YAML reads it as %s) and %s to people", f.val.text, text, base, intendedNumber(f.val.text))

@@ -29,15 +29,21 @@ func (r settingsReader) apiIsOnNetwork() bool {
 // Exposed returns warnings if this node's own settings open the API to the network while the cluster settings s allow
 // access without a token.
 func (n *Node) Exposed(s saltpeter.Settings) []saltpeter.Problem {
-	if !n.isSet("api") || !n.API || s.APIWS || n.isSet("bind") && isLoopback(normalizeAddress(n.Bind)) {
-		// If the cluster settings open the API, loading them has already produced a warning.
+	opensAPI := n.isSet("api") && n.API
+	bindsLoopback := n.isSet("bind") && isLoopback(normalizeAddress(n.Bind))
+	// If the cluster settings open the API (s.APIWS), loading them has already produced a warning.
+	if !opensAPI || s.APIWS || bindsLoopback {
 		return nil
 	}
 	var out []saltpeter.Problem
-	for _, setting := range []struct {
+	settings := []struct {
 		enabled      bool
 		name, allows string
-	}{{s.Auth == "none", "auth: none", "start commands on all machines"}, {s.APIRead == "open", "api_read: open", "read commands, their variables and their output"}} {
+	}{
+		{s.Auth == "none", "auth: none", "start commands on all machines"},
+		{s.APIRead == "open", "api_read: open", "read commands, their variables and their output"},
+	}
+	for _, setting := range settings {
 		if setting.enabled {
 			out = append(out, saltpeter.Problem{File: n.Source("api"), Level: LevelWarning, Hint: "remove one of the two, and give people tokens",
 				Message: fmt.Sprintf("the API is open to the network, and %s lets everybody %s", setting.name, setting.allows)})

@@ -269,7 +269,7 @@ func (r settingsReader) readSearchSettings() {
 func (r settingsReader) readSearchURLs(key string) string {
 	f, ok := r.get(key)
 	switch {
-	case !ok || f.val.kind == kindBool && !f.val.boolVal:
+	case !ok || (f.val.kind == kindBool && !f.val.boolVal):
 		return ""
 	case f.val.kind == kindMap:
 		r.fail(f, "for example, https://es.example:9200", "is a mapping, expected an address or a list of addresses")
@@ -319,7 +319,7 @@ func checkSearchURL(text string) error {
 		full = "http://" + text
 	}
 	u, err := url.Parse(full)
-	if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
+	if err != nil || !isHTTPURL(u) {
 		return errInvalidSearchURL
 	}
 	return nil

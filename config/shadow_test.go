@@ -24,7 +24,7 @@ func TestShadow(t *testing.T) {
 		for _, p := range r.Problems {
 			problems = append(problems, p.String())
 		}
-		if got := strings.Join(problems, "\n"); r.Settings.Shadow != c.shadow || !strings.Contains(got, c.wantProblem) || c.wantProblem == "" && got != "" {
+		if got := strings.Join(problems, "\n"); r.Settings.Shadow != c.shadow || !strings.Contains(got, c.wantProblem) || (c.wantProblem == "" && got != "") {
 			t.Errorf("%s: %v, %s", text, r.Settings.Shadow, got)
 		}
 	}

@@ -63,7 +63,12 @@ func (r *syntaxRecovery) recoverEntry(from, to int) {
 	root, syntaxErr := r.parseLines(from, to)
 	line := from + 1
 	for syntaxErr != nil {
-		if line = r.findErrorLine(from, to, syntaxErr); r.budget <= 0 || !r.quoteStar(line) && !r.addIndentIndicator(line) && !r.tryNormalizeWhitespace(from, to, line) {
+		line = r.findErrorLine(from, to, syntaxErr)
+		if r.budget <= 0 {
+			break
+		}
+		repaired := r.quoteStar(line) || r.addIndentIndicator(line) || r.tryNormalizeWhitespace(from, to, line)
+		if !repaired {
 			break
 		}
 		root, syntaxErr = r.parseLines(from, to)
@@ -73,7 +78,8 @@ func (r *syntaxRecovery) recoverEntry(from, to int) {
 			r.entryKind = root.Kind
 		}
 		if root.Kind != r.entryKind {
-			line, syntaxErr = from+1, &syntaxError{message: "expected a key with a colon here"}
+			line = from + 1
+			syntaxErr = &syntaxError{message: "expected a key with a colon here"}
 		}
 	}
 	for _, found := range anchorPattern.FindAllStringSubmatch(r.joinLines(from, to), -1) {
@@ -101,7 +107,8 @@ var (
 // parseLines parses lines[from:to] as a document. If the lines use anchors of earlier entries, it prepends a line with
 // dummy definitions of those anchors.
 func (r *syntaxRecovery) parseLines(from, to int) (*yaml.Node, *syntaxError) {
-	text, lineOffset := r.joinLines(from, to), from
+	text := r.joinLines(from, to)
+	lineOffset := from
 	r.budget -= len(text)
 	var anchorStubs []string
 	for _, use := range aliasUsePattern.FindAllStringSubmatch(text, -1) {
@@ -114,7 +121,8 @@ func (r *syntaxRecovery) parseLines(from, to int) (*yaml.Node, *syntaxError) {
 		if strings.HasPrefix(text, "-") {
 			indicator = "-"
 		}
-		text, lineOffset = fmt.Sprintf("%s [%s]\n%s", indicator, strings.Join(anchorStubs, ", "), text), from-1
+		text = fmt.Sprintf("%s [%s]\n%s", indicator, strings.Join(anchorStubs, ", "), text)
+		lineOffset = from - 1
 	}
 	root, _, err := parseYAML(text)
 	if err == nil {
@@ -185,7 +193,8 @@ func (r *syntaxRecovery) quoteStar(line int) bool {
 		key = text[loc[4]:loc[5]]
 	}
 	quoted := "'" + strings.ReplaceAll(star, "'", "''") + "'"
-	hint, pos := "write "+quoted, position{src: r.original, line: line, col: loc[6] + 1, length: len(star), secret: r.original.isInEnv(line)}
+	hint := "write " + quoted
+	pos := position{src: r.original, line: line, col: loc[6] + 1, length: len(star), secret: r.original.isInEnv(line)}
 	switch {
 	case pos.secret:
 		hint = "quote the value"
@@ -203,14 +212,17 @@ var inlineStarPattern = regexp.MustCompile(`((?:[{,]\s*([\w-]+) *: +|[\[,] *))(\
 
 // quoteInlineStars is like quoteStar for values inside {…} or […].
 func (r *syntaxRecovery) quoteInlineStars(line int) bool {
-	text, from, changed := r.line(line), 0, false
+	text := r.line(line)
+	from := 0
+	changed := false
 	var b strings.Builder
 	for _, loc := range inlineStarPattern.FindAllStringSubmatchIndex(text, -1) {
 		star := strings.TrimRight(text[loc[6]:loc[7]], " \t")
 		if aliasPattern.MatchString(star) {
 			continue
 		}
-		key, quoted := "", "'"+strings.ReplaceAll(star, "'", "''")+"'"
+		key := ""
+		quoted := "'" + strings.ReplaceAll(star, "'", "''") + "'"
 		if loc[4] >= 0 {
 			key = text[loc[4]:loc[5]]
 		}
@@ -282,10 +294,12 @@ func (s *source) isInEnv(line int) bool {
 	for i := line; i > 0; i-- {
 		body := strings.TrimLeft(s.line(i), " \t")
 		indent := len(s.line(i)) - len(body)
-		if body == "" || indent >= depth && i != line {
+		if body == "" || (indent >= depth && i != line) {
 			continue
 		}
-		if depth = indent; strings.HasPrefix(body, "env:") || i == line && strings.Contains(body, "env:") {
+		depth = indent
+		hasInlineEnv := i == line && strings.Contains(body, "env:")
+		if strings.HasPrefix(body, "env:") || hasInlineEnv {
 			return true
 		}
 		if indent == 0 {
@@ -312,13 +326,16 @@ func (r *syntaxRecovery) explainError(line int, syntaxErr *syntaxError) {
 		return
 	}
 	if colonLine := r.findMissingSpace(line); colonLine > 0 {
-		pos.line, pos.col, pos.length = colonLine, 1, len(r.line(colonLine))
+		pos.line = colonLine
+		pos.col = 1
+		pos.length = len(r.line(colonLine))
 		r.reportError(pos, "", "add a space after it", "this is not YAML: the colon after a key needs a space after it")
 		return
 	}
 	message, hint := diagnoseLine(body)
 	if message == "" {
-		message, hint = syntaxErr.message, "check indentation, quotes and brackets here and above"
+		message = syntaxErr.message
+		hint = "check indentation, quotes and brackets here and above"
 	}
 	r.reportError(pos, "", hint, "this is not YAML: %s", message)
 }
@@ -356,8 +373,14 @@ func diagnoseLine(body string) (message, hint string) {
 		return fmt.Sprintf("a value can't begin with %s", val[:1]), "quote the value"
 	case ok && val != "" && !strings.ContainsRune(`'"|>{[`, rune(val[0])) && strings.Contains(val, ": "):
 		return `": " inside a value that is not quoted`, "quote the whole value"
-	case ok && len(val) > 1 && (val[0] == '"' || val[0] == '\'') && strings.Count(val, val[:1])%2 == 1:
+	case ok && hasUnbalancedQuote(val):
 		return "a quote is opened and not closed, or the other way round", "inside '…' write '' for a quote, inside \"…\" write \\\""
 	}
 	return "", ""
+}
+
+// hasUnbalancedQuote reports whether val begins with a quote character that occurs an odd number of times.
+func hasUnbalancedQuote(val string) bool {
+	isQuoted := len(val) > 1 && (val[0] == '"' || val[0] == '\'')
+	return isQuoted && strings.Count(val, val[:1])%2 == 1
 }

@@ -61,10 +61,11 @@ func (r jobReader) checkLocalTargets(s *settings) {
 func (r jobReader) readTargetType() string {
 	f, ok := r.get("target_type")
 	targets, _ := r.get("targets")
+	isNotID := func(v *value) bool { return !minionIDPattern.MatchString(v.text) }
 	switch {
 	case ok && f.val.text == "pillar_exact" && targets.val != nil && !strings.ContainsAny(targets.val.text, "*?["):
 		return "pillar"
-	case !ok && targets.val != nil && len(targets.val.list) > 1 && !slices.ContainsFunc(targets.val.list, func(v *value) bool { return !minionIDPattern.MatchString(v.text) }):
+	case !ok && targets.val != nil && len(targets.val.list) > 1 && !slices.ContainsFunc(targets.val.list, isNotID):
 		return "list" // several plain IDs can only be a list
 	}
 	return r.readChoice("target_type", targetTypes...)

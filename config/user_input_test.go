@@ -159,14 +159,14 @@ func TestLoadHandlesEncodingsAndPastedText(t *testing.T) {
 		for _, p := range r.Problems {
 			problems.WriteString(p.String() + "\n")
 		}
-		if c.want == "" && len(r.Problems) > 0 || !strings.Contains(problems.String(), c.want) {
+		if (c.want == "" && len(r.Problems) > 0) || !strings.Contains(problems.String(), c.want) {
 			t.Errorf("%s: got\n%swant %q", name, problems.String(), c.want)
 		}
 		if !r.OK() {
 			continue
 		}
 		j := mustFindJob(t, r, "nightly")
-		if j.Schedule.Hour != "2" || j.Targets[0] != "db-1" && name != "zero width in a machine" || j.Command != "/usr/local/bin/backup" || !strings.HasPrefix(j.Env["CITY"], "Zürich") && name != "Latin-1 in a remark" {
+		if j.Schedule.Hour != "2" || (j.Targets[0] != "db-1" && name != "zero width in a machine") || j.Command != "/usr/local/bin/backup" || (!strings.HasPrefix(j.Env["CITY"], "Zürich") && name != "Latin-1 in a remark") {
 			t.Errorf("%s: read %+v", name, j)
 		}
 	}
@@ -186,7 +186,7 @@ func TestSuspiciousTargetsGetHints(t *testing.T) {
 		"targets: 'G@role:web and *.example.com'\ntarget_type: compound": "", "targets: 'os:Debian'\ntarget_type: grain": "", "targets: web-1,web-2\ntarget_type: list": "", "targets: band": "", "targets: or-1": "",
 	} {
 		r := loadYAML("j:\n  schedule: never\n  command: c\n" + indent(keys))
-		if !r.OK() || (len(r.Problems) > 0) != (want != "") || want != "" && !strings.Contains(r.Problems[0].Hint, want) {
+		if !r.OK() || (len(r.Problems) > 0) != (want != "") || (want != "" && !strings.Contains(r.Problems[0].Hint, want)) {
 			t.Errorf("%s: got %v, want %q", keys, r.Problems, want)
 		}
 	}
@@ -209,10 +209,11 @@ func TestLoadReportsDifferencesFromPython(t *testing.T) {
 			text += "  command: c\n"
 		}
 		r := loadYAML(text + indent(keys))
-		if !r.OK() || (len(r.Problems) > 0) != (want != "") || want != "" && (!strings.Contains(r.Problems[0].Message, want) || r.Problems[0].Level != LevelNote || !r.Problems[0].Python) {
+		if !r.OK() || (len(r.Problems) > 0) != (want != "") || (want != "" && (!strings.Contains(r.Problems[0].Message, want) || r.Problems[0].Level != LevelNote || !r.Problems[0].Python)) {
 			t.Errorf("%s: got %v, want %q", keys, r.Problems, want)
 		}
-		if r = loadYAML("saltpeter_config: {default_wrapper_loglevel: quiet}\n" + text + indent(keys)); want != "" && r.Problems[0].Level != LevelWarning {
+		r = loadYAML("saltpeter_config: {default_wrapper_loglevel: quiet}\n" + text + indent(keys))
+		if want != "" && r.Problems[0].Level != LevelWarning {
 			t.Errorf("%s, in a file that comes from there: %v", keys, r.Problems)
 		}
 	}

@@ -104,7 +104,8 @@ func (w *Watcher) poll() {
 		w.polledStamp, w.quietPolls = stamp, 0
 		return
 	}
-	if w.quietPolls++; w.quietPolls >= minQuietPolls {
+	w.quietPolls++
+	if w.quietPolls >= minQuietPolls {
 		w.load(false)
 	}
 }
@@ -114,11 +115,13 @@ func (w *Watcher) poll() {
 // result is always delivered.
 func (w *Watcher) load(force bool) *Result {
 	w.loadedStamp = dirStamp(w.dir)
-	w.polledStamp, w.quietPolls = w.loadedStamp, 0
+	w.polledStamp = w.loadedStamp
+	w.quietPolls = 0
 	result := w.loadDir(w.dir)
 	w.fileCount = len(result.Files)
 	if stampAfter := dirStamp(w.dir); stampAfter != w.loadedStamp && !force {
-		w.loadedStamp, w.polledStamp = "", stampAfter
+		w.loadedStamp = ""
+		w.polledStamp = stampAfter
 		return result
 	}
 	current := fingerprint(result)
@@ -138,7 +141,8 @@ func (w *Watcher) logNewProblems(problems []saltpeter.Problem) {
 	for _, p := range News(problems) {
 		// Ignore the line and column, so that a problem that only moved is not logged again.
 		key := saltpeter.Problem{File: p.File, Path: p.Path, Message: p.Message}
-		if current[key] = true; !w.logged[key] {
+		current[key] = true
+		if !w.logged[key] {
 			w.log.Warn("configuration", "problem", p.String())
 		}
 	}

@@ -163,7 +163,8 @@ func TestWatcherDropsTornRead(t *testing.T) {
 		reads := 0
 		w := startWatcherWithLoader(t, dir, func(dir string) *Result {
 			r := Load(dir)
-			if reads++; reads == 2 {
+			reads++
+			if reads == 2 {
 				mustWriteFile(t, dir, "b.yaml", "broken: [")
 			}
 			return r

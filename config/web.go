@@ -25,7 +25,8 @@ func (r settingsReader) readWebSettings() {
 	}
 	s.APITLSCert, s.APITLSKey = r.readAbsolutePath("api_tls_cert"), r.readAbsolutePath("api_tls_key")
 	if (s.APITLSCert == "") != (s.APITLSKey == "") {
-		present, missing := "api_tls_cert", "api_tls_key"
+		present := "api_tls_cert"
+		missing := "api_tls_key"
 		if s.APITLSCert == "" {
 			present, missing = missing, present
 		}
@@ -123,7 +124,8 @@ func (r *mapReader) warnWildcardRoles(issuer string) {
 		return
 	}
 	for _, role := range f.val.fields {
-		path, text := r.keyPath("roles")+"."+role.name, role.val.text
+		path := r.keyPath("roles") + "." + role.name
+		text := role.val.text
 		if role.name != "*" {
 			if strings.Contains(role.name, "*") {
 				r.warnf(role.key.pos(), path, "name each group; only '*' by itself means everybody", "this is not a pattern: it means a group called %s", role.name)
@@ -161,10 +163,15 @@ func (r *mapReader) readWebURL(key string, required bool) string {
 func checkWebURL(text string) error {
 	u, err := url.Parse(text)
 	switch {
-	case err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https":
+	case err != nil || !isHTTPURL(u):
 		return errors.New("not an address")
 	case u.User != nil || u.RawQuery != "" || u.Fragment != "":
 		return errors.New("the address can't contain a user, password, ? or #")
 	}
 	return nil
+}
+
+// isHTTPURL reports whether u is an http or https URL with a host.
+func isHTTPURL(u *url.URL) bool {
+	return u.Host != "" && (u.Scheme == "http" || u.Scheme == "https")
 }

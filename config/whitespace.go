@@ -35,7 +35,8 @@ func (s *source) normalizeWhitespace(original *source, rep *report) {
 			rep.warnf(position{src: original, line: i + 1, col: len(line) + 1}, "", "retype the two lines as one", "this line ends with an invisible line separator")
 		}
 		offset, found := findLookalike(line)
-		if offset < 0 || !found.isSpace() && found.ascii != "" && found.ascii != ":" {
+		affectsSyntax := found.isSpace() || found.ascii == "" || found.ascii == ":"
+		if offset < 0 || !affectsSyntax {
 			continue
 		}
 		normalized := normalizeLine(line)

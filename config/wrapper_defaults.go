@@ -27,6 +27,7 @@ func WrapperDefaults(s *saltpeter.Settings, j *saltpeter.Job) error {
 		defaults.Path = ""
 	}
 	j.WrapperPath, j.WrapperLogLevel = cmp.Or(defaults.Path, defaultWrapperPath), cmp.Or(defaults.LogLevel, defaultLogLevel)
-	j.WrapperLogDir, j.ServerHost = cmp.Or(defaults.LogDir, defaultLogDir), defaults.Server
+	j.WrapperLogDir = cmp.Or(defaults.LogDir, defaultLogDir)
+	j.ServerHost = defaults.Server
 	return nil
 }

@@ -42,7 +42,8 @@ func Machines(simulated []string, targetType string, targets []string) ([]string
 func parseList(expr string) []string {
 	var names []string
 	for name := range strings.SplitSeq(expr, ",") {
-		if name = strings.TrimSpace(name); name != "" {
+		name = strings.TrimSpace(name)
+		if name != "" {
 			names = append(names, name)
 		}
 	}

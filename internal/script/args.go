@@ -33,15 +33,19 @@ var sshCommand = prefixCommand{"BbcDEeFIiJLlmOopQRSWw", 1}
 // stripOwnArgs removes the prefix command's own arguments from args, and returns the command that it runs.
 func (c prefixCommand) stripOwnArgs(args []string) []string {
 	for remaining := c.positionalArgs; len(args) > 0; args = args[1:] {
-		switch arg := args[0]; {
-		case len(arg) == 2 && arg[0] == '-' && strings.Contains(c.optionsWithValue, arg[1:]) && len(args) > 1:
+		arg := args[0]
+		takesValue := len(arg) == 2 && arg[0] == '-' && strings.Contains(c.optionsWithValue, arg[1:])
+		if takesValue && len(args) > 1 {
 			args = args[1:]
-		case strings.HasPrefix(arg, "-"), strings.Contains(arg, "="):
-		case remaining > 0:
-			remaining--
-		default:
+			continue
+		}
+		if strings.HasPrefix(arg, "-") || strings.Contains(arg, "=") {
+			continue
+		}
+		if remaining <= 0 {
 			return args
 		}
+		remaining--
 	}
 	return nil
 }
@@ -77,11 +81,16 @@ func innerScript(args []string) (script string, ok bool) {
 		return "", false
 	}
 	for i, arg := range args[shellIndex:] {
-		if isShortOption := strings.HasPrefix(arg, "-") && !strings.HasPrefix(arg, "--"); (isShortOption && strings.HasSuffix(arg, "c") || arg == "--command") && shellIndex+i+1 < len(args) {
+		takesScript := arg == "--command" || (isShortOption(arg) && strings.HasSuffix(arg, "c"))
+		if takesScript && shellIndex+i+1 < len(args) {
 			return args[shellIndex+i+1], !slices.Contains(args[shellIndex:shellIndex+i], "pipefail")
 		}
 	}
 	return "", false
+}
+
+func isShortOption(arg string) bool {
+	return strings.HasPrefix(arg, "-") && !strings.HasPrefix(arg, "--")
 }
 
 func callArgs(call *syntax.CallExpr) []string {
@@ -122,7 +131,8 @@ func wordText(w *syntax.Word) string {
 // writeUnescaped writes lit to b without the backslashes that the shell would remove.
 func writeUnescaped(b *strings.Builder, lit string, quoted bool) {
 	for i := 0; i < len(lit); i++ {
-		if lit[i] == '\\' && i+1 < len(lit) && (!quoted || strings.IndexByte("\\\"$`", lit[i+1]) >= 0) {
+		isEscape := lit[i] == '\\' && i+1 < len(lit)
+		if isEscape && (!quoted || strings.IndexByte("\\\"$`", lit[i+1]) >= 0) {
 			i++
 		}
 		b.WriteByte(lit[i])

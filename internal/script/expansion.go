@@ -31,25 +31,32 @@ var (
 // value has no such syntax.
 func Unexpanded(name, value string, isDefined func(name string) bool) (found, fix string) {
 	for _, m := range variablePattern.FindAllStringSubmatch(value, -1) {
-		if referenced := cmp.Or(m[1], m[2]); found == "" && (isDefined(referenced) || strings.HasPrefix(referenced, "SP_") || slices.Contains(wellKnownVariables, referenced)) {
+		referenced := cmp.Or(m[1], m[2])
+		if found == "" && isKnownVariable(referenced, isDefined) {
 			found = "$" + referenced
 		}
 	}
 	if m := homeDirPattern.FindStringSubmatch(value); found == "" && m != nil {
 		found = m[1]
 	}
-	switch {
-	case found != "":
-	case variableInPathPattern.MatchString(value) && !secretNamePattern.MatchString(name):
-		found = "a variable"
-	case commandSubstPattern.MatchString(value):
-		found = "a command"
-	default:
-		return "", ""
+	if found == "" {
+		switch {
+		case variableInPathPattern.MatchString(value) && !secretNamePattern.MatchString(name):
+			found = "a variable"
+		case commandSubstPattern.MatchString(value):
+			found = "a command"
+		default:
+			return "", ""
+		}
 	}
 	shown := "…"
 	if pathListPattern.MatchString(value) {
 		shown = homeDirPattern.ReplaceAllStringFunc(value, func(m string) string { return strings.NewReplacer("~", "$HOME", "%h", "$HOME").Replace(m) })
 	}
 	return found, "export " + name + `="` + shown + `"; …`
+}
+
+// isKnownVariable reports whether name is a variable of the job, of Saltpeter, or one of wellKnownVariables.
+func isKnownVariable(name string, isDefined func(name string) bool) bool {
+	return isDefined(name) || strings.HasPrefix(name, "SP_") || slices.Contains(wellKnownVariables, name)
 }

@@ -58,9 +58,12 @@ func handlesPipeFailures(stmts []*syntax.Stmt) (handles bool) {
 			switch n := n.(type) {
 			case *syntax.CallExpr:
 				args := callArgs(n)
-				handles = handles || len(args) > 1 && (args[0] == "set" || args[0] == "shopt") && slices.Contains(args, "pipefail")
+				setsOptions := len(args) > 1 && (args[0] == "set" || args[0] == "shopt")
+				if setsOptions && slices.Contains(args, "pipefail") {
+					handles = true
+				}
 			case *syntax.ParamExp:
-				handles = handles || n.Param != nil && n.Param.Value == "PIPESTATUS"
+				handles = handles || (n.Param != nil && n.Param.Value == "PIPESTATUS")
 			}
 			return !handles
 		})
@@ -130,14 +133,15 @@ func (f *pipeFinder) visitAssignment(call *syntax.CallExpr, hasLaterCommands boo
 }
 
 func (f *pipeFinder) visitBinary(cmd *syntax.BinaryCmd, hasLaterCommands bool) {
-	switch isPipe := cmd.Op == syntax.Pipe || cmd.Op == syntax.PipeAll; {
-	case isPipe && !mayStopReading(cmd.Y):
-		if f.found = (HiddenFailure{firstFallibleProgram(cmd.X), hasLaterCommands}); f.found.Program != "" {
+	isPipe := cmd.Op == syntax.Pipe || cmd.Op == syntax.PipeAll
+	// With "|| true", the script ignores a failure on purpose.
+	ignoresFailure := cmd.Op == syntax.OrStmt && isCallTo(cmd.Y, "true", ":")
+	if isPipe && !mayStopReading(cmd.Y) {
+		f.found = HiddenFailure{firstFallibleProgram(cmd.X), hasLaterCommands}
+		if f.found.Program != "" {
 			return
 		}
-	case cmd.Op == syntax.OrStmt && isCallTo(cmd.Y, "true", ":"):
-		// The script ignores the failure on purpose.
-	default:
+	} else if !ignoresFailure {
 		f.visitStmt(cmd.X, hasLaterCommands)
 	}
 	f.visitStmt(cmd.Y, hasLaterCommands)
@@ -151,9 +155,15 @@ func mayStopReading(last *syntax.Stmt) bool {
 		return false
 	}
 	args := effectiveCommand(callArgs(call))
-	return len(args) > 0 && (args[0] == "head" || strings.HasSuffix(args[0], "grep") && slices.ContainsFunc(args[1:], func(arg string) bool {
-		return arg == "--quiet" || strings.HasPrefix(arg, "-") && !strings.HasPrefix(arg, "--") && strings.ContainsAny(arg, "qm")
-	}))
+	if len(args) == 0 {
+		return false
+	}
+	if args[0] == "head" {
+		return true
+	}
+	return strings.HasSuffix(args[0], "grep") && slices.ContainsFunc(args[1:], func(arg string) bool {
+		return arg == "--quiet" || (isShortOption(arg) && strings.ContainsAny(arg, "qm"))
+	})
 }
 
 // firstFallibleProgram returns the first program in part of a pipeline whose failure matters, or "" if there is none.
@@ -181,7 +191,8 @@ func firstFallibleProgram(part *syntax.Stmt) (name string) {
 				}
 				return false
 			}
-			if args = effectiveCommand(args); len(args) > 0 && !slices.Contains(harmlessPrograms, args[0]) {
+			args = effectiveCommand(args)
+			if len(args) > 0 && !slices.Contains(harmlessPrograms, args[0]) {
 				name = args[0]
 			}
 		}
