@@ -30,12 +30,14 @@ func (l *loader) readCalendars(r *mapReader) calendars {
 	out := make(calendars)
 	f, ok := r.get("calendars")
 	if ok && f.val.kind != kindMap {
-		r.fail(f, "write calendars: {holidays: [25 dec, 2027-03-26]}", "is %s, expected named lists of days", f.val.describe())
+		r.fail(f, "write calendars: {holidays: [25 dec, 2027-03-26]}", "is %s, expected named lists of days",
+			f.val.describe())
 	} else if ok {
 		sub := newMapReader(&l.report, f.val, r.keyPath(f.name))
 		for _, entry := range f.val.fields {
 			if _, err := cronexpr.ParseDate(entry.name); err == nil || !namePattern.MatchString(entry.name) {
-				l.errorf(entry.key.pos(), sub.keyPath(entry.name), "write a name of letters, digits, - and _", "%s is not a valid calendar name", printable(entry.name))
+				l.errorf(entry.key.pos(), sub.keyPath(entry.name), "write a name of letters, digits, - and _",
+					"%s is not a valid calendar name", printable(entry.name))
 				continue
 			}
 			// A mapping with only this calendar avoids a linear search through all calendars.
@@ -45,7 +47,8 @@ func (l *loader) readCalendars(r *mapReader) calendars {
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.iCals)) {
 		if !l.iCals[name].used {
-			l.warnf(position{src: newSource(name, "")}, "", "for example, calendars: {holidays: "+name+"} in "+configKey, "no calendar uses this file")
+			l.warnf(position{src: newSource(name, "")}, "",
+				"for example, calendars: {holidays: "+name+"} in "+configKey, "no calendar uses this file")
 		}
 	}
 	return out

@@ -26,13 +26,16 @@ j:
 func newICalFile(events ...string) File {
 	text := "BEGIN:VCALENDAR\nVERSION:2.0\nPRODID:x\n"
 	for i, e := range events {
-		text += fmt.Sprintf("BEGIN:VEVENT\nUID:%d\nDTSTAMP:20200101T000000Z\nSUMMARY:Day %d\n%s\nEND:VEVENT\n", i, i, strings.TrimSpace(e))
+		text += fmt.Sprintf("BEGIN:VEVENT\nUID:%d\nDTSTAMP:20200101T000000Z\nSUMMARY:Day %d\n%s\nEND:VEVENT\n",
+			i, i, strings.TrimSpace(e))
 	}
 	return File{"de.ics", []byte(strings.ReplaceAll(text+"END:VCALENDAR\n", "\n", "\r\n"))}
 }
 
 func TestCalendarExcludesDaysFromSchedule(t *testing.T) {
-	r := Parse([]File{{"a.yaml", []byte(holidayJob)}, newICalFile("DTSTART;VALUE=DATE:20261226", "DTSTART;VALUE=DATE:20990101")})
+	r := Parse([]File{
+		{"a.yaml", []byte(holidayJob)}, newICalFile("DTSTART;VALUE=DATE:20261226", "DTSTART;VALUE=DATE:20990101"),
+	})
 	if !r.OK() || len(r.Problems) > 0 {
 		t.Fatal(r)
 	}
@@ -52,17 +55,25 @@ func TestCalendarProblems(t *testing.T) {
 		want  string
 	}{
 		{[]File{{"a.yaml", []byte(holidayJob)}}, "there is no file de.ics"},
-		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "except: holidays", "except: holiday"))}, newICalFile()}, "did you mean holidays?"},
-		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "24 dec", "24.12."))}, newICalFile()}, `"24.12." is no date`},
-		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "de.ics, ", ""))}, newICalFile()}, "no calendar uses this file"},
-		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "holidays:", "2026-12-24:"))}, newICalFile()}, "is not a valid calendar name"},
-		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "'0 0 * * *'", "never"))}, newICalFile()}, "has no effect"},
-		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "holidays\n", "1 jan..31 dec\n"))}, newICalFile()}, "never due"},
+		{[]File{
+			{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "except: holidays", "except: holiday"))}, newICalFile(),
+		}, "did you mean holidays?"},
+		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "24 dec", "24.12."))}, newICalFile()},
+			`"24.12." is no date`},
+		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "de.ics, ", ""))}, newICalFile()},
+			"no calendar uses this file"},
+		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "holidays:", "2026-12-24:"))}, newICalFile()},
+			"is not a valid calendar name"},
+		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "'0 0 * * *'", "never"))}, newICalFile()},
+			"has no effect"},
+		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "holidays\n", "1 jan..31 dec\n"))}, newICalFile()},
+			"never due"},
 		{[]File{{"a.yaml", []byte(holidayJob)}, newICalFile("DTSTART:20260101T100000")},
 			`de.ics:4:1: warning: 1 event ignored for not covering a whole day: "Day 0"`},
 		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "24 dec", "26 dec..24 dec"))}, newICalFile()},
 			`warning: saltpeter_config.calendars.holidays[1]: "26 dec..24 dec" ends in the following year`},
-		{[]File{{"a.yaml", []byte(holidayJob)}, newICalFile("DTSTART;VALUE=DATE:20200101")}, "has no future dates: the last one was 2020-01-01"},
+		{[]File{{"a.yaml", []byte(holidayJob)}, newICalFile("DTSTART;VALUE=DATE:20200101")},
+			"has no future dates: the last one was 2020-01-01"},
 	} {
 		if r := Parse(c.files); !strings.Contains(r.String(), c.want) {
 			t.Errorf("%s\ngives %s, want %q", c.files[0].Data, r, c.want)

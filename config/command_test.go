@@ -18,7 +18,8 @@ func problemsAtPath(r *Result, path string) string {
 }
 
 func TestEnvWarnsAboutUnexpandedValues(t *testing.T) {
-	const warningFormat, elided = "warning: contains %s, which the command gets literally: nothing in env is expanded (set it in the command: export V=\"%s\"; …)", "…"
+	const warningFormat, elided = "warning: contains %s, which the command gets literally: " +
+		"nothing in env is expanded (set it in the command: export V=\"%s\"; …)", "…"
 	for value, want := range map[string][2]string{
 		"$HOME/bin:$PATH":           {"$HOME", "$HOME/bin:$PATH"},
 		"/opt/bin:${PATH}":          {"$PATH", "/opt/bin:${PATH}"},
@@ -66,14 +67,16 @@ func TestCommandWarnsAboutLegacyVariables(t *testing.T) {
 		"command: logger $SP_COMMAND, use_wrapper: false":                "",
 	} {
 		got := problemsAtPath(loadYAML("j: {schedule: never, targets: a, "+job+"}\n"), "j.command")
-		if (want == "" && got != "") || !strings.Contains(got, want) || strings.Count(got, "warning: ") != min(len(want), 1) {
+		if (want == "" && got != "") || !strings.Contains(got, want) ||
+			strings.Count(got, "warning: ") != min(len(want), 1) {
 			t.Errorf("%s: %q, want %q", job, got, want)
 		}
 	}
 }
 
 func TestCommandWarnsAboutHiddenPipeFailure(t *testing.T) {
-	const want = "warning: the run is ok even if pg_dump fails: only the exit code of the pipe's last command counts (run the pipe with bash -o pipefail -c '…')"
+	const want = "warning: the run is ok even if pg_dump fails: only the exit code of the pipe's last command counts " +
+		"(run the pipe with bash -o pipefail -c '…')"
 	r := loadYAML("j: {schedule: never, targets: a, command: pg_dump a | gzip}\n")
 	if got := problemsAtPath(r, "j.command"); got != want {
 		t.Errorf("got %q", got)

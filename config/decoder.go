@@ -67,7 +67,8 @@ func (d *decoder) decode(n *yaml.Node, path string, depth int) decoded {
 	out := d.decodeByKind(n, path, depth)
 	delete(d.inProgress, n)
 	if out.aliasedSize > maxAliasedBytes {
-		out = d.reject(n, path, "use fewer anchors", "anchors copy more than %s into it", units.ShowSize(maxAliasedBytes))
+		out = d.reject(n, path, "use fewer anchors", "anchors copy more than %s into it",
+			units.ShowSize(maxAliasedBytes))
 	}
 	d.cache[n] = out
 	return out
@@ -123,7 +124,8 @@ func (d *decoder) decodeScalar(n *yaml.Node, v *value, path string) {
 	case n.Tag == "!!int" || n.Tag == "!!float" || n.Tag == "!!bool" || n.Tag == "!!null" || n.Tag == "!!timestamp":
 		v.scalar = resolveScalar(n.Value)
 		if v.kind == kindString {
-			d.reject(n, path, "leave the tag out, or write such a value", "%q is not a value for the tag %s", n.Value, n.Tag)
+			d.reject(n, path, "leave the tag out, or write such a value", "%q is not a value for the tag %s",
+				n.Value, n.Tag)
 		}
 		if n.Tag == "!!float" && v.kind == kindInt {
 			v.kind = kindFloat
@@ -131,7 +133,8 @@ func (d *decoder) decodeScalar(n *yaml.Node, v *value, path string) {
 		}
 	case strings.Contains(path, ".env."):
 		// The value may be a secret, so don't show it.
-		d.rep.errorf(v.pos().redacted(), path, "quote the value", "a value that begins with ! has a YAML tag, and this tag is unknown")
+		d.rep.errorf(v.pos().redacted(), path, "quote the value",
+			"a value that begins with ! has a YAML tag, and this tag is unknown")
 		v.kind = kindString
 	default:
 		d.reject(n, path, "leave the tag out", "the tag %s is not known here", n.Tag)
@@ -193,7 +196,8 @@ func (d *decoder) reportDuplicateKey(key *value, keyPath string, first *value, p
 		reportf = d.rep.errorf
 		detail = "the Python program took the last"
 	}
-	reportf(key.pos(), keyPath, "keep one of them", "the key %s is written twice, first in line %d column %d (%s)", key.keyName(), pos.line, pos.col, detail)
+	reportf(key.pos(), keyPath, "keep one of them", "the key %s is written twice, first in line %d column %d (%s)",
+		key.keyName(), pos.line, pos.col, detail)
 }
 
 // decodeKey decodes a mapping key. It reports an error if the key is not a scalar.
@@ -237,7 +241,8 @@ func (d *decoder) applyMerge(builder *mapBuilder, n *yaml.Node, path string, dep
 	}
 	for i := len(sources) - 1; i >= 0; i-- {
 		if sources[i].kind != kindMap {
-			d.reject(n, path, "write <<: *anchor of a mapping", "<< takes a mapping or a list of mappings, not %s", sources[i].kind)
+			d.reject(n, path, "write <<: *anchor of a mapping", "<< takes a mapping or a list of mappings, not %s",
+				sources[i].kind)
 			continue
 		}
 		d.mergedKeys += len(sources[i].fields)

@@ -52,7 +52,8 @@ func (l *loader) checkDependencies(jobs []*saltpeter.Job) {
 		if len(cycle) > maxJobsInCycleMessage {
 			cycle = append(cycle[:maxJobsInCycleMessage], "…")
 		}
-		l.errorf(f.pos(), joinPath(cycle[0], key), "leave out one of them", "these jobs would start each other forever: %s", printable(strings.Join(cycle, " → ")))
+		l.errorf(f.pos(), joinPath(cycle[0], key), "leave out one of them",
+			"these jobs would start each other forever: %s", printable(strings.Join(cycle, " → ")))
 	}
 }
 
@@ -74,7 +75,8 @@ func findCycles(jobs []field, predecessorsOf func(name string) []string) (cycles
 				visit(predecessor)
 			case onPath:
 				// A message lists at most maxJobsInCycleMessage jobs, so don't copy the rest of a long cycle.
-				cycle := append([]string{predecessor}, path[max(pathIndex[predecessor]+1, len(path)-maxJobsInCycleMessage):]...)
+				cycle := append([]string{predecessor},
+					path[max(pathIndex[predecessor]+1, len(path)-maxJobsInCycleMessage):]...)
 				slices.Reverse(cycle[1:])
 				cycles = append(cycles, cycle)
 			}

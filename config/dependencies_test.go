@@ -32,7 +32,8 @@ func TestLoadChecksDependencies(t *testing.T) {
 		dependentJobsYAML("a a"):                      "forever: a → a",
 		dependentJobsYAML("a c", "b a", "c b", "d a"): "forever: a → b → c → a",
 		// A cycle is reported even if one of its jobs has another error.
-		strings.Replace(dependentJobsYAML("a b", "b a"), "command: c", "command: c\n  splay: 9 lives", 1): "forever: a → b → a",
+		strings.Replace(dependentJobsYAML("a b", "b a"), "command: c", "command: c\n  splay: 9 lives",
+			1): "forever: a → b → a",
 		jobYAML("after: j"): "forever: j → j",
 		"j: {command: c, targets: '*', after: k, min: 5}\nk: {command: c, targets: '*', schedule: never}": "hour is missing",
 	} {
@@ -41,7 +42,8 @@ func TestLoadChecksDependencies(t *testing.T) {
 			t.Errorf("%s\ngives %s\nwant %q", text, got, want)
 		}
 	}
-	if j := mustFindJob(t, loadYAML(dependentJobsYAML("a", "b a")), "b"); j.Schedule.Written != "never" || j.After != "a" {
+	if j := mustFindJob(t, loadYAML(dependentJobsYAML("a", "b a")), "b"); j.Schedule.Written != "never" ||
+		j.After != "a" {
 		t.Errorf("%+v", j)
 	}
 }
@@ -56,8 +58,9 @@ func TestCheckDependenciesScalesToManyJobs(t *testing.T) {
 	}{
 		"a chain":              {func(i int) int { return i - 1 }, 0, ""},
 		"a chain from its end": {func(i int) int { return (i + 1) % (n + 1) }, 0, ""},
-		"a circle":             {func(i int) int { return i%n + 1 }, 1, "these jobs would start each other forever: j1 → j50000 → j49999 → "},
-		"missing":              {func(i int) int { return i + n }, n, "there is no job j50001"},
+		"a circle": {func(i int) int { return i%n + 1 }, 1,
+			"these jobs would start each other forever: j1 → j50000 → j49999 → "},
+		"missing": {func(i int) int { return i + n }, n, "there is no job j50001"},
 	} {
 		l, predecessors := &loader{jobsByName: map[string]field{"j0": {}}}, map[string]string{}
 		var jobs []*saltpeter.Job
@@ -70,7 +73,8 @@ func TestCheckDependenciesScalesToManyJobs(t *testing.T) {
 			jobs = append(jobs, &saltpeter.Job{Name: job, After: predecessor})
 		}
 		l.checkDependencies(jobs)
-		if len(l.problems) != tt.errors || (tt.errors > 0 && (!strings.HasPrefix(l.problems[0].Message, tt.firstMessage) || len(l.problems[0].Message) > 300)) {
+		if len(l.problems) != tt.errors || (tt.errors > 0 &&
+			(!strings.HasPrefix(l.problems[0].Message, tt.firstMessage) || len(l.problems[0].Message) > 300)) {
 			t.Errorf("%s: %d errors, %.500v", name, len(l.problems), l.problems)
 		}
 		suggestions, visits := 0, map[string]int{}

@@ -28,7 +28,9 @@ func ReadDir(dir string) ([]File, []saltpeter.Problem) {
 		if errors.Is(err, syscall.ENOTDIR) { // the user passed a file instead of a directory
 			hint = "name the directory: its files are read together"
 		}
-		return nil, []saltpeter.Problem{{File: dir, Level: LevelError, Message: fmt.Sprintf("read directory: %v", stripPath(err)), Hint: hint}}
+		return nil, []saltpeter.Problem{
+			{File: dir, Level: LevelError, Message: fmt.Sprintf("read directory: %v", stripPath(err)), Hint: hint},
+		}
 	}
 	var files []File
 	var problems []saltpeter.Problem
@@ -38,7 +40,9 @@ func ReadDir(dir string) ([]File, []saltpeter.Problem) {
 		case isConfigFile(name):
 			data, err := readFile(filepath.Join(dir, name))
 			if err != nil {
-				problems = append(problems, saltpeter.Problem{File: name, Level: LevelError, Message: fmt.Sprintf("read file: %v", stripPath(err))})
+				problems = append(problems, saltpeter.Problem{
+					File: name, Level: LevelError, Message: fmt.Sprintf("read file: %v", stripPath(err)),
+				})
 				continue
 			}
 			files = append(files, File{name, data})
@@ -48,9 +52,15 @@ func ReadDir(dir string) ([]File, []saltpeter.Problem) {
 			}
 		}
 	}
-	if !slices.ContainsFunc(files, func(f File) bool { return !isICal(f.Name) }) && countLevel(problems, LevelError) == 0 {
-		problems = append(problems, saltpeter.Problem{File: dir, Level: LevelError, Message: "contains no *.yaml file",
-			Hint: "add a job, such as hello.yaml, or saltpeter_config: {} for no jobs; until then the active configuration stays"})
+	if !slices.ContainsFunc(files, func(f File) bool { return !isICal(f.Name) }) &&
+		countLevel(problems, LevelError) == 0 {
+		problems = append(problems, saltpeter.Problem{
+			File:    dir,
+			Level:   LevelError,
+			Message: "contains no *.yaml file",
+			Hint: "add a job, such as hello.yaml, or saltpeter_config: {} for no jobs; " +
+				"until then the active configuration stays",
+		})
 	}
 	return files, problems
 }

@@ -92,7 +92,8 @@ func defaultCell(v any) string {
 		return tableCell(units.ShowDuration(v))
 	case int64:
 		return tableCell(units.ShowSize(v))
-	case []string, []saltpeter.SaltAPI, saltpeter.SearchAccess, *saltpeter.OIDC, []saltpeter.Channel, map[string]saltpeter.Resource:
+	case []string, []saltpeter.SaltAPI, saltpeter.SearchAccess, *saltpeter.OIDC, []saltpeter.Channel,
+		map[string]saltpeter.Resource:
 		return tableCell("")
 	default:
 		return tableCell(fmt.Sprint(v))
@@ -113,7 +114,8 @@ func TestDocsHaveExampleForEveryJobKey(t *testing.T) {
 		}
 	}
 	for _, key := range jobKeys {
-		if !slices.Contains([]string{"utc", "hard_timeout", "group"}, key) && !regexp.MustCompile(`(?m)(^| |\{)`+key+`:`).MatchString(examples.String()) {
+		if !slices.Contains([]string{"utc", "hard_timeout", "group"}, key) &&
+			!regexp.MustCompile(`(?m)(^| |\{)`+key+`:`).MatchString(examples.String()) {
 			t.Errorf("%s is in no example", key)
 		}
 	}
@@ -126,7 +128,16 @@ var yamlExamplePattern = regexp.MustCompile("(?ms)^```yaml\n(.*?)^```$|\\.yaml <
 // The examples in the documentation must load without problems, except for references to jobs that an example does not
 // define, and differences from the Python Saltpeter.
 func TestDocsExamplesLoadCleanly(t *testing.T) {
-	for name, minExamples := range map[string]int{"local.md": 1, "examples.md": 10, "jobs.md": 2, "notifications.md": 2, "configuration.md": 1, "quickstart.md": 1, "search.md": 1, "security.md": 1} {
+	for name, minExamples := range map[string]int{
+		"local.md":         1,
+		"examples.md":      10,
+		"jobs.md":          2,
+		"notifications.md": 2,
+		"configuration.md": 1,
+		"quickstart.md":    1,
+		"search.md":        1,
+		"security.md":      1,
+	} {
 		text, err := os.ReadFile("../docs/" + name)
 		if err != nil {
 			t.Fatal(err)
@@ -140,7 +151,8 @@ func TestDocsExamplesLoadCleanly(t *testing.T) {
 			found++
 			for _, p := range loadYAML(example).Problems {
 				// The dates in the examples will eventually be in the past.
-				if !p.Python && !strings.Contains(p.Message, "no job") && !strings.Contains(p.Message, "no future dates") {
+				if !p.Python && !strings.Contains(p.Message, "no job") &&
+					!strings.Contains(p.Message, "no future dates") {
 					t.Errorf("%s: %v in\n%s", name, p, example)
 				}
 			}

@@ -80,7 +80,8 @@ func checkUTF8(src *source, rep *report) bool {
 			if char := decodeWindows1252(line[offset]); char != 0 {
 				guess = fmt.Sprintf(", which is %c in Windows-1252", char)
 			}
-			rep.errorf(pos, "", "save the file as UTF-8, or convert it: iconv -f WINDOWS-1252 -t UTF-8", "the file is not UTF-8: it has the byte %02X%s", line[offset], guess)
+			rep.errorf(pos, "", "save the file as UTF-8, or convert it: iconv -f WINDOWS-1252 -t UTF-8",
+				"the file is not UTF-8: it has the byte %02X%s", line[offset], guess)
 			return false
 		}
 	}

@@ -77,7 +77,8 @@ func (r *Result) Summary() string {
 	if len(parts) == 0 {
 		parts = []string{"no problems"}
 	}
-	return fmt.Sprintf("%s in %s: %s", units.Count(c.Jobs, "job"), units.Count(c.Files, "file"), strings.Join(parts, ", "))
+	return fmt.Sprintf("%s in %s: %s",
+		units.Count(c.Jobs, "job"), units.Count(c.Files, "file"), strings.Join(parts, ", "))
 }
 
 // String returns all problems followed by the summary, as `spctl config check` prints them.

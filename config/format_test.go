@@ -8,11 +8,28 @@ import (
 
 func TestFormat(t *testing.T) {
 	problems := []saltpeter.Problem{
-		{File: "db.yaml", Line: 14, Col: 9, Len: 4, Path: "backup.min", Level: LevelError, Message: `"*/60" can never match`,
-			Hint: `use min: 0 for "once an hour"`, Source: "  min: '*/60'"},
+		{
+			File:    "db.yaml",
+			Line:    14,
+			Col:     9,
+			Len:     4,
+			Path:    "backup.min",
+			Level:   LevelError,
+			Message: `"*/60" can never match`,
+			Hint:    `use min: 0 for "once an hour"`,
+			Source:  "  min: '*/60'",
+		},
 		{File: "a.yaml", Line: 2, Col: 7, Len: 4, Level: LevelWarning, Message: "tab and wide", Source: "\té: \"äö\""},
 		{File: "b.yaml", Level: LevelNote, Message: "the file is empty", Hint: "remove it"},
-		{File: "c.yaml", Line: 1, Col: 1, Len: 99, Level: LevelError, Message: "steers \x1b[31m the terminal", Source: "a: \x1b[2J"},
+		{
+			File:    "c.yaml",
+			Line:    1,
+			Col:     1,
+			Len:     99,
+			Level:   LevelError,
+			Message: "steers \x1b[31m the terminal",
+			Source:  "a: \x1b[2J",
+		},
 	}
 	want := `db.yaml:14:9: error: backup.min: "*/60" can never match
    14 |   min: '*/60'
@@ -35,7 +52,8 @@ func TestSummary(t *testing.T) {
 		counts Counts
 		want   string
 	}{
-		{Counts{Jobs: 412, Files: 37, Errors: 2, Warnings: 1, Notes: 1}, "412 jobs in 37 files: 2 errors, 1 warning, 1 note"},
+		{Counts{Jobs: 412, Files: 37, Errors: 2, Warnings: 1, Notes: 1},
+			"412 jobs in 37 files: 2 errors, 1 warning, 1 note"},
 		{Counts{Jobs: 1, Files: 1}, "1 job in 1 file: no problems"},
 		{Counts{Files: 2, Warnings: 2}, "0 jobs in 2 files: 2 warnings"},
 	}

@@ -71,8 +71,11 @@ func BenchmarkLoad(b *testing.B) {
 	for i := range files {
 		var text strings.Builder
 		for k := range 100 {
-			fmt.Fprintf(&text, "job_%d_%d:\n  min: '%d'\n  hour: '*/2'\n  dom: '*'\n  mon: '*'\n  dow: 1-5\n  command: '/usr/bin/work --part %d'\n"+
-				"  user: root\n  cwd: /\n  targets: 'web%d*'\n  target_type: glob\n  timeout: 600\n  env: {PART: %d, MODE: full}\n", i, k, k%60, k, i, k)
+			fmt.Fprintf(&text,
+				"job_%d_%d:\n  min: '%d'\n  hour: '*/2'\n  dom: '*'\n  mon: '*'\n  dow: 1-5\n"+
+					"  command: '/usr/bin/work --part %d'\n"+
+					"  user: root\n  cwd: /\n  targets: 'web%d*'\n  target_type: glob\n  timeout: 600\n"+
+					"  env: {PART: %d, MODE: full}\n", i, k, k%60, k, i, k)
 		}
 		files[i] = File{fmt.Sprintf("f%03d.yaml", i), []byte(text.String())}
 		size += text.Len()

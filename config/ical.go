@@ -40,7 +40,8 @@ func (l *loader) readICal(name string, file *iCalFile) {
 	cal, err := l.iCalReader.Read(text)
 	if parseErr, failed := errors.AsType[*ical.Error](err); failed {
 		file.hasErrors = true
-		l.errorf(position{src: src, line: parseErr.Line, col: min(parseErr.Line, 1)}, "", parseErr.Hint, "%s", parseErr.Message)
+		l.errorf(position{src: src, line: parseErr.Line, col: min(parseErr.Line, 1)}, "", parseErr.Hint, "%s",
+			parseErr.Message)
 		return
 	}
 	for _, warning := range cal.Warnings {

@@ -24,13 +24,19 @@ const (
 )
 
 // targetTypes lists Salt's target types. The first is the default.
-var targetTypes = []string{"glob", "pcre", "list", "grain", "grain_pcre", "pillar", "pillar_pcre", "nodegroup", "range", "compound", "ipcidr"}
+var targetTypes = []string{
+	"glob", "pcre", "list", "grain", "grain_pcre", "pillar", "pillar_pcre", "nodegroup", "range", "compound", "ipcidr",
+}
 
 // jobKeys lists all valid keys of a job. It is used for "did you mean" suggestions.
 var jobKeys = append([]string{
-	"schedule", "every", "except", "after", "after_failure", "start_within", "uses", "parameters", "timezone", "day_match", "command", "user", "cwd", "env", "secrets", "limits", "targets", "target_type", "number_of_targets", "batch_size", "stop_after_failures", "splay", "unreachable", "success",
-	"retry", "timeout", "soft_timeout", "hard_timeout", "kill_grace", "misfire_grace", "output_limit", "allow_overlap", "overlap", "lockfile",
-	"wait_for_children", "use_wrapper", "start", "wrapper_path", "wrapper_loglevel", "wrapper_logdir", "saltpeter_server_host", "group", "utc", "notify", "notify_after", "finish_within", "heartbeat_url",
+	"schedule", "every", "except", "after", "after_failure", "start_within", "uses", "parameters", "timezone",
+	"day_match", "command", "user", "cwd", "env", "secrets", "limits", "targets", "target_type", "number_of_targets",
+	"batch_size", "stop_after_failures", "splay", "unreachable", "success",
+	"retry", "timeout", "soft_timeout", "hard_timeout", "kill_grace", "misfire_grace", "output_limit", "allow_overlap",
+	"overlap", "lockfile",
+	"wait_for_children", "use_wrapper", "start", "wrapper_path", "wrapper_loglevel", "wrapper_logdir",
+	"saltpeter_server_host", "group", "utc", "notify", "notify_after", "finish_within", "heartbeat_url",
 }, scheduleFields...)
 
 // jobReader reads the keys of one job's mapping into job.
@@ -47,7 +53,10 @@ func readJob(rep *report, f field, settings *settings, schedules *scheduleCompil
 		return &saltpeter.Job{Name: f.name, Group: defaultGroup(pos.src.name)}
 	}
 	r := jobReader{newMapReader(rep, f.val, f.name), &saltpeter.Job{
-		Name: f.name, Group: defaultGroup(pos.src.name), Source: fmt.Sprintf("%s:%d", pos.src.name, pos.line), Written: f.val.toJSON(),
+		Name:    f.name,
+		Group:   defaultGroup(pos.src.name),
+		Source:  fmt.Sprintf("%s:%d", pos.src.name, pos.line),
+		Written: f.val.toJSON(),
 	}}
 	rep.detectLegacy(f.val)
 	r.readDependencies()
@@ -92,7 +101,8 @@ func (r jobReader) readCommand() {
 	r.job.User = r.readString("user", "")
 	r.job.Cwd = r.readString("cwd", "")
 	if f, ok := r.get("cwd"); ok && r.job.Cwd != "" && !strings.HasPrefix(r.job.Cwd, "/") {
-		r.warn(f, "write an absolute path, or leave it out for the user's home", "is not an absolute path: the command would not start")
+		r.warn(f, "write an absolute path, or leave it out for the user's home",
+			"is not an absolute path: the command would not start")
 	}
 	r.readEnv()
 	r.readSecrets()
@@ -103,7 +113,8 @@ func (r jobReader) readCommand() {
 // removed, with a warning.
 func (r jobReader) commandText() string {
 	f, ok := r.get("command")
-	if !ok || f.val.src.asciiOnly || f.val.kind != kindString || f.val.quoted || trimLookalikes(f.val.text) != f.val.text {
+	if !ok || f.val.src.asciiOnly || f.val.kind != kindString || f.val.quoted ||
+		trimLookalikes(f.val.text) != f.val.text {
 		return r.readString("command", "")
 	}
 	return f.val.text
@@ -119,7 +130,8 @@ func (r jobReader) checkShellCommand(f field) {
 		r.noteLegacy(f, "check that it does what you mean", "is run as it is written (%s)", change)
 	}
 	if failure, hidden := script.FindHiddenFailure(r.job.Command); hidden {
-		r.preexistingWarnf(f.pos(), r.keyPath(f.name), "run the pipe with "+failure.Fix(), "the run is ok even if %s fails: only the exit code of the pipe's last command counts", failure.Program)
+		r.preexistingWarnf(f.pos(), r.keyPath(f.name), "run the pipe with "+failure.Fix(),
+			"the run is ok even if %s fails: only the exit code of the pipe's last command counts", failure.Program)
 	}
 	if found := htmlEntityPattern.FindString(r.job.Command); found != "" {
 		r.warn(f, "write the character itself", "contains %s, which is an HTML entity", found)
@@ -128,7 +140,8 @@ func (r jobReader) checkShellCommand(f field) {
 		return
 	}
 	if offset, found := findUnquotedLookalike(r.job.Command); offset >= 0 {
-		r.warnf(f.posAtOffset(offset), r.keyPath(f.name), "retype it", "contains %s, which the shell treats as an ordinary character", found.description)
+		r.warnf(f.posAtOffset(offset), r.keyPath(f.name), "retype it",
+			"contains %s, which the shell treats as an ordinary character", found.description)
 	}
 }
 
@@ -141,7 +154,8 @@ func (r jobReader) reportMissingKey(key, hint string) {
 	}
 	if f, ok := findSynonym(r.mapping, key); ok {
 		r.used[f.name] = true
-		r.errorf(f.key.pos(), r.keyPath(f.name), "write "+key+": instead", "%s is missing: %s is not a key of a job", key, f.name)
+		r.errorf(f.key.pos(), r.keyPath(f.name), "write "+key+": instead", "%s is missing: %s is not a key of a job",
+			key, f.name)
 		return
 	}
 	r.errorf(r.mapping.pos(), r.path, hint, "%s is missing", key)
@@ -171,7 +185,8 @@ func (r jobReader) readTimeoutsAndOutputLimit(s *settings) {
 	j.Timeout = r.readTimeout()
 	j.SoftTimeout = r.readDuration("soft_timeout", 0, 0, units.MaxDuration)
 	if f, ok := r.get("soft_timeout"); ok && j.Timeout > 0 && j.SoftTimeout >= j.Timeout {
-		r.warn(f, "make it shorter than the timeout", "is never reached: the timeout is %s", units.ShowDuration(j.Timeout))
+		r.warn(f, "make it shorter than the timeout", "is never reached: the timeout is %s",
+			units.ShowDuration(j.Timeout))
 	}
 	j.KillGrace = r.readDuration("kill_grace", s.KillGrace, 0, maxKillGrace)
 	j.MisfireGrace = r.readDuration("misfire_grace", s.MisfireGrace, 0, maxMisfireGrace)
@@ -199,7 +214,8 @@ func (r jobReader) readTimeout() time.Duration {
 			effect = "lets the command run without limit"
 		}
 		r.warn(f, fmt.Sprintf("write timeout: %s to confirm", f.val.text),
-			"hard_timeout: %s %s (the Python program of 2025-12 ignored it and killed after 3600 s)", f.val.text, effect)
+			"hard_timeout: %s %s (the Python program of 2025-12 ignored it and killed after 3600 s)",
+			f.val.text, effect)
 	}
 	return hardTimeout
 }
@@ -209,9 +225,11 @@ func (r jobReader) readTimeout() time.Duration {
 func (r jobReader) readOverlap() {
 	r.job.Lockfile = r.readString("lockfile", "")
 	if f, ok := r.get("lockfile"); ok && r.job.Lockfile != "" && !strings.HasPrefix(r.job.Lockfile, "/") {
-		r.warn(f, "write an absolute path, or leave it out", "is relative: it depends on the directory in which the wrapper happens to run")
+		r.warn(f, "write an absolute path, or leave it out",
+			"is relative: it depends on the directory in which the wrapper happens to run")
 	}
-	switch mode := r.readChoice("overlap", "job", saltpeter.OverlapMachine, saltpeter.QueueWait, saltpeter.QueueReplace); mode {
+	switch mode := r.readChoice("overlap", "job", saltpeter.OverlapMachine, saltpeter.QueueWait,
+		saltpeter.QueueReplace); mode {
 	case saltpeter.OverlapMachine:
 		r.job.Overlap = mode
 	case saltpeter.QueueWait, saltpeter.QueueReplace:
@@ -227,7 +245,8 @@ func (r jobReader) readOverlap() {
 	isFalse := f.val.kind == kindBool && !f.val.boolVal
 	meansOff := isFalse || text == "0" || text == ""
 	if !r.job.AllowOverlap && !meansOff {
-		r.warn(f, fmt.Sprintf("write allow_overlap: '%s'", saltpeter.OverlapSentence), "overlap stays off: only the exact sentence turns it on")
+		r.warn(f, fmt.Sprintf("write allow_overlap: '%s'", saltpeter.OverlapSentence),
+			"overlap stays off: only the exact sentence turns it on")
 	}
 	if r.job.AllowOverlap && r.job.Queue != "" {
 		r.fail(f, "leave one of them out", "can't be combined with overlap: %s", r.job.Queue)
@@ -256,7 +275,8 @@ func (r jobReader) readLaunchOptions(s *settings) {
 			}
 		}
 		if envField, ok := r.get("env"); ok {
-			r.warn(envField, "put the variables into the command", "is not passed to the command with use_wrapper: false, as before")
+			r.warn(envField, "put the variables into the command",
+				"is not passed to the command with use_wrapper: false, as before")
 		}
 	}
 	j.WrapperPath = r.readWrapperPath("wrapper_path", cmp.Or(s.wrapperPath, defaultWrapperPath))
@@ -270,7 +290,9 @@ func (r jobReader) readLaunchOptions(s *settings) {
 func (r *mapReader) readWrapperPath(key, fallback string) string {
 	path := r.readString(key, fallback)
 	if f, ok := r.get(key); ok && strings.HasSuffix(path, ".py") {
-		r.warn(f, "leave it out", "is the Python program's wrapper, which does not work with this version: %s is used instead", cmp.Or(fallback, defaultWrapperPath))
+		r.warn(f, "leave it out",
+			"is the Python program's wrapper, which does not work with this version: %s is used instead",
+			cmp.Or(fallback, defaultWrapperPath))
 		return fallback
 	}
 	return path
@@ -279,7 +301,8 @@ func (r *mapReader) readWrapperPath(key, fallback string) string {
 // readUTCAndGroup reads the keys utc and group, both of which had no effect in the Python Saltpeter.
 func (r jobReader) readUTCAndGroup() {
 	if f, ok := r.get("utc"); ok {
-		r.warn(f, "leave it out; write timezone: Europe/Bucharest for local time", "has no effect: schedules are in UTC, as they always were")
+		r.warn(f, "leave it out; write timezone: Europe/Bucharest for local time",
+			"has no effect: schedules are in UTC, as they always were")
 	}
 	f, ok := r.get("group")
 	if !ok {
@@ -290,22 +313,26 @@ func (r jobReader) readUTCAndGroup() {
 		if name == defaultGroup(r.mapping.src.name) {
 			return
 		}
-		r.warn(f, "", "the group is %s (the Python program always took the file's name, %s)", name, defaultGroup(r.mapping.src.name))
+		r.warn(f, "", "the group is %s (the Python program always took the file's name, %s)",
+			name, defaultGroup(r.mapping.src.name))
 	} else {
-		r.warn(f, "write a name, or leave it out", "is not a valid group name: the group is %s, the file's name, as before", r.job.Group)
+		r.warn(f, "write a name, or leave it out",
+			"is not a valid group name: the group is %s, the file's name, as before", r.job.Group)
 	}
 }
 
 func (r jobReader) warnUnknownKey(f field) {
 	hint := "it is kept and shown, and does nothing"
 	if triesToDisableJob(f) {
-		r.warnf(f.key.pos(), r.keyPath(f.name), "write schedule: never, or pause it: spctl pause", "%s does nothing: the job still runs", f.name)
+		r.warnf(f.key.pos(), r.keyPath(f.name), "write schedule: never, or pause it: spctl pause",
+			"%s does nothing: the job still runs", f.name)
 		return
 	}
 	key := canonicalKey(f.name)
 	switch {
 	case successorKeys[key] != "" && f.val.kind == kindString:
-		r.warnf(f.key.pos(), r.keyPath(f.name), fmt.Sprintf("write in %s: %s: %s", printable(f.val.text), successorKeys[key], r.path), "%s does nothing: the later job must name the earlier one", f.name)
+		r.warnf(f.key.pos(), r.keyPath(f.name), fmt.Sprintf("write in %s: %s: %s", printable(f.val.text),
+			successorKeys[key], r.path), "%s does nothing: the later job must name the earlier one", f.name)
 		return
 	case slices.Contains(argumentKeys, key):
 		hint = "write the arguments into command; " + hint

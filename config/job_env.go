@@ -25,7 +25,8 @@ func (r jobReader) readEnv() {
 		isDefined := func(name string) bool { _, ok := r.job.Env[name]; return ok }
 		found, fix := script.Unexpanded(entry.key.text, entry.val.text, isDefined)
 		if found != "" && entry.val.kind == kindString {
-			r.preexistingWarnf(entry.pos().redacted(), r.keyPath("env."+entry.key.text), "set it in the command: "+fix, "contains %s, which the command gets literally: nothing in env is expanded", found)
+			r.preexistingWarnf(entry.pos().redacted(), r.keyPath("env."+entry.key.text), "set it in the command: "+fix,
+				"contains %s, which the command gets literally: nothing in env is expanded", found)
 		}
 	}
 }
@@ -43,19 +44,24 @@ func (r jobReader) readEnvVar(entry field) {
 	emptyReason := entry.emptyValueReason()
 	switch {
 	case entry.val.kind == kindNull && strings.Contains(name, ":") && entry.val.text == "":
-		r.errorf(entry.key.pos().redacted(), r.keyPath("env"), "write NAME: value", "a variable has a colon in its name: is a space missing after it?")
+		r.errorf(entry.key.pos().redacted(), r.keyPath("env"), "write NAME: value",
+			"a variable has a colon in its name: is a space missing after it?")
 	case name == "" || strings.ContainsAny(name, "=\x00"):
-		r.errorf(entry.key.pos().redacted(), r.keyPath("env"), "write NAME: value", "a variable name can't be empty or contain =")
+		r.errorf(entry.key.pos().redacted(), r.keyPath("env"), "write NAME: value",
+			"a variable name can't be empty or contain =")
 	case strings.ContainsRune(text, 0):
 		r.errorf(pos, path, "leave it out", "contains a NUL character")
 	case entry.val.kind == kindList || entry.val.kind == kindMap:
-		r.warnf(pos, path, "quote the whole value", "is %s: the command gets it formatted as in Python, as before", entry.val.kind)
+		r.warnf(pos, path, "quote the whole value", "is %s: the command gets it formatted as in Python, as before",
+			entry.val.kind)
 	case emptyReason != "":
 		r.warnf(pos, path, "quote the value", "%s: the command gets an empty string", emptyReason)
 	case text == "" && entry.val.kind == kindNull:
-		r.legacyNotef(pos, path, `write "" if you mean that`, "is empty: the command gets an empty string (the Python program passed the word None)")
+		r.legacyNotef(pos, path, `write "" if you mean that`,
+			"is empty: the command gets an empty string (the Python program passed the word None)")
 	case pythonText != text:
-		r.legacyNotef(pos, path, "quote the value", "is %s to YAML: the command gets it as it is written (the Python program changed its form)", entry.val.kind)
+		r.legacyNotef(pos, path, "quote the value",
+			"is %s to YAML: the command gets it as it is written (the Python program changed its form)", entry.val.kind)
 	default:
 		r.checkEnvString(entry, path)
 	}
@@ -73,7 +79,8 @@ func (r jobReader) checkEnvString(entry field, path string) {
 	}
 	if clean := trimLookalikes(entry.val.text); clean != entry.val.text {
 		_, found := findLookalike(entry.val.text)
-		r.warnf(entry.pos().redacted(), path, "retype it", "there is %s around the value, and the command gets that too", found.description)
+		r.warnf(entry.pos().redacted(), path, "retype it",
+			"there is %s around the value, and the command gets that too", found.description)
 	}
 }
 

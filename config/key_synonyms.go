@@ -10,39 +10,68 @@ import (
 // keySynonyms maps job keys that other schedulers use to their Saltpeter equivalents. It is used only for hints.
 var keySynonyms = map[string]string{
 	"cmd": "command", "run": "command", "script": "command", "exec": "command", "shell": "command",
-	"target": "targets", "tgt": "targets", "host": "targets", "hosts": "targets", "machine": "targets", "machines": "targets", "minion": "targets", "minions": "targets",
+	"target": "targets", "tgt": "targets", "host": "targets", "hosts": "targets", "machine": "targets",
+	"machines": "targets", "minion": "targets", "minions": "targets",
 	"tgt_type": "target_type", "expr_form": "target_type",
 	"cron": "schedule", "when": "schedule", "at": "schedule", "every": "schedule", "cron_expression": "schedule",
 	"minute": "min", "day": "dom", "month": "mon", "weekday": "dow", "second": "sec",
 	"tz": "timezone", "time_zone": "timezone", "environment": "env", "environ": "env", "vars": "env",
-	"dir": "cwd", "directory": "cwd", "workdir": "cwd", "working_directory": "cwd", "runas": "user", "run_as": "user", "username": "user",
+	"dir": "cwd", "directory": "cwd", "workdir": "cwd", "working_directory": "cwd", "runas": "user", "run_as": "user",
+	"username":   "user",
 	"depends_on": "after", "needs": "after", "run_after": "after",
-	"pool": "uses", "pools": "uses", "lock": "uses", "locks": "uses", "semaphore": "uses", "resource": "uses", "resources": "uses", "concurrency_group": "uses",
+	"pool": "uses", "pools": "uses", "lock": "uses", "locks": "uses", "semaphore": "uses", "resource": "uses",
+	"resources": "uses", "concurrency_group": "uses",
 	"params": "parameters", "inputs": "parameters",
-	"holidays": "except", "exclude": "except", "calendar": "except", "blackout": "except", "interval": "every", "concurrency_policy": "overlap", "concurrency": "overlap",
-	"starting_deadline_seconds": "start_within", "startingdeadlineseconds": "start_within", "deadline": "start_within", "not_after": "start_within", "serial": "batch_size", "max_parallel": "batch_size",
-	"concurrencypolicy": "overlap", "credentials": "secrets", "password": "secrets", "ulimit": "limits", "rlimits": "limits", "retries": "retry", "max_time": "timeout", "time_limit": "timeout", "batch": "batch_size",
+	"holidays": "except", "exclude": "except", "calendar": "except", "blackout": "except", "interval": "every",
+	"concurrency_policy": "overlap", "concurrency": "overlap",
+	"starting_deadline_seconds": "start_within", "startingdeadlineseconds": "start_within", "deadline": "start_within",
+	"not_after": "start_within", "serial": "batch_size", "max_parallel": "batch_size",
+	"concurrencypolicy": "overlap", "credentials": "secrets", "password": "secrets", "ulimit": "limits",
+	"rlimits": "limits", "retries": "retry", "max_time": "timeout", "time_limit": "timeout", "batch": "batch_size",
 }
 
 // missingKeyEffects describes what happens if a job lacks a key. It covers the keys whose absence makes a job run at
 // the wrong time, on the wrong machines or in the wrong way.
 var missingKeyEffects = map[string]string{
-	"except": "the job also runs on the days that you meant to skip", "every": "the job runs at every time of its schedule", "start_within": "the job starts however late it is",
-	"uses": "the job waits for no resource", "limits": "the command has no limits", "secrets": "the command gets no secrets", "user": "the command runs as the minion's user, usually root",
-	"number_of_targets": "the job runs on all machines that match", "batch_size": "the job starts on all its machines at once",
+	"except":       "the job also runs on the days that you meant to skip",
+	"every":        "the job runs at every time of its schedule",
+	"start_within": "the job starts however late it is",
+	"uses":         "the job waits for no resource",
+	"limits":       "the command has no limits",
+	"secrets": "the command gets no " +
+		"secrets",
+	"user":              "the command runs as the minion's user, usually root",
+	"number_of_targets": "the job runs on all machines that match",
+	"batch_size": "the job starts on all its " +
+		"machines at once",
 }
 
 // successorKeys maps the keys with which other schedulers name the next job to their Saltpeter equivalents. In
 // Saltpeter, the later job names the earlier one.
 var successorKeys = map[string]string{
-	"on_failure": "after_failure", "onfailure": "after_failure", "on_error": "after_failure", "on_success": "after", "onsuccess": "after", "then": "after", "trigger": "after", "triggers": "after",
+	"on_failure": "after_failure",
+	"onfailure":  "after_failure",
+	"on_error":   "after_failure",
+	"on_success": "after",
+	"onsuccess":  "after",
+	"then":       "after",
+	"trigger":    "after",
+	"triggers":   "after",
 }
 
 // argumentKeys lists the keys with which other schedulers pass arguments to a command.
 var argumentKeys = []string{"args", "arguments", "options", "job_args"}
 
 // disableKeys maps the keys with which users try to disable a job to the value that would mean "disabled".
-var disableKeys = map[string]bool{"enabled": false, "enable": false, "active": false, "disabled": true, "disable": true, "paused": true, "pause": true}
+var disableKeys = map[string]bool{
+	"enabled":  false,
+	"enable":   false,
+	"active":   false,
+	"disabled": true,
+	"disable":  true,
+	"paused":   true,
+	"pause":    true,
+}
 
 // findSynonym returns the first field of m whose name is a synonym of key.
 func findSynonym(m *value, key string) (field, bool) {

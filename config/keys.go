@@ -11,7 +11,10 @@ import (
 // settingKeys returns the valid keys of saltpeter_config. It finds them by reading an empty section and recording which
 // keys are looked up.
 var settingKeys = sync.OnceValue(func() map[string]bool {
-	r := settingsReader{newMapReader(new(report), &value{scalar: scalar{kind: kindMap}}, configKey), &settings{Settings: saltpeter.DefaultSettings()}}
+	r := settingsReader{
+		newMapReader(new(report), &value{scalar: scalar{kind: kindMap}}, configKey),
+		&settings{Settings: saltpeter.DefaultSettings()},
+	}
 	r.readAll()
 	return r.used
 })

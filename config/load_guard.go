@@ -57,7 +57,9 @@ func (c *parseCache) load(files []File, problems []saltpeter.Problem) *Result {
 	// Discard the cache, because the failed load may have modified cached files or may still be doing so.
 	*c = parseCache{progress: c.progress}
 	failure.File, _ = guard.file.Load().(string)
-	result := &Result{Settings: saltpeter.DefaultSettings(), Problems: append([]saltpeter.Problem{failure}, problems...)}
+	result := &Result{
+		Settings: saltpeter.DefaultSettings(), Problems: append([]saltpeter.Problem{failure}, problems...),
+	}
 	(&loader{hasContent: true}).finishResult(result, files, countLevel(problems, LevelError) > 0)
 	return result
 }

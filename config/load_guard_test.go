@@ -31,7 +31,8 @@ func assertLoadFailsAndRecovers(t *testing.T, fail func(), want string) {
 }
 
 func TestLoadSurvivesPanic(t *testing.T) {
-	assertLoadFailsAndRecovers(t, func() { panic("boom") }, "b.yaml: error: internal error while reading the file: boom")
+	assertLoadFailsAndRecovers(t, func() { panic("boom") },
+		"b.yaml: error: internal error while reading the file: boom")
 }
 
 func TestLoadTimesOut(t *testing.T) {

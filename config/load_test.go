@@ -57,7 +57,8 @@ func assertValidPosition(t *testing.T, dir string, p saltpeter.Problem) {
 		t.Fatal(err)
 	}
 	lines := strings.Split(string(data), "\n")
-	if (p.Source == "" && p.Line <= len(lines) && strings.Contains(p.Path, ".env")) || strings.Contains(p.Path, ".elasticsearch") {
+	if (p.Source == "" && p.Line <= len(lines) && strings.Contains(p.Path, ".env")) ||
+		strings.Contains(p.Path, ".elasticsearch") {
 		return // the line is omitted because it may contain a secret
 	}
 	if p.Line > len(lines) || strings.TrimSuffix(lines[p.Line-1], "\r") != p.Source {
@@ -87,18 +88,37 @@ func indent(keys string) string {
 }
 
 func TestJobDefaults(t *testing.T) {
-	r := loadYAML("saltpeter_config: {kill_grace: 3, misfire_grace: 5m, output_limit: 64KiB, default_wrapper_path: /opt/w, " +
-		"default_wrapper_loglevel: debug, default_wrapper_logdir: /tmp/l, default_saltpeter_server_host: h}\n" + jobYAML(""))
+	r := loadYAML(
+		"saltpeter_config: {kill_grace: 3, misfire_grace: 5m, output_limit: 64KiB, default_wrapper_path: /opt/w, " +
+			"default_wrapper_loglevel: debug, default_wrapper_logdir: /tmp/l, default_saltpeter_server_host: h}\n" +
+			jobYAML(
+				""))
 	if !r.OK() {
 		t.Fatal(r)
 	}
 	got := *mustFindJob(t, r, "j")
 	got.Written = nil
 	want := saltpeter.Job{
-		Name: "j", Group: "x", Command: "c", Targets: []string{"*"}, TargetType: "glob", Timeout: time.Hour,
-		Schedule:  saltpeter.Schedule{Sec: "0", Min: "0", Hour: "0", Dom: "*", Mon: "*", Dow: "*", Year: "*", Written: "@daily"},
-		KillGrace: 3 * time.Second, MisfireGrace: 5 * time.Minute, OutputLimit: 64 << 10, WaitForChildren: true, UseWrapper: true,
-		Start: saltpeter.StartClaim, WrapperPath: "/opt/w", WrapperLogLevel: "debug", WrapperLogDir: "/tmp/l", ServerHost: "h", Source: "x.yaml:2",
+		Name:       "j",
+		Group:      "x",
+		Command:    "c",
+		Targets:    []string{"*"},
+		TargetType: "glob",
+		Timeout:    time.Hour,
+		Schedule: saltpeter.Schedule{
+			Sec: "0", Min: "0", Hour: "0", Dom: "*", Mon: "*", Dow: "*", Year: "*", Written: "@daily",
+		},
+		KillGrace:       3 * time.Second,
+		MisfireGrace:    5 * time.Minute,
+		OutputLimit:     64 << 10,
+		WaitForChildren: true,
+		UseWrapper:      true,
+		Start:           saltpeter.StartClaim,
+		WrapperPath:     "/opt/w",
+		WrapperLogLevel: "debug",
+		WrapperLogDir:   "/tmp/l",
+		ServerHost:      "h",
+		Source:          "x.yaml:2",
 	}
 	if a, b := mustEncode(t, &got), mustEncode(t, &want); a != b {
 		t.Errorf("got\n%s\nwant\n%s", a, b)
@@ -130,11 +150,15 @@ func TestJobKeys(t *testing.T) {
 		{"hard_timeout: 240", func(j *saltpeter.Job) bool { return j.Timeout == 4*time.Minute }},
 		{"hard_timeout: 0", func(j *saltpeter.Job) bool { return j.Timeout == 0 }},
 		{"hard_timeout: 240\ntimeout: 1d", func(j *saltpeter.Job) bool { return j.Timeout == 24*time.Hour }},
-		{"soft_timeout: 120", func(j *saltpeter.Job) bool { return j.SoftTimeout == 2*time.Minute && j.Timeout == time.Hour }},
+		{"soft_timeout: 120", func(j *saltpeter.Job) bool {
+			return j.SoftTimeout == 2*time.Minute && j.Timeout == time.Hour
+		}},
 		{"overlap: machine", func(j *saltpeter.Job) bool { return j.Overlap == "machine" && j.MayOverlap() }},
 		{"overlap: job", func(j *saltpeter.Job) bool { return j.Overlap == "" }},
-		{"batch_size: 5\nstop_after_failures: 3", func(j *saltpeter.Job) bool { return j.StopAfter == saltpeter.Limit{Machines: 3} }},
-		{"batch_size: 5\nstop_after_failures: 2.5%", func(j *saltpeter.Job) bool { return j.StopAfter == saltpeter.Limit{Share: 250} }},
+		{"batch_size: 5\nstop_after_failures: 3",
+			func(j *saltpeter.Job) bool { return j.StopAfter == saltpeter.Limit{Machines: 3} }},
+		{"batch_size: 5\nstop_after_failures: 2.5%",
+			func(j *saltpeter.Job) bool { return j.StopAfter == saltpeter.Limit{Share: 250} }},
 		{"splay: 10m", func(j *saltpeter.Job) bool { return j.Splay == 10*time.Minute }},
 		{"retry: 2", func(j *saltpeter.Job) bool { return j.Retry == saltpeter.Retry{Times: 2, Delay: time.Minute} }},
 		{"retry: {times: 3, delay: 5m, lost: true}", func(j *saltpeter.Job) bool {
@@ -152,22 +176,28 @@ func TestJobKeys(t *testing.T) {
 		{"lockfile: /run/x", func(j *saltpeter.Job) bool { return j.Lockfile == "/run/x" }},
 		{"wait_for_children: no", func(j *saltpeter.Job) bool { return !j.WaitForChildren }},
 		{"use_wrapper: off", func(j *saltpeter.Job) bool { return !j.UseWrapper && j.Start == saltpeter.StartDirect }},
-		{"use_wrapper: off\nstart: direct", func(j *saltpeter.Job) bool { return !j.UseWrapper && j.Start == saltpeter.StartDirect }},
-		{"wrapper_path: /w\nwrapper_loglevel: debug\nwrapper_logdir: /l\nsaltpeter_server_host: h", func(j *saltpeter.Job) bool {
-			return j.WrapperPath == "/w" && j.WrapperLogLevel == "debug" && j.WrapperLogDir == "/l" && j.ServerHost == "h"
-		}},
+		{"use_wrapper: off\nstart: direct",
+			func(j *saltpeter.Job) bool { return !j.UseWrapper && j.Start == saltpeter.StartDirect }},
+		{"wrapper_path: /w\nwrapper_loglevel: debug\nwrapper_logdir: /l\nsaltpeter_server_host: h",
+			func(j *saltpeter.Job) bool {
+				return j.WrapperPath == "/w" && j.WrapperLogLevel == "debug" && j.WrapperLogDir == "/l" &&
+					j.ServerHost == "h"
+			}},
 		{"finish_within: 3h\nheartbeat_url: 'https://hc.example/x?a=b'", func(j *saltpeter.Job) bool {
 			return j.FinishWithin == 3*time.Hour && j.HeartbeatURL == "https://hc.example/x?a=b"
 		}},
 		// See notify_test.go for more cases.
-		{"notify: []\nnotify_after: 3", func(j *saltpeter.Job) bool { return len(j.Notify) == 0 && j.NotifyAfter == 0 }},
+		{"notify: []\nnotify_after: 3",
+			func(j *saltpeter.Job) bool { return len(j.Notify) == 0 && j.NotifyAfter == 0 }},
 		{"group: web", func(j *saltpeter.Job) bool { return j.Group == "web" }},
 		{"group: ''", func(j *saltpeter.Job) bool { return j.Group == "x" }},
 		{"group: [a]", func(j *saltpeter.Job) bool { return j.Group == "x" }},
-		{"soft_timeout: none\ntimeout: None", func(j *saltpeter.Job) bool { return j.SoftTimeout == 0 && j.Timeout == 0 }},
+		{"soft_timeout: none\ntimeout: None",
+			func(j *saltpeter.Job) bool { return j.SoftTimeout == 0 && j.Timeout == 0 }},
 		{"user: a\nuser: b", func(j *saltpeter.Job) bool { return j.User == "b" }},
 		{"env: {A: [a, 'b c', 1, yes, ~], B: {k: \"it's\"}, C: [\"\\t'\\\"\"]}", func(j *saltpeter.Job) bool {
-			return j.Env["A"] == "['a', 'b c', 1, True, None]" && j.Env["B"] == `{'k': "it's"}` && j.Env["C"] == `['\t\'"']`
+			return j.Env["A"] == "['a', 'b c', 1, True, None]" && j.Env["B"] == `{'k': "it's"}` &&
+				j.Env["C"] == `['\t\'"']`
 		}},
 		{"timezone: Europe/Bucharest\nday_match: or", func(j *saltpeter.Job) bool {
 			return j.Schedule.Timezone == "Europe/Bucharest" && j.Schedule.MatchAny
@@ -175,13 +205,22 @@ func TestJobKeys(t *testing.T) {
 		{"every: 2 weeks from 2026-01-10\nexcept: [2026-12-24, 25 Dec .. 2 January]", func(j *saltpeter.Job) bool {
 			return j.Schedule.Every == "2 weeks from 2026-01-10" && j.Schedule.Except == "2026-12-24,25 dec..2 jan"
 		}},
-		{"secrets: {A: {file: /a}, B: {pillar: 'x:y'}}\nlimits: {memory: 2GiB, cpus: 1.5, nofile: 65536, core: unlimited, cpu: 10m}", func(j *saltpeter.Job) bool {
-			return j.Secrets["A"] == saltpeter.Secret{File: "/a"} && j.Secrets["B"] == saltpeter.Secret{Pillar: "x:y"} &&
-				maps.Equal(j.Limits, saltpeter.Limits{"memory": 2 << 30, "cpus": 1500, "nofile": 65536, "core": saltpeter.Unlimited, "cpu": 600})
-		}},
-		{"overlap: wait\nstart_within: 1h", func(j *saltpeter.Job) bool { return j.Queue == "wait" && j.StartWithin == time.Hour && !j.MayOverlap() }},
+		{
+			"secrets: {A: {file: /a}, B: {pillar: 'x:y'}}\n" +
+				"limits: {memory: 2GiB, cpus: 1.5, nofile: 65536, core: unlimited, cpu: 10m}",
+			func(j *saltpeter.Job) bool {
+				return j.Secrets["A"] == saltpeter.Secret{File: "/a"} &&
+					j.Secrets["B"] == saltpeter.Secret{Pillar: "x:y"} &&
+					maps.Equal(j.Limits, saltpeter.Limits{
+						"memory": 2 << 30, "cpus": 1500, "nofile": 65536, "core": saltpeter.Unlimited, "cpu": 600,
+					})
+			},
+		},
+		{"overlap: wait\nstart_within: 1h",
+			func(j *saltpeter.Job) bool { return j.Queue == "wait" && j.StartWithin == time.Hour && !j.MayOverlap() }},
 		{"overlap: replace", func(j *saltpeter.Job) bool { return j.Queue == "replace" }},
-		{"parameters: {VERSION: '\\d+'}\nenv: {VERSION: 7}", func(j *saltpeter.Job) bool { return j.Parameters["VERSION"] == `\d+` }},
+		{"parameters: {VERSION: '\\d+'}\nenv: {VERSION: 7}",
+			func(j *saltpeter.Job) bool { return j.Parameters["VERSION"] == `\d+` }},
 		{"env: {A: true, B: 010, C: 1.50, D: x}", func(j *saltpeter.Job) bool {
 			return j.Env["A"] == "true" && j.Env["B"] == "010" && j.Env["C"] == "1.50" && j.Env["D"] == "x"
 		}},
@@ -200,10 +239,21 @@ func TestJobKeys(t *testing.T) {
 
 // Numbers in schedule fields are read as the Python Saltpeter read them.
 func TestScheduleNumbers(t *testing.T) {
-	for text, want := range map[string]string{"05": "5", "00": "0", "08": "08", "7": "7", "'010'": "010", "1_0": "10", "+5": "5", "'*/5'": "*/5", "0,30": "0,30"} {
+	for text, want := range map[string]string{
+		"05":    "5",
+		"00":    "0",
+		"08":    "08",
+		"7":     "7",
+		"'010'": "010",
+		"1_0":   "10",
+		"+5":    "5",
+		"'*/5'": "*/5",
+		"0,30":  "0,30",
+	} {
 		r := loadYAML("j: {min: " + text + ", hour: 0, dom: '*', mon: jan, dow: '?', command: c, targets: a}\n")
 		if strings.Contains(text, ",") {
-			r = loadYAML("j:\n  min: " + text + "\n  hour: 0\n  dom: '*'\n  mon: jan\n  dow: '?'\n  command: c\n  targets: a\n")
+			r = loadYAML(
+				"j:\n  min: " + text + "\n  hour: 0\n  dom: '*'\n  mon: jan\n  dow: '?'\n  command: c\n  targets: a\n")
 		}
 		if !r.OK() {
 			t.Errorf("%s: %s", text, r)
@@ -253,11 +303,14 @@ func TestScheduleWarnsIfNeverDue(t *testing.T) {
 // Targets that the local launcher can't evaluate are rejected at load time, even if another file selects the launcher.
 func TestLocalLauncherRejectsUnsupportedTargets(t *testing.T) {
 	for keys, want := range map[string]string{
-		"targets: 'G@os:Debian', target_type: compound": "a.yaml:1:74: error: j.target_type: the local launcher can't match target_type compound (it knows glob, list, pcre",
-		"targets: 'os:Debian', target_type: grain":      "a.yaml:1:72: error: j.target_type: the local launcher can't match target_type grain",
-		"targets: 'm[', target_type: pcre":              "a.yaml:1:47: error: j.targets: the local launcher can't read \"m[\" as pcre: error parsing regexp: missing closing ]: `[`",
-		"targets: 'm[', target_type: glob":              "",
-		"targets: [a, b], target_type: list":            "",
+		"targets: 'G@os:Debian', target_type: compound": "a.yaml:1:74: error: j.target_type: " +
+			"the local launcher can't match target_type compound (it knows glob, list, pcre",
+		"targets: 'os:Debian', target_type: grain": "a.yaml:1:72: error: j.target_type: " +
+			"the local launcher can't match target_type grain",
+		"targets: 'm[', target_type: pcre": "a.yaml:1:47: error: j.targets: the local launcher can't " +
+			"read \"m[\" as pcre: error parsing regexp: missing closing ]: `[`",
+		"targets: 'm[', target_type: glob":   "",
+		"targets: [a, b], target_type: list": "",
 	} {
 		job := File{"a.yaml", []byte("j: {schedule: '@daily', command: c, " + keys + "}\n")}
 		if r := new(parseCache).load([]File{job}, nil); !r.OK() {
@@ -273,23 +326,47 @@ func TestLocalLauncherRejectsUnsupportedTargets(t *testing.T) {
 // The messages and their positions are part of the user interface, so this test compares them exactly.
 func TestProblemMessages(t *testing.T) {
 	tests := []struct{ text, want string }{
-		{jobYAML("min: 5"), "x.yaml:5:8: error: j.min: min can't be combined with schedule: (keep one of the two forms)"},
+		{jobYAML("min: 5"),
+			"x.yaml:5:8: error: j.min: min can't be combined with schedule: (keep one of the two forms)"},
 		{"j: {min: 0, hour: 010, dom: '*', mon: '*', dow: '*', command: c, targets: a}",
-			"x.yaml:1:19: error: j.hour: 010 is 8 to the Python program (YAML reads it as octal) and 10 to people (write hour: 8 or hour: '10')"},
+			"x.yaml:1:19: error: j.hour: 010 is 8 to the Python program (YAML reads it as octal) and 10 to people " +
+				"(write hour: 8 or hour: '10')"},
 		{"j: {min: 1:30, hour: 0, dom: '*', mon: '*', dow: '*', command: c, targets: a}",
-			"x.yaml:1:10: error: j.min: 1:30 is 90 to the Python program (YAML reads it as base 60) and 1:30 to people (write min: 90 or min: '1:30')"},
-		{jobYAML("allow_overlap: sure"), "x.yaml:5:18: warning: j.allow_overlap: overlap stays off: only the exact sentence turns it on (write allow_overlap: 'i know what i am doing!')"},
-		{jobYAML("utc: false"), "x.yaml:5:8: warning: j.utc: has no effect: schedules are in UTC, as they always were (leave it out; write timezone: Europe/Bucharest for local time)"},
-		{jobYAML("excpt: holidays"), "x.yaml:5:3: warning: j.excpt: excpt is not a key of a job: the job also runs on the days that you meant to skip (did you mean except? it is kept and shown, and does nothing)"},
-		{jobYAML("ulimit: 5"), "x.yaml:5:3: warning: j.ulimit: ulimit is not a key of a job: the command has no limits (write limits? it is kept and shown, and does nothing)"},
-		{jobYAML("limit: 5\nlimits: {nofile: 5}"), "x.yaml:5:3: warning: j.limit: limit is not a key of a job (did you mean limits? it is kept and shown, and does nothing)"},
-		{jobYAML("comand: x"), "x.yaml:5:3: warning: j.comand: comand is not a key of a job (did you mean command? it is kept and shown, and does nothing)"},
-		{jobYAML("user: on"), "x.yaml:5:9: note: j.user: is on, as written (the Python program got True from YAML) (quote it: 'on')"},
-		{"saltpeter_config: {join: [a]}", "x.yaml:1:20: warning: saltpeter_config.join: join has no effect here: it differs from node to node, and these files are for the whole cluster (write join in /etc/saltpeter-node.yaml, or use --join or SALTPETER_JOIN on each node)"},
-		{"j:\n  schedule: '*/61 * * * *'\n  command: c\n  targets: a", `x.yaml:2:14: error: j.schedule: "*/61": the step is larger than the field's maximum 59 (write "0", the only value that it could match)`},
-		{"é: {schedule: '@daily', command: c, targets: {}}", "x.yaml:1:47: error: é.targets: is a mapping, expected a string (write a single string)"},
+			"x.yaml:1:10: error: j.min: 1:30 is 90 to the Python program (YAML reads it as base 60) and 1:30 to " +
+				"people (write min: 90 or min: '1:30')"},
+		{jobYAML("allow_overlap: sure"),
+			"x.yaml:5:18: warning: j.allow_overlap: overlap stays off: only the exact sentence turns it on (write " +
+				"allow_overlap: 'i know what i am doing!')"},
+		{jobYAML("utc: false"),
+			"x.yaml:5:8: warning: j.utc: has no effect: schedules are in UTC, as they always were (leave it out; " +
+				"write timezone: Europe/Bucharest for local time)"},
+		{jobYAML("excpt: holidays"),
+			"x.yaml:5:3: warning: j.excpt: excpt is not a key of a job: the job also runs on the days that you meant " +
+				"to skip (did you mean except? it is kept and shown, and does nothing)"},
+		{jobYAML("ulimit: 5"),
+			"x.yaml:5:3: warning: j.ulimit: ulimit is not a key of a job: the command has no limits (write limits? " +
+				"it is kept and shown, and does nothing)"},
+		{jobYAML("limit: 5\nlimits: {nofile: 5}"),
+			"x.yaml:5:3: warning: j.limit: limit is not a key of a job (did you mean limits? it is kept and shown, " +
+				"and does nothing)"},
+		{jobYAML("comand: x"),
+			"x.yaml:5:3: warning: j.comand: comand is not a key of a job (did you mean command? it is kept and " +
+				"shown, and does nothing)"},
+		{jobYAML("user: on"),
+			"x.yaml:5:9: note: j.user: is on, as written (the Python program got True from YAML) (quote it: 'on')"},
+		{"saltpeter_config: {join: [a]}",
+			"x.yaml:1:20: warning: saltpeter_config.join: join has no effect here: it differs from node to node, " +
+				"and these files are for the whole cluster (write join in /etc/saltpeter-node.yaml, " +
+				"or use --join or SALTPETER_JOIN on each node)"},
+		{"j:\n  schedule: '*/61 * * * *'\n  command: c\n  targets: a",
+			`x.yaml:2:14: error: j.schedule: "*/61": the step is larger than the field's maximum 59 (write "0", ` +
+				`the only value that it could match)`},
+		{"é: {schedule: '@daily', command: c, targets: {}}",
+			"x.yaml:1:47: error: é.targets: is a mapping, expected a string (write a single string)"},
 		{"a: &a [*a]", "x.yaml:1:8: error: a[0]: the anchor a contains itself (write the value out)"},
-		{"j:\n  hour: *\n", "x.yaml:2:9: error: j.hour: unquoted * starts a YAML alias (the Python program dropped this whole file) (write hour: '*')"},
+		{"j:\n  hour: *\n",
+			"x.yaml:2:9: error: j.hour: unquoted * starts a YAML alias (the Python program dropped this whole file) " +
+				"(write hour: '*')"},
 	}
 	for _, tt := range tests {
 		r := loadYAML(tt.text)
@@ -304,7 +381,9 @@ func TestProblemMessages(t *testing.T) {
 }
 
 func TestLoadRejectsEmptyTargets(t *testing.T) {
-	for _, keys := range []string{"targets: []", "targets: ''", "targets: ', ,'\ntarget_type: list", "targets:", "user: x"} {
+	for _, keys := range []string{
+		"targets: []", "targets: ''", "targets: ', ,'\ntarget_type: list", "targets:", "user: x",
+	} {
 		r := loadYAML("j:\n  schedule: '@daily'\n  command: c\n" + indent(keys))
 		if r.Counts.Errors != 1 || !strings.Contains(r.String(), "target") {
 			t.Errorf("%s gives\n%s", keys, r)
@@ -315,9 +394,12 @@ func TestLoadRejectsEmptyTargets(t *testing.T) {
 // The output of a configuration check may be visible to others, for example in a build log.
 func TestProblemsOmitPasswords(t *testing.T) {
 	for text, other := range map[string]string{
-		"saltpeter_config: {elasticsearch: 'https://ann:hunter2@es:9200'}\n":               "saltpeter_config: {elasticsearch: 'https://es'}\n",
-		"saltpeter_config: {elasticsearch: 'ann:hunter2@es:9200'}\n":                       "saltpeter_config: {elasticsearch: 'https://es'}\n",
-		"saltpeter_config: {salt_api: [{user: ann, password: hunter2}]}\n":                 "saltpeter_config: {salt_api: []}\n",
+		"saltpeter_config: {elasticsearch: 'https://ann:hunter2@es:9200'}\n": "saltpeter_config: " +
+			"{elasticsearch: 'https://es'}\n",
+		"saltpeter_config: {elasticsearch: 'ann:hunter2@es:9200'}\n": "saltpeter_config: " +
+			"{elasticsearch: 'https://es'}\n",
+		"saltpeter_config: {salt_api: [{user: ann, password: hunter2}]}\n": "saltpeter_config: " +
+			"{salt_api: []}\n",
 		"saltpeter_config:\n  opensearch: https://ann:hunter2@es: 9200\n":                  "",
 		jobYAML("env: {DB_PASSWORD: hunter2, X: }") + "  comand: curl ftp://a:hunter2@b\n": "",
 	} {
@@ -329,14 +411,23 @@ func TestProblemsOmitPasswords(t *testing.T) {
 }
 
 func TestLoadMergesSections(t *testing.T) {
-	a := File{"a.yaml", []byte("saltpeter_config: {heartbeat: 2, launcher: local}\nsaltpeter_maintenance: {machines: [b, a]}\n")}
-	b := File{"b.yaml", []byte("saltpeter_config: {launcher: local, auth: none}\nsaltpeter_maintenance: {global: true, machines: [b, c]}\n" + jobYAML(""))}
+	a := File{
+		"a.yaml",
+		[]byte("saltpeter_config: {heartbeat: 2, launcher: local}\nsaltpeter_maintenance: {machines: [b, a]}\n"),
+	}
+	b := File{
+		"b.yaml",
+		[]byte(
+			"saltpeter_config: {launcher: local, auth: none}\n" +
+				"saltpeter_maintenance: {global: true, machines: [b, c]}\n" + jobYAML("")),
+	}
 	r := new(parseCache).load([]File{a, b}, nil)
 	if !r.OK() {
 		t.Fatal(r)
 	}
 	s := r.Settings
-	if s.Heartbeat != 2*time.Second || s.Launcher != "local" || s.Auth != "none" || strings.Join(s.LocalMinions, " ") != "local-1 local-2 local-3" {
+	if s.Heartbeat != 2*time.Second || s.Launcher != "local" || s.Auth != "none" ||
+		strings.Join(s.LocalMinions, " ") != "local-1 local-2 local-3" {
 		t.Errorf("settings are %+v", s)
 	}
 	if got := string(s.Written); got != `{"heartbeat":2,"launcher":"local","auth":"none"}` {
@@ -350,9 +441,12 @@ func TestLoadMergesSections(t *testing.T) {
 // Maintenance values that the Python Saltpeter ignored must not be errors. A machine that is named in such a value is
 // put under maintenance.
 func TestMaintenanceAcceptsNonListValues(t *testing.T) {
-	for text, want := range map[string]string{"[]": "", "false": "", "''": "", "{machines: []}": "", "{machines: ''}": "", "{machines: web1}": "web1"} {
+	for text, want := range map[string]string{
+		"[]": "", "false": "", "''": "", "{machines: []}": "", "{machines: ''}": "", "{machines: web1}": "web1",
+	} {
 		r := loadYAML("saltpeter_maintenance: " + text + "\n" + jobYAML(""))
-		if !r.OK() || strings.Join(r.Maintenance.Machines, " ") != want || r.Counts.Warnings != len(r.Maintenance.Machines) {
+		if !r.OK() || strings.Join(r.Maintenance.Machines, " ") != want ||
+			r.Counts.Warnings != len(r.Maintenance.Machines) {
 			t.Errorf("%s gives %v\n%s", text, r.Maintenance.Machines, r)
 		}
 	}
@@ -439,12 +533,16 @@ func TestDigest(t *testing.T) {
 func TestParse(t *testing.T) {
 	files, _ := ReadDir("testdata/conflict")
 	slices.Reverse(files)
-	if got, want := Parse(files), Load("testdata/conflict"); len(files) < 2 || got.String() != want.String() || got.Digest != want.Digest {
+	if got, want := Parse(files), Load("testdata/conflict"); len(files) < 2 || got.String() != want.String() ||
+		got.Digest != want.Digest {
 		t.Errorf("%s", got)
 	}
 	good := File{"a.yaml", []byte("saltpeter_config: {}")}
 	for want, files := range map[string][]File{
-		"there is no file": nil, "b.yml: error: is not read": {good, {"b.yml", good.Data}}, "d/b.yaml: error: is not read": {good, {"d/b.yaml", good.Data}}, "a.yaml: error: appears twice": {good, good},
+		"there is no file":             nil,
+		"b.yml: error: is not read":    {good, {"b.yml", good.Data}},
+		"d/b.yaml: error: is not read": {good, {"d/b.yaml", good.Data}},
+		"a.yaml: error: appears twice": {good, good},
 	} {
 		if got := Parse(files); got.OK() || got.Digest != "" || !strings.Contains(got.String(), want) {
 			t.Errorf("want %s: %s", want, got)
@@ -471,8 +569,10 @@ func TestLoadRejectsAliasBomb(t *testing.T) {
 		t.Errorf("got %.500s", r)
 	}
 	long := "a: &a " + strings.Repeat("x", 1<<20) + "\n"
-	r = loadYAML(long + "b: {x: [" + strings.Repeat("*a , ", 20) + "]}\nc: {x: [" + strings.Repeat("*a , ", 20) + "]}\n")
-	if len(r.Problems) != 1 || r.Problems[0].String() != "x.yaml:1:1: error: anchors copy more than 32MiB into it (use fewer anchors)" {
+	r = loadYAML(
+		long + "b: {x: [" + strings.Repeat("*a , ", 20) + "]}\nc: {x: [" + strings.Repeat("*a , ", 20) + "]}\n")
+	if len(r.Problems) != 1 ||
+		r.Problems[0].String() != "x.yaml:1:1: error: anchors copy more than 32MiB into it (use fewer anchors)" {
 		t.Errorf("got %.500s", r)
 	}
 }
@@ -506,7 +606,8 @@ func TestSyntaxRecoveryReportsManyErrors(t *testing.T) {
 	}
 	b.WriteString(strings.Repeat("- @x\n", 2*maxSyntaxErrors))
 	r = loadYAML(b.String())
-	if last := r.Problems[len(r.Problems)-1]; r.Counts.Errors != maxSyntaxErrors+2 || !strings.Contains(last.Message, "it may have more mistakes") || r.Counts.Jobs != 51 {
+	if last := r.Problems[len(r.Problems)-1]; r.Counts.Errors != maxSyntaxErrors+2 ||
+		!strings.Contains(last.Message, "it may have more mistakes") || r.Counts.Jobs != 51 {
 		t.Errorf("%s, the last is %v", r.Summary(), last)
 	}
 }
@@ -520,7 +621,8 @@ func TestSyntaxRecoveryWithAnchors(t *testing.T) {
 		got = append(got, fmt.Sprintf("%d:%s", p.Line, p.Message))
 	}
 	want := "4:this is not YAML: a quote is opened and not closed, or the other way round|" +
-		"7:is on, as written (the Python program got True from YAML)|8:this is not YAML: expected a key with a colon here"
+		"7:is on, as written (the Python program got True from YAML)|8:this is not YAML: expected a key with a colon " +
+		"here"
 	if strings.Join(got, "|") != want || r.Counts.Jobs != 3 {
 		t.Errorf("%d jobs, %q", r.Counts.Jobs, got)
 	}
@@ -550,7 +652,8 @@ func TestLoadRejectsOversizedJob(t *testing.T) {
 		"targets: '*'\nparameters: {A: '" + long + "'}": "fewer parameters",
 	} {
 		r := loadYAML("j:\n  schedule: '@daily'\n  command: c\n" + indent(keys))
-		if r.OK() || !strings.Contains(r.Problems[0].Message, "the job is too large") || !strings.Contains(r.Problems[0].Hint, hint) {
+		if r.OK() || !strings.Contains(r.Problems[0].Message, "the job is too large") ||
+			!strings.Contains(r.Problems[0].Hint, hint) {
 			t.Errorf("got %.500s, want a hint at %s", r, hint)
 		}
 	}
@@ -567,9 +670,12 @@ func TestLoadRejectsOversizedSections(t *testing.T) {
 		return "['" + strings.Join(list, "', '") + "']"
 	}
 	for text, want := range map[string]string{
-		"saltpeter_config: {launcher: local, local_minions: " + names(9000, 10) + "}": "x.yaml:1:52: error: saltpeter_config.local_minions: the settings are too large",
-		"saltpeter_maintenance: {machines: " + names(2, maxItemSize+1) + "}":          "x.yaml:1:37: error: saltpeter_maintenance.machines[0]: has 32769 bytes",
-		"saltpeter_maintenance: {machines: " + names(maxMaintenanceNames+1, 6) + "}":  "x.yaml:1:35: error: saltpeter_maintenance.machines: more than 100000 machines",
+		"saltpeter_config: {launcher: local, local_minions: " + names(9000, 10) +
+			"}": "x.yaml:1:52: error: saltpeter_config.local_minions: the settings are too large",
+		"saltpeter_maintenance: {machines: " + names(2, maxItemSize+1) +
+			"}": "x.yaml:1:37: error: saltpeter_maintenance.machines[0]: has 32769 bytes",
+		"saltpeter_maintenance: {machines: " + names(maxMaintenanceNames+1, 6) +
+			"}": "x.yaml:1:35: error: saltpeter_maintenance.machines: more than 100000 machines",
 	} {
 		if r := loadYAML(text + "\n" + jobYAML("")); r.OK() || !strings.HasPrefix(r.Problems[0].String(), want) {
 			t.Errorf("got %.300s\nwant %s", r, want)
@@ -600,9 +706,14 @@ func TestSettingsValidation(t *testing.T) {
 			t.Errorf("%s gives\n%swant %q", tt.keys, r, tt.want)
 		}
 	}
-	r := loadYAML("saltpeter_config: {launcher: local, local_minions: [m1, m2], auth: none, api_read: open, heartbeat: 200ms, lost_after: 1s, " +
-		"silence_to_ping: 300ms, ping_timeout: 300ms, start_window: 1s, default_wrapper_path: /w, history_age: 7d, history_runs: 10, " +
-		"history_targets: 1000, output_total: 1GiB, feed_total: 64MiB, wrapper_identity: salt-key, debug: on, resolve_retry: 2s}\n")
+	r := loadYAML(
+		"saltpeter_config: {launcher: local, local_minions: [m1, m2], auth: none, api_read: open, heartbeat: 200ms, " +
+			"lost_after: 1s, " +
+			"silence_to_ping: 300ms, ping_timeout: 300ms, start_window: 1s, default_wrapper_path: /w, history_age: " +
+			"7d, " +
+			"history_runs: 10, " +
+			"history_targets: 1000, output_total: 1GiB, feed_total: 64MiB, wrapper_identity: salt-key, debug: on, " +
+			"resolve_retry: 2s}\n")
 	if !r.OK() || len(r.Problems) > 0 {
 		t.Errorf("good settings give\n%s", r)
 	}
@@ -623,7 +734,8 @@ func TestStartDirectNeedsThePythonWrapper(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := Load(dir)
-	if got := fmt.Sprint(r.Problems); !strings.Contains(got, "j.yaml:6:") || !strings.Contains(got, "use_wrapper: false") {
+	if got := fmt.Sprint(r.Problems); !strings.Contains(got, "j.yaml:6:") ||
+		!strings.Contains(got, "use_wrapper: false") {
 		t.Error(got)
 	}
 }
@@ -632,7 +744,14 @@ func TestStartDirectNeedsThePythonWrapper(t *testing.T) {
 func TestLoadWarnsAboutFilesInSubdirectories(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{
-		"jobs.yaml": sampleYAML, "teams/jobs.yaml": "", "teams/db/eu/jobs.yaml": "", "teams/db/old.yml": "", "teams/db/README.md": "", "teams/.git/x.yaml": "", "empty/notes.txt": "", ".cache/y.yaml": "",
+		"jobs.yaml":             sampleYAML,
+		"teams/jobs.yaml":       "",
+		"teams/db/eu/jobs.yaml": "",
+		"teams/db/old.yml":      "",
+		"teams/db/README.md":    "",
+		"teams/.git/x.yaml":     "",
+		"empty/notes.txt":       "",
+		".cache/y.yaml":         "",
 	} {
 		path := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -653,7 +772,10 @@ func TestLoadWarnsAboutFilesInSubdirectories(t *testing.T) {
 		got = append(got, p.File+": "+p.Message)
 	}
 	const text = ": is not read, and neither are the files in it: "
-	want := []string{"linked" + text + "linked/jobs.yaml", "teams" + text + "teams/db/eu/jobs.yaml, teams/db/old.yml, teams/jobs.yaml"}
+	want := []string{
+		"linked" + text + "linked/jobs.yaml",
+		"teams" + text + "teams/db/eu/jobs.yaml, teams/db/old.yml, teams/jobs.yaml",
+	}
 	if !r.OK() || !slices.Equal(got, want) {
 		t.Errorf("got  %q\nwant %q", got, want)
 	}

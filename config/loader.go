@@ -70,7 +70,8 @@ func (p *parsedFile) parse(f File) {
 	case top.kind == kindNull && p.errorCount > errorsBefore: // the whole document was already rejected
 		return
 	case top.kind != kindMap:
-		p.errorf(top.pos(), "", "write the name of a job, a colon, and its keys below", "the file is %s, expected a mapping of jobs", top.kind)
+		p.errorf(top.pos(), "", "write the name of a job, a colon, and its keys below",
+			"the file is %s, expected a mapping of jobs", top.kind)
 		return
 	}
 	for _, entry := range top.fields {
@@ -94,7 +95,8 @@ func (p *parsedFile) addEntry(f field) {
 	}
 	switch {
 	case f.val.kind != kindMap:
-		p.errorf(f.pos(), f.name, "indent its keys below it", "%s (the Python program dropped this whole file)", notMappingMessage(f))
+		p.errorf(f.pos(), f.name, "indent its keys below it", "%s (the Python program dropped this whole file)",
+			notMappingMessage(f))
 	case f.name == configKey:
 		p.configs = append(p.configs, f)
 	case f.name == maintenanceKey:
@@ -181,8 +183,11 @@ func (p *parsedFile) reportNonJob(f field) {
 	missing := missingKeys(f.val, "command", "targets")
 	synonym, hasSynonym := findSynonym(f.val, "schedule")
 	switch {
-	case slices.ContainsFunc(f.val.fields, func(child field) bool { return child.val.kind == kindMap && hasSchedule(child.val) }):
-		p.warnf(f.key.pos(), f.name, "begin their names at the left edge of the file", "is not a job, and its contents are ignored: jobs belong at the top level of a file")
+	case slices.ContainsFunc(f.val.fields, func(child field) bool {
+		return child.val.kind == kindMap && hasSchedule(child.val)
+	}):
+		p.warnf(f.key.pos(), f.name, "begin their names at the left edge of the file",
+			"is not a job, and its contents are ignored: jobs belong at the top level of a file")
 	case hasSchedule(f.val):
 		p.notef(f.key.pos(), f.name, "", "is not a job: %s missing (a template for anchors?)", joinWithIsOrAre(missing))
 	case len(missing) == 0 && hasSynonym && canonicalKey(synonym.name) == "every":
@@ -193,9 +198,12 @@ func (p *parsedFile) reportNonJob(f field) {
 		p.warnf(synonym.key.pos(), joinPath(f.name, synonym.name), hint,
 			"%s is not a job: every needs a schedule as well, from whose days it selects", f.name)
 	case len(missing) == 0 && hasSynonym:
-		p.warnf(synonym.key.pos(), joinPath(f.name, synonym.name), "write schedule: instead", "%s is not a job without a schedule: %s is not a known key", f.name, synonym.name)
+		p.warnf(synonym.key.pos(), joinPath(f.name, synonym.name), "write schedule: instead",
+			"%s is not a job without a schedule: %s is not a known key", f.name, synonym.name)
 	case len(missing) == 0 && !strings.HasPrefix(f.name, "."):
-		p.warnf(f.key.pos(), f.name, "add what is missing, or schedule:", "is not a job and is ignored, as before: %s missing", joinWithIsOrAre(missingKeys(f.val, requiredScheduleFields...)))
+		p.warnf(f.key.pos(), f.name, "add what is missing, or schedule:",
+			"is not a job and is ignored, as before: %s missing",
+			joinWithIsOrAre(missingKeys(f.val, requiredScheduleFields...)))
 	default:
 		p.notef(f.key.pos(), f.name, "", "has no schedule and is not a job (a template for anchors?)")
 	}
@@ -223,7 +231,8 @@ func (p *parsedFile) checkJobName(f field) bool {
 		return false
 	}
 	if f.name == saltpeter.ExecJob {
-		p.warnf(f.key.pos(), f.name, "rename the job", "spctl exec stores its runs under this name, and won't work while a job uses it")
+		p.warnf(f.key.pos(), f.name, "rename the job",
+			"spctl exec stores its runs under this name, and won't work while a job uses it")
 	}
 	return true
 }
@@ -259,7 +268,8 @@ func (l *loader) addFile(file *parsedFile) {
 	for _, entry := range file.jobs {
 		if previous, ok := l.jobsByName[entry.name]; ok {
 			pos := previous.key.pos()
-			l.errorf(entry.key.pos(), entry.name, "rename one of them", "the job is defined in %s:%d:%d too", pos.src.name, pos.line, pos.col)
+			l.errorf(entry.key.pos(), entry.name, "rename one of them", "the job is defined in %s:%d:%d too",
+				pos.src.name, pos.line, pos.col)
 			continue
 		}
 		l.jobsByName[entry.name] = entry.field
@@ -343,7 +353,12 @@ func (l *loader) mergedConfig() *value {
 	if len(l.configs) == 0 {
 		return nil
 	}
-	merged := &value{scalar: scalar{kind: kindMap}, src: l.configs[0].val.src, line: l.configs[0].val.line, charCol: l.configs[0].val.charCol}
+	merged := &value{
+		scalar:  scalar{kind: kindMap},
+		src:     l.configs[0].val.src,
+		line:    l.configs[0].val.line,
+		charCol: l.configs[0].val.charCol,
+	}
 	first := make(map[string]field)
 	for _, section := range l.configs {
 		if l.rejectOversized(section, "the settings are too large", "shorten them") {
@@ -359,7 +374,8 @@ func (l *loader) mergedConfig() *value {
 			if !bytes.Equal(previous.val.toJSON(), f.val.toJSON()) {
 				pos := previous.pos()
 				l.errorf(f.pos(), joinPath(configKey, f.name), "keep one of them",
-					"%s has a different value in %s:%d:%d (the Python program used either one)", f.name, pos.src.name, pos.line, pos.col)
+					"%s has a different value in %s:%d:%d (the Python program used either one)",
+					f.name, pos.src.name, pos.line, pos.col)
 			}
 		}
 	}

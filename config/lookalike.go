@@ -11,14 +11,22 @@ import (
 // lookalikes maps characters that web pages, chat programs and word processors insert to the ASCII text that the user
 // meant. YAML, shells and Salt treat these characters as ordinary letters.
 var lookalikes = map[rune]lookalike{
-	'\u00A0': {"a no-break space", " "}, '\u202F': {"a narrow no-break space", " "}, '\u2007': {"a figure space", " "}, '\u3000': {"a wide space", " "},
-	'\u2002': {"a wide space", " "}, '\u2003': {"a wide space", " "}, '\u2009': {"a thin space", " "}, '\u200A': {"a thin space", " "},
-	'\u200B': {"a zero-width space", ""}, '\u200C': {"a zero-width character", ""}, '\u2060': {"a zero-width character", ""},
-	'\uFEFF': {"a byte-order mark", ""}, '\u00AD': {"a soft hyphen", ""}, '\u200E': {"a text direction mark", ""}, '\u200F': {"a text direction mark", ""},
-	'\u2018': {"a curly quote", "'"}, '\u2019': {"a curly quote", "'"}, '\u201A': {"a curly quote", "'"}, '\u201B': {"a curly quote", "'"},
-	'\u201C': {"a curly quote", `"`}, '\u201D': {"a curly quote", `"`}, '\u201E': {"a curly quote", `"`}, '\u00AB': {"a curly quote", `"`}, '\u00BB': {"a curly quote", `"`},
-	'\u2010': {"a typographic hyphen", "-"}, '\u2011': {"a typographic hyphen", "-"}, '\u2013': {"a dash", "-"}, '\u2014': {"a dash", "--"}, '\u2212': {"a minus sign", "-"},
-	'\uFF1A': {"a full-width colon", ":"}, '\uFF0A': {"a full-width star", "*"}, '\uFF0C': {"a full-width comma", ","}, '\uFFFD': {"a character that was lost when the file was converted", ""},
+	'\u00A0': {"a no-break space", " "}, '\u202F': {"a narrow no-break space", " "}, '\u2007': {"a figure space", " "},
+	'\u3000': {"a wide space", " "},
+	'\u2002': {"a wide space", " "}, '\u2003': {"a wide space", " "}, '\u2009': {"a thin space", " "},
+	'\u200A': {"a thin space", " "},
+	'\u200B': {"a zero-width space", ""}, '\u200C': {"a zero-width character", ""},
+	'\u2060': {"a zero-width character", ""},
+	'\uFEFF': {"a byte-order mark", ""}, '\u00AD': {"a soft hyphen", ""}, '\u200E': {"a text direction mark", ""},
+	'\u200F': {"a text direction mark", ""},
+	'\u2018': {"a curly quote", "'"}, '\u2019': {"a curly quote", "'"}, '\u201A': {"a curly quote", "'"},
+	'\u201B': {"a curly quote", "'"},
+	'\u201C': {"a curly quote", `"`}, '\u201D': {"a curly quote", `"`}, '\u201E': {"a curly quote", `"`},
+	'\u00AB': {"a curly quote", `"`}, '\u00BB': {"a curly quote", `"`},
+	'\u2010': {"a typographic hyphen", "-"}, '\u2011': {"a typographic hyphen", "-"}, '\u2013': {"a dash", "-"},
+	'\u2014': {"a dash", "--"}, '\u2212': {"a minus sign", "-"},
+	'\uFF1A': {"a full-width colon", ":"}, '\uFF0A': {"a full-width star", "*"}, '\uFF0C': {"a full-width comma", ","},
+	'\uFFFD': {"a character that was lost when the file was converted", ""},
 }
 
 // lookalike describes a Unicode character that is easily mistaken for ASCII text, or is invisible. ascii is its
@@ -107,7 +115,8 @@ func (r *mapReader) cleanPastedText(f field, text string) string {
 		return text
 	}
 	if clean := trimLookalikes(text); clean != text && !f.val.quoted {
-		r.warn(f, fmt.Sprintf("write '%s'", strings.ReplaceAll(clean, "'", "''")), "%s is not part of the value, and is ignored", found.description)
+		r.warn(f, fmt.Sprintf("write '%s'", strings.ReplaceAll(clean, "'", "''")),
+			"%s is not part of the value, and is ignored", found.description)
 		text = clean
 		offset, found = findLookalike(text)
 		if offset < 0 {

@@ -37,7 +37,8 @@ func readMaintenance(rep *report, sections []field, known knownNames) (saltpeter
 	for _, f := range sections {
 		r := newMapReader(rep, f.val, maintenanceKey)
 		m.readGlobal(r)
-		m.out.Machines = append(m.out.Machines, m.readNames(r, "machines", known.machines, "no machine has this name")...)
+		m.out.Machines = append(m.out.Machines,
+			m.readNames(r, "machines", known.machines, "no machine has this name")...)
 		m.out.Groups = append(m.out.Groups, m.readNames(r, "groups", known.groups, "no job is in this group")...)
 		m.out.Jobs = append(m.out.Jobs, m.readNames(r, "jobs", known.jobs, "no job has this name")...)
 		r.forEachUnknownKey(func(f field) {
@@ -53,7 +54,8 @@ func readMaintenance(rep *report, sections []field, known knownNames) (saltpeter
 	}
 	switch {
 	case m.globalOn != nil && m.globalOff == nil:
-		m.notef(m.globalOn.pos(), joinPath(maintenanceKey, "global"), "remove it to resume", "nothing new starts on any machine while this is set")
+		m.notef(m.globalOn.pos(), joinPath(maintenanceKey, "global"), "remove it to resume",
+			"nothing new starts on any machine while this is set")
 	case m.globalOn != nil:
 		pos := m.globalOff.pos()
 		m.warnf(m.globalOn.pos(), joinPath(maintenanceKey, "global"), "remove one of them",
@@ -84,13 +86,16 @@ func (m *maintenanceReader) readGlobal(r *mapReader) {
 
 // readNames reads a list of machine, group or job names. It also splits strings at commas, because an operator who
 // writes "a, b" in a hurry means both.
-func (m *maintenanceReader) readNames(r *mapReader, key string, known map[string]bool, unknownMessage string) (out []string) {
+func (m *maintenanceReader) readNames(
+	r *mapReader, key string, known map[string]bool, unknownMessage string,
+) (out []string) {
 	f, ok := r.get(key)
 	if !ok || f.val.isEmptyOrFalse() {
 		return nil
 	}
 	if f.val.kind != kindList && f.val.kind != kindMap {
-		r.warn(f, fmt.Sprintf("write %s: [a, b]", key), "is a string, and puts that name under maintenance (the Python program ignored anything but a list)")
+		r.warn(f, fmt.Sprintf("write %s: [a, b]", key),
+			"is a string, and puts that name under maintenance (the Python program ignored anything but a list)")
 	}
 	seen := make(map[string]bool)
 	for item, text := range r.stringItems(key, true) {
@@ -117,7 +122,9 @@ func (m *maintenanceReader) readNames(r *mapReader, key string, known map[string
 }
 
 // warnIfUnknown warns if a name or pattern matches none of the known names. It does nothing if known is nil.
-func (m *maintenanceReader) warnIfUnknown(r *mapReader, f field, name string, known map[string]bool, unknownMessage string) {
+func (m *maintenanceReader) warnIfUnknown(
+	r *mapReader, f field, name string, known map[string]bool, unknownMessage string,
+) {
 	if known == nil || known[name] {
 		return
 	}

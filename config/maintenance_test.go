@@ -9,7 +9,8 @@ import (
 // Maintenance is read correctly even if the files have errors. The files of each case are named a.yaml, b.yaml and so
 // on.
 func TestLoadMaintenance(t *testing.T) {
-	const jobs = "backup: {schedule: never, command: c, targets: a, group: db}\nreport: {schedule: never, command: c, targets: a}\n"
+	const jobs = "backup: {schedule: never, command: c, targets: a, group: db}\n" +
+		"report: {schedule: never, command: c, targets: a}\n"
 	const local = "saltpeter_config: {launcher: local, local_minions: [web-1, web-2]}\n"
 	for _, c := range []struct {
 		files       string // the files' contents, separated by |
@@ -28,13 +29,18 @@ func TestLoadMaintenance(t *testing.T) {
 		{"saltpeter_maintenance: {global: 'true'}", "true [] [] []", ""},
 		{"saltpeter_maintenance: {global: “yes”}", "true [] [] []", ""},
 		{"Saltpeter-Maintenance: {Global: on}", "true [] [] []", "is read as saltpeter_maintenance"},
-		{"saltpeter_maintenance: {global: true}|saltpeter_maintenance: {global: false}", "true [] [] []", "a.yaml:1:33: warning: saltpeter_maintenance.global: nothing starts on any machine: global is true here, whatever b.yaml:1 says"},
+		{"saltpeter_maintenance: {global: true}|saltpeter_maintenance: {global: false}", "true [] [] []",
+			"a.yaml:1:33: warning: saltpeter_maintenance.global: nothing starts on any machine: global is true here, " +
+				"whatever b.yaml:1 says"},
 		{"saltpeter_maintenance: {machines: 'a, b'}", "false [a b] [] []", "write machines: [a, b]"},
 		{"saltpeter_maintenance: {machines: ['a,b', 'web-*']}", "false [a b web-*] [] []", ""},
 		{jobs + "|saltpeter_maintenance: {groups: [db, a], jobs: [backup, 're*']}", "false [] [a db] [backup re*]", ""},
-		{jobs + "|saltpeter_maintenance: {groups: [bd], jobs: [bakcup]}", "false [] [bd] [bakcup]", "bakcup: no job has this name (did you mean backup?)"},
-		{jobs + "|saltpeter_maintenance: {groups: [dbs]}", "false [] [dbs] []", "dbs: no job is in this group (did you mean db?)"},
-		{local + "saltpeter_maintenance: {machines: [web-1, web_2]}", "false [web-1 web_2] [] []", "machines[1]: web_2: no machine has this name (did you mean web-2?)"},
+		{jobs + "|saltpeter_maintenance: {groups: [bd], jobs: [bakcup]}", "false [] [bd] [bakcup]",
+			"bakcup: no job has this name (did you mean backup?)"},
+		{jobs + "|saltpeter_maintenance: {groups: [dbs]}", "false [] [dbs] []",
+			"dbs: no job is in this group (did you mean db?)"},
+		{local + "saltpeter_maintenance: {machines: [web-1, web_2]}", "false [web-1 web_2] [] []",
+			"machines[1]: web_2: no machine has this name (did you mean web-2?)"},
 		{local + "saltpeter_maintenance: {machines: ['db*']}", "false [db*] [] []", "db*: no machine has this name"},
 	} {
 		var files []File

@@ -64,35 +64,63 @@ func nodeOptions() []nodeOption {
 	return []nodeOption{
 		{"configdir", "c", "configuration directory", func(n *Node) any { return &n.ConfigDir }, checkNotEmpty},
 		{"logdir", "l", "log directory; empty = no job log files", func(n *Node) any { return &n.LogDir }, nil},
-		{"api", "a", "serve the HTTP API on all addresses, not only loopback", func(n *Node) any { return &n.API }, nil},
+		{"api", "a", "serve the HTTP API on all addresses, not only loopback",
+			func(n *Node) any { return &n.API }, nil},
 		{"port", "p", "HTTP API port", func(n *Node) any { return &n.APIPort }, nil},
 		{"websocket-port", "w", "port for wrappers", func(n *Node) any { return &n.WrapperPort }, nil},
-		{"websocket-host", "", "address to listen on for wrappers", func(n *Node) any { return &n.WebsocketHost }, checkListenAddress},
-		{"elasticsearch", "e", "Elasticsearch server for documents of runs", func(n *Node) any { return &n.Elasticsearch }, checkSearchURLs},
-		{"opensearch", "o", "OpenSearch server for documents of runs", func(n *Node) any { return &n.Opensearch }, checkSearchURLs},
-		{"index", "i", "index name for Elasticsearch and OpenSearch", func(n *Node) any { return &n.Index }, checkIndexName},
+		{"websocket-host", "", "address to listen on for wrappers", func(n *Node) any { return &n.WebsocketHost },
+			checkListenAddress},
+		{"elasticsearch", "e", "Elasticsearch server for documents of runs",
+			func(n *Node) any { return &n.Elasticsearch }, checkSearchURLs},
+		{"opensearch", "o", "OpenSearch server for documents of runs", func(n *Node) any { return &n.Opensearch },
+			checkSearchURLs},
+		{"index", "i", "index name for Elasticsearch and OpenSearch", func(n *Node) any { return &n.Index },
+			checkIndexName},
 		{"data-dir", "", "directory for this node's state", func(n *Node) any { return &n.DataDir }, checkNotEmpty},
-		{"local-state", "", "state directory for the machines that this host simulates", func(n *Node) any { return &n.LocalState }, checkNotEmpty},
+		{"local-state", "", "state directory for the machines that this host simulates",
+			func(n *Node) any { return &n.LocalState }, checkNotEmpty},
 		{"socket", "", "unix socket of the API", func(n *Node) any { return &n.Socket }, checkSocketPath},
-		{"bind", "", "address to listen on for API, wrappers, nodes and gossip", func(n *Node) any { return &n.Bind }, checkListenAddress},
-		{"name", "", "name of this node (default: the host's name)", func(n *Node) any { return &n.Name }, checkNodeName},
-		{"advertise", "", "address at which other nodes and wrappers reach this node", func(n *Node) any { return &n.Advertise }, checkHost},
-		{"join", "", "address of a node of the cluster to join (repeatable)", func(n *Node) any { return &n.Join }, checkHost},
-		{"key-file", "", "file with the cluster's key (default: in the data directory)", func(n *Node) any { return &n.KeyFile }, checkKeyFile},
-		{"node-file", "", "file with this node's own settings", func(n *Node) any { return &n.NodeFile }, checkNotEmpty},
+		{"bind", "", "address to listen on for API, wrappers, nodes and gossip", func(n *Node) any { return &n.Bind },
+			checkListenAddress},
+		{"name", "", "name of this node (default: the host's name)", func(n *Node) any { return &n.Name },
+			checkNodeName},
+		{"advertise", "", "address at which other nodes and wrappers reach this node",
+			func(n *Node) any { return &n.Advertise }, checkHost},
+		{"join", "", "address of a node of the cluster to join (repeatable)",
+			func(n *Node) any { return &n.Join }, checkHost},
+		{"key-file", "", "file with the cluster's key (default: in the data directory)",
+			func(n *Node) any { return &n.KeyFile }, checkKeyFile},
+		{"node-file", "", "file with this node's own settings", func(n *Node) any { return &n.NodeFile },
+			checkNotEmpty},
 		{"node-port", "", "port for other nodes", func(n *Node) any { return &n.NodePort }, nil},
 		{"gossip-port", "", "port for gossip (TCP and UDP)", func(n *Node) any { return &n.GossipPort }, nil},
-		{"raft-multiplier", "", "multiplier for timeouts between nodes, for slow links: 1 to 10", func(n *Node) any { return &n.RaftMultiplier }, checkRaftMultiplier},
-		{"salt-config", "", "directory with the configuration of the Salt master on this host", func(n *Node) any { return &n.SaltConfig }, checkNotEmpty},
-		{"salt-python", "", "Python that Salt is installed in (default: found by its salt-master program)", func(n *Node) any { return &n.SaltPython }, checkNotEmpty},
+		{"raft-multiplier", "", "multiplier for timeouts between nodes, for slow links: 1 to 10",
+			func(n *Node) any { return &n.RaftMultiplier }, checkRaftMultiplier},
+		{"salt-config", "", "directory with the configuration of the Salt master on this host",
+			func(n *Node) any { return &n.SaltConfig }, checkNotEmpty},
+		{"salt-python", "", "Python that Salt is installed in (default: found by its salt-master program)",
+			func(n *Node) any { return &n.SaltPython }, checkNotEmpty},
 	}
 }
 
 func defaultNode() Node {
 	s := saltpeter.DefaultSettings()
-	return Node{ConfigDir: DefaultConfigDir, LogDir: s.LogDir, APIPort: s.APIPort, WrapperPort: s.WrapperPort, WebsocketHost: s.WrapperBind,
-		Index: s.ElasticsearchIndex, DataDir: DefaultDataDir, Socket: DefaultSocket, NodeFile: DefaultNodeFile,
-		NodePort: defaultNodePort, GossipPort: defaultGossipPort, RaftMultiplier: 1, SaltConfig: "/etc/salt", sources: make(map[string]string)}
+	return Node{
+		ConfigDir:      DefaultConfigDir,
+		LogDir:         s.LogDir,
+		APIPort:        s.APIPort,
+		WrapperPort:    s.WrapperPort,
+		WebsocketHost:  s.WrapperBind,
+		Index:          s.ElasticsearchIndex,
+		DataDir:        DefaultDataDir,
+		Socket:         DefaultSocket,
+		NodeFile:       DefaultNodeFile,
+		NodePort:       defaultNodePort,
+		GossipPort:     defaultGossipPort,
+		RaftMultiplier: 1,
+		SaltConfig:     "/etc/salt",
+		sources:        make(map[string]string),
+	}
 }
 
 // AddFlags defines the node's flags and their defaults on fs.
@@ -140,7 +168,9 @@ func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []saltpeter.Problem) {
 	if n.Name == "" {
 		n.Name, _ = os.Hostname()
 		if n.Name == "" {
-			rep.addProblem(saltpeter.Problem{File: "name", Level: LevelError, Message: "the host has no name", Hint: "use --name"})
+			rep.addProblem(saltpeter.Problem{
+				File: "name", Level: LevelError, Message: "the host has no name", Hint: "use --name",
+			})
 		}
 	}
 	return n, rep.problems
@@ -173,14 +203,18 @@ func envByFlag(environ []string, rep *report) map[string]string {
 		if slices.Contains(known, name) {
 			if strings.HasPrefix(text, "tcp://") {
 				// Kubernetes and Docker set SALTPETER_PORT automatically if a service is named saltpeter.
-				rep.addProblem(saltpeter.Problem{File: name, Level: LevelWarning, Message: "is ignored: a container platform set it"})
+				rep.addProblem(saltpeter.Problem{
+					File: name, Level: LevelWarning, Message: "is ignored: a container platform set it",
+				})
 				continue
 			}
 			env[strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(name, envPrefix)), "_", "-")] = text
 			continue
 		}
 		if suggestion := suggest.Question(name, known); suggestion != "" {
-			rep.addProblem(saltpeter.Problem{File: name, Level: LevelWarning, Message: "no setting has this name", Hint: suggestion})
+			rep.addProblem(saltpeter.Problem{
+				File: name, Level: LevelWarning, Message: "no setting has this name", Hint: suggestion,
+			})
 		}
 	}
 	return env
@@ -263,7 +297,9 @@ func (n *Node) readNodeFile(rep *report, mustExist bool) {
 	case errors.Is(err, os.ErrNotExist) && !mustExist:
 		return
 	case err != nil:
-		rep.addProblem(saltpeter.Problem{File: n.NodeFile, Level: LevelError, Message: fmt.Sprintf("read file: %v", stripPath(err))})
+		rep.addProblem(saltpeter.Problem{
+			File: n.NodeFile, Level: LevelError, Message: fmt.Sprintf("read file: %v", stripPath(err)),
+		})
 		return
 	}
 	n.parseNodeFile(rep, data)

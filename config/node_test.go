@@ -47,7 +47,8 @@ func TestNodeDefaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n.ConfigDir != "/etc/saltpeter" || n.LogDir != "/var/log/saltpeter" || n.DataDir != "/var/lib/saltpeter" || n.Name != host ||
+	if n.ConfigDir != "/etc/saltpeter" || n.LogDir != "/var/log/saltpeter" || n.DataDir != "/var/lib/saltpeter" ||
+		n.Name != host ||
 		n.NodePort != 8890 || n.GossipPort != 8891 || n.Source("port") != "default" {
 		t.Errorf("defaults are %+v", n)
 	}
@@ -68,21 +69,42 @@ func TestNodeWithoutLogDir(t *testing.T) {
 
 // The command lines in existing service files must keep working.
 func TestNodeCommandLine(t *testing.T) {
-	n, problems := readNode(t, strings.Fields("-c /c -l /l -a -p 1 -w 2 --websocket-host 127.0.0.9 -e http://e:9200 -o https://o -i ix -v "+
-		"--data-dir /d --socket /s --bind 10.0.0.1 --name n1 --advertise n1.example:8890 --join a:1 --join b,c --key-file /k --node-port 3 --gossip-port 4"),
+	n, problems := readNode(t,
+		strings.Fields("-c /c -l /l -a -p 1 -w 2 --websocket-host 127.0.0.9 -e http://e:9200 -o https://o -i ix -v "+
+			"--data-dir /d --socket /s --bind 10.0.0.1 --name n1 --advertise n1.example:8890 --join a:1 --join b,c "+
+			"--key-file /k --node-port 3 --gossip-port 4"),
 		nil, "")
 	if problems != "" {
 		t.Error(problems)
 	}
-	want := Node{ConfigDir: "/c", LogDir: "/l", API: true, APIPort: 1, WrapperPort: 2, WebsocketHost: "127.0.0.9", Elasticsearch: "http://e:9200",
-		Opensearch: "https://o", Index: "ix", Version: true, DataDir: "/d", Socket: "/s", Bind: "10.0.0.1", Name: "n1", Advertise: "n1.example:8890",
-		KeyFile: "/k", NodePort: 3, GossipPort: 4}
+	want := Node{
+		ConfigDir:     "/c",
+		LogDir:        "/l",
+		API:           true,
+		APIPort:       1,
+		WrapperPort:   2,
+		WebsocketHost: "127.0.0.9",
+		Elasticsearch: "http://e:9200",
+		Opensearch:    "https://o",
+		Index:         "ix",
+		Version:       true,
+		DataDir:       "/d",
+		Socket:        "/s",
+		Bind:          "10.0.0.1",
+		Name:          "n1",
+		Advertise:     "n1.example:8890",
+		KeyFile:       "/k",
+		NodePort:      3,
+		GossipPort:    4,
+	}
 	if strings.Join(n.Join, " ") != "a:1 b c" || n.Source("data-dir") != "--data-dir" {
 		t.Errorf("join is %v, source %s", n.Join, n.Source("data-dir"))
 	}
 	if n.ConfigDir != want.ConfigDir || n.LogDir != want.LogDir || n.API != want.API || n.APIPort != want.APIPort ||
-		n.WrapperPort != want.WrapperPort || n.WebsocketHost != want.WebsocketHost || n.Elasticsearch != want.Elasticsearch ||
-		n.Opensearch != want.Opensearch || n.Index != want.Index || n.Version != want.Version || n.DataDir != want.DataDir ||
+		n.WrapperPort != want.WrapperPort || n.WebsocketHost != want.WebsocketHost ||
+		n.Elasticsearch != want.Elasticsearch ||
+		n.Opensearch != want.Opensearch || n.Index != want.Index || n.Version != want.Version ||
+		n.DataDir != want.DataDir ||
 		n.Socket != want.Socket || n.Bind != want.Bind || n.Name != want.Name || n.Advertise != want.Advertise ||
 		n.KeyFile != want.KeyFile || n.NodePort != want.NodePort || n.GossipPort != want.GossipPort {
 		t.Errorf("got %+v\nwant %+v", n, want)
@@ -109,7 +131,8 @@ func TestNodePrecedence(t *testing.T) {
 	for _, tt := range tests {
 		n, problems := readNode(t, tt.args, tt.env, tt.file)
 		if problems != "" || n.APIPort != tt.port || n.Source("port") != tt.source || n.Bind != tt.bind {
-			t.Errorf("%s: port %d from %s, bind %q, problems %q", tt.name, n.APIPort, n.Source("port"), n.Bind, problems)
+			t.Errorf("%s: port %d from %s, bind %q, problems %q",
+				tt.name, n.APIPort, n.Source("port"), n.Bind, problems)
 		}
 	}
 }
@@ -122,19 +145,29 @@ func TestNodeProblems(t *testing.T) {
 		want      string
 	}{
 		{"port", []string{"-p", "70000"}, nil, "", `--port: error: "70000" is not a port (allowed: 1 to 65535)`},
-		{"variable", nil, []string{"SALTPETER_WEBSOCKET_PORT=x"}, "", `SALTPETER_WEBSOCKET_PORT: error: "x" is not a port (allowed: 1 to 65535)`},
-		{"bool", nil, []string{"SALTPETER_API=perhaps"}, "", `SALTPETER_API: error: "perhaps" is neither true nor false`},
-		{"near variable", nil, []string{"SALTPETER_BINDD=x"}, "", "SALTPETER_BINDD: warning: no setting has this name (did you mean SALTPETER_BIND?)"},
-		{"Kubernetes", nil, []string{"SALTPETER_PORT=tcp://10.1.2.3:8888"}, "", "SALTPETER_PORT: warning: is ignored: a container platform set it"},
+		{"variable", nil, []string{"SALTPETER_WEBSOCKET_PORT=x"}, "",
+			`SALTPETER_WEBSOCKET_PORT: error: "x" is not a port (allowed: 1 to 65535)`},
+		{"bool", nil, []string{"SALTPETER_API=perhaps"}, "",
+			`SALTPETER_API: error: "perhaps" is neither true nor false`},
+		{"near variable", nil, []string{"SALTPETER_BINDD=x"}, "",
+			"SALTPETER_BINDD: warning: no setting has this name (did you mean SALTPETER_BIND?)"},
+		{"Kubernetes", nil, []string{"SALTPETER_PORT=tcp://10.1.2.3:8888"}, "",
+			"SALTPETER_PORT: warning: is ignored: a container platform set it"},
 		{"bind", []string{"--bind", "eth0"}, nil, "", `--bind: error: "eth0" is not an IP address`},
 		{"join", []string{"--join", "a:b"}, nil, "", `--join: error: "a:b" has no port from 1 to 65535`},
-		{"name", []string{"--name", "a b"}, nil, "", `--name: error: "a b" is not a valid node name (letters, digits, . _ -, at most 64)`},
-		{"socket", []string{"--socket", "/" + strings.Repeat("x", 120)}, nil, "", "--socket: error: a unix socket path can have at most 107 bytes"},
-		{"file absent", []string{"--node-file", "/nonexistent/n.yaml"}, nil, "", "/nonexistent/n.yaml: error: read file: no such file or directory"},
-		{"file key", nil, nil, "bindd: x", "NODE:1:1: error: bindd: bindd is not a setting of a node (did you mean bind?)"},
+		{"name", []string{"--name", "a b"}, nil, "",
+			`--name: error: "a b" is not a valid node name (letters, digits, . _ -, at most 64)`},
+		{"socket", []string{"--socket", "/" + strings.Repeat("x", 120)}, nil, "",
+			"--socket: error: a unix socket path can have at most 107 bytes"},
+		{"file absent", []string{"--node-file", "/nonexistent/n.yaml"}, nil, "",
+			"/nonexistent/n.yaml: error: read file: no such file or directory"},
+		{"file key", nil, nil, "bindd: x",
+			"NODE:1:1: error: bindd: bindd is not a setting of a node (did you mean bind?)"},
 		{"file value", nil, nil, "bind: eth0", `NODE:1:7: error: bind: "eth0" is not an IP address`},
-		{"file list", nil, nil, "[a]", "NODE:1:1: error: the file is a list, expected a mapping (for example, bind: 10.0.0.1)"},
-		{"file port", nil, nil, "port: 0", `NODE:1:7: error: port: is "0", expected a whole number from 1 to 65535 (allowed: 1 to 65535)`},
+		{"file list", nil, nil, "[a]",
+			"NODE:1:1: error: the file is a list, expected a mapping (for example, bind: 10.0.0.1)"},
+		{"file port", nil, nil, "port: 0",
+			`NODE:1:7: error: port: is "0", expected a whole number from 1 to 65535 (allowed: 1 to 65535)`},
 	}
 	for _, tt := range tests {
 		if _, problems := readNode(t, tt.args, tt.env, tt.file); problems != tt.want {
@@ -144,11 +177,15 @@ func TestNodeProblems(t *testing.T) {
 }
 
 func TestNodeFile(t *testing.T) {
-	n, problems := readNode(t, nil, nil, "name: n2\njoin: [a, 'b:8890']\ndata_dir: /d\napi: on\nkey_file: /k\nsocket: /s\nadvertise: 10.0.0.2\n")
-	if problems != "" || n.Name != "n2" || len(n.Join) != 2 || n.DataDir != "/d" || !n.API || n.KeyFile != "/k" || n.Source("api") != "NODE:4" {
+	n, problems := readNode(t, nil, nil,
+		"name: n2\njoin: [a, 'b:8890']\ndata_dir: /d\napi: on\nkey_file: /k\nsocket: /s\nadvertise: 10.0.0.2\n")
+	if problems != "" || n.Name != "n2" || len(n.Join) != 2 || n.DataDir != "/d" || !n.API || n.KeyFile != "/k" ||
+		n.Source("api") != "NODE:4" {
 		t.Errorf("%+v %s", n, problems)
 	}
-	for text, want := range map[string]int{"join: one": 1, "join: 'one,two:8890'": 2, "join: one, two": 2, "join: ['one,two', three]": 3} {
+	for text, want := range map[string]int{
+		"join: one": 1, "join: 'one,two:8890'": 2, "join: one, two": 2, "join: ['one,two', three]": 3,
+	} {
 		if n, problems := readNode(t, nil, nil, text+"\n"); problems != "" || len(n.Join) != want {
 			t.Errorf("%s: %+v %s", text, n, problems)
 		}
@@ -166,11 +203,15 @@ func TestEffective(t *testing.T) {
 	}{
 		{"default", "", nil, "127.0.0.1:8888 | 0.0.0.0:8889 0.0.0.0:8890 0.0.0.0:8891"},
 		{"-a", "-a", nil, "0.0.0.0:8888 | 0.0.0.0:8889 0.0.0.0:8890 0.0.0.0:8891"},
-		{"-a and bind", "-a --bind 10.0.0.1", nil, "127.0.0.1:8888 10.0.0.1:8888 | 10.0.0.1:8889 10.0.0.1:8890 10.0.0.1:8891"},
+		{"-a and bind", "-a --bind 10.0.0.1", nil,
+			"127.0.0.1:8888 10.0.0.1:8888 | 10.0.0.1:8889 10.0.0.1:8890 10.0.0.1:8891"},
 		{"bind without -a", "--bind 10.0.0.1", nil, "127.0.0.1:8888 | 10.0.0.1:8889 10.0.0.1:8890 10.0.0.1:8891"},
-		{"bind on loopback moves it", "--bind 127.0.0.5 -p 1 -w 2", nil, "127.0.0.5:1 | 127.0.0.5:2 127.0.0.5:8890 127.0.0.5:8891"},
-		{"and -a adds nothing", "--bind 127.0.0.5 -a", nil, "127.0.0.5:8888 | 127.0.0.5:8889 127.0.0.5:8890 127.0.0.5:8891"},
-		{"narrower flag", "--bind 10.0.0.1 --websocket-host 10.0.0.2", nil, "127.0.0.1:8888 | 10.0.0.2:8889 10.0.0.1:8890 10.0.0.1:8891"},
+		{"bind on loopback moves it", "--bind 127.0.0.5 -p 1 -w 2", nil,
+			"127.0.0.5:1 | 127.0.0.5:2 127.0.0.5:8890 127.0.0.5:8891"},
+		{"and -a adds nothing", "--bind 127.0.0.5 -a", nil,
+			"127.0.0.5:8888 | 127.0.0.5:8889 127.0.0.5:8890 127.0.0.5:8891"},
+		{"narrower flag", "--bind 10.0.0.1 --websocket-host 10.0.0.2", nil,
+			"127.0.0.1:8888 | 10.0.0.2:8889 10.0.0.1:8890 10.0.0.1:8891"},
 		{"IPv6", "-a --bind ::1", nil, "[::1]:8888 | [::1]:8889 [::1]:8890 [::1]:8891"},
 		{"all of IPv6", "-a --bind ::", nil, "[::]:8888 | [::]:8889 [::]:8890 [::]:8891"},
 		{"files", "", func(s *saltpeter.Settings) {
@@ -187,7 +228,8 @@ func TestEffective(t *testing.T) {
 			s.WrapperBind = "10.0.0.8"
 			s.WrapperPort = 2
 		}, "127.0.0.1:3 10.0.0.1:3 | 10.0.0.1:4 10.0.0.1:8890 10.0.0.1:8891"},
-		{"--api=false over files", "--api=false", func(s *saltpeter.Settings) { s.APIWS = true }, "127.0.0.1:8888 | 0.0.0.0:8889 0.0.0.0:8890 0.0.0.0:8891"},
+		{"--api=false over files", "--api=false", func(s *saltpeter.Settings) { s.APIWS = true },
+			"127.0.0.1:8888 | 0.0.0.0:8889 0.0.0.0:8890 0.0.0.0:8891"},
 	}
 	for _, tt := range tests {
 		n, problems := readNode(t, strings.Fields(tt.args), nil, "")
@@ -231,12 +273,14 @@ func TestOverride(t *testing.T) {
 	base.OpensearchIndex = "files"
 	base.LogDir = "/files"
 	n, _ := readNode(t, nil, nil, "")
-	if s := n.Override(base); s.Elasticsearch != "http://files" || s.OpensearchIndex != "files" || s.LogDir != "/files" {
+	if s := n.Override(base); s.Elasticsearch != "http://files" || s.OpensearchIndex != "files" ||
+		s.LogDir != "/files" {
 		t.Errorf("nothing given, but %+v", s)
 	}
 	n, _ = readNode(t, strings.Fields("-e http://e -o http://o -i ix -l /l"), nil, "")
 	s := n.Override(base)
-	if s.Elasticsearch != "http://e" || s.Opensearch != "http://o" || s.ElasticsearchIndex != "ix" || s.OpensearchIndex != "ix" || s.LogDir != "/files" {
+	if s.Elasticsearch != "http://e" || s.Opensearch != "http://o" || s.ElasticsearchIndex != "ix" ||
+		s.OpensearchIndex != "ix" || s.LogDir != "/files" {
 		t.Errorf("given, but %+v", s)
 	}
 }
@@ -249,7 +293,8 @@ func TestKeyFileRejectsLiteralKey(t *testing.T) {
 		if args == nil {
 			file = "Key-File: " + key + "\n"
 		}
-		if _, problems := readNode(t, args, nil, file); !strings.Contains(problems, "looks like the key itself") || strings.Contains(problems, key) {
+		if _, problems := readNode(t, args, nil, file); !strings.Contains(problems, "looks like the key itself") ||
+			strings.Contains(problems, key) {
 			t.Errorf("%s: %s", name, problems)
 		}
 	}

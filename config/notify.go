@@ -29,7 +29,10 @@ const (
 )
 
 // channelKeys lists the valid keys of a channel in saltpeter_notify.
-var channelKeys = []string{"email", "smtp", "from", "tls", "webhook", "webhook_file", "webhook_env", "body", "alertmanager", "user", "password_file", "password_env", "token_file", "token_env", "ca_file", "insecure"}
+var channelKeys = []string{
+	"email", "smtp", "from", "tls", "webhook", "webhook_file", "webhook_env", "body", "alertmanager", "user",
+	"password_file", "password_env", "token_file", "token_env", "ca_file", "insecure",
+}
 
 var channelNamePattern = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,64}$`)
 
@@ -45,9 +48,11 @@ func readChannels(rep *report, sections []field) []saltpeter.Channel {
 			switch {
 			case isDuplicate:
 				pos := previous.key.pos()
-				rep.errorf(f.key.pos(), path, "rename one of them", "the channel is defined in %s:%d:%d too", pos.src.name, pos.line, pos.col)
+				rep.errorf(f.key.pos(), path, "rename one of them", "the channel is defined in %s:%d:%d too",
+					pos.src.name, pos.line, pos.col)
 			case !channelNamePattern.MatchString(f.name):
-				rep.errorf(f.key.pos(), path, "letters, digits, . _ and - are allowed, 64 at most", "%s is not a valid channel name", printable(f.name))
+				rep.errorf(f.key.pos(), path, "letters, digits, . _ and - are allowed, 64 at most",
+					"%s is not a valid channel name", printable(f.name))
 			case f.val.kind != kindMap:
 				// Don't show the value, which may be a secret.
 				rep.errorf(f.key.pos(), path, channelHint, "is %s, expected a mapping", f.val.kind)
@@ -62,7 +67,8 @@ func readChannels(rep *report, sections []field) []saltpeter.Channel {
 		}
 	}
 	if len(channels) > maxChannels {
-		rep.errorf(sections[0].key.pos(), notifyKey, "", "there are %d channels (allowed: up to %d)", len(channels), maxChannels)
+		rep.errorf(sections[0].key.pos(), notifyKey, "", "there are %d channels (allowed: up to %d)",
+			len(channels), maxChannels)
 	}
 	slices.SortFunc(channels, func(a, b saltpeter.Channel) int { return strings.Compare(a.Name, b.Name) })
 	return channels
@@ -73,7 +79,11 @@ type channelReader struct{ *mapReader }
 
 func (r channelReader) readChannel(f field) saltpeter.Channel {
 	r.secret = true
-	c := saltpeter.Channel{Name: f.name, Kind: saltpeter.ChannelWebhook, Access: r.readCredentials("token", "write the user name for the receiver")}
+	c := saltpeter.Channel{
+		Name:   f.name,
+		Kind:   saltpeter.ChannelWebhook,
+		Access: r.readCredentials("token", "write the user name for the receiver"),
+	}
 	_, isEmail := r.mapping.field("email")
 	_, isAlertmanager := r.mapping.field("alertmanager")
 	switch {
@@ -101,7 +111,8 @@ func (r channelReader) readWebhook(f field, c *saltpeter.Channel) {
 		if err := checkWebhookURL(text); err != nil {
 			r.fail(urlField, "for example, https://chat.example/hook", "%v", err)
 		} else if isSecretURL(text) {
-			r.warn(urlField, "put it in a file that only the nodes can read, and write webhook_file: /path", "anyone who has this URL can post to the channel, and anyone who may read the configuration can see it")
+			r.warn(urlField, "put it in a file that only the nodes can read, and write webhook_file: /path",
+				"anyone who has this URL can post to the channel, and anyone who may read the configuration can see it")
 		}
 		c.URLs = []string{text}
 	}
@@ -109,7 +120,8 @@ func (r channelReader) readWebhook(f field, c *saltpeter.Channel) {
 		r.warnIfWorldReadable(f, c.URLFile)
 	}
 	if countNonEmpty(c.URLFile, c.URLEnv, r.readString("webhook", "")) != 1 {
-		r.errorf(f.key.pos(), r.path, channelHint, "needs one of email, alertmanager, webhook, webhook_file and webhook_env")
+		r.errorf(f.key.pos(), r.path, channelHint,
+			"needs one of email, alertmanager, webhook, webhook_file and webhook_env")
 	}
 }
 
@@ -192,7 +204,8 @@ func (r channelReader) readBody() json.RawMessage {
 	}
 	os.Expand(string(text), func(variable string) string {
 		if variable != "$" && !slices.Contains(saltpeter.ChannelWords, variable) {
-			r.fail(f, "known: $"+strings.Join(saltpeter.ChannelWords, ", $")+"; $$ stands for $", "there is no $%s", variable)
+			r.fail(f, "known: $"+strings.Join(saltpeter.ChannelWords, ", $")+"; $$ stands for $", "there is no $%s",
+				variable)
 		}
 		return ""
 	})
@@ -217,7 +230,9 @@ func (n *notifyDefaults) channelsFor(group string) []string {
 
 // readNotify reads the default notification channels, which are either one list for all jobs or a list per group.
 func (r settingsReader) readNotify() {
-	r.settings.notify = notifyDefaults{groups: make(map[string][]string), notifyAfter: r.readInt("notify_after", 0, 1, maxNotifyAfter)}
+	r.settings.notify = notifyDefaults{
+		groups: make(map[string][]string), notifyAfter: r.readInt("notify_after", 0, 1, maxNotifyAfter),
+	}
 	f, ok := r.get("notify")
 	if !ok {
 		return
@@ -226,7 +241,8 @@ func (r settingsReader) readNotify() {
 		r.settings.notify.groups["*"] = r.readChannelNames(f, r.settings.Channels)
 	}
 	for _, group := range f.val.fields {
-		r.settings.notify.groups[group.name] = r.readChannelNames(field{"notify." + group.name, group.key, group.val}, r.settings.Channels)
+		r.settings.notify.groups[group.name] = r.readChannelNames(field{"notify." + group.name, group.key, group.val},
+			r.settings.Channels)
 		r.settings.notify.groupFields = append(r.settings.notify.groupFields, field{group.name, group.key, group.key})
 	}
 	r.settings.Notify = r.settings.notify.groups["*"]
@@ -266,7 +282,12 @@ func (r *mapReader) readChannelNames(f field, known []saltpeter.Channel) []strin
 	if f.val.isEmptyOrFalse() {
 		return nil
 	}
-	sub := &mapReader{report: r.report, mapping: &value{fields: []field{{f.name, f.key, f.val}}}, path: r.path, used: map[string]bool{}}
+	sub := &mapReader{
+		report:  r.report,
+		mapping: &value{fields: []field{{f.name, f.key, f.val}}},
+		path:    r.path,
+		used:    map[string]bool{},
+	}
 	// This was already reported as an error, and the search below would be slow.
 	if len(known) > maxChannels {
 		return nil
@@ -308,7 +329,8 @@ func (l *loader) checkChannelsUsed(s *settings, jobs []*saltpeter.Job) {
 	for _, section := range l.channels {
 		for _, f := range section.val.fields {
 			if channelNamePattern.MatchString(f.name) && !used[f.name] {
-				l.warnf(f.key.pos(), joinPath(notifyKey, f.name), fmt.Sprintf("write notify: [%s] in %s, or in a job", f.name, configKey), "this channel is unused: no notify names it")
+				l.warnf(f.key.pos(), joinPath(notifyKey, f.name), fmt.Sprintf("write notify: [%s] in %s, or in a job",
+					f.name, configKey), "this channel is unused: no notify names it")
 			}
 		}
 	}
@@ -320,7 +342,8 @@ func (l *loader) checkNotifyGroups(defaults *notifyDefaults, known map[string]bo
 	m := maintenanceReader{report: &l.report}
 	for _, f := range defaults.groupFields {
 		if f.name != "*" {
-			m.warnIfUnknown(newMapReader(&l.report, &value{}, joinPath(configKey, "notify")), f, f.name, known, "no job is in this group")
+			m.warnIfUnknown(newMapReader(&l.report, &value{}, joinPath(configKey, "notify")), f, f.name, known,
+				"no job is in this group")
 		}
 	}
 }

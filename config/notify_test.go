@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-const twoChannels = "saltpeter_notify:\n  ops: {webhook: 'https://ops.example/hook'}\n  chat: {webhook_file: /slack, token_env: T, body: {text: $title, n: [1, $$]}}\n"
+const twoChannels = "saltpeter_notify:\n  ops: {webhook: 'https://ops.example/hook'}\n" +
+	"  chat: {webhook_file: /slack, token_env: T, body: {text: $title, n: [1, $$]}}\n"
 
 func TestWebhookChannels(t *testing.T) {
 	r := loadYAML(twoChannels)
@@ -14,7 +15,8 @@ func TestWebhookChannels(t *testing.T) {
 		t.Fatal(r)
 	}
 	chat, ops := r.Settings.Channels[0], r.Settings.Channels[1]
-	if chat.Name != "chat" || chat.URLFile != "/slack" || chat.Access.APIKeyEnv != "T" || string(chat.Body) != `{"text":"$title","n":[1,"$$"]}` {
+	if chat.Name != "chat" || chat.URLFile != "/slack" || chat.Access.APIKeyEnv != "T" ||
+		string(chat.Body) != `{"text":"$title","n":[1,"$$"]}` {
 		t.Errorf("%+v", chat)
 	}
 	if ops.Name != "ops" || !slices.Equal(ops.URLs, []string{"https://ops.example/hook"}) || ops.Body != nil {
@@ -26,13 +28,16 @@ func TestWebhookChannels(t *testing.T) {
 }
 
 func TestEmailAndAlertmanagerChannels(t *testing.T) {
-	r := loadYAML("saltpeter_notify:\n  a: {email: [a@b.c, d@e.f], smtp: 'm.example:587', user: u, password_env: P}\n  b: {email: root@localhost}\n" +
-		"  c: {alertmanager: 'http://am:9093', token_file: /t}\n")
+	r := loadYAML(
+		"saltpeter_notify:\n  a: {email: [a@b.c, d@e.f], smtp: 'm.example:587', user: u, password_env: P}\n" +
+			"  b: {email: root@localhost}\n" +
+			"  c: {alertmanager: 'http://am:9093', token_file: /t}\n")
 	if !r.OK() || r.Counts.Warnings != 0 {
 		t.Fatal(r)
 	}
 	c := r.Settings.Channels
-	if c[0].Kind != "email" || c[0].Plain || len(c[0].To) != 2 || c[0].Server != "m.example:587" || !c[1].Plain || c[1].Server != "localhost:25" || c[2].Kind != "alertmanager" || c[2].Access.APIKeyFile != "/t" {
+	if c[0].Kind != "email" || c[0].Plain || len(c[0].To) != 2 || c[0].Server != "m.example:587" || !c[1].Plain ||
+		c[1].Server != "localhost:25" || c[2].Kind != "alertmanager" || c[2].Access.APIKeyFile != "/t" {
 		t.Errorf("%+v", c)
 	}
 	for entry, want := range map[string]string{
@@ -62,17 +67,22 @@ func TestChannelProblems(t *testing.T) {
 		"{webhook: 'https://b/', body: {a: ${text}}}":          "error",
 		"{webhook: 'https://b/', user: x}":                     "needs a user with password_file",
 	} {
-		if r := loadYAML("saltpeter_notify:\n  ops: " + entry + "\n"); r.OK() || !strings.Contains(r.String(), want) || (strings.Contains(r.String(), "hunter2") && entry != "hunter2") {
+		if r := loadYAML("saltpeter_notify:\n  ops: " + entry + "\n"); r.OK() || !strings.Contains(r.String(), want) ||
+			(strings.Contains(r.String(), "hunter2") && entry != "hunter2") {
 			t.Errorf("%s:\n%s", entry, r)
 		}
 	}
 	for _, secret := range []string{"https://hooks.slack.com/services/T0/B0/x", "https://x.example/?sig=1"} {
-		if r := loadYAML("saltpeter_notify: {ops: {webhook: '" + secret + "'}}\n"); !r.OK() || !strings.Contains(r.String(), "anyone who has this URL") {
+		if r := loadYAML("saltpeter_notify: {ops: {webhook: '" + secret + "'}}\n"); !r.OK() ||
+			!strings.Contains(r.String(), "anyone who has this URL") {
 			t.Errorf("%s:\n%s", secret, r)
 		}
 	}
-	r := new(parseCache).load([]File{{"a.yaml", []byte(twoChannels)}, {"b.yaml", []byte("saltpeter_notify:\n  ops: {webhook: 'https://b/'}\n")}}, nil)
-	if r.OK() || !strings.Contains(r.String(), "b.yaml:2:3: error: saltpeter_notify.ops: the channel is defined in a.yaml:2:3 too") {
+	r := new(parseCache).load([]File{
+		{"a.yaml", []byte(twoChannels)}, {"b.yaml", []byte("saltpeter_notify:\n  ops: {webhook: 'https://b/'}\n")},
+	}, nil)
+	if r.OK() || !strings.Contains(r.String(),
+		"b.yaml:2:3: error: saltpeter_notify.ops: the channel is defined in a.yaml:2:3 too") {
 		t.Error(r)
 	}
 }
@@ -100,7 +110,8 @@ func TestNotifyPrecedence(t *testing.T) {
 			continue
 		}
 		if j := mustFindJob(t, r, "j"); !slices.Equal(j.Notify, test.want) || j.NotifyAfter != test.after {
-			t.Errorf("%s, %s: %v after %d, want %v after %d", test.config, test.keys, j.Notify, j.NotifyAfter, test.want, test.after)
+			t.Errorf("%s, %s: %v after %d, want %v after %d",
+				test.config, test.keys, j.Notify, j.NotifyAfter, test.want, test.after)
 		}
 		hasDefault := strings.Contains(test.config, "notify: [ops]") || strings.Contains(test.config, "'*'")
 		if hasDefault != slices.Equal(r.Settings.Notify, []string{"ops"}) {
@@ -108,13 +119,27 @@ func TestNotifyPrecedence(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		twoChannels + jobYAML("notify: [opps]"):                                        "x.yaml:8:12: error: j.notify[0]: there is no channel opps in saltpeter_notify (did you mean ops?)",
-		jobYAML("notify: ops"):                                                         "warning: j.notify: nobody is notified: there is no channel in saltpeter_notify (for example, saltpeter_notify",
-		twoChannels + "saltpeter_config: {notify: {y: [ops]}}\n" + jobYAML(""):         "warning: saltpeter_config.notify.y: y: no job is in this group",
-		twoChannels + "saltpeter_config: {notify: {x: [other]}}\n" + jobYAML(""):       "there is no channel other in saltpeter_notify (known: chat, ops)",
-		twoChannels + "saltpeter_config: {notify: [chat]}\n" + jobYAML(""):             "warning: saltpeter_notify.ops: this channel is unused: no notify names it (write notify: [ops] in saltpeter_config, or in a job)",
-		"saltpeter_config: {saltpeter_notify: {}}\n" + jobYAML(""):                     "warning: saltpeter_config.saltpeter_notify: has no effect here (move it to the left margin, beside saltpeter_config)",
-		strings.Replace(twoChannels, "saltpeter_notify", "saltpeter_notifi", 1) + "\n": "did you mean saltpeter_notify?",
+		twoChannels +
+			jobYAML(
+				"notify: [opps]"): "x.yaml:8:12: error: j.notify[0]: there is no channel opps in saltpeter_notify " +
+			"(did you mean ops?)",
+		jobYAML(
+			"notify: ops"): "warning: j.notify: nobody is notified: there is no channel in saltpeter_notify (for " +
+			"example, saltpeter_notify",
+		twoChannels + "saltpeter_config: {notify: {y: [ops]}}\n" +
+			jobYAML(""): "warning: saltpeter_config.notify.y: y: no job is in this group",
+		twoChannels + "saltpeter_config: {notify: {x: [other]}}\n" +
+			jobYAML(""): "there is no channel other in saltpeter_notify (known: chat, ops)",
+		twoChannels + "saltpeter_config: {notify: [chat]}\n" +
+			jobYAML(
+				""): "warning: saltpeter_notify.ops: this channel is unused: no notify names it (write notify: " +
+			"[ops] in saltpeter_config, or in a job)",
+		"saltpeter_config: {saltpeter_notify: {}}\n" +
+			jobYAML(
+				""): "warning: saltpeter_config.saltpeter_notify: has no effect here (move it to the left margin, " +
+			"beside saltpeter_config)",
+		strings.Replace(twoChannels, "saltpeter_notify", "saltpeter_notifi", 1) +
+			"\n": "did you mean saltpeter_notify?",
 	} {
 		r, problems := loadYAML(text), ""
 		for _, p := range r.Problems {
@@ -129,7 +154,8 @@ func TestNotifyPrecedence(t *testing.T) {
 // Without channels, settings and jobs keep their original encoding, so that older nodes accept them.
 func TestEncodingUnchangedWithoutChannels(t *testing.T) {
 	r := loadYAML("saltpeter_config: {kill_grace: 3}\n" + jobYAML(""))
-	if j := mustEncode(t, mustFindJob(t, r, "j")); strings.Contains(j, "notify") || r.Settings.Channels != nil || r.Settings.Notify != nil {
+	if j := mustEncode(t, mustFindJob(t, r, "j")); strings.Contains(j, "notify") || r.Settings.Channels != nil ||
+		r.Settings.Notify != nil {
 		t.Errorf("%s\n%+v", j, r.Settings)
 	}
 }

@@ -12,7 +12,10 @@ import (
 
 // reservedVariables can't be job parameters, because they change how programs are found or run. Any user who may start
 // the job could use them to run arbitrary code.
-var reservedVariables = []string{"PATH", "IFS", "ENV", "BASH_ENV", "SHELLOPTS", "BASHOPTS", "PS4", "PYTHONPATH", "PERL5LIB", "PERL5OPT", "RUBYOPT", "NODE_OPTIONS"}
+var reservedVariables = []string{
+	"PATH", "IFS", "ENV", "BASH_ENV", "SHELLOPTS", "BASHOPTS", "PS4", "PYTHONPATH", "PERL5LIB", "PERL5OPT", "RUBYOPT",
+	"NODE_OPTIONS",
+}
 
 // readParameters reads the variables that a manual run may set, and the pattern that each value must match.
 func (r jobReader) readParameters() {
@@ -21,7 +24,8 @@ func (r jobReader) readParameters() {
 		return
 	}
 	if f.val.kind != kindMap {
-		r.fail(f, `write parameters: {VERSION: '\d+\.\d+'}`, "is %s, expected a pattern for each variable", f.val.describe())
+		r.fail(f, `write parameters: {VERSION: '\d+\.\d+'}`, "is %s, expected a pattern for each variable",
+			f.val.describe())
 		return
 	}
 	r.job.Parameters = make(map[string]string, len(f.val.fields))
@@ -32,15 +36,19 @@ func (r jobReader) readParameters() {
 		defaultValue, hasDefault := r.job.Env[param.name]
 		switch {
 		case !variableNamePattern.MatchString(param.name):
-			r.errorf(param.key.pos(), path, "write letters, digits and _", "%s is not a valid variable name", printable(param.name))
-		case strings.HasPrefix(param.name, "SP_"), strings.HasPrefix(param.name, "LD_"), slices.Contains(reservedVariables, param.name):
+			r.errorf(param.key.pos(), path, "write letters, digits and _", "%s is not a valid variable name",
+				printable(param.name))
+		case strings.HasPrefix(param.name, "SP_"), strings.HasPrefix(param.name, "LD_"),
+			slices.Contains(reservedVariables, param.name):
 			r.errorf(param.key.pos(), path, "use another name", "%s changes which programs run", param.name)
 		case isSecret:
 			r.errorf(param.key.pos(), path, "leave one out", "is in secrets too")
 		case param.val.kind == kindMap || param.val.kind == kindList || param.val.text == "":
-			r.errorf(param.pos(), path, "write '.*' for any text", "is %s, expected a pattern for the whole value", param.val.describe())
+			r.errorf(param.pos(), path, "write '.*' for any text", "is %s, expected a pattern for the whole value",
+				param.val.describe())
 		case err != nil:
-			r.errorf(param.pos(), path, "see https://github.com/google/re2/wiki/Syntax", "is not a valid pattern: %v", err)
+			r.errorf(param.pos(), path, "see https://github.com/google/re2/wiki/Syntax",
+				"is not a valid pattern: %v", err)
 		case hasDefault && !pattern.MatchString(defaultValue):
 			r.errorf(param.pos(), path, "change one of them", "does not match the default in env")
 		default:
@@ -50,13 +58,15 @@ func (r jobReader) readParameters() {
 	manualOnly := r.job.Schedule.Written == cronexpr.Never && len(r.job.Before()) == 0 && r.job.AfterFailure == ""
 	for _, name := range slices.Sorted(maps.Keys(r.job.Parameters)) {
 		if _, hasDefault := r.job.Env[name]; !hasDefault && !manualOnly {
-			r.fail(f, "write its default: env: {"+name+": …}, or schedule: never", "%s has no value unless someone gives one", name)
+			r.fail(f, "write its default: env: {"+name+": …}, or schedule: never",
+				"%s has no value unless someone gives one", name)
 		}
 	}
 	isParameter := func(name string) bool { return r.job.Parameters[name] != "" }
 	if name := script.Unquoted(r.job.Command, isParameter); name != "" {
 		command, _ := r.get("command")
-		r.warn(command, `write "$`+name+`"`, "$%s is not quoted: the shell splits its value at spaces and expands * to file names", name)
+		r.warn(command, `write "$`+name+`"`,
+			"$%s is not quoted: the shell splits its value at spaces and expands * to file names", name)
 	}
 }
 

@@ -28,7 +28,13 @@ func parseSource(src *source, rep *report) *yaml.Node {
 	text := working.joinLines(0, len(working.lines))
 	root, secondDocLine, err := parseYAML(text)
 	if err != nil {
-		recovery := syntaxRecovery{source: &working, original: src, rep: rep, budget: len(text) + maxReparseBytes, anchors: make(map[string]bool)}
+		recovery := syntaxRecovery{
+			source:   &working,
+			original: src,
+			rep:      rep,
+			budget:   len(text) + maxReparseBytes,
+			anchors:  make(map[string]bool),
+		}
 		recovery.run()
 		root, secondDocLine, err = parseYAML(working.joinLines(0, len(working.lines)))
 		// Each entry parses on its own, but the file as a whole does not.

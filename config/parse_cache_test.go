@@ -17,7 +17,8 @@ var yamlFragments = []string{
 	"job-%s: {after: job-b, command: 'a | b', targets: 'm1,m2', target_type: list, group: f1}\n",
 	"job-%s: {min: 1, hour: 1, dom: 1, mon: 1, dow: 1, command: 'echo $SP_USER', targets: '*', utc: true, x: 1}\n",
 	"job-%s: {schedule: 'no', command: c}\n",
-	"base: &base {command: c, targets: m1, usr: root, env: {A: }}\njob-%s: {<<: *base, schedule: '@hourly'}\njob-e: {<<: *base, schedule: '@weekly'}\n",
+	"base: &base {command: c, targets: m1, usr: root, env: {A: }}\njob-%s: {<<: *base, schedule: '@hourly'}\n" +
+		"job-e: {<<: *base, schedule: '@weekly'}\n",
 	"saltpeter_config: {launcher: local, default_wrapper_path: /%s}\n",
 	"saltpeter_config: {launcher: local, local_minions: [m1, m2], kill_grace: 5s}\n",
 	"saltpeter_config: {notify: {f1: ops, f9: ops}}\n",
@@ -71,7 +72,10 @@ func TestParseCacheMatchesFreshLoad(t *testing.T) {
 func TestParseCacheRereadsOnlyChangedFile(t *testing.T) {
 	var files []File
 	for i := range 100 {
-		files = append(files, File{fmt.Sprintf("f%02d.yaml", i), fmt.Appendf(nil, "j%02d: {schedule: '@daily', command: c, targets: '*'}\n", i)})
+		files = append(files, File{
+			fmt.Sprintf("f%02d.yaml", i),
+			fmt.Appendf(nil, "j%02d: {schedule: '@daily', command: c, targets: '*'}\n", i),
+		})
 	}
 	cache := new(parseCache)
 	before := cache.load(files, nil)

@@ -51,11 +51,13 @@ func (n *Node) AdvertiseNode(lookup func(host string) ([]string, error)) (string
 	hint := "give --advertise ADDRESS, or --bind ADDRESS"
 	addrs, err := lookup(n.Name)
 	if err != nil {
-		return "", saltpeter.Errorf(saltpeter.CodeConfig, "other nodes can't reach this one by its name %s: %w", n.Name, err).WithHint("%s", hint)
+		return "", saltpeter.Errorf(saltpeter.CodeConfig, "other nodes can't reach this one by its name %s: %w",
+			n.Name, err).WithHint("%s", hint)
 	}
 	for _, addr := range addrs {
 		if isLoopback(addr) {
-			return "", saltpeter.Errorf(saltpeter.CodeConfig, "other nodes can't reach this one by its name %s, which is %s", n.Name, addr).WithHint("%s", hint)
+			return "", saltpeter.Errorf(saltpeter.CodeConfig,
+				"other nodes can't reach this one by its name %s, which is %s", n.Name, addr).WithHint("%s", hint)
 		}
 	}
 	if len(addrs) == 0 {

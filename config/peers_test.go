@@ -36,7 +36,13 @@ func TestAdvertiseNode(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			n := Node{Name: tt.name, Bind: tt.bind, Advertise: tt.advertise, NodePort: defaultNodePort, sources: map[string]string{}}
+			n := Node{
+				Name:      tt.name,
+				Bind:      tt.bind,
+				Advertise: tt.advertise,
+				NodePort:  defaultNodePort,
+				sources:   map[string]string{},
+			}
 			if tt.bind != "" {
 				n.sources["bind"] = "--bind"
 			}

@@ -46,7 +46,8 @@ func (r jobReader) wrapperDisabled() bool {
 
 // legacyVariablePattern matches the environment variables that the Python Saltpeter passed to commands and that are no
 // longer set.
-var legacyVariablePattern = regexp.MustCompile(`\bSP_(?:COMMAND|TIMEOUT|CWD|USER|LOCKFILE|ALLOW_OVERLAP|WEBSOCKET_URL|WRAPPER_LOGLEVEL|WRAPPER_LOGDIR)\b=?`)
+var legacyVariablePattern = regexp.MustCompile(
+	`\bSP_(?:COMMAND|TIMEOUT|CWD|USER|LOCKFILE|ALLOW_OVERLAP|WEBSOCKET_URL|WRAPPER_LOGLEVEL|WRAPPER_LOGDIR)\b=?`)
 
 // noteLegacyVariables reports each variable in the command that only the Python Saltpeter set, and suggests a
 // replacement.
@@ -64,7 +65,10 @@ func (r jobReader) noteLegacyVariables() {
 		}
 		seen[name] = true
 		replacement := map[string]string{
-			"SP_TIMEOUT": strconv.Itoa(int(r.job.Timeout.Seconds())), "SP_CWD": "$PWD", "SP_USER": "$(id -un)", "SP_COMMAND": "the intended text",
+			"SP_TIMEOUT": strconv.Itoa(int(r.job.Timeout.Seconds())),
+			"SP_CWD":     "$PWD",
+			"SP_USER":    "$(id -un)",
+			"SP_COMMAND": "the intended text",
 		}[name]
 		hint := "there is no replacement: remove it"
 		if replacement != "" {
@@ -77,10 +81,13 @@ func (r jobReader) noteLegacyVariables() {
 }
 
 // legacyKeys lists keys that are common in files written for the Python Saltpeter and rare in other files.
-var legacyKeys = []string{"elasticsearch", "opensearch", "default_wrapper_loglevel", "default_saltpeter_server_host", "utc", "hard_timeout"}
+var legacyKeys = []string{
+	"elasticsearch", "opensearch", "default_wrapper_loglevel", "default_saltpeter_server_host", "utc", "hard_timeout",
+}
 
 // detectLegacy marks the configuration as written for the Python Saltpeter if m has a legacy key or all five schedule
 // fields. Differences from the Python Saltpeter are then reported as warnings instead of notes.
 func (r *report) detectLegacy(m *value) {
-	r.isLegacy = r.isLegacy || len(missingKeys(m, legacyKeys...)) < len(legacyKeys) || len(missingKeys(m, requiredScheduleFields...)) == 0
+	r.isLegacy = r.isLegacy || len(missingKeys(m, legacyKeys...)) < len(legacyKeys) ||
+		len(missingKeys(m, requiredScheduleFields...)) == 0
 }

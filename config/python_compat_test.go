@@ -34,7 +34,9 @@ func forEachJSONLine[T any](t *testing.T, name string, fn func(T)) {
 
 // Each vector holds the type that PyYAML 6.0.3's FullLoader assigned to a scalar, and Python's str() of its value.
 func TestResolveScalarMatchesPyYAML(t *testing.T) {
-	types := map[kind]string{kindNull: "null", kindBool: "bool", kindInt: "int", kindFloat: "float", kindDate: "date", kindString: "str"}
+	types := map[kind]string{
+		kindNull: "null", kindBool: "bool", kindInt: "int", kindFloat: "float", kindDate: "date", kindString: "str",
+	}
 	type vector struct{ Text, Type, Str string }
 	forEachJSONLine(t, "pyyaml_scalars.jsonl", func(v vector) {
 		got := value{scalar: resolveScalar(v.Text), text: v.Text}
@@ -79,7 +81,8 @@ func TestPythonExample(t *testing.T) {
 	}
 	job := mustFindJob(t, r, "example")
 	want := saltpeter.Schedule{Sec: "0,15,30,45", Min: "*/2", Hour: "1-23", Dom: "*", Mon: "*", Dow: "*", Year: "*"}
-	if job.Schedule != want || job.Group != "example" || job.User != "root" || job.Cwd != "/" || job.TargetType != "glob" {
+	if job.Schedule != want || job.Group != "example" || job.User != "root" || job.Cwd != "/" ||
+		job.TargetType != "glob" {
 		t.Errorf("example is %+v", job)
 	}
 	backup := mustFindJob(t, r, "backup")
@@ -91,7 +94,8 @@ func TestPythonExample(t *testing.T) {
 	if backup.Schedule.Min != "08" || backup.Schedule.Hour != "4" || backup.Targets[0] != "G@role:db and not db99" {
 		t.Errorf("backup is %+v", backup)
 	}
-	if vacuum := mustFindJob(t, r, "vacuum"); !vacuum.AllowOverlap || vacuum.Schedule.Min != "10" || !vacuum.UseWrapper {
+	if vacuum := mustFindJob(t, r, "vacuum"); !vacuum.AllowOverlap || vacuum.Schedule.Min != "10" ||
+		!vacuum.UseWrapper {
 		t.Errorf("vacuum is %+v", vacuum)
 	}
 	if !r.Settings.APIWS || r.Settings.Elasticsearch != "http://es:9200" {
@@ -116,7 +120,8 @@ func mustFindJob(t *testing.T, r *Result, name string) *saltpeter.Job {
 // Legacy files may name the Python Saltpeter's wrapper, which would exit immediately if it were started.
 func TestPythonWrapperPathIsIgnored(t *testing.T) {
 	r := loadYAML("saltpeter_config: {default_wrapper_path: /usr/local/bin/sp_wrapper.py}\n" +
-		"a: {schedule: '@daily', command: x, targets: y}\nb: {schedule: '@daily', command: x, targets: y, wrapper_path: /opt/w.py}\n")
+		"a: {schedule: '@daily', command: x, targets: y}\n" +
+		"b: {schedule: '@daily', command: x, targets: y, wrapper_path: /opt/w.py}\n")
 	for _, name := range []string{"a", "b"} {
 		if got := mustFindJob(t, r, name).WrapperPath; got != defaultWrapperPath {
 			t.Errorf("%s takes %s", name, got)

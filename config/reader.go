@@ -42,7 +42,8 @@ func (r *mapReader) subReader(f field, keys []string) *mapReader {
 // mappingName, and the hint suggests one of keys.
 func (r *mapReader) rejectUnknownKeys(mappingName string, keys []string) {
 	r.forEachUnknownKey(func(f field) {
-		r.errorf(f.key.pos(), r.keyPath(f.name), unknownKeyHint(f.name, keys), "%s is not a key of %s", f.name, mappingName)
+		r.errorf(f.key.pos(), r.keyPath(f.name), unknownKeyHint(f.name, keys), "%s is not a key of %s",
+			f.name, mappingName)
 	})
 }
 
@@ -128,7 +129,8 @@ func (r *mapReader) noteLegacyConversion(f field) {
 		return
 	}
 	if pythonText, _ := f.val.pythonStr(); pythonText != f.val.text {
-		r.noteLegacy(f, fmt.Sprintf("quote it: '%s'", f.val.text), "is %s, as written (the Python program got %s from YAML)", f.val.text, pythonText)
+		r.noteLegacy(f, fmt.Sprintf("quote it: '%s'", f.val.text),
+			"is %s, as written (the Python program got %s from YAML)", f.val.text, pythonText)
 	}
 }
 
@@ -195,7 +197,8 @@ func (r *mapReader) readInt(key string, fallback, low, high int) int {
 		r.warnUnusualBase(f)
 		return int(n)
 	}
-	r.fail(f, fmt.Sprintf("allowed: %d to %d", low, high), "is %s, expected a whole number from %d to %d", f.val.describe(), low, high)
+	r.fail(f, fmt.Sprintf("allowed: %d to %d", low, high), "is %s, expected a whole number from %d to %d",
+		f.val.describe(), low, high)
 	return fallback
 }
 
@@ -228,7 +231,8 @@ func (r *mapReader) readDuration(key string, fallback, low, high time.Duration) 
 	case err != nil:
 		r.fail(f, units.DurationHint, "%v", err)
 	case d < low || d > high:
-		r.fail(f, fmt.Sprintf("allowed: %s to %s", units.ShowDuration(low), units.ShowDuration(high)), "%s is out of range", s)
+		r.fail(f, fmt.Sprintf("allowed: %s to %s", units.ShowDuration(low), units.ShowDuration(high)),
+			"%s is out of range", s)
 	default:
 		return d
 	}

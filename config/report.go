@@ -65,7 +65,17 @@ func (r *report) add(level string, pos position, path, hint, message string) {
 }
 
 func newProblem(level string, pos position, path, hint, message string, python bool) saltpeter.Problem {
-	problem := saltpeter.Problem{Line: pos.line, Col: pos.col, Len: pos.length, Path: path, Level: level, Message: message, Hint: hint, Source: pos.sourceLine(), Python: python}
+	problem := saltpeter.Problem{
+		Line:    pos.line,
+		Col:     pos.col,
+		Len:     pos.length,
+		Path:    path,
+		Level:   level,
+		Message: message,
+		Hint:    hint,
+		Source:  pos.sourceLine(),
+		Python:  python,
+	}
 	if pos.src != nil {
 		problem.File = pos.src.name
 	}

@@ -13,7 +13,9 @@ import (
 func TestRepeatedWarningsAreMerged(t *testing.T) {
 	var b strings.Builder
 	for i := range 1000 {
-		fmt.Fprintf(&b, "j%d: {min: 0, hour: 0, dom: '*', mon: '*', dow: '*', command: c, targets: a, group: g, comand: d, retry: x%d}\n", i, i%2)
+		fmt.Fprintf(&b,
+			"j%d: {min: 0, hour: 0, dom: '*', mon: '*', dow: '*', command: c, targets: a, group: g, comand: d, "+
+				"retry: x%d}\n", i, i%2)
 	}
 	r := loadYAML(b.String())
 	var got []string
@@ -26,8 +28,10 @@ func TestRepeatedWarningsAreMerged(t *testing.T) {
 		got = append(got, p.String())
 	}
 	want := []string{
-		"x.yaml:1:84: warning: j0.group: the group is g (the Python program always took the file's name, x); the same in 999 more places",
-		"x.yaml:1:87: warning: j0.comand: comand is not a key of a job; the same in 999 more places (did you mean command? it is kept and shown, and does nothing)",
+		"x.yaml:1:84: warning: j0.group: the group is g (the Python program always took the file's name, x); " +
+			"the same in 999 more places",
+		"x.yaml:1:87: warning: j0.comand: comand is not a key of a job; " +
+			"the same in 999 more places (did you mean command? it is kept and shown, and does nothing)",
 	}
 	if !slices.Equal(got, want) || errorCount != 1000 {
 		t.Errorf("%d errors and %q, want 1000 and %q", errorCount, got, want)

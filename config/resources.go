@@ -25,7 +25,8 @@ func (r settingsReader) readResources() {
 	for _, entry := range f.val.fields {
 		path := r.keyPath("resources." + entry.name)
 		if entry.name != saltpeter.EveryJob && !namePattern.MatchString(entry.name) {
-			r.errorf(entry.key.pos(), path, "write letters, digits, - and _; or '*' for all jobs", "%s is not a valid resource name", printable(entry.name))
+			r.errorf(entry.key.pos(), path, "write letters, digits, - and _; or '*' for all jobs",
+				"%s is not a valid resource name", printable(entry.name))
 			continue
 		}
 		text, perMachine := strings.CutSuffix(strings.Join(strings.Fields(entry.val.text), " "), " per machine")

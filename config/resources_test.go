@@ -11,7 +11,8 @@ import (
 func TestResourcesAndUses(t *testing.T) {
 	const settings = "saltpeter_config: {resources: {oracle: 4, heavy: 1 per machine, '*': 100}}\n"
 	r := loadYAML(settings + jobYAML("uses: [oracle, heavy]"))
-	if !r.OK() || r.Settings.Resources["heavy"] != (saltpeter.Resource{Most: 1, Each: true}) || r.Settings.Resources["*"].Most != 100 {
+	if !r.OK() || r.Settings.Resources["heavy"] != (saltpeter.Resource{Most: 1, Each: true}) ||
+		r.Settings.Resources["*"].Most != 100 {
 		t.Errorf("%+v %s", r.Settings.Resources, r)
 	}
 	if got := mustFindJob(t, r, "j").Uses; !slices.Equal(got, []string{"heavy", "oracle"}) {
@@ -56,7 +57,8 @@ func TestParameterProblems(t *testing.T) {
 		`deploy "$V"`: false, `deploy $V`: true, `deploy --v=$V`: true, `X=$V; echo '$V' "${V}"`: false,
 		`deploy "$(echo $V)"`: true, `echo ${#V}`: false,
 	} {
-		text := strings.Replace(jobYAML("parameters: {V: '.*'}\nenv: {V: x}"), "command: c", "command: '"+strings.ReplaceAll(command, "'", "''")+"'", 1)
+		text := strings.Replace(jobYAML("parameters: {V: '.*'}\nenv: {V: x}"), "command: c",
+			"command: '"+strings.ReplaceAll(command, "'", "''")+"'", 1)
 		if r := loadYAML(text); strings.Contains(r.String(), "is not quoted") != warned {
 			t.Errorf("%s gives %s", command, r)
 		}
@@ -65,15 +67,21 @@ func TestParameterProblems(t *testing.T) {
 
 func TestAfterSeveralJobs(t *testing.T) {
 	job := func(name, keys string) string { return name + ": {command: c, targets: a, " + keys + "}\n" }
-	r := loadYAML(job("a", "schedule: never") + job("b", "schedule: never") + job("c", "after: [a, b]") + job("d", "after_failure: a"))
-	if !r.OK() || !slices.Equal(mustFindJob(t, r, "c").Before(), []string{"a", "b"}) || mustFindJob(t, r, "d").AfterFailure != "a" {
+	r := loadYAML(job("a", "schedule: never") + job("b", "schedule: never") + job("c", "after: [a, b]") +
+		job("d", "after_failure: a"))
+	if !r.OK() || !slices.Equal(mustFindJob(t, r, "c").Before(), []string{"a", "b"}) ||
+		mustFindJob(t, r, "d").AfterFailure != "a" {
 		t.Error(r)
 	}
 	for text, want := range map[string]string{
-		job("a", "after: [b, x]") + job("b", "schedule: never"):                                                    "there is no job x",
-		job("a", "after: b") + job("b", "after_failure: a"):                                                        "a → b → a",
-		job("a", "schedule: never, after_failure: a"):                                                              "a → a",
-		job("a", "after: [b, c]") + job("b", "after: c") + job("c", "after: [d, a]") + job("d", "schedule: never"): "forever",
+		job("a", "after: [b, x]") +
+			job("b", "schedule: never"): "there is no job x",
+		job("a", "after: b") +
+			job("b", "after_failure: a"): "a → b → a",
+		job("a",
+			"schedule: never, after_failure: a"): "a → a",
+		job("a", "after: [b, c]") + job("b", "after: c") + job("c", "after: [d, a]") +
+			job("d", "schedule: never"): "forever",
 	} {
 		if r := loadYAML(text); r.OK() || !strings.Contains(r.String(), want) {
 			t.Errorf("%s gives %s, want %q", text, r, want)

@@ -32,7 +32,9 @@ func (r jobReader) readRetry() {
 	}
 	sub := r.subReader(f, retryKeys)
 	retry := saltpeter.Retry{
-		Times: sub.readInt("times", 1, 0, maxRetries), Delay: sub.readDuration("delay", defaultRetryDelay, 0, maxRetryDelay), Lost: sub.readBool("lost", false),
+		Times: sub.readInt("times", 1, 0, maxRetries),
+		Delay: sub.readDuration("delay", defaultRetryDelay, 0, maxRetryDelay),
+		Lost:  sub.readBool("lost", false),
 	}
 	sub.rejectUnknownKeys("retry", retryKeys)
 	sub.warnEmptyKeys()

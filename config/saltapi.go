@@ -16,7 +16,8 @@ const maxEndpoints = 32
 // saltAPIKeys lists the valid keys of a salt_api entry.
 var saltAPIKeys = []string{"url", "eauth", "user", "password_file", "password_env", "ca_file", "insecure"}
 
-const saltAPIHint = "write salt_api: [{url: 'https://salt:8000', eauth: sharedsecret, user: saltpeter, password_file: /etc/saltpeter-salt-api}]"
+const saltAPIHint = "write salt_api: [{url: 'https://salt:8000', eauth: sharedsecret, user: saltpeter, " +
+	"password_file: /etc/saltpeter-salt-api}]"
 
 // readSaltAPI reads the salt-api endpoints, which are used for Salt masters that don't run a node.
 func (r settingsReader) readSaltAPI() {
@@ -53,19 +54,24 @@ func (r settingsReader) readEndpoint(item field) saltpeter.SaltAPI {
 	sub := r.subReader(item, saltAPIKeys)
 	sub.secret = true
 	out := saltpeter.SaltAPI{
-		EAuth: sub.readRequiredMatch("eauth", variableNamePattern, "write the module of external_auth: sharedsecret, pam, ldap, file, ..."),
-		User:  sub.readRequiredMatch("user", userPattern, "write a user of external_auth"),
-		URL:   sub.readEndpointURL(), PasswordFile: sub.readAbsolutePath("password_file"), CAFile: sub.readAbsolutePath("ca_file"),
-		Insecure: sub.readBool("insecure", false),
+		EAuth: sub.readRequiredMatch("eauth", variableNamePattern,
+			"write the module of external_auth: sharedsecret, pam, ldap, file, ..."),
+		User:         sub.readRequiredMatch("user", userPattern, "write a user of external_auth"),
+		URL:          sub.readEndpointURL(),
+		PasswordFile: sub.readAbsolutePath("password_file"),
+		CAFile:       sub.readAbsolutePath("ca_file"),
+		Insecure:     sub.readBool("insecure", false),
 	}
-	out.PasswordEnv = sub.readOptionalMatch("password_env", variableNamePattern, variableHint+", such as SALT_API_PASSWORD")
+	out.PasswordEnv = sub.readOptionalMatch("password_env", variableNamePattern,
+		variableHint+", such as SALT_API_PASSWORD")
 	if f, ok := sub.mapping.field("password"); ok {
 		sub.used["password"] = true
 		// Point at the key and leave the password out of the message, because problems are displayed.
 		sub.errorf(f.key.pos(), sub.keyPath("password"), "write password_file: /path or password_env: NAME",
 			"a password can't be written here: every node stores and shows the configuration")
 	} else if (out.PasswordFile == "") == (out.PasswordEnv == "") {
-		sub.errorf(item.pos(), sub.path, "write one of password_file: /path and password_env: NAME", "needs password_file or password_env")
+		sub.errorf(item.pos(), sub.path, "write one of password_file: /path and password_env: NAME",
+			"needs password_file or password_env")
 	}
 	if out.Insecure && out.CAFile != "" {
 		f, _ := sub.get("insecure")

@@ -25,7 +25,8 @@ func TestSaltAPI(t *testing.T) {
 		{"url: salt, eauth: pam, user: sp, password_file: /a", "not the address of a salt-api"},
 	} {
 		r := loadYAML("saltpeter_config: {salt_api: [{" + c.entry + "}]}\n")
-		if r.OK() || !strings.Contains(r.String(), c.want) || !strings.Contains(r.String(), "salt_api[0]") || strings.Contains(r.String(), "hunter2") {
+		if r.OK() || !strings.Contains(r.String(), c.want) || !strings.Contains(r.String(), "salt_api[0]") ||
+			strings.Contains(r.String(), "hunter2") {
 			t.Errorf("%s gives\n%swant %q", c.entry, r, c.want)
 		}
 	}
@@ -37,7 +38,9 @@ func TestSaltAPI(t *testing.T) {
 			t.Errorf("%s gives\n%swant %q", text, r, want)
 		}
 	}
-	r := loadYAML("saltpeter_config: {salt_api: [{" + good + "password_file: /a, ca_file: /b}, {url: 'http://127.0.0.1:8000/api', eauth: file, user: x, password_env: P, insecure: off}]}\n")
+	r := loadYAML(
+		"saltpeter_config: {salt_api: [{" + good +
+			"password_file: /a, ca_file: /b}, {url: 'http://127.0.0.1:8000/api', eauth: file, user: x, password_env: P, insecure: off}]}\n")
 	want := []saltpeter.SaltAPI{
 		{URL: "https://salt:8000", EAuth: "pam", User: "sp", PasswordFile: "/a", CAFile: "/b"},
 		{URL: "http://127.0.0.1:8000/api", EAuth: "file", User: "x", PasswordEnv: "P"},

@@ -46,7 +46,9 @@ func (c *scheduleCompiler) compile(key compileKey, loc *time.Location) compileRe
 	if cached, ok := c.cache[key]; ok {
 		return cached
 	}
-	options := cronexpr.Options{Location: loc, Or: key.matchAny, And: key.matchAll, Every: key.every, Except: key.except}
+	options := cronexpr.Options{
+		Location: loc, Or: key.matchAny, And: key.matchAll, Every: key.every, Except: key.except,
+	}
 	var out compileResult
 	var s *cronexpr.Schedule
 	if key.expr != "" {
@@ -83,10 +85,19 @@ func readSchedule(r *mapReader, c *scheduleCompiler) saltpeter.Schedule {
 	if !hasExpr {
 		for _, name := range missingKeys(r.mapping, requiredScheduleFields...) {
 			s.failed = true
-			r.errorf(r.mapping.pos(), r.keyPath(name), fmt.Sprintf("write %s: '*' for every value, or replace all fields with schedule:", name), "%s is missing", name)
+			r.errorf(r.mapping.pos(), r.keyPath(name),
+				fmt.Sprintf("write %s: '*' for every value, or replace all fields with schedule:",
+					name), "%s is missing", name)
 		}
-		key.fields = cronexpr.Fields{Sec: s.readField("sec"), Min: s.readField("min"), Hour: s.readField("hour"), Dom: s.readField("dom"),
-			Mon: s.readField("mon"), Dow: s.readField("dow"), Year: s.readField("year")}
+		key.fields = cronexpr.Fields{
+			Sec:  s.readField("sec"),
+			Min:  s.readField("min"),
+			Hour: s.readField("hour"),
+			Dom:  s.readField("dom"),
+			Mon:  s.readField("mon"),
+			Dow:  s.readField("dow"),
+			Year: s.readField("year"),
+		}
 	}
 	key.zone = r.readString("timezone", "")
 	s.readDayMatch(&key)
@@ -143,7 +154,8 @@ func (s *scheduleReader) readDayFilters(key *compileKey, isNever bool) {
 	key.except = s.readExcept()
 	key.every = s.mapReader.readString("every", "")
 	if suggestion := suggestSchedule(key.every); suggestion != "" {
-		s.reject(s.fields["every"], "write schedule: '"+suggestion+"' alone", "selects which days of the schedule are kept, such as 2 weeks from 2026-01-10")
+		s.reject(s.fields["every"], "write schedule: '"+suggestion+"' alone",
+			"selects which days of the schedule are kept, such as 2 weeks from 2026-01-10")
 		key.every = ""
 	}
 }
@@ -154,7 +166,8 @@ func (s *scheduleReader) readExpression(key *compileKey) bool {
 	if !ok {
 		f, ok = s.mapping.field("schedule")
 		if ok {
-			s.reject(f, `for example, schedule: "*/5 * * * *", or schedule: never`, "is empty: the job has no time to run")
+			s.reject(f, `for example, schedule: "*/5 * * * *", or schedule: never`,
+				"is empty: the job has no time to run")
 		}
 		return ok
 	}
@@ -166,7 +179,8 @@ func (s *scheduleReader) readExpression(key *compileKey) bool {
 	}
 	text := f.val.text
 	if f.val.kind == kindList || f.val.kind == kindMap || strings.TrimSpace(text) == "" {
-		s.reject(f, `for example, schedule: "*/5 * * * *"`, "is %s, expected 5 to 7 fields or a macro", f.val.describe())
+		s.reject(f, `for example, schedule: "*/5 * * * *"`, "is %s, expected 5 to 7 fields or a macro",
+			f.val.describe())
 		return true
 	}
 	key.expr = s.fixLookalikes(f, text)
@@ -215,7 +229,8 @@ func (s *scheduleReader) fixLookalikes(f field, text string) string {
 	if offset < 0 || f.val.src.asciiOnly {
 		return text
 	}
-	s.warnf(f.posAtOffset(offset), s.keyPath(f.name), "retype it", "contains %s, which is read as the usual character", found.description)
+	s.warnf(f.posAtOffset(offset), s.keyPath(f.name), "retype it", "contains %s, which is read as the usual character",
+		found.description)
 	return replaceLookalikes(trimLookalikes(text))
 }
 
@@ -227,7 +242,8 @@ func (s *scheduleReader) rejectInvalidType(f field, text string) bool {
 	switch {
 	case base != "":
 		s.reject(f, fmt.Sprintf("write %s: %s or %s: '%s'", name, text, name, intendedNumber(f.val.text)),
-			"%s is %s to the Python program (YAML reads it as %s) and %s to people", f.val.text, text, base, intendedNumber(f.val.text))
+			"%s is %s to the Python program (YAML reads it as %s) and %s to people",
+			f.val.text, text, base, intendedNumber(f.val.text))
 	case f.val.kind == kindBool:
 		s.reject(f, fmt.Sprintf("write %s: '*', or a range such as '1-5'", name), "%s is a boolean in YAML", f.val.text)
 	case f.val.kind == kindFloat:

@@ -7,7 +7,9 @@ import (
 )
 
 // searchAccessKeys lists the valid keys of elasticsearch_access and opensearch_access.
-var searchAccessKeys = []string{"user", "password_file", "password_env", "api_key_file", "api_key_env", "ca_file", "insecure"}
+var searchAccessKeys = []string{
+	"user", "password_file", "password_env", "api_key_file", "api_key_env", "ca_file", "insecure",
+}
 
 const searchAccessHint = "for example, {user: saltpeter, password_file: /etc/saltpeter-search}"
 
@@ -38,9 +40,14 @@ func (r settingsReader) readSearchAccess(key, servers string) (out saltpeter.Sea
 // password, or a token in the key tokenPrefix+"_file" or tokenPrefix+"_env".
 func (r *mapReader) readCredentials(tokenPrefix, userHint string) saltpeter.SearchAccess {
 	out := saltpeter.SearchAccess{
-		PasswordFile: r.readAbsolutePath("password_file"), APIKeyFile: r.readAbsolutePath(tokenPrefix + "_file"), CAFile: r.readAbsolutePath("ca_file"), Insecure: r.readBool("insecure", false),
-		PasswordEnv: r.readOptionalMatch("password_env", variableNamePattern, variableHint), APIKeyEnv: r.readOptionalMatch(tokenPrefix+"_env", variableNamePattern, variableHint),
-		User: r.readOptionalMatch("user", userPattern, userHint),
+		PasswordFile: r.readAbsolutePath("password_file"),
+		APIKeyFile:   r.readAbsolutePath(tokenPrefix + "_file"),
+		CAFile:       r.readAbsolutePath("ca_file"),
+		Insecure:     r.readBool("insecure", false),
+		PasswordEnv: r.readOptionalMatch("password_env", variableNamePattern,
+			variableHint),
+		APIKeyEnv: r.readOptionalMatch(tokenPrefix+"_env", variableNamePattern, variableHint),
+		User:      r.readOptionalMatch("user", userPattern, userHint),
 	}
 	for _, key := range []string{"password_file", tokenPrefix + "_file"} {
 		if fileField, ok := r.get(key); ok {
@@ -48,7 +55,8 @@ func (r *mapReader) readCredentials(tokenPrefix, userHint string) saltpeter.Sear
 		}
 	}
 	if f, ok := r.get("insecure"); ok && out.Insecure {
-		r.warn(f, "write ca_file: /path to the CA certificate", "anyone on the network path can impersonate the server and get the secret")
+		r.warn(f, "write ca_file: /path to the CA certificate",
+			"anyone on the network path can impersonate the server and get the secret")
 	}
 	return out
 }
@@ -65,7 +73,8 @@ func countNonEmpty(texts ...string) (n int) {
 // checkCredentials reports an error unless access has a user with one password, or one token, or no credentials.
 func (r *mapReader) checkCredentials(f field, access *saltpeter.SearchAccess, tokenPrefix string) {
 	hasPassword := access.PasswordFile != "" || access.PasswordEnv != ""
-	if countNonEmpty(access.PasswordFile, access.PasswordEnv, access.APIKeyFile, access.APIKeyEnv) > 1 || hasPassword != (access.User != "") {
+	if countNonEmpty(access.PasswordFile, access.PasswordEnv, access.APIKeyFile, access.APIKeyEnv) > 1 ||
+		hasPassword != (access.User != "") {
 		r.errorf(f.key.pos(), r.path, "for example, user: saltpeter, password_file: /etc/saltpeter-secret",
 			"needs a user with password_file or password_env, or else %[1]s_file or %[1]s_env", tokenPrefix)
 	}

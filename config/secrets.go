@@ -22,7 +22,8 @@ func (r jobReader) readSecrets() {
 		return
 	}
 	if f.val.kind != kindMap {
-		r.errorf(f.pos().redacted(), r.keyPath(f.name), "write secrets: {NAME: {file: /etc/app/password}}", "is %s, expected a mapping", f.val.kind)
+		r.errorf(f.pos().redacted(), r.keyPath(f.name), "write secrets: {NAME: {file: /etc/app/password}}",
+			"is %s, expected a mapping", f.val.kind)
 		return
 	}
 	r.job.Secrets = make(map[string]saltpeter.Secret, len(f.val.fields))
@@ -34,7 +35,8 @@ func (r jobReader) readSecrets() {
 			r.errorf(entry.key.pos().redacted(), r.keyPath("secrets"), "use another name",
 				"%s is not a valid secret name: names that begin with SP_ are reserved", printable(entry.name))
 		case !variableNamePattern.MatchString(entry.name):
-			r.errorf(entry.key.pos().redacted(), r.keyPath("secrets"), "write letters, digits and _", "%s is not a valid secret name", printable(entry.name))
+			r.errorf(entry.key.pos().redacted(), r.keyPath("secrets"), "write letters, digits and _",
+				"%s is not a valid secret name", printable(entry.name))
 			continue
 		case inEnv:
 			r.errorf(entry.key.pos().redacted(), path, "leave one out", "is in env too")
@@ -45,7 +47,11 @@ func (r jobReader) readSecrets() {
 		}
 		sub := newMapReader(r.report, entry.val, path)
 		sub.secret = true
-		secret := saltpeter.Secret{File: sub.readString("file", ""), EnvFile: sub.readString("env_file", ""), Pillar: sub.readString("pillar", "")}
+		secret := saltpeter.Secret{
+			File:    sub.readString("file", ""),
+			EnvFile: sub.readString("env_file", ""),
+			Pillar:  sub.readString("pillar", ""),
+		}
 		file := secret.File + secret.EnvFile
 		switch {
 		case countNonEmpty(secret.File, secret.EnvFile, secret.Pillar) != 1 || len(entry.val.fields) != 1:

@@ -12,13 +12,18 @@ import (
 func (r settingsReader) warnInsecureSettings() {
 	s := r.settings
 	if f, ok := r.get("auth"); ok && s.Auth == "none" && r.apiIsOnNetwork() {
-		r.warn(f, "remove auth, and give people tokens", "anyone who can reach port %d can start commands on all machines: api_ws opens it to the network", s.APIPort)
+		r.warn(f, "remove auth, and give people tokens",
+			"anyone who can reach port %d can start commands on all machines: api_ws opens it to the network",
+			s.APIPort)
 	}
 	if f, ok := r.get("api_read"); ok && s.APIRead == "open" && r.apiIsOnNetwork() {
-		r.warn(f, "remove api_read, and give people tokens", "anyone who can reach port %d can read commands, their variables and their output: api_ws opens it to the network", s.APIPort)
+		r.warn(f, "remove api_read, and give people tokens",
+			"anyone who can reach port %d can read commands, their variables and their output: "+
+				"api_ws opens it to the network", s.APIPort)
 	}
 	if f, ok := r.get("wrapper_identity"); ok && s.WrapperIdentity == saltpeter.IdentityToken {
-		r.warn(f, "remove it, so that machines authenticate with their Salt keys", "anyone who can see the Salt job can fetch its machines' commands and forge their results")
+		r.warn(f, "remove it, so that machines authenticate with their Salt keys",
+			"anyone who can see the Salt job can fetch its machines' commands and forge their results")
 	}
 }
 
@@ -45,8 +50,13 @@ func (n *Node) Exposed(s saltpeter.Settings) []saltpeter.Problem {
 	}
 	for _, setting := range settings {
 		if setting.enabled {
-			out = append(out, saltpeter.Problem{File: n.Source("api"), Level: LevelWarning, Hint: "remove one of the two, and give people tokens",
-				Message: fmt.Sprintf("the API is open to the network, and %s lets everybody %s", setting.name, setting.allows)})
+			out = append(out, saltpeter.Problem{
+				File:  n.Source("api"),
+				Level: LevelWarning,
+				Hint:  "remove one of the two, and give people tokens",
+				Message: fmt.Sprintf("the API is open to the network, and %s lets everybody %s",
+					setting.name, setting.allows),
+			})
 		}
 	}
 	return out
@@ -59,7 +69,8 @@ func (r *mapReader) warnInsecureEndpoint(endpoint *saltpeter.SaltAPI) {
 		r.warn(f, "write https://, and have salt-api use TLS", "the password is sent over the network unencrypted")
 	}
 	if f, ok := r.get("insecure"); ok && endpoint.Insecure {
-		r.warn(f, "write ca_file: /path to the CA certificate", "anyone on the network path can impersonate the master and get the password")
+		r.warn(f, "write ca_file: /path to the CA certificate",
+			"anyone on the network path can impersonate the master and get the password")
 	}
 	if f, ok := r.get("password_file"); ok {
 		r.warnIfWorldReadable(f, endpoint.PasswordFile)

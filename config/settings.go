@@ -52,7 +52,9 @@ type settings struct {
 
 // readSettings reads the merged saltpeter_config section, which is nil if no file has one.
 func (l *loader) readSettings(section *value, channels []saltpeter.Channel) *settings {
-	s := &settings{Settings: saltpeter.DefaultSettings(), wrapperLogLevel: defaultLogLevel, wrapperLogDir: defaultLogDir}
+	s := &settings{
+		Settings: saltpeter.DefaultSettings(), wrapperLogLevel: defaultLogLevel, wrapperLogDir: defaultLogDir,
+	}
 	s.Channels = channels
 	if section == nil {
 		section = &value{scalar: scalar{kind: kindMap}}
@@ -120,7 +122,8 @@ func (r settingsReader) readGeneral() {
 	s.Launcher = r.readChoice("launcher", saltpeter.LauncherSalt, saltpeter.LauncherLocal)
 	s.LocalMinions = r.readStrings("local_minions", false)
 	if f, ok := r.get("local_minions"); ok && s.Launcher != saltpeter.LauncherLocal {
-		r.warn(f, "write launcher: local to simulate these machines on this host", "has no effect with launcher: %s", s.Launcher)
+		r.warn(f, "write launcher: local to simulate these machines on this host",
+			"has no effect with launcher: %s", s.Launcher)
 	}
 	if s.Launcher == saltpeter.LauncherLocal && len(s.LocalMinions) == 0 {
 		s.LocalMinions = saltpeter.DefaultLocalMinions()
@@ -209,10 +212,12 @@ func (r settingsReader) readTimeouts() {
 	s.KillGrace = r.readDuration("kill_grace", s.KillGrace, 0, maxKillGrace)
 	if s.LostAfter < 2*s.Heartbeat {
 		r.fail(r.firstPresent("lost_after", "heartbeat"), "make lost_after at least twice the heartbeat",
-			"lost_after is %s and heartbeat %s: one late heartbeat would mark a machine as lost", units.ShowDuration(s.LostAfter), units.ShowDuration(s.Heartbeat))
+			"lost_after is %s and heartbeat %s: one late heartbeat would mark a machine as lost",
+			units.ShowDuration(s.LostAfter), units.ShowDuration(s.Heartbeat))
 	}
 	if s.SilenceToPing+s.PingTimeout > s.StartWindow {
-		r.warn(r.firstPresent("start_window", "silence_to_ping", "ping_timeout"), "make start_window at least silence_to_ping + ping_timeout",
+		r.warn(r.firstPresent("start_window", "silence_to_ping", "ping_timeout"),
+			"make start_window at least silence_to_ping + ping_timeout",
 			"a silent machine's start window (%s) ends before its ping times out (%s)",
 			units.ShowDuration(s.StartWindow), units.ShowDuration(s.SilenceToPing+s.PingTimeout))
 	}
@@ -337,7 +342,8 @@ func (r settingsReader) readIndexName(key, fallback string) string {
 
 // checkIndexName rejects index names that search servers don't accept.
 func checkIndexName(name string) error {
-	if name == "" || strings.ToLower(name) != name || strings.ContainsAny(name, `\/*?"<>| ,#:`) || strings.ContainsAny(name[:1], "-_+.") || len(name) > 200 {
+	if name == "" || strings.ToLower(name) != name || strings.ContainsAny(name, `\/*?"<>| ,#:`) ||
+		strings.ContainsAny(name[:1], "-_+.") || len(name) > 200 {
 		return fmt.Errorf("%q is not a valid index name", name)
 	}
 	return nil
@@ -349,7 +355,8 @@ func (r settingsReader) warnUnknownKey(f field) {
 		if f.name == fileKey(o.flag) {
 			r.warnf(f.key.pos(), r.keyPath(f.name), fmt.Sprintf("write %s in %s, or use --%s or %s on each node",
 				f.name, DefaultNodeFile, o.flag, envName(o.flag)),
-				"%s has no effect here: it differs from node to node, and these files are for the whole cluster", f.name)
+				"%s has no effect here: it differs from node to node, and these files are for the whole cluster",
+				f.name)
 			return
 		}
 	}
@@ -357,7 +364,8 @@ func (r settingsReader) warnUnknownKey(f field) {
 		r.warnf(f.key.pos(), r.keyPath(f.name), "move it to the left margin, beside "+configKey, "has no effect here")
 		return
 	}
-	r.warnf(f.key.pos(), r.keyPath(f.name), unknownKeyHint(f.name, slices.Collect(maps.Keys(r.used))), "%s is not a setting, and has no effect", f.name)
+	r.warnf(f.key.pos(), r.keyPath(f.name), unknownKeyHint(f.name, slices.Collect(maps.Keys(r.used))),
+		"%s is not a setting, and has no effect", f.name)
 }
 
 // unknownKeyHint returns the hint for an unknown key. It suggests a similar known key, or lists the known keys if there

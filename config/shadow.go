@@ -8,7 +8,8 @@ func (r settingsReader) readShadow() {
 	r.settings.Shadow = r.readBool("shadow", false)
 	r.settings.TakenOver = r.readStrings("taken_over", true)
 	if f, ok := r.get("taken_over"); ok && !r.settings.Shadow {
-		r.warn(f, "leave it out, or write shadow: true", "has no effect without shadow: this cluster starts the jobs of all groups")
+		r.warn(f, "leave it out, or write shadow: true",
+			"has no effect without shadow: this cluster starts the jobs of all groups")
 	}
 }
 

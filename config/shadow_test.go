@@ -12,19 +12,21 @@ func TestShadow(t *testing.T) {
 		shadow      bool
 		wantProblem string
 	}{
-		"saltpeter_config: {shadow: true}":                       {true, ""},
-		"saltpeter_config: {shadow: true, taken_over: [db]}":     {true, ""},
-		"saltpeter_config: {shadow: true, taken_over: 'd*'}":     {true, ""},
-		"saltpeter_config: {shadow: true, taken_over: [db, bd]}": {true, "saltpeter_config.taken_over[1]: bd: no job is in this group (did you mean db?)"},
-		"saltpeter_config: {taken_over: [db]}":                   {false, "has no effect without shadow"},
-		"saltpeter_config: {shadow: perhaps}":                    {false, "expected true or false"},
+		"saltpeter_config: {shadow: true}":                   {true, ""},
+		"saltpeter_config: {shadow: true, taken_over: [db]}": {true, ""},
+		"saltpeter_config: {shadow: true, taken_over: 'd*'}": {true, ""},
+		"saltpeter_config: {shadow: true, taken_over: [db, bd]}": {true,
+			"saltpeter_config.taken_over[1]: bd: no job is in this group (did you mean db?)"},
+		"saltpeter_config: {taken_over: [db]}": {false, "has no effect without shadow"},
+		"saltpeter_config: {shadow: perhaps}":  {false, "expected true or false"},
 	} {
 		r := new(parseCache).load([]File{{"db.yaml", []byte(job + text)}}, nil)
 		var problems []string
 		for _, p := range r.Problems {
 			problems = append(problems, p.String())
 		}
-		if got := strings.Join(problems, "\n"); r.Settings.Shadow != c.shadow || !strings.Contains(got, c.wantProblem) || (c.wantProblem == "" && got != "") {
+		if got := strings.Join(problems, "\n"); r.Settings.Shadow != c.shadow ||
+			!strings.Contains(got, c.wantProblem) || (c.wantProblem == "" && got != "") {
 			t.Errorf("%s: %v, %s", text, r.Settings.Shadow, got)
 		}
 	}

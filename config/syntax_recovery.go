@@ -37,7 +37,8 @@ func (r *syntaxRecovery) run() {
 			to = starts[i+1]
 		}
 		if r.errorCount >= maxSyntaxErrors {
-			r.rep.errorf(r.original.locate(from+1, 1, ""), "", "fix the errors above first", "the rest of the file is not read: it may have more mistakes")
+			r.rep.errorf(r.original.locate(from+1, 1, ""), "", "fix the errors above first",
+				"the rest of the file is not read: it may have more mistakes")
 			clear(r.lines[from:])
 			return
 		}
@@ -166,8 +167,9 @@ func (r *syntaxRecovery) findErrorLine(from, to int, syntaxErr *syntaxError) int
 // starValuePattern matches a line whose mapping value or list item begins with *, which YAML reads as an alias.
 // aliasPattern matches a well-formed alias.
 var (
-	starValuePattern = regexp.MustCompile(`^(\s*(?:- +)*(?:([^\s#'"&*!{}\[\],:][^\s:]*) *:\s+)?)(\*(?:[^\s#]|\S#|[ \t]+[^\s#])*)(\s*(?:#.*)?)$`)
-	aliasPattern     = regexp.MustCompile(`^\*[A-Za-z_.][\w.-]*$`)
+	starValuePattern = regexp.MustCompile(
+		`^(\s*(?:- +)*(?:([^\s#'"&*!{}\[\],:][^\s:]*) *:\s+)?)(\*(?:[^\s#]|\S#|[ \t]+[^\s#])*)(\s*(?:#.*)?)$`)
+	aliasPattern = regexp.MustCompile(`^\*[A-Za-z_.][\w.-]*$`)
 )
 
 // findUnquotedStar returns the submatch indexes of starValuePattern if the line's value begins with an unquoted *, and
@@ -226,7 +228,9 @@ func (r *syntaxRecovery) quoteInlineStars(line int) bool {
 		if loc[4] >= 0 {
 			key = text[loc[4]:loc[5]]
 		}
-		pos := position{src: r.original, line: line, col: loc[6] + 1, length: len(star), secret: r.original.isInEnv(line)}
+		pos := position{
+			src: r.original, line: line, col: loc[6] + 1, length: len(star), secret: r.original.isInEnv(line),
+		}
 		hint := "quote the value"
 		if !pos.secret {
 			hint = "write " + quoted
@@ -313,15 +317,23 @@ func (s *source) isInEnv(line int) bool {
 func (r *syntaxRecovery) explainError(line int, syntaxErr *syntaxError) {
 	text := r.line(line)
 	body := strings.TrimLeft(text, " ")
-	pos := position{src: r.original, line: line, col: len(text) - len(body) + 1, length: len(strings.TrimRight(body, " \t")), secret: r.original.isInEnv(line)}
+	pos := position{
+		src:    r.original,
+		line:   line,
+		col:    len(text) - len(body) + 1,
+		length: len(strings.TrimRight(body, " \t")),
+		secret: r.original.isInEnv(line),
+	}
 	if syntaxErr.anchor != "" {
 		// If the anchor was defined in a removed entry, that entry's error has already been reported.
 		if _, wasDefined := r.anchors[syntaxErr.anchor]; !wasDefined {
 			if pos.secret {
-				r.reportError(pos, "", "quote the value", "a value that begins with * is a YAML alias, and no such anchor is defined above")
+				r.reportError(pos, "", "quote the value",
+					"a value that begins with * is a YAML alias, and no such anchor is defined above")
 				return
 			}
-			r.reportError(pos, "", "an anchor works only in its own file, below the line that has &"+syntaxErr.anchor, "the anchor %s is not defined above this line", syntaxErr.anchor)
+			r.reportError(pos, "", "an anchor works only in its own file, below the line that has &"+syntaxErr.anchor,
+				"the anchor %s is not defined above this line", syntaxErr.anchor)
 		}
 		return
 	}
@@ -374,7 +386,8 @@ func diagnoseLine(body string) (message, hint string) {
 	case ok && val != "" && !strings.ContainsRune(`'"|>{[`, rune(val[0])) && strings.Contains(val, ": "):
 		return `": " inside a value that is not quoted`, "quote the whole value"
 	case ok && hasUnbalancedQuote(val):
-		return "a quote is opened and not closed, or the other way round", "inside '…' write '' for a quote, inside \"…\" write \\\""
+		return "a quote is opened and not closed, or the other way round",
+			"inside '…' write '' for a quote, inside \"…\" write \\\""
 	}
 	return "", ""
 }

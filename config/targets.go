@@ -87,9 +87,11 @@ func (r jobReader) checkTargetList(f field) {
 	case r.job.TargetType == "compound":
 		r.job.Targets = []string{strings.Join(r.job.Targets, " ")}
 	case r.job.TargetType == "glob":
-		r.fail(f, fmt.Sprintf("write target_type: compound and targets: '%s'", strings.Join(r.job.Targets, " or ")), "is a list with patterns, which target_type: glob does not accept")
+		r.fail(f, fmt.Sprintf("write target_type: compound and targets: '%s'", strings.Join(r.job.Targets, " or ")),
+			"is a list with patterns, which target_type: glob does not accept")
 	default:
-		r.fail(f, "write target_type: list, or one expression", "is a list, which target_type: %s does not accept", r.job.TargetType)
+		r.fail(f, "write target_type: list, or one expression", "is a list, which target_type: %s does not accept",
+			r.job.TargetType)
 	}
 }
 
@@ -126,7 +128,8 @@ func diagnoseTarget(targetType, text string) (message, hint string) {
 	switch targetType {
 	case "list":
 		if hasWildcards {
-			return "a list takes names, not patterns: no machine has this name", fmt.Sprintf("write target_type: compound and targets: '%s'", strings.ReplaceAll(text, ",", " or "))
+			return "a list takes names, not patterns: no machine has this name", fmt.Sprintf(
+				"write target_type: compound and targets: '%s'", strings.ReplaceAll(text, ",", " or "))
 		}
 		return diagnoseMinionID(text)
 	case "compound":
@@ -160,7 +163,8 @@ func diagnoseMinionID(text string) (message, hint string) {
 	case cidrPattern.MatchString(text):
 		return message, "write target_type: ipcidr"
 	case strings.Contains(withoutClasses, ",") && strings.ContainsAny(text, "*?["):
-		return message, fmt.Sprintf("write target_type: compound and targets: '%s'", strings.Join(splitCommaList(text), " or "))
+		return message, fmt.Sprintf("write target_type: compound and targets: '%s'",
+			strings.Join(splitCommaList(text), " or "))
 	case strings.Contains(withoutClasses, ",") && !strings.ContainsAny(withoutClasses, "{}"):
 		return message, "write target_type: list"
 	case regexpSyntaxPattern.MatchString(text):

@@ -13,11 +13,13 @@ type runThresholds struct{ unreachable, success saltpeter.Share }
 // readThresholds reads the keys unreachable and success from a job or from saltpeter_config.
 func (r *mapReader) readThresholds(fallback runThresholds) runThresholds {
 	out := runThresholds{
-		unreachable: r.readPercentage("unreachable", fallback.unreachable, map[string]saltpeter.Share{"fail": 0, "ignore": saltpeter.Whole}),
-		success:     r.readPercentage("success", fallback.success, nil),
+		unreachable: r.readPercentage("unreachable", fallback.unreachable,
+			map[string]saltpeter.Share{"fail": 0, "ignore": saltpeter.Whole}),
+		success: r.readPercentage("success", fallback.success, nil),
 	}
 	if f, ok := r.get("success"); ok && out.success == 0 {
-		r.fail(f, "write 1% or more; to ignore machines that are down, use unreachable: ignore", "a run that needs no machine would be ok whatever happens")
+		r.fail(f, "write 1% or more; to ignore machines that are down, use unreachable: ignore",
+			"a run that needs no machine would be ok whatever happens")
 	}
 	// Store 100% as the zero value, so that the encoded job is the same as without the key.
 	if out.success == saltpeter.Whole {
@@ -27,7 +29,9 @@ func (r *mapReader) readThresholds(fallback runThresholds) runThresholds {
 }
 
 // readPercentage returns the value of a key that holds a percentage or one of keywords.
-func (r *mapReader) readPercentage(key string, fallback saltpeter.Share, keywords map[string]saltpeter.Share) saltpeter.Share {
+func (r *mapReader) readPercentage(
+	key string, fallback saltpeter.Share, keywords map[string]saltpeter.Share,
+) saltpeter.Share {
 	f, ok := r.get(key)
 	if !ok {
 		return fallback

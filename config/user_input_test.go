@@ -15,8 +15,10 @@ import (
 // ambiguousScalars lists strings that YAML may read as another type when they are unquoted. Add new cases as users run
 // into them.
 var ambiguousScalars = []string{
-	"3.10", "1.0", "0123", "0o17", "08", "1e3", "1E3", "1.5e+3", "0x1F", "0b11", "1_000", ".5", "5.", "+5", "-0", "00", "1:30", "12:30", "190:20:30.15",
-	"2024-01-01", "2024-01-01 10:00:00", "2024-01-01T10:00:00Z", "YES", "yes", "No", "off", "On", "true", "FALSE", "y", "n", ".inf", "-.INF", ".nan", "=", "1.2.3",
+	"3.10", "1.0", "0123", "0o17", "08", "1e3", "1E3", "1.5e+3", "0x1F", "0b11", "1_000", ".5", "5.", "+5", "-0", "00",
+	"1:30", "12:30", "190:20:30.15",
+	"2024-01-01", "2024-01-01 10:00:00", "2024-01-01T10:00:00Z", "YES", "yes", "No", "off", "On", "true", "FALSE", "y",
+	"n", ".inf", "-.INF", ".nan", "=", "1.2.3",
 }
 
 // Wherever a string is expected, an unquoted value keeps the text that is in the file.
@@ -25,25 +27,34 @@ func TestStringKeysKeepTextAsWritten(t *testing.T) {
 		text string // $ is replaced by each ambiguous scalar
 		get  func(r *Result) []string
 	}{
-		"env":           {jobYAML("env: {A: $}"), func(r *Result) []string { return []string{r.Jobs[0].Env["A"]} }},
-		"env, in lines": {jobYAML("env:\n  A: $  # remark\n  B: x"), func(r *Result) []string { return []string{r.Jobs[0].Env["A"]} }},
-		"anchor":        {jobYAML("env: {B: &a $, A: *a}"), func(r *Result) []string { return []string{r.Jobs[0].Env["A"]} }},
+		"env": {jobYAML("env: {A: $}"), func(r *Result) []string { return []string{r.Jobs[0].Env["A"]} }},
+		"env, in lines": {jobYAML("env:\n  A: $  # remark\n  B: x"),
+			func(r *Result) []string { return []string{r.Jobs[0].Env["A"]} }},
+		"anchor": {jobYAML("env: {B: &a $, A: *a}"),
+			func(r *Result) []string { return []string{r.Jobs[0].Env["A"]} }},
 		"merge": {".e: &e {A: $}\n" + jobYAML("env: {<<: *e, B: x}"), func(r *Result) []string {
 			return []string{r.Jobs[0].Env["A"]}
 		}},
-		"target":        {"j: {schedule: never, command: c, targets: $}\n", func(r *Result) []string { return r.Jobs[0].Targets }},
-		"targets":       {"j: {schedule: never, command: c, target_type: list, targets: [$]}\n", func(r *Result) []string { return r.Jobs[0].Targets }},
-		"command":       {"j: {schedule: never, command: $, targets: a}\n", func(r *Result) []string { return []string{r.Jobs[0].Command} }},
-		"user":          {jobYAML("user: $"), func(r *Result) []string { return []string{r.Jobs[0].User} }},
-		"group":         {jobYAML("group: $"), func(r *Result) []string { return []string{r.Jobs[0].Group} }},
-		"cwd":           {jobYAML("cwd: $"), func(r *Result) []string { return []string{r.Jobs[0].Cwd} }},
-		"server host":   {jobYAML("saltpeter_server_host: $"), func(r *Result) []string { return []string{r.Jobs[0].ServerHost} }},
-		"job's name":    {"$: {schedule: never, command: c, targets: a}\n", func(r *Result) []string { return []string{r.Jobs[0].Name} }},
-		"local_minions": {"saltpeter_config: {launcher: local, local_minions: [$]}\n", func(r *Result) []string { return r.Settings.LocalMinions }},
+		"target": {"j: {schedule: never, command: c, targets: $}\n",
+			func(r *Result) []string { return r.Jobs[0].Targets }},
+		"targets": {"j: {schedule: never, command: c, target_type: list, targets: [$]}\n",
+			func(r *Result) []string { return r.Jobs[0].Targets }},
+		"command": {"j: {schedule: never, command: $, targets: a}\n",
+			func(r *Result) []string { return []string{r.Jobs[0].Command} }},
+		"user":  {jobYAML("user: $"), func(r *Result) []string { return []string{r.Jobs[0].User} }},
+		"group": {jobYAML("group: $"), func(r *Result) []string { return []string{r.Jobs[0].Group} }},
+		"cwd":   {jobYAML("cwd: $"), func(r *Result) []string { return []string{r.Jobs[0].Cwd} }},
+		"server host": {jobYAML("saltpeter_server_host: $"),
+			func(r *Result) []string { return []string{r.Jobs[0].ServerHost} }},
+		"job's name": {"$: {schedule: never, command: c, targets: a}\n",
+			func(r *Result) []string { return []string{r.Jobs[0].Name} }},
+		"local_minions": {"saltpeter_config: {launcher: local, local_minions: [$]}\n",
+			func(r *Result) []string { return r.Settings.LocalMinions }},
 		"log level": {"saltpeter_config: {default_wrapper_loglevel: $}\n" + jobYAML(""), func(r *Result) []string {
 			return []string{r.Jobs[0].WrapperLogLevel}
 		}},
-		"maintenance": {"saltpeter_maintenance: {machines: [$]}\n", func(r *Result) []string { return r.Maintenance.Machines }},
+		"maintenance": {"saltpeter_maintenance: {machines: [$]}\n",
+			func(r *Result) []string { return r.Maintenance.Machines }},
 		"maintenance, in lines": {"saltpeter_maintenance:\n  machines:\n  - $\n", func(r *Result) []string {
 			return r.Maintenance.Machines
 		}},
@@ -62,18 +73,25 @@ func TestStringKeysKeepTextAsWritten(t *testing.T) {
 // reported.
 func TestNullValues(t *testing.T) {
 	for _, input := range []string{"", "~", "null", "Null", "NULL"} {
-		if r := loadYAML(jobYAML("env: {A: " + input + "}")); !r.OK() || r.Jobs[0].Env["A"] != input || len(r.Problems) != 1 {
+		if r := loadYAML(jobYAML("env: {A: " + input + "}")); !r.OK() || r.Jobs[0].Env["A"] != input ||
+			len(r.Problems) != 1 {
 			t.Errorf("variable %q is %v", input, r)
 		}
-		if r := loadYAML(jobYAML("user: " + input)); !r.OK() || r.Jobs[0].User != "" || !strings.Contains(r.String(), "j.user: is empty, and is treated as not set") {
+		if r := loadYAML(jobYAML("user: " + input)); !r.OK() || r.Jobs[0].User != "" ||
+			!strings.Contains(r.String(), "j.user: is empty, and is treated as not set") {
 			t.Errorf("user %q: %s", input, r)
 		}
-		for _, list := range []string{"saltpeter_maintenance: {machines: [a, $]}\n", "saltpeter_config: {launcher: local, local_minions: [a, $]}\n", "j: {schedule: never, command: c, target_type: list, targets: [a, $]}\n"} {
+		for _, list := range []string{
+			"saltpeter_maintenance: {machines: [a, $]}\n",
+			"saltpeter_config: {launcher: local, local_minions: [a, $]}\n",
+			"j: {schedule: never, command: c, target_type: list, targets: [a, $]}\n",
+		} {
 			if r := loadYAML(strings.ReplaceAll(list, "$", input)); input != "" && r.OK() {
 				t.Errorf("%s of %q: %s", list, input, r)
 			}
 		}
-		if r := loadYAML("j:\n  schedule: " + input + "\n  command: c\n  targets: a\n"); r.OK() || !strings.Contains(r.Problems[0].Message, "is empty") {
+		if r := loadYAML("j:\n  schedule: " + input + "\n  command: c\n  targets: a\n"); r.OK() ||
+			!strings.Contains(r.Problems[0].Message, "is empty") {
 			t.Errorf("schedule %q: %s", input, r)
 		}
 	}
@@ -85,11 +103,17 @@ func TestProblemsOmitSecretValues(t *testing.T) {
 	const salt = "saltpeter_config: {salt_api: [{url: 'https://salt:8000', eauth: pam, user: sp, "
 	for _, text := range []string{
 		jobYAML("env: {PIN: 0074711}"), jobYAML("env: {PIN: [74711]}"), jobYAML("env: {PIN: {a: 74711}}"),
-		jobYAML("env: {PIN: 'a\"''74711'}"), jobYAML("env: {PIN: “74711”}"), jobYAML("env: PIN=74711"), jobYAML("env: [PIN=74711]"),
-		jobYAML("env:\n  PIN: *74711!"), jobYAML("env:\n  PIN: *x74711"), jobYAML("env:\n  PIN: !74711"), jobYAML("env:\n  PIN: #74711"), jobYAML("env:\n  PIN: &x74711"),
-		jobYAML("env:\n  PIN: @74711"), jobYAML("env:\n  PIN: '74711'1"), jobYAML("env:\n  PIN: a: 74711"), jobYAML("env: {PIN:74711}"), jobYAML("env:\n  PIN: \"\\d74711\""),
-		salt + "password_file: x74711}]}\n", salt + "password_env: x-74711}]}\n", salt + "password_file: [x74711]}]}\n", salt + "password_file: 0074711}]}\n",
-		salt + "password_file: “x74711”}]}\n", salt + "password: 74711}]}\n", "saltpeter_config: {elasticsearch: 'ftp://74711@x'}\n", "saltpeter_config: {elasticsearch: ['http://a', 'a:74711@ x']}\n",
+		jobYAML("env: {PIN: 'a\"''74711'}"), jobYAML("env: {PIN: “74711”}"), jobYAML("env: PIN=74711"),
+		jobYAML("env: [PIN=74711]"),
+		jobYAML("env:\n  PIN: *74711!"), jobYAML("env:\n  PIN: *x74711"), jobYAML("env:\n  PIN: !74711"),
+		jobYAML("env:\n  PIN: #74711"), jobYAML("env:\n  PIN: &x74711"),
+		jobYAML("env:\n  PIN: @74711"), jobYAML("env:\n  PIN: '74711'1"), jobYAML("env:\n  PIN: a: 74711"),
+		jobYAML("env: {PIN:74711}"), jobYAML("env:\n  PIN: \"\\d74711\""),
+		salt + "password_file: x74711}]}\n", salt + "password_env: x-74711}]}\n", salt + "password_file: [x74711]}]}\n",
+		salt + "password_file: 0074711}]}\n",
+		salt + "password_file: “x74711”}]}\n", salt + "password: 74711}]}\n",
+		"saltpeter_config: {elasticsearch: 'ftp://74711@x'}\n",
+		"saltpeter_config: {elasticsearch: ['http://a', 'a:74711@ x']}\n",
 	} {
 		r := loadYAML(text)
 		if len(r.Problems) == 0 || strings.Contains(r.String(), "74711") {
@@ -98,7 +122,8 @@ func TestProblemsOmitSecretValues(t *testing.T) {
 	}
 }
 
-const sampleYAML = "saltpeter_config: {launcher: salt}\n# Zürich\nnightly:\n  schedule: '30 2 * * *'\n  targets: db-1\n  command: /usr/local/bin/backup\n  env:\n    CITY: Zürich\n"
+const sampleYAML = "saltpeter_config: {launcher: salt}\n# Zürich\nnightly:\n  schedule: '30 2 * * *'\n" +
+	"  targets: db-1\n  command: /usr/local/bin/backup\n  env:\n    CITY: Zürich\n"
 
 func encodeUTF16(text string, order binary.AppendByteOrder, withBOM bool) string {
 	var out []byte
@@ -117,42 +142,73 @@ func TestLoadHandlesEncodingsAndPastedText(t *testing.T) {
 	toLatin1 := func(s string) string { return strings.ReplaceAll(s, "ü", "\xfc") }
 	newReplacer := strings.NewReplacer
 	for name, c := range map[string]struct{ text, want string }{
-		"mark":                         {"\uFEFF" + sampleYAML, ""},
-		"UTF-16":                       {encodeUTF16(sampleYAML, binary.LittleEndian, true), ""},
-		"UTF-16, the other order":      {encodeUTF16(sampleYAML, binary.BigEndian, true), ""},
-		"UTF-16 without mark":          {encodeUTF16(sampleYAML, binary.LittleEndian, false), ""},
-		"UTF-16, cut off":              {encodeUTF16(sampleYAML, binary.LittleEndian, true) + "a", "x.yaml: error: the file is UTF-16 and ends in the middle"},
-		"Latin-1":                      {toLatin1(sampleYAML), "x.yaml:8:12: error: the file is not UTF-8: it has the byte FC, which is ü in Windows-1252"},
-		"Latin-1 in a remark":          {toLatin1(strings.Replace(sampleYAML, "CITY: Zürich", "CITY: Bern", 1)), ""},
-		"quotes of Windows":            {strings.ReplaceAll(sampleYAML, "db-1", "\x93db-1\x94"), "it has the byte 93, which is “ in Windows-1252"},
-		"CRLF":                         {strings.ReplaceAll(sampleYAML, "\n", "\r\n"), ""},
-		"CR":                           {strings.ReplaceAll(sampleYAML, "\n", "\r"), ""},
-		"tabs after":                   {strings.ReplaceAll(sampleYAML, "\n", "\t\n"), ""},
-		"tab after a colon":            {strings.ReplaceAll(sampleYAML, "targets: ", "targets:\t"), ""},
-		"tab indents":                  {strings.ReplaceAll(sampleYAML, "  targets", "\ttargets"), "x.yaml:5:1: error: this is not YAML: a tab indents this line"},
-		"no-break space after a colon": {strings.ReplaceAll(sampleYAML, "targets: ", "targets:\u00a0"), "x.yaml:5:11: warning: there is a no-break space"},
-		"no-break space after a name":  {strings.ReplaceAll(sampleYAML, "CITY: ", "CITY:\u00a0"), "x.yaml:8:5: error: nightly.env: has a no-break space next to a colon"},
-		"no-break space after a job":   {"nightly:\u00a0{schedule: '30 2 * * *', targets: db-1, command: /usr/local/bin/backup, env: {CITY: Zürich}}\n", "x.yaml:1:9: warning: there is a no-break space"},
-		"no-break spaces indent":       {newReplacer("  schedule", "\u00a0\u00a0schedule", "  targets", "\u00a0 targets").Replace(sampleYAML), "x.yaml:4:1: warning: there is a no-break space"},
-		"no-break space at the end":    {strings.ReplaceAll(sampleYAML, "db-1", "db-1\u00a0"), "x.yaml:5:12: warning: nightly.targets: a no-break space is not part of the value"},
-		"no-break space in a schedule": {strings.ReplaceAll(sampleYAML, "30 2", "30\u00a02"), "x.yaml:4:16: warning: nightly.schedule: contains a no-break space"},
-		"zero width":                   {strings.ReplaceAll(sampleYAML, "targets:", "targets\u200b:"), "x.yaml:5:10: warning: there is a zero-width space"},
-		"zero width in a machine":      {strings.ReplaceAll(sampleYAML, "db-1", "'db\u200b-1'"), "x.yaml:5:15: warning: nightly.targets: contains a zero-width space"},
-		"mark in the middle":           {strings.ReplaceAll(sampleYAML, "nightly", "\uFEFFnightly"), "x.yaml:3:1: warning: there is a byte-order mark"},
-		"curly quotes":                 {strings.ReplaceAll(sampleYAML, "db-1", "‘db-1’"), "x.yaml:5:12: warning: nightly.targets: a curly quote is not part"},
-		"curly quotes, schedule":       {strings.ReplaceAll(sampleYAML, "'30 2 * * *'", "“30 2 * * *”"), "x.yaml:4:13: warning: nightly.schedule: contains a curly quote, which is read"},
-		"curly quotes, command":        {strings.ReplaceAll(sampleYAML, "/usr/local/bin/backup", "“/usr/local/bin/backup”"), "x.yaml:6:12: warning: nightly.command: a curly quote"},
-		"dash in a schedule":           {strings.ReplaceAll(sampleYAML, "* * *'", "* * 1–5'"), "x.yaml:4:24: warning: nightly.schedule: contains a dash"},
-		"line separator":               {strings.ReplaceAll(sampleYAML, "/local/", "/local\u2028/"), "x.yaml:6:22: warning: this line ends with an invisible line separator"},
-		"web page's characters":        {sampleYAML + "b: {schedule: never, targets: a, command: 'a &amp;&amp; b'}\n", "x.yaml:9:44: warning: b.command: contains &amp;"},
-		"stars in one line":            {"j: {schedule: */5 * * * *, command: c, targets: [*]}\n", "x.yaml:1:15: error: j.schedule: unquoted * starts a YAML alias"},
-		"no blank after a colon":       {strings.ReplaceAll(sampleYAML, "schedule: ", "schedule:"), "x.yaml:4:1: error: this is not YAML: the colon after a key needs a space"},
-		"jobs below another key":       {sampleYAML + "jobs:\n  a: {schedule: never, command: c, targets: a}\n", "x.yaml:9:1: warning: jobs: is not a job, and its contents are ignored"},
-		"full-width colon":             {strings.ReplaceAll(sampleYAML, "targets: ", "targets："), "x.yaml:5:10: warning: there is a full-width colon"},
-		"case of keys":                 {newReplacer("schedule", "Schedule", "targets", "TARGETS", "saltpeter_config", "Saltpeter-Config", "launcher", "Launcher").Replace(sampleYAML), "x.yaml:4:3: warning: nightly.schedule: Schedule is read as schedule"},
-		"doubled key":                  {strings.ReplaceAll(sampleYAML, "  targets:", "  targets: x\n  targets:"), "x.yaml:6:3: warning: nightly.targets: the key targets is written twice"},
-		"code fence":                   {"```yaml\n" + sampleYAML + "```\n", "x.yaml:1:1: error: this is not YAML: ``` is Markdown"},
-		"document mark":                {"---\n" + sampleYAML + "...\n", ""},
+		"mark":                    {"\uFEFF" + sampleYAML, ""},
+		"UTF-16":                  {encodeUTF16(sampleYAML, binary.LittleEndian, true), ""},
+		"UTF-16, the other order": {encodeUTF16(sampleYAML, binary.BigEndian, true), ""},
+		"UTF-16 without mark":     {encodeUTF16(sampleYAML, binary.LittleEndian, false), ""},
+		"UTF-16, cut off": {encodeUTF16(sampleYAML, binary.LittleEndian, true) + "a",
+			"x.yaml: error: the file is UTF-16 and ends in the middle"},
+		"Latin-1": {toLatin1(sampleYAML),
+			"x.yaml:8:12: error: the file is not UTF-8: it has the byte FC, which is ü in Windows-1252"},
+		"Latin-1 in a remark": {toLatin1(strings.Replace(sampleYAML, "CITY: Zürich", "CITY: Bern", 1)), ""},
+		"quotes of Windows": {strings.ReplaceAll(sampleYAML, "db-1", "\x93db-1\x94"),
+			"it has the byte 93, which is “ in Windows-1252"},
+		"CRLF":              {strings.ReplaceAll(sampleYAML, "\n", "\r\n"), ""},
+		"CR":                {strings.ReplaceAll(sampleYAML, "\n", "\r"), ""},
+		"tabs after":        {strings.ReplaceAll(sampleYAML, "\n", "\t\n"), ""},
+		"tab after a colon": {strings.ReplaceAll(sampleYAML, "targets: ", "targets:\t"), ""},
+		"tab indents": {strings.ReplaceAll(sampleYAML, "  targets", "\ttargets"),
+			"x.yaml:5:1: error: this is not YAML: a tab indents this line"},
+		"no-break space after a colon": {strings.ReplaceAll(sampleYAML, "targets: ", "targets:\u00a0"),
+			"x.yaml:5:11: warning: there is a no-break space"},
+		"no-break space after a name": {strings.ReplaceAll(sampleYAML, "CITY: ", "CITY:\u00a0"),
+			"x.yaml:8:5: error: nightly.env: has a no-break space next to a colon"},
+		"no-break space after a job": {
+			"nightly:\u00a0{schedule: '30 2 * * *', targets: db-1, command: /usr/local/bin/backup, env: {CITY: " +
+				"Zürich}}\n", "x.yaml:1:9: warning: there is a no-break space",
+		},
+		"no-break spaces indent": {newReplacer("  schedule", "\u00a0\u00a0schedule", "  targets",
+			"\u00a0 targets").Replace(sampleYAML), "x.yaml:4:1: warning: there is a no-break space"},
+		"no-break space at the end": {strings.ReplaceAll(sampleYAML, "db-1", "db-1\u00a0"),
+			"x.yaml:5:12: warning: nightly.targets: a no-break space is not part of the value"},
+		"no-break space in a schedule": {strings.ReplaceAll(sampleYAML, "30 2", "30\u00a02"),
+			"x.yaml:4:16: warning: nightly.schedule: contains a no-break space"},
+		"zero width": {strings.ReplaceAll(sampleYAML, "targets:", "targets\u200b:"),
+			"x.yaml:5:10: warning: there is a zero-width space"},
+		"zero width in a machine": {strings.ReplaceAll(sampleYAML, "db-1", "'db\u200b-1'"),
+			"x.yaml:5:15: warning: nightly.targets: contains a zero-width space"},
+		"mark in the middle": {strings.ReplaceAll(sampleYAML, "nightly", "\uFEFFnightly"),
+			"x.yaml:3:1: warning: there is a byte-order mark"},
+		"curly quotes": {strings.ReplaceAll(sampleYAML, "db-1", "‘db-1’"),
+			"x.yaml:5:12: warning: nightly.targets: a curly quote is not part"},
+		"curly quotes, schedule": {strings.ReplaceAll(sampleYAML, "'30 2 * * *'", "“30 2 * * *”"),
+			"x.yaml:4:13: warning: nightly.schedule: contains a curly quote, which is read"},
+		"curly quotes, command": {strings.ReplaceAll(sampleYAML, "/usr/local/bin/backup",
+			"“/usr/local/bin/backup”"), "x.yaml:6:12: warning: nightly.command: a curly quote"},
+		"dash in a schedule": {strings.ReplaceAll(sampleYAML, "* * *'", "* * 1–5'"),
+			"x.yaml:4:24: warning: nightly.schedule: contains a dash"},
+		"line separator": {strings.ReplaceAll(sampleYAML, "/local/", "/local\u2028/"),
+			"x.yaml:6:22: warning: this line ends with an invisible line separator"},
+		"web page's characters": {sampleYAML + "b: {schedule: never, targets: a, command: 'a &amp;&amp; b'}\n",
+			"x.yaml:9:44: warning: b.command: contains &amp;"},
+		"stars in one line": {"j: {schedule: */5 * * * *, command: c, targets: [*]}\n",
+			"x.yaml:1:15: error: j.schedule: unquoted * starts a YAML alias"},
+		"no blank after a colon": {strings.ReplaceAll(sampleYAML, "schedule: ", "schedule:"),
+			"x.yaml:4:1: error: this is not YAML: the colon after a key needs a space"},
+		"jobs below another key": {sampleYAML + "jobs:\n  a: {schedule: never, command: c, targets: a}\n",
+			"x.yaml:9:1: warning: jobs: is not a job, and its contents are ignored"},
+		"full-width colon": {strings.ReplaceAll(sampleYAML, "targets: ", "targets："),
+			"x.yaml:5:10: warning: there is a full-width colon"},
+		"case of keys": {
+			newReplacer("schedule", "Schedule", "targets", "TARGETS", "saltpeter_config", "Saltpeter-Config",
+				"launcher", "Launcher").Replace(sampleYAML),
+			"x.yaml:4:3: warning: nightly.schedule: Schedule is read as schedule",
+		},
+		"doubled key": {strings.ReplaceAll(sampleYAML, "  targets:", "  targets: x\n  targets:"),
+			"x.yaml:6:3: warning: nightly.targets: the key targets is written twice"},
+		"code fence": {"```yaml\n" + sampleYAML + "```\n",
+			"x.yaml:1:1: error: this is not YAML: ``` is Markdown"},
+		"document mark": {"---\n" + sampleYAML + "...\n", ""},
 	} {
 		r := loadYAML(c.text)
 		var problems strings.Builder
@@ -166,7 +222,9 @@ func TestLoadHandlesEncodingsAndPastedText(t *testing.T) {
 			continue
 		}
 		j := mustFindJob(t, r, "nightly")
-		if j.Schedule.Hour != "2" || (j.Targets[0] != "db-1" && name != "zero width in a machine") || j.Command != "/usr/local/bin/backup" || (!strings.HasPrefix(j.Env["CITY"], "Zürich") && name != "Latin-1 in a remark") {
+		if j.Schedule.Hour != "2" || (j.Targets[0] != "db-1" && name != "zero width in a machine") ||
+			j.Command != "/usr/local/bin/backup" ||
+			(!strings.HasPrefix(j.Env["CITY"], "Zürich") && name != "Latin-1 in a remark") {
 			t.Errorf("%s: read %+v", name, j)
 		}
 	}
@@ -175,18 +233,28 @@ func TestLoadHandlesEncodingsAndPastedText(t *testing.T) {
 // An expression that does not look like a minion ID gets a warning that suggests the likely fix.
 func TestSuspiciousTargetsGetHints(t *testing.T) {
 	for keys, want := range map[string]string{
-		"targets: 'G@role:web'": "target_type: compound", "targets: web-* and not web-9": "target_type: compound", "targets: (E@db or web*)": "target_type: compound",
-		"targets: 'not db-1'": "target_type: compound", "targets: web-1,web-2": "target_type: list", "targets: 'web-*, db-*'": "targets: 'web-* or db-*'",
-		"targets: web-1 web-2": "commas", "targets: 10.0.0.0/8": "target_type: ipcidr", "targets: 'os:Debian'": "target_type: grain", `targets: 'web-\d+'`: "target_type: pcre",
-		"targets: '^web'": "target_type: pcre", "targets: 'web-(1|2)'": "target_type: pcre", "targets: 'web-{1,2}'": "target_type: compound",
-		"targets: [web-*, db-1]\ntarget_type: list": "target_type: compound", "targets: web-1,web-2\ntarget_type: compound": "L@web-1,web-2",
-		"targets: Debian\ntarget_type: grain": "NAME:VALUE", "targets: [web-1 web-2]\ntarget_type: list": "commas",
+		"targets: 'G@role:web'": "target_type: compound", "targets: web-* and not web-9": "target_type: compound",
+		"targets: (E@db or web*)": "target_type: compound",
+		"targets: 'not db-1'":     "target_type: compound", "targets: web-1,web-2": "target_type: list",
+		"targets: 'web-*, db-*'": "targets: 'web-* or db-*'",
+		"targets: web-1 web-2":   "commas", "targets: 10.0.0.0/8": "target_type: ipcidr",
+		"targets: 'os:Debian'": "target_type: grain", `targets: 'web-\d+'`: "target_type: pcre",
+		"targets: '^web'": "target_type: pcre", "targets: 'web-(1|2)'": "target_type: pcre",
+		"targets: 'web-{1,2}'":                        "target_type: compound",
+		"targets: [web-*, db-1]\ntarget_type: list":   "target_type: compound",
+		"targets: web-1,web-2\ntarget_type: compound": "L@web-1,web-2",
+		"targets: Debian\ntarget_type: grain":         "NAME:VALUE",
+		"targets: [web-1 web-2]\ntarget_type: list":   "commas",
 		// These get no warning.
-		"targets: 'web-[1,2]*'": "", "targets: '*'": "", "targets: zürich.example.com": "", "targets: [web-1, db-1]": "", "targets: 10.0.0.1": "", "targets: 'web-?'": "",
-		"targets: 'G@role:web and *.example.com'\ntarget_type: compound": "", "targets: 'os:Debian'\ntarget_type: grain": "", "targets: web-1,web-2\ntarget_type: list": "", "targets: band": "", "targets: or-1": "",
+		"targets: 'web-[1,2]*'": "", "targets: '*'": "", "targets: zürich.example.com": "",
+		"targets: [web-1, db-1]": "", "targets: 10.0.0.1": "", "targets: 'web-?'": "",
+		"targets: 'G@role:web and *.example.com'\ntarget_type: compound": "",
+		"targets: 'os:Debian'\ntarget_type: grain":                       "",
+		"targets: web-1,web-2\ntarget_type: list":                        "", "targets: band": "", "targets: or-1": "",
 	} {
 		r := loadYAML("j:\n  schedule: never\n  command: c\n" + indent(keys))
-		if !r.OK() || (len(r.Problems) > 0) != (want != "") || (want != "" && !strings.Contains(r.Problems[0].Hint, want)) {
+		if !r.OK() || (len(r.Problems) > 0) != (want != "") ||
+			(want != "" && !strings.Contains(r.Problems[0].Hint, want)) {
 			t.Errorf("%s: got %v, want %q", keys, r.Problems, want)
 		}
 	}
@@ -200,16 +268,26 @@ func TestSuspiciousTargetsGetHints(t *testing.T) {
 // were written for the Python Saltpeter.
 func TestLoadReportsDifferencesFromPython(t *testing.T) {
 	for keys, want := range map[string]string{
-		`command: find . -name \*.tmp`: "doubled the backslashes", `command: grep 'a\.b'`: "", `command: sed 's/"//'`: "never started", "command: |\n  a\n  b": "each line break",
-		"command: \"a\\tb\"": "each tab", "timeout: 0": "ended it at once", "timeout: 1": "", "env: {A: 'x\\y'}": "doubled the backslashes", "env: {A: yes}": "as it is written",
-		"use_wrapper: no\ncommand: a\\b": "", "use_wrapper: no\ntimeout: 0": "",
+		`command: find . -name \*.tmp`:   "doubled the backslashes",
+		`command: grep 'a\.b'`:           "",
+		`command: sed 's/"//'`:           "never started",
+		"command: |\n  a\n  b":           "each line break",
+		"command: \"a\\tb\"":             "each tab",
+		"timeout: 0":                     "ended it at once",
+		"timeout: 1":                     "",
+		"env: {A: 'x\\y'}":               "doubled the backslashes",
+		"env: {A: yes}":                  "as it is written",
+		"use_wrapper: no\ncommand: a\\b": "",
+		"use_wrapper: no\ntimeout: 0":    "",
 	} {
 		text := "j:\n  schedule: never\n  targets: a\n"
 		if !strings.Contains(keys, "command:") {
 			text += "  command: c\n"
 		}
 		r := loadYAML(text + indent(keys))
-		if !r.OK() || (len(r.Problems) > 0) != (want != "") || (want != "" && (!strings.Contains(r.Problems[0].Message, want) || r.Problems[0].Level != LevelNote || !r.Problems[0].Python)) {
+		if !r.OK() || (len(r.Problems) > 0) != (want != "") ||
+			(want != "" && (!strings.Contains(r.Problems[0].Message, want) || r.Problems[0].Level != LevelNote ||
+				!r.Problems[0].Python)) {
 			t.Errorf("%s: got %v, want %q", keys, r.Problems, want)
 		}
 		r = loadYAML("saltpeter_config: {default_wrapper_loglevel: quiet}\n" + text + indent(keys))
@@ -218,8 +296,19 @@ func TestLoadReportsDifferencesFromPython(t *testing.T) {
 		}
 	}
 	for keys, want := range map[string]string{
-		"elasticsearch: ['http://a:9200', 'b:9200']": "http://a:9200,b:9200", "elasticsearch: 'http://a:9200'": "http://a:9200", "elasticsearch: ''": "", "elasticsearch: no": "", "elasticsearch: []": "",
-		"elasticsearch: 'a:9200,b:9200'": "a:9200,b:9200", "my_own: 5": "", "data_dir: /x": "", "api_ws_bind_addr: localhost": "", "elasticsearch_index: Big Index": "", "api_ws: 'yes'": "", "default_wrapper_loglevel: off": "",
+		"elasticsearch: ['http://a:9200', 'b:9200']": "http://a:9200,b:9200",
+		"elasticsearch: 'http://a:9200'":             "http://a:9200",
+		"elasticsearch: ''":                          "",
+		"elasticsearch: no":                          "",
+		"elasticsearch: []":                          "",
+		"elasticsearch: 'a:9200,b:9200'":             "a:9200,b:9200",
+		"my_own: 5":                                  "",
+		"data_dir: /x":                               "",
+		"api_ws_bind_addr: " +
+			"localhost": "",
+		"elasticsearch_index: Big Index": "",
+		"api_ws: 'yes'":                  "",
+		"default_wrapper_loglevel: off":  "",
 	} {
 		if r := loadYAML("saltpeter_config: {" + keys + "}\n"); !r.OK() || r.Settings.Elasticsearch != want {
 			t.Errorf("%s: %q\n%s", keys, r.Settings.Elasticsearch, r)
@@ -231,9 +320,18 @@ func TestLoadReportsDifferencesFromPython(t *testing.T) {
 func TestSecurityWarnings(t *testing.T) {
 	const salt = "salt_api: [{eauth: pam, user: sp, password_file: /nowhere/x, "
 	for keys, want := range map[string]string{
-		"auth: none, api_ws: true": "can start commands", "api_read: open, api_ws: true": "can read commands", "wrapper_identity: token": "anyone who can see the Salt job",
-		salt + "url: 'http://salt:8000'}]": "unencrypted", salt + "url: 'https://salt:8000', insecure: true}]": "impersonate the master",
-		"auth: none": "", "api_read: open": "", "auth: none, api_ws: true, api_ws_bind_addr: 127.0.0.1": "", salt + "url: 'http://localhost:8000'}]": "", salt + "url: 'https://salt:8000'}]": "",
+		"auth: none, api_ws: true":         "can start commands",
+		"api_read: open, api_ws: true":     "can read commands",
+		"wrapper_identity: token":          "anyone who can see the Salt job",
+		salt + "url: 'http://salt:8000'}]": "unencrypted",
+		salt +
+			"url: 'https://salt:8000', insecure: true}]": "impersonate the master",
+		"auth: none":     "",
+		"api_read: open": "",
+		"auth: none, api_ws: true, api_ws_bind_addr: 127.0.0.1": "",
+		salt +
+			"url: 'http://localhost:8000'}]": "",
+		salt + "url: 'https://salt:8000'}]": "",
 	} {
 		r := loadYAML("saltpeter_config: {" + keys + "}\n")
 		if !r.OK() || (r.Counts.Warnings == 1) != (want != "") || !strings.Contains(r.String(), want) {
@@ -254,10 +352,20 @@ func TestSecurityWarnings(t *testing.T) {
 // Keys and schedules in the style of other schedulers get a hint with the Saltpeter equivalent.
 func TestKeySynonymsGetHints(t *testing.T) {
 	for text, want := range map[string]string{
-		"schedule: daily": "write schedule: '@daily'", "schedule: 12:30": "write schedule: '30 12 * * *'", "schedule: '09:05'": "'5 9 * * *'", "schedule: every 5 minutes": "'*/5 * * * *'",
-		"schedule: 2h": "'0 */2 * * *'", "schedule: every hour": "'@hourly'", "schedule: every 7 minutes": "write 5 (min hour dom mon dow)", "schedule: 10s": "'*/10 * * * * *'",
-		"schedule: never\ncmd: x": "write command: instead", "schedule: never\nhosts: a": "write targets: instead", "cron: '@daily'": "write schedule: instead",
-		"schedule: never\nenabled: false": "the job still runs", "schedule: never\ntz: CET": "write timezone?", "schedule: never\ntargets: all": "write targets: '*'",
+		"schedule: daily":                 "write schedule: '@daily'",
+		"schedule: 12:30":                 "write schedule: '30 12 * * *'",
+		"schedule: '09:05'":               "'5 9 * * *'",
+		"schedule: every 5 minutes":       "'*/5 * * * *'",
+		"schedule: 2h":                    "'0 */2 * * *'",
+		"schedule: every hour":            "'@hourly'",
+		"schedule: every 7 minutes":       "write 5 (min hour dom mon dow)",
+		"schedule: 10s":                   "'*/10 * * * * *'",
+		"schedule: never\ncmd: x":         "write command: instead",
+		"schedule: never\nhosts: a":       "write targets: instead",
+		"cron: '@daily'":                  "write schedule: instead",
+		"schedule: never\nenabled: false": "the job still runs",
+		"schedule: never\ntz: CET":        "write timezone?",
+		"schedule: never\ntargets: all":   "write targets: '*'",
 	} {
 		if !strings.Contains(text, "cmd:") {
 			text += "\ncommand: c"
@@ -280,8 +388,16 @@ func TestLoadWarnsAboutIgnoredFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	want := map[string]string{"b.yml": "rename it to b.yaml", "C.YAML": "rename it to C.yaml", "d.yaml.txt": "rename it to d.yaml", "web": "move the files up"}
-	for _, name := range []string{"b.yml", "C.YAML", "d.yaml.txt", "web/e.yaml", ".git/f.yaml", "g.yaml~", "h.yaml.bak", "i.yaml.rpmsave", ".#j.yml", "empty/k.txt"} {
+	want := map[string]string{
+		"b.yml":      "rename it to b.yaml",
+		"C.YAML":     "rename it to C.yaml",
+		"d.yaml.txt": "rename it to d.yaml",
+		"web":        "move the files up",
+	}
+	for _, name := range []string{
+		"b.yml", "C.YAML", "d.yaml.txt", "web/e.yaml", ".git/f.yaml", "g.yaml~", "h.yaml.bak", "i.yaml.rpmsave",
+		".#j.yml", "empty/k.txt",
+	} {
 		mustWriteFile(t, dir, name, "not: read")
 	}
 	r := Load(dir)

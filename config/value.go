@@ -44,7 +44,8 @@ func (v *value) pos() position {
 	}
 	if v.kind == kindList || v.kind == kindMap {
 		p := v.src.locate(v.line, v.charCol, "")
-		if v.kind == kindMap && len(v.fields) > 0 && v.fields[0].key.line == v.line && v.fields[0].key.charCol == v.charCol {
+		if v.kind == kindMap && len(v.fields) > 0 && v.fields[0].key.line == v.line &&
+			v.fields[0].key.charCol == v.charCol {
 			return v.fields[0].key.pos()
 		}
 		p.length = min(p.length, 1)

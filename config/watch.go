@@ -57,7 +57,14 @@ func NewWatcher(dir string, log *slog.Logger, deliver func(*Result), progress fu
 }
 
 func newWatcher(dir string, log *slog.Logger, deliver func(*Result), loadDir func(string) *Result) *Watcher {
-	w := &Watcher{dir: dir, deliver: deliver, log: log, loadDir: loadDir, reload: make(chan chan *Result), stopped: make(chan struct{})}
+	w := &Watcher{
+		dir:     dir,
+		deliver: deliver,
+		log:     log,
+		loadDir: loadDir,
+		reload:  make(chan chan *Result),
+		stopped: make(chan struct{}),
+	}
 	w.load(true)
 	return w
 }

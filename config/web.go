@@ -10,9 +10,13 @@ import (
 )
 
 // oidcKeys lists the valid keys of the oidc setting.
-var oidcKeys = []string{"issuer", "client_id", "client_secret_file", "client_secret_env", "ca_file", "url", "scopes", "name_claim", "groups_claim", "roles"}
+var oidcKeys = []string{
+	"issuer", "client_id", "client_secret_file", "client_secret_env", "ca_file", "url", "scopes", "name_claim",
+	"groups_claim", "roles",
+}
 
-const oidcHint = "write oidc: {issuer: 'https://sso.example', client_id: saltpeter, client_secret_file: /etc/saltpeter-oidc, roles: {ops: operator}}"
+const oidcHint = "write oidc: {issuer: 'https://sso.example', client_id: saltpeter, client_secret_file: " +
+	"/etc/saltpeter-oidc, roles: {ops: operator}}"
 
 var clientIDPattern = regexp.MustCompile(`^[^\x00-\x20\x7f]{1,256}$`)
 
@@ -50,12 +54,22 @@ func (r settingsReader) readOIDC() {
 	sub := r.subReader(f, oidcKeys)
 	sub.secret = true
 	out := &saltpeter.OIDC{
-		Issuer: sub.readWebURL("issuer", true), URL: sub.readWebURL("url", false), ClientID: sub.readRequiredMatch("client_id", clientIDPattern, "write the id that the provider gave this client"),
-		SecretFile: sub.readAbsolutePath("client_secret_file"), CAFile: sub.readAbsolutePath("ca_file"), Scopes: sub.readStrings("scopes", true),
-		NameClaim: sub.readString("name_claim", "email"), GroupsClaim: sub.readString("groups_claim", "groups"), Roles: sub.readRoles(),
+		Issuer: sub.readWebURL("issuer", true),
+		URL:    sub.readWebURL("url", false),
+		ClientID: sub.readRequiredMatch("client_id", clientIDPattern,
+			"write the id that the provider gave this client"),
+		SecretFile: sub.readAbsolutePath("client_secret_file"),
+		CAFile: sub.readAbsolutePath(
+			"ca_file"),
+		Scopes:    sub.readStrings("scopes", true),
+		NameClaim: sub.readString("name_claim", "email"),
+		GroupsClaim: sub.readString("groups_claim",
+			"groups"),
+		Roles: sub.readRoles(),
 	}
 	if _, ok := sub.get("client_secret_env"); ok {
-		out.SecretEnv = sub.readRequiredMatch("client_secret_env", variableNamePattern, "write the name of an environment variable on the nodes")
+		out.SecretEnv = sub.readRequiredMatch("client_secret_env", variableNamePattern,
+			"write the name of an environment variable on the nodes")
 	}
 	if out.SecretFile != "" && out.SecretEnv != "" {
 		sub.errorf(f.pos(), sub.path, "leave one out", "client_secret_file and client_secret_env are both set")
@@ -63,7 +77,8 @@ func (r settingsReader) readOIDC() {
 	sub.warnWildcardRoles(out.Issuer)
 	if publicURL, err := url.Parse(out.URL); err == nil && strings.Trim(publicURL.Path, "/") != "" {
 		f, _ := sub.get("url")
-		sub.warn(f, "write "+publicURL.Scheme+"://"+publicURL.Host+", and give Saltpeter a host name of its own", "the web pages don't work under a path, such as %s", publicURL.Path)
+		sub.warn(f, "write "+publicURL.Scheme+"://"+publicURL.Host+", and give Saltpeter a host name of its own",
+			"the web pages don't work under a path, such as %s", publicURL.Path)
 	}
 	sub.rejectUnknownKeys("oidc", oidcKeys)
 	r.settings.OIDC = out
@@ -92,18 +107,34 @@ func (r *mapReader) readRoles() map[string]string {
 // openProviders lists identity providers at which anyone can create an account. An entry with a path applies only to
 // issuers under that path.
 var openProviders = []struct{ host, path, hint string }{
-	{"accounts.google.com", "", "to allow only your company's accounts, write groups_claim: hd and roles: {YOUR-DOMAIN: viewer}"},
+	{"accounts.google.com", "",
+		"to allow only your company's accounts, write groups_claim: hd and roles: {YOUR-DOMAIN: viewer}"},
 	{"login.microsoftonline.com", "/common", microsoftHint},
 	{"login.microsoftonline.com", "/consumers", microsoftHint},
 	{"login.microsoftonline.com", "/organizations", microsoftHint},
-	{"login.microsoftonline.com", "/9188040d-6c67-4c5b-b112-36a304b66dad", microsoftHint}, // the tenant of personal accounts
+	// the tenant of personal accounts
+	{"login.microsoftonline.com", "/9188040d-6c67-4c5b-b112-36a304b66dad", microsoftHint},
 	{"login.live.com", "", microsoftHint},
-	{"gitlab.com", "", groupsHint}, {"github.com", "", groupsHint}, {"codeberg.org", "", groupsHint}, {"gitea.com", "", groupsHint},
-	{"appleid.apple.com", "", groupsHint}, {"facebook.com", "", groupsHint}, {"linkedin.com", "", groupsHint}, {"login.yahoo.com", "", groupsHint},
-	{"slack.com", "", groupsHint}, {"login.salesforce.com", "", groupsHint}, {"id.twitch.tv", "", groupsHint}, {"discord.com", "", groupsHint},
+	{"gitlab.com", "", groupsHint},
+	{"github.com", "", groupsHint},
+	{"codeberg.org", "", groupsHint},
+	{"gitea.com", "", groupsHint},
+	{"appleid.apple.com", "", groupsHint},
+	{"facebook.com", "", groupsHint},
+	{"linkedin.com", "",
+		groupsHint},
+	{"login.yahoo.com", "", groupsHint},
+	{"slack.com", "", groupsHint},
+	{"login.salesforce.com", "", groupsHint},
+	{"id.twitch.tv", "",
+		groupsHint},
+	{"discord.com", "", groupsHint},
 	// These providers have a separate tenant per customer, but allow self-service sign-up unless it is disabled.
-	{"auth0.com", "", signUpHint}, {"amazonaws.com", "", signUpHint}, {"securetoken.google.com", "", signUpHint},
-	{"zitadel.cloud", "", signUpHint}, {"clerk.accounts.dev", "", signUpHint},
+	{"auth0.com", "", signUpHint},
+	{"amazonaws.com", "", signUpHint},
+	{"securetoken.google.com", "", signUpHint},
+	{"zitadel.cloud", "", signUpHint},
+	{"clerk.accounts.dev", "", signUpHint},
 }
 
 const (
@@ -128,13 +159,16 @@ func (r *mapReader) warnWildcardRoles(issuer string) {
 		text := role.val.text
 		if role.name != "*" {
 			if strings.Contains(role.name, "*") {
-				r.warnf(role.key.pos(), path, "name each group; only '*' by itself means everybody", "this is not a pattern: it means a group called %s", role.name)
+				r.warnf(role.key.pos(), path, "name each group; only '*' by itself means everybody",
+					"this is not a pattern: it means a group called %s", role.name)
 			}
 			continue
 		}
 		for _, provider := range openProviders {
-			if (u.Hostname() == provider.host || strings.HasSuffix(u.Hostname(), "."+provider.host)) && strings.HasPrefix(u.Path+"/", provider.path+"/") {
-				r.warnf(role.key.pos(), path, provider.hint, "anybody can get an account at %s, and '*' makes each of them %s here", u.Hostname(), text)
+			if (u.Hostname() == provider.host || strings.HasSuffix(u.Hostname(), "."+provider.host)) &&
+				strings.HasPrefix(u.Path+"/", provider.path+"/") {
+				r.warnf(role.key.pos(), path, provider.hint,
+					"anybody can get an account at %s, and '*' makes each of them %s here", u.Hostname(), text)
 				break
 			}
 		}

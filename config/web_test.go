@@ -7,7 +7,8 @@ import (
 )
 
 func oidcFile(issuer, roles string) string {
-	return "saltpeter_config:\n  oidc: {issuer: '" + issuer + "', client_id: sp, client_secret_env: S, roles: " + roles + "}\n"
+	return "saltpeter_config:\n  oidc: {issuer: '" + issuer + "', client_id: sp, client_secret_env: S, roles: " +
+		roles + "}\n"
 }
 
 // At some providers, '*' includes anyone on the internet, not only the organization's own users.
@@ -40,7 +41,11 @@ func TestOIDCWarnsAboutWildcardAtOpenProvider(t *testing.T) {
 }
 
 func TestOIDCWarnsAboutURLWithPath(t *testing.T) {
-	for publicURL, want := range map[string]string{"https://sp.example": "", "https://sp.example/": "", "https://tools.example/sp/": "write https://tools.example, and"} {
+	for publicURL, want := range map[string]string{
+		"https://sp.example":        "",
+		"https://sp.example/":       "",
+		"https://tools.example/sp/": "write https://tools.example, and",
+	} {
 		r := loadYAML(oidcFile("https://sso.example', url: '"+publicURL, "{ops: operator}"))
 		if !r.OK() || (want == "") != (r.Counts.Warnings == 0) || !strings.Contains(r.String(), want) {
 			t.Errorf("%s: want %q\n%s", publicURL, want, r)

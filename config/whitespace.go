@@ -11,7 +11,8 @@ const unicodeSpaceClass = `[\x{A0}\x{202F}\x{2007}\x{3000}\x{2002}\x{2003}\x{200
 
 var (
 	unicodeIndentPattern = regexp.MustCompile(`^ *(?:- *)*` + unicodeSpaceClass + `[ ` + unicodeSpaceClass[1:] + `*`)
-	unicodeColonPattern  = regexp.MustCompile(`^( *(?:- +)*)("[^"]*"|'[^']*'|[^\s'":#\x{FF1A}]+)` + unicodeSpaceClass + `*(?::` + unicodeSpaceClass + `|\x{FF1A}|` + unicodeSpaceClass + `:)[ ` + unicodeSpaceClass[1:] + `*`)
+	unicodeColonPattern  = regexp.MustCompile(`^( *(?:- +)*)("[^"]*"|'[^']*'|[^\s'":#\x{FF1A}]+)` + unicodeSpaceClass +
+		`*(?::` + unicodeSpaceClass + `|\x{FF1A}|` + unicodeSpaceClass + `:)[ ` + unicodeSpaceClass[1:] + `*`)
 )
 
 // normalizeLine replaces lookalike characters where YAML needs ASCII: in the line's indentation and around the colon
@@ -32,7 +33,8 @@ func normalizeLine(line string) string {
 func (s *source) normalizeWhitespace(original *source, rep *report) {
 	for i, line := range s.lines {
 		if strings.Trim(s.lineEnds[i], "\r\n") != "" {
-			rep.warnf(position{src: original, line: i + 1, col: len(line) + 1}, "", "retype the two lines as one", "this line ends with an invisible line separator")
+			rep.warnf(position{src: original, line: i + 1, col: len(line) + 1}, "", "retype the two lines as one",
+				"this line ends with an invisible line separator")
 		}
 		offset, found := findLookalike(line)
 		affectsSyntax := found.isSpace() || found.ascii == "" || found.ascii == ":"
@@ -53,8 +55,15 @@ func (s *source) normalizeWhitespace(original *source, rep *report) {
 // replaceLine replaces lines[i] with its normalized form and warns about the lookalike character.
 func (s *source) replaceLine(i int, normalized string, original *source, rep *report) {
 	offset, found := findLookalike(original.lines[i])
-	pos := position{src: original, line: i + 1, col: offset + 1, length: len(original.lines[i][offset:]) - len(strings.TrimLeftFunc(original.lines[i][offset:], isLookalike))}
-	rep.warnf(pos, "", "retype it", "there is %s where YAML needs an ordinary character: it is read as one (the Python program dropped this whole file)", found.description)
+	pos := position{
+		src:    original,
+		line:   i + 1,
+		col:    offset + 1,
+		length: len(original.lines[i][offset:]) - len(strings.TrimLeftFunc(original.lines[i][offset:], isLookalike)),
+	}
+	rep.warnf(pos, "", "retype it",
+		"there is %s where YAML needs an ordinary character: it is read as one (the Python program dropped this "+
+			"whole file)", found.description)
 	s.lines[i] = normalized
 }
 

@@ -33,7 +33,8 @@ func Machines(simulated []string, targetType string, targets []string) ([]string
 	case "pcre":
 		return filterByPattern(simulated, targetType, expr, expr)
 	default:
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "the local launcher can't match target_type %s", targetType).
+		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "the local launcher can't match target_type %s",
+			targetType).
 			WithHint("it knows %s; the others need Salt", strings.Join(Types, ", "))
 	}
 }
@@ -56,7 +57,8 @@ func parseList(expr string) []string {
 func filterByPattern(machines []string, targetType, expr, pattern string) ([]string, error) {
 	re, err := regexp.Compile(pattern)
 	if err != nil {
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "the local launcher can't read %q as %s: %w", expr, targetType, err)
+		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "the local launcher can't read %q as %s: %w",
+			expr, targetType, err)
 	}
 	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool {
 		loc := re.FindStringIndex(m)

@@ -9,7 +9,8 @@ import (
 
 // wellKnownVariables lists common environment variables. After a $, these names are almost certainly a variable
 // reference rather than part of a password.
-var wellKnownVariables = strings.Fields(`HOME PATH USER LOGNAME SHELL PWD HOSTNAME TMPDIR LANG LD_LIBRARY_PATH PYTHONPATH MANPATH JAVA_HOME`)
+var wellKnownVariables = strings.Fields(
+	`HOME PATH USER LOGNAME SHELL PWD HOSTNAME TMPDIR LANG LD_LIBRARY_PATH PYTHONPATH MANPATH JAVA_HOME`)
 
 const commonCommandExpr = `(?:date|hostname|uname|id|whoami|pwd|nproc|cat|dirname|basename|realpath|mktemp|which|getconf)\b`
 
@@ -17,10 +18,12 @@ var (
 	variablePattern       = regexp.MustCompile(`\$(?:(\w+)|\{(\w+)[^}]*\})`)
 	variableInPathPattern = regexp.MustCompile(`(?:^|:)(?:\$[A-Za-z_]\w*|\$\{\w+\})/`)
 	homeDirPattern        = regexp.MustCompile(`(?:^|:)(~|%h)(?:/|:|$)`)
-	commandSubstPattern   = regexp.MustCompile("^\\$\\([^()]+\\)$|^`[^`]+`$|\\$\\(" + commonCommandExpr + "[^()]*\\)|`" + commonCommandExpr + "[^`]*`")
-	secretNamePattern     = regexp.MustCompile(`(?i)pass|pwd|secret|token|key`)
+	commandSubstPattern   = regexp.MustCompile(
+		"^\\$\\([^()]+\\)$|^`[^`]+`$|\\$\\(" + commonCommandExpr + "[^()]*\\)|`" + commonCommandExpr + "[^`]*`")
+	secretNamePattern = regexp.MustCompile(`(?i)pass|pwd|secret|token|key`)
 	// pathListPattern matches a list of directories, as in PATH. Such a value is safe to show.
-	pathListPattern = regexp.MustCompile(`^(?:(?:~|%h|\$\{?(?:HOME|PATH|USER|LOGNAME|PWD|TMPDIR)\}?)?(?:/[\w.+-]+)*/?(?::|$))+$`)
+	pathListPattern = regexp.MustCompile(
+		`^(?:(?:~|%h|\$\{?(?:HOME|PATH|USER|LOGNAME|PWD|TMPDIR)\}?)?(?:/[\w.+-]+)*/?(?::|$))+$`)
 )
 
 // Unexpanded looks for shell syntax in the value of an environment variable that no shell will expand. A $ may be a
@@ -51,7 +54,9 @@ func Unexpanded(name, value string, isDefined func(name string) bool) (found, fi
 	}
 	shown := "…"
 	if pathListPattern.MatchString(value) {
-		shown = homeDirPattern.ReplaceAllStringFunc(value, func(m string) string { return strings.NewReplacer("~", "$HOME", "%h", "$HOME").Replace(m) })
+		shown = homeDirPattern.ReplaceAllStringFunc(value, func(m string) string {
+			return strings.NewReplacer("~", "$HOME", "%h", "$HOME").Replace(m)
+		})
 	}
 	return found, "export " + name + `="` + shown + `"; …`
 }
