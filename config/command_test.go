@@ -18,8 +18,9 @@ func problemsAtPath(r *Result, path string) string {
 }
 
 func TestEnvWarnsAboutUnexpandedValues(t *testing.T) {
-	const warningFormat, elided = "warning: contains %s, which the command gets literally: " +
-		"nothing in env is expanded (set it in the command: export V=\"%s\"; …)", "…"
+	const warningFormat = "warning: contains %s, which the command gets literally: " +
+		"nothing in env is expanded (set it in the command: export V=\"%s\"; …)"
+	const elided = "…"
 	for value, want := range map[string][2]string{
 		"$HOME/bin:$PATH":           {"$HOME", "$HOME/bin:$PATH"},
 		"/opt/bin:${PATH}":          {"$PATH", "/opt/bin:${PATH}"},

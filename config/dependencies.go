@@ -75,8 +75,8 @@ func findCycles(jobs []field, predecessorsOf func(name string) []string) (cycles
 				visit(predecessor)
 			case onPath:
 				// A message lists at most maxJobsInCycleMessage jobs, so don't copy the rest of a long cycle.
-				cycle := append([]string{predecessor},
-					path[max(pathIndex[predecessor]+1, len(path)-maxJobsInCycleMessage):]...)
+				start := max(pathIndex[predecessor]+1, len(path)-maxJobsInCycleMessage)
+				cycle := append([]string{predecessor}, path[start:]...)
 				slices.Reverse(cycle[1:])
 				cycles = append(cycles, cycle)
 			}

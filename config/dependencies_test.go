@@ -25,6 +25,9 @@ func dependentJobsYAML(pairs ...string) string {
 }
 
 func TestLoadChecksDependencies(t *testing.T) {
+	cycleWithError := strings.Replace(dependentJobsYAML("a b", "b a"), "command: c", "command: c\n  splay: 9 lives", 1)
+	const partialSchedule = "j: {command: c, targets: '*', after: k, min: 5}\n" +
+		"k: {command: c, targets: '*', schedule: never}"
 	for text, want := range map[string]string{
 		dependentJobsYAML("a", "b a", "c b"):          "",
 		dependentJobsYAML("a", "b backup"):            "there is no job backup",
@@ -32,18 +35,17 @@ func TestLoadChecksDependencies(t *testing.T) {
 		dependentJobsYAML("a a"):                      "forever: a → a",
 		dependentJobsYAML("a c", "b a", "c b", "d a"): "forever: a → b → c → a",
 		// A cycle is reported even if one of its jobs has another error.
-		strings.Replace(dependentJobsYAML("a b", "b a"), "command: c", "command: c\n  splay: 9 lives",
-			1): "forever: a → b → a",
+		cycleWithError:      "forever: a → b → a",
 		jobYAML("after: j"): "forever: j → j",
-		"j: {command: c, targets: '*', after: k, min: 5}\nk: {command: c, targets: '*', schedule: never}": "hour is missing",
+		partialSchedule:     "hour is missing",
 	} {
 		r := loadYAML(text)
 		if got := r.String(); (want == "" && !r.OK()) || !strings.Contains(got, want) || (want != "" && r.OK()) {
 			t.Errorf("%s\ngives %s\nwant %q", text, got, want)
 		}
 	}
-	if j := mustFindJob(t, loadYAML(dependentJobsYAML("a", "b a")), "b"); j.Schedule.Written != "never" ||
-		j.After != "a" {
+	j := mustFindJob(t, loadYAML(dependentJobsYAML("a", "b a")), "b")
+	if j.Schedule.Written != "never" || j.After != "a" {
 		t.Errorf("%+v", j)
 	}
 }

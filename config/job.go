@@ -32,9 +32,8 @@ var targetTypes = []string{
 var jobKeys = append([]string{
 	"schedule", "every", "except", "after", "after_failure", "start_within", "uses", "parameters", "timezone",
 	"day_match", "command", "user", "cwd", "env", "secrets", "limits", "targets", "target_type", "number_of_targets",
-	"batch_size", "stop_after_failures", "splay", "unreachable", "success",
-	"retry", "timeout", "soft_timeout", "hard_timeout", "kill_grace", "misfire_grace", "output_limit", "allow_overlap",
-	"overlap", "lockfile",
+	"batch_size", "stop_after_failures", "splay", "unreachable", "success", "retry", "timeout", "soft_timeout",
+	"hard_timeout", "kill_grace", "misfire_grace", "output_limit", "allow_overlap", "overlap", "lockfile",
 	"wait_for_children", "use_wrapper", "start", "wrapper_path", "wrapper_loglevel", "wrapper_logdir",
 	"saltpeter_server_host", "group", "utc", "notify", "notify_after", "finish_within", "heartbeat_url",
 }, scheduleFields...)
@@ -228,8 +227,8 @@ func (r jobReader) readOverlap() {
 		r.warn(f, "write an absolute path, or leave it out",
 			"is relative: it depends on the directory in which the wrapper happens to run")
 	}
-	switch mode := r.readChoice("overlap", "job", saltpeter.OverlapMachine, saltpeter.QueueWait,
-		saltpeter.QueueReplace); mode {
+	mode := r.readChoice("overlap", "job", saltpeter.OverlapMachine, saltpeter.QueueWait, saltpeter.QueueReplace)
+	switch mode {
 	case saltpeter.OverlapMachine:
 		r.job.Overlap = mode
 	case saltpeter.QueueWait, saltpeter.QueueReplace:
@@ -331,8 +330,9 @@ func (r jobReader) warnUnknownKey(f field) {
 	key := canonicalKey(f.name)
 	switch {
 	case successorKeys[key] != "" && f.val.kind == kindString:
-		r.warnf(f.key.pos(), r.keyPath(f.name), fmt.Sprintf("write in %s: %s: %s", printable(f.val.text),
-			successorKeys[key], r.path), "%s does nothing: the later job must name the earlier one", f.name)
+		r.warnf(f.key.pos(), r.keyPath(f.name),
+			fmt.Sprintf("write in %s: %s: %s", printable(f.val.text), successorKeys[key], r.path),
+			"%s does nothing: the later job must name the earlier one", f.name)
 		return
 	case slices.Contains(argumentKeys, key):
 		hint = "write the arguments into command; " + hint

@@ -106,10 +106,9 @@ func (l Listen) Check(alone bool) error {
 	for i, a := range listeners {
 		for _, b := range listeners[i+1:] {
 			if a.name != b.name && addressesOverlap(a.addr, b.addr) {
-				return saltpeter.Errorf(saltpeter.CodeConfig, "%s and %s would both listen on %s",
-					a.name, b.name, a.addr).
-					WithHint(
-						"give each a port of its own: -p API, -w wrappers, --node-port nodes, --gossip-port gossip")
+				const hint = "give each a port of its own: -p API, -w wrappers, --node-port nodes, --gossip-port gossip"
+				return saltpeter.Errorf(saltpeter.CodeConfig,
+					"%s and %s would both listen on %s", a.name, b.name, a.addr).WithHint(hint)
 			}
 		}
 	}

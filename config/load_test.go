@@ -91,8 +91,7 @@ func TestJobDefaults(t *testing.T) {
 	r := loadYAML(
 		"saltpeter_config: {kill_grace: 3, misfire_grace: 5m, output_limit: 64KiB, default_wrapper_path: /opt/w, " +
 			"default_wrapper_loglevel: debug, default_wrapper_logdir: /tmp/l, default_saltpeter_server_host: h}\n" +
-			jobYAML(
-				""))
+			jobYAML(""))
 	if !r.OK() {
 		t.Fatal(r)
 	}
@@ -393,19 +392,18 @@ func TestLoadRejectsEmptyTargets(t *testing.T) {
 
 // The output of a configuration check may be visible to others, for example in a build log.
 func TestProblemsOmitPasswords(t *testing.T) {
-	for text, other := range map[string]string{
-		"saltpeter_config: {elasticsearch: 'https://ann:hunter2@es:9200'}\n": "saltpeter_config: " +
-			"{elasticsearch: 'https://es'}\n",
-		"saltpeter_config: {elasticsearch: 'ann:hunter2@es:9200'}\n": "saltpeter_config: " +
-			"{elasticsearch: 'https://es'}\n",
-		"saltpeter_config: {salt_api: [{user: ann, password: hunter2}]}\n": "saltpeter_config: " +
-			"{salt_api: []}\n",
-		"saltpeter_config:\n  opensearch: https://ann:hunter2@es: 9200\n":                  "",
-		jobYAML("env: {DB_PASSWORD: hunter2, X: }") + "  comand: curl ftp://a:hunter2@b\n": "",
+	for _, tt := range []struct{ text, other string }{
+		{"saltpeter_config: {elasticsearch: 'https://ann:hunter2@es:9200'}\n",
+			"saltpeter_config: {elasticsearch: 'https://es'}\n"},
+		{"saltpeter_config: {elasticsearch: 'ann:hunter2@es:9200'}\n",
+			"saltpeter_config: {elasticsearch: 'https://es'}\n"},
+		{"saltpeter_config: {salt_api: [{user: ann, password: hunter2}]}\n", "saltpeter_config: {salt_api: []}\n"},
+		{"saltpeter_config:\n  opensearch: https://ann:hunter2@es: 9200\n", ""},
+		{jobYAML("env: {DB_PASSWORD: hunter2, X: }") + "  comand: curl ftp://a:hunter2@b\n", ""},
 	} {
-		r := new(parseCache).load([]File{{"a.yaml", []byte(text)}, {"b.yaml", []byte(other)}}, nil)
+		r := new(parseCache).load([]File{{"a.yaml", []byte(tt.text)}, {"b.yaml", []byte(tt.other)}}, nil)
 		if len(r.Problems) == 0 || strings.Contains(r.String(), "hunter2") {
-			t.Errorf("%s gives\n%s", text, r)
+			t.Errorf("%s gives\n%s", tt.text, r)
 		}
 	}
 }
@@ -454,9 +452,11 @@ func TestMaintenanceAcceptsNonListValues(t *testing.T) {
 
 // PyYAML accepts these files, but the Go YAML library needs a workaround for them.
 func TestLoadAcceptsPyYAMLOnlySyntax(t *testing.T) {
+	const blocksWithTabs = "j:\n  schedule: '@daily'\n  targets: a\n" +
+		"  cwd: |-  # a tab first\n\n      \tc\n  command: |\n    \tb\n"
 	for text, want := range map[string]string{
 		"%YAML 1.2\n---\n" + jobYAML(""): "c",
-		"j:\n  schedule: '@daily'\n  targets: a\n  cwd: |-  # a tab first\n\n      \tc\n  command: |\n    \tb\n": "\tb\n",
+		blocksWithTabs:                   "\tb\n",
 	} {
 		if r := loadYAML(text); !r.OK() || mustFindJob(t, r, "j").Command != want {
 			t.Errorf("%q gives %s", text, r)
@@ -533,8 +533,8 @@ func TestDigest(t *testing.T) {
 func TestParse(t *testing.T) {
 	files, _ := ReadDir("testdata/conflict")
 	slices.Reverse(files)
-	if got, want := Parse(files), Load("testdata/conflict"); len(files) < 2 || got.String() != want.String() ||
-		got.Digest != want.Digest {
+	got, want := Parse(files), Load("testdata/conflict")
+	if len(files) < 2 || got.String() != want.String() || got.Digest != want.Digest {
 		t.Errorf("%s", got)
 	}
 	good := File{"a.yaml", []byte("saltpeter_config: {}")}
@@ -606,7 +606,8 @@ func TestSyntaxRecoveryReportsManyErrors(t *testing.T) {
 	}
 	b.WriteString(strings.Repeat("- @x\n", 2*maxSyntaxErrors))
 	r = loadYAML(b.String())
-	if last := r.Problems[len(r.Problems)-1]; r.Counts.Errors != maxSyntaxErrors+2 ||
+	last := r.Problems[len(r.Problems)-1]
+	if r.Counts.Errors != maxSyntaxErrors+2 ||
 		!strings.Contains(last.Message, "it may have more mistakes") || r.Counts.Jobs != 51 {
 		t.Errorf("%s, the last is %v", r.Summary(), last)
 	}
@@ -621,8 +622,8 @@ func TestSyntaxRecoveryWithAnchors(t *testing.T) {
 		got = append(got, fmt.Sprintf("%d:%s", p.Line, p.Message))
 	}
 	want := "4:this is not YAML: a quote is opened and not closed, or the other way round|" +
-		"7:is on, as written (the Python program got True from YAML)|8:this is not YAML: expected a key with a colon " +
-		"here"
+		"7:is on, as written (the Python program got True from YAML)|" +
+		"8:this is not YAML: expected a key with a colon here"
 	if strings.Join(got, "|") != want || r.Counts.Jobs != 3 {
 		t.Errorf("%d jobs, %q", r.Counts.Jobs, got)
 	}
@@ -669,16 +670,17 @@ func TestLoadRejectsOversizedSections(t *testing.T) {
 		}
 		return "['" + strings.Join(list, "', '") + "']"
 	}
-	for text, want := range map[string]string{
-		"saltpeter_config: {launcher: local, local_minions: " + names(9000, 10) +
-			"}": "x.yaml:1:52: error: saltpeter_config.local_minions: the settings are too large",
-		"saltpeter_maintenance: {machines: " + names(2, maxItemSize+1) +
-			"}": "x.yaml:1:37: error: saltpeter_maintenance.machines[0]: has 32769 bytes",
-		"saltpeter_maintenance: {machines: " + names(maxMaintenanceNames+1, 6) +
-			"}": "x.yaml:1:35: error: saltpeter_maintenance.machines: more than 100000 machines",
+	for _, tt := range []struct{ text, want string }{
+		{"saltpeter_config: {launcher: local, local_minions: " + names(9000, 10) + "}",
+			"x.yaml:1:52: error: saltpeter_config.local_minions: the settings are too large"},
+		{"saltpeter_maintenance: {machines: " + names(2, maxItemSize+1) + "}",
+			"x.yaml:1:37: error: saltpeter_maintenance.machines[0]: has 32769 bytes"},
+		{"saltpeter_maintenance: {machines: " + names(maxMaintenanceNames+1, 6) + "}",
+			"x.yaml:1:35: error: saltpeter_maintenance.machines: more than 100000 machines"},
 	} {
-		if r := loadYAML(text + "\n" + jobYAML("")); r.OK() || !strings.HasPrefix(r.Problems[0].String(), want) {
-			t.Errorf("got %.300s\nwant %s", r, want)
+		r := loadYAML(tt.text + "\n" + jobYAML(""))
+		if r.OK() || !strings.HasPrefix(r.Problems[0].String(), tt.want) {
+			t.Errorf("got %.300s\nwant %s", r, tt.want)
 		}
 	}
 }
@@ -707,13 +709,10 @@ func TestSettingsValidation(t *testing.T) {
 		}
 	}
 	r := loadYAML(
-		"saltpeter_config: {launcher: local, local_minions: [m1, m2], auth: none, api_read: open, heartbeat: 200ms, " +
-			"lost_after: 1s, " +
-			"silence_to_ping: 300ms, ping_timeout: 300ms, start_window: 1s, default_wrapper_path: /w, history_age: " +
-			"7d, " +
-			"history_runs: 10, " +
-			"history_targets: 1000, output_total: 1GiB, feed_total: 64MiB, wrapper_identity: salt-key, debug: on, " +
-			"resolve_retry: 2s}\n")
+		"saltpeter_config: {launcher: local, local_minions: [m1, m2], auth: none, api_read: open, " +
+			"heartbeat: 200ms, lost_after: 1s, silence_to_ping: 300ms, ping_timeout: 300ms, start_window: 1s, " +
+			"default_wrapper_path: /w, history_age: 7d, history_runs: 10, history_targets: 1000, " +
+			"output_total: 1GiB, feed_total: 64MiB, wrapper_identity: salt-key, debug: on, resolve_retry: 2s}\n")
 	if !r.OK() || len(r.Problems) > 0 {
 		t.Errorf("good settings give\n%s", r)
 	}
@@ -734,8 +733,8 @@ func TestStartDirectNeedsThePythonWrapper(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := Load(dir)
-	if got := fmt.Sprint(r.Problems); !strings.Contains(got, "j.yaml:6:") ||
-		!strings.Contains(got, "use_wrapper: false") {
+	got := fmt.Sprint(r.Problems)
+	if !strings.Contains(got, "j.yaml:6:") || !strings.Contains(got, "use_wrapper: false") {
 		t.Error(got)
 	}
 }

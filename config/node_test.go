@@ -48,8 +48,7 @@ func TestNodeDefaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n.ConfigDir != "/etc/saltpeter" || n.LogDir != "/var/log/saltpeter" || n.DataDir != "/var/lib/saltpeter" ||
-		n.Name != host ||
-		n.NodePort != 8890 || n.GossipPort != 8891 || n.Source("port") != "default" {
+		n.Name != host || n.NodePort != 8890 || n.GossipPort != 8891 || n.Source("port") != "default" {
 		t.Errorf("defaults are %+v", n)
 	}
 }
@@ -102,11 +101,10 @@ func TestNodeCommandLine(t *testing.T) {
 	}
 	if n.ConfigDir != want.ConfigDir || n.LogDir != want.LogDir || n.API != want.API || n.APIPort != want.APIPort ||
 		n.WrapperPort != want.WrapperPort || n.WebsocketHost != want.WebsocketHost ||
-		n.Elasticsearch != want.Elasticsearch ||
-		n.Opensearch != want.Opensearch || n.Index != want.Index || n.Version != want.Version ||
-		n.DataDir != want.DataDir ||
-		n.Socket != want.Socket || n.Bind != want.Bind || n.Name != want.Name || n.Advertise != want.Advertise ||
-		n.KeyFile != want.KeyFile || n.NodePort != want.NodePort || n.GossipPort != want.GossipPort {
+		n.Elasticsearch != want.Elasticsearch || n.Opensearch != want.Opensearch || n.Index != want.Index ||
+		n.Version != want.Version || n.DataDir != want.DataDir || n.Socket != want.Socket || n.Bind != want.Bind ||
+		n.Name != want.Name || n.Advertise != want.Advertise || n.KeyFile != want.KeyFile ||
+		n.NodePort != want.NodePort || n.GossipPort != want.GossipPort {
 		t.Errorf("got %+v\nwant %+v", n, want)
 	}
 }
@@ -273,12 +271,12 @@ func TestOverride(t *testing.T) {
 	base.OpensearchIndex = "files"
 	base.LogDir = "/files"
 	n, _ := readNode(t, nil, nil, "")
-	if s := n.Override(base); s.Elasticsearch != "http://files" || s.OpensearchIndex != "files" ||
-		s.LogDir != "/files" {
+	s := n.Override(base)
+	if s.Elasticsearch != "http://files" || s.OpensearchIndex != "files" || s.LogDir != "/files" {
 		t.Errorf("nothing given, but %+v", s)
 	}
 	n, _ = readNode(t, strings.Fields("-e http://e -o http://o -i ix -l /l"), nil, "")
-	s := n.Override(base)
+	s = n.Override(base)
 	if s.Elasticsearch != "http://e" || s.Opensearch != "http://o" || s.ElasticsearchIndex != "ix" ||
 		s.OpensearchIndex != "ix" || s.LogDir != "/files" {
 		t.Errorf("given, but %+v", s)
@@ -293,8 +291,8 @@ func TestKeyFileRejectsLiteralKey(t *testing.T) {
 		if args == nil {
 			file = "Key-File: " + key + "\n"
 		}
-		if _, problems := readNode(t, args, nil, file); !strings.Contains(problems, "looks like the key itself") ||
-			strings.Contains(problems, key) {
+		_, problems := readNode(t, args, nil, file)
+		if !strings.Contains(problems, "looks like the key itself") || strings.Contains(problems, key) {
 			t.Errorf("%s: %s", name, problems)
 		}
 	}

@@ -329,8 +329,9 @@ func (l *loader) checkChannelsUsed(s *settings, jobs []*saltpeter.Job) {
 	for _, section := range l.channels {
 		for _, f := range section.val.fields {
 			if channelNamePattern.MatchString(f.name) && !used[f.name] {
-				l.warnf(f.key.pos(), joinPath(notifyKey, f.name), fmt.Sprintf("write notify: [%s] in %s, or in a job",
-					f.name, configKey), "this channel is unused: no notify names it")
+				l.warnf(f.key.pos(), joinPath(notifyKey, f.name),
+					fmt.Sprintf("write notify: [%s] in %s, or in a job", f.name, configKey),
+					"this channel is unused: no notify names it")
 			}
 		}
 	}

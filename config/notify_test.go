@@ -67,14 +67,15 @@ func TestChannelProblems(t *testing.T) {
 		"{webhook: 'https://b/', body: {a: ${text}}}":          "error",
 		"{webhook: 'https://b/', user: x}":                     "needs a user with password_file",
 	} {
-		if r := loadYAML("saltpeter_notify:\n  ops: " + entry + "\n"); r.OK() || !strings.Contains(r.String(), want) ||
+		r := loadYAML("saltpeter_notify:\n  ops: " + entry + "\n")
+		if r.OK() || !strings.Contains(r.String(), want) ||
 			(strings.Contains(r.String(), "hunter2") && entry != "hunter2") {
 			t.Errorf("%s:\n%s", entry, r)
 		}
 	}
 	for _, secret := range []string{"https://hooks.slack.com/services/T0/B0/x", "https://x.example/?sig=1"} {
-		if r := loadYAML("saltpeter_notify: {ops: {webhook: '" + secret + "'}}\n"); !r.OK() ||
-			!strings.Contains(r.String(), "anyone who has this URL") {
+		r := loadYAML("saltpeter_notify: {ops: {webhook: '" + secret + "'}}\n")
+		if !r.OK() || !strings.Contains(r.String(), "anyone who has this URL") {
 			t.Errorf("%s:\n%s", secret, r)
 		}
 	}
@@ -118,35 +119,31 @@ func TestNotifyPrecedence(t *testing.T) {
 			t.Errorf("%s: %v is told of the cluster", test.config, r.Settings.Notify)
 		}
 	}
-	for text, want := range map[string]string{
-		twoChannels +
-			jobYAML(
-				"notify: [opps]"): "x.yaml:8:12: error: j.notify[0]: there is no channel opps in saltpeter_notify " +
-			"(did you mean ops?)",
-		jobYAML(
-			"notify: ops"): "warning: j.notify: nobody is notified: there is no channel in saltpeter_notify (for " +
-			"example, saltpeter_notify",
-		twoChannels + "saltpeter_config: {notify: {y: [ops]}}\n" +
-			jobYAML(""): "warning: saltpeter_config.notify.y: y: no job is in this group",
-		twoChannels + "saltpeter_config: {notify: {x: [other]}}\n" +
-			jobYAML(""): "there is no channel other in saltpeter_notify (known: chat, ops)",
-		twoChannels + "saltpeter_config: {notify: [chat]}\n" +
-			jobYAML(
-				""): "warning: saltpeter_notify.ops: this channel is unused: no notify names it (write notify: " +
-			"[ops] in saltpeter_config, or in a job)",
-		"saltpeter_config: {saltpeter_notify: {}}\n" +
-			jobYAML(
-				""): "warning: saltpeter_config.saltpeter_notify: has no effect here (move it to the left margin, " +
-			"beside saltpeter_config)",
-		strings.Replace(twoChannels, "saltpeter_notify", "saltpeter_notifi", 1) +
-			"\n": "did you mean saltpeter_notify?",
+	for _, tt := range []struct{ text, want string }{
+		{twoChannels + jobYAML("notify: [opps]"),
+			"x.yaml:8:12: error: j.notify[0]: there is no channel opps in saltpeter_notify (did you mean ops?)"},
+		{jobYAML("notify: ops"),
+			"warning: j.notify: nobody is notified: there is no channel in saltpeter_notify " +
+				"(for example, saltpeter_notify"},
+		{twoChannels + "saltpeter_config: {notify: {y: [ops]}}\n" + jobYAML(""),
+			"warning: saltpeter_config.notify.y: y: no job is in this group"},
+		{twoChannels + "saltpeter_config: {notify: {x: [other]}}\n" + jobYAML(""),
+			"there is no channel other in saltpeter_notify (known: chat, ops)"},
+		{twoChannels + "saltpeter_config: {notify: [chat]}\n" + jobYAML(""),
+			"warning: saltpeter_notify.ops: this channel is unused: no notify names it " +
+				"(write notify: [ops] in saltpeter_config, or in a job)"},
+		{"saltpeter_config: {saltpeter_notify: {}}\n" + jobYAML(""),
+			"warning: saltpeter_config.saltpeter_notify: has no effect here " +
+				"(move it to the left margin, beside saltpeter_config)"},
+		{strings.Replace(twoChannels, "saltpeter_notify", "saltpeter_notifi", 1) + "\n",
+			"did you mean saltpeter_notify?"},
 	} {
-		r, problems := loadYAML(text), ""
+		r, problems := loadYAML(tt.text), ""
 		for _, p := range r.Problems {
 			problems += p.String() + "\n"
 		}
-		if !strings.Contains(problems, want) {
-			t.Errorf("%s\ngives\n%s\nwant %s", text, problems, want)
+		if !strings.Contains(problems, tt.want) {
+			t.Errorf("%s\ngives\n%s\nwant %s", tt.text, problems, tt.want)
 		}
 	}
 }
@@ -154,8 +151,8 @@ func TestNotifyPrecedence(t *testing.T) {
 // Without channels, settings and jobs keep their original encoding, so that older nodes accept them.
 func TestEncodingUnchangedWithoutChannels(t *testing.T) {
 	r := loadYAML("saltpeter_config: {kill_grace: 3}\n" + jobYAML(""))
-	if j := mustEncode(t, mustFindJob(t, r, "j")); strings.Contains(j, "notify") || r.Settings.Channels != nil ||
-		r.Settings.Notify != nil {
+	j := mustEncode(t, mustFindJob(t, r, "j"))
+	if strings.Contains(j, "notify") || r.Settings.Channels != nil || r.Settings.Notify != nil {
 		t.Errorf("%s\n%+v", j, r.Settings)
 	}
 }

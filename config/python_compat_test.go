@@ -94,8 +94,8 @@ func TestPythonExample(t *testing.T) {
 	if backup.Schedule.Min != "08" || backup.Schedule.Hour != "4" || backup.Targets[0] != "G@role:db and not db99" {
 		t.Errorf("backup is %+v", backup)
 	}
-	if vacuum := mustFindJob(t, r, "vacuum"); !vacuum.AllowOverlap || vacuum.Schedule.Min != "10" ||
-		!vacuum.UseWrapper {
+	vacuum := mustFindJob(t, r, "vacuum")
+	if !vacuum.AllowOverlap || vacuum.Schedule.Min != "10" || !vacuum.UseWrapper {
 		t.Errorf("vacuum is %+v", vacuum)
 	}
 	if !r.Settings.APIWS || r.Settings.Elasticsearch != "http://es:9200" {

@@ -73,18 +73,15 @@ func TestAfterSeveralJobs(t *testing.T) {
 		mustFindJob(t, r, "d").AfterFailure != "a" {
 		t.Error(r)
 	}
-	for text, want := range map[string]string{
-		job("a", "after: [b, x]") +
-			job("b", "schedule: never"): "there is no job x",
-		job("a", "after: b") +
-			job("b", "after_failure: a"): "a → b → a",
-		job("a",
-			"schedule: never, after_failure: a"): "a → a",
-		job("a", "after: [b, c]") + job("b", "after: c") + job("c", "after: [d, a]") +
-			job("d", "schedule: never"): "forever",
+	for _, tt := range []struct{ text, want string }{
+		{job("a", "after: [b, x]") + job("b", "schedule: never"), "there is no job x"},
+		{job("a", "after: b") + job("b", "after_failure: a"), "a → b → a"},
+		{job("a", "schedule: never, after_failure: a"), "a → a"},
+		{job("a", "after: [b, c]") + job("b", "after: c") + job("c", "after: [d, a]") + job("d", "schedule: never"),
+			"forever"},
 	} {
-		if r := loadYAML(text); r.OK() || !strings.Contains(r.String(), want) {
-			t.Errorf("%s gives %s, want %q", text, r, want)
+		if r := loadYAML(tt.text); r.OK() || !strings.Contains(r.String(), tt.want) {
+			t.Errorf("%s gives %s, want %q", tt.text, r, tt.want)
 		}
 	}
 }

@@ -10,8 +10,8 @@ import (
 func TestRetryDelayWarningUsesTimeZone(t *testing.T) {
 	for zone, wantWarning := range map[string]bool{"UTC": true, "Asia/Tokyo": true, "Europe/Zurich": false} {
 		r := loadYAML("j: {schedule: '@weekly', timezone: " + zone + ", command: c, targets: a, retry: {delay: 7d}}")
-		if got := strings.Contains(r.String(), "never happens: the job is due again after 7d"); !r.OK() ||
-			got != wantWarning {
+		got := strings.Contains(r.String(), "never happens: the job is due again after 7d")
+		if !r.OK() || got != wantWarning {
 			t.Errorf("%s: said that it never happens: %v, want %v\n%s", zone, got, wantWarning, r)
 		}
 	}

@@ -38,9 +38,8 @@ func TestSaltAPI(t *testing.T) {
 			t.Errorf("%s gives\n%swant %q", text, r, want)
 		}
 	}
-	r := loadYAML(
-		"saltpeter_config: {salt_api: [{" + good +
-			"password_file: /a, ca_file: /b}, {url: 'http://127.0.0.1:8000/api', eauth: file, user: x, password_env: P, insecure: off}]}\n")
+	r := loadYAML("saltpeter_config: {salt_api: [{" + good + "password_file: /a, ca_file: /b}, " +
+		"{url: 'http://127.0.0.1:8000/api', eauth: file, user: x, password_env: P, insecure: off}]}\n")
 	want := []saltpeter.SaltAPI{
 		{URL: "https://salt:8000", EAuth: "pam", User: "sp", PasswordFile: "/a", CAFile: "/b"},
 		{URL: "http://127.0.0.1:8000/api", EAuth: "file", User: "x", PasswordEnv: "P"},

@@ -86,8 +86,8 @@ func readSchedule(r *mapReader, c *scheduleCompiler) saltpeter.Schedule {
 		for _, name := range missingKeys(r.mapping, requiredScheduleFields...) {
 			s.failed = true
 			r.errorf(r.mapping.pos(), r.keyPath(name),
-				fmt.Sprintf("write %s: '*' for every value, or replace all fields with schedule:",
-					name), "%s is missing", name)
+				fmt.Sprintf("write %s: '*' for every value, or replace all fields with schedule:", name),
+				"%s is missing", name)
 		}
 		key.fields = cronexpr.Fields{
 			Sec:  s.readField("sec"),

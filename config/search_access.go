@@ -44,10 +44,9 @@ func (r *mapReader) readCredentials(tokenPrefix, userHint string) saltpeter.Sear
 		APIKeyFile:   r.readAbsolutePath(tokenPrefix + "_file"),
 		CAFile:       r.readAbsolutePath("ca_file"),
 		Insecure:     r.readBool("insecure", false),
-		PasswordEnv: r.readOptionalMatch("password_env", variableNamePattern,
-			variableHint),
-		APIKeyEnv: r.readOptionalMatch(tokenPrefix+"_env", variableNamePattern, variableHint),
-		User:      r.readOptionalMatch("user", userPattern, userHint),
+		PasswordEnv:  r.readOptionalMatch("password_env", variableNamePattern, variableHint),
+		APIKeyEnv:    r.readOptionalMatch(tokenPrefix+"_env", variableNamePattern, variableHint),
+		User:         r.readOptionalMatch("user", userPattern, userHint),
 	}
 	for _, key := range []string{"password_file", tokenPrefix + "_file"} {
 		if fileField, ok := r.get(key); ok {

@@ -10,8 +10,8 @@ import (
 func TestSearchAccess(t *testing.T) {
 	const server = "saltpeter_config: {elasticsearch: ['https://a:9200', 'https://b:9200'], elasticsearch_access: "
 	r := loadYAML(server + "{user: x, password_env: P, ca_file: /ca}}\n")
-	if want := (saltpeter.SearchAccess{User: "x", PasswordEnv: "P", CAFile: "/ca"}); !r.OK() ||
-		r.Settings.ElasticsearchAccess != want ||
+	want := saltpeter.SearchAccess{User: "x", PasswordEnv: "P", CAFile: "/ca"}
+	if !r.OK() || r.Settings.ElasticsearchAccess != want ||
 		r.Settings.Elasticsearch != "https://a:9200,https://b:9200" {
 		t.Errorf("%+v\n%s", r.Settings.ElasticsearchAccess, r)
 	}
@@ -23,8 +23,8 @@ func TestSearchAccess(t *testing.T) {
 		"hunter2":                            "expected a mapping",
 		"{user: x, password_file: hunter2}":  "not an absolute",
 	} {
-		if r := loadYAML(server + entry + "}\n"); r.OK() || !strings.Contains(r.String(), want) ||
-			strings.Contains(r.String(), "hunter2") {
+		r := loadYAML(server + entry + "}\n")
+		if r.OK() || !strings.Contains(r.String(), want) || strings.Contains(r.String(), "hunter2") {
 			t.Errorf("%s:\n%s", entry, r)
 		}
 	}

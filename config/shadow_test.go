@@ -25,7 +25,8 @@ func TestShadow(t *testing.T) {
 		for _, p := range r.Problems {
 			problems = append(problems, p.String())
 		}
-		if got := strings.Join(problems, "\n"); r.Settings.Shadow != c.shadow ||
+		got := strings.Join(problems, "\n")
+		if r.Settings.Shadow != c.shadow ||
 			!strings.Contains(got, c.wantProblem) || (c.wantProblem == "" && got != "") {
 			t.Errorf("%s: %v, %s", text, r.Settings.Shadow, got)
 		}

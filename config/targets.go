@@ -128,8 +128,8 @@ func diagnoseTarget(targetType, text string) (message, hint string) {
 	switch targetType {
 	case "list":
 		if hasWildcards {
-			return "a list takes names, not patterns: no machine has this name", fmt.Sprintf(
-				"write target_type: compound and targets: '%s'", strings.ReplaceAll(text, ",", " or "))
+			return "a list takes names, not patterns: no machine has this name",
+				fmt.Sprintf("write target_type: compound and targets: '%s'", strings.ReplaceAll(text, ",", " or "))
 		}
 		return diagnoseMinionID(text)
 	case "compound":

@@ -73,11 +73,12 @@ func TestStringKeysKeepTextAsWritten(t *testing.T) {
 // reported.
 func TestNullValues(t *testing.T) {
 	for _, input := range []string{"", "~", "null", "Null", "NULL"} {
-		if r := loadYAML(jobYAML("env: {A: " + input + "}")); !r.OK() || r.Jobs[0].Env["A"] != input ||
-			len(r.Problems) != 1 {
+		r := loadYAML(jobYAML("env: {A: " + input + "}"))
+		if !r.OK() || r.Jobs[0].Env["A"] != input || len(r.Problems) != 1 {
 			t.Errorf("variable %q is %v", input, r)
 		}
-		if r := loadYAML(jobYAML("user: " + input)); !r.OK() || r.Jobs[0].User != "" ||
+		r = loadYAML(jobYAML("user: " + input))
+		if !r.OK() || r.Jobs[0].User != "" ||
 			!strings.Contains(r.String(), "j.user: is empty, and is treated as not set") {
 			t.Errorf("user %q: %s", input, r)
 		}
@@ -90,8 +91,8 @@ func TestNullValues(t *testing.T) {
 				t.Errorf("%s of %q: %s", list, input, r)
 			}
 		}
-		if r := loadYAML("j:\n  schedule: " + input + "\n  command: c\n  targets: a\n"); r.OK() ||
-			!strings.Contains(r.Problems[0].Message, "is empty") {
+		r = loadYAML("j:\n  schedule: " + input + "\n  command: c\n  targets: a\n")
+		if r.OK() || !strings.Contains(r.Problems[0].Message, "is empty") {
 			t.Errorf("schedule %q: %s", input, r)
 		}
 	}
@@ -233,24 +234,35 @@ func TestLoadHandlesEncodingsAndPastedText(t *testing.T) {
 // An expression that does not look like a minion ID gets a warning that suggests the likely fix.
 func TestSuspiciousTargetsGetHints(t *testing.T) {
 	for keys, want := range map[string]string{
-		"targets: 'G@role:web'": "target_type: compound", "targets: web-* and not web-9": "target_type: compound",
-		"targets: (E@db or web*)": "target_type: compound",
-		"targets: 'not db-1'":     "target_type: compound", "targets: web-1,web-2": "target_type: list",
-		"targets: 'web-*, db-*'": "targets: 'web-* or db-*'",
-		"targets: web-1 web-2":   "commas", "targets: 10.0.0.0/8": "target_type: ipcidr",
-		"targets: 'os:Debian'": "target_type: grain", `targets: 'web-\d+'`: "target_type: pcre",
-		"targets: '^web'": "target_type: pcre", "targets: 'web-(1|2)'": "target_type: pcre",
+		"targets: 'G@role:web'":                       "target_type: compound",
+		"targets: web-* and not web-9":                "target_type: compound",
+		"targets: (E@db or web*)":                     "target_type: compound",
+		"targets: 'not db-1'":                         "target_type: compound",
+		"targets: web-1,web-2":                        "target_type: list",
+		"targets: 'web-*, db-*'":                      "targets: 'web-* or db-*'",
+		"targets: web-1 web-2":                        "commas",
+		"targets: 10.0.0.0/8":                         "target_type: ipcidr",
+		"targets: 'os:Debian'":                        "target_type: grain",
+		`targets: 'web-\d+'`:                          "target_type: pcre",
+		"targets: '^web'":                             "target_type: pcre",
+		"targets: 'web-(1|2)'":                        "target_type: pcre",
 		"targets: 'web-{1,2}'":                        "target_type: compound",
 		"targets: [web-*, db-1]\ntarget_type: list":   "target_type: compound",
 		"targets: web-1,web-2\ntarget_type: compound": "L@web-1,web-2",
 		"targets: Debian\ntarget_type: grain":         "NAME:VALUE",
 		"targets: [web-1 web-2]\ntarget_type: list":   "commas",
 		// These get no warning.
-		"targets: 'web-[1,2]*'": "", "targets: '*'": "", "targets: zürich.example.com": "",
-		"targets: [web-1, db-1]": "", "targets: 10.0.0.1": "", "targets: 'web-?'": "",
+		"targets: 'web-[1,2]*'":       "",
+		"targets: '*'":                "",
+		"targets: zürich.example.com": "",
+		"targets: [web-1, db-1]":      "",
+		"targets: 10.0.0.1":           "",
+		"targets: 'web-?'":            "",
 		"targets: 'G@role:web and *.example.com'\ntarget_type: compound": "",
 		"targets: 'os:Debian'\ntarget_type: grain":                       "",
-		"targets: web-1,web-2\ntarget_type: list":                        "", "targets: band": "", "targets: or-1": "",
+		"targets: web-1,web-2\ntarget_type: list":                        "",
+		"targets: band": "",
+		"targets: or-1": "",
 	} {
 		r := loadYAML("j:\n  schedule: never\n  command: c\n" + indent(keys))
 		if !r.OK() || (len(r.Problems) > 0) != (want != "") ||
@@ -304,11 +316,10 @@ func TestLoadReportsDifferencesFromPython(t *testing.T) {
 		"elasticsearch: 'a:9200,b:9200'":             "a:9200,b:9200",
 		"my_own: 5":                                  "",
 		"data_dir: /x":                               "",
-		"api_ws_bind_addr: " +
-			"localhost": "",
-		"elasticsearch_index: Big Index": "",
-		"api_ws: 'yes'":                  "",
-		"default_wrapper_loglevel: off":  "",
+		"api_ws_bind_addr: localhost":                "",
+		"elasticsearch_index: Big Index":             "",
+		"api_ws: 'yes'":                              "",
+		"default_wrapper_loglevel: off":              "",
 	} {
 		if r := loadYAML("saltpeter_config: {" + keys + "}\n"); !r.OK() || r.Settings.Elasticsearch != want {
 			t.Errorf("%s: %q\n%s", keys, r.Settings.Elasticsearch, r)
@@ -320,18 +331,16 @@ func TestLoadReportsDifferencesFromPython(t *testing.T) {
 func TestSecurityWarnings(t *testing.T) {
 	const salt = "salt_api: [{eauth: pam, user: sp, password_file: /nowhere/x, "
 	for keys, want := range map[string]string{
-		"auth: none, api_ws: true":         "can start commands",
-		"api_read: open, api_ws: true":     "can read commands",
-		"wrapper_identity: token":          "anyone who can see the Salt job",
-		salt + "url: 'http://salt:8000'}]": "unencrypted",
-		salt +
-			"url: 'https://salt:8000', insecure: true}]": "impersonate the master",
+		"auth: none, api_ws: true":                          "can start commands",
+		"api_read: open, api_ws: true":                      "can read commands",
+		"wrapper_identity: token":                           "anyone who can see the Salt job",
+		salt + "url: 'http://salt:8000'}]":                  "unencrypted",
+		salt + "url: 'https://salt:8000', insecure: true}]": "impersonate the master",
 		"auth: none":     "",
 		"api_read: open": "",
 		"auth: none, api_ws: true, api_ws_bind_addr: 127.0.0.1": "",
-		salt +
-			"url: 'http://localhost:8000'}]": "",
-		salt + "url: 'https://salt:8000'}]": "",
+		salt + "url: 'http://localhost:8000'}]":                 "",
+		salt + "url: 'https://salt:8000'}]":                     "",
 	} {
 		r := loadYAML("saltpeter_config: {" + keys + "}\n")
 		if !r.OK() || (r.Counts.Warnings == 1) != (want != "") || !strings.Contains(r.String(), want) {

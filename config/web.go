@@ -15,8 +15,8 @@ var oidcKeys = []string{
 	"groups_claim", "roles",
 }
 
-const oidcHint = "write oidc: {issuer: 'https://sso.example', client_id: saltpeter, client_secret_file: " +
-	"/etc/saltpeter-oidc, roles: {ops: operator}}"
+const oidcHint = "write oidc: {issuer: 'https://sso.example', client_id: saltpeter, " +
+	"client_secret_file: /etc/saltpeter-oidc, roles: {ops: operator}}"
 
 var clientIDPattern = regexp.MustCompile(`^[^\x00-\x20\x7f]{1,256}$`)
 
@@ -58,14 +58,12 @@ func (r settingsReader) readOIDC() {
 		URL:    sub.readWebURL("url", false),
 		ClientID: sub.readRequiredMatch("client_id", clientIDPattern,
 			"write the id that the provider gave this client"),
-		SecretFile: sub.readAbsolutePath("client_secret_file"),
-		CAFile: sub.readAbsolutePath(
-			"ca_file"),
-		Scopes:    sub.readStrings("scopes", true),
-		NameClaim: sub.readString("name_claim", "email"),
-		GroupsClaim: sub.readString("groups_claim",
-			"groups"),
-		Roles: sub.readRoles(),
+		SecretFile:  sub.readAbsolutePath("client_secret_file"),
+		CAFile:      sub.readAbsolutePath("ca_file"),
+		Scopes:      sub.readStrings("scopes", true),
+		NameClaim:   sub.readString("name_claim", "email"),
+		GroupsClaim: sub.readString("groups_claim", "groups"),
+		Roles:       sub.readRoles(),
 	}
 	if _, ok := sub.get("client_secret_env"); ok {
 		out.SecretEnv = sub.readRequiredMatch("client_secret_env", variableNamePattern,
@@ -121,13 +119,11 @@ var openProviders = []struct{ host, path, hint string }{
 	{"gitea.com", "", groupsHint},
 	{"appleid.apple.com", "", groupsHint},
 	{"facebook.com", "", groupsHint},
-	{"linkedin.com", "",
-		groupsHint},
+	{"linkedin.com", "", groupsHint},
 	{"login.yahoo.com", "", groupsHint},
 	{"slack.com", "", groupsHint},
 	{"login.salesforce.com", "", groupsHint},
-	{"id.twitch.tv", "",
-		groupsHint},
+	{"id.twitch.tv", "", groupsHint},
 	{"discord.com", "", groupsHint},
 	// These providers have a separate tenant per customer, but allow self-service sign-up unless it is disabled.
 	{"auth0.com", "", signUpHint},
@@ -165,8 +161,8 @@ func (r *mapReader) warnWildcardRoles(issuer string) {
 			continue
 		}
 		for _, provider := range openProviders {
-			if (u.Hostname() == provider.host || strings.HasSuffix(u.Hostname(), "."+provider.host)) &&
-				strings.HasPrefix(u.Path+"/", provider.path+"/") {
+			hostMatches := u.Hostname() == provider.host || strings.HasSuffix(u.Hostname(), "."+provider.host)
+			if hostMatches && strings.HasPrefix(u.Path+"/", provider.path+"/") {
 				r.warnf(role.key.pos(), path, provider.hint,
 					"anybody can get an account at %s, and '*' makes each of them %s here", u.Hostname(), text)
 				break

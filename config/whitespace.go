@@ -7,7 +7,8 @@ import (
 
 // unicodeSpaceClass is a regexp class of the characters that look like a space or are invisible, but are not whitespace
 // in YAML.
-const unicodeSpaceClass = `[\x{A0}\x{202F}\x{2007}\x{3000}\x{2002}\x{2003}\x{2009}\x{200A}\x{200B}\x{200C}\x{2060}\x{FEFF}]`
+const unicodeSpaceClass = `[\x{A0}\x{202F}\x{2007}\x{3000}\x{2002}\x{2003}` +
+	`\x{2009}\x{200A}\x{200B}\x{200C}\x{2060}\x{FEFF}]`
 
 var (
 	unicodeIndentPattern = regexp.MustCompile(`^ *(?:- *)*` + unicodeSpaceClass + `[ ` + unicodeSpaceClass[1:] + `*`)
@@ -62,8 +63,8 @@ func (s *source) replaceLine(i int, normalized string, original *source, rep *re
 		length: len(original.lines[i][offset:]) - len(strings.TrimLeftFunc(original.lines[i][offset:], isLookalike)),
 	}
 	rep.warnf(pos, "", "retype it",
-		"there is %s where YAML needs an ordinary character: it is read as one (the Python program dropped this "+
-			"whole file)", found.description)
+		"there is %s where YAML needs an ordinary character: it is read as one "+
+			"(the Python program dropped this whole file)", found.description)
 	s.lines[i] = normalized
 }
 

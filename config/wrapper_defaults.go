@@ -26,8 +26,8 @@ func WrapperDefaults(s *saltpeter.Settings, j *saltpeter.Job) error {
 	if strings.HasSuffix(defaults.Path, ".py") { // ignore the Python Saltpeter's wrapper
 		defaults.Path = ""
 	}
-	j.WrapperPath, j.WrapperLogLevel = cmp.Or(defaults.Path, defaultWrapperPath), cmp.Or(defaults.LogLevel,
-		defaultLogLevel)
+	j.WrapperPath = cmp.Or(defaults.Path, defaultWrapperPath)
+	j.WrapperLogLevel = cmp.Or(defaults.LogLevel, defaultLogLevel)
 	j.WrapperLogDir = cmp.Or(defaults.LogDir, defaultLogDir)
 	j.ServerHost = defaults.Server
 	return nil

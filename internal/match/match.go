@@ -33,8 +33,8 @@ func Machines(simulated []string, targetType string, targets []string) ([]string
 	case "pcre":
 		return filterByPattern(simulated, targetType, expr, expr)
 	default:
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "the local launcher can't match target_type %s",
-			targetType).
+		return nil, saltpeter.Errorf(saltpeter.CodeInvalid,
+			"the local launcher can't match target_type %s", targetType).
 			WithHint("it knows %s; the others need Salt", strings.Join(Types, ", "))
 	}
 }

@@ -10,12 +10,14 @@ import (
 
 // harmlessPrograms lists programs that only print, inspect or filter data. They rarely fail, and little is lost if they
 // do.
-var harmlessPrograms = strings.Fields(
-	`echo printf cat tac head tail sort uniq cut tr sed awk gawk mawk grep egrep fgrep zgrep rg wc nl rev paste column fold fmt expand seq yes true
-	false : test [ read cd export exit return set shift local sleep date cal hostname uname whoami id who w last lastlog uptime free df du ls stat file find locate which type ps
-	pgrep top vmstat iostat mpstat sar netstat ss ip ifconfig lsof mount printenv pwd basename dirname realpath readlink history jobs dmesg journalctl crontab getent
-	lsblk sensors md5sum sha1sum sha256sum strings xxd od hexdump base64 bc expr jq shuf tee logger nproc tput dig host nslookup ping mailq postqueue exim dpkg dpkg-query rpm
-	trap wait umask ulimit`)
+var harmlessPrograms = strings.Fields(`
+	echo printf cat tac head tail sort uniq cut tr sed awk gawk mawk grep egrep fgrep zgrep rg wc nl rev paste column
+	fold fmt expand seq yes true false : test [ read cd export exit return set shift local sleep date cal hostname uname
+	whoami id who w last lastlog uptime free df du ls stat file find locate which type ps pgrep top vmstat iostat mpstat
+	sar netstat ss ip ifconfig lsof mount printenv pwd basename dirname realpath readlink history jobs dmesg journalctl
+	crontab getent lsblk sensors md5sum sha1sum sha256sum strings xxd od hexdump base64 bc expr jq shuf tee logger nproc
+	tput dig host nslookup ping mailq postqueue exim dpkg dpkg-query rpm trap wait umask ulimit
+`)
 
 // prefixCommand describes the arguments of a program that runs another program, such as nice or sudo.
 type prefixCommand struct {
@@ -24,22 +26,21 @@ type prefixCommand struct {
 }
 
 var prefixCommands = map[string]prefixCommand{
-	"nice":    {"n", 0},
-	"ionice":  {"cnpPu", 0},
-	"timeout": {"ks", 1},
-	"sudo":    {"ughpCrtTDR", 0},
-	"doas":    {"uC", 0},
-	"env":     {"uCS", 0},
-	"flock":   {"wE", 1},
-	"setsid":  {},
-	"nohup":   {},
-	"chronic": {},
-	"stdbuf":  {"ioe", 0},
-	"exec":    {"a", 0},
-	"command": {},
-	"runuser": {"ugGs", 0},
-	"chrt": {"TPD",
-		1},
+	"nice":        {"n", 0},
+	"ionice":      {"cnpPu", 0},
+	"timeout":     {"ks", 1},
+	"sudo":        {"ughpCrtTDR", 0},
+	"doas":        {"uC", 0},
+	"env":         {"uCS", 0},
+	"flock":       {"wE", 1},
+	"setsid":      {},
+	"nohup":       {},
+	"chronic":     {},
+	"stdbuf":      {"ioe", 0},
+	"exec":        {"a", 0},
+	"command":     {},
+	"runuser":     {"ugGs", 0},
+	"chrt":        {"TPD", 1},
 	"taskset":     {"", 1},
 	"xargs":       {"aEdIiLlnPs", 0},
 	"time":        {"fo", 0},

@@ -12,7 +12,8 @@ import (
 var wellKnownVariables = strings.Fields(
 	`HOME PATH USER LOGNAME SHELL PWD HOSTNAME TMPDIR LANG LD_LIBRARY_PATH PYTHONPATH MANPATH JAVA_HOME`)
 
-const commonCommandExpr = `(?:date|hostname|uname|id|whoami|pwd|nproc|cat|dirname|basename|realpath|mktemp|which|getconf)\b`
+const commonCommandExpr = `(?:date|hostname|uname|id|whoami|pwd|nproc|cat|` +
+	`dirname|basename|realpath|mktemp|which|getconf)\b`
 
 var (
 	variablePattern       = regexp.MustCompile(`\$(?:(\w+)|\{(\w+)[^}]*\})`)
