@@ -9,36 +9,41 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// keyMoves is where the stable store has the moves.
+// keyMoves is the stable store key under which the address book is saved.
 const keyMoves = "Moves"
 
-// move is the new address of a member that this node takes there for that member.
-type move struct {
-	From string // its address in the configuration at that time; once another one stands there, the move is over
+// addressMove is a member's new address that this node has confirmed. It overrides the address in the Raft
+// configuration.
+type addressMove struct {
+	// From is the member's configured address when the move was confirmed. The move expires once the Raft configuration
+	// has a different address.
+	From string
 	To   string
 }
 
-// addressBook says where members are reached: where the configuration says, or where they have moved since (see moved.go). What a node has
-// confirmed it must not forget, so the moves stand in the stable store.
+// addressBook resolves the current address of each member: its address in the Raft configuration, or the confirmed
+// address that it has moved to (see address_change.go). Moves are saved in the stable store, because a restart must not
+// revoke a confirmation.
 type addressBook struct {
-	stable     raft.StableStore
-	configured func(id string) string // address in the configuration, empty for who is not in it
+	stable raft.StableStore
+	// configuredAddr returns a member's address in the Raft configuration, or "" for a non-member.
+	configuredAddr func(id string) string
 
 	mu    sync.Mutex // guards moves
-	moves map[string]move
+	moves map[string]addressMove
 }
 
-// load reads the moves of earlier times.
+// load reads the saved moves from the stable store.
 func (b *addressBook) load() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.moves = map[string]move{}
-	text, err := b.stable.Get([]byte(keyMoves))
-	if isAbsent(err) {
+	b.moves = map[string]addressMove{}
+	data, err := b.stable.Get([]byte(keyMoves))
+	if isNotFound(err) {
 		return nil
 	}
 	if err == nil {
-		err = json.Unmarshal(text, &b.moves)
+		err = json.Unmarshal(data, &b.moves)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: read moved addresses: %w", ErrStore, err)
@@ -46,44 +51,45 @@ func (b *addressBook) load() error {
 	return nil
 }
 
-// of gives where a member is whose address in the configuration is known.
-func (b *addressBook) of(id, configured string) string {
+// resolve returns the current address of member id, given its address in the Raft configuration.
+func (b *addressBook) resolve(id, configuredAddr string) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if m, ok := b.moves[id]; ok && m.From == configured {
+	if m, ok := b.moves[id]; ok && m.From == configuredAddr {
 		return m.To
 	}
-	return configured
+	return configuredAddr
 }
 
-// put notes where a member is now, and drops moves that are over.
-func (b *addressBook) put(id, to string) error {
-	from := b.configured(id)
+// recordMove saves addr as the new address of member id, replacing any earlier move. If addr is the member's configured
+// address, it only deletes the earlier move.
+func (b *addressBook) recordMove(id, addr string) error {
+	from := b.configuredAddr(id)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	next := maps.Clone(b.moves)
-	if delete(next, id); from != to {
-		next[id] = move{From: from, To: to}
+	if delete(next, id); from != addr {
+		next[id] = addressMove{From: from, To: addr}
 	}
-	return b.storeLocked(next)
+	return b.saveLocked(next)
 }
 
-// prune drops the moves that the configuration has caught up with.
+// prune deletes the moves of members whose configured address has changed since the move was recorded.
 func (b *addressBook) prune() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	next := maps.Clone(b.moves)
-	maps.DeleteFunc(next, func(id string, m move) bool { return b.configured(id) != m.From })
-	return b.storeLocked(next)
+	maps.DeleteFunc(next, func(id string, m addressMove) bool { return b.configuredAddr(id) != m.From })
+	return b.saveLocked(next)
 }
 
-func (b *addressBook) storeLocked(next map[string]move) error {
+func (b *addressBook) saveLocked(next map[string]addressMove) error {
 	if maps.Equal(next, b.moves) {
 		return nil
 	}
-	text, err := json.Marshal(next)
+	data, err := json.Marshal(next)
 	if err == nil {
-		err = b.stable.Set([]byte(keyMoves), text)
+		err = b.stable.Set([]byte(keyMoves), data)
 	}
 	if err != nil {
 		return fmt.Errorf("note a moved address: %w", err)
@@ -92,7 +98,7 @@ func (b *addressBook) storeLocked(next map[string]move) error {
 	return nil
 }
 
-// addressProvider tells Raft's transport where members are.
+// addressProvider supplies Raft's transport with the current addresses of members.
 type addressProvider struct{ n *Node }
 
 // ServerAddr implements raft.ServerAddressProvider.
@@ -100,9 +106,10 @@ func (p addressProvider) ServerAddr(id raft.ServerID) (raft.ServerAddress, error
 	if string(id) == p.n.cfg.ID {
 		return raft.ServerAddress(p.n.cfg.Advertise), nil
 	}
-	if p.n.trans.reach.ready.Load() { // else Raft is just starting, and speaks to nobody
-		if addr := p.n.configured(string(id)); addr != "" {
-			return raft.ServerAddress(p.n.book.of(string(id), addr)), nil
+	// Until ready is set, Raft is still starting and does not contact other nodes.
+	if p.n.transport.gate.ready.Load() {
+		if addr := p.n.configuredAddr(string(id)); addr != "" {
+			return raft.ServerAddress(p.n.addressBook.resolve(string(id), addr)), nil
 		}
 	}
 	return "", fmt.Errorf("no member %s", id)

@@ -14,153 +14,183 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// JoinRequest is what a node says of itself when it asks to be admitted, or whether it still is a member.
+// JoinRequest describes a node that wants to join the cluster or to check that it is still a member. With Returns set,
+// it is a query that never changes the membership.
 type JoinRequest struct {
 	ID, Name  string
-	Addr      string // of its node port
-	ClusterID string // of its data directory; empty = it belongs to none yet
-	LastIndex uint64 // of its log
-	Program   []byte // what its program says of itself: see Config.Program
-	Returns   bool   `json:",omitempty"` // it only asks whether its log is too short: see Outdated
+	Addr      string // address of the sender's node port
+	ClusterID string // cluster that owns the sender's data directory; empty if none yet
+	LastIndex uint64 // last index of the sender's log
+	Program   []byte // the sender's Config.Program
+	// Returns marks the request as a query. The receiver identifies itself and checks whether the sender's log has lost
+	// entries (see [Node.Outdated]), but does not admit the sender.
+	Returns bool `json:",omitempty"`
 
-	Instance string `json:",omitempty"` // of its process
-	Where    bool   `json:",omitempty"` // it asks where it is known to be: see moved.go
-	Settle   bool   `json:",omitempty"` // and that its address is confirmed
-	Insist   bool   `json:",omitempty"` // a person says that no other node has its id
+	// Instance identifies the sender's process. See [Node.Instance].
+	Instance string `json:",omitempty"`
+	// Where, in a query, requests the address that the receiver has for the sender (see address_change.go).
+	Where bool `json:",omitempty"`
+	// Settle, together with Where, requests that the receiver confirm and save the sender's new address.
+	Settle bool `json:",omitempty"`
+	// Insist is set if an operator has declared that no other node uses the sender's ID.
+	Insist bool `json:",omitempty"`
 }
 
-// Outcome is what became of an application.
+// Outcome is the result of a JoinRequest.
 type Outcome string
 
-// The outcomes.
+// The outcomes of a JoinRequest.
 const (
-	Admitted Outcome = "admitted" // the applicant is a member now, or was one
-	Refused  Outcome = "refused"  // for a reason that does not go away by itself
-	Removed  Outcome = "removed"  // it holds a log of this cluster and is no member: it was one
-	Later    Outcome = "later"    // nobody could decide: ask again
-	Outdated Outcome = "outdated" // its log was longer: see Node.Outdated
-	Copied   Outcome = "copied"   // another node answers where it should be: see moved.go
+	// Admitted means that the node is now a member, or already was one.
+	Admitted Outcome = "admitted"
+	// Refused means that the node was rejected for a reason that retrying will not fix.
+	Refused Outcome = "refused"
+	// Removed means that the node has a log of this cluster but is no longer a member.
+	Removed Outcome = "removed"
+	// Later means that no leader could decide, so the node should retry.
+	Later Outcome = "later"
+	// Outdated means that the node's log has lost entries that it once had. See [Node.Outdated].
+	Outdated Outcome = "outdated"
+	// Copied means that another process with the same ID responds at the member's address.
+	Copied Outcome = "copied"
 )
 
-// Verdict is the answer to an application.
+// Verdict is the response to a JoinRequest.
 type Verdict struct {
 	Outcome   Outcome
-	ClusterID string // of whoever answered; empty if it belongs to none
-	Reason    string // for people; empty when admitted
-	NewID     bool   `json:",omitempty"` // it may ask again under another id
+	ClusterID string // the responder's cluster; empty if it has none
+	Reason    string // human-readable explanation; empty if admitted
+	NewID     bool   `json:",omitempty"` // the rejected node may retry with a new ID
 
-	ID, Name, Instance string `json:",omitempty"` // of whoever answered
-	Silent             bool   `json:",omitempty"` // that node's own address is not confirmed
-	Idle               bool   `json:",omitempty"` // see Config.Idle
+	// ID, Name and Instance identify the responding node and its process.
+	ID, Name, Instance string `json:",omitempty"`
+	// Silent is set if the responder's own address is not confirmed.
+	Silent bool `json:",omitempty"`
+	// Idle is the responder's Config.Idle.
+	Idle bool `json:",omitempty"`
 
-	// Where the one who answered has an applicant that asks for it, and how far its own log goes.
+	// The following fields respond to JoinRequest.Where. At is the address that the responder has for the sender, and
+	// Place is the result of checking it. Last, LastTerm and Commit are the last index, last term and commit index of
+	// the responder's log.
 	Place                  AddressStatus `json:",omitempty"`
 	At                     string        `json:",omitempty"`
 	Last, LastTerm, Commit uint64        `json:",omitempty"`
 
-	// Of the leader that admitted: who the members are, in its term, at this index of its log.
+	// When the leader admits a node, it lists the IDs of all members in Members, with its current term and last log
+	// index in Term and Index.
 	Members     []string `json:",omitempty"`
 	Term, Index uint64   `json:",omitempty"`
 }
 
-// joinLimit bounds one question of an applicant, forwarding included.
-const joinLimit = 10 * time.Second
+// joinTimeout limits one join request, including the time to forward it to the leader.
+const joinTimeout = 10 * time.Second
 
-// RequestJoin asks the node at an address, and through it the leader, to admit this node. It is how a node without a
-// configuration becomes a member, and how one that hears of no leader learns that it was removed. An error means that
-// nobody answered; keys.ErrPeer is in its chain if the other side has another key.
+// RequestJoin sends a request to admit this node to the node at addr, which forwards it to the leader. A node without a
+// Raft configuration calls it to become a member. A node that has no contact with a leader calls it to find out whether
+// it was removed.
+//
+// An error means that there was no response. It wraps keys.ErrPeer if the other node has a different cluster key.
 func (n *Node) RequestJoin(ctx context.Context, addr string) (Verdict, error) {
-	v, err := n.inquire(ctx, "", addr, JoinRequest{})
+	resp, err := n.sendJoinRequest(ctx, "", addr, JoinRequest{})
 	if err == nil {
-		n.vouch(v)
+		n.saveMembershipHint(resp)
 	}
-	return v, err
+	return resp, err
 }
 
-// Who asks who is at an address, and of which cluster. That changes nothing.
+// Who returns the identity and cluster of the node at addr. It has no effect on the membership.
 func (n *Node) Who(ctx context.Context, addr string) (Verdict, error) {
-	return n.inquire(ctx, "", addr, JoinRequest{Returns: true})
+	return n.sendJoinRequest(ctx, "", addr, JoinRequest{Returns: true})
 }
 
-// Instance tells this process from all others: also from one that has a copy of its data directory.
-func (n *Node) Instance() string { return n.presence.instance }
+// Instance returns a random ID that distinguishes this process from all others, including one that runs on a copy of
+// the same data directory.
+func (n *Node) Instance() string { return n.addrState.instance }
 
-// Outdated asks all other members whether this node's log was once longer than it is. Then its disk is an older copy, and it would vote
-// without knowing what it has acknowledged. It gives what one of them says, whoever leads, and nothing if nobody says so before ctx
-// ends: a node that can't be told from one that is well must not be kept out. Original is where another node runs with the newer directory, empty
-// if none is known. Until Run is called Raft speaks to nobody. A node that has moved finds all this out later (see moved.go).
+// Outdated queries all other members to find out whether this node's log was once longer than it is now. If so, the
+// data directory is an older copy, and the node would vote without the entries that it has acknowledged. Call Outdated
+// before Run, while Raft does not yet contact other nodes.
+//
+// The result comes from the first member, leader or not, that reports the problem. original is the address of another
+// process that runs on the newer directory, or "" if none is known. Both results are empty if no member reports the
+// problem before ctx ends, because a node that may be healthy must not be locked out.
+//
+// A node whose address has changed skips this check here, and makes it while the new address is being confirmed (see
+// address_change.go).
 func (n *Node) Outdated(ctx context.Context) (reason, original string) {
-	if !n.atHome() {
+	if !n.isAddressConfirmed() {
 		return "", ""
 	}
 	others := slices.DeleteFunc(n.Members(), func(m Member) bool { return m.Self })
-	v, _ := firstOf(ctx, others, func(ctx context.Context, m Member) (Verdict, bool) {
-		v, err := n.inquire(ctx, m.ID, m.Addr, JoinRequest{Returns: true})
-		return v, err == nil && v.Outcome == Outdated
+	resp, _ := firstAccepted(ctx, others, func(ctx context.Context, m Member) (Verdict, bool) {
+		resp, err := n.sendJoinRequest(ctx, m.ID, m.Addr, JoinRequest{Returns: true})
+		return resp, err == nil && resp.Outcome == Outdated
 	})
-	return v.Reason, v.At
+	return resp.Reason, resp.At
 }
 
-// firstOf asks members side by side and gives the first answer that counts. The others aren't waited for then.
-func firstOf[T any](ctx context.Context, members []Member, ask func(context.Context, Member) (answer T, counts bool)) (first T, found bool) {
+// firstAccepted calls query for all members concurrently and returns the first result that is ok. It then cancels the
+// remaining calls.
+func firstAccepted[T any](ctx context.Context, members []Member, query func(context.Context, Member) (result T, ok bool)) (first T, found bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var group sync.WaitGroup
-	answers := make(chan T, len(members))
+	results := make(chan T, len(members))
 	for _, m := range members {
 		group.Go(func() {
-			if answer, counts := ask(ctx, m); counts {
-				answers <- answer
+			if result, ok := query(ctx, m); ok {
+				results <- result
 				cancel()
 			}
 		})
 	}
 	group.Wait()
-	close(answers)
-	first, found = <-answers
+	close(results)
+	first, found = <-results
 	return first, found
 }
 
-// inquire puts an applicant's question to the node at an address, and to no other than the one with the id, if there is one.
-func (n *Node) inquire(ctx context.Context, to, addr string, a JoinRequest) (Verdict, error) {
-	ctx, cancel := context.WithTimeout(ctx, joinLimit)
+// sendJoinRequest fills in this node's details and sends req to the node at addr. If wantID is not empty, only the node
+// with that ID may respond.
+func (n *Node) sendJoinRequest(ctx context.Context, wantID, addr string, req JoinRequest) (Verdict, error) {
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	conn, err := n.port.connect(ctx, speakJoin, to, addr)
+	conn, err := n.port.connect(ctx, connKindJoin, wantID, addr)
 	if err != nil {
 		return Verdict{}, err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	a.ID, a.Name, a.Addr, a.ClusterID, a.Instance = n.cfg.ID, n.cfg.Name, n.cfg.Advertise, n.cfg.ClusterID, n.presence.instance
-	a.LastIndex, a.Program = n.raft.LastIndex(), n.cfg.Program
-	question, err := json.Marshal(a)
+	req.ID, req.Name, req.Addr, req.ClusterID, req.Instance = n.cfg.ID, n.cfg.Name, n.cfg.Advertise, n.cfg.ClusterID, n.addrState.instance
+	req.LastIndex, req.Program = n.raft.LastIndex(), n.cfg.Program
+	payload, err := json.Marshal(req)
 	if err != nil {
 		return Verdict{}, fmt.Errorf("encode application: %w", err)
 	}
-	f := frame{typ: frameJoin, payload: question}
-	if _, err := conn.Write(f.append(nil)); err != nil {
+	f := frame{typ: frameJoin, payload: payload}
+	if _, err := conn.Write(f.appendTo(nil)); err != nil {
 		return Verdict{}, fmt.Errorf("apply at %s: %w", addr, err)
 	}
-	answer, err := readFrame(bufio.NewReader(conn))
+	respFrame, err := readFrame(bufio.NewReader(conn))
 	if err != nil {
 		return Verdict{}, fmt.Errorf("apply at %s: %w", addr, err)
 	}
-	body, err := decodeAnswer(answer.payload)
+	body, err := decodeResponse(respFrame.payload)
 	if err != nil {
 		return Verdict{}, fmt.Errorf("apply at %s: %w", addr, err)
 	}
-	var v Verdict
-	if err := json.Unmarshal(body, &v); err != nil {
+	var resp Verdict
+	if err := json.Unmarshal(body, &resp); err != nil {
 		return Verdict{}, fmt.Errorf("decode verdict of %s: %w", addr, err)
 	}
-	return v, nil
+	return resp, nil
 }
 
-// answerApplicant serves one connection of an applicant, which has proved its id.
-func (n *Node) answerApplicant(ctx context.Context, conn net.Conn, id string) error {
-	ctx, cancel := context.WithTimeout(ctx, joinLimit)
+// serveJoinConn handles the single JoinRequest on conn. The handshake has already verified the sender's id.
+func (n *Node) serveJoinConn(ctx context.Context, conn net.Conn, id string) error {
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	if err := conn.SetDeadline(time.Now().Add(joinLimit)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(joinTimeout)); err != nil {
 		return err
 	}
 	f, err := readFrame(bufio.NewReader(conn))
@@ -168,165 +198,171 @@ func (n *Node) answerApplicant(ctx context.Context, conn net.Conn, id string) er
 		return err
 	}
 	if f.typ != frameJoin {
-		return fmt.Errorf("%w: type %d from an applicant", errFrame, f.typ)
+		return fmt.Errorf("%w: type %d from an applicant", errMalformedFrame, f.typ)
 	}
-	var a JoinRequest
-	if err := json.Unmarshal(f.payload, &a); err != nil || a.ID != id || a.Addr == "" {
-		return fmt.Errorf("%w: application of node %q", errFrame, id)
+	var req JoinRequest
+	if err := json.Unmarshal(f.payload, &req); err != nil || req.ID != id || req.Addr == "" {
+		return fmt.Errorf("%w: application of node %q", errMalformedFrame, id)
 	}
-	if n.cfg.Met != nil && a.ClusterID != "" && a.ClusterID != n.cfg.ClusterID {
-		n.cfg.Met(a)
+	if n.cfg.Met != nil && req.ClusterID != "" && req.ClusterID != n.cfg.ClusterID {
+		n.cfg.Met(req)
 	}
-	var verdict []byte
-	if a.Returns {
-		verdict, err = json.Marshal(n.remember(ctx, a))
+	var encoded []byte
+	if req.Returns {
+		encoded, err = json.Marshal(n.handleJoinQuery(ctx, req))
 	} else {
-		verdict, err = n.decide(ctx, f)
+		encoded, err = n.forwardJoin(ctx, f)
 	}
-	out := frame{typ: frameAnswer, payload: encodeAnswer(verdict, err)}
-	_, err = conn.Write(out.append(nil))
+	respFrame := frame{typ: frameResponse, payload: encodeResponse(encoded, err)}
+	_, err = conn.Write(respFrame.appendTo(nil))
 	return err
 }
 
-// remember compares the log of a member that starts with what this node knows of it, and its address if it asks for that.
-func (n *Node) remember(ctx context.Context, a JoinRequest) Verdict {
-	v := n.introduce(Verdict{Outcome: Admitted})
-	if a.ClusterID != n.cfg.ClusterID || a.ClusterID == "" {
-		return v
+// handleJoinQuery responds to a JoinRequest that has Returns set. It checks whether the sender's log has lost entries
+// that it is known to have had. If req.Where is set, it also checks the sender's address.
+func (n *Node) handleJoinQuery(ctx context.Context, req JoinRequest) Verdict {
+	resp := n.withIdentity(Verdict{Outcome: Admitted})
+	if req.ClusterID != n.cfg.ClusterID || req.ClusterID == "" {
+		return resp
 	}
-	had := uint64(0)
+	knownIndex := uint64(0)
 	if n.cfg.LogOf != nil {
-		had = n.cfg.LogOf(a.ID)
+		knownIndex = n.cfg.LogOf(req.ID)
 	}
-	outdated := a.LastIndex < had
-	if a.Where {
-		a.Settle = a.Settle && !outdated
-		n.place(ctx, a, &v)
+	outdated := req.LastIndex < knownIndex
+	if req.Where {
+		req.Settle = req.Settle && !outdated
+		n.checkMemberAddress(ctx, req, &resp)
 	}
-	if outdated && v.Outcome != Copied {
-		v.Outcome, v.Reason = Outdated, fmt.Sprintf("its log ends at entry %d, and %s knows that it had entry %d", a.LastIndex, n.cfg.Name, had)
-		v.At = n.original(ctx, a)
+	if outdated && resp.Outcome != Copied {
+		resp.Outcome, resp.Reason = Outdated, fmt.Sprintf("its log ends at entry %d, and %s knows that it had entry %d", req.LastIndex, n.cfg.Name, knownIndex)
+		resp.At = n.findOriginal(ctx, req)
 	}
-	return v
+	return resp
 }
 
-// introduce adds to a verdict who gives it.
-func (n *Node) introduce(v Verdict) Verdict {
-	v.ClusterID, v.ID, v.Name, v.Instance, v.Silent = n.cfg.ClusterID, n.cfg.ID, n.cfg.Name, n.presence.instance, n.presence.silent() != ""
-	v.Idle = n.cfg.Idle
-	return v
+// withIdentity returns resp with the fields that describe this node filled in.
+func (n *Node) withIdentity(resp Verdict) Verdict {
+	resp.ClusterID, resp.ID, resp.Name, resp.Instance, resp.Silent = n.cfg.ClusterID, n.cfg.ID, n.cfg.Name, n.addrState.instance, n.addrState.silentReason() != ""
+	resp.Idle = n.cfg.Idle
+	return resp
 }
 
-// decide has the leader decide, over one hop at most. That there is none is a verdict too.
-func (n *Node) decide(ctx context.Context, f *frame) ([]byte, error) {
-	later := func(reason string) ([]byte, error) {
-		return json.Marshal(n.introduce(Verdict{Outcome: Later, Reason: reason}))
+// forwardJoin passes a join request to the leader, over at most one hop, and returns the encoded Verdict. If no leader
+// responds, the outcome is Later.
+func (n *Node) forwardJoin(ctx context.Context, f *frame) ([]byte, error) {
+	retryLater := func(reason string) ([]byte, error) {
+		return json.Marshal(n.withIdentity(Verdict{Outcome: Later, Reason: reason}))
 	}
 	if n.cfg.Idle {
-		return later(n.cfg.Name + " ran alone and can't admit nodes")
+		return retryLater(n.cfg.Name + " ran alone and can't admit nodes")
 	}
 	if len(n.Members()) == 0 {
-		return later(n.cfg.Name + " is not part of a cluster itself")
+		return retryLater(n.cfg.Name + " is not part of a cluster itself")
 	}
-	verdict, err := n.callLeader(ctx, f, nil, nil)
+	encoded, err := n.callLeader(ctx, f, nil, nil)
 	switch {
-	case errors.Is(err, ErrNotLeader), errors.Is(err, errUnsent):
-		return later("no leader is known to " + n.cfg.Name)
+	case errors.Is(err, ErrNotLeader), errors.Is(err, errNotSent):
+		return retryLater("no leader is known to " + n.cfg.Name)
 	case err != nil:
-		return later("the leader gave no answer: " + err.Error())
+		return retryLater("the leader gave no answer: " + err.Error())
 	}
-	return verdict, nil
+	return encoded, nil
 }
 
-// answerApplication decides, if this node leads.
-func (n *Node) answerApplication(ctx context.Context, payload []byte) ([]byte, error) {
-	var a JoinRequest
-	if err := json.Unmarshal(payload, &a); err != nil {
-		return nil, fmt.Errorf("%w: application: %w", errFrame, err)
+// handleJoin decides an encoded JoinRequest and returns the encoded Verdict. It fails unless this node is the leader.
+func (n *Node) handleJoin(ctx context.Context, payload []byte) ([]byte, error) {
+	var req JoinRequest
+	if err := json.Unmarshal(payload, &req); err != nil {
+		return nil, fmt.Errorf("%w: application: %w", errMalformedFrame, err)
 	}
 	unlock, err := n.lockMembership(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
-	if _, err := n.proposeBarrier(ctx); err != nil { // an answer is the cluster's, not that of a leader of yesterday
+	// The barrier proves that this node is still the leader, so that a deposed leader can't decide.
+	if _, err := n.proposeBarrier(ctx); err != nil {
 		return nil, err
 	}
-	v, err := n.admit(ctx, a)
+	resp, err := n.admit(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	v.ClusterID = n.cfg.ClusterID
-	if v.Outcome == Admitted {
-		v.Term, v.Index = n.raft.CurrentTerm(), n.raft.LastIndex()
+	resp.ClusterID = n.cfg.ClusterID
+	if resp.Outcome == Admitted {
+		resp.Term, resp.Index = n.raft.CurrentTerm(), n.raft.LastIndex()
 		for _, m := range n.Members() {
-			v.Members = append(v.Members, m.ID)
+			resp.Members = append(resp.Members, m.ID)
 		}
 	}
-	return json.Marshal(v)
+	return json.Marshal(resp)
 }
 
-// admit checks an applicant and makes it a member that does not vote yet.
-func (n *Node) admit(ctx context.Context, a JoinRequest) (Verdict, error) {
-	v := n.checkApplicant(a)
-	if v.Outcome == "" && n.cfg.Vet != nil {
-		switch reason, err := n.cfg.Vet(ctx, a); {
+// admit validates a join request and, if it is from an acceptable new node, adds that node as a non-voter.
+func (n *Node) admit(ctx context.Context, req JoinRequest) (Verdict, error) {
+	resp := n.checkJoinRequest(req)
+	if resp.Outcome == "" && n.cfg.Vet != nil {
+		switch reason, err := n.cfg.Vet(ctx, req); {
 		case err != nil:
 			return Verdict{}, err
 		case reason != "":
-			v = Verdict{Outcome: Refused, Reason: reason}
+			resp = Verdict{Outcome: Refused, Reason: reason}
 		}
 	}
-	if v.Outcome == "" {
-		err := n.raft.AddNonvoter(raft.ServerID(a.ID), raft.ServerAddress(a.Addr), 0, n.cfg.Timings.RPC).Error()
+	if resp.Outcome == "" {
+		err := n.raft.AddNonvoter(raft.ServerID(req.ID), raft.ServerAddress(req.Addr), 0, n.cfg.Timings.RPC).Error()
 		if err != nil {
-			return Verdict{}, n.changeErr(err)
+			return Verdict{}, n.wrapMembershipErr(err)
 		}
-		n.log.Info("node admitted", "node", a.Name, "id", a.ID, "addr", a.Addr)
+		n.log.Info("node admitted", "node", req.Name, "id", req.ID, "addr", req.Addr)
 		return Verdict{Outcome: Admitted}, nil
 	}
-	if v.Outcome == Refused {
-		n.log.Warn("node refused", "node", a.Name, "id", a.ID, "addr", a.Addr, "reason", v.Reason)
+	if resp.Outcome == Refused {
+		n.log.Warn("node refused", "node", req.Name, "id", req.ID, "addr", req.Addr, "reason", resp.Reason)
 	}
-	return v, nil
+	return resp, nil
 }
 
-// checkApplicant compares an applicant with the members. No outcome means that nothing speaks against it.
-func (n *Node) checkApplicant(a JoinRequest) Verdict {
-	refuse := func(format string, args ...any) Verdict {
+// checkJoinRequest compares req with the current members. An empty Outcome means that the node is new and does not
+// conflict with any member.
+func (n *Node) checkJoinRequest(req JoinRequest) Verdict {
+	reject := func(format string, args ...any) Verdict {
 		return Verdict{Outcome: Refused, Reason: fmt.Sprintf(format, args...)}
 	}
-	if a.ClusterID != "" && a.ClusterID != n.cfg.ClusterID {
-		return refuse("its data directory belongs to cluster %s, this is cluster %s: empty the directory if the node should join this one", a.ClusterID, n.cfg.ClusterID)
+	if req.ClusterID != "" && req.ClusterID != n.cfg.ClusterID {
+		return reject("its data directory belongs to cluster %s, this is cluster %s: empty the directory if the node should join this one", req.ClusterID, n.cfg.ClusterID)
 	}
 	for _, m := range n.Members() {
 		switch {
-		case m.ID == a.ID && m.Addr == a.Addr && m.Voter && a.LastIndex == 0:
-			return refuse("it is a voter whose log is gone: remove it (%s), empty its data directory and let it join as a new node", n.name(m.ID))
-		case m.ID == a.ID && (m.Addr == a.Addr || n.book.of(m.ID, m.Addr) == a.Addr): // there, or confirmed to have moved there
+		case m.ID == req.ID && m.Addr == req.Addr && m.Voter && req.LastIndex == 0:
+			return reject("it is a voter whose log is gone: remove it (%s), empty its data directory and let it join as a new node", n.displayName(m.ID))
+		case m.ID == req.ID && (m.Addr == req.Addr || n.addressBook.resolve(m.ID, m.Addr) == req.Addr):
+			// The member is at its configured address, or at a confirmed new one.
 			return Verdict{Outcome: Admitted}
-		case m.ID == a.ID && a.ClusterID == "" && a.LastIndex == 0:
-			v := refuse("node id %s belongs to %s at %s", a.ID, n.name(m.ID), m.Addr)
-			v.NewID = true // it was made from a copy of a node that had not begun
-			return v
-		case m.ID == a.ID:
-			return refuse("node id %s belongs to %s at %s: this data directory is a copy of that node's, or its address has changed; "+
-				"remove the old member first: spctl cluster remove %s", a.ID, n.name(m.ID), m.Addr, n.name(m.ID))
-		case m.Addr == a.Addr && m.Self:
-			return refuse("address %s is in use by %s: each node needs its own (--advertise)", a.Addr, n.name(m.ID))
-		case m.Addr == a.Addr:
-			return refuse("address %s belongs to the member %s under another node id: if its data directory was lost, "+
-				"remove the old member first: spctl cluster remove %s", a.Addr, n.name(m.ID), n.name(m.ID))
+		case m.ID == req.ID && req.ClusterID == "" && req.LastIndex == 0:
+			resp := reject("node id %s belongs to %s at %s", req.ID, n.displayName(m.ID), m.Addr)
+			// The node was cloned from another node before that one had joined.
+			resp.NewID = true
+			return resp
+		case m.ID == req.ID:
+			return reject("node id %s belongs to %s at %s: this data directory is a copy of that node's, or its address has changed; "+
+				"remove the old member first: spctl cluster remove %s", req.ID, n.displayName(m.ID), m.Addr, n.displayName(m.ID))
+		case m.Addr == req.Addr && m.Self:
+			return reject("address %s is in use by %s: each node needs its own (--advertise)", req.Addr, n.displayName(m.ID))
+		case m.Addr == req.Addr:
+			return reject("address %s belongs to the member %s under another node id: if its data directory was lost, "+
+				"remove the old member first: spctl cluster remove %s", req.Addr, n.displayName(m.ID), n.displayName(m.ID))
 		}
 	}
-	if a.LastIndex > 0 {
+	if req.LastIndex > 0 {
 		return Verdict{Outcome: Removed, Reason: "to let it join again as a new node, empty its data directory"}
 	}
 	return Verdict{}
 }
 
-// name is a member's name for people.
-func (n *Node) name(id string) string {
+// displayName returns the human-readable name of a member, or its ID if the name is unknown.
+func (n *Node) displayName(id string) string {
 	if n.cfg.NameOf != nil {
 		if name := n.cfg.NameOf(id); name != "" {
 			return name

@@ -11,49 +11,50 @@ import (
 	"github.com/syscollective/saltpeter/internal/keys"
 )
 
-// forming is a rig whose first node begins a cluster and whose others wait until they are members of it.
-func forming(t *testing.T, ids ...string) (r *rig, joined map[string]bool) {
+// newJoinCluster returns a testCluster in which the first node bootstraps a cluster and the others wait to be admitted.
+// joined records which nodes start with the cluster's ID.
+func newJoinCluster(t *testing.T, ids ...string) (tc *testCluster, joined map[string]bool) {
 	t.Helper()
-	r, joined = newRig(t, ids...), map[string]bool{ids[0]: true}
-	r.prepare = func(id string, cfg *Config) {
+	tc, joined = newTestCluster(t, ids...), map[string]bool{ids[0]: true}
+	tc.configure = func(id string, cfg *Config) {
 		cfg.Peers = nil
 		cfg.Wait = id != ids[0]
 		if !joined[id] {
 			cfg.ClusterID = ""
 		}
 	}
-	return r, joined
+	return tc, joined
 }
 
-// join has a node ask at an address until it is admitted, and starts it anew as the member that it is now.
-func (r *rig) join(joined map[string]bool, id, at string) {
-	r.t.Helper()
+// mustJoin sends join requests from node id to node via until it is admitted, and then restarts it as a member.
+func (tc *testCluster) mustJoin(joined map[string]bool, id, via string) {
+	tc.t.Helper()
 	for range 100 {
-		v, err := r.nodes[id].RequestJoin(within(5*time.Second), at+":8890")
-		if err == nil && v.Outcome == Admitted {
-			if v.ClusterID != "test" {
-				r.t.Errorf("%s was admitted to %q", id, v.ClusterID)
+		resp, err := tc.nodes[id].RequestJoin(ctxCanceledAfter(5*time.Second), via+":8890")
+		if err == nil && resp.Outcome == Admitted {
+			if resp.ClusterID != "test" {
+				tc.t.Errorf("%s was admitted to %q", id, resp.ClusterID)
 			}
-			r.stop(id)
+			tc.stop(id)
 			joined[id] = true
-			r.start(id)
+			tc.start(id)
 			return
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	r.t.Fatalf("%s was not admitted in 10 s", id)
+	tc.t.Fatalf("%s was not admitted in 10 s", id)
 }
 
-// voters waits until exactly these ids vote, as every one of them sees it.
-func (r *rig) voters(ids ...string) {
-	r.t.Helper()
+// waitForVoters waits until each of the given nodes sees exactly these nodes as the voters.
+func (tc *testCluster) waitForVoters(ids ...string) {
+	tc.t.Helper()
 	slices.Sort(ids)
 	var last []Member
 	for range 200 {
 		same := true
 		for _, id := range ids {
 			var seen []string
-			last = r.nodes[id].Members()
+			last = tc.nodes[id].Members()
 			for _, m := range last {
 				if m.Voter {
 					seen = append(seen, m.ID)
@@ -66,86 +67,86 @@ func (r *rig) voters(ids ...string) {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	r.t.Fatalf("voters: %+v, want %v", last, ids)
+	tc.t.Fatalf("voters: %+v, want %v", last, ids)
 }
 
-func TestNodesJoinOneAfterTheOther(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, joined := forming(t, "a", "b", "c")
+func TestJoinSequentially(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, joined := newJoinCluster(t, "a", "b", "c")
 		ring, err := keys.NewKeyring(keys.Key{1})
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.ring = ring
-		defer r.stopAll()
-		r.startAll()
-		r.leader()
-		r.propose("a", "before")
-		r.join(joined, "b", "a")
-		r.join(joined, "c", "b") // which asks the leader
-		r.voters("a", "b", "c")
-		r.propose("a", "after")
-		if got := r.sameEverywhere(); !slices.Equal(got, []string{"before", "after"}) {
+		tc.keyring = ring
+		defer tc.stopAll()
+		tc.startAll()
+		tc.waitForLeader()
+		tc.mustPropose("a", "before")
+		tc.mustJoin(joined, "b", "a")
+		tc.mustJoin(joined, "c", "b") // b forwards the request to the leader
+		tc.waitForVoters("a", "b", "c")
+		tc.mustPropose("a", "after")
+		if got := tc.waitForConvergence(); !slices.Equal(got, []string{"before", "after"}) {
 			t.Fatalf("%q", got)
 		}
-		r.crash("a")
-		r.propose(r.leader("a"), "without the first")
+		tc.crash("a")
+		tc.mustPropose(tc.waitForLeader("a"), "without the first")
 	})
 }
 
-func TestTwoThatJoinAtOnce(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, joined := forming(t, "a", "b", "c", "d", "e")
-		defer r.stopAll()
-		r.startAll()
-		r.leader()
+func TestJoinConcurrently(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, joined := newJoinCluster(t, "a", "b", "c", "d", "e")
+		defer tc.stopAll()
+		tc.startAll()
+		tc.waitForLeader()
 		done := make(chan Verdict)
 		for _, id := range []string{"b", "c", "d", "e"} {
 			go func() {
-				v, _ := r.nodes[id].RequestJoin(within(5*time.Second), "a:8890")
-				done <- v
+				resp, _ := tc.nodes[id].RequestJoin(ctxCanceledAfter(5*time.Second), "a:8890")
+				done <- resp
 			}()
 		}
 		for range 4 {
-			if v := <-done; v.Outcome != Admitted {
-				t.Fatalf("%+v", v)
+			if resp := <-done; resp.Outcome != Admitted {
+				t.Fatalf("%+v", resp)
 			}
 		}
 		for _, id := range []string{"b", "c", "d", "e"} {
-			r.join(joined, id, "a") // asking again changes nothing
+			tc.mustJoin(joined, id, "a") // a repeated request is harmless
 		}
-		r.voters("a", "b", "c", "d", "e")
+		tc.waitForVoters("a", "b", "c", "d", "e")
 	})
 }
 
-func TestWaitingNodeNeverBeginsAnything(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, _ := forming(t, "a", "b", "c")
-		defer r.stopAll()
-		r.start("b")
-		r.start("c")
-		v, err := r.nodes["b"].RequestJoin(within(5*time.Second), "c:8890")
-		if err != nil || v.Outcome != Later || v.ClusterID != "" {
-			t.Fatalf("%+v, %v", v, err)
+func TestWaitingNodeDoesNotBootstrap(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, _ := newJoinCluster(t, "a", "b", "c")
+		defer tc.stopAll()
+		tc.start("b")
+		tc.start("c")
+		resp, err := tc.nodes["b"].RequestJoin(ctxCanceledAfter(5*time.Second), "c:8890")
+		if err != nil || resp.Outcome != Later || resp.ClusterID != "" {
+			t.Fatalf("%+v, %v", resp, err)
 		}
 		time.Sleep(time.Hour)
 		for _, id := range []string{"b", "c"} {
-			if st := r.nodes[id].Status(); len(st.Members) > 0 || st.LastIndex > 0 || st.State == "leader" {
+			if st := tc.nodes[id].Status(); len(st.Members) > 0 || st.LastIndex > 0 || st.State == "leader" {
 				t.Errorf("%+v", st)
 			}
 		}
-		if _, err := r.nodes["b"].Propose(within(time.Second), High, []byte("x")); !errors.Is(err, ErrNotLeader) {
+		if _, err := tc.nodes["b"].Propose(ctxCanceledAfter(time.Second), High, []byte("x")); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("a proposal on a node that waits: %v", err)
 		}
 	})
 }
 
-func TestAnotherKeyIsToldFromSilence(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, _ := forming(t, "a", "b")
-		defer r.stopAll()
-		inner := r.prepare
-		r.prepare = func(id string, cfg *Config) {
+func TestJoinDistinguishesWrongKeyFromNoResponse(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, _ := newJoinCluster(t, "a", "b")
+		defer tc.stopAll()
+		inner := tc.configure
+		tc.configure = func(id string, cfg *Config) {
 			inner(id, cfg)
 			ring, err := keys.NewKeyring(keys.Key{id[0]})
 			if err != nil {
@@ -155,38 +156,38 @@ func TestAnotherKeyIsToldFromSilence(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		r.startAll()
-		r.leader()
-		if _, err := r.nodes["b"].RequestJoin(within(5*time.Second), "a:8890"); !errors.Is(err, keys.ErrPeer) {
+		tc.startAll()
+		tc.waitForLeader()
+		if _, err := tc.nodes["b"].RequestJoin(ctxCanceledAfter(5*time.Second), "a:8890"); !errors.Is(err, keys.ErrPeer) {
 			t.Errorf("another key: %v", err)
 		}
-		if _, err := r.nodes["b"].RequestJoin(within(5*time.Second), "nobody:8890"); err == nil || errors.Is(err, keys.ErrPeer) {
+		if _, err := tc.nodes["b"].RequestJoin(ctxCanceledAfter(5*time.Second), "nobody:8890"); err == nil || errors.Is(err, keys.ErrPeer) {
 			t.Errorf("nobody there: %v", err)
 		}
-		if n := len(r.nodes["a"].Members()); n != 1 {
+		if n := len(tc.nodes["a"].Members()); n != 1 {
 			t.Errorf("%d members", n)
 		}
 	})
 }
 
-func TestApplicantsAreRefusedWithTheReason(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, leader := three(t, func(_ string, cfg *Config) {
+func TestAdmitRejectsWithReason(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, leader := startThreeNodes(t, func(_ string, cfg *Config) {
 			cfg.NameOf = func(id string) string { return "node-" + id }
-			cfg.Vet = func(_ context.Context, a JoinRequest) (string, error) {
-				if a.Name == "taken" {
+			cfg.Vet = func(_ context.Context, req JoinRequest) (string, error) {
+				if req.Name == "taken" {
 					return "the name is taken", nil
 				}
 				return "", nil
 			}
 		})
-		defer r.stopAll()
-		follower := r.ids[0]
+		defer tc.stopAll()
+		follower := tc.ids[0]
 		if follower == leader {
-			follower = r.ids[1]
+			follower = tc.ids[1]
 		}
 		tests := map[string]struct {
-			a       JoinRequest
+			req     JoinRequest
 			outcome Outcome
 			reason  string
 		}{
@@ -204,153 +205,153 @@ func TestApplicantsAreRefusedWithTheReason(t *testing.T) {
 			if name == "a new one, the last try" {
 				continue
 			}
-			v, err := r.nodes[leader].admit(within(time.Second), tt.a)
-			if err != nil || v.Outcome != tt.outcome || !strings.Contains(v.Reason, tt.reason) {
-				t.Errorf("%s: %+v, %v", name, v, err)
+			resp, err := tc.nodes[leader].admit(ctxCanceledAfter(time.Second), tt.req)
+			if err != nil || resp.Outcome != tt.outcome || !strings.Contains(resp.Reason, tt.reason) {
+				t.Errorf("%s: %+v, %v", name, resp, err)
 			}
 		}
-		if n := len(r.nodes[leader].Members()); n != 3 {
+		if n := len(tc.nodes[leader].Members()); n != 3 {
 			t.Fatalf("%d members after refusals", n)
 		}
 		last := tests["a new one, the last try"]
-		if v, err := r.nodes[leader].admit(within(time.Second), last.a); err != nil || v.Outcome != Admitted {
-			t.Fatalf("%+v, %v", v, err)
+		if resp, err := tc.nodes[leader].admit(ctxCanceledAfter(time.Second), last.req); err != nil || resp.Outcome != Admitted {
+			t.Fatalf("%+v, %v", resp, err)
 		}
-		// It never comes up: it gets no vote, and the others go on without it.
+		// The new node never starts, so it is never promoted, and the cluster keeps working without it.
 		time.Sleep(time.Minute)
-		r.propose(leader, "goes on")
-		r.voters("a", "b", "c")
+		tc.mustPropose(leader, "goes on")
+		tc.waitForVoters("a", "b", "c")
 	})
 }
 
-// TestSnapshotFromBeforeTheAdmission: the newest snapshot of a leader is one that it was fed itself when it joined. A node
-// that joins now knows nobody of the present after it, and must take the rest from the leader all the same.
-func TestSnapshotFromBeforeTheAdmission(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, joined := forming(t, "a", "b", "c")
-		inner := r.prepare
-		r.prepare = func(id string, cfg *Config) {
+// The leader's newest snapshot is the one that it received when it joined. A node that joins later restores that
+// snapshot, whose configuration lists neither the node itself nor the leader. It must still accept the remaining
+// entries from the leader.
+func TestJoinWithSnapshotOlderThanMembership(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, joined := newJoinCluster(t, "a", "b", "c")
+		inner := tc.configure
+		tc.configure = func(id string, cfg *Config) {
 			inner(id, cfg)
 			cfg.Timings.TrailingLogs = 1
 		}
-		defer r.stopAll()
-		r.startAll()
-		r.leader()
+		defer tc.stopAll()
+		tc.startAll()
+		tc.waitForLeader()
 		for i := range 10 {
-			r.propose("a", line(i))
+			tc.mustPropose("a", testLine(i))
 		}
-		if err := r.nodes["a"].raft.Snapshot().Error(); err != nil {
+		if err := tc.nodes["a"].raft.Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
-		r.join(joined, "b", "a")
-		r.voters("a", "b")
-		if !r.nodes["b"].memory.holdsSnapshot() {
+		tc.mustJoin(joined, "b", "a")
+		tc.waitForVoters("a", "b")
+		if !tc.nodes["b"].memory.hasSnapshot() {
 			t.Fatal("b has been given no snapshot: the test shows nothing")
 		}
-		if err := r.nodes["a"].TransferLeadership(within(5 * time.Second)); err != nil {
+		if err := tc.nodes["a"].TransferLeadership(ctxCanceledAfter(5 * time.Second)); err != nil {
 			t.Fatal(err)
 		}
-		if got := r.leader("a"); got != "b" {
+		if got := tc.waitForLeader("a"); got != "b" {
 			t.Fatalf("%s leads", got)
 		}
-		r.join(joined, "c", "b")
-		r.voters("a", "b", "c")
-		r.propose("b", "after")
-		r.sameEverywhere()
+		tc.mustJoin(joined, "c", "b")
+		tc.waitForVoters("a", "b", "c")
+		tc.mustPropose("b", "after")
+		tc.waitForConvergence()
 	})
 }
 
-// TestAllOthersReplacedWhileDown: who comes back knows none of the present members, and learns of them from whom it asks.
-func TestAllOthersReplacedWhileDown(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, joined := forming(t, "a", "b", "c", "d", "e")
-		defer r.stopAll()
-		r.startAll()
-		r.leader()
-		r.join(joined, "b", "a")
-		r.join(joined, "c", "a")
-		r.voters("a", "b", "c")
-		r.propose("a", "before")
-		for r.nodes["c"].fsm.has("before") == 0 {
+// A node that returns after all other members were replaced learns the current members from a join response.
+func TestRejoinAfterAllOtherMembersReplaced(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, joined := newJoinCluster(t, "a", "b", "c", "d", "e")
+		defer tc.stopAll()
+		tc.startAll()
+		tc.waitForLeader()
+		tc.mustJoin(joined, "b", "a")
+		tc.mustJoin(joined, "c", "a")
+		tc.waitForVoters("a", "b", "c")
+		tc.mustPropose("a", "before")
+		for tc.nodes["c"].fsm.count("before") == 0 {
 			time.Sleep(10 * time.Millisecond)
 		}
-		r.crash("c")
-		r.join(joined, "d", "a")
-		r.join(joined, "e", "a")
-		for len(r.nodes["e"].Members()) < 5 || slices.ContainsFunc(r.nodes["e"].Members(), func(m Member) bool { return !m.Voter }) {
+		tc.crash("c")
+		tc.mustJoin(joined, "d", "a")
+		tc.mustJoin(joined, "e", "a")
+		for len(tc.nodes["e"].Members()) < 5 || slices.ContainsFunc(tc.nodes["e"].Members(), func(m Member) bool { return !m.Voter }) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		for range 2 {
-			gone := "a"
-			if r.nodes["a"].Node == nil {
-				gone = "b"
+			toRemove := "a"
+			if tc.nodes["a"].Node == nil {
+				toRemove = "b"
 			}
-			for r.nodes[r.leader()].Remove(within(5*time.Second), gone, true) != nil {
-				time.Sleep(100 * time.Millisecond) // it led itself and hands on
+			for tc.nodes[tc.waitForLeader()].Remove(ctxCanceledAfter(5*time.Second), toRemove, true) != nil {
+				time.Sleep(100 * time.Millisecond) // the node was the leader and is transferring leadership
 			}
-			r.crash(gone)
+			tc.crash(toRemove)
 		}
-		for r.nodes["d"].fsm.has("between") == 0 { // d or e may be on the way to leadership still
-			_, _ = r.nodes[r.leader()].Propose(within(5*time.Second), Normal, []byte("between"))
+		for tc.nodes["d"].fsm.count("between") == 0 { // d or e may still be taking over as leader
+			_, _ = tc.nodes[tc.waitForLeader()].Propose(ctxCanceledAfter(5*time.Second), Normal, []byte("between"))
 			time.Sleep(100 * time.Millisecond)
 		}
-		c := r.start("c")
+		c := tc.start("c")
 		time.Sleep(10 * time.Second)
-		if c.fsm.has("between") > 0 {
+		if c.fsm.count("between") > 0 {
 			t.Fatal("c has heard of it without asking: the test shows nothing")
 		}
-		if v, err := c.RequestJoin(within(5*time.Second), "d:8890"); err != nil || v.Outcome != Admitted {
-			t.Fatalf("%+v, %v", v, err)
+		if resp, err := c.RequestJoin(ctxCanceledAfter(5*time.Second), "d:8890"); err != nil || resp.Outcome != Admitted {
+			t.Fatalf("%+v, %v", resp, err)
 		}
-		r.sameEverywhere()
-		r.voters("c", "d", "e")
-		r.propose(r.leader(), "after")
+		tc.waitForConvergence()
+		tc.waitForVoters("c", "d", "e")
+		tc.mustPropose(tc.waitForLeader(), "after")
 	})
 }
 
-// TestNobodyOfAnAbandonedPastIsVouchedFor: a node that was made the only member of its cluster must not let those in from
-// which it was recovered, if it asks one of them.
-func TestNobodyOfAnAbandonedPastIsVouchedFor(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, leader := three(t, nil)
-		defer r.stopAll()
-		r.propose(leader, "x")
-		n := r.nodes[leader]
-		past := Verdict{Outcome: Admitted, ClusterID: "test", Members: []string{"z"}, Term: n.lastLogTerm() - 1, Index: 1000}
-		present := past
-		present.Term++
-		elsewhere := present
-		elsewhere.ClusterID = "other"
-		for _, v := range []Verdict{past, elsewhere} {
-			if n.vouch(v); n.takes("z") {
-				t.Errorf("%+v was believed", v)
+// After Recover, a node must not accept its former members just because one of them lists them in a join response.
+func TestMembershipHintIgnoresStaleResponses(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, leader := startThreeNodes(t, nil)
+		defer tc.stopAll()
+		tc.mustPropose(leader, "x")
+		n := tc.nodes[leader]
+		stale := Verdict{Outcome: Admitted, ClusterID: "test", Members: []string{"z"}, Term: n.lastLogTerm() - 1, Index: 1000}
+		current := stale
+		current.Term++
+		otherCluster := current
+		otherCluster.ClusterID = "other"
+		for _, resp := range []Verdict{stale, otherCluster} {
+			if n.saveMembershipHint(resp); n.acceptsPeer("z") {
+				t.Errorf("%+v was believed", resp)
 			}
 		}
-		if n.vouch(present); !n.takes("z") || n.takes("y") {
+		if n.saveMembershipHint(current); !n.acceptsPeer("z") || n.acceptsPeer("y") {
 			t.Error("what a leader of the present says is not believed, or more than it says")
 		}
-		for n.machine.appliedIndex() < present.Index {
-			r.propose(leader, "x")
+		for n.fsmAdapter.appliedIndex() < current.Index {
+			tc.mustPropose(leader, "x")
 		}
-		if n.takes("z") {
+		if n.acceptsPeer("z") {
 			t.Error("the voucher holds although its own configuration is newer")
 		}
 	})
 }
 
-func TestConnectionsOfStrangersAreRefused(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, joined := forming(t, "a", "b")
-		defer r.stopAll()
-		r.startAll()
-		r.leader()
-		joined["b"] = true // it believes so
-		r.stop("b")
-		r.start("b")
-		if _, err := r.nodes["b"].port.connect(within(time.Second), speakRaft, "a", "a:8890"); err != nil {
-			t.Fatal(err) // the refusal comes after the dial
+func TestPortRejectsNonMember(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, joined := newJoinCluster(t, "a", "b")
+		defer tc.stopAll()
+		tc.startAll()
+		tc.waitForLeader()
+		joined["b"] = true // b gets the cluster's ID, although it was never admitted
+		tc.stop("b")
+		tc.start("b")
+		if _, err := tc.nodes["b"].port.connect(ctxCanceledAfter(time.Second), connKindRaft, "a", "a:8890"); err != nil {
+			t.Fatal(err) // the dial succeeds, and the rejection comes later
 		}
-		conn, err := r.nodes["b"].port.connect(within(time.Second), speakLink, "a", "a:8890")
+		conn, err := tc.nodes["b"].port.connect(ctxCanceledAfter(time.Second), connKindLink, "a", "a:8890")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -360,69 +361,73 @@ func TestConnectionsOfStrangersAreRefused(t *testing.T) {
 	})
 }
 
-func TestAddressOfANodeThatWasAloneFollows(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newRig(t, "a")
-		defer r.stopAll()
+func TestSingleNodeUpdatesItsAddress(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc := newTestCluster(t, "a")
+		defer tc.stopAll()
 		advertise := "nobody-knows"
-		r.prepare = func(_ string, cfg *Config) { cfg.Advertise = advertise }
-		r.start("a")
-		r.leader()
-		r.propose("a", "alone")
-		r.stop("a")
+		tc.configure = func(_ string, cfg *Config) { cfg.Advertise = advertise }
+		tc.start("a")
+		tc.waitForLeader()
+		tc.mustPropose("a", "alone")
+		tc.stop("a")
 		advertise = "a:8890"
-		r.start("a")
-		r.leader()
+		tc.start("a")
+		tc.waitForLeader()
 		for range 100 {
-			if r.nodes["a"].Members()[0].Addr == advertise {
-				r.propose("a", "with an address")
+			if tc.nodes["a"].Members()[0].Addr == advertise {
+				tc.mustPropose("a", "with an address")
 				return
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
-		t.Fatalf("%+v", r.nodes["a"].Members())
+		t.Fatalf("%+v", tc.nodes["a"].Members())
 	})
 }
 
-// A member whose log was longer learns it from any other, with or without a leader. Silence says nothing against it.
-func TestAnOlderCopyIsToldSo(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		had := map[string]uint64{"a": 1, "b": 1 << 20}
-		r, _ := three(t, func(_ string, cfg *Config) { cfg.LogOf = func(id string) uint64 { return had[id] } })
-		defer r.stopAll()
-		outdated := func(id string) string { why, _ := r.nodes[id].Outdated(within(time.Second)); return why }
-		if why := outdated("a"); why != "" {
-			t.Errorf("one that has all it had: %s", why)
+// Any other member can report that a node's log has lost entries, with or without a leader. If no member responds, the
+// node is not considered outdated.
+func TestOutdatedDetectsOlderCopy(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		knownIndex := map[string]uint64{"a": 1, "b": 1 << 20}
+		tc, _ := startThreeNodes(t, func(_ string, cfg *Config) { cfg.LogOf = func(id string) uint64 { return knownIndex[id] } })
+		defer tc.stopAll()
+		outdated := func(id string) string {
+			reason, _ := tc.nodes[id].Outdated(ctxCanceledAfter(time.Second))
+			return reason
 		}
-		if why := outdated("b"); !strings.Contains(why, "it had entry 1048576") {
-			t.Errorf("one that had more: %q", why)
+		if reason := outdated("a"); reason != "" {
+			t.Errorf("one that has all it had: %s", reason)
 		}
-		r.crash("c")
-		r.net.Isolate("a", "c")
-		r.net.Isolate("b", "c")
-		if why := outdated("b"); why == "" {
+		if reason := outdated("b"); !strings.Contains(reason, "it had entry 1048576") {
+			t.Errorf("one that had more: %q", reason)
+		}
+		tc.crash("c")
+		tc.net.Isolate("a", "c")
+		tc.net.Isolate("b", "c")
+		if reason := outdated("b"); reason == "" {
 			t.Error("not told without a third")
 		}
-		r.stop("a")
-		if why := outdated("b"); why != "" {
-			t.Errorf("nobody is there: %s", why)
+		tc.stop("a")
+		if reason := outdated("b"); reason != "" {
+			t.Errorf("nobody is there: %s", reason)
 		}
 	})
 }
 
-// Before it runs, a node asks nobody for a vote: it may be found to be an older copy yet.
-func TestNoVotesBeforeRun(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newRig(t, "a", "b", "c")
-		defer r.stopAll()
-		early, err := Open(r.config("a"))
+// A node must not request votes before Run, because it may still turn out to be an older copy.
+func TestNoVoteRequestsBeforeRun(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc := newTestCluster(t, "a", "b", "c")
+		defer tc.stopAll()
+		notRunning, err := Open(tc.config("a"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer early.Close()
-		r.start("b")
+		defer notRunning.Close()
+		tc.start("b")
 		time.Sleep(10 * time.Second)
-		if st := early.Status(); st.State == "leader" {
+		if st := notRunning.Status(); st.State == "leader" {
 			t.Errorf("%+v", st)
 		}
 	})

@@ -9,23 +9,23 @@ import (
 	"time"
 )
 
-func TestBarrierOnAnyNodeShowsWhatWasAckedBefore(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, leader := three(t, nil)
-		defer r.stopAll()
-		slow := r.follower(leader)
-		r.net.SetDelay(leader, slow, 50*time.Millisecond)
+func TestBarrierSeesAckedCommandsOnEveryNode(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, leader := startThreeNodes(t, nil)
+		defer tc.stopAll()
+		slow := tc.anyFollower(leader)
+		tc.net.SetDelay(leader, slow, 50*time.Millisecond)
 		stale := 0
 		for i := range 20 {
-			r.propose(leader, line(i))
-			if r.nodes[slow].fsm.has(line(i)) == 0 {
+			tc.mustPropose(leader, testLine(i))
+			if tc.nodes[slow].fsm.count(testLine(i)) == 0 {
 				stale++
 			}
-			for _, id := range r.ids {
-				if _, err := r.nodes[id].Barrier(within(10 * time.Second)); err != nil {
+			for _, id := range tc.ids {
+				if _, err := tc.nodes[id].Barrier(ctxCanceledAfter(10 * time.Second)); err != nil {
 					t.Fatalf("barrier on %s: %v", id, err)
 				}
-				if r.nodes[id].fsm.has(line(i)) != 1 {
+				if tc.nodes[id].fsm.count(testLine(i)) != 1 {
 					t.Fatalf("%s does not have line %d after its barrier", id, i)
 				}
 			}
@@ -36,62 +36,62 @@ func TestBarrierOnAnyNodeShowsWhatWasAckedBefore(t *testing.T) {
 	})
 }
 
-// A leader that was deposed without knowing it must not answer: its state may be old.
-func TestBarrierOfACutOffLeaderDoesNotReturn(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, old := three(t, func(_ string, cfg *Config) { cfg.Timings.Lease = 400 * time.Millisecond })
-		defer r.stopAll()
-		r.net.Isolate(old, r.ids...)
-		if index, err := r.nodes[old].Barrier(within(5 * time.Second)); err == nil {
+// A leader that does not know yet that it was deposed must not complete a barrier, because its state may be stale.
+func TestBarrierFailsOnPartitionedLeader(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, oldLeader := startThreeNodes(t, func(_ string, cfg *Config) { cfg.Timings.Lease = 400 * time.Millisecond })
+		defer tc.stopAll()
+		tc.net.Isolate(oldLeader, tc.ids...)
+		if index, err := tc.nodes[oldLeader].Barrier(ctxCanceledAfter(5 * time.Second)); err == nil {
 			t.Fatalf("barrier at %d without a majority", index)
 		}
-		r.propose(r.leader(old), "after")
-		r.net.HealAll()
-		if _, err := r.nodes[old].Barrier(within(10 * time.Second)); err != nil {
+		tc.mustPropose(tc.waitForLeader(oldLeader), "after")
+		tc.net.HealAll()
+		if _, err := tc.nodes[oldLeader].Barrier(ctxCanceledAfter(10 * time.Second)); err != nil {
 			t.Fatal(err)
 		}
-		if r.nodes[old].fsm.has("after") != 1 {
+		if tc.nodes[oldLeader].fsm.count("after") != 1 {
 			t.Fatal("a barrier after healing shows old state")
 		}
 	})
 }
 
-func TestBarrierWaitsForALeader(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, leader := three(t, nil)
-		defer r.stopAll()
-		r.crash(leader)
-		id := r.follower(leader)
-		if _, err := r.nodes[id].Barrier(within(10 * time.Second)); err != nil {
+func TestBarrierWaitsForLeader(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, leader := startThreeNodes(t, nil)
+		defer tc.stopAll()
+		tc.crash(leader)
+		id := tc.anyFollower(leader)
+		if _, err := tc.nodes[id].Barrier(ctxCanceledAfter(10 * time.Second)); err != nil {
 			t.Fatalf("barrier while a leader is elected: %v", err)
 		}
 	})
 }
 
-func TestManyBarriersShareFewEntries(t *testing.T) {
+func TestBarrierBatchesConcurrentCalls(t *testing.T) {
 	for name, onLeader := range map[string]bool{"leader": true, "follower": false} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				r, leader := three(t, nil)
-				defer r.stopAll()
-				for _, other := range r.others(leader) {
-					r.net.SetDelay(leader, other, time.Millisecond)
+			runInBubble(t, func(t *testing.T) {
+				tc, leader := startThreeNodes(t, nil)
+				defer tc.stopAll()
+				for _, other := range tc.otherIDs(leader) {
+					tc.net.SetDelay(leader, other, time.Millisecond)
 				}
 				id := leader
 				if !onLeader {
-					id = r.follower(leader)
+					id = tc.anyFollower(leader)
 				}
-				before := r.nodes[leader].raft.LastIndex()
+				before := tc.nodes[leader].raft.LastIndex()
 				var group sync.WaitGroup
 				for range 1000 {
 					group.Go(func() {
-						if _, err := r.nodes[id].Barrier(t.Context()); err != nil {
+						if _, err := tc.nodes[id].Barrier(t.Context()); err != nil {
 							t.Error(err)
 						}
 					})
 				}
 				group.Wait()
-				if used := r.nodes[leader].raft.LastIndex() - before; used > 5 {
+				if used := tc.nodes[leader].raft.LastIndex() - before; used > 5 {
 					t.Errorf("1000 barriers took %d entries", used)
 				}
 			})
@@ -99,51 +99,51 @@ func TestManyBarriersShareFewEntries(t *testing.T) {
 	}
 }
 
-func TestBarrierEndsWithItsContextAndTheNode(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, leader := three(t, nil)
-		defer r.stopAll()
-		id := r.follower(leader)
-		r.net.Isolate(id, r.ids...)
-		if _, err := r.nodes[id].Barrier(within(time.Second)); !errors.Is(err, context.Canceled) {
+func TestBarrierReturnsOnCancelAndClose(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, leader := startThreeNodes(t, nil)
+		defer tc.stopAll()
+		id := tc.anyFollower(leader)
+		tc.net.Isolate(id, tc.ids...)
+		if _, err := tc.nodes[id].Barrier(ctxCanceledAfter(time.Second)); !errors.Is(err, context.Canceled) {
 			t.Errorf("barrier of a node that is cut off: %v, want the context's end", err)
 		}
 		done := make(chan error, 1)
-		n := r.nodes[id]
+		n := tc.nodes[id]
 		go func() { _, err := n.Barrier(context.Background()); done <- err }()
 		synctest.Wait()
-		r.stop(id)
+		tc.stop(id)
 		if err := <-done; !errors.Is(err, ErrClosed) {
 			t.Errorf("barrier of a node that stops: %v, want ErrClosed", err)
 		}
 	})
 }
 
-func TestFollowerFedByASnapshotServesBarriersAtOnce(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, leader := three(t, func(_ string, cfg *Config) {
+func TestBarrierAfterSnapshotInstall(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, leader := startThreeNodes(t, func(_ string, cfg *Config) {
 			cfg.Timings.SnapshotBytes = 2000
 			cfg.Timings.TrailingLogs = 5
 			cfg.Timings.Tick = time.Second
 		})
-		defer r.stopAll()
-		id := r.follower(leader)
-		r.crash(id)
+		defer tc.stopAll()
+		id := tc.anyFollower(leader)
+		tc.crash(id)
 		for i := range 500 {
-			r.propose(leader, line(i))
+			tc.mustPropose(leader, testLine(i))
 		}
-		time.Sleep(5 * time.Second) // the snapshot is taken at a tick
-		if !r.nodes[leader].memory.holdsSnapshot() {
+		time.Sleep(5 * time.Second) // snapshots are taken on the next tick
+		if !tc.nodes[leader].memory.hasSnapshot() {
 			t.Fatal("no snapshot was taken")
 		}
-		r.start(id)
-		if _, err := r.nodes[id].Barrier(within(10 * time.Second)); err != nil {
+		tc.start(id)
+		if _, err := tc.nodes[id].Barrier(ctxCanceledAfter(10 * time.Second)); err != nil {
 			t.Fatal(err)
 		}
-		if lines := r.sameEverywhere(); len(lines) != 500 {
+		if lines := tc.waitForConvergence(); len(lines) != 500 {
 			t.Fatalf("%d lines", len(lines))
 		}
-		if !r.nodes[id].memory.holdsSnapshot() {
+		if !tc.nodes[id].memory.hasSnapshot() {
 			t.Fatal("the follower got no snapshot: the test shows nothing")
 		}
 	})

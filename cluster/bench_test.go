@@ -15,10 +15,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/entry"
 )
 
-// quiet is a state machine that does nothing with its commands.
-type quiet struct{ journal }
+// noopFSM is a state machine that ignores its commands.
+type noopFSM struct{ testFSM }
 
-func (*quiet) Apply(log *raft.Log) any {
+func (*noopFSM) Apply(log *raft.Log) any {
 	cmds, err := entry.Split(log.Data)
 	if err != nil {
 		return err
@@ -26,10 +26,11 @@ func (*quiet) Apply(log *raft.Log) any {
 	return make([]any, len(cmds))
 }
 
-// BenchmarkPropose is commands of 200 bytes per second on one voter on disk, with 1, 16 and 256 callers that each wait for
-// their outcome; beside it the same callers with bare raft.Apply, where every command is an entry of its own.
+// BenchmarkPropose measures the throughput of 200-byte commands on a single voter with a real disk, with 1, 16 and 256
+// callers that each wait for their result. It compares Propose with plain raft.Apply, which writes one entry per
+// command.
 func BenchmarkPropose(b *testing.B) {
-	ways := []struct {
+	methods := []struct {
 		name string
 		do   func(n *Node, cmd []byte) error
 	}{
@@ -42,35 +43,36 @@ func BenchmarkPropose(b *testing.B) {
 		}},
 	}
 	for _, callers := range []int{1, 16, 256} {
-		for _, way := range ways {
-			b.Run(fmt.Sprintf("%s/callers=%d", way.name, callers), func(b *testing.B) {
-				node, _, err := diskNode(b, b.TempDir(), func(c *Config) { c.FSM = &quiet{}; c.Timings = Timings{} })
+		for _, method := range methods {
+			b.Run(fmt.Sprintf("%s/callers=%d", method.name, callers), func(b *testing.B) {
+				node, _, err := openDiskNode(b, b.TempDir(), func(c *Config) { c.FSM = &noopFSM{}; c.Timings = Timings{} })
 				if err != nil {
 					b.Fatal(err)
 				}
-				defer running(b, node)()
-				measure(b, callers, func() error { return way.do(node, make([]byte, 200)) })
+				defer runNode(b, node)()
+				runConcurrentBenchmark(b, callers, func() error { return method.do(node, make([]byte, 200)) })
 			})
 		}
 	}
 }
 
-// measure runs do b.N times from that many goroutines and reports the rate and the latency.
-func measure(b *testing.B, callers int, do func() error) {
-	var left atomic.Int64
-	left.Store(int64(b.N))
+// runConcurrentBenchmark calls do b.N times in total from the given number of goroutines, and reports the rate and
+// latency.
+func runConcurrentBenchmark(b *testing.B, callers int, do func() error) {
+	var remaining atomic.Int64
+	remaining.Store(int64(b.N))
 	latencies := make([][]time.Duration, callers)
 	var group sync.WaitGroup
 	b.ResetTimer()
 	for i := range callers {
 		group.Go(func() {
-			for left.Add(-1) >= 0 {
-				begun := time.Now()
+			for remaining.Add(-1) >= 0 {
+				start := time.Now()
 				if err := do(); err != nil {
 					b.Error(err)
 					return
 				}
-				latencies[i] = append(latencies[i], time.Since(begun))
+				latencies[i] = append(latencies[i], time.Since(start))
 			}
 		})
 	}
@@ -82,7 +84,7 @@ func measure(b *testing.B, callers int, do func() error) {
 	b.ReportMetric(float64(all[len(all)*99/100].Microseconds()), "p99-µs")
 }
 
-// BenchmarkCall is round trips over the link on a real socket, without TLS, to a handler that answers at once.
+// BenchmarkCall measures round trips over a link on a real socket without TLS, to a handler that returns immediately.
 func BenchmarkCall(b *testing.B) {
 	for _, callers := range []int{1, 256} {
 		for _, size := range []int{100, 64 << 10} {
@@ -106,15 +108,15 @@ func BenchmarkCall(b *testing.B) {
 					conn.Close()
 				})
 				var dialer net.Dialer
-				p := &port{self: "b", timings: Timings{}.withDefaults(), conns: map[*portConn]bool{}, closed: make(chan struct{}), listener: listener,
+				p := &nodePort{selfID: "b", timings: Timings{}.withDefaults(), conns: map[*trackedConn]bool{}, closed: make(chan struct{}), listener: listener,
 					dial: func(ctx context.Context, addr string) (net.Conn, error) { return dialer.DialContext(ctx, "tcp", addr) }}
 				defer p.close()
 				l := newLink(Member{ID: "a", Addr: listener.Addr().String()}, p)
 				group.Go(func() { l.run(ctx) })
 				payload := make([]byte, size)
 				b.SetBytes(int64(size))
-				measure(b, callers, func() error {
-					_, err := l.do(ctx, frameRequest, Normal, 0, payload)
+				runConcurrentBenchmark(b, callers, func() error {
+					_, err := l.roundTrip(ctx, frameCall, Normal, 0, payload)
 					return err
 				})
 			})

@@ -7,27 +7,28 @@ import (
 	"time"
 )
 
-// A process that has far more to do than its cores can comes to everything late, also to calls of the disk that have long returned.
-func TestBusyProcessIsNoStall(t *testing.T) {
-	node, _, err := diskNode(t, t.TempDir(), func(cfg *Config) {
+// In an overloaded process, a goroutine may be scheduled long after its disk call has returned. The watchdog must not
+// treat that as a stall.
+func TestWatchdogToleratesBusyProcess(t *testing.T) {
+	node, _, err := openDiskNode(t, t.TempDir(), func(cfg *Config) {
 		cfg.Timings = Timings{Heartbeat: 30 * time.Second, Tick: 5 * time.Millisecond, StallTicks: 10}
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer node.Close()
-	watched := make(chan error, 1)
-	go func() { watched <- node.watchdog(t.Context()) }()
-	var enough atomic.Bool
-	defer enough.Store(true)
-	for range 50 * runtime.GOMAXPROCS(0) { // a turn takes half a second
+	watchdogErr := make(chan error, 1)
+	go func() { watchdogErr <- node.watchdog(t.Context()) }()
+	var stop atomic.Bool
+	defer stop.Store(true)
+	for range 50 * runtime.GOMAXPROCS(0) { // one scheduling round then takes half a second
 		go func() {
-			for !enough.Load() {
+			for !stop.Load() {
 			}
 		}()
 	}
 	select {
-	case err := <-watched:
+	case err := <-watchdogErr:
 		t.Error(err)
 	case <-time.After(2 * time.Second):
 	}

@@ -6,21 +6,22 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// cacheBytes bounds the log cache. Raft's own counts entries: 512 of 256 KiB would be 128 MiB.
-const cacheBytes = 8 << 20
+// maxCacheBytes limits the size of the log cache. Raft's own cache limits only the number of entries, and 512 entries
+// of 256 KiB would take 128 MiB.
+const maxCacheBytes = 8 << 20
 
-// logCache keeps the newest entries without gaps, up to a number of bytes: what followers are sent and the leader applies
-// has mostly just been written.
+// logCache holds a contiguous range of the newest log entries, up to a size limit. It saves reads because most entries
+// are replicated and applied right after they are written.
 type logCache struct {
-	limit int
+	maxBytes int
 
-	mu    sync.Mutex // guards what follows
-	first uint64     // index of entries[0]
+	mu    sync.Mutex // guards the fields below
+	first uint64     // index of logs[0]
 	logs  []raft.Log
 	bytes int
 }
 
-func newLogCache(limit int) *logCache { return &logCache{limit: limit} }
+func newLogCache(maxBytes int) *logCache { return &logCache{maxBytes: maxBytes} }
 
 func (c *logCache) get(index uint64, log *raft.Log) bool {
 	c.mu.Lock()
@@ -32,8 +33,8 @@ func (c *logCache) get(index uint64, log *raft.Log) bool {
 	return true
 }
 
-// put adds entries that are stored. One that does not follow the newest begins the cache anew; one that is there already
-// replaces it and all after it.
+// put adds entries that were just stored, and evicts the oldest ones if the cache is over its limit. An entry that
+// would leave a gap resets the cache. An entry whose index is already cached replaces that entry and all later ones.
 func (c *logCache) put(logs []*raft.Log) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -43,35 +44,36 @@ func (c *logCache) put(logs []*raft.Log) {
 		case len(c.logs) == 0 || log.Index > next || log.Index < c.first:
 			c.resetLocked(log.Index)
 		case log.Index < next:
-			c.cutLocked(log.Index)
+			c.truncateLocked(log.Index)
 		}
 		c.logs = append(c.logs, *log)
-		c.bytes += size(log)
+		c.bytes += cachedSize(log)
 	}
 	n := 0
-	for ; c.bytes > c.limit && n < len(c.logs); n++ {
-		c.bytes -= size(&c.logs[n])
+	for ; c.bytes > c.maxBytes && n < len(c.logs); n++ {
+		c.bytes -= cachedSize(&c.logs[n])
 	}
-	c.shiftLocked(n)
+	c.evictOldestLocked(n)
 }
 
-// drop forgets a range, and whatever would lie apart from the rest without it.
-func (c *logCache) drop(first, last uint64) {
+// deleteRange removes the entries from first to last, inclusive. If that would leave a gap, it also removes all entries
+// after last.
+func (c *logCache) deleteRange(first, last uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	end := c.first + uint64(len(c.logs))
 	switch {
 	case len(c.logs) == 0 || last < c.first || first >= end:
 	case first > c.first:
-		c.cutLocked(first)
+		c.truncateLocked(first)
 	case last+1 >= end:
 		c.resetLocked(0)
 	default:
 		n := int(last + 1 - c.first)
 		for i := range n {
-			c.bytes -= size(&c.logs[i])
+			c.bytes -= cachedSize(&c.logs[i])
 		}
-		c.shiftLocked(n)
+		c.evictOldestLocked(n)
 	}
 }
 
@@ -80,22 +82,23 @@ func (c *logCache) resetLocked(first uint64) {
 	c.first, c.logs, c.bytes = first, c.logs[:0], 0
 }
 
-// cutLocked forgets the entries from index on.
-func (c *logCache) cutLocked(index uint64) {
+// truncateLocked removes the entry at index and all later ones.
+func (c *logCache) truncateLocked(index uint64) {
 	n := int(index - c.first)
 	for i := n; i < len(c.logs); i++ {
-		c.bytes -= size(&c.logs[i])
+		c.bytes -= cachedSize(&c.logs[i])
 	}
 	clear(c.logs[n:])
 	c.logs = c.logs[:n]
 }
 
-// shiftLocked forgets the first n entries. The slice's head is given up with them; append moves the rest when it grows.
-func (c *logCache) shiftLocked(n int) {
+// evictOldestLocked removes the first n entries. Their part of the backing array is freed when append next reallocates
+// it.
+func (c *logCache) evictOldestLocked(n int) {
 	clear(c.logs[:n])
 	c.logs = c.logs[n:]
 	c.first += uint64(n)
 }
 
-// size is what an entry counts: its bytes and about what a raft.Log takes itself.
-func size(log *raft.Log) int { return len(log.Data) + len(log.Extensions) + 128 }
+// cachedSize estimates the memory that a cached entry uses: its data plus the raft.Log struct.
+func cachedSize(log *raft.Log) int { return len(log.Data) + len(log.Extensions) + 128 }

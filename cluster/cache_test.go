@@ -10,11 +10,12 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The stores, cache and checksum included, must answer as a plain log does, whatever is written, cut and compacted.
-func TestStoresAnswerAsAPlainLog(t *testing.T) {
+// With its cache and checksums, the store must behave like a plain log under any sequence of appends, truncations and
+// compactions.
+func TestChecksumStoreMatchesPlainLog(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		plain := raft.NewInmemStore()
-		s := newStores(raft.NewInmemStore(), raft.NewInmemStore(), func(err error) { t.Fatal(err) })
+		s := newChecksumStore(raft.NewInmemStore(), raft.NewInmemStore(), func(err error) { t.Fatal(err) })
 		s.cache = newLogCache(rapid.IntRange(0, 4000).Draw(t, "cache"))
 		next := uint64(1)
 		t.Repeat(map[string]func(*rapid.T){
@@ -25,16 +26,16 @@ func TestStoresAnswerAsAPlainLog(t *testing.T) {
 						Extensions: rapid.SampledFrom([][]byte{nil, []byte("ext")}).Draw(t, "ext")})
 					next++
 				}
-				must(t, plain.StoreLogs(logs))
-				must(t, s.StoreLogs(logs))
+				mustSucceed(t, plain.StoreLogs(logs))
+				mustSucceed(t, s.StoreLogs(logs))
 			},
-			"cut": func(t *rapid.T) { // as a follower does whose entries conflict
+			"cut": func(t *rapid.T) { // like a follower with conflicting entries
 				if next == 1 {
 					t.Skip()
 				}
 				from := rapid.Uint64Range(1, next-1).Draw(t, "from")
-				must(t, plain.DeleteRange(from, next-1))
-				must(t, s.DeleteRange(from, next-1))
+				mustSucceed(t, plain.DeleteRange(from, next-1))
+				mustSucceed(t, s.DeleteRange(from, next-1))
 				next = from
 			},
 			"compact": func(t *rapid.T) {
@@ -46,24 +47,24 @@ func TestStoresAnswerAsAPlainLog(t *testing.T) {
 					t.Skip()
 				}
 				to := rapid.Uint64Range(first, next-1).Draw(t, "to")
-				must(t, plain.DeleteRange(first, to))
-				must(t, s.DeleteRange(first, to))
+				mustSucceed(t, plain.DeleteRange(first, to))
+				mustSucceed(t, s.DeleteRange(first, to))
 			},
-			"gap": func(*rapid.T) { next += 3 }, // where a snapshot was installed
+			"gap": func(*rapid.T) { next += 3 }, // like installing a snapshot
 			"": func(t *rapid.T) {
 				for index := uint64(0); index <= next; index++ {
 					var want, got raft.Log
-					wantErr, gotErr := plain.GetLog(index, &want), s.get(index, &got)
+					wantErr, gotErr := plain.GetLog(index, &want), s.readLog(index, &got)
 					if !errors.Is(gotErr, wantErr) || !bytes.Equal(got.Data, want.Data) || !bytes.Equal(got.Extensions, want.Extensions) {
 						t.Fatalf("entry %d: %+v, %v, want %+v, %v", index, got, gotErr, want, wantErr)
 					}
 				}
-				if s.cache.bytes > s.cache.limit {
-					t.Fatalf("the cache has %d bytes, its limit is %d", s.cache.bytes, s.cache.limit)
+				if s.cache.bytes > s.cache.maxBytes {
+					t.Fatalf("the cache has %d bytes, its limit is %d", s.cache.bytes, s.cache.maxBytes)
 				}
 				bytes := 0
 				for i := range s.cache.logs {
-					bytes += size(&s.cache.logs[i])
+					bytes += cachedSize(&s.cache.logs[i])
 				}
 				if bytes != s.cache.bytes {
 					t.Fatalf("the cache counts %d bytes and has %d", s.cache.bytes, bytes)
@@ -73,18 +74,18 @@ func TestStoresAnswerAsAPlainLog(t *testing.T) {
 	})
 }
 
-func must(t *rapid.T, err error) {
+func mustSucceed(t *rapid.T, err error) {
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-func TestEveryBitOfAnEntryCounts(t *testing.T) {
+func TestChecksumCoversEveryEntryField(t *testing.T) {
 	log := &raft.Log{Index: 7, Term: 3, Type: raft.LogCommand, Data: []byte("some data"), Extensions: []byte("more")}
-	sealed := seal(log)
-	var back raft.Log
-	if err := unseal(7, sealed, &back); err != nil || !bytes.Equal(back.Extensions, log.Extensions) {
-		t.Fatalf("%+v, %v", back, err)
+	checksummed := addChecksum(log)
+	var decoded raft.Log
+	if err := verifyChecksum(7, checksummed, &decoded); err != nil || !bytes.Equal(decoded.Extensions, log.Extensions) {
+		t.Fatalf("%+v, %v", decoded, err)
 	}
 	changes := map[string]func(l *raft.Log){
 		"index":      func(l *raft.Log) { l.Index++ },
@@ -99,22 +100,22 @@ func TestEveryBitOfAnEntryCounts(t *testing.T) {
 		"none": func(l *raft.Log) { l.Extensions = nil },
 	}
 	for name, change := range changes {
-		bad := *sealed
-		bad.Extensions = bytes.Clone(sealed.Extensions)
+		bad := *checksummed
+		bad.Extensions = bytes.Clone(checksummed.Extensions)
 		change(&bad)
-		if err := unseal(7, &bad, &back); err == nil {
+		if err := verifyChecksum(7, &bad, &decoded); err == nil {
 			t.Errorf("%s: the change was not noticed", name)
 		}
 	}
-	if err := unseal(8, sealed, &back); err == nil {
+	if err := verifyChecksum(8, checksummed, &decoded); err == nil {
 		t.Error("an entry was taken for another")
 	}
 }
 
-func TestStableValues(t *testing.T) {
+func TestChecksumStoreStableValues(t *testing.T) {
 	inner := raft.NewInmemStore()
-	var failed error
-	s := newStores(inner, inner, func(err error) { failed = err })
+	var reportedErr error
+	s := newChecksumStore(inner, inner, func(err error) { reportedErr = err })
 	if _, err := s.Get([]byte("k")); err == nil || err.Error() != "not found" {
 		t.Fatalf("absent key: %v; Raft compares the text", err)
 	}
@@ -126,7 +127,7 @@ func TestStableValues(t *testing.T) {
 	}
 	raw, _ := inner.Get([]byte("k"))
 	inner.Set([]byte("other"), raw)
-	if _, err := s.Get([]byte("other")); !errors.Is(err, ErrStore) || failed == nil {
+	if _, err := s.Get([]byte("other")); !errors.Is(err, ErrStore) || reportedErr == nil {
 		t.Fatalf("a value under another key: %v", err)
 	}
 	if _, err := s.Get([]byte("k")); !errors.Is(err, ErrStore) {
@@ -134,11 +135,11 @@ func TestStableValues(t *testing.T) {
 	}
 }
 
-func TestPanicOfTheStoreIsItsFailure(t *testing.T) {
-	var failed error
-	s := newStores(&faultyLog{LogStore: raft.NewInmemStore(), store: func([]*raft.Log) error { panic("page 7 already freed") }},
-		raft.NewInmemStore(), func(err error) { failed = err })
-	if err := s.StoreLog(&raft.Log{Index: 1}); !errors.Is(err, ErrStore) || !errors.Is(failed, ErrStore) {
-		t.Fatalf("StoreLog: %v, reported: %v", err, failed)
+func TestChecksumStoreFailsOnPanic(t *testing.T) {
+	var reportedErr error
+	s := newChecksumStore(&faultyLog{LogStore: raft.NewInmemStore(), onStore: func([]*raft.Log) error { panic("page 7 already freed") }},
+		raft.NewInmemStore(), func(err error) { reportedErr = err })
+	if err := s.StoreLog(&raft.Log{Index: 1}); !errors.Is(err, ErrStore) || !errors.Is(reportedErr, ErrStore) {
+		t.Fatalf("StoreLog: %v, reported: %v", err, reportedErr)
 	}
 }

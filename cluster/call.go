@@ -11,44 +11,45 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Pauses between tries to reach a leader while none is known or it does not answer.
+// Bounds of the exponential backoff between attempts to reach the leader.
 const (
-	firstPause = 10 * time.Millisecond
-	longPause  = 200 * time.Millisecond
+	minRetryDelay = 10 * time.Millisecond
+	maxRetryDelay = 200 * time.Millisecond
 )
 
 type leaderWaitKey struct{}
 
-// WithLeaderWait bounds how long Call and Barrier look for a leader. Once a leader has taken the request, its answer is awaited
-// until ctx ends.
-func WithLeaderWait(ctx context.Context, most time.Duration) context.Context {
-	return context.WithValue(ctx, leaderWaitKey{}, most)
+// WithLeaderWait returns a context that limits how long Call and Barrier wait for a leader to be available. Once a
+// leader has accepted the request, they wait for its response until ctx ends.
+func WithLeaderWait(ctx context.Context, maxWait time.Duration) context.Context {
+	return context.WithValue(ctx, leaderWaitKey{}, maxWait)
 }
 
-// Call has the leader's Handler answer a request: directly if this node leads, else over the link, one hop. It waits,
-// and tries again, as long as the request has certainly reached no handler: while no leader is known, or it does not
-// lead any more. So give ctx a deadline, or WithLeaderWait. An error that wraps ErrUnknown means that the request may have been handled.
+// Call sends a request to the leader's Handler: directly if this node is the leader, otherwise over the link in one
+// hop. It retries as long as the request has certainly not reached a handler, which is the case while no leader is
+// known or the receiver is no longer the leader. So ctx should have a deadline or come from WithLeaderWait. An error
+// that wraps ErrUnknown means that the request may have been handled.
 //
-// Encode gives the payload of req, and is called only if that leaves this node. The answer is what the Handler gave: from another node its payload,
-// []byte.
+// encode returns the payload for req, and is called only if the request is sent to another node. The result is the
+// value that the Handler returned, which is a []byte if it comes from another node.
 func (n *Node) Call(ctx context.Context, prio Priority, kind byte, req any, encode func() ([]byte, error)) (any, error) {
-	if prio >= priorities {
+	if prio >= numPriorities {
 		return nil, fmt.Errorf("call: unknown priority %d", prio)
 	}
-	f := &frame{typ: frameRequest, prio: prio, kind: kind}
-	var answer any
-	err := n.untilHandled(ctx, func(ctx context.Context) error {
+	f := &frame{typ: frameCall, prio: prio, kind: kind}
+	var resp any
+	err := n.retryUntilHandled(ctx, func(ctx context.Context) error {
 		payload, err := n.callLeader(ctx, f, encode, func(ctx context.Context) (err error) {
-			answer, err = n.handle(ctx, kind, req)
+			resp, err = n.runHandler(ctx, kind, req)
 			return err
 		})
 		if payload != nil {
-			answer = payload
+			resp = payload
 		}
 		return err
 	})
 	n.metrics.calls.WithLabelValues(outcomeLabel(err)).Inc()
-	return answer, err
+	return resp, err
 }
 
 func checkPayload(payload []byte) error {
@@ -58,9 +59,10 @@ func checkPayload(payload []byte) error {
 	return nil
 }
 
-// Ask has one node's PeerHandler answer, whether it leads or not. It makes one try: who asks has others to turn to.
+// Ask sends a request to the PeerHandler of the member with the given id, which need not be the leader. It does not
+// retry, because the caller can try another member.
 func (n *Node) Ask(ctx context.Context, id string, prio Priority, kind byte, payload []byte) ([]byte, error) {
-	if prio >= priorities {
+	if prio >= numPriorities {
 		return nil, fmt.Errorf("ask: unknown priority %d", prio)
 	}
 	if err := checkPayload(payload); err != nil {
@@ -70,56 +72,58 @@ func (n *Node) Ask(ctx context.Context, id string, prio Priority, kind byte, pay
 		if m.ID != id {
 			continue
 		}
-		f := &frame{typ: frameAsk, prio: prio, kind: kind, payload: payload}
+		f := &frame{typ: framePeerCall, prio: prio, kind: kind, payload: payload}
 		if m.Self {
-			return n.answer(ctx, f)
+			return n.handleFrame(ctx, f)
 		}
-		return n.links.do(ctx, m, f)
+		return n.links.roundTrip(ctx, m, f)
 	}
 	return nil, fmt.Errorf("ask %s: no member has this id", id)
 }
 
-// untilHandled repeats try until its outcome is something else than "certainly not handled".
-func (n *Node) untilHandled(ctx context.Context, try func(context.Context) error) error {
-	var enough <-chan time.Time
-	if most, ok := ctx.Value(leaderWaitKey{}).(time.Duration); ok {
-		enough = time.After(most)
+// retryUntilHandled calls attempt until it succeeds or returns an error after which the request may have been handled.
+// It stops when ctx ends, the node closes, or the limit set by WithLeaderWait expires.
+func (n *Node) retryUntilHandled(ctx context.Context, attempt func(context.Context) error) error {
+	var waitExpired <-chan time.Time
+	if maxWait, ok := ctx.Value(leaderWaitKey{}).(time.Duration); ok {
+		waitExpired = time.After(maxWait)
 	}
-	for pause := firstPause; ; pause = min(pause*2, longPause) {
-		changed := n.leaderWatch.changed()
-		err := try(ctx)
-		if !errors.Is(err, ErrNotLeader) && !errors.Is(err, errUnsent) && !errors.Is(err, ErrClosed) || errors.Is(err, ErrUnknown) {
+	for delay := minRetryDelay; ; delay = min(delay*2, maxRetryDelay) {
+		changed := n.leaderChange.changed()
+		err := attempt(ctx)
+		if !errors.Is(err, ErrNotLeader) && !errors.Is(err, errNotSent) && !errors.Is(err, ErrClosed) || errors.Is(err, ErrUnknown) {
 			return err
 		}
 		select {
 		case <-n.closing:
 			return ErrClosed
 		case <-ctx.Done():
-			return fmt.Errorf("%w, gave up: %w", notHandled(err), ctx.Err())
-		case <-enough:
-			return notHandled(err)
+			return fmt.Errorf("%w, gave up: %w", asNotLeader(err), ctx.Err())
+		case <-waitExpired:
+			return asNotLeader(err)
 		case <-changed:
-		case <-time.After(pause):
+		case <-time.After(delay):
 		}
 	}
 }
 
-// notHandled is what a caller sees of an error that says that nothing was handled.
-func notHandled(err error) error {
+// asNotLeader wraps err in ErrNotLeader, which is how callers recognize a request that was not handled.
+func asNotLeader(err error) error {
 	if errors.Is(err, ErrNotLeader) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", ErrNotLeader, err)
 }
 
-// callLeader makes one try. Encode gives the payload once the request has to leave this node, and here answers if it doesn't; both may be nil.
-func (n *Node) callLeader(ctx context.Context, f *frame, encode func() ([]byte, error), here func(context.Context) error) ([]byte, error) {
+// callLeader makes one attempt to send f to the leader. If this node is the leader, it calls handleLocally, or handles
+// f itself if that is nil. Otherwise it calls encode, unless that is nil, to fill in a missing payload.
+func (n *Node) callLeader(ctx context.Context, f *frame, encode func() ([]byte, error), handleLocally func(context.Context) error) ([]byte, error) {
 	addr, id := n.raft.LeaderWithID()
 	switch {
-	case id == raft.ServerID(n.cfg.ID) && here != nil:
-		return nil, here(ctx)
+	case id == raft.ServerID(n.cfg.ID) && handleLocally != nil:
+		return nil, handleLocally(ctx)
 	case id == raft.ServerID(n.cfg.ID):
-		return n.answer(ctx, f)
+		return n.handleFrame(ctx, f)
 	case id == "":
 		return nil, &NotLeaderError{}
 	}
@@ -133,36 +137,37 @@ func (n *Node) callLeader(ctx context.Context, f *frame, encode func() ([]byte, 
 		}
 		f.payload = payload
 	}
-	return n.links.do(ctx, Member{ID: string(id), Addr: string(addr)}, f)
+	return n.links.roundTrip(ctx, Member{ID: string(id), Addr: string(addr)}, f)
 }
 
-// answer is what this node says to a request, its own or another node's.
-func (n *Node) answer(ctx context.Context, f *frame) ([]byte, error) {
+// handleFrame handles a request frame from this node or another one, and returns the response payload.
+func (n *Node) handleFrame(ctx context.Context, f *frame) ([]byte, error) {
 	switch f.typ {
 	case frameBarrier:
-		out, err := n.proposeBarrier(ctx)
-		return binary.BigEndian.AppendUint64(nil, out.index), err
-	case framePeer:
+		committed, err := n.proposeBarrier(ctx)
+		return binary.BigEndian.AppendUint64(nil, committed.index), err
+	case frameLogPosition:
 		return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, n.raft.CurrentTerm()), n.raft.LastIndex()), nil
-	case frameAsk:
+	case framePeerCall:
 		if n.cfg.PeerHandler == nil {
 			return nil, &handlerError{Text: fmt.Sprintf("no handler for questions of kind %d", f.kind)}
 		}
 		return n.cfg.PeerHandler(ctx, f.kind, f.payload)
 	case frameJoin:
-		return n.answerApplication(ctx, f.payload)
+		return n.handleJoin(ctx, f.payload)
 	default:
-		answer, err := n.handle(ctx, f.kind, f.payload)
-		payload, _ := answer.([]byte)
+		resp, err := n.runHandler(ctx, f.kind, f.payload)
+		payload, _ := resp.([]byte)
 		return payload, err
 	}
 }
 
-// handle runs the Handler under the leadership that it serves.
-func (n *Node) handle(ctx context.Context, kind byte, req any) (any, error) {
+// runHandler calls Config.Handler with a context that is canceled when this node's leadership ends. It returns
+// ErrNotLeader if this node is not serving as the leader.
+func (n *Node) runHandler(ctx context.Context, kind byte, req any) (any, error) {
 	lead := n.leading.Load()
 	if lead == nil {
-		return nil, n.notLeader()
+		return nil, n.notLeaderErr()
 	}
 	if n.cfg.Handler == nil {
 		return nil, &handlerError{Text: fmt.Sprintf("no handler for requests of kind %d", kind)}
@@ -170,26 +175,29 @@ func (n *Node) handle(ctx context.Context, kind byte, req any) (any, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(lead.ctx, cancel)()
-	answer, err := n.cfg.Handler(ctx, kind, req)
+	resp, err := n.cfg.Handler(ctx, kind, req)
 	if err != nil && (errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)) {
-		err = unknown(err)
+		err = wrapUnknown(err)
 	}
-	return answer, err
+	return resp, err
 }
 
-// Barrier returns once this node's state machine holds every entry whose commit was acknowledged anywhere before the
-// call: a read of it after that is linearizable. It commits an entry of the leader's, shared with whatever else waits. It returns
-// that entry's index, and waits for a leader as long as ctx lives.
+// Barrier waits until this node's state machine has applied every entry whose commit was acknowledged on any node
+// before the call. A read of the state machine after that is linearizable.
+//
+// Barrier commits one entry through the leader, shared with any other waiting proposals, and returns the entry's index.
+// If there is no leader, it waits for one until ctx ends.
 func (n *Node) Barrier(ctx context.Context) (index uint64, err error) {
-	err = n.untilHandled(ctx, func(ctx context.Context) error {
+	err = n.retryUntilHandled(ctx, func(ctx context.Context) error {
 		if n.raft.State() == raft.Leader {
-			var out outcome
-			out, err = n.proposeBarrier(ctx)
-			index = out.index
+			var committed commitResult
+			committed, err = n.proposeBarrier(ctx)
+			index = committed.index
 		} else {
-			index, err = n.barriers.join(ctx)
+			index, err = n.barriers.wait(ctx)
 		}
-		if errors.Is(err, ErrUnknown) && ctx.Err() == nil { // a barrier may be repeated at will
+		// A barrier is safe to repeat, so retry even if the outcome is unknown.
+		if errors.Is(err, ErrUnknown) && ctx.Err() == nil {
 			err = fmt.Errorf("%w: %s", ErrNotLeader, err.Error())
 		}
 		return err
@@ -197,39 +205,40 @@ func (n *Node) Barrier(ctx context.Context) (index uint64, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("barrier: %w", err)
 	}
-	return index, n.machine.wait(ctx, index)
+	return index, n.fsmAdapter.waitApplied(ctx, index)
 }
 
-// barriers shares one request to the leader among all that ask for a barrier on a follower while the last one is under way.
-type barriers struct {
-	ask    func(ctx context.Context) (uint64, error)
-	wake   chan struct{}
-	closed <-chan struct{} // when nobody asks any more
+// barrierBatcher batches the barriers on a follower. All callers that arrive while one request to the leader is in
+// flight share the next request.
+type barrierBatcher struct {
+	request func(ctx context.Context) (uint64, error)
+	wake    chan struct{}
+	closed  <-chan struct{} // closed when the node shuts down
 
-	mu      sync.Mutex // guards waiting
-	waiting *barrierRound
+	mu   sync.Mutex // guards next
+	next *barrierRound
 }
 
-// barrierRound is the barrier that those who ask now will get.
+// barrierRound is one barrier request to the leader, shared by a batch of callers.
 type barrierRound struct {
 	done  chan struct{}
 	index uint64
 	err   error
 }
 
-func newBarriers(ask func(ctx context.Context) (uint64, error), closed <-chan struct{}) *barriers {
-	return &barriers{ask: ask, wake: make(chan struct{}, 1), closed: closed}
+func newBarrierBatcher(request func(ctx context.Context) (uint64, error), closed <-chan struct{}) *barrierBatcher {
+	return &barrierBatcher{request: request, wake: make(chan struct{}, 1), closed: closed}
 }
 
-// join waits for a round that begins after this call.
-func (b *barriers) join(ctx context.Context) (uint64, error) {
+// wait returns the index of a barrier that is requested after this call begins.
+func (b *barrierBatcher) wait(ctx context.Context) (uint64, error) {
 	b.mu.Lock()
-	if b.waiting == nil {
-		b.waiting = &barrierRound{done: make(chan struct{})}
+	if b.next == nil {
+		b.next = &barrierRound{done: make(chan struct{})}
 	}
-	round := b.waiting
+	round := b.next
 	b.mu.Unlock()
-	tryPut(b.wake)
+	trySend(b.wake)
 	select {
 	case <-round.done:
 		return round.index, round.err
@@ -240,8 +249,8 @@ func (b *barriers) join(ctx context.Context) (uint64, error) {
 	}
 }
 
-// run asks for one barrier after the other as long as somebody waits.
-func (b *barriers) run(ctx context.Context, limit time.Duration) {
+// run sends one barrier request at a time whenever callers are waiting, until ctx ends.
+func (b *barrierBatcher) run(ctx context.Context, timeout time.Duration) {
 	for {
 		select {
 		case <-b.wake:
@@ -249,71 +258,73 @@ func (b *barriers) run(ctx context.Context, limit time.Duration) {
 			return
 		}
 		b.mu.Lock()
-		round := b.waiting
-		b.waiting = nil
+		round := b.next
+		b.next = nil
 		b.mu.Unlock()
 		if round != nil {
-			limited, cancel := context.WithTimeout(ctx, limit)
-			round.index, round.err = b.ask(limited)
+			reqCtx, cancel := context.WithTimeout(ctx, timeout)
+			round.index, round.err = b.request(reqCtx)
 			cancel()
 			close(round.done)
 		}
 	}
 }
 
-// askBarrier has the leader commit a barrier and returns its index.
-func (n *Node) askBarrier(ctx context.Context) (uint64, error) {
-	answer, err := n.callLeader(ctx, &frame{typ: frameBarrier, prio: High}, nil, nil)
+// requestBarrier requests a barrier from the leader and returns the index of the committed entry.
+func (n *Node) requestBarrier(ctx context.Context) (uint64, error) {
+	resp, err := n.callLeader(ctx, &frame{typ: frameBarrier, prio: High}, nil, nil)
 	if err != nil {
 		return 0, err
 	}
-	if len(answer) != 8 {
-		return 0, unknown(fmt.Errorf("%w: barrier of %d bytes", errFrame, len(answer)))
+	if len(resp) != 8 {
+		return 0, wrapUnknown(fmt.Errorf("%w: barrier of %d bytes", errMalformedFrame, len(resp)))
 	}
-	return binary.BigEndian.Uint64(answer), nil
+	return binary.BigEndian.Uint64(resp), nil
 }
 
-// links are this node's links to others, made when somebody calls.
-type links struct {
-	port  *port
-	spawn func(func(context.Context)) bool // runs a function until Run ends; false if it has
+// linkPool holds this node's links to other nodes, and creates them on demand.
+type linkPool struct {
+	port *nodePort
+	// spawn runs a function in a goroutine that Node.Run owns. It returns false if the node is not running.
+	spawn func(func(context.Context)) bool
 
 	mu    sync.Mutex // guards links
 	links map[string]*link
 }
 
-// do sends a request to a node and waits for its answer.
-func (s *links) do(ctx context.Context, peer Member, f *frame) ([]byte, error) {
-	l, err := s.to(peer)
+// roundTrip sends a request to peer and waits for the response.
+func (p *linkPool) roundTrip(ctx context.Context, peer Member, f *frame) ([]byte, error) {
+	l, err := p.getOrDial(peer)
 	if err != nil {
 		return nil, err
 	}
-	return l.do(ctx, f.typ, f.prio, f.kind, f.payload)
+	return l.roundTrip(ctx, f.typ, f.prio, f.kind, f.payload)
 }
 
-// to returns a link to the node, which may still be dialing.
-func (s *links) to(peer Member) (*link, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if l := s.links[peer.ID]; l != nil && l.usable() && l.peer.Addr == peer.Addr {
+// getOrDial returns the link to peer, creating one if necessary. The link may still be connecting.
+func (p *linkPool) getOrDial(peer Member) (*link, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if l := p.links[peer.ID]; l != nil && l.usable() && l.peer.Addr == peer.Addr {
 		return l, nil
 	}
-	l := newLink(peer, s.port)
-	if !s.spawn(l.run) {
+	l := newLink(peer, p.port)
+	if !p.spawn(l.run) {
 		return nil, ErrClosed
 	}
-	s.links[peer.ID] = l
+	p.links[peer.ID] = l
 	return l, nil
 }
 
-// only retires the links to all nodes but one: what waits for a leader that was cut off must not wait for its return.
-func (s *links) only(id string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for peer, l := range s.links {
+// retireAllExcept retires the links to all nodes except id, so that calls to a disconnected former leader do not wait
+// for it to return.
+func (p *linkPool) retireAllExcept(id string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for peer, l := range p.links {
 		if peer != id {
 			l.retire()
-			delete(s.links, peer)
+			delete(p.links, peer)
 		}
 	}
 }

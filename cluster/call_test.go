@@ -16,44 +16,44 @@ import (
 	"github.com/syscollective/saltpeter/internal/keys"
 )
 
-// Kinds that the tests' handler knows.
+// The request kinds that fakeHandler supports.
 const (
-	askEcho byte = iota
-	askUnknown
-	askNotLeader
-	askTooLarge
-	askFail
-	askPropose
-	askWait
+	kindEcho byte = iota
+	kindUnknown
+	kindNotLeader
+	kindTooLarge
+	kindFail
+	kindPropose
+	kindWait
 )
 
-// desk is a handler that counts what it was asked.
-type desk struct {
-	id      string
-	node    func() *Node
-	handled atomic.Int64
-	ended   atomic.Int64
-	open    chan struct{} // askWait returns when it is closed
+// fakeHandler is a request handler that counts its calls.
+type fakeHandler struct {
+	id       string
+	node     func() *Node
+	started  atomic.Int64
+	finished atomic.Int64
+	release  chan struct{} // kindWait requests block until this is closed
 }
 
-func (d *desk) handle(ctx context.Context, kind byte, payload []byte) ([]byte, error) {
-	d.handled.Add(1)
-	defer d.ended.Add(1)
+func (h *fakeHandler) handle(ctx context.Context, kind byte, payload []byte) ([]byte, error) {
+	h.started.Add(1)
+	defer h.finished.Add(1)
 	switch kind {
-	case askEcho:
-		return []byte(d.id + " " + string(payload)), nil
-	case askUnknown:
+	case kindEcho:
+		return []byte(h.id + " " + string(payload)), nil
+	case kindUnknown:
 		return nil, fmt.Errorf("propose: %w", ErrUnknown)
-	case askNotLeader:
+	case kindNotLeader:
 		return nil, &NotLeaderError{LeaderID: "x", LeaderAddr: "x:1"}
-	case askTooLarge:
+	case kindTooLarge:
 		return nil, ErrTooLarge
-	case askPropose:
-		_, err := d.node().Propose(ctx, Normal, payload)
+	case kindPropose:
+		_, err := h.node().Propose(ctx, Normal, payload)
 		return nil, err
-	case askWait:
+	case kindWait:
 		select {
-		case <-d.open:
+		case <-h.release:
 			return []byte("opened"), nil
 		case <-ctx.Done():
 			return nil, ctx.Err()
@@ -63,96 +63,97 @@ func (d *desk) handle(ctx context.Context, kind byte, payload []byte) ([]byte, e
 	}
 }
 
-func withDesks(r *rig, desks map[string]*desk) func(id string, cfg *Config) {
+func withFakeHandlers(tc *testCluster, handlers map[string]*fakeHandler) func(id string, cfg *Config) {
 	return func(id string, cfg *Config) {
-		d := &desk{id: id, node: func() *Node { return r.nodes[id].Node }, open: make(chan struct{})}
-		desks[id] = d
-		cfg.Handler = func(ctx context.Context, kind byte, req any) (any, error) { return d.handle(ctx, kind, req.([]byte)) }
-		cfg.PeerHandler = d.handle
+		handler := &fakeHandler{id: id, node: func() *Node { return tc.nodes[id].Node }, release: make(chan struct{})}
+		handlers[id] = handler
+		cfg.Handler = func(ctx context.Context, kind byte, req any) (any, error) {
+			return handler.handle(ctx, kind, req.([]byte))
+		}
+		cfg.PeerHandler = handler.handle
 	}
 }
 
-// threeDesks starts three nodes with handlers; with TLS if ring is given.
-func threeDesks(t *testing.T, ring *keys.Keyring) (*rig, map[string]*desk, string) {
+// startNodesWithHandlers starts three nodes with fake handlers, and also returns the leader's ID. The nodes use TLS if
+// ring is not nil.
+func startNodesWithHandlers(t *testing.T, ring *keys.Keyring) (*testCluster, map[string]*fakeHandler, string) {
 	t.Helper()
-	r := newRig(t, "a", "b", "c")
-	r.ring = ring
-	desks := map[string]*desk{}
-	r.prepare = withDesks(r, desks)
-	r.startAll()
-	return r, desks, r.leader()
+	tc := newTestCluster(t, "a", "b", "c")
+	tc.keyring = ring
+	handlers := map[string]*fakeHandler{}
+	tc.configure = withFakeHandlers(tc, handlers)
+	tc.startAll()
+	return tc, handlers, tc.waitForLeader()
 }
 
-func TestCallReachesTheLeaderFromAnyNode(t *testing.T) {
+func TestCallReachesLeaderFromAnyNode(t *testing.T) {
 	ring, err := keys.NewKeyring(keys.Generate())
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, ring := range map[string]*keys.Keyring{"plain": nil, "mutual TLS": ring} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				r, _, leader := threeDesks(t, ring)
-				defer r.stopAll()
-				for _, id := range r.ids {
-					answer, err := r.nodes[id].Call(within(5*time.Second), Normal, askEcho, []byte("hello"))
-					if err != nil || string(answer) != leader+" hello" {
-						t.Errorf("from %s: %q, %v", id, answer, err)
+			runInBubble(t, func(t *testing.T) {
+				tc, _, leader := startNodesWithHandlers(t, ring)
+				defer tc.stopAll()
+				for _, id := range tc.ids {
+					resp, err := tc.nodes[id].Call(ctxCanceledAfter(5*time.Second), Normal, kindEcho, []byte("hello"))
+					if err != nil || string(resp) != leader+" hello" {
+						t.Errorf("from %s: %q, %v", id, resp, err)
 					}
 				}
 				big := make([]byte, MaxPayload-10)
-				if answer, err := r.nodes[r.follower(leader)].Call(within(5*time.Second), Low, askEcho, big); err != nil || len(answer) < len(big) {
-					t.Errorf("large payload: %d bytes, %v", len(answer), err)
+				if resp, err := tc.nodes[tc.anyFollower(leader)].Call(ctxCanceledAfter(5*time.Second), Low, kindEcho, big); err != nil || len(resp) < len(big) {
+					t.Errorf("large payload: %d bytes, %v", len(resp), err)
 				}
 			})
 		})
 	}
 }
 
-// What stays on the leader is not encoded.
-func TestCallEncodesOnlyForALink(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, _, leader := threeDesks(t, nil)
-		defer r.stopAll()
-		for _, id := range r.ids {
+func TestCallEncodesOnlyRemoteRequests(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, _, leader := startNodesWithHandlers(t, nil)
+		defer tc.stopAll()
+		for _, id := range tc.ids {
 			encoded := 0
 			payload := func() ([]byte, error) { encoded++; return []byte("hello"), nil }
-			answer, err := r.nodes[id].Node.Call(within(5*time.Second), Normal, askEcho, []byte("itself"), payload)
-			text, here := leader+" hello", id == leader
-			if here {
+			resp, err := tc.nodes[id].Node.Call(ctxCanceledAfter(5*time.Second), Normal, kindEcho, []byte("itself"), payload)
+			text, isLeader := leader+" hello", id == leader
+			if isLeader {
 				text = leader + " itself"
 			}
-			if got, _ := answer.([]byte); err != nil || here != (encoded == 0) || string(got) != text || encoded > 1 {
+			if got, _ := resp.([]byte); err != nil || isLeader != (encoded == 0) || string(got) != text || encoded > 1 {
 				t.Errorf("from %s: %q, encoded %d times, %v", id, got, encoded, err)
 			}
-			tooMuch := func() ([]byte, error) { return make([]byte, MaxPayload+1), nil }
-			if _, err := r.nodes[id].Node.Call(within(5*time.Second), Normal, askEcho, []byte("itself"), tooMuch); id != leader && !errors.Is(err, ErrTooLarge) {
+			oversized := func() ([]byte, error) { return make([]byte, MaxPayload+1), nil }
+			if _, err := tc.nodes[id].Node.Call(ctxCanceledAfter(5*time.Second), Normal, kindEcho, []byte("itself"), oversized); id != leader && !errors.Is(err, ErrTooLarge) {
 				t.Errorf("from %s: too much is %v", id, err)
 			}
 		}
 	})
 }
 
-// A question is for one node, whoever leads.
-func TestAskReachesTheNodeThatIsNamed(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, _, _ := threeDesks(t, nil)
-		defer r.stopAll()
-		for _, from := range r.ids {
-			for _, to := range r.ids {
-				answer, err := r.nodes[from].Ask(within(5*time.Second), to, Low, askEcho, []byte("hello"))
-				if err != nil || string(answer) != to+" hello" {
-					t.Errorf("%s asked %s: %q, %v", from, to, answer, err)
+func TestAskReachesGivenNode(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, _, _ := startNodesWithHandlers(t, nil)
+		defer tc.stopAll()
+		for _, from := range tc.ids {
+			for _, to := range tc.ids {
+				resp, err := tc.nodes[from].Ask(ctxCanceledAfter(5*time.Second), to, Low, kindEcho, []byte("hello"))
+				if err != nil || string(resp) != to+" hello" {
+					t.Errorf("%s asked %s: %q, %v", from, to, resp, err)
 				}
 			}
-			if _, err := r.nodes[from].Ask(within(5*time.Second), "nobody", Low, askEcho, nil); err == nil {
+			if _, err := tc.nodes[from].Ask(ctxCanceledAfter(5*time.Second), "nobody", Low, kindEcho, nil); err == nil {
 				t.Errorf("%s got an answer of nobody", from)
 			}
-			if _, err := r.nodes[from].Ask(within(5*time.Second), from, Low, askEcho, make([]byte, MaxPayload+1)); !errors.Is(err, ErrTooLarge) {
+			if _, err := tc.nodes[from].Ask(ctxCanceledAfter(5*time.Second), from, Low, kindEcho, make([]byte, MaxPayload+1)); !errors.Is(err, ErrTooLarge) {
 				t.Errorf("%s asked too much: %v", from, err)
 			}
-			var far *handlerError
-			for _, to := range r.ids {
-				if _, err := r.nodes[from].Ask(within(5*time.Second), to, Low, askFail, nil); to != from && !errors.As(err, &far) {
+			var remoteErr *handlerError
+			for _, to := range tc.ids {
+				if _, err := tc.nodes[from].Ask(ctxCanceledAfter(5*time.Second), to, Low, kindFail, nil); to != from && !errors.As(err, &remoteErr) {
 					t.Errorf("%s asked %s what it can't answer: %v", from, to, err)
 				}
 			}
@@ -160,88 +161,88 @@ func TestAskReachesTheNodeThatIsNamed(t *testing.T) {
 	})
 }
 
-func TestErrorsAreTheSameFarAndNear(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, _, leader := threeDesks(t, nil)
-		defer r.stopAll()
-		for _, id := range []string{leader, r.follower(leader)} {
-			n := r.nodes[id]
-			if _, err := n.Call(within(time.Second), Normal, askUnknown, nil); !errors.Is(err, ErrUnknown) {
+func TestCallErrorsMatchLocallyAndRemotely(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, _, leader := startNodesWithHandlers(t, nil)
+		defer tc.stopAll()
+		for _, id := range []string{leader, tc.anyFollower(leader)} {
+			n := tc.nodes[id]
+			if _, err := n.Call(ctxCanceledAfter(time.Second), Normal, kindUnknown, nil); !errors.Is(err, ErrUnknown) {
 				t.Errorf("%s: %v, want ErrUnknown", id, err)
 			}
-			if _, err := n.Call(within(time.Second), Normal, askNotLeader, nil); !errors.Is(err, ErrNotLeader) || errors.Is(err, ErrUnknown) {
+			if _, err := n.Call(ctxCanceledAfter(time.Second), Normal, kindNotLeader, nil); !errors.Is(err, ErrNotLeader) || errors.Is(err, ErrUnknown) {
 				t.Errorf("%s: %v, want ErrNotLeader", id, err)
 			}
-			if _, err := n.Call(within(time.Second), Normal, askTooLarge, nil); !errors.Is(err, ErrTooLarge) {
+			if _, err := n.Call(ctxCanceledAfter(time.Second), Normal, kindTooLarge, nil); !errors.Is(err, ErrTooLarge) {
 				t.Errorf("%s: %v, want ErrTooLarge", id, err)
 			}
-			if _, err := n.Call(within(time.Second), Normal, askFail, nil); err == nil || !strings.Contains(err.Error(), "no such thing") {
+			if _, err := n.Call(ctxCanceledAfter(time.Second), Normal, kindFail, nil); err == nil || !strings.Contains(err.Error(), "no such thing") {
 				t.Errorf("%s: %v, want the handler's words", id, err)
 			}
-			if _, err := n.Call(within(time.Second), Normal, askEcho, make([]byte, MaxPayload+1)); id != leader && !errors.Is(err, ErrTooLarge) {
+			if _, err := n.Call(ctxCanceledAfter(time.Second), Normal, kindEcho, make([]byte, MaxPayload+1)); id != leader && !errors.Is(err, ErrTooLarge) {
 				t.Errorf("%s: %v, want ErrTooLarge", id, err)
 			}
 		}
 	})
 }
 
-func TestCallWaitsForTheNextLeader(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, _, old := threeDesks(t, nil)
-		defer r.stopAll()
-		id := r.follower(old)
-		r.net.Pause(old)
-		time.Sleep(300 * time.Millisecond) // the old leader has stepped down, no other is elected
-		answer, err := r.nodes[id].Call(within(10*time.Second), Normal, askEcho, []byte("hello"))
-		if errors.Is(err, ErrUnknown) { // sent to the old leader: once more, as a caller would
-			answer, err = r.nodes[id].Call(within(10*time.Second), Normal, askEcho, []byte("hello"))
+func TestCallWaitsForNextLeader(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, _, oldLeader := startNodesWithHandlers(t, nil)
+		defer tc.stopAll()
+		id := tc.anyFollower(oldLeader)
+		tc.net.Pause(oldLeader)
+		time.Sleep(300 * time.Millisecond) // the old leader has stepped down, and there is no new one yet
+		resp, err := tc.nodes[id].Call(ctxCanceledAfter(10*time.Second), Normal, kindEcho, []byte("hello"))
+		if errors.Is(err, ErrUnknown) { // it went to the old leader, so retry as a real caller would
+			resp, err = tc.nodes[id].Call(ctxCanceledAfter(10*time.Second), Normal, kindEcho, []byte("hello"))
 		}
-		if err != nil || strings.HasPrefix(string(answer), old) {
-			t.Fatalf("call: %q, %v", answer, err)
+		if err != nil || strings.HasPrefix(string(resp), oldLeader) {
+			t.Fatalf("call: %q, %v", resp, err)
 		}
-		r.net.Resume(old)
+		tc.net.Resume(oldLeader)
 	})
 }
 
-// Commands that come by call under a change of leaders: what was answered is there once, what was refused is not there,
-// and what is unknown is there at most once.
+// Across a leader change, an acknowledged command is applied exactly once, a rejected one never, and one with an
+// unknown outcome at most once.
 func TestCallOutcomesUnderLeaderChange(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, _, old := threeDesks(t, nil)
-		defer r.stopAll()
-		r.net.SetDelay(r.follower(old), old, 3*time.Millisecond)
-		from := r.follower(old)
+	runInBubble(t, func(t *testing.T) {
+		tc, _, oldLeader := startNodesWithHandlers(t, nil)
+		defer tc.stopAll()
+		tc.net.SetDelay(tc.anyFollower(oldLeader), oldLeader, 3*time.Millisecond)
+		from := tc.anyFollower(oldLeader)
 		outcomes := make([]error, 400)
 		var group sync.WaitGroup
 		for i := range outcomes {
 			group.Go(func() {
 				time.Sleep(time.Duration(i) * 5 * time.Millisecond)
-				_, outcomes[i] = r.nodes[from].Call(within(3*time.Second), Normal, askPropose, []byte(line(i)))
+				_, outcomes[i] = tc.nodes[from].Call(ctxCanceledAfter(3*time.Second), Normal, kindPropose, []byte(testLine(i)))
 			})
 		}
 		time.Sleep(500 * time.Millisecond)
-		r.net.Isolate(old, r.ids...)
-		r.leader(old)
+		tc.net.Isolate(oldLeader, tc.ids...)
+		tc.waitForLeader(oldLeader)
 		group.Wait()
-		r.net.HealAll()
+		tc.net.HealAll()
 		time.Sleep(5 * time.Second)
-		r.sameEverywhere()
+		tc.waitForConvergence()
 		acked, unknowns := 0, 0
 		for i, err := range outcomes {
-			count := r.nodes[from].fsm.has(line(i))
+			count := tc.nodes[from].fsm.count(testLine(i))
 			switch {
 			case err == nil:
 				acked++
 				if count != 1 {
-					t.Errorf("%s was answered and is there %d times", line(i), count)
+					t.Errorf("%s was answered and is there %d times", testLine(i), count)
 				}
 			case errors.Is(err, ErrUnknown):
 				unknowns++
 				if count > 1 {
-					t.Errorf("%s is there %d times", line(i), count)
+					t.Errorf("%s is there %d times", testLine(i), count)
 				}
 			case count != 0:
-				t.Errorf("%s failed with %v and is there", line(i), err)
+				t.Errorf("%s failed with %v and is there", testLine(i), err)
 			}
 		}
 		if acked < 100 || unknowns == 0 {
@@ -250,197 +251,197 @@ func TestCallOutcomesUnderLeaderChange(t *testing.T) {
 	})
 }
 
-// Links that break again and again while their leader goes on: a command whose answer was lost is unknown to its caller, and is
-// there once; none is sent a second time.
-func TestForwardsAreNotDoubledOnReconnect(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, desks, leader := threeDesks(t, nil)
-		defer r.stopAll()
-		from := r.follower(leader)
-		r.net.SetDelay(from, leader, 3*time.Millisecond)
-		r.net.SetDelay(leader, from, 3*time.Millisecond)
+// The link breaks repeatedly while the leader stays the same. A command whose response was lost must fail with
+// ErrUnknown, and must not be sent again.
+func TestCallIsNotResentOnReconnect(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, handlers, leader := startNodesWithHandlers(t, nil)
+		defer tc.stopAll()
+		from := tc.anyFollower(leader)
+		tc.net.SetDelay(from, leader, 3*time.Millisecond)
+		tc.net.SetDelay(leader, from, 3*time.Millisecond)
 		outcomes := make([]error, 400)
 		var group sync.WaitGroup
 		for i := range outcomes {
 			group.Go(func() {
 				time.Sleep(time.Duration(i) * 5 * time.Millisecond)
-				_, outcomes[i] = r.nodes[from].Call(within(3*time.Second), Normal, askPropose, []byte(line(i)))
+				_, outcomes[i] = tc.nodes[from].Call(ctxCanceledAfter(3*time.Second), Normal, kindPropose, []byte(testLine(i)))
 			})
 		}
 		for range 40 {
 			time.Sleep(47 * time.Millisecond)
-			r.net.Reset(from, leader)
+			tc.net.Reset(from, leader)
 		}
 		group.Wait()
 		time.Sleep(time.Second)
 		acked, unknowns := 0, 0
 		for i, err := range outcomes {
-			count := r.nodes[leader].fsm.has(line(i))
+			count := tc.nodes[leader].fsm.count(testLine(i))
 			switch {
 			case count > 1:
-				t.Errorf("%s is there %d times (%v)", line(i), count, err)
+				t.Errorf("%s is there %d times (%v)", testLine(i), count, err)
 			case err == nil && count != 1:
-				t.Errorf("%s was answered and is not there", line(i))
+				t.Errorf("%s was answered and is not there", testLine(i))
 			case err == nil:
 				acked++
 			case errors.Is(err, ErrUnknown):
 				unknowns++
 			}
 		}
-		if acked < 100 || unknowns == 0 || desks[leader].handled.Load() > int64(len(outcomes)) {
-			t.Errorf("%d answered, %d unknown, %d handled of %d", acked, unknowns, desks[leader].handled.Load(), len(outcomes))
+		if acked < 100 || unknowns == 0 || handlers[leader].started.Load() > int64(len(outcomes)) {
+			t.Errorf("%d answered, %d unknown, %d handled of %d", acked, unknowns, handlers[leader].started.Load(), len(outcomes))
 		}
 	})
 }
 
-func TestUrgentCallsPassThoseThatWait(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, desks, leader := threeDesks(t, nil)
-		defer r.stopAll()
-		n := r.nodes[r.follower(leader)]
+func TestCallHighPriorityBypassesBlockedCalls(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, handlers, leader := startNodesWithHandlers(t, nil)
+		defer tc.stopAll()
+		n := tc.nodes[tc.anyFollower(leader)]
 		var group sync.WaitGroup
-		for range 3 * window[Low] {
+		for range 3 * maxOpenRequests[Low] {
 			group.Go(func() {
-				if _, err := n.Call(t.Context(), Low, askWait, make([]byte, 1000)); err != nil {
+				if _, err := n.Call(t.Context(), Low, kindWait, make([]byte, 1000)); err != nil {
 					t.Error(err)
 				}
 			})
 		}
 		synctest.Wait()
-		if got := desks[leader].handled.Load(); got != int64(window[Low]) {
-			t.Errorf("%d requests reached the leader, the window is %d", got, window[Low])
+		if got := handlers[leader].started.Load(); got != int64(maxOpenRequests[Low]) {
+			t.Errorf("%d requests reached the leader, the window is %d", got, maxOpenRequests[Low])
 		}
-		begun := time.Now()
-		if _, err := n.Call(within(time.Second), High, askEcho, nil); err != nil {
+		start := time.Now()
+		if _, err := n.Call(ctxCanceledAfter(time.Second), High, kindEcho, nil); err != nil {
 			t.Errorf("urgent call: %v", err)
 		}
-		if d := time.Since(begun); d != 0 {
+		if d := time.Since(start); d != 0 {
 			t.Errorf("urgent call took %v", d)
 		}
-		close(desks[leader].open)
+		close(handlers[leader].release)
 		group.Wait()
 	})
 }
 
-func TestCallersEndReachesTheHandler(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, desks, leader := threeDesks(t, nil)
-		defer r.stopAll()
-		for _, id := range []string{leader, r.follower(leader)} {
-			before := desks[leader].ended.Load()
-			if _, err := r.nodes[id].Call(within(time.Second), Normal, askWait, nil); !errors.Is(err, ErrUnknown) {
+func TestCallCancellationReachesHandler(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, handlers, leader := startNodesWithHandlers(t, nil)
+		defer tc.stopAll()
+		for _, id := range []string{leader, tc.anyFollower(leader)} {
+			before := handlers[leader].finished.Load()
+			if _, err := tc.nodes[id].Call(ctxCanceledAfter(time.Second), Normal, kindWait, nil); !errors.Is(err, ErrUnknown) {
 				t.Errorf("from %s: %v, want ErrUnknown: the handler had begun", id, err)
 			}
 			synctest.Wait()
-			if desks[leader].ended.Load() != before+1 {
+			if handlers[leader].finished.Load() != before+1 {
 				t.Errorf("from %s: the handler still runs", id)
 			}
 		}
 	})
 }
 
-// How long a leader is looked for does not bound what it does.
-func TestLeaderWaitEndsOnlyTheSearch(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, desks, leader := threeDesks(t, nil)
-		defer r.stopAll()
+// WithLeaderWait limits the wait for a leader, but not the time that the handler takes.
+func TestWithLeaderWaitDoesNotLimitHandler(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, handlers, leader := startNodesWithHandlers(t, nil)
+		defer tc.stopAll()
 		ctx := WithLeaderWait(t.Context(), time.Second)
-		time.AfterFunc(time.Minute, func() { close(desks[leader].open) })
-		id := r.follower(leader)
-		if answer, err := r.nodes[id].Call(ctx, Normal, askWait, nil); err != nil || string(answer) != "opened" {
-			t.Errorf("a request that a leader has: %q, %v", answer, err)
+		time.AfterFunc(time.Minute, func() { close(handlers[leader].release) })
+		id := tc.anyFollower(leader)
+		if resp, err := tc.nodes[id].Call(ctx, Normal, kindWait, nil); err != nil || string(resp) != "opened" {
+			t.Errorf("a request that a leader has: %q, %v", resp, err)
 		}
-		r.net.Isolate(id, r.ids...)
-		time.Sleep(10 * time.Second) // it knows that there is none
-		began := time.Now()
-		_, call := r.nodes[id].Call(ctx, Normal, askEcho, nil)
-		_, barrier := r.nodes[id].Barrier(ctx)
-		if !errors.Is(call, ErrNotLeader) || !errors.Is(barrier, ErrNotLeader) || time.Since(began) > 3*time.Second {
-			t.Errorf("without a leader: %v, %v after %v", call, barrier, time.Since(began))
+		tc.net.Isolate(id, tc.ids...)
+		time.Sleep(10 * time.Second) // let the node notice that it has no leader
+		start := time.Now()
+		_, callErr := tc.nodes[id].Call(ctx, Normal, kindEcho, nil)
+		_, barrierErr := tc.nodes[id].Barrier(ctx)
+		if !errors.Is(callErr, ErrNotLeader) || !errors.Is(barrierErr, ErrNotLeader) || time.Since(start) > 3*time.Second {
+			t.Errorf("without a leader: %v, %v after %v", callErr, barrierErr, time.Since(start))
 		}
 	})
 }
 
-func TestLeadershipsEndReachesTheHandler(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, desks, leader := threeDesks(t, nil)
-		defer r.stopAll()
+func TestLeadershipLossCancelsHandler(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, handlers, leader := startNodesWithHandlers(t, nil)
+		defer tc.stopAll()
 		done := make(chan error, 1)
 		go func() {
-			_, err := r.nodes[leader].Call(context.Background(), Normal, askWait, nil)
+			_, err := tc.nodes[leader].Call(context.Background(), Normal, kindWait, nil)
 			done <- err
 		}()
 		synctest.Wait()
-		if err := r.nodes[leader].TransferLeadership(t.Context()); err != nil {
+		if err := tc.nodes[leader].TransferLeadership(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if err := <-done; !errors.Is(err, ErrUnknown) {
 			t.Errorf("call: %v, want ErrUnknown", err)
 		}
-		if desks[leader].ended.Load() != 1 {
+		if handlers[leader].finished.Load() != 1 {
 			t.Error("the handler still runs")
 		}
 	})
 }
 
-// What was sent to a leader that is cut off must not wait for it: there is a new one to ask.
-func TestCallToALeaderThatIsCutOffEndsWithTheNextOne(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, desks, old := threeDesks(t, nil)
-		defer r.stopAll()
-		from := r.follower(old)
+// A call to a partitioned leader must fail as soon as a new leader is elected, instead of waiting for the old one.
+func TestCallToPartitionedLeaderFailsAfterElection(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, handlers, oldLeader := startNodesWithHandlers(t, nil)
+		defer tc.stopAll()
+		from := tc.anyFollower(oldLeader)
 		done := make(chan error, 1)
 		go func() {
-			_, err := r.nodes[from].Call(context.Background(), Normal, askWait, nil)
+			_, err := tc.nodes[from].Call(context.Background(), Normal, kindWait, nil)
 			done <- err
 		}()
 		synctest.Wait()
-		if desks[old].handled.Load() != 1 {
+		if handlers[oldLeader].started.Load() != 1 {
 			t.Fatal("the request did not arrive")
 		}
-		r.net.Isolate(old, r.ids...)
-		next := r.leader(old)
-		begun := time.Now()
+		tc.net.Isolate(oldLeader, tc.ids...)
+		next := tc.waitForLeader(oldLeader)
+		start := time.Now()
 		if err := <-done; !errors.Is(err, ErrUnknown) {
 			t.Errorf("call: %v, want ErrUnknown", err)
 		}
-		if d := time.Since(begun); d > time.Second {
+		if d := time.Since(start); d > time.Second {
 			t.Errorf("it took %v after the election of %s", d, next)
 		}
 	})
 }
 
-// The link to a leader that can't be reached is still being dialed when the next leader is known.
-func TestCallThatWaitsForADialGoesToTheNextLeader(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, desks, old := threeDesks(t, nil)
-		defer r.stopAll()
-		from := r.follower(old)
-		r.net.Isolate(old, r.ids...)
+// The link to the unreachable old leader is still being dialed when the new leader is elected.
+func TestCallRetriesOnNewLeaderDuringDial(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, handlers, oldLeader := startNodesWithHandlers(t, nil)
+		defer tc.stopAll()
+		from := tc.anyFollower(oldLeader)
+		tc.net.Isolate(oldLeader, tc.ids...)
 		done := make(chan error, 1)
-		begun := time.Now()
+		start := time.Now()
 		go func() {
-			_, err := r.nodes[from].Call(context.Background(), Normal, askEcho, nil)
+			_, err := tc.nodes[from].Call(context.Background(), Normal, kindEcho, nil)
 			done <- err
 		}()
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
-		if d := time.Since(begun); d > 3*time.Second || desks[old].handled.Load() != 0 {
-			t.Fatalf("answered after %v, the old leader handled %d", d, desks[old].handled.Load())
+		if d := time.Since(start); d > 3*time.Second || handlers[oldLeader].started.Load() != 0 {
+			t.Fatalf("answered after %v, the old leader handled %d", d, handlers[oldLeader].started.Load())
 		}
 	})
 }
 
-func TestMetricsMakeRoomForTheNextLife(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+func TestCloseUnregistersMetrics(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
 		registry := prometheus.NewRegistry()
-		r := newRig(t, "a")
-		r.prepare = func(_ string, cfg *Config) { cfg.Registerer = registry }
+		tc := newTestCluster(t, "a")
+		tc.configure = func(_ string, cfg *Config) { cfg.Registerer = registry }
 		for range 2 {
-			r.startAll()
-			r.leader()
-			r.propose("a", "x")
+			tc.startAll()
+			tc.waitForLeader()
+			tc.mustPropose("a", "x")
 			families, err := registry.Gather()
 			if err != nil {
 				t.Fatal(err)
@@ -452,19 +453,19 @@ func TestMetricsMakeRoomForTheNextLife(t *testing.T) {
 			if commands, leading := values["saltpeter_cluster_commands_total"], values["saltpeter_cluster_leading"]; commands != 1 || leading != 1 {
 				t.Errorf("commands %v, leading %v, want 1 and 1", commands, leading)
 			}
-			r.stop("a")
+			tc.stop("a")
 		}
 	})
 }
 
-func TestCallOfAClosedNode(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, _, leader := threeDesks(t, nil)
-		defer r.stopAll()
-		for _, id := range r.ids {
-			n := r.nodes[id].Node
-			r.stop(id)
-			if _, err := n.Call(t.Context(), Normal, askEcho, nil, nil); !errors.Is(err, ErrClosed) {
+func TestCallOnClosedNode(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, _, leader := startNodesWithHandlers(t, nil)
+		defer tc.stopAll()
+		for _, id := range tc.ids {
+			n := tc.nodes[id].Node
+			tc.stop(id)
+			if _, err := n.Call(t.Context(), Normal, kindEcho, nil, nil); !errors.Is(err, ErrClosed) {
 				t.Errorf("%s (leader: %v): %v, want ErrClosed", id, id == leader, err)
 			}
 			if _, err := n.Propose(t.Context(), Normal, nil); err == nil || errors.Is(err, ErrUnknown) {
@@ -475,34 +476,34 @@ func TestCallOfAClosedNode(t *testing.T) {
 }
 
 func TestLeaderContact(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, leader := three(t, nil)
-		defer r.stopAll()
+	runInBubble(t, func(t *testing.T) {
+		tc, leader := startThreeNodes(t, nil)
+		defer tc.stopAll()
 		time.Sleep(10 * time.Second)
-		for _, id := range r.ids {
-			if age, known := r.nodes[id].LeaderContact(); !known || age > 1100*time.Millisecond {
+		for _, id := range tc.ids {
+			if age, known := tc.nodes[id].LeaderContact(); !known || age > 1100*time.Millisecond {
 				t.Errorf("%s: %v, %v with a leader", id, age, known)
 			}
 		}
-		// The old leader must not be taken for one with fresh contact when it notices and steps down.
-		r.net.Isolate(leader, r.ids...)
+		// Stepping down must not count as fresh contact on the old leader.
+		tc.net.Isolate(leader, tc.ids...)
 		time.Sleep(30 * time.Second)
-		if age, _ := r.nodes[leader].LeaderContact(); age < 29*time.Second {
+		if age, _ := tc.nodes[leader].LeaderContact(); age < 29*time.Second {
 			t.Errorf("%s, cut off for 30 s: %v", leader, age)
 		}
-		// Two that elect each other in vain have no leader either, whatever they vote.
-		rest := r.others(leader)
-		r.net.CutBoth(rest[0], rest[1])
+		// Failed elections between the two remaining nodes must not count as contact either.
+		rest := tc.otherIDs(leader)
+		tc.net.CutBoth(rest[0], rest[1])
 		time.Sleep(30 * time.Second)
 		for _, id := range rest {
-			if age, _ := r.nodes[id].LeaderContact(); age < 28*time.Second {
+			if age, _ := tc.nodes[id].LeaderContact(); age < 28*time.Second {
 				t.Errorf("%s, alone for 30 s: %v", id, age)
 			}
 		}
-		r.net.HealAll()
+		tc.net.HealAll()
 		time.Sleep(5 * time.Second)
-		for _, id := range r.ids {
-			if age, _ := r.nodes[id].LeaderContact(); age > 1100*time.Millisecond {
+		for _, id := range tc.ids {
+			if age, _ := tc.nodes[id].LeaderContact(); age > 1100*time.Millisecond {
 				t.Errorf("%s, healed: %v", id, age)
 			}
 		}

@@ -12,13 +12,14 @@ import (
 )
 
 const (
-	// settleEvery is how often a leader looks for members that wait for their vote.
-	settleEvery = 250 * time.Millisecond
-	// caughtUp is how many entries a new member may be behind when it gets its vote: the leader goes on writing meanwhile.
-	caughtUp = 64
+	// reconcileInterval is how often the leader checks for members to promote and for addresses to update.
+	reconcileInterval = 250 * time.Millisecond
+	// maxPromotionLag is how many entries a non-voter may be behind when it is promoted to voter. Some lag is allowed
+	// because the leader keeps appending entries.
+	maxPromotionLag = 64
 )
 
-// RefusedError says why a change of the members is refused; nothing was changed.
+// RefusedError explains why a membership change was rejected. The membership is unchanged.
 type RefusedError struct {
 	Reason string
 	Hint   string
@@ -26,18 +27,18 @@ type RefusedError struct {
 
 func (e *RefusedError) Error() string { return e.Reason }
 
-// lockMembership lets one change of the members happen at a time.
+// lockMembership acquires the lock that serializes membership changes.
 func (n *Node) lockMembership(ctx context.Context) (unlock func(), err error) {
 	select {
-	case n.changing <- struct{}{}:
-		return func() { <-n.changing }, nil
+	case n.membershipLock <- struct{}{}:
+		return func() { <-n.membershipLock }, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-// HoldMembers calls f while no member is admitted, removed or given its vote: what f finds out about all members stays true
-// until it returns, as long as this node leads.
+// HoldMembers calls f with the current members, and prevents this node from admitting, removing or promoting any member
+// until f returns. The list therefore stays complete during f, provided that this node remains the leader.
 func (n *Node) HoldMembers(ctx context.Context, f func(members []Member) error) error {
 	unlock, err := n.lockMembership(ctx)
 	if err != nil {
@@ -47,22 +48,23 @@ func (n *Node) HoldMembers(ctx context.Context, f func(members []Member) error) 
 	return f(n.Members())
 }
 
-// changeErr says what is known of a change of the members that failed.
-func (n *Node) changeErr(err error) error {
+// wrapMembershipErr converts Raft's error for a failed membership change. It returns ErrNotLeader if the change was
+// certainly not appended, and ErrUnknown otherwise.
+func (n *Node) wrapMembershipErr(err error) error {
 	if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrEnqueueTimeout) {
-		return n.notLeader()
+		return n.notLeaderErr()
 	}
-	return unknown(fmt.Errorf("change members: %w", err))
+	return wrapUnknown(fmt.Errorf("change members: %w", err))
 }
 
-// settle does what the configuration lacks while this node leads: addresses that have changed, and the vote of members that have
-// caught up.
-func (n *Node) settle(ctx context.Context) {
-	ticker := time.NewTicker(settleEvery)
+// reconcileLoop runs on the leader. It writes changed addresses to the Raft configuration, and promotes non-voters that
+// have caught up.
+func (n *Node) reconcileLoop(ctx context.Context) {
+	ticker := time.NewTicker(reconcileInterval)
 	defer ticker.Stop()
 	for {
 		for _, m := range n.Members() {
-			if err := n.settleMember(ctx, m); err != nil && ctx.Err() == nil {
+			if err := n.reconcileMember(ctx, m); err != nil && ctx.Err() == nil {
 				n.log.Debug("member not settled", "node", m.ID, "err", err)
 			}
 		}
@@ -74,21 +76,21 @@ func (n *Node) settle(ctx context.Context) {
 	}
 }
 
-func (n *Node) settleMember(ctx context.Context, m Member) error {
-	want := m.Addr
+func (n *Node) reconcileMember(ctx context.Context, m Member) error {
+	wantAddr := m.Addr
 	if m.Self {
-		want = n.cfg.Advertise
+		wantAddr = n.cfg.Advertise
 	}
-	if want != n.configured(m.ID) {
-		return n.readdress(ctx, m, want)
+	if wantAddr != n.configuredAddr(m.ID) {
+		return n.updateAddress(ctx, m, wantAddr)
 	}
 	if m.Self || m.Voter {
 		return nil
 	}
-	short, cancel := context.WithTimeout(ctx, n.cfg.Timings.Election)
-	last, err := n.lastIndexOf(short, m)
+	queryCtx, cancel := context.WithTimeout(ctx, n.cfg.Timings.Election)
+	last, err := n.fetchLastIndex(queryCtx, m)
 	cancel()
-	if err != nil || last+caughtUp < n.raft.CommitIndex() {
+	if err != nil || last+maxPromotionLag < n.raft.CommitIndex() {
 		return err
 	}
 	return n.changeMember(ctx, m, func() raft.Future {
@@ -96,22 +98,22 @@ func (n *Node) settleMember(ctx context.Context, m Member) error {
 	})
 }
 
-// readdress puts a member's new address into the configuration. Where that is still another member's there, which has moved too, that one's id
-// stands for its address until its turn comes.
-func (n *Node) readdress(ctx context.Context, m Member, addr string) error {
+// updateAddress sets m's address in the Raft configuration to addr. If the configuration still lists addr for another
+// member that has also moved, that member first gets its ID as a placeholder address, until it is updated in turn.
+func (n *Node) updateAddress(ctx context.Context, m Member, addr string) error {
 	for _, other := range n.Members() {
-		if other.ID != m.ID && n.configured(other.ID) == addr {
-			now := other.Addr
+		if other.ID != m.ID && n.configuredAddr(other.ID) == addr {
+			otherAddr := other.Addr
 			if other.Self {
-				now = n.cfg.Advertise
+				otherAddr = n.cfg.Advertise
 			}
-			if now == addr {
-				return fmt.Errorf("%s and %s are both at %s", n.name(m.ID), n.name(other.ID), addr)
+			if otherAddr == addr {
+				return fmt.Errorf("%s and %s are both at %s", n.displayName(m.ID), n.displayName(other.ID), addr)
 			}
 			if err := n.setAddress(ctx, other, other.ID); err != nil {
 				return err
 			}
-			if err := n.book.put(other.ID, now); err != nil {
+			if err := n.addressBook.recordMove(other.ID, otherAddr); err != nil {
 				return err
 			}
 		}
@@ -119,36 +121,38 @@ func (n *Node) readdress(ctx context.Context, m Member, addr string) error {
 	return n.setAddress(ctx, m, addr)
 }
 
-// setAddress changes a member's address alone: that is what AddNonvoter does to a voter.
+// setAddress changes only m's address in the Raft configuration. It uses AddNonvoter, which does not demote an existing
+// voter.
 func (n *Node) setAddress(ctx context.Context, m Member, addr string) error {
 	return n.changeMember(ctx, m, func() raft.Future {
 		return n.raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(addr), 0, n.cfg.Timings.RPC)
 	})
 }
 
-// changeMember changes something about who still is a member.
+// changeMember runs change under the membership lock, unless m is no longer a member.
 func (n *Node) changeMember(ctx context.Context, m Member, change func() raft.Future) error {
 	unlock, err := n.lockMembership(ctx)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	if n.configured(m.ID) == "" { // removed meanwhile
+	if n.configuredAddr(m.ID) == "" { // removed in the meantime
 		return nil
 	}
 	if err := change().Error(); err != nil {
-		return n.changeErr(err)
+		return n.wrapMembershipErr(err)
 	}
-	n.log.Info("member settled", "node", m.ID, "addr", n.configured(m.ID), "voter", m.Voter)
+	n.log.Info("member settled", "node", m.ID, "addr", n.configuredAddr(m.ID), "voter", m.Voter)
 	return nil
 }
 
-// leadsTo reports whether this node leads in a term and the other one is a member.
-func (n *Node) leadsTo(id string, term uint64) bool {
-	return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && n.configured(id) != ""
+// isLeaderOf reports whether this node is the leader in term and node id is a member.
+func (n *Node) isLeaderOf(id string, term uint64) bool {
+	return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && n.configuredAddr(id) != ""
 }
 
-// Alive asks every member and says which answer within an exchange's time, this node among them.
+// Alive contacts every member and returns, by ID, whether it responded within one second or Timings.RPC, whichever is
+// shorter. This node always counts as alive.
 func (n *Node) Alive(ctx context.Context) map[string]bool {
 	ctx, cancel := context.WithTimeout(ctx, min(time.Second, n.cfg.Timings.RPC))
 	defer cancel()
@@ -161,7 +165,7 @@ func (n *Node) Alive(ctx context.Context) map[string]bool {
 		group.Go(func() {
 			var err error
 			if !m.Self {
-				_, err = n.lastIndexOf(ctx, m)
+				_, err = n.fetchLastIndex(ctx, m)
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -172,23 +176,26 @@ func (n *Node) Alive(ctx context.Context) map[string]bool {
 	return alive
 }
 
-// CanLose is how many more voters may die before nothing commits any more; it is negative where that is so now.
+// CanLose returns how many more voters can fail without the cluster losing its majority. The result is negative if the
+// majority is already lost.
 func CanLose(members []Member, alive map[string]bool) int {
-	voters, up := 0, 0
+	voters, aliveVoters := 0, 0
 	for _, m := range members {
 		if m.Voter {
 			voters++
 			if alive[m.ID] {
-				up++
+				aliveVoters++
 			}
 		}
 	}
-	return up - (voters/2 + 1)
+	return aliveVoters - (voters/2 + 1)
 }
 
-// Remove takes a member out of the configuration; only the leader can. One that leads hands leadership on and gives
-// ErrNotLeader: the next leader removes it. A *RefusedError says why it is not done; force overrides the one about a
-// cluster that can lose no node afterwards, nothing overrides that a majority must remain.
+// Remove removes a member from the Raft configuration. It must be called on the leader. To remove itself, the leader
+// transfers leadership and returns ErrNotLeader, so that the request is retried on the next leader.
+//
+// Remove returns a *RefusedError if the removal is unsafe. force allows a removal after which the cluster can't
+// tolerate a failure, but never one that leaves it without a live majority.
 func (n *Node) Remove(ctx context.Context, id string, force bool) error {
 	unlock, err := n.lockMembership(ctx)
 	if err != nil {
@@ -196,47 +203,48 @@ func (n *Node) Remove(ctx context.Context, id string, force bool) error {
 	}
 	defer unlock()
 	if n.raft.State() != raft.Leader {
-		return n.notLeader()
+		return n.notLeaderErr()
 	}
-	if err := n.mayRemove(ctx, id, force); err != nil {
+	if err := n.checkRemoval(ctx, id, force); err != nil {
 		return err
 	}
 	if id == n.cfg.ID {
 		if err := n.TransferLeadership(ctx); err != nil {
 			return err
 		}
-		return n.notLeader()
+		return n.notLeaderErr()
 	}
 	if err := n.raft.RemoveServer(raft.ServerID(id), 0, n.cfg.Timings.RPC).Error(); err != nil {
-		return n.changeErr(err)
+		return n.wrapMembershipErr(err)
 	}
-	n.leaderWatch.notify() // nothing is held for it any more
-	n.log.Info("node removed", "node", n.name(id), "id", id)
+	// Release any messages that are blocked waiting for the removed node.
+	n.leaderChange.notify()
+	n.log.Info("node removed", "node", n.displayName(id), "id", id)
 	return nil
 }
 
-func (n *Node) mayRemove(ctx context.Context, id string, force bool) error {
+func (n *Node) checkRemoval(ctx context.Context, id string, force bool) error {
 	members := n.Members()
-	rest := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.ID == id })
-	if len(rest) == len(members) {
-		return &RefusedError{Reason: fmt.Sprintf("there is no member %s", n.name(id)), Hint: "see: spctl cluster members"}
+	remaining := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.ID == id })
+	if len(remaining) == len(members) {
+		return &RefusedError{Reason: fmt.Sprintf("there is no member %s", n.displayName(id)), Hint: "see: spctl cluster members"}
 	}
 	alive := n.Alive(ctx)
-	before, after := CanLose(members, alive), CanLose(rest, alive)
+	before, after := CanLose(members, alive), CanLose(remaining, alive)
 	voters := 0
-	for _, m := range rest {
+	for _, m := range remaining {
 		if m.Voter {
 			voters++
 		}
 	}
 	switch {
 	case voters == 0:
-		return &RefusedError{Reason: fmt.Sprintf("%s is the last voter", n.name(id)), Hint: "stop it and delete its data directory to end the cluster"}
+		return &RefusedError{Reason: fmt.Sprintf("%s is the last voter", n.displayName(id)), Hint: "stop it and delete its data directory to end the cluster"}
 	case after < 0:
-		return &RefusedError{Reason: fmt.Sprintf("removing %s leaves %d voters of which fewer than a majority answer", n.name(id), voters),
+		return &RefusedError{Reason: fmt.Sprintf("removing %s leaves %d voters of which fewer than a majority answer", n.displayName(id), voters),
 			Hint: "bring the nodes that are down back first, or remove them first"}
 	case after == 0 && before > 0 && !force:
-		return &RefusedError{Reason: fmt.Sprintf("removing %s leaves %d voters (no node may fail)", n.name(id), voters),
+		return &RefusedError{Reason: fmt.Sprintf("removing %s leaves %d voters (no node may fail)", n.displayName(id), voters),
 			Hint: "add a node first, or use --force"}
 	}
 	return nil

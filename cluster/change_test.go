@@ -35,163 +35,166 @@ func TestCanLose(t *testing.T) {
 	}
 }
 
-func TestRemoveAFollower(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, leader := three(t, nil)
-		defer r.stopAll()
-		gone := r.follower(leader)
-		other := r.others(leader)[1]
-		var no *RefusedError
-		if err := r.nodes[leader].Remove(within(5*time.Second), gone, false); !errors.As(err, &no) || no.Hint == "" {
+func TestRemoveFollower(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, leader := startThreeNodes(t, nil)
+		defer tc.stopAll()
+		removed := tc.anyFollower(leader)
+		other := tc.otherIDs(leader)[1]
+		var refusedErr *RefusedError
+		if err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), removed, false); !errors.As(err, &refusedErr) || refusedErr.Hint == "" {
 			t.Fatalf("without force: %v", err)
 		}
-		if err := r.nodes[leader].Remove(within(5*time.Second), "nobody", true); !errors.As(err, &no) {
+		if err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), "nobody", true); !errors.As(err, &refusedErr) {
 			t.Fatalf("nobody: %v", err)
 		}
-		if err := r.nodes[gone].Remove(within(5*time.Second), leader, true); !errors.Is(err, ErrNotLeader) {
+		if err := tc.nodes[removed].Remove(ctxCanceledAfter(5*time.Second), leader, true); !errors.Is(err, ErrNotLeader) {
 			t.Fatalf("on a follower: %v", err)
 		}
-		if err := r.nodes[leader].Remove(within(5*time.Second), gone, true); err != nil {
+		if err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), removed, true); err != nil {
 			t.Fatal(err)
 		}
-		r.voters(leader, other)
-		r.propose(leader, "without it")
-		v, err := r.nodes[gone].RequestJoin(within(5*time.Second), other+":8890")
+		tc.waitForVoters(leader, other)
+		tc.mustPropose(leader, "without it")
+		v, err := tc.nodes[removed].RequestJoin(ctxCanceledAfter(5*time.Second), other+":8890")
 		if err != nil || v.Outcome != Removed {
 			t.Fatalf("the removed node asks: %+v, %v", v, err)
 		}
 	})
 }
 
-func TestRemoveTheLeaderHandsOnFirst(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, leader := three(t, nil)
-		defer r.stopAll()
-		if err := r.nodes[leader].Remove(within(5*time.Second), leader, true); !errors.Is(err, ErrNotLeader) {
+func TestRemoveLeaderTransfersFirst(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, leader := startThreeNodes(t, nil)
+		defer tc.stopAll()
+		if err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), leader, true); !errors.Is(err, ErrNotLeader) {
 			t.Fatalf("%v", err)
 		}
-		next := r.leader(leader)
-		if err := r.nodes[next].Remove(within(5*time.Second), leader, true); err != nil {
+		next := tc.waitForLeader(leader)
+		if err := tc.nodes[next].Remove(ctxCanceledAfter(5*time.Second), leader, true); err != nil {
 			t.Fatal(err)
 		}
-		r.voters(r.others(leader)...)
-		r.propose(next, "without the old leader")
+		tc.waitForVoters(tc.otherIDs(leader)...)
+		tc.mustPropose(next, "without the old leader")
 	})
 }
 
-func TestRemoveKeepsAMajority(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, leader := three(t, nil)
-		defer r.stopAll()
-		dead, alive := r.others(leader)[0], r.others(leader)[1]
-		r.crash(dead)
-		var no *RefusedError
-		if err := r.nodes[leader].Remove(within(5*time.Second), alive, true); !errors.As(err, &no) {
+func TestRemoveKeepsMajority(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, leader := startThreeNodes(t, nil)
+		defer tc.stopAll()
+		dead, alive := tc.otherIDs(leader)[0], tc.otherIDs(leader)[1]
+		tc.crash(dead)
+		var refusedErr *RefusedError
+		if err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), alive, true); !errors.As(err, &refusedErr) {
 			t.Fatalf("one of the last two: %v", err)
 		}
-		if err := r.nodes[leader].Remove(within(5*time.Second), leader, true); !errors.As(err, &no) {
+		if err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), leader, true); !errors.As(err, &refusedErr) {
 			t.Fatalf("the leader, one of the last two: %v", err)
 		}
-		// The dead one costs nothing that is not lost already.
-		if err := r.nodes[leader].Remove(within(5*time.Second), dead, false); err != nil {
+		// Removing the dead node needs no force, because it does not reduce the failure tolerance.
+		if err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), dead, false); err != nil {
 			t.Fatal(err)
 		}
-		if err := r.nodes[leader].Remove(within(5*time.Second), alive, false); err != nil {
+		if err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), alive, false); err != nil {
 			t.Fatal(err)
 		}
-		if err := r.nodes[leader].Remove(within(5*time.Second), leader, true); !errors.As(err, &no) {
+		if err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), leader, true); !errors.As(err, &refusedErr) {
 			t.Fatalf("the last: %v", err)
 		}
-		r.propose(leader, "alone")
+		tc.mustPropose(leader, "alone")
 	})
 }
 
-func TestTransferToOneThatIsNamed(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, leader := three(t, nil)
-		defer r.stopAll()
+func TestTransferToGivenNode(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, leader := startThreeNodes(t, nil)
+		defer tc.stopAll()
 		for range 4 {
-			to := r.others(leader)[1]
-			if err := r.nodes[leader].TransferTo(within(5*time.Second), to); err != nil {
+			to := tc.otherIDs(leader)[1]
+			if err := tc.nodes[leader].TransferTo(ctxCanceledAfter(5*time.Second), to); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(10 * time.Millisecond) // all of it takes no time here: one that led before may not have noticed yet
-			if got := r.leader(leader); got != to {
+			// The transfer takes no time on the fake clock, so let the previous leader notice it.
+			time.Sleep(10 * time.Millisecond)
+			if got := tc.waitForLeader(leader); got != to {
 				t.Fatalf("%s leads, not %s", got, to)
 			}
 			leader = to
 		}
-		dead := r.others(leader)[0]
-		r.crash(dead)
-		if err := r.nodes[leader].TransferTo(within(5*time.Second), dead); !errors.Is(err, ErrNoSuccessor) {
+		dead := tc.otherIDs(leader)[0]
+		tc.crash(dead)
+		if err := tc.nodes[leader].TransferTo(ctxCanceledAfter(5*time.Second), dead); !errors.Is(err, ErrNoSuccessor) {
 			t.Fatalf("to a dead node: %v", err)
 		}
-		r.propose(leader, "still leads")
+		tc.mustPropose(leader, "still leads")
 	})
 }
 
-// One that answers, and whose log ends before the leader's, is not begun with: Raft would wait for it in vain, and the leader would end.
-func TestTransferToOneThatLagsBehind(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+// A transfer to a reachable follower whose log lags behind must not start. It would time out, and the leader would
+// fail.
+func TestTransferToLaggingFollower(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
 		logs := map[string]*faultyLog{}
-		r, leader := three(t, faulty(logs))
-		defer r.stopAll()
-		behind := r.follower(leader)
-		defer hang(logs[behind])()
-		r.propose(leader, "what it lacks")
-		if err := r.nodes[leader].TransferTo(within(5*time.Second), behind); !errors.Is(err, ErrNoSuccessor) {
+		tc, leader := startThreeNodes(t, withFaultyLogs(logs))
+		defer tc.stopAll()
+		lagging := tc.anyFollower(leader)
+		defer blockWrites(logs[lagging])()
+		tc.mustPropose(leader, "what it lacks")
+		if err := tc.nodes[leader].TransferTo(ctxCanceledAfter(5*time.Second), lagging); !errors.Is(err, ErrNoSuccessor) {
 			t.Fatalf("to one that lags behind: %v", err)
 		}
-		r.propose(leader, "still leads")
+		tc.mustPropose(leader, "still leads")
 	})
 }
 
-// A leader that can't hand on stays a member, and says why: another leader is not told to remove it, since there is none.
-func TestRemoveTheLeaderWithoutASuccessor(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+// A leader that can't transfer leadership stays a member and returns ErrNoSuccessor. ErrNotLeader would make the caller
+// retry on a new leader that does not exist.
+func TestRemoveLeaderWithoutSuccessor(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
 		logs := map[string]*faultyLog{}
-		r, leader := three(t, faulty(logs))
-		defer r.stopAll()
-		for _, id := range r.others(leader) {
-			defer hang(logs[id])()
+		tc, leader := startThreeNodes(t, withFaultyLogs(logs))
+		defer tc.stopAll()
+		for _, id := range tc.otherIDs(leader) {
+			defer blockWrites(logs[id])()
 		}
-		go r.nodes[leader].Propose(within(time.Second), Normal, []byte("what they lack"))
+		go tc.nodes[leader].Propose(ctxCanceledAfter(time.Second), Normal, []byte("what they lack"))
 		synctest.Wait()
-		if err := r.nodes[leader].Remove(within(5*time.Second), leader, true); !errors.Is(err, ErrNoSuccessor) {
+		if err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), leader, true); !errors.Is(err, ErrNoSuccessor) {
 			t.Fatalf("remove the leader: %v", err)
 		}
 	})
 }
 
-// TestTransferToOneThatJustCameBack: Raft sends a follower that was dead nothing for a while, though it answers again. Leadership is
-// not handed to it before it is up to date, for a transfer that doesn't end in time ends the leader.
-func TestTransferToOneThatJustCameBack(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, leader := three(t, nil)
-		defer r.stopAll()
-		back := r.others(leader)[0]
-		r.crash(back)
-		for i := range 30 { // Raft's pauses between its tries grow meanwhile
-			r.propose(leader, fmt.Sprint("while it is dead ", i))
+// After a follower restarts, it responds before Raft resumes replicating to it. It must not be offered leadership until
+// it has caught up, because a transfer that times out makes the leader fail.
+func TestTransferToRestartedFollower(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, leader := startThreeNodes(t, nil)
+		defer tc.stopAll()
+		restarted := tc.otherIDs(leader)[0]
+		tc.crash(restarted)
+		for i := range 30 { // let Raft's backoff grow
+			tc.mustPropose(leader, fmt.Sprint("while it is dead ", i))
 			time.Sleep(time.Second)
 		}
-		r.start(back)
-		refused := 0
-		for r.nodes[leader] != nil {
-			err := r.nodes[leader].TransferTo(within(5*time.Second), back)
+		tc.start(restarted)
+		rejections := 0
+		for tc.nodes[leader] != nil {
+			err := tc.nodes[leader].TransferTo(ctxCanceledAfter(5*time.Second), restarted)
 			if err == nil {
 				break
 			}
 			if !errors.Is(err, ErrNoSuccessor) {
-				t.Fatalf("after %d refusals: %v", refused, err)
+				t.Fatalf("after %d refusals: %v", rejections, err)
 			}
-			if refused++; refused > 1000 {
+			if rejections++; rejections > 1000 {
 				t.Fatal("it never catches up")
 			}
 		}
-		if got := r.leader(leader); got != back {
-			t.Fatalf("%s leads, not %s", got, back)
+		if got := tc.waitForLeader(leader); got != restarted {
+			t.Fatalf("%s leads, not %s", got, restarted)
 		}
-		t.Logf("refused %d times, until it was up to date", refused)
+		t.Logf("refused %d times, until it was up to date", rejections)
 	})
 }

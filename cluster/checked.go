@@ -11,93 +11,98 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// castagnoli is the polynomial that processors compute.
+// castagnoli is the table for CRC32C, which CPUs compute in hardware.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// sumSize is what the checksum adds to an entry's extensions and to a stable value.
-const sumSize = 4
+// checksumSize is the number of bytes that the checksum adds to an entry's extensions or to a stable store value.
+const checksumSize = 4
 
-// stores are Raft's log and stable store behind a checksum for every entry and value, a cache of the newest entries, and a
-// latch: a store that failed once stays failed. bbolt gives back flipped bits without noticing, and goes on
-// after a failed sync; Raft, in turn, panics on some errors of its stores and forgets others. So the first failure is
-// reported to the node, which ends; a goroutine of Raft's that meets it where it would panic is ended in place, with its
-// deferred functions run.
-type stores struct {
-	log    raft.LogStore
-	stable raft.StableStore
-	fail   func(error)
-	busy   monitor
-	cache  *logCache
-	stored *watch // notified when there are new entries
+// checksumStore wraps Raft's log store and stable store. It adds a checksum to every entry and value, caches the newest
+// entries, and fails permanently after the first error.
+//
+// This is needed because bbolt does not detect flipped bits and keeps working after a failed sync, while Raft panics on
+// some store errors and ignores others. The first failure is reported to the node, which shuts down. Where Raft would
+// panic on the error, the calling goroutine exits instead, running its deferred functions.
+type checksumStore struct {
+	log       raft.LogStore
+	stable    raft.StableStore
+	onFailure func(error)
+	calls     callMonitor
+	cache     *logCache
+	appended  *notifier // notified when entries are stored
 
-	mu     sync.Mutex // guards failed
-	failed error
+	mu      sync.Mutex // guards failErr
+	failErr error
 }
 
-func newStores(log raft.LogStore, stable raft.StableStore, fail func(error)) *stores {
-	return &stores{log: log, stable: stable, fail: fail, cache: newLogCache(cacheBytes), stored: newWatch()}
+func newChecksumStore(log raft.LogStore, stable raft.StableStore, onFailure func(error)) *checksumStore {
+	return &checksumStore{log: log, stable: stable, onFailure: onFailure, cache: newLogCache(maxCacheBytes), appended: newNotifier()}
 }
 
-// err is the error that latched the stores.
-func (s *stores) err() error {
+// err returns the store's first failure, or nil if it has not failed.
+func (s *checksumStore) err() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.failed
+	return s.failErr
 }
 
-// latch keeps the first failure and reports it.
-func (s *stores) latch(what string, cause error) error {
+// fail marks the store as permanently failed and returns its first failure. Only the first failure is reported to the
+// node.
+func (s *checksumStore) fail(op string, cause error) error {
 	s.mu.Lock()
-	first := s.failed == nil
+	first := s.failErr == nil
 	if first {
-		s.failed = fmt.Errorf("%w: %s: %w", ErrStore, what, cause)
+		s.failErr = fmt.Errorf("%w: %s: %w", ErrStore, op, cause)
 	}
-	err := s.failed
+	err := s.failErr
 	s.mu.Unlock()
 	if first {
-		s.fail(err)
+		s.onFailure(err)
 	}
 	return err
 }
 
-// do runs one call of a store: not at all if the stores have failed, and with a panic of the store's as its error.
-func (s *stores) do(what string, call func() error) (err error) {
+// runOp runs one operation on an underlying store, unless the store has already failed. A panic, or any error other
+// than "not found", fails the store permanently.
+func (s *checksumStore) runOp(op string, call func() error) (err error) {
 	if err := s.err(); err != nil {
 		return err
 	}
-	defer s.busy.begin()()
+	defer s.calls.begin()()
 	defer func() {
-		if p := recover(); p != nil { // bbolt panics on pages that make no sense
-			err = s.latch(what, fmt.Errorf("panic: %v", p))
+		if p := recover(); p != nil { // bbolt panics on corrupt pages
+			err = s.fail(op, fmt.Errorf("panic: %v", p))
 		}
 	}()
 	switch err := call(); {
-	case err == nil, isAbsent(err):
+	case err == nil, isNotFound(err):
 		return err
 	default:
-		return s.latch(what, err)
+		return s.fail(op, err)
 	}
 }
 
-// isAbsent tells an error that means "no such thing" from a failure. raft-boltdb and Raft agree on the text alone for
-// absent keys of the stable store (Raft compares it), so values() maps it before it gets here.
-func isAbsent(err error) bool {
-	return errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, errAbsent)
+// isNotFound reports whether err means that an entry or key does not exist, which is not a store failure. Errors from
+// the stable store must first go through normalizeNotFound.
+func isNotFound(err error) bool {
+	return errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, errKeyNotFound)
 }
 
-// errAbsent has the text by which Raft knows an absent key.
-var errAbsent = errors.New("not found")
+// errKeyNotFound is the error for a missing key in the stable store. Raft recognizes it by its exact text.
+var errKeyNotFound = errors.New("not found")
 
-// orEnd ends the calling goroutine if err is a failure: for the calls after which Raft would panic.
-func (s *stores) orEnd(err error) error {
-	if err != nil && !isAbsent(err) {
+// goexitOnFailure ends the calling goroutine if err is a store failure, and otherwise returns err. It is used in the
+// methods whose errors would make Raft panic.
+func (s *checksumStore) goexitOnFailure(err error) error {
+	if err != nil && !isNotFound(err) {
 		runtime.Goexit()
 	}
 	return err
 }
 
-// guarded runs f in a goroutine of its own and waits for it, because a failure of the stores ends the goroutine that meets it (see orEnd).
-func (s *stores) guarded(f func() error) (err error) {
+// runIsolated runs f in a new goroutine and waits for it, so that a store failure does not end the caller's goroutine
+// (see goexitOnFailure). It returns f's error joined with the store's failure, if any.
+func (s *checksumStore) runIsolated(f func() error) (err error) {
 	var group sync.WaitGroup
 	group.Go(func() { err = f() })
 	group.Wait()
@@ -105,69 +110,69 @@ func (s *stores) guarded(f func() error) (err error) {
 }
 
 // FirstIndex implements raft.LogStore.
-func (s *stores) FirstIndex() (index uint64, err error) {
-	err = s.do("read first index", func() error { index, err = s.log.FirstIndex(); return err })
+func (s *checksumStore) FirstIndex() (index uint64, err error) {
+	err = s.runOp("read first index", func() error { index, err = s.log.FirstIndex(); return err })
 	return index, err
 }
 
 // LastIndex implements raft.LogStore.
-func (s *stores) LastIndex() (index uint64, err error) {
-	err = s.do("read last index", func() error { index, err = s.log.LastIndex(); return err })
+func (s *checksumStore) LastIndex() (index uint64, err error) {
+	err = s.runOp("read last index", func() error { index, err = s.log.LastIndex(); return err })
 	return index, err
 }
 
-// GetLog implements raft.LogStore. It does not return if the entry is damaged.
-func (s *stores) GetLog(index uint64, log *raft.Log) error {
-	return s.orEnd(s.get(index, log))
+// GetLog implements raft.LogStore. If the entry is damaged, it ends the calling goroutine instead of returning.
+func (s *checksumStore) GetLog(index uint64, log *raft.Log) error {
+	return s.goexitOnFailure(s.readLog(index, log))
 }
 
-// get is GetLog for callers that are not Raft.
-func (s *stores) get(index uint64, log *raft.Log) error {
+// readLog is like GetLog, but returns store failures as errors. It is for callers other than Raft.
+func (s *checksumStore) readLog(index uint64, log *raft.Log) error {
 	if s.cache.get(index, log) {
 		return s.err()
 	}
-	return s.do(fmt.Sprintf("read entry %d", index), func() error {
+	return s.runOp(fmt.Sprintf("read entry %d", index), func() error {
 		var stored raft.Log
 		if err := s.log.GetLog(index, &stored); err != nil {
 			return err
 		}
-		return unseal(index, &stored, log)
+		return verifyChecksum(index, &stored, log)
 	})
 }
 
 // StoreLog implements raft.LogStore.
-func (s *stores) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
+func (s *checksumStore) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
 
 // StoreLogs implements raft.LogStore.
-func (s *stores) StoreLogs(logs []*raft.Log) error {
-	sealed := make([]*raft.Log, len(logs))
+func (s *checksumStore) StoreLogs(logs []*raft.Log) error {
+	checksummed := make([]*raft.Log, len(logs))
 	for i, log := range logs {
-		sealed[i] = seal(log)
+		checksummed[i] = addChecksum(log)
 	}
-	err := s.do("write entries", func() error { return s.log.StoreLogs(sealed) })
+	err := s.runOp("write entries", func() error { return s.log.StoreLogs(checksummed) })
 	if err == nil {
 		s.cache.put(logs)
-		s.stored.notify()
+		s.appended.notify()
 	}
 	return err
 }
 
 // DeleteRange implements raft.LogStore.
-func (s *stores) DeleteRange(first, last uint64) error {
-	s.cache.drop(first, last)
-	return s.do("delete entries", func() error { return s.log.DeleteRange(first, last) })
+func (s *checksumStore) DeleteRange(first, last uint64) error {
+	s.cache.deleteRange(first, last)
+	return s.runOp("delete entries", func() error { return s.log.DeleteRange(first, last) })
 }
 
-// seal returns a copy of the entry whose extensions end with the entry's checksum.
-func seal(log *raft.Log) *raft.Log {
+// addChecksum returns a copy of log with its checksum appended to the extensions.
+func addChecksum(log *raft.Log) *raft.Log {
 	out := *log
-	out.Extensions = binary.BigEndian.AppendUint32(log.Extensions[:len(log.Extensions):len(log.Extensions)], sum(log))
+	out.Extensions = binary.BigEndian.AppendUint32(log.Extensions[:len(log.Extensions):len(log.Extensions)], entryChecksum(log))
 	return &out
 }
 
-// unseal checks a stored entry and gives it back as it was.
-func unseal(index uint64, stored, log *raft.Log) error {
-	n := len(stored.Extensions) - sumSize
+// verifyChecksum checks the index and checksum of a stored entry, and copies the entry to log without the checksum.
+func verifyChecksum(index uint64, stored, log *raft.Log) error {
+	n := len(stored.Extensions) - checksumSize
 	if n < 0 {
 		return fmt.Errorf("entry %d has no checksum", index)
 	}
@@ -177,14 +182,14 @@ func unseal(index uint64, stored, log *raft.Log) error {
 	if n == 0 {
 		log.Extensions = nil
 	}
-	if log.Index != index || sum(log) != want {
-		return fmt.Errorf("entry %d is damaged: checksum %08x, stored %08x", index, sum(log), want)
+	if log.Index != index || entryChecksum(log) != want {
+		return fmt.Errorf("entry %d is damaged: checksum %08x, stored %08x", index, entryChecksum(log), want)
 	}
 	return nil
 }
 
-// sum is the CRC32C of all of an entry that Raft acts on.
-func sum(log *raft.Log) uint32 {
+// entryChecksum returns the CRC32C of all fields of an entry that affect Raft's behavior.
+func entryChecksum(log *raft.Log) uint32 {
 	var head [25]byte
 	binary.BigEndian.PutUint64(head[0:], log.Index)
 	binary.BigEndian.PutUint64(head[8:], log.Term)
@@ -195,63 +200,64 @@ func sum(log *raft.Log) uint32 {
 	return crc32.Update(crc, castagnoli, log.Extensions)
 }
 
-// Set implements raft.StableStore. It does not return if the store fails: Raft would panic, or vote again.
-func (s *stores) Set(key, value []byte) error {
-	sealed := binary.BigEndian.AppendUint32(append([]byte(nil), value...), valueSum(key, value))
-	return s.orEnd(s.do("write "+string(key), func() error { return s.stable.Set(key, sealed) }))
+// Set implements raft.StableStore. If the store fails, Set ends the calling goroutine instead of returning, because
+// Raft would panic or vote twice.
+func (s *checksumStore) Set(key, value []byte) error {
+	checksummed := binary.BigEndian.AppendUint32(append([]byte(nil), value...), valueChecksum(key, value))
+	return s.goexitOnFailure(s.runOp("write "+string(key), func() error { return s.stable.Set(key, checksummed) }))
 }
 
 // Get implements raft.StableStore.
-func (s *stores) Get(key []byte) (value []byte, err error) {
-	err = s.do("read "+string(key), func() error {
-		sealed, err := s.stable.Get(key)
+func (s *checksumStore) Get(key []byte) (value []byte, err error) {
+	err = s.runOp("read "+string(key), func() error {
+		checksummed, err := s.stable.Get(key)
 		if err != nil {
-			return absent(err)
+			return normalizeNotFound(err)
 		}
-		n := len(sealed) - sumSize
-		if n < 0 || binary.BigEndian.Uint32(sealed[n:]) != valueSum(key, sealed[:n]) {
+		n := len(checksummed) - checksumSize
+		if n < 0 || binary.BigEndian.Uint32(checksummed[n:]) != valueChecksum(key, checksummed[:n]) {
 			return fmt.Errorf("value of %q is damaged", key)
 		}
-		value = sealed[:n:n]
+		value = checksummed[:n:n]
 		return nil
 	})
 	return value, err
 }
 
-// absent maps the two stores' ways to say that there is no such key to errAbsent.
-func absent(err error) error {
-	if err.Error() == errAbsent.Error() { // the contract of raft.StableStore is this text
-		return errAbsent
+// normalizeNotFound converts the "not found" error of raft-boltdb or raft.InmemStore to errKeyNotFound.
+func normalizeNotFound(err error) error {
+	if err.Error() == errKeyNotFound.Error() { // raft.StableStore defines this error only by its text
+		return errKeyNotFound
 	}
 	return err
 }
 
-func valueSum(key, value []byte) uint32 {
+func valueChecksum(key, value []byte) uint32 {
 	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, value)
 }
 
 // SetUint64 implements raft.StableStore.
-func (s *stores) SetUint64(key []byte, value uint64) error {
+func (s *checksumStore) SetUint64(key []byte, value uint64) error {
 	return s.Set(key, binary.BigEndian.AppendUint64(nil, value))
 }
 
 // GetUint64 implements raft.StableStore.
-func (s *stores) GetUint64(key []byte) (uint64, error) {
+func (s *checksumStore) GetUint64(key []byte) (uint64, error) {
 	value, err := s.Get(key)
 	if err != nil {
 		return 0, err
 	}
 	if len(value) != 8 {
-		return 0, s.latch("read "+string(key), fmt.Errorf("value of %q has %d bytes", key, len(value)))
+		return 0, s.fail("read "+string(key), fmt.Errorf("value of %q has %d bytes", key, len(value)))
 	}
 	return binary.BigEndian.Uint64(value), nil
 }
 
-// verify reads the log backwards as far as it has no gap, so that damage is an error at start and not a panic of Raft's.
-// It returns the first and last index of that stretch; last is 0 for an empty log. (A gap is no damage: it is
-// where a snapshot was installed.)
-func (s *stores) verify() (first, last uint64, err error) {
-	begin, err := s.FirstIndex()
+// verifyLog reads the log backward from its end to the first gap, so that damage causes an error at startup instead of
+// a later panic in Raft. It returns the first and last index of that range, with last 0 for an empty log. A gap is not
+// damage, because installing a snapshot leaves one.
+func (s *checksumStore) verifyLog() (first, last uint64, err error) {
+	oldest, err := s.FirstIndex()
 	if err != nil {
 		return 0, 0, err
 	}
@@ -260,40 +266,42 @@ func (s *stores) verify() (first, last uint64, err error) {
 	}
 	for first = last; ; first-- {
 		var log raft.Log
-		err := s.get(first, &log)
-		if isAbsent(err) && first < last {
+		err := s.readLog(first, &log)
+		if isNotFound(err) && first < last {
 			return first + 1, last, nil
 		}
-		if err != nil || first == begin {
+		if err != nil || first == oldest {
 			return first, last, err
 		}
 	}
 }
 
-// keyTerm is where Raft keeps its term.
+// keyTerm is the stable store key under which Raft saves its current term.
 const keyTerm = "CurrentTerm"
 
-// verifyTerm says whether the stored term goes with the log: a node that has lost it could vote twice in one term.
-func (s *stores) verifyTerm(last uint64) error {
+// verifyTerm checks that the stored term is at least the term of the entry at index last. A node that has lost its term
+// could vote twice in one term.
+func (s *checksumStore) verifyTerm(last uint64) error {
 	if last == 0 {
 		return nil
 	}
 	var log raft.Log
-	if err := s.get(last, &log); err != nil {
+	if err := s.readLog(last, &log); err != nil {
 		return err
 	}
 	term, err := s.GetUint64([]byte(keyTerm))
-	if isAbsent(err) || err == nil && term < log.Term {
-		return s.latch("check the term", fmt.Errorf("the stored term is %d, the log's is %d: it is damaged", term, log.Term))
+	if isNotFound(err) || err == nil && term < log.Term {
+		return s.fail("check the term", fmt.Errorf("the stored term is %d, the log's is %d: it is damaged", term, log.Term))
 	}
 	return err
 }
 
-// bootstrap writes the first entry of every log of the cluster, which is the same on all nodes. Raft's own function does
-// nothing for a node that was killed between its term and its first entry, which then would wait for ever.
-func (s *stores) bootstrap(conf raft.Configuration) error {
+// bootstrap writes the first log entry, which is identical on all nodes of the cluster. It replaces
+// raft.BootstrapCluster, which does nothing if the node was killed between writing its term and its first entry. Such a
+// node would wait forever.
+func (s *checksumStore) bootstrap(conf raft.Configuration) error {
 	_, err := s.GetUint64([]byte(keyTerm))
-	if isAbsent(err) {
+	if isNotFound(err) {
 		err = s.SetUint64([]byte(keyTerm), 1)
 	}
 	if err != nil {

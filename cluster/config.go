@@ -17,112 +17,149 @@ import (
 
 // Peer is one voter of a statically configured cluster.
 type Peer struct {
-	ID   string // its node id
-	Addr string // host:port of its node port, as others dial it
+	ID   string // node ID
+	Addr string // host:port at which other nodes dial its node port
 }
 
-// Priority orders what waits to be proposed or sent: a lower number goes first. Within one priority order is kept.
+// Priority determines the order in which queued proposals and requests are sent. Lower values go first, and order is
+// preserved within one priority.
 type Priority uint8
 
-// Priorities of Propose and Call.
+// The priorities for Propose and Call.
 const (
-	High   Priority = iota // claims, start claims, kills: somebody waits for them
+	High   Priority = iota // latency-sensitive commands: claims, start claims and kills
 	Normal                 // everything else
-	Low                    // output
-	priorities
+	Low                    // job output
+	numPriorities
 )
 
-// Handler serves a request that Call brought to this node because it leads; the first may come before Lead was called. ctx
-// ends with the caller's or with the leadership. Requests that are in flight together have no order, and a request
-// may arrive twice if its sender did not learn the first outcome. A Handler returns ErrNotLeader only if it did nothing:
-// Call then tries again. Another node's request is its payload, []byte, and so is the answer to it; one of this node is the very value that Call was
-// given.
+// Handler handles a request sent with Call. It runs on the leader, and may be called before Lead has started. ctx is
+// canceled when the caller's context or the leadership ends.
+//
+// Concurrent requests are not ordered, and a request may arrive twice if its sender did not learn the first outcome. A
+// Handler must return ErrNotLeader only if it did nothing, because Call then retries.
+//
+// For a request from another node, req is the []byte payload, and the response must also be a []byte. For a request
+// from this node, req is the value that was passed to Call.
 type Handler func(ctx context.Context, kind byte, req any) (any, error)
 
-// Lead is the leader's work. It starts once this node's barrier in the term is committed and applied, and must return
-// when ctx ends, which is when leadership is lost or doubtful. If it returns while ctx is alive, with an error or
-// without, leadership is handed on, and if nobody can take it the node ends.
+// Lead is the function that runs while this node is the leader. It starts once the node has committed and applied a
+// barrier in the new term. It must return when ctx ends, which happens when leadership is lost or uncertain.
+//
+// If Lead returns before ctx ends, with or without an error, the node transfers leadership. If no other node can take
+// over, the node fails.
 type Lead func(ctx context.Context, term uint64) error
 
-// Config is what a node is made of. ID, FSM, Listener, Dial and Advertise are required, and Dir or Memory.
+// Config configures a Node. ID, FSM, Listener, Dial and Advertise are required, as is either Dir or Memory.
 type Config struct {
-	ID        string // unique for ever: a lost data directory means a new id
-	Name      string // for people; defaults to ID
-	ClusterID string // both sides of a connection between nodes must name the same
-	Dir       string // data directory: log, vote, snapshots
+	ID        string // never reused: a node that loses its data directory needs a new ID
+	Name      string // human-readable name; defaults to ID
+	ClusterID string // must match on both sides of a connection between nodes
+	Dir       string // data directory for the log, the vote and snapshots
 	Memory    *Memory
 	FSM       raft.FSM
 
-	Listener  net.Listener // the node port; Close closes it
+	Listener  net.Listener // the node port; closed by Node.Close
 	Dial      func(ctx context.Context, addr string) (net.Conn, error)
-	Advertise string        // host:port under which others reach Listener
-	Peers     []Peer        // voters of a fresh data directory; empty = this node alone
-	Wait      bool          // a fresh data directory gets no configuration: the node waits until it is admitted (see RequestJoin)
-	TLS       *keys.NodeTLS // nil = no TLS, ids are believed: tests only
+	Advertise string // host:port at which other nodes reach Listener
+	// Peers are the initial voters if the data directory is new. If empty, this node is the only voter.
+	Peers []Peer
+	// Wait disables bootstrapping. A node with a new data directory then has no Raft configuration until it is admitted
+	// to a cluster (see [Node.RequestJoin]).
+	Wait bool
+	// TLS secures connections between nodes. If nil, node IDs are not verified, which is only for tests.
+	TLS *keys.NodeTLS
 
 	Timings Timings
 	Lead    Lead    // may be nil
-	Handler Handler // may be nil: then Call fails on every kind
-	// PeerHandler answers what other nodes Ask this one, leader or not; may be nil. ctx ends when nobody waits any more.
+	Handler Handler // may be nil, in which case every Call fails
+	// PeerHandler handles the requests sent to this node with Ask, whether or not it is the leader. ctx is canceled
+	// when the sender stops waiting. It may be nil.
 	PeerHandler func(ctx context.Context, kind byte, payload []byte) ([]byte, error)
 
-	// SnapshotDue is asked at each tick whether a snapshot is needed although fewer than SnapshotBytes were applied; since is how long ago
-	// the last one was, those apart that Raft takes by itself. May be nil.
+	// SnapshotDue reports whether a snapshot is needed even though fewer than Timings.SnapshotBytes were applied. It is
+	// called every Timings.Tick with the time since the last snapshot, not counting snapshots that Raft takes on its
+	// own. It may be nil.
 	SnapshotDue func(since time.Duration) bool
 
-	// Vet is asked by the leader before a node is admitted, one at a time; a reason refuses it. May be nil.
-	Vet func(ctx context.Context, a JoinRequest) (reason string, err error)
-	// LogOf gives an entry that a member's log is known to have had, 0 if none is known. May be nil. See Outdated.
+	// Vet validates a node before the leader admits it. A non-empty reason rejects the node. Calls are never
+	// concurrent. It may be nil.
+	Vet func(ctx context.Context, req JoinRequest) (reason string, err error)
+	// LogOf returns an index that the log of member id is known to have reached, or 0 if none is known. It may be nil.
+	// See [Node.Outdated].
 	LogOf func(id string) uint64
-	// Elsewhere gives addresses at which members may be beside those of the configuration. May be nil.
+	// Elsewhere returns addresses at which members may be found, in addition to those in the Raft configuration. It may
+	// be nil.
 	Elsewhere func() []string
-	// Met is told of a node of another cluster that has the same key and asks something here. May be nil.
-	Met func(a JoinRequest)
-	// Idle says that this node has a cluster of its own in which nothing is decided: others may begin theirs.
+	// Met is called when this node receives a JoinRequest from a node that has the same cluster key but belongs to
+	// another cluster. It may be nil.
+	Met func(req JoinRequest)
+	// Idle marks this node's cluster as a single-node cluster that makes no decisions. The node admits no members, and
+	// other nodes may still form a new cluster.
 	Idle bool
-	// Program is what this program says of itself to Vet when it asks to be admitted, in Vet's own encoding.
+	// Program describes this node's binary. It is sent in join requests for the leader's Vet function, which defines
+	// its encoding.
 	Program []byte
-	// NameOf gives a member's name for texts, empty if it is not known. May be nil.
+	// NameOf returns a member's name for use in messages, or "" if the name is unknown. It may be nil.
 	NameOf func(id string) string
 
-	Logger     *slog.Logger          // nil = discard
-	Registerer prometheus.Registerer // nil = not registered
+	Logger     *slog.Logger          // nil discards the log
+	Registerer prometheus.Registerer // nil disables registration
 
-	// Seams for fault and crash tests: what lies between the checksum and fail latch and the store itself.
+	// WrapLogStore and WrapStableStore are hooks for fault and crash tests. They wrap the underlying stores, below the
+	// layer that adds checksums and detects failures.
 	WrapLogStore    func(raft.LogStore) raft.LogStore
 	WrapStableStore func(raft.StableStore) raft.StableStore
 }
 
-// Timings are the durations and bounds that tests shorten and operators may change; zero means the default.
+// Timings holds the timeouts and limits of a node. Tests shorten them, and operators may change them. A zero field
+// selects its default.
 type Timings struct {
-	Slow           int           // by how much nodes wait longer for each other than they usually do; 0 = 1
-	Heartbeat      time.Duration // silence of the leader before an election: 400 ms
-	Election       time.Duration // 400 ms
-	Lease          time.Duration // without a majority before a leader steps down: 400 ms
-	RPC            time.Duration // limit for one exchange between nodes: 5 s
-	Handshake      time.Duration // limit for TLS and preface of an accepted connection: 5 s
-	Linger         time.Duration // how long a second entry waits to fill while one is in flight: 1 ms
-	Tick           time.Duration // between the watchdog's commits: 1 s
-	StallTicks     int           // ticks without a commit that end the node: 10
-	SnapshotBytes  int64         // of applied entries after which a snapshot is taken: 32 MiB, or half a larger snapshot
-	SnapshotEvery  time.Duration // how often Raft asks whether SnapshotLogs is reached: 2 min
-	SnapshotLogs   uint64        // entries after which a snapshot is taken: 16,384
-	TrailingLogs   uint64        // entries kept behind a snapshot: 1,000
-	MaxConnections int           // accepted on the node port at one time: 512
+	// Slow multiplies the default Heartbeat, and with it Election and Lease, for slow networks. The default is 1.
+	Slow int
+	// Heartbeat is how long a follower waits for the leader before it starts an election. The default is 400 ms.
+	Heartbeat time.Duration
+	// Election is Raft's election timeout. It defaults to Heartbeat.
+	Election time.Duration
+	// Lease is how long a leader may be out of contact with a majority before it steps down. It defaults to Heartbeat.
+	Lease time.Duration
+	// RPC is the timeout for one exchange between nodes. The default is 5 s.
+	RPC time.Duration
+	// Handshake is the timeout for a connection's TLS handshake and preface. The default is 5 s.
+	Handshake time.Duration
+	// Linger is how long an entry waits for more commands while another entry is in flight. The default is 1 ms.
+	Linger time.Duration
+	// Tick is the interval between the watchdog's checks. The default is 1 s.
+	Tick time.Duration
+	// StallTicks is the number of watchdog ticks without progress after which the node fails. The default is 10.
+	StallTicks int
+	// SnapshotBytes is the size of the applied entries that triggers a snapshot. The default is 32 MiB, or half the
+	// size of the last snapshot if that is more.
+	SnapshotBytes int64
+	// SnapshotEvery is how often Raft checks whether SnapshotLogs is reached. The default is 2 minutes.
+	SnapshotEvery time.Duration
+	// SnapshotLogs is the number of new entries that triggers a snapshot. The default is 16,384.
+	SnapshotLogs uint64
+	// TrailingLogs is the number of entries that stay in the log after a snapshot. The default is 1,000.
+	TrailingLogs uint64
+	// MaxConnections limits the accepted connections that are open on the node port. The default is 512.
+	MaxConnections int
 }
 
-// withDefaults fills what is zero.
+// withDefaults returns t with its zero fields set to their defaults.
 func (t Timings) withDefaults() Timings {
 	t.Slow = max(t.Slow, 1)
 	t.Heartbeat = cmp.Or(t.Heartbeat, time.Duration(t.Slow)*400*time.Millisecond)
 	t.Election = cmp.Or(t.Election, t.Heartbeat)
-	t.Lease = cmp.Or(t.Lease, t.Heartbeat) // Raft allows no more. Less, and a round trip of 100 ms costs the leadership now and then
+	// Raft does not allow a lease longer than Heartbeat. With a shorter one, a round trip of 100 ms occasionally makes
+	// the leader step down.
+	t.Lease = cmp.Or(t.Lease, t.Heartbeat)
 	t.RPC = cmp.Or(t.RPC, 5*time.Second)
 	t.Handshake = cmp.Or(t.Handshake, 5*time.Second)
 	t.Linger = cmp.Or(t.Linger, time.Millisecond)
 	t.Tick = cmp.Or(t.Tick, time.Second)
 	t.StallTicks = cmp.Or(t.StallTicks, 10)
-	t.SnapshotBytes = cmp.Or(t.SnapshotBytes, usualSnapshotBytes)
+	t.SnapshotBytes = cmp.Or(t.SnapshotBytes, defaultSnapshotBytes)
 	t.SnapshotEvery = cmp.Or(t.SnapshotEvery, 2*time.Minute)
 	t.SnapshotLogs = cmp.Or(t.SnapshotLogs, 16384)
 	t.TrailingLogs = cmp.Or(t.TrailingLogs, 1000)
@@ -130,21 +167,21 @@ func (t Timings) withDefaults() Timings {
 	return t
 }
 
-// check says what is missing.
-func (c *Config) check() error {
+// validate returns an error that lists the required fields that are missing.
+func (c *Config) validate() error {
 	var errs []error
-	need := func(ok bool, what string) {
+	require := func(ok bool, field string) {
 		if !ok {
-			errs = append(errs, fmt.Errorf("%s is missing", what))
+			errs = append(errs, fmt.Errorf("%s is missing", field))
 		}
 	}
-	need(c.ID != "", "node id")
-	need(c.FSM != nil, "state machine")
-	need(c.Listener != nil, "listener")
-	need(c.Dial != nil, "dial function")
-	need(c.Advertise != "", "advertised address")
-	need(c.Dir != "" || c.Memory != nil, "data directory")
+	require(c.ID != "", "node id")
+	require(c.FSM != nil, "state machine")
+	require(c.Listener != nil, "listener")
+	require(c.Dial != nil, "dial function")
+	require(c.Advertise != "", "advertised address")
+	require(c.Dir != "" || c.Memory != nil, "data directory")
 	return errors.Join(errs...)
 }
 
-const usualSnapshotBytes = 32 << 20
+const defaultSnapshotBytes = 32 << 20

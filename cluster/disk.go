@@ -18,39 +18,44 @@ import (
 
 const (
 	logFile = "raft.db"
-	// snapshotsKept is the newest and the one before it, for an operator's eyes: see usableSnapshots for when Raft may use it.
+	// snapshotsKept retains the newest snapshot and the previous one, which an operator may want to inspect. Raft may
+	// use the previous one only as usableSnapshots allows.
 	snapshotsKept = 2
-	lockWait      = time.Second // for the process before us to let go of the log file
+	// fileLockTimeout is how long to wait for the previous process to release the log file.
+	fileLockTimeout = time.Second
 )
 
-// openDisk opens the log in dir, or makes a new one.
-func openDisk(dir string) (store *raftboltdb.BoltStore, err error) {
+// openBoltStore opens the Raft log file in dir, creating it if necessary.
+func openBoltStore(dir string) (store *raftboltdb.BoltStore, err error) {
 	path := filepath.Join(dir, logFile)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrStore, err)
 	}
-	if err := checkBolt(path); err != nil {
+	if err := checkBoltFile(path); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrStore, path, err)
 	}
-	// bbolt maps the file: what checkBolt missed is a fault in memory, or a panic of bbolt's own.
+	// bbolt memory-maps the file, so damage that checkBoltFile missed causes a memory fault or a panic in bbolt. Turn
+	// both into errors.
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
 			store, err = nil, fmt.Errorf("%w: %s is damaged: %v", ErrStore, path, p)
 		}
 	}()
-	if err := walkBolt(path); err != nil {
+	if err := scanBoltPages(path); err != nil {
 		return nil, err
 	}
 	store, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{
-		Timeout:        lockWait,
-		NoFreelistSync: true, // two syncs per commit and less to write; the list is found by a scan at start
+		Timeout: fileLockTimeout,
+		// Don't write the free list. A commit then takes two syncs and writes less, and bbolt rebuilds the list by
+		// scanning the file at startup.
+		NoFreelistSync: true,
 		FreelistType:   bbolt.FreelistMapType,
 	}})
-	return store, explainOpen(path, err)
+	return store, wrapOpenErr(path, err)
 }
 
-func explainOpen(path string, err error) error {
+func wrapOpenErr(path string, err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -61,38 +66,40 @@ func explainOpen(path string, err error) error {
 	}
 }
 
-// walkBolt reads every page in use, in this goroutine: the scan that bbolt makes when it opens a file for writing runs in
-// one of its own, where a panic over a damaged page would end the process without a message of ours.
-func walkBolt(path string) error {
+// scanBoltPages reads every page in use, so that a damaged page panics in this goroutine, where the panic can be
+// recovered. When bbolt opens a file for writing, it scans the pages in a separate goroutine, where a panic would crash
+// the process without a helpful message.
+func scanBoltPages(path string) error {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
 		return nil
 	}
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: lockWait})
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: fileLockTimeout})
 	if err != nil {
-		return explainOpen(path, err)
+		return wrapOpenErr(path, err)
 	}
 	err = db.View(func(tx *bbolt.Tx) error {
 		return tx.ForEach(func(_ []byte, b *bbolt.Bucket) error {
 			return b.ForEach(func(_, _ []byte) error { return nil })
 		})
 	})
-	return explainOpen(path, errors.Join(err, db.Close()))
+	return wrapOpenErr(path, errors.Join(err, db.Close()))
 }
 
-// What checkBolt knows of a bbolt file: two meta pages, each with a header of 16 bytes, then the fields of the meta.
+// The layout of a bbolt file, as far as checkBoltFile needs it. The file starts with two meta pages. Each has a 16-byte
+// header followed by the meta fields.
 const (
-	boltMagic   = 0xED0CDAED
-	metaHeader  = 16
-	metaSize    = 64 // with its checksum
-	metaSumAt   = 56 // the FNV-1a of all before it
-	minPageSize = 512
-	maxPageSize = 64 << 10
+	boltMagic          = 0xED0CDAED
+	metaHeaderSize     = 16
+	metaSize           = 64 // including the checksum
+	metaChecksumOffset = 56 // the checksum is the FNV-1a of the preceding meta fields
+	minPageSize        = 512
+	maxPageSize        = 64 << 10
 )
 
-// checkBolt says whether a bbolt file has the length that its newest meta page speaks of: a file that was cut short, by a
-// full disk or a copy, would be read beyond its end. A file that does not exist is fine.
-func checkBolt(path string) error {
+// checkBoltFile checks that a bbolt file is at least as long as its newest meta page requires. If a full disk or an
+// incomplete copy truncated the file, bbolt would read past its end. A missing file is not an error.
+func checkBoltFile(path string) error {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -102,38 +109,38 @@ func checkBolt(path string) error {
 	}
 	defer f.Close()
 	info, err := f.Stat()
-	if err != nil || info.Size() == 0 { // bbolt makes a new file of an empty one
+	if err != nil || info.Size() == 0 { // bbolt initializes an empty file
 		return err
 	}
-	need, found := int64(0), false
-	var newest uint64
-	for _, at := range metaOffsets() {
-		page := make([]byte, metaHeader+metaSize)
-		if _, err := f.ReadAt(page, at); err != nil {
+	minSize, found := int64(0), false
+	var newestTxID uint64
+	for _, offset := range metaOffsets() {
+		page := make([]byte, metaHeaderSize+metaSize)
+		if _, err := f.ReadAt(page, offset); err != nil {
 			continue
 		}
-		meta := page[metaHeader:]
-		h := fnv.New64a()
-		h.Write(meta[:metaSumAt])
-		if binary.NativeEndian.Uint32(meta) != boltMagic || h.Sum64() != binary.NativeEndian.Uint64(meta[metaSumAt:]) {
+		meta := page[metaHeaderSize:]
+		hash := fnv.New64a()
+		hash.Write(meta[:metaChecksumOffset])
+		if binary.NativeEndian.Uint32(meta) != boltMagic || hash.Sum64() != binary.NativeEndian.Uint64(meta[metaChecksumOffset:]) {
 			continue
 		}
-		if txid := binary.NativeEndian.Uint64(meta[48:]); !found || txid > newest {
-			found, newest = true, txid
-			need = int64(binary.NativeEndian.Uint64(meta[40:])) * int64(binary.NativeEndian.Uint32(meta[8:]))
+		if txid := binary.NativeEndian.Uint64(meta[48:]); !found || txid > newestTxID {
+			found, newestTxID = true, txid
+			minSize = int64(binary.NativeEndian.Uint64(meta[40:])) * int64(binary.NativeEndian.Uint32(meta[8:]))
 		}
 	}
 	switch {
 	case !found:
 		return fmt.Errorf("no valid meta page in %d bytes: the file is cut short, damaged or not a Raft log", info.Size())
-	case info.Size() < need:
-		return fmt.Errorf("the file is cut short: %d bytes of at least %d", info.Size(), need)
+	case info.Size() < minSize:
+		return fmt.Errorf("the file is cut short: %d bytes of at least %d", info.Size(), minSize)
 	}
 	return nil
 }
 
-// metaOffsets are the places where the second meta page may begin, with that of the first: it depends on the page size,
-// which is in the first, which may be the damaged one.
+// metaOffsets returns the offset of the first meta page and every possible offset of the second. The second depends on
+// the page size, which is stored in the first page and may be damaged.
 func metaOffsets() []int64 {
 	offsets := []int64{0}
 	for size := int64(minPageSize); size <= maxPageSize; size *= 2 {

@@ -15,53 +15,54 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// diskNode opens a node that is alone, on a real disk and port.
-func diskNode(t testing.TB, dir string, change func(*Config)) (*Node, *journal, error) {
+// openDiskNode opens a single-node cluster with a real data directory and port.
+func openDiskNode(t testing.TB, dir string, configure func(*Config)) (*Node, *testFSM, error) {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	fsm := &journal{}
+	fsm := &testFSM{}
 	var dialer net.Dialer
 	cfg := Config{ID: "a", ClusterID: "test", Dir: dir, FSM: fsm, Listener: listener, Advertise: "127.0.0.1:8890",
 		Dial: func(ctx context.Context, addr string) (net.Conn, error) { return dialer.DialContext(ctx, "tcp", addr) }}
 	cfg.Timings = Timings{Heartbeat: 50 * time.Millisecond}
-	if change != nil {
-		change(&cfg)
+	if configure != nil {
+		configure(&cfg)
 	}
 	node, err := Open(cfg)
 	return node, fsm, err
 }
 
-// running runs a node until the returned function is called, which closes it.
-func running(t testing.TB, n *Node) (stop func()) {
+// runNode runs n and waits until it has a leader. The returned function closes n.
+func runNode(t testing.TB, n *Node) (stop func()) {
 	t.Helper()
-	ended := make(chan error, 1)
-	go func() { ended <- n.Run(context.Background()) }()
-	if _, err := n.Barrier(within(30 * time.Second)); err != nil {
+	runErr := make(chan error, 1)
+	go func() { runErr <- n.Run(context.Background()) }()
+	if _, err := n.Barrier(ctxCanceledAfter(30 * time.Second)); err != nil {
 		t.Fatalf("no leader: %v", err)
 	}
 	return func() {
 		if err := n.Close(); err != nil {
 			t.Errorf("close: %v", err)
 		}
-		if err := <-ended; err != nil {
+		if err := <-runErr; err != nil {
 			t.Errorf("run: %v", err)
 		}
 	}
 }
 
-// fill runs a node on dir that commits n lines, with a snapshot after each of the given numbers.
-func fill(t testing.TB, dir string, n int, change func(*Config), snapshotsAt ...int) {
+// populateDir runs a node on dir and commits n lines. It takes a snapshot whenever the number of committed lines is in
+// snapshotsAt.
+func populateDir(t testing.TB, dir string, n int, configure func(*Config), snapshotsAt ...int) {
 	t.Helper()
-	node, _, err := diskNode(t, dir, change)
+	node, _, err := openDiskNode(t, dir, configure)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer running(t, node)()
+	defer runNode(t, node)()
 	for i := range n {
-		if _, err := node.Propose(t.Context(), Normal, []byte(line(i))); err != nil {
+		if _, err := node.Propose(t.Context(), Normal, []byte(testLine(i))); err != nil {
 			t.Fatal(err)
 		}
 		for _, at := range snapshotsAt {
@@ -69,43 +70,43 @@ func fill(t testing.TB, dir string, n int, change func(*Config), snapshotsAt ...
 				if err := node.raft.Snapshot().Error(); err != nil {
 					t.Fatal(err)
 				}
-				time.Sleep(2 * time.Millisecond) // their names have milliseconds
+				time.Sleep(2 * time.Millisecond) // snapshot names have millisecond resolution
 			}
 		}
 	}
 }
 
-// linesOf opens a node on dir and returns what its state machine holds.
-func linesOf(t testing.TB, dir string, change func(*Config)) []string {
+// readLines runs a node on dir and returns the lines in its state machine.
+func readLines(t testing.TB, dir string, configure func(*Config)) []string {
 	t.Helper()
-	node, fsm, err := diskNode(t, dir, change)
+	node, fsm, err := openDiskNode(t, dir, configure)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer running(t, node)()
+	defer runNode(t, node)()
 	return fsm.lines()
 }
 
-func shortLog(cfg *Config) { cfg.Timings.TrailingLogs = 1 }
+func withShortLog(cfg *Config) { cfg.Timings.TrailingLogs = 1 }
 
 func TestRestartFromDisk(t *testing.T) {
 	for name, snapshots := range map[string][]int{"log alone": nil, "snapshot and log": {20, 40}, "snapshot at the end": {50}} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			fill(t, dir, 50, shortLog, snapshots...)
-			lines := linesOf(t, dir, shortLog)
-			if len(lines) != 50 || lines[0] != line(0) || lines[49] != line(49) {
+			populateDir(t, dir, 50, withShortLog, snapshots...)
+			lines := readLines(t, dir, withShortLog)
+			if len(lines) != 50 || lines[0] != testLine(0) || lines[49] != testLine(49) {
 				t.Fatalf("%d lines: %q", len(lines), lines)
 			}
 		})
 	}
 }
 
-func TestOpenExplains(t *testing.T) {
+func TestOpenReportsDamage(t *testing.T) {
 	path := func(dir string) string { return filepath.Join(dir, logFile) }
 	tests := map[string]struct {
-		damage func(t *testing.T, dir string)
-		words  string
+		damage   func(t *testing.T, dir string)
+		wantText string
 	}{
 		"log cut short": {func(t *testing.T, dir string) {
 			if err := os.Truncate(path(dir), 9000); err != nil {
@@ -123,10 +124,10 @@ func TestOpenExplains(t *testing.T) {
 			}
 		}, "no valid meta page"},
 		"flipped bit in an entry": {func(t *testing.T, dir string) {
-			patch(t, path(dir), []byte(line(30)), []byte("lime 0030"))
+			replaceInFile(t, path(dir), []byte(testLine(30)), []byte("lime 0030"))
 		}, "damaged"},
 		"flipped bit in a stable key": {func(t *testing.T, dir string) {
-			patch(t, path(dir), []byte("CurrentTerm"), []byte("CurrentTerM"))
+			replaceInFile(t, path(dir), []byte("CurrentTerm"), []byte("CurrentTerM"))
 		}, "damaged"},
 		"garbage in all pages": {func(t *testing.T, dir string) {
 			info, err := os.Stat(path(dir))
@@ -155,18 +156,18 @@ func TestOpenExplains(t *testing.T) {
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			fill(t, dir, 50, nil)
+			populateDir(t, dir, 50, nil)
 			tt.damage(t, dir)
-			_, _, err := diskNode(t, dir, nil)
-			if !errors.Is(err, ErrStore) || !strings.Contains(err.Error(), tt.words) {
-				t.Fatalf("Open: %v, want ErrStore with %q", err, tt.words)
+			_, _, err := openDiskNode(t, dir, nil)
+			if !errors.Is(err, ErrStore) || !strings.Contains(err.Error(), tt.wantText) {
+				t.Fatalf("Open: %v, want ErrStore with %q", err, tt.wantText)
 			}
 		})
 	}
 }
 
-// patch replaces every place of old in a file.
-func patch(t *testing.T, path string, old, new []byte) {
+// replaceInFile replaces every occurrence of old with new in the file at path.
+func replaceInFile(t *testing.T, path string, old, new []byte) {
 	t.Helper()
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -180,32 +181,32 @@ func patch(t *testing.T, path string, old, new []byte) {
 	}
 }
 
-func TestOneProcessPerDirectory(t *testing.T) {
+func TestOpenRejectsDirectoryInUse(t *testing.T) {
 	dir := t.TempDir()
-	node, _, err := diskNode(t, dir, nil)
+	node, _, err := openDiskNode(t, dir, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := diskNode(t, dir, nil); !errors.Is(err, ErrStore) || !strings.Contains(err.Error(), "in use") {
+	if _, _, err := openDiskNode(t, dir, nil); !errors.Is(err, ErrStore) || !strings.Contains(err.Error(), "in use") {
 		t.Fatalf("second Open: %v", err)
 	}
 	if err := node.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if node, _, err = diskNode(t, dir, nil); err != nil {
+	if node, _, err = openDiskNode(t, dir, nil); err != nil {
 		t.Fatalf("after Close: %v", err)
 	}
 	node.Close()
 }
 
-// newestFirst are the snapshot directories, the newest first.
-func newestFirst(t *testing.T, dir string) []string {
+// snapshotDirs returns the paths of the snapshots in dir, with the newest one first.
+func snapshotDirs(t *testing.T, dir string) []string {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join(dir, "snapshots", "*"))
 	if err != nil || len(found) == 0 {
 		t.Fatalf("snapshots: %v, %v", found, err)
 	}
-	newest, err := newestSnapshot(dir)
+	newest, err := newestSnapshotID(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -217,11 +218,12 @@ func newestFirst(t *testing.T, dir string) []string {
 	return found
 }
 
-// The log was cut at the newest snapshot: an older one would leave out what lies between them.
-func TestNoFallbackToASnapshotThatTheLogDoesNotContinue(t *testing.T) {
+// If the log was compacted up to the newest snapshot, falling back to an older snapshot would lose the entries between
+// the two.
+func TestOpenRejectsSnapshotWithGapBeforeLog(t *testing.T) {
 	damage := map[string]func(t *testing.T, snapshot string){
 		"state": func(t *testing.T, snapshot string) {
-			patch(t, filepath.Join(snapshot, "state.bin"), []byte(line(3)), []byte("lime 0003"))
+			replaceInFile(t, filepath.Join(snapshot, "state.bin"), []byte(testLine(3)), []byte("lime 0003"))
 		},
 		"description": func(t *testing.T, snapshot string) {
 			if err := os.WriteFile(filepath.Join(snapshot, "meta.json"), []byte("{"), 0o600); err != nil {
@@ -231,11 +233,11 @@ func TestNoFallbackToASnapshotThatTheLogDoesNotContinue(t *testing.T) {
 	}
 	for name, f := range damage {
 		t.Run(name, func(t *testing.T) {
-			for log, change := range map[string]func(*Config){"cut": shortLog, "kept": nil} {
+			for log, configure := range map[string]func(*Config){"cut": withShortLog, "kept": nil} {
 				dir := t.TempDir()
-				fill(t, dir, 50, change, 20, 40)
-				f(t, newestFirst(t, dir)[0])
-				node, fsm, err := diskNode(t, dir, change)
+				populateDir(t, dir, 50, configure, 20, 40)
+				f(t, snapshotDirs(t, dir)[0])
+				node, fsm, err := openDiskNode(t, dir, configure)
 				if log == "cut" {
 					if !errors.Is(err, ErrStore) {
 						t.Fatalf("log cut: Open: %v, want ErrStore", err)
@@ -245,7 +247,7 @@ func TestNoFallbackToASnapshotThatTheLogDoesNotContinue(t *testing.T) {
 				if err != nil {
 					t.Fatalf("log kept: %v", err)
 				}
-				running(t, node)()
+				runNode(t, node)()
 				if lines := fsm.lines(); len(lines) != 50 {
 					t.Fatalf("log kept: %d lines", len(lines))
 				}
@@ -254,33 +256,33 @@ func TestNoFallbackToASnapshotThatTheLogDoesNotContinue(t *testing.T) {
 	}
 }
 
-func TestLostSnapshotsAreNoticed(t *testing.T) {
+func TestOpenDetectsMissingSnapshots(t *testing.T) {
 	dir := t.TempDir()
-	fill(t, dir, 50, shortLog, 40)
+	populateDir(t, dir, 50, withShortLog, 40)
 	if err := os.RemoveAll(filepath.Join(dir, "snapshots")); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := diskNode(t, dir, shortLog); !errors.Is(err, ErrStore) {
+	if _, _, err := openDiskNode(t, dir, withShortLog); !errors.Is(err, ErrStore) {
 		t.Fatalf("Open: %v, want ErrStore", err)
 	}
 }
 
-func TestUnfinishedSnapshotsAreRemoved(t *testing.T) {
+func TestOpenRemovesUnfinishedSnapshots(t *testing.T) {
 	dir := t.TempDir()
-	fill(t, dir, 10, nil, 5)
-	left := filepath.Join(dir, "snapshots", "9-9-9.tmp")
-	if err := os.MkdirAll(left, 0o700); err != nil {
+	populateDir(t, dir, 10, nil, 5)
+	leftover := filepath.Join(dir, "snapshots", "9-9-9.tmp")
+	if err := os.MkdirAll(leftover, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if lines := linesOf(t, dir, nil); len(lines) != 10 {
+	if lines := readLines(t, dir, nil); len(lines) != 10 {
 		t.Fatalf("%d lines", len(lines))
 	}
-	if _, err := os.Stat(left); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(leftover); !errors.Is(err, os.ErrNotExist) {
 		t.Fatalf("left behind: %v", err)
 	}
 }
 
-func TestOpenChecksItsConfiguration(t *testing.T) {
+func TestOpenValidatesConfig(t *testing.T) {
 	tests := map[string]func(*Config){
 		"no id":           func(c *Config) { c.ID = "" },
 		"no directory":    func(c *Config) { c.Dir = "" },
@@ -289,9 +291,9 @@ func TestOpenChecksItsConfiguration(t *testing.T) {
 		"id twice":        func(c *Config) { c.Peers = []Peer{{"a", c.Advertise}, {"a", "b:1"}} },
 		"address twice":   func(c *Config) { c.Peers = []Peer{{"a", c.Advertise}, {"b", c.Advertise}} },
 	}
-	for name, change := range tests {
+	for name, configure := range tests {
 		dir := t.TempDir()
-		if _, _, err := diskNode(t, dir, change); err == nil {
+		if _, _, err := openDiskNode(t, dir, configure); err == nil {
 			t.Errorf("%s: Open took it", name)
 		}
 		if left, _ := os.ReadDir(dir); len(left) != 0 {
@@ -300,30 +302,31 @@ func TestOpenChecksItsConfiguration(t *testing.T) {
 	}
 }
 
-func TestStoreThatFailsAtStartIsAnErrorOfOpen(t *testing.T) {
+func TestOpenReportsStoreFailure(t *testing.T) {
 	full, empty := t.TempDir(), t.TempDir()
-	fill(t, full, 5, nil)
-	stable := func(c *Config) {
+	populateDir(t, full, 5, nil)
+	breakStable := func(c *Config) {
 		c.WrapStableStore = func(inner raft.StableStore) raft.StableStore {
-			b := &brokenStable{StableStore: inner}
+			b := &faultyStableStore{StableStore: inner}
 			b.fail.Store(true)
 			return b
 		}
 	}
-	log := func(c *Config) {
+	breakLog := func(c *Config) {
 		c.WrapLogStore = func(inner raft.LogStore) raft.LogStore {
-			return &faultyLog{LogStore: inner, store: func([]*raft.Log) error { return syscall.ENOSPC }}
+			return &faultyLog{LogStore: inner, onStore: func([]*raft.Log) error { return syscall.ENOSPC }}
 		}
 	}
 	for name, tt := range map[string]struct {
-		dir    string
-		change func(*Config)
-	}{"term of a new node": {empty, stable}, "first entry of a new node": {empty, log}} {
-		if _, _, err := diskNode(t, tt.dir, tt.change); !errors.Is(err, ErrStore) {
+		dir       string
+		configure func(*Config)
+	}{"term of a new node": {empty, breakStable}, "first entry of a new node": {empty, breakLog}} {
+		if _, _, err := openDiskNode(t, tt.dir, tt.configure); !errors.Is(err, ErrStore) {
 			t.Errorf("%s: %v, want ErrStore", name, err)
 		}
 	}
-	node, _, err := diskNode(t, full, log) // writes nothing before it is elected
+	// Open succeeds, because nothing is written before the election.
+	node, _, err := openDiskNode(t, full, breakLog)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -335,50 +338,51 @@ func TestStoreThatFailsAtStartIsAnErrorOfOpen(t *testing.T) {
 	}
 }
 
-// A node that is killed between the two writes of its first start must be able to start again.
-func TestFirstStartCanBeInterrupted(t *testing.T) {
+// A node that is killed between the two writes of its bootstrap must be able to start again.
+func TestOpenAfterInterruptedBootstrap(t *testing.T) {
 	dir := t.TempDir()
-	_, _, err := diskNode(t, dir, func(c *Config) {
+	_, _, err := openDiskNode(t, dir, func(c *Config) {
 		c.WrapLogStore = func(inner raft.LogStore) raft.LogStore {
-			return &faultyLog{LogStore: inner, store: func([]*raft.Log) error { return syscall.EINTR }}
+			return &faultyLog{LogStore: inner, onStore: func([]*raft.Log) error { return syscall.EINTR }}
 		}
 	})
 	if !errors.Is(err, syscall.EINTR) {
 		t.Fatalf("first Open: %v", err)
 	}
-	fill(t, dir, 3, nil)
-	if lines := linesOf(t, dir, nil); len(lines) != 3 {
+	populateDir(t, dir, 3, nil)
+	if lines := readLines(t, dir, nil); len(lines) != 3 {
 		t.Fatalf("%d lines", len(lines))
 	}
 }
 
-// A failed disk's file must not be held by a node that was closed: the next process opens it.
-func TestFailedNodeLetsGoOfItsDirectory(t *testing.T) {
+// Close must release the log file even after a store failure, so that the next process can open it.
+func TestCloseReleasesDirectoryAfterFailure(t *testing.T) {
 	dir := t.TempDir()
-	fail := errors.New("no")
+	writeErr := errors.New("no")
 	log := &faultyLog{}
-	node, _, err := diskNode(t, dir, func(c *Config) {
+	node, _, err := openDiskNode(t, dir, func(c *Config) {
 		c.WrapLogStore = func(inner raft.LogStore) raft.LogStore { log.LogStore = inner; return log }
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- node.Run(context.Background()) }()
-	if _, err := node.Barrier(within(30 * time.Second)); err != nil {
+	runErr := make(chan error, 1)
+	go func() { runErr <- node.Run(context.Background()) }()
+	if _, err := node.Barrier(ctxCanceledAfter(30 * time.Second)); err != nil {
 		t.Fatal(err)
 	}
-	log.set(func([]*raft.Log) error { return fail }, nil)
-	if _, err := node.Barrier(within(30 * time.Second)); err == nil { // a leader that is asked nothing writes nothing
+	log.setHooks(func([]*raft.Log) error { return writeErr }, nil)
+	// Force a write, because an idle leader writes nothing.
+	if _, err := node.Barrier(ctxCanceledAfter(30 * time.Second)); err == nil {
 		t.Error("a barrier that can't be stored is passed")
 	}
-	if err := <-ended; !errors.Is(err, fail) {
+	if err := <-runErr; !errors.Is(err, writeErr) {
 		t.Fatalf("Run: %v", err)
 	}
 	if err := node.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if node, _, err = diskNode(t, dir, nil); err != nil {
+	if node, _, err = openDiskNode(t, dir, nil); err != nil {
 		t.Fatalf("the next Open: %v", err)
 	}
 	node.Close()

@@ -1,24 +1,36 @@
-// Package cluster runs one node of the replicated state machine: Raft, the one port between nodes, and leadership.
+// Package cluster runs one node of a replicated state machine. It manages Raft, the connections between nodes,
+// membership and leadership, and is independent of jobs.
 //
-// It knows nothing of jobs. It is given a raft.FSM and offers: Propose (coalesced, with priorities), Barrier (a linearizable
-// point for reads on any node), Call (a request to the leader's Handler, one hop at most), a Lead callback that runs while
-// this node leads, and what status pages show.
+// [Open] creates a [Node] from a [Config], which includes the raft.FSM to replicate. The main operations are:
+//
+//   - [Node.Propose] commits a command. Commands are batched into log entries by priority.
+//   - [Node.Barrier] makes a following read linearizable, on any node.
+//   - [Node.Call] sends a request to the leader's [Handler], over at most one hop.
+//   - [Lead] is a callback that runs while this node is the leader.
+//   - [Node.Status] returns information for status pages.
+//
+// Nodes communicate through one TCP port, the node port. It carries Raft's traffic, join requests, and links. A link is
+// a long-lived connection that multiplexes one node's requests to another.
 //
 // # The state machine
 //
-// A log entry holds a batch of commands, framed by internal/entry; it may hold none (barriers, the leader's tick). FSM.Apply
-// returns []any, one result per command, or an error if the entry can't be applied: then the node halts, and nothing is
-// applied after it. Each result is what Propose returns to the proposer.
+// A log entry holds a batch of commands, framed by internal/entry. The batch is empty for barriers and for the
+// watchdog's entries. FSM.Apply must return a []any with one result per command, and Propose returns each result to its
+// proposer. If the entry can't be applied, FSM.Apply must return an error. The node then halts and applies no further
+// entries.
 //
 // # Outcomes
 //
-// Leadership can't be checked, only committed, so every error of Propose and Call says one of two things. If it is ErrUnknown
-// (errors.Is), the command may have been committed, or may yet be: propose the same idempotent command again, never a new
-// plan under a new id. Any other error means that it was not appended and never will be.
+// A node can prove that it is the leader only by committing an entry, so the errors of Propose and Call fall into two
+// groups. If the error wraps [ErrUnknown], the command may have been committed, or may still be. The caller should then
+// propose the same idempotent command again, never a new command with a new ID. Any other error means that the command
+// was not appended and never will be.
 //
 // # Goroutines and files
 //
-// Open opens the stores and starts Raft, whose goroutines it owns; Run owns all others and waits for them; Close stops Raft, then
-// closes transport and stores. A store that fails once stays failed: Run returns the error, nothing is acknowledged
-// after it, and the process is expected to end. The same goes for a leader that can't commit for ten seconds.
+// Open opens the stores and starts Raft and its goroutines. [Node.Run] owns all other goroutines and waits for them.
+// [Node.Close] stops Raft, and then closes the transport and the stores.
+//
+// A store failure is permanent. The node acknowledges nothing after it, Run returns the error, and the process is
+// expected to exit. The same applies to a leader that can't commit for ten seconds.
 package cluster

@@ -5,31 +5,31 @@ import (
 	"fmt"
 )
 
-// Sentinels, to be asked for with errors.Is.
+// Sentinel errors. Test for them with errors.Is.
 var (
-	// ErrNotLeader says that the node did not lead and that nothing was appended or handled. errors.As with
-	// *NotLeaderError gives the leader, if it is known.
+	// ErrNotLeader means that the node was not the leader, and that nothing was appended or handled. Use errors.As with
+	// *NotLeaderError to get the leader, if it is known.
 	ErrNotLeader = errors.New("not the leader")
-	// ErrUnknown says that the outcome is not known: the command may be committed already, later, or never.
+	// ErrUnknown means that the outcome is unknown. The command may be committed already, later, or never.
 	ErrUnknown = errors.New("outcome unknown")
-	// ErrClosed says that the node is closed or closing and that nothing was appended or handled.
+	// ErrClosed means that the node is closed or closing, and that nothing was appended or handled.
 	ErrClosed = errors.New("node closed")
-	// ErrTooLarge says that the commands or the payload exceed what one entry or frame may hold.
+	// ErrTooLarge means that a command or payload does not fit in one log entry or frame.
 	ErrTooLarge = errors.New("too large")
-	// ErrNoSuccessor says that no follower with fresh contact could take leadership over; nothing was changed.
+	// ErrNoSuccessor means that no reachable, up-to-date follower could take over leadership. Nothing was changed.
 	ErrNoSuccessor = errors.New("no follower can take over")
-	// ErrStore is in the chain of every error of Run and Open that comes from the log, the stable store or a snapshot.
+	// ErrStore is wrapped by every error from Run and Open that is caused by the log, the stable store or a snapshot.
 	ErrStore = errors.New("store failed")
-	// ErrStalled is in the chain of Run's error when the watchdog ended the node.
+	// ErrStalled is wrapped by Run's error if the watchdog stopped the node.
 	ErrStalled = errors.New("node stalled")
-	// ErrHalted is in the chain of Run's error when the state machine refused an entry.
+	// ErrHalted is wrapped by Run's error if the state machine could not apply an entry.
 	ErrHalted = errors.New("state machine halted")
 )
 
-// NotLeaderError is ErrNotLeader with what is known of the leader.
+// NotLeaderError is an ErrNotLeader that also identifies the current leader, if it is known.
 type NotLeaderError struct {
 	LeaderID   string // empty if unknown
-	LeaderAddr string // of its node port; empty if unknown
+	LeaderAddr string // address of the leader's node port; empty if unknown
 }
 
 func (e *NotLeaderError) Error() string {
@@ -42,14 +42,15 @@ func (e *NotLeaderError) Error() string {
 // Is makes errors.Is(err, ErrNotLeader) true.
 func (e *NotLeaderError) Is(target error) bool { return target == ErrNotLeader }
 
-// handlerError is an error that the leader's Handler returned on another node: only its text crosses the link, and the
-// sentinels of this package, which arrive as themselves. What a caller must tell apart belongs into the answer's bytes.
+// handlerError is an error that a handler returned on another node. Only the text of such an error crosses the link,
+// except that ErrUnknown, ErrNotLeader, ErrClosed and ErrTooLarge are preserved. A handler must encode any other error
+// that its caller needs to recognize in the response payload.
 type handlerError struct{ Text string }
 
 func (e *handlerError) Error() string { return e.Text }
 
-// unknown wraps a cause as ErrUnknown.
-func unknown(cause error) error {
+// wrapUnknown wraps cause in ErrUnknown, unless it already wraps ErrUnknown.
+func wrapUnknown(cause error) error {
 	if errors.Is(cause, ErrUnknown) {
 		return cause
 	}

@@ -9,13 +9,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestAloneLeadsAndCommits(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newRig(t, "a")
-		r.startAll()
-		defer r.stopAll()
-		r.leader()
-		result, err := r.nodes["a"].Propose(t.Context(), Normal, []byte("x"))
+func TestSingleNodeCommits(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc := newTestCluster(t, "a")
+		tc.startAll()
+		defer tc.stopAll()
+		tc.waitForLeader()
+		result, err := tc.nodes["a"].Propose(t.Context(), Normal, []byte("x"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -26,46 +26,46 @@ func TestAloneLeadsAndCommits(t *testing.T) {
 }
 
 func TestThreeNodesReplicate(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, leader := three(t, nil)
-		defer r.stopAll()
+	runInBubble(t, func(t *testing.T) {
+		tc, leader := startThreeNodes(t, nil)
+		defer tc.stopAll()
 		for i := range 50 {
-			r.propose(leader, line(i))
+			tc.mustPropose(leader, testLine(i))
 		}
-		lines := r.sameEverywhere()
-		if len(lines) != 50 || lines[0] != line(0) || lines[49] != line(49) {
+		lines := tc.waitForConvergence()
+		if len(lines) != 50 || lines[0] != testLine(0) || lines[49] != testLine(49) {
 			t.Fatalf("lines = %q", lines)
 		}
 	})
 }
 
-func TestFailoverKeepsWhatWasAcked(t *testing.T) {
-	cuts := map[string]func(r *rig, leader string){
-		"both ways":       func(r *rig, leader string) { r.net.Isolate(leader, r.ids...) },
-		"to the others":   func(r *rig, leader string) { cutOneWay(r, leader, true) },
-		"from the others": func(r *rig, leader string) { cutOneWay(r, leader, false) },
-		"stopped":         func(r *rig, leader string) { r.net.Pause(leader) },
-		"crashed":         func(r *rig, leader string) { r.crash(leader) },
+func TestFailoverKeepsAckedCommands(t *testing.T) {
+	faults := map[string]func(tc *testCluster, leader string){
+		"both ways":       func(tc *testCluster, leader string) { tc.net.Isolate(leader, tc.ids...) },
+		"to the others":   func(tc *testCluster, leader string) { cutOneWay(tc, leader, true) },
+		"from the others": func(tc *testCluster, leader string) { cutOneWay(tc, leader, false) },
+		"stopped":         func(tc *testCluster, leader string) { tc.net.Pause(leader) },
+		"crashed":         func(tc *testCluster, leader string) { tc.crash(leader) },
 	}
-	for name, cut := range cuts {
+	for name, inject := range faults {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				r, old := three(t, nil)
-				defer r.stopAll()
-				r.propose(old, "before")
-				cut(r, old)
-				begun := time.Now()
-				next := r.leader(old)
-				if d := time.Since(begun); d > 5*time.Second {
+			runInBubble(t, func(t *testing.T) {
+				tc, oldLeader := startThreeNodes(t, nil)
+				defer tc.stopAll()
+				tc.mustPropose(oldLeader, "before")
+				inject(tc, oldLeader)
+				start := time.Now()
+				next := tc.waitForLeader(oldLeader)
+				if d := time.Since(start); d > 5*time.Second {
 					t.Errorf("failover took %v", d)
 				}
-				r.propose(next, "after")
-				r.net.Resume(old)
-				r.net.HealAll()
-				if r.nodes[old].Node == nil {
-					r.start(old)
+				tc.mustPropose(next, "after")
+				tc.net.Resume(oldLeader)
+				tc.net.HealAll()
+				if tc.nodes[oldLeader].Node == nil {
+					tc.start(oldLeader)
 				}
-				lines := r.sameEverywhere()
+				lines := tc.waitForConvergence()
 				if len(lines) != 2 || lines[0] != "before" || lines[1] != "after" {
 					t.Fatalf("lines = %q", lines)
 				}
@@ -74,52 +74,52 @@ func TestFailoverKeepsWhatWasAcked(t *testing.T) {
 	}
 }
 
-func cutOneWay(r *rig, leader string, from bool) {
-	for _, other := range r.others(leader) {
-		if from {
-			r.net.Cut(leader, other)
+func cutOneWay(tc *testCluster, leader string, outbound bool) {
+	for _, other := range tc.otherIDs(leader) {
+		if outbound {
+			tc.net.Cut(leader, other)
 		} else {
-			r.net.Cut(other, leader)
+			tc.net.Cut(other, leader)
 		}
 	}
 }
 
-// A leader that was cut off may have taken commands that were then overwritten, or that the next leader committed. What it
-// must never do is say ErrNotLeader of a command that commits, or nil of one that doesn't.
-func TestOutcomesOfACutOffLeaderAreHonest(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, old := three(t, nil)
-		defer r.stopAll()
+// Commands that a partitioned leader accepted may be overwritten, or committed by the next leader. Propose must never
+// return ErrNotLeader for a command that commits, or nil for one that doesn't.
+func TestProposeErrorsOnPartitionedLeader(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, oldLeader := startThreeNodes(t, nil)
+		defer tc.stopAll()
 		errs := make(map[string]chan error)
 		propose := func(cmd string) {
 			done := make(chan error, 1)
 			errs[cmd] = done
 			go func() {
-				_, err := r.nodes[old].Propose(within(5*time.Second), Normal, []byte(cmd))
+				_, err := tc.nodes[oldLeader].Propose(ctxCanceledAfter(5*time.Second), Normal, []byte(cmd))
 				done <- err
 			}()
 		}
-		r.net.Isolate(old, r.ids...)
+		tc.net.Isolate(oldLeader, tc.ids...)
 		for i := range 20 {
-			propose(line(i))
+			propose(testLine(i))
 			time.Sleep(50 * time.Millisecond)
 		}
-		next := r.leader(old)
-		r.propose(next, "after")
-		r.net.HealAll()
+		next := tc.waitForLeader(oldLeader)
+		tc.mustPropose(next, "after")
+		tc.net.HealAll()
 		time.Sleep(10 * time.Second)
-		r.sameEverywhere()
-		unknowns, refused := 0, 0
+		tc.waitForConvergence()
+		unknowns, rejected := 0, 0
 		for cmd, done := range errs {
 			err := <-done
-			count := r.nodes[next].fsm.has(cmd)
+			count := tc.nodes[next].fsm.count(cmd)
 			switch {
 			case err == nil:
 				t.Errorf("%s was acked without a majority", cmd)
 			case errors.Is(err, ErrUnknown):
 				unknowns++
 			case errors.Is(err, ErrNotLeader):
-				refused++
+				rejected++
 				if count != 0 {
 					t.Errorf("%s was refused and committed %d times", cmd, count)
 				}
@@ -127,39 +127,39 @@ func TestOutcomesOfACutOffLeaderAreHonest(t *testing.T) {
 				t.Errorf("%s: %v", cmd, err)
 			}
 		}
-		if unknowns == 0 || refused == 0 {
-			t.Fatalf("%d unknown, %d refused: the test met only one of the two", unknowns, refused)
+		if unknowns == 0 || rejected == 0 {
+			t.Fatalf("%d unknown, %d refused: the test met only one of the two", unknowns, rejected)
 		}
 	})
 }
 
-// An entry that reached a follower before the leader lost its majority is committed by the next leader: "unknown" is the
-// only honest answer.
-func TestUnknownMayCommit(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, old := three(t, nil)
-		defer r.stopAll()
-		cutOneWay(r, old, false) // the entry goes out, no acknowledgement comes back
-		_, err := r.nodes[old].Propose(within(10*time.Second), Normal, []byte("lost and found"))
+// An entry that reached a follower before the leader lost its majority is committed by the next leader. So Propose must
+// return ErrUnknown for it.
+func TestProposeUnknownOutcomeMayCommit(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, oldLeader := startThreeNodes(t, nil)
+		defer tc.stopAll()
+		cutOneWay(tc, oldLeader, false) // the entry is sent, but no acknowledgment arrives
+		_, err := tc.nodes[oldLeader].Propose(ctxCanceledAfter(10*time.Second), Normal, []byte("lost and found"))
 		if !errors.Is(err, ErrUnknown) {
 			t.Fatalf("propose: %v, want ErrUnknown", err)
 		}
-		next := r.leader(old)
-		r.propose(next, "after")
-		r.net.HealAll()
-		r.sameEverywhere()
-		if n := r.nodes[next].fsm.has("lost and found"); n != 1 {
+		next := tc.waitForLeader(oldLeader)
+		tc.mustPropose(next, "after")
+		tc.net.HealAll()
+		tc.waitForConvergence()
+		if n := tc.nodes[next].fsm.count("lost and found"); n != 1 {
 			t.Fatalf("committed %d times, want once", n)
 		}
 	})
 }
 
-func TestFollowerRefusesAndNamesTheLeader(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, leader := three(t, nil)
-		defer r.stopAll()
+func TestProposeOnFollowerReturnsLeader(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, leader := startThreeNodes(t, nil)
+		defer tc.stopAll()
 		time.Sleep(time.Second)
-		_, err := r.nodes[r.follower(leader)].Propose(t.Context(), Normal, []byte("x"))
+		_, err := tc.nodes[tc.anyFollower(leader)].Propose(t.Context(), Normal, []byte("x"))
 		var notLeader *NotLeaderError
 		if !errors.As(err, &notLeader) || !errors.Is(err, ErrNotLeader) {
 			t.Fatalf("propose on a follower: %v", err)
@@ -170,36 +170,36 @@ func TestFollowerRefusesAndNamesTheLeader(t *testing.T) {
 	})
 }
 
-func TestAbandonedBeforeItWasTakenIsNeverAppended(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+func TestProposeCanceledInQueueIsNotAppended(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
 		logs := map[string]*faultyLog{}
-		r := newRig(t, "a")
-		r.prepare = faulty(logs)
-		r.startAll()
-		defer r.stopAll()
-		r.leader()
-		release := hang(logs["a"])
-		n := r.nodes["a"]
-		// Three fill what may be in flight and Raft's hands; those that come later wait in the queue.
+		tc := newTestCluster(t, "a")
+		tc.configure = withFaultyLogs(logs)
+		tc.startAll()
+		defer tc.stopAll()
+		tc.waitForLeader()
+		release := blockWrites(logs["a"])
+		n := tc.nodes["a"]
+		// Three full entries use up the in-flight limit, so later proposals stay in the queue.
 		for i := range 3 {
 			go n.Propose(context.Background(), Normal, make([]byte, MaxCommand-i))
 			time.Sleep(10 * time.Millisecond)
 		}
-		_, err := n.Propose(within(time.Second), Normal, []byte("given up"))
+		_, err := n.Propose(ctxCanceledAfter(time.Second), Normal, []byte("given up"))
 		if errors.Is(err, ErrUnknown) || !errors.Is(err, context.Canceled) {
 			t.Fatalf("propose: %v, want the context's error and nothing unknown", err)
 		}
 		release()
-		r.propose("a", "later")
-		if n.fsm.has("given up") != 0 {
+		tc.mustPropose("a", "later")
+		if n.fsm.count("given up") != 0 {
 			t.Fatal("a command that was given up while it waited was appended")
 		}
 	})
 }
 
-// hang makes a log's writes wait until the returned function is called.
-func hang(log *faultyLog) (release func()) {
+// blockWrites makes writes to log block until the returned function is called.
+func blockWrites(log *faultyLog) (release func()) {
 	gate := make(chan struct{})
-	log.set(func([]*raft.Log) error { <-gate; return nil }, nil)
-	return func() { log.set(nil, nil); close(gate) }
+	log.setHooks(func([]*raft.Log) error { <-gate; return nil }, nil)
+	return func() { log.setHooks(nil, nil); close(gate) }
 }

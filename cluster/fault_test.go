@@ -12,53 +12,53 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestLeaderWithAHungDiskEndsAndAnotherTakesOver(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+func TestWatchdogStopsLeaderWithHungDisk(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
 		logs := map[string]*faultyLog{}
-		r, old := three(t, faulty(logs))
-		defer r.stopAll()
-		r.propose(old, "before")
-		release := hang(logs[old])
-		begun := time.Now()
-		n := r.nodes[old]
-		<-n.ended
+		tc, oldLeader := startThreeNodes(t, withFaultyLogs(logs))
+		defer tc.stopAll()
+		tc.mustPropose(oldLeader, "before")
+		release := blockWrites(logs[oldLeader])
+		start := time.Now()
+		n := tc.nodes[oldLeader]
+		<-n.done
 		if !errors.Is(n.err, ErrStalled) {
 			t.Fatalf("Run: %v, want ErrStalled", n.err)
 		}
-		if d := time.Since(begun); d < 9*time.Second || d > 20*time.Second {
+		if d := time.Since(start); d < 9*time.Second || d > 20*time.Second {
 			t.Errorf("it took %v", d)
 		}
-		// What else of the process waits for that disk may keep it from ending: the others don't wait for it.
-		r.propose(r.leader(old), "after")
+		// The hung disk may keep the process from exiting. The other nodes must elect a new leader regardless.
+		tc.mustPropose(tc.waitForLeader(oldLeader), "after")
 		release()
-		r.stop(old)
+		tc.stop(oldLeader)
 	})
 }
 
-func TestFollowerWithAHungDiskEnds(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+func TestWatchdogStopsFollowerWithHungDisk(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
 		logs := map[string]*faultyLog{}
-		r, leader := three(t, faulty(logs))
-		defer r.stopAll()
-		id := r.follower(leader)
-		release := hang(logs[id])
-		n := r.nodes[id]
-		<-n.ended
+		tc, leader := startThreeNodes(t, withFaultyLogs(logs))
+		defer tc.stopAll()
+		id := tc.anyFollower(leader)
+		release := blockWrites(logs[id])
+		n := tc.nodes[id]
+		<-n.done
 		if !errors.Is(n.err, ErrStalled) {
 			t.Fatalf("Run: %v, want ErrStalled", n.err)
 		}
 		release()
-		r.stop(id)
-		r.propose(leader, "after")
+		tc.stop(id)
+		tc.mustPropose(leader, "after")
 	})
 }
 
-// A burst that fills the queue for a moment does not cost the watchdog its tick for good.
-func TestBurstDoesNotEndAnIdleLeader(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, n, log := alone(t)
-		defer r.stopAll()
-		release := hang(log)
+// A burst that briefly fills the queue must not permanently stop the watchdog's empty entries.
+func TestWatchdogToleratesFullQueue(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, n, log := startSingleNode(t)
+		defer tc.stopAll()
+		release := blockWrites(log)
 		var burst sync.WaitGroup
 		for range 40 {
 			burst.Go(func() { _, _ = n.Propose(t.Context(), High, make([]byte, 200<<10)) })
@@ -73,27 +73,27 @@ func TestBurstDoesNotEndAnIdleLeader(t *testing.T) {
 	})
 }
 
-func TestHungStateMachineEndsTheNode(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, n, _ := alone(t)
+func TestWatchdogStopsHungStateMachine(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, n, _ := startSingleNode(t)
 		gate := make(chan struct{})
 		n.fsm.mu.Lock()
 		n.fsm.block = gate
 		n.fsm.mu.Unlock()
-		<-n.ended
+		<-n.done
 		if !errors.Is(n.err, ErrStalled) {
 			t.Fatalf("Run: %v, want ErrStalled", n.err)
 		}
 		close(gate)
-		r.stop("a")
+		tc.stop("a")
 	})
 }
 
-// An entry may take longer than the watchdog waits, as long as the state machine gets on with it.
-func TestLongEntryIsNoStall(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, n, _ := alone(t)
-		defer r.stopAll()
+// An entry may take longer than the watchdog's limit, as long as the state machine reports progress.
+func TestWatchdogToleratesLongApply(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, n, _ := startSingleNode(t)
+		defer tc.stopAll()
 		gate := make(chan struct{})
 		n.fsm.mu.Lock()
 		n.fsm.block = gate
@@ -113,14 +113,13 @@ func TestLongEntryIsNoStall(t *testing.T) {
 	})
 }
 
-// A slow disk is not a hung one.
-func TestSlowDiskIsNoStall(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, n, log := alone(t)
-		defer r.stopAll()
-		log.set(func([]*raft.Log) error { time.Sleep(4 * time.Second); return nil }, nil)
+func TestWatchdogToleratesSlowDisk(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, n, log := startSingleNode(t)
+		defer tc.stopAll()
+		log.setHooks(func([]*raft.Log) error { time.Sleep(4 * time.Second); return nil }, nil)
 		for i := range 20 {
-			if _, err := n.Propose(t.Context(), Normal, []byte(line(i))); err != nil {
+			if _, err := n.Propose(t.Context(), Normal, []byte(testLine(i))); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -130,45 +129,45 @@ func TestSlowDiskIsNoStall(t *testing.T) {
 	})
 }
 
-func TestStoreErrorEndsTheNodeAndNothingIsAckedAfterIt(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+func TestLogStoreErrorStopsNodeAndAcks(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
 		logs := map[string]*faultyLog{}
-		r, old := three(t, faulty(logs))
-		defer r.stopAll()
-		r.propose(old, "before")
+		tc, oldLeader := startThreeNodes(t, withFaultyLogs(logs))
+		defer tc.stopAll()
+		tc.mustPropose(oldLeader, "before")
 		failures := 0
-		logs[old].set(func([]*raft.Log) error {
+		logs[oldLeader].setHooks(func([]*raft.Log) error {
 			failures++
 			if failures == 1 {
 				return syscall.EIO
 			}
-			return nil // as bbolt does: the next sync "succeeds"
+			return nil // like bbolt, whose next sync appears to succeed
 		}, nil)
-		n := r.nodes[old]
-		_, err := n.Propose(within(5*time.Second), Normal, []byte("during"))
+		n := tc.nodes[oldLeader]
+		_, err := n.Propose(ctxCanceledAfter(5*time.Second), Normal, []byte("during"))
 		if !errors.Is(err, ErrUnknown) {
 			t.Errorf("propose: %v, want ErrUnknown", err)
 		}
-		<-n.ended
+		<-n.done
 		if !errors.Is(n.err, ErrStore) || !errors.Is(n.err, syscall.EIO) {
 			t.Fatalf("Run: %v, want ErrStore and its cause", n.err)
 		}
-		if _, err := n.Propose(within(5*time.Second), Normal, []byte("after")); err == nil {
+		if _, err := n.Propose(ctxCanceledAfter(5*time.Second), Normal, []byte("after")); err == nil {
 			t.Error("a node that failed acked a command")
 		}
 		if failures != 1 {
 			t.Errorf("the store was written %d times after its failure", failures-1)
 		}
-		r.stop(old)
-		r.propose(r.leader(old), "by another")
+		tc.stop(oldLeader)
+		tc.mustPropose(tc.waitForLeader(oldLeader), "by another")
 	})
 }
 
-func TestStableStoreErrorEndsTheNode(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		broken := &brokenStable{}
-		r := newRig(t, "a", "b", "c")
-		r.prepare = func(id string, cfg *Config) {
+func TestStableStoreErrorStopsNode(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		broken := &faultyStableStore{}
+		tc := newTestCluster(t, "a", "b", "c")
+		tc.configure = func(id string, cfg *Config) {
 			if id == "a" {
 				cfg.WrapStableStore = func(inner raft.StableStore) raft.StableStore {
 					broken.StableStore = inner
@@ -176,181 +175,183 @@ func TestStableStoreErrorEndsTheNode(t *testing.T) {
 				}
 			}
 		}
-		r.startAll()
-		defer r.stopAll()
-		r.leader()
+		tc.startAll()
+		defer tc.stopAll()
+		tc.waitForLeader()
 		time.Sleep(3 * time.Second)
 		broken.fail.Store(true)
-		crashed := r.leader()
+		crashed := tc.waitForLeader()
 		if crashed == "a" {
-			if err := r.nodes["a"].TransferLeadership(t.Context()); err != nil {
+			if err := tc.nodes["a"].TransferLeadership(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			crashed = r.leader("a")
+			crashed = tc.waitForLeader("a")
 		}
-		r.crash(crashed) // the next election has a store its vote, or its term, where Raft itself would panic
+		// The next election makes node a store its vote or term. Raft would panic on that write's error.
+		tc.crash(crashed)
 		time.Sleep(5 * time.Second)
-		<-r.nodes["a"].ended
-		if err := r.nodes["a"].err; !errors.Is(err, ErrStore) || !errors.Is(err, syscall.EIO) {
+		<-tc.nodes["a"].done
+		if err := tc.nodes["a"].err; !errors.Is(err, ErrStore) || !errors.Is(err, syscall.EIO) {
 			t.Fatalf("Run: %v, want ErrStore", err)
 		}
-		r.stop("a")
-		r.start(crashed)
-		r.propose(r.leader("a"), "served")
+		tc.stop("a")
+		tc.start(crashed)
+		tc.mustPropose(tc.waitForLeader("a"), "served")
 	})
 }
 
-func TestFlippedBitIsFoundAtStart(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newRig(t, "a")
-		r.startAll()
-		r.leader()
-		r.propose("a", "the original")
-		r.stop("a")
-		r.prepare = func(_ string, cfg *Config) {
+func TestOpenDetectsFlippedBit(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc := newTestCluster(t, "a")
+		tc.startAll()
+		tc.waitForLeader()
+		tc.mustPropose("a", "the original")
+		tc.stop("a")
+		tc.configure = func(_ string, cfg *Config) {
 			cfg.WrapLogStore = func(inner raft.LogStore) raft.LogStore {
-				return &faultyLog{LogStore: inner, get: flip}
+				return &faultyLog{LogStore: inner, onGet: flipBit}
 			}
 		}
-		_, err := Open(r.config("a"))
+		_, err := Open(tc.config("a"))
 		if !errors.Is(err, ErrStore) {
 			t.Fatalf("Open: %v, want ErrStore", err)
 		}
 	})
 }
 
-// flip changes one bit of every entry that holds commands.
-func flip(log *raft.Log) {
+// flipBit flips one bit in log if it contains commands.
+func flipBit(log *raft.Log) {
 	if log.Type == raft.LogCommand && len(log.Data) > 3 {
 		log.Data[3] ^= 4
 	}
 }
 
-// A leader that reads an entry back for a follower must not send it what its disk made of it.
+// A leader that reads a corrupt entry from its disk must not replicate it.
 func TestFlippedBitIsNotSentToFollowers(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
 		logs := map[string]*faultyLog{}
-		r, leader := three(t, faulty(logs))
-		defer r.stopAll()
-		late := r.follower(leader)
-		r.crash(late)
+		tc, leader := startThreeNodes(t, withFaultyLogs(logs))
+		defer tc.stopAll()
+		lagging := tc.anyFollower(leader)
+		tc.crash(lagging)
 		for i := range 20 {
-			r.propose(leader, line(i))
+			tc.mustPropose(leader, testLine(i))
 		}
-		n := r.nodes[leader]
-		n.stores.cache.drop(0, 1<<60)
-		logs[leader].set(nil, flip)
-		r.start(late)
-		<-n.ended
+		n := tc.nodes[leader]
+		n.store.cache.deleteRange(0, 1<<60)
+		logs[leader].setHooks(nil, flipBit)
+		tc.start(lagging)
+		<-n.done
 		if !errors.Is(n.err, ErrStore) {
 			t.Fatalf("Run: %v, want ErrStore", n.err)
 		}
-		r.stop(leader)
-		r.propose(r.leader(leader), "by another")
-		lines := r.sameEverywhere()
+		tc.stop(leader)
+		tc.mustPropose(tc.waitForLeader(leader), "by another")
+		lines := tc.waitForConvergence()
 		for i := range 20 {
-			if lines[i] != line(i) {
+			if lines[i] != testLine(i) {
 				t.Fatalf("line %d = %q", i, lines[i])
 			}
 		}
 	})
 }
 
-func TestStateMachineThatRefusesAnEntryHalts(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, n, _ := alone(t)
-		if _, err := n.Propose(within(time.Second), Normal, []byte("halt")); !errors.Is(err, ErrUnknown) {
+func TestApplyErrorHaltsNode(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, n, _ := startSingleNode(t)
+		if _, err := n.Propose(ctxCanceledAfter(time.Second), Normal, []byte("halt")); !errors.Is(err, ErrUnknown) {
 			t.Errorf("propose: %v, want ErrUnknown", err)
 		}
-		<-n.ended
+		<-n.done
 		if !errors.Is(n.err, ErrHalted) {
 			t.Fatalf("Run: %v, want ErrHalted", n.err)
 		}
 		if err := n.raft.Snapshot().Error(); err == nil {
 			t.Error("a halted state was saved")
 		}
-		r.stop("a")
-		// The entry is in the log: the node halts again, before it serves.
-		again := r.start("a")
-		<-again.ended
-		if !errors.Is(again.err, ErrHalted) {
-			t.Fatalf("after a restart: %v, want ErrHalted", again.err)
+		tc.stop("a")
+		// The entry is still in the log, so the restarted node halts again before it serves.
+		restarted := tc.start("a")
+		<-restarted.done
+		if !errors.Is(restarted.err, ErrHalted) {
+			t.Fatalf("after a restart: %v, want ErrHalted", restarted.err)
 		}
-		r.stop("a")
+		tc.stop("a")
 	})
 }
 
-// A snapshot is taken when it is due, however little was applied, and one that failed is tried again.
-func TestSnapshotWhenDue(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newRig(t, "a")
-		r.prepare = func(_ string, cfg *Config) {
-			cfg.FSM = &journal{refuse: 1}
+// SnapshotDue triggers a snapshot regardless of how much was applied, and a failed snapshot is retried.
+func TestSnapshotDueTriggersAndRetries(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc := newTestCluster(t, "a")
+		tc.configure = func(_ string, cfg *Config) {
+			cfg.FSM = &testFSM{failSnapshots: 1}
 			cfg.SnapshotDue = func(since time.Duration) bool { return since >= time.Minute }
 		}
-		n := r.start("a")
-		defer r.stop("a")
+		n := tc.start("a")
+		defer tc.stop("a")
 		time.Sleep(59 * time.Second)
-		if n.fsm.refuses() != 1 {
+		if n.fsm.snapshotFailuresLeft() != 1 {
 			t.Error("a snapshot was taken early")
 		}
 		time.Sleep(3 * time.Second)
-		if n.fsm.refuses() != 0 || n.memory.holdsSnapshot() {
+		if n.fsm.snapshotFailuresLeft() != 0 || n.memory.hasSnapshot() {
 			t.Error("none was tried")
 		}
-		time.Sleep(snapshotRetry)
-		if !n.memory.holdsSnapshot() {
+		time.Sleep(snapshotRetryDelay)
+		if !n.memory.hasSnapshot() {
 			t.Error("it was not tried again")
 		}
 	})
 }
 
-// Power is lost while writes hang: what was acked is there, what was not is unknown and may be gone.
-func TestPowerLossKeepsWhatWasAcked(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, n, log := alone(t)
+// Power fails while writes are blocked. Acknowledged commands must survive, and the blocked ones must not be
+// acknowledged.
+func TestPowerLossKeepsAckedCommands(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, n, log := startSingleNode(t)
 		for i := range 30 {
-			r.propose("a", line(i))
+			tc.mustPropose("a", testLine(i))
 		}
-		lost := errors.New("power lost")
+		powerErr := errors.New("power lost")
 		gate := make(chan struct{})
-		log.set(func([]*raft.Log) error { <-gate; return lost }, nil)
+		log.setHooks(func([]*raft.Log) error { <-gate; return powerErr }, nil)
 		errs := make(chan error, 5)
 		for i := range 5 {
 			go func() {
-				_, err := n.Propose(context.Background(), Normal, []byte(line(100+i)))
+				_, err := n.Propose(context.Background(), Normal, []byte(testLine(100+i)))
 				errs <- err
 			}()
 		}
 		time.Sleep(time.Second)
 		close(gate)
-		<-n.ended
-		r.stop("a")
+		<-n.done
+		tc.stop("a")
 		for range 5 {
 			if err := <-errs; err == nil {
 				t.Error("a command was acked that was never written")
 			}
 		}
-		r.start("a")
-		defer r.stopAll()
-		r.leader()
-		if _, err := r.nodes["a"].Barrier(within(5 * time.Second)); err != nil {
+		tc.start("a")
+		defer tc.stopAll()
+		tc.waitForLeader()
+		if _, err := tc.nodes["a"].Barrier(ctxCanceledAfter(5 * time.Second)); err != nil {
 			t.Fatal(err)
 		}
-		lines := r.nodes["a"].fsm.lines()
-		if len(lines) != 30 || lines[29] != line(29) {
+		lines := tc.nodes["a"].fsm.lines()
+		if len(lines) != 30 || lines[29] != testLine(29) {
 			t.Fatalf("%d lines", len(lines))
 		}
 	})
 }
 
-// brokenStable is a stable store whose writes can be made to fail.
-type brokenStable struct {
+// faultyStableStore is a stable store whose writes can be made to fail.
+type faultyStableStore struct {
 	raft.StableStore
 	fail atomic.Bool
 }
 
-func (b *brokenStable) Set(key, value []byte) error {
+func (b *faultyStableStore) Set(key, value []byte) error {
 	if b.fail.Load() {
 		return syscall.EIO
 	}

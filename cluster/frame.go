@@ -14,109 +14,115 @@ import (
 	"time"
 )
 
-// MaxPayload is the largest payload of a Call and of its answer, in bytes.
+// MaxPayload is the maximum size in bytes of the request or response payload of a Call.
 const MaxPayload = 1 << 20
 
-// frameType says what a frame on the link is.
+// frameType identifies the purpose of a frame.
 type frameType uint8
 
 const (
-	frameRequest frameType = 1 + iota // for the leader's Handler
-	frameBarrier                      // commit a barrier, answer its index
-	framePeer                         // answer this node's term and how far its log reaches
-	frameCancel                       // the request with this id is no longer waited for
-	frameAnswer                       // payload: status, then what it says
-	framePing                         // keeps the link alive; answered with the same
-	frameAsk                          // for this very node's PeerHandler, whether it leads or not
-	frameJoin                         // an application to be a member, for the leader
+	frameCall        frameType = 1 + iota // request for the leader's Handler
+	frameBarrier                          // request to commit a barrier and return its index
+	frameLogPosition                      // request for the receiver's term and last log index
+	frameCancel                           // cancels the request with the same id
+	frameResponse                         // response; the payload is a status byte followed by the body
+	framePing                             // keepalive; the server responds with a ping
+	framePeerCall                         // request for the PeerHandler of the receiver, leader or not
+	frameJoin                             // a JoinRequest
 )
 
-// frameHead is length (of what follows it), type, priority, kind, id.
-const frameHead = 4 + 3 + 8
+// frameHeaderSize is the size of a frame's header: 4 bytes for the length of the rest of the frame, 1 byte each for the
+// type, priority and kind, and 8 bytes for the id.
+const frameHeaderSize = 4 + 3 + 8
 
-var errFrame = errors.New("malformed frame")
+var errMalformedFrame = errors.New("malformed frame")
 
-// frame is one message on the link.
+// frame is one message on a link or join connection.
 type frame struct {
 	typ     frameType
 	prio    Priority
 	kind    byte
 	id      uint64
 	payload []byte
-	claim   *atomic.Int32 // the call that it belongs to: waiting → taken by the writer; nil = always written
+	// callState points to the state of the call that sent this frame. The writer sends the frame only if it can change
+	// the state from stateQueued to stateSent. If callState is nil, the frame is always sent.
+	callState *atomic.Int32
 }
 
-func (f *frame) append(dst []byte) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(frameHead-4+len(f.payload)))
+func (f *frame) appendTo(dst []byte) []byte {
+	dst = binary.BigEndian.AppendUint32(dst, uint32(frameHeaderSize-4+len(f.payload)))
 	dst = append(dst, byte(f.typ), byte(f.prio), f.kind)
 	dst = binary.BigEndian.AppendUint64(dst, f.id)
 	return append(dst, f.payload...)
 }
 
-// readFrame reads one frame. Its error is io.EOF only between frames; one that wraps errFrame is the peer's fault.
+// readFrame reads one frame. It returns io.EOF only at a frame boundary. An error that wraps errMalformedFrame means
+// that the peer violated the protocol.
 func readFrame(r *bufio.Reader) (*frame, error) {
-	var head [frameHead]byte
-	if _, err := io.ReadFull(r, head[:4]); err != nil {
+	var header [frameHeaderSize]byte
+	if _, err := io.ReadFull(r, header[:4]); err != nil {
 		return nil, err
 	}
-	size := binary.BigEndian.Uint32(head[:4])
-	if size < frameHead-4 || size > frameHead-4+MaxPayload+1 {
-		return nil, fmt.Errorf("%w: length %d", errFrame, size)
+	size := binary.BigEndian.Uint32(header[:4])
+	if size < frameHeaderSize-4 || size > frameHeaderSize-4+MaxPayload+1 {
+		return nil, fmt.Errorf("%w: length %d", errMalformedFrame, size)
 	}
-	if _, err := io.ReadFull(r, head[4:]); err != nil {
-		return nil, noEOF(err)
+	if _, err := io.ReadFull(r, header[4:]); err != nil {
+		return nil, unexpectedEOF(err)
 	}
-	f := &frame{typ: frameType(head[4]), prio: Priority(head[5]), kind: head[6], id: binary.BigEndian.Uint64(head[7:])}
-	if f.typ == 0 || f.typ > frameJoin || f.prio >= priorities {
-		return nil, fmt.Errorf("%w: type %d, priority %d", errFrame, f.typ, f.prio)
+	f := &frame{typ: frameType(header[4]), prio: Priority(header[5]), kind: header[6], id: binary.BigEndian.Uint64(header[7:])}
+	if f.typ == 0 || f.typ > frameJoin || f.prio >= numPriorities {
+		return nil, fmt.Errorf("%w: type %d, priority %d", errMalformedFrame, f.typ, f.prio)
 	}
-	f.payload = make([]byte, size-(frameHead-4))
+	f.payload = make([]byte, size-(frameHeaderSize-4))
 	if _, err := io.ReadFull(r, f.payload); err != nil {
-		return nil, noEOF(err)
+		return nil, unexpectedEOF(err)
 	}
 	return f, nil
 }
 
-func noEOF(err error) error {
+func unexpectedEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
 	}
 	return err
 }
 
-// writeChunk is how many bytes of frames are gathered for one write; an urgent frame waits for one write at most.
-const writeChunk = 64 << 10
+// writeBatchSize is the number of bytes of frames that are batched into one write. A high-priority frame waits for at
+// most one such write.
+const writeBatchSize = 64 << 10
 
-// outbox is what waits to be written on one connection, the most urgent first. Its length is bounded by the windows of
-// those who fill it.
-type outbox struct {
+// sendQueue holds the frames that wait to be written to one connection, in priority order. It needs no size limit,
+// because maxOpenRequests limits its producers.
+type sendQueue struct {
 	wake chan struct{}
 
 	mu     sync.Mutex // guards queues
-	queues [priorities][]*frame
+	queues [numPriorities][]*frame
 }
 
-func newOutbox() *outbox { return &outbox{wake: make(chan struct{}, 1)} }
+func newSendQueue() *sendQueue { return &sendQueue{wake: make(chan struct{}, 1)} }
 
-func (o *outbox) put(f *frame) {
-	o.mu.Lock()
-	o.queues[f.prio] = append(o.queues[f.prio], f)
-	o.mu.Unlock()
-	tryPut(o.wake)
+func (q *sendQueue) push(f *frame) {
+	q.mu.Lock()
+	q.queues[f.prio] = append(q.queues[f.prio], f)
+	q.mu.Unlock()
+	trySend(q.wake)
 }
 
-// write sends what is put in until ctx ends or the connection breaks, and a ping at each tick of idle, which may be nil.
-func (o *outbox) write(ctx context.Context, conn net.Conn, idle <-chan time.Time) {
-	buf := make([]byte, 0, writeChunk)
+// writeLoop writes queued frames to conn until ctx ends or a write fails. It also sends a ping on each tick of
+// pingTicks, which may be nil.
+func (q *sendQueue) writeLoop(ctx context.Context, conn net.Conn, pingTicks <-chan time.Time) {
+	buf := make([]byte, 0, writeBatchSize)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-o.wake:
-		case <-idle:
-			o.put(&frame{typ: framePing, prio: High})
+		case <-q.wake:
+		case <-pingTicks:
+			q.push(&frame{typ: framePing, prio: High})
 		}
-		for buf = o.gather(buf[:0]); len(buf) > 0; buf = o.gather(buf[:0]) {
+		for buf = q.appendBatch(buf[:0]); len(buf) > 0; buf = q.appendBatch(buf[:0]) {
 			if _, err := conn.Write(buf); err != nil {
 				return
 			}
@@ -124,43 +130,44 @@ func (o *outbox) write(ctx context.Context, conn net.Conn, idle <-chan time.Time
 	}
 }
 
-// gather encodes waiting frames into buf up to the size of one write, without those whose callers have gone.
-func (o *outbox) gather(buf []byte) []byte {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for prio := range o.queues {
-		for len(o.queues[prio]) > 0 && len(buf) < writeChunk {
-			f := o.queues[prio][0]
-			o.queues[prio][0] = nil
-			o.queues[prio] = o.queues[prio][1:]
-			if f.claim == nil || f.claim.CompareAndSwap(waiting, taken) {
-				buf = f.append(buf)
+// appendBatch dequeues frames and appends their encoding to buf until it holds writeBatchSize bytes. It drops the
+// frames of abandoned calls.
+func (q *sendQueue) appendBatch(buf []byte) []byte {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for prio := range q.queues {
+		for len(q.queues[prio]) > 0 && len(buf) < writeBatchSize {
+			f := q.queues[prio][0]
+			q.queues[prio][0] = nil
+			q.queues[prio] = q.queues[prio][1:]
+			if f.callState == nil || f.callState.CompareAndSwap(stateQueued, stateSent) {
+				buf = f.appendTo(buf)
 			}
 		}
 	}
 	return buf
 }
 
-// Statuses: the first byte of an answer's payload.
+// Status codes, sent as the first byte of a response payload.
 const (
 	statusOK byte = iota
 	statusNotLeader
 	statusUnknown
 	statusClosed
 	statusTooLarge
-	statusHandler // an error of the Handler's own; its text follows
+	statusHandlerError // any other error from the handler, followed by its text
 )
 
-// encodeAnswer turns a handler's outcome into an answer's payload.
-func encodeAnswer(answer []byte, err error) []byte {
+// encodeResponse encodes a handler's result or error as a response payload.
+func encodeResponse(body []byte, err error) []byte {
 	var notLeader *NotLeaderError
 	switch {
-	case err == nil && len(answer) > MaxPayload:
+	case err == nil && len(body) > MaxPayload:
 		return append([]byte{statusUnknown}, "answer too large"...)
 	case err == nil:
-		return append([]byte{statusOK}, answer...)
+		return append([]byte{statusOK}, body...)
 	case errors.Is(err, ErrUnknown):
-		return append([]byte{statusUnknown}, cut(err.Error())...)
+		return append([]byte{statusUnknown}, truncateErrorText(err.Error())...)
 	case errors.As(err, &notLeader):
 		return append([]byte{statusNotLeader}, notLeader.LeaderID+"\x00"+notLeader.LeaderAddr...)
 	case errors.Is(err, ErrNotLeader):
@@ -168,19 +175,18 @@ func encodeAnswer(answer []byte, err error) []byte {
 	case errors.Is(err, ErrClosed):
 		return []byte{statusClosed}
 	case errors.Is(err, ErrTooLarge):
-		return append([]byte{statusTooLarge}, cut(err.Error())...)
+		return append([]byte{statusTooLarge}, truncateErrorText(err.Error())...)
 	default:
-		return append([]byte{statusHandler}, cut(err.Error())...)
+		return append([]byte{statusHandlerError}, truncateErrorText(err.Error())...)
 	}
 }
 
-// cut bounds an error's text.
-func cut(text string) string { return text[:min(len(text), 4096)] }
+func truncateErrorText(text string) string { return text[:min(len(text), 4096)] }
 
-// decodeAnswer is encodeAnswer backwards.
-func decodeAnswer(payload []byte) ([]byte, error) {
+// decodeResponse is the inverse of encodeResponse.
+func decodeResponse(payload []byte) ([]byte, error) {
 	if len(payload) == 0 {
-		return nil, unknown(fmt.Errorf("%w: empty answer", errFrame))
+		return nil, wrapUnknown(fmt.Errorf("%w: empty answer", errMalformedFrame))
 	}
 	body := payload[1:]
 	switch payload[0] {
@@ -193,7 +199,7 @@ func decodeAnswer(payload []byte) ([]byte, error) {
 		return nil, ErrClosed
 	case statusTooLarge:
 		return nil, fmt.Errorf("%w, says the leader: %s", ErrTooLarge, body)
-	case statusHandler:
+	case statusHandlerError:
 		return nil, &handlerError{Text: string(body)}
 	default:
 		return nil, fmt.Errorf("%w, says the leader: %s", ErrUnknown, body)

@@ -8,15 +8,15 @@ import (
 	"testing"
 )
 
-func TestFramesComeBack(t *testing.T) {
+func TestFrameRoundTrip(t *testing.T) {
 	frames := []*frame{
-		{typ: frameRequest, prio: Low, kind: 7, id: 1 << 60, payload: []byte("x")},
+		{typ: frameCall, prio: Low, kind: 7, id: 1 << 60, payload: []byte("x")},
 		{typ: framePing},
-		{typ: frameAnswer, prio: High, payload: make([]byte, MaxPayload+1)},
+		{typ: frameResponse, prio: High, payload: make([]byte, MaxPayload+1)},
 	}
 	var stream []byte
 	for _, f := range frames {
-		stream = f.append(stream)
+		stream = f.appendTo(stream)
 	}
 	r := bufio.NewReader(bytes.NewReader(stream))
 	for i, want := range frames {
@@ -33,45 +33,45 @@ func TestFramesComeBack(t *testing.T) {
 	}
 }
 
-func TestAnswersComeBack(t *testing.T) {
+func TestResponseRoundTrip(t *testing.T) {
 	errs := map[string]struct {
 		err  error
 		want error
 	}{
-		"unknown":    {unknown(io.EOF), ErrUnknown},
+		"unknown":    {wrapUnknown(io.EOF), ErrUnknown},
 		"not leader": {&NotLeaderError{}, ErrNotLeader},
 		"bare":       {ErrNotLeader, ErrNotLeader},
 		"closed":     {ErrClosed, ErrClosed},
 		"too large":  {ErrTooLarge, ErrTooLarge},
-		// What is both is unknown: the other word would promise too much.
-		"unknown not leader": {unknown(&NotLeaderError{}), ErrUnknown},
+		// An error that is both must stay ErrUnknown, because ErrNotLeader would promise that nothing happened.
+		"unknown not leader": {wrapUnknown(&NotLeaderError{}), ErrUnknown},
 	}
 	for name, tt := range errs {
-		if _, err := decodeAnswer(encodeAnswer(nil, tt.err)); !errors.Is(err, tt.want) {
+		if _, err := decodeResponse(encodeResponse(nil, tt.err)); !errors.Is(err, tt.want) {
 			t.Errorf("%s came back as %v", name, err)
 		}
 	}
 	var leader *NotLeaderError
-	_, err := decodeAnswer(encodeAnswer(nil, &NotLeaderError{LeaderID: "n", LeaderAddr: "h:1"}))
+	_, err := decodeResponse(encodeResponse(nil, &NotLeaderError{LeaderID: "n", LeaderAddr: "h:1"}))
 	if !errors.As(err, &leader) || *leader != (NotLeaderError{"n", "h:1"}) {
 		t.Errorf("the leader came back as %v", err)
 	}
-	if _, err := decodeAnswer(encodeAnswer(make([]byte, MaxPayload+1), nil)); !errors.Is(err, ErrUnknown) {
+	if _, err := decodeResponse(encodeResponse(make([]byte, MaxPayload+1), nil)); !errors.Is(err, ErrUnknown) {
 		t.Errorf("an answer too large for a frame: %v, want ErrUnknown", err)
 	}
 }
 
 func FuzzReadFrame(f *testing.F) {
-	f.Add((&frame{typ: frameRequest, prio: Low, kind: 7, id: 3, payload: []byte("x")}).append(nil))
-	f.Add((&frame{typ: framePing}).append(nil)[:9])
+	f.Add((&frame{typ: frameCall, prio: Low, kind: 7, id: 3, payload: []byte("x")}).appendTo(nil))
+	f.Add((&frame{typ: framePing}).appendTo(nil)[:9])
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff})
 	f.Fuzz(func(t *testing.T, data []byte) {
 		got, err := readFrame(bufio.NewReader(bytes.NewReader(data)))
 		if err != nil {
 			return
 		}
-		if again := got.append(nil); !bytes.Equal(again, data[:len(again)]) {
-			t.Fatalf("a frame has two encodings: %x, %x", again, data)
+		if encoded := got.appendTo(nil); !bytes.Equal(encoded, data[:len(encoded)]) {
+			t.Fatalf("a frame has two encodings: %x, %x", encoded, data)
 		}
 	})
 }
@@ -86,13 +86,13 @@ func FuzzPreface(f *testing.F) {
 	})
 }
 
-func FuzzAnswer(f *testing.F) {
+func FuzzDecodeResponse(f *testing.F) {
 	f.Add([]byte{statusNotLeader, 'a', 0, 'b'})
 	f.Add([]byte{statusOK})
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if answer, err := decodeAnswer(data); err == nil && (len(data) == 0 || data[0] != statusOK || !bytes.Equal(answer, data[1:])) {
-			t.Fatalf("%x was taken for the answer %x", data, answer)
+		if body, err := decodeResponse(data); err == nil && (len(data) == 0 || data[0] != statusOK || !bytes.Equal(body, data[1:])) {
+			t.Fatalf("%x was taken for the answer %x", data, body)
 		}
 	})
 }

@@ -24,22 +24,22 @@ import (
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
-// journal is a state machine that keeps every command in order. The command "halt" is one that it can't apply.
-type journal struct {
-	mu      sync.Mutex // guards what follows
-	Lines   []string
-	Index   uint64
-	entries []int // commands per entry since Open
-	block   chan struct{}
-	refuse  int // so many snapshots fail
+// testFSM is a state machine that records every command in order. It fails to apply the command "halt".
+type testFSM struct {
+	mu            sync.Mutex // guards the fields below
+	Lines         []string
+	Index         uint64
+	batchSizes    []int // number of commands in each non-empty entry since Open
+	block         chan struct{}
+	failSnapshots int // number of upcoming snapshots that fail
 
 	worked atomic.Uint64
 }
 
-func (j *journal) Apply(log *raft.Log) any {
-	j.mu.Lock()
-	block := j.block
-	j.mu.Unlock()
+func (f *testFSM) Apply(log *raft.Log) any {
+	f.mu.Lock()
+	block := f.block
+	f.mu.Unlock()
 	if block != nil {
 		<-block
 	}
@@ -47,165 +47,166 @@ func (j *journal) Apply(log *raft.Log) any {
 	if err != nil {
 		return err
 	}
-	j.mu.Lock()
-	defer j.mu.Unlock()
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	results := make([]any, len(cmds))
 	for i, cmd := range cmds {
 		if string(cmd) == "halt" {
 			return errors.New("unknown command")
 		}
-		j.Lines = append(j.Lines, string(cmd))
-		results[i] = len(j.Lines)
+		f.Lines = append(f.Lines, string(cmd))
+		results[i] = len(f.Lines)
 	}
-	j.Index = log.Index
+	f.Index = log.Index
 	if len(cmds) > 0 {
-		j.entries = append(j.entries, len(cmds))
+		f.batchSizes = append(f.batchSizes, len(cmds))
 	}
 	return results
 }
 
-func (j *journal) Snapshot() (raft.FSMSnapshot, error) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.refuse > 0 {
-		j.refuse--
+func (f *testFSM) Snapshot() (raft.FSMSnapshot, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.failSnapshots > 0 {
+		f.failSnapshots--
 		return nil, errors.New("no snapshot")
 	}
-	data, err := json.Marshal(j)
-	return journalSnapshot(data), err
+	data, err := json.Marshal(f)
+	return testSnapshot(data), err
 }
 
-func (j *journal) Restore(r io.ReadCloser) error {
-	var next journal
+func (f *testFSM) Restore(r io.ReadCloser) error {
+	var next testFSM
 	if err := json.NewDecoder(r).Decode(&next); err != nil {
 		return err
 	}
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.Lines, j.Index = next.Lines, next.Index
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.Lines, f.Index = next.Lines, next.Index
 	return nil
 }
 
-func (j *journal) AppliedIndex() uint64 {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.Index
+func (f *testFSM) AppliedIndex() uint64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.Index
 }
 
-func (j *journal) Worked() uint64 { return j.worked.Load() }
+func (f *testFSM) Worked() uint64 { return f.worked.Load() }
 
-func (j *journal) lines() []string {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return append([]string(nil), j.Lines...)
+func (f *testFSM) lines() []string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return append([]string(nil), f.Lines...)
 }
 
-func (j *journal) refuses() int {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.refuse
+func (f *testFSM) snapshotFailuresLeft() int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.failSnapshots
 }
 
-func (j *journal) has(line string) int {
-	count := 0
-	for _, l := range j.lines() {
+func (f *testFSM) count(line string) int {
+	n := 0
+	for _, l := range f.lines() {
 		if l == line {
-			count++
+			n++
 		}
 	}
-	return count
+	return n
 }
 
-type journalSnapshot []byte
+type testSnapshot []byte
 
-func (s journalSnapshot) Persist(sink raft.SnapshotSink) error {
+func (s testSnapshot) Persist(sink raft.SnapshotSink) error {
 	_, err := sink.Write(s)
 	return errors.Join(err, sink.Close())
 }
-func (journalSnapshot) Release() {}
+func (testSnapshot) Release() {}
 
-// rig is a cluster on one virtual network, inside a bubble.
-type rig struct {
-	t       *testing.T
-	net     *vnet.Network
-	ring    *keys.Keyring // nil = without TLS
-	ids     []string
-	prepare func(id string, cfg *Config) // changes every node's configuration
-	hosts   map[string]string            // of nodes that are not on the one with their id
+// testCluster is a cluster on a virtual network. It must be used inside a synctest bubble.
+type testCluster struct {
+	t         *testing.T
+	net       *vnet.Network
+	keyring   *keys.Keyring // nil disables TLS
+	ids       []string
+	configure func(id string, cfg *Config) // modifies each node's Config before it starts
+	hosts     map[string]string            // host by node ID; the default is the ID itself
 
-	mu    sync.Mutex // guards nodes where clients run beside faults
-	nodes map[string]*rigNode
+	mu    sync.Mutex // guards nodes in tests that run clients and faults concurrently
+	nodes map[string]*testNode
 }
 
-type rigNode struct {
+type testNode struct {
 	*Node
-	fsm    *journal
+	fsm    *testFSM
 	memory *Memory
-	ended  chan struct{} // closed when Run has returned err
+	done   chan struct{} // closed when Run has returned and err is set
 	err    error
 	cancel context.CancelFunc
 }
 
-// Call makes a request that is its own payload.
-func (n *rigNode) Call(ctx context.Context, prio Priority, kind byte, payload []byte) ([]byte, error) {
+// Call is Node.Call for requests and responses that are plain byte slices.
+func (n *testNode) Call(ctx context.Context, prio Priority, kind byte, payload []byte) ([]byte, error) {
 	got, err := n.Node.Call(ctx, prio, kind, payload, func() ([]byte, error) { return payload, nil })
-	answer, _ := got.([]byte)
-	return answer, err
+	resp, _ := got.([]byte)
+	return resp, err
 }
 
-func newRig(t *testing.T, ids ...string) *rig {
+func newTestCluster(t *testing.T, ids ...string) *testCluster {
 	t.Helper()
-	r := &rig{t: t, net: vnet.New(1), ids: ids, nodes: map[string]*rigNode{}}
+	tc := &testCluster{t: t, net: vnet.New(1), ids: ids, nodes: map[string]*testNode{}}
 	for _, id := range ids {
-		r.nodes[id] = &rigNode{memory: NewMemory()}
+		tc.nodes[id] = &testNode{memory: NewMemory()}
 	}
-	return r
+	return tc
 }
 
-// three starts a, b and c and waits for a leader.
-func three(t *testing.T, prepare func(id string, cfg *Config)) (r *rig, leader string) {
+// startThreeNodes starts the nodes a, b and c, and waits for a leader.
+func startThreeNodes(t *testing.T, configure func(id string, cfg *Config)) (tc *testCluster, leader string) {
 	t.Helper()
-	r = newRig(t, "a", "b", "c")
-	r.prepare = prepare
-	r.startAll()
-	return r, r.leader()
+	tc = newTestCluster(t, "a", "b", "c")
+	tc.configure = configure
+	tc.startAll()
+	return tc, tc.waitForLeader()
 }
 
-func (r *rig) startAll() {
-	r.t.Helper()
-	for _, id := range r.ids {
-		r.start(id)
+func (tc *testCluster) startAll() {
+	tc.t.Helper()
+	for _, id := range tc.ids {
+		tc.start(id)
 	}
 }
 
-func (r *rig) config(id string) Config {
-	r.t.Helper()
-	host := r.host(id)
-	listener, err := r.net.Host(host).Listen(8890)
+func (tc *testCluster) config(id string) Config {
+	tc.t.Helper()
+	host := tc.host(id)
+	listener, err := tc.net.Host(host).Listen(8890)
 	if err != nil {
-		r.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 	cfg := Config{
-		ID: id, ClusterID: "test", Memory: r.nodes[id].memory, FSM: &journal{},
-		Listener: listener, Dial: r.net.Host(host).Dial, Advertise: host + ":8890", Logger: testLogger(id),
+		ID: id, ClusterID: "test", Memory: tc.nodes[id].memory, FSM: &testFSM{},
+		Listener: listener, Dial: tc.net.Host(host).Dial, Advertise: host + ":8890", Logger: testLogger(id),
 	}
-	if len(r.ids) > 1 {
-		for _, peer := range r.ids {
+	if len(tc.ids) > 1 {
+		for _, peer := range tc.ids {
 			cfg.Peers = append(cfg.Peers, Peer{ID: peer, Addr: peer + ":8890"})
 		}
 	}
-	if r.ring != nil {
-		if cfg.TLS, err = r.ring.NodeTLS(id); err != nil {
-			r.t.Fatal(err)
+	if tc.keyring != nil {
+		if cfg.TLS, err = tc.keyring.NodeTLS(id); err != nil {
+			tc.t.Fatal(err)
 		}
 	}
-	if r.prepare != nil {
-		r.prepare(id, &cfg)
+	if tc.configure != nil {
+		tc.configure(id, &cfg)
 	}
 	return cfg
 }
 
-// testLogger writes to stderr if LOG is set, for a person who looks for the cause of a failure.
+// testLogger returns a logger that writes to stderr if the environment variable LOG is set, and nil otherwise. Set LOG
+// to debug a failing test.
 func testLogger(id string) *slog.Logger {
 	if os.Getenv("LOG") == "" {
 		return nil
@@ -213,89 +214,89 @@ func testLogger(id string) *slog.Logger {
 	return slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).With("node", id)
 }
 
-func (r *rig) start(id string) *rigNode {
-	r.t.Helper()
-	cfg := r.config(id)
+func (tc *testCluster) start(id string) *testNode {
+	tc.t.Helper()
+	cfg := tc.config(id)
 	node, err := Open(cfg)
 	if err != nil {
-		r.t.Fatalf("open %s: %v", id, err)
+		tc.t.Fatalf("open %s: %v", id, err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	n := &rigNode{Node: node, fsm: cfg.FSM.(*journal), memory: r.nodes[id].memory, ended: make(chan struct{}), cancel: cancel}
-	r.put(id, n)
+	n := &testNode{Node: node, fsm: cfg.FSM.(*testFSM), memory: tc.nodes[id].memory, done: make(chan struct{}), cancel: cancel}
+	tc.setNode(id, n)
 	go func() {
-		defer close(n.ended)
+		defer close(n.done)
 		n.err = node.Run(ctx)
 	}()
 	return n
 }
 
-func (r *rig) put(id string, n *rigNode) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.nodes[id] = n
+func (tc *testCluster) setNode(id string, n *testNode) {
+	tc.mu.Lock()
+	defer tc.mu.Unlock()
+	tc.nodes[id] = n
 }
 
-// stop ends a node in good order and returns what Run returned.
-func (r *rig) stop(id string) error {
-	r.t.Helper()
-	n := r.nodes[id]
+// stop shuts a node down gracefully and returns the error from Run.
+func (tc *testCluster) stop(id string) error {
+	tc.t.Helper()
+	n := tc.nodes[id]
 	if n == nil || n.Node == nil {
 		return nil
 	}
 	n.cancel()
-	<-n.ended
+	<-n.done
 	if err := n.Close(); err != nil {
-		r.t.Errorf("close %s: %v", id, err)
+		tc.t.Errorf("close %s: %v", id, err)
 	}
-	r.put(id, &rigNode{memory: n.memory, fsm: n.fsm})
+	tc.setNode(id, &testNode{memory: n.memory, fsm: n.fsm})
 	return n.err
 }
 
-// crash ends a node without notice: its network is gone first, so that it hands nothing on.
-func (r *rig) crash(id string) {
-	r.t.Helper()
-	host, others := r.host(id), r.ids
-	for _, other := range r.ids {
-		others = append(others[:len(others):len(others)], r.host(other))
+// crash simulates a node's crash. It disconnects the node before stopping it, so that it can't transfer leadership.
+func (tc *testCluster) crash(id string) {
+	tc.t.Helper()
+	host, others := tc.host(id), tc.ids
+	for _, other := range tc.ids {
+		others = append(others[:len(others):len(others)], tc.host(other))
 	}
-	r.net.Isolate(host, others...)
-	r.net.Crash(host)
-	r.stop(id)
+	tc.net.Isolate(host, others...)
+	tc.net.Crash(host)
+	tc.stop(id)
 	for _, other := range others {
-		r.net.Heal(host, other)
-		r.net.Heal(other, host)
+		tc.net.Heal(host, other)
+		tc.net.Heal(other, host)
 	}
 }
 
-func (r *rig) host(id string) string { return cmp.Or(r.hosts[id], id) }
+func (tc *testCluster) host(id string) string { return cmp.Or(tc.hosts[id], id) }
 
-func (r *rig) stopAll() {
-	r.t.Helper()
-	for _, id := range r.ids {
-		r.stop(id)
+func (tc *testCluster) stopAll() {
+	tc.t.Helper()
+	for _, id := range tc.ids {
+		tc.stop(id)
 	}
 }
 
-// within runs f with a context that ends after d.
-func within(d time.Duration) context.Context {
+// ctxCanceledAfter returns a context that is canceled after d.
+func ctxCanceledAfter(d time.Duration) context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	time.AfterFunc(d, cancel)
 	return ctx
 }
 
-// leader waits until a node serves as leader and all reachable ones know it, and returns its id.
-func (r *rig) leader(except ...string) string {
-	r.t.Helper()
+// waitForLeader waits until a node that is not in except serves as the leader, and returns its ID.
+func (tc *testCluster) waitForLeader(except ...string) string {
+	tc.t.Helper()
 	for range 2000 {
-		for id, n := range r.nodes {
+		for id, n := range tc.nodes {
 			if n.Node != nil && n.leading.Load() != nil && !contains(except, id) {
 				return id
 			}
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	r.t.Fatal("no leader within 20 s")
+	tc.t.Fatal("no leader within 20 s")
 	return ""
 }
 
@@ -308,21 +309,21 @@ func contains(list []string, s string) bool {
 	return false
 }
 
-// follower is a running node that is not the leader.
-func (r *rig) follower(leader string) string {
-	for _, id := range r.ids {
-		if id != leader && r.nodes[id].Node != nil {
+// anyFollower returns the ID of a running node other than leader.
+func (tc *testCluster) anyFollower(leader string) string {
+	for _, id := range tc.ids {
+		if id != leader && tc.nodes[id].Node != nil {
 			return id
 		}
 	}
-	r.t.Fatal("no follower")
+	tc.t.Fatal("no follower")
 	return ""
 }
 
-// others are all ids but one.
-func (r *rig) others(id string) []string {
+// otherIDs returns the IDs of all nodes except id.
+func (tc *testCluster) otherIDs(id string) []string {
 	var out []string
-	for _, other := range r.ids {
+	for _, other := range tc.ids {
 		if other != id {
 			out = append(out, other)
 		}
@@ -330,21 +331,21 @@ func (r *rig) others(id string) []string {
 	return out
 }
 
-func (r *rig) propose(id, cmd string) {
-	r.t.Helper()
-	if _, err := r.nodes[id].Propose(within(10*time.Second), Normal, []byte(cmd)); err != nil {
-		r.t.Fatalf("propose %q on %s: %v", cmd, id, err)
+func (tc *testCluster) mustPropose(id, cmd string) {
+	tc.t.Helper()
+	if _, err := tc.nodes[id].Propose(ctxCanceledAfter(10*time.Second), Normal, []byte(cmd)); err != nil {
+		tc.t.Fatalf("propose %q on %s: %v", cmd, id, err)
 	}
 }
 
-// sameEverywhere waits for all running nodes to have the same lines and returns them.
-func (r *rig) sameEverywhere() []string {
-	r.t.Helper()
+// waitForConvergence waits until all running nodes have applied the same commands, and returns them.
+func (tc *testCluster) waitForConvergence() []string {
+	tc.t.Helper()
 	var all []string
 	for range 1000 {
 		all = nil
-		for _, id := range r.ids {
-			if n := r.nodes[id]; n.Node != nil {
+		for _, id := range tc.ids {
+			if n := tc.nodes[id]; n.Node != nil {
 				all = append(all, strings.Join(n.fsm.lines(), "\n"))
 			}
 		}
@@ -357,43 +358,43 @@ func (r *rig) sameEverywhere() []string {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	r.t.Fatalf("state machines differ:\n%s", strings.Join(all, "\n---\n"))
+	tc.t.Fatalf("state machines differ:\n%s", strings.Join(all, "\n---\n"))
 	return nil
 }
 
-// holdsSnapshot says whether a snapshot was taken, or received.
-func (m *Memory) holdsSnapshot() bool {
+// hasSnapshot reports whether the node has taken or received a snapshot.
+func (m *Memory) hasSnapshot() bool {
 	list, err := m.snapshots.List()
 	return err == nil && len(list) > 0
 }
 
-// bubble runs a test in which time is the bubble's and no goroutine may be left behind.
-func bubble(t *testing.T, f func(t *testing.T)) {
+// runInBubble runs f in a synctest bubble, which uses a fake clock and detects leaked goroutines.
+func runInBubble(t *testing.T, f func(t *testing.T)) {
 	t.Helper()
 	synctest.Test(t, f)
 }
 
-// faultyLog is a log store whose calls can be made to fail, hang or lie.
+// faultyLog is a log store whose calls can be made to fail, hang or return corrupt data.
 type faultyLog struct {
 	raft.LogStore
-	mu     sync.Mutex // guards what follows
-	store  func([]*raft.Log) error
-	get    func(*raft.Log)
-	stored int
+	mu      sync.Mutex // guards the fields below
+	onStore func([]*raft.Log) error
+	onGet   func(*raft.Log)
+	stored  int
 }
 
-func (f *faultyLog) set(store func([]*raft.Log) error, get func(*raft.Log)) {
+func (f *faultyLog) setHooks(onStore func([]*raft.Log) error, onGet func(*raft.Log)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.store, f.get = store, get
+	f.onStore, f.onGet = onStore, onGet
 }
 
 func (f *faultyLog) StoreLogs(logs []*raft.Log) error {
 	f.mu.Lock()
-	store := f.store
+	onStore := f.onStore
 	f.mu.Unlock()
-	if store != nil {
-		if err := store(logs); err != nil {
+	if onStore != nil {
+		if err := onStore(logs); err != nil {
 			return err
 		}
 	}
@@ -407,16 +408,16 @@ func (f *faultyLog) GetLog(index uint64, log *raft.Log) error {
 	err := f.LogStore.GetLog(index, log)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err == nil && f.get != nil {
+	if err == nil && f.onGet != nil {
 		data := bytes.Clone(log.Data)
 		log.Data = data
-		f.get(log)
+		f.onGet(log)
 	}
 	return err
 }
 
-// faulty gives every node of a rig a faulty log.
-func faulty(logs map[string]*faultyLog) func(id string, cfg *Config) {
+// withFaultyLogs returns a configure function that wraps each node's log in a faultyLog and adds it to logs.
+func withFaultyLogs(logs map[string]*faultyLog) func(id string, cfg *Config) {
 	return func(id string, cfg *Config) {
 		cfg.WrapLogStore = func(inner raft.LogStore) raft.LogStore {
 			logs[id] = &faultyLog{LogStore: inner}
@@ -425,4 +426,4 @@ func faulty(logs map[string]*faultyLog) func(id string, cfg *Config) {
 	}
 }
 
-func line(i int) string { return fmt.Sprintf("line %04d", i) }
+func testLine(i int) string { return fmt.Sprintf("line %04d", i) }

@@ -11,74 +11,78 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// quietFor is how long a message of Raft's is not repeated: a peer that is down gives several a second.
-const quietFor = 10 * time.Second
+// logRepeatInterval is the minimum time between two identical Raft log messages. Raft logs several per second while a
+// peer is down.
+const logRepeatInterval = 10 * time.Second
 
-// raftLogger writes Raft's messages to slog, one level lower than Raft gives them: what an operator must know is logged by
-// this package, in its own terms. Errors and warnings with the same text are written once in ten seconds.
+// raftLogger adapts Raft's logger to slog. It lowers each message by one level, because this package logs the events
+// that matter to operators itself. Errors and warnings with the same text are logged at most once per
+// logRepeatInterval.
 type raftLogger struct {
-	hclog.Logger // what Raft never asks for
+	hclog.Logger // no-op implementation of the methods that Raft never calls
 
-	name string
-	out  *slog.Logger
-	args []any
-	seen *seen
+	name    string
+	out     *slog.Logger
+	args    []any
+	limiter *logLimiter
 }
 
-// seen is when each message was last written; messages are constants, so they are few.
-type seen struct {
-	mu   sync.Mutex // guards at and held
-	at   map[string]time.Time
-	held map[string]int
+// logLimiter rate-limits repeated log messages. Its maps stay small because Raft's messages are constant strings.
+type logLimiter struct {
+	mu         sync.Mutex // guards lastLogged and suppressed
+	lastLogged map[string]time.Time
+	suppressed map[string]int
 }
 
 func newRaftLogger(out *slog.Logger) *raftLogger {
-	return &raftLogger{Logger: hclog.NewNullLogger(), out: out, seen: &seen{at: map[string]time.Time{}, held: map[string]int{}}}
+	return &raftLogger{Logger: hclog.NewNullLogger(), out: out, limiter: &logLimiter{lastLogged: map[string]time.Time{}, suppressed: map[string]int{}}}
 }
 
-// due says whether a message may be written now and how many were held back since it last was.
-func (s *seen) due(msg string) (held int, ok bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+// allow reports whether msg may be logged now. If so, it also returns how many times msg was suppressed since it was
+// last logged.
+func (l *logLimiter) allow(msg string) (suppressed int, ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	now := time.Now()
-	if at, known := s.at[msg]; known && now.Sub(at) < quietFor {
-		s.held[msg]++
+	if at, known := l.lastLogged[msg]; known && now.Sub(at) < logRepeatInterval {
+		l.suppressed[msg]++
 		return 0, false
 	}
-	held = s.held[msg]
-	s.at[msg], s.held[msg] = now, 0
-	return held, true
+	suppressed = l.suppressed[msg]
+	l.lastLogged[msg], l.suppressed[msg] = now, 0
+	return suppressed, true
 }
 
-var quieter = map[hclog.Level]slog.Level{
+var slogLevels = map[hclog.Level]slog.Level{
 	hclog.Error: slog.LevelWarn,
 	hclog.Warn:  slog.LevelInfo,
 	hclog.Info:  slog.LevelDebug,
 }
 
 func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
-	to, ok := quieter[level]
-	if !ok || !l.out.Enabled(context.Background(), to) {
+	slogLevel, ok := slogLevels[level]
+	if !ok || !l.out.Enabled(context.Background(), slogLevel) {
 		return
 	}
 	args = append(slices.Clone(l.args), args...)
-	if to > slog.LevelDebug {
-		held, due := l.seen.due(msg)
-		if !due {
+	if slogLevel > slog.LevelDebug {
+		suppressed, allowed := l.limiter.allow(msg)
+		if !allowed {
 			return
 		}
-		if held > 0 {
-			args = append(args, "repeated", held)
+		if suppressed > 0 {
+			args = append(args, "repeated", suppressed)
 		}
 	}
 	if l.name != "" {
 		msg = l.name + ": " + msg
 	}
-	l.out.Log(context.Background(), to, msg, plain(args)...)
+	l.out.Log(context.Background(), slogLevel, msg, convertLogArgs(args)...)
 }
 
-// plain turns hclog's deferred formats into text and its "error" key into ours.
-func plain(args []any) []any {
+// convertLogArgs formats hclog's lazy format values as strings, and renames the key "error" to "err". It modifies args
+// in place.
+func convertLogArgs(args []any) []any {
 	for i, arg := range args {
 		if f, ok := arg.(hclog.Format); ok && len(f) > 0 {
 			args[i] = fmt.Sprintf(fmt.Sprint(f[0]), f[1:]...)
@@ -97,15 +101,15 @@ func (l *raftLogger) Warn(msg string, args ...any)  { l.Log(hclog.Warn, msg, arg
 func (l *raftLogger) Error(msg string, args ...any) { l.Log(hclog.Error, msg, args...) }
 
 func (l *raftLogger) With(args ...any) hclog.Logger {
-	with := *l
-	with.args = append(slices.Clone(l.args), args...)
-	return &with
+	child := *l
+	child.args = append(slices.Clone(l.args), args...)
+	return &child
 }
 
 func (l *raftLogger) Named(name string) hclog.Logger {
-	named := *l
-	if named.name = name; l.name != "" {
-		named.name = l.name + "." + name
+	child := *l
+	if child.name = name; l.name != "" {
+		child.name = l.name + "." + name
 	}
-	return &named
+	return &child
 }

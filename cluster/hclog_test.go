@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-func logTo(out *bytes.Buffer, level slog.Level) hclog.Logger {
+func newBufferLogger(out *bytes.Buffer, level slog.Level) hclog.Logger {
 	return newRaftLogger(slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: level, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
 		if a.Key == slog.TimeKey {
 			return slog.Attr{}
@@ -19,9 +19,9 @@ func logTo(out *bytes.Buffer, level slog.Level) hclog.Logger {
 	}})))
 }
 
-func TestRaftsMessagesAreQuieterAndInOurWords(t *testing.T) {
+func TestRaftLoggerLowersLevelsAndConvertsArgs(t *testing.T) {
 	var out bytes.Buffer
-	l := logTo(&out, slog.LevelDebug)
+	l := newBufferLogger(&out, slog.LevelDebug)
 	l.Error("store it", "error", "no space", "servers", hclog.Fmt("%+v", []int{1, 2}))
 	l.Warn("slow")
 	l.Info("chatter")
@@ -37,10 +37,10 @@ level=DEBUG msg="transport: dialed" peer=b
 	}
 }
 
-func TestRepeatedMessagesAreHeldBack(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+func TestRaftLoggerSuppressesRepeats(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
 		var out bytes.Buffer
-		l := logTo(&out, slog.LevelInfo)
+		l := newBufferLogger(&out, slog.LevelInfo)
 		for range 50 {
 			l.Named("transport").Error("peer is down")
 			time.Sleep(500 * time.Millisecond)

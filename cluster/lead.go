@@ -10,14 +10,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// leadership is one stretch of leading, from the barrier on.
+// leadership is one period in which this node serves as the leader. It starts when the node's barrier is committed.
 type leadership struct {
-	ctx  context.Context // ends with the leadership
+	ctx  context.Context // canceled when the leadership ends
 	term uint64
 }
 
-// leadLoop runs the leader's work while this node leads. Raft's signal coalesces: two gains can arrive without the loss
-// between them, so any signal ends the work and a gain begins it anew.
+// leadLoop starts and stops the leader's work as this node gains and loses leadership. Raft's LeaderCh coalesces
+// signals, so two gains can arrive without the loss between them. Every signal therefore stops the work, and a gain
+// restarts it.
 func (n *Node) leadLoop(ctx context.Context) error {
 	var group sync.WaitGroup
 	stop := func() {}
@@ -42,33 +43,34 @@ func (n *Node) leadLoop(ctx context.Context) error {
 	}
 }
 
-// lead takes over and does the leader's work until ctx ends. The barrier comes first: before it, what earlier leaders
-// committed may be missing here, and whether this node leads at all is not known.
+// lead commits a barrier and then runs the leader's work until ctx ends. Before the barrier, this node may not have
+// applied all entries of earlier leaders, and may not even be the leader.
 func (n *Node) lead(ctx context.Context) {
-	begun := time.Now()
-	out, err := n.proposeBarrier(ctx)
+	start := time.Now()
+	barrier, err := n.proposeBarrier(ctx)
 	if err == nil {
-		n.log.Info("leadership gained", "term", out.term, "index", out.index, "dur", time.Since(begun))
-		err = n.work(ctx, out.term)
+		n.log.Info("leadership gained", "term", barrier.term, "index", barrier.index, "dur", time.Since(start))
+		err = n.serveAsLeader(ctx, barrier.term)
 	}
 	if err == nil || ctx.Err() != nil || n.raft.State() != raft.Leader {
-		return // Raft's signal is on its way, or has been seen
+		return // leadLoop has received, or will receive, Raft's signal
 	}
-	n.handOn(ctx, err)
+	n.transferOrFail(ctx, err)
 }
 
-// work calls Lead and has requests handled meanwhile. It returns nil only if ctx has ended.
-func (n *Node) work(ctx context.Context, term uint64) error {
+// serveAsLeader enables Config.Handler, reconciles the membership, and runs Config.Lead. It returns nil only if ctx has
+// ended.
+func (n *Node) serveAsLeader(ctx context.Context, term uint64) error {
 	n.leading.Store(&leadership{ctx: ctx, term: term})
 	n.metrics.leading.Set(1)
 	defer n.metrics.leading.Set(0)
 	defer n.leading.Store(nil)
-	n.leaderWatch.notify() // requests that wait for a leader find it here now
+	n.leaderChange.notify() // wake the requests that wait for a leader
 	ctx, cancel := context.WithCancel(ctx)
 	var group sync.WaitGroup
 	defer group.Wait()
 	defer cancel()
-	group.Go(func() { n.settle(ctx) })
+	group.Go(func() { n.reconcileLoop(ctx) })
 	if n.cfg.Lead == nil {
 		<-ctx.Done()
 		return nil
@@ -83,62 +85,64 @@ func (n *Node) work(ctx context.Context, term uint64) error {
 	return fmt.Errorf("leader's work: %w", err)
 }
 
-// handOn gives leadership away because the leader's work does not run here, and ends the node if it can't: a leader that
-// does nothing is worse than none.
-func (n *Node) handOn(ctx context.Context, cause error) {
+// transferOrFail transfers leadership after the leader's work has stopped unexpectedly. If the transfer fails, it fails
+// the node, because a leader that does no work is worse than no leader.
+func (n *Node) transferOrFail(ctx context.Context, cause error) {
 	n.log.Error("leader's work ended, transferring leadership", "err", cause)
 	if err := n.TransferLeadership(ctx); err != nil && !errors.Is(err, ErrNotLeader) && ctx.Err() == nil {
 		n.fail(fmt.Errorf("%w; hand leadership on: %w", cause, err))
 	}
 }
 
-// watch tells those who wait that something may have changed.
-type watch struct {
+// notifier wakes all goroutines that wait for a change.
+type notifier struct {
 	mu sync.Mutex // guards ch
 	ch chan struct{}
 }
 
-func newWatch() *watch { return &watch{ch: make(chan struct{})} }
+func newNotifier() *notifier { return &notifier{ch: make(chan struct{})} }
 
 // changed returns a channel that is closed at the next notify.
-func (w *watch) changed() <-chan struct{} {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.ch
+func (n *notifier) changed() <-chan struct{} {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.ch
 }
 
-func (w *watch) notify() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	close(w.ch)
-	w.ch = make(chan struct{})
+func (n *notifier) notify() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	close(n.ch)
+	n.ch = make(chan struct{})
 }
 
-// observe keeps links to none but the leader, and wakes who waits for one.
-func (n *Node) observe(ctx context.Context) {
-	seen := make(chan raft.Observation, 16)
-	observer := raft.NewObserver(seen, false, func(o *raft.Observation) bool {
+// watchLeader reacts to leader changes until ctx ends. It records the election, retires the links to all nodes except
+// the new leader, and wakes the callers that wait for a leader.
+func (n *Node) watchLeader(ctx context.Context) {
+	observations := make(chan raft.Observation, 16)
+	observer := raft.NewObserver(observations, false, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.LeaderObservation)
 		return ok
 	})
 	n.raft.RegisterObserver(observer)
 	defer n.raft.DeregisterObserver(observer)
-	last := ""
+	lastLeader := ""
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-seen: // observations may be dropped, so ask for the newest
+		case <-observations:
+			// Observations may be dropped, so read the current leader from Raft below.
 		}
 		addr, id := n.raft.LeaderWithID()
 		if id != "" {
-			n.elections.note(n.raft.CurrentTerm())
+			n.elections.record(n.raft.CurrentTerm())
 		}
-		if id != "" && string(id) != last {
-			last = string(id)
-			n.links.only(last)
-			n.log.Info("leader is known", "leader", last, "addr", string(addr), "term", n.raft.CurrentTerm())
+		if id != "" && string(id) != lastLeader {
+			lastLeader = string(id)
+			n.links.retireAllExcept(lastLeader)
+			n.log.Info("leader is known", "leader", lastLeader, "addr", string(addr), "term", n.raft.CurrentTerm())
 		}
-		n.leaderWatch.notify()
+		n.leaderChange.notify()
 	}
 }

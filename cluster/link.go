@@ -11,157 +11,160 @@ import (
 	"time"
 )
 
-// window is how many requests of each priority one node may have open at another. Who wants more waits on its own
-// side, so that nothing on the link ever waits behind a slower priority.
-var window = [priorities]int{High: 2048, Normal: 512, Low: 128}
+// maxOpenRequests is the number of requests per priority that may be outstanding on one link. Further requests wait on
+// the sender's side, so that one priority never blocks another on the connection.
+var maxOpenRequests = [numPriorities]int{High: 2048, Normal: 512, Low: 128}
 
 const (
-	readBuffer = 64 << 10
-	// retireAfter is how long a link to a node that no longer leads waits for answers to what it was sent.
-	retireAfter = 250 * time.Millisecond
+	readBufferSize = 64 << 10
+	// drainTimeout is how long a retired link, such as one to a former leader, waits for outstanding responses.
+	drainTimeout = 250 * time.Millisecond
 )
 
-// errUnsent is in the error of every call that never left this node.
-var errUnsent = errors.New("not sent")
+// errNotSent is wrapped by the error of every request that never left this node.
+var errNotSent = errors.New("not sent")
 
-// link is this node's side of one long-lived connection to another node, shared by all that call it: requests go out in
-// batches, urgent ones first, and are answered in any order. run owns its goroutines.
+// link is the client side of a long-lived connection to another node, shared by all requests to that node. Requests are
+// written in batches in priority order, and responses may arrive in any order. The run method owns the link's
+// goroutines.
 type link struct {
 	peer    Member
-	port    *port
-	out     *outbox
-	slots   [priorities]chan struct{}
-	dead    chan struct{}      // closed when the link has ended
-	retired context.Context    // ends when no new calls come
-	retire  context.CancelFunc // lets the link end once it is idle, or soon
+	port    *nodePort
+	queue   *sendQueue
+	slots   [numPriorities]chan struct{}
+	done    chan struct{}      // closed when the link has ended
+	retired context.Context    // canceled when the link stops accepting calls
+	retire  context.CancelFunc // closes the link once it is idle, or after drainTimeout
 	lastID  atomic.Uint64
 
-	mu    sync.Mutex // guards calls and ended
-	calls map[uint64]*call
-	ended error
+	mu       sync.Mutex // guards calls and closeErr
+	calls    map[uint64]*pendingCall
+	closeErr error
 }
 
-// call is a request that waits for its answer.
-type call struct {
-	prio   Priority
-	state  atomic.Int32 // waiting, taken (handed to the connection), abandoned
-	done   chan struct{}
-	answer []byte
-	err    error
+// pendingCall is a request that is waiting for its response.
+type pendingCall struct {
+	prio  Priority
+	state atomic.Int32 // stateQueued, stateSent or stateAbandoned
+	done  chan struct{}
+	resp  []byte
+	err   error
 }
 
-func newLink(peer Member, p *port) *link {
-	l := &link{peer: peer, port: p, out: newOutbox(), calls: map[uint64]*call{}, dead: make(chan struct{})}
+func newLink(peer Member, p *nodePort) *link {
+	l := &link{peer: peer, port: p, queue: newSendQueue(), calls: map[uint64]*pendingCall{}, done: make(chan struct{})}
 	l.retired, l.retire = context.WithCancel(context.Background())
 	for prio := range l.slots {
-		l.slots[prio] = make(chan struct{}, window[prio])
+		l.slots[prio] = make(chan struct{}, maxOpenRequests[prio])
 	}
 	return l
 }
 
-// usable says whether new calls may use the link.
+// usable reports whether the link accepts new calls.
 func (l *link) usable() bool {
 	select {
-	case <-l.dead:
+	case <-l.done:
 		return false
 	default:
 		return l.retired.Err() == nil
 	}
 }
 
-// do sends one request and waits for its answer. An error that wraps errUnsent means that the other node never saw it.
-func (l *link) do(ctx context.Context, typ frameType, prio Priority, kind byte, payload []byte) ([]byte, error) {
+// roundTrip sends one request and waits for its response. An error that wraps errNotSent means that the other node
+// never received the request.
+func (l *link) roundTrip(ctx context.Context, typ frameType, prio Priority, kind byte, payload []byte) ([]byte, error) {
 	select {
 	case l.slots[prio] <- struct{}{}:
-	case <-l.dead:
-		return nil, fmt.Errorf("%w: link to %s: %w", errUnsent, l.peer.ID, l.endedErr())
+	case <-l.done:
+		return nil, fmt.Errorf("%w: link to %s: %w", errNotSent, l.peer.ID, l.err())
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: %w", errUnsent, ctx.Err())
+		return nil, fmt.Errorf("%w: %w", errNotSent, ctx.Err())
 	}
-	c := &call{prio: prio, done: make(chan struct{})}
+	call := &pendingCall{prio: prio, done: make(chan struct{})}
 	id := l.lastID.Add(1)
-	if err := l.register(id, c); err != nil {
+	if err := l.register(id, call); err != nil {
 		<-l.slots[prio]
 		return nil, err
 	}
-	l.out.put(&frame{typ: typ, prio: prio, kind: kind, id: id, payload: payload, claim: &c.state})
+	l.queue.push(&frame{typ: typ, prio: prio, kind: kind, id: id, payload: payload, callState: &call.state})
 	select {
-	case <-c.done:
-		return c.answer, c.err
+	case <-call.done:
+		return call.resp, call.err
 	case <-ctx.Done():
-		return l.abandon(ctx, id, c)
+		return l.abandon(ctx, id, call)
 	}
 }
 
-// abandon gives a call up. The slot of one that was sent stays taken until its answer is there: the other side counts too.
-func (l *link) abandon(ctx context.Context, id uint64, c *call) ([]byte, error) {
-	if c.state.CompareAndSwap(waiting, abandoned) {
+// abandon cancels a call whose context has ended. If the request was already sent, its slot stays in use until the
+// response arrives, because the server still counts the request as open.
+func (l *link) abandon(ctx context.Context, id uint64, call *pendingCall) ([]byte, error) {
+	if call.state.CompareAndSwap(stateQueued, stateAbandoned) {
 		if l.unregister(id) != nil {
-			<-l.slots[c.prio]
+			<-l.slots[call.prio]
 		}
-		return nil, fmt.Errorf("%w: %w", errUnsent, ctx.Err())
+		return nil, fmt.Errorf("%w: %w", errNotSent, ctx.Err())
 	}
 	select {
-	case <-c.done:
-		return c.answer, c.err
+	case <-call.done:
+		return call.resp, call.err
 	default:
 	}
-	l.out.put(&frame{typ: frameCancel, prio: High, id: id})
-	return nil, unknown(ctx.Err())
+	l.queue.push(&frame{typ: frameCancel, prio: High, id: id})
+	return nil, wrapUnknown(ctx.Err())
 }
 
-func (l *link) register(id uint64, c *call) error {
+func (l *link) register(id uint64, call *pendingCall) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.ended != nil {
-		return fmt.Errorf("%w: link to %s: %w", errUnsent, l.peer.ID, l.ended)
+	if l.closeErr != nil {
+		return fmt.Errorf("%w: link to %s: %w", errNotSent, l.peer.ID, l.closeErr)
 	}
-	l.calls[id] = c
+	l.calls[id] = call
 	return nil
 }
 
-// unregister forgets a call and returns it, or nil if somebody else did.
-func (l *link) unregister(id uint64) *call {
+// unregister removes a pending call and returns it. It returns nil if the call was already removed.
+func (l *link) unregister(id uint64) *pendingCall {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	c := l.calls[id]
+	call := l.calls[id]
 	delete(l.calls, id)
-	return c
+	return call
 }
 
-func (l *link) idle() bool {
+func (l *link) isIdle() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.calls) == 0
 }
 
-func (l *link) endedErr() error {
+func (l *link) err() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.ended
+	return l.closeErr
 }
 
-// run dials, then writes and reads until the connection breaks, ctx ends or the link is retired; then every open call
-// fails, with or without having been sent.
+// run connects and runs the link until the connection breaks, ctx ends or the link is retired. It then fails all
+// pending calls, with ErrUnknown if they were sent and errNotSent otherwise.
 func (l *link) run(ctx context.Context) {
-	err := l.talk(ctx)
+	err := l.runConn(ctx)
 	l.mu.Lock()
-	l.ended = err
+	l.closeErr = err
 	calls := l.calls
-	l.calls = map[uint64]*call{}
+	l.calls = map[uint64]*pendingCall{}
 	l.mu.Unlock()
-	close(l.dead)
-	for _, c := range calls {
-		if c.state.CompareAndSwap(waiting, abandoned) {
-			c.err = fmt.Errorf("%w: link to %s: %w", errUnsent, l.peer.ID, err)
+	close(l.done)
+	for _, call := range calls {
+		if call.state.CompareAndSwap(stateQueued, stateAbandoned) {
+			call.err = fmt.Errorf("%w: link to %s: %w", errNotSent, l.peer.ID, err)
 		} else {
-			c.err = unknown(fmt.Errorf("link to %s: %w", l.peer.ID, err))
+			call.err = wrapUnknown(fmt.Errorf("link to %s: %w", l.peer.ID, err))
 		}
-		close(c.done)
+		close(call.done)
 	}
 }
 
-func (l *link) talk(ctx context.Context) error {
+func (l *link) runConn(ctx context.Context) error {
 	conn, err := l.dial(ctx)
 	if err != nil {
 		return err
@@ -172,24 +175,25 @@ func (l *link) talk(ctx context.Context) error {
 	var group sync.WaitGroup
 	defer group.Wait()
 	defer cancel()
-	idle := time.NewTicker(l.port.timings.RPC / 4)
-	defer idle.Stop()
-	group.Go(func() { defer cancel(); l.out.write(ctx, conn, idle.C) })
-	group.Go(func() { defer cancel(); l.waitRetired(ctx) })
-	return l.read(conn)
+	pingTicker := time.NewTicker(l.port.timings.RPC / 4)
+	defer pingTicker.Stop()
+	group.Go(func() { defer cancel(); l.queue.writeLoop(ctx, conn, pingTicker.C) })
+	group.Go(func() { defer cancel(); l.waitDrained(ctx) })
+	return l.readLoop(conn)
 }
 
-// dial connects, unless the link is retired meanwhile: its calls have another node to go to.
+// dial connects to the peer. It aborts if the link is retired first, so that its calls can go to the new leader.
 func (l *link) dial(ctx context.Context) (net.Conn, error) {
 	ctx, stop := context.WithTimeout(ctx, l.port.timings.RPC)
 	defer stop()
 	defer context.AfterFunc(l.retired, stop)()
-	return l.port.connect(ctx, speakLink, l.peer.ID, l.peer.Addr)
+	return l.port.connect(ctx, connKindLink, l.peer.ID, l.peer.Addr)
 }
 
-// read hands out answers. A connection that is silent for the time limit, pings included, is given up.
-func (l *link) read(conn net.Conn) error {
-	r := bufio.NewReaderSize(conn, readBuffer)
+// readLoop delivers responses to the pending calls. It fails if no frame, not even a ping, arrives within the RPC
+// timeout.
+func (l *link) readLoop(conn net.Conn) error {
+	r := bufio.NewReaderSize(conn, readBufferSize)
 	for {
 		if err := conn.SetReadDeadline(time.Now().Add(l.port.timings.RPC)); err != nil {
 			return err
@@ -198,29 +202,30 @@ func (l *link) read(conn net.Conn) error {
 		if err != nil {
 			return err
 		}
-		if f.typ != frameAnswer {
+		if f.typ != frameResponse {
 			continue
 		}
-		if c := l.unregister(f.id); c != nil {
-			<-l.slots[c.prio]
-			c.answer, c.err = decodeAnswer(f.payload)
-			close(c.done)
+		if call := l.unregister(f.id); call != nil {
+			<-l.slots[call.prio]
+			call.resp, call.err = decodeResponse(f.payload)
+			close(call.done)
 		}
 	}
 }
 
-// waitRetired returns when the link is to end: after retirement, once nothing is open or the time is over.
-func (l *link) waitRetired(ctx context.Context) {
+// waitDrained waits until the link is retired, and then until it has no pending calls or drainTimeout has passed. It
+// returns early if ctx ends.
+func (l *link) waitDrained(ctx context.Context) {
 	select {
 	case <-l.retired.Done():
 	case <-ctx.Done():
 		return
 	}
-	over := time.After(retireAfter)
-	for !l.idle() {
+	deadline := time.After(drainTimeout)
+	for !l.isIdle() {
 		select {
-		case <-time.After(retireAfter / 25):
-		case <-over:
+		case <-time.After(drainTimeout / 25):
+		case <-deadline:
 			return
 		case <-ctx.Done():
 			return

@@ -13,91 +13,98 @@ import (
 	"github.com/syscollective/saltpeter/internal/entry"
 )
 
-// AppliedIndexer is what a state machine may offer so that a barrier on a follower that was just fed by a snapshot need not
-// wait for the next entry: the index of the last entry in its state.
+// AppliedIndexer is an optional interface for a state machine. AppliedIndex returns the index of the last entry in the
+// state. With it, a barrier on a follower that has just restored a snapshot does not have to wait for the next entry.
 type AppliedIndexer interface {
 	AppliedIndex() uint64
 }
 
-// Worker is what a state machine may offer that has entries which take longer than the watchdog waits: a number that grows while it
-// works on one.
+// Worker is an optional interface for a state machine that can take longer to apply an entry than the watchdog allows.
+// Worked returns a counter that increases while such an entry is making progress.
 type Worker interface {
 	Worked() uint64
 }
 
-// Sized is what a state machine may offer whose snapshots can be large: the bytes of the last one.
+// Sized is an optional interface for a state machine with large snapshots. SnapshotSize returns the size of the last
+// snapshot in bytes.
 type Sized interface {
 	SnapshotSize() int64
 }
 
-// machine stands between Raft and the state machine: it says how far entries were applied, counts their bytes for the
-// next snapshot and keeps a halted state machine from going on.
-type machine struct {
-	inner raft.FSM
-	fail  func(error)
-	busy  monitor
-	bytes atomic.Int64 // applied since the last snapshot
+// fsmAdapter wraps the state machine for Raft. It tracks the applied index, counts the applied bytes to trigger
+// snapshots, and applies no more entries once the state machine has halted.
+type fsmAdapter struct {
+	inner              raft.FSM
+	onFailure          func(error)
+	calls              callMonitor
+	bytesSinceSnapshot atomic.Int64
 
-	order   sync.Mutex    // held over each entry, which may take long; guards at and asked
-	at      uint64        // the last entry that was applied
-	asked   uint64        // the last one that Raft wanted applied: less than at after a start (see replay.go)
-	content atomic.Uint64 // the last one that held commands
+	// applyMu guards stateIndex and raftIndex. It is held while an entry is applied, which can take long.
+	applyMu sync.Mutex
+	// stateIndex is the index of the last entry that the state machine has applied.
+	stateIndex uint64
+	// raftIndex is the index of the last entry that Raft passed to Apply. It can be less than stateIndex after startup
+	// (see replay.go).
+	raftIndex uint64
+	// lastCommandIndex is the index of the last applied entry that contained commands.
+	lastCommandIndex atomic.Uint64
 
-	moved *watch // notified when applied grows
+	advanced *notifier // notified when applied increases
 
-	mu      sync.Mutex // guards what follows
-	asOf    time.Time  // when a leader made the entry that was applied last
-	halted  error
+	mu      sync.Mutex // guards the fields below
+	asOf    time.Time  // when a leader appended the last applied entry
+	haltErr error
 	applied uint64
 }
 
-// applied is what machine.Apply hands to the proposer.
-type applied struct {
+// applyResult is the value that fsmAdapter.Apply returns, through Raft, to the proposer.
+type applyResult struct {
 	term    uint64
 	results []any
 	err     error
 }
 
-func newMachine(inner raft.FSM, fail func(error)) *machine {
-	return &machine{inner: inner, fail: fail, moved: newWatch()}
+func newFSMAdapter(inner raft.FSM, onFailure func(error)) *fsmAdapter {
+	return &fsmAdapter{inner: inner, onFailure: onFailure, advanced: newNotifier()}
 }
 
 // Apply implements raft.FSM.
-func (m *machine) Apply(log *raft.Log) any {
-	defer m.busy.begin()()
-	m.order.Lock()
-	defer m.order.Unlock()
-	m.asked = log.Index
-	m.bytes.Add(int64(len(log.Data)))
-	if log.Index <= m.at { // replayed before Raft knew that it is committed; nobody waits for its results
-		return applied{term: log.Term}
+func (a *fsmAdapter) Apply(log *raft.Log) any {
+	defer a.calls.begin()()
+	a.applyMu.Lock()
+	defer a.applyMu.Unlock()
+	a.raftIndex = log.Index
+	a.bytesSinceSnapshot.Add(int64(len(log.Data)))
+	// The entry was already replayed at startup, and no proposer is waiting for its results.
+	if log.Index <= a.stateIndex {
+		return applyResult{term: log.Term}
 	}
-	return m.next(log)
+	return a.applyLocked(log)
 }
 
-// next applies an entry that follows the last one. m.order must be held.
-func (m *machine) next(log *raft.Log) applied {
-	if err := m.haltedErr(); err != nil {
-		return applied{term: log.Term, err: err}
+// applyLocked applies the next entry, and halts the state machine if that fails. a.applyMu must be held.
+func (a *fsmAdapter) applyLocked(log *raft.Log) applyResult {
+	if err := a.haltCause(); err != nil {
+		return applyResult{term: log.Term, err: err}
 	}
-	results, err := m.apply(log)
+	results, err := a.applyAndValidate(log)
 	if err != nil {
 		err = fmt.Errorf("%w: entry %d: %w", ErrHalted, log.Index, err)
-		m.halt(err)
-		return applied{term: log.Term, err: err}
+		a.halt(err)
+		return applyResult{term: log.Term, err: err}
 	}
-	if m.at = log.Index; len(results) > 0 {
-		m.content.Store(log.Index)
+	if a.stateIndex = log.Index; len(results) > 0 {
+		a.lastCommandIndex.Store(log.Index)
 	}
-	m.advance(log.Index)
-	m.sayAsOf(log.AppendedAt)
-	return applied{term: log.Term, results: results}
+	a.advance(log.Index)
+	a.advanceAsOf(log.AppendedAt)
+	return applyResult{term: log.Term, results: results}
 }
 
-// apply checks what the state machine returns against what the entry holds: a result in the wrong place would be
-// somebody else's.
-func (m *machine) apply(log *raft.Log) ([]any, error) {
-	switch results := m.inner.Apply(log).(type) {
+// applyAndValidate passes an entry to the state machine and checks that it returns one result per command. Otherwise a
+// proposer could receive the result of another command.
+func (a *fsmAdapter) applyAndValidate(log *raft.Log) ([]any, error) {
+	switch results := a.inner.Apply(log).(type) {
 	case error:
 		return nil, results
 	case []any:
@@ -111,92 +118,96 @@ func (m *machine) apply(log *raft.Log) ([]any, error) {
 	}
 }
 
-// Snapshot implements raft.FSM. A halted state lacks entries that Raft counts as applied, so it is never saved.
-func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
-	if err := m.haltedErr(); err != nil {
+// Snapshot implements raft.FSM. It fails if the state machine has halted, because the state then lacks entries that
+// Raft considers applied.
+func (a *fsmAdapter) Snapshot() (raft.FSMSnapshot, error) {
+	if err := a.haltCause(); err != nil {
 		return nil, err
 	}
-	m.order.Lock()
-	defer m.order.Unlock()
-	if m.asked < m.at { // Raft would take the snapshot for an older one
+	a.applyMu.Lock()
+	defer a.applyMu.Unlock()
+	// Raft would label the snapshot with an index older than its contents.
+	if a.raftIndex < a.stateIndex {
 		return nil, raft.ErrNothingNewToSnapshot
 	}
-	m.bytes.Store(0)
-	return m.inner.Snapshot()
+	a.bytesSinceSnapshot.Store(0)
+	return a.inner.Snapshot()
 }
 
 // Restore implements raft.FSM.
-func (m *machine) Restore(r io.ReadCloser) error {
-	if err := m.haltedErr(); err != nil {
+func (a *fsmAdapter) Restore(r io.ReadCloser) error {
+	if err := a.haltCause(); err != nil {
 		return err
 	}
-	m.order.Lock()
-	defer m.order.Unlock()
-	if err := m.inner.Restore(r); err != nil {
+	a.applyMu.Lock()
+	defer a.applyMu.Unlock()
+	if err := a.inner.Restore(r); err != nil {
 		return err
 	}
-	m.bytes.Store(0)
-	before := m.at
-	m.at, m.asked = 0, 0
-	if a, ok := m.inner.(AppliedIndexer); ok {
-		if m.at = a.AppliedIndex(); m.at > before { // else the state was newer, and Raft comes to these entries again
-			m.asked = m.at
+	a.bytesSinceSnapshot.Store(0)
+	before := a.stateIndex
+	a.stateIndex, a.raftIndex = 0, 0
+	if indexer, ok := a.inner.(AppliedIndexer); ok {
+		// If the index did not advance, the state machine kept a state newer than the snapshot, and Raft will pass
+		// those entries to Apply again.
+		if a.stateIndex = indexer.AppliedIndex(); a.stateIndex > before {
+			a.raftIndex = a.stateIndex
 		}
-		m.advance(m.at)
+		a.advance(a.stateIndex)
 	}
 	return nil
 }
 
-// works says whether the state machine got on with a long entry since it was last asked, whose answer it keeps in last.
-func (m *machine) works(last *uint64) bool {
-	w, ok := m.inner.(Worker)
+// madeProgress reports whether the state machine's Worked counter differs from *last, and updates *last.
+func (a *fsmAdapter) madeProgress(last *uint64) bool {
+	worker, ok := a.inner.(Worker)
 	if !ok {
 		return false
 	}
 	before := *last
-	*last = w.Worked()
+	*last = worker.Worked()
 	return *last != before
 }
 
-func (m *machine) haltedErr() error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.halted
+func (a *fsmAdapter) haltCause() error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.haltErr
 }
 
-func (m *machine) halt(err error) {
-	m.mu.Lock()
-	m.halted = err
-	m.mu.Unlock()
-	m.fail(err)
+func (a *fsmAdapter) halt(err error) {
+	a.mu.Lock()
+	a.haltErr = err
+	a.mu.Unlock()
+	a.onFailure(err)
 }
 
-func (m *machine) advance(index uint64) {
-	m.mu.Lock()
-	m.applied = max(m.applied, index)
-	m.mu.Unlock()
-	m.moved.notify()
+func (a *fsmAdapter) advance(index uint64) {
+	a.mu.Lock()
+	a.applied = max(a.applied, index)
+	a.mu.Unlock()
+	a.advanced.notify()
 }
 
-// appliedIndex is the index of the last entry that the state machine holds.
-func (m *machine) appliedIndex() uint64 {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.applied
+// appliedIndex returns the index of the last entry that the state machine has applied.
+func (a *fsmAdapter) appliedIndex() uint64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.applied
 }
 
-// wait returns once the entry with the index is applied here.
-func (m *machine) wait(ctx context.Context, index uint64) error {
+// waitApplied waits until this node has applied the entry at index.
+func (a *fsmAdapter) waitApplied(ctx context.Context, index uint64) error {
 	for {
-		moved := m.moved.changed()
-		if m.appliedIndex() >= index {
+		advanced := a.advanced.changed()
+		if a.appliedIndex() >= index {
 			return nil
 		}
-		if err := m.haltedErr(); err != nil {
+		if err := a.haltCause(); err != nil {
 			return err
 		}
 		select {
-		case <-moved:
+		case <-advanced:
 		case <-ctx.Done():
 			return fmt.Errorf("wait for entry %d: %w", index, ctx.Err())
 		}

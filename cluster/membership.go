@@ -12,40 +12,41 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Member is a node of the Raft configuration.
+// Member is a node in the Raft configuration.
 type Member struct {
 	ID     string
-	Addr   string // of its node port: where it is reached now
+	Addr   string // current address of its node port
 	Voter  bool
 	Leader bool // as far as this node knows
 	Self   bool
 }
 
-// Members are the nodes of the newest configuration in this node's log, sorted by id.
+// Members returns the nodes in the latest Raft configuration in this node's log, sorted by ID.
 func (n *Node) Members() []Member {
 	_, leader := n.raft.LeaderWithID()
 	var members []Member
 	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
-		members = append(members, Member{ID: string(s.ID), Addr: n.book.of(string(s.ID), string(s.Address)), Voter: s.Suffrage == raft.Voter,
+		members = append(members, Member{ID: string(s.ID), Addr: n.addressBook.resolve(string(s.ID), string(s.Address)), Voter: s.Suffrage == raft.Voter,
 			Leader: s.ID == leader, Self: string(s.ID) == n.cfg.ID})
 	}
 	slices.SortFunc(members, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
 	return members
 }
 
-// voucher is what a leader said of the members.
-type voucher struct {
+// membershipHint is the member list that a leader sent in response to this node's join request.
+type membershipHint struct {
 	members []string
-	index   uint64 // of its log; a node that has applied it knows better itself
+	// index is the leader's last log index at that time. The hint expires once this node has applied that entry.
+	index uint64
 }
 
-// vouch keeps what a verdict says of the members, unless it comes from a past that this node's log has left behind: from
-// what remains of a cluster that was recovered without it.
-func (n *Node) vouch(v Verdict) {
-	if v.Outcome != Admitted || v.ClusterID != n.cfg.ClusterID || v.Term < n.lastLogTerm() {
+// saveMembershipHint saves the member list from a successful join response. It ignores a response from a term older
+// than this node's last entry, which can come from a node that was left out when the cluster was recovered.
+func (n *Node) saveMembershipHint(resp Verdict) {
+	if resp.Outcome != Admitted || resp.ClusterID != n.cfg.ClusterID || resp.Term < n.lastLogTerm() {
 		return
 	}
-	n.vouched.Store(&voucher{members: v.Members, index: v.Index})
+	n.membershipHint.Store(&membershipHint{members: resp.Members, index: resp.Index})
 }
 
 func (n *Node) lastLogTerm() uint64 {
@@ -56,27 +57,30 @@ func (n *Node) lastLogTerm() uint64 {
 	return term
 }
 
-// takes says whether another node of this cluster may send entries, ask for votes and forward here: members may. This node's own
-// configuration can be outdated, and then must not keep out the leader that would bring the newer one. So every node may while
-// this one is not in it itself (it has a snapshot from before its admission), and so may those for which a leader has vouched
-// (all members were replaced while this node was down).
-func (n *Node) takes(id string) bool {
-	self := false
+// acceptsPeer reports whether node id of this cluster may open Raft and link connections to this node. Members always
+// may.
+//
+// This node's Raft configuration can be outdated, and must not lock out the leader that would update it. So there are
+// two exceptions. Any node is accepted while this node is missing from its own configuration, as after restoring a
+// snapshot from before it joined. Nodes in the membership hint are also accepted, in case all other members were
+// replaced while this node was down.
+func (n *Node) acceptsPeer(id string) bool {
+	hasSelf := false
 	for _, m := range n.Members() {
 		if m.ID == id {
 			return true
 		}
-		self = self || m.Self
+		hasSelf = hasSelf || m.Self
 	}
-	if !self && n.cfg.ClusterID != "" {
+	if !hasSelf && n.cfg.ClusterID != "" {
 		return true
 	}
-	v := n.vouched.Load()
-	return v != nil && n.machine.appliedIndex() < v.index && slices.Contains(v.members, id)
+	hint := n.membershipHint.Load()
+	return hint != nil && n.fsmAdapter.appliedIndex() < hint.index && slices.Contains(hint.members, id)
 }
 
-// staticConfiguration is the configuration of a fresh data directory: exactly the peers, or this node alone. Every peer
-// must be started with the same list: they agree on it because it is entry 1 of every log.
+// staticConfiguration returns the initial Raft configuration for a new data directory: c.Peers, or only this node if
+// there are none. All peers must be started with the same list, because it becomes the first entry of every log.
 func (c *Config) staticConfiguration() (raft.Configuration, error) {
 	peers := c.Peers
 	if len(peers) == 0 {
@@ -84,7 +88,7 @@ func (c *Config) staticConfiguration() (raft.Configuration, error) {
 	}
 	var conf raft.Configuration
 	var errs []error
-	self := false
+	hasSelf := false
 	for _, p := range peers {
 		for _, s := range conf.Servers {
 			if string(s.ID) == p.ID || string(s.Address) == p.Addr {
@@ -92,22 +96,23 @@ func (c *Config) staticConfiguration() (raft.Configuration, error) {
 			}
 		}
 		if p.ID == c.ID {
-			self = true
+			hasSelf = true
 			if p.Addr != c.Advertise {
 				errs = append(errs, fmt.Errorf("peer %s at %s: this node advertises %s", p.ID, p.Addr, c.Advertise))
 			}
 		}
 		conf.Servers = append(conf.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(p.ID), Address: raft.ServerAddress(p.Addr)})
 	}
-	if !self {
+	if !hasSelf {
 		errs = append(errs, fmt.Errorf("node %s is not among the peers", c.ID))
 	}
 	slices.SortFunc(conf.Servers, func(a, b raft.Server) int { return cmp.Compare(a.ID, b.ID) })
 	return conf, errors.Join(errs...)
 }
 
-// warnOfOtherPeers says so if the static peers are not those of the log, which are active.
-func (n *Node) warnOfOtherPeers(given raft.Configuration) {
+// warnIfPeersDiffer logs a warning if the static peers differ from the Raft configuration in the log, which takes
+// precedence.
+func (n *Node) warnIfPeersDiffer(given raft.Configuration) {
 	if len(n.cfg.Peers) == 0 {
 		return
 	}
@@ -121,57 +126,64 @@ func (n *Node) warnOfOtherPeers(given raft.Configuration) {
 	}
 }
 
-// Status is what a status page shows of a node.
+// Status describes a node for status pages.
 type Status struct {
 	ID, Name, ClusterID string
 	State               string // leader, follower, candidate or shutdown
-	Serving             bool   // the leader's work runs here
+	Serving             bool   // whether this node is running the leader's work
 	Term                uint64
 	LeaderID            string // empty if unknown
 	LeaderAddr          string
-	LastIndex           uint64 // of the log
+	LastIndex           uint64 // last index of the log
 	CommitIndex         uint64
-	AppliedIndex        uint64        // of the state machine
-	ContactAge          time.Duration // see LeaderContact
+	AppliedIndex        uint64        // last index that the state machine has applied
+	ContactAge          time.Duration // see Node.LeaderContact
 	ContactKnown        bool
-	AsOf                time.Time // when a leader made the entry that was applied last, by its clock; zero if that is not known
-	Members             []Member
-	Silent              string // why Raft does not speak: its address is not confirmed; see moved.go
-	Err                 error  // what failed the node
+	// AsOf is when a leader appended the last applied entry, by that leader's clock. It is zero if unknown.
+	AsOf    time.Time
+	Members []Member
+	// Silent explains why Raft traffic is blocked until this node's address is confirmed (see address_change.go). It is
+	// empty if the traffic is not blocked.
+	Silent string
+	// Err is the error that made the node fail, if any.
+	Err error
 }
 
-var stateWords = map[raft.RaftState]string{
+var raftStateNames = map[raft.RaftState]string{
 	raft.Leader: "leader", raft.Follower: "follower", raft.Candidate: "candidate", raft.Shutdown: "shutdown",
 }
 
-// Status says how the node is. Nothing may be decided on it: leadership can't be checked, only committed.
+// Status returns the node's current status. It is only for display and must not be used for decisions, because only a
+// committed entry proves leadership.
 func (n *Node) Status() Status {
 	addr, leader := n.raft.LeaderWithID()
 	age, known := n.LeaderContact()
 	return Status{
 		ID: n.cfg.ID, Name: n.cfg.Name, ClusterID: n.cfg.ClusterID,
-		State: stateWords[n.raft.State()], Serving: n.leading.Load() != nil, Term: n.raft.CurrentTerm(),
+		State: raftStateNames[n.raft.State()], Serving: n.leading.Load() != nil, Term: n.raft.CurrentTerm(),
 		LeaderID: string(leader), LeaderAddr: string(addr),
-		LastIndex: n.raft.LastIndex(), CommitIndex: n.raft.CommitIndex(), AppliedIndex: n.machine.appliedIndex(),
-		ContactAge: age, ContactKnown: known, Members: n.Members(), Silent: n.presence.silent(), AsOf: n.machine.asOfTime(), Err: n.failure(),
+		LastIndex: n.raft.LastIndex(), CommitIndex: n.raft.CommitIndex(), AppliedIndex: n.fsmAdapter.appliedIndex(),
+		ContactAge: age, ContactKnown: known, Members: n.Members(), Silent: n.addrState.silentReason(), AsOf: n.fsmAdapter.asOfTime(), Err: n.failure(),
 	}
 }
 
-// LeaderContact is how long ago this node last knew of a leader with a majority: a follower by its heartbeat, the leader
-// itself by the time at which it sent what a majority then stored, or answered while nothing was to be stored. known is false if there was
-// none since the node was opened.
+// LeaderContact returns the time since this node last had contact with a leader that had a majority. known is false if
+// there has been no such contact since Open.
+//
+// On a follower, the contact is the last accepted heartbeat. On the leader, it is the time of sending the last entry
+// that a majority stored or, while there is nothing to commit, the last heartbeat that a majority acknowledged.
 func (n *Node) LeaderContact() (age time.Duration, known bool) { return n.contact.age() }
 
-// LeaderID names the leader that this node knows of, itself or another; empty if it knows none.
+// LeaderID returns the ID of the current leader as far as this node knows, or "" if it knows of none.
 func (n *Node) LeaderID() string {
 	_, id := n.raft.LeaderWithID()
 	return string(id)
 }
 
-// notLeader is the error that says who leads.
-func (n *Node) notLeader() error {
+// notLeaderErr returns a *NotLeaderError that identifies the leader, if it is known to be another node.
+func (n *Node) notLeaderErr() error {
 	addr, id := n.raft.LeaderWithID()
-	if string(id) == n.cfg.ID { // on the way in or out
+	if string(id) == n.cfg.ID { // this node is just gaining or losing leadership
 		return &NotLeaderError{}
 	}
 	return &NotLeaderError{LeaderID: string(id), LeaderAddr: string(addr)}

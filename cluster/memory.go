@@ -9,17 +9,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Memory is a node's disk for tests in bubbles: what was stored before a Close is there at the next Open.
+// Memory is in-memory storage that replaces a node's data directory in tests that use testing/synctest. Its contents
+// survive Close and are available to the next Open.
 type Memory struct {
 	store     *raft.InmemStore
-	snapshots memorySnapshots
+	snapshots memorySnapshotStore
 }
 
-// NewMemory returns an empty disk.
+// NewMemory returns an empty Memory.
 func NewMemory() *Memory { return &Memory{store: raft.NewInmemStore()} }
 
-// memorySnapshots keeps the newest finished snapshot. Unlike Raft's own it never shows one that is still being written.
-type memorySnapshots struct {
+// memorySnapshotStore keeps the newest completed snapshot. Unlike raft.InmemSnapshotStore, it never lists a snapshot
+// that is still being written.
+type memorySnapshotStore struct {
 	mu     sync.Mutex // guards latest
 	latest *memorySnapshot
 }
@@ -29,17 +31,17 @@ type memorySnapshot struct {
 	data []byte
 }
 
-// Create begins a snapshot, which replaces the last one when its sink is closed.
-func (m *memorySnapshots) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration,
+// Create starts a snapshot, which replaces the previous one when its sink is closed.
+func (m *memorySnapshotStore) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration,
 	confIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
-	return &memorySink{owner: m, meta: raft.SnapshotMeta{
+	return &memorySnapshotSink{owner: m, meta: raft.SnapshotMeta{
 		Version: version, ID: fmt.Sprintf("%d-%d", term, index), Index: index, Term: term,
 		Configuration: conf, ConfigurationIndex: confIndex,
 	}}, nil
 }
 
 // List returns the newest snapshot, if there is one.
-func (m *memorySnapshots) List() ([]*raft.SnapshotMeta, error) {
+func (m *memorySnapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.latest == nil {
@@ -49,8 +51,8 @@ func (m *memorySnapshots) List() ([]*raft.SnapshotMeta, error) {
 	return []*raft.SnapshotMeta{&meta}, nil
 }
 
-// Open returns the snapshot with the id.
-func (m *memorySnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+// Open returns the snapshot with the given ID.
+func (m *memorySnapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.latest == nil || m.latest.meta.ID != id {
@@ -60,22 +62,22 @@ func (m *memorySnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, er
 	return &meta, io.NopCloser(bytes.NewReader(m.latest.data)), nil
 }
 
-type memorySink struct {
-	owner *memorySnapshots
-	meta  raft.SnapshotMeta
-	data  bytes.Buffer
-	ended bool
+type memorySnapshotSink struct {
+	owner  *memorySnapshotStore
+	meta   raft.SnapshotMeta
+	data   bytes.Buffer
+	closed bool
 }
 
-func (s *memorySink) Write(p []byte) (int, error) { return s.data.Write(p) }
-func (s *memorySink) ID() string                  { return s.meta.ID }
-func (s *memorySink) Cancel() error               { s.ended = true; return nil }
+func (s *memorySnapshotSink) Write(p []byte) (int, error) { return s.data.Write(p) }
+func (s *memorySnapshotSink) ID() string                  { return s.meta.ID }
+func (s *memorySnapshotSink) Cancel() error               { s.closed = true; return nil }
 
-func (s *memorySink) Close() error {
-	if s.ended {
+func (s *memorySnapshotSink) Close() error {
+	if s.closed {
 		return nil
 	}
-	s.ended = true
+	s.closed = true
 	s.meta.Size = int64(s.data.Len())
 	s.owner.mu.Lock()
 	defer s.owner.mu.Unlock()

@@ -16,68 +16,77 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// A data directory can be copied, and both copies have the member's id, log and key. What a copy can't have is the member's address: a member is
-// whoever the others reach there.
+// This file distinguishes a member that has moved to a new address from a copy of its data directory. A copy has the
+// member's ID, log and key, but can't have its address. So the real member is the process that the other nodes reach at
+// the member's address. These rules enforce that:
 //
-//   - Nobody asks a copy for its vote, since all dial the member's address. And a node asks for none before another has reached it by its id.
-//   - A node whose address is not that of the configuration has moved, or is a copy. Raft is silent on it until so many others have confirmed
-//     the new address that those who are left make no majority with a node at the old one.
-//   - A node confirms a new address only if nobody answers at the old one.
+//   - A copy never receives a vote request, because the other nodes dial the member's address. It also sends none,
+//     because a node requests votes only after another node has connected to it by its ID.
+//   - A node whose address differs from the Raft configuration has either moved or is a copy. It is silent, meaning
+//     that its Raft traffic is blocked, until enough voters confirm the new address that the rest could not form a
+//     majority with a node at the old address.
+//   - A node confirms a new address only if the member does not respond at the old one.
 //
-// So nodes that have moved find each other, all at once too. Where the others don't answer, only a person can tell.
+// Moved nodes can therefore find each other, even if all of them move at once. If too few voters respond, an operator
+// must confirm the move.
 
 const (
-	// askEvery is the pause between a node's questions for its own address, while it has reason to ask.
-	askEvery = time.Second
-	// reachTries is how many election timeouts a node at a known address may take to say who it is.
-	reachTries = 3
+	// addressCheckInterval is the time between a node's checks of its own address, while they are needed.
+	addressCheckInterval = time.Second
+	// identifyTimeoutFactor is the number of election timeouts that a node is given to identify itself.
+	identifyTimeoutFactor = 3
 )
 
-// errSilent is what Raft's connections fail with on a node whose address is not confirmed.
-var errSilent = errors.New("this node's address is not confirmed")
+// errAddressUnconfirmed is the error for Raft connections from or to a node whose address is not confirmed.
+var errAddressUnconfirmed = errors.New("this node's address is not confirmed")
 
-// errUnreached keeps a node from asking for votes that nobody has reached.
-var errUnreached = errors.New("no other node has reached this one at its address")
+// errNotReached is the error for vote requests that this node makes before any other node has connected to it.
+var errNotReached = errors.New("no other node has reached this one at its address")
 
-// AddressStatus is where a node has a member that asks for it.
+// AddressStatus is the result of one node's check of another member's address. It is empty if the check failed.
 type AddressStatus string
 
-// The places.
+// The results of an address check.
 const (
-	PlaceKnown AddressStatus = "known" // the member is reached at the address that the node has
-	PlaceFree  AddressStatus = "free"  // nobody answers at that address, and the member does at its new one
-	PlaceTaken AddressStatus = "taken" // the new address is confirmed
+	// PlaceKnown means that the member responds at the address that the checking node already has for it.
+	PlaceKnown AddressStatus = "known"
+	// PlaceFree means that the member responds at its new address and not at the old one, so the move can be confirmed.
+	PlaceFree AddressStatus = "free"
+	// PlaceTaken means that the checking node has confirmed and saved the member's new address.
+	PlaceTaken AddressStatus = "taken"
 )
 
-// presence is what a node knows of its own address.
-type presence struct {
-	instance string      // of this process: a copy of its data directory has another
-	reached  atomic.Bool // another member has reached this node by its id
-	insisted atomic.Bool // a person says that no other node has this id
+// addressState tracks whether the other members recognize this node at its current address.
+type addressState struct {
+	instance string      // random ID of this process; see Node.Instance
+	reached  atomic.Bool // another member has connected to this node by its ID
+	forced   atomic.Bool // an operator has declared that no other node uses this ID
 
-	asking chan struct{} // held while the others are asked
+	checkLock chan struct{} // held during an address check
 
-	mu  sync.Mutex // guards why
-	why string     // Raft is silent; empty = it isn't
+	mu     sync.Mutex // guards reason
+	reason string     // why Raft traffic is blocked; empty if it is not
 }
 
-func (p *presence) silent() string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.why
+// silentReason returns why Raft traffic is blocked, or "" if it is allowed.
+func (s *addressState) silentReason() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.reason
 }
 
-// say changes why Raft is silent, and tells whether the text is a new one.
-func (p *presence) say(why string) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	changed := p.why != why
-	p.why = why
+// setSilentReason sets the reason for blocking Raft traffic, and reports whether it changed. An empty reason unblocks
+// the traffic.
+func (s *addressState) setSilentReason(reason string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	changed := s.reason != reason
+	s.reason = reason
 	return changed
 }
 
-// configured gives a member's address in the configuration, empty for who is not in it.
-func (n *Node) configured(id string) string {
+// configuredAddr returns the address of member id in the Raft configuration, or "" if id is not a member.
+func (n *Node) configuredAddr(id string) string {
 	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
 		if string(s.ID) == id {
 			return string(s.Address)
@@ -86,240 +95,258 @@ func (n *Node) configured(id string) string {
 	return ""
 }
 
-// atHome says whether this node is where the configuration has it, or the others have confirmed its new address.
-func (n *Node) atHome() bool {
-	addr := n.configured(n.cfg.ID)
-	return addr == "" || len(n.otherVoters()) == 0 || n.book.of(n.cfg.ID, addr) == n.cfg.Advertise
+// isAddressConfirmed reports whether this node advertises its configured address or a confirmed new one. It is also
+// true if this node is not in the Raft configuration, or there are no other voters.
+func (n *Node) isAddressConfirmed() bool {
+	addr := n.configuredAddr(n.cfg.ID)
+	return addr == "" || len(n.otherVoters()) == 0 || n.addressBook.resolve(n.cfg.ID, addr) == n.cfg.Advertise
 }
 
-// beSilentIfMoved has Raft say nothing from the start where the address is another one.
-func (n *Node) beSilentIfMoved() {
-	if !n.atHome() {
-		n.presence.say(n.movedText("the others are being asked"))
+// silenceIfMoved blocks Raft traffic at startup if this node's address is not confirmed.
+func (n *Node) silenceIfMoved() {
+	if !n.isAddressConfirmed() {
+		n.addrState.setSilentReason(n.movedMessage("the others are being asked"))
 	}
 }
 
-func (n *Node) movedText(more string) string {
-	return fmt.Sprintf("this node was at %s and is at %s now: it has moved, or its data directory is a copy; %s", n.configured(n.cfg.ID), n.cfg.Advertise, more)
+func (n *Node) movedMessage(detail string) string {
+	return fmt.Sprintf("this node was at %s and is at %s now: it has moved, or its data directory is a copy; %s", n.configuredAddr(n.cfg.ID), n.cfg.Advertise, detail)
 }
 
-// watchAddress asks the others for this node's address: at the start, and while it is silent or knows of no leader.
+// watchAddress checks this node's address with the other voters: once at startup, and then periodically while Raft
+// traffic is blocked or no leader is known.
 func (n *Node) watchAddress(ctx context.Context) {
 	for {
-		if err := n.book.prune(); err != nil {
+		if err := n.addressBook.prune(); err != nil {
 			n.log.Warn("address book", "err", err)
 		}
-		n.findPlace(ctx)
-		for due := false; !due; due = n.presence.silent() != "" || n.LeaderID() == "" {
-			if !sleep.For(ctx, askEvery+rand.N(askEvery/4)) {
+		n.checkOwnAddress(ctx)
+		for due := false; !due; due = n.addrState.silentReason() != "" || n.LeaderID() == "" {
+			if !sleep.For(ctx, addressCheckInterval+rand.N(addressCheckInterval/4)) {
 				return
 			}
 		}
 	}
 }
 
-// Insist says for a person that no other node has this one's id, and has the others confirm its address. It gives why Raft is still silent, if so.
-func (n *Node) Insist(ctx context.Context) (why string) {
-	n.presence.insisted.Store(true)
-	n.findPlace(ctx)
-	return n.presence.silent()
+// Insist records an operator's declaration that no other node uses this node's ID, and then tries to get the node's
+// address confirmed with fewer voters. It returns the reason why Raft traffic is still blocked, or "" on success.
+func (n *Node) Insist(ctx context.Context) (reason string) {
+	n.addrState.forced.Store(true)
+	n.checkOwnAddress(ctx)
+	return n.addrState.silentReason()
 }
 
-// poll is what the others say of this node's address.
-type poll struct {
-	answers map[string]Verdict // by voter
-	voters  int                // this node among them
+// addressPoll holds the responses of the other voters to a check of this node's address.
+type addressPoll struct {
+	responses map[string]Verdict // by voter ID
+	voters    int                // number of voters, including this node
 }
 
-// agree counts those who have this node at its address, or would.
-func (p poll) agree() int {
+// approvals returns the number of voters that have confirmed this node's address or are willing to.
+func (p addressPoll) approvals() int {
 	count := 0
-	for _, v := range p.answers {
-		if v.Place != "" {
+	for _, resp := range p.responses {
+		if resp.Place != "" {
 			count++
 		}
 	}
 	return count
 }
 
-// complete says whether all others have an answer that another address of theirs would not change.
-func (p poll) complete(others []Member) bool {
-	return !slices.ContainsFunc(others, func(m Member) bool { return p.answers[m.ID].Place == "" })
+// allApprove reports whether every member in others has approved this node's address.
+func (p addressPoll) allApprove(others []Member) bool {
+	return !slices.ContainsFunc(others, func(m Member) bool { return p.responses[m.ID].Place == "" })
 }
 
-// need is how many others must agree. Those who are left, with a node at the old address, are no majority then. Where a person insists, it
-// is enough to make one.
-func (p poll) need(insisted bool) int {
+// requiredApprovals returns how many other voters must approve a new address. Normally, the remaining voters must be
+// too few to form a majority with a node at the old address. If an operator forces the move, a majority that includes
+// this node is enough.
+func (p addressPoll) requiredApprovals(forced bool) int {
 	quorum := p.voters/2 + 1
-	if insisted {
+	if forced {
 		return quorum - 1
 	}
 	return p.voters - quorum + 1
 }
 
-// refusal gives the first thing that speaks against this node, in the order of the ids.
-func (p poll) refusal() string {
-	for _, id := range slices.Sorted(maps.Keys(p.answers)) {
-		switch v := p.answers[id]; v.Outcome {
+// rejectionReason returns the reason from the first voter, in ID order, that considers this node a copy or outdated. It
+// returns "" if there is none.
+func (p addressPoll) rejectionReason() string {
+	for _, id := range slices.Sorted(maps.Keys(p.responses)) {
+		switch resp := p.responses[id]; resp.Outcome {
 		case Copied:
-			return v.Reason
+			return resp.Reason
 		case Outdated:
-			return "this data directory is an older copy: " + v.Reason
+			return "this data directory is an older copy: " + resp.Reason
 		}
 	}
 	return ""
 }
 
-// lacks says whether a committed entry is on fewer logs than a majority, those counted that did not answer: then some of these data
-// directories are older copies.
-func (p poll) lacks(last uint64) (entry uint64, lacks bool) {
-	for _, v := range p.answers {
-		entry = max(entry, v.Commit)
+// missingCommit returns the highest commit index in the responses, and reports whether that entry is missing from a
+// majority of the logs. If so, some of the data directories are older copies. Voters that did not respond are assumed
+// to have the entry. lastIndex is the last index of this node's log.
+func (p addressPoll) missingCommit(lastIndex uint64) (commitIndex uint64, missing bool) {
+	for _, resp := range p.responses {
+		commitIndex = max(commitIndex, resp.Commit)
 	}
-	have := p.voters - 1 - len(p.answers)
-	if last >= entry {
-		have++
+	logsWithEntry := p.voters - 1 - len(p.responses)
+	if lastIndex >= commitIndex {
+		logsWithEntry++
 	}
-	for _, v := range p.answers {
-		if v.Last >= entry || v.Instance == "" { // an older program doesn't say
-			have++
+	for _, resp := range p.responses {
+		if resp.Last >= commitIndex || resp.Instance == "" { // older versions don't report their last index
+			logsWithEntry++
 		}
 	}
-	return entry, have < p.voters/2+1
+	return commitIndex, logsWithEntry < p.voters/2+1
 }
 
-// findPlace asks all others where they have this node, and has its new address confirmed if enough of them agree.
-func (n *Node) findPlace(ctx context.Context) {
+// checkOwnAddress polls the other voters about this node's address, and requests confirmation of a new address if
+// enough of them approve. It then blocks or unblocks Raft traffic accordingly.
+func (n *Node) checkOwnAddress(ctx context.Context) {
 	select {
-	case n.presence.asking <- struct{}{}:
-		defer func() { <-n.presence.asking }()
+	case n.addrState.checkLock <- struct{}{}:
+		defer func() { <-n.addrState.checkLock }()
 	case <-ctx.Done():
 		return
 	}
-	if len(n.otherVoters()) == 0 || n.configured(n.cfg.ID) == "" {
-		n.presence.say("")
+	if len(n.otherVoters()) == 0 || n.configuredAddr(n.cfg.ID) == "" {
+		n.addrState.setSilentReason("")
 		return
 	}
-	home, moved := n.atHome(), false
-	p := n.askPlaces(ctx, false)
-	for _, v := range p.answers {
+	confirmed, moved := n.isAddressConfirmed(), false
+	poll := n.pollVoters(ctx, false)
+	for _, resp := range poll.responses {
 		switch {
-		case v.Place == PlaceKnown && v.At == n.configured(n.cfg.ID): // only one process answers at an address
-			home = true
-		case v.Instance == "" && n.presence.reached.Load(): // an older program knows no address but the configuration's
-			home = true
-		case v.Place == PlaceFree:
+		case resp.Place == PlaceKnown && resp.At == n.configuredAddr(n.cfg.ID):
+			// The voter reached this process at the configured address, and only one process can respond there.
+			confirmed = true
+		case resp.Instance == "" && n.addrState.reached.Load():
+			// Older versions dial only the configured address, so that is where this node was reached.
+			confirmed = true
+		case resp.Place == PlaceFree:
 			moved = true
-			home = home && n.aheadOf(v) // else that node knows better where this one was last
+			// Unless this node's log is ahead, the voter has the more recent address for this node.
+			confirmed = confirmed && n.isLogAheadOf(resp)
 		}
 	}
-	why := p.refusal()
-	if why == "" && !home {
-		why = n.doubt(p)
+	reason := poll.rejectionReason()
+	if reason == "" && !confirmed {
+		reason = n.unconfirmedReason(poll)
 	}
-	if why == "" && (moved || !n.atHome()) {
-		why = n.settleIn(ctx, home)
+	if reason == "" && (moved || !n.isAddressConfirmed()) {
+		reason = n.confirmOwnAddress(ctx, confirmed)
 	}
-	if ctx.Err() == nil && n.presence.say(why) {
-		if why != "" {
-			n.log.Warn("raft is silent", "reason", why)
+	if ctx.Err() == nil && n.addrState.setSilentReason(reason) {
+		if reason != "" {
+			n.log.Warn("raft is silent", "reason", reason)
 		} else {
 			n.log.Info("address confirmed", "addr", n.cfg.Advertise)
 		}
 	}
 }
 
-// doubt says what keeps the others from confirming this node's new address.
-func (n *Node) doubt(p poll) string {
-	if entry, lacks := p.lacks(n.raft.LastIndex()); lacks && !n.presence.insisted.Load() {
-		return n.movedText(fmt.Sprintf("entry %d is missing on too many of the nodes that answer: some of their data directories are older copies", entry))
+// unconfirmedReason explains why poll is not enough to confirm this node's new address, or returns "" if it is.
+func (n *Node) unconfirmedReason(poll addressPoll) string {
+	if commitIndex, missing := poll.missingCommit(n.raft.LastIndex()); missing && !n.addrState.forced.Load() {
+		return n.movedMessage(fmt.Sprintf("entry %d is missing on too many of the nodes that answer: some of their data directories are older copies", commitIndex))
 	}
-	if p.agree() >= p.need(n.presence.insisted.Load()) {
+	if poll.approvals() >= poll.requiredApprovals(n.addrState.forced.Load()) {
 		return ""
 	}
-	var missing []string
+	var problems []string
 	for _, m := range n.otherVoters() {
-		switch v, ok := p.answers[m.ID]; {
+		switch resp, ok := poll.responses[m.ID]; {
 		case !ok:
-			missing = append(missing, n.name(m.ID)+" does not answer")
-		case v.Instance == "":
-			missing = append(missing, n.name(m.ID)+" runs an older version, which can't confirm it")
-		case v.Place == "":
-			missing = append(missing, v.Reason)
+			problems = append(problems, n.displayName(m.ID)+" does not answer")
+		case resp.Instance == "":
+			problems = append(problems, n.displayName(m.ID)+" runs an older version, which can't confirm it")
+		case resp.Place == "":
+			problems = append(problems, resp.Reason)
 		}
 	}
-	return n.movedText(strings.Join(missing, ", ") + ". If no other node runs with this directory: spctl cluster moved")
+	return n.movedMessage(strings.Join(problems, ", ") + ". If no other node runs with this directory: spctl cluster moved")
 }
 
-// settleIn has the others confirm the address. What they said before is not enough: another node of this id may ask at the same time.
-func (n *Node) settleIn(ctx context.Context, home bool) (why string) {
-	p := n.askPlaces(ctx, true)
-	if why := p.refusal(); why != "" {
-		return why
+// confirmOwnAddress requests that the other voters save this node's new address, and then saves it locally. It returns
+// the reason if that fails. It checks the responses again, because another node with the same ID may have made the same
+// request since the first poll.
+func (n *Node) confirmOwnAddress(ctx context.Context, confirmed bool) (reason string) {
+	poll := n.pollVoters(ctx, true)
+	if reason := poll.rejectionReason(); reason != "" {
+		return reason
 	}
-	if !home && p.agree() < p.need(n.presence.insisted.Load()) {
-		return n.doubt(p)
+	if !confirmed && poll.approvals() < poll.requiredApprovals(n.addrState.forced.Load()) {
+		return n.unconfirmedReason(poll)
 	}
-	if err := n.book.put(n.cfg.ID, n.cfg.Advertise); err != nil {
+	if err := n.addressBook.recordMove(n.cfg.ID, n.cfg.Advertise); err != nil {
 		return err.Error()
 	}
 	return ""
 }
 
-// askPlaces asks all other voters, where they are known to be and wherever else members may be.
-func (n *Node) askPlaces(ctx context.Context, settle bool) poll {
-	var elsewhere []string // found first: a slow name server must not use up the time for the questions
+// pollVoters queries all other voters about this node's address, both at their known addresses and at those from
+// Config.Elsewhere. If confirm is true, the voters also save the new address.
+func (n *Node) pollVoters(ctx context.Context, confirm bool) addressPoll {
+	// Get these addresses first, so that slow DNS lookups don't use up the timeout for the queries.
+	var extraAddrs []string
 	if n.cfg.Elsewhere != nil {
-		elsewhere = n.cfg.Elsewhere()
+		extraAddrs = n.cfg.Elsewhere()
 	}
-	ctx, cancel := context.WithTimeout(ctx, 3*n.reachLimit())
+	ctx, cancel := context.WithTimeout(ctx, 3*n.identifyTimeout())
 	defer cancel()
 	others := n.otherVoters()
-	p := poll{answers: map[string]Verdict{}, voters: len(others) + 1}
+	poll := addressPoll{responses: map[string]Verdict{}, voters: len(others) + 1}
 	var group sync.WaitGroup
-	var mu sync.Mutex // guards p.answers
-	ask := func(id, addr string) {
+	var mu sync.Mutex // guards poll.responses
+	query := func(id, addr string) {
 		group.Go(func() {
-			v, err := n.inquire(ctx, id, addr, JoinRequest{Returns: true, Where: true, Settle: settle, Insist: n.presence.insisted.Load()})
-			if err != nil || v.ClusterID != n.cfg.ClusterID || v.Instance == n.presence.instance {
+			resp, err := n.sendJoinRequest(ctx, id, addr, JoinRequest{Returns: true, Where: true, Settle: confirm, Insist: n.addrState.forced.Load()})
+			if err != nil || resp.ClusterID != n.cfg.ClusterID || resp.Instance == n.addrState.instance {
 				return
 			}
-			id = cmp.Or(id, v.ID)
+			id = cmp.Or(id, resp.ID)
 			mu.Lock()
 			defer mu.Unlock()
-			if old, known := p.answers[id]; !known || old.Place == "" {
-				p.answers[id] = v
+			if previous, known := poll.responses[id]; !known || previous.Place == "" {
+				poll.responses[id] = resp
 			}
-			if p.complete(others) { // nobody needs to be waited for at an address that others have left
+			// Stop waiting for addresses that their nodes have left.
+			if poll.allApprove(others) {
 				cancel()
 			}
 		})
 	}
-	var asked []string
+	var queried []string
 	for _, m := range others {
-		ask(m.ID, m.Addr)
-		if n.atHome() { // else others may have moved, too, and to each other's addresses
-			asked = append(asked, m.Addr)
+		query(m.ID, m.Addr)
+		// If this node has moved, the others may have too, even to each other's addresses. In that case, allow the
+		// address to be queried again below without an ID.
+		if n.isAddressConfirmed() {
+			queried = append(queried, m.Addr)
 		}
 	}
-	for _, addr := range elsewhere {
-		if !slices.Contains(asked, addr) && addr != n.cfg.Advertise {
-			ask("", addr)
-			asked = append(asked, addr)
+	for _, addr := range extraAddrs {
+		if !slices.Contains(queried, addr) && addr != n.cfg.Advertise {
+			query("", addr)
+			queried = append(queried, addr)
 		}
 	}
 	group.Wait()
-	maps.DeleteFunc(p.answers, func(id string, _ Verdict) bool {
+	maps.DeleteFunc(poll.responses, func(id string, _ Verdict) bool {
 		return !slices.ContainsFunc(others, func(m Member) bool { return m.ID == id })
 	})
-	return p
+	return poll
 }
 
-// reachLimit is how long a node may take to say who it is.
-func (n *Node) reachLimit() time.Duration { return reachTries * n.cfg.Timings.Election }
+// identifyTimeout returns how long to wait for a node to identify itself.
+func (n *Node) identifyTimeout() time.Duration { return identifyTimeoutFactor * n.cfg.Timings.Election }
 
-// aheadOf says whether this node's log goes further than that of who answered: then it has the newer configuration, too.
-func (n *Node) aheadOf(v Verdict) bool {
+// isLogAheadOf reports whether this node's log is more up to date than the responder's. If so, its Raft configuration
+// is also at least as recent.
+func (n *Node) isLogAheadOf(resp Verdict) bool {
 	term := n.lastLogTerm()
-	return term > v.LastTerm || term == v.LastTerm && n.raft.LastIndex() > v.Last
+	return term > resp.LastTerm || term == resp.LastTerm && n.raft.LastIndex() > resp.Last
 }

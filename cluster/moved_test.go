@@ -13,15 +13,15 @@ import (
 // raceDetector is set when the tests are built with -race.
 var raceDetector bool
 
-// copyOf gives a disk with the same content: what a copied data directory is.
-func copyOf(t *testing.T, m *Memory) *Memory {
+// cloneMemory returns a copy of the log and stable store in src, like a copied data directory.
+func cloneMemory(t *testing.T, src *Memory) *Memory {
 	t.Helper()
 	out := NewMemory()
-	first, _ := m.store.FirstIndex()
-	last, _ := m.store.LastIndex()
+	first, _ := src.store.FirstIndex()
+	last, _ := src.store.LastIndex()
 	for i := first; i <= last && i > 0; i++ {
 		var log raft.Log
-		if err := m.store.GetLog(i, &log); err != nil {
+		if err := src.store.GetLog(i, &log); err != nil {
 			t.Fatal(err)
 		}
 		if err := out.store.StoreLog(&log); err != nil {
@@ -29,7 +29,7 @@ func copyOf(t *testing.T, m *Memory) *Memory {
 		}
 	}
 	for _, key := range []string{keyTerm, "LastVoteTerm", "LastVoteCand", keyMoves} {
-		if value, err := m.store.Get([]byte(key)); err == nil {
+		if value, err := src.store.Get([]byte(key)); err == nil {
 			if err := out.store.Set([]byte(key), value); err != nil {
 				t.Fatal(err)
 			}
@@ -38,36 +38,36 @@ func copyOf(t *testing.T, m *Memory) *Memory {
 	return out
 }
 
-// newMoving gives a formed cluster of three whose nodes can be started on other hosts.
-func newMoving(t *testing.T) *rig {
+// startMovableCluster starts a three-node cluster whose nodes can be restarted on other hosts.
+func startMovableCluster(t *testing.T) *testCluster {
 	t.Helper()
 	if raceDetector {
 		// When a member's address changes, raft v1.7.3 overwrites followerReplication.peer while updateLastAppended
 		// reads its ID without the lock. The ID stays the same, so the race is harmless, but it can't be suppressed.
 		t.Skip("hashicorp/raft has a data race when a member's address changes")
 	}
-	r, leader := three(t, nil)
-	r.hosts = map[string]string{}
-	r.prepare = func(_ string, cfg *Config) {
+	tc, leader := startThreeNodes(t, nil)
+	tc.hosts = map[string]string{}
+	tc.configure = func(_ string, cfg *Config) {
 		cfg.Peers, cfg.Wait = nil, true
 		var all []string
-		for _, host := range r.hosts {
+		for _, host := range tc.hosts {
 			all = append(all, host+":8890")
 		}
 		cfg.Elsewhere = func() []string { return all }
 	}
-	r.propose(leader, "before")
-	r.sameEverywhere()
-	return r
+	tc.mustPropose(leader, "before")
+	tc.waitForConvergence()
+	return tc
 }
 
-// addresses waits until the configuration has these hosts, in the order of the ids.
-func (m *rig) addresses(want ...string) {
-	m.t.Helper()
+// waitForAddresses waits until the leader's Raft configuration lists the given hosts, in order of node ID.
+func (tc *testCluster) waitForAddresses(want ...string) {
+	tc.t.Helper()
 	var got []string
 	for range 200 {
 		got = nil
-		for _, s := range m.nodes[m.leader()].raft.GetConfiguration().Configuration().Servers {
+		for _, s := range tc.nodes[tc.waitForLeader()].raft.GetConfiguration().Configuration().Servers {
 			got = append(got, strings.TrimSuffix(string(s.Address), ":8890"))
 		}
 		if slices.Equal(got, want) {
@@ -75,197 +75,197 @@ func (m *rig) addresses(want ...string) {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	m.t.Fatalf("addresses %v, want %v", got, want)
+	tc.t.Fatalf("addresses %v, want %v", got, want)
 }
 
-func (m *rig) silentSoon(id, why string) {
-	m.t.Helper()
+func (tc *testCluster) waitForSilentReason(id, reason string) {
+	tc.t.Helper()
 	for range 200 {
-		if strings.Contains(m.nodes[id].Status().Silent, why) {
+		if strings.Contains(tc.nodes[id].Status().Silent, reason) {
 			return
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	m.t.Fatalf("%s is silent because of %q, want %q", id, m.nodes[id].Status().Silent, why)
+	tc.t.Fatalf("%s is silent because of %q, want %q", id, tc.nodes[id].Status().Silent, reason)
 }
 
-// quiet holds a node to lead nothing for a minute.
-func (m *rig) quiet(id string) {
-	m.t.Helper()
+// assertNeverLeader fails the test if node id becomes the leader within a minute.
+func (tc *testCluster) assertNeverLeader(id string) {
+	tc.t.Helper()
 	for range 600 {
-		if st := m.nodes[id].Status(); st.State == "leader" || st.Serving {
-			m.t.Fatalf("%s leads in term %d", id, st.Term)
+		if st := tc.nodes[id].Status(); st.State == "leader" || st.Serving {
+			tc.t.Fatalf("%s leads in term %d", id, st.Term)
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
 }
 
-func TestAllNodesMoveAtOnce(t *testing.T) {
+func TestMoveAllNodesAtOnce(t *testing.T) {
 	for name, to := range map[string][]string{"to new hosts": {"x", "y", "z"}, "to each other's": {"b", "c", "a"}, "two of three": {"x", "y", "c"}} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				m := newMoving(t)
-				defer m.stopAll()
-				m.stopAll()
-				for i, id := range m.ids {
-					m.hosts[id] = to[i]
+			runInBubble(t, func(t *testing.T) {
+				tc := startMovableCluster(t)
+				defer tc.stopAll()
+				tc.stopAll()
+				for i, id := range tc.ids {
+					tc.hosts[id] = to[i]
 				}
-				began := time.Now()
-				m.startAll()
-				m.propose(m.leader(), "after")
-				t.Logf("a leader after %s", time.Since(began))
-				m.addresses(to...)
-				if got := m.sameEverywhere(); !slices.Equal(got, []string{"before", "after"}) {
+				start := time.Now()
+				tc.startAll()
+				tc.mustPropose(tc.waitForLeader(), "after")
+				t.Logf("a leader after %s", time.Since(start))
+				tc.waitForAddresses(to...)
+				if got := tc.waitForConvergence(); !slices.Equal(got, []string{"before", "after"}) {
 					t.Errorf("%q", got)
 				}
-				m.crash(m.leader()) // the others know where they are
-				m.propose(m.leader(), "without the first")
+				tc.crash(tc.waitForLeader()) // the remaining nodes must know each other's new addresses
+				tc.mustPropose(tc.waitForLeader(), "without the first")
 			})
 		})
 	}
 }
 
-func TestOneNodeMoves(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		m := newMoving(t)
-		defer m.stopAll()
-		m.stop("c")
-		m.hosts["c"] = "x"
-		m.start("c")
-		m.addresses("a", "b", "x")
-		m.propose(m.leader(), "after")
-		m.sameEverywhere()
+func TestMoveOneNode(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc := startMovableCluster(t)
+		defer tc.stopAll()
+		tc.stop("c")
+		tc.hosts["c"] = "x"
+		tc.start("c")
+		tc.waitForAddresses("a", "b", "x")
+		tc.mustPropose(tc.waitForLeader(), "after")
+		tc.waitForConvergence()
 	})
 }
 
-// Where another node is down, nothing tells a move from a copy but a person.
-func TestAMoveThatOnlyAPersonCanConfirm(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		m := newMoving(t)
-		defer m.stopAll()
-		m.stopAll()
-		m.hosts["b"], m.hosts["c"] = "y", "x"
-		m.start("b")
-		m.start("c")
-		m.silentSoon("c", "a does not answer")
-		m.quiet("b")
-		if why := m.nodes["c"].Insist(within(20 * time.Second)); why != "" {
-			t.Fatal(why)
+// While another voter is down, only an operator can distinguish a moved node from a copy.
+func TestMoveNeedsOperatorWhileVoterIsDown(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc := startMovableCluster(t)
+		defer tc.stopAll()
+		tc.stopAll()
+		tc.hosts["b"], tc.hosts["c"] = "y", "x"
+		tc.start("b")
+		tc.start("c")
+		tc.waitForSilentReason("c", "a does not answer")
+		tc.assertNeverLeader("b")
+		if reason := tc.nodes["c"].Insist(ctxCanceledAfter(20 * time.Second)); reason != "" {
+			t.Fatal(reason)
 		}
-		m.propose(m.leader(), "after")
-		m.start("a")
-		m.addresses("a", "y", "x")
+		tc.mustPropose(tc.waitForLeader(), "after")
+		tc.start("a")
+		tc.waitForAddresses("a", "y", "x")
 	})
 }
 
-// A copy of a data directory takes no part beside the original, whatever is cut off from whatever: at another address, and at a host that
-// says it has the same one, as the clone of a virtual machine does.
-func TestACopyTakesNoPart(t *testing.T) {
+// A node that runs on a copy of a member's data directory must stay out of Raft under any partition. That holds both if
+// it advertises a different address and if it advertises the original's, as a cloned virtual machine does.
+func TestCopiedNodeIsExcluded(t *testing.T) {
 	for name, address := range map[string]string{"another address": "x:8890", "the same name": "c:8890"} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				m := newMoving(t)
-				defer m.stopAll()
-				m.hosts["c"] = "x"
-				cfg := m.config("c")
-				delete(m.hosts, "c")
-				cfg.Memory, cfg.Advertise, cfg.Logger = copyOf(t, m.nodes["c"].memory), address, testLogger("copy")
+			runInBubble(t, func(t *testing.T) {
+				tc := startMovableCluster(t)
+				defer tc.stopAll()
+				tc.hosts["c"] = "x"
+				cfg := tc.config("c")
+				delete(tc.hosts, "c")
+				cfg.Memory, cfg.Advertise, cfg.Logger = cloneMemory(t, tc.nodes["c"].memory), address, testLogger("copy")
 				node, err := Open(cfg)
 				if err != nil {
 					t.Fatal(err)
 				}
 				ctx, cancel := context.WithCancel(context.Background())
-				ended := make(chan error)
-				go func() { ended <- node.Run(ctx) }()
-				copied := &rigNode{Node: node, fsm: cfg.FSM.(*journal)}
-				m.nodes["copy"] = copied
+				runErr := make(chan error)
+				go func() { runErr <- node.Run(ctx) }()
+				copied := &testNode{Node: node, fsm: cfg.FSM.(*testFSM)}
+				tc.nodes["copy"] = copied
 				defer func() {
 					cancel()
-					<-ended
+					<-runErr
 					node.Close()
-					delete(m.nodes, "copy")
+					delete(tc.nodes, "copy")
 				}()
-				m.silentSoon("copy", "runs with the same data directory")
-				m.propose(m.leader(), "with a copy")
+				tc.waitForSilentReason("copy", "runs with the same data directory")
+				tc.mustPropose(tc.waitForLeader(), "with a copy")
 
-				m.net.Isolate("b", "a", "c") // b has the copy, and no other
-				m.net.Isolate("x", "a", "c")
-				m.quiet("copy")
-				if m.nodes["b"].Status().State == "leader" {
+				tc.net.Isolate("b", "a", "c") // b can reach only the copy
+				tc.net.Isolate("x", "a", "c")
+				tc.assertNeverLeader("copy")
+				if tc.nodes["b"].Status().State == "leader" {
 					t.Error("b leads with the copy")
 				}
-				m.propose(m.leader("b"), "the originals go on")
-				if copied.fsm.has("the originals go on") > 0 {
+				tc.mustPropose(tc.waitForLeader("b"), "the originals go on")
+				if copied.fsm.count("the originals go on") > 0 {
 					t.Error("the copy was sent an entry")
 				}
-				m.net.HealAll()
-				m.stop("c")
-				m.crash(m.leader("copy")) // now b alone is left of the others
-				m.quiet("copy")
+				tc.net.HealAll()
+				tc.stop("c")
+				tc.crash(tc.waitForLeader("copy")) // at most one original node is still running
+				tc.assertNeverLeader("copy")
 			})
 		})
 	}
 }
 
-// A node whose place was taken while it was away is the copy when it comes back.
-func TestTheOldPlaceIsTaken(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		m := newMoving(t)
-		defer m.stopAll()
-		m.stop("c")
-		left := copyOf(t, m.nodes["c"].memory)
-		m.hosts["c"] = "x"
-		m.start("c")
-		m.addresses("a", "b", "x")
-		moved := m.nodes["c"]
-		delete(m.hosts, "c")
-		m.put("c", &rigNode{memory: left})
-		m.start("c")
-		m.silentSoon("c", "runs with the same data directory")
-		m.propose(m.leader(), "after")
-		m.stop("c")
-		m.put("c", moved)
+// After a member has moved, a node that starts at the old address with the old data is treated as the copy.
+func TestNodeAtOldAddressIsTreatedAsCopy(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc := startMovableCluster(t)
+		defer tc.stopAll()
+		tc.stop("c")
+		oldData := cloneMemory(t, tc.nodes["c"].memory)
+		tc.hosts["c"] = "x"
+		tc.start("c")
+		tc.waitForAddresses("a", "b", "x")
+		moved := tc.nodes["c"]
+		delete(tc.hosts, "c")
+		tc.setNode("c", &testNode{memory: oldData})
+		tc.start("c")
+		tc.waitForSilentReason("c", "runs with the same data directory")
+		tc.mustPropose(tc.waitForLeader(), "after")
+		tc.stop("c")
+		tc.setNode("c", moved)
 	})
 }
 
-// As soon as the others have confirmed a new address, who asks from there is a member: the configuration has the address a moment later.
-func TestAConfirmedAddressIsTheMembers(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		m := newMoving(t)
-		defer m.stopAll()
-		leader := m.nodes[m.leader()]
-		a := JoinRequest{ID: "c", Name: "c", Addr: "x:8890", ClusterID: leader.cfg.ClusterID, LastIndex: 1}
-		if v := leader.checkApplicant(a); v.Outcome != Refused {
-			t.Errorf("before: %+v", v)
+// A join request from a confirmed new address is accepted, even before the Raft configuration has that address.
+func TestCheckJoinRequestAcceptsConfirmedAddress(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc := startMovableCluster(t)
+		defer tc.stopAll()
+		leader := tc.nodes[tc.waitForLeader()]
+		req := JoinRequest{ID: "c", Name: "c", Addr: "x:8890", ClusterID: leader.cfg.ClusterID, LastIndex: 1}
+		if resp := leader.checkJoinRequest(req); resp.Outcome != Refused {
+			t.Errorf("before: %+v", resp)
 		}
-		if err := leader.book.put("c", "x:8890"); err != nil {
+		if err := leader.addressBook.recordMove("c", "x:8890"); err != nil {
 			t.Fatal(err)
 		}
-		if v := leader.checkApplicant(a); v.Outcome != Admitted {
-			t.Errorf("afterwards: %+v", v)
+		if resp := leader.checkJoinRequest(req); resp.Outcome != Admitted {
+			t.Errorf("afterwards: %+v", resp)
 		}
 	})
 }
 
-// A node that is started anew still knows where members have moved, until the configuration says something else.
-func TestMovesAreRemembered(t *testing.T) {
+// Moves survive a restart, and expire when the member's configured address changes.
+func TestAddressBookPersistsMoves(t *testing.T) {
 	disk, configured := raft.NewInmemStore(), "b:1"
-	store := newStores(disk, disk, func(err error) { t.Error(err) })
+	store := newChecksumStore(disk, disk, func(err error) { t.Error(err) })
 	open := func() *addressBook {
-		b := &addressBook{stable: store, configured: func(string) string { return configured }}
+		b := &addressBook{stable: store, configuredAddr: func(string) string { return configured }}
 		if err := b.load(); err != nil {
 			t.Fatal(err)
 		}
 		return b
 	}
-	if err := open().put("b", "b:2"); err != nil {
+	if err := open().recordMove("b", "b:2"); err != nil {
 		t.Fatal(err)
 	}
-	if got := open().of("b", configured); got != "b:2" {
+	if got := open().resolve("b", configured); got != "b:2" {
 		t.Errorf("b is at %s", got)
 	}
 	configured = "b:3"
-	if got := open().of("b", configured); got != "b:3" {
+	if got := open().resolve("b", configured); got != "b:3" {
 		t.Errorf("after a change of the configuration b is at %s", got)
 	}
 	if b := open(); b.prune() != nil || len(open().moves) != 0 {

@@ -13,180 +13,185 @@ import (
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
-// history is what the clients of one run saw.
+// history records what the clients observed during one test run.
 type history struct {
-	mu      sync.Mutex // guards what follows
-	acked   []string   // in the order of their acknowledgement
-	unknown []string
-	refused []string
-	terms   map[uint64]string // who led in a term
-	wrong   []string
+	mu         sync.Mutex // guards the fields below
+	acked      []string   // in order of acknowledgment
+	unknown    []string
+	rejected   []string
+	leaders    map[uint64]string // leader ID by term
+	violations []string
 }
 
-func (h *history) complain(format string, args ...any) {
+func (h *history) addViolation(format string, args ...any) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.wrong = append(h.wrong, fmt.Sprintf(format, args...))
+	h.violations = append(h.violations, fmt.Sprintf(format, args...))
 }
 
-func (h *history) note(list *[]string, cmd string) {
+func (h *history) record(list *[]string, cmd string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	*list = append(*list, cmd)
 }
 
-// lead notes who leads, and that nobody else did in that term.
-func (h *history) lead(id string) Lead {
+// leadFunc returns a Lead function for node id. It records the leader of each term, and a violation if a term has two.
+func (h *history) leadFunc(id string) Lead {
 	return func(ctx context.Context, term uint64) error {
 		h.mu.Lock()
-		if other, ok := h.terms[term]; ok && other != id {
-			h.wrong = append(h.wrong, fmt.Sprintf("%s and %s both led in term %d", other, id, term))
+		if other, ok := h.leaders[term]; ok && other != id {
+			h.violations = append(h.violations, fmt.Sprintf("%s and %s both led in term %d", other, id, term))
 		}
-		h.terms[term] = id
+		h.leaders[term] = id
 		h.mu.Unlock()
 		<-ctx.Done()
 		return nil
 	}
 }
 
-// write proposes commands on a random node, each once.
-func (h *history) write(r *rig, random *rand.Rand, client int, until time.Time) {
-	for i := 0; time.Now().Before(until); i++ {
+// runWriter proposes unique commands on random nodes until deadline, without retries.
+func (h *history) runWriter(tc *testCluster, random *rand.Rand, client int, deadline time.Time) {
+	for i := 0; time.Now().Before(deadline); i++ {
 		cmd := fmt.Sprintf("client %d command %d", client, i)
-		n := r.running(r.ids[random.IntN(len(r.ids))])
+		n := tc.nodeIfRunning(tc.ids[random.IntN(len(tc.ids))])
 		if n == nil {
 			time.Sleep(10 * time.Millisecond)
 			continue
 		}
-		_, err := n.Propose(within(2*time.Second), Priority(random.IntN(int(priorities))), []byte(cmd))
+		_, err := n.Propose(ctxCanceledAfter(2*time.Second), Priority(random.IntN(int(numPriorities))), []byte(cmd))
 		switch {
 		case err == nil:
-			h.note(&h.acked, cmd)
+			h.record(&h.acked, cmd)
 		case errors.Is(err, ErrUnknown):
-			h.note(&h.unknown, cmd)
+			h.record(&h.unknown, cmd)
 		default:
-			h.note(&h.refused, cmd)
+			h.record(&h.rejected, cmd)
 		}
 		time.Sleep(time.Duration(random.IntN(20)) * time.Millisecond)
 	}
 }
 
-// read makes barriers on random nodes and looks for everything that was acked before each.
-func (h *history) read(r *rig, random *rand.Rand, until time.Time) {
-	for time.Now().Before(until) {
+// runReader calls Barrier on random nodes until deadline. After each barrier, it checks that the node has applied all
+// commands that were acknowledged before it.
+func (h *history) runReader(tc *testCluster, random *rand.Rand, deadline time.Time) {
+	for time.Now().Before(deadline) {
 		time.Sleep(time.Duration(random.IntN(200)) * time.Millisecond)
-		id := r.ids[random.IntN(len(r.ids))]
-		n := r.running(id)
+		id := tc.ids[random.IntN(len(tc.ids))]
+		n := tc.nodeIfRunning(id)
 		if n == nil {
 			continue
 		}
 		h.mu.Lock()
 		before := slices.Clone(h.acked)
 		h.mu.Unlock()
-		if _, err := n.Barrier(within(time.Second)); err != nil {
+		if _, err := n.Barrier(ctxCanceledAfter(time.Second)); err != nil {
 			continue
 		}
-		there := map[string]bool{}
+		applied := map[string]bool{}
 		for _, line := range n.fsm.lines() {
-			there[line] = true
+			applied[line] = true
 		}
 		for _, cmd := range before {
-			if !there[cmd] {
-				h.complain("%q was acked and is not on %s after a barrier", cmd, id)
+			if !applied[cmd] {
+				h.addViolation("%q was acked and is not on %s after a barrier", cmd, id)
 				return
 			}
 		}
 	}
 }
 
-// running is the node if it is up.
-func (r *rig) running(id string) *rigNode {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if n := r.nodes[id]; n != nil && n.Node != nil {
+// nodeIfRunning returns node id, or nil if it is stopped.
+func (tc *testCluster) nodeIfRunning(id string) *testNode {
+	tc.mu.Lock()
+	defer tc.mu.Unlock()
+	if n := tc.nodes[id]; n != nil && n.Node != nil {
 		return n
 	}
 	return nil
 }
 
-// harm does something to the network or a node, and often repairs something.
-func harm(r *rig, random *rand.Rand) {
-	a, b := r.ids[random.IntN(len(r.ids))], r.ids[random.IntN(len(r.ids))]
+// injectRandomFault disrupts the network, restarts a node, or heals the network.
+func injectRandomFault(tc *testCluster, random *rand.Rand) {
+	a, b := tc.ids[random.IntN(len(tc.ids))], tc.ids[random.IntN(len(tc.ids))]
 	switch random.IntN(9) {
 	case 0:
-		r.net.Isolate(a, r.ids...)
+		tc.net.Isolate(a, tc.ids...)
 	case 1:
-		r.net.Cut(a, b)
+		tc.net.Cut(a, b)
 	case 2:
-		r.net.Pause(a)
+		tc.net.Pause(a)
 	case 3:
-		r.net.Reset(a, b)
+		tc.net.Reset(a, b)
 	case 4:
-		r.net.SetDelay(a, b, time.Duration(random.IntN(100))*time.Millisecond)
+		tc.net.SetDelay(a, b, time.Duration(random.IntN(100))*time.Millisecond)
 	case 5:
-		if r.running(a) != nil {
-			r.crash(a)
-			r.start(a)
+		if tc.nodeIfRunning(a) != nil {
+			tc.crash(a)
+			tc.start(a)
 		}
 	case 6:
-		if n := r.running(a); n != nil {
-			r.stop(a)
-			r.start(a)
+		if n := tc.nodeIfRunning(a); n != nil {
+			tc.stop(a)
+			tc.start(a)
 		}
 	default:
-		r.net.HealAll()
-		for _, id := range r.ids {
-			r.net.Resume(id)
+		tc.net.HealAll()
+		for _, id := range tc.ids {
+			tc.net.Resume(id)
 		}
 	}
 }
 
-// Whatever happens to nodes and network: what was acked is there, once, on every node, in one order; what was refused is
-// not; a barrier shows all that was acked before it; one node leads in a term.
-func TestPromisesHoldUnderRandomFaults(t *testing.T) {
+// These guarantees must hold under any node or network faults:
+//
+//   - Every node applies each acknowledged command exactly once, in the same order.
+//   - No node applies a rejected command.
+//   - After a barrier, a node has applied all commands that were acknowledged before it.
+//   - Each term has at most one leader.
+func TestGuaranteesHoldUnderRandomFaults(t *testing.T) {
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			bubble(t, func(t *testing.T) { underFaults(t, seed) })
+			runInBubble(t, func(t *testing.T) { runWithRandomFaults(t, seed) })
 		})
 	}
 }
 
-func underFaults(t *testing.T, seed uint64) {
-	h := &history{terms: map[uint64]string{}}
-	r := newRig(t, "a", "b", "c")
-	r.net = vnet.New(seed)
-	r.prepare = func(id string, cfg *Config) {
-		cfg.Lead = h.lead(id)
+func runWithRandomFaults(t *testing.T, seed uint64) {
+	h := &history{leaders: map[uint64]string{}}
+	tc := newTestCluster(t, "a", "b", "c")
+	tc.net = vnet.New(seed)
+	tc.configure = func(id string, cfg *Config) {
+		cfg.Lead = h.leadFunc(id)
 		cfg.Timings.SnapshotBytes, cfg.Timings.TrailingLogs = 3000, 20
 	}
-	r.startAll()
-	defer r.stopAll()
-	r.net.SetLoss(0.0005)
-	until := time.Now().Add(60 * time.Second)
+	tc.startAll()
+	defer tc.stopAll()
+	tc.net.SetLoss(0.0005)
+	deadline := time.Now().Add(60 * time.Second)
 	var group sync.WaitGroup
 	for client := range 8 {
-		group.Go(func() { h.write(r, rand.New(rand.NewPCG(seed, uint64(client))), client, until) })
+		group.Go(func() { h.runWriter(tc, rand.New(rand.NewPCG(seed, uint64(client))), client, deadline) })
 	}
 	for reader := range 2 {
-		group.Go(func() { h.read(r, rand.New(rand.NewPCG(seed, 100+uint64(reader))), until) })
+		group.Go(func() { h.runReader(tc, rand.New(rand.NewPCG(seed, 100+uint64(reader))), deadline) })
 	}
 	random := rand.New(rand.NewPCG(seed, 200))
-	for time.Now().Before(until) {
-		harm(r, random)
+	for time.Now().Before(deadline) {
+		injectRandomFault(tc, random)
 		time.Sleep(time.Duration(random.IntN(1500)) * time.Millisecond)
 	}
 	group.Wait()
-	r.net.HealAll()
-	r.net.SetLoss(0)
-	for _, id := range r.ids {
-		r.net.Resume(id)
+	tc.net.HealAll()
+	tc.net.SetLoss(0)
+	for _, id := range tc.ids {
+		tc.net.Resume(id)
 	}
 	time.Sleep(20 * time.Second)
-	r.propose(r.leader(), "the end")
-	h.check(t, r.sameEverywhere())
+	tc.mustPropose(tc.waitForLeader(), "the end")
+	h.verify(t, tc.waitForConvergence())
 }
 
-func (h *history) check(t *testing.T, lines []string) {
+func (h *history) verify(t *testing.T, lines []string) {
 	t.Helper()
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -199,23 +204,23 @@ func (h *history) check(t *testing.T, lines []string) {
 			t.Errorf("%q was acked and is there %d times", cmd, count[cmd])
 		}
 	}
-	for _, cmd := range h.refused {
+	for _, cmd := range h.rejected {
 		if count[cmd] != 0 {
 			t.Errorf("%q was refused and is there", cmd)
 		}
 	}
-	late := 0
+	committedUnknown := 0
 	for _, cmd := range h.unknown {
 		if count[cmd] > 1 {
 			t.Errorf("%q is there %d times", cmd, count[cmd])
 		}
-		late += count[cmd]
+		committedUnknown += count[cmd]
 	}
-	for _, wrong := range h.wrong {
-		t.Error(wrong)
+	for _, violation := range h.violations {
+		t.Error(violation)
 	}
-	t.Logf("%d acked, %d unknown (%d of them committed), %d refused, %d terms", len(h.acked), len(h.unknown), late, len(h.refused), len(h.terms))
-	if len(h.acked) < 100 || len(h.terms) < 2 {
+	t.Logf("%d acked, %d unknown (%d of them committed), %d refused, %d terms", len(h.acked), len(h.unknown), committedUnknown, len(h.rejected), len(h.leaders))
+	if len(h.acked) < 100 || len(h.leaders) < 2 {
 		t.Errorf("the run met too little")
 	}
 }

@@ -17,73 +17,76 @@ import (
 )
 
 const (
-	maxAppendEntries = 64 // entries of one AppendEntries: 16 MiB at most
-	poolPerPeer      = 3  // idle connections of Raft's to one peer
-	// commitTell bounds how late a follower hears that the newest entry is committed when no other entry follows: after one to
-	// two times as long. A strong read on a follower waits for it (bench cluster-pages). Raft's own 50 ms is too slow for that.
-	commitTell = 10 * time.Millisecond
-	// endWait is how long Run and Close wait for goroutines that a hung disk may hold for ever, and failedWait how long
-	// they do in a node that has failed already.
-	endWait    = 20 * time.Second
-	failedWait = 5 * time.Second
+	maxAppendEntries    = 64 // entries per AppendEntries request; at most 16 MiB
+	maxIdleConnsPerPeer = 3  // size of Raft's connection pool
+	// commitTimeout is Raft's CommitTimeout. If no further entry follows, a follower learns of a commit after one to
+	// two times this duration. Linearizable reads on a follower wait for that, so Raft's default of 50 ms is too slow
+	// (see the cluster-pages benchmark).
+	commitTimeout = 10 * time.Millisecond
+	// shutdownTimeout is how long Run and Close wait for goroutines, which a hung disk could block forever.
+	// failedShutdownTimeout applies instead if the node has already failed.
+	shutdownTimeout       = 20 * time.Second
+	failedShutdownTimeout = 5 * time.Second
 )
 
 // Node is one member of a cluster. Its methods are safe for concurrent use, from Open to Close.
 type Node struct {
-	cfg     Config
-	log     *slog.Logger
-	metrics *metrics
-	machine *machine
-	stores  *stores
-	disk    io.Closer // nil in memory
-	probe   *probe    // as disk
-	port    *port
-	trans   *transport
-	raft    *raft.Raft
-	contact contact
+	cfg        Config
+	log        *slog.Logger
+	metrics    *metrics
+	fsmAdapter *fsmAdapter
+	store      *checksumStore
+	disk       io.Closer  // nil with Config.Memory
+	probe      *diskProbe // nil with Config.Memory
+	port       *nodePort
+	transport  *transport
+	raft       *raft.Raft
+	contact    contactTracker
 
-	elections leaderships
+	elections electionHistory
 
-	book       addressBook
-	presence   presence
-	replayFrom uint64 // the first entry behind the snapshot that was restored at the start
+	addressBook addressBook
+	addrState   addressState
+	replayFrom  uint64 // index of the first entry after the snapshot that was restored at startup
 
-	proposer    *proposer
-	barriers    *barriers
-	links       *links
-	leaderWatch *watch
-	vouched     atomic.Pointer[voucher] // nil = none
+	proposer       *proposer
+	barriers       *barrierBatcher
+	links          *linkPool
+	leaderChange   *notifier
+	membershipHint atomic.Pointer[membershipHint] // nil if there is none
 
-	leading      atomic.Pointer[leadership]
-	transferring atomic.Bool
-	changing     chan struct{} // held by who changes the members
-	closing      chan struct{} // closed when Run begins to end, or Close is called
-	closeOnce    sync.Once
-	failed       chan struct{} // closed once failErr is set
+	leading        atomic.Pointer[leadership]
+	transferring   atomic.Bool
+	membershipLock chan struct{} // held during a membership change
+	closing        chan struct{} // closed when Run starts to shut down or Close is called
+	closeOnce      sync.Once
+	failed         chan struct{} // closed once failErr is set
 
-	runMu   sync.Mutex // guards what follows
+	runMu   sync.Mutex // guards the fields below
 	runCtx  context.Context
-	running sync.WaitGroup // goroutines of Run
-	ran     chan struct{}  // closed when Run has returned; nil before Run
+	running sync.WaitGroup // goroutines that Run owns
+	runDone chan struct{}  // closed when Run returns; nil before Run
 	failErr error
 }
 
-// Open opens the node's stores, or makes new ones, restores the newest snapshot and starts Raft. Before Run the node accepts no
-// connections and serves nobody. The listener is the node's from here on, and is closed if Open fails. If the data directory is
-// damaged, the error says how and wraps ErrStore.
+// Open opens or creates the node's stores, restores the newest snapshot and starts Raft. The node does not accept
+// connections or serve requests until Run is called.
+//
+// Open takes ownership of cfg.Listener, and closes it on failure. If the data directory is damaged, the error describes
+// the damage and wraps ErrStore.
 func Open(cfg Config) (*Node, error) {
 	cfg.Timings = cfg.Timings.withDefaults()
 	cfg.Name = cmp.Or(cfg.Name, cfg.ID)
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	if err := cfg.check(); err != nil {
+	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("open node: %w", err)
 	}
-	n := &Node{cfg: cfg, log: cfg.Logger.With("component", "cluster"), leaderWatch: newWatch(),
-		changing: make(chan struct{}, 1),
-		closing:  make(chan struct{}), failed: make(chan struct{})}
-	n.presence.instance, n.presence.asking = rand.Text(), make(chan struct{}, 1)
+	n := &Node{cfg: cfg, log: cfg.Logger.With("component", "cluster"), leaderChange: newNotifier(),
+		membershipLock: make(chan struct{}, 1),
+		closing:        make(chan struct{}), failed: make(chan struct{})}
+	n.addrState.instance, n.addrState.checkLock = rand.Text(), make(chan struct{}, 1)
 	if err := n.open(); err != nil {
-		return nil, errors.Join(fmt.Errorf("open node: %w", err), n.release())
+		return nil, errors.Join(fmt.Errorf("open node: %w", err), n.closeResources())
 	}
 	return n, nil
 }
@@ -91,7 +94,7 @@ func Open(cfg Config) (*Node, error) {
 func (n *Node) open() error {
 	n.metrics = newMetrics(&n.contact)
 	if reg := n.cfg.Registerer; reg != nil {
-		if err := reg.Register(n.metrics.all); err != nil {
+		if err := reg.Register(n.metrics.registry); err != nil {
 			return fmt.Errorf("register metrics: %w", err)
 		}
 	}
@@ -99,39 +102,39 @@ func (n *Node) open() error {
 	if err != nil {
 		return err
 	}
-	n.machine = newMachine(n.cfg.FSM, n.fail)
-	n.proposer, n.barriers = newProposer(n), newBarriers(n.askBarrier, n.closing)
+	n.fsmAdapter = newFSMAdapter(n.cfg.FSM, n.fail)
+	n.proposer, n.barriers = newProposer(n), newBarrierBatcher(n.requestBarrier, n.closing)
 	raftLog := newRaftLogger(n.log)
 	snapshots, err := n.openStores(raftLog)
 	if err != nil {
 		return err
 	}
-	n.book.stable, n.book.configured = n.stores, n.configured
-	if err := n.book.load(); err != nil {
+	n.addressBook.stable, n.addressBook.configuredAddr = n.store, n.configuredAddr
+	if err := n.addressBook.load(); err != nil {
 		return err
 	}
 	n.openPort(raftLog)
 	return n.startRaft(conf, snapshots, raftLog)
 }
 
-// openStores opens log, stable store and snapshots and checks that they fit together.
+// openStores opens the log, the stable store and the snapshots, and checks that they are consistent with each other.
 func (n *Node) openStores(raftLog *raftLogger) (*usableSnapshots, error) {
 	var log raft.LogStore
 	var stable raft.StableStore
-	usable := &usableSnapshots{}
+	snapshots := &usableSnapshots{}
 	if n.cfg.Memory != nil {
 		log, stable = n.cfg.Memory.store, n.cfg.Memory.store
-		usable.SnapshotStore = &n.cfg.Memory.snapshots
+		snapshots.SnapshotStore = &n.cfg.Memory.snapshots
 	} else {
-		bolt, err := openDisk(n.cfg.Dir)
+		bolt, err := openBoltStore(n.cfg.Dir)
 		if err != nil {
 			return nil, err
 		}
-		n.disk, log, stable, n.probe = bolt, bolt, bolt, &probe{dir: n.cfg.Dir}
-		if err := dropUnfinished(n.cfg.Dir); err != nil {
+		n.disk, log, stable, n.probe = bolt, bolt, bolt, &diskProbe{dir: n.cfg.Dir}
+		if err := removeUnfinishedSnapshots(n.cfg.Dir); err != nil {
 			return nil, err
 		}
-		if usable, err = openSnapshots(n.cfg.Dir, raftLog); err != nil {
+		if snapshots, err = openSnapshots(n.cfg.Dir, raftLog); err != nil {
 			return nil, err
 		}
 	}
@@ -141,73 +144,76 @@ func (n *Node) openStores(raftLog *raftLogger) (*usableSnapshots, error) {
 	if n.cfg.WrapStableStore != nil {
 		stable = n.cfg.WrapStableStore(stable)
 	}
-	n.stores = newStores(log, stable, n.fail)
-	if err := usable.follow(n.stores); err != nil {
+	n.store = newChecksumStore(log, stable, n.fail)
+	if err := snapshots.loadLogRange(n.store); err != nil {
 		return nil, err
 	}
-	return usable, usable.check()
+	return snapshots, snapshots.verify()
 }
 
 func (n *Node) openPort(raftLog *raftLogger) {
-	n.port = &port{
-		self: n.cfg.ID, cluster: n.cfg.ClusterID, advertise: n.cfg.Advertise,
+	n.port = &nodePort{
+		selfID: n.cfg.ID, clusterID: n.cfg.ClusterID, advertise: n.cfg.Advertise,
 		listener: n.cfg.Listener, dial: n.cfg.Dial, tls: n.cfg.TLS, timings: n.cfg.Timings,
-		members: n.Members, takes: n.takes, presence: &n.presence, log: n.log, metrics: n.metrics,
-		toRaft: make(chan net.Conn), closed: make(chan struct{}), conns: map[*portConn]bool{},
+		members: n.Members, acceptsPeer: n.acceptsPeer, addrState: &n.addrState, log: n.log, metrics: n.metrics,
+		raftConns: make(chan net.Conn), closed: make(chan struct{}), conns: map[*trackedConn]bool{},
 	}
-	n.port.serve = func(ctx context.Context, conn net.Conn, peer string) {
-		err := serveLink(ctx, conn, 2*n.cfg.Timings.RPC, n.answer)
+	n.port.serveLink = func(ctx context.Context, conn net.Conn, peer string) {
+		err := serveLink(ctx, conn, 2*n.cfg.Timings.RPC, n.handleFrame)
 		n.log.Debug("link ended", "node", peer, "err", err)
 	}
-	n.port.admit = func(ctx context.Context, conn net.Conn, peer string) {
-		if err := n.answerApplicant(ctx, conn, peer); err != nil {
+	n.port.serveJoin = func(ctx context.Context, conn net.Conn, peer string) {
+		if err := n.serveJoinConn(ctx, conn, peer); err != nil {
 			n.log.Debug("applicant not answered", "node", peer, "err", err)
 		}
 	}
-	n.links = &links{port: n.port, spawn: n.spawn, links: map[string]*link{}}
-	reach := &reach{leads: n.leadsTo, changed: n.leaderWatch.changed, closing: n.closing, down: map[raft.ServerID]chan struct{}{}}
-	held := &repeats{stores: n.stores, reach: reach, urgent: n.transferring.Load, told: map[raft.ServerID]position{}}
-	n.trans = &transport{contact: &n.contact, reach: reach, presence: &n.presence, repeats: held, heartbeats: heartbeats{sent: map[raft.ServerID]time.Time{}}, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: raftLayer{n.port}, MaxPool: poolPerPeer, Timeout: n.cfg.Timings.RPC,
-		MaxRPCsInFlight: 1, // a stalled follower could otherwise stop replication for ever
+	n.links = &linkPool{port: n.port, spawn: n.spawn, links: map[string]*link{}}
+	gate := &sendGate{isLeaderOf: n.isLeaderOf, changed: n.leaderChange.changed, closing: n.closing, down: map[raft.ServerID]chan struct{}{}}
+	deduper := &appendDeduper{store: n.store, gate: gate, transferring: n.transferring.Load, acked: map[raft.ServerID]followerPosition{}}
+	n.transport = &transport{contact: &n.contact, gate: gate, addrState: &n.addrState, deduper: deduper, heartbeats: heartbeatAcks{sentAt: map[raft.ServerID]time.Time{}}, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream: raftStreamLayer{n.port}, MaxPool: maxIdleConnsPerPeer, Timeout: n.cfg.Timings.RPC,
+		// Disable pipelining. With it, a stalled follower could stop replication forever.
+		MaxRPCsInFlight: 1,
 		Logger:          raftLog.Named("transport"), ServerAddressProvider: addressProvider{n},
 	})}
 }
 
 func (n *Node) startRaft(conf raft.Configuration, snapshots *usableSnapshots, raftLog *raftLogger) error {
-	t := n.cfg.Timings
-	rc := raft.DefaultConfig()
-	rc.LocalID = raft.ServerID(n.cfg.ID)
-	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout = t.Heartbeat, t.Election, t.Lease
-	rc.MaxAppendEntries, rc.CommitTimeout = maxAppendEntries, commitTell
-	rc.TrailingLogs, rc.SnapshotThreshold, rc.SnapshotInterval = t.TrailingLogs, t.SnapshotLogs, t.SnapshotEvery
-	rc.Logger = raftLog
-	rc.NoLegacyTelemetry = true
-	if err := n.newRaft(rc, conf, snapshots); err != nil {
+	timings := n.cfg.Timings
+	raftConf := raft.DefaultConfig()
+	raftConf.LocalID = raft.ServerID(n.cfg.ID)
+	raftConf.HeartbeatTimeout, raftConf.ElectionTimeout, raftConf.LeaderLeaseTimeout = timings.Heartbeat, timings.Election, timings.Lease
+	raftConf.MaxAppendEntries, raftConf.CommitTimeout = maxAppendEntries, commitTimeout
+	raftConf.TrailingLogs, raftConf.SnapshotThreshold, raftConf.SnapshotInterval = timings.TrailingLogs, timings.SnapshotLogs, timings.SnapshotEvery
+	raftConf.Logger = raftLog
+	raftConf.NoLegacyTelemetry = true
+	if err := n.newRaft(raftConf, conf, snapshots); err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
 	snapshots.started.Store(true)
-	n.replayFrom = n.raft.AppliedIndex() + 1 // nothing else is applied yet: nobody can be heard before Run
-	n.trans.reach.ready.Store(true)
-	n.beSilentIfMoved()
-	n.warnOfOtherPeers(conf)
+	// Only the snapshot has been applied so far, because no messages arrive before Run.
+	n.replayFrom = n.raft.AppliedIndex() + 1
+	n.transport.gate.ready.Store(true)
+	n.silenceIfMoved()
+	n.warnIfPeersDiffer(conf)
 	return n.failure()
 }
 
-// newRaft starts Raft on its stores, with the static configuration if they are empty.
-func (n *Node) newRaft(rc *raft.Config, conf raft.Configuration, snapshots *usableSnapshots) error {
-	return n.stores.guarded(func() (err error) {
-		if snapshots.none() && !n.cfg.Wait {
-			err = n.stores.bootstrap(conf)
+// newRaft creates the Raft instance. If the stores are empty and Config.Wait is not set, it first bootstraps them with
+// conf.
+func (n *Node) newRaft(raftConf *raft.Config, conf raft.Configuration, snapshots *usableSnapshots) error {
+	return n.store.runIsolated(func() (err error) {
+		if snapshots.isEmpty() && !n.cfg.Wait {
+			err = n.store.bootstrap(conf)
 		}
 		if err == nil {
-			n.raft, err = raft.NewRaft(rc, n.machine, n.stores, n.stores, snapshots, n.trans)
+			n.raft, err = raft.NewRaft(raftConf, n.fsmAdapter, n.store, n.store, snapshots, n.transport)
 		}
 		return err
 	})
 }
 
-// fail ends the node with its first failure.
+// fail records err as the node's failure and makes Run return. Only the first failure is kept.
 func (n *Node) fail(err error) {
 	n.runMu.Lock()
 	defer n.runMu.Unlock()
@@ -217,14 +223,14 @@ func (n *Node) fail(err error) {
 	}
 }
 
-// failure is what failed the node, or nil.
+// failure returns the error that made the node fail, or nil.
 func (n *Node) failure() error {
 	n.runMu.Lock()
 	defer n.runMu.Unlock()
 	return n.failErr
 }
 
-// spawn runs f in a goroutine of Run's; it returns false if Run does not run.
+// spawn runs f in a goroutine that Run waits for. If the node is not running, it returns false without calling f.
 func (n *Node) spawn(f func(context.Context)) bool {
 	n.runMu.Lock()
 	defer n.runMu.Unlock()
@@ -236,30 +242,32 @@ func (n *Node) spawn(f func(context.Context)) bool {
 	return true
 }
 
-// Run serves until ctx ends or the node fails. When ctx ends it hands leadership on first, if it leads and a follower
-// answers, and returns nil. Any error means that the process is to end; ErrStore, ErrStalled and ErrHalted say why.
+// Run serves until ctx ends or the node fails. When ctx ends, a leader first tries to transfer leadership to a
+// reachable follower, and Run returns nil.
+//
+// After any error, the process should exit. ErrStore, ErrStalled and ErrHalted identify the cause.
 func (n *Node) Run(ctx context.Context) error {
-	// The node's own context outlives ctx: handing on needs the port and the links.
-	inner, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	// runCtx outlives ctx, because the leadership transfer at shutdown needs the port and the links.
+	runCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	if err := n.begin(inner); err != nil {
+	if err := n.markRunning(runCtx); err != nil {
 		return err
 	}
-	defer close(n.ran)
-	leadCtx, stopLead := context.WithCancel(inner)
+	defer close(n.runDone)
+	leadCtx, stopLead := context.WithCancel(runCtx)
 	defer stopLead()
-	led := make(chan struct{})
-	n.spawn(func(context.Context) { defer close(led); n.orFail(n.leadLoop(leadCtx)) })
-	n.spawn(func(ctx context.Context) { n.orFail(n.port.run(ctx)) })
-	n.spawn(func(ctx context.Context) { n.orFail(n.watchdog(ctx)) })
+	leadDone := make(chan struct{})
+	n.spawn(func(context.Context) { defer close(leadDone); n.failIfErr(n.leadLoop(leadCtx)) })
+	n.spawn(func(ctx context.Context) { n.failIfErr(n.port.run(ctx)) })
+	n.spawn(func(ctx context.Context) { n.failIfErr(n.watchdog(ctx)) })
 	n.spawn(n.proposer.run)
-	n.spawn(func(context.Context) { n.proposer.complete() })
+	n.spawn(func(context.Context) { n.proposer.deliverResults() })
 	n.spawn(func(ctx context.Context) { n.barriers.run(ctx, n.cfg.Timings.RPC) })
 	if len(n.otherVoters()) > 0 {
-		n.machine.startAt(n.replayFrom - 1)
-		n.spawn(n.replay)
+		n.fsmAdapter.setStartIndex(n.replayFrom - 1)
+		n.spawn(n.replayCommitted)
 	}
-	n.spawn(n.observe)
+	n.spawn(n.watchLeader)
 	n.spawn(n.snapshotLoop)
 	n.spawn(n.watchAddress)
 
@@ -269,26 +277,26 @@ func (n *Node) Run(ctx context.Context) error {
 	case <-n.failed:
 		n.log.Error("node failed", "err", n.failure())
 	}
-	n.shut()
+	n.markClosing()
 	if n.failure() == nil {
 		stopLead()
-		<-led
-		n.handOnAtEnd(inner)
+		<-leadDone
+		n.transferOnShutdown(runCtx)
 	}
 	if n.failure() != nil {
-		// Raft goes on sending heartbeats until Close, which may have to wait for whatever else hangs with the disk: without a
-		// connection nobody hears them, and another node is elected.
+		// Raft keeps sending heartbeats until Close, which may be delayed by anything else that is blocked on the disk.
+		// Close the connections now, so that the other nodes elect a new leader.
 		_ = n.port.close()
 	}
 	n.runMu.Lock() // no goroutine is spawned after this
 	cancel()
 	n.runMu.Unlock()
-	n.await(n.running.Wait)
+	n.waitWithTimeout(n.running.Wait)
 	return n.failure()
 }
 
-// begin makes the node one that runs, once.
-func (n *Node) begin(ctx context.Context) error {
+// markRunning marks the node as running. It fails if the node is closed or Run was already called.
+func (n *Node) markRunning(ctx context.Context) error {
 	n.runMu.Lock()
 	defer n.runMu.Unlock()
 	select {
@@ -296,25 +304,25 @@ func (n *Node) begin(ctx context.Context) error {
 		return ErrClosed
 	default:
 	}
-	if n.ran != nil {
+	if n.runDone != nil {
 		return errors.New("run node: it ran already")
 	}
-	n.runCtx, n.ran = ctx, make(chan struct{})
+	n.runCtx, n.runDone = ctx, make(chan struct{})
 	return nil
 }
 
-func (n *Node) orFail(err error) {
+func (n *Node) failIfErr(err error) {
 	if err != nil {
 		n.fail(err)
 	}
 }
 
-// shut makes callers that wait for a leader give up.
-func (n *Node) shut() { n.closeOnce.Do(func() { close(n.closing) }) }
+// markClosing closes n.closing, so that callers stop waiting for a leader.
+func (n *Node) markClosing() { n.closeOnce.Do(func() { close(n.closing) }) }
 
-// handOnAtEnd hands leadership on when the node ends in good order, so that the cluster is not without a leader for an
-// election's time.
-func (n *Node) handOnAtEnd(ctx context.Context) {
+// transferOnShutdown transfers leadership during a graceful shutdown, so that the cluster does not have to wait for an
+// election.
+func (n *Node) transferOnShutdown(ctx context.Context) {
 	if n.raft.State() != raft.Leader || n.failure() != nil {
 		return
 	}
@@ -323,45 +331,46 @@ func (n *Node) handOnAtEnd(ctx context.Context) {
 	}
 }
 
-// await calls wait, but not for ever, and reports whether it returned: a goroutine inside a hung disk can't be
-// ended, and the process has to.
-func (n *Node) await(wait func()) bool {
+// waitWithTimeout calls wait and reports whether it returned within the shutdown timeout. If not, it fails the node. A
+// goroutine that is blocked on a hung disk can't be stopped, and the process must still be able to exit.
+func (n *Node) waitWithTimeout(wait func()) bool {
 	done := make(chan struct{})
 	go func() { wait(); close(done) }()
-	limit := endWait
+	timeout := shutdownTimeout
 	if n.failure() != nil {
-		limit = failedWait
+		timeout = failedShutdownTimeout
 	}
 	select {
 	case <-done:
 		return true
-	case <-time.After(limit):
-		n.fail(fmt.Errorf("%w: goroutines still run %v after the node's end", ErrStalled, limit))
-		n.log.Error("goroutines still run", "dur", limit)
+	case <-time.After(timeout):
+		n.fail(fmt.Errorf("%w: goroutines still run %v after the node's end", ErrStalled, timeout))
+		n.log.Error("goroutines still run", "dur", timeout)
 		return false
 	}
 }
 
-// snapshotRetry is how long after a snapshot that failed the next one is taken.
-const snapshotRetry = 10 * time.Second
+// snapshotRetryDelay is the time between a failed snapshot and the next attempt.
+const snapshotRetryDelay = 10 * time.Second
 
-// snapshotLoop has a snapshot taken when enough bytes were applied since the last, or the state machine needs one: Raft itself
-// counts entries, whose size is anything up to 256 KiB.
+// snapshotLoop takes a snapshot when enough bytes were applied since the last one, or when Config.SnapshotDue requests
+// it. Raft's own trigger only counts entries, which can have any size up to 256 KiB. The loop also saves the commit
+// index for replay at startup.
 func (n *Node) snapshotLoop(ctx context.Context) {
 	ticker := time.NewTicker(n.cfg.Timings.Tick)
 	defer ticker.Stop()
 	last, failed := time.Now(), false
-	var notes commitNotes
+	var recorder commitIndexSaver
 	for {
 		select {
 		case <-ctx.Done():
-			notes.note(n, true)
+			recorder.maybeSave(n, true)
 			return
 		case <-ticker.C:
 		}
-		notes.note(n, false)
+		recorder.maybeSave(n, false)
 		since := time.Since(last)
-		if failed && since < snapshotRetry || !failed && !n.snapshotDue(since) {
+		if failed && since < snapshotRetryDelay || !failed && !n.snapshotDue(since) {
 			continue
 		}
 		outcome := "ok"
@@ -376,37 +385,42 @@ func (n *Node) snapshotLoop(ctx context.Context) {
 }
 
 func (n *Node) snapshotDue(since time.Duration) bool {
-	most := n.cfg.Timings.SnapshotBytes
-	if m, ok := n.machine.inner.(Sized); ok && most >= usualSnapshotBytes { // a lower limit spares a small disk
-		most = max(most, m.SnapshotSize()/2) // not a whole one: a restart replays this much
+	threshold := n.cfg.Timings.SnapshotBytes
+	// Never raise a limit below the default, which is set to save space on a small disk.
+	if sizer, ok := n.fsmAdapter.inner.(Sized); ok && threshold >= defaultSnapshotBytes {
+		// Use only half the snapshot's size, because a restart replays this many bytes.
+		threshold = max(threshold, sizer.SnapshotSize()/2)
 	}
-	return n.machine.bytes.Load() >= most || n.cfg.SnapshotDue != nil && n.cfg.SnapshotDue(since)
+	return n.fsmAdapter.bytesSinceSnapshot.Load() >= threshold || n.cfg.SnapshotDue != nil && n.cfg.SnapshotDue(since)
 }
 
-// Close stops the node. It ends Run first, if it runs, then Raft, then closes transport and stores.
+// Close stops the node. It waits for Run to return if it is running, stops Raft, and then closes the transport and the
+// stores.
 func (n *Node) Close() error {
-	n.shut()
+	n.markClosing()
 	n.runMu.Lock()
-	ran := n.ran
+	runDone := n.runDone
 	n.runMu.Unlock()
-	if ran != nil {
-		<-ran
+	if runDone != nil {
+		<-runDone
 	}
-	return n.release()
+	return n.closeResources()
 }
 
-// release closes what Open opened, as far as it got.
-func (n *Node) release() error {
+// closeResources closes everything that Open has opened. It also works after a failed Open.
+func (n *Node) closeResources() error {
 	var errs []error
 	if n.raft != nil {
 		stopped := n.raft.Shutdown()
-		errs = append(errs, n.trans.Close())    // with the port: Raft waits for exchanges on its connections
-		n.await(func() { _ = stopped.Error() }) // always nil
-	} else if n.trans != nil {
-		errs = append(errs, n.trans.Close())
+		// Closing the transport also closes the port. Raft's shutdown would otherwise wait for exchanges on open
+		// connections.
+		errs = append(errs, n.transport.Close())
+		n.waitWithTimeout(func() { _ = stopped.Error() }) // always nil
+	} else if n.transport != nil {
+		errs = append(errs, n.transport.Close())
 	}
-	if n.trans != nil {
-		n.trans.CloseStreams()
+	if n.transport != nil {
+		n.transport.CloseStreams()
 	}
 	if n.cfg.Listener != nil {
 		if err := n.cfg.Listener.Close(); !errors.Is(err, net.ErrClosed) {
@@ -414,11 +428,12 @@ func (n *Node) release() error {
 		}
 	}
 	var closeErr error
-	if n.disk != nil && n.await(func() { closeErr = n.disk.Close() }) {
+	if n.disk != nil && n.waitWithTimeout(func() { closeErr = n.disk.Close() }) {
 		errs = append(errs, closeErr)
 	}
-	if n.cfg.Registerer != nil { // makes way for the node's next life in the same process
-		n.cfg.Registerer.Unregister(n.metrics.all)
+	// Unregister the metrics so that the node can be reopened in the same process.
+	if n.cfg.Registerer != nil {
+		n.cfg.Registerer.Unregister(n.metrics.registry)
 	}
 	return errors.Join(errs...)
 }

@@ -5,69 +5,76 @@ import (
 	"fmt"
 )
 
-// place tells a member where this node has it. It finds out who is there now.
-func (n *Node) place(ctx context.Context, a JoinRequest, v *Verdict) {
-	configured := n.configured(a.ID)
-	if configured == "" {
+// checkMemberAddress handles JoinRequest.Where. It finds out which processes respond at the sender's known and
+// advertised addresses, and writes the result to resp. If req.Settle is set and the sender has really moved, it saves
+// the new address.
+func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *Verdict) {
+	configuredAddr := n.configuredAddr(req.ID)
+	if configuredAddr == "" {
 		return
 	}
-	v.At, v.Last, v.LastTerm, v.Commit = n.book.of(a.ID, configured), n.raft.LastIndex(), n.lastLogTerm(), n.knownCommit()
-	if a.Insist {
-		n.presence.insisted.Store(true) // what a person says of one node holds for all that have moved with it
+	resp.At, resp.Last, resp.LastTerm, resp.Commit = n.addressBook.resolve(req.ID, configuredAddr), n.raft.LastIndex(), n.lastLogTerm(), n.knownCommitIndex()
+	if req.Insist {
+		// An operator's declaration for one node also applies to all nodes that moved with it.
+		n.addrState.forced.Store(true)
 	}
-	old, answers := n.whoAnswers(ctx, a.ID, v.At)
-	var given Verdict
-	if a.Addr != v.At {
-		given, _ = n.whoAnswers(ctx, "", a.Addr)
+	atKnownAddr, responded := n.identifyNode(ctx, req.ID, resp.At)
+	var atNewAddr Verdict
+	if req.Addr != resp.At {
+		atNewAddr, _ = n.identifyNode(ctx, "", req.Addr)
 	}
-	arrived := given.Instance == a.Instance
+	reachedAtNewAddr := atNewAddr.Instance == req.Instance
 	switch {
-	case old.Instance == a.Instance:
-		v.Place = PlaceKnown
-		if arrived { // it has another name for the same place
-			n.confirm(a, v)
+	case atKnownAddr.Instance == req.Instance:
+		resp.Place = PlaceKnown
+		// Both addresses lead to the same process, so the new one is an alias of the old one.
+		if reachedAtNewAddr {
+			n.confirmMove(req, resp)
 		}
-	case answers && (!old.Silent || a.Addr != configured):
-		v.Outcome = Copied
-		v.Reason = fmt.Sprintf("%s at %s runs with the same data directory: one of the two is a copy. Stop it, and empty its directory", n.name(a.ID), v.At)
-	case !arrived:
-		v.Reason = fmt.Sprintf("%s does not reach it at %s", n.cfg.Name, a.Addr)
-	case a.Settle:
-		v.Place = PlaceTaken
-		n.confirm(a, v)
+	case responded && (!atKnownAddr.Silent || req.Addr != configuredAddr):
+		resp.Outcome = Copied
+		resp.Reason = fmt.Sprintf("%s at %s runs with the same data directory: one of the two is a copy. Stop it, and empty its directory", n.displayName(req.ID), resp.At)
+	case !reachedAtNewAddr:
+		resp.Reason = fmt.Sprintf("%s does not reach it at %s", n.cfg.Name, req.Addr)
+	case req.Settle:
+		resp.Place = PlaceTaken
+		n.confirmMove(req, resp)
 	default:
-		v.Place = PlaceFree
+		resp.Place = PlaceFree
 	}
 }
 
-// original gives where another process runs as the member that an applicant says it is, empty if none is found at once: the applicant itself may
-// be there, and not answer yet.
-func (n *Node) original(ctx context.Context, a JoinRequest) string {
+// findOriginal returns the address at which another process runs with the sender's ID, or "" if there is none. It uses
+// a short timeout, because the address may belong to the sender itself, which does not accept connections yet.
+func (n *Node) findOriginal(ctx context.Context, req JoinRequest) string {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Timings.Election)
 	defer cancel()
-	addr := n.book.of(a.ID, n.configured(a.ID))
-	if at, answers := n.whoAnswers(ctx, a.ID, addr); !answers || at.Instance == a.Instance {
+	addr := n.addressBook.resolve(req.ID, n.configuredAddr(req.ID))
+	if peer, responded := n.identifyNode(ctx, req.ID, addr); !responded || peer.Instance == req.Instance {
 		return ""
 	}
 	return addr
 }
 
-// confirm has this node reach a member at its new address from now on.
-func (n *Node) confirm(a JoinRequest, v *Verdict) {
-	if err := n.book.put(a.ID, a.Addr); err != nil {
-		v.Place, v.Reason = "", err.Error()
+// confirmMove saves the sender's new address, which this node uses from now on. It reports a failure in resp.
+func (n *Node) confirmMove(req JoinRequest, resp *Verdict) {
+	if err := n.addressBook.recordMove(req.ID, req.Addr); err != nil {
+		resp.Place, resp.Reason = "", err.Error()
 		return
 	}
-	n.log.Info("a member has moved", "node", n.name(a.ID), "from", v.At, "addr", a.Addr)
+	n.log.Info("a member has moved", "node", n.displayName(req.ID), "from", resp.At, "addr", req.Addr)
 }
 
-// whoAnswers asks who is at an address. With an id only that node counts.
-func (n *Node) whoAnswers(ctx context.Context, id, addr string) (v Verdict, answers bool) {
-	ctx, cancel := context.WithTimeout(ctx, n.reachLimit())
+// identifyNode returns the identity of the node at addr, and reports whether it responded. If wantID is not empty, only
+// the node with that ID can respond.
+func (n *Node) identifyNode(ctx context.Context, wantID, addr string) (resp Verdict, responded bool) {
+	ctx, cancel := context.WithTimeout(ctx, n.identifyTimeout())
 	defer cancel()
-	v, err := n.inquire(ctx, id, addr, JoinRequest{Returns: true})
-	return v, err == nil
+	resp, err := n.sendJoinRequest(ctx, wantID, addr, JoinRequest{Returns: true})
+	return resp, err == nil
 }
 
-// knownCommit is an index up to which entries are known to be committed.
-func (n *Node) knownCommit() uint64 { return max(n.raft.CommitIndex(), n.machine.appliedIndex()) }
+// knownCommitIndex returns the highest index that this node knows to be committed.
+func (n *Node) knownCommitIndex() uint64 {
+	return max(n.raft.CommitIndex(), n.fsmAdapter.appliedIndex())
+}

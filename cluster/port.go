@@ -18,72 +18,78 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// First bytes of a connection between nodes, inside TLS.
+// The kinds of connection between nodes. The kind is the first byte of the preface, which is sent inside TLS.
 const (
-	speakRaft = 'R'
-	speakLink = 'F'
-	speakJoin = 'J'
+	connKindRaft = 'R'
+	connKindLink = 'F'
+	connKindJoin = 'J'
 
 	prefaceVersion = 1
-	maxHandshakes  = 64 // connections that have not said who they are
+	maxHandshakes  = 64 // limit on connections that have not completed the handshake
 )
 
-// errNotRunning keeps Raft, which begins with Open, from asking for votes before Run.
+// errNotRunning is the error for Raft's dials between Open and Run. It keeps Raft from requesting votes before the node
+// is running.
 var errNotRunning = errors.New("the node does not run yet")
 
-// errRefused is in the chain of what a connection is refused with.
-var errRefused = errors.New("connection refused")
+// errConnRejected is wrapped by the errors that explain why an incoming connection was rejected.
+var errConnRejected = errors.New("connection refused")
 
-// port is the one TCP port between nodes, both sides of it: Raft and the forwarding link, told apart by the first byte, both
-// inside mutual TLS. It takes connections from members only (see Node.takes), but for those who ask to become one.
-type port struct {
-	self, cluster string
-	advertise     string
-	listener      net.Listener
-	dial          func(ctx context.Context, addr string) (net.Conn, error)
-	tls           *keys.NodeTLS
-	timings       Timings
-	members       func() []Member
-	takes         func(id string) bool // whether the node may speak of Raft and link here
-	presence      *presence
-	serve         func(ctx context.Context, conn net.Conn, peer string) // the link's side of a connection
-	admit         func(ctx context.Context, conn net.Conn, peer string) // an applicant's connection
-	log           *slog.Logger
-	metrics       *metrics
+// nodePort accepts and dials the TCP connections between nodes. Raft, links and join requests share one port. They all
+// use mutual TLS, and the first byte of the preface distinguishes them. Only members may connect (see
+// Node.acceptsPeer), except to send a join request.
+type nodePort struct {
+	selfID, clusterID string
+	advertise         string
+	listener          net.Listener
+	dial              func(ctx context.Context, addr string) (net.Conn, error)
+	tls               *keys.NodeTLS
+	timings           Timings
+	members           func() []Member
+	// acceptsPeer reports whether a node may open Raft and link connections.
+	acceptsPeer func(id string) bool
+	addrState   *addressState
+	// serveLink serves an accepted link connection until it ends.
+	serveLink func(ctx context.Context, conn net.Conn, peer string)
+	// serveJoin serves an accepted join connection.
+	serveJoin func(ctx context.Context, conn net.Conn, peer string)
+	log       *slog.Logger
+	metrics   *metrics
 
-	running atomic.Bool // Raft may speak to others
-	toRaft  chan net.Conn
-	closed  chan struct{}
-	once    sync.Once
+	running   atomic.Bool // whether Raft may dial other nodes
+	raftConns chan net.Conn
+	closed    chan struct{}
+	closeOnce sync.Once
 
 	mu    sync.Mutex // guards conns
-	conns map[*portConn]bool
+	conns map[*trackedConn]bool
 }
 
-// portConn is a connection that the port can close from its side.
-type portConn struct {
+// trackedConn is a connection that is closed when its nodePort is closed.
+type trackedConn struct {
 	net.Conn
-	port *port
-	once sync.Once
-	free func() // gives back what the connection counts against
+	port      *nodePort
+	closeOnce sync.Once
+	release   func() // releases the connection's slot; may be nil
 }
 
-func (c *portConn) Close() error {
+func (c *trackedConn) Close() error {
 	err := c.Conn.Close()
-	c.once.Do(func() {
+	c.closeOnce.Do(func() {
 		c.port.mu.Lock()
 		delete(c.port.conns, c)
 		c.port.mu.Unlock()
-		if c.free != nil {
-			c.free()
+		if c.release != nil {
+			c.release()
 		}
 	})
 	return err
 }
 
-// track makes conn one that Close closes. It is closed at once if the port is.
-func (p *port) track(conn net.Conn, free func()) (*portConn, error) {
-	c := &portConn{Conn: conn, port: p, free: free}
+// track registers conn so that closing the port also closes it. If the port is already closed, track closes conn and
+// returns ErrClosed.
+func (p *nodePort) track(conn net.Conn, release func()) (*trackedConn, error) {
+	c := &trackedConn{Conn: conn, port: p, release: release}
 	p.mu.Lock()
 	closed := p.conns == nil
 	if !closed {
@@ -97,14 +103,14 @@ func (p *port) track(conn net.Conn, free func()) (*portConn, error) {
 }
 
 // run accepts connections until ctx ends.
-func (p *port) run(ctx context.Context) error {
+func (p *nodePort) run(ctx context.Context) error {
 	p.running.Store(true)
 	stop := context.AfterFunc(ctx, func() { p.listener.Close() })
 	defer stop()
 	var group sync.WaitGroup
 	defer group.Wait()
-	open := make(chan struct{}, p.timings.MaxConnections)
-	shaking := make(chan struct{}, maxHandshakes)
+	connSlots := make(chan struct{}, p.timings.MaxConnections)
+	handshakeSlots := make(chan struct{}, maxHandshakes)
 	for {
 		conn, err := p.listener.Accept()
 		if ctx.Err() != nil {
@@ -117,25 +123,25 @@ func (p *port) run(ctx context.Context) error {
 			if errors.Is(err, net.ErrClosed) {
 				return fmt.Errorf("accept on the node port: %w", err)
 			}
-			p.log.Warn("accept on the node port", "err", err) // too many open files, mostly
+			p.log.Warn("accept on the node port", "err", err) // usually too many open files
 			sleep.For(ctx, 100*time.Millisecond)
 			continue
 		}
-		if !tryPut(open) {
-			p.refuse(conn, "too_many", fmt.Errorf("%w: more than %d connections", errRefused, cap(open)))
+		if !trySend(connSlots) {
+			p.reject(conn, "too_many", fmt.Errorf("%w: more than %d connections", errConnRejected, cap(connSlots)))
 			continue
 		}
-		if !tryPut(shaking) {
-			<-open
-			p.refuse(conn, "too_many", fmt.Errorf("%w: more than %d handshakes at a time", errRefused, cap(shaking)))
+		if !trySend(handshakeSlots) {
+			<-connSlots
+			p.reject(conn, "too_many", fmt.Errorf("%w: more than %d handshakes at a time", errConnRejected, cap(handshakeSlots)))
 			continue
 		}
-		group.Go(func() { p.accept(ctx, conn, func() { <-open }, func() { <-shaking }) })
+		group.Go(func() { p.handleConn(ctx, conn, func() { <-connSlots }, func() { <-handshakeSlots }) })
 	}
 }
 
-// tryPut puts a token into a channel that has room for it.
-func tryPut(c chan struct{}) bool {
+// trySend sends on c without blocking, and reports whether it succeeded.
+func trySend(c chan struct{}) bool {
 	select {
 	case c <- struct{}{}:
 		return true
@@ -144,34 +150,35 @@ func tryPut(c chan struct{}) bool {
 	}
 }
 
-func (p *port) refuse(conn net.Conn, reason string, err error) {
-	p.metrics.refused.WithLabelValues(reason).Inc()
+func (p *nodePort) reject(conn net.Conn, reason string, err error) {
+	p.metrics.rejectedConns.WithLabelValues(reason).Inc()
 	p.log.Debug("connection on the node port refused", "remote", conn.RemoteAddr().String(), "err", err)
 	conn.Close()
 }
 
-// accept shakes hands and hands the connection to Raft, or serves it as a link until it ends.
-func (p *port) accept(ctx context.Context, raw net.Conn, free, shaken func()) {
+// handleConn performs the handshake on an accepted connection. It then passes a Raft connection to Raft, or serves a
+// link or join connection until it ends.
+func (p *nodePort) handleConn(ctx context.Context, raw net.Conn, release, releaseHandshake func()) {
 	p.metrics.conns.Inc()
-	tracked, err := p.track(raw, func() { free(); p.metrics.conns.Dec() })
-	if err != nil { // track has closed it, and given its place back
-		shaken()
+	tracked, err := p.track(raw, func() { release(); p.metrics.conns.Dec() })
+	if err != nil { // track has closed the connection and released its slot
+		releaseHandshake()
 		return
 	}
-	conn, kind, peer, err := p.handshake(ctx, tracked)
-	shaken()
+	conn, kind, peer, err := p.serverHandshake(ctx, tracked)
+	releaseHandshake()
 	if err != nil {
-		p.refuse(tracked, "handshake", err)
+		p.reject(tracked, "handshake", err)
 		return
 	}
 	switch kind {
-	case speakLink:
-		p.serve(ctx, conn, peer)
-	case speakJoin:
-		p.admit(ctx, conn, peer)
+	case connKindLink:
+		p.serveLink(ctx, conn, peer)
+	case connKindJoin:
+		p.serveJoin(ctx, conn, peer)
 	default:
 		select {
-		case p.toRaft <- conn:
+		case p.raftConns <- conn:
 			return
 		case <-ctx.Done():
 		case <-p.closed:
@@ -180,62 +187,66 @@ func (p *port) accept(ctx context.Context, raw net.Conn, free, shaken func()) {
 	conn.Close()
 }
 
-// handshake authenticates an accepted connection within the time for it.
-func (p *port) handshake(ctx context.Context, tracked *portConn) (conn net.Conn, kind byte, peer string, err error) {
+// serverHandshake authenticates an accepted connection and reads its preface, within the handshake timeout.
+func (p *nodePort) serverHandshake(ctx context.Context, tracked *trackedConn) (conn net.Conn, kind byte, peer string, err error) {
 	if err := tracked.SetDeadline(time.Now().Add(p.timings.Handshake)); err != nil {
 		return nil, 0, "", err
 	}
 	conn = tracked
-	proved := ""
+	certID := ""
 	if p.tls != nil {
-		secured := tls.Server(tracked, p.tls.Server())
-		if err := secured.HandshakeContext(ctx); err != nil {
-			return nil, 0, "", fmt.Errorf("%w: %w", errRefused, err)
+		tlsConn := tls.Server(tracked, p.tls.Server())
+		if err := tlsConn.HandshakeContext(ctx); err != nil {
+			return nil, 0, "", fmt.Errorf("%w: %w", errConnRejected, err)
 		}
-		if proved, err = p.tls.PeerID(secured.ConnectionState()); err != nil {
-			return nil, 0, "", fmt.Errorf("%w: %w", errRefused, err)
+		if certID, err = p.tls.PeerID(tlsConn.ConnectionState()); err != nil {
+			return nil, 0, "", fmt.Errorf("%w: %w", errConnRejected, err)
 		}
-		conn = secured
+		conn = tlsConn
 	}
-	said, err := readPreface(conn)
+	hello, err := readPreface(conn)
 	if err != nil {
 		return nil, 0, "", err
 	}
-	if err := p.checkPreface(said, proved); err != nil {
+	if err := p.checkPreface(hello, certID); err != nil {
 		return nil, 0, "", err
 	}
-	return conn, said.kind, said.from, conn.SetDeadline(time.Time{})
+	return conn, hello.kind, hello.from, conn.SetDeadline(time.Time{})
 }
 
-// checkPreface refuses whoever is of another cluster, meant another node, is not the node of its certificate, or no member.
-func (p *port) checkPreface(said preface, proved string) error {
+// checkPreface rejects a connection from a node that dialed a different node, or whose claimed ID differs from certID.
+// Except for join connections, it also rejects non-members and nodes of other clusters. It records when a member has
+// reached this node by its ID.
+func (p *nodePort) checkPreface(hello preface, certID string) error {
 	switch {
-	case said.kind != speakRaft && said.kind != speakLink && said.kind != speakJoin:
-		return fmt.Errorf("%w: it speaks %q", errRefused, said.kind)
-	case said.kind != speakJoin && said.cluster != p.cluster:
-		return fmt.Errorf("%w: it is of cluster %q", errRefused, said.cluster)
-	case said.to != "" && said.to != p.self:
-		return fmt.Errorf("%w: it dialed node %q", errRefused, said.to)
-	case p.tls != nil && said.from != proved:
-		return fmt.Errorf("%w: it says it is node %q, its certificate is %q's", errRefused, said.from, proved)
+	case hello.kind != connKindRaft && hello.kind != connKindLink && hello.kind != connKindJoin:
+		return fmt.Errorf("%w: it speaks %q", errConnRejected, hello.kind)
+	case hello.kind != connKindJoin && hello.cluster != p.clusterID:
+		return fmt.Errorf("%w: it is of cluster %q", errConnRejected, hello.cluster)
+	case hello.to != "" && hello.to != p.selfID:
+		return fmt.Errorf("%w: it dialed node %q", errConnRejected, hello.to)
+	case p.tls != nil && hello.from != certID:
+		return fmt.Errorf("%w: it says it is node %q, its certificate is %q's", errConnRejected, hello.from, certID)
 	}
-	member := p.takes(said.from)
-	if member && said.to == p.self {
-		p.presence.reached.Store(true)
+	accepted := p.acceptsPeer(hello.from)
+	if accepted && hello.to == p.selfID {
+		p.addrState.reached.Store(true)
 	}
 	switch {
-	case said.kind == speakJoin: // the leader says why it is refused
+	case hello.kind == connKindJoin:
+		// The leader checks join requests, so that it can explain a rejection.
 		return nil
-	case !member:
-		return fmt.Errorf("%w: node %q is not a member", errRefused, said.from)
-	case said.kind == speakRaft && p.presence.silent() != "":
-		return fmt.Errorf("%w: %w", errRefused, errSilent)
+	case !accepted:
+		return fmt.Errorf("%w: node %q is not a member", errConnRejected, hello.from)
+	case hello.kind == connKindRaft && p.addrState.silentReason() != "":
+		return fmt.Errorf("%w: %w", errConnRejected, errAddressUnconfirmed)
 	}
 	return nil
 }
 
-// connect dials a node and says what will be spoken. to may be empty if only the address is known.
-func (p *port) connect(ctx context.Context, kind byte, to, addr string) (net.Conn, error) {
+// connect opens a connection of the given kind to the node at addr. wantID is that node's ID, or "" if only the address
+// is known.
+func (p *nodePort) connect(ctx context.Context, kind byte, wantID, addr string) (net.Conn, error) {
 	raw, err := p.dial(ctx, addr)
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", addr, err)
@@ -244,7 +255,7 @@ func (p *port) connect(ctx context.Context, kind byte, to, addr string) (net.Con
 	if err != nil {
 		return nil, err
 	}
-	conn, err := p.introduce(ctx, tracked, kind, to)
+	conn, err := p.clientHandshake(ctx, tracked, kind, wantID)
 	if err != nil {
 		tracked.Close()
 		return nil, fmt.Errorf("dial %s: %w", addr, err)
@@ -252,7 +263,7 @@ func (p *port) connect(ctx context.Context, kind byte, to, addr string) (net.Con
 	return conn, nil
 }
 
-func (p *port) introduce(ctx context.Context, tracked *portConn, kind byte, to string) (net.Conn, error) {
+func (p *nodePort) clientHandshake(ctx context.Context, tracked *trackedConn, kind byte, wantID string) (net.Conn, error) {
 	if err := tracked.SetDeadline(time.Now().Add(p.timings.Handshake)); err != nil {
 		return nil, err
 	}
@@ -260,13 +271,13 @@ func (p *port) introduce(ctx context.Context, tracked *portConn, kind byte, to s
 	defer stop()
 	var conn net.Conn = tracked
 	if p.tls != nil {
-		secured := tls.Client(tracked, p.tls.Client(to))
-		if err := secured.HandshakeContext(ctx); err != nil {
+		tlsConn := tls.Client(tracked, p.tls.Client(wantID))
+		if err := tlsConn.HandshakeContext(ctx); err != nil {
 			return nil, err
 		}
-		conn = secured
+		conn = tlsConn
 	}
-	hello := preface{kind: kind, cluster: p.cluster, from: p.self, to: to}
+	hello := preface{kind: kind, cluster: p.clusterID, from: p.selfID, to: wantID}
 	if _, err := conn.Write(hello.encode()); err != nil {
 		return nil, fmt.Errorf("write preface: %w", err)
 	}
@@ -276,15 +287,15 @@ func (p *port) introduce(ctx context.Context, tracked *portConn, kind byte, to s
 	return conn, conn.SetDeadline(time.Time{})
 }
 
-// preface is the first thing said on a connection, by the side that dialed.
+// preface is the first message on a connection. The dialing node sends it.
 type preface struct {
 	kind              byte
-	cluster, from, to string // to is empty if only the address was known
+	cluster, from, to string // to is empty if the dialing node knows only the address
 }
 
-func (h preface) encode() []byte {
-	out := []byte{h.kind, prefaceVersion}
-	for _, s := range []string{h.cluster, h.from, h.to} {
+func (p preface) encode() []byte {
+	out := []byte{p.kind, prefaceVersion}
+	for _, s := range []string{p.cluster, p.from, p.to} {
 		s = s[:min(len(s), 255)]
 		out = append(append(out, byte(len(s))), s...)
 	}
@@ -294,29 +305,29 @@ func (h preface) encode() []byte {
 func readPreface(r io.Reader) (preface, error) {
 	var head [2]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return preface{}, fmt.Errorf("%w: read preface: %w", errRefused, err)
+		return preface{}, fmt.Errorf("%w: read preface: %w", errConnRejected, err)
 	}
 	if head[1] != prefaceVersion {
-		return preface{}, fmt.Errorf("%w: preface version %d (known: %d)", errRefused, head[1], prefaceVersion)
+		return preface{}, fmt.Errorf("%w: preface version %d (known: %d)", errConnRejected, head[1], prefaceVersion)
 	}
-	h := preface{kind: head[0]}
-	for _, field := range []*string{&h.cluster, &h.from, &h.to} {
+	hello := preface{kind: head[0]}
+	for _, field := range []*string{&hello.cluster, &hello.from, &hello.to} {
 		var size [1]byte
 		if _, err := io.ReadFull(r, size[:]); err != nil {
-			return preface{}, fmt.Errorf("%w: read preface: %w", errRefused, err)
+			return preface{}, fmt.Errorf("%w: read preface: %w", errConnRejected, err)
 		}
 		text := make([]byte, size[0])
 		if _, err := io.ReadFull(r, text); err != nil {
-			return preface{}, fmt.Errorf("%w: read preface: %w", errRefused, err)
+			return preface{}, fmt.Errorf("%w: read preface: %w", errConnRejected, err)
 		}
 		*field = string(text)
 	}
-	return h, nil
+	return hello, nil
 }
 
-// close closes the listener and every connection, accepted and dialed.
-func (p *port) close() error {
-	p.once.Do(func() { close(p.closed) })
+// close closes the listener and all accepted and dialed connections.
+func (p *nodePort) close() error {
+	p.closeOnce.Do(func() { close(p.closed) })
 	err := p.listener.Close()
 	if errors.Is(err, net.ErrClosed) {
 		err = nil
@@ -331,13 +342,13 @@ func (p *port) close() error {
 	return err
 }
 
-// raftLayer is the port as Raft's transport sees it.
-type raftLayer struct{ *port }
+// raftStreamLayer adapts a nodePort to raft.StreamLayer.
+type raftStreamLayer struct{ *nodePort }
 
 // Accept implements net.Listener.
-func (l raftLayer) Accept() (net.Conn, error) {
+func (l raftStreamLayer) Accept() (net.Conn, error) {
 	select {
-	case conn := <-l.toRaft:
+	case conn := <-l.raftConns:
 		return conn, nil
 	case <-l.closed:
 		return nil, net.ErrClosed
@@ -345,28 +356,28 @@ func (l raftLayer) Accept() (net.Conn, error) {
 }
 
 // Close implements net.Listener.
-func (l raftLayer) Close() error { return l.port.close() }
+func (l raftStreamLayer) Close() error { return l.nodePort.close() }
 
-// Addr implements net.Listener: the address under which this node is in the configuration.
-func (l raftLayer) Addr() net.Addr { return nodeAddr(l.advertise) }
+// Addr implements net.Listener. It returns this node's advertised address.
+func (l raftStreamLayer) Addr() net.Addr { return nodeAddr(l.advertise) }
 
 // Dial implements raft.StreamLayer.
-func (l raftLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+func (l raftStreamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	if !l.running.Load() {
 		return nil, errNotRunning
 	}
-	if l.presence.silent() != "" {
-		return nil, errSilent
+	if l.addrState.silentReason() != "" {
+		return nil, errAddressUnconfirmed
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	to := ""
+	wantID := ""
 	for _, m := range l.members() {
 		if m.Addr == string(addr) {
-			to = m.ID
+			wantID = m.ID
 		}
 	}
-	return l.connect(ctx, speakRaft, to, string(addr))
+	return l.connect(ctx, connKindRaft, wantID, string(addr))
 }
 
 type nodeAddr string

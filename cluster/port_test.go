@@ -14,8 +14,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/keys"
 )
 
-// isRefused says whether the other side closes the connection without an answer.
-func isRefused(t *testing.T, conn net.Conn) bool {
+// isClosedByPeer reports whether the peer closes conn without sending anything.
+func isClosedByPeer(t *testing.T, conn net.Conn) bool {
 	t.Helper()
 	conn.SetReadDeadline(time.Now().Add(time.Minute))
 	_, err := conn.Read(make([]byte, 1))
@@ -26,22 +26,22 @@ func isRefused(t *testing.T, conn net.Conn) bool {
 	return err != nil
 }
 
-func TestPortTakesMembersOnly(t *testing.T) {
+func TestPortAcceptsOnlyMembers(t *testing.T) {
 	ring, err := keys.NewKeyring(keys.Generate())
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Each speaks to node a from the host x.
-	good := preface{kind: speakLink, cluster: "test", from: "b", to: "a"}
+	// Each case connects from host x to node a.
+	good := preface{kind: connKindLink, cluster: "test", from: "b", to: "a"}
 	tests := map[string]struct {
-		cert  string // id in the certificate
-		say   func(preface) preface
-		taken bool
+		certID       string
+		modify       func(preface) preface
+		wantAccepted bool
 	}{
 		"a member":                  {"b", func(p preface) preface { return p }, true},
 		"a member that knows no id": {"b", func(p preface) preface { p.to = ""; return p }, true},
 		"no member":                 {"x", func(p preface) preface { p.from = "x"; return p }, false},
-		"no member, for Raft":       {"x", func(p preface) preface { p.from, p.kind = "x", speakRaft; return p }, false},
+		"no member, for Raft":       {"x", func(p preface) preface { p.from, p.kind = "x", connKindRaft; return p }, false},
 		"another's id":              {"c", func(p preface) preface { return p }, false},
 		"another cluster":           {"b", func(p preface) preface { p.cluster = "other"; return p }, false},
 		"another node meant":        {"b", func(p preface) preface { p.to = "c"; return p }, false},
@@ -49,37 +49,37 @@ func TestPortTakesMembersOnly(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				r := newRig(t, "a", "b", "c")
-				r.ring = ring
-				r.startAll()
-				defer r.stopAll()
-				r.leader()
-				mine, err := ring.NodeTLS(tt.cert)
+			runInBubble(t, func(t *testing.T) {
+				tc := newTestCluster(t, "a", "b", "c")
+				tc.keyring = ring
+				tc.startAll()
+				defer tc.stopAll()
+				tc.waitForLeader()
+				nodeTLS, err := ring.NodeTLS(tt.certID)
 				if err != nil {
 					t.Fatal(err)
 				}
-				raw, err := r.net.Host("x").Dial(t.Context(), "a:8890")
+				raw, err := tc.net.Host("x").Dial(t.Context(), "a:8890")
 				if err != nil {
 					t.Fatal(err)
 				}
 				defer raw.Close()
-				conn := tls.Client(raw, mine.Client("a"))
-				if _, err := conn.Write(tt.say(good).encode()); err != nil {
+				conn := tls.Client(raw, nodeTLS.Client("a"))
+				if _, err := conn.Write(tt.modify(good).encode()); err != nil {
 					t.Fatal(err)
 				}
-				if _, err := conn.Write((&frame{typ: framePing}).append(nil)); err != nil && tt.taken {
+				if _, err := conn.Write((&frame{typ: framePing}).appendTo(nil)); err != nil && tt.wantAccepted {
 					t.Fatal(err)
 				}
-				if refused := isRefused(t, conn); refused == tt.taken {
-					t.Fatalf("refused = %v, want taken = %v", refused, tt.taken)
+				if rejected := isClosedByPeer(t, conn); rejected == tt.wantAccepted {
+					t.Fatalf("refused = %v, want taken = %v", rejected, tt.wantAccepted)
 				}
 			})
 		})
 	}
 }
 
-func TestPortRefusesOtherKeysAndPlainText(t *testing.T) {
+func TestPortRejectsOtherKeysAndPlainText(t *testing.T) {
 	ring, err := keys.NewKeyring(keys.Generate())
 	if err != nil {
 		t.Fatal(err)
@@ -88,19 +88,19 @@ func TestPortRefusesOtherKeysAndPlainText(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	bubble(t, func(t *testing.T) {
-		r := newRig(t, "a", "b", "c")
-		r.ring = ring
-		r.startAll()
-		defer r.stopAll()
-		r.leader()
-		hello := preface{kind: speakRaft, cluster: "test", from: "b", to: "a"}.encode()
+	runInBubble(t, func(t *testing.T) {
+		tc := newTestCluster(t, "a", "b", "c")
+		tc.keyring = ring
+		tc.startAll()
+		defer tc.stopAll()
+		tc.waitForLeader()
+		hello := preface{kind: connKindRaft, cluster: "test", from: "b", to: "a"}.encode()
 		foreign, err := other.NodeTLS("b")
 		if err != nil {
 			t.Fatal(err)
 		}
 		dial := func() net.Conn {
-			raw, err := r.net.Host("x").Dial(t.Context(), "a:8890")
+			raw, err := tc.net.Host("x").Dial(t.Context(), "a:8890")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -115,23 +115,24 @@ func TestPortRefusesOtherKeysAndPlainText(t *testing.T) {
 		raw := dial()
 		defer raw.Close()
 		cfg := foreign.Client("")
-		cfg.VerifyConnection = nil // takes any node; the node must not take it
+		cfg.VerifyConnection = nil // the client accepts any server, so the node must be the one to reject
 		conn := tls.Client(raw, cfg)
 		conn.Write(hello)
-		if !isRefused(t, conn) {
+		if !isClosedByPeer(t, conn) {
 			t.Error("a certificate of another key was taken")
 		}
 	})
 }
 
-// Whoever says nothing holds a place only for the time of a handshake, and not all places.
-func TestSilentConnectionsAreDroppedAndBounded(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, _, _ := alone(t)
-		defer r.stopAll()
+// A client that sends nothing is dropped after the handshake timeout, and such clients can't use up all connection
+// slots.
+func TestPortDropsSilentConnections(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, _, _ := startSingleNode(t)
+		defer tc.stopAll()
 		var conns []net.Conn
 		for range maxHandshakes + 10 {
-			conn, err := r.net.Host("x").Dial(t.Context(), "a:8890")
+			conn, err := tc.net.Host("x").Dial(t.Context(), "a:8890")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -139,20 +140,20 @@ func TestSilentConnectionsAreDroppedAndBounded(t *testing.T) {
 			conns = append(conns, conn)
 			synctest.Wait()
 		}
-		begun := time.Now()
+		start := time.Now()
 		early, late := 0, 0
 		for _, conn := range conns {
-			if !isRefused(t, conn) {
+			if !isClosedByPeer(t, conn) {
 				t.Fatal("a silent connection is still open after a minute")
 			}
-			if time.Since(begun) == 0 {
+			if time.Since(start) == 0 {
 				early++
 			} else {
 				late++
 			}
 		}
-		// The first that is read is one that waits; those over the limit were refused at once.
-		if d := time.Since(begun); d != 5*time.Second {
+		// The first connection stays open until the handshake timeout. Those over the limit were rejected immediately.
+		if d := time.Since(start); d != 5*time.Second {
 			t.Errorf("dropped after %v, want 5s", d)
 		}
 		if early+late != maxHandshakes+10 {
@@ -161,97 +162,99 @@ func TestSilentConnectionsAreDroppedAndBounded(t *testing.T) {
 	})
 }
 
-func TestConnectionsAreBounded(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newRig(t, "a", "b", "c")
-		r.prepare = func(_ string, cfg *Config) { cfg.Timings.MaxConnections = 8 }
-		r.startAll()
-		defer r.stopAll()
-		leader := r.leader()
-		id := r.follower(leader)
+func TestPortLimitsConnections(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc := newTestCluster(t, "a", "b", "c")
+		tc.configure = func(_ string, cfg *Config) { cfg.Timings.MaxConnections = 8 }
+		tc.startAll()
+		defer tc.stopAll()
+		leader := tc.waitForLeader()
+		id := tc.anyFollower(leader)
 		for i := range 20 {
-			conn, err := r.net.Host("x").Dial(t.Context(), id+":8890")
+			conn, err := tc.net.Host("x").Dial(t.Context(), id+":8890")
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer conn.Close()
-			conn.Write(preface{kind: speakLink, cluster: "test", from: leader}.encode())
+			conn.Write(preface{kind: connKindLink, cluster: "test", from: leader}.encode())
 			synctest.Wait()
-			r.nodes[id].port.mu.Lock()
-			open := len(r.nodes[id].port.conns)
-			r.nodes[id].port.mu.Unlock()
-			if open > 8+poolPerPeer*2+2 { // and those that it dialed itself
+			tc.nodes[id].port.mu.Lock()
+			open := len(tc.nodes[id].port.conns)
+			tc.nodes[id].port.mu.Unlock()
+			if open > 8+maxIdleConnsPerPeer*2+2 { // allow for the connections that the node dialed itself
 				t.Fatalf("after %d: %d connections", i, open)
 			}
 		}
 	})
 }
 
-// A connection that is accepted while the port closes gives its place back once.
-func TestAcceptOnAClosedPort(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newRig(t, "a")
-		r.startAll()
-		defer r.stopAll()
-		r.leader()
-		p := r.nodes["a"].port
+// A connection that is accepted while the port closes must release its slot exactly once.
+func TestHandleConnOnClosedPort(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc := newTestCluster(t, "a")
+		tc.startAll()
+		defer tc.stopAll()
+		tc.waitForLeader()
+		p := tc.nodes["a"].port
 		if err := p.close(); err != nil {
 			t.Fatal(err)
 		}
-		here, there := net.Pipe()
-		defer there.Close()
-		places := 0
-		p.accept(t.Context(), here, func() { places++ }, func() {})
-		if places != 1 {
-			t.Errorf("%d places given back", places)
+		local, remote := net.Pipe()
+		defer remote.Close()
+		released := 0
+		p.handleConn(t.Context(), local, func() { released++ }, func() {})
+		if released != 1 {
+			t.Errorf("%d places given back", released)
 		}
 	})
 }
 
-func TestPrefaceSurvivesAnything(t *testing.T) {
-	for _, h := range []preface{{kind: 'R'}, {kind: 'F', cluster: "c", from: "f", to: "t"}} {
-		got, err := readPreface(bytes.NewReader(h.encode()))
-		if err != nil || got != h {
-			t.Errorf("%+v came back as %+v, %v", h, got, err)
+func TestPrefaceRoundTrip(t *testing.T) {
+	for _, hello := range []preface{{kind: 'R'}, {kind: 'F', cluster: "c", from: "f", to: "t"}} {
+		got, err := readPreface(bytes.NewReader(hello.encode()))
+		if err != nil || got != hello {
+			t.Errorf("%+v came back as %+v, %v", hello, got, err)
 		}
 	}
-	if _, err := readPreface(bytes.NewReader([]byte{'R', prefaceVersion + 1, 0, 0, 0})); !errors.Is(err, errRefused) {
+	if _, err := readPreface(bytes.NewReader([]byte{'R', prefaceVersion + 1, 0, 0, 0})); !errors.Is(err, errConnRejected) {
 		t.Errorf("unknown version: %v", err)
 	}
 }
 
-// A node that sends more than its window is cut off, before it costs memory.
-func TestPeerThatKeepsNoWindowIsCutOff(t *testing.T) {
-	for name, c := range map[string]struct {
-		ids  uint64 // it gives its requests
-		most int    // of them are read
-	}{"too many": {1 << 20, window[Low] + 1}, "the same twice": {1, 2}} {
-		t.Run(name, func(t *testing.T) { bubble(t, func(t *testing.T) { sendMany(t, c.ids, c.most) }) })
+// A peer that exceeds maxOpenRequests or reuses a request ID is disconnected before it can use more memory.
+func TestServeLinkDisconnectsPeerOverLimit(t *testing.T) {
+	for name, tt := range map[string]struct {
+		numIDs  uint64 // number of distinct request IDs that the peer uses
+		maxRead int    // maximum number of requests that the server may read
+	}{"too many": {1 << 20, maxOpenRequests[Low] + 1}, "the same twice": {1, 2}} {
+		t.Run(name, func(t *testing.T) {
+			runInBubble(t, func(t *testing.T) { assertFloodIsDisconnected(t, tt.numIDs, tt.maxRead) })
+		})
 	}
 }
 
-func sendMany(t *testing.T, ids uint64, most int) {
-	near, far := net.Pipe()
-	ended := make(chan error, 1)
+func assertFloodIsDisconnected(t *testing.T, numIDs uint64, maxRead int) {
+	client, server := net.Pipe()
+	serveErr := make(chan error, 1)
 	go func() {
-		ended <- serveLink(t.Context(), far, time.Minute, func(ctx context.Context, _ *frame) ([]byte, error) {
+		serveErr <- serveLink(t.Context(), server, time.Minute, func(ctx context.Context, _ *frame) ([]byte, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		})
-		far.Close()
+		server.Close()
 	}()
-	go io.Copy(io.Discard, near)
+	go io.Copy(io.Discard, client)
 	sent := 0
-	for ; sent < window[Low]+10; sent++ {
-		if _, err := near.Write((&frame{typ: frameRequest, prio: Low, id: uint64(sent) % ids}).append(nil)); err != nil {
+	for ; sent < maxOpenRequests[Low]+10; sent++ {
+		if _, err := client.Write((&frame{typ: frameCall, prio: Low, id: uint64(sent) % numIDs}).appendTo(nil)); err != nil {
 			break
 		}
 	}
-	near.Close()
-	if err := <-ended; !errors.Is(err, errFrame) {
+	client.Close()
+	if err := <-serveErr; !errors.Is(err, errMalformedFrame) {
 		t.Fatalf("session ended with %v, want errFrame", err)
 	}
-	if sent > most {
+	if sent > maxRead {
 		t.Fatalf("%d requests were read", sent)
 	}
 }

@@ -8,30 +8,32 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// probe finds out whether a disk answers, without writing to it: an idle node would write more for that than for all its work.
-type probe struct {
-	dir  string
-	busy monitor
+// diskProbe detects a hung disk without writing to it. Periodic test writes would make up most of what an idle node
+// writes.
+type diskProbe struct {
+	dir   string
+	calls callMonitor
 }
 
-// begin looks once, unless the last look is not over.
-func (p *probe) begin() {
-	if p.busy.active.Load() > 0 {
+// start checks the disk in the background, unless the previous check is still running.
+func (p *diskProbe) start() {
+	if p.calls.active.Load() > 0 {
 		return
 	}
-	done := p.busy.begin()
-	go func() { // a disk that hangs holds it for ever
+	done := p.calls.begin()
+	go func() { // a hung disk blocks this goroutine forever
 		defer done()
-		p.look()
+		p.check()
 	}()
 }
 
-// look asks the file system for something that it refuses, but only after a freeze, and the disk for a page past all caches. What is wrong
-// with the answers, the next entry will tell.
-func (p *probe) look() {
+// check makes two calls that block if the storage hangs. Mkdir of the existing directory fails, but blocks while the
+// file system is frozen. The read uses O_DIRECT, so it bypasses the caches and reaches the disk. Errors are ignored,
+// because writing the next entry will reveal a real failure.
+func (p *diskProbe) check() {
 	_ = os.Mkdir(p.dir, 0o700)
 	f, err := os.OpenFile(filepath.Join(p.dir, logFile), os.O_RDONLY|unix.O_DIRECT, 0)
-	if err != nil { // such as on a file system in memory
+	if err != nil { // for example, an in-memory file system without O_DIRECT
 		return
 	}
 	defer f.Close()
@@ -40,9 +42,9 @@ func (p *probe) look() {
 
 const pageSize = 4096
 
-// alignedPage gives memory that a disk can write to directly.
+// alignedPage returns a page-aligned buffer, as O_DIRECT requires.
 func alignedPage() []byte {
-	room := make([]byte, 2*pageSize)
-	from := (pageSize - int(uintptr(unsafe.Pointer(&room[0]))%pageSize)) % pageSize
-	return room[from : from+pageSize]
+	buf := make([]byte, 2*pageSize)
+	offset := (pageSize - int(uintptr(unsafe.Pointer(&buf[0]))%pageSize)) % pageSize
+	return buf[offset : offset+pageSize]
 }

@@ -11,85 +11,91 @@ import (
 )
 
 const (
-	// MaxCommand is the largest command, in bytes.
-	MaxCommand = maxEntry - 16
-	maxEntry   = 256 << 10 // bytes of one entry
-	maxBatch   = 1024      // commands of one entry
-	maxFlight  = 2         // entries between Apply and their outcome
-	maxQueued  = 4 << 20   // bytes waiting, per priority; who comes then waits for capacity
-	// itemCost is what a waiting proposal counts beside its bytes, so that empty ones are bounded as well.
-	itemCost = 128
+	// MaxCommand is the maximum size of a command in bytes.
+	MaxCommand       = maxEntryBytes - 16
+	maxEntryBytes    = 256 << 10
+	maxEntryCommands = 1024
+	maxInFlight      = 2       // entries passed to Raft whose outcome is still pending
+	maxQueuedBytes   = 4 << 20 // per priority; further proposals block until there is space
+	// proposalOverhead is added to a proposal's size when it is counted against maxQueuedBytes, so that the number of
+	// empty proposals is also limited.
+	proposalOverhead = 128
 )
 
 // Result is the outcome of a committed command.
 type Result struct {
-	Index uint64 // of the entry that holds it
-	Value any    // what the state machine returned for it
+	Index uint64 // index of the entry that contains the command
+	Value any    // the state machine's result for the command
 }
 
-// Propose has one command committed and applied here, and returns what the state machine made of it. Commands of one
-// priority are appended in the order of their calls. See the package comment for what errors mean.
+// Propose commits cmd, waits until this node has applied it, and returns the state machine's result. Commands with the
+// same priority are appended in call order. See the package comment for the meaning of errors.
 func (n *Node) Propose(ctx context.Context, prio Priority, cmd []byte) (Result, error) {
-	out, err := n.submit(ctx, &proposal{prio: prio, cmds: [][]byte{cmd}, size: len(cmd) + entry.Overhead(len(cmd))})
+	result, err := n.submit(ctx, &proposal{prio: prio, cmds: [][]byte{cmd}, size: len(cmd) + entry.Overhead(len(cmd))})
 	if err != nil {
 		return Result{}, err
 	}
-	return Result{Index: out.index, Value: out.results[0]}, nil
+	return Result{Index: result.index, Value: result.results[0]}, nil
 }
 
-// proposeBarrier commits an entry, with or without others' commands, and returns its index and term.
-func (n *Node) proposeBarrier(ctx context.Context) (outcome, error) {
+// proposeBarrier commits an entry and returns its index and term. The entry may also contain other callers' commands.
+func (n *Node) proposeBarrier(ctx context.Context) (commitResult, error) {
 	return n.submit(ctx, &proposal{prio: High})
 }
 
-// submit queues a proposal and waits for its outcome, if this node believes that it leads. Only the commit proves that it does.
-func (n *Node) submit(ctx context.Context, p *proposal) (outcome, error) {
+// submit queues a proposal and waits for its result. It fails early if this node is not in the leader state, although
+// only the commit proves that it is the leader.
+func (n *Node) submit(ctx context.Context, p *proposal) (commitResult, error) {
 	switch {
 	case n.raft.State() != raft.Leader:
-		return outcome{}, n.notLeader()
-	case p.prio >= priorities:
-		return outcome{}, fmt.Errorf("propose: unknown priority %d", p.prio)
-	case p.size > maxEntry-1:
-		return outcome{}, fmt.Errorf("%w: command of %d bytes (allowed: %d)", ErrTooLarge, p.size, MaxCommand)
+		return commitResult{}, n.notLeaderErr()
+	case p.prio >= numPriorities:
+		return commitResult{}, fmt.Errorf("propose: unknown priority %d", p.prio)
+	case p.size > maxEntryBytes-1:
+		return commitResult{}, fmt.Errorf("%w: command of %d bytes (allowed: %d)", ErrTooLarge, p.size, MaxCommand)
 	}
 	p.done = make(chan struct{})
-	if err := n.proposer.put(ctx, p); err != nil {
-		return outcome{}, err
+	if err := n.proposer.add(ctx, p); err != nil {
+		return commitResult{}, err
 	}
 	return p.wait(ctx)
 }
 
-// outcome is where a proposal ended up.
-type outcome struct {
+// commitResult identifies the committed entry that contains a proposal, and holds the results of the proposal's
+// commands.
+type commitResult struct {
 	index, term uint64
 	results     []any
 }
 
-// proposal is a command or a barrier that waits for its entry. The caller may abandon it until it is taken into one.
+// proposal is a command or barrier that waits to be committed. Its caller can withdraw it until it is added to an
+// entry.
 type proposal struct {
-	prio  Priority
-	cmds  [][]byte // the command; empty for a barrier
-	size  int      // bytes in the entry
-	state atomic.Int32
-	done  chan struct{} // closed once out and err are set
-	out   outcome
-	err   error
+	prio   Priority
+	cmds   [][]byte // the command; empty for a barrier
+	size   int      // encoded size in the entry, in bytes
+	state  atomic.Int32
+	done   chan struct{} // closed once result and err are set
+	result commitResult
+	err    error
 }
 
+// The states of a proposal or pendingCall. It leaves stateQueued exactly once, by compare-and-swap: to stateSent when
+// it is passed to Raft or the connection, or to stateAbandoned if it is canceled before that.
 const (
-	waiting int32 = iota
-	taken
-	abandoned
+	stateQueued int32 = iota
+	stateSent
+	stateAbandoned
 )
 
-func (p *proposal) cost() int64 { return int64(p.size + itemCost) }
+func (p *proposal) cost() int64 { return int64(p.size + proposalOverhead) }
 
-func (p *proposal) finish(out outcome, err error) {
-	p.out, p.err = out, err
+func (p *proposal) finish(result commitResult, err error) {
+	p.result, p.err = result, err
 	close(p.done)
 }
 
-func (p *proposal) finished() bool {
+func (p *proposal) isFinished() bool {
 	select {
 	case <-p.done:
 		return true
@@ -98,20 +104,21 @@ func (p *proposal) finished() bool {
 	}
 }
 
-// wait returns the outcome. If ctx ends first, the error says whether the commands can still be appended.
-func (p *proposal) wait(ctx context.Context) (outcome, error) {
+// wait returns the proposal's result. If ctx ends first, the error wraps ErrUnknown if the proposal may still be
+// committed.
+func (p *proposal) wait(ctx context.Context) (commitResult, error) {
 	select {
 	case <-p.done:
-		return p.out, p.err
+		return p.result, p.err
 	case <-ctx.Done():
 	}
-	if p.state.CompareAndSwap(waiting, abandoned) {
-		return outcome{}, fmt.Errorf("propose: %w", ctx.Err())
+	if p.state.CompareAndSwap(stateQueued, stateAbandoned) {
+		return commitResult{}, fmt.Errorf("propose: %w", ctx.Err())
 	}
 	select {
-	case <-p.done: // both were ready
-		return p.out, p.err
+	case <-p.done: // the result arrived just as ctx ended
+		return p.result, p.err
 	default:
-		return outcome{}, unknown(ctx.Err())
+		return commitResult{}, wrapUnknown(ctx.Err())
 	}
 }

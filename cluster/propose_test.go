@@ -12,26 +12,26 @@ import (
 	"time"
 )
 
-// alone starts one node whose log can be made to hang or fail.
-func alone(t *testing.T) (*rig, *rigNode, *faultyLog) {
+// startSingleNode starts a single-node cluster whose log can be made to hang or fail.
+func startSingleNode(t *testing.T) (*testCluster, *testNode, *faultyLog) {
 	t.Helper()
 	logs := map[string]*faultyLog{}
-	r := newRig(t, "a")
-	r.prepare = faulty(logs)
-	r.startAll()
-	r.leader()
-	return r, r.nodes["a"], logs["a"]
+	tc := newTestCluster(t, "a")
+	tc.configure = withFaultyLogs(logs)
+	tc.startAll()
+	tc.waitForLeader()
+	return tc, tc.nodes["a"], logs["a"]
 }
 
-func TestManyCommandsShareFewEntries(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, n, log := alone(t)
-		defer r.stopAll()
-		release := hang(log)
+func TestProposeBatchesCommands(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, n, log := startSingleNode(t)
+		defer tc.stopAll()
+		release := blockWrites(log)
 		var group sync.WaitGroup
 		for i := range 3000 {
 			group.Go(func() {
-				if _, err := n.Propose(t.Context(), Normal, []byte(line(i))); err != nil {
+				if _, err := n.Propose(t.Context(), Normal, []byte(testLine(i))); err != nil {
 					t.Error(err)
 				}
 			})
@@ -39,14 +39,14 @@ func TestManyCommandsShareFewEntries(t *testing.T) {
 		synctest.Wait()
 		release()
 		group.Wait()
-		entries := n.fsm.entries
-		if total(entries) != 3000 || len(entries) > 8 || slices.Max(entries) > maxBatch {
-			t.Fatalf("commands per entry = %v, want 3000 in a few entries of at most %d", entries, maxBatch)
+		entries := n.fsm.batchSizes
+		if sumInts(entries) != 3000 || len(entries) > 8 || slices.Max(entries) > maxEntryCommands {
+			t.Fatalf("commands per entry = %v, want 3000 in a few entries of at most %d", entries, maxEntryCommands)
 		}
 	})
 }
 
-func total(list []int) int {
+func sumInts(list []int) int {
 	n := 0
 	for _, v := range list {
 		n += v
@@ -54,11 +54,11 @@ func total(list []int) int {
 	return n
 }
 
-func TestOrderIsThatOfTheCallsAndUrgentGoesFirst(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, n, log := alone(t)
-		defer r.stopAll()
-		release := hang(log)
+func TestProposeOrdersByPriorityThenCall(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, n, log := startSingleNode(t)
+		defer tc.stopAll()
+		release := blockWrites(log)
 		var group sync.WaitGroup
 		propose := func(prio Priority, cmd string) {
 			group.Go(func() {
@@ -68,7 +68,7 @@ func TestOrderIsThatOfTheCallsAndUrgentGoesFirst(t *testing.T) {
 			})
 			synctest.Wait()
 		}
-		// These two are on their way to the disk when the others come.
+		// These two commands are already in flight when the others are proposed.
 		propose(Low, "first")
 		time.Sleep(5 * time.Millisecond)
 		propose(Low, "second")
@@ -92,48 +92,49 @@ func TestOrderIsThatOfTheCallsAndUrgentGoesFirst(t *testing.T) {
 	})
 }
 
-func TestSizesAreBounded(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, n, _ := alone(t)
-		defer r.stopAll()
+func TestProposeRejectsOversizedCommand(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, n, _ := startSingleNode(t)
+		defer tc.stopAll()
 		if _, err := n.Propose(t.Context(), Normal, make([]byte, MaxCommand)); err != nil {
 			t.Errorf("the largest command: %v", err)
 		}
-		for _, size := range []int{maxEntry - 3, maxEntry} { // the first is too large only with its framing
+		// The first size is too large only once the framing is added.
+		for _, size := range []int{maxEntryBytes - 3, maxEntryBytes} {
 			if _, err := n.Propose(t.Context(), Normal, make([]byte, size)); !errors.Is(err, ErrTooLarge) {
 				t.Errorf("%d bytes: %v, want ErrTooLarge", size, err)
 			}
 		}
-		if _, err := n.Propose(t.Context(), priorities, nil); err == nil {
+		if _, err := n.Propose(t.Context(), numPriorities, nil); err == nil {
 			t.Error("an unknown priority was taken")
 		}
 	})
 }
 
-// What waits is bounded, for each priority by itself: output that can't be written must not keep a start claim out.
-func TestFullQueueMakesItsOwnPriorityWait(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, n, log := alone(t)
-		defer r.stopAll()
-		release := hang(log)
+// Each priority has its own queue limit, so that a backlog of output can't block a start claim.
+func TestProposeFullQueueBlocksOnlyItsPriority(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, n, log := startSingleNode(t)
+		defer tc.stopAll()
+		release := blockWrites(log)
 		var group sync.WaitGroup
-		fed := 0
+		proposed := 0
 		for range 64 {
 			group.Go(func() {
 				if _, err := n.Propose(t.Context(), Low, make([]byte, MaxCommand)); err != nil {
 					t.Error(err)
 				}
 			})
-			fed++
+			proposed++
 		}
 		synctest.Wait()
 		n.proposer.mu.Lock()
 		queued := n.proposer.bytes
 		n.proposer.mu.Unlock()
-		if queued > maxQueued {
-			t.Errorf("%d bytes wait, allowed are %d", queued, maxQueued)
+		if queued > maxQueuedBytes {
+			t.Errorf("%d bytes wait, allowed are %d", queued, maxQueuedBytes)
 		}
-		if _, err := n.Propose(within(time.Second), Low, []byte("no capacity")); errors.Is(err, ErrUnknown) || err == nil {
+		if _, err := n.Propose(ctxCanceledAfter(time.Second), Low, []byte("no capacity")); errors.Is(err, ErrUnknown) || err == nil {
 			t.Errorf("low priority: %v, want a deadline while waiting for capacity", err)
 		}
 		group.Go(func() {
@@ -144,28 +145,28 @@ func TestFullQueueMakesItsOwnPriorityWait(t *testing.T) {
 		synctest.Wait()
 		release()
 		group.Wait()
-		// Two entries were in Raft's hands; the urgent command goes with or before the third.
-		at := slices.Index(n.fsm.lines(), "urgent")
-		if at > 3 {
-			t.Errorf("the urgent command came as number %d of %d", at, fed)
+		// Two entries were already in flight. The urgent command must be in the next entry, or the one after it.
+		position := slices.Index(n.fsm.lines(), "urgent")
+		if position > 3 {
+			t.Errorf("the urgent command came as number %d of %d", position, proposed)
 		}
 	})
 }
 
-func TestProposalsEndWithTheNode(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, n, log := alone(t)
-		release := hang(log)
+func TestProposeFailsWhenNodeStops(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, n, log := startSingleNode(t)
+		release := blockWrites(log)
 		errs := make(chan error, 10)
 		for i := range 10 {
 			go func() {
-				_, err := n.Propose(context.Background(), Normal, []byte(line(i)))
+				_, err := n.Propose(context.Background(), Normal, []byte(testLine(i)))
 				errs <- err
 			}()
 			time.Sleep(10 * time.Millisecond)
 		}
 		time.AfterFunc(time.Second, release)
-		r.stop("a")
+		tc.stop("a")
 		closed := 0
 		for range 10 {
 			switch err := <-errs; {
@@ -179,7 +180,7 @@ func TestProposalsEndWithTheNode(t *testing.T) {
 		if closed == 0 {
 			t.Error("nothing that waited was refused")
 		}
-		if n.fsm.has(line(0)) != 1 || len(n.fsm.lines()) != 10-closed {
+		if n.fsm.count(testLine(0)) != 1 || len(n.fsm.lines()) != 10-closed {
 			t.Errorf("%d lines, %d were refused", len(n.fsm.lines()), closed)
 		}
 	})

@@ -15,56 +15,56 @@ import (
 	"github.com/syscollective/saltpeter/internal/entry"
 )
 
-// proposer makes entries of what waits. One goroutine (run) takes from the queues and gives entries to Raft one after
-// the other, so that their order is the queues'; another (complete) hands out the outcomes.
+// proposer batches queued proposals into log entries. It uses two goroutines. run passes the entries to Raft one at a
+// time, which preserves the order of the queues. deliverResults returns the results to the callers.
 type proposer struct {
-	node     *Node
-	wake     chan struct{}
-	landed   chan struct{}
-	flight   chan *flight
-	capacity [priorities]*semaphore.Weighted
-	inFlight atomic.Int32
-	returned atomic.Int32 // proposals of the entry that landed last
+	node          *Node
+	wake          chan struct{}
+	entryDone     chan struct{}
+	pending       chan *pendingEntry
+	capacity      [numPriorities]*semaphore.Weighted
+	inFlight      atomic.Int32
+	lastBatchSize atomic.Int32 // number of proposals in the last completed entry
 
-	committed atomic.Uint64 // entries that were committed and applied
+	committed atomic.Uint64 // number of entries that were committed and applied
 
-	mu     sync.Mutex // guards what follows
-	queues [priorities][]*proposal
-	bytes  int // of all queues
-	count  int // commands of all queues
-	closed bool
+	mu       sync.Mutex // guards the fields below
+	queues   [numPriorities][]*proposal
+	bytes    int // total size of the queued proposals
+	commands int // total number of queued commands
+	closed   bool
 }
 
-// flight is an entry that Raft was given.
-type flight struct {
-	future   raft.ApplyFuture
-	items    []*proposal
-	proposed time.Time
-	size     int
+// pendingEntry is an entry that was passed to Raft and whose result has not been delivered yet.
+type pendingEntry struct {
+	future     raft.ApplyFuture
+	items      []*proposal
+	proposedAt time.Time
+	size       int
 }
 
 func newProposer(n *Node) *proposer {
 	p := &proposer{
-		node:   n,
-		wake:   make(chan struct{}, 1),
-		landed: make(chan struct{}, maxFlight),
-		flight: make(chan *flight, maxFlight),
+		node:      n,
+		wake:      make(chan struct{}, 1),
+		entryDone: make(chan struct{}, maxInFlight),
+		pending:   make(chan *pendingEntry, maxInFlight),
 	}
 	for i := range p.capacity {
-		p.capacity[i] = semaphore.NewWeighted(maxQueued)
+		p.capacity[i] = semaphore.NewWeighted(maxQueuedBytes)
 	}
 	return p
 }
 
-// put waits for capacity in the queue of its priority and adds the proposal.
-func (p *proposer) put(ctx context.Context, item *proposal) error {
+// add waits until the queue for the proposal's priority has space, and then enqueues the proposal.
+func (p *proposer) add(ctx context.Context, item *proposal) error {
 	if err := p.capacity[item.prio].Acquire(ctx, item.cost()); err != nil {
 		return fmt.Errorf("propose: %w", err)
 	}
 	return p.enqueue(item)
 }
 
-// enqueue adds a proposal for which there is capacity.
+// enqueue appends a proposal to its queue. The caller must have acquired the capacity for it.
 func (p *proposer) enqueue(item *proposal) error {
 	p.mu.Lock()
 	if p.closed {
@@ -74,14 +74,15 @@ func (p *proposer) enqueue(item *proposal) error {
 	}
 	p.queues[item.prio] = append(p.queues[item.prio], item)
 	p.bytes += item.size
-	p.count += len(item.cmds)
+	p.commands += len(item.cmds)
 	p.mu.Unlock()
-	tryPut(p.wake)
+	trySend(p.wake)
 	return nil
 }
 
-// tick adds the watchdog's entry without waiting for anything; nil if there is no capacity: then others are on their way.
-func (p *proposer) tick() *proposal {
+// tryAddEmpty queues an empty proposal for the watchdog without blocking. It returns nil if the proposer is closed, or
+// if the queue is full, in which case other entries will be committed anyway.
+func (p *proposer) tryAddEmpty() *proposal {
 	item := &proposal{prio: High, done: make(chan struct{})}
 	if !p.capacity[High].TryAcquire(item.cost()) || p.enqueue(item) != nil {
 		return nil
@@ -89,65 +90,66 @@ func (p *proposer) tick() *proposal {
 	return item
 }
 
-// waiting reports whether anything waits to be committed.
-func (p *proposer) waiting() bool { return p.inFlight.Load() > 0 || p.waits() }
+// hasUncommitted reports whether any proposal is queued or in flight.
+func (p *proposer) hasUncommitted() bool { return p.inFlight.Load() > 0 || p.hasQueued() }
 
-// run feeds Raft until ctx ends; then what still waits is refused, for good.
+// run passes entries to Raft until ctx ends. It then rejects all queued and future proposals.
 func (p *proposer) run(ctx context.Context) {
-	defer close(p.flight)
+	defer close(p.pending)
 	defer p.close()
 	var timer <-chan time.Time
-	overdue := false // what waits has waited for the linger time
+	overdue := false // whether the queued proposals have waited for the linger time
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-p.wake:
-		case <-p.landed:
+		case <-p.entryDone:
 		case <-timer:
 			timer, overdue = nil, true
 		}
-		// send can block in Raft, and select doesn't prefer ctx.Done, so ctx may have ended by now.
-		for ctx.Err() == nil && p.ready(overdue) {
-			p.send()
+		// sendEntry can block in Raft, and select doesn't prefer ctx.Done, so ctx may have ended by now.
+		for ctx.Err() == nil && p.shouldSend(overdue) {
+			p.sendEntry()
 			timer, overdue = nil, false
 		}
-		if timer == nil && !overdue && p.waits() {
-			timer = time.After(p.patience())
+		if timer == nil && !overdue && p.hasQueued() {
+			timer = time.After(p.lingerTime())
 		}
 	}
 }
 
-// ready says whether an entry is to be sent now: when it is full or overdue, unless maxFlight are in flight. With none in flight
-// also once as many proposals wait as the last entry answered, since callers that propose one command after the other come back
-// together.
-func (p *proposer) ready(overdue bool) bool {
-	if !p.waits() {
+// shouldSend reports whether to send an entry now. An entry is sent when it is full or overdue, unless maxInFlight
+// entries are in flight. With none in flight, it is also sent once it has as many proposals as the previous entry,
+// because callers that propose in a loop return together.
+func (p *proposer) shouldSend(overdue bool) bool {
+	if !p.hasQueued() {
 		return false
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	full := p.count >= maxBatch || p.bytes >= maxEntry
+	full := p.commands >= maxEntryCommands || p.bytes >= maxEntryBytes
 	switch n := p.inFlight.Load(); {
 	case n == 0:
-		return overdue || full || p.itemsLocked() >= int(p.returned.Load())
-	case n < maxFlight:
+		return overdue || full || p.queueLenLocked() >= int(p.lastBatchSize.Load())
+	case n < maxInFlight:
 		return overdue || full
 	default:
 		return false
 	}
 }
 
-// patience is how long an entry waits to fill. With another one in flight it is about the time of a sync, since a second entry
-// for few commands makes everybody slower; else only what the callers that were just answered need to propose again.
-func (p *proposer) patience() time.Duration {
+// lingerTime returns how long an entry waits for more proposals. With another entry in flight, that is about the
+// duration of a disk sync, because a second small entry slows down all callers. Otherwise it is just long enough for
+// the previous entry's callers to propose again.
+func (p *proposer) lingerTime() time.Duration {
 	if p.inFlight.Load() == 0 {
 		return p.node.cfg.Timings.Linger / 5
 	}
 	return p.node.cfg.Timings.Linger
 }
 
-func (p *proposer) itemsLocked() int {
+func (p *proposer) queueLenLocked() int {
 	n := 0
 	for _, q := range p.queues {
 		n += len(q)
@@ -155,16 +157,16 @@ func (p *proposer) itemsLocked() int {
 	return n
 }
 
-// waits says whether a queue holds anything.
-func (p *proposer) waits() bool {
+// hasQueued reports whether any proposal is queued.
+func (p *proposer) hasQueued() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.itemsLocked() > 0
+	return p.queueLenLocked() > 0
 }
 
-// send makes one entry and gives it to Raft.
-func (p *proposer) send() {
-	items, size := p.take()
+// sendEntry builds one entry from the queued proposals and passes it to Raft.
+func (p *proposer) sendEntry() {
+	items, size := p.dequeueBatch()
 	if len(items) == 0 {
 		return
 	}
@@ -174,49 +176,49 @@ func (p *proposer) send() {
 			data = entry.Append(data, cmd)
 		}
 	}
-	f := &flight{items: items, proposed: time.Now(), size: len(data)}
+	pending := &pendingEntry{items: items, proposedAt: time.Now(), size: len(data)}
 	p.inFlight.Add(1)
 	if err := p.node.failure(); err != nil {
-		f.future = refused{err}
+		pending.future = rejectedFuture{err}
 	} else {
-		f.future = p.node.raft.Apply(data, 0)
+		pending.future = p.node.raft.Apply(data, 0)
 	}
-	p.flight <- f // never blocks: it holds as many as may be in flight
+	p.pending <- pending // never blocks, because the channel's capacity is maxInFlight
 }
 
-// take removes the next entry's proposals from the queues, the most urgent first, each queue in order. Where the next one
-// of a queue does not fit, the entry is closed, so that a large urgent one is not overtaken for ever by small ones.
-// size is that of the entry.
-func (p *proposer) take() (items []*proposal, size int) {
+// dequeueBatch removes the proposals for the next entry from the queues, in priority order, and returns them with the
+// entry's size. It stops at the first proposal that does not fit, so that small proposals can't starve a large one of
+// higher priority.
+func (p *proposer) dequeueBatch() (items []*proposal, size int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	size, count := 1, 0
+	size, commands := 1, 0
 	for prio := range p.queues {
-		seen := 0
+		dequeued := 0
 		for _, item := range p.queues[prio] {
-			if count > 0 && (size+item.size > maxEntry || count+len(item.cmds) > maxBatch) {
-				p.dropLocked(prio, seen)
+			if commands > 0 && (size+item.size > maxEntryBytes || commands+len(item.cmds) > maxEntryCommands) {
+				p.removeFirstLocked(prio, dequeued)
 				return items, size
 			}
-			seen++
-			if !item.state.CompareAndSwap(waiting, taken) {
+			dequeued++
+			if !item.state.CompareAndSwap(stateQueued, stateSent) {
 				continue
 			}
 			items = append(items, item)
 			size += item.size
-			count += len(item.cmds)
+			commands += len(item.cmds)
 		}
-		p.dropLocked(prio, seen)
+		p.removeFirstLocked(prio, dequeued)
 	}
 	return items, size
 }
 
-// dropLocked forgets the first n proposals of a queue.
-func (p *proposer) dropLocked(prio, n int) {
+// removeFirstLocked removes the first n proposals from a queue and releases their capacity.
+func (p *proposer) removeFirstLocked(prio, n int) {
 	var cost int64
 	for _, item := range p.queues[prio][:n] {
 		p.bytes -= item.size
-		p.count -= len(item.cmds)
+		p.commands -= len(item.cmds)
 		cost += item.cost()
 	}
 	p.queues[prio] = slices.Delete(p.queues[prio], 0, n)
@@ -225,67 +227,69 @@ func (p *proposer) dropLocked(prio, n int) {
 	}
 }
 
-// close refuses what waits and whatever comes later.
+// close rejects all queued and future proposals with ErrClosed.
 func (p *proposer) close() {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
-	for items, _ := p.take(); len(items) > 0; items, _ = p.take() {
+	for items, _ := p.dequeueBatch(); len(items) > 0; items, _ = p.dequeueBatch() {
 		for _, item := range items {
-			item.finish(outcome{}, ErrClosed)
+			item.finish(commitResult{}, ErrClosed)
 		}
 	}
 }
 
-// complete hands out outcomes in the order of the entries. It ends when run has ended and Raft has answered.
-func (p *proposer) complete() {
-	for f := range p.flight {
-		out, err := p.outcome(f)
-		at := 0
-		for _, item := range f.items {
-			mine := out
+// deliverResults waits for each entry in order and delivers the results to its proposals. It returns once run has
+// returned and Raft has completed all entries.
+func (p *proposer) deliverResults() {
+	for pending := range p.pending {
+		result, err := p.awaitEntry(pending)
+		offset := 0
+		for _, item := range pending.items {
+			itemResult := result
 			if err == nil {
-				mine.results = out.results[at : at+len(item.cmds)]
-				at += len(item.cmds)
+				itemResult.results = result.results[offset : offset+len(item.cmds)]
+				offset += len(item.cmds)
 			}
-			item.finish(mine, err)
+			item.finish(itemResult, err)
 		}
-		p.node.metrics.entry(f, err)
-		p.returned.Store(int32(len(f.items)))
+		p.node.metrics.observeEntry(pending, err)
+		p.lastBatchSize.Store(int32(len(pending.items)))
 		p.inFlight.Add(-1)
-		tryPut(p.landed)
+		trySend(p.entryDone)
 	}
 }
 
-// outcome waits for Raft and says what became of the entry, by the rules of the package comment.
-func (p *proposer) outcome(f *flight) (outcome, error) {
-	switch err := f.future.Error(); {
+// awaitEntry waits until Raft has completed an entry, and returns its result. Errors follow the rules in the package
+// comment.
+func (p *proposer) awaitEntry(pending *pendingEntry) (commitResult, error) {
+	switch err := pending.future.Error(); {
 	case err == nil:
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return outcome{}, p.node.notLeader()
+		return commitResult{}, p.node.notLeaderErr()
 	case errors.Is(err, ErrClosed), errors.Is(err, raft.ErrEnqueueTimeout):
-		return outcome{}, err
+		return commitResult{}, err
 	default:
-		return outcome{}, unknown(err)
+		return commitResult{}, wrapUnknown(err)
 	}
-	if err := p.node.failure(); err != nil { // nothing is acknowledged by a node that has failed
-		return outcome{}, unknown(err)
+	if err := p.node.failure(); err != nil { // a failed node must not acknowledge anything
+		return commitResult{}, wrapUnknown(err)
 	}
-	response, ok := f.future.Response().(applied)
+	response, ok := pending.future.Response().(applyResult)
 	if !ok {
-		return outcome{}, unknown(fmt.Errorf("unexpected response %T", f.future.Response()))
+		return commitResult{}, wrapUnknown(fmt.Errorf("unexpected response %T", pending.future.Response()))
 	}
 	if response.err != nil {
-		return outcome{}, unknown(response.err)
+		return commitResult{}, wrapUnknown(response.err)
 	}
 	p.committed.Add(1)
-	p.node.contact.note(f.proposed)
-	return outcome{index: f.future.Index(), term: response.term, results: response.results}, nil
+	p.node.contact.record(pending.proposedAt)
+	return commitResult{index: pending.future.Index(), term: response.term, results: response.results}, nil
 }
 
-// refused is the future of an entry that Raft was never given.
-type refused struct{ cause error }
+// rejectedFuture is the raft.ApplyFuture of an entry that was never passed to Raft, because the node had failed.
+type rejectedFuture struct{ cause error }
 
-func (r refused) Error() error  { return fmt.Errorf("%w: %w", ErrClosed, r.cause) }
-func (r refused) Index() uint64 { return 0 }
-func (r refused) Response() any { return nil }
+func (f rejectedFuture) Error() error  { return fmt.Errorf("%w: %w", ErrClosed, f.cause) }
+func (f rejectedFuture) Index() uint64 { return 0 }
+func (f rejectedFuture) Response() any { return nil }

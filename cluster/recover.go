@@ -12,51 +12,53 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// recoverTerms is how far recovery raises the term: no leader of the lost majority can have given an entry the same number
-// in the same term.
-const recoverTerms = 1 << 20
+// recoveryTermIncrement is how much recovery increases the term. It is large enough that no leader of the lost majority
+// can have written an entry with the same index and term.
+const recoveryTermIncrement = 1 << 20
 
-// ErrNothingToRecover says that a data directory has no Raft state.
+// ErrNothingToRecover means that a data directory contains no Raft state.
 var ErrNothingToRecover = errors.New("there is no raft state")
 
-// Lost is what a stopped node's data directory says of its cluster.
+// Lost describes the cluster as recorded in the data directory of a stopped node.
 type Lost struct {
-	Members   []Member // of the newest configuration in the log, whether it was committed or not
+	Members   []Member // from the latest configuration in the log, committed or not
 	LastIndex uint64
 	LastTerm  uint64
-	Alone     bool // this node is the only member already
+	Alone     bool // whether this node is already the only member
 }
 
-// Inspect reads a stopped node's data directory. It fails, wrapping ErrStore, while a node runs on it, and gives
-// ErrNothingToRecover where there is nothing to read.
+// Inspect reads the data directory of a stopped node. The error wraps ErrStore if a node is running on the directory,
+// and ErrNothingToRecover if the directory has no Raft state.
 func Inspect(dir, id string) (Lost, error) {
 	r, err := openRecovery(dir)
 	if err != nil {
 		return Lost{}, err
 	}
-	lost, _, err := r.inspect(id)
-	return lost, errors.Join(err, r.disk.Close())
+	info, _, err := r.inspect(id)
+	return info, errors.Join(err, r.disk.Close())
 }
 
-// Recover makes the stopped node the only member of its cluster: what is in its log is committed when it starts, and what
-// only the others had is lost. It is one entry at the end of the log, so a crash leaves the old state or the new one.
-// Doing it again changes nothing.
+// Recover makes a stopped node the only member of its cluster. When the node starts, it commits all entries in its log.
+// Entries that only the other nodes had are lost.
+//
+// The change is a single entry appended to the log, so a crash leaves either the old state or the new one. Calling
+// Recover again has no effect.
 func Recover(dir, id string) (Lost, error) {
 	r, err := openRecovery(dir)
 	if err != nil {
 		return Lost{}, err
 	}
-	lost, self, err := r.inspect(id)
-	if err == nil && !lost.Alone {
-		err = r.appoint(lost, self)
+	info, self, err := r.inspect(id)
+	if err == nil && !info.Alone {
+		err = r.makeSoleVoter(info, self)
 	}
-	return lost, errors.Join(err, r.disk.Close())
+	return info, errors.Join(err, r.disk.Close())
 }
 
-// recovery is a data directory that is open.
+// recovery is the data directory of a stopped node, opened by Inspect or Recover.
 type recovery struct {
 	disk      io.Closer
-	stores    *stores
+	store     *checksumStore
 	snapshots *usableSnapshots
 }
 
@@ -64,78 +66,78 @@ func openRecovery(dir string) (*recovery, error) {
 	if _, err := os.Stat(filepath.Join(dir, logFile)); errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%w in %s", ErrNothingToRecover, dir)
 	}
-	disk, err := openDisk(dir)
+	disk, err := openBoltStore(dir)
 	if err != nil {
 		return nil, err
 	}
-	r := &recovery{disk: disk, stores: newStores(disk, disk, func(error) {})}
-	if err := r.check(dir); err != nil {
+	r := &recovery{disk: disk, store: newChecksumStore(disk, disk, func(error) {})}
+	if err := r.loadAndVerify(dir); err != nil {
 		return nil, errors.Join(err, disk.Close())
 	}
 	return r, nil
 }
 
-// check looks at the stores as a start does.
-func (r *recovery) check(dir string) (err error) {
+// loadAndVerify opens the snapshots and runs the same consistency checks as a node's startup.
+func (r *recovery) loadAndVerify(dir string) (err error) {
 	if r.snapshots, err = openSnapshots(dir, newRaftLogger(slog.New(slog.DiscardHandler))); err != nil {
 		return err
 	}
-	if err := r.snapshots.follow(r.stores); err != nil {
+	if err := r.snapshots.loadLogRange(r.store); err != nil {
 		return err
 	}
-	if r.snapshots.none() {
+	if r.snapshots.isEmpty() {
 		return fmt.Errorf("%w in %s", ErrNothingToRecover, dir)
 	}
-	return r.snapshots.check()
+	return r.snapshots.verify()
 }
 
-// inspect finds the end of the log and the newest configuration, and this node in it.
-func (r *recovery) inspect(id string) (lost Lost, self raft.Server, err error) {
+// inspect finds the end of the log and the latest Raft configuration. self is node id's entry in that configuration.
+func (r *recovery) inspect(id string) (info Lost, self raft.Server, err error) {
 	usable, err := r.snapshots.List()
 	if err != nil {
-		return lost, self, fmt.Errorf("%w: list snapshots: %w", ErrStore, err)
+		return info, self, fmt.Errorf("%w: list snapshots: %w", ErrStore, err)
 	}
 	var conf raft.Configuration
 	if len(usable) > 0 {
-		lost.LastIndex, lost.LastTerm, conf = usable[0].Index, usable[0].Term, usable[0].Configuration
+		info.LastIndex, info.LastTerm, conf = usable[0].Index, usable[0].Term, usable[0].Configuration
 	}
-	for index := max(r.snapshots.first, lost.LastIndex+1); index <= r.snapshots.last; index++ {
+	for index := max(r.snapshots.first, info.LastIndex+1); index <= r.snapshots.last; index++ {
 		var log raft.Log
-		if err := r.stores.get(index, &log); err != nil {
-			return lost, self, err
+		if err := r.store.readLog(index, &log); err != nil {
+			return info, self, err
 		}
-		lost.LastIndex, lost.LastTerm = log.Index, log.Term
+		info.LastIndex, info.LastTerm = log.Index, log.Term
 		if log.Type == raft.LogConfiguration {
 			conf = raft.DecodeConfiguration(log.Data)
 		}
 	}
 	for _, s := range conf.Servers {
 		m := Member{ID: string(s.ID), Addr: string(s.Address), Voter: s.Suffrage == raft.Voter, Self: string(s.ID) == id}
-		lost.Members = append(lost.Members, m)
+		info.Members = append(info.Members, m)
 		if m.Self {
 			self = s
 		}
 	}
 	if self.ID == "" {
-		return lost, self, fmt.Errorf("%w: node %s is not in the configuration of its own log", ErrStore, id)
+		return info, self, fmt.Errorf("%w: node %s is not in the configuration of its own log", ErrStore, id)
 	}
-	lost.Alone = len(lost.Members) == 1 && lost.Members[0].Voter
-	return lost, self, nil
+	info.Alone = len(info.Members) == 1 && info.Members[0].Voter
+	return info, self, nil
 }
 
-// appoint raises the term, then writes the configuration of one.
-func (r *recovery) appoint(lost Lost, self raft.Server) error {
-	term, err := r.stores.GetUint64([]byte(keyTerm))
-	if err != nil && !isAbsent(err) {
+// makeSoleVoter increases the term, and then appends a Raft configuration with self as the only member.
+func (r *recovery) makeSoleVoter(info Lost, self raft.Server) error {
+	term, err := r.store.GetUint64([]byte(keyTerm))
+	if err != nil && !isNotFound(err) {
 		return err
 	}
-	term = max(term, lost.LastTerm) + recoverTerms
+	term = max(term, info.LastTerm) + recoveryTermIncrement
 	self.Suffrage = raft.Voter
 	conf := raft.Configuration{Servers: []raft.Server{self}}
-	return r.stores.guarded(func() error {
-		if err := r.stores.SetUint64([]byte(keyTerm), term); err != nil {
+	return r.store.runIsolated(func() error {
+		if err := r.store.SetUint64([]byte(keyTerm), term); err != nil {
 			return err
 		}
-		return r.stores.StoreLog(&raft.Log{Index: lost.LastIndex + 1, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf)})
+		return r.store.StoreLog(&raft.Log{Index: info.LastIndex + 1, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf)})
 	})
 }

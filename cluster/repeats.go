@@ -9,79 +9,87 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// holdFor is how long a message that tells nothing new is held back at most: should something have been missed, it is told then.
-const holdFor = 250 * time.Millisecond
+// maxDedupDelay is the longest time that a redundant AppendEntries request is delayed. It is then sent anyway, in case
+// the follower missed something.
+const maxDedupDelay = 250 * time.Millisecond
 
-// repeats holds back what tells a follower nothing. Raft says the commit index again after each commitTell, so that a follower hears soon that the
-// newest entry is committed; while nothing happens, that was most of what three nodes did. Once there is an entry, the message that was held
-// takes it along.
-type repeats struct {
-	stores *stores
-	reach  *reach
-	urgent func() bool // leadership is being handed on: Raft waits for the answer to such a message
+// appendDeduper delays AppendEntries requests that contain nothing new for the follower. Raft resends the commit index
+// every commitTimeout so that followers learn of commits quickly, and these requests would be most of an idle cluster's
+// work. When a new entry is stored, it is added to the delayed request, which is then sent at once.
+type appendDeduper struct {
+	store *checksumStore
+	gate  *sendGate
+	// transferring reports whether a leadership transfer is in progress. Requests must not be delayed then, because the
+	// transfer waits for their responses.
+	transferring func() bool
 
-	mu   sync.Mutex // guards told
-	told map[raft.ServerID]position
+	mu    sync.Mutex // guards acked
+	acked map[raft.ServerID]followerPosition
 }
 
-// position is what a follower knows of the log.
-type position struct{ term, last, commit uint64 }
+// followerPosition is the term, last index and commit index that a follower has received from the leader.
+type followerPosition struct{ term, last, commit uint64 }
 
-func positionOf(args *raft.AppendEntriesRequest) position {
-	return position{args.Term, args.PrevLogEntry + uint64(len(args.Entries)), args.LeaderCommitIndex}
+func positionAfter(args *raft.AppendEntriesRequest) followerPosition {
+	return followerPosition{args.Term, args.PrevLogEntry + uint64(len(args.Entries)), args.LeaderCommitIndex}
 }
 
-// note notes what a follower has taken, or forgets it: one that could not be reached may have been started anew since.
-func (r *repeats) note(id raft.ServerID, args *raft.AppendEntriesRequest, taken bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if taken {
-		r.told[id] = positionOf(args)
+// recordResult records the follower's position if it accepted the request. Otherwise it forgets the position, because
+// an unreachable follower may have restarted.
+func (d *appendDeduper) recordResult(id raft.ServerID, args *raft.AppendEntriesRequest, accepted bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if accepted {
+		d.acked[id] = positionAfter(args)
 		return
 	}
-	delete(r.told, id)
+	delete(d.acked, id)
 }
 
-// tells reports whether a message tells a follower anything.
-func (r *repeats) tells(id raft.ServerID, args *raft.AppendEntriesRequest) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.urgent() || len(args.Entries) > 0 || args.LeaderCommitIndex < args.PrevLogEntry || r.told[id] != positionOf(args)
+// mustSendNow reports whether a request must be sent without delay. That is the case unless it is empty, repeats the
+// follower's position, and leaves no entry uncommitted. It is always the case during a leadership transfer.
+func (d *appendDeduper) mustSendNow(id raft.ServerID, args *raft.AppendEntriesRequest) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.transferring() || len(args.Entries) > 0 || args.LeaderCommitIndex < args.PrevLogEntry || d.acked[id] != positionAfter(args)
 }
 
-// hold waits until there is an entry behind those that the follower has, and adds it. An error says that this node leads no more.
-func (r *repeats) hold(id raft.ServerID, args *raft.AppendEntriesRequest) error {
-	timer := time.NewTimer(holdFor)
+// waitForEntries waits up to maxDedupDelay for entries that the follower does not have yet, and adds them to args. It
+// returns an error if the node is closing or is no longer the follower's leader.
+func (d *appendDeduper) waitForEntries(id raft.ServerID, args *raft.AppendEntriesRequest) error {
+	timer := time.NewTimer(maxDedupDelay)
 	defer timer.Stop()
-	for waits := true; waits; {
-		stored, changed := r.stores.stored.changed(), r.reach.changed()
-		if r.urgent() || len(r.behind(args)) > 0 {
+	for keepWaiting := true; keepWaiting; {
+		appended, changed := d.store.appended.changed(), d.gate.changed()
+		if d.transferring() || len(d.entriesAfter(args)) > 0 {
 			break
 		}
 		select {
-		case <-stored:
+		case <-appended:
 		case <-changed:
-			waits = r.reach.leads(string(id), args.Term)
+			keepWaiting = d.gate.isLeaderOf(string(id), args.Term)
 		case <-timer.C:
-			waits = false
-		case <-r.reach.closing:
+			keepWaiting = false
+		case <-d.gate.closing:
 			return ErrClosed
 		}
 	}
-	entries := r.behind(args)
-	// Asked last: as long as this node leads, nobody else writes into its log.
-	if !r.reach.leads(string(id), args.Term) {
+	entries := d.entriesAfter(args)
+	// Check leadership after reading the entries. If this node is still the leader, no other leader can have written
+	// them.
+	if !d.gate.isLeaderOf(string(id), args.Term) {
 		return fmt.Errorf("send to %s in term %d: %w", id, args.Term, ErrNotLeader)
 	}
 	args.Entries = entries
 	return nil
 }
 
-// behind gives the entries that follow those which a message is about. Only a leader of its term can have written them.
-func (r *repeats) behind(args *raft.AppendEntriesRequest) (entries []*raft.Log) {
+// entriesAfter returns the cached entries that follow args.PrevLogEntry and belong to args.Term. Only the leader of
+// that term can have written them.
+func (d *appendDeduper) entriesAfter(args *raft.AppendEntriesRequest) (entries []*raft.Log) {
 	for index := args.PrevLogEntry + 1; len(entries) < maxAppendEntries; index++ {
 		log := new(raft.Log)
-		if !r.stores.cache.get(index, log) || log.Term != args.Term {
+		if !d.store.cache.get(index, log) || log.Term != args.Term {
 			break
 		}
 		entries = append(entries, log)
@@ -89,36 +97,37 @@ func (r *repeats) behind(args *raft.AppendEntriesRequest) (entries []*raft.Log) 
 	return entries
 }
 
-// heartbeats are the times at which those were sent that each follower answered last.
-type heartbeats struct {
-	mu   sync.Mutex // guards sent
-	sent map[raft.ServerID]time.Time
+// heartbeatAcks records, for each follower, when the last heartbeat that it acknowledged was sent.
+type heartbeatAcks struct {
+	mu     sync.Mutex // guards sentAt
+	sentAt map[raft.ServerID]time.Time
 }
 
-func (h *heartbeats) note(id raft.ServerID, sent time.Time) {
+func (h *heartbeatAcks) record(id raft.ServerID, sentAt time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.sent[id] = sent
+	h.sentAt[id] = sentAt
 }
 
-// answered gives the time since which a majority has heard this node, which leads.
-func (n *Node) answered() time.Time {
+// lastMajorityAck returns the latest time such that a majority of the voters has acknowledged a heartbeat sent then or
+// later. It is meaningful only on the leader.
+func (n *Node) lastMajorityAck() time.Time {
 	now := time.Now()
-	n.trans.heartbeats.mu.Lock()
-	defer n.trans.heartbeats.mu.Unlock()
-	var at []time.Time
+	n.transport.heartbeats.mu.Lock()
+	defer n.transport.heartbeats.mu.Unlock()
+	var ackTimes []time.Time
 	for _, m := range n.Members() {
 		switch {
 		case !m.Voter:
 		case m.Self:
-			at = append(at, now)
+			ackTimes = append(ackTimes, now)
 		default:
-			at = append(at, n.trans.heartbeats.sent[raft.ServerID(m.ID)])
+			ackTimes = append(ackTimes, n.transport.heartbeats.sentAt[raft.ServerID(m.ID)])
 		}
 	}
-	if len(at) == 0 {
+	if len(ackTimes) == 0 {
 		return time.Time{}
 	}
-	slices.SortFunc(at, func(a, b time.Time) int { return b.Compare(a) })
-	return at[len(at)/2]
+	slices.SortFunc(ackTimes, func(a, b time.Time) int { return b.Compare(a) })
+	return ackTimes[len(ackTimes)/2]
 }

@@ -7,103 +7,110 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft applies nothing after a start before a leader tells what is committed. A node that is alone after a power cut would show the state of its
-// last snapshot, or none. So it applies by itself what is certain to be committed; when Raft comes to these entries, they are passed over.
+// After a restart, Raft applies no entries until a leader sends the commit index. A node that comes up alone after a
+// power failure would show only the state of its last snapshot, or none. So the node itself replays the entries that
+// are certainly committed, and skips them when Raft applies them later.
 //
-// What is certain follows from the log: a leader gives Raft an entry only while fewer than maxFlight others are without an answer, so of each term
-// all commands are committed but the last maxFlight. What is newer than that is written down once no more comes.
+// The log shows which entries these are. A leader proposes an entry only while fewer than maxInFlight others are
+// pending, so all command entries of a term are committed except possibly the last maxInFlight. To cover those too, the
+// node saves its applied index whenever no new entries arrive.
 
-// keyCommitted is where the stable store has an entry that is known to be committed.
+// keyCommitted is the stable store key for the index of an entry that is known to be committed.
 const keyCommitted = "Committed"
 
-// provenCommit gives the newest entry from first to last that is certain to be committed, 0 if none is.
-func (s *stores) provenCommit(first, last uint64) uint64 {
-	noted, err := s.GetUint64([]byte(keyCommitted))
-	if err != nil || noted > last { // nothing was, or the log was cut
-		noted = 0
+// provenCommitIndex returns the highest index up to last that is certainly committed, or 0 if there is none. It does
+// not read entries before first.
+func (s *checksumStore) provenCommitIndex(first, last uint64) uint64 {
+	saved, err := s.GetUint64([]byte(keyCommitted))
+	if err != nil || saved > last { // no index was saved, or the log was truncated
+		saved = 0
 	}
 	var term uint64
 	commands := 0
-	for index := last; index >= max(first, noted+1); index-- {
+	for index := last; index >= max(first, saved+1); index-- {
 		var log raft.Log
-		if s.get(index, &log) != nil {
+		if s.readLog(index, &log) != nil {
 			break
 		}
 		if log.Term != term {
 			term, commands = log.Term, 0
 		}
 		if log.Type == raft.LogCommand {
-			if commands++; commands > maxFlight {
+			if commands++; commands > maxInFlight {
 				return index
 			}
 		}
 	}
-	return noted
+	return saved
 }
 
-// replay applies what is certain to be committed. A node that has no others needs none of this: it leads at once.
-func (n *Node) replay(ctx context.Context) {
-	upTo := n.stores.provenCommit(n.replayFrom, n.raft.LastIndex())
-	for index := n.replayFrom; index <= upTo && ctx.Err() == nil && n.failure() == nil; index++ {
+// replayCommitted applies the entries that are certainly committed. A sole voter does not need this, because it becomes
+// the leader immediately.
+func (n *Node) replayCommitted(ctx context.Context) {
+	commitIndex := n.store.provenCommitIndex(n.replayFrom, n.raft.LastIndex())
+	for index := n.replayFrom; index <= commitIndex && ctx.Err() == nil && n.failure() == nil; index++ {
 		var log raft.Log
-		if err := n.stores.get(index, &log); err != nil {
+		if err := n.store.readLog(index, &log); err != nil {
 			return
 		}
 		if log.Type == raft.LogCommand {
-			n.machine.replay(&log)
+			n.fsmAdapter.replay(&log)
 		}
 	}
 	var log raft.Log
-	if upTo > 0 && n.stores.get(upTo, &log) == nil {
-		n.machine.sayAsOf(log.AppendedAt)
+	if commitIndex > 0 && n.store.readLog(commitIndex, &log) == nil {
+		n.fsmAdapter.advanceAsOf(log.AppendedAt)
 	}
 }
 
-// replay applies an entry unless Raft has come to it.
-func (m *machine) replay(log *raft.Log) {
-	defer m.busy.begin()()
-	m.order.Lock()
-	defer m.order.Unlock()
-	if log.Index > m.at {
-		m.next(log)
+// replay applies an entry, unless it was already applied.
+func (a *fsmAdapter) replay(log *raft.Log) {
+	defer a.calls.begin()()
+	a.applyMu.Lock()
+	defer a.applyMu.Unlock()
+	if log.Index > a.stateIndex {
+		a.applyLocked(log)
 	}
 }
 
-// startAt says which entry the state machine has after the start.
-func (m *machine) startAt(index uint64) {
-	m.order.Lock()
-	defer m.order.Unlock()
-	m.at = max(m.at, index)
+// setStartIndex records that the state restored at startup includes all entries up to index.
+func (a *fsmAdapter) setStartIndex(index uint64) {
+	a.applyMu.Lock()
+	defer a.applyMu.Unlock()
+	a.stateIndex = max(a.stateIndex, index)
 }
 
-func (m *machine) sayAsOf(at time.Time) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if at.After(m.asOf) {
-		m.asOf = at
+func (a *fsmAdapter) advanceAsOf(at time.Time) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if at.After(a.asOf) {
+		a.asOf = at
 	}
 }
 
-// asOfTime is when a leader made the entry that was applied last, zero if that is not known.
-func (m *machine) asOfTime() time.Time {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.asOf
+// asOfTime returns when a leader appended the last applied entry, or the zero time if that is unknown.
+func (a *fsmAdapter) asOfTime() time.Time {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.asOf
 }
 
-// commitNotes writes down what is committed where no later entry proves it.
-type commitNotes struct {
-	last, noted uint64
+// commitIndexSaver saves the applied index in the stable store, so that a restart can also replay the newest entries,
+// which no later entry proves to be committed.
+type commitIndexSaver struct {
+	lastSeen, saved uint64
 }
 
-// note is called at each tick. At the end of the node it waits for nothing.
-func (c *commitNotes) note(n *Node, end bool) {
-	at, content := n.machine.appliedIndex(), n.machine.content.Load()
-	quiet := at == c.last || end
-	if c.last = at; !quiet || content <= c.noted || n.failure() != nil {
+// maybeSave is called every Timings.Tick. It saves the applied index if commands were applied since the last save, and
+// the index has not changed since the previous call. If stopping is true, it does not wait for the index to stop
+// changing.
+func (s *commitIndexSaver) maybeSave(n *Node, stopping bool) {
+	applied, lastCommand := n.fsmAdapter.appliedIndex(), n.fsmAdapter.lastCommandIndex.Load()
+	idle := applied == s.lastSeen || stopping
+	if s.lastSeen = applied; !idle || lastCommand <= s.saved || n.failure() != nil {
 		return
 	}
-	if n.stores.guarded(func() error { return n.stores.SetUint64([]byte(keyCommitted), at) }) == nil {
-		c.noted = at
+	if n.store.runIsolated(func() error { return n.store.SetUint64([]byte(keyCommitted), applied) }) == nil {
+		s.saved = applied
 	}
 }

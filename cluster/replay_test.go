@@ -11,30 +11,30 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A node that is alone after a stop of all shows what was committed, and when. What it applied by itself is not applied again when there is a
-// leader.
-func TestAloneAfterAFullStop(t *testing.T) {
-	for name, stop := range map[string]func(*rig, string){
-		"in good order": func(r *rig, id string) { r.stop(id) },
-		"a power cut":   func(r *rig, id string) { r.crash(id) },
+// A node that restarts alone after the whole cluster stopped shows the committed state and its age. The replayed
+// entries are not applied again once there is a leader.
+func TestReplayWithoutLeader(t *testing.T) {
+	for name, stop := range map[string]func(*testCluster, string){
+		"in good order": func(tc *testCluster, id string) { tc.stop(id) },
+		"a power cut":   func(tc *testCluster, id string) { tc.crash(id) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				r, leader := three(t, nil)
-				defer r.stopAll()
+			runInBubble(t, func(t *testing.T) {
+				tc, leader := startThreeNodes(t, nil)
+				defer tc.stopAll()
 				var want []string
 				for i := range 20 {
-					r.propose(leader, line(i))
-					want = append(want, line(i))
+					tc.mustPropose(leader, testLine(i))
+					want = append(want, testLine(i))
 				}
 				written := time.Now()
-				r.sameEverywhere()
+				tc.waitForConvergence()
 				time.Sleep(5 * time.Second)
-				for _, id := range r.ids {
-					stop(r, id)
+				for _, id := range tc.ids {
+					stop(tc, id)
 				}
 				time.Sleep(time.Hour)
-				alone := r.start("b")
+				alone := tc.start("b")
 				time.Sleep(time.Second)
 				if got := alone.fsm.lines(); !slices.Equal(got, want) {
 					t.Errorf("alone: %q", got)
@@ -42,10 +42,10 @@ func TestAloneAfterAFullStop(t *testing.T) {
 				if st := alone.Status(); st.LeaderID != "" || st.AsOf.Before(written.Add(-time.Second)) || time.Since(st.AsOf) < time.Hour {
 					t.Errorf("as of %s, written at %s", st.AsOf, written)
 				}
-				r.start("a")
-				r.start("c")
-				r.propose(r.leader(), "after")
-				if got := r.sameEverywhere(); !slices.Equal(got, append(want, "after")) {
+				tc.start("a")
+				tc.start("c")
+				tc.mustPropose(tc.waitForLeader(), "after")
+				if got := tc.waitForConvergence(); !slices.Equal(got, append(want, "after")) {
 					t.Errorf("with a leader: %q", got)
 				}
 				if err := alone.raft.Snapshot().Error(); err != nil {
@@ -56,20 +56,21 @@ func TestAloneAfterAFullStop(t *testing.T) {
 	}
 }
 
-// newer is a state machine that keeps its state where a snapshot is older.
-type newer struct{ raft.FSM }
+// newerStateFSM is a state machine that ignores Restore, as if its state were newer than the snapshot.
+type newerStateFSM struct{ raft.FSM }
 
-func (newer) Restore(io.ReadCloser) error { return nil }
-func (newer) AppliedIndex() uint64        { return 7 }
+func (newerStateFSM) Restore(io.ReadCloser) error { return nil }
+func (newerStateFSM) AppliedIndex() uint64        { return 7 }
 
-// TestAStateThatIsNewerThanTheSnapshot: until Raft has come to its entries again, none of it is saved under an older index.
-func TestAStateThatIsNewerThanTheSnapshot(t *testing.T) {
-	m := newMachine(newer{}, nil)
-	m.startAt(7)
-	if err := m.Restore(io.NopCloser(strings.NewReader(""))); err != nil || m.at != 7 {
-		t.Fatalf("%v: at %d", err, m.at)
+// If the state is newer than the restored snapshot, no snapshot may be taken until Raft has caught up. It would be
+// saved under an index older than its contents.
+func TestSnapshotSkippedWhileStateIsAhead(t *testing.T) {
+	adapter := newFSMAdapter(newerStateFSM{}, nil)
+	adapter.setStartIndex(7)
+	if err := adapter.Restore(io.NopCloser(strings.NewReader(""))); err != nil || adapter.stateIndex != 7 {
+		t.Fatalf("%v: at %d", err, adapter.stateIndex)
 	}
-	if _, err := m.Snapshot(); !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+	if _, err := adapter.Snapshot(); !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		t.Errorf("snapshot: %v", err)
 	}
 }

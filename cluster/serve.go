@@ -9,38 +9,39 @@ import (
 	"time"
 )
 
-// answerer is what the accepting side of a link asks to answer a request.
-type answerer func(ctx context.Context, f *frame) ([]byte, error)
+// frameHandler handles one request frame on the server side of a link, and returns the response payload.
+type frameHandler func(ctx context.Context, f *frame) ([]byte, error)
 
-// session is the accepting side of one link. serve owns its goroutines: one reads, one writes, and each open request has
-// one, so that no request waits for another; how many there are is bounded by the windows.
-type session struct {
-	conn   net.Conn
-	out    *outbox
-	answer answerer
-	silent time.Duration // after which the connection is given up
+// linkServer is the server side of one link. serveLink owns its goroutines: a reader, a writer, and one for each open
+// request, so that requests don't block each other. maxOpenRequests limits their number.
+type linkServer struct {
+	conn        net.Conn
+	queue       *sendQueue
+	handler     frameHandler
+	idleTimeout time.Duration // the connection is closed if no frame arrives for this long
 
-	mu   sync.Mutex // guards open and busy
-	open map[uint64]context.CancelFunc
-	busy [priorities]int
+	mu           sync.Mutex // guards cancels and openRequests
+	cancels      map[uint64]context.CancelFunc
+	openRequests [numPriorities]int
 }
 
-// serveLink answers requests from conn until it breaks or ctx ends, and waits for its handlers.
-func serveLink(ctx context.Context, conn net.Conn, silent time.Duration, answer answerer) error {
-	s := &session{conn: conn, out: newOutbox(), answer: answer, silent: silent, open: map[uint64]context.CancelFunc{}}
+// serveLink handles requests from conn until the connection breaks or ctx ends, and then waits for the running
+// handlers.
+func serveLink(ctx context.Context, conn net.Conn, idleTimeout time.Duration, handler frameHandler) error {
+	s := &linkServer{conn: conn, queue: newSendQueue(), handler: handler, idleTimeout: idleTimeout, cancels: map[uint64]context.CancelFunc{}}
 	ctx, cancel := context.WithCancel(ctx)
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	var group sync.WaitGroup
 	defer group.Wait()
 	defer cancel()
-	group.Go(func() { defer cancel(); s.out.write(ctx, conn, nil) })
-	return s.read(ctx, &group)
+	group.Go(func() { defer cancel(); s.queue.writeLoop(ctx, conn, nil) })
+	return s.readLoop(ctx, &group)
 }
 
-func (s *session) read(ctx context.Context, group *sync.WaitGroup) error {
-	r := bufio.NewReaderSize(s.conn, readBuffer)
+func (s *linkServer) readLoop(ctx context.Context, group *sync.WaitGroup) error {
+	r := bufio.NewReaderSize(s.conn, readBufferSize)
 	for {
-		if err := s.conn.SetReadDeadline(time.Now().Add(s.silent)); err != nil {
+		if err := s.conn.SetReadDeadline(time.Now().Add(s.idleTimeout)); err != nil {
 			return err
 		}
 		f, err := readFrame(r)
@@ -49,49 +50,49 @@ func (s *session) read(ctx context.Context, group *sync.WaitGroup) error {
 		}
 		switch f.typ {
 		case frameCancel:
-			s.cancel(f.id)
+			s.cancelRequest(f.id)
 		case framePing:
-			s.out.put(&frame{typ: framePing, prio: High})
-		case frameRequest, frameBarrier, framePeer, frameAsk, frameJoin:
-			reqCtx, err := s.begin(ctx, f)
+			s.queue.push(&frame{typ: framePing, prio: High})
+		case frameCall, frameBarrier, frameLogPosition, framePeerCall, frameJoin:
+			reqCtx, err := s.registerRequest(ctx, f)
 			if err != nil {
 				return err
 			}
-			group.Go(func() { s.handle(reqCtx, f) })
+			group.Go(func() { s.handleRequest(reqCtx, f) })
 		default:
-			return fmt.Errorf("%w: type %d from the dialing side", errFrame, f.typ)
+			return fmt.Errorf("%w: type %d from the dialing side", errMalformedFrame, f.typ)
 		}
 	}
 }
 
-// begin counts a request against its window. A node that keeps no window is cut off: its next request would be one too
-// many for the memory that was reckoned with.
-func (s *session) begin(ctx context.Context, f *frame) (context.Context, error) {
+// registerRequest records an open request and returns its context. It fails if the peer reuses an open id or exceeds
+// maxOpenRequests, which closes the connection and so limits the memory that a peer can use.
+func (s *linkServer) registerRequest(ctx context.Context, f *frame) (context.Context, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, double := s.open[f.id]; double || s.busy[f.prio] >= window[f.prio] {
-		return nil, fmt.Errorf("%w: %d requests of priority %d are open, id %d", errFrame, s.busy[f.prio], f.prio, f.id)
+	if _, duplicate := s.cancels[f.id]; duplicate || s.openRequests[f.prio] >= maxOpenRequests[f.prio] {
+		return nil, fmt.Errorf("%w: %d requests of priority %d are open, id %d", errMalformedFrame, s.openRequests[f.prio], f.prio, f.id)
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	s.open[f.id] = cancel
-	s.busy[f.prio]++
+	s.cancels[f.id] = cancel
+	s.openRequests[f.prio]++
 	return ctx, nil
 }
 
-func (s *session) cancel(id uint64) {
+func (s *linkServer) cancelRequest(id uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if cancel, ok := s.open[id]; ok {
+	if cancel, ok := s.cancels[id]; ok {
 		cancel()
 	}
 }
 
-func (s *session) handle(ctx context.Context, f *frame) {
-	answer, err := s.answer(ctx, f)
+func (s *linkServer) handleRequest(ctx context.Context, f *frame) {
+	resp, err := s.handler(ctx, f)
 	s.mu.Lock()
-	s.open[f.id]()
-	delete(s.open, f.id)
-	s.busy[f.prio]--
+	s.cancels[f.id]()
+	delete(s.cancels, f.id)
+	s.openRequests[f.prio]--
 	s.mu.Unlock()
-	s.out.put(&frame{typ: frameAnswer, prio: f.prio, id: f.id, payload: encodeAnswer(answer, err)})
+	s.queue.push(&frame{typ: frameResponse, prio: f.prio, id: f.id, payload: encodeResponse(resp, err)})
 }

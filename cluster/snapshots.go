@@ -13,19 +13,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// usableSnapshots is a snapshot store that, until started is set, shows only snapshots that the log continues. At start Raft
-// falls back to an older one when the newest does not load, even where the log was cut at the newest: entries would be
-// missing between the two, and nobody would notice.
+// usableSnapshots is a snapshot store that, until started is set, lists only the snapshots that leave no gap before the
+// log. At startup, Raft falls back to an older snapshot if the newest can't be loaded, even if the log was compacted up
+// to the newest. The entries between the two would be lost unnoticed.
 type usableSnapshots struct {
 	raft.SnapshotStore
-	first, last uint64 // the log's last stretch without a gap; last is 0 for an empty log
-	newest      string // id of the newest snapshot on disk, whether it can be read or not
+	first, last uint64 // the log's last contiguous range; last is 0 if the log is empty
+	newest      string // ID of the newest snapshot on disk, even if it is unreadable
 	started     atomic.Bool
 }
 
-// openSnapshots opens the snapshots of a data directory.
+// openSnapshots opens the snapshot store in a data directory.
 func openSnapshots(dir string, log hclog.Logger) (*usableSnapshots, error) {
-	newest, err := newestSnapshot(dir)
+	newest, err := newestSnapshotID(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -36,9 +36,9 @@ func openSnapshots(dir string, log hclog.Logger) (*usableSnapshots, error) {
 	return &usableSnapshots{SnapshotStore: store, newest: newest}, nil
 }
 
-// follow reads the log that the snapshots belong to.
-func (u *usableSnapshots) follow(s *stores) (err error) {
-	if u.first, u.last, err = s.verify(); err != nil {
+// loadLogRange verifies the log and the term in s, and records the range of entries that the log holds.
+func (u *usableSnapshots) loadLogRange(s *checksumStore) (err error) {
+	if u.first, u.last, err = s.verifyLog(); err != nil {
 		return err
 	}
 	return s.verifyTerm(u.last)
@@ -52,24 +52,25 @@ func (u *usableSnapshots) List() ([]*raft.SnapshotMeta, error) {
 	}
 	var usable []*raft.SnapshotMeta
 	for _, meta := range all {
-		if u.continues(meta) {
+		if u.isUsable(meta) {
 			usable = append(usable, meta)
 		}
 	}
 	return usable, nil
 }
 
-// continues says whether the log goes on where the snapshot ends. One that ends behind the log holds all there is, if it is
-// the newest.
-func (u *usableSnapshots) continues(meta *raft.SnapshotMeta) bool {
+// isUsable reports whether the snapshot and the log together hold all entries. A snapshot that ends after the log is
+// usable only if it is the newest.
+func (u *usableSnapshots) isUsable(meta *raft.SnapshotMeta) bool {
 	if u.last == 0 || meta.Index > u.last {
 		return u.newest == "" || meta.ID == u.newest
 	}
 	return meta.Index+1 >= u.first
 }
 
-// check refuses a log that needs a snapshot which is not there. Opening a snapshot checks its checksum.
-func (u *usableSnapshots) check() error {
+// verify returns an error if the log needs a snapshot and no usable one can be opened. Opening a snapshot verifies its
+// checksum.
+func (u *usableSnapshots) verify() error {
 	usable, err := u.List()
 	if err != nil {
 		return fmt.Errorf("%w: list snapshots: %w", ErrStore, err)
@@ -82,21 +83,21 @@ func (u *usableSnapshots) check() error {
 		}
 		damaged = append(damaged, fmt.Errorf("snapshot %s: %w", meta.ID, err))
 	}
-	if u.first <= 1 && (u.newest == "" || u.last > 0) { // the log alone holds everything
+	if u.first <= 1 && (u.newest == "" || u.last > 0) { // the log is complete without a snapshot
 		return nil
 	}
 	damaged = append(damaged, fmt.Errorf("the log begins at entry %d and no snapshot in the data directory reaches it", u.first))
 	return fmt.Errorf("%w: %w", ErrStore, errors.Join(damaged...))
 }
 
-// none says that there is neither an entry nor a snapshot.
-func (u *usableSnapshots) none() bool {
+// isEmpty reports whether there are no log entries and no snapshots.
+func (u *usableSnapshots) isEmpty() bool {
 	all, err := u.SnapshotStore.List()
 	return err == nil && len(all) == 0 && u.newest == "" && u.last == 0
 }
 
-// dropUnfinished removes what a crash left of snapshots that were being written: nobody else does.
-func dropUnfinished(dir string) error {
+// removeUnfinishedSnapshots deletes the partial snapshots that a crash left behind. Raft never deletes them.
+func removeUnfinishedSnapshots(dir string) error {
 	leftovers, err := filepath.Glob(filepath.Join(dir, "snapshots", "*.tmp"))
 	for _, path := range leftovers {
 		err = errors.Join(err, os.RemoveAll(path))
@@ -107,9 +108,9 @@ func dropUnfinished(dir string) error {
 	return nil
 }
 
-// newestSnapshot is the id of the newest finished snapshot in the directory of snapshots. Raft's list leaves out those
-// whose description can't be read.
-func newestSnapshot(dir string) (string, error) {
+// newestSnapshotID returns the ID of the newest completed snapshot in the data directory, or "" if there is none. It
+// reads the directory itself, because Raft's List omits snapshots with unreadable metadata.
+func newestSnapshotID(dir string) (string, error) {
 	entries, err := os.ReadDir(filepath.Join(dir, "snapshots"))
 	if errors.Is(err, os.ErrNotExist) {
 		return "", nil
@@ -117,17 +118,17 @@ func newestSnapshot(dir string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%w: list snapshots: %w", ErrStore, err)
 	}
-	newest, top := "", [3]uint64{}
+	newest, newestKey := "", [3]uint64{}
 	for _, e := range entries {
-		var id [3]uint64 // term, index, milliseconds
+		var key [3]uint64 // term, index, milliseconds
 		if strings.HasSuffix(e.Name(), ".tmp") {
 			continue
 		}
-		if _, err := fmt.Sscanf(e.Name(), "%d-%d-%d", &id[0], &id[1], &id[2]); err != nil {
+		if _, err := fmt.Sscanf(e.Name(), "%d-%d-%d", &key[0], &key[1], &key[2]); err != nil {
 			continue
 		}
-		if newest == "" || slices.Compare(id[:], top[:]) > 0 {
-			newest, top = e.Name(), id
+		if newest == "" || slices.Compare(key[:], newestKey[:]) > 0 {
+			newest, newestKey = e.Name(), key
 		}
 	}
 	return newest, nil

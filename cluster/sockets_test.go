@@ -10,7 +10,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/keys"
 )
 
-// Three nodes as a cluster has them: on disks, over sockets, with mutual TLS, at the timings of production.
+// This test runs three nodes as in production: with real disks and sockets, mutual TLS and the default timings.
 func TestThreeNodesOnDisksAndSockets(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds of real time")
@@ -36,9 +36,9 @@ func TestThreeNodesOnDisksAndSockets(t *testing.T) {
 		base.Peers = append(base.Peers, Peer{ID: id, Addr: cfg.Advertise})
 		configs = append(configs, cfg)
 	}
-	var nodes []*rigNode
-	start := func(cfg Config) *rigNode {
-		fsm := &journal{}
+	var nodes []*testNode
+	start := func(cfg Config) *testNode {
+		fsm := &testFSM{}
 		cfg.Peers, cfg.FSM = base.Peers, fsm
 		cfg.Handler = func(_ context.Context, _ byte, req any) (any, error) { return req, nil }
 		node, err := Open(cfg)
@@ -46,13 +46,13 @@ func TestThreeNodesOnDisksAndSockets(t *testing.T) {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithCancel(context.Background())
-		n := &rigNode{Node: node, fsm: fsm, ended: make(chan struct{}), cancel: cancel}
-		go func() { n.err = node.Run(ctx); close(n.ended) }()
+		n := &testNode{Node: node, fsm: fsm, done: make(chan struct{}), cancel: cancel}
+		go func() { n.err = node.Run(ctx); close(n.done) }()
 		return n
 	}
-	stop := func(n *rigNode) {
+	stop := func(n *testNode) {
 		n.cancel()
-		<-n.ended
+		<-n.done
 		if err := n.Close(); n.err != nil || err != nil {
 			t.Errorf("run: %v, close: %v", n.err, err)
 		}
@@ -61,9 +61,9 @@ func TestThreeNodesOnDisksAndSockets(t *testing.T) {
 		nodes = append(nodes, start(cfg))
 	}
 	commit := func(cmd string) int {
-		for begun := time.Now(); time.Since(begun) < 30*time.Second; time.Sleep(time.Millisecond) {
+		for startTime := time.Now(); time.Since(startTime) < 30*time.Second; time.Sleep(time.Millisecond) {
 			for i, n := range nodes {
-				if _, err := n.Propose(within(5*time.Second), Normal, []byte(cmd)); err == nil {
+				if _, err := n.Propose(ctxCanceledAfter(5*time.Second), Normal, []byte(cmd)); err == nil {
 					return i
 				}
 			}
@@ -73,22 +73,22 @@ func TestThreeNodesOnDisksAndSockets(t *testing.T) {
 	}
 	leader := commit("first")
 	for _, n := range nodes {
-		if answer, err := n.Call(within(10*time.Second), High, 0, []byte("hello")); err != nil || string(answer) != "hello" {
-			t.Errorf("call from %s: %q, %v", n.cfg.ID, answer, err)
+		if resp, err := n.Call(ctxCanceledAfter(10*time.Second), High, 0, []byte("hello")); err != nil || string(resp) != "hello" {
+			t.Errorf("call from %s: %q, %v", n.cfg.ID, resp, err)
 		}
 	}
 	stopped := configs[leader]
 	stop(nodes[leader])
 	nodes = slices.Delete(nodes, leader, leader+1)
-	begun := time.Now()
+	startTime := time.Now()
 	commit("second")
-	t.Logf("first commit %v after a leader that stopped in good order was closed", time.Since(begun))
+	t.Logf("first commit %v after a leader that stopped in good order was closed", time.Since(startTime))
 	if stopped.Listener, err = net.Listen("tcp", stopped.Advertise); err != nil {
 		t.Fatal(err)
 	}
 	nodes = append(nodes, start(stopped))
 	for _, n := range nodes {
-		if _, err := n.Barrier(within(30 * time.Second)); err != nil {
+		if _, err := n.Barrier(ctxCanceledAfter(30 * time.Second)); err != nil {
 			t.Fatalf("barrier on %s: %v", n.cfg.ID, err)
 		}
 		if lines := n.fsm.lines(); !slices.Contains(lines, "first") || !slices.Contains(lines, "second") {

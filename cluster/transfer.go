@@ -13,20 +13,23 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// TransferLeadership hands leadership to a voter that answers now and whose log is as long as this node's. It returns
-// ErrNotLeader or ErrNoSuccessor, with nothing changed, or nil once this node no longer leads. A transfer that was begun
-// and failed ends the node: it can leave Raft refusing every write for ever, in this leadership and in later ones.
+// TransferLeadership transfers leadership to a reachable voter whose log is as long as this node's. It returns nil once
+// this node is no longer the leader. If it returns ErrNotLeader or ErrNoSuccessor, nothing was changed.
+//
+// If a transfer starts and then fails, the node fails too, because Raft could otherwise reject all writes forever, even
+// in later terms.
 func (n *Node) TransferLeadership(ctx context.Context) error { return n.TransferTo(ctx, "") }
 
-// TransferTo hands leadership to one voter, or to any if id is empty, as TransferLeadership does.
+// TransferTo is like TransferLeadership, but transfers leadership to the voter with the given id. If id is empty, any
+// voter may take over.
 func (n *Node) TransferTo(ctx context.Context, id string) error {
 	if n.raft.State() != raft.Leader {
-		return n.notLeader()
+		return n.notLeaderErr()
 	}
 	if len(n.otherVoters()) == 0 {
 		return ErrNoSuccessor
 	}
-	to, err := n.successor(ctx, id)
+	successor, err := n.findSuccessor(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -34,18 +37,18 @@ func (n *Node) TransferTo(ctx context.Context, id string) error {
 		return fmt.Errorf("%w: a transfer is under way", ErrNoSuccessor)
 	}
 	defer n.transferring.Store(false)
-	n.stores.stored.notify() // for what is held back (see repeats)
-	begun := time.Now()
-	err = n.raft.LeadershipTransferToServer(raft.ServerID(to.ID), raft.ServerAddress(to.Addr)).Error()
+	n.store.appended.notify() // wake the requests that appendDeduper is delaying
+	start := time.Now()
+	err = n.raft.LeadershipTransferToServer(raft.ServerID(successor.ID), raft.ServerAddress(successor.Addr)).Error()
 	if errors.Is(err, raft.ErrNotLeader) {
-		return n.notLeader()
+		return n.notLeaderErr()
 	}
 	if err != nil {
-		err = fmt.Errorf("transfer leadership to %s: %w", to.ID, err)
+		err = fmt.Errorf("transfer leadership to %s: %w", successor.ID, err)
 		n.fail(err)
 		return err
 	}
-	n.log.Info("leadership transferred", "leader", to.ID, "dur", time.Since(begun))
+	n.log.Info("leadership transferred", "leader", successor.ID, "dur", time.Since(start))
 	return nil
 }
 
@@ -53,45 +56,46 @@ func (n *Node) otherVoters() []Member {
 	return slices.DeleteFunc(n.Members(), func(m Member) bool { return !m.Voter || m.Self })
 }
 
-// askAgain is how long to wait before a voter is asked again how far its log reaches.
-const askAgain = 5 * time.Millisecond
+// catchUpPollInterval is the time between queries for a voter's last log index.
+const catchUpPollInterval = 5 * time.Millisecond
 
-// successor gives the first of the other voters, or the one with the id, whose log is found to reach as far as this node's does
-// now. A follower that is in touch gets there within milliseconds. One that was dead may answer and yet not be sent anything
-// for seconds, because Raft waits longer after every failure: a transfer to it would not end in time. Who doesn't get there
-// within an election timeout is no successor.
-func (n *Node) successor(ctx context.Context, id string) (Member, error) {
+// findSuccessor returns the first other voter whose log reaches this node's current last index. If id is not empty, it
+// considers only that voter. It returns ErrNoSuccessor if none catches up within an election timeout.
+//
+// A connected follower catches up within milliseconds. One that was down may respond and still receive no entries for
+// seconds, because Raft backs off after every failure. A transfer to that follower would time out.
+func (n *Node) findSuccessor(ctx context.Context, id string) (Member, error) {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Timings.Election)
 	defer cancel()
 	last := n.raft.LastIndex()
 	voters := slices.DeleteFunc(n.otherVoters(), func(m Member) bool { return id != "" && m.ID != id })
-	to, found := firstOf(ctx, voters, func(ctx context.Context, m Member) (Member, bool) { return m, n.reaches(ctx, m, last) })
+	successor, found := firstAccepted(ctx, voters, func(ctx context.Context, m Member) (Member, bool) { return m, n.waitForCatchUp(ctx, m, last) })
 	if !found {
 		return Member{}, ErrNoSuccessor
 	}
-	return to, nil
+	return successor, nil
 }
 
-// reaches asks a voter until its log reaches an index, and reports whether it did before ctx ended.
-func (n *Node) reaches(ctx context.Context, m Member, index uint64) bool {
+// waitForCatchUp polls m until its log reaches index, and reports whether that happened before ctx ended.
+func (n *Node) waitForCatchUp(ctx context.Context, m Member, index uint64) bool {
 	for {
-		if last, err := n.lastIndexOf(ctx, m); err == nil && last >= index {
+		if last, err := n.fetchLastIndex(ctx, m); err == nil && last >= index {
 			return true
 		}
-		if !sleep.For(ctx, askAgain) {
+		if !sleep.For(ctx, catchUpPollInterval) {
 			return false
 		}
 	}
 }
 
-// lastIndexOf asks a member how far its log reaches. The answer is the member's term and that index, eight bytes each.
-func (n *Node) lastIndexOf(ctx context.Context, m Member) (uint64, error) {
-	answer, err := n.links.do(ctx, m, &frame{typ: framePeer, prio: High})
+// fetchLastIndex queries m for the last index of its log. The response holds m's term and that index, 8 bytes each.
+func (n *Node) fetchLastIndex(ctx context.Context, m Member) (uint64, error) {
+	resp, err := n.links.roundTrip(ctx, m, &frame{typ: frameLogPosition, prio: High})
 	if err != nil {
 		return 0, err
 	}
-	if len(answer) != 16 {
-		return 0, fmt.Errorf("%w: peer state of %d bytes", errFrame, len(answer))
+	if len(resp) != 16 {
+		return 0, fmt.Errorf("%w: peer state of %d bytes", errMalformedFrame, len(resp))
 	}
-	return binary.BigEndian.Uint64(answer[8:]), nil
+	return binary.BigEndian.Uint64(resp[8:]), nil
 }

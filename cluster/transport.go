@@ -10,24 +10,28 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// transport is Raft's own, with some things added. It notes when this node last accepted a leader's heartbeat. Raft's
-// LastContact won't do for that: it is also set when a leader steps down, however long it was stopped before, and when
-// a vote is granted. And it holds what carries entries to a node that is down (see reach), asks for no votes before another node has
-// reached this one (see moved.go), and holds back what tells nothing (see repeats).
+// transport extends Raft's network transport. It:
+//
+//   - records when this node last accepted a leader's heartbeat. Raft's LastContact is unsuitable, because it is also
+//     updated when a vote is granted and when a leader steps down, no matter how long it was paused.
+//   - blocks replication to a node that is down until it responds again (see sendGate).
+//   - requests no votes until another node has connected to this one (see address_change.go).
+//   - delays redundant AppendEntries requests (see appendDeduper).
 type transport struct {
 	*raft.NetworkTransport
-	contact    *contact
-	reach      *reach
-	presence   *presence
-	repeats    *repeats
-	heartbeats heartbeats
-	trips      roundTrips
+	contact    *contactTracker
+	gate       *sendGate
+	addrState  *addressState
+	deduper    *appendDeduper
+	heartbeats heartbeatAcks
+	roundTrips rttTracker
 }
 
-// RequestVote implements raft.Transport. A node that others do not reach by its id is not the member (see moved.go).
+// RequestVote implements raft.Transport. It fails until another node has connected to this one by its ID, because this
+// process could be a copy of the real member (see address_change.go).
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if !t.presence.reached.Load() {
-		return errUnreached
+	if !t.addrState.reached.Load() {
+		return errNotReached
 	}
 	return t.NetworkTransport.RequestVote(id, target, args, resp)
 }
@@ -35,33 +39,33 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 // AppendEntries implements raft.Transport.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if isHeartbeat(args) {
-		return t.beat(id, target, args, resp)
+		return t.sendHeartbeat(id, target, args, resp)
 	}
-	if !t.repeats.tells(id, args) {
-		if err := t.repeats.hold(id, args); err != nil {
+	if !t.deduper.mustSendNow(id, args) {
+		if err := t.deduper.waitForEntries(id, args); err != nil {
 			return err
 		}
 	}
-	err := t.reach.send(id, args.Term, func() error { return t.NetworkTransport.AppendEntries(id, target, args, resp) })
-	t.repeats.note(id, args, err == nil && resp.Success && resp.Term == args.Term)
+	err := t.gate.send(id, args.Term, func() error { return t.NetworkTransport.AppendEntries(id, target, args, resp) })
+	t.deduper.recordResult(id, args, err == nil && resp.Success && resp.Term == args.Term)
 	return err
 }
 
-func (t *transport) beat(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	sent := time.Now()
+func (t *transport) sendHeartbeat(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	sentAt := time.Now()
 	if err := t.NetworkTransport.AppendEntries(id, target, args, resp); err != nil {
-		t.repeats.note(id, args, false)
+		t.deduper.recordResult(id, args, false)
 		return err
 	}
-	t.trips.note(string(id), time.Since(sent))
-	t.reach.up(id)
+	t.roundTrips.record(string(id), time.Since(sentAt))
+	t.gate.markUp(id)
 	if resp.Success {
-		t.heartbeats.note(id, sent)
+		t.heartbeats.record(id, sentAt)
 	}
 	return nil
 }
 
-// isHeartbeat tells them as Raft's own NetworkTransport does.
+// isHeartbeat reports whether args is a heartbeat, using the same test as Raft's NetworkTransport.
 func isHeartbeat(args *raft.AppendEntriesRequest) bool {
 	return args.Term != 0 && args.PrevLogEntry == 0 && args.PrevLogTerm == 0 && len(args.Entries) == 0 && args.LeaderCommitIndex == 0
 }
@@ -70,107 +74,113 @@ func isHeartbeat(args *raft.AppendEntriesRequest) bool {
 func (t *transport) InstallSnapshot(
 	id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
-	return t.reach.send(id, args.Term, func() error { return t.NetworkTransport.InstallSnapshot(id, target, args, resp, data) })
+	return t.gate.send(id, args.Term, func() error { return t.NetworkTransport.InstallSnapshot(id, target, args, resp, data) })
 }
 
-// reach holds what a leader sends to a node that did not take the last of it, until a heartbeat gets through to that node. Raft would
-// try again after a pause that doubles with each failure, up to 10 s (replicateTo in replication.go of v1.7): a node that came back was
-// told nothing for as long, and nothing was committed for which it was needed.
-type reach struct {
-	ready   atomic.Bool                       // Raft has started: leads may be called
-	leads   func(id string, term uint64) bool // whether this node leads in the term, and the other one is a member
-	changed func() <-chan struct{}            // closed when the leader or the members have changed
+// sendGate blocks the leader's requests to a follower after a send has failed, until a heartbeat reaches that follower
+// again.
+//
+// Without it, Raft would retry with a backoff that doubles up to 10 s (replicateTo in replication.go of v1.7). A
+// follower that came back would receive no entries for that long, and commits that need it would stall.
+type sendGate struct {
+	// ready is set once Raft has started. isLeaderOf must not be called before that.
+	ready atomic.Bool
+	// isLeaderOf reports whether this node is the leader in term and node id is a member.
+	isLeaderOf func(id string, term uint64) bool
+	// changed returns a channel that is closed when the leader changes or a member is removed.
+	changed func() <-chan struct{}
 	closing <-chan struct{}
 
 	mu   sync.Mutex // guards down
 	down map[raft.ServerID]chan struct{}
 }
 
-func (r *reach) send(id raft.ServerID, term uint64, send func() error) error {
-	if err := r.wait(id, term); err != nil {
+func (g *sendGate) send(id raft.ServerID, term uint64, send func() error) error {
+	if err := g.waitUntilUp(id, term); err != nil {
 		return err
 	}
 	err := send()
 	if err != nil {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if r.down[id] == nil {
-			r.down[id] = make(chan struct{})
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		if g.down[id] == nil {
+			g.down[id] = make(chan struct{})
 		}
 	}
 	return err
 }
 
-func (r *reach) wait(id raft.ServerID, term uint64) error {
-	for r.ready.Load() {
-		changed := r.changed()
-		r.mu.Lock()
-		up := r.down[id]
-		r.mu.Unlock()
-		if up == nil {
+func (g *sendGate) waitUntilUp(id raft.ServerID, term uint64) error {
+	for g.ready.Load() {
+		changed := g.changed()
+		g.mu.Lock()
+		recovered := g.down[id]
+		g.mu.Unlock()
+		if recovered == nil {
 			break
 		}
-		if !r.leads(string(id), term) { // Raft sends heartbeats until this returns
+		// Stop waiting, because Raft keeps sending heartbeats to the follower until this call returns.
+		if !g.isLeaderOf(string(id), term) {
 			return fmt.Errorf("send to %s in term %d: %w", id, term, ErrNotLeader)
 		}
 		select {
-		case <-up:
+		case <-recovered:
 		case <-changed:
-		case <-r.closing:
+		case <-g.closing:
 			return ErrClosed
 		}
 	}
 	return nil
 }
 
-func (r *reach) up(id raft.ServerID) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if up := r.down[id]; up != nil {
-		close(up)
-		delete(r.down, id)
+func (g *sendGate) markUp(id raft.ServerID) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if recovered := g.down[id]; recovered != nil {
+		close(recovered)
+		delete(g.down, id)
 	}
 }
 
-// SetHeartbeatHandler implements raft.Transport.
+// SetHeartbeatHandler implements raft.Transport. It wraps handle to record the time of each accepted heartbeat.
 func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		caller := rpc.RespChan
-		answer := make(chan raft.RPCResponse, 1)
-		rpc.RespChan = answer
+		callerChan := rpc.RespChan
+		respChan := make(chan raft.RPCResponse, 1)
+		rpc.RespChan = respChan
 		handle(rpc)
 		select {
-		case out := <-answer:
-			if resp, ok := out.Response.(*raft.AppendEntriesResponse); ok && resp.Success && out.Error == nil {
-				t.contact.note(time.Now())
+		case rpcResp := <-respChan:
+			if resp, ok := rpcResp.Response.(*raft.AppendEntriesResponse); ok && resp.Success && rpcResp.Error == nil {
+				t.contact.record(time.Now())
 			}
-			caller <- out
-		default: // Raft is shutting down and does not answer
+			callerChan <- rpcResp
+		default: // Raft is shutting down and sent no response
 		}
 	})
 }
 
-// contact is when this node last knew that a leader was there: a follower at a heartbeat, a leader when it sent what a majority then
-// committed or, while nothing waits to be committed, answered.
-type contact struct {
-	mu sync.Mutex // guards at
-	at time.Time
+// contactTracker records when this node last had contact with a leader. See Node.LeaderContact for what counts as
+// contact.
+type contactTracker struct {
+	mu   sync.Mutex // guards last
+	last time.Time
 }
 
-func (c *contact) note(at time.Time) {
+func (c *contactTracker) record(at time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if at.After(c.at) {
-		c.at = at
+	if at.After(c.last) {
+		c.last = at
 	}
 }
 
-// age is the time since; ok is false if there was never a contact since the node was opened.
-func (c *contact) age() (age time.Duration, ok bool) {
+// age returns the time since the last contact. ok is false if there has been none since the node was opened.
+func (c *contactTracker) age() (age time.Duration, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.at.IsZero() {
+	if c.last.IsZero() {
 		return 0, false
 	}
-	return time.Since(c.at), true
+	return time.Since(c.last), true
 }

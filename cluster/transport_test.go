@@ -8,61 +8,63 @@ import (
 	"time"
 )
 
-// A node that was down for long is told at once when it is back: the cluster goes on although another one dies then.
-func TestReturnedNodeCountsAtOnce(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r, leader := three(t, nil)
-		defer r.stopAll()
-		back, dies := r.others(leader)[0], r.others(leader)[1]
+// A follower that was down for a long time receives entries as soon as it is back. So the cluster keeps committing even
+// if the other follower fails right then.
+func TestRestartedFollowerReplicatesImmediately(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, leader := startThreeNodes(t, nil)
+		defer tc.stopAll()
+		restarted, other := tc.otherIDs(leader)[0], tc.otherIDs(leader)[1]
 		for round := range 5 {
-			r.crash(back)
+			tc.crash(restarted)
 			for range 30 + 2*round {
-				r.propose(leader, "while it is down")
+				tc.mustPropose(leader, "while it is down")
 				time.Sleep(time.Second)
 			}
-			r.start(back)
+			tc.start(restarted)
 			time.Sleep(time.Second)
-			r.crash(dies)
-			began := time.Now()
-			r.propose(leader, "with the one that is back")
-			if took := time.Since(began); took > 250*time.Millisecond {
-				t.Errorf("committed after %s", took)
+			tc.crash(other)
+			start := time.Now()
+			tc.mustPropose(leader, "with the one that is back")
+			if elapsed := time.Since(start); elapsed > 250*time.Millisecond {
+				t.Errorf("committed after %s", elapsed)
 			}
-			r.start(dies)
+			tc.start(other)
 			time.Sleep(15 * time.Second)
 		}
-		r.sameEverywhere()
+		tc.waitForConvergence()
 	})
 }
 
-// What is held for a node that is down ends with its membership: until then Raft sends heartbeats.
-func TestNobodyCallsARemovedNode(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var calls sync.Map // addresses that were dialed since they were deleted here
-		r, leader := three(t, func(_ string, cfg *Config) {
+// Removing a node that is down must release the requests that sendGate blocks for it. Otherwise Raft keeps sending it
+// heartbeats.
+func TestRemovedNodeIsNotDialed(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		var dialed sync.Map // set of dialed addresses
+		tc, leader := startThreeNodes(t, func(_ string, cfg *Config) {
 			dial := cfg.Dial
 			cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
-				calls.Store(addr, true)
+				dialed.Store(addr, true)
 				return dial(ctx, addr)
 			}
 		})
-		defer r.stopAll()
-		down := r.others(leader)[0]
-		calledIn := func(d time.Duration) bool {
-			calls.Delete(down + ":8890")
+		defer tc.stopAll()
+		down := tc.otherIDs(leader)[0]
+		dialedWithin := func(d time.Duration) bool {
+			dialed.Delete(down + ":8890")
 			time.Sleep(d)
-			_, called := calls.Load(down + ":8890")
-			return called
+			_, ok := dialed.Load(down + ":8890")
+			return ok
 		}
-		r.crash(down)
-		if !calledIn(10 * time.Second) {
+		tc.crash(down)
+		if !dialedWithin(10 * time.Second) {
 			t.Fatal("a member that is down is not called")
 		}
-		if err := r.nodes[leader].Remove(within(10*time.Second), down, true); err != nil {
+		if err := tc.nodes[leader].Remove(ctxCanceledAfter(10*time.Second), down, true); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
-		if calledIn(10 * time.Second) {
+		if dialedWithin(10 * time.Second) {
 			t.Error("a removed node is called")
 		}
 	})

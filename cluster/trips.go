@@ -8,64 +8,68 @@ import (
 )
 
 const (
-	// tripWeight is what a new round trip counts against those before it.
-	tripWeight = 8
-	// changesWithin is for how long a change of leaders is remembered.
-	changesWithin = 10 * time.Minute
-	maxChanges    = 100
+	// rttSmoothing sets the weight of a new sample in the average round-trip time to 1/rttSmoothing.
+	rttSmoothing = 8
+	// electionHistoryWindow is how long an election counts in LinkStats.
+	electionHistoryWindow = 10 * time.Minute
+	maxElectionHistory    = 100
 )
 
-// roundTrips is how long nodes take to answer this one's heartbeats, evened out. Who has never led knows nothing.
-type roundTrips struct {
-	mu sync.Mutex // guards to
-	to map[string]time.Duration
+// rttTracker keeps a moving average of the heartbeat round-trip time to each follower. It is empty on a node that has
+// never been the leader.
+type rttTracker struct {
+	mu     sync.Mutex // guards byPeer
+	byPeer map[string]time.Duration
 }
 
-func (r *roundTrips) note(id string, took time.Duration) {
+func (r *rttTracker) record(id string, rtt time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.to == nil {
-		r.to = map[string]time.Duration{}
+	if r.byPeer == nil {
+		r.byPeer = map[string]time.Duration{}
 	}
-	if old, known := r.to[id]; known {
-		took = old + (took-old)/tripWeight
+	if old, known := r.byPeer[id]; known {
+		rtt = old + (rtt-old)/rttSmoothing
 	}
-	r.to[id] = took
+	r.byPeer[id] = rtt
 }
 
-// leaderships remembers when leaders were elected.
-type leaderships struct {
-	mu   sync.Mutex // guards what follows
-	term uint64
-	at   []time.Time
+// electionHistory records the times of recent leader elections.
+type electionHistory struct {
+	mu    sync.Mutex // guards the fields below
+	term  uint64
+	times []time.Time
 }
 
-func (l *leaderships) note(term uint64) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if term != l.term {
-		l.term = term
-		l.at = append(l.at, time.Now())
-		l.at = l.at[max(len(l.at)-maxChanges, 0):]
+func (h *electionHistory) record(term uint64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if term != h.term {
+		h.term = term
+		h.times = append(h.times, time.Now())
+		h.times = h.times[max(len(h.times)-maxElectionHistory, 0):]
 	}
 }
 
-// LinkStats is how well the nodes keep up with each other.
+// LinkStats describes the network latency between nodes and the stability of leadership.
 type LinkStats struct {
-	Slow      int                      // see Timings
-	Trips     map[string]time.Duration // to the others, by id, as far as this node has led
-	Elections int                      // leaders of the last ten minutes, a hundred at most
+	// Slow is the node's Timings.Slow.
+	Slow int
+	// Trips holds the average round-trip time to other nodes, by ID. It is measured only while this node is the leader.
+	Trips map[string]time.Duration
+	// Elections is the number of leaders elected in the last ten minutes, up to 100.
+	Elections int
 }
 
-// Pace says how this node has found the links.
+// Pace returns the round-trip times and recent elections that this node has observed.
 func (n *Node) Pace() LinkStats {
-	out := LinkStats{Slow: n.cfg.Timings.Slow}
-	n.trans.trips.mu.Lock()
-	out.Trips = maps.Clone(n.trans.trips.to)
-	n.trans.trips.mu.Unlock()
+	stats := LinkStats{Slow: n.cfg.Timings.Slow}
+	n.transport.roundTrips.mu.Lock()
+	stats.Trips = maps.Clone(n.transport.roundTrips.byPeer)
+	n.transport.roundTrips.mu.Unlock()
 	n.elections.mu.Lock()
 	defer n.elections.mu.Unlock()
-	n.elections.at = slices.DeleteFunc(n.elections.at, func(at time.Time) bool { return time.Since(at) > changesWithin })
-	out.Elections = len(n.elections.at)
-	return out
+	n.elections.times = slices.DeleteFunc(n.elections.times, func(at time.Time) bool { return time.Since(at) > electionHistoryWindow })
+	stats.Elections = len(n.elections.times)
+	return stats
 }

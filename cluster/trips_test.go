@@ -5,48 +5,48 @@ import (
 	"time"
 )
 
-// Leaders last over slow links: with round trips of 100 ms as it is, with longer ones where the nodes are told to wait longer. What the
-// nodes find out about the links shows which.
-func TestLeadersLastOverSlowLinks(t *testing.T) {
+// Leadership is stable with round trips of 100 ms by default, and with longer ones if Timings.Slow is increased.
+// LinkStats must report the round-trip times and any extra elections.
+func TestLeaderStabilityOnSlowLinks(t *testing.T) {
 	for name, tt := range map[string]struct {
-		trip   time.Duration
-		slow   int
-		steady bool
+		rtt        time.Duration
+		slow       int
+		wantStable bool
 	}{
 		"two sites and a witness":    {100 * time.Millisecond, 1, true},
 		"other parts of the world":   {250 * time.Millisecond, 3, true},
 		"and nobody has set a thing": {450 * time.Millisecond, 1, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				r, leader := three(t, func(_ string, cfg *Config) { cfg.Timings.Slow = tt.slow })
-				defer r.stopAll()
-				defer r.net.HealAll()
-				for _, from := range r.ids {
-					for _, to := range r.ids {
+			runInBubble(t, func(t *testing.T) {
+				tc, leader := startThreeNodes(t, func(_ string, cfg *Config) { cfg.Timings.Slow = tt.slow })
+				defer tc.stopAll()
+				defer tc.net.HealAll()
+				for _, from := range tc.ids {
+					for _, to := range tc.ids {
 						if from != to {
-							r.net.SetDelay(from, to, tt.trip/2)
+							tc.net.SetDelay(from, to, tt.rtt/2)
 						}
 					}
 				}
 				time.Sleep(30 * time.Second)
-				before := r.nodes[leader].Pace().Elections
+				before := tc.nodes[leader].Pace().Elections
 				time.Sleep(5 * time.Minute)
-				most, trip := 0, time.Duration(0)
-				for _, id := range r.ids {
-					pace := r.nodes[id].Pace()
-					most = max(most, pace.Elections)
-					for _, took := range pace.Trips {
-						trip = max(trip, took)
+				maxElections, maxRTT := 0, time.Duration(0)
+				for _, id := range tc.ids {
+					stats := tc.nodes[id].Pace()
+					maxElections = max(maxElections, stats.Elections)
+					for _, rtt := range stats.Trips {
+						maxRTT = max(maxRTT, rtt)
 					}
 				}
-				if steady := most <= before; steady != tt.steady {
-					t.Errorf("%d leaders after %d", most, before)
+				if stable := maxElections <= before; stable != tt.wantStable {
+					t.Errorf("%d leaders after %d", maxElections, before)
 				}
-				if tt.steady {
-					r.propose(r.leader(), "works")
-					if (trip - tt.trip).Abs() > tt.trip/5 {
-						t.Errorf("a round trip of %s is taken for %s", tt.trip, trip)
+				if tt.wantStable {
+					tc.mustPropose(tc.waitForLeader(), "works")
+					if (maxRTT - tt.rtt).Abs() > tt.rtt/5 {
+						t.Errorf("a round trip of %s is taken for %s", tt.rtt, maxRTT)
 					}
 				}
 			})

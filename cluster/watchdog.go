@@ -12,101 +12,104 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// monitor tells whether calls stand still: some run, and none has ended since it was last asked.
-type monitor struct {
-	ended  atomic.Uint64 // calls that have ended
-	active atomic.Int64  // calls that run
+// callMonitor counts running and finished calls, so that the watchdog can detect calls that hang.
+type callMonitor struct {
+	finished atomic.Uint64
+	active   atomic.Int64
 }
 
-// begin marks a call; the returned function ends it.
-func (m *monitor) begin() func() {
+// begin records the start of a call, and returns a function that records its end.
+func (m *callMonitor) begin() func() {
 	m.active.Add(1)
 	return func() {
-		m.ended.Add(1)
+		m.finished.Add(1)
 		m.active.Add(-1)
 	}
 }
 
-// stuck says whether something runs and nothing has ended since the last ask, whose answer it keeps in last.
-func (m *monitor) stuck(last *uint64) bool {
-	ended := m.ended.Load()
-	same := ended == *last
-	*last = ended
+// isStuck reports whether a call is running and none has finished since the previous check. *last holds the number of
+// finished calls from that check, and is updated.
+func (m *callMonitor) isStuck(last *uint64) bool {
+	finished := m.finished.Load()
+	same := finished == *last
+	*last = finished
 	return same && m.active.Load() > 0
 }
 
-// quietTicks is after how many ticks without any entry one is committed all the same, where a probe looks after the disk meanwhile.
-const quietTicks = 300
+// maxIdleTicks is the number of watchdog ticks without any entry after which a leader commits an empty one. Until then,
+// it relies on the disk probe.
+const maxIdleTicks = 300
 
-// turns is how often all that the process has to do gets its turn before the watchdog looks again at what stood still. A commit takes about
-// half as many.
-const turns = 32
+// stallYields is how many times the watchdog yields to the other goroutines before it rechecks something that seems
+// stalled. A commit takes about half that many scheduling rounds.
+const stallYields = 32
 
-// watchdog ends a node that goes on answering but gets nothing done: a leader whose disk hangs keeps sending heartbeats
-// from another goroutine, so that nobody is elected in its place and nothing commits. It counts its own ticks, not
-// the clock, so that a process which was stopped for a while is not taken for one that hangs. Nor is one with more to do than its cores can:
-// there a call that has long returned waits for its turn.
+// watchdog returns an error if the node stops making progress. For example, a leader with a hung disk still sends
+// heartbeats from another goroutine, so it is never replaced although it can't commit.
+//
+// The watchdog counts its own ticks instead of elapsed time, so that a process that was paused does not look hung. It
+// also yields between checks, because in an overloaded process a finished call may just be waiting to be scheduled.
 func (n *Node) watchdog(ctx context.Context) error {
 	ticker := time.NewTicker(n.cfg.Timings.Tick)
 	defer ticker.Stop()
 	var disk, store, apply, commits stallCounter
-	var diskEnded, storeEnded, applyEnded, committed, worked uint64
-	quiet := 0
-	var tick *proposal
+	var diskFinished, storeFinished, applyFinished, lastCommitted, lastWorked uint64
+	idleTicks := 0
+	var emptyEntry *proposal
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-ticker.C:
 		}
-		leads, waits := n.raft.State() == raft.Leader, n.proposer.waiting()
-		now, works := n.proposer.committed.Load(), n.machine.works(&worked)
-		if quiet++; waits || now != committed {
-			quiet = 0
+		isLeader, pending := n.raft.State() == raft.Leader, n.proposer.hasUncommitted()
+		committed, progressing := n.proposer.committed.Load(), n.fsmAdapter.madeProgress(&lastWorked)
+		if idleTicks++; pending || committed != lastCommitted {
+			idleTicks = 0
 		}
-		if leads && (n.probe == nil || quiet >= quietTicks) && (tick == nil || tick.finished()) {
-			tick, quiet, waits = n.proposer.tick(), 0, true
+		if isLeader && (n.probe == nil || idleTicks >= maxIdleTicks) && (emptyEntry == nil || emptyEntry.isFinished()) {
+			emptyEntry, idleTicks, pending = n.proposer.tryAddEmpty(), 0, true
 		}
-		if leads && !waits {
-			n.contact.note(n.answered())
+		if isLeader && !pending {
+			n.contact.record(n.lastMajorityAck())
 		}
 		if n.probe != nil {
-			disk.count(n.probe.busy.stuck(&diskEnded))
-			n.probe.begin()
+			disk.update(n.probe.calls.isStuck(&diskFinished))
+			n.probe.start()
 		}
-		store.count(n.stores.busy.stuck(&storeEnded))
-		apply.count(n.machine.busy.stuck(&applyEnded) && !works)
-		commits.count(leads && waits && now == committed && !works)
-		committed = now
-		still := false
-		for what, c := range map[string]stallCounter{"the disk": disk, "a call of the store": store, "applying an entry": apply, "a commit": commits} {
-			if int(c) >= n.cfg.Timings.StallTicks {
-				return n.stalled(what, c)
+		store.update(n.store.calls.isStuck(&storeFinished))
+		apply.update(n.fsmAdapter.calls.isStuck(&applyFinished) && !progressing)
+		commits.update(isLeader && pending && committed == lastCommitted && !progressing)
+		lastCommitted = committed
+		stalled := false
+		for subject, ticks := range map[string]stallCounter{"the disk": disk, "a call of the store": store, "applying an entry": apply, "a commit": commits} {
+			if int(ticks) >= n.cfg.Timings.StallTicks {
+				return n.reportStall(subject, ticks)
 			}
-			still = still || c > 0
+			stalled = stalled || ticks > 0
 		}
-		for i := 0; still && i < turns && ctx.Err() == nil; i++ {
+		for i := 0; stalled && i < stallYields && ctx.Err() == nil; i++ {
 			runtime.Gosched()
 		}
 	}
 }
 
-// stallCounter is the number of ticks in a row for which something stood still.
+// stallCounter counts the consecutive watchdog ticks in which an operation made no progress.
 type stallCounter int
 
-func (c *stallCounter) count(still bool) {
-	if still {
+func (c *stallCounter) update(stalled bool) {
+	if stalled {
 		*c++
 	} else {
 		*c = 0
 	}
 }
 
-// stalled writes every goroutine's stack to the log, for whoever asks later why, and returns Run's error.
-func (n *Node) stalled(what string, c stallCounter) error {
+// reportStall logs the stacks of all goroutines for later diagnosis, and returns the error for Run.
+func (n *Node) reportStall(subject string, ticks stallCounter) error {
 	var stacks bytes.Buffer
-	_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1) // a buffer takes everything
-	err := fmt.Errorf("%w: waiting for %s for %v", ErrStalled, what, time.Duration(c)*n.cfg.Timings.Tick)
+	_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1) // writing to a buffer can't fail
+	err := fmt.Errorf("%w: waiting for %s for %v", ErrStalled, subject, time.Duration(ticks)*n.cfg.Timings.Tick)
 	n.log.Error("node stalled", "err", err, "goroutines", stacks.String())
 	return err
 }

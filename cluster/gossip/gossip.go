@@ -1,11 +1,14 @@
-// Package gossip lets nodes see each other without a leader: addresses, versions, digests of configuration files, health and
-// clocks, through memberlist. It is for showing. Nothing is decided on what it says: healthy nodes get marked dead under
-// load, and whoever holds the key may say anything. It takes in no names but those of members, so what it keeps is bounded.
+// Package gossip lets nodes exchange their addresses, versions, configuration digests, health and clocks without a
+// leader. It is built on memberlist.
 //
-// Everything is encrypted with the cluster's gossip key and bears the cluster's UUID; who lacks either is ignored. With several
-// keys the first encrypts and all are accepted.
+// The information is only for display, and no decision may depend on it. Healthy nodes can be marked dead under load,
+// and anyone with the key can send false data. Only members of the cluster are tracked, so memory use is bounded.
 //
-// Open opens the port and starts memberlist's goroutines, Close ends them; Run keeps in touch with the other members.
+// All messages are encrypted with the cluster's gossip key and labeled with the cluster's UUID. Messages without both
+// are ignored. If there are several keys, the first is used to encrypt and all are accepted.
+//
+// [Open] returns a [Gossip], which listens on the port and starts memberlist's goroutines. [Gossip.Close] stops them.
+// [Gossip.Run] maintains contact with the other members, and [Gossip.Peers] returns their state.
 package gossip
 
 import (
@@ -26,84 +29,89 @@ import (
 )
 
 const (
-	joinEvery = 2 * time.Second
-	// streamLimit bounds one exchange over TCP, dialing and hanging peers included.
-	streamLimit = time.Second
-	tellLimit   = 200 * time.Millisecond // for updates and goodbyes
-	// reclaimAfter is how long a node must be gone before it may come back under another address. syncEvery is how often two
-	// nodes compare all that they know: a new address that was told while the old one still counted is seen then.
-	reclaimAfter = time.Millisecond
-	syncEvery    = 10 * time.Second
+	joinInterval = 2 * time.Second
+	// streamTimeout limits one TCP exchange, including the dial and any wait for an unresponsive peer.
+	streamTimeout    = time.Second
+	broadcastTimeout = 200 * time.Millisecond // for update and leave messages
+	// reclaimDelay is how long a node must be gone before it may rejoin with a different address.
+	reclaimDelay = time.Millisecond
+	// fullSyncInterval is how often two nodes exchange their full state. The exchange picks up a new address that was
+	// announced while the old one still seemed alive.
+	fullSyncInterval = 10 * time.Second
 )
 
-// States of a Peer. They are opinions.
+// The states of a Peer, as seen by this node. They can be wrong.
 const (
 	Alive = "alive"
-	Gone  = "gone" // it doesn't answer, or has said goodbye
+	Gone  = "gone" // the peer does not respond, or has announced that it is leaving
 )
 
-// Peer is what gossip says of a member.
+// Peer is the information that gossip has about another member.
 type Peer struct {
 	ID     string
 	About  About
-	Gossip string // host:port from which it gossips
+	Gossip string // host:port of its gossip port
 	State  string
-	Left   time.Time // when it was seen to go; zero if it is there, or went before this node looked
-	// Ahead is how far the node's wall clock is ahead of this node's, once the two have measured it.
+	// Left is when this node saw the peer leave. It is zero if the peer is alive, or left before this node started
+	// watching.
+	Left time.Time
+	// Ahead is how far the peer's wall clock is ahead of this node's. It is valid only if AheadKnown is true.
 	Ahead      time.Duration
 	AheadKnown bool
 }
 
-// Config is what a Gossip is made of. All but Log and Elsewhere is required.
+// Config configures a Gossip. All fields except Log and Elsewhere are required.
 type Config struct {
-	ID        string   // this node's
-	Cluster   string   // UUID
-	Keys      [][]byte // of 32 bytes, newest first
-	Listen    string   // host:port, TCP and UDP
-	Advertise string   // host or host:port of another port, as others reach this node
+	ID        string   // this node's ID
+	Cluster   string   // the cluster's UUID
+	Keys      [][]byte // 32 bytes each, newest first
+	Listen    string   // host:port for both TCP and UDP
+	Advertise string   // host at which other nodes reach this one; a port is ignored
 	About     func() About
-	Members   func() map[string]string // ids of all members, this node among them, and the hosts at which they were
-	Elsewhere func() []string          // more hosts at which members may be; may be nil
+	// Members returns the last known host of every member, including this node, by ID.
+	Members func() map[string]string
+	// Elsewhere returns additional hosts at which members may be found. It may be nil.
+	Elsewhere func() []string
 	Lookup    func(ctx context.Context, host string) ([]string, error)
 	Wall      func() time.Time
-	Log       *slog.Logger // nil = discard
+	Log       *slog.Logger // nil discards the log
 }
 
-// Gossip is one node's part. Its methods are safe for concurrent use.
+// Gossip is one node's endpoint in the gossip protocol. Its methods are safe for concurrent use.
 type Gossip struct {
-	cfg   Config
-	log   *slog.Logger
-	port  int
-	list  *memberlist.Memberlist
-	hooks *hooks
-	told  About // what the others were sent last, or something older
+	cfg       Config
+	log       *slog.Logger
+	port      int
+	list      *memberlist.Memberlist
+	delegate  *delegate
+	announced About // the last value sent to the other nodes, or an older one
 
 	closed atomic.Bool
 }
 
-// Open opens the port. The node is known to others once Run has met one of them.
+// Open starts listening on the gossip port. Other nodes learn about this one once Run has contacted one of them.
 func Open(cfg Config) (*Gossip, error) {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	host, portText, err := net.SplitHostPort(cfg.Listen)
 	if err != nil {
 		return nil, fmt.Errorf("open gossip port: %w", err)
 	}
-	g := &Gossip{cfg: cfg, log: cfg.Log.With("component", "gossip"), told: cfg.About()}
+	g := &Gossip{cfg: cfg, log: cfg.Log.With("component", "gossip"), announced: cfg.About()}
 	if g.port, err = strconv.Atoi(portText); err != nil {
 		return nil, fmt.Errorf("open gossip port %q: %w", portText, err)
 	}
 	if len(cfg.Keys) == 0 {
 		return nil, errors.New("open gossip port: no key")
 	}
-	g.hooks = newHooks(&g.cfg)
+	g.delegate = newDelegate(&g.cfg)
 	logger := log.New(logWriter{g.log}, "", 0)
-	trans, err := newTransport(host, g.port, logger)
+	trans, err := newLimitedTransport(host, g.port, logger)
 	if err != nil {
 		return nil, fmt.Errorf("open gossip port: %w", err)
 	}
-	mc, err := g.settings(host, trans, logger)
+	conf, err := g.memberlistConfig(host, trans, logger)
 	if err == nil {
-		g.list, err = memberlist.Create(mc)
+		g.list, err = memberlist.Create(conf)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start gossip: %w", err), trans.Shutdown())
@@ -111,27 +119,28 @@ func Open(cfg Config) (*Gossip, error) {
 	return g, nil
 }
 
-func (g *Gossip) settings(host string, trans *transport, logger *log.Logger) (*memberlist.Config, error) {
-	mc := memberlist.DefaultLANConfig()
-	mc.Name, mc.Label, mc.Transport, mc.Logger = g.cfg.ID, g.cfg.Cluster, trans, logger
-	mc.BindAddr, mc.BindPort, mc.AdvertisePort = host, g.port, g.port
-	mc.AdvertiseAddr = g.addressOf(g.cfg.Advertise)
-	mc.TCPTimeout, mc.DeadNodeReclaimTime, mc.PushPullInterval = streamLimit, reclaimAfter, syncEvery
-	mc.Delegate, mc.Alive, mc.Ping, mc.Events = g.hooks, g.hooks, g.hooks, g.hooks
+func (g *Gossip) memberlistConfig(host string, trans *limitedTransport, logger *log.Logger) (*memberlist.Config, error) {
+	conf := memberlist.DefaultLANConfig()
+	conf.Name, conf.Label, conf.Transport, conf.Logger = g.cfg.ID, g.cfg.Cluster, trans, logger
+	conf.BindAddr, conf.BindPort, conf.AdvertisePort = host, g.port, g.port
+	conf.AdvertiseAddr = g.resolveIP(g.cfg.Advertise)
+	conf.TCPTimeout, conf.DeadNodeReclaimTime, conf.PushPullInterval = streamTimeout, reclaimDelay, fullSyncInterval
+	conf.Delegate, conf.Alive, conf.Ping, conf.Events = g.delegate, g.delegate, g.delegate, g.delegate
 	var err error
-	mc.Keyring, err = memberlist.NewKeyring(g.cfg.Keys, g.cfg.Keys[0])
-	return mc, err
+	conf.Keyring, err = memberlist.NewKeyring(g.cfg.Keys, g.cfg.Keys[0])
+	return conf, err
 }
 
-// lookupLimit bounds how long a name server is waited for.
-const lookupLimit = time.Second
+// lookupTimeout limits a DNS lookup.
+const lookupTimeout = time.Second
 
-// addressOf gives the IP of a host or host:port, empty where it can't be found: memberlist then takes one of the interfaces.
-func (g *Gossip) addressOf(addr string) string {
+// resolveIP returns the IP address of a host or host:port, or "" if the lookup fails. If the advertised address is "",
+// memberlist uses the address of one of the network interfaces.
+func (g *Gossip) resolveIP(addr string) string {
 	if host, _, err := net.SplitHostPort(addr); err == nil {
 		addr = host
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), lookupLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
 	if ips, err := g.cfg.Lookup(ctx, addr); err == nil && len(ips) > 0 {
 		return ips[0]
@@ -139,41 +148,43 @@ func (g *Gossip) addressOf(addr string) string {
 	return ""
 }
 
-// Run keeps in touch until ctx ends, then says goodbye.
+// Run contacts missing members and announces changes of Config.About until ctx ends. It then announces that this node
+// is leaving.
 func (g *Gossip) Run(ctx context.Context) error {
-	for tick := time.NewTicker(joinEvery); ; {
-		g.meet(ctx)
-		if now := g.cfg.About(); now != g.told {
-			if err := g.list.UpdateNode(tellLimit); err != nil {
+	for ticker := time.NewTicker(joinInterval); ; {
+		g.joinMissingMembers(ctx)
+		if about := g.cfg.About(); about != g.announced {
+			if err := g.list.UpdateNode(broadcastTimeout); err != nil {
 				g.log.Debug("update not sent", "err", err)
 			}
-			g.told = now
+			g.announced = about
 		}
 		select {
-		case <-tick.C:
+		case <-ticker.C:
 			continue
 		case <-ctx.Done():
 		}
-		tick.Stop()
-		if g.closed.Load() { // memberlist panics over a goodbye after its end
+		ticker.Stop()
+		if g.closed.Load() { // memberlist panics if Leave is called after Shutdown
 			return nil
 		}
-		if err := g.list.Leave(tellLimit); err != nil {
+		if err := g.list.Leave(broadcastTimeout); err != nil {
 			g.log.Debug("left without a goodbye", "err", err)
 		}
 		return nil
 	}
 }
 
-// meet looks for the members that are not seen alive, at the hosts where they were and wherever else they may be.
-func (g *Gossip) meet(ctx context.Context) {
-	seen := map[string]bool{}
+// joinMissingMembers tries to contact the members that are not known to be alive, at their last known hosts and at
+// those from Config.Elsewhere.
+func (g *Gossip) joinMissingMembers(ctx context.Context) {
+	alive := map[string]bool{}
 	for _, m := range g.list.Members() {
-		seen[m.Name] = true
+		alive[m.Name] = true
 	}
 	var hosts []string
 	for id, host := range g.cfg.Members() {
-		if !seen[id] && id != g.cfg.ID {
+		if !alive[id] && id != g.cfg.ID {
 			hosts = append(hosts, host)
 		}
 	}
@@ -184,7 +195,7 @@ func (g *Gossip) meet(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		ip := g.addressOf(host)
+		ip := g.resolveIP(host)
 		if ip == "" {
 			continue
 		}
@@ -194,18 +205,20 @@ func (g *Gossip) meet(ctx context.Context) {
 	}
 }
 
-// Peers gives what is known of the other members, sorted by id. Who was never seen is not among them.
+// Peers returns the state of the other members, sorted by ID. It omits members that were never seen.
 func (g *Gossip) Peers() []Peer {
-	out := g.hooks.peers()
-	for _, m := range g.list.Members() { // those that are not gone; a node's name never changes, the rest of it may at any time
-		if i := slices.IndexFunc(out, func(p Peer) bool { return p.ID == m.Name }); i >= 0 {
-			out[i].State, out[i].Left = Alive, time.Time{}
+	peers := g.delegate.peers()
+	// Members returns the nodes that are alive. Read only their names, because memberlist may change the other fields
+	// at any time.
+	for _, m := range g.list.Members() {
+		if i := slices.IndexFunc(peers, func(p Peer) bool { return p.ID == m.Name }); i >= 0 {
+			peers[i].State, peers[i].Left = Alive, time.Time{}
 		}
 	}
-	return out
+	return peers
 }
 
-// Close closes the port and ends what Open started. It must not be called while Run ends.
+// Close closes the port and stops the goroutines that Open started. It must not be called while Run is shutting down.
 func (g *Gossip) Close() error {
 	g.closed.Store(true)
 	if err := g.list.Shutdown(); err != nil {
@@ -214,7 +227,8 @@ func (g *Gossip) Close() error {
 	return nil
 }
 
-// logWriter takes memberlist's log: what it says of health is shown by status, so all of it is for debugging.
+// logWriter forwards memberlist's log at debug level. The health changes in that log are already shown in the cluster's
+// status.
 type logWriter struct{ log *slog.Logger }
 
 func (w logWriter) Write(p []byte) (int, error) {

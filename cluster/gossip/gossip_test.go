@@ -23,85 +23,85 @@ var (
 	keyB = bytes.Repeat([]byte{2}, 32)
 )
 
-// town is some nodes on addresses of the loopback that know each other as members.
-type town struct {
+// testCluster is a set of gossip nodes on loopback addresses that share one member list.
+type testCluster struct {
 	t       *testing.T
 	mu      sync.Mutex // guards members
 	members map[string]string
-	net     string
+	subnet  string
 	port    int
 }
 
-func newTown(t *testing.T, names ...string) *town {
-	ln, err := net.Listen("tcp", "127.0.0.1:0") // a port that is free now
+func newTestCluster(t *testing.T, names ...string) *testCluster {
+	ln, err := net.Listen("tcp", "127.0.0.1:0") // find a free port
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	w := &town{t: t, members: map[string]string{}, net: vnet.Loopback(), port: ln.Addr().(*net.TCPAddr).Port}
+	tc := &testCluster{t: t, members: map[string]string{}, subnet: vnet.Loopback(), port: ln.Addr().(*net.TCPAddr).Port}
 	for i, name := range names {
-		w.members[name] = w.host(i + 1)
+		tc.members[name] = tc.host(i + 1)
 	}
-	return w
+	return tc
 }
 
-func (w *town) host(i int) string { return fmt.Sprintf("%s.%d", w.net, i) }
+func (tc *testCluster) host(i int) string { return fmt.Sprintf("%s.%d", tc.subnet, i) }
 
-func (w *town) list() map[string]string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return maps.Clone(w.members)
+func (tc *testCluster) memberHosts() map[string]string {
+	tc.mu.Lock()
+	defer tc.mu.Unlock()
+	return maps.Clone(tc.members)
 }
 
-// join starts a node at a host; stop ends it with or without a goodbye.
-func (w *town) join(id, host string, edit func(*Config)) (g *Gossip, stop func(goodbye bool)) {
-	w.t.Helper()
-	return w.run(w.open(id, host, edit))
+// start opens and runs a node on host. If stop is called with graceful set, the node announces that it is leaving.
+func (tc *testCluster) start(id, host string, configure func(*Config)) (g *Gossip, stop func(graceful bool)) {
+	tc.t.Helper()
+	return tc.run(tc.open(id, host, configure))
 }
 
-func (w *town) open(id, host string, edit func(*Config)) *Gossip {
-	w.t.Helper()
-	cfg := Config{ID: id, Cluster: "c-1", Keys: [][]byte{keyA}, Listen: fmt.Sprintf("%s:%d", host, w.port), Advertise: host + ":8890", Lookup: net.DefaultResolver.LookupHost,
+func (tc *testCluster) open(id, host string, configure func(*Config)) *Gossip {
+	tc.t.Helper()
+	cfg := Config{ID: id, Cluster: "c-1", Keys: [][]byte{keyA}, Listen: fmt.Sprintf("%s:%d", host, tc.port), Advertise: host + ":8890", Lookup: net.DefaultResolver.LookupHost,
 		About:   func() About { return About{Name: "name of " + id, Node: host + ":8890", Version: "1.0", Files: "f"} },
-		Members: w.list, Wall: time.Now}
-	if edit != nil {
-		edit(&cfg)
+		Members: tc.memberHosts, Wall: time.Now}
+	if configure != nil {
+		configure(&cfg)
 	}
 	g, err := Open(cfg)
 	if err != nil {
-		w.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 	return g
 }
 
-func (w *town) run(g *Gossip) (_ *Gossip, stop func(goodbye bool)) {
-	ctx, cancel := context.WithCancel(w.t.Context())
+func (tc *testCluster) run(g *Gossip) (_ *Gossip, stop func(graceful bool)) {
+	ctx, cancel := context.WithCancel(tc.t.Context())
 	done := make(chan error, 1)
 	go func() { done <- g.Run(ctx) }()
 	var once sync.Once
-	stop = func(goodbye bool) {
+	stop = func(graceful bool) {
 		once.Do(func() {
-			if !goodbye {
+			if !graceful {
 				if err := g.Close(); err != nil {
-					w.t.Error(err)
+					tc.t.Error(err)
 				}
 			}
 			cancel()
 			if err := <-done; err != nil {
-				w.t.Error(err)
+				tc.t.Error(err)
 			}
 			if err := g.Close(); err != nil {
-				w.t.Error(err)
+				tc.t.Error(err)
 			}
 		})
 	}
-	w.t.Cleanup(func() { stop(true) })
+	tc.t.Cleanup(func() { stop(true) })
 	return g, stop
 }
 
-// until waits up to 20 s for g to see a peer as wanted; nil means not at all.
-func (w *town) until(what string, g *Gossip, id string, ok func(*Peer) bool) {
-	w.t.Helper()
+// waitForPeer waits up to 20 s until ok accepts g's view of peer id. ok receives nil if g does not know the peer.
+func (tc *testCluster) waitForPeer(desc string, g *Gossip, id string, ok func(*Peer) bool) {
+	tc.t.Helper()
 	var last []Peer
 	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		last = g.Peers()
@@ -115,62 +115,63 @@ func (w *town) until(what string, g *Gossip, id string, ok func(*Peer) bool) {
 			return
 		}
 	}
-	w.t.Fatalf("%s: not in 20 s, seen: %+v", what, last)
+	tc.t.Fatalf("%s: not in 20 s, seen: %+v", desc, last)
 }
 
-func alive(p *Peer) bool { return p != nil && p.State == Alive }
-func gone(p *Peer) bool  { return p != nil && p.State == Gone }
+func isAlive(p *Peer) bool { return p != nil && p.State == Alive }
+func isGone(p *Peer) bool  { return p != nil && p.State == Gone }
 
 func TestNodesSeeEachOther(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a", "b", "c")
-	a, _ := w.join("a", w.host(1), nil)
-	b, stopB := w.join("b", w.host(2), func(c *Config) { c.Wall = func() time.Time { return time.Now().Add(7 * time.Second) } })
-	_, stopC := w.join("c", w.host(3), nil)
-	w.until("b is seen with what it says, and its clock", a, "b", func(p *Peer) bool {
-		return alive(p) && p.About == About{Name: "name of b", Node: w.host(2) + ":8890", Version: "1.0", Files: "f"} &&
-			p.Gossip == fmt.Sprintf("%s:%d", w.host(2), w.port) && p.AheadKnown && p.Ahead > 6*time.Second && p.Ahead < 8*time.Second
+	tc := newTestCluster(t, "a", "b", "c")
+	a, _ := tc.start("a", tc.host(1), nil)
+	b, stopB := tc.start("b", tc.host(2), func(c *Config) { c.Wall = func() time.Time { return time.Now().Add(7 * time.Second) } })
+	_, stopC := tc.start("c", tc.host(3), nil)
+	tc.waitForPeer("b is seen with what it says, and its clock", a, "b", func(p *Peer) bool {
+		return isAlive(p) && p.About == About{Name: "name of b", Node: tc.host(2) + ":8890", Version: "1.0", Files: "f"} &&
+			p.Gossip == fmt.Sprintf("%s:%d", tc.host(2), tc.port) && p.AheadKnown && p.Ahead > 6*time.Second && p.Ahead < 8*time.Second
 	})
-	w.until("c", b, "c", alive)
+	tc.waitForPeer("c", b, "c", isAlive)
 	stopC(true)
-	w.until("c said goodbye", a, "c", gone)
+	tc.waitForPeer("c said goodbye", a, "c", isGone)
 	stopB(false)
-	w.until("b does not answer", a, "b", gone)
-	w.join("b", w.host(4), nil)
-	w.until("b is back under another address", a, "b", func(p *Peer) bool { return alive(p) && p.About.Node == w.host(4)+":8890" })
+	tc.waitForPeer("b does not answer", a, "b", isGone)
+	tc.start("b", tc.host(4), nil)
+	tc.waitForPeer("b is back under another address", a, "b", func(p *Peer) bool { return isAlive(p) && p.About.Node == tc.host(4)+":8890" })
 }
 
-func TestUpdatesAreSent(t *testing.T) {
+func TestAboutChangesPropagate(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a", "b")
+	tc := newTestCluster(t, "a", "b")
 	var mu sync.Mutex // guards files
 	files := "old"
 	change := func(to string) { mu.Lock(); defer mu.Unlock(); files = to }
-	a, _ := w.join("a", w.host(1), nil)
-	b := w.open("b", w.host(2), func(c *Config) {
+	a, _ := tc.start("a", tc.host(1), nil)
+	b := tc.open("b", tc.host(2), func(c *Config) {
 		c.About = func() About { mu.Lock(); defer mu.Unlock(); return About{Files: files} }
 	})
-	w.until("b", a, "b", func(p *Peer) bool { return alive(p) && p.About.Files == "old" })
+	tc.waitForPeer("b", a, "b", func(p *Peer) bool { return isAlive(p) && p.About.Files == "old" })
 	change("new")
-	w.run(b)
+	tc.run(b)
 	for _, text := range []string{"new", "newer"} {
 		change(text)
-		w.until("b's files are "+text, a, "b", func(p *Peer) bool { return alive(p) && p.About.Files == text })
+		tc.waitForPeer("b's files are "+text, a, "b", func(p *Peer) bool { return isAlive(p) && p.About.Files == text })
 	}
 }
 
-// Who lacks the key or names another cluster is ignored; with two keys both are accepted.
-func TestStrangersAreIgnored(t *testing.T) {
+// Nodes with a different key or cluster are ignored. Nodes that list the same two keys in different orders can
+// communicate.
+func TestOtherKeyOrClusterIsIgnored(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a", "b", "other key", "other cluster")
-	w.members["other key"], w.members["other cluster"] = w.host(3), w.host(4)
-	a, _ := w.join("a", w.host(1), func(c *Config) { c.Keys = [][]byte{keyA, keyB} })
-	one, _ := w.join("other key", w.host(3), func(c *Config) { c.Keys = [][]byte{bytes.Repeat([]byte{9}, 32)} })
-	two, _ := w.join("other cluster", w.host(4), func(c *Config) { c.Cluster = "c-2" })
-	b, _ := w.join("b", w.host(2), func(c *Config) { c.Keys = [][]byte{keyB, keyA} })
-	w.until("b, which has turned to the next key", a, "b", alive)
-	w.until("a, which has not", b, "a", alive)
-	time.Sleep(3 * time.Second) // several tries to meet
+	tc := newTestCluster(t, "a", "b", "other key", "other cluster")
+	tc.members["other key"], tc.members["other cluster"] = tc.host(3), tc.host(4)
+	a, _ := tc.start("a", tc.host(1), func(c *Config) { c.Keys = [][]byte{keyA, keyB} })
+	otherKey, _ := tc.start("other key", tc.host(3), func(c *Config) { c.Keys = [][]byte{bytes.Repeat([]byte{9}, 32)} })
+	otherCluster, _ := tc.start("other cluster", tc.host(4), func(c *Config) { c.Cluster = "c-2" })
+	b, _ := tc.start("b", tc.host(2), func(c *Config) { c.Keys = [][]byte{keyB, keyA} })
+	tc.waitForPeer("b, which has turned to the next key", a, "b", isAlive)
+	tc.waitForPeer("a, which has not", b, "a", isAlive)
+	time.Sleep(3 * time.Second) // allow several join attempts
 	for _, id := range []string{"other key", "other cluster"} {
 		for _, p := range append(a.Peers(), b.Peers()...) {
 			if p.ID == id {
@@ -178,21 +179,21 @@ func TestStrangersAreIgnored(t *testing.T) {
 			}
 		}
 	}
-	if seen := append(one.Peers(), two.Peers()...); len(seen) != 0 {
+	if seen := append(otherKey.Peers(), otherCluster.Peers()...); len(seen) != 0 {
 		t.Errorf("strangers hear %+v", seen)
 	}
 }
 
-// A node that has the key can't fill another's memory with nodes that don't exist, and is forgotten once it is no member.
-func TestOnlyMembersAreKept(t *testing.T) {
+// A non-member is not recorded even if it has the key, and a removed member is forgotten.
+func TestPeersListsOnlyMembers(t *testing.T) {
 	t.Parallel()
-	w := newTown(t, "a", "b")
-	a, _ := w.join("a", w.host(1), nil)
-	b, _ := w.join("b", w.host(2), nil)
-	w.until("b", a, "b", alive)
-	liar := map[string]string{"a": w.host(1), "b": w.host(2), "x": w.host(3)}
-	x, _ := w.join("x", w.host(3), func(c *Config) { c.Members = func() map[string]string { return liar } })
-	w.until("a hears nobody else", x, "b", alive) // x has met a and b
+	tc := newTestCluster(t, "a", "b")
+	a, _ := tc.start("a", tc.host(1), nil)
+	b, _ := tc.start("b", tc.host(2), nil)
+	tc.waitForPeer("b", a, "b", isAlive)
+	forgedMembers := map[string]string{"a": tc.host(1), "b": tc.host(2), "x": tc.host(3)}
+	x, _ := tc.start("x", tc.host(3), func(c *Config) { c.Members = func() map[string]string { return forgedMembers } })
+	tc.waitForPeer("a hears nobody else", x, "b", isAlive) // x has contacted a and b
 	for range 100 {
 		for _, p := range append(a.Peers(), b.Peers()...) {
 			if p.ID == "x" {
@@ -201,19 +202,19 @@ func TestOnlyMembersAreKept(t *testing.T) {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	w.mu.Lock()
-	delete(w.members, "b")
-	w.mu.Unlock()
-	w.until("b is forgotten", a, "b", func(p *Peer) bool { return p == nil })
+	tc.mu.Lock()
+	delete(tc.members, "b")
+	tc.mu.Unlock()
+	tc.waitForPeer("b is forgotten", a, "b", func(p *Peer) bool { return p == nil })
 }
 
-// Strangers get so many connections and may send so much.
-func TestStrangersAreBounded(t *testing.T) {
-	w := newTown(t, "a")
-	w.join("a", w.host(1), nil)
+// Unauthenticated peers are limited in both the number of connections and the bytes per connection.
+func TestTransportLimitsConnectionsAndBytes(t *testing.T) {
+	tc := newTestCluster(t, "a")
+	tc.start("a", tc.host(1), nil)
 	var conns []net.Conn
 	for range 3 * maxStreams {
-		conn, err := net.Dial("tcp", net.JoinHostPort(w.host(1), strconv.Itoa(w.port)))
+		conn, err := net.Dial("tcp", net.JoinHostPort(tc.host(1), strconv.Itoa(tc.port)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -222,7 +223,7 @@ func TestStrangersAreBounded(t *testing.T) {
 	}
 	closed := 0
 	for _, c := range conns {
-		if err := c.SetReadDeadline(time.Now().Add(streamLimit / 20)); err != nil {
+		if err := c.SetReadDeadline(time.Now().Add(streamTimeout / 20)); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := c.Read(make([]byte, 1)); err != nil && !os.IsTimeout(err) {
@@ -232,25 +233,25 @@ func TestStrangersAreBounded(t *testing.T) {
 	if closed < maxStreams {
 		t.Errorf("%d of %d silent connections were closed", closed, len(conns))
 	}
-	s := &stream{Conn: endless{}, left: maxStream, closed: func() {}}
-	if n, err := io.Copy(io.Discard, s); n != maxStream || err == nil {
+	s := &limitedConn{Conn: endlessConn{}, remaining: maxStreamBytes, release: func() {}}
+	if n, err := io.Copy(io.Discard, s); n != maxStreamBytes || err == nil {
 		t.Errorf("%d bytes were read, %v", n, err)
 	}
 }
 
-// endless is a connection that sends for ever.
-type endless struct{ net.Conn }
+// endlessConn is a connection that always has more data to read.
+type endlessConn struct{ net.Conn }
 
-func (endless) Read(p []byte) (int, error) { return len(p), nil }
+func (endlessConn) Read(p []byte) (int, error) { return len(p), nil }
 
-func TestAboutFits(t *testing.T) {
+func TestAboutFitsInMetadata(t *testing.T) {
 	long := strings.Repeat("x", 1000)
 	a := About{long, long, long, long}
 	b := a.encode()
 	if len(b) > memberlist.MetaMaxSize {
 		t.Fatalf("%d bytes", len(b))
 	}
-	if got := decodeAbout(b); got != a.cut() {
+	if got := decodeAbout(b); got != a.truncated() {
 		t.Errorf("%+v", got)
 	}
 }

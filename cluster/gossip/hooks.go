@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// About is what a node says of itself. Longer texts are cut.
+// About is the information that a node publishes about itself. Overlong fields are truncated.
 type About struct {
 	Name    string `cbor:"1,keyasint,omitempty"`
 	Node    string `cbor:"2,keyasint,omitempty"` // host:port of its node port
@@ -22,134 +22,139 @@ type About struct {
 	Files   string `cbor:"4,keyasint,omitempty"` // digest of its configuration files
 }
 
-// aboutLimits are the longest texts of an About, in bytes: together they fit into what memberlist carries, 512 bytes.
+// The maximum lengths of About's fields, in bytes. Together they fit in memberlist's 512 bytes of node metadata.
 const (
-	nameLimit    = 128
-	nodeLimit    = 128
-	versionLimit = 64
-	filesLimit   = 96
+	maxNameLen    = 128
+	maxNodeLen    = 128
+	maxVersionLen = 64
+	maxFilesLen   = 96
 )
 
-func (a About) cut() About {
+func (a About) truncated() About {
 	clip := func(s string, n int) string { return s[:min(len(s), n)] }
-	return About{clip(a.Name, nameLimit), clip(a.Node, nodeLimit), clip(a.Version, versionLimit), clip(a.Files, filesLimit)}
+	return About{clip(a.Name, maxNameLen), clip(a.Node, maxNodeLen), clip(a.Version, maxVersionLen), clip(a.Files, maxFilesLen)}
 }
 
 func (a About) encode() []byte {
-	b, _ := cbor.Marshal(a.cut()) // four texts: that always works
+	b, _ := cbor.Marshal(a.truncated()) // encoding four strings can't fail
 	return b
 }
 
 var decoder = func() cbor.DecMode {
-	mode, _ := cbor.DecOptions{MaxMapPairs: 16, MaxArrayElements: 16, MaxNestedLevels: 4, UTF8: cbor.UTF8DecodeInvalid}.DecMode() // constant and valid
+	// The options are constant and valid, so this can't fail.
+	mode, _ := cbor.DecOptions{MaxMapPairs: 16, MaxArrayElements: 16, MaxNestedLevels: 4, UTF8: cbor.UTF8DecodeInvalid}.DecMode()
 	return mode
 }()
 
-// decodeAbout reads what another node says; nothing of it is trusted, and what can't be read is empty.
+// decodeAbout decodes untrusted metadata from another node. It returns an empty About if the data is invalid.
 func decodeAbout(b []byte) About {
 	var a About
 	if len(b) > memberlist.MetaMaxSize || decoder.Unmarshal(b, &a) != nil {
 		return About{}
 	}
-	return a.cut()
+	return a.truncated()
 }
 
-var errNoMember = errors.New("not a member")
+var errNotMember = errors.New("not a member")
 
-// hooks is what memberlist calls: it tells of this node, lets in nobody but members, and keeps what they say.
-type hooks struct {
+// delegate implements memberlist's callbacks. It publishes this node's metadata, rejects non-members, and records the
+// state of the other members.
+type delegate struct {
 	cfg *Config
 
 	mu   sync.Mutex // guards seen
 	seen map[string]Peer
 }
 
-func newHooks(cfg *Config) *hooks { return &hooks{cfg: cfg, seen: map[string]Peer{}} }
+func newDelegate(cfg *Config) *delegate { return &delegate{cfg: cfg, seen: map[string]Peer{}} }
 
-// NodeMeta gives what this node says of itself.
-func (h *hooks) NodeMeta(int) []byte { return h.cfg.About().encode() }
+// NodeMeta returns this node's encoded About.
+func (d *delegate) NodeMeta(int) []byte { return d.cfg.About().encode() }
 
-// NotifyAlive refuses nodes that are no members: else anybody with the key could fill this node's memory with names.
-func (h *hooks) NotifyAlive(n *memberlist.Node) error {
-	if n.Name == h.cfg.ID {
+// NotifyAlive records a member's address and metadata. It rejects non-members, so that a node with the key can't fill
+// this node's memory with made-up names.
+func (d *delegate) NotifyAlive(n *memberlist.Node) error {
+	if n.Name == d.cfg.ID {
 		return nil
 	}
-	if _, member := h.cfg.Members()[n.Name]; !member {
-		return errNoMember
+	if _, isMember := d.cfg.Members()[n.Name]; !isMember {
+		return errNotMember
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	p := h.seen[n.Name]
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	p := d.seen[n.Name]
 	p.ID, p.State, p.About, p.Gossip = n.Name, Gone, decodeAbout(n.Meta), net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port)))
-	h.seen[n.Name] = p
+	d.seen[n.Name] = p
 	return nil
 }
 
-// peers gives what is known of the present members, sorted by id and all as gone, and forgets the others.
-func (h *hooks) peers() []Peer {
-	members := h.cfg.Members()
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	out := make([]Peer, 0, len(h.seen))
-	for id, p := range h.seen {
-		if _, member := members[id]; !member {
-			delete(h.seen, id)
+// peers returns the recorded members, sorted by ID and all in state Gone. It also forgets nodes that are no longer
+// members.
+func (d *delegate) peers() []Peer {
+	members := d.cfg.Members()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	peers := make([]Peer, 0, len(d.seen))
+	for id, p := range d.seen {
+		if _, isMember := members[id]; !isMember {
+			delete(d.seen, id)
 			continue
 		}
-		out = append(out, p)
+		peers = append(peers, p)
 	}
-	slices.SortFunc(out, func(a, b Peer) int { return strings.Compare(a.ID, b.ID) })
-	return out
+	slices.SortFunc(peers, func(a, b Peer) int { return strings.Compare(a.ID, b.ID) })
+	return peers
 }
 
-// NotifyLeave notes when a node goes, NotifyJoin that it is back.
-func (h *hooks) NotifyLeave(n *memberlist.Node) { h.noteLeft(n.Name, h.cfg.Wall()) }
+// NotifyLeave records when a node left.
+func (d *delegate) NotifyLeave(n *memberlist.Node) { d.setLeftAt(n.Name, d.cfg.Wall()) }
 
-// NotifyJoin notes that a node is there.
-func (h *hooks) NotifyJoin(n *memberlist.Node) { h.noteLeft(n.Name, time.Time{}) }
+// NotifyJoin clears the time at which a node left.
+func (d *delegate) NotifyJoin(n *memberlist.Node) { d.setLeftAt(n.Name, time.Time{}) }
 
-// NotifyUpdate has nothing to do: what a node says of itself comes with NotifyAlive.
-func (h *hooks) NotifyUpdate(*memberlist.Node) {}
+// NotifyUpdate does nothing, because NotifyAlive already receives a node's updated metadata.
+func (d *delegate) NotifyUpdate(*memberlist.Node) {}
 
-func (h *hooks) noteLeft(id string, at time.Time) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if p, known := h.seen[id]; known {
+func (d *delegate) setLeftAt(id string, at time.Time) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if p, known := d.seen[id]; known {
 		p.Left = at
-		h.seen[id] = p
+		d.seen[id] = p
 	}
 }
 
-// AckPayload answers a ping with this node's wall clock.
-func (h *hooks) AckPayload() []byte {
-	return binary.BigEndian.AppendUint64(nil, uint64(h.cfg.Wall().UnixNano()))
+// AckPayload returns this node's wall clock time, which is sent in the response to a ping.
+func (d *delegate) AckPayload() []byte {
+	return binary.BigEndian.AppendUint64(nil, uint64(d.cfg.Wall().UnixNano()))
 }
 
-// NotifyPingComplete compares clocks in the middle between ping and answer.
-func (h *hooks) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, payload []byte) {
+// NotifyPingComplete records the peer's clock offset, assuming that it read its clock halfway through the round trip.
+func (d *delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, payload []byte) {
 	if len(payload) != 8 {
 		return
 	}
-	theirs := time.Unix(0, int64(binary.BigEndian.Uint64(payload)))
-	ahead := theirs.Sub(h.cfg.Wall().Round(0).Add(-rtt / 2))
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if p, known := h.seen[n.Name]; known {
+	peerTime := time.Unix(0, int64(binary.BigEndian.Uint64(payload)))
+	ahead := peerTime.Sub(d.cfg.Wall().Round(0).Add(-rtt / 2))
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if p, known := d.seen[n.Name]; known {
 		p.Ahead, p.AheadKnown = ahead, true
-		h.seen[n.Name] = p
+		d.seen[n.Name] = p
 	}
 }
 
-// The rest of memberlist's delegate carries messages and states of the user; there are none, and what comes is dropped.
+// The remaining methods of memberlist.Delegate exchange application messages and state, which this package does not
+// use.
 
-// NotifyMsg drops a message.
-func (h *hooks) NotifyMsg([]byte) {}
+// NotifyMsg ignores the message.
+func (d *delegate) NotifyMsg([]byte) {}
 
-// GetBroadcasts has nothing to send.
-func (h *hooks) GetBroadcasts(_, _ int) [][]byte { return nil }
+// GetBroadcasts returns no messages.
+func (d *delegate) GetBroadcasts(_, _ int) [][]byte { return nil }
 
-// LocalState has nothing to add.
-func (h *hooks) LocalState(bool) []byte { return nil }
+// LocalState returns no state.
+func (d *delegate) LocalState(bool) []byte { return nil }
 
-// MergeRemoteState drops what came.
-func (h *hooks) MergeRemoteState([]byte, bool) {}
+// MergeRemoteState ignores the remote state.
+func (d *delegate) MergeRemoteState([]byte, bool) {}

@@ -11,91 +11,92 @@ import (
 )
 
 const (
-	// maxStreams bounds the TCP connections that are served at one time.
+	// maxStreams limits the number of TCP connections that are served concurrently.
 	maxStreams = 16
-	// maxStream bounds the bytes read from one: memberlist would take 20 MiB from anybody, before it has seen a key. The state of
-	// a hundred members takes less.
-	maxStream = 128 << 10
+	// maxStreamBytes limits the bytes read from one connection. Without it, memberlist would read up to 20 MiB before
+	// authenticating the sender. The state of a hundred members fits within the limit.
+	maxStreamBytes = 128 << 10
 )
 
 var errStreamTooLong = errors.New("more bytes than a node has to say")
 
-// transport is memberlist's own with bounds on what strangers may cost.
-type transport struct {
+// limitedTransport wraps memberlist's transport to limit the connections and bytes that unauthenticated peers can use.
+type limitedTransport struct {
 	*memberlist.NetTransport
-	streams chan net.Conn
-	places  chan struct{}
-	end     chan struct{}
-	once    sync.Once
-	group   sync.WaitGroup
+	streams   chan net.Conn
+	slots     chan struct{}
+	done      chan struct{}
+	closeOnce sync.Once
+	group     sync.WaitGroup
 }
 
-// newTransport opens the port and begins to accept; Shutdown ends it.
-func newTransport(host string, port int, logger *log.Logger) (*transport, error) {
+// newLimitedTransport opens the port and accepts connections until Shutdown is called.
+func newLimitedTransport(host string, port int, logger *log.Logger) (*limitedTransport, error) {
 	inner, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{BindAddrs: []string{host}, BindPort: port, Logger: logger})
 	if err != nil {
 		return nil, err
 	}
-	t := &transport{NetTransport: inner, streams: make(chan net.Conn), places: make(chan struct{}, maxStreams), end: make(chan struct{})}
-	t.group.Go(t.pass)
+	t := &limitedTransport{NetTransport: inner, streams: make(chan net.Conn), slots: make(chan struct{}, maxStreams), done: make(chan struct{})}
+	t.group.Go(t.acceptLoop)
 	return t, nil
 }
 
-// pass hands on the connections for which there is a place, and closes the others.
-func (t *transport) pass() {
+// acceptLoop passes incoming connections to memberlist, and closes those that exceed maxStreams.
+func (t *limitedTransport) acceptLoop() {
 	for {
 		select {
 		case conn := <-t.NetTransport.StreamCh():
 			select {
-			case t.places <- struct{}{}:
+			case t.slots <- struct{}{}:
 			default:
 				_ = conn.Close()
 				continue
 			}
-			bounded := &stream{Conn: conn, left: maxStream, closed: sync.OnceFunc(func() { <-t.places })}
+			limited := &limitedConn{Conn: conn, remaining: maxStreamBytes, release: sync.OnceFunc(func() { <-t.slots })}
 			select {
-			case t.streams <- bounded:
-			case <-t.end:
-				_ = bounded.Close()
+			case t.streams <- limited:
+			case <-t.done:
+				_ = limited.Close()
 				return
 			}
-		case <-t.end:
+		case <-t.done:
 			return
 		}
 	}
 }
 
-// StreamCh gives the connections to serve.
-func (t *transport) StreamCh() <-chan net.Conn { return t.streams }
+// StreamCh returns the channel of accepted connections.
+func (t *limitedTransport) StreamCh() <-chan net.Conn { return t.streams }
 
 // Shutdown closes the port.
-func (t *transport) Shutdown() error {
-	// The inner transport waits for its accepting goroutine, which may wait for pass.
+func (t *limitedTransport) Shutdown() error {
+	// Shut down the inner transport first. It waits for its accepting goroutine, which may be blocked until acceptLoop
+	// receives a connection.
 	err := t.NetTransport.Shutdown()
-	t.once.Do(func() { close(t.end) })
+	t.closeOnce.Do(func() { close(t.done) })
 	t.group.Wait()
 	return err
 }
 
-// stream is an accepted connection of which only so much is read.
-type stream struct {
+// limitedConn is an accepted connection from which only a limited number of bytes can be read.
+type limitedConn struct {
 	net.Conn
-	left   int
-	closed func()
+	remaining int
+	release   func()
 }
 
-// Read reads up to the bound.
-func (s *stream) Read(p []byte) (int, error) {
-	if s.left == 0 {
+// Read reads from the connection, and fails once the limit is reached.
+func (c *limitedConn) Read(p []byte) (int, error) {
+	if c.remaining == 0 {
 		return 0, errors.Join(errStreamTooLong, io.ErrUnexpectedEOF)
 	}
-	n, err := s.Conn.Read(p[:min(len(p), s.left)])
-	s.left -= n
+	n, err := c.Conn.Read(p[:min(len(p), c.remaining)])
+	c.remaining -= n
 	return n, err
 }
 
-// Close closes it and gives its place to another.
-func (s *stream) Close() error {
-	s.closed()
-	return s.Conn.Close()
+// Close closes the connection and releases its slot.
+func (c *limitedConn) Close() error {
+	c.release()
+	return c.Conn.Close()
 }

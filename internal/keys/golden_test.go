@@ -1,6 +1,6 @@
 package keys
 
-// golden is what fixed(1) gives.
+// golden holds the values that must be derived from testKey(1).
 var golden = map[string]string{
 	"id":     "ffbc12afee6d92ea",
 	"node":   "9d81779bec74c9d1c03fd232f78cb169793c7f53dbc458666e364d670e908951",

@@ -13,78 +13,80 @@ import (
 	"time"
 )
 
-// Certificates are dated so that any clock finds them valid, for software that looks; nothing here does.
+// The validity period of all certificates. This package ignores it, but it covers any plausible clock in case other
+// software checks it.
 var (
 	notBefore = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 	notAfter  = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
 )
 
-// Keyring is the listed keys of a cluster with what is derived from them, newest first. It is safe for concurrent use.
+// Keyring holds the secrets and CAs derived from each of a cluster's keys, newest first. It is safe for concurrent use.
 type Keyring struct {
-	sets []derived
-	// Exposed says that others than its owner could read the key file until Load took it from them.
+	sets []keySet
+	// Exposed reports whether Load found the key file accessible to all users, and restricted it to its owner.
 	Exposed bool
 }
 
-// derived is what one key gives.
-type derived struct {
-	id       string
-	nodes    authority
-	gateway  authority
-	tokens   []byte
-	gossip   []byte
-	machines []byte // keys of those that nodes' hosts play
+// keySet holds the secrets and CAs derived from one cluster key.
+type keySet struct {
+	id            string
+	nodeCA        authority
+	gatewayCA     authority
+	tokenKey      []byte
+	gossipKey     []byte
+	machineSecret []byte // derives the keys of simulated machines
 }
 
-// authority is a CA whose key and certificate depend on the cluster key alone.
+// authority is a CA whose private key and certificate are derived deterministically from a cluster key.
 type authority struct {
 	key  ed25519.PrivateKey
 	cert *x509.Certificate
 }
 
-// NewKeyring derives from the keys, newest first. Its error wraps ErrKeyFile if there are none, too many, or doubles.
+// NewKeyring returns a Keyring for keys, which must be ordered newest first. The error wraps ErrKeyFile if there are no
+// keys, too many, or duplicates.
 func NewKeyring(keys ...Key) (*Keyring, error) {
-	if err := checkList(keys); err != nil {
+	if err := validateKeys(keys); err != nil {
 		return nil, err
 	}
 	r := &Keyring{}
 	for _, k := range keys {
-		d, err := derive(k)
+		ks, err := deriveKeySet(k)
 		if err != nil {
 			return nil, fmt.Errorf("derive from %v: %w", k, err)
 		}
-		r.sets = append(r.sets, d)
+		r.sets = append(r.sets, ks)
 	}
 	return r, nil
 }
 
-func derive(k Key) (derived, error) {
+func deriveKeySet(k Key) (keySet, error) {
 	var errs []error
 	secret := func(label string) []byte {
 		out, err := k.derive(label, Size)
 		errs = append(errs, err)
 		return out
 	}
-	d := derived{
-		id:       k.id(),
-		tokens:   secret("saltpeter start token v1"),
-		gossip:   secret("saltpeter gossip v1"),
-		machines: secret("saltpeter played machines v1"),
+	ks := keySet{
+		id:            k.id(),
+		tokenKey:      secret("saltpeter start token v1"),
+		gossipKey:     secret("saltpeter gossip v1"),
+		machineSecret: secret("saltpeter played machines v1"),
 	}
 	nodeSeed, gatewaySeed := secret("saltpeter node ca v1"), secret("saltpeter wrapper ca v1")
 	if err := errors.Join(errs...); err != nil {
-		return d, err
+		return ks, err
 	}
 	var err error
-	if d.nodes, err = newAuthority(nodeSeed, "saltpeter nodes "+d.id); err != nil {
-		return d, err
+	if ks.nodeCA, err = newAuthority(nodeSeed, "saltpeter nodes "+ks.id); err != nil {
+		return ks, err
 	}
-	d.gateway, err = newAuthority(gatewaySeed, "saltpeter wrappers "+d.id)
-	return d, err
+	ks.gatewayCA, err = newAuthority(gatewaySeed, "saltpeter wrappers "+ks.id)
+	return ks, err
 }
 
-// newAuthority makes the same CA certificate from the same seed every time: fixed serial and dates, and Ed25519
-// signatures have no randomness.
+// newAuthority creates a CA from seed. The same seed and name always produce the same certificate, because the serial
+// number and dates are fixed and Ed25519 signatures are deterministic.
 func newAuthority(seed []byte, name string) (authority, error) {
 	key := ed25519.NewKeyFromSeed(seed)
 	template := &x509.Certificate{
@@ -108,7 +110,7 @@ func newAuthority(seed []byte, name string) (authority, error) {
 	return authority{key: key, cert: cert}, nil
 }
 
-// issue signs a leaf certificate over a fresh key.
+// issue generates a private key and signs a leaf certificate for it. It returns the certificate chain and the key.
 func (a authority) issue(template *x509.Certificate) ([][]byte, ed25519.PrivateKey, error) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
@@ -129,59 +131,60 @@ func (a authority) issue(template *x509.Certificate) ([][]byte, ed25519.PrivateK
 	return [][]byte{leaf, a.cert.Raw}, private, nil
 }
 
-// spki is the SHA-256 of the authority's public key as certificates carry it.
-func (a authority) spki() [sha256.Size]byte {
+// spkiHash returns the SHA-256 of the CA's public key in its SubjectPublicKeyInfo encoding.
+func (a authority) spkiHash() [sha256.Size]byte {
 	return sha256.Sum256(a.cert.RawSubjectPublicKeyInfo)
 }
 
-// GossipKeys are the keys that encrypt gossip, newest first, of 32 bytes each.
+// GossipKeys returns the 32-byte keys that encrypt gossip, newest first.
 func (r *Keyring) GossipKeys() [][]byte {
 	var keys [][]byte
-	for _, d := range r.sets {
-		keys = append(keys, append([]byte(nil), d.gossip...))
+	for _, ks := range r.sets {
+		keys = append(keys, append([]byte(nil), ks.gossipKey...))
 	}
 	return keys
 }
 
-// Newest is the id of the key that this node uses: 16 hex digits, which don't give it away.
+// Newest returns the ID of the newest key, which this node signs with. The ID has 16 hex digits and does not reveal the
+// key.
 func (r *Keyring) Newest() string { return r.sets[0].id }
 
-// Lists reports whether the key with an id is listed.
+// Lists reports whether the keyring has the key with the given ID. An empty ID selects the newest key.
 func (r *Keyring) Lists(id string) bool {
-	_, ok := r.set(id)
+	_, ok := r.findSet(id)
 	return ok
 }
 
-// set finds what a listed key gives; an empty id stands for the newest.
-func (r *Keyring) set(id string) (derived, bool) {
-	for _, d := range r.sets {
-		if d.id == id || id == "" {
-			return d, true
+// findSet returns the keySet for a key ID. An empty ID selects the newest key.
+func (r *Keyring) findSet(id string) (keySet, bool) {
+	for _, ks := range r.sets {
+		if ks.id == id || id == "" {
+			return ks, true
 		}
 	}
-	return derived{}, false
+	return keySet{}, false
 }
 
-// Launch gives what a launch carries that is made under the key with an id, empty for the newest: a start token for it, and
-// the pin of that key's wrapper CA. ok is false if the key is not listed.
+// Launch returns the credentials for a launch under the key with the given ID: a start token, and the pin of that key's
+// gateway CA. An empty ID selects the newest key. ok is false if the keyring does not have the key.
 func (r *Keyring) Launch(id string, epoch uint64, cluster, launch string) (token string, pin Pin, ok bool) {
-	d, ok := r.set(id)
+	ks, ok := r.findSet(id)
 	if !ok {
 		return "", Pin{}, false
 	}
-	return d.token(epoch, cluster, launch), Pin(d.gateway.spki()), true
+	return ks.startToken(epoch, cluster, launch), Pin(ks.gatewayCA.spkiHash()), true
 }
 
-// Pin is the pin of the newest key's wrapper CA, which launches carry: the SHA-256 of its public key (SPKI).
-func (r *Keyring) Pin() Pin { return Pin(r.sets[0].gateway.spki()) }
+// Pin returns the pin of the newest key's gateway CA. Launches include it so that wrappers can verify the gateway.
+func (r *Keyring) Pin() Pin { return Pin(r.sets[0].gatewayCA.spkiHash()) }
 
-// Pin is the SHA-256 of the public key (SPKI) of the CA that a gateway's certificate must come from.
+// Pin is the SHA-256 of the public key (SPKI) of the CA that must have signed a gateway's certificate.
 type Pin [sha256.Size]byte
 
-// String is the pin as a launch carries it: 64 hex digits.
+// String returns the pin as 64 hex digits, the form used in launches.
 func (p Pin) String() string { return hex.EncodeToString(p[:]) }
 
-// ParsePin reads what String wrote.
+// ParsePin parses the output of Pin.String.
 func ParsePin(s string) (Pin, error) {
 	var p Pin
 	if len(s) != hex.EncodedLen(len(p)) {
@@ -193,8 +196,8 @@ func ParsePin(s string) (Pin, error) {
 	return p, nil
 }
 
-// ServerName is the name (SNI) by which a client asks a gateway for a certificate of the pinned CA: a label of 40 hex
-// digits, the hash of the pin, under a suffix that no name server knows.
+// ServerName returns the TLS server name (SNI) that a client sends to request a gateway certificate from the pinned CA.
+// It consists of 40 hex digits of the pin's hash, followed by a suffix that does not exist in DNS.
 func (p Pin) ServerName() string {
 	sum := sha256.Sum256(append([]byte("saltpeter sni v1 "), p[:]...))
 	return hex.EncodeToString(sum[:20]) + wrapperSuffix

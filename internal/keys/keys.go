@@ -1,14 +1,16 @@
-// Package keys derives everything that secures a cluster from one key of 32 bytes.
+// Package keys derives all of a cluster's secrets and certificates from one 32-byte [Key].
 //
-// From each key come, by HKDF with labels of their own, the nodes' CA, a separate CA for the port that wrappers dial, the
-// key that signs start tokens and the gossip key. Nothing derived is stored: every node that has the key computes the
-// same authorities, byte for byte, and mints its own leaf certificates when it starts.
+// HKDF with distinct labels derives the CA for nodes, a separate CA for the gateway that wrappers dial, the key that
+// signs start tokens, the gossip key, and the keys of simulated machines. A [Keyring] holds them. Nothing derived is
+// stored. Every node with the key computes byte-identical CAs, and issues its own leaf certificates at startup.
 //
-// A key file lists one or more keys, newest first. A node signs and gossips with the first and accepts all, so keys rotate by
-// listing the new one beside the old one on every node, then dropping the old one.
+// A key file lists one or more keys, newest first. A node signs and gossips with the first key, and accepts all of
+// them. To rotate keys, add the new key on every node, and then remove the old one.
 //
-// Validity dates are ignored by everything here: the clocks of machines are wrong more often than keys are old, and a key
-// is taken out of force by dropping it from the list. The package starts no goroutines; a Keyring does not change.
+// This package ignores the validity dates of certificates, because wrong clocks are more common than stale keys. To
+// revoke a key, remove it from the file.
+//
+// The package starts no goroutines, and a Keyring is immutable.
 package keys
 
 import (
@@ -32,14 +34,14 @@ import (
 // Size is the length of a key in bytes.
 const Size = 32
 
-// maxListed bounds the keys of one file: rotation needs two.
-const maxListed = 8
+// maxKeys limits the number of keys in a key file. Rotation needs only two.
+const maxKeys = 8
 
-// Errors that callers tell apart.
+// Sentinel errors. Test for them with errors.Is.
 var (
-	// ErrKeyFile is what Load and Parse return, wrapped, for a file that lists no usable keys.
+	// ErrKeyFile is wrapped by the errors of Load and Parse if a file does not contain a valid list of keys.
 	ErrKeyFile = errors.New("unusable key file")
-	// ErrExposed is what Load returns, wrapped, for a key file that others than its owner may read, and that it can't take from them.
+	// ErrExposed is wrapped by Load's error if the key file is accessible to all users and its mode can't be changed.
 	ErrExposed = errors.New("key file is readable by others")
 )
 
@@ -49,24 +51,24 @@ type Key [Size]byte
 // Generate returns a new random key.
 func Generate() Key {
 	var k Key
-	rand.Read(k[:]) // never fails: crypto/rand ends the process instead
+	rand.Read(k[:]) // never returns an error; crypto/rand crashes the process instead
 	return k
 }
 
-// Hex is the key as it is written in a key file.
+// Hex returns the key in the format used in key files.
 func (k Key) Hex() string { return hex.EncodeToString(k[:]) }
 
-// String hides the key, so that it does not get into a log by accident.
+// String returns the key's ID instead of the key, so that the key is not logged by accident.
 func (k Key) String() string { return "key " + k.id() }
 
-// id names the key without giving it away: 16 hex digits.
+// id returns 16 hex digits that identify the key without revealing it.
 func (k Key) id() string {
 	mac := hmac.New(sha256.New, k[:])
 	mac.Write([]byte("saltpeter key id v1"))
 	return hex.EncodeToString(mac.Sum(nil)[:8])
 }
 
-// derive returns n bytes that depend on the key and the label alone.
+// derive returns n bytes derived from the key and label with HKDF.
 func (k Key) derive(label string, n int) ([]byte, error) {
 	out, err := hkdf.Key(sha256.New, k[:], nil, label, n)
 	if err != nil {
@@ -75,29 +77,29 @@ func (k Key) derive(label string, n int) ([]byte, error) {
 	return out, nil
 }
 
-// Parse reads the text of a key file: one key per line as 64 hex digits or in base64, newest first; empty lines and lines that
-// begin with # are skipped.
+// Parse parses a key file. The file has one key per line, newest first, as 64 hex digits or in base64. Empty lines and
+// lines that begin with # are skipped.
 func Parse(text []byte) ([]Key, error) {
 	var keys []Key
 	lines := bufio.NewScanner(bytes.NewReader(text))
-	for n := 1; lines.Scan(); n++ {
+	for lineNum := 1; lines.Scan(); lineNum++ {
 		line := bytes.TrimSpace(lines.Bytes())
 		if len(line) == 0 || line[0] == '#' {
 			continue
 		}
 		k, ok := parseKey(string(line))
 		if !ok {
-			return nil, fmt.Errorf("%w: line %d, of %d characters, is no key (allowed: %d hex digits, or %d bytes in base64)", ErrKeyFile, n, len(line), hex.EncodedLen(Size), Size)
+			return nil, fmt.Errorf("%w: line %d, of %d characters, is no key (allowed: %d hex digits, or %d bytes in base64)", ErrKeyFile, lineNum, len(line), hex.EncodedLen(Size), Size)
 		}
 		keys = append(keys, k)
 	}
 	if err := lines.Err(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrKeyFile, err)
 	}
-	return keys, checkList(keys)
+	return keys, validateKeys(keys)
 }
 
-// parseKey takes a key as Hex writes it, and as other tools do: in either alphabet of base64, with padding or without.
+// parseKey parses a key in hex, or in standard or URL-safe base64 with or without padding, as other tools may write it.
 func parseKey(text string) (Key, bool) {
 	raw, err := hex.DecodeString(text)
 	if err != nil {
@@ -110,10 +112,10 @@ func parseKey(text string) (Key, bool) {
 	return Key(raw), true
 }
 
-// checkList says whether the keys may form a keyring.
-func checkList(keys []Key) error {
-	if len(keys) == 0 || len(keys) > maxListed {
-		return fmt.Errorf("%w: %d keys listed (allowed: 1 to %d)", ErrKeyFile, len(keys), maxListed)
+// validateKeys checks that there are between 1 and maxKeys keys, with no duplicates.
+func validateKeys(keys []Key) error {
+	if len(keys) == 0 || len(keys) > maxKeys {
+		return fmt.Errorf("%w: %d keys listed (allowed: 1 to %d)", ErrKeyFile, len(keys), maxKeys)
 	}
 	seen := make(map[Key]bool, len(keys))
 	for _, k := range keys {
@@ -125,8 +127,10 @@ func checkList(keys []Key) error {
 	return nil
 }
 
-// Load reads a key file; a missing one wraps fs.ErrNotExist. From others who may read it the file is taken, by mode 0600: see
-// Keyring.Exposed, and ErrExposed where only its owner could.
+// Load reads a key file. If the file is missing, the error wraps fs.ErrNotExist.
+//
+// If the file is accessible to all users, Load changes its mode to 0600 and sets Keyring.Exposed. If that fails, for
+// example because another user owns the file, the error wraps ErrExposed.
 func Load(path string) (*Keyring, error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -144,7 +148,8 @@ func Load(path string) (*Keyring, error) {
 	if err != nil || info.Mode().Perm()&0o007 == 0 {
 		return keyring, err
 	}
-	if err := os.Chmod(path, 0o600); err != nil { // only now: it might have been any file
+	// Change the mode only after parsing succeeded, because path could have named an unrelated file.
+	if err := os.Chmod(path, 0o600); err != nil {
 		return nil, fmt.Errorf("load keys: %w: %s has mode %04o (allowed: 0600, or 0640 for a group of its own), and this node can't change it: %w",
 			ErrExposed, path, info.Mode().Perm(), err)
 	}
@@ -152,15 +157,16 @@ func Load(path string) (*Keyring, error) {
 	return keyring, nil
 }
 
-// LoadOrCreate reads the key file at path, or writes one with a new key (mode 0600) if there is none: what the first node
-// of a cluster does. A key file is never overwritten.
+// LoadOrCreate reads the key file at path. If there is none, it creates one with a new key and mode 0600, as the first
+// node of a cluster does. It never overwrites an existing file.
 func LoadOrCreate(path string) (*Keyring, error) {
 	keyring, err := Load(path)
 	if !errors.Is(err, fs.ErrNotExist) {
 		return keyring, err
 	}
 	key := Generate()
-	if err := fileutil.CreateAtomic(path, []byte(key.Hex()+"\n")); err != nil { // one cut short by a crash would lock the node out of its cluster
+	// Write atomically, because a file truncated by a crash would lock the node out of its cluster.
+	if err := fileutil.CreateAtomic(path, []byte(key.Hex()+"\n")); err != nil {
 		return nil, fmt.Errorf("create key file: %w", err)
 	}
 	return NewKeyring(key)

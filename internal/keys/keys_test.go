@@ -14,8 +14,8 @@ import (
 	"testing"
 )
 
-// fixed is a key that tests can name.
-func fixed(b byte) Key { return Key(bytes.Repeat([]byte{b}, Size)) }
+// testKey returns a deterministic key in which every byte is b.
+func testKey(b byte) Key { return Key(bytes.Repeat([]byte{b}, Size)) }
 
 func mustKeyring(t *testing.T, keys ...Key) *Keyring {
 	t.Helper()
@@ -26,19 +26,19 @@ func mustKeyring(t *testing.T, keys ...Key) *Keyring {
 	return r
 }
 
-// What is derived is part of the protocol between releases: a change here locks nodes and wrappers of one release out of
-// the other's.
-func TestDerivationsAreGolden(t *testing.T) {
-	r := mustKeyring(t, fixed(1))
-	d := r.sets[0]
-	node, gateway := d.nodes.spki(), d.gateway.spki()
+// The derived values are part of the protocol. Changing them would keep nodes and wrappers of different releases from
+// connecting to each other.
+func TestDerivedValuesMatchGolden(t *testing.T) {
+	r := mustKeyring(t, testKey(1))
+	ks := r.sets[0]
+	node, gateway := ks.nodeCA.spkiHash(), ks.gatewayCA.spkiHash()
 	got := map[string]string{
-		"id":     d.id,
+		"id":     ks.id,
 		"node":   hex.EncodeToString(node[:]),
 		"pin":    Pin(gateway).String(),
 		"sni":    Pin(gateway).ServerName(),
 		"token":  r.StartToken(1, "c", "20260101000000000000"),
-		"gossip": hex.EncodeToString(d.gossip),
+		"gossip": hex.EncodeToString(ks.gossipKey),
 	}
 	for name, want := range golden {
 		if got[name] != want {
@@ -47,12 +47,12 @@ func TestDerivationsAreGolden(t *testing.T) {
 	}
 }
 
-func TestAuthoritiesAreTheSameOnEveryNode(t *testing.T) {
-	a, b := mustKeyring(t, fixed(1)), mustKeyring(t, fixed(1))
-	if !bytes.Equal(a.sets[0].nodes.cert.Raw, b.sets[0].nodes.cert.Raw) || !bytes.Equal(a.sets[0].gateway.cert.Raw, b.sets[0].gateway.cert.Raw) {
+func TestAuthoritiesAreDeterministic(t *testing.T) {
+	a, b := mustKeyring(t, testKey(1)), mustKeyring(t, testKey(1))
+	if !bytes.Equal(a.sets[0].nodeCA.cert.Raw, b.sets[0].nodeCA.cert.Raw) || !bytes.Equal(a.sets[0].gatewayCA.cert.Raw, b.sets[0].gatewayCA.cert.Raw) {
 		t.Fatal("one key gave two certificates")
 	}
-	if a.sets[0].nodes.spki() == a.sets[0].gateway.spki() {
+	if a.sets[0].nodeCA.spkiHash() == a.sets[0].gatewayCA.spkiHash() {
 		t.Fatal("nodes and wrappers share an authority")
 	}
 }
@@ -74,14 +74,14 @@ func TestLoadOrCreateWritesOnceAndReadsBack(t *testing.T) {
 	if first.Pin() != second.Pin() {
 		t.Fatal("the second start made a key of its own")
 	}
-	left, err := os.ReadDir(filepath.Dir(path))
-	if err != nil || len(left) != 1 {
-		t.Fatalf("left behind: %v, %v", left, err)
+	files, err := os.ReadDir(filepath.Dir(path))
+	if err != nil || len(files) != 1 {
+		t.Fatalf("left behind: %v, %v", files, err)
 	}
 }
 
-func TestLoadRefuses(t *testing.T) {
-	good := fixed(1).Hex()
+func TestLoadRejectsInvalidFiles(t *testing.T) {
+	good := testKey(1).Hex()
 	tests := map[string]struct {
 		text string
 		want error
@@ -90,7 +90,7 @@ func TestLoadRefuses(t *testing.T) {
 		"short":    {good[:62], ErrKeyFile},
 		"not hex":  {strings.Repeat("x", 64), ErrKeyFile},
 		"twice":    {good + "\n" + good, ErrKeyFile},
-		"too many": {many(maxListed + 1), ErrKeyFile},
+		"too many": {keyFileText(maxKeys + 1), ErrKeyFile},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -117,26 +117,27 @@ func TestLoadRefuses(t *testing.T) {
 	}
 }
 
-// TestLoadClosesKeyFiles: who makes one with the usual umask is not to be left with an open one, nor without a node.
-func TestLoadClosesKeyFiles(t *testing.T) {
-	dir, err := os.MkdirTemp("", "keys") // t.TempDir's parent is closed to others
+// A key file created with the usual umask is world-readable. Load must restrict its mode instead of failing or leaving
+// it readable.
+func TestLoadRestrictsFileMode(t *testing.T) {
+	dir, err := os.MkdirTemp("", "keys") // other users can't enter t.TempDir's parent directory
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
 	path := filepath.Join(dir, "key")
-	if err := errors.Join(os.Chmod(dir, 0o755), os.WriteFile(path, []byte(fixed(1).Hex()), 0o644)); err != nil {
+	if err := errors.Join(os.Chmod(dir, 0o755), os.WriteFile(path, []byte(testKey(1).Hex()), 0o644)); err != nil {
 		t.Fatal(err)
 	}
-	if os.Geteuid() == 0 { // else the file is this user's
-		refused := make(chan error)
+	if os.Geteuid() == 0 { // only root can act as a user who does not own the file
+		loadErr := make(chan error)
 		go func() {
-			runtime.LockOSThread() // the thread ends with this goroutine, and with it what follows
+			runtime.LockOSThread() // the thread, and with it the changed user ID, ends with this goroutine
 			syscall.RawSyscall(syscall.SYS_SETRESUID, 65534, 65534, 65534)
 			_, err := Load(path)
-			refused <- err
+			loadErr <- err
 		}()
-		if err := <-refused; !errors.Is(err, ErrExposed) || !errors.Is(err, fs.ErrPermission) {
+		if err := <-loadErr; !errors.Is(err, ErrExposed) || !errors.Is(err, fs.ErrPermission) {
 			t.Errorf("somebody else's file: %v", err)
 		}
 	}
@@ -151,8 +152,8 @@ func TestLoadClosesKeyFiles(t *testing.T) {
 	}
 }
 
-func TestParseTakesBase64(t *testing.T) {
-	want := fixed(0xfb) // + and / are in its text
+func TestParseAcceptsBase64(t *testing.T) {
+	want := testKey(0xfb) // its base64 encoding contains + and /
 	for _, text := range []string{
 		want.Hex(), strings.ToUpper(want.Hex()),
 		base64.StdEncoding.EncodeToString(want[:]), base64.RawStdEncoding.EncodeToString(want[:]), base64.RawURLEncoding.EncodeToString(want[:]),
@@ -168,23 +169,23 @@ func TestParseTakesBase64(t *testing.T) {
 	}
 }
 
-func many(n int) string {
+func keyFileText(n int) string {
 	var text strings.Builder
 	for i := range n {
-		text.WriteString(fixed(byte(i)).Hex() + "\n")
+		text.WriteString(testKey(byte(i)).Hex() + "\n")
 	}
 	return text.String()
 }
 
-func TestKeyDoesNotPrintItself(t *testing.T) {
-	k := fixed(7)
+func TestKeyStringHidesKey(t *testing.T) {
+	k := testKey(7)
 	if strings.Contains(k.String(), k.Hex()[:8]) {
 		t.Fatalf("String shows the key: %s", k)
 	}
 }
 
 func TestStartTokens(t *testing.T) {
-	old, both, other := mustKeyring(t, fixed(1)), mustKeyring(t, fixed(2), fixed(1)), mustKeyring(t, fixed(3))
+	old, both, other := mustKeyring(t, testKey(1)), mustKeyring(t, testKey(2), testKey(1)), mustKeyring(t, testKey(3))
 	token := old.StartToken(4, "cluster", "launch")
 	tests := map[string]struct {
 		keyring         *Keyring
@@ -218,8 +219,8 @@ func TestStartTokens(t *testing.T) {
 	}
 }
 
-func TestLaunchesUnderAKeyOfTheList(t *testing.T) {
-	old, both := mustKeyring(t, fixed(1)), mustKeyring(t, fixed(2), fixed(1))
+func TestLaunchSelectsKeyByID(t *testing.T) {
+	old, both := mustKeyring(t, testKey(1)), mustKeyring(t, testKey(2), testKey(1))
 	if both.Newest() == old.Newest() || !both.Lists(old.Newest()) || !both.Lists("") || old.Lists(both.Newest()) {
 		t.Fatal("the rings don't know what they list")
 	}
@@ -239,7 +240,7 @@ func TestLaunchesUnderAKeyOfTheList(t *testing.T) {
 }
 
 func TestPinRoundTrip(t *testing.T) {
-	pin := mustKeyring(t, fixed(1)).Pin()
+	pin := mustKeyring(t, testKey(1)).Pin()
 	got, err := ParsePin(pin.String())
 	if err != nil || got != pin {
 		t.Fatalf("ParsePin = %v, %v", got, err)
@@ -256,11 +257,11 @@ func TestPinRoundTrip(t *testing.T) {
 }
 
 func FuzzParse(f *testing.F) {
-	f.Add([]byte(fixed(1).Hex()))
-	f.Add([]byte("# two\n" + many(2)))
+	f.Add([]byte(testKey(1).Hex()))
+	f.Add([]byte("# two\n" + keyFileText(2)))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		keys, err := Parse(text)
-		if err == nil && (len(keys) == 0 || len(keys) > maxListed) {
+		if err == nil && (len(keys) == 0 || len(keys) > maxKeys) {
 			t.Fatalf("%d keys without an error", len(keys))
 		}
 	})

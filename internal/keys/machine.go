@@ -7,28 +7,31 @@ import (
 	"encoding/binary"
 )
 
-// MachineKey gives the key by which a machine that nodes' hosts play proves itself, under the cluster's key with an id, empty for the newest.
-// Every node comes to the same one, so it does not matter whose host plays the machine. ok is false if the cluster's key is not listed.
+// MachineKey returns the private key that authenticates a simulated machine, derived from the cluster key with the
+// given ID. An empty ID selects the newest key. ok is false if the keyring does not have that key.
+//
+// All nodes derive the same key, so any node can simulate the machine.
 func (r *Keyring) MachineKey(id, cluster, machine string) (key ed25519.PrivateKey, ok bool) {
-	d, ok := r.set(id)
+	ks, ok := r.findSet(id)
 	if !ok {
 		return nil, false
 	}
-	return d.machineKey(cluster, machine), true
+	return ks.machineKey(cluster, machine), true
 }
 
-// MachineKeys gives the public halves under all listed keys.
+// MachineKeys returns the public keys of a simulated machine, one for each key in the keyring.
 func (r *Keyring) MachineKeys(cluster, machine string) []ed25519.PublicKey {
-	var out []ed25519.PublicKey
-	for _, d := range r.sets {
-		out = append(out, d.machineKey(cluster, machine).Public().(ed25519.PublicKey))
+	var publicKeys []ed25519.PublicKey
+	for _, ks := range r.sets {
+		publicKeys = append(publicKeys, ks.machineKey(cluster, machine).Public().(ed25519.PublicKey))
 	}
-	return out
+	return publicKeys
 }
 
-func (d derived) machineKey(cluster, machine string) ed25519.PrivateKey {
-	h := hmac.New(sha256.New, d.machines)
-	for _, s := range []string{cluster, machine} { // with their lengths, so that no two pairs give the same bytes
+func (ks keySet) machineKey(cluster, machine string) ed25519.PrivateKey {
+	h := hmac.New(sha256.New, ks.machineSecret)
+	// Prefix each string with its length, so that different pairs never have the same encoding.
+	for _, s := range []string{cluster, machine} {
 		h.Write(binary.BigEndian.AppendUint32(nil, uint32(len(s))))
 		h.Write([]byte(s))
 	}

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// Nodes that have the same key come to the same keys of machines; another cluster, machine or cluster key gives another one.
+// Nodes with the same cluster key derive the same machine keys. A different cluster, machine or cluster key results in
+// a different machine key.
 func TestMachineKeys(t *testing.T) {
 	one, other := Generate(), Generate()
 	keyring := func(keys ...Key) *Keyring {
@@ -32,14 +33,14 @@ func TestMachineKeys(t *testing.T) {
 		t.Errorf("%d keys are taken", len(public))
 	}
 	seen := [][]byte{}
-	for _, of := range []struct {
+	for _, tt := range []struct {
 		r                *Keyring
 		cluster, machine string
 	}{{a, "c", "m"}, {a, "d", "m"}, {a, "c", "n"}, {a, "cm", ""}, {a, "", "cm"}, {b, "c", "m"}} {
-		k, _ := of.r.MachineKey("", of.cluster, of.machine)
-		for _, before := range seen {
-			if bytes.Equal(before, k) {
-				t.Errorf("%q %q has the key of another", of.cluster, of.machine)
+		k, _ := tt.r.MachineKey("", tt.cluster, tt.machine)
+		for _, previous := range seen {
+			if bytes.Equal(previous, k) {
+				t.Errorf("%q %q has the key of another", tt.cluster, tt.machine)
 			}
 		}
 		seen = append(seen, k)

@@ -15,33 +15,34 @@ import (
 const (
 	wrapperSuffix = ".wrappers.saltpeter"
 	nodeSuffix    = ".nodes.saltpeter"
-	// uriScheme, role and id form the URI that a certificate carries: saltpeter://server/<node id>.
+	// Each leaf certificate contains a URI of the form <uriScheme>://<role>/<id>, such as saltpeter://server/<node id>.
 	uriScheme   = "saltpeter"
 	roleServer  = "server"
 	roleGateway = "gateway"
 )
 
-// ErrPeer is what a handshake fails with, wrapped, when the other side's certificate is not one that this side takes.
+// ErrPeer is wrapped by the error of a handshake in which this side rejected the peer's certificate.
 var ErrPeer = errors.New("certificate refused")
 
-// ErrOtherKey is the ErrPeer of a side that lists none of this side's keys.
+// ErrOtherKey is the ErrPeer for a peer whose certificate does not come from any key in this keyring.
 var ErrOtherKey = fmt.Errorf("%w: not from a key that is listed here", ErrPeer)
 
-// NodeTLS is one node's side of mutual TLS between nodes: it proves its id and takes only certificates of the cluster's
-// node CA with the role of a server. Whether the id is a member is for the caller to check.
+// NodeTLS provides a node's configuration for mutual TLS with other nodes. It presents a certificate with the node's
+// ID, and accepts only certificates with the server role from the cluster's node CA. The caller must check whether the
+// peer is a member.
 type NodeTLS struct {
 	keyring *Keyring
-	certs   []tls.Certificate // one per listed key, in the keyring's order
+	certs   []tls.Certificate // one per key, in the keyring's order
 }
 
-// NodeTLS mints the node's certificates, one for each listed key.
+// NodeTLS issues certificates for the node nodeID, one for each key in the keyring.
 func (r *Keyring) NodeTLS(nodeID string) (*NodeTLS, error) {
 	if nodeID == "" || strings.ContainsAny(nodeID, "/?#%") {
 		return nil, fmt.Errorf("mint node certificate: id %q is empty or has one of / ? # %%", nodeID)
 	}
 	n := &NodeTLS{keyring: r}
-	for _, d := range r.sets {
-		cert, err := d.nodes.mint(roleServer, nodeID, nil)
+	for _, ks := range r.sets {
+		cert, err := ks.nodeCA.issueTLSCert(roleServer, nodeID, nil)
 		if err != nil {
 			return nil, fmt.Errorf("mint node certificate: %w", err)
 		}
@@ -50,11 +51,12 @@ func (r *Keyring) NodeTLS(nodeID string) (*NodeTLS, error) {
 	return n, nil
 }
 
-// mint issues a leaf for the role and id, with the CA's certificate behind it so that a client with only a pin can check.
-func (a authority) mint(role, id string, names []string) (tls.Certificate, error) {
+// issueTLSCert issues a leaf certificate for role and id. The chain includes the CA's certificate, so that a client
+// that has only a pin can verify it.
+func (a authority) issueTLSCert(role, id string, dnsNames []string) (tls.Certificate, error) {
 	chain, key, err := a.issue(&x509.Certificate{
 		Subject:     pkix.Name{CommonName: id},
-		DNSNames:    names,
+		DNSNames:    dnsNames,
 		URIs:        []*url.URL{{Scheme: uriScheme, Host: role, Path: "/" + id}},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	})
@@ -68,34 +70,35 @@ func (a authority) mint(role, id string, names []string) (tls.Certificate, error
 	return tls.Certificate{Certificate: chain, PrivateKey: key, Leaf: leaf}, nil
 }
 
-// Server is the configuration for accepted connections: it requires a server's certificate from the other side.
+// Server returns the TLS configuration for accepted connections. It requires the client to present a node certificate.
 func (n *NodeTLS) Server() *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
-		ClientAuth:             tls.RequireAnyClientCert, // checked by VerifyConnection, without dates
-		ClientCAs:              n.keyring.nodePool(),     // only to tell the client which authorities are known
+		ClientAuth:             tls.RequireAnyClientCert, // verified by VerifyConnection, ignoring dates
+		ClientCAs:              n.keyring.nodeCAPool(),   // only advertises the accepted CAs to the client
 		SessionTicketsDisabled: true,
 		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-			return n.forNames(hello.ServerName), nil
+			return n.certForServerName(hello.ServerName), nil
 		},
 		VerifyConnection: func(cs tls.ConnectionState) error {
-			_, err := n.keyring.peerID(cs)
+			_, err := n.keyring.verifyPeer(cs)
 			return err
 		},
 	}
 }
 
-// Client is the configuration for dialing; a non-empty wantID is the only node id that it accepts.
+// Client returns the TLS configuration for dialing a node. If wantID is not empty, only the node with that ID is
+// accepted.
 func (n *NodeTLS) Client(wantID string) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
-		ServerName:         n.keyring.nodeNames(),
-		InsecureSkipVerify: true, // VerifyConnection checks role, id and authority, without dates
+		ServerName:         n.keyring.nodeServerName(),
+		InsecureSkipVerify: true, // VerifyConnection checks the role, ID and CA, ignoring dates
 		GetClientCertificate: func(req *tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			return n.forAuthorities(req.AcceptableCAs), nil
+			return n.certForCAs(req.AcceptableCAs), nil
 		},
 		VerifyConnection: func(cs tls.ConnectionState) error {
-			id, err := n.keyring.peerID(cs)
+			id, err := n.keyring.verifyPeer(cs)
 			if err == nil && wantID != "" && id != wantID {
 				err = fmt.Errorf("%w: node %q answered, %q was dialed", ErrPeer, id, wantID)
 			}
@@ -104,64 +107,66 @@ func (n *NodeTLS) Client(wantID string) *tls.Config {
 	}
 }
 
-// PeerID is the node id of the other side of a connection whose handshake is done.
-func (n *NodeTLS) PeerID(cs tls.ConnectionState) (string, error) { return n.keyring.peerID(cs) }
+// PeerID returns the node ID of the peer on a connection whose handshake is complete.
+func (n *NodeTLS) PeerID(cs tls.ConnectionState) (string, error) { return n.keyring.verifyPeer(cs) }
 
-// forNames picks the certificate of the newest key that the client says it lists, else our newest.
-func (n *NodeTLS) forNames(serverName string) *tls.Certificate {
-	listed := strings.Split(strings.TrimSuffix(serverName, nodeSuffix), ".")
-	for i, d := range n.keyring.sets {
-		if slices.Contains(listed, d.id) {
+// certForServerName returns the certificate for the newest key whose ID the client listed in its server name. If there
+// is none, it returns the certificate for this node's newest key.
+func (n *NodeTLS) certForServerName(serverName string) *tls.Certificate {
+	clientKeyIDs := strings.Split(strings.TrimSuffix(serverName, nodeSuffix), ".")
+	for i, ks := range n.keyring.sets {
+		if slices.Contains(clientKeyIDs, ks.id) {
 			return &n.certs[i]
 		}
 	}
 	return &n.certs[0]
 }
 
-// forAuthorities picks the certificate of the newest key that the server says it lists, else our newest.
-func (n *NodeTLS) forAuthorities(subjects [][]byte) *tls.Certificate {
-	for i, d := range n.keyring.sets {
-		if slices.ContainsFunc(subjects, func(s []byte) bool { return string(s) == string(d.nodes.cert.RawSubject) }) {
+// certForCAs returns the certificate for the newest key whose CA the server accepts. If there is none, it returns the
+// certificate for this node's newest key.
+func (n *NodeTLS) certForCAs(subjects [][]byte) *tls.Certificate {
+	for i, ks := range n.keyring.sets {
+		if slices.ContainsFunc(subjects, func(s []byte) bool { return string(s) == string(ks.nodeCA.cert.RawSubject) }) {
 			return &n.certs[i]
 		}
 	}
 	return &n.certs[0]
 }
 
-// nodeNames is the server name by which a client tells which keys it lists, so that two nodes find a common one while
-// keys rotate.
-func (r *Keyring) nodeNames() string {
+// nodeServerName returns the TLS server name that a dialing node sends. It lists the IDs of the node's keys, so that
+// two nodes can find a common key during a rotation.
+func (r *Keyring) nodeServerName() string {
 	var ids []string
-	for _, d := range r.sets {
-		ids = append(ids, d.id)
+	for _, ks := range r.sets {
+		ids = append(ids, ks.id)
 	}
 	return strings.Join(ids, ".") + nodeSuffix
 }
 
-func (r *Keyring) nodePool() *x509.CertPool {
+func (r *Keyring) nodeCAPool() *x509.CertPool {
 	pool := x509.NewCertPool()
-	for _, d := range r.sets {
-		pool.AddCert(d.nodes.cert)
+	for _, ks := range r.sets {
+		pool.AddCert(ks.nodeCA.cert)
 	}
 	return pool
 }
 
-// peerID checks the other side's certificate against the node CAs of all listed keys.
-func (r *Keyring) peerID(cs tls.ConnectionState) (string, error) {
+// verifyPeer verifies the peer's certificate against the node CAs of all keys, and returns the peer's node ID.
+func (r *Keyring) verifyPeer(cs tls.ConnectionState) (string, error) {
 	if len(cs.PeerCertificates) == 0 {
 		return "", fmt.Errorf("%w: none was sent", ErrPeer)
 	}
 	leaf := cs.PeerCertificates[0]
-	for _, d := range r.sets {
-		if leaf.CheckSignatureFrom(d.nodes.cert) == nil {
-			return identity(leaf, roleServer)
+	for _, ks := range r.sets {
+		if leaf.CheckSignatureFrom(ks.nodeCA.cert) == nil {
+			return idFromCert(leaf, roleServer)
 		}
 	}
 	return "", ErrOtherKey
 }
 
-// identity reads role and id from the certificate's URI.
-func identity(leaf *x509.Certificate, role string) (string, error) {
+// idFromCert returns the ID in a leaf certificate's URI. It fails unless the URI has the given role.
+func idFromCert(leaf *x509.Certificate, role string) (string, error) {
 	if leaf.IsCA || len(leaf.URIs) != 1 {
 		return "", fmt.Errorf("%w: it names no node", ErrPeer)
 	}
@@ -173,14 +178,15 @@ func identity(leaf *x509.Certificate, role string) (string, error) {
 	return id, nil
 }
 
-// WrapperTLS is the configuration of the port that wrappers dial: GetCertificate picks the certificate of the listed key
-// whose pin's hash the client names (SNI), else the newest key's. Certificates are minted in this call.
+// WrapperTLS issues the gateway's certificates, and returns the TLS configuration for the port that wrappers dial. The
+// configuration presents the certificate that matches the client's server name (see Pin.ServerName), or the newest
+// key's certificate if none matches.
 func (r *Keyring) WrapperTLS() (*tls.Config, error) {
 	certs := make(map[string]*tls.Certificate, len(r.sets))
 	var newest *tls.Certificate
-	for _, d := range r.sets {
-		name := Pin(d.gateway.spki()).ServerName()
-		cert, err := d.gateway.mint(roleGateway, "gateway", []string{name})
+	for _, ks := range r.sets {
+		name := Pin(ks.gatewayCA.spkiHash()).ServerName()
+		cert, err := ks.gatewayCA.issueTLSCert(roleGateway, "gateway", []string{name})
 		if err != nil {
 			return nil, fmt.Errorf("mint gateway certificate: %w", err)
 		}
@@ -192,7 +198,7 @@ func (r *Keyring) WrapperTLS() (*tls.Config, error) {
 	return &tls.Config{
 		MinVersion:       tls.VersionTLS13,
 		CurvePreferences: wrapperCurves(),
-		NextProtos:       []string{"http/1.1"}, // WebSockets are upgraded from it
+		NextProtos:       []string{"http/1.1"}, // WebSocket connections are upgraded from HTTP/1.1
 		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 			if cert, ok := certs[strings.ToLower(hello.ServerName)]; ok {
 				return cert, nil
@@ -202,19 +208,20 @@ func (r *Keyring) WrapperTLS() (*tls.Config, error) {
 	}, nil
 }
 
-// wrapperCurves leaves out the hybrid with ML-KEM, which makes a handshake half as dear again (BenchmarkWrapperHandshake):
-// after a failover thousands of wrappers connect at once, and each handshake delays a start.
+// wrapperCurves returns the key exchanges for wrapper connections. It omits the ML-KEM hybrid, which makes a handshake
+// 50% more expensive (see BenchmarkWrapperHandshake). That matters because thousands of wrappers connect at once after
+// a failover, and each handshake delays a start.
 func wrapperCurves() []tls.CurveID { return []tls.CurveID{tls.X25519, tls.CurveP256} }
 
-// PinnedClientTLS is the configuration by which a wrapper dials a gateway: it accepts a chain to the CA whose public key
-// has the pin, whatever the host's name and the clock, and nothing else.
+// PinnedClientTLS returns the TLS configuration that a wrapper uses to dial a gateway. It accepts only a gateway
+// certificate signed by the CA that matches pin, regardless of host name and dates.
 func PinnedClientTLS(pin Pin) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
 		ServerName:         pin.ServerName(),
 		CurvePreferences:   wrapperCurves(),
 		NextProtos:         []string{"http/1.1"},
-		InsecureSkipVerify: true, // VerifyConnection checks the pin; there is no name or date to check
+		InsecureSkipVerify: true, // VerifyConnection checks the pin; names and dates don't matter
 		VerifyConnection:   func(cs tls.ConnectionState) error { return verifyPinned(cs, pin) },
 	}
 }
@@ -231,7 +238,7 @@ func verifyPinned(cs tls.ConnectionState, pin Pin) error {
 		if err := leaf.CheckSignatureFrom(ca); err != nil {
 			return fmt.Errorf("%w: %w", ErrPeer, err)
 		}
-		_, err := identity(leaf, roleGateway)
+		_, err := idFromCert(leaf, roleGateway)
 		return err
 	}
 	return fmt.Errorf("%w: no authority has the pin %s", ErrPeer, pin)

@@ -11,34 +11,35 @@ import (
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
-// shake runs a handshake and returns both sides' states and errors.
-func shake(t testing.TB, server, client *tls.Config) (s, c tls.ConnectionState, serverErr, clientErr error) {
+// runHandshake runs a TLS handshake, and returns the connection state and error of both sides.
+func runHandshake(t testing.TB, server, client *tls.Config) (serverState, clientState tls.ConnectionState, serverErr, clientErr error) {
 	t.Helper()
-	a, b := pipe(t)
-	near, far := tls.Server(a, server), tls.Client(b, client)
+	a, b := bufferedPipe(t)
+	serverConn, clientConn := tls.Server(a, server), tls.Client(b, client)
 	done := make(chan error, 1)
 	go func() {
-		err := near.Handshake()
+		err := serverConn.Handshake()
 		if err != nil {
 			a.Close()
 		}
 		done <- err
 	}()
-	clientErr = far.Handshake()
+	clientErr = clientConn.Handshake()
 	if clientErr == nil {
-		// TLS 1.3 tells the client of a refused certificate after its handshake.
-		go near.Write([]byte("x"))
-		_, clientErr = far.Read(make([]byte, 1))
+		// In TLS 1.3, the client learns that its certificate was rejected only after its handshake has completed.
+		go serverConn.Write([]byte("x"))
+		_, clientErr = clientConn.Read(make([]byte, 1))
 	}
 	b.Close()
 	serverErr = <-done
-	s, c = near.ConnectionState(), far.ConnectionState()
+	serverState, clientState = serverConn.ConnectionState(), clientConn.ConnectionState()
 	a.Close()
-	return s, c, serverErr, clientErr
+	return serverState, clientState, serverErr, clientErr
 }
 
-// pipe is a buffered connection: with net.Pipe two sides that send alerts at once wait for each other for ever.
-func pipe(t testing.TB) (a, b net.Conn) {
+// bufferedPipe returns both ends of a buffered connection. net.Pipe would deadlock if both sides sent an alert at the
+// same time.
+func bufferedPipe(t testing.TB) (a, b net.Conn) {
 	t.Helper()
 	network := vnet.New(1)
 	l, err := network.Host("a").Listen(1)
@@ -55,7 +56,7 @@ func pipe(t testing.TB) (a, b net.Conn) {
 	return a, b
 }
 
-func nodeTLS(t testing.TB, r *Keyring, id string) *NodeTLS {
+func mustNodeTLS(t testing.TB, r *Keyring, id string) *NodeTLS {
 	t.Helper()
 	n, err := r.NodeTLS(id)
 	if err != nil {
@@ -64,28 +65,28 @@ func nodeTLS(t testing.TB, r *Keyring, id string) *NodeTLS {
 	return n
 }
 
-func TestNodesKnowEachOther(t *testing.T) {
-	r := mustKeyring(t, fixed(1))
-	a, b := nodeTLS(t, r, "a"), nodeTLS(t, r, "b")
-	s, c, serverErr, clientErr := shake(t, a.Server(), b.Client("a"))
+func TestNodeHandshakeIdentifiesPeers(t *testing.T) {
+	r := mustKeyring(t, testKey(1))
+	a, b := mustNodeTLS(t, r, "a"), mustNodeTLS(t, r, "b")
+	serverState, clientState, serverErr, clientErr := runHandshake(t, a.Server(), b.Client("a"))
 	if serverErr != nil || clientErr != nil {
 		t.Fatal(serverErr, clientErr)
 	}
-	if id, err := a.PeerID(s); err != nil || id != "b" {
+	if id, err := a.PeerID(serverState); err != nil || id != "b" {
 		t.Errorf("the server sees %q, %v", id, err)
 	}
-	if id, err := b.PeerID(c); err != nil || id != "a" {
+	if id, err := b.PeerID(clientState); err != nil || id != "a" {
 		t.Errorf("the client sees %q, %v", id, err)
 	}
 }
 
-func TestNodeHandshakeRefuses(t *testing.T) {
-	r := mustKeyring(t, fixed(1))
-	a, b := nodeTLS(t, r, "a"), nodeTLS(t, r, "b")
-	stranger := nodeTLS(t, mustKeyring(t, fixed(2)), "b")
-	d := r.sets[0]
-	wrapper := func(a authority, role string) *tls.Config {
-		cert, err := a.mint(role, "b", nil)
+func TestNodeHandshakeRejectsInvalidCertificates(t *testing.T) {
+	r := mustKeyring(t, testKey(1))
+	a, b := mustNodeTLS(t, r, "a"), mustNodeTLS(t, r, "b")
+	otherKeyNode := mustNodeTLS(t, mustKeyring(t, testKey(2)), "b")
+	ks := r.sets[0]
+	clientWithCert := func(a authority, role string) *tls.Config {
+		cert, err := a.issueTLSCert(role, "b", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -93,24 +94,24 @@ func TestNodeHandshakeRefuses(t *testing.T) {
 		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &cert, nil }
 		return cfg
 	}
-	none := b.Client("a")
-	none.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &tls.Certificate{}, nil }
+	noCert := b.Client("a")
+	noCert.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &tls.Certificate{}, nil }
 	authorityItself := b.Client("a")
 	authorityItself.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		return &tls.Certificate{Certificate: [][]byte{d.nodes.cert.Raw}, PrivateKey: d.nodes.key}, nil
+		return &tls.Certificate{Certificate: [][]byte{ks.nodeCA.cert.Raw}, PrivateKey: ks.nodeCA.key}, nil
 	}
 	tests := map[string]*tls.Config{
-		"another key":              stranger.Client("a"),
-		"no certificate":           none,
-		"a gateway's certificate":  wrapper(d.gateway, roleGateway),
-		"server role, wrapper CA":  wrapper(d.gateway, roleServer),
-		"node CA, another role":    wrapper(d.nodes, "agent"),
+		"another key":              otherKeyNode.Client("a"),
+		"no certificate":           noCert,
+		"a gateway's certificate":  clientWithCert(ks.gatewayCA, roleGateway),
+		"server role, wrapper CA":  clientWithCert(ks.gatewayCA, roleServer),
+		"node CA, another role":    clientWithCert(ks.nodeCA, "agent"),
 		"the authority itself":     authorityItself,
 		"the client wants another": b.Client("c"),
 	}
 	for name, client := range tests {
 		t.Run(name, func(t *testing.T) {
-			_, _, serverErr, clientErr := shake(t, a.Server(), client)
+			_, _, serverErr, clientErr := runHandshake(t, a.Server(), client)
 			if serverErr == nil && clientErr == nil {
 				t.Fatal("both sides took it")
 			}
@@ -121,8 +122,8 @@ func TestNodeHandshakeRefuses(t *testing.T) {
 	}
 }
 
-func TestNodesRotateKeysOneByOne(t *testing.T) {
-	old, both, next := mustKeyring(t, fixed(1)), mustKeyring(t, fixed(2), fixed(1)), mustKeyring(t, fixed(2))
+func TestNodeHandshakeDuringKeyRotation(t *testing.T) {
+	old, both, next := mustKeyring(t, testKey(1)), mustKeyring(t, testKey(2), testKey(1)), mustKeyring(t, testKey(2))
 	tests := map[string]struct {
 		server, client *Keyring
 		ok             bool
@@ -136,7 +137,7 @@ func TestNodesRotateKeysOneByOne(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			_, _, serverErr, clientErr := shake(t, nodeTLS(t, tt.server, "a").Server(), nodeTLS(t, tt.client, "b").Client("a"))
+			_, _, serverErr, clientErr := runHandshake(t, mustNodeTLS(t, tt.server, "a").Server(), mustNodeTLS(t, tt.client, "b").Client("a"))
 			if ok := serverErr == nil && clientErr == nil; ok != tt.ok {
 				t.Fatalf("server: %v, client: %v", serverErr, clientErr)
 			}
@@ -144,8 +145,8 @@ func TestNodesRotateKeysOneByOne(t *testing.T) {
 	}
 }
 
-func TestNodeIDsThatCertificatesCanNotCarry(t *testing.T) {
-	r := mustKeyring(t, fixed(1))
+func TestNodeTLSRejectsInvalidIDs(t *testing.T) {
+	r := mustKeyring(t, testKey(1))
 	for _, id := range []string{"", "a/b", "a?b", "a#b", "a%62"} {
 		if _, err := r.NodeTLS(id); err == nil {
 			t.Errorf("id %q was taken", id)
@@ -153,8 +154,8 @@ func TestNodeIDsThatCertificatesCanNotCarry(t *testing.T) {
 	}
 }
 
-func TestWrapperPinsTheAuthority(t *testing.T) {
-	old, both, next := mustKeyring(t, fixed(1)), mustKeyring(t, fixed(2), fixed(1)), mustKeyring(t, fixed(2))
+func TestPinnedClientVerifiesPin(t *testing.T) {
+	old, both, next := mustKeyring(t, testKey(1)), mustKeyring(t, testKey(2), testKey(1)), mustKeyring(t, testKey(2))
 	tests := map[string]struct {
 		gateway *Keyring
 		pin     Pin
@@ -171,7 +172,7 @@ func TestWrapperPinsTheAuthority(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, _, _, clientErr := shake(t, server, PinnedClientTLS(tt.pin))
+			_, _, _, clientErr := runHandshake(t, server, PinnedClientTLS(tt.pin))
 			if tt.ok && clientErr != nil || !tt.ok && !errors.Is(clientErr, ErrPeer) {
 				t.Fatalf("client: %v, want ok = %v", clientErr, tt.ok)
 			}
@@ -179,21 +180,22 @@ func TestWrapperPinsTheAuthority(t *testing.T) {
 	}
 }
 
-// Whoever knows the pinned certificate can send it; only a leaf that it signed, for a gateway, may be taken.
-func TestWrapperRefusesAChainThatOnlyShowsTheAuthority(t *testing.T) {
-	mine, theirs := mustKeyring(t, fixed(1)), mustKeyring(t, fixed(2))
+// Anyone can include the pinned CA's certificate in a chain. The client must accept only a gateway leaf that this CA
+// signed.
+func TestPinnedClientRejectsForgedChains(t *testing.T) {
+	mine, theirs := mustKeyring(t, testKey(1)), mustKeyring(t, testKey(2))
 	forge := func(chain [][]byte, cert tls.Certificate) *tls.Config {
 		return &tls.Config{Certificates: []tls.Certificate{{Certificate: chain, PrivateKey: cert.PrivateKey}}}
 	}
-	foreign, err := theirs.sets[0].gateway.mint(roleGateway, "gateway", nil)
+	foreign, err := theirs.sets[0].gatewayCA.issueTLSCert(roleGateway, "gateway", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	agent, err := mine.sets[0].gateway.mint("agent", "x", nil)
+	agent, err := mine.sets[0].gatewayCA.issueTLSCert("agent", "x", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	ca := mine.sets[0].gateway.cert
+	ca := mine.sets[0].gatewayCA.cert
 	if sha256.Sum256(ca.RawSubjectPublicKeyInfo) != mine.Pin() {
 		t.Fatal("the pin is not the authority's")
 	}
@@ -201,19 +203,19 @@ func TestWrapperRefusesAChainThatOnlyShowsTheAuthority(t *testing.T) {
 		"foreign leaf":    forge([][]byte{foreign.Certificate[0], ca.Raw}, foreign),
 		"another role":    forge([][]byte{agent.Certificate[0], ca.Raw}, agent),
 		"leaf alone":      forge([][]byte{agent.Certificate[0]}, agent),
-		"authority first": forge([][]byte{ca.Raw, ca.Raw}, tls.Certificate{PrivateKey: mine.sets[0].gateway.key}),
+		"authority first": forge([][]byte{ca.Raw, ca.Raw}, tls.Certificate{PrivateKey: mine.sets[0].gatewayCA.key}),
 	} {
 		t.Run(name, func(t *testing.T) {
-			if _, _, _, clientErr := shake(t, server, PinnedClientTLS(mine.Pin())); !errors.Is(clientErr, ErrPeer) {
+			if _, _, _, clientErr := runHandshake(t, server, PinnedClientTLS(mine.Pin())); !errors.Is(clientErr, ErrPeer) {
 				t.Fatalf("client: %v, want ErrPeer", clientErr)
 			}
 		})
 	}
 }
 
-// TLS elsewhere looks at the dates: they must suit any clock.
-func TestCertificatesSuitAnyClock(t *testing.T) {
-	n := nodeTLS(t, mustKeyring(t, fixed(1)), "a")
+// Other TLS software checks the validity dates, so they must cover any plausible clock.
+func TestCertificateValidityPeriod(t *testing.T) {
+	n := mustNodeTLS(t, mustKeyring(t, testKey(1)), "a")
 	leaf, err := x509.ParseCertificate(n.certs[0].Certificate[0])
 	if err != nil {
 		t.Fatal(err)
@@ -224,7 +226,7 @@ func TestCertificatesSuitAnyClock(t *testing.T) {
 }
 
 func BenchmarkWrapperHandshake(b *testing.B) {
-	r, err := NewKeyring(fixed(1))
+	r, err := NewKeyring(testKey(1))
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -234,7 +236,7 @@ func BenchmarkWrapperHandshake(b *testing.B) {
 	}
 	client := PinnedClientTLS(r.Pin())
 	for b.Loop() {
-		if _, _, serverErr, clientErr := shake(b, server, client); serverErr != nil || clientErr != nil {
+		if _, _, serverErr, clientErr := runHandshake(b, server, client); serverErr != nil || clientErr != nil {
 			b.Fatal(serverErr, clientErr)
 		}
 	}

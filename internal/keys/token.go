@@ -8,39 +8,43 @@ import (
 	"errors"
 )
 
-// ErrToken is what VerifyStart returns for a token that no listed key signed for this epoch, cluster and launch.
+// ErrToken is returned by VerifyStart if no key in the keyring signed the token for the given epoch, cluster and
+// launch.
 var ErrToken = errors.New("start token refused")
 
-// StartToken is the token that a launch carries: it is good only for asking to start that launch, in that epoch of that
-// cluster. It has 43 characters of URL-safe base64 and no expiry of its own: the launch has one.
+// StartToken returns the token for a launch, signed with the newest key. The token only allows its holder to request a
+// grant for that launch, in that epoch of that cluster. It consists of 43 characters of URL-safe base64. It has no
+// expiry time, because the launch itself expires.
 func (r *Keyring) StartToken(epoch uint64, cluster, launch string) string {
-	return r.sets[0].token(epoch, cluster, launch)
+	return r.sets[0].startToken(epoch, cluster, launch)
 }
 
-func (d derived) token(epoch uint64, cluster, launch string) string {
-	return base64.RawURLEncoding.EncodeToString(d.mac(epoch, cluster, launch))
+func (ks keySet) startToken(epoch uint64, cluster, launch string) string {
+	return base64.RawURLEncoding.EncodeToString(ks.tokenMAC(epoch, cluster, launch))
 }
 
-// VerifyStart checks a token against all listed keys. It returns nil or ErrToken.
+// VerifyStart checks a start token against all keys in the keyring. It returns nil or ErrToken.
 func (r *Keyring) VerifyStart(token string, epoch uint64, cluster, launch string) error {
-	if len(token) != base64.RawURLEncoding.EncodedLen(sha256.Size) { // the decoder skips line ends
+	// Check the length first, because the decoder ignores newlines.
+	if len(token) != base64.RawURLEncoding.EncodedLen(sha256.Size) {
 		return ErrToken
 	}
 	got, err := base64.RawURLEncoding.Strict().DecodeString(token)
 	if err != nil {
 		return ErrToken
 	}
-	for _, d := range r.sets {
-		if hmac.Equal(got, d.mac(epoch, cluster, launch)) {
+	for _, ks := range r.sets {
+		if hmac.Equal(got, ks.tokenMAC(epoch, cluster, launch)) {
 			return nil
 		}
 	}
 	return ErrToken
 }
 
-// mac signs the fields with their lengths, so that no two sets of fields give the same bytes.
-func (d derived) mac(epoch uint64, cluster, launch string) []byte {
-	h := hmac.New(sha256.New, d.tokens)
+// tokenMAC returns the HMAC of a start token's fields. The strings are prefixed with their lengths, so that different
+// fields never have the same encoding.
+func (ks keySet) tokenMAC(epoch uint64, cluster, launch string) []byte {
+	h := hmac.New(sha256.New, ks.tokenKey)
 	var fields []byte
 	fields = binary.BigEndian.AppendUint64(fields, epoch)
 	for _, s := range []string{cluster, launch} {
