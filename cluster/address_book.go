@@ -68,7 +68,8 @@ func (b *addressBook) recordMove(id, addr string) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	next := maps.Clone(b.moves)
-	if delete(next, id); from != addr {
+	delete(next, id)
+	if from != addr {
 		next[id] = addressMove{From: from, To: addr}
 	}
 	return b.saveLocked(next)

@@ -121,9 +121,12 @@ func (n *Node) watchAddress(ctx context.Context) {
 			n.log.Warn("address book", "err", err)
 		}
 		n.checkOwnAddress(ctx)
-		for due := false; !due; due = n.addrState.silentReason() != "" || n.LeaderID() == "" {
+		for {
 			if !sleep.For(ctx, addressCheckInterval+rand.N(addressCheckInterval/4)) {
 				return
+			}
+			if n.addrState.silentReason() != "" || n.LeaderID() == "" {
+				break
 			}
 		}
 	}
@@ -216,7 +219,8 @@ func (n *Node) checkOwnAddress(ctx context.Context) {
 		n.addrState.setSilentReason("")
 		return
 	}
-	confirmed, moved := n.isAddressConfirmed(), false
+	confirmed := n.isAddressConfirmed()
+	moved := false
 	poll := n.pollVoters(ctx, false)
 	for _, resp := range poll.responses {
 		switch {
@@ -258,7 +262,8 @@ func (n *Node) unconfirmedReason(poll addressPoll) string {
 	}
 	var problems []string
 	for _, m := range n.otherVoters() {
-		switch resp, ok := poll.responses[m.ID]; {
+		resp, ok := poll.responses[m.ID]
+		switch {
 		case !ok:
 			problems = append(problems, n.displayName(m.ID)+" does not answer")
 		case resp.Instance == "":
@@ -348,5 +353,5 @@ func (n *Node) identifyTimeout() time.Duration { return identifyTimeoutFactor * 
 // is also at least as recent.
 func (n *Node) isLogAheadOf(resp Verdict) bool {
 	term := n.lastLogTerm()
-	return term > resp.LastTerm || term == resp.LastTerm && n.raft.LastIndex() > resp.Last
+	return term > resp.LastTerm || (term == resp.LastTerm && n.raft.LastIndex() > resp.Last)
 }

@@ -169,7 +169,9 @@ func TestCopiedNodeIsExcluded(t *testing.T) {
 				tc.hosts["c"] = "x"
 				cfg := tc.config("c")
 				delete(tc.hosts, "c")
-				cfg.Memory, cfg.Advertise, cfg.Logger = cloneMemory(t, tc.nodes["c"].memory), address, testLogger("copy")
+				cfg.Memory = cloneMemory(t, tc.nodes["c"].memory)
+				cfg.Advertise = address
+				cfg.Logger = testLogger("copy")
 				node, err := Open(cfg)
 				if err != nil {
 					t.Fatal(err)

@@ -161,8 +161,13 @@ func (n *Node) sendJoinRequest(ctx context.Context, wantID, addr string, req Joi
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	req.ID, req.Name, req.Addr, req.ClusterID, req.Instance = n.cfg.ID, n.cfg.Name, n.cfg.Advertise, n.cfg.ClusterID, n.addrState.instance
-	req.LastIndex, req.Program = n.raft.LastIndex(), n.cfg.Program
+	req.ID = n.cfg.ID
+	req.Name = n.cfg.Name
+	req.Addr = n.cfg.Advertise
+	req.ClusterID = n.cfg.ClusterID
+	req.Instance = n.addrState.instance
+	req.LastIndex = n.raft.LastIndex()
+	req.Program = n.cfg.Program
 	payload, err := json.Marshal(req)
 	if err != nil {
 		return Verdict{}, fmt.Errorf("encode application: %w", err)
@@ -243,7 +248,11 @@ func (n *Node) handleJoinQuery(ctx context.Context, req JoinRequest) Verdict {
 
 // withIdentity returns resp with the fields that describe this node filled in.
 func (n *Node) withIdentity(resp Verdict) Verdict {
-	resp.ClusterID, resp.ID, resp.Name, resp.Instance, resp.Silent = n.cfg.ClusterID, n.cfg.ID, n.cfg.Name, n.addrState.instance, n.addrState.silentReason() != ""
+	resp.ClusterID = n.cfg.ClusterID
+	resp.ID = n.cfg.ID
+	resp.Name = n.cfg.Name
+	resp.Instance = n.addrState.instance
+	resp.Silent = n.addrState.silentReason() != ""
 	resp.Idle = n.cfg.Idle
 	return resp
 }
@@ -303,10 +312,11 @@ func (n *Node) handleJoin(ctx context.Context, payload []byte) ([]byte, error) {
 func (n *Node) admit(ctx context.Context, req JoinRequest) (Verdict, error) {
 	resp := n.checkJoinRequest(req)
 	if resp.Outcome == "" && n.cfg.Vet != nil {
-		switch reason, err := n.cfg.Vet(ctx, req); {
-		case err != nil:
+		reason, err := n.cfg.Vet(ctx, req)
+		if err != nil {
 			return Verdict{}, err
-		case reason != "":
+		}
+		if reason != "" {
 			resp = Verdict{Outcome: Refused, Reason: reason}
 		}
 	}

@@ -323,11 +323,13 @@ func TestMembershipHintIgnoresStaleResponses(t *testing.T) {
 		otherCluster := current
 		otherCluster.ClusterID = "other"
 		for _, resp := range []Verdict{stale, otherCluster} {
-			if n.saveMembershipHint(resp); n.acceptsPeer("z") {
+			n.saveMembershipHint(resp)
+			if n.acceptsPeer("z") {
 				t.Errorf("%+v was believed", resp)
 			}
 		}
-		if n.saveMembershipHint(current); !n.acceptsPeer("z") || n.acceptsPeer("y") {
+		n.saveMembershipHint(current)
+		if !n.acceptsPeer("z") || n.acceptsPeer("y") {
 			t.Error("what a leader of the present says is not believed, or more than it says")
 		}
 		for n.fsmAdapter.appliedIndex() < current.Index {
@@ -348,7 +350,8 @@ func TestPortRejectsNonMember(t *testing.T) {
 		joined["b"] = true // b gets the cluster's ID, although it was never admitted
 		tc.stop("b")
 		tc.start("b")
-		if _, err := tc.nodes["b"].port.connect(ctxCanceledAfter(time.Second), connKindRaft, "a", "a:8890"); err != nil {
+		_, err := tc.nodes["b"].port.connect(ctxCanceledAfter(time.Second), connKindRaft, "a", "a:8890")
+		if err != nil {
 			t.Fatal(err) // the dial succeeds, and the rejection comes later
 		}
 		conn, err := tc.nodes["b"].port.connect(ctxCanceledAfter(time.Second), connKindLink, "a", "a:8890")

@@ -60,7 +60,8 @@ func (d *appendDeduper) waitForEntries(id raft.ServerID, args *raft.AppendEntrie
 	timer := time.NewTimer(maxDedupDelay)
 	defer timer.Stop()
 	for keepWaiting := true; keepWaiting; {
-		appended, changed := d.store.appended.changed(), d.gate.changed()
+		appended := d.store.appended.changed()
+		changed := d.gate.changed()
 		if d.transferring() || len(d.entriesAfter(args)) > 0 {
 			break
 		}
@@ -117,11 +118,12 @@ func (n *Node) lastMajorityAck() time.Time {
 	defer n.transport.heartbeats.mu.Unlock()
 	var ackTimes []time.Time
 	for _, m := range n.Members() {
-		switch {
-		case !m.Voter:
-		case m.Self:
+		if !m.Voter {
+			continue
+		}
+		if m.Self {
 			ackTimes = append(ackTimes, now)
-		default:
+		} else {
 			ackTimes = append(ackTimes, n.transport.heartbeats.sentAt[raft.ServerID(m.ID)])
 		}
 	}

@@ -91,7 +91,8 @@ func (n *Node) retryUntilHandled(ctx context.Context, attempt func(context.Conte
 	for delay := minRetryDelay; ; delay = min(delay*2, maxRetryDelay) {
 		changed := n.leaderChange.changed()
 		err := attempt(ctx)
-		if !errors.Is(err, ErrNotLeader) && !errors.Is(err, errNotSent) && !errors.Is(err, ErrClosed) || errors.Is(err, ErrUnknown) {
+		notHandled := errors.Is(err, ErrNotLeader) || errors.Is(err, errNotSent) || errors.Is(err, ErrClosed)
+		if !notHandled || errors.Is(err, ErrUnknown) {
 			return err
 		}
 		select {

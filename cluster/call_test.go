@@ -103,7 +103,8 @@ func TestCallReachesLeaderFromAnyNode(t *testing.T) {
 					}
 				}
 				big := make([]byte, MaxPayload-10)
-				if resp, err := tc.nodes[tc.anyFollower(leader)].Call(ctxCanceledAfter(5*time.Second), Low, kindEcho, big); err != nil || len(resp) < len(big) {
+				resp, err := tc.nodes[tc.anyFollower(leader)].Call(ctxCanceledAfter(5*time.Second), Low, kindEcho, big)
+				if err != nil || len(resp) < len(big) {
 					t.Errorf("large payload: %d bytes, %v", len(resp), err)
 				}
 			})
@@ -127,7 +128,8 @@ func TestCallEncodesOnlyRemoteRequests(t *testing.T) {
 				t.Errorf("from %s: %q, encoded %d times, %v", id, got, encoded, err)
 			}
 			oversized := func() ([]byte, error) { return make([]byte, MaxPayload+1), nil }
-			if _, err := tc.nodes[id].Node.Call(ctxCanceledAfter(5*time.Second), Normal, kindEcho, []byte("itself"), oversized); id != leader && !errors.Is(err, ErrTooLarge) {
+			_, err = tc.nodes[id].Node.Call(ctxCanceledAfter(5*time.Second), Normal, kindEcho, []byte("itself"), oversized)
+			if id != leader && !errors.Is(err, ErrTooLarge) {
 				t.Errorf("from %s: too much is %v", id, err)
 			}
 		}
@@ -148,12 +150,14 @@ func TestAskReachesGivenNode(t *testing.T) {
 			if _, err := tc.nodes[from].Ask(ctxCanceledAfter(5*time.Second), "nobody", Low, kindEcho, nil); err == nil {
 				t.Errorf("%s got an answer of nobody", from)
 			}
-			if _, err := tc.nodes[from].Ask(ctxCanceledAfter(5*time.Second), from, Low, kindEcho, make([]byte, MaxPayload+1)); !errors.Is(err, ErrTooLarge) {
+			_, err := tc.nodes[from].Ask(ctxCanceledAfter(5*time.Second), from, Low, kindEcho, make([]byte, MaxPayload+1))
+			if !errors.Is(err, ErrTooLarge) {
 				t.Errorf("%s asked too much: %v", from, err)
 			}
 			var remoteErr *handlerError
 			for _, to := range tc.ids {
-				if _, err := tc.nodes[from].Ask(ctxCanceledAfter(5*time.Second), to, Low, kindFail, nil); to != from && !errors.As(err, &remoteErr) {
+				_, err := tc.nodes[from].Ask(ctxCanceledAfter(5*time.Second), to, Low, kindFail, nil)
+				if to != from && !errors.As(err, &remoteErr) {
 					t.Errorf("%s asked %s what it can't answer: %v", from, to, err)
 				}
 			}
@@ -179,7 +183,8 @@ func TestCallErrorsMatchLocallyAndRemotely(t *testing.T) {
 			if _, err := n.Call(ctxCanceledAfter(time.Second), Normal, kindFail, nil); err == nil || !strings.Contains(err.Error(), "no such thing") {
 				t.Errorf("%s: %v, want the handler's words", id, err)
 			}
-			if _, err := n.Call(ctxCanceledAfter(time.Second), Normal, kindEcho, make([]byte, MaxPayload+1)); id != leader && !errors.Is(err, ErrTooLarge) {
+			_, err := n.Call(ctxCanceledAfter(time.Second), Normal, kindEcho, make([]byte, MaxPayload+1))
+			if id != leader && !errors.Is(err, ErrTooLarge) {
 				t.Errorf("%s: %v, want ErrTooLarge", id, err)
 			}
 		}
@@ -450,7 +455,9 @@ func TestCloseUnregistersMetrics(t *testing.T) {
 			for _, f := range families {
 				values[f.GetName()] = f.GetMetric()[0].GetCounter().GetValue() + f.GetMetric()[0].GetGauge().GetValue()
 			}
-			if commands, leading := values["saltpeter_cluster_commands_total"], values["saltpeter_cluster_leading"]; commands != 1 || leading != 1 {
+			commands := values["saltpeter_cluster_commands_total"]
+			leading := values["saltpeter_cluster_leading"]
+			if commands != 1 || leading != 1 {
 				t.Errorf("commands %v, leading %v, want 1 and 1", commands, leading)
 			}
 			tc.stop("a")

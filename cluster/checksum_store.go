@@ -74,12 +74,11 @@ func (s *checksumStore) runOp(op string, call func() error) (err error) {
 			err = s.fail(op, fmt.Errorf("panic: %v", p))
 		}
 	}()
-	switch err := call(); {
-	case err == nil, isNotFound(err):
+	err = call()
+	if err == nil || isNotFound(err) {
 		return err
-	default:
-		return s.fail(op, err)
 	}
+	return s.fail(op, err)
 }
 
 // isNotFound reports whether err means that an entry or key does not exist, which is not a store failure. Errors from
@@ -290,7 +289,7 @@ func (s *checksumStore) verifyTerm(last uint64) error {
 		return err
 	}
 	term, err := s.GetUint64([]byte(keyTerm))
-	if isNotFound(err) || err == nil && term < log.Term {
+	if isNotFound(err) || (err == nil && term < log.Term) {
 		return s.fail("check the term", fmt.Errorf("the stored term is %d, the log's is %d: it is damaged", term, log.Term))
 	}
 	return err

@@ -13,7 +13,10 @@ func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *Ve
 	if configuredAddr == "" {
 		return
 	}
-	resp.At, resp.Last, resp.LastTerm, resp.Commit = n.addressBook.resolve(req.ID, configuredAddr), n.raft.LastIndex(), n.lastLogTerm(), n.knownCommitIndex()
+	resp.At = n.addressBook.resolve(req.ID, configuredAddr)
+	resp.Last = n.raft.LastIndex()
+	resp.LastTerm = n.lastLogTerm()
+	resp.Commit = n.knownCommitIndex()
 	if req.Insist {
 		// An operator's declaration for one node also applies to all nodes that moved with it.
 		n.addrState.forced.Store(true)

@@ -93,7 +93,8 @@ func (a *fsmAdapter) applyLocked(log *raft.Log) applyResult {
 		a.halt(err)
 		return applyResult{term: log.Term, err: err}
 	}
-	if a.stateIndex = log.Index; len(results) > 0 {
+	a.stateIndex = log.Index
+	if len(results) > 0 {
 		a.lastCommandIndex.Store(log.Index)
 	}
 	a.advance(log.Index)
@@ -148,9 +149,10 @@ func (a *fsmAdapter) Restore(r io.ReadCloser) error {
 	before := a.stateIndex
 	a.stateIndex, a.raftIndex = 0, 0
 	if indexer, ok := a.inner.(AppliedIndexer); ok {
+		a.stateIndex = indexer.AppliedIndex()
 		// If the index did not advance, the state machine kept a state newer than the snapshot, and Raft will pass
 		// those entries to Apply again.
-		if a.stateIndex = indexer.AppliedIndex(); a.stateIndex > before {
+		if a.stateIndex > before {
 			a.raftIndex = a.stateIndex
 		}
 		a.advance(a.stateIndex)

@@ -49,7 +49,8 @@ func (l *logLimiter) allow(msg string) (suppressed int, ok bool) {
 		return 0, false
 	}
 	suppressed = l.suppressed[msg]
-	l.lastLogged[msg], l.suppressed[msg] = now, 0
+	l.lastLogged[msg] = now
+	l.suppressed[msg] = 0
 	return suppressed, true
 }
 
@@ -108,7 +109,8 @@ func (l *raftLogger) With(args ...any) hclog.Logger {
 
 func (l *raftLogger) Named(name string) hclog.Logger {
 	child := *l
-	if child.name = name; l.name != "" {
+	child.name = name
+	if l.name != "" {
 		child.name = l.name + "." + name
 	}
 	return &child

@@ -62,8 +62,10 @@ func (c *logCache) deleteRange(first, last uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	end := c.first + uint64(len(c.logs))
+	if len(c.logs) == 0 || last < c.first || first >= end {
+		return
+	}
 	switch {
-	case len(c.logs) == 0 || last < c.first || first >= end:
 	case first > c.first:
 		c.truncateLocked(first)
 	case last+1 >= end:
@@ -79,7 +81,9 @@ func (c *logCache) deleteRange(first, last uint64) {
 
 func (c *logCache) resetLocked(first uint64) {
 	clear(c.logs)
-	c.first, c.logs, c.bytes = first, c.logs[:0], 0
+	c.first = first
+	c.logs = c.logs[:0]
+	c.bytes = 0
 }
 
 // truncateLocked removes the entry at index and all later ones.

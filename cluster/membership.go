@@ -26,8 +26,13 @@ func (n *Node) Members() []Member {
 	_, leader := n.raft.LeaderWithID()
 	var members []Member
 	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
-		members = append(members, Member{ID: string(s.ID), Addr: n.addressBook.resolve(string(s.ID), string(s.Address)), Voter: s.Suffrage == raft.Voter,
-			Leader: s.ID == leader, Self: string(s.ID) == n.cfg.ID})
+		members = append(members, Member{
+			ID:     string(s.ID),
+			Addr:   n.addressBook.resolve(string(s.ID), string(s.Address)),
+			Voter:  s.Suffrage == raft.Voter,
+			Leader: s.ID == leader,
+			Self:   string(s.ID) == n.cfg.ID,
+		})
 	}
 	slices.SortFunc(members, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
 	return members

@@ -230,7 +230,8 @@ func (n *Node) checkRemoval(ctx context.Context, id string, force bool) error {
 		return &RefusedError{Reason: fmt.Sprintf("there is no member %s", n.displayName(id)), Hint: "see: spctl cluster members"}
 	}
 	alive := n.Alive(ctx)
-	before, after := CanLose(members, alive), CanLose(remaining, alive)
+	before := CanLose(members, alive)
+	after := CanLose(remaining, alive)
 	voters := 0
 	for _, m := range remaining {
 		if m.Voter {

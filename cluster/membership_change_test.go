@@ -188,7 +188,8 @@ func TestTransferToRestartedFollower(t *testing.T) {
 			if !errors.Is(err, ErrNoSuccessor) {
 				t.Fatalf("after %d refusals: %v", rejections, err)
 			}
-			if rejections++; rejections > 1000 {
+			rejections++
+			if rejections > 1000 {
 				t.Fatal("it never catches up")
 			}
 		}

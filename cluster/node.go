@@ -81,10 +81,16 @@ func Open(cfg Config) (*Node, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("open node: %w", err)
 	}
-	n := &Node{cfg: cfg, log: cfg.Logger.With("component", "cluster"), leaderChange: newNotifier(),
+	n := &Node{
+		cfg:            cfg,
+		log:            cfg.Logger.With("component", "cluster"),
+		leaderChange:   newNotifier(),
 		membershipLock: make(chan struct{}, 1),
-		closing:        make(chan struct{}), failed: make(chan struct{})}
-	n.addrState.instance, n.addrState.checkLock = rand.Text(), make(chan struct{}, 1)
+		closing:        make(chan struct{}),
+		failed:         make(chan struct{}),
+	}
+	n.addrState.instance = rand.Text()
+	n.addrState.checkLock = make(chan struct{}, 1)
 	if err := n.open(); err != nil {
 		return nil, errors.Join(fmt.Errorf("open node: %w", err), n.closeResources())
 	}
@@ -109,7 +115,8 @@ func (n *Node) open() error {
 	if err != nil {
 		return err
 	}
-	n.addressBook.stable, n.addressBook.configuredAddr = n.store, n.configuredAddr
+	n.addressBook.stable = n.store
+	n.addressBook.configuredAddr = n.configuredAddr
 	if err := n.addressBook.load(); err != nil {
 		return err
 	}
@@ -123,14 +130,18 @@ func (n *Node) openStores(raftLog *raftLogger) (*usableSnapshots, error) {
 	var stable raft.StableStore
 	snapshots := &usableSnapshots{}
 	if n.cfg.Memory != nil {
-		log, stable = n.cfg.Memory.store, n.cfg.Memory.store
+		log = n.cfg.Memory.store
+		stable = n.cfg.Memory.store
 		snapshots.SnapshotStore = &n.cfg.Memory.snapshots
 	} else {
 		bolt, err := openBoltStore(n.cfg.Dir)
 		if err != nil {
 			return nil, err
 		}
-		n.disk, log, stable, n.probe = bolt, bolt, bolt, &diskProbe{dir: n.cfg.Dir}
+		n.disk = bolt
+		log = bolt
+		stable = bolt
+		n.probe = &diskProbe{dir: n.cfg.Dir}
 		if err := removeUnfinishedSnapshots(n.cfg.Dir); err != nil {
 			return nil, err
 		}
@@ -170,21 +181,37 @@ func (n *Node) openPort(raftLog *raftLogger) {
 	n.links = &linkPool{port: n.port, spawn: n.spawn, links: map[string]*link{}}
 	gate := &sendGate{isLeaderOf: n.isLeaderOf, changed: n.leaderChange.changed, closing: n.closing, down: map[raft.ServerID]chan struct{}{}}
 	deduper := &appendDeduper{store: n.store, gate: gate, transferring: n.transferring.Load, acked: map[raft.ServerID]followerPosition{}}
-	n.transport = &transport{contact: &n.contact, gate: gate, addrState: &n.addrState, deduper: deduper, heartbeats: heartbeatAcks{sentAt: map[raft.ServerID]time.Time{}}, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: raftStreamLayer{n.port}, MaxPool: maxIdleConnsPerPeer, Timeout: n.cfg.Timings.RPC,
+	networkTransport := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream:  raftStreamLayer{n.port},
+		MaxPool: maxIdleConnsPerPeer,
+		Timeout: n.cfg.Timings.RPC,
 		// Disable pipelining. With it, a stalled follower could stop replication forever.
-		MaxRPCsInFlight: 1,
-		Logger:          raftLog.Named("transport"), ServerAddressProvider: addressProvider{n},
-	})}
+		MaxRPCsInFlight:       1,
+		Logger:                raftLog.Named("transport"),
+		ServerAddressProvider: addressProvider{n},
+	})
+	n.transport = &transport{
+		NetworkTransport: networkTransport,
+		contact:          &n.contact,
+		gate:             gate,
+		addrState:        &n.addrState,
+		deduper:          deduper,
+		heartbeats:       heartbeatAcks{sentAt: map[raft.ServerID]time.Time{}},
+	}
 }
 
 func (n *Node) startRaft(conf raft.Configuration, snapshots *usableSnapshots, raftLog *raftLogger) error {
 	timings := n.cfg.Timings
 	raftConf := raft.DefaultConfig()
 	raftConf.LocalID = raft.ServerID(n.cfg.ID)
-	raftConf.HeartbeatTimeout, raftConf.ElectionTimeout, raftConf.LeaderLeaseTimeout = timings.Heartbeat, timings.Election, timings.Lease
-	raftConf.MaxAppendEntries, raftConf.CommitTimeout = maxAppendEntries, commitTimeout
-	raftConf.TrailingLogs, raftConf.SnapshotThreshold, raftConf.SnapshotInterval = timings.TrailingLogs, timings.SnapshotLogs, timings.SnapshotEvery
+	raftConf.HeartbeatTimeout = timings.Heartbeat
+	raftConf.ElectionTimeout = timings.Election
+	raftConf.LeaderLeaseTimeout = timings.Lease
+	raftConf.MaxAppendEntries = maxAppendEntries
+	raftConf.CommitTimeout = commitTimeout
+	raftConf.TrailingLogs = timings.TrailingLogs
+	raftConf.SnapshotThreshold = timings.SnapshotLogs
+	raftConf.SnapshotInterval = timings.SnapshotEvery
 	raftConf.Logger = raftLog
 	raftConf.NoLegacyTelemetry = true
 	if err := n.newRaft(raftConf, conf, snapshots); err != nil {
@@ -307,7 +334,8 @@ func (n *Node) markRunning(ctx context.Context) error {
 	if n.runDone != nil {
 		return errors.New("run node: it ran already")
 	}
-	n.runCtx, n.runDone = ctx, make(chan struct{})
+	n.runCtx = ctx
+	n.runDone = make(chan struct{})
 	return nil
 }
 
@@ -359,23 +387,28 @@ const snapshotRetryDelay = 10 * time.Second
 func (n *Node) snapshotLoop(ctx context.Context) {
 	ticker := time.NewTicker(n.cfg.Timings.Tick)
 	defer ticker.Stop()
-	last, failed := time.Now(), false
-	var recorder commitIndexSaver
+	last := time.Now()
+	failed := false
+	var saver commitIndexSaver
 	for {
 		select {
 		case <-ctx.Done():
-			recorder.maybeSave(n, true)
+			saver.maybeSave(n, true)
 			return
 		case <-ticker.C:
 		}
-		recorder.maybeSave(n, false)
+		saver.maybeSave(n, false)
 		since := time.Since(last)
-		if failed && since < snapshotRetryDelay || !failed && !n.snapshotDue(since) {
+		if failed && since < snapshotRetryDelay {
+			continue
+		}
+		if !failed && !n.snapshotDue(since) {
 			continue
 		}
 		outcome := "ok"
 		err := n.raft.Snapshot().Error()
-		last, failed = time.Now(), err != nil && !errors.Is(err, raft.ErrRaftShutdown)
+		last = time.Now()
+		failed = err != nil && !errors.Is(err, raft.ErrRaftShutdown)
 		if failed {
 			outcome = "failed"
 			n.log.Warn("take snapshot", "err", err)
@@ -386,12 +419,15 @@ func (n *Node) snapshotLoop(ctx context.Context) {
 
 func (n *Node) snapshotDue(since time.Duration) bool {
 	threshold := n.cfg.Timings.SnapshotBytes
-	// Never raise a limit below the default, which is set to save space on a small disk.
+	// A threshold below the default is set to save space on a small disk, so don't raise it.
 	if sizer, ok := n.fsmAdapter.inner.(Sized); ok && threshold >= defaultSnapshotBytes {
 		// Use only half the snapshot's size, because a restart replays this many bytes.
 		threshold = max(threshold, sizer.SnapshotSize()/2)
 	}
-	return n.fsmAdapter.bytesSinceSnapshot.Load() >= threshold || n.cfg.SnapshotDue != nil && n.cfg.SnapshotDue(since)
+	if n.fsmAdapter.bytesSinceSnapshot.Load() >= threshold {
+		return true
+	}
+	return n.cfg.SnapshotDue != nil && n.cfg.SnapshotDue(since)
 }
 
 // Close stops the node. It waits for Run to return if it is running, stops Raft, and then closes the transport and the

@@ -246,7 +246,8 @@ func assertFloodIsDisconnected(t *testing.T, numIDs uint64, maxRead int) {
 	go io.Copy(io.Discard, client)
 	sent := 0
 	for ; sent < maxOpenRequests[Low]+10; sent++ {
-		if _, err := client.Write((&frame{typ: frameCall, prio: Low, id: uint64(sent) % numIDs}).appendTo(nil)); err != nil {
+		req := &frame{typ: frameCall, prio: Low, id: uint64(sent) % numIDs}
+		if _, err := client.Write(req.appendTo(nil)); err != nil {
 			break
 		}
 	}

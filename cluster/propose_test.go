@@ -169,11 +169,10 @@ func TestProposeFailsWhenNodeStops(t *testing.T) {
 		tc.stop("a")
 		closed := 0
 		for range 10 {
-			switch err := <-errs; {
-			case err == nil:
-			case errors.Is(err, ErrClosed) && !errors.Is(err, ErrUnknown):
+			err := <-errs
+			if errors.Is(err, ErrClosed) && !errors.Is(err, ErrUnknown) {
 				closed++
-			default:
+			} else if err != nil {
 				t.Errorf("propose: %v", err)
 			}
 		}

@@ -129,10 +129,11 @@ func (p *proposer) shouldSend(overdue bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	full := p.commands >= maxEntryCommands || p.bytes >= maxEntryBytes
-	switch n := p.inFlight.Load(); {
-	case n == 0:
+	inFlight := p.inFlight.Load()
+	switch {
+	case inFlight == 0:
 		return overdue || full || p.queueLenLocked() >= int(p.lastBatchSize.Load())
-	case n < maxInFlight:
+	case inFlight < maxInFlight:
 		return overdue || full
 	default:
 		return false
@@ -263,14 +264,15 @@ func (p *proposer) deliverResults() {
 // awaitEntry waits until Raft has completed an entry, and returns its result. Errors follow the rules in the package
 // comment.
 func (p *proposer) awaitEntry(pending *pendingEntry) (commitResult, error) {
-	switch err := pending.future.Error(); {
-	case err == nil:
-	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return commitResult{}, p.node.notLeaderErr()
-	case errors.Is(err, ErrClosed), errors.Is(err, raft.ErrEnqueueTimeout):
-		return commitResult{}, err
-	default:
-		return commitResult{}, wrapUnknown(err)
+	if err := pending.future.Error(); err != nil {
+		switch {
+		case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
+			return commitResult{}, p.node.notLeaderErr()
+		case errors.Is(err, ErrClosed), errors.Is(err, raft.ErrEnqueueTimeout):
+			return commitResult{}, err
+		default:
+			return commitResult{}, wrapUnknown(err)
+		}
 	}
 	if err := p.node.failure(); err != nil { // a failed node must not acknowledge anything
 		return commitResult{}, wrapUnknown(err)

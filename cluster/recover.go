@@ -99,14 +99,17 @@ func (r *recovery) inspect(id string) (info Lost, self raft.Server, err error) {
 	}
 	var conf raft.Configuration
 	if len(usable) > 0 {
-		info.LastIndex, info.LastTerm, conf = usable[0].Index, usable[0].Term, usable[0].Configuration
+		info.LastIndex = usable[0].Index
+		info.LastTerm = usable[0].Term
+		conf = usable[0].Configuration
 	}
 	for index := max(r.snapshots.first, info.LastIndex+1); index <= r.snapshots.last; index++ {
 		var log raft.Log
 		if err := r.store.readLog(index, &log); err != nil {
 			return info, self, err
 		}
-		info.LastIndex, info.LastTerm = log.Index, log.Term
+		info.LastIndex = log.Index
+		info.LastTerm = log.Term
 		if log.Type == raft.LogConfiguration {
 			conf = raft.DecodeConfiguration(log.Data)
 		}

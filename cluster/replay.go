@@ -36,7 +36,8 @@ func (s *checksumStore) provenCommitIndex(first, last uint64) uint64 {
 			term, commands = log.Term, 0
 		}
 		if log.Type == raft.LogCommand {
-			if commands++; commands > maxInFlight {
+			commands++
+			if commands > maxInFlight {
 				return index
 			}
 		}
@@ -105,12 +106,15 @@ type commitIndexSaver struct {
 // the index has not changed since the previous call. If stopping is true, it does not wait for the index to stop
 // changing.
 func (s *commitIndexSaver) maybeSave(n *Node, stopping bool) {
-	applied, lastCommand := n.fsmAdapter.appliedIndex(), n.fsmAdapter.lastCommandIndex.Load()
+	applied := n.fsmAdapter.appliedIndex()
+	lastCommand := n.fsmAdapter.lastCommandIndex.Load()
 	idle := applied == s.lastSeen || stopping
-	if s.lastSeen = applied; !idle || lastCommand <= s.saved || n.failure() != nil {
+	s.lastSeen = applied
+	if !idle || lastCommand <= s.saved || n.failure() != nil {
 		return
 	}
-	if n.store.runIsolated(func() error { return n.store.SetUint64([]byte(keyCommitted), applied) }) == nil {
+	err := n.store.runIsolated(func() error { return n.store.SetUint64([]byte(keyCommitted), applied) })
+	if err == nil {
 		s.saved = applied
 	}
 }

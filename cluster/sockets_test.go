@@ -25,7 +25,9 @@ func TestThreeNodesOnDisksAndSockets(t *testing.T) {
 	var configs []Config
 	for _, id := range []string{"a", "b", "c"} {
 		cfg := base
-		cfg.ID, cfg.Dir, cfg.Logger = id, t.TempDir(), testLogger(id)
+		cfg.ID = id
+		cfg.Dir = t.TempDir()
+		cfg.Logger = testLogger(id)
 		if cfg.Listener, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
 			t.Fatal(err)
 		}

@@ -62,13 +62,19 @@ func (n *Node) watchdog(ctx context.Context) error {
 			return nil
 		case <-ticker.C:
 		}
-		isLeader, pending := n.raft.State() == raft.Leader, n.proposer.hasUncommitted()
-		committed, progressing := n.proposer.committed.Load(), n.fsmAdapter.madeProgress(&lastWorked)
-		if idleTicks++; pending || committed != lastCommitted {
+		isLeader := n.raft.State() == raft.Leader
+		pending := n.proposer.hasUncommitted()
+		committed := n.proposer.committed.Load()
+		progressing := n.fsmAdapter.madeProgress(&lastWorked)
+		idleTicks++
+		if pending || committed != lastCommitted {
 			idleTicks = 0
 		}
-		if isLeader && (n.probe == nil || idleTicks >= maxIdleTicks) && (emptyEntry == nil || emptyEntry.isFinished()) {
-			emptyEntry, idleTicks, pending = n.proposer.tryAddEmpty(), 0, true
+		emptyEntryDue := isLeader && (n.probe == nil || idleTicks >= maxIdleTicks)
+		if emptyEntryDue && (emptyEntry == nil || emptyEntry.isFinished()) {
+			emptyEntry = n.proposer.tryAddEmpty()
+			idleTicks = 0
+			pending = true
 		}
 		if isLeader && !pending {
 			n.contact.record(n.lastMajorityAck())
@@ -81,8 +87,14 @@ func (n *Node) watchdog(ctx context.Context) error {
 		apply.update(n.fsmAdapter.calls.isStuck(&applyFinished) && !progressing)
 		commits.update(isLeader && pending && committed == lastCommitted && !progressing)
 		lastCommitted = committed
+		counters := map[string]stallCounter{
+			"the disk":            disk,
+			"a call of the store": store,
+			"applying an entry":   apply,
+			"a commit":            commits,
+		}
 		stalled := false
-		for subject, ticks := range map[string]stallCounter{"the disk": disk, "a call of the store": store, "applying an entry": apply, "a commit": commits} {
+		for subject, ticks := range counters {
 			if int(ticks) >= n.cfg.Timings.StallTicks {
 				return n.reportStall(subject, ticks)
 			}

@@ -83,7 +83,10 @@ func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	p := d.seen[n.Name]
-	p.ID, p.State, p.About, p.Gossip = n.Name, Gone, decodeAbout(n.Meta), net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port)))
+	p.ID = n.Name
+	p.State = Gone
+	p.About = decodeAbout(n.Meta)
+	p.Gossip = net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port)))
 	d.seen[n.Name] = p
 	return nil
 }

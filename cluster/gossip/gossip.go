@@ -121,11 +121,21 @@ func Open(cfg Config) (*Gossip, error) {
 
 func (g *Gossip) memberlistConfig(host string, trans *limitedTransport, logger *log.Logger) (*memberlist.Config, error) {
 	conf := memberlist.DefaultLANConfig()
-	conf.Name, conf.Label, conf.Transport, conf.Logger = g.cfg.ID, g.cfg.Cluster, trans, logger
-	conf.BindAddr, conf.BindPort, conf.AdvertisePort = host, g.port, g.port
+	conf.Name = g.cfg.ID
+	conf.Label = g.cfg.Cluster
+	conf.Transport = trans
+	conf.Logger = logger
+	conf.BindAddr = host
+	conf.BindPort = g.port
+	conf.AdvertisePort = g.port
 	conf.AdvertiseAddr = g.resolveIP(g.cfg.Advertise)
-	conf.TCPTimeout, conf.DeadNodeReclaimTime, conf.PushPullInterval = streamTimeout, reclaimDelay, fullSyncInterval
-	conf.Delegate, conf.Alive, conf.Ping, conf.Events = g.delegate, g.delegate, g.delegate, g.delegate
+	conf.TCPTimeout = streamTimeout
+	conf.DeadNodeReclaimTime = reclaimDelay
+	conf.PushPullInterval = fullSyncInterval
+	conf.Delegate = g.delegate
+	conf.Alive = g.delegate
+	conf.Ping = g.delegate
+	conf.Events = g.delegate
 	var err error
 	conf.Keyring, err = memberlist.NewKeyring(g.cfg.Keys, g.cfg.Keys[0])
 	return conf, err
@@ -212,7 +222,8 @@ func (g *Gossip) Peers() []Peer {
 	// at any time.
 	for _, m := range g.list.Members() {
 		if i := slices.IndexFunc(peers, func(p Peer) bool { return p.ID == m.Name }); i >= 0 {
-			peers[i].State, peers[i].Left = Alive, time.Time{}
+			peers[i].State = Alive
+			peers[i].Left = time.Time{}
 		}
 	}
 	return peers

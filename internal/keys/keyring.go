@@ -73,7 +73,8 @@ func deriveKeySet(k Key) (keySet, error) {
 		gossipKey:     secret("saltpeter gossip v1"),
 		machineSecret: secret("saltpeter played machines v1"),
 	}
-	nodeSeed, gatewaySeed := secret("saltpeter node ca v1"), secret("saltpeter wrapper ca v1")
+	nodeSeed := secret("saltpeter node ca v1")
+	gatewaySeed := secret("saltpeter wrapper ca v1")
 	if err := errors.Join(errs...); err != nil {
 		return ks, err
 	}
@@ -121,7 +122,8 @@ func (a authority) issue(template *x509.Certificate) ([][]byte, ed25519.PrivateK
 		return nil, nil, fmt.Errorf("draw serial number: %w", err)
 	}
 	template.SerialNumber = serial
-	template.NotBefore, template.NotAfter = notBefore, notAfter
+	template.NotBefore = notBefore
+	template.NotAfter = notAfter
 	template.KeyUsage = x509.KeyUsageDigitalSignature
 	template.BasicConstraintsValid = true
 	leaf, err := x509.CreateCertificate(rand.Reader, template, a.cert, public, a.key)

@@ -185,7 +185,9 @@ func TestKeyStringHidesKey(t *testing.T) {
 }
 
 func TestStartTokens(t *testing.T) {
-	old, both, other := mustKeyring(t, testKey(1)), mustKeyring(t, testKey(2), testKey(1)), mustKeyring(t, testKey(3))
+	old := mustKeyring(t, testKey(1))
+	both := mustKeyring(t, testKey(2), testKey(1))
+	other := mustKeyring(t, testKey(3))
 	token := old.StartToken(4, "cluster", "launch")
 	tests := map[string]struct {
 		keyring         *Keyring
@@ -209,7 +211,7 @@ func TestStartTokens(t *testing.T) {
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			err := tt.keyring.VerifyStart(tt.token, tt.epoch, tt.cluster, tt.launch)
-			if tt.ok && err != nil || !tt.ok && !errors.Is(err, ErrToken) {
+			if (tt.ok && err != nil) || (!tt.ok && !errors.Is(err, ErrToken)) {
 				t.Fatalf("VerifyStart: %v, want ok = %v", err, tt.ok)
 			}
 		})

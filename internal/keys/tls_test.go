@@ -123,7 +123,9 @@ func TestNodeHandshakeRejectsInvalidCertificates(t *testing.T) {
 }
 
 func TestNodeHandshakeDuringKeyRotation(t *testing.T) {
-	old, both, next := mustKeyring(t, testKey(1)), mustKeyring(t, testKey(2), testKey(1)), mustKeyring(t, testKey(2))
+	old := mustKeyring(t, testKey(1))
+	both := mustKeyring(t, testKey(2), testKey(1))
+	next := mustKeyring(t, testKey(2))
 	tests := map[string]struct {
 		server, client *Keyring
 		ok             bool
@@ -155,7 +157,9 @@ func TestNodeTLSRejectsInvalidIDs(t *testing.T) {
 }
 
 func TestPinnedClientVerifiesPin(t *testing.T) {
-	old, both, next := mustKeyring(t, testKey(1)), mustKeyring(t, testKey(2), testKey(1)), mustKeyring(t, testKey(2))
+	old := mustKeyring(t, testKey(1))
+	both := mustKeyring(t, testKey(2), testKey(1))
+	next := mustKeyring(t, testKey(2))
 	tests := map[string]struct {
 		gateway *Keyring
 		pin     Pin
@@ -173,7 +177,7 @@ func TestPinnedClientVerifiesPin(t *testing.T) {
 				t.Fatal(err)
 			}
 			_, _, _, clientErr := runHandshake(t, server, PinnedClientTLS(tt.pin))
-			if tt.ok && clientErr != nil || !tt.ok && !errors.Is(clientErr, ErrPeer) {
+			if (tt.ok && clientErr != nil) || (!tt.ok && !errors.Is(clientErr, ErrPeer)) {
 				t.Fatalf("client: %v, want ok = %v", clientErr, tt.ok)
 			}
 		})
