@@ -110,7 +110,8 @@ func (n *Node) silenceIfMoved() {
 }
 
 func (n *Node) movedMessage(detail string) string {
-	return fmt.Sprintf("this node was at %s and is at %s now: it has moved, or its data directory is a copy; %s", n.configuredAddr(n.cfg.ID), n.cfg.Advertise, detail)
+	return fmt.Sprintf("this node was at %s and is at %s now: it has moved, or its data directory is a copy; %s",
+		n.configuredAddr(n.cfg.ID), n.cfg.Advertise, detail)
 }
 
 // watchAddress checks this node's address with the other voters: once at startup, and then periodically while Raft
@@ -255,7 +256,10 @@ func (n *Node) checkOwnAddress(ctx context.Context) {
 // unconfirmedReason explains why poll is not enough to confirm this node's new address, or returns "" if it is.
 func (n *Node) unconfirmedReason(poll addressPoll) string {
 	if commitIndex, missing := poll.missingCommit(n.raft.LastIndex()); missing && !n.addrState.forced.Load() {
-		return n.movedMessage(fmt.Sprintf("entry %d is missing on too many of the nodes that answer: some of their data directories are older copies", commitIndex))
+		return n.movedMessage(
+			fmt.Sprintf(
+				"entry %d is missing on too many of the nodes that answer: some of their data directories are older "+
+					"copies", commitIndex))
 	}
 	if poll.approvals() >= poll.requiredApprovals(n.addrState.forced.Load()) {
 		return ""
@@ -272,7 +276,8 @@ func (n *Node) unconfirmedReason(poll addressPoll) string {
 			problems = append(problems, resp.Reason)
 		}
 	}
-	return n.movedMessage(strings.Join(problems, ", ") + ". If no other node runs with this directory: spctl cluster moved")
+	return n.movedMessage(
+		strings.Join(problems, ", ") + ". If no other node runs with this directory: spctl cluster moved")
 }
 
 // confirmOwnAddress requests that the other voters save this node's new address, and then saves it locally. It returns
@@ -308,7 +313,9 @@ func (n *Node) pollVoters(ctx context.Context, confirm bool) addressPoll {
 	var mu sync.Mutex // guards poll.responses
 	query := func(id, addr string) {
 		group.Go(func() {
-			resp, err := n.sendJoinRequest(ctx, id, addr, JoinRequest{Returns: true, Where: true, Settle: confirm, Insist: n.addrState.forced.Load()})
+			resp, err := n.sendJoinRequest(ctx, id, addr, JoinRequest{
+				Returns: true, Where: true, Settle: confirm, Insist: n.addrState.forced.Load(),
+			})
 			if err != nil || resp.ClusterID != n.cfg.ClusterID || resp.Instance == n.addrState.instance {
 				return
 			}

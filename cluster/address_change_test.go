@@ -101,7 +101,9 @@ func (tc *testCluster) assertNeverLeader(id string) {
 }
 
 func TestMoveAllNodesAtOnce(t *testing.T) {
-	for name, to := range map[string][]string{"to new hosts": {"x", "y", "z"}, "to each other's": {"b", "c", "a"}, "two of three": {"x", "y", "c"}} {
+	for name, to := range map[string][]string{
+		"to new hosts": {"x", "y", "z"}, "to each other's": {"b", "c", "a"}, "two of three": {"x", "y", "c"},
+	} {
 		t.Run(name, func(t *testing.T) {
 			runInBubble(t, func(t *testing.T) {
 				tc := startMovableCluster(t)

@@ -135,7 +135,8 @@ func TestWaitingNodeDoesNotBootstrap(t *testing.T) {
 				t.Errorf("%+v", st)
 			}
 		}
-		if _, err := tc.nodes["b"].Propose(ctxCanceledAfter(time.Second), High, []byte("x")); !errors.Is(err, ErrNotLeader) {
+		if _, err := tc.nodes["b"].Propose(ctxCanceledAfter(time.Second), High, []byte("x")); !errors.Is(err,
+			ErrNotLeader) {
 			t.Errorf("a proposal on a node that waits: %v", err)
 		}
 	})
@@ -158,10 +159,12 @@ func TestJoinDistinguishesWrongKeyFromNoResponse(t *testing.T) {
 		}
 		tc.startAll()
 		tc.waitForLeader()
-		if _, err := tc.nodes["b"].RequestJoin(ctxCanceledAfter(5*time.Second), "a:8890"); !errors.Is(err, keys.ErrPeer) {
+		if _, err := tc.nodes["b"].RequestJoin(ctxCanceledAfter(5*time.Second), "a:8890"); !errors.Is(err,
+			keys.ErrPeer) {
 			t.Errorf("another key: %v", err)
 		}
-		if _, err := tc.nodes["b"].RequestJoin(ctxCanceledAfter(5*time.Second), "nobody:8890"); err == nil || errors.Is(err, keys.ErrPeer) {
+		if _, err := tc.nodes["b"].RequestJoin(ctxCanceledAfter(5*time.Second), "nobody:8890"); err == nil ||
+			errors.Is(err, keys.ErrPeer) {
 			t.Errorf("nobody there: %v", err)
 		}
 		if n := len(tc.nodes["a"].Members()); n != 1 {
@@ -191,14 +194,21 @@ func TestAdmitRejectsWithReason(t *testing.T) {
 			outcome Outcome
 			reason  string
 		}{
-			"another cluster":         {JoinRequest{ID: "d", Addr: "d:8890", ClusterID: "other"}, Refused, "belongs to cluster other"},
-			"a copy of a directory":   {JoinRequest{ID: "b", Addr: "d:8890", ClusterID: "test", LastIndex: 9}, Refused, "a copy of that node's"},
-			"a lost directory":        {JoinRequest{ID: "d", Addr: follower + ":8890"}, Refused, "spctl cluster remove node-" + follower},
-			"one name for all":        {JoinRequest{ID: "d", Addr: leader + ":8890"}, Refused, "each node needs its own"},
-			"a lost log":              {JoinRequest{ID: "b", Addr: "b:8890", ClusterID: "test"}, Refused, "log is gone"},
-			"one that was removed":    {JoinRequest{ID: "d", Addr: "d:8890", ClusterID: "test", LastIndex: 9}, Removed, "empty its data directory"},
-			"a taken name":            {JoinRequest{ID: "d", Addr: "d:8890", Name: "taken"}, Refused, "name is taken"},
-			"a member that asks":      {JoinRequest{ID: "b", Addr: "b:8890", ClusterID: "test", LastIndex: 3}, Admitted, ""},
+			"another cluster": {JoinRequest{ID: "d", Addr: "d:8890", ClusterID: "other"}, Refused,
+				"belongs to cluster other"},
+			"a copy of a directory": {JoinRequest{ID: "b", Addr: "d:8890", ClusterID: "test", LastIndex: 9}, Refused,
+				"a copy of that node's"},
+			"a lost directory": {JoinRequest{ID: "d", Addr: follower + ":8890"}, Refused,
+				"spctl cluster remove node-" + follower},
+			"one name for all": {JoinRequest{ID: "d", Addr: leader + ":8890"}, Refused,
+				"each node needs its own"},
+			"a lost log": {JoinRequest{ID: "b", Addr: "b:8890", ClusterID: "test"}, Refused,
+				"log is gone"},
+			"one that was removed": {JoinRequest{ID: "d", Addr: "d:8890", ClusterID: "test", LastIndex: 9}, Removed,
+				"empty its data directory"},
+			"a taken name": {JoinRequest{ID: "d", Addr: "d:8890", Name: "taken"}, Refused, "name is taken"},
+			"a member that asks": {JoinRequest{ID: "b", Addr: "b:8890", ClusterID: "test", LastIndex: 3},
+				Admitted, ""},
 			"a new one, the last try": {JoinRequest{ID: "z", Addr: "z:8890", Name: "z"}, Admitted, ""},
 		}
 		for name, tt := range tests {
@@ -214,7 +224,8 @@ func TestAdmitRejectsWithReason(t *testing.T) {
 			t.Fatalf("%d members after refusals", n)
 		}
 		last := tests["a new one, the last try"]
-		if resp, err := tc.nodes[leader].admit(ctxCanceledAfter(time.Second), last.req); err != nil || resp.Outcome != Admitted {
+		if resp, err := tc.nodes[leader].admit(ctxCanceledAfter(time.Second), last.req); err != nil ||
+			resp.Outcome != Admitted {
 			t.Fatalf("%+v, %v", resp, err)
 		}
 		// The new node never starts, so it is never promoted, and the cluster keeps working without it.
@@ -279,7 +290,8 @@ func TestRejoinAfterAllOtherMembersReplaced(t *testing.T) {
 		tc.crash("c")
 		tc.mustJoin(joined, "d", "a")
 		tc.mustJoin(joined, "e", "a")
-		for len(tc.nodes["e"].Members()) < 5 || slices.ContainsFunc(tc.nodes["e"].Members(), func(m Member) bool { return !m.Voter }) {
+		for len(tc.nodes["e"].Members()) < 5 ||
+			slices.ContainsFunc(tc.nodes["e"].Members(), func(m Member) bool { return !m.Voter }) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		for range 2 {
@@ -301,7 +313,8 @@ func TestRejoinAfterAllOtherMembersReplaced(t *testing.T) {
 		if c.fsm.count("between") > 0 {
 			t.Fatal("c has heard of it without asking: the test shows nothing")
 		}
-		if resp, err := c.RequestJoin(ctxCanceledAfter(5*time.Second), "d:8890"); err != nil || resp.Outcome != Admitted {
+		if resp, err := c.RequestJoin(ctxCanceledAfter(5*time.Second), "d:8890"); err != nil ||
+			resp.Outcome != Admitted {
 			t.Fatalf("%+v, %v", resp, err)
 		}
 		tc.waitForConvergence()
@@ -317,7 +330,9 @@ func TestMembershipHintIgnoresStaleResponses(t *testing.T) {
 		defer tc.stopAll()
 		tc.mustPropose(leader, "x")
 		n := tc.nodes[leader]
-		stale := Verdict{Outcome: Admitted, ClusterID: "test", Members: []string{"z"}, Term: n.lastLogTerm() - 1, Index: 1000}
+		stale := Verdict{
+			Outcome: Admitted, ClusterID: "test", Members: []string{"z"}, Term: n.lastLogTerm() - 1, Index: 1000,
+		}
 		current := stale
 		current.Term++
 		otherCluster := current
@@ -393,7 +408,9 @@ func TestSingleNodeUpdatesItsAddress(t *testing.T) {
 func TestOutdatedDetectsOlderCopy(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		knownIndex := map[string]uint64{"a": 1, "b": 1 << 20}
-		tc, _ := startThreeNodes(t, func(_ string, cfg *Config) { cfg.LogOf = func(id string) uint64 { return knownIndex[id] } })
+		tc, _ := startThreeNodes(t, func(_ string, cfg *Config) {
+			cfg.LogOf = func(id string) uint64 { return knownIndex[id] }
+		})
 		defer tc.stopAll()
 		outdated := func(id string) string {
 			reason, _ := tc.nodes[id].Outdated(ctxCanceledAfter(time.Second))

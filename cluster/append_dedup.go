@@ -51,7 +51,8 @@ func (d *appendDeduper) recordResult(id raft.ServerID, args *raft.AppendEntriesR
 func (d *appendDeduper) mustSendNow(id raft.ServerID, args *raft.AppendEntriesRequest) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.transferring() || len(args.Entries) > 0 || args.LeaderCommitIndex < args.PrevLogEntry || d.acked[id] != positionAfter(args)
+	return d.transferring() || len(args.Entries) > 0 || args.LeaderCommitIndex < args.PrevLogEntry ||
+		d.acked[id] != positionAfter(args)
 }
 
 // waitForEntries waits up to maxDedupDelay for entries that the follower does not have yet, and adds them to args. It

@@ -39,7 +39,8 @@ func TestIdleLeaderReplicatesPromptly(t *testing.T) {
 				}
 			}
 			if applyTime := time.Since(start); commitTime > 5*time.Millisecond || applyTime > 3*commitTimeout {
-				t.Errorf("an entry after a pause was committed after %s and applied by all after %s", commitTime, applyTime)
+				t.Errorf("an entry after a pause was committed after %s and applied by all after %s",
+					commitTime, applyTime)
 			}
 		}
 	})

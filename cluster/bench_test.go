@@ -45,7 +45,8 @@ func BenchmarkPropose(b *testing.B) {
 	for _, callers := range []int{1, 16, 256} {
 		for _, method := range methods {
 			b.Run(fmt.Sprintf("%s/callers=%d", method.name, callers), func(b *testing.B) {
-				node, _, err := openDiskNode(b, b.TempDir(), func(c *Config) { c.FSM = &noopFSM{}; c.Timings = Timings{} })
+				node, _, err := openDiskNode(b, b.TempDir(),
+					func(c *Config) { c.FSM = &noopFSM{}; c.Timings = Timings{} })
 				if err != nil {
 					b.Fatal(err)
 				}
@@ -103,13 +104,22 @@ func BenchmarkCall(b *testing.B) {
 						return
 					}
 					if _, err := readPreface(conn); err == nil {
-						serveLink(ctx, conn, time.Minute, func(context.Context, *frame) ([]byte, error) { return nil, nil })
+						serveLink(ctx, conn, time.Minute,
+							func(context.Context, *frame) ([]byte, error) { return nil, nil })
 					}
 					conn.Close()
 				})
 				var dialer net.Dialer
-				p := &nodePort{selfID: "b", timings: Timings{}.withDefaults(), conns: map[*trackedConn]bool{}, closed: make(chan struct{}), listener: listener,
-					dial: func(ctx context.Context, addr string) (net.Conn, error) { return dialer.DialContext(ctx, "tcp", addr) }}
+				p := &nodePort{
+					selfID:   "b",
+					timings:  Timings{}.withDefaults(),
+					conns:    map[*trackedConn]bool{},
+					closed:   make(chan struct{}),
+					listener: listener,
+					dial: func(ctx context.Context, addr string) (net.Conn, error) {
+						return dialer.DialContext(ctx, "tcp", addr)
+					},
+				}
 				defer p.close()
 				l := newLink(Member{ID: "a", Addr: listener.Addr().String()}, p)
 				group.Go(func() { l.run(ctx) })

@@ -32,7 +32,9 @@ func WithLeaderWait(ctx context.Context, maxWait time.Duration) context.Context 
 //
 // encode returns the payload for req, and is called only if the request is sent to another node. The result is the
 // value that the Handler returned, which is a []byte if it comes from another node.
-func (n *Node) Call(ctx context.Context, prio Priority, kind byte, req any, encode func() ([]byte, error)) (any, error) {
+func (n *Node) Call(
+	ctx context.Context, prio Priority, kind byte, req any, encode func() ([]byte, error),
+) (any, error) {
 	if prio >= numPriorities {
 		return nil, fmt.Errorf("call: unknown priority %d", prio)
 	}
@@ -118,7 +120,9 @@ func asNotLeader(err error) error {
 
 // callLeader makes one attempt to send f to the leader. If this node is the leader, it calls handleLocally, or handles
 // f itself if that is nil. Otherwise it calls encode, unless that is nil, to fill in a missing payload.
-func (n *Node) callLeader(ctx context.Context, f *frame, encode func() ([]byte, error), handleLocally func(context.Context) error) ([]byte, error) {
+func (n *Node) callLeader(
+	ctx context.Context, f *frame, encode func() ([]byte, error), handleLocally func(context.Context) error,
+) ([]byte, error) {
 	addr, id := n.raft.LeaderWithID()
 	switch {
 	case id == raft.ServerID(n.cfg.ID) && handleLocally != nil:
@@ -148,7 +152,8 @@ func (n *Node) handleFrame(ctx context.Context, f *frame) ([]byte, error) {
 		committed, err := n.proposeBarrier(ctx)
 		return binary.BigEndian.AppendUint64(nil, committed.index), err
 	case frameLogPosition:
-		return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, n.raft.CurrentTerm()), n.raft.LastIndex()), nil
+		return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, n.raft.CurrentTerm()),
+			n.raft.LastIndex()), nil
 	case framePeerCall:
 		if n.cfg.PeerHandler == nil {
 			return nil, &handlerError{Text: fmt.Sprintf("no handler for questions of kind %d", f.kind)}

@@ -119,7 +119,8 @@ func TestCallEncodesOnlyRemoteRequests(t *testing.T) {
 		for _, id := range tc.ids {
 			encoded := 0
 			payload := func() ([]byte, error) { encoded++; return []byte("hello"), nil }
-			resp, err := tc.nodes[id].Node.Call(ctxCanceledAfter(5*time.Second), Normal, kindEcho, []byte("itself"), payload)
+			resp, err := tc.nodes[id].Node.Call(ctxCanceledAfter(5*time.Second), Normal, kindEcho,
+				[]byte("itself"), payload)
 			text, isLeader := leader+" hello", id == leader
 			if isLeader {
 				text = leader + " itself"
@@ -128,7 +129,8 @@ func TestCallEncodesOnlyRemoteRequests(t *testing.T) {
 				t.Errorf("from %s: %q, encoded %d times, %v", id, got, encoded, err)
 			}
 			oversized := func() ([]byte, error) { return make([]byte, MaxPayload+1), nil }
-			_, err = tc.nodes[id].Node.Call(ctxCanceledAfter(5*time.Second), Normal, kindEcho, []byte("itself"), oversized)
+			_, err = tc.nodes[id].Node.Call(ctxCanceledAfter(5*time.Second), Normal, kindEcho,
+				[]byte("itself"), oversized)
 			if id != leader && !errors.Is(err, ErrTooLarge) {
 				t.Errorf("from %s: too much is %v", id, err)
 			}
@@ -150,7 +152,8 @@ func TestAskReachesGivenNode(t *testing.T) {
 			if _, err := tc.nodes[from].Ask(ctxCanceledAfter(5*time.Second), "nobody", Low, kindEcho, nil); err == nil {
 				t.Errorf("%s got an answer of nobody", from)
 			}
-			_, err := tc.nodes[from].Ask(ctxCanceledAfter(5*time.Second), from, Low, kindEcho, make([]byte, MaxPayload+1))
+			_, err := tc.nodes[from].Ask(ctxCanceledAfter(5*time.Second), from, Low, kindEcho,
+				make([]byte, MaxPayload+1))
 			if !errors.Is(err, ErrTooLarge) {
 				t.Errorf("%s asked too much: %v", from, err)
 			}
@@ -174,13 +177,16 @@ func TestCallErrorsMatchLocallyAndRemotely(t *testing.T) {
 			if _, err := n.Call(ctxCanceledAfter(time.Second), Normal, kindUnknown, nil); !errors.Is(err, ErrUnknown) {
 				t.Errorf("%s: %v, want ErrUnknown", id, err)
 			}
-			if _, err := n.Call(ctxCanceledAfter(time.Second), Normal, kindNotLeader, nil); !errors.Is(err, ErrNotLeader) || errors.Is(err, ErrUnknown) {
+			if _, err := n.Call(ctxCanceledAfter(time.Second), Normal, kindNotLeader,
+				nil); !errors.Is(err, ErrNotLeader) || errors.Is(err, ErrUnknown) {
 				t.Errorf("%s: %v, want ErrNotLeader", id, err)
 			}
-			if _, err := n.Call(ctxCanceledAfter(time.Second), Normal, kindTooLarge, nil); !errors.Is(err, ErrTooLarge) {
+			if _, err := n.Call(ctxCanceledAfter(time.Second), Normal, kindTooLarge, nil); !errors.Is(err,
+				ErrTooLarge) {
 				t.Errorf("%s: %v, want ErrTooLarge", id, err)
 			}
-			if _, err := n.Call(ctxCanceledAfter(time.Second), Normal, kindFail, nil); err == nil || !strings.Contains(err.Error(), "no such thing") {
+			if _, err := n.Call(ctxCanceledAfter(time.Second), Normal, kindFail, nil); err == nil ||
+				!strings.Contains(err.Error(), "no such thing") {
 				t.Errorf("%s: %v, want the handler's words", id, err)
 			}
 			_, err := n.Call(ctxCanceledAfter(time.Second), Normal, kindEcho, make([]byte, MaxPayload+1))
@@ -222,7 +228,8 @@ func TestCallOutcomesUnderLeaderChange(t *testing.T) {
 		for i := range outcomes {
 			group.Go(func() {
 				time.Sleep(time.Duration(i) * 5 * time.Millisecond)
-				_, outcomes[i] = tc.nodes[from].Call(ctxCanceledAfter(3*time.Second), Normal, kindPropose, []byte(testLine(i)))
+				_, outcomes[i] = tc.nodes[from].Call(ctxCanceledAfter(3*time.Second), Normal, kindPropose,
+					[]byte(testLine(i)))
 			})
 		}
 		time.Sleep(500 * time.Millisecond)
@@ -270,7 +277,8 @@ func TestCallIsNotResentOnReconnect(t *testing.T) {
 		for i := range outcomes {
 			group.Go(func() {
 				time.Sleep(time.Duration(i) * 5 * time.Millisecond)
-				_, outcomes[i] = tc.nodes[from].Call(ctxCanceledAfter(3*time.Second), Normal, kindPropose, []byte(testLine(i)))
+				_, outcomes[i] = tc.nodes[from].Call(ctxCanceledAfter(3*time.Second), Normal, kindPropose,
+					[]byte(testLine(i)))
 			})
 		}
 		for range 40 {
@@ -294,7 +302,8 @@ func TestCallIsNotResentOnReconnect(t *testing.T) {
 			}
 		}
 		if acked < 100 || unknowns == 0 || handlers[leader].started.Load() > int64(len(outcomes)) {
-			t.Errorf("%d answered, %d unknown, %d handled of %d", acked, unknowns, handlers[leader].started.Load(), len(outcomes))
+			t.Errorf("%d answered, %d unknown, %d handled of %d",
+				acked, unknowns, handlers[leader].started.Load(), len(outcomes))
 		}
 	})
 }
@@ -334,7 +343,8 @@ func TestCallCancellationReachesHandler(t *testing.T) {
 		defer tc.stopAll()
 		for _, id := range []string{leader, tc.anyFollower(leader)} {
 			before := handlers[leader].finished.Load()
-			if _, err := tc.nodes[id].Call(ctxCanceledAfter(time.Second), Normal, kindWait, nil); !errors.Is(err, ErrUnknown) {
+			if _, err := tc.nodes[id].Call(ctxCanceledAfter(time.Second), Normal, kindWait, nil); !errors.Is(err,
+				ErrUnknown) {
 				t.Errorf("from %s: %v, want ErrUnknown: the handler had begun", id, err)
 			}
 			synctest.Wait()
@@ -361,7 +371,8 @@ func TestWithLeaderWaitDoesNotLimitHandler(t *testing.T) {
 		start := time.Now()
 		_, callErr := tc.nodes[id].Call(ctx, Normal, kindEcho, nil)
 		_, barrierErr := tc.nodes[id].Barrier(ctx)
-		if !errors.Is(callErr, ErrNotLeader) || !errors.Is(barrierErr, ErrNotLeader) || time.Since(start) > 3*time.Second {
+		if !errors.Is(callErr, ErrNotLeader) || !errors.Is(barrierErr, ErrNotLeader) ||
+			time.Since(start) > 3*time.Second {
 			t.Errorf("without a leader: %v, %v after %v", callErr, barrierErr, time.Since(start))
 		}
 	})

@@ -36,7 +36,9 @@ type checksumStore struct {
 }
 
 func newChecksumStore(log raft.LogStore, stable raft.StableStore, onFailure func(error)) *checksumStore {
-	return &checksumStore{log: log, stable: stable, onFailure: onFailure, cache: newLogCache(maxCacheBytes), appended: newNotifier()}
+	return &checksumStore{
+		log: log, stable: stable, onFailure: onFailure, cache: newLogCache(maxCacheBytes), appended: newNotifier(),
+	}
 }
 
 // err returns the store's first failure, or nil if it has not failed.
@@ -165,7 +167,8 @@ func (s *checksumStore) DeleteRange(first, last uint64) error {
 // addChecksum returns a copy of log with its checksum appended to the extensions.
 func addChecksum(log *raft.Log) *raft.Log {
 	out := *log
-	out.Extensions = binary.BigEndian.AppendUint32(log.Extensions[:len(log.Extensions):len(log.Extensions)], entryChecksum(log))
+	out.Extensions = binary.BigEndian.AppendUint32(log.Extensions[:len(log.Extensions):len(log.Extensions)],
+		entryChecksum(log))
 	return &out
 }
 
@@ -290,7 +293,8 @@ func (s *checksumStore) verifyTerm(last uint64) error {
 	}
 	term, err := s.GetUint64([]byte(keyTerm))
 	if isNotFound(err) || (err == nil && term < log.Term) {
-		return s.fail("check the term", fmt.Errorf("the stored term is %d, the log's is %d: it is damaged", term, log.Term))
+		return s.fail("check the term",
+			fmt.Errorf("the stored term is %d, the log's is %d: it is damaged", term, log.Term))
 	}
 	return err
 }

@@ -22,8 +22,12 @@ func TestChecksumStoreMatchesPlainLog(t *testing.T) {
 			"append": func(t *rapid.T) {
 				var logs []*raft.Log
 				for range rapid.IntRange(1, 5).Draw(t, "entries") {
-					logs = append(logs, &raft.Log{Index: next, Term: 1, Data: rapid.SliceOfN(rapid.Byte(), 1, 300).Draw(t, "data"),
-						Extensions: rapid.SampledFrom([][]byte{nil, []byte("ext")}).Draw(t, "ext")})
+					logs = append(logs, &raft.Log{
+						Index:      next,
+						Term:       1,
+						Data:       rapid.SliceOfN(rapid.Byte(), 1, 300).Draw(t, "data"),
+						Extensions: rapid.SampledFrom([][]byte{nil, []byte("ext")}).Draw(t, "ext"),
+					})
 					next++
 				}
 				mustSucceed(t, plain.StoreLogs(logs))
@@ -55,7 +59,8 @@ func TestChecksumStoreMatchesPlainLog(t *testing.T) {
 				for index := uint64(0); index <= next; index++ {
 					var want, got raft.Log
 					wantErr, gotErr := plain.GetLog(index, &want), s.readLog(index, &got)
-					if !errors.Is(gotErr, wantErr) || !bytes.Equal(got.Data, want.Data) || !bytes.Equal(got.Extensions, want.Extensions) {
+					if !errors.Is(gotErr, wantErr) || !bytes.Equal(got.Data, want.Data) ||
+						!bytes.Equal(got.Extensions, want.Extensions) {
 						t.Fatalf("entry %d: %+v, %v, want %+v, %v", index, got, gotErr, want, wantErr)
 					}
 				}
@@ -137,7 +142,9 @@ func TestChecksumStoreStableValues(t *testing.T) {
 
 func TestChecksumStoreFailsOnPanic(t *testing.T) {
 	var reportedErr error
-	s := newChecksumStore(&faultyLog{LogStore: raft.NewInmemStore(), onStore: func([]*raft.Log) error { panic("page 7 already freed") }},
+	s := newChecksumStore(&faultyLog{
+		LogStore: raft.NewInmemStore(), onStore: func([]*raft.Log) error { panic("page 7 already freed") },
+	},
 		raft.NewInmemStore(), func(err error) { reportedErr = err })
 	if err := s.StoreLog(&raft.Log{Index: 1}); !errors.Is(err, ErrStore) || !errors.Is(reportedErr, ErrStore) {
 		t.Fatalf("StoreLog: %v, reported: %v", err, reportedErr)

@@ -122,7 +122,8 @@ func checkBoltFile(path string) error {
 		meta := page[metaHeaderSize:]
 		hash := fnv.New64a()
 		hash.Write(meta[:metaChecksumOffset])
-		if binary.NativeEndian.Uint32(meta) != boltMagic || hash.Sum64() != binary.NativeEndian.Uint64(meta[metaChecksumOffset:]) {
+		if binary.NativeEndian.Uint32(meta) != boltMagic ||
+			hash.Sum64() != binary.NativeEndian.Uint64(meta[metaChecksumOffset:]) {
 			continue
 		}
 		if txid := binary.NativeEndian.Uint64(meta[48:]); !found || txid > newestTxID {
@@ -132,7 +133,8 @@ func checkBoltFile(path string) error {
 	}
 	switch {
 	case !found:
-		return fmt.Errorf("no valid meta page in %d bytes: the file is cut short, damaged or not a Raft log", info.Size())
+		return fmt.Errorf("no valid meta page in %d bytes: the file is cut short, damaged or not a Raft log",
+			info.Size())
 	case info.Size() < minSize:
 		return fmt.Errorf("the file is cut short: %d bytes of at least %d", info.Size(), minSize)
 	}

@@ -90,7 +90,9 @@ func readLines(t testing.TB, dir string, configure func(*Config)) []string {
 func withShortLog(cfg *Config) { cfg.Timings.TrailingLogs = 1 }
 
 func TestRestartFromDisk(t *testing.T) {
-	for name, snapshots := range map[string][]int{"log alone": nil, "snapshot and log": {20, 40}, "snapshot at the end": {50}} {
+	for name, snapshots := range map[string][]int{
+		"log alone": nil, "snapshot and log": {20, 40}, "snapshot at the end": {50},
+	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			populateDir(t, dir, 50, withShortLog, snapshots...)

@@ -36,7 +36,9 @@ func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *Ve
 		}
 	case responded && (!atKnownAddr.Silent || req.Addr != configuredAddr):
 		resp.Outcome = Copied
-		resp.Reason = fmt.Sprintf("%s at %s runs with the same data directory: one of the two is a copy. Stop it, and empty its directory", n.displayName(req.ID), resp.At)
+		resp.Reason = fmt.Sprintf(
+			"%s at %s runs with the same data directory: one of the two is a copy. Stop it, and empty its directory",
+			n.displayName(req.ID), resp.At)
 	case !reachedAtNewAddr:
 		resp.Reason = fmt.Sprintf("%s does not reach it at %s", n.cfg.Name, req.Addr)
 	case req.Settle:

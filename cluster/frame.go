@@ -70,7 +70,9 @@ func readFrame(r *bufio.Reader) (*frame, error) {
 	if _, err := io.ReadFull(r, header[4:]); err != nil {
 		return nil, unexpectedEOF(err)
 	}
-	f := &frame{typ: frameType(header[4]), prio: Priority(header[5]), kind: header[6], id: binary.BigEndian.Uint64(header[7:])}
+	f := &frame{
+		typ: frameType(header[4]), prio: Priority(header[5]), kind: header[6], id: binary.BigEndian.Uint64(header[7:]),
+	}
 	if f.typ == 0 || f.typ > frameJoin || f.prio >= numPriorities {
 		return nil, fmt.Errorf("%w: type %d, priority %d", errMalformedFrame, f.typ, f.prio)
 	}

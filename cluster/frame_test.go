@@ -24,7 +24,8 @@ func TestFrameRoundTrip(t *testing.T) {
 		if err != nil {
 			t.Fatalf("frame %d: %v", i, err)
 		}
-		if got.typ != want.typ || got.prio != want.prio || got.kind != want.kind || got.id != want.id || !bytes.Equal(got.payload, want.payload) {
+		if got.typ != want.typ || got.prio != want.prio || got.kind != want.kind || got.id != want.id ||
+			!bytes.Equal(got.payload, want.payload) {
 			t.Fatalf("frame %d = %+v", i, got)
 		}
 	}
@@ -91,7 +92,8 @@ func FuzzDecodeResponse(f *testing.F) {
 	f.Add([]byte{statusOK})
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if body, err := decodeResponse(data); err == nil && (len(data) == 0 || data[0] != statusOK || !bytes.Equal(body, data[1:])) {
+		if body, err := decodeResponse(data); err == nil &&
+			(len(data) == 0 || data[0] != statusOK || !bytes.Equal(body, data[1:])) {
 			t.Fatalf("%x was taken for the answer %x", data, body)
 		}
 	})

@@ -222,7 +222,9 @@ func (tc *testCluster) start(id string) *testNode {
 		tc.t.Fatalf("open %s: %v", id, err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	n := &testNode{Node: node, fsm: cfg.FSM.(*testFSM), memory: tc.nodes[id].memory, done: make(chan struct{}), cancel: cancel}
+	n := &testNode{
+		Node: node, fsm: cfg.FSM.(*testFSM), memory: tc.nodes[id].memory, done: make(chan struct{}), cancel: cancel,
+	}
 	tc.setNode(id, n)
 	go func() {
 		defer close(n.done)

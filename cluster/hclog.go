@@ -35,7 +35,11 @@ type logLimiter struct {
 }
 
 func newRaftLogger(out *slog.Logger) *raftLogger {
-	return &raftLogger{Logger: hclog.NewNullLogger(), out: out, limiter: &logLimiter{lastLogged: map[string]time.Time{}, suppressed: map[string]int{}}}
+	return &raftLogger{
+		Logger:  hclog.NewNullLogger(),
+		out:     out,
+		limiter: &logLimiter{lastLogged: map[string]time.Time{}, suppressed: map[string]int{}},
+	}
 }
 
 // allow reports whether msg may be logged now. If so, it also returns how many times msg was suppressed since it was

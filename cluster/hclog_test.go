@@ -11,12 +11,15 @@ import (
 )
 
 func newBufferLogger(out *bytes.Buffer, level slog.Level) hclog.Logger {
-	return newRaftLogger(slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: level, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
-		if a.Key == slog.TimeKey {
-			return slog.Attr{}
-		}
-		return a
-	}})))
+	return newRaftLogger(slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{
+		Level: level,
+		ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+			if a.Key == slog.TimeKey {
+				return slog.Attr{}
+			}
+			return a
+		},
+	})))
 }
 
 func TestRaftLoggerLowersLevelsAndConvertsArgs(t *testing.T) {

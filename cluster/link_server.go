@@ -28,7 +28,13 @@ type linkServer struct {
 // serveLink handles requests from conn until the connection breaks or ctx ends, and then waits for the running
 // handlers.
 func serveLink(ctx context.Context, conn net.Conn, idleTimeout time.Duration, handler frameHandler) error {
-	s := &linkServer{conn: conn, queue: newSendQueue(), handler: handler, idleTimeout: idleTimeout, cancels: map[uint64]context.CancelFunc{}}
+	s := &linkServer{
+		conn:        conn,
+		queue:       newSendQueue(),
+		handler:     handler,
+		idleTimeout: idleTimeout,
+		cancels:     map[uint64]context.CancelFunc{},
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	var group sync.WaitGroup
@@ -71,7 +77,8 @@ func (s *linkServer) registerRequest(ctx context.Context, f *frame) (context.Con
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, duplicate := s.cancels[f.id]; duplicate || s.openRequests[f.prio] >= maxOpenRequests[f.prio] {
-		return nil, fmt.Errorf("%w: %d requests of priority %d are open, id %d", errMalformedFrame, s.openRequests[f.prio], f.prio, f.id)
+		return nil, fmt.Errorf("%w: %d requests of priority %d are open, id %d",
+			errMalformedFrame, s.openRequests[f.prio], f.prio, f.id)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	s.cancels[f.id] = cancel

@@ -69,7 +69,9 @@ func (n *Node) Pace() LinkStats {
 	n.transport.roundTrips.mu.Unlock()
 	n.elections.mu.Lock()
 	defer n.elections.mu.Unlock()
-	n.elections.times = slices.DeleteFunc(n.elections.times, func(at time.Time) bool { return time.Since(at) > electionHistoryWindow })
+	n.elections.times = slices.DeleteFunc(n.elections.times, func(at time.Time) bool {
+		return time.Since(at) > electionHistoryWindow
+	})
 	stats.Elections = len(n.elections.times)
 	return stats
 }

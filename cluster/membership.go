@@ -106,7 +106,9 @@ func (c *Config) staticConfiguration() (raft.Configuration, error) {
 				errs = append(errs, fmt.Errorf("peer %s at %s: this node advertises %s", p.ID, p.Addr, c.Advertise))
 			}
 		}
-		conf.Servers = append(conf.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(p.ID), Address: raft.ServerAddress(p.Addr)})
+		conf.Servers = append(conf.Servers, raft.Server{
+			Suffrage: raft.Voter, ID: raft.ServerID(p.ID), Address: raft.ServerAddress(p.Addr),
+		})
 	}
 	if !hasSelf {
 		errs = append(errs, fmt.Errorf("node %s is not among the peers", c.ID))
@@ -127,7 +129,8 @@ func (n *Node) warnIfPeersDiffer(given raft.Configuration) {
 		same = same && slices.Contains(active.Servers, s)
 	}
 	if !same {
-		n.log.Warn("the given peers differ from those in the data directory, which stay active", "peers", fmt.Sprint(active.Servers))
+		n.log.Warn("the given peers differ from those in the data directory, which stay active",
+			"peers", fmt.Sprint(active.Servers))
 	}
 }
 
@@ -164,11 +167,23 @@ func (n *Node) Status() Status {
 	addr, leader := n.raft.LeaderWithID()
 	age, known := n.LeaderContact()
 	return Status{
-		ID: n.cfg.ID, Name: n.cfg.Name, ClusterID: n.cfg.ClusterID,
-		State: raftStateNames[n.raft.State()], Serving: n.leading.Load() != nil, Term: n.raft.CurrentTerm(),
-		LeaderID: string(leader), LeaderAddr: string(addr),
-		LastIndex: n.raft.LastIndex(), CommitIndex: n.raft.CommitIndex(), AppliedIndex: n.fsmAdapter.appliedIndex(),
-		ContactAge: age, ContactKnown: known, Members: n.Members(), Silent: n.addrState.silentReason(), AsOf: n.fsmAdapter.asOfTime(), Err: n.failure(),
+		ID:           n.cfg.ID,
+		Name:         n.cfg.Name,
+		ClusterID:    n.cfg.ClusterID,
+		State:        raftStateNames[n.raft.State()],
+		Serving:      n.leading.Load() != nil,
+		Term:         n.raft.CurrentTerm(),
+		LeaderID:     string(leader),
+		LeaderAddr:   string(addr),
+		LastIndex:    n.raft.LastIndex(),
+		CommitIndex:  n.raft.CommitIndex(),
+		AppliedIndex: n.fsmAdapter.appliedIndex(),
+		ContactAge:   age,
+		ContactKnown: known,
+		Members:      n.Members(),
+		Silent:       n.addrState.silentReason(),
+		AsOf:         n.fsmAdapter.asOfTime(),
+		Err:          n.failure(),
 	}
 }
 

@@ -51,7 +51,8 @@ func (n *Node) HoldMembers(ctx context.Context, f func(members []Member) error) 
 // wrapMembershipErr converts Raft's error for a failed membership change. It returns ErrNotLeader if the change was
 // certainly not appended, and ErrUnknown otherwise.
 func (n *Node) wrapMembershipErr(err error) error {
-	if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrEnqueueTimeout) {
+	if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipTransferInProgress) ||
+		errors.Is(err, raft.ErrEnqueueTimeout) {
 		return n.notLeaderErr()
 	}
 	return wrapUnknown(fmt.Errorf("change members: %w", err))
@@ -227,7 +228,9 @@ func (n *Node) checkRemoval(ctx context.Context, id string, force bool) error {
 	members := n.Members()
 	remaining := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.ID == id })
 	if len(remaining) == len(members) {
-		return &RefusedError{Reason: fmt.Sprintf("there is no member %s", n.displayName(id)), Hint: "see: spctl cluster members"}
+		return &RefusedError{
+			Reason: fmt.Sprintf("there is no member %s", n.displayName(id)), Hint: "see: spctl cluster members",
+		}
 	}
 	alive := n.Alive(ctx)
 	before := CanLose(members, alive)
@@ -240,13 +243,21 @@ func (n *Node) checkRemoval(ctx context.Context, id string, force bool) error {
 	}
 	switch {
 	case voters == 0:
-		return &RefusedError{Reason: fmt.Sprintf("%s is the last voter", n.displayName(id)), Hint: "stop it and delete its data directory to end the cluster"}
+		return &RefusedError{
+			Reason: fmt.Sprintf("%s is the last voter", n.displayName(id)),
+			Hint:   "stop it and delete its data directory to end the cluster",
+		}
 	case after < 0:
-		return &RefusedError{Reason: fmt.Sprintf("removing %s leaves %d voters of which fewer than a majority answer", n.displayName(id), voters),
-			Hint: "bring the nodes that are down back first, or remove them first"}
+		return &RefusedError{
+			Reason: fmt.Sprintf("removing %s leaves %d voters of which fewer than a majority answer",
+				n.displayName(id), voters),
+			Hint: "bring the nodes that are down back first, or remove them first",
+		}
 	case after == 0 && before > 0 && !force:
-		return &RefusedError{Reason: fmt.Sprintf("removing %s leaves %d voters (no node may fail)", n.displayName(id), voters),
-			Hint: "add a node first, or use --force"}
+		return &RefusedError{
+			Reason: fmt.Sprintf("removing %s leaves %d voters (no node may fail)", n.displayName(id), voters),
+			Hint:   "add a node first, or use --force",
+		}
 	}
 	return nil
 }

@@ -38,16 +38,28 @@ func newMetrics(contact *contactTracker) *metrics {
 		})
 	return &metrics{
 		registry: registry,
-		entries:  factory.NewCounterVec(opts("entries_total", "Log entries proposed here, by outcome."), []string{"outcome"}),
+		entries: factory.NewCounterVec(opts("entries_total", "Log entries proposed here, by outcome."),
+			[]string{"outcome"}),
 		commands: factory.NewCounter(opts("commands_total", "Commands committed that were proposed here.")),
-		bytes:    factory.NewCounter(opts("entry_bytes_total", "Bytes of the entries committed that were proposed here.")),
-		commitLatency: factory.NewHistogram(prometheus.HistogramOpts{Name: "saltpeter_cluster_commit_seconds",
-			Help: "From an entry's proposal to its application.", Buckets: prometheus.ExponentialBuckets(0.0005, 2, 14)}),
-		leading:       factory.NewGauge(prometheus.GaugeOpts{Name: "saltpeter_cluster_leading", Help: "1 while the leader's work runs here."}),
-		calls:         factory.NewCounterVec(opts("calls_total", "Requests to the leader sent from here, by outcome."), []string{"outcome"}),
-		conns:         factory.NewGauge(prometheus.GaugeOpts{Name: "saltpeter_cluster_connections", Help: "Accepted connections on the node port."}),
-		rejectedConns: factory.NewCounterVec(opts("refused_connections_total", "Connections refused on the node port, by reason."), []string{"reason"}),
-		snapshots:     factory.NewCounterVec(opts("snapshots_total", "Snapshots taken because of the log's size, by outcome."), []string{"outcome"}),
+		bytes: factory.NewCounter(
+			opts("entry_bytes_total", "Bytes of the entries committed that were proposed here.")),
+		commitLatency: factory.NewHistogram(prometheus.HistogramOpts{
+			Name:    "saltpeter_cluster_commit_seconds",
+			Help:    "From an entry's proposal to its application.",
+			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 14),
+		}),
+		leading: factory.NewGauge(prometheus.GaugeOpts{
+			Name: "saltpeter_cluster_leading", Help: "1 while the leader's work runs here.",
+		}),
+		calls: factory.NewCounterVec(opts("calls_total", "Requests to the leader sent from here, by outcome."),
+			[]string{"outcome"}),
+		conns: factory.NewGauge(prometheus.GaugeOpts{
+			Name: "saltpeter_cluster_connections", Help: "Accepted connections on the node port.",
+		}),
+		rejectedConns: factory.NewCounterVec(
+			opts("refused_connections_total", "Connections refused on the node port, by reason."), []string{"reason"}),
+		snapshots: factory.NewCounterVec(
+			opts("snapshots_total", "Snapshots taken because of the log's size, by outcome."), []string{"outcome"}),
 	}
 }
 

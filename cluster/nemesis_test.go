@@ -219,7 +219,8 @@ func (h *history) verify(t *testing.T, lines []string) {
 	for _, violation := range h.violations {
 		t.Error(violation)
 	}
-	t.Logf("%d acked, %d unknown (%d of them committed), %d refused, %d terms", len(h.acked), len(h.unknown), committedUnknown, len(h.rejected), len(h.leaders))
+	t.Logf("%d acked, %d unknown (%d of them committed), %d refused, %d terms",
+		len(h.acked), len(h.unknown), committedUnknown, len(h.rejected), len(h.leaders))
 	if len(h.acked) < 100 || len(h.leaders) < 2 {
 		t.Errorf("the run met too little")
 	}

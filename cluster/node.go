@@ -179,8 +179,15 @@ func (n *Node) openPort(raftLog *raftLogger) {
 		}
 	}
 	n.links = &linkPool{port: n.port, spawn: n.spawn, links: map[string]*link{}}
-	gate := &sendGate{isLeaderOf: n.isLeaderOf, changed: n.leaderChange.changed, closing: n.closing, down: map[raft.ServerID]chan struct{}{}}
-	deduper := &appendDeduper{store: n.store, gate: gate, transferring: n.transferring.Load, acked: map[raft.ServerID]followerPosition{}}
+	gate := &sendGate{
+		isLeaderOf: n.isLeaderOf,
+		changed:    n.leaderChange.changed,
+		closing:    n.closing,
+		down:       map[raft.ServerID]chan struct{}{},
+	}
+	deduper := &appendDeduper{
+		store: n.store, gate: gate, transferring: n.transferring.Load, acked: map[raft.ServerID]followerPosition{},
+	}
 	networkTransport := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream:  raftStreamLayer{n.port},
 		MaxPool: maxIdleConnsPerPeer,

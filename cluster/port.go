@@ -133,7 +133,8 @@ func (p *nodePort) run(ctx context.Context) error {
 		}
 		if !trySend(handshakeSlots) {
 			<-connSlots
-			p.reject(conn, "too_many", fmt.Errorf("%w: more than %d handshakes at a time", errConnRejected, cap(handshakeSlots)))
+			p.reject(conn, "too_many",
+				fmt.Errorf("%w: more than %d handshakes at a time", errConnRejected, cap(handshakeSlots)))
 			continue
 		}
 		group.Go(func() { p.handleConn(ctx, conn, func() { <-connSlots }, func() { <-handshakeSlots }) })
@@ -188,7 +189,9 @@ func (p *nodePort) handleConn(ctx context.Context, raw net.Conn, release, releas
 }
 
 // serverHandshake authenticates an accepted connection and reads its preface, within the handshake timeout.
-func (p *nodePort) serverHandshake(ctx context.Context, tracked *trackedConn) (conn net.Conn, kind byte, peer string, err error) {
+func (p *nodePort) serverHandshake(
+	ctx context.Context, tracked *trackedConn,
+) (conn net.Conn, kind byte, peer string, err error) {
 	if err := tracked.SetDeadline(time.Now().Add(p.timings.Handshake)); err != nil {
 		return nil, 0, "", err
 	}
@@ -263,7 +266,9 @@ func (p *nodePort) connect(ctx context.Context, kind byte, wantID, addr string) 
 	return conn, nil
 }
 
-func (p *nodePort) clientHandshake(ctx context.Context, tracked *trackedConn, kind byte, wantID string) (net.Conn, error) {
+func (p *nodePort) clientHandshake(
+	ctx context.Context, tracked *trackedConn, kind byte, wantID string,
+) (net.Conn, error) {
 	if err := tracked.SetDeadline(time.Now().Add(p.timings.Handshake)); err != nil {
 		return nil, err
 	}

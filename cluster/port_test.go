@@ -41,11 +41,12 @@ func TestPortAcceptsOnlyMembers(t *testing.T) {
 		"a member":                  {"b", func(p preface) preface { return p }, true},
 		"a member that knows no id": {"b", func(p preface) preface { p.to = ""; return p }, true},
 		"no member":                 {"x", func(p preface) preface { p.from = "x"; return p }, false},
-		"no member, for Raft":       {"x", func(p preface) preface { p.from, p.kind = "x", connKindRaft; return p }, false},
-		"another's id":              {"c", func(p preface) preface { return p }, false},
-		"another cluster":           {"b", func(p preface) preface { p.cluster = "other"; return p }, false},
-		"another node meant":        {"b", func(p preface) preface { p.to = "c"; return p }, false},
-		"another protocol":          {"b", func(p preface) preface { p.kind = 'G'; return p }, false},
+		"no member, for Raft": {"x", func(p preface) preface { p.from, p.kind = "x", connKindRaft; return p },
+			false},
+		"another's id":       {"c", func(p preface) preface { return p }, false},
+		"another cluster":    {"b", func(p preface) preface { p.cluster = "other"; return p }, false},
+		"another node meant": {"b", func(p preface) preface { p.to = "c"; return p }, false},
+		"another protocol":   {"b", func(p preface) preface { p.kind = 'G'; return p }, false},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -216,7 +217,8 @@ func TestPrefaceRoundTrip(t *testing.T) {
 			t.Errorf("%+v came back as %+v, %v", hello, got, err)
 		}
 	}
-	if _, err := readPreface(bytes.NewReader([]byte{'R', prefaceVersion + 1, 0, 0, 0})); !errors.Is(err, errConnRejected) {
+	if _, err := readPreface(bytes.NewReader([]byte{'R', prefaceVersion + 1, 0, 0, 0})); !errors.Is(err,
+		errConnRejected) {
 		t.Errorf("unknown version: %v", err)
 	}
 }

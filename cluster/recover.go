@@ -115,7 +115,9 @@ func (r *recovery) inspect(id string) (info Lost, self raft.Server, err error) {
 		}
 	}
 	for _, s := range conf.Servers {
-		m := Member{ID: string(s.ID), Addr: string(s.Address), Voter: s.Suffrage == raft.Voter, Self: string(s.ID) == id}
+		m := Member{
+			ID: string(s.ID), Addr: string(s.Address), Voter: s.Suffrage == raft.Voter, Self: string(s.ID) == id,
+		}
 		info.Members = append(info.Members, m)
 		if m.Self {
 			self = s
@@ -141,6 +143,8 @@ func (r *recovery) makeSoleVoter(info Lost, self raft.Server) error {
 		if err := r.store.SetUint64([]byte(keyTerm), term); err != nil {
 			return err
 		}
-		return r.store.StoreLog(&raft.Log{Index: info.LastIndex + 1, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf)})
+		return r.store.StoreLog(&raft.Log{
+			Index: info.LastIndex + 1, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf),
+		})
 	})
 }

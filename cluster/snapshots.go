@@ -86,7 +86,8 @@ func (u *usableSnapshots) verify() error {
 	if u.first <= 1 && (u.newest == "" || u.last > 0) { // the log is complete without a snapshot
 		return nil
 	}
-	damaged = append(damaged, fmt.Errorf("the log begins at entry %d and no snapshot in the data directory reaches it", u.first))
+	damaged = append(damaged,
+		fmt.Errorf("the log begins at entry %d and no snapshot in the data directory reaches it", u.first))
 	return fmt.Errorf("%w: %w", ErrStore, errors.Join(damaged...))
 }
 

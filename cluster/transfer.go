@@ -69,7 +69,9 @@ func (n *Node) findSuccessor(ctx context.Context, id string) (Member, error) {
 	defer cancel()
 	last := n.raft.LastIndex()
 	voters := slices.DeleteFunc(n.otherVoters(), func(m Member) bool { return id != "" && m.ID != id })
-	successor, found := firstAccepted(ctx, voters, func(ctx context.Context, m Member) (Member, bool) { return m, n.waitForCatchUp(ctx, m, last) })
+	successor, found := firstAccepted(ctx, voters, func(ctx context.Context, m Member) (Member, bool) {
+		return m, n.waitForCatchUp(ctx, m, last)
+	})
 	if !found {
 		return Member{}, ErrNoSuccessor
 	}

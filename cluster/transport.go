@@ -29,7 +29,9 @@ type transport struct {
 
 // RequestVote implements raft.Transport. It fails until another node has connected to this one by its ID, because this
 // process could be a copy of the real member (see address_change.go).
-func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+func (t *transport) RequestVote(
+	id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
+) error {
 	if !t.addrState.reached.Load() {
 		return errNotReached
 	}
@@ -37,7 +39,9 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 }
 
 // AppendEntries implements raft.Transport.
-func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *transport) AppendEntries(
+	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	if isHeartbeat(args) {
 		return t.sendHeartbeat(id, target, args, resp)
 	}
@@ -51,7 +55,9 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	return err
 }
 
-func (t *transport) sendHeartbeat(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *transport) sendHeartbeat(
+	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	sentAt := time.Now()
 	if err := t.NetworkTransport.AppendEntries(id, target, args, resp); err != nil {
 		t.deduper.recordResult(id, args, false)
@@ -67,14 +73,18 @@ func (t *transport) sendHeartbeat(id raft.ServerID, target raft.ServerAddress, a
 
 // isHeartbeat reports whether args is a heartbeat, using the same test as Raft's NetworkTransport.
 func isHeartbeat(args *raft.AppendEntriesRequest) bool {
-	return args.Term != 0 && args.PrevLogEntry == 0 && args.PrevLogTerm == 0 && len(args.Entries) == 0 && args.LeaderCommitIndex == 0
+	return args.Term != 0 && args.PrevLogEntry == 0 && args.PrevLogTerm == 0 && len(args.Entries) == 0 &&
+		args.LeaderCommitIndex == 0
 }
 
 // InstallSnapshot implements raft.Transport.
 func (t *transport) InstallSnapshot(
-	id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
+	id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse,
+	data io.Reader,
 ) error {
-	return t.gate.send(id, args.Term, func() error { return t.NetworkTransport.InstallSnapshot(id, target, args, resp, data) })
+	return t.gate.send(id, args.Term, func() error {
+		return t.NetworkTransport.InstallSnapshot(id, target, args, resp, data)
+	})
 }
 
 // sendGate blocks the leader's requests to a follower after a send has failed, until a heartbeat reaches that follower

@@ -32,7 +32,9 @@ const (
 
 func (a About) truncated() About {
 	clip := func(s string, n int) string { return s[:min(len(s), n)] }
-	return About{clip(a.Name, maxNameLen), clip(a.Node, maxNodeLen), clip(a.Version, maxVersionLen), clip(a.Files, maxFilesLen)}
+	return About{
+		clip(a.Name, maxNameLen), clip(a.Node, maxNodeLen), clip(a.Version, maxVersionLen), clip(a.Files, maxFilesLen),
+	}
 }
 
 func (a About) encode() []byte {
@@ -42,7 +44,9 @@ func (a About) encode() []byte {
 
 var decoder = func() cbor.DecMode {
 	// The options are constant and valid, so this can't fail.
-	mode, _ := cbor.DecOptions{MaxMapPairs: 16, MaxArrayElements: 16, MaxNestedLevels: 4, UTF8: cbor.UTF8DecodeInvalid}.DecMode()
+	mode, _ := cbor.DecOptions{
+		MaxMapPairs: 16, MaxArrayElements: 16, MaxNestedLevels: 4, UTF8: cbor.UTF8DecodeInvalid,
+	}.DecMode()
 	return mode
 }()
 

@@ -119,7 +119,9 @@ func Open(cfg Config) (*Gossip, error) {
 	return g, nil
 }
 
-func (g *Gossip) memberlistConfig(host string, trans *limitedTransport, logger *log.Logger) (*memberlist.Config, error) {
+func (g *Gossip) memberlistConfig(
+	host string, trans *limitedTransport, logger *log.Logger,
+) (*memberlist.Config, error) {
 	conf := memberlist.DefaultLANConfig()
 	conf.Name = g.cfg.ID
 	conf.Label = g.cfg.Cluster

@@ -61,9 +61,19 @@ func (tc *testCluster) start(id, host string, configure func(*Config)) (g *Gossi
 
 func (tc *testCluster) open(id, host string, configure func(*Config)) *Gossip {
 	tc.t.Helper()
-	cfg := Config{ID: id, Cluster: "c-1", Keys: [][]byte{keyA}, Listen: fmt.Sprintf("%s:%d", host, tc.port), Advertise: host + ":8890", Lookup: net.DefaultResolver.LookupHost,
-		About:   func() About { return About{Name: "name of " + id, Node: host + ":8890", Version: "1.0", Files: "f"} },
-		Members: tc.memberHosts, Wall: time.Now}
+	cfg := Config{
+		ID:        id,
+		Cluster:   "c-1",
+		Keys:      [][]byte{keyA},
+		Listen:    fmt.Sprintf("%s:%d", host, tc.port),
+		Advertise: host + ":8890",
+		Lookup:    net.DefaultResolver.LookupHost,
+		About: func() About {
+			return About{Name: "name of " + id, Node: host + ":8890", Version: "1.0", Files: "f"}
+		},
+		Members: tc.memberHosts,
+		Wall:    time.Now,
+	}
 	if configure != nil {
 		configure(&cfg)
 	}
@@ -125,11 +135,15 @@ func TestNodesSeeEachOther(t *testing.T) {
 	t.Parallel()
 	tc := newTestCluster(t, "a", "b", "c")
 	a, _ := tc.start("a", tc.host(1), nil)
-	b, stopB := tc.start("b", tc.host(2), func(c *Config) { c.Wall = func() time.Time { return time.Now().Add(7 * time.Second) } })
+	b, stopB := tc.start("b", tc.host(2), func(c *Config) {
+		c.Wall = func() time.Time { return time.Now().Add(7 * time.Second) }
+	})
 	_, stopC := tc.start("c", tc.host(3), nil)
 	tc.waitForPeer("b is seen with what it says, and its clock", a, "b", func(p *Peer) bool {
-		return isAlive(p) && p.About == About{Name: "name of b", Node: tc.host(2) + ":8890", Version: "1.0", Files: "f"} &&
-			p.Gossip == fmt.Sprintf("%s:%d", tc.host(2), tc.port) && p.AheadKnown && p.Ahead > 6*time.Second && p.Ahead < 8*time.Second
+		return isAlive(p) &&
+			p.About == About{Name: "name of b", Node: tc.host(2) + ":8890", Version: "1.0", Files: "f"} &&
+			p.Gossip == fmt.Sprintf("%s:%d", tc.host(2), tc.port) && p.AheadKnown && p.Ahead > 6*time.Second &&
+			p.Ahead < 8*time.Second
 	})
 	tc.waitForPeer("c", b, "c", isAlive)
 	stopC(true)
@@ -137,7 +151,8 @@ func TestNodesSeeEachOther(t *testing.T) {
 	stopB(false)
 	tc.waitForPeer("b does not answer", a, "b", isGone)
 	tc.start("b", tc.host(4), nil)
-	tc.waitForPeer("b is back under another address", a, "b", func(p *Peer) bool { return isAlive(p) && p.About.Node == tc.host(4)+":8890" })
+	tc.waitForPeer("b is back under another address",
+		a, "b", func(p *Peer) bool { return isAlive(p) && p.About.Node == tc.host(4)+":8890" })
 }
 
 func TestAboutChangesPropagate(t *testing.T) {

@@ -32,11 +32,18 @@ type limitedTransport struct {
 
 // newLimitedTransport opens the port and accepts connections until Shutdown is called.
 func newLimitedTransport(host string, port int, logger *log.Logger) (*limitedTransport, error) {
-	inner, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{BindAddrs: []string{host}, BindPort: port, Logger: logger})
+	inner, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{
+		BindAddrs: []string{host}, BindPort: port, Logger: logger,
+	})
 	if err != nil {
 		return nil, err
 	}
-	t := &limitedTransport{NetTransport: inner, streams: make(chan net.Conn), slots: make(chan struct{}, maxStreams), done: make(chan struct{})}
+	t := &limitedTransport{
+		NetTransport: inner,
+		streams:      make(chan net.Conn),
+		slots:        make(chan struct{}, maxStreams),
+		done:         make(chan struct{}),
+	}
 	t.group.Go(t.acceptLoop)
 	return t, nil
 }

@@ -89,7 +89,9 @@ func Parse(text []byte) ([]Key, error) {
 		}
 		k, ok := parseKey(string(line))
 		if !ok {
-			return nil, fmt.Errorf("%w: line %d, of %d characters, is no key (allowed: %d hex digits, or %d bytes in base64)", ErrKeyFile, lineNum, len(line), hex.EncodedLen(Size), Size)
+			return nil, fmt.Errorf(
+				"%w: line %d, of %d characters, is no key (allowed: %d hex digits, or %d bytes in base64)",
+				ErrKeyFile, lineNum, len(line), hex.EncodedLen(Size), Size)
 		}
 		keys = append(keys, k)
 	}
@@ -150,7 +152,9 @@ func Load(path string) (*Keyring, error) {
 	}
 	// Change the mode only after parsing succeeded, because path could have named an unrelated file.
 	if err := os.Chmod(path, 0o600); err != nil {
-		return nil, fmt.Errorf("load keys: %w: %s has mode %04o (allowed: 0600, or 0640 for a group of its own), and this node can't change it: %w",
+		return nil, fmt.Errorf(
+			"load keys: %w: %s has mode %04o (allowed: 0600, or 0640 for a group of its own), "+
+				"and this node can't change it: %w",
 			ErrExposed, path, info.Mode().Perm(), err)
 	}
 	keyring.Exposed = true

@@ -49,7 +49,8 @@ func TestDerivedValuesMatchGolden(t *testing.T) {
 
 func TestAuthoritiesAreDeterministic(t *testing.T) {
 	a, b := mustKeyring(t, testKey(1)), mustKeyring(t, testKey(1))
-	if !bytes.Equal(a.sets[0].nodeCA.cert.Raw, b.sets[0].nodeCA.cert.Raw) || !bytes.Equal(a.sets[0].gatewayCA.cert.Raw, b.sets[0].gatewayCA.cert.Raw) {
+	if !bytes.Equal(a.sets[0].nodeCA.cert.Raw, b.sets[0].nodeCA.cert.Raw) ||
+		!bytes.Equal(a.sets[0].gatewayCA.cert.Raw, b.sets[0].gatewayCA.cert.Raw) {
 		t.Fatal("one key gave two certificates")
 	}
 	if a.sets[0].nodeCA.spkiHash() == a.sets[0].gatewayCA.spkiHash() {
@@ -156,7 +157,8 @@ func TestParseAcceptsBase64(t *testing.T) {
 	want := testKey(0xfb) // its base64 encoding contains + and /
 	for _, text := range []string{
 		want.Hex(), strings.ToUpper(want.Hex()),
-		base64.StdEncoding.EncodeToString(want[:]), base64.RawStdEncoding.EncodeToString(want[:]), base64.RawURLEncoding.EncodeToString(want[:]),
+		base64.StdEncoding.EncodeToString(want[:]), base64.RawStdEncoding.EncodeToString(want[:]),
+		base64.RawURLEncoding.EncodeToString(want[:]),
 	} {
 		if got, err := Parse([]byte(text + "\n")); err != nil || len(got) != 1 || got[0] != want {
 			t.Errorf("%s: %v, %v", text, got, err)

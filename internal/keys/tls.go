@@ -126,7 +126,9 @@ func (n *NodeTLS) certForServerName(serverName string) *tls.Certificate {
 // certificate for this node's newest key.
 func (n *NodeTLS) certForCAs(subjects [][]byte) *tls.Certificate {
 	for i, ks := range n.keyring.sets {
-		if slices.ContainsFunc(subjects, func(s []byte) bool { return string(s) == string(ks.nodeCA.cert.RawSubject) }) {
+		if slices.ContainsFunc(subjects, func(s []byte) bool {
+			return string(s) == string(ks.nodeCA.cert.RawSubject)
+		}) {
 			return &n.certs[i]
 		}
 	}

@@ -12,7 +12,9 @@ import (
 )
 
 // runHandshake runs a TLS handshake, and returns the connection state and error of both sides.
-func runHandshake(t testing.TB, server, client *tls.Config) (serverState, clientState tls.ConnectionState, serverErr, clientErr error) {
+func runHandshake(
+	t testing.TB, server, client *tls.Config,
+) (serverState, clientState tls.ConnectionState, serverErr, clientErr error) {
 	t.Helper()
 	a, b := bufferedPipe(t)
 	serverConn, clientConn := tls.Server(a, server), tls.Client(b, client)
@@ -95,7 +97,9 @@ func TestNodeHandshakeRejectsInvalidCertificates(t *testing.T) {
 		return cfg
 	}
 	noCert := b.Client("a")
-	noCert.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &tls.Certificate{}, nil }
+	noCert.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		return &tls.Certificate{}, nil
+	}
 	authorityItself := b.Client("a")
 	authorityItself.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 		return &tls.Certificate{Certificate: [][]byte{ks.nodeCA.cert.Raw}, PrivateKey: ks.nodeCA.key}, nil
@@ -139,7 +143,8 @@ func TestNodeHandshakeDuringKeyRotation(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			_, _, serverErr, clientErr := runHandshake(t, mustNodeTLS(t, tt.server, "a").Server(), mustNodeTLS(t, tt.client, "b").Client("a"))
+			_, _, serverErr, clientErr := runHandshake(t, mustNodeTLS(t, tt.server, "a").Server(),
+				mustNodeTLS(t, tt.client, "b").Client("a"))
 			if ok := serverErr == nil && clientErr == nil; ok != tt.ok {
 				t.Fatalf("server: %v, client: %v", serverErr, clientErr)
 			}
@@ -210,7 +215,8 @@ func TestPinnedClientRejectsForgedChains(t *testing.T) {
 		"authority first": forge([][]byte{ca.Raw, ca.Raw}, tls.Certificate{PrivateKey: mine.sets[0].gatewayCA.key}),
 	} {
 		t.Run(name, func(t *testing.T) {
-			if _, _, _, clientErr := runHandshake(t, server, PinnedClientTLS(mine.Pin())); !errors.Is(clientErr, ErrPeer) {
+			if _, _, _, clientErr := runHandshake(t, server, PinnedClientTLS(mine.Pin())); !errors.Is(clientErr,
+				ErrPeer) {
 				t.Fatalf("client: %v, want ErrPeer", clientErr)
 			}
 		})
