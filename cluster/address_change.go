@@ -256,10 +256,8 @@ func (n *Node) checkOwnAddress(ctx context.Context) {
 // unconfirmedReason explains why poll is not enough to confirm this node's new address, or returns "" if it is.
 func (n *Node) unconfirmedReason(poll addressPoll) string {
 	if commitIndex, missing := poll.missingCommit(n.raft.LastIndex()); missing && !n.addrState.forced.Load() {
-		return n.movedMessage(
-			fmt.Sprintf(
-				"entry %d is missing on too many of the nodes that answer: some of their data directories are older "+
-					"copies", commitIndex))
+		return n.movedMessage(fmt.Sprintf("entry %d is missing on too many of the nodes that answer: "+
+			"some of their data directories are older copies", commitIndex))
 	}
 	if poll.approvals() >= poll.requiredApprovals(n.addrState.forced.Load()) {
 		return ""

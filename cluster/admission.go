@@ -242,7 +242,8 @@ func (n *Node) handleJoinQuery(ctx context.Context, req JoinRequest) Verdict {
 		n.checkMemberAddress(ctx, req, &resp)
 	}
 	if outdated && resp.Outcome != Copied {
-		resp.Outcome, resp.Reason = Outdated, fmt.Sprintf("its log ends at entry %d, and %s knows that it had entry %d",
+		resp.Outcome = Outdated
+		resp.Reason = fmt.Sprintf("its log ends at entry %d, and %s knows that it had entry %d",
 			req.LastIndex, n.cfg.Name, knownIndex)
 		resp.At = n.findOriginal(ctx, req)
 	}
@@ -344,16 +345,14 @@ func (n *Node) checkJoinRequest(req JoinRequest) Verdict {
 		return Verdict{Outcome: Refused, Reason: fmt.Sprintf(format, args...)}
 	}
 	if req.ClusterID != "" && req.ClusterID != n.cfg.ClusterID {
-		return reject(
-			"its data directory belongs to cluster %s, this is cluster %s: empty the directory if the node should "+
-				"join this one", req.ClusterID, n.cfg.ClusterID)
+		return reject("its data directory belongs to cluster %s, this is cluster %s: "+
+			"empty the directory if the node should join this one", req.ClusterID, n.cfg.ClusterID)
 	}
 	for _, m := range n.Members() {
 		switch {
 		case m.ID == req.ID && m.Addr == req.Addr && m.Voter && req.LastIndex == 0:
-			return reject(
-				"it is a voter whose log is gone: remove it (%s), empty its data directory and let it join as a new "+
-					"node", n.displayName(m.ID))
+			return reject("it is a voter whose log is gone: "+
+				"remove it (%s), empty its data directory and let it join as a new node", n.displayName(m.ID))
 		case m.ID == req.ID && (m.Addr == req.Addr || n.addressBook.resolve(m.ID, m.Addr) == req.Addr):
 			// The member is at its configured address, or at a confirmed new one.
 			return Verdict{Outcome: Admitted}
@@ -363,18 +362,17 @@ func (n *Node) checkJoinRequest(req JoinRequest) Verdict {
 			resp.NewID = true
 			return resp
 		case m.ID == req.ID:
-			return reject(
-				"node id %s belongs to %s at %s: this data directory is a copy of that node's, "+
-					"or its address has changed; "+
-					"remove the old member first: spctl cluster remove %s", req.ID, n.displayName(m.ID), m.Addr,
-				n.displayName(m.ID))
+			return reject("node id %s belongs to %s at %s: "+
+				"this data directory is a copy of that node's, or its address has changed; "+
+				"remove the old member first: spctl cluster remove %s",
+				req.ID, n.displayName(m.ID), m.Addr, n.displayName(m.ID))
 		case m.Addr == req.Addr && m.Self:
 			return reject("address %s is in use by %s: each node needs its own (--advertise)",
 				req.Addr, n.displayName(m.ID))
 		case m.Addr == req.Addr:
 			return reject("address %s belongs to the member %s under another node id: if its data directory was lost, "+
-				"remove the old member first: spctl cluster remove %s", req.Addr, n.displayName(m.ID),
-				n.displayName(m.ID))
+				"remove the old member first: spctl cluster remove %s",
+				req.Addr, n.displayName(m.ID), n.displayName(m.ID))
 		}
 	}
 	if req.LastIndex > 0 {

@@ -135,8 +135,8 @@ func TestWaitingNodeDoesNotBootstrap(t *testing.T) {
 				t.Errorf("%+v", st)
 			}
 		}
-		if _, err := tc.nodes["b"].Propose(ctxCanceledAfter(time.Second), High, []byte("x")); !errors.Is(err,
-			ErrNotLeader) {
+		_, err = tc.nodes["b"].Propose(ctxCanceledAfter(time.Second), High, []byte("x"))
+		if !errors.Is(err, ErrNotLeader) {
 			t.Errorf("a proposal on a node that waits: %v", err)
 		}
 	})
@@ -159,12 +159,12 @@ func TestJoinDistinguishesWrongKeyFromNoResponse(t *testing.T) {
 		}
 		tc.startAll()
 		tc.waitForLeader()
-		if _, err := tc.nodes["b"].RequestJoin(ctxCanceledAfter(5*time.Second), "a:8890"); !errors.Is(err,
-			keys.ErrPeer) {
+		_, err := tc.nodes["b"].RequestJoin(ctxCanceledAfter(5*time.Second), "a:8890")
+		if !errors.Is(err, keys.ErrPeer) {
 			t.Errorf("another key: %v", err)
 		}
-		if _, err := tc.nodes["b"].RequestJoin(ctxCanceledAfter(5*time.Second), "nobody:8890"); err == nil ||
-			errors.Is(err, keys.ErrPeer) {
+		_, err = tc.nodes["b"].RequestJoin(ctxCanceledAfter(5*time.Second), "nobody:8890")
+		if err == nil || errors.Is(err, keys.ErrPeer) {
 			t.Errorf("nobody there: %v", err)
 		}
 		if n := len(tc.nodes["a"].Members()); n != 1 {
@@ -224,8 +224,8 @@ func TestAdmitRejectsWithReason(t *testing.T) {
 			t.Fatalf("%d members after refusals", n)
 		}
 		last := tests["a new one, the last try"]
-		if resp, err := tc.nodes[leader].admit(ctxCanceledAfter(time.Second), last.req); err != nil ||
-			resp.Outcome != Admitted {
+		resp, err := tc.nodes[leader].admit(ctxCanceledAfter(time.Second), last.req)
+		if err != nil || resp.Outcome != Admitted {
 			t.Fatalf("%+v, %v", resp, err)
 		}
 		// The new node never starts, so it is never promoted, and the cluster keeps working without it.
@@ -313,8 +313,8 @@ func TestRejoinAfterAllOtherMembersReplaced(t *testing.T) {
 		if c.fsm.count("between") > 0 {
 			t.Fatal("c has heard of it without asking: the test shows nothing")
 		}
-		if resp, err := c.RequestJoin(ctxCanceledAfter(5*time.Second), "d:8890"); err != nil ||
-			resp.Outcome != Admitted {
+		resp, err := c.RequestJoin(ctxCanceledAfter(5*time.Second), "d:8890")
+		if err != nil || resp.Outcome != Admitted {
 			t.Fatalf("%+v, %v", resp, err)
 		}
 		tc.waitForConvergence()

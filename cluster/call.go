@@ -152,8 +152,8 @@ func (n *Node) handleFrame(ctx context.Context, f *frame) ([]byte, error) {
 		committed, err := n.proposeBarrier(ctx)
 		return binary.BigEndian.AppendUint64(nil, committed.index), err
 	case frameLogPosition:
-		return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, n.raft.CurrentTerm()),
-			n.raft.LastIndex()), nil
+		payload := binary.BigEndian.AppendUint64(nil, n.raft.CurrentTerm())
+		return binary.BigEndian.AppendUint64(payload, n.raft.LastIndex()), nil
 	case framePeerCall:
 		if n.cfg.PeerHandler == nil {
 			return nil, &handlerError{Text: fmt.Sprintf("no handler for questions of kind %d", f.kind)}

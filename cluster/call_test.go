@@ -177,19 +177,19 @@ func TestCallErrorsMatchLocallyAndRemotely(t *testing.T) {
 			if _, err := n.Call(ctxCanceledAfter(time.Second), Normal, kindUnknown, nil); !errors.Is(err, ErrUnknown) {
 				t.Errorf("%s: %v, want ErrUnknown", id, err)
 			}
-			if _, err := n.Call(ctxCanceledAfter(time.Second), Normal, kindNotLeader,
-				nil); !errors.Is(err, ErrNotLeader) || errors.Is(err, ErrUnknown) {
+			_, err := n.Call(ctxCanceledAfter(time.Second), Normal, kindNotLeader, nil)
+			if !errors.Is(err, ErrNotLeader) || errors.Is(err, ErrUnknown) {
 				t.Errorf("%s: %v, want ErrNotLeader", id, err)
 			}
-			if _, err := n.Call(ctxCanceledAfter(time.Second), Normal, kindTooLarge, nil); !errors.Is(err,
-				ErrTooLarge) {
+			_, err = n.Call(ctxCanceledAfter(time.Second), Normal, kindTooLarge, nil)
+			if !errors.Is(err, ErrTooLarge) {
 				t.Errorf("%s: %v, want ErrTooLarge", id, err)
 			}
-			if _, err := n.Call(ctxCanceledAfter(time.Second), Normal, kindFail, nil); err == nil ||
-				!strings.Contains(err.Error(), "no such thing") {
+			_, err = n.Call(ctxCanceledAfter(time.Second), Normal, kindFail, nil)
+			if err == nil || !strings.Contains(err.Error(), "no such thing") {
 				t.Errorf("%s: %v, want the handler's words", id, err)
 			}
-			_, err := n.Call(ctxCanceledAfter(time.Second), Normal, kindEcho, make([]byte, MaxPayload+1))
+			_, err = n.Call(ctxCanceledAfter(time.Second), Normal, kindEcho, make([]byte, MaxPayload+1))
 			if id != leader && !errors.Is(err, ErrTooLarge) {
 				t.Errorf("%s: %v, want ErrTooLarge", id, err)
 			}
@@ -343,8 +343,8 @@ func TestCallCancellationReachesHandler(t *testing.T) {
 		defer tc.stopAll()
 		for _, id := range []string{leader, tc.anyFollower(leader)} {
 			before := handlers[leader].finished.Load()
-			if _, err := tc.nodes[id].Call(ctxCanceledAfter(time.Second), Normal, kindWait, nil); !errors.Is(err,
-				ErrUnknown) {
+			_, err := tc.nodes[id].Call(ctxCanceledAfter(time.Second), Normal, kindWait, nil)
+			if !errors.Is(err, ErrUnknown) {
 				t.Errorf("from %s: %v, want ErrUnknown: the handler had begun", id, err)
 			}
 			synctest.Wait()

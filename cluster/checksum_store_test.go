@@ -142,10 +142,10 @@ func TestChecksumStoreStableValues(t *testing.T) {
 
 func TestChecksumStoreFailsOnPanic(t *testing.T) {
 	var reportedErr error
-	s := newChecksumStore(&faultyLog{
+	log := &faultyLog{
 		LogStore: raft.NewInmemStore(), onStore: func([]*raft.Log) error { panic("page 7 already freed") },
-	},
-		raft.NewInmemStore(), func(err error) { reportedErr = err })
+	}
+	s := newChecksumStore(log, raft.NewInmemStore(), func(err error) { reportedErr = err })
 	if err := s.StoreLog(&raft.Log{Index: 1}); !errors.Is(err, ErrStore) || !errors.Is(reportedErr, ErrStore) {
 		t.Fatalf("StoreLog: %v, reported: %v", err, reportedErr)
 	}

@@ -92,8 +92,8 @@ func FuzzDecodeResponse(f *testing.F) {
 	f.Add([]byte{statusOK})
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if body, err := decodeResponse(data); err == nil &&
-			(len(data) == 0 || data[0] != statusOK || !bytes.Equal(body, data[1:])) {
+		body, err := decodeResponse(data)
+		if err == nil && (len(data) == 0 || data[0] != statusOK || !bytes.Equal(body, data[1:])) {
 			t.Fatalf("%x was taken for the answer %x", data, body)
 		}
 	})

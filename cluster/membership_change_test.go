@@ -42,16 +42,16 @@ func TestRemoveFollower(t *testing.T) {
 		removed := tc.anyFollower(leader)
 		other := tc.otherIDs(leader)[1]
 		var refusedErr *RefusedError
-		if err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), removed,
-			false); !errors.As(err, &refusedErr) || refusedErr.Hint == "" {
+		err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), removed, false)
+		if !errors.As(err, &refusedErr) || refusedErr.Hint == "" {
 			t.Fatalf("without force: %v", err)
 		}
-		if err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), "nobody", true); !errors.As(err,
-			&refusedErr) {
+		err = tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), "nobody", true)
+		if !errors.As(err, &refusedErr) {
 			t.Fatalf("nobody: %v", err)
 		}
-		if err := tc.nodes[removed].Remove(ctxCanceledAfter(5*time.Second), leader, true); !errors.Is(err,
-			ErrNotLeader) {
+		err = tc.nodes[removed].Remove(ctxCanceledAfter(5*time.Second), leader, true)
+		if !errors.Is(err, ErrNotLeader) {
 			t.Fatalf("on a follower: %v", err)
 		}
 		if err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), removed, true); err != nil {
@@ -70,8 +70,8 @@ func TestRemoveLeaderTransfersFirst(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		tc, leader := startThreeNodes(t, nil)
 		defer tc.stopAll()
-		if err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), leader, true); !errors.Is(err,
-			ErrNotLeader) {
+		err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), leader, true)
+		if !errors.Is(err, ErrNotLeader) {
 			t.Fatalf("%v", err)
 		}
 		next := tc.waitForLeader(leader)
@@ -145,8 +145,8 @@ func TestTransferToLaggingFollower(t *testing.T) {
 		lagging := tc.anyFollower(leader)
 		defer blockWrites(logs[lagging])()
 		tc.mustPropose(leader, "what it lacks")
-		if err := tc.nodes[leader].TransferTo(ctxCanceledAfter(5*time.Second), lagging); !errors.Is(err,
-			ErrNoSuccessor) {
+		err := tc.nodes[leader].TransferTo(ctxCanceledAfter(5*time.Second), lagging)
+		if !errors.Is(err, ErrNoSuccessor) {
 			t.Fatalf("to one that lags behind: %v", err)
 		}
 		tc.mustPropose(leader, "still leads")
@@ -165,8 +165,8 @@ func TestRemoveLeaderWithoutSuccessor(t *testing.T) {
 		}
 		go tc.nodes[leader].Propose(ctxCanceledAfter(time.Second), Normal, []byte("what they lack"))
 		synctest.Wait()
-		if err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), leader, true); !errors.Is(err,
-			ErrNoSuccessor) {
+		err := tc.nodes[leader].Remove(ctxCanceledAfter(5*time.Second), leader, true)
+		if !errors.Is(err, ErrNoSuccessor) {
 			t.Fatalf("remove the leader: %v", err)
 		}
 	})

@@ -41,8 +41,10 @@ func TestPortAcceptsOnlyMembers(t *testing.T) {
 		"a member":                  {"b", func(p preface) preface { return p }, true},
 		"a member that knows no id": {"b", func(p preface) preface { p.to = ""; return p }, true},
 		"no member":                 {"x", func(p preface) preface { p.from = "x"; return p }, false},
-		"no member, for Raft": {"x", func(p preface) preface { p.from, p.kind = "x", connKindRaft; return p },
-			false},
+		"no member, for Raft": {"x", func(p preface) preface {
+			p.from, p.kind = "x", connKindRaft
+			return p
+		}, false},
 		"another's id":       {"c", func(p preface) preface { return p }, false},
 		"another cluster":    {"b", func(p preface) preface { p.cluster = "other"; return p }, false},
 		"another node meant": {"b", func(p preface) preface { p.to = "c"; return p }, false},
@@ -217,8 +219,8 @@ func TestPrefaceRoundTrip(t *testing.T) {
 			t.Errorf("%+v came back as %+v, %v", hello, got, err)
 		}
 	}
-	if _, err := readPreface(bytes.NewReader([]byte{'R', prefaceVersion + 1, 0, 0, 0})); !errors.Is(err,
-		errConnRejected) {
+	_, err := readPreface(bytes.NewReader([]byte{'R', prefaceVersion + 1, 0, 0, 0}))
+	if !errors.Is(err, errConnRejected) {
 		t.Errorf("unknown version: %v", err)
 	}
 }

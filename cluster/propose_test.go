@@ -134,8 +134,8 @@ func TestProposeFullQueueBlocksOnlyItsPriority(t *testing.T) {
 		if queued > maxQueuedBytes {
 			t.Errorf("%d bytes wait, allowed are %d", queued, maxQueuedBytes)
 		}
-		if _, err := n.Propose(ctxCanceledAfter(time.Second), Low, []byte("no capacity")); errors.Is(err, ErrUnknown) ||
-			err == nil {
+		_, err := n.Propose(ctxCanceledAfter(time.Second), Low, []byte("no capacity"))
+		if errors.Is(err, ErrUnknown) || err == nil {
 			t.Errorf("low priority: %v, want a deadline while waiting for capacity", err)
 		}
 		group.Go(func() {

@@ -39,8 +39,8 @@ func TestReplayWithoutLeader(t *testing.T) {
 				if got := alone.fsm.lines(); !slices.Equal(got, want) {
 					t.Errorf("alone: %q", got)
 				}
-				if st := alone.Status(); st.LeaderID != "" || st.AsOf.Before(written.Add(-time.Second)) ||
-					time.Since(st.AsOf) < time.Hour {
+				st := alone.Status()
+				if st.LeaderID != "" || st.AsOf.Before(written.Add(-time.Second)) || time.Since(st.AsOf) < time.Hour {
 					t.Errorf("as of %s, written at %s", st.AsOf, written)
 				}
 				tc.start("a")

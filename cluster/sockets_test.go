@@ -75,8 +75,8 @@ func TestThreeNodesOnDisksAndSockets(t *testing.T) {
 	}
 	leader := commit("first")
 	for _, n := range nodes {
-		if resp, err := n.Call(ctxCanceledAfter(10*time.Second), High, 0, []byte("hello")); err != nil ||
-			string(resp) != "hello" {
+		resp, err := n.Call(ctxCanceledAfter(10*time.Second), High, 0, []byte("hello"))
+		if err != nil || string(resp) != "hello" {
 			t.Errorf("call from %s: %q, %v", n.cfg.ID, resp, err)
 		}
 	}

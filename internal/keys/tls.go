@@ -126,9 +126,8 @@ func (n *NodeTLS) certForServerName(serverName string) *tls.Certificate {
 // certificate for this node's newest key.
 func (n *NodeTLS) certForCAs(subjects [][]byte) *tls.Certificate {
 	for i, ks := range n.keyring.sets {
-		if slices.ContainsFunc(subjects, func(s []byte) bool {
-			return string(s) == string(ks.nodeCA.cert.RawSubject)
-		}) {
+		isOurCA := func(subject []byte) bool { return string(subject) == string(ks.nodeCA.cert.RawSubject) }
+		if slices.ContainsFunc(subjects, isOurCA) {
 			return &n.certs[i]
 		}
 	}

@@ -215,8 +215,8 @@ func TestPinnedClientRejectsForgedChains(t *testing.T) {
 		"authority first": forge([][]byte{ca.Raw, ca.Raw}, tls.Certificate{PrivateKey: mine.sets[0].gatewayCA.key}),
 	} {
 		t.Run(name, func(t *testing.T) {
-			if _, _, _, clientErr := runHandshake(t, server, PinnedClientTLS(mine.Pin())); !errors.Is(clientErr,
-				ErrPeer) {
+			_, _, _, clientErr := runHandshake(t, server, PinnedClientTLS(mine.Pin()))
+			if !errors.Is(clientErr, ErrPeer) {
 				t.Fatalf("client: %v, want ErrPeer", clientErr)
 			}
 		})
