@@ -1,21 +1,27 @@
 package api
 
-// Action is something that a person did.
+// Action is an entry in the activity log: one thing that a user did.
 type Action struct {
-	Time   Time   `json:"time"`
-	Kind   string `json:"kind"`
-	Person string `json:"person"` // empty if that was not recorded; the node's name if its files changed
-	// Verb and Subject make a sentence with Person: "mira" "paused" "backup".
+	Time Time `json:"time"`
+	// Kind is one of the values in [ActionKinds].
+	Kind string `json:"kind"`
+	// Person is the user's name, or empty if it was not recorded. If a change in a node's files activated a
+	// configuration, it is the node's name.
+	Person string `json:"person"`
+	// Verb and Subject form a sentence together with Person, such as "mira" "paused" "backup".
 	Verb    string `json:"verb"`
 	Subject string `json:"subject"`
-	More    int    `json:"more,omitempty"` // other subjects of the same request
-	Note    string `json:"note,omitempty"` // the person's reason, or details
-	Until   Time   `json:"until,omitempty"`
-	Job     string `json:"job,omitempty"`
-	Run     string `json:"run,omitempty"`
+	// More is the number of other subjects that the same request affected.
+	More int `json:"more,omitempty"`
+	// Note is the user's reason, or details about the action.
+	Note string `json:"note,omitempty"`
+	// Until is when the maintenance window or pause ends, or the token expires. It is omitted if there is no such time.
+	Until Time   `json:"until,omitempty"`
+	Job   string `json:"job,omitempty"`
+	Run   string `json:"run,omitempty"`
 }
 
-// The kinds of actions.
+// Values of [Action.Kind].
 const (
 	ActionStart       = "start"
 	ActionKill        = "kill"
@@ -26,18 +32,20 @@ const (
 	ActionConfig      = "config"
 )
 
-// ActionKinds gives the kinds of actions.
+// ActionKinds returns all values of [Action.Kind].
 func ActionKinds() []string {
 	return []string{ActionStart, ActionKill, ActionPause, ActionMaintenance, ActionKnown, ActionToken, ActionConfig}
 }
 
-// Activity is one page of what people did, newest first.
+// Activity is one page of the log of user actions, newest first.
 type Activity struct {
-	Items      []Action `json:"items"`
-	NextCursor string   `json:"next_cursor"` // continues with older actions; empty if there are none
-	// EventsFrom is null if all events since the cluster began were read. Otherwise pauses, maintenance and known failures before this time may be
-	// missing: the state forgets them a day after their end.
+	Items []Action `json:"items"`
+	// NextCursor requests the next page, with older actions. It is empty on the last page.
+	NextCursor string `json:"next_cursor"`
+	// EventsFrom is null if all events since the cluster was created were read. Otherwise, pauses, maintenance windows
+	// and known failures from before this time may be missing, because the replicated state drops them a day after they
+	// end.
 	EventsFrom Time `json:"events_from"`
-	// Before is what NextCursor is made of: actions before this time are not listed.
+	// Before is the value that the server encodes in NextCursor. This page omits actions before this time.
 	Before Time `json:"-"`
 }

@@ -6,103 +6,126 @@ import (
 	"errors"
 )
 
-// The bodies of requests: what the server decodes, package client sends and /api/v1/openapi.json describes. A key that is left out is not set.
+// Request bodies. The server decodes them, package client sends them, and /api/v1/openapi.json describes them. An
+// omitted key counts as not set.
 type (
-	// StartBody starts a run.
+	// StartBody is the request to start a manual run of a job.
 	StartBody struct {
-		Note     string   `json:"note,omitempty"`
-		Machines []string `json:"machines,omitzero"`   // only these; an empty list is refused
-		Parent   string   `json:"parent,omitempty"`    // the run that is repeated
-		FailedOf string   `json:"failed_of,omitempty"` // the run that is repeated on the machines on which it went wrong
-		// Parameters are variables for the command; the job says which there are.
+		Note string `json:"note,omitempty"`
+		// Machines limits the run to these machines. Omit it to run on all of the job's machines. An empty list is
+		// rejected.
+		Machines []string `json:"machines,omitzero"`
+		// Parent is the ID of the run to repeat.
+		Parent string `json:"parent,omitempty"`
+		// FailedOf is the ID of a run to repeat on the machines where it failed or was killed. It can't be combined
+		// with Machines or Parent.
+		FailedOf string `json:"failed_of,omitempty"`
+		// Parameters sets environment variables for the command. The job defines which ones are allowed.
 		Parameters map[string]string `json:"parameters,omitempty"`
 	}
-	// ExecBody runs a single command.
+	// ExecBody is the request to run a single command that belongs to no job, as spctl exec does.
 	ExecBody struct {
-		Command    string            `json:"command"`
-		Targets    []string          `json:"targets"`
+		Command string   `json:"command"`
+		Targets []string `json:"targets"`
+		// TargetType is the Salt target type of Targets. The default is "glob".
 		TargetType string            `json:"target_type,omitempty"`
 		User       string            `json:"user,omitempty"`
 		Cwd        string            `json:"cwd,omitempty"`
 		Env        map[string]string `json:"env,omitempty"`
-		Timeout    Duration          `json:"timeout,omitempty"` // an hour if it is not set
-		AtOnce     int               `json:"at_once,omitempty"` // machines; 0 = all
-		Note       string            `json:"note,omitempty"`
+		Timeout    Duration          `json:"timeout,omitempty"` // default: one hour
+		// AtOnce is the number of machines that run the command at the same time. Zero means all of them.
+		AtOnce int    `json:"at_once,omitempty"`
+		Note   string `json:"note,omitempty"`
 	}
-	// MachinesBody names machines of a run, an empty list is refused.
+	// MachinesBody selects machines of a run. Omitting Machines selects all of them. An empty list is rejected.
 	MachinesBody struct {
 		Machines []string `json:"machines,omitzero"`
 	}
-	// DoctorBody says on which machines to look for faults.
+	// DoctorBody is the request to diagnose problems between the node, Salt and machines.
 	DoctorBody struct {
 		Machines []string `json:"machines,omitempty"`
-		All      bool     `json:"all,omitempty"`   // look at every machine, and tell only what is wrong
-		After    string   `json:"after,omitempty"` // next of the answer before
+		// All checks every machine and reports only problems. It can't be combined with Machines.
+		All bool `json:"all,omitempty"`
+		// After continues a diagnosis of all machines. Pass [Diagnosis.Next] from the previous response.
+		After string `json:"after,omitempty"`
 	}
-	// PauseBody pauses a job; without For and Until until somebody resumes it.
+	// PauseBody is the request to pause a job. If neither For nor Until is set, the job stays paused until a user
+	// resumes it.
 	PauseBody struct {
 		Reason string   `json:"reason,omitempty"`
 		For    Duration `json:"for,omitempty"`
 		Until  Time     `json:"until,omitempty"`
 	}
-	// MaintenanceBody has exactly one of For, Until and Forever. Without From it begins at once.
+	// MaintenanceBody is the request to set a maintenance window. Exactly one of For, Until and Forever must be set.
+	// Without From, the window starts immediately.
 	MaintenanceBody struct {
 		PauseBody
 		From    Time `json:"from,omitempty"`
 		Forever bool `json:"forever,omitempty"`
 	}
-	// ExplainBody asks what a schedule means.
+	// ExplainBody is the request to explain a schedule expression and list its next scheduled times.
 	ExplainBody struct {
-		Expr     string `json:"expr"`
+		Expr string `json:"expr"`
+		// Timezone is an IANA time zone name. The default is UTC.
 		Timezone string `json:"timezone,omitempty"`
+		// DayMatch specifies how the day of the month and the day of the week combine: "and" or "or".
 		DayMatch string `json:"day_match,omitempty"`
-		After    Time   `json:"after,omitempty"`
-		N        int    `json:"n,omitempty"`
+		// After is the time after which scheduled times are listed. The default is now.
+		After Time `json:"after,omitempty"`
+		// N is the number of scheduled times to list, from 1 to 1000. The default is 10.
+		N int `json:"n,omitempty"`
 	}
-	// TargetsBody is an expression that matches machines.
+	// TargetsBody is the request to list the machines that a target expression matches. TargetType defaults to "glob".
 	TargetsBody struct {
 		TargetType string   `json:"target_type,omitempty"`
 		Targets    []string `json:"targets"`
 	}
-	// TokenBody makes a token.
+	// TokenBody is the request to create an API token.
 	TokenBody struct {
-		Name    string   `json:"name"`
-		Role    string   `json:"role"`
+		Name string `json:"name"`
+		// Role is "viewer", "operator" or "admin". A value such as "operator:db,web" limits an operator to the jobs of
+		// those groups.
+		Role string `json:"role"`
+		// Expires is the token's lifetime. If it is omitted, the token never expires.
 		Expires Duration `json:"expires,omitempty"`
 	}
-	// KnownBody says what is known of a failure.
+	// KnownBody is the request to mark a job's failure as known, with an optional remark.
 	KnownBody struct {
 		Remark string `json:"remark,omitempty"`
 	}
-	// PushBody brings configuration files.
+	// PushBody is the request to activate the given configuration files instead of the nodes' own files.
 	PushBody struct {
-		Files  ConfigFiles `json:"files"`
-		From   *uint64     `json:"from,omitempty"` // the revision that they were made from; only a dry run does without
-		DryRun bool        `json:"dry_run,omitempty"`
+		Files ConfigFiles `json:"files"`
+		// From is the revision that the files are based on. Only a dry run may omit it.
+		From   *uint64 `json:"from,omitempty"`
+		DryRun bool    `json:"dry_run,omitempty"`
 	}
-	// BackBody ends what a push began.
+	// BackBody is the request to switch from a pushed configuration back to the nodes' own files.
 	BackBody struct {
-		From   uint64 `json:"from,omitempty"` // the revision that was pushed: if another one is in force, nothing changes
+		// From is the pushed revision to replace. If a different revision is active, nothing changes.
+		From   uint64 `json:"from,omitempty"`
 		DryRun bool   `json:"dry_run,omitempty"`
 	}
-	// ForceBody has something done that would be refused for good reasons.
+	// ForceBody is the request body of operations that have a safety check. Force overrides the check.
 	ForceBody struct {
 		Force bool `json:"force,omitempty"`
 	}
-	// ToBody names a node.
+	// ToBody is the request to transfer leadership to the node To. If To is empty, the most up-to-date member is
+	// chosen.
 	ToBody struct {
 		To string `json:"to,omitempty"`
 	}
 )
 
-// ConfigFiles are files in a body. A key that is misspelt must not make a file empty.
+// ConfigFiles is a list of files in a request body. It rejects unknown JSON keys, so that a misspelled key can't result
+// in an empty file.
 type ConfigFiles []ConfigFile
 
-// UnmarshalJSON takes nothing but ConfigFile's keys.
-func (s *ConfigFiles) UnmarshalJSON(b []byte) error {
+// UnmarshalJSON decodes a list of files and rejects any key that [ConfigFile] does not have.
+func (f *ConfigFiles) UnmarshalJSON(b []byte) error {
 	dec := json.NewDecoder(bytes.NewReader(b))
 	dec.DisallowUnknownFields()
-	if dec.Decode((*[]ConfigFile)(s)) != nil {
+	if dec.Decode((*[]ConfigFile)(f)) != nil {
 		return errors.New("want a list of files, each with name and text (or data, in base64)")
 	}
 	return nil

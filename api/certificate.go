@@ -8,31 +8,38 @@ import (
 	"time"
 )
 
-// Certificate is how the certificate of the API's port is.
+// Certificate is the status of the TLS certificate on the API port.
 type Certificate struct {
-	Until   Time   `json:"until"`           // when it expires; null if none can be used
-	Level   string `json:"level,omitempty"` // "warn" or "fail"; empty is well
+	// Until is when the certificate expires. It is null if there is no usable certificate.
+	Until Time `json:"until"`
+	// Level is "warn" or "fail", or empty if there is no problem.
+	Level   string `json:"level,omitempty"`
 	Problem string `json:"problem,omitempty"`
 }
 
-// CertificateHint says what to do about any problem of a certificate.
+// CertificateHint is the hint that is shown with every certificate problem.
 const CertificateHint = "renew the files that api_tls_cert and api_tls_key name; no restart is needed"
 
 const (
-	endsSoon  = 21 * 24 * time.Hour // people are warned so long before the end
-	shortLife = 60 * 24 * time.Hour // certificates that live for less are renewed by programs
+	// expiryWarningPeriod is how long before a certificate expires users are normally warned.
+	expiryWarningPeriod = 21 * 24 * time.Hour
+	// shortLivedThreshold is the lifetime below which a certificate is assumed to be renewed automatically.
+	shortLivedThreshold = 60 * 24 * time.Hour
 )
 
-// warnsBefore gives how long before a certificate's end people are warned. Programs renew short-lived ones when at least a tenth of the life is left. One that is
-// signed by itself was made by hand, however short its life is.
-func warnsBefore(cert *x509.Certificate) time.Duration {
-	if life := cert.NotAfter.Sub(cert.NotBefore); life < shortLife && !bytes.Equal(cert.RawIssuer, cert.RawSubject) {
-		return life / 10
+// warningPeriodFor returns how long before cert expires users should be warned.
+//
+// Short-lived certificates are renewed automatically while at least a tenth of their lifetime remains, so the warning
+// starts only then. A self-signed certificate is assumed to be renewed manually, however short its lifetime is.
+func warningPeriodFor(cert *x509.Certificate) time.Duration {
+	if lifetime := cert.NotAfter.Sub(cert.NotBefore); lifetime < shortLivedThreshold && !bytes.Equal(cert.RawIssuer, cert.RawSubject) {
+		return lifetime / 10
 	}
-	return endsSoon
+	return expiryWarningPeriod
 }
 
-// Check says how the files are, for who has not started a server with them.
+// Check loads the files and returns the status of their certificate. It is for callers that have not started a server
+// with them.
 func (f TLSFiles) Check(now time.Time) Certificate {
 	pair, err := tls.LoadX509KeyPair(f.Cert, f.Key)
 	if err != nil {
@@ -41,34 +48,35 @@ func (f TLSFiles) Check(now time.Time) Certificate {
 	return CertificateOf(&pair, now)
 }
 
-// CertificateOf says how a certificate is; nil is one that can't be read.
+// CertificateOf returns the status of a certificate at now. A nil pair means that the certificate could not be loaded.
 func CertificateOf(pair *tls.Certificate, now time.Time) Certificate {
 	if pair == nil {
 		return Certificate{Level: LevelFail}
 	}
-	first, whose := firstToEnd(pair)
-	end := first.NotAfter
-	is := Certificate{Until: TimeOf(end)}
+	first, label := firstToExpire(pair)
+	expiry := first.NotAfter
+	status := Certificate{Until: TimeOf(expiry)}
 	switch {
-	case now.After(end):
-		is.Level, is.Problem = LevelFail, fmt.Sprintf("%s expired on %s", whose, shownDay(end))
+	case now.After(expiry):
+		status.Level, status.Problem = LevelFail, fmt.Sprintf("%s expired on %s", label, formatUTC(expiry))
 	case now.Before(pair.Leaf.NotBefore):
-		is.Level, is.Problem = LevelFail, fmt.Sprintf("%s isn't valid before %s", whose, shownDay(pair.Leaf.NotBefore))
-	case end.Sub(now) < warnsBefore(first):
-		is.Level, is.Problem = LevelWarn, fmt.Sprintf("%s expires on %s", whose, shownDay(end))
+		status.Level, status.Problem = LevelFail, fmt.Sprintf("%s isn't valid before %s", label, formatUTC(pair.Leaf.NotBefore))
+	case expiry.Sub(now) < warningPeriodFor(first):
+		status.Level, status.Problem = LevelWarn, fmt.Sprintf("%s expires on %s", label, formatUTC(expiry))
 	}
-	return is
+	return status
 }
 
-func shownDay(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }
+func formatUTC(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }
 
-// firstToEnd gives the certificate whose end is that of the pair for clients: also the one of its issuer has to be valid, if the file has it.
-func firstToEnd(pair *tls.Certificate) (first *x509.Certificate, whose string) {
+// firstToExpire returns the leaf certificate or its issuer, whichever expires first, and a label for it in messages.
+// Clients need both to be valid. The issuer counts only if the chain includes it.
+func firstToExpire(pair *tls.Certificate) (first *x509.Certificate, label string) {
 	var issuer *x509.Certificate
 	for _, raw := range pair.Certificate[1:] {
-		above, err := x509.ParseCertificate(raw)
-		if err == nil && pair.Leaf.CheckSignatureFrom(above) == nil && (issuer == nil || above.NotAfter.After(issuer.NotAfter)) {
-			issuer = above
+		candidate, err := x509.ParseCertificate(raw)
+		if err == nil && pair.Leaf.CheckSignatureFrom(candidate) == nil && (issuer == nil || candidate.NotAfter.After(issuer.NotAfter)) {
+			issuer = candidate
 		}
 	}
 	if issuer != nil && issuer.NotAfter.Before(pair.Leaf.NotAfter) {
@@ -77,8 +85,8 @@ func firstToEnd(pair *tls.Certificate) (first *x509.Certificate, whose string) {
 	return pair.Leaf, "the certificate"
 }
 
-// TLSFiles are the files of the certificate with which the API's port speaks TLS. Without them it speaks plain HTTP.
+// TLSFiles holds the paths of the certificate and key for the API port. Without them, the port serves plain HTTP.
 type TLSFiles struct {
-	Cert string // PEM, with its chain
-	Key  string // PEM
+	Cert string // PEM file with the certificate and its chain
+	Key  string // PEM file with the private key
 }

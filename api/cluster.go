@@ -4,131 +4,150 @@ import (
 	"time"
 )
 
-// When a member counts as healthy.
+// Thresholds for a healthy cluster member.
 const (
-	// HealthyLag is how many entries a member may be behind the leader. Until one that came back has caught up, nothing commits
-	// without the others.
+	// HealthyLag is the number of log entries by which a healthy member may lag behind the leader. Until a returning
+	// member has caught up, commits depend on the other members.
 	HealthyLag = 256
-	// ClockShown is how far its clock may be off the leader's before people are told.
+	// ClockShown is how far a member's clock may differ from the leader's before the difference is reported to users.
 	ClockShown = time.Second
 )
 
-// Cluster is the cluster as the node that answers finds it.
+// Cluster is the status of the cluster, as seen by the responding node.
 type Cluster struct {
-	ID      string          `json:"id"`
-	Leader  string          `json:"leader"` // name; empty if none is known
-	Term    uint64          `json:"term"`
-	Healthy bool            `json:"healthy"`  // there is a leader, and every member answers, votes and has caught up
-	CanLose int             `json:"can_lose"` // voters that may still die before nothing starts any more
+	ID string `json:"id"`
+	// Leader is the leader's name, or empty if no leader is known.
+	Leader string `json:"leader"`
+	Term   uint64 `json:"term"`
+	// Healthy reports whether there is a leader, and every member responds, is a voter and has caught up.
+	Healthy bool `json:"healthy"`
+	// CanLose is the number of additional voters that may fail without stopping jobs from starting.
+	CanLose int             `json:"can_lose"`
 	Voters  int             `json:"voters"`
 	Members []ClusterMember `json:"members"`
-	Forming string          `json:"forming,omitempty"` // why the node that answers is no working member
-	// Faults say what is wrong with the cluster itself as that node sees it: another one starts the same jobs, or its own address is not confirmed.
+	// Forming explains why the responding node is not a working member of a cluster. It is empty if the node is one.
+	Forming string `json:"forming,omitempty"`
+	// Faults lists problems with the cluster itself, as seen by the responding node: another cluster starts the same
+	// jobs, or the node's own address is not confirmed.
 	Faults []string `json:"faults,omitempty"`
-	// ConfigDigest is of the configuration files that are active.
+	// ConfigDigest is the digest of the active configuration files.
 	ConfigDigest string `json:"config_digest,omitempty"`
-	ConfigSource string `json:"config_source,omitempty"` // as in ConfigInfo
-	// LedMillis is for how long the leader has led; null where it does not say.
-	LedMillis *int64     `json:"led_ms"`
-	Schedules *Schedules `json:"schedules"` // null on a node that is no working member
+	// ConfigSource is "pushed" if a user pushed the active configuration, and empty if it came from a node's files.
+	ConfigSource string `json:"config_source,omitempty"`
+	// LedMillis is how long the current leader has been leading, in milliseconds. It is null if the leader did not
+	// report it.
+	LedMillis *int64 `json:"led_ms"`
+	// Schedules is null if the responding node is not a working member of a cluster.
+	Schedules *Schedules `json:"schedules"`
 }
 
-// Schedules is how the cluster's jobs are.
+// Schedules holds cluster-wide statistics about jobs and scheduling.
 type Schedules struct {
-	Jobs    int    `json:"jobs"`
-	Running int    `json:"running"`    // runs that are not finished
-	Missed  uint64 `json:"missed_24h"` // ticks of the last 24 hours that were recorded as missed
-	// Next is the time of the next tick and NextJob one that is due then; null and empty where the leader does not say.
+	Jobs    int `json:"jobs"`
+	Running int `json:"running"` // number of unfinished runs
+	// Missed is the number of scheduled starts in the last 24 hours that were recorded as missed.
+	Missed uint64 `json:"missed_24h"`
+	// Next is the next scheduled time of any job, and NextJob is a job that is due then. They are null and empty if the
+	// leader did not report them.
 	Next    *Time  `json:"next"`
 	NextJob string `json:"next_job,omitempty"`
-	// LagMillis is how long after its tick a run was claimed, at the 99th percentile of the leader's newest 1,000; null where
-	// this leader has claimed none.
+	// LagMillis is the delay between a run's scheduled time and its claim, in milliseconds. It is the 99th percentile
+	// of the leader's last 1,000 claims, or null if this leader has not claimed any runs.
 	LagMillis *int64 `json:"lag_p99_ms"`
 }
 
-// ClusterMember is one member with what it says of itself.
+// ClusterMember is a [Member] together with the status that it reports about itself.
 type ClusterMember struct {
 	Member
-	State string `json:"state"` // "leader", "follower", "candidate", "unreachable"
-	Self  bool   `json:"self"`  // the node that answers
-	// Problem is why a member can't be reached that is there: it has another key.
+	State string `json:"state"` // "leader", "follower", "candidate" or "unreachable"
+	Self  bool   `json:"self"`  // true for the responding node
+	// Problem explains why a member that is up can't be reached: it has a different cluster key.
 	Problem string `json:"problem,omitempty"`
-	// Applied is the last entry that it has applied; null where it does not say.
+	// Applied is the index of the last log entry that the member applied, or null if the member did not report it.
 	Applied *uint64 `json:"applied"`
-	// ContactMillis is the age of the last contact, ClockMillis how far its clock is ahead; null where it is not known.
+	// ContactMillis is the time since the member's last contact with the leader, in milliseconds. It is null for the
+	// leader, or if unknown.
 	ContactMillis *int64 `json:"contact_ms"`
-	ClockMillis   *int64 `json:"clock_ms"`
-	Lag           *int64 `json:"lag"` // entries that it has applied less than the leader; null for the leader and where not known
-	// GoneSince is when a node that does not answer was seen to go; null where nobody saw it.
+	// ClockMillis is how far the member's clock is ahead, in milliseconds, or null if unknown.
+	ClockMillis *int64 `json:"clock_ms"`
+	// Lag is the number of log entries that the leader has applied and this member has not. It is null for the leader,
+	// or if unknown.
+	Lag *int64 `json:"lag"`
+	// GoneSince is when an unreachable member was seen to leave. It is null if no node saw it leave.
 	GoneSince Time `json:"gone_since"`
-	// SeenAddress is the node's address as the node gives it in gossip.
+	// SeenAddress is the address that the member advertises through gossip.
 	SeenAddress string `json:"seen_address,omitempty"`
-	// DiskUsed is how much of the file system of its data directory is used, in percent; Wrappers counts the connections of wrappers.
-	// Both are null where the member does not say.
+	// DiskUsed is the usage of the file system that holds the member's data directory, in percent. It is null if the
+	// member did not report it.
 	DiskUsed *int `json:"disk_used"`
+	// Wrappers is the number of wrapper connections to the member, or null if the member did not report it.
 	Wrappers *int `json:"wrappers"`
 }
 
-// Health is what the checks of a cluster found.
+// Health is the result of a cluster's health checks.
 type Health struct {
-	Healthy bool    `json:"healthy"` // no check failed; warnings are well enough
-	Checks  []Check `json:"checks"`  // the worst first
+	Healthy bool    `json:"healthy"` // true if no check failed, even if there are warnings
+	Checks  []Check `json:"checks"`  // most severe first
 }
 
-// The levels of a check.
+// Values of [Check.Level].
 const (
 	LevelOK   = "ok"
 	LevelWarn = "warn"
 	LevelFail = "fail"
 )
 
-// Check is one thing that was looked at.
+// Check is the result of one health check.
 type Check struct {
 	Level string `json:"level"` // "ok", "warn" or "fail"
+	// Check is the name of the check.
 	Check string `json:"check"`
-	Node  string `json:"node,omitempty"` // that it is about; empty = the cluster
-	// Machine is the one that it is about, if it is about one.
+	// Node is the node that the result applies to. It is empty if the result applies to the whole cluster.
+	Node string `json:"node,omitempty"`
+	// Machine is the machine that the result applies to, if any.
 	Machine string `json:"machine,omitempty"`
-	Text    string `json:"text"`           // what was found
-	Hint    string `json:"hint,omitempty"` // what to do
+	Text    string `json:"text"`           // description of the finding
+	Hint    string `json:"hint,omitempty"` // suggested fix
 }
 
-// ClusterBegun tells what a cluster is like that has just begun.
+// ClusterBegun is the response to creating a new cluster.
 type ClusterBegun struct {
 	ID      string `json:"id"`
 	Node    string `json:"node"`
-	Address string `json:"address"` // for the --join of others
+	Address string `json:"address"` // the address that other nodes pass to --join
 }
 
-// Removed tells who is no member any more.
+// Removed is the response to removing a node from the cluster.
 type Removed struct {
 	ID     string `json:"id"`
 	Name   string `json:"name"`
-	Voters int    `json:"voters"` // that are left
+	Voters int    `json:"voters"` // number of remaining voters
 }
 
-// Transferred tells who led and who leads.
+// Transferred is the response to a leadership transfer. From and To name the old and the new leader.
 type Transferred struct {
-	From   string `json:"from"`
-	To     string `json:"to"`
-	Term   uint64 `json:"term"`
-	Millis int64  `json:"ms"` // from the request until the next leader was known
+	From string `json:"from"`
+	To   string `json:"to"`
+	Term uint64 `json:"term"`
+	// Millis is the time from the request until the new leader was known, in milliseconds.
+	Millis int64 `json:"ms"`
 }
 
-// LeaderWait is how long a node looks for a leader before it answers that there is none: an election takes less, and a client
-// waits longer.
+// LeaderWait is how long a node waits for a leader before it responds that there is none. It is longer than an election
+// takes, and shorter than a client's timeout.
 const LeaderWait = 5 * time.Second
 
-// Member is a node of the cluster as another one sees it.
+// Member is a node of the cluster, as seen by another node.
 type Member struct {
 	Name    string `json:"name"`
 	ID      string `json:"id"`
-	Address string `json:"address"` // of the node-to-node port
+	Address string `json:"address"` // address of the node-to-node port
 	Voter   bool   `json:"voter"`
 	Leader  bool   `json:"leader"`
 	Version string `json:"version,omitempty"`
-	// ConfigDigest is of the node's own files.
+	// ConfigDigest is the digest of the member's own configuration files.
 	ConfigDigest string `json:"config_digest,omitempty"`
-	// Seen is what gossip says of another node: "alive", "gone", or nothing. It needs no leader, and nothing is decided on it.
+	// Seen is the member's state according to gossip: "alive", "gone", or empty if unknown. It is available without a
+	// leader, and is only informational.
 	Seen string `json:"seen,omitempty"`
 }

@@ -7,26 +7,32 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// FilesRead is what became of the leader's configuration files when they were read by request.
+// FilesRead is the result of a request that makes the leader read its configuration files.
 type FilesRead struct {
-	Node     string              `json:"node"`     // whose files they are: the leader
-	InForce  bool                `json:"in_force"` // they are; else the problems say why not
+	// Node is the name of the leader, whose files were read.
+	Node string `json:"node"`
+	// InForce reports whether the files are active now. If they are not, Problems explains why.
+	InForce  bool                `json:"in_force"`
 	Problems []saltpeter.Problem `json:"problems"`
-	Here     *OwnFiles           `json:"here,omitempty"` // the answering node's, where they are others than the active ones
-	Digest   string              `json:"digest,omitempty"`
-	// After a push: what these files change, or would change, of what was pushed, and which nodes have others.
+	// Here describes the responding node's own files. It is set only if they differ from the active ones.
+	Here   *OwnFiles `json:"here,omitempty"`
+	Digest string    `json:"digest,omitempty"`
+	// Changes and Others are set when switching back from a pushed configuration. Changes lists how the leader's files
+	// differ from the pushed ones.
 	Changes *ConfigChanges `json:"changes,omitempty"`
-	Others  []string       `json:"others,omitempty"`
+	// Others names the nodes whose files differ from the leader's.
+	Others []string `json:"others,omitempty"`
 }
 
-// OwnFiles are files of a node that are not active.
+// OwnFiles describes a node's configuration files that are not active, and what activating them would change.
 type OwnFiles struct {
-	Node  string `json:"node"`
-	Valid bool   `json:"valid"` // they have no error; else it is not known what they would change
+	Node string `json:"node"`
+	// Valid reports whether the files have no errors. If they have errors, the changes are unknown.
+	Valid bool `json:"valid"`
 	ConfigChanges
 }
 
-// Reloaded is FilesRead with the revision that is active now.
+// Reloaded is the response to a configuration reload: a [FilesRead] and the revision that is active now.
 type Reloaded struct {
 	FilesRead
 	Revision uint64 `json:"revision"`
@@ -34,49 +40,56 @@ type Reloaded struct {
 	Jobs     int    `json:"jobs"`
 }
 
-// Revision is a configuration that is active, or was.
+// Revision is a current or past version of the active configuration.
 type Revision struct {
 	Revision uint64 `json:"revision"`
-	Since    Time   `json:"since"`
-	Node     string `json:"node"` // whose files it was made from; the person's name if it was pushed
-	Pushed   bool   `json:"pushed,omitempty"`
-	Digest   string `json:"digest"` // of those files
-	Jobs     int    `json:"jobs"`
-	Added    int    `json:"added"` // jobs that the revision before didn't have; so for the next two
-	Changed  int    `json:"changed"`
-	Removed  int    `json:"removed"`
-	By       string `json:"by,omitempty"` // the person who had a node's files become active, if one did
+	// Since is when the revision became active.
+	Since Time `json:"since"`
+	// Node is the node whose files the revision came from. If Pushed is set, it is the name of the user who pushed
+	// them.
+	Node   string `json:"node"`
+	Pushed bool   `json:"pushed,omitempty"`
+	Digest string `json:"digest"` // digest of the configuration files
+	Jobs   int    `json:"jobs"`
+	// Added, Changed and Removed count the jobs that differ from the previous revision.
+	Added   int `json:"added"`
+	Changed int `json:"changed"`
+	Removed int `json:"removed"`
+	// By is the user who activated the node's files. It is empty if they became active just because they changed.
+	By string `json:"by,omitempty"`
 }
 
-// ConfigChanges tell what files would change of the active configuration.
+// ConfigChanges lists how a set of files differs from the active configuration.
 type ConfigChanges struct {
-	Added       []string `json:"added"` // names of jobs; so for the next two
+	// Added, Changed and Removed list job names.
+	Added       []string `json:"added"`
 	Changed     []string `json:"changed"`
 	Removed     []string `json:"removed"`
-	Settings    bool     `json:"settings"`           // saltpeter_config
-	Maintenance bool     `json:"maintenance"`        // saltpeter_maintenance
-	LeftOut     int      `json:"left_out,omitempty"` // jobs that are not named, as the answer would be too large
-	// Deletes is what lower limits delete of the stored history, after history_delay.
+	Settings    bool     `json:"settings"`    // true if saltpeter_config differs
+	Maintenance bool     `json:"maintenance"` // true if saltpeter_maintenance differs
+	// LeftOut is the number of jobs omitted from the lists to keep the response small.
+	LeftOut int `json:"left_out,omitempty"`
+	// Deletes estimates how much stored history the lowered limits will delete once history_delay has passed.
 	Deletes Deletion `json:"deletes,omitzero"`
 }
 
-// Empty says that nothing would change.
+// Empty reports whether nothing would change.
 func (c *ConfigChanges) Empty() bool {
 	return len(c.Added)+len(c.Changed)+len(c.Removed) == 0 && !c.Settings && !c.Maintenance
 }
 
-// maxJobsNamed is how many jobs a text names of each kind.
+// maxJobsNamed is the maximum number of added, changed or removed jobs that [ConfigChanges.String] names.
 const maxJobsNamed = 5
 
-// String is for people: "add a, b; change c, saltpeter_config; remove d".
+// String returns a summary for users, such as "add a, b; change c, saltpeter_config; remove d".
 func (c *ConfigChanges) String() string {
 	var parts []string
-	say := func(what string, names []string, more ...string) {
+	addPart := func(verb string, names []string, extra ...string) {
 		if n := len(names); n > maxJobsNamed {
 			names = append(names[:maxJobsNamed:maxJobsNamed], fmt.Sprintf("%d more", n-maxJobsNamed))
 		}
-		if names = append(names[:len(names):len(names)], more...); len(names) > 0 {
-			parts = append(parts, what+" "+strings.Join(names, ", "))
+		if names = append(names[:len(names):len(names)], extra...); len(names) > 0 {
+			parts = append(parts, verb+" "+strings.Join(names, ", "))
 		}
 	}
 	var sections []string
@@ -86,9 +99,9 @@ func (c *ConfigChanges) String() string {
 	if c.Maintenance {
 		sections = append(sections, "saltpeter_maintenance")
 	}
-	say("add", c.Added)
-	say("change", c.Changed, sections...)
-	say("remove", c.Removed)
+	addPart("add", c.Added)
+	addPart("change", c.Changed, sections...)
+	addPart("remove", c.Removed)
 	if c.LeftOut > 0 {
 		parts = append(parts, fmt.Sprintf("and %d more", c.LeftOut))
 	}
@@ -98,53 +111,63 @@ func (c *ConfigChanges) String() string {
 	return strings.Join(parts, "; ")
 }
 
-// ConfigDetail is the active configuration, what is wrong in the answering node's files, and what was active before.
+// ConfigDetail describes the active configuration, the problems in the responding node's files, and recent revisions.
 type ConfigDetail struct {
 	ConfigInfo
-	Texts   []string   `json:"texts"`   // of each problem: the line with what is wrong in it, as spctl config check prints it
+	// Texts has one entry for each of Problems. It shows the problem with the offending line, as spctl config check
+	// prints it.
+	Texts   []string   `json:"texts"`
 	History []Revision `json:"history"` // newest first; at most 20
 }
 
-// ConfigSource is what is in force, and where it came from.
+// ConfigSource describes the active configuration and where it came from.
 type ConfigSource struct {
-	Source   string      `json:"source"`   // "files" of a node, or "pushed" by a person: then the nodes' files wait
-	Revision uint64      `json:"revision"` // 0 = none is in force yet
-	Since    Time        `json:"since"`
-	Actor    string      `json:"actor"` // that node, or that person
-	Digest   string      `json:"digest"`
-	Jobs     int         `json:"jobs"`
-	Nodes    []NodeFiles `json:"nodes"`
+	// Source is "files" if the configuration came from a node's files, or "pushed" if a user pushed it. The nodes'
+	// files don't apply while a pushed configuration is active.
+	Source   string `json:"source"`
+	Revision uint64 `json:"revision"` // 0 if no configuration is active yet
+	Since    Time   `json:"since"`
+	// Actor is the node whose files are active, or the user who pushed the configuration.
+	Actor  string      `json:"actor"`
+	Digest string      `json:"digest"`
+	Jobs   int         `json:"jobs"`
+	Nodes  []NodeFiles `json:"nodes"`
 }
 
-// NodeFiles says whether a node's own files are those that are in force.
+// NodeFiles reports whether a node's own configuration files match the active configuration.
 type NodeFiles struct {
 	Node   string `json:"node"`
 	Leader bool   `json:"leader"`
-	Same   *bool  `json:"same"` // null where the node has not told yet
+	Same   *bool  `json:"same"` // null if the node has not reported its files yet
 }
 
-// ConfigPush is a configuration that a person proposes.
+// ConfigPush is a user's request to activate a set of configuration files.
 type ConfigPush struct {
 	Files  []ConfigFile
-	From   uint64 // the revision that they were made from; 0 = there was none
+	From   uint64 // the revision that the files are based on, or 0 if none was active
 	DryRun bool
 }
 
-// ConfigFile is a file as a node would have it in its configuration directory.
+// ConfigFile is the name and content of one file of a configuration directory.
 type ConfigFile struct {
-	Name string `json:"name"` // "jobs.yaml"
+	Name string `json:"name"` // such as "jobs.yaml"
 	Text string `json:"text,omitempty"`
-	Data []byte `json:"data,omitempty"` // in place of text, in base64: for what is not UTF-8
+	// Data replaces Text for content that is not UTF-8. It is base64-encoded in JSON.
+	Data []byte `json:"data,omitempty"`
 }
 
-// ConfigPushed tells what became of a push, or would.
+// ConfigPushed is the result of a configuration push, or of its dry run.
 type ConfigPushed struct {
-	InForce  bool                `json:"in_force"`
-	Valid    bool                `json:"valid"`    // the files have no errors
-	Revision uint64              `json:"revision"` // that is in force: the one that files were compared with, if they are not
-	Jobs     int                 `json:"jobs"`     // of the files
+	// InForce reports whether the pushed files are active now.
+	InForce bool `json:"in_force"`
+	Valid   bool `json:"valid"` // true if the files have no errors
+	// Revision is the active revision. If the files were not activated, it is the revision that they were compared
+	// with.
+	Revision uint64              `json:"revision"`
+	Jobs     int                 `json:"jobs"` // number of jobs in the files
 	Problems []saltpeter.Problem `json:"problems"`
-	Changes  *ConfigChanges      `json:"changes"` // null where the files have errors
-	// Keys are those whose values change, by the name of the job; those of the settings under saltpeter_config.
+	Changes  *ConfigChanges      `json:"changes"` // null if the files have errors
+	// Keys maps each changed job's name to the keys whose values change. Changed settings are listed under
+	// "saltpeter_config".
 	Keys map[string][]string `json:"keys,omitempty"`
 }

@@ -1,42 +1,57 @@
 package api
 
-// Impact says what a maintenance or pause would keep from starting.
+// Impact is a preview of the starts that a maintenance window or pause would prevent.
 type Impact struct {
-	Jobs     int    `json:"jobs"`   // whose next starts fall into it
-	Starts   int    `json:"starts"` // that would be skipped, or leave the machines out; of one without end, those of a day
-	First    Time   `json:"first"`  // of them
+	// Jobs is the number of jobs that are due during the window.
+	Jobs int `json:"jobs"`
+	// Starts is the number of starts that would be skipped, entirely or on the covered machines. For a window without
+	// an end, it counts one day.
+	Starts int `json:"starts"`
+	// First is the time of the earliest affected start, and FirstJob is its job. They are null and empty if there is
+	// none.
+	First    Time   `json:"first"`
 	FirstJob string `json:"first_job"`
-	Running  int    `json:"running"` // runs that go on; they will finish
+	// Running is the number of covered runs that are in progress. They are allowed to finish.
+	Running int `json:"running"`
 
-	Next         []Next   `json:"next"`               // each job's first start in it, the earliest first; at most 200
-	Machines     []string `json:"machines,omitempty"` // the known machines that it covers; at most 200
+	// Next lists each job's first start during the window, earliest first. It has at most 200 entries.
+	Next []Next `json:"next"`
+	// Machines lists up to 200 of the known machines that the window covers. MachineCount is their total number.
+	Machines     []string `json:"machines,omitempty"`
 	MachineCount int      `json:"machine_count"`
-	Warnings     []string `json:"warnings"` // about names and patterns that match nothing
+	// Warnings has a message for each name or pattern that matches nothing.
+	Warnings []string `json:"warnings"`
 }
 
-// WindowDetail is a maintenance or pause with what it covers.
+// WindowDetail is a maintenance window or pause, with counts of what it affects.
 type WindowDetail struct {
 	Window
-	Jobs        int  `json:"jobs"`
-	Machines    int  `json:"machines"`     // that it names, or the known ones that its pattern matches
-	Skipped     int  `json:"skipped"`      // starts, so far
-	Running     int  `json:"running"`      // runs that go on all the same
-	NextSkipped Time `json:"next_skipped"` // start
+	// Jobs is the number of jobs that the window affects.
+	Jobs int `json:"jobs"`
+	// Machines is the number of machines that the window names, or of known machines that its pattern matches.
+	Machines    int  `json:"machines"`
+	Skipped     int  `json:"skipped"`      // number of starts skipped so far
+	Running     int  `json:"running"`      // number of covered runs that are still in progress
+	NextSkipped Time `json:"next_skipped"` // time of the next start that will be skipped, or null
 }
 
-// Covers is what a maintenance covers, as far as it is known when it is set. A pattern covers what comes later, too.
+// Covers describes what a new maintenance window affects, as far as is known when the window is set. A pattern also
+// covers jobs and machines that are added later.
 type Covers struct {
-	Machines int      `json:"machines"` // known ones
-	Jobs     int      `json:"jobs"`     // whose next starts fall into it
-	Next     []Next   `json:"next"`     // the first of these starts, in order: they will be skipped, or leave the machines out
-	Runs     int      `json:"runs"`     // in progress: they go on
-	RunIDs   []string `json:"run_ids"`  // the first of them
-	// Waiting counts the runs that still wait for a resource or a previous run. They are dropped if their turn comes
-	// during the maintenance, and are not in Runs.
+	Machines int `json:"machines"` // number of known machines that are covered
+	Jobs     int `json:"jobs"`     // number of jobs that are due during the window
+	// Next lists the earliest affected starts, in order. They will be skipped, entirely or on the covered machines.
+	Next []Next `json:"next"`
+	// Runs is the number of covered runs that are in progress. They keep running.
+	Runs int `json:"runs"`
+	// RunIDs lists the first few of the runs that Runs counts.
+	RunIDs []string `json:"run_ids"`
+	// Waiting is the number of covered runs that still wait for a resource or a previous run. They are dropped if their
+	// turn comes during the maintenance window. Runs does not include them.
 	Waiting int `json:"waiting,omitempty"`
 }
 
-// Next is a start that is to come.
+// Next is an upcoming start of a job.
 type Next struct {
 	Job string `json:"job"`
 	At  Time   `json:"at"`

@@ -6,10 +6,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// Deletion is an estimate of the history that a change deletes.
+// Deletion is an estimate of how much history a change deletes.
 type Deletion struct {
 	Runs   int   `json:"runs"`
-	Output int64 `json:"output"` // bytes
+	Output int64 `json:"output"` // in bytes
 }
 
 // String returns a text such as "about 12 runs and 30 MiB of output".

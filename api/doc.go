@@ -1,5 +1,16 @@
-// Package api has the shapes that clients of a node's HTTP API see, with the texts that several programs show alike. It does nothing by
-// itself: package client asks a node, package server is the node's side of it, and package summary fills the shapes.
+// Package api defines the request and response types of a node's HTTP API, and a few messages that the API, the web
+// pages and spctl share.
 //
-// Keys may be added to the JSON of a shape at any time; none is renamed or removed.
+// The main types are [Job], [Run], [Machine], [Event], [Status] and, for errors, [Problem]. Package client sends the
+// requests, package server serves them, and package summary builds the responses. This package starts no goroutines.
+//
+// These conventions apply throughout:
+//
+//   - A [Time] that is zero is encoded as null, and means that the time is unknown or does not apply.
+//   - A field whose name ends in Millis is a duration in milliseconds.
+//   - A string field that refers to a run holds the run's ID.
+//   - The "responding node" is the node that served the request.
+//
+// New JSON keys may be added at any time, but existing keys are never renamed or removed. The type names are also the
+// schema names in /api/v1/openapi.json.
 package api

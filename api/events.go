@@ -1,27 +1,35 @@
 package api
 
-// Event is one event of the change feed in JSON.
+// Event is the JSON form of an event in the change feed. Fields that don't apply to its type are omitted.
 type Event struct {
-	ID      string `json:"id"` // for Last-Event-ID: the cluster's epoch and the number in it
+	// ID consists of the cluster's epoch and the event's number in that epoch. Send it as Last-Event-ID to resume the
+	// stream.
+	ID      string `json:"id"`
 	Type    string `json:"type"`
 	Time    Time   `json:"time"`
 	Job     string `json:"job,omitempty"`
 	Group   string `json:"group,omitempty"`
 	Run     string `json:"run,omitempty"`
 	Machine string `json:"machine,omitempty"`
-	State   string `json:"state,omitempty"` // of the machine or the run
-	Code    *int   `json:"code,omitempty"`  // of machine-result
-	OK      *int   `json:"ok,omitempty"`    // of run-finished: machines that are ok, of those that count
+	State   string `json:"state,omitempty"` // state of the machine or the run
+	Code    *int   `json:"code,omitempty"`  // exit code, in machine-result events
+	// OK and Counted are set in run-finished events. Counted is the number of machines that count toward the run's
+	// result, and OK is how many of them succeeded.
+	OK      *int   `json:"ok,omitempty"`
 	Counted *int   `json:"counted,omitempty"`
 	Actor   string `json:"actor,omitempty"`
-	Again   bool   `json:"again,omitempty"` // a witnessed result replaced a presumed one
-	Text    string `json:"text,omitempty"`
-	Retry   Time   `json:"retry,omitempty"`      // of run-finished: when it is tried again; then another run decides
-	Request string `json:"request_id,omitempty"` // of the request that asked for it
+	// Again reports whether this is a confirmed result that replaces an assumed one.
+	Again bool   `json:"again,omitempty"`
+	Text  string `json:"text,omitempty"`
+	// Retry is set in a run-finished event if the run will be retried, and is the time of the retry. The retry then
+	// decides the final result.
+	Retry Time `json:"retry,omitempty"`
+	// Request is the ID of the API request that caused the event.
+	Request string `json:"request_id,omitempty"`
 }
 
-// EventGap is sent in place of events that are not there any more.
+// EventGap is sent in place of events that are no longer stored.
 type EventGap struct {
-	Since string `json:"since"` // the id that was presented
-	Next  string `json:"next"`  // the id after which the stream goes on
+	Since string `json:"since"` // the event ID that the client sent
+	Next  string `json:"next"`  // the event ID after which the stream resumes
 }

@@ -1,12 +1,14 @@
 package api
 
-// FleetMachine is a machine that the launcher knows, or that took part in a run that is kept.
+// FleetMachine is a machine that is known to the launcher, or that took part in a run in the history.
 type FleetMachine struct {
-	Machine     string `json:"machine"`
-	Heard       Time   `json:"heard"`                 // when its wrapper last said something that was recorded
-	Run         string `json:"run,omitempty"`         // the newest in which it took part
-	State       string `json:"state,omitempty"`       // of it there
-	Host        string `json:"host,omitempty"`        // as its wrapper says
-	Wrapper     string `json:"wrapper,omitempty"`     // the version
-	Maintenance string `json:"maintenance,omitempty"` // what it is under
+	Machine string `json:"machine"`
+	// Heard is the time of the last recorded report from the machine's wrapper, or null if there is none.
+	Heard   Time   `json:"heard"`
+	Run     string `json:"run,omitempty"`     // the machine's most recent run
+	State   string `json:"state,omitempty"`   // the machine's state in Run
+	Host    string `json:"host,omitempty"`    // host name, as reported by the wrapper
+	Wrapper string `json:"wrapper,omitempty"` // the wrapper's version
+	// Maintenance describes the active maintenance window that covers the machine. It is empty if there is none.
+	Maintenance string `json:"maintenance,omitempty"`
 }

@@ -1,54 +1,69 @@
 package api
 
-// RunCounts counts the runs that match a filter, and says how far back the history reaches.
+// RunCounts counts the runs that match a filter, and reports how far back the history reaches.
 type RunCounts struct {
-	States map[string]int `json:"states"` // runs by state
-	// NextCursor is set if there were too many runs for one answer. Ask again with it, and add up the counts.
+	States map[string]int `json:"states"` // number of runs in each state
+	// NextCursor is set if there were too many runs for one response. Repeat the request with it, and add up the
+	// counts.
 	NextCursor string `json:"next_cursor"`
-	// HistoryFrom is when the history begins: that of the job, if the filter names one. Null if no run is kept.
+	// HistoryFrom is when the history begins. If the filter names a job, it refers to that job's history. It is null if
+	// no runs are stored.
 	HistoryFrom Time `json:"history_from"`
-	// Shorter has the jobs whose history begins later because they have more runs or skips than are kept, each with its beginning.
+	// Shorter maps job names to the start of their history. It lists only jobs whose history begins after HistoryFrom,
+	// because they reached the limit on stored runs or skips.
 	Shorter map[string]Time `json:"shorter"`
 }
 
-// Trend says when a job last succeeded, and how its duration has changed. A duration is 0 if no successful run of that time is kept.
+// Trend reports when a job last succeeded and how its usual duration has changed. A duration is 0 if the history has no
+// successful run from that time.
 type Trend struct {
-	LastOK         *RunSummary `json:"last_ok"` // however long ago; null if there is none
-	NowMillis      int64       `json:"now_ms"`
-	WeekAgoMillis  int64       `json:"week_ago_ms"`
-	MonthAgoMillis int64       `json:"month_ago_ms"` // four weeks ago
-	// SlowerThan is "month" or "week" if the job takes clearly longer than it did then; otherwise empty.
+	// LastOK is the last successful run, however old it is. It is null if there is none.
+	LastOK *RunSummary `json:"last_ok"`
+	// NowMillis, WeekAgoMillis and MonthAgoMillis are the job's usual duration now, one week ago and four weeks ago.
+	NowMillis      int64 `json:"now_ms"`
+	WeekAgoMillis  int64 `json:"week_ago_ms"`
+	MonthAgoMillis int64 `json:"month_ago_ms"`
+	// SlowerThan is "month" or "week" if the job takes clearly longer now than it did a month or a week ago. Otherwise
+	// it is empty.
 	SlowerThan string `json:"slower_than"`
 }
 
-// MachineRanking lists the machines on which runs failed. Those that fail where others succeed come first.
+// MachineRanking lists the machines on which runs failed. Machines that fail while the others succeed come first.
 type MachineRanking struct {
 	Machines []RankedMachine `json:"machines"`
-	Total    int             `json:"total"` // machines with a failure, also those beyond the limit
-	// CutAt is null if all matching runs were counted. Otherwise there were too many failures, and only runs after this time were counted.
+	// Total is the number of machines with a failure, including those beyond the requested limit.
+	Total int `json:"total"`
+	// CutAt is null if all matching runs were counted. Otherwise there were too many failures, and only runs after this
+	// time were counted.
 	CutAt Time `json:"cut_at"`
 }
 
-// RankedMachine says how often runs failed on one machine.
+// RankedMachine counts the runs that failed on one machine.
 type RankedMachine struct {
-	Rank    int    `json:"rank"` // from 1
+	Rank    int    `json:"rank"` // starts at 1
 	Machine string `json:"machine"`
 	FailureCount
-	JobCount      int           `json:"job_count"`       // jobs that failed there
-	AloneJobCount int           `json:"alone_job_count"` // jobs that failed there alone
-	Jobs          []JobFailures `json:"jobs"`            // those that failed alone most often come first; at most 10
+	// JobCount is the number of jobs that failed on this machine.
+	JobCount int `json:"job_count"`
+	// AloneJobCount is the number of jobs that failed on this machine while succeeding on nearly all others. See
+	// [FailureCount.Alone].
+	AloneJobCount int `json:"alone_job_count"`
+	// Jobs lists up to 10 of the failed jobs, in descending order of [FailureCount.Alone].
+	Jobs []JobFailures `json:"jobs"`
 }
 
-// JobFailures says how often one job failed on a machine.
+// JobFailures counts the runs of one job that failed on a machine.
 type JobFailures struct {
 	Job string `json:"job"`
 	FailureCount
 }
 
-// FailureCount counts runs that failed on a machine. Runs in which it was lost, unreachable, not started or timed out are among them.
+// FailureCount counts the runs that failed on a machine. This includes runs in which the machine was lost, unreachable,
+// not started or timed out.
 type FailureCount struct {
-	Failed  int    `json:"failed"`
-	Alone   int    `json:"alone"`    // those that succeeded on at least nine in ten of their other machines
-	LastRun string `json:"last_run"` // the newest of the failed runs
-	Last    Time   `json:"last"`     // when it began
+	Failed int `json:"failed"`
+	// Alone is the number of failed runs that succeeded on at least 90% of their other machines.
+	Alone   int    `json:"alone"`
+	LastRun string `json:"last_run"` // the most recent failed run
+	Last    Time   `json:"last"`     // when LastRun was claimed
 }

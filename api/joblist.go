@@ -1,39 +1,48 @@
 package api
 
-// JobList is jobs with how they have been doing, by group and name.
+// JobList is a list of job summaries, sorted by group and name.
 type JobList struct {
 	Jobs  []JobSummary `json:"jobs"`
-	Total int          `json:"total"` // jobs that there are
-	// Counts has how many jobs are in each state, of those that query and group let pass; under "all" how many that are.
+	Total int          `json:"total"` // number of all jobs, ignoring the filters
+	// Counts maps each state to the number of jobs in it, among the jobs that match the query and group filters. The
+	// key "all" holds the number of matching jobs.
 	Counts map[string]int `json:"counts"`
-	// NextCursor is empty at the list's end. Pages get the whole list.
+	// NextCursor requests the next page, and is empty on the last one. The web pages always get the whole list.
 	NextCursor string `json:"next_cursor"`
 }
 
-// JobDetail is all that is known of a job.
+// JobDetail is a job's definition together with its recent history and upcoming starts.
 type JobDetail struct {
 	JobSummary
-	Job             Job              `json:"job"`
-	Starts          []JobStart       `json:"starts"`           // the last 50 starts, newest first, also those that did not happen
-	Upcoming        []Time           `json:"upcoming"`         // the next 5 that will happen
-	Off             []DayOff         `json:"off,omitempty"`    // the next 5 days of its schedule that are excepted, within a year
-	FailingMachines []FailingMachine `json:"failing_machines"` // on which it has failed and not succeeded since, the worst first; at most 10
-	FailingCount    int              `json:"failing_count"`    // how many there are; above 200 it is a lower limit
-	Definition      string           `json:"definition"`       // as it is written in the files, in JSON
-	Trend           *Trend           `json:"trend"`
+	Job Job `json:"job"`
+	// Starts lists the last 50 starts, newest first, including skipped ones.
+	Starts []JobStart `json:"starts"`
+	// Upcoming lists the next 5 scheduled times that won't be skipped.
+	Upcoming []Time `json:"upcoming"`
+	// Off lists the next 5 days, up to a year ahead, that match the schedule but are excluded by its exceptions.
+	Off []DayOff `json:"off,omitempty"`
+	// FailingMachines lists up to 10 machines on which the job has failed and not succeeded since. The longest failure
+	// streak comes first.
+	FailingMachines []FailingMachine `json:"failing_machines"`
+	// FailingCount is the total number of failing machines. Above 200 it is a lower bound.
+	FailingCount int `json:"failing_count"`
+	// Definition is the job as written in the configuration files, converted to JSON.
+	Definition string `json:"definition"`
+	Trend      *Trend `json:"trend"`
 }
 
-// JobStart is a run, or starts in a row that did not happen.
+// JobStart is either a run or a series of consecutive skipped starts.
 type JobStart struct {
 	RunSummary
 	Skip *Skip `json:"skip"` // null for a run
 }
 
-// FailingMachine is a machine on which a job failed the last time.
+// FailingMachine is a machine on which a job's most recent run failed.
 type FailingMachine struct {
 	Machine string `json:"machine"`
 	State   string `json:"state"`
-	Line    string `json:"line"`
-	InARow  int    `json:"in_a_row"` // runs in a row that failed there
-	Of      int    `json:"of"`       // runs that were looked at
+	// Line is the last line of the machine's output in that run, or else the reason for the failure.
+	Line   string `json:"line"`
+	InARow int    `json:"in_a_row"` // number of consecutive runs that failed on this machine
+	Of     int    `json:"of"`       // number of recent runs that were checked
 }

@@ -7,88 +7,127 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Job is an active job. Durations are seconds.
+// Job is the definition and current status of an active job. All durations are in seconds.
 type Job struct {
 	Name     string   `json:"name"`
 	Group    string   `json:"group"`
 	Schedule Schedule `json:"schedule"`
-	Next     Time     `json:"next"`  // start that will happen: after pauses and maintenance; null where none is known
-	Never    bool     `json:"never"` // it is not due any more
-	Paused   *Window  `json:"paused"`
+	// Next is the next start that won't be skipped because of a pause or maintenance window. It is null if none is
+	// known.
+	Next  Time `json:"next"`
+	Never bool `json:"never"` // true if the schedule has no future times
+	// Paused is the job's pause, or null if the job is not paused.
+	Paused *Window `json:"paused"`
 
-	Command         string                      `json:"command"`
-	User            string                      `json:"user"`
-	Cwd             string                      `json:"cwd"`
-	Env             map[string]string           `json:"env,omitempty"`
-	Targets         []string                    `json:"targets"`
-	TargetType      string                      `json:"target_type"`
-	NumberOfTargets int                         `json:"number_of_targets"`       // 0 = all
-	Batch           string                      `json:"batch_size"`              // "10", "25%" or empty
-	Unreachable     string                      `json:"unreachable,omitempty"`   // machines that are don't count: "ignore", or at most this share, such as "2%"
-	Success         string                      `json:"success,omitempty"`       // the share of machines that must be ok; all if there is none
-	After           string                      `json:"after,omitempty"`         // the job whose success starts this one
-	AfterAll        []string                    `json:"after_all,omitempty"`     // several such jobs: it starts once each has succeeded since it started last
-	AfterFailure    string                      `json:"after_failure,omitempty"` // the job whose failure starts this one
-	Parameters      map[string]string           `json:"parameters,omitempty"`    // variables that a manual start may set, with patterns for their values
-	Secrets         map[string]saltpeter.Secret `json:"secrets,omitempty"`       // variables, and where the machines find their values
-	Limits          saltpeter.Limits            `json:"limits,omitempty"`        // bytes, seconds and numbers; cpus are thousandths, -1 is unlimited
-	Uses            []string                    `json:"uses,omitempty"`          // resources
-	StartWithin     float64                     `json:"start_within,omitempty"`
-	Retry           *JobRetry                   `json:"retry,omitempty"` // how often it is tried again where it failed; null: never
-	Timeout         float64                     `json:"timeout"`         // 0 = none
-	SoftTimeout     float64                     `json:"soft_timeout"`
-	KillGrace       float64                     `json:"kill_grace"`
-	MisfireGrace    float64                     `json:"misfire_grace"`
-	AllowOverlap    bool                        `json:"allow_overlap"`
-	Overlap         string                      `json:"overlap,omitempty"`             // "machine": only the machines are left out on which its last run goes on; "wait", "replace": the start waits
-	Splay           float64                     `json:"splay,omitempty"`               // over which the machines' starts are spread
-	StopAfter       string                      `json:"stop_after_failures,omitempty"` // so many failures, or such a share, keep further batches from starting
-	OutputLimit     int64                       `json:"output_limit"`                  // bytes for each machine
-	UseWrapper      bool                        `json:"use_wrapper"`
-	Start           string                      `json:"start"`
-	Notify          []string                    `json:"notify,omitempty"`       // channels that are told of it
-	NotifyAfter     int                         `json:"notify_after,omitempty"` // from which failure in a row on; the first if there is none
-	FinishWithin    float64                     `json:"finish_within,omitempty"`
-	HeartbeatURL    string                      `json:"heartbeat_url,omitempty"`
+	Command    string            `json:"command"`
+	User       string            `json:"user"`
+	Cwd        string            `json:"cwd"`
+	Env        map[string]string `json:"env,omitempty"`
+	Targets    []string          `json:"targets"`
+	TargetType string            `json:"target_type"`
+	// NumberOfTargets is how many of the matching machines each run uses. Zero means all of them.
+	NumberOfTargets int `json:"number_of_targets"`
+	// Batch is the batch size, such as "10" or "25%". Empty means all machines at once.
+	Batch string `json:"batch_size"`
+	// Unreachable specifies how many unreachable machines are ignored: "ignore" for all of them, or a maximum share
+	// such as "2%". If it is empty, every unreachable machine is a failure.
+	Unreachable string `json:"unreachable,omitempty"`
+	// Success is the share of machines that must succeed for the run to succeed. Empty means all of them.
+	Success string `json:"success,omitempty"`
+	// After names the job whose success starts this job.
+	After string `json:"after,omitempty"`
+	// AfterAll names several jobs. This job starts once each of them has succeeded since this job last started.
+	AfterAll []string `json:"after_all,omitempty"`
+	// AfterFailure names the job whose failure starts this job.
+	AfterFailure string `json:"after_failure,omitempty"`
+	// Parameters maps each variable that a manual run may set to the pattern that its value must match.
+	Parameters map[string]string `json:"parameters,omitempty"`
+	// Secrets maps variable names to the source from which each machine reads the value.
+	Secrets map[string]saltpeter.Secret `json:"secrets,omitempty"`
+	// Limits holds the command's resource limits, as bytes, seconds or counts. The "cpus" limit is in thousandths of a
+	// CPU, and -1 means unlimited.
+	Limits saltpeter.Limits `json:"limits,omitempty"`
+	// Uses names the resources that the job needs a slot of.
+	Uses []string `json:"uses,omitempty"`
+	// StartWithin is how long a run or a machine may wait for its turn. Zero means no limit.
+	StartWithin float64 `json:"start_within,omitempty"`
+	// Retry is the retry policy. It is omitted if failed runs are never retried.
+	Retry *JobRetry `json:"retry,omitempty"`
+	// Timeout is how long the command may run. Zero means no limit.
+	Timeout      float64 `json:"timeout"`
+	SoftTimeout  float64 `json:"soft_timeout"`
+	KillGrace    float64 `json:"kill_grace"`
+	MisfireGrace float64 `json:"misfire_grace"`
+	AllowOverlap bool    `json:"allow_overlap"`
+	// Overlap specifies what happens if the job is due while its previous run is still in progress. With "machine",
+	// only the machines that are still busy are skipped. With "wait" or "replace", the new run is queued.
+	Overlap string `json:"overlap,omitempty"`
+	// Splay is the time over which the machines' starts are spread.
+	Splay float64 `json:"splay,omitempty"`
+	// StopAfter is the number or share of failed machines after which no further batches are started.
+	StopAfter string `json:"stop_after_failures,omitempty"`
+	// OutputLimit is the maximum stored output for each machine, in bytes.
+	OutputLimit int64  `json:"output_limit"`
+	UseWrapper  bool   `json:"use_wrapper"`
+	Start       string `json:"start"`
+	// Notify names the channels that receive notifications about the job.
+	Notify []string `json:"notify,omitempty"`
+	// NotifyAfter is the number of consecutive failures that triggers a notification. Zero means the first failure.
+	NotifyAfter  int     `json:"notify_after,omitempty"`
+	FinishWithin float64 `json:"finish_within,omitempty"`
+	HeartbeatURL string  `json:"heartbeat_url,omitempty"`
 
-	// AfterMissing names the jobs of AfterAll that must still succeed before it starts.
+	// AfterMissing names the jobs in AfterAll that must still succeed before this job starts.
 	AfterMissing []string `json:"after_missing,omitempty"`
 
-	Active  int  `json:"active"` // runs that count for overlap
+	// Active is the number of runs that count as in progress for the overlap check.
+	Active int `json:"active"`
+	// LastRun is the newest run, or null if the history has none.
 	LastRun *Run `json:"last_run"`
-	LastEnd *Run `json:"last_end"` // the run that says how the job is doing: while it fails, the newest that did; or the last one, if it was killed or had no machine to run on
-	// FailsOn names the machines on which it has failed and not succeeded since, the first 200.
-	FailsOn  []string `json:"fails_on,omitempty"`
-	Skipped  uint64   `json:"skipped"`
-	Digest   string   `json:"digest"`
-	Revision uint64   `json:"revision"`
-	// Of a single job alone: where it stands in the answering node's files, "file.yaml:12", if they have it as it is active; and how
-	// it is written there.
-	Source  string          `json:"source,omitempty"`
+	// LastEnd is the finished run that determines the job's status. While the job is failing, it is the newest failed
+	// run, unless the newest run was killed or had no machines. In that case it is that run.
+	LastEnd *Run `json:"last_end"`
+	// FailsOn names up to 200 machines on which the job has failed and not succeeded since.
+	FailsOn []string `json:"fails_on,omitempty"`
+	// Skipped is the total number of skipped starts.
+	Skipped uint64 `json:"skipped"`
+	// Digest identifies this version of the definition, and Revision is the configuration revision that introduced it.
+	Digest   string `json:"digest"`
+	Revision uint64 `json:"revision"`
+	// Source is the job's location in the responding node's files, such as "file.yaml:12". It is set only when a single
+	// job is requested, and only if those files contain the active definition.
+	Source string `json:"source,omitempty"`
+	// Written is the job as written in the files, converted to JSON. It is set only when a single job is requested.
 	Written json.RawMessage `json:"written,omitempty"`
 }
 
-// NextStarts says when a job is due next.
+// NextStarts lists a job's next scheduled times.
 type NextStarts struct {
-	Never bool     `json:"never"` // it is not due any more
+	Never bool     `json:"never"` // true if the schedule has no future times
 	Next  []Time   `json:"next"`
 	Off   []DayOff `json:"off,omitempty"`
 }
 
-// DayOff is a day that a schedule has, and on which the job is not due.
+// DayOff is a day that matches a job's schedule but is excluded, so that the job is not due.
 type DayOff struct {
-	Day string `json:"day"` // in the job's zone
-	For string `json:"for"` // the name of a calendar, the day itself, or such as "every 2 weeks from 2026-01-10"
+	Day string `json:"day"` // the date, in the job's time zone
+	// For is the reason for the exclusion: a calendar name, the date itself, or a recurrence such as "every 2 weeks
+	// from 2026-01-10".
+	For string `json:"for"`
 }
 
-// JobRetry says how a job is tried again where it failed.
+// JobRetry is a job's policy for retrying on the machines where a run failed.
 type JobRetry struct {
-	Times int     `json:"times"`
-	Delay float64 `json:"delay"` // seconds after the end of the run that failed
-	Lost  bool    `json:"lost"`  // also where the command may still run
+	// Times is the maximum number of retries.
+	Times int `json:"times"`
+	// Delay is the time between the end of the failed run and the retry, in seconds.
+	Delay float64 `json:"delay"`
+	// Lost reports whether to retry also on machines with an assumed result, where the command may still be running.
+	Lost bool `json:"lost"`
 }
 
-// Skip is a series of ticks in a row that had no run for one reason.
+// Skip is a series of consecutive scheduled starts that were skipped for the same reason. First and Last are their
+// first and last scheduled times.
 type Skip struct {
 	Reason string `json:"reason"`
 	First  Time   `json:"first"`
@@ -97,19 +136,25 @@ type Skip struct {
 	Detail string `json:"detail,omitempty"`
 }
 
-// HasText reports whether a name has a text in it, or fits it as a pattern.
+// HasText reports whether name contains text, or matches text as a wildcard pattern.
 func HasText(name, text string) bool {
 	return strings.Contains(name, text) || saltpeter.IsPattern(text) && saltpeter.MatchPattern(text, name)
 }
 
-// Schedule says when a job is due.
+// Schedule specifies when a job is due.
 type Schedule struct {
-	Expr     string `json:"expr"` // sec min hour dom mon dow year
+	// Expr has seven fields: second, minute, hour, day of month, month, day of week and year.
+	Expr string `json:"expr"`
+	// Written is the short form of the schedule, if the job was defined with one.
 	Written  string `json:"written,omitempty"`
 	Timezone string `json:"timezone"`
-	DayMatch string `json:"day_match"` // "and", "or"
-	Words    string `json:"words"`
+	// DayMatch specifies how the day of the month and the day of the week combine: "and" or "or".
+	DayMatch string `json:"day_match"`
+	// Words describes the schedule in English.
+	Words string `json:"words"`
 
-	Every  string   `json:"every,omitempty"`  // only each nth day, week or month of these, such as "2 weeks from 2026-01-10"
-	Except []string `json:"except,omitempty"` // names of calendars, and dates
+	// Every limits the schedule to every nth day, week or month, such as "2 weeks from 2026-01-10".
+	Every string `json:"every,omitempty"`
+	// Except lists the calendar names and dates on which the job is not due.
+	Except []string `json:"except,omitempty"`
 }

@@ -1,37 +1,55 @@
 package api
 
-// MachineList is the machines that took part in the runs that are kept.
+// MachineList summarizes the machines that took part in the runs in the history.
 type MachineList struct {
-	Total        int              `json:"total"`         // of those that the query lets pass
-	Counts       map[string]int   `json:"counts"`        // by state, and "failed": lately, "old": another wrapper than this node's
-	Notable      []MachineSummary `json:"notable"`       // those that fail where others succeed first; at most 200
-	NotableCount int              `json:"notable_count"` // how many there are
-	Fine         []string         `json:"fine"`          // the others; at most 200
-	FineCount    int              `json:"fine_count"`    // how many there are
-	Down         []string         `json:"down"`          // the first 5 that are unreachable or silent
-	// CutAt is null if all failures of the last 7 days were counted. Otherwise there were too many, and those before this time may be missing.
+	Total int `json:"total"` // number of machines that match the query
+	// Counts maps each state to the number of machines in it. In addition, "failed" counts machines with a recent
+	// failure, and "old" counts machines whose wrapper version differs from the responding node's version.
+	Counts map[string]int `json:"counts"`
+	// Notable lists up to 200 machines that need attention or match the state filter. Machines that fail while the
+	// others succeed come first.
+	Notable []MachineSummary `json:"notable"`
+	// NotableCount is the total number of notable machines, including those that are not listed.
+	NotableCount int `json:"notable_count"`
+	// Fine names up to 200 machines that need no attention.
+	Fine []string `json:"fine"`
+	// FineCount is the total number of machines that need no attention, including those that are not listed.
+	FineCount int `json:"fine_count"`
+	// Down names the first 5 machines that are unreachable or silent.
+	Down []string `json:"down"`
+	// CutAt is null if all failures of the last 7 days were counted. Otherwise there were too many, and failures before
+	// this time may be missing.
 	CutAt Time `json:"cut_at"`
 }
 
-// MachineSummary says how a machine has been doing.
+// MachineSummary describes a machine's state and recent results.
 type MachineSummary struct {
-	Name     string         `json:"name"`
-	State    string         `json:"state"` // "answers", "unreachable", "silent", "maintenance"
-	Recent   []Start        `json:"recent"`
-	Failed7d int            `json:"failed_7d"` // runs that failed there in the last 7 days
-	Failures *RankedMachine `json:"failures"`  // more about those; null if there are none
-	Heard    Time           `json:"heard"`     // when its wrapper last said something; null = never
-	Version  string         `json:"version"`   // of its wrapper
-	Old      bool           `json:"old"`       // that is another version than this node's
-	Window   *Window        `json:"window"`    // the maintenance under which it is
-	Last     []MachineRun   `json:"last"`      // its last runs, newest first; of a single machine alone
+	Name string `json:"name"`
+	// State is "answers", "unreachable", "silent" (lost during a run) or "maintenance".
+	State string `json:"state"`
+	// Recent lists the machine's latest results, oldest first.
+	Recent []Start `json:"recent"`
+	// Failed7d is the number of runs that failed on this machine in the last 7 days.
+	Failed7d int `json:"failed_7d"`
+	// Failures has the details of those failed runs. It is null if there are none.
+	Failures *RankedMachine `json:"failures"`
+	// Heard is the time of the last report from the machine's wrapper, or null if it never reported.
+	Heard   Time   `json:"heard"`
+	Version string `json:"version"` // the wrapper's version
+	// Old reports whether the wrapper's version differs from the responding node's version.
+	Old bool `json:"old"`
+	// Window is the active maintenance window that covers the machine, or null.
+	Window *Window `json:"window"`
+	// Last lists the machine's latest runs, newest first. It is filled only when a single machine is requested.
+	Last []MachineRun `json:"last"`
 }
 
-// MachineRun is a run on a machine.
+// MachineRun is the result of one run on one machine.
 type MachineRun struct {
 	Run   string `json:"run"`
 	Job   string `json:"job"`
 	State string `json:"state"`
 	At    Time   `json:"at"`
-	Line  string `json:"line"`
+	// Line is the last line of the machine's output, or else the reason why the run ended there.
+	Line string `json:"line"`
 }

@@ -1,32 +1,39 @@
 package api
 
-// Window is a maintenance, or the pause of a job.
+// Window is a maintenance window or a job's pause. Nothing that it covers starts while it is active.
 type Window struct {
-	Scope  string `json:"scope"`
-	Name   string `json:"name"`
-	Pause  bool   `json:"pause"`
-	File   bool   `json:"file"` // it stands in the configuration files
-	Active bool   `json:"active"`
-	From   Time   `json:"from"`
-	Until  Time   `json:"until"` // null = until it is lifted
+	// Scope is "all", "group", "job" or "machine".
+	Scope string `json:"scope"`
+	// Name is the name or pattern of the covered group, job or machine. It is empty for the scope "all".
+	Name string `json:"name"`
+	// Pause is true for a job's pause, and false for a maintenance window.
+	Pause  bool `json:"pause"`
+	File   bool `json:"file"` // true if the window is defined in the configuration files
+	Active bool `json:"active"`
+	From   Time `json:"from"`
+	Until  Time `json:"until"` // the planned end, or null if the window lasts until a user ends it
+	// Lifted is when the window was ended explicitly, or null if it was not.
 	Lifted Time   `json:"lifted"`
 	Actor  string `json:"actor"`
 	Reason string `json:"reason"`
-	// Planned says that it is still to begin.
+	// Planned reports whether the window is scheduled to start in the future.
 	Planned bool `json:"planned,omitempty"`
 }
 
-// Maintenance is the answer to the beginning of a maintenance: the first window, all that it consists of, and what they cover.
+// Maintenance is the response to setting a maintenance window. The embedded Window is the first of Windows.
 type Maintenance struct {
 	Window
-	Windows  []Window `json:"windows"` // one for each name
-	Covers   Covers   `json:"covers"`
-	Warnings []string `json:"warnings"` // names that nobody knows
+	Windows []Window `json:"windows"` // one window for each name in the request
+	Covers  Covers   `json:"covers"`
+	// Warnings has a message for each name or pattern that matches nothing.
+	Warnings []string `json:"warnings"`
 }
 
-// Lifted is the answer to the end of a maintenance or pause.
+// Lifted is the response to ending a maintenance window or pause.
 type Lifted struct {
+	// Lifted is the number of windows that were ended.
 	Lifted int `json:"lifted"`
-	// Active are those that still hold for that scope and name: they stand in the configuration files, or have a wider pattern.
+	// Active lists the windows that still apply to the requested scope and name, because they are defined in the
+	// configuration files or have a broader pattern.
 	Active []Window `json:"active"`
 }

@@ -1,16 +1,19 @@
 package api
 
-// Names are the jobs, machines and runs that match what somebody has typed. The best matches come first, and each list is short.
+// Names lists the jobs, machines and runs that match the text that a user typed. Each list is short and has the best
+// matches first.
 type Names struct {
-	Jobs     []NamedJob   `json:"jobs"`
-	Machines []string     `json:"machines"`
-	Runs     []RunSummary `json:"runs"` // the run with that id, unfinished runs of matching jobs, and the last run of the first job
+	Jobs     []NamedJob `json:"jobs"`
+	Machines []string   `json:"machines"`
+	// Runs lists the run whose ID is the text, the unfinished runs of matching jobs, and the last run of the best
+	// matching job.
+	Runs []RunSummary `json:"runs"`
 }
 
-// NamedJob is a job that was found by its name or command.
+// NamedJob is a job whose name or command matches the text that a user typed.
 type NamedJob struct {
 	Name    string `json:"name"`
 	Group   string `json:"group"`
-	Command string `json:"command"` // its beginning
+	Command string `json:"command"` // the beginning of the command
 	Paused  bool   `json:"paused"`
 }

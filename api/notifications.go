@@ -5,78 +5,95 @@ import (
 	"slices"
 )
 
-// Notifications is what people are told, and how far that has come.
+// Notifications reports the notification channels, the open alerts and the delivery status of recent notifications.
 type Notifications struct {
-	Channels []Channel      `json:"channels"`
-	Alerts   []Alert        `json:"alerts"` // what people were told of and what is not over, the newest first
-	Recent   []Notification `json:"recent"` // what was told last, or is to be, the newest first
-	// Heartbeats are those that don't arrive.
+	Channels []Channel `json:"channels"`
+	// Alerts lists the alerts that were raised and have not ended, newest first.
+	Alerts []Alert `json:"alerts"`
+	// Recent lists the latest notifications, both delivered and pending, newest first.
+	Recent []Notification `json:"recent"`
+	// Heartbeats lists the jobs whose heartbeat calls are failing.
 	Heartbeats []Heartbeat `json:"heartbeats,omitempty"`
 }
 
-// Heartbeat is a job whose heartbeat_url does not take the calls after its successes.
+// Heartbeat reports that the calls to a job's heartbeat_url, which are made after each success, are failing.
 type Heartbeat struct {
 	Job     string `json:"job"`
 	Problem string `json:"problem"`
 }
 
-// Channel is a way on which people are told.
+// Channel is the delivery status of a notification channel.
 type Channel struct {
-	Name    string `json:"name"`
-	Kind    string `json:"kind"`
-	To      string `json:"to"`      // host or addresses; empty where only the nodes know it
-	Last    Time   `json:"last"`    // when the newest of what it was told happened
-	Waiting int    `json:"waiting"` // of what was told or is to be lately, how much is not there yet
+	Name string `json:"name"`
+	// Kind is "webhook", "email" or "alertmanager".
+	Kind string `json:"kind"`
+	// To lists the destination hosts or email addresses. It is empty if each node reads the destination from a file or
+	// variable.
+	To string `json:"to"`
+	// Last is the time of the event in the newest delivered notification.
+	Last Time `json:"last"`
+	// Waiting is the number of recent notifications that are not delivered yet.
+	Waiting int `json:"waiting"`
+	// Problem explains why deliveries are failing, and Since is when that began. Problem is empty if the channel works.
 	Problem string `json:"problem,omitempty"`
 	Since   Time   `json:"problem_since"`
-	Refused uint64 `json:"refused"`           // changes that were given up: refused by the receiver, or a day old
-	Refusal string `json:"refusal,omitempty"` // why, the last time
-	// RefusedAt is when that was; null if it was before every node knew this key.
-	RefusedAt Time   `json:"refused_at"`
-	Dropped   uint64 `json:"dropped"` // events that feed_total made go before they were looked at
+	// Refused is the number of notifications that were abandoned, because the receiver rejected them or they were a day
+	// old.
+	Refused uint64 `json:"refused"`
+	// Refusal is the reason why the last abandoned notification was not delivered.
+	Refusal string `json:"refusal,omitempty"`
+	// RefusedAt is when a notification was last abandoned. It is null if that happened before all nodes supported this
+	// field.
+	RefusedAt Time `json:"refused_at"`
+	// Dropped is the number of events that were deleted because of feed_total before the channel read them.
+	Dropped uint64 `json:"dropped"`
 }
 
-// Alert is what people were told of and what is not over.
+// Alert is a problem that users were notified about and that is not resolved yet.
 type Alert struct {
-	Kind     string   `json:"kind"`
-	Job      string   `json:"job,omitempty"`
-	Group    string   `json:"group,omitempty"`
-	Run      string   `json:"run,omitempty"`
-	Name     string   `json:"name,omitempty"` // of what it is about, where that is neither a job nor the whole cluster
+	Kind  string `json:"kind"`
+	Job   string `json:"job,omitempty"`
+	Group string `json:"group,omitempty"`
+	Run   string `json:"run,omitempty"`
+	// Name identifies the alert's subject if that is neither a job nor the whole cluster.
+	Name     string   `json:"name,omitempty"`
 	Since    Time     `json:"since"`
 	Text     string   `json:"text,omitempty"`
 	Channels []string `json:"channels"`
 }
 
-// Notification is an alert that was raised or is over, and who was told.
+// Notification reports that an alert was raised or has ended, together with the delivery status for each channel.
 type Notification struct {
 	Time Time `json:"time"`
+	// Over is true if the alert ended, and false if it was raised.
 	Over bool `json:"over"`
 	Alert
-	Waiting []string `json:"waiting"`            // channels that were not told yet
-	NotTold []string `json:"not_told,omitempty"` // channels that refused it, or took nothing for a day
+	// Waiting names the channels to which delivery is still pending.
+	Waiting []string `json:"waiting"`
+	// NotTold names the channels that rejected the notification, or that accepted nothing for a day.
+	NotTold []string `json:"not_told,omitempty"`
 }
 
-// ChannelTest tells whether a node could send to a channel.
+// ChannelTest is the result of one node's attempt to send a test message to a channel. Problem is empty on success.
 type ChannelTest struct {
 	Node    string `json:"node"`
 	Problem string `json:"problem,omitempty"`
 }
 
-// ChannelTested is the answer to a test: what became of each node's message.
+// ChannelTested is the response to a channel test. It has one result for each node.
 type ChannelTested struct {
 	Channel string        `json:"channel"`
 	Nodes   []ChannelTest `json:"nodes"`
 }
 
-// Told gives the channels that were told.
+// Told returns the names of the channels to which the notification was delivered.
 func (n *Notification) Told() []string {
 	return slices.DeleteFunc(slices.Clone(n.Channels), func(name string) bool {
 		return slices.Contains(n.Waiting, name) || slices.Contains(n.NotTold, name)
 	})
 }
 
-// Masked gives an address without what may be a secret.
+// Masked returns only the scheme and host of a URL, because the rest may be a secret.
 func Masked(address string) string {
 	u, err := url.Parse(address)
 	if err != nil || u.Host == "" {

@@ -7,51 +7,59 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// OutputPiece is a piece of a machine's output in JSON.
+// OutputPiece is the JSON form of a chunk of a machine's output.
 type OutputPiece struct {
-	Run      string          `json:"run"`
-	Machine  string          `json:"machine"`
-	Offset   int64           `json:"offset"`
-	Next     int64           `json:"next_offset"`
-	Size     int64           `json:"size"` // stored by now
-	Final    bool            `json:"final"`
-	LeftOut  uint64          `json:"left_out"`          // bytes beyond output_limit, or gone; see Gaps
-	Dropped  bool            `json:"dropped,omitempty"` // the run's output is gone; Gaps has the reason
-	Gaps     []saltpeter.Gap `json:"gaps"`
-	Encoding string          `json:"encoding"` // of Data: "utf-8", or "base64" where the bytes are not UTF-8
-	Data     string          `json:"data"`
+	Run     string `json:"run"`
+	Machine string `json:"machine"`
+	// Offset and Next are the byte offsets at which this chunk and the next one begin.
+	Offset int64 `json:"offset"`
+	Next   int64 `json:"next_offset"`
+	Size   int64 `json:"size"` // total number of bytes stored so far
+	// Final reports whether the output is complete, so that no more will be stored.
+	Final bool `json:"final"`
+	// LeftOut is the number of bytes that exceeded output_limit or are no longer stored. Gaps has their positions.
+	LeftOut uint64 `json:"left_out"`
+	// Dropped reports whether the run's output is no longer stored. Gaps has the reason.
+	Dropped bool            `json:"dropped,omitempty"`
+	Gaps    []saltpeter.Gap `json:"gaps"`
+	// Encoding is the encoding of Data: "utf-8", or "base64" if the bytes are not valid UTF-8.
+	Encoding string `json:"encoding"`
+	Data     string `json:"data"`
 }
 
-// Stretch is a part of an output, and how many bytes were left out behind it.
+// Stretch is a contiguous part of a machine's output, together with the gap that follows it.
 type Stretch struct {
-	Text    []byte
+	Text []byte
+	// LeftOut is the number of bytes that are missing after Text, or 0 if no gap follows.
 	LeftOut uint64
-	Remark  string // says so to readers
+	// Remark is a message that describes the gap to users.
+	Remark string
 }
 
-// Stretches takes output apart where bytes were left out, so that nobody reads two halves as one line. The text begins at offset from. What
-// was left out at its end belongs to what follows, unless it is the last.
-func Stretches(text []byte, from int64, gaps []saltpeter.Gap, last bool) (list []Stretch) {
-	for _, g := range gaps {
-		if n := g.Offset - from; n >= 0 && (n < int64(len(text)) || n == int64(len(text)) && last) {
-			list = append(list, Stretch{text[:n:n], g.Bytes, g.Remark()})
-			text, from = text[n:], g.Offset
+// Stretches splits a chunk of output at its gaps, so that the text before and after a gap is not read as one line. The
+// chunk begins at byte offset from. A gap at the very end of the chunk belongs to the next chunk, unless last is true.
+func Stretches(text []byte, from int64, gaps []saltpeter.Gap, last bool) (parts []Stretch) {
+	for _, gap := range gaps {
+		if n := gap.Offset - from; n >= 0 && (n < int64(len(text)) || n == int64(len(text)) && last) {
+			parts = append(parts, Stretch{text[:n:n], gap.Bytes, gap.Remark()})
+			text, from = text[n:], gap.Offset
 		}
 	}
-	return append(list, Stretch{Text: text})
+	return append(parts, Stretch{Text: text})
 }
 
-// Marked is Stretches as one text: a line of its own says where bytes were left out.
+// Marked returns a chunk of output with a line inserted at each gap that reports the missing bytes. The parameters are
+// the same as for [Stretches].
 func Marked(text []byte, from int64, gaps []saltpeter.Gap, last bool) []byte {
 	var out []byte
-	for _, s := range Stretches(text, from, gaps, last) {
-		if out = append(out, s.Text...); s.LeftOut == 0 {
+	for _, part := range Stretches(text, from, gaps, last) {
+		if out = append(out, part.Text...); part.LeftOut == 0 {
 			continue
 		}
 		if len(out) > 0 && !bytes.HasSuffix(out, []byte("\n")) || len(out) == 0 && from > 0 {
 			out = append(out, '\n')
 		}
-		out = fmt.Appendln(out, s.Remark)
+		out = fmt.Appendln(out, part.Remark)
 	}
 	return out
 }

@@ -1,34 +1,44 @@
 package api
 
-// Minutes counts starts by minute: an hour back, the present minute, an hour ahead. All lists have the same length.
+// Minutes counts starts per minute for the past hour, the current minute and the next hour. All lists have the same
+// length.
 type Minutes struct {
-	From    Time  `json:"from"`    // the first minute
-	OK      []int `json:"ok"`      // runs that began then and did not fail, those that go on included
-	Failed  []int `json:"failed"`  // runs that began then and failed
-	Skipped []int `json:"skipped"` // starts that were due then and did not happen
-	Planned []int `json:"planned"` // starts that will happen
+	From    Time  `json:"from"`    // start of the first minute
+	OK      []int `json:"ok"`      // runs that started in each minute and did not fail, including unfinished ones
+	Failed  []int `json:"failed"`  // runs that started in each minute and failed
+	Skipped []int `json:"skipped"` // skipped starts in each minute
+	Planned []int `json:"planned"` // upcoming starts in each minute
 }
 
-// Overview says whether all is well: what fails, what did not start, what runs and what comes next.
+// Overview summarizes the state of the jobs: failures, skipped starts, unfinished runs and upcoming starts.
 type Overview struct {
-	Jobs            int           `json:"jobs"`
-	Failing         []JobSummary  `json:"failing"`   // whose last run failed, the newest failure first; at most 100
-	Failures        int           `json:"failures"`  // how many there are
-	Recovered       []JobSummary  `json:"recovered"` // that failed in the last 24 hours and are ok again, the newest first; at most 20
-	Skipped         []SkipSummary `json:"skipped"`   // what did not start in the last 24 hours, the newest first
-	Running         []RunSummary  `json:"running"`   // the oldest first; at most 50
-	RunningCount    int           `json:"running_count"`
-	Next            []Planned     `json:"next"`              // the next starts of jobs that are not due every few minutes; at most 10
-	FrequentLeftOut int           `json:"frequent_left_out"` // jobs that are
-	Minutes         Minutes       `json:"minutes"`           // an hour back, and an hour ahead
-	Maintenance     []Window      `json:"maintenance"`       // active, without pauses
-	Triage          Triage        `json:"triage"`
+	Jobs int `json:"jobs"`
+	// Failing lists up to 100 failing jobs, newest failure first.
+	Failing []JobSummary `json:"failing"`
+	// Failures is the total number of failing jobs.
+	Failures int `json:"failures"`
+	// Recovered lists up to 20 jobs that failed in the last 24 hours and have since succeeded, newest first.
+	Recovered []JobSummary `json:"recovered"`
+	// Skipped summarizes the starts that were skipped in the last 24 hours, newest first.
+	Skipped []SkipSummary `json:"skipped"`
+	// Running lists up to 50 unfinished runs, oldest first. RunningCount is their total number.
+	Running      []RunSummary `json:"running"`
+	RunningCount int          `json:"running_count"`
+	// Next lists up to 10 upcoming starts. It omits jobs that are due every few minutes.
+	Next []Planned `json:"next"`
+	// FrequentLeftOut is the number of jobs that Next omits because they are due every few minutes.
+	FrequentLeftOut int `json:"frequent_left_out"`
+	// Minutes counts the starts in the past hour and the next hour.
+	Minutes Minutes `json:"minutes"`
+	// Maintenance lists the active maintenance windows, excluding pauses.
+	Maintenance []Window `json:"maintenance"`
+	Triage      Triage   `json:"triage"`
 }
 
-// Planned is a start that will happen.
+// Planned is an upcoming start of a job.
 type Planned struct {
 	Job      string `json:"job"`
 	Group    string `json:"group"`
 	At       Time   `json:"at"`
-	Machines int    `json:"machines"` // of the last run
+	Machines int    `json:"machines"` // number of machines in the job's last full run
 }

@@ -1,8 +1,8 @@
 package api
 
-// Page is a list's answer. NextCursor is empty at its end.
+// Page is one page of a list response. NextCursor requests the next page, and is empty on the last one.
 type Page[T any] struct {
 	Items      []T    `json:"items"`
 	NextCursor string `json:"next_cursor"`
-	Index      uint64 `json:"index"` // of the replicated state that was read
+	Index      uint64 `json:"index"` // log index of the replicated state that was read
 }

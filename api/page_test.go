@@ -5,10 +5,10 @@ import (
 	"testing"
 )
 
-func TestTime(t *testing.T) {
+func TestTimeJSONRoundTrip(t *testing.T) {
 	tests := []struct {
 		in   string
-		want string // "" = refused
+		want string // empty if the input must be rejected
 	}{
 		{`null`, `null`}, {`"2026-11-23T07:05:00Z"`, `"2026-11-23T07:05:00.000Z"`}, {`"2026-11-23T09:05:00.1234+02:00"`, `"2026-11-23T07:05:00.123Z"`},
 		{`"1969-12-31T23:59:59.999Z"`, `"1969-12-31T23:59:59.999Z"`}, {`"noon"`, ``}, {`5`, ``}, {`"2026-11-23"`, ``},

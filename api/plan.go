@@ -1,69 +1,87 @@
 package api
 
-// Plan says what will run in a period, assuming that every run succeeds and takes as long as usual.
+// Plan is a forecast of the runs in a period. It assumes that every run succeeds and takes as long as usual.
 type Plan struct {
-	From    Time       `json:"from"`
-	To      Time       `json:"to"`
-	Jobs    int        `json:"jobs"`    // that start at least once, frequent ones included
-	Blocked int        `json:"blocked"` // jobs that are due, but maintenance or a pause skips all their starts
-	Hours   []PlanHour `json:"hours"`   // counted from the start of the period; hours that are over are omitted
-	// Frequent has the jobs that start too often to be listed by the hour; at most 200.
-	Frequent       []FrequentJob `json:"frequent"`
-	FrequentCount  int           `json:"frequent_count"`
-	Collisions     []Collision   `json:"collisions"` // the earliest of each kind; at most 30 of a kind
-	CollisionCount int           `json:"collision_count"`
-	Maintenance    []Window      `json:"maintenance"` // maintenance windows in the period, without pauses; at most 50
-	// Incomplete says that there were too many starts or machines to look at all of them. A shorter period helps.
+	From Time `json:"from"`
+	To   Time `json:"to"`
+	// Jobs is the number of jobs that start at least once, including frequent jobs.
+	Jobs int `json:"jobs"`
+	// Blocked is the number of jobs that are due, but whose starts are all skipped because of a maintenance window or
+	// pause.
+	Blocked int `json:"blocked"`
+	// Hours divides the period into hours, counted from From. Hours that are already over are omitted.
+	Hours []PlanHour `json:"hours"`
+	// Frequent lists up to 200 jobs that start too often to be listed in Hours. FrequentCount is their total number.
+	Frequent      []FrequentJob `json:"frequent"`
+	FrequentCount int           `json:"frequent_count"`
+	// Collisions lists the earliest 30 collisions of each kind. CollisionCount is the total number of collisions.
+	Collisions     []Collision `json:"collisions"`
+	CollisionCount int         `json:"collision_count"`
+	// Maintenance lists up to 50 maintenance windows in the period, excluding pauses.
+	Maintenance []Window `json:"maintenance"`
+	// Incomplete reports whether there were too many starts or machines to examine all of them. A shorter period helps.
 	Incomplete bool `json:"incomplete"`
 }
 
-// PlanHour is one hour of a plan, without the frequent jobs.
+// PlanHour is one hour of a [Plan]. It excludes frequent jobs.
 type PlanHour struct {
-	From    Time           `json:"from"`
-	Starts  int            `json:"starts"`
-	Skipped int            `json:"skipped"`
-	Earlier []PlannedStart `json:"earlier"` // runs that started before this hour and will still be running; at most 10
-	Still   int            `json:"still"`   // how many such runs there are
-	Listed  []PlannedStart `json:"listed"`  // the first of the starts, skipped ones included; all hours together list at most 1500
+	From Time `json:"from"`
+	// Starts and Skipped count the starts in this hour that will happen and that will be skipped.
+	Starts  int `json:"starts"`
+	Skipped int `json:"skipped"`
+	// Earlier lists up to 10 runs that start before this hour and will still be running when it begins.
+	Earlier []PlannedStart `json:"earlier"`
+	// Still is the total number of runs that continue into this hour, including those that Earlier omits.
+	Still int `json:"still"`
+	// Listed has the first starts of this hour, including skipped ones. All hours together list at most 1,500.
+	Listed []PlannedStart `json:"listed"`
 }
 
-// PlannedStart is a start in a plan.
+// PlannedStart is an expected start of a job in a [Plan].
 type PlannedStart struct {
 	Planned
-	UsualMillis int64  `json:"usual_ms"`          // 0 = not known
-	After       string `json:"after,omitempty"`   // the job whose end causes this start; the time is then an estimate
-	Skipped     string `json:"skipped,omitempty"` // why it will be skipped: maintenance, paused or overlap
-	Collides    bool   `json:"collides,omitempty"`
+	UsualMillis int64 `json:"usual_ms"` // the job's usual duration, or 0 if unknown
+	// After names the job whose end triggers this start. If it is set, the start time is an estimate.
+	After string `json:"after,omitempty"`
+	// Skipped is the reason why the start will be skipped: "maintenance", "paused" or "overlap". It is empty if the
+	// start will happen.
+	Skipped  string `json:"skipped,omitempty"`
+	Collides bool   `json:"collides,omitempty"`
 }
 
-// FrequentJob is a job that a plan doesn't list by the hour.
+// FrequentJob is a job that starts too often to be listed in the hours of a [Plan].
 type FrequentJob struct {
-	Planned            // its first start in the period
-	Words       string `json:"words"`    // the schedule
-	UsualMillis int64  `json:"usual_ms"` // 0 = not known
+	Planned            // the job's first start in the period
+	Words       string `json:"words"`    // the schedule in English
+	UsualMillis int64  `json:"usual_ms"` // the job's usual duration, or 0 if unknown
 }
 
-// The kinds of collisions.
+// Values of [Collision.Kind].
 const (
-	CollisionOverrun  = "overrun"  // a run will still be going when the job is due again
-	CollisionResource = "resource" // runs need more places than a resource has
+	CollisionOverrun  = "overrun"  // a run will still be in progress when its job is due again
+	CollisionResource = "resource" // runs need more slots than a resource has
 	CollisionMachine  = "machine"  // runs share a machine for a minute or longer
 )
 
-// Collision is a point in a plan where runs get in each other's way.
+// Collision is a predicted conflict between runs in a [Plan].
 type Collision struct {
-	Kind     string   `json:"kind"` // overrun, resource or machine
+	Kind     string   `json:"kind"` // "overrun", "resource" or "machine"
 	At       Time     `json:"at"`
-	Jobs     []string `json:"jobs"` // at most 10
+	Jobs     []string `json:"jobs"` // at most 10 of the jobs involved
 	JobCount int      `json:"job_count"`
 
-	UsualMillis int64  `json:"usual_ms,omitempty"` // overrun: how long the job takes
-	Overlap     string `json:"overlap,omitempty"`  // overrun: what the job does about it: skip, wait, replace, machine or allow
+	// UsualMillis is the job's usual duration. It is set only for an overrun.
+	UsualMillis int64 `json:"usual_ms,omitempty"`
+	// Overlap is the job's overlap policy: "skip", "wait", "replace", "machine" or "allow". It is set only for an
+	// overrun.
+	Overlap string `json:"overlap,omitempty"`
 
 	Resource string `json:"resource,omitempty"`
-	Places   int    `json:"places,omitempty"` // that the resource has
-	Needed   int    `json:"needed,omitempty"` // places
+	Places   int    `json:"places,omitempty"` // number of slots that the resource has
+	Needed   int    `json:"needed,omitempty"` // number of slots that the runs need
 
-	Machines     []string `json:"machines,omitempty"` // at most 3, judged by the jobs' last runs
+	// Machines names up to 3 of the shared machines, and MachineCount is their total number. Both are based on the
+	// machines of each job's last run.
+	Machines     []string `json:"machines,omitempty"`
 	MachineCount int      `json:"machine_count,omitempty"`
 }

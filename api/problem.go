@@ -8,11 +8,11 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// codes is the one table of what HTTP makes of an error's code.
-var codes = map[saltpeter.ErrorCode]struct {
-	status int
-	title  string
-	retry  bool // the same request may succeed a moment later, here or on another node
+// httpErrors maps each error code to its HTTP representation. It is the only such mapping.
+var httpErrors = map[saltpeter.ErrorCode]struct {
+	status    int
+	title     string
+	retryable bool // the same request may succeed a moment later, on this node or another
 }{
 	saltpeter.CodeInvalid:         {http.StatusBadRequest, "The request is not valid", false},
 	saltpeter.CodeNotFound:        {http.StatusNotFound, "Not found", false},
@@ -29,9 +29,10 @@ var codes = map[saltpeter.ErrorCode]struct {
 	saltpeter.CodeInternal:        {http.StatusInternalServerError, "Internal error", false},
 }
 
-// Problem is an error as the API tells it: RFC 9457 with a code, a hint, whether to try again, and details.
+// Problem is the body of an error response. It follows RFC 9457, and adds an error code, a hint, a retryable flag and a
+// list of details.
 type Problem struct {
-	Type      string              `json:"type"` // "urn:saltpeter:error:" and the code
+	Type      string              `json:"type"` // "urn:saltpeter:error:" followed by the code
 	Title     string              `json:"title"`
 	Status    int                 `json:"status"`
 	Detail    string              `json:"detail"`
@@ -43,9 +44,10 @@ type Problem struct {
 	RequestID string              `json:"request_id,omitempty"`
 }
 
-// ProblemDetail is one of several things that are wrong, with its place in the request's body or in a file.
+// ProblemDetail is one of the errors in a [Problem], with its position in the request body or in a file.
 type ProblemDetail struct {
-	Pointer string `json:"pointer,omitempty"` // JSON pointer into the body, or path in the configuration
+	// Pointer is a JSON pointer into the request body, or a path in the configuration.
+	Pointer string `json:"pointer,omitempty"`
 	File    string `json:"file,omitempty"`
 	Line    int    `json:"line,omitempty"`
 	Col     int    `json:"col,omitempty"`
@@ -53,31 +55,32 @@ type ProblemDetail struct {
 	Hint    string `json:"hint,omitempty"`
 }
 
-// NewProblem gives the public form of an error. One without a code is shown as internal, without its text.
+// NewProblem converts err to its public form. An error without a code is reported as an internal error, and its text is
+// hidden.
 func NewProblem(err error) Problem {
-	e, ok := errors.AsType[*saltpeter.Error](err)
+	apiErr, ok := errors.AsType[*saltpeter.Error](err)
 	switch {
 	case ok:
 	case errors.Is(err, context.DeadlineExceeded):
-		e = saltpeter.Errorf(saltpeter.CodeTimeout, "no answer in time")
+		apiErr = saltpeter.Errorf(saltpeter.CodeTimeout, "no answer in time")
 	default:
-		e = saltpeter.Errorf(saltpeter.CodeInternal, "internal error").WithHint("the node's log tells more under the request id")
+		apiErr = saltpeter.Errorf(saltpeter.CodeInternal, "internal error").WithHint("the node's log tells more under the request id")
 	}
-	c, ok := codes[e.Code]
+	httpErr, ok := httpErrors[apiErr.Code]
 	if !ok {
-		c = codes[saltpeter.CodeInternal]
+		httpErr = httpErrors[saltpeter.CodeInternal]
 	}
 	p := Problem{
-		Type: "urn:saltpeter:error:" + string(e.Code), Title: c.title, Status: c.status, Detail: e.Message,
-		Code: e.Code, Hint: e.Hint, Retryable: c.retry,
+		Type: "urn:saltpeter:error:" + string(apiErr.Code), Title: httpErr.title, Status: httpErr.status, Detail: apiErr.Message,
+		Code: apiErr.Code, Hint: apiErr.Hint, Retryable: httpErr.retryable,
 	}
-	for _, d := range e.Problems {
+	for _, d := range apiErr.Problems {
 		p.Errors = append(p.Errors, ProblemDetail{Pointer: d.Path, File: d.File, Line: d.Line, Col: d.Col, Message: d.Message, Hint: d.Hint})
 	}
 	return p
 }
 
-// Err is the inverse of NewProblem: the error that a client shows.
+// Err converts the problem back to an error that a client can show. It is the inverse of [NewProblem].
 func (p Problem) Err() *saltpeter.Error {
 	e := &saltpeter.Error{Code: p.Code, Message: p.Detail, Hint: p.Hint}
 	if e.Message == "" {
@@ -91,8 +94,9 @@ func (p Problem) Err() *saltpeter.Error {
 	return e
 }
 
-// LookFirst is the hint about a change whose outcome is unknown.
+// LookFirst is the hint for a change whose outcome is unknown.
 const LookFirst = "whether it was done is not known: look before you repeat it"
 
-// Retryable reports whether the same request may succeed a moment later. After CodeTimeout it may have been done already.
-func Retryable(code saltpeter.ErrorCode) bool { return codes[code].retry }
+// Retryable reports whether a request that failed with code may succeed a moment later. After CodeTimeout, the request
+// may already have taken effect.
+func Retryable(code saltpeter.ErrorCode) bool { return httpErrors[code].retryable }

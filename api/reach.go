@@ -1,39 +1,52 @@
 package api
 
-// Diagnosis is what was found on the way to machines. All but Health is told of the whole fleet.
+// Diagnosis is the result of checking the path from a node through Salt to the machines. The fields other than Health
+// are set only when all machines are diagnosed.
 type Diagnosis struct {
 	Health
-	Machines int    `json:"machines,omitempty"` // that were looked at this time
-	Total    int    `json:"total,omitempty"`    // that there are
-	Next     string `json:"next,omitempty"`     // goes on where it is given as after; left out with the last machines
+	Machines int `json:"machines,omitempty"` // number of machines checked for this response
+	Total    int `json:"total,omitempty"`    // number of all machines
+	// Next continues the diagnosis when it is passed as [DoctorBody.After]. It is omitted in the last response.
+	Next string `json:"next,omitempty"`
 }
 
-// Matched is the machines that an expression matches.
+// Matched lists the machines that a target expression matches.
 type Matched struct {
-	TargetType string           `json:"target_type"`
-	Targets    []string         `json:"targets"`
-	Launcher   string           `json:"launcher"`          // "salt" or "local"
-	Pinged     bool             `json:"pinged"`            // Up of machines is known
-	Failed     []string         `json:"failed,omitempty"`  // why masters could not say what matches
-	Machines   []MatchedMachine `json:"machines"`          // by name
-	Unknown    int              `json:"unknown,omitempty"` // how many of them nobody knows
+	TargetType string   `json:"target_type"`
+	Targets    []string `json:"targets"`
+	Launcher   string   `json:"launcher"` // "salt" or "local"
+	// Pinged reports whether the machines were pinged, so that [MatchedMachine.Up] is set.
+	Pinged bool `json:"pinged"`
+	// Failed lists the errors of Salt masters that could not evaluate the expression.
+	Failed   []string         `json:"failed,omitempty"`
+	Machines []MatchedMachine `json:"machines"` // sorted by name
+	// Unknown is the number of listed machines for which [MatchedMachine.Known] is false.
+	Unknown int `json:"unknown,omitempty"`
 }
 
-// MatchedMachine is one of them.
+// MatchedMachine is a machine that matches a target expression.
 type MatchedMachine struct {
-	Machine     string   `json:"machine"`
-	Known       bool     `json:"known"`                 // a master has accepted its key, or this host plays it
-	Masters     []string `json:"masters,omitempty"`     // Salt masters that match it
-	Up          *bool    `json:"up"`                    // null where it was not asked
-	Maintenance string   `json:"maintenance,omitempty"` // what it is under: "machine", or with its reason
+	Machine string `json:"machine"`
+	// Known reports whether a Salt master has accepted the machine's key, or the machine is simulated on this host.
+	Known bool `json:"known"`
+	// Masters names the Salt masters on which the machine matches.
+	Masters []string `json:"masters,omitempty"`
+	// Up reports whether the machine responded to a ping. It is null if the machine was not pinged.
+	Up *bool `json:"up"`
+	// Maintenance describes the active maintenance window that covers the machine, including its reason if it has one.
+	// It is empty if there is no such window.
+	Maintenance string `json:"maintenance,omitempty"`
 }
 
-// JobTargets is what a job would run on if it were started now.
+// JobTargets lists the machines that a job would run on if it started now.
 type JobTargets struct {
-	Job             string `json:"job"`
-	NumberOfTargets int    `json:"number_of_targets"` // of those that are up and free; 0 = all
-	Batch           string `json:"batch_size"`        // "10", "25%" or empty
-	// Maintenance says what keeps the whole job from starting; empty = nothing does.
+	Job string `json:"job"`
+	// NumberOfTargets is how many machines a run picks from those that are up and available. Zero means all of them.
+	NumberOfTargets int `json:"number_of_targets"`
+	// Batch is the batch size, such as "10" or "25%". Empty means all machines at once.
+	Batch string `json:"batch_size"`
+	// Maintenance describes the maintenance window or pause that prevents the whole job from starting. It is empty if
+	// there is none.
 	Maintenance string `json:"maintenance,omitempty"`
 	Matched
 }

@@ -1,16 +1,18 @@
 package api
 
-// ResourceUse is who holds places of a resource, and who waits for them.
+// ResourceUse lists the runs that hold slots of a resource and the runs that wait for slots.
 type ResourceUse struct {
-	Name       string     `json:"name"` // "*": all jobs use it
-	Most       int        `json:"most"`
-	PerMachine bool       `json:"per_machine"`
-	Used       int        `json:"used"`
-	Holders    []PlacesOf `json:"holders"`
-	Waiting    []PlacesOf `json:"waiting"` // in the order in which free places are given
+	Name string `json:"name"` // "*" is the resource that all jobs use
+	// Most is the number of slots. If PerMachine is set, each machine has that many.
+	Most       int  `json:"most"`
+	PerMachine bool `json:"per_machine"`
+	// Used is the number of slots in use.
+	Used    int        `json:"used"`
+	Holders []PlacesOf `json:"holders"`
+	Waiting []PlacesOf `json:"waiting"` // in the order in which free slots are assigned
 }
 
-// PlacesOf is a run with so many machines that hold a place, or wait for one.
+// PlacesOf counts the machines of one run that hold a resource slot, or that wait for one.
 type PlacesOf struct {
 	Run      string `json:"run"`
 	Job      string `json:"job"`

@@ -1,54 +1,75 @@
 package api
 
-// RunDetail is a run with its machines in groups.
+// RunDetail is a run with its machines grouped by result.
 type RunDetail struct {
-	Run         Run            `json:"run"`
-	UsualMillis int64          `json:"usual_ms"`            // that a run of the job takes; 0 = not known
-	Job         bool           `json:"job"`                 // the job is still there
-	WaitsFor    string         `json:"waits_for,omitempty"` // what keeps machines from starting: another run, or resources
-	Command     string         `json:"command"`             // that it runs
-	Active      int            `json:"active"`              // other runs of the job that keep a new one from starting now
-	Groups      []MachineGroup `json:"groups"`              // failed first, then running, waiting, ok
-	Timeout     int64          `json:"timeout_ms"`
-	KillGrace   int64          `json:"kill_grace_ms"`
-	OutputLimit int64          `json:"output_limit"`
-	// Attempts are the runs of the same start, the first one first, where the job was tried again; Together what they came to.
+	Run Run `json:"run"`
+	// UsualMillis is the job's usual duration, or 0 if unknown.
+	UsualMillis int64 `json:"usual_ms"`
+	// Job reports whether the run's job still exists.
+	Job bool `json:"job"`
+	// WaitsFor describes the other run or the resources that the run's machines are waiting for. It is empty if they
+	// are not blocked.
+	WaitsFor string `json:"waits_for,omitempty"`
+	// Command is the command that the run executes.
+	Command string `json:"command"`
+	// Active is the number of other runs of the job that would block a new run now.
+	Active int `json:"active"`
+	// Groups lists the failed machines first, then the running, waiting and successful ones.
+	Groups []MachineGroup `json:"groups"`
+	// Timeout and KillGrace are in milliseconds. A Timeout of 0 means no limit.
+	Timeout   int64 `json:"timeout_ms"`
+	KillGrace int64 `json:"kill_grace_ms"`
+	// OutputLimit is the maximum stored output for each machine, in bytes.
+	OutputLimit int64 `json:"output_limit"`
+	// Attempts lists the first run and its retries, oldest first, and Together is their combined result. Both are
+	// omitted if there was no retry.
 	Attempts []RunSummary `json:"attempts,omitempty"`
 	Together *Together    `json:"together,omitempty"`
-	// Unread counts machines whose output was not looked at, because that would have taken too long. It is there when asked again.
+	// Unread is the number of machines whose output was not read, because that would have taken too long. Repeat the
+	// request to get the rest.
 	Unread int `json:"unread"`
 }
 
-// Together counts the machines of all attempts of a start, each as it ended the last time.
+// Together is the combined result of a run and its retries. Each machine counts once, with the result of its last
+// attempt.
 type Together struct {
-	Machines int `json:"machines"` // that count
+	Machines int `json:"machines"` // number of machines that count toward the result
 	OK       int `json:"ok"`
 }
 
-// MachineGroup is machines of a run that came to the same.
+// MachineGroup is a set of machines in a run that have the same result.
 type MachineGroup struct {
-	State     string   `json:"state"`
-	Code      int      `json:"code"`
-	Signal    int      `json:"signal,omitempty"`
-	Presumed  bool     `json:"presumed"`
-	Count     int      `json:"count"`
-	Machines  []string `json:"machines"` // the first 200
-	Same      bool     `json:"same"`     // they printed the same at the end, their own names aside; unless they are ok, also numbers, ids and times
-	Line      string   `json:"line"`     // last line that the first one printed, or else why it ended
-	MinMillis int64    `json:"min_ms"`   // that the command took
-	MaxMillis int64    `json:"max_ms"`
-	Started   Time     `json:"started"` // of those that run: the earliest start
-	// SilentMillis is for how long machines that were lost have said nothing: the shortest of them.
+	State  string `json:"state"`
+	Code   int    `json:"code"`
+	Signal int    `json:"signal,omitempty"`
+	// Presumed reports whether the result is only assumed, because the machines went silent.
+	Presumed bool     `json:"presumed"`
+	Count    int      `json:"count"`
+	Machines []string `json:"machines"` // names of the first 200 machines
+	// Same reports whether the output of all the machines ends with the same text, apart from their own names. Unless
+	// the machines succeeded, numbers, IDs and times are ignored too.
+	Same bool `json:"same"`
+	// Line is the last line of the first machine's output, or else the reason why the run ended there.
+	Line string `json:"line"`
+	// MinMillis and MaxMillis are the shortest and the longest duration of the command. They are 0 for unfinished
+	// machines.
+	MinMillis int64 `json:"min_ms"`
+	MaxMillis int64 `json:"max_ms"`
+	// Started is the earliest start time in a group of unfinished machines. It is null for finished ones.
+	Started Time `json:"started"`
+	// SilentMillis is set for lost machines. It is the shortest time for which any of them has been silent.
 	SilentMillis int64 `json:"silent_ms"`
 }
 
-// NewLines are the lines of a machine's output that the job's last success did not print. Numbers, ids and times are ignored.
+// NewLines lists the lines of a machine's output that the job's last successful run did not print. The comparison
+// ignores numbers, IDs and times.
 type NewLines struct {
-	// Run and Machine name the output that it was compared with. They are empty if no earlier success is kept with its output.
+	// Run and Machine identify the successful output that was used for the comparison. They are empty if the history
+	// has no earlier success with stored output.
 	Run     string   `json:"run"`
-	Machine string   `json:"machine"` // the same machine, if the job succeeded there lately
-	Started Time     `json:"started"` // of that run
-	Lines   []string `json:"lines"`   // the last 20, each message once
-	Total   int      `json:"total"`   // new messages, also those that are not listed
-	Cut     bool     `json:"cut"`     // an output is long, and only its end was compared
+	Machine string   `json:"machine"` // the requested machine, if the job succeeded there recently
+	Started Time     `json:"started"` // when Run started
+	Lines   []string `json:"lines"`   // the last 20 new lines, without repeated messages
+	Total   int      `json:"total"`   // number of distinct new messages, including those that Lines omits
+	Cut     bool     `json:"cut"`     // true if an output was so long that only its end was compared
 }

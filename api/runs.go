@@ -6,50 +6,70 @@ import (
 
 // Run is one execution of a job.
 type Run struct {
-	ID         string            `json:"id"`
-	Num        uint64            `json:"num"`
-	Job        string            `json:"job"`
-	Group      string            `json:"group"`
-	State      string            `json:"state"`
-	Scheduled  Time              `json:"scheduled"` // the tick; null for a start by hand
-	Claimed    Time              `json:"claimed"`
-	Started    Time              `json:"started"` // first launch
+	ID string `json:"id"`
+	// Num is the run's cluster-wide number. It is never reused.
+	Num   uint64 `json:"num"`
+	Job   string `json:"job"`
+	Group string `json:"group"`
+	State string `json:"state"`
+	// Scheduled is the scheduled time. It is null for a manual run.
+	Scheduled Time `json:"scheduled"`
+	// Claimed is when the run was created.
+	Claimed Time `json:"claimed"`
+	// Started is when the first machine was launched, or null if none was.
+	Started    Time              `json:"started"`
 	Ended      Time              `json:"ended"`
 	Parameters map[string]string `json:"parameters,omitempty"`
-	Command    string            `json:"command,omitempty"` // of spctl exec: its beginning
-	Cause      string            `json:"cause"`             // "tick", "misfire", "manual", "rerun", "retry", "after", "exec"
-	Actor      string            `json:"actor"`
-	Origin     string            `json:"origin"`
-	Note       string            `json:"note"`
-	Parent     string            `json:"parent,omitempty"`
-	Retry      *Attempt          `json:"retry,omitempty"` // the other runs of the same start, where the job is tried again
-	Key        string            `json:"idempotency_key,omitempty"`
-	Subset     []string          `json:"subset,omitempty"` // machines that a start by hand was restricted to
-	Counts     map[string]int    `json:"counts"`           // targets by state, with "total", "counted" (those that decide) and "ignored" (unreachable ones that don't)
-	Text       string            `json:"text,omitempty"`   // why it ended without targets, or how where not all had to be ok
-	KilledBy   string            `json:"killed_by,omitempty"`
-	Killed     Time              `json:"killed"`
-	Back       int               `json:"back,omitempty"` // machines whose command was taken for lost and still runs
-	Digest     string            `json:"digest"`         // of the definition that it executes
-	Term       uint64            `json:"term"`
-	// OutputDropped reports that its output is gone: it was deleted to make room, unless OutputNotRestored is set.
+	// Command is the beginning of the command. It is set only for runs of spctl exec.
+	Command string `json:"command,omitempty"`
+	// Cause is "tick" (on schedule), "misfire" (caught up late), "manual", "rerun", "retry", "after" (triggered by
+	// another job) or "exec".
+	Cause string `json:"cause"`
+	// Actor is the user who started the run, or "schedule". Origin is the node, socket or address that the start came
+	// from.
+	Actor  string `json:"actor"`
+	Origin string `json:"origin"`
+	Note   string `json:"note"`
+	// Parent is the run that this run repeats or was triggered by.
+	Parent string `json:"parent,omitempty"`
+	// Retry links the run to its other attempts. It is omitted if no retry is involved.
+	Retry *Attempt `json:"retry,omitempty"`
+	Key   string   `json:"idempotency_key,omitempty"`
+	// Subset names the machines that a manual run was limited to. Empty means all of the job's machines.
+	Subset []string `json:"subset,omitempty"`
+	// Counts maps each state to the number of machines in it. It also has the keys "total", "counted" (finished
+	// machines that decide the result) and "ignored" (unreachable machines that don't).
+	Counts map[string]int `json:"counts"`
+	// Text explains why the run ended without machines, or how its result was decided if not all machines had to
+	// succeed.
+	Text     string `json:"text,omitempty"`
+	KilledBy string `json:"killed_by,omitempty"`
+	Killed   Time   `json:"killed"`
+	// Back is the number of machines that were assumed lost but are still running the command.
+	Back int `json:"back,omitempty"`
+	// Digest identifies the version of the job definition that the run executes.
+	Digest string `json:"digest"`
+	Term   uint64 `json:"term"`
+	// OutputDropped reports whether the run's output is no longer stored. It was deleted to free space, unless
+	// OutputNotRestored is set.
 	OutputDropped bool `json:"output_dropped,omitempty"`
-	// OutputNotRestored reports that the run came from a backup that lacked its output.
+	// OutputNotRestored reports whether the run was restored from a backup that lacked its output.
 	OutputNotRestored bool `json:"output_not_restored,omitempty"`
-	// Machine is one machine's own result, in a list that is filtered by that machine alone.
+	// Machine is the result on a single machine. It is set only in lists that are filtered by exactly one machine.
 	Machine *Machine `json:"machine,omitempty"`
 }
 
-// Attempt tells how a run belongs to others of the same start: the last of them decides.
+// Attempt links a run into the chain of a first run and its retries. The last attempt decides the result.
 type Attempt struct {
-	Number  int    `json:"number"`            // 0 is the first run, 1 the first retry
-	First   string `json:"first"`             // the first run
-	At      Time   `json:"at"`                // when the machines that failed are tried again; null if they are not, or have been
-	Next    string `json:"next,omitempty"`    // the run that tried them again
-	Dropped string `json:"dropped,omitempty"` // why none did
+	Number int    `json:"number"` // 0 for the first run, 1 for the first retry, and so on
+	First  string `json:"first"`  // ID of the first run in the chain
+	// At is when the failed machines will be retried. It is null if no retry is pending.
+	At      Time   `json:"at"`
+	Next    string `json:"next,omitempty"`    // ID of the run that retried this one
+	Dropped string `json:"dropped,omitempty"` // the reason why the retry was dropped
 }
 
-// TriedAgain reports whether another run decides in this one's place, or will.
+// TriedAgain reports whether the run was or will be retried, so that a later run decides the result.
 func (r *Run) TriedAgain() bool { return r.Retry != nil && (r.Retry.At != 0 || r.Retry.Next != "") }
 
 // Final reports whether the run is finished.
@@ -58,29 +78,29 @@ func (r *Run) Final() bool {
 	return ok && s.Final()
 }
 
-// Killed is the answer to a kill.
+// Killed is the response to a kill request.
 type Killed struct {
 	Run    string `json:"run"`
-	Killed int    `json:"killed"` // machines that were marked
+	Killed int    `json:"killed"` // number of machines that were marked to be killed
 }
 
-// RunWords gives the states of runs as the API writes them.
-func RunWords() (words []string) {
+// RunWords returns the names of all run states, as they appear in the API.
+func RunWords() (names []string) {
 	for s := saltpeter.RunClaimed; s <= saltpeter.RunNoTargets; s++ {
-		words = append(words, s.String())
+		names = append(names, s.String())
 	}
-	return words
+	return names
 }
 
-// MachineWords gives the states of a run's machines as the API writes them.
-func MachineWords() (words []string) {
+// MachineWords returns the names of all states of a machine in a run, as they appear in the API.
+func MachineWords() (names []string) {
 	for _, s := range saltpeter.TargetStates() {
-		words = append(words, s.String())
+		names = append(names, s.String())
 	}
-	return words
+	return names
 }
 
-// CauseWords gives the causes of runs.
+// CauseWords returns all values of [Run.Cause].
 func CauseWords() []string {
 	return []string{saltpeter.CauseTick, saltpeter.CauseMisfire, saltpeter.CauseManual, saltpeter.CauseRerun, saltpeter.CauseRetry, saltpeter.CauseAfter, saltpeter.CauseExec}
 }

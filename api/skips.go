@@ -1,20 +1,23 @@
 package api
 
-// SkipSummary is what did not start for one reason: the starts of one job, or of many for which the reason was the same.
+// SkipSummary summarizes the starts of one or more jobs that were skipped for the same reason.
 type SkipSummary struct {
-	Reason   string      `json:"reason"`
-	Jobs     []string    `json:"jobs"` // at most 20
-	JobCount int         `json:"job_count"`
-	Group    string      `json:"group,omitempty"` // if all jobs are of one
-	Starts   int         `json:"starts"`
-	First    Time        `json:"first"`
-	Last     Time        `json:"last"`
-	Window   *Window     `json:"window,omitempty"` // the maintenance or pause, as long as it is remembered
-	Run      *RunSummary `json:"run,omitempty"`    // that was still going on
-	Detail   string      `json:"detail,omitempty"`
+	Reason   string   `json:"reason"`
+	Jobs     []string `json:"jobs"` // at most 20 job names
+	JobCount int      `json:"job_count"`
+	Group    string   `json:"group,omitempty"` // set only if all jobs are in the same group
+	// Starts is the number of skipped starts. First and Last are their first and last scheduled times.
+	Starts int  `json:"starts"`
+	First  Time `json:"first"`
+	Last   Time `json:"last"`
+	// Window is the maintenance window or pause that caused the skips, if it is still stored.
+	Window *Window `json:"window,omitempty"`
+	// Run is the earlier run that was still in progress, if the reason is an overlap.
+	Run    *RunSummary `json:"run,omitempty"`
+	Detail string      `json:"detail,omitempty"`
 }
 
-// JobSkip is a series of starts in a row that a job did not make for one reason.
+// JobSkip is a series of consecutive starts of one job that were skipped for the same reason.
 type JobSkip struct {
 	Job   string `json:"job"`
 	Group string `json:"group"`

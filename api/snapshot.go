@@ -4,34 +4,38 @@ import (
 	"github.com/syscollective/saltpeter/internal/backup"
 )
 
-// SaveOptions say what goes into a backup.
+// SaveOptions specifies what a backup contains.
 type SaveOptions struct {
-	Output bool // the output of all runs
-	Stale  bool // as the node knows it: works without a leader
+	Output bool // include the output of all runs
+	Stale  bool // save the node's local state, which works without a leader
 }
 
-// RestoreOptions say how to restore.
+// RestoreOptions specifies how to restore a backup.
 type RestoreOptions struct {
-	DryRun  bool // check, and tell what would be
-	Foreign bool // also the backup of another cluster
+	DryRun  bool // only check the backup and report what a restore would do
+	Foreign bool // also accept a backup from a different cluster
 }
 
-// Restored tells what a restore did, or would do.
+// Restored is the result of a restore, or of its dry run.
 type Restored struct {
 	DryRun     bool          `json:"dry_run"`
 	Backup     backup.About  `json:"backup"`
 	Totals     backup.Totals `json:"totals"`
-	Cluster    string        `json:"cluster"`    // that was, or would be, restored
-	Before     uint64        `json:"before"`     // its index before
-	Unfinished int           `json:"unfinished"` // its runs in progress before
-	Index      uint64        `json:"index"`      // at which the restored record is active; 0 with dry_run
-	Epoch      uint64        `json:"epoch"`      // now
-	Ended      int           `json:"ended"`      // machines that were unfinished in the backup
-	LeftOut    uint64        `json:"left_out"`   // bytes of output that neither the backup nor the cluster has
-	Members    int           `json:"members"`
-	Reached    int           `json:"reached"` // members that have applied it by now
-	// Deletes is what the limits that are active after the restore delete of the backup's history, after history_delay.
+	Cluster    string        `json:"cluster"`    // ID of the cluster that is restored into
+	Before     uint64        `json:"before"`     // the cluster's log index before the restore
+	Unfinished int           `json:"unfinished"` // number of runs in progress before the restore
+	// Index is the log index at which the restored state became active. It is 0 for a dry run.
+	Index uint64 `json:"index"`
+	Epoch uint64 `json:"epoch"` // the cluster's current epoch
+	// Ended is the number of machines that were unfinished in the backup, and that the restore therefore ended.
+	Ended int `json:"ended"`
+	// LeftOut is the number of bytes of output that neither the backup nor the cluster has.
+	LeftOut uint64 `json:"left_out"`
+	Members int    `json:"members"`
+	Reached int    `json:"reached"` // number of members that have applied the restore so far
+	// Deletes estimates how much of the backup's history will be deleted, once history_delay has passed, by the limits
+	// that are active after the restore.
 	Deletes Deletion `json:"deletes,omitzero"`
-	// Pushed reports that the backup's configuration was pushed, so that it stays active instead of the nodes' files.
+	// Pushed reports whether the backup's configuration was pushed. If so, it stays active instead of the nodes' files.
 	Pushed bool `json:"pushed,omitempty"`
 }

@@ -4,137 +4,161 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Reader is a place that the events are brought to.
+// Reader is the delivery status of a destination for the change feed, such as a search server.
 type Reader struct {
-	Name    string `json:"name"`   // "elasticsearch", "opensearch"
-	Next    uint64 `json:"next"`   // number of the first event that is not there yet
-	Behind  uint64 `json:"behind"` // events that are not there yet
-	Oldest  Time   `json:"oldest"` // of those; null where nothing is behind
-	Moved   Time   `json:"moved"`  // when it came further last
+	Name   string `json:"name"`   // "elasticsearch" or "opensearch"
+	Next   uint64 `json:"next"`   // number of the first undelivered event
+	Behind uint64 `json:"behind"` // count of undelivered events
+	Oldest Time   `json:"oldest"` // time of the oldest undelivered event, or null if there is none
+	Moved  Time   `json:"moved"`  // when delivery last made progress
+	// Refused is the number of events that the destination rejected permanently.
 	Refused uint64 `json:"refused"`
-	Refusal string `json:"refusal,omitempty"` // why the last one was refused
-	Dropped uint64 `json:"dropped"`           // events that feed_total made go before they were brought
-	Problem string `json:"problem,omitempty"` // why nothing moves
+	Refusal string `json:"refusal,omitempty"` // the reason for the last rejection
+	// Dropped is the number of events that were deleted because of feed_total before they were delivered.
+	Dropped uint64 `json:"dropped"`
+	// Problem explains why delivery is stuck, and Since is when that began. Problem is empty if delivery works.
+	Problem string `json:"problem,omitempty"`
 	Since   Time   `json:"problem_since"`
 }
 
-// Status is how the node that answers sees itself, its cluster and the replicated state.
+// Status is the responding node's view of itself, its cluster and the replicated state.
 type Status struct {
-	Node     NodeInfo    `json:"node"`
-	Cluster  ClusterInfo `json:"cluster"`
-	Version  string      `json:"version"`
-	Time     Time        `json:"time"` // of the node's clock
-	Index    uint64      `json:"index"`
-	Stale    bool        `json:"stale"` // there was no leader to ask: this is what the node knows
-	Auth     string      `json:"auth"`
-	Banner   string      `json:"banner,omitempty"`
-	Forming  string      `json:"forming,omitempty"` // why the node is no working member of a cluster
-	Launcher Launcher    `json:"launcher"`
-	Config   ConfigInfo  `json:"config"`
-	Jobs     JobsInfo    `json:"jobs"`
-	Runs     RunsInfo    `json:"runs"`
-	Feed     FeedInfo    `json:"feed"`
-	// Readers are the places that events are brought to, such as search servers.
+	Node    NodeInfo    `json:"node"`
+	Cluster ClusterInfo `json:"cluster"`
+	Version string      `json:"version"`
+	Time    Time        `json:"time"` // the node's current time
+	Index   uint64      `json:"index"`
+	// Stale reports whether the data comes from the node's local state, because no leader was available to confirm it.
+	Stale  bool   `json:"stale"`
+	Auth   string `json:"auth"`
+	Banner string `json:"banner,omitempty"`
+	// Forming explains why the node is not a working member of a cluster. It is empty if the node is one.
+	Forming  string     `json:"forming,omitempty"`
+	Launcher Launcher   `json:"launcher"`
+	Config   ConfigInfo `json:"config"`
+	Jobs     JobsInfo   `json:"jobs"`
+	Runs     RunsInfo   `json:"runs"`
+	Feed     FeedInfo   `json:"feed"`
+	// Readers lists the destinations that events are delivered to, such as search servers.
 	Readers []Reader `json:"readers"`
-	// Channels are those on which people are told nothing for now; see Notifications for all.
+	// Channels lists only the notification channels that currently can't deliver messages. [Notifications] lists all
+	// channels.
 	Channels []Channel `json:"channels,omitempty"`
-	// NotTold are the channels that were not told of something within the last day.
+	// NotTold lists the channels that abandoned a notification within the last day.
 	NotTold []Channel `json:"not_told,omitempty"`
-	// Heartbeats are those that don't arrive.
+	// Heartbeats lists the jobs whose heartbeat calls are failing.
 	Heartbeats []Heartbeat `json:"heartbeats,omitempty"`
-	// Maintenance lists the active maintenances, without the pauses of jobs.
+	// Maintenance lists the active maintenance windows, excluding pauses.
 	Maintenance []Window `json:"maintenance"`
-	Faults      []string `json:"faults"`
-	Shadow      *Shadow  `json:"shadow,omitempty"`
-	// Retention warns of history that lowered limits or full disks delete, or are about to.
+	// Faults lists problems with the node's process and with its cluster.
+	Faults []string `json:"faults"`
+	Shadow *Shadow  `json:"shadow,omitempty"`
+	// Retention has warnings about history that is being deleted, or soon will be, because of lowered limits or full
+	// disks.
 	Retention []string `json:"retention,omitempty"`
-	// Certificate is that of the answering node's API; omitted without TLS.
+	// Certificate is the status of the responding node's API certificate. It is omitted if the API does not use TLS.
 	Certificate *Certificate `json:"certificate,omitempty"`
 }
 
-// Shadow says that another scheduler still starts the jobs, and this cluster only notes when they are due.
+// Shadow reports that the cluster is in shadow mode: another scheduler still starts the jobs, and this cluster only
+// records when they are due.
 type Shadow struct {
-	TakenOver []string `json:"taken_over"` // the groups whose jobs this cluster starts already
+	TakenOver []string `json:"taken_over"` // the groups whose jobs this cluster already starts itself
 }
 
-// NodeInfo is the node that answers.
+// NodeInfo describes the responding node.
 type NodeInfo struct {
-	Name    string `json:"name"`
-	ID      string `json:"id"`
+	Name string `json:"name"`
+	ID   string `json:"id"`
+	// Role is "leader", "follower" or "candidate".
 	Role    string `json:"role"`
 	Started Time   `json:"started"`
+	// Applied and Commit are the indexes of the last log entry that the node has applied, and that it knows to be
+	// committed.
 	Applied uint64 `json:"applied"`
 	Commit  uint64 `json:"commit"`
 }
 
-// ClusterInfo is the cluster as that node sees it.
+// ClusterInfo describes the cluster, as seen by the responding node.
 type ClusterInfo struct {
 	ID      string   `json:"id"`
-	Leader  string   `json:"leader"` // empty if none is known
+	Leader  string   `json:"leader"` // empty if no leader is known
 	Term    uint64   `json:"term"`
 	Members []Member `json:"members"`
 }
 
-// Launcher is what starts wrappers. On a node that is no working member nothing does.
+// Launcher is the status of the component that starts wrappers. It is empty on a node that is not a working member of a
+// cluster.
 type Launcher struct {
-	Kind    string       `json:"kind"`
-	Problem string       `json:"problem,omitempty"`
-	Masters []SaltMaster `json:"masters,omitempty"` // of Salt, where that is the launcher; the answering node's preferred one first
+	Kind    string `json:"kind"`
+	Problem string `json:"problem,omitempty"`
+	// Masters lists the Salt masters if the launcher is Salt. The responding node's preferred master comes first.
+	Masters []SaltMaster `json:"masters,omitempty"`
 }
 
-// SaltMaster is a way to a Salt master as the answering node sees it.
+// SaltMaster is the status of the responding node's connection to a Salt master.
 type SaltMaster struct {
-	Name       string `json:"name"`
-	Version    string `json:"version"` // of Salt; empty before its first answer
+	Name string `json:"name"`
+	// Version is the Salt version. It is empty until the master first responds.
+	Version    string `json:"version"`
 	Problem    string `json:"problem,omitempty"`
 	Notes      string `json:"notes,omitempty"`
-	Since      Time   `json:"since"` // since when it works, or doesn't
+	Since      Time   `json:"since"` // when the master last started or stopped working
 	PingMillis int64  `json:"ping_ms"`
-	Minions    int    `json:"minions"`          // accepted keys
-	Silent     bool   `json:"silent,omitempty"` // no minion answers through it, as the leader finds
-	Waiting    int    `json:"waiting"`          // calls of the leader that wait for the master's limits: launches are among them
-	InFlight   int    `json:"in_flight"`        // of the leader; both are the answering node's own where the leader doesn't tell
+	Minions    int    `json:"minions"` // number of accepted minion keys
+	// Silent reports whether the leader gets no response from any minion through this master.
+	Silent bool `json:"silent,omitempty"`
+	// Waiting is the number of the leader's calls, including launches, that are queued because of the master's limits.
+	Waiting int `json:"waiting"`
+	// InFlight is the number of the leader's calls that are in progress. If the leader does not report Waiting and
+	// InFlight, they count the responding node's own calls.
+	InFlight int `json:"in_flight"`
 }
 
-// ConfigInfo is the active configuration, with what is wrong in the answering node's files.
+// ConfigInfo describes the active configuration, and the problems in the responding node's files.
 type ConfigInfo struct {
-	Revision uint64              `json:"revision"` // 0 = none yet
-	Since    Time                `json:"since"`
-	Actor    string              `json:"actor"`
-	Digest   string              `json:"digest"`           // of the files that it was made from
-	Source   string              `json:"source,omitempty"` // "pushed" if a person brought it: then the nodes' files wait
-	Valid    bool                `json:"valid"`            // no error in the files: they are or will be active
+	Revision uint64 `json:"revision"` // 0 if no configuration is active yet
+	Since    Time   `json:"since"`
+	Actor    string `json:"actor"`
+	// Digest is the digest of the files that the active configuration came from.
+	Digest string `json:"digest"`
+	// Source is "pushed" if a user pushed the configuration, and otherwise empty. The nodes' files don't apply while a
+	// pushed configuration is active.
+	Source string `json:"source,omitempty"`
+	// Valid reports whether the node's files have no errors, so that they are active or can become active.
+	Valid    bool                `json:"valid"`
 	Problems []saltpeter.Problem `json:"problems"`
 }
 
-// JobsInfo counts jobs.
+// JobsInfo counts the active jobs.
 type JobsInfo struct {
 	Total  int `json:"total"`
 	Paused int `json:"paused"`
 }
 
-// RunsInfo counts runs.
+// RunsInfo summarizes the runs of all jobs.
 type RunsInfo struct {
 	Unfinished int  `json:"unfinished"`
-	Last       *Run `json:"last"` // newest of all
-	// DroppedEarly counts the runs that history_targets or output_total made go before history_age and history_runs would.
+	Last       *Run `json:"last"` // the newest run of any job, or null
+	// DroppedEarly is the number of runs that were deleted because of history_targets or output_total, earlier than
+	// history_age and history_runs require.
 	DroppedEarly uint64 `json:"dropped_early"`
 }
 
-// FeedInfo is the change feed: what log files are written from.
+// FeedInfo describes the change feed, from which job logs are written.
 type FeedInfo struct {
-	First   uint64 `json:"first"`   // number of the oldest event that is kept
-	Next    uint64 `json:"next"`    // that the next event will have
-	Dropped uint64 `json:"dropped"` // events that feed_total has made go
+	First   uint64 `json:"first"`   // number of the oldest stored event
+	Next    uint64 `json:"next"`    // number that the next event will get
+	Dropped uint64 `json:"dropped"` // count of events deleted because of feed_total
 }
 
-// Version is the version of a node.
+// Version holds the software version and the API version of a node.
 type Version struct {
 	Version string `json:"version"`
 	API     string `json:"api"`
 }
 
-// SourceOf says what made a revision active, empty for the files of a node.
+// SourceOf returns [SourcePushed] if a user pushed the revision, or an empty string if it came from a node's files.
 func SourceOf(r *saltpeter.Revision) string {
 	if r.Pushed {
 		return SourcePushed
@@ -142,7 +166,7 @@ func SourceOf(r *saltpeter.Revision) string {
 	return ""
 }
 
-// The sources of a configuration: the files of a node, or a person who pushed it.
+// The sources of a configuration: a node's files, or a push by a user.
 const (
 	SourceFiles  = "files"
 	SourcePushed = "pushed"

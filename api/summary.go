@@ -1,74 +1,94 @@
 package api
 
-// KnownJob tells whether a job's failure is known.
+// KnownJob is the response to marking a job's failure as known, or to clearing that mark.
 type KnownJob struct {
 	Job   string `json:"job"`
-	Known *Known `json:"known"` // null = it is not
+	Known *Known `json:"known"` // null if the failure is not marked as known
 }
 
-// FirstFailure is the first machine on which a run failed.
+// FirstFailure describes the first machine on which a run failed. Machine is empty if the run failed as a whole.
 type FirstFailure struct {
 	Machine string `json:"machine"`
 	State   string `json:"state"`
 	Code    int    `json:"code"`
-	Line    string `json:"line"` // the last line of its output, or else why it failed
+	// Line is the last line of the machine's output, or else the reason for the failure.
+	Line string `json:"line"`
 }
 
-// JobSummary says how a job has been doing.
+// JobSummary describes a job's state and recent results.
 type JobSummary struct {
-	Name        string      `json:"name"`
-	Group       string      `json:"group"`
-	State       string      `json:"state"`              // of the last finished run, or while the job fails of the last that did; empty = there is none
-	Last        *RunSummary `json:"last"`               // that run
-	Running     *RunSummary `json:"running"`            // newest run that is not finished
-	InARow      int         `json:"in_a_row"`           // finished runs that ended like the last one, failed or not; at most 100
-	UsualMillis int64       `json:"usual_ms"`           // that a run takes; 0 = not known
-	Recent      []Start     `json:"recent"`             // the last 20 starts, oldest first, also those that did not happen
-	Next        Time        `json:"next"`               // start that will happen; null = none that is known
-	Words       string      `json:"words"`              // the schedule
-	Timezone    string      `json:"timezone"`           // of the schedule
-	Expr        string      `json:"expr"`               // the schedule
-	Targets     int         `json:"targets"`            // machines of the last finished run that was not partial
-	Paused      *Window     `json:"paused"`             // active pause
-	Maintenance *Window     `json:"maintenance"`        // active maintenance that covers the job
-	Known       *Known      `json:"known"`              // what somebody said of its failure
-	FailsOn     []string    `json:"fails_on,omitempty"` // machines on which it has failed and not succeeded since, the first 200
+	Name  string `json:"name"`
+	Group string `json:"group"`
+	// State is the state of the run in Last, or empty if there is no such run.
+	State string `json:"state"`
+	// Last is the last finished run. While the job is failing, it is the last failed run.
+	Last *RunSummary `json:"last"`
+	// Running is the job's newest run if that is unfinished, and otherwise null.
+	Running *RunSummary `json:"running"`
+	// InARow is the length of the current streak of failed or successful runs. It is capped at 100.
+	InARow int `json:"in_a_row"`
+	// UsualMillis is the job's usual duration, or 0 if unknown.
+	UsualMillis int64 `json:"usual_ms"`
+	// Recent lists the last 20 starts, oldest first, including skipped ones.
+	Recent []Start `json:"recent"`
+	// Next is the next start that won't be skipped, or null if none is known.
+	Next     Time   `json:"next"`
+	Words    string `json:"words"`    // the schedule in English
+	Timezone string `json:"timezone"` // the schedule's time zone
+	Expr     string `json:"expr"`     // the schedule expression
+	// Targets is the number of machines in the last finished run that was not limited to some of the job's machines.
+	Targets int     `json:"targets"`
+	Paused  *Window `json:"paused"` // the active pause, or null
+	// Maintenance is the active maintenance window that covers the job, or null.
+	Maintenance *Window `json:"maintenance"`
+	// Known is set if a user marked the job's failure as known.
+	Known *Known `json:"known"`
+	// FailsOn names up to 200 machines on which the job has failed and not succeeded since.
+	FailsOn []string `json:"fails_on,omitempty"`
 }
 
-// Known is what somebody said of a job that fails, until its next success.
+// Known records that a user marked a job's failure as known. It lasts until the job's next success.
 type Known struct {
 	By     string `json:"by"`
 	Remark string `json:"remark"`
 	Since  Time   `json:"since"`
 }
 
-// Start is a start of a job that happened, or did not.
+// Start is a brief record of a run or of a skipped start.
 type Start struct {
 	At     Time   `json:"at"`
-	State  string `json:"state"` // of the run, or "skipped"
+	State  string `json:"state"` // the run's state, or "skipped"
 	Run    string `json:"run,omitempty"`
-	Millis int64  `json:"ms,omitempty"` // that the run took
+	Millis int64  `json:"ms,omitempty"` // the run's duration, once it is finished
 }
 
-// RunSummary says how a run does.
+// RunSummary describes a run's progress and result in brief.
 type RunSummary struct {
-	ID          string        `json:"id"`
-	Job         string        `json:"job"`
-	Group       string        `json:"group"`
-	State       string        `json:"state"`
-	Started     Time          `json:"started"` // the tick, or else the claim
-	Ended       Time          `json:"ended"`
-	Cause       string        `json:"cause"`
-	Actor       string        `json:"actor"`
-	Note        string        `json:"note,omitempty"`
-	Machines    int           `json:"machines"`
-	Finished    int           `json:"finished"` // machines that have their outcome
-	Failed      int           `json:"failed"`   // machines whose outcome is not ok
+	ID    string `json:"id"`
+	Job   string `json:"job"`
+	Group string `json:"group"`
+	State string `json:"state"`
+	// Started is the scheduled time or, for a run without one, the time of the claim.
+	Started  Time   `json:"started"`
+	Ended    Time   `json:"ended"`
+	Cause    string `json:"cause"`
+	Actor    string `json:"actor"`
+	Note     string `json:"note,omitempty"`
+	Machines int    `json:"machines"`
+	Finished int    `json:"finished"` // number of machines that have a result
+	Failed   int    `json:"failed"`   // number of machines that count as failed
+	// UsualMillis is the job's usual duration, or 0 if unknown.
 	UsualMillis int64         `json:"usual_ms"`
 	First       *FirstFailure `json:"first,omitempty"`
-	Retry       *Attempt      `json:"retry,omitempty"`     // the other runs of the same start, where the job is tried again
-	WaitsFor    string        `json:"waits_for,omitempty"` // what keeps machines from starting: another run, or resources
-	Waiting     int           `json:"waiting,omitempty"`   // so many machines
-	Command     string        `json:"command,omitempty"`   // of spctl exec: its beginning
-	Partial     bool          `json:"partial,omitempty"`   // it was meant for only some of the job's machines
+	// Retry links the run to its other attempts. It is omitted if no retry is involved.
+	Retry *Attempt `json:"retry,omitempty"`
+	// WaitsFor describes the other run or the resources that the run's machines are waiting for. It is empty if they
+	// are not blocked.
+	WaitsFor string `json:"waits_for,omitempty"`
+	// Waiting is the number of machines that are blocked as described in WaitsFor.
+	Waiting int `json:"waiting,omitempty"`
+	// Command is the beginning of the command. It is set only for runs of spctl exec.
+	Command string `json:"command,omitempty"`
+	// Partial reports whether the run was limited to some of the job's machines.
+	Partial bool `json:"partial,omitempty"`
 }

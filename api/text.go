@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// PathEscape makes one segment of a path out of any name: as url.PathEscape does, and with the dots of "." and ".."
-// escaped too, which clients and servers would otherwise take for directories.
+// PathEscape escapes name so that it forms a single URL path segment. Unlike [url.PathEscape], it also escapes the
+// names "." and "..", which clients and servers would treat as directories.
 func PathEscape(name string) string {
 	if name == "." || name == ".." {
 		return strings.ReplaceAll(name, ".", "%2E")

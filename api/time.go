@@ -9,10 +9,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// Duration is a duration in a body: seconds as a number, or text like "5m", "2h".
+// Duration is a duration in a request body. In JSON it is either a number of seconds or a string such as "5m" or "2h".
 type Duration time.Duration
 
-// UnmarshalJSON takes a number of seconds or a text.
+// UnmarshalJSON decodes a number of seconds or a duration string.
 func (d *Duration) UnmarshalJSON(b []byte) error {
 	var seconds float64
 	var text string
@@ -26,25 +26,26 @@ func (d *Duration) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// Time is an instant in Unix milliseconds. In JSON it is RFC 3339 in UTC with milliseconds; 0 is null.
+// Time is a timestamp in Unix milliseconds. In JSON it is an RFC 3339 string in UTC with milliseconds, or null for 0.
 type Time int64
 
-// TimeOf gives the Time of t.
+// TimeOf converts t to a [Time].
 func TimeOf(t time.Time) Time { return Time(t.UnixMilli()) }
 
-// Time gives the instant in UTC.
+// Time converts t to a [time.Time] in UTC.
 func (t Time) Time() time.Time { return time.UnixMilli(int64(t)).UTC() }
 
-// MarshalJSON gives the text or null.
+// MarshalJSON encodes t as an RFC 3339 string, or as null if t is 0.
 func (t Time) MarshalJSON() ([]byte, error) {
 	if t == 0 {
 		return []byte("null"), nil
 	}
-	b, ms := t.Time().AppendFormat(append(make([]byte, 0, 26), '"'), time.RFC3339), t.Time().Nanosecond()/1e6 // far faster than any other layout
+	// Formatting with time.RFC3339 is far faster than with any other layout, so the milliseconds are added separately.
+	b, ms := t.Time().AppendFormat(append(make([]byte, 0, 26), '"'), time.RFC3339), t.Time().Nanosecond()/1e6
 	return append(b[:len(b)-1], '.', byte('0'+ms/100), byte('0'+ms/10%10), byte('0'+ms%10), 'Z', '"'), nil
 }
 
-// UnmarshalJSON takes any RFC 3339 text, or null.
+// UnmarshalJSON decodes any RFC 3339 string, or null.
 func (t *Time) UnmarshalJSON(b []byte) error {
 	var s *string
 	if err := json.Unmarshal(b, &s); err != nil {
@@ -62,7 +63,7 @@ func (t *Time) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// MarshalJSON gives whole milliseconds, at least one.
+// MarshalJSON encodes d as a string of whole milliseconds. The minimum is "1ms".
 func (d Duration) MarshalJSON() ([]byte, error) {
 	return fmt.Appendf(nil, `"%dms"`, max(time.Duration(d).Milliseconds(), 1)), nil
 }

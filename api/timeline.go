@@ -1,23 +1,30 @@
 package api
 
-// Timeline is what happened in a stretch of time, and what will.
+// Timeline summarizes the past and planned starts of jobs in a period.
 type Timeline struct {
-	OK      int             `json:"ok"`      // runs
-	Failed  int             `json:"failed"`  // runs
-	Skipped int             `json:"skipped"` // starts that did not happen
-	Lanes   []Lane          `json:"lanes"`   // of jobs that did not only go well, the newest trouble first; at most 60
-	Calm    []string        `json:"calm"`    // jobs that ran as planned
-	Quiet   int             `json:"quiet"`   // jobs without a start
-	Events  []TimelineEvent `json:"events"`  // what did not go as planned, the newest first; at most 200
+	OK      int `json:"ok"`      // number of runs that did not fail
+	Failed  int `json:"failed"`  // number of failed runs
+	Skipped int `json:"skipped"` // number of skipped starts
+	// Lanes has one entry for each job with a failed run or a skipped start, most recent problem first. A search adds
+	// the other matching jobs. There are at most 60 lanes.
+	Lanes []Lane   `json:"lanes"`
+	Calm  []string `json:"calm"`  // names of the jobs that ran as planned
+	Quiet int      `json:"quiet"` // number of jobs without a start
+	// Events lists up to 200 groups of failed runs or skipped starts, newest first.
+	Events []TimelineEvent `json:"events"`
 
-	Later    int `json:"later"`    // quiet jobs that will still start in that time
-	Troubled int `json:"troubled"` // jobs with a failed run or a skipped start, also those without a lane
-	Unlisted int `json:"unlisted"` // failed runs and skipped starts that the events omit
-	// CutAt is null unless the time has more than 100,000 runs. Then successful runs before CutAt are neither counted nor drawn.
+	// Later is the number of jobs in Quiet that will still start during the period.
+	Later int `json:"later"`
+	// Troubled is the number of jobs with a failed run or a skipped start, including those without a lane.
+	Troubled int `json:"troubled"`
+	// Unlisted is the number of failed runs and skipped starts that Events omits.
+	Unlisted int `json:"unlisted"`
+	// CutAt is null unless the period has more than 100,000 runs. In that case, successful runs before CutAt are
+	// neither counted nor shown in the lanes.
 	CutAt Time `json:"cut_at"`
 }
 
-// Lane is a job in that time.
+// Lane is one job's row in a [Timeline].
 type Lane struct {
 	Job     string `json:"job"`
 	Group   string `json:"group"`
@@ -26,26 +33,30 @@ type Lane struct {
 	Skipped []Span `json:"skipped"`
 	Running []Span `json:"running"`
 	Planned []Span `json:"planned"`
-	Off     []Span `json:"off"` // maintenance and pauses
+	Off     []Span `json:"off"` // maintenance windows and pauses
 }
 
-// Span is one thing of a lane, or several that lie too close to be told apart.
+// Span is a time range in a [Lane]. It represents N runs, starts or windows, which are merged if they are too close
+// together to be drawn separately.
 type Span struct {
 	From Time `json:"from"`
 	To   Time `json:"to"`
 	N    int  `json:"n"`
 }
 
-// TimelineEvent is something that did not go as planned.
+// TimelineEvent is a group of N similar failed runs or skipped starts.
 type TimelineEvent struct {
-	State    string   `json:"state"` // of runs, or why they did not start
+	// State is the failure state of the runs, or the reason why the starts were skipped.
+	State    string   `json:"state"`
 	First    Time     `json:"first"`
 	Last     Time     `json:"last"`
 	N        int      `json:"n"`
-	Jobs     []string `json:"jobs"` // at most 20
+	Jobs     []string `json:"jobs"` // at most 20 job names
 	JobCount int      `json:"job_count"`
-	Run      string   `json:"run,omitempty"`    // the newest one
-	Line     string   `json:"line,omitempty"`   // first machine that failed, and the last line that it printed
-	Failed   bool     `json:"failed,omitempty"` // these are runs that failed, not skipped starts
-	Window   *Window  `json:"window,omitempty"`
+	// Run is the newest of the failed runs, or the run that caused an overlap.
+	Run string `json:"run,omitempty"`
+	// Line names the first machine that failed, followed by the last line of its output.
+	Line   string  `json:"line,omitempty"`
+	Failed bool    `json:"failed,omitempty"` // true for failed runs, false for skipped starts
+	Window *Window `json:"window,omitempty"`
 }

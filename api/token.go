@@ -6,50 +6,54 @@ import (
 	"strings"
 )
 
-// Banner is what everybody sees while the API asks nobody for a token.
+// Banner is the warning that all users see while authentication is off.
 const Banner = "auth: none is set: whoever reaches this port may start and kill everything"
 
-// A token's secret is "sp_" and 240 random bits in 48 letters and digits.
+// A token's secret is "sp_" followed by 240 random bits, encoded as 48 letters and digits.
 const (
 	secretPrefix = "sp_"
 	secretBytes  = 30
 )
 
-var secretText = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
+var secretEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
-// NewSecret draws a token's secret.
+// NewSecret generates a random token secret.
 func NewSecret() string {
 	var b [secretBytes]byte
-	rand.Read(b[:]) // never fails: documented
-	return secretPrefix + secretText.EncodeToString(b[:])
+	rand.Read(b[:]) // documented never to fail
+	return secretPrefix + secretEncoding.EncodeToString(b[:])
 }
 
-// IsSecret reports whether a text has the form of a token's secret.
+// IsSecret reports whether text has the format of a token secret.
 func IsSecret(text string) bool {
 	rest, ok := strings.CutPrefix(text, secretPrefix)
-	if !ok || len(rest) != secretText.EncodedLen(secretBytes) {
+	if !ok || len(rest) != secretEncoding.EncodedLen(secretBytes) {
 		return false
 	}
 	return !strings.ContainsFunc(rest, func(c rune) bool { return (c < 'a' || c > 'z') && (c < '2' || c > '7') })
 }
 
-// Token is an API token. Its secret is told once, by the answer that made it.
+// Token describes an API token. Secret is set only in the response that creates the token.
 type Token struct {
-	Name    string `json:"name"`
-	Role    string `json:"role"`  // "operator:db,web" for one that may act on the jobs of these groups only
-	State   string `json:"state"` // "active", "expired", "revoked"
+	Name string `json:"name"`
+	// Role is "viewer", "operator" or "admin". A value such as "operator:db,web" limits an operator to the jobs of
+	// those groups.
+	Role    string `json:"role"`
+	State   string `json:"state"` // "active", "expired" or "revoked"
 	Created Time   `json:"created"`
-	Actor   string `json:"actor"` // who made it
+	Actor   string `json:"actor"` // the user who created the token
 	Origin  string `json:"origin"`
-	Expires Time   `json:"expires"` // null = never
+	Expires Time   `json:"expires"` // null if the token never expires
 	Revoked Time   `json:"revoked"`
 	Secret  string `json:"token,omitempty"`
 }
 
-// Whoami tells who asks and what they may do.
+// Whoami reports the caller's identity and role.
 type Whoami struct {
 	Name string `json:"name"`
 	Role string `json:"role"`
-	How  string `json:"how"` // "token", "socket", "auth: none", "api_read: open"
+	// How is the authentication method: "token", "socket", "auth: none" or "api_read: open".
+	How string `json:"how"`
+	// From is the socket or address that the request came from.
 	From string `json:"from"`
 }

@@ -1,45 +1,55 @@
 package api
 
-// Triage sorts the failing jobs into new problems and old ones.
+// Triage divides the failing jobs into new failures and old ones.
 type Triage struct {
-	Since    Time         `json:"since"`    // failures that began after this time are new
-	Problems []Trouble    `json:"problems"` // the new failures by common cause, the largest first; at most 300 jobs in all
-	NewJobs  int          `json:"new_jobs"` // jobs with a new failure
-	Old      []FailingJob `json:"old"`      // jobs that already failed before, and after them the known failures; at most 100
-	OldJobs  int          `json:"old_jobs"`
-	Known    int          `json:"known"` // old jobs whose failure somebody marked as known
+	Since Time `json:"since"` // failures that began after this time are new
+	// Problems groups the new failures by common cause, largest group first. It covers at most 300 jobs.
+	Problems []Trouble `json:"problems"`
+	NewJobs  int       `json:"new_jobs"` // number of jobs with a new failure
+	// Old lists up to 100 jobs: first those that were already failing before Since, then those whose failure is marked
+	// as known. OldJobs is their total number.
+	Old     []FailingJob `json:"old"`
+	OldJobs int          `json:"old_jobs"`
+	// Known is the number of jobs in OldJobs whose failure a user marked as known.
+	Known int `json:"known"`
 }
 
-// Trouble is one or more failing jobs with a common cause.
+// Trouble is a group of one or more failing jobs with a common cause.
 type Trouble struct {
-	// Kind is "machine" if several jobs fail on one machine, "message" if several jobs fail with one message, otherwise "job".
+	// Kind is "machine" if several jobs fail on the same machine, "message" if several jobs fail with the same message,
+	// and otherwise "job".
 	Kind    string       `json:"kind"`
 	Machine string       `json:"machine,omitempty"`
-	Only    bool         `json:"only,omitempty"` // the jobs fail on no other machine
-	Line    string       `json:"line"`           // the most frequent message
-	Saying  int          `json:"saying"`         // jobs that fail with that message
-	Since   Time         `json:"since"`          // the first of the failures
+	Only    bool         `json:"only,omitempty"` // true if the jobs fail on no machine other than Machine
+	Line    string       `json:"line"`           // the most frequent failure message
+	Saying  int          `json:"saying"`         // number of jobs that fail with the message in Line
+	Since   Time         `json:"since"`          // when the earliest of the failures began
 	Jobs    []FailingJob `json:"jobs"`
 }
 
 // FailingJob is a job that has failed and not succeeded since.
 type FailingJob struct {
-	Name     string        `json:"name"`
-	Group    string        `json:"group"`
-	Since    Time          `json:"since"` // when the failure began; null for an old one
-	InARow   int           `json:"in_a_row"`
-	Last     *RunSummary   `json:"last"`     // the last failed run
-	Machines int           `json:"machines"` // on which it still fails
-	Recent   []Start       `json:"recent"`
-	Known    *Known        `json:"known"`
-	Messages []MachineLine `json:"messages"` // of a new failure, the most frequent first; at most 3
-	Read     int           `json:"read"`     // machines whose message was read; at most 1,000
+	Name  string `json:"name"`
+	Group string `json:"group"`
+	// Since is when the failure began. It is null for an old failure.
+	Since Time `json:"since"`
+	// InARow is the number of consecutive failed runs.
+	InARow   int         `json:"in_a_row"`
+	Last     *RunSummary `json:"last"`     // the last failed run
+	Machines int         `json:"machines"` // number of machines on which the job still fails
+	Recent   []Start     `json:"recent"`
+	Known    *Known      `json:"known"`
+	// Messages lists up to 3 failure messages, most frequent first. It is filled only for a new failure.
+	Messages []MachineLine `json:"messages"`
+	// Read is the number of machines whose failure message was read. It is at most 1,000.
+	Read int `json:"read"`
 }
 
-// MachineLine is a message with which machines of one run failed.
+// MachineLine is a failure message that Count machines of one run have in common.
 type MachineLine struct {
-	Line    string `json:"line"` // as the first of them printed it; empty if they printed nothing
+	// Line is the message as Machine printed it. It is empty if the machines printed nothing.
+	Line    string `json:"line"`
 	State   string `json:"state"`
-	Machine string `json:"machine"` // the first of them
+	Machine string `json:"machine"` // the first machine with this message
 	Count   int    `json:"count"`
 }

@@ -10,7 +10,8 @@ import (
 
 var update = flag.Bool("update", false, "write the golden files anew")
 
-// Golden compares got with testdata/name, or writes it there with -update.
+// Golden fails the test if got differs from the file testdata/name. With the -update flag, it writes got to that file
+// instead.
 func Golden(t *testing.T, name string, got []byte) {
 	t.Helper()
 	path := filepath.Join("testdata", name)

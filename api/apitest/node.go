@@ -1,7 +1,8 @@
-// Package apitest is a node in memory for the tests of the API, its client and spctl: enough of the replicated state to be read
-// and changed, without raft, files or clocks. A test changes it with the methods that are not in server.Node.
+// Package apitest provides [Node], an in-memory fake node for testing the API server, its client and spctl. The fake
+// holds enough of the replicated state to be read and changed, and needs no Raft, files or real clock. Tests set up its
+// state with the methods that are not part of server.Node.
 //
-// It owns no goroutine. All methods may be called at any time from any goroutine.
+// The package starts no goroutines. All methods are safe for concurrent use.
 package apitest
 
 import (
@@ -17,173 +18,177 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// Start is the instant at which a Node's clock stands.
-var start = time.Date(2026, 11, 23, 7, 5, 0, 0, time.UTC)
+// fixedNow is the time that every Node's clock returns.
+var fixedNow = time.Date(2026, 11, 23, 7, 5, 0, 0, time.UTC)
 
-// Node implements server.Node.
+// Node is an in-memory fake that implements server.Node.
 type Node struct {
-	mu      sync.Mutex
-	rec     record
-	changed chan struct{}
-	status  summary.NodeStatus
-	failure error // of strong reads and writes
-	keys    map[string]string
-	actors  []saltpeter.Actor
+	mu          sync.Mutex
+	state       fakeState
+	changed     chan struct{}
+	status      summary.NodeStatus
+	injectedErr error // returned by consistent reads and by all writes
+	runIDByKey  map[string]string
+	actors      []saltpeter.Actor
 }
 
-// record is the content of a View.
-type record struct {
+// fakeState is the fake node's replicated state.
+type fakeState struct {
 	index    uint64
 	settings saltpeter.Settings
 	revision saltpeter.Revision
 	history  []saltpeter.PastRevision
 	jobs     map[string]saltpeter.JobStatus
-	runs     []*saltpeter.Run // by number, from 1
+	runs     []*saltpeter.Run // indexed by run number minus 1
 	targets  map[uint64][]saltpeter.Target
-	outputs  map[saltpeter.TargetRef]*output
+	outputs  map[saltpeter.TargetRef]*storedOutput
 	skips    map[string][]saltpeter.Skip
 	windows  []saltpeter.Window
 
-	resources []saltpeter.ResourceUse
-	waits     map[uint64]string // by run
+	resources   []saltpeter.ResourceUse
+	waitReasons map[uint64]string // keyed by run number
 
 	readers      []saltpeter.Reader
 	alerts       []saltpeter.JobAlert
-	told         []saltpeter.Event
+	alertEvents  []saltpeter.Event
 	droppedEarly uint64
-	events       []saltpeter.Event // by number, from 1
-	firstEvent   uint64            // those before it were dropped
+	events       []saltpeter.Event // indexed by event number minus 1
+	firstEvent   uint64            // events with lower numbers count as dropped
 	epoch        uint64
 	tokens       []saltpeter.Token
 }
 
-type output struct {
+type storedOutput struct {
 	data []byte
 	gaps []saltpeter.Gap
 }
 
-// New gives a node alone that leads, without jobs, where no token is asked for.
+// New returns the leader of a single-node cluster that has no jobs and requires no authentication.
 func New() *Node {
-	set := saltpeter.DefaultSettings()
-	set.Auth, set.Launcher = "none", saltpeter.LauncherLocal
+	settings := saltpeter.DefaultSettings()
+	settings.Auth, settings.Launcher = "none", saltpeter.LauncherLocal
 	n := &Node{
-		changed: make(chan struct{}), keys: map[string]string{},
-		rec: record{
-			index: 1, epoch: 1, settings: set, jobs: map[string]saltpeter.JobStatus{}, targets: map[uint64][]saltpeter.Target{},
-			outputs: map[saltpeter.TargetRef]*output{}, skips: map[string][]saltpeter.Skip{},
-			revision: saltpeter.Revision{Number: 7, Millis: start.Add(-2 * time.Hour).UnixMilli(), Actor: "sp-1", FilesDigest: "9f2c"},
+		changed: make(chan struct{}), runIDByKey: map[string]string{},
+		state: fakeState{
+			index: 1, epoch: 1, settings: settings, jobs: map[string]saltpeter.JobStatus{}, targets: map[uint64][]saltpeter.Target{},
+			outputs: map[saltpeter.TargetRef]*storedOutput{}, skips: map[string][]saltpeter.Skip{},
+			revision: saltpeter.Revision{Number: 7, Millis: fixedNow.Add(-2 * time.Hour).UnixMilli(), Actor: "sp-1", FilesDigest: "9f2c"},
 		},
 		status: summary.NodeStatus{
 			Name: "sp-1", ID: "11111111-2222-3333-4444-555555555555", Version: "0.1.0", Role: "leader", Leader: "sp-1",
-			Term: 3, Commit: 1, Applied: 1, Started: start.Add(-26 * time.Hour),
+			Term: 3, Commit: 1, Applied: 1, Started: fixedNow.Add(-26 * time.Hour),
 			Members: []api.Member{{Name: "sp-1", ID: "11111111-2222-3333-4444-555555555555", Address: "127.0.0.1:8890", Voter: true, Leader: true, Version: "0.1.0"}},
 		},
 	}
 	return n
 }
 
-// Now is the node's clock: it stands still.
-func (n *Node) Now() time.Time { return start }
+// Now returns the node's fixed time.
+func (n *Node) Now() time.Time { return fixedNow }
 
-// Change changes the replicated state and wakes who waits for it.
-func (n *Node) change(f func(*record)) {
+// updateState applies f to the replicated state, advances the index, and wakes the goroutines that wait for a change.
+func (n *Node) updateState(f func(*fakeState)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	f(&n.rec)
-	n.rec.index++
+	f(&n.state)
+	n.state.index++
 	close(n.changed)
 	n.changed = make(chan struct{})
 }
 
-// Configure changes the active settings.
-func (n *Node) Configure(f func(*saltpeter.Settings)) { n.change(func(r *record) { f(&r.settings) }) }
-
-// Forget takes the configuration away, as on a node that has just started.
-func (n *Node) Forget() {
-	n.change(func(r *record) { r.settings, r.revision = saltpeter.DefaultSettings(), saltpeter.Revision{} })
+// Configure applies f to the active settings.
+func (n *Node) Configure(f func(*saltpeter.Settings)) {
+	n.updateState(func(state *fakeState) { f(&state.settings) })
 }
 
-// SetStatus changes what the node tells of itself.
+// Forget removes the configuration, so that the node looks as if it had just started.
+func (n *Node) Forget() {
+	n.updateState(func(state *fakeState) {
+		state.settings, state.revision = saltpeter.DefaultSettings(), saltpeter.Revision{}
+	})
+}
+
+// SetStatus applies f to the status that the node reports.
 func (n *Node) SetStatus(f func(*summary.NodeStatus)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	f(&n.status)
 }
 
-// Fail makes strong reads and all writes fail; nil ends that.
+// Fail makes consistent reads and all writes fail with err. A nil err restores normal operation.
 func (n *Node) Fail(err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.failure = err
+	n.injectedErr = err
 }
 
-// Actors lists who wrote so far.
+// Actors returns the actor of each write so far, in order.
 func (n *Node) Actors() []saltpeter.Actor {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.Clone(n.actors)
 }
 
-// AddJob activates a job, hourly unless f says otherwise.
+// AddJob adds an hourly job. If f is not nil, it can modify the job before it is added.
 func (n *Node) AddJob(name string, f func(*saltpeter.JobStatus)) {
 	job := &saltpeter.Job{
 		Name: name, Group: "main", Command: "true", Targets: []string{"*"}, TargetType: "glob", UseWrapper: true,
 		Schedule:  saltpeter.Schedule{Sec: "0", Min: "0", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
 		KillGrace: 10 * time.Second, MisfireGrace: time.Minute, OutputLimit: 1 << 20, Start: saltpeter.StartClaim, Source: "main.yaml:1",
 	}
-	s := saltpeter.JobStatus{Job: job, Digest: saltpeter.DigestOf([]byte(name)), Revision: 7}
+	status := saltpeter.JobStatus{Job: job, Digest: saltpeter.DigestOf([]byte(name)), Revision: 7}
 	if f != nil {
-		f(&s)
+		f(&status)
 	}
-	n.change(func(r *record) { r.jobs[name] = s })
+	n.updateState(func(state *fakeState) { state.jobs[name] = status })
 }
 
-// AddSkips adds skips of a job.
+// AddSkips appends skips to the job's history.
 func (n *Node) AddSkips(job string, skips ...saltpeter.Skip) {
-	n.change(func(r *record) { r.skips[job] = append(r.skips[job], skips...) })
+	n.updateState(func(state *fakeState) { state.skips[job] = append(state.skips[job], skips...) })
 }
 
-// AddWindow adds a window as the configuration files would.
+// AddWindow adds a maintenance window or pause directly, as the configuration files would.
 func (n *Node) AddWindow(w saltpeter.Window) {
-	n.change(func(r *record) { r.windows = append(r.windows, w) })
+	n.updateState(func(state *fakeState) { state.windows = append(state.windows, w) })
 }
 
-// SetReaders says how far the events were brought to other places.
+// SetReaders sets the delivery progress of the change feed's destinations.
 func (n *Node) SetReaders(readers ...saltpeter.Reader) {
-	n.change(func(r *record) { r.readers = readers })
+	n.updateState(func(state *fakeState) { state.readers = readers })
 }
 
-// Alert says that people were told of these, and are told the events.
-func (n *Node) Alert(alerts []saltpeter.JobAlert, told ...saltpeter.Event) {
-	n.change(func(r *record) { r.alerts, r.told = alerts, told })
+// Alert sets the open alerts, and the recent events that users are notified about.
+func (n *Node) Alert(alerts []saltpeter.JobAlert, events ...saltpeter.Event) {
+	n.updateState(func(state *fakeState) { state.alerts, state.alertEvents = alerts, events })
 }
 
-// AddRun claims the run of a tick, on machines that wait.
+// AddRun adds a scheduled run of job for tick. Its machines start in the waiting state.
 func (n *Node) AddRun(job string, tick time.Time, machines ...string) *saltpeter.Run {
 	var run *saltpeter.Run
-	n.change(func(r *record) {
-		run = r.claim(job, tick.Unix())
+	n.updateState(func(state *fakeState) {
+		run = state.claimRun(job, tick.Unix())
 		run.Tick, run.Actor, run.Origin, run.Cause = tick.Unix(), "schedule", "node sp-1", "tick"
 		run.ClaimedMillis = tick.UnixMilli() + 3
-		r.draw(run, machines)
+		state.addTargets(run, machines)
 	})
 	return run
 }
 
-func (r *record) claim(job string, second int64) *saltpeter.Run {
+func (s *fakeState) claimRun(job string, unixSeconds int64) *saltpeter.Run {
 	run := &saltpeter.Run{
-		Num: uint64(len(r.runs) + 1), ID: job + "_" + strconv.FormatInt(second, 10), Job: job, Term: 3,
-		Digest: r.jobs[job].Digest, Group: "main",
+		Num: uint64(len(s.runs) + 1), ID: job + "_" + strconv.FormatInt(unixSeconds, 10), Job: job, Term: 3,
+		Digest: s.jobs[job].Digest, Group: "main",
 	}
-	r.runs = append(r.runs, run)
+	s.runs = append(s.runs, run)
 	return run
 }
 
-func (r *record) draw(run *saltpeter.Run, machines []string) {
+func (s *fakeState) addTargets(run *saltpeter.Run, machines []string) {
 	for i, m := range machines {
 		ref := saltpeter.TargetRef{Run: run.Num, Target: uint32(i)}
-		r.targets[run.Num] = append(r.targets[run.Num], saltpeter.Target{Ref: ref, Machine: m})
-		r.outputs[ref] = &output{}
+		s.targets[run.Num] = append(s.targets[run.Num], saltpeter.Target{Ref: ref, Machine: m})
+		s.outputs[ref] = &storedOutput{}
 	}
 	if len(machines) > 0 {
 		run.State = saltpeter.RunRunning
@@ -191,28 +196,28 @@ func (r *record) draw(run *saltpeter.Run, machines []string) {
 	}
 }
 
-// Draw gives a claimed run its machines.
+// Draw adds machines to the claimed run with number num.
 func (n *Node) Draw(num uint64, machines ...string) {
-	n.changeRun(num, func(r *record, run *saltpeter.Run) { r.draw(run, machines) })
+	n.updateRun(num, func(state *fakeState, run *saltpeter.Run) { state.addTargets(run, machines) })
 }
 
-// changeRun changes a copy of a run, so that older views stay as they are.
-func (n *Node) changeRun(num uint64, f func(*record, *saltpeter.Run)) {
-	n.change(func(r *record) {
-		run := *r.runs[num-1]
-		r.runs = slices.Clone(r.runs)
-		r.runs[num-1] = &run
-		r.targets[num] = slices.Clone(r.targets[num])
-		f(r, &run)
+// updateRun applies f to a copy of the run and its targets, so that existing views don't change.
+func (n *Node) updateRun(num uint64, f func(*fakeState, *saltpeter.Run)) {
+	n.updateState(func(state *fakeState) {
+		run := *state.runs[num-1]
+		state.runs = slices.Clone(state.runs)
+		state.runs[num-1] = &run
+		state.targets[num] = slices.Clone(state.targets[num])
+		f(state, &run)
 	})
 }
 
-// Target changes one machine of a run; the run's counts and state follow.
-func (n *Node) Target(num uint64, at int, f func(*saltpeter.Target)) {
-	n.changeRun(num, func(r *record, run *saltpeter.Run) {
-		f(&r.targets[num][at])
+// Target applies f to the target at index in run num, and then updates the run's counts and state.
+func (n *Node) Target(num uint64, index int, f func(*saltpeter.Target)) {
+	n.updateRun(num, func(state *fakeState, run *saltpeter.Run) {
+		f(&state.targets[num][index])
 		run.Counts = saltpeter.Counts{}
-		for _, t := range r.targets[num] {
+		for _, t := range state.targets[num] {
 			run.Counts[t.State]++
 			if t.StartedMillis != 0 && run.StartedMillis == 0 {
 				run.StartedMillis = t.StartedMillis
@@ -222,7 +227,7 @@ func (n *Node) Target(num uint64, at int, f func(*saltpeter.Target)) {
 			return
 		}
 		run.State = saltpeter.RunFailed
-		for _, t := range r.targets[num] {
+		for _, t := range state.targets[num] {
 			run.EndedMillis = max(run.EndedMillis, t.EndedMillis)
 		}
 		if int(run.Counts[saltpeter.OK]) == run.Counts.Counted() {
@@ -234,92 +239,95 @@ func (n *Node) Target(num uint64, at int, f func(*saltpeter.Target)) {
 	})
 }
 
-// Edit changes any fields of a run.
+// Edit applies f to the run with number num.
 func (n *Node) Edit(num uint64, f func(*saltpeter.Run)) {
-	n.changeRun(num, func(_ *record, run *saltpeter.Run) { f(run) })
+	n.updateRun(num, func(_ *fakeState, run *saltpeter.Run) { f(run) })
 }
 
-// End ends a run without machines.
+// End finishes a run that has no machines, with the given state and text.
 func (n *Node) End(num uint64, state saltpeter.RunState, text string) {
-	n.changeRun(num, func(_ *record, run *saltpeter.Run) {
-		run.State, run.Text, run.EndedMillis = state, text, start.UnixMilli()
+	n.updateRun(num, func(_ *fakeState, run *saltpeter.Run) {
+		run.State, run.Text, run.EndedMillis = state, text, fixedNow.UnixMilli()
 	})
 }
 
-// Print appends output of a machine.
-func (n *Node) Print(num uint64, at int, data []byte) {
-	n.Target(num, at, func(t *saltpeter.Target) { t.Stored += uint64(len(data)) })
-	n.change(func(r *record) {
-		o := r.outputs[saltpeter.TargetRef{Run: num, Target: uint32(at)}]
-		o.data = append(o.data, data...)
+// Print appends data to the output of the target at index in run num.
+func (n *Node) Print(num uint64, index int, data []byte) {
+	n.Target(num, index, func(t *saltpeter.Target) { t.Stored += uint64(len(data)) })
+	n.updateState(func(state *fakeState) {
+		out := state.outputs[saltpeter.TargetRef{Run: num, Target: uint32(index)}]
+		out.data = append(out.data, data...)
 	})
 }
 
-// LeaveOut records that bytes of output are missing from here on.
-func (n *Node) LeaveOut(num uint64, at int, bytes uint64) {
-	n.Target(num, at, func(t *saltpeter.Target) { t.LeftOut += bytes })
-	n.change(func(r *record) {
-		o := r.outputs[saltpeter.TargetRef{Run: num, Target: uint32(at)}]
-		o.gaps = append(o.gaps, saltpeter.Gap{Offset: int64(len(o.data)), Bytes: bytes})
+// LeaveOut records a gap of the given size at the current end of a target's output.
+func (n *Node) LeaveOut(num uint64, index int, bytes uint64) {
+	n.Target(num, index, func(t *saltpeter.Target) { t.LeftOut += bytes })
+	n.updateState(func(state *fakeState) {
+		out := state.outputs[saltpeter.TargetRef{Run: num, Target: uint32(index)}]
+		out.gaps = append(out.gaps, saltpeter.Gap{Offset: int64(len(out.data)), Bytes: bytes})
 	})
 }
 
-// DropOutput deletes a run's output as retention does, or as a restore without output does if notRestored is set.
+// DropOutput deletes a run's output, as retention does. If notRestored is set, it simulates a restore from a backup
+// without output instead.
 func (n *Node) DropOutput(num uint64, notRestored bool) {
 	var machines int
 	n.Edit(num, func(r *saltpeter.Run) {
 		r.OutputDropped, r.OutputNotRestored = true, notRestored
 		machines = r.Counts.Total()
 	})
-	for at := range machines {
+	for index := range machines {
 		gap := saltpeter.Gap{Dropped: true, NotRestored: notRestored}
-		n.Target(num, at, func(t *saltpeter.Target) {
+		n.Target(num, index, func(t *saltpeter.Target) {
 			t.Stored, t.LeftOut = 0, t.LeftOut+t.Stored
 			gap.Bytes = t.LeftOut
 		})
-		n.change(func(r *record) {
-			o := r.outputs[saltpeter.TargetRef{Run: num, Target: uint32(at)}]
-			o.data, o.gaps = nil, nil
+		n.updateState(func(state *fakeState) {
+			out := state.outputs[saltpeter.TargetRef{Run: num, Target: uint32(index)}]
+			out.data, out.gaps = nil, nil
 			if gap.Bytes > 0 {
-				o.gaps = []saltpeter.Gap{gap}
+				out.gaps = []saltpeter.Gap{gap}
 			}
 		})
 	}
 }
 
-// Emit adds events to the change feed; their numbers are given here.
+// Emit appends events to the change feed and assigns their numbers.
 func (n *Node) Emit(events ...saltpeter.Event) {
-	n.change(func(r *record) {
+	n.updateState(func(state *fakeState) {
 		for _, e := range events {
-			e.Seq = uint64(len(r.events)) + 1
-			r.events = append(r.events, e)
+			e.Seq = uint64(len(state.events)) + 1
+			state.events = append(state.events, e)
 		}
 	})
 }
 
-// DropEvents takes the oldest events away, those before number first.
-func (n *Node) DropEvents(first uint64) { n.change(func(r *record) { r.firstEvent = first }) }
+// DropEvents deletes the events with numbers below first.
+func (n *Node) DropEvents(first uint64) {
+	n.updateState(func(state *fakeState) { state.firstEvent = first })
+}
 
-// BeginEpoch begins the next epoch, whose feed is empty.
+// BeginEpoch starts the next epoch with an empty change feed.
 func (n *Node) BeginEpoch() {
-	n.change(func(r *record) { r.epoch, r.events, r.firstEvent = r.epoch+1, nil, 0 })
+	n.updateState(func(state *fakeState) { state.epoch, state.events, state.firstEvent = state.epoch+1, nil, 0 })
 }
 
 // Events implements server.Node.
-func (n *Node) Events() summary.Feed { return feed{n} }
+func (n *Node) Events() summary.Feed { return fakeFeed{n} }
 
-type feed struct{ n *Node }
+type fakeFeed struct{ node *Node }
 
-func (f feed) Bounds() (first, next uint64) {
-	f.n.mu.Lock()
-	defer f.n.mu.Unlock()
-	return max(f.n.rec.firstEvent, 1), uint64(len(f.n.rec.events)) + 1
+func (f fakeFeed) Bounds() (first, next uint64) {
+	f.node.mu.Lock()
+	defer f.node.mu.Unlock()
+	return max(f.node.state.firstEvent, 1), uint64(len(f.node.state.events)) + 1
 }
 
-func (f feed) Events(from uint64, yield func(saltpeter.Event) bool) error {
-	f.n.mu.Lock()
-	events, first := f.n.rec.events, max(from, f.n.rec.firstEvent, 1)
-	f.n.mu.Unlock()
+func (f fakeFeed) Events(from uint64, yield func(saltpeter.Event) bool) error {
+	f.node.mu.Lock()
+	events, first := f.node.state.events, max(from, f.node.state.firstEvent, 1)
+	f.node.mu.Unlock()
 	for _, e := range events {
 		if e.Seq >= first && !yield(e) {
 			break
@@ -328,7 +336,7 @@ func (f feed) Events(from uint64, yield func(saltpeter.Event) bool) error {
 	return nil
 }
 
-func (f feed) Moved() <-chan struct{} { return f.n.Changed() }
+func (f fakeFeed) Moved() <-chan struct{} { return f.node.Changed() }
 
 // Contact implements server.Node.
 func (n *Node) Contact() summary.Contact {
@@ -355,28 +363,28 @@ func (n *Node) Status(context.Context) summary.NodeStatus {
 func (n *Node) Source(job string, _ saltpeter.Digest) string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.rec.jobs[job].Job.Source
+	return n.state.jobs[job].Job.Source
 }
 
 // Output implements server.Node.
 func (n *Node) Output(_ context.Context, ref saltpeter.TargetRef) (summary.Output, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.rec.outputs[ref] == nil {
+	if n.state.outputs[ref] == nil {
 		return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "no output of run %d, target %d", ref.Run, ref.Target)
 	}
-	return &reader{n, ref}, nil
+	return &outputReader{n, ref}, nil
 }
 
-type reader struct {
-	n   *Node
-	ref saltpeter.TargetRef
+type outputReader struct {
+	node *Node
+	ref  saltpeter.TargetRef
 }
 
-func (r *reader) ReadAt(p []byte, off int64) (int, error) {
-	r.n.mu.Lock()
-	defer r.n.mu.Unlock()
-	data := r.n.rec.outputs[r.ref].data
+func (r *outputReader) ReadAt(p []byte, off int64) (int, error) {
+	r.node.mu.Lock()
+	defer r.node.mu.Unlock()
+	data := r.node.state.outputs[r.ref].data
 	if off >= int64(len(data)) {
 		return 0, io.EOF
 	}
@@ -387,23 +395,23 @@ func (r *reader) ReadAt(p []byte, off int64) (int, error) {
 	return n, nil
 }
 
-func (r *reader) Size() int64 {
-	r.n.mu.Lock()
-	defer r.n.mu.Unlock()
-	return int64(len(r.n.rec.outputs[r.ref].data))
+func (r *outputReader) Size() int64 {
+	r.node.mu.Lock()
+	defer r.node.mu.Unlock()
+	return int64(len(r.node.state.outputs[r.ref].data))
 }
 
-func (r *reader) Gaps() []saltpeter.Gap {
-	r.n.mu.Lock()
-	defer r.n.mu.Unlock()
-	return slices.Clone(r.n.rec.outputs[r.ref].gaps)
+func (r *outputReader) Gaps() []saltpeter.Gap {
+	r.node.mu.Lock()
+	defer r.node.mu.Unlock()
+	return slices.Clone(r.node.state.outputs[r.ref].gaps)
 }
 
-func (r *reader) Final() bool {
-	r.n.mu.Lock()
-	defer r.n.mu.Unlock()
-	t := r.n.rec.targets[r.ref.Run][r.ref.Target]
+func (r *outputReader) Final() bool {
+	r.node.mu.Lock()
+	defer r.node.mu.Unlock()
+	t := r.node.state.targets[r.ref.Run][r.ref.Target]
 	return t.State.Final() && !t.Back
 }
 
-func (r *reader) More() <-chan struct{} { return r.n.Changed() }
+func (r *outputReader) More() <-chan struct{} { return r.node.Changed() }

@@ -7,7 +7,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/grep"
 )
 
-// Scan implements server.Node. Every line was printed two seconds after its command started.
+// Scan implements server.Node. It reports every line as printed two seconds after its command started.
 func (n *Node) Scan(ctx context.Context, s *grep.Scan) (int, error) {
 	for run := s.Highest; s.Passed(run) && run > 0 && ctx.Err() == nil; run-- {
 		if run < s.Lowest || !s.Wants(run) {
@@ -25,14 +25,14 @@ func (n *Node) Scan(ctx context.Context, s *grep.Scan) (int, error) {
 	return 0, ctx.Err()
 }
 
-// outputsOf gives each output of a run as if it were one line.
-func (n *Node) outputsOf(run uint64) (all []grep.Line) {
+// outputsOf returns each output of a run as a single grep.Line that holds the whole text.
+func (n *Node) outputsOf(run uint64) (outputs []grep.Line) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for _, t := range n.rec.targets[run] {
-		if out := n.rec.outputs[t.Ref]; out != nil {
-			all = append(all, grep.Line{Ref: t.Ref, AtMillis: 2000, Text: out.data})
+	for _, t := range n.state.targets[run] {
+		if out := n.state.outputs[t.Ref]; out != nil {
+			outputs = append(outputs, grep.Line{Ref: t.Ref, AtMillis: 2000, Text: out.data})
 		}
 	}
-	return all
+	return outputs
 }

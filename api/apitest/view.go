@@ -8,15 +8,15 @@ import (
 )
 
 // snapshot implements summary.View.
-type snapshot struct{ record }
+type snapshot struct{ fakeState }
 
-// view gives the replicated state as it is now.
-func (r *record) view() *snapshot {
-	v := &snapshot{*r}
-	v.jobs, v.skips = maps.Clone(r.jobs), maps.Clone(r.skips)
-	v.targets = maps.Clone(r.targets)
-	v.runs, v.windows = slices.Clone(r.runs), slices.Clone(r.windows)
-	v.tokens = slices.Clone(r.tokens)
+// newSnapshot returns a snapshot of the current replicated state.
+func (s *fakeState) newSnapshot() *snapshot {
+	v := &snapshot{*s}
+	v.jobs, v.skips = maps.Clone(s.jobs), maps.Clone(s.skips)
+	v.targets = maps.Clone(s.targets)
+	v.runs, v.windows = slices.Clone(s.runs), slices.Clone(s.windows)
+	v.tokens = slices.Clone(s.tokens)
 	return v
 }
 
@@ -27,13 +27,13 @@ func (v *snapshot) Settings() *saltpeter.Settings      { return &v.settings }
 func (v *snapshot) Revision() *saltpeter.Revision      { return &v.revision }
 func (v *snapshot) History() []saltpeter.PastRevision  { return v.history }
 func (v *snapshot) Readers() []saltpeter.Reader        { return v.readers }
-func (v *snapshot) Told() []saltpeter.Event            { return v.told }
+func (v *snapshot) Told() []saltpeter.Event            { return v.alertEvents }
 func (v *snapshot) DroppedEarly() uint64               { return v.droppedEarly }
 func (v *snapshot) JobCount() int                      { return len(v.jobs) }
 func (v *snapshot) Windows() []saltpeter.Window        { return v.windows }
 func (v *snapshot) Skips(job string) []saltpeter.Skip  { return v.skips[job] }
 func (v *snapshot) Resources() []saltpeter.ResourceUse { return v.resources }
-func (v *snapshot) WaitsFor(run uint64) string         { return v.waits[run] }
+func (v *snapshot) WaitsFor(run uint64) string         { return v.waitReasons[run] }
 func (v *snapshot) Tokens() []saltpeter.Token          { return v.tokens }
 
 func (v *snapshot) Alerts(yield func(saltpeter.JobAlert) bool) {
@@ -59,7 +59,8 @@ func (v *snapshot) Job(name string) (saltpeter.JobStatus, bool) {
 		if r.Job == name {
 			j.LastRun = r
 		}
-		if r.Job == name && r.State.Final() && (len(j.FailsOn) == 0 || r.State != saltpeter.RunOK) { // a run on other machines ends no failure
+		// A successful run on other machines doesn't clear an open failure.
+		if r.Job == name && r.State.Final() && (len(j.FailsOn) == 0 || r.State != saltpeter.RunOK) {
 			j.LastEnd = r
 		}
 		if r.Job == name && r.State.Final() && r.State != saltpeter.RunOK {
@@ -131,10 +132,10 @@ func (v *snapshot) Outcomes(run uint64, yield func(uint32, string, saltpeter.Tar
 	v.TargetsOf(run, 0, func(t saltpeter.Target) bool { return yield(t.Ref.Target, t.Machine, t.State) })
 }
 
-func (v *snapshot) FindOutcomes(run uint64, wanted func(saltpeter.TargetState) bool, take func(string)) {
+func (v *snapshot) FindOutcomes(run uint64, wanted func(saltpeter.TargetState) bool, yield func(string)) {
 	for _, t := range v.targets[run] {
 		if wanted(t.State) {
-			take(t.Machine)
+			yield(t.Machine)
 		}
 	}
 }
@@ -146,9 +147,9 @@ func (v *snapshot) HistoryFrom(job string) int64 {
 	return v.runs[max(0, slices.IndexFunc(v.runs, func(r *saltpeter.Run) bool { return r.Job == job }))].ClaimedMillis
 }
 
-func (v *snapshot) LastSkips(job string, since int64, few int) []saltpeter.Skip {
+func (v *snapshot) LastSkips(job string, since int64, minCount int) []saltpeter.Skip {
 	skips := v.skips[job]
-	for len(skips) > few && skips[0].Last < since {
+	for len(skips) > minCount && skips[0].Last < since {
 		skips = skips[1:]
 	}
 	return skips

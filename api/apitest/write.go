@@ -10,228 +10,230 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// wrote notes who writes, or gives the error that writes fail with.
-func (n *Node) wrote(by saltpeter.Actor) error {
+// recordWrite records the actor of a write, and returns the injected error, if any.
+func (n *Node) recordWrite(actor saltpeter.Actor) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.actors = append(n.actors, by)
-	return n.failure
+	n.actors = append(n.actors, actor)
+	return n.injectedErr
 }
 
 // Read implements server.Node.
 func (n *Node) Read(_ context.Context, stale bool) (summary.View, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.failure != nil && !stale {
-		return nil, n.failure
+	if n.injectedErr != nil && !stale {
+		return nil, n.injectedErr
 	}
-	return n.rec.view(), nil
+	return n.state.newSnapshot(), nil
 }
 
-// Reload implements server.Node. The files are those of the status: active unless one of their problems is an error. By force they have
-// none.
-func (n *Node) Reload(ctx context.Context, by saltpeter.Actor, force bool) (api.FilesRead, error) {
-	if err := n.wrote(by); err != nil {
+// Reload implements server.Node. The files become active unless the node's status lists a configuration error. If force
+// is set, all problems are ignored.
+func (n *Node) Reload(ctx context.Context, actor saltpeter.Actor, force bool) (api.FilesRead, error) {
+	if err := n.recordWrite(actor); err != nil {
 		return api.FilesRead{}, err
 	}
-	st := n.Status(ctx)
+	status := n.Status(ctx)
 	if force {
-		st.Problems = nil
+		status.Problems = nil
 	}
-	bad := slices.ContainsFunc(st.Problems, func(p saltpeter.Problem) bool { return p.Level == "error" })
-	return api.FilesRead{Node: st.Leader, InForce: !bad, Problems: st.Problems}, nil
+	hasError := slices.ContainsFunc(status.Problems, func(p saltpeter.Problem) bool { return p.Level == "error" })
+	return api.FilesRead{Node: status.Leader, InForce: !hasError, Problems: status.Problems}, nil
 }
 
 // MarkKnown implements server.Node.
-func (n *Node) MarkKnown(_ context.Context, by saltpeter.Actor, job, remark string, off bool) error {
-	if err := n.wrote(by); err != nil {
+func (n *Node) MarkKnown(_ context.Context, actor saltpeter.Actor, job, remark string, unmark bool) error {
+	if err := n.recordWrite(actor); err != nil {
 		return err
 	}
-	n.change(func(r *record) {
-		j := r.jobs[job]
-		if j.Known = nil; !off {
-			j.Known = &saltpeter.KnownFailure{Remark: remark, Actor: by.Name, Millis: start.UnixMilli()}
+	n.updateState(func(state *fakeState) {
+		j := state.jobs[job]
+		if j.Known = nil; !unmark {
+			j.Known = &saltpeter.KnownFailure{Remark: remark, Actor: actor.Name, Millis: fixedNow.UnixMilli()}
 		}
-		r.jobs[job] = j
+		state.jobs[job] = j
 	})
 	return nil
 }
 
-// TestChannel implements server.Node: this node can send, another can't.
-func (n *Node) TestChannel(_ context.Context, by saltpeter.Actor, _ string) ([]api.ChannelTest, error) {
-	return []api.ChannelTest{{Node: "sp-1"}, {Node: "sp-2", Problem: "read the file in webhook_file: no such file or directory"}}, n.wrote(by)
+// TestChannel implements server.Node. It reports success for this node and a failure for a second node.
+func (n *Node) TestChannel(_ context.Context, actor saltpeter.Actor, _ string) ([]api.ChannelTest, error) {
+	return []api.ChannelTest{{Node: "sp-1"}, {Node: "sp-2", Problem: "read the file in webhook_file: no such file or directory"}}, n.recordWrite(actor)
 }
 
-// Start implements server.Node. The run has its machines at once if the request names them.
-func (n *Node) Start(_ context.Context, by saltpeter.Actor, req saltpeter.StartRequest) (*saltpeter.Run, error) {
-	if err := n.wrote(by); err != nil {
+// Start implements server.Node. If the request names machines, they become the run's targets immediately.
+func (n *Node) Start(_ context.Context, actor saltpeter.Actor, req saltpeter.StartRequest) (*saltpeter.Run, error) {
+	if err := n.recordWrite(actor); err != nil {
 		return nil, err
 	}
 	var run *saltpeter.Run
 	var err error
-	n.change(func(r *record) {
-		if _, ok := r.jobs[req.Job]; !ok {
+	n.updateState(func(state *fakeState) {
+		if _, ok := state.jobs[req.Job]; !ok {
 			err = saltpeter.Errorf(saltpeter.CodeNotFound, "job %q not found", req.Job)
 			return
 		}
-		if id := n.keys[req.Key]; req.Key != "" && id != "" {
-			run, _ = r.view().RunByID(id)
+		if id := n.runIDByKey[req.Key]; req.Key != "" && id != "" {
+			run, _ = state.newSnapshot().RunByID(id)
 			if run.Job != req.Job || run.Note != req.Note {
 				err = saltpeter.Errorf(saltpeter.CodeMismatch, "idempotency key %q belongs to run %s", req.Key, id).WithHint("draw a new key")
 			}
 			return
 		}
-		second := start.Unix()
+		second := fixedNow.Unix()
 		for ; ; second++ {
-			if _, taken := r.view().RunByID(req.Job + "_" + strconv.FormatInt(second, 10)); !taken {
+			if _, exists := state.newSnapshot().RunByID(req.Job + "_" + strconv.FormatInt(second, 10)); !exists {
 				break
 			}
 		}
-		run = r.claim(req.Job, second)
-		run.Actor, run.Origin, run.Cause, run.Note, run.Key, run.Machines = by.Name, by.Origin, "manual", req.Note, req.Key, req.Machines
+		run = state.claimRun(req.Job, second)
+		run.Actor, run.Origin, run.Cause, run.Note, run.Key, run.Machines = actor.Name, actor.Origin, "manual", req.Note, req.Key, req.Machines
 		run.Parent, run.Parameters = req.Parent, req.Parameters
-		run.ClaimedMillis = start.UnixMilli()
-		n.keys[req.Key] = run.ID
-		r.draw(run, req.Machines)
+		run.ClaimedMillis = fixedNow.UnixMilli()
+		n.runIDByKey[req.Key] = run.ID
+		state.addTargets(run, req.Machines)
 	})
 	return run, err
 }
 
-// Wait has a run wait for a resource, which another one uses.
+// Wait makes run wait for a resource whose only slot is held by the run holder.
 func (n *Node) Wait(run *saltpeter.Run, holder *saltpeter.Run, resource string) {
-	n.change(func(r *record) {
-		r.waits = map[uint64]string{run.Num: resource + " (1 before it)"}
-		r.resources = []saltpeter.ResourceUse{{
+	n.updateState(func(state *fakeState) {
+		state.waitReasons = map[uint64]string{run.Num: resource + " (1 before it)"}
+		state.resources = []saltpeter.ResourceUse{{
 			Name: resource, Resource: saltpeter.Resource{Most: 1}, Used: 1,
 			Holders: []saltpeter.SlotUsage{{Run: holder.ID, Job: holder.Job, Machines: 1}}, Waiting: []saltpeter.SlotUsage{{Run: run.ID, Job: run.Job, Machines: 2}},
 		}}
 	})
 }
 
-// Exec implements server.Node. Only the last command's definition is kept.
-func (n *Node) Exec(ctx context.Context, by saltpeter.Actor, def saltpeter.Job, req saltpeter.StartRequest) (*saltpeter.Run, error) {
+// Exec implements server.Node. It keeps only the definition of the most recent command.
+func (n *Node) Exec(ctx context.Context, actor saltpeter.Actor, def saltpeter.Job, req saltpeter.StartRequest) (*saltpeter.Run, error) {
 	n.AddJob(def.Name, func(s *saltpeter.JobStatus) { s.Job = &def })
-	run, err := n.Start(ctx, by, req)
+	run, err := n.Start(ctx, actor, req)
 	if err != nil {
 		return nil, err
 	}
-	n.changeRun(run.Num, func(_ *record, r *saltpeter.Run) {
+	n.updateRun(run.Num, func(_ *fakeState, r *saltpeter.Run) {
 		r.Cause, r.Group, r.Command = saltpeter.CauseExec, def.Group, def.Command
 		run = r
 	})
 	return run, nil
 }
 
-// Kill implements server.Node: machines that wait end at once, the others are marked.
-func (n *Node) Kill(_ context.Context, by saltpeter.Actor, num uint64, machines []string) (int, error) {
-	if err := n.wrote(by); err != nil {
+// Kill implements server.Node. Waiting machines end immediately, and the others are marked as being killed.
+func (n *Node) Kill(_ context.Context, actor saltpeter.Actor, num uint64, machines []string) (int, error) {
+	if err := n.recordWrite(actor); err != nil {
 		return 0, err
 	}
 	view, err := n.Read(context.Background(), true)
 	if err != nil {
 		return 0, err
 	}
-	var at []int
+	var indexes []int
 	for i, t := range view.(*snapshot).targets[num] {
 		if !t.State.Final() && (len(machines) == 0 || slices.Contains(machines, t.Machine)) {
-			at = append(at, i)
+			indexes = append(indexes, i)
 		}
 	}
-	if len(at) == 0 {
+	if len(indexes) == 0 {
 		return 0, saltpeter.Errorf(saltpeter.CodeConflict, "the run is finished").WithHint("there is nothing left to kill")
 	}
-	n.changeRun(num, func(_ *record, run *saltpeter.Run) { run.KilledBy, run.KilledMillis = by.Name, start.UnixMilli() })
-	for _, i := range at {
+	n.updateRun(num, func(_ *fakeState, run *saltpeter.Run) {
+		run.KilledBy, run.KilledMillis = actor.Name, fixedNow.UnixMilli()
+	})
+	for _, i := range indexes {
 		n.Target(num, i, func(t *saltpeter.Target) {
 			t.Killing = true
 			if t.State == saltpeter.Waiting {
-				t.State, t.Code, t.EndedMillis = saltpeter.Killed, 143, start.UnixMilli()
+				t.State, t.Code, t.EndedMillis = saltpeter.Killed, 143, fixedNow.UnixMilli()
 			}
 		})
 	}
-	return len(at), nil
+	return len(indexes), nil
 }
 
 // SetWindow implements server.Node.
-func (n *Node) SetWindow(_ context.Context, by saltpeter.Actor, w saltpeter.Window) (saltpeter.Window, error) {
-	if err := n.wrote(by); err != nil {
+func (n *Node) SetWindow(_ context.Context, actor saltpeter.Actor, w saltpeter.Window) (saltpeter.Window, error) {
+	if err := n.recordWrite(actor); err != nil {
 		return w, err
 	}
-	n.change(func(r *record) {
-		r.windows = slices.DeleteFunc(slices.Clone(r.windows), func(o saltpeter.Window) bool {
-			return !o.File && o.Scope == w.Scope && o.Name == w.Name && o.Pause == w.Pause
+	n.updateState(func(state *fakeState) {
+		state.windows = slices.DeleteFunc(slices.Clone(state.windows), func(other saltpeter.Window) bool {
+			return !other.File && other.Scope == w.Scope && other.Name == w.Name && other.Pause == w.Pause
 		})
-		r.windows = append(r.windows, w)
-		r.pause(w.Name, w.Pause, &w)
+		state.windows = append(state.windows, w)
+		state.syncJobPause(w.Name, w.Pause, &w)
 	})
 	return w, nil
 }
 
 // SetWindows implements server.Node.
-func (n *Node) SetWindows(_ context.Context, by saltpeter.Actor, windows []saltpeter.Window) ([]saltpeter.Window, error) {
-	if err := n.wrote(by); err != nil {
+func (n *Node) SetWindows(_ context.Context, actor saltpeter.Actor, windows []saltpeter.Window) ([]saltpeter.Window, error) {
+	if err := n.recordWrite(actor); err != nil {
 		return nil, err
 	}
-	n.change(func(r *record) { r.windows = append(slices.Clone(r.windows), windows...) })
+	n.updateState(func(state *fakeState) { state.windows = append(slices.Clone(state.windows), windows...) })
 	return windows, nil
 }
 
-// pause keeps a job's status in step with its pause.
-func (r *record) pause(job string, is bool, w *saltpeter.Window) {
-	if s, ok := r.jobs[job]; ok && is {
-		s.Paused = w
-		r.jobs[job] = s
+// syncJobPause sets the job's Paused field to w if isPause is true. A nil w clears the pause.
+func (s *fakeState) syncJobPause(job string, isPause bool, w *saltpeter.Window) {
+	if status, ok := s.jobs[job]; ok && isPause {
+		status.Paused = w
+		s.jobs[job] = status
 	}
 }
 
 // LiftWindow implements server.Node.
-func (n *Node) LiftWindow(_ context.Context, by saltpeter.Actor, scope saltpeter.Scope, name string, pause bool) (int, error) {
-	if err := n.wrote(by); err != nil {
+func (n *Node) LiftWindow(_ context.Context, actor saltpeter.Actor, scope saltpeter.Scope, name string, pause bool) (int, error) {
+	if err := n.recordWrite(actor); err != nil {
 		return 0, err
 	}
 	lifted := 0
-	n.change(func(r *record) {
-		r.windows = slices.Clone(r.windows)
-		for i := range r.windows {
-			w := &r.windows[i]
-			if w.Scope == scope && w.Name == name && w.Pause == pause && !w.File && w.ActiveAt(start.UnixMilli()) {
-				w.OffMillis = start.UnixMilli()
+	n.updateState(func(state *fakeState) {
+		state.windows = slices.Clone(state.windows)
+		for i := range state.windows {
+			w := &state.windows[i]
+			if w.Scope == scope && w.Name == name && w.Pause == pause && !w.File && w.ActiveAt(fixedNow.UnixMilli()) {
+				w.OffMillis = fixedNow.UnixMilli()
 				lifted++
 			}
 		}
-		r.pause(name, pause, nil)
+		state.syncJobPause(name, pause, nil)
 	})
 	return lifted, nil
 }
 
 // PutToken implements server.Node.
-func (n *Node) PutToken(_ context.Context, by saltpeter.Actor, t saltpeter.Token) (saltpeter.Token, error) {
-	if err := n.wrote(by); err != nil {
+func (n *Node) PutToken(_ context.Context, actor saltpeter.Actor, t saltpeter.Token) (saltpeter.Token, error) {
+	if err := n.recordWrite(actor); err != nil {
 		return t, err
 	}
 	var err error
-	n.change(func(r *record) {
-		if slices.ContainsFunc(r.tokens, func(o saltpeter.Token) bool { return o.Name == t.Name && o.RevokedMillis == 0 }) {
+	n.updateState(func(state *fakeState) {
+		if slices.ContainsFunc(state.tokens, func(other saltpeter.Token) bool { return other.Name == t.Name && other.RevokedMillis == 0 }) {
 			err = saltpeter.Errorf(saltpeter.CodeConflict, "there is a token %q already", t.Name)
 			return
 		}
-		t.Actor, t.Origin, t.CreatedMillis = by.Name, by.Origin, start.UnixMilli()
-		r.tokens = append(slices.Clone(r.tokens), t)
+		t.Actor, t.Origin, t.CreatedMillis = actor.Name, actor.Origin, fixedNow.UnixMilli()
+		state.tokens = append(slices.Clone(state.tokens), t)
 	})
 	return t, err
 }
 
 // RevokeToken implements server.Node.
-func (n *Node) RevokeToken(_ context.Context, by saltpeter.Actor, hash saltpeter.Digest) (saltpeter.Token, error) {
-	if err := n.wrote(by); err != nil {
+func (n *Node) RevokeToken(_ context.Context, actor saltpeter.Actor, hash saltpeter.Digest) (saltpeter.Token, error) {
+	if err := n.recordWrite(actor); err != nil {
 		return saltpeter.Token{}, err
 	}
 	var out saltpeter.Token
-	n.change(func(r *record) {
-		r.tokens = slices.Clone(r.tokens)
-		for i := range r.tokens {
-			if t := &r.tokens[i]; t.Hash == hash {
-				t.RevokedMillis, t.RevokedBy = start.UnixMilli(), by.Name
+	n.updateState(func(state *fakeState) {
+		state.tokens = slices.Clone(state.tokens)
+		for i := range state.tokens {
+			if t := &state.tokens[i]; t.Hash == hash {
+				t.RevokedMillis, t.RevokedBy = fixedNow.UnixMilli(), actor.Name
 				out = *t
 			}
 		}

@@ -13,73 +13,80 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// activityTime is how long each source of actions is read for one answer.
-const activityTime = 70 * time.Millisecond
+// activityReadTimeout limits how long each source of actions is read for one response.
+const activityReadTimeout = 70 * time.Millisecond
 
-// ActivityQuery chooses among what people did. A zero field lets everything pass.
+// ActivityQuery filters the log of user actions. A zero field matches everything.
 type ActivityQuery struct {
 	Person string
 	Kinds  []string
-	Group  string // leaves out actions on the jobs of other groups
+	Group  string // excludes actions on the jobs of other groups
+	// Before selects only actions before this time.
 	Before api.Time
-	Tokens bool // the reader may list tokens
-	Limit  int  // required
+	Tokens bool // true if the caller may see actions on tokens
+	Limit  int  // page size; required
 }
 
-func (q *ActivityQuery) wants(kinds ...string) bool {
+// includesAnyKind reports whether the query selects actions of at least one of kinds.
+func (q *ActivityQuery) includesAnyKind(kinds ...string) bool {
 	return len(q.Kinds) == 0 || slices.ContainsFunc(kinds, func(kind string) bool { return slices.Contains(q.Kinds, kind) })
 }
 
-// activity collects actions from several sources.
-type activity struct {
+// activityCollector collects the actions that match a query from several sources.
+type activityCollector struct {
 	ActivityQuery
-	view  View
-	found []api.Action
-	floor api.Time // some source was not read before this time
+	view    View
+	actions []api.Action
+	// completeFrom is the time from which actions is complete. At least one source was not read any further back.
+	completeFrom api.Time
 }
 
-// Activity gives one page of what people did, newest first. A page never ends between actions of the same millisecond.
-func (sc *Summarizer) Activity(ctx context.Context, q ActivityQuery) (api.Activity, error) {
+// Activity returns one page of user actions, newest first. A page never ends between two actions of the same
+// millisecond.
+func (s *Summarizer) Activity(ctx context.Context, q ActivityQuery) (api.Activity, error) {
 	q.Before = cmp.Or(q.Before, math.MaxInt64)
-	a, out := &activity{ActivityQuery: q, view: sc.View}, api.Activity{}
-	if q.wants(api.ActionStart) {
-		a.addStarts()
+	collector, out := &activityCollector{ActivityQuery: q, view: s.View}, api.Activity{}
+	if q.includesAnyKind(api.ActionStart) {
+		collector.addStarts()
 	}
-	if q.wants(api.ActionKill) {
-		a.addKills()
+	if q.includesAnyKind(api.ActionKill) {
+		collector.addKills()
 	}
-	if q.wants(api.ActionPause, api.ActionMaintenance, api.ActionKnown) {
-		events, from, err := sc.m.manual.read(ctx, sc.m.Node.Events(), sc.View.Epoch(), time.Now().Add(activityTime))
+	if q.includesAnyKind(api.ActionPause, api.ActionMaintenance, api.ActionKnown) {
+		events, eventsFrom, err := s.service.actionEvents.read(ctx, s.service.Node.Events(), s.View.Epoch(), time.Now().Add(activityReadTimeout))
 		if err != nil {
 			return out, err
 		}
-		out.EventsFrom = api.Time(from)
-		a.addWindows(events, from)
-		a.addKnown(events)
+		out.EventsFrom = api.Time(eventsFrom)
+		collector.addWindows(events, eventsFrom)
+		collector.addKnownFailures(events)
 	}
 	if q.Tokens {
-		a.addTokens()
+		collector.addTokens()
 	}
-	a.addRevisions()
-	out.Items, out.Before = a.page()
+	collector.addRevisions()
+	out.Items, out.Before = collector.buildPage()
 	return out, nil
 }
 
-func (a *activity) add(action api.Action, group string) {
-	if action.Time != 0 && action.Time < a.Before && a.wants(action.Kind) && (a.Person == "" || action.Person == a.Person) &&
-		(a.Group == "" || group == "" || group == a.Group) {
-		a.found = append(a.found, action)
+// add records action if it matches the query. group is the job group that the action affects, or empty if there is
+// none.
+func (c *activityCollector) add(action api.Action, group string) {
+	if action.Time != 0 && action.Time < c.Before && c.includesAnyKind(action.Kind) && (c.Person == "" || action.Person == c.Person) &&
+		(c.Group == "" || group == "" || group == c.Group) {
+		c.actions = append(c.actions, action)
 	}
 }
 
-// page sorts what was found, and folds the windows that one request has set or lifted.
-func (a *activity) page() (items []api.Action, before api.Time) {
-	slices.SortStableFunc(a.found, func(x, y api.Action) int {
+// buildPage sorts the collected actions and returns one page of them, with the Before value for the next page. It
+// merges the actions on maintenance windows that one request set or ended.
+func (c *activityCollector) buildPage() (items []api.Action, before api.Time) {
+	slices.SortStableFunc(c.actions, func(x, y api.Action) int {
 		return cmp.Or(cmp.Compare(y.Time, x.Time), cmp.Compare(x.Verb, y.Verb), cmp.Compare(x.Subject, y.Subject))
 	})
 	items = []api.Action{}
-	for _, action := range a.found {
-		if action.Time < a.floor {
+	for _, action := range c.actions {
+		if action.Time < c.completeFrom {
 			break
 		}
 		if n := len(items); n > 0 {
@@ -88,95 +95,100 @@ func (a *activity) page() (items []api.Action, before api.Time) {
 				last.More++
 				continue
 			}
-			if n >= a.Limit && last.Time != action.Time {
+			if n >= c.Limit && last.Time != action.Time {
 				return items, last.Time
 			}
 		}
 		items = append(items, action)
 	}
-	return items, a.floor
+	return items, c.completeFrom
 }
 
-// walk reads runs for as long as yield and the time allow, and notes how far it came.
-func (a *activity) walk(q RunQuery, yield func(*saltpeter.Run) bool) {
-	q.Person, q.Group, q.UntilMillis = a.Person, a.Group, int64(a.Before)
-	next := q.walkUntil(a.view, 0, time.Now().Add(activityTime), func(r *saltpeter.Run, _ *saltpeter.Target) bool { return yield(r) })
+// walkRuns calls yield for the runs that match q, until yield returns false or the time is up. If it stops early, it
+// advances c.completeFrom.
+func (c *activityCollector) walkRuns(q RunQuery, yield func(*saltpeter.Run) bool) {
+	q.Person, q.Group, q.UntilMillis = c.Person, c.Group, int64(c.Before)
+	next := q.walkUntil(c.view, 0, time.Now().Add(activityReadTimeout), func(r *saltpeter.Run, _ *saltpeter.Target) bool { return yield(r) })
 	if next != 0 {
-		a.floor = max(a.floor, min(api.Time(newestBelow(a.view, saltpeter.RunFilter{}, next).ClaimedMillis+1), a.Before-1))
+		c.completeFrom = max(c.completeFrom, min(api.Time(newestRunBelow(c.view, saltpeter.RunFilter{}, next).ClaimedMillis+1), c.Before-1))
 	}
 }
 
-func (a *activity) addStarts() {
-	had, last := len(a.found), int64(0)
-	a.walk(RunQuery{Causes: []string{saltpeter.CauseManual, saltpeter.CauseRerun, saltpeter.CauseExec}}, func(r *saltpeter.Run) bool {
-		if len(a.found)-had >= a.Limit && r.ClaimedMillis < last {
+func (c *activityCollector) addStarts() {
+	initialCount, lastClaimed := len(c.actions), int64(0)
+	c.walkRuns(RunQuery{Causes: []string{saltpeter.CauseManual, saltpeter.CauseRerun, saltpeter.CauseExec}}, func(r *saltpeter.Run) bool {
+		if len(c.actions)-initialCount >= c.Limit && r.ClaimedMillis < lastClaimed {
 			return false
 		}
-		action := runAction(r, api.ActionStart, "started", r.Actor, r.ClaimedMillis)
+		action := newRunAction(r, api.ActionStart, "started", r.Actor, r.ClaimedMillis)
 		switch action.Note = r.Note; r.Cause {
 		case saltpeter.CauseExec:
 			action.Verb = "ran"
 		case saltpeter.CauseRerun:
 			action.Verb = "reran"
 		}
-		a.add(action, r.Group)
-		last = r.ClaimedMillis
+		c.add(action, r.Group)
+		lastClaimed = r.ClaimedMillis
 		return true
 	})
 }
 
-// addKills can't stop at the limit: an old run may have been killed just now.
-func (a *activity) addKills() {
-	a.walk(RunQuery{killed: true}, func(r *saltpeter.Run) bool {
+// addKills adds an action for each run that a user killed. It can't stop at the page limit, because an old run may have
+// been killed just now.
+func (c *activityCollector) addKills() {
+	c.walkRuns(RunQuery{killed: true}, func(r *saltpeter.Run) bool {
 		if !strings.HasPrefix(r.KilledBy, saltpeter.KilledByNextStart) {
-			a.add(runAction(r, api.ActionKill, "killed", r.KilledBy, r.KilledMillis), r.Group)
+			c.add(newRunAction(r, api.ActionKill, "killed", r.KilledBy, r.KilledMillis), r.Group)
 		}
 		return true
 	})
 }
 
-func runAction(r *saltpeter.Run, kind, verb, person string, millis int64) api.Action {
+func newRunAction(r *saltpeter.Run, kind, verb, person string, millis int64) api.Action {
 	return api.Action{Time: api.Time(millis), Kind: kind, Person: person, Verb: verb, Subject: cmp.Or(r.Command, r.Job), Job: r.Job, Run: r.ID}
 }
 
-// addWindows needs both sources. Only the state has a window's end time, and only events say who ended it. The events are complete from a time on.
-func (a *activity) addWindows(events []saltpeter.Event, from int64) {
-	type begun struct {
+// addWindows adds the actions that set or ended maintenance windows and pauses. It needs two sources: only the
+// replicated state has a window's end time, and only the events name the user who ended it. The events are complete
+// from eventsFrom on, in Unix milliseconds.
+func (c *activityCollector) addWindows(events []saltpeter.Event, eventsFrom int64) {
+	type windowStart struct {
 		scope  saltpeter.Scope
 		name   string
 		pause  bool
 		millis int64
 	}
-	inState := map[begun]bool{}
-	for _, w := range a.view.Windows() {
+	inState := map[windowStart]bool{}
+	for _, w := range c.view.Windows() {
 		if w.File {
 			continue
 		}
 		if !w.Planned {
-			inState[begun{w.Scope, w.Name, w.Pause, w.FromMillis}] = true
-			a.addWindow(&w, true, w.FromMillis)
+			inState[windowStart{w.Scope, w.Name, w.Pause, w.FromMillis}] = true
+			c.addWindow(&w, true, w.FromMillis)
 		}
-		if w.OffMillis < from {
+		if w.OffMillis < eventsFrom {
 			w.Actor = ""
-			a.addWindow(&w, false, w.OffMillis)
+			c.addWindow(&w, false, w.OffMillis)
 		}
 	}
 	for _, e := range events {
-		w, ok := windowOfEvent(&e)
-		if set := e.Type == saltpeter.EventWindowSet; ok && !(set && inState[begun{w.Scope, w.Name, w.Pause, e.Millis}]) {
-			a.addWindow(&w, set, e.Millis)
+		w, ok := parseWindowEvent(&e)
+		if isSet := e.Type == saltpeter.EventWindowSet; ok && !(isSet && inState[windowStart{w.Scope, w.Name, w.Pause, e.Millis}]) {
+			c.addWindow(&w, isSet, e.Millis)
 		}
 	}
 }
 
-func (a *activity) addWindow(w *saltpeter.Window, set bool, millis int64) {
+// addWindow adds the action that set w if isSet is true, or the action that ended w if it is false.
+func (c *activityCollector) addWindow(w *saltpeter.Window, isSet bool, millis int64) {
 	action := api.Action{Time: api.Time(millis), Kind: api.ActionMaintenance, Person: w.Actor, Verb: "ended maintenance of", Subject: w.Scope.String() + " " + w.Name}
-	if set {
+	if isSet {
 		action.Verb, action.Note, action.Until = "set maintenance for", w.Reason, api.Time(w.UntilMillis)
 	}
 	if w.Pause {
 		action.Kind, action.Subject, action.Verb = api.ActionPause, w.Name, "resumed"
-		if set {
+		if isSet {
 			action.Verb = "paused"
 		}
 	}
@@ -185,7 +197,7 @@ func (a *activity) addWindow(w *saltpeter.Window, set bool, millis int64) {
 	case saltpeter.ScopeAll:
 		action.Subject = "all jobs"
 	case saltpeter.ScopeJob:
-		if j, ok := a.view.Job(w.Name); ok {
+		if j, ok := c.view.Job(w.Name); ok {
 			action.Job, group = w.Name, j.Job.Group
 		}
 	case saltpeter.ScopeGroup:
@@ -193,33 +205,33 @@ func (a *activity) addWindow(w *saltpeter.Window, set bool, millis int64) {
 			group = w.Name
 		}
 	}
-	a.add(action, group)
+	c.add(action, group)
 }
 
-func (a *activity) addKnown(events []saltpeter.Event) {
+func (c *activityCollector) addKnownFailures(events []saltpeter.Event) {
 	for _, e := range events {
 		action := api.Action{Time: api.Time(e.Millis), Kind: api.ActionKnown, Person: e.Actor, Subject: e.Job, Job: e.Job}
 		switch {
 		case e.Type == saltpeter.EventKnownSet:
 			action.Verb, action.Note = "noted a known failure of", e.Text
-		case e.Type == saltpeter.EventKnownLifted && e.Actor != "": // otherwise the job succeeded
+		case e.Type == saltpeter.EventKnownLifted && e.Actor != "": // without an actor, a success cleared it
 			action.Verb = "cleared the known failure of"
 		default:
 			continue
 		}
-		a.add(action, e.Group)
+		c.add(action, e.Group)
 	}
 }
 
-func (a *activity) addTokens() {
-	for _, t := range a.view.Tokens() {
-		a.add(api.Action{Time: api.Time(t.CreatedMillis), Kind: api.ActionToken, Person: t.Actor, Verb: "created token", Subject: t.Name, Note: "role " + t.Grant(), Until: api.Time(t.ExpiresMillis)}, "")
-		a.add(api.Action{Time: api.Time(t.RevokedMillis), Kind: api.ActionToken, Person: t.RevokedBy, Verb: "revoked token", Subject: t.Name}, "")
+func (c *activityCollector) addTokens() {
+	for _, t := range c.view.Tokens() {
+		c.add(api.Action{Time: api.Time(t.CreatedMillis), Kind: api.ActionToken, Person: t.Actor, Verb: "created token", Subject: t.Name, Note: "role " + t.Grant(), Until: api.Time(t.ExpiresMillis)}, "")
+		c.add(api.Action{Time: api.Time(t.RevokedMillis), Kind: api.ActionToken, Person: t.RevokedBy, Verb: "revoked token", Subject: t.Name}, "")
 	}
 }
 
-func (a *activity) addRevisions() {
-	for _, r := range a.view.History() {
+func (c *activityCollector) addRevisions() {
+	for _, r := range c.view.History() {
 		action := api.Action{
 			Time: api.Time(r.Millis), Kind: api.ActionConfig, Person: cmp.Or(r.By, r.Actor), Verb: "loaded", Subject: fmt.Sprint("configuration ", r.Number),
 			Note: fmt.Sprintf("jobs: %d added, %d changed, %d removed", r.Added, r.Changed, r.Removed),
@@ -227,6 +239,6 @@ func (a *activity) addRevisions() {
 		if r.Pushed {
 			action.Verb = "pushed"
 		}
-		a.add(action, "")
+		c.add(action, "")
 	}
 }

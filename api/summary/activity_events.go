@@ -12,56 +12,60 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Bounds of what is read of the change feed.
+// Limits on reading the change feed.
 const (
-	chunkEvents     = 8192
-	maxManualEvents = 50_000
+	eventsPerChunk  = 8192
+	maxActionEvents = 50_000
 )
 
-// manualEvents remembers the few events of the change feed that report pauses, maintenance and known failures. The feed is too large to read
-// for one answer, so each answer reads what is new, and then further back.
-type manualEvents struct {
-	mu     sync.Mutex // guards what follows
+// actionEventCache caches the few events in the change feed that report pauses, maintenance windows and known failures.
+// The feed is too large to read for one response, so each request reads the new events first, and then continues
+// further back.
+type actionEventCache struct {
+	mu     sync.Mutex // guards the fields below
 	epoch  uint64
-	chunks map[uint64]*eventChunk // by the numbers of their events, divided by chunkEvents
+	chunks map[uint64]*eventChunk // keyed by event number divided by eventsPerChunk
 }
 
+// eventChunk holds the cached events from one range of eventsPerChunk event numbers.
 type eventChunk struct {
-	next   uint64 // number of the first event that was not read
-	millis int64  // of its first event
-	events []saltpeter.Event
+	next        uint64 // number of the first unread event
+	firstMillis int64  // time of the first event in the range, in Unix milliseconds
+	events      []saltpeter.Event
 }
 
-// read gives those events, and the time from which they are complete: 0 if none is missing.
-func (m *manualEvents) read(ctx context.Context, feed Feed, epoch uint64, until time.Time) (events []saltpeter.Event, from int64, err error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.chunks == nil || m.epoch != epoch {
-		m.chunks, m.epoch = map[uint64]*eventChunk{}, epoch
+// read returns the cached events, after reading as much of the feed as deadline allows. The result is complete from
+// completeFrom on, in Unix milliseconds. completeFrom is 0 if no event is missing.
+func (c *actionEventCache) read(ctx context.Context, feed Feed, epoch uint64, deadline time.Time) (events []saltpeter.Event, completeFrom int64, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.chunks == nil || c.epoch != epoch {
+		c.chunks, c.epoch = map[uint64]*eventChunk{}, epoch
 	}
 	first, next := feed.Bounds()
-	maps.DeleteFunc(m.chunks, func(n uint64, _ *eventChunk) bool { return n < first/chunkEvents })
+	maps.DeleteFunc(c.chunks, func(chunkNum uint64, _ *eventChunk) bool { return chunkNum < first/eventsPerChunk })
 	for end := next; end > first; {
-		n := (end - 1) / chunkEvents
-		begin := max(n*chunkEvents, first)
-		if m.chunks[n] == nil {
-			m.chunks[n] = &eventChunk{}
+		chunkNum := (end - 1) / eventsPerChunk
+		begin := max(chunkNum*eventsPerChunk, first)
+		if c.chunks[chunkNum] == nil {
+			c.chunks[chunkNum] = &eventChunk{}
 		}
-		c := m.chunks[n]
-		if c.next < end && from != 0 && (time.Now().After(until) || len(events) > maxManualEvents) {
-			return events, from, ctx.Err()
+		chunk := c.chunks[chunkNum]
+		if chunk.next < end && completeFrom != 0 && (time.Now().After(deadline) || len(events) > maxActionEvents) {
+			return events, completeFrom, ctx.Err()
 		}
-		if err := c.read(feed, max(c.next, begin), end); err != nil {
+		if err := chunk.read(feed, max(chunk.next, begin), end); err != nil {
 			return nil, 0, fmt.Errorf("read events: %w", err)
 		}
-		events, from, end = append(events, c.events...), c.millis, begin
+		events, completeFrom, end = append(events, chunk.events...), chunk.firstMillis, begin
 	}
-	if first <= 1 && epoch <= 1 { // a restore begins another feed
-		from = 0
+	if first <= 1 && epoch <= 1 { // a restore starts a new feed
+		completeFrom = 0
 	}
-	return events, from, nil
+	return events, completeFrom, nil
 }
 
+// read reads the events with numbers in [begin, end) from feed, and stores those that report user actions.
 func (c *eventChunk) read(feed Feed, begin, end uint64) error {
 	if begin >= end {
 		return nil
@@ -70,8 +74,8 @@ func (c *eventChunk) read(feed Feed, begin, end uint64) error {
 		if e.Seq >= end {
 			return false
 		}
-		if c.next = e.Seq + 1; c.millis == 0 {
-			c.millis = e.Millis
+		if c.next = e.Seq + 1; c.firstMillis == 0 {
+			c.firstMillis = e.Millis
 		}
 		switch e.Type {
 		case saltpeter.EventWindowSet, saltpeter.EventWindowLifted, saltpeter.EventKnownSet, saltpeter.EventKnownLifted:
@@ -81,16 +85,17 @@ func (c *eventChunk) read(feed Feed, begin, end uint64) error {
 	})
 }
 
-// windowOfEvent reads a window back from the text of its event: `pause of job "backup" by mira (a reason)`.
-func windowOfEvent(e *saltpeter.Event) (w saltpeter.Window, ok bool) {
+// parseWindowEvent reconstructs a window from the text of its event, such as `pause of job "backup" by mira (a
+// reason)`. It returns false for other events.
+func parseWindowEvent(e *saltpeter.Event) (w saltpeter.Window, ok bool) {
 	if e.Type != saltpeter.EventWindowSet && e.Type != saltpeter.EventWindowLifted {
 		return w, false
 	}
-	what, rest, _ := strings.Cut(e.Text, " of ")
+	kind, rest, _ := strings.Cut(e.Text, " of ")
 	scope, rest, _ := strings.Cut(rest, " ")
-	w.Pause, w.Actor = what == "pause", e.Actor
+	w.Pause, w.Actor = kind == "pause", e.Actor
 	if quoted, err := strconv.QuotedPrefix(rest); err == nil {
-		w.Name, _ = strconv.Unquote(quoted) // QuotedPrefix has checked it
+		w.Name, _ = strconv.Unquote(quoted) // QuotedPrefix has validated the syntax
 		rest = rest[len(quoted):]
 	}
 	rest = strings.TrimPrefix(strings.TrimSpace(rest), "by "+e.Actor)

@@ -7,19 +7,20 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// longFeed has a maintenance in every thousandth event, and counts what is read.
-type longFeed struct {
+// fakeLongFeed is a change feed in which every thousandth event sets a maintenance window. It counts the events that
+// are read.
+type fakeLongFeed struct {
 	Feed
-	next uint64
-	read int
+	next       uint64
+	eventsRead int
 }
 
-func (f *longFeed) Bounds() (first, next uint64) { return 1, f.next }
+func (f *fakeLongFeed) Bounds() (first, next uint64) { return 1, f.next }
 
-func (f *longFeed) Events(from uint64, yield func(saltpeter.Event) bool) error {
+func (f *fakeLongFeed) Events(from uint64, yield func(saltpeter.Event) bool) error {
 	for seq := from; seq < f.next; seq++ {
 		e := saltpeter.Event{Seq: seq, Millis: int64(seq)}
-		if f.read++; seq%1000 == 0 {
+		if f.eventsRead++; seq%1000 == 0 {
 			e.Type = saltpeter.EventWindowSet
 		}
 		if !yield(e) {
@@ -29,18 +30,18 @@ func (f *longFeed) Events(from uint64, yield func(saltpeter.Event) bool) error {
 	return nil
 }
 
-func TestEventsAreReadOnceAndNewestFirst(t *testing.T) {
-	var m manualEvents
-	feed := &longFeed{next: 2*chunkEvents + 1000}
-	events, from, err := m.read(t.Context(), feed, 1, time.Time{})
-	if err != nil || len(events) != 1 || from != 2*chunkEvents {
+func TestActionEventCacheReadsEachEventOnceNewestFirst(t *testing.T) {
+	var cache actionEventCache
+	feed := &fakeLongFeed{next: 2*eventsPerChunk + 1000}
+	events, from, err := cache.read(t.Context(), feed, 1, time.Time{})
+	if err != nil || len(events) != 1 || from != 2*eventsPerChunk {
 		t.Fatalf("without time: %d events from %d, %v", len(events), from, err)
 	}
 	for _, added := range []uint64{0, 1000} {
 		feed.next += added
-		events, from, err = m.read(t.Context(), feed, 1, time.Now().Add(time.Hour))
-		if err != nil || len(events) != int(feed.next/1000) || from != 0 || feed.read > int(feed.next)+2 {
-			t.Errorf("%d events from %d after reading %d, %v", len(events), from, feed.read, err)
+		events, from, err = cache.read(t.Context(), feed, 1, time.Now().Add(time.Hour))
+		if err != nil || len(events) != int(feed.next/1000) || from != 0 || feed.eventsRead > int(feed.next)+2 {
+			t.Errorf("%d events from %d after reading %d, %v", len(events), from, feed.eventsRead, err)
 		}
 	}
 }

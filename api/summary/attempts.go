@@ -7,37 +7,37 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// attempts gives the runs of a start that was tried again, the first one first, as far as they are kept; none where it was not.
-func (sc *Summarizer) attempts(r *saltpeter.Run) (all []*saltpeter.Run) {
+// attemptsOf returns the stored runs of r's retry chain, oldest first. It returns nil if there was no retry.
+func (s *Summarizer) attemptsOf(r *saltpeter.Run) (attempts []*saltpeter.Run) {
 	if r.Attempt == nil || r.Attempt.Number == 0 && r.Attempt.Next == "" {
 		return nil
 	}
 	for r.Cause == saltpeter.CauseRetry {
-		before, ok := sc.View.RunByID(r.Parent)
+		parent, ok := s.View.RunByID(r.Parent)
 		if !ok {
 			break
 		}
-		r = before
+		r = parent
 	}
-	for ok := true; ok; r, ok = sc.View.RunByID(r.Attempt.Next) {
-		if all = append(all, r); r.Attempt == nil {
+	for ok := true; ok; r, ok = s.View.RunByID(r.Attempt.Next) {
+		if attempts = append(attempts, r); r.Attempt == nil {
 			break
 		}
 	}
-	return all
+	return attempts
 }
 
-// tellAttempts adds the other runs of the same start.
-func tellAttempts(d *api.RunDetail, all []*saltpeter.Run, usual time.Duration) {
-	for _, r := range all {
-		d.Attempts = append(d.Attempts, runSummary(r, usual))
+// addAttempts adds the runs of a retry chain and their combined result to detail.
+func addAttempts(detail *api.RunDetail, attempts []*saltpeter.Run, usual time.Duration) {
+	for _, r := range attempts {
+		detail.Attempts = append(detail.Attempts, basicRunSummary(r, usual))
 	}
-	if len(all) == 0 {
+	if len(attempts) == 0 {
 		return
 	}
-	last := all[len(all)-1]
-	sum := last.Tally()
-	if n := sum.Counted() + sum.Unfinished() - last.Ignored; n > 0 {
-		d.Together = &api.Together{Machines: n, OK: int(sum[saltpeter.OK])}
+	last := attempts[len(attempts)-1]
+	counts := last.Tally()
+	if n := counts.Counted() + counts.Unfinished() - last.Ignored; n > 0 {
+		detail.Together = &api.Together{Machines: n, OK: int(counts[saltpeter.OK])}
 	}
 }

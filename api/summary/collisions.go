@@ -8,86 +8,87 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// Limits of the search for collisions.
+// Limits on the search for collisions.
 const (
-	maxCollisions  = 30 // of each kind
-	maxColliding   = 10 // jobs that one names
-	maxMeetingOn   = 3  // machines that one names
-	maxPlanTargets = 500_000
-	maxMeetingRuns = 100    // runs on one machine that are checked for whether they still go on
-	sharedMillis   = 60_000 // runs that share a machine for less time don't collide
+	maxCollisionsPerKind = 30
+	maxCollisionJobs     = 10 // jobs named in one collision
+	maxCollisionMachines = 3  // machines named in one collision
+	maxPlanComparisons   = 500_000
+	maxConcurrentRuns    = 100    // runs on one machine that are checked for overlap
+	minSharedMillis      = 60_000 // runs that share a machine for less time don't collide
 )
 
-// clash is a collision with the runs in it.
-type clash struct {
+// collision is an [api.Collision] together with the runs that cause it.
+type collision struct {
 	api.Collision
 	runs []*plannedStart
 }
 
-// addCollisions finds the collisions that involve a wanted job. Frequent jobs only collide with themselves: they would meet every other job.
+// addCollisions adds the collisions that involve a selected job to out. A frequent job can collide only with itself,
+// because it would otherwise collide with every other job.
 func (f *forecast) addCollisions(out *api.Plan, jobs []plannedJob, starts []*plannedStart) {
-	var overruns, resources []clash
+	var overruns, resources []collision
 	for i := range jobs {
-		if j := &jobs[i]; j.overrun != 0 {
-			c := api.Collision{Kind: api.CollisionOverrun, At: api.Time(j.overrun), UsualMillis: j.was.Usual.Milliseconds(), Overlap: overlapOf(j.Job)}
-			overruns = append(overruns, clash{c, []*plannedStart{{job: j}}})
+		if job := &jobs[i]; job.firstOverrun != 0 {
+			c := api.Collision{Kind: api.CollisionOverrun, At: api.Time(job.firstOverrun), UsualMillis: job.history.Usual.Milliseconds(), Overlap: overlapPolicy(job.Job)}
+			overruns = append(overruns, collision{c, []*plannedStart{{job: job}}})
 		}
 	}
-	var long []*plannedStart
-	users, settings := map[string][]*plannedStart{}, f.sc.View.Settings()
-	for _, s := range starts {
-		if s.skipped != 0 {
+	var longStarts []*plannedStart
+	startsByResource, settings := map[string][]*plannedStart{}, f.summarizer.View.Settings()
+	for _, start := range starts {
+		if start.skipReason != 0 {
 			continue
 		}
-		if s.end-s.at >= sharedMillis {
-			long = append(long, s)
+		if start.end-start.at >= minSharedMillis {
+			longStarts = append(longStarts, start)
 		}
 		if len(settings.Resources) == 0 {
 			continue
 		}
-		users[saltpeter.EveryJob] = append(users[saltpeter.EveryJob], s)
-		for _, name := range s.job.Job.Uses {
-			users[name] = append(users[name], s)
+		startsByResource[saltpeter.EveryJob] = append(startsByResource[saltpeter.EveryJob], start)
+		for _, name := range start.job.Job.Uses {
+			startsByResource[name] = append(startsByResource[name], start)
 		}
 	}
 	for _, name := range settings.ResourceNames() {
-		var found []clash
-		r := settings.Resources[name]
-		if r.Each {
-			found = f.meetings(users[name], 1, r.Most)
+		var found []collision
+		resource := settings.Resources[name]
+		if resource.Each {
+			found = f.findMachineConflicts(startsByResource[name], 1, resource.Most)
 		} else {
-			found = shortages(users[name], r.Most)
+			found = findSlotShortages(startsByResource[name], resource.Most)
 		}
 		for _, c := range found {
-			c.Kind, c.Resource, c.Places = api.CollisionResource, name, r.Most
+			c.Kind, c.Resource, c.Places = api.CollisionResource, name, resource.Most
 			resources = append(resources, c)
 		}
 	}
-	machines := f.meetings(long, sharedMillis, 1)
+	machines := f.findMachineConflicts(longStarts, minSharedMillis, 1)
 	for i := range machines {
 		machines[i].Kind, machines[i].Needed = api.CollisionMachine, 0
 	}
-	for _, kind := range [][]clash{overruns, resources, machines} {
-		kind = slices.DeleteFunc(kind, func(c clash) bool {
-			return !slices.ContainsFunc(c.runs, func(s *plannedStart) bool { return s.job.wanted })
+	for _, collisions := range [][]collision{overruns, resources, machines} {
+		collisions = slices.DeleteFunc(collisions, func(c collision) bool {
+			return !slices.ContainsFunc(c.runs, func(s *plannedStart) bool { return s.job.selected })
 		})
-		slices.SortStableFunc(kind, func(a, b clash) int { return cmp.Compare(a.At, b.At) })
-		out.CollisionCount += len(kind)
-		for i, c := range kind {
+		slices.SortStableFunc(collisions, func(a, b collision) int { return cmp.Compare(a.At, b.At) })
+		out.CollisionCount += len(collisions)
+		for i, c := range collisions {
 			for _, s := range c.runs {
 				s.collides = true
 			}
-			if i < maxCollisions {
-				out.Collisions = append(out.Collisions, c.shape())
+			if i < maxCollisionsPerKind {
+				out.Collisions = append(out.Collisions, c.toAPI())
 			}
 		}
 	}
 }
 
-func (c *clash) shape() api.Collision {
+func (c *collision) toAPI() api.Collision {
 	seen := map[*plannedJob]bool{}
 	for _, s := range c.runs {
-		if !seen[s.job] && len(c.Jobs) < maxColliding {
+		if !seen[s.job] && len(c.Jobs) < maxCollisionJobs {
 			c.Jobs = append(c.Jobs, s.job.Job.Name)
 		}
 		seen[s.job] = true
@@ -96,92 +97,96 @@ func (c *clash) shape() api.Collision {
 	return c.Collision
 }
 
-// until gives the end of a run. One of unknown length still meets those that start in the same second.
-func (s *plannedStart) until() int64 { return max(s.end, s.at+1000) }
+// effectiveEnd returns the end of the run in Unix milliseconds. A run lasts at least one second, so that a run of
+// unknown length still overlaps others that start in the same second.
+func (s *plannedStart) effectiveEnd() int64 { return max(s.end, s.at+1000) }
 
-// places gives on how many machines at once a job runs.
-func (s *plannedStart) places() int { return s.job.Job.Batch.Of(max(s.job.machines, 1)) }
+// slotsNeeded returns the number of machines on which the job runs at the same time. Each needs a resource slot.
+func (s *plannedStart) slotsNeeded() int { return s.job.Job.Batch.Of(max(s.job.machineCount, 1)) }
 
-// shortages finds where several runs together need more places than a resource has: the worst moment of each stretch in which it is in use.
-func shortages(runs []*plannedStart, places int) (found []clash) {
+// findSlotShortages finds the times at which several runs together need more slots than a resource has. It reports the
+// peak of each period in which the resource is continuously in use. runs must be sorted by start time.
+func findSlotShortages(runs []*plannedStart, slots int) (found []collision) {
 	for len(runs) > 0 {
 		n := 1
-		for end := runs[0].until(); n < len(runs) && runs[n].at < end; n++ {
-			end = max(end, runs[n].until())
+		for end := runs[0].effectiveEnd(); n < len(runs) && runs[n].at < end; n++ {
+			end = max(end, runs[n].effectiveEnd())
 		}
-		busy := runs[:n]
+		overlapping := runs[:n]
 		runs = runs[n:]
-		ending := slices.SortedFunc(slices.Values(busy), func(a, b *plannedStart) int { return cmp.Compare(a.until(), b.until()) })
-		needed, ended, worst := 0, 0, api.Collision{Needed: places}
-		for i, s := range busy {
-			for ; ending[ended].until() <= s.at; ended++ {
-				needed -= ending[ended].places()
+		byEnd := slices.SortedFunc(slices.Values(overlapping), func(a, b *plannedStart) int { return cmp.Compare(a.effectiveEnd(), b.effectiveEnd()) })
+		needed, ended, worst := 0, 0, api.Collision{Needed: slots}
+		for i, start := range overlapping {
+			for ; byEnd[ended].effectiveEnd() <= start.at; ended++ {
+				needed -= byEnd[ended].slotsNeeded()
 			}
-			if needed += s.places(); needed > worst.Needed && i > ended {
-				worst.At, worst.Needed = api.Time(s.at), needed
+			if needed += start.slotsNeeded(); needed > worst.Needed && i > ended {
+				worst.At, worst.Needed = api.Time(start.at), needed
 			}
 		}
 		if at := int64(worst.At); at != 0 {
-			found = append(found, clash{worst, slices.DeleteFunc(slices.Clone(busy), func(s *plannedStart) bool { return s.at > at || s.until() <= at })})
+			found = append(found, collision{worst, slices.DeleteFunc(slices.Clone(overlapping), func(s *plannedStart) bool { return s.at > at || s.effectiveEnd() <= at })})
 		}
 	}
 	return found
 }
 
-// meeting is a run together with the runs that it found on a machine. Machines that have seen the same runs share one.
-type meeting struct {
-	runs     []*plannedStart // that go on at the same time; the last one came last
-	machines []string        // the first ones
-	count    int             // machines on which no larger meeting has replaced it
+// concurrentRuns is a set of runs that are in progress on a machine at the same time. Machines with the same sequence
+// of runs share one value.
+type concurrentRuns struct {
+	runs         []*plannedStart // in order of their start
+	machines     []string        // the first few machines that have these runs
+	machineCount int             // machines on which no larger set has replaced this one
 }
 
-// meetings finds where more than so many runs share a machine for at least some milliseconds. It assumes the machines of each job's last run;
-// jobs that pick theirs at random are not compared.
-func (f *forecast) meetings(runs []*plannedStart, least int64, most int) (found []clash) {
-	var all []*meeting
-	on := map[string]*meeting{}
-	for _, s := range runs {
-		if s.job.LastEnd == nil || s.job.Job.NumberOfTargets > 0 {
+// findMachineConflicts finds the times at which more than maxRuns runs share a machine for at least minOverlapMillis.
+// It assumes that each job uses the machines of its last run, and ignores jobs that pick their machines at random.
+func (f *forecast) findMachineConflicts(runs []*plannedStart, minOverlapMillis int64, maxRuns int) (found []collision) {
+	var groups []*concurrentRuns
+	groupByMachine := map[string]*concurrentRuns{}
+	for _, start := range runs {
+		if start.job.LastEnd == nil || start.job.Job.NumberOfTargets > 0 {
 			continue
 		}
-		if f.compared >= maxPlanTargets {
-			f.cut = true
+		if f.comparisons >= maxPlanComparisons {
+			f.truncated = true
 			break
 		}
-		joined := map[*meeting]*meeting{}
-		f.sc.View.Outcomes(s.job.LastEnd.Num, func(_ uint32, machine string, _ saltpeter.TargetState) bool {
-			before := on[machine]
-			m := joined[before]
-			if m == nil {
-				m = before.with(s, least)
-				f.compared += len(m.runs)
-				joined[before], all = m, append(all, m)
+		successors := map[*concurrentRuns]*concurrentRuns{}
+		f.summarizer.View.Outcomes(start.job.LastEnd.Num, func(_ uint32, machine string, _ saltpeter.TargetState) bool {
+			previous := groupByMachine[machine]
+			group := successors[previous]
+			if group == nil {
+				group = previous.withRun(start, minOverlapMillis)
+				f.comparisons += len(group.runs)
+				successors[previous], groups = group, append(groups, group)
 			}
-			if before != nil && len(m.runs) >= min(len(before.runs)+1, maxMeetingRuns) {
-				before.count--
+			if previous != nil && len(group.runs) >= min(len(previous.runs)+1, maxConcurrentRuns) {
+				previous.machineCount--
 			}
-			if m.count++; len(m.machines) < maxMeetingOn {
-				m.machines = append(m.machines, machine)
+			if group.machineCount++; len(group.machines) < maxCollisionMachines {
+				group.machines = append(group.machines, machine)
 			}
-			on[machine] = m
-			f.compared++
+			groupByMachine[machine] = group
+			f.comparisons++
 			return true
 		})
 	}
-	for _, m := range all {
-		if len(m.runs) > most && m.count > 0 {
-			found = append(found, clash{api.Collision{At: api.Time(m.runs[len(m.runs)-1].at), Needed: len(m.runs), Machines: m.machines[:min(len(m.machines), m.count)], MachineCount: m.count}, m.runs})
+	for _, group := range groups {
+		if len(group.runs) > maxRuns && group.machineCount > 0 {
+			found = append(found, collision{api.Collision{At: api.Time(group.runs[len(group.runs)-1].at), Needed: len(group.runs), Machines: group.machines[:min(len(group.machines), group.machineCount)], MachineCount: group.machineCount}, group.runs})
 		}
 	}
 	return found
 }
 
-// with gives the meeting of a run with those of m that still go on; m may be nil.
-func (m *meeting) with(s *plannedStart, least int64) *meeting {
-	next := &meeting{}
-	if m != nil {
-		for _, other := range m.runs[max(len(m.runs)+1-maxMeetingRuns, 0):] {
-			if other.job != s.job && other.until()-s.at >= least {
+// withRun returns a new set that holds s and those runs of c that continue for at least minOverlapMillis after s
+// starts. c may be nil.
+func (c *concurrentRuns) withRun(s *plannedStart, minOverlapMillis int64) *concurrentRuns {
+	next := &concurrentRuns{}
+	if c != nil {
+		for _, other := range c.runs[max(len(c.runs)+1-maxConcurrentRuns, 0):] {
+			if other.job != s.job && other.effectiveEnd()-s.at >= minOverlapMillis {
 				next.runs = append(next.runs, other)
 			}
 		}

@@ -9,42 +9,44 @@ import (
 	"github.com/syscollective/saltpeter/api/index"
 )
 
-// told is runSummary with what the replicated state says beside the run: for what it waits, and which command it is if it is no job's.
-func (sc *Summarizer) told(r *saltpeter.Run, usual time.Duration) api.RunSummary {
-	out := runSummary(r, usual)
+// summarizeRun returns the summary of r. Unlike basicRunSummary, it includes what an unfinished run is waiting for, and
+// the command of an spctl exec run.
+func (s *Summarizer) summarizeRun(r *saltpeter.Run, usual time.Duration) api.RunSummary {
+	out := basicRunSummary(r, usual)
 	if !r.State.Final() {
-		out.WaitsFor = sc.View.WaitsFor(r.Num)
+		out.WaitsFor = s.View.WaitsFor(r.Num)
 	}
 	if out.WaitsFor != "" {
 		out.Waiting = int(r.Counts[saltpeter.Waiting])
 	}
 	if r.Cause == saltpeter.CauseExec {
-		out.Command, out.UsualMillis = r.Command, 0 // each is another one
+		out.Command, out.UsualMillis = r.Command, 0 // every exec run has a different command
 	}
 	return out
 }
 
-// commands gives what stands for the single commands where jobs are shown, nil if none was run. A job of the files may have their name.
-func (sc *Summarizer) commands() *jobView {
-	if _, taken := sc.View.Job(saltpeter.ExecJob); taken {
+// execJob returns a pseudo-job that represents the runs of spctl exec in job lists. It returns nil if there are no such
+// runs, or if a configured job has the same name.
+func (s *Summarizer) execJob() *jobInfo {
+	if _, exists := s.View.Job(saltpeter.ExecJob); exists {
 		return nil
 	}
-	var found *jobView
-	sc.View.RunsOfJob(saltpeter.ExecJob, 0, func(*saltpeter.Run) bool {
-		found = &jobView{JobStatus: saltpeter.JobStatus{Job: &saltpeter.Job{Name: saltpeter.ExecJob, Group: saltpeter.ExecJob, OneOff: true}}, was: &index.Job{}}
+	var found *jobInfo
+	s.View.RunsOfJob(saltpeter.ExecJob, 0, func(*saltpeter.Run) bool {
+		found = &jobInfo{JobStatus: saltpeter.JobStatus{Job: &saltpeter.Job{Name: saltpeter.ExecJob, Group: saltpeter.ExecJob, OneOff: true}}, history: &index.Job{}}
 		return false
 	})
 	return found
 }
 
-// HasCommands reports whether a person has run a single command that is kept.
-func (sc *Summarizer) HasCommands() bool { return sc.commands() != nil }
+// HasCommands reports whether the history contains a run of spctl exec.
+func (s *Summarizer) HasCommands() bool { return s.execJob() != nil }
 
-// Commands gives the newest single commands that people ran, at most 50.
-func (sc *Summarizer) Commands(ctx context.Context) []api.JobStart {
-	j := sc.commands()
+// Commands returns the 50 newest runs of spctl exec.
+func (s *Summarizer) Commands(ctx context.Context) []api.JobStart {
+	j := s.execJob()
 	if j == nil {
 		return nil
 	}
-	return sc.jobStarts(j, sc.listen(ctx))
+	return s.startHistory(j, s.newLastLineReader(ctx))
 }

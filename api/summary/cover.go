@@ -11,124 +11,127 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// Bounds of what is told of maintenance.
+// Limits on the details that are reported about maintenance windows.
 const (
-	coverAhead     = 24 * time.Hour // of one without end
-	maxTicks       = 2000           // starts of one schedule that are counted one by one
-	maxImpactNames = 200            // machines and jobs
-	maxDetails     = 200            // maintenances and pauses
+	openEndedHorizon = 24 * time.Hour // how far ahead to count if a window has no end
+	maxCountedTicks  = 2000           // ticks of one schedule that are counted exactly
+	maxImpactNames   = 200            // machines or jobs listed in an impact
+	maxWindowDetails = 200            // maintenance windows and pauses listed
 )
 
-// Impact tells what windows of one scope and time would keep from starting.
-func (sc *Summarizer) Impact(ctx context.Context, windows []saltpeter.Window) api.Impact {
-	end := sc.Now.Add(coverAhead)
+// Impact reports the starts that windows would prevent. All windows must have the same scope and period, and there must
+// be at least one.
+func (s *Summarizer) Impact(ctx context.Context, windows []saltpeter.Window) api.Impact {
+	end := s.Now.Add(openEndedHorizon)
 	if until := windows[0].UntilMillis; until != 0 {
 		end = time.UnixMilli(until)
 	}
-	k, warnings := sc.coverage(ctx, windows)
-	machines := slices.Sorted(slices.Values(k.covered.names))
+	cov, warnings := s.newCoverage(ctx, windows)
+	machines := slices.Sorted(slices.Values(cov.machines.names))
 	out := api.Impact{Warnings: warnings, MachineCount: len(machines), Machines: machines[:min(len(machines), maxImpactNames)]}
 	counts := map[*cronexpr.Schedule]int{}
-	next := k.nextStarts(func(s *cronexpr.Schedule) {
-		if _, known := counts[s]; !known {
-			counts[s] = startsUntil(s, sc.Now.Unix(), end.Unix())
+	next := cov.nextStarts(func(schedule *cronexpr.Schedule) {
+		if _, cached := counts[schedule]; !cached {
+			counts[schedule] = countTicks(schedule, s.Now.Unix(), end.Unix())
 		}
-		out.Starts += counts[s]
+		out.Starts += counts[schedule]
 	})
 	if out.Jobs, out.Next = len(next), next[:min(len(next), maxImpactNames)]; len(next) > 0 {
 		out.First, out.FirstJob = next[0].At, next[0].Job
 	}
-	for r := range sc.View.Unfinished {
-		out.Running += btoi(k.coversRun(r) && !k.dropsRun(r))
+	for r := range s.View.Unfinished {
+		out.Running += boolToInt(cov.coversRun(r) && !cov.dropsRun(r))
 	}
 	return out
 }
 
-// startsUntil counts the starts after an instant and before another. Very many are counted by the first ones.
-func startsUntil(s *cronexpr.Schedule, from, until int64) (n int) {
-	for at, due := s.NextUnix(from); due && at < until; at, due = s.NextUnix(at) {
-		if n++; n == maxTicks {
+// countTicks counts the schedule's ticks after from and before until, both in Unix seconds. Beyond maxCountedTicks, it
+// extrapolates from the ticks so far.
+func countTicks(schedule *cronexpr.Schedule, from, until int64) (n int) {
+	for at, due := schedule.NextUnix(from); due && at < until; at, due = schedule.NextUnix(at) {
+		if n++; n == maxCountedTicks {
 			return int(float64(n) * float64(until-from) / float64(at-from))
 		}
 	}
 	return n
 }
 
-// Maintenance lists maintenances and pauses, also those that ended not long ago, the newest first.
-func (sc *Summarizer) Maintenance(ctx context.Context) []api.WindowDetail {
-	windows := sc.View.Windows()
+// Maintenance returns the maintenance windows and pauses, newest first, followed by those that ended recently.
+func (s *Summarizer) Maintenance(ctx context.Context) []api.WindowDetail {
+	windows := s.View.Windows()
 	slices.SortStableFunc(windows, func(a, b saltpeter.Window) int { return cmp.Compare(b.FromMillis, a.FromMillis) })
-	// If there are too many, those that have ended are omitted.
-	ended := func(w saltpeter.Window) int { return btoi(w.End() != 0 && w.End() <= sc.Now.UnixMilli()) }
+	// Sort the ended windows last, so that they are the first to be omitted if there are too many.
+	ended := func(w saltpeter.Window) int { return boolToInt(w.End() != 0 && w.End() <= s.Now.UnixMilli()) }
 	slices.SortStableFunc(windows, func(a, b saltpeter.Window) int { return cmp.Compare(ended(a), ended(b)) })
-	out := make([]api.WindowDetail, 0, min(len(windows), maxDetails))
-	for _, w := range windows[:min(len(windows), maxDetails)] {
-		out = append(out, api.WindowDetail{Window: WindowOf(&w, sc.Now)})
+	out := make([]api.WindowDetail, 0, min(len(windows), maxWindowDetails))
+	for _, w := range windows[:min(len(windows), maxWindowDetails)] {
+		out = append(out, api.WindowDetail{Window: WindowOf(&w, s.Now)})
 	}
-	covers := sc.machinesUnder(ctx, windows[:len(out)])
+	coverages := s.coveragePerWindow(ctx, windows[:len(out)])
 	for i := range out {
-		out[i].Machines = len(covers[i].covered.names)
+		out[i].Machines = len(coverages[i].machines.names)
 	}
-	sc.View.Jobs("", func(j saltpeter.JobStatus) bool {
+	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
 		for i := range out {
 			w := &windows[i]
-			out[i].Jobs += btoi(covers[i].coversJob(&j))
+			out[i].Jobs += boolToInt(coverages[i].coversJob(&j))
 			if !w.CoversJob(j.Job.Name, j.Job.Group) {
 				continue
 			}
 			if j.Skipped > 0 {
-				addSkips(&out[i], w, sc.View.LastSkips(j.Job.Name, w.FromMillis/1000, 0))
+				addSkips(&out[i], w, s.View.LastSkips(j.Job.Name, w.FromMillis/1000, 0))
 			}
 			if !out[i].Active {
 				continue
 			}
-			if next, due := cronexpr.Of(&j.Job.Schedule).NextUnix(sc.Now.Unix()); due && w.ActiveAt(next*1000) && (out[i].NextSkipped == 0 || tick(next) < out[i].NextSkipped) {
-				out[i].NextSkipped = tick(next)
+			if next, due := cronexpr.Of(&j.Job.Schedule).NextUnix(s.Now.Unix()); due && w.ActiveAt(next*1000) && (out[i].NextSkipped == 0 || tickTime(next) < out[i].NextSkipped) {
+				out[i].NextSkipped = tickTime(next)
 			}
 		}
 		return true
 	})
-	for r := range sc.View.Unfinished {
+	for r := range s.View.Unfinished {
 		for i := range out {
-			out[i].Running += btoi(out[i].Active && covers[i].coversRun(r) && !covers[i].dropsRun(r))
+			out[i].Running += boolToInt(out[i].Active && coverages[i].coversRun(r) && !coverages[i].dropsRun(r))
 		}
 	}
 	return out
 }
 
-// machinesUnder finds the machines under each window, among those that took part in runs: this is asked too often to ask Salt.
-func (sc *Summarizer) machinesUnder(ctx context.Context, windows []saltpeter.Window) []*coverage {
+// coveragePerWindow returns one coverage for each window. It considers only machines that took part in runs, because it
+// is called too often to query Salt.
+func (s *Summarizer) coveragePerWindow(ctx context.Context, windows []saltpeter.Window) []*coverage {
 	out, fleet := make([]*coverage, len(windows)), []string(nil)
 	for i := range windows {
-		out[i] = &coverage{sc: sc, windows: windows[i : i+1], covered: sc.machineSet()}
+		out[i] = &coverage{summarizer: s, windows: windows[i : i+1], machines: s.newMachineSet()}
 		if windows[i].Scope != saltpeter.ScopeMachine {
 			continue
 		}
 		if fleet == nil {
-			fleet = sc.fleet(ctx, false)
+			fleet = s.knownMachines(ctx, false)
 		}
 		if windows[i].Pattern {
-			out[i].match(fleet, "", out[i].covered.add)
+			out[i].matchNames(fleet, "", out[i].machines.add)
 		} else {
-			out[i].covered.add(windows[i].Name)
+			out[i].machines.add(windows[i].Name)
 		}
 	}
 	return out
 }
 
-// addSkips counts the starts that a window has kept from happening.
-func addSkips(d *api.WindowDetail, w *saltpeter.Window, skips []saltpeter.Skip) {
+// addSkips adds the number of starts that were skipped because of w to detail.
+func addSkips(detail *api.WindowDetail, w *saltpeter.Window, skips []saltpeter.Skip) {
 	reason := saltpeter.SkipMaintenance
 	if w.Pause {
 		reason = saltpeter.SkipPaused
 	}
-	for _, s := range slices.Backward(skips) {
-		if s.Last*1000 < w.FromMillis {
+	for _, skip := range slices.Backward(skips) {
+		if skip.Last*1000 < w.FromMillis {
 			return
 		}
-		if s.Reason == reason && w.ActiveAt(s.Last*1000) {
-			_, n := skipsSince(&s, w.FromMillis/1000)
-			d.Skipped += int(n)
+		if skip.Reason == reason && w.ActiveAt(skip.Last*1000) {
+			_, n := skipsSince(&skip, w.FromMillis/1000)
+			detail.Skipped += int(n)
 		}
 	}
 }

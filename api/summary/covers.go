@@ -16,31 +16,32 @@ import (
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
-// Bounds of what is told of a maintenance.
+// Limits on computing what a maintenance window covers.
 const (
-	maxCovered  = 10              // starts and runs that are named
-	maxCompared = 1000            // machines that are looked for in each run in progress
-	fleetWait   = 3 * time.Second // for the Salt masters to say which machines there are
+	maxCoveredListed  = 10              // starts or runs listed in a response
+	maxMachineLookups = 1000            // machines looked up in each unfinished run
+	fleetTimeout      = 3 * time.Second // for the Salt masters to list their machines
 )
 
-// coverage finds out what windows cover. All of them are of one scope and time.
+// coverage determines which jobs, runs and machines a set of windows covers. All the windows have the same scope and
+// period.
 type coverage struct {
-	sc      *Summarizer
-	windows []saltpeter.Window
-	covered *machineSet // the known machines under these windows
+	summarizer *Summarizer
+	windows    []saltpeter.Window
+	machines   *machineSet // the known machines that the windows cover
 }
 
-// coverage finds the machines under windows, and warns of names and patterns that match nothing.
-func (sc *Summarizer) coverage(ctx context.Context, windows []saltpeter.Window) (k *coverage, warnings []string) {
-	k = &coverage{sc: sc, windows: windows, covered: sc.machineSet()}
+// newCoverage returns the coverage of windows, and a warning for each name or pattern that matches nothing.
+func (s *Summarizer) newCoverage(ctx context.Context, windows []saltpeter.Window) (cov *coverage, warnings []string) {
+	cov = &coverage{summarizer: s, windows: windows, machines: s.newMachineSet()}
 	switch scope := windows[0].Scope; scope {
 	case saltpeter.ScopeAll:
-		return k, []string{}
+		return cov, []string{}
 	case saltpeter.ScopeMachine:
-		return k, k.match(sc.fleet(ctx, true), "known machine", k.covered.add)
+		return cov, cov.matchNames(s.knownMachines(ctx, true), "known machine", cov.machines.add)
 	default:
 		names := map[string]bool{}
-		sc.View.Jobs("", func(j saltpeter.JobStatus) bool {
+		s.View.Jobs("", func(j saltpeter.JobStatus) bool {
 			if scope == saltpeter.ScopeJob {
 				names[j.Job.Name] = true
 			} else {
@@ -48,121 +49,126 @@ func (sc *Summarizer) coverage(ctx context.Context, windows []saltpeter.Window) 
 			}
 			return true
 		})
-		return k, k.match(slices.Sorted(maps.Keys(names)), scope.String(), func(string) {})
+		return cov, cov.matchNames(slices.Sorted(maps.Keys(names)), scope.String(), func(string) {})
 	}
 }
 
-// Covers tells what windows cover, and what about them is probably a typing error.
-func (sc *Summarizer) Covers(ctx context.Context, windows []saltpeter.Window) (api.Covers, []string) {
-	k, warnings := sc.coverage(ctx, windows)
-	out := api.Covers{Machines: len(k.covered.names), RunIDs: []string{}}
-	for r := range sc.View.Unfinished {
-		if !k.coversRun(r) {
+// Covers reports what windows cover. It also returns warnings about names that match nothing and are probably typos.
+func (s *Summarizer) Covers(ctx context.Context, windows []saltpeter.Window) (api.Covers, []string) {
+	cov, warnings := s.newCoverage(ctx, windows)
+	out := api.Covers{Machines: len(cov.machines.names), RunIDs: []string{}}
+	for r := range s.View.Unfinished {
+		if !cov.coversRun(r) {
 			continue
 		}
-		if k.dropsRun(r) {
+		if cov.dropsRun(r) {
 			out.Waiting++
 			continue
 		}
 		out.Runs++
-		if out.Runs <= maxCovered {
+		if out.Runs <= maxCoveredListed {
 			out.RunIDs = append(out.RunIDs, r.ID)
 		}
 	}
-	out.Next = k.nextStarts(func(*cronexpr.Schedule) {})
-	out.Jobs, out.Next = len(out.Next), out.Next[:min(len(out.Next), maxCovered)]
+	out.Next = cov.nextStarts(func(*cronexpr.Schedule) {})
+	out.Jobs, out.Next = len(out.Next), out.Next[:min(len(out.Next), maxCoveredListed)]
 	return out, warnings
 }
 
-// nextStarts lists each job's first start in the windows, the earliest first. It calls each with the schedule of every listed job.
-func (k *coverage) nextStarts(each func(*cronexpr.Schedule)) []api.Next {
-	list := []api.Next{}
-	from, until := k.sc.Now, time.UnixMilli(k.windows[0].UntilMillis)
-	if at := time.UnixMilli(k.windows[0].FromMillis); at.After(from) {
+// nextStarts returns each covered job's first start during the windows, earliest first. It calls visit with the
+// schedule of every job in the result.
+func (c *coverage) nextStarts(visit func(*cronexpr.Schedule)) []api.Next {
+	starts := []api.Next{}
+	from, until := c.summarizer.Now, time.UnixMilli(c.windows[0].UntilMillis)
+	if at := time.UnixMilli(c.windows[0].FromMillis); at.After(from) {
 		from = at.Add(-1)
 	}
-	k.sc.View.Jobs("", func(j saltpeter.JobStatus) bool {
-		if !k.coversJob(&j) || j.Paused != nil && j.Paused.ActiveAt(from.UnixMilli()) {
+	c.summarizer.View.Jobs("", func(j saltpeter.JobStatus) bool {
+		if !c.coversJob(&j) || j.Paused != nil && j.Paused.ActiveAt(from.UnixMilli()) {
 			return true
 		}
-		s := cronexpr.Of(&j.Job.Schedule)
-		if next, due := s.Next(from); due && (k.windows[0].UntilMillis == 0 || next.Before(until)) {
-			list = append(list, api.Next{Job: j.Job.Name, At: api.TimeOf(next)})
-			each(s)
+		schedule := cronexpr.Of(&j.Job.Schedule)
+		if next, due := schedule.Next(from); due && (c.windows[0].UntilMillis == 0 || next.Before(until)) {
+			starts = append(starts, api.Next{Job: j.Job.Name, At: api.TimeOf(next)})
+			visit(schedule)
 		}
 		return true
 	})
-	slices.SortFunc(list, func(a, b api.Next) int { return cmp.Or(cmp.Compare(a.At, b.At), strings.Compare(a.Job, b.Job)) })
-	return list
+	slices.SortFunc(starts, func(a, b api.Next) int { return cmp.Or(cmp.Compare(a.At, b.At), strings.Compare(a.Job, b.Job)) })
+	return starts
 }
 
-// fleet lists the machines that took part in runs and, if it may ask, those that the launcher knows.
-func (sc *Summarizer) fleet(ctx context.Context, ask bool) []string {
-	ctx, cancel := context.WithTimeout(ctx, fleetWait)
+// knownMachines returns the sorted names of the machines that took part in runs. If queryLauncher is true, it adds the
+// machines that the launcher knows.
+func (s *Summarizer) knownMachines(ctx context.Context, queryLauncher bool) []string {
+	ctx, cancel := context.WithTimeout(ctx, fleetTimeout)
 	defer cancel()
 	known := map[string]bool{}
-	if ask && sc.m.Launcher != nil {
-		if all, err := sc.m.Launcher.Match(ctx, "glob", []string{"*"}, false); err == nil {
-			for i := range all.Machines {
-				known[all.Machines[i].Machine] = true
+	if queryLauncher && s.service.Launcher != nil {
+		if matched, err := s.service.Launcher.Match(ctx, "glob", []string{"*"}, false); err == nil {
+			for i := range matched.Machines {
+				known[matched.Machines[i].Machine] = true
 			}
 		}
 	}
-	if err := sc.m.index.Fleet(ctx, sc.View.Index(), func(m *index.Machine) { known[m.Name] = true }); err != nil {
-		sc.m.Log.Debug("machines of runs are not known", "err", err)
+	if err := s.service.index.Fleet(ctx, s.View.Index(), func(m *index.Machine) { known[m.Name] = true }); err != nil {
+		s.service.Log.Debug("machines of runs are not known", "err", err)
 	}
 	return slices.Sorted(maps.Keys(known))
 }
 
-// match gives take those of the sorted names that the windows cover, and warns of windows that cover none. Without any names it can't tell.
-func (k *coverage) match(names []string, noun string, take func(string)) []string {
+// matchNames calls onMatch for each of the sorted names that a window covers. It returns a warning for each window that
+// covers none of them. noun is the word for such a name in the warnings, such as "job". If names is empty, it returns
+// no warnings.
+func (c *coverage) matchNames(names []string, noun string, onMatch func(string)) []string {
 	warnings := []string{}
-	for _, w := range k.windows {
+	for _, w := range c.windows {
 		_, found := slices.BinarySearch(names, w.Name)
 		if found {
-			take(w.Name)
+			onMatch(w.Name)
 		}
 		for i := 0; w.Pattern && i < len(names); i++ {
 			if saltpeter.MatchPattern(w.Name, names[i]) {
 				found = true
-				take(names[i])
+				onMatch(names[i])
 			}
 		}
-		if found || len(names) == 0 || len(warnings) > maxCovered {
+		if found || len(names) == 0 || len(warnings) > maxCoveredListed {
 			continue
 		}
 		text := fmt.Sprintf("no %s is called %s", noun, w.Name)
 		if w.Pattern {
 			text = fmt.Sprintf("no %s matches %s", noun, w.Name)
-		} else if near := suggest.Question(w.Name, names); near != "" {
-			text += "; " + near
+		} else if suggestion := suggest.Question(w.Name, names); suggestion != "" {
+			text += "; " + suggestion
 		}
 		warnings = append(warnings, text)
 	}
 	return warnings
 }
 
-func (k *coverage) coversRun(r *saltpeter.Run) bool {
-	if slices.ContainsFunc(k.windows, func(w saltpeter.Window) bool { return w.CoversJob(r.Job, r.Group) }) {
+func (c *coverage) coversRun(r *saltpeter.Run) bool {
+	if slices.ContainsFunc(c.windows, func(w saltpeter.Window) bool { return w.CoversJob(r.Job, r.Group) }) {
 		return true
 	}
-	for _, name := range k.covered.names[:min(len(k.covered.names), maxCompared)] {
-		if t, ok := k.sc.View.FindTarget(r.Num, name); ok && !t.State.Final() {
+	for _, name := range c.machines.names[:min(len(c.machines.names), maxMachineLookups)] {
+		if t, ok := c.summarizer.View.FindTarget(r.Num, name); ok && !t.State.Final() {
 			return true
 		}
 	}
 	return false
 }
 
-// dropsRun reports whether a covered run has not begun, so that the windows keep it from starting.
-func (k *coverage) dropsRun(r *saltpeter.Run) bool {
-	return k.windows[0].Scope != saltpeter.ScopeMachine && r.StartedMillis == 0 && k.sc.View.WaitsFor(r.Num) != ""
+// dropsRun reports whether the covered run r is still waiting to start, so that the windows will prevent it from
+// starting.
+func (c *coverage) dropsRun(r *saltpeter.Run) bool {
+	return c.windows[0].Scope != saltpeter.ScopeMachine && r.StartedMillis == 0 && c.summarizer.View.WaitsFor(r.Num) != ""
 }
 
 // coversJob reports whether the windows affect a job's starts.
-func (k *coverage) coversJob(j *saltpeter.JobStatus) bool {
-	if k.windows[0].Scope == saltpeter.ScopeMachine {
-		return k.covered.usedBy(j)
+func (c *coverage) coversJob(j *saltpeter.JobStatus) bool {
+	if c.windows[0].Scope == saltpeter.ScopeMachine {
+		return c.machines.usedBy(j)
 	}
-	return slices.ContainsFunc(k.windows, func(w saltpeter.Window) bool { return w.CoversJob(j.Job.Name, j.Job.Group) })
+	return slices.ContainsFunc(c.windows, func(w saltpeter.Window) bool { return w.CoversJob(j.Job.Name, j.Job.Group) })
 }

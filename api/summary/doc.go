@@ -1,6 +1,8 @@
-// Package summary makes the shapes of package api out of the replicated state: a single run as much as how all jobs have been doing. What
-// pages and programs are told is decided here, the same for both.
+// Package summary builds the response types of package api from the replicated state, from a single run up to an
+// overview of all jobs. The HTTP API and the web pages both use it, so they show the same information.
 //
-// A Maker belongs to a node, a Scene to one instant of its replicated state. It knows nothing of HTTP, changes nothing, and starts no
-// goroutines.
+// Each node has one [Service], which holds the caches that requests share. [Service.At] returns a [Summarizer], which
+// builds summaries from one immutable [View] of the replicated state.
+//
+// The package is independent of HTTP, never changes the replicated state, and starts no goroutines.
 package summary

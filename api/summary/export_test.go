@@ -1,4 +1,4 @@
 package summary
 
-// RankWithin is RankMachines with another bound on its work.
-var RankWithin = rankMachines
+// RankMachinesWithBudget is like RankMachines, but takes the work budget as a parameter.
+var RankMachinesWithBudget = rankMachines

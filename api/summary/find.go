@@ -4,7 +4,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// FindJob finds a job by its name; the error says what to do where there is none.
+// FindJob returns the named job, or a CodeNotFound error with a hint for the user.
 func FindJob(v View, name string) (saltpeter.JobStatus, error) {
 	j, ok := v.Job(name)
 	if !ok {
@@ -13,7 +13,7 @@ func FindJob(v View, name string) (saltpeter.JobStatus, error) {
 	return j, nil
 }
 
-// FindRun is findJob for a run.
+// FindRun returns the run with the given ID, or a CodeNotFound error with a hint for the user.
 func FindRun(v View, id string) (*saltpeter.Run, error) {
 	r, ok := v.RunByID(id)
 	if !ok {
@@ -23,15 +23,15 @@ func FindRun(v View, id string) (*saltpeter.Run, error) {
 	return r, nil
 }
 
-// FindMachine is findJob for a machine of a run.
+// FindMachine returns the target for the named machine in r, or a CodeNotFound error with a hint for the user.
 func FindMachine(v View, r *saltpeter.Run, name string) (saltpeter.Target, error) {
 	t, ok := v.FindTarget(r.Num, name)
 	if ok {
 		return t, nil
 	}
-	e := saltpeter.Errorf(saltpeter.CodeNotFound, "machine %q is not in run %s", name, r.ID)
+	notFoundErr := saltpeter.Errorf(saltpeter.CodeNotFound, "machine %q is not in run %s", name, r.ID)
 	if r.State == saltpeter.RunClaimed {
-		return t, e.WithHint("the machines of the run are not known yet")
+		return t, notFoundErr.WithHint("the machines of the run are not known yet")
 	}
-	return t, e.WithHint("see GET /api/v1/runs/{run}/machines")
+	return t, notFoundErr.WithHint("see GET /api/v1/runs/{run}/machines")
 }

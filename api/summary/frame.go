@@ -8,64 +8,65 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// Frame gives what stands around every page, with the counts of one group or of all jobs. It does without a leader.
-func (sc *Summarizer) Frame(ctx context.Context, group string) api.Frame {
-	contact, n := sc.m.Node.Contact(), sc.m.Node.Status(ctx)
-	f := api.Frame{
-		Cluster: clusterName(sc.View), Node: n.Name, Leader: n.Leader, Version: n.Version, Now: api.TimeOf(sc.Now), Index: sc.View.Index(),
-		Shadow: shadowOf(sc.View.Settings()), Members: n.Members,
+// Frame returns the status that is shown around every web page. The job counts are for group, or for all jobs if group
+// is empty. Frame works without a leader.
+func (s *Summarizer) Frame(ctx context.Context, group string) api.Frame {
+	contact, status := s.service.Node.Contact(), s.service.Node.Status(ctx)
+	frame := api.Frame{
+		Cluster: clusterName(s.View), Node: status.Name, Leader: status.Leader, Version: status.Version, Now: api.TimeOf(s.Now), Index: s.View.Index(),
+		Shadow: shadowStatus(s.View.Settings()), Members: status.Members,
 	}
-	if sc.View.Settings().Auth == "none" {
-		f.Banner = api.Banner
+	if s.View.Settings().Auth == "none" {
+		frame.Banner = api.Banner
 	}
-	if sc.Stale {
-		f.AgeMillis = max(contact.Age.Milliseconds(), 1)
+	if s.Stale {
+		frame.AgeMillis = max(contact.Age.Milliseconds(), 1)
 	}
-	if n.Leader == "" && contact.Known {
-		f.LeaderLost = api.TimeOf(sc.Now.Add(-contact.Age))
+	if status.Leader == "" && contact.Known {
+		frame.LeaderLost = api.TimeOf(s.Now.Add(-contact.Age))
 	}
-	for _, p := range n.Problems {
+	for _, p := range status.Problems {
 		if isError(p) {
-			f.ConfigProblems++
+			frame.ConfigProblems++
 		}
 	}
-	for _, r := range sc.View.Readers() {
+	for _, r := range s.View.Readers() {
 		if saltpeter.IsChannelReader(r.Name) && r.Problem != "" {
-			f.ChannelsDown++
+			frame.ChannelsDown++
 		}
 	}
-	f.Voters, f.CanLose = spare(n.Members)
-	f.Groups = []string{}
-	for name, t := range sc.tally() {
-		if f.Groups = append(f.Groups, name); group == "" || group == name {
-			f.Known, f.Failing = f.Known+t.known, f.Failing+t.failing
+	frame.Voters, frame.CanLose = faultTolerance(status.Members)
+	frame.Groups = []string{}
+	for name, counts := range s.failingByGroup() {
+		if frame.Groups = append(frame.Groups, name); group == "" || group == name {
+			frame.Known, frame.Failing = frame.Known+counts.known, frame.Failing+counts.failing
 		}
 	}
-	slices.Sort(f.Groups)
-	return f
+	slices.Sort(frame.Groups)
+	return frame
 }
 
-// tally counts the failing jobs of a group.
-type tally struct{ known, failing int }
+// failingCounts counts the failing jobs of a group. A job whose failure is marked as known counts only in known.
+type failingCounts struct{ known, failing int }
 
-func (sc *Summarizer) count() map[string]tally {
-	groups := map[string]tally{}
-	sc.View.Jobs("", func(j saltpeter.JobStatus) bool {
-		t := groups[j.Job.Group]
+func (s *Summarizer) countFailingJobs() map[string]failingCounts {
+	groups := map[string]failingCounts{}
+	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
+		counts := groups[j.Job.Group]
 		switch {
-		case !failing(&j):
+		case !isFailing(&j):
 		case j.Known != nil:
-			t.known++
+			counts.known++
 		default:
-			t.failing++
+			counts.failing++
 		}
-		groups[j.Job.Group] = t
+		groups[j.Job.Group] = counts
 		return true
 	})
 	return groups
 }
 
-// clusterName gives what people call the cluster.
+// clusterName returns the cluster's configured name, or the beginning of its ID if it has no name.
 func clusterName(v View) string {
 	if name := v.Settings().ClusterName; name != "" {
 		return name
@@ -73,16 +74,17 @@ func clusterName(v View) string {
 	return v.ClusterID()[:min(8, len(v.ClusterID()))]
 }
 
-// spare counts the voters, and how many of them may still go before nothing starts any more, as far as gossip tells who is there.
-func spare(members []api.Member) (voters, canLose int) {
-	there := 0
+// faultTolerance returns the number of voters, and how many more of them may fail without stopping jobs from starting.
+// It relies on gossip to know which voters are alive.
+func faultTolerance(members []api.Member) (voters, canLose int) {
+	alive := 0
 	for _, m := range members {
 		if m.Voter {
 			voters++
 			if m.Seen != "gone" {
-				there++
+				alive++
 			}
 		}
 	}
-	return voters, max(there-voters/2-1, 0)
+	return voters, max(alive-voters/2-1, 0)
 }

@@ -5,7 +5,8 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// CountRuns counts the matching runs by state. before, budget and next are those of RunQuery.Walk.
+// CountRuns counts the runs that match q, by state. The meaning of before, budget and next is the same as in
+// [RunQuery.Walk].
 func CountRuns(v View, q *RunQuery, before uint64, budget int) (out api.RunCounts, next uint64) {
 	out = api.RunCounts{States: map[string]int{}}
 	next = q.Walk(v, before, budget, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
@@ -16,10 +17,10 @@ func CountRuns(v View, q *RunQuery, before uint64, budget int) (out api.RunCount
 	return out, next
 }
 
-// historyStart returns when the history of a query's job begins, or the whole history if it names none. In that case,
-// shorter has the chosen jobs whose own history begins later.
+// historyStart returns when the history of q's job begins. If q does not name a single job, it returns when the whole
+// history begins, and shorter maps each selected job whose own history begins later to that time.
 func historyStart(v View, q *RunQuery) (from api.Time, shorter map[string]api.Time) {
-	m := q.matcher(v)
+	m := q.newMatcher(v)
 	from, shorter = api.Time(v.HistoryFrom(m.filter.Job)), map[string]api.Time{}
 	if m.filter.Job != "" {
 		return from, shorter

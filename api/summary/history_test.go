@@ -15,7 +15,7 @@ import (
 
 const day = 24 * time.Hour
 
-func sceneOf(t *testing.T, n *apitest.Node) *summary.Summarizer {
+func newSummarizer(t *testing.T, n *apitest.Node) *summary.Summarizer {
 	t.Helper()
 	v, err := n.Read(t.Context(), true)
 	if err != nil {
@@ -24,8 +24,9 @@ func sceneOf(t *testing.T, n *apitest.Node) *summary.Summarizer {
 	return summary.New(summary.Config{Node: n, Now: n.Now, Log: slog.New(slog.DiscardHandler)}).At(v)
 }
 
-// ran adds a finished run on some machines, of which some failed.
-func ran(n *apitest.Node, job string, ago time.Duration, machines []string, failed ...string) uint64 {
+// addFinishedRun adds a finished run of job on machines and returns its number. The run fails on the machines in
+// failed.
+func addFinishedRun(n *apitest.Node, job string, ago time.Duration, machines []string, failed ...string) uint64 {
 	r := n.AddRun(job, n.Now().Add(-ago), machines...)
 	for i, m := range machines {
 		state := saltpeter.OK
@@ -37,21 +38,21 @@ func ran(n *apitest.Node, job string, ago time.Duration, machines []string, fail
 	return r.Num
 }
 
-func TestQueriesChooseRuns(t *testing.T) {
+func TestRunQuerySelectsRuns(t *testing.T) {
 	n := apitest.New()
-	ran(n, "db1", 5*time.Hour, []string{"a", "b"}, "b")
-	ran(n, "db[1]", 4*time.Hour, []string{"a", "c"}, "a")
-	n.Edit(ran(n, "web", 3*time.Hour, []string{"b"}), func(r *saltpeter.Run) { r.Cause, r.Actor = saltpeter.CauseManual, "ben" })
-	n.Edit(ran(n, "web", 2*time.Hour, []string{"c"}), func(r *saltpeter.Run) { r.KilledBy, r.Group = "ben", "front" })
-	v := sceneOf(t, n).View
+	addFinishedRun(n, "db1", 5*time.Hour, []string{"a", "b"}, "b")
+	addFinishedRun(n, "db[1]", 4*time.Hour, []string{"a", "c"}, "a")
+	n.Edit(addFinishedRun(n, "web", 3*time.Hour, []string{"b"}), func(r *saltpeter.Run) { r.Cause, r.Actor = saltpeter.CauseManual, "ben" })
+	n.Edit(addFinishedRun(n, "web", 2*time.Hour, []string{"c"}), func(r *saltpeter.Run) { r.KilledBy, r.Group = "ben", "front" })
+	v := newSummarizer(t, n).View
 	failed := func(s saltpeter.TargetState) bool { return s == saltpeter.Failed }
-	for i, c := range []struct {
+	for i, tc := range []struct {
 		q    summary.RunQuery
 		want []uint64
 	}{
 		{summary.RunQuery{}, []uint64{4, 3, 2, 1}},
 		{summary.RunQuery{Job: "db*"}, []uint64{2, 1}},
-		{summary.RunQuery{Job: "db[1]"}, []uint64{2}}, // a job has that very name
+		{summary.RunQuery{Job: "db[1]"}, []uint64{2}}, // a job has exactly this name, so it is not a pattern
 		{summary.RunQuery{Job: "db1, web"}, []uint64{4, 3, 1}},
 		{summary.RunQuery{Job: ","}, nil},
 		{summary.RunQuery{Group: "front"}, []uint64{4}},
@@ -65,36 +66,36 @@ func TestQueriesChooseRuns(t *testing.T) {
 		{summary.RunQuery{SinceMillis: n.Now().Add(-4 * time.Hour).UnixMilli(), UntilMillis: n.Now().Add(-2 * time.Hour).UnixMilli()}, []uint64{3, 2}},
 	} {
 		var walked, passed []uint64
-		take := func(r *saltpeter.Run, _ *saltpeter.Target) bool { walked = append(walked, r.Num); return true }
-		for next := c.q.Walk(v, 0, 1, take); next != 0; { // one run at a time
-			next = c.q.Walk(v, next, 1, take)
+		collect := func(r *saltpeter.Run, _ *saltpeter.Target) bool { walked = append(walked, r.Num); return true }
+		for next := tc.q.Walk(v, 0, 1, collect); next != 0; { // a budget of 1 walks one run per call
+			next = tc.q.Walk(v, next, 1, collect)
 		}
 		v.Runs(0, func(r *saltpeter.Run) bool {
-			if c.q.Passes(v, r) {
+			if tc.q.Passes(v, r) {
 				passed = append(passed, r.Num)
 			}
 			return true
 		})
-		if !slices.Equal(walked, c.want) || !slices.Equal(passed, c.want) {
-			t.Errorf("query %d: walked %v, passed %v, want %v", i, walked, passed, c.want)
+		if !slices.Equal(walked, tc.want) || !slices.Equal(passed, tc.want) {
+			t.Errorf("query %d: walked %v, passed %v, want %v", i, walked, passed, tc.want)
 		}
 	}
 }
 
-func TestMachinesThatFailAloneRankFirst(t *testing.T) {
+func TestRankMachinesPutsIsolatedFailuresFirst(t *testing.T) {
 	n := apitest.New()
 	all := []string{"disk", "often", "crowd", "other"}
 	for i := range 30 {
-		ran(n, "broken", 9*day-time.Duration(i)*time.Hour, all[2:], all[2:]...)
+		addFinishedRun(n, "broken", 9*day-time.Duration(i)*time.Hour, all[2:], all[2:]...)
 	}
 	for i := range 5 {
-		ran(n, "frequent", 2*day-time.Duration(i)*time.Hour, all, "often")
+		addFinishedRun(n, "frequent", 2*day-time.Duration(i)*time.Hour, all, "often")
 	}
 	for i := range 3 {
-		ran(n, fmt.Sprint("nightly", i), time.Hour, all, "disk")
+		addFinishedRun(n, fmt.Sprint("nightly", i), time.Hour, all, "disk")
 	}
-	v := sceneOf(t, n).View
-	check := func(got api.MachineRanking, want string) {
+	v := newSummarizer(t, n).View
+	assertRanking := func(got api.MachineRanking, want string) {
 		t.Helper()
 		text := ""
 		for _, m := range got.Machines {
@@ -104,23 +105,24 @@ func TestMachinesThatFailAloneRankFirst(t *testing.T) {
 			t.Errorf("%s, want %s", text, want)
 		}
 	}
-	whole := summary.RankMachines(v, summary.RunQuery{}, 3)
-	check(whole, "1. disk 3/3 in 3; 2. often 5/5 in 1; 3. crowd 0/30 in 0; 4")
-	if job := whole.Machines[1].Jobs[0]; whole.CutAt != 0 || job.Job != "frequent" || job.LastRun != fmt.Sprint("frequent_", n.Now().Add(-44*time.Hour).Unix()) {
-		t.Errorf("cut at %v; %+v", whole.CutAt, job)
+	full := summary.RankMachines(v, summary.RunQuery{}, 3)
+	assertRanking(full, "1. disk 3/3 in 3; 2. often 5/5 in 1; 3. crowd 0/30 in 0; 4")
+	if job := full.Machines[1].Jobs[0]; full.CutAt != 0 || job.Job != "frequent" || job.LastRun != fmt.Sprint("frequent_", n.Now().Add(-44*time.Hour).Unix()) {
+		t.Errorf("cut at %v; %+v", full.CutAt, job)
 	}
-	check(summary.RankMachines(v, summary.RunQuery{SinceMillis: n.Now().Add(-day).UnixMilli()}, 9), "1. disk 3/3 in 3; 1")
-	check(summary.RankMachines(v, summary.RunQuery{Machines: []string{"o*"}}, 9), "1. often 5/5 in 1; 2. other 0/30 in 0; 2")
-	check(summary.RankMachines(v, summary.RunQuery{Machines: []string{"crowd"}}, 9), "1. crowd 0/30 in 0; 1")
-	cut := summary.RankWithin(v, summary.RunQuery{}, 9, 9000)
-	if check(cut, "1. disk 3/3 in 3; 1"); cut.CutAt.Time().Unix() != n.Now().Add(-44*time.Hour).Unix() {
-		t.Errorf("cut at %v", cut.CutAt.Time())
+	assertRanking(summary.RankMachines(v, summary.RunQuery{SinceMillis: n.Now().Add(-day).UnixMilli()}, 9), "1. disk 3/3 in 3; 1")
+	assertRanking(summary.RankMachines(v, summary.RunQuery{Machines: []string{"o*"}}, 9), "1. often 5/5 in 1; 2. other 0/30 in 0; 2")
+	assertRanking(summary.RankMachines(v, summary.RunQuery{Machines: []string{"crowd"}}, 9), "1. crowd 0/30 in 0; 1")
+	truncated := summary.RankMachinesWithBudget(v, summary.RunQuery{}, 9, 9000)
+	if assertRanking(truncated, "1. disk 3/3 in 3; 1"); truncated.CutAt.Time().Unix() != n.Now().Add(-44*time.Hour).Unix() {
+		t.Errorf("cut at %v", truncated.CutAt.Time())
 	}
 }
 
-func TestTrend(t *testing.T) {
-	// then gives a duration that changed some time ago.
-	then := func(before, after, changed time.Duration) func(time.Duration) time.Duration {
+func TestJobTrendDetectsSlowdown(t *testing.T) {
+	// stepChange returns a function that maps a run's age to its duration. Runs older than changed take before, and
+	// newer runs take after.
+	stepChange := func(before, after, changed time.Duration) func(time.Duration) time.Duration {
 		return func(ago time.Duration) time.Duration {
 			if ago > changed {
 				return before
@@ -128,69 +130,70 @@ func TestTrend(t *testing.T) {
 			return after
 		}
 	}
-	for name, c := range map[string]struct {
+	for name, tc := range map[string]struct {
 		first, last, every time.Duration
-		took               func(ago time.Duration) time.Duration
+		duration           func(ago time.Duration) time.Duration
 		want               string
 	}{
-		"slower":           {34 * day, day, day, then(3*time.Minute, 11*time.Minute, 20*day), "660000 660000 180000 month"},
-		"lately":           {12 * day, day, day, then(time.Minute, 2*time.Minute, 4*day), "120000 60000 0 week"},
-		"one outlier":      {34 * day, day, day, then(time.Minute, time.Hour, day), "60000 60000 60000 "},
-		"a bad hour":       {8 * day, time.Minute, 10 * time.Minute, then(time.Minute, 5*time.Minute, time.Hour), "60000 60000 0 "},
-		"milliseconds":     {34 * day, day, day, then(20*time.Millisecond, 900*time.Millisecond, 5*day), "900 20 20 "},
-		"one old sample":   {29 * day, day, 7 * day, then(time.Second, time.Minute, 25*day), "60000 60000 1000 "},
-		"only a year ago":  {365 * day, 365 * day, day, then(time.Minute, 0, 0), "60000 0 0 "},
-		"faster than once": {34 * day, day, day, then(time.Hour, time.Minute, 5*day), "60000 3600000 3600000 "},
+		"slower":           {34 * day, day, day, stepChange(3*time.Minute, 11*time.Minute, 20*day), "660000 660000 180000 month"},
+		"lately":           {12 * day, day, day, stepChange(time.Minute, 2*time.Minute, 4*day), "120000 60000 0 week"},
+		"one outlier":      {34 * day, day, day, stepChange(time.Minute, time.Hour, day), "60000 60000 60000 "},
+		"a bad hour":       {8 * day, time.Minute, 10 * time.Minute, stepChange(time.Minute, 5*time.Minute, time.Hour), "60000 60000 0 "},
+		"milliseconds":     {34 * day, day, day, stepChange(20*time.Millisecond, 900*time.Millisecond, 5*day), "900 20 20 "},
+		"one old sample":   {29 * day, day, 7 * day, stepChange(time.Second, time.Minute, 25*day), "60000 60000 1000 "},
+		"only a year ago":  {365 * day, 365 * day, day, stepChange(time.Minute, 0, 0), "60000 0 0 "},
+		"faster than once": {34 * day, day, day, stepChange(time.Hour, time.Minute, 5*day), "60000 3600000 3600000 "},
 	} {
 		n := apitest.New()
 		n.AddJob("j", nil)
 		last := ""
-		for ago := c.first; ago >= c.last; ago -= c.every {
+		for ago := tc.first; ago >= tc.last; ago -= tc.every {
 			n.Edit(n.AddRun("j", n.Now().Add(-ago)).Num, func(r *saltpeter.Run) {
-				r.State, r.EndedMillis, last = saltpeter.RunOK, r.ClaimedMillis+c.took(ago).Milliseconds(), r.ID
+				r.State, r.EndedMillis, last = saltpeter.RunOK, r.ClaimedMillis+tc.duration(ago).Milliseconds(), r.ID
 			})
 		}
-		ran(n, "j", 0, []string{"a"}, "a")
-		job, err := sceneOf(t, n).Job(t.Context(), "j")
+		addFinishedRun(n, "j", 0, []string{"a"}, "a")
+		job, err := newSummarizer(t, n).Job(t.Context(), "j")
 		if err != nil {
 			t.Fatal(err)
 		}
-		tr := job.Trend
-		if got := fmt.Sprint(tr.NowMillis, tr.WeekAgoMillis, tr.MonthAgoMillis) + " " + tr.SlowerThan; got != c.want || tr.LastOK.ID != last {
-			t.Errorf("%s: %q, want %q; the last success is %s, want %s", name, got, c.want, tr.LastOK.ID, last)
+		trend := job.Trend
+		if got := fmt.Sprint(trend.NowMillis, trend.WeekAgoMillis, trend.MonthAgoMillis) + " " + trend.SlowerThan; got != tc.want || trend.LastOK.ID != last {
+			t.Errorf("%s: %q, want %q; the last success is %s, want %s", name, got, tc.want, trend.LastOK.ID, last)
 		}
 	}
 }
 
-func TestAnOldTimelineEndsWithItsPeriod(t *testing.T) {
+func TestTimelineExcludesStartsAfterPeriod(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", func(s *saltpeter.JobStatus) { s.Skipped = 12 })
-	at := func(ago time.Duration) int64 { return n.Now().Add(-ago).Unix() }
-	n.AddSkips("j", saltpeter.Skip{Reason: saltpeter.SkipPaused, First: at(20*day + 2*time.Hour), Last: at(20*day - 8*time.Hour), Count: 11},
-		saltpeter.Skip{Reason: saltpeter.SkipMissed, First: at(day), Last: at(day), Count: 1})
+	tickAgo := func(ago time.Duration) int64 { return n.Now().Add(-ago).Unix() }
+	n.AddSkips("j", saltpeter.Skip{Reason: saltpeter.SkipPaused, First: tickAgo(20*day + 2*time.Hour), Last: tickAgo(20*day - 8*time.Hour), Count: 11},
+		saltpeter.Skip{Reason: saltpeter.SkipMissed, First: tickAgo(day), Last: tickAgo(day), Count: 1})
 	for _, ago := range []time.Duration{22 * day, 20*day + 5*time.Hour, 2 * day} {
-		ran(n, "j", ago, []string{"a"}, "a")
+		addFinishedRun(n, "j", ago, []string{"a"}, "a")
 	}
-	got, err := sceneOf(t, n).Timeline(t.Context(), n.Now().Add(-21*day), n.Now().Add(-20*day), summary.JobFilter{})
+	got, err := newSummarizer(t, n).Timeline(t.Context(), n.Now().Add(-21*day), n.Now().Add(-20*day), summary.JobFilter{})
 	if err != nil || got.Failed != 1 || got.Skipped != 3 || len(got.Events) != 2 {
 		t.Errorf("%+v (%v)", got, err)
 	}
 }
 
-func TestTargetsAreUnderMaintenanceByPattern(t *testing.T) {
+func TestTargetsReportsMaintenanceByPattern(t *testing.T) {
 	n := apitest.New()
 	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "web-*", Pattern: true, FromMillis: 1})
-	got := sceneOf(t, n).Targets(&saltpeter.Job{Name: "j"}, api.Matched{Machines: []api.MatchedMachine{{Machine: "web-1"}, {Machine: "db-1"}}})
+	got := newSummarizer(t, n).Targets(&saltpeter.Job{Name: "j"}, api.Matched{Machines: []api.MatchedMachine{{Machine: "web-1"}, {Machine: "db-1"}}})
 	if got.Maintenance != "" || got.Machines[0].Maintenance == "" || got.Machines[1].Maintenance != "" {
 		t.Errorf("%+v", got)
 	}
 }
 
-// endless has its newest run so often that no walk reaches another, unless it filters by state.
-type endless struct{ summary.View }
+// repeatingView is a View that repeats its newest run forever, so that a walk reaches older runs only if it filters by
+// state.
+type repeatingView struct{ summary.View }
 
-func (e endless) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
-	e.View.FindRuns(f, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+func (v repeatingView) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
+	v.View.FindRuns(f, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 		for yield(r, nil) {
 			if f.State != nil {
 				return true
@@ -200,14 +203,14 @@ func (e endless) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *sal
 	})
 }
 
-func TestABusyTimelineOmitsOnlyOldSuccesses(t *testing.T) {
+func TestTimelineOverRunLimitOmitsOnlyOldSuccesses(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
-	ran(n, "j", 5*time.Hour, []string{"a"}, "a")
-	ran(n, "j", time.Hour, []string{"a"})
-	sc := sceneOf(t, n)
-	sc.View = endless{sc.View}
-	got, err := sc.Timeline(t.Context(), n.Now().Add(-day), n.Now(), summary.JobFilter{})
+	addFinishedRun(n, "j", 5*time.Hour, []string{"a"}, "a")
+	addFinishedRun(n, "j", time.Hour, []string{"a"})
+	summarizer := newSummarizer(t, n)
+	summarizer.View = repeatingView{summarizer.View}
+	got, err := summarizer.Timeline(t.Context(), n.Now().Add(-day), n.Now(), summary.JobFilter{})
 	if err != nil || got.OK != 100_000 || got.Failed != 1 || got.CutAt == 0 {
 		t.Errorf("%+v (%v)", got, err)
 	}

@@ -8,11 +8,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// holds has the maintenances and pauses that hold at one instant or will, by what they are about.
-type holds struct {
-	now      int64 // ms
-	exact    map[windowKey][]*saltpeter.Window
-	patterns []*saltpeter.Window // whose names have wildcards
+// windowIndex indexes the active and planned maintenance windows and pauses by scope and name.
+type windowIndex struct {
+	nowMillis int64
+	exact     map[windowKey][]*saltpeter.Window
+	patterns  []*saltpeter.Window // windows whose names contain wildcards
 }
 
 type windowKey struct {
@@ -20,30 +20,30 @@ type windowKey struct {
 	name  string
 }
 
-func holdsAt(v View, now time.Time) *holds {
-	h := &holds{now: now.UnixMilli(), exact: map[windowKey][]*saltpeter.Window{}}
+func newWindowIndex(v View, now time.Time) *windowIndex {
+	x := &windowIndex{nowMillis: now.UnixMilli(), exact: map[windowKey][]*saltpeter.Window{}}
 	for _, w := range v.Windows() {
 		switch {
-		case w.End() != 0 && w.End() <= h.now:
+		case w.End() != 0 && w.End() <= x.nowMillis:
 		case w.Pattern:
-			h.patterns = append(h.patterns, &w)
+			x.patterns = append(x.patterns, &w)
 		default:
-			at := windowKey{w.Scope, w.Name}
-			h.exact[at] = append(h.exact[at], &w)
+			key := windowKey{w.Scope, w.Name}
+			x.exact[key] = append(x.exact[key], &w)
 		}
 	}
-	return h
+	return x
 }
 
-// over gives all that is about a job, in no order that means anything.
-func (h *holds) over(job, group string) (found []*saltpeter.Window) {
-	if len(h.exact) == 0 && len(h.patterns) == 0 {
+// forJob returns the active and planned windows that cover a job, in no particular order.
+func (x *windowIndex) forJob(job, group string) (found []*saltpeter.Window) {
+	if len(x.exact) == 0 && len(x.patterns) == 0 {
 		return nil
 	}
-	for _, at := range []windowKey{{saltpeter.ScopeAll, ""}, {saltpeter.ScopeGroup, group}, {saltpeter.ScopeJob, job}} {
-		found = append(found, h.exact[at]...)
+	for _, key := range []windowKey{{saltpeter.ScopeAll, ""}, {saltpeter.ScopeGroup, group}, {saltpeter.ScopeJob, job}} {
+		found = append(found, x.exact[key]...)
 	}
-	for _, w := range h.patterns {
+	for _, w := range x.patterns {
 		if w.CoversJob(job, group) {
 			found = append(found, w)
 		}
@@ -51,40 +51,43 @@ func (h *holds) over(job, group string) (found []*saltpeter.Window) {
 	return found
 }
 
-// of gives the maintenance and the pause that keep a job from starting now; of several the one that ends last.
-func (h *holds) of(job, group string) (maintenance, pause *saltpeter.Window) {
-	for _, w := range h.over(job, group) {
-		at := &maintenance
+// activeForJob returns the maintenance window and the pause that block a job now. Each is nil if there is none. If
+// several apply, it returns the one that ends last.
+func (x *windowIndex) activeForJob(job, group string) (maintenance, pause *saltpeter.Window) {
+	for _, w := range x.forJob(job, group) {
+		current := &maintenance
 		if w.Pause {
-			at = &pause
+			current = &pause
 		}
-		if w.ActiveAt(h.now) && (*at == nil || endsLater(w, *at)) {
-			*at = w
+		if w.ActiveAt(x.nowMillis) && (*current == nil || endsLater(w, *current)) {
+			*current = w
 		}
 	}
 	return maintenance, pause
 }
 
-// ofMachine gives the maintenance under which a machine is now, nil for none.
-func (h *holds) ofMachine(machine string) *saltpeter.Window {
-	for _, w := range slices.Concat(h.exact[windowKey{saltpeter.ScopeMachine, machine}], h.patterns) {
-		if w.CoversMachine(machine) && w.ActiveAt(h.now) {
+// activeForMachine returns an active maintenance window that covers machine, or nil if there is none.
+func (x *windowIndex) activeForMachine(machine string) *saltpeter.Window {
+	for _, w := range slices.Concat(x.exact[windowKey{saltpeter.ScopeMachine, machine}], x.patterns) {
+		if w.CoversMachine(machine) && w.ActiveAt(x.nowMillis) {
 			return w
 		}
 	}
 	return nil
 }
 
-// forever is later than any start.
-const forever = int64(1) << 62
+// farFuture is a timestamp that is later than any start.
+const farFuture = int64(1) << 62
 
+// endsLater reports whether a ends after b. A window without an end is later than any window that has one.
 func endsLater(a, b *saltpeter.Window) bool {
 	return b.End() != 0 && (a.End() == 0 || a.End() > b.End())
 }
 
-// free gives the first start of a schedule after an instant, in seconds, that no window keeps from happening.
-func free(s *cronexpr.Schedule, windows []*saltpeter.Window, after int64) (int64, bool) {
-	at, due := s.NextUnix(after)
+// nextUnblockedTick returns the schedule's first tick after the given time that none of windows covers. Times are in
+// Unix seconds. It returns false if there is no such tick.
+func nextUnblockedTick(schedule *cronexpr.Schedule, windows []*saltpeter.Window, after int64) (int64, bool) {
+	at, due := schedule.NextUnix(after)
 	for i := 0; due && i < len(windows); i++ {
 		w := windows[i]
 		if !w.ActiveAt(at * 1000) {
@@ -93,8 +96,8 @@ func free(s *cronexpr.Schedule, windows []*saltpeter.Window, after int64) (int64
 		if w.End() == 0 {
 			return 0, false
 		}
-		at, due = s.NextUnix((w.End()+999)/1000 - 1) // a start at the very end of a window happens
-		i = -1                                       // another one may cover that
+		at, due = schedule.NextUnix((w.End()+999)/1000 - 1) // a tick exactly at the end of a window is not blocked
+		i = -1                                              // start over, because another window may cover the new tick
 	}
 	return at, due
 }

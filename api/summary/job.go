@@ -13,49 +13,51 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-func retryOf(r saltpeter.Retry) *api.JobRetry {
+func retryToAPI(r saltpeter.Retry) *api.JobRetry {
 	if r.Times == 0 {
 		return nil
 	}
 	return &api.JobRetry{Times: r.Times, Delay: r.Delay.Seconds(), Lost: r.Lost}
 }
 
-// JobOf gives a job whose next start is known.
-func JobOf(s *saltpeter.JobStatus, now time.Time, next api.Time) api.Job {
-	j := s.Job
-	shape := api.Job{
-		Name: j.Name, Group: j.Group,
+// JobOf converts a job's status to its API form. The caller supplies next, the time of the job's next start.
+func JobOf(status *saltpeter.JobStatus, now time.Time, next api.Time) api.Job {
+	job := status.Job
+	out := api.Job{
+		Name: job.Name, Group: job.Group,
 		Schedule: api.Schedule{
-			Expr: expression(&j.Schedule), Written: j.Schedule.Written,
-			Timezone: cmp.Or(j.Schedule.Timezone, "UTC"), DayMatch: dayMatch(j.Schedule.MatchAny), Every: j.Schedule.Every,
+			Expr: formatSchedule(&job.Schedule), Written: job.Schedule.Written,
+			Timezone: cmp.Or(job.Schedule.Timezone, "UTC"), DayMatch: formatDayMatch(job.Schedule.MatchAny), Every: job.Schedule.Every,
 		},
-		Command: j.Command, User: j.User, Cwd: j.Cwd, Env: j.Env, Targets: j.Targets, TargetType: j.TargetType,
-		NumberOfTargets: j.NumberOfTargets, Batch: batchText(j.Batch),
-		Unreachable: unreachableText(j.Unreachable), Success: successText(j.Success),
-		After: j.After, AfterAll: j.AfterAll, AfterFailure: j.AfterFailure, Parameters: j.Parameters, Secrets: j.Secrets, Limits: j.Limits, Uses: j.Uses, StartWithin: j.StartWithin.Seconds(),
-		Retry: retryOf(j.Retry), Timeout: j.Timeout.Seconds(), SoftTimeout: j.SoftTimeout.Seconds(), KillGrace: j.KillGrace.Seconds(),
-		MisfireGrace: j.MisfireGrace.Seconds(), AllowOverlap: j.AllowOverlap, Overlap: cmp.Or(j.Overlap, j.Queue), Splay: j.Splay.Seconds(), StopAfter: j.StopAfter.String(), OutputLimit: j.OutputLimit,
-		UseWrapper: j.UseWrapper, Start: j.Start, Notify: j.Notify, NotifyAfter: j.NotifyAfter, FinishWithin: j.FinishWithin.Seconds(), HeartbeatURL: j.HeartbeatURL,
-		Active: s.Active, LastRun: runOrNil(s.LastRun), LastEnd: runOrNil(lastEnd(s)), FailsOn: failsOn(s), Skipped: s.Skipped,
-		Digest: s.Digest.String(), Revision: s.Revision, Paused: windowOrNil(s.Paused, now),
-		AfterMissing: s.AfterMissing,
+		Command: job.Command, User: job.User, Cwd: job.Cwd, Env: job.Env, Targets: job.Targets, TargetType: job.TargetType,
+		NumberOfTargets: job.NumberOfTargets, Batch: formatBatch(job.Batch),
+		Unreachable: formatUnreachable(job.Unreachable), Success: formatShare(job.Success),
+		After: job.After, AfterAll: job.AfterAll, AfterFailure: job.AfterFailure, Parameters: job.Parameters, Secrets: job.Secrets, Limits: job.Limits, Uses: job.Uses, StartWithin: job.StartWithin.Seconds(),
+		Retry: retryToAPI(job.Retry), Timeout: job.Timeout.Seconds(), SoftTimeout: job.SoftTimeout.Seconds(), KillGrace: job.KillGrace.Seconds(),
+		MisfireGrace: job.MisfireGrace.Seconds(), AllowOverlap: job.AllowOverlap, Overlap: cmp.Or(job.Overlap, job.Queue), Splay: job.Splay.Seconds(), StopAfter: job.StopAfter.String(), OutputLimit: job.OutputLimit,
+		UseWrapper: job.UseWrapper, Start: job.Start, Notify: job.Notify, NotifyAfter: job.NotifyAfter, FinishWithin: job.FinishWithin.Seconds(), HeartbeatURL: job.HeartbeatURL,
+		Active: status.Active, LastRun: runOrNil(status.LastRun), LastEnd: runOrNil(lastEndForAPI(status)), FailsOn: failingMachineNames(status), Skipped: status.Skipped,
+		Digest: status.Digest.String(), Revision: status.Revision, Paused: windowOrNil(status.Paused, now),
+		AfterMissing: status.AfterMissing,
 	}
-	schedule := cronexpr.Of(&j.Schedule)
+	schedule := cronexpr.Of(&job.Schedule)
 	_, due := schedule.Next(now)
-	shape.Schedule.Except = schedule.Except()
-	shape.Schedule.Words, shape.Never, shape.Next = whenDue(j, schedule.Words(), due), !due, next
-	return shape
+	out.Schedule.Except = schedule.Except()
+	out.Schedule.Words, out.Never, out.Next = describeTriggers(job, schedule.Words(), due), !due, next
+	return out
 }
 
-func lastEnd(s *saltpeter.JobStatus) *saltpeter.Run {
-	if last := s.LastRun; last != nil && len(last.Machines) == 0 && (last.State == saltpeter.RunKilled || last.State == saltpeter.RunNoTargets) {
+// lastEndForAPI returns the run to report as [api.Job.LastEnd].
+func lastEndForAPI(status *saltpeter.JobStatus) *saltpeter.Run {
+	if last := status.LastRun; last != nil && len(last.Machines) == 0 && (last.State == saltpeter.RunKilled || last.State == saltpeter.RunNoTargets) {
 		return last
 	}
-	return s.LastEnd
+	return status.LastEnd
 }
 
-// failsOn names the machines on which a job fails. What it owes as a whole has no name.
-func failsOn(j *saltpeter.JobStatus) (machines []string) {
+// failingMachineNames returns the machines on which a job has an open failure. It omits the empty name, which
+// represents a failure of the job as a whole.
+func failingMachineNames(j *saltpeter.JobStatus) (machines []string) {
 	for _, name := range j.FailsOn {
 		if name != "" {
 			machines = append(machines, name)
@@ -64,14 +66,15 @@ func failsOn(j *saltpeter.JobStatus) (machines []string) {
 	return machines
 }
 
-// whenDue says in words when a job starts: by its schedule, after other jobs, or both.
-func whenDue(j *saltpeter.Job, schedule string, due bool) string {
+// describeTriggers describes in English when a job starts: on its schedule, after other jobs, or both. schedule is the
+// description of the schedule, and due reports whether the schedule has future ticks.
+func describeTriggers(j *saltpeter.Job, schedule string, due bool) string {
 	var parts []string
 	if due {
 		parts = append(parts, schedule)
 	}
-	if before := j.Before(); len(before) > 0 {
-		parts = append(parts, "after "+strings.Join(before, " and "))
+	if predecessors := j.Before(); len(predecessors) > 0 {
+		parts = append(parts, "after "+strings.Join(predecessors, " and "))
 	}
 	if j.AfterFailure != "" {
 		parts = append(parts, "after a failure of "+j.AfterFailure)
@@ -79,7 +82,7 @@ func whenDue(j *saltpeter.Job, schedule string, due bool) string {
 	return cmp.Or(strings.Join(parts, ", and "), schedule)
 }
 
-func batchText(b saltpeter.Batch) string {
+func formatBatch(b saltpeter.Batch) string {
 	switch {
 	case b.Size == 0:
 		return ""
@@ -90,21 +93,21 @@ func batchText(b saltpeter.Batch) string {
 	}
 }
 
-func unreachableText(s saltpeter.Share) string {
+func formatUnreachable(s saltpeter.Share) string {
 	if s == saltpeter.Whole {
 		return "ignore"
 	}
-	return successText(s)
+	return formatShare(s)
 }
 
-func successText(s saltpeter.Share) string {
+func formatShare(s saltpeter.Share) string {
 	if s == 0 {
 		return ""
 	}
 	return s.String()
 }
 
-// KnownOf gives what somebody said of a failure, nil for nothing.
+// KnownOf converts a known failure to its API form. It returns nil if k is nil.
 func KnownOf(k *saltpeter.KnownFailure) *api.Known {
 	if k == nil {
 		return nil
@@ -112,60 +115,65 @@ func KnownOf(k *saltpeter.KnownFailure) *api.Known {
 	return &api.Known{By: k.Actor, Remark: k.Remark, Since: api.Time(k.Millis)}
 }
 
-func expression(s *saltpeter.Schedule) string {
+func formatSchedule(s *saltpeter.Schedule) string {
 	return s.Sec + " " + s.Min + " " + s.Hour + " " + s.Dom + " " + s.Mon + " " + s.Dow + " " + s.Year
 }
 
-func dayMatch(or bool) string {
-	if or {
+func formatDayMatch(matchAny bool) string {
+	if matchAny {
 		return "or"
 	}
 	return "and"
 }
 
-// maxStarts is how many of a job's last starts its summary has.
-const maxStarts = 20
+// maxRecentStarts is the number of recent starts in a job's summary.
+const maxRecentStarts = 20
 
-// skippedStart is the state of a start that did not happen.
-const skippedStart = "skipped"
+// stateSkipped is reported in place of a run state for a skipped start.
+const stateSkipped = "skipped"
 
-func runSummary(r *saltpeter.Run, usual time.Duration) api.RunSummary {
+// basicRunSummary returns the parts of a run's summary that can be computed from the run alone. usual is the job's
+// usual duration, or 0 if unknown.
+func basicRunSummary(r *saltpeter.Run, usual time.Duration) api.RunSummary {
 	return api.RunSummary{
-		ID: r.ID, Job: r.Job, Group: r.Group, State: r.State.String(), Started: cmp.Or(tick(r.Tick), api.Time(r.ClaimedMillis)), Ended: api.Time(r.EndedMillis),
+		ID: r.ID, Job: r.Job, Group: r.Group, State: r.State.String(), Started: cmp.Or(tickTime(r.Tick), api.Time(r.ClaimedMillis)), Ended: api.Time(r.EndedMillis),
 		Cause: r.Cause, Actor: r.Actor, Note: r.Note, Machines: r.Counts.Total(), Finished: r.Counts.Total() - r.Counts.Unfinished(),
 		Failed: r.Counts.Counted() - int(r.Counts[saltpeter.OK]) - r.Ignored, UsualMillis: usual.Milliseconds(),
-		Retry: attemptOf(r.Attempt), Partial: isPartial(r),
+		Retry: attemptToAPI(r.Attempt), Partial: isPartial(r),
 	}
 }
 
-// jobSummary puts together what is known of a job. With said, it has the first failure of the last run.
-func (sc *Summarizer) jobSummary(j *jobView, said *listener) api.JobSummary {
+// summarizeJob returns the summary of j. If lastLines is not nil, the summary includes the first failure of the last
+// run.
+func (s *Summarizer) summarizeJob(j *jobInfo, lastLines *lastLineReader) api.JobSummary {
 	out := api.JobSummary{
-		Name: j.Job.Name, Group: j.Job.Group, InARow: j.was.InARow, UsualMillis: j.was.Usual.Milliseconds(), Next: j.next,
-		Words:    whenDue(j.Job, cronexpr.Of(&j.Job.Schedule).Words(), j.next != 0 || !sc.never(j)),
-		Timezone: cmp.Or(j.Job.Schedule.Timezone, "UTC"), Expr: expression(&j.Job.Schedule), Targets: j.machines,
-		Recent: recentStarts(j.was.Recent, sc.skips(j.Job.Name, forever, 2*maxStarts)),
+		Name: j.Job.Name, Group: j.Job.Group, InARow: j.history.InARow, UsualMillis: j.history.Usual.Milliseconds(), Next: j.nextStart,
+		Words:    describeTriggers(j.Job, cronexpr.Of(&j.Job.Schedule).Words(), j.nextStart != 0 || !s.isNeverDue(j)),
+		Timezone: cmp.Or(j.Job.Schedule.Timezone, "UTC"), Expr: formatSchedule(&j.Job.Schedule), Targets: j.machineCount,
+		Recent: recentStarts(j.history.Recent, s.lastSkips(j.Job.Name, farFuture, 2*maxRecentStarts)),
 	}
 	if r := j.LastEnd; r != nil {
-		last := runSummary(r, j.was.Usual)
-		if said != nil && index.Failed(r.State) {
-			last.First = said.first(r)
+		last := basicRunSummary(r, j.history.Usual)
+		if lastLines != nil && index.Failed(r.State) {
+			last.First = lastLines.firstFailure(r)
 		}
 		out.State, out.Last = last.State, &last
 	}
-	out.FailsOn = failsOn(&j.JobStatus)
-	if failing(&j.JobStatus) && j.Failures > 0 { // runs on other machines in between don't end the row
+	out.FailsOn = failingMachineNames(&j.JobStatus)
+	// Runs on other machines don't end the failure streak, so use the job's own count.
+	if isFailing(&j.JobStatus) && j.Failures > 0 {
 		out.InARow = min(j.Failures, index.MaxInARow)
-		if n := len(j.was.Recent); n > 0 && index.Failed(j.was.Recent[n-1].State) { // Failures starts again after a restore
-			out.InARow = max(out.InARow, j.was.InARow)
+		// The Failures count restarts after a restore, so the streak in the history may be longer.
+		if n := len(j.history.Recent); n > 0 && index.Failed(j.history.Recent[n-1].State) {
+			out.InARow = max(out.InARow, j.history.InARow)
 		}
 	}
 	if r := j.LastRun; r != nil && !r.State.Final() {
-		out.Running = new(runSummary(r, j.was.Usual))
+		out.Running = new(basicRunSummary(r, j.history.Usual))
 	}
 	out.Known = KnownOf(j.JobStatus.Known)
-	maintenance, pause := sc.holds.of(j.Job.Name, j.Job.Group)
-	out.Maintenance, out.Paused = windowOrNil(maintenance, sc.Now), windowOrNil(pause, sc.Now)
+	maintenance, pause := s.windows.activeForJob(j.Job.Name, j.Job.Group)
+	out.Maintenance, out.Paused = windowOrNil(maintenance, s.Now), windowOrNil(pause, s.Now)
 	return out
 }
 
@@ -176,28 +184,29 @@ func windowOrNil(w *saltpeter.Window, now time.Time) *api.Window {
 	return new(WindowOf(w, now))
 }
 
-// recentStarts puts runs and skips in one line, oldest first.
+// recentStarts merges runs and skips into one list of the latest maxRecentStarts starts, oldest first.
 func recentStarts(runs []index.Start, skips []saltpeter.Skip) []api.Start {
-	starts := make([]api.Start, 0, maxStarts)
+	starts := make([]api.Start, 0, maxRecentStarts)
 	for _, r := range runs {
 		starts = append(starts, api.Start{At: api.Time(r.At), State: r.State.String(), Run: r.ID, Millis: r.Took})
 	}
-	for _, s := range slices.Backward(skips) {
-		if len(runs) > 0 && len(starts) >= maxStarts && tick(s.Last) < starts[0].At {
+	for _, skip := range slices.Backward(skips) {
+		if len(runs) > 0 && len(starts) >= maxRecentStarts && tickTime(skip.Last) < starts[0].At {
 			break
 		}
-		for i := range min(s.Count, maxStarts) {
-			starts = append(starts, api.Start{At: tick(skipAt(&s, s.Count-1-i)), State: skippedStart})
+		for i := range min(skip.Count, maxRecentStarts) {
+			starts = append(starts, api.Start{At: tickTime(estimateSkipTick(&skip, skip.Count-1-i)), State: stateSkipped})
 		}
 	}
 	slices.SortStableFunc(starts, func(a, b api.Start) int { return cmp.Compare(a.At, b.At) })
-	return starts[max(0, len(starts)-maxStarts):]
+	return starts[max(0, len(starts)-maxRecentStarts):]
 }
 
-// skipAt gives when the i-th start of a series was due, as if they lay at even distances: only the ends are recorded.
-func skipAt(s *saltpeter.Skip, i uint64) int64 {
-	if s.Count < 2 {
-		return s.Last
+// estimateSkipTick returns the tick of the i-th start in a series of skips, in Unix seconds. Only the first and last
+// ticks are recorded, so it assumes that the ticks are evenly spaced.
+func estimateSkipTick(skip *saltpeter.Skip, i uint64) int64 {
+	if skip.Count < 2 {
+		return skip.Last
 	}
-	return s.First + int64(float64(s.Last-s.First)*float64(i)/float64(s.Count-1))
+	return skip.First + int64(float64(skip.Last-skip.First)*float64(i)/float64(skip.Count-1))
 }

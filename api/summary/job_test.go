@@ -6,10 +6,11 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// TestLastEnd: while a job fails, the run that failed is its last end, but for a newer one that a person has killed, as programs know it.
-func TestLastEnd(t *testing.T) {
+// While a job is failing, API clients expect last_end to be the failed run, unless a newer run on all machines was
+// killed or had no machines.
+func TestLastEndForAPIWhileJobFails(t *testing.T) {
 	failed := &saltpeter.Run{Num: 1, ID: "failed", State: saltpeter.RunFailed}
-	for _, c := range []struct {
+	for _, tc := range []struct {
 		last saltpeter.Run
 		want string
 	}{
@@ -18,8 +19,8 @@ func TestLastEnd(t *testing.T) {
 		{saltpeter.Run{ID: "killed", State: saltpeter.RunKilled}, "killed"},
 		{saltpeter.Run{ID: "no machine", State: saltpeter.RunNoTargets}, "no machine"},
 	} {
-		if got := lastEnd(&saltpeter.JobStatus{LastRun: &c.last, LastEnd: failed}); got.ID != c.want {
-			t.Errorf("after %s: %s, want %s", c.last.ID, got.ID, c.want)
+		if got := lastEndForAPI(&saltpeter.JobStatus{LastRun: &tc.last, LastEnd: failed}); got.ID != tc.want {
+			t.Errorf("after %s: %s, want %s", tc.last.ID, got.ID, tc.want)
 		}
 	}
 }

@@ -11,37 +11,40 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// JobFilter says which jobs are asked for. What is empty lets all pass.
+// JobFilter selects jobs. An empty field matches all jobs.
 type JobFilter struct {
-	Query string // every word is in the name, group, schedule, command or targets, or names a machine of the job
-	State string // "failing", "running", "paused", "skipped", "hand"
+	// Query is a list of words. Each word must occur in the job's name, group, schedule, command or targets, or name
+	// one of the job's machines.
+	Query string
+	State string // one of JobStates
 	Group string
 }
 
-// JobStates are the states by which jobs are looked for.
+// JobStates lists the valid values of [JobFilter.State]. The state "hand" selects jobs that only start manually.
 var JobStates = []string{"failing", "running", "paused", "skipped", "hand"}
 
-// Jobs gives up to limit jobs behind a place in the list. NextCursor is the place of the last one.
-func (sc *Summarizer) Jobs(ctx context.Context, f JobFilter, after string, limit int) (api.JobList, error) {
-	out := api.JobList{Jobs: []api.JobSummary{}, Total: sc.View.JobCount(), Counts: map[string]int{}}
-	all, err := sc.allJobs(ctx)
+// Jobs returns up to limit jobs that match filter, sorted by group and name. To get the next page, pass the result's
+// NextCursor as after.
+func (s *Summarizer) Jobs(ctx context.Context, filter JobFilter, after string, limit int) (api.JobList, error) {
+	out := api.JobList{Jobs: []api.JobSummary{}, Total: s.View.JobCount(), Counts: map[string]int{}}
+	all, err := s.allJobs(ctx)
 	if err != nil {
 		return out, err
 	}
-	found := sc.finder(ctx, f.Query)
-	jobs := slices.DeleteFunc(slices.Clone(all.placed), func(j *jobView) bool {
-		if f.Group != "" && j.Job.Group != f.Group || !found(j) {
+	matchesQuery := s.newJobMatcher(ctx, filter.Query)
+	jobs := slices.DeleteFunc(slices.Clone(all.byGroup), func(j *jobInfo) bool {
+		if filter.Group != "" && j.Job.Group != filter.Group || !matchesQuery(j) {
 			return true
 		}
 		out.Counts["all"]++
-		states := sc.statesOf(j)
+		states := s.filterStatesOf(j)
 		for _, state := range states {
 			out.Counts[state]++
 		}
-		return f.State != "" && !slices.Contains(states, f.State)
+		return filter.State != "" && !slices.Contains(states, filter.State)
 	})
 	for _, j := range jobs {
-		if j.place <= after {
+		if j.sortKey <= after {
 			continue
 		}
 		if len(out.Jobs) == limit {
@@ -49,119 +52,121 @@ func (sc *Summarizer) Jobs(ctx context.Context, f JobFilter, after string, limit
 			out.NextCursor = last.Group + "\n" + last.Name
 			break
 		}
-		out.Jobs = append(out.Jobs, sc.jobSummary(j, nil))
+		out.Jobs = append(out.Jobs, s.summarizeJob(j, nil))
 	}
 	return out, nil
 }
 
-// statesOf tells by which states a job is found.
-func (sc *Summarizer) statesOf(j *jobView) (states []string) {
-	_, pause := sc.holds.of(j.Job.Name, j.Job.Group)
-	for state, in := range map[string]bool{
-		"failing": failing(&j.JobStatus),
+// filterStatesOf returns the values of [JobStates] that apply to j.
+func (s *Summarizer) filterStatesOf(j *jobInfo) (states []string) {
+	_, pause := s.windows.activeForJob(j.Job.Name, j.Job.Group)
+	for state, applies := range map[string]bool{
+		"failing": isFailing(&j.JobStatus),
 		"running": j.LastRun != nil && !j.LastRun.State.Final(),
 		"paused":  pause != nil,
-		"skipped": sc.skippedLast(j),
-		"hand":    sc.never(j) && len(j.Job.Before()) == 0 && j.Job.AfterFailure == "",
+		"skipped": s.lastStartWasSkipped(j),
+		"hand":    s.isNeverDue(j) && len(j.Job.Before()) == 0 && j.Job.AfterFailure == "",
 	} {
-		if in {
+		if applies {
 			states = append(states, state)
 		}
 	}
 	return states
 }
 
-// skippedLast reports whether the last start of a job did not happen, and was due within a day.
-func (sc *Summarizer) skippedLast(j *jobView) bool {
+// lastStartWasSkipped reports whether the job's most recent start was skipped, and was due within the last day.
+func (s *Summarizer) lastStartWasSkipped(j *jobInfo) bool {
 	if j.Skipped == 0 {
 		return false
 	}
-	skips := sc.skips(j.Job.Name, forever, 2) // of two in a row, at most one is a shadow
+	// Fetch two series, because at most one of two consecutive series is a shadow skip, which lastSkips filters out.
+	skips := s.lastSkips(j.Job.Name, farFuture, 2)
 	if len(skips) == 0 {
 		return false
 	}
 	last := skips[len(skips)-1].Last
-	return last >= sc.Now.Add(-lately).Unix() && (j.LastRun == nil || last*1000 > j.LastRun.ClaimedMillis)
+	return last >= s.Now.Add(-recentPeriod).Unix() && (j.LastRun == nil || last*1000 > j.LastRun.ClaimedMillis)
 }
 
-// never reports whether a job is not due any more: people start it.
-func (sc *Summarizer) never(j *jobView) bool {
-	_, due := cronexpr.Of(&j.Job.Schedule).NextUnix(sc.Now.Unix())
+// isNeverDue reports whether the job's schedule has no future ticks.
+func (s *Summarizer) isNeverDue(j *jobInfo) bool {
+	_, due := cronexpr.Of(&j.Job.Schedule).NextUnix(s.Now.Unix())
 	return !due
 }
 
-// Bounds of what is told of one job.
+// Limits on the details that are reported about one job.
 const (
-	maxJobStarts = 50
-	maxUpcoming  = 5
-	maxSick      = 10 // machines that fail
-	lookBack     = 10 // runs in which they are looked for
+	maxJobStarts       = 50
+	maxUpcoming        = 5
+	maxFailingMachines = 10
+	maxStreakRuns      = 10 // recent runs that are checked for a machine's failure streak
 )
 
-// Job gives all that is known of a job.
-func (sc *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error) {
-	status, err := FindJob(sc.View, name)
+// Job returns the details of the named job.
+func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error) {
+	status, err := FindJob(s.View, name)
 	if err != nil {
 		return api.JobDetail{}, err
 	}
-	was, err := sc.m.index.Job(ctx, name, sc.View.Index())
+	history, err := s.service.index.Job(ctx, name, s.View.Index())
 	if err != nil {
 		return api.JobDetail{}, err
 	}
-	j := &jobView{JobStatus: status, was: was, next: sc.next(&status, was.Usual)}
-	j.machines = sc.lastMachineCount(&status)
-	said := sc.listen(ctx)
-	out := api.JobDetail{JobSummary: sc.jobSummary(j, said), Starts: sc.jobStarts(j, said), Upcoming: sc.upcomingOf(j)}
-	out.FailingMachines = sc.failingMachines(j, said)
+	j := &jobInfo{JobStatus: status, history: history, nextStart: s.nextStartOf(&status, history.Usual)}
+	j.machineCount = s.lastMachineCount(&status)
+	lastLines := s.newLastLineReader(ctx)
+	out := api.JobDetail{JobSummary: s.summarizeJob(j, lastLines), Starts: s.startHistory(j, lastLines), Upcoming: s.upcomingTicks(j)}
+	out.FailingMachines = s.summarizeFailingMachines(j, lastLines)
 	if len(out.FailingMachines) > 0 {
 		out.FailingCount = max(len(out.FailsOn), out.Last.Failed, len(out.FailingMachines))
 	}
 	if out.Running != nil {
-		running := sc.told(j.LastRun, was.Usual)
+		running := s.summarizeRun(j.LastRun, history.Usual)
 		out.Running = &running
 	}
-	out.Trend = sc.trend(name)
-	out.Off = sc.daysOff(&status.Job.Schedule)
-	out.Job = JobOf(&status, sc.Now, j.next)
-	out.Job.Written, out.Job.Source = status.Job.Written, sc.m.Node.Source(name, status.Digest)
+	out.Trend = s.trendOf(name)
+	out.Off = s.daysOff(&status.Job.Schedule)
+	out.Job = JobOf(&status, s.Now, j.nextStart)
+	out.Job.Written, out.Job.Source = status.Job.Written, s.service.Node.Source(name, status.Digest)
 	out.Definition = string(status.Job.Written)
 	return out, nil
 }
 
-// jobStarts lists a job's last starts.
-func (sc *Summarizer) jobStarts(j *jobView, said *listener) []api.JobStart {
+// startHistory returns the job's latest runs and skips, newest first.
+func (s *Summarizer) startHistory(j *jobInfo, lastLines *lastLineReader) []api.JobStart {
 	starts := []api.JobStart{}
-	sc.View.RunsOfJob(j.Job.Name, 0, func(r *saltpeter.Run) bool {
-		sum := sc.told(r, j.was.Usual)
-		if sum.Failed > 0 || r.Text != "" {
-			sum.First = said.first(r)
+	s.View.RunsOfJob(j.Job.Name, 0, func(r *saltpeter.Run) bool {
+		runSummary := s.summarizeRun(r, j.history.Usual)
+		if runSummary.Failed > 0 || r.Text != "" {
+			runSummary.First = lastLines.firstFailure(r)
 		}
-		starts = append(starts, api.JobStart{RunSummary: sum})
+		starts = append(starts, api.JobStart{RunSummary: runSummary})
 		return len(starts) < maxJobStarts
 	})
-	for _, s := range sc.View.LastSkips(j.Job.Name, forever, maxJobStarts) {
-		shape := SkipOf(&s)
-		starts = append(starts, api.JobStart{RunSummary: api.RunSummary{Job: j.Job.Name, Group: j.Job.Group, State: skippedStart, Started: tick(s.Last)}, Skip: &shape})
+	for _, skip := range s.View.LastSkips(j.Job.Name, farFuture, maxJobStarts) {
+		apiSkip := SkipOf(&skip)
+		starts = append(starts, api.JobStart{RunSummary: api.RunSummary{Job: j.Job.Name, Group: j.Job.Group, State: stateSkipped, Started: tickTime(skip.Last)}, Skip: &apiSkip})
 	}
 	slices.SortStableFunc(starts, func(a, b api.JobStart) int { return cmp.Compare(b.Started, a.Started) })
 	return starts[:min(len(starts), maxJobStarts)]
 }
 
-// upcomingOf lists the next starts of a job.
-func (sc *Summarizer) upcomingOf(j *jobView) []api.Time {
+// upcomingTicks returns the job's next ticks that won't be skipped.
+func (s *Summarizer) upcomingTicks(j *jobInfo) []api.Time {
 	next := []api.Time{}
-	if j.next == 0 {
+	if j.nextStart == 0 {
 		return next
 	}
-	s, windows := cronexpr.Of(&j.Job.Schedule), sc.holds.over(j.Job.Name, j.Job.Group)
-	for at, due := int64(j.next)/1000, true; due && len(next) < maxUpcoming; at, due = free(s, windows, at) {
-		next = append(next, tick(at))
+	schedule, windows := cronexpr.Of(&j.Job.Schedule), s.windows.forJob(j.Job.Name, j.Job.Group)
+	for at, due := int64(j.nextStart)/1000, true; due && len(next) < maxUpcoming; at, due = nextUnblockedTick(schedule, windows, at) {
+		next = append(next, tickTime(at))
 	}
 	return next
 }
 
-// daysOff lists the next days that a job's schedule has, and that are excepted. Those that its rhythm leaves out are most.
-func (sc *Summarizer) daysOff(schedule *saltpeter.Schedule) (list []api.DayOff) {
+// daysOff returns the next days, up to a year ahead, that match the schedule but are excluded by its exceptions. It
+// omits the days that the "every" setting excludes, because most days are.
+func (s *Summarizer) daysOff(schedule *saltpeter.Schedule) (days []api.DayOff) {
 	if schedule.Except == "" {
 		return nil
 	}
@@ -169,26 +174,27 @@ func (sc *Summarizer) daysOff(schedule *saltpeter.Schedule) (list []api.DayOff) 
 	if err != nil {
 		return nil
 	}
-	s := cronexpr.Of(schedule)
-	year, month, today := sc.Now.In(zone).Date()
-	for i := 0; i <= 366 && len(list) < maxUpcoming; i++ {
+	parsed := cronexpr.Of(schedule)
+	year, month, today := s.Now.In(zone).Date()
+	for i := 0; i <= 366 && len(days) < maxUpcoming; i++ {
 		day := time.Date(year, month, today+i, 12, 0, 0, 0, zone)
-		off := cronexpr.DayOff{Day: day.Format(time.DateOnly), For: s.Off(day)}
+		off := cronexpr.DayOff{Day: day.Format(time.DateOnly), For: parsed.Off(day)}
 		if off.For != "" && !off.Rhythm() {
-			list = append(list, api.DayOff(off))
+			days = append(days, api.DayOff(off))
 		}
 	}
-	return list
+	return days
 }
 
-// whereFailing names the machines on which a job fails. While an older program is a member they are those of its last run.
-func (sc *Summarizer) whereFailing(j *jobView) []string {
-	names := failsOn(&j.JobStatus)
+// machinesWithFailure returns the machines on which j is failing. While a node with an older version is in the cluster,
+// it falls back to the failed machines of the job's last run.
+func (s *Summarizer) machinesWithFailure(j *jobInfo) []string {
+	names := failingMachineNames(&j.JobStatus)
 	if len(names) > 0 {
 		return names
 	}
-	sc.View.TargetsOf(j.LastEnd.Num, 0, func(t saltpeter.Target) bool {
-		if wentWrong(&t) {
+	s.View.TargetsOf(j.LastEnd.Num, 0, func(t saltpeter.Target) bool {
+		if targetFailed(&t) {
 			names = append(names, t.Machine)
 		}
 		return len(names) < maxGroupNames
@@ -196,35 +202,36 @@ func (sc *Summarizer) whereFailing(j *jobView) []string {
 	return names
 }
 
-// failingMachines tells of the machines on which a job fails, and for how many runs in a row.
-func (sc *Summarizer) failingMachines(j *jobView, said *listener) []api.FailingMachine {
+// summarizeFailingMachines returns the machines on which j is failing, with the length of each machine's failure
+// streak, longest first.
+func (s *Summarizer) summarizeFailingMachines(j *jobInfo, lastLines *lastLineReader) []api.FailingMachine {
 	out := []api.FailingMachine{}
-	if !failing(&j.JobStatus) {
+	if !isFailing(&j.JobStatus) {
 		return out
 	}
 	var runs []*saltpeter.Run
-	sc.View.RunsOfJob(j.Job.Name, j.LastEnd.Num+1, func(r *saltpeter.Run) bool {
+	s.View.RunsOfJob(j.Job.Name, j.LastEnd.Num+1, func(r *saltpeter.Run) bool {
 		if r.State.Final() {
 			runs = append(runs, r)
 		}
-		return len(runs) < lookBack
+		return len(runs) < maxStreakRuns
 	})
-	for _, name := range sc.whereFailing(j) {
-		m := api.FailingMachine{Machine: name, State: saltpeter.Failed.String(), Of: len(runs)}
+	for _, name := range s.machinesWithFailure(j) {
+		machine := api.FailingMachine{Machine: name, State: saltpeter.Failed.String(), Of: len(runs)}
 		for _, r := range runs {
-			t, ok := sc.View.FindTarget(r.Num, name)
-			if !ok || t.State.LeftOut() {
-				continue // that run says nothing of it
+			target, ok := s.View.FindTarget(r.Num, name)
+			if !ok || target.State.LeftOut() {
+				continue // the machine took no part in this run
 			}
-			if !wentWrong(&t) {
+			if !targetFailed(&target) {
 				break
 			}
-			if m.InARow++; m.InARow == 1 {
-				m.State, m.Line = t.State.String(), said.lastLine(&t)
+			if machine.InARow++; machine.InARow == 1 {
+				machine.State, machine.Line = target.State.String(), lastLines.lastLine(&target)
 			}
 		}
-		out = append(out, m)
+		out = append(out, machine)
 	}
 	slices.SortStableFunc(out, func(a, b api.FailingMachine) int { return cmp.Compare(b.InARow, a.InARow) })
-	return out[:min(len(out), maxSick)]
+	return out[:min(len(out), maxFailingMachines)]
 }

@@ -13,96 +13,100 @@ import (
 	"github.com/syscollective/saltpeter/api/index"
 )
 
-// The states of machines.
+// The states of a machine, and the other values by which machines can be filtered.
 const (
-	machineAnswers     = "answers"
+	machineResponding  = "answers"
 	machineUnreachable = "unreachable"
-	machineSilent      = "silent" // it was lost in the middle of a run
+	machineSilent      = "silent" // the machine was lost during a run
 	machineMaintenance = "maintenance"
-	machineFailed      = "failed" // filters, no states
-	machineOld         = "old"
+	// machineFailed and machineOld are only filters. They are never a machine's state.
+	machineFailed = "failed"
+	machineOld    = "old"
 )
 
-// MachineStates are the words by which machines are looked for.
-var MachineStates = []string{machineAnswers, machineUnreachable, machineSilent, machineMaintenance, machineFailed, machineOld}
+// MachineStates lists the values by which machines can be filtered.
+var MachineStates = []string{machineResponding, machineUnreachable, machineSilent, machineMaintenance, machineFailed, machineOld}
 
 const (
-	maxListed = 200
-	maxDown   = 5
-	aWeek     = 7 * 24 * time.Hour
+	maxListedMachines = 200
+	maxDownMachines   = 5
+	week              = 7 * 24 * time.Hour
 )
 
-// ranks has the failures of the last week by machine.
-type ranks struct {
-	of    map[string]*api.RankedMachine
-	group string // whose jobs were counted; empty for all
-	cutAt api.Time
+// weeklyRanking holds each machine's failures in the last week.
+type weeklyRanking struct {
+	byMachine map[string]*api.RankedMachine
+	group     string // the group whose jobs were counted, or empty for all jobs
+	cutAt     api.Time
 }
 
-// ranksOf ranks the machines by the jobs of a group, once for all who ask.
-func (sc *Summarizer) ranksOf(group string) *ranks {
-	sc.ranksMu.Lock()
-	defer sc.ranksMu.Unlock()
-	if r := sc.ranks[group]; r != nil {
+// rankingFor ranks the machines by the failures of a group's jobs in the last week. The result is computed once per
+// group and shared between callers.
+func (s *Summarizer) rankingFor(group string) *weeklyRanking {
+	s.rankingsMu.Lock()
+	defer s.rankingsMu.Unlock()
+	if r := s.rankings[group]; r != nil {
 		return r
 	}
-	ranking := RankMachines(sc.View, RunQuery{SinceMillis: sc.Now.Add(-aWeek).UnixMilli(), Group: group}, math.MaxInt)
-	r := &ranks{of: make(map[string]*api.RankedMachine, ranking.Total), group: group, cutAt: ranking.CutAt}
-	for i := range ranking.Machines {
-		r.of[ranking.Machines[i].Machine] = &ranking.Machines[i]
+	ranked := RankMachines(s.View, RunQuery{SinceMillis: s.Now.Add(-week).UnixMilli(), Group: group}, math.MaxInt)
+	r := &weeklyRanking{byMachine: make(map[string]*api.RankedMachine, ranked.Total), group: group, cutAt: ranked.CutAt}
+	for i := range ranked.Machines {
+		r.byMachine[ranked.Machines[i].Machine] = &ranked.Machines[i]
 	}
-	if sc.ranks == nil {
-		sc.ranks = map[string]*ranks{}
+	if s.rankings == nil {
+		s.rankings = map[string]*weeklyRanking{}
 	}
-	sc.ranks[group] = r
+	s.rankings[group] = r
 	return r
 }
 
-// Machines gives the machines whose names contain a text, in one state or, if none is named, in any. With a group, only its jobs' failures count.
-func (sc *Summarizer) Machines(ctx context.Context, query, state, group string) (api.MachineList, error) {
-	ranks := sc.ranksOf(group)
-	out := api.MachineList{Counts: map[string]int{}, Notable: []api.MachineSummary{}, Fine: []string{}, Down: []string{}, CutAt: ranks.cutAt}
-	version := sc.m.Node.Status(ctx).Version
-	err := sc.m.index.Fleet(ctx, sc.View.Index(), func(m *index.Machine) {
+// Machines lists the machines whose names contain query. If state is not empty, it lists only machines in that state.
+// If group is not empty, it counts only the failures of that group's jobs.
+func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (api.MachineList, error) {
+	ranking := s.rankingFor(group)
+	out := api.MachineList{Counts: map[string]int{}, Notable: []api.MachineSummary{}, Fine: []string{}, Down: []string{}, CutAt: ranking.cutAt}
+	nodeVersion := s.service.Node.Status(ctx).Version
+	err := s.service.index.Fleet(ctx, s.View.Index(), func(m *index.Machine) {
 		if !strings.Contains(m.Name, query) {
 			return
 		}
 		out.Total++
-		sum := sc.machineSummary(m, version, ranks)
-		if sum.State == machineUnreachable || sum.State == machineSilent {
+		machine := s.summarizeMachine(m, nodeVersion, ranking)
+		if machine.State == machineUnreachable || machine.State == machineSilent {
 			out.Down = append(out.Down, m.Name)
 		}
-		found := []string{sum.State}
-		if sum.Failed7d > 0 {
-			found = append(found, machineFailed)
+		states := []string{machine.State}
+		if machine.Failed7d > 0 {
+			states = append(states, machineFailed)
 		}
-		if sum.Old {
-			found = append(found, machineOld)
+		if machine.Old {
+			states = append(states, machineOld)
 		}
-		for _, in := range found {
-			out.Counts[in]++
+		for _, counted := range states {
+			out.Counts[counted]++
 		}
 		switch {
-		case state != "" && !slices.Contains(found, state):
-		case len(found) == 1 && sum.State == machineAnswers && state == "":
+		case state != "" && !slices.Contains(states, state):
+		case len(states) == 1 && machine.State == machineResponding && state == "":
 			out.Fine = append(out.Fine, m.Name)
 		default:
-			sum.Recent = recentResults(m)
-			out.Notable = append(out.Notable, sum)
+			machine.Recent = recentResults(m)
+			out.Notable = append(out.Notable, machine)
 		}
 	})
 	slices.SortFunc(out.Notable, func(a, b api.MachineSummary) int {
-		return cmp.Or(cmp.Compare(machineRank(&a), machineRank(&b)), cmp.Compare(b.Failed7d, a.Failed7d), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(machineSortKey(&a), machineSortKey(&b)), cmp.Compare(b.Failed7d, a.Failed7d), cmp.Compare(a.Name, b.Name))
 	})
 	slices.Sort(out.Fine)
 	slices.Sort(out.Down)
-	out.NotableCount, out.FineCount, out.Down = len(out.Notable), len(out.Fine), out.Down[:min(len(out.Down), maxDown)]
-	out.Notable, out.Fine = out.Notable[:min(len(out.Notable), maxListed)], out.Fine[:min(len(out.Fine), maxListed)]
+	out.NotableCount, out.FineCount, out.Down = len(out.Notable), len(out.Fine), out.Down[:min(len(out.Down), maxDownMachines)]
+	out.Notable, out.Fine = out.Notable[:min(len(out.Notable), maxListedMachines)], out.Fine[:min(len(out.Fine), maxListedMachines)]
 	return out, err
 }
 
-// machineRank puts the machines that fail where others succeed first, then those that don't answer.
-func machineRank(m *api.MachineSummary) int {
+// machineSortKey orders machines for the list. Machines that fail while the others succeed come first, followed by
+// those that don't respond.
+func machineSortKey(m *api.MachineSummary) int {
 	switch {
 	case m.Failures != nil && m.Failures.Alone > 0:
 		return m.Failures.Rank
@@ -113,8 +117,8 @@ func machineRank(m *api.MachineSummary) int {
 	}
 }
 
-func (sc *Summarizer) machineSummary(m *index.Machine, version string, ranks *ranks) api.MachineSummary {
-	out := api.MachineSummary{Name: m.Name, State: machineAnswers, Heard: api.Time(m.Heard), Version: m.Version, Old: m.Version != "" && m.Version != version, Last: []api.MachineRun{}}
+func (s *Summarizer) summarizeMachine(m *index.Machine, nodeVersion string, ranking *weeklyRanking) api.MachineSummary {
+	out := api.MachineSummary{Name: m.Name, State: machineResponding, Heard: api.Time(m.Heard), Version: m.Version, Old: m.Version != "" && m.Version != nodeVersion, Last: []api.MachineRun{}}
 	for _, r := range m.Results {
 		switch {
 		case r.State == saltpeter.Unreachable:
@@ -122,24 +126,25 @@ func (sc *Summarizer) machineSummary(m *index.Machine, version string, ranks *ra
 		case r.State == saltpeter.Lost:
 			out.State = machineSilent
 		case r.State.Final() && !r.State.LeftOut() && r.State != saltpeter.NotStarted, r.State == saltpeter.Started:
-			out.State = machineAnswers
+			out.State = machineResponding
 		}
 	}
-	if ranks.cutAt != 0 && ranks.group == "" { // the machine's last failures may reach further back than the ranking
+	// The ranking is truncated, and the machine's own list of failures may reach further back.
+	if ranking.cutAt != 0 && ranking.group == "" {
 		for _, r := range m.Failed {
-			out.Failed7d += btoi(r.At >= sc.Now.Add(-aWeek).UnixMilli())
+			out.Failed7d += boolToInt(r.At >= s.Now.Add(-week).UnixMilli())
 		}
 	}
-	if out.Failures = ranks.of[m.Name]; out.Failures != nil {
+	if out.Failures = ranking.byMachine[m.Name]; out.Failures != nil {
 		out.Failed7d = max(out.Failed7d, out.Failures.Failed)
 	}
-	if w := sc.holds.ofMachine(m.Name); w != nil {
-		out.State, out.Window = machineMaintenance, new(WindowOf(w, sc.Now))
+	if w := s.windows.activeForMachine(m.Name); w != nil {
+		out.State, out.Window = machineMaintenance, new(WindowOf(w, s.Now))
 	}
 	return out
 }
 
-// recentResults gives how the last runs on a machine went, oldest first.
+// recentResults returns the machine's latest results, oldest first.
 func recentResults(m *index.Machine) []api.Start {
 	out := make([]api.Start, len(m.Results))
 	for i, r := range m.Results {
@@ -151,13 +156,14 @@ func recentResults(m *index.Machine) []api.Start {
 	return out
 }
 
-// Machine gives all that is known of one machine. With a group, only its jobs' failures count.
-func (sc *Summarizer) Machine(ctx context.Context, name, group string) (api.MachineSummary, error) {
-	ranks := sc.ranksOf(group)
+// Machine returns the details of the named machine. If group is not empty, it counts only the failures of that group's
+// jobs.
+func (s *Summarizer) Machine(ctx context.Context, name, group string) (api.MachineSummary, error) {
+	ranking := s.rankingFor(group)
 	var out api.MachineSummary
 	var results []index.Result
-	err := sc.m.index.Machine(ctx, name, sc.View.Index(), func(m *index.Machine) {
-		out = sc.machineSummary(m, sc.m.Node.Status(ctx).Version, ranks)
+	err := s.service.index.Machine(ctx, name, s.View.Index(), func(m *index.Machine) {
+		out = s.summarizeMachine(m, s.service.Node.Status(ctx).Version, ranking)
 		out.Recent, results = recentResults(m), slices.Clone(m.Results)
 	})
 	if err == nil && out.Name == "" {
@@ -166,18 +172,18 @@ func (sc *Summarizer) Machine(ctx context.Context, name, group string) (api.Mach
 	if err != nil {
 		return out, err
 	}
-	said := sc.listen(ctx)
-	for i, r := range slices.Backward(results) {
-		run, ok := sc.View.Run(r.Run)
+	lastLines := s.newLastLineReader(ctx)
+	for i, result := range slices.Backward(results) {
+		run, ok := s.View.Run(result.Run)
 		if !ok {
 			continue
 		}
-		one := api.MachineRun{Run: run.ID, Job: run.Job, State: r.State.String(), At: api.Time(r.Began)}
-		if t, ok := sc.View.FindTarget(r.Run, name); ok {
-			one.Line = said.lastLine(&t)
+		entry := api.MachineRun{Run: run.ID, Job: run.Job, State: result.State.String(), At: api.Time(result.Began)}
+		if t, ok := s.View.FindTarget(result.Run, name); ok {
+			entry.Line = lastLines.lastLine(&t)
 		}
 		out.Recent[i].Run = run.ID
-		out.Last = append(out.Last, one)
+		out.Last = append(out.Last, entry)
 	}
 	return out, nil
 }

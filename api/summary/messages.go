@@ -14,225 +14,235 @@ import (
 	"github.com/syscollective/saltpeter/internal/grep"
 )
 
-// Bounds of messages.
+// Limits on grouping output lines into messages.
 const (
-	maxMessages    = 5000 // different ones in an answer
-	maxRunMessages = 500  // different ones in one run
+	maxMessages    = 5000 // distinct messages in one response
+	maxRunMessages = 500  // distinct messages in one run
 	maxExamples    = 5
 	maxJobNames    = 10
 	maxChartSteps  = 64
 )
 
-// Messages groups the lines that match a search by their message. Without a search text it groups the last line of each machine that failed,
-// or that has the outcome which the query asks for. Set Budget.
-func (sc *Summarizer) Messages(ctx context.Context, s Search) (api.Messages, error) {
-	g := newMessageGroups(&s, nil, sc.Now.UnixMilli()) // replaced once the oldest run is known
-	var p *grep.Pattern
-	if s.Text != "" {
+// Messages groups the output lines that match a search by message. If the search has no text, it groups the last line
+// of each machine that failed, or of each machine that matches search.Outcome if that is set. Callers should set
+// search.Budget.
+func (s *Summarizer) Messages(ctx context.Context, search Search) (api.Messages, error) {
+	// This value is replaced once the oldest run is known.
+	groups := newMessageGroups(&search, nil, s.Now.UnixMilli())
+	var pattern *grep.Pattern
+	if search.Text != "" {
 		var err error
-		if p, err = s.pattern(); err != nil {
-			return g.sorted(s.Limit), err
+		if pattern, err = search.compilePattern(); err != nil {
+			return groups.toAPI(search.Limit), err
 		}
 	}
-	end, err := sc.runSearch(ctx, &s, func(scope searchScope) (api.SearchEnd, error) {
-		g = newMessageGroups(&s, scope.oldest, sc.Now.UnixMilli())
-		if p == nil {
-			return sc.groupFailures(ctx, &s, scope, g)
+	end, err := s.runSearch(ctx, &search, func(scope searchScope) (api.SearchEnd, error) {
+		groups = newMessageGroups(&search, scope.oldest, s.Now.UnixMilli())
+		if pattern == nil {
+			return s.groupFailures(ctx, &search, scope, groups)
 		}
-		return sc.groupMatches(ctx, &s, scope, p, g)
+		return s.groupMatches(ctx, &search, scope, pattern, groups)
 	})
-	g.out.SearchEnd = end
-	return g.sorted(s.Limit), err
+	groups.out.SearchEnd = end
+	return groups.toAPI(search.Limit), err
 }
 
-func (sc *Summarizer) groupMatches(
-	ctx context.Context, s *Search, scope searchScope, p *grep.Pattern, g *messageGroups,
+// groupMatches adds the output lines that match pattern to groups.
+func (s *Summarizer) groupMatches(
+	ctx context.Context, search *Search, scope searchScope, pattern *grep.Pattern, groups *messageGroups,
 ) (api.SearchEnd, error) {
-	w := sweep[runMessages]{
-		add: func(m *runMessages, r *saltpeter.Run, t *saltpeter.Target, l *grep.Line) bool {
-			return g.addLine(m, matchingLine(r, t, l, p))
+	scanner := runScanner[runMessages]{
+		onLine: func(m *runMessages, r *saltpeter.Run, t *saltpeter.Target, line *grep.Line) bool {
+			return groups.addLine(m, newMatchingLine(r, t, line, pattern))
 		},
-		done:  func(r *saltpeter.Run, m *runMessages) bool { g.addRun(r, m); return true },
-		alive: func(uint64) bool { return true },
+		onRun:     func(r *saltpeter.Run, m *runMessages) bool { groups.addRun(r, m); return true },
+		keepAlive: func(uint64) bool { return true },
 	}
-	return w.run(ctx, sc, s, scope, p)
+	return scanner.scan(ctx, s, search, scope, pattern)
 }
 
-func (sc *Summarizer) groupFailures(
-	ctx context.Context, s *Search, scope searchScope, g *messageGroups,
+// groupFailures adds the last line of each selected machine to groups. By default it selects the failed machines.
+func (s *Summarizer) groupFailures(
+	ctx context.Context, search *Search, scope searchScope, groups *messageGroups,
 ) (api.SearchEnd, error) {
-	until := cmp.Or(scope.until, time.Now().Add(time.Hour))
-	if s.Outcome == nil {
-		s.Outcome = index.IsFailure
+	deadline := cmp.Or(scope.deadline, time.Now().Add(time.Hour))
+	if search.Outcome == nil {
+		search.Outcome = index.IsFailure
 	}
-	l := &listener{ctx, sc.m, sc.View, until.Add(overtime)}
-	for before, first := s.Before, true; ; {
+	lastLines := &lastLineReader{ctx, s.service, s.View, deadline.Add(maxOvertime)}
+	for before, isFirstRun := search.Before, true; ; {
 		var err error
-		before = s.walkSlice(sc.View, before, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
-			if !first && time.Now().After(until) {
+		before = search.walkSlice(s.View, before, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+			if !isFirstRun && time.Now().After(deadline) {
 				return false
 			}
-			first = false
-			sc.m.searches.pause(func() {})
-			err = cmp.Or(ctx.Err(), g.addLastLines(l, &s.RunQuery, r))
+			isFirstRun = false
+			s.service.searchLimiter.yieldDuring(func() {})
+			err = cmp.Or(ctx.Err(), groups.addLastLines(lastLines, &search.RunQuery, r))
 			return err == nil
 		})
-		sc.m.searches.pause(func() {})
-		if err = cmp.Or(ctx.Err(), err); err != nil || before == 0 || time.Now().After(until) {
-			end := endAt(sc.View, before, scope.oldest)
-			end.Missing = g.missing
+		s.service.searchLimiter.yieldDuring(func() {})
+		if err = cmp.Or(ctx.Err(), err); err != nil || before == 0 || time.Now().After(deadline) {
+			end := newSearchEnd(s.View, before, scope.oldest)
+			end.Missing = groups.missing
 			return end, err
 		}
 	}
 }
 
-// addLastLines adds the last line of each machine of a run that a query asks about.
-func (g *messageGroups) addLastLines(l *listener, q *RunQuery, r *saltpeter.Run) (err error) {
-	var m runMessages
-	missing := false
-	l.v.Outcomes(r.Num, func(i uint32, machine string, state saltpeter.TargetState) bool {
+// addLastLines adds the last output line of each machine in r that matches q.
+func (g *messageGroups) addLastLines(lastLines *lastLineReader, q *RunQuery, r *saltpeter.Run) (err error) {
+	var messages runMessages
+	anyMissing := false
+	lastLines.view.Outcomes(r.Num, func(position uint32, machine string, state saltpeter.TargetState) bool {
 		if !q.PassesTarget(machine, state) {
 			return true
 		}
-		l.v.TargetsOf(r.Num, i, func(t saltpeter.Target) bool {
-			gone := t.Stored == 0 && t.LeftOut > 0 // restores before Rules5 didn't set OutputDropped
-			missing = missing || gone
-			if _, read := l.end(&t); !read {
+		lastLines.view.TargetsOf(r.Num, position, func(t saltpeter.Target) bool {
+			// Restores before Rules5 didn't set OutputDropped, so check the target itself.
+			outputMissing := t.Stored == 0 && t.LeftOut > 0
+			anyMissing = anyMissing || outputMissing
+			if _, ok := lastLines.tailOf(&t); !ok {
 				err = saltpeter.Errorf(saltpeter.CodeUnavailable, "this node can't read the output of %s in run %s", machine, r.ID).WithHint("try again, or ask another node")
-			} else if line := l.lastLine(&t); line == "" && gone {
-				m.ungrouped++
-				g.out.UngroupedMissing += btoi(r.OutputDropped)
+			} else if line := lastLines.lastLine(&t); line == "" && outputMissing {
+				messages.ungrouped++
+				g.out.UngroupedMissing += boolToInt(r.OutputDropped)
 			} else {
-				g.addLine(&m, foundLine(r, &t, cmp.Or(t.EndedMillis, r.ClaimedMillis), line))
+				g.addLine(&messages, newFoundLine(r, &t, cmp.Or(t.EndedMillis, r.ClaimedMillis), line))
 			}
 			return false
 		})
 		return err == nil
 	})
-	if missing && r.OutputDropped {
+	if anyMissing && r.OutputDropped {
 		addMissingRun(&g.missing, r)
 	}
-	g.addRun(r, &m)
+	g.addRun(r, &messages)
 	return err
 }
 
-// runMessages are the messages of one run.
+// runMessages holds the messages of one run.
 type runMessages struct {
 	byKey     map[string]*runMessage
 	ungrouped int
 }
 
 type runMessage struct {
-	last     api.FoundLine
-	first    api.Time
-	lines    int
-	machines numberSet
+	lastLine  api.FoundLine
+	firstTime api.Time
+	lines     int
+	machines  bitSet
 }
 
-// messageGroups collects the messages of runs, which come newest first.
+// messageGroups merges the messages of many runs. Runs must be added newest first.
 type messageGroups struct {
 	out            api.Messages
 	byKey          map[string]*messageGroup
-	machines, jobs numbering
-	allMachines    numberSet
-	missing        api.MissingOutput // runs whose last lines are gone
-	key            []byte            // reused
+	machines, jobs nameIDs
+	allMachines    bitSet
+	missing        api.MissingOutput // runs whose last lines are no longer stored
+	keyBuf         []byte            // reused to avoid allocations
 }
 
 type messageGroup struct {
 	api.Message
-	machines, jobs numberSet
+	machines, jobs bitSet
 }
 
-// numbering gives names small numbers, for a numberSet.
-type numbering map[string]int
+// nameIDs assigns small consecutive integers to names, so that they can be stored in a bitSet.
+type nameIDs map[string]int
 
-func (n numbering) of(name string) int {
-	number, known := n[name]
+func (n nameIDs) idFor(name string) int {
+	id, known := n[name]
 	if !known {
-		number = len(n)
-		n[name] = number
+		id = len(n)
+		n[name] = id
 	}
-	return number
+	return id
 }
 
-// newMessageGroups lays out the chart: over the time that the search asks about, or else from the oldest run until now.
-func newMessageGroups(s *Search, oldest *saltpeter.Run, now int64) *messageGroups {
-	from, to := s.SinceMillis, min(cmp.Or(s.UntilMillis, now+1)-1, now)
+// newMessageGroups returns an empty collection whose chart spans the period of the search. If the search has no period,
+// the chart runs from the oldest run until now, which is in Unix milliseconds.
+func newMessageGroups(search *Search, oldest *saltpeter.Run, now int64) *messageGroups {
+	from, to := search.SinceMillis, min(cmp.Or(search.UntilMillis, now+1)-1, now)
 	if from == 0 && oldest != nil {
 		from = oldest.ClaimedMillis
 	}
 	from = min(cmp.Or(from, to), to)
 	step := time.Minute.Milliseconds()
-	for factors := []int64{5, 3, 2, 2, 3, 2}; to/step-from/step >= maxChartSteps; { // 5, 15, 30 minutes, 1, 3, 6, 12, 24 hours
+	// The step grows from 1 minute to 5, 15 and 30 minutes, then to 1, 3, 6, 12 and 24 hours, and so on.
+	for factors := []int64{5, 3, 2, 2, 3, 2}; to/step-from/step >= maxChartSteps; {
 		if step *= factors[0]; len(factors) > 1 {
 			factors = factors[1:]
 		}
 	}
-	return &messageGroups{byKey: map[string]*messageGroup{}, machines: numbering{}, jobs: numbering{},
+	return &messageGroups{byKey: map[string]*messageGroup{}, machines: nameIDs{}, jobs: nameIDs{},
 		out: api.Messages{ChartFrom: api.Time(from / step * step), ChartStepMillis: step, Chart: make([]int, to/step-from/step+1)}}
 }
 
-// addLine adds a line to the messages of its run, and reports whether that is a new message there.
-func (g *messageGroups) addLine(to *runMessages, l api.FoundLine) bool {
-	if g.key = grep.Message(g.key[:0], l.Line, l.Machine); len(g.key) == 0 {
-		g.key = fmt.Appendf(g.key, "\n%s %d", l.State, l.Code) // machines that printed nothing differ by how they ended
+// addLine adds line to the messages of its run. It reports whether the line started a new message in that run.
+func (g *messageGroups) addLine(messages *runMessages, line api.FoundLine) bool {
+	if g.keyBuf = grep.Message(g.keyBuf[:0], line.Line, line.Machine); len(g.keyBuf) == 0 {
+		// Machines that printed nothing are grouped by their state and exit code.
+		g.keyBuf = fmt.Appendf(g.keyBuf, "\n%s %d", line.State, line.Code)
 	}
-	m, known := to.byKey[string(g.key)]
+	msg, known := messages.byKey[string(g.keyBuf)]
 	switch {
 	case known:
-	case len(to.byKey) == maxRunMessages:
-		to.ungrouped++
+	case len(messages.byKey) == maxRunMessages:
+		messages.ungrouped++
 		return false
 	default:
-		if m = (&runMessage{last: l, first: l.Time}); to.byKey == nil {
-			to.byKey = map[string]*runMessage{}
+		if msg = (&runMessage{lastLine: line, firstTime: line.Time}); messages.byKey == nil {
+			messages.byKey = map[string]*runMessage{}
 		}
-		to.byKey[string(g.key)] = m
+		messages.byKey[string(g.keyBuf)] = msg
 	}
-	if l.Time > m.last.Time {
-		m.last = l
+	if line.Time > msg.lastLine.Time {
+		msg.lastLine = line
 	}
-	m.first, m.lines = min(m.first, l.Time), m.lines+1
-	m.machines.add(g.machines.of(l.Machine))
+	msg.firstTime, msg.lines = min(msg.firstTime, line.Time), msg.lines+1
+	msg.machines.add(g.machines.idFor(line.Machine))
 	return !known
 }
 
-func (g *messageGroups) addRun(r *saltpeter.Run, said *runMessages) {
-	if g.out.Ungrouped += said.ungrouped; len(said.byKey) == 0 {
+// addRun merges the messages of the run r into the totals.
+func (g *messageGroups) addRun(r *saltpeter.Run, messages *runMessages) {
+	if g.out.Ungrouped += messages.ungrouped; len(messages.byKey) == 0 {
 		return
 	}
 	step := min(max((r.ClaimedMillis-int64(g.out.ChartFrom))/g.out.ChartStepMillis, 0), int64(len(g.out.Chart)-1))
-	job := g.jobs.of(r.Job)
+	job := g.jobs.idFor(r.Job)
 	g.out.Runs++
 	g.out.Chart[step]++
-	for key, m := range said.byKey {
-		g.allMachines.addAll(&m.machines)
+	for key, msg := range messages.byKey {
+		g.allMachines.addAll(&msg.machines)
 		group := g.byKey[key]
 		if group == nil && len(g.byKey) == maxMessages {
-			g.out.Ungrouped += m.lines
+			g.out.Ungrouped += msg.lines
 			continue
 		}
 		if group == nil {
-			pattern := string(grep.Message(nil, m.last.Line, m.last.Machine))
-			group = &messageGroup{Message: api.Message{Pattern: pattern, First: m.first, Chart: make([]int, len(g.out.Chart))}}
+			pattern := string(grep.Message(nil, msg.lastLine.Line, msg.lastLine.Machine))
+			group = &messageGroup{Message: api.Message{Pattern: pattern, First: msg.firstTime, Chart: make([]int, len(g.out.Chart))}}
 			g.byKey[key] = group
 		}
-		group.Runs, group.Lines = group.Runs+1, group.Lines+m.lines
-		group.First, group.Last = min(group.First, m.first), max(group.Last, m.last.Time)
+		group.Runs, group.Lines = group.Runs+1, group.Lines+msg.lines
+		group.First, group.Last = min(group.First, msg.firstTime), max(group.Last, msg.lastLine.Time)
 		group.Chart[step]++
 		if len(group.Examples) < maxExamples {
-			group.Examples = append(group.Examples, m.last)
+			group.Examples = append(group.Examples, msg.lastLine)
 		}
 		if !group.jobs.has(job) && len(group.JobNames) < maxJobNames {
 			group.JobNames = append(group.JobNames, r.Job)
 		}
 		group.jobs.add(job)
-		group.machines.addAll(&m.machines)
+		group.machines.addAll(&msg.machines)
 	}
 }
 
-func (g *messageGroups) sorted(limit int) api.Messages {
+// toAPI returns up to limit messages, with the message that occurs in the most runs first. A limit of 0 means all.
+func (g *messageGroups) toAPI(limit int) api.Messages {
 	out := g.out
 	out.Messages, out.Machines, out.Jobs, out.Items = len(g.byKey), g.allMachines.size(), len(g.jobs), []api.Message{}
 	for _, key := range slices.Sorted(maps.Keys(g.byKey)) {

@@ -9,16 +9,16 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// minutesAhead is how many minutes after the present one are planned.
+// minutesAhead is the number of minutes after the current one for which upcoming starts are counted.
 const minutesAhead = 60
 
-// minutes counts the starts of jobs.
-func (sc *Summarizer) minutes(ctx context.Context, jobs []*jobView, group string) (api.Minutes, error) {
-	now := sc.Now.Unix()
+// countStartsPerMinute counts the past and upcoming starts of jobs in each minute around the current time.
+func (s *Summarizer) countStartsPerMinute(ctx context.Context, jobs []*jobInfo, group string) (api.Minutes, error) {
+	now := s.Now.Unix()
 	size := index.MinutesBack + 1 + minutesAhead
-	first := now/60 - index.MinutesBack
-	out := api.Minutes{From: tick(first * 60), OK: make([]int, size), Failed: make([]int, size), Skipped: make([]int, size), Planned: make([]int, size)}
-	past, err := sc.m.index.Minutes(ctx, now, sc.View.Index(), func(g string) bool { return group == "" || g == group })
+	firstMinute := now/60 - index.MinutesBack
+	out := api.Minutes{From: tickTime(firstMinute * 60), OK: make([]int, size), Failed: make([]int, size), Skipped: make([]int, size), Planned: make([]int, size)}
+	past, err := s.service.index.Minutes(ctx, now, s.View.Index(), func(g string) bool { return group == "" || g == group })
 	if err != nil {
 		return out, err
 	}
@@ -27,66 +27,66 @@ func (sc *Summarizer) minutes(ctx context.Context, jobs []*jobView, group string
 	}
 	for _, j := range jobs {
 		if j.Skipped > 0 {
-			for _, s := range sc.skips(j.Job.Name, first*60, 0) {
-				for i := s.Count; i > 0; i-- {
-					at := skipAt(&s, i-1)/60 - first
-					if at < 0 {
+			for _, skip := range s.lastSkips(j.Job.Name, firstMinute*60, 0) {
+				for i := skip.Count; i > 0; i-- {
+					minute := estimateSkipTick(&skip, i-1)/60 - firstMinute
+					if minute < 0 {
 						break
 					}
-					if at < int64(size) {
-						out.Skipped[at]++
+					if minute < int64(size) {
+						out.Skipped[minute]++
 					}
 				}
 			}
 		}
-		sc.plan(j, out.Planned[index.MinutesBack:])
+		s.addUpcomingStarts(j, out.Planned[index.MinutesBack:])
 	}
 	return out, nil
 }
 
-// plan adds the starts of a job that will happen, from the present minute on.
-func (sc *Summarizer) plan(j *jobView, minutes []int) {
-	if j.next == 0 {
+// addUpcomingStarts adds the job's upcoming starts to minutes, whose first element is the current minute.
+func (s *Summarizer) addUpcomingStarts(j *jobInfo, minutes []int) {
+	if j.nextStart == 0 {
 		return
 	}
-	now := sc.Now.Unix()
-	from := int64(j.next)/1000/60 - now/60
+	now := s.Now.Unix()
+	from := int64(j.nextStart)/1000/60 - now/60
 	if from >= int64(len(minutes)) {
 		return
 	}
-	p := sc.m.plans.from(now/60, cronexpr.Of(&j.Job.Schedule))
+	ticks := s.service.tickCounts.get(now/60, cronexpr.Of(&j.Job.Schedule))
 	for i := from; i < int64(len(minutes)); i++ {
-		minutes[i] += int(p[i])
+		minutes[i] += int(ticks[i])
 	}
-	if from == 0 { // a part of the present minute is over
-		minutes[0] -= int(p[0]) - startsUntil(cronexpr.Of(&j.Job.Schedule), now, (now/60+1)*60)
+	if from == 0 { // part of the current minute has already passed
+		minutes[0] -= int(ticks[0]) - countTicks(cronexpr.Of(&j.Job.Schedule), now, (now/60+1)*60)
 	}
 }
 
-// plan is how often a schedule is due in each of the next minutes.
-type plan [minutesAhead + 1]uint8
+// ticksPerMinute holds the number of a schedule's ticks in the current minute and in each of the following ones.
+type ticksPerMinute [minutesAhead + 1]uint8
 
-// plans keeps the plan of each schedule for the time of a minute.
-type plans struct {
-	mu     sync.Mutex // guards the others
-	minute int64
-	known  map[*cronexpr.Schedule]*plan
+// tickCountCache caches the ticksPerMinute of each schedule. It is reset when the minute changes.
+type tickCountCache struct {
+	mu         sync.Mutex // guards the fields below
+	minute     int64
+	bySchedule map[*cronexpr.Schedule]*ticksPerMinute
 }
 
-// from gives the plan of a schedule from a minute on.
-func (p *plans) from(minute int64, s *cronexpr.Schedule) *plan {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.minute != minute || p.known == nil {
-		p.minute, p.known = minute, map[*cronexpr.Schedule]*plan{}
+// get returns the schedule's tick counts, starting at the given minute since the Unix epoch.
+func (c *tickCountCache) get(minute int64, schedule *cronexpr.Schedule) *ticksPerMinute {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.minute != minute || c.bySchedule == nil {
+		c.minute, c.bySchedule = minute, map[*cronexpr.Schedule]*ticksPerMinute{}
 	}
-	if known := p.known[s]; known != nil {
-		return known
+	if cached := c.bySchedule[schedule]; cached != nil {
+		return cached
 	}
-	out := &plan{}
-	for at, due := s.NextUnix(minute*60 - 1); due && at/60-minute <= minutesAhead; at, due = s.NextUnix(at) {
+	out := &ticksPerMinute{}
+	for at, due := schedule.NextUnix(minute*60 - 1); due && at/60-minute <= minutesAhead; at, due = schedule.NextUnix(at) {
 		out[at/60-minute]++
 	}
-	p.known[s] = out
+	c.bySchedule[schedule] = out
 	return out
 }

@@ -12,43 +12,47 @@ import (
 	"github.com/syscollective/saltpeter/internal/grep"
 )
 
-// Bounds of a comparison of two outputs.
+// Limits on the comparison of two outputs.
 const (
-	comparedBytes = 128 << 10 // of the end of an output; four times as much of the successful one
-	maxNewLines   = 20
-	successLooks  = 200 // runs among which a success on the same machine is looked for
+	// maxComparedBytes is how much of the end of an output is compared. Four times as much is read from the successful
+	// output.
+	maxComparedBytes = 128 << 10
+	maxNewLines      = 20
+	// maxSuccessLookback is the number of runs that are searched for a success on the same machine.
+	maxSuccessLookback = 200
 )
 
-// NewLines compares a machine's output with the last success of the job before that run, on the same machine if possible.
-func (sc *Summarizer) NewLines(ctx context.Context, run, machine string) (api.NewLines, error) {
+// NewLines returns the lines of a machine's output that the job's last success before that run did not print. It
+// prefers a success on the same machine.
+func (s *Summarizer) NewLines(ctx context.Context, run, machine string) (api.NewLines, error) {
 	out := api.NewLines{Lines: []string{}}
-	r, err := FindRun(sc.View, run)
+	r, err := FindRun(s.View, run)
 	if err != nil {
 		return out, err
 	}
-	t, err := FindMachine(sc.View, r, machine)
-	if err != nil || r.OutputDropped || r.Cause == saltpeter.CauseExec { // each is another command
+	target, err := FindMachine(s.View, r, machine)
+	if err != nil || r.OutputDropped || r.Cause == saltpeter.CauseExec { // every exec run has a different command
 		return out, err
 	}
-	success, there := sc.lastSuccess(r, machine)
-	if success == nil {
+	successRun, successTarget := s.findLastSuccess(r, machine)
+	if successRun == nil {
 		return out, nil
 	}
-	before, err := sc.m.tail(ctx, &there, 4*comparedBytes)
+	successOutput, err := s.service.readTail(ctx, &successTarget, 4*maxComparedBytes)
 	if err != nil {
 		return out, err
 	}
-	now, err := sc.m.tail(ctx, &t, comparedBytes)
+	output, err := s.service.readTail(ctx, &target, maxComparedBytes)
 	if err != nil {
 		return out, err
 	}
-	out.Run, out.Machine, out.Started = success.ID, there.Machine, api.Time(index.Began(success))
-	out.Cut = t.Stored > uint64(len(now)) || there.Stored > uint64(len(before))
+	out.Run, out.Machine, out.Started = successRun.ID, successTarget.Machine, api.Time(index.Began(successRun))
+	out.Cut = target.Stored > uint64(len(output)) || successTarget.Stored > uint64(len(successOutput))
 	seen := map[string]bool{"": true}
-	for _, message := range messagesOf(before, &there) {
+	for _, message := range linesWithMessages(successOutput, &successTarget) {
 		seen[message] = true
 	}
-	for line, message := range messagesOf(now, &t) {
+	for line, message := range linesWithMessages(output, &target) {
 		if !seen[message] {
 			seen[message], out.Lines = true, append(out.Lines, line)
 		}
@@ -58,8 +62,9 @@ func (sc *Summarizer) NewLines(ctx context.Context, run, machine string) (api.Ne
 	return out, nil
 }
 
-// messagesOf gives the whole lines in the end of a machine's output, each with its message. Of a progress bar it gives the last state.
-func messagesOf(tail []byte, t *saltpeter.Target) iter.Seq2[string, string] {
+// linesWithMessages iterates over the complete lines in tail, which is the end of t's output. It yields each line with
+// its normalized message. For a progress bar, it yields only the final state.
+func linesWithMessages(tail []byte, t *saltpeter.Target) iter.Seq2[string, string] {
 	text := string(tail)
 	if _, rest, found := strings.Cut(text, "\n"); found && t.Stored > uint64(len(tail)) {
 		text = rest
@@ -67,7 +72,7 @@ func messagesOf(tail []byte, t *saltpeter.Target) iter.Seq2[string, string] {
 	return func(yield func(line, message string) bool) {
 		var message []byte
 		for line := range strings.Lines(text) {
-			line = lastLine(line)
+			line = lastNonBlankLine(line)
 			if message = grep.Message(message[:0], line, t.Machine); !yield(line, string(message)) {
 				return
 			}
@@ -75,39 +80,40 @@ func messagesOf(tail []byte, t *saltpeter.Target) iter.Seq2[string, string] {
 	}
 }
 
-// lastSuccess finds the newest earlier run whose output is kept and that succeeded on a machine, or else on any machine.
-func (sc *Summarizer) lastSuccess(r *saltpeter.Run, machine string) (found *saltpeter.Run, there saltpeter.Target) {
-	var elsewhere *saltpeter.Run
-	looks := 0
-	sc.View.RunsOfJob(r.Job, r.Num, func(old *saltpeter.Run) bool {
-		if old.Counts[saltpeter.OK] > 0 && !old.OutputDropped {
-			if t, ok := sc.View.FindTarget(old.Num, machine); ok && t.State == saltpeter.OK {
-				found, there = old, t
-			} else if elsewhere == nil {
-				elsewhere = old
+// findLastSuccess returns the newest run before r that succeeded on machine and still has its output, together with the
+// successful target. It falls back to a success on any other machine, and returns nil if there is none.
+func (s *Summarizer) findLastSuccess(r *saltpeter.Run, machine string) (found *saltpeter.Run, successTarget saltpeter.Target) {
+	var fallback *saltpeter.Run
+	checked := 0
+	s.View.RunsOfJob(r.Job, r.Num, func(earlier *saltpeter.Run) bool {
+		if earlier.Counts[saltpeter.OK] > 0 && !earlier.OutputDropped {
+			if t, ok := s.View.FindTarget(earlier.Num, machine); ok && t.State == saltpeter.OK {
+				found, successTarget = earlier, t
+			} else if fallback == nil {
+				fallback = earlier
 			}
 		}
-		looks++
-		return found == nil && looks < successLooks
+		checked++
+		return found == nil && checked < maxSuccessLookback
 	})
 	if found != nil {
-		return found, there
+		return found, successTarget
 	}
-	if last := sc.firstRun(saltpeter.RunFilter{Job: r.Job, Before: r.Num, State: func(s saltpeter.RunState) bool { return s == saltpeter.RunOK }}); last != nil && !last.OutputDropped {
-		if t, ok := sc.View.FindTarget(last.Num, machine); ok && t.State == saltpeter.OK {
+	if last := s.newestRun(saltpeter.RunFilter{Job: r.Job, Before: r.Num, State: func(s saltpeter.RunState) bool { return s == saltpeter.RunOK }}); last != nil && !last.OutputDropped {
+		if t, ok := s.View.FindTarget(last.Num, machine); ok && t.State == saltpeter.OK {
 			return last, t
 		}
-		if elsewhere == nil {
-			elsewhere = last
+		if fallback == nil {
+			fallback = last
 		}
 	}
-	if elsewhere != nil {
-		sc.View.TargetsOf(elsewhere.Num, 0, func(t saltpeter.Target) bool {
+	if fallback != nil {
+		s.View.TargetsOf(fallback.Num, 0, func(t saltpeter.Target) bool {
 			if t.State == saltpeter.OK {
-				found, there = elsewhere, t
+				found, successTarget = fallback, t
 			}
 			return found == nil
 		})
 	}
-	return found, there
+	return found, successTarget
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/grep"
 )
 
-// View is what the API reads of the replicated record: one immutable state of it.
+// View is an immutable snapshot of the replicated state, with the methods that the API needs to read it.
 type View interface {
 	Index() uint64
 	ClusterID() string
@@ -20,122 +20,137 @@ type View interface {
 	Job(name string) (saltpeter.JobStatus, bool)
 	Jobs(after string, yield func(saltpeter.JobStatus) bool)
 	JobCount() int
-	// Definition gives what a run executes, also where the job has changed since.
+	// Definition returns the job definition with digest d. A run's definition stays available even if the job has
+	// changed since.
 	Definition(d saltpeter.Digest) (*saltpeter.Job, bool)
 	Run(num uint64) (*saltpeter.Run, bool)
 	RunByID(id string) (*saltpeter.Run, bool)
 	Runs(before uint64, yield func(*saltpeter.Run) bool)
 	RunsOfJob(job string, before uint64, yield func(*saltpeter.Run) bool)
-	// FindRuns gives the runs that pass a filter, newest first; if the filter names a machine, each with that machine's target.
+	// FindRuns calls yield for each run that matches f, newest first. If f names a machine, it also passes that
+	// machine's target.
 	FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool)
-	// Outcomes gives the position, machine and state of each target of a run, much faster than TargetsOf.
+	// Outcomes calls yield with the position, machine and state of each target of a run. It is much faster than
+	// TargetsOf.
 	Outcomes(run uint64, yield func(target uint32, machine string, state saltpeter.TargetState) bool)
-	// FindOutcomes gives the machines of a run that are in a wanted state.
-	FindOutcomes(run uint64, wanted func(saltpeter.TargetState) bool, take func(machine string))
-	// HistoryFrom gives when the history of a job begins, or for the empty name the whole history, in ms; 0 if no run is kept.
+	// FindOutcomes calls yield for each machine of a run whose state satisfies wanted.
+	FindOutcomes(run uint64, wanted func(saltpeter.TargetState) bool, yield func(machine string))
+	// HistoryFrom returns when the history of job begins, in Unix milliseconds. An empty job means the whole history.
+	// It returns 0 if no runs are stored.
 	HistoryFrom(job string) int64
 	Unfinished(yield func(*saltpeter.Run) bool)
 	FindTarget(run uint64, machine string) (saltpeter.Target, bool)
 	TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool)
 	Skips(job string) []saltpeter.Skip
-	// LastSkips gives those that ended at a tick or later, and at least the last few. It is much cheaper than a month of them.
-	LastSkips(job string, since int64, few int) []saltpeter.Skip
-	// Resources tells who holds places of the resources and who waits for them; WaitsFor what keeps machines of a run from starting, empty for nothing.
+	// LastSkips returns the job's series of skips that ended at the tick since or later, oldest first. It always
+	// includes the last minCount series, however old they are. It is much cheaper than Skips, which may return a month
+	// of them.
+	LastSkips(job string, since int64, minCount int) []saltpeter.Skip
+	// Resources returns each resource with the runs that hold its slots and the runs that wait for them.
 	Resources() []saltpeter.ResourceUse
+	// WaitsFor describes what prevents the machines of a run from starting. It returns an empty string if nothing does.
 	WaitsFor(run uint64) string
 	Windows() []saltpeter.Window
-	// Readers tells how far the events were brought to other places.
+	// Readers returns the delivery progress of each destination of the change feed.
 	Readers() []saltpeter.Reader
-	// Alerts gives what people were told of and what is not over, first about the cluster, then about jobs; Told what they were or are to be
-	// told last, the newest last.
+	// Alerts calls yield for each open alert: first those about the cluster, then those about jobs.
 	Alerts(yield func(saltpeter.JobAlert) bool)
+	// Told returns the latest events that raised or ended an alert, newest last. Their delivery may still be pending.
 	Told() []saltpeter.Event
-	// DroppedEarly counts the runs that were dropped early, because history_targets or output_total was exceeded.
+	// DroppedEarly returns the number of runs that were deleted early, because history_targets or output_total was
+	// exceeded.
 	DroppedEarly() uint64
-	// Token finds a token by the hash of its secret, also one that was revoked or has expired; Tokens gives them all.
+	// Token returns the token whose secret has the given hash, even if it is revoked or expired.
 	Token(hash saltpeter.Digest) (saltpeter.Token, bool)
 	Tokens() []saltpeter.Token
 }
 
-// Node is what is read of the node.
+// Node provides read access to the local node.
 type Node interface {
-	// Read gives the replicated state: after a barrier, so that it holds every write acknowledged before the call, or, when stale
-	// is asked for, as it is on this node. Only the former fails, with CodeNoLeader after LeaderWait at the latest.
+	// Read returns the replicated state. By default it first waits for a barrier, so that the view includes every write
+	// that was acknowledged before the call. That can fail with CodeNoLeader, after at most [api.LeaderWait]. If stale
+	// is true, Read returns the node's local state and never fails.
 	Read(ctx context.Context, stale bool) (View, error)
 	// Output opens the stored output of a target.
 	Output(ctx context.Context, ref saltpeter.TargetRef) (Output, error)
-	// Scan searches all output that this node stores, and counts the files of it that are damaged.
+	// Scan searches all output that this node stores. It returns the number of damaged output files.
 	Scan(ctx context.Context, s *grep.Scan) (unreadable int, err error)
-	// Events gives the change feed.
+	// Events returns the change feed.
 	Events() Feed
-	// Contact tells who answers and who leads, as this node knows at once. Nothing may be decided on it.
+	// Contact returns this node's name and what it knows about the leader, without blocking. The result is only
+	// informational, and must not be used to make decisions.
 	Contact() Contact
-	// Status tells how the node is. It does not wait for anything.
+	// Status returns the node's status without blocking.
 	Status(ctx context.Context) NodeStatus
-	// Source tells where a job stands in this node's own files, "file.yaml:12"; empty if they don't have that definition.
+	// Source returns a job's location in this node's own files, such as "file.yaml:12". It returns an empty string if
+	// those files don't contain the given definition.
 	Source(job string, definition saltpeter.Digest) string
 }
 
-// Contact is what a node knows of its leader.
+// Contact describes a node's last contact with a leader.
 type Contact struct {
-	Name, Leader string        // names of the node and of the leader; empty if none is known
-	Age          time.Duration // of the last contact with a leader
-	Known        bool          // there was one
-	Working      bool          // the node is a working member of its cluster: see Forming of NodeStatus
+	Name, Leader string        // names of the node and the leader; Leader is empty if unknown
+	Age          time.Duration // time since the last contact with a leader
+	Known        bool          // true if there has been any contact with a leader
+	Working      bool          // true if the node is a working cluster member; see NodeStatus.Forming
 }
 
-// Feed is the change feed as it is on one node.
+// Feed is one node's copy of the change feed.
 type Feed interface {
-	// Events gives the events from number from on, in order, as they are at the time of the call, until yield returns
-	// false. It begins with the oldest that is there.
+	// Events calls yield for each event in order, starting at number from, until yield returns false. It covers the
+	// events that exist at the time of the call. If from is no longer stored, it starts at the oldest stored event.
 	Events(from uint64, yield func(saltpeter.Event) bool) error
-	// Bounds gives the number of the oldest event that is there, and the number that the next one will have.
+	// Bounds returns the number of the oldest stored event, and the number that the next event will get.
 	Bounds() (first, next uint64)
-	// Moved gives a channel that is closed when there may be more than at the time of the call.
+	// Moved returns a channel that is closed when events may have been added since the call.
 	Moved() <-chan struct{}
 }
 
-// Output is the stored output of one target, growing until it is final.
+// Output is the stored output of one target. It grows until it is final.
 type Output interface {
-	// ReadAt reads as io.ReaderAt does; io.EOF is the end of what is stored by now.
+	// ReadAt implements [io.ReaderAt]. It returns io.EOF at the end of the output stored so far.
 	ReadAt(p []byte, off int64) (int, error)
-	// Size gives the bytes that are stored by now.
+	// Size returns the number of bytes stored so far.
 	Size() int64
-	// Gaps lists where bytes were left out, in order.
+	// Gaps returns the positions at which bytes are missing, in order.
 	Gaps() []saltpeter.Gap
-	// Final reports whether nothing more will come: the target has its outcome, and its winner is not back.
+	// Final reports whether the output is complete: the target has a result, and its grant holder has not reconnected
+	// with the command still running.
 	Final() bool
-	// More gives a channel that is closed when more is stored or the output has become final. It may be closed for
-	// other reasons too.
+	// More returns a channel that is closed when more output is stored or the output becomes final. The channel may
+	// also be closed for other reasons.
 	More() <-chan struct{}
 }
 
-// NodeStatus is how a node sees itself and its cluster.
+// NodeStatus is a node's view of itself and its cluster.
 type NodeStatus struct {
 	Name    string
 	ID      string
 	Version string
-	Role    string // "leader", "follower", "candidate"
-	Leader  string // name of the leader, empty if none is known
+	Role    string // "leader", "follower" or "candidate"
+	Leader  string // the leader's name, or empty if no leader is known
 	Term    uint64
-	Commit  uint64 // newest index known to be committed
+	Commit  uint64 // highest log index known to be committed
 	Applied uint64
 	Started time.Time
 	Members []api.Member
-	// Problems are those of the configuration files on this node; with an error among them the last good configuration stays
-	// active.
+	// Problems lists the problems in this node's configuration files. If any of them is an error, the last valid
+	// configuration stays active.
 	Problems []saltpeter.Problem
-	// Faults say what is broken in this process: a store that fails, a loop that stands still. With any, it is unhealthy.
+	// Faults lists what is broken in this process, such as a failing store or a stalled loop. Any fault makes the node
+	// unhealthy.
 	Faults []string
-	// ClusterFaults say what is wrong with its cluster, or its place there, and is no fault of this process.
+	// ClusterFaults lists problems with the cluster or with this node's membership that are not faults of this process.
 	ClusterFaults []string
-	// Retention warns of history that is, or will be, deleted early.
+	// Retention has warnings about history that is being deleted early, or will be.
 	Retention []string
-	// Unready say why this node should not be sent requests yet, beside what the API sees by itself.
+	// Unready lists reasons why this node should not receive requests yet, in addition to those that the API detects
+	// itself.
 	Unready []string
-	// Forming says why this node is no working member of a cluster: it waits, or was removed. Empty is well.
+	// Forming explains why this node is not a working member of a cluster: it is waiting to join one, or it was
+	// removed. It is empty for a working member.
 	Forming string
-	// Launcher says how the launcher is: empty is well.
+	// Launcher describes the launcher's problem. It is empty if the launcher works.
 	Launcher string
 	Feed     api.FeedInfo
 }

@@ -13,147 +13,154 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// Bounds of an overview.
+// Limits on the lists in an overview.
 const (
 	maxFailing    = 100
 	maxRecovered  = 20
 	maxRunning    = 50
 	maxNextListed = 10
-	lately        = 24 * time.Hour
-	frequent      = 10 * time.Minute // jobs that are due more often are not listed among the next
+	recentPeriod  = 24 * time.Hour
+	// minListedInterval is the shortest interval between a job's ticks for which the job is listed among the next
+	// starts.
+	minListedInterval = 10 * time.Minute
 )
 
-// Overview gives the overview of a group, or of everything. Failures that began after since are new; the zero time means 24 hours ago.
-func (sc *Summarizer) Overview(ctx context.Context, group string, since time.Time) (api.Overview, error) {
+// Overview returns the overview of a group's jobs, or of all jobs if group is empty. Failures that began after since
+// count as new. A zero since means 24 hours ago.
+func (s *Summarizer) Overview(ctx context.Context, group string, since time.Time) (api.Overview, error) {
 	if since.IsZero() {
-		since = sc.Now.Add(-lately)
+		since = s.Now.Add(-recentPeriod)
 	}
 	out := api.Overview{Failing: []api.JobSummary{}, Recovered: []api.JobSummary{}, Next: []api.Planned{}, Maintenance: []api.Window{}}
-	jobs, err := sc.jobs(ctx, group)
+	jobs, err := s.jobsInGroup(ctx, group)
 	if err != nil {
 		return out, err
 	}
 	out.Jobs = len(jobs)
-	var failed, recovered []*jobView
+	var failed, recovered []*jobInfo
 	for _, j := range jobs {
 		switch {
-		case failing(&j.JobStatus):
+		case isFailing(&j.JobStatus):
 			failed = append(failed, j)
-		case sc.failedLately(j):
+		case s.recentlyRecovered(j):
 			recovered = append(recovered, j)
 		}
 	}
-	byEnd := func(a, b *jobView) int { return cmp.Compare(b.LastEnd.EndedMillis, a.LastEnd.EndedMillis) }
+	byEnd := func(a, b *jobInfo) int { return cmp.Compare(b.LastEnd.EndedMillis, a.LastEnd.EndedMillis) }
 	slices.SortStableFunc(failed, byEnd)
 	slices.SortStableFunc(recovered, byEnd)
 	out.Failures = len(failed)
-	said := sc.listen(ctx)
-	out.Triage = sc.triage(failed, since, said)
+	lastLines := s.newLastLineReader(ctx)
+	out.Triage = s.triage(failed, since, lastLines)
 	for _, j := range failed[:min(len(failed), maxFailing)] {
-		out.Failing = append(out.Failing, sc.jobSummary(j, said))
+		out.Failing = append(out.Failing, s.summarizeJob(j, lastLines))
 	}
 	for _, j := range recovered[:min(len(recovered), maxRecovered)] {
-		out.Recovered = append(out.Recovered, sc.jobSummary(j, nil))
+		out.Recovered = append(out.Recovered, s.summarizeJob(j, nil))
 	}
-	out.Next, out.FrequentLeftOut = sc.upcoming(jobs)
-	out.Skipped = sc.skipped(jobs, sc.Now.Add(-lately), forever)
-	out.Running, out.RunningCount = sc.running(jobs, group)
-	for _, w := range sc.View.Windows() {
-		if shape := WindowOf(&w, sc.Now); shape.Active && !shape.Pause {
-			out.Maintenance = append(out.Maintenance, shape)
+	out.Next, out.FrequentLeftOut = s.nextStarts(jobs)
+	out.Skipped = s.summarizeSkips(jobs, s.Now.Add(-recentPeriod), farFuture)
+	out.Running, out.RunningCount = s.unfinishedRuns(jobs, group)
+	for _, w := range s.View.Windows() {
+		if window := WindowOf(&w, s.Now); window.Active && !window.Pause {
+			out.Maintenance = append(out.Maintenance, window)
 		}
 	}
-	out.Minutes, err = sc.minutes(ctx, jobs, group)
+	out.Minutes, err = s.countStartsPerMinute(ctx, jobs, group)
 	return out, err
 }
 
-// jobView is a job with how it has been doing.
-type jobView struct {
+// jobInfo is a job's status together with data derived from its history.
+type jobInfo struct {
 	saltpeter.JobStatus
-	was      *index.Job
-	next     api.Time
-	machines int    // of its last run on all machines
-	place    string // in the list: by group, then by name. No name has a line feed in it
+	history      *index.Job
+	nextStart    api.Time
+	machineCount int // number of machines in the last full run
+	// sortKey orders jobs by group and then by name. It joins the two with a newline, which no name can contain.
+	sortKey string
 }
 
-// jobLists are all jobs, by name and by place.
-type jobLists struct{ named, placed []*jobView }
+// jobLists holds all jobs in two sort orders.
+type jobLists struct{ byName, byGroup []*jobInfo }
 
-// jobs gives the jobs of a group, by name. The list is the caller's own.
-func (sc *Summarizer) jobs(ctx context.Context, group string) ([]*jobView, error) {
-	all, err := sc.allJobs(ctx)
+// jobsInGroup returns the jobs of group, or all jobs if group is empty, sorted by name. The caller may modify the
+// slice.
+func (s *Summarizer) jobsInGroup(ctx context.Context, group string) ([]*jobInfo, error) {
+	all, err := s.allJobs(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(slices.Clone(all.named), func(j *jobView) bool { return group != "" && j.Job.Group != group }), nil
+	return slices.DeleteFunc(slices.Clone(all.byName), func(j *jobInfo) bool { return group != "" && j.Job.Group != group }), nil
 }
 
-// allJobs makes the lists once: whoever has this state asks for the same.
-func (sc *Summarizer) allJobs(ctx context.Context) (*jobLists, error) {
-	sc.listsMu.Lock()
-	defer sc.listsMu.Unlock()
-	if sc.lists != nil {
-		return sc.lists, nil
+// allJobs returns all jobs. The lists are built on first use and shared between callers.
+func (s *Summarizer) allJobs(ctx context.Context) (*jobLists, error) {
+	s.jobListsMu.Lock()
+	defer s.jobListsMu.Unlock()
+	if s.jobLists != nil {
+		return s.jobLists, nil
 	}
-	jobs, names := []*jobView{}, []string{}
-	sc.View.Jobs("", func(j saltpeter.JobStatus) bool {
-		view := &jobView{JobStatus: j, machines: sc.lastMachineCount(&j), place: j.Job.Group + "\n" + j.Job.Name}
-		jobs, names = append(jobs, view), append(names, j.Job.Name)
+	jobs, names := []*jobInfo{}, []string{}
+	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
+		info := &jobInfo{JobStatus: j, machineCount: s.lastMachineCount(&j), sortKey: j.Job.Group + "\n" + j.Job.Name}
+		jobs, names = append(jobs, info), append(names, j.Job.Name)
 		return true
 	})
-	was, err := sc.m.index.Jobs(ctx, names, sc.View.Index())
+	histories, err := s.service.index.Jobs(ctx, names, s.View.Index())
 	if err != nil {
 		return nil, err
 	}
 	for i, j := range jobs {
-		j.was = was[i]
-		j.next = sc.next(&j.JobStatus, j.was.Usual)
+		j.history = histories[i]
+		j.nextStart = s.nextStartOf(&j.JobStatus, j.history.Usual)
 	}
-	placed := slices.SortedFunc(slices.Values(jobs), func(a, b *jobView) int { return strings.Compare(a.place, b.place) })
-	sc.lists = &jobLists{jobs, placed}
-	return sc.lists, nil
+	sorted := slices.SortedFunc(slices.Values(jobs), func(a, b *jobInfo) int { return strings.Compare(a.sortKey, b.sortKey) })
+	s.jobLists = &jobLists{jobs, sorted}
+	return s.jobLists, nil
 }
 
-// failedLately reports whether a job that is ok had a failure in the last 24 hours.
-func (sc *Summarizer) failedLately(j *jobView) bool {
+// recentlyRecovered reports whether the job's last run succeeded, but the job failed in the last 24 hours.
+func (s *Summarizer) recentlyRecovered(j *jobInfo) bool {
 	if j.LastEnd == nil || j.LastEnd.State != saltpeter.RunOK || j.LastFail == 0 {
 		return false
 	}
-	r, ok := sc.View.Run(j.LastFail)
-	return ok && index.Failed(r.State) && !r.TriedAgain() && r.EndedMillis >= sc.Now.Add(-lately).UnixMilli()
+	r, ok := s.View.Run(j.LastFail)
+	return ok && index.Failed(r.State) && !r.TriedAgain() && r.EndedMillis >= s.Now.Add(-recentPeriod).UnixMilli()
 }
 
-// upcoming lists the next starts of the jobs that are not due every few minutes, and counts those that are.
-func (sc *Summarizer) upcoming(jobs []*jobView) (next []api.Planned, left int) {
+// nextStarts returns the earliest upcoming starts of jobs. It omits the jobs that are due every few minutes, and
+// returns their number.
+func (s *Summarizer) nextStarts(jobs []*jobInfo) (next []api.Planned, frequentCount int) {
 	next = []api.Planned{}
 	for _, j := range jobs {
-		if j.next == 0 {
+		if j.nextStart == 0 {
 			continue
 		}
-		after, again := cronexpr.Of(&j.Job.Schedule).NextUnix(int64(j.next) / 1000)
-		if again && after-int64(j.next)/1000 < int64(frequent/time.Second) {
-			left++
+		following, isDueAgain := cronexpr.Of(&j.Job.Schedule).NextUnix(int64(j.nextStart) / 1000)
+		if isDueAgain && following-int64(j.nextStart)/1000 < int64(minListedInterval/time.Second) {
+			frequentCount++
 			continue
 		}
-		next = append(next, api.Planned{Job: j.Job.Name, Group: j.Job.Group, At: j.next, Machines: j.machines})
+		next = append(next, api.Planned{Job: j.Job.Name, Group: j.Job.Group, At: j.nextStart, Machines: j.machineCount})
 	}
 	slices.SortStableFunc(next, func(a, b api.Planned) int { return cmp.Compare(a.At, b.At) })
-	return next[:min(len(next), maxNextListed)], left
+	return next[:min(len(next), maxNextListed)], frequentCount
 }
 
-// running lists the runs that go on.
-func (sc *Summarizer) running(jobs []*jobView, group string) (runs []api.RunSummary, count int) {
+// unfinishedRuns returns the first maxRunning unfinished runs of group, and their total number. An empty group means
+// all jobs.
+func (s *Summarizer) unfinishedRuns(jobs []*jobInfo, group string) (runs []api.RunSummary, count int) {
 	usual := make(map[string]time.Duration, len(jobs))
 	for _, j := range jobs {
-		usual[j.Job.Name] = j.was.Usual
+		usual[j.Job.Name] = j.history.Usual
 	}
 	runs = []api.RunSummary{}
-	for r := range sc.View.Unfinished {
+	for r := range s.View.Unfinished {
 		if group != "" && r.Group != group {
 			continue
 		}
 		if count++; count <= maxRunning {
-			runs = append(runs, sc.told(r, usual[r.Job]))
+			runs = append(runs, s.summarizeRun(r, usual[r.Job]))
 		}
 	}
 	return runs, count

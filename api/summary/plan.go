@@ -12,246 +12,258 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// Limits of a plan.
+// Limits on a plan.
 const (
-	maxPlanRange   = 48 * time.Hour
-	planLead       = 12 * time.Hour // runs that start this long before the period may still be going in it
-	maxPlanStarts  = 100_000        // that are looked at
-	maxPlanListed  = 1500
-	maxPlanEarlier = 10
-	maxFrequent    = 200
-	maxPlanWindows = 50
-	hourMillis     = int64(time.Hour / time.Millisecond)
+	maxPlanRange = 48 * time.Hour
+	// planLookback is how long before the period planning begins, because earlier runs may continue into the period.
+	planLookback    = 12 * time.Hour
+	maxPlanStarts   = 100_000 // starts that are examined
+	maxPlanListed   = 1500
+	maxPlanEarlier  = 10
+	maxFrequentJobs = 200
+	maxPlanWindows  = 50
+	hourMillis      = int64(time.Hour / time.Millisecond)
 )
 
-// plannedJob is a job with its starts in a plan.
+// plannedJob is a job together with its predicted starts in a plan.
 type plannedJob struct {
-	*jobView
-	rank     int  // by name
-	wanted   bool // it passes the filter
-	visited  bool
-	first    int64 // ms: the first start in the period that will happen; 0 = none
-	due      bool  // in the period, whether it will start or not
-	frequent bool  // its starts are not listed
-	overrun  int64 // ms: the first time that it is due while it still runs
-	starts   []plannedStart
+	*jobInfo
+	nameOrder int  // position among all jobs when sorted by name
+	selected  bool // true if the job matches the filter
+	visited   bool
+	// firstStart is the first start in the period that won't be skipped, in Unix milliseconds, or 0 if there is none.
+	firstStart int64
+	// isDue reports whether the job is due in the period, even if all its starts are skipped.
+	isDue bool
+	// frequent reports whether the job starts too often for its starts to be listed.
+	frequent bool
+	// firstOverrun is the first time at which the job is due while it is still running, in Unix milliseconds, or 0 if
+	// that never happens.
+	firstOverrun int64
+	starts       []plannedStart
 }
 
-// plannedStart is a start, in ms. Its end is its start if the job's duration is not known.
+// plannedStart is a predicted run or skipped start. Its times are in Unix milliseconds. If the job's duration is
+// unknown, end equals at.
 type plannedStart struct {
-	job      *plannedJob
-	at, end  int64
-	after    *plannedJob
-	skipped  saltpeter.SkipReason
-	running  bool // it has started already
-	collides bool
+	job         *plannedJob
+	at, end     int64
+	triggeredBy *plannedJob
+	skipReason  saltpeter.SkipReason
+	running     bool // true if the run has already started
+	collides    bool
 }
 
-// forecast works out a plan. It plans the jobs outside the filter too: they start other jobs, and collide with them.
+// forecast holds the state for computing a plan. It also plans the jobs that don't match the filter, because they can
+// trigger the selected jobs and collide with them.
 type forecast struct {
-	sc       *Summarizer
-	begin    int64 // ms: starts after this are planned
-	from, to int64 // ms: the period
-	most     int   // a job with more starts is frequent
-	jobs     map[string]*plannedJob
-	ticks    map[*cronexpr.Schedule][]int64
-	starts   int
-	compared int // machines
-	cut      bool
+	summarizer     *Summarizer
+	begin          int64 // starts after this time are planned, in Unix milliseconds
+	from, to       int64 // the period, in Unix milliseconds
+	maxListedTicks int   // a job with more ticks than this is frequent
+	jobs           map[string]*plannedJob
+	ticks          map[*cronexpr.Schedule][]int64
+	startCount     int
+	comparisons    int // work done so far in the search for machine conflicts
+	truncated      bool
 }
 
-// Plan tells what will run from one time until before another.
-func (sc *Summarizer) Plan(ctx context.Context, from, to time.Time, filter JobFilter) (api.Plan, error) {
+// Plan predicts the runs of the jobs that match filter in the period [from, to).
+func (s *Summarizer) Plan(ctx context.Context, from, to time.Time, filter JobFilter) (api.Plan, error) {
 	out := api.Plan{From: api.TimeOf(from), To: api.TimeOf(to), Hours: []api.PlanHour{}, Frequent: []api.FrequentJob{}, Collisions: []api.Collision{}, Maintenance: []api.Window{}}
-	if err := checkPeriod(from, to, maxPlanRange, "48 hours"); err != nil || !to.After(sc.Now) {
+	if err := checkPeriod(from, to, maxPlanRange, "48 hours"); err != nil || !to.After(s.Now) {
 		return out, err
 	}
-	views, err := sc.jobs(ctx, "")
+	infos, err := s.jobsInGroup(ctx, "")
 	if err != nil {
 		return out, err
 	}
 	f := &forecast{
-		sc: sc, begin: max(sc.Now.UnixMilli(), from.Add(-planLead).UnixMilli()), from: max(sc.Now.UnixMilli(), from.UnixMilli()), to: to.UnixMilli(),
-		jobs: make(map[string]*plannedJob, len(views)), ticks: map[*cronexpr.Schedule][]int64{},
+		summarizer: s, begin: max(s.Now.UnixMilli(), from.Add(-planLookback).UnixMilli()), from: max(s.Now.UnixMilli(), from.UnixMilli()), to: to.UnixMilli(),
+		jobs: make(map[string]*plannedJob, len(infos)), ticks: map[*cronexpr.Schedule][]int64{},
 	}
-	f.most = 4 + int((f.to-f.begin)/hourMillis/2) // about every other hour
-	jobs, found := make([]plannedJob, len(views)), sc.finder(ctx, filter.Query)
-	for i, j := range views {
-		jobs[i] = plannedJob{jobView: j, rank: i, wanted: (filter.Group == "" || j.Job.Group == filter.Group) && found(j)}
+	f.maxListedTicks = 4 + int((f.to-f.begin)/hourMillis/2) // about one start every other hour
+	jobs, matchesQuery := make([]plannedJob, len(infos)), s.newJobMatcher(ctx, filter.Query)
+	for i, j := range infos {
+		jobs[i] = plannedJob{jobInfo: j, nameOrder: i, selected: (filter.Group == "" || j.Job.Group == filter.Group) && matchesQuery(j)}
 		f.jobs[j.Job.Name] = &jobs[i]
 	}
-	for _, wanted := range []bool{true, false} { // if there are too many, the others are the ones to omit
+	// Plan the selected jobs first, so that the others are omitted if there are too many starts.
+	for _, selected := range []bool{true, false} {
 		for i := range jobs {
-			if jobs[i].wanted == wanted {
-				f.plan(&jobs[i])
+			if jobs[i].selected == selected {
+				f.planJob(&jobs[i])
 			}
 		}
 	}
-	starts := make([]*plannedStart, 0, f.starts)
+	starts := make([]*plannedStart, 0, f.startCount)
 	for i := range jobs {
-		jobs[i].count(&out)
+		jobs[i].addToTotals(&out)
 		for n := range jobs[i].starts {
-			if s := &jobs[i].starts[n]; s.at >= f.from || s.end > f.from {
-				starts = append(starts, s)
+			if start := &jobs[i].starts[n]; start.at >= f.from || start.end > f.from {
+				starts = append(starts, start)
 			}
 		}
 	}
-	slices.SortFunc(starts, func(a, b *plannedStart) int { return cmp.Or(cmp.Compare(a.at, b.at), a.job.rank-b.job.rank) })
+	slices.SortFunc(starts, func(a, b *plannedStart) int { return cmp.Or(cmp.Compare(a.at, b.at), a.job.nameOrder-b.job.nameOrder) })
 	f.addCollisions(&out, jobs, starts)
-	out.Hours, out.Incomplete = f.hours(from.UnixMilli(), starts), f.cut
-	for _, w := range sc.View.Windows() {
+	out.Hours, out.Incomplete = f.groupByHour(from.UnixMilli(), starts), f.truncated
+	for _, w := range s.View.Windows() {
 		if !w.Pause && w.FromMillis < f.to && (w.End() == 0 || w.End() > max(f.from, w.FromMillis)) && len(out.Maintenance) < maxPlanWindows {
-			out.Maintenance = append(out.Maintenance, WindowOf(&w, sc.Now))
+			out.Maintenance = append(out.Maintenance, WindowOf(&w, s.Now))
 		}
 	}
 	return out, ctx.Err()
 }
 
-// checkPeriod refuses a period that is empty or too long.
-func checkPeriod(from, to time.Time, most time.Duration, words string) error {
-	if to.After(from) && to.Sub(from) <= most {
+// checkPeriod returns an error if the period is empty or longer than maxLength. The error's hint uses maxLengthText.
+func checkPeriod(from, to time.Time, maxLength time.Duration, maxLengthText string) error {
+	if to.After(from) && to.Sub(from) <= maxLength {
 		return nil
 	}
 	return saltpeter.Errorf(saltpeter.CodeInvalid, "the time from %s to %s can't be shown", from.Format(time.RFC3339), to.Format(time.RFC3339)).
-		WithHint("from must be before to, by at most %s", words)
+		WithHint("from must be before to, by at most %s", maxLengthText)
 }
 
-// ticksOf gives a schedule's times in the forecast, in ms; of a frequent schedule only the first ones. Many jobs share the list.
-func (f *forecast) ticksOf(s *cronexpr.Schedule) []int64 {
-	ticks, known := f.ticks[s]
-	if !known {
-		for at, due := s.NextUnix(f.begin / 1000); due && at*1000 < f.to && len(ticks) <= f.most; at, due = s.NextUnix(at) {
+// ticksOf returns the schedule's ticks during the forecast, in Unix milliseconds. For a frequent schedule, it returns
+// only the first ones. The result is shared between all jobs with that schedule.
+func (f *forecast) ticksOf(schedule *cronexpr.Schedule) []int64 {
+	ticks, cached := f.ticks[schedule]
+	if !cached {
+		for at, due := schedule.NextUnix(f.begin / 1000); due && at*1000 < f.to && len(ticks) <= f.maxListedTicks; at, due = schedule.NextUnix(at) {
 			ticks = append(ticks, at*1000)
 		}
-		f.ticks[s] = ticks
+		f.ticks[schedule] = ticks
 	}
 	return ticks
 }
 
-// plan works out the starts of a job, after those of the jobs that it follows.
-func (f *forecast) plan(j *plannedJob) {
-	if j.visited {
+// planJob predicts the starts of job. It first plans the jobs that trigger it.
+func (f *forecast) planJob(job *plannedJob) {
+	if job.visited {
 		return
 	}
-	j.visited = true
-	if f.starts >= maxPlanStarts {
-		f.cut = true
+	job.visited = true
+	if f.startCount >= maxPlanStarts {
+		f.truncated = true
 		return
 	}
-	schedule, windows := cronexpr.Of(&j.Job.Schedule), f.sc.holds.over(j.Job.Name, j.Job.Group)
+	schedule, windows := cronexpr.Of(&job.Job.Schedule), f.summarizer.windows.forJob(job.Job.Name, job.Job.Group)
 	ticks := f.ticksOf(schedule)
-	if len(ticks) > f.most {
-		f.planFrequent(j, schedule, ticks, windows)
+	if len(ticks) > f.maxListedTicks {
+		f.planFrequent(job, schedule, ticks, windows)
 		return
 	}
-	due := f.followUps(j, windows)
-	if j.frequent {
+	starts := f.triggeredStarts(job, windows)
+	if job.frequent {
 		return
 	}
-	due = slices.Grow(due, len(ticks))
-	if r := j.LastRun; r != nil && !r.State.Final() && len(r.Machines) == 0 {
-		due = append(due, plannedStart{at: min(index.Began(r), f.sc.Now.UnixMilli()-1), running: true})
+	starts = slices.Grow(starts, len(ticks))
+	if r := job.LastRun; r != nil && !r.State.Final() && len(r.Machines) == 0 {
+		starts = append(starts, plannedStart{at: min(index.Began(r), f.summarizer.Now.UnixMilli()-1), running: true})
 	}
 	for _, at := range ticks {
-		due = append(due, plannedStart{at: at})
+		starts = append(starts, plannedStart{at: at})
 	}
-	slices.SortFunc(due, func(a, b plannedStart) int { return cmp.Compare(a.at, b.at) })
-	busy, usual := int64(0), j.was.Usual.Milliseconds()
-	for i := range due {
-		s := &due[i]
-		if s.job, s.end = j, s.at; !s.running {
-			s.skipped = heldAt(windows, s.at)
+	slices.SortFunc(starts, func(a, b plannedStart) int { return cmp.Compare(a.at, b.at) })
+	busyUntil, usual := int64(0), job.history.Usual.Milliseconds()
+	for i := range starts {
+		start := &starts[i]
+		if start.job, start.end = job, start.at; !start.running {
+			start.skipReason = skipReasonAt(windows, start.at)
 		}
-		if s.skipped == 0 && s.at < busy {
-			if s.collides = true; s.at >= f.from {
-				j.overrun = cmp.Or(j.overrun, s.at)
+		if start.skipReason == 0 && start.at < busyUntil {
+			if start.collides = true; start.at >= f.from {
+				job.firstOverrun = cmp.Or(job.firstOverrun, start.at)
 			}
-			switch overlapOf(j.Job) {
+			switch overlapPolicy(job.Job) {
 			case "skip":
-				s.skipped = saltpeter.SkipOverlap
+				start.skipReason = saltpeter.SkipOverlap
 			case saltpeter.QueueWait:
-				s.end = busy
+				start.end = busyUntil
 			}
 		}
-		if s.skipped == 0 {
-			if s.end += usual; s.running { // it may be overdue
-				s.end = max(s.end, f.sc.Now.UnixMilli()+1)
+		if start.skipReason == 0 {
+			// An unfinished run may be overdue, so it can't end before now.
+			if start.end += usual; start.running {
+				start.end = max(start.end, f.summarizer.Now.UnixMilli()+1)
 			}
-			busy = s.end
+			busyUntil = start.end
 		}
-		if s.at >= f.from {
-			if j.due = true; s.skipped == 0 {
-				j.first = cmp.Or(j.first, s.at)
+		if start.at >= f.from {
+			if job.isDue = true; start.skipReason == 0 {
+				job.firstStart = cmp.Or(job.firstStart, start.at)
 			}
 		}
 	}
-	j.starts = due
-	f.starts += len(due)
+	job.starts = starts
+	f.startCount += len(starts)
 }
 
-// planFrequent finds the first start of a job that is due all the time, and whether its runs fit between its starts.
-func (f *forecast) planFrequent(j *plannedJob, s *cronexpr.Schedule, ticks []int64, windows []*saltpeter.Window) {
+// planFrequent finds the first start of a frequent job, and checks whether its runs fit between its ticks.
+func (f *forecast) planFrequent(j *plannedJob, schedule *cronexpr.Schedule, ticks []int64, windows []*saltpeter.Window) {
 	j.frequent = true
-	at, due := s.NextUnix(max(f.from-1, f.begin) / 1000)
-	if j.due = due && at*1000 < f.to; !j.due {
+	at, due := schedule.NextUnix(max(f.from-1, f.begin) / 1000)
+	if j.isDue = due && at*1000 < f.to; !j.isDue {
 		return
 	}
-	if at, due = free(s, windows, at-1); !due || at*1000 >= f.to {
+	if at, due = nextUnblockedTick(schedule, windows, at-1); !due || at*1000 >= f.to {
 		return
 	}
-	j.first = at * 1000
+	j.firstStart = at * 1000
 	for i := 1; i < len(ticks); i++ {
-		if gap := ticks[i] - ticks[i-1]; gap < j.was.Usual.Milliseconds() {
-			j.overrun = j.first + gap
+		if gap := ticks[i] - ticks[i-1]; gap < j.history.Usual.Milliseconds() {
+			j.firstOverrun = j.firstStart + gap
 			return
 		}
 	}
 }
 
-// followUps gives the starts that other jobs cause: one whenever all of them have ended since the last. A job that follows only frequent jobs
-// is frequent itself.
-func (f *forecast) followUps(j *plannedJob, windows []*saltpeter.Window) (due []plannedStart) {
-	var before []*plannedJob
-	ready := int64(0) // when the frequent ones have all run once
+// triggeredStarts returns the starts of j that other jobs trigger. j starts whenever all of those jobs have finished
+// since its previous start. If only frequent jobs trigger j, it marks j as frequent and returns nil.
+func (f *forecast) triggeredStarts(j *plannedJob, windows []*saltpeter.Window) (starts []plannedStart) {
+	var predecessors []*plannedJob
+	readyAt := int64(0) // when all frequent predecessors have run once
 	for _, name := range j.Job.Before() {
-		b := f.jobs[name]
-		if b == nil {
+		predecessor := f.jobs[name]
+		if predecessor == nil {
 			return nil
 		}
-		switch f.plan(b); {
-		case !b.frequent:
-			before = append(before, b)
-		case b.first == 0:
+		switch f.planJob(predecessor); {
+		case !predecessor.frequent:
+			predecessors = append(predecessors, predecessor)
+		case predecessor.firstStart == 0:
 			return nil
 		default:
-			ready = max(ready, b.first+b.was.Usual.Milliseconds())
+			readyAt = max(readyAt, predecessor.firstStart+predecessor.history.Usual.Milliseconds())
 		}
 	}
-	if len(before) == 0 {
-		if ready != 0 && ready < f.to {
-			j.frequent, j.due = true, true
-			j.first = outside(windows, ready, f.to)
+	if len(predecessors) == 0 {
+		if readyAt != 0 && readyAt < f.to {
+			j.frequent, j.isDue = true, true
+			j.firstStart = firstUnblockedTime(windows, readyAt, f.to)
 		}
 		return nil
 	}
-	for last := f.sc.Now.UnixMilli(); len(due) <= f.most; {
+	for last := f.summarizer.Now.UnixMilli(); len(starts) <= f.maxListedTicks; {
 		var next plannedStart
-		for _, b := range before {
-			i := slices.IndexFunc(b.starts, func(s plannedStart) bool { return s.skipped == 0 && s.end > last })
-			if i < 0 || b.starts[i].end >= f.to {
-				return due
+		for _, predecessor := range predecessors {
+			i := slices.IndexFunc(predecessor.starts, func(s plannedStart) bool { return s.skipReason == 0 && s.end > last })
+			if i < 0 || predecessor.starts[i].end >= f.to {
+				return starts
 			}
-			if end := b.starts[i].end; end > next.at {
-				next = plannedStart{at: end, after: b}
+			if end := predecessor.starts[i].end; end > next.at {
+				next = plannedStart{at: end, triggeredBy: predecessor}
 			}
 		}
-		due, last = append(due, next), next.at
+		starts, last = append(starts, next), next.at
 	}
-	return due
+	return starts
 }
 
-// outside gives the first instant from one on, and before another, that no window covers; 0 if there is none.
-func outside(windows []*saltpeter.Window, at, before int64) int64 {
+// firstUnblockedTime returns the first time in [at, before) that none of windows covers, or 0 if there is none. Times
+// are in Unix milliseconds.
+func firstUnblockedTime(windows []*saltpeter.Window, at, before int64) int64 {
 	for at != 0 && at < before {
 		i := slices.IndexFunc(windows, func(w *saltpeter.Window) bool { return w.ActiveAt(at) })
 		if i < 0 {
@@ -262,8 +274,8 @@ func outside(windows []*saltpeter.Window, at, before int64) int64 {
 	return 0
 }
 
-// heldAt says why windows skip a start, 0 if they don't.
-func heldAt(windows []*saltpeter.Window, at int64) saltpeter.SkipReason {
+// skipReasonAt returns the reason why windows block a start at the given time, or 0 if they don't block it.
+func skipReasonAt(windows []*saltpeter.Window, at int64) saltpeter.SkipReason {
 	switch i := slices.IndexFunc(windows, func(w *saltpeter.Window) bool { return w.ActiveAt(at) }); {
 	case i < 0:
 		return 0
@@ -274,77 +286,79 @@ func heldAt(windows []*saltpeter.Window, at int64) saltpeter.SkipReason {
 	}
 }
 
-// overlapOf says what a job does when it is due while it still runs.
-func overlapOf(j *saltpeter.Job) string {
+// overlapPolicy returns the name of the policy that applies if j is due while it is still running.
+func overlapPolicy(j *saltpeter.Job) string {
 	if j.AllowOverlap {
 		return "allow"
 	}
 	return cmp.Or(j.Overlap, j.Queue, "skip")
 }
 
-// count adds a job to the totals of a plan.
-func (j *plannedJob) count(out *api.Plan) {
+// addToTotals counts the job in the totals of out, and lists it there if it is frequent.
+func (j *plannedJob) addToTotals(out *api.Plan) {
 	switch {
-	case !j.wanted || !j.due:
-	case j.first == 0:
-		out.Blocked += btoi(j.overrun == 0)
+	case !j.selected || !j.isDue:
+	case j.firstStart == 0:
+		out.Blocked += boolToInt(j.firstOverrun == 0)
 	default:
 		if out.Jobs++; !j.frequent {
 			return
 		}
-		if out.FrequentCount++; out.FrequentCount <= maxFrequent {
-			s := cronexpr.Of(&j.Job.Schedule)
-			_, scheduled := s.NextUnix(j.first/1000 - 1)
-			out.Frequent = append(out.Frequent, api.FrequentJob{Planned: j.planned(j.first), Words: whenDue(j.Job, s.Words(), scheduled), UsualMillis: j.was.Usual.Milliseconds()})
+		if out.FrequentCount++; out.FrequentCount <= maxFrequentJobs {
+			schedule := cronexpr.Of(&j.Job.Schedule)
+			_, scheduled := schedule.NextUnix(j.firstStart/1000 - 1)
+			out.Frequent = append(out.Frequent, api.FrequentJob{Planned: j.plannedAt(j.firstStart), Words: describeTriggers(j.Job, schedule.Words(), scheduled), UsualMillis: j.history.Usual.Milliseconds()})
 		}
 	}
 }
 
-func (j *plannedJob) planned(at int64) api.Planned {
-	return api.Planned{Job: j.Job.Name, Group: j.Job.Group, At: api.Time(at), Machines: j.machines}
+func (j *plannedJob) plannedAt(at int64) api.Planned {
+	return api.Planned{Job: j.Job.Name, Group: j.Job.Group, At: api.Time(at), Machines: j.machineCount}
 }
 
-func (s *plannedStart) shape() api.PlannedStart {
-	out := api.PlannedStart{Planned: s.job.planned(s.at), UsualMillis: s.job.was.Usual.Milliseconds(), Collides: s.collides}
-	if s.after != nil {
-		out.After = s.after.Job.Name
+func (s *plannedStart) toAPI() api.PlannedStart {
+	out := api.PlannedStart{Planned: s.job.plannedAt(s.at), UsualMillis: s.job.history.Usual.Milliseconds(), Collides: s.collides}
+	if s.triggeredBy != nil {
+		out.After = s.triggeredBy.Job.Name
 	}
-	if s.skipped != 0 {
-		out.Skipped = s.skipped.String()
+	if s.skipReason != 0 {
+		out.Skipped = s.skipReason.String()
 	}
 	return out
 }
 
-// hours sorts the wanted starts into the hours from an instant on.
-func (f *forecast) hours(from int64, starts []*plannedStart) []api.PlanHour {
+// groupByHour divides the starts of the selected jobs into hours. The hours are counted from the time from, in Unix
+// milliseconds.
+func (f *forecast) groupByHour(from int64, starts []*plannedStart) []api.PlanHour {
 	from += (f.from - from) / hourMillis * hourMillis
 	hours := make([]api.PlanHour, (f.to-from+hourMillis-1)/hourMillis)
 	for i := range hours {
 		hours[i] = api.PlanHour{From: api.Time(from + int64(i)*hourMillis), Earlier: []api.PlannedStart{}, Listed: []api.PlannedStart{}}
 	}
-	due := make([][]*plannedStart, len(hours))
-	for _, s := range starts {
-		if !s.job.wanted {
+	startsByHour := make([][]*plannedStart, len(hours))
+	for _, start := range starts {
+		if !start.job.selected {
 			continue
 		}
 		i := -1
-		if s.at >= f.from {
-			i = int((s.at - from) / hourMillis)
-			due[i] = append(due[i], s)
-			hours[i].Starts += btoi(s.skipped == 0)
-			hours[i].Skipped += btoi(s.skipped != 0)
+		if start.at >= f.from {
+			i = int((start.at - from) / hourMillis)
+			startsByHour[i] = append(startsByHour[i], start)
+			hours[i].Starts += boolToInt(start.skipReason == 0)
+			hours[i].Skipped += boolToInt(start.skipReason != 0)
 		}
-		for i++; i < len(hours) && s.end > int64(hours[i].From); i++ {
+		for i++; i < len(hours) && start.end > int64(hours[i].From); i++ {
 			if hours[i].Still++; hours[i].Still <= maxPlanEarlier {
-				hours[i].Earlier = append(hours[i].Earlier, s.shape())
+				hours[i].Earlier = append(hours[i].Earlier, start.toAPI())
 			}
 		}
 	}
-	for row, left := 0, maxPlanListed; row < maxPlanListed && left > 0; row++ { // a row for each hour in turn, so that a busy hour hides no other
+	// List one start of each hour in turn, so that a busy hour can't use up the limit and hide the others.
+	for row, remaining := 0, maxPlanListed; row < maxPlanListed && remaining > 0; row++ {
 		for i := range hours {
-			if row < len(due[i]) && left > 0 {
-				hours[i].Listed = append(hours[i].Listed, due[i][row].shape())
-				left--
+			if row < len(startsByHour[i]) && remaining > 0 {
+				hours[i].Listed = append(hours[i].Listed, startsByHour[i][row].toAPI())
+				remaining--
 			}
 		}
 	}

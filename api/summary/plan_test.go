@@ -13,47 +13,48 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// daily adds a job at some hours and minutes, with one run that took some time.
-func daily(n *apitest.Node, name, at string, took time.Duration, machines string, change func(*saltpeter.Job)) {
+// addDailyJob adds a job that is due at the given "hours:minutes", or never if at is empty. It also adds one past run
+// of the given duration on the space-separated machines.
+func addDailyJob(n *apitest.Node, name, at string, duration time.Duration, machines string, configure func(*saltpeter.Job)) {
 	n.AddJob(name, func(s *saltpeter.JobStatus) {
 		s.Job.Schedule.Hour, s.Job.Schedule.Min, _ = strings.Cut(at, ":")
 		if at == "" {
 			s.Job.Schedule.Hour, s.Job.Schedule.Min, s.Job.Schedule.Year = "0", "0", "2020"
 		}
-		if change != nil {
-			change(s.Job)
+		if configure != nil {
+			configure(s.Job)
 		}
 	})
-	n.Edit(ran(n, name, day, strings.Fields(machines)), func(r *saltpeter.Run) {
+	n.Edit(addFinishedRun(n, name, day, strings.Fields(machines)), func(r *saltpeter.Run) {
 		r.StartedMillis = r.ClaimedMillis
-		r.EndedMillis = r.ClaimedMillis + took.Milliseconds()
+		r.EndedMillis = r.ClaimedMillis + duration.Milliseconds()
 	})
 }
 
-func planOf(t *testing.T, n *apitest.Node, f summary.JobFilter) api.Plan {
+func mustPlan(t *testing.T, n *apitest.Node, f summary.JobFilter) api.Plan {
 	t.Helper()
 	from := n.Now().Truncate(time.Hour)
-	p, err := sceneOf(t, n).Plan(t.Context(), from, from.Add(24*time.Hour), f)
+	p, err := newSummarizer(t, n).Plan(t.Context(), from, from.Add(24*time.Hour), f)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return p
 }
 
-func TestAPlanFollowsChainsAndMaintenance(t *testing.T) {
+func TestPlanFollowsDependenciesAndMaintenance(t *testing.T) {
 	n := apitest.New()
-	daily(n, "extract", "22:00", 30*time.Minute, "a", nil)
-	daily(n, "fetch", "23:00", 10*time.Minute, "b", nil)
-	daily(n, "load", "", time.Minute, "c", func(j *saltpeter.Job) { j.AfterAll, j.Group = []string{"extract", "fetch"}, "etl" })
-	daily(n, "held", "1,5:00", time.Minute, "d", nil)
-	daily(n, "next", "", time.Second, "d", func(j *saltpeter.Job) { j.After = "held" })
-	daily(n, "slow", "3:0,30", 40*time.Minute, "e", nil)
-	daily(n, "poll", "*:*", time.Second, "a", nil)
-	daily(n, "echo", "", time.Second, "a", func(j *saltpeter.Job) { j.After = "poll" })
-	daily(n, "paused", "*:*", time.Second, "a", nil)
+	addDailyJob(n, "extract", "22:00", 30*time.Minute, "a", nil)
+	addDailyJob(n, "fetch", "23:00", 10*time.Minute, "b", nil)
+	addDailyJob(n, "load", "", time.Minute, "c", func(j *saltpeter.Job) { j.AfterAll, j.Group = []string{"extract", "fetch"}, "etl" })
+	addDailyJob(n, "held", "1,5:00", time.Minute, "d", nil)
+	addDailyJob(n, "next", "", time.Second, "d", func(j *saltpeter.Job) { j.After = "held" })
+	addDailyJob(n, "slow", "3:0,30", 40*time.Minute, "e", nil)
+	addDailyJob(n, "poll", "*:*", time.Second, "a", nil)
+	addDailyJob(n, "echo", "", time.Second, "a", func(j *saltpeter.Job) { j.After = "poll" })
+	addDailyJob(n, "paused", "*:*", time.Second, "a", nil)
 	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "held", FromMillis: 1, UntilMillis: n.Now().Add(20 * time.Hour).UnixMilli()})
 	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "paused", Pause: true, FromMillis: 1})
-	starts := func(p api.Plan) (all []string) {
+	listStarts := func(p api.Plan) (all []string) {
 		for _, h := range p.Hours {
 			for _, s := range h.Listed {
 				all = append(all, strings.TrimSpace(fmt.Sprint(s.At.Time().Format("15:04 "), s.Job, " ", s.After, s.Skipped)))
@@ -61,36 +62,36 @@ func TestAPlanFollowsChainsAndMaintenance(t *testing.T) {
 		}
 		return all
 	}
-	p := planOf(t, n, summary.JobFilter{})
+	p := mustPlan(t, n, summary.JobFilter{})
 	want := []string{"22:00 extract", "23:00 fetch", "23:10 load fetch", "01:00 held maintenance", "03:00 slow", "03:30 slow overlap", "05:00 held", "05:01 next held"}
-	if got := starts(p); !slices.Equal(got, want) || p.Jobs != 8 || p.Blocked != 1 || p.FrequentCount != 2 || len(p.Maintenance) != 1 {
+	if got := listStarts(p); !slices.Equal(got, want) || p.Jobs != 8 || p.Blocked != 1 || p.FrequentCount != 2 || len(p.Maintenance) != 1 {
 		t.Errorf("%q\n%+v", got, p)
 	}
-	if p = planOf(t, n, summary.JobFilter{Group: "etl"}); !slices.Equal(starts(p), want[2:3]) || p.CollisionCount != 0 {
+	if p = mustPlan(t, n, summary.JobFilter{Group: "etl"}); !slices.Equal(listStarts(p), want[2:3]) || p.CollisionCount != 0 {
 		t.Errorf("of one group: %+v", p)
 	}
 }
 
-func TestAPlanFindsCollisions(t *testing.T) {
+func TestPlanFindsCollisions(t *testing.T) {
 	n := apitest.New()
 	n.Configure(func(s *saltpeter.Settings) {
 		s.Resources = map[string]saltpeter.Resource{"oracle": {Most: 3}, "disk": {Most: 1, Each: true}}
 	})
 	uses := func(name string) func(*saltpeter.Job) { return func(j *saltpeter.Job) { j.Uses = []string{name} } }
-	daily(n, "a", "10:00", time.Hour, "m1 m2 m3", nil)
-	daily(n, "b", "10:30", time.Hour, "m2 m3 m4", nil)
-	daily(n, "c", "10:40", 5*time.Minute, "m3", nil)
-	daily(n, "brief", "10:50", time.Second, "m1", nil)
-	daily(n, "later", "11:30", time.Hour, "m4", nil)
-	daily(n, "o1", "14:00", time.Hour, "x1 x2", uses("oracle"))
-	daily(n, "o2", "14:10", time.Minute, "x3", uses("oracle"))
-	daily(n, "o3", "14:20", time.Minute, "x4 x5", uses("oracle"))
-	daily(n, "alone", "16:00", time.Minute, "x1 x2 x3 x4", uses("oracle"))
-	daily(n, "d1", "18:00", 10*time.Second, "y1 y2", uses("disk"))
-	daily(n, "d2", "18:00", 10*time.Second, "y2 y3", uses("disk"))
-	daily(n, "wild", "*:*/5", 6*time.Minute, "m1", func(j *saltpeter.Job) { j.Queue = saltpeter.QueueWait })
+	addDailyJob(n, "a", "10:00", time.Hour, "m1 m2 m3", nil)
+	addDailyJob(n, "b", "10:30", time.Hour, "m2 m3 m4", nil)
+	addDailyJob(n, "c", "10:40", 5*time.Minute, "m3", nil)
+	addDailyJob(n, "brief", "10:50", time.Second, "m1", nil)
+	addDailyJob(n, "later", "11:30", time.Hour, "m4", nil)
+	addDailyJob(n, "o1", "14:00", time.Hour, "x1 x2", uses("oracle"))
+	addDailyJob(n, "o2", "14:10", time.Minute, "x3", uses("oracle"))
+	addDailyJob(n, "o3", "14:20", time.Minute, "x4 x5", uses("oracle"))
+	addDailyJob(n, "alone", "16:00", time.Minute, "x1 x2 x3 x4", uses("oracle"))
+	addDailyJob(n, "d1", "18:00", 10*time.Second, "y1 y2", uses("disk"))
+	addDailyJob(n, "d2", "18:00", 10*time.Second, "y2 y3", uses("disk"))
+	addDailyJob(n, "wild", "*:*/5", 6*time.Minute, "m1", func(j *saltpeter.Job) { j.Queue = saltpeter.QueueWait })
 	var got []string
-	for _, c := range planOf(t, n, summary.JobFilter{}).Collisions {
+	for _, c := range mustPlan(t, n, summary.JobFilter{}).Collisions {
 		got = append(got, fmt.Sprint(c.Kind, c.At.Time().Format(" 15:04 "), c.Jobs, c.Machines, c.Needed, " ", c.Resource, c.Overlap))
 	}
 	want := []string{"overrun 07:15 [wild] [] 0 wait", "resource 14:20 [o1 o3] [] 4 oracle", "resource 18:00 [d1 d2] [y2] 2 disk", "machine 10:30 [a b] [m2] 0 ", "machine 10:40 [a b c] [m3] 0 "}
@@ -99,12 +100,12 @@ func TestAPlanFindsCollisions(t *testing.T) {
 	}
 }
 
-func TestAPlanOfManyJobsIsCutAndSaysSo(t *testing.T) {
+func TestPlanWithManyJobsIsIncomplete(t *testing.T) {
 	n := apitest.New()
 	for i := range 8400 {
 		n.AddJob(fmt.Sprint("j", i), func(s *saltpeter.JobStatus) { s.Job.Schedule.Hour = "*/2" })
 	}
-	p, listed := planOf(t, n, summary.JobFilter{}), 0
+	p, listed := mustPlan(t, n, summary.JobFilter{}), 0
 	for _, h := range p.Hours {
 		if listed += len(h.Listed); h.Starts > 0 && len(h.Listed) < 100 {
 			t.Errorf("%s lists %d of %d starts", h.From.Time(), len(h.Listed), h.Starts)

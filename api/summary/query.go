@@ -7,26 +7,32 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// RunQuery chooses among the runs of the history. Lists, searches and pages all use it. A zero field lets every run pass.
+// RunQuery selects runs from the history. Run lists, searches and the web pages all use it. A zero field matches every
+// run.
 type RunQuery struct {
-	SinceMillis, UntilMillis int64 // claimed from then on, and before then
-	// Job is the name of a job. If no job has or had that name, it is a list of names and patterns with commas between.
+	// SinceMillis and UntilMillis select the runs that were claimed in [SinceMillis, UntilMillis), in Unix
+	// milliseconds.
+	SinceMillis, UntilMillis int64
+	// Job is the name of a job. If no current or past job has that name, it is treated as a comma-separated list of
+	// names and patterns.
 	Job   string
 	Group string
 	State func(saltpeter.RunState) bool
-	// Machines are names and patterns. At least one machine of the run matches.
+	// Machines lists names and patterns. At least one of the run's machines must match.
 	Machines []string
-	// Outcome asks for a machine in such a state: one of Machines, or any.
+	// Outcome selects runs with a machine whose state satisfies it. If Machines is set, it must be one of those
+	// machines.
 	Outcome func(saltpeter.TargetState) bool
 	Causes  []string
-	Person  string // who started or killed it
+	Person  string // the user who started or killed the run
 
-	lowest        uint64 // as in RunFilter
+	// These fields set the saltpeter.RunFilter fields of the same names.
+	lowest        uint64
 	killed        bool
 	outputDropped bool
 }
 
-// SplitNames reads a list with commas between its names.
+// SplitNames splits a comma-separated list of names. It trims spaces and drops empty names.
 func SplitNames(text string) (names []string) {
 	for name := range strings.SplitSeq(text, ",") {
 		if name = strings.TrimSpace(name); name != "" {
@@ -36,19 +42,20 @@ func SplitNames(text string) (names []string) {
 	return names
 }
 
-// targetsPerRun is how many outcomes of machines are read in the time that one run takes.
-const targetsPerRun = 64
+// runReadCost is the cost of reading one run, relative to reading the result of one machine.
+const runReadCost = 64
 
-// Walk gives the matching runs with numbers below before (0 = all), newest first. If the query names exactly one machine, each run comes with
-// that machine's target; otherwise the target is nil.
+// Walk calls yield for each matching run with a number below before, newest first. A before of 0 means all runs. If the
+// query names exactly one machine, yield also gets that machine's target. Otherwise the target is nil.
 //
-// It stops once it has done as much work as reading budget runs takes (0 = no limit), or when yield returns false. Then next is the value of
-// before with which to go on; the run that yield refused comes again. At the end of the history next is 0.
+// Walk stops when yield returns false, or when it has done as much work as reading budget runs takes. A budget of 0
+// means no limit. To continue, call Walk again with next as before. The run for which yield returned false is then
+// visited again. At the end of the history, next is 0.
 func (q *RunQuery) Walk(v View, before uint64, budget int, yield func(*saltpeter.Run, *saltpeter.Target) bool) (next uint64) {
-	m := q.matcher(v)
+	m := q.newMatcher(v)
 	m.filter.Before = before
 	v.FindRuns(m.filter, func(r *saltpeter.Run, t *saltpeter.Target) bool {
-		if budget > 0 && m.work >= budget*targetsPerRun || m.passes(r, t) && !yield(r, t) {
+		if budget > 0 && m.work >= budget*runReadCost || m.matchesMachines(r, t) && !yield(r, t) {
 			next = r.Num + 1
 		}
 		return next == 0
@@ -56,18 +63,18 @@ func (q *RunQuery) Walk(v View, before uint64, budget int, yield func(*saltpeter
 	return next
 }
 
-// Passes reports whether one run matches.
+// Passes reports whether r matches the query.
 func (q *RunQuery) Passes(v View, r *saltpeter.Run) bool {
-	m := q.matcher(v)
-	return m.filter.Passes(r) && m.passes(r, nil)
+	m := q.newMatcher(v)
+	return m.filter.Passes(r) && m.matchesMachines(r, nil)
 }
 
-// PassesTarget reports whether a machine of a run is one that the query asks about.
+// PassesTarget reports whether a machine in the given state matches the query's Machines and Outcome.
 func (q *RunQuery) PassesTarget(machine string, state saltpeter.TargetState) bool {
 	return (q.Outcome == nil || q.Outcome(state)) && matchesAny(q.Machines, machine)
 }
 
-// matchesAny reports whether one of some names and patterns means a name. An empty list means all.
+// matchesAny reports whether name equals or matches one of patterns. An empty list matches every name.
 func matchesAny(patterns []string, name string) bool {
 	for _, p := range patterns {
 		if p == name || saltpeter.MatchPattern(p, name) {
@@ -77,17 +84,17 @@ func matchesAny(patterns []string, name string) bool {
 	return len(patterns) == 0
 }
 
-// runMatcher is a query prepared for one view.
+// runMatcher is a [RunQuery] that is prepared for one view.
 type runMatcher struct {
 	*RunQuery
 	view   View
-	filter saltpeter.RunFilter // the part that the view tests itself
-	work   int                 // done so far, in outcomes of machines
+	filter saltpeter.RunFilter // the part of the query that the view evaluates
+	work   int                 // cost so far, in machine results read
 }
 
-func (q *RunQuery) matcher(v View) *runMatcher {
+func (q *RunQuery) newMatcher(v View) *runMatcher {
 	m := &runMatcher{RunQuery: q, view: v, filter: saltpeter.RunFilter{
-		SinceMillis: q.SinceMillis, UntilMillis: q.UntilMillis, State: q.State, Group: q.Group, Causes: q.Causes, Person: q.Person, Machine: q.oneMachine(),
+		SinceMillis: q.SinceMillis, UntilMillis: q.UntilMillis, State: q.State, Group: q.Group, Causes: q.Causes, Person: q.Person, Machine: q.singleMachine(),
 		Lowest: q.lowest, Killed: q.killed, OutputDropped: q.outputDropped,
 		NotAllOK: q.Outcome != nil && !slices.ContainsFunc(saltpeter.TargetStates(), func(s saltpeter.TargetState) bool {
 			return q.Outcome(s) && (s == saltpeter.OK || !s.Final() || s.LeftOut())
@@ -97,28 +104,29 @@ func (q *RunQuery) matcher(v View) *runMatcher {
 		m.filter.Job = q.Job
 		return m
 	}
-	patterns, known := append(SplitNames(q.Job), q.Job), map[string]bool{} // never empty, which would mean all
+	// Appending q.Job keeps the list from being empty, which would match every job.
+	patterns, cache := append(SplitNames(q.Job), q.Job), map[string]bool{}
 	m.filter.Jobs = func(name string) bool {
-		matches, ok := known[name]
+		matches, ok := cache[name]
 		if !ok {
 			matches = matchesAny(patterns, name)
-			known[name] = matches
+			cache[name] = matches
 		}
 		return matches
 	}
 	return m
 }
 
-// indexedFilter returns the part of the query that a view can apply without reading the runs that fail it.
+// indexedFilter returns the part of the query that a view can evaluate without reading the runs that don't match.
 func (q *RunQuery) indexedFilter(v View) saltpeter.RunFilter {
 	return saltpeter.RunFilter{
-		Job: q.matcher(v).filter.Job, SinceMillis: q.SinceMillis, UntilMillis: q.UntilMillis,
+		Job: q.newMatcher(v).filter.Job, SinceMillis: q.SinceMillis, UntilMillis: q.UntilMillis,
 		OutputDropped: q.outputDropped,
 	}
 }
 
-// oneMachine gives the machine that the query names, if it names exactly one.
-func (q *RunQuery) oneMachine() string {
+// singleMachine returns the machine that the query names, or an empty string unless it names exactly one.
+func (q *RunQuery) singleMachine() string {
 	if len(q.Machines) == 1 && !saltpeter.IsPattern(q.Machines[0]) {
 		return q.Machines[0]
 	}
@@ -131,9 +139,11 @@ func hasOrHadJob(v View, name string) bool {
 	return found
 }
 
-// passes tests what m.filter leaves open. t is the target of the filter's machine, if that is at hand.
-func (m *runMatcher) passes(r *saltpeter.Run, t *saltpeter.Target) bool {
-	m.work += targetsPerRun + btoi(t != nil)*r.Counts.Total()/8 // finding the machine has read the others
+// matchesMachines evaluates the query's Machines and Outcome, which m.filter does not cover. t is the target of the
+// filter's machine, or nil if the caller doesn't have it.
+func (m *runMatcher) matchesMachines(r *saltpeter.Run, t *saltpeter.Target) bool {
+	// If t is set, the view had to read the run's other machines to find it.
+	m.work += runReadCost + boolToInt(t != nil)*r.Counts.Total()/8
 	switch {
 	case m.Outcome != nil && !hasOutcome(r, m.Outcome):
 		return false

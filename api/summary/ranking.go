@@ -10,49 +10,51 @@ import (
 	"github.com/syscollective/saltpeter/api/index"
 )
 
-// The work of a ranking is bounded. It is counted in the time that reading one packed result takes.
+// The work for one ranking is limited. The unit of work is the time that it takes to read one packed result.
 const (
-	rankingWork    = 60_000_000
+	maxRankingWork = 60_000_000
 	workPerRun     = 3000
 	workPerFailure = 100
 	maxRankedJobs  = 10
 )
 
-// RankMachines counts the failures of each machine in the matching runs, and gives the first limit machines. It reads only runs with failures,
-// and only their failed machines.
+// RankMachines counts each machine's failures in the runs that match q, and returns the limit worst machines. It reads
+// only runs with failures, and only their failed machines.
 //
-// Failing alone decides the rank. Each job adds the square root of its count, so that several jobs say more than one job that runs often.
+// The rank depends on isolated failures, in which nearly all other machines of the run succeeded. Each job adds the
+// square root of its number of isolated failures, so that several failing jobs count for more than one job that runs
+// often.
 func RankMachines(v View, q RunQuery, limit int) api.MachineRanking {
-	return rankMachines(v, q, limit, rankingWork)
+	return rankMachines(v, q, limit, maxRankingWork)
 }
 
-func rankMachines(v View, q RunQuery, limit, work int) api.MachineRanking {
-	asked := q
+func rankMachines(v View, q RunQuery, limit, budget int) api.MachineRanking {
+	original := q
 	q.Outcome = func(s saltpeter.TargetState) bool {
-		return index.IsFailure(s) && (asked.Outcome == nil || asked.Outcome(s))
+		return index.IsFailure(s) && (original.Outcome == nil || original.Outcome(s))
 	}
-	if q.oneMachine() == "" {
-		q.Machines = nil // only the failed ones are matched, below
+	if q.singleMachine() == "" {
+		q.Machines = nil // the patterns are matched below, against the failed machines only
 	}
-	f := failures{byMachine: map[string]*machineFailures{}, jobs: map[string]int32{}}
-	next := q.Walk(v, 0, work/workPerRun, func(r *saltpeter.Run, t *saltpeter.Target) bool {
-		if work <= 0 {
+	counter := failureCounter{byMachine: map[string]*machineFailures{}, jobIDs: map[string]int32{}}
+	next := q.Walk(v, 0, budget/workPerRun, func(r *saltpeter.Run, t *saltpeter.Target) bool {
+		if budget <= 0 {
 			return false
 		}
-		work -= workPerRun + r.Counts.Total()
-		f.begin(r)
+		budget -= workPerRun + r.Counts.Total()
+		counter.beginRun(r)
 		if t != nil {
-			f.add(t.Machine)
+			counter.addFailure(t.Machine)
 			return true
 		}
 		v.FindOutcomes(r.Num, q.Outcome, func(machine string) {
-			if work -= workPerFailure + len(asked.Machines)*workPerFailure/4; matchesAny(asked.Machines, machine) {
-				f.add(machine)
+			if budget -= workPerFailure + len(original.Machines)*workPerFailure/4; matchesAny(original.Machines, machine) {
+				counter.addFailure(machine)
 			}
 		})
 		return true
 	})
-	out := api.MachineRanking{Machines: f.ranked(limit), Total: len(f.byMachine)}
+	out := api.MachineRanking{Machines: counter.worstMachines(limit), Total: len(counter.byMachine)}
 	if next == 0 {
 		return out
 	}
@@ -62,13 +64,13 @@ func rankMachines(v View, q RunQuery, limit, work int) api.MachineRanking {
 	return out
 }
 
-// failures counts by machine and job. Runs are added newest first.
-type failures struct {
-	byMachine map[string]*machineFailures
-	jobs      map[string]int32 // numbers them
-	runs      []failedRun
-	job       int32 // of the last run
-	alone     int32 // 1 if a machine that failed in the last run failed alone
+// failureCounter counts failures by machine and job. Runs must be added newest first.
+type failureCounter struct {
+	byMachine       map[string]*machineFailures
+	jobIDs          map[string]int32 // assigns a number to each job name
+	runs            []failedRun
+	currentJob      int32 // number of the current run's job
+	currentIsolated int32 // 1 if failures in the current run are isolated, otherwise 0
 }
 
 type failedRun struct {
@@ -77,47 +79,47 @@ type failedRun struct {
 }
 
 type machineFailures struct {
-	name          string
-	jobs          []jobFailures // by the job's number
-	failed, alone int
-	newest        int32 // index in runs
-	score         float64
+	name             string
+	jobs             []jobFailures // sorted by job number
+	failed, isolated int
+	newestRun        int32 // index into failureCounter.runs
+	score            float64
 }
 
-type jobFailures struct{ job, failed, alone, newest int32 }
+type jobFailures struct{ job, failed, isolated, newestRun int32 }
 
-// begin announces the run to which the next failures belong.
-func (f *failures) begin(r *saltpeter.Run) {
-	job, known := f.jobs[r.Job]
+// beginRun makes r the current run. The following calls to addFailure belong to it.
+func (c *failureCounter) beginRun(r *saltpeter.Run) {
+	job, known := c.jobIDs[r.Job]
 	if !known {
-		job = int32(len(f.jobs))
-		f.jobs[r.Job] = job
+		job = int32(len(c.jobIDs))
+		c.jobIDs[r.Job] = job
 	}
 	others := r.Counts.Total() - r.Counts.LeftOut() - 1
-	f.job, f.alone = job, int32(btoi(others > 0 && 10*int(r.Counts[saltpeter.OK]) >= 9*others))
-	f.runs = append(f.runs, failedRun{r.ID, r.Job, api.Time(r.ClaimedMillis)})
+	c.currentJob, c.currentIsolated = job, int32(boolToInt(others > 0 && 10*int(r.Counts[saltpeter.OK]) >= 9*others))
+	c.runs = append(c.runs, failedRun{r.ID, r.Job, api.Time(r.ClaimedMillis)})
 }
 
-func (f *failures) add(machine string) {
-	run, m := int32(len(f.runs)-1), f.byMachine[machine]
+func (c *failureCounter) addFailure(machine string) {
+	run, m := int32(len(c.runs)-1), c.byMachine[machine]
 	if m == nil {
-		m = &machineFailures{name: machine, newest: run}
-		f.byMachine[machine] = m
+		m = &machineFailures{name: machine, newestRun: run}
+		c.byMachine[machine] = m
 	}
-	i, found := slices.BinarySearchFunc(m.jobs, f.job, func(j jobFailures, job int32) int { return int(j.job - job) })
+	i, found := slices.BinarySearchFunc(m.jobs, c.currentJob, func(j jobFailures, job int32) int { return int(j.job - job) })
 	if !found {
-		m.jobs = slices.Insert(m.jobs, i, jobFailures{job: f.job, newest: run})
+		m.jobs = slices.Insert(m.jobs, i, jobFailures{job: c.currentJob, newestRun: run})
 	}
 	m.jobs[i].failed++
-	m.jobs[i].alone += f.alone
+	m.jobs[i].isolated += c.currentIsolated
 }
 
-// ranked gives the worst machines.
-func (f *failures) ranked(limit int) []api.RankedMachine {
-	all := make([]*machineFailures, 0, len(f.byMachine))
-	for _, m := range f.byMachine {
+// worstMachines returns up to limit machines, worst first.
+func (c *failureCounter) worstMachines(limit int) []api.RankedMachine {
+	all := make([]*machineFailures, 0, len(c.byMachine))
+	for _, m := range c.byMachine {
 		for _, j := range m.jobs {
-			m.failed, m.alone, m.score = m.failed+int(j.failed), m.alone+int(j.alone), m.score+math.Sqrt(float64(j.alone))
+			m.failed, m.isolated, m.score = m.failed+int(j.failed), m.isolated+int(j.isolated), m.score+math.Sqrt(float64(j.isolated))
 		}
 		all = append(all, m)
 	}
@@ -129,18 +131,20 @@ func (f *failures) ranked(limit int) []api.RankedMachine {
 	})
 	out := make([]api.RankedMachine, min(len(all), limit))
 	for i := range out {
-		m, shape := all[i], &out[i]
-		*shape = api.RankedMachine{Rank: i + 1, Machine: m.name, FailureCount: f.count(m.failed, m.alone, m.newest), JobCount: len(m.jobs)}
-		slices.SortFunc(m.jobs, func(a, b jobFailures) int { return int(cmp.Or(b.alone-a.alone, b.failed-a.failed, a.newest-b.newest)) })
+		m, entry := all[i], &out[i]
+		*entry = api.RankedMachine{Rank: i + 1, Machine: m.name, FailureCount: c.newFailureCount(m.failed, m.isolated, m.newestRun), JobCount: len(m.jobs)}
+		slices.SortFunc(m.jobs, func(a, b jobFailures) int {
+			return int(cmp.Or(b.isolated-a.isolated, b.failed-a.failed, a.newestRun-b.newestRun))
+		})
 		for _, j := range m.jobs {
-			if shape.AloneJobCount += btoi(j.alone > 0); len(shape.Jobs) < maxRankedJobs {
-				shape.Jobs = append(shape.Jobs, api.JobFailures{Job: f.runs[j.newest].job, FailureCount: f.count(int(j.failed), int(j.alone), j.newest)})
+			if entry.AloneJobCount += boolToInt(j.isolated > 0); len(entry.Jobs) < maxRankedJobs {
+				entry.Jobs = append(entry.Jobs, api.JobFailures{Job: c.runs[j.newestRun].job, FailureCount: c.newFailureCount(int(j.failed), int(j.isolated), j.newestRun)})
 			}
 		}
 	}
 	return out
 }
 
-func (f *failures) count(failed, alone int, newest int32) api.FailureCount {
-	return api.FailureCount{Failed: failed, Alone: alone, LastRun: f.runs[newest].id, Last: f.runs[newest].claimed}
+func (c *failureCounter) newFailureCount(failed, isolated int, newestRun int32) api.FailureCount {
+	return api.FailureCount{Failed: failed, Alone: isolated, LastRun: c.runs[newestRun].id, Last: c.runs[newestRun].claimed}
 }

@@ -15,65 +15,73 @@ import (
 	"github.com/syscollective/saltpeter/internal/grep"
 )
 
-// Bounds of what is told of a run's machines.
+// Limits on the details that are reported about a run's machines.
 const (
 	maxGroupNames = 200
-	maxSaying     = 30 // groups of one state and code that differ in their output; the others are in one
-	maxVariants   = 5  // groups of successful machines that differ only in numbers; more are one group
-	alikeTime     = 5 * time.Second
-	maxLive       = 50 // machines that run, of which each one's output is looked at
-	searchTime    = 250 * time.Millisecond
-	searched      = 64 << 10 // bytes of output that are looked through at a time
+	// maxGroupsPerResult limits the groups that have the same state and exit code but different output. Further groups
+	// are merged into the last one.
+	maxGroupsPerResult = 30
+	// maxVariants limits the groups of successful machines whose output differs only in numbers. If there are more,
+	// they are all merged.
+	maxVariants      = 5
+	sameGroupTimeout = 5 * time.Second
+	// maxRunningToCompare is the number of running machines up to which they are grouped by output.
+	maxRunningToCompare = 50
+	runSearchTimeout    = 250 * time.Millisecond
+	// searchChunkBytes is the amount of output that is searched at a time.
+	searchChunkBytes = 64 << 10
 )
 
-// Run gives a run with its machines in groups. With a query, the groups have only machines whose name or output contains it.
-func (sc *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, error) {
-	r, err := FindRun(sc.View, id)
+// Run returns a run with its machines grouped by result. If query is not empty, the groups include only machines whose
+// name or output contains it.
+func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, error) {
+	r, err := FindRun(s.View, id)
 	if err != nil {
 		return api.RunDetail{}, err
 	}
-	out := api.RunDetail{Run: RunOf(r), WaitsFor: sc.View.WaitsFor(r.Num)}
-	if j, ok := sc.View.Job(r.Job); ok {
+	out := api.RunDetail{Run: RunOf(r), WaitsFor: s.View.WaitsFor(r.Num)}
+	if j, ok := s.View.Job(r.Job); ok {
 		out.Job = true
 		if !j.Job.MayOverlap() {
-			out.Active = max(j.Active-btoi(!r.State.Final() || r.Backs > 0), 0)
+			out.Active = max(j.Active-boolToInt(!r.State.Final() || r.Backs > 0), 0)
 		}
 	}
-	if def, ok := sc.View.Definition(r.Digest); ok {
+	if def, ok := s.View.Definition(r.Digest); ok {
 		out.Command = def.Command
 		out.Timeout, out.KillGrace, out.OutputLimit = def.Timeout.Milliseconds(), def.KillGrace.Milliseconds(), def.OutputLimit
 	}
-	was, err := sc.m.index.Job(ctx, r.Job, sc.View.Index())
+	history, err := s.service.index.Job(ctx, r.Job, s.View.Index())
 	if err != nil {
 		return out, err
 	}
-	if r.Cause != saltpeter.CauseExec { // each is another command
-		out.UsualMillis = was.Usual.Milliseconds()
+	if r.Cause != saltpeter.CauseExec { // every exec run has a different command
+		out.UsualMillis = history.Usual.Milliseconds()
 	}
-	tellAttempts(&out, sc.attempts(r), was.Usual)
-	g := grouping{l: sc.listen(ctx), now: sc.Now.UnixMilli(), live: r.Counts[saltpeter.Started] <= maxLive, dropped: r.OutputDropped, groups: map[groupKey]*api.MachineGroup{}}
-	g.add(sc.View, r, query)
-	out.Groups, out.Unread = g.sorted(), g.unread
+	addAttempts(&out, s.attemptsOf(r), history.Usual)
+	grouper := machineGrouper{lastLines: s.newLastLineReader(ctx), nowMillis: s.Now.UnixMilli(), compareRunning: r.Counts[saltpeter.Started] <= maxRunningToCompare, outputDropped: r.OutputDropped, groups: map[groupKey]*api.MachineGroup{}}
+	grouper.addRun(s.View, r, query)
+	out.Groups, out.Unread = grouper.sortedGroups(), grouper.unread
 	return out, nil
 }
 
-// Alike names all machines of a run that are in the same group as one that did not succeed. query is that of Run.
-func (sc *Summarizer) Alike(ctx context.Context, id, machine, query string) ([]string, error) {
-	r, err := FindRun(sc.View, id)
+// Alike returns the names of all machines of a run that are in the same group as machine, which must have failed or
+// been killed. query has the same meaning as in [Summarizer.Run].
+func (s *Summarizer) Alike(ctx context.Context, id, machine, query string) ([]string, error) {
+	r, err := FindRun(s.View, id)
 	if err != nil {
 		return nil, err
 	}
-	like, err := FindMachine(sc.View, r, machine)
+	reference, err := FindMachine(s.View, r, machine)
 	if err != nil {
 		return nil, err
 	}
-	if !wentWrong(&like) && like.State != saltpeter.Killed {
+	if !targetFailed(&reference) && reference.State != saltpeter.Killed {
 		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "run %s did not fail on %s", r.ID, machine)
 	}
-	g := grouping{l: &listener{ctx, sc.m, sc.View, time.Now().Add(alikeTime)}, dropped: r.OutputDropped}
-	key, names := g.keyOf(&like), []string{}
-	sc.View.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-		if t.State == like.State && g.matches(&t, query, g.l.until) && g.keyOf(&t) == key {
+	grouper := machineGrouper{lastLines: &lastLineReader{ctx, s.service, s.View, time.Now().Add(sameGroupTimeout)}, outputDropped: r.OutputDropped}
+	key, names := grouper.keyOf(&reference), []string{}
+	s.View.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+		if t.State == reference.State && grouper.matchesQuery(&t, query, grouper.lastLines.deadline) && grouper.keyOf(&t) == key {
 			names = append(names, t.Machine)
 		}
 		return true
@@ -82,163 +90,170 @@ func (sc *Summarizer) Alike(ctx context.Context, id, machine, query string) ([]s
 		return nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "the output of run %s is no longer stored", r.ID).
 			WithHint("start it on all machines that failed")
 	}
-	if g.unread > 0 {
+	if grouper.unread > 0 {
 		return nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node can't read the output of run %s", r.ID).WithHint("try again, or start it on all machines that failed")
 	}
 	return names, nil
 }
 
-func btoi(b bool) int {
+func boolToInt(b bool) int {
 	if b {
 		return 1
 	}
 	return 0
 }
 
-// grouping puts machines of a run into groups.
-type grouping struct {
-	l       *listener
-	now     int64 // ms
-	live    bool  // few enough run that their output is looked at
-	dropped bool  // the output was deleted
-	groups  map[groupKey]*api.MachineGroup
-	order   []groupKey
-	unread  int
+// machineGrouper groups the machines of a run by result and output.
+type machineGrouper struct {
+	lastLines      *lastLineReader
+	nowMillis      int64
+	compareRunning bool // true if few enough machines are running to group them by output
+	outputDropped  bool
+	groups         map[groupKey]*api.MachineGroup
+	order          []groupKey
+	unread         int
 }
 
+// groupKey holds everything that the machines of one group have in common.
 type groupKey struct {
-	state        saltpeter.TargetState
-	code, signal int
-	presumed     bool
-	end, exact   saltpeter.Digest
-	read         bool
+	state                         saltpeter.TargetState
+	code, signal                  int
+	assumed                       bool
+	normalizedDigest, exactDigest saltpeter.Digest
+	outputRead                    bool
 }
 
-func (g *grouping) add(v View, r *saltpeter.Run, query string) {
-	search := time.Now().Add(searchTime)
+// addRun adds the machines of r whose name or output contains query to their groups.
+func (g *machineGrouper) addRun(v View, r *saltpeter.Run, query string) {
+	deadline := time.Now().Add(runSearchTimeout)
 	v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-		if !g.matches(&t, query, search) {
+		if !g.matchesQuery(&t, query, deadline) {
 			return true
 		}
-		m := g.put(&t)
+		group := g.addTarget(&t)
 		if t.State == saltpeter.Lost && !t.Back {
-			silent := g.now - t.EndedMillis + r.LostAfterMillis
-			m.SilentMillis = min(cmp.Or(m.SilentMillis, silent), silent)
+			silentMillis := g.nowMillis - t.EndedMillis + r.LostAfterMillis
+			group.SilentMillis = min(cmp.Or(group.SilentMillis, silentMillis), silentMillis)
 		}
 		return true
 	})
 }
 
-// isGone reports whether the run's output was dropped, and the machine has sent none since.
-func (g *grouping) isGone(t *saltpeter.Target) bool { return g.dropped && t.Stored == 0 }
+// isOutputMissing reports whether the run's output was dropped, and the machine has sent no output since.
+func (g *machineGrouper) isOutputMissing(t *saltpeter.Target) bool {
+	return g.outputDropped && t.Stored == 0
+}
 
-// matches reports whether a machine's name or output contains a text.
-func (g *grouping) matches(t *saltpeter.Target, text string, until time.Time) bool {
-	if named := strings.Contains(t.Machine, text); named || g.isGone(t) {
-		return named
+// matchesQuery reports whether the machine's name or output contains text. It reads no output after deadline.
+func (g *machineGrouper) matchesQuery(t *saltpeter.Target, text string, deadline time.Time) bool {
+	if nameMatches := strings.Contains(t.Machine, text); nameMatches || g.isOutputMissing(t) {
+		return nameMatches
 	}
-	found, read := g.l.contains(t, text, until)
-	g.unread += btoi(!read)
+	found, ok := g.lastLines.outputContains(t, text, deadline)
+	g.unread += boolToInt(!ok)
 	return found
 }
 
-func (g *grouping) keyOf(t *saltpeter.Target) groupKey {
-	key := groupKey{state: t.State, code: t.Code, signal: t.Signal, presumed: t.Presumed}
-	if !g.isGone(t) && (t.State.Final() || g.live && t.State == saltpeter.Started) {
-		end, read := g.l.end(t)
-		key.end, key.exact, key.read = end.sum, end.exact, read
-		g.unread += btoi(!read)
-		if t.Text != "" && t.State.Final() { // why it ended tells machines apart, too
-			key.end = saltpeter.DigestOf(grep.Message(end.sum[:], t.Text, t.Machine))
+func (g *machineGrouper) keyOf(t *saltpeter.Target) groupKey {
+	key := groupKey{state: t.State, code: t.Code, signal: t.Signal, assumed: t.Presumed}
+	if !g.isOutputMissing(t) && (t.State.Final() || g.compareRunning && t.State == saltpeter.Started) {
+		tail, ok := g.lastLines.tailOf(t)
+		key.normalizedDigest, key.exactDigest, key.outputRead = tail.normalizedDigest, tail.exactDigest, ok
+		g.unread += boolToInt(!ok)
+		if t.Text != "" && t.State.Final() { // machines that ended for different reasons belong in different groups
+			key.normalizedDigest = saltpeter.DigestOf(grep.Message(tail.normalizedDigest[:], t.Text, t.Machine))
 		}
 	}
 	return key
 }
 
-func (g *grouping) put(t *saltpeter.Target) *api.MachineGroup {
+func (g *machineGrouper) addTarget(t *saltpeter.Target) *api.MachineGroup {
 	key := g.keyOf(t)
-	m := g.groups[key]
-	if m == nil {
-		m = &api.MachineGroup{State: t.State.String(), Code: t.Code, Signal: t.Signal, Presumed: t.Presumed, Same: key.read, Line: g.l.lastLine(t)}
-		g.groups[key], g.order = m, append(g.order, key)
+	group := g.groups[key]
+	if group == nil {
+		group = &api.MachineGroup{State: t.State.String(), Code: t.Code, Signal: t.Signal, Presumed: t.Presumed, Same: key.outputRead, Line: g.lastLines.lastLine(t)}
+		g.groups[key], g.order = group, append(g.order, key)
 	}
-	count(m, t)
-	return m
+	addToGroup(group, t)
+	return group
 }
 
-// count adds a machine to its group.
-func count(m *api.MachineGroup, t *saltpeter.Target) {
-	began := cmp.Or(t.StartedMillis, t.LaunchedMillis)
-	took := t.EndedMillis - began
-	if m.Count == 0 || took < m.MinMillis {
-		m.MinMillis = max(took, 0)
+// addToGroup adds the machine t to group and updates the group's times.
+func addToGroup(group *api.MachineGroup, t *saltpeter.Target) {
+	startedMillis := cmp.Or(t.StartedMillis, t.LaunchedMillis)
+	duration := t.EndedMillis - startedMillis
+	if group.Count == 0 || duration < group.MinMillis {
+		group.MinMillis = max(duration, 0)
 	}
-	m.MaxMillis = max(m.MaxMillis, took)
+	group.MaxMillis = max(group.MaxMillis, duration)
 	if !t.State.Final() {
-		m.MinMillis, m.MaxMillis = 0, 0
-		if began != 0 && (m.Started == 0 || api.Time(began) < m.Started) {
-			m.Started = api.Time(began)
+		group.MinMillis, group.MaxMillis = 0, 0
+		if startedMillis != 0 && (group.Started == 0 || api.Time(startedMillis) < group.Started) {
+			group.Started = api.Time(startedMillis)
 		}
 	}
-	if m.Count++; len(m.Machines) < maxGroupNames {
-		m.Machines = append(m.Machines, t.Machine)
+	if group.Count++; len(group.Machines) < maxGroupNames {
+		group.Machines = append(group.Machines, t.Machine)
 	}
 }
 
-// joinVariants joins groups that differ only in numbers if they are many: then the numbers are counters or times, and no result.
-func (g *grouping) joinVariants() {
+// mergeVariants merges groups whose output differs only in numbers, if there are more than maxVariants of them. So many
+// different numbers are probably counters or times rather than results.
+func (g *machineGrouper) mergeVariants() {
 	variants, first := map[groupKey]int{}, map[groupKey]*api.MachineGroup{}
 	for _, key := range g.order {
-		key.exact = saltpeter.Digest{}
+		key.exactDigest = saltpeter.Digest{}
 		variants[key]++
 	}
 	g.order = slices.DeleteFunc(g.order, func(key groupKey) bool {
-		m := g.groups[key]
-		if key.exact = (saltpeter.Digest{}); variants[key] <= maxVariants {
+		group := g.groups[key]
+		if key.exactDigest = (saltpeter.Digest{}); variants[key] <= maxVariants {
 			return false
 		}
 		if first[key] == nil {
-			first[key] = m
+			first[key] = group
 			return false
 		}
-		join(first[key], m)
+		mergeGroups(first[key], group)
 		return true
 	})
 }
 
-// sorted gives the groups: those that went wrong, those that run, those that wait, those that are ok; the largest first.
-func (g *grouping) sorted() []api.MachineGroup {
-	g.joinVariants()
+// sortedGroups returns the groups in the order failed, running, waiting and successful. Within each of these, the
+// largest group comes first.
+func (g *machineGrouper) sortedGroups() []api.MachineGroup {
+	g.mergeVariants()
 	slices.SortStableFunc(g.order, func(a, b groupKey) int {
-		return cmp.Or(cmp.Compare(rank(a.state), rank(b.state)), cmp.Compare(g.groups[b].Count, g.groups[a].Count),
+		return cmp.Or(cmp.Compare(stateSortKey(a.state), stateSortKey(b.state)), cmp.Compare(g.groups[b].Count, g.groups[a].Count),
 			cmp.Compare(a.state, b.state), cmp.Compare(a.code, b.code))
 	})
 	out := []api.MachineGroup{}
-	saying := map[groupKey][]int{} // the places in out of the groups with one state and code
+	// For each state and exit code, track the positions of its groups in out.
+	indexesByResult := map[groupKey][]int{}
 	for _, key := range g.order {
-		m, kind := g.groups[key], key
-		kind.end, kind.exact, kind.read = saltpeter.Digest{}, saltpeter.Digest{}, false
-		if len(saying[kind]) < maxSaying {
-			saying[kind], out = append(saying[kind], len(out)), append(out, *m)
+		group, resultKey := g.groups[key], key
+		resultKey.normalizedDigest, resultKey.exactDigest, resultKey.outputRead = saltpeter.Digest{}, saltpeter.Digest{}, false
+		if len(indexesByResult[resultKey]) < maxGroupsPerResult {
+			indexesByResult[resultKey], out = append(indexesByResult[resultKey], len(out)), append(out, *group)
 			continue
 		}
-		join(&out[saying[kind][maxSaying-1]], m)
+		mergeGroups(&out[indexesByResult[resultKey][maxGroupsPerResult-1]], group)
 	}
 	return out
 }
 
-// join adds the machines of a group that printed something else.
-func join(m, other *api.MachineGroup) {
-	m.Same = false
-	m.Count += other.Count
-	room := max(maxGroupNames-len(m.Machines), 0)
-	m.Machines = append(m.Machines, other.Machines[:min(len(other.Machines), room)]...)
-	m.MinMillis, m.MaxMillis = min(m.MinMillis, other.MinMillis), max(m.MaxMillis, other.MaxMillis)
+// mergeGroups adds the machines of other to group. The two groups have different output.
+func mergeGroups(group, other *api.MachineGroup) {
+	group.Same = false
+	group.Count += other.Count
+	capacity := max(maxGroupNames-len(group.Machines), 0)
+	group.Machines = append(group.Machines, other.Machines[:min(len(other.Machines), capacity)]...)
+	group.MinMillis, group.MaxMillis = min(group.MinMillis, other.MinMillis), max(group.MaxMillis, other.MaxMillis)
 }
 
-func wentWrong(t *saltpeter.Target) bool { return index.IsFailure(t.State) }
+func targetFailed(t *saltpeter.Target) bool { return index.IsFailure(t.State) }
 
-func rank(s saltpeter.TargetState) int {
+func stateSortKey(s saltpeter.TargetState) int {
 	switch {
 	case index.IsFailure(s):
 		return 0
@@ -255,53 +270,53 @@ func rank(s saltpeter.TargetState) int {
 	}
 }
 
-// contains reports whether a machine's output has a text in it. It is not read when the time is over.
-func (l *listener) contains(t *saltpeter.Target, text string, until time.Time) (found, read bool) {
+// outputContains reports whether t's output contains text. ok is false if the output could not be read before deadline.
+func (l *lastLineReader) outputContains(t *saltpeter.Target, text string, deadline time.Time) (found, ok bool) {
 	if t.Stored == 0 {
 		return false, true
 	}
-	if time.Now().After(until) {
+	if time.Now().After(deadline) {
 		return false, false
 	}
-	ctx, cancel := context.WithDeadline(l.ctx, until)
+	ctx, cancel := context.WithDeadline(l.ctx, deadline)
 	defer cancel()
-	out, err := l.m.Node.Output(ctx, t.Ref)
+	out, err := l.service.Node.Output(ctx, t.Ref)
 	if err != nil {
 		return false, false
 	}
-	buf, kept := make([]byte, searched+len(text)), 0
+	buf, carried := make([]byte, searchChunkBytes+len(text)), 0
 	for off := int64(0); ; {
-		n, err := out.ReadAt(buf[kept:], off)
-		if strings.Contains(string(buf[:kept+n]), text) {
+		n, err := out.ReadAt(buf[carried:], off)
+		if strings.Contains(string(buf[:carried+n]), text) {
 			return true, true
 		}
 		if errors.Is(err, io.EOF) || n == 0 {
 			return false, true
 		}
-		if err != nil || time.Now().After(until) {
+		if err != nil || time.Now().After(deadline) {
 			return false, false
 		}
 		off += int64(n)
-		keep := min(len(text)-1, kept+n) // the text may lie across two pieces
-		copy(buf, buf[kept+n-keep:kept+n])
-		kept = keep
+		overlap := min(len(text)-1, carried+n) // the text may span two chunks
+		copy(buf, buf[carried+n-overlap:carried+n])
+		carried = overlap
 	}
 }
 
-// Target gives one machine of a run.
-func (sc *Summarizer) Target(run, machine string) (saltpeter.Target, error) {
-	r, err := FindRun(sc.View, run)
+// Target returns the target for machine in the run with the given ID.
+func (s *Summarizer) Target(run, machine string) (saltpeter.Target, error) {
+	r, err := FindRun(s.View, run)
 	if err != nil {
 		return saltpeter.Target{}, err
 	}
-	return FindMachine(sc.View, r, machine)
+	return FindMachine(s.View, r, machine)
 }
 
-// Output opens what a machine of a run has printed.
-func (sc *Summarizer) Output(ctx context.Context, run, machine string) (Output, error) {
-	t, err := sc.Target(run, machine)
+// Output opens the output of machine in the run with the given ID.
+func (s *Summarizer) Output(ctx context.Context, run, machine string) (Output, error) {
+	t, err := s.Target(run, machine)
 	if err != nil {
 		return nil, err
 	}
-	return sc.m.Node.Output(ctx, t.Ref)
+	return s.service.Node.Output(ctx, t.Ref)
 }

@@ -7,43 +7,46 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// sliceRuns is how many runs are filtered between two looks at the clock.
-const sliceRuns = 20_000
+// runsPerSlice is the number of runs that are filtered between two checks of the deadline.
+const runsPerSlice = 20_000
 
-// walkUntil is RunQuery.Walk with a time at which it stops. It gets ahead even if that time has passed.
-func (q RunQuery) walkUntil(v View, before uint64, until time.Time, yield func(*saltpeter.Run, *saltpeter.Target) bool) (next uint64) {
-	span := q.indexedFilter(v)
+// walkUntil is like [RunQuery.Walk], but stops at deadline. It always walks at least one slice of the history, even if
+// deadline has passed.
+func (q RunQuery) walkUntil(v View, before uint64, deadline time.Time, yield func(*saltpeter.Run, *saltpeter.Target) bool) (next uint64) {
+	filter := q.indexedFilter(v)
 	for first := true; ; first = false {
-		r := newestBelow(v, span, before)
+		r := newestRunBelow(v, filter, before)
 		if r == nil {
 			return 0
 		}
-		if !first && time.Now().After(until) {
+		if !first && time.Now().After(deadline) {
 			return r.Num + 1
 		}
-		q.lowest = r.Num - min(r.Num-1, sliceRuns)
-		refused := false
-		before = q.Walk(v, r.Num+1, sliceRuns/4, func(r *saltpeter.Run, t *saltpeter.Target) bool {
-			refused = !yield(r, t)
-			return !refused
+		q.lowest = r.Num - min(r.Num-1, runsPerSlice)
+		stopped := false
+		before = q.Walk(v, r.Num+1, runsPerSlice/4, func(r *saltpeter.Run, t *saltpeter.Target) bool {
+			stopped = !yield(r, t)
+			return !stopped
 		})
-		if refused {
+		if stopped {
 			return before
 		}
 		before = max(before, q.lowest)
 	}
 }
 
-// walkSlice is RunQuery.Walk for one slice of the history: its work is bounded, however few runs match.
+// walkSlice is like [RunQuery.Walk], but walks only one slice of the history. Its work is bounded, however few runs
+// match.
 func (q RunQuery) walkSlice(v View, before uint64, yield func(*saltpeter.Run, *saltpeter.Target) bool) (next uint64) {
 	return q.walkUntil(v, before, time.Time{}, yield)
 }
 
-// Runs gives one page of the runs that a search chooses, newest first. It ignores the search text. Set Limit and Budget.
-func (sc *Summarizer) Runs(s Search) (runs []api.Run, end api.SearchEnd) {
+// Runs returns one page of the runs that search selects, newest first. It ignores search.Text. Callers must set
+// search.Limit and search.Budget.
+func (s *Summarizer) Runs(search Search) (runs []api.Run, end api.SearchEnd) {
 	runs = []api.Run{}
-	end.Before = s.walkUntil(sc.View, s.Before, time.Now().Add(s.Budget), func(r *saltpeter.Run, t *saltpeter.Target) bool {
-		if len(runs) == s.Limit {
+	end.Before = search.walkUntil(s.View, search.Before, time.Now().Add(search.Budget), func(r *saltpeter.Run, t *saltpeter.Target) bool {
+		if len(runs) == search.Limit {
 			return false
 		}
 		item := RunOf(r)
@@ -54,7 +57,7 @@ func (sc *Summarizer) Runs(s Search) (runs []api.Run, end api.SearchEnd) {
 		return true
 	})
 	if end.Complete = end.Before == 0; !end.Complete {
-		end.Reached = api.Time(newestBelow(sc.View, saltpeter.RunFilter{}, end.Before).ClaimedMillis)
+		end.Reached = api.Time(newestRunBelow(s.View, saltpeter.RunFilter{}, end.Before).ClaimedMillis)
 	}
 	return runs, end
 }

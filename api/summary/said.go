@@ -17,167 +17,173 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// Bounds of what is read of outputs.
+// Limits on reading the ends of outputs.
 const (
-	tailBytes  = 4 << 10 // of an output are looked at for its last line
-	maxLine    = 300     // bytes of a line that is shown
-	sameLines  = 10      // last lines that tell failed machines apart
-	maxHeard   = 50_000  // outputs whose last line is remembered
-	listenTime = 150 * time.Millisecond
+	tailBytes       = 4 << 10 // bytes read from the end of an output to find its last line
+	maxLineBytes    = 300     // longest line that is shown
+	comparedLines   = 10      // last lines that are compared to group failed machines
+	maxCacheEntries = 50_000  // entries in each map of a tailCache
+	lastLineTimeout = 150 * time.Millisecond
 )
 
-// listener reads the last lines of outputs, for one answer. It stops to read when that takes too long: the rest is there the next time.
-type listener struct {
-	ctx   context.Context //nolint:containedctx // of the one answer that it is made for
-	m     *Service
-	v     View
-	until time.Time
+// lastLineReader reads the last lines of outputs for one response. It stops reading at its deadline. The results are
+// cached, so a later request reads the rest.
+type lastLineReader struct {
+	ctx      context.Context //nolint:containedctx // of the one answer that it is made for
+	service  *Service
+	view     View
+	deadline time.Time
 }
 
-func (sc *Summarizer) listen(ctx context.Context) *listener {
-	return &listener{ctx, sc.m, sc.View, time.Now().Add(listenTime)}
+func (s *Summarizer) newLastLineReader(ctx context.Context) *lastLineReader {
+	return &lastLineReader{ctx, s.service, s.View, time.Now().Add(lastLineTimeout)}
 }
 
-// first gives the first machine on which a run failed; nil if there is none.
-func (l *listener) first(r *saltpeter.Run) *api.FirstFailure {
-	at, ok := l.m.lines.firstOf(l.v, r)
+// firstFailure describes the first machine on which r failed. If no machine failed, it describes the run itself, or
+// returns nil if the run has no explanatory text.
+func (l *lastLineReader) firstFailure(r *saltpeter.Run) *api.FirstFailure {
+	target, ok := l.service.tails.firstFailedTarget(l.view, r)
 	if !ok {
 		if r.Text == "" {
 			return nil
 		}
-		return &api.FirstFailure{State: r.State.String(), Line: oneLine(r.Text)}
+		return &api.FirstFailure{State: r.State.String(), Line: sanitizeLine(r.Text)}
 	}
-	return &api.FirstFailure{Machine: at.Machine, State: at.State.String(), Code: at.Code, Line: l.lastLine(&at)}
+	return &api.FirstFailure{Machine: target.Machine, State: target.State.String(), Code: target.Code, Line: l.lastLine(&target)}
 }
 
-// lastLine gives the last line that a machine printed, or else why it ended.
-func (l *listener) lastLine(t *saltpeter.Target) string {
-	end, ok := l.end(t)
-	if ok && end.line != "" && (t.State == saltpeter.OK || t.State == saltpeter.Failed || !t.State.Final()) {
-		return end.line
+// lastLine returns the last line of t's output, or else the reason why t ended.
+func (l *lastLineReader) lastLine(t *saltpeter.Target) string {
+	tail, ok := l.tailOf(t)
+	if ok && tail.lastLine != "" && (t.State == saltpeter.OK || t.State == saltpeter.Failed || !t.State.Final()) {
+		return tail.lastLine
 	}
 	if t.Text != "" {
-		return oneLine(t.Text)
+		return sanitizeLine(t.Text)
 	}
-	return end.line
+	return tail.lastLine
 }
 
-// end gives how a machine's output ends. It is not known yet where that could not be read in time.
-func (l *listener) end(t *saltpeter.Target) (ending, bool) {
+// tailOf returns a summary of the end of t's output. It returns false if the output could not be read before the
+// deadline.
+func (l *lastLineReader) tailOf(t *saltpeter.Target) (outputTail, bool) {
 	if t.Stored == 0 {
-		return ending{}, true
+		return outputTail{}, true
 	}
-	key := endingKey{t.Ref, t.Stored, t.State == saltpeter.OK}
-	if e, ok := l.m.lines.get(key); ok {
-		return e, true
+	key := tailKey{t.Ref, t.Stored, t.State == saltpeter.OK}
+	if tail, ok := l.service.tails.get(key); ok {
+		return tail, true
 	}
-	if time.Now().After(l.until) {
-		return ending{}, false
+	if time.Now().After(l.deadline) {
+		return outputTail{}, false
 	}
-	ctx, cancel := context.WithDeadline(l.ctx, l.until)
+	ctx, cancel := context.WithDeadline(l.ctx, l.deadline)
 	defer cancel()
-	tail, err := l.m.tail(ctx, t, tailBytes)
+	data, err := l.service.readTail(ctx, t, tailBytes)
 	if err != nil {
-		return ending{}, false
+		return outputTail{}, false
 	}
-	e := endingOf(tail, t)
-	l.m.lines.put(key, e)
-	return e, true
+	tail := summarizeTail(data, t)
+	l.service.tails.put(key, tail)
+	return tail, true
 }
 
-// tail reads the last bytes of a machine's output.
-func (m *Service) tail(ctx context.Context, t *saltpeter.Target, most uint64) ([]byte, error) {
+// readTail reads up to maxBytes from the end of t's output.
+func (s *Service) readTail(ctx context.Context, t *saltpeter.Target, maxBytes uint64) ([]byte, error) {
 	if t.Stored == 0 {
 		return nil, nil
 	}
-	out, err := m.Node.Output(ctx, t.Ref)
+	out, err := s.Node.Output(ctx, t.Ref)
 	if err != nil {
 		return nil, err
 	}
-	p := make([]byte, min(t.Stored, most))
-	n, err := out.ReadAt(p, int64(t.Stored)-int64(len(p)))
+	buf := make([]byte, min(t.Stored, maxBytes))
+	n, err := out.ReadAt(buf, int64(t.Stored)-int64(len(buf)))
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
-	return p[:n], nil
+	return buf[:n], nil
 }
 
-// ending is how an output ends.
-type ending struct {
-	sum   saltpeter.Digest // equal for machines that printed the same, apart from numbers, ids and times
-	exact saltpeter.Digest // of a machine that succeeded, with the numbers: a number, such as a version, may be the result
-	line  string
+// outputTail summarizes the end of a machine's output.
+type outputTail struct {
+	// normalizedDigest is equal for machines whose last lines are the same, apart from numbers, IDs and times.
+	normalizedDigest saltpeter.Digest
+	// exactDigest also covers the numbers. It is set only for a successful machine, where a number such as a version
+	// may be the result.
+	exactDigest saltpeter.Digest
+	lastLine    string
 }
 
-type endingKey struct {
-	ref    saltpeter.TargetRef
-	stored uint64
-	ok     bool
+type tailKey struct {
+	ref       saltpeter.TargetRef
+	stored    uint64
+	succeeded bool
 }
 
-func endingOf(tail []byte, t *saltpeter.Target) ending {
-	text := string(tail)
-	if t.Stored > tailBytes { // it begins within a line
+func summarizeTail(data []byte, t *saltpeter.Target) outputTail {
+	text := string(data)
+	if t.Stored > tailBytes { // the data starts in the middle of a line
 		_, text, _ = strings.Cut(text, "\n")
 	}
-	var same []byte
-	lines := strings.Split(strings.TrimSpace(cmp.Or(text, string(tail))), "\n")
-	for _, line := range lines[max(len(lines)-sameLines, 0):] {
-		same = append(grep.Message(same, line, t.Machine), '\n')
+	var normalized []byte
+	lines := strings.Split(strings.TrimSpace(cmp.Or(text, string(data))), "\n")
+	for _, line := range lines[max(len(lines)-comparedLines, 0):] {
+		normalized = append(grep.Message(normalized, line, t.Machine), '\n')
 	}
-	e := ending{sum: saltpeter.DigestOf(same), line: lastLine(string(tail))}
+	tail := outputTail{normalizedDigest: saltpeter.DigestOf(normalized), lastLine: lastNonBlankLine(string(data))}
 	if t.State == saltpeter.OK {
-		e.exact = saltpeter.DigestOf([]byte(strings.ReplaceAll(text, t.Machine, "\x00")))
+		tail.exactDigest = saltpeter.DigestOf([]byte(strings.ReplaceAll(text, t.Machine, "\x00")))
 	}
-	return e
+	return tail
 }
 
-// lastLine gives the last line with something in it, as text without control characters.
-func lastLine(text string) string {
+// lastNonBlankLine returns the last line of text that is not blank, without control characters.
+func lastNonBlankLine(text string) string {
 	text = strings.TrimRightFunc(text, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) })
 	if i := strings.LastIndexAny(text, "\n\r"); i >= 0 {
 		text = text[i+1:]
 	}
-	return oneLine(text)
+	return sanitizeLine(text)
 }
 
-// oneLine makes a text fit for one line of a bounded length.
-func oneLine(text string) string { return plain.Line(text, maxLine) }
+// sanitizeLine converts text to a single printable line of at most maxLineBytes.
+func sanitizeLine(text string) string { return plain.Line(text, maxLineBytes) }
 
-// lines remembers how outputs end, and on which machine runs failed first.
-type lines struct {
-	mu     sync.Mutex // guards what follows
-	ends   map[endingKey]ending
-	firsts map[firstKey]uint32
+// tailCache caches the ends of outputs, and the position of the first failed machine in each run.
+type tailCache struct {
+	mu            sync.Mutex // guards the fields below
+	tails         map[tailKey]outputTail
+	firstFailures map[firstFailureKey]uint32
 }
 
-type firstKey struct {
+type firstFailureKey struct {
 	run    uint64
 	counts saltpeter.Counts
 }
 
-func (m *lines) get(key endingKey) (ending, bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	e, ok := m.ends[key]
-	return e, ok
+func (c *tailCache) get(key tailKey) (outputTail, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	tail, ok := c.tails[key]
+	return tail, ok
 }
 
-func (m *lines) put(key endingKey, e ending) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.ends == nil || len(m.ends) >= maxHeard {
-		m.ends = map[endingKey]ending{}
+func (c *tailCache) put(key tailKey, tail outputTail) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.tails == nil || len(c.tails) >= maxCacheEntries {
+		c.tails = map[tailKey]outputTail{}
 	}
-	m.ends[key] = e
+	c.tails[key] = tail
 }
 
-// firstOf finds the first machine on which a run went wrong.
-func (m *lines) firstOf(v View, r *saltpeter.Run) (found saltpeter.Target, ok bool) {
-	key := firstKey{r.Num, r.Counts}
-	m.mu.Lock()
-	from := m.firsts[key]
-	m.mu.Unlock()
+// firstFailedTarget returns the first target on which r failed.
+func (c *tailCache) firstFailedTarget(v View, r *saltpeter.Run) (found saltpeter.Target, ok bool) {
+	key := firstFailureKey{r.Num, r.Counts}
+	c.mu.Lock()
+	from := c.firstFailures[key]
+	c.mu.Unlock()
 	v.TargetsOf(r.Num, from, func(t saltpeter.Target) bool {
 		if ok = index.IsFailure(t.State); ok {
 			found = t
@@ -187,11 +193,11 @@ func (m *lines) firstOf(v View, r *saltpeter.Run) (found saltpeter.Target, ok bo
 	if !ok {
 		return found, false
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.firsts == nil || len(m.firsts) >= maxHeard {
-		m.firsts = map[firstKey]uint32{}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.firstFailures == nil || len(c.firstFailures) >= maxCacheEntries {
+		c.firstFailures = map[firstFailureKey]uint32{}
 	}
-	m.firsts[key] = found.Ref.Target
+	c.firstFailures[key] = found.Ref.Target
 	return found, true
 }

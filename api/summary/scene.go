@@ -12,101 +12,103 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// Config is what summaries are made of. Node, Now and Log are required.
+// Config holds the dependencies of a [Service]. Node, Now and Log are required.
 type Config struct {
 	Node     Node
-	Launcher Matcher // nil where nothing is started
-	// Touched notes which runs change. Without it all summaries are made anew after every change.
+	Launcher Matcher // nil if the node starts no jobs
+	// Touched tracks which runs have changed. If it is nil, all cached summaries are rebuilt after every change.
 	Touched *index.Touched
 	Now     func() time.Time
-	// Show gives a problem of configuration files as text of some lines, the wrong one among them; nil is Problem.String.
+	// Show formats a configuration problem as several lines of text that include the offending line. If it is nil,
+	// [saltpeter.Problem.String] is used.
 	Show func(saltpeter.Problem) string
 	Log  *slog.Logger
 }
 
-// Service makes the summaries of one node, and remembers what they have in common.
+// Service creates the [Summarizer] values of one node, and holds the caches that they share.
 type Service struct {
 	Config
-	index *index.Index
-	plans plans
-	lines lines
+	index      *index.Index
+	tickCounts tickCountCache
+	tails      tailCache
 
-	searches searches
-	manual   manualEvents
+	searchLimiter searchLimiter
+	actionEvents  actionEventCache
 }
 
-// New starts nothing.
+// New returns a Service for cfg. It starts no goroutines.
 func New(cfg Config) *Service {
 	if cfg.Show == nil {
 		cfg.Show = saltpeter.Problem.String
 	}
-	return &Service{Config: cfg, searches: newSearches(), index: index.New(cfg.Touched, func(ctx context.Context) (index.View, error) { return cfg.Node.Read(ctx, true) })}
+	return &Service{Config: cfg, searchLimiter: newSearchLimiter(), index: index.New(cfg.Touched, func(ctx context.Context) (index.View, error) { return cfg.Node.Read(ctx, true) })}
 }
 
-// Keep keeps what summaries are made of up to date until ctx ends. Touched has to be set.
-func (m *Service) Keep(ctx context.Context) error { return m.index.Keep(ctx) }
+// Keep updates the index that summaries are built from, until ctx is done. It requires [Config.Touched].
+func (s *Service) Keep(ctx context.Context) error { return s.index.Keep(ctx) }
 
-// Matcher asks the launcher which machines there are.
+// Matcher queries the launcher for the machines that match a target expression.
 type Matcher interface {
 	Match(ctx context.Context, kind string, targets []string, ping bool) (api.Matched, error)
 }
 
-// Summarizer is what summaries are made of: the replicated state at one instant.
+// Summarizer builds summaries from one view of the replicated state, at one point in time.
 type Summarizer struct {
-	m     *Service
-	View  View
-	Now   time.Time
-	Stale bool // no leader has confirmed the state
-	holds *holds
-	tally func() map[string]tally // by group, once for all who ask
+	service        *Service
+	View           View
+	Now            time.Time
+	Stale          bool // true if no leader has confirmed that the view is current
+	windows        *windowIndex
+	failingByGroup func() map[string]failingCounts // computed on first use
 
-	listsMu sync.Mutex // guards lists
-	lists   *jobLists  // once they were asked for
+	jobListsMu sync.Mutex // guards jobLists
+	jobLists   *jobLists  // built on first use
 
-	ranksMu sync.Mutex        // guards ranks
-	ranks   map[string]*ranks // by group, once they were asked for
+	rankingsMu sync.Mutex                // guards rankings
+	rankings   map[string]*weeklyRanking // keyed by group; each is built on first use
 }
 
-// At gives what is made of one state, now.
-func (m *Service) At(v View) *Summarizer {
-	now := m.Now()
-	sc := &Summarizer{m: m, View: v, Now: now, holds: holdsAt(v, now)}
-	sc.tally = sync.OnceValue(sc.count)
-	return sc
+// At returns a Summarizer for the view v at the current time.
+func (s *Service) At(v View) *Summarizer {
+	now := s.Now()
+	summarizer := &Summarizer{service: s, View: v, Now: now, windows: newWindowIndex(v, now)}
+	summarizer.failingByGroup = sync.OnceValue(summarizer.countFailingJobs)
+	return summarizer
 }
 
-// failing reports whether a job fails: it has failed somewhere and not succeeded there since.
-func failing(j *saltpeter.JobStatus) bool {
-	return j.LastEnd != nil && (index.Failed(j.LastEnd.State) || len(failsOn(j)) > 0)
+// isFailing reports whether a job has failed on some machine, or as a whole, and has not succeeded there since.
+func isFailing(j *saltpeter.JobStatus) bool {
+	return j.LastEnd != nil && (index.Failed(j.LastEnd.State) || len(failingMachineNames(j)) > 0)
 }
 
-// Next gives the next starts of jobs of which nothing is known yet.
-func (sc *Summarizer) Next(ctx context.Context, jobs []*saltpeter.JobStatus) ([]api.Time, error) {
+// Next returns the time of each job's next start, or 0 for a job without one. It is for callers that have only the
+// jobs' status, and no summaries.
+func (s *Summarizer) Next(ctx context.Context, jobs []*saltpeter.JobStatus) ([]api.Time, error) {
 	names := make([]string, len(jobs))
 	for i, j := range jobs {
 		names[i] = j.Job.Name
 	}
-	was, err := sc.m.index.Jobs(ctx, names, sc.View.Index())
+	histories, err := s.service.index.Jobs(ctx, names, s.View.Index())
 	if err != nil {
 		return nil, err
 	}
 	next := make([]api.Time, len(jobs))
 	for i, j := range jobs {
-		next[i] = sc.next(j, was[i].Usual)
+		next[i] = s.nextStartOf(j, histories[i].Usual)
 	}
 	return next, nil
 }
 
-// next gives the next start of a job that will happen, as far as that is known: after what keeps it from starting, and after the run that
-// goes on, if that takes as long as usual.
-func (sc *Summarizer) next(j *saltpeter.JobStatus, usual time.Duration) api.Time {
-	after := sc.Now.Unix()
+// nextStartOf returns the job's next start that is not expected to be skipped, or 0 if there is none. It accounts for
+// maintenance windows and pauses, and assumes that an unfinished run takes the usual duration.
+func (s *Summarizer) nextStartOf(j *saltpeter.JobStatus, usual time.Duration) api.Time {
+	after := s.Now.Unix()
 	if r := j.LastRun; r != nil && j.Active > 0 && !j.Job.MayOverlap() && !r.State.Final() && len(r.Machines) == 0 && usual > 0 {
 		after = max(after, (index.Began(r)+usual.Milliseconds())/1000)
 	}
-	next, due := free(cronexpr.Of(&j.Job.Schedule), sc.holds.over(j.Job.Name, j.Job.Group), after)
+	next, due := nextUnblockedTick(cronexpr.Of(&j.Job.Schedule), s.windows.forJob(j.Job.Name, j.Job.Group), after)
 	if !due {
 		return 0
 	}
-	return tick(next)
+	return tickTime(next)
 }

@@ -10,72 +10,73 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// maxCountTime bounds how long a search counts the runs whose output is gone.
-const maxCountTime = 3 * time.Second
+// missingCountTimeout limits how long a search counts the runs whose output is no longer stored.
+const missingCountTimeout = 3 * time.Second
 
-// searchScope is the range of runs that a search covers, and the time that it may take.
+// searchScope holds the range of runs that a search covers, and its deadline.
 type searchScope struct {
 	oldest, newest *saltpeter.Run
-	until          time.Time // zero = no limit
+	deadline       time.Time // zero if there is no time limit
 }
 
-// runSearch waits until the node admits a search, and calls read unless the search covers no runs. It adds to the
-// result how far the history reaches.
-func (sc *Summarizer) runSearch(
-	ctx context.Context, s *Search, read func(searchScope) (api.SearchEnd, error),
+// runSearch waits until the node admits another search, and then calls read unless the search covers no runs. On the
+// last page, it adds the start of the history to the result.
+func (s *Summarizer) runSearch(
+	ctx context.Context, search *Search, read func(searchScope) (api.SearchEnd, error),
 ) (api.SearchEnd, error) {
 	var scope searchScope
-	if s.Budget > 0 {
-		scope.until = time.Now().Add(s.Budget)
+	if search.Budget > 0 {
+		scope.deadline = time.Now().Add(search.Budget)
 	}
-	if err := sc.m.searches.admit(ctx); err != nil {
+	if err := s.service.searchLimiter.acquire(ctx); err != nil {
 		return api.SearchEnd{}, err
 	}
-	defer sc.m.searches.leave()
+	defer s.service.searchLimiter.release()
 	end := api.SearchEnd{Complete: true}
-	if scope.oldest, scope.newest = s.span(sc.View); scope.newest != nil {
+	if scope.oldest, scope.newest = search.runRange(s.View); scope.newest != nil {
 		var err error
 		if end, err = read(scope); err != nil {
 			return api.SearchEnd{}, err
 		}
 	}
 	if end.Before == 0 {
-		s.addHistoryStart(sc.View, &end)
+		search.addHistoryStart(s.View, &end)
 	}
 	return end, nil
 }
 
-// span returns the oldest and the newest run in a search's job and period, or nil if there is none. It ignores the
-// other filters, because each probe of the bisection would read the whole history to apply them.
-func (s *Search) span(v View) (oldest, newest *saltpeter.Run) {
-	f := s.indexedFilter(v)
-	if newest = newestBelow(v, f, s.Before); newest == nil {
+// runRange returns the oldest and the newest run for the search's job and period, or nil if there is none. It ignores
+// the other filters, because each step of the binary search would have to read the whole history to apply them.
+func (s *Search) runRange(v View) (oldest, newest *saltpeter.Run) {
+	filter := s.indexedFilter(v)
+	if newest = newestRunBelow(v, filter, s.Before); newest == nil {
 		return nil, nil
 	}
-	lowest := sort.Search(int(newest.Num), func(n int) bool { return newestBelow(v, f, uint64(n)+1) != nil })
-	return newestBelow(v, f, uint64(lowest)+1), newest
+	lowest := sort.Search(int(newest.Num), func(n int) bool { return newestRunBelow(v, filter, uint64(n)+1) != nil })
+	return newestRunBelow(v, filter, uint64(lowest)+1), newest
 }
 
-// addHistoryStart records in end where the search's period begins before the history does.
+// addHistoryStart sets end.HistoryFrom and end.ShorterJobs if the search's period begins before the history does.
 func (s *Search) addHistoryStart(v View, end *api.SearchEnd) {
 	from, shorter := historyStart(v, &s.RunQuery)
 	if int64(from) > s.SinceMillis {
 		end.HistoryFrom = from
 	}
 	for _, jobFrom := range shorter {
-		end.ShorterJobs += btoi(int64(jobFrom) > s.SinceMillis)
+		end.ShorterJobs += boolToInt(int64(jobFrom) > s.SinceMillis)
 	}
 }
 
-// countMissingOutput counts the runs that a search chooses and whose output is gone, down to run number lowest.
-// The caller must hold a turn. Between slices of the history, the turn is released and keepAlive is called.
-func (sc *Summarizer) countMissingOutput(ctx context.Context, s *Search, lowest uint64, keepAlive func()) api.MissingOutput {
+// countMissingOutput counts the runs that search selects and whose output is no longer stored, down to run number
+// lowest. The caller must hold a worker slot of the searchLimiter. Between slices of the history, the slot is released
+// and keepAlive is called.
+func (s *Summarizer) countMissingOutput(ctx context.Context, search *Search, lowest uint64, keepAlive func()) api.MissingOutput {
 	var missing api.MissingOutput
-	until := time.Now().Add(min(cmp.Or(s.Budget, maxCountTime), maxCountTime))
-	q := s.RunQuery
+	deadline := time.Now().Add(min(cmp.Or(search.Budget, missingCountTimeout), missingCountTimeout))
+	q := search.RunQuery
 	q.outputDropped = true
-	for before := s.Before; ; {
-		before = q.walkSlice(sc.View, before, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+	for before := search.Before; ; {
+		before = q.walkSlice(s.View, before, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 			if r.Num < lowest {
 				return false
 			}
@@ -85,15 +86,15 @@ func (sc *Summarizer) countMissingOutput(ctx context.Context, s *Search, lowest 
 		if before <= lowest {
 			return missing
 		}
-		sc.m.searches.pause(keepAlive)
-		if ctx.Err() != nil || time.Now().After(until) {
+		s.service.searchLimiter.yieldDuring(keepAlive)
+		if ctx.Err() != nil || time.Now().After(deadline) {
 			missing.AtLeast = true
 			return missing
 		}
 	}
 }
 
-// addMissingRun counts a run with OutputDropped under its reason.
+// addMissingRun counts r, which must have OutputDropped set, under the reason why its output is missing.
 func addMissingRun(missing *api.MissingOutput, r *saltpeter.Run) {
 	if r.OutputNotRestored {
 		missing.NotRestored++

@@ -10,9 +10,9 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// fleetWithMissingOutput has six failed runs, one per hour. The output of runs 1 and 2 was not restored, and that of
-// runs 3 and 5 was deleted. Run 3 is of another job and machine.
-func fleetWithMissingOutput() *apitest.Node {
+// newNodeWithMissingOutput returns a node with six failed runs, one per hour. The output of runs 1 and 2 was not
+// restored, and the output of runs 3 and 5 was deleted. Run 3 has a different job and machine.
+func newNodeWithMissingOutput() *apitest.Node {
 	n := apitest.New()
 	for i := range 6 {
 		job, machine := "sync", "web-1"
@@ -29,35 +29,35 @@ func fleetWithMissingOutput() *apitest.Node {
 	return n
 }
 
-func TestSearchesCountMissingOutput(t *testing.T) {
-	n := fleetWithMissingOutput()
-	sc := searchScene(t, n)
-	begins := sc.View.HistoryFrom("")
+func TestSearchCountsMissingOutput(t *testing.T) {
+	n := newNodeWithMissingOutput()
+	summarizer := newSearchSummarizer(t, n)
+	historyFrom := summarizer.View.HistoryFrom("")
 	hoursAgo := func(hours time.Duration) int64 { return n.Now().Add(-hours * time.Hour).UnixMilli() }
 	for name, tc := range map[string]struct {
 		query                summary.RunQuery
 		deleted, notRestored int
 		from                 int64
 	}{
-		"all":                {summary.RunQuery{}, 2, 2, begins},
-		"job":                {summary.RunQuery{Job: "dump"}, 1, 0, sc.View.HistoryFrom("dump")},
-		"job pattern":        {summary.RunQuery{Job: "s*"}, 1, 2, begins},
-		"machine":            {summary.RunQuery{Machines: []string{"db-1"}}, 1, 0, begins},
-		"machine pattern":    {summary.RunQuery{Machines: []string{"web*"}}, 1, 2, begins},
-		"cause":              {summary.RunQuery{Causes: []string{saltpeter.CauseManual}}, 0, 0, begins},
+		"all":                {summary.RunQuery{}, 2, 2, historyFrom},
+		"job":                {summary.RunQuery{Job: "dump"}, 1, 0, summarizer.View.HistoryFrom("dump")},
+		"job pattern":        {summary.RunQuery{Job: "s*"}, 1, 2, historyFrom},
+		"machine":            {summary.RunQuery{Machines: []string{"db-1"}}, 1, 0, historyFrom},
+		"machine pattern":    {summary.RunQuery{Machines: []string{"web*"}}, 1, 2, historyFrom},
+		"cause":              {summary.RunQuery{Causes: []string{saltpeter.CauseManual}}, 0, 0, historyFrom},
 		"within the history": {summary.RunQuery{SinceMillis: hoursAgo(3)}, 1, 0, 0},
-		"before the history": {summary.RunQuery{SinceMillis: hoursAgo(9), UntilMillis: hoursAgo(8)}, 0, 0, begins},
+		"before the history": {summary.RunQuery{SinceMillis: hoursAgo(9), UntilMillis: hoursAgo(8)}, 0, 0, historyFrom},
 	} {
 		want := api.SearchEnd{
 			Complete: true, HistoryFrom: api.Time(tc.from),
 			Missing: api.MissingOutput{Deleted: tc.deleted, NotRestored: tc.notRestored},
 		}
-		found, err := sc.Search(t.Context(), summary.Search{RunQuery: tc.query, Text: "mismatch"})
+		found, err := summarizer.Search(t.Context(), summary.Search{RunQuery: tc.query, Text: "mismatch"})
 		if err != nil || found.SearchEnd != want {
 			t.Errorf("%s: search ends with %+v, %v; want %+v", name, found.SearchEnd, err, want)
 		}
 		for _, text := range []string{"", "giving"} {
-			got, err := sc.Messages(t.Context(), summary.Search{RunQuery: tc.query, Text: text})
+			got, err := summarizer.Messages(t.Context(), summary.Search{RunQuery: tc.query, Text: text})
 			if err != nil || got.SearchEnd != want || got.Ungrouped != got.UngroupedMissing || len(got.Items) > 1 {
 				t.Errorf("%s: messages for %q are %+v, %v; want the end %+v", name, text, got, err, want)
 			}
@@ -66,10 +66,10 @@ func TestSearchesCountMissingOutput(t *testing.T) {
 }
 
 func TestSearchPagesCountEachMissingRunOnce(t *testing.T) {
-	sc := searchScene(t, fleetWithMissingOutput())
+	summarizer := newSearchSummarizer(t, newNodeWithMissingOutput())
 	s := summary.Search{Text: "giving", Limit: 1}
 	for page, want := range []api.MissingOutput{{}, {Deleted: 1}, {Deleted: 1, NotRestored: 2}} {
-		found, err := sc.Search(t.Context(), s)
+		found, err := summarizer.Search(t.Context(), s)
 		if err != nil || found.Missing != want || (found.HistoryFrom != 0) != (page == 2) {
 			t.Errorf("page %d ends with %+v, %v; want %+v", page, found.SearchEnd, err, want)
 		}
@@ -77,20 +77,21 @@ func TestSearchPagesCountEachMissingRunOnce(t *testing.T) {
 	}
 }
 
-func TestSearchCountsJobsWithAShorterHistory(t *testing.T) {
-	n := fleetWithMissingOutput()
+func TestSearchCountsJobsWithShorterHistory(t *testing.T) {
+	n := newNodeWithMissingOutput()
 	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.Trimmed = true })
 	for since, want := range map[time.Duration]int{5 * time.Hour: 1, 3 * time.Hour: 0} {
 		query := summary.RunQuery{SinceMillis: n.Now().Add(-since).UnixMilli()}
-		found, err := searchScene(t, n).Search(t.Context(), summary.Search{RunQuery: query, Text: "x"})
+		found, err := newSearchSummarizer(t, n).Search(t.Context(), summary.Search{RunQuery: query, Text: "x"})
 		if err != nil || found.ShorterJobs != want {
 			t.Errorf("since %s: %+v, %v", since, found.SearchEnd, err)
 		}
 	}
 }
 
-// A machine that printed nothing lost nothing. Output that an older version left out at a restore has no known reason.
-func TestMessagesTellMissingOutputFromNone(t *testing.T) {
+// A machine that printed nothing has no missing output. Output that an older version omitted during a restore is
+// missing, but is not counted under any reason.
+func TestMessagesDistinguishesMissingFromEmptyOutput(t *testing.T) {
 	n := apitest.New()
 	dropped := n.AddRun("sync", n.Now().Add(-2*time.Hour), "loud", "silent")
 	n.Print(dropped.Num, 0, []byte("giving up\n"))
@@ -100,7 +101,7 @@ func TestMessagesTellMissingOutputFromNone(t *testing.T) {
 	unmarked := n.AddRun("sync", n.Now().Add(-time.Hour), "loud")
 	n.LeaveOut(unmarked.Num, 0, 10)
 	n.Finish(unmarked.Num, 0, saltpeter.Failed, 1)
-	got, err := searchScene(t, n).Messages(t.Context(), summary.Search{})
+	got, err := newSearchSummarizer(t, n).Messages(t.Context(), summary.Search{})
 	if err != nil || len(got.Items) != 1 || got.Items[0].Examples[0].Machine != "silent" {
 		t.Fatalf("%+v, %v", got, err)
 	}
@@ -109,55 +110,55 @@ func TestMessagesTellMissingOutputFromNone(t *testing.T) {
 	}
 }
 
-// longHistory is a view of many runs, all scheduled and without their output. It counts the runs that a real view
-// would have to read: those that pass the filters by number, job, time and dropped output.
-type longHistory struct {
+// longHistoryView is a View with many scheduled runs whose output was dropped. It counts the runs that a real view
+// would have to read: those that match the filters on number, job, time and dropped output.
+type longHistoryView struct {
 	summary.View
-	runs uint64
-	read int
+	runs     uint64
+	runsRead int
 }
 
-func (v *longHistory) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
+func (v *longHistoryView) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
 	for num := min(f.Before-1, v.runs); num >= max(f.Lowest, 1); num-- {
 		r := &saltpeter.Run{Num: num, Cause: "tick", ClaimedMillis: int64(num), OutputDropped: true}
-		v.read++
+		v.runsRead++
 		if f.Passes(r) && !yield(r, nil) {
 			return
 		}
 	}
 }
 
-// newestIsManual is a longHistory whose newest run was started manually.
-type newestIsManual struct{ *longHistory }
+// manualNewestView is a longHistoryView whose newest run is a manual run.
+type manualNewestView struct{ *longHistoryView }
 
-func (v newestIsManual) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
+func (v manualNewestView) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
 	manual := &saltpeter.Run{Num: v.runs + 1, Cause: saltpeter.CauseManual, ClaimedMillis: int64(v.runs + 1)}
 	if !f.Passes(manual) || yield(manual, nil) {
-		v.longHistory.FindRuns(f, yield)
+		v.longHistoryView.FindRuns(f, yield)
 	}
 }
 
-func TestFilteredSearchReadsTheHistoryOnce(t *testing.T) {
+func TestMessagesWithFilterReadsHistoryOnce(t *testing.T) {
 	const runs = 50_000
 	query := summary.RunQuery{Causes: []string{saltpeter.CauseManual}}
 	for _, text := range []string{"", "hello"} {
-		sc := searchScene(t, &oneFile{Node: apitest.New()})
-		history := &longHistory{View: sc.View, runs: runs}
-		sc.View = newestIsManual{history}
-		if _, err := sc.Messages(t.Context(), summary.Search{RunQuery: query, Text: text}); err != nil {
+		summarizer := newSearchSummarizer(t, &singleFileNode{Node: apitest.New()})
+		history := &longHistoryView{View: summarizer.View, runs: runs}
+		summarizer.View = manualNewestView{history}
+		if _, err := summarizer.Messages(t.Context(), summary.Search{RunQuery: query, Text: text}); err != nil {
 			t.Fatal(err)
 		}
-		if history.read > runs+100 {
-			t.Errorf("messages for %q read %d runs of %d", text, history.read, runs)
+		if history.runsRead > runs+100 {
+			t.Errorf("messages for %q read %d runs of %d", text, history.runsRead, runs)
 		}
 	}
 }
 
-func TestCountingMissingOutputStopsAtTheBudget(t *testing.T) {
+func TestSearchStopsCountingMissingOutputAtBudget(t *testing.T) {
 	const runs = 50_000
-	sc := searchScene(t, &oneFile{Node: apitest.New()})
-	sc.View = &longHistory{View: sc.View, runs: runs}
-	found, err := sc.Search(t.Context(), summary.Search{Text: "hello", Budget: 1})
+	summarizer := newSearchSummarizer(t, &singleFileNode{Node: apitest.New()})
+	summarizer.View = &longHistoryView{View: summarizer.View, runs: runs}
+	found, err := summarizer.Search(t.Context(), summary.Search{Text: "hello", Budget: 1})
 	if got := found.Missing; err != nil || !got.AtLeast || got.Deleted == 0 || got.Deleted >= runs {
 		t.Errorf("%+v, %v", got, err)
 	}

@@ -13,208 +13,229 @@ import (
 	"github.com/syscollective/saltpeter/internal/grep"
 )
 
-// Bounds of searches.
+// Limits on searches.
 const (
-	maxSearches = 4                // at a time on a node
-	searchWait  = 2 * time.Second  // for one of them to end
-	overtime    = 10 * time.Second // beyond its budget, for a search that has not finished a single run
-	maxHeld     = 20_000           // runs and lines that a search keeps in memory
-	turnBytes   = 256 << 10        // of output that are searched in one turn
-	crowded     = 256              // runs that may wait beyond the limit, and that are put off one by one
+	// maxSearches is the number of searches that a node runs at the same time.
+	maxSearches = 4
+	// admitTimeout is how long a new search waits for another one to finish.
+	admitTimeout = 2 * time.Second
+	// maxOvertime is how long a search may exceed its budget if it has not completed a single run yet.
+	maxOvertime = 10 * time.Second
+	// maxBufferedItems limits the runs and lines that a search keeps in memory.
+	maxBufferedItems = 20_000
+	// bytesPerTurn is the amount of output that a search reads before it lets other searches run.
+	bytesPerTurn = 256 << 10
+	// maxExtraPendingRuns is the number of runs that may be pending beyond the search's limit. It is also the number of
+	// runs that are deferred individually before half of the remaining runs are deferred at once.
+	maxExtraPendingRuns = 256
 )
 
-// searches keeps searches from slowing the node down: few are admitted, and they take turns on half of the cores.
-type searches struct{ admitted, turns chan struct{} }
+// searchLimiter prevents searches from slowing down the node. It admits only maxSearches at a time. The admitted
+// searches take turns using worker slots, of which there is one for every two CPU cores.
+type searchLimiter struct{ admitted, workers chan struct{} }
 
-func newSearches() searches {
-	return searches{make(chan struct{}, maxSearches), make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))}
+func newSearchLimiter() searchLimiter {
+	return searchLimiter{make(chan struct{}, maxSearches), make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))}
 }
 
-// admit returns when a search has its place and its turn. The caller must call leave.
-func (s searches) admit(ctx context.Context) error {
+// acquire blocks until the search is admitted and holds a worker slot. If it returns nil, the caller must call release.
+func (l searchLimiter) acquire(ctx context.Context) error {
 	select {
-	case s.admitted <- struct{}{}:
-		s.turns <- struct{}{}
+	case l.admitted <- struct{}{}:
+		l.workers <- struct{}{}
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-time.After(searchWait):
+	case <-time.After(admitTimeout):
 		return saltpeter.Errorf(saltpeter.CodeTooMany, "this node is busy with %d other searches", maxSearches).WithHint("try again, or ask another node")
 	}
 }
 
-func (s searches) leave() { <-s.turns; <-s.admitted }
+func (l searchLimiter) release() { <-l.workers; <-l.admitted }
 
-// pause lets other searches work while f runs.
-func (s searches) pause(f func()) {
-	<-s.turns
-	defer func() { s.turns <- struct{}{} }()
+// yieldDuring releases the caller's worker slot while f runs, so that other searches can work.
+func (l searchLimiter) yieldDuring(f func()) {
+	<-l.workers
+	defer func() { l.workers <- struct{}{} }()
 	f()
 }
 
-// newestBelow gives the newest run that passes a filter and has a number below before (0 = any); nil if there is none.
-func newestBelow(v View, f saltpeter.RunFilter, before uint64) (found *saltpeter.Run) {
+// newestRunBelow returns the newest run that matches f and has a number below before, or nil if there is none. A before
+// of 0 means any number.
+func newestRunBelow(v View, f saltpeter.RunFilter, before uint64) (found *saltpeter.Run) {
 	f.Before = before
 	v.FindRuns(f, func(r *saltpeter.Run, _ *saltpeter.Target) bool { found = r; return false })
 	return found
 }
 
-// endAt says how far a search came that has not read the runs below before.
-func endAt(v View, before uint64, oldest *saltpeter.Run) api.SearchEnd {
+// newSearchEnd describes the progress of a search that has not read the runs with numbers below before. oldest is the
+// oldest run in the search's scope.
+func newSearchEnd(v View, before uint64, oldest *saltpeter.Run) api.SearchEnd {
 	if before <= oldest.Num {
 		return api.SearchEnd{Complete: true}
 	}
-	return api.SearchEnd{Before: before, Reached: api.Time(newestBelow(v, saltpeter.RunFilter{}, before).ClaimedMillis)}
+	return api.SearchEnd{Before: before, Reached: api.Time(newestRunBelow(v, saltpeter.RunFilter{}, before).ClaimedMillis)}
 }
 
-// sweep puts the lines of a scan, which come in no order, together by run, and hands the runs on newest first. T is what is kept of a run.
-// When too much is waiting, the oldest runs are put off to another scan.
-type sweep[T any] struct {
-	limit int                                                                            // of runs; 0 = all
-	add   func(kept *T, r *saltpeter.Run, t *saltpeter.Target, l *grep.Line) (grew bool) // takes a line
-	done  func(r *saltpeter.Run, kept *T) bool                                           // takes a complete run, and says whether to continue
-	alive func(before uint64) bool                                                       // is called between turns, and says whether to continue
+// runScanner groups the unordered lines of a scan by run, and emits the completed runs newest first. T accumulates the
+// lines of one run. If too much is buffered, the oldest runs are deferred to a later scan.
+type runScanner[T any] struct {
+	// limit is the maximum number of runs to emit, or 0 for no limit.
+	limit int
+	// onLine adds a matching line to a run's result, and reports whether the result grew.
+	onLine func(result *T, r *saltpeter.Run, t *saltpeter.Target, l *grep.Line) (grew bool)
+	// onRun receives a completed run, and reports whether to continue.
+	onRun func(r *saltpeter.Run, result *T) bool
+	// keepAlive is called whenever the scan yields its worker slot, and reports whether to continue.
+	keepAlive func(before uint64) bool
 
 	grep.Lines
-	searches searches
-	filter   *runMatcher
-	until    time.Time // zero = no limit
+	limiter  searchLimiter
+	matcher  *runMatcher
+	deadline time.Time // zero if there is no time limit
 	cancel   context.CancelCauseFunc
 
-	start, before uint64 // runs from before on are done; start is its first value
-	floor         uint64 // runs below it are left to the next scan
-	waiting       btree.Map[uint64, *waitingRun[T]]
-	rejected      map[uint64]bool  // by the filter
-	target        saltpeter.Target // of the last line
-	targetWanted  bool
-	held, putOff  int
-	handed, read  int // runs; bytes in this turn
-	stopped       bool
+	// Runs with numbers from before upward are completed. initialBefore is the value that before started with.
+	initialBefore, before  uint64
+	floor                  uint64 // runs with lower numbers are deferred to the next scan
+	pending                btree.Map[uint64, *pendingRun[T]]
+	rejected               map[uint64]bool  // runs that don't match the query
+	target                 saltpeter.Target // the target of the previous line
+	targetMatches          bool
+	buffered, deferrals    int
+	emittedRuns, turnBytes int
+	stopped                bool
 }
 
-type waitingRun[T any] struct {
-	run   *saltpeter.Run
-	kept  T
-	held  int
-	found bool
+// pendingRun is a run for which the scan may still find more lines.
+type pendingRun[T any] struct {
+	run      *saltpeter.Run
+	result   T
+	buffered int
+	hasMatch bool
 }
 
-// errStopped ends a scan whose caller has enough.
+// errStopped cancels a scan when the search has enough results or has run out of time.
 var errStopped = errors.New("the search was stopped")
 
-// run scans the output of the runs in scope. The caller must hold a turn.
-func (w *sweep[T]) run(
-	ctx context.Context, sc *Summarizer, s *Search, scope searchScope, lines grep.Lines,
+// scan searches the output of the runs in scope. The caller must hold a worker slot of the searchLimiter.
+func (s *runScanner[T]) scan(
+	ctx context.Context, summarizer *Summarizer, search *Search, scope searchScope, lines grep.Lines,
 ) (api.SearchEnd, error) {
 	oldest, newest := scope.oldest, scope.newest
 	scanCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	w.until, w.cancel = scope.until, cancel
-	w.Lines, w.searches, w.filter, w.rejected = lines, sc.m.searches, s.matcher(sc.View), map[uint64]bool{}
-	w.start, w.before = newest.Num+1, newest.Num+1
+	s.deadline, s.cancel = scope.deadline, cancel
+	s.Lines, s.limiter, s.matcher, s.rejected = lines, summarizer.service.searchLimiter, search.newMatcher(summarizer.View), map[uint64]bool{}
+	s.initialBefore, s.before = newest.Num+1, newest.Num+1
 	unreadable := 0
-	for w.before > oldest.Num && !w.stopped {
-		w.floor, w.putOff = oldest.Num, 0
-		unread, err := sc.m.Node.Scan(scanCtx, &grep.Scan{
-			Lines: w, Lowest: w.floor, Highest: w.before - 1, Wants: w.wants, Found: w.found, Passed: w.passed,
+	for s.before > oldest.Num && !s.stopped {
+		s.floor, s.deferrals = oldest.Num, 0
+		damaged, err := summarizer.service.Node.Scan(scanCtx, &grep.Scan{
+			Lines: s, Lowest: s.floor, Highest: s.before - 1, Wants: s.wantsRun, Found: s.handleLine, Passed: s.emitCompleted,
 		})
 		if err != nil && !errors.Is(context.Cause(scanCtx), errStopped) {
 			return api.SearchEnd{}, err
 		}
-		unreadable = max(unreadable, unread)
+		unreadable = max(unreadable, damaged)
 	}
-	end := endAt(sc.View, w.before, oldest)
+	end := newSearchEnd(summarizer.View, s.before, oldest)
 	end.Unreadable, end.Complete = unreadable, end.Complete && unreadable == 0
-	end.Missing = sc.countMissingOutput(ctx, s, end.Before, func() { w.alive(w.before) })
+	end.Missing = summarizer.countMissingOutput(ctx, search, end.Before, func() { s.keepAlive(s.before) })
 	return end, nil
 }
 
-// May implements grep.Lines, and ends the turn when enough was read.
-func (w *sweep[T]) May(lines []byte) bool {
-	if w.read += len(lines); w.read >= turnBytes {
-		w.read = 0
-		if w.searches.pause(w.checkIn); w.stopped {
-			w.cancel(errStopped)
+// May implements [grep.Lines]. It also yields the worker slot after every bytesPerTurn bytes.
+func (s *runScanner[T]) May(lines []byte) bool {
+	if s.turnBytes += len(lines); s.turnBytes >= bytesPerTurn {
+		s.turnBytes = 0
+		if s.limiter.yieldDuring(s.checkShouldStop); s.stopped {
+			s.cancel(errStopped)
 		}
 	}
-	return !w.stopped && w.Lines.May(lines)
+	return !s.stopped && s.Lines.May(lines)
 }
 
-// checkIn decides whether the search continues.
-func (w *sweep[T]) checkIn() {
-	late := time.Since(w.until)
-	w.stopped = w.stopped || !w.until.IsZero() && (late > 0 && w.before < w.start || late > overtime) || !w.alive(w.before)
+// checkShouldStop sets s.stopped if the search is out of time or keepAlive returns false. A search that has not
+// completed any run may exceed its deadline by maxOvertime.
+func (s *runScanner[T]) checkShouldStop() {
+	overtime := time.Since(s.deadline)
+	s.stopped = s.stopped || !s.deadline.IsZero() && (overtime > 0 && s.before < s.initialBefore || overtime > maxOvertime) || !s.keepAlive(s.before)
 }
 
-func (w *sweep[T]) wants(run uint64) bool { return run >= w.floor && !w.rejected[run] }
+func (s *runScanner[T]) wantsRun(run uint64) bool { return run >= s.floor && !s.rejected[run] }
 
-func (w *sweep[T]) found(l grep.Line) {
-	r := w.waitingFor(l.Ref.Run)
-	if r == nil {
+func (s *runScanner[T]) handleLine(line grep.Line) {
+	entry := s.pendingRunFor(line.Ref.Run)
+	if entry == nil {
 		return
 	}
-	if l.Ref != w.target.Ref {
-		w.target.Ref, w.targetWanted = l.Ref, false
-		w.filter.view.TargetsOf(l.Ref.Run, l.Ref.Target, func(t saltpeter.Target) bool {
-			w.target, w.targetWanted = t, w.filter.PassesTarget(t.Machine, t.State)
+	if line.Ref != s.target.Ref {
+		s.target.Ref, s.targetMatches = line.Ref, false
+		s.matcher.view.TargetsOf(line.Ref.Run, line.Ref.Target, func(t saltpeter.Target) bool {
+			s.target, s.targetMatches = t, s.matcher.PassesTarget(t.Machine, t.State)
 			return false
 		})
 	}
-	if w.targetWanted {
-		grew := btoi(w.add(&r.kept, r.run, &w.target, &l))
-		r.found, r.held, w.held = true, r.held+grew, w.held+grew
+	if s.targetMatches {
+		grew := boolToInt(s.onLine(&entry.result, entry.run, &s.target, &line))
+		entry.hasMatch, entry.buffered, s.buffered = true, entry.buffered+grew, s.buffered+grew
 	}
-	for w.waiting.Len() > 1 && (w.held > maxHeld || w.limit > 0 && w.waiting.Len() > w.limit-w.handed+crowded) {
-		w.putOffOldest()
+	for s.pending.Len() > 1 && (s.buffered > maxBufferedItems || s.limit > 0 && s.pending.Len() > s.limit-s.emittedRuns+maxExtraPendingRuns) {
+		s.deferOldest()
 	}
 }
 
-// waitingFor gives what was found of a run so far; nil if the run is not wanted.
-func (w *sweep[T]) waitingFor(num uint64) *waitingRun[T] {
-	if r, ok := w.waiting.Get(num); ok || !w.wants(num) {
-		return r
+// pendingRunFor returns the pending entry for run number num, and creates it if needed. It returns nil if the run is
+// deferred or does not match the query.
+func (s *runScanner[T]) pendingRunFor(num uint64) *pendingRun[T] {
+	if entry, ok := s.pending.Get(num); ok || !s.wantsRun(num) {
+		return entry
 	}
-	run, ok := w.filter.view.Run(num)
-	if !ok || !w.filter.filter.Passes(run) || !w.filter.passes(run, nil) {
-		w.rejected[num] = true
+	run, ok := s.matcher.view.Run(num)
+	if !ok || !s.matcher.filter.Passes(run) || !s.matcher.matchesMachines(run, nil) {
+		s.rejected[num] = true
 		return nil
 	}
-	r := &waitingRun[T]{run: run, held: 1}
-	w.waiting.Set(num, r)
-	w.held++
-	return r
+	entry := &pendingRun[T]{run: run, buffered: 1}
+	s.pending.Set(num, entry)
+	s.buffered++
+	return entry
 }
 
-// putOffOldest leaves the oldest waiting run to the next scan. A file with 100,000 small runs gives them oldest first, and each would replace
-// the one before it: so now and then the older half of all remaining runs is put off at once.
-func (w *sweep[T]) putOffOldest() {
-	oldest, _, _ := w.waiting.Min()
-	w.floor = oldest + 1
-	if w.putOff++; w.putOff%crowded == 0 {
-		w.floor += (w.before - 1 - w.floor) / 2
+// deferOldest defers the oldest pending run to the next scan.
+//
+// A file with 100,000 small runs delivers them oldest first, so each run would displace the previous one. To avoid
+// that, deferOldest periodically defers the older half of all remaining runs at once.
+func (s *runScanner[T]) deferOldest() {
+	oldest, _, _ := s.pending.Min()
+	s.floor = oldest + 1
+	if s.deferrals++; s.deferrals%maxExtraPendingRuns == 0 {
+		s.floor += (s.before - 1 - s.floor) / 2
 	}
-	for num, r, ok := w.waiting.Min(); ok && num < w.floor; num, r, ok = w.waiting.Min() {
-		w.waiting.Delete(num)
-		w.held -= r.held
+	for num, entry, ok := s.pending.Min(); ok && num < s.floor; num, entry, ok = s.pending.Min() {
+		s.pending.Delete(num)
+		s.buffered -= entry.buffered
 	}
 }
 
-// passed hands on the runs above a number, and says whether the scan continues.
-func (w *sweep[T]) passed(above uint64) bool {
-	clear(w.rejected)
-	w.searches.pause(func() {
-		for num, r, ok := w.waiting.Max(); ok && num > above && !w.stopped; num, r, ok = w.waiting.Max() {
-			w.waiting.Delete(num)
-			w.held, w.before = w.held-r.held, num
-			if r.found {
-				w.handed++
-				w.stopped = !w.done(r.run, &r.kept) || w.handed == w.limit
+// emitCompleted emits the pending runs with numbers above completedAbove, for which the scan has found all lines. It
+// reports whether the scan should continue.
+func (s *runScanner[T]) emitCompleted(completedAbove uint64) bool {
+	clear(s.rejected)
+	s.limiter.yieldDuring(func() {
+		for num, entry, ok := s.pending.Max(); ok && num > completedAbove && !s.stopped; num, entry, ok = s.pending.Max() {
+			s.pending.Delete(num)
+			s.buffered, s.before = s.buffered-entry.buffered, num
+			if entry.hasMatch {
+				s.emittedRuns++
+				s.stopped = !s.onRun(entry.run, &entry.result) || s.emittedRuns == s.limit
 			}
 		}
-		if !w.stopped {
-			w.before = min(w.before, max(above+1, w.floor))
-			w.checkIn()
+		if !s.stopped {
+			s.before = min(s.before, max(completedAbove+1, s.floor))
+			s.checkShouldStop()
 		}
 	})
-	return !w.stopped && w.before > w.floor
+	return !s.stopped && s.before > s.floor
 }

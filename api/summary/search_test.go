@@ -18,7 +18,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/grep"
 )
 
-func searchScene(t *testing.T, n summary.Node) *summary.Summarizer {
+func newSearchSummarizer(t *testing.T, n summary.Node) *summary.Summarizer {
 	t.Helper()
 	v, err := n.Read(t.Context(), true)
 	if err != nil {
@@ -27,8 +27,9 @@ func searchScene(t *testing.T, n summary.Node) *summary.Summarizer {
 	return summary.New(summary.Config{Node: n, Now: apitest.New().Now, Log: slog.New(slog.DiscardHandler)}).At(v)
 }
 
-// failingFleet has three runs, an hour apart, in each of which 40 machines fail with one of three messages.
-func failingFleet() (*apitest.Node, *saltpeter.Run) {
+// newNodeWithFailures returns a node with three runs, an hour apart, and the newest of those runs. In each run, 40
+// machines fail with one of three messages.
+func newNodeWithFailures() (*apitest.Node, *saltpeter.Run) {
 	n := apitest.New()
 	n.AddJob("sync", func(*saltpeter.JobStatus) {})
 	var machines []string
@@ -52,9 +53,9 @@ func failingFleet() (*apitest.Node, *saltpeter.Run) {
 	return n, r
 }
 
-func TestRunGroupsIgnoreNumbers(t *testing.T) {
-	n, r := failingFleet()
-	detail, err := searchScene(t, n).Run(t.Context(), r.ID, "")
+func TestRunGroupingIgnoresNumbers(t *testing.T) {
+	n, r := newNodeWithFailures()
+	detail, err := newSearchSummarizer(t, n).Run(t.Context(), r.ID, "")
 	var sizes []int
 	for _, g := range detail.Groups {
 		sizes = append(sizes, g.Count)
@@ -64,10 +65,10 @@ func TestRunGroupsIgnoreNumbers(t *testing.T) {
 	}
 }
 
-func TestMessagesOfFailedMachines(t *testing.T) {
-	n, _ := failingFleet()
-	sc := searchScene(t, n)
-	all, err := sc.Messages(t.Context(), summary.Search{})
+func TestMessagesGroupsFailedMachines(t *testing.T) {
+	n, _ := newNodeWithFailures()
+	summarizer := newSearchSummarizer(t, n)
+	all, err := summarizer.Messages(t.Context(), summary.Search{})
 	var got []string
 	for _, m := range all.Items {
 		got = append(got, fmt.Sprint(m.Pattern, "|", m.Runs, m.Machines, m.Lines, m.JobNames, m.Chart[0], m.Chart[1], m.Chart[12]))
@@ -76,19 +77,20 @@ func TestMessagesOfFailedMachines(t *testing.T) {
 	if err != nil || !slices.Equal(got, want) || !all.Complete || all.Machines != 40 || all.ChartStepMillis != 300_000 {
 		t.Errorf("got %q, %+v, %v", got, all.SearchEnd, err)
 	}
-	part, err := sc.Messages(t.Context(), summary.Search{Budget: 1, RunQuery: summary.RunQuery{Machines: []string{"web-1"}}})
-	if err != nil || part.Complete || part.Before != 3 || part.Runs != 1 || len(part.Items) != 1 || part.Items[0].Pattern != "disk full" {
-		t.Errorf("without time: %+v, %v", part, err)
+	partial, err := summarizer.Messages(t.Context(), summary.Search{Budget: 1, RunQuery: summary.RunQuery{Machines: []string{"web-1"}}})
+	if err != nil || partial.Complete || partial.Before != 3 || partial.Runs != 1 || len(partial.Items) != 1 || partial.Items[0].Pattern != "disk full" {
+		t.Errorf("without time: %+v, %v", partial, err)
 	}
 }
 
-// oneFile gives all output oldest first, as a single file of many small runs does. Each of so many lines is another message.
-type oneFile struct {
+// singleFileNode is a node whose Scan delivers all output oldest first, as a single file with many small runs does.
+// Each run has the given number of lines.
+type singleFileNode struct {
 	*apitest.Node
 	lines, scans int
 }
 
-func (n *oneFile) Scan(_ context.Context, s *grep.Scan) (int, error) {
+func (n *singleFileNode) Scan(_ context.Context, s *grep.Scan) (int, error) {
 	n.scans++
 	for run := s.Lowest; run <= s.Highest; run++ {
 		for i := 0; i < n.lines && s.Wants(run); i++ {
@@ -99,14 +101,14 @@ func (n *oneFile) Scan(_ context.Context, s *grep.Scan) (int, error) {
 	return 0, nil
 }
 
-func TestRunsThatDoNotFitIntoMemoryAreSearchedLater(t *testing.T) {
+func TestStreamSearchDefersRunsOverMemoryLimit(t *testing.T) {
 	const runs = 600
-	n := &oneFile{Node: apitest.New(), lines: 60}
+	n := &singleFileNode{Node: apitest.New(), lines: 60}
 	for i := range runs {
 		n.AddRun("j", n.Now().Add(time.Duration(i-runs)*time.Second), "m")
 	}
 	next := uint64(runs)
-	end, err := searchScene(t, n).StreamSearch(t.Context(), summary.Search{Text: "line", Lines: 50}, func(r *api.FoundRun, _ uint64) bool {
+	end, err := newSearchSummarizer(t, n).StreamSearch(t.Context(), summary.Search{Text: "line", Lines: 50}, func(r *api.FoundRun, _ uint64) bool {
 		if r != nil {
 			if r.Run.Num != next || r.Matches != 60 || len(r.Lines) != 50 || r.Lines[49].Line != "line 49" {
 				t.Fatalf("want run %d, got %+v", next, r)
@@ -119,36 +121,37 @@ func TestRunsThatDoNotFitIntoMemoryAreSearchedLater(t *testing.T) {
 		t.Errorf("%d runs are missing after %d scans: %+v, %v", next, n.scans, end, err)
 	}
 	n.lines = 1
-	found, err := searchScene(t, n).Search(t.Context(), summary.Search{Text: "line", Limit: 2})
+	found, err := newSearchSummarizer(t, n).Search(t.Context(), summary.Search{Text: "line", Limit: 2})
 	if err != nil || len(found.Items) != 2 || found.Items[0].Run.Num != runs || found.Before != runs-1 {
 		t.Errorf("with a limit: %+v, %v", found, err)
 	}
 }
 
-// Searches whose clients don't read keep nobody from searching until all places are taken, and end with their requests.
-func TestSearchesAreBounded(t *testing.T) {
+// Searches whose clients stop reading must not block other searches until the concurrency limit is reached. They must
+// end when their requests are canceled.
+func TestSearchLimitsConcurrency(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, _ := failingFleet()
-		sc, s := searchScene(t, n), summary.Search{Text: "disk"}
-		ctx, leave := context.WithCancel(t.Context())
+		n, _ := newNodeWithFailures()
+		summarizer, s := newSearchSummarizer(t, n), summary.Search{Text: "disk"}
+		ctx, cancel := context.WithCancel(t.Context())
 		var stalled sync.WaitGroup
 		for range 4 {
-			if _, err := sc.Search(t.Context(), s); err != nil {
+			if _, err := summarizer.Search(t.Context(), s); err != nil {
 				t.Error(err)
 			}
 			stalled.Go(func() {
-				if _, err := sc.StreamSearch(ctx, s, func(*api.FoundRun, uint64) bool { <-ctx.Done(); return true }); !errors.Is(err, context.Canceled) {
+				if _, err := summarizer.StreamSearch(ctx, s, func(*api.FoundRun, uint64) bool { <-ctx.Done(); return true }); !errors.Is(err, context.Canceled) {
 					t.Errorf("after its client left: %v", err)
 				}
 			})
 			synctest.Wait()
 		}
-		if _, err := sc.Search(t.Context(), s); saltpeter.CodeOf(err) != saltpeter.CodeTooMany {
+		if _, err := summarizer.Search(t.Context(), s); saltpeter.CodeOf(err) != saltpeter.CodeTooMany {
 			t.Errorf("one too many: %v", err)
 		}
-		leave()
+		cancel()
 		stalled.Wait()
-		if found, err := sc.Search(t.Context(), s); err != nil || len(found.Items) != 3 {
+		if found, err := summarizer.Search(t.Context(), s); err != nil || len(found.Items) != 3 {
 			t.Errorf("afterwards: %+v, %v", found, err)
 		}
 	})

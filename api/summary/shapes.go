@@ -8,13 +8,13 @@ import (
 	"github.com/syscollective/saltpeter/api/index"
 )
 
-// RevisionOf gives the shape of a configuration that was active.
+// RevisionOf converts a configuration revision to its API form.
 func RevisionOf(r *saltpeter.PastRevision) api.Revision {
 	return api.Revision{Revision: r.Number, Since: api.Time(r.Millis), Node: r.Actor, Pushed: r.Pushed, Digest: r.FilesDigest,
 		Jobs: r.Jobs, Added: r.Added, Changed: r.Changed, Removed: r.Removed, By: r.By}
 }
 
-// MachineOf gives the shape of a machine of a run.
+// MachineOf converts a target to its API form.
 func MachineOf(t *saltpeter.Target) api.Machine {
 	m := api.Machine{
 		Machine: t.Machine, State: t.State.String(), Signal: t.Signal, Presumed: t.Presumed, Replaced: t.Replaced,
@@ -31,7 +31,7 @@ func MachineOf(t *saltpeter.Target) api.Machine {
 	return m
 }
 
-// WindowOf gives the shape of a maintenance or pause, as it is at an instant.
+// WindowOf converts a maintenance window or pause to its API form, with its status as of now.
 func WindowOf(w *saltpeter.Window, now time.Time) api.Window {
 	return api.Window{
 		Scope: w.Scope.String(), Name: w.Name, Pause: w.Pause, File: w.File, Active: w.ActiveAt(now.UnixMilli()),
@@ -40,14 +40,14 @@ func WindowOf(w *saltpeter.Window, now time.Time) api.Window {
 	}
 }
 
-func attemptOf(a *saltpeter.Attempt) *api.Attempt {
+func attemptToAPI(a *saltpeter.Attempt) *api.Attempt {
 	if a == nil {
 		return nil
 	}
 	return &api.Attempt{Number: a.Number, First: a.First, At: api.Time(a.RetryMillis), Next: a.Next, Dropped: a.Dropped}
 }
 
-// RunOf gives the shape of a run.
+// RunOf converts a run to its API form.
 func RunOf(r *saltpeter.Run) api.Run {
 	counts := map[string]int{"total": r.Counts.Total(), "counted": r.Counts.Counted() - r.Ignored}
 	if r.Ignored > 0 {
@@ -59,9 +59,9 @@ func RunOf(r *saltpeter.Run) api.Run {
 		}
 	}
 	return api.Run{
-		ID: r.ID, Num: r.Num, Job: r.Job, Group: r.Group, State: r.State.String(), Scheduled: tick(r.Tick),
+		ID: r.ID, Num: r.Num, Job: r.Job, Group: r.Group, State: r.State.String(), Scheduled: tickTime(r.Tick),
 		Claimed: api.Time(r.ClaimedMillis), Started: api.Time(r.StartedMillis), Ended: api.Time(r.EndedMillis),
-		Cause: r.Cause, Actor: r.Actor, Origin: r.Origin, Note: r.Note, Parent: r.Parent, Parameters: r.Parameters, Command: r.Command, Retry: attemptOf(r.Attempt), Key: r.Key, Subset: r.Machines,
+		Cause: r.Cause, Actor: r.Actor, Origin: r.Origin, Note: r.Note, Parent: r.Parent, Parameters: r.Parameters, Command: r.Command, Retry: attemptToAPI(r.Attempt), Key: r.Key, Subset: r.Machines,
 		Counts: counts, Text: r.Text, KilledBy: r.KilledBy, Killed: api.Time(r.KilledMillis), Back: r.Backs,
 		Digest: r.Digest.String(), Term: r.Term, OutputDropped: r.OutputDropped, OutputNotRestored: r.OutputNotRestored,
 	}
@@ -74,7 +74,8 @@ func runOrNil(r *saltpeter.Run) *api.Run {
 	return new(RunOf(r))
 }
 
-// FailedOn names the machines on which a run went wrong, those on which somebody killed it among them: spctl start --failed-of means the same.
+// FailedOn returns the machines on which r failed or was killed. These are the machines that spctl start --failed-of
+// selects.
 func FailedOn(v View, r *saltpeter.Run) []string {
 	names := []string{}
 	v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
@@ -86,5 +87,5 @@ func FailedOn(v View, r *saltpeter.Run) []string {
 	return names
 }
 
-// tick gives the Time of a tick in Unix seconds; 0 stays null.
-func tick(seconds int64) api.Time { return api.Time(seconds * 1000) }
+// tickTime converts a tick in Unix seconds to an [api.Time]. Zero stays zero, which is null in JSON.
+func tickTime(seconds int64) api.Time { return api.Time(seconds * 1000) }

@@ -11,13 +11,14 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// Bounds of what is told of starts that did not happen.
+// Limits on the summaries of skipped starts.
 const (
-	maxNamed   = 20 // jobs that one summary names
-	maxSkipped = 100
+	maxSkipJobNames  = 20 // jobs named in one summary
+	maxSkipSummaries = 100
 )
 
-// skipKey tells what did not start for the same reason: jobs under one maintenance, and those that missed a start in one minute.
+// skipKey identifies the skips that share a cause, such as those of all jobs under one maintenance window, or of all
+// jobs that missed a start in the same minute.
 type skipKey struct {
 	reason saltpeter.SkipReason
 	detail string
@@ -25,141 +26,144 @@ type skipKey struct {
 	minute int64
 }
 
-// skips gives the starts of a job that should have been and were not. Those that another scheduler makes are none.
-// since and few are those of View.LastSkips.
-func (sc *Summarizer) skips(job string, since int64, few int) []saltpeter.Skip {
-	all := sc.View.LastSkips(job, since, few)
-	if !slices.ContainsFunc(all, isShadow) {
+// lastSkips is like [View.LastSkips], but omits shadow skips, because another scheduler made those starts.
+func (s *Summarizer) lastSkips(job string, since int64, minCount int) []saltpeter.Skip {
+	all := s.View.LastSkips(job, since, minCount)
+	if !slices.ContainsFunc(all, isShadowSkip) {
 		return all
 	}
-	return slices.DeleteFunc(slices.Clone(all), isShadow)
+	return slices.DeleteFunc(slices.Clone(all), isShadowSkip)
 }
 
-// skipsBetween gives a job's series of skips that lie in a period. Those that go on after it are cut at its end.
-func (sc *Summarizer) skipsBetween(job string, from, to int64) (list []saltpeter.Skip) {
-	for _, s := range sc.skips(job, from, 0) {
-		if s.Last < from || s.First > to {
+// skipsBetween returns the job's series of skips in the period from from to to, in Unix seconds. A series that
+// continues past the period is cut off at its end.
+func (s *Summarizer) skipsBetween(job string, from, to int64) (skips []saltpeter.Skip) {
+	for _, skip := range s.lastSkips(job, from, 0) {
+		if skip.Last < from || skip.First > to {
 			continue
 		}
-		if _, later := skipsSince(&s, to+1); s.Last > to && later < s.Count {
-			s.Last, s.Count = skipAt(&s, s.Count-later-1), s.Count-later
+		if _, laterCount := skipsSince(&skip, to+1); skip.Last > to && laterCount < skip.Count {
+			skip.Last, skip.Count = estimateSkipTick(&skip, skip.Count-laterCount-1), skip.Count-laterCount
 		}
-		if s.Last >= from {
-			list = append(list, s)
+		if skip.Last >= from {
+			skips = append(skips, skip)
 		}
 	}
-	return list
+	return skips
 }
 
-func isShadow(s saltpeter.Skip) bool { return s.Reason == saltpeter.SkipShadow }
+func isShadowSkip(s saltpeter.Skip) bool { return s.Reason == saltpeter.SkipShadow }
 
-// skipped sums up what did not start in a period, the newest first; until is a tick.
-func (sc *Summarizer) skipped(jobs []*jobView, since time.Time, until int64) []api.SkipSummary {
-	found := map[skipKey]*skipSum{}
-	var order []*skipSum
+// summarizeSkips summarizes the starts of jobs that were skipped between since and until, newest first. until is in
+// Unix seconds.
+func (s *Summarizer) summarizeSkips(jobs []*jobInfo, since time.Time, until int64) []api.SkipSummary {
+	groupByKey := map[skipKey]*skipGroup{}
+	var groups []*skipGroup
 	for _, j := range jobs {
 		if j.Skipped == 0 {
 			continue
 		}
-		for _, s := range sc.skipsBetween(j.Job.Name, since.Unix(), until) {
-			key := skipKey{reason: s.Reason, detail: s.Detail}
-			switch s.Reason {
+		for _, skip := range s.skipsBetween(j.Job.Name, since.Unix(), until) {
+			key := skipKey{reason: skip.Reason, detail: skip.Detail}
+			switch skip.Reason {
 			case saltpeter.SkipMissed:
-				key.minute = s.First / 60
+				key.minute = skip.First / 60
 			case saltpeter.SkipOverlap:
-				key.job, key.detail = j.Job.Name, "" // the detail names the run that was in the way
+				key.job, key.detail = j.Job.Name, "" // the detail names the blocking run, so it differs between skips
 			}
-			sum := found[key]
-			if sum == nil {
-				sum = &skipSum{SkipSummary: api.SkipSummary{Reason: s.Reason.String(), Group: j.Job.Group, First: api.Time(forever), Detail: s.Detail, Jobs: []string{}}}
-				found[key] = sum
-				order = append(order, sum)
+			group := groupByKey[key]
+			if group == nil {
+				group = &skipGroup{SkipSummary: api.SkipSummary{Reason: skip.Reason.String(), Group: j.Job.Group, First: api.Time(farFuture), Detail: skip.Detail, Jobs: []string{}}}
+				groupByKey[key] = group
+				groups = append(groups, group)
 			}
-			sum.add(j, &s, since.Unix())
+			group.add(j, &skip, since.Unix())
 		}
 	}
-	slices.SortStableFunc(order, func(a, b *skipSum) int { return cmp.Compare(b.Last, a.Last) })
-	order = joinRepeats(order)
-	order = order[:min(len(order), maxSkipped)]
-	out := make([]api.SkipSummary, len(order))
-	for i, sum := range order {
-		sc.explainSkip(sum)
-		out[i] = sum.SkipSummary
+	slices.SortStableFunc(groups, func(a, b *skipGroup) int { return cmp.Compare(b.Last, a.Last) })
+	groups = mergeRepeatedSkips(groups)
+	groups = groups[:min(len(groups), maxSkipSummaries)]
+	out := make([]api.SkipSummary, len(groups))
+	for i, group := range groups {
+		s.addSkipCause(group)
+		out[i] = group.SkipSummary
 	}
 	return out
 }
 
-// joinRepeats joins the summaries of the same jobs and reason into the newest of them. Maintenances and pauses stay apart: each has its author.
-func joinRepeats(newestFirst []*skipSum) []*skipSum {
-	first := map[string]*skipSum{}
-	return slices.DeleteFunc(newestFirst, func(sum *skipSum) bool {
-		if sum.Reason == saltpeter.SkipMaintenance.String() || sum.Reason == saltpeter.SkipPaused.String() {
+// mergeRepeatedSkips merges groups with the same jobs and reason into the newest of them. Skips for maintenance windows
+// and pauses are not merged, because each window has its own author.
+func mergeRepeatedSkips(newestFirst []*skipGroup) []*skipGroup {
+	newestByKey := map[string]*skipGroup{}
+	return slices.DeleteFunc(newestFirst, func(group *skipGroup) bool {
+		if group.Reason == saltpeter.SkipMaintenance.String() || group.Reason == saltpeter.SkipPaused.String() {
 			return false
 		}
-		key := fmt.Sprintf("%s %d %q", sum.Reason, sum.JobCount, sum.Jobs)
-		newest, repeats := first[key]
-		if !repeats {
-			first[key] = sum
+		key := fmt.Sprintf("%s %d %q", group.Reason, group.JobCount, group.Jobs)
+		newest, isRepeat := newestByKey[key]
+		if !isRepeat {
+			newestByKey[key] = group
 			return false
 		}
-		newest.First, newest.Starts = min(newest.First, sum.First), newest.Starts+sum.Starts
+		newest.First, newest.Starts = min(newest.First, group.First), newest.Starts+group.Starts
 		return true
 	})
 }
 
-// skipSum is a summary on its way.
-type skipSum struct {
+// skipGroup accumulates an [api.SkipSummary].
+type skipGroup struct {
 	api.SkipSummary
-	job *saltpeter.Job // the newest one
+	lastJob *saltpeter.Job // the job that was added last
 }
 
-func (sum *skipSum) add(j *jobView, s *saltpeter.Skip, since int64) {
-	first, count := skipsSince(s, since)
-	if tick(s.Last) > sum.Last {
-		sum.Detail = s.Detail
+func (g *skipGroup) add(j *jobInfo, skip *saltpeter.Skip, since int64) {
+	first, count := skipsSince(skip, since)
+	if tickTime(skip.Last) > g.Last {
+		g.Detail = skip.Detail
 	}
-	sum.First, sum.Last = min(sum.First, tick(first)), max(sum.Last, tick(s.Last))
-	sum.Starts += int(count)
-	if sum.job != j.Job {
-		if sum.job = j.Job; sum.JobCount < maxNamed {
-			sum.Jobs = append(sum.Jobs, j.Job.Name)
+	g.First, g.Last = min(g.First, tickTime(first)), max(g.Last, tickTime(skip.Last))
+	g.Starts += int(count)
+	if g.lastJob != j.Job {
+		if g.lastJob = j.Job; g.JobCount < maxSkipJobNames {
+			g.Jobs = append(g.Jobs, j.Job.Name)
 		}
-		sum.JobCount++
+		g.JobCount++
 	}
-	if sum.Group != j.Job.Group {
-		sum.Group = ""
+	if g.Group != j.Job.Group {
+		g.Group = ""
 	}
 }
 
-// skipsSince gives the first of a series' starts that was due at an instant or later, and how many there are from then on.
-func skipsSince(s *saltpeter.Skip, since int64) (first int64, count uint64) {
-	if s.First >= since || s.Count < 2 || s.Last <= s.First {
-		return s.First, s.Count
+// skipsSince returns the first tick in a series of skips that is at or after since, and the number of skips from that
+// tick on. Times are in Unix seconds.
+func skipsSince(skip *saltpeter.Skip, since int64) (first int64, count uint64) {
+	if skip.First >= since || skip.Count < 2 || skip.Last <= skip.First {
+		return skip.First, skip.Count
 	}
-	before := uint64(math.Ceil(float64(since-s.First) * float64(s.Count-1) / float64(s.Last-s.First)))
-	before = min(before, s.Count-1)
-	return skipAt(s, before), s.Count - before
+	before := uint64(math.Ceil(float64(since-skip.First) * float64(skip.Count-1) / float64(skip.Last-skip.First)))
+	before = min(before, skip.Count-1)
+	return estimateSkipTick(skip, before), skip.Count - before
 }
 
-// explainSkip adds what was in the way.
-func (sc *Summarizer) explainSkip(sum *skipSum) {
-	switch sum.Reason {
+// addSkipCause adds the run or window that caused the skips to group, if it is still stored.
+func (s *Summarizer) addSkipCause(group *skipGroup) {
+	switch group.Reason {
 	case saltpeter.SkipOverlap.String():
-		if r, ok := sc.View.RunByID(sum.Detail); ok {
-			sum.Run = new(runSummary(r, 0))
+		if r, ok := s.View.RunByID(group.Detail); ok {
+			group.Run = new(basicRunSummary(r, 0))
 		}
 	case saltpeter.SkipMaintenance.String(), saltpeter.SkipPaused.String():
-		pause := sum.Reason == saltpeter.SkipPaused.String()
-		for _, w := range sc.View.Windows() {
-			if w.Pause == pause && w.CoversJob(sum.job.Name, sum.job.Group) && w.ActiveAt(int64(sum.Last)) {
-				sum.Window = new(WindowOf(&w, sc.Now))
+		pause := group.Reason == saltpeter.SkipPaused.String()
+		for _, w := range s.View.Windows() {
+			if w.Pause == pause && w.CoversJob(group.lastJob.Name, group.lastJob.Group) && w.ActiveAt(int64(group.Last)) {
+				group.Window = new(WindowOf(&w, s.Now))
 				return
 			}
 		}
 	}
 }
 
-// SkipOf gives the shape of starts that did not happen.
+// SkipOf converts a series of skipped starts to its API form.
 func SkipOf(s *saltpeter.Skip) api.Skip {
-	return api.Skip{Reason: s.Reason.String(), First: tick(s.First), Last: tick(s.Last), Count: s.Count, Detail: s.Detail}
+	return api.Skip{Reason: s.Reason.String(), First: tickTime(s.First), Last: tickTime(s.Last), Count: s.Count, Detail: s.Detail}
 }

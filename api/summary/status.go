@@ -9,52 +9,55 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-const maxPastShown = 20
+const maxRevisionsListed = 20
 
-// Config tells how the configuration is, and what is wrong in this node's files.
-func (sc *Summarizer) Config(ctx context.Context) api.ConfigDetail {
-	n := sc.m.Node.Status(ctx)
-	out := api.ConfigDetail{ConfigInfo: configInfo(sc.View, &n), Texts: []string{}, History: []api.Revision{}}
-	for _, p := range n.Problems {
-		out.Texts = append(out.Texts, sc.m.Show(p))
+// Config returns the active configuration, its recent revisions, and the problems in this node's files.
+func (s *Summarizer) Config(ctx context.Context) api.ConfigDetail {
+	node := s.service.Node.Status(ctx)
+	out := api.ConfigDetail{ConfigInfo: configInfo(s.View, &node), Texts: []string{}, History: []api.Revision{}}
+	for _, p := range node.Problems {
+		out.Texts = append(out.Texts, s.service.Show(p))
 	}
-	for _, r := range slices.Backward(sc.View.History()) {
-		if len(out.History) < maxPastShown {
+	for _, r := range slices.Backward(s.View.History()) {
+		if len(out.History) < maxRevisionsListed {
 			out.History = append(out.History, RevisionOf(&r))
 		}
 	}
 	return out
 }
 
-func (sc *Summarizer) readers() []api.Reader {
+func (s *Summarizer) readerStatuses() []api.Reader {
 	out := []api.Reader{}
-	_, next := sc.m.Node.Events().Bounds()
-	for _, r := range sc.View.Readers() {
-		if saltpeter.IsChannelReader(r.Name) || r.Name == saltpeter.ReaderHeartbeat { // what they lack is no news to people: see Notifications
+	_, next := s.service.Node.Events().Bounds()
+	for _, r := range s.View.Readers() {
+		// Skip channels and heartbeats, because their event backlog means nothing to users. [Summarizer.Notifications]
+		// reports their status.
+		if saltpeter.IsChannelReader(r.Name) || r.Name == saltpeter.ReaderHeartbeat {
 			continue
 		}
-		shape := api.Reader{
+		reader := api.Reader{
 			Name: r.Name, Next: r.Next, Moved: api.Time(r.Millis), Refused: r.Refused, Refusal: r.Refusal, Dropped: r.Dropped, Problem: r.Problem, Since: api.Time(r.Since),
 		}
 		if next > r.Next {
-			shape.Behind = next - r.Next
-			err := sc.m.Node.Events().Events(r.Next, func(e saltpeter.Event) bool {
-				shape.Oldest = api.Time(e.Millis)
+			reader.Behind = next - r.Next
+			err := s.service.Node.Events().Events(r.Next, func(e saltpeter.Event) bool {
+				reader.Oldest = api.Time(e.Millis)
 				return false
 			})
 			if err != nil {
-				sc.m.Log.Debug("read the oldest event that is not brought yet", "reader", r.Name, "err", err)
+				s.service.Log.Debug("read the oldest event that is not brought yet", "reader", r.Name, "err", err)
 			}
 		}
-		out = append(out, shape)
+		out = append(out, reader)
 	}
-	return append(out, missingReaders(sc.View)...)
+	return append(out, missingReaders(s.View)...)
 }
 
-// missingReaders tells of search servers that are set and get nothing yet: nodes of the first release don't know how far others have written.
+// missingReaders returns an entry for each configured search server that receives no events yet. Delivery waits until
+// all nodes are upgraded, because nodes of the first release don't know how far other nodes have written.
 func missingReaders(v View) (out []api.Reader) {
-	set := v.Settings()
-	for _, server := range [...]struct{ name, address string }{{saltpeter.ReaderElasticsearch, set.Elasticsearch}, {saltpeter.ReaderOpensearch, set.Opensearch}} {
+	settings := v.Settings()
+	for _, server := range [...]struct{ name, address string }{{saltpeter.ReaderElasticsearch, settings.Elasticsearch}, {saltpeter.ReaderOpensearch, settings.Opensearch}} {
 		if server.address != "" && !slices.ContainsFunc(v.Readers(), func(r saltpeter.Reader) bool { return r.Name == server.name }) {
 			out = append(out, api.Reader{Name: server.name, Problem: "every node has to be upgraded first"})
 		}
@@ -62,68 +65,69 @@ func missingReaders(v View) (out []api.Reader) {
 	return out
 }
 
-func shadowOf(set *saltpeter.Settings) *api.Shadow {
-	if !set.Shadow {
+func shadowStatus(settings *saltpeter.Settings) *api.Shadow {
+	if !settings.Shadow {
 		return nil
 	}
-	return &api.Shadow{TakenOver: append([]string{}, set.TakenOver...)}
+	return &api.Shadow{TakenOver: append([]string{}, settings.TakenOver...)}
 }
 
-// Status tells how the node, its cluster and the replicated state are. Masters and Certificate are for who knows them.
-func (sc *Summarizer) Status(ctx context.Context) api.Status {
-	v, now, set, n := sc.View, sc.Now, sc.View.Settings(), sc.m.Node.Status(ctx)
-	st := api.Status{
+// Status returns the status of the node, its cluster and the replicated state. The caller must fill in the Salt masters
+// and the certificate.
+func (s *Summarizer) Status(ctx context.Context) api.Status {
+	v, now, settings, node := s.View, s.Now, s.View.Settings(), s.service.Node.Status(ctx)
+	status := api.Status{
 		Node: api.NodeInfo{
-			Name: n.Name, ID: n.ID, Role: n.Role, Started: started(n.Started), Applied: n.Applied, Commit: n.Commit,
+			Name: node.Name, ID: node.ID, Role: node.Role, Started: timeOrNull(node.Started), Applied: node.Applied, Commit: node.Commit,
 		},
-		Cluster: api.ClusterInfo{ID: v.ClusterID(), Leader: n.Leader, Term: n.Term, Members: append([]api.Member{}, n.Members...)},
-		Version: n.Version, Time: api.TimeOf(now), Index: v.Index(), Auth: set.Auth, Forming: n.Forming,
-		Config:      configInfo(v, &n),
+		Cluster: api.ClusterInfo{ID: v.ClusterID(), Leader: node.Leader, Term: node.Term, Members: append([]api.Member{}, node.Members...)},
+		Version: node.Version, Time: api.TimeOf(now), Index: v.Index(), Auth: settings.Auth, Forming: node.Forming,
+		Config:      configInfo(v, &node),
 		Jobs:        api.JobsInfo{Total: v.JobCount()},
 		Runs:        api.RunsInfo{DroppedEarly: v.DroppedEarly()},
-		Feed:        n.Feed,
-		Retention:   n.Retention,
-		Readers:     sc.readers(),
-		Channels:    deafChannels(v),
-		NotTold:     lossyChannels(v, now),
-		Heartbeats:  lostHeartbeats(v),
+		Feed:        node.Feed,
+		Retention:   node.Retention,
+		Readers:     s.readerStatuses(),
+		Channels:    failingChannels(v),
+		NotTold:     channelsWithRecentLoss(v, now),
+		Heartbeats:  failingHeartbeats(v),
 		Maintenance: []api.Window{},
-		Faults:      append(append([]string{}, n.Faults...), n.ClusterFaults...),
-		Shadow:      shadowOf(set),
+		Faults:      append(append([]string{}, node.Faults...), node.ClusterFaults...),
+		Shadow:      shadowStatus(settings),
 	}
-	if n.Forming == "" {
-		st.Launcher = api.Launcher{Kind: set.Launcher, Problem: n.Launcher}
+	if node.Forming == "" {
+		status.Launcher = api.Launcher{Kind: settings.Launcher, Problem: node.Launcher}
 	}
-	if set.Auth == "none" {
-		st.Banner = api.Banner
+	if settings.Auth == "none" {
+		status.Banner = api.Banner
 	}
 	for _, w := range v.Windows() {
-		switch shape := WindowOf(&w, now); {
-		case !shape.Active:
-		case shape.Pause:
-			if _, ok := v.Job(w.Name); ok { // a pause outlasts the removal of its job
-				st.Jobs.Paused++
+		switch window := WindowOf(&w, now); {
+		case !window.Active:
+		case window.Pause:
+			if _, ok := v.Job(w.Name); ok { // a pause remains after its job is removed
+				status.Jobs.Paused++
 			}
 		default:
-			st.Maintenance = append(st.Maintenance, shape)
+			status.Maintenance = append(status.Maintenance, window)
 		}
 	}
-	v.Unfinished(func(*saltpeter.Run) bool { st.Runs.Unfinished++; return true })
-	v.Runs(0, func(r *saltpeter.Run) bool { st.Runs.Last = runOrNil(r); return false })
-	return st
+	v.Unfinished(func(*saltpeter.Run) bool { status.Runs.Unfinished++; return true })
+	v.Runs(0, func(r *saltpeter.Run) bool { status.Runs.Last = runOrNil(r); return false })
+	return status
 }
 
-func configInfo(v View, n *NodeStatus) api.ConfigInfo {
+func configInfo(v View, node *NodeStatus) api.ConfigInfo {
 	rev := v.Revision()
 	return api.ConfigInfo{
 		Revision: rev.Number, Since: api.Time(rev.Millis), Actor: rev.Actor, Digest: rev.FilesDigest, Source: api.SourceOf(rev),
-		Valid: !slices.ContainsFunc(n.Problems, isError), Problems: append([]saltpeter.Problem{}, n.Problems...),
+		Valid: !slices.ContainsFunc(node.Problems, isError), Problems: append([]saltpeter.Problem{}, node.Problems...),
 	}
 }
 
 func isError(p saltpeter.Problem) bool { return p.Level == "error" }
 
-func started(t time.Time) api.Time {
+func timeOrNull(t time.Time) api.Time {
 	if t.IsZero() {
 		return 0
 	}

@@ -9,20 +9,22 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// machineSet answers which jobs run on some machines, without asking Salt.
+// machineSet is a set of machines that can determine which jobs run on them, without querying Salt.
 type machineSet struct {
 	view  View
 	names []string
 	has   map[string]bool
-	known map[[2]string]bool // by target type and expression: thousands of jobs share a few
-	work  int
+	// usedByCache is keyed by target type and expression, because thousands of jobs share a few expressions.
+	usedByCache map[[2]string]bool
+	comparisons int
 }
 
-// maxComparisons limits how many names a machineSet compares with expressions. After that it finds only jobs that name a machine.
+// maxComparisons limits how many names a machineSet compares with target expressions. Beyond the limit, it finds only
+// jobs that name a machine explicitly.
 const maxComparisons = 2_000_000
 
-func (sc *Summarizer) machineSet() *machineSet {
-	return &machineSet{view: sc.View, has: map[string]bool{}, known: map[[2]string]bool{}}
+func (s *Summarizer) newMachineSet() *machineSet {
+	return &machineSet{view: s.View, has: map[string]bool{}, usedByCache: map[[2]string]bool{}}
 }
 
 func (s *machineSet) add(name string) {
@@ -31,53 +33,55 @@ func (s *machineSet) add(name string) {
 	}
 }
 
-// usedBy reports whether a job runs on one of the machines. If only Salt can read the job's targets, its last run decides.
+// usedBy reports whether the job runs on a machine in the set. If only Salt can evaluate the job's targets, it uses the
+// machines of the job's last run.
 func (s *machineSet) usedBy(j *saltpeter.JobStatus) (uses bool) {
-	kind, targets := j.Job.TargetType, j.Job.Targets
+	targetType, targets := j.Job.TargetType, j.Job.Targets
 	if len(s.names) == 0 || len(targets) == 0 {
 		return false
 	}
-	if kind == "list" || kind == "glob" && !saltpeter.IsPattern(targets[0]) {
+	if targetType == "list" || targetType == "glob" && !saltpeter.IsPattern(targets[0]) {
 		return slices.ContainsFunc(targets, func(name string) bool { return s.has[name] })
 	}
-	key := [2]string{kind, targets[0]}
-	if uses, known := s.known[key]; known || s.work > maxComparisons {
+	key := [2]string{targetType, targets[0]}
+	if uses, cached := s.usedByCache[key]; cached || s.comparisons > maxComparisons {
 		return uses
 	}
 	switch {
-	case kind == "glob":
-		uses = slices.ContainsFunc(s.names, func(name string) bool { s.work++; return saltpeter.MatchPattern(targets[0], name) })
+	case targetType == "glob":
+		uses = slices.ContainsFunc(s.names, func(name string) bool { s.comparisons++; return saltpeter.MatchPattern(targets[0], name) })
 	case j.LastEnd == nil:
 		return false
 	default:
 		s.view.Outcomes(j.LastEnd.Num, func(_ uint32, name string, _ saltpeter.TargetState) bool {
-			s.work++
+			s.comparisons++
 			uses = s.has[name]
 			return !uses
 		})
 		if !uses && (j.Job.NumberOfTargets > 0 || len(j.LastEnd.Machines) > 0) {
-			return false // that run had only some of the machines
+			return false // don't cache this, because the run had only some of the matching machines
 		}
 	}
-	s.known[key] = uses
+	s.usedByCache[key] = uses
 	return uses
 }
 
-// finder gives a test for whether a job matches every word of a query: by its description, or by a machine that it runs on.
-func (sc *Summarizer) finder(ctx context.Context, query string) func(*jobView) bool {
+// newJobMatcher returns a function that reports whether a job matches every word of query. A word matches if it occurs
+// in the job's searchable text, or names a machine that the job runs on.
+func (s *Summarizer) newJobMatcher(ctx context.Context, query string) func(*jobInfo) bool {
 	words := strings.Fields(strings.ToLower(query))
 	if len(words) == 0 {
-		return func(*jobView) bool { return true }
+		return func(*jobInfo) bool { return true }
 	}
-	fleet, machines := sc.fleet(ctx, false), make([]*machineSet, len(words))
-	return func(j *jobView) bool {
-		about := describe(j)
+	fleet, machines := s.knownMachines(ctx, false), make([]*machineSet, len(words))
+	return func(j *jobInfo) bool {
+		text := searchableText(j)
 		for i, word := range words {
-			if strings.Contains(about, word) {
+			if strings.Contains(text, word) {
 				continue
 			}
 			if machines[i] == nil {
-				machines[i] = sc.machinesCalled(word, fleet)
+				machines[i] = s.machinesMatching(word, fleet)
 			}
 			if !machines[i].usedBy(&j.JobStatus) {
 				return false
@@ -87,33 +91,34 @@ func (sc *Summarizer) finder(ctx context.Context, query string) func(*jobView) b
 	}
 }
 
-// maxMeant is how many machines a part of a name may mean. A word such as "net" would otherwise find every job.
-const maxMeant = 5
+// maxPartialMatches is the number of machines that a substring of a name may match. Without this limit, a word such as
+// "net" would find every job.
+const maxPartialMatches = 5
 
-// machinesCalled gives the machines that a word in lower case means: by their name, with or without the domain, by a pattern, or by a part of
-// the name that few machines have.
-func (sc *Summarizer) machinesCalled(word string, fleet []string) *machineSet {
-	set, pattern := sc.machineSet(), saltpeter.IsPattern(word)
-	var partly []string
+// machinesMatching returns the machines in fleet that the lowercase word refers to. The word may be a name with or
+// without its domain, a pattern, or a substring that only a few names contain.
+func (s *Summarizer) machinesMatching(word string, fleet []string) *machineSet {
+	set, isPattern := s.newMachineSet(), saltpeter.IsPattern(word)
+	var partialMatches []string
 	for _, name := range fleet {
 		lower := strings.ToLower(name)
 		host, _, _ := strings.Cut(lower, ".")
-		if word == lower || word == host || pattern && saltpeter.MatchPattern(word, lower) {
+		if word == lower || word == host || isPattern && saltpeter.MatchPattern(word, lower) {
 			set.add(name)
 		} else if strings.Contains(lower, word) {
-			partly = append(partly, name)
+			partialMatches = append(partialMatches, name)
 		}
 	}
-	if len(set.names) == 0 && len(partly) <= maxMeant {
-		for _, name := range partly {
+	if len(set.names) == 0 && len(partialMatches) <= maxPartialMatches {
+		for _, name := range partialMatches {
 			set.add(name)
 		}
 	}
 	return set
 }
 
-// describe gives the text in which jobs are searched, in lower case.
-func describe(j *jobView) string {
+// searchableText returns the lowercase text that job searches are matched against.
+func searchableText(j *jobInfo) string {
 	parts := slices.Concat([]string{j.Job.Name, j.Job.Group, cronexpr.Of(&j.Job.Schedule).Words(), j.Job.AfterFailure, j.Job.Command}, j.Job.Before(), j.Job.Targets)
 	if j.LastEnd != nil {
 		parts = append(parts, j.LastEnd.State.String())

@@ -14,79 +14,84 @@ import (
 	"github.com/syscollective/saltpeter/internal/grep"
 )
 
-// Bounds of a timeline.
+// Limits on a timeline.
 const (
-	maxLanes     = 60
-	maxEvents    = 200
-	maxDrawn     = 100_000 // runs; of older ones, only those that did not succeed are read
-	maxRead      = 2000    // failed runs whose messages are read
-	spansInRange = 500     // spans closer than this part of the range are one
-	maxRange     = 36 * 24 * time.Hour
+	maxLanes          = 60
+	maxTimelineEvents = 200
+	// maxTimelineRuns is the number of runs that are read in full. Among older runs, only the unsuccessful ones are
+	// read.
+	maxTimelineRuns = 100_000
+	// maxFailureReads limits the failed runs whose messages are read.
+	maxFailureReads = 2000
+	// timelineResolution is the number of steps in a period. Spans that are less than one step apart are merged.
+	timelineResolution = 500
+	maxTimelineRange   = 36 * 24 * time.Hour
 )
 
-// laneView is a job on its way to a lane.
-type laneView struct {
-	*jobView
-	runs    int
-	failed  []uint64                                 // numbers of runs
-	spans   struct{ ok, failed, running []api.Span } // newest first
-	skips   []saltpeter.Skip
-	trouble int64 // ms: when it last did not go as planned
+// laneData accumulates one job's runs and skips for a timeline.
+type laneData struct {
+	*jobInfo
+	runCount   int
+	failedRuns []uint64                                 // run numbers
+	spans      struct{ ok, failed, running []api.Span } // newest first
+	skips      []saltpeter.Skip
+	// lastProblem is the time of the last failed run or skipped start, in Unix milliseconds, or 0 if there is none.
+	lastProblem int64
 }
 
-// Timeline tells what happened between two times, and what will.
-func (sc *Summarizer) Timeline(ctx context.Context, from, to time.Time, f JobFilter) (api.Timeline, error) {
+// Timeline summarizes the past and planned starts of the jobs that match filter, between from and to.
+func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter JobFilter) (api.Timeline, error) {
 	out := api.Timeline{Lanes: []api.Lane{}, Calm: []string{}, Events: []api.TimelineEvent{}}
-	if err := checkPeriod(from, to, maxRange, "36 days"); err != nil {
+	if err := checkPeriod(from, to, maxTimelineRange, "36 days"); err != nil {
 		return out, err
 	}
-	jobs, err := sc.jobs(ctx, f.Group)
+	jobs, err := s.jobsInGroup(ctx, filter.Group)
 	if err != nil {
 		return out, err
 	}
-	found := sc.finder(ctx, f.Query)
-	if j := sc.commands(); j != nil && (f.Group == "" || f.Group == j.Job.Group) {
+	matchesQuery := s.newJobMatcher(ctx, filter.Query)
+	if j := s.execJob(); j != nil && (filter.Group == "" || filter.Group == j.Job.Group) {
 		jobs = append(jobs, j)
 	}
-	jobs = slices.DeleteFunc(jobs, func(j *jobView) bool { return !found(j) })
-	lanes, cutAt := sc.lanes(ctx, jobs, from, to)
+	jobs = slices.DeleteFunc(jobs, func(j *jobInfo) bool { return !matchesQuery(j) })
+	lanes, cutAt := s.collectLanes(ctx, jobs, from, to)
 	out.CutAt = cutAt
 	if ctx.Err() != nil {
 		return out, ctx.Err()
 	}
-	var troubled []*laneView
-	for _, l := range lanes {
-		out.Failed += len(l.failed)
-		out.OK += l.runs - len(l.failed)
-		for _, s := range l.skips {
-			_, n := skipsSince(&s, from.Unix())
+	var withProblems []*laneData
+	for _, lane := range lanes {
+		out.Failed += len(lane.failedRuns)
+		out.OK += lane.runCount - len(lane.failedRuns)
+		for _, skip := range lane.skips {
+			_, n := skipsSince(&skip, from.Unix())
 			out.Skipped += int(n)
 		}
 		switch {
-		case l.trouble != 0:
-			troubled = append(troubled, l)
-		case l.runs > 0:
-			out.Calm = append(out.Calm, l.Job.Name)
-		case l.Job.OneOff: // it is no job that could have had a start
+		case lane.lastProblem != 0:
+			withProblems = append(withProblems, lane)
+		case lane.runCount > 0:
+			out.Calm = append(out.Calm, lane.Job.Name)
+		case lane.Job.OneOff: // the spctl exec pseudo-job has no schedule
 		default:
 			out.Quiet++
-			out.Later += btoi(sc.firstStart(l.jobView, from, to) != 0)
+			out.Later += boolToInt(s.firstStartBetween(lane.jobInfo, from, to) != 0)
 		}
 	}
-	slices.SortStableFunc(troubled, func(a, b *laneView) int { return cmp.Compare(b.trouble, a.trouble) })
-	out.Troubled = len(troubled)
-	shown := troubled[:min(len(troubled), maxLanes)]
-	if strings.TrimSpace(f.Query) != "" { // a search shows the calm jobs too
-		for _, l := range lanes {
-			if l.trouble == 0 && len(shown) < maxLanes {
-				shown = append(shown, l)
+	slices.SortStableFunc(withProblems, func(a, b *laneData) int { return cmp.Compare(b.lastProblem, a.lastProblem) })
+	out.Troubled = len(withProblems)
+	shown := withProblems[:min(len(withProblems), maxLanes)]
+	if strings.TrimSpace(filter.Query) != "" { // a search also shows the jobs without problems
+		for _, lane := range lanes {
+			if lane.lastProblem == 0 && len(shown) < maxLanes {
+				shown = append(shown, lane)
 			}
 		}
 	}
-	for _, l := range shown {
-		out.Lanes = append(out.Lanes, sc.lane(l, from, to))
+	for _, lane := range shown {
+		out.Lanes = append(out.Lanes, s.buildLane(lane, from, to))
 	}
-	out.Events = sc.timelineEvents(ctx, jobs, troubled, from, to)
+	out.Events = s.timelineEvents(ctx, jobs, withProblems, from, to)
 	out.Unlisted = out.Failed + out.Skipped
 	for _, e := range out.Events {
 		out.Unlisted -= e.N
@@ -94,92 +99,95 @@ func (sc *Summarizer) Timeline(ctx context.Context, from, to time.Time, f JobFil
 	return out, nil
 }
 
-// lanes gathers what jobs did in a period, in one walk over its runs. It keeps no runs: a month has millions.
-// If there are too many, it omits the successful runs before cutAt.
-func (sc *Summarizer) lanes(ctx context.Context, jobs []*jobView, from, to time.Time) (lanes []*laneView, cutAt api.Time) {
-	lanes = make([]*laneView, len(jobs))
-	byName := make(map[string]*laneView, len(jobs))
+// collectLanes collects the runs and skips of jobs in a period, in one pass over the runs. It keeps no runs in memory,
+// because a month can have millions. If there are too many runs, it omits the successful ones before cutAt.
+func (s *Summarizer) collectLanes(ctx context.Context, jobs []*jobInfo, from, to time.Time) (lanes []*laneData, cutAt api.Time) {
+	lanes = make([]*laneData, len(jobs))
+	byName := make(map[string]*laneData, len(jobs))
 	for i, j := range jobs {
-		lanes[i] = &laneView{jobView: j}
+		lanes[i] = &laneData{jobInfo: j}
 		byName[j.Job.Name] = lanes[i]
 	}
-	near := nearIn(from, to)
-	take := func(r *saltpeter.Run, _ *saltpeter.Target) bool {
-		l := byName[r.Job]
-		if l == nil {
+	mergeDistance := mergeDistanceFor(from, to)
+	addRun := func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		lane := byName[r.Job]
+		if lane == nil {
 			return true
 		}
-		spans := &l.spans.ok
-		switch l.runs++; {
+		spans := &lane.spans.ok
+		switch lane.runCount++; {
 		case !r.State.Final():
-			spans = &l.spans.running
+			spans = &lane.spans.running
 		case index.Failed(r.State):
-			spans, l.failed, l.trouble = &l.spans.failed, append(l.failed, r.Num), max(l.trouble, r.ClaimedMillis)
+			spans, lane.failedRuns, lane.lastProblem = &lane.spans.failed, append(lane.failedRuns, r.Num), max(lane.lastProblem, r.ClaimedMillis)
 		}
-		span := api.Span{From: max(api.Time(index.Began(r)), api.TimeOf(from)), To: cmp.Or(api.Time(r.EndedMillis), api.TimeOf(sc.Now)), N: 1}
-		*spans = addOlderSpan(*spans, span, near)
+		span := api.Span{From: max(api.Time(index.Began(r)), api.TimeOf(from)), To: cmp.Or(api.Time(r.EndedMillis), api.TimeOf(s.Now)), N: 1}
+		*spans = addOlderSpan(*spans, span, mergeDistance)
 		return ctx.Err() == nil
 	}
-	walk, drawn := saltpeter.RunFilter{SinceMillis: from.UnixMilli(), UntilMillis: to.UnixMilli() + 1, Jobs: func(name string) bool { return byName[name] != nil }}, 0
-	sc.View.FindRuns(walk, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
-		if drawn++; drawn > maxDrawn {
-			cutAt, walk.Before = api.Time(r.ClaimedMillis), r.Num+1
+	filter, runsRead := saltpeter.RunFilter{SinceMillis: from.UnixMilli(), UntilMillis: to.UnixMilli() + 1, Jobs: func(name string) bool { return byName[name] != nil }}, 0
+	s.View.FindRuns(filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		if runsRead++; runsRead > maxTimelineRuns {
+			cutAt, filter.Before = api.Time(r.ClaimedMillis), r.Num+1
 			return false
 		}
-		return take(r, nil)
+		return addRun(r, nil)
 	})
 	if cutAt != 0 {
-		walk.State = func(s saltpeter.RunState) bool { return s != saltpeter.RunOK }
-		sc.View.FindRuns(walk, take)
+		filter.State = func(s saltpeter.RunState) bool { return s != saltpeter.RunOK }
+		s.View.FindRuns(filter, addRun)
 	}
-	for _, r := range slices.Backward(slices.Collect(sc.View.Unfinished)) {
-		if r.ClaimedMillis < from.UnixMilli() && from.Before(sc.Now) {
-			take(r, nil)
+	for _, r := range slices.Backward(slices.Collect(s.View.Unfinished)) {
+		if r.ClaimedMillis < from.UnixMilli() && from.Before(s.Now) {
+			addRun(r, nil)
 		}
 	}
-	for _, l := range lanes {
-		if l.Skipped > 0 {
-			l.skips = sc.skipsBetween(l.Job.Name, from.Unix(), to.Unix())
+	for _, lane := range lanes {
+		if lane.Skipped > 0 {
+			lane.skips = s.skipsBetween(lane.Job.Name, from.Unix(), to.Unix())
 		}
-		for _, s := range l.skips {
-			l.trouble = max(l.trouble, s.Last*1000)
+		for _, skip := range lane.skips {
+			lane.lastProblem = max(lane.lastProblem, skip.Last*1000)
 		}
 	}
 	return lanes, cutAt
 }
 
-// nearIn gives the distance below which two spans of a period are drawn as one.
-func nearIn(from, to time.Time) api.Time { return api.Time(to.Sub(from).Milliseconds() / spansInRange) }
+// mergeDistanceFor returns the distance below which two spans in the period are drawn as one.
+func mergeDistanceFor(from, to time.Time) api.Time {
+	return api.Time(to.Sub(from).Milliseconds() / timelineResolution)
+}
 
-// addOlderSpan is addSpan for a list that has the newest first. A long span may take in several later ones.
-func addOlderSpan(spans []api.Span, s api.Span, near api.Time) []api.Span {
-	for n := len(spans); n > 0 && spans[n-1].From-s.To < near; n-- {
+// addOlderSpan is like addSpan, but for a list that is sorted newest first. A long span may absorb several later ones.
+func addOlderSpan(spans []api.Span, s api.Span, mergeDistance api.Time) []api.Span {
+	for n := len(spans); n > 0 && spans[n-1].From-s.To < mergeDistance; n-- {
 		s = api.Span{From: min(s.From, spans[n-1].From), To: max(s.To, spans[n-1].To), N: s.N + spans[n-1].N}
 		spans = spans[:n-1]
 	}
 	return append(spans, s)
 }
 
-// lane draws a job.
-func (sc *Summarizer) lane(l *laneView, from, to time.Time) api.Lane {
-	out, near := api.Lane{Job: l.Job.Name, Group: l.Job.Group, OK: l.spans.ok, Failed: l.spans.failed, Running: l.spans.running}, nearIn(from, to)
+// buildLane converts a job's collected runs and skips to its lane, and adds its planned starts and windows.
+func (s *Summarizer) buildLane(data *laneData, from, to time.Time) api.Lane {
+	out, mergeDistance := api.Lane{Job: data.Job.Name, Group: data.Job.Group, OK: data.spans.ok, Failed: data.spans.failed, Running: data.spans.running}, mergeDistanceFor(from, to)
 	for _, spans := range [][]api.Span{out.OK, out.Failed, out.Running} {
 		slices.Reverse(spans)
 	}
-	for _, s := range l.skips {
-		first, n := skipsSince(&s, from.Unix())
-		if gap := tick(s.Last-first) / api.Time(max(n, 2)-1); n > 1 && gap > near { // they can be told apart
-			for i := s.Count - n; i < s.Count; i++ {
-				at := tick(skipAt(&s, i))
-				out.Skipped = addSpan(out.Skipped, api.Span{From: at, To: at, N: 1}, near)
+	for _, skip := range data.skips {
+		first, n := skipsSince(&skip, from.Unix())
+		// The skips are far enough apart to be drawn separately.
+		if gap := tickTime(skip.Last-first) / api.Time(max(n, 2)-1); n > 1 && gap > mergeDistance {
+			for i := skip.Count - n; i < skip.Count; i++ {
+				at := tickTime(estimateSkipTick(&skip, i))
+				out.Skipped = addSpan(out.Skipped, api.Span{From: at, To: at, N: 1}, mergeDistance)
 			}
 			continue
 		}
-		out.Skipped = addSpan(out.Skipped, api.Span{From: tick(first), To: tick(s.Last), N: int(n)}, near)
+		out.Skipped = addSpan(out.Skipped, api.Span{From: tickTime(first), To: tickTime(skip.Last), N: int(n)}, mergeDistance)
 	}
-	out.Planned = sc.plannedSpans(l.jobView, from, to)
-	for _, w := range sc.View.Windows() {
-		if begin, end := api.Time(w.FromMillis), cmp.Or(api.Time(w.End()), api.TimeOf(to)); w.CoversJob(l.Job.Name, l.Job.Group) && begin < api.TimeOf(to) && end > api.TimeOf(from) {
+	out.Planned = s.plannedSpans(data.jobInfo, from, to)
+	for _, w := range s.View.Windows() {
+		if begin, end := api.Time(w.FromMillis), cmp.Or(api.Time(w.End()), api.TimeOf(to)); w.CoversJob(data.Job.Name, data.Job.Group) && begin < api.TimeOf(to) && end > api.TimeOf(from) {
 			out.Off = append(out.Off, api.Span{From: max(begin, api.TimeOf(from)), To: min(end, api.TimeOf(to)), N: 1})
 		}
 	}
@@ -191,30 +199,32 @@ func (sc *Summarizer) lane(l *laneView, from, to time.Time) api.Lane {
 	return out
 }
 
-// firstStart gives the first start of a job that will happen in a period, in seconds; 0 if there is none.
-func (sc *Summarizer) firstStart(j *jobView, from, to time.Time) int64 {
-	if j.next == 0 || j.next > api.TimeOf(to) {
+// firstStartBetween returns the job's first upcoming start in the period that won't be skipped, in Unix seconds, or 0
+// if there is none.
+func (s *Summarizer) firstStartBetween(j *jobInfo, from, to time.Time) int64 {
+	if j.nextStart == 0 || j.nextStart > api.TimeOf(to) {
 		return 0
 	}
-	at, due := free(cronexpr.Of(&j.Job.Schedule), sc.holds.over(j.Job.Name, j.Job.Group), max(int64(j.next)/1000, from.Unix())-1)
+	at, due := nextUnblockedTick(cronexpr.Of(&j.Job.Schedule), s.windows.forJob(j.Job.Name, j.Job.Group), max(int64(j.nextStart)/1000, from.Unix())-1)
 	if !due || at > to.Unix() {
 		return 0
 	}
 	return at
 }
 
-// plannedSpans lists the starts of a job that will happen in a period.
-func (sc *Summarizer) plannedSpans(j *jobView, from, to time.Time) (spans []api.Span) {
-	s, windows, first := cronexpr.Of(&j.Job.Schedule), sc.holds.over(j.Job.Name, j.Job.Group), sc.firstStart(j, from, to)
-	for at, due := first, first != 0; due && at <= to.Unix(); at, due = free(s, windows, at) {
-		spans = addSpan(spans, api.Span{From: tick(at), To: tick(at), N: 1}, nearIn(from, to))
+// plannedSpans returns the spans of the job's upcoming starts in the period.
+func (s *Summarizer) plannedSpans(j *jobInfo, from, to time.Time) (spans []api.Span) {
+	schedule, windows, first := cronexpr.Of(&j.Job.Schedule), s.windows.forJob(j.Job.Name, j.Job.Group), s.firstStartBetween(j, from, to)
+	for at, due := first, first != 0; due && at <= to.Unix(); at, due = nextUnblockedTick(schedule, windows, at) {
+		spans = addSpan(spans, api.Span{From: tickTime(at), To: tickTime(at), N: 1}, mergeDistanceFor(from, to))
 	}
 	return spans
 }
 
-// addSpan adds a span to those before it. It is one with the last if it lies near.
-func addSpan(spans []api.Span, s api.Span, near api.Time) []api.Span {
-	if n := len(spans); n > 0 && s.From-spans[n-1].To < near {
+// addSpan appends s to spans, which are sorted oldest first. It merges s into the last span if they are less than
+// mergeDistance apart.
+func addSpan(spans []api.Span, s api.Span, mergeDistance api.Time) []api.Span {
+	if n := len(spans); n > 0 && s.From-spans[n-1].To < mergeDistance {
 		spans[n-1].To = max(spans[n-1].To, s.To)
 		spans[n-1].N += s.N
 		return spans
@@ -222,51 +232,52 @@ func addSpan(spans []api.Span, s api.Span, near api.Time) []api.Span {
 	return append(spans, s)
 }
 
-// timelineEvents tells what did not go as planned.
-func (sc *Summarizer) timelineEvents(ctx context.Context, jobs []*jobView, lanes []*laneView, from, to time.Time) []api.TimelineEvent {
+// timelineEvents returns the failed runs and skipped starts in the period as events, newest first.
+func (s *Summarizer) timelineEvents(ctx context.Context, jobs []*jobInfo, lanes []*laneData, from, to time.Time) []api.TimelineEvent {
 	var events []api.TimelineEvent
-	for _, s := range sc.skipped(jobs, from, to.Unix()) {
-		e := api.TimelineEvent{State: s.Reason, First: s.First, Last: s.Last, N: s.Starts, Jobs: s.Jobs, JobCount: s.JobCount, Window: s.Window}
-		if s.Run != nil {
-			e.Run = s.Run.ID
+	for _, skip := range s.summarizeSkips(jobs, from, to.Unix()) {
+		e := api.TimelineEvent{State: skip.Reason, First: skip.First, Last: skip.Last, N: skip.Starts, Jobs: skip.Jobs, JobCount: skip.JobCount, Window: skip.Window}
+		if skip.Run != nil {
+			e.Run = skip.Run.ID
 		}
 		events = append(events, e)
 	}
-	failures := sc.failureEvents(ctx, lanes)
-	events = append(events[:min(len(events), max(maxEvents-len(failures), maxEvents/4))], failures...)
-	events = events[:min(len(events), maxEvents)]
+	failures := s.failureEvents(ctx, lanes)
+	events = append(events[:min(len(events), max(maxTimelineEvents-len(failures), maxTimelineEvents/4))], failures...)
+	events = events[:min(len(events), maxTimelineEvents)]
 	slices.SortStableFunc(events, func(a, b api.TimelineEvent) int { return cmp.Compare(b.Last, a.Last) })
 	return append([]api.TimelineEvent{}, events...)
 }
 
-// failureEvents groups each job's failed runs by message. It reads the newest run of every job first, then the one before, and so on: a job
-// that fails all the time hides no other.
-func (sc *Summarizer) failureEvents(ctx context.Context, lanes []*laneView) (events []api.TimelineEvent) {
-	said, known := sc.listen(ctx), map[[3]string]int{}
+// failureEvents groups each job's failed runs by message. It reads the newest failed run of every job, then the second
+// newest, and so on, so that a job that fails constantly can't hide the others.
+func (s *Summarizer) failureEvents(ctx context.Context, lanes []*laneData) (events []api.TimelineEvent) {
+	lastLines, eventIndexes := s.newLastLineReader(ctx), map[[3]string]int{}
 	lanes = slices.Clone(lanes)
-	for round, read := 0, 0; len(lanes) > 0 && read < maxRead; round++ {
-		lanes = slices.DeleteFunc(lanes, func(l *laneView) bool { return len(l.failed) <= round })
-		for _, l := range lanes[:min(len(lanes), maxRead-read)] {
-			read++
-			r, _ := sc.View.Run(l.failed[round])
-			e, message := failedEvent(r, said)
+	for round, runsRead := 0, 0; len(lanes) > 0 && runsRead < maxFailureReads; round++ {
+		lanes = slices.DeleteFunc(lanes, func(lane *laneData) bool { return len(lane.failedRuns) <= round })
+		for _, lane := range lanes[:min(len(lanes), maxFailureReads-runsRead)] {
+			runsRead++
+			r, _ := s.View.Run(lane.failedRuns[round])
+			e, message := newFailureEvent(r, lastLines)
 			key := [3]string{r.Job, e.State, message}
-			if i, ok := known[key]; ok {
+			if i, ok := eventIndexes[key]; ok {
 				events[i].First = e.First
 				events[i].N++
 			} else {
-				known[key], events = len(events), append(events, e)
+				eventIndexes[key], events = len(events), append(events, e)
 			}
 		}
 	}
 	return events
 }
 
-// failedEvent also gives the run's message in a form that is equal for runs that failed in the same way.
-func failedEvent(r *saltpeter.Run, said *listener) (e api.TimelineEvent, message string) {
-	at := cmp.Or(tick(r.Tick), api.Time(r.ClaimedMillis))
+// newFailureEvent returns the event for the failed run r. It also returns the run's normalized message, which is equal
+// for runs that failed in the same way.
+func newFailureEvent(r *saltpeter.Run, lastLines *lastLineReader) (e api.TimelineEvent, message string) {
+	at := cmp.Or(tickTime(r.Tick), api.Time(r.ClaimedMillis))
 	e = api.TimelineEvent{State: r.State.String(), First: at, Last: at, N: 1, Jobs: []string{r.Job}, JobCount: 1, Run: r.ID, Failed: true}
-	first := said.first(r)
+	first := lastLines.firstFailure(r)
 	if first == nil {
 		return e, ""
 	}
@@ -276,7 +287,8 @@ func failedEvent(r *saltpeter.Run, said *listener) (e api.TimelineEvent, message
 	return e, failureMessage(first)
 }
 
-// failureMessage gives a text that is equal for failures that differ only in numbers and in the machine.
+// failureMessage returns a normalized message that is equal for failures that differ only in numbers and the machine
+// name.
 func failureMessage(f *api.FirstFailure) string { return string(grep.Message(nil, f.Line, f.Machine)) }
 
 // SameFailure reports whether two runs failed in the same way.

@@ -9,73 +9,75 @@ import (
 	"github.com/syscollective/saltpeter/api/index"
 )
 
-// A job's usual duration at a time is the median of some successful runs before it: the last fewSamples, two more if they are of the same
-// week, and then one an hour until a day is covered.
+// A job's usual duration at a given time is the median of a sample of successful runs before that time. The sample has
+// the last minSamples runs, and grows to consecutiveSamples with runs from the same week. After that, it takes one run
+// per hour until it covers a day.
 const (
-	fewSamples  = 3
-	someSamples = 5
-	maxLooks    = 100 // runs that are read for one median
+	minSamples         = 3
+	consecutiveSamples = 5
+	maxSampleReads     = 100 // runs that are read for one median
 )
 
-// A job has become slower if it takes half as long again, and at least this much longer.
-const slowerBy = 5 * time.Second
+// minSlowdown is the smallest increase in duration that counts as slower. The job must also take at least 50% longer.
+const minSlowdown = 5 * time.Second
 
-// trend tells when a job last succeeded, and whether it has become slower.
-func (sc *Summarizer) trend(job string) *api.Trend {
-	out, walk := &api.Trend{}, saltpeter.RunFilter{Job: job, State: func(s saltpeter.RunState) bool { return s == saltpeter.RunOK }}
-	last := sc.firstRun(walk)
+// trendOf reports when a job last succeeded, and whether it has become slower.
+func (s *Summarizer) trendOf(job string) *api.Trend {
+	out, filter := &api.Trend{}, saltpeter.RunFilter{Job: job, State: func(s saltpeter.RunState) bool { return s == saltpeter.RunOK }}
+	last := s.newestRun(filter)
 	if last == nil {
 		return out
 	}
-	now := sc.durations(walk, last)
-	out.LastOK, out.NowMillis = new(runSummary(last, 0)), median(now)
-	for _, then := range []struct {
-		word string
-		ago  time.Duration
-		took *int64
-	}{{"week", aWeek, &out.WeekAgoMillis}, {"month", 4 * aWeek, &out.MonthAgoMillis}} {
-		walk.Before, walk.UntilMillis = last.Num+1, sc.Now.Add(-then.ago).UnixMilli()
-		if last = sc.firstRun(walk); last == nil {
+	currentSamples := s.sampleDurations(filter, last)
+	out.LastOK, out.NowMillis = new(basicRunSummary(last, 0)), median(currentSamples)
+	for _, past := range []struct {
+		label        string
+		ago          time.Duration
+		medianMillis *int64
+	}{{"week", week, &out.WeekAgoMillis}, {"month", 4 * week, &out.MonthAgoMillis}} {
+		filter.Before, filter.UntilMillis = last.Num+1, s.Now.Add(-past.ago).UnixMilli()
+		if last = s.newestRun(filter); last == nil {
 			break
 		}
-		if last.ClaimedMillis < walk.UntilMillis-aWeek.Milliseconds() {
-			continue // it says nothing about that time
+		if last.ClaimedMillis < filter.UntilMillis-week.Milliseconds() {
+			continue // the run is too old to represent that time
 		}
-		took := sc.durations(walk, last)
-		*then.took = median(took)
-		if min(len(now), len(took)) >= fewSamples && 2*out.NowMillis >= 3**then.took && out.NowMillis-*then.took >= slowerBy.Milliseconds() {
-			out.SlowerThan = then.word
+		pastSamples := s.sampleDurations(filter, last)
+		*past.medianMillis = median(pastSamples)
+		if min(len(currentSamples), len(pastSamples)) >= minSamples && 2*out.NowMillis >= 3**past.medianMillis && out.NowMillis-*past.medianMillis >= minSlowdown.Milliseconds() {
+			out.SlowerThan = past.label
 		}
 	}
 	return out
 }
 
-// firstRun gives the newest run that passes a filter, nil if there is none.
-func (sc *Summarizer) firstRun(f saltpeter.RunFilter) (found *saltpeter.Run) {
-	sc.View.FindRuns(f, func(r *saltpeter.Run, _ *saltpeter.Target) bool { found = r; return false })
+// newestRun returns the newest run that matches f, or nil if there is none.
+func (s *Summarizer) newestRun(f saltpeter.RunFilter) (found *saltpeter.Run) {
+	s.View.FindRuns(f, func(r *saltpeter.Run, _ *saltpeter.Target) bool { found = r; return false })
 	return found
 }
 
-// durations samples how long the runs took that pass a filter, from one of them backwards, in ms.
-func (sc *Summarizer) durations(f saltpeter.RunFilter, r *saltpeter.Run) (took []int64) {
+// sampleDurations samples the durations of the runs that match f, in milliseconds. It starts at r and moves back in
+// time.
+func (s *Summarizer) sampleDurations(f saltpeter.RunFilter, r *saltpeter.Run) (samples []int64) {
 	newest := r.ClaimedMillis
-	for looks := 0; r != nil && looks < maxLooks; looks++ {
+	for reads := 0; r != nil && reads < maxSampleReads; reads++ {
 		age := time.Duration(newest-r.ClaimedMillis) * time.Millisecond
-		if len(took) >= fewSamples && age > aWeek || len(took) >= someSamples && age > 24*time.Hour {
+		if len(samples) >= minSamples && age > week || len(samples) >= consecutiveSamples && age > 24*time.Hour {
 			break
 		}
-		if len(r.Machines) == 0 { // a run on some of the job's machines may be much shorter
-			took = append(took, max(r.EndedMillis-index.Began(r), 1))
+		if len(r.Machines) == 0 { // a run on only some of the job's machines may be much shorter
+			samples = append(samples, max(r.EndedMillis-index.Began(r), 1))
 		}
-		if f.Before = r.Num; len(took) >= someSamples {
+		if f.Before = r.Num; len(samples) >= consecutiveSamples {
 			f.UntilMillis = r.ClaimedMillis - time.Hour.Milliseconds()
 		}
-		r = sc.firstRun(f)
+		r = s.newestRun(f)
 	}
-	return took
+	return samples
 }
 
-// median gives 0 for no values.
+// median sorts values in place and returns their median, or 0 if values is empty.
 func median(values []int64) int64 {
 	if len(values) == 0 {
 		return 0

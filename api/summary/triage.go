@@ -11,150 +11,158 @@ import (
 	"github.com/syscollective/saltpeter/internal/grep"
 )
 
-// Bounds of a triage.
+// Limits on a triage.
 const (
-	maxNewJobs     = 300
-	maxTriaged     = 20_000 // failed machines of all jobs whose message is read
-	maxReadOfJob   = 1000
-	maxJobMessages = 3
-	fewMachines    = 3   // a job that fails on more is not blamed on one of them
-	namedFailsOn   = 200 // JobStatus.FailsOn is cut at this length
+	maxNewJobs           = 300
+	maxTriageReads       = 20_000 // failed machines whose message is read, across all jobs
+	maxTriageReadsPerJob = 1000
+	maxJobMessages       = 3
+	maxMachinesToBlame   = 3   // if a job fails on more machines, none of them is blamed
+	maxFailsOnLen        = 200 // JobStatus.FailsOn is truncated to this length
 )
 
-// suspect is a job with a new failure.
-type suspect struct {
-	*jobView
-	since    int64           // ms
-	only     map[string]bool // the machines that are new, if the job already failed on others
-	failures []failure
-	messages []*message // the most frequent first
-	placed   bool       // it belongs to a problem
+// triagedJob is a failing job together with the details that triage has collected about a new failure.
+type triagedJob struct {
+	*jobInfo
+	sinceMillis int64           // when the failure began
+	newMachines map[string]bool // newly failing machines; set only if the job already failed on others
+	failures    []machineFailure
+	messages    []*countedMessage // most frequent first
+	grouped     bool              // true once the job is assigned to a problem
 }
 
-// failure is one failed machine. Its message is nil if that could not be read in time.
-type failure struct {
+// machineFailure is a job's failure on one machine. Its message is nil if the output could not be read in time.
+type machineFailure struct {
 	machine string
-	message *message
+	message *countedMessage
 }
 
-type message struct {
+type countedMessage struct {
 	api.MachineLine
-	key string // equal for lines that say the same; empty if nothing was said
+	key string // the normalized line, or empty if there was no message
 }
 
-// triage sorts failing jobs, given with the newest failure first.
-func (sc *Summarizer) triage(failed []*jobView, since time.Time, said *listener) api.Triage {
+// triage divides the failing jobs into new and old failures, and groups the new ones by common cause. failed must be
+// sorted with the newest failure first.
+func (s *Summarizer) triage(failed []*jobInfo, since time.Time, lastLines *lastLineReader) api.Triage {
 	out := api.Triage{Since: api.TimeOf(since), Old: []api.FailingJob{}}
-	var fresh []*suspect
-	var old, known []*jobView
+	var newFailures []*triagedJob
+	var old, known []*jobInfo
 	for _, j := range failed {
 		if j.JobStatus.Known != nil {
 			known = append(known, j)
-		} else if s := sc.newFailure(j, since.UnixMilli()); s != nil {
-			fresh = append(fresh, s)
+		} else if job := s.detectNewFailure(j, since.UnixMilli()); job != nil {
+			newFailures = append(newFailures, job)
 		} else {
 			old = append(old, j)
 		}
 	}
 	old = append(old, known...)
-	out.NewJobs, out.OldJobs, out.Known = len(fresh), len(old), len(known)
+	out.NewJobs, out.OldJobs, out.Known = len(newFailures), len(old), len(known)
 	for _, j := range old[:min(len(old), maxFailing)] {
-		out.Old = append(out.Old, sc.failingJob(&suspect{jobView: j}))
+		out.Old = append(out.Old, s.summarizeFailingJob(&triagedJob{jobInfo: j}))
 	}
-	fresh = fresh[:min(len(fresh), maxNewJobs)]
-	// Small runs first: one run on thousands of machines must not use up the time for reading.
-	slices.SortStableFunc(fresh, func(a, b *suspect) int { return cmp.Compare(failedIn(a.LastEnd), failedIn(b.LastEnd)) })
-	for _, s := range fresh {
-		s.read(said, min(maxReadOfJob, maxTriaged/len(fresh)))
-	}
-	slices.SortFunc(fresh, func(a, b *suspect) int {
-		return cmp.Or(cmp.Compare(b.since, a.since), cmp.Compare(a.Job.Name, b.Job.Name))
+	newFailures = newFailures[:min(len(newFailures), maxNewJobs)]
+	// Read small runs first, so that one run on thousands of machines can't use up all the time.
+	slices.SortStableFunc(newFailures, func(a, b *triagedJob) int {
+		return cmp.Compare(failedMachineCount(a.LastEnd), failedMachineCount(b.LastEnd))
 	})
-	out.Problems = sc.problems(fresh)
+	for _, job := range newFailures {
+		job.readMessages(lastLines, min(maxTriageReadsPerJob, maxTriageReads/len(newFailures)))
+	}
+	slices.SortFunc(newFailures, func(a, b *triagedJob) int {
+		return cmp.Or(cmp.Compare(b.sinceMillis, a.sinceMillis), cmp.Compare(a.Job.Name, b.Job.Name))
+	})
+	out.Problems = s.groupByCause(newFailures)
 	return out
 }
 
-func failedIn(r *saltpeter.Run) int { return runSummary(r, 0).Failed }
+func failedMachineCount(r *saltpeter.Run) int { return basicRunSummary(r, 0).Failed }
 
-// newFailure returns nil if a job has failed in much the same way since before a time.
-func (sc *Summarizer) newFailure(j *jobView, since int64) *suspect {
-	began := sc.failingSince(j, since)
-	if began >= since {
-		return &suspect{jobView: j, since: began}
+// detectNewFailure returns j as a triagedJob if its failure is new. It returns nil if j was already failing in much the
+// same way before since, which is in Unix milliseconds.
+func (s *Summarizer) detectNewFailure(j *jobInfo, since int64) *triagedJob {
+	streakStart := s.failingSince(j, since)
+	if streakStart >= since {
+		return &triagedJob{jobInfo: j, sinceMillis: streakStart}
 	}
-	before := sc.lastRun(RunQuery{Job: j.Job.Name, UntilMillis: since, State: index.Failed})
-	if before == nil || before.Num >= j.LastEnd.Num || failedIn(j.LastEnd) < 2*failedIn(before) {
+	earlier := s.newestMatchingRun(RunQuery{Job: j.Job.Name, UntilMillis: since, State: index.Failed})
+	if earlier == nil || earlier.Num >= j.LastEnd.Num || failedMachineCount(j.LastEnd) < 2*failedMachineCount(earlier) {
 		return nil
 	}
-	// It fails on twice as many machines as it did. Those that succeeded then are news.
-	wasOK, only := map[string]bool{}, map[string]bool{}
-	sc.View.FindOutcomes(before.Num, func(s saltpeter.TargetState) bool { return s == saltpeter.OK }, func(machine string) { wasOK[machine] = true })
-	sc.View.FindOutcomes(j.LastEnd.Num, index.IsFailure, func(machine string) {
+	// The job now fails on at least twice as many machines as before. The failure is new on the machines that succeeded
+	// then.
+	wasOK, newMachines := map[string]bool{}, map[string]bool{}
+	s.View.FindOutcomes(earlier.Num, func(state saltpeter.TargetState) bool { return state == saltpeter.OK }, func(machine string) { wasOK[machine] = true })
+	s.View.FindOutcomes(j.LastEnd.Num, index.IsFailure, func(machine string) {
 		if wasOK[machine] && j.stillFailsOn(machine) {
-			only[machine] = true
+			newMachines[machine] = true
 		}
 	})
-	if len(only) == 0 {
+	if len(newMachines) == 0 {
 		return nil
 	}
-	return &suspect{jobView: j, since: j.LastEnd.EndedMillis, only: only}
+	return &triagedJob{jobInfo: j, sinceMillis: j.LastEnd.EndedMillis, newMachines: newMachines}
 }
 
-// failingSince returns when the first of a job's failed runs in a row ended, or any time before limit if it was earlier than that.
-// It reads the runs, because JobStatus.Failures starts again after a restore.
-func (sc *Summarizer) failingSince(j *jobView, limit int64) int64 {
-	began, fixed, walked, wasOK := j.LastEnd.EndedMillis, 0, 0, false
-	sc.View.RunsOfJob(j.Job.Name, j.LastEnd.Num, func(r *saltpeter.Run) bool {
+// failingSince returns when the first run of the job's current failure streak ended, in Unix milliseconds. If that was
+// before limit, it may return any time before limit. It reads the runs, because JobStatus.Failures restarts after a
+// restore.
+func (s *Summarizer) failingSince(j *jobInfo, limit int64) int64 {
+	streakStart, fixedMachines, walked, foundSuccess := j.LastEnd.EndedMillis, 0, 0, false
+	s.View.RunsOfJob(j.Job.Name, j.LastEnd.Num, func(r *saltpeter.Run) bool {
 		switch {
-		case r.State == saltpeter.RunOK: // a run on some machines ends the row only if it fixed all that failed before it
-			fixed, wasOK = fixed+len(r.Machines), len(r.Machines) == 0
+		case r.State == saltpeter.RunOK:
+			// A run on only some machines ends the streak only if it fixed all the machines that failed before it.
+			fixedMachines, foundSuccess = fixedMachines+len(r.Machines), len(r.Machines) == 0
 		case !index.Failed(r.State):
-		case fixed > 0 && fixed >= failedIn(r):
-			wasOK = true
+		case fixedMachines > 0 && fixedMachines >= failedMachineCount(r):
+			foundSuccess = true
 		default:
-			began, fixed = r.EndedMillis, 0
+			streakStart, fixedMachines = r.EndedMillis, 0
 		}
 		walked++
-		return !wasOK && began >= limit && walked < index.MaxInARow
+		return !foundSuccess && streakStart >= limit && walked < index.MaxInARow
 	})
-	if wasOK || began < limit || walked < index.MaxInARow {
-		return began
+	if foundSuccess || streakStart < limit || walked < index.MaxInARow {
+		return streakStart
 	}
 	// The job runs often, so its last success is close to its first failure.
-	if ok := sc.lastRun(RunQuery{Job: j.Job.Name, SinceMillis: limit, UntilMillis: began, State: func(s saltpeter.RunState) bool { return s == saltpeter.RunOK }}); ok != nil {
-		return ok.EndedMillis
+	if lastOK := s.newestMatchingRun(RunQuery{Job: j.Job.Name, SinceMillis: limit, UntilMillis: streakStart, State: func(state saltpeter.RunState) bool { return state == saltpeter.RunOK }}); lastOK != nil {
+		return lastOK.EndedMillis
 	}
-	return sc.View.HistoryFrom(j.Job.Name)
+	return s.View.HistoryFrom(j.Job.Name)
 }
 
-// lastRun returns the newest run that matches, or nil.
-func (sc *Summarizer) lastRun(q RunQuery) (last *saltpeter.Run) {
-	q.Walk(sc.View, 0, 0, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+// newestMatchingRun returns the newest run that matches q, or nil if there is none.
+func (s *Summarizer) newestMatchingRun(q RunQuery) (last *saltpeter.Run) {
+	q.Walk(s.View, 0, 0, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 		last = new(*r)
 		return false
 	})
 	return last
 }
 
-// namesAll reports whether FailsOn lists exactly the machines on which a job fails.
-func namesAll(j *saltpeter.JobStatus) bool {
-	return len(j.FailsOn) > 0 && len(j.FailsOn) < namedFailsOn && !slices.Contains(j.FailsOn, "")
+// isFailsOnComplete reports whether j.FailsOn lists exactly the machines on which the job is failing.
+func isFailsOnComplete(j *saltpeter.JobStatus) bool {
+	return len(j.FailsOn) > 0 && len(j.FailsOn) < maxFailsOnLen && !slices.Contains(j.FailsOn, "")
 }
 
 // stillFailsOn reports whether a machine that failed in the job's last failed run has not succeeded since.
-func (j *jobView) stillFailsOn(machine string) bool {
-	return !namesAll(&j.JobStatus) || slices.Contains(j.FailsOn, machine)
+func (j *jobInfo) stillFailsOn(machine string) bool {
+	return !isFailsOnComplete(&j.JobStatus) || slices.Contains(j.FailsOn, machine)
 }
 
-// WhereFailing returns a job's last failed run and the machines on which the job still fails. No machines means that it failed as a whole.
+// WhereFailing returns the ID of a job's last failed run, and the machines on which the job is still failing. An empty
+// list means that the job failed as a whole.
 func WhereFailing(v View, job string) (run string, machines []string, err error) {
 	j, err := FindJob(v, job)
 	switch {
 	case err != nil:
 		return "", nil, err
-	case !failing(&j):
+	case !isFailing(&j):
 		return "", nil, saltpeter.Errorf(saltpeter.CodeConflict, "job %q is not failing", job)
-	case namesAll(&j):
+	case isFailsOnComplete(&j):
 		return j.LastEnd.ID, j.FailsOn, nil
 	case slices.Contains(j.FailsOn, ""):
 		return j.LastEnd.ID, nil, nil
@@ -164,42 +172,43 @@ func WhereFailing(v View, job string) (run string, machines []string, err error)
 	return j.LastEnd.ID, slices.Compact(machines), nil
 }
 
-// read reads the messages of the first failed machines.
-func (s *suspect) read(said *listener, most int) {
-	byKey := map[string]*message{}
-	add := func(machine, state, line string) *message {
+// readMessages reads the failure messages of the job's first maxMachines failed machines.
+func (job *triagedJob) readMessages(lastLines *lastLineReader, maxMachines int) {
+	byKey := map[string]*countedMessage{}
+	add := func(machine, state, line string) *countedMessage {
 		key := string(grep.Message(nil, line, machine))
 		m := byKey[state+"\n"+key]
 		if m == nil {
-			m = &message{api.MachineLine{Line: line, State: state, Machine: machine}, key}
-			byKey[state+"\n"+key], s.messages = m, append(s.messages, m)
+			m = &countedMessage{api.MachineLine{Line: line, State: state, Machine: machine}, key}
+			byKey[state+"\n"+key], job.messages = m, append(job.messages, m)
 		}
 		m.Count++
 		return m
 	}
-	said.v.TargetsOf(s.LastEnd.Num, 0, func(t saltpeter.Target) bool {
-		if !wentWrong(&t) || !s.stillFailsOn(t.Machine) || s.only != nil && !s.only[t.Machine] {
+	lastLines.view.TargetsOf(job.LastEnd.Num, 0, func(t saltpeter.Target) bool {
+		if !targetFailed(&t) || !job.stillFailsOn(t.Machine) || job.newMachines != nil && !job.newMachines[t.Machine] {
 			return true
 		}
-		f := failure{machine: t.Machine}
-		if _, read := said.end(&t); read {
-			f.message = add(t.Machine, t.State.String(), said.lastLine(&t))
+		f := machineFailure{machine: t.Machine}
+		if _, ok := lastLines.tailOf(&t); ok {
+			f.message = add(t.Machine, t.State.String(), lastLines.lastLine(&t))
 		}
-		s.failures = append(s.failures, f)
-		return len(s.failures) < most
+		job.failures = append(job.failures, f)
+		return len(job.failures) < maxMachines
 	})
-	if len(s.failures) == 0 && s.LastEnd.Text != "" { // it reached no machine
-		add("", s.LastEnd.State.String(), oneLine(s.LastEnd.Text))
+	if len(job.failures) == 0 && job.LastEnd.Text != "" { // the run reached no machine
+		add("", job.LastEnd.State.String(), sanitizeLine(job.LastEnd.Text))
 	}
-	slices.SortStableFunc(s.messages, func(a, b *message) int { return cmp.Compare(b.Count, a.Count) })
+	slices.SortStableFunc(job.messages, func(a, b *countedMessage) int { return cmp.Compare(b.Count, a.Count) })
 }
 
-// saidOn returns the message of one failed machine, or for the empty name the most frequent one. It is nil if nothing was said.
-func (s *suspect) saidOn(machine string) (m *message) {
-	if i := slices.IndexFunc(s.failures, func(f failure) bool { return f.machine == machine }); i >= 0 {
-		m = s.failures[i].message
-	} else if machine == "" && len(s.messages) > 0 {
-		m = s.messages[0]
+// messageOn returns the job's failure message on machine, or its most frequent message if machine is empty. It returns
+// nil if there is no message.
+func (job *triagedJob) messageOn(machine string) (m *countedMessage) {
+	if i := slices.IndexFunc(job.failures, func(f machineFailure) bool { return f.machine == machine }); i >= 0 {
+		m = job.failures[i].message
+	} else if machine == "" && len(job.messages) > 0 {
+		m = job.messages[0]
 	}
 	if m == nil || m.key == "" {
 		return nil
@@ -207,35 +216,37 @@ func (s *suspect) saidOn(machine string) (m *message) {
 	return m
 }
 
-// problems groups jobs: by machine, then the rest by message.
-func (sc *Summarizer) problems(all []*suspect) []api.Trouble {
+// groupByCause groups failing jobs by the machine on which they fail, and then the remaining jobs by message. Each job
+// that is left forms a group of its own.
+func (s *Summarizer) groupByCause(candidates []*triagedJob) []api.Trouble {
 	out := []api.Trouble{}
-	for _, jobs := range sharing(all, func(s *suspect) string {
-		if len(s.failures) != 1 {
+	for _, jobs := range groupBySharedKey(candidates, func(job *triagedJob) string {
+		if len(job.failures) != 1 {
 			return ""
 		}
-		return s.failures[0].machine
+		return job.failures[0].machine
 	}) {
 		machine := jobs[0].failures[0].machine
 		common, _ := commonMessage(jobs, machine)
-		for _, s := range all { // a job that also fails elsewhere belongs here if this machine says the same
-			if m := s.saidOn(machine); !s.placed && len(s.failures) <= fewMachines && m != nil && common != nil && m.key == common.key {
-				s.placed, jobs = true, append(jobs, s)
+		// A job that also fails on a few other machines joins the group if it has the same message on this machine.
+		for _, job := range candidates {
+			if m := job.messageOn(machine); !job.grouped && len(job.failures) <= maxMachinesToBlame && m != nil && common != nil && m.key == common.key {
+				job.grouped, jobs = true, append(jobs, job)
 			}
 		}
-		out = append(out, sc.trouble("machine", machine, jobs))
+		out = append(out, s.newProblem("machine", machine, jobs))
 	}
-	for _, jobs := range sharing(all, func(s *suspect) string {
-		if m := s.saidOn(""); m != nil {
+	for _, jobs := range groupBySharedKey(candidates, func(job *triagedJob) string {
+		if m := job.messageOn(""); m != nil {
 			return m.key
 		}
 		return ""
 	}) {
-		out = append(out, sc.trouble("message", "", jobs))
+		out = append(out, s.newProblem("message", "", jobs))
 	}
-	for _, s := range all {
-		if !s.placed {
-			out = append(out, sc.trouble("job", "", []*suspect{s}))
+	for _, job := range candidates {
+		if !job.grouped {
+			out = append(out, s.newProblem("job", "", []*triagedJob{job}))
 		}
 	}
 	slices.SortStableFunc(out, func(a, b api.Trouble) int {
@@ -244,61 +255,63 @@ func (sc *Summarizer) problems(all []*suspect) []api.Trouble {
 	return out
 }
 
-// sharing places the jobs that share a key with another job, and returns them by key. It skips empty keys and jobs that are placed.
-func sharing(all []*suspect, keyOf func(*suspect) string) (groups [][]*suspect) {
-	at := map[string]int{}
-	for _, s := range all {
-		key := keyOf(s)
-		if s.placed || key == "" {
+// groupBySharedKey returns the groups of two or more jobs that have the same key, and marks those jobs as grouped. It
+// ignores empty keys and jobs that are already grouped.
+func groupBySharedKey(candidates []*triagedJob, keyOf func(*triagedJob) string) (groups [][]*triagedJob) {
+	indexByKey := map[string]int{}
+	for _, job := range candidates {
+		key := keyOf(job)
+		if job.grouped || key == "" {
 			continue
 		}
-		if _, ok := at[key]; !ok {
-			at[key], groups = len(groups), append(groups, nil)
+		if _, ok := indexByKey[key]; !ok {
+			indexByKey[key], groups = len(groups), append(groups, nil)
 		}
-		groups[at[key]] = append(groups[at[key]], s)
+		groups[indexByKey[key]] = append(groups[indexByKey[key]], job)
 	}
-	groups = slices.DeleteFunc(groups, func(jobs []*suspect) bool { return len(jobs) < 2 })
-	for _, s := range slices.Concat(groups...) {
-		s.placed = true
+	groups = slices.DeleteFunc(groups, func(jobs []*triagedJob) bool { return len(jobs) < 2 })
+	for _, job := range slices.Concat(groups...) {
+		job.grouped = true
 	}
 	return groups
 }
 
-// commonMessage returns the message that most jobs have (see saidOn), and how many have it.
-func commonMessage(jobs []*suspect, machine string) (common *message, most int) {
+// commonMessage returns the message that most of jobs have on machine, and the number of jobs that have it. An empty
+// machine selects each job's most frequent message.
+func commonMessage(jobs []*triagedJob, machine string) (common *countedMessage, maxCount int) {
 	counts := map[string]int{}
-	for _, s := range jobs {
-		if m := s.saidOn(machine); m != nil {
-			if counts[m.key]++; counts[m.key] > most {
-				common, most = m, counts[m.key]
+	for _, job := range jobs {
+		if m := job.messageOn(machine); m != nil {
+			if counts[m.key]++; counts[m.key] > maxCount {
+				common, maxCount = m, counts[m.key]
 			}
 		}
 	}
-	return common, most
+	return common, maxCount
 }
 
-func (sc *Summarizer) trouble(kind, machine string, jobs []*suspect) api.Trouble {
-	t := api.Trouble{Kind: kind, Machine: machine, Only: machine != "", Since: api.Time(jobs[0].since)}
+func (s *Summarizer) newProblem(kind, machine string, jobs []*triagedJob) api.Trouble {
+	problem := api.Trouble{Kind: kind, Machine: machine, Only: machine != "", Since: api.Time(jobs[0].sinceMillis)}
 	if m, n := commonMessage(jobs, machine); m != nil {
-		t.Line, t.Saying = m.Line, n
+		problem.Line, problem.Saying = m.Line, n
 	}
-	for _, s := range jobs {
-		j := sc.failingJob(s)
-		t.Since, t.Only, t.Jobs = min(t.Since, j.Since), t.Only && j.Machines == 1, append(t.Jobs, j)
+	for _, job := range jobs {
+		failing := s.summarizeFailingJob(job)
+		problem.Since, problem.Only, problem.Jobs = min(problem.Since, failing.Since), problem.Only && failing.Machines == 1, append(problem.Jobs, failing)
 	}
-	return t
+	return problem
 }
 
-func (sc *Summarizer) failingJob(s *suspect) api.FailingJob {
-	j := sc.jobSummary(s.jobView, nil)
+func (s *Summarizer) summarizeFailingJob(job *triagedJob) api.FailingJob {
+	jobSummary := s.summarizeJob(job.jobInfo, nil)
 	out := api.FailingJob{
-		Name: j.Name, Group: j.Group, Since: api.Time(s.since), InARow: j.InARow, Last: j.Last, Machines: j.Last.Failed, Recent: j.Recent, Known: j.Known,
+		Name: jobSummary.Name, Group: jobSummary.Group, Since: api.Time(job.sinceMillis), InARow: jobSummary.InARow, Last: jobSummary.Last, Machines: jobSummary.Last.Failed, Recent: jobSummary.Recent, Known: jobSummary.Known,
 		Messages: []api.MachineLine{},
 	}
-	if namesAll(&s.JobStatus) {
-		out.Machines = len(s.FailsOn)
+	if isFailsOnComplete(&job.JobStatus) {
+		out.Machines = len(job.FailsOn)
 	}
-	for _, m := range s.messages {
+	for _, m := range job.messages {
 		if out.Read += m.Count; len(out.Messages) < maxJobMessages {
 			out.Messages = append(out.Messages, m.MachineLine)
 		}
