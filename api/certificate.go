@@ -32,7 +32,9 @@ const (
 // Short-lived certificates are renewed automatically while at least a tenth of their lifetime remains, so the warning
 // starts only then. A self-signed certificate is assumed to be renewed manually, however short its lifetime is.
 func warningPeriodFor(cert *x509.Certificate) time.Duration {
-	if lifetime := cert.NotAfter.Sub(cert.NotBefore); lifetime < shortLivedThreshold && !bytes.Equal(cert.RawIssuer, cert.RawSubject) {
+	lifetime := cert.NotAfter.Sub(cert.NotBefore)
+	selfSigned := bytes.Equal(cert.RawIssuer, cert.RawSubject)
+	if lifetime < shortLivedThreshold && !selfSigned {
 		return lifetime / 10
 	}
 	return expiryWarningPeriod
@@ -58,11 +60,14 @@ func CertificateOf(pair *tls.Certificate, now time.Time) Certificate {
 	status := Certificate{Until: TimeOf(expiry)}
 	switch {
 	case now.After(expiry):
-		status.Level, status.Problem = LevelFail, fmt.Sprintf("%s expired on %s", label, formatUTC(expiry))
+		status.Level = LevelFail
+		status.Problem = fmt.Sprintf("%s expired on %s", label, formatUTC(expiry))
 	case now.Before(pair.Leaf.NotBefore):
-		status.Level, status.Problem = LevelFail, fmt.Sprintf("%s isn't valid before %s", label, formatUTC(pair.Leaf.NotBefore))
+		status.Level = LevelFail
+		status.Problem = fmt.Sprintf("%s isn't valid before %s", label, formatUTC(pair.Leaf.NotBefore))
 	case expiry.Sub(now) < warningPeriodFor(first):
-		status.Level, status.Problem = LevelWarn, fmt.Sprintf("%s expires on %s", label, formatUTC(expiry))
+		status.Level = LevelWarn
+		status.Problem = fmt.Sprintf("%s expires on %s", label, formatUTC(expiry))
 	}
 	return status
 }
@@ -75,7 +80,10 @@ func firstToExpire(pair *tls.Certificate) (first *x509.Certificate, label string
 	var issuer *x509.Certificate
 	for _, raw := range pair.Certificate[1:] {
 		candidate, err := x509.ParseCertificate(raw)
-		if err == nil && pair.Leaf.CheckSignatureFrom(candidate) == nil && (issuer == nil || candidate.NotAfter.After(issuer.NotAfter)) {
+		if err != nil || pair.Leaf.CheckSignatureFrom(candidate) != nil {
+			continue
+		}
+		if issuer == nil || candidate.NotAfter.After(issuer.NotAfter) {
 			issuer = candidate
 		}
 	}

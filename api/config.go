@@ -88,7 +88,8 @@ func (c *ConfigChanges) String() string {
 		if n := len(names); n > maxJobsNamed {
 			names = append(names[:maxJobsNamed:maxJobsNamed], fmt.Sprintf("%d more", n-maxJobsNamed))
 		}
-		if names = append(names[:len(names):len(names)], extra...); len(names) > 0 {
+		names = append(names[:len(names):len(names)], extra...)
+		if len(names) > 0 {
 			parts = append(parts, verb+" "+strings.Join(names, ", "))
 		}
 	}

@@ -138,7 +138,7 @@ type Skip struct {
 
 // HasText reports whether name contains text, or matches text as a wildcard pattern.
 func HasText(name, text string) bool {
-	return strings.Contains(name, text) || saltpeter.IsPattern(text) && saltpeter.MatchPattern(text, name)
+	return strings.Contains(name, text) || (saltpeter.IsPattern(text) && saltpeter.MatchPattern(text, name))
 }
 
 // Schedule specifies when a job is due.

@@ -40,9 +40,13 @@ type Stretch struct {
 // chunk begins at byte offset from. A gap at the very end of the chunk belongs to the next chunk, unless last is true.
 func Stretches(text []byte, from int64, gaps []saltpeter.Gap, last bool) (parts []Stretch) {
 	for _, gap := range gaps {
-		if n := gap.Offset - from; n >= 0 && (n < int64(len(text)) || n == int64(len(text)) && last) {
+		n := gap.Offset - from
+		inside := n >= 0 && n < int64(len(text))
+		atEndOfOutput := last && n == int64(len(text))
+		if inside || atEndOfOutput {
 			parts = append(parts, Stretch{text[:n:n], gap.Bytes, gap.Remark()})
-			text, from = text[n:], gap.Offset
+			text = text[n:]
+			from = gap.Offset
 		}
 	}
 	return append(parts, Stretch{Text: text})
@@ -53,10 +57,13 @@ func Stretches(text []byte, from int64, gaps []saltpeter.Gap, last bool) (parts 
 func Marked(text []byte, from int64, gaps []saltpeter.Gap, last bool) []byte {
 	var out []byte
 	for _, part := range Stretches(text, from, gaps, last) {
-		if out = append(out, part.Text...); part.LeftOut == 0 {
+		out = append(out, part.Text...)
+		if part.LeftOut == 0 {
 			continue
 		}
-		if len(out) > 0 && !bytes.HasSuffix(out, []byte("\n")) || len(out) == 0 && from > 0 {
+		endsMidLine := len(out) > 0 && !bytes.HasSuffix(out, []byte("\n"))
+		followsEarlierChunk := len(out) == 0 && from > 0
+		if endsMidLine || followsEarlierChunk {
 			out = append(out, '\n')
 		}
 		out = fmt.Appendln(out, part.Remark)

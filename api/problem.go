@@ -59,12 +59,12 @@ type ProblemDetail struct {
 // hidden.
 func NewProblem(err error) Problem {
 	apiErr, ok := errors.AsType[*saltpeter.Error](err)
-	switch {
-	case ok:
-	case errors.Is(err, context.DeadlineExceeded):
-		apiErr = saltpeter.Errorf(saltpeter.CodeTimeout, "no answer in time")
-	default:
-		apiErr = saltpeter.Errorf(saltpeter.CodeInternal, "internal error").WithHint("the node's log tells more under the request id")
+	if !ok {
+		if errors.Is(err, context.DeadlineExceeded) {
+			apiErr = saltpeter.Errorf(saltpeter.CodeTimeout, "no answer in time")
+		} else {
+			apiErr = saltpeter.Errorf(saltpeter.CodeInternal, "internal error").WithHint("the node's log tells more under the request id")
+		}
 	}
 	httpErr, ok := httpErrors[apiErr.Code]
 	if !ok {

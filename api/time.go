@@ -41,7 +41,8 @@ func (t Time) MarshalJSON() ([]byte, error) {
 		return []byte("null"), nil
 	}
 	// Formatting with time.RFC3339 is far faster than with any other layout, so the milliseconds are added separately.
-	b, ms := t.Time().AppendFormat(append(make([]byte, 0, 26), '"'), time.RFC3339), t.Time().Nanosecond()/1e6
+	b := t.Time().AppendFormat(append(make([]byte, 0, 26), '"'), time.RFC3339)
+	ms := t.Time().Nanosecond() / 1e6
 	return append(b[:len(b)-1], '.', byte('0'+ms/100), byte('0'+ms/10%10), byte('0'+ms%10), 'Z', '"'), nil
 }
 

@@ -30,7 +30,11 @@ func IsSecret(text string) bool {
 	if !ok || len(rest) != secretEncoding.EncodedLen(secretBytes) {
 		return false
 	}
-	return !strings.ContainsFunc(rest, func(c rune) bool { return (c < 'a' || c > 'z') && (c < '2' || c > '7') })
+	return !strings.ContainsFunc(rest, func(c rune) bool {
+		isLetter := c >= 'a' && c <= 'z'
+		isDigit := c >= '2' && c <= '7'
+		return !isLetter && !isDigit
+	})
 }
 
 // Token describes an API token. Secret is set only in the response that creates the token.

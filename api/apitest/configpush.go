@@ -18,11 +18,13 @@ func (n *Node) PushConfig(_ context.Context, actor saltpeter.Actor, push api.Con
 	n.mu.Lock()
 	out := api.ConfigPushed{Revision: n.state.revision.Number}
 	n.mu.Unlock()
-	if i := slices.IndexFunc(push.Files, func(f api.ConfigFile) bool { return strings.Contains(f.Text, "broken") }); i >= 0 {
+	isBroken := func(f api.ConfigFile) bool { return strings.Contains(f.Text, "broken") }
+	if i := slices.IndexFunc(push.Files, isBroken); i >= 0 {
 		out.Problems = []saltpeter.Problem{{File: push.Files[i].Name, Line: 1, Col: 1, Level: "error", Message: "is broken", Hint: "mend it"}}
 		return out, nil
 	}
-	out.Valid, out.Jobs = true, 3
+	out.Valid = true
+	out.Jobs = 3
 	out.Changes = &api.ConfigChanges{Added: []string{"fresh"}, Changed: []string{"backup_databases"}, Removed: []string{"rotate_certs"}, Settings: true}
 	out.Keys = map[string][]string{"backup_databases": {"command", "timeout"}, "saltpeter_config": {"history_age"}}
 	if push.From != out.Revision && (!push.DryRun || push.From != 0) {
@@ -32,7 +34,9 @@ func (n *Node) PushConfig(_ context.Context, actor saltpeter.Actor, push api.Con
 		out.InForce = true
 		n.updateState(func(state *fakeState) {
 			state.revision.Number++
-			state.revision.Pushed, state.revision.Actor, state.revision.Millis = true, actor.Name, fixedNow.UnixMilli()
+			state.revision.Pushed = true
+			state.revision.Actor = actor.Name
+			state.revision.Millis = fixedNow.UnixMilli()
 			out.Revision = state.revision.Number
 		})
 	}
@@ -48,7 +52,9 @@ func (n *Node) UseFiles(ctx context.Context, actor saltpeter.Actor, _ uint64, dr
 	result.Changes = &api.ConfigChanges{Added: []string{}, Changed: []string{"backup_databases"}, Removed: []string{"fresh"}}
 	if !dryRun {
 		n.updateState(func(state *fakeState) {
-			state.revision.Number, state.revision.Pushed, state.revision.Actor = state.revision.Number+1, false, "sp-1"
+			state.revision.Number++
+			state.revision.Pushed = false
+			state.revision.Actor = "sp-1"
 		})
 	}
 	return result, nil

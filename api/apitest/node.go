@@ -66,7 +66,8 @@ type storedOutput struct {
 // New returns the leader of a single-node cluster that has no jobs and requires no authentication.
 func New() *Node {
 	settings := saltpeter.DefaultSettings()
-	settings.Auth, settings.Launcher = "none", saltpeter.LauncherLocal
+	settings.Auth = "none"
+	settings.Launcher = saltpeter.LauncherLocal
 	n := &Node{
 		changed: make(chan struct{}), runIDByKey: map[string]string{},
 		state: fakeState{
@@ -104,7 +105,8 @@ func (n *Node) Configure(f func(*saltpeter.Settings)) {
 // Forget removes the configuration, so that the node looks as if it had just started.
 func (n *Node) Forget() {
 	n.updateState(func(state *fakeState) {
-		state.settings, state.revision = saltpeter.DefaultSettings(), saltpeter.Revision{}
+		state.settings = saltpeter.DefaultSettings()
+		state.revision = saltpeter.Revision{}
 	})
 }
 
@@ -160,7 +162,10 @@ func (n *Node) SetReaders(readers ...saltpeter.Reader) {
 
 // Alert sets the open alerts, and the recent events that users are notified about.
 func (n *Node) Alert(alerts []saltpeter.JobAlert, events ...saltpeter.Event) {
-	n.updateState(func(state *fakeState) { state.alerts, state.alertEvents = alerts, events })
+	n.updateState(func(state *fakeState) {
+		state.alerts = alerts
+		state.alertEvents = events
+	})
 }
 
 // AddRun adds a scheduled run of job for tick. Its machines start in the waiting state.
@@ -168,7 +173,10 @@ func (n *Node) AddRun(job string, tick time.Time, machines ...string) *saltpeter
 	var run *saltpeter.Run
 	n.updateState(func(state *fakeState) {
 		run = state.claimRun(job, tick.Unix())
-		run.Tick, run.Actor, run.Origin, run.Cause = tick.Unix(), "schedule", "node sp-1", "tick"
+		run.Tick = tick.Unix()
+		run.Actor = "schedule"
+		run.Origin = "node sp-1"
+		run.Cause = "tick"
 		run.ClaimedMillis = tick.UnixMilli() + 3
 		state.addTargets(run, machines)
 	})
@@ -247,7 +255,9 @@ func (n *Node) Edit(num uint64, f func(*saltpeter.Run)) {
 // End finishes a run that has no machines, with the given state and text.
 func (n *Node) End(num uint64, state saltpeter.RunState, text string) {
 	n.updateRun(num, func(_ *fakeState, run *saltpeter.Run) {
-		run.State, run.Text, run.EndedMillis = state, text, fixedNow.UnixMilli()
+		run.State = state
+		run.Text = text
+		run.EndedMillis = fixedNow.UnixMilli()
 	})
 }
 
@@ -274,13 +284,15 @@ func (n *Node) LeaveOut(num uint64, index int, bytes uint64) {
 func (n *Node) DropOutput(num uint64, notRestored bool) {
 	var machines int
 	n.Edit(num, func(r *saltpeter.Run) {
-		r.OutputDropped, r.OutputNotRestored = true, notRestored
+		r.OutputDropped = true
+		r.OutputNotRestored = notRestored
 		machines = r.Counts.Total()
 	})
 	for index := range machines {
 		gap := saltpeter.Gap{Dropped: true, NotRestored: notRestored}
 		n.Target(num, index, func(t *saltpeter.Target) {
-			t.Stored, t.LeftOut = 0, t.LeftOut+t.Stored
+			t.LeftOut += t.Stored
+			t.Stored = 0
 			gap.Bytes = t.LeftOut
 		})
 		n.updateState(func(state *fakeState) {
@@ -310,7 +322,11 @@ func (n *Node) DropEvents(first uint64) {
 
 // BeginEpoch starts the next epoch with an empty change feed.
 func (n *Node) BeginEpoch() {
-	n.updateState(func(state *fakeState) { state.epoch, state.events, state.firstEvent = state.epoch+1, nil, 0 })
+	n.updateState(func(state *fakeState) {
+		state.epoch++
+		state.events = nil
+		state.firstEvent = 0
+	})
 }
 
 // Events implements server.Node.
@@ -326,7 +342,8 @@ func (f fakeFeed) Bounds() (first, next uint64) {
 
 func (f fakeFeed) Events(from uint64, yield func(saltpeter.Event) bool) error {
 	f.node.mu.Lock()
-	events, first := f.node.state.events, max(from, f.node.state.firstEvent, 1)
+	events := f.node.state.events
+	first := max(from, f.node.state.firstEvent, 1)
 	f.node.mu.Unlock()
 	for _, e := range events {
 		if e.Seq >= first && !yield(e) {

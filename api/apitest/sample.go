@@ -18,15 +18,26 @@ import (
 func SampleNode() *Node {
 	n := New()
 	n.AddJob("backup_databases", func(s *saltpeter.JobStatus) {
-		s.Job.Group, s.Job.Command, s.Job.User, s.Job.Timeout = "db", "/usr/local/bin/backup --all", "backup", time.Hour
-		s.Job.Schedule.Hour, s.Job.Schedule.Timezone = "2", "Europe/Bucharest"
-		s.Job.Targets, s.Job.TargetType = []string{"db07", "db19", "db33"}, "list"
-		s.Job.Env, s.Job.Batch = map[string]string{"MODE": "full"}, saltpeter.Batch{Size: 50, Percent: true}
-		s.Job.Written, s.Skipped = []byte(`{"hour":2,"min":0}`), 12
+		s.Job.Group = "db"
+		s.Job.Command = "/usr/local/bin/backup --all"
+		s.Job.User = "backup"
+		s.Job.Timeout = time.Hour
+		s.Job.Schedule.Hour = "2"
+		s.Job.Schedule.Timezone = "Europe/Bucharest"
+		s.Job.Targets = []string{"db07", "db19", "db33"}
+		s.Job.TargetType = "list"
+		s.Job.Env = map[string]string{"MODE": "full"}
+		s.Job.Batch = saltpeter.Batch{Size: 50, Percent: true}
+		s.Job.Written = []byte(`{"hour":2,"min":0}`)
+		s.Skipped = 12
 	})
-	n.AddJob("cache/warm ☃ 100%", func(s *saltpeter.JobStatus) { s.Job.Schedule.Sec, s.Job.Schedule.Min = "*/10", "*" })
+	n.AddJob("cache/warm ☃ 100%", func(s *saltpeter.JobStatus) {
+		s.Job.Schedule.Sec = "*/10"
+		s.Job.Schedule.Min = "*"
+	})
 	n.AddJob("rotate_certs", func(s *saltpeter.JobStatus) {
-		s.Job.Group, s.Job.Schedule.Year = "infra", "2020"
+		s.Job.Group = "infra"
+		s.Job.Schedule.Year = "2020"
 		s.Paused = &saltpeter.Window{
 			Scope: saltpeter.ScopeJob, Name: "rotate_certs", Pause: true, FromMillis: fixedNow.Add(-time.Hour).UnixMilli(), Actor: "mira", Reason: "CA moves",
 		}
@@ -69,8 +80,11 @@ func (n *Node) addSampleRuns() {
 	n.finishTarget(failed.Num, 0, saltpeter.OK, 0, fromNow(-5*time.Hour), 42*time.Second)
 	n.finishTarget(failed.Num, 1, saltpeter.Failed, 28, fromNow(-5*time.Hour), 11*time.Second)
 	n.Target(failed.Num, 2, func(t *saltpeter.Target) {
-		t.State, t.Code, t.Text = saltpeter.Unreachable, 255, "no answer in 20 s"
-		t.LaunchedMillis, t.EndedMillis = fromNow(-5*time.Hour).UnixMilli(), fromNow(-5*time.Hour+20*time.Second).UnixMilli()
+		t.State = saltpeter.Unreachable
+		t.Code = 255
+		t.Text = "no answer in 20 s"
+		t.LaunchedMillis = fromNow(-5 * time.Hour).UnixMilli()
+		t.EndedMillis = fromNow(-5*time.Hour + 20*time.Second).UnixMilli()
 	})
 	noTargets := n.AddRun("rotate_certs", fromNow(-2*time.Hour))
 	n.End(noTargets.Num, saltpeter.RunNoTargets, "nothing matched")
@@ -79,9 +93,14 @@ func (n *Node) addSampleRuns() {
 	n.finishTarget(binary.Num, 0, saltpeter.OK, 0, fromNow(-10*time.Second), 3*time.Second)
 	running := n.AddRun("cache/warm ☃ 100%", fromNow(-5*time.Second), "web/1 ü%2F", "web2")
 	n.Target(running.Num, 0, func(t *saltpeter.Target) {
-		t.State, t.Launch = saltpeter.Started, saltpeter.LaunchIDAt(fromNow(-5*time.Second))
-		t.LaunchedMillis, t.GrantedMillis, t.StartedMillis = fromNow(-5*time.Second).UnixMilli(), fromNow(-4900*time.Millisecond).UnixMilli(), fromNow(-4800*time.Millisecond).UnixMilli()
-		t.Host, t.BootID, t.WrapperVersion = "web1", "b00t", "0.1.0"
+		t.State = saltpeter.Started
+		t.Launch = saltpeter.LaunchIDAt(fromNow(-5 * time.Second))
+		t.LaunchedMillis = fromNow(-5 * time.Second).UnixMilli()
+		t.GrantedMillis = fromNow(-4900 * time.Millisecond).UnixMilli()
+		t.StartedMillis = fromNow(-4800 * time.Millisecond).UnixMilli()
+		t.Host = "web1"
+		t.BootID = "b00t"
+		t.WrapperVersion = "0.1.0"
 	})
 	n.Print(running.Num, 0, []byte("warming\n"))
 }
@@ -89,21 +108,28 @@ func (n *Node) addSampleRuns() {
 // finishTarget sets a confirmed result on a target that was launched at from and ended after duration.
 func (n *Node) finishTarget(num uint64, index int, state saltpeter.TargetState, code int, from time.Time, duration time.Duration) {
 	n.Target(num, index, func(t *saltpeter.Target) {
-		t.State, t.Code = state, code
-		t.LaunchedMillis, t.StartedMillis, t.EndedMillis = from.UnixMilli(), from.UnixMilli()+200, from.Add(duration).UnixMilli()
+		t.State = state
+		t.Code = code
+		t.LaunchedMillis = from.UnixMilli()
+		t.StartedMillis = from.UnixMilli() + 200
+		t.EndedMillis = from.Add(duration).UnixMilli()
 	})
 }
 
 // Finish sets a confirmed result on the target at index in run num, with the current time as its end.
 func (n *Node) Finish(num uint64, index int, state saltpeter.TargetState, code int) {
 	n.Target(num, index, func(t *saltpeter.Target) {
-		t.State, t.Code, t.EndedMillis = state, code, fixedNow.UnixMilli()
+		t.State = state
+		t.Code = code
+		t.EndedMillis = fixedNow.UnixMilli()
 	})
 }
 
 // Begin marks the command of the target at index in run num as started at the current time.
 func (n *Node) Begin(num uint64, index int) {
 	n.Target(num, index, func(t *saltpeter.Target) {
-		t.State, t.LaunchedMillis, t.StartedMillis = saltpeter.Started, fixedNow.UnixMilli(), fixedNow.UnixMilli()
+		t.State = saltpeter.Started
+		t.LaunchedMillis = fixedNow.UnixMilli()
+		t.StartedMillis = fixedNow.UnixMilli()
 	})
 }

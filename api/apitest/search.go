@@ -15,7 +15,8 @@ func (n *Node) Scan(ctx context.Context, s *grep.Scan) (int, error) {
 		}
 		for _, out := range n.outputsOf(run) {
 			for line := range bytes.Lines(out.Text) {
-				if out.Text = bytes.TrimSuffix(line, []byte("\n")); s.Lines.May(line) && s.Lines.Match(out.Text) {
+				out.Text = bytes.TrimSuffix(line, []byte("\n"))
+				if s.Lines.May(line) && s.Lines.Match(out.Text) {
 					s.Found(out)
 				}
 				out.Order[1]++

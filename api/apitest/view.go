@@ -13,9 +13,11 @@ type snapshot struct{ fakeState }
 // newSnapshot returns a snapshot of the current replicated state.
 func (s *fakeState) newSnapshot() *snapshot {
 	v := &snapshot{*s}
-	v.jobs, v.skips = maps.Clone(s.jobs), maps.Clone(s.skips)
+	v.jobs = maps.Clone(s.jobs)
+	v.skips = maps.Clone(s.skips)
 	v.targets = maps.Clone(s.targets)
-	v.runs, v.windows = slices.Clone(s.runs), slices.Clone(s.windows)
+	v.runs = slices.Clone(s.runs)
+	v.windows = slices.Clone(s.windows)
 	v.tokens = slices.Clone(s.tokens)
 	return v
 }
@@ -59,11 +61,14 @@ func (v *snapshot) Job(name string) (saltpeter.JobStatus, bool) {
 		if r.Job == name {
 			j.LastRun = r
 		}
+		if r.Job != name || !r.State.Final() {
+			continue
+		}
 		// A successful run on other machines doesn't clear an open failure.
-		if r.Job == name && r.State.Final() && (len(j.FailsOn) == 0 || r.State != saltpeter.RunOK) {
+		if len(j.FailsOn) == 0 || r.State != saltpeter.RunOK {
 			j.LastEnd = r
 		}
-		if r.Job == name && r.State.Final() && r.State != saltpeter.RunOK {
+		if r.State != saltpeter.RunOK {
 			j.LastFail = r.Num
 		}
 	}

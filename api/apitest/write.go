@@ -49,7 +49,8 @@ func (n *Node) MarkKnown(_ context.Context, actor saltpeter.Actor, job, remark s
 	}
 	n.updateState(func(state *fakeState) {
 		j := state.jobs[job]
-		if j.Known = nil; !unmark {
+		j.Known = nil
+		if !unmark {
 			j.Known = &saltpeter.KnownFailure{Remark: remark, Actor: actor.Name, Millis: fixedNow.UnixMilli()}
 		}
 		state.jobs[job] = j
@@ -88,8 +89,14 @@ func (n *Node) Start(_ context.Context, actor saltpeter.Actor, req saltpeter.Sta
 			}
 		}
 		run = state.claimRun(req.Job, second)
-		run.Actor, run.Origin, run.Cause, run.Note, run.Key, run.Machines = actor.Name, actor.Origin, "manual", req.Note, req.Key, req.Machines
-		run.Parent, run.Parameters = req.Parent, req.Parameters
+		run.Actor = actor.Name
+		run.Origin = actor.Origin
+		run.Cause = "manual"
+		run.Note = req.Note
+		run.Key = req.Key
+		run.Machines = req.Machines
+		run.Parent = req.Parent
+		run.Parameters = req.Parameters
 		run.ClaimedMillis = fixedNow.UnixMilli()
 		n.runIDByKey[req.Key] = run.ID
 		state.addTargets(run, req.Machines)
@@ -116,7 +123,9 @@ func (n *Node) Exec(ctx context.Context, actor saltpeter.Actor, def saltpeter.Jo
 		return nil, err
 	}
 	n.updateRun(run.Num, func(_ *fakeState, r *saltpeter.Run) {
-		r.Cause, r.Group, r.Command = saltpeter.CauseExec, def.Group, def.Command
+		r.Cause = saltpeter.CauseExec
+		r.Group = def.Group
+		r.Command = def.Command
 		run = r
 	})
 	return run, nil
@@ -141,13 +150,16 @@ func (n *Node) Kill(_ context.Context, actor saltpeter.Actor, num uint64, machin
 		return 0, saltpeter.Errorf(saltpeter.CodeConflict, "the run is finished").WithHint("there is nothing left to kill")
 	}
 	n.updateRun(num, func(_ *fakeState, run *saltpeter.Run) {
-		run.KilledBy, run.KilledMillis = actor.Name, fixedNow.UnixMilli()
+		run.KilledBy = actor.Name
+		run.KilledMillis = fixedNow.UnixMilli()
 	})
 	for _, i := range indexes {
 		n.Target(num, i, func(t *saltpeter.Target) {
 			t.Killing = true
 			if t.State == saltpeter.Waiting {
-				t.State, t.Code, t.EndedMillis = saltpeter.Killed, 143, fixedNow.UnixMilli()
+				t.State = saltpeter.Killed
+				t.Code = 143
+				t.EndedMillis = fixedNow.UnixMilli()
 			}
 		})
 	}
@@ -217,7 +229,9 @@ func (n *Node) PutToken(_ context.Context, actor saltpeter.Actor, t saltpeter.To
 			err = saltpeter.Errorf(saltpeter.CodeConflict, "there is a token %q already", t.Name)
 			return
 		}
-		t.Actor, t.Origin, t.CreatedMillis = actor.Name, actor.Origin, fixedNow.UnixMilli()
+		t.Actor = actor.Name
+		t.Origin = actor.Origin
+		t.CreatedMillis = fixedNow.UnixMilli()
 		state.tokens = append(slices.Clone(state.tokens), t)
 	})
 	return t, err
@@ -233,7 +247,8 @@ func (n *Node) RevokeToken(_ context.Context, actor saltpeter.Actor, hash saltpe
 		state.tokens = slices.Clone(state.tokens)
 		for i := range state.tokens {
 			if t := &state.tokens[i]; t.Hash == hash {
-				t.RevokedMillis, t.RevokedBy = fixedNow.UnixMilli(), actor.Name
+				t.RevokedMillis = fixedNow.UnixMilli()
+				t.RevokedBy = actor.Name
 				out = *t
 			}
 		}

@@ -45,7 +45,8 @@ type activityCollector struct {
 // millisecond.
 func (s *Summarizer) Activity(ctx context.Context, q ActivityQuery) (api.Activity, error) {
 	q.Before = cmp.Or(q.Before, math.MaxInt64)
-	collector, out := &activityCollector{ActivityQuery: q, view: s.View}, api.Activity{}
+	collector := &activityCollector{ActivityQuery: q, view: s.View}
+	out := api.Activity{}
 	if q.includesAnyKind(api.ActionStart) {
 		collector.addStarts()
 	}
@@ -72,8 +73,10 @@ func (s *Summarizer) Activity(ctx context.Context, q ActivityQuery) (api.Activit
 // add records action if it matches the query. group is the job group that the action affects, or empty if there is
 // none.
 func (c *activityCollector) add(action api.Action, group string) {
-	if action.Time != 0 && action.Time < c.Before && c.includesAnyKind(action.Kind) && (c.Person == "" || action.Person == c.Person) &&
-		(c.Group == "" || group == "" || group == c.Group) {
+	inPeriod := action.Time != 0 && action.Time < c.Before
+	matchesPerson := c.Person == "" || action.Person == c.Person
+	matchesGroup := c.Group == "" || group == "" || group == c.Group
+	if inPeriod && c.includesAnyKind(action.Kind) && matchesPerson && matchesGroup {
 		c.actions = append(c.actions, action)
 	}
 }
@@ -107,7 +110,9 @@ func (c *activityCollector) buildPage() (items []api.Action, before api.Time) {
 // walkRuns calls yield for the runs that match q, until yield returns false or the time is up. If it stops early, it
 // advances c.completeFrom.
 func (c *activityCollector) walkRuns(q RunQuery, yield func(*saltpeter.Run) bool) {
-	q.Person, q.Group, q.UntilMillis = c.Person, c.Group, int64(c.Before)
+	q.Person = c.Person
+	q.Group = c.Group
+	q.UntilMillis = int64(c.Before)
 	next := q.walkUntil(c.view, 0, time.Now().Add(activityReadTimeout), func(r *saltpeter.Run, _ *saltpeter.Target) bool { return yield(r) })
 	if next != 0 {
 		c.completeFrom = max(c.completeFrom, min(api.Time(newestRunBelow(c.view, saltpeter.RunFilter{}, next).ClaimedMillis+1), c.Before-1))
@@ -115,13 +120,15 @@ func (c *activityCollector) walkRuns(q RunQuery, yield func(*saltpeter.Run) bool
 }
 
 func (c *activityCollector) addStarts() {
-	initialCount, lastClaimed := len(c.actions), int64(0)
+	initialCount := len(c.actions)
+	lastClaimed := int64(0)
 	c.walkRuns(RunQuery{Causes: []string{saltpeter.CauseManual, saltpeter.CauseRerun, saltpeter.CauseExec}}, func(r *saltpeter.Run) bool {
 		if len(c.actions)-initialCount >= c.Limit && r.ClaimedMillis < lastClaimed {
 			return false
 		}
 		action := newRunAction(r, api.ActionStart, "started", r.Actor, r.ClaimedMillis)
-		switch action.Note = r.Note; r.Cause {
+		action.Note = r.Note
+		switch r.Cause {
 		case saltpeter.CauseExec:
 			action.Verb = "ran"
 		case saltpeter.CauseRerun:
@@ -174,7 +181,12 @@ func (c *activityCollector) addWindows(events []saltpeter.Event, eventsFrom int6
 	}
 	for _, e := range events {
 		w, ok := parseWindowEvent(&e)
-		if isSet := e.Type == saltpeter.EventWindowSet; ok && !(isSet && inState[windowStart{w.Scope, w.Name, w.Pause, e.Millis}]) {
+		if !ok {
+			continue
+		}
+		isSet := e.Type == saltpeter.EventWindowSet
+		alreadyAdded := isSet && inState[windowStart{w.Scope, w.Name, w.Pause, e.Millis}]
+		if !alreadyAdded {
 			c.addWindow(&w, isSet, e.Millis)
 		}
 	}
@@ -184,10 +196,14 @@ func (c *activityCollector) addWindows(events []saltpeter.Event, eventsFrom int6
 func (c *activityCollector) addWindow(w *saltpeter.Window, isSet bool, millis int64) {
 	action := api.Action{Time: api.Time(millis), Kind: api.ActionMaintenance, Person: w.Actor, Verb: "ended maintenance of", Subject: w.Scope.String() + " " + w.Name}
 	if isSet {
-		action.Verb, action.Note, action.Until = "set maintenance for", w.Reason, api.Time(w.UntilMillis)
+		action.Verb = "set maintenance for"
+		action.Note = w.Reason
+		action.Until = api.Time(w.UntilMillis)
 	}
 	if w.Pause {
-		action.Kind, action.Subject, action.Verb = api.ActionPause, w.Name, "resumed"
+		action.Kind = api.ActionPause
+		action.Subject = w.Name
+		action.Verb = "resumed"
 		if isSet {
 			action.Verb = "paused"
 		}
@@ -198,7 +214,8 @@ func (c *activityCollector) addWindow(w *saltpeter.Window, isSet bool, millis in
 		action.Subject = "all jobs"
 	case saltpeter.ScopeJob:
 		if j, ok := c.view.Job(w.Name); ok {
-			action.Job, group = w.Name, j.Job.Group
+			action.Job = w.Name
+			group = j.Job.Group
 		}
 	case saltpeter.ScopeGroup:
 		if !saltpeter.IsPattern(w.Name) {
@@ -213,7 +230,8 @@ func (c *activityCollector) addKnownFailures(events []saltpeter.Event) {
 		action := api.Action{Time: api.Time(e.Millis), Kind: api.ActionKnown, Person: e.Actor, Subject: e.Job, Job: e.Job}
 		switch {
 		case e.Type == saltpeter.EventKnownSet:
-			action.Verb, action.Note = "noted a known failure of", e.Text
+			action.Verb = "noted a known failure of"
+			action.Note = e.Text
 		case e.Type == saltpeter.EventKnownLifted && e.Actor != "": // without an actor, a success cleared it
 			action.Verb = "cleared the known failure of"
 		default:

@@ -40,7 +40,8 @@ func (c *actionEventCache) read(ctx context.Context, feed Feed, epoch uint64, de
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.chunks == nil || c.epoch != epoch {
-		c.chunks, c.epoch = map[uint64]*eventChunk{}, epoch
+		c.chunks = map[uint64]*eventChunk{}
+		c.epoch = epoch
 	}
 	first, next := feed.Bounds()
 	maps.DeleteFunc(c.chunks, func(chunkNum uint64, _ *eventChunk) bool { return chunkNum < first/eventsPerChunk })
@@ -51,13 +52,17 @@ func (c *actionEventCache) read(ctx context.Context, feed Feed, epoch uint64, de
 			c.chunks[chunkNum] = &eventChunk{}
 		}
 		chunk := c.chunks[chunkNum]
-		if chunk.next < end && completeFrom != 0 && (time.Now().After(deadline) || len(events) > maxActionEvents) {
-			return events, completeFrom, ctx.Err()
+		if chunk.next < end && completeFrom != 0 {
+			if time.Now().After(deadline) || len(events) > maxActionEvents {
+				return events, completeFrom, ctx.Err()
+			}
 		}
 		if err := chunk.read(feed, max(chunk.next, begin), end); err != nil {
 			return nil, 0, fmt.Errorf("read events: %w", err)
 		}
-		events, completeFrom, end = append(events, chunk.events...), chunk.firstMillis, begin
+		events = append(events, chunk.events...)
+		completeFrom = chunk.firstMillis
+		end = begin
 	}
 	if first <= 1 && epoch <= 1 { // a restore starts a new feed
 		completeFrom = 0
@@ -74,7 +79,8 @@ func (c *eventChunk) read(feed Feed, begin, end uint64) error {
 		if e.Seq >= end {
 			return false
 		}
-		if c.next = e.Seq + 1; c.firstMillis == 0 {
+		c.next = e.Seq + 1
+		if c.firstMillis == 0 {
 			c.firstMillis = e.Millis
 		}
 		switch e.Type {
@@ -93,7 +99,8 @@ func parseWindowEvent(e *saltpeter.Event) (w saltpeter.Window, ok bool) {
 	}
 	kind, rest, _ := strings.Cut(e.Text, " of ")
 	scope, rest, _ := strings.Cut(rest, " ")
-	w.Pause, w.Actor = kind == "pause", e.Actor
+	w.Pause = kind == "pause"
+	w.Actor = e.Actor
 	if quoted, err := strconv.QuotedPrefix(rest); err == nil {
 		w.Name, _ = strconv.Unquote(quoted) // QuotedPrefix has validated the syntax
 		rest = rest[len(quoted):]

@@ -20,7 +20,8 @@ func (f *fakeLongFeed) Bounds() (first, next uint64) { return 1, f.next }
 func (f *fakeLongFeed) Events(from uint64, yield func(saltpeter.Event) bool) error {
 	for seq := from; seq < f.next; seq++ {
 		e := saltpeter.Event{Seq: seq, Millis: int64(seq)}
-		if f.eventsRead++; seq%1000 == 0 {
+		f.eventsRead++
+		if seq%1000 == 0 {
 			e.Type = saltpeter.EventWindowSet
 		}
 		if !yield(e) {

@@ -9,7 +9,7 @@ import (
 
 // attemptsOf returns the stored runs of r's retry chain, oldest first. It returns nil if there was no retry.
 func (s *Summarizer) attemptsOf(r *saltpeter.Run) (attempts []*saltpeter.Run) {
-	if r.Attempt == nil || r.Attempt.Number == 0 && r.Attempt.Next == "" {
+	if r.Attempt == nil || (r.Attempt.Number == 0 && r.Attempt.Next == "") {
 		return nil
 	}
 	for r.Cause == saltpeter.CauseRetry {
@@ -20,7 +20,8 @@ func (s *Summarizer) attemptsOf(r *saltpeter.Run) (attempts []*saltpeter.Run) {
 		r = parent
 	}
 	for ok := true; ok; r, ok = s.View.RunByID(r.Attempt.Next) {
-		if attempts = append(attempts, r); r.Attempt == nil {
+		attempts = append(attempts, r)
+		if r.Attempt == nil {
 			break
 		}
 	}

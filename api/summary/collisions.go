@@ -35,7 +35,8 @@ func (f *forecast) addCollisions(out *api.Plan, jobs []plannedJob, starts []*pla
 		}
 	}
 	var longStarts []*plannedStart
-	startsByResource, settings := map[string][]*plannedStart{}, f.summarizer.View.Settings()
+	startsByResource := map[string][]*plannedStart{}
+	settings := f.summarizer.View.Settings()
 	for _, start := range starts {
 		if start.skipReason != 0 {
 			continue
@@ -60,13 +61,16 @@ func (f *forecast) addCollisions(out *api.Plan, jobs []plannedJob, starts []*pla
 			found = findSlotShortages(startsByResource[name], resource.Most)
 		}
 		for _, c := range found {
-			c.Kind, c.Resource, c.Places = api.CollisionResource, name, resource.Most
+			c.Kind = api.CollisionResource
+			c.Resource = name
+			c.Places = resource.Most
 			resources = append(resources, c)
 		}
 	}
 	machines := f.findMachineConflicts(longStarts, minSharedMillis, 1)
 	for i := range machines {
-		machines[i].Kind, machines[i].Needed = api.CollisionMachine, 0
+		machines[i].Kind = api.CollisionMachine
+		machines[i].Needed = 0
 	}
 	for _, collisions := range [][]collision{overruns, resources, machines} {
 		collisions = slices.DeleteFunc(collisions, func(c collision) bool {
@@ -115,13 +119,17 @@ func findSlotShortages(runs []*plannedStart, slots int) (found []collision) {
 		overlapping := runs[:n]
 		runs = runs[n:]
 		byEnd := slices.SortedFunc(slices.Values(overlapping), func(a, b *plannedStart) int { return cmp.Compare(a.effectiveEnd(), b.effectiveEnd()) })
-		needed, ended, worst := 0, 0, api.Collision{Needed: slots}
+		needed := 0
+		ended := 0
+		worst := api.Collision{Needed: slots}
 		for i, start := range overlapping {
 			for ; byEnd[ended].effectiveEnd() <= start.at; ended++ {
 				needed -= byEnd[ended].slotsNeeded()
 			}
-			if needed += start.slotsNeeded(); needed > worst.Needed && i > ended {
-				worst.At, worst.Needed = api.Time(start.at), needed
+			needed += start.slotsNeeded()
+			if needed > worst.Needed && i > ended {
+				worst.At = api.Time(start.at)
+				worst.Needed = needed
 			}
 		}
 		if at := int64(worst.At); at != 0 {
@@ -159,12 +167,14 @@ func (f *forecast) findMachineConflicts(runs []*plannedStart, minOverlapMillis i
 			if group == nil {
 				group = previous.withRun(start, minOverlapMillis)
 				f.comparisons += len(group.runs)
-				successors[previous], groups = group, append(groups, group)
+				successors[previous] = group
+				groups = append(groups, group)
 			}
 			if previous != nil && len(group.runs) >= min(len(previous.runs)+1, maxConcurrentRuns) {
 				previous.machineCount--
 			}
-			if group.machineCount++; len(group.machines) < maxCollisionMachines {
+			group.machineCount++
+			if len(group.machines) < maxCollisionMachines {
 				group.machines = append(group.machines, machine)
 			}
 			groupByMachine[machine] = group

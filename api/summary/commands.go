@@ -20,7 +20,8 @@ func (s *Summarizer) summarizeRun(r *saltpeter.Run, usual time.Duration) api.Run
 		out.Waiting = int(r.Counts[saltpeter.Waiting])
 	}
 	if r.Cause == saltpeter.CauseExec {
-		out.Command, out.UsualMillis = r.Command, 0 // every exec run has a different command
+		out.Command = r.Command
+		out.UsualMillis = 0 // every exec run has a different command
 	}
 	return out
 }

@@ -24,7 +24,8 @@ func (s *Summarizer) Fleet(ctx context.Context) (map[string]api.FleetMachine, er
 					runIDs[last.Run] = r.ID
 				}
 			}
-			out.State, out.Run = last.State.String(), runIDs[last.Run]
+			out.State = last.State.String()
+			out.Run = runIDs[last.Run]
 		}
 		machines[m.Name] = out
 	})

@@ -21,7 +21,8 @@ func CountRuns(v View, q *RunQuery, before uint64, budget int) (out api.RunCount
 // history begins, and shorter maps each selected job whose own history begins later to that time.
 func historyStart(v View, q *RunQuery) (from api.Time, shorter map[string]api.Time) {
 	m := q.newMatcher(v)
-	from, shorter = api.Time(v.HistoryFrom(m.filter.Job)), map[string]api.Time{}
+	from = api.Time(v.HistoryFrom(m.filter.Job))
+	shorter = map[string]api.Time{}
 	if m.filter.Job != "" {
 		return from, shorter
 	}

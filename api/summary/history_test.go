@@ -101,7 +101,8 @@ func TestRankMachinesPutsIsolatedFailuresFirst(t *testing.T) {
 		for _, m := range got.Machines {
 			text += fmt.Sprintf("%d. %s %d/%d in %d; ", m.Rank, m.Machine, m.Alone, m.Failed, m.AloneJobCount)
 		}
-		if text += fmt.Sprint(got.Total); text != want {
+		text += fmt.Sprint(got.Total)
+		if text != want {
 			t.Errorf("%s, want %s", text, want)
 		}
 	}
@@ -114,7 +115,8 @@ func TestRankMachinesPutsIsolatedFailuresFirst(t *testing.T) {
 	assertRanking(summary.RankMachines(v, summary.RunQuery{Machines: []string{"o*"}}, 9), "1. often 5/5 in 1; 2. other 0/30 in 0; 2")
 	assertRanking(summary.RankMachines(v, summary.RunQuery{Machines: []string{"crowd"}}, 9), "1. crowd 0/30 in 0; 1")
 	truncated := summary.RankMachinesWithBudget(v, summary.RunQuery{}, 9, 9000)
-	if assertRanking(truncated, "1. disk 3/3 in 3; 1"); truncated.CutAt.Time().Unix() != n.Now().Add(-44*time.Hour).Unix() {
+	assertRanking(truncated, "1. disk 3/3 in 3; 1")
+	if truncated.CutAt.Time().Unix() != n.Now().Add(-44*time.Hour).Unix() {
 		t.Errorf("cut at %v", truncated.CutAt.Time())
 	}
 }
@@ -149,7 +151,9 @@ func TestJobTrendDetectsSlowdown(t *testing.T) {
 		last := ""
 		for ago := tc.first; ago >= tc.last; ago -= tc.every {
 			n.Edit(n.AddRun("j", n.Now().Add(-ago)).Num, func(r *saltpeter.Run) {
-				r.State, r.EndedMillis, last = saltpeter.RunOK, r.ClaimedMillis+tc.duration(ago).Milliseconds(), r.ID
+				r.State = saltpeter.RunOK
+				r.EndedMillis = r.ClaimedMillis + tc.duration(ago).Milliseconds()
+				last = r.ID
 			})
 		}
 		addFinishedRun(n, "j", 0, []string{"a"}, "a")
@@ -158,7 +162,8 @@ func TestJobTrendDetectsSlowdown(t *testing.T) {
 			t.Fatal(err)
 		}
 		trend := job.Trend
-		if got := fmt.Sprint(trend.NowMillis, trend.WeekAgoMillis, trend.MonthAgoMillis) + " " + trend.SlowerThan; got != tc.want || trend.LastOK.ID != last {
+		got := fmt.Sprint(trend.NowMillis, trend.WeekAgoMillis, trend.MonthAgoMillis) + " " + trend.SlowerThan
+		if got != tc.want || trend.LastOK.ID != last {
 			t.Errorf("%s: %q, want %q; the last success is %s, want %s", name, got, tc.want, trend.LastOK.ID, last)
 		}
 	}

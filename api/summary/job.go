@@ -43,13 +43,19 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, next api.Time) api.Job {
 	schedule := cronexpr.Of(&job.Schedule)
 	_, due := schedule.Next(now)
 	out.Schedule.Except = schedule.Except()
-	out.Schedule.Words, out.Never, out.Next = describeTriggers(job, schedule.Words(), due), !due, next
+	out.Schedule.Words = describeTriggers(job, schedule.Words(), due)
+	out.Never = !due
+	out.Next = next
 	return out
 }
 
 // lastEndForAPI returns the run to report as [api.Job.LastEnd].
 func lastEndForAPI(status *saltpeter.JobStatus) *saltpeter.Run {
-	if last := status.LastRun; last != nil && len(last.Machines) == 0 && (last.State == saltpeter.RunKilled || last.State == saltpeter.RunNoTargets) {
+	last := status.LastRun
+	if last == nil || len(last.Machines) > 0 {
+		return status.LastEnd
+	}
+	if last.State == saltpeter.RunKilled || last.State == saltpeter.RunNoTargets {
 		return last
 	}
 	return status.LastEnd
@@ -157,7 +163,8 @@ func (s *Summarizer) summarizeJob(j *jobInfo, lastLines *lastLineReader) api.Job
 		if lastLines != nil && index.Failed(r.State) {
 			last.First = lastLines.firstFailure(r)
 		}
-		out.State, out.Last = last.State, &last
+		out.State = last.State
+		out.Last = &last
 	}
 	out.FailsOn = failingMachineNames(&j.JobStatus)
 	// Runs on other machines don't end the failure streak, so use the job's own count.
@@ -173,7 +180,8 @@ func (s *Summarizer) summarizeJob(j *jobInfo, lastLines *lastLineReader) api.Job
 	}
 	out.Known = KnownOf(j.JobStatus.Known)
 	maintenance, pause := s.windows.activeForJob(j.Job.Name, j.Job.Group)
-	out.Maintenance, out.Paused = windowOrNil(maintenance, s.Now), windowOrNil(pause, s.Now)
+	out.Maintenance = windowOrNil(maintenance, s.Now)
+	out.Paused = windowOrNil(pause, s.Now)
 	return out
 }
 

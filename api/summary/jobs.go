@@ -33,7 +33,7 @@ func (s *Summarizer) Jobs(ctx context.Context, filter JobFilter, after string, l
 	}
 	matchesQuery := s.newJobMatcher(ctx, filter.Query)
 	jobs := slices.DeleteFunc(slices.Clone(all.byGroup), func(j *jobInfo) bool {
-		if filter.Group != "" && j.Job.Group != filter.Group || !matchesQuery(j) {
+		if (filter.Group != "" && j.Job.Group != filter.Group) || !matchesQuery(j) {
 			return true
 		}
 		out.Counts["all"]++
@@ -127,7 +127,8 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 	out.Trend = s.trendOf(name)
 	out.Off = s.daysOff(&status.Job.Schedule)
 	out.Job = JobOf(&status, s.Now, j.nextStart)
-	out.Job.Written, out.Job.Source = status.Job.Written, s.service.Node.Source(name, status.Digest)
+	out.Job.Written = status.Job.Written
+	out.Job.Source = s.service.Node.Source(name, status.Digest)
 	out.Definition = string(status.Job.Written)
 	return out, nil
 }
@@ -157,7 +158,8 @@ func (s *Summarizer) upcomingTicks(j *jobInfo) []api.Time {
 	if j.nextStart == 0 {
 		return next
 	}
-	schedule, windows := cronexpr.Of(&j.Job.Schedule), s.windows.forJob(j.Job.Name, j.Job.Group)
+	schedule := cronexpr.Of(&j.Job.Schedule)
+	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
 	for at, due := int64(j.nextStart)/1000, true; due && len(next) < maxUpcoming; at, due = nextUnblockedTick(schedule, windows, at) {
 		next = append(next, tickTime(at))
 	}
@@ -226,8 +228,10 @@ func (s *Summarizer) summarizeFailingMachines(j *jobInfo, lastLines *lastLineRea
 			if !targetFailed(&target) {
 				break
 			}
-			if machine.InARow++; machine.InARow == 1 {
-				machine.State, machine.Line = target.State.String(), lastLines.lastLine(&target)
+			machine.InARow++
+			if machine.InARow == 1 {
+				machine.State = target.State.String()
+				machine.Line = lastLines.lastLine(&target)
 			}
 		}
 		out = append(out, machine)

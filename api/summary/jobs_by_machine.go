@@ -29,18 +29,20 @@ func (s *Summarizer) newMachineSet() *machineSet {
 
 func (s *machineSet) add(name string) {
 	if !s.has[name] {
-		s.has[name], s.names = true, append(s.names, name)
+		s.has[name] = true
+		s.names = append(s.names, name)
 	}
 }
 
 // usedBy reports whether the job runs on a machine in the set. If only Salt can evaluate the job's targets, it uses the
 // machines of the job's last run.
 func (s *machineSet) usedBy(j *saltpeter.JobStatus) (uses bool) {
-	targetType, targets := j.Job.TargetType, j.Job.Targets
+	targetType := j.Job.TargetType
+	targets := j.Job.Targets
 	if len(s.names) == 0 || len(targets) == 0 {
 		return false
 	}
-	if targetType == "list" || targetType == "glob" && !saltpeter.IsPattern(targets[0]) {
+	if targetType == "list" || (targetType == "glob" && !saltpeter.IsPattern(targets[0])) {
 		return slices.ContainsFunc(targets, func(name string) bool { return s.has[name] })
 	}
 	key := [2]string{targetType, targets[0]}
@@ -73,7 +75,8 @@ func (s *Summarizer) newJobMatcher(ctx context.Context, query string) func(*jobI
 	if len(words) == 0 {
 		return func(*jobInfo) bool { return true }
 	}
-	fleet, machines := s.knownMachines(ctx, false), make([]*machineSet, len(words))
+	fleet := s.knownMachines(ctx, false)
+	machines := make([]*machineSet, len(words))
 	return func(j *jobInfo) bool {
 		text := searchableText(j)
 		for i, word := range words {
@@ -98,12 +101,14 @@ const maxPartialMatches = 5
 // machinesMatching returns the machines in fleet that the lowercase word refers to. The word may be a name with or
 // without its domain, a pattern, or a substring that only a few names contain.
 func (s *Summarizer) machinesMatching(word string, fleet []string) *machineSet {
-	set, isPattern := s.newMachineSet(), saltpeter.IsPattern(word)
+	set := s.newMachineSet()
+	isPattern := saltpeter.IsPattern(word)
 	var partialMatches []string
 	for _, name := range fleet {
 		lower := strings.ToLower(name)
 		host, _, _ := strings.Cut(lower, ".")
-		if word == lower || word == host || isPattern && saltpeter.MatchPattern(word, lower) {
+		isExact := word == lower || word == host
+		if isExact || (isPattern && saltpeter.MatchPattern(word, lower)) {
 			set.add(name)
 		} else if strings.Contains(lower, word) {
 			partialMatches = append(partialMatches, name)

@@ -55,7 +55,8 @@ func (l *lastLineReader) firstFailure(r *saltpeter.Run) *api.FirstFailure {
 // lastLine returns the last line of t's output, or else the reason why t ended.
 func (l *lastLineReader) lastLine(t *saltpeter.Target) string {
 	tail, ok := l.tailOf(t)
-	if ok && tail.lastLine != "" && (t.State == saltpeter.OK || t.State == saltpeter.Failed || !t.State.Final()) {
+	preferOutput := t.State == saltpeter.OK || t.State == saltpeter.Failed || !t.State.Final()
+	if ok && tail.lastLine != "" && preferOutput {
 		return tail.lastLine
 	}
 	if t.Text != "" {
@@ -185,7 +186,8 @@ func (c *tailCache) firstFailedTarget(v View, r *saltpeter.Run) (found saltpeter
 	from := c.firstFailures[key]
 	c.mu.Unlock()
 	v.TargetsOf(r.Num, from, func(t saltpeter.Target) bool {
-		if ok = index.IsFailure(t.State); ok {
+		ok = index.IsFailure(t.State)
+		if ok {
 			found = t
 		}
 		return !ok

@@ -85,22 +85,26 @@ func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (
 		for _, counted := range states {
 			out.Counts[counted]++
 		}
-		switch {
-		case state != "" && !slices.Contains(states, state):
-		case len(states) == 1 && machine.State == machineResponding && state == "":
-			out.Fine = append(out.Fine, m.Name)
-		default:
-			machine.Recent = recentResults(m)
-			out.Notable = append(out.Notable, machine)
+		if state != "" && !slices.Contains(states, state) {
+			return
 		}
+		if len(states) == 1 && machine.State == machineResponding && state == "" {
+			out.Fine = append(out.Fine, m.Name)
+			return
+		}
+		machine.Recent = recentResults(m)
+		out.Notable = append(out.Notable, machine)
 	})
 	slices.SortFunc(out.Notable, func(a, b api.MachineSummary) int {
 		return cmp.Or(cmp.Compare(machineSortKey(&a), machineSortKey(&b)), cmp.Compare(b.Failed7d, a.Failed7d), cmp.Compare(a.Name, b.Name))
 	})
 	slices.Sort(out.Fine)
 	slices.Sort(out.Down)
-	out.NotableCount, out.FineCount, out.Down = len(out.Notable), len(out.Fine), out.Down[:min(len(out.Down), maxDownMachines)]
-	out.Notable, out.Fine = out.Notable[:min(len(out.Notable), maxListedMachines)], out.Fine[:min(len(out.Fine), maxListedMachines)]
+	out.NotableCount = len(out.Notable)
+	out.FineCount = len(out.Fine)
+	out.Down = out.Down[:min(len(out.Down), maxDownMachines)]
+	out.Notable = out.Notable[:min(len(out.Notable), maxListedMachines)]
+	out.Fine = out.Fine[:min(len(out.Fine), maxListedMachines)]
 	return out, err
 }
 
@@ -135,11 +139,13 @@ func (s *Summarizer) summarizeMachine(m *index.Machine, nodeVersion string, rank
 			out.Failed7d += boolToInt(r.At >= s.Now.Add(-week).UnixMilli())
 		}
 	}
-	if out.Failures = ranking.byMachine[m.Name]; out.Failures != nil {
+	out.Failures = ranking.byMachine[m.Name]
+	if out.Failures != nil {
 		out.Failed7d = max(out.Failed7d, out.Failures.Failed)
 	}
 	if w := s.windows.activeForMachine(m.Name); w != nil {
-		out.State, out.Window = machineMaintenance, new(WindowOf(w, s.Now))
+		out.State = machineMaintenance
+		out.Window = new(WindowOf(w, s.Now))
 	}
 	return out
 }
@@ -164,7 +170,8 @@ func (s *Summarizer) Machine(ctx context.Context, name, group string) (api.Machi
 	var results []index.Result
 	err := s.service.index.Machine(ctx, name, s.View.Index(), func(m *index.Machine) {
 		out = s.summarizeMachine(m, s.service.Node.Status(ctx).Version, ranking)
-		out.Recent, results = recentResults(m), slices.Clone(m.Results)
+		out.Recent = recentResults(m)
+		results = slices.Clone(m.Results)
 	})
 	if err == nil && out.Name == "" {
 		err = saltpeter.Errorf(saltpeter.CodeNotFound, "machine %q is not in any run in the history", name).WithHint("see GET /api/v1/summaries/machines")

@@ -71,7 +71,8 @@ func (s *Summarizer) Covers(ctx context.Context, windows []saltpeter.Window) (ap
 		}
 	}
 	out.Next = cov.nextStarts(func(*cronexpr.Schedule) {})
-	out.Jobs, out.Next = len(out.Next), out.Next[:min(len(out.Next), maxCoveredListed)]
+	out.Jobs = len(out.Next)
+	out.Next = out.Next[:min(len(out.Next), maxCoveredListed)]
 	return out, warnings
 }
 
@@ -79,12 +80,13 @@ func (s *Summarizer) Covers(ctx context.Context, windows []saltpeter.Window) (ap
 // schedule of every job in the result.
 func (c *coverage) nextStarts(visit func(*cronexpr.Schedule)) []api.Next {
 	starts := []api.Next{}
-	from, until := c.summarizer.Now, time.UnixMilli(c.windows[0].UntilMillis)
+	from := c.summarizer.Now
+	until := time.UnixMilli(c.windows[0].UntilMillis)
 	if at := time.UnixMilli(c.windows[0].FromMillis); at.After(from) {
 		from = at.Add(-1)
 	}
 	c.summarizer.View.Jobs("", func(j saltpeter.JobStatus) bool {
-		if !c.coversJob(&j) || j.Paused != nil && j.Paused.ActiveAt(from.UnixMilli()) {
+		if !c.coversJob(&j) || (j.Paused != nil && j.Paused.ActiveAt(from.UnixMilli())) {
 			return true
 		}
 		schedule := cronexpr.Of(&j.Job.Schedule)

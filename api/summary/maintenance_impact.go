@@ -36,8 +36,11 @@ func (s *Summarizer) Impact(ctx context.Context, windows []saltpeter.Window) api
 		}
 		out.Starts += counts[schedule]
 	})
-	if out.Jobs, out.Next = len(next), next[:min(len(next), maxImpactNames)]; len(next) > 0 {
-		out.First, out.FirstJob = next[0].At, next[0].Job
+	out.Jobs = len(next)
+	out.Next = next[:min(len(next), maxImpactNames)]
+	if len(next) > 0 {
+		out.First = next[0].At
+		out.FirstJob = next[0].Job
 	}
 	for r := range s.View.Unfinished {
 		out.Running += boolToInt(cov.coversRun(r) && !cov.dropsRun(r))
@@ -49,7 +52,8 @@ func (s *Summarizer) Impact(ctx context.Context, windows []saltpeter.Window) api
 // extrapolates from the ticks so far.
 func countTicks(schedule *cronexpr.Schedule, from, until int64) (n int) {
 	for at, due := schedule.NextUnix(from); due && at < until; at, due = schedule.NextUnix(at) {
-		if n++; n == maxCountedTicks {
+		n++
+		if n == maxCountedTicks {
 			return int(float64(n) * float64(until-from) / float64(at-from))
 		}
 	}
@@ -84,7 +88,11 @@ func (s *Summarizer) Maintenance(ctx context.Context) []api.WindowDetail {
 			if !out[i].Active {
 				continue
 			}
-			if next, due := cronexpr.Of(&j.Job.Schedule).NextUnix(s.Now.Unix()); due && w.ActiveAt(next*1000) && (out[i].NextSkipped == 0 || tickTime(next) < out[i].NextSkipped) {
+			next, due := cronexpr.Of(&j.Job.Schedule).NextUnix(s.Now.Unix())
+			if !due || !w.ActiveAt(next*1000) {
+				continue
+			}
+			if out[i].NextSkipped == 0 || tickTime(next) < out[i].NextSkipped {
 				out[i].NextSkipped = tickTime(next)
 			}
 		}
@@ -101,7 +109,8 @@ func (s *Summarizer) Maintenance(ctx context.Context) []api.WindowDetail {
 // coveragePerWindow returns one coverage for each window. It considers only machines that took part in runs, because it
 // is called too often to query Salt.
 func (s *Summarizer) coveragePerWindow(ctx context.Context, windows []saltpeter.Window) []*coverage {
-	out, fleet := make([]*coverage, len(windows)), []string(nil)
+	out := make([]*coverage, len(windows))
+	var fleet []string
 	for i := range windows {
 		out[i] = &coverage{summarizer: s, windows: windows[i : i+1], machines: s.newMachineSet()}
 		if windows[i].Scope != saltpeter.ScopeMachine {

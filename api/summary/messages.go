@@ -164,7 +164,8 @@ func (n nameIDs) idFor(name string) int {
 // newMessageGroups returns an empty collection whose chart spans the period of the search. If the search has no period,
 // the chart runs from the oldest run until now, which is in Unix milliseconds.
 func newMessageGroups(search *Search, oldest *saltpeter.Run, now int64) *messageGroups {
-	from, to := search.SinceMillis, min(cmp.Or(search.UntilMillis, now+1)-1, now)
+	from := search.SinceMillis
+	to := min(cmp.Or(search.UntilMillis, now+1)-1, now)
 	if from == 0 && oldest != nil {
 		from = oldest.ClaimedMillis
 	}
@@ -172,7 +173,8 @@ func newMessageGroups(search *Search, oldest *saltpeter.Run, now int64) *message
 	step := time.Minute.Milliseconds()
 	// The step grows from 1 minute to 5, 15 and 30 minutes, then to 1, 3, 6, 12 and 24 hours, and so on.
 	for factors := []int64{5, 3, 2, 2, 3, 2}; to/step-from/step >= maxChartSteps; {
-		if step *= factors[0]; len(factors) > 1 {
+		step *= factors[0]
+		if len(factors) > 1 {
 			factors = factors[1:]
 		}
 	}
@@ -182,18 +184,19 @@ func newMessageGroups(search *Search, oldest *saltpeter.Run, now int64) *message
 
 // addLine adds line to the messages of its run. It reports whether the line started a new message in that run.
 func (g *messageGroups) addLine(messages *runMessages, line api.FoundLine) bool {
-	if g.keyBuf = grep.Message(g.keyBuf[:0], line.Line, line.Machine); len(g.keyBuf) == 0 {
+	g.keyBuf = grep.Message(g.keyBuf[:0], line.Line, line.Machine)
+	if len(g.keyBuf) == 0 {
 		// Machines that printed nothing are grouped by their state and exit code.
 		g.keyBuf = fmt.Appendf(g.keyBuf, "\n%s %d", line.State, line.Code)
 	}
 	msg, known := messages.byKey[string(g.keyBuf)]
-	switch {
-	case known:
-	case len(messages.byKey) == maxRunMessages:
-		messages.ungrouped++
-		return false
-	default:
-		if msg = (&runMessage{lastLine: line, firstTime: line.Time}); messages.byKey == nil {
+	if !known {
+		if len(messages.byKey) == maxRunMessages {
+			messages.ungrouped++
+			return false
+		}
+		msg = &runMessage{lastLine: line, firstTime: line.Time}
+		if messages.byKey == nil {
 			messages.byKey = map[string]*runMessage{}
 		}
 		messages.byKey[string(g.keyBuf)] = msg
@@ -201,14 +204,16 @@ func (g *messageGroups) addLine(messages *runMessages, line api.FoundLine) bool 
 	if line.Time > msg.lastLine.Time {
 		msg.lastLine = line
 	}
-	msg.firstTime, msg.lines = min(msg.firstTime, line.Time), msg.lines+1
+	msg.firstTime = min(msg.firstTime, line.Time)
+	msg.lines++
 	msg.machines.add(g.machines.idFor(line.Machine))
 	return !known
 }
 
 // addRun merges the messages of the run r into the totals.
 func (g *messageGroups) addRun(r *saltpeter.Run, messages *runMessages) {
-	if g.out.Ungrouped += messages.ungrouped; len(messages.byKey) == 0 {
+	g.out.Ungrouped += messages.ungrouped
+	if len(messages.byKey) == 0 {
 		return
 	}
 	step := min(max((r.ClaimedMillis-int64(g.out.ChartFrom))/g.out.ChartStepMillis, 0), int64(len(g.out.Chart)-1))
@@ -227,8 +232,10 @@ func (g *messageGroups) addRun(r *saltpeter.Run, messages *runMessages) {
 			group = &messageGroup{Message: api.Message{Pattern: pattern, First: msg.firstTime, Chart: make([]int, len(g.out.Chart))}}
 			g.byKey[key] = group
 		}
-		group.Runs, group.Lines = group.Runs+1, group.Lines+msg.lines
-		group.First, group.Last = min(group.First, msg.firstTime), max(group.Last, msg.lastLine.Time)
+		group.Runs++
+		group.Lines += msg.lines
+		group.First = min(group.First, msg.firstTime)
+		group.Last = max(group.Last, msg.lastLine.Time)
 		group.Chart[step]++
 		if len(group.Examples) < maxExamples {
 			group.Examples = append(group.Examples, msg.lastLine)
@@ -244,10 +251,14 @@ func (g *messageGroups) addRun(r *saltpeter.Run, messages *runMessages) {
 // toAPI returns up to limit messages, with the message that occurs in the most runs first. A limit of 0 means all.
 func (g *messageGroups) toAPI(limit int) api.Messages {
 	out := g.out
-	out.Messages, out.Machines, out.Jobs, out.Items = len(g.byKey), g.allMachines.size(), len(g.jobs), []api.Message{}
+	out.Messages = len(g.byKey)
+	out.Machines = g.allMachines.size()
+	out.Jobs = len(g.jobs)
+	out.Items = []api.Message{}
 	for _, key := range slices.Sorted(maps.Keys(g.byKey)) {
 		group := g.byKey[key]
-		group.Machines, group.Jobs = group.machines.size(), group.jobs.size()
+		group.Machines = group.machines.size()
+		group.Jobs = group.jobs.size()
 		out.Items = append(out.Items, group.Message)
 	}
 	slices.SortStableFunc(out.Items, func(a, b api.Message) int {

@@ -23,7 +23,8 @@ func (s *Summarizer) countStartsPerMinute(ctx context.Context, jobs []*jobInfo, 
 		return out, err
 	}
 	for i, m := range past {
-		out.OK[i], out.Failed[i] = m.OK, m.Failed
+		out.OK[i] = m.OK
+		out.Failed[i] = m.Failed
 	}
 	for _, j := range jobs {
 		if j.Skipped > 0 {
@@ -78,7 +79,8 @@ func (c *tickCountCache) get(minute int64, schedule *cronexpr.Schedule) *ticksPe
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.minute != minute || c.bySchedule == nil {
-		c.minute, c.bySchedule = minute, map[*cronexpr.Schedule]*ticksPerMinute{}
+		c.minute = minute
+		c.bySchedule = map[*cronexpr.Schedule]*ticksPerMinute{}
 	}
 	if cached := c.bySchedule[schedule]; cached != nil {
 		return cached

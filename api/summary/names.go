@@ -59,7 +59,8 @@ func (words Typed) rank(name string) int {
 // Names finds jobs by name or command, machines by name, and runs by ID or job. An empty text finds only unfinished
 // runs.
 func (s *Summarizer) Names(ctx context.Context, text string) (api.Names, error) {
-	out, words := api.Names{Jobs: []api.NamedJob{}, Machines: []string{}, Runs: []api.RunSummary{}}, WordsOf(text)
+	out := api.Names{Jobs: []api.NamedJob{}, Machines: []string{}, Runs: []api.RunSummary{}}
+	words := WordsOf(text)
 	addRun := func(r *saltpeter.Run) bool {
 		if r != nil && !slices.ContainsFunc(out.Runs, func(existing api.RunSummary) bool { return existing.ID == r.ID }) {
 			out.Runs = append(out.Runs, s.summarizeRun(r, 0))

@@ -46,7 +46,9 @@ func (s *Summarizer) NewLines(ctx context.Context, run, machine string) (api.New
 	if err != nil {
 		return out, err
 	}
-	out.Run, out.Machine, out.Started = successRun.ID, successTarget.Machine, api.Time(index.Began(successRun))
+	out.Run = successRun.ID
+	out.Machine = successTarget.Machine
+	out.Started = api.Time(index.Began(successRun))
 	out.Cut = target.Stored > uint64(len(output)) || successTarget.Stored > uint64(len(successOutput))
 	seen := map[string]bool{"": true}
 	for _, message := range linesWithMessages(successOutput, &successTarget) {
@@ -54,7 +56,8 @@ func (s *Summarizer) NewLines(ctx context.Context, run, machine string) (api.New
 	}
 	for line, message := range linesWithMessages(output, &target) {
 		if !seen[message] {
-			seen[message], out.Lines = true, append(out.Lines, line)
+			seen[message] = true
+			out.Lines = append(out.Lines, line)
 		}
 	}
 	out.Total = len(out.Lines)
@@ -73,7 +76,8 @@ func linesWithMessages(tail []byte, t *saltpeter.Target) iter.Seq2[string, strin
 		var message []byte
 		for line := range strings.Lines(text) {
 			line = lastNonBlankLine(line)
-			if message = grep.Message(message[:0], line, t.Machine); !yield(line, string(message)) {
+			message = grep.Message(message[:0], line, t.Machine)
+			if !yield(line, string(message)) {
 				return
 			}
 		}
@@ -99,7 +103,8 @@ func (s *Summarizer) findLastSuccess(r *saltpeter.Run, machine string) (found *s
 	if found != nil {
 		return found, successTarget
 	}
-	if last := s.newestRun(saltpeter.RunFilter{Job: r.Job, Before: r.Num, State: func(s saltpeter.RunState) bool { return s == saltpeter.RunOK }}); last != nil && !last.OutputDropped {
+	last := s.newestRun(saltpeter.RunFilter{Job: r.Job, Before: r.Num, State: isRunOK})
+	if last != nil && !last.OutputDropped {
 		if t, ok := s.View.FindTarget(last.Num, machine); ok && t.State == saltpeter.OK {
 			return last, t
 		}

@@ -29,8 +29,10 @@ func (s *Summarizer) Notifications() api.Notifications {
 			Alert: api.Alert{Kind: e.State, Job: e.Job, Group: e.Group, Run: e.Run, Name: e.Name, Since: api.Time(e.Since), Text: e.Text, Channels: e.Channels},
 		}
 		for _, name := range e.Channels {
+			if !channelExists(v, name) {
+				continue
+			}
 			switch {
-			case !channelExists(v, name):
 			case !processed(name, &e):
 				notification.Waiting = append(notification.Waiting, name)
 			case wasAbandoned(v, name, &e):
@@ -86,7 +88,8 @@ func failingChannels(v View) (failing []api.Channel) {
 // channelsWithRecentLoss returns the channels that abandoned a notification within the last day.
 func channelsWithRecentLoss(v View, now time.Time) (channels []api.Channel) {
 	for i := range v.Settings().Channels {
-		if c := channelStatus(v, &v.Settings().Channels[i], newProcessedCheck(v)); c.Refused > 0 && now.Sub(time.UnixMilli(int64(c.RefusedAt))) < 24*time.Hour {
+		c := channelStatus(v, &v.Settings().Channels[i], newProcessedCheck(v))
+		if c.Refused > 0 && now.Sub(time.UnixMilli(int64(c.RefusedAt))) < 24*time.Hour {
 			channels = append(channels, c)
 		}
 	}
@@ -101,16 +104,21 @@ func channelStatus(v View, c *saltpeter.Channel, processed func(string, *saltpet
 	out := api.Channel{Name: c.Name, Kind: c.Kind, To: describeDestination(c)}
 	for _, r := range v.Readers() {
 		if r.Name == saltpeter.ReaderOfChannel(c.Name) {
-			out.Problem, out.Since, out.Refused, out.Refusal, out.RefusedAt, out.Dropped = r.Problem, api.Time(r.Since), r.Refused, r.Refusal, api.Time(r.RefusedMillis), r.Dropped
+			out.Problem = r.Problem
+			out.Since = api.Time(r.Since)
+			out.Refused = r.Refused
+			out.Refusal = r.Refusal
+			out.RefusedAt = api.Time(r.RefusedMillis)
+			out.Dropped = r.Dropped
 		}
 	}
 	for _, e := range v.Told() {
-		switch {
-		case !slices.Contains(e.Channels, c.Name):
-		case wasAbandoned(v, c.Name, &e):
-		case processed(c.Name, &e):
+		if !slices.Contains(e.Channels, c.Name) || wasAbandoned(v, c.Name, &e) {
+			continue
+		}
+		if processed(c.Name, &e) {
 			out.Last = api.Time(e.Millis)
-		default:
+		} else {
 			out.Waiting++
 		}
 	}

@@ -100,10 +100,12 @@ func (s *Summarizer) allJobs(ctx context.Context) (*jobLists, error) {
 	if s.jobLists != nil {
 		return s.jobLists, nil
 	}
-	jobs, names := []*jobInfo{}, []string{}
+	jobs := []*jobInfo{}
+	names := []string{}
 	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
 		info := &jobInfo{JobStatus: j, machineCount: s.lastMachineCount(&j), sortKey: j.Job.Group + "\n" + j.Job.Name}
-		jobs, names = append(jobs, info), append(names, j.Job.Name)
+		jobs = append(jobs, info)
+		names = append(names, j.Job.Name)
 		return true
 	})
 	histories, err := s.service.index.Jobs(ctx, names, s.View.Index())
@@ -159,7 +161,8 @@ func (s *Summarizer) unfinishedRuns(jobs []*jobInfo, group string) (runs []api.R
 		if group != "" && r.Group != group {
 			continue
 		}
-		if count++; count <= maxRunning {
+		count++
+		if count <= maxRunning {
 			runs = append(runs, s.summarizeRun(r, usual[r.Job]))
 		}
 	}

@@ -11,7 +11,8 @@ import (
 // Frame returns the status that is shown around every web page. The job counts are for group, or for all jobs if group
 // is empty. Frame works without a leader.
 func (s *Summarizer) Frame(ctx context.Context, group string) api.Frame {
-	contact, status := s.service.Node.Contact(), s.service.Node.Status(ctx)
+	contact := s.service.Node.Contact()
+	status := s.service.Node.Status(ctx)
 	frame := api.Frame{
 		Cluster: clusterName(s.View), Node: status.Name, Leader: status.Leader, Version: status.Version, Now: api.TimeOf(s.Now), Index: s.View.Index(),
 		Shadow: shadowStatus(s.View.Settings()), Members: status.Members,
@@ -38,8 +39,10 @@ func (s *Summarizer) Frame(ctx context.Context, group string) api.Frame {
 	frame.Voters, frame.CanLose = faultTolerance(status.Members)
 	frame.Groups = []string{}
 	for name, counts := range s.failingByGroup() {
-		if frame.Groups = append(frame.Groups, name); group == "" || group == name {
-			frame.Known, frame.Failing = frame.Known+counts.known, frame.Failing+counts.failing
+		frame.Groups = append(frame.Groups, name)
+		if group == "" || group == name {
+			frame.Known += counts.known
+			frame.Failing += counts.failing
 		}
 	}
 	slices.Sort(frame.Groups)
@@ -53,12 +56,12 @@ func (s *Summarizer) countFailingJobs() map[string]failingCounts {
 	groups := map[string]failingCounts{}
 	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
 		counts := groups[j.Job.Group]
-		switch {
-		case !isFailing(&j):
-		case j.Known != nil:
-			counts.known++
-		default:
-			counts.failing++
+		if isFailing(&j) {
+			if j.Known != nil {
+				counts.known++
+			} else {
+				counts.failing++
+			}
 		}
 		groups[j.Job.Group] = counts
 		return true

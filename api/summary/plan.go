@@ -83,7 +83,8 @@ func (s *Summarizer) Plan(ctx context.Context, from, to time.Time, filter JobFil
 		jobs: make(map[string]*plannedJob, len(infos)), ticks: map[*cronexpr.Schedule][]int64{},
 	}
 	f.maxListedTicks = 4 + int((f.to-f.begin)/hourMillis/2) // about one start every other hour
-	jobs, matchesQuery := make([]plannedJob, len(infos)), s.newJobMatcher(ctx, filter.Query)
+	jobs := make([]plannedJob, len(infos))
+	matchesQuery := s.newJobMatcher(ctx, filter.Query)
 	for i, j := range infos {
 		jobs[i] = plannedJob{jobInfo: j, nameOrder: i, selected: (filter.Group == "" || j.Job.Group == filter.Group) && matchesQuery(j)}
 		f.jobs[j.Job.Name] = &jobs[i]
@@ -107,9 +108,14 @@ func (s *Summarizer) Plan(ctx context.Context, from, to time.Time, filter JobFil
 	}
 	slices.SortFunc(starts, func(a, b *plannedStart) int { return cmp.Or(cmp.Compare(a.at, b.at), a.job.nameOrder-b.job.nameOrder) })
 	f.addCollisions(&out, jobs, starts)
-	out.Hours, out.Incomplete = f.groupByHour(from.UnixMilli(), starts), f.truncated
+	out.Hours = f.groupByHour(from.UnixMilli(), starts)
+	out.Incomplete = f.truncated
 	for _, w := range s.View.Windows() {
-		if !w.Pause && w.FromMillis < f.to && (w.End() == 0 || w.End() > max(f.from, w.FromMillis)) && len(out.Maintenance) < maxPlanWindows {
+		if w.Pause || w.FromMillis >= f.to {
+			continue
+		}
+		reachesPeriod := w.End() == 0 || w.End() > max(f.from, w.FromMillis)
+		if reachesPeriod && len(out.Maintenance) < maxPlanWindows {
 			out.Maintenance = append(out.Maintenance, WindowOf(&w, s.Now))
 		}
 	}
@@ -148,7 +154,8 @@ func (f *forecast) planJob(job *plannedJob) {
 		f.truncated = true
 		return
 	}
-	schedule, windows := cronexpr.Of(&job.Job.Schedule), f.summarizer.windows.forJob(job.Job.Name, job.Job.Group)
+	schedule := cronexpr.Of(&job.Job.Schedule)
+	windows := f.summarizer.windows.forJob(job.Job.Name, job.Job.Group)
 	ticks := f.ticksOf(schedule)
 	if len(ticks) > f.maxListedTicks {
 		f.planFrequent(job, schedule, ticks, windows)
@@ -166,14 +173,18 @@ func (f *forecast) planJob(job *plannedJob) {
 		starts = append(starts, plannedStart{at: at})
 	}
 	slices.SortFunc(starts, func(a, b plannedStart) int { return cmp.Compare(a.at, b.at) })
-	busyUntil, usual := int64(0), job.history.Usual.Milliseconds()
+	busyUntil := int64(0)
+	usual := job.history.Usual.Milliseconds()
 	for i := range starts {
 		start := &starts[i]
-		if start.job, start.end = job, start.at; !start.running {
+		start.job = job
+		start.end = start.at
+		if !start.running {
 			start.skipReason = skipReasonAt(windows, start.at)
 		}
 		if start.skipReason == 0 && start.at < busyUntil {
-			if start.collides = true; start.at >= f.from {
+			start.collides = true
+			if start.at >= f.from {
 				job.firstOverrun = cmp.Or(job.firstOverrun, start.at)
 			}
 			switch overlapPolicy(job.Job) {
@@ -184,14 +195,16 @@ func (f *forecast) planJob(job *plannedJob) {
 			}
 		}
 		if start.skipReason == 0 {
-			// An unfinished run may be overdue, so it can't end before now.
-			if start.end += usual; start.running {
+			start.end += usual
+			if start.running {
+				// An unfinished run may be overdue, so it can't end before now.
 				start.end = max(start.end, f.summarizer.Now.UnixMilli()+1)
 			}
 			busyUntil = start.end
 		}
 		if start.at >= f.from {
-			if job.isDue = true; start.skipReason == 0 {
+			job.isDue = true
+			if start.skipReason == 0 {
 				job.firstStart = cmp.Or(job.firstStart, start.at)
 			}
 		}
@@ -204,10 +217,12 @@ func (f *forecast) planJob(job *plannedJob) {
 func (f *forecast) planFrequent(j *plannedJob, schedule *cronexpr.Schedule, ticks []int64, windows []*saltpeter.Window) {
 	j.frequent = true
 	at, due := schedule.NextUnix(max(f.from-1, f.begin) / 1000)
-	if j.isDue = due && at*1000 < f.to; !j.isDue {
+	j.isDue = due && at*1000 < f.to
+	if !j.isDue {
 		return
 	}
-	if at, due = nextUnblockedTick(schedule, windows, at-1); !due || at*1000 >= f.to {
+	at, due = nextUnblockedTick(schedule, windows, at-1)
+	if !due || at*1000 >= f.to {
 		return
 	}
 	j.firstStart = at * 1000
@@ -229,7 +244,8 @@ func (f *forecast) triggeredStarts(j *plannedJob, windows []*saltpeter.Window) (
 		if predecessor == nil {
 			return nil
 		}
-		switch f.planJob(predecessor); {
+		f.planJob(predecessor)
+		switch {
 		case !predecessor.frequent:
 			predecessors = append(predecessors, predecessor)
 		case predecessor.firstStart == 0:
@@ -240,7 +256,8 @@ func (f *forecast) triggeredStarts(j *plannedJob, windows []*saltpeter.Window) (
 	}
 	if len(predecessors) == 0 {
 		if readyAt != 0 && readyAt < f.to {
-			j.frequent, j.isDue = true, true
+			j.frequent = true
+			j.isDue = true
 			j.firstStart = firstUnblockedTime(windows, readyAt, f.to)
 		}
 		return nil
@@ -256,7 +273,8 @@ func (f *forecast) triggeredStarts(j *plannedJob, windows []*saltpeter.Window) (
 				next = plannedStart{at: end, triggeredBy: predecessor}
 			}
 		}
-		starts, last = append(starts, next), next.at
+		starts = append(starts, next)
+		last = next.at
 	}
 	return starts
 }
@@ -276,7 +294,8 @@ func firstUnblockedTime(windows []*saltpeter.Window, at, before int64) int64 {
 
 // skipReasonAt returns the reason why windows block a start at the given time, or 0 if they don't block it.
 func skipReasonAt(windows []*saltpeter.Window, at int64) saltpeter.SkipReason {
-	switch i := slices.IndexFunc(windows, func(w *saltpeter.Window) bool { return w.ActiveAt(at) }); {
+	i := slices.IndexFunc(windows, func(w *saltpeter.Window) bool { return w.ActiveAt(at) })
+	switch {
 	case i < 0:
 		return 0
 	case windows[i].Pause:
@@ -296,19 +315,22 @@ func overlapPolicy(j *saltpeter.Job) string {
 
 // addToTotals counts the job in the totals of out, and lists it there if it is frequent.
 func (j *plannedJob) addToTotals(out *api.Plan) {
-	switch {
-	case !j.selected || !j.isDue:
-	case j.firstStart == 0:
+	if !j.selected || !j.isDue {
+		return
+	}
+	if j.firstStart == 0 {
 		out.Blocked += boolToInt(j.firstOverrun == 0)
-	default:
-		if out.Jobs++; !j.frequent {
-			return
-		}
-		if out.FrequentCount++; out.FrequentCount <= maxFrequentJobs {
-			schedule := cronexpr.Of(&j.Job.Schedule)
-			_, scheduled := schedule.NextUnix(j.firstStart/1000 - 1)
-			out.Frequent = append(out.Frequent, api.FrequentJob{Planned: j.plannedAt(j.firstStart), Words: describeTriggers(j.Job, schedule.Words(), scheduled), UsualMillis: j.history.Usual.Milliseconds()})
-		}
+		return
+	}
+	out.Jobs++
+	if !j.frequent {
+		return
+	}
+	out.FrequentCount++
+	if out.FrequentCount <= maxFrequentJobs {
+		schedule := cronexpr.Of(&j.Job.Schedule)
+		_, scheduled := schedule.NextUnix(j.firstStart/1000 - 1)
+		out.Frequent = append(out.Frequent, api.FrequentJob{Planned: j.plannedAt(j.firstStart), Words: describeTriggers(j.Job, schedule.Words(), scheduled), UsualMillis: j.history.Usual.Milliseconds()})
 	}
 }
 
@@ -348,7 +370,8 @@ func (f *forecast) groupByHour(from int64, starts []*plannedStart) []api.PlanHou
 			hours[i].Skipped += boolToInt(start.skipReason != 0)
 		}
 		for i++; i < len(hours) && start.end > int64(hours[i].From); i++ {
-			if hours[i].Still++; hours[i].Still <= maxPlanEarlier {
+			hours[i].Still++
+			if hours[i].Still <= maxPlanEarlier {
 				hours[i].Earlier = append(hours[i].Earlier, start.toAPI())
 			}
 		}

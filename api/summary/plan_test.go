@@ -19,7 +19,9 @@ func addDailyJob(n *apitest.Node, name, at string, duration time.Duration, machi
 	n.AddJob(name, func(s *saltpeter.JobStatus) {
 		s.Job.Schedule.Hour, s.Job.Schedule.Min, _ = strings.Cut(at, ":")
 		if at == "" {
-			s.Job.Schedule.Hour, s.Job.Schedule.Min, s.Job.Schedule.Year = "0", "0", "2020"
+			s.Job.Schedule.Hour = "0"
+			s.Job.Schedule.Min = "0"
+			s.Job.Schedule.Year = "2020"
 		}
 		if configure != nil {
 			configure(s.Job)
@@ -67,7 +69,8 @@ func TestPlanFollowsDependenciesAndMaintenance(t *testing.T) {
 	if got := listStarts(p); !slices.Equal(got, want) || p.Jobs != 8 || p.Blocked != 1 || p.FrequentCount != 2 || len(p.Maintenance) != 1 {
 		t.Errorf("%q\n%+v", got, p)
 	}
-	if p = mustPlan(t, n, summary.JobFilter{Group: "etl"}); !slices.Equal(listStarts(p), want[2:3]) || p.CollisionCount != 0 {
+	p = mustPlan(t, n, summary.JobFilter{Group: "etl"})
+	if !slices.Equal(listStarts(p), want[2:3]) || p.CollisionCount != 0 {
 		t.Errorf("of one group: %+v", p)
 	}
 }
@@ -105,9 +108,11 @@ func TestPlanWithManyJobsIsIncomplete(t *testing.T) {
 	for i := range 8400 {
 		n.AddJob(fmt.Sprint("j", i), func(s *saltpeter.JobStatus) { s.Job.Schedule.Hour = "*/2" })
 	}
-	p, listed := mustPlan(t, n, summary.JobFilter{}), 0
+	p := mustPlan(t, n, summary.JobFilter{})
+	listed := 0
 	for _, h := range p.Hours {
-		if listed += len(h.Listed); h.Starts > 0 && len(h.Listed) < 100 {
+		listed += len(h.Listed)
+		if h.Starts > 0 && len(h.Listed) < 100 {
 			t.Errorf("%s lists %d of %d starts", h.From.Time(), len(h.Listed), h.Starts)
 		}
 	}

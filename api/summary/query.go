@@ -35,7 +35,8 @@ type RunQuery struct {
 // SplitNames splits a comma-separated list of names. It trims spaces and drops empty names.
 func SplitNames(text string) (names []string) {
 	for name := range strings.SplitSeq(text, ",") {
-		if name = strings.TrimSpace(name); name != "" {
+		name = strings.TrimSpace(name)
+		if name != "" {
 			names = append(names, name)
 		}
 	}
@@ -55,7 +56,8 @@ func (q *RunQuery) Walk(v View, before uint64, budget int, yield func(*saltpeter
 	m := q.newMatcher(v)
 	m.filter.Before = before
 	v.FindRuns(m.filter, func(r *saltpeter.Run, t *saltpeter.Target) bool {
-		if budget > 0 && m.work >= budget*runReadCost || m.matchesMachines(r, t) && !yield(r, t) {
+		outOfBudget := budget > 0 && m.work >= budget*runReadCost
+		if outOfBudget || (m.matchesMachines(r, t) && !yield(r, t)) {
 			next = r.Num + 1
 		}
 		return next == 0
@@ -97,15 +99,17 @@ func (q *RunQuery) newMatcher(v View) *runMatcher {
 		SinceMillis: q.SinceMillis, UntilMillis: q.UntilMillis, State: q.State, Group: q.Group, Causes: q.Causes, Person: q.Person, Machine: q.singleMachine(),
 		Lowest: q.lowest, Killed: q.killed, OutputDropped: q.outputDropped,
 		NotAllOK: q.Outcome != nil && !slices.ContainsFunc(saltpeter.TargetStates(), func(s saltpeter.TargetState) bool {
-			return q.Outcome(s) && (s == saltpeter.OK || !s.Final() || s.LeftOut())
+			isNeutralOrOK := s == saltpeter.OK || !s.Final() || s.LeftOut()
+			return q.Outcome(s) && isNeutralOrOK
 		}),
 	}}
-	if !saltpeter.IsPattern(q.Job) && !strings.Contains(q.Job, ",") || hasOrHadJob(v, q.Job) {
+	if (!saltpeter.IsPattern(q.Job) && !strings.Contains(q.Job, ",")) || hasOrHadJob(v, q.Job) {
 		m.filter.Job = q.Job
 		return m
 	}
 	// Appending q.Job keeps the list from being empty, which would match every job.
-	patterns, cache := append(SplitNames(q.Job), q.Job), map[string]bool{}
+	patterns := append(SplitNames(q.Job), q.Job)
+	cache := map[string]bool{}
 	m.filter.Jobs = func(name string) bool {
 		matches, ok := cache[name]
 		if !ok {

@@ -48,7 +48,8 @@ func rankMachines(v View, q RunQuery, limit, budget int) api.MachineRanking {
 			return true
 		}
 		v.FindOutcomes(r.Num, q.Outcome, func(machine string) {
-			if budget -= workPerFailure + len(original.Machines)*workPerFailure/4; matchesAny(original.Machines, machine) {
+			budget -= workPerFailure + len(original.Machines)*workPerFailure/4
+			if matchesAny(original.Machines, machine) {
 				counter.addFailure(machine)
 			}
 		})
@@ -96,12 +97,14 @@ func (c *failureCounter) beginRun(r *saltpeter.Run) {
 		c.jobIDs[r.Job] = job
 	}
 	others := r.Counts.Total() - r.Counts.LeftOut() - 1
-	c.currentJob, c.currentIsolated = job, int32(boolToInt(others > 0 && 10*int(r.Counts[saltpeter.OK]) >= 9*others))
+	c.currentJob = job
+	c.currentIsolated = int32(boolToInt(others > 0 && 10*int(r.Counts[saltpeter.OK]) >= 9*others))
 	c.runs = append(c.runs, failedRun{r.ID, r.Job, api.Time(r.ClaimedMillis)})
 }
 
 func (c *failureCounter) addFailure(machine string) {
-	run, m := int32(len(c.runs)-1), c.byMachine[machine]
+	run := int32(len(c.runs) - 1)
+	m := c.byMachine[machine]
 	if m == nil {
 		m = &machineFailures{name: machine, newestRun: run}
 		c.byMachine[machine] = m
@@ -119,7 +122,9 @@ func (c *failureCounter) worstMachines(limit int) []api.RankedMachine {
 	all := make([]*machineFailures, 0, len(c.byMachine))
 	for _, m := range c.byMachine {
 		for _, j := range m.jobs {
-			m.failed, m.isolated, m.score = m.failed+int(j.failed), m.isolated+int(j.isolated), m.score+math.Sqrt(float64(j.isolated))
+			m.failed += int(j.failed)
+			m.isolated += int(j.isolated)
+			m.score += math.Sqrt(float64(j.isolated))
 		}
 		all = append(all, m)
 	}
@@ -131,13 +136,15 @@ func (c *failureCounter) worstMachines(limit int) []api.RankedMachine {
 	})
 	out := make([]api.RankedMachine, min(len(all), limit))
 	for i := range out {
-		m, entry := all[i], &out[i]
+		m := all[i]
+		entry := &out[i]
 		*entry = api.RankedMachine{Rank: i + 1, Machine: m.name, FailureCount: c.newFailureCount(m.failed, m.isolated, m.newestRun), JobCount: len(m.jobs)}
 		slices.SortFunc(m.jobs, func(a, b jobFailures) int {
 			return int(cmp.Or(b.isolated-a.isolated, b.failed-a.failed, a.newestRun-b.newestRun))
 		})
 		for _, j := range m.jobs {
-			if entry.AloneJobCount += boolToInt(j.isolated > 0); len(entry.Jobs) < maxRankedJobs {
+			entry.AloneJobCount += boolToInt(j.isolated > 0)
+			if len(entry.Jobs) < maxRankedJobs {
 				entry.Jobs = append(entry.Jobs, api.JobFailures{Job: c.runs[j.newestRun].job, FailureCount: c.newFailureCount(int(j.failed), int(j.isolated), j.newestRun)})
 			}
 		}

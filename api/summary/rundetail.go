@@ -48,7 +48,9 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 	}
 	if def, ok := s.View.Definition(r.Digest); ok {
 		out.Command = def.Command
-		out.Timeout, out.KillGrace, out.OutputLimit = def.Timeout.Milliseconds(), def.KillGrace.Milliseconds(), def.OutputLimit
+		out.Timeout = def.Timeout.Milliseconds()
+		out.KillGrace = def.KillGrace.Milliseconds()
+		out.OutputLimit = def.OutputLimit
 	}
 	history, err := s.service.index.Job(ctx, r.Job, s.View.Index())
 	if err != nil {
@@ -60,7 +62,8 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 	addAttempts(&out, s.attemptsOf(r), history.Usual)
 	grouper := machineGrouper{lastLines: s.newLastLineReader(ctx), nowMillis: s.Now.UnixMilli(), compareRunning: r.Counts[saltpeter.Started] <= maxRunningToCompare, outputDropped: r.OutputDropped, groups: map[groupKey]*api.MachineGroup{}}
 	grouper.addRun(s.View, r, query)
-	out.Groups, out.Unread = grouper.sortedGroups(), grouper.unread
+	out.Groups = grouper.sortedGroups()
+	out.Unread = grouper.unread
 	return out, nil
 }
 
@@ -79,7 +82,8 @@ func (s *Summarizer) Alike(ctx context.Context, id, machine, query string) ([]st
 		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "run %s did not fail on %s", r.ID, machine)
 	}
 	grouper := machineGrouper{lastLines: &lastLineReader{ctx, s.service, s.View, time.Now().Add(sameGroupTimeout)}, outputDropped: r.OutputDropped}
-	key, names := grouper.keyOf(&reference), []string{}
+	key := grouper.keyOf(&reference)
+	names := []string{}
 	s.View.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
 		if t.State == reference.State && grouper.matchesQuery(&t, query, grouper.lastLines.deadline) && grouper.keyOf(&t) == key {
 			names = append(names, t.Machine)
@@ -156,9 +160,12 @@ func (g *machineGrouper) matchesQuery(t *saltpeter.Target, text string, deadline
 
 func (g *machineGrouper) keyOf(t *saltpeter.Target) groupKey {
 	key := groupKey{state: t.State, code: t.Code, signal: t.Signal, assumed: t.Presumed}
-	if !g.isOutputMissing(t) && (t.State.Final() || g.compareRunning && t.State == saltpeter.Started) {
+	compareOutput := t.State.Final() || (g.compareRunning && t.State == saltpeter.Started)
+	if compareOutput && !g.isOutputMissing(t) {
 		tail, ok := g.lastLines.tailOf(t)
-		key.normalizedDigest, key.exactDigest, key.outputRead = tail.normalizedDigest, tail.exactDigest, ok
+		key.normalizedDigest = tail.normalizedDigest
+		key.exactDigest = tail.exactDigest
+		key.outputRead = ok
 		g.unread += boolToInt(!ok)
 		if t.Text != "" && t.State.Final() { // machines that ended for different reasons belong in different groups
 			key.normalizedDigest = saltpeter.DigestOf(grep.Message(tail.normalizedDigest[:], t.Text, t.Machine))
@@ -172,7 +179,8 @@ func (g *machineGrouper) addTarget(t *saltpeter.Target) *api.MachineGroup {
 	group := g.groups[key]
 	if group == nil {
 		group = &api.MachineGroup{State: t.State.String(), Code: t.Code, Signal: t.Signal, Presumed: t.Presumed, Same: key.outputRead, Line: g.lastLines.lastLine(t)}
-		g.groups[key], g.order = group, append(g.order, key)
+		g.groups[key] = group
+		g.order = append(g.order, key)
 	}
 	addToGroup(group, t)
 	return group
@@ -187,12 +195,14 @@ func addToGroup(group *api.MachineGroup, t *saltpeter.Target) {
 	}
 	group.MaxMillis = max(group.MaxMillis, duration)
 	if !t.State.Final() {
-		group.MinMillis, group.MaxMillis = 0, 0
+		group.MinMillis = 0
+		group.MaxMillis = 0
 		if startedMillis != 0 && (group.Started == 0 || api.Time(startedMillis) < group.Started) {
 			group.Started = api.Time(startedMillis)
 		}
 	}
-	if group.Count++; len(group.Machines) < maxGroupNames {
+	group.Count++
+	if len(group.Machines) < maxGroupNames {
 		group.Machines = append(group.Machines, t.Machine)
 	}
 }
@@ -200,14 +210,16 @@ func addToGroup(group *api.MachineGroup, t *saltpeter.Target) {
 // mergeVariants merges groups whose output differs only in numbers, if there are more than maxVariants of them. So many
 // different numbers are probably counters or times rather than results.
 func (g *machineGrouper) mergeVariants() {
-	variants, first := map[groupKey]int{}, map[groupKey]*api.MachineGroup{}
+	variants := map[groupKey]int{}
+	first := map[groupKey]*api.MachineGroup{}
 	for _, key := range g.order {
 		key.exactDigest = saltpeter.Digest{}
 		variants[key]++
 	}
 	g.order = slices.DeleteFunc(g.order, func(key groupKey) bool {
 		group := g.groups[key]
-		if key.exactDigest = (saltpeter.Digest{}); variants[key] <= maxVariants {
+		key.exactDigest = saltpeter.Digest{}
+		if variants[key] <= maxVariants {
 			return false
 		}
 		if first[key] == nil {
@@ -231,10 +243,14 @@ func (g *machineGrouper) sortedGroups() []api.MachineGroup {
 	// For each state and exit code, track the positions of its groups in out.
 	indexesByResult := map[groupKey][]int{}
 	for _, key := range g.order {
-		group, resultKey := g.groups[key], key
-		resultKey.normalizedDigest, resultKey.exactDigest, resultKey.outputRead = saltpeter.Digest{}, saltpeter.Digest{}, false
+		group := g.groups[key]
+		resultKey := key
+		resultKey.normalizedDigest = saltpeter.Digest{}
+		resultKey.exactDigest = saltpeter.Digest{}
+		resultKey.outputRead = false
 		if len(indexesByResult[resultKey]) < maxGroupsPerResult {
-			indexesByResult[resultKey], out = append(indexesByResult[resultKey], len(out)), append(out, *group)
+			indexesByResult[resultKey] = append(indexesByResult[resultKey], len(out))
+			out = append(out, *group)
 			continue
 		}
 		mergeGroups(&out[indexesByResult[resultKey][maxGroupsPerResult-1]], group)
@@ -248,7 +264,8 @@ func mergeGroups(group, other *api.MachineGroup) {
 	group.Count += other.Count
 	capacity := max(maxGroupNames-len(group.Machines), 0)
 	group.Machines = append(group.Machines, other.Machines[:min(len(other.Machines), capacity)]...)
-	group.MinMillis, group.MaxMillis = min(group.MinMillis, other.MinMillis), max(group.MaxMillis, other.MaxMillis)
+	group.MinMillis = min(group.MinMillis, other.MinMillis)
+	group.MaxMillis = max(group.MaxMillis, other.MaxMillis)
 }
 
 func targetFailed(t *saltpeter.Target) bool { return index.IsFailure(t.State) }
@@ -284,7 +301,8 @@ func (l *lastLineReader) outputContains(t *saltpeter.Target, text string, deadli
 	if err != nil {
 		return false, false
 	}
-	buf, carried := make([]byte, searchChunkBytes+len(text)), 0
+	buf := make([]byte, searchChunkBytes+len(text))
+	carried := 0
 	for off := int64(0); ; {
 		n, err := out.ReadAt(buf[carried:], off)
 		if strings.Contains(string(buf[:carried+n]), text) {

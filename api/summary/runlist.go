@@ -56,7 +56,8 @@ func (s *Summarizer) Runs(search Search) (runs []api.Run, end api.SearchEnd) {
 		runs = append(runs, item)
 		return true
 	})
-	if end.Complete = end.Before == 0; !end.Complete {
+	end.Complete = end.Before == 0
+	if !end.Complete {
 		end.Reached = api.Time(newestRunBelow(s.View, saltpeter.RunFilter{}, end.Before).ClaimedMillis)
 	}
 	return runs, end

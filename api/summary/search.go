@@ -48,7 +48,8 @@ func (s *Summarizer) Search(ctx context.Context, search Search) (api.Found, erro
 	var err error
 	out.SearchEnd, err = s.StreamSearch(ctx, search, func(r *api.FoundRun, _ uint64) bool {
 		if r != nil {
-			out.Items, lines = append(out.Items, *r), lines+len(r.Lines)
+			out.Items = append(out.Items, *r)
+			lines += len(r.Lines)
 		}
 		return lines < maxBufferedItems
 	})

@@ -125,12 +125,18 @@ func (s *runScanner[T]) scan(
 	oldest, newest := scope.oldest, scope.newest
 	scanCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	s.deadline, s.cancel = scope.deadline, cancel
-	s.Lines, s.limiter, s.matcher, s.rejected = lines, summarizer.service.searchLimiter, search.newMatcher(summarizer.View), map[uint64]bool{}
-	s.initialBefore, s.before = newest.Num+1, newest.Num+1
+	s.deadline = scope.deadline
+	s.cancel = cancel
+	s.Lines = lines
+	s.limiter = summarizer.service.searchLimiter
+	s.matcher = search.newMatcher(summarizer.View)
+	s.rejected = map[uint64]bool{}
+	s.initialBefore = newest.Num + 1
+	s.before = newest.Num + 1
 	unreadable := 0
 	for s.before > oldest.Num && !s.stopped {
-		s.floor, s.deferrals = oldest.Num, 0
+		s.floor = oldest.Num
+		s.deferrals = 0
 		damaged, err := summarizer.service.Node.Scan(scanCtx, &grep.Scan{
 			Lines: s, Lowest: s.floor, Highest: s.before - 1, Wants: s.wantsRun, Found: s.handleLine, Passed: s.emitCompleted,
 		})
@@ -140,27 +146,41 @@ func (s *runScanner[T]) scan(
 		unreadable = max(unreadable, damaged)
 	}
 	end := newSearchEnd(summarizer.View, s.before, oldest)
-	end.Unreadable, end.Complete = unreadable, end.Complete && unreadable == 0
+	end.Unreadable = unreadable
+	end.Complete = end.Complete && unreadable == 0
 	end.Missing = summarizer.countMissingOutput(ctx, search, end.Before, func() { s.keepAlive(s.before) })
 	return end, nil
 }
 
 // May implements [grep.Lines]. It also yields the worker slot after every bytesPerTurn bytes.
 func (s *runScanner[T]) May(lines []byte) bool {
-	if s.turnBytes += len(lines); s.turnBytes >= bytesPerTurn {
+	s.turnBytes += len(lines)
+	if s.turnBytes >= bytesPerTurn {
 		s.turnBytes = 0
-		if s.limiter.yieldDuring(s.checkShouldStop); s.stopped {
+		s.limiter.yieldDuring(s.checkShouldStop)
+		if s.stopped {
 			s.cancel(errStopped)
 		}
 	}
 	return !s.stopped && s.Lines.May(lines)
 }
 
-// checkShouldStop sets s.stopped if the search is out of time or keepAlive returns false. A search that has not
-// completed any run may exceed its deadline by maxOvertime.
+// checkShouldStop sets s.stopped if the search is out of time or keepAlive returns false.
 func (s *runScanner[T]) checkShouldStop() {
+	s.stopped = s.stopped || s.isOutOfTime() || !s.keepAlive(s.before)
+}
+
+// isOutOfTime reports whether the search has passed its deadline. A search that has not completed any run may exceed
+// the deadline by maxOvertime.
+func (s *runScanner[T]) isOutOfTime() bool {
+	if s.deadline.IsZero() {
+		return false
+	}
 	overtime := time.Since(s.deadline)
-	s.stopped = s.stopped || !s.deadline.IsZero() && (overtime > 0 && s.before < s.initialBefore || overtime > maxOvertime) || !s.keepAlive(s.before)
+	if s.before < s.initialBefore {
+		return overtime > 0
+	}
+	return overtime > maxOvertime
 }
 
 func (s *runScanner[T]) wantsRun(run uint64) bool { return run >= s.floor && !s.rejected[run] }
@@ -171,19 +191,31 @@ func (s *runScanner[T]) handleLine(line grep.Line) {
 		return
 	}
 	if line.Ref != s.target.Ref {
-		s.target.Ref, s.targetMatches = line.Ref, false
+		s.target.Ref = line.Ref
+		s.targetMatches = false
 		s.matcher.view.TargetsOf(line.Ref.Run, line.Ref.Target, func(t saltpeter.Target) bool {
-			s.target, s.targetMatches = t, s.matcher.PassesTarget(t.Machine, t.State)
+			s.target = t
+			s.targetMatches = s.matcher.PassesTarget(t.Machine, t.State)
 			return false
 		})
 	}
 	if s.targetMatches {
 		grew := boolToInt(s.onLine(&entry.result, entry.run, &s.target, &line))
-		entry.hasMatch, entry.buffered, s.buffered = true, entry.buffered+grew, s.buffered+grew
+		entry.hasMatch = true
+		entry.buffered += grew
+		s.buffered += grew
 	}
-	for s.pending.Len() > 1 && (s.buffered > maxBufferedItems || s.limit > 0 && s.pending.Len() > s.limit-s.emittedRuns+maxExtraPendingRuns) {
+	for s.pending.Len() > 1 && s.isOverBufferLimit() {
 		s.deferOldest()
 	}
+}
+
+// isOverBufferLimit reports whether the scanner buffers too many items, or far more runs than it may still emit.
+func (s *runScanner[T]) isOverBufferLimit() bool {
+	if s.buffered > maxBufferedItems {
+		return true
+	}
+	return s.limit > 0 && s.pending.Len() > s.limit-s.emittedRuns+maxExtraPendingRuns
 }
 
 // pendingRunFor returns the pending entry for run number num, and creates it if needed. It returns nil if the run is
@@ -210,7 +242,8 @@ func (s *runScanner[T]) pendingRunFor(num uint64) *pendingRun[T] {
 func (s *runScanner[T]) deferOldest() {
 	oldest, _, _ := s.pending.Min()
 	s.floor = oldest + 1
-	if s.deferrals++; s.deferrals%maxExtraPendingRuns == 0 {
+	s.deferrals++
+	if s.deferrals%maxExtraPendingRuns == 0 {
 		s.floor += (s.before - 1 - s.floor) / 2
 	}
 	for num, entry, ok := s.pending.Min(); ok && num < s.floor; num, entry, ok = s.pending.Min() {
@@ -226,7 +259,8 @@ func (s *runScanner[T]) emitCompleted(completedAbove uint64) bool {
 	s.limiter.yieldDuring(func() {
 		for num, entry, ok := s.pending.Max(); ok && num > completedAbove && !s.stopped; num, entry, ok = s.pending.Max() {
 			s.pending.Delete(num)
-			s.buffered, s.before = s.buffered-entry.buffered, num
+			s.buffered -= entry.buffered
+			s.before = num
 			if entry.hasMatch {
 				s.emittedRuns++
 				s.stopped = !s.onRun(entry.run, &entry.result) || s.emittedRuns == s.limit

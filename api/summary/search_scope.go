@@ -33,7 +33,8 @@ func (s *Summarizer) runSearch(
 	}
 	defer s.service.searchLimiter.release()
 	end := api.SearchEnd{Complete: true}
-	if scope.oldest, scope.newest = search.runRange(s.View); scope.newest != nil {
+	scope.oldest, scope.newest = search.runRange(s.View)
+	if scope.newest != nil {
 		var err error
 		if end, err = read(scope); err != nil {
 			return api.SearchEnd{}, err
@@ -49,7 +50,8 @@ func (s *Summarizer) runSearch(
 // the other filters, because each step of the binary search would have to read the whole history to apply them.
 func (s *Search) runRange(v View) (oldest, newest *saltpeter.Run) {
 	filter := s.indexedFilter(v)
-	if newest = newestRunBelow(v, filter, s.Before); newest == nil {
+	newest = newestRunBelow(v, filter, s.Before)
+	if newest == nil {
 		return nil, nil
 	}
 	lowest := sort.Search(int(newest.Num), func(n int) bool { return newestRunBelow(v, filter, uint64(n)+1) != nil })

@@ -132,7 +132,8 @@ func TestStreamSearchDefersRunsOverMemoryLimit(t *testing.T) {
 func TestSearchLimitsConcurrency(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := newNodeWithFailures()
-		summarizer, s := newSearchSummarizer(t, n), summary.Search{Text: "disk"}
+		summarizer := newSearchSummarizer(t, n)
+		s := summary.Search{Text: "disk"}
 		ctx, cancel := context.WithCancel(t.Context())
 		var stalled sync.WaitGroup
 		for range 4 {
@@ -140,7 +141,11 @@ func TestSearchLimitsConcurrency(t *testing.T) {
 				t.Error(err)
 			}
 			stalled.Go(func() {
-				if _, err := summarizer.StreamSearch(ctx, s, func(*api.FoundRun, uint64) bool { <-ctx.Done(); return true }); !errors.Is(err, context.Canceled) {
+				blockUntilCanceled := func(*api.FoundRun, uint64) bool {
+					<-ctx.Done()
+					return true
+				}
+				if _, err := summarizer.StreamSearch(ctx, s, blockUntilCanceled); !errors.Is(err, context.Canceled) {
 					t.Errorf("after its client left: %v", err)
 				}
 			})

@@ -43,7 +43,8 @@ func (s *Summarizer) skipsBetween(job string, from, to int64) (skips []saltpeter
 			continue
 		}
 		if _, laterCount := skipsSince(&skip, to+1); skip.Last > to && laterCount < skip.Count {
-			skip.Last, skip.Count = estimateSkipTick(&skip, skip.Count-laterCount-1), skip.Count-laterCount
+			skip.Last = estimateSkipTick(&skip, skip.Count-laterCount-1)
+			skip.Count -= laterCount
 		}
 		if skip.Last >= from {
 			skips = append(skips, skip)
@@ -69,7 +70,8 @@ func (s *Summarizer) summarizeSkips(jobs []*jobInfo, since time.Time, until int6
 			case saltpeter.SkipMissed:
 				key.minute = skip.First / 60
 			case saltpeter.SkipOverlap:
-				key.job, key.detail = j.Job.Name, "" // the detail names the blocking run, so it differs between skips
+				key.job = j.Job.Name
+				key.detail = "" // the detail names the blocking run, so it differs between skips
 			}
 			group := groupByKey[key]
 			if group == nil {
@@ -105,7 +107,8 @@ func mergeRepeatedSkips(newestFirst []*skipGroup) []*skipGroup {
 			newestByKey[key] = group
 			return false
 		}
-		newest.First, newest.Starts = min(newest.First, group.First), newest.Starts+group.Starts
+		newest.First = min(newest.First, group.First)
+		newest.Starts += group.Starts
 		return true
 	})
 }
@@ -121,10 +124,12 @@ func (g *skipGroup) add(j *jobInfo, skip *saltpeter.Skip, since int64) {
 	if tickTime(skip.Last) > g.Last {
 		g.Detail = skip.Detail
 	}
-	g.First, g.Last = min(g.First, tickTime(first)), max(g.Last, tickTime(skip.Last))
+	g.First = min(g.First, tickTime(first))
+	g.Last = max(g.Last, tickTime(skip.Last))
 	g.Starts += int(count)
 	if g.lastJob != j.Job {
-		if g.lastJob = j.Job; g.JobCount < maxSkipJobNames {
+		g.lastJob = j.Job
+		if g.JobCount < maxSkipJobNames {
 			g.Jobs = append(g.Jobs, j.Job.Name)
 		}
 		g.JobCount++

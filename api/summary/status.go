@@ -75,7 +75,10 @@ func shadowStatus(settings *saltpeter.Settings) *api.Shadow {
 // Status returns the status of the node, its cluster and the replicated state. The caller must fill in the Salt masters
 // and the certificate.
 func (s *Summarizer) Status(ctx context.Context) api.Status {
-	v, now, settings, node := s.View, s.Now, s.View.Settings(), s.service.Node.Status(ctx)
+	v := s.View
+	now := s.Now
+	settings := s.View.Settings()
+	node := s.service.Node.Status(ctx)
 	status := api.Status{
 		Node: api.NodeInfo{
 			Name: node.Name, ID: node.ID, Role: node.Role, Started: timeOrNull(node.Started), Applied: node.Applied, Commit: node.Commit,
@@ -102,14 +105,16 @@ func (s *Summarizer) Status(ctx context.Context) api.Status {
 		status.Banner = api.Banner
 	}
 	for _, w := range v.Windows() {
-		switch window := WindowOf(&w, now); {
-		case !window.Active:
-		case window.Pause:
-			if _, ok := v.Job(w.Name); ok { // a pause remains after its job is removed
-				status.Jobs.Paused++
-			}
-		default:
+		window := WindowOf(&w, now)
+		if !window.Active {
+			continue
+		}
+		if !window.Pause {
 			status.Maintenance = append(status.Maintenance, window)
+			continue
+		}
+		if _, ok := v.Job(w.Name); ok { // a pause remains after its job is removed
+			status.Jobs.Paused++
 		}
 	}
 	v.Unfinished(func(*saltpeter.Run) bool { status.Runs.Unfinished++; return true })

@@ -103,7 +103,9 @@ func (s *Summarizer) Next(ctx context.Context, jobs []*saltpeter.JobStatus) ([]a
 // maintenance windows and pauses, and assumes that an unfinished run takes the usual duration.
 func (s *Summarizer) nextStartOf(j *saltpeter.JobStatus, usual time.Duration) api.Time {
 	after := s.Now.Unix()
-	if r := j.LastRun; r != nil && j.Active > 0 && !j.Job.MayOverlap() && !r.State.Final() && len(r.Machines) == 0 && usual > 0 {
+	r := j.LastRun
+	hasUnfinishedFullRun := r != nil && !r.State.Final() && len(r.Machines) == 0
+	if hasUnfinishedFullRun && j.Active > 0 && !j.Job.MayOverlap() && usual > 0 {
 		after = max(after, (index.Began(r)+usual.Milliseconds())/1000)
 	}
 	next, due := nextUnblockedTick(cronexpr.Of(&j.Job.Schedule), s.windows.forJob(j.Job.Name, j.Job.Group), after)

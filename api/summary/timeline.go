@@ -72,8 +72,7 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 			withProblems = append(withProblems, lane)
 		case lane.runCount > 0:
 			out.Calm = append(out.Calm, lane.Job.Name)
-		case lane.Job.OneOff: // the spctl exec pseudo-job has no schedule
-		default:
+		case !lane.Job.OneOff: // the spctl exec pseudo-job has no schedule, so it is never quiet
 			out.Quiet++
 			out.Later += boolToInt(s.firstStartBetween(lane.jobInfo, from, to) != 0)
 		}
@@ -115,20 +114,26 @@ func (s *Summarizer) collectLanes(ctx context.Context, jobs []*jobInfo, from, to
 			return true
 		}
 		spans := &lane.spans.ok
-		switch lane.runCount++; {
+		lane.runCount++
+		switch {
 		case !r.State.Final():
 			spans = &lane.spans.running
 		case index.Failed(r.State):
-			spans, lane.failedRuns, lane.lastProblem = &lane.spans.failed, append(lane.failedRuns, r.Num), max(lane.lastProblem, r.ClaimedMillis)
+			spans = &lane.spans.failed
+			lane.failedRuns = append(lane.failedRuns, r.Num)
+			lane.lastProblem = max(lane.lastProblem, r.ClaimedMillis)
 		}
 		span := api.Span{From: max(api.Time(index.Began(r)), api.TimeOf(from)), To: cmp.Or(api.Time(r.EndedMillis), api.TimeOf(s.Now)), N: 1}
 		*spans = addOlderSpan(*spans, span, mergeDistance)
 		return ctx.Err() == nil
 	}
-	filter, runsRead := saltpeter.RunFilter{SinceMillis: from.UnixMilli(), UntilMillis: to.UnixMilli() + 1, Jobs: func(name string) bool { return byName[name] != nil }}, 0
+	filter := saltpeter.RunFilter{SinceMillis: from.UnixMilli(), UntilMillis: to.UnixMilli() + 1, Jobs: func(name string) bool { return byName[name] != nil }}
+	runsRead := 0
 	s.View.FindRuns(filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
-		if runsRead++; runsRead > maxTimelineRuns {
-			cutAt, filter.Before = api.Time(r.ClaimedMillis), r.Num+1
+		runsRead++
+		if runsRead > maxTimelineRuns {
+			cutAt = api.Time(r.ClaimedMillis)
+			filter.Before = r.Num + 1
 			return false
 		}
 		return addRun(r, nil)
@@ -169,7 +174,8 @@ func addOlderSpan(spans []api.Span, s api.Span, mergeDistance api.Time) []api.Sp
 
 // buildLane converts a job's collected runs and skips to its lane, and adds its planned starts and windows.
 func (s *Summarizer) buildLane(data *laneData, from, to time.Time) api.Lane {
-	out, mergeDistance := api.Lane{Job: data.Job.Name, Group: data.Job.Group, OK: data.spans.ok, Failed: data.spans.failed, Running: data.spans.running}, mergeDistanceFor(from, to)
+	out := api.Lane{Job: data.Job.Name, Group: data.Job.Group, OK: data.spans.ok, Failed: data.spans.failed, Running: data.spans.running}
+	mergeDistance := mergeDistanceFor(from, to)
 	for _, spans := range [][]api.Span{out.OK, out.Failed, out.Running} {
 		slices.Reverse(spans)
 	}
@@ -187,7 +193,9 @@ func (s *Summarizer) buildLane(data *laneData, from, to time.Time) api.Lane {
 	}
 	out.Planned = s.plannedSpans(data.jobInfo, from, to)
 	for _, w := range s.View.Windows() {
-		if begin, end := api.Time(w.FromMillis), cmp.Or(api.Time(w.End()), api.TimeOf(to)); w.CoversJob(data.Job.Name, data.Job.Group) && begin < api.TimeOf(to) && end > api.TimeOf(from) {
+		begin := api.Time(w.FromMillis)
+		end := cmp.Or(api.Time(w.End()), api.TimeOf(to))
+		if w.CoversJob(data.Job.Name, data.Job.Group) && begin < api.TimeOf(to) && end > api.TimeOf(from) {
 			out.Off = append(out.Off, api.Span{From: max(begin, api.TimeOf(from)), To: min(end, api.TimeOf(to)), N: 1})
 		}
 	}
@@ -214,7 +222,9 @@ func (s *Summarizer) firstStartBetween(j *jobInfo, from, to time.Time) int64 {
 
 // plannedSpans returns the spans of the job's upcoming starts in the period.
 func (s *Summarizer) plannedSpans(j *jobInfo, from, to time.Time) (spans []api.Span) {
-	schedule, windows, first := cronexpr.Of(&j.Job.Schedule), s.windows.forJob(j.Job.Name, j.Job.Group), s.firstStartBetween(j, from, to)
+	schedule := cronexpr.Of(&j.Job.Schedule)
+	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
+	first := s.firstStartBetween(j, from, to)
 	for at, due := first, first != 0; due && at <= to.Unix(); at, due = nextUnblockedTick(schedule, windows, at) {
 		spans = addSpan(spans, api.Span{From: tickTime(at), To: tickTime(at), N: 1}, mergeDistanceFor(from, to))
 	}
@@ -252,7 +262,8 @@ func (s *Summarizer) timelineEvents(ctx context.Context, jobs []*jobInfo, lanes 
 // failureEvents groups each job's failed runs by message. It reads the newest failed run of every job, then the second
 // newest, and so on, so that a job that fails constantly can't hide the others.
 func (s *Summarizer) failureEvents(ctx context.Context, lanes []*laneData) (events []api.TimelineEvent) {
-	lastLines, eventIndexes := s.newLastLineReader(ctx), map[[3]string]int{}
+	lastLines := s.newLastLineReader(ctx)
+	eventIndexes := map[[3]string]int{}
 	lanes = slices.Clone(lanes)
 	for round, runsRead := 0, 0; len(lanes) > 0 && runsRead < maxFailureReads; round++ {
 		lanes = slices.DeleteFunc(lanes, func(lane *laneData) bool { return len(lane.failedRuns) <= round })
@@ -265,7 +276,8 @@ func (s *Summarizer) failureEvents(ctx context.Context, lanes []*laneData) (even
 				events[i].First = e.First
 				events[i].N++
 			} else {
-				eventIndexes[key], events = len(events), append(events, e)
+				eventIndexes[key] = len(events)
+				events = append(events, e)
 			}
 		}
 	}
@@ -281,7 +293,9 @@ func newFailureEvent(r *saltpeter.Run, lastLines *lastLineReader) (e api.Timelin
 	if first == nil {
 		return e, ""
 	}
-	if e.State, e.Line = first.State, first.Line; first.Machine != "" {
+	e.State = first.State
+	e.Line = first.Line
+	if first.Machine != "" {
 		e.Line = first.Machine + ": " + first.Line
 	}
 	return e, failureMessage(first)

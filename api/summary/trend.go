@@ -23,20 +23,24 @@ const minSlowdown = 5 * time.Second
 
 // trendOf reports when a job last succeeded, and whether it has become slower.
 func (s *Summarizer) trendOf(job string) *api.Trend {
-	out, filter := &api.Trend{}, saltpeter.RunFilter{Job: job, State: func(s saltpeter.RunState) bool { return s == saltpeter.RunOK }}
+	out := &api.Trend{}
+	filter := saltpeter.RunFilter{Job: job, State: isRunOK}
 	last := s.newestRun(filter)
 	if last == nil {
 		return out
 	}
 	currentSamples := s.sampleDurations(filter, last)
-	out.LastOK, out.NowMillis = new(basicRunSummary(last, 0)), median(currentSamples)
+	out.LastOK = new(basicRunSummary(last, 0))
+	out.NowMillis = median(currentSamples)
 	for _, past := range []struct {
 		label        string
 		ago          time.Duration
 		medianMillis *int64
 	}{{"week", week, &out.WeekAgoMillis}, {"month", 4 * week, &out.MonthAgoMillis}} {
-		filter.Before, filter.UntilMillis = last.Num+1, s.Now.Add(-past.ago).UnixMilli()
-		if last = s.newestRun(filter); last == nil {
+		filter.Before = last.Num + 1
+		filter.UntilMillis = s.Now.Add(-past.ago).UnixMilli()
+		last = s.newestRun(filter)
+		if last == nil {
 			break
 		}
 		if last.ClaimedMillis < filter.UntilMillis-week.Milliseconds() {
@@ -44,12 +48,16 @@ func (s *Summarizer) trendOf(job string) *api.Trend {
 		}
 		pastSamples := s.sampleDurations(filter, last)
 		*past.medianMillis = median(pastSamples)
-		if min(len(currentSamples), len(pastSamples)) >= minSamples && 2*out.NowMillis >= 3**past.medianMillis && out.NowMillis-*past.medianMillis >= minSlowdown.Milliseconds() {
+		enoughSamples := min(len(currentSamples), len(pastSamples)) >= minSamples
+		pastMillis := *past.medianMillis
+		if enoughSamples && 2*out.NowMillis >= 3*pastMillis && out.NowMillis-pastMillis >= minSlowdown.Milliseconds() {
 			out.SlowerThan = past.label
 		}
 	}
 	return out
 }
+
+func isRunOK(state saltpeter.RunState) bool { return state == saltpeter.RunOK }
 
 // newestRun returns the newest run that matches f, or nil if there is none.
 func (s *Summarizer) newestRun(f saltpeter.RunFilter) (found *saltpeter.Run) {
@@ -63,13 +71,16 @@ func (s *Summarizer) sampleDurations(f saltpeter.RunFilter, r *saltpeter.Run) (s
 	newest := r.ClaimedMillis
 	for reads := 0; r != nil && reads < maxSampleReads; reads++ {
 		age := time.Duration(newest-r.ClaimedMillis) * time.Millisecond
-		if len(samples) >= minSamples && age > week || len(samples) >= consecutiveSamples && age > 24*time.Hour {
+		coversWeek := len(samples) >= minSamples && age > week
+		coversDay := len(samples) >= consecutiveSamples && age > 24*time.Hour
+		if coversWeek || coversDay {
 			break
 		}
 		if len(r.Machines) == 0 { // a run on only some of the job's machines may be much shorter
 			samples = append(samples, max(r.EndedMillis-index.Began(r), 1))
 		}
-		if f.Before = r.Num; len(samples) >= consecutiveSamples {
+		f.Before = r.Num
+		if len(samples) >= consecutiveSamples {
 			f.UntilMillis = r.ClaimedMillis - time.Hour.Milliseconds()
 		}
 		r = s.newestRun(f)

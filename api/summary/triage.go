@@ -58,7 +58,9 @@ func (s *Summarizer) triage(failed []*jobInfo, since time.Time, lastLines *lastL
 		}
 	}
 	old = append(old, known...)
-	out.NewJobs, out.OldJobs, out.Known = len(newFailures), len(old), len(known)
+	out.NewJobs = len(newFailures)
+	out.OldJobs = len(old)
+	out.Known = len(known)
 	for _, j := range old[:min(len(old), maxFailing)] {
 		out.Old = append(out.Old, s.summarizeFailingJob(&triagedJob{jobInfo: j}))
 	}
@@ -92,7 +94,8 @@ func (s *Summarizer) detectNewFailure(j *jobInfo, since int64) *triagedJob {
 	}
 	// The job now fails on at least twice as many machines as before. The failure is new on the machines that succeeded
 	// then.
-	wasOK, newMachines := map[string]bool{}, map[string]bool{}
+	wasOK := map[string]bool{}
+	newMachines := map[string]bool{}
 	s.View.FindOutcomes(earlier.Num, func(state saltpeter.TargetState) bool { return state == saltpeter.OK }, func(machine string) { wasOK[machine] = true })
 	s.View.FindOutcomes(j.LastEnd.Num, index.IsFailure, func(machine string) {
 		if wasOK[machine] && j.stillFailsOn(machine) {
@@ -109,17 +112,23 @@ func (s *Summarizer) detectNewFailure(j *jobInfo, since int64) *triagedJob {
 // before limit, it may return any time before limit. It reads the runs, because JobStatus.Failures restarts after a
 // restore.
 func (s *Summarizer) failingSince(j *jobInfo, limit int64) int64 {
-	streakStart, fixedMachines, walked, foundSuccess := j.LastEnd.EndedMillis, 0, 0, false
+	streakStart := j.LastEnd.EndedMillis
+	fixedMachines := 0
+	walked := 0
+	foundSuccess := false
 	s.View.RunsOfJob(j.Job.Name, j.LastEnd.Num, func(r *saltpeter.Run) bool {
 		switch {
 		case r.State == saltpeter.RunOK:
 			// A run on only some machines ends the streak only if it fixed all the machines that failed before it.
-			fixedMachines, foundSuccess = fixedMachines+len(r.Machines), len(r.Machines) == 0
+			fixedMachines += len(r.Machines)
+			foundSuccess = len(r.Machines) == 0
 		case !index.Failed(r.State):
+			// A run that neither failed nor succeeded does not affect the streak.
 		case fixedMachines > 0 && fixedMachines >= failedMachineCount(r):
 			foundSuccess = true
 		default:
-			streakStart, fixedMachines = r.EndedMillis, 0
+			streakStart = r.EndedMillis
+			fixedMachines = 0
 		}
 		walked++
 		return !foundSuccess && streakStart >= limit && walked < index.MaxInARow
@@ -128,7 +137,8 @@ func (s *Summarizer) failingSince(j *jobInfo, limit int64) int64 {
 		return streakStart
 	}
 	// The job runs often, so its last success is close to its first failure.
-	if lastOK := s.newestMatchingRun(RunQuery{Job: j.Job.Name, SinceMillis: limit, UntilMillis: streakStart, State: func(state saltpeter.RunState) bool { return state == saltpeter.RunOK }}); lastOK != nil {
+	query := RunQuery{Job: j.Job.Name, SinceMillis: limit, UntilMillis: streakStart, State: isRunOK}
+	if lastOK := s.newestMatchingRun(query); lastOK != nil {
 		return lastOK.EndedMillis
 	}
 	return s.View.HistoryFrom(j.Job.Name)
@@ -180,13 +190,15 @@ func (job *triagedJob) readMessages(lastLines *lastLineReader, maxMachines int) 
 		m := byKey[state+"\n"+key]
 		if m == nil {
 			m = &countedMessage{api.MachineLine{Line: line, State: state, Machine: machine}, key}
-			byKey[state+"\n"+key], job.messages = m, append(job.messages, m)
+			byKey[state+"\n"+key] = m
+			job.messages = append(job.messages, m)
 		}
 		m.Count++
 		return m
 	}
 	lastLines.view.TargetsOf(job.LastEnd.Num, 0, func(t saltpeter.Target) bool {
-		if !targetFailed(&t) || !job.stillFailsOn(t.Machine) || job.newMachines != nil && !job.newMachines[t.Machine] {
+		isOldFailure := job.newMachines != nil && !job.newMachines[t.Machine]
+		if !targetFailed(&t) || !job.stillFailsOn(t.Machine) || isOldFailure {
 			return true
 		}
 		f := machineFailure{machine: t.Machine}
@@ -230,8 +242,11 @@ func (s *Summarizer) groupByCause(candidates []*triagedJob) []api.Trouble {
 		common, _ := commonMessage(jobs, machine)
 		// A job that also fails on a few other machines joins the group if it has the same message on this machine.
 		for _, job := range candidates {
-			if m := job.messageOn(machine); !job.grouped && len(job.failures) <= maxMachinesToBlame && m != nil && common != nil && m.key == common.key {
-				job.grouped, jobs = true, append(jobs, job)
+			m := job.messageOn(machine)
+			sameMessage := m != nil && common != nil && m.key == common.key
+			if sameMessage && !job.grouped && len(job.failures) <= maxMachinesToBlame {
+				job.grouped = true
+				jobs = append(jobs, job)
 			}
 		}
 		out = append(out, s.newProblem("machine", machine, jobs))
@@ -265,7 +280,8 @@ func groupBySharedKey(candidates []*triagedJob, keyOf func(*triagedJob) string) 
 			continue
 		}
 		if _, ok := indexByKey[key]; !ok {
-			indexByKey[key], groups = len(groups), append(groups, nil)
+			indexByKey[key] = len(groups)
+			groups = append(groups, nil)
 		}
 		groups[indexByKey[key]] = append(groups[indexByKey[key]], job)
 	}
@@ -282,8 +298,10 @@ func commonMessage(jobs []*triagedJob, machine string) (common *countedMessage, 
 	counts := map[string]int{}
 	for _, job := range jobs {
 		if m := job.messageOn(machine); m != nil {
-			if counts[m.key]++; counts[m.key] > maxCount {
-				common, maxCount = m, counts[m.key]
+			counts[m.key]++
+			if counts[m.key] > maxCount {
+				common = m
+				maxCount = counts[m.key]
 			}
 		}
 	}
@@ -293,11 +311,14 @@ func commonMessage(jobs []*triagedJob, machine string) (common *countedMessage, 
 func (s *Summarizer) newProblem(kind, machine string, jobs []*triagedJob) api.Trouble {
 	problem := api.Trouble{Kind: kind, Machine: machine, Only: machine != "", Since: api.Time(jobs[0].sinceMillis)}
 	if m, n := commonMessage(jobs, machine); m != nil {
-		problem.Line, problem.Saying = m.Line, n
+		problem.Line = m.Line
+		problem.Saying = n
 	}
 	for _, job := range jobs {
 		failing := s.summarizeFailingJob(job)
-		problem.Since, problem.Only, problem.Jobs = min(problem.Since, failing.Since), problem.Only && failing.Machines == 1, append(problem.Jobs, failing)
+		problem.Since = min(problem.Since, failing.Since)
+		problem.Only = problem.Only && failing.Machines == 1
+		problem.Jobs = append(problem.Jobs, failing)
 	}
 	return problem
 }
@@ -312,7 +333,8 @@ func (s *Summarizer) summarizeFailingJob(job *triagedJob) api.FailingJob {
 		out.Machines = len(job.FailsOn)
 	}
 	for _, m := range job.messages {
-		if out.Read += m.Count; len(out.Messages) < maxJobMessages {
+		out.Read += m.Count
+		if len(out.Messages) < maxJobMessages {
 			out.Messages = append(out.Messages, m.MachineLine)
 		}
 	}

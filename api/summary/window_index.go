@@ -23,11 +23,12 @@ type windowKey struct {
 func newWindowIndex(v View, now time.Time) *windowIndex {
 	x := &windowIndex{nowMillis: now.UnixMilli(), exact: map[windowKey][]*saltpeter.Window{}}
 	for _, w := range v.Windows() {
-		switch {
-		case w.End() != 0 && w.End() <= x.nowMillis:
-		case w.Pattern:
+		if w.End() != 0 && w.End() <= x.nowMillis {
+			continue
+		}
+		if w.Pattern {
 			x.patterns = append(x.patterns, &w)
-		default:
+		} else {
 			key := windowKey{w.Scope, w.Name}
 			x.exact[key] = append(x.exact[key], &w)
 		}
