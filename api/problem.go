@@ -14,10 +14,11 @@ var httpErrors = map[saltpeter.ErrorCode]struct {
 	title     string
 	retryable bool // the same request may succeed a moment later, on this node or another
 }{
-	saltpeter.CodeInvalid:         {http.StatusBadRequest, "The request is not valid", false},
-	saltpeter.CodeNotFound:        {http.StatusNotFound, "Not found", false},
-	saltpeter.CodeConflict:        {http.StatusConflict, "Refused in the present state", false},
-	saltpeter.CodeMismatch:        {http.StatusUnprocessableEntity, "The idempotency key belongs to another request", false},
+	saltpeter.CodeInvalid:  {http.StatusBadRequest, "The request is not valid", false},
+	saltpeter.CodeNotFound: {http.StatusNotFound, "Not found", false},
+	saltpeter.CodeConflict: {http.StatusConflict, "Refused in the present state", false},
+	saltpeter.CodeMismatch: {http.StatusUnprocessableEntity, "The idempotency key belongs to another request",
+		false},
 	saltpeter.CodeUnauthenticated: {http.StatusUnauthorized, "Not authenticated", false},
 	saltpeter.CodeForbidden:       {http.StatusForbidden, "Forbidden", false},
 	saltpeter.CodeTooLarge:        {http.StatusRequestEntityTooLarge, "The request is too large", false},
@@ -63,7 +64,8 @@ func NewProblem(err error) Problem {
 		if errors.Is(err, context.DeadlineExceeded) {
 			apiErr = saltpeter.Errorf(saltpeter.CodeTimeout, "no answer in time")
 		} else {
-			apiErr = saltpeter.Errorf(saltpeter.CodeInternal, "internal error").WithHint("the node's log tells more under the request id")
+			apiErr = saltpeter.Errorf(saltpeter.CodeInternal, "internal error").
+				WithHint("the node's log tells more under the request id")
 		}
 	}
 	httpErr, ok := httpErrors[apiErr.Code]
@@ -71,11 +73,18 @@ func NewProblem(err error) Problem {
 		httpErr = httpErrors[saltpeter.CodeInternal]
 	}
 	p := Problem{
-		Type: "urn:saltpeter:error:" + string(apiErr.Code), Title: httpErr.title, Status: httpErr.status, Detail: apiErr.Message,
-		Code: apiErr.Code, Hint: apiErr.Hint, Retryable: httpErr.retryable,
+		Type:      "urn:saltpeter:error:" + string(apiErr.Code),
+		Title:     httpErr.title,
+		Status:    httpErr.status,
+		Detail:    apiErr.Message,
+		Code:      apiErr.Code,
+		Hint:      apiErr.Hint,
+		Retryable: httpErr.retryable,
 	}
 	for _, d := range apiErr.Problems {
-		p.Errors = append(p.Errors, ProblemDetail{Pointer: d.Path, File: d.File, Line: d.Line, Col: d.Col, Message: d.Message, Hint: d.Hint})
+		p.Errors = append(p.Errors, ProblemDetail{
+			Pointer: d.Path, File: d.File, Line: d.Line, Col: d.Col, Message: d.Message, Hint: d.Hint,
+		})
 	}
 	return p
 }

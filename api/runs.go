@@ -102,5 +102,8 @@ func MachineWords() (names []string) {
 
 // CauseWords returns all values of [Run.Cause].
 func CauseWords() []string {
-	return []string{saltpeter.CauseTick, saltpeter.CauseMisfire, saltpeter.CauseManual, saltpeter.CauseRerun, saltpeter.CauseRetry, saltpeter.CauseAfter, saltpeter.CauseExec}
+	return []string{
+		saltpeter.CauseTick, saltpeter.CauseMisfire, saltpeter.CauseManual, saltpeter.CauseRerun, saltpeter.CauseRetry,
+		saltpeter.CauseAfter, saltpeter.CauseExec,
+	}
 }

@@ -20,15 +20,23 @@ func (n *Node) PushConfig(_ context.Context, actor saltpeter.Actor, push api.Con
 	n.mu.Unlock()
 	isBroken := func(f api.ConfigFile) bool { return strings.Contains(f.Text, "broken") }
 	if i := slices.IndexFunc(push.Files, isBroken); i >= 0 {
-		out.Problems = []saltpeter.Problem{{File: push.Files[i].Name, Line: 1, Col: 1, Level: "error", Message: "is broken", Hint: "mend it"}}
+		out.Problems = []saltpeter.Problem{
+			{File: push.Files[i].Name, Line: 1, Col: 1, Level: "error", Message: "is broken", Hint: "mend it"},
+		}
 		return out, nil
 	}
 	out.Valid = true
 	out.Jobs = 3
-	out.Changes = &api.ConfigChanges{Added: []string{"fresh"}, Changed: []string{"backup_databases"}, Removed: []string{"rotate_certs"}, Settings: true}
+	out.Changes = &api.ConfigChanges{
+		Added:    []string{"fresh"},
+		Changed:  []string{"backup_databases"},
+		Removed:  []string{"rotate_certs"},
+		Settings: true,
+	}
 	out.Keys = map[string][]string{"backup_databases": {"command", "timeout"}, "saltpeter_config": {"history_age"}}
 	if push.From != out.Revision && (!push.DryRun || push.From != 0) {
-		return out, saltpeter.Errorf(saltpeter.CodeConflict, "revision %d is in force, and these files were made from revision %d", out.Revision, push.From)
+		return out, saltpeter.Errorf(saltpeter.CodeConflict,
+			"revision %d is in force, and these files were made from revision %d", out.Revision, push.From)
 	}
 	if !push.DryRun {
 		out.InForce = true
@@ -49,7 +57,9 @@ func (n *Node) UseFiles(ctx context.Context, actor saltpeter.Actor, _ uint64, dr
 	if err != nil {
 		return result, err
 	}
-	result.Changes = &api.ConfigChanges{Added: []string{}, Changed: []string{"backup_databases"}, Removed: []string{"fresh"}}
+	result.Changes = &api.ConfigChanges{
+		Added: []string{}, Changed: []string{"backup_databases"}, Removed: []string{"fresh"},
+	}
 	if !dryRun {
 		n.updateState(func(state *fakeState) {
 			state.revision.Number++

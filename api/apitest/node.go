@@ -71,14 +71,30 @@ func New() *Node {
 	n := &Node{
 		changed: make(chan struct{}), runIDByKey: map[string]string{},
 		state: fakeState{
-			index: 1, epoch: 1, settings: settings, jobs: map[string]saltpeter.JobStatus{}, targets: map[uint64][]saltpeter.Target{},
-			outputs: map[saltpeter.TargetRef]*storedOutput{}, skips: map[string][]saltpeter.Skip{},
-			revision: saltpeter.Revision{Number: 7, Millis: fixedNow.Add(-2 * time.Hour).UnixMilli(), Actor: "sp-1", FilesDigest: "9f2c"},
+			index:    1,
+			epoch:    1,
+			settings: settings,
+			jobs:     map[string]saltpeter.JobStatus{},
+			targets:  map[uint64][]saltpeter.Target{},
+			outputs:  map[saltpeter.TargetRef]*storedOutput{},
+			skips:    map[string][]saltpeter.Skip{},
+			revision: saltpeter.Revision{
+				Number: 7, Millis: fixedNow.Add(-2 * time.Hour).UnixMilli(), Actor: "sp-1", FilesDigest: "9f2c",
+			},
 		},
 		status: summary.NodeStatus{
 			Name: "sp-1", ID: "11111111-2222-3333-4444-555555555555", Version: "0.1.0", Role: "leader", Leader: "sp-1",
 			Term: 3, Commit: 1, Applied: 1, Started: fixedNow.Add(-26 * time.Hour),
-			Members: []api.Member{{Name: "sp-1", ID: "11111111-2222-3333-4444-555555555555", Address: "127.0.0.1:8890", Voter: true, Leader: true, Version: "0.1.0"}},
+			Members: []api.Member{
+				{
+					Name:    "sp-1",
+					ID:      "11111111-2222-3333-4444-555555555555",
+					Address: "127.0.0.1:8890",
+					Voter:   true,
+					Leader:  true,
+					Version: "0.1.0",
+				},
+			},
 		},
 	}
 	return n
@@ -134,9 +150,18 @@ func (n *Node) Actors() []saltpeter.Actor {
 // AddJob adds an hourly job. If f is not nil, it can modify the job before it is added.
 func (n *Node) AddJob(name string, f func(*saltpeter.JobStatus)) {
 	job := &saltpeter.Job{
-		Name: name, Group: "main", Command: "true", Targets: []string{"*"}, TargetType: "glob", UseWrapper: true,
-		Schedule:  saltpeter.Schedule{Sec: "0", Min: "0", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
-		KillGrace: 10 * time.Second, MisfireGrace: time.Minute, OutputLimit: 1 << 20, Start: saltpeter.StartClaim, Source: "main.yaml:1",
+		Name:         name,
+		Group:        "main",
+		Command:      "true",
+		Targets:      []string{"*"},
+		TargetType:   "glob",
+		UseWrapper:   true,
+		Schedule:     saltpeter.Schedule{Sec: "0", Min: "0", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
+		KillGrace:    10 * time.Second,
+		MisfireGrace: time.Minute,
+		OutputLimit:  1 << 20,
+		Start:        saltpeter.StartClaim,
+		Source:       "main.yaml:1",
 	}
 	status := saltpeter.JobStatus{Job: job, Digest: saltpeter.DigestOf([]byte(name)), Revision: 7}
 	if f != nil {
@@ -359,7 +384,13 @@ func (f fakeFeed) Moved() <-chan struct{} { return f.node.Changed() }
 func (n *Node) Contact() summary.Contact {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return summary.Contact{Name: n.status.Name, Leader: n.status.Leader, Age: 40 * time.Millisecond, Known: true, Working: n.status.Forming == ""}
+	return summary.Contact{
+		Name:    n.status.Name,
+		Leader:  n.status.Leader,
+		Age:     40 * time.Millisecond,
+		Known:   true,
+		Working: n.status.Forming == "",
+	}
 }
 
 // Changed implements server.Node.

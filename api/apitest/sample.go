@@ -39,31 +39,113 @@ func SampleNode() *Node {
 		s.Job.Group = "infra"
 		s.Job.Schedule.Year = "2020"
 		s.Paused = &saltpeter.Window{
-			Scope: saltpeter.ScopeJob, Name: "rotate_certs", Pause: true, FromMillis: fixedNow.Add(-time.Hour).UnixMilli(), Actor: "mira", Reason: "CA moves",
+			Scope:      saltpeter.ScopeJob,
+			Name:       "rotate_certs",
+			Pause:      true,
+			FromMillis: fixedNow.Add(-time.Hour).UnixMilli(),
+			Actor:      "mira",
+			Reason:     "CA moves",
 		}
 	})
-	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "rotate_certs", Pause: true, FromMillis: fixedNow.Add(-time.Hour).UnixMilli(), Actor: "mira", Reason: "CA moves"})
-	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "server01", File: true, FromMillis: fixedNow.Add(-2 * time.Hour).UnixMilli(), Actor: "sp-1"})
+	n.AddWindow(saltpeter.Window{
+		Scope:      saltpeter.ScopeJob,
+		Name:       "rotate_certs",
+		Pause:      true,
+		FromMillis: fixedNow.Add(-time.Hour).UnixMilli(),
+		Actor:      "mira",
+		Reason:     "CA moves",
+	})
+	n.AddWindow(saltpeter.Window{
+		Scope:      saltpeter.ScopeMachine,
+		Name:       "server01",
+		File:       true,
+		FromMillis: fixedNow.Add(-2 * time.Hour).UnixMilli(),
+		Actor:      "sp-1",
+	})
 	n.AddSkips("backup_databases",
-		saltpeter.Skip{Reason: saltpeter.SkipMaintenance, First: fromNow(-30 * time.Hour).Unix(), Last: fromNow(-26 * time.Hour).Unix(), Count: 9, Detail: "all, by mira"},
-		saltpeter.Skip{Reason: saltpeter.SkipOverlap, First: fromNow(-3 * time.Hour).Unix(), Last: fromNow(-time.Hour).Unix(), Count: 3, Detail: "backup_databases_1795410000"})
+		saltpeter.Skip{
+			Reason: saltpeter.SkipMaintenance,
+			First:  fromNow(-30 * time.Hour).Unix(),
+			Last:   fromNow(-26 * time.Hour).Unix(),
+			Count:  9,
+			Detail: "all, by mira",
+		},
+		saltpeter.Skip{
+			Reason: saltpeter.SkipOverlap,
+			First:  fromNow(-3 * time.Hour).Unix(),
+			Last:   fromNow(-time.Hour).Unix(),
+			Count:  3,
+			Detail: "backup_databases_1795410000",
+		})
 	n.addSampleRuns()
 	n.state.droppedEarly = 3
 	n.state.history = []saltpeter.PastRevision{
-		{Number: 6, Millis: fromNow(-50 * time.Hour).UnixMilli(), Actor: "sp-2", FilesDigest: "01ab", Jobs: 4, Added: 4},
-		{Number: 7, Millis: fromNow(-2 * time.Hour).UnixMilli(), Actor: "sp-1", FilesDigest: "9f2c", Jobs: 3, Added: 1, Changed: 2, Removed: 2},
+		{
+			Number:      6,
+			Millis:      fromNow(-50 * time.Hour).UnixMilli(),
+			Actor:       "sp-2",
+			FilesDigest: "01ab",
+			Jobs:        4,
+			Added:       4,
+		},
+		{
+			Number:      7,
+			Millis:      fromNow(-2 * time.Hour).UnixMilli(),
+			Actor:       "sp-1",
+			FilesDigest: "9f2c",
+			Jobs:        3,
+			Added:       1,
+			Changed:     2,
+			Removed:     2,
+		},
 	}
 	n.Emit(
-		saltpeter.Event{Millis: fromNow(-5 * time.Hour).UnixMilli(), Type: saltpeter.EventRunClaimed, Job: "backup_databases", Run: "backup_databases_1795399500"},
-		saltpeter.Event{Millis: fromNow(-4 * time.Hour).UnixMilli(), Type: saltpeter.EventMachineResult, Job: "backup_databases", Run: "backup_databases_1795399500",
-			Machine: "db19", State: "failed", Code: 28, Again: true},
-		saltpeter.Event{Millis: fromNow(-4 * time.Hour).UnixMilli(), Type: saltpeter.EventRunFinished, Job: "backup_databases", Run: "backup_databases_1795399500",
-			State: "failed", OK: 2, Counted: 3},
-		saltpeter.Event{Millis: fromNow(-3 * time.Hour).UnixMilli(), Type: saltpeter.EventSkipped, Job: "rotate_certs", Text: "paused", Actor: "mira"},
+		saltpeter.Event{
+			Millis: fromNow(-5 * time.Hour).UnixMilli(),
+			Type:   saltpeter.EventRunClaimed,
+			Job:    "backup_databases",
+			Run:    "backup_databases_1795399500",
+		},
+		saltpeter.Event{
+			Millis:  fromNow(-4 * time.Hour).UnixMilli(),
+			Type:    saltpeter.EventMachineResult,
+			Job:     "backup_databases",
+			Run:     "backup_databases_1795399500",
+			Machine: "db19",
+			State:   "failed",
+			Code:    28,
+			Again:   true,
+		},
+		saltpeter.Event{
+			Millis:  fromNow(-4 * time.Hour).UnixMilli(),
+			Type:    saltpeter.EventRunFinished,
+			Job:     "backup_databases",
+			Run:     "backup_databases_1795399500",
+			State:   "failed",
+			OK:      2,
+			Counted: 3,
+		},
+		saltpeter.Event{
+			Millis: fromNow(-3 * time.Hour).UnixMilli(),
+			Type:   saltpeter.EventSkipped,
+			Job:    "rotate_certs",
+			Text:   "paused",
+			Actor:  "mira",
+		},
 	)
 	n.SetStatus(func(s *summary.NodeStatus) {
 		s.Feed = api.FeedInfo{First: 801, Next: 950, Dropped: 800}
-		s.Problems = []saltpeter.Problem{{File: "db.yaml", Line: 14, Col: 9, Path: "backup.min", Level: "warning", Message: "step is odd", Hint: "write */5"}}
+		s.Problems = []saltpeter.Problem{
+			{
+				File:    "db.yaml",
+				Line:    14,
+				Col:     9,
+				Path:    "backup.min",
+				Level:   "warning",
+				Message: "step is odd",
+				Hint:    "write */5",
+			},
+		}
 	})
 	return n
 }
@@ -106,7 +188,9 @@ func (n *Node) addSampleRuns() {
 }
 
 // finishTarget sets a confirmed result on a target that was launched at from and ended after duration.
-func (n *Node) finishTarget(num uint64, index int, state saltpeter.TargetState, code int, from time.Time, duration time.Duration) {
+func (n *Node) finishTarget(
+	num uint64, index int, state saltpeter.TargetState, code int, from time.Time, duration time.Duration,
+) {
 	n.Target(num, index, func(t *saltpeter.Target) {
 		t.State = state
 		t.Code = code

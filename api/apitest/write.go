@@ -60,7 +60,9 @@ func (n *Node) MarkKnown(_ context.Context, actor saltpeter.Actor, job, remark s
 
 // TestChannel implements server.Node. It reports success for this node and a failure for a second node.
 func (n *Node) TestChannel(_ context.Context, actor saltpeter.Actor, _ string) ([]api.ChannelTest, error) {
-	return []api.ChannelTest{{Node: "sp-1"}, {Node: "sp-2", Problem: "read the file in webhook_file: no such file or directory"}}, n.recordWrite(actor)
+	return []api.ChannelTest{
+		{Node: "sp-1"}, {Node: "sp-2", Problem: "read the file in webhook_file: no such file or directory"},
+	}, n.recordWrite(actor)
 }
 
 // Start implements server.Node. If the request names machines, they become the run's targets immediately.
@@ -78,7 +80,8 @@ func (n *Node) Start(_ context.Context, actor saltpeter.Actor, req saltpeter.Sta
 		if id := n.runIDByKey[req.Key]; req.Key != "" && id != "" {
 			run, _ = state.newSnapshot().RunByID(id)
 			if run.Job != req.Job || run.Note != req.Note {
-				err = saltpeter.Errorf(saltpeter.CodeMismatch, "idempotency key %q belongs to run %s", req.Key, id).WithHint("draw a new key")
+				err = saltpeter.Errorf(saltpeter.CodeMismatch, "idempotency key %q belongs to run %s", req.Key, id).
+					WithHint("draw a new key")
 			}
 			return
 		}
@@ -109,14 +112,19 @@ func (n *Node) Wait(run *saltpeter.Run, holder *saltpeter.Run, resource string) 
 	n.updateState(func(state *fakeState) {
 		state.waitReasons = map[uint64]string{run.Num: resource + " (1 before it)"}
 		state.resources = []saltpeter.ResourceUse{{
-			Name: resource, Resource: saltpeter.Resource{Most: 1}, Used: 1,
-			Holders: []saltpeter.SlotUsage{{Run: holder.ID, Job: holder.Job, Machines: 1}}, Waiting: []saltpeter.SlotUsage{{Run: run.ID, Job: run.Job, Machines: 2}},
+			Name:     resource,
+			Resource: saltpeter.Resource{Most: 1},
+			Used:     1,
+			Holders:  []saltpeter.SlotUsage{{Run: holder.ID, Job: holder.Job, Machines: 1}},
+			Waiting:  []saltpeter.SlotUsage{{Run: run.ID, Job: run.Job, Machines: 2}},
 		}}
 	})
 }
 
 // Exec implements server.Node. It keeps only the definition of the most recent command.
-func (n *Node) Exec(ctx context.Context, actor saltpeter.Actor, def saltpeter.Job, req saltpeter.StartRequest) (*saltpeter.Run, error) {
+func (n *Node) Exec(
+	ctx context.Context, actor saltpeter.Actor, def saltpeter.Job, req saltpeter.StartRequest,
+) (*saltpeter.Run, error) {
 	n.AddJob(def.Name, func(s *saltpeter.JobStatus) { s.Job = &def })
 	run, err := n.Start(ctx, actor, req)
 	if err != nil {
@@ -147,7 +155,8 @@ func (n *Node) Kill(_ context.Context, actor saltpeter.Actor, num uint64, machin
 		}
 	}
 	if len(indexes) == 0 {
-		return 0, saltpeter.Errorf(saltpeter.CodeConflict, "the run is finished").WithHint("there is nothing left to kill")
+		return 0, saltpeter.Errorf(saltpeter.CodeConflict, "the run is finished").
+			WithHint("there is nothing left to kill")
 	}
 	n.updateRun(num, func(_ *fakeState, run *saltpeter.Run) {
 		run.KilledBy = actor.Name
@@ -182,7 +191,9 @@ func (n *Node) SetWindow(_ context.Context, actor saltpeter.Actor, w saltpeter.W
 }
 
 // SetWindows implements server.Node.
-func (n *Node) SetWindows(_ context.Context, actor saltpeter.Actor, windows []saltpeter.Window) ([]saltpeter.Window, error) {
+func (n *Node) SetWindows(
+	_ context.Context, actor saltpeter.Actor, windows []saltpeter.Window,
+) ([]saltpeter.Window, error) {
 	if err := n.recordWrite(actor); err != nil {
 		return nil, err
 	}
@@ -199,7 +210,9 @@ func (s *fakeState) syncJobPause(job string, isPause bool, w *saltpeter.Window) 
 }
 
 // LiftWindow implements server.Node.
-func (n *Node) LiftWindow(_ context.Context, actor saltpeter.Actor, scope saltpeter.Scope, name string, pause bool) (int, error) {
+func (n *Node) LiftWindow(
+	_ context.Context, actor saltpeter.Actor, scope saltpeter.Scope, name string, pause bool,
+) (int, error) {
 	if err := n.recordWrite(actor); err != nil {
 		return 0, err
 	}
@@ -225,7 +238,9 @@ func (n *Node) PutToken(_ context.Context, actor saltpeter.Actor, t saltpeter.To
 	}
 	var err error
 	n.updateState(func(state *fakeState) {
-		if slices.ContainsFunc(state.tokens, func(other saltpeter.Token) bool { return other.Name == t.Name && other.RevokedMillis == 0 }) {
+		if slices.ContainsFunc(state.tokens, func(other saltpeter.Token) bool {
+			return other.Name == t.Name && other.RevokedMillis == 0
+		}) {
 			err = saltpeter.Errorf(saltpeter.CodeConflict, "there is a token %q already", t.Name)
 			return
 		}

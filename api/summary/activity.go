@@ -29,7 +29,8 @@ type ActivityQuery struct {
 
 // includesAnyKind reports whether the query selects actions of at least one of kinds.
 func (q *ActivityQuery) includesAnyKind(kinds ...string) bool {
-	return len(q.Kinds) == 0 || slices.ContainsFunc(kinds, func(kind string) bool { return slices.Contains(q.Kinds, kind) })
+	return len(q.Kinds) == 0 ||
+		slices.ContainsFunc(kinds, func(kind string) bool { return slices.Contains(q.Kinds, kind) })
 }
 
 // activityCollector collects the actions that match a query from several sources.
@@ -54,7 +55,8 @@ func (s *Summarizer) Activity(ctx context.Context, q ActivityQuery) (api.Activit
 		collector.addKills()
 	}
 	if q.includesAnyKind(api.ActionPause, api.ActionMaintenance, api.ActionKnown) {
-		events, eventsFrom, err := s.service.actionEvents.read(ctx, s.service.Node.Events(), s.View.Epoch(), time.Now().Add(activityReadTimeout))
+		events, eventsFrom, err := s.service.actionEvents.read(ctx, s.service.Node.Events(), s.View.Epoch(),
+			time.Now().Add(activityReadTimeout))
 		if err != nil {
 			return out, err
 		}
@@ -94,7 +96,8 @@ func (c *activityCollector) buildPage() (items []api.Action, before api.Time) {
 		}
 		if n := len(items); n > 0 {
 			last := &items[n-1]
-			if last.Time == action.Time && action.Kind == api.ActionMaintenance && last.Verb == action.Verb && last.Person == action.Person {
+			if last.Time == action.Time && action.Kind == api.ActionMaintenance && last.Verb == action.Verb &&
+				last.Person == action.Person {
 				last.More++
 				continue
 			}
@@ -113,31 +116,34 @@ func (c *activityCollector) walkRuns(q RunQuery, yield func(*saltpeter.Run) bool
 	q.Person = c.Person
 	q.Group = c.Group
 	q.UntilMillis = int64(c.Before)
-	next := q.walkUntil(c.view, 0, time.Now().Add(activityReadTimeout), func(r *saltpeter.Run, _ *saltpeter.Target) bool { return yield(r) })
+	next := q.walkUntil(c.view, 0, time.Now().Add(activityReadTimeout),
+		func(r *saltpeter.Run, _ *saltpeter.Target) bool { return yield(r) })
 	if next != 0 {
-		c.completeFrom = max(c.completeFrom, min(api.Time(newestRunBelow(c.view, saltpeter.RunFilter{}, next).ClaimedMillis+1), c.Before-1))
+		c.completeFrom = max(c.completeFrom,
+			min(api.Time(newestRunBelow(c.view, saltpeter.RunFilter{}, next).ClaimedMillis+1), c.Before-1))
 	}
 }
 
 func (c *activityCollector) addStarts() {
 	initialCount := len(c.actions)
 	lastClaimed := int64(0)
-	c.walkRuns(RunQuery{Causes: []string{saltpeter.CauseManual, saltpeter.CauseRerun, saltpeter.CauseExec}}, func(r *saltpeter.Run) bool {
-		if len(c.actions)-initialCount >= c.Limit && r.ClaimedMillis < lastClaimed {
-			return false
-		}
-		action := newRunAction(r, api.ActionStart, "started", r.Actor, r.ClaimedMillis)
-		action.Note = r.Note
-		switch r.Cause {
-		case saltpeter.CauseExec:
-			action.Verb = "ran"
-		case saltpeter.CauseRerun:
-			action.Verb = "reran"
-		}
-		c.add(action, r.Group)
-		lastClaimed = r.ClaimedMillis
-		return true
-	})
+	c.walkRuns(RunQuery{Causes: []string{saltpeter.CauseManual, saltpeter.CauseRerun, saltpeter.CauseExec}},
+		func(r *saltpeter.Run) bool {
+			if len(c.actions)-initialCount >= c.Limit && r.ClaimedMillis < lastClaimed {
+				return false
+			}
+			action := newRunAction(r, api.ActionStart, "started", r.Actor, r.ClaimedMillis)
+			action.Note = r.Note
+			switch r.Cause {
+			case saltpeter.CauseExec:
+				action.Verb = "ran"
+			case saltpeter.CauseRerun:
+				action.Verb = "reran"
+			}
+			c.add(action, r.Group)
+			lastClaimed = r.ClaimedMillis
+			return true
+		})
 }
 
 // addKills adds an action for each run that a user killed. It can't stop at the page limit, because an old run may have
@@ -152,7 +158,15 @@ func (c *activityCollector) addKills() {
 }
 
 func newRunAction(r *saltpeter.Run, kind, verb, person string, millis int64) api.Action {
-	return api.Action{Time: api.Time(millis), Kind: kind, Person: person, Verb: verb, Subject: cmp.Or(r.Command, r.Job), Job: r.Job, Run: r.ID}
+	return api.Action{
+		Time:    api.Time(millis),
+		Kind:    kind,
+		Person:  person,
+		Verb:    verb,
+		Subject: cmp.Or(r.Command, r.Job),
+		Job:     r.Job,
+		Run:     r.ID,
+	}
 }
 
 // addWindows adds the actions that set or ended maintenance windows and pauses. It needs two sources: only the
@@ -194,7 +208,13 @@ func (c *activityCollector) addWindows(events []saltpeter.Event, eventsFrom int6
 
 // addWindow adds the action that set w if isSet is true, or the action that ended w if it is false.
 func (c *activityCollector) addWindow(w *saltpeter.Window, isSet bool, millis int64) {
-	action := api.Action{Time: api.Time(millis), Kind: api.ActionMaintenance, Person: w.Actor, Verb: "ended maintenance of", Subject: w.Scope.String() + " " + w.Name}
+	action := api.Action{
+		Time:    api.Time(millis),
+		Kind:    api.ActionMaintenance,
+		Person:  w.Actor,
+		Verb:    "ended maintenance of",
+		Subject: w.Scope.String() + " " + w.Name,
+	}
 	if isSet {
 		action.Verb = "set maintenance for"
 		action.Note = w.Reason
@@ -227,7 +247,9 @@ func (c *activityCollector) addWindow(w *saltpeter.Window, isSet bool, millis in
 
 func (c *activityCollector) addKnownFailures(events []saltpeter.Event) {
 	for _, e := range events {
-		action := api.Action{Time: api.Time(e.Millis), Kind: api.ActionKnown, Person: e.Actor, Subject: e.Job, Job: e.Job}
+		action := api.Action{
+			Time: api.Time(e.Millis), Kind: api.ActionKnown, Person: e.Actor, Subject: e.Job, Job: e.Job,
+		}
 		switch {
 		case e.Type == saltpeter.EventKnownSet:
 			action.Verb = "noted a known failure of"
@@ -243,16 +265,34 @@ func (c *activityCollector) addKnownFailures(events []saltpeter.Event) {
 
 func (c *activityCollector) addTokens() {
 	for _, t := range c.view.Tokens() {
-		c.add(api.Action{Time: api.Time(t.CreatedMillis), Kind: api.ActionToken, Person: t.Actor, Verb: "created token", Subject: t.Name, Note: "role " + t.Grant(), Until: api.Time(t.ExpiresMillis)}, "")
-		c.add(api.Action{Time: api.Time(t.RevokedMillis), Kind: api.ActionToken, Person: t.RevokedBy, Verb: "revoked token", Subject: t.Name}, "")
+		c.add(api.Action{
+			Time:    api.Time(t.CreatedMillis),
+			Kind:    api.ActionToken,
+			Person:  t.Actor,
+			Verb:    "created token",
+			Subject: t.Name,
+			Note:    "role " + t.Grant(),
+			Until:   api.Time(t.ExpiresMillis),
+		}, "")
+		c.add(api.Action{
+			Time:    api.Time(t.RevokedMillis),
+			Kind:    api.ActionToken,
+			Person:  t.RevokedBy,
+			Verb:    "revoked token",
+			Subject: t.Name,
+		}, "")
 	}
 }
 
 func (c *activityCollector) addRevisions() {
 	for _, r := range c.view.History() {
 		action := api.Action{
-			Time: api.Time(r.Millis), Kind: api.ActionConfig, Person: cmp.Or(r.By, r.Actor), Verb: "loaded", Subject: fmt.Sprint("configuration ", r.Number),
-			Note: fmt.Sprintf("jobs: %d added, %d changed, %d removed", r.Added, r.Changed, r.Removed),
+			Time:    api.Time(r.Millis),
+			Kind:    api.ActionConfig,
+			Person:  cmp.Or(r.By, r.Actor),
+			Verb:    "loaded",
+			Subject: fmt.Sprint("configuration ", r.Number),
+			Note:    fmt.Sprintf("jobs: %d added, %d changed, %d removed", r.Added, r.Changed, r.Removed),
 		}
 		if r.Pushed {
 			action.Verb = "pushed"

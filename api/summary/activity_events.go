@@ -36,7 +36,9 @@ type eventChunk struct {
 
 // read returns the cached events, after reading as much of the feed as deadline allows. The result is complete from
 // completeFrom on, in Unix milliseconds. completeFrom is 0 if no event is missing.
-func (c *actionEventCache) read(ctx context.Context, feed Feed, epoch uint64, deadline time.Time) (events []saltpeter.Event, completeFrom int64, err error) {
+func (c *actionEventCache) read(
+	ctx context.Context, feed Feed, epoch uint64, deadline time.Time,
+) (events []saltpeter.Event, completeFrom int64, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.chunks == nil || c.epoch != epoch {

@@ -32,9 +32,22 @@ func (v fakeView) TargetsOf(_ uint64, _ uint32, yield func(saltpeter.Target) boo
 func TestAddAttemptsListsWholeRetryChain(t *testing.T) {
 	runs := map[string]*saltpeter.Run{
 		"a": {ID: "a", State: saltpeter.RunFailed, Attempt: &saltpeter.Attempt{First: "a", Next: "b"}},
-		"b": {ID: "b", State: saltpeter.RunFailed, Cause: saltpeter.CauseRetry, Parent: "a", Attempt: &saltpeter.Attempt{Number: 1, First: "a", Next: "c"}},
-		"c": {ID: "c", State: saltpeter.RunRunning, Cause: saltpeter.CauseRetry, Parent: "b", Attempt: &saltpeter.Attempt{Number: 2, First: "a"}},
-		"d": {ID: "d", State: saltpeter.RunOK}, "e": {ID: "e", State: saltpeter.RunFailed, Attempt: &saltpeter.Attempt{First: "e", Dropped: "why"}},
+		"b": {
+			ID:      "b",
+			State:   saltpeter.RunFailed,
+			Cause:   saltpeter.CauseRetry,
+			Parent:  "a",
+			Attempt: &saltpeter.Attempt{Number: 1, First: "a", Next: "c"},
+		},
+		"c": {
+			ID:      "c",
+			State:   saltpeter.RunRunning,
+			Cause:   saltpeter.CauseRetry,
+			Parent:  "b",
+			Attempt: &saltpeter.Attempt{Number: 2, First: "a"},
+		},
+		"d": {ID: "d", State: saltpeter.RunOK},
+		"e": {ID: "e", State: saltpeter.RunFailed, Attempt: &saltpeter.Attempt{First: "e", Dropped: "why"}},
 	}
 	runs["c"].Counts[saltpeter.Started] = 2
 	runs["c"].Attempt.Before[saltpeter.OK] = 10
@@ -47,7 +60,8 @@ func TestAddAttemptsListsWholeRetryChain(t *testing.T) {
 		return ids, detail.Together
 	}
 	for _, id := range []string{"a", "b", "c"} {
-		if ids, combined := listAttempts(id); !slices.Equal(ids, []string{"a", "b", "c"}) || *combined != (api.Together{Machines: 12, OK: 10}) {
+		if ids, combined := listAttempts(id); !slices.Equal(ids, []string{"a", "b", "c"}) ||
+			*combined != (api.Together{Machines: 12, OK: 10}) {
 			t.Errorf("from %s: %v, %+v", id, ids, combined)
 		}
 	}
@@ -65,7 +79,10 @@ func TestAddAttemptsListsWholeRetryChain(t *testing.T) {
 // The API, the web pages and spctl start --failed-of must all select the same machines.
 func TestFailedOnIncludesKilledMachines(t *testing.T) {
 	v := fakeView{}
-	for _, s := range []saltpeter.TargetState{saltpeter.OK, saltpeter.Failed, saltpeter.Killed, saltpeter.InMaintenance, saltpeter.Lost, saltpeter.Overlapping} {
+	for _, s := range []saltpeter.TargetState{
+		saltpeter.OK, saltpeter.Failed, saltpeter.Killed, saltpeter.InMaintenance, saltpeter.Lost,
+		saltpeter.Overlapping,
+	} {
 		v.targets = append(v.targets, saltpeter.Target{Machine: s.String(), State: s})
 	}
 	if got := FailedOn(v, &saltpeter.Run{}); !slices.Equal(got, []string{"failed", "killed", "lost"}) {

@@ -30,7 +30,12 @@ func (f *forecast) addCollisions(out *api.Plan, jobs []plannedJob, starts []*pla
 	var overruns, resources []collision
 	for i := range jobs {
 		if job := &jobs[i]; job.firstOverrun != 0 {
-			c := api.Collision{Kind: api.CollisionOverrun, At: api.Time(job.firstOverrun), UsualMillis: job.history.Usual.Milliseconds(), Overlap: overlapPolicy(job.Job)}
+			c := api.Collision{
+				Kind:        api.CollisionOverrun,
+				At:          api.Time(job.firstOverrun),
+				UsualMillis: job.history.Usual.Milliseconds(),
+				Overlap:     overlapPolicy(job.Job),
+			}
 			overruns = append(overruns, collision{c, []*plannedStart{{job: job}}})
 		}
 	}
@@ -118,7 +123,9 @@ func findSlotShortages(runs []*plannedStart, slots int) (found []collision) {
 		}
 		overlapping := runs[:n]
 		runs = runs[n:]
-		byEnd := slices.SortedFunc(slices.Values(overlapping), func(a, b *plannedStart) int { return cmp.Compare(a.effectiveEnd(), b.effectiveEnd()) })
+		byEnd := slices.SortedFunc(slices.Values(overlapping), func(a, b *plannedStart) int {
+			return cmp.Compare(a.effectiveEnd(), b.effectiveEnd())
+		})
 		needed := 0
 		ended := 0
 		worst := api.Collision{Needed: slots}
@@ -133,7 +140,12 @@ func findSlotShortages(runs []*plannedStart, slots int) (found []collision) {
 			}
 		}
 		if at := int64(worst.At); at != 0 {
-			found = append(found, collision{worst, slices.DeleteFunc(slices.Clone(overlapping), func(s *plannedStart) bool { return s.at > at || s.effectiveEnd() <= at })})
+			found = append(found, collision{
+				worst,
+				slices.DeleteFunc(slices.Clone(overlapping), func(s *plannedStart) bool {
+					return s.at > at || s.effectiveEnd() <= at
+				}),
+			})
 		}
 	}
 	return found
@@ -184,7 +196,15 @@ func (f *forecast) findMachineConflicts(runs []*plannedStart, minOverlapMillis i
 	}
 	for _, group := range groups {
 		if len(group.runs) > maxRuns && group.machineCount > 0 {
-			found = append(found, collision{api.Collision{At: api.Time(group.runs[len(group.runs)-1].at), Needed: len(group.runs), Machines: group.machines[:min(len(group.machines), group.machineCount)], MachineCount: group.machineCount}, group.runs})
+			found = append(found, collision{
+				api.Collision{
+					At:           api.Time(group.runs[len(group.runs)-1].at),
+					Needed:       len(group.runs),
+					Machines:     group.machines[:min(len(group.machines), group.machineCount)],
+					MachineCount: group.machineCount,
+				},
+				group.runs,
+			})
 		}
 	}
 	return found

@@ -34,7 +34,12 @@ func (s *Summarizer) execJob() *jobInfo {
 	}
 	var found *jobInfo
 	s.View.RunsOfJob(saltpeter.ExecJob, 0, func(*saltpeter.Run) bool {
-		found = &jobInfo{JobStatus: saltpeter.JobStatus{Job: &saltpeter.Job{Name: saltpeter.ExecJob, Group: saltpeter.ExecJob, OneOff: true}}, history: &index.Job{}}
+		found = &jobInfo{
+			JobStatus: saltpeter.JobStatus{
+				Job: &saltpeter.Job{Name: saltpeter.ExecJob, Group: saltpeter.ExecJob, OneOff: true},
+			},
+			history: &index.Job{},
+		}
 		return false
 	})
 	return found

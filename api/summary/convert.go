@@ -10,17 +10,41 @@ import (
 
 // RevisionOf converts a configuration revision to its API form.
 func RevisionOf(r *saltpeter.PastRevision) api.Revision {
-	return api.Revision{Revision: r.Number, Since: api.Time(r.Millis), Node: r.Actor, Pushed: r.Pushed, Digest: r.FilesDigest,
-		Jobs: r.Jobs, Added: r.Added, Changed: r.Changed, Removed: r.Removed, By: r.By}
+	return api.Revision{
+		Revision: r.Number,
+		Since:    api.Time(r.Millis),
+		Node:     r.Actor,
+		Pushed:   r.Pushed,
+		Digest:   r.FilesDigest,
+		Jobs:     r.Jobs,
+		Added:    r.Added,
+		Changed:  r.Changed,
+		Removed:  r.Removed,
+		By:       r.By,
+	}
 }
 
 // MachineOf converts a target to its API form.
 func MachineOf(t *saltpeter.Target) api.Machine {
 	m := api.Machine{
-		Machine: t.Machine, State: t.State.String(), Signal: t.Signal, Presumed: t.Presumed, Replaced: t.Replaced,
-		Back: t.Back, TwoHosts: t.TwoHosts, Killing: t.Killing, Launched: api.Time(t.LaunchedMillis),
-		Granted: api.Time(t.GrantedMillis), Started: api.Time(t.StartedMillis), Ended: api.Time(t.EndedMillis),
-		Stored: t.Stored, LeftOut: t.LeftOut, Text: t.Text, Host: t.Host, BootID: t.BootID, WrapperVersion: t.WrapperVersion,
+		Machine:        t.Machine,
+		State:          t.State.String(),
+		Signal:         t.Signal,
+		Presumed:       t.Presumed,
+		Replaced:       t.Replaced,
+		Back:           t.Back,
+		TwoHosts:       t.TwoHosts,
+		Killing:        t.Killing,
+		Launched:       api.Time(t.LaunchedMillis),
+		Granted:        api.Time(t.GrantedMillis),
+		Started:        api.Time(t.StartedMillis),
+		Ended:          api.Time(t.EndedMillis),
+		Stored:         t.Stored,
+		LeftOut:        t.LeftOut,
+		Text:           t.Text,
+		Host:           t.Host,
+		BootID:         t.BootID,
+		WrapperVersion: t.WrapperVersion,
 	}
 	if t.State.Final() {
 		m.Code = new(t.Code)
@@ -34,8 +58,16 @@ func MachineOf(t *saltpeter.Target) api.Machine {
 // WindowOf converts a maintenance window or pause to its API form, with its status as of now.
 func WindowOf(w *saltpeter.Window, now time.Time) api.Window {
 	return api.Window{
-		Scope: w.Scope.String(), Name: w.Name, Pause: w.Pause, File: w.File, Active: w.ActiveAt(now.UnixMilli()),
-		From: api.Time(w.FromMillis), Until: api.Time(w.UntilMillis), Lifted: api.Time(w.OffMillis), Actor: w.Actor, Reason: w.Reason,
+		Scope:   w.Scope.String(),
+		Name:    w.Name,
+		Pause:   w.Pause,
+		File:    w.File,
+		Active:  w.ActiveAt(now.UnixMilli()),
+		From:    api.Time(w.FromMillis),
+		Until:   api.Time(w.UntilMillis),
+		Lifted:  api.Time(w.OffMillis),
+		Actor:   w.Actor,
+		Reason:  w.Reason,
 		Planned: w.Planned && w.OffMillis == 0 && w.FromMillis > now.UnixMilli(),
 	}
 }
@@ -61,7 +93,8 @@ func RunOf(r *saltpeter.Run) api.Run {
 	return api.Run{
 		ID: r.ID, Num: r.Num, Job: r.Job, Group: r.Group, State: r.State.String(), Scheduled: tickTime(r.Tick),
 		Claimed: api.Time(r.ClaimedMillis), Started: api.Time(r.StartedMillis), Ended: api.Time(r.EndedMillis),
-		Cause: r.Cause, Actor: r.Actor, Origin: r.Origin, Note: r.Note, Parent: r.Parent, Parameters: r.Parameters, Command: r.Command, Retry: attemptToAPI(r.Attempt), Key: r.Key, Subset: r.Machines,
+		Cause: r.Cause, Actor: r.Actor, Origin: r.Origin, Note: r.Note, Parent: r.Parent, Parameters: r.Parameters,
+		Command: r.Command, Retry: attemptToAPI(r.Attempt), Key: r.Key, Subset: r.Machines,
 		Counts: counts, Text: r.Text, KilledBy: r.KilledBy, Killed: api.Time(r.KilledMillis), Back: r.Backs,
 		Digest: r.Digest.String(), Term: r.Term, OutputDropped: r.OutputDropped, OutputNotRestored: r.OutputNotRestored,
 	}

@@ -46,7 +46,9 @@ func (s *Summarizer) Fleet(ctx context.Context) (map[string]api.FleetMachine, er
 // Targets returns the machines that job would run on now, given the machines that match its targets. It notes the
 // maintenance windows and pauses that block the job or individual machines.
 func (s *Summarizer) Targets(job *saltpeter.Job, matched api.Matched) api.JobTargets {
-	out := api.JobTargets{Job: job.Name, NumberOfTargets: job.NumberOfTargets, Batch: formatBatch(job.Batch), Matched: matched}
+	out := api.JobTargets{
+		Job: job.Name, NumberOfTargets: job.NumberOfTargets, Batch: formatBatch(job.Batch), Matched: matched,
+	}
 	now := s.Now.UnixMilli()
 	for _, w := range s.View.Windows() {
 		if w.OffMillis == 0 && w.ActiveAt(now) && w.CoversJob(job.Name, job.Group) {

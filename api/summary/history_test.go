@@ -42,8 +42,11 @@ func TestRunQuerySelectsRuns(t *testing.T) {
 	n := apitest.New()
 	addFinishedRun(n, "db1", 5*time.Hour, []string{"a", "b"}, "b")
 	addFinishedRun(n, "db[1]", 4*time.Hour, []string{"a", "c"}, "a")
-	n.Edit(addFinishedRun(n, "web", 3*time.Hour, []string{"b"}), func(r *saltpeter.Run) { r.Cause, r.Actor = saltpeter.CauseManual, "ben" })
-	n.Edit(addFinishedRun(n, "web", 2*time.Hour, []string{"c"}), func(r *saltpeter.Run) { r.KilledBy, r.Group = "ben", "front" })
+	n.Edit(addFinishedRun(n, "web", 3*time.Hour, []string{"b"}), func(r *saltpeter.Run) {
+		r.Cause, r.Actor = saltpeter.CauseManual, "ben"
+	})
+	n.Edit(addFinishedRun(n, "web", 2*time.Hour, []string{"c"}),
+		func(r *saltpeter.Run) { r.KilledBy, r.Group = "ben", "front" })
 	v := newSummarizer(t, n).View
 	failed := func(s saltpeter.TargetState) bool { return s == saltpeter.Failed }
 	for i, tc := range []struct {
@@ -62,8 +65,11 @@ func TestRunQuerySelectsRuns(t *testing.T) {
 		{summary.RunQuery{Machines: []string{"a"}, Outcome: failed}, []uint64{2}},
 		{summary.RunQuery{Machines: []string{"[bc]"}, Outcome: failed}, []uint64{1}},
 		{summary.RunQuery{Machines: []string{"b", "nobody"}}, []uint64{3, 1}},
-		{summary.RunQuery{Outcome: func(s saltpeter.TargetState) bool { return s == saltpeter.OK }}, []uint64{4, 3, 2, 1}},
-		{summary.RunQuery{SinceMillis: n.Now().Add(-4 * time.Hour).UnixMilli(), UntilMillis: n.Now().Add(-2 * time.Hour).UnixMilli()}, []uint64{3, 2}},
+		{summary.RunQuery{Outcome: func(s saltpeter.TargetState) bool { return s == saltpeter.OK }},
+			[]uint64{4, 3, 2, 1}},
+		{summary.RunQuery{
+			SinceMillis: n.Now().Add(-4 * time.Hour).UnixMilli(), UntilMillis: n.Now().Add(-2 * time.Hour).UnixMilli(),
+		}, []uint64{3, 2}},
 	} {
 		var walked, passed []uint64
 		collect := func(r *saltpeter.Run, _ *saltpeter.Target) bool { walked = append(walked, r.Num); return true }
@@ -108,11 +114,14 @@ func TestRankMachinesPutsIsolatedFailuresFirst(t *testing.T) {
 	}
 	full := summary.RankMachines(v, summary.RunQuery{}, 3)
 	assertRanking(full, "1. disk 3/3 in 3; 2. often 5/5 in 1; 3. crowd 0/30 in 0; 4")
-	if job := full.Machines[1].Jobs[0]; full.CutAt != 0 || job.Job != "frequent" || job.LastRun != fmt.Sprint("frequent_", n.Now().Add(-44*time.Hour).Unix()) {
+	if job := full.Machines[1].Jobs[0]; full.CutAt != 0 || job.Job != "frequent" ||
+		job.LastRun != fmt.Sprint("frequent_", n.Now().Add(-44*time.Hour).Unix()) {
 		t.Errorf("cut at %v; %+v", full.CutAt, job)
 	}
-	assertRanking(summary.RankMachines(v, summary.RunQuery{SinceMillis: n.Now().Add(-day).UnixMilli()}, 9), "1. disk 3/3 in 3; 1")
-	assertRanking(summary.RankMachines(v, summary.RunQuery{Machines: []string{"o*"}}, 9), "1. often 5/5 in 1; 2. other 0/30 in 0; 2")
+	assertRanking(summary.RankMachines(v, summary.RunQuery{SinceMillis: n.Now().Add(-day).UnixMilli()}, 9),
+		"1. disk 3/3 in 3; 1")
+	assertRanking(summary.RankMachines(v, summary.RunQuery{Machines: []string{"o*"}}, 9),
+		"1. often 5/5 in 1; 2. other 0/30 in 0; 2")
 	assertRanking(summary.RankMachines(v, summary.RunQuery{Machines: []string{"crowd"}}, 9), "1. crowd 0/30 in 0; 1")
 	truncated := summary.RankMachinesWithBudget(v, summary.RunQuery{}, 9, 9000)
 	assertRanking(truncated, "1. disk 3/3 in 3; 1")
@@ -137,11 +146,14 @@ func TestJobTrendDetectsSlowdown(t *testing.T) {
 		duration           func(ago time.Duration) time.Duration
 		want               string
 	}{
-		"slower":           {34 * day, day, day, stepChange(3*time.Minute, 11*time.Minute, 20*day), "660000 660000 180000 month"},
-		"lately":           {12 * day, day, day, stepChange(time.Minute, 2*time.Minute, 4*day), "120000 60000 0 week"},
-		"one outlier":      {34 * day, day, day, stepChange(time.Minute, time.Hour, day), "60000 60000 60000 "},
-		"a bad hour":       {8 * day, time.Minute, 10 * time.Minute, stepChange(time.Minute, 5*time.Minute, time.Hour), "60000 60000 0 "},
-		"milliseconds":     {34 * day, day, day, stepChange(20*time.Millisecond, 900*time.Millisecond, 5*day), "900 20 20 "},
+		"slower": {34 * day, day, day, stepChange(3*time.Minute, 11*time.Minute, 20*day),
+			"660000 660000 180000 month"},
+		"lately":      {12 * day, day, day, stepChange(time.Minute, 2*time.Minute, 4*day), "120000 60000 0 week"},
+		"one outlier": {34 * day, day, day, stepChange(time.Minute, time.Hour, day), "60000 60000 60000 "},
+		"a bad hour": {8 * day, time.Minute, 10 * time.Minute, stepChange(time.Minute, 5*time.Minute, time.Hour),
+			"60000 60000 0 "},
+		"milliseconds": {34 * day, day, day, stepChange(20*time.Millisecond, 900*time.Millisecond, 5*day),
+			"900 20 20 "},
 		"one old sample":   {29 * day, day, 7 * day, stepChange(time.Second, time.Minute, 25*day), "60000 60000 1000 "},
 		"only a year ago":  {365 * day, 365 * day, day, stepChange(time.Minute, 0, 0), "60000 0 0 "},
 		"faster than once": {34 * day, day, day, stepChange(time.Hour, time.Minute, 5*day), "60000 3600000 3600000 "},
@@ -173,12 +185,18 @@ func TestTimelineExcludesStartsAfterPeriod(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", func(s *saltpeter.JobStatus) { s.Skipped = 12 })
 	tickAgo := func(ago time.Duration) int64 { return n.Now().Add(-ago).Unix() }
-	n.AddSkips("j", saltpeter.Skip{Reason: saltpeter.SkipPaused, First: tickAgo(20*day + 2*time.Hour), Last: tickAgo(20*day - 8*time.Hour), Count: 11},
+	n.AddSkips("j", saltpeter.Skip{
+		Reason: saltpeter.SkipPaused,
+		First:  tickAgo(20*day + 2*time.Hour),
+		Last:   tickAgo(20*day - 8*time.Hour),
+		Count:  11,
+	},
 		saltpeter.Skip{Reason: saltpeter.SkipMissed, First: tickAgo(day), Last: tickAgo(day), Count: 1})
 	for _, ago := range []time.Duration{22 * day, 20*day + 5*time.Hour, 2 * day} {
 		addFinishedRun(n, "j", ago, []string{"a"}, "a")
 	}
-	got, err := newSummarizer(t, n).Timeline(t.Context(), n.Now().Add(-21*day), n.Now().Add(-20*day), summary.JobFilter{})
+	got, err := newSummarizer(t, n).Timeline(t.Context(), n.Now().Add(-21*day), n.Now().Add(-20*day),
+		summary.JobFilter{})
 	if err != nil || got.Failed != 1 || got.Skipped != 3 || len(got.Events) != 2 {
 		t.Errorf("%+v (%v)", got, err)
 	}
@@ -187,7 +205,9 @@ func TestTimelineExcludesStartsAfterPeriod(t *testing.T) {
 func TestTargetsReportsMaintenanceByPattern(t *testing.T) {
 	n := apitest.New()
 	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "web-*", Pattern: true, FromMillis: 1})
-	got := newSummarizer(t, n).Targets(&saltpeter.Job{Name: "j"}, api.Matched{Machines: []api.MatchedMachine{{Machine: "web-1"}, {Machine: "db-1"}}})
+	got := newSummarizer(t, n).Targets(&saltpeter.Job{Name: "j"}, api.Matched{
+		Machines: []api.MatchedMachine{{Machine: "web-1"}, {Machine: "db-1"}},
+	})
 	if got.Maintenance != "" || got.Machines[0].Maintenance == "" || got.Machines[1].Maintenance != "" {
 		t.Errorf("%+v", got)
 	}

@@ -26,17 +26,27 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, next api.Time) api.Job {
 	out := api.Job{
 		Name: job.Name, Group: job.Group,
 		Schedule: api.Schedule{
-			Expr: formatSchedule(&job.Schedule), Written: job.Schedule.Written,
-			Timezone: cmp.Or(job.Schedule.Timezone, "UTC"), DayMatch: formatDayMatch(job.Schedule.MatchAny), Every: job.Schedule.Every,
+			Expr:     formatSchedule(&job.Schedule),
+			Written:  job.Schedule.Written,
+			Timezone: cmp.Or(job.Schedule.Timezone, "UTC"),
+			DayMatch: formatDayMatch(job.Schedule.MatchAny),
+			Every:    job.Schedule.Every,
 		},
-		Command: job.Command, User: job.User, Cwd: job.Cwd, Env: job.Env, Targets: job.Targets, TargetType: job.TargetType,
+		Command: job.Command, User: job.User, Cwd: job.Cwd, Env: job.Env, Targets: job.Targets,
+		TargetType:      job.TargetType,
 		NumberOfTargets: job.NumberOfTargets, Batch: formatBatch(job.Batch),
 		Unreachable: formatUnreachable(job.Unreachable), Success: formatShare(job.Success),
-		After: job.After, AfterAll: job.AfterAll, AfterFailure: job.AfterFailure, Parameters: job.Parameters, Secrets: job.Secrets, Limits: job.Limits, Uses: job.Uses, StartWithin: job.StartWithin.Seconds(),
-		Retry: retryToAPI(job.Retry), Timeout: job.Timeout.Seconds(), SoftTimeout: job.SoftTimeout.Seconds(), KillGrace: job.KillGrace.Seconds(),
-		MisfireGrace: job.MisfireGrace.Seconds(), AllowOverlap: job.AllowOverlap, Overlap: cmp.Or(job.Overlap, job.Queue), Splay: job.Splay.Seconds(), StopAfter: job.StopAfter.String(), OutputLimit: job.OutputLimit,
-		UseWrapper: job.UseWrapper, Start: job.Start, Notify: job.Notify, NotifyAfter: job.NotifyAfter, FinishWithin: job.FinishWithin.Seconds(), HeartbeatURL: job.HeartbeatURL,
-		Active: status.Active, LastRun: runOrNil(status.LastRun), LastEnd: runOrNil(lastEndForAPI(status)), FailsOn: failingMachineNames(status), Skipped: status.Skipped,
+		After: job.After, AfterAll: job.AfterAll, AfterFailure: job.AfterFailure, Parameters: job.Parameters,
+		Secrets: job.Secrets, Limits: job.Limits, Uses: job.Uses, StartWithin: job.StartWithin.Seconds(),
+		Retry: retryToAPI(job.Retry), Timeout: job.Timeout.Seconds(), SoftTimeout: job.SoftTimeout.Seconds(),
+		KillGrace:    job.KillGrace.Seconds(),
+		MisfireGrace: job.MisfireGrace.Seconds(), AllowOverlap: job.AllowOverlap,
+		Overlap: cmp.Or(job.Overlap, job.Queue), Splay: job.Splay.Seconds(), StopAfter: job.StopAfter.String(),
+		OutputLimit: job.OutputLimit,
+		UseWrapper:  job.UseWrapper, Start: job.Start, Notify: job.Notify, NotifyAfter: job.NotifyAfter,
+		FinishWithin: job.FinishWithin.Seconds(), HeartbeatURL: job.HeartbeatURL,
+		Active: status.Active, LastRun: runOrNil(status.LastRun), LastEnd: runOrNil(lastEndForAPI(status)),
+		FailsOn: failingMachineNames(status), Skipped: status.Skipped,
 		Digest: status.Digest.String(), Revision: status.Revision, Paused: windowOrNil(status.Paused, now),
 		AfterMissing: status.AfterMissing,
 	}
@@ -142,10 +152,22 @@ const stateSkipped = "skipped"
 // usual duration, or 0 if unknown.
 func basicRunSummary(r *saltpeter.Run, usual time.Duration) api.RunSummary {
 	return api.RunSummary{
-		ID: r.ID, Job: r.Job, Group: r.Group, State: r.State.String(), Started: cmp.Or(tickTime(r.Tick), api.Time(r.ClaimedMillis)), Ended: api.Time(r.EndedMillis),
-		Cause: r.Cause, Actor: r.Actor, Note: r.Note, Machines: r.Counts.Total(), Finished: r.Counts.Total() - r.Counts.Unfinished(),
-		Failed: r.Counts.Counted() - int(r.Counts[saltpeter.OK]) - r.Ignored, UsualMillis: usual.Milliseconds(),
-		Retry: attemptToAPI(r.Attempt), Partial: isPartial(r),
+		ID:       r.ID,
+		Job:      r.Job,
+		Group:    r.Group,
+		State:    r.State.String(),
+		Started:  cmp.Or(tickTime(r.Tick), api.Time(r.ClaimedMillis)),
+		Ended:    api.Time(r.EndedMillis),
+		Cause:    r.Cause,
+		Actor:    r.Actor,
+		Note:     r.Note,
+		Machines: r.Counts.Total(),
+		Finished: r.Counts.Total() -
+			r.Counts.Unfinished(),
+		Failed:      r.Counts.Counted() - int(r.Counts[saltpeter.OK]) - r.Ignored,
+		UsualMillis: usual.Milliseconds(),
+		Retry:       attemptToAPI(r.Attempt),
+		Partial:     isPartial(r),
 	}
 }
 
@@ -153,10 +175,18 @@ func basicRunSummary(r *saltpeter.Run, usual time.Duration) api.RunSummary {
 // run.
 func (s *Summarizer) summarizeJob(j *jobInfo, lastLines *lastLineReader) api.JobSummary {
 	out := api.JobSummary{
-		Name: j.Job.Name, Group: j.Job.Group, InARow: j.history.InARow, UsualMillis: j.history.Usual.Milliseconds(), Next: j.nextStart,
-		Words:    describeTriggers(j.Job, cronexpr.Of(&j.Job.Schedule).Words(), j.nextStart != 0 || !s.isNeverDue(j)),
-		Timezone: cmp.Or(j.Job.Schedule.Timezone, "UTC"), Expr: formatSchedule(&j.Job.Schedule), Targets: j.machineCount,
-		Recent: recentStarts(j.history.Recent, s.lastSkips(j.Job.Name, farFuture, 2*maxRecentStarts)),
+		Name:        j.Job.Name,
+		Group:       j.Job.Group,
+		InARow:      j.history.InARow,
+		UsualMillis: j.history.Usual.Milliseconds(),
+		Next:        j.nextStart,
+		Words: describeTriggers(j.Job, cronexpr.Of(&j.Job.Schedule).Words(),
+			j.nextStart != 0 || !s.isNeverDue(j)),
+		Timezone: cmp.Or(j.Job.Schedule.Timezone,
+			"UTC"),
+		Expr:    formatSchedule(&j.Job.Schedule),
+		Targets: j.machineCount,
+		Recent:  recentStarts(j.history.Recent, s.lastSkips(j.Job.Name, farFuture, 2*maxRecentStarts)),
 	}
 	if r := j.LastEnd; r != nil {
 		last := basicRunSummary(r, j.history.Usual)
@@ -203,7 +233,9 @@ func recentStarts(runs []index.Start, skips []saltpeter.Skip) []api.Start {
 			break
 		}
 		for i := range min(skip.Count, maxRecentStarts) {
-			starts = append(starts, api.Start{At: tickTime(estimateSkipTick(&skip, skip.Count-1-i)), State: stateSkipped})
+			starts = append(starts, api.Start{
+				At: tickTime(estimateSkipTick(&skip, skip.Count-1-i)), State: stateSkipped,
+			})
 		}
 	}
 	slices.SortStableFunc(starts, func(a, b api.Start) int { return cmp.Compare(a.At, b.At) })

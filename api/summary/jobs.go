@@ -115,7 +115,9 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 	j := &jobInfo{JobStatus: status, history: history, nextStart: s.nextStartOf(&status, history.Usual)}
 	j.machineCount = s.lastMachineCount(&status)
 	lastLines := s.newLastLineReader(ctx)
-	out := api.JobDetail{JobSummary: s.summarizeJob(j, lastLines), Starts: s.startHistory(j, lastLines), Upcoming: s.upcomingTicks(j)}
+	out := api.JobDetail{
+		JobSummary: s.summarizeJob(j, lastLines), Starts: s.startHistory(j, lastLines), Upcoming: s.upcomingTicks(j),
+	}
 	out.FailingMachines = s.summarizeFailingMachines(j, lastLines)
 	if len(out.FailingMachines) > 0 {
 		out.FailingCount = max(len(out.FailsOn), out.Last.Failed, len(out.FailingMachines))
@@ -146,7 +148,12 @@ func (s *Summarizer) startHistory(j *jobInfo, lastLines *lastLineReader) []api.J
 	})
 	for _, skip := range s.View.LastSkips(j.Job.Name, farFuture, maxJobStarts) {
 		apiSkip := SkipOf(&skip)
-		starts = append(starts, api.JobStart{RunSummary: api.RunSummary{Job: j.Job.Name, Group: j.Job.Group, State: stateSkipped, Started: tickTime(skip.Last)}, Skip: &apiSkip})
+		starts = append(starts, api.JobStart{
+			RunSummary: api.RunSummary{
+				Job: j.Job.Name, Group: j.Job.Group, State: stateSkipped, Started: tickTime(skip.Last),
+			},
+			Skip: &apiSkip,
+		})
 	}
 	slices.SortStableFunc(starts, func(a, b api.JobStart) int { return cmp.Compare(b.Started, a.Started) })
 	return starts[:min(len(starts), maxJobStarts)]
@@ -160,7 +167,8 @@ func (s *Summarizer) upcomingTicks(j *jobInfo) []api.Time {
 	}
 	schedule := cronexpr.Of(&j.Job.Schedule)
 	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
-	for at, due := int64(j.nextStart)/1000, true; due && len(next) < maxUpcoming; at, due = nextUnblockedTick(schedule, windows, at) {
+	for at, due := int64(j.nextStart)/1000, true; due && len(next) < maxUpcoming; at, due = nextUnblockedTick(schedule,
+		windows, at) {
 		next = append(next, tickTime(at))
 	}
 	return next

@@ -51,7 +51,10 @@ func (s *machineSet) usedBy(j *saltpeter.JobStatus) (uses bool) {
 	}
 	switch {
 	case targetType == "glob":
-		uses = slices.ContainsFunc(s.names, func(name string) bool { s.comparisons++; return saltpeter.MatchPattern(targets[0], name) })
+		uses = slices.ContainsFunc(s.names, func(name string) bool {
+			s.comparisons++
+			return saltpeter.MatchPattern(targets[0], name)
+		})
 	case j.LastEnd == nil:
 		return false
 	default:
@@ -124,7 +127,9 @@ func (s *Summarizer) machinesMatching(word string, fleet []string) *machineSet {
 
 // searchableText returns the lowercase text that job searches are matched against.
 func searchableText(j *jobInfo) string {
-	parts := slices.Concat([]string{j.Job.Name, j.Job.Group, cronexpr.Of(&j.Job.Schedule).Words(), j.Job.AfterFailure, j.Job.Command}, j.Job.Before(), j.Job.Targets)
+	parts := slices.Concat([]string{
+		j.Job.Name, j.Job.Group, cronexpr.Of(&j.Job.Schedule).Words(), j.Job.AfterFailure, j.Job.Command,
+	}, j.Job.Before(), j.Job.Targets)
 	if j.LastEnd != nil {
 		parts = append(parts, j.LastEnd.State.String())
 	}

@@ -49,7 +49,9 @@ func (l *lastLineReader) firstFailure(r *saltpeter.Run) *api.FirstFailure {
 		}
 		return &api.FirstFailure{State: r.State.String(), Line: sanitizeLine(r.Text)}
 	}
-	return &api.FirstFailure{Machine: target.Machine, State: target.State.String(), Code: target.Code, Line: l.lastLine(&target)}
+	return &api.FirstFailure{
+		Machine: target.Machine, State: target.State.String(), Code: target.Code, Line: l.lastLine(&target),
+	}
 }
 
 // lastLine returns the last line of t's output, or else the reason why t ended.

@@ -25,7 +25,9 @@ const (
 )
 
 // MachineStates lists the values by which machines can be filtered.
-var MachineStates = []string{machineResponding, machineUnreachable, machineSilent, machineMaintenance, machineFailed, machineOld}
+var MachineStates = []string{
+	machineResponding, machineUnreachable, machineSilent, machineMaintenance, machineFailed, machineOld,
+}
 
 const (
 	maxListedMachines = 200
@@ -64,7 +66,13 @@ func (s *Summarizer) rankingFor(group string) *weeklyRanking {
 // If group is not empty, it counts only the failures of that group's jobs.
 func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (api.MachineList, error) {
 	ranking := s.rankingFor(group)
-	out := api.MachineList{Counts: map[string]int{}, Notable: []api.MachineSummary{}, Fine: []string{}, Down: []string{}, CutAt: ranking.cutAt}
+	out := api.MachineList{
+		Counts:  map[string]int{},
+		Notable: []api.MachineSummary{},
+		Fine:    []string{},
+		Down:    []string{},
+		CutAt:   ranking.cutAt,
+	}
 	nodeVersion := s.service.Node.Status(ctx).Version
 	err := s.service.index.Fleet(ctx, s.View.Index(), func(m *index.Machine) {
 		if !strings.Contains(m.Name, query) {
@@ -96,7 +104,8 @@ func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (
 		out.Notable = append(out.Notable, machine)
 	})
 	slices.SortFunc(out.Notable, func(a, b api.MachineSummary) int {
-		return cmp.Or(cmp.Compare(machineSortKey(&a), machineSortKey(&b)), cmp.Compare(b.Failed7d, a.Failed7d), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(machineSortKey(&a), machineSortKey(&b)), cmp.Compare(b.Failed7d, a.Failed7d),
+			cmp.Compare(a.Name, b.Name))
 	})
 	slices.Sort(out.Fine)
 	slices.Sort(out.Down)
@@ -122,7 +131,14 @@ func machineSortKey(m *api.MachineSummary) int {
 }
 
 func (s *Summarizer) summarizeMachine(m *index.Machine, nodeVersion string, ranking *weeklyRanking) api.MachineSummary {
-	out := api.MachineSummary{Name: m.Name, State: machineResponding, Heard: api.Time(m.Heard), Version: m.Version, Old: m.Version != "" && m.Version != nodeVersion, Last: []api.MachineRun{}}
+	out := api.MachineSummary{
+		Name:    m.Name,
+		State:   machineResponding,
+		Heard:   api.Time(m.Heard),
+		Version: m.Version,
+		Old:     m.Version != "" && m.Version != nodeVersion,
+		Last:    []api.MachineRun{},
+	}
 	for _, r := range m.Results {
 		switch {
 		case r.State == saltpeter.Unreachable:
@@ -174,7 +190,8 @@ func (s *Summarizer) Machine(ctx context.Context, name, group string) (api.Machi
 		results = slices.Clone(m.Results)
 	})
 	if err == nil && out.Name == "" {
-		err = saltpeter.Errorf(saltpeter.CodeNotFound, "machine %q is not in any run in the history", name).WithHint("see GET /api/v1/summaries/machines")
+		err = saltpeter.Errorf(saltpeter.CodeNotFound, "machine %q is not in any run in the history", name).
+			WithHint("see GET /api/v1/summaries/machines")
 	}
 	if err != nil {
 		return out, err

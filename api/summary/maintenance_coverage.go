@@ -96,7 +96,9 @@ func (c *coverage) nextStarts(visit func(*cronexpr.Schedule)) []api.Next {
 		}
 		return true
 	})
-	slices.SortFunc(starts, func(a, b api.Next) int { return cmp.Or(cmp.Compare(a.At, b.At), strings.Compare(a.Job, b.Job)) })
+	slices.SortFunc(starts, func(a, b api.Next) int {
+		return cmp.Or(cmp.Compare(a.At, b.At), strings.Compare(a.Job, b.Job))
+	})
 	return starts
 }
 
@@ -164,7 +166,8 @@ func (c *coverage) coversRun(r *saltpeter.Run) bool {
 // dropsRun reports whether the covered run r is still waiting to start, so that the windows will prevent it from
 // starting.
 func (c *coverage) dropsRun(r *saltpeter.Run) bool {
-	return c.windows[0].Scope != saltpeter.ScopeMachine && r.StartedMillis == 0 && c.summarizer.View.WaitsFor(r.Num) != ""
+	return c.windows[0].Scope != saltpeter.ScopeMachine && r.StartedMillis == 0 &&
+		c.summarizer.View.WaitsFor(r.Num) != ""
 }
 
 // coversJob reports whether the windows affect a job's starts.

@@ -28,7 +28,9 @@ func (s *Summarizer) Impact(ctx context.Context, windows []saltpeter.Window) api
 	}
 	cov, warnings := s.newCoverage(ctx, windows)
 	machines := slices.Sorted(slices.Values(cov.machines.names))
-	out := api.Impact{Warnings: warnings, MachineCount: len(machines), Machines: machines[:min(len(machines), maxImpactNames)]}
+	out := api.Impact{
+		Warnings: warnings, MachineCount: len(machines), Machines: machines[:min(len(machines), maxImpactNames)],
+	}
 	counts := map[*cronexpr.Schedule]int{}
 	next := cov.nextStarts(func(schedule *cronexpr.Schedule) {
 		if _, cached := counts[schedule]; !cached {

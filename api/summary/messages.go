@@ -103,7 +103,8 @@ func (g *messageGroups) addLastLines(lastLines *lastLineReader, q *RunQuery, r *
 			outputMissing := t.Stored == 0 && t.LeftOut > 0
 			anyMissing = anyMissing || outputMissing
 			if _, ok := lastLines.tailOf(&t); !ok {
-				err = saltpeter.Errorf(saltpeter.CodeUnavailable, "this node can't read the output of %s in run %s", machine, r.ID).WithHint("try again, or ask another node")
+				err = saltpeter.Errorf(saltpeter.CodeUnavailable, "this node can't read the output of %s in run %s",
+					machine, r.ID).WithHint("try again, or ask another node")
 			} else if line := lastLines.lastLine(&t); line == "" && outputMissing {
 				messages.ungrouped++
 				g.out.UngroupedMissing += boolToInt(r.OutputDropped)
@@ -178,8 +179,14 @@ func newMessageGroups(search *Search, oldest *saltpeter.Run, now int64) *message
 			factors = factors[1:]
 		}
 	}
-	return &messageGroups{byKey: map[string]*messageGroup{}, machines: nameIDs{}, jobs: nameIDs{},
-		out: api.Messages{ChartFrom: api.Time(from / step * step), ChartStepMillis: step, Chart: make([]int, to/step-from/step+1)}}
+	return &messageGroups{
+		byKey:    map[string]*messageGroup{},
+		machines: nameIDs{},
+		jobs:     nameIDs{},
+		out: api.Messages{
+			ChartFrom: api.Time(from / step * step), ChartStepMillis: step, Chart: make([]int, to/step-from/step+1),
+		},
+	}
 }
 
 // addLine adds line to the messages of its run. It reports whether the line started a new message in that run.
@@ -229,7 +236,9 @@ func (g *messageGroups) addRun(r *saltpeter.Run, messages *runMessages) {
 		}
 		if group == nil {
 			pattern := string(grep.Message(nil, msg.lastLine.Line, msg.lastLine.Machine))
-			group = &messageGroup{Message: api.Message{Pattern: pattern, First: msg.firstTime, Chart: make([]int, len(g.out.Chart))}}
+			group = &messageGroup{
+				Message: api.Message{Pattern: pattern, First: msg.firstTime, Chart: make([]int, len(g.out.Chart))},
+			}
 			g.byKey[key] = group
 		}
 		group.Runs++

@@ -17,8 +17,15 @@ func (s *Summarizer) countStartsPerMinute(ctx context.Context, jobs []*jobInfo, 
 	now := s.Now.Unix()
 	size := index.MinutesBack + 1 + minutesAhead
 	firstMinute := now/60 - index.MinutesBack
-	out := api.Minutes{From: tickTime(firstMinute * 60), OK: make([]int, size), Failed: make([]int, size), Skipped: make([]int, size), Planned: make([]int, size)}
-	past, err := s.service.index.Minutes(ctx, now, s.View.Index(), func(g string) bool { return group == "" || g == group })
+	out := api.Minutes{
+		From:    tickTime(firstMinute * 60),
+		OK:      make([]int, size),
+		Failed:  make([]int, size),
+		Skipped: make([]int, size),
+		Planned: make([]int, size),
+	}
+	past, err := s.service.index.Minutes(ctx, now, s.View.Index(),
+		func(g string) bool { return group == "" || g == group })
 	if err != nil {
 		return out, err
 	}
@@ -86,7 +93,8 @@ func (c *tickCountCache) get(minute int64, schedule *cronexpr.Schedule) *ticksPe
 		return cached
 	}
 	out := &ticksPerMinute{}
-	for at, due := schedule.NextUnix(minute*60 - 1); due && at/60-minute <= minutesAhead; at, due = schedule.NextUnix(at) {
+	for at, due := schedule.NextUnix(minute*60 - 1); due &&
+		at/60-minute <= minutesAhead; at, due = schedule.NextUnix(at) {
 		out[at/60-minute]++
 	}
 	c.bySchedule[schedule] = out

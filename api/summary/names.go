@@ -62,7 +62,8 @@ func (s *Summarizer) Names(ctx context.Context, text string) (api.Names, error) 
 	out := api.Names{Jobs: []api.NamedJob{}, Machines: []string{}, Runs: []api.RunSummary{}}
 	words := WordsOf(text)
 	addRun := func(r *saltpeter.Run) bool {
-		if r != nil && !slices.ContainsFunc(out.Runs, func(existing api.RunSummary) bool { return existing.ID == r.ID }) {
+		if r != nil &&
+			!slices.ContainsFunc(out.Runs, func(existing api.RunSummary) bool { return existing.ID == r.ID }) {
 			out.Runs = append(out.Runs, s.summarizeRun(r, 0))
 		}
 		return len(out.Runs) < maxNameMatches
@@ -85,7 +86,12 @@ func (s *Summarizer) Names(ctx context.Context, text string) (api.Names, error) 
 	})
 	for i, match := range jobs {
 		j, _ := s.View.Job(match.name)
-		out.Jobs = append(out.Jobs, api.NamedJob{Name: j.Job.Name, Group: j.Job.Group, Command: plain.Line(j.Job.Command, maxCommandBytes), Paused: j.Paused != nil})
+		out.Jobs = append(out.Jobs, api.NamedJob{
+			Name:    j.Job.Name,
+			Group:   j.Job.Group,
+			Command: plain.Line(j.Job.Command, maxCommandBytes),
+			Paused:  j.Paused != nil,
+		})
 		if i == 0 {
 			addRun(j.LastRun)
 		}

@@ -86,7 +86,9 @@ func linesWithMessages(tail []byte, t *saltpeter.Target) iter.Seq2[string, strin
 
 // findLastSuccess returns the newest run before r that succeeded on machine and still has its output, together with the
 // successful target. It falls back to a success on any other machine, and returns nil if there is none.
-func (s *Summarizer) findLastSuccess(r *saltpeter.Run, machine string) (found *saltpeter.Run, successTarget saltpeter.Target) {
+func (s *Summarizer) findLastSuccess(
+	r *saltpeter.Run, machine string,
+) (found *saltpeter.Run, successTarget saltpeter.Target) {
 	var fallback *saltpeter.Run
 	checked := 0
 	s.View.RunsOfJob(r.Job, r.Num, func(earlier *saltpeter.Run) bool {

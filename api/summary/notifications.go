@@ -14,19 +14,42 @@ import (
 // Notifications returns the notification channels, the open alerts and the delivery status of recent notifications.
 func (s *Summarizer) Notifications() api.Notifications {
 	v := s.View
-	out := api.Notifications{Channels: []api.Channel{}, Alerts: []api.Alert{}, Recent: []api.Notification{}, Heartbeats: failingHeartbeats(v)}
+	out := api.Notifications{
+		Channels:   []api.Channel{},
+		Alerts:     []api.Alert{},
+		Recent:     []api.Notification{},
+		Heartbeats: failingHeartbeats(v),
+	}
 	processed := newProcessedCheck(v)
 	for i := range v.Settings().Channels {
 		out.Channels = append(out.Channels, channelStatus(v, &v.Settings().Channels[i], processed))
 	}
 	for a := range v.Alerts {
-		out.Alerts = append(out.Alerts, api.Alert{Kind: string(a.Kind), Job: a.Job, Group: a.Group, Run: a.Run, Name: a.Name, Since: api.Time(a.Millis), Text: a.Text, Channels: a.Channels})
+		out.Alerts = append(out.Alerts, api.Alert{
+			Kind:     string(a.Kind),
+			Job:      a.Job,
+			Group:    a.Group,
+			Run:      a.Run,
+			Name:     a.Name,
+			Since:    api.Time(a.Millis),
+			Text:     a.Text,
+			Channels: a.Channels,
+		})
 	}
 	slices.SortStableFunc(out.Alerts, func(a, b api.Alert) int { return int(b.Since - a.Since) })
 	for _, e := range slices.Backward(v.Told()) {
 		notification := api.Notification{
 			Time: api.Time(e.Millis), Over: e.Type == saltpeter.EventAlertEnded, Waiting: []string{},
-			Alert: api.Alert{Kind: e.State, Job: e.Job, Group: e.Group, Run: e.Run, Name: e.Name, Since: api.Time(e.Since), Text: e.Text, Channels: e.Channels},
+			Alert: api.Alert{
+				Kind:     e.State,
+				Job:      e.Job,
+				Group:    e.Group,
+				Run:      e.Run,
+				Name:     e.Name,
+				Since:    api.Time(e.Since),
+				Text:     e.Text,
+				Channels: e.Channels,
+			},
 		}
 		for _, name := range e.Channels {
 			if !channelExists(v, name) {
@@ -77,7 +100,9 @@ func failingHeartbeats(v View) (failing []api.Heartbeat) {
 func failingChannels(v View) (failing []api.Channel) {
 	channels := v.Settings().Channels
 	for _, r := range v.Readers() {
-		i := slices.IndexFunc(channels, func(c saltpeter.Channel) bool { return saltpeter.ReaderOfChannel(c.Name) == r.Name })
+		i := slices.IndexFunc(channels, func(c saltpeter.Channel) bool {
+			return saltpeter.ReaderOfChannel(c.Name) == r.Name
+		})
 		if i >= 0 && r.Problem != "" {
 			failing = append(failing, channelStatus(v, &channels[i], newProcessedCheck(v)))
 		}

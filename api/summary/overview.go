@@ -31,7 +31,9 @@ func (s *Summarizer) Overview(ctx context.Context, group string, since time.Time
 	if since.IsZero() {
 		since = s.Now.Add(-recentPeriod)
 	}
-	out := api.Overview{Failing: []api.JobSummary{}, Recovered: []api.JobSummary{}, Next: []api.Planned{}, Maintenance: []api.Window{}}
+	out := api.Overview{
+		Failing: []api.JobSummary{}, Recovered: []api.JobSummary{}, Next: []api.Planned{}, Maintenance: []api.Window{},
+	}
 	jobs, err := s.jobsInGroup(ctx, group)
 	if err != nil {
 		return out, err
@@ -90,7 +92,9 @@ func (s *Summarizer) jobsInGroup(ctx context.Context, group string) ([]*jobInfo,
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(slices.Clone(all.byName), func(j *jobInfo) bool { return group != "" && j.Job.Group != group }), nil
+	return slices.DeleteFunc(slices.Clone(all.byName), func(j *jobInfo) bool {
+		return group != "" && j.Job.Group != group
+	}), nil
 }
 
 // allJobs returns all jobs. The lists are built on first use and shared between callers.
@@ -116,7 +120,9 @@ func (s *Summarizer) allJobs(ctx context.Context) (*jobLists, error) {
 		j.history = histories[i]
 		j.nextStart = s.nextStartOf(&j.JobStatus, j.history.Usual)
 	}
-	sorted := slices.SortedFunc(slices.Values(jobs), func(a, b *jobInfo) int { return strings.Compare(a.sortKey, b.sortKey) })
+	sorted := slices.SortedFunc(slices.Values(jobs), func(a, b *jobInfo) int {
+		return strings.Compare(a.sortKey, b.sortKey)
+	})
 	s.jobLists = &jobLists{jobs, sorted}
 	return s.jobLists, nil
 }

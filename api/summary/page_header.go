@@ -14,8 +14,14 @@ func (s *Summarizer) Frame(ctx context.Context, group string) api.Frame {
 	contact := s.service.Node.Contact()
 	status := s.service.Node.Status(ctx)
 	frame := api.Frame{
-		Cluster: clusterName(s.View), Node: status.Name, Leader: status.Leader, Version: status.Version, Now: api.TimeOf(s.Now), Index: s.View.Index(),
-		Shadow: shadowStatus(s.View.Settings()), Members: status.Members,
+		Cluster: clusterName(s.View),
+		Node:    status.Name,
+		Leader:  status.Leader,
+		Version: status.Version,
+		Now:     api.TimeOf(s.Now),
+		Index:   s.View.Index(),
+		Shadow:  shadowStatus(s.View.Settings()),
+		Members: status.Members,
 	}
 	if s.View.Settings().Auth == "none" {
 		frame.Banner = api.Banner

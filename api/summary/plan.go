@@ -70,7 +70,14 @@ type forecast struct {
 
 // Plan predicts the runs of the jobs that match filter in the period [from, to).
 func (s *Summarizer) Plan(ctx context.Context, from, to time.Time, filter JobFilter) (api.Plan, error) {
-	out := api.Plan{From: api.TimeOf(from), To: api.TimeOf(to), Hours: []api.PlanHour{}, Frequent: []api.FrequentJob{}, Collisions: []api.Collision{}, Maintenance: []api.Window{}}
+	out := api.Plan{
+		From:        api.TimeOf(from),
+		To:          api.TimeOf(to),
+		Hours:       []api.PlanHour{},
+		Frequent:    []api.FrequentJob{},
+		Collisions:  []api.Collision{},
+		Maintenance: []api.Window{},
+	}
 	if err := checkPeriod(from, to, maxPlanRange, "48 hours"); err != nil || !to.After(s.Now) {
 		return out, err
 	}
@@ -79,14 +86,20 @@ func (s *Summarizer) Plan(ctx context.Context, from, to time.Time, filter JobFil
 		return out, err
 	}
 	f := &forecast{
-		summarizer: s, begin: max(s.Now.UnixMilli(), from.Add(-planLookback).UnixMilli()), from: max(s.Now.UnixMilli(), from.UnixMilli()), to: to.UnixMilli(),
-		jobs: make(map[string]*plannedJob, len(infos)), ticks: map[*cronexpr.Schedule][]int64{},
+		summarizer: s,
+		begin:      max(s.Now.UnixMilli(), from.Add(-planLookback).UnixMilli()),
+		from:       max(s.Now.UnixMilli(), from.UnixMilli()),
+		to:         to.UnixMilli(),
+		jobs:       make(map[string]*plannedJob, len(infos)),
+		ticks:      map[*cronexpr.Schedule][]int64{},
 	}
 	f.maxListedTicks = 4 + int((f.to-f.begin)/hourMillis/2) // about one start every other hour
 	jobs := make([]plannedJob, len(infos))
 	matchesQuery := s.newJobMatcher(ctx, filter.Query)
 	for i, j := range infos {
-		jobs[i] = plannedJob{jobInfo: j, nameOrder: i, selected: (filter.Group == "" || j.Job.Group == filter.Group) && matchesQuery(j)}
+		jobs[i] = plannedJob{
+			jobInfo: j, nameOrder: i, selected: (filter.Group == "" || j.Job.Group == filter.Group) && matchesQuery(j),
+		}
 		f.jobs[j.Job.Name] = &jobs[i]
 	}
 	// Plan the selected jobs first, so that the others are omitted if there are too many starts.
@@ -106,7 +119,9 @@ func (s *Summarizer) Plan(ctx context.Context, from, to time.Time, filter JobFil
 			}
 		}
 	}
-	slices.SortFunc(starts, func(a, b *plannedStart) int { return cmp.Or(cmp.Compare(a.at, b.at), a.job.nameOrder-b.job.nameOrder) })
+	slices.SortFunc(starts, func(a, b *plannedStart) int {
+		return cmp.Or(cmp.Compare(a.at, b.at), a.job.nameOrder-b.job.nameOrder)
+	})
 	f.addCollisions(&out, jobs, starts)
 	out.Hours = f.groupByHour(from.UnixMilli(), starts)
 	out.Incomplete = f.truncated
@@ -127,7 +142,8 @@ func checkPeriod(from, to time.Time, maxLength time.Duration, maxLengthText stri
 	if to.After(from) && to.Sub(from) <= maxLength {
 		return nil
 	}
-	return saltpeter.Errorf(saltpeter.CodeInvalid, "the time from %s to %s can't be shown", from.Format(time.RFC3339), to.Format(time.RFC3339)).
+	return saltpeter.Errorf(saltpeter.CodeInvalid, "the time from %s to %s can't be shown",
+		from.Format(time.RFC3339), to.Format(time.RFC3339)).
 		WithHint("from must be before to, by at most %s", maxLengthText)
 }
 
@@ -136,7 +152,8 @@ func checkPeriod(from, to time.Time, maxLength time.Duration, maxLengthText stri
 func (f *forecast) ticksOf(schedule *cronexpr.Schedule) []int64 {
 	ticks, cached := f.ticks[schedule]
 	if !cached {
-		for at, due := schedule.NextUnix(f.begin / 1000); due && at*1000 < f.to && len(ticks) <= f.maxListedTicks; at, due = schedule.NextUnix(at) {
+		for at, due := schedule.NextUnix(f.begin / 1000); due && at*1000 < f.to &&
+			len(ticks) <= f.maxListedTicks; at, due = schedule.NextUnix(at) {
 			ticks = append(ticks, at*1000)
 		}
 		f.ticks[schedule] = ticks
@@ -214,7 +231,9 @@ func (f *forecast) planJob(job *plannedJob) {
 }
 
 // planFrequent finds the first start of a frequent job, and checks whether its runs fit between its ticks.
-func (f *forecast) planFrequent(j *plannedJob, schedule *cronexpr.Schedule, ticks []int64, windows []*saltpeter.Window) {
+func (f *forecast) planFrequent(
+	j *plannedJob, schedule *cronexpr.Schedule, ticks []int64, windows []*saltpeter.Window,
+) {
 	j.frequent = true
 	at, due := schedule.NextUnix(max(f.from-1, f.begin) / 1000)
 	j.isDue = due && at*1000 < f.to
@@ -265,7 +284,9 @@ func (f *forecast) triggeredStarts(j *plannedJob, windows []*saltpeter.Window) (
 	for last := f.summarizer.Now.UnixMilli(); len(starts) <= f.maxListedTicks; {
 		var next plannedStart
 		for _, predecessor := range predecessors {
-			i := slices.IndexFunc(predecessor.starts, func(s plannedStart) bool { return s.skipReason == 0 && s.end > last })
+			i := slices.IndexFunc(predecessor.starts, func(s plannedStart) bool {
+				return s.skipReason == 0 && s.end > last
+			})
 			if i < 0 || predecessor.starts[i].end >= f.to {
 				return starts
 			}
@@ -330,7 +351,11 @@ func (j *plannedJob) addToTotals(out *api.Plan) {
 	if out.FrequentCount <= maxFrequentJobs {
 		schedule := cronexpr.Of(&j.Job.Schedule)
 		_, scheduled := schedule.NextUnix(j.firstStart/1000 - 1)
-		out.Frequent = append(out.Frequent, api.FrequentJob{Planned: j.plannedAt(j.firstStart), Words: describeTriggers(j.Job, schedule.Words(), scheduled), UsualMillis: j.history.Usual.Milliseconds()})
+		out.Frequent = append(out.Frequent, api.FrequentJob{
+			Planned:     j.plannedAt(j.firstStart),
+			Words:       describeTriggers(j.Job, schedule.Words(), scheduled),
+			UsualMillis: j.history.Usual.Milliseconds(),
+		})
 	}
 }
 
@@ -339,7 +364,9 @@ func (j *plannedJob) plannedAt(at int64) api.Planned {
 }
 
 func (s *plannedStart) toAPI() api.PlannedStart {
-	out := api.PlannedStart{Planned: s.job.plannedAt(s.at), UsualMillis: s.job.history.Usual.Milliseconds(), Collides: s.collides}
+	out := api.PlannedStart{
+		Planned: s.job.plannedAt(s.at), UsualMillis: s.job.history.Usual.Milliseconds(), Collides: s.collides,
+	}
 	if s.triggeredBy != nil {
 		out.After = s.triggeredBy.Job.Name
 	}
@@ -355,7 +382,9 @@ func (f *forecast) groupByHour(from int64, starts []*plannedStart) []api.PlanHou
 	from += (f.from - from) / hourMillis * hourMillis
 	hours := make([]api.PlanHour, (f.to-from+hourMillis-1)/hourMillis)
 	for i := range hours {
-		hours[i] = api.PlanHour{From: api.Time(from + int64(i)*hourMillis), Earlier: []api.PlannedStart{}, Listed: []api.PlannedStart{}}
+		hours[i] = api.PlanHour{
+			From: api.Time(from + int64(i)*hourMillis), Earlier: []api.PlannedStart{}, Listed: []api.PlannedStart{},
+		}
 	}
 	startsByHour := make([][]*plannedStart, len(hours))
 	for _, start := range starts {

@@ -15,7 +15,9 @@ import (
 
 // addDailyJob adds a job that is due at the given "hours:minutes", or never if at is empty. It also adds one past run
 // of the given duration on the space-separated machines.
-func addDailyJob(n *apitest.Node, name, at string, duration time.Duration, machines string, configure func(*saltpeter.Job)) {
+func addDailyJob(
+	n *apitest.Node, name, at string, duration time.Duration, machines string, configure func(*saltpeter.Job),
+) {
 	n.AddJob(name, func(s *saltpeter.JobStatus) {
 		s.Job.Schedule.Hour, s.Job.Schedule.Min, _ = strings.Cut(at, ":")
 		if at == "" {
@@ -47,26 +49,35 @@ func TestPlanFollowsDependenciesAndMaintenance(t *testing.T) {
 	n := apitest.New()
 	addDailyJob(n, "extract", "22:00", 30*time.Minute, "a", nil)
 	addDailyJob(n, "fetch", "23:00", 10*time.Minute, "b", nil)
-	addDailyJob(n, "load", "", time.Minute, "c", func(j *saltpeter.Job) { j.AfterAll, j.Group = []string{"extract", "fetch"}, "etl" })
+	addDailyJob(n, "load", "", time.Minute, "c", func(j *saltpeter.Job) {
+		j.AfterAll, j.Group = []string{"extract", "fetch"}, "etl"
+	})
 	addDailyJob(n, "held", "1,5:00", time.Minute, "d", nil)
 	addDailyJob(n, "next", "", time.Second, "d", func(j *saltpeter.Job) { j.After = "held" })
 	addDailyJob(n, "slow", "3:0,30", 40*time.Minute, "e", nil)
 	addDailyJob(n, "poll", "*:*", time.Second, "a", nil)
 	addDailyJob(n, "echo", "", time.Second, "a", func(j *saltpeter.Job) { j.After = "poll" })
 	addDailyJob(n, "paused", "*:*", time.Second, "a", nil)
-	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "held", FromMillis: 1, UntilMillis: n.Now().Add(20 * time.Hour).UnixMilli()})
+	n.AddWindow(saltpeter.Window{
+		Scope: saltpeter.ScopeJob, Name: "held", FromMillis: 1, UntilMillis: n.Now().Add(20 * time.Hour).UnixMilli(),
+	})
 	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "paused", Pause: true, FromMillis: 1})
 	listStarts := func(p api.Plan) (all []string) {
 		for _, h := range p.Hours {
 			for _, s := range h.Listed {
-				all = append(all, strings.TrimSpace(fmt.Sprint(s.At.Time().Format("15:04 "), s.Job, " ", s.After, s.Skipped)))
+				all = append(all,
+					strings.TrimSpace(fmt.Sprint(s.At.Time().Format("15:04 "), s.Job, " ", s.After, s.Skipped)))
 			}
 		}
 		return all
 	}
 	p := mustPlan(t, n, summary.JobFilter{})
-	want := []string{"22:00 extract", "23:00 fetch", "23:10 load fetch", "01:00 held maintenance", "03:00 slow", "03:30 slow overlap", "05:00 held", "05:01 next held"}
-	if got := listStarts(p); !slices.Equal(got, want) || p.Jobs != 8 || p.Blocked != 1 || p.FrequentCount != 2 || len(p.Maintenance) != 1 {
+	want := []string{
+		"22:00 extract", "23:00 fetch", "23:10 load fetch", "01:00 held maintenance", "03:00 slow",
+		"03:30 slow overlap", "05:00 held", "05:01 next held",
+	}
+	if got := listStarts(p); !slices.Equal(got, want) || p.Jobs != 8 || p.Blocked != 1 || p.FrequentCount != 2 ||
+		len(p.Maintenance) != 1 {
 		t.Errorf("%q\n%+v", got, p)
 	}
 	p = mustPlan(t, n, summary.JobFilter{Group: "etl"})
@@ -95,9 +106,13 @@ func TestPlanFindsCollisions(t *testing.T) {
 	addDailyJob(n, "wild", "*:*/5", 6*time.Minute, "m1", func(j *saltpeter.Job) { j.Queue = saltpeter.QueueWait })
 	var got []string
 	for _, c := range mustPlan(t, n, summary.JobFilter{}).Collisions {
-		got = append(got, fmt.Sprint(c.Kind, c.At.Time().Format(" 15:04 "), c.Jobs, c.Machines, c.Needed, " ", c.Resource, c.Overlap))
+		got = append(got, fmt.Sprint(c.Kind, c.At.Time().Format(" 15:04 "), c.Jobs, c.Machines, c.Needed, " ",
+			c.Resource, c.Overlap))
 	}
-	want := []string{"overrun 07:15 [wild] [] 0 wait", "resource 14:20 [o1 o3] [] 4 oracle", "resource 18:00 [d1 d2] [y2] 2 disk", "machine 10:30 [a b] [m2] 0 ", "machine 10:40 [a b c] [m3] 0 "}
+	want := []string{
+		"overrun 07:15 [wild] [] 0 wait", "resource 14:20 [o1 o3] [] 4 oracle", "resource 18:00 [d1 d2] [y2] 2 disk",
+		"machine 10:30 [a b] [m2] 0 ", "machine 10:40 [a b c] [m3] 0 ",
+	}
 	if !slices.Equal(got, want) {
 		t.Errorf("%q", got)
 	}

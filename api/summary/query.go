@@ -52,7 +52,9 @@ const runReadCost = 64
 // Walk stops when yield returns false, or when it has done as much work as reading budget runs takes. A budget of 0
 // means no limit. To continue, call Walk again with next as before. The run for which yield returned false is then
 // visited again. At the end of the history, next is 0.
-func (q *RunQuery) Walk(v View, before uint64, budget int, yield func(*saltpeter.Run, *saltpeter.Target) bool) (next uint64) {
+func (q *RunQuery) Walk(
+	v View, before uint64, budget int, yield func(*saltpeter.Run, *saltpeter.Target) bool,
+) (next uint64) {
 	m := q.newMatcher(v)
 	m.filter.Before = before
 	v.FindRuns(m.filter, func(r *saltpeter.Run, t *saltpeter.Target) bool {
@@ -96,12 +98,21 @@ type runMatcher struct {
 
 func (q *RunQuery) newMatcher(v View) *runMatcher {
 	m := &runMatcher{RunQuery: q, view: v, filter: saltpeter.RunFilter{
-		SinceMillis: q.SinceMillis, UntilMillis: q.UntilMillis, State: q.State, Group: q.Group, Causes: q.Causes, Person: q.Person, Machine: q.singleMachine(),
-		Lowest: q.lowest, Killed: q.killed, OutputDropped: q.outputDropped,
-		NotAllOK: q.Outcome != nil && !slices.ContainsFunc(saltpeter.TargetStates(), func(s saltpeter.TargetState) bool {
-			isNeutralOrOK := s == saltpeter.OK || !s.Final() || s.LeftOut()
-			return q.Outcome(s) && isNeutralOrOK
-		}),
+		SinceMillis:   q.SinceMillis,
+		UntilMillis:   q.UntilMillis,
+		State:         q.State,
+		Group:         q.Group,
+		Causes:        q.Causes,
+		Person:        q.Person,
+		Machine:       q.singleMachine(),
+		Lowest:        q.lowest,
+		Killed:        q.killed,
+		OutputDropped: q.outputDropped,
+		NotAllOK: q.Outcome != nil &&
+			!slices.ContainsFunc(saltpeter.TargetStates(), func(s saltpeter.TargetState) bool {
+				isNeutralOrOK := s == saltpeter.OK || !s.Final() || s.LeftOut()
+				return q.Outcome(s) && isNeutralOrOK
+			}),
 	}}
 	if (!saltpeter.IsPattern(q.Job) && !strings.Contains(q.Job, ",")) || hasOrHadJob(v, q.Job) {
 		m.filter.Job = q.Job

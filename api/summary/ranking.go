@@ -109,7 +109,8 @@ func (c *failureCounter) addFailure(machine string) {
 		m = &machineFailures{name: machine, newestRun: run}
 		c.byMachine[machine] = m
 	}
-	i, found := slices.BinarySearchFunc(m.jobs, c.currentJob, func(j jobFailures, job int32) int { return int(j.job - job) })
+	i, found := slices.BinarySearchFunc(m.jobs, c.currentJob,
+		func(j jobFailures, job int32) int { return int(j.job - job) })
 	if !found {
 		m.jobs = slices.Insert(m.jobs, i, jobFailures{job: c.currentJob, newestRun: run})
 	}
@@ -138,14 +139,22 @@ func (c *failureCounter) worstMachines(limit int) []api.RankedMachine {
 	for i := range out {
 		m := all[i]
 		entry := &out[i]
-		*entry = api.RankedMachine{Rank: i + 1, Machine: m.name, FailureCount: c.newFailureCount(m.failed, m.isolated, m.newestRun), JobCount: len(m.jobs)}
+		*entry = api.RankedMachine{
+			Rank:         i + 1,
+			Machine:      m.name,
+			FailureCount: c.newFailureCount(m.failed, m.isolated, m.newestRun),
+			JobCount:     len(m.jobs),
+		}
 		slices.SortFunc(m.jobs, func(a, b jobFailures) int {
 			return int(cmp.Or(b.isolated-a.isolated, b.failed-a.failed, a.newestRun-b.newestRun))
 		})
 		for _, j := range m.jobs {
 			entry.AloneJobCount += boolToInt(j.isolated > 0)
 			if len(entry.Jobs) < maxRankedJobs {
-				entry.Jobs = append(entry.Jobs, api.JobFailures{Job: c.runs[j.newestRun].job, FailureCount: c.newFailureCount(int(j.failed), int(j.isolated), j.newestRun)})
+				entry.Jobs = append(entry.Jobs, api.JobFailures{
+					Job:          c.runs[j.newestRun].job,
+					FailureCount: c.newFailureCount(int(j.failed), int(j.isolated), j.newestRun),
+				})
 			}
 		}
 	}
@@ -153,5 +162,7 @@ func (c *failureCounter) worstMachines(limit int) []api.RankedMachine {
 }
 
 func (c *failureCounter) newFailureCount(failed, isolated int, newestRun int32) api.FailureCount {
-	return api.FailureCount{Failed: failed, Alone: isolated, LastRun: c.runs[newestRun].id, Last: c.runs[newestRun].claimed}
+	return api.FailureCount{
+		Failed: failed, Alone: isolated, LastRun: c.runs[newestRun].id, Last: c.runs[newestRun].claimed,
+	}
 }

@@ -60,7 +60,13 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 		out.UsualMillis = history.Usual.Milliseconds()
 	}
 	addAttempts(&out, s.attemptsOf(r), history.Usual)
-	grouper := machineGrouper{lastLines: s.newLastLineReader(ctx), nowMillis: s.Now.UnixMilli(), compareRunning: r.Counts[saltpeter.Started] <= maxRunningToCompare, outputDropped: r.OutputDropped, groups: map[groupKey]*api.MachineGroup{}}
+	grouper := machineGrouper{
+		lastLines:      s.newLastLineReader(ctx),
+		nowMillis:      s.Now.UnixMilli(),
+		compareRunning: r.Counts[saltpeter.Started] <= maxRunningToCompare,
+		outputDropped:  r.OutputDropped,
+		groups:         map[groupKey]*api.MachineGroup{},
+	}
 	grouper.addRun(s.View, r, query)
 	out.Groups = grouper.sortedGroups()
 	out.Unread = grouper.unread
@@ -81,11 +87,15 @@ func (s *Summarizer) Alike(ctx context.Context, id, machine, query string) ([]st
 	if !targetFailed(&reference) && reference.State != saltpeter.Killed {
 		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "run %s did not fail on %s", r.ID, machine)
 	}
-	grouper := machineGrouper{lastLines: &lastLineReader{ctx, s.service, s.View, time.Now().Add(sameGroupTimeout)}, outputDropped: r.OutputDropped}
+	grouper := machineGrouper{
+		lastLines:     &lastLineReader{ctx, s.service, s.View, time.Now().Add(sameGroupTimeout)},
+		outputDropped: r.OutputDropped,
+	}
 	key := grouper.keyOf(&reference)
 	names := []string{}
 	s.View.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-		if t.State == reference.State && grouper.matchesQuery(&t, query, grouper.lastLines.deadline) && grouper.keyOf(&t) == key {
+		if t.State == reference.State && grouper.matchesQuery(&t, query, grouper.lastLines.deadline) &&
+			grouper.keyOf(&t) == key {
 			names = append(names, t.Machine)
 		}
 		return true
@@ -95,7 +105,8 @@ func (s *Summarizer) Alike(ctx context.Context, id, machine, query string) ([]st
 			WithHint("start it on all machines that failed")
 	}
 	if grouper.unread > 0 {
-		return nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node can't read the output of run %s", r.ID).WithHint("try again, or start it on all machines that failed")
+		return nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node can't read the output of run %s", r.ID).
+			WithHint("try again, or start it on all machines that failed")
 	}
 	return names, nil
 }
@@ -178,7 +189,14 @@ func (g *machineGrouper) addTarget(t *saltpeter.Target) *api.MachineGroup {
 	key := g.keyOf(t)
 	group := g.groups[key]
 	if group == nil {
-		group = &api.MachineGroup{State: t.State.String(), Code: t.Code, Signal: t.Signal, Presumed: t.Presumed, Same: key.outputRead, Line: g.lastLines.lastLine(t)}
+		group = &api.MachineGroup{
+			State:    t.State.String(),
+			Code:     t.Code,
+			Signal:   t.Signal,
+			Presumed: t.Presumed,
+			Same:     key.outputRead,
+			Line:     g.lastLines.lastLine(t),
+		}
 		g.groups[key] = group
 		g.order = append(g.order, key)
 	}
@@ -236,7 +254,8 @@ func (g *machineGrouper) mergeVariants() {
 func (g *machineGrouper) sortedGroups() []api.MachineGroup {
 	g.mergeVariants()
 	slices.SortStableFunc(g.order, func(a, b groupKey) int {
-		return cmp.Or(cmp.Compare(stateSortKey(a.state), stateSortKey(b.state)), cmp.Compare(g.groups[b].Count, g.groups[a].Count),
+		return cmp.Or(cmp.Compare(stateSortKey(a.state), stateSortKey(b.state)),
+			cmp.Compare(g.groups[b].Count, g.groups[a].Count),
 			cmp.Compare(a.state, b.state), cmp.Compare(a.code, b.code))
 	})
 	out := []api.MachineGroup{}

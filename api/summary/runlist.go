@@ -12,7 +12,9 @@ const runsPerSlice = 20_000
 
 // walkUntil is like [RunQuery.Walk], but stops at deadline. It always walks at least one slice of the history, even if
 // deadline has passed.
-func (q RunQuery) walkUntil(v View, before uint64, deadline time.Time, yield func(*saltpeter.Run, *saltpeter.Target) bool) (next uint64) {
+func (q RunQuery) walkUntil(
+	v View, before uint64, deadline time.Time, yield func(*saltpeter.Run, *saltpeter.Target) bool,
+) (next uint64) {
 	filter := q.indexedFilter(v)
 	for first := true; ; first = false {
 		r := newestRunBelow(v, filter, before)
@@ -45,17 +47,18 @@ func (q RunQuery) walkSlice(v View, before uint64, yield func(*saltpeter.Run, *s
 // search.Limit and search.Budget.
 func (s *Summarizer) Runs(search Search) (runs []api.Run, end api.SearchEnd) {
 	runs = []api.Run{}
-	end.Before = search.walkUntil(s.View, search.Before, time.Now().Add(search.Budget), func(r *saltpeter.Run, t *saltpeter.Target) bool {
-		if len(runs) == search.Limit {
-			return false
-		}
-		item := RunOf(r)
-		if t != nil {
-			item.Machine = new(MachineOf(t))
-		}
-		runs = append(runs, item)
-		return true
-	})
+	end.Before = search.walkUntil(s.View, search.Before, time.Now().Add(search.Budget),
+		func(r *saltpeter.Run, t *saltpeter.Target) bool {
+			if len(runs) == search.Limit {
+				return false
+			}
+			item := RunOf(r)
+			if t != nil {
+				item.Machine = new(MachineOf(t))
+			}
+			runs = append(runs, item)
+			return true
+		})
 	end.Complete = end.Before == 0
 	if !end.Complete {
 		end.Reached = api.Time(newestRunBelow(s.View, saltpeter.RunFilter{}, end.Before).ClaimedMillis)

@@ -59,7 +59,9 @@ func (s *Summarizer) Search(ctx context.Context, search Search) (api.Found, erro
 // StreamSearch calls yield for each run whose output matches as soon as it is found, newest first, until yield returns
 // false. With each run, it passes the value of [Search.Before] that resumes the search after that run. While the search
 // is working, it also calls yield frequently with a nil run.
-func (s *Summarizer) StreamSearch(ctx context.Context, search Search, yield func(r *api.FoundRun, before uint64) bool) (api.SearchEnd, error) {
+func (s *Summarizer) StreamSearch(
+	ctx context.Context, search Search, yield func(r *api.FoundRun, before uint64) bool,
+) (api.SearchEnd, error) {
 	pattern, err := search.compilePattern()
 	if err != nil {
 		return api.SearchEnd{}, err
@@ -67,7 +69,9 @@ func (s *Summarizer) StreamSearch(ctx context.Context, search Search, yield func
 	scanner := runScanner[runMatches]{
 		limit: search.Limit,
 		onLine: func(m *runMatches, r *saltpeter.Run, t *saltpeter.Target, line *grep.Line) bool {
-			return m.add(line, min(search.Lines, MaxFoundLines), func() api.FoundLine { return newMatchingLine(r, t, line, pattern) })
+			return m.add(line, min(search.Lines, MaxFoundLines), func() api.FoundLine {
+				return newMatchingLine(r, t, line, pattern)
+			})
 		},
 		onRun:     func(r *saltpeter.Run, m *runMatches) bool { return yield(m.toAPI(r), r.Num) },
 		keepAlive: func(before uint64) bool { return yield(nil, before) },
@@ -83,7 +87,15 @@ func newMatchingLine(r *saltpeter.Run, t *saltpeter.Target, line *grep.Line, pat
 }
 
 func newFoundLine(r *saltpeter.Run, t *saltpeter.Target, millis int64, text string) api.FoundLine {
-	return api.FoundLine{Run: r.ID, Job: r.Job, Machine: t.Machine, State: t.State.String(), Code: t.Code, Time: api.Time(millis), Line: text}
+	return api.FoundLine{
+		Run:     r.ID,
+		Job:     r.Job,
+		Machine: t.Machine,
+		State:   t.State.String(),
+		Code:    t.Code,
+		Time:    api.Time(millis),
+		Line:    text,
+	}
 }
 
 // runMatches collects the matching lines of one run.
@@ -116,7 +128,9 @@ func (m *runMatches) add(line *grep.Line, maxLines int, format func() api.FoundL
 }
 
 func (m *runMatches) toAPI(r *saltpeter.Run) *api.FoundRun {
-	out := &api.FoundRun{Run: RunOf(r), Matches: m.count, Machines: m.machines.size(), Lines: make([]api.FoundLine, len(m.firstLines))}
+	out := &api.FoundRun{
+		Run: RunOf(r), Matches: m.count, Machines: m.machines.size(), Lines: make([]api.FoundLine, len(m.firstLines)),
+	}
 	for i, k := range m.firstLines {
 		out.Lines[i] = *k.FoundLine
 	}

@@ -47,7 +47,8 @@ func (l searchLimiter) acquire(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-time.After(admitTimeout):
-		return saltpeter.Errorf(saltpeter.CodeTooMany, "this node is busy with %d other searches", maxSearches).WithHint("try again, or ask another node")
+		return saltpeter.Errorf(saltpeter.CodeTooMany, "this node is busy with %d other searches", maxSearches).
+			WithHint("try again, or ask another node")
 	}
 }
 
@@ -74,7 +75,9 @@ func newSearchEnd(v View, before uint64, oldest *saltpeter.Run) api.SearchEnd {
 	if before <= oldest.Num {
 		return api.SearchEnd{Complete: true}
 	}
-	return api.SearchEnd{Before: before, Reached: api.Time(newestRunBelow(v, saltpeter.RunFilter{}, before).ClaimedMillis)}
+	return api.SearchEnd{
+		Before: before, Reached: api.Time(newestRunBelow(v, saltpeter.RunFilter{}, before).ClaimedMillis),
+	}
 }
 
 // runScanner groups the unordered lines of a scan by run, and emits the completed runs newest first. T accumulates the
@@ -138,7 +141,12 @@ func (s *runScanner[T]) scan(
 		s.floor = oldest.Num
 		s.deferrals = 0
 		damaged, err := summarizer.service.Node.Scan(scanCtx, &grep.Scan{
-			Lines: s, Lowest: s.floor, Highest: s.before - 1, Wants: s.wantsRun, Found: s.handleLine, Passed: s.emitCompleted,
+			Lines:   s,
+			Lowest:  s.floor,
+			Highest: s.before - 1,
+			Wants:   s.wantsRun,
+			Found:   s.handleLine,
+			Passed:  s.emitCompleted,
 		})
 		if err != nil && !errors.Is(context.Cause(scanCtx), errStopped) {
 			return api.SearchEnd{}, err
@@ -257,7 +265,8 @@ func (s *runScanner[T]) deferOldest() {
 func (s *runScanner[T]) emitCompleted(completedAbove uint64) bool {
 	clear(s.rejected)
 	s.limiter.yieldDuring(func() {
-		for num, entry, ok := s.pending.Max(); ok && num > completedAbove && !s.stopped; num, entry, ok = s.pending.Max() {
+		for num, entry, ok := s.pending.Max(); ok && num > completedAbove &&
+			!s.stopped; num, entry, ok = s.pending.Max() {
 			s.pending.Delete(num)
 			s.buffered -= entry.buffered
 			s.before = num

@@ -72,7 +72,9 @@ func (s *Search) addHistoryStart(v View, end *api.SearchEnd) {
 // countMissingOutput counts the runs that search selects and whose output is no longer stored, down to run number
 // lowest. The caller must hold a worker slot of the searchLimiter. Between slices of the history, the slot is released
 // and keepAlive is called.
-func (s *Summarizer) countMissingOutput(ctx context.Context, search *Search, lowest uint64, keepAlive func()) api.MissingOutput {
+func (s *Summarizer) countMissingOutput(
+	ctx context.Context, search *Search, lowest uint64, keepAlive func(),
+) api.MissingOutput {
 	var missing api.MissingOutput
 	deadline := time.Now().Add(min(cmp.Or(search.Budget, missingCountTimeout), missingCountTimeout))
 	q := search.RunQuery

@@ -71,14 +71,20 @@ func TestMessagesGroupsFailedMachines(t *testing.T) {
 	all, err := summarizer.Messages(t.Context(), summary.Search{})
 	var got []string
 	for _, m := range all.Items {
-		got = append(got, fmt.Sprint(m.Pattern, "|", m.Runs, m.Machines, m.Lines, m.JobNames, m.Chart[0], m.Chart[1], m.Chart[12]))
+		got = append(got,
+			fmt.Sprint(m.Pattern, "|", m.Runs, m.Machines, m.Lines, m.JobNames, m.Chart[0], m.Chart[1], m.Chart[12]))
 	}
-	want := []string{"rsync[#]: <machine> lost #|3 32 96 [sync] 1 0 1", "|3 5 15 [sync] 1 0 1", "disk full|3 3 9 [sync] 1 0 1"}
+	want := []string{
+		"rsync[#]: <machine> lost #|3 32 96 [sync] 1 0 1", "|3 5 15 [sync] 1 0 1", "disk full|3 3 9 [sync] 1 0 1",
+	}
 	if err != nil || !slices.Equal(got, want) || !all.Complete || all.Machines != 40 || all.ChartStepMillis != 300_000 {
 		t.Errorf("got %q, %+v, %v", got, all.SearchEnd, err)
 	}
-	partial, err := summarizer.Messages(t.Context(), summary.Search{Budget: 1, RunQuery: summary.RunQuery{Machines: []string{"web-1"}}})
-	if err != nil || partial.Complete || partial.Before != 3 || partial.Runs != 1 || len(partial.Items) != 1 || partial.Items[0].Pattern != "disk full" {
+	partial, err := summarizer.Messages(t.Context(), summary.Search{
+		Budget: 1, RunQuery: summary.RunQuery{Machines: []string{"web-1"}},
+	})
+	if err != nil || partial.Complete || partial.Before != 3 || partial.Runs != 1 || len(partial.Items) != 1 ||
+		partial.Items[0].Pattern != "disk full" {
 		t.Errorf("without time: %+v, %v", partial, err)
 	}
 }
@@ -94,7 +100,9 @@ func (n *singleFileNode) Scan(_ context.Context, s *grep.Scan) (int, error) {
 	n.scans++
 	for run := s.Lowest; run <= s.Highest; run++ {
 		for i := 0; i < n.lines && s.Wants(run); i++ {
-			s.Found(grep.Line{Ref: saltpeter.TargetRef{Run: run}, Order: [2]uint64{0, uint64(i)}, Text: fmt.Append(nil, "line ", i)})
+			s.Found(grep.Line{
+				Ref: saltpeter.TargetRef{Run: run}, Order: [2]uint64{0, uint64(i)}, Text: fmt.Append(nil, "line ", i),
+			})
 		}
 	}
 	s.Passed(0)
@@ -108,15 +116,16 @@ func TestStreamSearchDefersRunsOverMemoryLimit(t *testing.T) {
 		n.AddRun("j", n.Now().Add(time.Duration(i-runs)*time.Second), "m")
 	}
 	next := uint64(runs)
-	end, err := newSearchSummarizer(t, n).StreamSearch(t.Context(), summary.Search{Text: "line", Lines: 50}, func(r *api.FoundRun, _ uint64) bool {
-		if r != nil {
-			if r.Run.Num != next || r.Matches != 60 || len(r.Lines) != 50 || r.Lines[49].Line != "line 49" {
-				t.Fatalf("want run %d, got %+v", next, r)
+	end, err := newSearchSummarizer(t, n).StreamSearch(t.Context(), summary.Search{Text: "line", Lines: 50},
+		func(r *api.FoundRun, _ uint64) bool {
+			if r != nil {
+				if r.Run.Num != next || r.Matches != 60 || len(r.Lines) != 50 || r.Lines[49].Line != "line 49" {
+					t.Fatalf("want run %d, got %+v", next, r)
+				}
+				next--
 			}
-			next--
-		}
-		return true
-	})
+			return true
+		})
 	if err != nil || !end.Complete || next != 0 || n.scans < 2 {
 		t.Errorf("%d runs are missing after %d scans: %+v, %v", next, n.scans, end, err)
 	}

@@ -75,7 +75,15 @@ func (s *Summarizer) summarizeSkips(jobs []*jobInfo, since time.Time, until int6
 			}
 			group := groupByKey[key]
 			if group == nil {
-				group = &skipGroup{SkipSummary: api.SkipSummary{Reason: skip.Reason.String(), Group: j.Job.Group, First: api.Time(farFuture), Detail: skip.Detail, Jobs: []string{}}}
+				group = &skipGroup{
+					SkipSummary: api.SkipSummary{
+						Reason: skip.Reason.String(),
+						Group:  j.Job.Group,
+						First:  api.Time(farFuture),
+						Detail: skip.Detail,
+						Jobs:   []string{},
+					},
+				}
 				groupByKey[key] = group
 				groups = append(groups, group)
 			}
@@ -160,7 +168,8 @@ func (s *Summarizer) addSkipCause(group *skipGroup) {
 	case saltpeter.SkipMaintenance.String(), saltpeter.SkipPaused.String():
 		pause := group.Reason == saltpeter.SkipPaused.String()
 		for _, w := range s.View.Windows() {
-			if w.Pause == pause && w.CoversJob(group.lastJob.Name, group.lastJob.Group) && w.ActiveAt(int64(group.Last)) {
+			if w.Pause == pause && w.CoversJob(group.lastJob.Name, group.lastJob.Group) &&
+				w.ActiveAt(int64(group.Last)) {
 				group.Window = new(WindowOf(&w, s.Now))
 				return
 			}
@@ -170,5 +179,7 @@ func (s *Summarizer) addSkipCause(group *skipGroup) {
 
 // SkipOf converts a series of skipped starts to its API form.
 func SkipOf(s *saltpeter.Skip) api.Skip {
-	return api.Skip{Reason: s.Reason.String(), First: tickTime(s.First), Last: tickTime(s.Last), Count: s.Count, Detail: s.Detail}
+	return api.Skip{
+		Reason: s.Reason.String(), First: tickTime(s.First), Last: tickTime(s.Last), Count: s.Count, Detail: s.Detail,
+	}
 }

@@ -36,7 +36,14 @@ func (s *Summarizer) readerStatuses() []api.Reader {
 			continue
 		}
 		reader := api.Reader{
-			Name: r.Name, Next: r.Next, Moved: api.Time(r.Millis), Refused: r.Refused, Refusal: r.Refusal, Dropped: r.Dropped, Problem: r.Problem, Since: api.Time(r.Since),
+			Name:    r.Name,
+			Next:    r.Next,
+			Moved:   api.Time(r.Millis),
+			Refused: r.Refused,
+			Refusal: r.Refusal,
+			Dropped: r.Dropped,
+			Problem: r.Problem,
+			Since:   api.Time(r.Since),
 		}
 		if next > r.Next {
 			reader.Behind = next - r.Next
@@ -57,8 +64,11 @@ func (s *Summarizer) readerStatuses() []api.Reader {
 // all nodes are upgraded, because nodes of the first release don't know how far other nodes have written.
 func missingReaders(v View) (out []api.Reader) {
 	settings := v.Settings()
-	for _, server := range [...]struct{ name, address string }{{saltpeter.ReaderElasticsearch, settings.Elasticsearch}, {saltpeter.ReaderOpensearch, settings.Opensearch}} {
-		if server.address != "" && !slices.ContainsFunc(v.Readers(), func(r saltpeter.Reader) bool { return r.Name == server.name }) {
+	for _, server := range [...]struct{ name, address string }{
+		{saltpeter.ReaderElasticsearch, settings.Elasticsearch}, {saltpeter.ReaderOpensearch, settings.Opensearch},
+	} {
+		if server.address != "" &&
+			!slices.ContainsFunc(v.Readers(), func(r saltpeter.Reader) bool { return r.Name == server.name }) {
 			out = append(out, api.Reader{Name: server.name, Problem: "every node has to be upgraded first"})
 		}
 	}
@@ -81,9 +91,16 @@ func (s *Summarizer) Status(ctx context.Context) api.Status {
 	node := s.service.Node.Status(ctx)
 	status := api.Status{
 		Node: api.NodeInfo{
-			Name: node.Name, ID: node.ID, Role: node.Role, Started: timeOrNull(node.Started), Applied: node.Applied, Commit: node.Commit,
+			Name:    node.Name,
+			ID:      node.ID,
+			Role:    node.Role,
+			Started: timeOrNull(node.Started),
+			Applied: node.Applied,
+			Commit:  node.Commit,
 		},
-		Cluster: api.ClusterInfo{ID: v.ClusterID(), Leader: node.Leader, Term: node.Term, Members: append([]api.Member{}, node.Members...)},
+		Cluster: api.ClusterInfo{
+			ID: v.ClusterID(), Leader: node.Leader, Term: node.Term, Members: append([]api.Member{}, node.Members...),
+		},
 		Version: node.Version, Time: api.TimeOf(now), Index: v.Index(), Auth: settings.Auth, Forming: node.Forming,
 		Config:      configInfo(v, &node),
 		Jobs:        api.JobsInfo{Total: v.JobCount()},
@@ -125,8 +142,13 @@ func (s *Summarizer) Status(ctx context.Context) api.Status {
 func configInfo(v View, node *NodeStatus) api.ConfigInfo {
 	rev := v.Revision()
 	return api.ConfigInfo{
-		Revision: rev.Number, Since: api.Time(rev.Millis), Actor: rev.Actor, Digest: rev.FilesDigest, Source: api.SourceOf(rev),
-		Valid: !slices.ContainsFunc(node.Problems, isError), Problems: append([]saltpeter.Problem{}, node.Problems...),
+		Revision: rev.Number,
+		Since:    api.Time(rev.Millis),
+		Actor:    rev.Actor,
+		Digest:   rev.FilesDigest,
+		Source:   api.SourceOf(rev),
+		Valid:    !slices.ContainsFunc(node.Problems, isError),
+		Problems: append([]saltpeter.Problem{}, node.Problems...),
 	}
 }
 

@@ -41,7 +41,13 @@ func New(cfg Config) *Service {
 	if cfg.Show == nil {
 		cfg.Show = saltpeter.Problem.String
 	}
-	return &Service{Config: cfg, searchLimiter: newSearchLimiter(), index: index.New(cfg.Touched, func(ctx context.Context) (index.View, error) { return cfg.Node.Read(ctx, true) })}
+	return &Service{
+		Config:        cfg,
+		searchLimiter: newSearchLimiter(),
+		index: index.New(cfg.Touched, func(ctx context.Context) (index.View, error) {
+			return cfg.Node.Read(ctx, true)
+		}),
+	}
 }
 
 // Keep updates the index that summaries are built from, until ctx is done. It requires [Config.Touched].

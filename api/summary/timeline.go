@@ -100,7 +100,9 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 
 // collectLanes collects the runs and skips of jobs in a period, in one pass over the runs. It keeps no runs in memory,
 // because a month can have millions. If there are too many runs, it omits the successful ones before cutAt.
-func (s *Summarizer) collectLanes(ctx context.Context, jobs []*jobInfo, from, to time.Time) (lanes []*laneData, cutAt api.Time) {
+func (s *Summarizer) collectLanes(
+	ctx context.Context, jobs []*jobInfo, from, to time.Time,
+) (lanes []*laneData, cutAt api.Time) {
 	lanes = make([]*laneData, len(jobs))
 	byName := make(map[string]*laneData, len(jobs))
 	for i, j := range jobs {
@@ -123,11 +125,19 @@ func (s *Summarizer) collectLanes(ctx context.Context, jobs []*jobInfo, from, to
 			lane.failedRuns = append(lane.failedRuns, r.Num)
 			lane.lastProblem = max(lane.lastProblem, r.ClaimedMillis)
 		}
-		span := api.Span{From: max(api.Time(index.Began(r)), api.TimeOf(from)), To: cmp.Or(api.Time(r.EndedMillis), api.TimeOf(s.Now)), N: 1}
+		span := api.Span{
+			From: max(api.Time(index.Began(r)), api.TimeOf(from)),
+			To:   cmp.Or(api.Time(r.EndedMillis), api.TimeOf(s.Now)),
+			N:    1,
+		}
 		*spans = addOlderSpan(*spans, span, mergeDistance)
 		return ctx.Err() == nil
 	}
-	filter := saltpeter.RunFilter{SinceMillis: from.UnixMilli(), UntilMillis: to.UnixMilli() + 1, Jobs: func(name string) bool { return byName[name] != nil }}
+	filter := saltpeter.RunFilter{
+		SinceMillis: from.UnixMilli(),
+		UntilMillis: to.UnixMilli() + 1,
+		Jobs:        func(name string) bool { return byName[name] != nil },
+	}
 	runsRead := 0
 	s.View.FindRuns(filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 		runsRead++
@@ -174,7 +184,13 @@ func addOlderSpan(spans []api.Span, s api.Span, mergeDistance api.Time) []api.Sp
 
 // buildLane converts a job's collected runs and skips to its lane, and adds its planned starts and windows.
 func (s *Summarizer) buildLane(data *laneData, from, to time.Time) api.Lane {
-	out := api.Lane{Job: data.Job.Name, Group: data.Job.Group, OK: data.spans.ok, Failed: data.spans.failed, Running: data.spans.running}
+	out := api.Lane{
+		Job:     data.Job.Name,
+		Group:   data.Job.Group,
+		OK:      data.spans.ok,
+		Failed:  data.spans.failed,
+		Running: data.spans.running,
+	}
 	mergeDistance := mergeDistanceFor(from, to)
 	for _, spans := range [][]api.Span{out.OK, out.Failed, out.Running} {
 		slices.Reverse(spans)
@@ -189,7 +205,8 @@ func (s *Summarizer) buildLane(data *laneData, from, to time.Time) api.Lane {
 			}
 			continue
 		}
-		out.Skipped = addSpan(out.Skipped, api.Span{From: tickTime(first), To: tickTime(skip.Last), N: int(n)}, mergeDistance)
+		out.Skipped = addSpan(out.Skipped, api.Span{From: tickTime(first), To: tickTime(skip.Last), N: int(n)},
+			mergeDistance)
 	}
 	out.Planned = s.plannedSpans(data.jobInfo, from, to)
 	for _, w := range s.View.Windows() {
@@ -213,7 +230,8 @@ func (s *Summarizer) firstStartBetween(j *jobInfo, from, to time.Time) int64 {
 	if j.nextStart == 0 || j.nextStart > api.TimeOf(to) {
 		return 0
 	}
-	at, due := nextUnblockedTick(cronexpr.Of(&j.Job.Schedule), s.windows.forJob(j.Job.Name, j.Job.Group), max(int64(j.nextStart)/1000, from.Unix())-1)
+	at, due := nextUnblockedTick(cronexpr.Of(&j.Job.Schedule), s.windows.forJob(j.Job.Name, j.Job.Group),
+		max(int64(j.nextStart)/1000, from.Unix())-1)
 	if !due || at > to.Unix() {
 		return 0
 	}
@@ -243,10 +261,20 @@ func addSpan(spans []api.Span, s api.Span, mergeDistance api.Time) []api.Span {
 }
 
 // timelineEvents returns the failed runs and skipped starts in the period as events, newest first.
-func (s *Summarizer) timelineEvents(ctx context.Context, jobs []*jobInfo, lanes []*laneData, from, to time.Time) []api.TimelineEvent {
+func (s *Summarizer) timelineEvents(
+	ctx context.Context, jobs []*jobInfo, lanes []*laneData, from, to time.Time,
+) []api.TimelineEvent {
 	var events []api.TimelineEvent
 	for _, skip := range s.summarizeSkips(jobs, from, to.Unix()) {
-		e := api.TimelineEvent{State: skip.Reason, First: skip.First, Last: skip.Last, N: skip.Starts, Jobs: skip.Jobs, JobCount: skip.JobCount, Window: skip.Window}
+		e := api.TimelineEvent{
+			State:    skip.Reason,
+			First:    skip.First,
+			Last:     skip.Last,
+			N:        skip.Starts,
+			Jobs:     skip.Jobs,
+			JobCount: skip.JobCount,
+			Window:   skip.Window,
+		}
 		if skip.Run != nil {
 			e.Run = skip.Run.ID
 		}
@@ -288,7 +316,9 @@ func (s *Summarizer) failureEvents(ctx context.Context, lanes []*laneData) (even
 // for runs that failed in the same way.
 func newFailureEvent(r *saltpeter.Run, lastLines *lastLineReader) (e api.TimelineEvent, message string) {
 	at := cmp.Or(tickTime(r.Tick), api.Time(r.ClaimedMillis))
-	e = api.TimelineEvent{State: r.State.String(), First: at, Last: at, N: 1, Jobs: []string{r.Job}, JobCount: 1, Run: r.ID, Failed: true}
+	e = api.TimelineEvent{
+		State: r.State.String(), First: at, Last: at, N: 1, Jobs: []string{r.Job}, JobCount: 1, Run: r.ID, Failed: true,
+	}
 	first := lastLines.firstFailure(r)
 	if first == nil {
 		return e, ""

@@ -96,7 +96,8 @@ func (s *Summarizer) detectNewFailure(j *jobInfo, since int64) *triagedJob {
 	// then.
 	wasOK := map[string]bool{}
 	newMachines := map[string]bool{}
-	s.View.FindOutcomes(earlier.Num, func(state saltpeter.TargetState) bool { return state == saltpeter.OK }, func(machine string) { wasOK[machine] = true })
+	s.View.FindOutcomes(earlier.Num, func(state saltpeter.TargetState) bool { return state == saltpeter.OK },
+		func(machine string) { wasOK[machine] = true })
 	s.View.FindOutcomes(j.LastEnd.Num, index.IsFailure, func(machine string) {
 		if wasOK[machine] && j.stillFailsOn(machine) {
 			newMachines[machine] = true
@@ -326,7 +327,14 @@ func (s *Summarizer) newProblem(kind, machine string, jobs []*triagedJob) api.Tr
 func (s *Summarizer) summarizeFailingJob(job *triagedJob) api.FailingJob {
 	jobSummary := s.summarizeJob(job.jobInfo, nil)
 	out := api.FailingJob{
-		Name: jobSummary.Name, Group: jobSummary.Group, Since: api.Time(job.sinceMillis), InARow: jobSummary.InARow, Last: jobSummary.Last, Machines: jobSummary.Last.Failed, Recent: jobSummary.Recent, Known: jobSummary.Known,
+		Name:     jobSummary.Name,
+		Group:    jobSummary.Group,
+		Since:    api.Time(job.sinceMillis),
+		InARow:   jobSummary.InARow,
+		Last:     jobSummary.Last,
+		Machines: jobSummary.Last.Failed,
+		Recent:   jobSummary.Recent,
+		Known:    jobSummary.Known,
 		Messages: []api.MachineLine{},
 	}
 	if isFailsOnComplete(&job.JobStatus) {

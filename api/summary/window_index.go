@@ -41,7 +41,9 @@ func (x *windowIndex) forJob(job, group string) (found []*saltpeter.Window) {
 	if len(x.exact) == 0 && len(x.patterns) == 0 {
 		return nil
 	}
-	for _, key := range []windowKey{{saltpeter.ScopeAll, ""}, {saltpeter.ScopeGroup, group}, {saltpeter.ScopeJob, job}} {
+	for _, key := range []windowKey{
+		{saltpeter.ScopeAll, ""}, {saltpeter.ScopeGroup, group}, {saltpeter.ScopeJob, job},
+	} {
 		found = append(found, x.exact[key]...)
 	}
 	for _, w := range x.patterns {
