@@ -17,8 +17,9 @@ var httpErrors = map[saltpeter.ErrorCode]struct {
 	saltpeter.CodeInvalid:  {http.StatusBadRequest, "The request is not valid", false},
 	saltpeter.CodeNotFound: {http.StatusNotFound, "Not found", false},
 	saltpeter.CodeConflict: {http.StatusConflict, "Refused in the present state", false},
-	saltpeter.CodeMismatch: {http.StatusUnprocessableEntity, "The idempotency key belongs to another request",
-		false},
+	saltpeter.CodeMismatch: {
+		http.StatusUnprocessableEntity, "The idempotency key belongs to another request", false,
+	},
 	saltpeter.CodeUnauthenticated: {http.StatusUnauthorized, "Not authenticated", false},
 	saltpeter.CodeForbidden:       {http.StatusForbidden, "Forbidden", false},
 	saltpeter.CodeTooLarge:        {http.StatusRequestEntityTooLarge, "The request is too large", false},

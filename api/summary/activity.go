@@ -116,34 +116,34 @@ func (c *activityCollector) walkRuns(q RunQuery, yield func(*saltpeter.Run) bool
 	q.Person = c.Person
 	q.Group = c.Group
 	q.UntilMillis = int64(c.Before)
-	next := q.walkUntil(c.view, 0, time.Now().Add(activityReadTimeout),
-		func(r *saltpeter.Run, _ *saltpeter.Target) bool { return yield(r) })
+	deadline := time.Now().Add(activityReadTimeout)
+	next := q.walkUntil(c.view, 0, deadline, func(r *saltpeter.Run, _ *saltpeter.Target) bool { return yield(r) })
 	if next != 0 {
-		c.completeFrom = max(c.completeFrom,
-			min(api.Time(newestRunBelow(c.view, saltpeter.RunFilter{}, next).ClaimedMillis+1), c.Before-1))
+		newestUnread := newestRunBelow(c.view, saltpeter.RunFilter{}, next)
+		c.completeFrom = max(c.completeFrom, min(api.Time(newestUnread.ClaimedMillis+1), c.Before-1))
 	}
 }
 
 func (c *activityCollector) addStarts() {
 	initialCount := len(c.actions)
 	lastClaimed := int64(0)
-	c.walkRuns(RunQuery{Causes: []string{saltpeter.CauseManual, saltpeter.CauseRerun, saltpeter.CauseExec}},
-		func(r *saltpeter.Run) bool {
-			if len(c.actions)-initialCount >= c.Limit && r.ClaimedMillis < lastClaimed {
-				return false
-			}
-			action := newRunAction(r, api.ActionStart, "started", r.Actor, r.ClaimedMillis)
-			action.Note = r.Note
-			switch r.Cause {
-			case saltpeter.CauseExec:
-				action.Verb = "ran"
-			case saltpeter.CauseRerun:
-				action.Verb = "reran"
-			}
-			c.add(action, r.Group)
-			lastClaimed = r.ClaimedMillis
-			return true
-		})
+	query := RunQuery{Causes: []string{saltpeter.CauseManual, saltpeter.CauseRerun, saltpeter.CauseExec}}
+	c.walkRuns(query, func(r *saltpeter.Run) bool {
+		if len(c.actions)-initialCount >= c.Limit && r.ClaimedMillis < lastClaimed {
+			return false
+		}
+		action := newRunAction(r, api.ActionStart, "started", r.Actor, r.ClaimedMillis)
+		action.Note = r.Note
+		switch r.Cause {
+		case saltpeter.CauseExec:
+			action.Verb = "ran"
+		case saltpeter.CauseRerun:
+			action.Verb = "reran"
+		}
+		c.add(action, r.Group)
+		lastClaimed = r.ClaimedMillis
+		return true
+	})
 }
 
 // addKills adds an action for each run that a user killed. It can't stop at the page limit, because an old run may have

@@ -43,10 +43,13 @@ func TestRunQuerySelectsRuns(t *testing.T) {
 	addFinishedRun(n, "db1", 5*time.Hour, []string{"a", "b"}, "b")
 	addFinishedRun(n, "db[1]", 4*time.Hour, []string{"a", "c"}, "a")
 	n.Edit(addFinishedRun(n, "web", 3*time.Hour, []string{"b"}), func(r *saltpeter.Run) {
-		r.Cause, r.Actor = saltpeter.CauseManual, "ben"
+		r.Cause = saltpeter.CauseManual
+		r.Actor = "ben"
 	})
-	n.Edit(addFinishedRun(n, "web", 2*time.Hour, []string{"c"}),
-		func(r *saltpeter.Run) { r.KilledBy, r.Group = "ben", "front" })
+	n.Edit(addFinishedRun(n, "web", 2*time.Hour, []string{"c"}), func(r *saltpeter.Run) {
+		r.KilledBy = "ben"
+		r.Group = "front"
+	})
 	v := newSummarizer(t, n).View
 	failed := func(s saltpeter.TargetState) bool { return s == saltpeter.Failed }
 	for i, tc := range []struct {
@@ -185,12 +188,13 @@ func TestTimelineExcludesStartsAfterPeriod(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", func(s *saltpeter.JobStatus) { s.Skipped = 12 })
 	tickAgo := func(ago time.Duration) int64 { return n.Now().Add(-ago).Unix() }
-	n.AddSkips("j", saltpeter.Skip{
-		Reason: saltpeter.SkipPaused,
-		First:  tickAgo(20*day + 2*time.Hour),
-		Last:   tickAgo(20*day - 8*time.Hour),
-		Count:  11,
-	},
+	n.AddSkips("j",
+		saltpeter.Skip{
+			Reason: saltpeter.SkipPaused,
+			First:  tickAgo(20*day + 2*time.Hour),
+			Last:   tickAgo(20*day - 8*time.Hour),
+			Count:  11,
+		},
 		saltpeter.Skip{Reason: saltpeter.SkipMissed, First: tickAgo(day), Last: tickAgo(day), Count: 1})
 	for _, ago := range []time.Duration{22 * day, 20*day + 5*time.Hour, 2 * day} {
 		addFinishedRun(n, "j", ago, []string{"a"}, "a")

@@ -167,9 +167,10 @@ func (s *Summarizer) upcomingTicks(j *jobInfo) []api.Time {
 	}
 	schedule := cronexpr.Of(&j.Job.Schedule)
 	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
-	for at, due := int64(j.nextStart)/1000, true; due && len(next) < maxUpcoming; at, due = nextUnblockedTick(schedule,
-		windows, at) {
+	at, due := int64(j.nextStart)/1000, true
+	for due && len(next) < maxUpcoming {
 		next = append(next, tickTime(at))
+		at, due = nextUnblockedTick(schedule, windows, at)
 	}
 	return next
 }

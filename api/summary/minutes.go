@@ -93,9 +93,10 @@ func (c *tickCountCache) get(minute int64, schedule *cronexpr.Schedule) *ticksPe
 		return cached
 	}
 	out := &ticksPerMinute{}
-	for at, due := schedule.NextUnix(minute*60 - 1); due &&
-		at/60-minute <= minutesAhead; at, due = schedule.NextUnix(at) {
+	at, due := schedule.NextUnix(minute*60 - 1)
+	for due && at/60-minute <= minutesAhead {
 		out[at/60-minute]++
+		at, due = schedule.NextUnix(at)
 	}
 	c.bySchedule[schedule] = out
 	return out

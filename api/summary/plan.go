@@ -152,9 +152,10 @@ func checkPeriod(from, to time.Time, maxLength time.Duration, maxLengthText stri
 func (f *forecast) ticksOf(schedule *cronexpr.Schedule) []int64 {
 	ticks, cached := f.ticks[schedule]
 	if !cached {
-		for at, due := schedule.NextUnix(f.begin / 1000); due && at*1000 < f.to &&
-			len(ticks) <= f.maxListedTicks; at, due = schedule.NextUnix(at) {
+		at, due := schedule.NextUnix(f.begin / 1000)
+		for due && at*1000 < f.to && len(ticks) <= f.maxListedTicks {
 			ticks = append(ticks, at*1000)
+			at, due = schedule.NextUnix(at)
 		}
 		f.ticks[schedule] = ticks
 	}

@@ -96,6 +96,18 @@ type runMatcher struct {
 	work   int                 // cost so far, in machine results read
 }
 
+// selectsOnlyUnsuccessful reports whether q.Outcome accepts only results that count as not OK. The view can then skip
+// the runs that succeeded on all machines.
+func (q *RunQuery) selectsOnlyUnsuccessful() bool {
+	if q.Outcome == nil {
+		return false
+	}
+	return !slices.ContainsFunc(saltpeter.TargetStates(), func(s saltpeter.TargetState) bool {
+		isNeutralOrOK := s == saltpeter.OK || !s.Final() || s.LeftOut()
+		return q.Outcome(s) && isNeutralOrOK
+	})
+}
+
 func (q *RunQuery) newMatcher(v View) *runMatcher {
 	m := &runMatcher{RunQuery: q, view: v, filter: saltpeter.RunFilter{
 		SinceMillis:   q.SinceMillis,
@@ -108,11 +120,7 @@ func (q *RunQuery) newMatcher(v View) *runMatcher {
 		Lowest:        q.lowest,
 		Killed:        q.killed,
 		OutputDropped: q.outputDropped,
-		NotAllOK: q.Outcome != nil &&
-			!slices.ContainsFunc(saltpeter.TargetStates(), func(s saltpeter.TargetState) bool {
-				isNeutralOrOK := s == saltpeter.OK || !s.Final() || s.LeftOut()
-				return q.Outcome(s) && isNeutralOrOK
-			}),
+		NotAllOK:      q.selectsOnlyUnsuccessful(),
 	}}
 	if (!saltpeter.IsPattern(q.Job) && !strings.Contains(q.Job, ",")) || hasOrHadJob(v, q.Job) {
 		m.filter.Job = q.Job

@@ -47,18 +47,18 @@ func (q RunQuery) walkSlice(v View, before uint64, yield func(*saltpeter.Run, *s
 // search.Limit and search.Budget.
 func (s *Summarizer) Runs(search Search) (runs []api.Run, end api.SearchEnd) {
 	runs = []api.Run{}
-	end.Before = search.walkUntil(s.View, search.Before, time.Now().Add(search.Budget),
-		func(r *saltpeter.Run, t *saltpeter.Target) bool {
-			if len(runs) == search.Limit {
-				return false
-			}
-			item := RunOf(r)
-			if t != nil {
-				item.Machine = new(MachineOf(t))
-			}
-			runs = append(runs, item)
-			return true
-		})
+	deadline := time.Now().Add(search.Budget)
+	end.Before = search.walkUntil(s.View, search.Before, deadline, func(r *saltpeter.Run, t *saltpeter.Target) bool {
+		if len(runs) == search.Limit {
+			return false
+		}
+		item := RunOf(r)
+		if t != nil {
+			item.Machine = new(MachineOf(t))
+		}
+		runs = append(runs, item)
+		return true
+	})
 	end.Complete = end.Before == 0
 	if !end.Complete {
 		end.Reached = api.Time(newestRunBelow(s.View, saltpeter.RunFilter{}, end.Before).ClaimedMillis)

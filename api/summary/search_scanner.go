@@ -99,15 +99,17 @@ type runScanner[T any] struct {
 	cancel   context.CancelCauseFunc
 
 	// Runs with numbers from before upward are completed. initialBefore is the value that before started with.
-	initialBefore, before  uint64
-	floor                  uint64 // runs with lower numbers are deferred to the next scan
-	pending                btree.Map[uint64, *pendingRun[T]]
-	rejected               map[uint64]bool  // runs that don't match the query
-	target                 saltpeter.Target // the target of the previous line
-	targetMatches          bool
-	buffered, deferrals    int
-	emittedRuns, turnBytes int
-	stopped                bool
+	initialBefore, before uint64
+	floor                 uint64 // runs with lower numbers are deferred to the next scan
+	pending               btree.Map[uint64, *pendingRun[T]]
+	rejected              map[uint64]bool  // runs that don't match the query
+	target                saltpeter.Target // the target of the previous line
+	targetMatches         bool
+	buffered              int // pending runs plus the lines or messages stored for them
+	deferrals             int // calls to deferOldest in the current scan
+	emittedRuns           int
+	turnBytes             int // bytes read since the worker slot was last yielded
+	stopped               bool
 }
 
 // pendingRun is a run for which the scan may still find more lines.
@@ -265,8 +267,11 @@ func (s *runScanner[T]) deferOldest() {
 func (s *runScanner[T]) emitCompleted(completedAbove uint64) bool {
 	clear(s.rejected)
 	s.limiter.yieldDuring(func() {
-		for num, entry, ok := s.pending.Max(); ok && num > completedAbove &&
-			!s.stopped; num, entry, ok = s.pending.Max() {
+		for !s.stopped {
+			num, entry, ok := s.pending.Max()
+			if !ok || num <= completedAbove {
+				break
+			}
 			s.pending.Delete(num)
 			s.buffered -= entry.buffered
 			s.before = num

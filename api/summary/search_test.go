@@ -116,16 +116,16 @@ func TestStreamSearchDefersRunsOverMemoryLimit(t *testing.T) {
 		n.AddRun("j", n.Now().Add(time.Duration(i-runs)*time.Second), "m")
 	}
 	next := uint64(runs)
-	end, err := newSearchSummarizer(t, n).StreamSearch(t.Context(), summary.Search{Text: "line", Lines: 50},
-		func(r *api.FoundRun, _ uint64) bool {
-			if r != nil {
-				if r.Run.Num != next || r.Matches != 60 || len(r.Lines) != 50 || r.Lines[49].Line != "line 49" {
-					t.Fatalf("want run %d, got %+v", next, r)
-				}
-				next--
+	search := summary.Search{Text: "line", Lines: 50}
+	end, err := newSearchSummarizer(t, n).StreamSearch(t.Context(), search, func(r *api.FoundRun, _ uint64) bool {
+		if r != nil {
+			if r.Run.Num != next || r.Matches != 60 || len(r.Lines) != 50 || r.Lines[49].Line != "line 49" {
+				t.Fatalf("want run %d, got %+v", next, r)
 			}
-			return true
-		})
+			next--
+		}
+		return true
+	})
 	if err != nil || !end.Complete || next != 0 || n.scans < 2 {
 		t.Errorf("%d runs are missing after %d scans: %+v, %v", next, n.scans, end, err)
 	}

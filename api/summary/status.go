@@ -101,7 +101,11 @@ func (s *Summarizer) Status(ctx context.Context) api.Status {
 		Cluster: api.ClusterInfo{
 			ID: v.ClusterID(), Leader: node.Leader, Term: node.Term, Members: append([]api.Member{}, node.Members...),
 		},
-		Version: node.Version, Time: api.TimeOf(now), Index: v.Index(), Auth: settings.Auth, Forming: node.Forming,
+		Version:     node.Version,
+		Time:        api.TimeOf(now),
+		Index:       v.Index(),
+		Auth:        settings.Auth,
+		Forming:     node.Forming,
 		Config:      configInfo(v, &node),
 		Jobs:        api.JobsInfo{Total: v.JobCount()},
 		Runs:        api.RunsInfo{DroppedEarly: v.DroppedEarly()},
