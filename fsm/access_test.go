@@ -123,12 +123,12 @@ func TestTokensAreBounded(t *testing.T) {
 		mustDone(t, put(i))
 	}
 	mustRefuse(t, put(saltpeter.MaxTokens), saltpeter.CodeTooMany)
-	for i := range keepRevoked + 20 {
+	for i := range maxRevokedTokens + 20 {
 		w.now++
 		mustDone(t, w.do(&RevokeToken{Hash: hash(i)}))
 	}
-	if n := w.m.state.revokedTokens(); n != keepRevoked {
-		t.Errorf("%d revoked tokens are kept, want %d", n, keepRevoked)
+	if n := w.m.state.countRevokedTokens(); n != maxRevokedTokens {
+		t.Errorf("%d revoked tokens are kept, want %d", n, maxRevokedTokens)
 	}
 	if _, ok := w.m.View().Token(hash(19)); ok {
 		t.Error("the oldest revoked tokens are still there")
@@ -207,7 +207,7 @@ func TestALostMachineKeepsItsKey(t *testing.T) {
 		used bool
 	}{
 		"silent":          {func(*world, saltpeter.TargetRef) {}, true},
-		"silent for long": {func(w *world, _ saltpeter.TargetRef) { w.now += awaitLost + 1 }, false},
+		"silent for long": {func(w *world, _ saltpeter.TargetRef) { w.now += lostResultTimeoutMillis + 1 }, false},
 		"killed":          {func(w *world, ref saltpeter.TargetRef) { w.do(&Kill{Run: ref.Run}) }, false},
 		"back":            {func(w *world, ref saltpeter.TargetRef) { w.say(ref, 1, out(1, "x")) }, true},
 		"has told": {func(w *world, ref saltpeter.TargetRef) {

@@ -7,144 +7,155 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// A job may come after others: it starts when runs of those have succeeded, or when one has failed. That happens in the apply of whatever ended the run,
-// so that nothing lies between the end and the start in which a leader could be lost.
+// A job can depend on other jobs (after, after_failure): it starts when their runs succeed, or when a run fails. The
+// dependent job starts in the same apply that ends the other job's run, so a change of leader between the two can't
+// lose the start.
 
-// followers are the active jobs that start after others, by those others' names.
-type followers struct{ success, failure map[string][]string }
+// dependents maps the name of a job to the active jobs that start after it succeeds or fails.
+type dependents struct{ onSuccess, onFailure map[string][]string }
 
-func (s *state) followers() followers {
-	after := followers{make(map[string][]string), make(map[string][]string)}
+// buildDependents indexes the dependencies of the jobs in the active revision.
+func (s *state) buildDependents() dependents {
+	index := dependents{make(map[string][]string), make(map[string][]string)}
 	for _, jd := range s.revision.Jobs {
 		def := s.definition(jd.Digest)
 		if def == nil {
 			continue
 		}
-		for _, before := range def.job.Before() {
-			after.success[before] = append(after.success[before], jd.Name)
+		for _, dependency := range def.job.Before() {
+			index.onSuccess[dependency] = append(index.onSuccess[dependency], jd.Name)
 		}
-		if before := def.job.AfterFailure; before != "" {
-			after.failure[before] = append(after.failure[before], jd.Name)
+		if dependency := def.job.AfterFailure; dependency != "" {
+			index.onFailure[dependency] = append(index.onFailure[dependency], jd.Name)
 		}
 	}
-	return after
+	return index
 }
 
-// startFollowers starts the jobs that come after one that is ok by a run, once for each run. One that a person started on some machines is
-// no success of the whole job, unless since Rules3 it has settled what the job owed.
-func (a *applier) startFollowers(r *run) {
-	names := a.s.after.success[r.Job]
-	whole := len(r.Machines) == 0 || r.Attempt != nil && r.Attempt.Whole
-	ok := len(names) > 0 && r.State == saltpeter.RunOK && whole && !r.TriedAgain()
-	if !ok && !a.s.follows(CodeRules3) || r.Followed || a.restored {
+// startOnSuccessJobs starts the jobs that depend on the success of r's job, at most once per run.
+//
+// Before Rules3, only a successful run of the whole job counts, not a manual run on some machines. Since Rules3 the
+// caller decides, and a run on some machines counts if it cleared the job's open failures.
+func (a *applier) startOnSuccessJobs(r *run) {
+	names := a.s.dependents.onSuccess[r.Job]
+	wholeJob := len(r.Machines) == 0 || r.Attempt != nil && r.Attempt.Whole
+	succeeded := len(names) > 0 && r.State == saltpeter.RunOK && wholeJob && !r.TriedAgain()
+	if !succeeded && !a.s.follows(CodeRules3) || r.Followed || a.changingEpoch {
 		return
 	}
 	r.Followed = true
 	for _, name := range names {
-		if j := a.s.mutJob(name); a.s.ready(j, r.Job) {
-			a.startAfter(j, r.ID)
+		if j := a.s.mutJob(name); a.s.recordDependencySuccess(j, r.Job) {
+			a.startDependentJob(j, r.ID)
 		}
 	}
 }
 
-// ready notes that another job has succeeded, and reports whether each has by now after which a job starts.
-func (s *state) ready(j *job, other string) bool {
-	all := s.definition(j.Digest).job.AfterAll
-	if len(all) == 0 {
+// recordDependencySuccess records that a job that j depends on has succeeded. It reports whether all of j's
+// dependencies have now succeeded, so that j can start.
+func (s *state) recordDependencySuccess(j *job, dependency string) bool {
+	required := s.definition(j.Digest).job.AfterAll
+	if len(required) == 0 {
 		return true
 	}
-	ready := append(slices.Clip(j.Ready), other)
-	j.Ready = nil
-	for _, name := range all {
-		if slices.Contains(ready, name) {
-			j.Ready = append(j.Ready, name)
+	succeeded := append(slices.Clip(j.SucceededDeps), dependency)
+	j.SucceededDeps = nil
+	for _, name := range required {
+		if slices.Contains(succeeded, name) {
+			j.SucceededDeps = append(j.SucceededDeps, name)
 		}
 	}
-	if len(j.Ready) < len(all) {
+	if len(j.SucceededDeps) < len(required) {
 		return false
 	}
-	if !s.follows(CodeRules5) { // since then the start itself clears it, so that a skipped one doesn't
-		j.Ready = nil
+	// Since Rules5, beginRun clears the list instead, so that a skipped start keeps it.
+	if !s.follows(CodeRules5) {
+		j.SucceededDeps = nil
 	}
 	return true
 }
 
-// forgetSuccess is called when a job fails. Its earlier success no longer counts for jobs that start after a list.
-func (s *state) forgetSuccess(job string) {
+// forgetDependencySuccess is called when a job fails. Since Rules5, its earlier success then no longer counts for jobs
+// that wait for several dependencies.
+func (s *state) forgetDependencySuccess(job string) {
 	if !s.follows(CodeRules5) {
 		return
 	}
-	for _, name := range s.after.success[job] {
+	for _, name := range s.dependents.onSuccess[job] {
 		j := s.mutJob(name)
-		if i := slices.Index(j.Ready, job); i >= 0 {
-			j.Ready = slices.Concat(j.Ready[:i], j.Ready[i+1:])
+		if i := slices.Index(j.SucceededDeps, job); i >= 0 {
+			j.SucceededDeps = slices.Concat(j.SucceededDeps[:i], j.SucceededDeps[i+1:])
 		}
 	}
 }
 
-// startAfterFailure starts the jobs that come after a failure, once for each run that is why.
-func (a *applier) startAfterFailure(r *run) {
-	if !r.Mourned && !a.restored {
-		r.Mourned = true
-		a.mourn(r.Job, r.ID)
+// startOnFailureJobsOnce starts the jobs that depend on the failure of r's job, unless r has already triggered them.
+func (a *applier) startOnFailureJobsOnce(r *run) {
+	if !r.OnFailureStarted && !a.changingEpoch {
+		r.OnFailureStarted = true
+		a.startOnFailureJobs(r.Job, r.ID)
 	}
 }
 
-// mourn starts the jobs that come after a job's failure. There is no run where nobody could start it.
-func (a *applier) mourn(job, run string) {
-	a.s.forgetSuccess(job)
-	for _, name := range a.s.after.failure[job] {
-		a.startAfter(a.s.mutJob(name), run)
+// startOnFailureJobs starts the jobs that depend on the failure of job. runID is the failed run, or empty if the job
+// missed its start.
+func (a *applier) startOnFailureJobs(job, runID string) {
+	a.s.forgetDependencySuccess(job)
+	for _, name := range a.s.dependents.onFailure[job] {
+		a.startDependentJob(a.s.mutJob(name), runID)
 	}
 }
 
-// startAfter starts a job after a run of another, or records why not.
-func (a *applier) startAfter(j *job, after string) {
+// startDependentJob starts j because the run parentID of another job has ended. If j can't start now, it records a
+// skip.
+func (a *applier) startDependentJob(j *job, parentID string) {
 	def := a.s.definition(j.Digest).job
-	if reason, why := a.keptNow(j, def, nil, nil); reason != 0 {
+	if reason, detail := a.skipReasonNow(j, def, nil, nil); reason != 0 {
 		now := a.env.Tick()
-		a.s.forgetSkips(j, now)
-		j.InRow = false // ticks of its schedule are counted apart
-		a.skip(j, saltpeter.Skip{Reason: reason, First: now, Last: now, Count: 1, Detail: why + "; due after " + cmp.Or(after, "a missed start")})
-		j.InRow = false
+		a.s.pruneSkips(j, now)
+		// Keep this skip out of the series of skipped scheduled ticks.
+		j.SkipSeriesOpen = false
+		a.recordSkip(j, saltpeter.Skip{Reason: reason, First: now, Last: now, Count: 1, Detail: detail + "; due after " + cmp.Or(parentID, "a missed start")})
+		j.SkipSeriesOpen = false
 		return
 	}
 	next := a.newRun(j, def, a.env.Tick())
-	next.Parent, next.Cause, next.Actor, next.Origin = after, saltpeter.CauseAfter, "schedule", a.env.Origin
-	a.begin(j, next)
+	next.Parent, next.Cause, next.Actor, next.Origin = parentID, saltpeter.CauseAfter, "schedule", a.env.Origin
+	a.beginRun(j, next)
 }
 
-// inheritAfter gives a retry or rerun the SP_AFTER of the run that it repeats, which may be nil.
+// inheritAfter copies SP_AFTER to the retry or rerun r from the run that it repeats, which may be nil. It does nothing
+// before Rules5.
 func (s *state) inheritAfter(r, repeated *run) {
 	if s.follows(CodeRules5) && repeated != nil && repeated.Job == r.Job {
 		r.After = repeated.StartedAfter()
 	}
 }
 
-// keptNow says what keeps a job from starting at this moment on some machines, or on all that it matches, 0 for nothing. The run but is not in
-// its way.
-func (a *applier) keptNow(j *job, def *saltpeter.Job, machines []string, but *run) (saltpeter.SkipReason, string) {
-	w := a.s.windows.keeping(j.Name, j.Group, func(w *saltpeter.Window) bool { return windowOn(w, a.env.Millis) })
+// skipReasonNow returns why j can't start right now, with a detail text, or 0 if it can. An empty machines means all
+// machines that the job matches. The run ignore, which may be nil, does not count as overlapping.
+func (a *applier) skipReasonNow(j *job, def *saltpeter.Job, machines []string, ignore *run) (saltpeter.SkipReason, string) {
+	w := a.s.windows.findBlocking(j.Name, j.Group, func(w *saltpeter.Window) bool { return isWindowActive(w, a.env.Millis) })
 	switch {
 	case w != nil && w.Pause:
 		return saltpeter.SkipPaused, describeWindow(w)
 	case w != nil:
 		return saltpeter.SkipMaintenance, describeWindow(w)
-	case a.s.shadowed(j.Group):
+	case a.s.isShadowed(j.Group):
 		return saltpeter.SkipShadow, "another scheduler starts the jobs of this group"
 	}
-	by, active := a.s.inTheWay(j, def, machines, but, a.env.Millis), j.Going
-	if by != "" && but == nil && a.s.mayQueue(j, def) {
+	blocker, active := a.s.overlapBlocker(j, def, machines, ignore, a.env.Millis), j.ActiveRuns
+	if blocker != "" && ignore == nil && a.s.canQueue(j, def) {
 		return 0, ""
 	}
-	if but != nil {
-		active -= btoi(but.blocksOverlap())
+	if ignore != nil {
+		active -= boolToInt(ignore.isActive())
 	}
-	if by == "" && active >= a.s.mostUnfinished(j) {
-		by = a.s.activeRun(j)
+	if blocker == "" && active >= a.s.activeRunLimit(j) {
+		blocker = a.s.newestActiveRunID(j)
 	}
-	if by == "" {
+	if blocker == "" {
 		return 0, ""
 	}
-	return saltpeter.SkipOverlap, by + " goes on"
+	return saltpeter.SkipOverlap, blocker + " goes on"
 }

@@ -52,8 +52,8 @@ func TestWhatComesAfterFollowsTheConfiguration(t *testing.T) {
 	w := newWorld(t)
 	w.config(saltpeter.DefaultSettings(), follower("b"), testJob("j"))
 	s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))), eagerPacking)
-	if err != nil || len(s.after.success["j"]) != 1 {
-		t.Errorf("%v, %v", s.after, err)
+	if err != nil || len(s.dependents.onSuccess["j"]) != 1 {
+		t.Errorf("%v, %v", s.dependents, err)
 	}
 	w.config(saltpeter.DefaultSettings(), testJob("b"), testJob("j"))
 	w.ended("j", 0)

@@ -6,143 +6,153 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Whom to tell of what is decided here, from the replicated state alone: whoever leads, people hear of each change once, and of none twice.
-// The readers of the events bring it to them (sinks/notify).
+// Alerts are decided from the replicated state alone, so users are notified of each change exactly once, whichever node
+// is the leader. Readers of the change feed deliver the notifications (sinks/notify).
 
-// keepTold is how many alerts are remembered at least, for people who ask what they were told.
-const keepTold = 100
+// minAlertEvents is how many recent alert events are always kept, so that users can list past notifications.
+const minAlertEvents = 100
 
-// tellOutcome is what conclude was before Rules3: it tells people if a job began to fail with a run, or is ok again; again where a late result
-// has changed that. before says that the run had failed before that. Of several attempts the last one decides.
-func (a *applier) tellOutcome(r *run, before bool) {
+// notifyOutcome raises or ends the job's alert when r finishes, or when a late result changes its outcome. Only the
+// last attempt of a retried run counts. alreadyFailed is true if r was a failure before this change. Since Rules3,
+// updateJobHealth does this work instead.
+func (a *applier) notifyOutcome(r *run, alreadyFailed bool) {
 	j := a.s.mutJob(r.Job)
-	if !a.s.follows(CodeRules2) || j == nil || !j.Active || j.LastEnd != r.Num || r.TriedAgain() {
+	if !a.s.follows(CodeRules2) || j == nil || !j.Active || j.StatusRun != r.Num || r.TriedAgain() {
 		return
 	}
-	switch about := (saltpeter.Event{Run: r.ID, Ref: saltpeter.TargetRef{Run: r.Num}, Text: r.Text}); {
+	switch event := (saltpeter.Event{Run: r.ID, Ref: saltpeter.TargetRef{Run: r.Num}, Text: r.Text}); {
 	case r.State == saltpeter.RunOK:
-		j.Failures = 0
-		a.tellOK(j, r, about)
-	case wentWrong(r):
-		a.tellFailure(j, r, before, about)
+		j.FailureStreak = 0
+		a.notifyRecovered(j, r, event)
+	case runFailed(r):
+		a.notifyFailure(j, r, alreadyFailed, event)
 	}
 }
 
-// tellFailure tells people of a run that went wrong and is not tried again.
-func (a *applier) tellFailure(j *job, r *run, before bool, about saltpeter.Event) {
-	if !before {
-		j.Failures++
+// notifyFailure counts a failed run that will not be retried, and raises an alert for it. If alreadyFailed is true, the
+// run was counted earlier.
+func (a *applier) notifyFailure(j *job, r *run, alreadyFailed bool, event saltpeter.Event) {
+	if !alreadyFailed {
+		j.FailureStreak++
 	}
-	if !a.s.allKept(r, a.env.Millis) {
-		all := r.Tally()
-		about.OK, about.Counted, about.Code = int(all[saltpeter.OK]), all.Counted()-r.Ignored, j.Failures
-		a.raiseAlert(j, saltpeter.AlertFailed, about)
+	if !a.s.failedOnlyUnderMaintenance(r, a.env.Millis) {
+		tally := r.Tally()
+		event.OK, event.Counted, event.Code = int(tally[saltpeter.OK]), tally.Counted()-r.Ignored, j.FailureStreak
+		a.raiseAlert(j, saltpeter.AlertFailed, event)
 	}
 }
 
-// wentWrong reports whether a run failed by itself. One that a person killed did not, nor one whose machines are all under maintenance.
-func wentWrong(r *run) bool {
-	return r.State == saltpeter.RunFailed || r.State == saltpeter.RunLaunchFailed || r.State == saltpeter.RunKilled && r.Fate == fateReplaced ||
-		r.State == saltpeter.RunNoTargets && int(r.Counts[saltpeter.Unmatched]) == int(r.size()) && r.Fate != fateNeedless
+// runFailed reports whether r counts as a failure of its job. A run that a user killed does not count, and neither does
+// a run whose machines were all under maintenance.
+func runFailed(r *run) bool {
+	return r.State == saltpeter.RunFailed || r.State == saltpeter.RunLaunchFailed || r.State == saltpeter.RunKilled && r.EndReason == endReplaced ||
+		r.State == saltpeter.RunNoTargets && int(r.Counts[saltpeter.Unmatched]) == int(r.numTargets()) && r.EndReason != endCanceled
 }
 
-// allKept reports whether a run went wrong only on machines that are under maintenance by now.
-func (s *state) allKept(r *run, millis int64) bool {
-	some, all := false, r.Tally()
-	if all.Counted()-int(all[saltpeter.OK]) != r.Counts.Counted()-int(r.Counts[saltpeter.OK]) { // some did in an earlier attempt
+// failedOnlyUnderMaintenance reports whether r failed only on machines that are under maintenance at millis.
+func (s *state) failedOnlyUnderMaintenance(r *run, millis int64) bool {
+	anyFailed, tally := false, r.Tally()
+	// Some machines failed in an earlier attempt.
+	if tally.Counted()-int(tally[saltpeter.OK]) != r.Counts.Counted()-int(r.Counts[saltpeter.OK]) {
 		return false
 	}
-	for i := range r.size() {
-		if t := r.at(i); t.State != saltpeter.OK && !t.State.LeftOut() {
+	for i := range r.numTargets() {
+		if t := r.targetAt(i); t.State != saltpeter.OK && !t.State.LeftOut() {
 			if s.windows.activeForMachine(t.machine.Value(), millis) == nil {
 				return false
 			}
-			some = true
+			anyFailed = true
 		}
 	}
-	return some
+	return anyFailed
 }
 
-// tellMissed tells people that a job was due and nobody could start it.
-func (a *applier) tellMissed(j *job, sk *saltpeter.Skip) {
-	if !a.s.follows(CodeRules2) || !unstarted(sk.Reason) {
+// notifyMissed counts a skip as a failure and raises an alert, if the skip means that the job was due but could not be
+// started.
+func (a *applier) notifyMissed(j *job, skip *saltpeter.Skip) {
+	if !a.s.follows(CodeRules2) || !isMissedStart(skip.Reason) {
 		return
 	}
-	j.Failures += int(min(sk.Count, 1<<20))
+	j.FailureStreak += int(min(skip.Count, 1<<20))
 	if a.s.follows(CodeRules3) {
-		a.s.oweStart(j.Name)
-		if sk.Reason == saltpeter.SkipMissed && j.Active && !a.restored {
-			a.mourn(j.Name, "")
+		a.s.recordMissedStart(j.Name)
+		if skip.Reason == saltpeter.SkipMissed && j.Active && !a.changingEpoch {
+			a.startOnFailureJobs(j.Name, "")
 		}
 	}
-	a.raiseAlert(j, saltpeter.AlertMissed, saltpeter.Event{Text: sk.Reason.String(), Code: int(sk.First), Counted: int(min(sk.Count, 1<<20))})
+	a.raiseAlert(j, saltpeter.AlertMissed, saltpeter.Event{Text: skip.Reason.String(), Code: int(skip.First), Counted: int(min(skip.Count, 1<<20))})
 }
 
-// raiseAlert tells people of a job, unless they were told that already, somebody has said that it is known, or a maintenance covers it.
+// raiseAlert raises an alert for j, unless shouldNotify suppresses it or a new epoch is ending the run.
 func (a *applier) raiseAlert(j *job, kind saltpeter.AlertKind, e saltpeter.Event) {
 	def := a.s.definition(j.Digest).job
-	if a.restored || !a.s.isNews(j, def, kind, a.env.Millis) {
+	if a.changingEpoch || !a.s.shouldNotify(j, def, kind, a.env.Millis) {
 		return
 	}
 	e.Type, e.Job, e.Group, e.State, e.Channels, e.Since = saltpeter.EventAlertRaised, j.Name, j.Group, string(kind), def.Notify, a.env.Millis
-	a.tell(e)
-	j.Alert = &saltpeter.Alert{Kind: kind, Run: e.Run, Text: eventText(e.Text), Millis: a.env.Millis, Channels: def.Notify}
+	a.emitAlertEvent(e)
+	j.Alert = &saltpeter.Alert{Kind: kind, Run: e.Run, Text: sanitizeEventText(e.Text), Millis: a.env.Millis, Channels: def.Notify}
 }
 
-// isNews reports whether people are to be told of a job at an instant.
-func (s *state) isNews(j *job, def *saltpeter.Job, kind saltpeter.AlertKind, millis int64) bool {
+// shouldNotify reports whether an alert of the given kind should be raised for j at millis. It is false if the job has
+// no channels, already has that alert, is marked as a known failure, has not reached notify_after, or is under
+// maintenance.
+func (s *state) shouldNotify(j *job, def *saltpeter.Job, kind saltpeter.AlertKind, millis int64) bool {
 	switch {
-	case len(def.Notify) == 0, j.Alert != nil && j.Alert.Kind == kind, j.Known != nil:
+	case len(def.Notify) == 0, j.Alert != nil && j.Alert.Kind == kind, j.KnownFailure != nil:
 		return false
-	case kind != saltpeter.AlertLate && j.Failures < def.NotifyAfter:
+	case kind != saltpeter.AlertLate && j.FailureStreak < def.NotifyAfter:
 		return false
 	default:
 		return s.windows.activeForJob(j.Name, j.Group, millis, false) == nil
 	}
 }
 
-// endAlert tells those who were told of a job that this is over.
+// endAlert ends j's alert, if it has one, and notifies the channels that received it.
 func (a *applier) endAlert(j *job, e saltpeter.Event) {
-	was := j.Alert
-	if was == nil {
+	alert := j.Alert
+	if alert == nil {
 		return
 	}
-	e.Type, e.Job, e.Group, e.State, e.Channels, e.Since = saltpeter.EventAlertEnded, j.Name, j.Group, string(was.Kind), was.Channels, was.Millis
-	a.tell(e)
+	e.Type, e.Job, e.Group, e.State, e.Channels, e.Since = saltpeter.EventAlertEnded, j.Name, j.Group, string(alert.Kind), alert.Channels, alert.Millis
+	a.emitAlertEvent(e)
 	j.Alert = nil
 }
 
-func (a *applier) tell(e saltpeter.Event) {
-	if len(a.s.Told) >= 2*keepTold {
-		a.s.Told = append(make([]saltpeter.Event, 0, 2*keepTold), a.s.Told[keepTold:]...) // views have the list
+// emitAlertEvent appends e to the change feed and to the list of recent alert events.
+func (a *applier) emitAlertEvent(e saltpeter.Event) {
+	if len(a.s.AlertEvents) >= 2*minAlertEvents {
+		// Copy the list, because views share it.
+		a.s.AlertEvents = append(make([]saltpeter.Event, 0, 2*minAlertEvents), a.s.AlertEvents[minAlertEvents:]...)
 	}
-	a.s.Told = append(a.s.Told, a.event(e))
+	a.s.AlertEvents = append(a.s.AlertEvents, a.emitEvent(e))
 }
 
-// followChannels begins and ends the readers for channels with the settings.
-func (a *applier) followChannels(now *saltpeter.Settings) {
+// syncChannelReaders adds and removes change feed readers, so that there is one for each notification channel, and one
+// for heartbeats if any job has a heartbeat_url.
+func (a *applier) syncChannelReaders(settings *saltpeter.Settings) {
 	if !a.s.follows(CodeRules2) {
 		return
 	}
-	want := make(map[string]bool, len(now.Channels))
-	for i := range now.Channels {
-		name := saltpeter.ReaderOfChannel(now.Channels[i].Name)
+	want := make(map[string]bool, len(settings.Channels))
+	for i := range settings.Channels {
+		name := saltpeter.ReaderOfChannel(settings.Channels[i].Name)
 		want[name] = true
-		a.s.beginReader(name, a.env.Millis)
+		a.s.addReader(name, a.env.Millis)
 	}
-	beats := slices.ContainsFunc(a.s.revision.Jobs, func(jd saltpeter.JobDigest) bool { return a.s.definition(jd.Digest).job.HeartbeatURL != "" })
-	if beats {
-		a.s.beginReader(saltpeter.ReaderHeartbeat, a.env.Millis)
+	hasHeartbeat := slices.ContainsFunc(a.s.revision.Jobs, func(jd saltpeter.JobDigest) bool { return a.s.definition(jd.Digest).job.HeartbeatURL != "" })
+	if hasHeartbeat {
+		a.s.addReader(saltpeter.ReaderHeartbeat, a.env.Millis)
 	} else {
-		a.s.endReader(saltpeter.ReaderHeartbeat)
+		a.s.removeReader(saltpeter.ReaderHeartbeat)
 	}
 	a.s.Readers = slices.DeleteFunc(slices.Clone(a.s.Readers), func(r saltpeter.Reader) bool { return saltpeter.IsChannelReader(r.Name) && !want[r.Name] })
 }
 
-// Alerts gives what people were told of and that is not over: first about the cluster, then about jobs, by their names.
+// Alerts calls yield for each open alert: first the cluster's alerts, then the jobs' alerts in order of job name.
 func (v *View) Alerts(yield func(saltpeter.JobAlert) bool) {
-	for _, al := range v.s.Alerts {
-		if !yield(saltpeter.JobAlert{Alert: al}) {
+	for _, alert := range v.s.ClusterAlerts {
+		if !yield(saltpeter.JobAlert{Alert: alert}) {
 			return
 		}
 	}
@@ -151,5 +161,5 @@ func (v *View) Alerts(yield func(saltpeter.JobAlert) bool) {
 	})
 }
 
-// Told gives the last alerts that were raised or ended, newest last. It must not be changed.
-func (v *View) Told() []saltpeter.Event { return v.s.Told }
+// Told returns the most recent events that raised or ended an alert, newest last. The caller must not modify the slice.
+func (v *View) Told() []saltpeter.Event { return v.s.AlertEvents }

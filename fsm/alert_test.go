@@ -57,8 +57,8 @@ func TestAJobIsToldOfWhenItsStateChanges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if j, _ := s.jobs.Get("third"); j.Failures != 2 || len(s.Told) != 2 {
-		t.Errorf("in a snapshot: %d failures in a row, told %+v", j.Failures, s.Told)
+	if j, _ := s.jobs.Get("third"); j.FailureStreak != 2 || len(s.AlertEvents) != 2 {
+		t.Errorf("in a snapshot: %d failures in a row, told %+v", j.FailureStreak, s.AlertEvents)
 	}
 	w.ended("third", 1)
 	w.wantTold("alert-raised failed j ops,chat", "alert-ended failed j ops,chat", "alert-raised failed third ops")
@@ -104,8 +104,8 @@ func TestALateResultEndsTheAlert(t *testing.T) {
 	w.wantTold("alert-raised failed j ops")
 	w.say(refOf(l, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
 	w.wantTold("alert-raised failed j ops", "alert-ended failed j ops")
-	if j, _ := w.m.state.jobs.Get("j"); j.Failures != 0 {
-		t.Errorf("%d failures", j.Failures)
+	if j, _ := w.m.state.jobs.Get("j"); j.FailureStreak != 0 {
+		t.Errorf("%d failures", j.FailureStreak)
 	}
 }
 

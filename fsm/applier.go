@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// effects is the one thing outside the state that apply writes: the store of output and the change feed. Both ignore
-// what they have already (outlog.Store, outlog.Feed). An error of theirs halts the store.
+// effects is everything that applying a command writes outside the state: the output store and the change feed. Both
+// ignore data that they already have (see outlog.Store and outlog.Feed). An error from either one halts the Store.
 type effects interface {
 	appendOutput(key outlog.Key, f outlog.Frame)
 	dropOutput(run uint64)
@@ -18,102 +18,106 @@ type effects interface {
 	lose(feed bool, lost []outlog.SegmentInfo)
 	appendEvent(seq uint64, encoded []byte, limit int64)
 	trimFeed(limit int64)
-	// halt halts the store at what this program can't apply and a newer one can.
+	// halt halts the Store on an entry that only a newer version can apply.
 	halt(err error)
-	// working says that a command that takes long goes on.
+	// working signals that a slow command is still making progress.
 	working()
 }
 
-// applier applies the commands of one entry. It is used by raft's goroutine alone.
+// applier applies the commands of one log entry. Only raft's goroutine uses it.
 type applier struct {
-	s    *state
-	env  *Envelope
-	term uint64 // of the entry
-	out  effects
-	// gaps holds the targets for which this Report skipped a number. Their later numbered words are ignored: otherwise the same
-	// command, applied again, would take words that it refused the first time.
-	gaps map[saltpeter.TargetRef]bool
-	// late has the jobs of which this ClaimRuns claims ticks of a gap: those at its end may be young enough to count as in time.
-	late map[string]bool
-	// restored says that runs end because another epoch begins: nothing follows from that.
-	restored bool
-	// usageChanged says that a resource was taken, returned or queued for; see wakeFleetLines.
+	s       *state
+	env     *Envelope
+	term    uint64 // raft term of the entry
+	effects effects
+	// seqGaps holds the targets for which the current Report skipped a sequence number. Their later numbered updates
+	// are ignored. Otherwise, applying the same command again would accept updates that it rejected the first time.
+	seqGaps map[saltpeter.TargetRef]bool
+	// catchingUp holds the jobs for which the current ClaimRuns catches up on missed ticks. It is tracked per job,
+	// because the last ticks of such a gap may be recent enough to be claimed as on time.
+	catchingUp map[string]bool
+	// changingEpoch is true while runs are ended because a new epoch begins. Those runs trigger no alerts, retries or
+	// dependent jobs.
+	changingEpoch bool
+	// usageChanged is true if a resource slot was acquired, released or queued for. See wakeFleetQueues.
 	usageChanged bool
-	// changed says what a reader may want to look at again; given to the Store's subscriber after the entry.
+	// changed collects what the entry changed. It is passed to Options.Changed after the entry is applied.
 	changed Change
 }
 
-// Change says what an entry changed.
+// Change describes what one log entry changed.
 type Change struct {
 	Index uint64
-	Runs  []uint64              // runs that were created, or whose state or targets changed; may repeat
-	Plan  bool                  // jobs, settings or marks changed otherwise than by claims
-	Kills []saltpeter.TargetRef // granted or started targets that are to be killed
-	Words []saltpeter.TargetRef // targets with new output or words; may repeat
-	Epoch bool                  // a new epoch began: what was known of targets by others than the replicated state means nothing now
-	Empty bool                  // the entry held no command: it was a barrier, and nothing is different
-	Whole bool                  // a snapshot has taken the place of the whole state: any run may be another one
+	Runs  []uint64              // runs that were created, or whose state or targets changed; may contain duplicates
+	Plan  bool                  // jobs, settings or high-water marks changed, other than through claims
+	Kills []saltpeter.TargetRef // granted or started targets that must be killed
+	Words []saltpeter.TargetRef // targets with new output; may contain duplicates
+	Epoch bool                  // a new epoch began, so anything known about targets outside the state is obsolete
+	Empty bool                  // the entry was a barrier with no commands, and changed nothing
+	Whole bool                  // a snapshot replaced the whole state, so any run may have changed
 }
 
-// stale reports whether the command was planned by a leadership other than the one that committed it (G7).
-func (a *applier) stale() *Refusal {
+// checkTerm rejects a command that a leader planned in one term but that was committed in another. This keeps a former
+// leader from starting anything (G7 in docs/promises.md).
+func (a *applier) checkTerm() *Refusal {
 	if a.env.Term != 0 && a.env.Term != a.term {
 		return &Refusal{Code: saltpeter.CodeNoLeader, Message: fmt.Sprintf("planned in term %d, committed in term %d", a.env.Term, a.term)}
 	}
 	return nil
 }
 
-func (a *applier) touch(run uint64) {
+// markChanged adds a run to the entry's Change, so that subscribers such as the leader check it again.
+func (a *applier) markChanged(run uint64) {
 	if n := len(a.changed.Runs); n == 0 || a.changed.Runs[n-1] != run {
 		a.changed.Runs = append(a.changed.Runs, run)
 	}
 }
 
-// maxEventText bounds the texts of an event, in bytes.
-const maxEventText = 8 << 10
+// maxEventTextBytes is the maximum length of each text field of an event.
+const maxEventTextBytes = 8 << 10
 
-// eventText makes a text fit for an event: readers of the feed are promised UTF-8 of a bounded length.
-func eventText(s string) string {
-	if len(s) > maxEventText {
-		s = s[:maxEventText]
+// sanitizeEventText truncates s and makes it valid UTF-8. Readers of the change feed rely on both.
+func sanitizeEventText(s string) string {
+	if len(s) > maxEventTextBytes {
+		s = s[:maxEventTextBytes]
 	}
 	return strings.ToValidUTF8(s, "\uFFFD")
 }
 
-// event appends to the change feed, and gives the event as it is there.
-func (a *applier) event(e saltpeter.Event) saltpeter.Event {
+// emitEvent appends e to the change feed and returns the event as it was stored.
+func (a *applier) emitEvent(e saltpeter.Event) saltpeter.Event {
 	e.Request = a.env.Request
 	for _, text := range []*string{&e.Text, &e.Machine, &e.Actor, &e.Job, &e.Group, &e.Run, &e.Request} {
-		*text = eventText(*text)
+		*text = sanitizeEventText(*text)
 	}
 	e.Seq = a.s.FeedNext
 	e.Millis = a.env.Millis
 	b, err := encMode.Marshal(e)
-	if err != nil { // an Event holds nothing that CBOR can't encode
+	if err != nil { // cannot happen: CBOR can encode every field of an Event
 		return e
 	}
-	a.out.appendEvent(e.Seq, b, a.s.activeLimits.Feed)
+	a.effects.appendEvent(e.Seq, b, a.s.activeLimits.Feed)
 	a.s.FeedNext++
 	return e
 }
 
-func (a *applier) runEvent(r *run, e saltpeter.Event) {
+func (a *applier) emitRunEvent(r *run, e saltpeter.Event) {
 	e.Job, e.Group, e.Run = r.Job, r.Group, r.ID
 	e.Ref.Run = r.Num
-	a.event(e)
+	a.emitEvent(e)
 }
 
-func (a *applier) targetEvent(r *run, i uint32, e saltpeter.Event) {
+func (a *applier) emitTargetEvent(r *run, i uint32, e saltpeter.Event) {
 	e.Ref.Target = i
-	e.Machine = r.at(i).machine.Value()
-	a.runEvent(r, e)
+	e.Machine = r.targetAt(i).machine.Value()
+	a.emitRunEvent(r, e)
 }
 
-func refuse(code saltpeter.ErrorCode, format string, args ...any) *Refusal {
+func reject(code saltpeter.ErrorCode, format string, args ...any) *Refusal {
 	return &Refusal{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
-func (r *Refusal) hint(format string, args ...any) *Refusal {
+func (r *Refusal) withHint(format string, args ...any) *Refusal {
 	r.Hint = fmt.Sprintf(format, args...)
 	return r
 }

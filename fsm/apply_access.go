@@ -7,69 +7,70 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// keepRevoked is how many revoked tokens are remembered, newest first: so long a PutToken that comes again does not bring
-// one back, and its holder is told why it is refused.
-const keepRevoked = 250
+// maxRevokedTokens is how many of the most recently revoked tokens are remembered. While a token is remembered, a
+// repeated PutToken can't revive it, and its holder can be informed why it is rejected.
+const maxRevokedTokens = 250
 
-// maxKeyID bounds the id of a key, in bytes.
-const maxKeyID = 64
+// maxKeyIDBytes is the maximum length of a launch key's ID.
+const maxKeyIDBytes = 64
 
 func (c *PutToken) apply(a *applier) any {
-	t := c.Token
-	if old, ok := a.s.tokens.Get(string(t.Hash[:])); ok {
-		if old.Name != t.Name || old.RevokedMillis != 0 {
-			return refuse(saltpeter.CodeConflict, "this token was made before, as %q, and may not come again", old.Name)
+	token := c.Token
+	if old, ok := a.s.tokens.Get(string(token.Hash[:])); ok {
+		if old.Name != token.Name || old.RevokedMillis != 0 {
+			return reject(saltpeter.CodeConflict, "this token was made before, as %q, and may not come again", old.Name)
 		}
 		return TokenTaken{Token: old}
 	}
-	if err := saltpeter.CheckTokenName(t.Name); err != nil {
-		return refuse(saltpeter.CodeInvalid, "%v", err)
+	if err := saltpeter.CheckTokenName(token.Name); err != nil {
+		return reject(saltpeter.CodeInvalid, "%v", err)
 	}
 	switch {
-	case !t.Role.Valid():
-		return refuse(saltpeter.CodeInvalid, "there is no role %d", t.Role)
-	case len(t.Groups) > 0 && t.Role != saltpeter.RoleOperator:
-		return refuse(saltpeter.CodeInvalid, "only an operator can be bounded to groups")
-	case saltpeter.CheckGroups(t.Groups) != nil:
-		return refuse(saltpeter.CodeInvalid, "%v", saltpeter.CheckGroups(t.Groups))
-	case t.Hash == saltpeter.Digest{}:
-		return refuse(saltpeter.CodeInvalid, "a token needs a hash")
-	case t.ExpiresMillis != 0 && t.ExpiresMillis <= a.env.Millis, t.ExpiresMillis > maxMillis:
-		return refuse(saltpeter.CodeInvalid, "the token would expire before it begins, or after the year 9999")
+	case !token.Role.Valid():
+		return reject(saltpeter.CodeInvalid, "there is no role %d", token.Role)
+	case len(token.Groups) > 0 && token.Role != saltpeter.RoleOperator:
+		return reject(saltpeter.CodeInvalid, "only an operator can be bounded to groups")
+	case saltpeter.CheckGroups(token.Groups) != nil:
+		return reject(saltpeter.CodeInvalid, "%v", saltpeter.CheckGroups(token.Groups))
+	case token.Hash == saltpeter.Digest{}:
+		return reject(saltpeter.CodeInvalid, "a token needs a hash")
+	case token.ExpiresMillis != 0 && token.ExpiresMillis <= a.env.Millis, token.ExpiresMillis > maxMillis:
+		return reject(saltpeter.CodeInvalid, "the token would expire before it begins, or after the year 9999")
 	}
-	if old, ok := a.s.tokenNamed(t.Name); ok {
-		r := refuse(saltpeter.CodeConflict, "there is a token %q already (%s)", t.Name, old.Role)
-		r.Hint = "revoke it first, or take another name"
-		return r
+	if old, ok := a.s.findTokenByName(token.Name); ok {
+		refusal := reject(saltpeter.CodeConflict, "there is a token %q already (%s)", token.Name, old.Role)
+		refusal.Hint = "revoke it first, or take another name"
+		return refusal
 	}
-	if a.s.tokens.Len()-a.s.revokedTokens() >= saltpeter.MaxTokens {
-		r := refuse(saltpeter.CodeTooMany, "there are %d tokens", saltpeter.MaxTokens)
-		r.Hint = "revoke those that are not used: spctl token list"
-		return r
+	if a.s.tokens.Len()-a.s.countRevokedTokens() >= saltpeter.MaxTokens {
+		refusal := reject(saltpeter.CodeTooMany, "there are %d tokens", saltpeter.MaxTokens)
+		refusal.Hint = "revoke those that are not used: spctl token list"
+		return refusal
 	}
-	t.Actor, t.Origin, t.CreatedMillis, t.RevokedMillis, t.RevokedBy = eventText(a.env.Actor), eventText(a.env.Origin), a.env.Millis, 0, ""
-	a.s.tokens.Set(string(t.Hash[:]), t)
-	a.event(saltpeter.Event{Type: saltpeter.EventTokenCreated, Actor: a.env.Actor, Text: t.Name + " (" + t.Grant() + ")"})
-	return TokenTaken{Token: t}
+	token.Actor, token.Origin, token.CreatedMillis, token.RevokedMillis, token.RevokedBy = sanitizeEventText(a.env.Actor), sanitizeEventText(a.env.Origin), a.env.Millis, 0, ""
+	a.s.tokens.Set(string(token.Hash[:]), token)
+	a.emitEvent(saltpeter.Event{Type: saltpeter.EventTokenCreated, Actor: a.env.Actor, Text: token.Name + " (" + token.Grant() + ")"})
+	return TokenTaken{Token: token}
 }
 
 func (c *RevokeToken) apply(a *applier) any {
 	t, ok := a.s.tokens.Get(string(c.Hash[:]))
 	if !ok {
-		return refuse(saltpeter.CodeNotFound, "there is no such token")
+		return reject(saltpeter.CodeNotFound, "there is no such token")
 	}
 	if t.RevokedMillis != 0 {
 		return TokenTaken{Token: t}
 	}
-	t.RevokedMillis, t.RevokedBy = a.env.Millis, eventText(a.env.Actor)
+	t.RevokedMillis, t.RevokedBy = a.env.Millis, sanitizeEventText(a.env.Actor)
 	a.s.tokens.Set(string(c.Hash[:]), t)
-	a.s.forgetRevoked(c.Hash)
-	a.event(saltpeter.Event{Type: saltpeter.EventTokenRevoked, Actor: a.env.Actor, Text: t.Name + " (" + t.Grant() + ")"})
+	a.s.pruneRevokedTokens(c.Hash)
+	a.emitEvent(saltpeter.Event{Type: saltpeter.EventTokenRevoked, Actor: a.env.Actor, Text: t.Name + " (" + t.Grant() + ")"})
 	return TokenTaken{Token: t}
 }
 
-// tokenNamed gives the token of a name that is not revoked. There are at most a thousand.
-func (s *state) tokenNamed(name string) (found saltpeter.Token, ok bool) {
+// findTokenByName returns the unrevoked token with the given name. A scan is fast enough, because there are at most a
+// thousand tokens.
+func (s *state) findTokenByName(name string) (found saltpeter.Token, ok bool) {
 	s.tokens.Scan(func(_ string, t saltpeter.Token) bool {
 		if t.Name == name && t.RevokedMillis == 0 {
 			found, ok = t, true
@@ -79,24 +80,24 @@ func (s *state) tokenNamed(name string) (found saltpeter.Token, ok bool) {
 	return found, ok
 }
 
-func (s *state) revokedTokens() int {
+func (s *state) countRevokedTokens() int {
 	n := 0
 	s.tokens.Scan(func(_ string, t saltpeter.Token) bool {
-		n += btoi(t.RevokedMillis != 0)
+		n += boolToInt(t.RevokedMillis != 0)
 		return true
 	})
 	return n
 }
 
-// forgetRevoked forgets the token that was revoked the longest ago when too many are remembered; never the one just revoked,
-// whose command may come again.
-func (s *state) forgetRevoked(just saltpeter.Digest) {
-	if s.revokedTokens() <= keepRevoked {
+// pruneRevokedTokens deletes the token that was revoked longest ago, if there are more than maxRevokedTokens. It never
+// deletes justRevoked, because the command that revoked it may be repeated.
+func (s *state) pruneRevokedTokens(justRevoked saltpeter.Digest) {
+	if s.countRevokedTokens() <= maxRevokedTokens {
 		return
 	}
 	var oldest saltpeter.Token
 	s.tokens.Scan(func(_ string, t saltpeter.Token) bool {
-		if t.RevokedMillis != 0 && t.Hash != just && (oldest.RevokedMillis == 0 || t.RevokedMillis < oldest.RevokedMillis) {
+		if t.RevokedMillis != 0 && t.Hash != justRevoked && (oldest.RevokedMillis == 0 || t.RevokedMillis < oldest.RevokedMillis) {
 			oldest = t
 		}
 		return true
@@ -105,37 +106,37 @@ func (s *state) forgetRevoked(just saltpeter.Digest) {
 }
 
 func (c *SetLaunchKey) apply(a *applier) any {
-	if r := a.stale(); r != nil {
-		return r
+	if refusal := a.checkTerm(); refusal != nil {
+		return refusal
 	}
-	if c.Key == "" || len(c.Key) > maxKeyID {
-		return refuse(saltpeter.CodeInvalid, "%q is not the id of a key", c.Key)
+	if c.Key == "" || len(c.Key) > maxKeyIDBytes {
+		return reject(saltpeter.CodeInvalid, "%q is not the id of a key", c.Key)
 	}
 	s := a.s
-	if newest(s.LaunchKeys) == c.Key {
+	if currentLaunchKey(s.LaunchKeys) == c.Key {
 		return Done{}
 	}
-	s.LaunchKeys = s.neededKeys(a.env.Millis)
-	if newest(s.LaunchKeys) != c.Key {
+	s.LaunchKeys = s.launchKeysInUse(a.env.Millis)
+	if currentLaunchKey(s.LaunchKeys) != c.Key {
 		s.LaunchKeys = append(s.LaunchKeys, saltpeter.LaunchKey{From: s.LastLaunch + 1, Key: c.Key})
 	}
 	return Done{}
 }
 
-// newest gives the key under which launches are made now.
-func newest(list []saltpeter.LaunchKey) string {
-	if len(list) == 0 {
+// currentLaunchKey returns the ID of the key that new launches use, or "" if there is none.
+func currentLaunchKey(keys []saltpeter.LaunchKey) string {
+	if len(keys) == 0 {
 		return ""
 	}
-	return list[len(list)-1].Key
+	return keys[len(keys)-1].Key
 }
 
-// neededKeys gives a copy of the series of keys without those under which nothing was launched that may still have something to tell.
-func (s *state) neededKeys(millis int64) []saltpeter.LaunchKey {
+// launchKeysInUse returns a copy of LaunchKeys with only the keys of launches whose wrappers may still report.
+func (s *state) launchKeysInUse(millis int64) []saltpeter.LaunchKey {
 	used := make(map[int]bool)
-	s.scanTelling(millis, func(r *run) {
+	s.eachRunExpectingReports(millis, func(r *run) {
 		for _, b := range r.Batches {
-			used[s.launchKeyAt(b.Launch)] = true
+			used[s.launchKeyIndex(b.Launch)] = true
 		}
 	})
 	var list []saltpeter.LaunchKey
@@ -147,48 +148,49 @@ func (s *state) neededKeys(millis int64) []saltpeter.LaunchKey {
 	return list
 }
 
-// awaitLost is how long a run counts as one whose lost machines may still tell a result, in ms. A site that was cut off is back by
-// then, and a key that can't be dropped any earlier is no lasting burden: a kill ends the wait.
-const awaitLost = 7 * 24 * 3600 * 1000
+// lostResultTimeoutMillis is how long after a run's end its lost machines are still expected to report. A disconnected
+// site should be back by then. The wait delays the removal of a launch key, but killing the run ends it early.
+const lostResultTimeoutMillis = 7 * 24 * 3600 * 1000
 
-// scanTelling gives the runs of which wrappers may still have something to tell, each once: those that are unfinished, those with a
-// machine that came back, and those that ended within awaitLost with one that was lost.
-func (s *state) scanTelling(millis int64, f func(*run)) {
+// eachRunExpectingReports calls visit once for each run whose wrappers may still report: unfinished runs, runs with a
+// reconnected target, and runs with a lost target that ended within lostResultTimeoutMillis.
+func (s *state) eachRunExpectingReports(millis int64, visit func(*run)) {
 	s.unfinished.Scan(func(num uint64, _ struct{}) bool {
 		if r, ok := s.runs.Get(num); ok {
-			f(r)
+			visit(r)
 		}
 		return true
 	})
-	s.backs.Scan(func(num uint64, _ struct{}) bool {
+	s.reconnectedRuns.Scan(func(num uint64, _ struct{}) bool {
 		if r, ok := s.runs.Get(num); ok && r.State.Final() {
-			f(r)
+			visit(r)
 		}
 		return true
 	})
-	s.doubtful.Ascend(dated[uint64]{millis: millis - awaitLost}, func(e dated[uint64]) bool {
-		if r, ok := s.runs.Get(e.what); ok && r.Backs == 0 && r.awaitsLost() {
-			f(r)
+	s.assumedRuns.Ascend(timeKey[uint64]{millis: millis - lostResultTimeoutMillis}, func(e timeKey[uint64]) bool {
+		if r, ok := s.runs.Get(e.id); ok && r.Backs == 0 && r.expectsLostResult() {
+			visit(r)
 		}
 		return true
 	})
 }
 
-// awaitsLost says whether a machine was lost while its wrapper ran the command, and nobody has killed that since.
-func (r *run) awaitsLost() bool {
-	if r.assumed == 0 {
+// expectsLostResult reports whether r has a machine that was lost while its wrapper ran the command, and that has not
+// been killed since.
+func (r *run) expectsLostResult() bool {
+	if r.assumedCount == 0 {
 		return false
 	}
-	for i := range r.size() {
-		if t := r.at(i); t.nonce != nil && !t.nonce.OfExecution() && !t.has(flagKilling) {
+	for i := range r.numTargets() {
+		if t := r.targetAt(i); t.nonce != nil && !t.nonce.OfExecution() && !t.hasFlag(flagKilling) {
 			return true
 		}
 	}
 	return false
 }
 
-// launchKeyAt gives the position of a launch's key in the series, -1 where none was named.
-func (s *state) launchKeyAt(id saltpeter.LaunchID) int {
+// launchKeyIndex returns the index in LaunchKeys of the key for a launch, or -1 if no key was set at that time.
+func (s *state) launchKeyIndex(id saltpeter.LaunchID) int {
 	i, found := slices.BinarySearchFunc(s.LaunchKeys, id, func(k saltpeter.LaunchKey, id saltpeter.LaunchID) int { return cmp.Compare(k.From, id) })
 	if found {
 		return i

@@ -11,178 +11,186 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Of a job's series of skips the last keepSkips are kept, and all of the last hour: a command of 1.5 s that is due each second makes 1,800
-// in it. More than maxSkips are never kept. Since Rules4 they are kept for history_age, up to the job's share of allSkips.
+// These constants limit how many series of skipped ticks a job keeps. It always keeps the last minSkipSeries. It also
+// keeps all series of the last hour, up to maxRecentSkipSeries: a 1.5 s command that is due every second creates 1,800
+// per hour. Since Rules4, series are kept for history_age, up to the job's share of totalSkipSeries.
 const (
-	allSkips     = 1_000_000
-	monthOfSkips = 10_000 // the most that this share is: one series every five minutes
-	keepSkips    = 100
-	maxSkips     = 4000
+	totalSkipSeries     = 1_000_000
+	maxSkipSeriesShare  = 10_000 // cap on one job's share: a month with one series every five minutes
+	minSkipSeries       = 100
+	maxRecentSkipSeries = 4000
 )
 
 func (c *ClaimRuns) apply(a *applier) any {
-	if r := a.stale(); r != nil {
-		return r
+	if refusal := a.checkTerm(); refusal != nil {
+		return refusal
 	}
-	a.s.liftNow(a.env.Tick() * 1000)
-	out := Claimed{Results: make([]saltpeter.ClaimResult, len(c.Claims))}
-	a.late = make(map[string]bool)
+	a.s.fixFutureCancellations(a.env.Tick() * 1000)
+	result := Claimed{Results: make([]saltpeter.ClaimResult, len(c.Claims))}
+	a.catchingUp = make(map[string]bool)
 	for i := range c.Claims {
-		out.Results[i] = a.claim(&c.Claims[i])
+		result.Results[i] = a.applyClaim(&c.Claims[i])
 	}
-	return out
+	return result
 }
 
-// claim decides one tick from replicated state alone.
-func (a *applier) claim(c *saltpeter.Claim) saltpeter.ClaimResult {
+// applyClaim decides, from the replicated state alone, whether a tick becomes a run or is skipped.
+func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 	s := a.s
-	known, ok := s.jobs.Get(c.Job)
-	if !ok || !known.Active || known.Digest != c.Digest {
+	current, ok := s.jobs.Get(claim.Job)
+	if !ok || !current.Active || current.Digest != claim.Digest {
 		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimStale}
 	}
-	if res, ok := s.decided(known, c.Tick); ok {
-		if c.Tick > known.Mark && c.Tick <= a.env.Tick() { // its run comes from a clock that was ahead
-			s.mutJob(c.Job).Mark = c.Tick
+	if res, ok := s.previousDecision(current, claim.Tick); ok {
+		// The tick's run was claimed earlier, by a clock that was ahead.
+		if claim.Tick > current.HighWaterMark && claim.Tick <= a.env.Tick() {
+			s.mutJob(claim.Job).HighWaterMark = claim.Tick
 		}
 		return res
 	}
-	last, count := c.Tick, uint64(1)
-	if a.s.given(c.Skip) { // only a skip may stand for more than its own tick
-		last = max(c.Tick, c.Last)
-		count = min(max(c.Count, 1), uint64(last-c.Tick)+1)
+	lastTick, count := claim.Tick, uint64(1)
+	if a.s.isPlannerSkip(claim.Skip) { // only a skip can cover more than one tick
+		lastTick = max(claim.Tick, claim.Last)
+		count = min(max(claim.Count, 1), uint64(lastTick-claim.Tick)+1)
 	}
-	if last > a.env.Tick() {
+	if lastTick > a.env.Tick() {
 		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly}
 	}
-	j := s.mutJob(c.Job)
-	before := j.Mark
-	j.Mark = last
-	a.s.forgetSkips(j, a.env.Tick())
+	j := s.mutJob(claim.Job)
+	previousTick := j.HighWaterMark
+	j.HighWaterMark = lastTick
+	a.s.pruneSkips(j, a.env.Tick())
 	def := s.definition(j.Digest).job
-	a.late[j.Name] = a.late[j.Name] || c.Cause == saltpeter.CauseMisfire
-	if reason, detail := a.whyNot(j, def, c, last); reason != 0 {
-		if reason == saltpeter.SkipOverlap && a.missedInstead(j, c, before) {
+	a.catchingUp[j.Name] = a.catchingUp[j.Name] || claim.Cause == saltpeter.CauseMisfire
+	if reason, detail := a.claimSkipReason(j, def, claim, lastTick); reason != 0 {
+		if reason == saltpeter.SkipOverlap && a.overlapCountsAsMissed(j, claim, previousTick) {
 			reason, detail = saltpeter.SkipMissed, "nobody led in time, and "+detail+" was in progress afterwards"
 		}
-		a.skip(j, saltpeter.Skip{Reason: reason, First: c.Tick, Last: last, Count: count, Detail: detail})
+		a.recordSkip(j, saltpeter.Skip{Reason: reason, First: claim.Tick, Last: lastTick, Count: count, Detail: detail})
 		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimSkipped, Skip: reason}
 	}
-	r := a.newRun(j, def, c.Tick)
-	r.Tick, r.Cause, r.Actor, r.Origin = c.Tick, c.Cause, a.env.Actor, a.env.Origin
-	a.begin(j, r)
+	r := a.newRun(j, def, claim.Tick)
+	r.Tick, r.Cause, r.Actor, r.Origin = claim.Tick, claim.Cause, a.env.Actor, a.env.Origin
+	a.beginRun(j, r)
 	return saltpeter.ClaimResult{Outcome: saltpeter.ClaimRun, Run: r.Num, RunID: r.ID}
 }
 
-// decided gives the answer to a tick about which the replicated state has decided before.
-func (s *state) decided(j *job, tick int64) (saltpeter.ClaimResult, bool) {
+// previousDecision returns the result for a tick that was already decided, or false if the tick is still open.
+func (s *state) previousDecision(j *job, tick int64) (saltpeter.ClaimResult, bool) {
 	if tick <= 0 {
 		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}, true
 	}
 	if r := s.runOfTick(j, tick); r != nil {
 		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimRun, Run: r.Num, RunID: r.ID}, true
 	}
-	if tick > j.Mark {
+	if tick > j.HighWaterMark {
 		return saltpeter.ClaimResult{}, false
 	}
-	for _, sk := range slices.Backward(j.series()) {
-		if sk.First <= tick && tick <= sk.Last {
-			return saltpeter.ClaimResult{Outcome: saltpeter.ClaimSkipped, Skip: sk.Reason}, true
+	for _, skip := range slices.Backward(j.skipSeries()) {
+		if skip.First <= tick && tick <= skip.Last {
+			return saltpeter.ClaimResult{Outcome: saltpeter.ClaimSkipped, Skip: skip.Reason}, true
 		}
 	}
 	return saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}, true
 }
 
-// given reports whether a claim brings its reason with it, since only the planner can know that one. Any other is for the replicated state to find.
-func (s *state) given(r saltpeter.SkipReason) bool {
-	return unstarted(r) || r == saltpeter.SkipChanged && s.follows(CodeRules3)
+// isPlannerSkip reports whether a claim may supply this skip reason, because only the leader's planner can know it. The
+// state machine determines all other reasons itself.
+func (s *state) isPlannerSkip(reason saltpeter.SkipReason) bool {
+	return isMissedStart(reason) || reason == saltpeter.SkipChanged && s.follows(CodeRules3)
 }
 
-// unstarted reports whether a start that was wanted didn't happen, for no reason that people have set.
-func unstarted(r saltpeter.SkipReason) bool {
-	return r == saltpeter.SkipMissed || r == saltpeter.SkipNoLauncher
+// isMissedStart reports whether reason means that a job should have started but did not. Skips that users configured,
+// such as maintenance, don't count.
+func isMissedStart(reason saltpeter.SkipReason) bool {
+	return reason == saltpeter.SkipMissed || reason == saltpeter.SkipNoLauncher
 }
 
-// runOfTick finds the run of a tick. Ticks above the high-water mark have none, unless marks were pulled back (PullMarks) after a
-// clock that ran ahead had claimed them: those are in ahead.
+// runOfTick returns j's run for tick, or nil. A tick above the high-water mark normally has no run. The exception is a
+// tick that a fast clock claimed before PullMarks lowered the mark; such ticks are in j.ticksAhead.
 func (s *state) runOfTick(j *job, tick int64) (found *run) {
-	if tick > j.Mark {
-		i, ok := slices.BinarySearchFunc(j.ahead, tick, func(c claimed, tick int64) int { return cmp.Compare(c.tick, tick) })
+	if tick > j.HighWaterMark {
+		i, ok := slices.BinarySearchFunc(j.ticksAhead, tick, func(c claimedTick, tick int64) int { return cmp.Compare(c.tick, tick) })
 		if !ok {
 			return nil
 		}
-		r, _ := s.runs.Get(j.ahead[i].run)
+		r, _ := s.runs.Get(j.ticksAhead[i].run)
 		return r
 	}
-	s.runs.ofTicks(j.Runs, tick, tick, func(r *run) bool {
+	s.runs.eachInTickRange(j.Runs, tick, tick, func(r *run) bool {
 		found = r
 		return false
 	})
 	return found
 }
 
-// noteAhead finds the runs of ticks above a job's mark. There are none until marks are pulled back.
-func (s *state) noteAhead(j *job) {
-	j.ahead = nil
-	s.runs.ofTicks(j.Runs, max(j.Mark, 0)+1, math.MaxInt64, func(r *run) bool { // 0 is a manual start
-		j.ahead = append(j.ahead, claimed{r.Tick, r.Num})
+// rebuildTicksAhead recomputes j.ticksAhead, the ticks above the high-water mark that already have a run. There are
+// none unless PullMarks has lowered the mark.
+func (s *state) rebuildTicksAhead(j *job) {
+	j.ticksAhead = nil
+	// Start above 0, which is the tick of manual runs.
+	s.runs.eachInTickRange(j.Runs, max(j.HighWaterMark, 0)+1, math.MaxInt64, func(r *run) bool {
+		j.ticksAhead = append(j.ticksAhead, claimedTick{r.Tick, r.Num})
 		return true
 	})
-	sortByTick(j.ahead)
+	sortByTick(j.ticksAhead)
 }
 
-func sortByTick(list []claimed) {
-	slices.SortFunc(list, func(a, b claimed) int { return cmp.Compare(a.tick, b.tick) })
+func sortByTick(list []claimedTick) {
+	slices.SortFunc(list, func(a, b claimedTick) int { return cmp.Compare(a.tick, b.tick) })
 }
 
-// whyNot gives the reason for which the ticks of a claim, up to last, have no run, 0 for none. Where the planner gives one it counts
-// unless all of them lie in one window: they would not have run anyway.
-func (a *applier) whyNot(j *job, def *saltpeter.Job, c *saltpeter.Claim, last int64) (saltpeter.SkipReason, string) {
-	w := a.s.windows.keeping(j.Name, j.Group, func(w *saltpeter.Window) bool {
-		if a.s.given(c.Skip) {
-			return w.ActiveAt(c.Tick*1000) && w.ActiveAt(last*1000)
+// claimSkipReason returns why the ticks from c.Tick to lastTick get no run, with a detail text, or 0 if a run can
+// start. A reason from the planner is used unless one maintenance window or pause covers all the ticks, because then
+// they would not have run anyway.
+func (a *applier) claimSkipReason(j *job, def *saltpeter.Job, c *saltpeter.Claim, lastTick int64) (saltpeter.SkipReason, string) {
+	w := a.s.windows.findBlocking(j.Name, j.Group, func(w *saltpeter.Window) bool {
+		if a.s.isPlannerSkip(c.Skip) {
+			return w.ActiveAt(c.Tick*1000) && w.ActiveAt(lastTick*1000)
 		}
-		return keepsTick(w, c.Tick, a.env.Millis)
+		return windowBlocksTick(w, c.Tick, a.env.Millis)
 	})
 	switch {
 	case w != nil && w.Pause:
 		return saltpeter.SkipPaused, describeWindow(w)
 	case w != nil:
 		return saltpeter.SkipMaintenance, describeWindow(w)
-	case c.Skip != saltpeter.SkipMissed && a.s.shadowed(j.Group): // without a launcher, too
+	case c.Skip != saltpeter.SkipMissed && a.s.isShadowed(j.Group):
+		// Shadow mode also takes precedence over a missing launcher.
 		return saltpeter.SkipShadow, ""
-	case a.s.given(c.Skip):
+	case a.s.isPlannerSkip(c.Skip):
 		return c.Skip, ""
 	}
-	if by := a.s.inTheWay(j, def, nil, nil, a.env.Millis); by != "" && !a.s.mayQueue(j, def) {
-		return saltpeter.SkipOverlap, by
+	if blocker := a.s.overlapBlocker(j, def, nil, nil, a.env.Millis); blocker != "" && !a.s.canQueue(j, def) {
+		return saltpeter.SkipOverlap, blocker
 	}
-	if j.Going > 0 && a.s.follows(CodeRules1) && j.Going >= a.s.mostUnfinished(j) {
-		return saltpeter.SkipOverlap, a.s.activeRun(j)
+	if j.ActiveRuns > 0 && a.s.follows(CodeRules1) && j.ActiveRuns >= a.s.activeRunLimit(j) {
+		return saltpeter.SkipOverlap, a.s.newestActiveRunID(j)
 	}
 	return 0, ""
 }
 
-// shadowed reports whether another scheduler still starts the jobs of a group. There is no run then, so that nothing overlaps, fails or is
-// written anywhere; the ticks of a series say when one would have been.
-func (s *state) shadowed(group string) bool {
+// isShadowed reports whether group is in shadow mode, where another scheduler still starts its jobs. Such jobs get no
+// runs, so nothing overlaps, fails or is logged. Their skipped ticks show when they would have run.
+func (s *state) isShadowed(group string) bool {
 	return s.follows(CodeRules2) && s.revision.Settings.Shadows(group)
 }
 
-// missedInstead reports whether a tick that nobody claimed in time, and whose run is not made up since another goes on, was missed rather
-// than in the way of that one: the job's runs are over before the next tick, so without the gap there would have been no overlap. Before is
-// the tick that was decided last.
-func (a *applier) missedInstead(j *job, c *saltpeter.Claim, before int64) bool {
-	if !a.s.follows(CodeRules1) || !a.late[j.Name] {
+// overlapCountsAsMissed reports whether a late tick that overlaps an active run should be recorded as missed instead.
+// That is the case if the job's runs normally end before the next tick, so the overlap only happened because the tick
+// was not claimed in time. previousTick is the last tick that was decided.
+func (a *applier) overlapCountsAsMissed(j *job, c *saltpeter.Claim, previousTick int64) bool {
+	if !a.s.follows(CodeRules1) || !a.catchingUp[j.Name] {
 		return false
 	}
-	last, ok := a.s.runs.Get(j.LastEnd)
-	return !ok || last.EndedMillis-last.ClaimedMillis < (c.Tick-before)*1000
+	last, ok := a.s.runs.Get(j.StatusRun)
+	return !ok || last.EndedMillis-last.ClaimedMillis < (c.Tick-previousTick)*1000
 }
 
-// activeRun names the newest run that counts for overlap.
-func (s *state) activeRun(j *job) (id string) {
-	s.going.Descend(runOf{j.Name, math.MaxUint64}, func(o runOf) bool {
-		if r, ok := s.runs.Get(o.num); ok && o.job == j.Name {
+// newestActiveRunID returns the ID of j's newest active run, or "" if it has none.
+func (s *state) newestActiveRunID(j *job) (id string) {
+	s.activeRuns.Descend(jobRunKey{j.Name, math.MaxUint64}, func(key jobRunKey) bool {
+		if r, ok := s.runs.Get(key.num); ok && key.job == j.Name {
 			id = r.ID
 		}
 		return false
@@ -191,14 +199,14 @@ func (s *state) activeRun(j *job) (id string) {
 }
 
 func describeWindow(w *saltpeter.Window) string {
-	what := "maintenance"
+	kind := "maintenance"
 	if w.Pause {
-		what = "pause"
+		kind = "pause"
 	}
 	if w.File {
-		return what + " of the configuration files"
+		return kind + " of the configuration files"
 	}
-	text := fmt.Sprintf("%s of %s", what, w.Scope)
+	text := fmt.Sprintf("%s of %s", kind, w.Scope)
 	if w.Name != "" {
 		text += " " + strconv.Quote(w.Name)
 	}
@@ -211,113 +219,117 @@ func describeWindow(w *saltpeter.Window) string {
 	return text
 }
 
-// series gives the series of skips, oldest first.
-func (j *job) series() []saltpeter.Skip {
+// skipSeries returns all of the job's series of skipped ticks, oldest first.
+func (j *job) skipSeries() []saltpeter.Skip {
 	if j.lastSkip.Count == 0 {
 		return nil
 	}
 	return append(slices.Clip(j.skips), j.lastSkip)
 }
 
-// skipsKept gives how many of a job's series of skips are kept once they are an hour old.
-func (s *state) skipsKept() int {
+// skipSeriesLimit returns how many series of skipped ticks a job keeps once they are older than an hour.
+func (s *state) skipSeriesLimit() int {
 	if !s.follows(CodeRules4) {
-		return keepSkips
+		return minSkipSeries
 	}
-	return min(max(allSkips/max(len(s.revision.Jobs), 1), keepSkips), monthOfSkips)
+	return min(max(totalSkipSeries/max(len(s.revision.Jobs), 1), minSkipSeries), maxSkipSeriesShare)
 }
 
-// forgetSkips makes room for another series at a tick.
-func (s *state) forgetSkips(j *job, now int64) {
-	kept := s.skipsKept()
-	for n := len(j.skips) + 1; n >= keepSkips; n-- {
-		last := j.skips[0].Last
-		if n < max(maxSkips, kept) && (last >= now-keepAlways/1000 || n < kept && last >= now-s.limits.AgeMillis/1000) {
+// pruneSkips deletes j's oldest series of skipped ticks, so that one more fits within the limits. now is in Unix
+// seconds.
+func (s *state) pruneSkips(j *job, now int64) {
+	limit := s.skipSeriesLimit()
+	for n := len(j.skips) + 1; n >= minSkipSeries; n-- {
+		lastTick := j.skips[0].Last
+		if n < max(maxRecentSkipSeries, limit) && (lastTick >= now-minRunAgeMillis/1000 || n < limit && lastTick >= now-s.limits.AgeMillis/1000) {
 			return
 		}
 		j.skips = j.skips[1:]
 	}
 }
 
-// skip records ticks without a run. A series with one reason is one record.
-func (a *applier) skip(j *job, sk saltpeter.Skip) {
-	j.Skipped += sk.Count
-	a.tellMissed(j, &sk)
-	if sk.Reason == saltpeter.SkipOverlap {
-		by := sk.Detail
+// recordSkip records ticks that get no run. Consecutive skips with the same reason are merged into one series.
+func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
+	j.SkippedTicks += skip.Count
+	a.notifyMissed(j, &skip)
+	if skip.Reason == saltpeter.SkipOverlap {
+		blocker := skip.Detail
 		if a.s.follows(CodeRules3) {
-			by = sk.Blocker()
+			blocker = skip.Blocker()
 		}
-		a.event(saltpeter.Event{Type: saltpeter.EventOverlap, Job: j.Name, Group: j.Group, Run: by, Text: by})
+		a.emitEvent(saltpeter.Event{Type: saltpeter.EventOverlap, Job: j.Name, Group: j.Group, Run: blocker, Text: blocker})
 	}
-	same := !a.s.follows(CodeRules1) || j.lastSkip.Detail == sk.Detail || // before, the last detail stood for all
-		a.s.follows(CodeRules3) && sk.Reason == saltpeter.SkipOverlap && j.lastSkip.Blocker() == sk.Blocker()
-	if j.InRow && j.lastSkip.Reason == sk.Reason && same {
-		j.lastSkip.Last, j.lastSkip.Detail = sk.Last, sk.Detail
-		j.lastSkip.Count += sk.Count
+	// Before Rules1, skips with different details were merged, and the last detail was kept.
+	sameDetail := !a.s.follows(CodeRules1) || j.lastSkip.Detail == skip.Detail ||
+		a.s.follows(CodeRules3) && skip.Reason == saltpeter.SkipOverlap && j.lastSkip.Blocker() == skip.Blocker()
+	if j.SkipSeriesOpen && j.lastSkip.Reason == skip.Reason && sameDetail {
+		j.lastSkip.Last, j.lastSkip.Detail = skip.Last, skip.Detail
+		j.lastSkip.Count += skip.Count
 		return
 	}
 	if j.lastSkip.Count > 0 {
 		j.skips = append(j.skips, j.lastSkip)
 	}
-	j.lastSkip, j.InRow = sk, true
-	if sk.Reason != saltpeter.SkipOverlap {
-		a.event(saltpeter.Event{Type: saltpeter.EventSkipped, Job: j.Name, Group: j.Group, State: sk.Reason.String(), Text: sk.Detail, Code: int(sk.First)})
+	j.lastSkip, j.SkipSeriesOpen = skip, true
+	if skip.Reason != saltpeter.SkipOverlap {
+		a.emitEvent(saltpeter.Event{Type: saltpeter.EventSkipped, Job: j.Name, Group: j.Group, State: skip.Reason.String(), Text: skip.Detail, Code: int(skip.First)})
 	}
 }
 
-// newRun makes a run that is not in the replicated state yet; at is the second that its name begins with.
-func (a *applier) newRun(j *job, def *saltpeter.Job, at int64) *run {
+// newRun returns a new run of j, which the caller must add to the state with beginRun. The run's ID is based on second,
+// a Unix time.
+func (a *applier) newRun(j *job, def *saltpeter.Job, second int64) *run {
 	s := a.s
 	s.LastRun++
-	set := &s.revision.Settings
+	settings := &s.revision.Settings
 	return &run{gen: s.gen, Run: saltpeter.Run{
-		Num: s.LastRun, ID: s.freeName(j.Name, at), Job: j.Name, Group: def.Group, Digest: j.Digest,
+		Num: s.LastRun, ID: s.unusedRunID(j.Name, second), Job: j.Name, Group: def.Group, Digest: j.Digest,
 		ClaimedMillis: a.env.Millis, Term: a.term,
-		HeartbeatMillis: set.Heartbeat.Milliseconds(), LostAfterMillis: set.LostAfter.Milliseconds(),
+		HeartbeatMillis: settings.Heartbeat.Milliseconds(), LostAfterMillis: settings.LostAfter.Milliseconds(),
 	}}
 }
 
-// freeName gives a run its name: that of its second or, where a run has it, of the next free one. A job that is started more often than
-// once a second takes all names up to far ahead, so that the end of those that are taken is searched in steps that double.
-func (s *state) freeName(job string, at int64) string {
-	name := func(later int) string { return runID(job, at+int64(later)) }
-	free := func(later int) bool { return s.runs.named(name(later)) == nil }
+// unusedRunID returns the run ID for job at the given Unix second or, if that ID is taken, at the next free second. A
+// job that starts more than once per second uses up IDs far into the future, so the search doubles its step.
+func (s *state) unusedRunID(job string, second int64) string {
+	idAt := func(offset int) string { return formatRunID(job, second+int64(offset)) }
+	isFree := func(offset int) bool { return s.runs.findByID(idAt(offset)) == nil }
 	span := 0
-	for !free(span) {
+	for !isFree(span) {
 		span = max(2*span, 1)
 	}
-	return name(sort.Search(span, free))
+	return idAt(sort.Search(span, isFree))
 }
 
-func runID(job string, second int64) string {
+func formatRunID(job string, second int64) string {
 	var buf [96]byte
 	return string(strconv.AppendInt(append(append(buf[:0], job...), '_'), second, 10))
 }
 
-// begin puts a new run into the replicated state.
-func (a *applier) begin(j *job, r *run) {
+// beginRun adds a new run to the replicated state.
+func (a *applier) beginRun(j *job, r *run) {
 	s := a.s
 	s.runs.add(r)
 	s.unfinished.Set(r.Num, struct{}{})
-	s.noteGoing(r)
-	s.ref(r.Digest, +1)
-	a.overtake(j, r)
+	s.trackActiveRun(r)
+	s.addDefinitionRef(r.Digest, +1)
+	a.cancelSupersededRetries(j, r)
 	j.Runs = append(j.Runs, r.Num)
-	j.Going++
-	j.InRow = false
-	if s.follows(CodeRules5) && s.whole(r) && r.retries() == 0 {
-		j.Ready = nil // the jobs in its after list must all succeed again
+	j.ActiveRuns++
+	j.SkipSeriesOpen = false
+	if s.follows(CodeRules5) && s.coversWholeJob(r) && r.retryNumber() == 0 {
+		j.SucceededDeps = nil // all of the job's dependencies must succeed again
 	}
 	if len(j.Runs) > s.limits.Runs {
-		s.overfull.Set(j.Name, struct{}{})
+		s.overfullJobs.Set(j.Name, struct{}{})
 	}
-	a.touch(r.Num)
-	a.runEvent(r, saltpeter.Event{Type: saltpeter.EventRunClaimed, Actor: r.Actor})
+	a.markChanged(r.Num)
+	a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventRunClaimed, Actor: r.Actor})
 	a.replaceAtClaim(r)
 }
 
-func liftHint(w *saltpeter.Window) string {
+// endWindowHint returns a hint that explains to the user how to end w.
+func endWindowHint(w *saltpeter.Window) string {
 	if w.File {
 		return "take it out of saltpeter_maintenance in the configuration files"
 	}

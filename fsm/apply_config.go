@@ -9,7 +9,7 @@ import (
 
 func (c *InitCluster) apply(a *applier) any {
 	if c.ClusterID == "" {
-		return refuse(saltpeter.CodeInvalid, "a cluster needs an id")
+		return reject(saltpeter.CodeInvalid, "a cluster needs an id")
 	}
 	switch a.s.ClusterID {
 	case "", c.ClusterID:
@@ -17,153 +17,155 @@ func (c *InitCluster) apply(a *applier) any {
 		a.s.Epoch = max(a.s.Epoch, 1)
 		return Done{}
 	default:
-		return refuse(saltpeter.CodeConflict, "this cluster is %s, not %s", a.s.ClusterID, c.ClusterID)
+		return reject(saltpeter.CodeConflict, "this cluster is %s, not %s", a.s.ClusterID, c.ClusterID)
 	}
 }
 
 func (c *SetNode) apply(a *applier) any {
-	old, known := a.s.nodes.Get(c.Node.ID)
+	old, exists := a.s.nodes.Get(c.Node.ID)
 	a.s.nodes.Set(c.Node.ID, c.Node)
-	if old.Log = c.Node.Log; known && old == c.Node { // how long its log is, is no news
+	// A change of Log alone is not worth an event.
+	if old.Log = c.Node.Log; exists && old == c.Node {
 		return Done{}
 	}
-	a.event(saltpeter.Event{Type: saltpeter.EventNodeChanged, Actor: c.Node.Name, Text: c.Node.Version})
+	a.emitEvent(saltpeter.Event{Type: saltpeter.EventNodeChanged, Actor: c.Node.Name, Text: c.Node.Version})
 	return Done{}
 }
 
 func (c *ForgetNode) apply(a *applier) any {
-	if r := a.stale(); r != nil { // only who leads knows the members
-		return r
+	if refusal := a.checkTerm(); refusal != nil { // only the current leader knows the members
+		return refusal
 	}
 	if old, ok := a.s.nodes.Delete(c.ID); ok {
-		a.event(saltpeter.Event{Type: saltpeter.EventNodeChanged, Actor: old.Name, Text: "no member any more"})
+		a.emitEvent(saltpeter.Event{Type: saltpeter.EventNodeChanged, Actor: old.Name, Text: "no member any more"})
 	}
 	return Done{}
 }
 
 func (c *PutDefinitions) apply(a *applier) any {
-	fresh := make([]*definition, 0, len(c.Encoded))
-	for _, enc := range c.Encoded {
-		d := saltpeter.DigestOf(enc)
-		if a.s.definition(d) != nil {
+	added := make([]*definition, 0, len(c.Encoded))
+	for _, encoded := range c.Encoded {
+		digest := saltpeter.DigestOf(encoded)
+		if a.s.definition(digest) != nil {
 			continue
 		}
-		j, err := saltpeter.DecodeJob(enc)
+		j, err := saltpeter.DecodeJob(encoded)
 		if err == nil {
 			err = saltpeter.CheckJobName(j.Name)
 		}
 		if err != nil {
-			return refuse(saltpeter.CodeInvalid, "definition %s: %v", d, err)
+			return reject(saltpeter.CodeInvalid, "definition %s: %v", digest, err)
 		}
-		fresh = append(fresh, newDefinition(d, j, enc))
+		added = append(added, newDefinition(digest, j, encoded))
 	}
-	for _, d := range fresh {
-		a.s.defs.Set(string(d.digest[:]), d)
+	for _, def := range added {
+		a.s.definitions.Set(string(def.digest[:]), def)
 	}
 	return Done{}
 }
 
-func newDefinition(d saltpeter.Digest, j *saltpeter.Job, encoded []byte) *definition {
-	def := &definition{digest: d, job: j, encoded: encoded}
+func newDefinition(digest saltpeter.Digest, j *saltpeter.Job, encoded []byte) *definition {
+	def := &definition{digest: digest, job: j, encoded: encoded}
 	if !j.OneOff {
-		def.uses = append(slices.Clone(j.Uses), saltpeter.EveryJob)
+		def.usesWithEveryJob = append(slices.Clone(j.Uses), saltpeter.EveryJob)
 	}
 	return def
 }
 
 func (c *ApplyConfig) apply(a *applier) any {
-	if r := a.stale(); r != nil {
-		return r
+	if refusal := a.checkTerm(); refusal != nil {
+		return refusal
 	}
 	s := a.s
 	if s.revision.Number > 0 && s.revision.Proposal == c.ID {
-		return Done{} // this very revision is active already
+		return Done{} // this proposal is already the active revision
 	}
 	draft := configDraft{ID: c.ID}
 	if c.Part != 0 && s.configDraft != nil {
 		draft = *s.configDraft
 	}
-	if draft.ID != c.ID || c.Part < 0 || draft.Next < c.Part {
-		return refuse(saltpeter.CodeConflict, "part %d of configuration %s without the parts before it", c.Part, c.ID)
+	if draft.ID != c.ID || c.Part < 0 || draft.NextPart < c.Part {
+		return reject(saltpeter.CodeConflict, "part %d of configuration %s without the parts before it", c.Part, c.ID)
 	}
-	if draft.Next == c.Part { // else it is a repeated part
+	if draft.NextPart == c.Part { // otherwise this part is a repeat
 		draft.Jobs = slices.Concat(draft.Jobs, c.Jobs)
 		draft.Maintenance.Global = draft.Maintenance.Global || c.Maintenance.Global
 		draft.Maintenance.Machines = slices.Concat(draft.Maintenance.Machines, c.Maintenance.Machines)
 		draft.Maintenance.Groups = slices.Concat(draft.Maintenance.Groups, c.Maintenance.Groups)
 		draft.Maintenance.Jobs = slices.Concat(draft.Maintenance.Jobs, c.Maintenance.Jobs)
-		draft.Next++
+		draft.NextPart++
 	}
 	if !c.Last {
 		s.configDraft = &draft
 		return Done{}
 	}
-	return a.enforce(c, draft.Jobs, draft.Maintenance)
+	return a.activateRevision(c, draft.Jobs, draft.Maintenance)
 }
 
-// enforce activates a complete revision.
-func (a *applier) enforce(c *ApplyConfig, jobs []saltpeter.JobDigest, fm saltpeter.FileMaintenance) any {
+// activateRevision makes a revision active once all of its parts have arrived.
+func (a *applier) activateRevision(c *ApplyConfig, jobs []saltpeter.JobDigest, maintenance saltpeter.FileMaintenance) any {
 	s := a.s
 	if (c.From != 0 || c.Pushed) && c.From != s.revision.Number {
-		return refuse(saltpeter.CodeConflict, "revision %d is active, and this was made from %d", s.revision.Number, c.From)
+		return reject(saltpeter.CodeConflict, "revision %d is active, and this was made from %d", s.revision.Number, c.From)
 	}
 	settings := saltpeter.DefaultSettings()
 	if err := json.Unmarshal(c.Settings, &settings); err != nil {
-		return refuse(saltpeter.CodeInvalid, "settings: %v", err)
+		return reject(saltpeter.CodeInvalid, "settings: %v", err)
 	}
-	if r := s.checkJobs(jobs); r != nil {
-		return r
+	if refusal := s.checkJobs(jobs); refusal != nil {
+		return refusal
 	}
 	old := s.revision
-	s.settings = c.Settings
+	s.settingsJSON = c.Settings
 	s.configDraft = nil
 	s.revision = &saltpeter.Revision{
 		Number: old.Number + 1, Millis: a.env.Millis, Actor: a.env.Actor, Proposal: c.ID, FilesDigest: c.FilesDigest,
-		Settings: settings, Maintenance: fm, Jobs: jobs, Pushed: c.Pushed,
+		Settings: settings, Maintenance: maintenance, Jobs: jobs, Pushed: c.Pushed,
 	}
-	a.changeLimits(old.Settings)
-	s.after = s.followers()
-	s.rememberFiles(c.FilesDigest)
+	a.applyLimitChange(old.Settings)
+	s.dependents = s.buildDependents()
+	s.recordFilesDigest(c.FilesDigest)
 	for _, jd := range jobs {
-		s.ref(jd.Digest, +1)
+		s.addDefinitionRef(jd.Digest, +1)
 	}
-	past := a.replaceJobs(old.Jobs, jobs)
-	past.Pushed, past.By = c.Pushed, c.By
-	past.Number, past.Millis, past.Actor, past.FilesDigest, past.Jobs = s.revision.Number, a.env.Millis, a.env.Actor, c.FilesDigest, len(jobs)
-	s.History = slices.Concat(s.History[max(0, len(s.History)-keepRevisions+1):], []saltpeter.PastRevision{past})
+	summary := a.replaceJobs(old.Jobs, jobs)
+	summary.Pushed, summary.By = c.Pushed, c.By
+	summary.Number, summary.Millis, summary.Actor, summary.FilesDigest, summary.Jobs = s.revision.Number, a.env.Millis, a.env.Actor, c.FilesDigest, len(jobs)
+	s.PastRevisions = slices.Concat(s.PastRevisions[max(0, len(s.PastRevisions)-maxPastRevisions+1):], []saltpeter.PastRevision{summary})
 	for _, jd := range old.Jobs {
-		s.ref(jd.Digest, -1)
+		s.addDefinitionRef(jd.Digest, -1)
 	}
-	s.dropUnneeded()
-	s.noteOverfull()
-	a.followResources(&old.Settings)
-	s.setFileMaintenance(fm, a.env.Millis, a.env.Actor)
+	s.dropUnusedDefinitions()
+	s.trackOverfullJobs()
+	a.applyResourceChange(&old.Settings)
+	s.setFileMaintenance(maintenance, a.env.Millis, a.env.Actor)
 	a.changed.Plan = true
-	a.event(saltpeter.Event{Type: saltpeter.EventConfigApplied, Actor: a.env.Actor, Text: c.FilesDigest, Counted: len(jobs)})
-	a.followSearch(&old.Settings, &settings)
-	a.followChannels(&settings)
+	a.emitEvent(saltpeter.Event{Type: saltpeter.EventConfigApplied, Actor: a.env.Actor, Text: c.FilesDigest, Counted: len(jobs)})
+	a.syncSearchReaders(&old.Settings, &settings)
+	a.syncChannelReaders(&settings)
 	a.endRunsOfRemovedResources()
 	return Done{}
 }
 
-// checkJobs says what keeps a list of jobs from being active, nil for nothing.
+// checkJobs rejects a job list that is not sorted by name, or that refers to a missing or mismatched definition.
 func (s *state) checkJobs(jobs []saltpeter.JobDigest) *Refusal {
 	for i, jd := range jobs {
 		def := s.definition(jd.Digest)
 		switch {
 		case def == nil:
-			return refuse(saltpeter.CodeConflict, "the definition of job %q (%s) was not put before its revision", jd.Name, jd.Digest)
+			return reject(saltpeter.CodeConflict, "the definition of job %q (%s) was not put before its revision", jd.Name, jd.Digest)
 		case def.job.Name != jd.Name:
-			return refuse(saltpeter.CodeInvalid, "the definition %s of job %q is that of %q", jd.Digest, jd.Name, def.job.Name)
+			return reject(saltpeter.CodeInvalid, "the definition %s of job %q is that of %q", jd.Digest, jd.Name, def.job.Name)
 		case i > 0 && jobs[i-1].Name >= jd.Name:
-			return refuse(saltpeter.CodeInvalid, "jobs %q and %q are not in order", jobs[i-1].Name, jd.Name)
+			return reject(saltpeter.CodeInvalid, "jobs %q and %q are not in order", jobs[i-1].Name, jd.Name)
 		}
 	}
 	return nil
 }
 
-// replaceJobs activates the new list and counts what differs. New, re-added and rescheduled jobs start at the time of this commit.
-func (a *applier) replaceJobs(old, jobs []saltpeter.JobDigest) (past saltpeter.PastRevision) {
+// replaceJobs activates jobs in place of old, and returns the numbers of added, changed and removed jobs. The schedules
+// of new, re-added and rescheduled jobs start at the time of this command.
+func (a *applier) replaceJobs(old, jobs []saltpeter.JobDigest) (summary saltpeter.PastRevision) {
 	s, now := a.s, a.env.Tick()
 	active := make(map[string]bool, len(jobs))
 	for _, jd := range jobs {
@@ -172,21 +174,21 @@ func (a *applier) replaceJobs(old, jobs []saltpeter.JobDigest) (past saltpeter.P
 		j := s.mutJob(jd.Name)
 		switch {
 		case j == nil:
-			j = &job{gen: s.gen, Name: jd.Name, Mark: now}
+			j = &job{gen: s.gen, Name: jd.Name, HighWaterMark: now}
 			s.jobs.Set(jd.Name, j)
-			past.Added++
+			summary.Added++
 		case !j.Active:
-			j.startAt(now)
-			past.Added++
+			j.startScheduleAt(now)
+			summary.Added++
 		case j.Digest == jd.Digest:
 			continue
 		default:
 			if s.definition(j.Digest).job.Schedule != def.job.Schedule {
-				j.startAt(now)
+				j.startScheduleAt(now)
 			}
-			past.Changed++
+			summary.Changed++
 		}
-		s.gone.Delete(jd.Name)
+		s.removedJobs.Delete(jd.Name)
 		j.Active, j.Digest, j.Group, j.Revision = true, jd.Digest, def.job.Group, s.revision.Number
 	}
 	for _, jd := range old {
@@ -194,62 +196,66 @@ func (a *applier) replaceJobs(old, jobs []saltpeter.JobDigest) (past saltpeter.P
 			continue
 		}
 		j := s.mutJob(jd.Name)
-		j.Active, j.Failures = false, 0
+		j.Active, j.FailureStreak = false, 0
 		a.endAlert(j, saltpeter.Event{Text: "the job was removed"})
-		s.noteGone(j)
-		past.Removed++
+		s.trackRemovedJob(j)
+		summary.Removed++
 	}
-	return past
+	return summary
 }
 
-// startAt begins the job's ticks after now. A series of skips doesn't go on over the ticks that this passes over.
-func (j *job) startAt(now int64) {
-	j.Mark, j.InRow = max(j.Mark, now), false
+// startScheduleAt raises the job's high-water mark to now, so that only later ticks are claimed. It also closes the
+// current series of skips, which must not span the ticks that were passed over.
+func (j *job) startScheduleAt(now int64) {
+	j.HighWaterMark, j.SkipSeriesOpen = max(j.HighWaterMark, now), false
 }
 
-// noteGone notes a job that is not active and has no runs: retention will forget it.
-func (s *state) noteGone(j *job) {
+// trackRemovedJob queues j for deletion by retention, if it is no longer active and has no runs.
+func (s *state) trackRemovedJob(j *job) {
 	if !j.Active && len(j.Runs) == 0 {
-		s.gone.Set(j.Name, struct{}{})
+		s.removedJobs.Set(j.Name, struct{}{})
 	}
 }
 
-// dropUnneeded forgets definitions that came for a revision that was never completed.
-func (s *state) dropUnneeded() {
-	var gone []string
-	s.defs.Scan(func(k string, d *definition) bool {
+// dropUnusedDefinitions deletes the definitions that no job or run refers to, such as those uploaded for a revision
+// that was never completed.
+func (s *state) dropUnusedDefinitions() {
+	var unused []string
+	s.definitions.Scan(func(k string, d *definition) bool {
 		if d.refs == 0 {
-			gone = append(gone, k)
+			unused = append(unused, k)
 		}
 		return true
 	})
-	for _, k := range gone {
-		s.defs.Delete(k)
+	for _, k := range unused {
+		s.definitions.Delete(k)
 	}
 }
 
-// noteOverfull finds the jobs with more runs than the settings, which may have changed, allow.
-func (s *state) noteOverfull() {
+// trackOverfullJobs adds every job with more than history_runs runs to overfullJobs. It is called when that limit may
+// have changed.
+func (s *state) trackOverfullJobs() {
 	s.jobs.Scan(func(name string, j *job) bool {
 		if len(j.Runs) > s.limits.Runs {
-			s.overfull.Set(name, struct{}{})
+			s.overfullJobs.Set(name, struct{}{})
 		}
 		return true
 	})
 }
 
 const (
-	// keepDigests is how many revisions' files are remembered.
-	keepDigests = 1000
-	// keepRevisions is how many revisions the history has.
-	keepRevisions = 200
+	// maxFilesDigests is how many digests of previously active configuration files are remembered.
+	maxFilesDigests = 1000
+	// maxPastRevisions is how many revisions the configuration history keeps.
+	maxPastRevisions = 200
 )
 
-// rememberFiles notes whose files have been active: a node whose files lag behind must never turn the cluster back.
-func (s *state) rememberFiles(digest string) {
-	kept := slices.DeleteFunc(slices.Clone(s.Digests), func(d string) bool { return d == digest })
-	if len(kept) >= keepDigests {
+// recordFilesDigest records that the configuration files with this digest became active, so that a node with outdated
+// files never rolls the cluster back.
+func (s *state) recordFilesDigest(digest string) {
+	kept := slices.DeleteFunc(slices.Clone(s.FilesDigests), func(d string) bool { return d == digest })
+	if len(kept) >= maxFilesDigests {
 		kept = kept[1:]
 	}
-	s.Digests = slices.Concat(kept, []string{digest})
+	s.FilesDigests = slices.Concat(kept, []string{digest})
 }

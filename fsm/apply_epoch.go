@@ -13,10 +13,11 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// epochGap keeps the numbers of runs that the lost state had given, and wrappers still name, from being given again.
-const epochGap = 1 << 32
+// epochRunNumberGap is added to the run counter when a new epoch begins. It prevents the reuse of run numbers that the
+// lost state had assigned, and that wrappers may still refer to.
+const epochRunNumberGap = 1 << 32
 
-// restoredText is what a target says that was unfinished in a state of another time.
+// restoredText is the text of a target that was still unfinished when a new epoch began.
 const restoredText = "restored"
 
 func (c *BeginEpoch) apply(a *applier) any {
@@ -29,271 +30,284 @@ func (c *BeginEpoch) apply(a *applier) any {
 	return Done{}
 }
 
-// beginEpoch does what a new epoch means: nobody knows what happened between this state and now.
+// beginEpoch starts a new epoch. Because it is unknown what happened between this state and now, it ends all unfinished
+// runs, cancels retries, skips past ticks and puts all jobs under maintenance. It returns the number of targets that it
+// ended.
 func (a *applier) beginEpoch(reason string) (ended int) {
 	s := a.s
-	s.LastRun += epochGap
+	s.LastRun += epochRunNumberGap
 	var nums []uint64
 	s.unfinished.Scan(func(num uint64, _ struct{}) bool {
 		nums = append(nums, num)
 		return true
 	})
-	a.restored = true
+	a.changingEpoch = true
 	for _, num := range nums {
-		ended += a.endRestored(s.mutRun(num))
+		ended += a.endRunOfOldEpoch(s.mutRun(num))
 	}
-	a.dropRetries(restoredText)
-	a.restored = false
-	a.raiseMarks()
+	a.cancelAllRetries(restoredText)
+	a.changingEpoch = false
+	a.raiseHighWaterMarks()
 	s.setWindow(saltpeter.Window{Scope: saltpeter.ScopeAll, FromMillis: a.env.Millis, Actor: a.env.Actor, Reason: reason})
 	a.changed.Plan, a.changed.Epoch = true, true
-	a.event(saltpeter.Event{Type: saltpeter.EventEpochBegun, Actor: a.env.Actor, Text: reason})
+	a.emitEvent(saltpeter.Event{Type: saltpeter.EventEpochBegun, Actor: a.env.Actor, Text: reason})
 	return ended
 }
 
-// endRestored ends what was unfinished in a state of another time.
-func (a *applier) endRestored(r *run) (ended int) {
-	for i := range r.size() {
-		if !r.at(i).State.Final() {
-			a.end(r, i, ending{state: saltpeter.Lost, text: restoredText, assumed: true})
+// endRunOfOldEpoch finishes a run that was unfinished when a new epoch began. Its unfinished targets are assumed lost,
+// and their number is returned.
+func (a *applier) endRunOfOldEpoch(r *run) (ended int) {
+	for i := range r.numTargets() {
+		if !r.targetAt(i).State.Final() {
+			a.endTarget(r, i, targetResult{state: saltpeter.Lost, text: restoredText, assumed: true})
 			ended++
 		}
 	}
 	if r.State == saltpeter.RunClaimed {
 		r.Text = restoredText
-		a.finish(r, saltpeter.RunLaunchFailed)
+		a.finishRun(r, saltpeter.RunLaunchFailed)
 	}
 	a.finishIfDone(r)
 	return ended
 }
 
-// raiseMarks decides everything up to now: a restored state makes nothing up.
-func (a *applier) raiseMarks() {
+// raiseHighWaterMarks marks all ticks up to now as decided, so that a restored state does not catch up on them.
+func (a *applier) raiseHighWaterMarks() {
 	var names []string
 	a.s.jobs.Scan(func(name string, j *job) bool {
-		if j.Mark < a.env.Tick() {
+		if j.HighWaterMark < a.env.Tick() {
 			names = append(names, name)
 		}
 		return true
 	})
 	for _, name := range names {
-		a.s.mutJob(name).startAt(a.env.Tick())
+		a.s.mutJob(name).startScheduleAt(a.env.Tick())
 	}
 }
 
-// outputKeyBit makes keys of output that came with a backup unlike any number of a run.
-const outputKeyBit = 1 << 63
+// restoredKeyBit is set in the keys of output that was restored from a backup, so that they never collide with a run
+// number.
+const restoredKeyBit = 1 << 63
 
 func (c *RestorePart) apply(a *applier) any {
-	s, d := a.s, a.s.restoring
+	s, draft := a.s, a.s.restoreDraft
 	if c.ID == "" || c.Part < 0 {
-		return refuse(saltpeter.CodeInvalid, "a part of no restore")
+		return reject(saltpeter.CodeInvalid, "a part of no restore")
 	}
 	switch {
-	case d != nil && d.id == c.ID && c.Part < d.next, c.ID == s.restored.ID:
-		return PartTaken{Next: c.Part + 1} // it is here, or active
+	case draft != nil && draft.id == c.ID && c.Part < draft.nextPart, c.ID == s.lastRestore.ID:
+		return PartTaken{Next: c.Part + 1} // this part was already received, or the restore is complete
 	case c.Part == 0 && c.Epoch != 0 && c.Epoch != s.Epoch:
-		return refuse(saltpeter.CodeConflict, "the record became another since this restore began").hint("look at what was restored, then begin again")
+		return reject(saltpeter.CodeConflict, "the record became another since this restore began").withHint("look at what was restored, then begin again")
 	case c.Part == 0:
-		a.dropRestoring()
-		d = &restoring{id: c.ID, keys: new(btree.Map[uint64, uint64])}
-	case d == nil || d.id != c.ID || c.Part != d.next:
-		return refuse(saltpeter.CodeConflict, "another restore began, or a part is missing").hint("begin again")
+		a.dropRestoreDraft()
+		draft = &restoreDraft{id: c.ID, outputKeys: new(btree.Map[uint64, uint64])}
+	case draft == nil || draft.id != c.ID || c.Part != draft.nextPart:
+		return reject(saltpeter.CodeConflict, "another restore began, or a part is missing").withHint("begin again")
 	}
-	next := *d
-	next.next, next.millis = next.next+1, a.env.Millis
+	updated := *draft
+	updated.nextPart, updated.lastPartMillis = updated.nextPart+1, a.env.Millis
 	switch c.Kind {
 	case backup.KindRecord:
-		next.record = append(next.record, slices.Clone(c.Data))
+		updated.stateChunks = append(updated.stateChunks, slices.Clone(c.Data))
 	case backup.KindOutput:
 		frames, err := backup.DecodeFrames(c.Data)
 		if err != nil {
-			return refuse(saltpeter.CodeInvalid, "part %d can't be read: %v", c.Part, err)
+			return reject(saltpeter.CodeInvalid, "part %d can't be read: %v", c.Part, err)
 		}
-		if !storable(frames) {
-			return refuse(saltpeter.CodeInvalid, "part %d has frames that can't be stored", c.Part)
+		if !canStoreFrames(frames) {
+			return reject(saltpeter.CodeInvalid, "part %d has frames that can't be stored", c.Part)
 		}
-		a.stage(&next, frames)
+		a.stageOutput(&updated, frames)
 	default:
-		return refuse(saltpeter.CodeInvalid, "a part of kind %d", c.Kind)
+		return reject(saltpeter.CodeInvalid, "a part of kind %d", c.Kind)
 	}
-	s.restoring = &next
-	return PartTaken{Next: next.next}
+	s.restoreDraft = &updated
+	return PartTaken{Next: updated.nextPart}
 }
 
-// storable reports whether the store can hold frames.
-func storable(frames []backup.Frame) bool {
+// canStoreFrames reports whether all frames are within the limits of the output store.
+func canStoreFrames(frames []backup.Frame) bool {
 	return !slices.ContainsFunc(frames, func(f backup.Frame) bool {
 		return f.Seq == 0 || f.Seq >= saltpeter.MaxSeq || f.Skipped > saltpeter.MaxSkipped || len(f.Data) > outlog.MaxData
 	})
 }
 
-// stage stores output of a state that is not active, under keys that nobody reads yet.
-func (a *applier) stage(d *restoring, frames []backup.Frame) {
+// stageOutput writes output from a backup to the output store. It uses new keys, which no run refers to until the
+// restore completes.
+func (a *applier) stageOutput(draft *restoreDraft, frames []backup.Frame) {
 	for i := range frames {
 		f := &frames[i]
-		key, ok := d.keys.Get(f.Run)
+		key, ok := draft.outputKeys.Get(f.Run)
 		if !ok {
-			a.s.OutputKeys++
-			key = outputKeyBit | a.s.OutputKeys
-			d.keys.Set(f.Run, key)
+			a.s.LastOutputKey++
+			key = restoredKeyBit | a.s.LastOutputKey
+			draft.outputKeys.Set(f.Run, key)
 		}
-		out := outlog.Frame{Seq: f.Seq, Kind: outlog.Data, AtMillis: f.AtMillis, Data: f.Data}
+		frame := outlog.Frame{Seq: f.Seq, Kind: outlog.Data, AtMillis: f.AtMillis, Data: f.Data}
 		if f.Skip {
-			out = outlog.Frame{Seq: f.Seq, Kind: outlog.Skip, AtMillis: f.AtMillis, Skipped: f.Skipped}
+			frame = outlog.Frame{Seq: f.Seq, Kind: outlog.Skip, AtMillis: f.AtMillis, Skipped: f.Skipped}
 		}
-		a.out.appendOutput(outlog.Key{Run: key, Target: f.Target}, out)
+		a.effects.appendOutput(outlog.Key{Run: key, Target: f.Target}, frame)
 	}
 }
 
-// dropRestoring forgets what an unfinished restore has brought.
-func (a *applier) dropRestoring() {
-	if a.s.restoring == nil {
+// dropRestoreDraft discards the parts and the output that an unfinished restore has uploaded.
+func (a *applier) dropRestoreDraft() {
+	if a.s.restoreDraft == nil {
 		return
 	}
-	a.s.restoring.keys.Scan(func(_, key uint64) bool {
-		a.out.dropOutput(key)
+	a.s.restoreDraft.outputKeys.Scan(func(_, key uint64) bool {
+		a.effects.dropOutput(key)
 		return true
 	})
-	a.s.restoring = nil
+	a.s.restoreDraft = nil
 }
 
 func (c *Restore) apply(a *applier) any {
-	s, d := a.s, a.s.restoring
-	if c.ID != "" && c.ID == s.restored.ID {
-		return s.restored.Restored
+	s, draft := a.s, a.s.restoreDraft
+	if c.ID != "" && c.ID == s.lastRestore.ID {
+		return s.lastRestore.Restored
 	}
-	if d == nil || d.id != c.ID || d.next != c.Parts {
-		return refuse(saltpeter.CodeConflict, "another restore began, or parts are missing").hint("begin again")
+	if draft == nil || draft.id != c.ID || draft.nextPart != c.Parts {
+		return reject(saltpeter.CodeConflict, "another restore began, or parts are missing").withHint("begin again")
 	}
-	fresh, err := readChunks(d.record, s.runs.packing, a.out.working)
-	if errors.Is(err, ErrNewer) { // to refuse here what newer members take would fork the replicated state
+	restored, err := readBackupState(draft.stateChunks, s.runs.packingConfig, a.effects.working)
+	// Halt, because rejecting a backup that newer nodes accept would make the nodes' states diverge.
+	if errors.Is(err, ErrNewer) {
 		err = fmt.Errorf("restore a backup: %w", err)
-		a.out.halt(err)
+		a.effects.halt(err)
 		return err
 	}
 	if err != nil {
-		a.dropRestoring()
-		return refuse(saltpeter.CodeInvalid, "the backup can't be read: %v", err)
+		a.dropRestoreDraft()
+		return reject(saltpeter.CodeInvalid, "the backup can't be read: %v", err)
 	}
-	if fresh.ClusterID != s.ClusterID && !c.Foreign {
-		a.dropRestoring()
-		return refuse(saltpeter.CodeConflict, "the backup is of cluster %s, this is %s", fresh.ClusterID, s.ClusterID)
+	if restored.ClusterID != s.ClusterID && !c.Foreign {
+		a.dropRestoreDraft()
+		return reject(saltpeter.CodeConflict, "the backup is of cluster %s, this is %s", restored.ClusterID, s.ClusterID)
 	}
-	answer := Restored{Index: a.changed.Index, Epoch: max(s.Epoch, fresh.Epoch) + 1}
-	answer.LeftOut = a.swap(fresh)
-	a.delayAfterRestore()
-	s.Epoch = answer.Epoch
-	answer.Ended = a.beginEpoch("restored from a backup")
-	s.restored = lastRestore{ID: c.ID, Restored: answer}
-	return answer
+	result := Restored{Index: a.changed.Index, Epoch: max(s.Epoch, restored.Epoch) + 1}
+	result.LeftOut = a.swapInRestoredState(restored)
+	a.delayDeletionAfterRestore()
+	s.Epoch = result.Epoch
+	result.Ended = a.beginEpoch("restored from a backup")
+	s.lastRestore = lastRestore{ID: c.ID, Restored: result}
+	return result
 }
 
-// swap puts a restored state in the place of the present one. What belongs to this cluster and not to its jobs stays: its
-// name, its nodes, the numbers of events and of what is given once. It tells how many bytes of output nobody has.
-func (a *applier) swap(fresh *state) (leftOut uint64) {
+// swapInRestoredState replaces the current state with one from a backup. Data that belongs to the cluster rather than
+// to its jobs is kept: its ID, its nodes, its tokens, and the counters for events and other numbers that must not be
+// reused. It returns how many bytes of output are in neither the backup nor the output store.
+func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 	s := a.s
 	a.dropPackDraft()
 	old := *s
-	used := make(map[uint64]bool) // keys of output that go on
-	fresh.freeze().runs.Scan(func(r *run) bool {
-		a.out.working()
-		key, kept := old.restoring.keys.Get(r.Num)
-		if was, _ := old.runs.Get(r.Num); !kept && fresh.ClusterID == old.ClusterID && sameOutput(r, was) {
-			key, kept = was.OutputKey, true
-			if was.InPack != r.InPack { // the store has it in the form that it has now
-				fresh.setPacked(fresh.mutRun(r.Num), was.InPack, was.Framing)
+	usedKeys := make(map[uint64]bool) // output keys that the restored state uses
+	restored.freeze().runs.Scan(func(r *run) bool {
+		a.effects.working()
+		key, hasOutput := old.restoreDraft.outputKeys.Get(r.Num)
+		if current, _ := old.runs.Get(r.Num); !hasOutput && restored.ClusterID == old.ClusterID && hasSameOutput(r, current) {
+			key, hasOutput = current.OutputKey, true
+			// The output store has this output in its current form, packed or not.
+			if current.PackedBytes != r.PackedBytes {
+				restored.setOutputPacked(restored.mutRun(r.Num), current.PackedBytes, current.OutputOverhead)
 			}
 		}
 		if key != r.OutputKey {
-			fresh.mutRun(r.Num).OutputKey = key
+			restored.mutRun(r.Num).OutputKey = key
 		}
-		if kept {
-			used[cmp.Or(key, r.Num)] = true
-		} else if r.takes() > 0 {
-			lacking := fresh.mutRun(r.Num)
-			leftOut += fresh.leaveOut(lacking)
-			if old.follows(CodeRules5) || fresh.follows(CodeRules5) {
-				lacking.OutputDropped, lacking.OutputNotRestored = true, true
+		if hasOutput {
+			usedKeys[cmp.Or(key, r.Num)] = true
+		} else if r.outputSize() > 0 {
+			incomplete := restored.mutRun(r.Num)
+			missingBytes += restored.markOutputMissing(incomplete)
+			if old.follows(CodeRules5) || restored.follows(CodeRules5) {
+				incomplete.OutputDropped, incomplete.OutputNotRestored = true, true
 			}
 		}
-		fresh.sweep()
+		restored.packRuns()
 		return true
 	})
 	old.runs.Scan(func(r *run) bool {
-		a.out.working()
-		if !used[r.storedAs()] && r.hasOutput() {
-			a.out.dropOutput(r.storedAs())
+		a.effects.working()
+		if !usedKeys[r.outputStoreKey()] && r.hasOutput() {
+			a.effects.dropOutput(r.outputStoreKey())
 		}
 		if !r.State.Final() {
 			a.changed.Runs = append(a.changed.Runs, r.Num)
 		}
 		return true
 	})
-	old.restoring.keys.Scan(func(_, key uint64) bool {
-		if !used[key] {
-			a.out.dropOutput(key)
+	old.restoreDraft.outputKeys.Scan(func(_, key uint64) bool {
+		if !usedKeys[key] {
+			a.effects.dropOutput(key)
 		}
 		return true
 	})
-	fresh.keepMarks(&old)
-	fresh.gen = max(old.gen, fresh.gen) + 1 // nothing of it is shared with a view, and nothing that was made has this generation
-	fresh.Index, fresh.ClusterID, fresh.nodes, fresh.FeedNext = old.Index, old.ClusterID, old.nodes, old.FeedNext
-	fresh.LastRun, fresh.LastLaunch = max(old.LastRun, fresh.LastRun), max(old.LastLaunch, fresh.LastLaunch)
-	fresh.Retained, fresh.RetainNext, fresh.Aged = old.Retained, "", old.Aged
-	fresh.Early, fresh.Readers, fresh.Packing = old.Early, old.Readers, old.Packing
-	fresh.use(old.Used)
-	fresh.Told, fresh.Alerts, fresh.Disk = old.Told, old.Alerts, old.Disk
-	fresh.tokens, fresh.LaunchKeys = old.tokens, old.LaunchKeys // a revoked token must not come back
-	fresh.OutputKeys, fresh.Losses, fresh.restoring, fresh.configDraft = old.OutputKeys, old.Losses, nil, nil
-	*s = *fresh
-	return leftOut
+	restored.keepHighWaterMarks(&old)
+	// Use a generation that no existing object has. No view shares the restored state.
+	restored.gen = max(old.gen, restored.gen) + 1
+	restored.Index, restored.ClusterID, restored.nodes, restored.FeedNext = old.Index, old.ClusterID, old.nodes, old.FeedNext
+	restored.LastRun, restored.LastLaunch = max(old.LastRun, restored.LastRun), max(old.LastLaunch, restored.LastLaunch)
+	restored.LastRetain, restored.RetainCursor, restored.RetentionClock = old.LastRetain, "", old.RetentionClock
+	restored.DroppedEarly, restored.Readers, restored.PackDraft = old.DroppedEarly, old.Readers, old.PackDraft
+	restored.recordCode(old.HighestCode)
+	restored.AlertEvents, restored.ClusterAlerts, restored.DiskLimit = old.AlertEvents, old.ClusterAlerts, old.DiskLimit
+	// Keep the current tokens, so that a revoked token does not come back.
+	restored.tokens, restored.LaunchKeys = old.tokens, old.LaunchKeys
+	restored.LastOutputKey, restored.LastLossRound, restored.restoreDraft, restored.configDraft = old.LastOutputKey, old.LastLossRound, nil, nil
+	*s = *restored
+	return missingBytes
 }
 
-// keepMarks keeps what was decided since the backup from being decided again, by a clock that went back or for a job that is
-// added again. The state must not be shared.
-func (s *state) keepMarks(old *state) {
-	old.jobs.Scan(func(name string, was *job) bool {
+// keepHighWaterMarks copies each job's high-water mark and alert from old. Ticks that were decided after the backup
+// then stay decided, even if the clock goes back or a removed job is added again. s must not be shared with a view.
+func (s *state) keepHighWaterMarks(old *state) {
+	old.jobs.Scan(func(name string, oldJob *job) bool {
 		j, ok := s.jobs.Get(name)
 		if !ok {
-			j = &job{Name: name, Group: was.Group, Digest: was.Digest}
+			j = &job{Name: name, Group: oldJob.Group, Digest: oldJob.Digest}
 			s.jobs.Set(name, j)
-			s.noteGone(j)
+			s.trackRemovedJob(j)
 		}
-		j.Mark = max(j.Mark, was.Mark)
-		if j.Alert, j.Failures = nil, 0; j.Active { // people were told by this cluster, not by the backup
-			j.Alert, j.Failures = was.Alert, was.Failures
+		j.HighWaterMark = max(j.HighWaterMark, oldJob.HighWaterMark)
+		// Keep this cluster's alerts, not the backup's, because those are the ones that users received.
+		if j.Alert, j.FailureStreak = nil, 0; j.Active {
+			j.Alert, j.FailureStreak = oldJob.Alert, oldJob.FailureStreak
 		}
 		return true
 	})
 }
 
-// sameOutput reports whether the output of a finished run is what the store has for the present state's.
-func sameOutput(r, now *run) bool {
-	if now == nil || now.ID != r.ID || !r.State.Final() || r.Backs > 0 || now.size() != r.size() {
+// hasSameOutput reports whether the finished run r from a backup has the same output as current, its counterpart in the
+// current state. If so, the output store already has that output.
+func hasSameOutput(r, current *run) bool {
+	if current == nil || current.ID != r.ID || !r.State.Final() || r.Backs > 0 || current.numTargets() != r.numTargets() {
 		return false
 	}
-	if r.packed != nil && now.packed != nil && bytes.Equal(r.packed.open().tail, now.packed.open().tail) {
+	if r.packed != nil && current.packed != nil && bytes.Equal(r.packed.columns().tail, current.packed.columns().tail) {
 		return true
 	}
-	for i := range r.size() {
-		t, u := r.at(i), now.at(i)
-		if t.NextSeq != u.NextSeq || t.Stored != u.Stored || t.LeftOut != u.LeftOut {
+	for i := range r.numTargets() {
+		restoredTarget, currentTarget := r.targetAt(i), current.targetAt(i)
+		if restoredTarget.NextSeq != currentTarget.NextSeq || restoredTarget.StoredBytes != currentTarget.StoredBytes || restoredTarget.TruncatedBytes != currentTarget.TruncatedBytes {
 			return false
 		}
 	}
 	return true
 }
 
+// hasOutput reports whether r has any stored or truncated output.
 func (r *run) hasOutput() bool {
-	if r.takes() > 0 {
+	if r.outputSize() > 0 {
 		return true
 	}
 	if r.packed != nil {
-		return r.packed.open().mask>>colLeftOut&1 != 0
+		return r.packed.columns().mask>>colTruncated&1 != 0
 	}
-	for i := range r.size() {
-		if r.at(i).LeftOut > 0 {
+	for i := range r.numTargets() {
+		if r.targetAt(i).TruncatedBytes > 0 {
 			return true
 		}
 	}

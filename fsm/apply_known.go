@@ -2,7 +2,8 @@ package fsm
 
 import "github.com/syscollective/saltpeter"
 
-// MarkKnown says that the failure of a job is known, with a remark, or takes that back. The mark goes with the job's next success.
+// MarkKnown marks a job's failure as known, with an optional remark, which suppresses its alerts. Off removes the mark.
+// The job's next success also removes it.
 type MarkKnown struct {
 	Job    string `cbor:"1,keyasint"`
 	Remark string `cbor:"2,keyasint,omitempty"`
@@ -12,40 +13,40 @@ type MarkKnown struct {
 func (c *MarkKnown) apply(a *applier) any {
 	j := a.s.mutJob(c.Job)
 	if j == nil || !j.Active {
-		return refuse(saltpeter.CodeNotFound, "job %q not found", c.Job)
+		return reject(saltpeter.CodeNotFound, "job %q not found", c.Job)
 	}
-	if r := a.outside("job "+j.Name, j.Group); r != nil {
-		return r
+	if refusal := a.checkGroupAccess("job "+j.Name, j.Group); refusal != nil {
+		return refusal
 	}
 	if c.Off {
-		a.liftKnown(j, a.env.Actor)
+		a.clearKnownFailure(j, a.env.Actor)
 		return Done{}
 	}
-	if r, ok := a.s.runs.Get(j.LastEnd); !ok || r.State == saltpeter.RunOK {
-		return refuse(saltpeter.CodeConflict, "job %q does not fail: its last run was ok, or it has none", c.Job)
+	if r, ok := a.s.runs.Get(j.StatusRun); !ok || r.State == saltpeter.RunOK {
+		return reject(saltpeter.CodeConflict, "job %q does not fail: its last run was ok, or it has none", c.Job)
 	}
-	remark, actor := eventText(c.Remark), eventText(a.env.Actor)
-	if old := j.Known; old != nil && old.Remark == remark && old.Actor == actor {
+	remark, actor := sanitizeEventText(c.Remark), sanitizeEventText(a.env.Actor)
+	if old := j.KnownFailure; old != nil && old.Remark == remark && old.Actor == actor {
 		return Done{}
 	}
-	j.Known = &saltpeter.KnownFailure{Remark: remark, Actor: actor, Millis: a.env.Millis}
-	a.event(saltpeter.Event{Type: saltpeter.EventKnownSet, Job: j.Name, Group: j.Group, Actor: actor, Text: remark})
+	j.KnownFailure = &saltpeter.KnownFailure{Remark: remark, Actor: actor, Millis: a.env.Millis}
+	a.emitEvent(saltpeter.Event{Type: saltpeter.EventKnownSet, Job: j.Name, Group: j.Group, Actor: actor, Text: remark})
 	return Done{}
 }
 
-// liftKnown takes the mark of a known failure away, if there is one. It is never there before MarkKnown was used, so that older programs
-// need not know of it.
-func (a *applier) liftKnown(j *job, actor string) {
-	if j.Known == nil {
+// clearKnownFailure removes j's known-failure mark, if it has one. It needs no rules check: only MarkKnown sets the
+// mark, so versions without that command never see one.
+func (a *applier) clearKnownFailure(j *job, actor string) {
+	if j.KnownFailure == nil {
 		return
 	}
-	a.event(saltpeter.Event{Type: saltpeter.EventKnownLifted, Job: j.Name, Group: j.Group, Actor: actor, Text: j.Known.Remark})
-	j.Known = nil
+	a.emitEvent(saltpeter.Event{Type: saltpeter.EventKnownLifted, Job: j.Name, Group: j.Group, Actor: actor, Text: j.KnownFailure.Remark})
+	j.KnownFailure = nil
 }
 
-// forgetKnown takes the mark away when the job's last run turns out to be ok.
-func (a *applier) forgetKnown(r *run) {
-	if j := a.s.mutJob(r.Job); j != nil && r.State == saltpeter.RunOK && j.LastEnd == r.Num {
-		a.liftKnown(j, "")
+// clearKnownFailureIfOK removes the job's known-failure mark if r is the job's last finished run and succeeded.
+func (a *applier) clearKnownFailureIfOK(r *run) {
+	if j := a.s.mutJob(r.Job); j != nil && r.State == saltpeter.RunOK && j.StatusRun == r.Num {
+		a.clearKnownFailure(j, "")
 	}
 }

@@ -7,202 +7,209 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// Reasons of refusals of reports.
+// Reasons for rejecting a report.
 const (
-	reportUnknown  = "unknown run"
-	reportStranger = "not the winner"
+	rejectUnknownRun     = "unknown run"
+	rejectNotGrantHolder = "not the winner"
 )
 
 func (c *Report) apply(a *applier) any {
-	a.gaps = nil
+	a.seqGaps = nil
 	for i := range c.Reports {
-		a.report(&c.Reports[i])
+		a.applyReport(&c.Reports[i])
 	}
-	// Answers tell of the state after the whole command, so that they are the same when it comes again.
-	out := Reported{Answers: make([]saltpeter.ReportResponse, len(c.Reports))}
+	// Build the responses after applying all reports, so that a repeated command returns the same responses.
+	result := Reported{Answers: make([]saltpeter.ReportResponse, len(c.Reports))}
 	for i := range c.Reports {
-		out.Answers[i] = a.answer(&c.Reports[i])
+		result.Answers[i] = a.reportResponse(&c.Reports[i])
 	}
-	return out
+	return result
 }
 
-func (a *applier) report(rep *saltpeter.Report) {
-	if a.refuses(rep) != "" {
+func (a *applier) applyReport(report *saltpeter.Report) {
+	if a.reportRejectReason(report) != "" {
 		return
 	}
-	r, i := a.s.mutRun(rep.Ref.Run), rep.Ref.Target
-	for k := range rep.Updates {
-		if r.at(i).has(flagDone) {
+	r, i := a.s.mutRun(report.Ref.Run), report.Ref.Target
+	for k := range report.Updates {
+		if r.targetAt(i).hasFlag(flagDone) {
 			break
 		}
-		a.word(r, i, &rep.Updates[k])
+		a.applyUpdate(r, i, &report.Updates[k])
 	}
 	a.finishIfDone(r)
 }
 
-// refuses says why a report is not taken, empty if it is. With the final word the winner's nonce is forgotten: whoever
-// reports then is told that all is in the replicated state.
-func (a *applier) refuses(rep *saltpeter.Report) string {
-	r, ok := a.s.runs.Get(rep.Ref.Run)
-	if !ok || rep.Ref.Target >= r.size() {
-		return reportUnknown
+// reportRejectReason returns why a report is rejected, or "" if it is accepted. The grant holder's nonce is deleted
+// with its final result. After that, any report for the target is accepted, and the response shows that the target is
+// done.
+func (a *applier) reportRejectReason(report *saltpeter.Report) string {
+	r, ok := a.s.runs.Get(report.Ref.Run)
+	if !ok || report.Ref.Target >= r.numTargets() {
+		return rejectUnknownRun
 	}
-	if t := r.at(rep.Ref.Target); !t.has(flagDone) && (t.nonce == nil || *t.nonce != rep.Nonce) {
-		return reportStranger
+	if t := r.targetAt(report.Ref.Target); !t.hasFlag(flagDone) && (t.nonce == nil || *t.nonce != report.Nonce) {
+		return rejectNotGrantHolder
 	}
 	return ""
 }
 
-func (a *applier) answer(rep *saltpeter.Report) saltpeter.ReportResponse {
-	ans := saltpeter.ReportResponse{Ref: rep.Ref, Refused: a.refuses(rep)}
-	if ans.Refused != "" {
-		return ans
+func (a *applier) reportResponse(report *saltpeter.Report) saltpeter.ReportResponse {
+	resp := saltpeter.ReportResponse{Ref: report.Ref, Refused: a.reportRejectReason(report)}
+	if resp.Refused != "" {
+		return resp
 	}
-	r, _ := a.s.runs.Get(rep.Ref.Run)
-	t := r.at(rep.Ref.Target)
-	ans.Next = t.NextSeq
-	ans.Done = t.has(flagDone)
-	ans.Started = t.Started != 0
-	ans.Kill = t.has(flagKilling)
-	return ans
+	r, _ := a.s.runs.Get(report.Ref.Run)
+	t := r.targetAt(report.Ref.Target)
+	resp.Next = t.NextSeq
+	resp.Done = t.hasFlag(flagDone)
+	resp.Started = t.StartedMillis != 0
+	resp.Kill = t.hasFlag(flagKilling)
+	return resp
 }
 
-// word takes one word of the winner. What comes out of order is passed over: the answer names the number expected.
-func (a *applier) word(r *run, i uint32, w *saltpeter.Update) {
-	switch w.Kind {
+// applyUpdate applies one update from the grant holder of target i. An update that is out of order is ignored; the
+// response carries the expected sequence number.
+func (a *applier) applyUpdate(r *run, i uint32, update *saltpeter.Update) {
+	switch update.Kind {
 	case saltpeter.UpdateStarted:
-		a.started(r, i)
+		a.recordStarted(r, i)
 	case saltpeter.UpdateOutput, saltpeter.UpdateSkip:
-		if a.inOrder(r, i, w) && takeable(w) {
-			a.started(r, i)
-			a.output(r, i, w)
+		if a.checkSequence(r, i, update) && canStoreChunk(update) {
+			a.recordStarted(r, i)
+			a.recordOutput(r, i, update)
 		}
 	case saltpeter.UpdateResult:
-		if a.inOrder(r, i, w) {
-			a.started(r, i)
-			r.mutAt(i).NextSeq++
-			a.confirmed(r, i, resultEnding(w))
+		if a.checkSequence(r, i, update) {
+			a.recordStarted(r, i)
+			r.mutTarget(i).NextSeq++
+			a.recordConfirmedResult(r, i, resultFromUpdate(update))
 		}
 	case saltpeter.UpdateDeclined:
-		a.declined(r, i, w)
+		a.recordDeclined(r, i, update)
 	case saltpeter.UpdateRemark:
-		r.mutAt(i).Text = w.Text
-		a.touch(r.Num)
-	case saltpeter.UpdateSoftTimeout: // wrappers repeat it after a break
-		if r.at(i).has(flagSoft) {
+		r.mutTarget(i).Text = update.Text
+		a.markChanged(r.Num)
+	case saltpeter.UpdateSoftTimeout:
+		// Wrappers repeat this update after they reconnect.
+		if r.targetAt(i).hasFlag(flagSoftTimeout) {
 			return
 		}
-		r.mutAt(i).Flags |= flagSoft
-		a.targetEvent(r, i, saltpeter.Event{Type: saltpeter.EventSoftTimeout, Text: w.Text})
+		r.mutTarget(i).Flags |= flagSoftTimeout
+		a.emitTargetEvent(r, i, saltpeter.Event{Type: saltpeter.EventSoftTimeout, Text: update.Text})
 	}
 }
 
-// inOrder reports whether a numbered word is the next one.
-func (a *applier) inOrder(r *run, i uint32, w *saltpeter.Update) bool {
+// checkSequence reports whether a numbered update is the next one expected for target i. If the update skips a number,
+// all further updates of that target in this command fail the check too.
+func (a *applier) checkSequence(r *run, i uint32, update *saltpeter.Update) bool {
 	ref := saltpeter.TargetRef{Run: r.Num, Target: i}
-	next := r.at(i).NextSeq
-	if w.Seq > next {
-		if a.gaps == nil {
-			a.gaps = make(map[saltpeter.TargetRef]bool)
+	next := r.targetAt(i).NextSeq
+	if update.Seq > next {
+		if a.seqGaps == nil {
+			a.seqGaps = make(map[saltpeter.TargetRef]bool)
 		}
-		a.gaps[ref] = true
+		a.seqGaps[ref] = true
 	}
-	return w.Seq == next && !a.gaps[ref]
+	return update.Seq == next && !a.seqGaps[ref]
 }
 
-// started takes the word that the command runs. After an assumed outcome it means that the winner is back.
-func (a *applier) started(r *run, i uint32) {
-	t := r.at(i)
+// recordStarted records that the command of target i is running. If the target already has an assumed result, it is
+// marked as reconnected.
+func (a *applier) recordStarted(r *run, i uint32) {
+	t := r.targetAt(i)
 	switch {
 	case t.State == saltpeter.Granted:
-		t = a.move(r, i, saltpeter.Started)
-		t.Started = a.env.Millis
-	case t.State.Final() && t.has(flagAssumed) && !t.has(flagBack):
-		t = r.mutAt(i)
-		if t.Started == 0 {
-			t.Started = a.env.Millis
+		t = a.setTargetState(r, i, saltpeter.Started)
+		t.StartedMillis = a.env.Millis
+	case t.State.Final() && t.hasFlag(flagAssumed) && !t.hasFlag(flagReconnected):
+		t = r.mutTarget(i)
+		if t.StartedMillis == 0 {
+			t.StartedMillis = a.env.Millis
 		}
-		a.setBack(r, t, true)
+		a.setReconnected(r, t, true)
 	}
 }
 
-// takeable reports whether a numbered piece of output is one that the store can hold.
-func takeable(w *saltpeter.Update) bool {
-	return w.Seq < saltpeter.MaxSeq && w.Covers <= saltpeter.MaxCovers && w.Skipped <= saltpeter.MaxSkipped && len(w.Data) <= outlog.MaxData
+// canStoreChunk reports whether a chunk of output is within the limits of the output store.
+func canStoreChunk(update *saltpeter.Update) bool {
+	return update.Seq < saltpeter.MaxSeq && update.Covers <= saltpeter.MaxCovers && update.Skipped <= saltpeter.MaxSkipped && len(update.Data) <= outlog.MaxData
 }
 
-// output stores a numbered piece of output. Beyond bounds that an honest wrapper never reaches, its bytes are only counted.
-func (a *applier) output(r *run, i uint32, w *saltpeter.Update) {
-	t, job := r.mutAt(i), a.s.definition(r.Digest).job
-	f := outlog.Frame{Seq: w.Seq, Kind: outlog.Data, AtMillis: w.AtMillis, Data: w.Data}
-	few := !a.s.follows(CodeRules2) || w.Seq <= mostPieces(job)
+// recordOutput stores a chunk of output for target i. Beyond limits that a correct wrapper never reaches, the bytes are
+// counted as truncated instead of stored.
+func (a *applier) recordOutput(r *run, i uint32, update *saltpeter.Update) {
+	t, job := r.mutTarget(i), a.s.definition(r.Digest).job
+	frame := outlog.Frame{Seq: update.Seq, Kind: outlog.Data, AtMillis: update.AtMillis, Data: update.Data}
+	withinChunkLimit := !a.s.follows(CodeRules2) || update.Seq <= maxStoredChunks(job)
 	switch {
-	case w.Kind == saltpeter.UpdateSkip:
-		// It stands for Covers numbers and is stored under the last of them.
-		f = outlog.Frame{Seq: w.Seq + max(w.Covers, 1) - 1, Kind: outlog.Skip, AtMillis: w.AtMillis, Skipped: w.Skipped}
-	case !few || t.Stored+uint64(len(w.Data)) > MostStored(job):
-		f = outlog.Frame{Seq: w.Seq, Kind: outlog.Skip, AtMillis: w.AtMillis, Skipped: uint64(len(w.Data))}
+	case update.Kind == saltpeter.UpdateSkip:
+		// A skip covers update.Covers sequence numbers, and is stored under the last one.
+		frame = outlog.Frame{Seq: update.Seq + max(update.Covers, 1) - 1, Kind: outlog.Skip, AtMillis: update.AtMillis, Skipped: update.Skipped}
+	case !withinChunkLimit || t.StoredBytes+uint64(len(update.Data)) > MostStored(job):
+		frame = outlog.Frame{Seq: update.Seq, Kind: outlog.Skip, AtMillis: update.AtMillis, Skipped: uint64(len(update.Data))}
 	}
-	if few {
-		a.storeOutput(r, t, i, &f)
+	if withinChunkLimit {
+		a.storeFrame(r, t, i, &frame)
 	}
-	t.LeftOut += f.Skipped
-	t.NextSeq = f.Seq + 1
+	t.TruncatedBytes += frame.Skipped
+	t.NextSeq = frame.Seq + 1
 	a.changed.Words = append(a.changed.Words, saltpeter.TargetRef{Run: r.Num, Target: i})
 }
 
-func (a *applier) storeOutput(r *run, t *target, i uint32, f *outlog.Frame) {
-	key := outlog.Key{Run: r.storedAs(), Target: i}
-	a.out.appendOutput(key, *f)
-	before := r.takes()
-	t.Stored += uint64(len(f.Data))
-	r.stored += uint64(len(f.Data))
+func (a *applier) storeFrame(r *run, t *target, i uint32, frame *outlog.Frame) {
+	key := outlog.Key{Run: r.outputStoreKey(), Target: i}
+	a.effects.appendOutput(key, *frame)
+	oldSize := r.outputSize()
+	t.StoredBytes += uint64(len(frame.Data))
+	r.storedBytes += uint64(len(frame.Data))
 	if a.s.follows(CodeRules2) {
-		r.Framing += uint64(outlog.Overhead(key, f))
+		r.OutputOverhead += uint64(outlog.Overhead(key, frame))
 	}
-	a.s.countOutput(r, before)
+	a.s.updateOutputTotals(r, oldSize)
 }
 
-func resultEnding(w *saltpeter.Update) ending {
-	e := ending{text: w.Text, done: true,
-		code: min(max(w.Code, math.MinInt32), math.MaxInt32), signal: min(max(w.Signal, 0), math.MaxUint8)}
+func resultFromUpdate(update *saltpeter.Update) targetResult {
+	result := targetResult{text: update.Text, final: true,
+		code: min(max(update.Code, math.MinInt32), math.MaxInt32), signal: min(max(update.Signal, 0), math.MaxUint8)}
 	switch {
-	case w.Cause == saltpeter.EndKill:
-		e.state = saltpeter.Killed
-	case w.Cause == saltpeter.EndTimeout:
-		e.state = saltpeter.TimedOut
-	case w.Code == 0:
-		e.state = saltpeter.OK
+	case update.Cause == saltpeter.EndKill:
+		result.state = saltpeter.Killed
+	case update.Cause == saltpeter.EndTimeout:
+		result.state = saltpeter.TimedOut
+	case update.Code == 0:
+		result.state = saltpeter.OK
 	default:
-		e.state = saltpeter.Failed
+		result.state = saltpeter.Failed
 	}
-	return e
+	return result
 }
 
-// declined takes the winner's word that the command was not and will not be executed. It counts from Granted, and in the
-// place of an assumed 253 of a target that never started.
-func (a *applier) declined(r *run, i uint32, w *saltpeter.Update) {
-	t := r.at(i)
-	if t.Started != 0 {
+// recordDeclined records the grant holder's report that it did not and will not run the command. This applies to a
+// granted target, and also replaces the assumed result (253, lost) of a target that never started.
+func (a *applier) recordDeclined(r *run, i uint32, update *saltpeter.Update) {
+	t := r.targetAt(i)
+	if t.StartedMillis != 0 {
 		return
 	}
-	e := ending{state: saltpeter.NotStarted, text: w.Text, done: true}
+	result := targetResult{state: saltpeter.NotStarted, text: update.Text, final: true}
 	switch {
-	case w.Cause == saltpeter.EndKill:
-		e.state = saltpeter.Killed
-	case w.Cause == saltpeter.EndUnmatched && a.s.follows(CodeRules2):
-		e.state = saltpeter.Unmatched
+	case update.Cause == saltpeter.EndKill:
+		result.state = saltpeter.Killed
+	case update.Cause == saltpeter.EndUnmatched && a.s.follows(CodeRules2):
+		result.state = saltpeter.Unmatched
 	}
-	a.confirmed(r, i, e)
+	a.recordConfirmedResult(r, i, result)
 }
 
-// confirmed writes the winner's own outcome: the first, or in the place of an assumed one.
-func (a *applier) confirmed(r *run, i uint32, e ending) {
-	t := r.at(i)
+// recordConfirmedResult records a result that the grant holder reported. It either ends target i or replaces an assumed
+// result.
+func (a *applier) recordConfirmedResult(r *run, i uint32, result targetResult) {
+	t := r.targetAt(i)
 	switch {
 	case !t.State.Final():
-		a.end(r, i, e)
-	case t.has(flagAssumed):
-		a.replace(r, i, e)
+		a.endTarget(r, i, result)
+	case t.hasFlag(flagAssumed):
+		a.replaceAssumedResult(r, i, result)
 	}
 }

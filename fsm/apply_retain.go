@@ -9,182 +9,191 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// What retention keeps whatever the limits by age and number say, in ms: nothing younger than an hour, and nothing with a
-// assumed outcome younger than a day. Only the totals win over these.
+// Minimum ages for retention. The limits on age and number of runs never delete a run that is younger than
+// minRunAgeMillis, or than minAssumedRunAgeMillis if it has an assumed result. Only the hard limits on the totals do.
 const (
-	keepAlways    = 3600 * 1000
-	keepAssumed   = 24 * 3600 * 1000
-	keepKeys      = 24 * 3600 * 1000
-	keepRestoring = 3600 * 1000 // after its last part
-	keepGone      = 25 * 3600   // s; a clock that goes back by less repeats no tick of a job that is removed and added again
+	minRunAgeMillis        = 3600 * 1000
+	minAssumedRunAgeMillis = 24 * 3600 * 1000
+	startKeyTTLMillis      = 24 * 3600 * 1000
+	restoreDraftTTLMillis  = 3600 * 1000 // counted from the last part received
+	// removedJobTTLSeconds is how long a removed job keeps its high-water mark. If the job is added again, no tick is
+	// repeated unless the clock went back by more than this.
+	removedJobTTLSeconds = 25 * 3600
 )
 
-// retainTargets and retainLook bound what one Retain drops and looks at, so that its apply stays short (some ms,
-// BenchmarkRetain).
+// These constants limit how many items one Retain deletes and examines, so that applying it takes only a few
+// milliseconds (see BenchmarkRetain).
 const (
-	retainTargets = 2000
-	retainLook    = 50_000
+	maxDropsPerRound = 2000
+	maxScansPerRound = 50_000
 )
 
 func (c *Retain) apply(a *applier) any {
 	s := a.s
-	if c.Round != 0 && c.Round == s.Retained.Round {
-		return s.Retained.Retained
+	if c.Round != 0 && c.Round == s.LastRetain.Round {
+		return s.LastRetain.Retained
 	}
-	if c.Round != 0 && c.Round != s.Retained.Round+1 {
-		return Retained{} // from a plan that others have overtaken
+	if c.Round != 0 && c.Round != s.LastRetain.Round+1 {
+		return Retained{} // another round was applied since this one was planned
 	}
 	now := a.env.Millis
 	if c.Round != 0 {
-		now = s.age(now, c.Doubt)
+		now = s.advanceRetentionClock(now, c.Doubt)
 	}
 	if s.follows(CodeRules5) {
-		s.Disk = c.Disk
+		s.DiskLimit = c.Disk
 	}
-	s.endDelay(now)
+	s.endDelayIfDue(now)
 	s.pruneWindows(now)
-	s.pruneKeys(now)
-	s.pruneGone(now / 1000)
-	if s.restoring != nil && s.restoring.millis < now-keepRestoring {
-		a.dropRestoring() // who brought it is gone: it may be as much as all the rest
+	s.pruneStartKeys(now)
+	s.pruneRemovedJobs(now / 1000)
+	if s.restoreDraft != nil && s.restoreDraft.lastPartMillis < now-restoreDraftTTLMillis {
+		// The client has abandoned the restore, and its parts may be as large as the rest of the state.
+		a.dropRestoreDraft()
 	}
 	if c.Feed > 0 && s.follows(CodeRules3) {
-		a.out.trimFeed(c.Feed)
+		a.effects.trimFeed(c.Feed)
 	}
-	d := retention{a: a, s: s, now: now, output: s.mostOutput(c)}
-	d.out.More = d.totals() || d.jobs() || d.age()
+	round := retentionRound{a: a, s: s, now: now, outputLimit: s.outputLimitFor(c)}
+	round.result.More = round.enforceTotals() || round.enforceRunsPerJob() || round.enforceAge()
 	if c.Round != 0 {
-		s.Retained = lastRetain{Round: c.Round, Retained: d.out}
+		s.LastRetain = lastRetain{Round: c.Round, Retained: round.result}
 	}
-	return d.out
+	return round.result
 }
 
-// agePace is by how much the replicated state grows older in one look of a leader, in ms. Looks come every few seconds, so that a state
-// from before a long stop is soon up to date; and a clock that jumps ahead by a month costs minutes of history, until somebody
-// has noticed.
-const agePace = 10 * 60 * 1000
+// maxClockStepMillis is the most that the retention clock moves in one retention check by the leader. Checks happen
+// every few seconds, so the clock catches up quickly after a long shutdown. But if the wall clock jumps ahead by a
+// month, history is lost in steps of minutes, which leaves time to notice.
+const maxClockStepMillis = 10 * 60 * 1000
 
-// excessPace is how long a job may have more runs than history_runs, in ms.
-const excessPace = 60 * 1000
+// overfullIntervalMillis is how long a job may exceed history_runs before a retention round is due.
+const overfullIntervalMillis = 60 * 1000
 
-// mostOutput gives how much output may stay by a round of retention.
-func (s *state) mostOutput(c *Retain) int64 {
-	most := s.activeLimits.Output
-	if c.Output > 0 && s.follows(CodeRules3) && (c.Output < most || s.activeLimits.ByDisk) {
-		most = c.Output
+// outputLimitFor returns how many bytes of output may remain after the retention round c.
+func (s *state) outputLimitFor(c *Retain) int64 {
+	limit := s.activeLimits.Output
+	if c.Output > 0 && s.follows(CodeRules3) && (c.Output < limit || s.activeLimits.ByDisk) {
+		limit = c.Output
 	}
-	return most
+	return limit
 }
 
-// OutputByDisk reports whether large disks raise output_total: no file sets it.
+// OutputByDisk reports whether large disks may raise output_total, which is the case if no configuration file sets it.
 func (v *View) OutputByDisk() bool { return v.s.activeLimits.ByDisk }
 
-// OutputBytes gives how many bytes count against output_total.
-func (v *View) OutputBytes() int64 { return int64(v.s.output) }
+// OutputBytes returns how many bytes count against output_total.
+func (v *View) OutputBytes() int64 { return int64(v.s.outputBytes) }
 
-// RetainDue reports whether a round of retention may have something to do at an instant. A round is an entry: where nothing is beyond its
-// total, and no job has too many runs, it is due as often as the replicated state grows older by agePace.
+// RetainDue reports whether the retention round next is worth proposing at millis. Each round costs a log entry, so
+// while no total is exceeded and no job has too many runs, a round is due only every ten minutes (maxClockStepMillis).
 func (v *View) RetainDue(millis int64, next *Retain) bool {
 	s := v.s
-	since := millis - s.Aged
+	elapsed := millis - s.RetentionClock
 	switch {
-	case s.Retained.Retained.More, s.tooMany(), int64(s.output) > s.mostOutput(next):
+	case s.LastRetain.Retained.More, s.exceedsRunTotals(), int64(s.outputBytes) > s.outputLimitFor(next):
 		return true
-	case next.Disk.differsFrom(s.Disk), !next.Doubt && s.delayEnds() != 0 && millis >= s.delayEnds():
+	case next.Disk.differsFrom(s.DiskLimit), !next.Doubt && s.delayEndMillis() != 0 && millis >= s.delayEndMillis():
 		return true
-	case next.Doubt: // then nothing grows older
-		return s.overfull.Len() > 0
+	case next.Doubt: // the retention clock does not advance
+		return s.overfullJobs.Len() > 0
 	default:
-		return since < 0 || since >= agePace || since >= excessPace && s.overfull.Len() > 0
+		return elapsed < 0 || elapsed >= maxClockStepMillis || elapsed >= overfullIntervalMillis && s.overfullJobs.Len() > 0
 	}
 }
 
-// age lets the replicated state grow older, and gives the time by which this round judges. Where the last round left something to do, this
-// one goes on with it: rounds in a row are one look.
-func (s *state) age(millis int64, doubt bool) int64 {
+// advanceRetentionClock moves the retention clock toward millis, and returns the time that this round uses to compute
+// ages. The clock does not move if the proposer's clock is suspect. Nor does it move if the previous round left work to
+// do, because consecutive rounds count as one check.
+func (s *state) advanceRetentionClock(millis int64, clockSuspect bool) int64 {
 	switch {
-	case doubt || s.Retained.Retained.More:
-	case s.Aged == 0:
-		s.Aged = millis
-	default: // towards that clock, also back: the one before it may have been ahead
-		s.Aged = min(max(millis, s.Aged-agePace), s.Aged+agePace)
+	case clockSuspect || s.LastRetain.Retained.More:
+	case s.RetentionClock == 0:
+		s.RetentionClock = millis
+	default:
+		// The clock can also move backward, because the previous proposer's clock may have been ahead.
+		s.RetentionClock = min(max(millis, s.RetentionClock-maxClockStepMillis), s.RetentionClock+maxClockStepMillis)
 	}
-	return min(millis, s.Aged)
+	return min(millis, s.RetentionClock)
 }
 
-// retention is the work of one Retain.
-type retention struct {
-	a   *applier
-	s   *state
-	now int64 // ms
-	out Retained
+// retentionRound holds the working state of one Retain command.
+type retentionRound struct {
+	a      *applier
+	s      *state
+	now    int64 // ms
+	result Retained
 
-	output  int64 // that may stay, in bytes
-	trimmed int   // targets whose output was dropped
+	outputLimit    int64 // bytes of output that may remain
+	trimmedTargets int   // number of targets whose output was deleted
 }
 
-// drop drops a run and says whether another may follow.
-func (d *retention) drop(num uint64) bool {
-	r, _ := d.s.runs.Get(num)
-	d.out.Runs++
-	d.out.Targets += int(r.size())
-	if !d.mayGo(r) {
-		d.out.Early++
-		d.s.Early++
+// dropRun deletes a run, and reports whether this round may delete more.
+func (rt *retentionRound) dropRun(num uint64) bool {
+	r, _ := rt.s.runs.Get(num)
+	rt.result.Runs++
+	rt.result.Targets += int(r.numTargets())
+	if !rt.canExpire(r) {
+		rt.result.Early++
+		rt.s.DroppedEarly++
 	}
-	d.a.dropRun(r)
-	return d.out.Targets < retainTargets && d.out.Runs < retainTargets
+	rt.a.dropRun(r)
+	return rt.result.Targets < maxDropsPerRound && rt.result.Runs < maxDropsPerRound
 }
 
-// mayGo reports whether the limits by age and number may drop a run.
-func (d *retention) mayGo(r *run) bool {
-	age := d.now - r.EndedMillis
-	return age >= keepAlways && (r.assumed == 0 || age >= keepAssumed) && !d.s.keptLonger(r) && !d.lives(r)
+// canExpire reports whether the limits on age and number of runs may delete r.
+func (rt *retentionRound) canExpire(r *run) bool {
+	age := rt.now - r.EndedMillis
+	return age >= minRunAgeMillis && (r.assumedCount == 0 || age >= minAssumedRunAgeMillis) && !rt.s.isDeletedLast(r) && !rt.mustKeep(r)
 }
 
-// lives reports whether a run must stay whatever any limit says: it is not finished, the command of a machine that came
-// back still runs, it is to be tried again, or its tick would be claimed again, because a wrong clock's marks were pulled back below it.
-func (d *retention) lives(r *run) bool {
-	j, ok := d.s.jobs.Get(r.Job)
-	return !r.State.Final() || r.Backs > 0 || r.awaitsRetry() || ok && r.Tick > j.Mark
+// mustKeep reports whether r must be kept regardless of any limit. That is the case if it is unfinished, has a
+// reconnected target or awaits a retry. It is also the case if its tick is above the job's high-water mark after
+// PullMarks, because the tick would then be claimed again.
+func (rt *retentionRound) mustKeep(r *run) bool {
+	j, ok := rt.s.jobs.Get(r.Job)
+	return !r.State.Final() || r.Backs > 0 || r.awaitsRetry() || ok && r.Tick > j.HighWaterMark
 }
 
-func (s *state) tooMany() bool {
-	return s.targets+s.empty > s.limits.Targets || s.runs.Len() > s.limits.AllRuns
+// exceedsRunTotals reports whether the history exceeds history_targets or the limit on the total number of runs.
+func (s *state) exceedsRunTotals() bool {
+	return s.targetCount+s.emptyRuns > s.limits.Targets || s.runs.Len() > s.limits.AllRuns
 }
 
-func (d *retention) tooMuch() bool { return int64(d.s.output) > d.output }
+func (rt *retentionRound) exceedsOutputTotal() bool { return int64(rt.s.outputBytes) > rt.outputLimit }
 
-// totals keeps the hard limits. Before Rules4, too much output costs the oldest runs that have some.
-func (d *retention) totals() (more bool) {
-	if d.s.follows(CodeRules5) {
-		return d.total(false, d.s.tooMany) || d.dropOutputNewestLast()
+// enforceTotals enforces the hard limits, and reports whether another round is needed. Before Rules4, excess output is
+// freed by deleting the oldest runs that have output. Since Rules4 only the output is deleted.
+func (rt *retentionRound) enforceTotals() (more bool) {
+	if rt.s.follows(CodeRules5) {
+		return rt.enforceTotal(false, rt.s.exceedsRunTotals) || rt.dropOutputNewestLast()
 	}
-	if d.s.follows(CodeRules4) {
-		return d.total(false, d.s.tooMany) ||
-			d.shareOutput(nothingReserved, d.s.keptLonger, func(*run) bool { return false })
+	if rt.s.follows(CodeRules4) {
+		return rt.enforceTotal(false, rt.s.exceedsRunTotals) ||
+			rt.trimToFairShares(nothingReserved, rt.s.isDeletedLast, func(*run) bool { return false })
 	}
-	return d.total(false, d.s.tooMany) || d.total(true, d.tooMuch)
+	return rt.enforceTotal(false, rt.s.exceedsRunTotals) || rt.enforceTotal(true, rt.exceedsOutputTotal)
 }
 
-// total enforces one hard limit, oldest runs first: those that the limits by age and number may drop too, then younger ones, and
-// each job's newest success and failure last. What lives stays.
-func (d *retention) total(withOutput bool, exceeded func() bool) (more bool) {
+// enforceTotal deletes runs, oldest first, until exceeded returns false. It starts with the runs that canExpire allows,
+// continues with younger runs, and deletes each job's newest success and failure last. It never deletes a run that
+// mustKeep protects. It reports whether another round is needed.
+func (rt *retentionRound) enforceTotal(withOutput bool, exceeded func() bool) (more bool) {
 	passes := [...]func(*run) bool{
-		d.mayGo,
-		func(r *run) bool { return !d.s.keptLonger(r) && !d.lives(r) },
-		func(r *run) bool { return !d.lives(r) },
+		rt.canExpire,
+		func(r *run) bool { return !rt.s.isDeletedLast(r) && !rt.mustKeep(r) },
+		func(r *run) bool { return !rt.mustKeep(r) },
 	}
-	until := d.now - keepAlways
-	for _, may := range passes {
+	until := rt.now - minRunAgeMillis
+	for _, canDrop := range passes {
 		if !exceeded() {
 			return false
 		}
-		for _, num := range d.oldest(withOutput, may, until) {
+		for _, num := range rt.oldestRuns(withOutput, canDrop, until) {
 			if !exceeded() {
 				return false
 			}
-			if !d.drop(num) {
+			if !rt.dropRun(num) {
 				return true
 			}
 		}
@@ -193,107 +202,109 @@ func (d *retention) total(withOutput bool, exceeded func() bool) (more bool) {
 	return false
 }
 
-// oldest gives those of all finished runs, or of those with output, that may go, oldest finished first. The first one that ended after until ends the
-// search.
-func (d *retention) oldest(withOutput bool, may func(*run) bool, until int64) []uint64 {
+// oldestRuns returns the finished runs for which canDrop is true, in order of end time. It stops at the first run that
+// ended after until. If withOutput is true, it only considers runs with output.
+func (rt *retentionRound) oldestRuns(withOutput bool, canDrop func(*run) bool, until int64) []uint64 {
 	var nums []uint64
-	looked := 0
-	d.s.runs.byEnd(withOutput, func(r *run) bool {
+	scanned := 0
+	rt.s.runs.scanByEnd(withOutput, func(r *run) bool {
 		if r.EndedMillis > until {
 			return false
 		}
-		if may(r) {
+		if canDrop(r) {
 			nums = append(nums, r.Num)
 		}
-		looked++
-		return looked < retainLook && len(nums) < retainTargets
+		scanned++
+		return scanned < maxScansPerRound && len(nums) < maxDropsPerRound
 	})
 	return nums
 }
 
-// jobs keeps history_runs per job. It goes on at the job where the last one stopped, so that no job starves.
-func (d *retention) jobs() (more bool) {
-	s := d.s
+// enforceRunsPerJob enforces history_runs, and reports whether another round is needed. It resumes at the job where the
+// previous round stopped, so that every job gets its turn.
+func (rt *retentionRound) enforceRunsPerJob() (more bool) {
+	s := rt.s
 	var names []string
-	s.overfull.Ascend(s.RetainNext, func(name string, _ struct{}) bool {
+	s.overfullJobs.Ascend(s.RetainCursor, func(name string, _ struct{}) bool {
 		names = append(names, name)
-		return len(names) <= retainTargets
+		return len(names) <= maxDropsPerRound
 	})
-	looked := 0
+	scanned := 0
 	for _, name := range names {
-		s.RetainNext = name
-		if looked >= retainLook {
+		s.RetainCursor = name
+		if scanned >= maxScansPerRound {
 			return false
 		}
-		nums, seen := d.excess(name)
-		looked += seen
+		nums, n := rt.excessRuns(name)
+		scanned += n
 		for _, num := range nums {
-			if !d.drop(num) {
+			if !rt.dropRun(num) {
 				return true
 			}
 		}
 	}
-	if len(names) <= retainTargets {
-		s.RetainNext = "" // that was the last: from the first again
+	if len(names) <= maxDropsPerRound {
+		s.RetainCursor = "" // all jobs are done, so the next round starts with the first
 	}
 	return false
 }
 
-// excess gives the runs that a job has too many, oldest claimed first, and how many it looked at. Runs that were claimed
-// within the hour ended within it too, and so did all after them; not so those that a wrong clock has claimed in the future.
-func (d *retention) excess(name string) (nums []uint64, looked int) {
-	j, ok := d.s.jobs.Get(name)
-	if !ok || len(j.Runs) <= d.s.limits.Runs {
-		d.s.overfull.Delete(name)
+// excessRuns returns the job's runs beyond history_runs that can be deleted, oldest first, and how many runs it
+// scanned. It stops at the first run that was claimed within the last hour, because that run and all later ones are too
+// young. It does not stop at a run that a wrong clock claimed in the future.
+func (rt *retentionRound) excessRuns(name string) (nums []uint64, scanned int) {
+	j, ok := rt.s.jobs.Get(name)
+	if !ok || len(j.Runs) <= rt.s.limits.Runs {
+		rt.s.overfullJobs.Delete(name)
 		return nil, 1
 	}
-	n := len(j.Runs) - d.s.limits.Runs
+	excess := len(j.Runs) - rt.s.limits.Runs
 	for _, num := range j.Runs {
-		r, ok := d.s.runs.Get(num)
-		looked++
-		if len(nums) == n || !ok || r.ClaimedMillis > d.now-keepAlways && r.ClaimedMillis <= d.a.env.Millis {
+		r, ok := rt.s.runs.Get(num)
+		scanned++
+		if len(nums) == excess || !ok || r.ClaimedMillis > rt.now-minRunAgeMillis && r.ClaimedMillis <= rt.a.env.Millis {
 			break
 		}
-		if d.mayGo(r) {
+		if rt.canExpire(r) {
 			nums = append(nums, num)
 		}
 	}
-	return nums, looked
+	return nums, scanned
 }
 
-// age drops what is older than history_age.
-func (d *retention) age() (more bool) {
-	for _, num := range d.oldest(false, d.mayGo, d.now-d.s.limits.AgeMillis-1) {
-		if !d.drop(num) {
+// enforceAge deletes runs that are older than history_age, and reports whether another round is needed.
+func (rt *retentionRound) enforceAge() (more bool) {
+	for _, num := range rt.oldestRuns(false, rt.canExpire, rt.now-rt.s.limits.AgeMillis-1) {
+		if !rt.dropRun(num) {
 			return true
 		}
 	}
 	return false
 }
 
-// dropRun forgets a finished run and its output.
+// dropRun deletes a finished run and its output.
 func (a *applier) dropRun(r *run) {
 	s := a.s
 	s.runs.remove(r)
-	s.doubtful.Delete(r.ended())
-	s.targets -= int(r.size())
-	if r.size() == 0 {
-		s.named -= len(r.names())
-		s.empty--
+	s.assumedRuns.Delete(r.endTimeKey())
+	s.targetCount -= int(r.numTargets())
+	if r.numTargets() == 0 {
+		s.namedMachines -= len(r.requestedMachines())
+		s.emptyRuns--
 	}
-	s.output -= r.takes()
-	s.ref(r.Digest, -1)
-	a.out.dropOutput(r.storedAs())
+	s.outputBytes -= r.outputSize()
+	s.addDefinitionRef(r.Digest, -1)
+	a.effects.dropOutput(r.outputStoreKey())
 	if j := s.mutJob(r.Job); j != nil {
-		j.dropRun(r.Num, s.gen)
-		j.output -= r.takes()
-		s.noteGone(j)
+		j.removeRun(r.Num, s.gen)
+		j.outputBytes -= r.outputSize()
+		s.trackRemovedJob(j)
 	}
 }
 
-// dropRun takes a run out of the job's list, which views may share. It is near the list's beginning: what stands before it
-// moves, not what follows.
-func (j *job) dropRun(num, gen uint64) {
+// removeRun removes a run from j.Runs, which views may share. The run is usually near the start of the list, so the
+// elements before it are shifted rather than those after it.
+func (j *job) removeRun(num, gen uint64) {
 	if i := slices.Index(j.Runs, num); i >= 0 {
 		if i > 0 && j.runsGen != gen {
 			j.Runs, j.runsGen = slices.Clone(j.Runs), gen
@@ -307,63 +318,63 @@ func (j *job) dropRun(num, gen uint64) {
 	if j.LastFail == num {
 		j.LastFail = 0
 	}
-	if j.LastEnd == num {
-		j.LastEnd = 0
+	if j.StatusRun == num {
+		j.StatusRun = 0
 	}
 }
 
-// pruneKeys forgets idempotency keys after a day.
-func (s *state) pruneKeys(millis int64) {
-	for range retainTargets {
-		oldest, ok := s.keyAges.Min()
-		if !ok || oldest.millis >= millis-keepKeys {
+// pruneStartKeys deletes idempotency keys that are older than a day.
+func (s *state) pruneStartKeys(millis int64) {
+	for range maxDropsPerRound {
+		oldest, ok := s.startKeysByTime.Min()
+		if !ok || oldest.millis >= millis-startKeyTTLMillis {
 			return
 		}
-		s.keyAges.Delete(oldest)
-		s.keys.Delete(oldest.what)
+		s.startKeysByTime.Delete(oldest)
+		s.startKeys.Delete(oldest.id)
 	}
 }
 
-// pruneGone forgets jobs that are not active and have no runs, a while after their last tick.
-func (s *state) pruneGone(tick int64) {
+// pruneRemovedJobs deletes inactive jobs without runs, removedJobTTLSeconds after their last tick.
+func (s *state) pruneRemovedJobs(tick int64) {
 	var names []string
-	s.gone.Scan(func(name string, _ struct{}) bool {
-		if j, ok := s.jobs.Get(name); !ok || j.Mark < tick-keepGone {
+	s.removedJobs.Scan(func(name string, _ struct{}) bool {
+		if j, ok := s.jobs.Get(name); !ok || j.HighWaterMark < tick-removedJobTTLSeconds {
 			names = append(names, name)
 		}
 		return true
 	})
 	for _, name := range names {
-		s.forgetOwed(name)
+		s.deleteOpenFailures(name)
 		s.jobs.Delete(name)
-		s.gone.Delete(name)
+		s.removedJobs.Delete(name)
 	}
 }
 
 func (c *LoseSegments) apply(a *applier) any {
-	if r := a.stale(); r != nil { // only who leads asks the members
-		return r
+	if refusal := a.checkTerm(); refusal != nil { // only the current leader asks the members for their segments
+		return refusal
 	}
-	if len(c.Segments) == 0 || c.Round != a.s.Losses+1 {
+	if len(c.Segments) == 0 || c.Round != a.s.LastLossRound+1 {
 		return Done{}
 	}
-	a.s.Losses = c.Round
+	a.s.LastLossRound = c.Round
 	lost := make([]outlog.SegmentInfo, len(c.Segments))
-	for i, g := range c.Segments {
-		lost[i] = outlog.SegmentInfo{No: g.No, Last: g.Last, Gen: g.Gen}
+	for i, segment := range c.Segments {
+		lost[i] = outlog.SegmentInfo{No: segment.No, Last: segment.Last, Gen: segment.Gen}
 	}
-	what := "output"
+	storeName := "output"
 	if c.Feed {
-		what = "the change feed"
+		storeName = "the change feed"
 	}
-	a.out.lose(c.Feed, lost)
-	// The event is also the one that a feed needs after this.
-	a.event(saltpeter.Event{Type: saltpeter.EventNodeChanged, Actor: a.env.Actor,
-		Text: fmt.Sprintf("%d segments of %s are on no node any more", len(lost), what)})
+	a.effects.lose(c.Feed, lost)
+	// The change feed needs a new event after it loses segments, and this event serves that purpose too.
+	a.emitEvent(saltpeter.Event{Type: saltpeter.EventNodeChanged, Actor: a.env.Actor,
+		Text: fmt.Sprintf("%d segments of %s are on no node any more", len(lost), storeName)})
 	return Done{}
 }
 
 func (c *CompactOutput) apply(a *applier) any {
-	a.out.compact(c.From, c.To)
+	a.effects.compact(c.From, c.To)
 	return Done{}
 }

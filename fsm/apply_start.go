@@ -6,120 +6,124 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Reasons of refusals that wrappers are told.
+// Reasons for denying a grant. They are sent to the wrapper.
 const (
-	refusedUnknown = "the record has no such launch"
-	refusedWaiting = "this machine's batch is not launched"
-	refusedTaken   = "another wrapper has won this start"
-	refusedStarted = "the command was started already"
-	refusedMaint   = "the machine is under maintenance"
+	rejectUnknownLaunch  = "the record has no such launch"
+	rejectNotLaunched    = "this machine's batch is not launched"
+	rejectAlreadyGranted = "another wrapper has won this start"
+	rejectAlreadyStarted = "the command was started already"
+	rejectMaintenance    = "the machine is under maintenance"
 )
 
-// asked gives the run of a wrapper's ask, for reading; a refusal if launch, machine and target do not belong together.
-func (s *state) asked(ref saltpeter.TargetRef, seen *saltpeter.WrapperInfo) (*run, string) {
+// findRequestedRun returns the run that a wrapper's request refers to, for reading only. If the request's launch,
+// machine and target don't match, it returns nil and the reason.
+func (s *state) findRequestedRun(ref saltpeter.TargetRef, wrapper *saltpeter.WrapperInfo) (*run, string) {
 	r, ok := s.runs.Get(ref.Run)
-	if !ok || ref.Target >= r.size() {
-		return nil, refusedUnknown
+	if !ok || ref.Target >= r.numTargets() {
+		return nil, rejectUnknownLaunch
 	}
-	t := r.at(ref.Target)
+	t := r.targetAt(ref.Target)
 	if t.Batch < 0 {
-		return nil, refusedWaiting
+		return nil, rejectNotLaunched
 	}
-	if t.machine.Value() != seen.Machine || r.Batches[t.Batch].Launch != seen.Launch {
-		return nil, refusedUnknown
+	if t.machine.Value() != wrapper.Machine || r.Batches[t.Batch].Launch != wrapper.Launch {
+		return nil, rejectUnknownLaunch
 	}
 	return r, ""
 }
 
 func (c *StartTarget) apply(a *applier) any {
-	ask := &c.Ask
-	r, refusal := a.s.asked(ask.Ref, &ask.Sight)
+	req := &c.Ask
+	r, reason := a.s.findRequestedRun(req.Ref, &req.Sight)
 	if r == nil {
-		return TargetAsked{Refusal: refusal}
+		return TargetAsked{Refusal: reason}
 	}
 	r = a.s.mutRun(r.Num)
-	a.noteBoot(r, ask.Ref.Target, &ask.Sight)
-	if t := r.at(ask.Ref.Target); t.State != saltpeter.Launched {
-		return t.answer(ask.Nonce)
+	a.detectSecondHost(r, req.Ref.Target, &req.Sight)
+	if t := r.targetAt(req.Ref.Target); t.State != saltpeter.Launched {
+		return t.grantResponse(req.Nonce)
 	}
-	return a.grant(r, ask)
+	return a.grantStart(r, req)
 }
 
-// answer is what who asks is told of a target that is not Launched (any more): it changes nothing.
-func (t *target) answer(nonce saltpeter.Nonce) TargetAsked {
+// grantResponse returns the response to a grant request for a target that is no longer in state Launched. It changes
+// nothing.
+func (t *target) grantResponse(nonce saltpeter.Nonce) TargetAsked {
 	switch {
 	case t.State == saltpeter.Granted && t.nonce != nil && *t.nonce == nonce && !nonce.OfExecution():
-		return TargetAsked{Granted: true, Kill: t.has(flagKilling)}
+		return TargetAsked{Granted: true, Kill: t.hasFlag(flagKilling)}
 	case t.State == saltpeter.Granted:
-		return TargetAsked{Refusal: refusedTaken}
+		return TargetAsked{Refusal: rejectAlreadyGranted}
 	case t.State == saltpeter.Started:
-		return TargetAsked{Refusal: refusedStarted}
+		return TargetAsked{Refusal: rejectAlreadyStarted}
 	case t.State == saltpeter.InMaintenance:
-		return TargetAsked{Refusal: refusedMaint}
+		return TargetAsked{Refusal: rejectMaintenance}
 	default:
 		return TargetAsked{Refusal: "this target has ended: " + t.State.String()}
 	}
 }
 
-// noteBoot marks a machine under whose id a second boot id asks within one launch, after the winner's.
-func (a *applier) noteBoot(r *run, i uint32, seen *saltpeter.WrapperInfo) {
-	if r.at(i).isNewHost(seen) {
-		r.mutAt(i).Flags |= flagTwoHosts
-		a.touch(r.Num)
+// detectSecondHost sets flagTwoHosts on target i if a wrapper reports a different boot ID than the grant holder. That
+// means that two hosts use the same machine ID.
+func (a *applier) detectSecondHost(r *run, i uint32, wrapper *saltpeter.WrapperInfo) {
+	if r.targetAt(i).isSecondHost(wrapper) {
+		r.mutTarget(i).Flags |= flagTwoHosts
+		a.markChanged(r.Num)
 	}
 }
 
-func (t *target) isNewHost(seen *saltpeter.WrapperInfo) bool {
-	return t.Granted != 0 && !t.has(flagTwoHosts) && !t.has(flagRestarted) && seen.BootID != t.sight.Value().bootID
+func (t *target) isSecondHost(wrapper *saltpeter.WrapperInfo) bool {
+	return t.GrantedMillis != 0 && !t.hasFlag(flagTwoHosts) && !t.hasFlag(flagRebooted) && wrapper.BootID != t.host.Value().bootID
 }
 
-// Settled reports whether a start claim, or a wrapper's word that the job's lock is held, would change nothing: it is decided what becomes of
-// that target. The answer is that to a start claim; it counts only after a barrier.
-func (v *View) Settled(ref saltpeter.TargetRef, seen *saltpeter.WrapperInfo, nonce saltpeter.Nonce) (ans TargetAsked, settled bool) {
-	r, refusal := v.s.asked(ref, seen)
+// Settled reports whether a StartTarget or RefuseLock command for this target would change nothing, because the target
+// is already decided. If so, result is what StartTarget would return. The result is only reliable after a barrier.
+func (v *View) Settled(ref saltpeter.TargetRef, wrapper *saltpeter.WrapperInfo, nonce saltpeter.Nonce) (result TargetAsked, decided bool) {
+	r, reason := v.s.findRequestedRun(ref, wrapper)
 	if r == nil {
-		return TargetAsked{Refusal: refusal}, true
+		return TargetAsked{Refusal: reason}, true
 	}
-	t := r.at(ref.Target)
-	if t.State == saltpeter.Launched || t.isNewHost(seen) {
+	t := r.targetAt(ref.Target)
+	if t.State == saltpeter.Launched || t.isSecondHost(wrapper) {
 		return TargetAsked{}, false
 	}
-	return t.answer(nonce), true
+	return t.grantResponse(nonce), true
 }
 
-// grant gives the start to the one who asks. It is given only from Launched; a kill would have ended the target.
-func (a *applier) grant(r *run, ask *saltpeter.GrantRequest) TargetAsked {
-	i := ask.Ref.Target
-	if w := a.s.windows.activeForMachine(ask.Sight.Machine, a.env.Millis); w != nil {
-		state := a.s.skippedState(r, ask.Sight.Machine, saltpeter.InMaintenance)
-		a.end(r, i, ending{state: state, text: describeWindow(w)})
+// grantStart grants the start to the requesting wrapper, unless the machine is under maintenance or the request is too
+// late. The target must be in state Launched, which implies that it has not been killed.
+func (a *applier) grantStart(r *run, req *saltpeter.GrantRequest) TargetAsked {
+	i := req.Ref.Target
+	if w := a.s.windows.activeForMachine(req.Sight.Machine, a.env.Millis); w != nil {
+		state := a.s.stateForSkippedTarget(r, req.Sight.Machine, saltpeter.InMaintenance)
+		a.endTarget(r, i, targetResult{state: state, text: describeWindow(w)})
 		a.finishIfDone(r)
-		return TargetAsked{Refusal: refusedMaint}
+		return TargetAsked{Refusal: rejectMaintenance}
 	}
-	if why := a.s.lateGrantReason(r, a.env.Millis); why != "" {
-		a.end(r, i, ending{state: saltpeter.NotStarted, text: why})
+	if reason := a.s.lateGrantReason(r, a.env.Millis); reason != "" {
+		a.endTarget(r, i, targetResult{state: saltpeter.NotStarted, text: reason})
 		a.finishIfDone(r)
-		return r.at(i).answer(ask.Nonce)
+		return r.targetAt(i).grantResponse(req.Nonce)
 	}
-	t := a.move(r, i, saltpeter.Granted)
-	nonce := ask.Nonce
+	t := a.setTargetState(r, i, saltpeter.Granted)
+	nonce := req.Nonce
 	t.nonce = &nonce
-	t.Granted = a.env.Millis
-	t.sight = unique.Make(sight{bootID: ask.Sight.BootID, host: ask.Sight.Host, version: ask.Sight.Version})
-	t.Text = ask.Sight.Remark
+	t.GrantedMillis = a.env.Millis
+	t.host = unique.Make(hostInfo{bootID: req.Sight.BootID, host: req.Sight.Host, version: req.Sight.Version})
+	t.Text = req.Sight.Remark
 	return TargetAsked{Granted: true}
 }
 
 func (c *RefuseLock) apply(a *applier) any {
-	r, refusal := a.s.asked(c.Refusal.Ref, &c.Refusal.Sight)
+	r, reason := a.s.findRequestedRun(c.Refusal.Ref, &c.Refusal.Sight)
 	if r == nil {
-		return TargetAsked{Refusal: refusal}
+		return TargetAsked{Refusal: reason}
 	}
 	r = a.s.mutRun(r.Num)
 	i := c.Refusal.Ref.Target
-	a.noteBoot(r, i, &c.Refusal.Sight)
-	if r.at(i).State == saltpeter.Launched {
-		a.end(r, i, ending{state: saltpeter.NotStarted, text: c.Refusal.Text})
+	a.detectSecondHost(r, i, &c.Refusal.Sight)
+	if r.targetAt(i).State == saltpeter.Launched {
+		a.endTarget(r, i, targetResult{state: saltpeter.NotStarted, text: c.Refusal.Text})
 		a.finishIfDone(r)
 	}
 	return Done{}

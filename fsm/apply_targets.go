@@ -8,30 +8,30 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-var noSight = unique.Make(sight{})
+var noHostInfo = unique.Make(hostInfo{})
 
 func (c *SetTargets) apply(a *applier) any {
-	if r := a.stale(); r != nil {
-		return r
+	if refusal := a.checkTerm(); refusal != nil {
+		return refusal
 	}
 	r := a.s.mutRun(c.Run)
 	if r == nil {
-		return refuseRun(c.Run)
+		return rejectMissingRun(c.Run)
 	}
-	if r.State != saltpeter.RunClaimed || r.UsedAttempt != "" && r.UsedAttempt == c.Attempt {
-		return Done{} // a complete list was first, or the run was ended
+	if r.State != saltpeter.RunClaimed || r.ReplaceAttempt != "" && r.ReplaceAttempt == c.Attempt {
+		return Done{} // a complete list was already applied, or the run has ended
 	}
-	if by := a.s.heldBy(r); by != nil {
-		return refuse(saltpeter.CodeConflict, "%s waits for the end of %s", r.ID, by.ID)
+	if blocker := a.s.blockingRun(r); blocker != nil {
+		return reject(saltpeter.CodeConflict, "%s waits for the end of %s", r.ID, blocker.ID)
 	}
 	draft := targetDraft{Attempt: c.Attempt}
 	if c.Part != 0 && r.draft != nil {
 		draft = *r.draft
 	}
-	if draft.Attempt != c.Attempt || c.Part < 0 || draft.Next < c.Part {
-		return refuse(saltpeter.CodeConflict, "part %d of the targets of %s without the parts before it", c.Part, r.ID)
+	if draft.Attempt != c.Attempt || c.Part < 0 || draft.NextPart < c.Part {
+		return reject(saltpeter.CodeConflict, "part %d of the targets of %s without the parts before it", c.Part, r.ID)
 	}
-	if draft.Next == c.Part {
+	if draft.NextPart == c.Part {
 		down := make([]bool, len(c.Machines))
 		for _, i := range c.Down {
 			if i >= 0 && i < len(down) {
@@ -40,160 +40,164 @@ func (c *SetTargets) apply(a *applier) any {
 		}
 		draft.Machines = slices.Concat(draft.Machines, c.Machines)
 		draft.Down = slices.Concat(draft.Down, down)
-		draft.Next++
+		draft.NextPart++
 	}
 	r.draft = &draft
 	if c.Last && (!a.s.replacesByMachine(r) || a.replaceOnMachines(r)) {
-		a.takeTargets(r)
+		a.selectTargets(r)
 	}
 	return Done{}
 }
 
-// takeTargets decides who of the complete list is a target: who is under maintenance or not up is recorded with that
-// outcome, and so is who was asked for by name and did not match; of the others the first number_of_targets are taken, or all where
-// somebody named them. Who is not up is left out where number_of_targets others were found.
-func (a *applier) takeTargets(r *run) {
+// selectTargets turns the complete machine list in r.draft into the run's targets.
+//
+// It selects the first number_of_targets available machines, or all of them if the run names its machines. The
+// following machines get a result immediately: those that are under maintenance, busy or down, and those that were
+// named but did not match. Busy and down machines are omitted if number_of_targets others were found.
+func (a *applier) selectTargets(r *run) {
 	draft := r.draft
 	def := a.s.definition(r.Digest).job
 	limit := def.NumberOfTargets
 	if len(r.Machines) > 0 {
 		limit = 0
 	}
-	again := r.Attempt != nil && len(r.Attempt.Instead) > 0
-	if again {
+	repick := r.Attempt != nil && len(r.Attempt.Instead) > 0
+	if repick {
 		limit = len(r.Attempt.Instead)
-		a.drawOrder(r, draft, def.Retry.Lost)
+		a.orderMachinesForRetry(r, draft, def.Retry.Lost)
 	}
-	r.draft, r.UsedAttempt = nil, ""
+	r.draft, r.ReplaceAttempt = nil, ""
 	r.State = saltpeter.RunRunning
 	seen := make(map[string]bool, len(draft.Machines))
-	list := make([]target, 0, len(draft.Machines))
+	targets := make([]target, 0, len(draft.Machines))
 	var busy map[unique.Handle[string]]string
 	if !def.AllowOverlap && (def.Overlap == saltpeter.OverlapMachine || a.s.follows(CodeRules3)) {
-		a.endOvertakenRetries(r, draft.Machines)
-		busy = a.s.busyWith(r)
+		a.endSupersededRetries(r, draft.Machines)
+		busy = a.s.machinesBusyWithOtherRuns(r)
 	}
-	r.AllTaken = !again
+	r.AllSelected = !repick
 	for i, name := range draft.Machines {
 		if seen[name] {
 			continue
 		}
 		seen[name] = true
 		t := a.newTarget(name, draft.Down[i])
-		if run := busy[t.machine]; run != "" && !t.State.LeftOut() {
-			t.State, t.Code, t.Ended, t.Text = saltpeter.Overlapping, 0, a.env.Millis, run+" still goes on here"
+		if busyRunID := busy[t.machine]; busyRunID != "" && !t.State.LeftOut() {
+			t.State, t.Code, t.EndedMillis, t.Text = saltpeter.Overlapping, 0, a.env.Millis, busyRunID+" still goes on here"
 		}
 		if t.State.LeftOut() {
-			t.State = a.s.skippedState(r, name, t.State)
+			t.State = a.s.stateForSkippedTarget(r, name, t.State)
 			t.Code = int32(t.State.Code())
 		}
 		switch {
 		case t.State.Final():
-			r.AllTaken = false
-		case limit > 0 && r.Taken >= limit:
-			r.AllTaken = false
+			r.AllSelected = false
+		case limit > 0 && r.Selected >= limit:
+			r.AllSelected = false
 			continue
 		default:
-			r.Taken++
+			r.Selected++
 		}
-		list = append(list, t)
+		targets = append(targets, t)
 	}
-	if r.Taken > 0 && r.Taken == limit {
-		list = slices.DeleteFunc(list, func(t target) bool { return t.State == saltpeter.Unreachable || t.State == saltpeter.Overlapping })
+	if r.Selected > 0 && r.Selected == limit {
+		targets = slices.DeleteFunc(targets, func(t target) bool { return t.State == saltpeter.Unreachable || t.State == saltpeter.Overlapping })
 	}
 	missing := r.Machines
-	if again && len(list) == 0 {
+	if repick && len(targets) == 0 {
 		missing = r.Attempt.Instead
 	}
 	for _, name := range missing {
 		if !seen[name] {
 			seen[name] = true
-			t := bareTarget(name)
-			t.State, t.Code, t.Ended = saltpeter.NotStarted, int32(saltpeter.NotStarted.Code()), a.env.Millis
-			t.Text = notMatched
-			if a.s.isRetryOfEditedJob(r) { // the edit has removed the machine
+			t := newWaitingTarget(name)
+			t.State, t.Code, t.EndedMillis = saltpeter.NotStarted, int32(saltpeter.NotStarted.Code()), a.env.Millis
+			t.Text = notMatchedText
+			if a.s.isRetryOfEditedJob(r) { // the edited job no longer matches this machine
 				t.State, t.Code = saltpeter.Unmatched, 0
 			}
-			list = append(list, t)
+			targets = append(targets, t)
 		}
 	}
-	r.BatchSize = def.Batch.Of(r.Taken)
+	r.BatchSize = def.Batch.Of(r.Selected)
 	if a.s.delaysLaunches(r) {
 		r.Splay = new(saltpeter.SplayProgress)
-		sortBySplay(list, def, r.BatchSize)
+		sortBySplay(targets, def, r.BatchSize)
 	}
-	r.setTargets(list)
+	r.setTargets(targets)
 	if a.s.follows(CodeRules2) {
-		r.Down = int(r.Counts[saltpeter.Unreachable])
+		r.DownAtStart = int(r.Counts[saltpeter.Unreachable])
 	}
-	if len(list) > 0 {
-		a.s.named -= len(r.names())
+	if len(targets) > 0 {
+		a.s.namedMachines -= len(r.requestedMachines())
 	}
-	a.s.targets += len(list)
-	for i := range r.size() {
-		a.s.noteResult(r, r.at(i))
-		a.outcomeEvents(r, i)
+	a.s.targetCount += len(targets)
+	for i := range r.numTargets() {
+		a.s.recordTargetResult(r, r.targetAt(i))
+		a.emitOutcomeEvent(r, i)
 	}
-	a.enterLines(r, 0)
-	a.touch(r.Num)
+	a.enqueueTargets(r, 0)
+	a.markChanged(r.Num)
 	a.finishIfDone(r)
 }
 
-func bareTarget(name string) target {
-	return target{machine: unique.Make(name), sight: noSight, progress: progress{Batch: -1, NextSeq: 1}}
+func newWaitingTarget(name string) target {
+	return target{machine: unique.Make(name), host: noHostInfo, targetStatus: targetStatus{Batch: -1, NextSeq: 1}}
 }
 
-// newTarget makes a target of a machine that matched: waiting, or with the outcome that it has by that already.
+// newTarget returns the target for a matched machine. It is waiting, or already has a result if the machine is under
+// maintenance or down.
 func (a *applier) newTarget(name string, down bool) target {
-	t := bareTarget(name)
+	t := newWaitingTarget(name)
 	if w := a.s.windows.activeForMachine(name, a.env.Millis); w != nil {
-		t.State, t.Ended, t.Text = saltpeter.InMaintenance, a.env.Millis, describeWindow(w)
+		t.State, t.EndedMillis, t.Text = saltpeter.InMaintenance, a.env.Millis, describeWindow(w)
 	} else if down {
-		t.State, t.Code, t.Ended = saltpeter.Unreachable, int32(saltpeter.Unreachable.Code()), a.env.Millis
+		t.State, t.Code, t.EndedMillis = saltpeter.Unreachable, int32(saltpeter.Unreachable.Code()), a.env.Millis
 		t.Text = "did not answer the ping before the launch"
 	}
 	return t
 }
 
-// outcomeEvents tells of a target that ended before it was launched.
-func (a *applier) outcomeEvents(r *run, i uint32) {
-	t := r.at(i)
+// emitOutcomeEvent emits the event for the result of target i, if it has one.
+func (a *applier) emitOutcomeEvent(r *run, i uint32) {
+	t := r.targetAt(i)
 	switch {
 	case t.State == saltpeter.InMaintenance:
-		a.targetEvent(r, i, saltpeter.Event{Type: saltpeter.EventMachineMaintenance, Text: t.Text})
+		a.emitTargetEvent(r, i, saltpeter.Event{Type: saltpeter.EventMachineMaintenance, Text: t.Text})
 	case t.State.Final():
-		a.resultEvent(r, i, false)
+		a.emitResultEvent(r, i, false)
 	}
 }
 
-// resultEvent tells a target's outcome, again if it took the place of an assumed one.
-func (a *applier) resultEvent(r *run, i uint32, again bool) {
-	t := r.at(i)
-	a.targetEvent(r, i, saltpeter.Event{Type: saltpeter.EventMachineResult, Code: int(t.Code), State: t.State.String(), Text: t.Text,
-		Again: again, Stored: t.Stored, LeftOut: t.LeftOut})
+// emitResultEvent emits the result of target i. replacesAssumed is true if it corrects an assumed result.
+func (a *applier) emitResultEvent(r *run, i uint32, replacesAssumed bool) {
+	t := r.targetAt(i)
+	a.emitTargetEvent(r, i, saltpeter.Event{Type: saltpeter.EventMachineResult, Code: int(t.Code), State: t.State.String(), Text: t.Text,
+		Again: replacesAssumed, Stored: t.StoredBytes, LeftOut: t.TruncatedBytes})
 }
 
 func (c *LaunchBatch) apply(a *applier) any { return a.launchBatch(c.Run, c.Batch, false) }
 
 func (c *ExecuteBatch) apply(a *applier) any { return a.launchBatch(c.Run, c.Batch, true) }
 
-// launchBatch launches a run's next batch; granted says that this is the grant, too.
-func (a *applier) launchBatch(run uint64, batch int, granted bool) any {
-	if refusal := a.stale(); refusal != nil {
+// launchBatch launches a run's next batch. If grantNow is true, the launch also counts as the grant for its targets
+// (see ExecuteBatch).
+func (a *applier) launchBatch(run uint64, batch int, grantNow bool) any {
+	if refusal := a.checkTerm(); refusal != nil {
 		return refusal
 	}
 	s := a.s
 	r := s.mutRun(run)
 	switch {
 	case r == nil:
-		return refuseRun(run)
-	case batch >= 0 && batch < len(r.Batches): // again
-		r.unpack()
+		return rejectMissingRun(run)
+	case batch >= 0 && batch < len(r.Batches): // a repeated command
+		r.unpackTargets()
 		return BatchLaunched{Launch: launchOf(r, batch)}
 	case r.State != saltpeter.RunRunning:
 		return BatchLaunched{}
-	case batch != len(r.Batches) || !s.mayLaunch(r):
-		return refuse(saltpeter.CodeConflict, "batch %d of %s is not next", batch, r.ID)
+	case batch != len(r.Batches) || !s.canLaunchNextBatch(r):
+		return reject(saltpeter.CodeConflict, "batch %d of %s is not next", batch, r.ID)
 	}
 	a.advanceSplay(r)
 	if batch > 0 {
@@ -201,23 +205,23 @@ func (a *applier) launchBatch(run uint64, batch int, granted bool) any {
 	}
 	picked := a.pickBatch(r)
 	if len(picked) == 0 {
-		isAllLeftOut := r.Counts.LeftOut() == r.Counts.Total()
-		if r.Text == "" && batch == 0 && isAllLeftOut && s.follows(CodeRules5) {
+		allSkipped := r.Counts.LeftOut() == r.Counts.Total()
+		if r.Text == "" && batch == 0 && allSkipped && s.follows(CodeRules5) {
 			r.Text = "its machines came under maintenance while they waited"
 		}
 		a.finishIfDone(r)
 		return BatchLaunched{}
 	}
 	s.LastLaunch = max(s.LastLaunch+1, saltpeter.LaunchID(a.env.Millis*1000))
-	s.runs.launches.Set(int64(s.LastLaunch), r.Num)
-	// Views share the slice: a new element lies beyond their length.
+	s.runs.byLaunch.Set(int64(s.LastLaunch), r.Num)
+	// Views share the slice, but appending is safe because the new element is beyond their length.
 	r.Batches = append(r.Batches, saltpeter.RunBatch{Launch: s.LastLaunch, Millis: a.env.Millis, Targets: picked})
 	for _, i := range picked {
-		a.move(r, i, saltpeter.Launched).Batch = int32(batch)
-		if granted {
+		a.setTargetState(r, i, saltpeter.Launched).Batch = int32(batch)
+		if grantNow {
 			a.grantExecution(r, i)
 		}
-		a.targetEvent(r, i, saltpeter.Event{Type: saltpeter.EventMachineStarted})
+		a.emitTargetEvent(r, i, saltpeter.Event{Type: saltpeter.EventMachineStarted})
 	}
 	if r.StartedMillis == 0 {
 		r.StartedMillis = a.env.Millis
@@ -225,109 +229,113 @@ func (a *applier) launchBatch(run uint64, batch int, granted bool) any {
 	return BatchLaunched{Launch: launchOf(r, batch)}
 }
 
-// grantExecution grants a start that no wrapper asks for.
+// grantExecution grants the start of target i without a request, because its command runs without a wrapper.
 func (a *applier) grantExecution(r *run, i uint32) {
-	t := a.move(r, i, saltpeter.Granted)
+	t := a.setTargetState(r, i, saltpeter.Granted)
 	nonce := saltpeter.ExecutionNonce(r.Batches[t.Batch].Launch)
-	t.nonce, t.Granted = &nonce, a.env.Millis
+	t.nonce, t.GrantedMillis = &nonce, a.env.Millis
 }
 
-// pickBatch gives the next waiting targets; those that are under maintenance by now end so. What finds no place at a resource goes on waiting. If none
-// has started yet, what keeps the job from starting by now keeps it too.
+// pickBatch returns the waiting targets to launch next. Targets that are now under maintenance are ended instead, and
+// targets without a free resource slot keep waiting. If explainDroppedRun returns a reason, all waiting targets are
+// ended.
 func (a *applier) pickBatch(r *run) []uint32 {
-	picked := make([]uint32, 0, max(0, min(r.BatchSize, int(r.size()-r.cursor))))
-	room, why := a.s.roomFor(r), a.explainDroppedRun(r)
-	held := false // a target goes on waiting, and the cursor stays there
+	picked := make([]uint32, 0, max(0, min(r.BatchSize, int(r.numTargets()-r.launchCursor))))
+	slots, dropReason := a.s.slotBudgetFor(r), a.explainDroppedRun(r)
+	blocked := false // set once a target has to keep waiting; the cursor then stops advancing
 	end := r.dueEnd()
-	if why != "" {
-		end = r.size()
+	if dropReason != "" {
+		end = r.numTargets()
 	}
-	for i := r.cursor; i < end && len(picked) < r.BatchSize; i++ {
-		switch t := r.at(i); {
-		case t.State != saltpeter.Waiting, a.skipUnderMaintenance(r, i, why):
-		case room.takes(t.machine.Value(), len(picked)):
+	for i := r.launchCursor; i < end && len(picked) < r.BatchSize; i++ {
+		switch t := r.targetAt(i); {
+		case t.State != saltpeter.Waiting, a.skipUnderMaintenance(r, i, dropReason):
+		case slots.hasSlotFor(t.machine.Value(), len(picked)):
 			picked = append(picked, i)
 		default:
-			held = true
+			blocked = true
 		}
-		if !held {
-			r.cursor = i + 1
+		if !blocked {
+			r.launchCursor = i + 1
 		}
 	}
 	return picked
 }
 
-// explainDroppedRun returns why a run that has waited for its first resource may no longer start, or "" if it may.
-// It also records that reason with the run.
+// explainDroppedRun returns why a run that is still waiting for its first resource slot may no longer start, or "" if
+// it may. Since Rules5 it also stores that reason in r.Text.
 func (a *applier) explainDroppedRun(r *run) string {
-	if len(a.s.usesOf(r)) == 0 || len(r.Batches) > 0 {
+	if len(a.s.resourcesOf(r)) == 0 || len(r.Batches) > 0 {
 		return ""
 	}
-	why := a.needless(a.s.mutJob(r.Job), r)
-	if why != "" && a.s.follows(CodeRules5) {
-		r.Text = why // otherwise the run would blame a maintenance of its machines
+	reason := a.cancelReason(a.s.mutJob(r.Job), r)
+	if reason != "" && a.s.follows(CodeRules5) {
+		r.Text = reason // otherwise the run's text would blame machine maintenance
 	}
-	return why
+	return reason
 }
 
-// skipUnderMaintenance ends a waiting target if its machine is under maintenance, or if runReason, the result of
-// explainDroppedRun, is set. It reports whether it did.
-func (a *applier) skipUnderMaintenance(r *run, i uint32, runReason string) bool {
-	machine, why := r.at(i).machine.Value(), runReason
-	if why == "" {
+// skipUnderMaintenance ends the waiting target i if its machine is under maintenance, or if dropReason (from
+// explainDroppedRun) is set. It reports whether it ended the target.
+func (a *applier) skipUnderMaintenance(r *run, i uint32, dropReason string) bool {
+	machine, reason := r.targetAt(i).machine.Value(), dropReason
+	if reason == "" {
 		w := a.s.windows.activeForMachine(machine, a.env.Millis)
 		if w == nil {
 			return false
 		}
-		why = describeWindow(w)
+		reason = describeWindow(w)
 	}
-	r.AllTaken = false
-	a.end(r, i, ending{state: a.s.skippedState(r, machine, saltpeter.InMaintenance), text: why})
+	r.AllSelected = false
+	a.endTarget(r, i, targetResult{state: a.s.stateForSkippedTarget(r, machine, saltpeter.InMaintenance), text: reason})
 	return true
 }
 
 func launchOf(r *run, batch int) *saltpeter.Launch {
 	b := r.Batches[batch]
-	l := &saltpeter.Launch{ID: b.Launch, Run: r.Num, RunID: r.ID, Job: r.Job, Targets: b.Targets,
+	launch := &saltpeter.Launch{ID: b.Launch, Run: r.Num, RunID: r.ID, Job: r.Job, Targets: b.Targets,
 		Variables:  r.Variables(),
-		AllMatched: r.AllTaken && len(r.Machines) == 0 && len(b.Targets) == int(r.size())}
+		AllMatched: r.AllSelected && len(r.Machines) == 0 && len(b.Targets) == int(r.numTargets())}
 	for _, i := range b.Targets {
-		l.Machines = append(l.Machines, r.at(i).machine.Value())
+		launch.Machines = append(launch.Machines, r.targetAt(i).machine.Value())
 	}
-	return l
+	return launch
 }
 
 func (c *EndTargets) apply(a *applier) any {
-	if refusal := a.stale(); refusal != nil {
+	if refusal := a.checkTerm(); refusal != nil {
 		return refusal
 	}
 	r := a.s.mutRun(c.Run)
 	if r == nil {
-		return refuseRun(c.Run)
+		return rejectMissingRun(c.Run)
 	}
-	// Since Rules5, a machine that maintenance keeps from starting doesn't fail for missing start_within.
-	maySkip, runReason := a.s.follows(CodeRules5) && r.State == saltpeter.RunRunning, ""
+	// Since Rules5, a waiting machine that is under maintenance is skipped, rather than failed for missing
+	// start_within.
+	maySkip, dropReason := a.s.follows(CodeRules5) && r.State == saltpeter.RunRunning, ""
 	if maySkip {
-		runReason = a.explainDroppedRun(r)
+		dropReason = a.explainDroppedRun(r)
 	}
-	for _, e := range c.Ends {
+	for _, end := range c.Ends {
 		switch {
-		case e.Target >= r.size() || r.at(e.Target).State != e.From:
-		case maySkip && e.From == saltpeter.Waiting && a.skipUnderMaintenance(r, e.Target, runReason):
-		case maySilence(e.From, e.State), e.From == saltpeter.Launched && e.State == saltpeter.Unmatched && a.s.follows(CodeRules2), mayForce(r.at(e.Target), e.State):
-			a.end(r, e.Target, ending{state: e.State, text: e.Text, assumed: mayRun(e.From)})
-		case e.State == saltpeter.Failed && a.s.mayBeRestarted(r.at(e.Target)):
-			a.endRestarted(r, e.Target, e.Text)
-		case e.From == e.State && r.at(e.Target).has(flagBack): // its winner came back and is silent again
-			a.setBack(r, r.mutAt(e.Target), false)
+		case end.Target >= r.numTargets() || r.targetAt(end.Target).State != end.From:
+		case maySkip && end.From == saltpeter.Waiting && a.skipUnderMaintenance(r, end.Target, dropReason):
+		case canEndBySilence(end.From, end.State), end.From == saltpeter.Launched && end.State == saltpeter.Unmatched && a.s.follows(CodeRules2), canEndWithoutWrapper(r.targetAt(end.Target), end.State):
+			a.endTarget(r, end.Target, targetResult{state: end.State, text: end.Text, assumed: commandMayHaveRun(end.From)})
+		case end.State == saltpeter.Failed && a.s.canEndByReboot(r.targetAt(end.Target)):
+			a.endRebootedTarget(r, end.Target, end.Text)
+		case end.From == end.State && r.targetAt(end.Target).hasFlag(flagReconnected):
+			// The grant holder had reconnected, and is now silent again.
+			a.setReconnected(r, r.mutTarget(end.Target), false)
 		}
 	}
 	a.finishIfDone(r)
 	return Done{}
 }
 
-// maySilence says which outcomes may rest on silence: 254 or 255 before the grant, always 253 after it.
-func maySilence(from, to saltpeter.TargetState) bool {
+// canEndBySilence reports whether the leader may end a silent target with the state to. Before the grant, that is
+// NotStarted (254) or Unreachable (255). After the grant, it is always Lost (253).
+func canEndBySilence(from, to saltpeter.TargetState) bool {
 	switch from {
 	case saltpeter.Waiting, saltpeter.Launched:
 		return to == saltpeter.NotStarted || to == saltpeter.Unreachable
@@ -338,15 +346,15 @@ func maySilence(from, to saltpeter.TargetState) bool {
 	}
 }
 
-// mayRun reports whether the command may run, or have run, on a machine that is silent in a state. What follows from its silence is
-// assumed then; else it is confirmed by the replicated state itself: no start was granted, and none will be.
-func mayRun(from saltpeter.TargetState) bool {
+// commandMayHaveRun reports whether the command may have run on a machine that fell silent in the state from. If so,
+// its result is only assumed. Otherwise the result is confirmed, because no start was granted and none will be.
+func commandMayHaveRun(from saltpeter.TargetState) bool {
 	return from == saltpeter.Granted || from == saltpeter.Started
 }
 
-// mayForce says which outcomes besides the loss may be assumed of a command that Salt alone runs: no wrapper is there that would end
-// it and say so.
-func mayForce(t *target, to saltpeter.TargetState) bool {
+// canEndWithoutWrapper reports whether the leader may assume that t timed out or was killed. That is only allowed for a
+// command that Salt runs directly, because no wrapper exists to end it and report the result.
+func canEndWithoutWrapper(t *target, to saltpeter.TargetState) bool {
 	if t.nonce == nil || !t.nonce.OfExecution() {
 		return false
 	}
@@ -354,122 +362,124 @@ func mayForce(t *target, to saltpeter.TargetState) bool {
 	case saltpeter.TimedOut:
 		return t.State == saltpeter.Started
 	case saltpeter.Killed:
-		return t.has(flagKilling) && (t.State == saltpeter.Granted || t.State == saltpeter.Started)
+		return t.hasFlag(flagKilling) && (t.State == saltpeter.Granted || t.State == saltpeter.Started)
 	default:
 		return false
 	}
 }
 
 func (c *EndRun) apply(a *applier) any {
-	if refusal := a.stale(); refusal != nil {
+	if refusal := a.checkTerm(); refusal != nil {
 		return refusal
 	}
 	r := a.s.mutRun(c.Run)
 	if r == nil {
-		return refuseRun(c.Run)
+		return rejectMissingRun(c.Run)
 	}
 	if r.State != saltpeter.RunClaimed || c.State != saltpeter.RunLaunchFailed && c.State != saltpeter.RunNoTargets {
 		return Done{}
 	}
-	if a.s.follows(CodeRules5) && a.s.heldBy(r) != nil { // a queued start has missed start_within
-		if why := a.needless(a.s.mutJob(r.Job), r); why != "" {
-			a.endWaiting(r, why)
+	if a.s.follows(CodeRules5) && a.s.blockingRun(r) != nil { // a queued start has missed start_within
+		if reason := a.cancelReason(a.s.mutJob(r.Job), r); reason != "" {
+			a.cancelWaitingTargets(r, reason)
 			return Done{}
 		}
 	}
 	r.Text = c.Text
 	if c.State == saltpeter.RunLaunchFailed {
-		a.runEvent(r, saltpeter.Event{Type: saltpeter.EventLauncherError, Text: c.Text})
+		a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventLauncherError, Text: c.Text})
 	}
-	a.finish(r, c.State)
+	a.finishRun(r, c.State)
 	return Done{}
 }
 
 func (c *Kill) apply(a *applier) any {
 	r := a.s.mutRun(c.Run)
 	if r == nil {
-		return refuseRun(c.Run)
+		return rejectMissingRun(c.Run)
 	}
-	if refusal := a.outside("job "+r.Job, r.Group); refusal != nil {
+	if refusal := a.checkGroupAccess("job "+r.Job, r.Group); refusal != nil {
 		return refusal
 	}
-	which, refusal := r.selectTargets(c.Machines)
+	indexes, refusal := r.targetIndexes(c.Machines)
 	if refusal != nil {
 		return refusal
 	}
-	by := cmp.Or(a.env.Actor, "somebody")
-	retry := r.awaitsRetry() && len(c.Machines) == 0 // that is ended, too
-	if r.State.Final() && !retry && !a.killable(r, which) && (r.KilledBy != by || r.KilledMillis != a.env.Millis) {
-		return refuse(saltpeter.CodeConflict, "run %s is finished (%s)", r.ID, r.State)
+	actor := cmp.Or(a.env.Actor, "somebody")
+	cancelsRetry := r.awaitsRetry() && len(c.Machines) == 0 // killing the whole run also cancels its retry
+	if r.State.Final() && !cancelsRetry && !a.canKillFinished(r, indexes) && (r.KilledBy != actor || r.KilledMillis != a.env.Millis) {
+		return reject(saltpeter.CodeConflict, "run %s is finished (%s)", r.ID, r.State)
 	}
 	if len(c.Machines) == 0 && r.KilledBy == "" {
-		r.KilledBy, r.KilledMillis = by, a.env.Millis
-		a.runEvent(r, saltpeter.Event{Type: saltpeter.EventRunKilled, Actor: by})
+		r.KilledBy, r.KilledMillis = actor, a.env.Millis
+		a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventRunKilled, Actor: actor})
 	}
-	if retry {
-		a.dropRetry(r, "killed by "+by)
+	if cancelsRetry {
+		a.cancelRetry(r, "killed by "+actor)
 	}
-	taken := a.kill(r, which, by)
-	a.touch(r.Num)
+	result := a.killTargets(r, indexes, actor)
+	a.markChanged(r.Num)
 	if r.State == saltpeter.RunClaimed {
-		a.finish(r, saltpeter.RunKilled)
+		a.finishRun(r, saltpeter.RunKilled)
 	}
 	a.finishIfDone(r)
-	if r.State.Final() && r.State != saltpeter.RunLaunchFailed { // a late kill counts as one that came in time
-		a.reassess(r)
+	// A late kill has the same effect on the run's outcome as a timely one.
+	if r.State.Final() && r.State != saltpeter.RunLaunchFailed {
+		a.recomputeOutcome(r)
 	}
-	return taken
+	return result
 }
 
-// killable reports whether a kill of these targets of a finished run has anything to do: a winner that was lost may still
-// run. A kill that comes again counts too: it is to give the same answer.
-func (a *applier) killable(r *run, which []uint32) bool {
-	return slices.ContainsFunc(which, func(i uint32) bool { return r.at(i).nonce != nil || a.killedNow(r.at(i)) })
+// canKillFinished reports whether killing these targets of a finished run has any effect, because a lost grant holder
+// may still be running the command. It is also true for a repeated Kill, which must return the same result.
+func (a *applier) canKillFinished(r *run, indexes []uint32) bool {
+	return slices.ContainsFunc(indexes, func(i uint32) bool { return r.targetAt(i).nonce != nil || a.killedByThisCommand(r.targetAt(i)) })
 }
 
-// killedNow reports whether this command, now or when it came first, ended a target before its start.
-func (a *applier) killedNow(t *target) bool {
-	return t.State == saltpeter.Killed && t.Granted == 0 && t.Ended == a.env.Millis
+// killedByThisCommand reports whether the current Kill, or an earlier copy of it, ended t before its grant.
+func (a *applier) killedByThisCommand(t *target) bool {
+	return t.State == saltpeter.Killed && t.GrantedMillis == 0 && t.EndedMillis == a.env.Millis
 }
 
-// kill ends the targets that are not granted and flags the others.
-func (a *applier) kill(r *run, which []uint32, by string) KillTaken {
-	var taken KillTaken
-	for _, i := range which {
-		if t := r.at(i); t.State == saltpeter.Waiting || t.State == saltpeter.Launched {
-			a.end(r, i, ending{state: saltpeter.Killed, text: "killed before it was started, by " + by})
+// killTargets ends the given targets that have no grant yet, and flags the granted ones to be killed.
+func (a *applier) killTargets(r *run, indexes []uint32, actor string) KillTaken {
+	var result KillTaken
+	for _, i := range indexes {
+		if t := r.targetAt(i); t.State == saltpeter.Waiting || t.State == saltpeter.Launched {
+			a.endTarget(r, i, targetResult{state: saltpeter.Killed, text: "killed before it was started, by " + actor})
 		}
-		switch t := r.at(i); {
-		case a.killedNow(t):
-			taken.Ended++
-		case t.nonce != nil: // granted, started, or lost and perhaps still running
-			r.mutAt(i).Flags |= flagKilling
+		switch t := r.targetAt(i); {
+		case a.killedByThisCommand(t):
+			result.Ended++
+		case t.nonce != nil:
+			// Granted, started, or lost and possibly still running.
+			r.mutTarget(i).Flags |= flagKilling
 			a.changed.Kills = append(a.changed.Kills, saltpeter.TargetRef{Run: r.Num, Target: i})
-			taken.Pending++
+			result.Pending++
 		}
 	}
-	return taken
+	return result
 }
 
-// selectTargets gives the positions of the machines, of all for none.
-func (r *run) selectTargets(machines []string) ([]uint32, *Refusal) {
-	var which []uint32
+// targetIndexes returns the indexes of the targets for machines, or of all targets if machines is empty.
+func (r *run) targetIndexes(machines []string) ([]uint32, *Refusal) {
+	var indexes []uint32
 	if len(machines) == 0 {
-		for i := range r.size() {
-			which = append(which, i)
+		for i := range r.numTargets() {
+			indexes = append(indexes, i)
 		}
-		return which, nil
+		return indexes, nil
 	}
-	for _, m := range machines {
-		i, ok := r.find(m)
+	for _, machine := range machines {
+		i, ok := r.findMachine(machine)
 		if !ok {
-			return nil, refuse(saltpeter.CodeNotFound, "machine %q is not a target of %s", m, r.ID)
+			return nil, reject(saltpeter.CodeNotFound, "machine %q is not a target of %s", machine, r.ID)
 		}
-		which = append(which, i)
+		indexes = append(indexes, i)
 	}
-	return which, nil
+	return indexes, nil
 }
 
-func refuseRun(num uint64) *Refusal {
-	return refuse(saltpeter.CodeNotFound, "run number %d is not in the record", num)
+func rejectMissingRun(num uint64) *Refusal {
+	return reject(saltpeter.CodeNotFound, "run number %d is not in the record", num)
 }

@@ -9,162 +9,163 @@ import (
 func (c *SetWindow) apply(a *applier) any {
 	w := c.Window
 	if _, ok := saltpeter.ParseScope(w.Scope.String()); !ok || (w.Scope == saltpeter.ScopeAll) != (w.Name == "") || w.Pause && w.Scope != saltpeter.ScopeJob {
-		return refuse(saltpeter.CodeInvalid, "a window of %s %q makes no sense", w.Scope, w.Name)
+		return reject(saltpeter.CodeInvalid, "a window of %s %q makes no sense", w.Scope, w.Name)
 	}
-	if r := a.outsideScope(w.Scope, w.Name); r != nil {
-		return r
+	if refusal := a.checkScopeAccess(w.Scope, w.Name); refusal != nil {
+		return refusal
 	}
 	if w.UntilMillis != 0 && w.UntilMillis <= a.env.Millis {
-		return refuse(saltpeter.CodeInvalid, "the window would end before it begins")
+		return reject(saltpeter.CodeInvalid, "the window would end before it begins")
 	}
 	if w.Pause {
 		if j, ok := a.s.jobs.Get(w.Name); !ok || !j.Active {
-			return refuse(saltpeter.CodeNotFound, "job %q not found", w.Name)
+			return reject(saltpeter.CodeNotFound, "job %q not found", w.Name)
 		}
 	}
-	if r := a.roomForWindows(w); r != nil {
-		return r
+	if refusal := a.checkWindowLimit(w); refusal != nil {
+		return refusal
 	}
 	w.File, w.OffMillis, w.FromMillis, w.Actor = false, 0, a.env.Millis, a.env.Actor
 	w, changed := a.s.setWindow(w)
 	if !changed {
 		return WindowTaken{Window: w}
 	}
-	a.event(saltpeter.Event{Type: saltpeter.EventWindowSet, Actor: w.Actor, Text: describeWindow(&w)})
+	a.emitEvent(saltpeter.Event{Type: saltpeter.EventWindowSet, Actor: w.Actor, Text: describeWindow(&w)})
 	return WindowTaken{Window: w}
 }
 
-// Bounds of what may be on or planned, so that neither a claim nor a start on a machine gets dearer than they are.
+// These limits on maintenance windows keep claims and grants cheap.
 const (
-	maxAtOnce   = 10_000 // windows in one SetWindows
-	maxPatterns = 200    // with wildcards, of people: every start is compared with each
+	maxWindowsPerCommand = 10_000 // windows in one SetWindows command
+	maxPatternWindows    = 200    // users' windows with wildcards; every start is matched against each one
 )
 
 func (c *SetWindows) apply(a *applier) any {
-	if r := a.vetWindows(c.Windows); r != nil {
-		return r
+	if refusal := a.validateWindows(c.Windows); refusal != nil {
+		return refusal
 	}
-	taken := WindowsTaken{Windows: make([]saltpeter.Window, len(c.Windows))}
+	result := WindowsTaken{Windows: make([]saltpeter.Window, len(c.Windows))}
 	for i, w := range c.Windows {
 		if w.Planned = w.Planned && w.FromMillis > a.env.Millis; !w.Planned {
 			w.FromMillis = a.env.Millis
 		}
 		w.File, w.OffMillis, w.Actor = false, 0, a.env.Actor
 		w, changed := a.s.setWindow(w)
-		taken.Windows[i] = w
+		result.Windows[i] = w
 		if changed {
-			a.event(saltpeter.Event{Type: saltpeter.EventWindowSet, Actor: w.Actor, Text: describeWindow(&w)})
+			a.emitEvent(saltpeter.Event{Type: saltpeter.EventWindowSet, Actor: w.Actor, Text: describeWindow(&w)})
 		}
 	}
-	return taken
+	return result
 }
 
-// vetWindows says what is wrong with windows that are to be set together, nil for nothing.
-func (a *applier) vetWindows(list []saltpeter.Window) *Refusal {
-	if len(list) > maxAtOnce {
-		return refuse(saltpeter.CodeTooLarge, "%d maintenances at once are too many", len(list)).hint("at most %d; a pattern like web-* covers many machines", maxAtOnce)
+// validateWindows checks the windows of one SetWindows command, and returns nil if all of them can be set.
+func (a *applier) validateWindows(list []saltpeter.Window) *Refusal {
+	if len(list) > maxWindowsPerCommand {
+		return reject(saltpeter.CodeTooLarge, "%d maintenances at once are too many", len(list)).withHint("at most %d; a pattern like web-* covers many machines", maxWindowsPerCommand)
 	}
-	fresh := 0
+	newPatterns := 0
 	for i := range list {
 		w := &list[i]
 		if _, ok := saltpeter.ParseScope(w.Scope.String()); !ok || w.Pause || (w.Scope == saltpeter.ScopeAll) != (w.Name == "") || w.Pattern && !saltpeter.IsPattern(w.Name) {
-			return refuse(saltpeter.CodeInvalid, "a maintenance of %s %q makes no sense", w.Scope, w.Name)
+			return reject(saltpeter.CodeInvalid, "a maintenance of %s %q makes no sense", w.Scope, w.Name)
 		}
-		if r := a.outsideWindow(w); r != nil {
-			return r
+		if refusal := a.checkWindowAccess(w); refusal != nil {
+			return refusal
 		}
 		if w.UntilMillis != 0 && w.UntilMillis <= max(a.env.Millis, w.FromMillis) {
-			return refuse(saltpeter.CodeInvalid, "the maintenance would end before it begins")
+			return reject(saltpeter.CodeInvalid, "the maintenance would end before it begins")
 		}
-		if w.Pattern && !slices.ContainsFunc(a.s.windows.of(w.Scope, w.Name), func(old *saltpeter.Window) bool { return stands(old, a.env.Millis) }) {
-			fresh++
+		if w.Pattern && !slices.ContainsFunc(a.s.windows.forScope(w.Scope, w.Name), func(old *saltpeter.Window) bool { return isActiveOrPlanned(old, a.env.Millis) }) {
+			newPatterns++
 		}
 	}
-	standing := 0
+	existingPatterns := 0
 	for _, w := range a.s.windows.patterns {
-		if !w.File && stands(w, a.env.Millis) {
-			standing++
+		if !w.File && isActiveOrPlanned(w, a.env.Millis) {
+			existingPatterns++
 		}
 	}
-	if r := a.roomForWindows(list...); r != nil {
-		return r
+	if refusal := a.checkWindowLimit(list...); refusal != nil {
+		return refusal
 	}
-	if fresh > 0 && standing+fresh > maxPatterns {
-		return refuse(saltpeter.CodeConflict, "%d maintenances with wildcards are on or planned, and no more than %d may be", standing, maxPatterns).
-			hint("end some: spctl maintenance off; or name machines without wildcards")
+	if newPatterns > 0 && existingPatterns+newPatterns > maxPatternWindows {
+		return reject(saltpeter.CodeConflict, "%d maintenances with wildcards are on or planned, and no more than %d may be", existingPatterns, maxPatternWindows).
+			withHint("end some: spctl maintenance off; or name machines without wildcards")
 	}
 	return nil
 }
 
 func (c *MaintainFiles) apply(a *applier) any {
-	if r := a.stale(); r != nil {
-		return r
+	if refusal := a.checkTerm(); refusal != nil {
+		return refusal
 	}
-	list, at := slices.Clone(a.s.windows.list), map[subject]int{}
+	list, activeIndex := slices.Clone(a.s.windows.list), map[fileWindowKey]int{}
 	for i, w := range list {
-		if w.File && windowOn(w, a.env.Millis) {
-			at[about(w)] = i
+		if w.File && isWindowActive(w, a.env.Millis) {
+			activeIndex[fileWindowKeyOf(w)] = i
 		}
 	}
-	asked, keep := a.s.fileWindows(c.On), map[subject]bool{}
-	for i := range asked {
-		keep[about(&asked[i])] = true
+	requested, keep := a.s.fileWindows(c.On), map[fileWindowKey]bool{}
+	for i := range requested {
+		keep[fileWindowKeyOf(&requested[i])] = true
 	}
 	for _, w := range a.s.fileWindows(c.Off) {
-		if i, on := at[about(&w)]; on && !keep[about(&w)] {
-			list[i] = lift(list[i], a.env.Millis)
-			delete(at, about(&w))
+		if i, isActive := activeIndex[fileWindowKeyOf(&w)]; isActive && !keep[fileWindowKeyOf(&w)] {
+			list[i] = canceledWindow(list[i], a.env.Millis)
+			delete(activeIndex, fileWindowKeyOf(&w))
 		}
 	}
-	for _, w := range asked {
-		if _, on := at[about(&w)]; on {
+	for _, w := range requested {
+		if _, isActive := activeIndex[fileWindowKeyOf(&w)]; isActive {
 			continue
 		}
 		w.FromMillis, w.Actor = a.env.Millis, a.env.Actor
-		if i, on := at[subject{w.Scope, w.Name, false}]; on { // taken by the letter until now
+		// An existing window treated this pattern as a literal name.
+		if i, isActive := activeIndex[fileWindowKey{w.Scope, w.Name, false}]; isActive {
 			w.FromMillis = list[i].FromMillis
-			list[i] = lift(list[i], a.env.Millis)
+			list[i] = canceledWindow(list[i], a.env.Millis)
 		}
-		at[about(&w)] = len(list)
+		activeIndex[fileWindowKeyOf(&w)] = len(list)
 		list = append(list, &w)
 	}
-	a.s.windows = indexWindows(list)
+	a.s.windows = newWindowSet(list)
 	return Done{}
 }
 
 func (c *LiftWindow) apply(a *applier) any {
-	if r := a.outsideScope(c.Scope, c.Name); r != nil {
-		return r
+	if refusal := a.checkScopeAccess(c.Scope, c.Name); refusal != nil {
+		return refusal
 	}
-	like := saltpeter.Window{Scope: c.Scope, Name: c.Name, Pause: c.Pause}
-	lifted, count := a.s.liftWindows(like, a.env.Millis)
-	out := Lifted{Count: count}
-	like.File = true
-	for _, w := range a.s.windows.of(c.Scope, c.Name) {
-		out.File = out.File || sameWindow(w, &like) && windowOn(w, a.env.Millis)
+	match := saltpeter.Window{Scope: c.Scope, Name: c.Name, Pause: c.Pause}
+	anyEnded, count := a.s.cancelWindows(match, a.env.Millis)
+	result := Lifted{Count: count}
+	match.File = true
+	for _, w := range a.s.windows.forScope(c.Scope, c.Name) {
+		result.File = result.File || sameScopeAndKind(w, &match) && isWindowActive(w, a.env.Millis)
 	}
-	if lifted {
-		like.File, like.Actor = false, a.env.Actor
-		a.event(saltpeter.Event{Type: saltpeter.EventWindowLifted, Actor: a.env.Actor, Text: describeWindow(&like)})
+	if anyEnded {
+		match.File, match.Actor = false, a.env.Actor
+		a.emitEvent(saltpeter.Event{Type: saltpeter.EventWindowLifted, Actor: a.env.Actor, Text: describeWindow(&match)})
 	}
-	return out
+	return result
 }
 
 func (c *PullMarks) apply(a *applier) any {
-	if r := a.stale(); r != nil {
-		return r
+	if refusal := a.checkTerm(); refusal != nil {
+		return refusal
 	}
 	var ahead []string
 	a.s.jobs.Scan(func(name string, j *job) bool {
-		if j.Mark > c.To {
+		if j.HighWaterMark > c.To {
 			ahead = append(ahead, name)
 		}
 		return true
 	})
 	for _, name := range ahead {
 		j := a.s.mutJob(name)
-		j.Mark, j.InRow = c.To, false // ticks that come again make a series of their own
-		a.s.noteAhead(j)
+		j.HighWaterMark, j.SkipSeriesOpen = c.To, false // ticks that are claimed again start a new series of skips
+		a.s.rebuildTicksAhead(j)
 	}
 	a.changed.Plan = a.changed.Plan || len(ahead) > 0
 	return Done{}

@@ -7,140 +7,147 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// What a retry needs to know of the attempts before it. Of a job that runs on some of the machines that it matches (number_of_targets) others can do
-// the work, too: there a retry picks again.
+// This file derives what a retry needs to know about earlier attempts. If a job runs on only some of its matching
+// machines (number_of_targets), any of them can do the work, so its retry picks machines again.
 
-// names gives the machines that a run is for, or in whose place it is, before it has targets.
-func (r *run) names() []string {
+// requestedMachines returns the machines that r names before it has targets. For a retry that picks new machines, these
+// are the machines that it replaces.
+func (r *run) requestedMachines() []string {
 	if r.Attempt != nil && len(r.Attempt.Instead) > 0 {
 		return r.Attempt.Instead
 	}
 	return r.Machines
 }
 
-// redraws reports whether the retry of a run picks its machines again. A person who named machines meant those.
-func (a *applier) redraws(def *saltpeter.Job, r *run) bool {
+// retryPicksNewMachines reports whether the retry of r selects its machines again. It never does if a user named the
+// machines.
+func (a *applier) retryPicksNewMachines(def *saltpeter.Job, r *run) bool {
 	return a.s.follows(CodeRules3) && def.NumberOfTargets > 0 && r.Attempt.Whole
 }
 
-// attempts gives the runs of a start from the first one up to this one, without those that history has dropped.
-func (s *state) attempts(r *run, yield func(*run) bool) {
+// eachAttempt calls yield for each attempt in r's chain of retries, from the first run through r. It omits attempts
+// that retention has deleted.
+func (s *state) eachAttempt(r *run, yield func(*run) bool) {
 	id := r.ID
 	if r.Attempt != nil {
 		id = r.Attempt.First
 	}
 	for {
-		at := s.runs.named(id)
-		if at == nil || at.Num >= r.Num {
+		attempt := s.runs.findByID(id)
+		if attempt == nil || attempt.Num >= r.Num {
 			yield(r)
 			return
 		}
-		if !yield(at) || at.Attempt == nil {
+		if !yield(attempt) || attempt.Attempt == nil {
 			return
 		}
-		id = at.Attempt.Next
+		id = attempt.Attempt.Next
 	}
 }
 
-// Ranks of machines for another draw: the lowest is taken first.
+// Penalties that order the machines for a retry that picks again. The machine with the lowest sum is picked first.
 const (
-	rankFailed = 1    // each time
-	rankAway   = 1000 // it was lost, or not reached
+	penaltyFailed      = 1    // for each attempt in which the machine failed
+	penaltyUnreachable = 1000 // for each attempt in which it was lost or unreachable
 )
 
-// drawOrder sorts who matched for an attempt that picks again: who has not failed in this start comes first, who was lost or not reached last. It
-// drops where the start succeeded, and where its command may still run, unless the job takes that into account.
-func (a *applier) drawOrder(r *run, d *targetDraft, lost bool) {
-	rank := make(map[string]int)
-	a.s.attempts(r, func(at *run) bool {
-		for i := range at.size() {
-			switch t := at.at(i); {
-			case t.State == saltpeter.OK, t.has(flagBack), t.has(flagAssumed) && !lost:
-				rank[t.machine.Value()] = -1 << 40
+// orderMachinesForRetry sorts the machines in draft for a retry that picks again. Machines that have not failed in an
+// earlier attempt come first, and lost or unreachable ones last. It removes machines that already succeeded, and
+// machines where the command may still be running. If retryLost is true, it keeps lost machines that have not
+// reconnected.
+func (a *applier) orderMachinesForRetry(r *run, draft *targetDraft, retryLost bool) {
+	penalty := make(map[string]int)
+	a.s.eachAttempt(r, func(attempt *run) bool {
+		for i := range attempt.numTargets() {
+			switch t := attempt.targetAt(i); {
+			case t.State == saltpeter.OK, t.hasFlag(flagReconnected), t.hasFlag(flagAssumed) && !retryLost:
+				penalty[t.machine.Value()] = -1 << 40
 			case t.State == saltpeter.Lost, t.State == saltpeter.Unreachable:
-				rank[t.machine.Value()] += rankAway
+				penalty[t.machine.Value()] += penaltyUnreachable
 			case t.State.Final() && !t.State.LeftOut():
-				rank[t.machine.Value()] += rankFailed
+				penalty[t.machine.Value()] += penaltyFailed
 			}
 		}
 		return true
 	})
 	var order []int
-	for i, name := range d.Machines {
-		if rank[name] >= 0 {
+	for i, name := range draft.Machines {
+		if penalty[name] >= 0 {
 			order = append(order, i)
 		}
 	}
-	slices.SortStableFunc(order, func(x, y int) int { return rank[d.Machines[x]] - rank[d.Machines[y]] })
+	slices.SortStableFunc(order, func(x, y int) int { return penalty[draft.Machines[x]] - penalty[draft.Machines[y]] })
 	machines, down := make([]string, len(order)), make([]bool, len(order))
 	for to, from := range order {
-		machines[to], down[to] = d.Machines[from], d.Down[from]
+		machines[to], down[to] = draft.Machines[from], draft.Down[from]
 	}
-	d.Machines, d.Down = machines, down
+	draft.Machines, draft.Down = machines, down
 }
 
-// sayNoRetry notes why a run that went wrong is not tried again though its job has retries.
-func (a *applier) sayNoRetry(j *job, r *run) {
-	retry := a.s.definition(r.Digest).job.Retry // the job may be gone, with its own
+// recordNoRetryReason stores in r.Attempt why a failed run is not retried, if its job has retries configured.
+func (a *applier) recordNoRetryReason(j *job, r *run) {
+	// Fall back to the run's own definition if the job was removed.
+	retry := a.s.definition(r.Digest).job.Retry
 	if j.Active {
 		retry = a.s.definition(j.Digest).job.Retry
 	}
-	wrong := r.State == saltpeter.RunFailed || r.State == saltpeter.RunLaunchFailed || r.State == saltpeter.RunKilled
-	if !a.s.follows(CodeRules3) || !wrong || retry.Times == 0 || r.TriedAgain() || r.Attempt != nil && r.Attempt.Dropped != "" {
+	unsuccessful := r.State == saltpeter.RunFailed || r.State == saltpeter.RunLaunchFailed || r.State == saltpeter.RunKilled
+	if !a.s.follows(CodeRules3) || !unsuccessful || retry.Times == 0 || r.TriedAgain() || r.Attempt != nil && r.Attempt.Dropped != "" {
 		return
 	}
 	attempt := saltpeter.Attempt{First: r.ID, Whole: len(r.Machines) == 0}
 	if r.Attempt != nil {
 		attempt = *r.Attempt
 	}
-	attempt.Dropped = a.whyNotAgain(j, r, &retry)
+	attempt.Dropped = a.noRetryReason(j, r, &retry)
 	r.Attempt = &attempt
 }
 
-func (a *applier) whyNotAgain(j *job, r *run, retry *saltpeter.Retry) string {
+func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
 	switch {
 	case r.KilledBy != "":
 		return "killed by " + r.KilledBy
 	case !j.Active:
 		return "the job is no longer there"
-	case a.restored:
+	case a.changingEpoch:
 		return "a backup was restored"
 	}
-	if lost := a.s.mayStillRun(r); lost != "" && !retry.Lost {
-		return lost + ", and the command may still run there (`retry: {lost: true}` retries those too)"
+	if lostText := a.s.describeLostMachines(r); lostText != "" && !retry.Lost {
+		return lostText + ", and the command may still run there (`retry: {lost: true}` retries those too)"
 	}
-	if r.retries() >= retry.Times {
-		return fmt.Sprintf("its job is tried again %s at most", times(retry.Times))
+	if r.retryNumber() >= retry.Times {
+		return fmt.Sprintf("its job is tried again %s at most", formatTimes(retry.Times))
 	}
 	if r.Tally()[saltpeter.Killed] > 0 && a.s.follows(CodeRules5) {
 		return "killed machines are not retried"
 	}
-	return a.s.noMachineToRetry()
+	return a.s.noMachineToRetryText()
 }
 
-func times(n int) string {
+func formatTimes(n int) string {
 	if n == 1 {
 		return "once"
 	}
 	return fmt.Sprintf("%d times", n)
 }
 
-// mayStillRun names the machines on which the command of a start may still run, if nothing else of it has failed; else it is empty.
-func (s *state) mayStillRun(r *run) string {
+// describeLostMachines returns a text that names the machines that were lost in r or an earlier attempt, where the
+// command may still be running. It returns "" if there are none, or if r has other failures that could be retried.
+func (s *state) describeLostMachines(r *run) string {
 	var names []string
-	others := false
-	s.attempts(r, func(at *run) bool {
-		for i := range at.size() {
-			t := at.at(i)
-			if t.has(flagAssumed) && t.State != saltpeter.OK {
+	hasOtherFailures := false
+	s.eachAttempt(r, func(attempt *run) bool {
+		for i := range attempt.numTargets() {
+			t := attempt.targetAt(i)
+			if t.hasFlag(flagAssumed) && t.State != saltpeter.OK {
 				names = append(names, t.machine.Value())
 			}
-			others = others || at == r && t.again(false)
+			hasOtherFailures = hasOtherFailures || attempt == r && t.isRetryable(false)
 		}
 		return true
 	})
 	switch {
-	case others || len(names) == 0:
+	case hasOtherFailures || len(names) == 0:
 		return ""
 	case len(names) == 1:
 		return names[0] + " was lost"

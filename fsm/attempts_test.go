@@ -74,8 +74,8 @@ func TestARetryPicksAgain(t *testing.T) {
 		if l, got = w.redraw(l.Run, step.matched...); !slices.Equal(got, []string{step.want}) {
 			t.Fatalf("retry %d is on %v, want %s", i+1, got, step.want)
 		}
-		if w.m.View().s.named != 0 {
-			t.Errorf("%d machines are still named", w.m.View().s.named)
+		if w.m.View().s.namedMachines != 0 {
+			t.Errorf("%d machines are still named", w.m.View().s.namedMachines)
 		}
 	}
 	w.end(l, 0)

@@ -11,22 +11,24 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// WriteBackup writes the replicated state as it is at the call to w, with the output if about.Output says so. It fills in what about
-// says of the replicated state. Output that retention drops meanwhile is left out. Errors: outlog.ErrNotHere if this node lacks
-// segments of output, ErrHalted, and w's own.
-func (m *Store) WriteBackup(w io.Writer, about backup.About) (backup.Totals, error) {
-	m.mu.Lock()
-	s, store, halted := m.state.freeze(), m.output, m.halted
-	m.mu.Unlock()
-	if halted != nil {
-		return backup.Totals{}, halted
+// WriteBackup writes the current replicated state to w, including output if about.Output is set. It fills in the fields
+// of about that describe the state. Output that retention deletes during the call is omitted.
+//
+// It returns outlog.ErrNotHere if this node lacks output segments, ErrHalted if the Store has halted, or an error from
+// w.
+func (st *Store) WriteBackup(w io.Writer, about backup.About) (backup.Totals, error) {
+	st.mu.Lock()
+	s, output, haltErr := st.state.freeze(), st.output, st.haltErr
+	st.mu.Unlock()
+	if haltErr != nil {
+		return backup.Totals{}, haltErr
 	}
-	s.restoring = nil // it is no part of the replicated state
+	s.restoreDraft = nil // an unfinished restore does not belong in a backup
 	about.Cluster, about.Epoch, about.Index = s.ClusterID, s.Epoch, s.Index
-	about.Jobs, about.Runs, about.Targets = len(s.revision.Jobs), s.runs.Len(), s.targets
+	about.Jobs, about.Runs, about.Targets = len(s.revision.Jobs), s.runs.Len(), s.targetCount
 	out := backup.NewWriter(w, about)
-	if about.Output && store != nil {
-		if err := writeOutput(out, s, store); err != nil {
+	if about.Output && output != nil {
+		if err := writeOutput(out, s, output); err != nil {
 			return backup.Totals{}, err
 		}
 	}
@@ -36,17 +38,17 @@ func (m *Store) WriteBackup(w io.Writer, about backup.About) (backup.Totals, err
 	return out.Close()
 }
 
-// writeOutput writes the output of all targets of a state.
+// writeOutput writes the output of all targets in s to the backup.
 func writeOutput(w *backup.Writer, s *state, store *outlog.Store) (err error) {
 	if len(store.Missing()) > 0 {
 		return outlog.ErrNotHere
 	}
 	s.runs.Scan(func(r *run) bool {
-		if r.InPack > 0 {
-			err = writePacked(w, r, store)
+		if r.PackedBytes > 0 {
+			err = writePackedOutput(w, r, store)
 		} else if r.hasOutput() {
-			for i := uint32(0); i < r.size() && err == nil; i++ {
-				err = writeTarget(w, r, i, func(k outlog.Key, yield func(outlog.Frame) bool) error { return store.Frames(k, 0, yield) })
+			for i := uint32(0); i < r.numTargets() && err == nil; i++ {
+				err = writeTargetOutput(w, r, i, func(k outlog.Key, yield func(outlog.Frame) bool) error { return store.Frames(k, 0, yield) })
 			}
 		}
 		return err == nil
@@ -54,41 +56,43 @@ func writeOutput(w *backup.Writer, s *state, store *outlog.Store) (err error) {
 	return err
 }
 
-// writePacked writes a run's pack as it is, so that it is a pack after a restore too, and then what came after it.
-func writePacked(w *backup.Writer, r *run, store *outlog.Store) error {
-	if err := writeKey(w, r, outlog.PackKey(r.storedAs()), outlog.LastPart+1, store.PackedFrames); err != nil {
+// writePackedOutput writes a run's output pack unchanged, so that it is still a pack after a restore. It then writes
+// any output that arrived after the run was packed.
+func writePackedOutput(w *backup.Writer, r *run, store *outlog.Store) error {
+	if err := writeFrames(w, r, outlog.PackKey(r.outputStoreKey()), outlog.LastPart+1, store.PackedFrames); err != nil {
 		return err
 	}
-	late, err := store.LooseTargets(r.storedAs())
-	for ; len(late) > 0 && late[0] < r.size() && err == nil; late = late[1:] {
-		err = writeTarget(w, r, late[0], store.PackedFrames)
+	unpacked, err := store.LooseTargets(r.outputStoreKey())
+	for ; len(unpacked) > 0 && unpacked[0] < r.numTargets() && err == nil; unpacked = unpacked[1:] {
+		err = writeTargetOutput(w, r, unpacked[0], store.PackedFrames)
 	}
 	return err
 }
 
-// frameReader gives the frames of a key in order.
+// frameReader calls a function for each frame that is stored under a key, in order.
 type frameReader func(outlog.Key, func(outlog.Frame) bool) error
 
-func writeTarget(w *backup.Writer, r *run, i uint32, read frameReader) error {
-	t := r.at(i)
-	if t.Stored == 0 && t.LeftOut == 0 {
+func writeTargetOutput(w *backup.Writer, r *run, i uint32, read frameReader) error {
+	t := r.targetAt(i)
+	if t.StoredBytes == 0 && t.TruncatedBytes == 0 {
 		return nil
 	}
-	return writeKey(w, r, outlog.Key{Run: r.storedAs(), Target: i}, t.NextSeq, read)
+	return writeFrames(w, r, outlog.Key{Run: r.outputStoreKey(), Target: i}, t.NextSeq, read)
 }
 
-// writeKey writes a key's frames below a number: the others came after the state that is written.
-func writeKey(w *backup.Writer, r *run, k outlog.Key, below uint64, read frameReader) error {
-	var failed error
-	err := read(k, func(f outlog.Frame) bool {
-		if f.Seq >= below {
+// writeFrames writes the frames of key with sequence numbers below endSeq. Later frames are newer than the state that
+// is being backed up.
+func writeFrames(w *backup.Writer, r *run, key outlog.Key, endSeq uint64, read frameReader) error {
+	var writeErr error
+	err := read(key, func(f outlog.Frame) bool {
+		if f.Seq >= endSeq {
 			return false
 		}
-		failed = w.Frame(backup.Frame{Run: r.Num, Target: k.Target, Seq: f.Seq, AtMillis: f.AtMillis, Skip: f.Kind == outlog.Skip, Skipped: f.Skipped, Data: f.Data})
-		return failed == nil
+		writeErr = w.Frame(backup.Frame{Run: r.Num, Target: key.Target, Seq: f.Seq, AtMillis: f.AtMillis, Skip: f.Kind == outlog.Skip, Skipped: f.Skipped, Data: f.Data})
+		return writeErr == nil
 	})
-	if failed != nil {
-		return failed
+	if writeErr != nil {
+		return writeErr
 	}
 	if err != nil && !errors.Is(err, outlog.ErrNoOutput) {
 		return fmt.Errorf("read output of run %d: %w", r.Num, err)
@@ -96,53 +100,54 @@ func writeKey(w *backup.Writer, r *run, k outlog.Key, below uint64, read frameRe
 	return nil
 }
 
-// CheckBackup reads the replicated state of a backup as Restore will, and says what is wrong with it. Used is the highest command that
-// its cluster had used: a program that doesn't know it halts at the Restore.
+// CheckBackup reads the state in a backup the same way as Restore, and returns an error if it is invalid. used is the
+// highest command code that the backup's cluster had applied. A version that doesn't know that code would halt on the
+// Restore.
 func CheckBackup(chunks [][]byte) (used Code, err error) {
 	preview, err := PreviewBackup(chunks, saltpeter.DefaultSettings(), 0)
 	return preview.Used, err
 }
 
-// BackupPreview is what restoring a backup would do.
+// BackupPreview describes what restoring a backup would do.
 type BackupPreview struct {
-	Used    Code     // as for CheckBackup
-	Pushed  bool     // its configuration was pushed, so it stays active instead of the nodes' files
-	Output  int64    // bytes that its runs had stored, whether or not the backup contains them
-	Deletes Deletion // of its history, by the limits that are active afterwards
+	Used    Code     // highest command code that the backup's cluster had applied
+	Pushed  bool     // the backup's configuration was pushed, so it takes precedence over the nodes' files
+	Output  int64    // bytes of output that its runs had stored, whether or not the backup contains them
+	Deletes Deletion // history that the limits would delete after the restore
 }
 
-// PreviewBackup checks a backup like CheckBackup, and says what restoring it at a time would do. files are the settings
-// in the nodes' files.
+// PreviewBackup checks a backup like CheckBackup, and returns what restoring it at millis would do. files holds the
+// settings from the nodes' configuration files.
 func PreviewBackup(chunks [][]byte, files saltpeter.Settings, millis int64) (BackupPreview, error) {
-	s, err := readChunks(chunks, usualPacking(nil), func() {})
+	s, err := readBackupState(chunks, defaultPacking(nil), func() {})
 	if err != nil {
 		return BackupPreview{}, err
 	}
-	preview, active := BackupPreview{Used: s.Used, Pushed: s.revision.Pushed, Output: int64(s.output)}, files
+	preview, active := BackupPreview{Used: s.HighestCode, Pushed: s.revision.Pushed, Output: int64(s.outputBytes)}, files
 	if preview.Pushed {
 		active = s.revision.Settings
 	}
-	s.use(CodeRules4) // its default limits apply once the backup is restored
-	preview.Deletes = s.excessOver(s.limitsOf(active), millis)
+	s.recordCode(CodeRules4) // the default limits of Rules4 apply once the backup is restored
+	preview.Deletes = s.estimateExcess(s.limitsOf(active), millis)
 	return preview, nil
 }
 
-// readChunks reads the replicated state of a backup, and calls working at each chunk.
-func readChunks(chunks [][]byte, p packing, working func()) (*state, error) {
+// readBackupState decodes the replicated state from the chunks of a backup. It calls onProgress on every read.
+func readBackupState(chunks [][]byte, p packingConfig, onProgress func()) (*state, error) {
 	readers := make([]io.Reader, len(chunks))
 	for i, chunk := range chunks {
-		readers[i] = &chunkReader{bytes.NewReader(chunk), working}
+		readers[i] = &progressReader{bytes.NewReader(chunk), onProgress}
 	}
 	s, _, err := readSnapshot(io.MultiReader(readers...), p)
 	return s, err
 }
 
-type chunkReader struct {
+type progressReader struct {
 	*bytes.Reader
-	working func()
+	onProgress func()
 }
 
-func (r *chunkReader) Read(p []byte) (int, error) {
-	r.working()
+func (r *progressReader) Read(p []byte) (int, error) {
+	r.onProgress()
 	return r.Reader.Read(p)
 }

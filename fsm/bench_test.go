@@ -189,15 +189,15 @@ func finishedRuns(w *world, runs, n int) {
 	s := w.m.state
 	j := s.mutJob("job-00000")
 	def := s.definition(j.Digest).job
-	a := &applier{s: s, env: &Envelope{Millis: w.now, Actor: "schedule", Origin: "node sp-1"}, term: 1, out: noEffects{}}
+	a := &applier{s: s, env: &Envelope{Millis: w.now, Actor: "schedule", Origin: "node sp-1"}, term: 1, effects: noEffects{}}
 	for range runs {
 		a.env.Millis += 1000
 		tick := a.env.Millis / 1000
 		j = s.mutJob(fmt.Sprintf("job-%05d", int(tick)%s.jobs.Len()))
-		j.Mark = tick
+		j.HighWaterMark = tick
 		r := a.newRun(j, def, tick)
 		r.Tick, r.Cause, r.Actor, r.Origin = tick, "tick", a.env.Actor, a.env.Origin
-		a.begin(j, r)
+		a.beginRun(j, r)
 		(&SetTargets{Run: r.Num, Attempt: "1", Last: true, Machines: names}).apply(a)
 		l := (&LaunchBatch{Run: r.Num}).apply(a).(BatchLaunched).Launch
 		for i := range l.Targets {
@@ -206,7 +206,7 @@ func finishedRuns(w *world, runs, n int) {
 			(&Report{Reports: []saltpeter.Report{rep}}).apply(a)
 		}
 		a.changed = Change{}
-		s.sweep()
+		s.packRuns()
 	}
 	w.now = a.env.Millis
 }
@@ -254,7 +254,7 @@ func BenchmarkMillionTargets(b *testing.B) {
 					b.Fatal(err)
 				}
 				write += timed(func() { persistTo(b, snap, file) })
-				read += timed(func() { restoreFrom(b, file, w.m.state.targets) })
+				read += timed(func() { restoreFrom(b, file, w.m.state.targetCount) })
 			}
 			info, err := os.Stat(file)
 			if err != nil {
@@ -279,7 +279,7 @@ func BenchmarkRestoreMillionTargets(b *testing.B) {
 			w := benchWorld(b, shape.jobs, saltpeter.DefaultSettings())
 			finishedRuns(w, shape.runs, shape.targets)
 			parts := saveParts(b, w.m, false)
-			a := &applier{s: w.m.state, env: &Envelope{Millis: w.now}, term: 1, out: noEffects{}}
+			a := &applier{s: w.m.state, env: &Envelope{Millis: w.now}, term: 1, effects: noEffects{}}
 			var held time.Duration
 			for i := 0; b.Loop(); i++ {
 				id := fmt.Sprintf("r%d", i)
@@ -368,14 +368,14 @@ func BenchmarkRetain(b *testing.B) {
 			b.ResetTimer()
 			for b.Loop() {
 				b.StopTimer()
-				finishedRuns(w, retainTargets, 1)
+				finishedRuns(w, maxDropsPerRound, 1)
 				w.m.View()
 				e := w.entryOf(&Retain{})
 				b.StartTimer()
 				longest = max(longest, timed(func() { w.applyEntry(e) }))
-				dropped += retainTargets
+				dropped += maxDropsPerRound
 			}
-			if got := w.m.state.targets; got != kept {
+			if got := w.m.state.targetCount; got != kept {
 				b.Fatalf("%d targets are kept, want %d", got, kept)
 			}
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(dropped), "ns/dropped")
@@ -393,13 +393,13 @@ func BenchmarkRetainNothing(b *testing.B) {
 	finishedRuns(w, 100_000, 1)
 	w.now -= 99_000_000 // all ends lie ahead
 	for i := range 500_000 {
-		w.m.state.addKey(startKey{Key: fmt.Sprint("key-", i), Millis: w.now})
+		w.m.state.addStartKey(startKey{Key: fmt.Sprint("key-", i), Millis: w.now})
 	}
 	e := w.entryOf(&Retain{})
 	for b.Loop() {
 		w.applyEntry(e)
 	}
-	if w.m.state.targets != 100_000 {
+	if w.m.state.targetCount != 100_000 {
 		b.Fatal("something was dropped")
 	}
 }

@@ -11,247 +11,253 @@ import (
 	"github.com/syscollective/saltpeter/internal/spill"
 )
 
-// block holds settled runs with neighbouring numbers as rows. It is immutable. The rows are on the shelf; the heap has eight bytes for each,
-// and a summary by which a search passes over the block without reading it.
+// block stores inactive runs with consecutive numbers as packed rows. It is immutable. The rows are in the spill file.
+// The heap holds only eight bytes per row, and a summary that lets searches skip the block without reading it.
 type block struct {
-	first uint64 // the lowest number that it could hold
-	rows  []rowRef
-	gone  [2]uint64 // bits, by place in rows: dropped, or loose again
-	alive int
-	item  *spill.Item
-	words []listed
-	large []*packedTargets // by row, up to the last whose targets are too many to stand in it
+	first    uint64 // lowest run number in the block's range
+	rows     []rowRef
+	removed  [2]uint64 // bitmap by row index: runs that were deleted or unpacked
+	liveRows int
+	spilled  *spill.Item
+	symbols  []hashedSymbol
+	// largeTargets holds, by row index, the targets of runs that have too many to store in the row. It ends at the last
+	// such row.
+	largeTargets []*packedTargets
 
-	// The summary also covers rows that are gone.
-	ended                    int64 // the earliest end
-	claimed, ticks, launches extent
-	machines                 sieve
+	// The remaining fields are the summary. It still includes removed rows.
+	minEndedMillis           int64
+	claimed, ticks, launches valueRange
+	machines                 bloomFilter
 }
 
-// rowRef says where a row ends, and what searches ask most.
+// rowRef locates a row within its block, and holds the fields that searches filter by most often.
 type rowRef struct {
-	end   uint32
-	sum   uint16
-	slot  uint8 // the run's number, less the block's first
-	marks uint8 // its state, and the marks below
+	endOffset uint32
+	checksum  uint16
+	numOffset uint8 // the run's number minus block.first
+	flags     uint8 // the run's state in the low four bits, plus the row flags
 }
 
 const (
-	markOutput = 0x80 >> iota
-	markNotAllOK
-	markKilled
-	markOutputDropped
+	rowHasOutput = 0x80 >> iota
+	rowNotAllOK
+	rowKilled
+	rowOutputDropped
 )
 
-func marksOf(r *run) uint8 {
-	return uint8(int(r.State) | markOutput*btoi(r.takes() > 0) | markNotAllOK*btoi(r.Counts.NotAllOK()) |
-		markKilled*btoi(r.KilledBy != "") | markOutputDropped*btoi(r.OutputDropped))
+func rowFlagsOf(r *run) uint8 {
+	return uint8(int(r.State) | rowHasOutput*boolToInt(r.outputSize() > 0) | rowNotAllOK*boolToInt(r.Counts.NotAllOK()) |
+		rowKilled*boolToInt(r.KilledBy != "") | rowOutputDropped*boolToInt(r.OutputDropped))
 }
 
 func (ref rowRef) state() saltpeter.RunState {
-	return saltpeter.RunState(ref.marks % markOutputDropped)
+	return saltpeter.RunState(ref.flags % rowOutputDropped)
 }
 
-// extent is the range of some numbers.
-type extent struct{ least, most int64 }
+// valueRange is the smallest inclusive range that contains all added values.
+type valueRange struct{ lowest, highest int64 }
 
-var noExtent = extent{math.MaxInt64, math.MinInt64}
+var emptyRange = valueRange{math.MaxInt64, math.MinInt64}
 
-func (s *extent) add(v int64)              { s.least, s.most = min(s.least, v), max(s.most, v) }
-func (s extent) meets(from, to int64) bool { return s.least <= to && s.most >= from }
+func (r *valueRange) add(v int64)                 { r.lowest, r.highest = min(r.lowest, v), max(r.highest, v) }
+func (r valueRange) overlaps(from, to int64) bool { return r.lowest <= to && r.highest >= from }
 
-// sieve is a Bloom filter of machines: with 16 bits for each, it takes one in 70 that it doesn't have for one that it has.
-type sieve []uint64
+// bloomFilter is a Bloom filter of machine names. With 16 bits per machine, its false positive rate is about 1 in 70.
+type bloomFilter []uint64
 
-func newSieve(results int) sieve {
-	return make(sieve, 1<<bits.Len(uint(min(max(results, 1), 4096)-1)/4))
+func newBloomFilter(targetCount int) bloomFilter {
+	return make(bloomFilter, 1<<bits.Len(uint(min(max(targetCount, 1), 4096)-1)/4))
 }
 
-func (s sieve) place(hash uint64) (*uint64, uint64) {
-	return &s[hash>>32&uint64(len(s)-1)], 1<<(hash&63) | 1<<(hash>>6&63)
+func (f bloomFilter) cellAndMask(hash uint64) (*uint64, uint64) {
+	return &f[hash>>32&uint64(len(f)-1)], 1<<(hash&63) | 1<<(hash>>6&63)
 }
 
-func (s sieve) add(hash uint64) {
-	cell, mask := s.place(hash)
+func (f bloomFilter) add(hash uint64) {
+	cell, mask := f.cellAndMask(hash)
 	*cell |= mask
 }
 
-func (s sieve) mayHave(hash uint64) bool {
-	cell, mask := s.place(hash)
+func (f bloomFilter) mayContain(hash uint64) bool {
+	cell, mask := f.cellAndMask(hash)
 	return *cell&mask == mask
 }
 
-// blockMaker gathers the rows of a block in the order of their numbers.
-type blockMaker struct {
+// blockBuilder collects the rows of a new block, in order of run number.
+type blockBuilder struct {
 	block
-	data    []byte
-	results int
+	data        []byte
+	targetCount int
 }
 
-// newBlockMaker begins a block, with the summary of the one that it replaces, if any.
-func newBlockMaker(first uint64, old *block) *blockMaker {
-	m := &blockMaker{block: block{first: first, ended: math.MaxInt64, claimed: noExtent, ticks: noExtent, launches: noExtent}, data: make([]byte, 0, 8<<10)}
+// newBlockBuilder starts a block. If old is not nil, the new block replaces it and inherits its summary.
+func newBlockBuilder(first uint64, old *block) *blockBuilder {
+	bb := &blockBuilder{block: block{first: first, minEndedMillis: math.MaxInt64, claimed: emptyRange, ticks: emptyRange, launches: emptyRange}, data: make([]byte, 0, 8<<10)}
 	if old != nil {
-		m.ended, m.claimed, m.ticks, m.launches = old.ended, old.claimed, old.ticks, old.launches
+		bb.minEndedMillis, bb.claimed, bb.ticks, bb.launches = old.minEndedMillis, old.claimed, old.ticks, old.launches
 	}
-	return m
+	return bb
 }
 
-// take notes the row that was appended to data.
-func (m *blockMaker) take(slot, marks uint8, count int, large *packedTargets) {
+// addRow registers the row that the caller has just appended to data.
+func (bb *blockBuilder) addRow(numOffset, flags uint8, targetCount int, large *packedTargets) {
 	if large != nil {
-		m.large = append(append(m.large, make([]*packedTargets, len(m.rows)-len(m.large))...), large)
+		bb.largeTargets = append(append(bb.largeTargets, make([]*packedTargets, len(bb.rows)-len(bb.largeTargets))...), large)
 	}
-	m.rows = append(m.rows, rowRef{end: uint32(len(m.data)), sum: spill.Sum(m.data[m.begin(len(m.rows)):]), slot: slot, marks: marks})
-	m.results += count
+	bb.rows = append(bb.rows, rowRef{endOffset: uint32(len(bb.data)), checksum: spill.Sum(bb.data[bb.rowStart(len(bb.rows)):]), numOffset: numOffset, flags: flags})
+	bb.targetCount += targetCount
 }
 
-// takeRun is take for the row of a run that the summary doesn't have yet.
-func (m *blockMaker) takeRun(r *run, large *packedTargets) {
-	m.take(uint8(r.Num-m.first), marksOf(r), r.Counts.Total(), large)
-	m.ended = min(m.ended, r.EndedMillis)
-	m.claimed.add(r.ClaimedMillis)
+// addRunRow is like addRow, but also adds the run to the block's summary.
+func (bb *blockBuilder) addRunRow(r *run, large *packedTargets) {
+	bb.addRow(uint8(r.Num-bb.first), rowFlagsOf(r), r.Counts.Total(), large)
+	bb.minEndedMillis = min(bb.minEndedMillis, r.EndedMillis)
+	bb.claimed.add(r.ClaimedMillis)
 	if r.Tick != 0 {
-		m.ticks.add(r.Tick)
+		bb.ticks.add(r.Tick)
 	}
 	for _, batch := range r.Batches {
-		m.launches.add(int64(batch.Launch))
+		bb.launches.add(int64(batch.Launch))
 	}
 }
 
-// finish puts the rows, whose words are in a list, on the shelf.
-func (m *blockMaker) finish(on *spill.File, words []listed, old *block) *block {
-	b := m.block
-	b.rows, b.alive, b.item, b.words, b.machines = slices.Clone(b.rows), len(b.rows), on.Put(m.data), words, newSieve(m.results)
-	sieved := old != nil && len(old.machines) == len(b.machines)
-	if sieved {
+// finish writes the rows to the spill file and returns the completed block. symbols is the list that the rows refer to.
+// If old is not nil, its Bloom filter is reused where possible.
+func (bb *blockBuilder) finish(file *spill.File, symbols []hashedSymbol, old *block) *block {
+	b := bb.block
+	b.rows, b.liveRows, b.spilled, b.symbols, b.machines = slices.Clone(b.rows), len(b.rows), file.Put(bb.data), symbols, newBloomFilter(bb.targetCount)
+	reusedFilter := old != nil && len(old.machines) == len(b.machines)
+	if reusedFilter {
 		copy(b.machines, old.machines)
 	}
 	for i, ref := range b.rows {
-		var w row
-		w.split(m.data[b.begin(i):ref.end])
-		list := words
-		if large := b.largeAt(i); large != nil {
-			if sieved && slices.Contains(old.large, large) {
+		var row packedRow
+		row.parse(bb.data[b.rowStart(i):ref.endOffset])
+		hostSymbols := symbols
+		if large := b.largeTargetsAt(i); large != nil {
+			if reusedFilter && slices.Contains(old.largeTargets, large) {
 				continue
 			}
-			w.targets, list = large.bytes(), large.words
+			row.targets, hostSymbols = large.bytes(), large.symbols
 		}
 		var hosts column.Column
-		if _, ok := hosts.Read(w.targets, w.count); ok {
-			hosts.Tally(w.count, func(host uint64, _ int) { b.machines.add(list[host].hash) })
+		if _, ok := hosts.Read(row.targets, row.targetCount); ok {
+			hosts.Tally(row.targetCount, func(host uint64, _ int) { b.machines.add(hostSymbols[host].hash) })
 		}
 	}
 	return &b
 }
 
-// newBlock makes a block of the rows that an older one, if any, still has, and of more runs, which are sorted.
-func (h *history) newBlock(first uint64, old *block, more []*run) *block {
-	m := newBlockMaker(first, old)
+// newBlock builds a block from the remaining rows of old, which may be nil, and the runs in added, which must be sorted
+// by number.
+func (h *history) newBlock(first uint64, old *block, added []*run) *block {
+	bb := newBlockBuilder(first, old)
 	addBefore := func(num uint64) {
-		for ; len(more) > 0 && more[0].Num < num; more = more[1:] {
-			r := more[0]
-			if m.data = appendRow(m.data, r, h.words); r.packed != nil && r.packed.item != nil {
-				m.takeRun(r, r.packed)
+		for ; len(added) > 0 && added[0].Num < num; added = added[1:] {
+			r := added[0]
+			if bb.data = appendRow(bb.data, r, h.symbols); r.packed != nil && r.packed.spilled != nil {
+				bb.addRunRow(r, r.packed)
 				continue
 			}
-			if r.size() > 0 {
-				m.data = appendTargets(m.data, r, h.words)
+			if r.numTargets() > 0 {
+				bb.data = appendTargets(bb.data, r, h.symbols)
 			}
-			m.takeRun(r, nil)
+			bb.addRunRow(r, nil)
 		}
 	}
 	if old != nil {
-		old.eachRow(func(i int, w *row) bool {
-			addBefore(old.number(i))
-			m.data = w.appendRenumbered(m.data, old.words, h.words)
-			m.take(old.rows[i].slot, old.rows[i].marks, w.count, old.largeAt(i))
+		old.eachRow(func(i int, row *packedRow) bool {
+			addBefore(old.runNumber(i))
+			bb.data = row.appendRenumbered(bb.data, old.symbols, h.symbols)
+			bb.addRow(old.rows[i].numOffset, old.rows[i].flags, row.targetCount, old.largeTargetsAt(i))
 			return true
 		})
 	}
 	addBefore(math.MaxUint64)
-	return m.finish(h.shelf, h.words.list, old)
+	return bb.finish(h.spillFile, h.symbols.list, old)
 }
 
-func (b *block) number(i int) uint64 { return b.first + uint64(b.rows[i].slot) }
+func (b *block) runNumber(i int) uint64 { return b.first + uint64(b.rows[i].numOffset) }
 
-func (b *block) largeAt(i int) *packedTargets {
-	if i >= len(b.large) {
+func (b *block) largeTargetsAt(i int) *packedTargets {
+	if i >= len(b.largeTargets) {
 		return nil
 	}
-	return b.large[i]
+	return b.largeTargets[i]
 }
 
-// place gives where in rows a run is that the block still has.
-func (b *block) place(num uint64) (int, bool) {
-	i, ok := slices.BinarySearchFunc(b.rows, num-b.first, func(ref rowRef, slot uint64) int { return cmp.Compare(uint64(ref.slot), slot) })
-	return i, ok && b.has(i)
+// findRow returns the row index of a run, and whether the block still contains that run.
+func (b *block) findRow(num uint64) (int, bool) {
+	i, ok := slices.BinarySearchFunc(b.rows, num-b.first, func(ref rowRef, numOffset uint64) int { return cmp.Compare(uint64(ref.numOffset), numOffset) })
+	return i, ok && b.isLive(i)
 }
 
-func (b *block) has(i int) bool { return b.gone[i/64]>>(i%64)&1 == 0 }
+func (b *block) isLive(i int) bool { return b.removed[i/64]>>(i%64)&1 == 0 }
 
-// without gives the block without row i.
-func (b *block) without(i int) *block {
+// withoutRow returns a copy of the block in which row i is removed.
+func (b *block) withoutRow(i int) *block {
 	c := *b
-	c.gone[i/64] |= 1 << (i % 64)
-	c.alive--
+	c.removed[i/64] |= 1 << (i % 64)
+	c.liveRows--
 	return &c
 }
 
-func (b *block) begin(i int) int {
+func (b *block) rowStart(i int) int {
 	if i == 0 {
 		return 0
 	}
-	return int(b.rows[i-1].end)
+	return int(b.rows[i-1].endOffset)
 }
 
-// get reads row i.
-func (b *block) get(i int) *run {
-	var w row
-	w.split(b.item.Part(b.begin(i), int(b.rows[i].end), b.rows[i].sum))
-	return b.decode(i, &w)
+// readRun reads and decodes row i.
+func (b *block) readRun(i int) *run {
+	var row packedRow
+	row.parse(b.spilled.Part(b.rowStart(i), int(b.rows[i].endOffset), b.rows[i].checksum))
+	return b.decodeRun(i, &row)
 }
 
-func (b *block) decode(i int, w *row) *run {
+func (b *block) decodeRun(i int, row *packedRow) *run {
 	r := new(run)
-	if err := w.read(r, b.words); err != nil { // it was written or checked by this process, and its checksum holds
+	// This process wrote or validated the row, and its checksum matched, so an error here is a bug.
+	if err := row.decodeInto(r, b.symbols); err != nil {
 		panic(err)
 	}
-	if r.Num, r.packed = b.number(i), b.largeAt(i); len(w.targets) > 0 {
-		r.packed = &packedTargets{count: w.count, words: b.words, inline: w.targets}
+	if r.Num, r.packed = b.runNumber(i), b.largeTargetsAt(i); len(row.targets) > 0 {
+		r.packed = &packedTargets{count: row.targetCount, symbols: b.symbols, inline: row.targets}
 	}
 	return r
 }
 
-// eachRow gives the rows that the block still has, oldest first, and reports whether to go on.
-func (b *block) eachRow(yield func(int, *row) bool) bool {
-	var w row
-	data := b.item.All()
+// eachRow calls yield for each live row, oldest first. It returns false if yield stopped the iteration.
+func (b *block) eachRow(yield func(int, *packedRow) bool) bool {
+	var row packedRow
+	data := b.spilled.All()
 	for i, ref := range b.rows {
-		if b.has(i) && w.split(data[b.begin(i):ref.end]) && !yield(i, &w) {
+		if b.isLive(i) && row.parse(data[b.rowStart(i):ref.endOffset]) && !yield(i, &row) {
 			return false
 		}
 	}
 	return true
 }
 
-// each gives the runs whose rows are wanted (nil = all), newest first, and reports whether to go on.
-func (b *block) each(wanted func(rowRef) bool, yield func(*run) bool) bool {
-	return b.eachWanted(wanted, func(i int, w *row) bool { return yield(b.decode(i, w)) })
+// eachRunReverse calls yield for each run whose row passes wanted, newest first. A nil wanted accepts all rows. It
+// returns false if yield stopped the iteration.
+func (b *block) eachRunReverse(wanted func(rowRef) bool, yield func(*run) bool) bool {
+	return b.eachRowReverse(wanted, func(i int, row *packedRow) bool { return yield(b.decodeRun(i, row)) })
 }
 
-// eachWanted is each without decoding.
-func (b *block) eachWanted(wanted func(rowRef) bool, yield func(int, *row) bool) bool {
+// eachRowReverse is like eachRunReverse, but does not decode the rows.
+func (b *block) eachRowReverse(wanted func(rowRef) bool, yield func(int, *packedRow) bool) bool {
 	var data []byte
-	var w row
+	var row packedRow
 	for i, ref := range slices.Backward(b.rows) {
-		if !b.has(i) || wanted != nil && !wanted(ref) {
+		if !b.isLive(i) || wanted != nil && !wanted(ref) {
 			continue
 		}
 		if data == nil {
-			data = b.item.All()
+			data = b.spilled.All()
 		}
-		if w.split(data[b.begin(i):ref.end]); !yield(i, &w) {
+		if row.parse(data[b.rowStart(i):ref.endOffset]); !yield(i, &row) {
 			return false
 		}
 	}

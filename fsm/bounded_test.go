@@ -46,11 +46,11 @@ func TestPiecesOfOutputAreBounded(t *testing.T) {
 			if size := one.Skipped + uint64(len(one.Data)); ans.Next != sent+1 || got.Stored+got.LeftOut != sent*size {
 				t.Errorf("%d pieces of %d bytes: next %d, %d stored, %d left out", sent, size, ans.Next, got.Stored, got.LeftOut)
 			}
-			if grown, most := w.onDisk()-before, int64(mostPieces(job)*45+MostStored(job)); grown > most {
+			if grown, most := w.onDisk()-before, int64(maxStoredChunks(job)*45+MostStored(job)); grown > most {
 				t.Errorf("the store grew by %d bytes, more than %d", grown, most)
 			}
-			if r := w.m.state.mutRun(ref.Run); int64(r.takes()) != w.onDisk()-before {
-				t.Errorf("%d bytes are counted of %d on disk", r.takes(), w.onDisk()-before)
+			if r := w.m.state.mutRun(ref.Run); int64(r.outputSize()) != w.onDisk()-before {
+				t.Errorf("%d bytes are counted of %d on disk", r.outputSize(), w.onDisk()-before)
 			}
 			if ans := w.say(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: sent + 1}); !ans.Done {
 				t.Errorf("the result is not taken: %+v", ans)
@@ -88,17 +88,17 @@ func TestPiecesCountForTheTotal(t *testing.T) {
 			if !w.m.View().Follows(CodeRules2) {
 				want = 1
 			}
-			if r.takes() != want || w.m.state.output != want {
-				t.Errorf("%d bytes for the run, %d in all, want %d", r.takes(), w.m.state.output, want)
+			if r.outputSize() != want || w.m.state.outputBytes != want {
+				t.Errorf("%d bytes for the run, %d in all, want %d", r.outputSize(), w.m.state.outputBytes, want)
 			}
 			s, _, err := readSnapshot(bytes.NewReader(encodeState(t, w.m)), eagerPacking)
-			if err != nil || s.output != want {
-				t.Errorf("after a snapshot %d, want %d: %v", s.output, want, err)
+			if err != nil || s.outputBytes != want {
+				t.Errorf("after a snapshot %d, want %d: %v", s.outputBytes, want, err)
 			}
 			w.say(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 3})
-			(&applier{s: w.m.state, env: &Envelope{}, out: (*files)(w.m)}).dropRun(w.m.state.mutRun(ref.Run))
-			if w.m.state.output != 0 {
-				t.Errorf("%d bytes are counted once the run is gone", w.m.state.output)
+			(&applier{s: w.m.state, env: &Envelope{}, effects: (*storeEffects)(w.m)}).dropRun(w.m.state.mutRun(ref.Run))
+			if w.m.state.outputBytes != 0 {
+				t.Errorf("%d bytes are counted once the run is gone", w.m.state.outputBytes)
 			}
 		})
 	}
@@ -138,7 +138,7 @@ func TestSettledAnswersAsTheEntry(t *testing.T) {
 		t.Error("nobody notes a second host")
 	}
 	other.Sight.Machine = "n"
-	if got, ok := w.m.View().Settled(other.Ref, &other.Sight, other.Nonce); !ok || got.Refusal != refusedUnknown {
+	if got, ok := w.m.View().Settled(other.Ref, &other.Sight, other.Nonce); !ok || got.Refusal != rejectUnknownLaunch {
 		t.Errorf("another machine: %+v", got)
 	}
 }

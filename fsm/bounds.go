@@ -8,55 +8,59 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Actors may be bounded to the jobs of some groups. That is decided here and not where they ask, so that no way past it is left, and a job
-// that changes its group meanwhile is judged by the one that it has.
+// A user or token can be limited to the jobs of certain groups. The state machine enforces this, rather than the API,
+// so that no code path can bypass it. It also means that a job that has just moved is checked against its current
+// group.
 
-// outside refuses an actor something of a group that it has no right to.
-func (a *applier) outside(what, group string) *Refusal {
+// checkGroupAccess rejects the command if its actor may not act on group. subject names the affected object in the
+// error message.
+func (a *applier) checkGroupAccess(subject, group string) *Refusal {
 	if len(a.env.Groups) == 0 || slices.Contains(a.env.Groups, group) {
 		return nil
 	}
-	return a.forbid("%s is in group %s", what, group)
+	return a.rejectForbidden("%s is in group %s", subject, group)
 }
 
-func (a *applier) forbid(format string, args ...any) *Refusal {
-	r := refuse(saltpeter.CodeForbidden, format, args...)
-	r.Message = cmp.Or(a.env.Actor, "the caller") + " may act on jobs of " + groupsText(a.env.Groups) + " only, and " + r.Message
-	return r.hint("ask somebody with the role operator for all groups, or an admin for another token")
+func (a *applier) rejectForbidden(format string, args ...any) *Refusal {
+	refusal := reject(saltpeter.CodeForbidden, format, args...)
+	refusal.Message = cmp.Or(a.env.Actor, "the caller") + " may act on jobs of " + formatGroups(a.env.Groups) + " only, and " + refusal.Message
+	return refusal.withHint("ask somebody with the role operator for all groups, or an admin for another token")
 }
 
-func groupsText(groups []string) string {
+func formatGroups(groups []string) string {
 	if len(groups) == 1 {
 		return "group " + groups[0]
 	}
 	return "the groups " + strings.Join(groups, ", ")
 }
 
-// outsideWindow is outsideScope for a window, whose name may be a pattern.
-func (a *applier) outsideWindow(w *saltpeter.Window) *Refusal {
+// checkWindowAccess is like checkScopeAccess, but also rejects wildcard patterns from an actor that is limited to
+// groups.
+func (a *applier) checkWindowAccess(w *saltpeter.Window) *Refusal {
 	if w.Pattern && len(a.env.Groups) > 0 {
-		return a.forbid("%q may cover others", w.Name)
+		return a.rejectForbidden("%q may cover others", w.Name)
 	}
-	return a.outsideScope(w.Scope, w.Name)
+	return a.checkScopeAccess(w.Scope, w.Name)
 }
 
-// outsideScope refuses an actor a maintenance or pause that covers jobs which it has no right to, also some that are yet to come.
-func (a *applier) outsideScope(scope saltpeter.Scope, name string) *Refusal {
+// checkScopeAccess rejects a maintenance window or pause that covers jobs outside the actor's groups, including jobs
+// that may be added later.
+func (a *applier) checkScopeAccess(scope saltpeter.Scope, name string) *Refusal {
 	if len(a.env.Groups) == 0 {
 		return nil
 	}
 	switch scope {
 	case saltpeter.ScopeGroup:
-		return a.outside("this", name)
+		return a.checkGroupAccess("this", name)
 	case saltpeter.ScopeJob:
 		j, ok := a.s.jobs.Get(name)
 		if !ok {
-			return refuse(saltpeter.CodeNotFound, "job %q not found", name)
+			return reject(saltpeter.CodeNotFound, "job %q not found", name)
 		}
-		return a.outside("job "+name, j.Group)
+		return a.checkGroupAccess("job "+name, j.Group)
 	case saltpeter.ScopeMachine:
-		return a.forbid("jobs of other groups run on %s too", name)
+		return a.rejectForbidden("jobs of other groups run on %s too", name)
 	default:
-		return a.forbid("this covers all jobs")
+		return a.rejectForbidden("this covers all jobs")
 	}
 }

@@ -14,12 +14,12 @@ func checkCombinedKeys(t failer, before, after *state, c Command, env Envelope) 
 	}
 	for _, r := range after.runs.all() {
 		was, ok := before.runs.Get(r.Num)
-		for i := uint32(0); ok && i < was.size(); i++ {
-			old, now := was.at(i), r.at(i)
-			if old.State == saltpeter.Waiting && now.holds() {
+		for i := uint32(0); ok && i < was.numTargets(); i++ {
+			old, now := was.targetAt(i), r.targetAt(i)
+			if old.State == saltpeter.Waiting && now.holdsSlots() {
 				checkLaunchedTarget(t, after, r, now.machine.Value(), env)
 			}
-			killed := now.has(flagKilling) && !old.has(flagKilling) ||
+			killed := now.hasFlag(flagKilling) && !old.hasFlag(flagKilling) ||
 				now.State == saltpeter.Killed && old.State == saltpeter.Waiting
 			if killed && c.Code() != CodeKill && before.follows(CodeRules5) {
 				checkReplacedTarget(t, before, r, now.machine.Value(), c, env)
@@ -31,14 +31,14 @@ func checkCombinedKeys(t failer, before, after *state, c Command, env Envelope) 
 // checkLaunchedTarget checks that a launch exceeds no limit, and takes no place before the splay delay is over.
 func checkLaunchedTarget(t failer, s *state, r *run, machine string, env Envelope) {
 	t.Helper()
-	for _, name := range s.usesOf(r) {
+	for _, name := range s.resourcesOf(r) {
 		limit, limited := s.revision.Settings.Resources[name]
 		holders := 0
 		for _, other := range s.runs.all() {
-			for i := range other.size() {
-				o := other.at(i)
-				shares := slices.Contains(s.usesOf(other), name) && (!limit.Each || o.machine.Value() == machine)
-				holders += btoi(shares && o.holds())
+			for i := range other.numTargets() {
+				o := other.targetAt(i)
+				shares := slices.Contains(s.resourcesOf(other), name) && (!limit.Each || o.machine.Value() == machine)
+				holders += boolToInt(shares && o.holdsSlots())
 			}
 		}
 		if limited && holders > limit.Most {
@@ -49,7 +49,7 @@ func checkLaunchedTarget(t failer, s *state, r *run, machine string, env Envelop
 		return
 	}
 	// The clock of a random world can go back, so only the recorded progress says that the delay was over.
-	if i, _ := r.find(machine); i >= r.Splay.Due {
+	if i, _ := r.findMachine(machine); i >= r.Splay.Due {
 		t.Fatalf("%s was launched on %s at %d during its delay: %+v", r.ID, machine, env.Millis, r.Splay)
 	}
 }

@@ -26,7 +26,7 @@ func stateBytes(t failer, s *state) []byte {
 	t.Helper()
 	var buf bytes.Buffer
 	sw := &snapshotWriter{w: bufio.NewWriter(&buf), sum: sha256.New()}
-	(&snapshot{state: s}).records(sw)
+	(&snapshot{state: s}).writeRecords(sw)
 	if err := sw.w.Flush(); err != nil || sw.err != nil {
 		t.Fatalf("write state: %v, %v", err, sw.err)
 	}
@@ -45,44 +45,44 @@ func checkConsistent(t failer, s *state) {
 	byEnd, withOutput := endsOf(t, s, false), endsOf(t, s, true)
 	for _, r := range s.runs.all() {
 		checkRun(t, r, s.definition(r.Digest).job)
-		targets += int(r.size())
-		output += r.takes()
-		if r.size() == 0 {
-			named += len(r.names())
+		targets += int(r.numTargets())
+		output += r.outputSize()
+		if r.numTargets() == 0 {
+			named += len(r.requestedMachines())
 		}
 		runs[r.Job] = append(runs[r.Job], r.Num)
 		refs[r.Digest]++
-		if r.blocksOverlap() {
+		if r.isActive() {
 			active[r.Job]++
 		}
-		if _, going := s.going.Get(runOf{r.Job, r.Num}); going != r.blocksOverlap() {
-			t.Fatalf("run %d counts for overlap: %t, and is found among those: %t", r.Num, r.blocksOverlap(), going)
+		if _, going := s.activeRuns.Get(jobRunKey{r.Job, r.Num}); going != r.isActive() {
+			t.Fatalf("run %d counts for overlap: %t, and is found among those: %t", r.Num, r.isActive(), going)
 		}
-		ok := byEnd[r.end()]
-		outputOf[r.Job] += r.takes()
-		if j, _ := s.jobs.Get(r.Job); r.takes() > 0 && r.Num < j.outputFrom && !slices.Contains(j.spared, r.Num) {
+		ok := byEnd[r.endKey()]
+		outputOf[r.Job] += r.outputSize()
+		if j, _ := s.jobs.Get(r.Job); r.outputSize() > 0 && r.Num < j.trimCursor && !slices.Contains(j.untrimmed, r.Num) {
 			t.Fatalf("retention would overlook the output of run %d", r.Num)
 		}
-		if found := withOutput[r.end()]; found != (r.State.Final() && r.takes() > 0) || s.runs.hasOutput(r.Num) != (r.takes() > 0) {
-			t.Fatalf("run %d in state %s with %d bytes is found among those with output: %t", r.Num, r.State, r.takes(), found)
+		if found := withOutput[r.endKey()]; found != (r.State.Final() && r.outputSize() > 0) || s.runs.hasOutput(r.Num) != (r.outputSize() > 0) {
+			t.Fatalf("run %d in state %s with %d bytes is found among those with output: %t", r.Num, r.State, r.outputSize(), found)
 		}
-		if _, found := s.doubtful.Get(r.ended()); found != (r.State.Final() && r.assumed > 0) {
-			t.Fatalf("run %d in state %s with %d assumed outcomes is found among those with some: %t", r.Num, r.State, r.assumed, found)
+		if _, found := s.assumedRuns.Get(r.endTimeKey()); found != (r.State.Final() && r.assumedCount > 0) {
+			t.Fatalf("run %d in state %s with %d assumed outcomes is found among those with some: %t", r.Num, r.State, r.assumedCount, found)
 		}
-		if _, back := s.backs.Get(r.Num); back != (r.Backs > 0) {
+		if _, back := s.reconnectedRuns.Get(r.Num); back != (r.Backs > 0) {
 			t.Fatalf("run %d with %d machines back is found as one: %t", r.Num, r.Backs, back)
 		}
-		if _, waits := s.retries.Get(dated[uint64]{retryMillis(r), r.Num}); waits != r.awaitsRetry() || waits && !slices.Contains([]saltpeter.RunState{saltpeter.RunFailed, saltpeter.RunLaunchFailed}, r.State) {
+		if _, waits := s.retriesByTime.Get(timeKey[uint64]{retryMillis(r), r.Num}); waits != r.awaitsRetry() || waits && !slices.Contains([]saltpeter.RunState{saltpeter.RunFailed, saltpeter.RunLaunchFailed}, r.State) {
 			t.Fatalf("run %d is %s with %+v, and is found among those to be tried again: %t", r.Num, r.State, r.Attempt, waits)
 		}
-		retries += btoi(r.awaitsRetry())
+		retries += boolToInt(r.awaitsRetry())
 		_, open := s.unfinished.Get(r.Num)
 		if r.State.Final() == open || r.State.Final() != ok {
 			t.Fatalf("run %d in state %s: unfinished %t, finished %t", r.Num, r.State, open, ok)
 		}
 		if r.State.Final() {
 			finished++
-			if r.size() == 0 {
+			if r.numTargets() == 0 {
 				empty++
 			}
 		} else {
@@ -92,22 +92,22 @@ func checkConsistent(t failer, s *state) {
 			t.Fatalf("run %d is not found as %s", r.Num, r.ID)
 		}
 		for _, b := range r.Batches {
-			if found := s.runs.launched(b.Launch); found == nil || found.Num != r.Num {
+			if found := s.runs.findByLaunch(b.Launch); found == nil || found.Num != r.Num {
 				t.Fatalf("launch %d of run %d is not found", b.Launch, r.Num)
 			}
-			_, loose := s.runs.loose.Get(r.Num)
-			launches += btoi(loose)
+			_, loose := s.runs.unpacked.Get(r.Num)
+			launches += boolToInt(loose)
 		}
 	}
-	if s.targets != targets || s.named != named || s.empty != empty || s.output != output || len(byEnd) != finished || s.unfinished.Len() != unfinished ||
-		s.runs.launches.Len() != launches || len(slices.Concat(s.runs.names.Values()...)) != s.runs.Len() || s.runs.Len() != finished+unfinished || s.retries.Len() != retries {
+	if s.targetCount != targets || s.namedMachines != named || s.emptyRuns != empty || s.outputBytes != output || len(byEnd) != finished || s.unfinished.Len() != unfinished ||
+		s.runs.byLaunch.Len() != launches || len(slices.Concat(s.runs.byID.Values()...)) != s.runs.Len() || s.runs.Len() != finished+unfinished || s.retriesByTime.Len() != retries {
 		t.Fatalf("targets %d want %d, empty %d want %d, output %d want %d, finished %d want %d, unfinished %d want %d, launches %d want %d",
-			s.targets, targets, s.empty, empty, s.output, output, len(byEnd), finished, s.unfinished.Len(), unfinished, s.runs.launches.Len(), launches)
+			s.targetCount, targets, s.emptyRuns, empty, s.outputBytes, output, len(byEnd), finished, s.unfinished.Len(), unfinished, s.runs.byLaunch.Len(), launches)
 	}
 	for _, jd := range s.revision.Jobs {
 		refs[jd.Digest]++
 	}
-	for _, d := range s.defs.Values() {
+	for _, d := range s.definitions.Values() {
 		if d.refs != refs[d.digest] {
 			t.Fatalf("definition %s has %d references, want %d", d.digest, d.refs, refs[d.digest])
 		}
@@ -116,15 +116,15 @@ func checkConsistent(t failer, s *state) {
 	if len(refs) > 0 {
 		t.Fatalf("missing definitions: %v", refs)
 	}
-	for _, key := range s.keys.Keys() {
-		k, _ := s.keys.Get(key)
-		if _, ok := s.keyAges.Get(dated[string]{k.Millis, key}); !ok || s.keyAges.Len() != s.keys.Len() {
-			t.Fatalf("key %q is not found by its age, or %d are for %d keys", key, s.keyAges.Len(), s.keys.Len())
+	for _, key := range s.startKeys.Keys() {
+		k, _ := s.startKeys.Get(key)
+		if _, ok := s.startKeysByTime.Get(timeKey[string]{k.Millis, key}); !ok || s.startKeysByTime.Len() != s.startKeys.Len() {
+			t.Fatalf("key %q is not found by its age, or %d are for %d keys", key, s.startKeysByTime.Len(), s.startKeys.Len())
 		}
 	}
 	for _, j := range s.jobs.Values() {
-		if j.output != outputOf[j.Name] {
-			t.Fatalf("the output of job %s counts as %d bytes, want %d", j.Name, j.output, outputOf[j.Name])
+		if j.outputBytes != outputOf[j.Name] {
+			t.Fatalf("the output of job %s counts as %d bytes, want %d", j.Name, j.outputBytes, outputOf[j.Name])
 		}
 	}
 	checkJobs(t, s, active, runs)
@@ -133,9 +133,9 @@ func checkConsistent(t failer, s *state) {
 
 // eagerPacking packs every run as soon as it can, in small blocks; lazyPacking some, from time to time; noPacking none.
 var (
-	eagerPacking = packing{blockRuns: 4, large: 3, slack: 1, eager: true}
-	lazyPacking  = packing{blockRuns: 2, large: 2, slack: 3 * runWeight}
-	noPacking    = packing{blockRuns: 128, large: math.MaxUint32, slack: math.MaxInt / 2}
+	eagerPacking = packingConfig{runsPerBlock: 4, minLargeTargets: 3, sweepThreshold: 1, eager: true}
+	lazyPacking  = packingConfig{runsPerBlock: 2, minLargeTargets: 2, sweepThreshold: 3 * runWeight}
+	noPacking    = packingConfig{runsPerBlock: 128, minLargeTargets: math.MaxUint32, sweepThreshold: math.MaxInt / 2}
 )
 
 // all gives the runs, unpacked.
@@ -143,7 +143,7 @@ func (h *history) all() (runs []*run) {
 	h.Scan(func(r *run) bool {
 		if r.packed != nil {
 			r = new(*r)
-			r.unpack()
+			r.unpackTargets()
 		}
 		runs = append(runs, r)
 		return true
@@ -160,13 +160,13 @@ func (h *history) numbers() (nums []uint64) {
 }
 
 // endsOf lists the finished runs as retention sees them, which must be in order.
-func endsOf(t failer, s *state, withOutput bool) map[endOf]bool {
-	ends, last := make(map[endOf]bool), endOf{}
-	s.runs.byEnd(withOutput, func(r *run) bool {
-		if len(ends) > 0 && !last.before(r.end()) {
+func endsOf(t failer, s *state, withOutput bool) map[endKey]bool {
+	ends, last := make(map[endKey]bool), endKey{}
+	s.runs.scanByEnd(withOutput, func(r *run) bool {
+		if len(ends) > 0 && !last.less(r.endKey()) {
 			t.Fatalf("run %d comes after %v", r.Num, last)
 		}
-		ends[r.end()], last = true, r.end()
+		ends[r.endKey()], last = true, r.endKey()
 		return true
 	})
 	return ends
@@ -177,11 +177,11 @@ func checkUsage(t failer, s *state) {
 	t.Helper()
 	c := s.freeze()
 	c.gen = s.gen + 1
-	c.countUsage()
+	c.rebuildUsage()
 	if got, want := s.usage.inUse.Keys(), c.usage.inUse.Keys(); !slices.Equal(got, want) || !slices.Equal(s.usage.inUse.Values(), c.usage.inUse.Values()) {
 		t.Fatalf("places are held of %q: %v, want %q: %v", got, s.usage.inUse.Values(), want, c.usage.inUse.Values())
 	}
-	if got, want := s.usage.lines.Items(), c.usage.lines.Items(); !slices.Equal(got, want) {
+	if got, want := s.usage.queues.Items(), c.usage.queues.Items(); !slices.Equal(got, want) {
 		t.Fatalf("in line are %v, want %v", got, want)
 	}
 }
@@ -197,64 +197,64 @@ func checkRun(t failer, r *run, job *saltpeter.Job) {
 	t.Helper()
 	var counts saltpeter.Counts
 	assumed, backs, stored, seen := 0, 0, uint64(0), make(map[string]bool)
-	for i := range r.size() {
-		tg := r.at(i)
+	for i := range r.numTargets() {
+		tg := r.targetAt(i)
 		counts[tg.State]++
-		assumed += btoi(tg.has(flagAssumed))
-		backs += btoi(tg.has(flagBack))
-		stored += tg.Stored
+		assumed += boolToInt(tg.hasFlag(flagAssumed))
+		backs += boolToInt(tg.hasFlag(flagReconnected))
+		stored += tg.StoredBytes
 		checkTarget(t, r, i)
 		if m := tg.machine.Value(); seen[m] {
 			t.Fatalf("run %d has machine %q twice", r.Num, m)
-		} else if at, ok := r.find(m); !ok || at != i {
+		} else if at, ok := r.findMachine(m); !ok || at != i {
 			t.Fatalf("machine %q of run %d is found at %d, want %d", m, r.Num, at, i)
 		} else {
 			seen[m] = true
 		}
 	}
-	if counts != r.Counts || assumed != r.assumed || backs != r.Backs || stored != r.stored {
+	if counts != r.Counts || assumed != r.assumedCount || backs != r.Backs || stored != r.storedBytes {
 		t.Fatalf("run %d: counts %v want %v, assumed %d want %d, backs %d want %d, stored %d want %d",
-			r.Num, r.Counts, counts, r.assumed, assumed, r.Backs, backs, r.stored, stored)
+			r.Num, r.Counts, counts, r.assumedCount, assumed, r.Backs, backs, r.storedBytes, stored)
 	}
 	if r.State == saltpeter.RunRunning && counts.Unfinished() == 0 || r.State.Final() && counts.Unfinished() > 0 {
 		t.Fatalf("run %d is %s with %d unfinished targets", r.Num, r.State, counts.Unfinished())
 	}
-	if v := r.judge(job); r.State.Final() && r.State != saltpeter.RunLaunchFailed && r.size() > 0 && (r.State != v.state || r.Ignored != v.ignored) {
+	if v := r.computeOutcome(job); r.State.Final() && r.State != saltpeter.RunLaunchFailed && r.numTargets() > 0 && (r.State != v.state || r.Ignored != v.ignored) {
 		t.Fatalf("run %d is %s with %d ignored, its targets make it %+v", r.Num, r.State, r.Ignored, v)
 	}
-	for i := range r.cursor {
-		if r.at(i).State == saltpeter.Waiting {
-			t.Fatalf("run %d: target %d waits before the cursor %d", r.Num, i, r.cursor)
+	for i := range r.launchCursor {
+		if r.targetAt(i).State == saltpeter.Waiting {
+			t.Fatalf("run %d: target %d waits before the cursor %d", r.Num, i, r.launchCursor)
 		}
 	}
 }
 
 // forcedEnd says that a target of an execution was taken to have been ended, by its timeout or a kill.
 func forcedEnd(tg *target) bool {
-	return tg.has(flagAssumed) && tg.nonce != nil && tg.nonce.OfExecution() && (tg.State == saltpeter.TimedOut || tg.State == saltpeter.Killed)
+	return tg.hasFlag(flagAssumed) && tg.nonce != nil && tg.nonce.OfExecution() && (tg.State == saltpeter.TimedOut || tg.State == saltpeter.Killed)
 }
 
 func checkTarget(t failer, r *run, i uint32) {
 	t.Helper()
-	tg := r.at(i)
+	tg := r.targetAt(i)
 	final := tg.State.Final()
 	bad := ""
 	switch {
-	case final != (tg.Ended != 0):
+	case final != (tg.EndedMillis != 0):
 		bad = "has an end without an outcome, or the reverse"
-	case tg.has(flagAssumed) && !final, tg.has(flagBack) && !tg.has(flagAssumed), tg.has(flagReplaced) && (tg.has(flagAssumed) || !final):
+	case tg.hasFlag(flagAssumed) && !final, tg.hasFlag(flagReconnected) && !tg.hasFlag(flagAssumed), tg.hasFlag(flagReplaced) && (tg.hasFlag(flagAssumed) || !final):
 		bad = "has flags that contradict each other"
-	case tg.has(flagDone) && (!final || tg.has(flagAssumed) || tg.nonce != nil):
+	case tg.hasFlag(flagDone) && (!final || tg.hasFlag(flagAssumed) || tg.nonce != nil):
 		bad = "is done and yet awaits a word"
-	case tg.nonce != nil && tg.Granted == 0, (tg.State == saltpeter.Granted || tg.State == saltpeter.Started) && tg.nonce == nil:
+	case tg.nonce != nil && tg.GrantedMillis == 0, (tg.State == saltpeter.Granted || tg.State == saltpeter.Started) && tg.nonce == nil:
 		bad = "has a winner without a grant, or the reverse"
-	case tg.has(flagKilling) && tg.nonce == nil:
+	case tg.hasFlag(flagKilling) && tg.nonce == nil:
 		bad = "is to be killed, and nobody runs it"
-	case tg.State == saltpeter.Waiting && tg.Batch >= 0, tg.State == saltpeter.Launched && tg.Batch < 0, tg.Granted != 0 && tg.Batch < 0:
+	case tg.State == saltpeter.Waiting && tg.Batch >= 0, tg.State == saltpeter.Launched && tg.Batch < 0, tg.GrantedMillis != 0 && tg.Batch < 0:
 		bad = "has a batch that does not fit its state"
 	case final && tg.State != saltpeter.Failed && int(tg.Code) != tg.State.Code(), !final && tg.Code != 0:
 		bad = fmt.Sprintf("has code %d", tg.Code)
-	case final && (tg.State == saltpeter.Lost) != tg.has(flagAssumed) && !forcedEnd(tg):
+	case final && (tg.State == saltpeter.Lost) != tg.hasFlag(flagAssumed) && !forcedEnd(tg):
 		bad = "rests on the wrong thing"
 	}
 	if bad != "" {
@@ -265,28 +265,28 @@ func checkTarget(t failer, r *run, i uint32) {
 func checkJobs(t failer, s *state, active map[string]int, runs map[string][]uint64) {
 	t.Helper()
 	for _, j := range s.jobs.Values() {
-		if j.Going != active[j.Name] || !slices.Equal(j.Runs, runs[j.Name]) {
-			t.Fatalf("job %s: active %d want %d, runs %v want %v", j.Name, j.Going, active[j.Name], j.Runs, runs[j.Name])
+		if j.ActiveRuns != active[j.Name] || !slices.Equal(j.Runs, runs[j.Name]) {
+			t.Fatalf("job %s: active %d want %d, runs %v want %v", j.Name, j.ActiveRuns, active[j.Name], j.Runs, runs[j.Name])
 		}
-		if _, noted := s.overfull.Get(j.Name); len(j.Runs) > s.limits.Runs && !noted {
+		if _, noted := s.overfullJobs.Get(j.Name); len(j.Runs) > s.limits.Runs && !noted {
 			t.Fatalf("job %s has %d runs and is not noted as overfull", j.Name, len(j.Runs))
 		}
-		if _, gone := s.gone.Get(j.Name); gone != (!j.Active && len(j.Runs) == 0) {
+		if _, gone := s.removedJobs.Get(j.Name); gone != (!j.Active && len(j.Runs) == 0) {
 			t.Fatalf("job %s: gone %t, active %t, runs %v", j.Name, gone, j.Active, j.Runs)
 		}
 		delete(active, j.Name)
 		checkAhead(t, s, j)
-		for _, sk := range j.series() {
+		for _, sk := range j.skipSeries() {
 			if sk.First > sk.Last || sk.Count == 0 || sk.Count > uint64(sk.Last-sk.First)+1 {
 				t.Fatalf("job %s: series %+v", j.Name, sk)
 			}
 		}
 		for i, num := range j.Runs {
-			if r, ok := s.runs.Get(num); ok && r.awaitsRetry() && s.overtaker(j, r) != nil {
+			if r, ok := s.runs.Get(num); ok && r.awaitsRetry() && s.supersedingRun(j, r) != nil {
 				t.Fatalf("job %s: run %d is to be tried again, and %v began later", j.Name, num, j.Runs[i+1:])
 			}
 		}
-		for _, num := range []uint64{j.LastOK, j.LastFail, j.LastEnd} {
+		for _, num := range []uint64{j.LastOK, j.LastFail, j.StatusRun} {
 			if r, ok := s.runs.Get(num); num != 0 && (!ok || r.Job != j.Name || !r.State.Final()) {
 				t.Fatalf("job %s remembers run %d", j.Name, num)
 			}
@@ -304,8 +304,8 @@ func checkAhead(t failer, s *state, j *job) {
 	t.Helper()
 	for _, num := range j.Runs {
 		r, _ := s.runs.Get(num)
-		if r.Tick > max(j.Mark, 0) && cmp.Or(s.runOfTick(j, r.Tick), new(run)).Num != num { // 0 is a start by hand
-			t.Fatalf("job %s: run %d of tick %d, above the mark %d, is not found", j.Name, num, r.Tick, j.Mark)
+		if r.Tick > max(j.HighWaterMark, 0) && cmp.Or(s.runOfTick(j, r.Tick), new(run)).Num != num { // 0 is a start by hand
+			t.Fatalf("job %s: run %d of tick %d, above the mark %d, is not found", j.Name, num, r.Tick, j.HighWaterMark)
 		}
 	}
 }
@@ -344,22 +344,22 @@ func (h *seenBefore) check(t failer, s *state, now int64, mayFall bool) {
 		if r.State.Final() {
 			h.ends[r.Num] = r.EndedMillis
 		}
-		for i := range r.size() {
-			h.checkTarget(t, saltpeter.TargetRef{Run: r.Num, Target: i}, *r.at(i))
+		for i := range r.numTargets() {
+			h.checkTarget(t, saltpeter.TargetRef{Run: r.Num, Target: i}, *r.targetAt(i))
 		}
 	}
 	for name, mark := range h.marks {
-		if _, ok := s.jobs.Get(name); !ok && mark >= now-keepGone {
+		if _, ok := s.jobs.Get(name); !ok && mark >= now-removedJobTTLSeconds {
 			t.Fatalf("job %s was forgotten at once", name)
 		} else if !ok {
 			delete(h.marks, name)
 		}
 	}
 	for _, j := range s.jobs.Values() {
-		if !mayFall && j.Mark < h.marks[j.Name] {
-			t.Fatalf("mark of %s fell from %d to %d", j.Name, h.marks[j.Name], j.Mark)
+		if !mayFall && j.HighWaterMark < h.marks[j.Name] {
+			t.Fatalf("mark of %s fell from %d to %d", j.Name, h.marks[j.Name], j.HighWaterMark)
 		}
-		h.marks[j.Name] = j.Mark
+		h.marks[j.Name] = j.HighWaterMark
 	}
 	if h.owed == nil && s.follows(CodeRules3) {
 		h.owed = newOwedModel(s)
@@ -387,21 +387,21 @@ func (h *seenBefore) checkTarget(t failer, ref saltpeter.TargetRef, now target) 
 		return
 	}
 	switch {
-	case was.State.Final() && !was.has(flagAssumed):
-		if now.State != was.State || now.Code != was.Code || now.has(flagAssumed) || now.Ended != was.Ended {
+	case was.State.Final() && !was.hasFlag(flagAssumed):
+		if now.State != was.State || now.Code != was.Code || now.hasFlag(flagAssumed) || now.EndedMillis != was.EndedMillis {
 			t.Fatalf("the confirmed outcome of %v changed: %+v, %+v", ref, was, now)
 		}
-	case was.State.Final() && (now.State != was.State || !now.has(flagAssumed)):
-		if was.Granted == 0 || now.has(flagAssumed) || !now.has(flagReplaced) || now.Ended != was.Ended {
+	case was.State.Final() && (now.State != was.State || !now.hasFlag(flagAssumed)):
+		if was.GrantedMillis == 0 || now.hasFlag(flagAssumed) || !now.hasFlag(flagReplaced) || now.EndedMillis != was.EndedMillis {
 			t.Fatalf("the assumed outcome of %v changed: %+v, %+v", ref, was, now)
 		}
 	case !reachable(was.State, now.State):
 		t.Fatalf("%v went from %s to %s", ref, was.State, now.State)
 	}
-	if now.NextSeq < was.NextSeq || now.Stored+now.LeftOut < was.Stored+was.LeftOut || now.LeftOut < was.LeftOut {
+	if now.NextSeq < was.NextSeq || now.StoredBytes+now.TruncatedBytes < was.StoredBytes+was.TruncatedBytes || now.TruncatedBytes < was.TruncatedBytes {
 		t.Fatalf("output of %v shrank: %+v, %+v", ref, was, now)
 	}
-	if was.Granted != 0 && now.Granted != was.Granted {
+	if was.GrantedMillis != 0 && now.GrantedMillis != was.GrantedMillis {
 		t.Fatalf("%v was granted twice", ref)
 	}
 }
@@ -417,9 +417,9 @@ func checkOutput(t failer, m *Store, taken map[saltpeter.TargetRef][]byte) {
 	for ref, want := range taken {
 		r, ok := m.state.runs.Get(ref.Run)
 		if ok && r.OutputDropped { // only what a lost machine has sent since is there
-			want = want[len(want)-int(r.at(ref.Target).Stored):]
+			want = want[len(want)-int(r.targetAt(ref.Target).StoredBytes):]
 		}
-		if !ok || r.OutputDropped && r.takes() == 0 {
+		if !ok || r.OutputDropped && r.outputSize() == 0 {
 			if st, ok := m.Output().Stat(outKey(ref)); ok {
 				t.Fatalf("output of %v, which was dropped, is there: %+v", ref, st)
 			}
@@ -439,11 +439,11 @@ func checkSameTargets(t failer, a, b *state) {
 	t.Helper()
 	for _, r := range a.runs.all() {
 		other, ok := b.runs.Get(r.Num)
-		if !ok || other.size() != r.size() {
+		if !ok || other.numTargets() != r.numTargets() {
 			t.Fatalf("run %d is another", r.Num)
 		}
-		for i := range r.size() {
-			x, y := *r.at(i), *other.at(i)
+		for i := range r.numTargets() {
+			x, y := *r.targetAt(i), *other.targetAt(i)
 			if (x.nonce == nil) != (y.nonce == nil) || x.nonce != nil && *x.nonce != *y.nonce {
 				t.Fatalf("target %d of run %d has another winner", i, r.Num)
 			}

@@ -123,7 +123,7 @@ func TestSkipsOfTheHourAreKept(t *testing.T) {
 		t.Errorf("%d series of an hour are kept", len(got))
 	}
 	w.now += 2 * hour
-	if got := skip(2, 2); len(got) != keepSkips || got[keepSkips-1].Last != w.now/1000 {
+	if got := skip(2, 2); len(got) != minSkipSeries || got[minSkipSeries-1].Last != w.now/1000 {
 		t.Errorf("%d series are kept two hours later, the last is %+v", len(got), got[len(got)-1])
 	}
 	right := w.now
@@ -131,7 +131,7 @@ func TestSkipsOfTheHourAreKept(t *testing.T) {
 	skip(3000, 1)
 	w.now = right
 	w.plan(&PullMarks{To: w.now / 1000})
-	if got := skip(3000, 1); len(got) != maxSkips {
+	if got := skip(3000, 1); len(got) != maxRecentSkipSeries {
 		t.Errorf("%d series are kept", len(got))
 	}
 }
@@ -190,7 +190,7 @@ func TestStartKeys(t *testing.T) {
 	start := func() any {
 		return w.do(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Parent: "p"}})
 	}
-	w.now += keepKeys
+	w.now += startKeyTTLMillis
 	w.do(&Retain{})
 	if got := start(); got != first {
 		t.Fatalf("within a day: %+v", got)
@@ -232,7 +232,7 @@ func TestHintsSayHowToLift(t *testing.T) {
 		"saltpeter_maintenance":           {Scope: saltpeter.ScopeAll, File: true},
 	}
 	for want, win := range tests {
-		if got := liftHint(&win); !strings.Contains(got, want) {
+		if got := endWindowHint(&win); !strings.Contains(got, want) {
 			t.Errorf("%+v: %q", win, got)
 		}
 	}

@@ -25,7 +25,7 @@ func forOldAndNewRules(t *testing.T, test func(t *testing.T, w *world, isNew boo
 func (w *world) startManually(job string, parameters map[string]string) uint64 {
 	w.t.Helper()
 	w.now += 1000
-	answer := w.do(&StartRun{Request: saltpeter.StartRequest{Job: job, Key: runID(job, w.now), Parameters: parameters}})
+	answer := w.do(&StartRun{Request: saltpeter.StartRequest{Job: job, Key: formatRunID(job, w.now), Parameters: parameters}})
 	mustDone(w.t, answer)
 	return answer.(RunStarted).Run
 }
@@ -89,8 +89,8 @@ func TestRenamedResourceKeepsItsLimit(t *testing.T) {
 		run := w.resolveTo(w.startManually("report", nil), "m1", "m2", "m3")
 		first := w.launchNext(run)
 		w.configureResource("warehouse", "report")
-		if used := w.m.View().Resources()[0].Used; used != btoi(isNew) {
-			t.Errorf("%d places of the renamed resource are used, want %d", used, btoi(isNew))
+		if used := w.m.View().Resources()[0].Used; used != boolToInt(isNew) {
+			t.Errorf("%d places of the renamed resource are used, want %d", used, boolToInt(isNew))
 		}
 		w.end(first, 0)
 		want := map[bool]int{false: 2, true: 1}[isNew]
@@ -107,7 +107,7 @@ func TestWaitingMachinesEndWhenJobAndResourceAreRemoved(t *testing.T) {
 		w.launchNext(run)
 		w.configureResource("warehouse", "new")
 		counts := w.run(run).Counts
-		if want := uint32(2 * btoi(isNew)); counts[saltpeter.NotStarted] != want || counts[saltpeter.Launched] != 1 {
+		if want := uint32(2 * boolToInt(isNew)); counts[saltpeter.NotStarted] != want || counts[saltpeter.Launched] != 1 {
 			t.Errorf("counts %v, want %d not started and 1 launched", counts, want)
 		}
 	})
@@ -265,7 +265,7 @@ func TestFailedLaunchKeepsNewerFailure(t *testing.T) {
 		older := w.do(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: []string{"m"}}})
 		newer := w.ended("j", 1)
 		w.plan(&EndRun{Run: older.(RunStarted).Run, State: saltpeter.RunLaunchFailed})
-		if owed := w.m.state.owedBy("j"); len(owed) != 1 || (owed[0].Run == newer) != isNew {
+		if owed := w.m.state.openFailuresOf("j"); len(owed) != 1 || (owed[0].LastRun == newer) != isNew {
 			t.Errorf("the job fails by %+v, and the newer run is %d", owed, newer)
 		}
 	})

@@ -9,10 +9,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/backup"
 )
 
-// Code is a command's number, the first byte of its encoding. Numbers are in raft logs: append only, never reused.
+// Code identifies a command type, and is the first byte of an encoded command. Codes are stored in raft logs, so they
+// must never be changed or reused.
 type Code byte
 
-// The commands. testdata/codes.golden holds this table; an unknown code halts the state machine.
+// The command codes. testdata/codes.golden pins this table. An unknown code halts the state machine.
 const (
 	CodeInitCluster    Code = 1
 	CodePutDefinitions Code = 2
@@ -58,34 +59,37 @@ const (
 	CodeRules5         Code = 42
 )
 
-// commandVersion is the second byte of every encoding: the version of the envelope.
+// commandVersion is the version of the envelope format. It is the second byte of every encoded command.
 const commandVersion = 1
 
-// ErrUnknownCommand says that an entry needs a newer program: the state machine halts on it.
+// ErrUnknownCommand means that a log entry needs a newer version of Saltpeter. The state machine halts on such an
+// entry.
 var ErrUnknownCommand = errors.New("unknown command")
 
-// Envelope is what every command carries beside its body.
+// Envelope holds the metadata that accompanies every command.
 type Envelope struct {
-	Millis  int64  `cbor:"1,keyasint"`           // the proposer's wall clock
-	Term    uint64 `cbor:"2,keyasint,omitempty"` // of the leadership that planned it; 0 = no leader's plan
+	Millis  int64  `cbor:"1,keyasint"`           // the proposer's wall clock, in Unix milliseconds
+	Term    uint64 `cbor:"2,keyasint,omitempty"` // term in which a leader planned the command; 0 if no leader did
 	Actor   string `cbor:"3,keyasint,omitempty"`
 	Origin  string `cbor:"4,keyasint,omitempty"`
 	Request string `cbor:"5,keyasint,omitempty"`
-	// Groups are the only ones whose jobs the actor may act on, none = all. It comes with tokens that are bounded, which no older program knows.
+	// Groups limits the actor to the jobs of these groups. Empty means all groups. It is only set for tokens that are
+	// limited to groups, which older versions don't have.
 	Groups []string `cbor:"6,keyasint,omitempty"`
 }
 
-// Tick gives the envelope's time in whole seconds.
+// Tick returns the envelope's time in Unix seconds.
 func (e *Envelope) Tick() int64 { return e.Millis / 1000 }
 
-// Command is one change of the replicated state.
+// Command is one change to the replicated state.
 type Command interface {
 	Code() Code
 	apply(a *applier) any
 }
 
-// newCommand makes an empty command of a code: the table that decoding uses. The last one is the newest.
-var newCommand = [...]func() Command{
+// commandFactories maps each code to a function that returns an empty command to decode into. The last entry is the
+// newest command.
+var commandFactories = [...]func() Command{
 	CodeInitCluster:    func() Command { return new(InitCluster) },
 	CodePutDefinitions: func() Command { return new(PutDefinitions) },
 	CodeApplyConfig:    func() Command { return new(ApplyConfig) },
@@ -130,80 +134,87 @@ var newCommand = [...]func() Command{
 	CodeRules5:         func() Command { return new(Rules5) },
 }
 
-// NewestCode is the highest code that there is.
-const NewestCode = Code(len(newCommand) - 1)
+// NewestCode is the highest command code that is defined.
+const NewestCode = Code(len(commandFactories) - 1)
 
-// InitCluster names the cluster. It counts once: a second one with another id is refused.
+// InitCluster sets the cluster's ID. Only the first one takes effect; a later one with a different ID is rejected.
 type InitCluster struct {
 	ClusterID string `cbor:"1,keyasint"`
 }
 
-// PutDefinitions brings encoded job definitions (saltpeter.Job.Encode) before the revision that names them.
+// PutDefinitions uploads encoded job definitions (see saltpeter.Job.Encode). It must precede the ApplyConfig that
+// refers to them.
 type PutDefinitions struct {
 	Encoded [][]byte `cbor:"1,keyasint"`
 }
 
-// ApplyConfig is one part of a configuration revision; it is active in the apply of its last part. Jobs of all parts
-// together are sorted by name, and so are the machines under maintenance.
+// ApplyConfig carries one part of a configuration revision. The revision becomes active when its last part is applied.
+// Across all parts, the jobs must be sorted by name, and so must the machines under maintenance.
 type ApplyConfig struct {
-	ID          string                    `cbor:"1,keyasint"` // of this revision's proposal; part 0 starts it anew
+	ID          string                    `cbor:"1,keyasint"` // identifies the proposal; part 0 restarts it
 	Part        int                       `cbor:"2,keyasint,omitempty"`
 	Last        bool                      `cbor:"3,keyasint,omitempty"`
 	Jobs        []saltpeter.JobDigest     `cbor:"4,keyasint,omitempty"`
-	FilesDigest string                    `cbor:"5,keyasint,omitempty"` // last part
-	Settings    []byte                    `cbor:"6,keyasint,omitempty"` // last part: saltpeter.Settings as JSON
+	FilesDigest string                    `cbor:"5,keyasint,omitempty"` // only in the last part
+	Settings    []byte                    `cbor:"6,keyasint,omitempty"` // saltpeter.Settings as JSON; only in the last part
 	Maintenance saltpeter.FileMaintenance `cbor:"7,keyasint,omitzero"`
-	// Pushed says that a person brought it: the nodes' own files wait until a revision comes that was made of them.
+	// Pushed is true if a user pushed this revision. The nodes' own files are then ignored until a revision that was
+	// made from them is applied.
 	Pushed bool `cbor:"8,keyasint,omitempty" since:"34,spctl config push"`
-	// From is the revision that it was made from, in the last part. If another is active, it is refused. 0 = not said, or none where it is pushed.
+	// From is the revision that this one is based on, and is set in the last part. The command is rejected if another
+	// revision is active. 0 disables the check, except in a pushed revision, where it means that no revision may exist
+	// yet.
 	From uint64 `cbor:"9,keyasint,omitempty" since:"34,the revision that a configuration was made from"`
-	// By is the person who had a node's files become active, in the last part.
+	// By is the user who asked to activate a node's files. It is set in the last part.
 	By string `cbor:"10,keyasint,omitempty" since:"34,who had a configuration become active"`
 }
 
-// ClaimRuns claims ticks.
+// ClaimRuns turns scheduled ticks into runs, or records why they are skipped.
 type ClaimRuns struct {
 	Claims []saltpeter.Claim `cbor:"1,keyasint"`
 }
 
-// StartRun starts a job by hand. Request.Key must be set.
+// StartRun starts a manual run of a job. Request.Key must be set.
 type StartRun struct {
 	Request saltpeter.StartRequest `cbor:"1,keyasint"`
 }
 
-// SetTargets brings a run's machines in drawn order, in parts; the first complete list wins.
+// SetTargets carries one part of the list of machines that a run matched, in the order in which they are to be picked.
+// The first list to be completed is used.
 type SetTargets struct {
 	Run      uint64   `cbor:"1,keyasint"`
-	Attempt  string   `cbor:"2,keyasint"` // one list's identity; part 0 starts it anew
+	Attempt  string   `cbor:"2,keyasint"` // identifies the list; part 0 restarts it
 	Part     int      `cbor:"3,keyasint,omitempty"`
 	Last     bool     `cbor:"4,keyasint,omitempty"`
 	Machines []string `cbor:"5,keyasint,omitempty"`
-	Down     []int    `cbor:"6,keyasint,omitempty"` // positions in Machines of those that are not up
+	Down     []int    `cbor:"6,keyasint,omitempty"` // indexes in Machines of the machines that are down
 }
 
-// LaunchBatch launches a run's next batch under a new launch id.
+// LaunchBatch launches a run's next batch under a new launch ID.
 type LaunchBatch struct {
 	Run   uint64 `cbor:"1,keyasint"`
-	Batch int    `cbor:"2,keyasint,omitempty"` // from 0
+	Batch int    `cbor:"2,keyasint,omitempty"` // zero-based
 }
 
-// StartTarget is a start claim.
+// StartTarget is a wrapper's request for the grant to start the command on its machine.
 type StartTarget struct {
 	Ask saltpeter.GrantRequest `cbor:"1,keyasint"`
 }
 
-// RefuseLock is a wrapper's word that the job's lock on its machine is held.
+// RefuseLock records a wrapper's report that it can't start, because the job's lock on its machine is already held.
 type RefuseLock struct {
 	Refusal saltpeter.LockRefusal `cbor:"1,keyasint"`
 }
 
-// Report brings words of winners.
+// Report carries output, results and other updates from grant holders.
 type Report struct {
 	Reports []saltpeter.Report `cbor:"1,keyasint"`
 }
 
-// EndTargets records outcomes that rest on silence. An end from an outcome to the same one says that a winner that had come
-// back after it is silent again: it counts for overlap no more, until its next word.
+// EndTargets records the results that the leader infers for silent machines.
+//
+// An entry whose From equals its State means that a reconnected grant holder is silent again. That target then no
+// longer counts for overlap until its next update.
 type EndTargets struct {
 	Run  uint64                `cbor:"1,keyasint"`
 	Ends []saltpeter.TargetEnd `cbor:"2,keyasint"`
@@ -216,148 +227,156 @@ type EndRun struct {
 	Text  string             `cbor:"3,keyasint,omitempty"`
 }
 
-// Kill flags a run, or some of its machines.
+// Kill kills a run, or only some of its machines.
 type Kill struct {
 	Run      uint64   `cbor:"1,keyasint"`
-	Machines []string `cbor:"2,keyasint,omitempty"` // empty = the whole run
+	Machines []string `cbor:"2,keyasint,omitempty"` // empty means the whole run
 }
 
-// SetWindow begins a maintenance or a pause, or replaces an active one of the same scope and name.
+// SetWindow starts a maintenance window or a pause. It replaces an active one with the same scope and name.
 type SetWindow struct {
 	Window saltpeter.Window `cbor:"1,keyasint"`
 }
 
-// LiftWindow ends the active windows of a scope and name that are not the files'.
+// LiftWindow ends the active and planned windows with the given scope and name, except those that the configuration
+// files define.
 type LiftWindow struct {
 	Scope saltpeter.Scope `cbor:"1,keyasint"`
 	Name  string          `cbor:"2,keyasint,omitempty"`
 	Pause bool            `cbor:"3,keyasint,omitempty"`
 }
 
-// Retain drops history beyond the limits, at most so much that one command stays short. Rounds are numbered (View.NextRetain
-// gives the next one), so that a round that is proposed twice drops nothing the second time; 0 = whatever the round, by the
-// command's own time alone.
+// Retain deletes history that exceeds the limits. Each command deletes only a bounded amount, so that it applies
+// quickly.
+//
+// Rounds are numbered (see View.NextRetain), so a round that is proposed twice deletes nothing the second time. Round 0
+// is always applied, and computes ages from the command's own time instead of the retention clock.
 type Retain struct {
 	Round uint64 `cbor:"1,keyasint,omitempty"`
-	Doubt bool   `cbor:"2,keyasint,omitempty"` // the proposer's clock may be wrong: nothing grows older by it
-	// Output and Feed are for how much, in bytes, the smallest disk of the nodes has room. They lower the totals of the settings; 0 = those hold as
-	// they are. Output also raises output_total where View.OutputByDisk says so.
+	Doubt bool   `cbor:"2,keyasint,omitempty"` // the proposer's clock may be wrong, so ages must not advance
+	// Output and Feed are the bytes of output and of change feed that fit on the smallest disk of any node. They lower
+	// the totals from the settings; 0 leaves a total unchanged. Output can also raise output_total if View.OutputByDisk
+	// is true.
 	Output int64 `cbor:"3,keyasint,omitempty" since:"38,output_total by the size of the disk"`
 	Feed   int64 `cbor:"4,keyasint,omitempty" since:"38,feed_total by the size of the disk"`
-	// Disk says how Output came about, for warnings and for the next leader.
+	// Disk records how Output was determined, for warnings and for the next leader.
 	Disk DiskLimit `cbor:"5,keyasint,omitzero" since:"42,delayed deletion"`
 }
 
-// CompactOutput rewrites the sealed segments of output From..To as one, with their live frames.
+// CompactOutput merges the sealed output segments From through To into one segment that contains only their live
+// frames.
 type CompactOutput struct {
 	From uint64 `cbor:"1,keyasint"`
 	To   uint64 `cbor:"2,keyasint"`
 }
 
-// SetNode records what a node says of itself.
+// SetNode records the information that a node publishes about itself.
 type SetNode struct {
 	Node NodeRecord `cbor:"1,keyasint"`
 }
 
-// PullMarks pulls high-water marks that lie after To back to it: they came from a clock that was wrong.
+// PullMarks lowers every job's high-water mark to at most To. It undoes the effect of a clock that was ahead.
 type PullMarks struct {
-	To int64 `cbor:"1,keyasint"` // tick
+	To int64 `cbor:"1,keyasint"` // a tick, in Unix seconds
 }
 
-// BeginEpoch begins a new epoch after a restore or a recovery from a lost majority.
+// BeginEpoch starts a new epoch after a restore, or after recovery from a lost majority.
 type BeginEpoch struct {
 	Epoch  uint64 `cbor:"1,keyasint"`
 	Reason string `cbor:"2,keyasint,omitempty"`
 }
 
-// PutToken makes an API token. Who made it and when comes from the envelope; a hash that was there before never comes again.
+// PutToken creates an API token. Its creator and creation time come from the envelope. The hash of an earlier token
+// can't be reused.
 type PutToken struct {
 	Token saltpeter.Token `cbor:"1,keyasint"`
 }
 
-// RevokeToken ends an API token for good. It names the hash, so that one that comes late does not end a later token of the
-// same name.
+// RevokeToken permanently revokes an API token. It identifies the token by hash, so a delayed command can't revoke a
+// newer token with the same name.
 type RevokeToken struct {
 	Hash saltpeter.Digest `cbor:"1,keyasint"`
 }
 
-// SetLaunchKey says under which of the cluster's keys launches are made from now on.
+// SetLaunchKey selects the cluster key that future launches use.
 type SetLaunchKey struct {
-	Key string `cbor:"1,keyasint"` // id of the key
+	Key string `cbor:"1,keyasint"` // ID of the key
 }
 
-// RestorePart brings one part of a backup (internal/backup) before the Restore that activates it. Part 0 drops what
-// another restore has brought; an hour after the last part retention does.
+// RestorePart uploads one part of a backup (see internal/backup), which a later Restore activates. Part 0 discards the
+// parts of any other restore. Retention discards an unfinished restore an hour after its last part.
 type RestorePart struct {
-	ID   string      `cbor:"1,keyasint"` // of this restore
+	ID   string      `cbor:"1,keyasint"` // identifies the restore
 	Part int         `cbor:"2,keyasint,omitempty"`
 	Kind backup.Kind `cbor:"3,keyasint"`
 	Data []byte      `cbor:"4,keyasint"`
-	// Epoch is the one in which this restore was asked for. Part 0 is refused in a later one, so that what was left half done, or
-	// was slow, does not take the place of what was restored meanwhile. 0 = not said.
+	// Epoch is the epoch in which this restore was requested, or 0 if unspecified. Part 0 is rejected in any later
+	// epoch, so that an abandoned or slow restore can't overwrite one that completed in the meantime.
 	Epoch uint64 `cbor:"5,keyasint,omitempty"`
 }
 
-// Restore puts the replicated state that RestorePart brought in the place of the present one, and begins a new epoch.
+// Restore replaces the replicated state with the backup that RestorePart commands uploaded, and starts a new epoch.
 type Restore struct {
 	ID      string `cbor:"1,keyasint"`
-	Parts   int    `cbor:"2,keyasint"`           // that were brought
-	Foreign bool   `cbor:"3,keyasint,omitempty"` // it may be the replicated state of another cluster
+	Parts   int    `cbor:"2,keyasint"`           // number of parts that were uploaded
+	Foreign bool   `cbor:"3,keyasint,omitempty"` // allow a backup of a different cluster
 }
 
-// ForgetNode drops the record of a node that is no member any more.
+// ForgetNode deletes the NodeRecord of a node that is no longer a member.
 type ForgetNode struct {
 	ID string `cbor:"1,keyasint"`
 }
 
-// LoseSegments gives up segments of output, or of the change feed, that no node has. Rounds are numbered (View.NextLoss gives the
-// next one), so that the same proposal does nothing twice.
+// LoseSegments declares that segments of output or of the change feed are lost, because no node has them. Rounds are
+// numbered (see View.NextLoss), so a repeated proposal has no effect.
 type LoseSegments struct {
 	Round    uint64        `cbor:"1,keyasint"`
 	Feed     bool          `cbor:"2,keyasint,omitempty"`
 	Segments []LostSegment `cbor:"3,keyasint"`
 }
 
-// ExecuteBatch launches a run's next batch as LaunchBatch does, where publishing is executing: it counts as the grant of its
-// targets. What comes back is told by Report under saltpeter.ExecutionNonce.
+// ExecuteBatch is like LaunchBatch, for jobs that Salt runs without a wrapper. The launch itself counts as the grant
+// for its targets. Their results are sent in a Report under saltpeter.ExecutionNonce.
 type ExecuteBatch struct {
 	Run   uint64 `cbor:"1,keyasint"`
-	Batch int    `cbor:"2,keyasint,omitempty"` // from 0
+	Batch int    `cbor:"2,keyasint,omitempty"` // zero-based
 }
 
-// SetWindows begins or plans maintenances, all of them or none.
+// SetWindows starts or schedules several maintenance windows. Either all of them are set, or none.
 type SetWindows struct {
 	Windows []saltpeter.Window `cbor:"1,keyasint,omitempty" since:"29,lists, wildcards and plans of maintenance"`
 }
 
-// MaintainFiles changes the maintenance of the files alone, without a revision: while some file is broken, what the others say of
-// maintenance counts all the same.
+// MaintainFiles updates the maintenance windows that the configuration files define, without creating a revision. This
+// lets maintenance settings in valid files take effect while another file is broken.
 type MaintainFiles struct {
 	On  saltpeter.FileMaintenance `cbor:"1,keyasint,omitzero" since:"29,wildcards and groups in saltpeter_maintenance"`
 	Off saltpeter.FileMaintenance `cbor:"2,keyasint,omitzero" since:"29,wildcards and groups in saltpeter_maintenance"`
 }
 
-// LostSegment names a segment in one generation.
+// LostSegment identifies one generation of a segment.
 type LostSegment struct {
 	No   uint64 `cbor:"1,keyasint"`
 	Last uint64 `cbor:"2,keyasint"`
 	Gen  uint32 `cbor:"3,keyasint,omitempty"`
 }
 
-// NodeRecord is what a node says of itself.
+// NodeRecord is the information that a node publishes about itself.
 type NodeRecord struct {
 	ID       string `cbor:"1,keyasint"`
 	Name     string `cbor:"2,keyasint"`
 	Version  string `cbor:"3,keyasint,omitempty"`
-	Commands int    `cbor:"4,keyasint,omitempty"` // highest command code that it knows
-	Gateway  string `cbor:"5,keyasint,omitempty"` // URL at which wrappers reach it
-	Files    string `cbor:"6,keyasint,omitempty"` // digest of its configuration files
-	Envelope int    `cbor:"7,keyasint,omitempty"` // highest version of a command's encoding that it knows
-	Snapshot int    `cbor:"8,keyasint,omitempty"` // highest format version of snapshots that it reads
-	Salt     bool   `cbor:"9,keyasint,omitempty"` // it stands on a Salt master's host
-	// Log is an entry that its log had for at least an hour. A node whose log ends before it comes with an older copy of its disk.
+	Commands int    `cbor:"4,keyasint,omitempty"` // highest command code that the node supports
+	Gateway  string `cbor:"5,keyasint,omitempty"` // URL at which wrappers reach the node
+	Files    string `cbor:"6,keyasint,omitempty"` // digest of the node's configuration files
+	Envelope int    `cbor:"7,keyasint,omitempty"` // highest envelope version that the node supports
+	Snapshot int    `cbor:"8,keyasint,omitempty"` // highest snapshot format that the node can read
+	Salt     bool   `cbor:"9,keyasint,omitempty"` // the node runs on a Salt master's host
+	// Log is the index of an entry that has been in the node's log for at least an hour. If the node's log later ends
+	// before that index, the node was started from an old copy of its disk.
 	Log uint64 `cbor:"10,keyasint,omitempty"`
-	// FilesOver is the digest of the files that were active when its own changed last.
+	// FilesOver is the digest of the configuration files that were active in the cluster when the node's own files last
+	// changed.
 	FilesOver string `cbor:"11,keyasint,omitempty" since:"-"`
 }
 
@@ -396,7 +415,7 @@ func (*RetryRuns) Code() Code      { return CodeRetryRuns }
 func (*MarkLate) Code() Code       { return CodeMarkLate }
 func (*SetAlerts) Code() Code      { return CodeSetAlerts }
 
-type encoded struct {
+type encodedCommand struct {
 	_    struct{} `cbor:",toarray"`
 	Env  Envelope
 	Body cbor.RawMessage
@@ -404,15 +423,16 @@ type encoded struct {
 
 var (
 	encMode = must(cbor.CoreDetEncOptions().EncMode())
-	// Text that is not UTF-8 (a launcher's error, a machine's name) is encoded, so it must be decoded: a command that can't
-	// be decoded halts the cluster.
+	// decMode accepts invalid UTF-8, because encMode writes it (for example in a launcher's error or a machine's name).
+	// A command that can't be decoded would halt the cluster.
 	decMode = must(cbor.DecOptions{
 		DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxArrayElements: 1 << 20, MaxMapPairs: 1 << 20, MaxNestedLevels: 16,
 		UTF8: cbor.UTF8DecodeInvalid,
 	}.DecMode())
 )
 
-// must is for errors that only a bug can cause, and that any test of this package would show.
+// must returns v, or panics if err is not nil. Use it only for errors that indicate a bug which this package's tests
+// would catch.
 func must[T any](v T, err error) T {
 	if err != nil {
 		panic(err)
@@ -420,47 +440,49 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// Encode gives a command's bytes as they go into an entry: code, version, then CBOR of [envelope, body].
+// Encode returns a command as it is stored in a log entry: its code, the envelope version, and then the CBOR array
+// [envelope, body].
 func Encode(env Envelope, c Command) ([]byte, error) {
 	body, err := encMode.Marshal(c)
 	if err != nil {
 		return nil, fmt.Errorf("encode command %d: %w", c.Code(), err)
 	}
-	b, err := encMode.Marshal(encoded{Env: env, Body: body})
+	b, err := encMode.Marshal(encodedCommand{Env: env, Body: body})
 	if err != nil {
 		return nil, fmt.Errorf("encode command %d: %w", c.Code(), err)
 	}
 	return append([]byte{byte(c.Code()), commandVersion}, b...), nil
 }
 
-// Decode is the inverse of Encode. ErrUnknownCommand is under errors about code and version.
+// Decode is the inverse of Encode. An unknown code or version results in an error that wraps ErrUnknownCommand.
 func Decode(b []byte) (Envelope, Command, error) {
 	if len(b) < 2 {
 		return Envelope{}, nil, fmt.Errorf("decode command: %d bytes", len(b))
 	}
-	empty := lookup(Code(b[0]))
-	if empty == nil || b[1] != commandVersion {
+	newCommand := commandFactory(Code(b[0]))
+	if newCommand == nil || b[1] != commandVersion {
 		return Envelope{}, nil, fmt.Errorf("%w: code %d version %d (this program knows codes up to %d, version %d: it is older than what the cluster has used)",
-			ErrUnknownCommand, b[0], b[1], newestKnown, commandVersion)
+			ErrUnknownCommand, b[0], b[1], maxSupportedCode, commandVersion)
 	}
-	var e encoded
+	var e encodedCommand
 	if err := decMode.Unmarshal(b[2:], &e); err != nil {
 		return Envelope{}, nil, fmt.Errorf("decode command %d: %w", b[0], err)
 	}
-	c := empty()
+	c := newCommand()
 	if err := decMode.Unmarshal(e.Body, c); err != nil {
 		return Envelope{}, nil, fmt.Errorf("decode command %d: %w", b[0], err)
 	}
 	return e.Env, c, nil
 }
 
-// DecodeBody reads a command's body alone, as another node sends it before the leader gives it its envelope.
+// DecodeBody decodes a command that has no envelope yet. Nodes forward commands in this form, and the leader adds the
+// envelope.
 func DecodeBody(code Code, body []byte) (Command, error) {
-	empty := lookup(code)
-	if empty == nil {
+	newCommand := commandFactory(code)
+	if newCommand == nil {
 		return nil, fmt.Errorf("%w: code %d", ErrUnknownCommand, code)
 	}
-	c := empty()
+	c := newCommand()
 	if err := decMode.Unmarshal(body, c); err != nil {
 		return nil, fmt.Errorf("decode command %d: %w", code, err)
 	}

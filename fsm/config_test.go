@@ -76,7 +76,7 @@ func TestConfigurationsThatMakeNoSense(t *testing.T) {
 	a, da := encodedJob(t, testJob("a"))
 	b, db := encodedJob(t, testJob("b"))
 	mustRefuse(t, w.do(&PutDefinitions{Encoded: [][]byte{a, []byte("{")}}), saltpeter.CodeInvalid)
-	if w.m.state.defs.Len() != 0 {
+	if w.m.state.definitions.Len() != 0 {
 		t.Fatal("a refused command put a definition")
 	}
 	mustRefuse(t, w.do(&PutDefinitions{Encoded: [][]byte{[]byte(`{"name":"a\n"}`)}}), saltpeter.CodeInvalid)
@@ -135,24 +135,24 @@ func TestRunsKeepTheirDefinition(t *testing.T) {
 	if def, ok := w.m.View().Definition(r.Digest); !ok || def.Command != "true" {
 		t.Fatal("the run's definition is gone")
 	}
-	if n := w.m.state.defs.Len(); n != 2 {
+	if n := w.m.state.definitions.Len(); n != 2 {
 		t.Fatalf("%d definitions, want 2", n)
 	}
 	// Whoever has seen a definition here doesn't bring it again: it stays until the next revision, needed or not.
 	w.do(&Kill{Run: r.Num})
-	w.now += 2 * keepAssumed
+	w.now += 2 * minAssumedRunAgeMillis
 	w.m.state.limits.Targets = 0
 	w.do(&Retain{})
-	if _, ok := w.m.View().Run(r.Num); ok || w.m.state.defs.Len() != 2 {
-		t.Fatalf("run kept: %t, %d definitions", ok, w.m.state.defs.Len())
+	if _, ok := w.m.View().Run(r.Num); ok || w.m.state.definitions.Len() != 2 {
+		t.Fatalf("run kept: %t, %d definitions", ok, w.m.state.definitions.Len())
 	}
 	b, err := json.Marshal(set)
 	if err != nil {
 		t.Fatal(err)
 	}
 	mustDone(t, w.plan(&ApplyConfig{ID: "back", Last: true, Settings: b, Jobs: []saltpeter.JobDigest{{Name: "j", Digest: r.Digest}}}))
-	if w.m.state.defs.Len() != 1 {
-		t.Fatalf("%d definitions, want 1", w.m.state.defs.Len())
+	if w.m.state.definitions.Len() != 1 {
+		t.Fatalf("%d definitions, want 1", w.m.state.definitions.Len())
 	}
 }
 
@@ -178,14 +178,14 @@ func TestRemovedJobs(t *testing.T) {
 		t.Fatalf("%+v", got)
 	}
 	// b had no run. Its mark is kept for a while, for a clock that goes back.
-	w.now = (t0 + keepGone) * 1000
+	w.now = (t0 + removedJobTTLSeconds) * 1000
 	w.do(&Retain{})
 	if _, ok := w.m.state.jobs.Get("b"); !ok {
 		t.Fatal("b was forgotten within a day")
 	}
 	w.now += 2000
 	w.do(&Retain{})
-	if _, ok := w.m.state.jobs.Get("b"); ok || w.m.state.gone.Len() != 0 {
+	if _, ok := w.m.state.jobs.Get("b"); ok || w.m.state.removedJobs.Len() != 0 {
 		t.Fatal("b was not forgotten")
 	}
 }
@@ -208,23 +208,23 @@ func TestHistoryOfRevisions(t *testing.T) {
 	if want := "1: 2 jobs, 2 0 0|2: 2 jobs, 1 0 1|3: 3 jobs, 1 1 0"; strings.Join(got, "|") != want {
 		t.Errorf("%q, want %q", got, want)
 	}
-	for range keepRevisions {
+	for range maxPastRevisions {
 		w.config(set)
 	}
-	if h := w.m.View().History(); len(h) != keepRevisions || h[0].Number != 4 {
+	if h := w.m.View().History(); len(h) != maxPastRevisions || h[0].Number != 4 {
 		t.Errorf("%d revisions from %d on", len(h), h[0].Number)
 	}
 }
 
 func TestFilesAreRememberedInOrder(t *testing.T) {
 	s := newState(eagerPacking)
-	for i := range keepDigests + 2 {
-		s.rememberFiles(fmt.Sprint(i))
-		s.rememberFiles("2")
+	for i := range maxFilesDigests + 2 {
+		s.recordFilesDigest(fmt.Sprint(i))
+		s.recordFilesDigest("2")
 	}
 	v := View{s}
-	if v.KnowsFiles("0") || v.KnowsFiles("1") || !v.KnowsFiles("2") || !v.KnowsFiles(fmt.Sprint(keepDigests+1)) || len(s.Digests) != keepDigests {
-		t.Fatalf("%d digests are kept", len(s.Digests))
+	if v.KnowsFiles("0") || v.KnowsFiles("1") || !v.KnowsFiles("2") || !v.KnowsFiles(fmt.Sprint(maxFilesDigests+1)) || len(s.FilesDigests) != maxFilesDigests {
+		t.Fatalf("%d digests are kept", len(s.FilesDigests))
 	}
 }
 
@@ -263,7 +263,7 @@ func TestAConfigurationNamesWhatItWasMadeFrom(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if rev, past := s.revision, s.History; rev.Number != 2 || !rev.Pushed || len(past) != 2 || past[0].Pushed || !past[1].Pushed || past[0].By != "by-a" {
+	if rev, past := s.revision, s.PastRevisions; rev.Number != 2 || !rev.Pushed || len(past) != 2 || past[0].Pushed || !past[1].Pushed || past[0].By != "by-a" {
 		t.Fatalf("%+v %+v", rev, past)
 	}
 	mustDone(t, apply("c", 2, false))

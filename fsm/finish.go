@@ -6,197 +6,205 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// ending is an outcome that is about to be written.
-type ending struct {
+// targetResult is a result that is about to be recorded for a target.
+type targetResult struct {
 	state   saltpeter.TargetState
-	code    int // of the command, with Failed
+	code    int // the command's exit code; used only if state is Failed
 	signal  int
 	text    string
 	assumed bool
-	done    bool // the winner's final word
+	final   bool // the grant holder will send no further updates
 }
 
-// move changes a target's state and the counts. The table of states decides what may follow; callers have checked.
-func (a *applier) move(r *run, i uint32, to saltpeter.TargetState) *target {
-	t := r.mutAt(i)
-	from, held := t.State, t.holds()
+// setTargetState changes the state of target i, and updates the run's counts and resource usage. The caller must have
+// checked that the transition is allowed.
+func (a *applier) setTargetState(r *run, i uint32, to saltpeter.TargetState) *target {
+	t := r.mutTarget(i)
+	from, heldSlots := t.State, t.holdsSlots()
 	r.Counts[from]--
 	r.Counts[to]++
 	t.State = to
-	a.noteUse(r, t, from, held)
-	a.touch(r.Num)
+	a.updateUsage(r, t, from, heldSlots)
+	a.markChanged(r.Num)
 	return t
 }
 
-// end writes a target's outcome. It doesn't finish the run: the caller does, once for all the targets that it ends.
-func (a *applier) end(r *run, i uint32, e ending) {
-	from := r.at(i).State
-	if !from.CanBecome(e.state) {
+// endTarget records the result of target i, if the transition is allowed. It does not finish the run: the caller must
+// call finishIfDone after ending all of its targets.
+func (a *applier) endTarget(r *run, i uint32, result targetResult) {
+	from := r.targetAt(i).State
+	if !from.CanBecome(result.state) {
 		return
 	}
-	t := a.move(r, i, e.state)
-	t.Ended = a.env.Millis
-	if e.text != "" { // else a remark stays
-		t.Text = e.text
+	t := a.setTargetState(r, i, result.state)
+	t.EndedMillis = a.env.Millis
+	if result.text != "" { // otherwise keep the wrapper's earlier note
+		t.Text = result.text
 	}
-	a.setCode(r, t, e)
-	a.s.noteResult(r, t)
-	a.outcomeEvents(r, i)
+	a.setCodeAndFlags(r, t, result)
+	a.s.recordTargetResult(r, t)
+	a.emitOutcomeEvent(r, i)
 }
 
-func (a *applier) setCode(r *run, t *target, e ending) {
-	t.Code = int32(e.state.Code())
-	if e.state == saltpeter.Failed {
-		t.Code = int32(e.code)
+func (a *applier) setCodeAndFlags(r *run, t *target, result targetResult) {
+	t.Code = int32(result.state.Code())
+	if result.state == saltpeter.Failed {
+		t.Code = int32(result.code)
 	}
-	t.Signal = uint8(e.signal)
+	t.Signal = uint8(result.signal)
 	t.Flags &^= flagAssumed
-	if e.assumed { // a kill stays flagged: the winner may come back
+	// Keep flagKilling, because the grant holder may still reconnect.
+	if result.assumed {
 		t.Flags |= flagAssumed
-		r.assumed++
-		a.s.noteDoubt(r)
+		r.assumedCount++
+		a.s.trackAssumedResults(r)
 	} else {
 		t.Flags &^= flagKilling
 	}
-	if e.done {
+	if result.final {
 		t.Flags |= flagDone
 		t.nonce = nil
 	}
 }
 
-// replace puts the winner's late word in the place of an assumed outcome: the run's outcome is computed anew, its end
-// stays, and a second result is told.
-func (a *applier) replace(r *run, i uint32, e ending) {
-	from := r.at(i).State
-	t := a.move(r, i, e.state)
-	r.assumed--
-	a.s.noteDoubt(r)
-	t.Text = e.text
-	a.setCode(r, t, e)
+// replaceAssumedResult replaces the assumed result of target i with a confirmed one that arrived late. It emits a
+// second result event and recomputes the run's outcome. The end time does not change.
+func (a *applier) replaceAssumedResult(r *run, i uint32, result targetResult) {
+	from := r.targetAt(i).State
+	t := a.setTargetState(r, i, result.state)
+	r.assumedCount--
+	a.s.trackAssumedResults(r)
+	t.Text = result.text
+	a.setCodeAndFlags(r, t, result)
 	t.Flags |= flagReplaced
-	a.setBack(r, t, false)
+	a.setReconnected(r, t, false)
 	if t.State == saltpeter.OK {
-		a.s.settle(r.Job, t.machine.Value(), r.Num)
+		a.s.clearFailure(r.Job, t.machine.Value(), r.Num)
 	}
-	a.resultEvent(r, i, true)
+	a.emitResultEvent(r, i, true)
 	if r.State.Final() {
-		a.reassess(r)
+		a.recomputeOutcome(r)
 	}
-	a.correctAttempts(r, i, from)
+	a.correctLaterAttempts(r, i, from)
 }
 
-// setBack notes that a lost winner's command still runs, or not any more: its word came, or it is silent again. While one
-// does, the run counts for overlap.
-func (a *applier) setBack(r *run, t *target, back bool) {
-	if t.has(flagBack) == back {
+// setReconnected sets whether t is reconnected, meaning that its lost grant holder is back and still running the
+// command. The flag is cleared when the result arrives or the machine falls silent again. While it is set, the run
+// stays active.
+func (a *applier) setReconnected(r *run, t *target, reconnected bool) {
+	if t.hasFlag(flagReconnected) == reconnected {
 		return
 	}
-	held := t.holds()
-	t.Flags ^= flagBack
+	heldSlots := t.holdsSlots()
+	t.Flags ^= flagReconnected
 	j := a.s.mutJob(r.Job)
-	was := r.blocksOverlap()
-	if back {
+	wasActive := r.isActive()
+	if reconnected {
 		r.Backs++
-		a.s.backs.Set(r.Num, struct{}{})
+		a.s.reconnectedRuns.Set(r.Num, struct{}{})
 	} else if r.Backs--; r.Backs == 0 {
-		a.s.backs.Delete(r.Num)
+		a.s.reconnectedRuns.Delete(r.Num)
 	}
-	a.s.noteGoing(r)
+	a.s.trackActiveRun(r)
 	if j != nil {
-		j.Going += btoi(r.blocksOverlap()) - btoi(was)
+		j.ActiveRuns += boolToInt(r.isActive()) - boolToInt(wasActive)
 	}
-	a.noteUse(r, t, t.State, held)
-	a.touch(r.Num)
-	if was && !r.blocksOverlap() {
-		a.release(r)
-	} else if !back {
-		a.wakeQueuedStarts(r)
+	a.updateUsage(r, t, t.State, heldSlots)
+	a.markChanged(r.Num)
+	if wasActive && !r.isActive() {
+		a.releaseQueuedRuns(r)
+	} else if !reconnected {
+		a.wakeQueuedRuns(r)
 	}
 }
 
-// blocksOverlap reports whether the run counts for overlap.
-func (r *run) blocksOverlap() bool { return !r.State.Final() || r.Backs > 0 }
+// isActive reports whether the run is unfinished or has a reconnected target. Only active runs count for overlap.
+func (r *run) isActive() bool { return !r.State.Final() || r.Backs > 0 }
 
-func btoi(b bool) int {
+func boolToInt(b bool) int {
 	if b {
 		return 1
 	}
 	return 0
 }
 
-// finishIfDone is called after targets have ended. It finishes the run if all have, or else wakes what waited for them.
+// finishIfDone must be called after ending targets of r. It finishes the run if all targets have ended. Otherwise it
+// wakes the batches and queued runs that were waiting for them.
 func (a *applier) finishIfDone(r *run) {
 	switch {
 	case r.State != saltpeter.RunRunning:
 	case r.Counts.Unfinished() == 0:
-		a.finish(r, a.decide(r))
+		a.finishRun(r, a.evaluateRun(r))
 	default:
 		a.advanceSplay(r)
-		a.wakeQueuedStarts(r)
+		a.wakeQueuedRuns(r)
 	}
 }
 
-func (a *applier) finish(r *run, state saltpeter.RunState) {
+// finishRun puts r into a final state. It then plans a retry, updates the job's health, and starts dependent jobs and
+// queued runs.
+func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 	s := a.s
-	// Machines of a finished run are looked for rarely, and a million of them would need 31 MiB of maps (bench record).
+	// Drop the machine index. Lookups in finished runs are rare, and the maps for a million targets would take 31 MiB
+	// (measured by the "record" benchmark).
 	r.State, r.draft, r.byMachine = state, nil, nil
-	r.Splay, r.UsedAttempt = nil, ""
+	r.Splay, r.ReplaceAttempt = nil, ""
 	r.EndedMillis = a.env.Millis
 	s.unfinished.Delete(r.Num)
-	s.noteGoing(r)
-	s.runs.finished(r)
-	s.noteDoubt(r)
-	if s.lineUp(r); r.size() > 0 {
-		a.wakeWaiting(r, "")
+	s.trackActiveRun(r)
+	s.runs.trackFinished(r)
+	s.trackAssumedResults(r)
+	if s.updateFleetQueues(r); r.numTargets() > 0 {
+		a.wakeMachineQueues(r, "")
 	} else {
-		s.empty++
+		s.emptyRuns++
 	}
-	defer a.release(r)
-	j, well := s.mutJob(r.Job), false
+	defer a.releaseQueuedRuns(r)
+	j, recovered := s.mutJob(r.Job), false
 	if j != nil {
-		if !r.blocksOverlap() {
-			j.Going--
+		if !r.isActive() {
+			j.ActiveRuns--
 		}
 		if !s.follows(CodeRules3) {
-			j.LastEnd = r.Num
+			j.StatusRun = r.Num
 		}
-		s.sumUp(r)
-		j.noteOutcome(r)
-		a.planRetry(j, r)
-		a.sayNoRetry(j, r)
-		if r.awaitsRetry() && s.whole(r) {
-			s.forgetSuccess(j.Name)
+		s.recordRunResult(r)
+		j.updateLastResults(r)
+		a.scheduleRetry(j, r)
+		a.recordNoRetryReason(j, r)
+		if r.awaitsRetry() && s.coversWholeJob(r) {
+			s.forgetDependencySuccess(j.Name)
 		}
-		well = a.isWell(j, r) && (s.whole(r) || s.failsOrWaits(j) || s.isWholeRunUnresolved(j))
+		recovered = a.hasRecovered(j, r) && (s.coversWholeJob(r) || s.isFailingOrAwaitingRetry(j) || s.isWholeRunUnresolved(j))
 	}
 	if state == saltpeter.RunNoTargets {
 		r.Text = cmp.Or(r.Text, noTargetsText(r))
-		a.runEvent(r, saltpeter.Event{Type: saltpeter.EventNoTargets, Text: r.Text})
+		a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventNoTargets, Text: r.Text})
 	}
-	a.touch(r.Num)
-	all := r.Tally()
-	end := saltpeter.Event{Type: saltpeter.EventRunFinished, State: state.String(), Text: r.Text,
-		Code: btoi(state != saltpeter.RunOK), OK: int(all[saltpeter.OK]), Counted: all.Counted() - r.Ignored}
+	a.markChanged(r.Num)
+	tally := r.Tally()
+	event := saltpeter.Event{Type: saltpeter.EventRunFinished, State: state.String(), Text: r.Text,
+		Code: boolToInt(state != saltpeter.RunOK), OK: int(tally[saltpeter.OK]), Counted: tally.Counted() - r.Ignored}
 	if r.awaitsRetry() {
-		end.RetryMillis = r.Attempt.RetryMillis
+		event.RetryMillis = r.Attempt.RetryMillis
 	}
 	if s.follows(CodeRules3) && j != nil {
-		end.Success = map[bool]string{true: "yes", false: "no"}[well]
-		a.runEvent(r, end)
-		a.conclude(j, r, true, false, well)
+		event.Success = map[bool]string{true: "yes", false: "no"}[recovered]
+		a.emitRunEvent(r, event)
+		a.updateJobHealth(j, r, true, false, recovered)
 		return
 	}
-	a.runEvent(r, end)
-	a.forgetKnown(r)
-	a.tellOutcome(r, false)
-	a.startFollowers(r)
+	a.emitRunEvent(r, event)
+	a.clearKnownFailureIfOK(r)
+	a.notifyOutcome(r, false)
+	a.startOnSuccessJobs(r)
 }
 
 func noTargetsText(r *run) string {
 	switch {
-	case r.size() == 0:
+	case r.numTargets() == 0:
 		return "no machine matched"
-	case int(r.Counts[saltpeter.Unmatched]) == int(r.size()):
+	case int(r.Counts[saltpeter.Unmatched]) == int(r.numTargets()):
 		return "no machine matched by its own data"
 	case r.Counts[saltpeter.Unmatched] > 0:
 		return "no machine that matched could take part"
@@ -209,35 +217,35 @@ func noTargetsText(r *run) string {
 	}
 }
 
-// reassess computes the outcome of a finished run anew after a late word or kill.
-func (a *applier) reassess(r *run) {
-	before := wentWrong(r)
+// recomputeOutcome updates the outcome of a finished run after a late result or a late kill.
+func (a *applier) recomputeOutcome(r *run) {
+	alreadyFailed := runFailed(r)
 	if a.s.follows(CodeRules3) {
-		before = a.s.owes(r.Job, r.Num)
+		alreadyFailed = a.s.hasConfirmedFailure(r.Job, r.Num)
 	}
-	r.State = a.decide(r)
+	r.State = a.evaluateRun(r)
 	j := a.s.mutJob(r.Job)
 	if j != nil {
-		j.noteOutcome(r)
+		j.updateLastResults(r)
 	}
-	a.s.sumUp(r)
-	news := j != nil && a.s.failsOrWaits(j)
+	a.s.recordRunResult(r)
+	wasFailing := j != nil && a.s.isFailingOrAwaitingRetry(j)
 	if r.State == saltpeter.RunOK && r.awaitsRetry() {
-		a.dropRetry(r, "it is ok after all")
+		a.cancelRetry(r, "it is ok after all")
 	}
 	if a.s.follows(CodeRules3) && j != nil {
-		a.conclude(j, r, false, before, news && a.isWell(j, r))
+		a.updateJobHealth(j, r, false, alreadyFailed, wasFailing && a.hasRecovered(j, r))
 		return
 	}
-	a.forgetKnown(r)
-	a.tellOutcome(r, before)
-	if j != nil && j.Runs[len(j.Runs)-1] == r.Num { // else the one after it decides
-		a.startFollowers(r)
+	a.clearKnownFailureIfOK(r)
+	a.notifyOutcome(r, alreadyFailed)
+	if j != nil && j.Runs[len(j.Runs)-1] == r.Num { // otherwise a newer run decides
+		a.startOnSuccessJobs(r)
 	}
 }
 
-// noteOutcome remembers the job's newest success and failure, which retention keeps longest.
-func (j *job) noteOutcome(r *run) {
+// updateLastResults updates the job's newest success and newest failure with r. Retention deletes those runs last.
+func (j *job) updateLastResults(r *run) {
 	switch {
 	case r.State == saltpeter.RunOK:
 		j.LastOK = max(j.LastOK, r.Num)

@@ -8,103 +8,108 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// history holds all runs. A run is loose, a struct in the heap, while it may change soon; later it is a row in a block. A late result or a
-// kill makes it loose again. When that happens is each node's own affair: no answer, event or snapshot depends on it
-// (TestRandomWorlds has replicas that pack at once, late and never).
+// history holds all runs. A run is kept unpacked, as a struct on the heap, while it is likely to change. Later it is
+// packed into a row of a block. A late result or a kill unpacks it again.
 //
-// What it gives of a packed run is a copy, so all changes go through state.mutRun.
+// Each node packs at its own pace, so no command result, event or snapshot may depend on whether a run is packed.
+// TestRandomWorlds checks this with replicas that pack immediately, late and never.
+//
+// Reading a packed run returns a copy, so all changes must go through state.mutRun.
 type history struct {
-	packing
-	count    int
-	loose    *btree.Map[uint64, *run]
-	blocks   *btree.Map[uint64, *block] // by their first numbers
-	names    runNames
-	ends     *btree.BTreeG[endOf]      // loose finished runs, and blocks
-	launches *btree.Map[int64, uint64] // of loose runs
-	highest  uint64                    // number
+	packingConfig
+	count      int
+	unpacked   *btree.Map[uint64, *run]
+	blocks     *btree.Map[uint64, *block] // keyed by block.first
+	byID       runIDIndex
+	byEnd      *btree.BTreeG[endKey]     // unpacked finished runs and blocks, by end time
+	byLaunch   *btree.Map[int64, uint64] // launch ID to run number, for unpacked runs only
+	highestNum uint64
 
-	// For the writer alone.
-	words  *lexicon
-	weight int    // of the runs that have finished or become loose since the last sweep began
-	fresh  int    // how many did in this entry
-	cursor uint64 // where the sweep goes on; 0 = none is under way
+	// Only the writer uses the remaining fields.
+	symbols        *stringTable
+	pendingWeight  int    // weight of the runs that finished or were unpacked since the last sweep began
+	pendingInEntry int    // number of runs that finished or were unpacked in the current entry
+	sweepCursor    uint64 // run number at which the sweep continues; 0 if no sweep is in progress
 }
 
-// packing says how a history packs. Tests set other figures than usualPacking.
-type packing struct {
-	shelf     *spill.File
-	blockRuns uint64 // numbers that a block covers; 128 at most
-	large     uint32 // targets from which they are stored apart from their row
-	slack     int    // weight that may gather before a sweep: a run weighs runWeight, a target 1
-	eager     bool   // also pack the runs that are read most
+// packingConfig controls when and how a history packs its runs. Only tests deviate from defaultPacking.
+type packingConfig struct {
+	spillFile       *spill.File
+	runsPerBlock    uint64 // range of run numbers that one block covers; at most 128
+	minLargeTargets uint32 // a run with this many targets stores them outside its row
+	sweepThreshold  int    // weight that triggers a sweep; a run counts runWeight, a target 1
+	eager           bool   // also pack the runs that are read most often
 }
 
+// runWeight is the estimated cost of an unpacked run, in units of one target.
 const runWeight = 128
 
-// usualPacking sweeps after 500 small runs, or 16 on 4,000 machines each.
-func usualPacking(s *spill.File) packing {
-	return packing{shelf: s, blockRuns: 128, large: 16, slack: 64 << 10}
+// defaultPacking returns the configuration for production. It starts a sweep after about 500 small runs, or 16 runs
+// with 4,000 machines each.
+func defaultPacking(file *spill.File) packingConfig {
+	return packingConfig{spillFile: file, runsPerBlock: 128, minLargeTargets: 16, sweepThreshold: 64 << 10}
 }
 
-// endOf orders finished runs by their ends. A block comes before all of its runs.
-type endOf struct {
-	millis int64
-	num    uint64
-	loose  bool
+// endKey orders unpacked finished runs and blocks by end time. A block sorts before all of its runs.
+type endKey struct {
+	millis   int64
+	num      uint64
+	unpacked bool
 }
 
-func (a endOf) before(b endOf) bool {
-	return a.millis < b.millis || a.millis == b.millis && (a.num < b.num || a.num == b.num && !a.loose && b.loose)
+func (a endKey) less(b endKey) bool {
+	return a.millis < b.millis || a.millis == b.millis && (a.num < b.num || a.num == b.num && !a.unpacked && b.unpacked)
 }
 
-func (r *run) end() endOf   { return endOf{r.EndedMillis, r.Num, true} }
-func (b *block) end() endOf { return endOf{b.ended, b.first, false} }
+func (r *run) endKey() endKey   { return endKey{r.EndedMillis, r.Num, true} }
+func (b *block) endKey() endKey { return endKey{b.minEndedMillis, b.first, false} }
 
-func newHistory(p packing) history {
-	return history{packing: p, loose: new(btree.Map[uint64, *run]), blocks: new(btree.Map[uint64, *block]), names: runNames{new(btree.Map[uint16, []uint64])},
-		ends: btree.NewBTreeGOptions(endOf.before, btree.Options{NoLocks: true}), launches: new(btree.Map[int64, uint64]), words: newLexicon()}
+func newHistory(p packingConfig) history {
+	return history{packingConfig: p, unpacked: new(btree.Map[uint64, *run]), blocks: new(btree.Map[uint64, *block]), byID: runIDIndex{new(btree.Map[uint16, []uint64])},
+		byEnd: btree.NewBTreeGOptions(endKey.less, btree.Options{NoLocks: true}), byLaunch: new(btree.Map[int64, uint64]), symbols: newStringTable()}
 }
 
-// copy gives an immutable copy in O(1).
-func (h *history) copy() history {
+// clone returns a read-only copy of the history in O(1).
+func (h *history) clone() history {
 	c := *h
-	c.loose, c.blocks, c.names.Map, c.ends, c.launches, c.words = h.loose.Copy(), h.blocks.Copy(), h.names.Copy(), h.ends.Copy(), h.launches.Copy(), nil
+	c.unpacked, c.blocks, c.byID.Map, c.byEnd, c.byLaunch, c.symbols = h.unpacked.Copy(), h.blocks.Copy(), h.byID.Copy(), h.byEnd.Copy(), h.byLaunch.Copy(), nil
 	return c
 }
 
-// Len gives the number of runs.
+// Len returns the number of runs.
 func (h *history) Len() int { return h.count }
 
-func (h *history) firstOf(num uint64) uint64 { return num - num%h.blockRuns }
+func (h *history) blockStart(num uint64) uint64 { return num - num%h.runsPerBlock }
 
-// row finds a packed run.
-func (h *history) row(num uint64) (b *block, i int, ok bool) {
-	if b, ok = h.blocks.Get(h.firstOf(num)); ok {
-		i, ok = b.place(num)
+// findRow returns the block and row index of a packed run.
+func (h *history) findRow(num uint64) (b *block, i int, ok bool) {
+	if b, ok = h.blocks.Get(h.blockStart(num)); ok {
+		i, ok = b.findRow(num)
 	}
 	return b, i, ok
 }
 
-// Get gives a run for reading.
+// Get returns the run with the given number, for reading only.
 func (h *history) Get(num uint64) (*run, bool) {
-	if r, ok := h.loose.Get(num); ok {
+	if r, ok := h.unpacked.Get(num); ok {
 		return r, true
 	}
-	b, i, ok := h.row(num)
+	b, i, ok := h.findRow(num)
 	if !ok {
 		return nil, false
 	}
-	return b.get(i), true
+	return b.readRun(i), true
 }
 
-// launched gives the run that has a launch, for reading; nil if there is none.
-func (h *history) launched(id saltpeter.LaunchID) (found *run) {
-	if num, ok := h.launches.Get(int64(id)); ok {
-		found, _ = h.loose.Get(num)
+// findByLaunch returns the run that contains the given launch, for reading only, or nil.
+func (h *history) findByLaunch(id saltpeter.LaunchID) (found *run) {
+	if num, ok := h.byLaunch.Get(int64(id)); ok {
+		found, _ = h.unpacked.Get(num)
 		return found
 	}
-	h.blocks.Reverse(func(_ uint64, b *block) bool { // wrappers of runs that are long over: rare
-		return !b.launches.meets(int64(id), int64(id)) || b.each(nil, func(r *run) bool {
+	// Scanning the blocks is rare: it happens for wrappers of runs that ended long ago.
+	h.blocks.Reverse(func(_ uint64, b *block) bool {
+		return !b.launches.overlaps(int64(id), int64(id)) || b.eachRunReverse(nil, func(r *run) bool {
 			if slices.ContainsFunc(r.Batches, func(batch saltpeter.RunBatch) bool { return batch.Launch == id }) {
 				found = r
 			}
@@ -114,94 +119,96 @@ func (h *history) launched(id saltpeter.LaunchID) (found *run) {
 	return found
 }
 
-// add takes a run that it doesn't have.
+// add inserts a run that is not in the history yet.
 func (h *history) add(r *run) {
 	h.count++
-	h.highest = max(h.highest, r.Num)
-	h.names.add(r)
-	h.loosen(r)
+	h.highestNum = max(h.highestNum, r.Num)
+	h.byID.add(r)
+	h.addUnpacked(r)
 }
 
-func (h *history) loosen(r *run) {
-	h.loose.Set(r.Num, r)
+func (h *history) addUnpacked(r *run) {
+	h.unpacked.Set(r.Num, r)
 	for _, b := range r.Batches {
-		h.launches.Set(int64(b.Launch), r.Num)
+		h.byLaunch.Set(int64(b.Launch), r.Num)
 	}
 	if r.State.Final() {
-		h.finished(r)
+		h.trackFinished(r)
 	}
 }
 
-// finished notes a loose run that has its end.
-func (h *history) finished(r *run) {
-	h.ends.Set(r.end())
-	h.weigh(r)
+// trackFinished indexes an unpacked run that has finished, and counts it toward the next sweep.
+func (h *history) trackFinished(r *run) {
+	h.byEnd.Set(r.endKey())
+	h.addPendingWeight(r)
 }
 
-// weigh notes that a finished run takes room in the heap.
-func (h *history) weigh(r *run) {
-	h.weight += runWeight + int(r.size())
-	h.fresh++
+// addPendingWeight counts the heap usage of a finished run toward the next sweep.
+func (h *history) addPendingWeight(r *run) {
+	h.pendingWeight += runWeight + int(r.numTargets())
+	h.pendingInEntry++
 }
 
-// change gives a run for change in a generation, nil if there is none.
-func (h *history) change(num, gen uint64) *run {
-	r, loose := h.loose.Get(num)
-	if loose && r.gen == gen {
+// getMutable returns a run that may be modified in generation gen, or nil if it doesn't exist. It copies or unpacks the
+// run if necessary.
+func (h *history) getMutable(num, gen uint64) *run {
+	r, isUnpacked := h.unpacked.Get(num)
+	if isUnpacked && r.gen == gen {
 		return r
 	}
-	if loose {
+	if isUnpacked {
 		c := *r
 		c.gen, c.pages = gen, slices.Clone(r.pages)
-		if h.loose.Set(num, &c); r.packed != nil {
-			h.weigh(r) // it may be unpacked now
+		if h.unpacked.Set(num, &c); r.packed != nil {
+			h.addPendingWeight(r) // the caller may unpack its targets
 		}
 		return &c
 	}
-	b, i, ok := h.row(num)
+	b, i, ok := h.findRow(num)
 	if !ok {
 		return nil
 	}
-	r = b.get(i)
+	r = b.readRun(i)
 	r.gen = gen
-	h.setBlock(b, b.without(i))
-	h.loosen(r)
+	h.replaceBlock(b, b.withoutRow(i))
+	h.addUnpacked(r)
 	return r
 }
 
-// remove forgets a run.
+// remove deletes a run from the history.
 func (h *history) remove(r *run) {
 	h.count--
-	h.names.remove(r)
-	b, i, packed := h.row(r.Num)
+	h.byID.remove(r)
+	b, i, packed := h.findRow(r.Num)
 	switch {
 	case !packed:
-		h.forgetLoose(r)
-	case b.alive > 1 && b.alive <= len(b.rows)/8: // a few survivors shall not hold all its memory
-		h.setBlock(b, h.newBlock(b.first, b.without(i), nil))
+		h.removeUnpacked(r)
+	case b.liveRows > 1 && b.liveRows <= len(b.rows)/8:
+		// Rebuild the block, so that a few remaining rows don't keep all of its memory alive.
+		h.replaceBlock(b, h.newBlock(b.first, b.withoutRow(i), nil))
 	default:
-		h.setBlock(b, b.without(i))
+		h.replaceBlock(b, b.withoutRow(i))
 	}
 }
 
-func (h *history) forgetLoose(r *run) {
-	h.loose.Delete(r.Num)
-	h.ends.Delete(r.end())
+func (h *history) removeUnpacked(r *run) {
+	h.unpacked.Delete(r.Num)
+	h.byEnd.Delete(r.endKey())
 	for _, b := range r.Batches {
-		h.launches.Delete(int64(b.Launch))
+		h.byLaunch.Delete(int64(b.Launch))
 	}
 }
 
-// setBlock puts a block in the place of an older one, if there is any.
-func (h *history) setBlock(old, b *block) {
-	if old != nil && (b.alive == 0 || old.end() != b.end()) {
-		h.ends.Delete(old.end())
+// replaceBlock stores b in place of old, which may be nil. If b has no live rows, the block is deleted instead.
+func (h *history) replaceBlock(old, b *block) {
+	if old != nil && (b.liveRows == 0 || old.endKey() != b.endKey()) {
+		h.byEnd.Delete(old.endKey())
 	}
-	if b.alive == 0 {
+	if b.liveRows == 0 {
 		h.blocks.Delete(b.first)
 		return
 	}
-	if h.blocks.Set(b.first, b); old == nil || old.end() != b.end() {
-		h.ends.Set(b.end())
+	if h.blocks.Set(b.first, b); old == nil || old.endKey() != b.endKey() {
+		h.byEnd.Set(b.endKey())
 	}
 }

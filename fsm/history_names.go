@@ -6,46 +6,47 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// runNames finds runs by name in eight bytes each. 14 bits of a name's hash choose a bucket. An entry there has 16 more, and the low 48 bits
-// of the run's number. Buckets are replaced as a whole by a change.
-type runNames struct{ *btree.Map[uint16, []uint64] }
+// runIDIndex finds runs by ID, using eight bytes per run. 14 bits of the ID's hash select a bucket. Each entry in the
+// bucket holds 16 more bits of the hash, and the low 48 bits of the run number. Buckets are never modified in place.
+type runIDIndex struct{ *btree.Map[uint16, []uint64] }
 
 const (
-	nameBuckets = 1 << 14
-	numberBits  = 48
-	numberMask  = 1<<numberBits - 1
+	runIDBuckets  = 1 << 14
+	runNumberBits = 48
+	runNumberMask = 1<<runNumberBits - 1
 )
 
-func nameEntry(id string, num uint64) (bucket uint16, entry uint64) {
-	hash := hashOf(id)
-	return uint16(hash % nameBuckets), hash&^numberMask | num&numberMask
+func runIDEntry(id string, num uint64) (bucket uint16, entry uint64) {
+	hash := hashString(id)
+	return uint16(hash % runIDBuckets), hash&^runNumberMask | num&runNumberMask
 }
 
-func (n runNames) add(r *run) {
-	bucket, entry := nameEntry(r.ID, r.Num)
-	old, _ := n.Get(bucket)
-	n.Set(bucket, slices.Concat(old, []uint64{entry}))
+func (x runIDIndex) add(r *run) {
+	bucket, entry := runIDEntry(r.ID, r.Num)
+	old, _ := x.Get(bucket)
+	x.Set(bucket, slices.Concat(old, []uint64{entry}))
 }
 
-func (n runNames) remove(r *run) {
-	bucket, entry := nameEntry(r.ID, r.Num)
-	old, _ := n.Get(bucket)
+func (x runIDIndex) remove(r *run) {
+	bucket, entry := runIDEntry(r.ID, r.Num)
+	old, _ := x.Get(bucket)
 	switch i := slices.Index(old, entry); {
 	case i < 0:
 	case len(old) == 1:
-		n.Delete(bucket)
+		x.Delete(bucket)
 	default:
-		n.Set(bucket, slices.Concat(old[:i], old[i+1:]))
+		x.Set(bucket, slices.Concat(old[:i], old[i+1:]))
 	}
 }
 
-// named gives a run by name, for reading; nil if there is none.
-func (h *history) named(id string) *run {
-	bucket, hash := nameEntry(id, 0)
-	entries, _ := h.names.Get(bucket)
+// findByID returns the run with the given ID, for reading only, or nil.
+func (h *history) findByID(id string) *run {
+	bucket, hash := runIDEntry(id, 0)
+	entries, _ := h.byID.Get(bucket)
 	for _, entry := range entries {
-		for high := uint64(0); entry&^numberMask == hash && high <= h.highest>>numberBits; high++ { // more than once after 65,536 restores
-			if r, ok := h.Get(high<<numberBits | entry&numberMask); ok && r.ID == id {
+		// Try each possible value of the run number's high bits. There is only one until 65,536 restores have happened.
+		for high := uint64(0); entry&^runNumberMask == hash && high <= h.highestNum>>runNumberBits; high++ {
+			if r, ok := h.Get(high<<runNumberBits | entry&runNumberMask); ok && r.ID == id {
 				return r
 			}
 		}
@@ -53,9 +54,9 @@ func (h *history) named(id string) *run {
 	return nil
 }
 
-// numberOf gives the number of a run, 0 if there is none of that name.
+// numberOf returns the number of the run with the given ID, or 0 if there is none.
 func (h *history) numberOf(id string) uint64 {
-	if r := h.named(id); r != nil {
+	if r := h.findByID(id); r != nil {
 		return r.Num
 	}
 	return 0

@@ -7,53 +7,58 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// HistoryFrom gives the time from which the runs and skips of a job are kept, in ms. For the empty name it gives when the whole history
-// begins. It is 0 if no run is kept. A job's last success and last failure outlive its other runs, so they don't count.
+// HistoryFrom returns the time, in Unix milliseconds, since which the named job's runs and skips are kept. For an empty
+// name it returns the start of the whole history. It returns 0 if there are no runs. A job's last success and last
+// failure are ignored, because they are kept longer than its other runs.
 func (v *View) HistoryFrom(name string) int64 {
 	s := v.s
 	var oldest, from int64
-	find := func(r *run) bool {
+	visit := func(r *run) bool {
 		oldest = cmp.Or(oldest, r.ClaimedMillis)
-		if uint64(s.runs.Len()) == s.LastRun || r.State.Final() && !s.keptLonger(r) { // the first: nothing was ever dropped
+		// If Len equals LastRun, no run has ever been deleted.
+		if uint64(s.runs.Len()) == s.LastRun || r.State.Final() && !s.isDeletedLast(r) {
 			from = r.ClaimedMillis
 		}
 		return from == 0
 	}
 	j, ok := s.jobs.Get(name)
 	if !ok {
-		s.runs.Scan(find)
+		s.runs.Scan(visit)
 		return cmp.Or(from, oldest)
 	}
 	for _, num := range j.Runs {
-		if r, ok := s.runs.Get(num); ok && !find(r) {
+		if r, ok := s.runs.Get(num); ok && !visit(r) {
 			break
 		}
 	}
 	if from == 0 {
 		from = v.HistoryFrom("")
 	}
-	if s.skipsFull(j) {
+	if s.isSkipListFull(j) {
 		from = max(from, j.skips[0].First*1000)
 	}
 	return from
 }
 
-// keptLonger reports whether a run is the newest success or failure of an active job, or says how that job is doing. Those are dropped last.
-func (s *state) keptLonger(r *run) bool {
+// isDeletedLast reports whether r is the newest success, the newest failure or (since Rules3) the StatusRun of an
+// active job. Retention deletes these runs last.
+func (s *state) isDeletedLast(r *run) bool {
 	j, ok := s.jobs.Get(r.Job)
-	return ok && j.Active && (j.LastOK == r.Num || j.LastFail == r.Num || j.LastEnd == r.Num && s.follows(CodeRules3))
+	return ok && j.Active && (j.LastOK == r.Num || j.LastFail == r.Num || j.StatusRun == r.Num && s.follows(CodeRules3))
 }
 
-// skipsFull reports whether a job has as many series of skips as are kept. Room for the next series is made at each claim.
-func (s *state) skipsFull(j *job) bool { return len(j.skips)+2 >= s.skipsKept() }
+// isSkipListFull reports whether j has reached its limit of skip series. It allows for the spare entry that each claim
+// frees for the next series.
+func (s *state) isSkipListFull(j *job) bool { return len(j.skips)+2 >= s.skipSeriesLimit() }
 
-// LastSkips gives a job's series of skips that ended at a tick or later, oldest first; at least its last few, however old they are.
-func (v *View) LastSkips(name string, since int64, few int) []saltpeter.Skip {
+// LastSkips returns the job's series of skipped ticks that ended at or after the tick since, oldest first. It always
+// includes the last minCount series, however old they are.
+func (v *View) LastSkips(name string, since int64, minCount int) []saltpeter.Skip {
 	j, ok := v.s.jobs.Get(name)
-	if !ok || j.lastSkip.Count == 0 || j.lastSkip.Last < since && few == 0 {
+	if !ok || j.lastSkip.Count == 0 || j.lastSkip.Last < since && minCount == 0 {
 		return nil
 	}
-	from := max(0, len(j.skips)-max(few-1, 0))
+	from := max(0, len(j.skips)-max(minCount-1, 0))
 	for from > 0 && j.skips[from-1].Last >= since {
 		from--
 	}

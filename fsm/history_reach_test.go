@@ -32,7 +32,7 @@ func TestSkipsAreKeptForAMonthWithinABound(t *testing.T) {
 	for range 6 {
 		all = skip(2000, 60)
 	}
-	if from := w.m.View().HistoryFrom("small"); len(all) != monthOfSkips || !w.job("small").Trimmed || from != all[0].First*1000 {
+	if from := w.m.View().HistoryFrom("small"); len(all) != maxSkipSeriesShare || !w.job("small").Trimmed || from != all[0].First*1000 {
 		t.Errorf("%d series are kept from %d on, and the history begins at %d", len(all), all[0].First, from)
 	}
 }

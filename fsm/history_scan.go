@@ -11,237 +11,246 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// Scan gives all runs for reading, oldest first. The history must not change meanwhile.
+// Scan calls yield for every run, oldest first. The runs are for reading only, and the history must not change during
+// the scan.
 func (h *history) Scan(yield func(*run) bool) {
-	h.scanRows(yield, func(b *block, i int, w *row) bool { return yield(b.decode(i, w)) })
+	h.scanRows(yield, func(b *block, i int, row *packedRow) bool { return yield(b.decodeRun(i, row)) })
 }
 
-// scanRows is Scan without unpacking.
-func (h *history) scanRows(yieldLoose func(*run) bool, yieldRow func(*block, int, *row) bool) {
-	loose := h.loose.Iter()
-	more, goOn := loose.First(), true
-	looseBefore := func(num uint64) bool {
-		for ; more && goOn && loose.Key() < num; more = loose.Next() {
-			goOn = yieldLoose(loose.Value())
+// scanRows is like Scan, but passes packed runs to yieldRow without decoding them.
+func (h *history) scanRows(yieldUnpacked func(*run) bool, yieldRow func(*block, int, *packedRow) bool) {
+	unpacked := h.unpacked.Iter()
+	hasNext, proceed := unpacked.First(), true
+	yieldUnpackedBefore := func(num uint64) bool {
+		for ; hasNext && proceed && unpacked.Key() < num; hasNext = unpacked.Next() {
+			proceed = yieldUnpacked(unpacked.Value())
 		}
-		return goOn
+		return proceed
 	}
 	h.blocks.Scan(func(_ uint64, b *block) bool {
-		return b.eachRow(func(i int, w *row) bool {
-			goOn = looseBefore(b.number(i)) && yieldRow(b, i, w)
-			return goOn
+		return b.eachRow(func(i int, row *packedRow) bool {
+			proceed = yieldUnpackedBefore(b.runNumber(i)) && yieldRow(b, i, row)
+			return proceed
 		})
 	})
-	looseBefore(math.MaxUint64)
+	yieldUnpackedBefore(math.MaxUint64)
 }
 
-// descend gives the runs up to a number for reading, newest first. It leaves out the blocks and the rows that are not wanted.
+// descend calls yield for the runs with numbers up to from, newest first. It skips the blocks and rows that wantsBlock
+// and wantsRow reject, but does not filter unpacked runs. The runs are for reading only.
 func (h *history) descend(from uint64, wantsBlock func(*block) bool, wantsRow func(rowRef) bool, yield func(*run) bool) {
-	h.sift(from, wantsBlock, wantsRow, func(*block, int, *row) bool { return true }, yield)
+	h.descendFiltered(from, wantsBlock, wantsRow, func(*block, int, *packedRow) bool { return true }, yield)
 }
 
-// sift is descend with one more test, on a row that is read but not decoded yet.
-func (h *history) sift(from uint64, wantsBlock func(*block) bool, wantsRow func(rowRef) bool, mayPass func(*block, int, *row) bool, yield func(*run) bool) {
-	loose := h.loose.Iter()
-	var more bool
+// descendFiltered is like descend, with an additional filter, mayPass, for rows that have been read but not yet
+// decoded.
+func (h *history) descendFiltered(from uint64, wantsBlock func(*block) bool, wantsRow func(rowRef) bool, mayPass func(*block, int, *packedRow) bool, yield func(*run) bool) {
+	unpacked := h.unpacked.Iter()
+	var hasNext bool
 	switch {
-	case !loose.Seek(from):
-		more = loose.Last()
-	case loose.Key() > from:
-		more = loose.Prev()
+	case !unpacked.Seek(from):
+		hasNext = unpacked.Last()
+	case unpacked.Key() > from:
+		hasNext = unpacked.Prev()
 	default:
-		more = true
+		hasNext = true
 	}
-	goOn := true
-	looseDownTo := func(num uint64) bool {
-		for ; more && goOn && loose.Key() >= num; more = loose.Prev() {
-			goOn = yield(loose.Value())
+	proceed := true
+	yieldUnpackedDownTo := func(num uint64) bool {
+		for ; hasNext && proceed && unpacked.Key() >= num; hasNext = unpacked.Prev() {
+			proceed = yield(unpacked.Value())
 		}
-		return goOn
+		return proceed
 	}
 	h.blocks.Descend(from, func(_ uint64, b *block) bool {
-		if !looseDownTo(b.first+h.blockRuns) || !wantsBlock(b) {
-			return goOn
+		if !yieldUnpackedDownTo(b.first+h.runsPerBlock) || !wantsBlock(b) {
+			return proceed
 		}
-		return b.eachWanted(func(ref rowRef) bool { return b.first+uint64(ref.slot) <= from && wantsRow(ref) }, func(i int, w *row) bool {
-			goOn = !mayPass(b, i, w) || looseDownTo(b.number(i)) && yield(b.decode(i, w))
-			return goOn
+		return b.eachRowReverse(func(ref rowRef) bool { return b.first+uint64(ref.numOffset) <= from && wantsRow(ref) }, func(i int, row *packedRow) bool {
+			proceed = !mayPass(b, i, row) || yieldUnpackedDownTo(b.runNumber(i)) && yield(b.decodeRun(i, row))
+			return proceed
 		})
 	})
-	looseDownTo(0)
+	yieldUnpackedDownTo(0)
 }
 
-// byEnd gives the finished runs for reading in the order of their ends: all, or those with output.
-func (h *history) byEnd(withOutput bool, yield func(*run) bool) {
-	queue := btree.NewBTreeGOptions(func(a, b *run) bool { return a.end().before(b.end()) }, btree.Options{NoLocks: true})
+// scanByEnd calls yield for each finished run in order of end time. If withOutput is true, it skips runs without
+// output. The runs are for reading only.
+func (h *history) scanByEnd(withOutput bool, yield func(*run) bool) {
+	queue := btree.NewBTreeGOptions(func(a, b *run) bool { return a.endKey().less(b.endKey()) }, btree.Options{NoLocks: true})
 	enqueue := func(r *run) bool {
-		if !withOutput || r.takes() > 0 {
+		if !withOutput || r.outputSize() > 0 {
 			queue.Set(r)
 		}
 		return true
 	}
-	goOn := true
-	flush := func(until *endOf) {
-		for r, ok := queue.Min(); ok && goOn && (until == nil || r.end().before(*until)); r, ok = queue.Min() {
+	proceed := true
+	flush := func(until *endKey) {
+		for r, ok := queue.Min(); ok && proceed && (until == nil || r.endKey().less(*until)); r, ok = queue.Min() {
 			queue.PopMin()
-			goOn = yield(r)
+			proceed = yield(r)
 		}
 	}
-	h.ends.Scan(func(e endOf) bool {
-		if flush(&e); !goOn {
+	h.byEnd.Scan(func(key endKey) bool {
+		if flush(&key); !proceed {
 			return false
 		}
-		if e.loose {
-			r, _ := h.loose.Get(e.num)
+		if key.unpacked {
+			r, _ := h.unpacked.Get(key.num)
 			return enqueue(r)
 		}
-		b, _ := h.blocks.Get(e.num)
-		return b.each(func(ref rowRef) bool { return !withOutput || ref.marks&markOutput != 0 }, enqueue)
+		b, _ := h.blocks.Get(key.num)
+		return b.eachRunReverse(func(ref rowRef) bool { return !withOutput || ref.flags&rowHasOutput != 0 }, enqueue)
 	})
 	flush(nil)
 }
 
-// among gives those of some runs, which are sorted, whose blocks and rows are wanted: for reading, newest first.
-func (h *history) among(nums []uint64, wantsBlock func(*block) bool, wantsRow func(rowRef) bool, yield func(*run) bool) {
+// descendAmong is like descend, but only visits the runs in nums, which must be sorted.
+func (h *history) descendAmong(nums []uint64, wantsBlock func(*block) bool, wantsRow func(rowRef) bool, yield func(*run) bool) {
 	var b *block
 	wanted := false
-	for at := len(nums) - 1; at >= 0; at-- {
-		num := nums[at]
-		if b == nil || b.first != h.firstOf(num) {
-			b, _ = h.blocks.Get(h.firstOf(num))
+	for pos := len(nums) - 1; pos >= 0; pos-- {
+		num := nums[pos]
+		if b == nil || b.first != h.blockStart(num) {
+			b, _ = h.blocks.Get(h.blockStart(num))
 			wanted = b != nil && wantsBlock(b)
-			if b != nil && !wanted && b.alive == int(h.blockRuns) { // none of its runs is loose
-				from := max(0, at-b.alive)
-				skipped, _ := slices.BinarySearch(nums[from:at], b.first)
-				at = from + skipped
+			// The block is full, so none of its runs is unpacked and all of them can be skipped.
+			if b != nil && !wanted && b.liveRows == int(h.runsPerBlock) {
+				from := max(0, pos-b.liveRows)
+				skipped, _ := slices.BinarySearch(nums[from:pos], b.first)
+				pos = from + skipped
 				continue
 			}
 		}
 		i, packed := 0, false
 		if b != nil {
-			i, packed = b.place(num)
+			i, packed = b.findRow(num)
 		}
-		if packed && wanted && wantsRow(b.rows[i]) && !yield(b.get(i)) {
+		if packed && wanted && wantsRow(b.rows[i]) && !yield(b.readRun(i)) {
 			return
 		}
 		if packed {
 			continue
 		}
-		if r, ok := h.loose.Get(num); ok && !yield(r) {
+		if r, ok := h.unpacked.Get(num); ok && !yield(r) {
 			return
 		}
 	}
 }
 
-// ofTicks gives those of some runs that were due from one tick to another, newest first.
-func (h *history) ofTicks(nums []uint64, from, to int64, yield func(*run) bool) {
-	h.among(nums, func(b *block) bool { return b.ticks.meets(from, to) || from <= 0 }, func(rowRef) bool { return true }, func(r *run) bool {
+// eachInTickRange calls yield for each run in nums whose tick is between from and to, inclusive, newest first.
+func (h *history) eachInTickRange(nums []uint64, from, to int64, yield func(*run) bool) {
+	h.descendAmong(nums, func(b *block) bool { return b.ticks.overlaps(from, to) || from <= 0 }, func(rowRef) bool { return true }, func(r *run) bool {
 		return r.Tick < from || r.Tick > to || yield(r)
 	})
 }
 
-// hasOutput reports whether a run has output in the store, without reading its row.
+// hasOutput reports whether a run has output in the output store. It does not read the run's row.
 func (h *history) hasOutput(num uint64) bool {
-	if b, i, packed := h.row(num); packed {
-		return b.rows[i].marks&markOutput != 0
+	if b, i, packed := h.findRow(num); packed {
+		return b.rows[i].flags&rowHasOutput != 0
 	}
-	r, ok := h.loose.Get(num)
-	return ok && r.takes() > 0
+	r, ok := h.unpacked.Get(num)
+	return ok && r.outputSize() > 0
 }
 
-// FindRuns gives the runs that pass a filter, newest first; where the filter names a machine, each with that machine's target. Most of what
-// doesn't pass is never read.
-func (v *View) FindRuns(f saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
-	from, machine, hash := f.Before-1, unique.Make(f.Machine), hashOf(f.Machine) // 0 wraps to the highest number
-	last := cmp.Or(f.UntilMillis, maxMillis+1) - 1
+// FindRuns calls yield for each run that passes the filter, newest first. If the filter names a machine, yield also
+// receives that machine's target. Most runs that don't pass are skipped without being read.
+func (v *View) FindRuns(filter saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
+	// If Before is 0, the subtraction wraps around to the highest number.
+	from, machine, hash := filter.Before-1, unique.Make(filter.Machine), hashString(filter.Machine)
+	lastMillis := cmp.Or(filter.UntilMillis, maxMillis+1) - 1
 	wantsBlock := func(b *block) bool {
-		return b.first+v.s.runs.blockRuns > f.Lowest && b.claimed.meets(f.SinceMillis, last) && (f.Machine == "" || b.machines.mayHave(hash))
+		return b.first+v.s.runs.runsPerBlock > filter.Lowest && b.claimed.overlaps(filter.SinceMillis, lastMillis) && (filter.Machine == "" || b.machines.mayContain(hash))
 	}
-	marks := uint8(markNotAllOK*btoi(f.NotAllOK) | markKilled*btoi(f.Killed) | markOutputDropped*btoi(f.OutputDropped))
+	flags := uint8(rowNotAllOK*boolToInt(filter.NotAllOK) | rowKilled*boolToInt(filter.Killed) | rowOutputDropped*boolToInt(filter.OutputDropped))
 	wantsRow := func(ref rowRef) bool {
-		return ref.marks&marks == marks && (f.State == nil || f.State(ref.state()))
+		return ref.flags&flags == flags && (filter.State == nil || filter.State(ref.state()))
 	}
-	mayPass := func(b *block, i int, w *row) bool {
-		text := func(word int) string { return b.words[w.words[word]].text.Value() }
-		return (f.Machine == "" || w.mayHave(machine, b.words)) && f.PassesJob(text(0), text(1)) && f.PassesCause(text(4)) &&
-			(f.Person == "" || text(2) == f.Person || b.rows[i].marks&markKilled != 0)
+	mayPass := func(b *block, i int, row *packedRow) bool {
+		text := func(field int) string { return b.symbols[row.symbols[field]].text.Value() }
+		return (filter.Machine == "" || row.mayContainMachine(machine, b.symbols)) && filter.PassesJob(text(0), text(1)) && filter.PassesCause(text(4)) &&
+			(filter.Person == "" || text(2) == filter.Person || b.rows[i].flags&rowKilled != 0)
 	}
-	take := func(r *run) bool {
-		if !f.Passes(&r.Run) {
+	visit := func(r *run) bool {
+		if !filter.Passes(&r.Run) {
 			return true
 		}
-		if f.Machine == "" {
+		if filter.Machine == "" {
 			return yield(&r.Run, nil)
 		}
-		i, ok := r.position(machine)
-		return !ok || yield(&r.Run, new(r.target(i)))
+		i, ok := r.findMachineHandle(machine)
+		return !ok || yield(&r.Run, new(r.exportTarget(i)))
 	}
-	if f.Job == "" {
-		v.s.runs.sift(from, wantsBlock, wantsRow, mayPass, take)
+	if filter.Job == "" {
+		v.s.runs.descendFiltered(from, wantsBlock, wantsRow, mayPass, visit)
 		return
 	}
-	if j, ok := v.s.jobs.Get(f.Job); ok {
+	if j, ok := v.s.jobs.Get(filter.Job); ok {
 		end, found := slices.BinarySearch(j.Runs, from)
-		nums := j.Runs[:end+btoi(found)]
-		begin, _ := slices.BinarySearch(nums, f.Lowest)
-		v.s.runs.among(nums[begin:], wantsBlock, wantsRow, take)
+		nums := j.Runs[:end+boolToInt(found)]
+		begin, _ := slices.BinarySearch(nums, filter.Lowest)
+		v.s.runs.descendAmong(nums[begin:], wantsBlock, wantsRow, visit)
 	}
 }
 
-// mayHave reports whether a machine is among the targets that stand in a row. Those of a large run are not read.
-func (w *row) mayHave(machine unique.Handle[string], words []listed) bool {
-	if len(w.targets) == 0 {
-		return w.count > 0
+// mayContainMachine reports whether machine may be one of the row's targets. For a large run it returns true without
+// checking, because the targets are stored outside the row.
+func (row *packedRow) mayContainMachine(machine unique.Handle[string], symbols []hashedSymbol) bool {
+	if len(row.targets) == 0 {
+		return row.targetCount > 0
 	}
 	var hosts column.Column
-	hosts.Read(w.targets, w.count)
-	for i := range w.count {
-		if words[hosts.At(i)].text == machine {
+	hosts.Read(row.targets, row.targetCount)
+	for i := range row.targetCount {
+		if symbols[hosts.At(i)].text == machine {
 			return true
 		}
 	}
 	return false
 }
 
-// FindOutcomes gives the machines of a run that are in a wanted state. If they are few, the others are not read.
-func (v *View) FindOutcomes(num uint64, wanted func(saltpeter.TargetState) bool, take func(machine string)) {
+// FindOutcomes calls yield for each machine of a run whose state passes wanted. If only a few machines match, the
+// others are not read.
+func (v *View) FindOutcomes(num uint64, wanted func(saltpeter.TargetState) bool, yield func(machine string)) {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
 		return
 	}
-	var set uint64
+	var stateMask uint64
 	for state := range r.Counts {
-		set |= uint64(btoi(wanted(saltpeter.TargetState(state)))) << state
+		stateMask |= uint64(boolToInt(wanted(saltpeter.TargetState(state)))) << state
 	}
 	if r.packed != nil {
-		c := r.packed.open()
-		c.of[colState].Find(r.packed.count, set, func(i int) { take(r.packed.words[c.hosts.At(i)].text.Value()) })
+		c := r.packed.columns()
+		c.cols[colState].Find(r.packed.count, stateMask, func(i int) { yield(r.packed.symbols[c.hosts.At(i)].text.Value()) })
 		return
 	}
-	for i := range r.size() {
-		if t := r.at(i); set>>t.State&1 != 0 {
-			take(t.machine.Value())
+	for i := range r.numTargets() {
+		if t := r.targetAt(i); stateMask>>t.State&1 != 0 {
+			yield(t.machine.Value())
 		}
 	}
 }
 
-// Outcomes gives the position, the machine and the state of each target of a run. It reads two columns, where TargetsOf reads all.
+// Outcomes calls yield with the index, machine and state of each target of a run. It is cheaper than TargetsOf, because
+// it reads only two columns of a packed run.
 func (v *View) Outcomes(num uint64, yield func(target uint32, machine string, state saltpeter.TargetState) bool) {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
 		return
 	}
 	if r.packed == nil {
-		for i := uint32(0); i < r.size() && yield(i, r.at(i).machine.Value(), r.at(i).State); {
+		for i := uint32(0); i < r.numTargets() && yield(i, r.targetAt(i).machine.Value(), r.targetAt(i).State); {
 			i++
 		}
 		return
 	}
-	c, states := r.packed.open(), make([]uint64, min(r.packed.count, pageSize))
-	r.packed.each(&c.hosts, func(first int, hosts []uint64) bool {
-		c.of[colState].Fill(states[:len(hosts)], first)
+	c, states := r.packed.columns(), make([]uint64, min(r.packed.count, pageSize))
+	r.packed.eachColumnChunk(&c.hosts, func(first int, hosts []uint64) bool {
+		c.cols[colState].Fill(states[:len(hosts)], first)
 		for i, host := range hosts {
-			if !yield(uint32(first+i), r.packed.words[host].text.Value(), saltpeter.TargetState(states[i])) {
+			if !yield(uint32(first+i), r.packed.symbols[host].text.Value(), saltpeter.TargetState(states[i])) {
 				return false
 			}
 		}

@@ -1,93 +1,97 @@
 package fsm
 
-// mostWords is how many words, beside two for each job, gather before a new list begins. An old list goes with the last run that uses it, so
-// machines that come and go don't add up.
-const mostWords = 128 << 10
+// maxSymbols is how large the string table may grow, plus two symbols per job, before a new table is started. An old
+// table is freed with the last run that uses it, so the names of short-lived machines don't accumulate.
+const maxSymbols = 128 << 10
 
-// settled reports whether a run will change only if something unusual happens.
-func (r *run) settled() bool { return r.State.Final() && r.Backs == 0 }
+// isInactive reports whether the run is finished and has no reconnected target. Such a run rarely changes again.
+func (r *run) isInactive() bool { return r.State.Final() && r.Backs == 0 }
 
-// sweep packs some loose runs if enough have gathered. It is called after each entry, and does little more work than that entry has made.
-func (s *state) sweep() {
+// packRuns continues the sweep that packs inactive runs, or starts one if enough runs have accumulated. It is called
+// after each entry, and its work is roughly proportional to the work that the entry created.
+func (s *state) packRuns() {
 	h := &s.runs
-	budget := 2*int(h.blockRuns)*runWeight + 4*h.fresh*runWeight
-	if h.fresh = 0; h.cursor == 0 {
-		if h.weight < h.slack+h.loose.Len()*runWeight/8*btoi(!h.eager) { // a sweep looks at all that are loose, also those that stay so
+	budget := 2*int(h.runsPerBlock)*runWeight + 4*h.pendingInEntry*runWeight
+	if h.pendingInEntry = 0; h.sweepCursor == 0 {
+		// The threshold grows with the number of unpacked runs, because a sweep visits all of them, including those
+		// that stay unpacked.
+		if h.pendingWeight < h.sweepThreshold+h.unpacked.Len()*runWeight/8*boolToInt(!h.eager) {
 			return
 		}
-		if h.weight, h.cursor = 0, 1; len(h.words.list) > mostWords+2*s.jobs.Len() {
-			h.words = newLexicon()
+		if h.pendingWeight, h.sweepCursor = 0, 1; len(h.symbols.list) > maxSymbols+2*s.jobs.Len() {
+			h.symbols = newStringTable()
 		}
-		clear(h.words.known) // or it holds on to old lists
+		clear(h.symbols.renumberCache) // otherwise the cache would keep old symbol lists alive
 	}
-	for h.cursor != 0 && (budget > 0 || h.eager) {
-		budget -= s.sweepBlock()
+	for h.sweepCursor != 0 && (budget > 0 || h.eager) {
+		budget -= s.packNextBlock()
 	}
 }
 
-// sweepBlock packs the loose runs of the next block that has any, and gives the weight of that work.
-func (s *state) sweepBlock() (work int) {
+// packNextBlock packs the runs of the next block that has unpacked runs. It returns the weight of the work done.
+func (s *state) packNextBlock() (work int) {
 	h := &s.runs
 	var runs []*run
-	h.loose.Ascend(h.cursor, func(num uint64, r *run) bool {
-		if len(runs) > 0 && h.firstOf(num) != h.firstOf(runs[0].Num) {
+	h.unpacked.Ascend(h.sweepCursor, func(num uint64, r *run) bool {
+		if len(runs) > 0 && h.blockStart(num) != h.blockStart(runs[0].Num) {
 			return false
 		}
 		runs = append(runs, r)
 		return true
 	})
 	if len(runs) == 0 {
-		h.cursor = 0
+		h.sweepCursor = 0
 		return 0
 	}
-	first := h.firstOf(runs[0].Num)
-	h.cursor = first + h.blockRuns
-	var rows []*run
+	first := h.blockStart(runs[0].Num)
+	h.sweepCursor = first + h.runsPerBlock
+	var toPack []*run
 	for _, r := range runs {
-		if work += runWeight / 8; !r.settled() {
+		if work += runWeight / 8; !r.isInactive() {
 			continue
 		}
-		if h.tooLarge(r) {
-			h.loose.Set(r.Num, h.withLargeTargets(r))
-			h.cursor = max(first, 1) // that was enough for one step
-			return work + 8*int(r.size())
+		if h.needsTargetSpill(r) {
+			h.unpacked.Set(r.Num, h.withSpilledTargets(r))
+			h.sweepCursor = max(first, 1) // enough work for one step; revisit this block in the next
+			return work + 8*int(r.numTargets())
 		}
-		if j, _ := s.jobs.Get(r.Job); !s.readOften(j, r) {
-			rows = append(rows, r)
+		if j, _ := s.jobs.Get(r.Job); !s.staysUnpacked(j, r) {
+			toPack = append(toPack, r)
 		}
 	}
-	if len(rows) == 0 {
+	if len(toPack) == 0 {
 		return work
 	}
-	for _, r := range rows {
-		h.forgetLoose(r)
+	for _, r := range toPack {
+		h.removeUnpacked(r)
 	}
-	return work + h.fold(first, rows)*runWeight
+	return work + h.packIntoBlock(first, toPack)*runWeight
 }
 
-// tooLarge reports whether a run's targets have to go to the shelf before it can be a row.
-func (h *history) tooLarge(r *run) bool {
-	return r.size() >= h.large && (r.packed == nil || r.packed.item == nil)
+// needsTargetSpill reports whether r's targets must be written to the spill file before r can be packed into a row.
+func (h *history) needsTargetSpill(r *run) bool {
+	return r.numTargets() >= h.minLargeTargets && (r.packed == nil || r.packed.spilled == nil)
 }
 
-// withLargeTargets gives a copy of a run whose targets are on the shelf.
-func (h *history) withLargeTargets(r *run) *run {
-	c, data := *r, appendTargets(nil, r, h.words)
-	c.setPacked(&packedTargets{count: int(r.size()), words: h.words.list, item: h.shelf.Put(data)})
-	c.gen = 0 // the next change weighs it again
+// withSpilledTargets writes r's targets to the spill file, and returns a copy of r that refers to them.
+func (h *history) withSpilledTargets(r *run) *run {
+	c, data := *r, appendTargets(nil, r, h.symbols)
+	c.setPackedTargets(&packedTargets{count: int(r.numTargets()), symbols: h.symbols.list, spilled: h.spillFile.Put(data)})
+	c.gen = 0 // makes the next getMutable count its weight again
 	return &c
 }
 
-// fold puts runs into their block, and gives how many that has.
-func (h *history) fold(first uint64, runs []*run) int {
+// packIntoBlock adds runs to the block that starts at first, and returns the block's number of live rows.
+func (h *history) packIntoBlock(first uint64, runs []*run) int {
 	old, _ := h.blocks.Get(first)
 	b := h.newBlock(first, old, runs)
-	h.setBlock(old, b)
-	return b.alive
+	h.replaceBlock(old, b)
+	return b.liveRows
 }
 
-// readOften reports whether a run stays loose because every list of jobs shows it, or because its block is still filling up.
-func (s *state) readOften(j *job, r *run) bool {
-	shown := j != nil && j.Active && (j.LastEnd == r.Num || len(j.Runs) > 0 && j.Runs[len(j.Runs)-1] == r.Num)
-	return !s.runs.eager && (shown || s.runs.firstOf(r.Num) == s.runs.firstOf(s.LastRun))
+// staysUnpacked reports whether r should not be packed yet, because job lists show it or because its block is still
+// filling up.
+func (s *state) staysUnpacked(j *job, r *run) bool {
+	shown := j != nil && j.Active && (j.StatusRun == r.Num || len(j.Runs) > 0 && j.Runs[len(j.Runs)-1] == r.Num)
+	return !s.runs.eager && (shown || s.runs.blockStart(r.Num) == s.runs.blockStart(s.LastRun))
 }

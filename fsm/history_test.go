@@ -37,8 +37,8 @@ func checkSameAnswers(t failer, got, plain *View) {
 			saltpeter.RunFilter{Group: r.Group, Person: cmp.Or(r.KilledBy, r.Actor)})
 		var notOK, want []string
 		got.FindOutcomes(r.Num, func(s saltpeter.TargetState) bool { return s != saltpeter.OK }, func(machine string) { notOK = append(notOK, machine) })
-		for i := range r.size() {
-			if target := r.target(i); target.State != saltpeter.OK {
+		for i := range r.numTargets() {
+			if target := r.exportTarget(i); target.State != saltpeter.OK {
 				want = append(want, target.Machine)
 			}
 		}
@@ -51,14 +51,14 @@ func checkSameAnswers(t failer, got, plain *View) {
 		}
 		n := uint32(0)
 		got.Outcomes(r.Num, func(i uint32, machine string, state saltpeter.TargetState) bool {
-			if target, _ := got.FindTarget(r.Num, machine); i != n || target != r.target(i) || state != target.State {
-				t.Fatalf("target %d of run %d is %s, %+v; want %+v", i, r.Num, state, target, r.target(n))
+			if target, _ := got.FindTarget(r.Num, machine); i != n || target != r.exportTarget(i) || state != target.State {
+				t.Fatalf("target %d of run %d is %s, %+v; want %+v", i, r.Num, state, target, r.exportTarget(n))
 			}
 			n++
 			return true
 		})
-		if n != r.size() {
-			t.Fatalf("run %d has %d outcomes of %d", r.Num, n, r.size())
+		if n != r.numTargets() {
+			t.Fatalf("run %d has %d outcomes of %d", r.Num, n, r.numTargets())
 		}
 	}
 	for _, f := range filters {
@@ -71,7 +71,7 @@ func checkSameAnswers(t failer, got, plain *View) {
 			return true
 		})
 		for _, r := range all {
-			if _, has := r.find(f.Machine); f.Passes(&r.Run) && (has || f.Machine == "") {
+			if _, has := r.findMachine(f.Machine); f.Passes(&r.Run) && (has || f.Machine == "") {
 				want = append(want, r.Num)
 			}
 		}
@@ -84,7 +84,7 @@ func checkSameAnswers(t failer, got, plain *View) {
 // asWritten leaves out of a run what packing may change: the targets of batches, and whether an empty list is nil.
 func asWritten(r *saltpeter.Run) string {
 	c := run{Run: *r}
-	c.setPacked(nil)
+	c.setPackedTargets(nil)
 	return fmt.Sprintf("%v %x", c.Counts, must(encMode.Marshal(c.Run)))
 }
 
@@ -122,15 +122,15 @@ func fill(v reflect.Value, next *int) {
 // TestRowsKeepEveryField also covers the fields that are added later.
 func TestRowsKeepEveryField(t *testing.T) {
 	for _, id := range []string{"", "j", "j_0", "j_007", "j_-5", "j_1795392000", "j_1", "other_1795392000", "j_99999999999999999999"} {
-		r := &run{stored: 7, assumed: 8}
+		r := &run{storedBytes: 7, assumedCount: 8}
 		fill(reflect.ValueOf(r).Elem(), new(int))
 		r.ID, r.Job = id, "j"
-		r.setPacked(nil)
-		words := newLexicon()
-		var w row
-		w.split(appendRow(nil, r, words))
+		r.setPackedTargets(nil)
+		words := newStringTable()
+		var w packedRow
+		w.parse(appendRow(nil, r, words))
 		got := new(run)
-		err := w.read(got, words.list)
+		err := w.decodeInto(got, words.list)
 		if got.Num = r.Num; err != nil || !reflect.DeepEqual(got, r) {
 			t.Errorf("%v\n got %+v\nwant %+v", err, got, r)
 		}
@@ -143,16 +143,16 @@ func TestPackedTargetsKeepEveryField(t *testing.T) {
 		r.ClaimedMillis, r.Batches = 5000, []saltpeter.RunBatch{{Millis: 7000}}
 		list := make([]target, size)
 		for i := range list {
-			list[i] = target{machine: unique.Make(fmt.Sprint("m", i)), sight: unique.Make(sight{"b", "h", fmt.Sprint(i % 3)}), nonce: &saltpeter.Nonce{byte(i)}}
-			fill(reflect.ValueOf(&list[i].progress).Elem(), &next)
+			list[i] = target{machine: unique.Make(fmt.Sprint("m", i)), host: unique.Make(hostInfo{"b", "h", fmt.Sprint(i % 3)}), nonce: &saltpeter.Nonce{byte(i)}}
+			fill(reflect.ValueOf(&list[i].targetStatus).Elem(), &next)
 			list[i].State, list[i].Batch, list[i].Code = saltpeter.TargetState(i%14), int32(i%2-1), int32(i-3)
-			list[i].Started = list[i].Granted - int64(i%3) // clocks go back
+			list[i].StartedMillis = list[i].GrantedMillis - int64(i%3) // clocks go back
 		}
 		r.setTargets(list)
 		h := newHistory(eagerPacking)
-		packed := h.withLargeTargets(r)
+		packed := h.withSpilledTargets(r)
 		for i := range list {
-			if got := packed.at(uint32(i)); !reflect.DeepEqual(*got, list[i]) {
+			if got := packed.targetAt(uint32(i)); !reflect.DeepEqual(*got, list[i]) {
 				t.Fatalf("target %d of %d is %+v, want %+v", i, size, *got, list[i])
 			}
 		}
@@ -162,7 +162,7 @@ func TestPackedTargetsKeepEveryField(t *testing.T) {
 // monthWorld has runs of all sizes under the newest rules, packed as nodes do, on a real shelf.
 func monthWorld(t testing.TB, small int) *world {
 	w := newWorld(t)
-	w.m.state.runs.packing = usualPacking(must(spill.Open(filepath.Join(t.TempDir(), "shelf"))))
+	w.m.state.runs.packingConfig = defaultPacking(must(spill.Open(filepath.Join(t.TempDir(), "shelf"))))
 	w.unchecked = true
 	w.do(&Rules4{})
 	w.config(limits(func(*saltpeter.Settings) {}), testJob("large"), testJob("small"))
@@ -189,9 +189,9 @@ func monthWorld(t testing.TB, small int) *world {
 
 func TestALateResultReachesAPackedRun(t *testing.T) {
 	w := monthWorld(t, 700)
-	first := w.m.state.runs.named(fmt.Sprint("large_", t0+2))
-	if _, loose := w.m.state.runs.loose.Get(first.Num); loose || w.m.state.runs.loose.Len() > 300 {
-		t.Fatalf("the first large run is loose: %t; so are %d of %d", loose, w.m.state.runs.loose.Len(), w.m.state.runs.Len())
+	first := w.m.state.runs.findByID(fmt.Sprint("large_", t0+2))
+	if _, loose := w.m.state.runs.unpacked.Get(first.Num); loose || w.m.state.runs.unpacked.Len() > 300 {
+		t.Fatalf("the first large run is loose: %t; so are %d of %d", loose, w.m.state.runs.unpacked.Len(), w.m.state.runs.Len())
 	}
 	before, ref := w.m.View(), saltpeter.TargetRef{Run: first.Num}
 	if got := before.LaunchedOn(first.Batches[0].Launch, "web-0"); len(got) != 1 || !got[0].Presumed || !got[0].Won {
@@ -226,7 +226,7 @@ func TestPackedSnapshotsKeepTheirBytes(t *testing.T) {
 		os.WriteFile(file, got.Bytes(), 0o644)
 	}
 	want := must(os.ReadFile(file))
-	s, _, err := readSnapshot(bytes.NewReader(want), usualPacking(nil))
+	s, _, err := readSnapshot(bytes.NewReader(want), defaultPacking(nil))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -240,12 +240,12 @@ func TestPackedSnapshotsKeepTheirBytes(t *testing.T) {
 // FuzzRows: whatever a backup has for rows is refused, or can be read and written.
 func FuzzRows(f *testing.F) {
 	base := monthWorld(f, 3).m.state
-	var rows packedRows
+	var rows rowsRecord
 	var others [][]byte
 	sr := recordsOf(stateBytes(f, base))
-	for kind, body := sr.record(); sr.err == nil; kind, body = sr.record() {
-		if kind == recordRows {
-			snapMode.Unmarshal(body, &rows)
+	for kind, body := sr.readRecord(); sr.err == nil; kind, body = sr.readRecord() {
+		if kind == kindRows {
+			snapshotDecMode.Unmarshal(body, &rows)
 		} else {
 			others = append(others, append([]byte{byte(kind)}, body...))
 		}
@@ -255,15 +255,15 @@ func FuzzRows(f *testing.F) {
 		f.Add(i, rows.Rows[i]+1)
 	}
 	f.Fuzz(func(t *testing.T, at int, to byte) {
-		changed := packedRows{Words: rows.Words, Rows: slices.Clone(rows.Rows)}
+		changed := rowsRecord{Symbols: rows.Symbols, Rows: slices.Clone(rows.Rows)}
 		changed.Rows[uint(at)%uint(len(changed.Rows))] = to
-		b := newBuilder(eagerPacking)
+		b := newSnapshotLoader(eagerPacking)
 		for _, record := range others {
-			if err := b.add(recordKind(record[0]), record[1:]); err != nil {
+			if err := b.addRecord(recordKind(record[0]), record[1:]); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if b.add(recordRows, must(encMode.Marshal(&changed))) == nil && b.finish() == nil {
+		if b.addRecord(kindRows, must(encMode.Marshal(&changed))) == nil && b.finish() == nil {
 			b.s.runs.all()
 			stateBytes(t, b.s)
 		}
@@ -277,16 +277,16 @@ func TestOlderProgramsCanReadSnapshotsUntilRules4(t *testing.T) {
 	w.ended("j", 0)
 	kinds := func() (kinds []recordKind) {
 		sr := recordsOf(stateBytes(t, w.m.state))
-		for kind, _ := sr.record(); sr.err == nil; kind, _ = sr.record() {
+		for kind, _ := sr.readRecord(); sr.err == nil; kind, _ = sr.readRecord() {
 			kinds = append(kinds, kind)
 		}
 		return kinds
 	}
-	if got := kinds(); slices.Contains(got, recordRows) || !slices.Contains(got, recordPage) || w.m.state.runs.blocks.Len() != 1 {
+	if got := kinds(); slices.Contains(got, kindRows) || !slices.Contains(got, kindPage) || w.m.state.runs.blocks.Len() != 1 {
 		t.Errorf("before: records %v of %d blocks", got, w.m.state.runs.blocks.Len())
 	}
 	w.do(&Rules4{})
-	if got := kinds(); !slices.Contains(got, recordRows) || slices.Contains(got, recordPage) {
+	if got := kinds(); !slices.Contains(got, kindRows) || slices.Contains(got, kindPage) {
 		t.Errorf("after: records %v", got)
 	}
 }
@@ -324,17 +324,17 @@ func TestSnapshotKeepsAnOldestRunThatIsTooLargeForARow(t *testing.T) {
 		w.ended("small", 0)
 	}
 	oldest := w.m.state.mutRun(1)
-	oldest.unpack()
-	targets := make([]target, mostRowTargets+1)
+	oldest.unpackTargets()
+	targets := make([]target, maxRowTargets+1)
 	for i := range targets {
-		targets[i] = *oldest.at(0)
+		targets[i] = *oldest.targetAt(0)
 	}
 	oldest.pages, oldest.Counts = nil, saltpeter.Counts{}
 	for page := range slices.Chunk(targets, pageSize) {
 		oldest.addPage(page)
 	}
 
-	loaded, _, err := readSnapshot(bytes.NewReader(encodeState(t, w.m)), usualPacking(nil))
+	loaded, _, err := readSnapshot(bytes.NewReader(encodeState(t, w.m)), defaultPacking(nil))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -46,7 +46,7 @@ func TestHostileCommands(t *testing.T) {
 		w := liveWorld(t)
 		draw := &random{t: rt}
 		for range 6 {
-			c := newCommand[Code(1+draw.intn(int(NewestCode), "code"))]()
+			c := commandFactories[Code(1+draw.intn(int(NewestCode), "code"))]()
 			draw.fill(reflect.ValueOf(c).Elem(), 0)
 			env := Envelope{Millis: pick(draw, "millis", w.now, w.now+1000, 0, math.MaxInt64, math.MinInt64), Term: uint64(draw.intn(2, "term")), Actor: "\xff"}
 			w.doAs(env, c)

@@ -7,77 +7,80 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// verdict is the outcome of a run whose machines all have theirs.
-type verdict struct {
+// runOutcome is the outcome of a run whose targets have all ended.
+type runOutcome struct {
 	state   saltpeter.RunState
-	ignored int    // unreachable machines that don't count
-	text    string // how it went, where the job does not ask for all machines
+	ignored int    // number of unreachable machines that don't count
+	text    string // summary for users, if the job has thresholds or the run is a retry
 }
 
-// judge gives the outcome of a run, all of whose machines have theirs, under what its job asks for.
-func (r *run) judge(job *saltpeter.Job) verdict {
-	c := r.Tally()
-	counted, ok := c.Counted(), int(c[saltpeter.OK])
-	v := verdict{state: saltpeter.RunFailed}
+// computeOutcome returns the outcome of r according to the job's thresholds. All targets must have ended.
+func (r *run) computeOutcome(job *saltpeter.Job) runOutcome {
+	tally := r.Tally()
+	counted, succeeded := tally.Counted(), int(tally[saltpeter.OK])
+	outcome := runOutcome{state: saltpeter.RunFailed}
 	switch {
-	case r.KilledBy != "" && (r.Counts[saltpeter.Killed] > 0 || r.size() == 0):
-		return verdict{state: saltpeter.RunKilled}
+	case r.KilledBy != "" && (r.Counts[saltpeter.Killed] > 0 || r.numTargets() == 0):
+		return runOutcome{state: saltpeter.RunKilled}
 	case r.Counts.Counted() == 0:
-		return verdict{state: saltpeter.RunNoTargets}
-	case asksForShare(job):
-		v = judgeShare(job, ok, int(c[saltpeter.Unreachable]), counted)
-	case counted == ok:
-		v.state = saltpeter.RunOK
+		return runOutcome{state: saltpeter.RunNoTargets}
+	case hasThresholds(job):
+		outcome = outcomeByThresholds(job, succeeded, int(tally[saltpeter.Unreachable]), counted)
+	case counted == succeeded:
+		outcome.state = saltpeter.RunOK
 	}
-	if n := r.retries(); n > 0 {
-		v.text = cmp.Or(v.text, fmt.Sprintf("%d of %d machines ok", ok, counted)) + afterRetries(n)
+	if n := r.retryNumber(); n > 0 {
+		outcome.text = cmp.Or(outcome.text, fmt.Sprintf("%d of %d machines ok", succeeded, counted)) + retryCountSuffix(n)
 	}
-	return v
+	return outcome
 }
 
-// asksForShare reports whether a run of the job may be ok without all machines.
-func asksForShare(job *saltpeter.Job) bool { return job.Unreachable != 0 || job.Success != 0 }
+// hasThresholds reports whether the job sets success or unreachable, so that a run can succeed even if some machines
+// don't.
+func hasThresholds(job *saltpeter.Job) bool { return job.Unreachable != 0 || job.Success != 0 }
 
-// judgeShare judges a run of counted machines of which some were ok, and some unreachable. More of the latter than the job has for
-// ignored count as any other failure, so that a job that puts up with more is never worse off.
-func judgeShare(job *saltpeter.Job, ok, away, counted int) verdict {
-	if away == counted { // a job that ran nowhere is not ok
-		return verdict{state: saltpeter.RunFailed, text: "no machine was reached"}
+// outcomeByThresholds returns the outcome of a run, given how many of its counted machines succeeded or were
+// unreachable. Above the job's unreachable limit, every unreachable machine counts as an ordinary failure. A more
+// tolerant job therefore never gets a worse outcome.
+func outcomeByThresholds(job *saltpeter.Job, succeeded, unreachable, counted int) runOutcome {
+	if unreachable == counted { // a run that reached no machine never succeeds
+		return runOutcome{state: saltpeter.RunFailed, text: "no machine was reached"}
 	}
-	v := verdict{state: saltpeter.RunOK}
-	if job.Unreachable.Of(away, counted) <= 0 {
-		v.ignored = away
+	outcome := runOutcome{state: saltpeter.RunOK}
+	if job.Unreachable.Of(unreachable, counted) <= 0 {
+		outcome.ignored = unreachable
 	}
-	if ok < counted {
-		v.text = fmt.Sprintf("%d of %d machines ok", ok, counted)
+	if succeeded < counted {
+		outcome.text = fmt.Sprintf("%d of %d machines ok", succeeded, counted)
 	}
 	switch {
-	case v.ignored > 0:
-		v.text += fmt.Sprintf(", %d unreachable (not counted)", away)
-	case away > 0:
-		v.text += fmt.Sprintf(", %d unreachable", away)
+	case outcome.ignored > 0:
+		outcome.text += fmt.Sprintf(", %d unreachable (not counted)", unreachable)
+	case unreachable > 0:
+		outcome.text += fmt.Sprintf(", %d unreachable", unreachable)
 		if job.Unreachable > 0 {
-			v.text += fmt.Sprintf(" (more than %s: counted)", job.Unreachable)
+			outcome.text += fmt.Sprintf(" (more than %s: counted)", job.Unreachable)
 		}
 	}
 	needed := job.Success
 	if needed == 0 {
 		needed = saltpeter.Whole
 	}
-	if needed.Of(ok, counted-v.ignored) < 0 {
-		v.state = saltpeter.RunFailed
-		v.text += fmt.Sprintf("; %s needed", needed)
+	if needed.Of(succeeded, counted-outcome.ignored) < 0 {
+		outcome.state = saltpeter.RunFailed
+		outcome.text += fmt.Sprintf("; %s needed", needed)
 	}
-	return v
+	return outcome
 }
 
-// decide writes the outcome of a run whose machines all have theirs.
-func (a *applier) decide(r *run) saltpeter.RunState {
+// evaluateRun computes the outcome of a run whose targets have all ended. It sets r.Ignored and r.Text, and returns the
+// state for the caller to set.
+func (a *applier) evaluateRun(r *run) saltpeter.RunState {
 	job := a.s.definition(r.Digest).job
-	v := r.judge(job)
-	r.Ignored = v.ignored
-	if (asksForShare(job) || r.retries() > 0) && v.state != saltpeter.RunNoTargets {
-		r.Text = v.text
+	outcome := r.computeOutcome(job)
+	r.Ignored = outcome.ignored
+	if (hasThresholds(job) || r.retryNumber() > 0) && outcome.state != saltpeter.RunNoTargets {
+		r.Text = outcome.text
 	}
-	return v.state
+	return outcome.state
 }

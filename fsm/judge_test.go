@@ -39,14 +39,14 @@ func TestDeadMachinesAsTheJobHasThem(t *testing.T) {
 			for state, n := range test.counts {
 				r.Counts[state] = n
 			}
-			want := verdict{test.want, test.ignored, test.text}
-			if got := r.judge(&saltpeter.Job{Unreachable: test.unreachable, Success: test.success}); got != want {
+			want := runOutcome{test.want, test.ignored, test.text}
+			if got := r.computeOutcome(&saltpeter.Job{Unreachable: test.unreachable, Success: test.success}); got != want {
 				t.Errorf("%+v, want %+v", got, want)
 			}
 		})
 	}
 	r := &run{Run: saltpeter.Run{KilledBy: "ann", Counts: saltpeter.Counts{saltpeter.OK: 99, saltpeter.Killed: 1}}}
-	if got := r.judge(&saltpeter.Job{Success: 100}); got.state != saltpeter.RunKilled {
+	if got := r.computeOutcome(&saltpeter.Job{Success: 100}); got.state != saltpeter.RunKilled {
 		t.Errorf("killed, with enough ok: %+v", got)
 	}
 }

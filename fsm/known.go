@@ -1,36 +1,37 @@
 package fsm
 
-// BaseCode is the highest of the codes that every program knows which ever was: what a member is taken to know as long as it
-// has not said more.
+// BaseCode is the highest command code that every version of Saltpeter supports. A member is assumed to support only
+// the codes up to this one until it reports otherwise.
 const BaseCode = CodeBeginEpoch
 
-// Capabilities is what a program understands of a log and a snapshot. A node says it when it asks to be admitted and in its record;
-// what is not set counts as the least that ever was.
+// Capabilities describes the log entries and snapshots that a version of Saltpeter can read. A node reports its
+// capabilities when it asks to join, and in its NodeRecord. A zero field means the level of the oldest version.
 type Capabilities struct {
 	Commands int `cbor:"1,keyasint,omitempty" json:"commands"` // highest command code
-	Envelope int `cbor:"2,keyasint,omitempty" json:"envelope"` // version of a command's encoding
-	Snapshot int `cbor:"3,keyasint,omitempty" json:"snapshot"` // format version
+	Envelope int `cbor:"2,keyasint,omitempty" json:"envelope"` // version of the command envelope
+	Snapshot int `cbor:"3,keyasint,omitempty" json:"snapshot"` // version of the snapshot format
 }
 
-// Known is what this program understands.
+// Known returns the capabilities of this binary.
 func Known() Capabilities {
-	return Capabilities{Commands: int(newestKnown), Envelope: commandVersion, Snapshot: snapshotVersion}
+	return Capabilities{Commands: int(maxSupportedCode), Envelope: commandVersion, Snapshot: snapshotVersion}
 }
 
-// Covers says whether a program with this knowledge may be given a log that uses commands up to a code.
-func (k Capabilities) Covers(code Code) bool {
-	return max(k.Commands, int(BaseCode)) >= int(code) && max(k.Envelope, 1) >= commandVersion && max(k.Snapshot, 1) >= snapshotVersion
+// Covers reports whether a node with these capabilities can apply a log that uses commands up to code.
+func (c Capabilities) Covers(code Code) bool {
+	return max(c.Commands, int(BaseCode)) >= int(code) && max(c.Envelope, 1) >= commandVersion && max(c.Snapshot, 1) >= snapshotVersion
 }
 
-// Knowledge is what the node's program understands, as the node has said.
+// Knowledge returns the capabilities that the node has reported.
 func (n *NodeRecord) Knowledge() Capabilities {
 	return Capabilities{Commands: n.Commands, Envelope: n.Envelope, Snapshot: n.Snapshot}
 }
 
-// lookup gives the maker of an empty command, nil if this program doesn't know the code.
-func lookup(code Code) func() Command {
-	if code > newestKnown {
+// commandFactory returns the function that creates an empty command for code, or nil if this binary doesn't support the
+// code.
+func commandFactory(code Code) func() Command {
+	if code > maxSupportedCode {
 		return nil
 	}
-	return newCommand[code]
+	return commandFactories[code]
 }

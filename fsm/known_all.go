@@ -2,5 +2,5 @@
 
 package fsm
 
-// newestKnown is the highest code that this build takes.
-const newestKnown = NewestCode
+// maxSupportedCode is the highest command code that this build accepts.
+const maxSupportedCode = NewestCode

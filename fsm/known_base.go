@@ -2,6 +2,6 @@
 
 package fsm
 
-// newestKnown is the highest code that this build takes: the tag makes a program as it was before the first command was added
-// after BaseCode, for the test of upgrades (integration/form).
+// maxSupportedCode is the highest command code that this build accepts. The baseprogram tag builds a binary that knows
+// no commands after BaseCode, like the oldest version, for the upgrade tests in integration/form.
 const newestKnown = BaseCode

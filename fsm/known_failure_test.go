@@ -30,8 +30,8 @@ func TestAKnownFailureIsKnownUntilTheNextSuccess(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if j, _ := s.jobs.Get("j"); j.Known == nil || *j.Known != *w.job("j").Known {
-		t.Errorf("in a snapshot: %+v", j.Known)
+	if j, _ := s.jobs.Get("j"); j.KnownFailure == nil || *j.KnownFailure != *w.job("j").Known {
+		t.Errorf("in a snapshot: %+v", j.KnownFailure)
 	}
 	w.ended("j", 0)
 	if got := w.job("j").Known; got != nil {

@@ -14,11 +14,11 @@ func TestASnapshotFromANewerProgramIsRefused(t *testing.T) {
 	if got := w.m.View().Used(); got != BaseCode {
 		t.Fatalf("used %d", got)
 	}
-	w.m.state.Used = newestKnown
-	if s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))), eagerPacking); err != nil || s.Used != newestKnown {
+	w.m.state.HighestCode = maxSupportedCode
+	if s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))), eagerPacking); err != nil || s.HighestCode != maxSupportedCode {
 		t.Fatalf("the newest known: %v", err)
 	}
-	w.m.state.Used = newestKnown + 1
+	w.m.state.HighestCode = maxSupportedCode + 1
 	if _, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))), eagerPacking); !errors.Is(err, ErrNewer) || !errors.Is(err, ErrSnapshot) {
 		t.Fatalf("one above: %v", err)
 	}
@@ -27,9 +27,9 @@ func TestASnapshotFromANewerProgramIsRefused(t *testing.T) {
 // Members that know what the backup's cluster had used take it: one that refused it would go on with another record.
 func TestABackupFromANewerProgramHalts(t *testing.T) {
 	w := newWorld(t)
-	w.m.state.Used = newestKnown + 1
+	w.m.state.HighestCode = maxSupportedCode + 1
 	parts := w.save(false)
-	w.m.state.Used = 0
+	w.m.state.HighestCode = 0
 	for _, p := range parts {
 		p.ID = "r"
 		mustDone(t, w.do(&p))
@@ -45,7 +45,7 @@ func TestABackupFromANewerProgramHalts(t *testing.T) {
 }
 
 func TestKnowledge(t *testing.T) {
-	if k := Known(); !k.Covers(newestKnown) || k.Covers(newestKnown+1) {
+	if k := Known(); !k.Covers(maxSupportedCode) || k.Covers(maxSupportedCode+1) {
 		t.Errorf("%+v", k)
 	}
 	if k := (Capabilities{}); !k.Covers(BaseCode) || k.Covers(BaseCode+1) {

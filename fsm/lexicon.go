@@ -2,74 +2,78 @@ package fsm
 
 import "unique"
 
-// word is a text that many packed runs repeat and refer to by number: a machine with what its wrapper said of the host, or the name of a
-// job, a group or a person.
-type word struct {
-	text  unique.Handle[string]
-	sight unique.Handle[sight]
+// symbol is a value that many packed runs share and refer to by number. It is either a machine name with its host
+// information, or a plain string such as the name of a job, group or user.
+type symbol struct {
+	text unique.Handle[string]
+	host unique.Handle[hostInfo]
 }
 
-// listed is a word with the hash of its text.
-type listed struct {
-	word
+// hashedSymbol is a symbol with the hash of its text.
+type hashedSymbol struct {
+	symbol
 	hash uint64
 }
 
-func listWord(w word) listed { return listed{w, hashOf(w.text.Value())} }
+func newHashedSymbol(sym symbol) hashedSymbol { return hashedSymbol{sym, hashString(sym.text.Value())} }
 
-// lexicon numbers words. The list only grows, so whatever was packed keeps the part that it saw, and needs no lock to read it.
-type lexicon struct {
-	list    []listed
-	numbers map[word]uint32
-	texts   map[string]uint32 // spares unique.Make
+// stringTable assigns numbers to symbols. Its list is append-only, so packed data can keep the prefix that it was
+// written with, and read it without a lock.
+type stringTable struct {
+	list    []hashedSymbol
+	numbers map[symbol]uint32
+	texts   map[string]uint32 // cache for plain strings, which avoids unique.Make
 
-	// known has, for other lists by their first word, the number here plus 1 of each of their words that was asked for.
-	known map[*listed][]uint32
+	// renumberCache caches the results of renumber. Its key is the first element of another symbol list. Its value maps
+	// each index in that list to the number in this table plus 1, or to 0 if that symbol has not been looked up.
+	renumberCache map[*hashedSymbol][]uint32
 }
 
-func newLexicon() *lexicon {
-	return &lexicon{numbers: make(map[word]uint32), texts: make(map[string]uint32), known: make(map[*listed][]uint32)}
+func newStringTable() *stringTable {
+	return &stringTable{numbers: make(map[symbol]uint32), texts: make(map[string]uint32), renumberCache: make(map[*hashedSymbol][]uint32)}
 }
 
-func (x *lexicon) number(of word) uint64 {
-	n, ok := x.numbers[of]
+func (st *stringTable) intern(sym symbol) uint64 {
+	n, ok := st.numbers[sym]
 	if !ok {
-		n = uint32(len(x.list))
-		x.numbers[of], x.list = n, append(x.list, listWord(of))
+		n = uint32(len(st.list))
+		st.numbers[sym], st.list = n, append(st.list, newHashedSymbol(sym))
 	}
 	return uint64(n)
 }
 
-func (x *lexicon) text(text string) uint64 {
-	n, ok := x.texts[text]
+func (st *stringTable) internText(text string) uint64 {
+	n, ok := st.texts[text]
 	if !ok {
 		handle := unique.Make(text)
-		n = uint32(x.number(word{handle, noSight}))
-		x.texts[handle.Value()] = n
+		n = uint32(st.intern(symbol{handle, noHostInfo}))
+		st.texts[handle.Value()] = n
 	}
 	return uint64(n)
 }
 
-// renumber replaces numbers of another list by those that the same words have here.
-func (x *lexicon) renumber(numbers []uint64, from []listed) {
-	if len(x.list) > 0 && &from[0] == &x.list[0] {
+// renumber converts numbers in place from indexes in the list from to the numbers of the same symbols in this table. It
+// adds missing symbols.
+func (st *stringTable) renumber(numbers []uint64, from []hashedSymbol) {
+	if len(st.list) > 0 && &from[0] == &st.list[0] {
 		return
 	}
-	known := x.known[&from[0]]
-	if len(known) < len(from) {
-		known = append(known, make([]uint32, cap(from)-len(known))...)
-		x.known[&from[0]] = known
+	cache := st.renumberCache[&from[0]]
+	if len(cache) < len(from) {
+		cache = append(cache, make([]uint32, cap(from)-len(cache))...)
+		st.renumberCache[&from[0]] = cache
 	}
 	for i, n := range numbers {
-		if known[n] == 0 {
-			known[n] = uint32(x.number(from[n].word)) + 1
+		if cache[n] == 0 {
+			cache[n] = uint32(st.intern(from[n].symbol)) + 1
 		}
-		numbers[i] = uint64(known[n] - 1)
+		numbers[i] = uint64(cache[n] - 1)
 	}
 }
 
-// hashOf is FNV-1a with a last round that spreads the final bytes, in which names tend to differ, over all bits.
-func hashOf(text string) uint64 {
+// hashString computes FNV-1a with an extra mixing step. That step spreads the last bytes, where names usually differ,
+// over all bits.
+func hashString(text string) uint64 {
 	h := uint64(14695981039346656037)
 	for i := range len(text) {
 		h = (h ^ uint64(text[i])) * 1099511628211

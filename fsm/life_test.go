@@ -342,17 +342,17 @@ func TestNamesOfManyRunsInASecond(t *testing.T) {
 	w := newWorld(t)
 	s := w.m.state
 	for i := range int64(runs) {
-		name := s.freeName("j", t0)
+		name := s.unusedRunID("j", t0)
 		if want := fmt.Sprint("j_", t0+i); name != want {
 			t.Fatalf("%s, want %s", name, want)
 		}
 		s.runs.add(&run{Run: saltpeter.Run{Num: uint64(i + 1), ID: name}})
 	}
-	if n := testing.AllocsPerRun(1, func() { s.freeName("j", t0) }); n > 100 {
+	if n := testing.AllocsPerRun(1, func() { s.unusedRunID("j", t0) }); n > 100 {
 		t.Errorf("%v allocations for the name after %d others", n, runs)
 	}
-	s.runs.remove(s.runs.named(fmt.Sprint("j_", t0+7))) // its run was dropped
-	if name := s.freeName("j", t0+7); name != fmt.Sprint("j_", t0+7) {
+	s.runs.remove(s.runs.findByID(fmt.Sprint("j_", t0+7))) // its run was dropped
+	if name := s.unusedRunID("j", t0+7); name != fmt.Sprint("j_", t0+7) {
 		t.Errorf("%s, although the run's own second is free", name)
 	}
 }
@@ -382,7 +382,7 @@ func TestConfigMarks(t *testing.T) {
 	if _, ok := w.m.View().Job("b"); ok {
 		t.Fatal("a removed job is in force")
 	}
-	if n := w.m.state.defs.Len(); n != 1 {
+	if n := w.m.state.definitions.Len(); n != 1 {
 		t.Fatalf("%d definitions are kept, want 1", n)
 	}
 }

@@ -7,102 +7,108 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// What people and programs can make grow has a limit, above what any fleet needs (docs/limits.md). History has its own: see Retain.
+// Everything that users and clients can add to the state has a limit, set above what any fleet needs (see
+// docs/limits.md). The history has its own limits; see Retain.
 const (
-	maxStanding   = 20_000  // maintenances and pauses that are on or planned, but for the files'
-	maxStartKeys  = 500_000 // idempotency keys, which are kept for a day
-	maxUnfinished = 10_000  // runs of one job that may overlap
-	minUnfinished = 100     // of them, however many machines each has
+	maxOpenWindows     = 20_000  // active or planned windows and pauses, excluding those from files
+	maxStartKeys       = 500_000 // idempotency keys, which are kept for a day
+	maxActiveRunsLimit = 10_000  // most active runs that one job may have
+	minActiveRunsLimit = 100     // active runs that a job may always have, however large they are
 )
 
-// HistoryLimits says how much history is kept.
+// HistoryLimits specifies how much history is kept.
 type HistoryLimits struct {
 	AgeMillis int64 // history_age
-	Runs      int   // history_runs: of each job
+	Runs      int   // history_runs, per job
 	Targets   int   // history_targets
-	AllRuns   int   // of all jobs
+	AllRuns   int   // maximum number of runs across all jobs
 }
 
-// HistoryLimits gives the limits that apply.
+// HistoryLimits returns the limits that currently apply.
 func (v *View) HistoryLimits() HistoryLimits { return v.s.limits }
 
-// setLimits works out the limits that are in force.
-func (s *state) setLimits() {
-	s.activeLimits = s.limitsOf(s.revision.Settings).atLeast(s.Delayed.Limits)
+// updateLimits recomputes the active limits from the settings and any delayed limits.
+func (s *state) updateLimits() {
+	s.activeLimits = s.limitsOf(s.revision.Settings).atLeast(s.DelayedLimits.Limits)
 	s.limits = HistoryLimits{s.activeLimits.AgeMillis, s.activeLimits.Runs, s.activeLimits.Targets, math.MaxInt}
 	if !s.follows(CodeRules4) {
 		return
 	}
-	// A limit that is meant for runs on many machines must not admit as many runs on one, each of which takes far more room than a result.
+	// Also limit the number of runs. A run takes far more space than a target, so a history_targets value that was
+	// chosen for large runs must not allow the same number of single-machine runs.
 	s.limits.AllRuns = max(2_000_000, s.limits.Targets/25)
 }
 
-// mostUnpacked is how many machines may stand in runs that can't be packed. It doesn't rise with the limits of history.
-func (s *state) mostUnpacked() int {
+// maxUnpackedMachines returns how many machines may be in runs that can't be packed. Since Rules4 it is capped, so that
+// it does not grow with the history limits.
+func (s *state) maxUnpackedMachines() int {
 	if s.follows(CodeRules4) {
 		return min(s.limits.Targets, 1_000_000)
 	}
 	return s.limits.Targets
 }
 
-// MostStored gives how many bytes of a machine's output are stored in one run of a job. An honest wrapper sends one and a half times its
-// output_limit at most.
+// MostStored returns the maximum bytes of output that are stored for one machine in one run of job. A correct wrapper
+// sends at most 1.5 times the job's output_limit.
 func MostStored(job *saltpeter.Job) uint64 { return 3 * uint64(job.OutputLimit) }
 
-// mostPieces gives how many pieces of a machine's output are stored in one run of a job. Those of an honest wrapper hold a byte each at least,
-// and what it leaves out comes in few.
-func mostPieces(job *saltpeter.Job) uint64 { return 2*uint64(job.OutputLimit) + 1000 }
+// maxStoredChunks returns the maximum number of output chunks that are stored for one machine in one run of job. A
+// correct wrapper stays below it, because each chunk has at least one byte and truncation adds only a few chunks.
+func maxStoredChunks(job *saltpeter.Job) uint64 { return 2*uint64(job.OutputLimit) + 1000 }
 
-// roomForWindows refuses more maintenances and pauses than there may be. Those that take another's place need none.
-func (a *applier) roomForWindows(list ...saltpeter.Window) *Refusal {
+// checkWindowLimit rejects new maintenance windows and pauses that would exceed maxOpenWindows. A window that replaces
+// an existing one does not count.
+func (a *applier) checkWindowLimit(list ...saltpeter.Window) *Refusal {
 	if !a.s.follows(CodeRules1) {
 		return nil
 	}
-	more, standing := 0, 0
+	added, existing := 0, 0
 	for i := range list {
 		w := &list[i]
-		more += btoi(!slices.ContainsFunc(a.s.windows.of(w.Scope, w.Name), func(old *saltpeter.Window) bool {
-			return !old.File && old.Pause == w.Pause && stands(old, a.env.Millis) && (!w.Planned || old.FromMillis == w.FromMillis)
+		added += boolToInt(!slices.ContainsFunc(a.s.windows.forScope(w.Scope, w.Name), func(old *saltpeter.Window) bool {
+			return !old.File && old.Pause == w.Pause && isActiveOrPlanned(old, a.env.Millis) && (!w.Planned || old.FromMillis == w.FromMillis)
 		}))
 	}
-	if more == 0 {
+	if added == 0 {
 		return nil
 	}
 	for _, w := range a.s.windows.list {
-		standing += btoi(!w.File && stands(w, a.env.Millis))
+		existing += boolToInt(!w.File && isActiveOrPlanned(w, a.env.Millis))
 	}
-	if standing+more <= maxStanding {
+	if existing+added <= maxOpenWindows {
 		return nil
 	}
-	return refuse(saltpeter.CodeTooMany, "%d maintenances and pauses are on or planned, and no more than %d may be", standing, maxStanding).
-		hint("end some: spctl maintenance off; one for a group, or a pattern such as web-*, covers many")
+	return reject(saltpeter.CodeTooMany, "%d maintenances and pauses are on or planned, and no more than %d may be", existing, maxOpenWindows).
+		withHint("end some: spctl maintenance off; one for a group, or a pattern such as web-*, covers many")
 }
 
-// roomForStart refuses a start by hand while there are too many of a kind.
-func (a *applier) roomForStart(j *job, req *saltpeter.StartRequest) *Refusal {
+// checkManualRunLimits rejects a manual run if there are too many active runs of the job, idempotency keys, or machines
+// named by runs without targets.
+func (a *applier) checkManualRunLimits(j *job, req *saltpeter.StartRequest) *Refusal {
 	s := a.s
-	switch most := s.mostUnfinished(j); {
+	switch limit := s.activeRunLimit(j); {
 	case !s.follows(CodeRules1):
 		return nil
-	case j.Going >= most:
-		return refuse(saltpeter.CodeTooMany, "not started: %d runs of the job are unfinished, and no more than %d may be", j.Going, most).
-			hint("see: spctl runs %s; a timeout ends commands that hang", j.Name)
-	case s.keys.Len() >= maxStartKeys:
-		return refuse(saltpeter.CodeTooMany, "%d runs were started by hand within a day, and no more may be", s.keys.Len()).
-			hint("give the job a schedule, or start one run for many machines")
-	case s.named+len(req.Machines) > s.mostUnpacked():
-		return refuse(saltpeter.CodeTooMany, "runs that have no machines yet, or never had any, name %d, and no more than %d may be named",
-			s.named, s.mostUnpacked()).hint("find out why they have none: spctl runs; spctl doctor")
+	case j.ActiveRuns >= limit:
+		return reject(saltpeter.CodeTooMany, "not started: %d runs of the job are unfinished, and no more than %d may be", j.ActiveRuns, limit).
+			withHint("see: spctl runs %s; a timeout ends commands that hang", j.Name)
+	case s.startKeys.Len() >= maxStartKeys:
+		return reject(saltpeter.CodeTooMany, "%d runs were started by hand within a day, and no more may be", s.startKeys.Len()).
+			withHint("give the job a schedule, or start one run for many machines")
+	case s.namedMachines+len(req.Machines) > s.maxUnpackedMachines():
+		return reject(saltpeter.CodeTooMany, "runs that have no machines yet, or never had any, name %d, and no more than %d may be named",
+			s.namedMachines, s.maxUnpackedMachines()).withHint("find out why they have none: spctl runs; spctl doctor")
 	default:
 		return nil
 	}
 }
 
-// mostUnfinished is how many runs of a job may be unfinished: together mostUnpacked machines.
-func (s *state) mostUnfinished(j *job) int {
+// activeRunLimit returns how many active runs j may have. It aims for a total of maxUnpackedMachines machines, based on
+// the size of the job's last run.
+func (s *state) activeRunLimit(j *job) int {
 	machines := 1
-	if last, ok := s.runs.Get(j.LastEnd); ok {
-		machines = max(int(last.size()), 1)
+	if last, ok := s.runs.Get(j.StatusRun); ok {
+		machines = max(int(last.numTargets()), 1)
 	}
-	return min(max(s.mostUnpacked()/machines, minUnfinished), maxUnfinished)
+	return min(max(s.maxUnpackedMachines()/machines, minActiveRunsLimit), maxActiveRunsLimit)
 }

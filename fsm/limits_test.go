@@ -22,7 +22,7 @@ func TestMaintenancesHaveALimit(t *testing.T) {
 	w := ruled(t, saltpeter.DefaultSettings(), testJob("j"))
 	many := func(prefix string) *SetWindows {
 		c := &SetWindows{}
-		for i := range maxStanding / 2 {
+		for i := range maxOpenWindows / 2 {
 			c.Windows = append(c.Windows, saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: fmt.Sprint(prefix, i)})
 		}
 		return c
@@ -77,7 +77,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 			t.Errorf("there is no line with: %s", line)
 		}
 	}
-	if maxStanding != 20_000 || maxPatterns != 200 || maxStartKeys != 500_000 || maxUnfinished != 10_000 || minUnfinished != 100 {
+	if maxOpenWindows != 20_000 || maxPatternWindows != 200 || maxStartKeys != 500_000 || maxActiveRunsLimit != 10_000 || minActiveRunsLimit != 100 {
 		t.Error("a limit changed: write it into docs/limits.md, and here")
 	}
 }

@@ -55,13 +55,13 @@ func BenchmarkMonth(b *testing.B) {
 func (w *world) month(runs, machines int) {
 	s, random := w.m.state, rand.New(rand.NewPCG(1, 2))
 	const span = 30 * 24 * hour
-	a := &applier{s: s, env: &Envelope{}, term: 1, out: noEffects{}}
+	a := &applier{s: s, env: &Envelope{}, term: 1, effects: noEffects{}}
 	fleet := make([]target, machines)
 	boot := func(t *target) {
-		t.sight = unique.Make(sight{fmt.Sprintf("%016x-%016x", random.Uint64(), random.Uint64()), t.machine.Value() + ".example.org", "1.0"})
+		t.host = unique.Make(hostInfo{fmt.Sprintf("%016x-%016x", random.Uint64(), random.Uint64()), t.machine.Value() + ".example.org", "1.0"})
 	}
 	for i := range fleet {
-		fleet[i] = bareTarget(fmt.Sprint("m-", i))
+		fleet[i] = newWaitingTarget(fmt.Sprint("m-", i))
 		boot(&fleet[i])
 	}
 	first := time.Now().UnixMilli() - span - hour
@@ -70,9 +70,9 @@ func (w *world) month(runs, machines int) {
 		a.env.Millis, a.changed = tick*1000+random.Int64N(20), Change{}
 		j := s.mutJob(fmt.Sprintf("job-%05d", n%s.jobs.Len()))
 		r := a.newRun(j, s.definition(j.Digest).job, tick)
-		j.Mark, r.Tick, r.Cause, r.Actor, r.Origin = max(j.Mark, tick), tick, "tick", "schedule", "node sp-1"
-		a.begin(j, r)
-		r.State, r.StartedMillis, r.Taken, r.BatchSize, r.AllTaken = saltpeter.RunRunning, a.env.Millis+5, machines, machines, true
+		j.HighWaterMark, r.Tick, r.Cause, r.Actor, r.Origin = max(j.HighWaterMark, tick), tick, "tick", "schedule", "node sp-1"
+		a.beginRun(j, r)
+		r.State, r.StartedMillis, r.Selected, r.BatchSize, r.AllSelected = saltpeter.RunRunning, a.env.Millis+5, machines, machines, true
 		s.LastLaunch = saltpeter.LaunchID(r.StartedMillis * 1000)
 		r.Batches = []saltpeter.RunBatch{{Launch: s.LastLaunch, Millis: r.StartedMillis}}
 		if random.IntN(runs) < machines {
@@ -81,22 +81,22 @@ func (w *world) month(runs, machines int) {
 		random.Shuffle(machines, func(i, k int) { fleet[i], fleet[k] = fleet[k], fleet[i] })
 		for i := range fleet {
 			t := &fleet[i]
-			t.progress = progress{State: saltpeter.OK, Flags: flagDone, NextSeq: 2, Granted: r.StartedMillis + random.Int64N(1000)}
-			t.Started = t.Granted + random.Int64N(30)
-			t.Ended = t.Started + 2000 + random.Int64N(1000)
+			t.targetStatus = targetStatus{State: saltpeter.OK, Flags: flagDone, NextSeq: 2, GrantedMillis: r.StartedMillis + random.Int64N(1000)}
+			t.StartedMillis = t.GrantedMillis + random.Int64N(30)
+			t.EndedMillis = t.StartedMillis + 2000 + random.Int64N(1000)
 			if random.IntN(100) == 0 {
 				t.State, t.Code = saltpeter.Failed, 1
 			}
-			a.env.Millis, r.Batches[0].Targets = max(a.env.Millis, t.Ended), append(r.Batches[0].Targets, uint32(i))
+			a.env.Millis, r.Batches[0].Targets = max(a.env.Millis, t.EndedMillis), append(r.Batches[0].Targets, uint32(i))
 		}
 		r.setTargets(fleet)
-		if s.targets += machines; machines == 1 {
-			a.out = (*files)(w.m)
-			r.mutAt(0).NextSeq++
-			a.storeOutput(r, r.mutAt(0), 0, &outlog.Frame{Seq: 1, Kind: outlog.Data, Data: fmt.Appendf(nil, "copied %d files\n", random.IntN(1000))})
-			a.out = noEffects{}
+		if s.targetCount += machines; machines == 1 {
+			a.effects = (*storeEffects)(w.m)
+			r.mutTarget(0).NextSeq++
+			a.storeFrame(r, r.mutTarget(0), 0, &outlog.Frame{Seq: 1, Kind: outlog.Data, Data: fmt.Appendf(nil, "copied %d files\n", random.IntN(1000))})
+			a.effects = noEffects{}
 		}
 		a.finishIfDone(r)
-		s.sweep()
+		s.packRuns()
 	}
 }

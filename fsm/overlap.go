@@ -11,46 +11,47 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// runOf is a run among those of its job.
-type runOf struct {
+// jobRunKey identifies a run in an index that is sorted by job name, then by run number.
+type jobRunKey struct {
 	job string
 	num uint64
 }
 
-func newGoing() *btree.BTreeG[runOf] {
-	before := func(a, b runOf) bool { return a.job < b.job || a.job == b.job && a.num < b.num }
-	return btree.NewBTreeGOptions(before, btree.Options{NoLocks: true})
+func newJobRunIndex() *btree.BTreeG[jobRunKey] {
+	less := func(a, b jobRunKey) bool { return a.job < b.job || a.job == b.job && a.num < b.num }
+	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
-// noteGoing notes whether a run counts for overlap.
-func (s *state) noteGoing(r *run) {
-	if r.blocksOverlap() {
-		s.going.Set(runOf{r.Job, r.Num})
+// trackActiveRun adds r to activeRuns or removes it, depending on whether r is active.
+func (s *state) trackActiveRun(r *run) {
+	if r.isActive() {
+		s.activeRuns.Set(jobRunKey{r.Job, r.Num})
 	} else {
-		s.going.Delete(runOf{r.Job, r.Num})
+		s.activeRuns.Delete(jobRunKey{r.Job, r.Num})
 	}
 }
 
-// eachGoing gives the runs of a job that count for overlap, oldest first.
-func (s *state) eachGoing(job string, yield func(*run) bool) {
-	s.going.Ascend(runOf{job: job}, func(o runOf) bool {
-		r, ok := s.runs.Get(o.num)
-		return o.job == job && ok && yield(r)
+// eachActiveRun calls yield for each active run of job, oldest first.
+func (s *state) eachActiveRun(job string, yield func(*run) bool) {
+	s.activeRuns.Ascend(jobRunKey{job: job}, func(key jobRunKey) bool {
+		r, ok := s.runs.Get(key.num)
+		return key.job == job && ok && yield(r)
 	})
 }
 
-// busyWith gives the machines on which other runs of the same job go on, each with the run. Which runs those are is known, and how many machines
-// each has left: what is long over costs nothing.
-func (s *state) busyWith(r *run) map[unique.Handle[string]]string {
+// machinesBusyWithOtherRuns returns the machines on which other runs of r's job are in progress, each mapped to that
+// run's ID. It visits only active runs, so its cost does not depend on the size of the history.
+func (s *state) machinesBusyWithOtherRuns(r *run) map[unique.Handle[string]]string {
 	busy := make(map[unique.Handle[string]]string)
-	s.eachGoing(r.Job, func(other *run) bool {
+	s.eachActiveRun(r.Job, func(other *run) bool {
 		if other.Num != r.Num {
-			other.eachLeft(func(machine unique.Handle[string]) bool {
+			other.eachBusyMachine(func(machine unique.Handle[string]) bool {
 				busy[machine] = other.ID
 				return true
 			})
 		}
-		if s.follows(CodeRules3) && other.State == saltpeter.RunClaimed && other.Num < r.Num { // it will be there first
+		// An older run without targets will reach its named machines first.
+		if s.follows(CodeRules3) && other.State == saltpeter.RunClaimed && other.Num < r.Num {
 			for _, name := range other.Machines {
 				busy[unique.Make(name)] = other.ID
 			}
@@ -60,107 +61,110 @@ func (s *state) busyWith(r *run) map[unique.Handle[string]]string {
 	return busy
 }
 
-// busyMachines returns the machines on which any run of a job is in progress, each with that run's id.
+// busyMachines returns the machines on which any run of job is in progress, each mapped to that run's ID.
 func (s *state) busyMachines(job string) map[unique.Handle[string]]string {
-	return s.busyWith(&run{Run: saltpeter.Run{Num: math.MaxUint64, Job: job}})
+	return s.machinesBusyWithOtherRuns(&run{Run: saltpeter.Run{Num: math.MaxUint64, Job: job}})
 }
 
-// eachLeft gives the machines on which a run goes on.
-func (r *run) eachLeft(yield func(unique.Handle[string]) bool) {
-	left := r.Counts.Unfinished() + r.Backs
-	for i := uint32(0); i < r.size() && left > 0; i++ {
-		if t := r.at(i); t.isLeft() {
-			if left--; !yield(t.machine) {
+// eachBusyMachine calls yield for each machine on which the run's command is running or has yet to start.
+func (r *run) eachBusyMachine(yield func(unique.Handle[string]) bool) {
+	remaining := r.Counts.Unfinished() + r.Backs
+	for i := uint32(0); i < r.numTargets() && remaining > 0; i++ {
+		if t := r.targetAt(i); t.isInProgress() {
+			if remaining--; !yield(t.machine) {
 				return
 			}
 		}
 	}
 }
 
-// silentAfter is how long after its launch a machine that has not asked to start keeps the job from starting on others, in ms.
-const silentAfter = 5000
+// silentLaunchMillis is how long a launched machine that has not requested its grant keeps the job from starting on
+// other machines.
+const silentLaunchMillis = 5000
 
-// holdsAll reports whether a run keeps its job from starting anywhere: not if it is for some machines only, as a retry is, or if it has only silent
-// ones left while others are done. Those are left out then.
-func (s *state) holdsAll(r *run, millis int64) bool {
-	c := &r.Counts
+// blocksWholeJob reports whether the active run r keeps its job from starting on any machine. It does not if r covers
+// only some machines, as a retry does. Nor does it if some machines have finished and all the remaining ones have been
+// silent since their launch. In both cases, a new run starts and skips the busy machines.
+func (s *state) blocksWholeJob(r *run, millis int64) bool {
+	counts := &r.Counts
 	switch {
-	case len(r.Machines) > 0 && (s.definition(r.Digest).job.NumberOfTargets == 0 || !s.whole(r)):
+	case len(r.Machines) > 0 && (s.definition(r.Digest).job.NumberOfTargets == 0 || !s.coversWholeJob(r)):
 		return false
-	case c[saltpeter.Launched] == 0, c.Unfinished() > int(c[saltpeter.Launched]), r.Backs > 0, c[saltpeter.OK]+c[saltpeter.Failed]+c[saltpeter.TimedOut] == 0:
+	case counts[saltpeter.Launched] == 0, counts.Unfinished() > int(counts[saltpeter.Launched]), r.Backs > 0, counts[saltpeter.OK]+counts[saltpeter.Failed]+counts[saltpeter.TimedOut] == 0:
 		return true
 	default:
 		launched := r.Batches[len(r.Batches)-1].Millis
 		if r.Splay == nil {
 			launched += s.definition(r.Digest).job.Splay.Milliseconds()
 		}
-		return millis < launched+silentAfter
+		return millis < launched+silentLaunchMillis
 	}
 }
 
-// inTheWay names the run that keeps a job that must not overlap from starting on some machines, or on all that it matches; since Rules3 with a
-// machine on which it goes on. It is empty if there is none. The run but is not in the way.
-func (s *state) inTheWay(j *job, def *saltpeter.Job, machines []string, but *run, millis int64) string {
-	active := j.Going
-	if but != nil {
-		active -= btoi(but.blocksOverlap())
+// overlapBlocker returns the ID of the run that keeps j from starting, or "" if there is none or the job may overlap.
+// Since Rules3, the ID may be followed by " on " and a busy machine. An empty machines means all machines that the job
+// matches. The run ignore, which may be nil, never blocks.
+func (s *state) overlapBlocker(j *job, def *saltpeter.Job, machines []string, ignore *run, millis int64) string {
+	active := j.ActiveRuns
+	if ignore != nil {
+		active -= boolToInt(ignore.isActive())
 	}
 	if active == 0 || def.MayOverlap() {
 		return ""
 	}
 	if !s.follows(CodeRules3) {
-		return s.activeRun(j)
+		return s.newestActiveRunID(j)
 	}
-	var by *run
-	s.eachGoing(j.Name, func(r *run) bool {
-		unknown := r.State == saltpeter.RunClaimed && len(r.Machines) == 0
-		if r != but && (unknown || len(machines) == 0 && s.holdsAll(r, millis)) {
-			by = r
+	var blocker *run
+	s.eachActiveRun(j.Name, func(r *run) bool {
+		machinesUnknown := r.State == saltpeter.RunClaimed && len(r.Machines) == 0
+		if r != ignore && (machinesUnknown || len(machines) == 0 && s.blocksWholeJob(r, millis)) {
+			blocker = r
 		}
-		return by == nil
+		return blocker == nil
 	})
-	if by != nil {
-		return by.ID + by.whereLeft()
+	if blocker != nil {
+		return blocker.ID + blocker.busyMachineSuffix()
 	}
-	overtakes := len(machines) == 0 && but == nil && s.follows(CodeRules5) // see endOvertakenRetries
+	supersedesRetries := len(machines) == 0 && ignore == nil && s.follows(CodeRules5) // see endSupersededRetries
 	if len(machines) == 0 {
-		machines = s.foreseen(j, def)
+		machines = s.predictMachines(j, def)
 	}
-	busy, where := s.busyMachines(j.Name), ""
+	busy, description := s.busyMachines(j.Name), ""
 	for _, name := range machines {
 		id := busy[unique.Make(name)]
-		if id == "" || (overtakes && s.runs.named(id).isUnstartedRetryOn(name)) {
+		if id == "" || (supersedesRetries && s.runs.findByID(id).isUnstartedRetryOn(name)) {
 			return ""
 		}
-		where = cmp.Or(where, id+" on "+name)
+		description = cmp.Or(description, id+" on "+name)
 	}
-	return where
+	return description
 }
 
-// whereLeft names the machine on which a run goes on, if that is one.
-func (r *run) whereLeft() (where string) {
+// busyMachineSuffix returns " on " and the machine's name if the run is in progress on exactly one machine, or else "".
+func (r *run) busyMachineSuffix() (suffix string) {
 	if r.Counts.Unfinished()+r.Backs == 1 {
-		r.eachLeft(func(machine unique.Handle[string]) bool {
-			where = " on " + machine.Value()
+		r.eachBusyMachine(func(machine unique.Handle[string]) bool {
+			suffix = " on " + machine.Value()
 			return false
 		})
 	}
-	return where
+	return suffix
 }
 
-// foreseen gives the machines that a job is going to match: those that it names itself, or those of its last run as a whole. There are none if
-// nothing says.
-func (s *state) foreseen(j *job, def *saltpeter.Job) (names []string) {
+// predictMachines returns the machines that j will probably match: those that it lists by name, or else those of its
+// last run on all machines. It returns nil if there is no basis for a prediction.
+func (s *state) predictMachines(j *job, def *saltpeter.Job) (names []string) {
 	if def.TargetType == "list" || def.TargetType == "glob" && !slices.ContainsFunc(def.Targets, saltpeter.IsPattern) {
 		return def.Targets
 	}
-	for _, num := range slices.Backward(j.Runs[max(0, len(j.Runs)-maxLookBack):]) {
+	for _, num := range slices.Backward(j.Runs[max(0, len(j.Runs)-maxLookBackRuns):]) {
 		r, ok := s.runs.Get(num)
-		if !ok || len(r.Machines) > 0 || r.size() == 0 || r.Digest != j.Digest || def.NumberOfTargets > 0 {
+		if !ok || len(r.Machines) > 0 || r.numTargets() == 0 || r.Digest != j.Digest || def.NumberOfTargets > 0 {
 			continue
 		}
-		for i := range r.size() {
-			if t := r.at(i); t.State != saltpeter.Unmatched {
+		for i := range r.numTargets() {
+			if t := r.targetAt(i); t.State != saltpeter.Unmatched {
 				names = append(names, t.machine.Value())
 			}
 		}
@@ -169,22 +173,22 @@ func (s *state) foreseen(j *job, def *saltpeter.Job) (names []string) {
 	return names
 }
 
-// stopAfterFailures ends the machines of a run that had no turn yet, if so many others have failed that the job wants no further batch.
+// stopAfterFailures ends all waiting targets of r if the run has reached the job's stop_after_failures limit.
 func (a *applier) stopAfterFailures(r *run) {
 	def := a.s.definition(r.Digest).job
-	c := &r.Counts
-	failed, away := c.Counted()-int(c[saltpeter.OK])-r.Down, int(c[saltpeter.Unreachable])-r.Down
-	all := c.Total() - c.LeftOut()
-	if def.Unreachable.Of(int(c[saltpeter.Unreachable]), all) <= 0 {
-		failed -= away
+	counts := &r.Counts
+	failed, unreachable := counts.Counted()-int(counts[saltpeter.OK])-r.DownAtStart, int(counts[saltpeter.Unreachable])-r.DownAtStart
+	total := counts.Total() - counts.LeftOut()
+	if def.Unreachable.Of(int(counts[saltpeter.Unreachable]), total) <= 0 {
+		failed -= unreachable
 	}
-	if !def.StopAfter.Reached(failed, all) {
+	if !def.StopAfter.Reached(failed, total) {
 		return
 	}
-	why := fmt.Sprintf("the run has stopped after failures on %d of %d machines (stop_after_failures: %s)", failed, all, def.StopAfter)
-	for ; r.cursor < r.size(); r.cursor++ {
-		if r.at(r.cursor).State == saltpeter.Waiting {
-			a.end(r, r.cursor, ending{state: saltpeter.NotStarted, text: why})
+	reason := fmt.Sprintf("the run has stopped after failures on %d of %d machines (stop_after_failures: %s)", failed, total, def.StopAfter)
+	for ; r.launchCursor < r.numTargets(); r.launchCursor++ {
+		if r.targetAt(r.launchCursor).State == saltpeter.Waiting {
+			a.endTarget(r, r.launchCursor, targetResult{state: saltpeter.NotStarted, text: reason})
 		}
 	}
 }

@@ -9,215 +9,250 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// What do runs on some of a job's machines say about the job? One rule answers that, since Rules3: a machine's failure ends when that machine has
-// succeeded, or when the job as a whole has (state.whole). Until then the job owes the machine a success. Whether people are told that a job fails
-// or is ok again, what is tried again, whether heartbeat_url is called and what comes after a job starts all follow from what it owes.
+// This file decides whether a job is failing. The job's last run is not enough for that, because a retry or a manual
+// run may cover only some machines. If a job fails on web-1 and web-2, and a rerun succeeds on web-1, the job is still
+// failing on web-2.
+//
+// So, since Rules3, the state keeps one openFailure for each job and machine that has failed. It goes through these
+// steps:
+//
+//   - It is opened as soon as the target fails (recordTargetResult). At this point it does not count yet, because the
+//     run is unfinished and the job may tolerate the failure.
+//   - It is confirmed when the run finishes and has failed as a whole (recordRunResult). From then on it counts against
+//     the job.
+//   - It moves to the retry, if there is one (moveFailuresToRetry), or to a newer run that is in progress on the
+//     machine (yieldToNewerRuns). That run is then responsible for it.
+//   - It is cleared when the same run or a newer one succeeds on that machine (clearFailure), or succeeds for the whole
+//     job (clearAllFailures). The success of an older run never clears a newer failure.
+//
+// A job that could not be started at all has an open failure with an empty machine name.
+//
+// A job is failing while it has a confirmed open failure, and recovers when the last one is cleared. The open failures
+// determine when alerts are raised and ended, which machines are retried, whether heartbeat_url is called, and when
+// dependent jobs start (see updateJobHealth).
 
-// debt is a machine on which a job has failed and not succeeded since. The empty name stands for the job as a whole: it could not be started.
-type debt struct {
+// openFailure records that a job failed on a machine and has not succeeded there since. An empty Machine means that the
+// job could not be started at all. Snapshots store it as an array, so the order of its fields must not change.
+type openFailure struct {
 	_       struct{} `cbor:",toarray"`
 	Job     string   `cbor:"-"`
 	Machine string
-	// Run is the newest run that failed there, or that took the failure over (passOn, yieldToNewerRuns). It may not
-	// be over yet, or the job may put up with that.
-	Run  uint64
-	Sure uint64 // the newest that is over and counts, 0 for none: then nothing is owed
+	// LastRun is the newest run that failed on this machine, or that took the failure over (see moveFailuresToRetry and
+	// yieldToNewerRuns). That run may be unfinished, or the job may tolerate the failure.
+	LastRun uint64
+	// ConfirmedRun is the newest finished run whose failure counts against the job, or the retry that took it over. If
+	// it is 0, the failure does not count.
+	ConfirmedRun uint64
 }
 
-func newOwed() *btree.BTreeG[debt] {
-	before := func(a, b debt) bool { return a.Job < b.Job || a.Job == b.Job && a.Machine < b.Machine }
-	return btree.NewBTreeGOptions(before, btree.Options{NoLocks: true})
+func newOpenFailures() *btree.BTreeG[openFailure] {
+	less := func(a, b openFailure) bool { return a.Job < b.Job || a.Job == b.Job && a.Machine < b.Machine }
+	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
-// owedBy gives what a job owes, by machine.
-func (s *state) owedBy(job string) (list []debt) {
-	s.eachOwed(job, func(d debt) bool {
-		list = append(list, d)
+// openFailuresOf returns the job's open failures, sorted by machine.
+func (s *state) openFailuresOf(job string) (failures []openFailure) {
+	s.eachOpenFailure(job, func(failure openFailure) bool {
+		failures = append(failures, failure)
 		return true
 	})
-	return list
+	return failures
 }
 
-func (s *state) eachOwed(job string, yield func(debt) bool) {
-	s.owed.Ascend(debt{Job: job}, func(d debt) bool { return d.Job == job && yield(d) })
+func (s *state) eachOpenFailure(job string, yield func(openFailure) bool) {
+	s.openFailures.Ascend(openFailure{Job: job}, func(failure openFailure) bool { return failure.Job == job && yield(failure) })
 }
 
-// owes reports whether a job owes anything for sure and, with a run, whether that run is why.
-func (s *state) owes(job string, run uint64) (found bool) {
-	s.eachOwed(job, func(d debt) bool {
-		found = d.Sure != 0 && (run == 0 || d.Sure == run)
+// hasConfirmedFailure reports whether the job has a confirmed open failure. If run is not 0, only that run's failures
+// count.
+func (s *state) hasConfirmedFailure(job string, run uint64) (found bool) {
+	s.eachOpenFailure(job, func(failure openFailure) bool {
+		found = failure.ConfirmedRun != 0 && (run == 0 || failure.ConfirmedRun == run)
 		return !found
 	})
 	return found
 }
 
-// whole reports whether a run is one of the whole job: on all machines that match, or on as many as the job asks for.
-func (s *state) whole(r *run) bool {
-	number := s.definition(r.Digest).job.NumberOfTargets
-	return len(r.Machines) == 0 || r.Attempt != nil && r.Attempt.Whole || number > 0 && len(r.Machines) >= number
+// coversWholeJob reports whether r represents the whole job: it runs on all matching machines or on at least
+// number_of_targets, or it retries a run on all machines.
+func (s *state) coversWholeJob(r *run) bool {
+	required := s.definition(r.Digest).job.NumberOfTargets
+	return len(r.Machines) == 0 || r.Attempt != nil && r.Attempt.Whole || required > 0 && len(r.Machines) >= required
 }
 
-// notMatched is what a target says that a person named, and that the job doesn't match. It is no failure of the job.
-const notMatched = "not matched by the job's targets"
+// notMatchedText is the text of a target that a user named but that the job does not match. Such a target is not a
+// failure of the job.
+const notMatchedText = "not matched by the job's targets"
 
-// wrong reports whether a machine's outcome is a failure.
-func (t *target) wrong() bool {
-	return t.State.Final() && t.State != saltpeter.OK && !t.State.LeftOut() && t.Text != notMatched
+// isFailure reports whether the target has ended with a result that counts as a failure.
+func (t *target) isFailure() bool {
+	return t.State.Final() && t.State != saltpeter.OK && !t.State.LeftOut() && t.Text != notMatchedText
 }
 
-// noteResult takes a machine's outcome as soon as it is there: whoever starts the job on it meanwhile settles it before the run is over.
-func (s *state) noteResult(r *run, t *target) {
+// recordTargetResult updates the job's open failures as soon as t has a result. It does not wait for r to finish,
+// because another run may succeed on the same machine in the meantime.
+func (s *state) recordTargetResult(r *run, t *target) {
 	switch {
 	case !s.follows(CodeRules3):
 	case t.State == saltpeter.OK:
-		s.settle(r.Job, t.machine.Value(), r.Num)
-	case t.wrong():
-		d, _ := s.owed.Get(debt{Job: r.Job, Machine: t.machine.Value()})
-		s.owed.Set(debt{Job: r.Job, Machine: t.machine.Value(), Run: max(d.Run, r.Num), Sure: d.Sure})
+		s.clearFailure(r.Job, t.machine.Value(), r.Num)
+	case t.isFailure():
+		failure, _ := s.openFailures.Get(openFailure{Job: r.Job, Machine: t.machine.Value()})
+		s.openFailures.Set(openFailure{Job: r.Job, Machine: t.machine.Value(), LastRun: max(failure.LastRun, r.Num), ConfirmedRun: failure.ConfirmedRun})
 	}
 }
 
-// settle takes a machine's success: what failed there up to a run is over.
-func (s *state) settle(job, machine string, run uint64) {
-	switch d, owed := s.owed.Get(debt{Job: job, Machine: machine}); {
-	case !owed:
-	case d.Run <= run:
-		s.owed.Delete(d)
-	case d.Sure <= run:
-		d.Sure = 0
-		s.owed.Set(d)
+// clearFailure clears the job's failures on machine up to and including okRun. Later failures stay open.
+func (s *state) clearFailure(job, machine string, okRun uint64) {
+	switch failure, isOpen := s.openFailures.Get(openFailure{Job: job, Machine: machine}); {
+	case !isOpen:
+	case failure.LastRun <= okRun:
+		s.openFailures.Delete(failure)
+	case failure.ConfirmedRun <= okRun:
+		failure.ConfirmedRun = 0
+		s.openFailures.Set(failure)
 	}
 }
 
-// sumUp takes what a finished run comes to.
-func (s *state) sumUp(r *run) {
-	whole := s.whole(r)
+// recordRunResult updates the job's open failures from the outcome of the finished run r.
+func (s *state) recordRunResult(r *run) {
+	wholeJob := s.coversWholeJob(r)
 	switch {
 	case !s.follows(CodeRules3):
-	case r.State == saltpeter.RunOK && whole:
-		s.settleAll(r)
-	case r.size() > 0:
-		s.sumUpMachines(r)
-		if r.State == saltpeter.RunFailed && whole {
-			s.settle(r.Job, "", r.Num) // now it is known where
+	case r.State == saltpeter.RunOK && wholeJob:
+		s.clearAllFailures(r)
+	case r.numTargets() > 0:
+		s.confirmFailures(r)
+		if r.State == saltpeter.RunFailed && wholeJob {
+			s.clearFailure(r.Job, "", r.Num) // the job did start, so its failures are now tracked per machine
 		}
-	case !wentWrong(r), r.retries() > 0: // what a retry was for is owed already
+	case !runFailed(r), r.retryNumber() > 0:
+		// Nothing to record: the run did not fail, or it is a retry whose failures are already open.
 	case len(r.Machines) == 0:
-		s.oweLaunch(r, "")
+		s.recordLaunchFailure(r, "")
 	case r.State == saltpeter.RunLaunchFailed:
 		for _, machine := range r.Machines {
-			s.oweLaunch(r, machine)
+			s.recordLaunchFailure(r, machine)
 		}
 	}
 }
 
-// oweLaunch records that a run could not be launched on a machine. Before Rules5, that replaced a newer run's failure.
-func (s *state) oweLaunch(r *run, machine string) {
-	d := debt{Job: r.Job, Machine: machine, Run: r.Num, Sure: r.Num}
-	if newer, ok := s.owed.Get(d); ok && s.follows(CodeRules5) {
-		d.Run, d.Sure = max(d.Run, newer.Run), max(d.Sure, newer.Sure)
+// recordLaunchFailure records a confirmed failure because r could not be launched on machine. Before Rules5, this
+// overwrote the failure of a newer run.
+func (s *state) recordLaunchFailure(r *run, machine string) {
+	failure := openFailure{Job: r.Job, Machine: machine, LastRun: r.Num, ConfirmedRun: r.Num}
+	if existing, ok := s.openFailures.Get(failure); ok && s.follows(CodeRules5) {
+		failure.LastRun, failure.ConfirmedRun = max(failure.LastRun, existing.LastRun), max(failure.ConfirmedRun, existing.ConfirmedRun)
 	}
-	s.owed.Set(d)
+	s.openFailures.Set(failure)
 }
 
-// settleAll takes a success of the whole job. It says nothing of machines that were left out because the job still runs there.
-func (s *state) settleAll(r *run) {
-	list := s.owedBy(r.Job)
-	if len(list) == 0 {
+// clearAllFailures clears the job's open failures after r succeeded for the whole job. Failures stay open on machines
+// that r skipped because another run of the job was in progress there.
+func (s *state) clearAllFailures(r *run) {
+	failures := s.openFailuresOf(r.Job)
+	if len(failures) == 0 {
 		return
 	}
 	busy := make(map[string]bool)
-	for i := uint32(0); i < r.size() && len(busy) < int(r.Counts[saltpeter.Overlapping]); i++ {
-		if t := r.at(i); t.State == saltpeter.Overlapping {
+	for i := uint32(0); i < r.numTargets() && len(busy) < int(r.Counts[saltpeter.Overlapping]); i++ {
+		if t := r.targetAt(i); t.State == saltpeter.Overlapping {
 			busy[t.machine.Value()] = true
 		}
 	}
-	for _, d := range list {
-		if !busy[d.Machine] {
-			s.settle(d.Job, d.Machine, r.Num)
+	for _, failure := range failures {
+		if !busy[failure.Machine] {
+			s.clearFailure(failure.Job, failure.Machine, r.Num)
 		}
 	}
 }
 
-// sumUpMachines has the failures of a run that went wrong count, but for unreachable machines that its job puts up with.
-func (s *state) sumUpMachines(r *run) {
-	for i := uint32(0); i < r.size() && wentWrong(r); i++ {
-		t := r.at(i)
-		if !t.wrong() || t.State == saltpeter.Unreachable && r.Ignored > 0 {
+// confirmFailures makes the failures on r's machines count against the job, if r failed. It ignores unreachable
+// machines that the job tolerates.
+func (s *state) confirmFailures(r *run) {
+	for i := uint32(0); i < r.numTargets() && runFailed(r); i++ {
+		t := r.targetAt(i)
+		if !t.isFailure() || t.State == saltpeter.Unreachable && r.Ignored > 0 {
 			continue
 		}
-		if d, owed := s.owed.Get(debt{Job: r.Job, Machine: t.machine.Value()}); owed { // else it has succeeded since
-			d.Sure = max(d.Sure, r.Num)
-			s.owed.Set(d)
+		// If the failure is no longer open, the machine has succeeded since.
+		if failure, isOpen := s.openFailures.Get(openFailure{Job: r.Job, Machine: t.machine.Value()}); isOpen {
+			failure.ConfirmedRun = max(failure.ConfirmedRun, r.Num)
+			s.openFailures.Set(failure)
 		}
 	}
 }
 
-// passOn has a run's next attempt answer for what it has left.
-func (s *state) passOn(r, next *run) {
-	for _, d := range s.owedBy(r.Job) {
-		if d.Run != r.Num && !s.follows(CodeRules5) {
+// moveFailuresToRetry makes retry, the next attempt after r, responsible for r's open failures.
+func (s *state) moveFailuresToRetry(r, retry *run) {
+	for _, failure := range s.openFailuresOf(r.Job) {
+		if failure.LastRun != r.Num && !s.follows(CodeRules5) {
 			continue
 		}
-		if d.Run == r.Num {
-			d.Run = next.Num
+		if failure.LastRun == r.Num {
+			failure.LastRun = retry.Num
 		}
-		if d.Sure == r.Num {
-			d.Sure = next.Num
+		if failure.ConfirmedRun == r.Num {
+			failure.ConfirmedRun = retry.Num
 		}
-		s.owed.Set(d)
+		s.openFailures.Set(failure)
 	}
 }
 
-// yieldToNewerRuns is called before r is retried. Where a newer run is in progress on a machine that failed in r, that
-// run takes over the failure: its success clears it, and its own retries repeat it. r's retry skips the machine.
+// yieldToNewerRuns is called before r is retried. If a newer run is in progress on a machine that failed in r, that run
+// takes over the failure, and r's retry skips the machine. The newer run's success then clears the failure, or its own
+// retries repeat the command.
 func (s *state) yieldToNewerRuns(r *run, def *saltpeter.Job) {
 	if !s.follows(CodeRules5) || def.AllowOverlap {
 		return
 	}
 	busy := s.busyMachines(r.Job)
-	for _, d := range s.owedBy(r.Job) {
-		if newer := s.runs.numberOf(busy[unique.Make(d.Machine)]); d.Run == r.Num && newer > r.Num {
-			d.Run = newer
-			s.owed.Set(d)
+	for _, failure := range s.openFailuresOf(r.Job) {
+		if newer := s.runs.numberOf(busy[unique.Make(failure.Machine)]); failure.LastRun == r.Num && newer > r.Num {
+			failure.LastRun = newer
+			s.openFailures.Set(failure)
 		}
 	}
 }
 
-// skippedState returns the outcome of a machine that a run must skip: usually skipped, which doesn't count. But if the
-// run retries a failure there, the machine still fails. Otherwise the retry would clear that failure without running.
-func (s *state) skippedState(r *run, machine string, skipped saltpeter.TargetState) saltpeter.TargetState {
-	if !s.follows(CodeRules5) || r.retries() == 0 || len(r.Machines) == 0 {
+// stateForSkippedTarget returns the state for a machine that r must skip. That is normally the given skipped state,
+// which is not a failure. But since Rules5, if r retries a failure on that machine, it is NotStarted. Otherwise the
+// retry would clear the failure without running the command.
+func (s *state) stateForSkippedTarget(r *run, machine string, skipped saltpeter.TargetState) saltpeter.TargetState {
+	if !s.follows(CodeRules5) || r.retryNumber() == 0 || len(r.Machines) == 0 {
 		return skipped
 	}
-	if d, _ := s.owed.Get(debt{Job: r.Job, Machine: machine}); d.Run == r.Num && d.Sure != 0 {
+	if failure, _ := s.openFailures.Get(openFailure{Job: r.Job, Machine: machine}); failure.LastRun == r.Num && failure.ConfirmedRun != 0 {
 		return saltpeter.NotStarted
 	}
 	return skipped
 }
 
-// answersFor reports whether no newer run has dealt with a machine that failed in a run.
-func (s *state) answersFor(r *run, t *target) bool {
-	d, owed := s.owed.Get(debt{Job: r.Job, Machine: t.machine.Value()})
-	return !s.follows(CodeRules3) || owed && d.Run == r.Num
+// isLatestFailure reports whether t's failure in r is still open and no newer run has taken it over. Before Rules3 it
+// is always true.
+func (s *state) isLatestFailure(r *run, t *target) bool {
+	failure, isOpen := s.openFailures.Get(openFailure{Job: r.Job, Machine: t.machine.Value()})
+	return !s.follows(CodeRules3) || isOpen && failure.LastRun == r.Num
 }
 
-// stateSince gives what became of a machine of a finished run: ok, if another run has succeeded there since it failed.
-func (s *state) stateSince(r *run, t *target) saltpeter.TargetState {
-	if _, owed := s.owed.Get(debt{Job: r.Job, Machine: t.machine.Value()}); s.follows(CodeRules3) && t.wrong() && !owed {
+// effectiveState returns the state of t in the finished run r. Since Rules3, it returns OK if t failed but another run
+// has cleared that failure.
+func (s *state) effectiveState(r *run, t *target) saltpeter.TargetState {
+	if _, isOpen := s.openFailures.Get(openFailure{Job: r.Job, Machine: t.machine.Value()}); s.follows(CodeRules3) && t.isFailure() && !isOpen {
 		return saltpeter.OK
 	}
 	return t.State
 }
 
-// newestOwing gives the newest run for which a job owes something, if it is kept and not tried again; 0 for none.
-func (s *state) newestOwing(job string) (newest uint64) {
-	seen := uint64(0)
-	s.eachOwed(job, func(d debt) bool {
-		if d.Sure > newest && d.Sure != seen {
-			seen = d.Sure
-			if r, ok := s.runs.Get(d.Sure); ok && r.State.Final() && !r.TriedAgain() {
-				newest = d.Sure
+// newestFailedRun returns the job's newest run with a confirmed open failure, or 0 if there is none. It ignores runs
+// that are deleted, unfinished or retried.
+func (s *state) newestFailedRun(job string) (newest uint64) {
+	lastChecked := uint64(0)
+	s.eachOpenFailure(job, func(failure openFailure) bool {
+		if failure.ConfirmedRun > newest && failure.ConfirmedRun != lastChecked {
+			lastChecked = failure.ConfirmedRun
+			if r, ok := s.runs.Get(failure.ConfirmedRun); ok && r.State.Final() && !r.TriedAgain() {
+				newest = failure.ConfirmedRun
 			}
 		}
 		return true
@@ -225,85 +260,97 @@ func (s *state) newestOwing(job string) (newest uint64) {
 	return newest
 }
 
-// forgetOwed forgets what a job owes that is forgotten itself.
-func (s *state) forgetOwed(job string) {
-	for _, d := range s.owedBy(job) {
-		s.owed.Delete(d)
+// deleteOpenFailures deletes all open failures of a job that is being deleted.
+func (s *state) deleteOpenFailures(job string) {
+	for _, failure := range s.openFailuresOf(job) {
+		s.openFailures.Delete(failure)
 	}
 }
 
-// failsOrWaits reports whether a job fails, or would if no retry was to come: then it may become ok by a run on some machines.
-func (s *state) failsOrWaits(j *job) bool { return j.Failures > 0 || len(s.awaiting(j.Name)) > 0 }
+// isFailingOrAwaitingRetry reports whether j is failing or has a run that awaits a retry. In either case, a run on only
+// some machines can make the job recover.
+func (s *state) isFailingOrAwaitingRetry(j *job) bool {
+	return j.FailureStreak > 0 || len(s.runsAwaitingRetry(j.Name)) > 0
+}
 
-// isWholeRunUnresolved reports whether the job's newest run on all machines has failed, and no later run has started
-// the jobs that come after it. A failure that a manual run took over is not counted in job.Failures.
+// isWholeRunUnresolved reports whether j's newest run of the whole job failed, and no later run has started the
+// dependent jobs. It finds failures that a manual run took over, which j.FailureStreak does not count. Before Rules5 it
+// is always false.
 func (s *state) isWholeRunUnresolved(j *job) bool {
 	if !s.follows(CodeRules5) {
 		return false
 	}
-	for _, num := range slices.Backward(j.Runs[max(0, len(j.Runs)-maxLookBack):]) {
+	for _, num := range slices.Backward(j.Runs[max(0, len(j.Runs)-maxLookBackRuns):]) {
 		r, _ := s.runs.Get(num)
-		if r.Followed || s.whole(r) {
-			return !r.Followed && wentWrong(r)
+		if r.Followed || s.coversWholeJob(r) {
+			return !r.Followed && runFailed(r)
 		}
 	}
 	return false
 }
 
-// isWell reports whether nothing is left that a job owes after a run that is over, and that run is why.
-func (a *applier) isWell(j *job, r *run) bool {
-	all := r.Tally()
-	done := r.State == saltpeter.RunOK || r.State == saltpeter.RunFailed && all[saltpeter.OK] > 0 // others have settled where it failed
-	return done && !a.restored && !r.TriedAgain() && !a.s.owes(j.Name, 0)
+// hasRecovered reports whether the finished run r leaves j with no confirmed open failures, and r's own success
+// contributed to that.
+func (a *applier) hasRecovered(j *job, r *run) bool {
+	tally := r.Tally()
+	// A partly failed run counts too, because other runs may have cleared its failures.
+	succeeded := r.State == saltpeter.RunOK || r.State == saltpeter.RunFailed && tally[saltpeter.OK] > 0
+	return succeeded && !a.changingEpoch && !r.TriedAgain() && !a.s.hasConfirmedFailure(j.Name, 0)
 }
 
-// conclude draws the conclusions from a run that is over, or that has another outcome now: first says which. before says that it had failed
-// before that, and well that the job is ok by it.
-func (a *applier) conclude(j *job, r *run, first, before, well bool) {
+// updateJobHealth updates j's StatusRun, failure streak and alert for the run r, and starts dependent jobs. It is used
+// since Rules3.
+//
+// justFinished is true if r has just finished, and false if its outcome or its retry changed later. alreadyFailed is
+// true if r was a failure before this change. recovered is true if r makes the job healthy.
+func (a *applier) updateJobHealth(j *job, r *run, justFinished, alreadyFailed, recovered bool) {
 	s := a.s
-	last, _ := s.runs.Get(j.LastEnd)
-	switch about := (saltpeter.Event{Run: r.ID, Ref: saltpeter.TargetRef{Run: r.Num}, Text: r.Text}); {
-	case well:
-		j.LastEnd = r.Num
+	statusRun, _ := s.runs.Get(j.StatusRun)
+	switch event := (saltpeter.Event{Run: r.ID, Ref: saltpeter.TargetRef{Run: r.Num}, Text: r.Text}); {
+	case recovered:
+		j.StatusRun = r.Num
 		if r.State != saltpeter.RunOK && j.LastOK != 0 {
-			j.LastEnd = j.LastOK
+			j.StatusRun = j.LastOK
 		}
-		j.Failures = 0
-		a.liftKnown(j, "")
+		j.FailureStreak = 0
+		a.clearKnownFailure(j, "")
 		if j.Active {
-			a.tellOK(j, r, about)
+			a.notifyRecovered(j, r, event)
 		}
-		a.dropRetriesOf(j.Name, nothingLeft)
+		a.cancelJobRetries(j.Name, nothingToRetryText)
 	case r.TriedAgain():
-	case s.owes(j.Name, 0):
-		if newest := s.newestOwing(j.Name); newest != 0 {
-			j.LastEnd = newest
+	case s.hasConfirmedFailure(j.Name, 0):
+		if newest := s.newestFailedRun(j.Name); newest != 0 {
+			j.StatusRun = newest
 		}
-		if j.Active && s.owes(j.Name, r.Num) {
-			a.tellFailure(j, r, before, about)
-			a.startAfterFailure(r)
+		if j.Active && s.hasConfirmedFailure(j.Name, r.Num) {
+			a.notifyFailure(j, r, alreadyFailed, event)
+			a.startOnFailureJobsOnce(r)
 		}
 	default:
-		if first && s.whole(r) || last == nil || r.State == saltpeter.RunOK && last.State != saltpeter.RunOK {
-			j.LastEnd = r.Num
+		if justFinished && s.coversWholeJob(r) || statusRun == nil || r.State == saltpeter.RunOK && statusRun.State != saltpeter.RunOK {
+			j.StatusRun = r.Num
 		}
-		own := j.Alert == nil || j.Alert.Kind == saltpeter.AlertLate && s.ofStart(r, j.Alert.Run)
-		if j.Active && own && r.State == saltpeter.RunOK { // on some machines: it may have been late
-			a.tellOK(j, r, about)
+		canEndAlert := j.Alert == nil || j.Alert.Kind == saltpeter.AlertLate && s.inSameRetryChain(r, j.Alert.Run)
+		// A success on only some machines can still raise or end an alert about lateness.
+		if j.Active && canEndAlert && r.State == saltpeter.RunOK {
+			a.notifyRecovered(j, r, event)
 		}
 	}
 	if newer, ok := s.runs.Get(j.LastOK); ok && s.follows(CodeRules5) && newer.Num > r.Num && newer.Followed {
-		well = false // that run has cleared r's failures, and has started the followers
+		recovered = false // the newer run has cleared r's failures and started the dependent jobs
 	}
-	decides := first || j.Runs[len(j.Runs)-1] == r.Num
-	if well || decides && r.State == saltpeter.RunOK && s.whole(r) && !r.TriedAgain() { // whatever else the job owes by now
-		a.startFollowers(r)
+	isDecisive := justFinished || j.Runs[len(j.Runs)-1] == r.Num
+	// A success of the whole job starts the dependent jobs even if other failures are open by now.
+	if recovered || isDecisive && r.State == saltpeter.RunOK && s.coversWholeJob(r) && !r.TriedAgain() {
+		a.startOnSuccessJobs(r)
 	}
 }
 
-// beginOwing finds out what jobs owe when Rules3 begin, from each one's newest run that decides and those after it.
-func (s *state) beginOwing() {
-	s.owed = newOwed()
+// rebuildOpenFailures computes the open failures of all jobs when Rules3 takes effect. For each job, it replays the
+// runs from firstRunToReplay on.
+func (s *state) rebuildOpenFailures() {
+	s.openFailures = newOpenFailures()
 	var names []string
 	s.jobs.Scan(func(name string, _ *job) bool {
 		names = append(names, name)
@@ -311,33 +358,33 @@ func (s *state) beginOwing() {
 	})
 	for _, name := range names {
 		j := s.mutJob(name)
-		if last := (&View{s}).lastDecided(j); last != nil {
-			j.LastEnd = last.Num
+		if last := (&View{s}).lastFinalAttempt(j); last != nil {
+			j.StatusRun = last.Num
 		}
-		from := s.firstToReplay(j)
+		from := s.firstRunToReplay(j)
 		for _, num := range j.Runs {
 			if num < from {
 				continue
 			}
 			if r, ok := s.runs.Get(num); ok {
-				s.replay(r)
+				s.replayRunResults(r)
 			}
 		}
 		if j.Alert != nil && j.Alert.Kind == saltpeter.AlertMissed {
-			s.oweStart(name)
+			s.recordMissedStart(name)
 		}
-		if newest := s.newestOwing(name); newest != 0 {
-			j.LastEnd, j.Failures = newest, max(j.Failures, 1)
+		if newest := s.newestFailedRun(name); newest != 0 {
+			j.StatusRun, j.FailureStreak = newest, max(j.FailureStreak, 1)
 		}
 	}
 }
 
-// firstToReplay gives the oldest run that still says something of a job when Rules3 begin: the first attempt of the newest start that was ok or
-// failed, or an older run that is not over.
-func (s *state) firstToReplay(j *job) (from uint64) {
+// firstRunToReplay returns the oldest run that still affects j's health when Rules3 takes effect. That is the first
+// attempt of the newest run that succeeded or finally failed, or an older run that is still active.
+func (s *state) firstRunToReplay(j *job) (from uint64) {
 	for _, num := range slices.Backward(j.Runs) {
 		r, ok := s.runs.Get(num)
-		if !ok || !r.State.Final() || r.TriedAgain() || r.State != saltpeter.RunOK && !wentWrong(r) {
+		if !ok || !r.State.Final() || r.TriedAgain() || r.State != saltpeter.RunOK && !runFailed(r) {
 			continue
 		}
 		if from = num; r.Attempt != nil {
@@ -345,46 +392,47 @@ func (s *state) firstToReplay(j *job) (from uint64) {
 		}
 		break
 	}
-	s.going.Ascend(runOf{job: j.Name}, func(o runOf) bool {
-		if o.job == j.Name {
-			from = min(from, o.num)
+	s.activeRuns.Ascend(jobRunKey{job: j.Name}, func(key jobRunKey) bool {
+		if key.job == j.Name {
+			from = min(from, key.num)
 		}
 		return false
 	})
 	return from
 }
 
-// replay takes the outcomes of a run that ended, or began, before Rules3.
-func (s *state) replay(r *run) {
+// replayRunResults updates the open failures from the results of a run that began before Rules3.
+func (s *state) replayRunResults(r *run) {
 	if r.Attempt != nil && r.Attempt.Number > 0 {
-		if before := s.runs.named(r.Parent); before != nil {
-			s.passOn(before, r)
+		if previous := s.runs.findByID(r.Parent); previous != nil {
+			s.moveFailuresToRetry(previous, r)
 		}
 	}
-	for i := range r.size() {
-		s.noteResult(r, r.at(i))
+	for i := range r.numTargets() {
+		s.recordTargetResult(r, r.targetAt(i))
 	}
 	if r.State.Final() {
-		s.sumUp(r)
+		s.recordRunResult(r)
 	}
 }
 
-// oweStart notes that a job was due and nobody could start it. That has a number as a run has one, so that only what begins later makes it good.
-func (s *state) oweStart(job string) {
+// recordMissedStart records a confirmed failure because the job was due but could not be started. The failure uses up a
+// run number, so that only a run that begins later can clear it.
+func (s *state) recordMissedStart(job string) {
 	s.LastRun++
-	s.owed.Set(debt{Job: job, Run: s.LastRun, Sure: s.LastRun})
+	s.openFailures.Set(openFailure{Job: job, LastRun: s.LastRun, ConfirmedRun: s.LastRun})
 }
 
-// maxFailsOn is how many machines are named on which a job fails.
-const maxFailsOn = 200
+// maxFailingMachines is the maximum number of machines that failingMachines returns.
+const maxFailingMachines = 200
 
-// failsOn names machines for which a job owes something.
-func (s *state) failsOn(job string) (machines []string) {
-	s.eachOwed(job, func(d debt) bool {
-		if d.Sure != 0 {
-			machines = append(machines, d.Machine)
+// failingMachines returns the machines on which the job has a confirmed open failure, up to maxFailingMachines.
+func (s *state) failingMachines(job string) (machines []string) {
+	s.eachOpenFailure(job, func(failure openFailure) bool {
+		if failure.ConfirmedRun != 0 {
+			machines = append(machines, failure.Machine)
 		}
-		return len(machines) < maxFailsOn
+		return len(machines) < maxFailingMachines
 	})
 	return machines
 }

@@ -29,7 +29,7 @@ func (w *world) by(job string, some []string, all ...string) *saltpeter.Launch {
 // wantOwed checks on which machines a job fails, and by which run.
 func (w *world) wantOwed(job string, by uint64, machines ...string) {
 	w.t.Helper()
-	got := w.m.state.failsOn(job)
+	got := w.m.state.failingMachines(job)
 	if !slices.Equal(got, machines) || by != 0 && w.job(job).LastEnd.Num != by {
 		w.t.Fatalf("%s fails on %v, by %+v; want %v, by %d", job, got, w.job(job).LastEnd, machines, by)
 	}
@@ -96,7 +96,7 @@ func TestARetryLeavesOutWhatOthersHaveSettled(t *testing.T) {
 	first = w.by("j", nil, "m1", "m2")
 	w.end(first, 0, 1)
 	w.end(w.by("j", []string{"m2"}), 0)
-	if a := w.run(first.Run).Attempt; a.RetryMillis != 0 || a.Dropped != nothingLeft || w.success() != "yes" {
+	if a := w.run(first.Run).Attempt; a.RetryMillis != 0 || a.Dropped != nothingToRetryText || w.success() != "yes" {
 		t.Errorf("%+v, %s", a, w.success())
 	}
 	w.wantTold()
@@ -195,8 +195,8 @@ func TestWhatARunSettles(t *testing.T) {
 			c.then(w)
 			w.wantOwed("j", 0, c.want...)
 			s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))), eagerPacking)
-			if err != nil || !slices.Equal(s.failsOn("j"), c.want) {
-				t.Errorf("in a snapshot: %v, %v", s.failsOn("j"), err)
+			if err != nil || !slices.Equal(s.failingMachines("j"), c.want) {
+				t.Errorf("in a snapshot: %v, %v", s.failingMachines("j"), err)
 			}
 		})
 	}

@@ -32,12 +32,12 @@ func (m *owedModel) see(s *state, r *run) {
 	if j, ok := s.jobs.Get(r.Job); ok && r.State == saltpeter.RunLaunchFailed && !s.follows(CodeRules5) {
 		m.overwritten[r.Job] = m.overwritten[r.Job] || j.Runs[len(j.Runs)-1] > r.Num
 	}
-	if r.retries() > 0 && m.firstAttempt[r.Num] == 0 {
+	if r.retryNumber() > 0 && m.firstAttempt[r.Num] == 0 {
 		m.firstAttempt[r.Num] = max(s.runs.numberOf(r.Attempt.First), 1) // 1 if retention has deleted it
 	}
 	left := make(map[string]bool)
-	for i := range r.size() {
-		switch t := r.at(i); t.State {
+	for i := range r.numTargets() {
+		switch t := r.targetAt(i); t.State {
 		case saltpeter.OK:
 			key := [2]string{r.Job, t.machine.Value()}
 			m.ok[key] = max(m.ok[key], r.Num)
@@ -45,7 +45,7 @@ func (m *owedModel) see(s *state, r *run) {
 			left[t.machine.Value()] = true
 		}
 	}
-	if r.State == saltpeter.RunOK && s.whole(r) {
+	if r.State == saltpeter.RunOK && s.coversWholeJob(r) {
 		if m.whole[r.Job] == nil {
 			m.whole[r.Job] = make(map[uint64]map[string]bool)
 		}
@@ -70,31 +70,31 @@ func (m *owedModel) check(t failer, s *state) {
 		m.see(s, r)
 	}
 	for _, r := range s.runs.all() {
-		for i := uint32(0); i < r.size() && wentWrong(r) && !m.before[r.Num] && !m.overwritten[r.Job]; i++ {
-			tg := r.at(i)
-			if !tg.wrong() || tg.State == saltpeter.Unreachable && r.Ignored > 0 || m.settled(r.Job, tg.machine.Value()) >= r.Num {
+		for i := uint32(0); i < r.numTargets() && runFailed(r) && !m.before[r.Num] && !m.overwritten[r.Job]; i++ {
+			tg := r.targetAt(i)
+			if !tg.isFailure() || tg.State == saltpeter.Unreachable && r.Ignored > 0 || m.settled(r.Job, tg.machine.Value()) >= r.Num {
 				continue
 			}
-			if d, _ := s.owed.Get(debt{Job: r.Job, Machine: tg.machine.Value()}); d.Sure < r.Num {
+			if d, _ := s.openFailures.Get(openFailure{Job: r.Job, Machine: tg.machine.Value()}); d.ConfirmedRun < r.Num {
 				t.Fatalf("%s was %s in %s and not ok since, and the job owes it %+v", tg.machine.Value(), tg.State, r.ID, d)
 			}
 		}
 	}
-	for _, d := range s.owed.Items() {
+	for _, d := range s.openFailures.Items() {
 		j, ok := s.jobs.Get(d.Job)
 		// A run that began between two attempts may take a failure over, and is then older than the retry.
-		first := m.firstAttempt[d.Sure]
-		yielded := s.follows(CodeRules5) && first != 0 && first < d.Run
-		if !ok || (d.Sure > d.Run && !m.overwritten[d.Job] && !yielded) || d.Run > s.LastRun {
+		first := m.firstAttempt[d.ConfirmedRun]
+		yielded := s.follows(CodeRules5) && first != 0 && first < d.LastRun
+		if !ok || (d.ConfirmedRun > d.LastRun && !m.overwritten[d.Job] && !yielded) || d.LastRun > s.LastRun {
 			t.Fatalf("%+v is owed by %+v", d, j)
 		}
-		if num := m.settled(d.Job, d.Machine); num >= d.Run {
+		if num := m.settled(d.Job, d.Machine); num >= d.LastRun {
 			t.Fatalf("%+v is owed, and run %d was ok", d, num)
 		}
 	}
 	for _, j := range s.jobs.Values() {
-		if r, ok := s.runs.Get(j.LastEnd); ok && r.State == saltpeter.RunOK && s.newestOwing(j.Name) != 0 {
-			t.Fatalf("job %s owes %+v, and its last word is run %d, which is ok", j.Name, s.owedBy(j.Name), r.Num)
+		if r, ok := s.runs.Get(j.StatusRun); ok && r.State == saltpeter.RunOK && s.newestFailedRun(j.Name) != 0 {
+			t.Fatalf("job %s owes %+v, and its last word is run %d, which is ok", j.Name, s.openFailuresOf(j.Name), r.Num)
 		}
 	}
 }

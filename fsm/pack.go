@@ -8,77 +8,80 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// snapMode reads snapshots: unlike a command, a record has no limit to its lists but its own size.
-var snapMode = must(cbor.DecOptions{
+// snapshotDecMode decodes snapshot records. Unlike decMode, it puts no practical limit on the length of arrays; the
+// size of a record limits them.
+var snapshotDecMode = must(cbor.DecOptions{
 	DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxArrayElements: math.MaxInt32, MaxNestedLevels: 16, UTF8: cbor.UTF8DecodeInvalid,
 }.DecMode())
 
-// The records of a snapshot, format version 1: the state's own types, each with what it keeps elsewhere. Fields are keyed by number: later
-// ones may be added, none may change its meaning, and no number of one that is gone comes again (of head 6, of jobs 7, of runs 24).
+// This file defines the records of snapshot format version 1. Each one embeds a type of the state, and adds the related
+// data that the state keeps elsewhere. Fields are keyed by number. New fields may be added, but a number must never
+// change its meaning or be reused. The retired numbers are 6 in headRecord, 7 in jobRecord and 24 in runRecord.
 
-type head struct {
+// headRecord is the first record of a snapshot. It holds the cluster-wide part of the state.
+type headRecord struct {
 	header
 	configDraft
-	Revision packedRevision      `cbor:"8,keyasint"`
+	Revision revisionRecord      `cbor:"8,keyasint"`
 	Windows  []*saltpeter.Window `cbor:"12,keyasint,omitempty"`
 	Overfull []string            `cbor:"13,keyasint,omitempty"`
 	Outputs  outlog.Manifest     `cbor:"14,keyasint"`
 	Events   outlog.Manifest     `cbor:"15,keyasint"`
 	Tokens   []saltpeter.Token   `cbor:"21,keyasint,omitempty"`
-	Restored packedRestore       `cbor:"24,keyasint,omitzero"`
+	Restored restoreRecord       `cbor:"24,keyasint,omitzero"`
 }
 
-type packedRevision struct {
+type revisionRecord struct {
 	saltpeter.Revision
 	Settings []byte `cbor:"6,keyasint,omitempty"` // JSON
 }
 
-// packedRestore is the newest restore, and what has come of another.
-type packedRestore struct {
+// restoreRecord holds the result of the last completed restore, and the progress of an unfinished one.
+type restoreRecord struct {
 	_ struct{} `cbor:",toarray"`
 	lastRestore
-	Draft  string
-	Next   int
-	Millis int64
-	Keys   [][2]uint64 // run of the backup and its output's key, by run
+	DraftID  string
+	NextPart int
+	Millis   int64
+	Keys     [][2]uint64 // pairs of a run number in the backup and its output key, sorted by run
 }
 
-type packedJob struct {
+type jobRecord struct {
 	job
-	Skips []saltpeter.Skip `cbor:"13,keyasint,omitempty"`
-	Owed  []debt           `cbor:"19,keyasint,omitempty"`
+	Skips        []saltpeter.Skip `cbor:"13,keyasint,omitempty"`
+	OpenFailures []openFailure    `cbor:"19,keyasint,omitempty"`
 }
 
-type packedRun struct {
+type runRecord struct {
 	run
 	targetDraft
 }
 
-type packedPage struct {
+type pageRecord struct {
 	_       struct{} `cbor:",toarray"`
 	Run     uint64
-	Targets []packedTarget
+	Targets []targetRecord
 }
 
-type packedTarget struct {
+type targetRecord struct {
 	_       struct{} `cbor:",toarray"`
 	Machine string
-	progress
+	targetStatus
 	BootID  string
 	Host    string
 	Version string
 	Nonce   []byte
 }
 
-func packHead(s *state, outputs, events outlog.Manifest) *head {
-	h := &head{header: s.header, Revision: packedRevision{*s.revision, s.settings}, Windows: s.windows.list, Overfull: s.overfull.Keys(),
-		Outputs: outputs, Events: events, Tokens: s.tokens.Values(), Restored: packedRestore{lastRestore: s.restored}}
+func newHeadRecord(s *state, outputs, events outlog.Manifest) *headRecord {
+	h := &headRecord{header: s.header, Revision: revisionRecord{*s.revision, s.settingsJSON}, Windows: s.windows.list, Overfull: s.overfullJobs.Keys(),
+		Outputs: outputs, Events: events, Tokens: s.tokens.Values(), Restored: restoreRecord{lastRestore: s.lastRestore}}
 	if s.configDraft != nil {
 		h.configDraft = *s.configDraft
 	}
-	if d := s.restoring; d != nil {
-		h.Restored.Draft, h.Restored.Next, h.Restored.Millis = d.id, d.next, d.millis
-		d.keys.Scan(func(num, key uint64) bool {
+	if draft := s.restoreDraft; draft != nil {
+		h.Restored.DraftID, h.Restored.NextPart, h.Restored.Millis = draft.id, draft.nextPart, draft.lastPartMillis
+		draft.outputKeys.Scan(func(num, key uint64) bool {
 			h.Restored.Keys = append(h.Restored.Keys, [2]uint64{num, key})
 			return true
 		})
@@ -86,23 +89,23 @@ func packHead(s *state, outputs, events outlog.Manifest) *head {
 	return h
 }
 
-func packRun(r *run) *packedRun {
-	p := &packedRun{run: *r}
+func newRunRecord(r *run) *runRecord {
+	record := &runRecord{run: *r}
 	if r.draft != nil {
-		p.targetDraft = *r.draft
+		record.targetDraft = *r.draft
 	}
-	return p
+	return record
 }
 
-func packPage(num uint64, p *page) *packedPage {
-	out := &packedPage{Run: num, Targets: make([]packedTarget, len(p.targets))}
+func newPageRecord(num uint64, p *targetPage) *pageRecord {
+	record := &pageRecord{Run: num, Targets: make([]targetRecord, len(p.targets))}
 	for i := range p.targets {
 		t := &p.targets[i]
-		seen := t.sight.Value()
-		out.Targets[i] = packedTarget{Machine: t.machine.Value(), progress: t.progress, BootID: seen.bootID, Host: seen.host, Version: seen.version}
+		info := t.host.Value()
+		record.Targets[i] = targetRecord{Machine: t.machine.Value(), targetStatus: t.targetStatus, BootID: info.bootID, Host: info.host, Version: info.version}
 		if t.nonce != nil {
-			out.Targets[i].Nonce = t.nonce[:]
+			record.Targets[i].Nonce = t.nonce[:]
 		}
 	}
-	return out
+	return record
 }

@@ -6,121 +6,127 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// PackOutput replaces the outputs of settled runs by packs (outlog.Store.Pack). The log carries the bytes, because a node that lacks
-// segments couldn't make them. A run is packed once; what a lost machine sends later is stored beside its pack.
+// PackOutput replaces the per-target output of inactive runs with one pack per run (see outlog.Store.Pack). The command
+// carries the pack's bytes, because a node that lacks segments could not compute them. A run is packed only once;
+// output that a lost machine sends later is stored separately.
 type PackOutput struct {
 	Parts []PackPart `cbor:"1,keyasint" since:"40,packed output"`
 }
 
-// PackPart is one part of a run's pack. The parts of one pack come in order, and the first part of any pack ends an unfinished one.
+// PackPart is one part of a run's output pack. The parts of a pack must arrive in order. The first part of any pack
+// discards an unfinished pack.
 type PackPart struct {
 	Run uint64 `cbor:"1,keyasint"`
-	// Key and Takes say which output was packed. A part is ignored if the run's output has changed since.
+	// Key and Takes are the run's output key and output size when the pack was made. The part is ignored if either has
+	// changed since.
 	Key   uint64 `cbor:"2,keyasint,omitempty"`
 	Takes uint64 `cbor:"3,keyasint"`
-	Part  int    `cbor:"4,keyasint,omitempty"` // from 0
+	Part  int    `cbor:"4,keyasint,omitempty"` // zero-based
 	Last  bool   `cbor:"5,keyasint,omitempty"`
 	Data  []byte `cbor:"6,keyasint"`
 }
 
-// packDraft is a pack of which the store has the first parts.
+// packDraft tracks an output pack whose parts have not all arrived yet.
 type packDraft struct {
-	Key   uint64 `cbor:"1,keyasint"` // under which they are stored
-	Takes uint64 `cbor:"2,keyasint"` // as in PackPart
-	Next  int    `cbor:"3,keyasint"`
-	Bytes uint64 `cbor:"4,keyasint"` // that they take
+	Key        uint64 `cbor:"1,keyasint"` // output key under which the parts are stored
+	OutputSize uint64 `cbor:"2,keyasint"` // copied from PackPart.Takes
+	NextPart   int    `cbor:"3,keyasint"`
+	Bytes      uint64 `cbor:"4,keyasint"` // space that the stored parts occupy
 }
 
-// Code gives the number of the command.
+// Code implements [Command].
 func (*PackOutput) Code() Code { return CodePackOutput }
 
 func (c *PackOutput) apply(a *applier) any {
-	if r := a.stale(); r != nil { // parts of two leaders must not be mixed
-		return r
+	if refusal := a.checkTerm(); refusal != nil { // parts from two leaders must not be mixed
+		return refusal
 	}
 	for i := range c.Parts {
-		a.takePackPart(&c.Parts[i])
+		a.applyPackPart(&c.Parts[i])
 	}
 	return Done{}
 }
 
-func (a *applier) takePackPart(p *PackPart) {
-	s, d := a.s, &a.s.Packing
-	r, ok := s.runs.Get(p.Run)
-	if !ok || !r.settled() || !r.packable() || r.OutputKey != p.Key || r.takes() != p.Takes || len(p.Data) > outlog.PartBytes || p.Part >= outlog.LastPart-1 {
+func (a *applier) applyPackPart(part *PackPart) {
+	s, draft := a.s, &a.s.PackDraft
+	r, ok := s.runs.Get(part.Run)
+	if !ok || !r.isInactive() || !r.hasPackableOutput() || r.OutputKey != part.Key || r.outputSize() != part.Takes || len(part.Data) > outlog.PartBytes || part.Part >= outlog.LastPart-1 {
 		return
 	}
-	if p.Part == 0 {
+	if part.Part == 0 {
 		a.dropPackDraft()
-		*d = packDraft{Key: r.storedAs(), Takes: p.Takes}
+		*draft = packDraft{Key: r.outputStoreKey(), OutputSize: part.Takes}
 	}
-	if d.Key != r.storedAs() || d.Takes != p.Takes || d.Next != p.Part {
+	if draft.Key != r.outputStoreKey() || draft.OutputSize != part.Takes || draft.NextPart != part.Part {
 		return
 	}
-	key, f := outlog.PackKey(d.Key), outlog.Frame{Seq: uint64(p.Part) + 1, Kind: outlog.Data, Data: p.Data}
-	if p.Last {
-		f.Seq = outlog.LastPart
+	key, frame := outlog.PackKey(draft.Key), outlog.Frame{Seq: uint64(part.Part) + 1, Kind: outlog.Data, Data: part.Data}
+	if part.Last {
+		frame.Seq = outlog.LastPart
 	}
-	a.out.appendOutput(key, f)
-	d.Next, d.Bytes = d.Next+1, d.Bytes+uint64(outlog.Overhead(key, &f)+len(f.Data))
-	if p.Last {
-		s.setPacked(s.mutRun(p.Run), r.stored, d.Bytes)
-		*d = packDraft{}
+	a.effects.appendOutput(key, frame)
+	draft.NextPart, draft.Bytes = draft.NextPart+1, draft.Bytes+uint64(outlog.Overhead(key, &frame)+len(frame.Data))
+	if part.Last {
+		s.setOutputPacked(s.mutRun(part.Run), r.storedBytes, draft.Bytes)
+		*draft = packDraft{}
 	}
 }
 
-// dropPackDraft forgets the parts of an unfinished pack.
+// dropPackDraft deletes the stored parts of an unfinished pack.
 func (a *applier) dropPackDraft() {
-	if d := a.s.Packing; d.Next > 0 {
-		a.out.dropKey(outlog.PackKey(d.Key))
+	if draft := a.s.PackDraft; draft.NextPart > 0 {
+		a.effects.dropKey(outlog.PackKey(draft.Key))
 	}
-	a.s.Packing = packDraft{}
+	a.s.PackDraft = packDraft{}
 }
 
-// setPacked notes how many of a run's stored bytes are in its pack, and what the store needs beside the others.
-func (s *state) setPacked(r *run, inPack, framing uint64) {
-	before := r.takes()
-	r.InPack, r.Framing = inPack, framing
-	s.countOutput(r, before)
+// setOutputPacked sets r.PackedBytes and r.OutputOverhead, and updates the output totals.
+func (s *state) setOutputPacked(r *run, packedBytes, overhead uint64) {
+	oldSize := r.outputSize()
+	r.PackedBytes, r.OutputOverhead = packedBytes, overhead
+	s.updateOutputTotals(r, oldSize)
 }
 
-// packable reports whether a run has outputs that could be packed once it has settled.
-func (r *run) packable() bool {
-	return r.size() > 1 && r.stored > 0 && r.InPack == 0 && !r.OutputDropped
+// hasPackableOutput reports whether r has output that can be packed once the run is inactive.
+func (r *run) hasPackableOutput() bool {
+	return r.numTargets() > 1 && r.storedBytes > 0 && r.PackedBytes == 0 && !r.OutputDropped
 }
 
-// ToPack looks at the runs with numbers below before, 0 meaning from the newest, and from a number on, but at no more than most. It gives
-// those whose outputs may be packed now or later, oldest first, and where to go on; 0 if it has seen all.
-func (v *View) ToPack(from, before uint64, most int) (nums []uint64, next uint64) {
+// ToPack returns the runs whose output can be packed now or later, oldest first. It scans at most limit runs, newest
+// first, with numbers that are at least from and below before. A before of 0 means no upper bound. next is the value of
+// before that continues the scan, or 0 if the scan is complete.
+func (v *View) ToPack(from, before uint64, limit int) (nums []uint64, next uint64) {
 	v.s.runs.descend(before-1, func(*block) bool { return true }, func(rowRef) bool { return true }, func(r *run) bool {
 		if r.Num < from {
 			return false
 		}
-		if r.packable() || !r.settled() {
+		if r.hasPackableOutput() || !r.isInactive() {
 			nums = append(nums, r.Num)
 		}
-		if most--; most == 0 {
+		if limit--; limit == 0 {
 			next = r.Num
 		}
-		return most > 0
+		return limit > 0
 	})
 	slices.Reverse(nums)
 	return nums, next
 }
 
-// NextRun gives the lowest number that a run which doesn't exist yet can get.
+// NextRun returns the lowest number that a future run can get.
 func (v *View) NextRun() uint64 { return v.s.LastRun + 1 }
 
-// PackParts packs the outputs of a run, for PackOutput. It gives no parts where that gains nothing, or has to wait until the run has
-// settled. Errors are those of outlog.Store.Frames.
-func (m *Store) PackParts(num uint64) (parts []PackPart, wait bool, err error) {
-	r, ok := m.View().s.runs.Get(num) // before the store is read: output that comes meanwhile outdates the parts
-	if !ok || !r.settled() || !r.packable() {
-		return nil, ok && !r.settled(), nil
+// PackParts packs the output of a run, and returns the parts for a PackOutput command. It returns no parts if packing
+// would save nothing. If the run is still active, it returns no parts and sets wait. Errors come from
+// outlog.Store.Frames.
+func (st *Store) PackParts(num uint64) (parts []PackPart, wait bool, err error) {
+	// Read the run before its output, so that any output that arrives in between invalidates the parts.
+	r, ok := st.View().s.runs.Get(num)
+	if !ok || !r.isInactive() || !r.hasPackableOutput() {
+		return nil, ok && !r.isInactive(), nil
 	}
-	b, err := m.Output().Pack(r.storedAs())
-	for data := range slices.Chunk(b, outlog.PartBytes) {
-		parts = append(parts, PackPart{Run: num, Key: r.OutputKey, Takes: r.takes(), Part: len(parts), Data: data})
+	pack, err := st.Output().Pack(r.outputStoreKey())
+	for data := range slices.Chunk(pack, outlog.PartBytes) {
+		parts = append(parts, PackPart{Run: num, Key: r.OutputKey, Takes: r.outputSize(), Part: len(parts), Data: data})
 	}
 	if len(parts) > 0 {
 		parts[len(parts)-1].Last = true

@@ -79,7 +79,7 @@ func (w fleetRun) want(keys int, first, lost string) {
 		w.t.Errorf("outputs of %d and %d bytes, want %d and %d", len(a), len(b), len(first), len(lost))
 	}
 	r, _ := w.m.state.runs.Get(w.first.Run)
-	counted := int64(w.m.state.output + w.m.state.Packing.Bytes)
+	counted := int64(w.m.state.outputBytes + w.m.state.PackDraft.Bytes)
 	if u := w.m.Output().Usage(); u.Keys != keys || r.OutputKey == 0 && u.Live != counted { // restored output has longer keys
 		w.t.Errorf("%d keys, want %d; %d bytes live and %d are counted", u.Keys, keys, u.Live, counted)
 	}
@@ -171,8 +171,8 @@ func TestPackedOutput(t *testing.T) {
 			w := newFleetRun(t, c.total)
 			c.steps(w)
 			loaded := restored(t, outlog.NewLossy(1), "/d", encodeState(t, w.m))
-			if loaded.state.output != w.m.state.output || loaded.SnapshotSize() != w.m.SnapshotSize() || loaded.SnapshotSize() == 0 {
-				t.Errorf("a snapshot of %d bytes counts %d bytes of output, want %d and %d", loaded.SnapshotSize(), loaded.state.output, w.m.SnapshotSize(), w.m.state.output)
+			if loaded.state.outputBytes != w.m.state.outputBytes || loaded.SnapshotSize() != w.m.SnapshotSize() || loaded.SnapshotSize() == 0 {
+				t.Errorf("a snapshot of %d bytes counts %d bytes of output, want %d and %d", loaded.SnapshotSize(), loaded.state.outputBytes, w.m.SnapshotSize(), w.m.state.outputBytes)
 			}
 		})
 	}
@@ -189,8 +189,8 @@ func TestDisksRaiseOutputTotalOnlyIfNoFileSetsIt(t *testing.T) {
 		set.Written = []byte(c.written)
 		w.do(c.rules)
 		w.config(set)
-		if s := w.m.state; s.mostOutput(&Retain{Output: 3 * usual}) != c.want || s.mostOutput(&Retain{Output: 5}) != 5 {
-			t.Errorf("%T with %s: %d bytes may stay", c.rules, c.written, s.mostOutput(&Retain{Output: 3 * usual}))
+		if s := w.m.state; s.outputLimitFor(&Retain{Output: 3 * usual}) != c.want || s.outputLimitFor(&Retain{Output: 5}) != 5 {
+			t.Errorf("%T with %s: %d bytes may stay", c.rules, c.written, s.outputLimitFor(&Retain{Output: 3 * usual}))
 		}
 	}
 }

@@ -11,196 +11,200 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// row is a settled run in some 60 bytes. Its fields are those that most runs have, as varints, then CBOR of whatever else is set: so a new
-// field of a run needs no change here. Snapshots contain rows, so their encoding must not change without new rules.
-type row struct {
-	words   [6]uint64 // job, group, actor, origin, cause, digest
-	count   int       // of targets
-	fields  []byte
-	targets []byte // packed; empty where a block has them apart
+// packedRow is the packed form of an inactive run, about 60 bytes long. The fields that most runs have are stored as
+// varints, followed by the CBOR of any other fields that are set. A new field of a run therefore needs no change here.
+// Snapshots contain rows, so changing their encoding requires new rules.
+type packedRow struct {
+	symbols     [6]uint64 // symbol numbers of the job, group, actor, origin, cause and digest
+	targetCount int
+	fields      []byte
+	targets     []byte // packed targets; empty if they are in block.largeTargets
 }
 
-func (w *row) append(b []byte) []byte {
-	for _, n := range w.words {
+func (row *packedRow) appendTo(b []byte) []byte {
+	for _, n := range row.symbols {
 		b = binary.AppendUvarint(b, n)
 	}
-	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(w.count)), uint64(len(w.fields)))
-	return append(append(b, w.fields...), w.targets...)
+	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(row.targetCount)), uint64(len(row.fields)))
+	return append(append(b, row.fields...), row.targets...)
 }
 
-// split reads the parts of a row, which share b.
-func (w *row) split(b []byte) (ok bool) {
-	c := rowCoder{b: b}
-	for i := range w.words {
-		codeNumber(&c, &w.words[i])
+// parse splits the encoded row b into its parts, which alias b. It reports whether b is well formed.
+func (row *packedRow) parse(b []byte) (ok bool) {
+	c := rowCodec{buf: b}
+	for i := range row.symbols {
+		codeNumber(&c, &row.symbols[i])
 	}
-	codeNumber(&c, &w.count)
-	w.fields = c.bytes(nil)
-	w.targets = c.b
-	return !c.bad
+	codeNumber(&c, &row.targetCount)
+	row.fields = c.codeBytes(nil)
+	row.targets = c.buf
+	return !c.malformed
 }
 
-// appendRenumbered appends the row with the numbers that its words have in another lexicon.
-func (w row) appendRenumbered(b []byte, from []listed, to *lexicon) []byte {
-	targets := w.targets
-	to.renumber(w.words[:], from)
-	w.targets = nil
-	if b = w.append(b); len(targets) == 0 {
+// appendRenumbered appends the row to b, and converts its symbol numbers from the list from to the table to.
+func (row packedRow) appendRenumbered(b []byte, from []hashedSymbol, to *stringTable) []byte {
+	targets := row.targets
+	to.renumber(row.symbols[:], from)
+	row.targets = nil
+	if b = row.appendTo(b); len(targets) == 0 {
 		return b
 	}
-	return appendRenumbered(b, targets, w.count, from, to)
+	return appendRenumberedTargets(b, targets, row.targetCount, from, to)
 }
 
-// nothingUnusual is the CBOR of a run in which nothing is set.
-var nothingUnusual = must(encMode.Marshal(&run{}))
+// emptyRunCBOR is the CBOR encoding of a run with no fields set.
+var emptyRunCBOR = must(encMode.Marshal(&run{}))
 
-// appendRow appends a run's row without its targets.
-func appendRow(b []byte, r *run, x *lexicon) []byte {
-	w := row{count: int(r.size())}
+// appendRow appends the row for r to b, without its targets.
+func appendRow(b []byte, r *run, table *stringTable) []byte {
+	row := packedRow{targetCount: int(r.numTargets())}
 	for i, text := range [...]string{r.Job, r.Group, r.Actor, r.Origin, r.Cause, string(r.Digest[:])} {
-		w.words[i] = x.text(text)
+		row.symbols[i] = table.internText(text)
 	}
-	c, rest := rowCoder{b: make([]byte, 0, 96), writing: true}, *r
-	c.code(&rest)
+	c, rest := rowCodec{buf: make([]byte, 0, 96), writing: true}, *r
+	c.codeRun(&rest)
 	rest.Job, rest.Group, rest.Actor, rest.Origin, rest.Cause, rest.Digest = "", "", "", "", "", saltpeter.Digest{}
-	rest.Num, rest.gen, rest.pages, rest.packed, rest.cursor = 0, 0, nil, nil, 0
+	rest.Num, rest.gen, rest.pages, rest.packed, rest.launchCursor = 0, 0, nil, nil, 0
 	if !reflect.ValueOf(&rest).Elem().IsZero() {
-		if unusual := must(encMode.Marshal(&rest)); !bytes.Equal(unusual, nothingUnusual) {
-			c.b = append(c.b, unusual...)
+		if extra := must(encMode.Marshal(&rest)); !bytes.Equal(extra, emptyRunCBOR) {
+			c.buf = append(c.buf, extra...)
 		}
 	}
-	w.fields = c.b
-	return w.append(b)
+	row.fields = c.buf
+	return row.appendTo(b)
 }
 
-// read sets an empty run from the row, but for its number and its targets.
-func (w *row) read(r *run, list []listed) error {
-	if slices.Max(w.words[:]) >= uint64(len(list)) {
-		return errPacked
+// decodeInto fills the empty run r from the row, except for its number and its targets.
+func (row *packedRow) decodeInto(r *run, symbols []hashedSymbol) error {
+	if slices.Max(row.symbols[:]) >= uint64(len(symbols)) {
+		return errMalformedPacked
 	}
-	text := func(i int) string { return list[w.words[i]].text.Value() }
-	c := rowCoder{b: w.fields}
+	text := func(i int) string { return symbols[row.symbols[i]].text.Value() }
+	c := rowCodec{buf: row.fields}
 	r.Job = text(0)
-	if c.code(r); c.bad {
-		return errPacked
+	if c.codeRun(r); c.malformed {
+		return errMalformedPacked
 	}
-	if id := r.ID; len(c.b) > 0 {
-		if err := snapMode.Unmarshal(c.b, r); err != nil {
+	if id := r.ID; len(c.buf) > 0 {
+		if err := snapshotDecMode.Unmarshal(c.buf, r); err != nil {
 			return err
 		}
-		r.ID = id // CBOR has it even where it is empty, like the job and the digest
+		r.ID = id // restore the ID, which the CBOR always overwrites with an empty one
 	}
 	r.Job, r.Group, r.Actor, r.Origin, r.Cause = text(0), text(1), text(2), text(3), text(4)
 	copy(r.Digest[:], text(5))
 	return nil
 }
 
-// rowCoder reads or writes the fields of a row, by one list of them. Writing takes each field out of the run, so that the unusual ones are left.
-type rowCoder struct {
-	b            []byte
-	writing, bad bool
+// rowCodec encodes or decodes the common fields of a row, so that both directions share one list of fields. Writing
+// sets each field to zero, which leaves only the uncommon fields in the run.
+type rowCodec struct {
+	buf                []byte
+	writing, malformed bool
 }
 
-func (c *rowCoder) code(r *run) {
+func (c *rowCodec) codeRun(r *run) {
 	claimed := codeNumber(c, &r.ClaimedMillis)
-	c.id(&r.ID, r.Job, claimed/1000)
-	c.text(&r.Key)
-	c.text(&r.Parent)
-	c.instant(&r.Tick, claimed/1000-60) // it lies a little before the claim
-	c.instant(&r.StartedMillis, claimed)
-	c.instant(&r.EndedMillis, claimed)
+	c.codeRunID(&r.ID, r.Job, claimed/1000)
+	c.codeString(&r.Key)
+	c.codeString(&r.Parent)
+	c.codeTime(&r.Tick, claimed/1000-60) // the tick is usually shortly before the claim
+	c.codeTime(&r.StartedMillis, claimed)
+	c.codeTime(&r.EndedMillis, claimed)
 	codeNumber(c, &r.State)
 	for _, n := range [...]*int64{&r.HeartbeatMillis, &r.LostAfterMillis} {
 		codeNumber(c, n)
 	}
-	for _, n := range [...]*uint64{&r.Term, &r.OutputKey, &r.Framing, &r.stored} {
+	for _, n := range [...]*uint64{&r.Term, &r.OutputKey, &r.OutputOverhead, &r.storedBytes} {
 		codeNumber(c, n)
 	}
-	for _, n := range [...]*int{&r.BatchSize, &r.Taken, &r.Down, &r.assumed} {
+	for _, n := range [...]*int{&r.BatchSize, &r.Selected, &r.DownAtStart, &r.assumedCount} {
 		codeNumber(c, n)
 	}
-	hasPack := r.InPack > 0
-	c.flags(&r.AllTaken, &r.Followed, &r.Mourned, &r.OutputDropped, &hasPack, &r.OutputNotRestored)
-	if hasPack || r.InPack > 0 { // read, or to be written
-		codeNumber(c, &r.InPack)
+	hasPack := r.PackedBytes > 0
+	c.codeFlags(&r.AllSelected, &r.Followed, &r.OnFailureStarted, &r.OutputDropped, &hasPack, &r.OutputNotRestored)
+	// hasPack is set when reading, and PackedBytes when writing.
+	if hasPack || r.PackedBytes > 0 {
+		codeNumber(c, &r.PackedBytes)
 	}
-	c.counts(&r.Counts)
-	c.batches(&r.Batches, claimed)
+	c.codeCounts(&r.Counts)
+	c.codeBatches(&r.Batches, claimed)
 }
 
-// codeNumber codes a number, and gives it.
-func codeNumber[T ~uint8 | ~uint32 | ~int | ~int64 | ~uint64](c *rowCoder, field *T) T {
+// codeNumber writes or reads *field as a varint, and returns its value. Writing sets *field to zero.
+func codeNumber[T ~uint8 | ~uint32 | ~int | ~int64 | ~uint64](c *rowCodec, field *T) T {
 	if c.writing {
 		v := *field
-		c.b, *field = binary.AppendUvarint(c.b, uint64(v)), 0
+		c.buf, *field = binary.AppendUvarint(c.buf, uint64(v)), 0
 		return v
 	}
-	if len(c.b) > 0 && c.b[0] < 0x80 { // as most are
-		*field, c.b = T(c.b[0]), c.b[1:]
+	if len(c.buf) > 0 && c.buf[0] < 0x80 { // fast path: most values fit in one byte
+		*field, c.buf = T(c.buf[0]), c.buf[1:]
 		return *field
 	}
-	v, size := binary.Uvarint(c.b)
-	c.b, c.bad, *field = c.b[max(size, 0):], c.bad || size <= 0, T(v)
+	v, size := binary.Uvarint(c.buf)
+	c.buf, c.malformed, *field = c.buf[max(size, 0):], c.malformed || size <= 0, T(v)
 	return T(v)
 }
 
-// bytes codes bytes with their length. What it reads shares the row's memory.
-func (c *rowCoder) bytes(b []byte) []byte {
+// codeBytes writes b with a length prefix, or reads and returns such a value. The returned slice aliases the row.
+func (c *rowCodec) codeBytes(b []byte) []byte {
 	n := uint64(len(b))
 	if codeNumber(c, &n); c.writing {
-		c.b = append(c.b, b...)
+		c.buf = append(c.buf, b...)
 		return nil
 	}
-	if n > uint64(len(c.b)) {
-		c.bad = true
+	if n > uint64(len(c.buf)) {
+		c.malformed = true
 		return nil
 	}
-	b, c.b = c.b[:n:n], c.b[n:]
+	b, c.buf = c.buf[:n:n], c.buf[n:]
 	return b
 }
 
-func (c *rowCoder) text(field *string) { *field = string(c.bytes([]byte(*field))) }
+func (c *rowCodec) codeString(field *string) { *field = string(c.codeBytes([]byte(*field))) }
 
-// instant codes a time by its distance from another.
-func (c *rowCoder) instant(field *int64, from int64) {
-	at := from
-	v := step(&at, *field)
+// codeTime writes or reads a time as an offset from base.
+func (c *rowCodec) codeTime(field *int64, base int64) {
+	previous := base
+	v := encodeTimeDelta(&previous, *field)
 	codeNumber(c, &v)
-	*field = unstep(&from, v)
+	*field = decodeTimeDelta(&base, v)
 }
 
-// id codes a run's name, which is that of its job and a second near its claim unless it came from elsewhere.
-func (c *rowCoder) id(field *string, job string, claimed int64) {
+// codeRunID writes or reads a run ID. The usual form, the job's name plus a second near the claim, is stored as just
+// that second. Any other ID is stored as a string.
+func (c *rowCodec) codeRunID(field *string, job string, claimedSecond int64) {
 	var second int64
 	if id := *field; c.writing {
 		second, _ = strconv.ParseInt(id[strings.LastIndexByte(id, '_')+1:], 10, 64)
-		if runID(job, second) != id {
+		if formatRunID(job, second) != id {
 			second = 0
 		}
 	}
-	named := second != 0
-	switch c.instant(&second, claimed-60); {
+	wroteSecond := second != 0
+	switch c.codeTime(&second, claimedSecond-60); {
 	case second != 0:
-		*field = runID(job, second)
-	case named:
+		*field = formatRunID(job, second)
+	case wroteSecond:
 		*field = ""
 	default:
-		c.text(field)
+		c.codeString(field)
 	}
 }
 
-func (c *rowCoder) flags(fields ...*bool) {
-	var set uint64
+func (c *rowCodec) codeFlags(fields ...*bool) {
+	var bits uint64
 	for i, field := range fields {
-		set |= uint64(btoi(*field)) << i
+		bits |= uint64(boolToInt(*field)) << i
 	}
-	codeNumber(c, &set)
+	codeNumber(c, &bits)
 	for i, field := range fields {
-		*field = set>>i&1 != 0
+		*field = bits>>i&1 != 0
 	}
 }
 
-func (c *rowCoder) counts(counts *saltpeter.Counts) {
+func (c *rowCodec) codeCounts(counts *saltpeter.Counts) {
 	var states uint64
 	for state, n := range counts {
 		states |= uint64(min(n, 1)) << state
@@ -213,19 +217,20 @@ func (c *rowCoder) counts(counts *saltpeter.Counts) {
 	}
 }
 
-func (c *rowCoder) batches(field *[]saltpeter.RunBatch, claimed int64) {
+func (c *rowCodec) codeBatches(field *[]saltpeter.RunBatch, claimed int64) {
 	list, n := *field, uint64(len(*field))
 	count := codeNumber(c, &n)
 	*field = nil
-	for i := uint64(0); i < count && !c.bad; i++ {
+	for i := uint64(0); i < count && !c.malformed; i++ {
 		var b saltpeter.RunBatch
 		if c.writing {
 			b = list[i]
 		}
 		millis := b.Millis
-		c.instant(&b.Millis, claimed)
+		c.codeTime(&b.Millis, claimed)
 		launch := int64(b.Launch)
-		c.instant(&launch, (millis+b.Millis)*1000) // one of the two is 0
+		// millis is 0 when reading, and b.Millis is 0 when writing.
+		c.codeTime(&launch, (millis+b.Millis)*1000)
 		if b.Launch = saltpeter.LaunchID(launch); !c.writing {
 			*field = append(*field, b)
 		}

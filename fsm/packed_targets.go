@@ -13,9 +13,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/spill"
 )
 
-// The targets of a settled run are packed by columns, in some four bytes each instead of 104. The bytes are: the column of hosts; a mask of
-// the other columns that are not all zero; those columns; the texts and nonces that two of them refer to. Snapshots contain these bytes, so
-// a new column goes to the end and needs new rules.
+// The targets of an inactive run are packed into columns, which takes about 4 bytes per target instead of 104. The
+// encoding consists of:
+//
+//   - the column of hosts
+//   - a bit mask of the other columns that are not all zero
+//   - those columns, in the order of these constants
+//   - the texts and nonces that colText and colNonce refer to
+//
+// Snapshots contain this encoding, so a new column must be added at the end and requires new rules.
 const (
 	colState = iota
 	colBatch
@@ -27,7 +33,7 @@ const (
 	colFlags
 	colCode
 	colSignal
-	colLeftOut
+	colTruncated
 	colText
 	colNonce
 	columnCount
@@ -35,34 +41,35 @@ const (
 
 // packedTargets is the immutable packed form of a run's targets.
 type packedTargets struct {
-	count  int
-	words  []listed
-	inline []byte      // of a small run: a part of its row
-	item   *spill.Item // of a large one
-	// opened lasts until the next garbage collection. Readers ask for one target after the other, and should not read the disk each time.
-	opened atomic.Pointer[weak.Pointer[columns]]
-	small  atomic.Pointer[columns] // those of a small run go with it
+	count   int
+	symbols []hashedSymbol
+	inline  []byte      // for a small run: the bytes within its row
+	spilled *spill.Item // for a large run: the bytes in the spill file
+	// largeCache holds the columns of a large run until the next garbage collection. Readers fetch one target at a
+	// time, and should not read the disk for each one.
+	largeCache atomic.Pointer[weak.Pointer[targetColumns]]
+	smallCache atomic.Pointer[targetColumns] // columns of a small run, kept as long as this struct
 }
 
-// columns are packed targets, ready to be read.
-type columns struct {
+// targetColumns is the parsed form of packed targets, ready for reading.
+type targetColumns struct {
 	hosts column.Column
 	mask  uint64
-	tail  []byte // all but the hosts, as it is encoded
-	of    [columnCount]column.Column
+	tail  []byte // the encoded bytes after the hosts column
+	cols  [columnCount]column.Column
 	texts [][]byte
 }
 
-// appendTargets appends the packed targets of a run that has some.
-func appendTargets(b []byte, r *run, w *lexicon) []byte {
-	n := int(r.size())
+// appendTargets appends the packed form of r's targets to b. The run must have at least one target.
+func appendTargets(b []byte, r *run, table *stringTable) []byte {
+	n := int(r.numTargets())
 	if r.packed != nil {
-		return appendRenumbered(b, r.packed.bytes(), n, r.packed.words, w)
+		return appendRenumberedTargets(b, r.packed.bytes(), n, r.packed.symbols, table)
 	}
-	cells := make([]uint64, n*(columnCount+1)) // by column; the hosts come last
+	cells := make([]uint64, n*(columnCount+1)) // column by column, with the hosts last
 	var texts []string
 	numbers := make(map[string]uint64)
-	number := func(text string) uint64 {
+	textNumber := func(text string) uint64 {
 		if text != "" && numbers[text] == 0 {
 			texts = append(texts, text)
 			numbers[text] = uint64(len(texts))
@@ -71,15 +78,15 @@ func appendTargets(b []byte, r *run, w *lexicon) []byte {
 	}
 	mask := uint64(0)
 	for i := range n {
-		t := r.at(uint32(i))
-		at := r.launchedAt(t.Batch)
+		t := r.targetAt(uint32(i))
+		previous := r.batchBaseTime(t.Batch)
 		row := [columnCount + 1]uint64{
-			colState: uint64(t.State), colBatch: uint64(t.Batch + 1), colGranted: step(&at, t.Granted), colStarted: step(&at, t.Started),
-			colEnded: step(&at, t.Ended), colNextSeq: t.NextSeq, colStored: t.Stored, colFlags: uint64(t.Flags), colCode: uint64(uint32(t.Code)),
-			colSignal: uint64(t.Signal), colLeftOut: t.LeftOut, colText: number(t.Text), columnCount: w.number(word{t.machine, t.sight}),
+			colState: uint64(t.State), colBatch: uint64(t.Batch + 1), colGranted: encodeTimeDelta(&previous, t.GrantedMillis), colStarted: encodeTimeDelta(&previous, t.StartedMillis),
+			colEnded: encodeTimeDelta(&previous, t.EndedMillis), colNextSeq: t.NextSeq, colStored: t.StoredBytes, colFlags: uint64(t.Flags), colCode: uint64(uint32(t.Code)),
+			colSignal: uint64(t.Signal), colTruncated: t.TruncatedBytes, colText: textNumber(t.Text), columnCount: table.intern(symbol{t.machine, t.host}),
 		}
 		if t.nonce != nil {
-			row[colNonce] = number(string(t.nonce[:]))
+			row[colNonce] = textNumber(string(t.nonce[:]))
 		}
 		for col, v := range row {
 			cells[col*n+i] = v
@@ -98,115 +105,118 @@ func appendTargets(b []byte, r *run, w *lexicon) []byte {
 	return b
 }
 
-// appendRenumbered appends n packed targets with the numbers that their hosts have in another lexicon.
-func appendRenumbered(b, packed []byte, n int, from []listed, to *lexicon) []byte {
+// appendRenumberedTargets appends n packed targets to b, and converts their host numbers from the list from to the
+// table to.
+func appendRenumberedTargets(b, packed []byte, n int, from []hashedSymbol, to *stringTable) []byte {
 	var col column.Column
-	var few [16]uint64
+	var buf [16]uint64
 	tail, _ := col.Read(packed, n)
-	hosts := append(few[:0], make([]uint64, n)...)
+	hosts := append(buf[:0], make([]uint64, n)...)
 	col.Fill(hosts, 0)
 	to.renumber(hosts, from)
 	return append(column.AppendEven(b, hosts), tail...)
 }
 
 func (p *packedTargets) bytes() []byte {
-	if p.item != nil {
-		return p.item.All()
+	if p.spilled != nil {
+		return p.spilled.All()
 	}
 	return p.inline
 }
 
-// launchedAt gives the instant from which the times of a batch's targets are counted.
-func (r *run) launchedAt(batch int32) int64 {
+// batchBaseTime returns the time that the packed times of a batch's targets are relative to.
+func (r *run) batchBaseTime(batch int32) int64 {
 	if batch < 0 {
 		return r.ClaimedMillis
 	}
 	return r.Batches[batch].Millis
 }
 
-// step encodes an instant by its distance from the one before, and moves that on. 0 stays 0: it means "never".
-func step(before *int64, at int64) uint64 {
-	if at == 0 {
+// encodeTimeDelta encodes millis as an offset from *previous, and then sets *previous to millis. The time 0, which
+// means "never", is encoded as 0 and leaves *previous unchanged.
+func encodeTimeDelta(previous *int64, millis int64) uint64 {
+	if millis == 0 {
 		return 0
 	}
-	distance := at - *before
-	*before = at
-	return uint64(distance + int64(btoi(distance >= 0)))
+	distance := millis - *previous
+	*previous = millis
+	return uint64(distance + int64(boolToInt(distance >= 0)))
 }
 
-// unstep is the inverse of step.
-func unstep(before *int64, v uint64) int64 {
+// decodeTimeDelta is the inverse of encodeTimeDelta.
+func decodeTimeDelta(previous *int64, v uint64) int64 {
 	if v == 0 {
 		return 0
 	}
-	*before += int64(v) - int64(btoi(int64(v) > 0))
-	return *before
+	*previous += int64(v) - int64(boolToInt(int64(v) > 0))
+	return *previous
 }
 
-var errPacked = errors.New("packed bytes are malformed")
+var errMalformedPacked = errors.New("packed bytes are malformed")
 
-func readColumns(b []byte, n int) (*columns, error) {
-	c := new(columns)
-	return c, c.read(b, n)
+func parseColumns(b []byte, n int) (*targetColumns, error) {
+	c := new(targetColumns)
+	return c, c.parse(b, n)
 }
 
-func (c *columns) read(b []byte, n int) error {
+func (c *targetColumns) parse(b []byte, n int) error {
 	b, ok := c.hosts.Read(b, n)
 	mask, size := binary.Uvarint(b)
 	if !ok || size <= 0 || mask>>columnCount != 0 {
-		return errPacked
+		return errMalformedPacked
 	}
 	c.mask, c.tail, b = mask, b, b[size:]
 	for col := range columnCount {
 		if mask>>col&1 == 0 {
 			continue
 		}
-		if b, ok = c.of[col].Read(b, n); !ok {
-			return errPacked
+		if b, ok = c.cols[col].Read(b, n); !ok {
+			return errMalformedPacked
 		}
 	}
 	for len(b) > 0 {
 		length, size := binary.Uvarint(b)
 		if size <= 0 || length > uint64(len(b)-size) {
-			return errPacked
+			return errMalformedPacked
 		}
 		c.texts, b = append(c.texts, b[size:][:length]), b[size:][length:]
 	}
 	return nil
 }
 
-// open gives the columns. The bytes were written by this process, or checked when a snapshot brought them.
-func (p *packedTargets) open() *columns {
-	if c := p.small.Load(); c != nil {
+// columns returns the parsed columns, from a cache if possible. Parsing can't fail, because this process wrote the
+// bytes or validated them when it loaded a snapshot.
+func (p *packedTargets) columns() *targetColumns {
+	if c := p.smallCache.Load(); c != nil {
 		return c
 	}
-	if p.item == nil {
-		p.small.Store(must(readColumns(p.inline, p.count)))
-		return p.small.Load()
+	if p.spilled == nil {
+		p.smallCache.Store(must(parseColumns(p.inline, p.count)))
+		return p.smallCache.Load()
 	}
-	if last := p.opened.Load(); last != nil {
+	if last := p.largeCache.Load(); last != nil {
 		if c := last.Value(); c != nil {
 			return c
 		}
 	}
-	c := must(readColumns(p.item.All(), p.count))
-	p.opened.Store(new(weak.Make(c)))
+	c := must(parseColumns(p.spilled.All(), p.count))
+	p.largeCache.Store(new(weak.Make(c)))
 	return c
 }
 
-// packedAt unpacks target i.
-func (r *run) packedAt(c *columns, i int) target {
+// unpackTarget decodes target i from the run's columns.
+func (r *run) unpackTarget(c *targetColumns, i int) target {
 	var v [columnCount]uint64
 	for col := range columnCount {
-		v[col] = c.of[col].At(i)
+		v[col] = c.cols[col].At(i)
 	}
-	host := r.packed.words[c.hosts.At(i)]
-	t := target{machine: host.text, sight: host.sight, progress: progress{
+	host := r.packed.symbols[c.hosts.At(i)]
+	t := target{machine: host.text, host: host.host, targetStatus: targetStatus{
 		State: saltpeter.TargetState(v[colState]), Flags: targetFlags(v[colFlags]), Code: int32(v[colCode]), Signal: uint8(v[colSignal]),
-		Batch: int32(v[colBatch]) - 1, NextSeq: v[colNextSeq], Stored: v[colStored], LeftOut: v[colLeftOut],
+		Batch: int32(v[colBatch]) - 1, NextSeq: v[colNextSeq], StoredBytes: v[colStored], TruncatedBytes: v[colTruncated],
 	}}
-	at := r.launchedAt(t.Batch)
-	t.Granted, t.Started, t.Ended = unstep(&at, v[colGranted]), unstep(&at, v[colStarted]), unstep(&at, v[colEnded])
+	previous := r.batchBaseTime(t.Batch)
+	t.GrantedMillis, t.StartedMillis, t.EndedMillis = decodeTimeDelta(&previous, v[colGranted]), decodeTimeDelta(&previous, v[colStarted]), decodeTimeDelta(&previous, v[colEnded])
 	if v[colText] > 0 {
 		t.Text = string(c.texts[v[colText]-1])
 	}
@@ -217,81 +227,84 @@ func (r *run) packedAt(c *columns, i int) target {
 	return t
 }
 
-// each gives the numbers of a column in pieces, each with the position of its first.
-func (p *packedTargets) each(col *column.Column, yield func(first int, piece []uint64) bool) {
+// eachColumnChunk calls yield with up to pageSize values of col at a time, and the index of the first of them.
+func (p *packedTargets) eachColumnChunk(col *column.Column, yield func(first int, values []uint64) bool) {
 	buf := make([]uint64, min(p.count, pageSize))
 	for first := 0; first < p.count; first += pageSize {
-		piece := buf[:min(pageSize, p.count-first)]
-		if col.Fill(piece, first); !yield(first, piece) {
+		values := buf[:min(pageSize, p.count-first)]
+		if col.Fill(values, first); !yield(first, values) {
 			return
 		}
 	}
 }
 
-func (p *packedTargets) find(machine unique.Handle[string]) (at uint32, found bool) {
+func (p *packedTargets) findMachine(machine unique.Handle[string]) (index uint32, found bool) {
 	var col column.Column
-	if p.item != nil {
-		col = p.open().hosts
-	} else { // a search looks at thousands of small runs: it doesn't open the rest of them
+	if p.spilled != nil {
+		col = p.columns().hosts
+	} else {
+		// Parse only the hosts column, because a search visits thousands of small runs.
 		col.Read(p.inline, p.count)
 	}
-	p.each(&col, func(first int, hosts []uint64) bool {
+	p.eachColumnChunk(&col, func(first int, hosts []uint64) bool {
 		for i, host := range hosts {
-			if p.words[host].text == machine {
-				at, found = uint32(first+i), true
+			if p.symbols[host].text == machine {
+				index, found = uint32(first+i), true
 				break
 			}
 		}
 		return !found
 	})
-	return at, found
+	return index, found
 }
 
-// setPacked puts packed targets in the place of a run's pages. Which targets a batch has follows from them.
-func (r *run) setPacked(p *packedTargets) {
+// setPackedTargets replaces the run's pages with p. It also clears each batch's list of targets, which can be derived
+// from p.
+func (r *run) setPackedTargets(p *packedTargets) {
 	r.packed, r.pages, r.Batches = p, nil, slices.Clone(r.Batches)
 	for i := range r.Batches {
 		r.Batches[i].Targets = nil
 	}
 }
 
-// unpack gives a run its pages back. It must not be shared.
-func (r *run) unpack() {
+// unpackTargets converts the run's packed targets back into pages. The run must not be shared with a view.
+func (r *run) unpackTargets() {
 	if r.packed == nil {
 		return
 	}
-	c, list := r.packed.open(), make([]target, r.packed.count)
+	c, targets := r.packed.columns(), make([]target, r.packed.count)
 	r.Batches = slices.Clone(r.Batches)
-	for i := range list {
-		if list[i] = r.packedAt(c, i); list[i].Batch >= 0 {
-			batch := &r.Batches[list[i].Batch]
+	for i := range targets {
+		if targets[i] = r.unpackTarget(c, i); targets[i].Batch >= 0 {
+			batch := &r.Batches[targets[i].Batch]
 			batch.Targets = append(batch.Targets, uint32(i))
 		}
 	}
 	r.packed, r.Counts = nil, saltpeter.Counts{}
-	for part := range slices.Chunk(list, pageSize) {
+	for part := range slices.Chunk(targets, pageSize) {
 		r.addPage(part)
 	}
 }
 
-// checkPacked refuses packed targets from a snapshot that point outside their tables, or that their run's sums contradict.
-func (r *run) checkPacked(packed []byte, words int) error {
-	var c columns
+// validatePackedTargets checks packed targets from a snapshot. It returns an error if an index is out of range, or if
+// the targets contradict the run's totals.
+func (r *run) validatePackedTargets(packed []byte, symbolCount int) error {
+	var c targetColumns
 	n := r.Counts.Total()
-	if err := c.read(packed, n); err != nil {
+	if err := c.parse(packed, n); err != nil {
 		return err
 	}
 	texts := uint64(len(c.texts) + 1)
-	if !c.hosts.Below(n, uint64(words)) || !c.of[colBatch].Below(n, uint64(len(r.Batches)+1)) || !c.of[colText].Below(n, texts) ||
-		!c.of[colNonce].Below(n, texts) || !c.of[colState].Below(n, uint64(len(r.Counts))) {
-		return errPacked
+	if !c.hosts.Below(n, uint64(symbolCount)) || !c.cols[colBatch].Below(n, uint64(len(r.Batches)+1)) || !c.cols[colText].Below(n, texts) ||
+		!c.cols[colNonce].Below(n, texts) || !c.cols[colState].Below(n, uint64(len(r.Counts))) {
+		return errMalformedPacked
 	}
 	var counts saltpeter.Counts
 	assumed, stored := 0, uint64(0)
-	c.of[colState].Tally(n, func(state uint64, times int) { counts[state] += uint32(times) })
-	c.of[colFlags].Tally(n, func(flags uint64, times int) { assumed += times * btoi(targetFlags(flags)&flagAssumed != 0) })
-	c.of[colStored].Tally(n, func(bytes uint64, times int) { stored += bytes * uint64(times) })
-	if counts != r.Counts || assumed != r.assumed || stored != r.stored {
+	c.cols[colState].Tally(n, func(state uint64, count int) { counts[state] += uint32(count) })
+	c.cols[colFlags].Tally(n, func(flags uint64, count int) { assumed += count * boolToInt(targetFlags(flags)&flagAssumed != 0) })
+	c.cols[colStored].Tally(n, func(bytes uint64, count int) { stored += bytes * uint64(count) })
+	if counts != r.Counts || assumed != r.assumedCount || stored != r.storedBytes {
 		return errors.New("its targets contradict it")
 	}
 	return nil

@@ -22,10 +22,10 @@ type replica struct {
 	m  *Store
 }
 
-func newReplica(p packing) *replica {
+func newReplica(p packingConfig) *replica {
 	r := &replica{fs: outlog.NewLossy(1)}
 	r.m = New(propertyOptions(r.fs))
-	r.m.state.runs.packing = p
+	r.m.state.runs.packingConfig = p
 	return r
 }
 
@@ -49,7 +49,7 @@ func (r *replica) snapshot(t failer) []byte {
 // restart makes a machine of a snapshot, on the same files or, fed by another node, on none.
 func restart(t failer, fs outlog.FS, snap []byte) *replica {
 	r := &replica{fs: fs, m: New(propertyOptions(fs))}
-	r.m.state.runs.packing = lazyPacking
+	r.m.state.runs.packingConfig = lazyPacking
 	if err := r.m.Restore(readCloser{bytes.NewReader(snap)}); err != nil {
 		t.Fatalf("restore: %v", err)
 	}
@@ -114,7 +114,7 @@ func (w *random) do(c Command) any {
 	w.t.Helper()
 	env := Envelope{Millis: w.now, Actor: pick(w, "actor", "ann", "bob", ""), Origin: "test"}
 	if w.chance(50, "planned") {
-		env.Term = w.term - uint64(btoi(w.chance(5, "stale")))
+		env.Term = w.term - uint64(boolToInt(w.chance(5, "stale")))
 	}
 	b, err := Encode(env, c)
 	if err != nil {
@@ -224,8 +224,8 @@ func (r *replica) snapshotWithoutRelease(t failer) []byte {
 func (w *random) starting() (held struct{ runs, grants int }) {
 	held.runs = int(w.direct.m.state.LastRun)
 	for _, r := range w.direct.m.state.runs.all() {
-		for i := range r.size() {
-			held.grants += btoi(r.at(i).Granted != 0)
+		for i := range r.numTargets() {
+			held.grants += boolToInt(r.targetAt(i).GrantedMillis != 0)
 		}
 	}
 	return held

@@ -9,120 +9,124 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// Where a job says so, a start waits for the last run to end, or ends it. It is a run like any other, which has its time and can be killed; what it
-// waits for follows from the runs alone. One waits at most.
+// If a job sets Queue, a new run waits for the job's earlier runs to end, or kills them, instead of being skipped. A
+// queued run is an ordinary run in state RunClaimed: it has a scheduled time and can be killed. The run that it waits
+// for is not stored, but derived from the active runs. Each job has at most one queued run.
 
-// fate says why a run ended as it did, where its state doesn't.
-type fate uint8
+// endReason explains why a run ended, in the cases where its state alone is ambiguous.
+type endReason uint8
 
 const (
-	fateReplaced fate = iota + 1 // killed, since the next start takes its place: a failure
-	fateNeedless                 // its turn came when nothing was to start any more: no failure
+	endReplaced endReason = iota + 1 // killed by the run that replaces it; counts as a failure
+	endCanceled                      // canceled while it waited; does not count as a failure
 )
 
-// mayQueue reports whether a start may wait for the runs of its job that go on.
-func (s *state) mayQueue(j *job, def *saltpeter.Job) bool {
+// canQueue reports whether a new run of j may wait for the job's active runs. That requires a job that queues, and no
+// other queued run.
+func (s *state) canQueue(j *job, def *saltpeter.Job) bool {
 	if def.Queue == "" || def.AllowOverlap {
 		return false
 	}
-	waits := false
-	s.eachGoing(j.Name, func(r *run) bool {
-		waits = r.State == saltpeter.RunClaimed && s.heldBy(r) != nil
-		return !waits
+	hasQueuedRun := false
+	s.eachActiveRun(j.Name, func(r *run) bool {
+		hasQueuedRun = r.State == saltpeter.RunClaimed && s.blockingRun(r) != nil
+		return !hasQueuedRun
 	})
-	return !waits
+	return !hasQueuedRun
 }
 
-// heldBy gives the run for whose end another one waits, nil for none.
-func (s *state) heldBy(r *run) (first *run) {
+// blockingRun returns the oldest run that the queued run r is waiting for, or nil if r is not waiting.
+func (s *state) blockingRun(r *run) (blocker *run) {
 	if r.State != saltpeter.RunClaimed || s.definition(r.Digest).job.Queue == "" {
 		return nil
 	}
-	if r.retries() > 0 && s.follows(CodeRules5) {
-		return nil // it skips the busy machines; if it waited, it would undo what the newer run has done there
+	if r.retryNumber() > 0 && s.follows(CodeRules5) {
+		// A retry skips busy machines instead of waiting. If it waited, it would undo the newer run's work there.
+		return nil
 	}
-	s.eachGoing(r.Job, func(o *run) bool {
-		if o.Num < r.Num && o.meets(r) && (!s.replacesByMachine(r) || o.blocksReplacement(r)) {
-			first = o
+	s.eachActiveRun(r.Job, func(other *run) bool {
+		if other.Num < r.Num && other.mayShareMachine(r) && (!s.replacesByMachine(r) || other.blocksReplacement(r)) {
+			blocker = other
 		}
-		return first == nil && o.Num < r.Num
+		return blocker == nil && other.Num < r.Num
 	})
-	return first
+	return blocker
 }
 
-// meets reports whether a run may be on a machine that another one of its job is for, which begins later.
-func (r *run) meets(next *run) bool {
-	if len(next.Machines) == 0 || len(r.Machines) == 0 && r.size() == 0 {
+// mayShareMachine reports whether r may be running on a machine that next, a later run of the same job, needs.
+func (r *run) mayShareMachine(next *run) bool {
+	if len(next.Machines) == 0 || len(r.Machines) == 0 && r.numTargets() == 0 {
 		return true
 	}
 	return slices.ContainsFunc(next.Machines, func(name string) bool {
-		_, on := r.find(name)
-		return on || slices.Contains(r.Machines, name)
+		_, isTarget := r.findMachine(name)
+		return isTarget || slices.Contains(r.Machines, name)
 	})
 }
 
-// release lets the starts go on that waited only for this run.
-func (a *applier) release(ended *run) {
-	a.wakeQueuedStarts(ended)
-	var next []uint64
-	a.s.eachGoing(ended.Job, func(o *run) bool {
-		queued := o.State == saltpeter.RunClaimed && a.s.definition(o.Digest).job.Queue != ""
-		queued = queued && !a.s.replacesByMachine(o) && (o.retries() == 0 || !a.s.follows(CodeRules5))
-		if o.Num > ended.Num && queued && ended.meets(o) && a.s.heldBy(o) == nil {
-			next = append(next, o.Num)
+// releaseQueuedRuns lets the queued runs proceed that were waiting only for the run that ended.
+func (a *applier) releaseQueuedRuns(ended *run) {
+	a.wakeQueuedRuns(ended)
+	var released []uint64
+	a.s.eachActiveRun(ended.Job, func(other *run) bool {
+		queued := other.State == saltpeter.RunClaimed && a.s.definition(other.Digest).job.Queue != ""
+		queued = queued && !a.s.replacesByMachine(other) && (other.retryNumber() == 0 || !a.s.follows(CodeRules5))
+		if other.Num > ended.Num && queued && ended.mayShareMachine(other) && a.s.blockingRun(other) == nil {
+			released = append(released, other.Num)
 		}
 		return true
 	})
 	j := a.s.mutJob(ended.Job)
-	if j == nil || a.restored {
+	if j == nil || a.changingEpoch {
 		return
 	}
-	for _, num := range next {
-		a.refreshQueued(j, a.s.mutRun(num))
+	for _, num := range released {
+		a.refreshQueuedRun(j, a.s.mutRun(num))
 	}
 }
 
-// wakeQueuedStarts tells the leader to look again at the starts that may be waiting for a run.
-func (a *applier) wakeQueuedStarts(r *run) {
-	if a.s.definition(r.Digest).job.AllowOverlap && !a.s.queues(r.Job) {
-		return // with allow_overlap there may be thousands of runs, and none is queued
+// wakeQueuedRuns marks the runs that may be waiting for r as changed, so that the leader checks them again.
+func (a *applier) wakeQueuedRuns(r *run) {
+	if a.s.definition(r.Digest).job.AllowOverlap && !a.s.jobUsesQueue(r.Job) {
+		return // with allow_overlap there may be thousands of active runs, and none is queued
 	}
-	a.s.eachGoing(r.Job, func(o *run) bool {
-		if o.Num > r.Num && o.State == saltpeter.RunClaimed {
-			a.touch(o.Num)
+	a.s.eachActiveRun(r.Job, func(other *run) bool {
+		if other.Num > r.Num && other.State == saltpeter.RunClaimed {
+			a.markChanged(other.Num)
 		}
 		return true
 	})
 }
 
-// queues reports whether a job is active and may queue a start.
-func (s *state) queues(job string) bool {
+// jobUsesQueue reports whether the job is active and configured to queue its runs.
+func (s *state) jobUsesQueue(job string) bool {
 	j, ok := s.jobs.Get(job)
 	return ok && j.Active && s.definition(j.Digest).job.Queue != ""
 }
 
-// refreshQueued gives a queued start its job's present definition. If the job can't start any more, it ends the run and
-// returns false.
-func (a *applier) refreshQueued(j *job, r *run) bool {
-	a.touch(r.Num)
-	if why := a.needless(j, r); why != "" {
-		a.endWaiting(r, why)
+// refreshQueuedRun switches the queued run r to its job's current definition. If the run can no longer start, it ends
+// the run and returns false.
+func (a *applier) refreshQueuedRun(j *job, r *run) bool {
+	a.markChanged(r.Num)
+	if reason := a.cancelReason(j, r); reason != "" {
+		a.cancelWaitingTargets(r, reason)
 		return false
 	}
-	if why := a.s.parameterMismatch(j, r); why != "" {
-		r.Text = why
-		a.finish(r, saltpeter.RunLaunchFailed)
+	if reason := a.s.parameterMismatch(j, r); reason != "" {
+		r.Text = reason
+		a.finishRun(r, saltpeter.RunLaunchFailed)
 		return false
 	}
 	if r.Digest != j.Digest {
-		a.s.ref(r.Digest, -1)
-		a.s.ref(j.Digest, +1)
+		a.s.addDefinitionRef(r.Digest, -1)
+		a.s.addDefinitionRef(j.Digest, +1)
 		r.Digest, r.Group, r.draft = j.Digest, j.Group, nil
 	}
 	return true
 }
 
-// parameterMismatch returns why a run's parameters don't fit its job's present definition, or "" if they do.
+// parameterMismatch returns why r's parameters are invalid for the job's current definition, or "" if they are valid.
+// Before Rules5 it always returns "".
 func (s *state) parameterMismatch(j *job, r *run) string {
 	if !s.follows(CodeRules5) || r.Digest == j.Digest {
 		return ""
@@ -131,45 +135,48 @@ func (s *state) parameterMismatch(j *job, r *run) string {
 	if problem == nil {
 		return ""
 	}
-	return fmt.Sprintf("the job's parameters have changed: %.300s", problem.Message) // it may quote a long value
+	// Truncate the message, because it may quote a long value.
+	return fmt.Sprintf("the job's parameters have changed: %.300s", problem.Message)
 }
 
-// needless says why a start that has waited is not made any more, empty if it is. People may start a job that is paused.
-func (a *applier) needless(j *job, r *run) string {
+// cancelReason returns why the waiting run r should no longer start, or "" if it still should. A pause does not cancel
+// a manual run.
+func (a *applier) cancelReason(j *job, r *run) string {
 	if !j.Active {
 		return "the job is no longer there"
 	}
-	byHand := r.Cause == saltpeter.CauseManual || r.Cause == saltpeter.CauseRerun
-	w := a.s.windows.keeping(j.Name, j.Group, func(w *saltpeter.Window) bool { return windowOn(w, a.env.Millis) && !(byHand && w.Pause) })
+	isManual := r.Cause == saltpeter.CauseManual || r.Cause == saltpeter.CauseRerun
+	w := a.s.windows.findBlocking(j.Name, j.Group, func(w *saltpeter.Window) bool { return isWindowActive(w, a.env.Millis) && !(isManual && w.Pause) })
 	switch {
 	case w != nil:
 		return describeWindow(w)
-	case a.s.shadowed(j.Group):
+	case a.s.isShadowed(j.Group):
 		return "another scheduler starts the jobs of this group"
 	default:
 		return ""
 	}
 }
 
-// startBy gives until when a run's machines may start, in ms; 0 = there is no limit. It counts from the scheduled time, also for retries.
-func (s *state) startBy(r *run) int64 {
+// startDeadline returns the latest time, in Unix milliseconds, at which r's machines may start, or 0 if the job has no
+// start_within. It counts from the scheduled time, even for a retry.
+func (s *state) startDeadline(r *run) int64 {
 	within := s.deadlineDefinition(r).StartWithin
 	if within <= 0 {
 		return 0
 	}
-	return s.due(r) + within.Milliseconds()
+	return s.scheduledMillis(r) + within.Milliseconds()
 }
 
-// deadlineDefinition returns the definition with a run's start_within. Since Rules5, for a queued start that is the
-// job's latest one.
+// deadlineDefinition returns the job definition whose start_within applies to r. That is the run's own definition,
+// except that since Rules5 a queued run uses the job's current one.
 func (s *state) deadlineDefinition(r *run) *saltpeter.Job {
-	if j, ok := s.jobs.Get(r.Job); ok && j.Active && s.follows(CodeRules5) && s.heldBy(r) != nil {
+	if j, ok := s.jobs.Get(r.Job); ok && j.Active && s.follows(CodeRules5) && s.blockingRun(r) != nil {
 		return s.definition(j.Digest).job
 	}
 	return s.definition(r.Digest).job
 }
 
-// splayedBatches returns how many batches of a run have begun their splay delay.
+// splayedBatches returns how many of the run's batches have started their splay delay.
 func (r *run) splayedBatches() int64 {
 	if r.Splay == nil {
 		return int64(len(r.Batches))
@@ -178,53 +185,57 @@ func (r *run) splayedBatches() int64 {
 	return max((int64(r.Splay.BatchEnd)+size-1)/size, 1)
 }
 
-func (s *state) tooLate(r *run) string {
+func (s *state) missedDeadlineText(r *run) string {
 	within := units.ShowDuration(s.deadlineDefinition(r).StartWithin)
-	if s.follows(CodeRules5) && r.Tick != 0 && r.ClaimedMillis >= s.startBy(r) {
+	if s.follows(CodeRules5) && r.Tick != 0 && r.ClaimedMillis >= s.startDeadline(r) {
 		return fmt.Sprintf("no leader was ready to start it within %s (start_within)", within)
 	}
 	return fmt.Sprintf("its turn did not come within %s (start_within)", within)
 }
 
-// Held gives the run for whose end another one waits, nil for none.
+// Held returns the run that the queued run num is waiting for, or nil if it is not waiting.
 func (v *View) Held(num uint64) *saltpeter.Run {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
 		return nil
 	}
-	if by := v.s.heldBy(r); by != nil {
-		return &by.Run
+	if blocker := v.s.blockingRun(r); blocker != nil {
+		return &blocker.Run
 	}
 	return nil
 }
 
-// StartBy gives until when a run's machines may start, in ms, and what is said of those that have not by then; 0 = there is no limit.
-func (v *View) StartBy(num uint64) (millis int64, why string) {
+// StartBy returns the latest time, in Unix milliseconds, at which a run's machines may start, and the text to record
+// for machines that miss it. It returns 0 if there is no deadline.
+func (v *View) StartBy(num uint64) (millis int64, reason string) {
 	r, ok := v.s.runs.Get(num)
 	if !ok || r.State.Final() {
 		return 0, ""
 	}
-	if millis = v.s.startByWithSplay(r); millis == 0 {
+	if millis = v.s.startDeadlineWithSplay(r); millis == 0 {
 		return 0, ""
 	}
-	return millis, v.s.tooLate(r)
+	return millis, v.s.missedDeadlineText(r)
 }
 
-// startByWithSplay returns startBy plus the splay delays that have begun, or 0 if there is no limit.
-func (s *state) startByWithSplay(r *run) int64 {
-	millis := s.startBy(r)
+// startDeadlineWithSplay returns startDeadline plus one splay interval for each batch that has begun, or 0 if there is
+// no deadline.
+func (s *state) startDeadlineWithSplay(r *run) int64 {
+	millis := s.startDeadline(r)
 	if millis == 0 {
 		return 0
 	}
 	return millis + r.splayedBatches()*s.definition(r.Digest).job.Splay.Milliseconds()
 }
 
-// launchGraceMillis is the time that a launch just within start_within has to reach its machine.
+// launchGraceMillis is the extra time for a launch that was sent just before the start_within deadline to reach its
+// machine.
 const launchGraceMillis = 5000
 
-// lateGrantReason returns why a launched machine may no longer start, as after an outage, or "" if it still may.
+// lateGrantReason returns why it is too late to grant a start in r, for example after an outage, or "" if there is
+// still time. Before Rules5 it always returns "".
 func (s *state) lateGrantReason(r *run, millis int64) string {
-	limit := s.startByWithSplay(r)
+	limit := s.startDeadlineWithSplay(r)
 	if !s.follows(CodeRules5) || limit == 0 || millis <= limit+launchGraceMillis {
 		return ""
 	}

@@ -56,8 +56,8 @@ func TestAWaitingStartMayBeNeedless(t *testing.T) {
 		w, l, second := waitingWorld(t, saltpeter.QueueWait)
 		keep(w)
 		w.end(l, 0)
-		if r := w.run(second); r.State != saltpeter.RunNoTargets || r.Text == "" || w.m.state.mutJob("j").Failures != 0 {
-			t.Errorf("%s: it is %s %q after %d failures", name, r.State, r.Text, w.m.state.mutJob("j").Failures)
+		if r := w.run(second); r.State != saltpeter.RunNoTargets || r.Text == "" || w.m.state.mutJob("j").FailureStreak != 0 {
+			t.Errorf("%s: it is %s %q after %d failures", name, r.State, r.Text, w.m.state.mutJob("j").FailureStreak)
 		}
 	}
 }
@@ -70,8 +70,8 @@ func TestTheNextStartReplacesTheLast(t *testing.T) {
 		t.Fatalf("%+v", first)
 	}
 	w.say(refOf(l, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: 143, Cause: saltpeter.EndKill})
-	if got := w.run(l.Run); got.State != saltpeter.RunKilled || w.m.state.mutJob("j").Failures != 1 || got.Attempt != nil && got.Attempt.RetryMillis != 0 {
-		t.Errorf("it is %s, after %d failures: %+v", got.State, w.m.state.mutJob("j").Failures, got.Attempt)
+	if got := w.run(l.Run); got.State != saltpeter.RunKilled || w.m.state.mutJob("j").FailureStreak != 1 || got.Attempt != nil && got.Attempt.RetryMillis != 0 {
+		t.Errorf("it is %s, after %d failures: %+v", got.State, w.m.state.mutJob("j").FailureStreak, got.Attempt)
 	}
 	if w.m.View().Held(second) != nil || w.run(second).State != saltpeter.RunClaimed {
 		t.Error("the next one is still held")

@@ -7,86 +7,86 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Bounds of what is kept of readers.
+// Limits on the change feed readers that the state tracks.
 const (
-	maxReaders     = 256
-	maxReaderName  = 128
-	maxReaderWords = 1 << 10
+	maxReaders         = 256
+	maxReaderNameBytes = 128
+	maxReaderTextBytes = 1 << 10
 )
 
-// MoveReader notes how far a reader of the events has come. One that is behind what is known already changes nothing, so that it may be
-// repeated. Next 0 ends the reader.
+// MoveReader records the cursor of a change feed reader. A cursor behind the stored one is ignored, so the command is
+// safe to repeat. If Reader.Next is 0, the reader is removed.
 type MoveReader struct {
 	Reader saltpeter.Reader `cbor:"1,keyasint"`
 }
 
-// Code gives the command's number.
+// Code implements [Command].
 func (*MoveReader) Code() Code { return CodeMoveReader }
 
 func (c *MoveReader) apply(a *applier) any {
-	if r := a.stale(); r != nil {
-		return r
+	if refusal := a.checkTerm(); refusal != nil {
+		return refusal
 	}
-	now := c.Reader
-	if now.Name == "" || len(now.Name) > maxReaderName {
-		return refuse(saltpeter.CodeInvalid, "a reader needs a name of up to %d bytes", maxReaderName)
+	reader := c.Reader
+	if reader.Name == "" || len(reader.Name) > maxReaderNameBytes {
+		return reject(saltpeter.CodeInvalid, "a reader needs a name of up to %d bytes", maxReaderNameBytes)
 	}
-	for _, text := range []*string{&now.Problem, &now.Refusal} {
-		if len(*text) > maxReaderWords {
-			*text = strings.ToValidUTF8((*text)[:maxReaderWords], "")
+	for _, text := range []*string{&reader.Problem, &reader.Refusal} {
+		if len(*text) > maxReaderTextBytes {
+			*text = strings.ToValidUTF8((*text)[:maxReaderTextBytes], "")
 		}
 	}
-	i, known := a.s.reader(now.Name)
+	i, exists := a.s.findReader(reader.Name)
 	switch {
-	case now.Next == 0:
-		a.s.endReader(now.Name)
-	case !known && len(a.s.Readers) >= maxReaders:
-		return refuse(saltpeter.CodeConflict, "there are %d readers of events already", maxReaders)
-	case !known:
-		a.s.Readers = slices.Insert(slices.Clone(a.s.Readers), i, now)
-	case a.s.Readers[i].Next <= now.Next:
+	case reader.Next == 0:
+		a.s.removeReader(reader.Name)
+	case !exists && len(a.s.Readers) >= maxReaders:
+		return reject(saltpeter.CodeConflict, "there are %d readers of events already", maxReaders)
+	case !exists:
+		a.s.Readers = slices.Insert(slices.Clone(a.s.Readers), i, reader)
+	case a.s.Readers[i].Next <= reader.Next:
 		a.s.Readers = slices.Clone(a.s.Readers)
-		a.s.Readers[i] = now
+		a.s.Readers[i] = reader
 	}
 	return Done{}
 }
 
-// reader finds a reader, or where it would stand: they are sorted by name.
-func (s *state) reader(name string) (int, bool) {
+// findReader returns the index of the named reader in the sorted list, or the index at which it would be inserted.
+func (s *state) findReader(name string) (int, bool) {
 	return slices.BinarySearchFunc(s.Readers, name, func(r saltpeter.Reader, name string) int { return strings.Compare(r.Name, name) })
 }
 
-func (s *state) endReader(name string) {
-	if i, known := s.reader(name); known {
+func (s *state) removeReader(name string) {
+	if i, exists := s.findReader(name); exists {
 		s.Readers = slices.Delete(slices.Clone(s.Readers), i, i+1)
 	}
 }
 
-// followSearch begins and ends the readers for search servers with the settings: documents begin with the first event after a server
-// was set.
-func (a *applier) followSearch(old, now *saltpeter.Settings) {
+// syncSearchReaders adds and removes the change feed readers for search servers when the settings change. Indexing
+// starts with the first event after a server is configured.
+func (a *applier) syncSearchReaders(old, current *saltpeter.Settings) {
 	if !a.s.follows(CodeRules1) {
 		return
 	}
-	for _, place := range [...]struct{ name, old, now string }{
-		{saltpeter.ReaderElasticsearch, old.Elasticsearch, now.Elasticsearch},
-		{saltpeter.ReaderOpensearch, old.Opensearch, now.Opensearch},
+	for _, server := range [...]struct{ name, old, current string }{
+		{saltpeter.ReaderElasticsearch, old.Elasticsearch, current.Elasticsearch},
+		{saltpeter.ReaderOpensearch, old.Opensearch, current.Opensearch},
 	} {
 		switch {
-		case place.now == "":
-			a.s.endReader(place.name)
-		case place.old == "":
-			a.s.beginReader(place.name, a.env.Millis)
+		case server.current == "":
+			a.s.removeReader(server.name)
+		case server.old == "":
+			a.s.addReader(server.name, a.env.Millis)
 		}
 	}
 }
 
-// beginReader has a reader begin with the next event, if it is none yet.
-func (s *state) beginReader(name string, millis int64) {
-	if i, known := s.reader(name); !known {
+// addReader adds a reader that starts at the next event, unless the reader already exists.
+func (s *state) addReader(name string, millis int64) {
+	if i, exists := s.findReader(name); !exists {
 		s.Readers = slices.Insert(slices.Clone(s.Readers), i, saltpeter.Reader{Name: name, Next: s.FeedNext, Millis: millis})
 	}
 }
 
-// Readers gives how far the readers of the events have come, sorted by name. It must not be changed.
+// Readers returns the change feed readers with their cursors, sorted by name. The caller must not modify the slice.
 func (v *View) Readers() []saltpeter.Reader { return v.s.Readers }

@@ -6,95 +6,97 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// With overlap: replace, a start kills the job's earlier commands. Before Rules5 it killed whole runs as soon as it was
-// claimed. Since Rules5 it waits for its list of machines, and kills only the commands on those. It then stays claimed
-// until they have ended, and the leader resolves its machines again.
+// With overlap: replace, a new run kills the commands of the job's earlier runs. Before Rules5, it killed those runs
+// entirely as soon as it was claimed. Since Rules5, it waits for its list of machines, and kills only the commands on
+// those machines. It then stays in state RunClaimed until they have ended, and the leader resolves its machines again.
 
-// isReplacing reports whether a run replaces earlier ones. A retry never does.
+// isReplacing reports whether r replaces earlier runs of its job. A retry never does.
 func (s *state) isReplacing(r *run) bool {
-	return s.definition(r.Digest).job.Queue == saltpeter.QueueReplace && r.retries() == 0
+	return s.definition(r.Digest).job.Queue == saltpeter.QueueReplace && r.retryNumber() == 0
 }
 
-// replacesByMachine reports whether a run replaces earlier commands once its machines are known.
+// replacesByMachine reports whether r replaces earlier commands machine by machine, once its machines are known. That
+// is how replacing works since Rules5.
 func (s *state) replacesByMachine(r *run) bool { return s.follows(CodeRules5) && s.isReplacing(r) }
 
-// earlierRuns returns the numbers of the job's earlier runs that may be on a run's machines.
+// earlierRuns returns the numbers of the job's earlier active runs that may share a machine with r.
 func (s *state) earlierRuns(r *run) (nums []uint64) {
-	s.eachGoing(r.Job, func(o *run) bool {
-		if o.Num < r.Num && o.meets(r) {
-			nums = append(nums, o.Num)
+	s.eachActiveRun(r.Job, func(other *run) bool {
+		if other.Num < r.Num && other.mayShareMachine(r) {
+			nums = append(nums, other.Num)
 		}
 		return true
 	})
 	return nums
 }
 
-// replaceAtClaim kills the earlier runs under the rules before Rules5.
+// replaceAtClaim kills the earlier runs that r replaces, as soon as r is claimed. It does nothing since Rules5.
 func (a *applier) replaceAtClaim(r *run) {
 	if a.s.follows(CodeRules5) || !a.s.isReplacing(r) {
 		return
 	}
 	for _, num := range a.s.earlierRuns(r) {
 		earlier := a.s.mutRun(num)
-		all, _ := earlier.selectTargets(nil)
+		all, _ := earlier.targetIndexes(nil)
 		a.killReplaced(earlier, all, r)
 	}
 }
 
-// replaceOnMachines is called with the complete list of a run's machines. It kills the earlier commands on them, and
-// reports whether the run can take this list as its targets.
+// replaceOnMachines kills the earlier commands on the machines in r.draft, which must be complete. It reports whether r
+// can use that list as its targets now.
 func (a *applier) replaceOnMachines(r *run) bool {
 	draft, digest := r.draft, r.Digest
-	r.UsedAttempt = draft.Attempt
-	if !a.refreshQueued(a.s.mutJob(r.Job), r) || r.Digest != digest {
+	r.ReplaceAttempt = draft.Attempt
+	if !a.refreshQueuedRun(a.s.mutJob(r.Job), r) || r.Digest != digest {
 		return false
 	}
-	if by := a.s.startBy(r); by != 0 && a.env.Millis >= by && len(a.s.earlierRuns(r)) > 0 {
-		r.Text = a.s.tooLate(r) // it would kill commands, and then start none
-		a.finish(r, saltpeter.RunLaunchFailed)
+	if deadline := a.s.startDeadline(r); deadline != 0 && a.env.Millis >= deadline && len(a.s.earlierRuns(r)) > 0 {
+		r.Text = a.s.missedDeadlineText(r) // don't kill earlier commands for a run that is too late to start
+		a.finishRun(r, saltpeter.RunLaunchFailed)
 		return false
 	}
-	starts := make(map[string]bool, len(draft.Machines))
+	available := make(map[string]bool, len(draft.Machines))
 	for i, name := range draft.Machines {
 		if !draft.Down[i] && a.s.windows.activeForMachine(name, a.env.Millis) == nil {
-			starts[name] = true
+			available[name] = true
 		}
 	}
-	isReplaced := func(machine string) bool { return starts[machine] }
+	isReplaced := func(machine string) bool { return available[machine] }
 	if a.s.definition(r.Digest).job.NumberOfTargets > 0 && len(r.Machines) == 0 {
-		// The machines are interchangeable, so the start replaces the earlier commands wherever they are.
-		if why := a.maintainedEarlierRun(r); why != "" {
-			a.endWaiting(r, why)
+		// The machines are interchangeable, so the new run replaces the earlier commands on all machines.
+		if reason := a.earlierRunUnderMaintenance(r); reason != "" {
+			a.cancelWaitingTargets(r, reason)
 			return false
 		}
-		isReplaced = func(string) bool { return len(starts) > 0 }
+		isReplaced = func(string) bool { return len(available) > 0 }
 	}
 	for _, num := range a.s.earlierRuns(r) {
 		earlier := a.s.mutRun(num)
-		var which []uint32
-		for i := range earlier.size() {
-			if t := earlier.at(i); isReplaced(t.machine.Value()) && (t.isLeft() || t.nonce != nil) {
-				which = append(which, i)
+		var indexes []uint32
+		for i := range earlier.numTargets() {
+			if t := earlier.targetAt(i); isReplaced(t.machine.Value()) && (t.isInProgress() || t.nonce != nil) {
+				indexes = append(indexes, i)
 			}
 		}
-		if len(which) > 0 {
-			a.killReplaced(earlier, which, r)
+		if len(indexes) > 0 {
+			a.killReplaced(earlier, indexes, r)
 		}
 	}
-	if a.s.heldBy(r) != nil {
+	if a.s.blockingRun(r) != nil {
 		r.draft = nil
 		return false
 	}
 	return true
 }
 
-// maintainedEarlierRun names an earlier command that runs on a machine under maintenance, or returns "".
-func (a *applier) maintainedEarlierRun(r *run) string {
+// earlierRunUnderMaintenance returns a text that describes an earlier run whose command is still running on a machine
+// under maintenance, or "" if there is none.
+func (a *applier) earlierRunUnderMaintenance(r *run) string {
 	for _, num := range a.s.earlierRuns(r) {
 		earlier, _ := a.s.runs.Get(num)
-		for i := range earlier.size() {
-			t := earlier.at(i)
-			if t.isLeft() && t.nonce != nil && a.s.windows.activeForMachine(t.machine.Value(), a.env.Millis) != nil {
+		for i := range earlier.numTargets() {
+			t := earlier.targetAt(i)
+			if t.isInProgress() && t.nonce != nil && a.s.windows.activeForMachine(t.machine.Value(), a.env.Millis) != nil {
 				return earlier.ID + " still runs on " + t.machine.Value() + ", which is under maintenance"
 			}
 		}
@@ -102,34 +104,35 @@ func (a *applier) maintainedEarlierRun(r *run) string {
 	return ""
 }
 
-// killReplaced kills targets of an earlier run. The run itself counts as killed if it has no others left.
-func (a *applier) killReplaced(earlier *run, which []uint32, next *run) {
-	by := saltpeter.KilledByNextStart + next.ID
-	spared := earlier.Counts.Unfinished()
-	for _, i := range which {
-		spared -= btoi(!earlier.at(i).State.Final())
+// killReplaced kills the given targets of an earlier run, which next replaces. The run itself counts as killed if it
+// has no other unfinished targets.
+func (a *applier) killReplaced(earlier *run, indexes []uint32, next *run) {
+	actor := saltpeter.KilledByNextStart + next.ID
+	survivors := earlier.Counts.Unfinished()
+	for _, i := range indexes {
+		survivors -= boolToInt(!earlier.targetAt(i).State.Final())
 	}
-	if spared == 0 && earlier.KilledBy == "" && !earlier.State.Final() { // a finished run keeps its outcome
-		earlier.KilledBy, earlier.KilledMillis, earlier.Fate = by, a.env.Millis, fateReplaced
-		a.runEvent(earlier, saltpeter.Event{Type: saltpeter.EventRunKilled, Actor: by})
+	if survivors == 0 && earlier.KilledBy == "" && !earlier.State.Final() { // a finished run keeps its outcome
+		earlier.KilledBy, earlier.KilledMillis, earlier.EndReason = actor, a.env.Millis, endReplaced
+		a.emitRunEvent(earlier, saltpeter.Event{Type: saltpeter.EventRunKilled, Actor: actor})
 	}
-	a.kill(earlier, which, by)
-	a.touch(earlier.Num)
+	a.killTargets(earlier, indexes, actor)
+	a.markChanged(earlier.Num)
 	if earlier.State == saltpeter.RunClaimed {
-		a.finish(earlier, saltpeter.RunKilled)
+		a.finishRun(earlier, saltpeter.RunKilled)
 	}
 	a.finishIfDone(earlier)
 }
 
-// blocksReplacement reports whether a later start that replaces this run must wait: this run has no machines yet, or
-// one of its commands is being killed. If the later start names its machines, only those count.
+// blocksReplacement reports whether next, which replaces r, must wait for r. It must wait while r has no targets yet,
+// or while one of r's commands is being killed. If next names its machines, only commands on those machines count.
 func (r *run) blocksReplacement(next *run) bool {
 	if r.State == saltpeter.RunClaimed {
 		return true
 	}
-	for i := range r.size() {
-		t := r.at(i)
-		isDying := t.has(flagKilling) && t.isLeft()
+	for i := range r.numTargets() {
+		t := r.targetAt(i)
+		isDying := t.hasFlag(flagKilling) && t.isInProgress()
 		if isDying && (len(next.Machines) == 0 || slices.Contains(next.Machines, t.machine.Value())) {
 			return true
 		}
@@ -137,5 +140,5 @@ func (r *run) blocksReplacement(next *run) bool {
 	return false
 }
 
-// isLeft reports whether the target's command runs or is still to start.
-func (t *target) isLeft() bool { return !t.State.Final() || t.has(flagBack) }
+// isInProgress reports whether the target's command is running or has yet to start.
+func (t *target) isInProgress() bool { return !t.State.Final() || t.hasFlag(flagReconnected) }

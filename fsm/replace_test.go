@@ -24,7 +24,7 @@ func (w *world) runReplaceableJob(numberOfTargets int, machines ...string) *salt
 // startOn requests a run of "j" on some machines, or on all, and brings its list of machines unless it has to wait.
 func (w *world) startOn(named []string, matched ...string) uint64 {
 	w.now += 1000
-	request := saltpeter.StartRequest{Job: "j", Key: runID("j", w.now), Machines: named}
+	request := saltpeter.StartRequest{Job: "j", Key: formatRunID("j", w.now), Machines: named}
 	run := w.do(&StartRun{Request: request}).(RunStarted).Run
 	if w.m.View().Held(run) == nil {
 		w.resolveTo(run, matched...)

@@ -70,7 +70,7 @@ func TestOutputBeyondThreeLimitsIsCounted(t *testing.T) {
 	for seq := range uint64(5) {
 		w.say(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq + 1, Data: []byte("0123456789")})
 	}
-	if got := w.target(ref); got.Stored != 30 || got.LeftOut != 20 || got.NextSeq != 6 || w.m.state.output != 30 {
+	if got := w.target(ref); got.Stored != 30 || got.LeftOut != 20 || got.NextSeq != 6 || w.m.state.outputBytes != 30 {
 		t.Fatalf("%+v", got)
 	}
 }
@@ -96,7 +96,7 @@ func TestRepeatedReportsTakeNothingTwice(t *testing.T) {
 	w.say(ref, 1, soft, remark)
 	told := 0
 	for _, e := range w.events() {
-		told += btoi(e.Type == saltpeter.EventSoftTimeout)
+		told += boolToInt(e.Type == saltpeter.EventSoftTimeout)
 	}
 	w.say(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 3})
 	if got := w.target(ref); told != 1 || got.Text != "look" || got.Stored != 2 {
@@ -158,9 +158,9 @@ func TestBackAndLateResults(t *testing.T) {
 	}
 	var results, again, ends int
 	for _, e := range w.events() {
-		results += btoi(e.Type == saltpeter.EventMachineResult)
-		again += btoi(e.Type == saltpeter.EventMachineResult && e.Again)
-		ends += btoi(e.Type == saltpeter.EventRunFinished)
+		results += boolToInt(e.Type == saltpeter.EventMachineResult)
+		again += boolToInt(e.Type == saltpeter.EventMachineResult && e.Again)
+		ends += boolToInt(e.Type == saltpeter.EventRunFinished)
 	}
 	if results != 2 || again != 1 || ends != 1 {
 		t.Fatalf("%d results, %d of them again, %d ends", results, again, ends)

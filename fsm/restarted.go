@@ -2,56 +2,60 @@ package fsm
 
 import "github.com/syscollective/saltpeter"
 
-// A machine that was booted anew after its wrapper was granted the start has no command of that any more. The leader hears of the new boot id, and
-// knows for how long the wrapper has been silent (scheduler/restarted.go). The outcome is certain then, so that the job is tried again.
+// If a machine reboots after its wrapper got the grant, the command is certainly no longer running. The leader detects
+// this from the machine's new boot ID and from how long the wrapper has been silent (see package scheduler). The result
+// is then confirmed rather than assumed, so the job can be retried.
 
-// killedCode is the code of a command that went down with its machine.
-const killedCode = 137
+// rebootExitCode is the exit code that is recorded for a command that a reboot interrupted.
+const rebootExitCode = 137
 
-// EndsRestarted reports whether the rules take the end of a command whose machine was restarted.
+// EndsRestarted reports whether EndTargets accepts results for machines that have rebooted, which it does since Rules3.
 func (v *View) EndsRestarted() bool { return v.s.follows(CodeRules3) }
 
-// Doubtful gives the runs that ended after an instant and have machines whose outcome is assumed, oldest first.
+// Doubtful calls yield for each run that has an assumed result and ended after the given time in Unix milliseconds,
+// oldest first.
 func (v *View) Doubtful(after int64, yield func(*saltpeter.Run) bool) {
-	v.s.doubtful.Ascend(dated[uint64]{millis: after + 1}, func(d dated[uint64]) bool {
-		r, ok := v.Run(d.what)
+	v.s.assumedRuns.Ascend(timeKey[uint64]{millis: after + 1}, func(key timeKey[uint64]) bool {
+		r, ok := v.Run(key.id)
 		return !ok || yield(r)
 	})
 }
 
-// noteDoubt notes whether a finished run has machines whose outcome is assumed.
-func (s *state) noteDoubt(r *run) {
-	if r.State.Final() && r.assumed > 0 {
-		s.doubtful.Set(r.ended())
+// trackAssumedResults adds r to assumedRuns if it is finished and has an assumed result, and removes it otherwise.
+func (s *state) trackAssumedResults(r *run) {
+	if r.State.Final() && r.assumedCount > 0 {
+		s.assumedRuns.Set(r.endTimeKey())
 	} else {
-		s.doubtful.Delete(r.ended())
+		s.assumedRuns.Delete(r.endTimeKey())
 	}
 }
 
-// mayBeRestarted reports whether a target may end because its machine was restarted: one wrapper of one host was granted the start. What a
-// restored backup has for lost is of another time.
-func (s *state) mayBeRestarted(t *target) bool {
-	open := t.State == saltpeter.Granted || t.State == saltpeter.Started || t.State == saltpeter.Lost && t.has(flagAssumed) && t.Text != restoredText
-	return s.follows(CodeRules3) && open && !t.has(flagBack) && !t.has(flagTwoHosts) && t.nonce != nil && !t.nonce.OfExecution() && t.sight.Value().bootID != ""
+// canEndByReboot reports whether t may be ended because its machine rebooted. That requires a grant to a wrapper with a
+// known boot ID, and no sign of a second host. It excludes targets that a restore marked as lost, because those belong
+// to an earlier epoch.
+func (s *state) canEndByReboot(t *target) bool {
+	mayBeRunning := t.State == saltpeter.Granted || t.State == saltpeter.Started || t.State == saltpeter.Lost && t.hasFlag(flagAssumed) && t.Text != restoredText
+	return s.follows(CodeRules3) && mayBeRunning && !t.hasFlag(flagReconnected) && !t.hasFlag(flagTwoHosts) && t.nonce != nil && !t.nonce.OfExecution() && t.host.Value().bootID != ""
 }
 
-// endRestarted ends a target whose machine was restarted, also in the place of an assumed outcome.
-func (a *applier) endRestarted(r *run, i uint32, text string) {
-	e := ending{state: saltpeter.Failed, code: killedCode, text: text, done: true}
-	t := r.mutAt(i)
-	if t.has(flagKilling) { // it was to end anyway
-		e.state = saltpeter.Killed
+// endRebootedTarget ends target i because its machine rebooted. If the target has an assumed result, that result is
+// replaced.
+func (a *applier) endRebootedTarget(r *run, i uint32, text string) {
+	result := targetResult{state: saltpeter.Failed, code: rebootExitCode, text: text, final: true}
+	t := r.mutTarget(i)
+	if t.hasFlag(flagKilling) { // a kill was already pending
+		result.state = saltpeter.Killed
 	}
-	t.Flags |= flagRestarted
+	t.Flags |= flagRebooted
 	if t.State == saltpeter.Granted {
-		t = a.move(r, i, saltpeter.Started)
-		t.Started = t.Granted
+		t = a.setTargetState(r, i, saltpeter.Started)
+		t.StartedMillis = t.GrantedMillis
 	}
 	if !t.State.Final() {
-		a.end(r, i, e)
+		a.endTarget(r, i, result)
 		return
 	}
-	a.replace(r, i, e)
+	a.replaceAssumedResult(r, i, result)
 	if r.State == saltpeter.RunFailed && !r.TriedAgain() {
 		if r.Attempt != nil {
 			attempt := *r.Attempt
@@ -59,8 +63,8 @@ func (a *applier) endRestarted(r *run, i uint32, text string) {
 			r.Attempt = &attempt
 		}
 		if j := a.s.mutJob(r.Job); j != nil {
-			a.planRetry(j, r)
-			a.sayNoRetry(j, r)
+			a.scheduleRetry(j, r)
+			a.recordNoRetryReason(j, r)
 		}
 	}
 }

@@ -229,7 +229,7 @@ func TestRestoreIsRefused(t *testing.T) {
 	w, parts, _, _ := past(t, true)
 	plain := func() []byte {
 		c := w.m.state.freeze()
-		c.Index, c.Used, c.OutputKeys, c.restoring = 0, 0, 0, nil
+		c.Index, c.HighestCode, c.LastOutputKey, c.restoreDraft = 0, 0, 0, nil
 		return stateBytes(t, c)
 	}
 	before := plain()
@@ -282,7 +282,7 @@ func TestARestoreThatIsBrokenOffGoesAfterAnHour(t *testing.T) {
 	for _, p := range parts[:len(parts)-1] {
 		p.ID = "broken off"
 		mustDone(t, w.do(&p))
-		w.now += keepRestoring
+		w.now += restoreDraftTTLMillis
 		w.do(&Retain{})
 	}
 	if n := w.m.Output().Usage().Keys; n != 4 {
@@ -290,8 +290,8 @@ func TestARestoreThatIsBrokenOffGoesAfterAnHour(t *testing.T) {
 	}
 	w.now++
 	w.do(&Retain{})
-	if n := w.m.Output().Usage().Keys; n != 2 || w.m.state.restoring != nil {
-		t.Errorf("%d keys are left, %+v", n, w.m.state.restoring)
+	if n := w.m.Output().Usage().Keys; n != 2 || w.m.state.restoreDraft != nil {
+		t.Errorf("%d keys are left, %+v", n, w.m.state.restoreDraft)
 	}
 	last := parts[len(parts)-1]
 	last.ID = "broken off"

@@ -2,60 +2,62 @@ package fsm
 
 import "github.com/syscollective/saltpeter"
 
-// Every command's result is one of these, or an *Refusal. They are values that may travel over the node link.
+// Every command returns one of the types in this file, or a *Refusal. Results are plain values, because they may be
+// sent to another node.
 
-// Refusal is a command's answer when nothing was changed because it may not be.
+// Refusal is the result of a rejected command. The state is unchanged.
 type Refusal struct {
 	Code    saltpeter.ErrorCode `cbor:"1,keyasint"`
 	Message string              `cbor:"2,keyasint"`
 	Hint    string              `cbor:"3,keyasint,omitempty"`
 }
 
-// Error turns the refusal into the error that people see.
+// Error returns the message for the user.
 func (r *Refusal) Error() string { return r.Message }
 
-// AsError gives the refusal as a saltpeter.Error.
+// AsError converts the refusal to a *saltpeter.Error.
 func (r *Refusal) AsError() error {
 	return &saltpeter.Error{Code: r.Code, Message: r.Message, Hint: r.Hint, Err: r}
 }
 
-// Done is the result of commands that have nothing to say.
+// Done is the result of commands that return no data.
 type Done struct{}
 
-// Claimed is the result of ClaimRuns: one answer per claim, in order.
+// Claimed is the result of ClaimRuns. It has one result per claim, in order.
 type Claimed struct {
 	Results []saltpeter.ClaimResult
 }
 
-// Retried is the result of RetryRuns: the run that tries each one again, 0 where there is none.
+// Retried is the result of RetryRuns. For each requested run, it has the number of the retry, or 0 if there is none.
 type Retried struct {
 	Runs []uint64
 }
 
-// RunStarted is the result of StartRun.
+// RunStarted is the result of StartRun and RunCommand.
 type RunStarted struct {
 	Run   uint64
 	RunID string
 }
 
-// BatchLaunched is the result of LaunchBatch; Launch is nil when nothing is left to launch.
+// BatchLaunched is the result of LaunchBatch and ExecuteBatch. Launch is nil if there was nothing to launch.
 type BatchLaunched struct {
 	Launch *saltpeter.Launch
 }
 
-// TargetAsked is the result of StartTarget.
+// TargetAsked is the result of StartTarget. It holds either the grant or the reason why it was denied.
 type TargetAsked struct {
 	Granted bool
 	Kill    bool
 	Refusal string
 }
 
-// Reported is the result of Report: one answer per report, in order.
+// Reported is the result of Report. It has one response per report, in order.
 type Reported struct {
 	Answers []saltpeter.ReportResponse
 }
 
-// KillTaken is the result of Kill: how many machines ended at once, and how many are asked to end.
+// KillTaken is the result of Kill. Ended counts the targets that ended immediately, and Pending those whose commands
+// still have to be killed.
 type KillTaken struct {
 	Ended   int
 	Pending int
@@ -66,12 +68,12 @@ type WindowTaken struct {
 	Window saltpeter.Window
 }
 
-// WindowsTaken is the result of SetWindows: they as they are now, in the order in which they came.
+// WindowsTaken is the result of SetWindows. It has the windows as they were stored, in the order of the request.
 type WindowsTaken struct {
 	Windows []saltpeter.Window
 }
 
-// TokenTaken is the result of PutToken and RevokeToken: the token as it is now.
+// TokenTaken is the result of PutToken and RevokeToken. It has the token as it is now stored.
 type TokenTaken struct {
 	Token saltpeter.Token
 }
@@ -79,25 +81,25 @@ type TokenTaken struct {
 // Lifted is the result of LiftWindow.
 type Lifted struct {
 	Count int
-	File  bool // a window of the files of that scope and name is still on
+	File  bool // a window from the configuration files with this scope and name is still active
 }
 
-// Retained is the result of Retain. Snapshots have it in an array: it gets no new fields.
+// Retained is the result of Retain. Snapshots store it as an array, so its fields must not change.
 type Retained struct {
 	Runs, Targets int
-	Early         int  // of those runs, how many the limits by age and number would have kept: the totals are hard
-	More          bool // the limits are still exceeded: propose another
+	Early         int  // how many of Runs were deleted only because a hard total was exceeded
+	More          bool // the limits are still exceeded, so another round is needed
 }
 
 // PartTaken is the result of RestorePart.
 type PartTaken struct {
-	Next int // the part that comes next
+	Next int // number of the next part to send
 }
 
-// Restored is the result of Restore. Snapshots have it in an array: it gets no new fields.
+// Restored is the result of Restore. Snapshots store it as an array, so its fields must not change.
 type Restored struct {
 	Epoch   uint64
-	Index   uint64 // of the entry that did it
-	Ended   int    // targets that were unfinished
-	LeftOut uint64 // bytes of output that the replicated state speaks of and nobody has
+	Index   uint64 // log index of the Restore command
+	Ended   int    // number of unfinished targets that the restore ended
+	LeftOut uint64 // bytes of output that the restored runs refer to, but that are not available
 }

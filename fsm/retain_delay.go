@@ -6,120 +6,126 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Since Rules5, a lowered limit deletes nothing for history_delay, so that a mistake can be taken back. Until then, the
-// earlier limits stay in force.
+// Since Rules5, a lowered limit only takes effect after history_delay, so that a mistake can be undone before it
+// deletes anything. Until then, the previous limits stay active.
 
-// retentionLimits are all limits that delete history.
+// retentionLimits holds all the limits that cause history to be deleted.
 type retentionLimits struct {
 	AgeMillis int64 `cbor:"1,keyasint,omitempty"`
 	Runs      int   `cbor:"2,keyasint,omitempty"`
 	Targets   int   `cbor:"3,keyasint,omitempty"`
 	Output    int64 `cbor:"4,keyasint,omitempty"`
-	ByDisk    bool  `cbor:"5,keyasint,omitempty"` // large disks raise Output
+	ByDisk    bool  `cbor:"5,keyasint,omitempty"` // large disks may raise Output
 	Feed      int64 `cbor:"6,keyasint,omitempty"`
 }
 
-// delayedLimits are earlier limits that are still in force.
+// delayedLimits holds the previous, higher limits that stay active during history_delay.
 type delayedLimits struct {
 	Limits      retentionLimits `cbor:"1,keyasint"`
 	SinceMillis int64           `cbor:"2,keyasint"` // when a limit was last lowered
 }
 
-// atLeast returns the higher of each limit.
-func (l retentionLimits) atLeast(o retentionLimits) retentionLimits {
+// atLeast returns l with each limit raised to at least its value in other.
+func (l retentionLimits) atLeast(other retentionLimits) retentionLimits {
 	return retentionLimits{
-		AgeMillis: max(l.AgeMillis, o.AgeMillis), Runs: max(l.Runs, o.Runs), Targets: max(l.Targets, o.Targets),
-		Output: max(l.Output, o.Output), ByDisk: l.ByDisk || o.ByDisk, Feed: max(l.Feed, o.Feed),
+		AgeMillis: max(l.AgeMillis, other.AgeMillis), Runs: max(l.Runs, other.Runs), Targets: max(l.Targets, other.Targets),
+		Output: max(l.Output, other.Output), ByDisk: l.ByDisk || other.ByDisk, Feed: max(l.Feed, other.Feed),
 	}
 }
 
-// isLowerThan reports whether any limit is lower than the other's.
-func (l retentionLimits) isLowerThan(o retentionLimits) bool { return l.atLeast(o) != l }
+// isLowerThan reports whether any limit in l is lower than its value in other.
+func (l retentionLimits) isLowerThan(other retentionLimits) bool { return l.atLeast(other) != l }
 
-// limitsOf returns the limits that settings ask for. Since Rules4 all nodes pack their history, and the limits that no
-// file sets keep a month.
-func (s *state) limitsOf(set saltpeter.Settings) retentionLimits {
+// limitsOf returns the limits that settings specify. Since Rules4, all nodes pack their history, so limits that no file
+// sets default to keeping a month.
+func (s *state) limitsOf(settings saltpeter.Settings) retentionLimits {
 	byDisk := false
 	if s.follows(CodeRules4) {
-		set = set.KeepingAMonth()
-		byDisk = set.OutputTotal == saltpeter.DefaultSettings().OutputTotal && !set.Sets("output_total")
+		settings = settings.KeepingAMonth()
+		byDisk = settings.OutputTotal == saltpeter.DefaultSettings().OutputTotal && !settings.Sets("output_total")
 	}
 	return retentionLimits{
-		AgeMillis: set.HistoryAge.Milliseconds(), Runs: set.HistoryRuns, Targets: set.HistoryTargets,
-		Output: set.OutputTotal, ByDisk: byDisk, Feed: set.FeedTotal,
+		AgeMillis: settings.HistoryAge.Milliseconds(), Runs: settings.HistoryRuns, Targets: settings.HistoryTargets,
+		Output: settings.OutputTotal, ByDisk: byDisk, Feed: settings.FeedTotal,
 	}
 }
 
-// changeLimits is called after the settings have changed. It delays what has become lower.
-func (a *applier) changeLimits(old saltpeter.Settings) {
+// applyLimitChange updates the limits after the settings have changed. Since Rules5, it delays any limit that was
+// lowered.
+func (a *applier) applyLimitChange(old saltpeter.Settings) {
 	s := a.s
 	if s.follows(CodeRules5) {
-		before, now := s.limitsOf(old), s.limitsOf(s.revision.Settings)
+		oldLimits, newLimits := s.limitsOf(old), s.limitsOf(s.revision.Settings)
 		switch {
-		case now.isLowerThan(before) && s.runs.Len() > 0:
-			s.Delayed = delayedLimits{s.activeLimits, a.env.Millis}
-		case !now.isLowerThan(s.Delayed.Limits):
-			s.Delayed = delayedLimits{}
+		case newLimits.isLowerThan(oldLimits) && s.runs.Len() > 0:
+			s.DelayedLimits = delayedLimits{s.activeLimits, a.env.Millis}
+		case !newLimits.isLowerThan(s.DelayedLimits.Limits):
+			s.DelayedLimits = delayedLimits{}
 		}
-		if now.Targets > before.Targets {
-			s.Early = 0 // the warning that asks for this has been heeded
+		if newLimits.Targets > oldLimits.Targets {
+			s.DroppedEarly = 0 // the warning asked for a higher history_targets, so reset it
 		}
 	}
-	s.setLimits()
+	s.updateLimits()
 }
 
-// delayAfterRestore keeps the runs of a restored backup for history_delay, however old they are.
-func (a *applier) delayAfterRestore() {
+// delayDeletionAfterRestore keeps the runs of a restored backup for history_delay, however old they are. It does
+// nothing before Rules5.
+func (a *applier) delayDeletionAfterRestore() {
 	if s := a.s; s.follows(CodeRules5) {
-		s.Delayed = delayedLimits{s.activeLimits, a.env.Millis}
-		s.Delayed.Limits.AgeMillis = math.MaxInt64 / 2
-		s.setLimits()
+		s.DelayedLimits = delayedLimits{s.activeLimits, a.env.Millis}
+		s.DelayedLimits.Limits.AgeMillis = math.MaxInt64 / 2
+		s.updateLimits()
 	}
 }
 
-// delayEnds returns when the lowered limits come into force, in ms, or 0 if none is waiting.
-func (s *state) delayEnds() int64 {
-	if s.Delayed.SinceMillis == 0 {
+// delayEndMillis returns when the lowered limits take effect, or 0 if no limit is delayed.
+func (s *state) delayEndMillis() int64 {
+	if s.DelayedLimits.SinceMillis == 0 {
 		return 0
 	}
-	return s.Delayed.SinceMillis + s.revision.Settings.DeletionDelay().Milliseconds()
+	return s.DelayedLimits.SinceMillis + s.revision.Settings.DeletionDelay().Milliseconds()
 }
 
-// endDelay puts the lowered limits in force if their time has come.
-func (s *state) endDelay(now int64) {
-	if ends := s.delayEnds(); ends != 0 && now >= ends {
-		s.Delayed = delayedLimits{}
-		s.setLimits()
-		s.noteOverfull()
+// endDelayIfDue activates the lowered limits once history_delay has passed.
+func (s *state) endDelayIfDue(now int64) {
+	if ends := s.delayEndMillis(); ends != 0 && now >= ends {
+		s.DelayedLimits = delayedLimits{}
+		s.updateLimits()
+		s.trackOverfullJobs()
 	}
 }
 
-// DelayEnds returns when lowered limits of history come into force, in ms, or 0 if none is waiting.
-func (v *View) DelayEnds() int64 { return v.s.delayEnds() }
+// DelayEnds returns when the lowered history limits take effect, in Unix milliseconds, or 0 if no limit is delayed.
+func (v *View) DelayEnds() int64 { return v.s.delayEndMillis() }
 
-// ActiveTotals returns output_total and feed_total. While a lower value is delayed, that is the earlier one.
+// ActiveTotals returns the active output_total and feed_total. While a lowered value is delayed, it returns the
+// previous value.
 func (v *View) ActiveTotals() (output, feed int64) {
 	return v.s.activeLimits.Output, v.s.activeLimits.Feed
 }
 
-// DiskLimit is how the nodes' disks limit the stored output. The leader works it out, and Retain records it.
+// DiskLimit describes how the nodes' disks limit the stored output. The leader computes it, and Retain records it.
 type DiskLimit struct {
-	Bytes int64 `cbor:"1,keyasint,omitempty" since:"-"` // the limit in force
-	// Node names the node whose disk keeps Bytes below output_total, if output is deleted for it.
+	Bytes int64 `cbor:"1,keyasint,omitempty" since:"-"` // the active limit
+	// Node is the node whose disk keeps Bytes below output_total. It is only set if that causes output to be deleted.
 	Node string `cbor:"2,keyasint,omitempty" since:"-"`
-	// Allows is set if that disk doesn't even allow what is stored. Bytes then stays where it was.
+	// Allows is how many bytes fit on Node's disk. It is only set if that is less than what is already stored. Bytes is
+	// then not lowered any further.
 	Allows int64 `cbor:"3,keyasint,omitempty" since:"-"`
-	// LowerTo is set if that is true of most nodes. It replaces Bytes history_delay after SinceMillis.
+	// LowerTo is set if the stored output no longer fits on the disks of most nodes. It replaces Bytes once
+	// history_delay has passed since SinceMillis.
 	LowerTo     int64 `cbor:"4,keyasint,omitempty" since:"-"`
 	SinceMillis int64 `cbor:"5,keyasint,omitempty" since:"-"`
 }
 
-// differsFrom reports whether the difference is worth a log entry. Free space changes all the time.
-func (d DiskLimit) differsFrom(o DiskLimit) bool {
-	far := func(a, b int64) bool { return max(a, b)-min(a, b) > max(a, b)/10 }
-	return d.Node != o.Node || d.SinceMillis != o.SinceMillis ||
-		far(d.Bytes, o.Bytes) || far(d.Allows, o.Allows) || far(d.LowerTo, o.LowerTo)
+// differsFrom reports whether d differs enough from other to justify a log entry. Small differences are ignored,
+// because free disk space changes constantly.
+func (d DiskLimit) differsFrom(other DiskLimit) bool {
+	differ := func(a, b int64) bool { return max(a, b)-min(a, b) > max(a, b)/10 }
+	return d.Node != other.Node || d.SinceMillis != other.SinceMillis ||
+		differ(d.Bytes, other.Bytes) || differ(d.Allows, other.Allows) || differ(d.LowerTo, other.LowerTo)
 }
 
-// DiskLimit returns what the last round of retention recorded.
-func (v *View) DiskLimit() DiskLimit { return v.s.Disk }
+// DiskLimit returns the disk limit that the last retention round recorded.
+func (v *View) DiskLimit() DiskLimit { return v.s.DiskLimit }

@@ -13,7 +13,7 @@ import (
 // passTime lets the clock and the state's age advance, with a round of retention every ten minutes.
 func (w *world) passTime(d time.Duration) {
 	for end := w.now + d.Milliseconds(); w.now < end; {
-		w.now = min(w.now+agePace, end)
+		w.now = min(w.now+maxClockStepMillis, end)
 		w.do(&Retain{Round: w.m.View().NextRetain()})
 	}
 }
@@ -64,7 +64,7 @@ func TestEstimateCountsOldestRunsFirst(t *testing.T) {
 	for _, runs := range []int{60, 2 * maxSamples} {
 		w := newWorld(t)
 		w.do(&Rules5{})
-		w.unchecked, w.m.state.runs.packing = true, usualPacking(nil)
+		w.unchecked, w.m.state.runs.packingConfig = true, defaultPacking(nil)
 		w.config(limits(func(*saltpeter.Settings) {}), testJob("narrow"), testJob("wide"))
 		for range runs {
 			w.endAll(w.launchNext(w.resolveTo(w.startManually("narrow", nil), "m1")), 0)
@@ -123,7 +123,7 @@ func TestRaisingHistoryTargetsEndsItsWarning(t *testing.T) {
 		w.ended("j", 0)
 		w.do(&Retain{})
 		w.config(limits(func(s *saltpeter.Settings) { s.HistoryTargets = 100 }), testJob("j"))
-		if got := w.m.View().DroppedEarly(); got != uint64(btoi(!isNew)) {
+		if got := w.m.View().DroppedEarly(); got != uint64(boolToInt(!isNew)) {
 			t.Errorf("%d runs count as deleted early", got)
 		}
 	})

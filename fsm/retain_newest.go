@@ -7,73 +7,79 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// dropOutputNewestLast keeps output_total since Rules5. Output is deleted in this order:
+// dropOutputNewestLast enforces output_total since Rules5, and reports whether another round is needed. It deletes
+// output in this order:
 //
-//  1. older runs of the jobs above their fair share, and runs that are larger than the total
-//  2. older runs of the jobs above their share of what the newest runs leave
+//  1. older runs of jobs above their fair share, and runs that are larger than the whole limit
+//  2. older runs of jobs above their share of the space that the newest runs leave
 //  3. each job's newest success
 //  4. each job's newest failure
-func (d *retention) dropOutputNewestLast() (more bool) {
-	if !d.tooMuch() {
+func (rt *retentionRound) dropOutputNewestLast() (more bool) {
+	if !rt.exceedsOutputTotal() {
 		return false
 	}
-	s := d.s
+	s := rt.s
 	var exempt uint64
-	if failure := s.newestFailureWithOutput(); failure != nil && s.Disk.Node == "" {
-		// The newest failure of all stays whole even above the total, since people are about to read it. It counts
-		// for at most half, so that it doesn't displace everything else. A short disk can't afford that.
+	if failure := s.newestFailureWithOutput(); failure != nil && s.DiskLimit.Node == "" {
+		// Keep the output of the most recent failure even above the limit, because users are about to read it. It
+		// counts for at most half of the limit, so that it doesn't displace everything else. This exemption does not
+		// apply when a disk is low on space.
 		exempt = failure.Num
-		d.output += max(int64(failure.takes())-d.output/2, 0)
+		rt.outputLimit += max(int64(failure.outputSize())-rt.outputLimit/2, 0)
 	}
-	spare := func(r *run) bool { return r.Num == exempt || s.keptLonger(r) && int64(r.takes()) <= d.output }
-	if d.shareOutput(nothingReserved, spare) {
+	keep := func(r *run) bool {
+		return r.Num == exempt || s.isDeletedLast(r) && int64(r.outputSize()) <= rt.outputLimit
+	}
+	if rt.trimToFairShares(nothingReserved, keep) {
 		return true
 	}
-	// A command that floods its output must not cost other jobs theirs while it runs.
+	// Don't count unfinished runs from here on: a command that floods its output must not cause other jobs' output to
+	// be deleted while it runs.
 	s.unfinished.Scan(func(num uint64, _ struct{}) bool {
 		r, _ := s.runs.Get(num)
-		d.output += int64(r.takes())
+		rt.outputLimit += int64(r.outputSize())
 		return true
 	})
-	if d.shareOutput(func(j *job) uint64 { return s.newestOutput(j, spare) }, spare) {
+	if rt.trimToFairShares(func(j *job) uint64 { return s.reservedOutput(j, keep) }, keep) {
 		return true
 	}
-	for _, may := range [...]func(*run) bool{
+	for _, inPass := range [...]func(*run) bool{
 		func(r *run) bool { return r.State == saltpeter.RunOK },
 		func(*run) bool { return true },
 	} {
-		if !d.tooMuch() {
+		if !rt.exceedsOutputTotal() {
 			break
 		}
-		mayGo := func(r *run) bool { return r.settled() && r.Num != exempt && may(r) }
-		nums := d.oldest(true, mayGo, math.MaxInt64)
+		canDrop := func(r *run) bool { return r.isInactive() && r.Num != exempt && inPass(r) }
+		nums := rt.oldestRuns(true, canDrop, math.MaxInt64)
 		for _, num := range nums {
-			if d.tooMuch() && d.dropOutput(num) {
+			if rt.exceedsOutputTotal() && rt.dropOutput(num) {
 				return true
 			}
 		}
-		if len(nums) == retainTargets && d.tooMuch() {
-			return true // there may be more of this kind
+		if len(nums) == maxDropsPerRound && rt.exceedsOutputTotal() {
+			return true // this pass may have more runs to process
 		}
 	}
 	return false
 }
 
-// newestOutput returns the bytes of a job's unfinished runs, and of those of its last results that are spared.
-func (s *state) newestOutput(j *job, spare func(*run) bool) (bytes uint64) {
-	s.eachGoing(j.Name, func(r *run) bool {
-		bytes += r.takes()
+// reservedOutput returns the bytes of output in j's active runs, plus those in its newest success, newest failure and
+// StatusRun for which keep is true.
+func (s *state) reservedOutput(j *job, keep func(*run) bool) (bytes uint64) {
+	s.eachActiveRun(j.Name, func(r *run) bool {
+		bytes += r.outputSize()
 		return true
 	})
-	for _, num := range slices.Compact(slices.Sorted(slices.Values([]uint64{j.LastOK, j.LastFail, j.LastEnd}))) {
-		if r, ok := s.runs.Get(num); ok && r.settled() && spare(r) {
-			bytes += r.takes()
+	for _, num := range slices.Compact(slices.Sorted(slices.Values([]uint64{j.LastOK, j.LastFail, j.StatusRun}))) {
+		if r, ok := s.runs.Get(num); ok && r.isInactive() && keep(r) {
+			bytes += r.outputSize()
 		}
 	}
 	return bytes
 }
 
-// newestFailureWithOutput returns the newest of the jobs' last failures that still has output, or nil.
+// newestFailureWithOutput returns the newest run that is the last failure of its job and still has output, or nil.
 func (s *state) newestFailureWithOutput() *run {
 	var newest uint64
 	s.jobs.Scan(func(_ string, j *job) bool {

@@ -5,60 +5,64 @@ import (
 	"slices"
 )
 
-// countOutput notes that the output of a run takes another number of bytes than before.
-func (s *state) countOutput(r *run, before uint64) {
-	s.output += r.takes() - before
+// updateOutputTotals adjusts the byte counts of the state and of r's job after r's output size has changed from
+// oldSize.
+func (s *state) updateOutputTotals(r *run, oldSize uint64) {
+	s.outputBytes += r.outputSize() - oldSize
 	j := s.mutJob(r.Job)
 	if j == nil {
 		return
 	}
-	j.output += r.takes() - before
-	if i, listed := slices.BinarySearch(j.spared, r.Num); !listed && r.Num < j.outputFrom && r.takes() > 0 {
-		j.spared = slices.Insert(slices.Clone(j.spared), i, r.Num)
+	j.outputBytes += r.outputSize() - oldSize
+	if i, listed := slices.BinarySearch(j.untrimmed, r.Num); !listed && r.Num < j.trimCursor && r.outputSize() > 0 {
+		j.untrimmed = slices.Insert(slices.Clone(j.untrimmed), i, r.Num)
 	}
 }
 
-// leaveOut says of a run's output that nobody has it, and gives its size.
-func (s *state) leaveOut(r *run) (bytes uint64) {
-	for i := uint32(0); i < r.size() && r.stored > 0; i++ {
-		t := r.mutAt(i)
-		t.LeftOut += t.Stored
-		t.Stored = 0
+// markOutputMissing records that r's output is no longer stored, by counting all of it as truncated. It returns the
+// number of bytes affected.
+func (s *state) markOutputMissing(r *run) (bytes uint64) {
+	for i := uint32(0); i < r.numTargets() && r.storedBytes > 0; i++ {
+		t := r.mutTarget(i)
+		t.TruncatedBytes += t.StoredBytes
+		t.StoredBytes = 0
 	}
-	before := r.takes()
-	bytes, r.stored, r.InPack, r.Framing = r.stored, 0, 0, 0
-	s.countOutput(r, before)
+	oldSize := r.outputSize()
+	bytes, r.storedBytes, r.PackedBytes, r.OutputOverhead = r.storedBytes, 0, 0, 0
+	s.updateOutputTotals(r, oldSize)
 	return bytes
 }
 
-// shareOutput deletes output while there is too much, and keeps the runs. Only jobs above their fair share lose any,
-// the largest first. reserved returns the bytes of a job that stay outside the shares. There is one pass over a job's
-// runs for each of spares, which returns true for the runs to leave.
-func (d *retention) shareOutput(reserved func(*job) uint64, spares ...func(*run) bool) (more bool) {
-	if !d.tooMuch() {
+// trimToFairShares deletes output, but not runs, until the total is within the limit. Only jobs above their fair share
+// lose output, starting with the largest. It reports whether another round is needed.
+//
+// reserved returns the bytes of a job that are exempt from sharing. Each function in keepFuncs causes one pass over a
+// job's runs, and returns true for the runs that this pass must not touch.
+func (rt *retentionRound) trimToFairShares(reserved func(*job) uint64, keepFuncs ...func(*run) bool) (more bool) {
+	if !rt.exceedsOutputTotal() {
 		return false
 	}
-	type user struct {
+	type jobUsage struct {
 		name             string
 		shared, reserved uint64
 	}
-	var users []user
-	room := uint64(d.output)
-	d.s.jobs.Scan(func(name string, j *job) bool {
-		if j.output > 0 {
-			kept := reserved(j)
-			users, room = append(users, user{name, j.output - kept, kept}), room-min(room, kept)
+	var jobs []jobUsage
+	available := uint64(rt.outputLimit)
+	rt.s.jobs.Scan(func(name string, j *job) bool {
+		if j.outputBytes > 0 {
+			reservedBytes := reserved(j)
+			jobs, available = append(jobs, jobUsage{name, j.outputBytes - reservedBytes, reservedBytes}), available-min(available, reservedBytes)
 		}
 		return true
 	})
-	slices.SortStableFunc(users, func(a, b user) int { return cmp.Compare(a.shared, b.shared) })
-	// What small jobs leave of an equal share goes to the others.
-	for len(users) > 1 && users[0].shared <= room/uint64(len(users)) {
-		room, users = room-users[0].shared, users[1:]
+	slices.SortStableFunc(jobs, func(a, b jobUsage) int { return cmp.Compare(a.shared, b.shared) })
+	// Space that small jobs don't use is divided among the others.
+	for len(jobs) > 1 && jobs[0].shared <= available/uint64(len(jobs)) {
+		available, jobs = available-jobs[0].shared, jobs[1:]
 	}
-	for _, u := range slices.Backward(users) {
-		for _, spare := range spares {
-			if d.trimOutput(u.name, u.reserved+room/uint64(len(users)), spare) {
+	for _, usage := range slices.Backward(jobs) {
+		for _, keep := range keepFuncs {
+			if rt.trimJobOutput(usage.name, usage.reserved+available/uint64(len(jobs)), keep) {
 				return true
 			}
 		}
@@ -68,38 +72,39 @@ func (d *retention) shareOutput(reserved func(*job) uint64, spares ...func(*run)
 
 func nothingReserved(*job) uint64 { return 0 }
 
-// trimOutput drops the output of a job's oldest runs until the job is within its share, or the total is kept.
-func (d *retention) trimOutput(name string, share uint64, spare func(*run) bool) (more bool) {
-	j := d.s.mutJob(name)
-	from, _ := slices.BinarySearch(j.Runs, j.outputFrom)
-	waiting, spared := j.spared, []uint64(nil)
-	for j.output > share && d.tooMuch() && !more && (len(waiting) > 0 || from < len(j.Runs)) {
+// trimJobOutput deletes the output of a job's oldest runs, until the job is within its share or the total is within the
+// limit. It reports whether another round is needed.
+func (rt *retentionRound) trimJobOutput(name string, share uint64, keep func(*run) bool) (more bool) {
+	j := rt.s.mutJob(name)
+	from, _ := slices.BinarySearch(j.Runs, j.trimCursor)
+	recheck, kept := j.untrimmed, []uint64(nil)
+	for j.outputBytes > share && rt.exceedsOutputTotal() && !more && (len(recheck) > 0 || from < len(j.Runs)) {
 		var num uint64
-		if len(waiting) > 0 {
-			num, waiting = waiting[0], waiting[1:]
+		if len(recheck) > 0 {
+			num, recheck = recheck[0], recheck[1:]
 		} else {
 			num, from = j.Runs[from], from+1
-			j.outputFrom = num + 1
+			j.trimCursor = num + 1
 		}
-		if !d.s.runs.hasOutput(num) {
+		if !rt.s.runs.hasOutput(num) {
 			continue
 		}
-		if r, _ := d.s.runs.Get(num); !r.settled() || spare(r) {
-			spared = append(spared, num)
+		if r, _ := rt.s.runs.Get(num); !r.isInactive() || keep(r) {
+			kept = append(kept, num)
 			continue
 		}
-		more = d.dropOutput(num)
+		more = rt.dropOutput(num)
 	}
-	j.spared = append(spared, waiting...) //nolint:gocritic // the old list is shared with views
+	j.untrimmed = append(kept, recheck...) //nolint:gocritic // the old list is shared with views
 	return more
 }
 
-// dropOutput deletes a run's output, and reports whether this round has done enough.
-func (d *retention) dropOutput(num uint64) (enough bool) {
-	r := d.s.mutRun(num)
-	d.s.leaveOut(r)
+// dropOutput deletes a run's output, and reports whether this round has reached its work limit.
+func (rt *retentionRound) dropOutput(num uint64) (budgetSpent bool) {
+	r := rt.s.mutRun(num)
+	rt.s.markOutputMissing(r)
 	r.OutputDropped = true
-	d.a.out.dropOutput(r.storedAs())
-	d.trimmed += max(int(r.size()), 4)
-	return d.trimmed >= 10*retainTargets
+	rt.a.effects.dropOutput(r.outputStoreKey())
+	rt.trimmedTargets += max(int(r.numTargets()), 4)
+	return rt.trimmedTargets >= 10*maxDropsPerRound
 }

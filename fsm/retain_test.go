@@ -93,11 +93,11 @@ func TestARemovedJobIsForgotten(t *testing.T) {
 	w.now += 2*hour + 1
 	w.do(&Retain{})
 	w.wantKept(b)
-	w.now += keepGone * 1000
+	w.now += removedJobTTLSeconds * 1000
 	w.do(&Retain{})
 	w.config(set, testJob("b"))
-	if _, ok := w.m.state.jobs.Get("a"); ok || w.m.state.defs.Len() != 1 {
-		t.Errorf("job a is known: %t; %d definitions", ok, w.m.state.defs.Len())
+	if _, ok := w.m.state.jobs.Get("a"); ok || w.m.state.definitions.Len() != 1 {
+		t.Errorf("job a is known: %t; %d definitions", ok, w.m.state.definitions.Len())
 	}
 }
 
@@ -287,11 +287,11 @@ func TestOneRoundIsShort(t *testing.T) {
 	w := newWorld(t)
 	j := testJob("job-00000")
 	w.config(limits(func(s *saltpeter.Settings) { s.HistoryTargets = 100 }), j)
-	finishedRuns(w, 2*retainTargets, 2)
+	finishedRuns(w, 2*maxDropsPerRound, 2)
 	view := w.m.View()
 	for round, want := range []Retained{
-		{Runs: retainTargets / 2, Targets: retainTargets, Early: 0, More: true},
-		{Runs: retainTargets / 2, Targets: retainTargets, Early: 200, More: true},
+		{Runs: maxDropsPerRound / 2, Targets: maxDropsPerRound, Early: 0, More: true},
+		{Runs: maxDropsPerRound / 2, Targets: maxDropsPerRound, Early: 200, More: true},
 	} {
 		got := w.do(&Retain{}).(Retained)
 		if got.Early = min(got.Early, want.Early); got != want {
@@ -301,12 +301,12 @@ func TestOneRoundIsShort(t *testing.T) {
 	}
 	for w.do(&Retain{}).(Retained).More {
 	}
-	if w.m.state.targets != 100 || view.TargetCount() != 4*retainTargets {
-		t.Fatalf("%d targets are kept; the view has %d", w.m.state.targets, view.TargetCount())
+	if w.m.state.targetCount != 100 || view.TargetCount() != 4*maxDropsPerRound {
+		t.Fatalf("%d targets are kept; the view has %d", w.m.state.targetCount, view.TargetCount())
 	}
 	n := 0
 	view.RunsOfJob(j.Name, 0, func(*saltpeter.Run) bool { n++; return true })
-	if n != 2*retainTargets {
+	if n != 2*maxDropsPerRound {
 		t.Fatalf("the view shows %d runs of the job", n)
 	}
 }
@@ -317,18 +317,18 @@ func TestNoJobStarves(t *testing.T) {
 	w.config(limits(func(s *saltpeter.Settings) { s.HistoryRuns = 0 }), testJob("job-00000"))
 	finishedRuns(w, 2, 1)
 	s := w.m.state
-	d := retention{a: &applier{s: s, env: &Envelope{Millis: w.now}, out: noEffects{}}, s: s}
-	for i := range retainTargets {
-		s.overfull.Set("job-1"+string(rune('a'+i%26))+string(rune('a'+i/26)), struct{}{})
+	d := retentionRound{a: &applier{s: s, env: &Envelope{Millis: w.now}, effects: noEffects{}}, s: s}
+	for i := range maxDropsPerRound {
+		s.overfullJobs.Set("job-1"+string(rune('a'+i%26))+string(rune('a'+i/26)), struct{}{})
 	}
-	s.overfull.Set("y", struct{}{})
-	if d.jobs(); s.RetainNext == "" {
+	s.overfullJobs.Set("y", struct{}{})
+	if d.enforceRunsPerJob(); s.RetainCursor == "" {
 		t.Fatal("the look did not stop")
 	}
-	if d.jobs(); s.RetainNext != "" {
-		t.Fatalf("the look goes on at %q", s.RetainNext)
+	if d.enforceRunsPerJob(); s.RetainCursor != "" {
+		t.Fatalf("the look goes on at %q", s.RetainCursor)
 	}
-	if _, ok := s.overfull.Get("y"); ok {
+	if _, ok := s.overfullJobs.Get("y"); ok {
 		t.Fatal("y starved")
 	}
 }
@@ -423,7 +423,7 @@ func TestTheRecordGrowsOlderStepByStep(t *testing.T) {
 		w.wantKept(old, newest)
 		w.look(false)
 	}
-	if want := 2*hour/agePace + 1; looks < want || looks > want+1 {
+	if want := 2*hour/maxClockStepMillis + 1; looks < want || looks > want+1 {
 		t.Errorf("it is gone after %d looks, want %d", looks, want)
 	}
 }
@@ -450,7 +450,7 @@ func TestRetainDue(t *testing.T) {
 		t.Error("the first round is not due")
 	}
 	w.do(&Retain{Round: w.m.View().NextRetain()})
-	if due(agePace-1, false) || !due(agePace, false) || due(agePace, true) || !due(-1, false) {
+	if due(maxClockStepMillis-1, false) || !due(maxClockStepMillis, false) || due(maxClockStepMillis, true) || !due(-1, false) {
 		t.Error("with nothing to drop it is due at another pace")
 	}
 	for i := range int64(3) {
@@ -461,7 +461,7 @@ func TestRetainDue(t *testing.T) {
 			t.Fatal("a run is not over")
 		}
 	}
-	if due(0, false) || !due(excessPace, false) || !due(0, true) {
+	if due(0, false) || !due(overfullIntervalMillis, false) || !due(0, true) {
 		t.Error("a job with too many runs is looked at, at another pace")
 	}
 	for what, change := range map[string]func(*saltpeter.Settings){
@@ -494,7 +494,7 @@ func TestSmallDisksLowerTheTotals(t *testing.T) {
 		for range 4 {
 			runs = append(runs, w.ended("a", 0))
 		}
-		held := int64(w.m.View().s.output)
+		held := int64(w.m.View().s.outputBytes)
 		w.do(&Retain{Output: 1 << 40})
 		w.wantKept(runs...)
 		w.do(&Retain{Output: held / 2})

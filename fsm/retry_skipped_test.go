@@ -115,8 +115,8 @@ func TestManualRunInProgressTakesOverFromRetry(t *testing.T) {
 		if c.manualEndsFirst {
 			w.endAll(retry, 0)
 		}
-		if got := w.startedFollowers(); got != c.followers || w.m.state.owes("j", 0) {
-			t.Errorf("%+v: %q started, and the job fails by %+v", c, got, w.m.state.owedBy("j"))
+		if got := w.startedFollowers(); got != c.followers || w.m.state.hasConfirmedFailure("j", 0) {
+			t.Errorf("%+v: %q started, and the job fails by %+v", c, got, w.m.state.openFailuresOf("j"))
 		}
 	}
 }
@@ -194,8 +194,8 @@ func TestRetryLeavesOutMachineThatAnEditRemoved(t *testing.T) {
 		w.config(saltpeter.DefaultSettings(), edited)
 		retry := w.plan(&RetryRuns{Runs: []uint64{first}}).(Retried).Runs[0]
 		w.endAll(w.launchNext(w.resolveTo(retry, "m1")), 0)
-		if got := w.run(retry).State; (got == saltpeter.RunOK) != isNew || w.m.state.owes("j", 0) == isNew {
-			t.Errorf("the retry is %s, and the job fails by %+v", got, w.m.state.owedBy("j"))
+		if got := w.run(retry).State; (got == saltpeter.RunOK) != isNew || w.m.state.hasConfirmedFailure("j", 0) == isNew {
+			t.Errorf("the retry is %s, and the job fails by %+v", got, w.m.state.openFailuresOf("j"))
 		}
 	})
 }

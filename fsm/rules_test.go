@@ -79,7 +79,7 @@ func TestNewFieldsSayWhenTheyCame(t *testing.T) {
 			}
 		}
 	}
-	for _, empty := range newCommand[1:] {
+	for _, empty := range commandFactories[1:] {
 		look(reflect.TypeOf(empty()))
 	}
 	look(reflect.TypeFor[saltpeter.Job]())

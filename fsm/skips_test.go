@@ -90,7 +90,7 @@ func TestSkipsKeepTheirReasons(t *testing.T) {
 		}
 		told := 0
 		for _, e := range w.events() {
-			told += btoi(e.Type == saltpeter.EventSkipped)
+			told += boolToInt(e.Type == saltpeter.EventSkipped)
 		}
 		want := []string{"maintenance 3", "maintenance 3"}
 		if !rules {

@@ -14,68 +14,71 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// A snapshot is a magic, a format version, then records: length as unsigned varint, kind (1 byte), CBOR. The last record
-// is recordEnd; after it stand 32 bytes, SHA-256 of all before. It holds the records and the manifests of the segments,
-// not the output. testdata keeps one file of each version, which must load for ever.
+// A snapshot consists of a magic string, a format version, and a sequence of records. Each record is a length (unsigned
+// varint), a kind (one byte) and a CBOR body. The last record has kindEnd, and is followed by the 32-byte SHA-256 of
+// all preceding bytes.
+//
+// A snapshot contains the manifests of the segments, but not the output itself. testdata has a snapshot of each format
+// version, and all of them must always remain loadable.
 const (
 	snapshotMagic   = "saltpeter snapshot\n"
 	snapshotVersion = 1
-	maxRecord       = 64 << 20
+	maxRecordBytes  = 64 << 20
 )
 
 type recordKind byte
 
 const (
-	recordEnd recordKind = iota
-	recordHead
-	recordDefinition
-	recordJob
-	recordRun
-	recordPage
-	recordKey
-	recordNode
-	recordRestoring
-	recordRows // since Rules4
+	kindEnd recordKind = iota
+	kindHead
+	kindDefinition
+	kindJob
+	kindRun
+	kindPage
+	kindStartKey
+	kindNode
+	kindRestoreChunk
+	kindRows // since Rules4
 )
 
 var (
-	// ErrSnapshot is under every error about a snapshot that can't be read.
+	// ErrSnapshot is wrapped by every error about an unreadable snapshot.
 	ErrSnapshot = errors.New("unreadable snapshot")
-	// ErrNewer is under those about one that a newer program can read.
+	// ErrNewer is wrapped by errors about a snapshot that only a newer version can read.
 	ErrNewer = errors.New("a newer program is needed")
 )
 
-// Snapshot gives raft an immutable snapshot, in O(1) and O(number of segments).
-func (m *Store) Snapshot() (raft.FSMSnapshot, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.halted != nil {
-		return nil, m.halted
+// Snapshot implements raft.FSM. It copies the state in O(1), and the manifests in O(number of segments).
+func (st *Store) Snapshot() (raft.FSMSnapshot, error) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.haltErr != nil {
+		return nil, st.haltErr
 	}
-	if m.output == nil {
-		if err := m.open(nil, nil); err != nil {
-			m.halt(err)
-			return nil, m.halted
+	if st.output == nil {
+		if err := st.openSegments(nil, nil); err != nil {
+			st.halt(err)
+			return nil, st.haltErr
 		}
 	}
 	return &snapshot{
-		state: m.state.freeze(), output: m.output, feed: m.feed, size: &m.snapshotSize,
-		outputs: m.output.Manifest(), events: m.feed.Manifest(),
+		state: st.state.freeze(), output: st.output, feed: st.feed, size: &st.snapshotSize,
+		outputManifest: st.output.Manifest(), feedManifest: st.feed.Manifest(),
 	}, nil
 }
 
 type snapshot struct {
-	state   *state
-	output  *outlog.Store
-	feed    *outlog.Feed
-	outputs outlog.Manifest
-	events  outlog.Manifest
-	size    *atomic.Int64 // is set once it is written
+	state          *state
+	output         *outlog.Store
+	feed           *outlog.Feed
+	outputManifest outlog.Manifest
+	feedManifest   outlog.Manifest
+	size           *atomic.Int64 // set after the snapshot is written
 }
 
-// Persist syncs the segments, then writes the records.
+// Persist implements raft.FSMSnapshot. It syncs the segments to disk, and then writes the snapshot to sink.
 func (s *snapshot) Persist(sink raft.SnapshotSink) error {
-	var size byteCount
+	var size byteCounter
 	if err := s.persist(io.MultiWriter(sink, &size)); err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
@@ -83,33 +86,33 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 		return fmt.Errorf("close snapshot: %w", err)
 	}
 	s.size.Store(int64(size))
-	// The snapshot is durable: what only older ones need may go.
-	return errors.Join(s.output.Release(s.outputs), s.feed.Release(s.events))
+	// The snapshot is durable now, so segments that only older snapshots need can be deleted.
+	return errors.Join(s.output.Release(s.outputManifest), s.feed.Release(s.feedManifest))
 }
 
-// byteCount counts what is written to it.
-type byteCount int64
+// byteCounter is an io.Writer that counts the bytes written to it.
+type byteCounter int64
 
-func (n *byteCount) Write(p []byte) (int, error) {
-	*n += byteCount(len(p))
+func (n *byteCounter) Write(p []byte) (int, error) {
+	*n += byteCounter(len(p))
 	return len(p), nil
 }
 
 func (s *snapshot) persist(w io.Writer) error {
-	if err := errors.Join(s.output.Sync(s.outputs), s.feed.Sync(s.events)); err != nil {
+	if err := errors.Join(s.output.Sync(s.outputManifest), s.feed.Sync(s.feedManifest)); err != nil {
 		return fmt.Errorf("sync segments: %w", err)
 	}
 	return s.write(w)
 }
 
-// write writes the records with what stands around them.
+// write writes the whole snapshot: the magic string, the version, the records and the checksum.
 func (s *snapshot) write(w io.Writer) error {
 	sw := &snapshotWriter{sum: sha256.New()}
 	sw.w = bufio.NewWriterSize(io.MultiWriter(w, sw.sum), 256<<10)
-	sw.raw([]byte(snapshotMagic))
-	sw.raw([]byte{snapshotVersion})
-	s.records(sw)
-	sw.record(recordEnd, struct{}{})
+	sw.writeRaw([]byte(snapshotMagic))
+	sw.writeRaw([]byte{snapshotVersion})
+	s.writeRecords(sw)
+	sw.writeRecord(kindEnd, struct{}{})
 	if sw.err == nil {
 		sw.err = sw.w.Flush()
 	}
@@ -122,21 +125,21 @@ func (s *snapshot) write(w io.Writer) error {
 	return nil
 }
 
-// Release does nothing: a snapshot holds only memory.
+// Release implements raft.FSMSnapshot. It does nothing, because a snapshot holds only memory.
 func (s *snapshot) Release() {}
 
-func (s *snapshot) records(w *snapshotWriter) {
-	w.record(recordHead, packHead(s.state, s.outputs, s.events))
-	s.state.defs.Scan(func(_ string, d *definition) bool { return w.record(recordDefinition, d.encoded) })
+func (s *snapshot) writeRecords(w *snapshotWriter) {
+	w.writeRecord(kindHead, newHeadRecord(s.state, s.outputManifest, s.feedManifest))
+	s.state.definitions.Scan(func(_ string, d *definition) bool { return w.writeRecord(kindDefinition, d.encoded) })
 	s.state.jobs.Scan(func(_ string, j *job) bool {
-		return w.record(recordJob, &packedJob{*j, j.series(), s.state.owedBy(j.Name)})
+		return w.writeRecord(kindJob, &jobRecord{*j, j.skipSeries(), s.state.openFailuresOf(j.Name)})
 	})
-	w.runs(s.state)
-	s.state.keys.Scan(func(_ string, k startKey) bool { return w.record(recordKey, k) })
-	s.state.nodes.Scan(func(_ string, n NodeRecord) bool { return w.record(recordNode, n) })
-	if s.state.restoring != nil {
-		for _, chunk := range s.state.restoring.record {
-			w.record(recordRestoring, chunk)
+	w.writeRuns(s.state)
+	s.state.startKeys.Scan(func(_ string, k startKey) bool { return w.writeRecord(kindStartKey, k) })
+	s.state.nodes.Scan(func(_ string, n NodeRecord) bool { return w.writeRecord(kindNode, n) })
+	if s.state.restoreDraft != nil {
+		for _, chunk := range s.state.restoreDraft.stateChunks {
+			w.writeRecord(kindRestoreChunk, chunk)
 		}
 	}
 }
@@ -148,19 +151,20 @@ type snapshotWriter struct {
 	buf []byte
 }
 
-func (w *snapshotWriter) raw(b []byte) {
+func (w *snapshotWriter) writeRaw(b []byte) {
 	if w.err == nil {
 		_, w.err = w.w.Write(b)
 	}
 }
 
-// record writes one record and says whether to go on.
-func (w *snapshotWriter) record(kind recordKind, v any) bool {
+// writeRecord writes one record, and reports whether it succeeded. The first error is kept in w.err.
+func (w *snapshotWriter) writeRecord(kind recordKind, v any) bool {
 	if w.err != nil {
 		return false
 	}
 	b, err := encMode.Marshal(v)
-	if err == nil && len(b) >= maxRecord { // better no snapshot than one that can't be read
+	// Fail now, rather than write a snapshot that can't be read back.
+	if err == nil && len(b) >= maxRecordBytes {
 		err = fmt.Errorf("a record of kind %d has %d bytes", kind, len(b))
 	}
 	if err != nil {
@@ -168,52 +172,55 @@ func (w *snapshotWriter) record(kind recordKind, v any) bool {
 		return false
 	}
 	w.buf = binary.AppendUvarint(w.buf[:0], uint64(len(b))+1)
-	w.raw(append(w.buf, byte(kind)))
-	w.raw(b)
+	w.writeRaw(append(w.buf, byte(kind)))
+	w.writeRaw(b)
 	return w.err == nil
 }
 
-// Restore replaces the state by a snapshot's. The new one is built aside; on an error the old one stays. So it does where it is newer: a node that has
-// just started knows more than its leader's snapshot if it replayed its log, and must not show less than before.
-func (m *Store) Restore(rc io.ReadCloser) error {
+// Restore implements raft.FSM. It builds a new state from the snapshot, and then replaces the current state with it. On
+// an error, the current state is kept.
+//
+// The current state is also kept if it is newer than the snapshot. A node that has just replayed its log can be ahead
+// of the leader's snapshot, and readers must never see the state go backward.
+func (st *Store) Restore(rc io.ReadCloser) error {
 	defer rc.Close()
-	var size byteCount
-	s, h, err := readSnapshot(io.TeeReader(rc, &size), m.View().s.runs.packing)
+	var size byteCounter
+	s, head, err := readSnapshot(io.TeeReader(rc, &size), st.View().s.runs.packingConfig)
 	if err != nil {
 		return err
 	}
-	if m.snapshotSize.Store(int64(size)); m.AppliedIndex() > s.Index {
+	if st.snapshotSize.Store(int64(size)); st.AppliedIndex() > s.Index {
 		return nil
 	}
-	before := m.View().Epoch()
-	if err := m.replace(s, h); err != nil {
+	oldEpoch := st.View().Epoch()
+	if err := st.replaceState(s, head); err != nil {
 		return err
 	}
-	m.opts.Changed(Change{Index: s.Index, Plan: true, Whole: true, Epoch: before != 0 && before != s.Epoch})
+	st.opts.Changed(Change{Index: s.Index, Plan: true, Whole: true, Epoch: oldEpoch != 0 && oldEpoch != s.Epoch})
 	return nil
 }
 
-// replace puts a state in the place of the present one.
-func (m *Store) replace(s *state, h *head) (err error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.output == nil {
-		err = m.open(&h.Outputs, &h.Events)
-	} else if err = errors.Join(m.output.Restore(h.Outputs), m.feed.Restore(h.Events)); err != nil {
-		m.halt(err) // the segments may be the new ones already: the old state can't go on with them
+// replaceState makes s the current state, and restores the segments to the manifests in head.
+func (st *Store) replaceState(s *state, head *headRecord) (err error) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.output == nil {
+		err = st.openSegments(&head.Outputs, &head.Events)
+	} else if err = errors.Join(st.output.Restore(head.Outputs), st.feed.Restore(head.Events)); err != nil {
+		st.halt(err) // the segments may already have been replaced, so the old state is unusable
 	}
 	if err != nil {
 		return fmt.Errorf("restore segments: %w", err)
 	}
-	m.state, m.view = s, nil
+	st.state, st.view = s, nil
 	return nil
 }
 
-// readSnapshot reads and checks a whole snapshot.
-func readSnapshot(r io.Reader, p packing) (*state, *head, error) {
+// readSnapshot reads and validates a whole snapshot.
+func readSnapshot(r io.Reader, p packingConfig) (*state, *headRecord, error) {
 	br := bufio.NewReaderSize(r, 256<<10)
 	sr := &snapshotReader{r: br, sum: sha256.New()}
-	magic := sr.take(len(snapshotMagic) + 1)
+	magic := sr.readBytes(len(snapshotMagic) + 1)
 	if sr.err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", ErrSnapshot, sr.err)
 	}
@@ -223,16 +230,16 @@ func readSnapshot(r io.Reader, p packing) (*state, *head, error) {
 	if v := magic[len(snapshotMagic)]; v != snapshotVersion {
 		return nil, nil, fmt.Errorf("%w: %w: format version %d (this program reads %d)", ErrSnapshot, ErrNewer, v, snapshotVersion)
 	}
-	b := newBuilder(p)
+	loader := newSnapshotLoader(p)
 	for {
-		kind, body := sr.record()
+		kind, body := sr.readRecord()
 		if sr.err != nil {
 			return nil, nil, fmt.Errorf("%w: %w", ErrSnapshot, sr.err)
 		}
-		if kind == recordEnd {
+		if kind == kindEnd {
 			break
 		}
-		if err := b.add(kind, body); err != nil {
+		if err := loader.addRecord(kind, body); err != nil {
 			return nil, nil, fmt.Errorf("%w: %w", ErrSnapshot, err)
 		}
 	}
@@ -244,10 +251,10 @@ func readSnapshot(r io.Reader, p packing) (*state, *head, error) {
 	if _, err := br.ReadByte(); err != io.EOF {
 		return nil, nil, fmt.Errorf("%w: bytes after its end", ErrSnapshot)
 	}
-	if err := b.finish(); err != nil {
+	if err := loader.finish(); err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", ErrSnapshot, err)
 	}
-	return b.s, b.head, nil
+	return loader.s, loader.head, nil
 }
 
 type snapshotReader struct {
@@ -256,8 +263,8 @@ type snapshotReader struct {
 	err error
 }
 
-// take reads n bytes into memory of their own.
-func (r *snapshotReader) take(n int) []byte {
+// readBytes reads n bytes into a new slice, and adds them to the checksum.
+func (r *snapshotReader) readBytes(n int) []byte {
 	b := make([]byte, n)
 	if r.err == nil {
 		if _, r.err = io.ReadFull(r.r, b); errors.Is(r.err, io.EOF) {
@@ -268,22 +275,22 @@ func (r *snapshotReader) take(n int) []byte {
 	return b
 }
 
-func (r *snapshotReader) record() (recordKind, []byte) {
+func (r *snapshotReader) readRecord() (recordKind, []byte) {
 	n, err := binary.ReadUvarint(r)
 	if err != nil {
 		r.err = errors.Join(r.err, err)
 		return 0, nil
 	}
-	if n == 0 || n > maxRecord {
+	if n == 0 || n > maxRecordBytes {
 		r.err = fmt.Errorf("a record of %d bytes", n)
 		return 0, nil
 	}
-	b := r.take(int(n))
+	b := r.readBytes(int(n))
 	return recordKind(b[0]), b[1:]
 }
 
-// ReadByte lets binary.ReadUvarint read through the checksum.
+// ReadByte implements io.ByteReader, so that the bytes that binary.ReadUvarint reads are added to the checksum.
 func (r *snapshotReader) ReadByte() (byte, error) {
-	b := r.take(1)
+	b := r.readBytes(1)
 	return b[0], r.err
 }

@@ -7,156 +7,158 @@ import (
 	"unique"
 )
 
-// packedRows is a record of settled runs. For each, Rows has the distance from the number of the run before, and its row with its
-// length. Words are numbered through the whole snapshot in the order in which they first occur. So equal states give equal
-// bytes, however each node has packed its runs.
-type packedRows struct {
-	_     struct{}    `cbor:",toarray"`
-	Words [][4]string // that are new: text, boot id, host, version
-	Rows  []byte
+// rowsRecord is a snapshot record that holds inactive runs. For each run, Rows contains the difference from the
+// previous run's number, followed by the length-prefixed row. Symbols are numbered across the whole snapshot, in order
+// of first use. Equal states therefore produce equal bytes, regardless of how each node has packed its runs.
+type rowsRecord struct {
+	_       struct{}    `cbor:",toarray"`
+	Symbols [][4]string // symbols that this record introduces: text, boot ID, host, version
+	Rows    []byte
 }
 
 const (
-	rowsRecord = 256 << 10 // bytes at which a record is full
-	// Runs with more targets, or more bytes of them, stand in records of pages.
-	mostRowTargets = 100_000
-	mostRowBytes   = 16 << 20
+	rowsRecordBytes = 256 << 10 // size at which a rowsRecord is flushed
+	// A run that exceeds either limit is written as a runRecord with pages, instead of as a row.
+	maxRowTargets = 100_000
+	maxRowBytes   = 16 << 20
 )
 
-// rowsWriter gathers rows into records.
+// rowsWriter batches rows into snapshot records.
 type rowsWriter struct {
 	*snapshotWriter
-	words   *lexicon
-	written int    // words
-	last    uint64 // number of the last run in rows
-	rows    []byte
-	row     []byte // that is being written
+	symbols        *stringTable
+	symbolsWritten int
+	lastNum        uint64 // number of the last run in rows
+	rows           []byte
+	row            []byte // the row that is being encoded
 }
 
-// runs writes all runs: before Rules4, when older programs may have to read them, each with its pages.
-func (w *snapshotWriter) runs(s *state) {
+// writeRuns writes all runs. Before Rules4 it writes every run with its pages, because older versions can't read rows.
+func (w *snapshotWriter) writeRuns(s *state) {
 	if !s.follows(CodeRules4) {
-		s.runs.Scan(func(r *run) bool { return w.runWithPages(*r) })
+		s.runs.Scan(func(r *run) bool { return w.writeRunWithPages(*r) })
 		return
 	}
-	rw := &rowsWriter{snapshotWriter: w, words: newLexicon()}
+	writer := &rowsWriter{snapshotWriter: w, symbols: newStringTable()}
 	s.runs.scanRows(func(r *run) bool {
-		if !r.settled() {
-			return rw.flush() && w.runWithPages(*r)
+		if !r.isInactive() {
+			return writer.flush() && w.writeRunWithPages(*r)
 		}
-		if rw.row = appendRow(rw.row[:0], r, rw.words); r.size() > 0 {
-			rw.row = appendTargets(rw.row, r, rw.words)
+		if writer.row = appendRow(writer.row[:0], r, writer.symbols); r.numTargets() > 0 {
+			writer.row = appendTargets(writer.row, r, writer.symbols)
 		}
-		return rw.take(r.Num, int(r.size()), func() *run { return r })
-	}, func(b *block, i int, row *row) bool {
-		rw.row = row.appendRenumbered(rw.row[:0], b.words, rw.words)
-		if large := b.largeAt(i); large != nil {
-			rw.row = appendRenumbered(rw.row, large.bytes(), large.count, large.words, rw.words)
+		return writer.addRow(r.Num, int(r.numTargets()), func() *run { return r })
+	}, func(b *block, i int, row *packedRow) bool {
+		writer.row = row.appendRenumbered(writer.row[:0], b.symbols, writer.symbols)
+		if large := b.largeTargetsAt(i); large != nil {
+			writer.row = appendRenumberedTargets(writer.row, large.bytes(), large.count, large.symbols, writer.symbols)
 		}
-		return rw.take(b.number(i), row.count, func() *run { return b.decode(i, row) })
+		return writer.addRow(b.runNumber(i), row.targetCount, func() *run { return b.decodeRun(i, row) })
 	})
-	rw.flush()
+	writer.flush()
 }
 
-// take adds the row that was written, or else its run with its pages, and reports whether to go on.
-func (w *rowsWriter) take(num uint64, targets int, whole func() *run) bool {
-	if targets > mostRowTargets || len(w.row) > mostRowBytes {
-		return w.flush() && w.runWithPages(*whole())
+// addRow adds w.row to the current record, and reports whether it succeeded. If the row is too large, it writes the run
+// from loadRun with its pages instead.
+func (w *rowsWriter) addRow(num uint64, targetCount int, loadRun func() *run) bool {
+	if targetCount > maxRowTargets || len(w.row) > maxRowBytes {
+		return w.flush() && w.writeRunWithPages(*loadRun())
 	}
-	w.rows = binary.AppendUvarint(binary.AppendUvarint(w.rows, num-w.last), uint64(len(w.row)))
-	w.rows, w.last = append(w.rows, w.row...), num
-	return len(w.rows) < rowsRecord || w.flush()
+	w.rows = binary.AppendUvarint(binary.AppendUvarint(w.rows, num-w.lastNum), uint64(len(w.row)))
+	w.rows, w.lastNum = append(w.rows, w.row...), num
+	return len(w.rows) < rowsRecordBytes || w.flush()
 }
 
 func (w *rowsWriter) flush() bool {
 	if len(w.rows) == 0 {
 		return true
 	}
-	record := packedRows{Rows: w.rows}
-	for _, word := range w.words.list[w.written:] {
-		seen := word.sight.Value()
-		record.Words = append(record.Words, [4]string{word.text.Value(), seen.bootID, seen.host, seen.version})
+	record := rowsRecord{Rows: w.rows}
+	for _, sym := range w.symbols.list[w.symbolsWritten:] {
+		info := sym.host.Value()
+		record.Symbols = append(record.Symbols, [4]string{sym.text.Value(), info.bootID, info.host, info.version})
 	}
-	w.rows, w.written, w.last = w.rows[:0], len(w.words.list), 0
-	return w.record(recordRows, &record)
+	w.rows, w.symbolsWritten, w.lastNum = w.rows[:0], len(w.symbols.list), 0
+	return w.writeRecord(kindRows, &record)
 }
 
-func (w *snapshotWriter) runWithPages(r run) bool {
-	r.unpack()
-	w.record(recordRun, packRun(&r))
+func (w *snapshotWriter) writeRunWithPages(r run) bool {
+	r.unpackTargets()
+	w.writeRecord(kindRun, newRunRecord(&r))
 	for _, p := range r.pages {
-		w.record(recordPage, packPage(r.Num, p))
+		w.writeRecord(kindPage, newPageRecord(r.Num, p))
 	}
 	return w.err == nil
 }
 
-func (b *builder) addRows(body []byte) error {
-	var p packedRows
-	if err := snapMode.Unmarshal(body, &p); err != nil {
+func (l *snapshotLoader) addRows(body []byte) error {
+	var record rowsRecord
+	if err := snapshotDecMode.Unmarshal(body, &record); err != nil {
 		return fmt.Errorf("rows: %w", err)
 	}
-	for _, w := range p.Words {
-		b.words = append(b.words, listWord(word{unique.Make(w[0]), unique.Make(sight{w[1], w[2], w[3]})}))
+	for _, fields := range record.Symbols {
+		l.symbols = append(l.symbols, newHashedSymbol(symbol{unique.Make(fields[0]), unique.Make(hostInfo{fields[1], fields[2], fields[3]})}))
 	}
-	r := new(run) // most are only looked at: their rows go into blocks as they are
-	for c, num := (rowCoder{b: p.Rows}), uint64(0); len(c.b) > 0; {
+	// One run is reused for validation, because most rows are copied into blocks unchanged.
+	r := new(run)
+	for c, num := (rowCodec{buf: record.Rows}), uint64(0); len(c.buf) > 0; {
 		num += codeNumber(&c, new(uint64))
-		var w row
-		if !w.split(c.bytes(nil)) || c.bad {
-			return fmt.Errorf("run %d: %w", num, errPacked)
+		var row packedRow
+		if !row.parse(c.codeBytes(nil)) || c.malformed {
+			return fmt.Errorf("run %d: %w", num, errMalformedPacked)
 		}
-		if err := b.addRow(num, &w, r); err != nil {
+		if err := l.addRow(num, &row, r); err != nil {
 			return fmt.Errorf("run %d: %w", num, err)
 		}
 	}
 	return nil
 }
 
-// addRow takes a row. It overwrites r.
-func (b *builder) addRow(num uint64, w *row, r *run) error {
+// addRow validates a row and adds it to the history. It uses r as scratch space.
+func (l *snapshotLoader) addRow(num uint64, row *packedRow, r *run) error {
 	*r = run{}
-	if err := w.read(r, b.words); err != nil {
+	if err := row.decodeInto(r, l.symbols); err != nil {
 		return err
 	}
-	if r.Num = num; !r.settled() || slices.Max(r.Counts[:]) > mostRowTargets || r.Counts.Total() != w.count || w.count == 0 && len(w.targets) > 0 {
-		return errPacked
+	if r.Num = num; !r.isInactive() || slices.Max(r.Counts[:]) > maxRowTargets || r.Counts.Total() != row.targetCount || row.targetCount == 0 && len(row.targets) > 0 {
+		return errMalformedPacked
 	}
-	if w.count > 0 {
-		if err := r.checkPacked(w.targets, len(b.words)); err != nil {
+	if row.targetCount > 0 {
+		if err := r.validatePackedTargets(row.targets, len(l.symbols)); err != nil {
 			return err
 		}
 	}
-	j, err := b.count(r)
+	j, err := l.indexRun(r)
 	if err != nil {
 		return err
 	}
-	h := &b.s.runs
+	h := &l.s.runs
 	var large *packedTargets
-	if uint32(w.count) >= h.large {
-		large, w.targets = &packedTargets{count: w.count, words: b.words, item: h.shelf.Put(w.targets)}, nil
+	if uint32(row.targetCount) >= h.minLargeTargets {
+		large, row.targets = &packedTargets{count: row.targetCount, symbols: l.symbols, spilled: h.spillFile.Put(row.targets)}, nil
 	}
-	if b.s.readOften(j, r) {
-		loose := *r
-		if loose.setPacked(large); len(w.targets) > 0 {
-			loose.packed = &packedTargets{count: w.count, words: b.words, inline: w.targets}
-			loose.unpack()
+	if l.s.staysUnpacked(j, r) {
+		unpacked := *r
+		if unpacked.setPackedTargets(large); len(row.targets) > 0 {
+			unpacked.packed = &packedTargets{count: row.targetCount, symbols: l.symbols, inline: row.targets}
+			unpacked.unpackTargets()
 		}
-		h.loosen(&loose)
+		h.addUnpacked(&unpacked)
 		return nil
 	}
-	if b.block == nil || b.block.first != h.firstOf(num) {
-		b.finishBlock()
-		b.block = newBlockMaker(h.firstOf(num), nil)
+	if l.block == nil || l.block.first != h.blockStart(num) {
+		l.finishBlock()
+		l.block = newBlockBuilder(h.blockStart(num), nil)
 	}
-	b.block.data = w.append(b.block.data)
-	b.block.takeRun(r, large)
+	l.block.data = row.appendTo(l.block.data)
+	l.block.addRunRow(r, large)
 	return nil
 }
 
-// finishBlock finishes the block that rows are going into.
-func (b *builder) finishBlock() {
-	if h := &b.s.runs; b.block != nil {
-		h.setBlock(nil, b.block.finish(h.shelf, b.words, nil))
-		b.block = nil
+// finishBlock adds the block that is being built, if there is one, to the history.
+func (l *snapshotLoader) finishBlock() {
+	if h := &l.s.runs; l.block != nil {
+		h.replaceBlock(nil, l.block.finish(h.spillFile, l.symbols, nil))
+		l.block = nil
 	}
 }

@@ -78,12 +78,12 @@ func TestContradictingSnapshotsAreRefused(t *testing.T) {
 		"run without definition": func(s *state) { s.mutRun(1).Digest[0]++ },
 		"job without definition": func(s *state) { s.mutJob("a").Digest[0]++ },
 		"batch without targets":  func(s *state) { s.mutRun(1).Batches[0].Targets = []uint32{4} },
-		"target without batch":   func(s *state) { s.mutRun(1).mutAt(0).Batch = 1 },
-		"batch below none":       func(s *state) { s.mutRun(1).mutAt(0).Batch = -2 },
-		"unknown state":          func(s *state) { s.mutRun(1).mutAt(0).State = 99 },
+		"target without batch":   func(s *state) { s.mutRun(1).mutTarget(0).Batch = 1 },
+		"batch below none":       func(s *state) { s.mutRun(1).mutTarget(0).Batch = -2 },
+		"unknown state":          func(s *state) { s.mutRun(1).mutTarget(0).State = 99 },
 		"empty window":           func(s *state) { s.windows.list = []*saltpeter.Window{nil} },
-		"settings":               func(s *state) { s.settings = []byte("{") },
-		"definition":             func(s *state) { s.defs.Set("x", &definition{encoded: []byte("{")}) },
+		"settings":               func(s *state) { s.settingsJSON = []byte("{") },
+		"definition":             func(s *state) { s.definitions.Set("x", &definition{encoded: []byte("{")}) },
 	}
 	for name, spoil := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -177,10 +177,10 @@ func TestSnapshotOfVersion1LoadsForEver(t *testing.T) {
 	m := restored(t, outlog.NewLossy(1), "/d", b)
 	checkConsistent(t, m.state)
 	checkVersion1(t, m.View())
-	if s := m.state; s.configDraft == nil || s.configDraft.ID != "half" || len(s.configDraft.Jobs) != 1 || s.defs.Len() != 3 {
-		t.Errorf("draft %+v, %d definitions", s.configDraft, s.defs.Len())
+	if s := m.state; s.configDraft == nil || s.configDraft.ID != "half" || len(s.configDraft.Jobs) != 1 || s.definitions.Len() != 3 {
+		t.Errorf("draft %+v, %d definitions", s.configDraft, s.definitions.Len())
 	}
-	if d := m.state.mutRun(5).draft; d == nil || d.Next != 1 || !slices.Equal(d.Machines, []string{"m2", "m3"}) || !slices.Equal(d.Down, []bool{false, true}) {
+	if d := m.state.mutRun(5).draft; d == nil || d.NextPart != 1 || !slices.Equal(d.Machines, []string{"m2", "m3"}) || !slices.Equal(d.Down, []bool{false, true}) {
 		t.Errorf("targets' draft %+v", d)
 	}
 	if err := m.Close(); err != nil {
@@ -297,33 +297,33 @@ func TestARestartFromASnapshotKeepsOutputAndFeed(t *testing.T) {
 func richWorld(t testing.TB) *world {
 	w := fullWorld(t)
 	w.now += 1000
-	w.m.state.Used, w.m.state.RetainNext, w.m.state.Early, w.m.state.Retained.Retained = CodeRules3, "a", 1, Retained{Runs: 1, Targets: 1, Early: 1, More: true}
-	w.m.state.overfull.Set("a", struct{}{})
+	w.m.state.HighestCode, w.m.state.RetainCursor, w.m.state.DroppedEarly, w.m.state.LastRetain.Retained = CodeRules3, "a", 1, Retained{Runs: 1, Targets: 1, Early: 1, More: true}
+	w.m.state.overfullJobs.Set("a", struct{}{})
 	w.m.state.Readers = []saltpeter.Reader{{Name: "search", Next: 1}}
 	w.m.state.revision.Maintenance.Global, w.m.state.revision.Pushed = true, true
 	mustDone(t, w.do(&PutToken{Token: saltpeter.Token{Name: "ci", Role: saltpeter.RoleViewer, Hash: saltpeter.Digest{1}}}))
 	mustDone(t, w.plan(&SetLaunchKey{Key: "k1"}))
 	mustDone(t, w.do(&LoseSegments{Round: 1, Segments: []LostSegment{{No: 900, Last: 900}}}))
 	j := w.m.state.mutJob("b")
-	j.LastFail, j.Known = j.LastOK, &saltpeter.KnownFailure{Remark: "r"}
-	w.m.state.owed.Set(debt{Job: "b", Machine: "m", Run: 1, Sure: 1})
-	j.Alert, j.Failures, w.m.state.Told = &saltpeter.Alert{Kind: saltpeter.AlertFailed}, 1, []saltpeter.Event{{Seq: 1}}
-	w.m.state.Alerts = []saltpeter.Alert{{Kind: saltpeter.AlertSalt}}
-	w.m.state.restored = lastRestore{ID: "r", Restored: Restored{Epoch: 1, Index: 1, Ended: 1, LeftOut: 1}}
+	j.LastFail, j.KnownFailure = j.LastOK, &saltpeter.KnownFailure{Remark: "r"}
+	w.m.state.openFailures.Set(openFailure{Job: "b", Machine: "m", LastRun: 1, ConfirmedRun: 1})
+	j.Alert, j.FailureStreak, w.m.state.AlertEvents = &saltpeter.Alert{Kind: saltpeter.AlertFailed}, 1, []saltpeter.Event{{Seq: 1}}
+	w.m.state.ClusterAlerts = []saltpeter.Alert{{Kind: saltpeter.AlertSalt}}
+	w.m.state.lastRestore = lastRestore{ID: "r", Restored: Restored{Epoch: 1, Index: 1, Ended: 1, LeftOut: 1}}
 	mustDone(t, w.do(&RestorePart{ID: "draft", Kind: backup.KindOutput, Data: framesOf(t, backup.Frame{Run: 1, Seq: 1, Data: []byte("x")})}))
 	r := w.m.state.mutRun(4)
-	r.OutputKey, r.Framing, r.Down = 1, 1, 1
+	r.OutputKey, r.OutputOverhead, r.DownAtStart = 1, 1, 1
 	r.Attempt, r.Followed = &saltpeter.Attempt{Number: 1}, true
-	r.Command, r.OutputDropped, r.InPack = "c", true, 1
-	w.m.state.Packing = packDraft{Key: 1, Takes: 1, Next: 1, Bytes: 1}
-	r.Parameters, r.Mourned, r.Fate, j.Ready = map[string]string{"A": "1"}, true, fateReplaced, []string{"a"}
-	w.m.state.Delayed = delayedLimits{retentionLimits{1, 1, 1, 1, true, 1}, 1}
-	w.m.state.Disk = DiskLimit{Bytes: 1, Node: "n", Allows: 1, LowerTo: 1, SinceMillis: 1}
-	r.After, r.UsedAttempt = "a", "u"
+	r.Command, r.OutputDropped, r.PackedBytes = "c", true, 1
+	w.m.state.PackDraft = packDraft{Key: 1, OutputSize: 1, NextPart: 1, Bytes: 1}
+	r.Parameters, r.OnFailureStarted, r.EndReason, j.SucceededDeps = map[string]string{"A": "1"}, true, endReplaced, []string{"a"}
+	w.m.state.DelayedLimits = delayedLimits{retentionLimits{1, 1, 1, 1, true, 1}, 1}
+	w.m.state.DiskLimit = DiskLimit{Bytes: 1, Node: "n", Allows: 1, LowerTo: 1, SinceMillis: 1}
+	r.After, r.ReplaceAttempt = "a", "u"
 	r.Splay = &saltpeter.SplayProgress{BeganMillis: 1, NextMillis: 1, Due: 1, BatchEnd: 1}
 	r.Key, r.Note, r.Parent, r.Text, r.KilledBy, r.KilledMillis, r.Backs, r.Ignored = "k", "n", "p", "t", "b", 1, 1, 1
-	*r.mutAt(0) = target{machine: r.at(0).machine, sight: unique.Make(sight{"b", "h", "v"}), nonce: &saltpeter.Nonce{1}, progress: progress{
-		State: saltpeter.Failed, Flags: 0x7f, Code: 1, Signal: 9, Granted: 1, Started: 1, Ended: 1, NextSeq: 2, Stored: 1, LeftOut: 1, Text: "t"}}
+	*r.mutTarget(0) = target{machine: r.targetAt(0).machine, host: unique.Make(hostInfo{"b", "h", "v"}), nonce: &saltpeter.Nonce{1}, targetStatus: targetStatus{
+		State: saltpeter.Failed, Flags: 0x7f, Code: 1, Signal: 9, GrantedMillis: 1, StartedMillis: 1, EndedMillis: 1, NextSeq: 2, StoredBytes: 1, TruncatedBytes: 1, Text: "t"}}
 	return w
 }
 
@@ -349,7 +349,7 @@ func TestSnapshotsKeepTheirBytes(t *testing.T) {
 		t.Fatal(err)
 	}
 	var again bytes.Buffer
-	if err := (&snapshot{state: s, outputs: h.Outputs, events: h.Events}).write(&again); err != nil || !bytes.Equal(again.Bytes(), want) {
+	if err := (&snapshot{state: s, outputManifest: h.Outputs, feedManifest: h.Events}).write(&again); err != nil || !bytes.Equal(again.Bytes(), want) {
 		t.Errorf("what was read is written in %d other bytes: %v", again.Len(), err)
 	}
 }
@@ -359,25 +359,25 @@ func TestSnapshotHoldsEverything(t *testing.T) {
 	w := richWorld(t)
 	w.m.state.mutRun(4).OutputNotRestored = true // newer than the golden file of richWorld
 	sr := &snapshotReader{r: bufio.NewReader(bytes.NewReader(encodeState(t, w.m))), sum: sha256.New()}
-	sr.take(len(snapshotMagic) + 1)
+	sr.readBytes(len(snapshotMagic) + 1)
 	set := make(map[string]bool)
-	all := map[recordKind]any{recordHead: head{}, recordJob: packedJob{}, recordRun: packedRun{}, recordPage: packedPage{}, recordKey: startKey{}, recordNode: NodeRecord{}}
+	all := map[recordKind]any{kindHead: headRecord{}, kindJob: jobRecord{}, kindRun: runRecord{}, kindPage: pageRecord{}, kindStartKey: startKey{}, kindNode: NodeRecord{}}
 	for _, v := range all {
 		noteFields(set, reflect.ValueOf(v))
 	}
 	for {
-		kind, body := sr.record()
+		kind, body := sr.readRecord()
 		if sr.err != nil {
 			t.Fatal(sr.err)
 		}
-		if kind == recordEnd {
+		if kind == kindEnd {
 			break
 		}
 		if all[kind] == nil {
 			continue
 		}
 		v := reflect.New(reflect.TypeOf(all[kind]))
-		if err := snapMode.Unmarshal(body, v.Interface()); err != nil {
+		if err := snapshotDecMode.Unmarshal(body, v.Interface()); err != nil {
 			t.Fatal(err)
 		}
 		noteFields(set, v.Elem())
@@ -393,14 +393,14 @@ func TestSnapshotHoldsEverything(t *testing.T) {
 func noteFields(set map[string]bool, v reflect.Value) {
 	for i := range v.NumField() {
 		f, field := v.Field(i), v.Type().Field(i)
-		inside := field.Anonymous || f.Kind() == reflect.Struct && f.Type().PkgPath() == reflect.TypeFor[head]().PkgPath()
+		inside := field.Anonymous || f.Kind() == reflect.Struct && f.Type().PkgPath() == reflect.TypeFor[headRecord]().PkgPath()
 		switch {
 		case field.Tag.Get("cbor") == "-", !field.IsExported() && !field.Anonymous:
 			continue
 		case inside:
 			noteFields(set, f)
 			continue
-		case f.Type() == reflect.TypeFor[[]packedTarget]():
+		case f.Type() == reflect.TypeFor[[]targetRecord]():
 			noteFields(set, reflect.Zero(f.Type().Elem()))
 			for k := range f.Len() {
 				noteFields(set, f.Index(k))

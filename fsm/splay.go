@@ -7,18 +7,19 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Usually all machines are launched at once, and each wrapper waits for its splay delay. A launched machine holds its
-// resources, though. So in a run that uses resources, a machine is launched only after its delay (Run.Splay). The run's
-// targets are sorted by their delay within each batch, so those that are due are always a prefix of the list.
+// Normally all machines are launched at once, and each wrapper waits for its own splay delay. But a launched machine
+// holds its resource slots. So if a run uses resources, each machine is launched only after its delay (see Run.Splay).
+// The targets within each batch are sorted by delay, so the targets that are due always form a prefix of the list.
 
-// delaysLaunches reports whether a new run waits for its splay delays before the launch.
+// delaysLaunches reports whether the new run r waits for each machine's splay delay before launching it. Before Rules5
+// it is always false.
 func (s *state) delaysLaunches(r *run) bool {
-	return s.follows(CodeRules5) && s.definition(r.Digest).job.Splay > 0 && len(s.usesOf(r)) > 0
+	return s.follows(CodeRules5) && s.definition(r.Digest).job.Splay > 0 && len(s.resourcesOf(r)) > 0
 }
 
-// sortBySplay puts the waiting targets first, and sorts each batch of them by delay.
+// sortBySplay moves the waiting targets to the front, and sorts each batch of them by splay delay.
 func sortBySplay(targets []target, def *saltpeter.Job, batchSize int) {
-	slices.SortStableFunc(targets, func(a, b target) int { return btoi(a.State.Final()) - btoi(b.State.Final()) })
+	slices.SortStableFunc(targets, func(a, b target) int { return boolToInt(a.State.Final()) - boolToInt(b.State.Final()) })
 	delays := make(map[string]int64, len(targets))
 	for _, t := range targets {
 		if !t.State.Final() {
@@ -32,62 +33,64 @@ func sortBySplay(targets []target, def *saltpeter.Job, batchSize int) {
 	}
 }
 
-// dueEnd returns the position of the first target that must not be launched yet.
+// dueEnd returns the index of the first target whose splay delay is not over yet, or the number of targets if all are
+// due.
 func (r *run) dueEnd() uint32 {
 	if r.Splay == nil {
-		return r.size()
+		return r.numTargets()
 	}
 	return r.Splay.Due
 }
 
-// firstDue returns the first waiting target that needs nothing but resources to be launched, or nil.
-func (r *run) firstDue() *target {
-	for i := r.cursor; i < r.dueEnd(); i++ {
-		if t := r.at(i); t.State == saltpeter.Waiting {
+// firstDueTarget returns the first waiting target whose splay delay is over, or nil.
+func (r *run) firstDueTarget() *target {
+	for i := r.launchCursor; i < r.dueEnd(); i++ {
+		if t := r.targetAt(i); t.State == saltpeter.Waiting {
 			return t
 		}
 	}
 	return nil
 }
 
-// advanceSplay queues the machines whose delay is over for their resources. Once a batch has ended, it starts the
-// delays of the next.
+// advanceSplay adds the machines whose splay delay is over to their resource queues. When a batch has ended, it starts
+// the delays of the next batch.
 func (a *applier) advanceSplay(r *run) {
 	if r.Splay == nil || r.Counts[saltpeter.Waiting] == 0 {
 		return
 	}
 	def, before := a.s.definition(r.Digest).job, *r.Splay
-	p := before // views share r.Splay
-	p.NextMillis = 0
-	for p.Due < r.size() && p.NextMillis == 0 {
-		if p.Due == p.BatchEnd {
-			if r.isUnfinishedBefore(p.BatchEnd) {
+	splay := before // modify a copy, because views share r.Splay
+	splay.NextMillis = 0
+	for splay.Due < r.numTargets() && splay.NextMillis == 0 {
+		if splay.Due == splay.BatchEnd {
+			if r.hasUnfinishedTargetBefore(splay.BatchEnd) {
 				break
 			}
-			p.BeganMillis, p.BatchEnd = a.env.Millis, min(p.BatchEnd+uint32(max(r.BatchSize, 1)), r.size())
+			splay.BeganMillis, splay.BatchEnd = a.env.Millis, min(splay.BatchEnd+uint32(max(r.BatchSize, 1)), r.numTargets())
 		}
-		t := r.at(p.Due)
-		due := p.BeganMillis + def.Moment(t.machine.Value()).Milliseconds()
+		t := r.targetAt(splay.Due)
+		due := splay.BeganMillis + def.Moment(t.machine.Value()).Milliseconds()
 		if t.State == saltpeter.Waiting && due > a.env.Millis {
-			p.NextMillis = due
+			splay.NextMillis = due
 		} else {
-			p.Due++
+			splay.Due++
 		}
 	}
-	if p != before {
-		r.Splay = &p
-		a.enterLines(r, before.Due)
-		a.touch(r.Num)
+	if splay != before {
+		r.Splay = &splay
+		a.enqueueTargets(r, before.Due)
+		a.markChanged(r.Num)
 	}
 }
 
-// isUnfinishedBefore reports whether a target before a position has no outcome. No later one may have been launched.
-func (r *run) isUnfinishedBefore(end uint32) bool {
+// hasUnfinishedTargetBefore reports whether any target before the index end is unfinished. It assumes that no target
+// from end on has been launched.
+func (r *run) hasUnfinishedTargetBefore(end uint32) bool {
 	if r.Counts.Unfinished() > int(r.Counts[saltpeter.Waiting]) {
 		return true
 	}
-	for i := r.cursor; i < end; i++ {
-		if r.at(i).State == saltpeter.Waiting {
+	for i := r.launchCursor; i < end; i++ {
+		if r.targetAt(i).State == saltpeter.Waiting {
 			return true
 		}
 	}

@@ -9,314 +9,374 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// pageSize is how many targets one copy-on-write page holds: copying 10,000 targets for one change costs 0.6 ms, a page
-// of 256 costs 10 µs (BenchmarkApplyReport).
+// pageSize is the number of targets in one copy-on-write page. Copying 10,000 targets for one change takes 0.6 ms,
+// while copying a page of 256 takes 10 µs (see BenchmarkApplyReport).
 const pageSize = 256
 
-// state is the replicated state. Its maps are B-trees that copy in O(1); what they point to carries the generation in which
-// it was made, and is copied before a change when a view of that generation exists.
+// state is the replicated state. Its maps are B-trees, which can be copied in O(1). Each job, run and page records the
+// generation in which it was created, and is copied before it is modified in a later generation, because a view may
+// share it.
 //
-// Of all types here, fields with capitals stand in snapshots (pack.go); the others follow from them.
+// In the types in this file, exported fields are stored in snapshots (see snapshot_records.go). Unexported fields are
+// stored as separate records or derived when a snapshot is loaded.
 type state struct {
-	gen uint64 // rises with every view
+	gen uint64 // current generation, incremented for every view
 	header
 
-	revision    *saltpeter.Revision // immutable
-	settings    []byte              // as they were committed; the revision has them decoded
-	limits      HistoryLimits
-	configDraft *configDraft // parts of a revision that is not complete
-	defs        *btree.Map[string, *definition]
-	jobs        *btree.Map[string, *job]
-	after       followers // replaced as a whole by a change
+	revision     *saltpeter.Revision // immutable
+	settingsJSON []byte              // the settings as committed; revision has them decoded
+	limits       HistoryLimits
+	configDraft  *configDraft // parts received of an incomplete revision
+	definitions  *btree.Map[string, *definition]
+	jobs         *btree.Map[string, *job]
+	dependents   dependents // never modified in place
 
-	runs       history
-	unfinished *btree.Map[uint64, struct{}]
-	backs      *btree.Map[uint64, struct{}] // runs with a machine that came back
-	going      *btree.BTreeG[runOf]         // runs that count for overlap, by job
-	doubtful   *btree.BTreeG[dated[uint64]] // finished runs with an outcome that is assumed, by their ends
-	retries    *btree.BTreeG[dated[uint64]] // runs that are to be tried again, by when
-	retriesOf  *btree.BTreeG[runOf]         // the same by job
-	owed       *btree.BTreeG[debt]          // where jobs have failed and not succeeded since
-	overfull   *btree.Map[string, struct{}] // jobs with more than history_runs
-	gone       *btree.Map[string, struct{}] // jobs that are not active and have no runs
-	usage      usage                        // of resources
-	keys       *btree.Map[string, startKey]
-	keyAges    *btree.BTreeG[dated[string]] // the same by age
-	targets    int                          // in all runs
-	empty      int                          // finished runs without targets: history counts each as one
-	named      int                          // machines that runs without targets name
-	output     uint64                       // bytes that their output takes; the store's own figure is another on a node that lacks segments
+	runs            history
+	unfinished      *btree.Map[uint64, struct{}]
+	reconnectedRuns *btree.Map[uint64, struct{}]   // runs with a reconnected target
+	activeRuns      *btree.BTreeG[jobRunKey]       // runs that count for overlap, by job
+	assumedRuns     *btree.BTreeG[timeKey[uint64]] // finished runs with an assumed result, by end time
+	retriesByTime   *btree.BTreeG[timeKey[uint64]] // runs that await a retry, by due time
+	retriesByJob    *btree.BTreeG[jobRunKey]       // runs that await a retry, by job
+	openFailures    *btree.BTreeG[openFailure]     // see open_failures.go
+	overfullJobs    *btree.Map[string, struct{}]   // jobs with more runs than history_runs
+	removedJobs     *btree.Map[string, struct{}]   // inactive jobs that have no runs
+	usage           resourceUsage
+	startKeys       *btree.Map[string, startKey]
+	startKeysByTime *btree.BTreeG[timeKey[string]]
+	targetCount     int // number of targets in all runs
+	emptyRuns       int // finished runs without targets; each counts as one target
+	namedMachines   int // machines named by runs that have no targets
+	// outputBytes is the output size of all runs. The output store's own figure can't be used, because it differs on a
+	// node that lacks segments.
+	outputBytes uint64
 
-	restoring *restoring // parts of a backup that is not active; replaced as a whole by a change
-	restored  lastRestore
+	restoreDraft *restoreDraft // parts received of an unfinished restore; replaced on every change
+	lastRestore  lastRestore
 
-	activeLimits retentionLimits // the settings' limits, or the delayed ones where those are higher
+	activeLimits retentionLimits // limits from the settings, or the delayed limits where those are higher
 
-	windows windows
+	windows windowSet
 	nodes   *btree.Map[string, NodeRecord]
-	tokens  *btree.Map[string, saltpeter.Token] // by hash
+	tokens  *btree.Map[string, saltpeter.Token] // keyed by hash
 }
 
-// header is what the head of a snapshot has of the state as it is. Lists are replaced as a whole by a change.
+// header holds the fields of the state that a snapshot's headRecord stores directly. Its slices are never modified in
+// place.
 type header struct {
-	ClusterID  string                   `cbor:"1,keyasint,omitempty"`
-	Epoch      uint64                   `cbor:"2,keyasint,omitempty"`
-	Index      uint64                   `cbor:"3,keyasint,omitempty"`
-	LastRun    uint64                   `cbor:"4,keyasint,omitempty"`
-	LastLaunch saltpeter.LaunchID       `cbor:"5,keyasint,omitempty"`
-	FeedNext   uint64                   `cbor:"7,keyasint,omitempty"`  // number of the next event; the feed's manifest knows the first that is kept
-	Digests    []string                 `cbor:"16,keyasint,omitempty"` // of the files of the last revisions, newest last
-	Retained   lastRetain               `cbor:"17,keyasint,omitzero"`
-	RetainNext string                   `cbor:"18,keyasint,omitempty"` // job with which the next look at overfull jobs begins
-	Early      uint64                   `cbor:"19,keyasint,omitempty"` // runs dropped early, because history_targets or output_total was exceeded
-	Used       Code                     `cbor:"20,keyasint,omitempty"` // highest command that was ever applied, 0 = none above BaseCode
-	LaunchKeys []saltpeter.LaunchKey    `cbor:"22,keyasint,omitempty"` // in order
-	OutputKeys uint64                   `cbor:"23,keyasint,omitempty"` // given to runs whose output came with a backup
-	Losses     uint64                   `cbor:"25,keyasint,omitempty"` // rounds of LoseSegments
-	History    []saltpeter.PastRevision `cbor:"27,keyasint,omitempty"` // newest last
-	Aged       int64                    `cbor:"28,keyasint,omitempty"` // ms: up to when retention has let the replicated state grow older; 0 = it never has
-	Readers    []saltpeter.Reader       `cbor:"29,keyasint,omitempty"` // of the events, by name
-	Told       []saltpeter.Event        `cbor:"30,keyasint,omitempty"` // the last alerts, newest last; views share it, so it only grows or is cut
-	Alerts     []saltpeter.Alert        `cbor:"31,keyasint,omitempty"` // about the cluster
-	Packing    packDraft                `cbor:"32,keyasint,omitzero"`
-	Delayed    delayedLimits            `cbor:"33,keyasint,omitzero"`
-	Disk       DiskLimit                `cbor:"34,keyasint,omitzero"`
+	ClusterID  string             `cbor:"1,keyasint,omitempty"`
+	Epoch      uint64             `cbor:"2,keyasint,omitempty"`
+	Index      uint64             `cbor:"3,keyasint,omitempty"`
+	LastRun    uint64             `cbor:"4,keyasint,omitempty"`
+	LastLaunch saltpeter.LaunchID `cbor:"5,keyasint,omitempty"`
+	// FeedNext is the sequence number of the next event. The feed's manifest has the number of the oldest event that is
+	// kept.
+	FeedNext uint64 `cbor:"7,keyasint,omitempty"`
+	// FilesDigests identifies the configuration files of recent revisions, newest last.
+	FilesDigests []string   `cbor:"16,keyasint,omitempty"`
+	LastRetain   lastRetain `cbor:"17,keyasint,omitzero"`
+	// RetainCursor is the job at which enforceRunsPerJob resumes.
+	RetainCursor string `cbor:"18,keyasint,omitempty"`
+	// DroppedEarly counts the runs that were deleted early because history_targets or output_total was exceeded.
+	DroppedEarly uint64 `cbor:"19,keyasint,omitempty"`
+	// HighestCode is the highest command code that was ever applied, or 0 if none was above BaseCode.
+	HighestCode Code `cbor:"20,keyasint,omitempty"`
+	// LaunchKeys is sorted by the first launch that uses each key.
+	LaunchKeys []saltpeter.LaunchKey `cbor:"22,keyasint,omitempty"`
+	// LastOutputKey is the counter for the keys of output that is restored from backups.
+	LastOutputKey uint64 `cbor:"23,keyasint,omitempty"`
+	// LastLossRound is the round of the last LoseSegments command.
+	LastLossRound uint64 `cbor:"25,keyasint,omitempty"`
+	// PastRevisions lists the recent configuration revisions, newest last.
+	PastRevisions []saltpeter.PastRevision `cbor:"27,keyasint,omitempty"`
+	// RetentionClock is the time, in Unix milliseconds, that retention uses to compute ages. It follows the wall clock
+	// in limited steps, and is 0 before the first round.
+	RetentionClock int64 `cbor:"28,keyasint,omitempty"`
+	// Readers lists the change feed readers, sorted by name.
+	Readers []saltpeter.Reader `cbor:"29,keyasint,omitempty"`
+	// AlertEvents lists the recent alert events, newest last. Views share it, so existing elements must not be
+	// modified.
+	AlertEvents   []saltpeter.Event `cbor:"30,keyasint,omitempty"`
+	ClusterAlerts []saltpeter.Alert `cbor:"31,keyasint,omitempty"`
+	PackDraft     packDraft         `cbor:"32,keyasint,omitzero"`
+	DelayedLimits delayedLimits     `cbor:"33,keyasint,omitzero"`
+	DiskLimit     DiskLimit         `cbor:"34,keyasint,omitzero"`
 }
 
+// definition is one version of a job's definition, identified by its digest.
 type definition struct {
-	digest  saltpeter.Digest
-	job     *saltpeter.Job
-	encoded []byte
-	refs    int      // active jobs and retained runs that name it
-	uses    []string // resources, where one is for all jobs
+	digest           saltpeter.Digest
+	job              *saltpeter.Job
+	encoded          []byte
+	refs             int      // number of active jobs and retained runs that refer to it
+	usesWithEveryJob []string // job.Uses plus the resource saltpeter.EveryJob; nil for a one-off job
 }
 
-// job is what the replicated state knows of a name, active or not.
+// job is the state of one job name. It outlives the job's removal from the configuration, and Active is then false.
 type job struct {
-	gen      uint64
-	Name     string                  `cbor:"1,keyasint"`
-	Group    string                  `cbor:"2,keyasint,omitempty"`
-	Active   bool                    `cbor:"3,keyasint,omitempty"`
-	Digest   saltpeter.Digest        `cbor:"4,keyasint"`
-	Revision uint64                  `cbor:"5,keyasint,omitempty"` // that brought the definition
-	Mark     int64                   `cbor:"6,keyasint,omitempty"`
-	Going    int                     `cbor:"8,keyasint,omitempty"` // runs that count for overlap: unfinished, or with a machine that came back
-	Runs     []uint64                `cbor:"9,keyasint,omitempty"`
-	LastOK   uint64                  `cbor:"10,keyasint,omitempty"`
-	LastFail uint64                  `cbor:"11,keyasint,omitempty"`
-	LastEnd  uint64                  `cbor:"12,keyasint,omitempty"` // the run that says how the job is doing: since Rules3 its newest that failed, as long as it owes something for that
-	InRow    bool                    `cbor:"14,keyasint,omitempty"` // lastSkip may be extended: no run was claimed since
-	Skipped  uint64                  `cbor:"15,keyasint,omitempty"`
-	Known    *saltpeter.KnownFailure `cbor:"16,keyasint,omitempty"` // immutable
-	Alert    *saltpeter.Alert        `cbor:"17,keyasint,omitempty"` // of which people were told, and which is not over; immutable
-	Failures int                     `cbor:"18,keyasint,omitempty"` // runs that failed and starts that were missed, in a row
-	Ready    []string                `cbor:"20,keyasint,omitempty"` // of several jobs after which it starts: those that have succeeded since it did; replaced as a whole
+	gen    uint64
+	Name   string           `cbor:"1,keyasint"`
+	Group  string           `cbor:"2,keyasint,omitempty"`
+	Active bool             `cbor:"3,keyasint,omitempty"`
+	Digest saltpeter.Digest `cbor:"4,keyasint"`
+	// Revision is the revision that introduced the current definition.
+	Revision uint64 `cbor:"5,keyasint,omitempty"`
+	// HighWaterMark is the newest tick that has been decided.
+	HighWaterMark int64 `cbor:"6,keyasint,omitempty"`
+	// ActiveRuns counts the runs that are unfinished or have a reconnected target.
+	ActiveRuns int      `cbor:"8,keyasint,omitempty"`
+	Runs       []uint64 `cbor:"9,keyasint,omitempty"`
+	LastOK     uint64   `cbor:"10,keyasint,omitempty"`
+	LastFail   uint64   `cbor:"11,keyasint,omitempty"`
+	// StatusRun is the finished run that represents the job's health. Before Rules3, it is the run that finished last.
+	// Since Rules3, it stays at the newest failed run for as long as that run has open failures.
+	StatusRun uint64 `cbor:"12,keyasint,omitempty"`
+	// SkipSeriesOpen is true if lastSkip may be extended, because no run has been claimed since.
+	SkipSeriesOpen bool   `cbor:"14,keyasint,omitempty"`
+	SkippedTicks   uint64 `cbor:"15,keyasint,omitempty"`
+	// KnownFailure is set by MarkKnown. The value is immutable.
+	KnownFailure *saltpeter.KnownFailure `cbor:"16,keyasint,omitempty"`
+	// Alert is the job's open alert, or nil. The value is immutable.
+	Alert *saltpeter.Alert `cbor:"17,keyasint,omitempty"`
+	// FailureStreak counts consecutive failed runs and missed starts.
+	FailureStreak int `cbor:"18,keyasint,omitempty"`
+	// SucceededDeps lists the jobs in AfterAll that have succeeded since this job last started. It is never modified in
+	// place.
+	SucceededDeps []string `cbor:"20,keyasint,omitempty"`
 
-	runsGen  uint64           // in which Runs was copied: its elements may be changed in this generation
-	skips    []saltpeter.Skip // all series but the last
-	lastSkip saltpeter.Skip   // apart from the others, which views share, as it is extended; Count is 0 for none
-	output   uint64           // bytes that the output of its runs takes
-	// outputFrom and spared save retention from looking at all runs: of those below outputFrom, only the spared ones may have output.
-	outputFrom uint64
-	spared     []uint64  // sorted; replaced as a whole by a change
-	ahead      []claimed // ticks above the mark that have a run, by tick; replaced as a whole by a change. Some may lie below by now
+	runsGen uint64           // generation in which Runs was last copied, and may be modified in place
+	skips   []saltpeter.Skip // all series of skipped ticks except the newest
+	// lastSkip is the newest series of skipped ticks, or has Count 0 if there is none. It is separate from skips
+	// because it is extended in place, and views share skips.
+	lastSkip    saltpeter.Skip
+	outputBytes uint64 // output size of all of the job's runs
+	// trimCursor and untrimmed let retention avoid scanning all runs. Among the runs with numbers below trimCursor,
+	// only those in untrimmed can have output.
+	trimCursor uint64
+	untrimmed  []uint64 // sorted; never modified in place
+	// ticksAhead lists the ticks above the high-water mark that already have a run, in order. The mark may have passed
+	// some of them since. It is never modified in place.
+	ticksAhead []claimedTick
 }
 
-// claimed is a tick that has a run.
-type claimed struct {
+// claimedTick pairs a tick with the number of its run.
+type claimedTick struct {
 	tick int64
 	run  uint64
 }
 
-// dated is something in the order of time. What a wrong clock has put into the future lies behind all others, whenever it came.
-type dated[T cmp.Ordered] struct {
+// timeKey is a key in an index that is sorted by time, then by id. An entry that a wrong clock dated in the future
+// sorts last, regardless of when it was added.
+type timeKey[T cmp.Ordered] struct {
 	millis int64
-	what   T
+	id     T
 }
 
-func newDated[T cmp.Ordered]() *btree.BTreeG[dated[T]] {
-	before := func(a, b dated[T]) bool { return a.millis < b.millis || a.millis == b.millis && a.what < b.what }
-	return btree.NewBTreeGOptions(before, btree.Options{NoLocks: true})
+func newTimeIndex[T cmp.Ordered]() *btree.BTreeG[timeKey[T]] {
+	less := func(a, b timeKey[T]) bool { return a.millis < b.millis || a.millis == b.millis && a.id < b.id }
+	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
-// run is a run with its targets. Its numbers and those of saltpeter.Run are one series.
+// run is a saltpeter.Run with its targets and internal bookkeeping. The two structs share one range of CBOR field
+// numbers.
 type run struct {
 	gen uint64
 	saltpeter.Run
-	BatchSize int    `cbor:"25,keyasint,omitempty"`
-	Taken     int    `cbor:"26,keyasint,omitempty"` // targets that were to be launched when the list was complete
-	AllTaken  bool   `cbor:"27,keyasint,omitempty"` // nothing that matched was left out
-	OutputKey uint64 `cbor:"32,keyasint,omitempty"` // the run number under which the output lies in the store; 0 = Num
-	Framing   uint64 `cbor:"37,keyasint,omitempty"` // bytes that the store needs for the pieces of output beside them, since Rules2; with its pack
-	Down      int    `cbor:"39,keyasint,omitempty"` // machines that were known to be unreachable before the first launch
-	Fate      fate   `cbor:"41,keyasint,omitempty"`
-	Mourned   bool   `cbor:"42,keyasint,omitempty"` // the jobs that come after its failure were started for it
-	InPack    uint64 `cbor:"47,keyasint,omitempty"` // stored bytes that are in its pack; 0 = it has none
-	// UsedAttempt is the SetTargets attempt whose list served only to replace earlier commands.
-	UsedAttempt string `cbor:"50,keyasint,omitempty"`
+	BatchSize int `cbor:"25,keyasint,omitempty"`
+	// Selected is the number of targets that were selected for launch when the machine list was complete.
+	Selected int `cbor:"26,keyasint,omitempty"`
+	// AllSelected is true if no matching machine was skipped or omitted.
+	AllSelected bool `cbor:"27,keyasint,omitempty"`
+	// OutputKey is the key of the run's output in the output store, or 0 if that key is Num.
+	OutputKey uint64 `cbor:"32,keyasint,omitempty"`
+	// OutputOverhead is the bytes that the output store uses for the framing of the run's chunks, counted since Rules2.
+	// For a run with packed output, it includes the whole pack.
+	OutputOverhead uint64 `cbor:"37,keyasint,omitempty"`
+	// DownAtStart counts the machines that were known to be unreachable before the first launch.
+	DownAtStart int       `cbor:"39,keyasint,omitempty"`
+	EndReason   endReason `cbor:"41,keyasint,omitempty"`
+	// OnFailureStarted is true once this run has started the jobs that depend on its failure.
+	OnFailureStarted bool `cbor:"42,keyasint,omitempty"`
+	// PackedBytes is how many of storedBytes are in the run's output pack, or 0 if it has no pack.
+	PackedBytes uint64 `cbor:"47,keyasint,omitempty"`
+	// ReplaceAttempt is the SetTargets.Attempt whose machine list was used only to kill the commands of earlier runs.
+	ReplaceAttempt string `cbor:"50,keyasint,omitempty"`
 
-	pages  []*page
-	packed *packedTargets // in the place of pages, once it is settled
-	// byMachine is nil for small and for finished runs; all generations share it: it is written once, with the targets.
-	byMachine map[unique.Handle[string]]uint32
-	cursor    uint32 // no target before it is waiting
-	draft     *targetDraft
-	assumed   int    // targets with an assumed outcome
-	stored    uint64 // bytes of output of all targets
-	rank      int    // in the lines for resources, plus 1; 0 = in none
+	pages  []*targetPage
+	packed *packedTargets // replaces pages once the run is packed
+	// byMachine maps each machine to its target index. It is nil for small runs and finished runs. It is written only
+	// once, when the targets are set, so all generations share it.
+	byMachine    map[unique.Handle[string]]uint32
+	launchCursor uint32 // no target before this index is waiting
+	draft        *targetDraft
+	assumedCount int    // number of targets with an assumed result
+	storedBytes  uint64 // bytes of output stored for all targets
+	queueRank    int    // slots held plus 1 while the run is in resource queues, otherwise 0
 
-	turn saltpeter.LaunchID // orders runs of equal rank; see state.turnOf
+	queueTurn saltpeter.LaunchID // orders runs with the same queueRank; see state.queueTurnOf
 }
 
-// takes gives the bytes that the run's output takes in the store.
-func (r *run) takes() uint64 { return r.stored - r.InPack + r.Framing }
+// outputSize returns how many bytes the run's output occupies in the output store.
+func (r *run) outputSize() uint64 { return r.storedBytes - r.PackedBytes + r.OutputOverhead }
 
-type page struct {
+// targetPage holds up to pageSize targets of a run. It is the unit of copy-on-write.
+type targetPage struct {
 	gen     uint64
 	targets []target
 }
 
-// target is a machine of a run, 104 bytes until its run is packed.
+// target is one machine in one run. It takes 104 bytes until its run is packed.
 type target struct {
 	machine unique.Handle[string]
-	sight   unique.Handle[sight]
-	nonce   *saltpeter.Nonce // of the winner; forgotten with its final word
-	progress
+	host    unique.Handle[hostInfo]
+	nonce   *saltpeter.Nonce // the grant holder's nonce; cleared by its final result
+	targetStatus
 }
 
-// progress is what came of a target. It stands in an array of snapshots: it gets no new fields.
-type progress struct {
-	State   saltpeter.TargetState
-	Flags   targetFlags
-	Code    int32
-	Signal  uint8
-	Batch   int32 // index in Run.Batches, -1 while waiting
-	Granted int64 // ms
-	Started int64
-	Ended   int64
-	NextSeq uint64
-	Stored  uint64
-	LeftOut uint64
-	Text    string
+// targetStatus holds the state, times and output counters of a target. Snapshots store it as an array, so fields must
+// not be added, removed or reordered.
+type targetStatus struct {
+	State          saltpeter.TargetState
+	Flags          targetFlags
+	Code           int32
+	Signal         uint8
+	Batch          int32 // index in Run.Batches, -1 while waiting
+	GrantedMillis  int64
+	StartedMillis  int64
+	EndedMillis    int64
+	NextSeq        uint64
+	StoredBytes    uint64
+	TruncatedBytes uint64
+	Text           string
 }
 
-// sight is what a winner said of its host; equal ones share memory.
-type sight struct{ bootID, host, version string }
+// hostInfo is what a grant holder reported about its host. Equal values are interned to save memory.
+type hostInfo struct{ bootID, host, version string }
 
 type targetFlags uint8
 
 const (
+	// flagAssumed means that the result is assumed rather than confirmed.
 	flagAssumed targetFlags = 1 << iota
+	// flagReplaced means that a confirmed result replaced an assumed one.
 	flagReplaced
-	flagBack
+	// flagReconnected means that the grant holder is back after an assumed result, and still runs the command.
+	flagReconnected
+	// flagTwoHosts means that wrappers with two different boot IDs used this machine's ID.
 	flagTwoHosts
+	// flagKilling means that a kill was requested and the command has not been confirmed as ended.
 	flagKilling
-	flagDone      // the winner's final word is in the replicated state
-	flagSoft      // its soft timeout was told
-	flagRestarted // its machine was restarted while the command ran
+	// flagDone means that the grant holder's final result is recorded.
+	flagDone
+	// flagSoftTimeout means that the soft timeout event has been emitted.
+	flagSoftTimeout
+	// flagRebooted means that the machine rebooted while the command was running.
+	flagRebooted
 )
 
-func (t *target) has(f targetFlags) bool { return t.Flags&f != 0 }
+func (t *target) hasFlag(f targetFlags) bool { return t.Flags&f != 0 }
 
-// startKey is the idempotency key of a start by hand.
+// startKey records the idempotency key of a manual run, and the run that it created.
 type startKey struct {
-	_      struct{} `cbor:",toarray"`
-	Key    string
-	Run    uint64
-	RunID  string
-	Sum    saltpeter.Digest // of the request
-	Millis int64
+	_             struct{} `cbor:",toarray"`
+	Key           string
+	Run           uint64
+	RunID         string
+	RequestDigest saltpeter.Digest
+	Millis        int64
 }
 
-func (s *state) addKey(k startKey) {
-	s.keys.Set(k.Key, k)
-	s.keyAges.Set(dated[string]{k.Millis, k.Key})
+func (s *state) addStartKey(k startKey) {
+	s.startKeys.Set(k.Key, k)
+	s.startKeysByTime.Set(timeKey[string]{k.Millis, k.Key})
 }
 
-// lastRetain is the newest numbered round of retention and what it answered.
+// lastRetain holds the number and the result of the most recent retention round.
 type lastRetain struct {
 	_     struct{} `cbor:",toarray"`
 	Round uint64
 	Retained
 }
 
-// restoring is a backup on its way. Its chunks are not changed any more.
-type restoring struct {
-	id     string
-	next   int
-	millis int64 // of the last part
-	record [][]byte
-	keys   *btree.Map[uint64, uint64] // run of the backup → its output's key
+// restoreDraft holds the parts of a backup that have been uploaded so far. Its chunks are immutable.
+type restoreDraft struct {
+	id             string
+	nextPart       int
+	lastPartMillis int64
+	stateChunks    [][]byte
+	outputKeys     *btree.Map[uint64, uint64] // maps a run number in the backup to its new output key
 }
 
-// lastRestore is the newest restore and what it answered.
+// lastRestore holds the ID and the result of the most recent completed restore.
 type lastRestore struct {
 	ID string
 	Restored
 }
 
+// configDraft collects the parts of an ApplyConfig until the last one arrives.
 type configDraft struct {
 	ID          string                    `cbor:"9,keyasint,omitempty"`
-	Next        int                       `cbor:"10,keyasint,omitempty"`
+	NextPart    int                       `cbor:"10,keyasint,omitempty"`
 	Jobs        []saltpeter.JobDigest     `cbor:"11,keyasint,omitempty"`
 	Maintenance saltpeter.FileMaintenance `cbor:"26,keyasint,omitzero"`
 }
 
+// targetDraft collects the parts of a SetTargets until the last one arrives.
 type targetDraft struct {
 	Attempt  string   `cbor:"28,keyasint,omitempty"`
-	Next     int      `cbor:"29,keyasint,omitempty"`
+	NextPart int      `cbor:"29,keyasint,omitempty"`
 	Machines []string `cbor:"30,keyasint,omitempty"`
 	Down     []bool   `cbor:"31,keyasint,omitempty"`
 }
 
-func newState(p packing) *state {
+func newState(p packingConfig) *state {
 	s := &state{
-		gen:        1,
-		revision:   &saltpeter.Revision{Settings: saltpeter.DefaultSettings()},
-		defs:       new(btree.Map[string, *definition]),
-		jobs:       new(btree.Map[string, *job]),
-		runs:       newHistory(p),
-		unfinished: new(btree.Map[uint64, struct{}]),
-		backs:      new(btree.Map[uint64, struct{}]),
-		doubtful:   newDated[uint64](),
-		retries:    newDated[uint64](),
-		retriesOf:  newGoing(),
-		going:      newGoing(),
-		owed:       newOwed(),
-		overfull:   new(btree.Map[string, struct{}]),
-		gone:       new(btree.Map[string, struct{}]),
-		usage:      newUsage(),
-		keys:       new(btree.Map[string, startKey]),
-		keyAges:    newDated[string](),
-		nodes:      new(btree.Map[string, NodeRecord]),
-		tokens:     new(btree.Map[string, saltpeter.Token]),
-		header:     header{FeedNext: 1},
-		windows:    indexWindows(nil),
+		gen:             1,
+		revision:        &saltpeter.Revision{Settings: saltpeter.DefaultSettings()},
+		definitions:     new(btree.Map[string, *definition]),
+		jobs:            new(btree.Map[string, *job]),
+		runs:            newHistory(p),
+		unfinished:      new(btree.Map[uint64, struct{}]),
+		reconnectedRuns: new(btree.Map[uint64, struct{}]),
+		assumedRuns:     newTimeIndex[uint64](),
+		retriesByTime:   newTimeIndex[uint64](),
+		retriesByJob:    newJobRunIndex(),
+		activeRuns:      newJobRunIndex(),
+		openFailures:    newOpenFailures(),
+		overfullJobs:    new(btree.Map[string, struct{}]),
+		removedJobs:     new(btree.Map[string, struct{}]),
+		usage:           newResourceUsage(),
+		startKeys:       new(btree.Map[string, startKey]),
+		startKeysByTime: newTimeIndex[string](),
+		nodes:           new(btree.Map[string, NodeRecord]),
+		tokens:          new(btree.Map[string, saltpeter.Token]),
+		header:          header{FeedNext: 1},
+		windows:         newWindowSet(nil),
 	}
-	s.setLimits()
+	s.updateLimits()
 	return s
 }
 
-// freeze gives an immutable copy in O(1) and begins a new generation.
+// freeze returns an immutable copy of the state in O(1), and starts a new generation.
 func (s *state) freeze() *state {
 	c := *s
-	c.defs, c.jobs, c.runs = s.defs.Copy(), s.jobs.Copy(), s.runs.copy()
-	c.unfinished, c.overfull = s.unfinished.Copy(), s.overfull.Copy()
-	c.backs, c.retries, c.going = s.backs.Copy(), s.retries.Copy(), s.going.Copy()
-	c.retriesOf, c.owed, c.doubtful = s.retriesOf.Copy(), s.owed.Copy(), s.doubtful.Copy()
-	c.gone, c.keys, c.nodes = s.gone.Copy(), s.keys.Copy(), s.nodes.Copy()
-	c.usage = s.usage.copy()
-	c.tokens, c.windows.by, c.keyAges = s.tokens.Copy(), s.windows.by.Copy(), s.keyAges.Copy()
-	if s.restoring != nil {
-		d := *s.restoring
-		d.keys = s.restoring.keys.Copy()
-		c.restoring = &d
+	c.definitions, c.jobs, c.runs = s.definitions.Copy(), s.jobs.Copy(), s.runs.clone()
+	c.unfinished, c.overfullJobs = s.unfinished.Copy(), s.overfullJobs.Copy()
+	c.reconnectedRuns, c.retriesByTime, c.activeRuns = s.reconnectedRuns.Copy(), s.retriesByTime.Copy(), s.activeRuns.Copy()
+	c.retriesByJob, c.openFailures, c.assumedRuns = s.retriesByJob.Copy(), s.openFailures.Copy(), s.assumedRuns.Copy()
+	c.removedJobs, c.startKeys, c.nodes = s.removedJobs.Copy(), s.startKeys.Copy(), s.nodes.Copy()
+	c.usage = s.usage.clone()
+	c.tokens, c.windows.byScope, c.startKeysByTime = s.tokens.Copy(), s.windows.byScope.Copy(), s.startKeysByTime.Copy()
+	if s.restoreDraft != nil {
+		draft := *s.restoreDraft
+		draft.outputKeys = s.restoreDraft.outputKeys.Copy()
+		c.restoreDraft = &draft
 	}
 	s.gen++
 	return &c
 }
 
-// mutJob gives the job for change, nil if there is none.
+// mutJob returns the named job for modification, or nil if it doesn't exist.
 func (s *state) mutJob(name string) *job {
 	j, ok := s.jobs.Get(name)
 	if !ok {
@@ -325,42 +385,42 @@ func (s *state) mutJob(name string) *job {
 	if j.gen != s.gen {
 		c := *j
 		c.gen = s.gen
-		// runs and skips stay shared: appending and cutting are safe (a view has its own length), changing elements is not.
+		// Runs and skips stay shared with views. Appending and reslicing are safe, because each view has its own
+		// length, but modifying elements is not.
 		j = &c
 		s.jobs.Set(name, j)
 	}
 	return j
 }
 
-// mutRun gives the run for change, nil if there is none.
-func (s *state) mutRun(num uint64) *run { return s.runs.change(num, s.gen) }
+// mutRun returns the run with the given number for modification, or nil if it doesn't exist.
+func (s *state) mutRun(num uint64) *run { return s.runs.getMutable(num, s.gen) }
 
-// at gives target i for reading.
-func (r *run) at(i uint32) *target {
+// targetAt returns target i, for reading only.
+func (r *run) targetAt(i uint32) *target {
 	if r.packed != nil {
-		return new(r.packedAt(r.packed.open(), int(i)))
+		return new(r.unpackTarget(r.packed.columns(), int(i)))
 	}
 	return &r.pages[i/pageSize].targets[i%pageSize]
 }
 
-// mutAt gives target i for change; r must come from mutRun.
-func (r *run) mutAt(i uint32) *target {
-	r.unpack()
+// mutTarget returns target i for modification. r must come from mutRun.
+func (r *run) mutTarget(i uint32) *target {
+	r.unpackTargets()
 	p := r.pages[i/pageSize]
 	if p.gen != r.gen {
-		p = &page{gen: r.gen, targets: slices.Clone(p.targets)}
+		p = &targetPage{gen: r.gen, targets: slices.Clone(p.targets)}
 		r.pages[i/pageSize] = p
 	}
 	return &p.targets[i%pageSize]
 }
 
-func (r *run) ended() dated[uint64] { return dated[uint64]{r.EndedMillis, r.Num} }
+func (r *run) endTimeKey() timeKey[uint64] { return timeKey[uint64]{r.EndedMillis, r.Num} }
 
-// storedAs gives the run number under which the output lies in the store.
-func (r *run) storedAs() uint64 { return cmp.Or(r.OutputKey, r.Num) }
+// outputStoreKey returns the key under which the output store holds the run's output.
+func (r *run) outputStoreKey() uint64 { return cmp.Or(r.OutputKey, r.Num) }
 
-// size gives the number of targets.
-func (r *run) size() uint32 {
+func (r *run) numTargets() uint32 {
 	if r.packed != nil {
 		return uint32(r.packed.count)
 	}
@@ -370,68 +430,71 @@ func (r *run) size() uint32 {
 	return uint32((len(r.pages)-1)*pageSize + len(r.pages[len(r.pages)-1].targets))
 }
 
-// setTargets gives a run its targets, in pages that have no room to spare.
-func (r *run) setTargets(list []target) {
-	for part := range slices.Chunk(list, pageSize) {
+// setTargets sets the run's targets. It copies them into pages that have no spare capacity.
+func (r *run) setTargets(targets []target) {
+	for part := range slices.Chunk(targets, pageSize) {
 		r.addPage(slices.Clone(part))
 	}
 	r.indexMachines()
 }
 
 func (r *run) addPage(targets []target) {
-	r.pages = append(r.pages, &page{gen: r.gen, targets: targets})
+	r.pages = append(r.pages, &targetPage{gen: r.gen, targets: targets})
 	for i := range targets {
 		r.Counts[targets[i].State]++
 	}
 }
 
-// indexedRun is the size from which machines are found by a map: below it a scan takes less than a microsecond, and
-// thousands of runs on a hundred machines each would pay for a map each.
-const indexedRun = pageSize
+// minIndexedTargets is the number of targets at which a run gets a byMachine map. Below it, a scan takes less than a
+// microsecond, and a map for each of thousands of small runs would waste memory.
+const minIndexedTargets = pageSize
 
 func (r *run) indexMachines() {
-	if r.size() < indexedRun {
+	if r.numTargets() < minIndexedTargets {
 		return
 	}
-	r.byMachine = make(map[unique.Handle[string]]uint32, r.size())
-	for i := range r.size() {
-		r.byMachine[r.at(i).machine] = i
+	r.byMachine = make(map[unique.Handle[string]]uint32, r.numTargets())
+	for i := range r.numTargets() {
+		r.byMachine[r.targetAt(i).machine] = i
 	}
 }
 
-// find gives the position of a machine.
-func (r *run) find(machine string) (uint32, bool) { return r.position(unique.Make(machine)) }
+// findMachine returns the index of the target for machine.
+func (r *run) findMachine(machine string) (uint32, bool) {
+	return r.findMachineHandle(unique.Make(machine))
+}
 
-func (r *run) position(h unique.Handle[string]) (uint32, bool) {
+func (r *run) findMachineHandle(machine unique.Handle[string]) (uint32, bool) {
 	if r.packed != nil {
-		return r.packed.find(h)
+		return r.packed.findMachine(machine)
 	}
 	if r.byMachine != nil {
-		i, ok := r.byMachine[h]
+		i, ok := r.byMachine[machine]
 		return i, ok
 	}
-	for i := range r.size() {
-		if r.at(i).machine == h {
+	for i := range r.numTargets() {
+		if r.targetAt(i).machine == machine {
 			return i, true
 		}
 	}
 	return 0, false
 }
 
-// definition gives the definition that a run executes.
+// definition returns the job definition with the given digest, or nil.
 func (s *state) definition(d saltpeter.Digest) *definition {
-	def, _ := s.defs.Get(string(d[:]))
+	def, _ := s.definitions.Get(string(d[:]))
 	return def
 }
 
-// ref counts who needs a definition. One that nobody needs is forgotten when the next revision comes, not before: whoever
-// makes that revision has seen it here and doesn't bring it again.
-func (s *state) ref(d saltpeter.Digest, by int) {
+// addDefinitionRef changes the reference count of a definition by delta. An unreferenced definition is not deleted
+// until the next revision is activated, because the proposer of that revision may have seen it here and will not upload
+// it again.
+func (s *state) addDefinitionRef(d saltpeter.Digest, delta int) {
 	def := s.definition(d)
 	if def == nil {
 		return
 	}
 	c := *def
-	c.refs += by
-	s.defs.Set(string(d[:]), &c)
+	c.refs += delta
+	s.definitions.Set(string(d[:]), &c)
 }

@@ -47,9 +47,9 @@ func silenceTable() string {
 		if from.Final() {
 			continue
 		}
-		to := slices.DeleteFunc(saltpeter.TargetStates(), func(s saltpeter.TargetState) bool { return !maySilence(from, s) })
+		to := slices.DeleteFunc(saltpeter.TargetStates(), func(s saltpeter.TargetState) bool { return !canEndBySilence(from, s) })
 		rests := "confirmed"
-		if mayRun(from) {
+		if commandMayHaveRun(from) {
 			rests = "assumed"
 		}
 		fmt.Fprintf(&out, "| %s | %s | %s |\n", from, words(to), rests)
@@ -87,7 +87,7 @@ func TestTableOfStates(t *testing.T) {
 			t.Errorf("%s is not read back", s)
 		}
 		for _, to := range saltpeter.TargetStates() {
-			if maySilence(s, to) && !s.CanBecome(to) {
+			if canEndBySilence(s, to) && !s.CanBecome(to) {
 				t.Errorf("silence may bring %s from %s, which the table forbids", to, s)
 			}
 		}

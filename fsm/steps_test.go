@@ -63,7 +63,7 @@ func (w *random) claim() {
 		if !ok {
 			continue
 		}
-		cl := saltpeter.Claim{Job: j.Name, Digest: j.Digest, Tick: w.now/1000 - int64(w.intn(4, "late")) + int64(btoi(w.chance(5, "early"))), Cause: "tick"}
+		cl := saltpeter.Claim{Job: j.Name, Digest: j.Digest, Tick: w.now/1000 - int64(w.intn(4, "late")) + int64(boolToInt(w.chance(5, "early"))), Cause: "tick"}
 		switch w.intn(10, "kind") {
 		case 0:
 			cl.Skip, cl.Last, cl.Count = pick(w, "reason", saltpeter.SkipMissed, saltpeter.SkipNoLauncher), cl.Tick+2, 2
@@ -101,7 +101,7 @@ func (w *random) drive() {
 	r, ok := w.direct.m.state.runs.Get(num)
 	switch {
 	case !ok || r.State == saltpeter.RunClaimed && w.chance(80, "targets"):
-		set := &SetTargets{Run: num, Attempt: pick(w, "attempt", "1", "2"), Last: w.chance(70, "last"), Part: btoi(w.chance(30, "part"))}
+		set := &SetTargets{Run: num, Attempt: pick(w, "attempt", "1", "2"), Last: w.chance(70, "last"), Part: boolToInt(w.chance(30, "part"))}
 		for i := range 1 + w.intn(5, "machines") {
 			set.Machines = append(set.Machines, fmt.Sprint("m", (i+w.intn(3, "machine"))%5))
 			if w.chance(10, "down") {
@@ -112,7 +112,7 @@ func (w *random) drive() {
 	case r.State == saltpeter.RunClaimed:
 		w.do(&EndRun{Run: num, State: pick(w, "end", saltpeter.RunLaunchFailed, saltpeter.RunNoTargets, saltpeter.RunOK), Text: pick(w, "text", "", "why")})
 	default:
-		batch := max(0, len(r.Batches)-btoi(w.chance(20, "again")))
+		batch := max(0, len(r.Batches)-boolToInt(w.chance(20, "again")))
 		var c Command = &LaunchBatch{Run: num, Batch: batch}
 		if w.chance(30, "publishing is executing") {
 			c = &ExecuteBatch{Run: num, Batch: batch}
@@ -150,10 +150,10 @@ func (w *random) ask() {
 func (w *random) someTarget() saltpeter.TargetRef {
 	var won, all []saltpeter.TargetRef
 	for _, r := range w.direct.m.state.runs.all() {
-		for i := range r.size() {
+		for i := range r.numTargets() {
 			ref := saltpeter.TargetRef{Run: r.Num, Target: i}
 			all = append(all, ref)
-			if r.at(i).nonce != nil {
+			if r.targetAt(i).nonce != nil {
 				won = append(won, ref)
 			}
 		}
@@ -179,7 +179,7 @@ func (w *random) report() {
 		if len(c.Reports) > 0 && c.Reports[0].Ref == ref {
 			rep.Nonce = c.Reports[0].Nonce
 		}
-		seq := next - min(next-1, uint64(w.intn(2, "repeated"))) + uint64(btoi(w.chance(10, "gap")))
+		seq := next - min(next-1, uint64(w.intn(2, "repeated"))) + uint64(boolToInt(w.chance(10, "gap")))
 		for range 1 + w.intn(4, "words") {
 			word := w.word(&seq)
 			rep.Updates = append(rep.Updates, word)
@@ -255,14 +255,14 @@ func (w *random) word(seq *uint64) saltpeter.Update {
 
 func (w *random) silence() {
 	num := w.someRun()
-	if backs := w.direct.m.state.backs.Keys(); len(backs) > 0 && w.chance(50, "back") {
+	if backs := w.direct.m.state.reconnectedRuns.Keys(); len(backs) > 0 && w.chance(50, "back") {
 		num = pick(w, "run", backs...)
 	}
 	r, ok := w.direct.m.state.runs.Get(num)
 	c := &EndTargets{Run: num}
 	for i := range uint32(5) {
-		if ok && i < r.size() && w.chance(60, "silent") {
-			from := r.at(i).State
+		if ok && i < r.numTargets() && w.chance(60, "silent") {
+			from := r.targetAt(i).State
 			to := saltpeter.Lost
 			if from.Final() {
 				to = from // of one that is back
@@ -337,7 +337,7 @@ func (w *random) retain() {
 func (w *random) look() {
 	before := w.direct.m.View()
 	next := before.NextRetain()
-	res, _ := w.do(&Retain{Round: next + uint64(btoi(w.chance(5, "overtaken"))), Doubt: w.chance(5, "doubt"),
+	res, _ := w.do(&Retain{Round: next + uint64(boolToInt(w.chance(5, "overtaken"))), Doubt: w.chance(5, "doubt"),
 		Disk: pick(w, "disk", DiskLimit{}, DiskLimit{Bytes: 20, Node: "n"})}).(Retained)
 	set := before.Settings()
 	var kept saltpeter.Run
@@ -350,13 +350,13 @@ func (w *random) look() {
 		if !r.State.Final() || r.Backs > 0 {
 			w.t.Fatalf("retention took run %+v, which lives", r)
 		}
-		early += btoi(w.now-r.EndedMillis < keepAlways)
+		early += boolToInt(w.now-r.EndedMillis < minRunAgeMillis)
 		return true
 	})
 	if early > res.Early {
 		w.t.Fatalf("%d runs younger than an hour went, %d were counted", early, res.Early)
 	}
-	if early > 0 && before.TargetCount()+before.s.empty <= set.HistoryTargets && int64(before.s.output) <= set.OutputTotal {
+	if early > 0 && before.TargetCount()+before.s.emptyRuns <= set.HistoryTargets && int64(before.s.outputBytes) <= set.OutputTotal {
 		w.t.Fatalf("%d runs younger than an hour went, and no total was exceeded; %+v stayed", early, kept)
 	}
 }
@@ -394,7 +394,7 @@ func (w *random) rare() {
 		w.do(&RevokeToken{Hash: saltpeter.Digest{byte(w.intn(5, "hash"))}})
 	case 7:
 		w.do(&ForgetNode{ID: pick(w, "id", "n1", "n2", "")})
-		w.do(&LoseSegments{Round: w.direct.m.state.Losses + uint64(w.intn(3, "loss")), Feed: w.chance(50, "feed"), Segments: []LostSegment{{No: 900, Last: 900}}})
+		w.do(&LoseSegments{Round: w.direct.m.state.LastLossRound + uint64(w.intn(3, "loss")), Feed: w.chance(50, "feed"), Segments: []LostSegment{{No: 900, Last: 900}}})
 	case 6:
 		w.do(&SetLaunchKey{Key: pick(w, "key", "k1", "k2", "")})
 	default:
@@ -456,7 +456,7 @@ func (w *random) restore() {
 
 // hostile gives a command whose every field is drawn from what hurts.
 func (w *random) hostile() Command {
-	c := newCommand[Code(1+w.intn(int(NewestCode), "code"))]()
+	c := commandFactories[Code(1+w.intn(int(NewestCode), "code"))]()
 	switch c.Code() {
 	case CodeApplyConfig, CodeBeginEpoch: // these would end the world: TestHostileCommands has them
 		return &Retain{Round: math.MaxUint64}

@@ -12,233 +12,243 @@ import (
 	"github.com/syscollective/saltpeter/internal/spill"
 )
 
-// ErrHalted is under every error of a state that can't go on: an entry that it doesn't understand, or a store that
-// failed. The process must end; nothing is applied any more.
+// ErrHalted is wrapped by every error from a Store that has halted, either on an entry that it doesn't understand or on
+// a storage failure. A halted Store applies nothing more, and the process must exit.
 var ErrHalted = errors.New("state machine halted")
 
-// Options say where a Store keeps what does not fit into memory.
+// Options configures a Store.
 type Options struct {
-	FS  outlog.FS // the file layer; outlog.OS() but in tests
-	Dir string    // holds "output" and "feed"
-	// Output and Feed are the segments' settings.
+	FS  outlog.FS // the file system; outlog.OS() except in tests
+	Dir string    // contains the directories "output" and "feed"
+	// Output and Feed configure the segments of the output store and of the change feed.
 	Output outlog.Options
 	Feed   outlog.Options
-	// Shelf takes the packed history out of the heap; nil leaves it there. A failed read of it halts the store.
+	// Shelf is the spill file that keeps packed history out of the heap. If it is nil, the history stays in memory. A
+	// read error on it halts the Store.
 	Shelf *spill.File
-	// PackAtOnce has each run packed as soon as it has settled, so that tests with few runs meet packed ones.
+	// PackAtOnce packs each run as soon as it is inactive, so that tests with few runs exercise packed runs.
 	PackAtOnce bool
-	// Changed is called after each entry, by raft's goroutine: it must not block and must not call the store.
-	// After a Restore its Plan is set.
+	// Changed is called from raft's goroutine after each entry. It must not block or call the Store. It is also called
+	// after a Restore, with Change.Plan set.
 	Changed func(Change)
 }
 
-// Store keeps the replicated state, as raft's state machine. Apply, Snapshot and Restore are raft's to call; View and the
-// readers of output may be called by anyone.
+// Store holds the replicated state, and implements raft.FSM. Only raft may call Apply, Snapshot and Restore. View and
+// the methods that read output are safe to call from any goroutine.
 type Store struct {
 	opts Options
 
-	mu     sync.RWMutex
-	state  *state // changed under mu by raft's goroutine alone
-	view   *View  // of the present state, nil after a change
-	halted error
-	haltCh chan struct{}
+	mu      sync.RWMutex
+	state   *state // modified only by raft's goroutine, with mu held
+	view    *View  // cached view of the current state; nil after a change
+	haltErr error
+	haltCh  chan struct{}
 
-	worked       atomic.Uint64
+	progress     atomic.Uint64
 	snapshotSize atomic.Int64
 
-	output *outlog.Store // opened by the first Apply or Restore: a snapshot's manifest says what is valid
+	// output and feed are opened by the first Apply or Restore, because a snapshot's manifests determine which of their
+	// data is valid.
+	output *outlog.Store
 	feed   *outlog.Feed
 }
 
-// New makes a store. Its files are opened when raft has said whether there is a snapshot.
-func New(o Options) *Store {
-	if o.Changed == nil {
-		o.Changed = func(Change) {}
+// New returns an empty Store. Its files are opened later, once raft has either restored a snapshot or started to apply
+// entries.
+func New(opts Options) *Store {
+	if opts.Changed == nil {
+		opts.Changed = func(Change) {}
 	}
-	p := usualPacking(o.Shelf)
-	if o.PackAtOnce {
-		p.blockRuns, p.large, p.slack, p.eager = 4, 3, 1, true
+	p := defaultPacking(opts.Shelf)
+	if opts.PackAtOnce {
+		p.runsPerBlock, p.minLargeTargets, p.sweepThreshold, p.eager = 4, 3, 1, true
 	}
-	m := &Store{opts: o, state: newState(p), haltCh: make(chan struct{})}
-	if o.Shelf != nil {
-		o.Shelf.OnReadError = m.lockAndHalt
+	st := &Store{opts: opts, state: newState(p), haltCh: make(chan struct{})}
+	if opts.Shelf != nil {
+		opts.Shelf.OnReadError = st.lockAndHalt
 	}
-	return m
+	return st
 }
 
-// Halted is closed when the store can't go on; Err says why.
-func (m *Store) Halted() <-chan struct{} { return m.haltCh }
+// Halted returns a channel that is closed when the Store halts. Err then returns the reason.
+func (st *Store) Halted() <-chan struct{} { return st.haltCh }
 
-// Err gives the reason of Halted, nil before.
-func (m *Store) Err() error {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	return m.halted
+// Err returns why the Store halted, or nil if it has not halted.
+func (st *Store) Err() error {
+	st.mu.RLock()
+	defer st.mu.RUnlock()
+	return st.haltErr
 }
 
-// halt latches the first reason. m.mu must be held.
-func (m *Store) halt(err error) {
-	if m.halted == nil {
-		m.halted = fmt.Errorf("%w: %w", ErrHalted, err)
-		close(m.haltCh)
+// halt halts the Store. Only the first error is kept. st.mu must be held.
+func (st *Store) halt(err error) {
+	if st.haltErr == nil {
+		st.haltErr = fmt.Errorf("%w: %w", ErrHalted, err)
+		close(st.haltCh)
 	}
 }
 
-// lockAndHalt is halt for a caller that doesn't hold m.mu.
-func (m *Store) lockAndHalt(err error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.halt(err)
+// lockAndHalt is like halt, for callers that don't hold st.mu.
+func (st *Store) lockAndHalt(err error) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.halt(err)
 }
 
-// Close closes the files. Raft must have been stopped.
-func (m *Store) Close() error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.output == nil {
+// Close closes the Store's files. Raft must be stopped first.
+func (st *Store) Close() error {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.output == nil {
 		return nil
 	}
-	return errors.Join(m.output.Close(), m.feed.Close())
+	return errors.Join(st.output.Close(), st.feed.Close())
 }
 
-// open opens the files as of a snapshot's manifests, nil for none. m.mu must be held.
-func (m *Store) open(output, feed *outlog.Manifest) error {
-	store, err := outlog.Open(m.opts.FS, m.opts.Dir+"/output", m.opts.Output, output)
+// openSegments opens the output store and the change feed with the manifests from a snapshot, which are nil if there is
+// no snapshot. st.mu must be held.
+func (st *Store) openSegments(output, feed *outlog.Manifest) error {
+	store, err := outlog.Open(st.opts.FS, st.opts.Dir+"/output", st.opts.Output, output)
 	if err != nil {
 		return fmt.Errorf("open output: %w", err)
 	}
-	f, err := outlog.OpenFeed(m.opts.FS, m.opts.Dir+"/feed", m.opts.Feed, feed)
+	f, err := outlog.OpenFeed(st.opts.FS, st.opts.Dir+"/feed", st.opts.Feed, feed)
 	if err != nil {
 		return errors.Join(fmt.Errorf("open change feed: %w", err), store.Close())
 	}
-	m.output, m.feed = store, f
+	st.output, st.feed = store, f
 	return nil
 }
 
-// Apply applies one raft entry, a batch of commands, and gives []any, one result per command: a result type of this
-// package or *Refusal. When the store has halted it gives an error instead, and nothing is applied any more.
-func (m *Store) Apply(l *raft.Log) any {
-	cmds, err := entry.Split(l.Data)
-	m.mu.Lock()
-	if err == nil && m.halted == nil && m.output == nil {
-		err = m.open(nil, nil)
+// Apply implements raft.FSM. It applies one log entry, which is a batch of commands. It returns a []any with one
+// element per command: a result type from this package, or a *Refusal. If the Store has halted, it applies nothing and
+// returns an error instead.
+func (st *Store) Apply(log *raft.Log) any {
+	cmds, err := entry.Split(log.Data)
+	st.mu.Lock()
+	if err == nil && st.haltErr == nil && st.output == nil {
+		err = st.openSegments(nil, nil)
 	}
 	if err != nil {
-		m.halt(fmt.Errorf("entry %d: %w", l.Index, err))
+		st.halt(fmt.Errorf("entry %d: %w", log.Index, err))
 	}
 	results := make([]any, len(cmds))
-	a := &applier{s: m.state, term: l.Term, out: (*files)(m)}
-	a.changed.Index, a.changed.Empty = l.Index, len(cmds) == 0
+	a := &applier{s: st.state, term: log.Term, effects: (*storeEffects)(st)}
+	a.changed.Index, a.changed.Empty = log.Index, len(cmds) == 0
 	for i, cmd := range cmds {
-		results[i] = m.applyOne(a, l.Index, cmd)
+		results[i] = st.applyCommand(a, log.Index, cmd)
 	}
-	halted := m.halted
-	if halted == nil {
-		m.state.Index = l.Index
-		m.state.sweep()
+	haltErr := st.haltErr
+	if haltErr == nil {
+		st.state.Index = log.Index
+		st.state.packRuns()
 	}
-	m.view = nil
-	m.mu.Unlock()
-	if halted != nil {
-		return halted
+	st.view = nil
+	st.mu.Unlock()
+	if haltErr != nil {
+		return haltErr
 	}
-	m.opts.Changed(a.changed)
+	st.opts.Changed(a.changed)
 	return results
 }
 
-// maxMillis is the last instant of the year 9999. Instant 0 means "not yet" everywhere.
+// maxMillis is the last millisecond of the year 9999. Command times are clamped to the range from 1 to maxMillis,
+// because the time 0 means "not yet" throughout the state.
 const maxMillis = 253_402_300_799_999
 
-func (m *Store) applyOne(a *applier, index uint64, cmd []byte) any {
-	if m.halted != nil {
-		return m.halted
+func (st *Store) applyCommand(a *applier, index uint64, cmd []byte) any {
+	if st.haltErr != nil {
+		return st.haltErr
 	}
 	env, c, err := Decode(cmd)
 	if err != nil {
-		m.halt(fmt.Errorf("entry %d: %w", index, err))
-		return m.halted
+		st.halt(fmt.Errorf("entry %d: %w", index, err))
+		return st.haltErr
 	}
 	env.Millis = min(max(env.Millis, 1), maxMillis)
 	a.env = &env
 	if code := c.Code(); code > BaseCode {
-		a.s.use(code)
+		a.s.recordCode(code)
 	}
 	result := c.apply(a)
-	a.wakeFleetLines()
-	if m.halted != nil { // by an effect
-		return m.halted
+	a.wakeFleetQueues()
+	if st.haltErr != nil { // a write to the output store or the change feed failed
+		return st.haltErr
 	}
 	return result
 }
 
-// View gives an immutable view of the present state, in O(1).
-func (m *Store) View() *View {
-	m.mu.RLock()
-	v := m.view
-	m.mu.RUnlock()
+// View returns an immutable view of the current state, in O(1).
+func (st *Store) View() *View {
+	st.mu.RLock()
+	v := st.view
+	st.mu.RUnlock()
 	if v != nil {
 		return v
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.view == nil {
-		m.view = &View{s: m.state.freeze()}
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.view == nil {
+		st.view = &View{s: st.state.freeze()}
 	}
-	return m.view
+	return st.view
 }
 
-// AppliedIndex gives the index of the last entry in the state.
-func (m *Store) AppliedIndex() uint64 {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	return m.state.Index
+// AppliedIndex returns the index of the last applied log entry.
+func (st *Store) AppliedIndex() uint64 {
+	st.mu.RLock()
+	defer st.mu.RUnlock()
+	return st.state.Index
 }
 
-// Worked grows while a command is applied that may take longer than a disk that hangs is waited for: the restore of a state with a
-// million runs (BenchmarkRestoreMillionTargets).
-func (m *Store) Worked() uint64 { return m.worked.Load() }
+// Worked returns a counter that increases while a slow command is being applied. It distinguishes such a command from a
+// hung disk: restoring a million runs can take longer than the timeout for the disk (see
+// BenchmarkRestoreMillionTargets).
+func (st *Store) Worked() uint64 { return st.progress.Load() }
 
-// SnapshotSize gives the bytes of the snapshot that was written or read last, 0 before the first.
-func (m *Store) SnapshotSize() int64 { return m.snapshotSize.Load() }
+// SnapshotSize returns the size in bytes of the last snapshot that was written or read, or 0 if there was none.
+func (st *Store) SnapshotSize() int64 { return st.snapshotSize.Load() }
 
-// Output gives the store of output for reading; nil before the first entry.
-func (m *Store) Output() *outlog.Store {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	return m.output
+// Output returns the output store, for reading only. It is nil until the first entry or snapshot is applied.
+func (st *Store) Output() *outlog.Store {
+	st.mu.RLock()
+	defer st.mu.RUnlock()
+	return st.output
 }
 
-// Feed gives the change feed for reading; nil before the first entry.
-func (m *Store) Feed() *outlog.Feed {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	return m.feed
+// Feed returns the change feed, for reading only. It is nil until the first entry or snapshot is applied.
+func (st *Store) Feed() *outlog.Feed {
+	st.mu.RLock()
+	defer st.mu.RUnlock()
+	return st.feed
 }
 
-// files is the store as the applier's effects. Its errors halt the store.
-type files Store
+// storeEffects implements effects for a Store. Any error halts the Store.
+type storeEffects Store
 
-func (f *files) check(err error) {
+func (e *storeEffects) haltOnError(err error) {
 	if err != nil {
-		f.halt(err)
+		e.halt(err)
 	}
 }
 
-func (f *files) halt(err error) { (*Store)(f).halt(err) }
-func (f *files) working()       { f.worked.Add(1) }
+func (e *storeEffects) halt(err error) { (*Store)(e).halt(err) }
+func (e *storeEffects) working()       { e.progress.Add(1) }
 
-func (f *files) appendOutput(k outlog.Key, fr outlog.Frame) { f.check(f.output.Append(k, fr)) }
-func (f *files) dropOutput(run uint64)                      { f.check(f.output.DropRun(run)) }
-func (f *files) dropKey(k outlog.Key)                       { f.check(f.output.Drop(k)) }
-func (f *files) compact(from, to uint64)                    { f.check(f.output.Compact(from, to)) }
-func (f *files) lose(feed bool, lost []outlog.SegmentInfo) {
+func (e *storeEffects) appendOutput(k outlog.Key, frame outlog.Frame) {
+	e.haltOnError(e.output.Append(k, frame))
+}
+func (e *storeEffects) dropOutput(run uint64)   { e.haltOnError(e.output.DropRun(run)) }
+func (e *storeEffects) dropKey(k outlog.Key)    { e.haltOnError(e.output.Drop(k)) }
+func (e *storeEffects) compact(from, to uint64) { e.haltOnError(e.output.Compact(from, to)) }
+func (e *storeEffects) lose(feed bool, lost []outlog.SegmentInfo) {
 	if feed {
-		f.check(f.feed.Lose(lost))
+		e.haltOnError(e.feed.Lose(lost))
 		return
 	}
-	f.check(f.output.Lose(lost))
+	e.haltOnError(e.output.Lose(lost))
 }
-func (f *files) trimFeed(limit int64) { f.check(f.feed.Trim(limit)) }
-func (f *files) appendEvent(seq uint64, b []byte, limit int64) {
-	f.check(f.feed.Append(seq, b, limit))
+func (e *storeEffects) trimFeed(limit int64) { e.haltOnError(e.feed.Trim(limit)) }
+func (e *storeEffects) appendEvent(seq uint64, b []byte, limit int64) {
+	e.haltOnError(e.feed.Append(seq, b, limit))
 }

@@ -195,7 +195,7 @@ func TestSilenceIsHeldToTheTable(t *testing.T) {
 				j.Batch = saltpeter.Batch{Size: 1}
 				w.config(saltpeter.DefaultSettings(), j)
 				_, l := w.running("j", t0+1, "a", "b")
-				ref := saltpeter.TargetRef{Run: l.Run, Target: uint32(btoi(is == saltpeter.Waiting))}
+				ref := saltpeter.TargetRef{Run: l.Run, Target: uint32(boolToInt(is == saltpeter.Waiting))}
 				if is >= saltpeter.Granted {
 					w.ask(l, 0, 1)
 				}
@@ -239,14 +239,14 @@ func TestRunsWithoutTargets(t *testing.T) {
 			if r := w.run(num); r.State != test.state || r.Text != test.text {
 				t.Fatalf("%+v", r)
 			}
-			if got := w.job("j").Active; got != btoi(test.state == saltpeter.RunClaimed) {
+			if got := w.job("j").Active; got != boolToInt(test.state == saltpeter.RunClaimed) {
 				t.Fatalf("%d active", got)
 			}
 			told := 0
 			for _, e := range w.events() {
-				told += btoi(e.Type == saltpeter.EventNoTargets && e.Text == test.text)
+				told += boolToInt(e.Type == saltpeter.EventNoTargets && e.Text == test.text)
 			}
-			if told != btoi(test.state == saltpeter.RunNoTargets) {
+			if told != boolToInt(test.state == saltpeter.RunNoTargets) {
 				t.Fatalf("told %d times that there are no targets", told)
 			}
 			if test.state.Final() {
@@ -311,7 +311,7 @@ func TestNewestOutcomes(t *testing.T) {
 	w.lose(refOf(l, 0))
 	newest := func() [3]uint64 {
 		j := w.m.state.mutJob("j")
-		return [3]uint64{j.LastOK, j.LastFail, j.LastEnd}
+		return [3]uint64{j.LastOK, j.LastFail, j.StatusRun}
 	}
 	if got := newest(); got != [3]uint64{good, lost.Num, lost.Num} {
 		t.Fatalf("%v", got)

@@ -12,293 +12,295 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// builder builds a state from records. Runs come before their pages.
-type builder struct {
-	s       *state
-	head    *head
-	current *run                // whose pages are coming
-	words   []listed            // of the snapshot
-	block   *blockMaker         // that is filling up
-	names   map[uint16][]uint64 // for history.names, where each run would copy its bucket
+// snapshotLoader builds a state from the records of a snapshot. Each runRecord must be directly followed by its pages.
+type snapshotLoader struct {
+	s          *state
+	head       *headRecord
+	currentRun *run                // the run whose pages are being read
+	symbols    []hashedSymbol      // all symbols read so far
+	block      *blockBuilder       // the block that is being filled
+	idBuckets  map[uint16][]uint64 // collected for history.byID, where each insert would copy a bucket
 
-	// A million runs ask for these.
-	defs map[saltpeter.Digest]*definition
-	jobs map[string]*job
+	// These maps are faster than the state's B-trees, which matters for a million runs.
+	definitions map[saltpeter.Digest]*definition
+	jobs        map[string]*job
 }
 
-func newBuilder(p packing) *builder {
-	return &builder{s: newState(p), head: new(head), defs: make(map[saltpeter.Digest]*definition), jobs: make(map[string]*job),
-		names: make(map[uint16][]uint64)}
+func newSnapshotLoader(p packingConfig) *snapshotLoader {
+	return &snapshotLoader{s: newState(p), head: new(headRecord), definitions: make(map[saltpeter.Digest]*definition), jobs: make(map[string]*job),
+		idBuckets: make(map[uint16][]uint64)}
 }
 
-func (b *builder) add(kind recordKind, body []byte) error {
-	if kind != recordPage {
-		if err := b.takeCurrent(); err != nil {
+func (l *snapshotLoader) addRecord(kind recordKind, body []byte) error {
+	if kind != kindPage {
+		if err := l.finishCurrentRun(); err != nil {
 			return err
 		}
 	}
 	switch kind {
-	case recordRows:
-		return b.addRows(body)
-	case recordHead:
-		return b.addHead(body)
-	case recordDefinition:
-		return b.addDefinition(body)
-	case recordJob:
-		return b.addJob(body)
-	case recordRun:
-		return b.addRun(body)
-	case recordPage:
-		return b.addPage(body)
-	case recordKey:
+	case kindRows:
+		return l.addRows(body)
+	case kindHead:
+		return l.addHead(body)
+	case kindDefinition:
+		return l.addDefinition(body)
+	case kindJob:
+		return l.addJob(body)
+	case kindRun:
+		return l.addRun(body)
+	case kindPage:
+		return l.addPage(body)
+	case kindStartKey:
 		var k startKey
-		if err := snapMode.Unmarshal(body, &k); err != nil {
+		if err := snapshotDecMode.Unmarshal(body, &k); err != nil {
 			return fmt.Errorf("key: %w", err)
 		}
-		b.s.addKey(k)
-	case recordNode:
+		l.s.addStartKey(k)
+	case kindNode:
 		var n NodeRecord
-		if err := snapMode.Unmarshal(body, &n); err != nil {
+		if err := snapshotDecMode.Unmarshal(body, &n); err != nil {
 			return fmt.Errorf("node: %w", err)
 		}
-		b.s.nodes.Set(n.ID, n)
-	case recordRestoring:
+		l.s.nodes.Set(n.ID, n)
+	case kindRestoreChunk:
 		var chunk []byte
-		if err := snapMode.Unmarshal(body, &chunk); err != nil || b.s.restoring == nil {
+		if err := snapshotDecMode.Unmarshal(body, &chunk); err != nil || l.s.restoreDraft == nil {
 			return errors.Join(errors.New("a piece of a backup stands elsewhere"), err)
 		}
-		b.s.restoring.record = append(b.s.restoring.record, chunk)
+		l.s.restoreDraft.stateChunks = append(l.s.restoreDraft.stateChunks, chunk)
 	default:
 		return fmt.Errorf("%w: record kind %d", ErrNewer, kind)
 	}
 	return nil
 }
 
-func (b *builder) addHead(body []byte) error {
-	h := b.head
-	if err := snapMode.Unmarshal(body, h); err != nil {
+func (l *snapshotLoader) addHead(body []byte) error {
+	head := l.head
+	if err := snapshotDecMode.Unmarshal(body, head); err != nil {
 		return fmt.Errorf("head: %w", err)
 	}
-	if h.Used > newestKnown {
+	if head.HighestCode > maxSupportedCode {
 		return fmt.Errorf("%w: commands up to %d were used (this program knows codes up to %d: it is older than what the cluster has used)",
-			ErrNewer, h.Used, newestKnown)
+			ErrNewer, head.HighestCode, maxSupportedCode)
 	}
-	if slices.Contains(h.Windows, nil) {
+	if slices.Contains(head.Windows, nil) {
 		return errors.New("head: an empty window")
 	}
-	s := b.s
-	s.header, s.settings, s.windows = h.header, h.Revision.Settings, indexWindows(h.Windows)
-	for _, t := range h.Tokens {
+	s := l.s
+	s.header, s.settingsJSON, s.windows = head.header, head.Revision.Settings, newWindowSet(head.Windows)
+	for _, t := range head.Tokens {
 		s.tokens.Set(string(t.Hash[:]), t)
 	}
-	for _, name := range h.Overfull {
-		s.overfull.Set(name, struct{}{})
+	for _, name := range head.Overfull {
+		s.overfullJobs.Set(name, struct{}{})
 	}
-	if draft := h.configDraft; draft.Next > 0 {
+	if draft := head.configDraft; draft.NextPart > 0 {
 		s.configDraft = &draft
 	}
-	b.unpackRestore(&h.Restored)
-	rev := h.Revision.Revision
+	l.loadRestoreRecord(&head.Restored)
+	rev := head.Revision.Revision
 	rev.Settings = saltpeter.DefaultSettings()
 	s.revision = &rev
-	if len(s.settings) > 0 { // else none was committed yet
-		if err := json.Unmarshal(s.settings, &s.revision.Settings); err != nil {
+	if len(s.settingsJSON) > 0 { // empty if no configuration has been applied yet
+		if err := json.Unmarshal(s.settingsJSON, &s.revision.Settings); err != nil {
 			return fmt.Errorf("settings: %w", err)
 		}
 	}
-	s.setLimits()
+	s.updateLimits()
 	return nil
 }
 
-func (b *builder) addDefinition(body []byte) error {
-	var enc []byte
-	if err := snapMode.Unmarshal(body, &enc); err != nil {
+func (l *snapshotLoader) addDefinition(body []byte) error {
+	var encoded []byte
+	if err := snapshotDecMode.Unmarshal(body, &encoded); err != nil {
 		return fmt.Errorf("definition: %w", err)
 	}
-	j, err := saltpeter.DecodeJob(enc)
+	j, err := saltpeter.DecodeJob(encoded)
 	if err != nil {
 		return err
 	}
-	d := saltpeter.DigestOf(enc)
-	b.defs[d] = newDefinition(d, j, enc)
-	b.s.defs.Set(string(d[:]), b.defs[d])
+	digest := saltpeter.DigestOf(encoded)
+	l.definitions[digest] = newDefinition(digest, j, encoded)
+	l.s.definitions.Set(string(digest[:]), l.definitions[digest])
 	return nil
 }
 
-func (b *builder) addJob(body []byte) error {
-	var p packedJob
-	if err := snapMode.Unmarshal(body, &p); err != nil {
+func (l *snapshotLoader) addJob(body []byte) error {
+	var record jobRecord
+	if err := snapshotDecMode.Unmarshal(body, &record); err != nil {
 		return fmt.Errorf("job: %w", err)
 	}
-	j := p.job
-	j.gen = b.s.gen
-	if n := len(p.Skips); n > 0 {
-		j.skips, j.lastSkip = p.Skips[:n-1], p.Skips[n-1]
+	j := record.job
+	j.gen = l.s.gen
+	if n := len(record.Skips); n > 0 {
+		j.skips, j.lastSkip = record.Skips[:n-1], record.Skips[n-1]
 	}
-	for _, d := range p.Owed {
-		d.Job = j.Name
-		b.s.owed.Set(d)
+	for _, failure := range record.OpenFailures {
+		failure.Job = j.Name
+		l.s.openFailures.Set(failure)
 	}
-	b.s.jobs.Set(j.Name, &j)
-	b.jobs[j.Name] = &j
+	l.s.jobs.Set(j.Name, &j)
+	l.jobs[j.Name] = &j
 	return nil
 }
 
-func (b *builder) addRun(body []byte) error {
-	var p packedRun
-	if err := snapMode.Unmarshal(body, &p); err != nil {
+func (l *snapshotLoader) addRun(body []byte) error {
+	var record runRecord
+	if err := snapshotDecMode.Unmarshal(body, &record); err != nil {
 		return fmt.Errorf("run: %w", err)
 	}
 	r := &run{}
-	*r = p.run // alone: without the draft that stands beside it
-	r.gen = b.s.gen
-	if p.Next > 0 {
-		r.draft = &p.targetDraft
+	*r = record.run // copy only the run, not the draft that the same record holds
+	r.gen = l.s.gen
+	if record.NextPart > 0 {
+		r.draft = &record.targetDraft
 	}
-	b.current = r
+	l.currentRun = r
 	return nil
 }
 
-func (b *builder) addPage(body []byte) error {
-	var p packedPage
-	if err := snapMode.Unmarshal(body, &p); err != nil {
+func (l *snapshotLoader) addPage(body []byte) error {
+	var record pageRecord
+	if err := snapshotDecMode.Unmarshal(body, &record); err != nil {
 		return fmt.Errorf("page: %w", err)
 	}
-	r := b.current
-	if r == nil || r.Num != p.Run || r.size()%pageSize != 0 || len(p.Targets) == 0 || len(p.Targets) > pageSize {
-		return fmt.Errorf("a page of run %d with %d targets stands elsewhere", p.Run, len(p.Targets))
+	r := l.currentRun
+	if r == nil || r.Num != record.Run || r.numTargets()%pageSize != 0 || len(record.Targets) == 0 || len(record.Targets) > pageSize {
+		return fmt.Errorf("a page of run %d with %d targets stands elsewhere", record.Run, len(record.Targets))
 	}
-	targets := make([]target, len(p.Targets))
-	for i := range p.Targets {
-		t := unpackTarget(&p.Targets[i])
+	targets := make([]target, len(record.Targets))
+	for i := range record.Targets {
+		t := targetFromRecord(&record.Targets[i])
 		if !t.State.Valid() || t.Batch < -1 || int(t.Batch) >= len(r.Batches) {
-			return fmt.Errorf("target %d of run %d has state %d, batch %d", int(r.size())+i, r.Num, t.State, t.Batch)
+			return fmt.Errorf("target %d of run %d has state %d, batch %d", int(r.numTargets())+i, r.Num, t.State, t.Batch)
 		}
-		r.assumed += btoi(t.has(flagAssumed))
-		r.stored += t.Stored
+		r.assumedCount += boolToInt(t.hasFlag(flagAssumed))
+		r.storedBytes += t.StoredBytes
 		targets[i] = t
 	}
 	r.addPage(targets)
 	return nil
 }
 
-func unpackTarget(p *packedTarget) target {
-	t := target{machine: unique.Make(p.Machine), sight: unique.Make(sight{p.BootID, p.Host, p.Version}), progress: p.progress}
-	if len(p.Nonce) == len(saltpeter.Nonce{}) {
-		n := saltpeter.Nonce(p.Nonce)
+func targetFromRecord(record *targetRecord) target {
+	t := target{machine: unique.Make(record.Machine), host: unique.Make(hostInfo{record.BootID, record.Host, record.Version}), targetStatus: record.targetStatus}
+	if len(record.Nonce) == len(saltpeter.Nonce{}) {
+		n := saltpeter.Nonce(record.Nonce)
 		t.nonce = &n
 	}
 	return t
 }
 
-// finish makes what follows from the records, and refuses records that contradict each other: apply trusts them.
-func (b *builder) finish() error {
-	if err := b.takeCurrent(); err != nil {
+// finish builds the derived parts of the state. It returns an error if the records contradict each other, because
+// applying commands assumes a consistent state.
+func (l *snapshotLoader) finish() error {
+	if err := l.finishCurrentRun(); err != nil {
 		return err
 	}
-	b.finishBlock()
-	for bucket := uint16(0); bucket < nameBuckets && len(b.names) > 0; bucket++ {
-		if entries := b.names[bucket]; entries != nil {
-			b.s.runs.names.Load(bucket, slices.Clone(entries))
-			delete(b.names, bucket)
+	l.finishBlock()
+	for bucket := uint16(0); bucket < runIDBuckets && len(l.idBuckets) > 0; bucket++ {
+		if entries := l.idBuckets[bucket]; entries != nil {
+			l.s.runs.byID.Load(bucket, slices.Clone(entries))
+			delete(l.idBuckets, bucket)
 		}
 	}
-	for _, jd := range b.s.revision.Jobs {
-		b.s.ref(jd.Digest, +1)
+	for _, jd := range l.s.revision.Jobs {
+		l.s.addDefinitionRef(jd.Digest, +1)
 	}
-	b.s.after = b.s.followers()
+	l.s.dependents = l.s.buildDependents()
 	var err error
-	b.s.jobs.Scan(func(_ string, j *job) bool {
-		if j.Active && b.s.definition(j.Digest) == nil {
+	l.s.jobs.Scan(func(_ string, j *job) bool {
+		if j.Active && l.s.definition(j.Digest) == nil {
 			err = fmt.Errorf("job %q has no definition", j.Name)
 		}
-		b.s.noteGone(j)
-		sortByTick(j.ahead)
+		l.s.trackRemovedJob(j)
+		sortByTick(j.ticksAhead)
 		return err == nil
 	})
 	if err == nil {
-		b.s.countUsage()
+		l.s.rebuildUsage()
 	}
 	return err
 }
 
-// takeCurrent takes the run whose pages have all come.
-func (b *builder) takeCurrent() error {
-	r := b.current
-	if b.current = nil; r == nil {
+// finishCurrentRun validates currentRun and adds it to the history, after all of its pages have been read.
+func (l *snapshotLoader) finishCurrentRun() error {
+	r := l.currentRun
+	if l.currentRun = nil; r == nil {
 		return nil
 	}
 	for _, batch := range r.Batches {
 		for _, i := range batch.Targets {
-			if i >= r.size() {
-				return fmt.Errorf("a batch of run %d has target %d of %d", r.Num, i, r.size())
+			if i >= r.numTargets() {
+				return fmt.Errorf("a batch of run %d has target %d of %d", r.Num, i, r.numTargets())
 			}
 		}
 	}
-	if _, err := b.count(r); err != nil {
+	if _, err := l.indexRun(r); err != nil {
 		return fmt.Errorf("run %d: %w", r.Num, err)
 	}
-	b.s.runs.loosen(r)
+	l.s.runs.addUnpacked(r)
 	if !r.State.Final() {
 		r.indexMachines()
 	}
-	// An older snapshot has no rows, and is packed while it loads to save memory. A newer one must not be: finishBlock
-	// would overwrite the blocks that the sweep makes.
-	if !b.s.follows(CodeRules4) {
-		b.s.sweep()
+	// A snapshot from before Rules4 has no rows, so its runs are packed while it loads, to save memory. That must not
+	// happen for a newer snapshot, because finishBlock would overwrite the blocks that packRuns creates.
+	if !l.s.follows(CodeRules4) {
+		l.s.packRuns()
 	}
 	return nil
 }
 
-// count notes a run everywhere but in the history itself, and gives its job, if the state has it.
-func (b *builder) count(r *run) (*job, error) {
-	s, def, j := b.s, b.defs[r.Digest], b.jobs[r.Job]
+// indexRun adds r to the state's counters and indexes, but does not store the run itself. It returns r's job, or nil if
+// the state doesn't have that job.
+func (l *snapshotLoader) indexRun(r *run) (*job, error) {
+	s, def, j := l.s, l.definitions[r.Digest], l.jobs[r.Job]
 	switch {
 	case def == nil:
 		return nil, errors.New("it has no definition")
-	case r.Num <= s.runs.highest || r.Num > math.MaxInt64 || r.State > saltpeter.RunNoTargets:
-		return nil, fmt.Errorf("it has state %d and stands after run %d", r.State, s.runs.highest)
+	case r.Num <= s.runs.highestNum || r.Num > math.MaxInt64 || r.State > saltpeter.RunNoTargets:
+		return nil, fmt.Errorf("it has state %d and stands after run %d", r.State, s.runs.highestNum)
 	}
-	bucket, entry := nameEntry(r.ID, r.Num)
-	s.runs.count, s.runs.highest, b.names[bucket] = s.runs.count+1, r.Num, append(b.names[bucket], entry)
-	def.refs++ // nothing is shared yet
-	s.targets += r.Counts.Total()
-	if s.output += r.takes(); j != nil {
-		j.output += r.takes()
-		if r.Tick > max(j.Mark, 0) {
-			j.ahead = append(j.ahead, claimed{r.Tick, r.Num})
+	bucket, entry := runIDEntry(r.ID, r.Num)
+	s.runs.count, s.runs.highestNum, l.idBuckets[bucket] = s.runs.count+1, r.Num, append(l.idBuckets[bucket], entry)
+	def.refs++ // safe in place, because no view exists yet
+	s.targetCount += r.Counts.Total()
+	if s.outputBytes += r.outputSize(); j != nil {
+		j.outputBytes += r.outputSize()
+		if r.Tick > max(j.HighWaterMark, 0) {
+			j.ticksAhead = append(j.ticksAhead, claimedTick{r.Tick, r.Num})
 		}
 	}
 	if r.Counts.Total() == 0 {
-		s.named += len(r.names())
-		s.empty += btoi(r.State.Final())
+		s.namedMachines += len(r.requestedMachines())
+		s.emptyRuns += boolToInt(r.State.Final())
 	}
 	if !r.State.Final() {
 		s.unfinished.Set(r.Num, struct{}{})
 	}
 	if r.Backs > 0 {
-		s.backs.Set(r.Num, struct{}{})
+		s.reconnectedRuns.Set(r.Num, struct{}{})
 	}
-	if r.blocksOverlap() {
-		s.noteGoing(r)
+	if r.isActive() {
+		s.trackActiveRun(r)
 	}
-	if r.assumed > 0 {
-		s.noteDoubt(r)
+	if r.assumedCount > 0 {
+		s.trackAssumedResults(r)
 	}
 	if r.awaitsRetry() {
-		s.noteRetry(r)
+		s.trackRetry(r)
 	}
 	return j, nil
 }
 
-func (b *builder) unpackRestore(p *packedRestore) {
-	s := b.s
-	s.restored = p.lastRestore
-	if p.Next == 0 {
+func (l *snapshotLoader) loadRestoreRecord(record *restoreRecord) {
+	s := l.s
+	s.lastRestore = record.lastRestore
+	if record.NextPart == 0 {
 		return
 	}
-	s.restoring = &restoring{id: p.Draft, next: p.Next, millis: p.Millis, keys: new(btree.Map[uint64, uint64])}
-	for _, pair := range p.Keys {
-		s.restoring.keys.Set(pair[0], pair[1])
+	s.restoreDraft = &restoreDraft{id: record.DraftID, nextPart: record.NextPart, lastPartMillis: record.Millis, outputKeys: new(btree.Map[uint64, uint64])}
+	for _, pair := range record.Keys {
+		s.restoreDraft.outputKeys.Set(pair[0], pair[1])
 	}
 }

@@ -9,62 +9,63 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Resources tells who holds places of the resources, and who waits for them.
+// Resources returns each resource with the runs that hold its slots and the runs that wait for one.
 func (v *View) Resources() (list []saltpeter.ResourceUse) {
-	set := &v.s.revision.Settings
-	for _, name := range set.ResourceNames() {
-		use := saltpeter.ResourceUse{Name: name, Resource: set.Resources[name]}
+	settings := &v.s.revision.Settings
+	for _, name := range settings.ResourceNames() {
+		use := saltpeter.ResourceUse{Name: name, Resource: settings.Resources[name]}
 		v.s.unfinished.Scan(func(num uint64, _ struct{}) bool {
-			v.addPlaces(&use, num)
+			v.addSlotUsage(&use, num)
 			return true
 		})
-		v.s.backs.Scan(func(num uint64, _ struct{}) bool {
-			if _, also := v.s.unfinished.Get(num); !also {
-				v.addPlaces(&use, num)
+		v.s.reconnectedRuns.Scan(func(num uint64, _ struct{}) bool {
+			if _, isUnfinished := v.s.unfinished.Get(num); !isUnfinished {
+				v.addSlotUsage(&use, num)
 			}
 			return true
 		})
 		slices.SortStableFunc(use.Waiting, func(a, b saltpeter.SlotUsage) int {
-			x, y := v.s.runs.named(a.Run), v.s.runs.named(b.Run)
-			return cmp.Or(cmp.Compare(x.holding(), y.holding()), cmp.Compare(v.s.turnOf(x), v.s.turnOf(y)))
+			x, y := v.s.runs.findByID(a.Run), v.s.runs.findByID(b.Run)
+			return cmp.Or(cmp.Compare(x.slotsHeld(), y.slotsHeld()), cmp.Compare(v.s.queueTurnOf(x), v.s.queueTurnOf(y)))
 		})
 		list = append(list, use)
 	}
 	return list
 }
 
-func (v *View) addPlaces(use *saltpeter.ResourceUse, num uint64) {
+func (v *View) addSlotUsage(use *saltpeter.ResourceUse, num uint64) {
 	r, _ := v.s.runs.Get(num)
-	if !slices.Contains(v.s.usesOf(r), use.Name) {
+	if !slices.Contains(v.s.resourcesOf(r), use.Name) {
 		return
 	}
-	if n := r.holding(); n > 0 {
+	if n := r.slotsHeld(); n > 0 {
 		use.Used += n
 		use.Holders = append(use.Holders, saltpeter.SlotUsage{Run: r.ID, Job: r.Job, Machines: n})
 	}
-	n := int(r.Counts[saltpeter.Waiting])
-	for i := r.dueEnd(); i < r.size(); i++ {
-		n -= btoi(r.at(i).State == saltpeter.Waiting)
+	waiting := int(r.Counts[saltpeter.Waiting])
+	for i := r.dueEnd(); i < r.numTargets(); i++ {
+		waiting -= boolToInt(r.targetAt(i).State == saltpeter.Waiting)
 	}
-	if n > 0 {
-		use.Waiting = append(use.Waiting, saltpeter.SlotUsage{Run: r.ID, Job: r.Job, Machines: n})
+	if waiting > 0 {
+		use.Waiting = append(use.Waiting, saltpeter.SlotUsage{Run: r.ID, Job: r.Job, Machines: waiting})
 	}
 }
 
-// WaitsFor says what keeps machines of a run from starting: another run of its job, or resources. It is empty for nothing.
+// WaitsFor describes what a run's machines are waiting for: another run of the job, a splay delay, or resources. It
+// returns "" if they are not waiting.
 func (v *View) WaitsFor(num uint64) string {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
 		return ""
 	}
-	if by := v.s.heldBy(r); by != nil {
-		return "the end of " + by.ID
+	if blocker := v.s.blockingRun(r); blocker != nil {
+		return "the end of " + blocker.ID
 	}
-	if r.Splay != nil && r.Splay.NextMillis != 0 && r.firstDue() == nil {
+	if r.Splay != nil && r.Splay.NextMillis != 0 && r.firstDueTarget() == nil {
 		return "the delay of splay"
 	}
-	uses := v.s.usesOf(r)
-	if len(uses) == 0 || !v.s.waits(r) || v.FindsPlace(num) {
+	uses := v.s.resourcesOf(r)
+	if len(uses) == 0 || !v.s.isWaitingForSlot(r) || v.FindsPlace(num) {
 		return ""
 	}
 	var parts []string
@@ -77,28 +78,29 @@ func (v *View) WaitsFor(num uint64) string {
 		if name == saltpeter.EveryJob {
 			part = "the limit for all jobs"
 		}
-		if first := v.s.ahead(r, name, v.s.queueMachine(r, name), maxNamedAhead); first > 0 {
-			part += fmt.Sprintf(" (%d before it)", first)
+		if ahead := v.s.countAhead(r, name, v.s.queueMachine(r, name), maxReportedAhead); ahead > 0 {
+			part += fmt.Sprintf(" (%d before it)", ahead)
 		}
 		parts = append(parts, part)
 	}
 	return strings.Join(parts, ", ")
 }
 
-// isBlockedBy reports whether a resource has no place for the next machine of a run that waits.
+// isBlockedBy reports whether resource has no slot for the next machine of the waiting run r.
 func (s *state) isBlockedBy(r *run, resource string) bool {
 	machine := s.queueMachine(r, resource)
-	free := s.free(resource, machine)
-	return free <= s.ahead(r, resource, machine, free)
+	free := s.freeSlots(resource, machine)
+	return free <= s.countAhead(r, resource, machine, free)
 }
 
-// queueMachine returns the next machine of a run that waits, or "" if the resource is fleet-wide.
+// queueMachine returns the machine whose queue for resource the waiting run r is in: its next machine, or "" if the
+// resource is fleet-wide.
 func (s *state) queueMachine(r *run, resource string) string {
 	if !s.revision.Settings.Resources[resource].Each {
 		return ""
 	}
-	return r.firstDue().machine.Value()
+	return r.firstDueTarget().machine.Value()
 }
 
-// maxNamedAhead bounds the number that a run is told to have before it.
-const maxNamedAhead = 999
+// maxReportedAhead caps the number of runs that are reported as being ahead in a resource queue.
+const maxReportedAhead = 999

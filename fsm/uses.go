@@ -9,79 +9,85 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// A job may use resources, of which there are only so many places. Each machine holds one of each from its launch to its outcome. What finds none
-// waits; whatever gives one back has those looked at again that wait for it. All of it follows from the runs and the settings: snapshots don't have it.
+// A job can use resources, each of which has a limited number of slots, either fleet-wide or per machine. A target
+// holds one slot of each of its job's resources from its launch until its result. A target that finds no free slot
+// waits in a queue, and releasing a slot wakes the runs that wait for it. All of this is derived from the runs and the
+// settings, so snapshots don't store it.
 
-// usage is who holds places and who waits for them.
-type usage struct {
-	inUse *btree.Map[string, int]    // places that machines hold, by inUseKey
-	lines *btree.BTreeG[placeInLine] // runs that wait
+// resourceUsage tracks the slots that are in use, and the runs that wait for one.
+type resourceUsage struct {
+	inUse  *btree.Map[string, int]   // number of slots in use, keyed by inUseKey
+	queues *btree.BTreeG[queueEntry] // the waiting runs of all resources
 }
 
-func newUsage() usage {
-	before := func(a, b placeInLine) bool {
-		return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.machine, b.machine), cmp.Compare(a.rank, b.rank),
+func newResourceUsage() resourceUsage {
+	less := func(a, b queueEntry) bool {
+		return cmp.Or(cmp.Compare(a.resource, b.resource), cmp.Compare(a.machine, b.machine), cmp.Compare(a.rank, b.rank),
 			cmp.Compare(a.turn, b.turn), cmp.Compare(a.num, b.num)) < 0
 	}
-	return usage{new(btree.Map[string, int]), btree.NewBTreeGOptions(before, btree.Options{NoLocks: true})}
+	return resourceUsage{new(btree.Map[string, int]), btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
 }
 
-func (u usage) copy() usage { return usage{u.inUse.Copy(), u.lines.Copy()} }
+func (u resourceUsage) clone() resourceUsage { return resourceUsage{u.inUse.Copy(), u.queues.Copy()} }
 
-// placeInLine is a run's position in the queue for a resource. For a resource of all machines, the run that holds the
-// fewest places is first, and then the one with the lowest turn. For a resource of one machine, the oldest run is.
-type placeInLine struct {
-	name, machine string
-	rank          int
-	turn          saltpeter.LaunchID
-	num           uint64
+// queueEntry is a run's entry in the queue for a resource. For a fleet-wide resource, machine is empty, and runs are
+// ordered by the number of slots that they hold (rank), then by turn. For a per-machine resource, the oldest run is
+// first.
+type queueEntry struct {
+	resource, machine string
+	rank              int
+	turn              saltpeter.LaunchID
+	num               uint64
 }
 
-func inUseKey(name, machine string) string { return name + "\x00" + machine }
+func inUseKey(resource, machine string) string { return resource + "\x00" + machine }
 
-// holds reports whether the command may run on a target, or be about to.
-func (t *target) holds() bool {
-	return t.State == saltpeter.Launched || t.State == saltpeter.Granted || t.State == saltpeter.Started || t.has(flagBack)
+// holdsSlots reports whether the target occupies resource slots, because its command may be running or about to start.
+func (t *target) holdsSlots() bool {
+	return t.State == saltpeter.Launched || t.State == saltpeter.Granted || t.State == saltpeter.Started || t.hasFlag(flagReconnected)
 }
 
-// usesOf gives the resources that a run uses and that are limited. There are none at no cost where nothing is.
-func (s *state) usesOf(r *run) []string {
+// resourcesOf returns the resources that r uses. It returns nil immediately if the settings define no resources.
+func (s *state) resourcesOf(r *run) []string {
 	limits := s.revision.Settings.Resources
 	if len(limits) == 0 {
 		return nil
 	}
 	def := s.definition(r.Digest)
 	uses := def.job.Uses
-	if _, all := limits[saltpeter.EveryJob]; all {
-		uses = def.uses
+	if _, limitsEveryJob := limits[saltpeter.EveryJob]; limitsEveryJob {
+		uses = def.usesWithEveryJob
 	}
 	if !s.follows(CodeRules5) {
 		return uses
 	}
-	// A run also uses what its job has gained since the claim, so that it stays limited when a resource is renamed.
+	// Since Rules5, a run also uses the resources that its job has gained since the claim, so that it stays limited
+	// when a resource is renamed.
 	j, ok := s.jobs.Get(r.Job)
 	if !ok || !j.Active || j.Digest == r.Digest || def.job.OneOff {
 		return uses
 	}
-	for _, name := range s.definition(j.Digest).job.Uses {
-		if !slices.Contains(uses, name) {
-			uses = append(slices.Clip(uses), name)
+	for _, resource := range s.definition(j.Digest).job.Uses {
+		if !slices.Contains(uses, resource) {
+			uses = append(slices.Clip(uses), resource)
 		}
 	}
 	return uses
 }
 
-// followResources counts anew where the settings have changed: another limit may be for all jobs, or for each machine.
-func (a *applier) followResources(old *saltpeter.Settings) {
+// applyResourceChange recomputes the resource usage after the settings have changed, because a limit may now apply to
+// all jobs or per machine.
+func (a *applier) applyResourceChange(old *saltpeter.Settings) {
 	if len(old.Resources)+len(a.s.revision.Settings.Resources) == 0 {
 		return
 	}
-	a.s.countUsage()
-	a.touchWaitingRuns()
+	a.s.rebuildUsage()
+	a.wakeAllWaitingRuns()
 }
 
-// endRunsOfRemovedResources ends the waiting machines of runs whose job was removed together with one of its resources.
-// Nothing would limit them any more. It must run after followResources.
+// endRunsOfRemovedResources ends the waiting targets of runs whose job was removed together with one of its resources,
+// because nothing would limit them any more. It must be called after applyResourceChange, and does nothing before
+// Rules5.
 func (a *applier) endRunsOfRemovedResources() {
 	if !a.s.follows(CodeRules5) {
 		return
@@ -96,72 +102,74 @@ func (a *applier) endRunsOfRemovedResources() {
 		if j, ok := a.s.jobs.Get(r.Job); r.State.Final() || ok && j.Active {
 			continue
 		}
-		for _, name := range a.s.definition(r.Digest).job.Uses {
-			if _, exists := a.s.revision.Settings.Resources[name]; !exists {
-				a.endWaiting(a.s.mutRun(num), "the job and its resource "+name+" were removed")
+		for _, resource := range a.s.definition(r.Digest).job.Uses {
+			if _, exists := a.s.revision.Settings.Resources[resource]; !exists {
+				a.cancelWaitingTargets(a.s.mutRun(num), "the job and its resource "+resource+" were removed")
 				break
 			}
 		}
 	}
 }
 
-// endWaiting ends what a run has not launched yet. Commands that were launched go on.
-func (a *applier) endWaiting(r *run, why string) {
+// cancelWaitingTargets ends the targets of r that have not been launched, or the whole run if it has no targets yet.
+// Launched targets are not affected.
+func (a *applier) cancelWaitingTargets(r *run, reason string) {
 	if r.State == saltpeter.RunClaimed {
-		r.Text, r.Fate = why, fateNeedless
-		a.finish(r, saltpeter.RunNoTargets)
+		r.Text, r.EndReason = reason, endCanceled
+		a.finishRun(r, saltpeter.RunNoTargets)
 		return
 	}
-	for i := range r.size() {
-		if r.at(i).State == saltpeter.Waiting {
-			a.end(r, i, ending{state: saltpeter.NotStarted, text: why})
+	for i := range r.numTargets() {
+		if r.targetAt(i).State == saltpeter.Waiting {
+			a.endTarget(r, i, targetResult{state: saltpeter.NotStarted, text: reason})
 		}
 	}
 	a.finishIfDone(r)
 }
 
-// touchWaitingRuns tells the leader to look again at all runs that wait, or have waiting machines.
-func (a *applier) touchWaitingRuns() {
+// wakeAllWaitingRuns marks every run that has waiting targets, or no targets yet, as changed, so that the leader checks
+// it again.
+func (a *applier) wakeAllWaitingRuns() {
 	a.s.unfinished.Scan(func(num uint64, _ struct{}) bool {
 		if r, _ := a.s.runs.Get(num); r.Counts[saltpeter.Waiting] > 0 || r.State == saltpeter.RunClaimed {
-			a.touch(num)
+			a.markChanged(num)
 		}
 		return true
 	})
 }
 
-// countUsage makes the usage of the runs.
-func (s *state) countUsage() {
-	s.usage = newUsage()
+// rebuildUsage recomputes the resource usage and the queues from the active runs.
+func (s *state) rebuildUsage() {
+	s.usage = newResourceUsage()
 	var nums []uint64
 	s.unfinished.Scan(func(num uint64, _ struct{}) bool {
 		nums = append(nums, num)
 		return true
 	})
-	s.backs.Scan(func(num uint64, _ struct{}) bool {
-		if _, also := s.unfinished.Get(num); !also {
+	s.reconnectedRuns.Scan(func(num uint64, _ struct{}) bool {
+		if _, isUnfinished := s.unfinished.Get(num); !isUnfinished {
 			nums = append(nums, num)
 		}
 		return true
 	})
 	for _, num := range nums {
 		r := s.mutRun(num)
-		r.rank, r.turn = 0, 0
-		for i := uint32(0); i < r.size() && len(s.usesOf(r)) > 0; i++ {
-			if t := r.at(i); t.holds() {
-				s.countUse(r, t, +1)
+		r.queueRank, r.queueTurn = 0, 0
+		for i := uint32(0); i < r.numTargets() && len(s.resourcesOf(r)) > 0; i++ {
+			if t := r.targetAt(i); t.holdsSlots() {
+				s.addSlotsInUse(r, t, +1)
 			}
 		}
-		s.enterLines(r, 0)
+		s.enqueueTargets(r, 0)
 	}
 }
 
-// countUse counts the places of a target.
-func (s *state) countUse(r *run, t *target, by int) {
-	for _, name := range s.usesOf(r) {
-		for _, key := range []string{inUseKey(name, ""), inUseKey(name, t.machine.Value())} {
-			if n, _ := s.usage.inUse.Get(key); n+by != 0 {
-				s.usage.inUse.Set(key, n+by)
+// addSlotsInUse adds delta to the number of slots in use for each of r's resources, both fleet-wide and on t's machine.
+func (s *state) addSlotsInUse(r *run, t *target, delta int) {
+	for _, resource := range s.resourcesOf(r) {
+		for _, key := range []string{inUseKey(resource, ""), inUseKey(resource, t.machine.Value())} {
+			if n, _ := s.usage.inUse.Get(key); n+delta != 0 {
+				s.usage.inUse.Set(key, n+delta)
 			} else {
 				s.usage.inUse.Delete(key)
 			}
@@ -169,70 +177,74 @@ func (s *state) countUse(r *run, t *target, by int) {
 	}
 }
 
-// noteUse notes what a target's change means for resources: from and held are what it was before.
-func (a *applier) noteUse(r *run, t *target, from saltpeter.TargetState, held bool) {
-	if len(a.s.usesOf(r)) == 0 {
+// updateUsage updates the resource usage and the queues after t has changed. from is t's previous state, and heldSlots
+// is whether it held slots before.
+func (a *applier) updateUsage(r *run, t *target, from saltpeter.TargetState, heldSlots bool) {
+	if len(a.s.resourcesOf(r)) == 0 {
 		return
 	}
 	a.usageChanged = true
-	if holds := t.holds(); holds != held {
-		a.s.countUse(r, t, btoi(holds)-btoi(held))
+	if holdsSlots := t.holdsSlots(); holdsSlots != heldSlots {
+		a.s.addSlotsInUse(r, t, boolToInt(holdsSlots)-boolToInt(heldSlots))
 	}
 	if from == saltpeter.Waiting && t.State != from {
-		a.s.leaveLine(r, t)
+		a.s.dequeueTarget(r, t)
 	}
-	was := r.rank
-	a.s.lineUp(r)
-	if held && !t.holds() || from == saltpeter.Waiting && !t.holds() || was > 0 && r.rank == 0 {
-		a.wakeWaiting(r, t.machine.Value())
+	oldRank := r.queueRank
+	a.s.updateFleetQueues(r)
+	if heldSlots && !t.holdsSlots() || from == saltpeter.Waiting && !t.holdsSlots() || oldRank > 0 && r.queueRank == 0 {
+		a.wakeMachineQueues(r, t.machine.Value())
 	}
 }
 
-// mayLaunch reports whether a run's next batch may be launched. Where a resource and no batch_size holds machines up, each starts as soon as it has
-// its place; only the launch before must have arrived. Without the wrapper, one launch is followed at a time.
-func (s *state) mayLaunch(r *run) bool {
-	c, job := &r.Counts, s.definition(r.Digest).job
-	if r.Splay != nil || len(s.usesOf(r)) > 0 && job.Batch.Size == 0 && job.UseWrapper {
-		return c[saltpeter.Launched] == 0
+// canLaunchNextBatch reports whether r's next batch may be launched. Normally the previous batch must have ended. If
+// only resources or splay delays hold machines back, and not batch_size, each machine starts as soon as it has a slot;
+// then it is enough that no target is still in state Launched. That shortcut for resources requires the wrapper,
+// because without it the leader tracks one launch at a time.
+func (s *state) canLaunchNextBatch(r *run) bool {
+	counts, job := &r.Counts, s.definition(r.Digest).job
+	if r.Splay != nil || len(s.resourcesOf(r)) > 0 && job.Batch.Size == 0 && job.UseWrapper {
+		return counts[saltpeter.Launched] == 0
 	}
-	return c[saltpeter.Launched]+c[saltpeter.Granted]+c[saltpeter.Started] == 0
+	return counts[saltpeter.Launched]+counts[saltpeter.Granted]+counts[saltpeter.Started] == 0
 }
 
-// waits reports whether a run has machines that would start if they found a place.
-func (s *state) waits(r *run) bool {
-	return r.State == saltpeter.RunRunning && r.Counts[saltpeter.Waiting] > 0 && s.mayLaunch(r) &&
-		(r.Splay == nil || r.firstDue() != nil)
+// isWaitingForSlot reports whether r has a target that would be launched if a slot were free.
+func (s *state) isWaitingForSlot(r *run) bool {
+	return r.State == saltpeter.RunRunning && r.Counts[saltpeter.Waiting] > 0 && s.canLaunchNextBatch(r) &&
+		(r.Splay == nil || r.firstDueTarget() != nil)
 }
 
-// holding is how many machines of a run hold places.
-func (r *run) holding() int {
+// slotsHeld returns how many of the run's targets hold resource slots.
+func (r *run) slotsHeld() int {
 	return int(r.Counts[saltpeter.Launched]+r.Counts[saltpeter.Granted]+r.Counts[saltpeter.Started]) + r.Backs
 }
 
-// lineUp puts a run where it belongs in the lines for what it uses.
-func (s *state) lineUp(r *run) {
-	uses, rank := s.usesOf(r), 0
+// updateFleetQueues adds, moves or removes r in the fleet-wide queues of its resources, according to its current state.
+func (s *state) updateFleetQueues(r *run) {
+	uses, rank := s.resourcesOf(r), 0
 	var turn saltpeter.LaunchID
-	if len(uses) > 0 && s.waits(r) {
-		rank, turn = r.holding()+1, s.turnOf(r)
+	if len(uses) > 0 && s.isWaitingForSlot(r) {
+		rank, turn = r.slotsHeld()+1, s.queueTurnOf(r)
 	}
-	if rank == r.rank && turn == r.turn {
+	if rank == r.queueRank && turn == r.queueTurn {
 		return
 	}
-	for _, name := range uses {
-		if r.rank > 0 {
-			s.usage.lines.Delete(placeInLine{name, "", r.rank, r.turn, r.Num})
+	for _, resource := range uses {
+		if r.queueRank > 0 {
+			s.usage.queues.Delete(queueEntry{resource, "", r.queueRank, r.queueTurn, r.Num})
 		}
 		if rank > 0 {
-			s.usage.lines.Set(placeInLine{name, "", rank, turn, r.Num})
+			s.usage.queues.Set(queueEntry{resource, "", rank, turn, r.Num})
 		}
 	}
-	r.rank, r.turn = rank, turn
+	r.queueRank, r.queueTurn = rank, turn
 }
 
-// turnOf returns when a run was last launched or, before its first launch, claimed. Runs that hold equally many places
-// are served in this order, so they take turns. Before Rules5 it is 0, and the oldest run always wins.
-func (s *state) turnOf(r *run) saltpeter.LaunchID {
+// queueTurnOf returns when r was last launched or, before its first launch, when it was claimed. Runs that hold the
+// same number of slots are served in this order, so they take turns. Before Rules5 it returns 0, so the oldest run
+// always wins.
+func (s *state) queueTurnOf(r *run) saltpeter.LaunchID {
 	if !s.follows(CodeRules5) {
 		return 0
 	}
@@ -242,56 +254,60 @@ func (s *state) turnOf(r *run) saltpeter.LaunchID {
 	return saltpeter.LaunchID(r.ClaimedMillis * 1000)
 }
 
-// enterLines queues a run for its resources, with the targets from a position on that are due.
-func (a *applier) enterLines(r *run, from uint32) {
-	a.s.enterLines(r, from)
-	a.usageChanged = a.usageChanged || len(a.s.usesOf(r)) > 0
+// enqueueTargets calls state.enqueueTargets, and records that the resource usage has changed.
+func (a *applier) enqueueTargets(r *run, from uint32) {
+	a.s.enqueueTargets(r, from)
+	a.usageChanged = a.usageChanged || len(a.s.resourcesOf(r)) > 0
 }
 
-func (s *state) enterLines(r *run, from uint32) {
-	for _, name := range s.usesOf(r) {
-		for i := from; s.revision.Settings.Resources[name].Each && i < r.dueEnd(); i++ {
-			if t := r.at(i); t.State == saltpeter.Waiting {
-				s.usage.lines.Set(placeInLine{name: name, machine: t.machine.Value(), num: r.Num})
+// enqueueTargets adds r to the per-machine queues for its due targets, starting at index from, and to the fleet-wide
+// queues.
+func (s *state) enqueueTargets(r *run, from uint32) {
+	for _, resource := range s.resourcesOf(r) {
+		for i := from; s.revision.Settings.Resources[resource].Each && i < r.dueEnd(); i++ {
+			if t := r.targetAt(i); t.State == saltpeter.Waiting {
+				s.usage.queues.Set(queueEntry{resource: resource, machine: t.machine.Value(), num: r.Num})
 			}
 		}
 	}
-	s.lineUp(r)
+	s.updateFleetQueues(r)
 }
 
-func (s *state) leaveLine(r *run, t *target) {
-	for _, name := range s.usesOf(r) {
-		if s.revision.Settings.Resources[name].Each {
-			s.usage.lines.Delete(placeInLine{name: name, machine: t.machine.Value(), num: r.Num})
+func (s *state) dequeueTarget(r *run, t *target) {
+	for _, resource := range s.resourcesOf(r) {
+		if s.revision.Settings.Resources[resource].Each {
+			s.usage.queues.Delete(queueEntry{resource: resource, machine: t.machine.Value(), num: r.Num})
 		}
 	}
 }
 
-// inLine gives the runs in a line that would take a place, the first ones first.
-func (s *state) inLine(name, machine string, yield func(num uint64) bool) {
-	s.usage.lines.Ascend(placeInLine{name: name, machine: machine}, func(p placeInLine) bool {
-		if p.name != name || p.machine != machine {
+// eachQueuedRun calls yield, in queue order, for each run in a resource's queue that is ready to use a slot. An empty
+// machine selects the fleet-wide queue.
+func (s *state) eachQueuedRun(resource, machine string, yield func(num uint64) bool) {
+	s.usage.queues.Ascend(queueEntry{resource: resource, machine: machine}, func(entry queueEntry) bool {
+		if entry.resource != resource || entry.machine != machine {
 			return false
 		}
-		if o, ok := s.runs.Get(p.num); ok && (machine == "" || s.waits(o)) {
-			return yield(p.num)
+		if r, ok := s.runs.Get(entry.num); ok && (machine == "" || s.isWaitingForSlot(r)) {
+			return yield(entry.num)
 		}
 		return true
 	})
 }
 
-// reserves reports whether a free place is kept for a waiting run, on a machine or, if that is empty, of a fleet-wide
-// resource. Without reservations, a run that needs two busy resources might never get both.
+// reservesSlot reports whether a free slot is reserved for the waiting run num. The slot is on machine, or belongs to a
+// fleet-wide resource if machine is empty. Without reservations, a run that needs two busy resources might never get
+// both.
 //
-// Since Rules5, a run that uses both kinds reserves less. It reserves a per-machine place only on its next machine,
-// because the others may wait for hours. It reserves no fleet-wide place while that machine is blocked: the two kinds
-// of queue are ordered differently, so two runs could otherwise wait for each other forever.
-func (s *state) reserves(num uint64, machine string) bool {
+// Since Rules5, a run that uses both kinds of resource reserves less. It reserves a per-machine slot only on its next
+// machine, because its other machines may wait for hours. It reserves no fleet-wide slot while that machine is blocked.
+// The two kinds of queue are ordered differently, so two runs could otherwise deadlock.
+func (s *state) reservesSlot(num uint64, machine string) bool {
 	if !s.follows(CodeRules5) {
 		return true
 	}
 	r, _ := s.runs.Get(num)
-	uses := s.usesOf(r)
+	uses := s.resourcesOf(r)
 	isOtherKind := func(name string) bool {
 		resource, limited := s.revision.Settings.Resources[name]
 		return limited && resource.Each == (machine == "")
@@ -299,128 +315,134 @@ func (s *state) reserves(num uint64, machine string) bool {
 	if !slices.ContainsFunc(uses, isOtherKind) {
 		return true
 	}
-	next := r.firstDue().machine.Value()
+	next := r.firstDueTarget().machine.Value()
 	if machine != "" {
 		return machine == next
 	}
-	anyRoom := room{s, r, uses, math.MaxInt}
-	return anyRoom.takes(next, 0)
+	unlimited := slotBudget{s, r, uses, math.MaxInt}
+	return unlimited.hasSlotFor(next, 0)
 }
 
-// ahead counts the runs before another in a line, up to most.
-func (s *state) ahead(r *run, name, machine string, most int) (n int) {
-	s.inLine(name, machine, func(num uint64) bool {
-		if num == r.Num || n >= most {
+// countAhead returns how many runs ahead of r in a resource's queue reserve a slot, up to limit.
+func (s *state) countAhead(r *run, resource, machine string, limit int) (n int) {
+	s.eachQueuedRun(resource, machine, func(num uint64) bool {
+		if num == r.Num || n >= limit {
 			return false
 		}
-		n += btoi(s.reserves(num, machine))
+		n += boolToInt(s.reservesSlot(num, machine))
 		return true
 	})
 	return n
 }
 
-// free gives how many places there are, whoever waits for them.
-func (s *state) free(name, machine string) int {
-	res, ok := s.revision.Settings.Resources[name]
-	if !ok || res.Each != (machine != "") {
+// freeSlots returns the number of unused slots of a resource, ignoring reservations. An empty machine means fleet-wide.
+// It returns math.MaxInt if the resource has no limit of that kind.
+func (s *state) freeSlots(resource, machine string) int {
+	config, ok := s.revision.Settings.Resources[resource]
+	if !ok || config.Each != (machine != "") {
 		return math.MaxInt
 	}
-	n, _ := s.usage.inUse.Get(inUseKey(name, machine))
-	return max(res.Most-n, 0)
+	n, _ := s.usage.inUse.Get(inUseKey(resource, machine))
+	return max(config.Most-n, 0)
 }
 
-// room is what a run finds free: one place is kept for each that comes before it.
-type room struct {
-	s    *state
-	r    *run
-	uses []string
-	n    int
+// slotBudget describes the slots that are available to a run, after reserving one for each run that is ahead of it in a
+// queue.
+type slotBudget struct {
+	s          *state
+	run        *run
+	resources  []string
+	fleetSlots int
 }
 
-func (s *state) roomFor(r *run) room {
-	out := room{s, r, s.usesOf(r), math.MaxInt}
-	for _, name := range out.uses {
-		if free := s.free(name, ""); free != math.MaxInt {
-			out.n = min(out.n, free-s.ahead(r, name, "", free))
+func (s *state) slotBudgetFor(r *run) slotBudget {
+	budget := slotBudget{s, r, s.resourcesOf(r), math.MaxInt}
+	for _, resource := range budget.resources {
+		if free := s.freeSlots(resource, ""); free != math.MaxInt {
+			budget.fleetSlots = min(budget.fleetSlots, free-s.countAhead(r, resource, "", free))
 		}
 	}
-	return out
+	return budget
 }
 
-// takes reports whether a machine finds a place, where so many others of the run have been picked.
-func (m *room) takes(machine string, picked int) bool {
-	for _, name := range m.uses {
-		if free := m.s.free(name, machine); free != math.MaxInt && free <= m.s.ahead(m.r, name, machine, free) {
+// hasSlotFor reports whether machine can get a slot of every resource, given that picked other machines of the run are
+// already in this batch.
+func (b *slotBudget) hasSlotFor(machine string, picked int) bool {
+	for _, resource := range b.resources {
+		if free := b.s.freeSlots(resource, machine); free != math.MaxInt && free <= b.s.countAhead(b.run, resource, machine, free) {
 			return false
 		}
 	}
-	return picked < m.n
+	return picked < b.fleetSlots
 }
 
-// wakeWaiting has those looked at again that can have what a run gave back on a machine, or by leaving a line; on all of its machines if none is named.
-func (a *applier) wakeWaiting(r *run, machine string) {
-	for _, name := range a.s.usesOf(r) {
+// wakeMachineQueues wakes the runs that wait for r's per-machine resources on machine, after r has released a slot or
+// left a queue. An empty machine means all of r's machines.
+func (a *applier) wakeMachineQueues(r *run, machine string) {
+	for _, resource := range a.s.resourcesOf(r) {
 		a.usageChanged = true
-		if !a.s.revision.Settings.Resources[name].Each {
+		if !a.s.revision.Settings.Resources[resource].Each {
 			continue
 		}
 		if machine != "" {
-			a.wakeLine(name, machine)
+			a.wakeQueue(resource, machine)
 			continue
 		}
-		for i := range r.size() {
-			a.wakeLine(name, r.at(i).machine.Value())
+		for i := range r.numTargets() {
+			a.wakeQueue(resource, r.targetAt(i).machine.Value())
 		}
 	}
 }
 
-// wakeFleetLines is called after each command. If the usage has changed, it wakes the first runs in every fleet-wide
-// queue, since a change on one machine can decide which runs reserve places of any other resource.
-func (a *applier) wakeFleetLines() {
+// wakeFleetQueues is called after each command. If the resource usage has changed, it wakes the first runs in every
+// fleet-wide queue. All queues are checked, because a change on one machine can affect which runs reserve slots of any
+// other resource.
+func (a *applier) wakeFleetQueues() {
 	for from, more := "", a.usageChanged; more; {
 		more = false
-		a.s.usage.lines.Ascend(placeInLine{name: from}, func(p placeInLine) bool {
-			a.wakeLine(p.name, "")
-			from, more = p.name+"\x00", true // continue at the next resource
+		a.s.usage.queues.Ascend(queueEntry{resource: from}, func(entry queueEntry) bool {
+			a.wakeQueue(entry.resource, "")
+			from, more = entry.resource+"\x00", true // continue at the next resource
 			return false
 		})
 	}
 	a.usageChanged = false
 }
 
-// wakeLine wakes the first in a line, as many as there are places.
-func (a *applier) wakeLine(name, machine string) {
-	n := a.s.free(name, machine)
-	if n == math.MaxInt || n == 0 {
+// wakeQueue marks the first runs in a resource's queue as changed, as many as there are free slots, so that the leader
+// launches them.
+func (a *applier) wakeQueue(resource, machine string) {
+	free := a.s.freeSlots(resource, machine)
+	if free == math.MaxInt || free == 0 {
 		return
 	}
-	a.s.inLine(name, machine, func(num uint64) bool {
-		a.touch(num)
-		n -= btoi(a.s.reserves(num, machine))
-		return n > 0
+	a.s.eachQueuedRun(resource, machine, func(num uint64) bool {
+		a.markChanged(num)
+		free -= boolToInt(a.s.reservesSlot(num, machine))
+		return free > 0
 	})
 }
 
-// FindsPlace reports whether a machine of a run that waits would start now.
+// FindsPlace reports whether a waiting target of the run could get its resource slots and start now.
 func (v *View) FindsPlace(num uint64) bool {
 	r, ok := v.s.runs.Get(num)
-	if !ok || !v.s.waits(r) {
+	if !ok || !v.s.isWaitingForSlot(r) {
 		return false
 	}
-	room := v.s.roomFor(r)
-	for i := r.cursor; i < r.dueEnd(); i++ {
-		if t := r.at(i); t.State == saltpeter.Waiting && room.takes(t.machine.Value(), 0) {
+	slots := v.s.slotBudgetFor(r)
+	for i := r.launchCursor; i < r.dueEnd(); i++ {
+		if t := r.targetAt(i); t.State == saltpeter.Waiting && slots.hasSlotFor(t.machine.Value(), 0) {
 			return true
 		}
 	}
 	return false
 }
 
-// UsesOf gives the limited resources that a run uses.
+// UsesOf returns the names of the resources that a run uses.
 func (v *View) UsesOf(num uint64) []string {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
 		return nil
 	}
-	return v.s.usesOf(r)
+	return v.s.resourcesOf(r)
 }

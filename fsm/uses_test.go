@@ -158,7 +158,7 @@ func TestWaitingRunsFindTheirPlaces(t *testing.T) {
 				}
 			}
 		}
-		if n := c.m.state.usage.inUse.Len() + c.m.state.usage.lines.Len(); n != 0 {
+		if n := c.m.state.usage.inUse.Len() + c.m.state.usage.queues.Len(); n != 0 {
 			t.Fatalf("seed %d: %d are held or waited for after the end", seed, n)
 		}
 	}

@@ -7,80 +7,82 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// View is an immutable view of the replicated state at one index. What it gives out is shared: it must not be changed.
+// View is an immutable view of the replicated state at one log index. The values that its methods return are shared,
+// and must not be modified.
 type View struct{ s *state }
 
-// Index gives the index of the last entry that the view holds.
+// Index returns the index of the last log entry that the view includes.
 func (v *View) Index() uint64 { return v.s.Index }
 
-// Epoch gives the cluster's epoch, from 1.
+// Epoch returns the cluster's epoch. The first epoch is 1.
 func (v *View) Epoch() uint64 { return v.s.Epoch }
 
-// ClusterID gives the cluster's UUID, empty before it is initialised.
+// ClusterID returns the cluster's UUID, or "" if the cluster is not initialized yet.
 func (v *View) ClusterID() string { return v.s.ClusterID }
 
-// Settings gives the active settings.
+// Settings returns the active settings.
 func (v *View) Settings() *saltpeter.Settings { return &v.s.revision.Settings }
 
-// Revision gives the active configuration; number 0 says that there is none yet.
+// Revision returns the active configuration revision. Its number is 0 if no configuration has been applied yet.
 func (v *View) Revision() *saltpeter.Revision { return v.s.revision }
 
-// History gives the last revisions, the one active included, newest last.
-func (v *View) History() []saltpeter.PastRevision { return v.s.History }
+// History returns the most recent configuration revisions, newest last, including the active one.
+func (v *View) History() []saltpeter.PastRevision { return v.s.PastRevisions }
 
-// KnowsFiles reports whether files with this digest have been active before, or are.
-func (v *View) KnowsFiles(digest string) bool { return slices.Contains(v.s.Digests, digest) }
+// KnowsFiles reports whether the configuration files with this digest are active now or were active earlier.
+func (v *View) KnowsFiles(digest string) bool { return slices.Contains(v.s.FilesDigests, digest) }
 
-// JobCount gives the number of active jobs.
+// JobCount returns the number of active jobs.
 func (v *View) JobCount() int { return len(v.s.revision.Jobs) }
 
-// Job gives an active job.
+// Job returns the status of an active job.
 func (v *View) Job(name string) (saltpeter.JobStatus, bool) {
 	j, ok := v.s.jobs.Get(name)
 	if !ok || !j.Active {
 		return saltpeter.JobStatus{}, false
 	}
-	return v.status(j), true
+	return v.jobStatus(j), true
 }
 
-func (v *View) status(j *job) saltpeter.JobStatus {
-	st := saltpeter.JobStatus{
-		Job: v.s.definition(j.Digest).job, Digest: j.Digest, Revision: j.Revision, Mark: j.Mark, Active: j.Going, Skipped: j.Skipped,
-		LastFail: j.LastFail, Known: j.Known, Trimmed: len(j.Runs) >= v.s.limits.Runs || v.s.skipsFull(j),
+func (v *View) jobStatus(j *job) saltpeter.JobStatus {
+	status := saltpeter.JobStatus{
+		Job: v.s.definition(j.Digest).job, Digest: j.Digest, Revision: j.Revision, Mark: j.HighWaterMark, Active: j.ActiveRuns, Skipped: j.SkippedTicks,
+		LastFail: j.LastFail, Known: j.KnownFailure, Trimmed: len(j.Runs) >= v.s.limits.Runs || v.s.isSkipListFull(j),
 	}
-	for _, name := range st.Job.AfterAll {
-		if !slices.Contains(j.Ready, name) {
-			st.AfterMissing = append(st.AfterMissing, name)
+	for _, name := range status.Job.AfterAll {
+		if !slices.Contains(j.SucceededDeps, name) {
+			status.AfterMissing = append(status.AfterMissing, name)
 		}
 	}
 	if len(j.Runs) > 0 {
-		st.LastRun, _ = v.Run(j.Runs[len(j.Runs)-1])
+		status.LastRun, _ = v.Run(j.Runs[len(j.Runs)-1])
 	}
-	if j.LastEnd != 0 {
-		st.LastEnd = v.lastDecided(j)
+	if j.StatusRun != 0 {
+		status.LastEnd = v.lastFinalAttempt(j)
 	}
-	if st.Failures = j.Failures; st.LastEnd != nil && st.LastEnd.State != saltpeter.RunOK {
-		st.FailsOn = v.s.failsOn(j.Name)
+	if status.Failures = j.FailureStreak; status.LastEnd != nil && status.LastEnd.State != saltpeter.RunOK {
+		status.FailsOn = v.s.failingMachines(j.Name)
 	}
-	for _, w := range v.s.windows.of(saltpeter.ScopeJob, j.Name) {
+	for _, w := range v.s.windows.forScope(saltpeter.ScopeJob, j.Name) {
 		if w.Pause && w.OffMillis == 0 {
-			st.Paused = w
+			status.Paused = w
 		}
 	}
-	return st
+	return status
 }
 
-// maxLookBack is how many runs are looked through for one that decides.
-const maxLookBack = 200
+// maxLookBackRuns limits how many of a job's recent runs a backward search examines.
+const maxLookBackRuns = 200
 
-// lastDecided gives a job's newest finished run that is not tried again: until the last attempt has ended, the start before counts.
-func (v *View) lastDecided(j *job) *saltpeter.Run {
-	last, _ := v.Run(j.LastEnd)
+// lastFinalAttempt returns j's StatusRun or, if that run is retried, the newest earlier finished run that is not. Until
+// the last retry has ended, the job therefore shows its previous outcome.
+func (v *View) lastFinalAttempt(j *job) *saltpeter.Run {
+	last, _ := v.Run(j.StatusRun)
 	if last == nil || !last.TriedAgain() {
 		return last
 	}
-	i, _ := slices.BinarySearch(j.Runs, j.LastEnd)
-	for _, num := range slices.Backward(j.Runs[max(0, i-maxLookBack):i]) {
+	i, _ := slices.BinarySearch(j.Runs, j.StatusRun)
+	for _, num := range slices.Backward(j.Runs[max(0, i-maxLookBackRuns):i]) {
 		if r, ok := v.Run(num); ok && r.State.Final() && !r.TriedAgain() {
 			return r
 		}
@@ -88,17 +90,18 @@ func (v *View) lastDecided(j *job) *saltpeter.Run {
 	return nil
 }
 
-// Jobs gives the active jobs whose names lie after the given one, in the order of their names.
+// Jobs calls yield for each active job whose name sorts after the given name, in order of name.
 func (v *View) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
 	v.s.jobs.Ascend(after, func(name string, j *job) bool {
 		if name == after || !j.Active {
 			return true
 		}
-		return yield(v.status(j))
+		return yield(v.jobStatus(j))
 	})
 }
 
-// Definition gives the definition that a digest names, also of runs whose job has changed since.
+// Definition returns the job definition with the given digest. Old definitions remain available while a run refers to
+// them.
 func (v *View) Definition(d saltpeter.Digest) (*saltpeter.Job, bool) {
 	def := v.s.definition(d)
 	if def == nil {
@@ -107,7 +110,7 @@ func (v *View) Definition(d saltpeter.Digest) (*saltpeter.Job, bool) {
 	return def.job, true
 }
 
-// Run gives a run by number.
+// Run returns the run with the given number.
 func (v *View) Run(num uint64) (*saltpeter.Run, bool) {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
@@ -116,34 +119,34 @@ func (v *View) Run(num uint64) (*saltpeter.Run, bool) {
 	return &r.Run, true
 }
 
-// RunByID gives a run by name.
+// RunByID returns the run with the given ID.
 func (v *View) RunByID(id string) (*saltpeter.Run, bool) {
-	r := v.s.runs.named(id)
+	r := v.s.runs.findByID(id)
 	if r == nil {
 		return nil, false
 	}
 	return &r.Run, true
 }
 
-// Runs gives runs with numbers below before, newest first; 0 means from the newest.
+// Runs calls yield for each run with a number below before, newest first. If before is 0, it starts at the newest run.
 func (v *View) Runs(before uint64, yield func(*saltpeter.Run) bool) {
 	v.FindRuns(saltpeter.RunFilter{Before: before}, func(r *saltpeter.Run, _ *saltpeter.Target) bool { return yield(r) })
 }
 
-// HasStart reports whether a start by hand with this idempotency key made a run.
+// HasStart reports whether a manual run was started with this idempotency key.
 func (v *View) HasStart(key string) bool {
-	_, ok := v.s.keys.Get(key)
+	_, ok := v.s.startKeys.Get(key)
 	return ok
 }
 
-// RunsOfJob is Runs for one job, active or not.
+// RunsOfJob is like Runs, but only for the named job, which need not be active.
 func (v *View) RunsOfJob(name string, before uint64, yield func(*saltpeter.Run) bool) {
 	if name != "" {
 		v.FindRuns(saltpeter.RunFilter{Job: name, Before: before}, func(r *saltpeter.Run, _ *saltpeter.Target) bool { return yield(r) })
 	}
 }
 
-// Unfinished gives the runs that are not finished, oldest first.
+// Unfinished calls yield for each unfinished run, oldest first.
 func (v *View) Unfinished(yield func(*saltpeter.Run) bool) {
 	v.s.unfinished.Scan(func(num uint64, _ struct{}) bool {
 		r, ok := v.Run(num)
@@ -151,92 +154,94 @@ func (v *View) Unfinished(yield func(*saltpeter.Run) bool) {
 	})
 }
 
-// Retries gives the runs that are to be tried again by an instant, at most so many, and when the next one is due; 0 = there is none.
-func (v *View) Retries(millis int64, most int) (due []uint64, next int64) {
-	v.s.retries.Scan(func(d dated[uint64]) bool {
-		if d.millis > millis || len(due) == most {
-			next = d.millis
+// Retries returns up to limit runs whose retry is due at millis. next is when the first remaining retry is due, or 0 if
+// there is none.
+func (v *View) Retries(millis int64, limit int) (due []uint64, next int64) {
+	v.s.retriesByTime.Scan(func(key timeKey[uint64]) bool {
+		if key.millis > millis || len(due) == limit {
+			next = key.millis
 			return false
 		}
-		due = append(due, d.what)
+		due = append(due, key.id)
 		return true
 	})
 	return due, next
 }
 
-// Backs gives the runs, finished or not, with machines whose winner came back after an assumed outcome, oldest first.
+// Backs calls yield, oldest first, for each run with a reconnected target: one whose grant holder came back after an
+// assumed result. The run may be finished.
 func (v *View) Backs(yield func(*saltpeter.Run) bool) {
-	v.s.backs.Scan(func(num uint64, _ struct{}) bool {
+	v.s.reconnectedRuns.Scan(func(num uint64, _ struct{}) bool {
 		r, ok := v.Run(num)
 		return !ok || yield(r)
 	})
 }
 
-// UnfinishedCount gives the number of runs that are not finished.
+// UnfinishedCount returns the number of unfinished runs.
 func (v *View) UnfinishedCount() int { return v.s.unfinished.Len() }
 
-// TargetCount gives the number of targets in all runs.
-func (v *View) TargetCount() int { return v.s.targets }
+// TargetCount returns the number of targets in all runs.
+func (v *View) TargetCount() int { return v.s.targetCount }
 
-// NextRetain gives the number of the next round of retention, for Retain.
-func (v *View) NextRetain() uint64 { return v.s.Retained.Round + 1 }
+// NextRetain returns the Round for the next Retain command.
+func (v *View) NextRetain() uint64 { return v.s.LastRetain.Round + 1 }
 
-// NextLoss gives the number of the next round of giving up segments, for LoseSegments.
-func (v *View) NextLoss() uint64 { return v.s.Losses + 1 }
+// NextLoss returns the Round for the next LoseSegments command.
+func (v *View) NextLoss() uint64 { return v.s.LastLossRound + 1 }
 
-// Used is the highest command code that was ever applied, at least BaseCode: every member must know it.
-func (v *View) Used() Code { return max(v.s.Used, BaseCode) }
+// Used returns the highest command code that was ever applied, and at least BaseCode. Every member must support it.
+func (v *View) Used() Code { return max(v.s.HighestCode, BaseCode) }
 
-// DroppedEarly counts the runs that went before their time because the totals are hard.
-func (v *View) DroppedEarly() uint64 { return v.s.Early }
+// DroppedEarly returns how many runs were deleted early because a hard limit on the totals was exceeded.
+func (v *View) DroppedEarly() uint64 { return v.s.DroppedEarly }
 
-// Target gives one target.
+// Target returns the target that ref identifies.
 func (v *View) Target(ref saltpeter.TargetRef) (saltpeter.Target, bool) {
 	r, ok := v.s.runs.Get(ref.Run)
-	if !ok || ref.Target >= r.size() {
+	if !ok || ref.Target >= r.numTargets() {
 		return saltpeter.Target{}, false
 	}
-	return r.target(ref.Target), true
+	return r.exportTarget(ref.Target), true
 }
 
-// OutputKey names a target's output in the store. What the replicated state does not know has none.
+// OutputKey returns the key of a target's output in the output store, or false if the run doesn't exist.
 func (v *View) OutputKey(ref saltpeter.TargetRef) (outlog.Key, bool) {
 	r, ok := v.s.runs.Get(ref.Run)
 	if !ok {
 		return outlog.Key{}, false
 	}
-	return outlog.Key{Run: r.storedAs(), Target: ref.Target}, true
+	return outlog.Key{Run: r.outputStoreKey(), Target: ref.Target}, true
 }
 
-// FindTarget gives the target that a machine is in a run.
+// FindTarget returns the target for machine in the run with the given number.
 func (v *View) FindTarget(num uint64, machine string) (saltpeter.Target, bool) {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
 		return saltpeter.Target{}, false
 	}
-	i, ok := r.find(machine)
+	i, ok := r.findMachine(machine)
 	if !ok {
 		return saltpeter.Target{}, false
 	}
-	return r.target(i), true
+	return r.exportTarget(i), true
 }
 
-// TargetsOf gives a run's targets in drawn order, from a position on.
+// TargetsOf calls yield for each target of a run in order, starting at index from.
 func (v *View) TargetsOf(num uint64, from uint32, yield func(saltpeter.Target) bool) {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
 		return
 	}
-	for i := from; i < r.size(); i++ {
-		if !yield(r.target(i)) {
+	for i := from; i < r.numTargets(); i++ {
+		if !yield(r.exportTarget(i)) {
 			return
 		}
 	}
 }
 
-// LaunchedOn gives the targets of a launch that are the machine's, with their runs.
+// LaunchedOn returns the targets that the given launch started on machine. There is at most one.
 func (v *View) LaunchedOn(id saltpeter.LaunchID, machine string) []saltpeter.Target {
-	r := v.s.runs.launched(id)
+	r := v.s.runs.findByLaunch(id)
 	if r == nil {
 		return nil
 	}
@@ -247,16 +252,17 @@ func (v *View) LaunchedOn(id saltpeter.LaunchID, machine string) []saltpeter.Tar
 	return []saltpeter.Target{t}
 }
 
-// Skips gives a job's series of skipped ticks, oldest first.
+// Skips returns a job's series of skipped ticks, oldest first.
 func (v *View) Skips(name string) []saltpeter.Skip {
 	j, ok := v.s.jobs.Get(name)
 	if !ok {
 		return nil
 	}
-	return j.series()
+	return j.skipSeries()
 }
 
-// Windows gives maintenance and pauses, active and recently ended, in the order in which they were set.
+// Windows returns the maintenance windows and pauses, including recently ended ones, in the order in which they were
+// set.
 func (v *View) Windows() []saltpeter.Window {
 	out := make([]saltpeter.Window, len(v.s.windows.list))
 	for i, w := range v.s.windows.list {
@@ -265,7 +271,7 @@ func (v *View) Windows() []saltpeter.Window {
 	return out
 }
 
-// KeptFrom says which maintenance keeps a machine from starting anything at an instant, empty for none.
+// KeptFrom returns a description of the maintenance window that covers machine at millis, or "" if there is none.
 func (v *View) KeptFrom(machine string, millis int64) string {
 	if w := v.s.windows.activeForMachine(machine, millis); w != nil {
 		return describeWindow(w)
@@ -273,64 +279,66 @@ func (v *View) KeptFrom(machine string, millis int64) string {
 	return ""
 }
 
-// Keeps reports whether a maintenance or a pause is to keep a job from running at an instant.
+// Keeps reports whether a maintenance window or a pause prevents job from running at millis.
 func (v *View) Keeps(job *saltpeter.Job, millis int64) bool {
-	return v.s.windows.keeping(job.Name, job.Group, func(w *saltpeter.Window) bool { return windowOn(w, millis) }) != nil
+	return v.s.windows.findBlocking(job.Name, job.Group, func(w *saltpeter.Window) bool { return isWindowActive(w, millis) }) != nil
 }
 
-// Nodes gives what the nodes say of themselves, by id.
+// Nodes returns the information that each node has published about itself, sorted by node ID.
 func (v *View) Nodes() []NodeRecord { return v.s.nodes.Values() }
 
-// Token gives the token with a hash, also one that was revoked or has expired.
+// Token returns the token with the given hash, even if it is revoked or expired.
 func (v *View) Token(hash saltpeter.Digest) (saltpeter.Token, bool) {
 	return v.s.tokens.Get(string(hash[:]))
 }
 
-// Tokens gives all tokens, those included that were revoked not long ago, in no order that means anything.
+// Tokens returns all tokens, including recently revoked ones, in no particular order.
 func (v *View) Tokens() []saltpeter.Token { return v.s.tokens.Values() }
 
-// LaunchKey gives the id of the key under which a launch was or is to be made, empty where none was named.
+// LaunchKey returns the ID of the key that a past or future launch uses, or "" if no key was set for it.
 func (v *View) LaunchKey(id saltpeter.LaunchID) string {
-	if i := v.s.launchKeyAt(id); i >= 0 {
+	if i := v.s.launchKeyIndex(id); i >= 0 {
 		return v.s.LaunchKeys[i].Key
 	}
 	return ""
 }
 
-// KeysInUse gives by key the runs that were launched under it and go on at an instant, or may for all that is known: a machine that was
-// lost is waited for, for a week. They come in no order; the empty key stands for launches from before any was named.
+// KeysInUse returns, for each launch key ID, the runs that used the key and may still be running at millis. A lost
+// machine counts as possibly running for a week. The runs are in no particular order. The empty ID represents launches
+// from before any key was set.
 func (v *View) KeysInUse(millis int64) map[string][]*saltpeter.Run {
 	out := make(map[string][]*saltpeter.Run)
-	v.s.scanTelling(millis, func(r *run) {
+	v.s.eachRunExpectingReports(millis, func(r *run) {
 		for _, b := range r.Batches {
 			key := v.LaunchKey(b.Launch)
-			if l := out[key]; len(l) == 0 || l[len(l)-1] != &r.Run { // keys follow each other, and so do a run's batches
-				out[key] = append(l, &r.Run)
+			// Keys and batches are both in launch order, so a duplicate can only be the last element.
+			if runs := out[key]; len(runs) == 0 || runs[len(runs)-1] != &r.Run {
+				out[key] = append(runs, &r.Run)
 			}
 		}
 	})
 	return out
 }
 
-// NewestLaunchKey gives the id of the key under which launches are made now.
-func (v *View) NewestLaunchKey() string { return newest(v.s.LaunchKeys) }
+// NewestLaunchKey returns the ID of the key that new launches use.
+func (v *View) NewestLaunchKey() string { return currentLaunchKey(v.s.LaunchKeys) }
 
-// FeedNext gives the number that the next event will have, from 1.
+// FeedNext returns the sequence number of the next event. The first event has number 1.
 func (v *View) FeedNext() uint64 { return v.s.FeedNext }
 
-// target gives the readable form of target i.
-func (r *run) target(i uint32) saltpeter.Target {
-	t := r.at(i)
+// exportTarget returns target i as a saltpeter.Target.
+func (r *run) exportTarget(i uint32) saltpeter.Target {
+	t := r.targetAt(i)
 	out := saltpeter.Target{
 		Ref: saltpeter.TargetRef{Run: r.Num, Target: i}, Machine: t.machine.Value(), State: t.State,
 		Code: int(t.Code), Signal: int(t.Signal), Text: t.Text,
-		Presumed: t.has(flagAssumed), Replaced: t.has(flagReplaced), Back: t.has(flagBack), TwoHosts: t.has(flagTwoHosts),
-		Killing: t.has(flagKilling), Done: t.has(flagDone),
-		GrantedMillis: t.Granted, StartedMillis: t.Started, EndedMillis: t.Ended,
-		NextSeq: t.NextSeq, Stored: t.Stored, LeftOut: t.LeftOut,
+		Presumed: t.hasFlag(flagAssumed), Replaced: t.hasFlag(flagReplaced), Back: t.hasFlag(flagReconnected), TwoHosts: t.hasFlag(flagTwoHosts),
+		Killing: t.hasFlag(flagKilling), Done: t.hasFlag(flagDone),
+		GrantedMillis: t.GrantedMillis, StartedMillis: t.StartedMillis, EndedMillis: t.EndedMillis,
+		NextSeq: t.NextSeq, Stored: t.StoredBytes, LeftOut: t.TruncatedBytes,
 	}
-	s := t.sight.Value()
-	out.BootID, out.Host, out.WrapperVersion = s.bootID, s.host, s.version
+	info := t.host.Value()
+	out.BootID, out.Host, out.WrapperVersion = info.bootID, info.host, info.version
 	if t.nonce != nil {
 		out.Nonce, out.Won = *t.nonce, true
 	}

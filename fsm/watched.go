@@ -9,33 +9,33 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Some of what people are told of only a leader can see: that time has passed, and how the cluster is. It proposes that, and whether it is
-// news is decided here.
+// Some alerts depend on things that only the leader can observe: that a run is late, and the health of the cluster. The
+// leader proposes what it observes, and the state machine decides whether users are notified.
 
-// maxAlerts bounds what may be wrong with a cluster at a time.
-const maxAlerts = 100
+// maxClusterAlerts is the maximum number of cluster alerts that can be open at the same time.
+const maxClusterAlerts = 100
 
-// MarkLate says that runs are not done in the time that their jobs have.
+// MarkLate raises alerts for runs that have not finished within their job's finish_within.
 type MarkLate struct {
 	Runs []uint64 `cbor:"1,keyasint" since:"34,finish_within"`
 }
 
 func (c *MarkLate) apply(a *applier) any {
-	if r := a.stale(); r != nil {
-		return r
+	if refusal := a.checkTerm(); refusal != nil {
+		return refusal
 	}
 	for _, num := range c.Runs {
-		if r, ok := a.s.runs.Get(num); ok && a.s.isLate(r, a.env.Millis) {
-			a.raiseLate(a.s.mutJob(r.Job), r, "")
+		if r, ok := a.s.runs.Get(num); ok && a.s.needsLateAlert(r, a.env.Millis) {
+			a.raiseLateAlert(a.s.mutJob(r.Job), r, "")
 		}
 	}
 	return Done{}
 }
 
-// due gives when a run's job was to begin, in ms: a retry's is that of the first attempt.
-func (s *state) due(r *run) int64 {
+// scheduledMillis returns when r was due to start. For a retry, that is when the first attempt was due.
+func (s *state) scheduledMillis(r *run) int64 {
 	if r.Attempt != nil {
-		r = cmp.Or(s.runs.named(r.Attempt.First), r)
+		r = cmp.Or(s.runs.findByID(r.Attempt.First), r)
 	}
 	if r.Tick != 0 {
 		return r.Tick * 1000
@@ -43,28 +43,31 @@ func (s *state) due(r *run) int64 {
 	return r.ClaimedMillis
 }
 
-// isLate reports whether people are to be told at an instant that a run is not done.
-func (s *state) isLate(r *run, millis int64) bool {
+// needsLateAlert reports whether r is past its finish_within at millis, is still running or awaiting a retry, and users
+// should be notified.
+func (s *state) needsLateAlert(r *run, millis int64) bool {
 	j, ok := s.jobs.Get(r.Job)
-	return ok && j.Active && (!r.State.Final() || r.awaitsRetry()) && s.lateness(j, r, millis) >= 0 &&
-		s.isNews(s.withoutOldLate(j, r, millis), s.definition(j.Digest).job, saltpeter.AlertLate, millis)
+	return ok && j.Active && (!r.State.Final() || r.awaitsRetry()) && s.latenessMillis(j, r, millis) >= 0 &&
+		s.shouldNotify(s.withoutStaleLateAlert(j, r, millis), s.definition(j.Digest).job, saltpeter.AlertLate, millis)
 }
 
-// lateness gives by how many ms an instant lies after the time in which a run was to be done; below 0 it does not.
-func (s *state) lateness(j *job, r *run, millis int64) int64 {
+// latenessMillis returns how far millis is past r's finish_within deadline. The result is negative if the deadline has
+// not passed, or if there is none.
+func (s *state) latenessMillis(j *job, r *run, millis int64) int64 {
 	within := s.definition(j.Digest).job.FinishWithin
 	if within <= 0 {
 		return -1
 	}
-	return millis - s.due(r) - within.Milliseconds()
+	return millis - s.scheduledMillis(r) - within.Milliseconds()
 }
 
-// lateAgain is how often people are told of a job whose runs all end late.
-const lateAgain = 3600 * 1000 // ms
+// lateAlertIntervalMillis is the minimum time between alerts for a job whose runs are all late.
+const lateAlertIntervalMillis = 3600 * 1000
 
-// withoutOldLate gives a job without its alert if that says of an earlier run that it was late, and is old enough to tell of another one.
-func (s *state) withoutOldLate(j *job, r *run, millis int64) *job {
-	if al := j.Alert; !s.follows(CodeRules3) || al == nil || al.Kind != saltpeter.AlertLate || s.ofStart(r, al.Run) || millis < al.Millis+lateAgain {
+// withoutStaleLateAlert returns a copy of j without its alert, if that alert is about an earlier late run and is at
+// least lateAlertIntervalMillis old. This allows a new alert for r. Otherwise, and before Rules3, it returns j.
+func (s *state) withoutStaleLateAlert(j *job, r *run, millis int64) *job {
+	if alert := j.Alert; !s.follows(CodeRules3) || alert == nil || alert.Kind != saltpeter.AlertLate || s.inSameRetryChain(r, alert.Run) || millis < alert.Millis+lateAlertIntervalMillis {
 		return j
 	}
 	c := *j
@@ -72,36 +75,39 @@ func (s *state) withoutOldLate(j *job, r *run, millis int64) *job {
 	return &c
 }
 
-// ofStart reports whether a run is another one, or an attempt of the same start.
-func (s *state) ofStart(r *run, id string) bool {
+// inSameRetryChain reports whether id identifies r itself, or another attempt with the same first run as r.
+func (s *state) inSameRetryChain(r *run, id string) bool {
 	if r.ID == id || r.Attempt == nil {
 		return r.ID == id
 	}
-	other := s.runs.named(id)
+	other := s.runs.findByID(id)
 	return other != nil && other.Attempt != nil && other.Attempt.First == r.Attempt.First
 }
 
-// tellOK tells people that a job is ok again. One whose run was not done in time is so only with the next that is, unless they heard of this one while it
-// went on: the leader looks now and then, and misses what ends soon after its time.
-func (a *applier) tellOK(j *job, r *run, about saltpeter.Event) {
-	late, told := a.s.lateness(j, r, r.EndedMillis), j.Alert
-	if told != nil && told.Kind != saltpeter.AlertLate {
-		a.endAlert(j, about)
-		told = nil
+// notifyRecovered ends j's alert because r succeeded.
+//
+// Since Rules3, a run that finished late only ends a lateness alert that was raised while that same run was in
+// progress. Otherwise the job stays late until a run finishes on time. The alert may also be raised here, because the
+// leader only checks periodically and can miss a run that ends just after its deadline.
+func (a *applier) notifyRecovered(j *job, r *run, event saltpeter.Event) {
+	lateness, alert := a.s.latenessMillis(j, r, r.EndedMillis), j.Alert
+	if alert != nil && alert.Kind != saltpeter.AlertLate {
+		a.endAlert(j, event)
+		alert = nil
 	}
 	switch {
-	case late < 0, !a.s.follows(CodeRules3):
-		a.endAlert(j, about)
-	case told != nil && a.s.ofStart(r, told.Run) && told.Text == "":
-		about.Text = "finished " + span(late) + " late"
-		a.endAlert(j, about)
-	case r.EndedMillis == a.env.Millis && a.s.isNews(a.s.withoutOldLate(j, r, a.env.Millis), a.s.definition(j.Digest).job, saltpeter.AlertLate, a.env.Millis):
-		a.raiseLate(j, r, "finished "+span(late)+" late")
+	case lateness < 0, !a.s.follows(CodeRules3):
+		a.endAlert(j, event)
+	case alert != nil && a.s.inSameRetryChain(r, alert.Run) && alert.Text == "":
+		event.Text = "finished " + formatLateness(lateness) + " late"
+		a.endAlert(j, event)
+	case r.EndedMillis == a.env.Millis && a.s.shouldNotify(a.s.withoutStaleLateAlert(j, r, a.env.Millis), a.s.definition(j.Digest).job, saltpeter.AlertLate, a.env.Millis):
+		a.raiseLateAlert(j, r, "finished "+formatLateness(lateness)+" late")
 	}
 }
 
-// span gives a time for people, to the second, or to the minute where it is longer than one.
-func span(millis int64) string {
+// formatLateness formats a duration for users. It rounds to seconds below one minute, and to minutes above.
+func formatLateness(millis int64) string {
 	seconds := max((millis+500)/1000, 1)
 	if seconds < 60 {
 		return fmt.Sprintf("%ds", seconds)
@@ -113,61 +119,62 @@ func span(millis int64) string {
 	return fmt.Sprintf("%dh%dm", minutes/60, minutes%60)
 }
 
-func (a *applier) raiseLate(j *job, r *run, text string) {
-	j.Alert = a.s.withoutOldLate(j, r, a.env.Millis).Alert
-	a.raiseAlert(j, saltpeter.AlertLate, saltpeter.Event{Run: r.ID, Ref: saltpeter.TargetRef{Run: r.Num}, Code: int(a.s.due(r) / 1000), Text: text})
+func (a *applier) raiseLateAlert(j *job, r *run, text string) {
+	j.Alert = a.s.withoutStaleLateAlert(j, r, a.env.Millis).Alert
+	a.raiseAlert(j, saltpeter.AlertLate, saltpeter.Event{Run: r.ID, Ref: saltpeter.TargetRef{Run: r.Num}, Code: int(a.s.scheduledMillis(r) / 1000), Text: text})
 }
 
-// Late gives the runs of which people are to be told at an instant that they are not done, at most so many.
-func (v *View) Late(millis int64, most int) (runs []uint64) {
-	look := func(num uint64) bool {
-		if r, ok := v.s.runs.Get(num); ok && v.s.isLate(r, millis) {
+// Late returns the runs that need a lateness alert at millis. It stops searching once it has found limit runs.
+func (v *View) Late(millis int64, limit int) (runs []uint64) {
+	collect := func(num uint64) bool {
+		if r, ok := v.s.runs.Get(num); ok && v.s.needsLateAlert(r, millis) {
 			runs = append(runs, num)
 		}
-		return len(runs) < most
+		return len(runs) < limit
 	}
-	v.s.unfinished.Scan(func(num uint64, _ struct{}) bool { return look(num) })
-	v.s.retries.Scan(func(d dated[uint64]) bool { return look(d.what) })
+	v.s.unfinished.Scan(func(num uint64, _ struct{}) bool { return collect(num) })
+	v.s.retriesByTime.Scan(func(key timeKey[uint64]) bool { return collect(key.id) })
 	return runs
 }
 
-// SetAlerts says what is wrong with the cluster: this, and nothing else any more. What is new gets its time and channels here.
+// SetAlerts replaces the set of open cluster alerts. Alerts that are not in the list are ended. New alerts get their
+// time and channels when the command is applied.
 type SetAlerts struct {
 	Alerts []saltpeter.Alert `cbor:"1,keyasint" since:"34,notify"`
 }
 
 func (c *SetAlerts) apply(a *applier) any {
-	if r := a.stale(); r != nil {
-		return r
+	if refusal := a.checkTerm(); refusal != nil {
+		return refusal
 	}
-	if len(c.Alerts) > maxAlerts {
-		return refuse(saltpeter.CodeTooLarge, "%d alerts are too many", len(c.Alerts))
+	if len(c.Alerts) > maxClusterAlerts {
+		return reject(saltpeter.CodeTooLarge, "%d alerts are too many", len(c.Alerts))
 	}
-	find := func(list []saltpeter.Alert, al *saltpeter.Alert) int {
-		return slices.IndexFunc(list, func(b saltpeter.Alert) bool { return b.Kind == al.Kind && b.Name == al.Name })
+	indexOf := func(list []saltpeter.Alert, alert *saltpeter.Alert) int {
+		return slices.IndexFunc(list, func(b saltpeter.Alert) bool { return b.Kind == alert.Kind && b.Name == alert.Name })
 	}
-	event := func(t saltpeter.EventType, al *saltpeter.Alert) {
-		a.tell(saltpeter.Event{Type: t, State: string(al.Kind), Name: al.Name, Text: al.Text, Channels: al.Channels, Since: al.Millis})
+	emit := func(eventType saltpeter.EventType, alert *saltpeter.Alert) {
+		a.emitAlertEvent(saltpeter.Event{Type: eventType, State: string(alert.Kind), Name: alert.Name, Text: alert.Text, Channels: alert.Channels, Since: alert.Millis})
 	}
-	var now []saltpeter.Alert
-	for i := range a.s.Alerts {
-		if old := &a.s.Alerts[i]; find(c.Alerts, old) >= 0 {
-			now = append(now, *old)
+	var open []saltpeter.Alert
+	for i := range a.s.ClusterAlerts {
+		if old := &a.s.ClusterAlerts[i]; indexOf(c.Alerts, old) >= 0 {
+			open = append(open, *old)
 		} else {
-			event(saltpeter.EventAlertEnded, old)
+			emit(saltpeter.EventAlertEnded, old)
 		}
 	}
 	channels := a.s.revision.Settings.Notify
 	for i := range c.Alerts {
-		al := saltpeter.Alert{Kind: saltpeter.AlertKind(eventText(string(c.Alerts[i].Kind))), Name: eventText(c.Alerts[i].Name), Text: eventText(c.Alerts[i].Text), Millis: a.env.Millis, Channels: channels}
-		if find(now, &al) < 0 && len(channels) > 0 {
-			now = append(now, al)
-			event(saltpeter.EventAlertRaised, &al)
+		alert := saltpeter.Alert{Kind: saltpeter.AlertKind(sanitizeEventText(string(c.Alerts[i].Kind))), Name: sanitizeEventText(c.Alerts[i].Name), Text: sanitizeEventText(c.Alerts[i].Text), Millis: a.env.Millis, Channels: channels}
+		if indexOf(open, &alert) < 0 && len(channels) > 0 {
+			open = append(open, alert)
+			emit(saltpeter.EventAlertRaised, &alert)
 		}
 	}
-	slices.SortFunc(now, func(x, y saltpeter.Alert) int {
+	slices.SortFunc(open, func(x, y saltpeter.Alert) int {
 		return strings.Compare(string(x.Kind)+"\x00"+x.Name, string(y.Kind)+"\x00"+y.Name)
 	})
-	a.s.Alerts = now
+	a.s.ClusterAlerts = open
 	return Done{}
 }

@@ -102,5 +102,5 @@ func TestTheClustersAlertsAreTold(t *testing.T) {
 	if left != 1 {
 		t.Errorf("%d are left", left)
 	}
-	mustRefuse(t, w.plan(&SetAlerts{Alerts: make([]saltpeter.Alert, maxAlerts+1)}), saltpeter.CodeTooLarge)
+	mustRefuse(t, w.plan(&SetAlerts{Alerts: make([]saltpeter.Alert, maxClusterAlerts+1)}), saltpeter.CodeTooLarge)
 }

@@ -7,110 +7,114 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// keepWindow is how long an ended window is kept, in ms: longer than any tick may wait for its decision.
-const keepWindow = 25 * 3600 * 1000
+// endedWindowTTLMillis is how long an ended window is kept. It is longer than any tick can wait to be decided.
+const endedWindowTTLMillis = 25 * 3600 * 1000
 
-// maxWindows bounds the list; the oldest ended ones go first.
-const maxWindows = 10_000
+// maxStoredWindows is the number of windows above which ended ones are deleted early, oldest first.
+const maxStoredWindows = 10_000
 
-// windows holds maintenance and pauses. Its lists grow, or are replaced as a whole by a change, so that views may share them. The
-// index keeps what is paused or under maintenance elsewhere from making a claim, or a look at all jobs, dearer.
-type windows struct {
-	list     []*saltpeter.Window // in the order in which they were set
-	by       *btree.BTreeG[covered]
-	patterns []*saltpeter.Window // those with wildcards, which by finds under their own name only; of machines those that are not lifted
-	lastOff  int64               // ms: the latest lift of any
+// windowSet holds the maintenance windows and pauses. Its slices are only appended to or replaced, so views can share
+// them. The index keeps unrelated windows from slowing down claims and job listings.
+type windowSet struct {
+	list    []*saltpeter.Window // in the order in which they were set
+	byScope *btree.BTreeG[scopeEntry]
+	// patterns holds the windows with wildcards, which byScope only finds under the literal pattern. Machine patterns
+	// are removed once they are canceled.
+	patterns      []*saltpeter.Window
+	lastOffMillis int64 // latest OffMillis of any window
 }
 
-// covered is what windows are about, and the windows.
-type covered struct {
+// scopeEntry holds all windows with one scope and name.
+type scopeEntry struct {
 	scope   saltpeter.Scope
 	name    string
 	windows []*saltpeter.Window
 }
 
-func indexWindows(list []*saltpeter.Window) windows {
-	before := func(a, b covered) bool { return a.scope < b.scope || a.scope == b.scope && a.name < b.name }
-	w := windows{list: list, by: btree.NewBTreeGOptions(before, btree.Options{NoLocks: true})}
+func newWindowSet(list []*saltpeter.Window) windowSet {
+	less := func(a, b scopeEntry) bool { return a.scope < b.scope || a.scope == b.scope && a.name < b.name }
+	ws := windowSet{list: list, byScope: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
 	for _, win := range list {
-		w.index(win)
+		ws.addToIndex(win)
 	}
-	return w
+	return ws
 }
 
-func (w *windows) index(win *saltpeter.Window) {
-	w.by.Set(covered{win.Scope, win.Name, append(w.of(win.Scope, win.Name), win)})
-	w.lastOff = max(w.lastOff, win.OffMillis)
-	if isPattern(win) {
-		w.patterns = append(w.patterns, win)
+func (ws *windowSet) addToIndex(win *saltpeter.Window) {
+	ws.byScope.Set(scopeEntry{win.Scope, win.Name, append(ws.forScope(win.Scope, win.Name), win)})
+	ws.lastOffMillis = max(ws.lastOffMillis, win.OffMillis)
+	if needsPatternMatch(win) {
+		ws.patterns = append(ws.patterns, win)
 	}
 }
 
-func isPattern(w *saltpeter.Window) bool {
+func needsPatternMatch(w *saltpeter.Window) bool {
 	return w.Pattern && (w.Scope != saltpeter.ScopeMachine || w.OffMillis == 0)
 }
 
-// of gives the windows over all, a group, a job or a machine, also those that have ended.
-func (w *windows) of(scope saltpeter.Scope, name string) []*saltpeter.Window {
-	c, _ := w.by.Get(covered{scope: scope, name: name})
-	return c.windows
+// forScope returns the windows with exactly this scope and name, including those that have ended.
+func (ws *windowSet) forScope(scope saltpeter.Scope, name string) []*saltpeter.Window {
+	entry, _ := ws.byScope.Get(scopeEntry{scope: scope, name: name})
+	return entry.windows
 }
 
-// ofJob gives the windows that are about a job.
-func (w *windows) ofJob(name, group string) []*saltpeter.Window {
-	about := slices.Concat(w.of(saltpeter.ScopeAll, ""), w.of(saltpeter.ScopeGroup, group), w.of(saltpeter.ScopeJob, name))
-	for _, win := range w.patterns {
+// forJob returns the windows that cover a job, including those that have ended.
+func (ws *windowSet) forJob(name, group string) []*saltpeter.Window {
+	matching := slices.Concat(ws.forScope(saltpeter.ScopeAll, ""), ws.forScope(saltpeter.ScopeGroup, group), ws.forScope(saltpeter.ScopeJob, name))
+	for _, win := range ws.patterns {
 		if win.CoversJob(name, group) {
-			about = append(about, win)
+			matching = append(matching, win)
 		}
 	}
-	return about
+	return matching
 }
 
-// replace puts a window in the place of another that is about the same.
-func (w *windows) replace(old, win *saltpeter.Window) {
-	in := func(list []*saltpeter.Window) []*saltpeter.Window {
+// replace replaces old with win, which must have the same scope and name.
+func (ws *windowSet) replace(old, win *saltpeter.Window) {
+	replaceIn := func(list []*saltpeter.Window) []*saltpeter.Window {
 		list = slices.Clone(list)
 		list[slices.Index(list, old)] = win
 		return list
 	}
-	w.list = in(w.list)
-	w.by.Set(covered{win.Scope, win.Name, in(w.of(win.Scope, win.Name))})
-	w.lastOff = max(w.lastOff, win.OffMillis)
+	ws.list = replaceIn(ws.list)
+	ws.byScope.Set(scopeEntry{win.Scope, win.Name, replaceIn(ws.forScope(win.Scope, win.Name))})
+	ws.lastOffMillis = max(ws.lastOffMillis, win.OffMillis)
 	if old.Pattern || win.Pattern {
-		w.patterns = nil // not in place: views have it
-		for _, win := range w.list {
-			if isPattern(win) {
-				w.patterns = append(w.patterns, win)
+		ws.patterns = nil // build a new slice, because views share the old one
+		for _, win := range ws.list {
+			if needsPatternMatch(win) {
+				ws.patterns = append(ws.patterns, win)
 			}
 		}
 	}
 }
 
-// stands reports whether a window is on at millis, or will be: it is neither lifted nor over.
-func stands(w *saltpeter.Window, millis int64) bool {
+// isActiveOrPlanned reports whether w has neither been canceled nor expired at millis.
+func isActiveOrPlanned(w *saltpeter.Window, millis int64) bool {
 	return w.OffMillis == 0 && (w.UntilMillis == 0 || millis < w.UntilMillis)
 }
 
-// windowOn reports whether a window is on for what is decided at millis. Windows begin with their commit, if they were not planned for
-// later, and are lifted by one: whether the clock of whoever decides lags behind theirs makes no difference.
-func windowOn(w *saltpeter.Window, millis int64) bool {
-	return stands(w, millis) && (!w.Planned || millis >= w.FromMillis)
+// isWindowActive reports whether w applies to a decision that is made at millis. Unless it is planned for later, a
+// window starts when its command is committed, and it is canceled by another commit. So it does not matter if the
+// deciding leader's clock is behind the clocks that stamped those commands.
+func isWindowActive(w *saltpeter.Window, millis int64) bool {
+	return isActiveOrPlanned(w, millis) && (!w.Planned || millis >= w.FromMillis)
 }
 
-// keepsTick reports whether a window keeps a tick that is decided at millis from being run: it is on, or the tick lies in
-// it, or it was lifted after the tick. The last is how lifting moves the marks of what it covered to its commit, and yet
-// every tick is recorded.
-func keepsTick(w *saltpeter.Window, tick, millis int64) bool {
-	lifted := w.OffMillis != 0 && w.OffMillis <= millis && (!w.Planned || w.OffMillis > w.FromMillis)
-	return windowOn(w, millis) || w.ActiveAt(tick*1000) || lifted && tick*1000 < w.OffMillis
+// windowBlocksTick reports whether w prevents a run for tick, which is being decided at millis. It does if w is active
+// now, was active at the tick, or was canceled after the tick. The last rule keeps jobs from catching up on earlier
+// ticks when a window is canceled, while still recording each of those ticks as skipped.
+func windowBlocksTick(w *saltpeter.Window, tick, millis int64) bool {
+	canceled := w.OffMillis != 0 && w.OffMillis <= millis && (!w.Planned || w.OffMillis > w.FromMillis)
+	return isWindowActive(w, millis) || w.ActiveAt(tick*1000) || canceled && tick*1000 < w.OffMillis
 }
 
-// keeping gives the first of a job's windows of which keeps says that it keeps the job from running. A maintenance goes before a pause.
-func (w *windows) keeping(jobName, group string, keeps func(*saltpeter.Window) bool) *saltpeter.Window {
+// findBlocking returns one of the job's windows for which blocks is true, or nil. It prefers a maintenance window to a
+// pause.
+func (ws *windowSet) findBlocking(jobName, group string, blocks func(*saltpeter.Window) bool) *saltpeter.Window {
 	var pause *saltpeter.Window
-	for _, win := range w.ofJob(jobName, group) {
-		if !keeps(win) {
+	for _, win := range ws.forJob(jobName, group) {
+		if !blocks(win) {
 			continue
 		}
 		if !win.Pause {
@@ -121,42 +125,46 @@ func (w *windows) keeping(jobName, group string, keeps func(*saltpeter.Window) b
 	return pause
 }
 
-// activeForJob gives a maintenance (or with pause, a pause) that covers the job at millis.
-func (w *windows) activeForJob(jobName, group string, millis int64, pause bool) *saltpeter.Window {
-	for _, win := range w.ofJob(jobName, group) {
-		if win.Pause == pause && windowOn(win, millis) {
+// activeForJob returns a maintenance window that covers the job at millis, or nil. If pause is true, it returns a pause
+// instead.
+func (ws *windowSet) activeForJob(jobName, group string, millis int64, pause bool) *saltpeter.Window {
+	for _, win := range ws.forJob(jobName, group) {
+		if win.Pause == pause && isWindowActive(win, millis) {
 			return win
 		}
 	}
 	return nil
 }
 
-// activeForMachine gives a maintenance of the machine at millis.
-func (w *windows) activeForMachine(machine string, millis int64) *saltpeter.Window {
-	for _, win := range w.of(saltpeter.ScopeMachine, machine) {
-		if windowOn(win, millis) {
+// activeForMachine returns a maintenance window that covers the machine at millis, or nil.
+func (ws *windowSet) activeForMachine(machine string, millis int64) *saltpeter.Window {
+	for _, win := range ws.forScope(saltpeter.ScopeMachine, machine) {
+		if isWindowActive(win, millis) {
 			return win
 		}
 	}
-	for _, win := range w.patterns {
-		if windowOn(win, millis) && win.CoversMachine(machine) {
+	for _, win := range ws.patterns {
+		if isWindowActive(win, millis) && win.CoversMachine(machine) {
 			return win
 		}
 	}
 	return nil
 }
 
-// setWindow adds a window that begins now or, if it is planned, later. One of the same scope, name, kind and source that is on is
-// replaced, its beginning kept; a planned one replaces only what was to begin with it. It says whether that changed anything.
+// setWindow adds a window that starts now or, if it is planned, later. It returns the stored window, and whether
+// anything changed.
+//
+// An immediate window replaces an active one with the same scope, name, kind and source, and keeps that window's start
+// time. A planned window only replaces one that is planned for the same time.
 func (s *state) setWindow(win saltpeter.Window) (saltpeter.Window, bool) {
 	replaces := func(old *saltpeter.Window) bool {
 		if win.Planned {
 			return old.Planned && old.OffMillis == 0 && old.FromMillis == win.FromMillis
 		}
-		return windowOn(old, win.FromMillis)
+		return isWindowActive(old, win.FromMillis)
 	}
-	for _, old := range s.windows.of(win.Scope, win.Name) {
-		if sameWindow(old, &win) && replaces(old) {
+	for _, old := range s.windows.forScope(win.Scope, win.Name) {
+		if sameScopeAndKind(old, &win) && replaces(old) {
 			if win.FromMillis = old.FromMillis; *old == win {
 				return win, false
 			}
@@ -165,125 +173,135 @@ func (s *state) setWindow(win saltpeter.Window) (saltpeter.Window, bool) {
 		}
 	}
 	s.windows.list = append(s.windows.list, &win)
-	s.windows.index(&win)
+	s.windows.addToIndex(&win)
 	return win, true
 }
 
-// lift gives a window's lifted form.
-func lift(w *saltpeter.Window, millis int64) *saltpeter.Window {
+// canceledWindow returns a copy of w that is canceled at millis.
+func canceledWindow(w *saltpeter.Window, millis int64) *saltpeter.Window {
 	c := *w
 	c.OffMillis = millis
 	return &c
 }
 
-// liftWindows ends the windows that match and are on, or planned. It says whether there were any and, so that a command that comes
-// again gets the same answer, how many were lifted at this instant.
-func (s *state) liftWindows(like saltpeter.Window, millis int64) (lifted bool, count int) {
-	for _, old := range s.windows.of(like.Scope, like.Name) {
+// cancelWindows cancels the active and planned windows that are the same as match, and reports whether there were any.
+// count is the number of windows that were canceled at exactly millis, so that a repeated command returns the same
+// result.
+func (s *state) cancelWindows(match saltpeter.Window, millis int64) (changed bool, count int) {
+	for _, old := range s.windows.forScope(match.Scope, match.Name) {
 		switch {
-		case !sameWindow(old, &like):
-		case stands(old, millis):
-			s.windows.replace(old, lift(old, millis))
-			lifted = true
+		case !sameScopeAndKind(old, &match):
+		case isActiveOrPlanned(old, millis):
+			s.windows.replace(old, canceledWindow(old, millis))
+			changed = true
 			count++
 		case old.OffMillis == millis:
 			count++
 		}
 	}
-	return lifted, count
+	return changed, count
 }
 
-// clockSlack is by how many ms the clocks of two leaders may differ that others agree with, and two commands of one leader be
-// out of order.
-const clockSlack = 2000
+// maxClockSkewMillis is how much the clocks of two leaders may differ while a majority agrees with both. It also covers
+// commands of one leader that are committed out of order.
+const maxClockSkewMillis = 2000
 
-// liftNow corrects lifts that lie in the future. Their commands are committed, so the clock that stamped them ran ahead, and
-// ticks until then would be skipped for a window that nobody sees. Claims call it because their clock is agreed upon by a
-// majority. A lift of the next moment is right: the tick that is decided now may lie before it.
-func (s *state) liftNow(now int64) {
-	if s.windows.lastOff <= now+clockSlack {
+// fixFutureCancellations moves cancellation times that are in the future back to now. Such a cancellation is already
+// committed, so the clock that stamped it was ahead. Without the fix, ticks would be skipped until then because of a
+// window that users can no longer see.
+//
+// Claims call it, because a majority has agreed with their clock. A cancellation within maxClockSkewMillis is left
+// alone, because the tick that is being decided may really precede it.
+func (s *state) fixFutureCancellations(now int64) {
+	if s.windows.lastOffMillis <= now+maxClockSkewMillis {
 		return
 	}
 	list := slices.Clone(s.windows.list)
 	for i, w := range list {
-		if w.OffMillis > now+clockSlack {
-			list[i] = lift(w, now)
+		if w.OffMillis > now+maxClockSkewMillis {
+			list[i] = canceledWindow(w, now)
 		}
 	}
-	s.windows = indexWindows(list)
+	s.windows = newWindowSet(list)
 }
 
-// pruneWindows forgets windows that ended long ago.
+// pruneWindows deletes the windows that ended long ago, and more ended windows if there are too many.
 func (s *state) pruneWindows(millis int64) {
-	gone := func(w *saltpeter.Window) bool { return w.End() != 0 && w.End() < millis-keepWindow }
-	list := slices.DeleteFunc(slices.Clone(s.windows.list), gone)
-	excess := len(list) - maxWindows
+	expired := func(w *saltpeter.Window) bool { return w.End() != 0 && w.End() < millis-endedWindowTTLMillis }
+	list := slices.DeleteFunc(slices.Clone(s.windows.list), expired)
+	excess := len(list) - maxStoredWindows
 	list = slices.DeleteFunc(list, func(w *saltpeter.Window) bool {
-		ended := excess > 0 && !stands(w, millis)
-		if ended {
+		drop := excess > 0 && !isActiveOrPlanned(w, millis)
+		if drop {
 			excess--
 		}
-		return ended
+		return drop
 	})
 	if len(list) != len(s.windows.list) {
-		s.windows = indexWindows(list)
+		s.windows = newWindowSet(list)
 	}
 }
 
-func sameWindow(a, b *saltpeter.Window) bool {
+// sameScopeAndKind reports whether two windows have the same scope, name, kind (pause or maintenance) and source (files
+// or user).
+func sameScopeAndKind(a, b *saltpeter.Window) bool {
 	return a.Scope == b.Scope && a.Name == b.Name && a.Pause == b.Pause && a.File == b.File
 }
 
-// fileWindows gives the windows that the files ask for, each once.
-func (s *state) fileWindows(fm saltpeter.FileMaintenance) []saltpeter.Window {
+// fileWindows returns the windows that the configuration files define.
+func (s *state) fileWindows(maintenance saltpeter.FileMaintenance) []saltpeter.Window {
 	var list []saltpeter.Window
 	add := func(scope saltpeter.Scope, names ...string) {
 		for _, name := range names {
-			pattern := s.follows(CodeRules1) && saltpeter.IsPattern(name) // before, every name was taken by the letter
+			// Before Rules1, every name was treated literally.
+			pattern := s.follows(CodeRules1) && saltpeter.IsPattern(name)
 			list = append(list, saltpeter.Window{Scope: scope, Name: name, Pattern: pattern, File: true})
 		}
 	}
-	if fm.Global {
+	if maintenance.Global {
 		add(saltpeter.ScopeAll, "")
 	}
-	add(saltpeter.ScopeGroup, fm.Groups...)
-	add(saltpeter.ScopeJob, fm.Jobs...)
-	add(saltpeter.ScopeMachine, fm.Machines...)
+	add(saltpeter.ScopeGroup, maintenance.Groups...)
+	add(saltpeter.ScopeJob, maintenance.Jobs...)
+	add(saltpeter.ScopeMachine, maintenance.Machines...)
 	return list
 }
 
-// subject is what a window of the files is about.
-type subject struct {
+// fileWindowKey identifies a window that the configuration files define.
+type fileWindowKey struct {
 	scope   saltpeter.Scope
 	name    string
 	pattern bool
 }
 
-func about(w *saltpeter.Window) subject { return subject{w.Scope, w.Name, w.Pattern} }
+func fileWindowKeyOf(w *saltpeter.Window) fileWindowKey {
+	return fileWindowKey{w.Scope, w.Name, w.Pattern}
+}
 
-// setFileMaintenance makes the windows of the files equal to fm.
-func (s *state) setFileMaintenance(fm saltpeter.FileMaintenance, millis int64, actor string) {
-	asked, want := s.fileWindows(fm), map[subject]bool{}
-	for i := range asked {
-		want[about(&asked[i])] = true
+// setFileMaintenance starts and cancels windows, so that the active windows from the configuration files match
+// maintenance.
+func (s *state) setFileMaintenance(maintenance saltpeter.FileMaintenance, millis int64, actor string) {
+	requested, want := s.fileWindows(maintenance), map[fileWindowKey]bool{}
+	for i := range requested {
+		want[fileWindowKeyOf(&requested[i])] = true
 	}
 	list := slices.Clone(s.windows.list)
 	for i, old := range list {
-		if !old.File || !windowOn(old, millis) {
+		if !old.File || !isWindowActive(old, millis) {
 			continue
 		}
-		if key := about(old); want[key] {
+		if key := fileWindowKeyOf(old); want[key] {
 			delete(want, key)
 			continue
 		}
-		list[i] = lift(old, millis)
+		list[i] = canceledWindow(old, millis)
 	}
-	for _, w := range asked {
-		if key := about(&w); want[key] {
+	for _, w := range requested {
+		if key := fileWindowKeyOf(&w); want[key] {
 			w.FromMillis, w.Actor = millis, actor
 			list = append(list, &w)
 			delete(want, key)
 		}
 	}
-	s.windows = indexWindows(list)
+	s.windows = newWindowSet(list)
 }

@@ -210,7 +210,7 @@ func TestWindowsOfTheFiles(t *testing.T) {
 	}
 	on := func() (names []string) {
 		for _, win := range w.m.state.windows.list {
-			if windowOn(win, w.now) {
+			if isWindowActive(win, w.now) {
 				names = append(names, fmt.Sprint(win.Scope, win.Name, win.File))
 			}
 		}
@@ -238,7 +238,7 @@ func TestEndedWindowsAreForgotten(t *testing.T) {
 	w.config(saltpeter.DefaultSettings(), testJob("j"))
 	w.do(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll, UntilMillis: w.now + 1000}})
 	w.do(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m"}})
-	w.now += 1000 + keepWindow
+	w.now += 1000 + endedWindowTTLMillis
 	w.do(&Retain{})
 	if n := len(w.m.View().Windows()); n != 2 {
 		t.Fatalf("%d windows, want 2", n)
@@ -248,14 +248,14 @@ func TestEndedWindowsAreForgotten(t *testing.T) {
 	if list := w.m.View().Windows(); len(list) != 1 || list[0].Name != "m" {
 		t.Fatalf("%+v", list)
 	}
-	list := make([]*saltpeter.Window, maxWindows+10)
+	list := make([]*saltpeter.Window, maxStoredWindows+10)
 	for i := range list {
-		list[i] = &saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: fmt.Sprint(i), FromMillis: w.now, OffMillis: w.now - int64(btoi(i >= 5))}
+		list[i] = &saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: fmt.Sprint(i), FromMillis: w.now, OffMillis: w.now - int64(boolToInt(i >= 5))}
 	}
 	list[0].OffMillis = 0
-	w.m.state.windows = indexWindows(list)
+	w.m.state.windows = newWindowSet(list)
 	w.do(&Retain{})
-	if got := w.m.state.windows.list; len(got) != maxWindows || got[0] != list[0] || got[1] != list[11] {
+	if got := w.m.state.windows.list; len(got) != maxStoredWindows || got[0] != list[0] || got[1] != list[11] {
 		t.Fatalf("%d windows are kept", len(got))
 	}
 }
@@ -291,7 +291,7 @@ func TestNewEpoch(t *testing.T) {
 		t.Fatal("an epoch began again")
 	}
 	// The lost record may have given numbers that wrappers still name.
-	if got := w.do(&StartRun{Request: saltpeter.StartRequest{Job: "a", Key: "k"}}).(RunStarted); got.Run <= epochGap {
+	if got := w.do(&StartRun{Request: saltpeter.StartRequest{Job: "a", Key: "k"}}).(RunStarted); got.Run <= epochRunNumberGap {
 		t.Fatalf("run %d", got.Run)
 	}
 }

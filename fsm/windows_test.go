@@ -117,7 +117,7 @@ func TestSetWindowsTakesAllOrNothing(t *testing.T) {
 		})
 	}
 	var many []string
-	for i := range maxPatterns {
+	for i := range maxPatternWindows {
 		many = append(many, string(rune('a'+i%26))+string(rune('a'+i/26))+"*")
 	}
 	mustDone(t, w.do(set(minions(many...)...)))
@@ -130,7 +130,7 @@ func TestSetWindowsTakesAllOrNothing(t *testing.T) {
 func TestWildcardsInFilesCountOnceAllNodesKnowThem(t *testing.T) {
 	w := newWorld(t)
 	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	jobs, settings := w.m.state.revision.Jobs, w.m.state.settings
+	jobs, settings := w.m.state.revision.Jobs, w.m.state.settingsJSON
 	apply := func(id string) {
 		mustDone(t, w.do(&ApplyConfig{ID: id, Last: true, Jobs: jobs, Settings: settings, FilesDigest: id, Maintenance: saltpeter.FileMaintenance{Machines: []string{"web-*"}}}))
 	}

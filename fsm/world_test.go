@@ -32,7 +32,7 @@ type world struct {
 func newWorld(t testing.TB) *world {
 	w := &world{t: t, term: 1, now: t0 * 1000}
 	w.m = New(Options{FS: outlog.NewLossy(1), Dir: "/d"})
-	w.m.state.runs.packing = eagerPacking
+	w.m.state.runs.packingConfig = eagerPacking
 	t.Cleanup(func() {
 		if err := w.m.Close(); err != nil {
 			t.Errorf("close: %v", err)
