@@ -20,7 +20,8 @@ func (a *applier) notifyOutcome(r *run, alreadyFailed bool) {
 	if !a.s.follows(CodeRules2) || j == nil || !j.Active || j.StatusRun != r.Num || r.TriedAgain() {
 		return
 	}
-	switch event := (saltpeter.Event{Run: r.ID, Ref: saltpeter.TargetRef{Run: r.Num}, Text: r.Text}); {
+	event := saltpeter.Event{Run: r.ID, Ref: saltpeter.TargetRef{Run: r.Num}, Text: r.Text}
+	switch {
 	case r.State == saltpeter.RunOK:
 		j.FailureStreak = 0
 		a.notifyRecovered(j, r, event)
@@ -37,7 +38,9 @@ func (a *applier) notifyFailure(j *job, r *run, alreadyFailed bool, event saltpe
 	}
 	if !a.s.failedOnlyUnderMaintenance(r, a.env.Millis) {
 		tally := r.Tally()
-		event.OK, event.Counted, event.Code = int(tally[saltpeter.OK]), tally.Counted()-r.Ignored, j.FailureStreak
+		event.OK = int(tally[saltpeter.OK])
+		event.Counted = tally.Counted() - r.Ignored
+		event.Code = j.FailureStreak
 		a.raiseAlert(j, saltpeter.AlertFailed, event)
 	}
 }
@@ -45,8 +48,17 @@ func (a *applier) notifyFailure(j *job, r *run, alreadyFailed bool, event saltpe
 // runFailed reports whether r counts as a failure of its job. A run that a user killed does not count, and neither does
 // a run whose machines were all under maintenance.
 func runFailed(r *run) bool {
-	return r.State == saltpeter.RunFailed || r.State == saltpeter.RunLaunchFailed || r.State == saltpeter.RunKilled && r.EndReason == endReplaced ||
-		r.State == saltpeter.RunNoTargets && int(r.Counts[saltpeter.Unmatched]) == int(r.numTargets()) && r.EndReason != endCanceled
+	switch r.State {
+	case saltpeter.RunFailed, saltpeter.RunLaunchFailed:
+		return true
+	case saltpeter.RunKilled:
+		return r.EndReason == endReplaced
+	case saltpeter.RunNoTargets:
+		noneMatched := int(r.Counts[saltpeter.Unmatched]) == int(r.numTargets())
+		return noneMatched && r.EndReason != endCanceled
+	default:
+		return false
+	}
 }
 
 // failedOnlyUnderMaintenance reports whether r failed only on machines that are under maintenance at millis.
@@ -89,7 +101,12 @@ func (a *applier) raiseAlert(j *job, kind saltpeter.AlertKind, e saltpeter.Event
 	if a.changingEpoch || !a.s.shouldNotify(j, def, kind, a.env.Millis) {
 		return
 	}
-	e.Type, e.Job, e.Group, e.State, e.Channels, e.Since = saltpeter.EventAlertRaised, j.Name, j.Group, string(kind), def.Notify, a.env.Millis
+	e.Type = saltpeter.EventAlertRaised
+	e.Job = j.Name
+	e.Group = j.Group
+	e.State = string(kind)
+	e.Channels = def.Notify
+	e.Since = a.env.Millis
 	a.emitAlertEvent(e)
 	j.Alert = &saltpeter.Alert{Kind: kind, Run: e.Run, Text: sanitizeEventText(e.Text), Millis: a.env.Millis, Channels: def.Notify}
 }
@@ -114,7 +131,12 @@ func (a *applier) endAlert(j *job, e saltpeter.Event) {
 	if alert == nil {
 		return
 	}
-	e.Type, e.Job, e.Group, e.State, e.Channels, e.Since = saltpeter.EventAlertEnded, j.Name, j.Group, string(alert.Kind), alert.Channels, alert.Millis
+	e.Type = saltpeter.EventAlertEnded
+	e.Job = j.Name
+	e.Group = j.Group
+	e.State = string(alert.Kind)
+	e.Channels = alert.Channels
+	e.Since = alert.Millis
 	a.emitAlertEvent(e)
 	j.Alert = nil
 }

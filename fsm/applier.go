@@ -102,7 +102,9 @@ func (a *applier) emitEvent(e saltpeter.Event) saltpeter.Event {
 }
 
 func (a *applier) emitRunEvent(r *run, e saltpeter.Event) {
-	e.Job, e.Group, e.Run = r.Job, r.Group, r.ID
+	e.Job = r.Job
+	e.Group = r.Group
+	e.Run = r.ID
 	e.Ref.Run = r.Num
 	a.emitEvent(e)
 }

@@ -47,7 +47,11 @@ func (c *PutToken) apply(a *applier) any {
 		refusal.Hint = "revoke those that are not used: spctl token list"
 		return refusal
 	}
-	token.Actor, token.Origin, token.CreatedMillis, token.RevokedMillis, token.RevokedBy = sanitizeEventText(a.env.Actor), sanitizeEventText(a.env.Origin), a.env.Millis, 0, ""
+	token.Actor = sanitizeEventText(a.env.Actor)
+	token.Origin = sanitizeEventText(a.env.Origin)
+	token.CreatedMillis = a.env.Millis
+	token.RevokedMillis = 0
+	token.RevokedBy = ""
 	a.s.tokens.Set(string(token.Hash[:]), token)
 	a.emitEvent(saltpeter.Event{Type: saltpeter.EventTokenCreated, Actor: a.env.Actor, Text: token.Name + " (" + token.Grant() + ")"})
 	return TokenTaken{Token: token}
@@ -61,7 +65,8 @@ func (c *RevokeToken) apply(a *applier) any {
 	if t.RevokedMillis != 0 {
 		return TokenTaken{Token: t}
 	}
-	t.RevokedMillis, t.RevokedBy = a.env.Millis, sanitizeEventText(a.env.Actor)
+	t.RevokedMillis = a.env.Millis
+	t.RevokedBy = sanitizeEventText(a.env.Actor)
 	a.s.tokens.Set(string(c.Hash[:]), t)
 	a.s.pruneRevokedTokens(c.Hash)
 	a.emitEvent(saltpeter.Event{Type: saltpeter.EventTokenRevoked, Actor: a.env.Actor, Text: t.Name + " (" + t.Grant() + ")"})
@@ -97,7 +102,8 @@ func (s *state) pruneRevokedTokens(justRevoked saltpeter.Digest) {
 	}
 	var oldest saltpeter.Token
 	s.tokens.Scan(func(_ string, t saltpeter.Token) bool {
-		if t.RevokedMillis != 0 && t.Hash != justRevoked && (oldest.RevokedMillis == 0 || t.RevokedMillis < oldest.RevokedMillis) {
+		isOlder := oldest.RevokedMillis == 0 || t.RevokedMillis < oldest.RevokedMillis
+		if t.RevokedMillis != 0 && t.Hash != justRevoked && isOlder {
 			oldest = t
 		}
 		return true

@@ -64,13 +64,17 @@ func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 	a.catchingUp[j.Name] = a.catchingUp[j.Name] || claim.Cause == saltpeter.CauseMisfire
 	if reason, detail := a.claimSkipReason(j, def, claim, lastTick); reason != 0 {
 		if reason == saltpeter.SkipOverlap && a.overlapCountsAsMissed(j, claim, previousTick) {
-			reason, detail = saltpeter.SkipMissed, "nobody led in time, and "+detail+" was in progress afterwards"
+			reason = saltpeter.SkipMissed
+			detail = "nobody led in time, and " + detail + " was in progress afterwards"
 		}
 		a.recordSkip(j, saltpeter.Skip{Reason: reason, First: claim.Tick, Last: lastTick, Count: count, Detail: detail})
 		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimSkipped, Skip: reason}
 	}
 	r := a.newRun(j, def, claim.Tick)
-	r.Tick, r.Cause, r.Actor, r.Origin = claim.Tick, claim.Cause, a.env.Actor, a.env.Origin
+	r.Tick = claim.Tick
+	r.Cause = claim.Cause
+	r.Actor = a.env.Actor
+	r.Origin = a.env.Origin
 	a.beginRun(j, r)
 	return saltpeter.ClaimResult{Outcome: saltpeter.ClaimRun, Run: r.Num, RunID: r.ID}
 }
@@ -97,7 +101,7 @@ func (s *state) previousDecision(j *job, tick int64) (saltpeter.ClaimResult, boo
 // isPlannerSkip reports whether a claim may supply this skip reason, because only the leader's planner can know it. The
 // state machine determines all other reasons itself.
 func (s *state) isPlannerSkip(reason saltpeter.SkipReason) bool {
-	return isMissedStart(reason) || reason == saltpeter.SkipChanged && s.follows(CodeRules3)
+	return isMissedStart(reason) || (reason == saltpeter.SkipChanged && s.follows(CodeRules3))
 }
 
 // isMissedStart reports whether reason means that a job should have started but did not. Skips that users configured,
@@ -241,7 +245,9 @@ func (s *state) pruneSkips(j *job, now int64) {
 	limit := s.skipSeriesLimit()
 	for n := len(j.skips) + 1; n >= minSkipSeries; n-- {
 		lastTick := j.skips[0].Last
-		if n < max(maxRecentSkipSeries, limit) && (lastTick >= now-minRunAgeMillis/1000 || n < limit && lastTick >= now-s.limits.AgeMillis/1000) {
+		keepAsRecent := lastTick >= now-minRunAgeMillis/1000
+		keepAsHistory := n < limit && lastTick >= now-s.limits.AgeMillis/1000
+		if n < max(maxRecentSkipSeries, limit) && (keepAsRecent || keepAsHistory) {
 			return
 		}
 		j.skips = j.skips[1:]
@@ -260,10 +266,13 @@ func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
 		a.emitEvent(saltpeter.Event{Type: saltpeter.EventOverlap, Job: j.Name, Group: j.Group, Run: blocker, Text: blocker})
 	}
 	// Before Rules1, skips with different details were merged, and the last detail was kept.
-	sameDetail := !a.s.follows(CodeRules1) || j.lastSkip.Detail == skip.Detail ||
-		a.s.follows(CodeRules3) && skip.Reason == saltpeter.SkipOverlap && j.lastSkip.Blocker() == skip.Blocker()
+	sameDetail := !a.s.follows(CodeRules1) || j.lastSkip.Detail == skip.Detail
+	if !sameDetail && a.s.follows(CodeRules3) && skip.Reason == saltpeter.SkipOverlap {
+		sameDetail = j.lastSkip.Blocker() == skip.Blocker()
+	}
 	if j.SkipSeriesOpen && j.lastSkip.Reason == skip.Reason && sameDetail {
-		j.lastSkip.Last, j.lastSkip.Detail = skip.Last, skip.Detail
+		j.lastSkip.Last = skip.Last
+		j.lastSkip.Detail = skip.Detail
 		j.lastSkip.Count += skip.Count
 		return
 	}

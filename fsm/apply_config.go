@@ -25,7 +25,8 @@ func (c *SetNode) apply(a *applier) any {
 	old, exists := a.s.nodes.Get(c.Node.ID)
 	a.s.nodes.Set(c.Node.ID, c.Node)
 	// A change of Log alone is not worth an event.
-	if old.Log = c.Node.Log; exists && old == c.Node {
+	old.Log = c.Node.Log
+	if exists && old == c.Node {
 		return Done{}
 	}
 	a.emitEvent(saltpeter.Event{Type: saltpeter.EventNodeChanged, Actor: c.Node.Name, Text: c.Node.Version})
@@ -130,7 +131,11 @@ func (a *applier) activateRevision(c *ApplyConfig, jobs []saltpeter.JobDigest, m
 	}
 	summary := a.replaceJobs(old.Jobs, jobs)
 	summary.Pushed, summary.By = c.Pushed, c.By
-	summary.Number, summary.Millis, summary.Actor, summary.FilesDigest, summary.Jobs = s.revision.Number, a.env.Millis, a.env.Actor, c.FilesDigest, len(jobs)
+	summary.Number = s.revision.Number
+	summary.Millis = a.env.Millis
+	summary.Actor = a.env.Actor
+	summary.FilesDigest = c.FilesDigest
+	summary.Jobs = len(jobs)
 	s.PastRevisions = slices.Concat(s.PastRevisions[max(0, len(s.PastRevisions)-maxPastRevisions+1):], []saltpeter.PastRevision{summary})
 	for _, jd := range old.Jobs {
 		s.addDefinitionRef(jd.Digest, -1)
@@ -189,7 +194,10 @@ func (a *applier) replaceJobs(old, jobs []saltpeter.JobDigest) (summary saltpete
 			summary.Changed++
 		}
 		s.removedJobs.Delete(jd.Name)
-		j.Active, j.Digest, j.Group, j.Revision = true, jd.Digest, def.job.Group, s.revision.Number
+		j.Active = true
+		j.Digest = jd.Digest
+		j.Group = def.job.Group
+		j.Revision = s.revision.Number
 	}
 	for _, jd := range old {
 		if active[jd.Name] {
@@ -207,7 +215,8 @@ func (a *applier) replaceJobs(old, jobs []saltpeter.JobDigest) (summary saltpete
 // startScheduleAt raises the job's high-water mark to now, so that only later ticks are claimed. It also closes the
 // current series of skips, which must not span the ticks that were passed over.
 func (j *job) startScheduleAt(now int64) {
-	j.HighWaterMark, j.SkipSeriesOpen = max(j.HighWaterMark, now), false
+	j.HighWaterMark = max(j.HighWaterMark, now)
+	j.SkipSeriesOpen = false
 }
 
 // trackRemovedJob queues j for deletion by retention, if it is no longer active and has no runs.

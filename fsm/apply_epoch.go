@@ -106,7 +106,8 @@ func (c *RestorePart) apply(a *applier) any {
 		return reject(saltpeter.CodeConflict, "another restore began, or a part is missing").withHint("begin again")
 	}
 	updated := *draft
-	updated.nextPart, updated.lastPartMillis = updated.nextPart+1, a.env.Millis
+	updated.nextPart++
+	updated.lastPartMillis = a.env.Millis
 	switch c.Kind {
 	case backup.KindRecord:
 		updated.stateChunks = append(updated.stateChunks, slices.Clone(c.Data))
@@ -207,7 +208,8 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 	restored.freeze().runs.Scan(func(r *run) bool {
 		a.effects.working()
 		key, hasOutput := old.restoreDraft.outputKeys.Get(r.Num)
-		if current, _ := old.runs.Get(r.Num); !hasOutput && restored.ClusterID == old.ClusterID && hasSameOutput(r, current) {
+		current, _ := old.runs.Get(r.Num)
+		if !hasOutput && restored.ClusterID == old.ClusterID && hasSameOutput(r, current) {
 			key, hasOutput = current.OutputKey, true
 			// The output store has this output in its current form, packed or not.
 			if current.PackedBytes != r.PackedBytes {
@@ -223,7 +225,8 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 			incomplete := restored.mutRun(r.Num)
 			missingBytes += restored.markOutputMissing(incomplete)
 			if old.follows(CodeRules5) || restored.follows(CodeRules5) {
-				incomplete.OutputDropped, incomplete.OutputNotRestored = true, true
+				incomplete.OutputDropped = true
+				incomplete.OutputNotRestored = true
 			}
 		}
 		restored.packRuns()
@@ -248,15 +251,29 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 	restored.keepHighWaterMarks(&old)
 	// Use a generation that no existing object has. No view shares the restored state.
 	restored.gen = max(old.gen, restored.gen) + 1
-	restored.Index, restored.ClusterID, restored.nodes, restored.FeedNext = old.Index, old.ClusterID, old.nodes, old.FeedNext
-	restored.LastRun, restored.LastLaunch = max(old.LastRun, restored.LastRun), max(old.LastLaunch, restored.LastLaunch)
-	restored.LastRetain, restored.RetainCursor, restored.RetentionClock = old.LastRetain, "", old.RetentionClock
-	restored.DroppedEarly, restored.Readers, restored.PackDraft = old.DroppedEarly, old.Readers, old.PackDraft
+	restored.Index = old.Index
+	restored.ClusterID = old.ClusterID
+	restored.nodes = old.nodes
+	restored.FeedNext = old.FeedNext
+	restored.LastRun = max(old.LastRun, restored.LastRun)
+	restored.LastLaunch = max(old.LastLaunch, restored.LastLaunch)
+	restored.LastRetain = old.LastRetain
+	restored.RetainCursor = ""
+	restored.RetentionClock = old.RetentionClock
+	restored.DroppedEarly = old.DroppedEarly
+	restored.Readers = old.Readers
+	restored.PackDraft = old.PackDraft
 	restored.recordCode(old.HighestCode)
-	restored.AlertEvents, restored.ClusterAlerts, restored.DiskLimit = old.AlertEvents, old.ClusterAlerts, old.DiskLimit
+	restored.AlertEvents = old.AlertEvents
+	restored.ClusterAlerts = old.ClusterAlerts
+	restored.DiskLimit = old.DiskLimit
 	// Keep the current tokens, so that a revoked token does not come back.
-	restored.tokens, restored.LaunchKeys = old.tokens, old.LaunchKeys
-	restored.LastOutputKey, restored.LastLossRound, restored.restoreDraft, restored.configDraft = old.LastOutputKey, old.LastLossRound, nil, nil
+	restored.tokens = old.tokens
+	restored.LaunchKeys = old.LaunchKeys
+	restored.LastOutputKey = old.LastOutputKey
+	restored.LastLossRound = old.LastLossRound
+	restored.restoreDraft = nil
+	restored.configDraft = nil
 	*s = *restored
 	return missingBytes
 }
@@ -273,8 +290,11 @@ func (s *state) keepHighWaterMarks(old *state) {
 		}
 		j.HighWaterMark = max(j.HighWaterMark, oldJob.HighWaterMark)
 		// Keep this cluster's alerts, not the backup's, because those are the ones that users received.
-		if j.Alert, j.FailureStreak = nil, 0; j.Active {
-			j.Alert, j.FailureStreak = oldJob.Alert, oldJob.FailureStreak
+		j.Alert = nil
+		j.FailureStreak = 0
+		if j.Active {
+			j.Alert = oldJob.Alert
+			j.FailureStreak = oldJob.FailureStreak
 		}
 		return true
 	})
@@ -290,7 +310,8 @@ func hasSameOutput(r, current *run) bool {
 		return true
 	}
 	for i := range r.numTargets() {
-		restoredTarget, currentTarget := r.targetAt(i), current.targetAt(i)
+		restoredTarget := r.targetAt(i)
+		currentTarget := current.targetAt(i)
 		if restoredTarget.NextSeq != currentTarget.NextSeq || restoredTarget.StoredBytes != currentTarget.StoredBytes || restoredTarget.TruncatedBytes != currentTarget.TruncatedBytes {
 			return false
 		}

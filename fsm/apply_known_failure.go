@@ -25,7 +25,8 @@ func (c *MarkKnown) apply(a *applier) any {
 	if r, ok := a.s.runs.Get(j.StatusRun); !ok || r.State == saltpeter.RunOK {
 		return reject(saltpeter.CodeConflict, "job %q does not fail: its last run was ok, or it has none", c.Job)
 	}
-	remark, actor := sanitizeEventText(c.Remark), sanitizeEventText(a.env.Actor)
+	remark := sanitizeEventText(c.Remark)
+	actor := sanitizeEventText(a.env.Actor)
 	if old := j.KnownFailure; old != nil && old.Remark == remark && old.Actor == actor {
 		return Done{}
 	}

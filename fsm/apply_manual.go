@@ -51,7 +51,8 @@ type RunCommand struct {
 func (*RunCommand) Code() Code { return CodeRunCommand }
 
 func (c *RunCommand) apply(a *applier) any {
-	s, digest := a.s, saltpeter.DigestOf(c.Definition)
+	s := a.s
+	digest := saltpeter.DigestOf(c.Definition)
 	if result := a.checkIdempotencyKey(&c.Request, digest); result != nil {
 		return result
 	}
@@ -109,8 +110,14 @@ func (a *applier) startManualRun(j *job, def *saltpeter.Job, req *saltpeter.Star
 	}
 	r := a.newRun(j, def, a.env.Tick())
 	a.s.namedMachines += len(req.Machines)
-	r.Key, r.Note, r.Machines, r.Parent, r.Parameters = req.Key, req.Note, req.Machines, req.Parent, req.Parameters
-	r.Cause, r.Actor, r.Origin = cause, a.env.Actor, a.env.Origin
+	r.Key = req.Key
+	r.Note = req.Note
+	r.Machines = req.Machines
+	r.Parent = req.Parent
+	r.Parameters = req.Parameters
+	r.Cause = cause
+	r.Actor = a.env.Actor
+	r.Origin = a.env.Origin
 	if r.Parent != "" {
 		r.Cause = saltpeter.CauseRerun
 		a.s.inheritAfter(r, a.s.runs.findByID(r.Parent))

@@ -30,7 +30,8 @@ func (a *applier) applyReport(report *saltpeter.Report) {
 	if a.reportRejectReason(report) != "" {
 		return
 	}
-	r, i := a.s.mutRun(report.Ref.Run), report.Ref.Target
+	r := a.s.mutRun(report.Ref.Run)
+	i := report.Ref.Target
 	for k := range report.Updates {
 		if r.targetAt(i).hasFlag(flagDone) {
 			break
@@ -48,7 +49,9 @@ func (a *applier) reportRejectReason(report *saltpeter.Report) string {
 	if !ok || report.Ref.Target >= r.numTargets() {
 		return rejectUnknownRun
 	}
-	if t := r.targetAt(report.Ref.Target); !t.hasFlag(flagDone) && (t.nonce == nil || *t.nonce != report.Nonce) {
+	t := r.targetAt(report.Ref.Target)
+	isGrantHolder := t.nonce != nil && *t.nonce == report.Nonce
+	if !t.hasFlag(flagDone) && !isGrantHolder {
 		return rejectNotGrantHolder
 	}
 	return ""
@@ -139,7 +142,8 @@ func canStoreChunk(update *saltpeter.Update) bool {
 // recordOutput stores a chunk of output for target i. Beyond limits that a correct wrapper never reaches, the bytes are
 // counted as truncated instead of stored.
 func (a *applier) recordOutput(r *run, i uint32, update *saltpeter.Update) {
-	t, job := r.mutTarget(i), a.s.definition(r.Digest).job
+	t := r.mutTarget(i)
+	job := a.s.definition(r.Digest).job
 	frame := outlog.Frame{Seq: update.Seq, Kind: outlog.Data, AtMillis: update.AtMillis, Data: update.Data}
 	withinChunkLimit := !a.s.follows(CodeRules2) || update.Seq <= maxStoredChunks(job)
 	switch {

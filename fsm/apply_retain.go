@@ -73,7 +73,8 @@ const overfullIntervalMillis = 60 * 1000
 // outputLimitFor returns how many bytes of output may remain after the retention round c.
 func (s *state) outputLimitFor(c *Retain) int64 {
 	limit := s.activeLimits.Output
-	if c.Output > 0 && s.follows(CodeRules3) && (c.Output < limit || s.activeLimits.ByDisk) {
+	overrides := c.Output < limit || s.activeLimits.ByDisk
+	if c.Output > 0 && s.follows(CodeRules3) && overrides {
 		limit = c.Output
 	}
 	return limit
@@ -98,7 +99,8 @@ func (v *View) RetainDue(millis int64, next *Retain) bool {
 	case next.Doubt: // the retention clock does not advance
 		return s.overfullJobs.Len() > 0
 	default:
-		return elapsed < 0 || elapsed >= maxClockStepMillis || elapsed >= overfullIntervalMillis && s.overfullJobs.Len() > 0
+		overfullDue := elapsed >= overfullIntervalMillis && s.overfullJobs.Len() > 0
+		return elapsed < 0 || elapsed >= maxClockStepMillis || overfullDue
 	}
 }
 
@@ -106,11 +108,12 @@ func (v *View) RetainDue(millis int64, next *Retain) bool {
 // ages. The clock does not move if the proposer's clock is suspect. Nor does it move if the previous round left work to
 // do, because consecutive rounds count as one check.
 func (s *state) advanceRetentionClock(millis int64, clockSuspect bool) int64 {
-	switch {
-	case clockSuspect || s.LastRetain.Retained.More:
-	case s.RetentionClock == 0:
+	if clockSuspect || s.LastRetain.Retained.More {
+		return min(millis, s.RetentionClock)
+	}
+	if s.RetentionClock == 0 {
 		s.RetentionClock = millis
-	default:
+	} else {
 		// The clock can also move backward, because the previous proposer's clock may have been ahead.
 		s.RetentionClock = min(max(millis, s.RetentionClock-maxClockStepMillis), s.RetentionClock+maxClockStepMillis)
 	}
@@ -144,7 +147,8 @@ func (rt *retentionRound) dropRun(num uint64) bool {
 // canExpire reports whether the limits on age and number of runs may delete r.
 func (rt *retentionRound) canExpire(r *run) bool {
 	age := rt.now - r.EndedMillis
-	return age >= minRunAgeMillis && (r.assumedCount == 0 || age >= minAssumedRunAgeMillis) && !rt.s.isDeletedLast(r) && !rt.mustKeep(r)
+	mayGetLateResult := r.assumedCount != 0 && age < minAssumedRunAgeMillis
+	return age >= minRunAgeMillis && !mayGetLateResult && !rt.s.isDeletedLast(r) && !rt.mustKeep(r)
 }
 
 // mustKeep reports whether r must be kept regardless of any limit. That is the case if it is unfinished, has a
@@ -152,7 +156,8 @@ func (rt *retentionRound) canExpire(r *run) bool {
 // PullMarks, because the tick would then be claimed again.
 func (rt *retentionRound) mustKeep(r *run) bool {
 	j, ok := rt.s.jobs.Get(r.Job)
-	return !r.State.Final() || r.Backs > 0 || r.awaitsRetry() || ok && r.Tick > j.HighWaterMark
+	tickIsAhead := ok && r.Tick > j.HighWaterMark
+	return !r.State.Final() || r.Backs > 0 || r.awaitsRetry() || tickIsAhead
 }
 
 // exceedsRunTotals reports whether the history exceeds history_targets or the limit on the total number of runs.
@@ -262,7 +267,10 @@ func (rt *retentionRound) excessRuns(name string) (nums []uint64, scanned int) {
 	for _, num := range j.Runs {
 		r, ok := rt.s.runs.Get(num)
 		scanned++
-		if len(nums) == excess || !ok || r.ClaimedMillis > rt.now-minRunAgeMillis && r.ClaimedMillis <= rt.a.env.Millis {
+		if len(nums) == excess || !ok {
+			break
+		}
+		if r.ClaimedMillis > rt.now-minRunAgeMillis && r.ClaimedMillis <= rt.a.env.Millis {
 			break
 		}
 		if rt.canExpire(r) {
@@ -307,7 +315,8 @@ func (a *applier) dropRun(r *run) {
 func (j *job) removeRun(num, gen uint64) {
 	if i := slices.Index(j.Runs, num); i >= 0 {
 		if i > 0 && j.runsGen != gen {
-			j.Runs, j.runsGen = slices.Clone(j.Runs), gen
+			j.Runs = slices.Clone(j.Runs)
+			j.runsGen = gen
 		}
 		copy(j.Runs[1:i+1], j.Runs[:i])
 		j.Runs = j.Runs[1:]

@@ -18,7 +18,8 @@ func (c *SetTargets) apply(a *applier) any {
 	if r == nil {
 		return rejectMissingRun(c.Run)
 	}
-	if r.State != saltpeter.RunClaimed || r.ReplaceAttempt != "" && r.ReplaceAttempt == c.Attempt {
+	alreadyUsed := r.ReplaceAttempt != "" && r.ReplaceAttempt == c.Attempt
+	if r.State != saltpeter.RunClaimed || alreadyUsed {
 		return Done{} // a complete list was already applied, or the run has ended
 	}
 	if blocker := a.s.blockingRun(r); blocker != nil {
@@ -43,7 +44,14 @@ func (c *SetTargets) apply(a *applier) any {
 		draft.NextPart++
 	}
 	r.draft = &draft
-	if c.Last && (!a.s.replacesByMachine(r) || a.replaceOnMachines(r)) {
+	if !c.Last {
+		return Done{}
+	}
+	ready := true
+	if a.s.replacesByMachine(r) {
+		ready = a.replaceOnMachines(r)
+	}
+	if ready {
 		a.selectTargets(r)
 	}
 	return Done{}
@@ -83,7 +91,10 @@ func (a *applier) selectTargets(r *run) {
 		seen[name] = true
 		t := a.newTarget(name, draft.Down[i])
 		if busyRunID := busy[t.machine]; busyRunID != "" && !t.State.LeftOut() {
-			t.State, t.Code, t.EndedMillis, t.Text = saltpeter.Overlapping, 0, a.env.Millis, busyRunID+" still goes on here"
+			t.State = saltpeter.Overlapping
+			t.Code = 0
+			t.EndedMillis = a.env.Millis
+			t.Text = busyRunID + " still goes on here"
 		}
 		if t.State.LeftOut() {
 			t.State = a.s.stateForSkippedTarget(r, name, t.State)
@@ -111,7 +122,9 @@ func (a *applier) selectTargets(r *run) {
 		if !seen[name] {
 			seen[name] = true
 			t := newWaitingTarget(name)
-			t.State, t.Code, t.EndedMillis = saltpeter.NotStarted, int32(saltpeter.NotStarted.Code()), a.env.Millis
+			t.State = saltpeter.NotStarted
+			t.Code = int32(saltpeter.NotStarted.Code())
+			t.EndedMillis = a.env.Millis
 			t.Text = notMatchedText
 			if a.s.isRetryOfEditedJob(r) { // the edited job no longer matches this machine
 				t.State, t.Code = saltpeter.Unmatched, 0
@@ -150,9 +163,13 @@ func newWaitingTarget(name string) target {
 func (a *applier) newTarget(name string, down bool) target {
 	t := newWaitingTarget(name)
 	if w := a.s.windows.activeForMachine(name, a.env.Millis); w != nil {
-		t.State, t.EndedMillis, t.Text = saltpeter.InMaintenance, a.env.Millis, describeWindow(w)
+		t.State = saltpeter.InMaintenance
+		t.EndedMillis = a.env.Millis
+		t.Text = describeWindow(w)
 	} else if down {
-		t.State, t.Code, t.EndedMillis = saltpeter.Unreachable, int32(saltpeter.Unreachable.Code()), a.env.Millis
+		t.State = saltpeter.Unreachable
+		t.Code = int32(saltpeter.Unreachable.Code())
+		t.EndedMillis = a.env.Millis
 		t.Text = "did not answer the ping before the launch"
 	}
 	return t
@@ -233,7 +250,8 @@ func (a *applier) launchBatch(run uint64, batch int, grantNow bool) any {
 func (a *applier) grantExecution(r *run, i uint32) {
 	t := a.setTargetState(r, i, saltpeter.Granted)
 	nonce := saltpeter.ExecutionNonce(r.Batches[t.Batch].Launch)
-	t.nonce, t.GrantedMillis = &nonce, a.env.Millis
+	t.nonce = &nonce
+	t.GrantedMillis = a.env.Millis
 }
 
 // pickBatch returns the waiting targets to launch next. Targets that are now under maintenance are ended instead, and
@@ -241,19 +259,24 @@ func (a *applier) grantExecution(r *run, i uint32) {
 // ended.
 func (a *applier) pickBatch(r *run) []uint32 {
 	picked := make([]uint32, 0, max(0, min(r.BatchSize, int(r.numTargets()-r.launchCursor))))
-	slots, dropReason := a.s.slotBudgetFor(r), a.explainDroppedRun(r)
+	slots := a.s.slotBudgetFor(r)
+	dropReason := a.explainDroppedRun(r)
 	blocked := false // set once a target has to keep waiting; the cursor then stops advancing
 	end := r.dueEnd()
 	if dropReason != "" {
 		end = r.numTargets()
 	}
 	for i := r.launchCursor; i < end && len(picked) < r.BatchSize; i++ {
-		switch t := r.targetAt(i); {
-		case t.State != saltpeter.Waiting, a.skipUnderMaintenance(r, i, dropReason):
-		case slots.hasSlotFor(t.machine.Value(), len(picked)):
-			picked = append(picked, i)
-		default:
-			blocked = true
+		if t := r.targetAt(i); t.State == saltpeter.Waiting {
+			skipReason := a.targetSkipReason(t, dropReason)
+			switch {
+			case skipReason != "":
+				a.skipTarget(r, i, skipReason)
+			case slots.hasSlotFor(t.machine.Value(), len(picked)):
+				picked = append(picked, i)
+			default:
+				blocked = true
+			}
 		}
 		if !blocked {
 			r.launchCursor = i + 1
@@ -275,20 +298,23 @@ func (a *applier) explainDroppedRun(r *run) string {
 	return reason
 }
 
-// skipUnderMaintenance ends the waiting target i if its machine is under maintenance, or if dropReason (from
-// explainDroppedRun) is set. It reports whether it ended the target.
-func (a *applier) skipUnderMaintenance(r *run, i uint32, dropReason string) bool {
-	machine, reason := r.targetAt(i).machine.Value(), dropReason
-	if reason == "" {
-		w := a.s.windows.activeForMachine(machine, a.env.Millis)
-		if w == nil {
-			return false
-		}
-		reason = describeWindow(w)
+// targetSkipReason returns why the waiting target t must be skipped, or "" if it may start. It is skipped if dropReason
+// (from explainDroppedRun) is set, or if its machine is under maintenance.
+func (a *applier) targetSkipReason(t *target, dropReason string) string {
+	if dropReason != "" {
+		return dropReason
 	}
+	if w := a.s.windows.activeForMachine(t.machine.Value(), a.env.Millis); w != nil {
+		return describeWindow(w)
+	}
+	return ""
+}
+
+// skipTarget ends the waiting target i without launching it, normally in the state InMaintenance.
+func (a *applier) skipTarget(r *run, i uint32, reason string) {
 	r.AllSelected = false
-	a.endTarget(r, i, targetResult{state: a.s.stateForSkippedTarget(r, machine, saltpeter.InMaintenance), text: reason})
-	return true
+	state := a.s.stateForSkippedTarget(r, r.targetAt(i).machine.Value(), saltpeter.InMaintenance)
+	a.endTarget(r, i, targetResult{state: state, text: reason})
 }
 
 func launchOf(r *run, batch int) *saltpeter.Launch {
@@ -312,19 +338,33 @@ func (c *EndTargets) apply(a *applier) any {
 	}
 	// Since Rules5, a waiting machine that is under maintenance is skipped, rather than failed for missing
 	// start_within.
-	maySkip, dropReason := a.s.follows(CodeRules5) && r.State == saltpeter.RunRunning, ""
+	maySkip := a.s.follows(CodeRules5) && r.State == saltpeter.RunRunning
+	dropReason := ""
 	if maySkip {
 		dropReason = a.explainDroppedRun(r)
 	}
 	for _, end := range c.Ends {
+		if end.Target >= r.numTargets() {
+			continue
+		}
+		t := r.targetAt(end.Target)
+		if t.State != end.From {
+			continue
+		}
+		skipReason := ""
+		if maySkip && end.From == saltpeter.Waiting {
+			skipReason = a.targetSkipReason(t, dropReason)
+		}
+		isUnmatched := end.From == saltpeter.Launched && end.State == saltpeter.Unmatched && a.s.follows(CodeRules2)
 		switch {
-		case end.Target >= r.numTargets() || r.targetAt(end.Target).State != end.From:
-		case maySkip && end.From == saltpeter.Waiting && a.skipUnderMaintenance(r, end.Target, dropReason):
-		case canEndBySilence(end.From, end.State), end.From == saltpeter.Launched && end.State == saltpeter.Unmatched && a.s.follows(CodeRules2), canEndWithoutWrapper(r.targetAt(end.Target), end.State):
-			a.endTarget(r, end.Target, targetResult{state: end.State, text: end.Text, assumed: commandMayHaveRun(end.From)})
-		case end.State == saltpeter.Failed && a.s.canEndByReboot(r.targetAt(end.Target)):
+		case skipReason != "":
+			a.skipTarget(r, end.Target, skipReason)
+		case canEndBySilence(end.From, end.State), isUnmatched, canEndWithoutWrapper(t, end.State):
+			result := targetResult{state: end.State, text: end.Text, assumed: commandMayHaveRun(end.From)}
+			a.endTarget(r, end.Target, result)
+		case end.State == saltpeter.Failed && a.s.canEndByReboot(t):
 			a.endRebootedTarget(r, end.Target, end.Text)
-		case end.From == end.State && r.targetAt(end.Target).hasFlag(flagReconnected):
+		case end.From == end.State && t.hasFlag(flagReconnected):
 			// The grant holder had reconnected, and is now silent again.
 			a.setReconnected(r, r.mutTarget(end.Target), false)
 		}
@@ -376,7 +416,8 @@ func (c *EndRun) apply(a *applier) any {
 	if r == nil {
 		return rejectMissingRun(c.Run)
 	}
-	if r.State != saltpeter.RunClaimed || c.State != saltpeter.RunLaunchFailed && c.State != saltpeter.RunNoTargets {
+	isValidState := c.State == saltpeter.RunLaunchFailed || c.State == saltpeter.RunNoTargets
+	if r.State != saltpeter.RunClaimed || !isValidState {
 		return Done{}
 	}
 	if a.s.follows(CodeRules5) && a.s.blockingRun(r) != nil { // a queued start has missed start_within
@@ -407,11 +448,13 @@ func (c *Kill) apply(a *applier) any {
 	}
 	actor := cmp.Or(a.env.Actor, "somebody")
 	cancelsRetry := r.awaitsRetry() && len(c.Machines) == 0 // killing the whole run also cancels its retry
-	if r.State.Final() && !cancelsRetry && !a.canKillFinished(r, indexes) && (r.KilledBy != actor || r.KilledMillis != a.env.Millis) {
+	isRepeat := r.KilledBy == actor && r.KilledMillis == a.env.Millis
+	if r.State.Final() && !cancelsRetry && !a.canKillFinished(r, indexes) && !isRepeat {
 		return reject(saltpeter.CodeConflict, "run %s is finished (%s)", r.ID, r.State)
 	}
 	if len(c.Machines) == 0 && r.KilledBy == "" {
-		r.KilledBy, r.KilledMillis = actor, a.env.Millis
+		r.KilledBy = actor
+		r.KilledMillis = a.env.Millis
 		a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventRunKilled, Actor: actor})
 	}
 	if cancelsRetry {
@@ -448,7 +491,8 @@ func (a *applier) killTargets(r *run, indexes []uint32, actor string) KillTaken 
 		if t := r.targetAt(i); t.State == saltpeter.Waiting || t.State == saltpeter.Launched {
 			a.endTarget(r, i, targetResult{state: saltpeter.Killed, text: "killed before it was started, by " + actor})
 		}
-		switch t := r.targetAt(i); {
+		t := r.targetAt(i)
+		switch {
 		case a.killedByThisCommand(t):
 			result.Ended++
 		case t.nonce != nil:

@@ -6,9 +6,15 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// hasValidScope reports whether w has a known scope, and a name unless it covers everything.
+func hasValidScope(w *saltpeter.Window) bool {
+	_, ok := saltpeter.ParseScope(w.Scope.String())
+	return ok && (w.Scope == saltpeter.ScopeAll) == (w.Name == "")
+}
+
 func (c *SetWindow) apply(a *applier) any {
 	w := c.Window
-	if _, ok := saltpeter.ParseScope(w.Scope.String()); !ok || (w.Scope == saltpeter.ScopeAll) != (w.Name == "") || w.Pause && w.Scope != saltpeter.ScopeJob {
+	if !hasValidScope(&w) || (w.Pause && w.Scope != saltpeter.ScopeJob) {
 		return reject(saltpeter.CodeInvalid, "a window of %s %q makes no sense", w.Scope, w.Name)
 	}
 	if refusal := a.checkScopeAccess(w.Scope, w.Name); refusal != nil {
@@ -25,7 +31,10 @@ func (c *SetWindow) apply(a *applier) any {
 	if refusal := a.checkWindowLimit(w); refusal != nil {
 		return refusal
 	}
-	w.File, w.OffMillis, w.FromMillis, w.Actor = false, 0, a.env.Millis, a.env.Actor
+	w.File = false
+	w.OffMillis = 0
+	w.FromMillis = a.env.Millis
+	w.Actor = a.env.Actor
 	w, changed := a.s.setWindow(w)
 	if !changed {
 		return WindowTaken{Window: w}
@@ -46,10 +55,13 @@ func (c *SetWindows) apply(a *applier) any {
 	}
 	result := WindowsTaken{Windows: make([]saltpeter.Window, len(c.Windows))}
 	for i, w := range c.Windows {
-		if w.Planned = w.Planned && w.FromMillis > a.env.Millis; !w.Planned {
+		w.Planned = w.Planned && w.FromMillis > a.env.Millis
+		if !w.Planned {
 			w.FromMillis = a.env.Millis
 		}
-		w.File, w.OffMillis, w.Actor = false, 0, a.env.Actor
+		w.File = false
+		w.OffMillis = 0
+		w.Actor = a.env.Actor
 		w, changed := a.s.setWindow(w)
 		result.Windows[i] = w
 		if changed {
@@ -67,7 +79,7 @@ func (a *applier) validateWindows(list []saltpeter.Window) *Refusal {
 	newPatterns := 0
 	for i := range list {
 		w := &list[i]
-		if _, ok := saltpeter.ParseScope(w.Scope.String()); !ok || w.Pause || (w.Scope == saltpeter.ScopeAll) != (w.Name == "") || w.Pattern && !saltpeter.IsPattern(w.Name) {
+		if !hasValidScope(w) || w.Pause || (w.Pattern && !saltpeter.IsPattern(w.Name)) {
 			return reject(saltpeter.CodeInvalid, "a maintenance of %s %q makes no sense", w.Scope, w.Name)
 		}
 		if refusal := a.checkWindowAccess(w); refusal != nil {
@@ -100,13 +112,15 @@ func (c *MaintainFiles) apply(a *applier) any {
 	if refusal := a.checkTerm(); refusal != nil {
 		return refusal
 	}
-	list, activeIndex := slices.Clone(a.s.windows.list), map[fileWindowKey]int{}
+	list := slices.Clone(a.s.windows.list)
+	activeIndex := map[fileWindowKey]int{}
 	for i, w := range list {
 		if w.File && isWindowActive(w, a.env.Millis) {
 			activeIndex[fileWindowKeyOf(w)] = i
 		}
 	}
-	requested, keep := a.s.fileWindows(c.On), map[fileWindowKey]bool{}
+	requested := a.s.fileWindows(c.On)
+	keep := map[fileWindowKey]bool{}
 	for i := range requested {
 		keep[fileWindowKeyOf(&requested[i])] = true
 	}
@@ -120,7 +134,8 @@ func (c *MaintainFiles) apply(a *applier) any {
 		if _, isActive := activeIndex[fileWindowKeyOf(&w)]; isActive {
 			continue
 		}
-		w.FromMillis, w.Actor = a.env.Millis, a.env.Actor
+		w.FromMillis = a.env.Millis
+		w.Actor = a.env.Actor
 		// An existing window treated this pattern as a literal name.
 		if i, isActive := activeIndex[fileWindowKey{w.Scope, w.Name, false}]; isActive {
 			w.FromMillis = list[i].FromMillis
@@ -142,7 +157,9 @@ func (c *LiftWindow) apply(a *applier) any {
 	result := Lifted{Count: count}
 	match.File = true
 	for _, w := range a.s.windows.forScope(c.Scope, c.Name) {
-		result.File = result.File || sameScopeAndKind(w, &match) && isWindowActive(w, a.env.Millis)
+		if sameScopeAndKind(w, &match) && isWindowActive(w, a.env.Millis) {
+			result.File = true
+		}
 	}
 	if anyEnded {
 		match.File, match.Actor = false, a.env.Actor
@@ -164,7 +181,8 @@ func (c *PullMarks) apply(a *applier) any {
 	})
 	for _, name := range ahead {
 		j := a.s.mutJob(name)
-		j.HighWaterMark, j.SkipSeriesOpen = c.To, false // ticks that are claimed again start a new series of skips
+		j.HighWaterMark = c.To
+		j.SkipSeriesOpen = false // ticks that are claimed again start a new series of skips
 		a.s.rebuildTicksAhead(j)
 	}
 	a.changed.Plan = a.changed.Plan || len(ahead) > 0

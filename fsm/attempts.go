@@ -59,7 +59,8 @@ func (a *applier) orderMachinesForRetry(r *run, draft *targetDraft, retryLost bo
 	penalty := make(map[string]int)
 	a.s.eachAttempt(r, func(attempt *run) bool {
 		for i := range attempt.numTargets() {
-			switch t := attempt.targetAt(i); {
+			t := attempt.targetAt(i)
+			switch {
 			case t.State == saltpeter.OK, t.hasFlag(flagReconnected), t.hasFlag(flagAssumed) && !retryLost:
 				penalty[t.machine.Value()] = -1 << 40
 			case t.State == saltpeter.Lost, t.State == saltpeter.Unreachable:
@@ -77,9 +78,11 @@ func (a *applier) orderMachinesForRetry(r *run, draft *targetDraft, retryLost bo
 		}
 	}
 	slices.SortStableFunc(order, func(x, y int) int { return penalty[draft.Machines[x]] - penalty[draft.Machines[y]] })
-	machines, down := make([]string, len(order)), make([]bool, len(order))
+	machines := make([]string, len(order))
+	down := make([]bool, len(order))
 	for to, from := range order {
-		machines[to], down[to] = draft.Machines[from], draft.Down[from]
+		machines[to] = draft.Machines[from]
+		down[to] = draft.Down[from]
 	}
 	draft.Machines, draft.Down = machines, down
 }
@@ -92,7 +95,8 @@ func (a *applier) recordNoRetryReason(j *job, r *run) {
 		retry = a.s.definition(j.Digest).job.Retry
 	}
 	unsuccessful := r.State == saltpeter.RunFailed || r.State == saltpeter.RunLaunchFailed || r.State == saltpeter.RunKilled
-	if !a.s.follows(CodeRules3) || !unsuccessful || retry.Times == 0 || r.TriedAgain() || r.Attempt != nil && r.Attempt.Dropped != "" {
+	hasReason := r.Attempt != nil && r.Attempt.Dropped != ""
+	if !a.s.follows(CodeRules3) || !unsuccessful || retry.Times == 0 || r.TriedAgain() || hasReason {
 		return
 	}
 	attempt := saltpeter.Attempt{First: r.ID, Whole: len(r.Machines) == 0}
@@ -142,7 +146,9 @@ func (s *state) describeLostMachines(r *run) string {
 			if t.hasFlag(flagAssumed) && t.State != saltpeter.OK {
 				names = append(names, t.machine.Value())
 			}
-			hasOtherFailures = hasOtherFailures || attempt == r && t.isRetryable(false)
+			if attempt == r && t.isRetryable(false) {
+				hasOtherFailures = true
+			}
 		}
 		return true
 	})

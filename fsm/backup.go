@@ -18,14 +18,20 @@ import (
 // w.
 func (st *Store) WriteBackup(w io.Writer, about backup.About) (backup.Totals, error) {
 	st.mu.Lock()
-	s, output, haltErr := st.state.freeze(), st.output, st.haltErr
+	s := st.state.freeze()
+	output := st.output
+	haltErr := st.haltErr
 	st.mu.Unlock()
 	if haltErr != nil {
 		return backup.Totals{}, haltErr
 	}
 	s.restoreDraft = nil // an unfinished restore does not belong in a backup
-	about.Cluster, about.Epoch, about.Index = s.ClusterID, s.Epoch, s.Index
-	about.Jobs, about.Runs, about.Targets = len(s.revision.Jobs), s.runs.Len(), s.targetCount
+	about.Cluster = s.ClusterID
+	about.Epoch = s.Epoch
+	about.Index = s.Index
+	about.Jobs = len(s.revision.Jobs)
+	about.Runs = s.runs.Len()
+	about.Targets = s.targetCount
 	out := backup.NewWriter(w, about)
 	if about.Output && output != nil {
 		if err := writeOutput(out, s, output); err != nil {
@@ -123,7 +129,8 @@ func PreviewBackup(chunks [][]byte, files saltpeter.Settings, millis int64) (Bac
 	if err != nil {
 		return BackupPreview{}, err
 	}
-	preview, active := BackupPreview{Used: s.HighestCode, Pushed: s.revision.Pushed, Output: int64(s.outputBytes)}, files
+	preview := BackupPreview{Used: s.HighestCode, Pushed: s.revision.Pushed, Output: int64(s.outputBytes)}
+	active := files
 	if preview.Pushed {
 		active = s.revision.Settings
 	}

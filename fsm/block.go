@@ -94,7 +94,10 @@ type blockBuilder struct {
 func newBlockBuilder(first uint64, old *block) *blockBuilder {
 	bb := &blockBuilder{block: block{first: first, minEndedMillis: math.MaxInt64, claimed: emptyRange, ticks: emptyRange, launches: emptyRange}, data: make([]byte, 0, 8<<10)}
 	if old != nil {
-		bb.minEndedMillis, bb.claimed, bb.ticks, bb.launches = old.minEndedMillis, old.claimed, old.ticks, old.launches
+		bb.minEndedMillis = old.minEndedMillis
+		bb.claimed = old.claimed
+		bb.ticks = old.ticks
+		bb.launches = old.launches
 	}
 	return bb
 }
@@ -125,7 +128,11 @@ func (bb *blockBuilder) addRunRow(r *run, large *packedTargets) {
 // If old is not nil, its Bloom filter is reused where possible.
 func (bb *blockBuilder) finish(file *spill.File, symbols []hashedSymbol, old *block) *block {
 	b := bb.block
-	b.rows, b.liveRows, b.spilled, b.symbols, b.machines = slices.Clone(b.rows), len(b.rows), file.Put(bb.data), symbols, newBloomFilter(bb.targetCount)
+	b.rows = slices.Clone(b.rows)
+	b.liveRows = len(b.rows)
+	b.spilled = file.Put(bb.data)
+	b.symbols = symbols
+	b.machines = newBloomFilter(bb.targetCount)
 	reusedFilter := old != nil && len(old.machines) == len(b.machines)
 	if reusedFilter {
 		copy(b.machines, old.machines)
@@ -138,7 +145,8 @@ func (bb *blockBuilder) finish(file *spill.File, symbols []hashedSymbol, old *bl
 			if reusedFilter && slices.Contains(old.largeTargets, large) {
 				continue
 			}
-			row.targets, hostSymbols = large.bytes(), large.symbols
+			row.targets = large.bytes()
+			hostSymbols = large.symbols
 		}
 		var hosts column.Column
 		if _, ok := hosts.Read(row.targets, row.targetCount); ok {
@@ -155,7 +163,8 @@ func (h *history) newBlock(first uint64, old *block, added []*run) *block {
 	addBefore := func(num uint64) {
 		for ; len(added) > 0 && added[0].Num < num; added = added[1:] {
 			r := added[0]
-			if bb.data = appendRow(bb.data, r, h.symbols); r.packed != nil && r.packed.spilled != nil {
+			bb.data = appendRow(bb.data, r, h.symbols)
+			if r.packed != nil && r.packed.spilled != nil {
 				bb.addRunRow(r, r.packed)
 				continue
 			}
@@ -222,7 +231,9 @@ func (b *block) decodeRun(i int, row *packedRow) *run {
 	if err := row.decodeInto(r, b.symbols); err != nil {
 		panic(err)
 	}
-	if r.Num, r.packed = b.runNumber(i), b.largeTargetsAt(i); len(row.targets) > 0 {
+	r.Num = b.runNumber(i)
+	r.packed = b.largeTargetsAt(i)
+	if len(row.targets) > 0 {
 		r.packed = &packedTargets{count: row.targetCount, symbols: b.symbols, inline: row.targets}
 	}
 	return r
@@ -251,13 +262,14 @@ func (b *block) eachRowReverse(wanted func(rowRef) bool, yield func(int, *packed
 	var data []byte
 	var row packedRow
 	for i, ref := range slices.Backward(b.rows) {
-		if !b.isLive(i) || wanted != nil && !wanted(ref) {
+		if !b.isLive(i) || (wanted != nil && !wanted(ref)) {
 			continue
 		}
 		if data == nil {
 			data = b.spilled.All()
 		}
-		if row.parse(data[b.rowStart(i):ref.endOffset]); !yield(i, &row) {
+		row.parse(data[b.rowStart(i):ref.endOffset])
+		if !yield(i, &row) {
 			return false
 		}
 	}

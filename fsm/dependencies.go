@@ -38,9 +38,12 @@ func (s *state) buildDependents() dependents {
 // caller decides, and a run on some machines counts if it cleared the job's open failures.
 func (a *applier) startOnSuccessJobs(r *run) {
 	names := a.s.dependents.onSuccess[r.Job]
-	wholeJob := len(r.Machines) == 0 || r.Attempt != nil && r.Attempt.Whole
+	wholeJob := len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.Whole)
 	succeeded := len(names) > 0 && r.State == saltpeter.RunOK && wholeJob && !r.TriedAgain()
-	if !succeeded && !a.s.follows(CodeRules3) || r.Followed || a.changingEpoch {
+	if !succeeded && !a.s.follows(CodeRules3) {
+		return
+	}
+	if r.Followed || a.changingEpoch {
 		return
 	}
 	r.Followed = true
@@ -120,7 +123,10 @@ func (a *applier) startDependentJob(j *job, parentID string) {
 		return
 	}
 	next := a.newRun(j, def, a.env.Tick())
-	next.Parent, next.Cause, next.Actor, next.Origin = parentID, saltpeter.CauseAfter, "schedule", a.env.Origin
+	next.Parent = parentID
+	next.Cause = saltpeter.CauseAfter
+	next.Actor = "schedule"
+	next.Origin = a.env.Origin
 	a.beginRun(j, next)
 }
 
@@ -144,7 +150,8 @@ func (a *applier) skipReasonNow(j *job, def *saltpeter.Job, machines []string, i
 	case a.s.isShadowed(j.Group):
 		return saltpeter.SkipShadow, "another scheduler starts the jobs of this group"
 	}
-	blocker, active := a.s.overlapBlocker(j, def, machines, ignore, a.env.Millis), j.ActiveRuns
+	blocker := a.s.overlapBlocker(j, def, machines, ignore, a.env.Millis)
+	active := j.ActiveRuns
 	if blocker != "" && ignore == nil && a.s.canQueue(j, def) {
 		return 0, ""
 	}

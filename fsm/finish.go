@@ -102,8 +102,11 @@ func (a *applier) setReconnected(r *run, t *target, reconnected bool) {
 	if reconnected {
 		r.Backs++
 		a.s.reconnectedRuns.Set(r.Num, struct{}{})
-	} else if r.Backs--; r.Backs == 0 {
-		a.s.reconnectedRuns.Delete(r.Num)
+	} else {
+		r.Backs--
+		if r.Backs == 0 {
+			a.s.reconnectedRuns.Delete(r.Num)
+		}
 	}
 	a.s.trackActiveRun(r)
 	if j != nil {
@@ -131,14 +134,15 @@ func boolToInt(b bool) int {
 // finishIfDone must be called after ending targets of r. It finishes the run if all targets have ended. Otherwise it
 // wakes the batches and queued runs that were waiting for them.
 func (a *applier) finishIfDone(r *run) {
-	switch {
-	case r.State != saltpeter.RunRunning:
-	case r.Counts.Unfinished() == 0:
-		a.finishRun(r, a.evaluateRun(r))
-	default:
-		a.advanceSplay(r)
-		a.wakeQueuedRuns(r)
+	if r.State != saltpeter.RunRunning {
+		return
 	}
+	if r.Counts.Unfinished() == 0 {
+		a.finishRun(r, a.evaluateRun(r))
+		return
+	}
+	a.advanceSplay(r)
+	a.wakeQueuedRuns(r)
 }
 
 // finishRun puts r into a final state. It then plans a retry, updates the job's health, and starts dependent jobs and
@@ -147,20 +151,24 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 	s := a.s
 	// Drop the machine index. Lookups in finished runs are rare, and the maps for a million targets would take 31 MiB
 	// (measured by the "record" benchmark).
-	r.State, r.draft, r.byMachine = state, nil, nil
+	r.State = state
+	r.draft = nil
+	r.byMachine = nil
 	r.Splay, r.ReplaceAttempt = nil, ""
 	r.EndedMillis = a.env.Millis
 	s.unfinished.Delete(r.Num)
 	s.trackActiveRun(r)
 	s.runs.trackFinished(r)
 	s.trackAssumedResults(r)
-	if s.updateFleetQueues(r); r.numTargets() > 0 {
+	s.updateFleetQueues(r)
+	if r.numTargets() > 0 {
 		a.wakeMachineQueues(r, "")
 	} else {
 		s.emptyRuns++
 	}
 	defer a.releaseQueuedRuns(r)
-	j, recovered := s.mutJob(r.Job), false
+	j := s.mutJob(r.Job)
+	recovered := false
 	if j != nil {
 		if !r.isActive() {
 			j.ActiveRuns--
@@ -175,7 +183,10 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 		if r.awaitsRetry() && s.coversWholeJob(r) {
 			s.forgetDependencySuccess(j.Name)
 		}
-		recovered = a.hasRecovered(j, r) && (s.coversWholeJob(r) || s.isFailingOrAwaitingRetry(j) || s.isWholeRunUnresolved(j))
+		if a.hasRecovered(j, r) {
+			// A run on only some machines counts as a recovery only if there was a failure to recover from.
+			recovered = s.coversWholeJob(r) || s.isFailingOrAwaitingRetry(j) || s.isWholeRunUnresolved(j)
+		}
 	}
 	if state == saltpeter.RunNoTargets {
 		r.Text = cmp.Or(r.Text, noTargetsText(r))
@@ -189,7 +200,10 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 		event.RetryMillis = r.Attempt.RetryMillis
 	}
 	if s.follows(CodeRules3) && j != nil {
-		event.Success = map[bool]string{true: "yes", false: "no"}[recovered]
+		event.Success = "no"
+		if recovered {
+			event.Success = "yes"
+		}
 		a.emitRunEvent(r, event)
 		a.updateJobHealth(j, r, true, false, recovered)
 		return

@@ -58,7 +58,13 @@ type endKey struct {
 }
 
 func (a endKey) less(b endKey) bool {
-	return a.millis < b.millis || a.millis == b.millis && (a.num < b.num || a.num == b.num && !a.unpacked && b.unpacked)
+	if a.millis != b.millis {
+		return a.millis < b.millis
+	}
+	if a.num != b.num {
+		return a.num < b.num
+	}
+	return !a.unpacked && b.unpacked
 }
 
 func (r *run) endKey() endKey   { return endKey{r.EndedMillis, r.Num, true} }
@@ -72,7 +78,12 @@ func newHistory(p packingConfig) history {
 // clone returns a read-only copy of the history in O(1).
 func (h *history) clone() history {
 	c := *h
-	c.unpacked, c.blocks, c.byID.Map, c.byEnd, c.byLaunch, c.symbols = h.unpacked.Copy(), h.blocks.Copy(), h.byID.Copy(), h.byEnd.Copy(), h.byLaunch.Copy(), nil
+	c.unpacked = h.unpacked.Copy()
+	c.blocks = h.blocks.Copy()
+	c.byID.Map = h.byID.Copy()
+	c.byEnd = h.byEnd.Copy()
+	c.byLaunch = h.byLaunch.Copy()
+	c.symbols = nil
 	return c
 }
 
@@ -83,7 +94,8 @@ func (h *history) blockStart(num uint64) uint64 { return num - num%h.runsPerBloc
 
 // findRow returns the block and row index of a packed run.
 func (h *history) findRow(num uint64) (b *block, i int, ok bool) {
-	if b, ok = h.blocks.Get(h.blockStart(num)); ok {
+	b, ok = h.blocks.Get(h.blockStart(num))
+	if ok {
 		i, ok = b.findRow(num)
 	}
 	return b, i, ok
@@ -159,7 +171,8 @@ func (h *history) getMutable(num, gen uint64) *run {
 	if isUnpacked {
 		c := *r
 		c.gen, c.pages = gen, slices.Clone(r.pages)
-		if h.unpacked.Set(num, &c); r.packed != nil {
+		h.unpacked.Set(num, &c)
+		if r.packed != nil {
 			h.addPendingWeight(r) // the caller may unpack its targets
 		}
 		return &c
@@ -208,7 +221,8 @@ func (h *history) replaceBlock(old, b *block) {
 		h.blocks.Delete(b.first)
 		return
 	}
-	if h.blocks.Set(b.first, b); old == nil || old.endKey() != b.endKey() {
+	h.blocks.Set(b.first, b)
+	if old == nil || old.endKey() != b.endKey() {
 		h.byEnd.Set(b.endKey())
 	}
 }

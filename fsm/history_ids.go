@@ -30,13 +30,15 @@ func (x runIDIndex) add(r *run) {
 func (x runIDIndex) remove(r *run) {
 	bucket, entry := runIDEntry(r.ID, r.Num)
 	old, _ := x.Get(bucket)
-	switch i := slices.Index(old, entry); {
-	case i < 0:
-	case len(old) == 1:
-		x.Delete(bucket)
-	default:
-		x.Set(bucket, slices.Concat(old[:i], old[i+1:]))
+	i := slices.Index(old, entry)
+	if i < 0 {
+		return
 	}
+	if len(old) == 1 {
+		x.Delete(bucket)
+		return
+	}
+	x.Set(bucket, slices.Concat(old[:i], old[i+1:]))
 }
 
 // findByID returns the run with the given ID, for reading only, or nil.

@@ -16,7 +16,7 @@ func (v *View) HistoryFrom(name string) int64 {
 	visit := func(r *run) bool {
 		oldest = cmp.Or(oldest, r.ClaimedMillis)
 		// If Len equals LastRun, no run has ever been deleted.
-		if uint64(s.runs.Len()) == s.LastRun || r.State.Final() && !s.isDeletedLast(r) {
+		if uint64(s.runs.Len()) == s.LastRun || (r.State.Final() && !s.isDeletedLast(r)) {
 			from = r.ClaimedMillis
 		}
 		return from == 0
@@ -44,7 +44,11 @@ func (v *View) HistoryFrom(name string) int64 {
 // active job. Retention deletes these runs last.
 func (s *state) isDeletedLast(r *run) bool {
 	j, ok := s.jobs.Get(r.Job)
-	return ok && j.Active && (j.LastOK == r.Num || j.LastFail == r.Num || j.StatusRun == r.Num && s.follows(CodeRules3))
+	if !ok || !j.Active {
+		return false
+	}
+	isStatusRun := j.StatusRun == r.Num && s.follows(CodeRules3)
+	return j.LastOK == r.Num || j.LastFail == r.Num || isStatusRun
 }
 
 // isSkipListFull reports whether j has reached its limit of skip series. It allows for the spare entry that each claim
@@ -55,7 +59,10 @@ func (s *state) isSkipListFull(j *job) bool { return len(j.skips)+2 >= s.skipSer
 // includes the last minCount series, however old they are.
 func (v *View) LastSkips(name string, since int64, minCount int) []saltpeter.Skip {
 	j, ok := v.s.jobs.Get(name)
-	if !ok || j.lastSkip.Count == 0 || j.lastSkip.Last < since && minCount == 0 {
+	if !ok || j.lastSkip.Count == 0 {
+		return nil
+	}
+	if j.lastSkip.Last < since && minCount == 0 {
 		return nil
 	}
 	from := max(0, len(j.skips)-max(minCount-1, 0))

@@ -66,8 +66,11 @@ func (h *history) descendFiltered(from uint64, wantsBlock func(*block) bool, wan
 		if !yieldUnpackedDownTo(b.first+h.runsPerBlock) || !wantsBlock(b) {
 			return proceed
 		}
-		return b.eachRowReverse(func(ref rowRef) bool { return b.first+uint64(ref.numOffset) <= from && wantsRow(ref) }, func(i int, row *packedRow) bool {
-			proceed = !mayPass(b, i, row) || yieldUnpackedDownTo(b.runNumber(i)) && yield(b.decodeRun(i, row))
+		wanted := func(ref rowRef) bool { return b.first+uint64(ref.numOffset) <= from && wantsRow(ref) }
+		return b.eachRowReverse(wanted, func(i int, row *packedRow) bool {
+			if mayPass(b, i, row) {
+				proceed = yieldUnpackedDownTo(b.runNumber(i)) && yield(b.decodeRun(i, row))
+			}
 			return proceed
 		})
 	})
@@ -86,13 +89,18 @@ func (h *history) scanByEnd(withOutput bool, yield func(*run) bool) {
 	}
 	proceed := true
 	flush := func(until *endKey) {
-		for r, ok := queue.Min(); ok && proceed && (until == nil || r.endKey().less(*until)); r, ok = queue.Min() {
+		for proceed {
+			r, ok := queue.Min()
+			if !ok || (until != nil && !r.endKey().less(*until)) {
+				return
+			}
 			queue.PopMin()
 			proceed = yield(r)
 		}
 	}
 	h.byEnd.Scan(func(key endKey) bool {
-		if flush(&key); !proceed {
+		flush(&key)
+		if !proceed {
 			return false
 		}
 		if key.unpacked {
@@ -158,10 +166,15 @@ func (h *history) hasOutput(num uint64) bool {
 // receives that machine's target. Most runs that don't pass are skipped without being read.
 func (v *View) FindRuns(filter saltpeter.RunFilter, yield func(*saltpeter.Run, *saltpeter.Target) bool) {
 	// If Before is 0, the subtraction wraps around to the highest number.
-	from, machine, hash := filter.Before-1, unique.Make(filter.Machine), hashString(filter.Machine)
+	from := filter.Before - 1
+	machine := unique.Make(filter.Machine)
+	hash := hashString(filter.Machine)
 	lastMillis := cmp.Or(filter.UntilMillis, maxMillis+1) - 1
 	wantsBlock := func(b *block) bool {
-		return b.first+v.s.runs.runsPerBlock > filter.Lowest && b.claimed.overlaps(filter.SinceMillis, lastMillis) && (filter.Machine == "" || b.machines.mayContain(hash))
+		if b.first+v.s.runs.runsPerBlock <= filter.Lowest || !b.claimed.overlaps(filter.SinceMillis, lastMillis) {
+			return false
+		}
+		return filter.Machine == "" || b.machines.mayContain(hash)
 	}
 	flags := uint8(rowNotAllOK*boolToInt(filter.NotAllOK) | rowKilled*boolToInt(filter.Killed) | rowOutputDropped*boolToInt(filter.OutputDropped))
 	wantsRow := func(ref rowRef) bool {
@@ -169,8 +182,13 @@ func (v *View) FindRuns(filter saltpeter.RunFilter, yield func(*saltpeter.Run, *
 	}
 	mayPass := func(b *block, i int, row *packedRow) bool {
 		text := func(field int) string { return b.symbols[row.symbols[field]].text.Value() }
-		return (filter.Machine == "" || row.mayContainMachine(machine, b.symbols)) && filter.PassesJob(text(0), text(1)) && filter.PassesCause(text(4)) &&
-			(filter.Person == "" || text(2) == filter.Person || b.rows[i].flags&rowKilled != 0)
+		if filter.Machine != "" && !row.mayContainMachine(machine, b.symbols) {
+			return false
+		}
+		if !filter.PassesJob(text(0), text(1)) || !filter.PassesCause(text(4)) {
+			return false
+		}
+		return filter.Person == "" || text(2) == filter.Person || b.rows[i].flags&rowKilled != 0
 	}
 	visit := func(r *run) bool {
 		if !filter.Passes(&r.Run) {
@@ -246,7 +264,8 @@ func (v *View) Outcomes(num uint64, yield func(target uint32, machine string, st
 		}
 		return
 	}
-	c, states := r.packed.columns(), make([]uint64, min(r.packed.count, pageSize))
+	c := r.packed.columns()
+	states := make([]uint64, min(r.packed.count, pageSize))
 	r.packed.eachColumnChunk(&c.hosts, func(first int, hosts []uint64) bool {
 		c.cols[colState].Fill(states[:len(hosts)], first)
 		for i, host := range hosts {

@@ -12,13 +12,16 @@ func (r *run) isInactive() bool { return r.State.Final() && r.Backs == 0 }
 func (s *state) packRuns() {
 	h := &s.runs
 	budget := 2*int(h.runsPerBlock)*runWeight + 4*h.pendingInEntry*runWeight
-	if h.pendingInEntry = 0; h.sweepCursor == 0 {
+	h.pendingInEntry = 0
+	if h.sweepCursor == 0 {
 		// The threshold grows with the number of unpacked runs, because a sweep visits all of them, including those
 		// that stay unpacked.
 		if h.pendingWeight < h.sweepThreshold+h.unpacked.Len()*runWeight/8*boolToInt(!h.eager) {
 			return
 		}
-		if h.pendingWeight, h.sweepCursor = 0, 1; len(h.symbols.list) > maxSymbols+2*s.jobs.Len() {
+		h.pendingWeight = 0
+		h.sweepCursor = 1
+		if len(h.symbols.list) > maxSymbols+2*s.jobs.Len() {
 			h.symbols = newStringTable()
 		}
 		clear(h.symbols.renumberCache) // otherwise the cache would keep old symbol lists alive
@@ -47,7 +50,8 @@ func (s *state) packNextBlock() (work int) {
 	h.sweepCursor = first + h.runsPerBlock
 	var toPack []*run
 	for _, r := range runs {
-		if work += runWeight / 8; !r.isInactive() {
+		work += runWeight / 8
+		if !r.isInactive() {
 			continue
 		}
 		if h.needsTargetSpill(r) {
@@ -75,7 +79,8 @@ func (h *history) needsTargetSpill(r *run) bool {
 
 // withSpilledTargets writes r's targets to the spill file, and returns a copy of r that refers to them.
 func (h *history) withSpilledTargets(r *run) *run {
-	c, data := *r, appendTargets(nil, r, h.symbols)
+	c := *r
+	data := appendTargets(nil, r, h.symbols)
 	c.setPackedTargets(&packedTargets{count: int(r.numTargets()), symbols: h.symbols.list, spilled: h.spillFile.Put(data)})
 	c.gen = 0 // makes the next getMutable count its weight again
 	return &c
@@ -92,6 +97,10 @@ func (h *history) packIntoBlock(first uint64, runs []*run) int {
 // staysUnpacked reports whether r should not be packed yet, because job lists show it or because its block is still
 // filling up.
 func (s *state) staysUnpacked(j *job, r *run) bool {
-	shown := j != nil && j.Active && (j.StatusRun == r.Num || len(j.Runs) > 0 && j.Runs[len(j.Runs)-1] == r.Num)
+	shown := false
+	if j != nil && j.Active {
+		isNewest := len(j.Runs) > 0 && j.Runs[len(j.Runs)-1] == r.Num
+		shown = j.StatusRun == r.Num || isNewest
+	}
 	return !s.runs.eager && (shown || s.runs.blockStart(r.Num) == s.runs.blockStart(s.LastRun))
 }

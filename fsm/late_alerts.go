@@ -47,8 +47,18 @@ func (s *state) scheduledMillis(r *run) int64 {
 // should be notified.
 func (s *state) needsLateAlert(r *run, millis int64) bool {
 	j, ok := s.jobs.Get(r.Job)
-	return ok && j.Active && (!r.State.Final() || r.awaitsRetry()) && s.latenessMillis(j, r, millis) >= 0 &&
-		s.shouldNotify(s.withoutStaleLateAlert(j, r, millis), s.definition(j.Digest).job, saltpeter.AlertLate, millis)
+	pending := !r.State.Final() || r.awaitsRetry()
+	if !ok || !j.Active || !pending || s.latenessMillis(j, r, millis) < 0 {
+		return false
+	}
+	return s.shouldNotifyLate(j, r, millis)
+}
+
+// shouldNotifyLate reports whether an alert should be raised at millis for the late run r. A stale alert about an
+// earlier late run does not suppress it.
+func (s *state) shouldNotifyLate(j *job, r *run, millis int64) bool {
+	def := s.definition(j.Digest).job
+	return s.shouldNotify(s.withoutStaleLateAlert(j, r, millis), def, saltpeter.AlertLate, millis)
 }
 
 // latenessMillis returns how far millis is past r's finish_within deadline. The result is negative if the deadline has
@@ -67,7 +77,11 @@ const lateAlertIntervalMillis = 3600 * 1000
 // withoutStaleLateAlert returns a copy of j without its alert, if that alert is about an earlier late run and is at
 // least lateAlertIntervalMillis old. This allows a new alert for r. Otherwise, and before Rules3, it returns j.
 func (s *state) withoutStaleLateAlert(j *job, r *run, millis int64) *job {
-	if alert := j.Alert; !s.follows(CodeRules3) || alert == nil || alert.Kind != saltpeter.AlertLate || s.inSameRetryChain(r, alert.Run) || millis < alert.Millis+lateAlertIntervalMillis {
+	alert := j.Alert
+	if !s.follows(CodeRules3) || alert == nil || alert.Kind != saltpeter.AlertLate {
+		return j
+	}
+	if s.inSameRetryChain(r, alert.Run) || millis < alert.Millis+lateAlertIntervalMillis {
 		return j
 	}
 	c := *j
@@ -77,8 +91,11 @@ func (s *state) withoutStaleLateAlert(j *job, r *run, millis int64) *job {
 
 // inSameRetryChain reports whether id identifies r itself, or another attempt with the same first run as r.
 func (s *state) inSameRetryChain(r *run, id string) bool {
-	if r.ID == id || r.Attempt == nil {
-		return r.ID == id
+	if r.ID == id {
+		return true
+	}
+	if r.Attempt == nil {
+		return false
 	}
 	other := s.runs.findByID(id)
 	return other != nil && other.Attempt != nil && other.Attempt.First == r.Attempt.First
@@ -90,7 +107,8 @@ func (s *state) inSameRetryChain(r *run, id string) bool {
 // progress. Otherwise the job stays late until a run finishes on time. The alert may also be raised here, because the
 // leader only checks periodically and can miss a run that ends just after its deadline.
 func (a *applier) notifyRecovered(j *job, r *run, event saltpeter.Event) {
-	lateness, alert := a.s.latenessMillis(j, r, r.EndedMillis), j.Alert
+	lateness := a.s.latenessMillis(j, r, r.EndedMillis)
+	alert := j.Alert
 	if alert != nil && alert.Kind != saltpeter.AlertLate {
 		a.endAlert(j, event)
 		alert = nil
@@ -101,7 +119,7 @@ func (a *applier) notifyRecovered(j *job, r *run, event saltpeter.Event) {
 	case alert != nil && a.s.inSameRetryChain(r, alert.Run) && alert.Text == "":
 		event.Text = "finished " + formatLateness(lateness) + " late"
 		a.endAlert(j, event)
-	case r.EndedMillis == a.env.Millis && a.s.shouldNotify(a.s.withoutStaleLateAlert(j, r, a.env.Millis), a.s.definition(j.Digest).job, saltpeter.AlertLate, a.env.Millis):
+	case r.EndedMillis == a.env.Millis && a.s.shouldNotifyLate(j, r, a.env.Millis):
 		a.raiseLateAlert(j, r, "finished "+formatLateness(lateness)+" late")
 	}
 }

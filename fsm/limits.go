@@ -66,7 +66,8 @@ func (a *applier) checkWindowLimit(list ...saltpeter.Window) *Refusal {
 	for i := range list {
 		w := &list[i]
 		added += boolToInt(!slices.ContainsFunc(a.s.windows.forScope(w.Scope, w.Name), func(old *saltpeter.Window) bool {
-			return !old.File && old.Pause == w.Pause && isActiveOrPlanned(old, a.env.Millis) && (!w.Planned || old.FromMillis == w.FromMillis)
+			sameStart := !w.Planned || old.FromMillis == w.FromMillis
+			return !old.File && old.Pause == w.Pause && isActiveOrPlanned(old, a.env.Millis) && sameStart
 		}))
 	}
 	if added == 0 {
@@ -86,7 +87,8 @@ func (a *applier) checkWindowLimit(list ...saltpeter.Window) *Refusal {
 // named by runs without targets.
 func (a *applier) checkManualRunLimits(j *job, req *saltpeter.StartRequest) *Refusal {
 	s := a.s
-	switch limit := s.activeRunLimit(j); {
+	limit := s.activeRunLimit(j)
+	switch {
 	case !s.follows(CodeRules1):
 		return nil
 	case j.ActiveRuns >= limit:

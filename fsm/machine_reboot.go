@@ -34,8 +34,12 @@ func (s *state) trackAssumedResults(r *run) {
 // known boot ID, and no sign of a second host. It excludes targets that a restore marked as lost, because those belong
 // to an earlier epoch.
 func (s *state) canEndByReboot(t *target) bool {
-	mayBeRunning := t.State == saltpeter.Granted || t.State == saltpeter.Started || t.State == saltpeter.Lost && t.hasFlag(flagAssumed) && t.Text != restoredText
-	return s.follows(CodeRules3) && mayBeRunning && !t.hasFlag(flagReconnected) && !t.hasFlag(flagTwoHosts) && t.nonce != nil && !t.nonce.OfExecution() && t.host.Value().bootID != ""
+	assumedLost := t.State == saltpeter.Lost && t.hasFlag(flagAssumed) && t.Text != restoredText
+	mayBeRunning := t.State == saltpeter.Granted || t.State == saltpeter.Started || assumedLost
+	if !s.follows(CodeRules3) || !mayBeRunning || t.hasFlag(flagReconnected) || t.hasFlag(flagTwoHosts) {
+		return false
+	}
+	return t.nonce != nil && !t.nonce.OfExecution() && t.host.Value().bootID != ""
 }
 
 // endRebootedTarget ends target i because its machine rebooted. If the target has an assumed result, that result is

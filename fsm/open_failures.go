@@ -46,7 +46,7 @@ type openFailure struct {
 }
 
 func newOpenFailures() *btree.BTreeG[openFailure] {
-	less := func(a, b openFailure) bool { return a.Job < b.Job || a.Job == b.Job && a.Machine < b.Machine }
+	less := func(a, b openFailure) bool { return a.Job < b.Job || (a.Job == b.Job && a.Machine < b.Machine) }
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
@@ -77,7 +77,9 @@ func (s *state) hasConfirmedFailure(job string, run uint64) (found bool) {
 // number_of_targets, or it retries a run on all machines.
 func (s *state) coversWholeJob(r *run) bool {
 	required := s.definition(r.Digest).job.NumberOfTargets
-	return len(r.Machines) == 0 || r.Attempt != nil && r.Attempt.Whole || required > 0 && len(r.Machines) >= required
+	retriesWholeJob := r.Attempt != nil && r.Attempt.Whole
+	hasEnoughMachines := required > 0 && len(r.Machines) >= required
+	return len(r.Machines) == 0 || retriesWholeJob || hasEnoughMachines
 }
 
 // notMatchedText is the text of a target that a user named but that the job does not match. Such a target is not a
@@ -92,20 +94,28 @@ func (t *target) isFailure() bool {
 // recordTargetResult updates the job's open failures as soon as t has a result. It does not wait for r to finish,
 // because another run may succeed on the same machine in the meantime.
 func (s *state) recordTargetResult(r *run, t *target) {
+	if !s.follows(CodeRules3) {
+		return
+	}
 	switch {
-	case !s.follows(CodeRules3):
 	case t.State == saltpeter.OK:
 		s.clearFailure(r.Job, t.machine.Value(), r.Num)
 	case t.isFailure():
-		failure, _ := s.openFailures.Get(openFailure{Job: r.Job, Machine: t.machine.Value()})
-		s.openFailures.Set(openFailure{Job: r.Job, Machine: t.machine.Value(), LastRun: max(failure.LastRun, r.Num), ConfirmedRun: failure.ConfirmedRun})
+		failure := openFailure{Job: r.Job, Machine: t.machine.Value()}
+		previous, _ := s.openFailures.Get(failure)
+		failure.LastRun = max(previous.LastRun, r.Num)
+		failure.ConfirmedRun = previous.ConfirmedRun
+		s.openFailures.Set(failure)
 	}
 }
 
 // clearFailure clears the job's failures on machine up to and including okRun. Later failures stay open.
 func (s *state) clearFailure(job, machine string, okRun uint64) {
-	switch failure, isOpen := s.openFailures.Get(openFailure{Job: job, Machine: machine}); {
-	case !isOpen:
+	failure, isOpen := s.openFailures.Get(openFailure{Job: job, Machine: machine})
+	if !isOpen {
+		return
+	}
+	switch {
 	case failure.LastRun <= okRun:
 		s.openFailures.Delete(failure)
 	case failure.ConfirmedRun <= okRun:
@@ -116,18 +126,26 @@ func (s *state) clearFailure(job, machine string, okRun uint64) {
 
 // recordRunResult updates the job's open failures from the outcome of the finished run r.
 func (s *state) recordRunResult(r *run) {
+	if !s.follows(CodeRules3) {
+		return
+	}
 	wholeJob := s.coversWholeJob(r)
-	switch {
-	case !s.follows(CodeRules3):
-	case r.State == saltpeter.RunOK && wholeJob:
+	if r.State == saltpeter.RunOK && wholeJob {
 		s.clearAllFailures(r)
-	case r.numTargets() > 0:
+		return
+	}
+	if r.numTargets() > 0 {
 		s.confirmFailures(r)
 		if r.State == saltpeter.RunFailed && wholeJob {
 			s.clearFailure(r.Job, "", r.Num) // the job did start, so its failures are now tracked per machine
 		}
-	case !runFailed(r), r.retryNumber() > 0:
-		// Nothing to record: the run did not fail, or it is a retry whose failures are already open.
+		return
+	}
+	// The run never got any targets. If it is a retry, the failures that it was meant to fix are already open.
+	if !runFailed(r) || r.retryNumber() > 0 {
+		return
+	}
+	switch {
 	case len(r.Machines) == 0:
 		s.recordLaunchFailure(r, "")
 	case r.State == saltpeter.RunLaunchFailed:
@@ -142,7 +160,8 @@ func (s *state) recordRunResult(r *run) {
 func (s *state) recordLaunchFailure(r *run, machine string) {
 	failure := openFailure{Job: r.Job, Machine: machine, LastRun: r.Num, ConfirmedRun: r.Num}
 	if existing, ok := s.openFailures.Get(failure); ok && s.follows(CodeRules5) {
-		failure.LastRun, failure.ConfirmedRun = max(failure.LastRun, existing.LastRun), max(failure.ConfirmedRun, existing.ConfirmedRun)
+		failure.LastRun = max(failure.LastRun, existing.LastRun)
+		failure.ConfirmedRun = max(failure.ConfirmedRun, existing.ConfirmedRun)
 	}
 	s.openFailures.Set(failure)
 }
@@ -172,7 +191,8 @@ func (s *state) clearAllFailures(r *run) {
 func (s *state) confirmFailures(r *run) {
 	for i := uint32(0); i < r.numTargets() && runFailed(r); i++ {
 		t := r.targetAt(i)
-		if !t.isFailure() || t.State == saltpeter.Unreachable && r.Ignored > 0 {
+		tolerated := t.State == saltpeter.Unreachable && r.Ignored > 0
+		if !t.isFailure() || tolerated {
 			continue
 		}
 		// If the failure is no longer open, the machine has succeeded since.
@@ -222,7 +242,8 @@ func (s *state) stateForSkippedTarget(r *run, machine string, skipped saltpeter.
 	if !s.follows(CodeRules5) || r.retryNumber() == 0 || len(r.Machines) == 0 {
 		return skipped
 	}
-	if failure, _ := s.openFailures.Get(openFailure{Job: r.Job, Machine: machine}); failure.LastRun == r.Num && failure.ConfirmedRun != 0 {
+	failure, _ := s.openFailures.Get(openFailure{Job: r.Job, Machine: machine})
+	if failure.LastRun == r.Num && failure.ConfirmedRun != 0 {
 		return saltpeter.NotStarted
 	}
 	return skipped
@@ -232,13 +253,14 @@ func (s *state) stateForSkippedTarget(r *run, machine string, skipped saltpeter.
 // is always true.
 func (s *state) isLatestFailure(r *run, t *target) bool {
 	failure, isOpen := s.openFailures.Get(openFailure{Job: r.Job, Machine: t.machine.Value()})
-	return !s.follows(CodeRules3) || isOpen && failure.LastRun == r.Num
+	return !s.follows(CodeRules3) || (isOpen && failure.LastRun == r.Num)
 }
 
 // effectiveState returns the state of t in the finished run r. Since Rules3, it returns OK if t failed but another run
 // has cleared that failure.
 func (s *state) effectiveState(r *run, t *target) saltpeter.TargetState {
-	if _, isOpen := s.openFailures.Get(openFailure{Job: r.Job, Machine: t.machine.Value()}); s.follows(CodeRules3) && t.isFailure() && !isOpen {
+	_, isOpen := s.openFailures.Get(openFailure{Job: r.Job, Machine: t.machine.Value()})
+	if s.follows(CodeRules3) && t.isFailure() && !isOpen {
 		return saltpeter.OK
 	}
 	return t.State
@@ -294,7 +316,7 @@ func (s *state) isWholeRunUnresolved(j *job) bool {
 func (a *applier) hasRecovered(j *job, r *run) bool {
 	tally := r.Tally()
 	// A partly failed run counts too, because other runs may have cleared its failures.
-	succeeded := r.State == saltpeter.RunOK || r.State == saltpeter.RunFailed && tally[saltpeter.OK] > 0
+	succeeded := r.State == saltpeter.RunOK || (r.State == saltpeter.RunFailed && tally[saltpeter.OK] > 0)
 	return succeeded && !a.changingEpoch && !r.TriedAgain() && !a.s.hasConfirmedFailure(j.Name, 0)
 }
 
@@ -306,7 +328,9 @@ func (a *applier) hasRecovered(j *job, r *run) bool {
 func (a *applier) updateJobHealth(j *job, r *run, justFinished, alreadyFailed, recovered bool) {
 	s := a.s
 	statusRun, _ := s.runs.Get(j.StatusRun)
-	switch event := (saltpeter.Event{Run: r.ID, Ref: saltpeter.TargetRef{Run: r.Num}, Text: r.Text}); {
+	event := saltpeter.Event{Run: r.ID, Ref: saltpeter.TargetRef{Run: r.Num}, Text: r.Text}
+	isLastAttempt := !r.TriedAgain() // if a retry follows, the retry decides
+	switch {
 	case recovered:
 		j.StatusRun = r.Num
 		if r.State != saltpeter.RunOK && j.LastOK != 0 {
@@ -318,8 +342,7 @@ func (a *applier) updateJobHealth(j *job, r *run, justFinished, alreadyFailed, r
 			a.notifyRecovered(j, r, event)
 		}
 		a.cancelJobRetries(j.Name, nothingToRetryText)
-	case r.TriedAgain():
-	case s.hasConfirmedFailure(j.Name, 0):
+	case isLastAttempt && s.hasConfirmedFailure(j.Name, 0):
 		if newest := s.newestFailedRun(j.Name); newest != 0 {
 			j.StatusRun = newest
 		}
@@ -327,11 +350,14 @@ func (a *applier) updateJobHealth(j *job, r *run, justFinished, alreadyFailed, r
 			a.notifyFailure(j, r, alreadyFailed, event)
 			a.startOnFailureJobsOnce(r)
 		}
-	default:
-		if justFinished && s.coversWholeJob(r) || statusRun == nil || r.State == saltpeter.RunOK && statusRun.State != saltpeter.RunOK {
+	case isLastAttempt:
+		// The job has no confirmed failure, but r is not a recovery either.
+		isNewWholeRun := justFinished && s.coversWholeJob(r)
+		improvesStatus := statusRun == nil || (r.State == saltpeter.RunOK && statusRun.State != saltpeter.RunOK)
+		if isNewWholeRun || improvesStatus {
 			j.StatusRun = r.Num
 		}
-		canEndAlert := j.Alert == nil || j.Alert.Kind == saltpeter.AlertLate && s.inSameRetryChain(r, j.Alert.Run)
+		canEndAlert := j.Alert == nil || (j.Alert.Kind == saltpeter.AlertLate && s.inSameRetryChain(r, j.Alert.Run))
 		// A success on only some machines can still raise or end an alert about lateness.
 		if j.Active && canEndAlert && r.State == saltpeter.RunOK {
 			a.notifyRecovered(j, r, event)
@@ -342,7 +368,8 @@ func (a *applier) updateJobHealth(j *job, r *run, justFinished, alreadyFailed, r
 	}
 	isDecisive := justFinished || j.Runs[len(j.Runs)-1] == r.Num
 	// A success of the whole job starts the dependent jobs even if other failures are open by now.
-	if recovered || isDecisive && r.State == saltpeter.RunOK && s.coversWholeJob(r) && !r.TriedAgain() {
+	wholeJobSucceeded := isDecisive && r.State == saltpeter.RunOK && s.coversWholeJob(r) && !r.TriedAgain()
+	if recovered || wholeJobSucceeded {
 		a.startOnSuccessJobs(r)
 	}
 }
@@ -374,7 +401,8 @@ func (s *state) rebuildOpenFailures() {
 			s.recordMissedStart(name)
 		}
 		if newest := s.newestFailedRun(name); newest != 0 {
-			j.StatusRun, j.FailureStreak = newest, max(j.FailureStreak, 1)
+			j.StatusRun = newest
+			j.FailureStreak = max(j.FailureStreak, 1)
 		}
 	}
 }
@@ -384,10 +412,14 @@ func (s *state) rebuildOpenFailures() {
 func (s *state) firstRunToReplay(j *job) (from uint64) {
 	for _, num := range slices.Backward(j.Runs) {
 		r, ok := s.runs.Get(num)
-		if !ok || !r.State.Final() || r.TriedAgain() || r.State != saltpeter.RunOK && !runFailed(r) {
+		if !ok || !r.State.Final() || r.TriedAgain() {
 			continue
 		}
-		if from = num; r.Attempt != nil {
+		if r.State != saltpeter.RunOK && !runFailed(r) {
+			continue
+		}
+		from = num
+		if r.Attempt != nil {
 			from = cmp.Or(s.runs.numberOf(r.Attempt.First), from)
 		}
 		break

@@ -18,7 +18,7 @@ type jobRunKey struct {
 }
 
 func newJobRunIndex() *btree.BTreeG[jobRunKey] {
-	less := func(a, b jobRunKey) bool { return a.job < b.job || a.job == b.job && a.num < b.num }
+	less := func(a, b jobRunKey) bool { return a.job < b.job || (a.job == b.job && a.num < b.num) }
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
@@ -71,7 +71,8 @@ func (r *run) eachBusyMachine(yield func(unique.Handle[string]) bool) {
 	remaining := r.Counts.Unfinished() + r.Backs
 	for i := uint32(0); i < r.numTargets() && remaining > 0; i++ {
 		if t := r.targetAt(i); t.isInProgress() {
-			if remaining--; !yield(t.machine) {
+			remaining--
+			if !yield(t.machine) {
 				return
 			}
 		}
@@ -117,8 +118,11 @@ func (s *state) overlapBlocker(j *job, def *saltpeter.Job, machines []string, ig
 	}
 	var blocker *run
 	s.eachActiveRun(j.Name, func(r *run) bool {
+		if r == ignore {
+			return true
+		}
 		machinesUnknown := r.State == saltpeter.RunClaimed && len(r.Machines) == 0
-		if r != ignore && (machinesUnknown || len(machines) == 0 && s.blocksWholeJob(r, millis)) {
+		if machinesUnknown || (len(machines) == 0 && s.blocksWholeJob(r, millis)) {
 			blocker = r
 		}
 		return blocker == nil
@@ -130,7 +134,8 @@ func (s *state) overlapBlocker(j *job, def *saltpeter.Job, machines []string, ig
 	if len(machines) == 0 {
 		machines = s.predictMachines(j, def)
 	}
-	busy, description := s.busyMachines(j.Name), ""
+	busy := s.busyMachines(j.Name)
+	description := ""
 	for _, name := range machines {
 		id := busy[unique.Make(name)]
 		if id == "" || (supersedesRetries && s.runs.findByID(id).isUnstartedRetryOn(name)) {
@@ -155,7 +160,8 @@ func (r *run) busyMachineSuffix() (suffix string) {
 // predictMachines returns the machines that j will probably match: those that it lists by name, or else those of its
 // last run on all machines. It returns nil if there is no basis for a prediction.
 func (s *state) predictMachines(j *job, def *saltpeter.Job) (names []string) {
-	if def.TargetType == "list" || def.TargetType == "glob" && !slices.ContainsFunc(def.Targets, saltpeter.IsPattern) {
+	isLiteralGlob := def.TargetType == "glob" && !slices.ContainsFunc(def.Targets, saltpeter.IsPattern)
+	if def.TargetType == "list" || isLiteralGlob {
 		return def.Targets
 	}
 	for _, num := range slices.Backward(j.Runs[max(0, len(j.Runs)-maxLookBackRuns):]) {
@@ -177,7 +183,8 @@ func (s *state) predictMachines(j *job, def *saltpeter.Job) (names []string) {
 func (a *applier) stopAfterFailures(r *run) {
 	def := a.s.definition(r.Digest).job
 	counts := &r.Counts
-	failed, unreachable := counts.Counted()-int(counts[saltpeter.OK])-r.DownAtStart, int(counts[saltpeter.Unreachable])-r.DownAtStart
+	failed := counts.Counted() - int(counts[saltpeter.OK]) - r.DownAtStart
+	unreachable := int(counts[saltpeter.Unreachable]) - r.DownAtStart
 	total := counts.Total() - counts.LeftOut()
 	if def.Unreachable.Of(int(counts[saltpeter.Unreachable]), total) <= 0 {
 		failed -= unreachable

@@ -50,7 +50,13 @@ func (c *PackOutput) apply(a *applier) any {
 func (a *applier) applyPackPart(part *PackPart) {
 	s, draft := a.s, &a.s.PackDraft
 	r, ok := s.runs.Get(part.Run)
-	if !ok || !r.isInactive() || !r.hasPackableOutput() || r.OutputKey != part.Key || r.outputSize() != part.Takes || len(part.Data) > outlog.PartBytes || part.Part >= outlog.LastPart-1 {
+	if !ok || !r.isInactive() || !r.hasPackableOutput() {
+		return
+	}
+	if r.OutputKey != part.Key || r.outputSize() != part.Takes {
+		return // the output has changed since it was packed
+	}
+	if len(part.Data) > outlog.PartBytes || part.Part >= outlog.LastPart-1 {
 		return
 	}
 	if part.Part == 0 {
@@ -60,12 +66,14 @@ func (a *applier) applyPackPart(part *PackPart) {
 	if draft.Key != r.outputStoreKey() || draft.OutputSize != part.Takes || draft.NextPart != part.Part {
 		return
 	}
-	key, frame := outlog.PackKey(draft.Key), outlog.Frame{Seq: uint64(part.Part) + 1, Kind: outlog.Data, Data: part.Data}
+	key := outlog.PackKey(draft.Key)
+	frame := outlog.Frame{Seq: uint64(part.Part) + 1, Kind: outlog.Data, Data: part.Data}
 	if part.Last {
 		frame.Seq = outlog.LastPart
 	}
 	a.effects.appendOutput(key, frame)
-	draft.NextPart, draft.Bytes = draft.NextPart+1, draft.Bytes+uint64(outlog.Overhead(key, &frame)+len(frame.Data))
+	draft.NextPart++
+	draft.Bytes += uint64(outlog.Overhead(key, &frame) + len(frame.Data))
 	if part.Last {
 		s.setOutputPacked(s.mutRun(part.Run), r.storedBytes, draft.Bytes)
 		*draft = packDraft{}
@@ -83,7 +91,8 @@ func (a *applier) dropPackDraft() {
 // setOutputPacked sets r.PackedBytes and r.OutputOverhead, and updates the output totals.
 func (s *state) setOutputPacked(r *run, packedBytes, overhead uint64) {
 	oldSize := r.outputSize()
-	r.PackedBytes, r.OutputOverhead = packedBytes, overhead
+	r.PackedBytes = packedBytes
+	r.OutputOverhead = overhead
 	s.updateOutputTotals(r, oldSize)
 }
 
@@ -103,7 +112,8 @@ func (v *View) ToPack(from, before uint64, limit int) (nums []uint64, next uint6
 		if r.hasPackableOutput() || !r.isInactive() {
 			nums = append(nums, r.Num)
 		}
-		if limit--; limit == 0 {
+		limit--
+		if limit == 0 {
 			next = r.Num
 		}
 		return limit > 0

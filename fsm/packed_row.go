@@ -46,7 +46,8 @@ func (row packedRow) appendRenumbered(b []byte, from []hashedSymbol, to *stringT
 	targets := row.targets
 	to.renumber(row.symbols[:], from)
 	row.targets = nil
-	if b = row.appendTo(b); len(targets) == 0 {
+	b = row.appendTo(b)
+	if len(targets) == 0 {
 		return b
 	}
 	return appendRenumberedTargets(b, targets, row.targetCount, from, to)
@@ -61,10 +62,20 @@ func appendRow(b []byte, r *run, table *stringTable) []byte {
 	for i, text := range [...]string{r.Job, r.Group, r.Actor, r.Origin, r.Cause, string(r.Digest[:])} {
 		row.symbols[i] = table.internText(text)
 	}
-	c, rest := rowCodec{buf: make([]byte, 0, 96), writing: true}, *r
+	c := rowCodec{buf: make([]byte, 0, 96), writing: true}
+	rest := *r
 	c.codeRun(&rest)
-	rest.Job, rest.Group, rest.Actor, rest.Origin, rest.Cause, rest.Digest = "", "", "", "", "", saltpeter.Digest{}
-	rest.Num, rest.gen, rest.pages, rest.packed, rest.launchCursor = 0, 0, nil, nil, 0
+	rest.Job = ""
+	rest.Group = ""
+	rest.Actor = ""
+	rest.Origin = ""
+	rest.Cause = ""
+	rest.Digest = saltpeter.Digest{}
+	rest.Num = 0
+	rest.gen = 0
+	rest.pages = nil
+	rest.packed = nil
+	rest.launchCursor = 0
 	if !reflect.ValueOf(&rest).Elem().IsZero() {
 		if extra := must(encMode.Marshal(&rest)); !bytes.Equal(extra, emptyRunCBOR) {
 			c.buf = append(c.buf, extra...)
@@ -82,7 +93,8 @@ func (row *packedRow) decodeInto(r *run, symbols []hashedSymbol) error {
 	text := func(i int) string { return symbols[row.symbols[i]].text.Value() }
 	c := rowCodec{buf: row.fields}
 	r.Job = text(0)
-	if c.codeRun(r); c.malformed {
+	c.codeRun(r)
+	if c.malformed {
 		return errMalformedPacked
 	}
 	if id := r.ID; len(c.buf) > 0 {
@@ -91,7 +103,11 @@ func (row *packedRow) decodeInto(r *run, symbols []hashedSymbol) error {
 		}
 		r.ID = id // restore the ID, which the CBOR always overwrites with an empty one
 	}
-	r.Job, r.Group, r.Actor, r.Origin, r.Cause = text(0), text(1), text(2), text(3), text(4)
+	r.Job = text(0)
+	r.Group = text(1)
+	r.Actor = text(2)
+	r.Origin = text(3)
+	r.Cause = text(4)
 	copy(r.Digest[:], text(5))
 	return nil
 }
@@ -135,22 +151,27 @@ func (c *rowCodec) codeRun(r *run) {
 func codeNumber[T ~uint8 | ~uint32 | ~int | ~int64 | ~uint64](c *rowCodec, field *T) T {
 	if c.writing {
 		v := *field
-		c.buf, *field = binary.AppendUvarint(c.buf, uint64(v)), 0
+		c.buf = binary.AppendUvarint(c.buf, uint64(v))
+		*field = 0
 		return v
 	}
 	if len(c.buf) > 0 && c.buf[0] < 0x80 { // fast path: most values fit in one byte
-		*field, c.buf = T(c.buf[0]), c.buf[1:]
+		*field = T(c.buf[0])
+		c.buf = c.buf[1:]
 		return *field
 	}
 	v, size := binary.Uvarint(c.buf)
-	c.buf, c.malformed, *field = c.buf[max(size, 0):], c.malformed || size <= 0, T(v)
+	c.buf = c.buf[max(size, 0):]
+	c.malformed = c.malformed || size <= 0
+	*field = T(v)
 	return T(v)
 }
 
 // codeBytes writes b with a length prefix, or reads and returns such a value. The returned slice aliases the row.
 func (c *rowCodec) codeBytes(b []byte) []byte {
 	n := uint64(len(b))
-	if codeNumber(c, &n); c.writing {
+	codeNumber(c, &n)
+	if c.writing {
 		c.buf = append(c.buf, b...)
 		return nil
 	}
@@ -183,7 +204,8 @@ func (c *rowCodec) codeRunID(field *string, job string, claimedSecond int64) {
 		}
 	}
 	wroteSecond := second != 0
-	switch c.codeTime(&second, claimedSecond-60); {
+	c.codeTime(&second, claimedSecond-60)
+	switch {
 	case second != 0:
 		*field = formatRunID(job, second)
 	case wroteSecond:
@@ -231,7 +253,8 @@ func (c *rowCodec) codeBatches(field *[]saltpeter.RunBatch, claimed int64) {
 		launch := int64(b.Launch)
 		// millis is 0 when reading, and b.Millis is 0 when writing.
 		c.codeTime(&launch, (millis+b.Millis)*1000)
-		if b.Launch = saltpeter.LaunchID(launch); !c.writing {
+		b.Launch = saltpeter.LaunchID(launch)
+		if !c.writing {
 			*field = append(*field, b)
 		}
 	}

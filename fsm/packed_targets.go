@@ -165,12 +165,15 @@ func (c *targetColumns) parse(b []byte, n int) error {
 	if !ok || size <= 0 || mask>>columnCount != 0 {
 		return errMalformedPacked
 	}
-	c.mask, c.tail, b = mask, b, b[size:]
+	c.mask = mask
+	c.tail = b
+	b = b[size:]
 	for col := range columnCount {
 		if mask>>col&1 == 0 {
 			continue
 		}
-		if b, ok = c.cols[col].Read(b, n); !ok {
+		b, ok = c.cols[col].Read(b, n)
+		if !ok {
 			return errMalformedPacked
 		}
 	}
@@ -179,7 +182,8 @@ func (c *targetColumns) parse(b []byte, n int) error {
 		if size <= 0 || length > uint64(len(b)-size) {
 			return errMalformedPacked
 		}
-		c.texts, b = append(c.texts, b[size:][:length]), b[size:][length:]
+		c.texts = append(c.texts, b[size:][:length])
+		b = b[size:][length:]
 	}
 	return nil
 }
@@ -216,7 +220,9 @@ func (r *run) unpackTarget(c *targetColumns, i int) target {
 		Batch: int32(v[colBatch]) - 1, NextSeq: v[colNextSeq], StoredBytes: v[colStored], TruncatedBytes: v[colTruncated],
 	}}
 	previous := r.batchBaseTime(t.Batch)
-	t.GrantedMillis, t.StartedMillis, t.EndedMillis = decodeTimeDelta(&previous, v[colGranted]), decodeTimeDelta(&previous, v[colStarted]), decodeTimeDelta(&previous, v[colEnded])
+	t.GrantedMillis = decodeTimeDelta(&previous, v[colGranted])
+	t.StartedMillis = decodeTimeDelta(&previous, v[colStarted])
+	t.EndedMillis = decodeTimeDelta(&previous, v[colEnded])
 	if v[colText] > 0 {
 		t.Text = string(c.texts[v[colText]-1])
 	}
@@ -232,7 +238,8 @@ func (p *packedTargets) eachColumnChunk(col *column.Column, yield func(first int
 	buf := make([]uint64, min(p.count, pageSize))
 	for first := 0; first < p.count; first += pageSize {
 		values := buf[:min(pageSize, p.count-first)]
-		if col.Fill(values, first); !yield(first, values) {
+		col.Fill(values, first)
+		if !yield(first, values) {
 			return
 		}
 	}
@@ -261,7 +268,9 @@ func (p *packedTargets) findMachine(machine unique.Handle[string]) (index uint32
 // setPackedTargets replaces the run's pages with p. It also clears each batch's list of targets, which can be derived
 // from p.
 func (r *run) setPackedTargets(p *packedTargets) {
-	r.packed, r.pages, r.Batches = p, nil, slices.Clone(r.Batches)
+	r.packed = p
+	r.pages = nil
+	r.Batches = slices.Clone(r.Batches)
 	for i := range r.Batches {
 		r.Batches[i].Targets = nil
 	}
@@ -272,10 +281,12 @@ func (r *run) unpackTargets() {
 	if r.packed == nil {
 		return
 	}
-	c, targets := r.packed.columns(), make([]target, r.packed.count)
+	c := r.packed.columns()
+	targets := make([]target, r.packed.count)
 	r.Batches = slices.Clone(r.Batches)
 	for i := range targets {
-		if targets[i] = r.unpackTarget(c, i); targets[i].Batch >= 0 {
+		targets[i] = r.unpackTarget(c, i)
+		if targets[i].Batch >= 0 {
 			batch := &r.Batches[targets[i].Batch]
 			batch.Targets = append(batch.Targets, uint32(i))
 		}

@@ -45,8 +45,10 @@ func (s *state) blockingRun(r *run) (blocker *run) {
 		return nil
 	}
 	s.eachActiveRun(r.Job, func(other *run) bool {
-		if other.Num < r.Num && other.mayShareMachine(r) && (!s.replacesByMachine(r) || other.blocksReplacement(r)) {
-			blocker = other
+		if other.Num < r.Num && other.mayShareMachine(r) {
+			if !s.replacesByMachine(r) || other.blocksReplacement(r) {
+				blocker = other
+			}
 		}
 		return blocker == nil && other.Num < r.Num
 	})
@@ -55,7 +57,7 @@ func (s *state) blockingRun(r *run) (blocker *run) {
 
 // mayShareMachine reports whether r may be running on a machine that next, a later run of the same job, needs.
 func (r *run) mayShareMachine(next *run) bool {
-	if len(next.Machines) == 0 || len(r.Machines) == 0 && r.numTargets() == 0 {
+	if len(next.Machines) == 0 || (len(r.Machines) == 0 && r.numTargets() == 0) {
 		return true
 	}
 	return slices.ContainsFunc(next.Machines, func(name string) bool {
@@ -69,8 +71,9 @@ func (a *applier) releaseQueuedRuns(ended *run) {
 	a.wakeQueuedRuns(ended)
 	var released []uint64
 	a.s.eachActiveRun(ended.Job, func(other *run) bool {
-		queued := other.State == saltpeter.RunClaimed && a.s.definition(other.Digest).job.Queue != ""
-		queued = queued && !a.s.replacesByMachine(other) && (other.retryNumber() == 0 || !a.s.follows(CodeRules5))
+		neverWaits := other.retryNumber() != 0 && a.s.follows(CodeRules5) // see blockingRun
+		queued := other.State == saltpeter.RunClaimed && a.s.definition(other.Digest).job.Queue != "" &&
+			!a.s.replacesByMachine(other) && !neverWaits
 		if other.Num > ended.Num && queued && ended.mayShareMachine(other) && a.s.blockingRun(other) == nil {
 			released = append(released, other.Num)
 		}
@@ -120,7 +123,9 @@ func (a *applier) refreshQueuedRun(j *job, r *run) bool {
 	if r.Digest != j.Digest {
 		a.s.addDefinitionRef(r.Digest, -1)
 		a.s.addDefinitionRef(j.Digest, +1)
-		r.Digest, r.Group, r.draft = j.Digest, j.Group, nil
+		r.Digest = j.Digest
+		r.Group = j.Group
+		r.draft = nil
 	}
 	return true
 }
@@ -212,7 +217,8 @@ func (v *View) StartBy(num uint64) (millis int64, reason string) {
 	if !ok || r.State.Final() {
 		return 0, ""
 	}
-	if millis = v.s.startDeadlineWithSplay(r); millis == 0 {
+	millis = v.s.startDeadlineWithSplay(r)
+	if millis == 0 {
 		return 0, ""
 	}
 	return millis, v.s.missedDeadlineText(r)

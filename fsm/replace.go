@@ -113,7 +113,9 @@ func (a *applier) killReplaced(earlier *run, indexes []uint32, next *run) {
 		survivors -= boolToInt(!earlier.targetAt(i).State.Final())
 	}
 	if survivors == 0 && earlier.KilledBy == "" && !earlier.State.Final() { // a finished run keeps its outcome
-		earlier.KilledBy, earlier.KilledMillis, earlier.EndReason = actor, a.env.Millis, endReplaced
+		earlier.KilledBy = actor
+		earlier.KilledMillis = a.env.Millis
+		earlier.EndReason = endReplaced
 		a.emitRunEvent(earlier, saltpeter.Event{Type: saltpeter.EventRunKilled, Actor: actor})
 	}
 	a.killTargets(earlier, indexes, actor)

@@ -99,7 +99,8 @@ func (a *applier) endRunsOfRemovedResources() {
 	})
 	for _, num := range nums {
 		r, _ := a.s.runs.Get(num)
-		if j, ok := a.s.jobs.Get(r.Job); r.State.Final() || ok && j.Active {
+		j, ok := a.s.jobs.Get(r.Job)
+		if r.State.Final() || (ok && j.Active) {
 			continue
 		}
 		for _, resource := range a.s.definition(r.Digest).job.Uses {
@@ -192,7 +193,9 @@ func (a *applier) updateUsage(r *run, t *target, from saltpeter.TargetState, hel
 	}
 	oldRank := r.queueRank
 	a.s.updateFleetQueues(r)
-	if heldSlots && !t.holdsSlots() || from == saltpeter.Waiting && !t.holdsSlots() || oldRank > 0 && r.queueRank == 0 {
+	gaveUpSlots := (heldSlots || from == saltpeter.Waiting) && !t.holdsSlots()
+	leftQueues := oldRank > 0 && r.queueRank == 0
+	if gaveUpSlots || leftQueues {
 		a.wakeMachineQueues(r, t.machine.Value())
 	}
 }
@@ -202,8 +205,10 @@ func (a *applier) updateUsage(r *run, t *target, from saltpeter.TargetState, hel
 // then it is enough that no target is still in state Launched. That shortcut for resources requires the wrapper,
 // because without it the leader tracks one launch at a time.
 func (s *state) canLaunchNextBatch(r *run) bool {
-	counts, job := &r.Counts, s.definition(r.Digest).job
-	if r.Splay != nil || len(s.resourcesOf(r)) > 0 && job.Batch.Size == 0 && job.UseWrapper {
+	counts := &r.Counts
+	job := s.definition(r.Digest).job
+	limitedBySlotsOnly := len(s.resourcesOf(r)) > 0 && job.Batch.Size == 0 && job.UseWrapper
+	if r.Splay != nil || limitedBySlotsOnly {
 		return counts[saltpeter.Launched] == 0
 	}
 	return counts[saltpeter.Launched]+counts[saltpeter.Granted]+counts[saltpeter.Started] == 0
@@ -211,8 +216,10 @@ func (s *state) canLaunchNextBatch(r *run) bool {
 
 // isWaitingForSlot reports whether r has a target that would be launched if a slot were free.
 func (s *state) isWaitingForSlot(r *run) bool {
-	return r.State == saltpeter.RunRunning && r.Counts[saltpeter.Waiting] > 0 && s.canLaunchNextBatch(r) &&
-		(r.Splay == nil || r.firstDueTarget() != nil)
+	if r.State != saltpeter.RunRunning || r.Counts[saltpeter.Waiting] == 0 || !s.canLaunchNextBatch(r) {
+		return false
+	}
+	return r.Splay == nil || r.firstDueTarget() != nil
 }
 
 // slotsHeld returns how many of the run's targets hold resource slots.
@@ -225,7 +232,8 @@ func (s *state) updateFleetQueues(r *run) {
 	uses, rank := s.resourcesOf(r), 0
 	var turn saltpeter.LaunchID
 	if len(uses) > 0 && s.isWaitingForSlot(r) {
-		rank, turn = r.slotsHeld()+1, s.queueTurnOf(r)
+		rank = r.slotsHeld() + 1
+		turn = s.queueTurnOf(r)
 	}
 	if rank == r.queueRank && turn == r.queueTurn {
 		return
@@ -369,7 +377,8 @@ func (s *state) slotBudgetFor(r *run) slotBudget {
 // already in this batch.
 func (b *slotBudget) hasSlotFor(machine string, picked int) bool {
 	for _, resource := range b.resources {
-		if free := b.s.freeSlots(resource, machine); free != math.MaxInt && free <= b.s.countAhead(b.run, resource, machine, free) {
+		free := b.s.freeSlots(resource, machine)
+		if free != math.MaxInt && free <= b.s.countAhead(b.run, resource, machine, free) {
 			return false
 		}
 	}

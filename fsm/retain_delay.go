@@ -55,7 +55,8 @@ func (s *state) limitsOf(settings saltpeter.Settings) retentionLimits {
 func (a *applier) applyLimitChange(old saltpeter.Settings) {
 	s := a.s
 	if s.follows(CodeRules5) {
-		oldLimits, newLimits := s.limitsOf(old), s.limitsOf(s.revision.Settings)
+		oldLimits := s.limitsOf(old)
+		newLimits := s.limitsOf(s.revision.Settings)
 		switch {
 		case newLimits.isLowerThan(oldLimits) && s.runs.Len() > 0:
 			s.DelayedLimits = delayedLimits{s.activeLimits, a.env.Millis}

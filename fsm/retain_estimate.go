@@ -24,7 +24,8 @@ func (v *View) WouldDelete(settings saltpeter.Settings, millis int64) Deletion {
 	if !limits.isLowerThan(v.s.activeLimits) {
 		return Deletion{}
 	}
-	proposed, current := v.s.estimateExcess(limits, millis), v.s.estimateExcess(v.s.activeLimits, millis)
+	proposed := v.s.estimateExcess(limits, millis)
+	current := v.s.estimateExcess(v.s.activeLimits, millis)
 	return Deletion{Runs: max(proposed.Runs-current.Runs, 0), Output: max(proposed.Output-current.Output, 0)}
 }
 

@@ -28,7 +28,7 @@ func (rt *retentionRound) dropOutputNewestLast() (more bool) {
 		rt.outputLimit += max(int64(failure.outputSize())-rt.outputLimit/2, 0)
 	}
 	keep := func(r *run) bool {
-		return r.Num == exempt || s.isDeletedLast(r) && int64(r.outputSize()) <= rt.outputLimit
+		return r.Num == exempt || (s.isDeletedLast(r) && int64(r.outputSize()) <= rt.outputLimit)
 	}
 	if rt.trimToFairShares(nothingReserved, keep) {
 		return true

@@ -28,7 +28,10 @@ func (s *state) markOutputMissing(r *run) (bytes uint64) {
 		t.StoredBytes = 0
 	}
 	oldSize := r.outputSize()
-	bytes, r.storedBytes, r.PackedBytes, r.OutputOverhead = r.storedBytes, 0, 0, 0
+	bytes = r.storedBytes
+	r.storedBytes = 0
+	r.PackedBytes = 0
+	r.OutputOverhead = 0
 	s.updateOutputTotals(r, oldSize)
 	return bytes
 }
@@ -51,14 +54,16 @@ func (rt *retentionRound) trimToFairShares(reserved func(*job) uint64, keepFuncs
 	rt.s.jobs.Scan(func(name string, j *job) bool {
 		if j.outputBytes > 0 {
 			reservedBytes := reserved(j)
-			jobs, available = append(jobs, jobUsage{name, j.outputBytes - reservedBytes, reservedBytes}), available-min(available, reservedBytes)
+			jobs = append(jobs, jobUsage{name, j.outputBytes - reservedBytes, reservedBytes})
+			available -= min(available, reservedBytes)
 		}
 		return true
 	})
 	slices.SortStableFunc(jobs, func(a, b jobUsage) int { return cmp.Compare(a.shared, b.shared) })
 	// Space that small jobs don't use is divided among the others.
 	for len(jobs) > 1 && jobs[0].shared <= available/uint64(len(jobs)) {
-		available, jobs = available-jobs[0].shared, jobs[1:]
+		available -= jobs[0].shared
+		jobs = jobs[1:]
 	}
 	for _, usage := range slices.Backward(jobs) {
 		for _, keep := range keepFuncs {
@@ -78,7 +83,10 @@ func (rt *retentionRound) trimJobOutput(name string, share uint64, keep func(*ru
 	j := rt.s.mutJob(name)
 	from, _ := slices.BinarySearch(j.Runs, j.trimCursor)
 	recheck, kept := j.untrimmed, []uint64(nil)
-	for j.outputBytes > share && rt.exceedsOutputTotal() && !more && (len(recheck) > 0 || from < len(j.Runs)) {
+	for j.outputBytes > share && rt.exceedsOutputTotal() && !more {
+		if len(recheck) == 0 && from >= len(j.Runs) {
+			break
+		}
 		var num uint64
 		if len(recheck) > 0 {
 			num, recheck = recheck[0], recheck[1:]

@@ -64,7 +64,7 @@ func (a *applier) scheduleRetry(j *job, r *run) {
 	}
 	retry := a.s.definition(j.Digest).job.Retry
 	anyRetryable, anyOpen := a.s.checkRetryableTargets(r, retry.Lost)
-	if r.retryNumber() >= retry.Times || r.State == saltpeter.RunFailed && !anyRetryable {
+	if r.retryNumber() >= retry.Times || (r.State == saltpeter.RunFailed && !anyRetryable) {
 		return
 	}
 	attempt := saltpeter.Attempt{First: r.ID, Whole: len(r.Machines) == 0}
@@ -122,7 +122,7 @@ func (s *state) supersedingRun(j *job, r *run) *run {
 		if newer.Counts[saltpeter.Overlapping] > 0 && s.follows(CodeRules5) {
 			continue // the newer run skipped busy machines, which r may still have to retry
 		}
-		if !s.follows(CodeRules3) || s.coversWholeJob(newer) && newer.retryNumber() == 0 {
+		if !s.follows(CodeRules3) || (s.coversWholeJob(newer) && newer.retryNumber() == 0) {
 			return newer
 		}
 	}
@@ -134,8 +134,13 @@ func (s *state) supersedingRun(j *job, r *run) *run {
 func (s *state) checkRetryableTargets(r *run, retryLost bool) (anyRetryable, anyOpen bool) {
 	for i := uint32(0); i < r.numTargets() && !anyOpen; i++ {
 		t := r.targetAt(i)
-		anyRetryable = anyRetryable || (t.isRetryable(retryLost) && (t.isFailure() || !s.follows(CodeRules5)))
-		anyOpen = t.isRetryable(retryLost) && s.isLatestFailure(r, t)
+		if !t.isRetryable(retryLost) {
+			continue
+		}
+		if t.isFailure() || !s.follows(CodeRules5) {
+			anyRetryable = true
+		}
+		anyOpen = s.isLatestFailure(r, t)
 	}
 	return anyRetryable, anyOpen
 }
@@ -185,15 +190,21 @@ func (a *applier) startRetry(r *run) {
 	a.s.untrackRetry(r)
 	attempt := *r.Attempt
 	next := a.newRun(j, def, a.env.Tick())
-	next.Machines, next.Parent, next.Cause, next.Actor, next.Origin = machines, r.ID, saltpeter.CauseRetry, a.env.Actor, a.env.Origin
+	next.Machines = machines
+	next.Parent = r.ID
+	next.Cause = saltpeter.CauseRetry
+	next.Actor = a.env.Actor
+	next.Origin = a.env.Origin
 	next.Parameters = r.Parameters
 	a.s.inheritAfter(next, r)
 	next.Attempt = &saltpeter.Attempt{Number: attempt.Number + 1, First: attempt.First, Whole: attempt.Whole, Before: others}
 	if a.retryPicksNewMachines(def, r) {
-		next.Machines, next.Attempt.Instead = nil, machines
+		next.Machines = nil
+		next.Attempt.Instead = machines
 	}
 	next.Key = fmt.Sprintf("retry %d of %s", next.Attempt.Number, attempt.First)
-	attempt.RetryMillis, attempt.Next = 0, next.ID
+	attempt.RetryMillis = 0
+	attempt.Next = next.ID
 	r.Attempt = &attempt
 	a.s.namedMachines += len(machines)
 	a.markChanged(r.Num)
@@ -206,7 +217,8 @@ func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines
 	if a.s.follows(CodeRules3) && r.State == saltpeter.RunFailed && len(machines) == 0 && !a.s.hasConfirmedFailure(j.Name, r.Num) {
 		return nothingToRetryText
 	}
-	if anyRetryable, anyOpen := a.s.checkRetryableTargets(r, def.Retry.Lost); anyRetryable && !anyOpen && a.s.follows(CodeRules5) {
+	anyRetryable, anyOpen := a.s.checkRetryableTargets(r, def.Retry.Lost)
+	if anyRetryable && !anyOpen && a.s.follows(CodeRules5) {
 		return "a newer run is in progress on its machines"
 	}
 	if reason := a.s.parameterMismatch(j, r); reason != "" {
@@ -231,7 +243,8 @@ func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines
 func (a *applier) cancelRetry(r *run, reason string) {
 	a.s.untrackRetry(r)
 	attempt := *r.Attempt
-	attempt.RetryMillis, attempt.Dropped = 0, reason
+	attempt.RetryMillis = 0
+	attempt.Dropped = reason
 	r.Attempt = &attempt
 	a.markChanged(r.Num)
 	a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventRetryDropped, State: r.State.String(), Text: reason})
@@ -312,7 +325,11 @@ func (a *applier) endSupersededRetries(newer *run, machines []string) {
 // isUnstartedRetryOn reports whether r is a retry whose target on machine has not been granted yet.
 func (r *run) isUnstartedRetryOn(machine string) bool {
 	i, ok := r.findMachine(machine)
-	return ok && r.retryNumber() > 0 && (r.targetAt(i).State == saltpeter.Waiting || r.targetAt(i).State == saltpeter.Launched)
+	if !ok || r.retryNumber() <= 0 {
+		return false
+	}
+	state := r.targetAt(i).State
+	return state == saltpeter.Waiting || state == saltpeter.Launched
 }
 
 // isRetryOfEditedJob reports whether r is a retry whose job definition differs from that of the previous attempt.
@@ -340,9 +357,14 @@ func supersededText(r *run) string {
 // correctLaterAttempts is called when a late result replaces oldState, the assumed result of target i. It updates the
 // counts and outcomes of the later attempts that did not retry that machine.
 func (a *applier) correctLaterAttempts(r *run, i uint32, oldState saltpeter.TargetState) {
-	machine, newState := r.targetAt(i).machine.Value(), r.targetAt(i).State
+	machine := r.targetAt(i).machine.Value()
+	newState := r.targetAt(i).State
 	for r.Attempt != nil && r.Attempt.Next != "" {
-		if r = a.s.mutRun(a.s.runs.numberOf(r.Attempt.Next)); r == nil || r.Attempt == nil || r.Attempt.Before[oldState] == 0 || slices.Contains(r.requestedMachines(), machine) {
+		r = a.s.mutRun(a.s.runs.numberOf(r.Attempt.Next))
+		if r == nil || r.Attempt == nil {
+			return
+		}
+		if r.Attempt.Before[oldState] == 0 || slices.Contains(r.requestedMachines(), machine) {
 			return
 		}
 		failure, isOpen := a.s.openFailures.Get(openFailure{Job: r.Job, Machine: machine})

@@ -71,9 +71,11 @@ func (s *state) follows(rules Code) bool { return s.HighestCode >= rules }
 // recordCode records that a command with this code was applied, and initializes the state for any rules that this
 // activates.
 func (s *state) recordCode(code Code) {
-	hadRules3, hadRules4 := s.follows(CodeRules3), s.follows(CodeRules4)
+	hadRules3 := s.follows(CodeRules3)
+	hadRules4 := s.follows(CodeRules4)
 	hadRules5 := s.follows(CodeRules5)
-	if s.HighestCode = max(s.HighestCode, code); !hadRules3 && s.follows(CodeRules3) {
+	s.HighestCode = max(s.HighestCode, code)
+	if !hadRules3 && s.follows(CodeRules3) {
 		s.rebuildOpenFailures()
 	}
 	if !hadRules4 && s.follows(CodeRules4) {

@@ -17,7 +17,8 @@ type runOutcome struct {
 // computeOutcome returns the outcome of r according to the job's thresholds. All targets must have ended.
 func (r *run) computeOutcome(job *saltpeter.Job) runOutcome {
 	tally := r.Tally()
-	counted, succeeded := tally.Counted(), int(tally[saltpeter.OK])
+	counted := tally.Counted()
+	succeeded := int(tally[saltpeter.OK])
 	outcome := runOutcome{state: saltpeter.RunFailed}
 	switch {
 	case r.KilledBy != "" && (r.Counts[saltpeter.Killed] > 0 || r.numTargets() == 0):

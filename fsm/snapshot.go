@@ -189,7 +189,8 @@ func (st *Store) Restore(rc io.ReadCloser) error {
 	if err != nil {
 		return err
 	}
-	if st.snapshotSize.Store(int64(size)); st.AppliedIndex() > s.Index {
+	st.snapshotSize.Store(int64(size))
+	if st.AppliedIndex() > s.Index {
 		return nil
 	}
 	oldEpoch := st.View().Epoch()

@@ -87,7 +87,9 @@ func (l *snapshotLoader) addHead(body []byte) error {
 		return errors.New("head: an empty window")
 	}
 	s := l.s
-	s.header, s.settingsJSON, s.windows = head.header, head.Revision.Settings, newWindowSet(head.Windows)
+	s.header = head.header
+	s.settingsJSON = head.Revision.Settings
+	s.windows = newWindowSet(head.Windows)
 	for _, t := range head.Tokens {
 		s.tokens.Set(string(t.Hash[:]), t)
 	}
@@ -133,7 +135,8 @@ func (l *snapshotLoader) addJob(body []byte) error {
 	j := record.job
 	j.gen = l.s.gen
 	if n := len(record.Skips); n > 0 {
-		j.skips, j.lastSkip = record.Skips[:n-1], record.Skips[n-1]
+		j.skips = record.Skips[:n-1]
+		j.lastSkip = record.Skips[n-1]
 	}
 	for _, failure := range record.OpenFailures {
 		failure.Job = j.Name
@@ -226,7 +229,8 @@ func (l *snapshotLoader) finish() error {
 // finishCurrentRun validates currentRun and adds it to the history, after all of its pages have been read.
 func (l *snapshotLoader) finishCurrentRun() error {
 	r := l.currentRun
-	if l.currentRun = nil; r == nil {
+	l.currentRun = nil
+	if r == nil {
 		return nil
 	}
 	for _, batch := range r.Batches {
@@ -254,7 +258,9 @@ func (l *snapshotLoader) finishCurrentRun() error {
 // indexRun adds r to the state's counters and indexes, but does not store the run itself. It returns r's job, or nil if
 // the state doesn't have that job.
 func (l *snapshotLoader) indexRun(r *run) (*job, error) {
-	s, def, j := l.s, l.definitions[r.Digest], l.jobs[r.Job]
+	s := l.s
+	def := l.definitions[r.Digest]
+	j := l.jobs[r.Job]
 	switch {
 	case def == nil:
 		return nil, errors.New("it has no definition")
@@ -262,10 +268,13 @@ func (l *snapshotLoader) indexRun(r *run) (*job, error) {
 		return nil, fmt.Errorf("it has state %d and stands after run %d", r.State, s.runs.highestNum)
 	}
 	bucket, entry := runIDEntry(r.ID, r.Num)
-	s.runs.count, s.runs.highestNum, l.idBuckets[bucket] = s.runs.count+1, r.Num, append(l.idBuckets[bucket], entry)
+	s.runs.count++
+	s.runs.highestNum = r.Num
+	l.idBuckets[bucket] = append(l.idBuckets[bucket], entry)
 	def.refs++ // safe in place, because no view exists yet
 	s.targetCount += r.Counts.Total()
-	if s.outputBytes += r.outputSize(); j != nil {
+	s.outputBytes += r.outputSize()
+	if j != nil {
 		j.outputBytes += r.outputSize()
 		if r.Tick > max(j.HighWaterMark, 0) {
 			j.ticksAhead = append(j.ticksAhead, claimedTick{r.Tick, r.Num})

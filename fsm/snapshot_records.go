@@ -80,7 +80,9 @@ func newHeadRecord(s *state, outputs, events outlog.Manifest) *headRecord {
 		h.configDraft = *s.configDraft
 	}
 	if draft := s.restoreDraft; draft != nil {
-		h.Restored.DraftID, h.Restored.NextPart, h.Restored.Millis = draft.id, draft.nextPart, draft.lastPartMillis
+		h.Restored.DraftID = draft.id
+		h.Restored.NextPart = draft.nextPart
+		h.Restored.Millis = draft.lastPartMillis
 		draft.outputKeys.Scan(func(num, key uint64) bool {
 			h.Restored.Keys = append(h.Restored.Keys, [2]uint64{num, key})
 			return true

@@ -44,7 +44,8 @@ func (w *snapshotWriter) writeRuns(s *state) {
 		if !r.isInactive() {
 			return writer.flush() && w.writeRunWithPages(*r)
 		}
-		if writer.row = appendRow(writer.row[:0], r, writer.symbols); r.numTargets() > 0 {
+		writer.row = appendRow(writer.row[:0], r, writer.symbols)
+		if r.numTargets() > 0 {
 			writer.row = appendTargets(writer.row, r, writer.symbols)
 		}
 		return writer.addRow(r.Num, int(r.numTargets()), func() *run { return r })
@@ -65,7 +66,8 @@ func (w *rowsWriter) addRow(num uint64, targetCount int, loadRun func() *run) bo
 		return w.flush() && w.writeRunWithPages(*loadRun())
 	}
 	w.rows = binary.AppendUvarint(binary.AppendUvarint(w.rows, num-w.lastNum), uint64(len(w.row)))
-	w.rows, w.lastNum = append(w.rows, w.row...), num
+	w.rows = append(w.rows, w.row...)
+	w.lastNum = num
 	return len(w.rows) < rowsRecordBytes || w.flush()
 }
 
@@ -78,7 +80,9 @@ func (w *rowsWriter) flush() bool {
 		info := sym.host.Value()
 		record.Symbols = append(record.Symbols, [4]string{sym.text.Value(), info.bootID, info.host, info.version})
 	}
-	w.rows, w.symbolsWritten, w.lastNum = w.rows[:0], len(w.symbols.list), 0
+	w.rows = w.rows[:0]
+	w.symbolsWritten = len(w.symbols.list)
+	w.lastNum = 0
 	return w.writeRecord(kindRows, &record)
 }
 
@@ -120,7 +124,11 @@ func (l *snapshotLoader) addRow(num uint64, row *packedRow, r *run) error {
 	if err := row.decodeInto(r, l.symbols); err != nil {
 		return err
 	}
-	if r.Num = num; !r.isInactive() || slices.Max(r.Counts[:]) > maxRowTargets || r.Counts.Total() != row.targetCount || row.targetCount == 0 && len(row.targets) > 0 {
+	r.Num = num
+	if !r.isInactive() || slices.Max(r.Counts[:]) > maxRowTargets || r.Counts.Total() != row.targetCount {
+		return errMalformedPacked
+	}
+	if row.targetCount == 0 && len(row.targets) > 0 {
 		return errMalformedPacked
 	}
 	if row.targetCount > 0 {
@@ -135,11 +143,13 @@ func (l *snapshotLoader) addRow(num uint64, row *packedRow, r *run) error {
 	h := &l.s.runs
 	var large *packedTargets
 	if uint32(row.targetCount) >= h.minLargeTargets {
-		large, row.targets = &packedTargets{count: row.targetCount, symbols: l.symbols, spilled: h.spillFile.Put(row.targets)}, nil
+		large = &packedTargets{count: row.targetCount, symbols: l.symbols, spilled: h.spillFile.Put(row.targets)}
+		row.targets = nil
 	}
 	if l.s.staysUnpacked(j, r) {
 		unpacked := *r
-		if unpacked.setPackedTargets(large); len(row.targets) > 0 {
+		unpacked.setPackedTargets(large)
+		if len(row.targets) > 0 {
 			unpacked.packed = &packedTargets{count: row.targetCount, symbols: l.symbols, inline: row.targets}
 			unpacked.unpackTargets()
 		}

@@ -58,7 +58,8 @@ func (a *applier) advanceSplay(r *run) {
 	if r.Splay == nil || r.Counts[saltpeter.Waiting] == 0 {
 		return
 	}
-	def, before := a.s.definition(r.Digest).job, *r.Splay
+	def := a.s.definition(r.Digest).job
+	before := *r.Splay
 	splay := before // modify a copy, because views share r.Splay
 	splay.NextMillis = 0
 	for splay.Due < r.numTargets() && splay.NextMillis == 0 {
@@ -66,7 +67,8 @@ func (a *applier) advanceSplay(r *run) {
 			if r.hasUnfinishedTargetBefore(splay.BatchEnd) {
 				break
 			}
-			splay.BeganMillis, splay.BatchEnd = a.env.Millis, min(splay.BatchEnd+uint32(max(r.BatchSize, 1)), r.numTargets())
+			splay.BeganMillis = a.env.Millis
+			splay.BatchEnd = min(splay.BatchEnd+uint32(max(r.BatchSize, 1)), r.numTargets())
 		}
 		t := r.targetAt(splay.Due)
 		due := splay.BeganMillis + def.Moment(t.machine.Value()).Milliseconds()

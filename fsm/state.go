@@ -173,7 +173,7 @@ type timeKey[T cmp.Ordered] struct {
 }
 
 func newTimeIndex[T cmp.Ordered]() *btree.BTreeG[timeKey[T]] {
-	less := func(a, b timeKey[T]) bool { return a.millis < b.millis || a.millis == b.millis && a.id < b.id }
+	less := func(a, b timeKey[T]) bool { return a.millis < b.millis || (a.millis == b.millis && a.id < b.id) }
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
@@ -360,13 +360,24 @@ func newState(p packingConfig) *state {
 // freeze returns an immutable copy of the state in O(1), and starts a new generation.
 func (s *state) freeze() *state {
 	c := *s
-	c.definitions, c.jobs, c.runs = s.definitions.Copy(), s.jobs.Copy(), s.runs.clone()
-	c.unfinished, c.overfullJobs = s.unfinished.Copy(), s.overfullJobs.Copy()
-	c.reconnectedRuns, c.retriesByTime, c.activeRuns = s.reconnectedRuns.Copy(), s.retriesByTime.Copy(), s.activeRuns.Copy()
-	c.retriesByJob, c.openFailures, c.assumedRuns = s.retriesByJob.Copy(), s.openFailures.Copy(), s.assumedRuns.Copy()
-	c.removedJobs, c.startKeys, c.nodes = s.removedJobs.Copy(), s.startKeys.Copy(), s.nodes.Copy()
+	c.definitions = s.definitions.Copy()
+	c.jobs = s.jobs.Copy()
+	c.runs = s.runs.clone()
+	c.unfinished = s.unfinished.Copy()
+	c.overfullJobs = s.overfullJobs.Copy()
+	c.reconnectedRuns = s.reconnectedRuns.Copy()
+	c.retriesByTime = s.retriesByTime.Copy()
+	c.activeRuns = s.activeRuns.Copy()
+	c.retriesByJob = s.retriesByJob.Copy()
+	c.openFailures = s.openFailures.Copy()
+	c.assumedRuns = s.assumedRuns.Copy()
+	c.removedJobs = s.removedJobs.Copy()
+	c.startKeys = s.startKeys.Copy()
+	c.nodes = s.nodes.Copy()
 	c.usage = s.usage.clone()
-	c.tokens, c.windows.byScope, c.startKeysByTime = s.tokens.Copy(), s.windows.byScope.Copy(), s.startKeysByTime.Copy()
+	c.tokens = s.tokens.Copy()
+	c.windows.byScope = s.windows.byScope.Copy()
+	c.startKeysByTime = s.startKeysByTime.Copy()
 	if s.restoreDraft != nil {
 		draft := *s.restoreDraft
 		draft.outputKeys = s.restoreDraft.outputKeys.Copy()

@@ -61,7 +61,10 @@ func New(opts Options) *Store {
 	}
 	p := defaultPacking(opts.Shelf)
 	if opts.PackAtOnce {
-		p.runsPerBlock, p.minLargeTargets, p.sweepThreshold, p.eager = 4, 3, 1, true
+		p.runsPerBlock = 4
+		p.minLargeTargets = 3
+		p.sweepThreshold = 1
+		p.eager = true
 	}
 	st := &Store{opts: opts, state: newState(p), haltCh: make(chan struct{})}
 	if opts.Shelf != nil {
@@ -134,7 +137,8 @@ func (st *Store) Apply(log *raft.Log) any {
 	}
 	results := make([]any, len(cmds))
 	a := &applier{s: st.state, term: log.Term, effects: (*storeEffects)(st)}
-	a.changed.Index, a.changed.Empty = log.Index, len(cmds) == 0
+	a.changed.Index = log.Index
+	a.changed.Empty = len(cmds) == 0
 	for i, cmd := range cmds {
 		results[i] = st.applyCommand(a, log.Index, cmd)
 	}

@@ -37,7 +37,8 @@ func (st *stringTable) intern(sym symbol) uint64 {
 	n, ok := st.numbers[sym]
 	if !ok {
 		n = uint32(len(st.list))
-		st.numbers[sym], st.list = n, append(st.list, newHashedSymbol(sym))
+		st.numbers[sym] = n
+		st.list = append(st.list, newHashedSymbol(sym))
 	}
 	return uint64(n)
 }

@@ -60,7 +60,8 @@ func (v *View) jobStatus(j *job) saltpeter.JobStatus {
 	if j.StatusRun != 0 {
 		status.LastEnd = v.lastFinalAttempt(j)
 	}
-	if status.Failures = j.FailureStreak; status.LastEnd != nil && status.LastEnd.State != saltpeter.RunOK {
+	status.Failures = j.FailureStreak
+	if status.LastEnd != nil && status.LastEnd.State != saltpeter.RunOK {
 		status.FailsOn = v.s.failingMachines(j.Name)
 	}
 	for _, w := range v.s.windows.forScope(saltpeter.ScopeJob, j.Name) {
@@ -338,13 +339,16 @@ func (r *run) exportTarget(i uint32) saltpeter.Target {
 		NextSeq: t.NextSeq, Stored: t.StoredBytes, LeftOut: t.TruncatedBytes,
 	}
 	info := t.host.Value()
-	out.BootID, out.Host, out.WrapperVersion = info.bootID, info.host, info.version
+	out.BootID = info.bootID
+	out.Host = info.host
+	out.WrapperVersion = info.version
 	if t.nonce != nil {
 		out.Nonce, out.Won = *t.nonce, true
 	}
 	if t.Batch >= 0 {
 		b := r.Batches[t.Batch]
-		out.Launch, out.LaunchedMillis = b.Launch, b.Millis
+		out.Launch = b.Launch
+		out.LaunchedMillis = b.Millis
 	}
 	return out
 }

@@ -25,7 +25,8 @@ func (v *View) Resources() (list []saltpeter.ResourceUse) {
 			return true
 		})
 		slices.SortStableFunc(use.Waiting, func(a, b saltpeter.SlotUsage) int {
-			x, y := v.s.runs.findByID(a.Run), v.s.runs.findByID(b.Run)
+			x := v.s.runs.findByID(a.Run)
+			y := v.s.runs.findByID(b.Run)
 			return cmp.Or(cmp.Compare(x.slotsHeld(), y.slotsHeld()), cmp.Compare(v.s.queueTurnOf(x), v.s.queueTurnOf(y)))
 		})
 		list = append(list, use)

@@ -32,7 +32,7 @@ type scopeEntry struct {
 }
 
 func newWindowSet(list []*saltpeter.Window) windowSet {
-	less := func(a, b scopeEntry) bool { return a.scope < b.scope || a.scope == b.scope && a.name < b.name }
+	less := func(a, b scopeEntry) bool { return a.scope < b.scope || (a.scope == b.scope && a.name < b.name) }
 	ws := windowSet{list: list, byScope: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
 	for _, win := range list {
 		ws.addToIndex(win)
@@ -105,8 +105,10 @@ func isWindowActive(w *saltpeter.Window, millis int64) bool {
 // now, was active at the tick, or was canceled after the tick. The last rule keeps jobs from catching up on earlier
 // ticks when a window is canceled, while still recording each of those ticks as skipped.
 func windowBlocksTick(w *saltpeter.Window, tick, millis int64) bool {
-	canceled := w.OffMillis != 0 && w.OffMillis <= millis && (!w.Planned || w.OffMillis > w.FromMillis)
-	return isWindowActive(w, millis) || w.ActiveAt(tick*1000) || canceled && tick*1000 < w.OffMillis
+	hadStarted := !w.Planned || w.OffMillis > w.FromMillis
+	canceled := w.OffMillis != 0 && w.OffMillis <= millis && hadStarted
+	canceledAfterTick := canceled && tick*1000 < w.OffMillis
+	return isWindowActive(w, millis) || w.ActiveAt(tick*1000) || canceledAfterTick
 }
 
 // findBlocking returns one of the job's windows for which blocks is true, or nil. It prefers a maintenance window to a
@@ -165,7 +167,8 @@ func (s *state) setWindow(win saltpeter.Window) (saltpeter.Window, bool) {
 	}
 	for _, old := range s.windows.forScope(win.Scope, win.Name) {
 		if sameScopeAndKind(old, &win) && replaces(old) {
-			if win.FromMillis = old.FromMillis; *old == win {
+			win.FromMillis = old.FromMillis
+			if *old == win {
 				return win, false
 			}
 			s.windows.replace(old, &win)
@@ -189,8 +192,10 @@ func canceledWindow(w *saltpeter.Window, millis int64) *saltpeter.Window {
 // result.
 func (s *state) cancelWindows(match saltpeter.Window, millis int64) (changed bool, count int) {
 	for _, old := range s.windows.forScope(match.Scope, match.Name) {
+		if !sameScopeAndKind(old, &match) {
+			continue
+		}
 		switch {
-		case !sameScopeAndKind(old, &match):
 		case isActiveOrPlanned(old, millis):
 			s.windows.replace(old, canceledWindow(old, millis))
 			changed = true
@@ -281,7 +286,8 @@ func fileWindowKeyOf(w *saltpeter.Window) fileWindowKey {
 // setFileMaintenance starts and cancels windows, so that the active windows from the configuration files match
 // maintenance.
 func (s *state) setFileMaintenance(maintenance saltpeter.FileMaintenance, millis int64, actor string) {
-	requested, want := s.fileWindows(maintenance), map[fileWindowKey]bool{}
+	requested := s.fileWindows(maintenance)
+	want := map[fileWindowKey]bool{}
 	for i := range requested {
 		want[fileWindowKeyOf(&requested[i])] = true
 	}
