@@ -92,7 +92,9 @@ func (a *applier) notifyMissed(j *job, skip *saltpeter.Skip) {
 			a.startOnFailureJobs(j.Name, "")
 		}
 	}
-	a.raiseAlert(j, saltpeter.AlertMissed, saltpeter.Event{Text: skip.Reason.String(), Code: int(skip.First), Counted: int(min(skip.Count, 1<<20))})
+	a.raiseAlert(j, saltpeter.AlertMissed, saltpeter.Event{
+		Text: skip.Reason.String(), Code: int(skip.First), Counted: int(min(skip.Count, 1<<20)),
+	})
 }
 
 // raiseAlert raises an alert for j, unless shouldNotify suppresses it or a new epoch is ending the run.
@@ -108,7 +110,9 @@ func (a *applier) raiseAlert(j *job, kind saltpeter.AlertKind, e saltpeter.Event
 	e.Channels = def.Notify
 	e.Since = a.env.Millis
 	a.emitAlertEvent(e)
-	j.Alert = &saltpeter.Alert{Kind: kind, Run: e.Run, Text: sanitizeEventText(e.Text), Millis: a.env.Millis, Channels: def.Notify}
+	j.Alert = &saltpeter.Alert{
+		Kind: kind, Run: e.Run, Text: sanitizeEventText(e.Text), Millis: a.env.Millis, Channels: def.Notify,
+	}
 }
 
 // shouldNotify reports whether an alert of the given kind should be raised for j at millis. It is false if the job has
@@ -162,13 +166,17 @@ func (a *applier) syncChannelReaders(settings *saltpeter.Settings) {
 		want[name] = true
 		a.s.addReader(name, a.env.Millis)
 	}
-	hasHeartbeat := slices.ContainsFunc(a.s.revision.Jobs, func(jd saltpeter.JobDigest) bool { return a.s.definition(jd.Digest).job.HeartbeatURL != "" })
+	hasHeartbeat := slices.ContainsFunc(a.s.revision.Jobs, func(jd saltpeter.JobDigest) bool {
+		return a.s.definition(jd.Digest).job.HeartbeatURL != ""
+	})
 	if hasHeartbeat {
 		a.s.addReader(saltpeter.ReaderHeartbeat, a.env.Millis)
 	} else {
 		a.s.removeReader(saltpeter.ReaderHeartbeat)
 	}
-	a.s.Readers = slices.DeleteFunc(slices.Clone(a.s.Readers), func(r saltpeter.Reader) bool { return saltpeter.IsChannelReader(r.Name) && !want[r.Name] })
+	a.s.Readers = slices.DeleteFunc(slices.Clone(a.s.Readers), func(r saltpeter.Reader) bool {
+		return saltpeter.IsChannelReader(r.Name) && !want[r.Name]
+	})
 }
 
 // Alerts calls yield for each open alert: first the cluster's alerts, then the jobs' alerts in order of job name.

@@ -61,7 +61,10 @@ type Change struct {
 // leader from starting anything (G7 in docs/promises.md).
 func (a *applier) checkTerm() *Refusal {
 	if a.env.Term != 0 && a.env.Term != a.term {
-		return &Refusal{Code: saltpeter.CodeNoLeader, Message: fmt.Sprintf("planned in term %d, committed in term %d", a.env.Term, a.term)}
+		return &Refusal{
+			Code:    saltpeter.CodeNoLeader,
+			Message: fmt.Sprintf("planned in term %d, committed in term %d", a.env.Term, a.term),
+		}
 	}
 	return nil
 }

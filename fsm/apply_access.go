@@ -53,7 +53,9 @@ func (c *PutToken) apply(a *applier) any {
 	token.RevokedMillis = 0
 	token.RevokedBy = ""
 	a.s.tokens.Set(string(token.Hash[:]), token)
-	a.emitEvent(saltpeter.Event{Type: saltpeter.EventTokenCreated, Actor: a.env.Actor, Text: token.Name + " (" + token.Grant() + ")"})
+	a.emitEvent(saltpeter.Event{
+		Type: saltpeter.EventTokenCreated, Actor: a.env.Actor, Text: token.Name + " (" + token.Grant() + ")",
+	})
 	return TokenTaken{Token: token}
 }
 
@@ -69,7 +71,9 @@ func (c *RevokeToken) apply(a *applier) any {
 	t.RevokedBy = sanitizeEventText(a.env.Actor)
 	a.s.tokens.Set(string(c.Hash[:]), t)
 	a.s.pruneRevokedTokens(c.Hash)
-	a.emitEvent(saltpeter.Event{Type: saltpeter.EventTokenRevoked, Actor: a.env.Actor, Text: t.Name + " (" + t.Grant() + ")"})
+	a.emitEvent(saltpeter.Event{
+		Type: saltpeter.EventTokenRevoked, Actor: a.env.Actor, Text: t.Name + " (" + t.Grant() + ")",
+	})
 	return TokenTaken{Token: t}
 }
 
@@ -197,7 +201,9 @@ func (r *run) expectsLostResult() bool {
 
 // launchKeyIndex returns the index in LaunchKeys of the key for a launch, or -1 if no key was set at that time.
 func (s *state) launchKeyIndex(id saltpeter.LaunchID) int {
-	i, found := slices.BinarySearchFunc(s.LaunchKeys, id, func(k saltpeter.LaunchKey, id saltpeter.LaunchID) int { return cmp.Compare(k.From, id) })
+	i, found := slices.BinarySearchFunc(s.LaunchKeys, id, func(k saltpeter.LaunchKey, id saltpeter.LaunchID) int {
+		return cmp.Compare(k.From, id)
+	})
 	if found {
 		return i
 	}

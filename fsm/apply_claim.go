@@ -114,7 +114,9 @@ func isMissedStart(reason saltpeter.SkipReason) bool {
 // tick that a fast clock claimed before PullMarks lowered the mark; such ticks are in j.ticksAhead.
 func (s *state) runOfTick(j *job, tick int64) (found *run) {
 	if tick > j.HighWaterMark {
-		i, ok := slices.BinarySearchFunc(j.ticksAhead, tick, func(c claimedTick, tick int64) int { return cmp.Compare(c.tick, tick) })
+		i, ok := slices.BinarySearchFunc(j.ticksAhead, tick, func(c claimedTick, tick int64) int {
+			return cmp.Compare(c.tick, tick)
+		})
 		if !ok {
 			return nil
 		}
@@ -147,7 +149,9 @@ func sortByTick(list []claimedTick) {
 // claimSkipReason returns why the ticks from c.Tick to lastTick get no run, with a detail text, or 0 if a run can
 // start. A reason from the planner is used unless one maintenance window or pause covers all the ticks, because then
 // they would not have run anyway.
-func (a *applier) claimSkipReason(j *job, def *saltpeter.Job, c *saltpeter.Claim, lastTick int64) (saltpeter.SkipReason, string) {
+func (a *applier) claimSkipReason(
+	j *job, def *saltpeter.Job, c *saltpeter.Claim, lastTick int64,
+) (saltpeter.SkipReason, string) {
 	w := a.s.windows.findBlocking(j.Name, j.Group, func(w *saltpeter.Window) bool {
 		if a.s.isPlannerSkip(c.Skip) {
 			return w.ActiveAt(c.Tick*1000) && w.ActiveAt(lastTick*1000)
@@ -263,7 +267,9 @@ func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
 		if a.s.follows(CodeRules3) {
 			blocker = skip.Blocker()
 		}
-		a.emitEvent(saltpeter.Event{Type: saltpeter.EventOverlap, Job: j.Name, Group: j.Group, Run: blocker, Text: blocker})
+		a.emitEvent(saltpeter.Event{
+			Type: saltpeter.EventOverlap, Job: j.Name, Group: j.Group, Run: blocker, Text: blocker,
+		})
 	}
 	// Before Rules1, skips with different details were merged, and the last detail was kept.
 	sameDetail := !a.s.follows(CodeRules1) || j.lastSkip.Detail == skip.Detail
@@ -281,7 +287,14 @@ func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
 	}
 	j.lastSkip, j.SkipSeriesOpen = skip, true
 	if skip.Reason != saltpeter.SkipOverlap {
-		a.emitEvent(saltpeter.Event{Type: saltpeter.EventSkipped, Job: j.Name, Group: j.Group, State: skip.Reason.String(), Text: skip.Detail, Code: int(skip.First)})
+		a.emitEvent(saltpeter.Event{
+			Type:  saltpeter.EventSkipped,
+			Job:   j.Name,
+			Group: j.Group,
+			State: skip.Reason.String(),
+			Text:  skip.Detail,
+			Code:  int(skip.First),
+		})
 	}
 }
 

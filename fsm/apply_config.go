@@ -104,10 +104,13 @@ func (c *ApplyConfig) apply(a *applier) any {
 }
 
 // activateRevision makes a revision active once all of its parts have arrived.
-func (a *applier) activateRevision(c *ApplyConfig, jobs []saltpeter.JobDigest, maintenance saltpeter.FileMaintenance) any {
+func (a *applier) activateRevision(
+	c *ApplyConfig, jobs []saltpeter.JobDigest, maintenance saltpeter.FileMaintenance,
+) any {
 	s := a.s
 	if (c.From != 0 || c.Pushed) && c.From != s.revision.Number {
-		return reject(saltpeter.CodeConflict, "revision %d is active, and this was made from %d", s.revision.Number, c.From)
+		return reject(saltpeter.CodeConflict, "revision %d is active, and this was made from %d",
+			s.revision.Number, c.From)
 	}
 	settings := saltpeter.DefaultSettings()
 	if err := json.Unmarshal(c.Settings, &settings); err != nil {
@@ -136,7 +139,8 @@ func (a *applier) activateRevision(c *ApplyConfig, jobs []saltpeter.JobDigest, m
 	summary.Actor = a.env.Actor
 	summary.FilesDigest = c.FilesDigest
 	summary.Jobs = len(jobs)
-	s.PastRevisions = slices.Concat(s.PastRevisions[max(0, len(s.PastRevisions)-maxPastRevisions+1):], []saltpeter.PastRevision{summary})
+	s.PastRevisions = slices.Concat(s.PastRevisions[max(0, len(s.PastRevisions)-maxPastRevisions+1):],
+		[]saltpeter.PastRevision{summary})
 	for _, jd := range old.Jobs {
 		s.addDefinitionRef(jd.Digest, -1)
 	}
@@ -145,7 +149,9 @@ func (a *applier) activateRevision(c *ApplyConfig, jobs []saltpeter.JobDigest, m
 	a.applyResourceChange(&old.Settings)
 	s.setFileMaintenance(maintenance, a.env.Millis, a.env.Actor)
 	a.changed.Plan = true
-	a.emitEvent(saltpeter.Event{Type: saltpeter.EventConfigApplied, Actor: a.env.Actor, Text: c.FilesDigest, Counted: len(jobs)})
+	a.emitEvent(saltpeter.Event{
+		Type: saltpeter.EventConfigApplied, Actor: a.env.Actor, Text: c.FilesDigest, Counted: len(jobs),
+	})
 	a.syncSearchReaders(&old.Settings, &settings)
 	a.syncChannelReaders(&settings)
 	a.endRunsOfRemovedResources()
@@ -158,9 +164,11 @@ func (s *state) checkJobs(jobs []saltpeter.JobDigest) *Refusal {
 		def := s.definition(jd.Digest)
 		switch {
 		case def == nil:
-			return reject(saltpeter.CodeConflict, "the definition of job %q (%s) was not put before its revision", jd.Name, jd.Digest)
+			return reject(saltpeter.CodeConflict, "the definition of job %q (%s) was not put before its revision",
+				jd.Name, jd.Digest)
 		case def.job.Name != jd.Name:
-			return reject(saltpeter.CodeInvalid, "the definition %s of job %q is that of %q", jd.Digest, jd.Name, def.job.Name)
+			return reject(saltpeter.CodeInvalid, "the definition %s of job %q is that of %q",
+				jd.Digest, jd.Name, def.job.Name)
 		case i > 0 && jobs[i-1].Name >= jd.Name:
 			return reject(saltpeter.CodeInvalid, "jobs %q and %q are not in order", jobs[i-1].Name, jd.Name)
 		}

@@ -48,7 +48,9 @@ func (a *applier) beginEpoch(reason string) (ended int) {
 	a.cancelAllRetries(restoredText)
 	a.changingEpoch = false
 	a.raiseHighWaterMarks()
-	s.setWindow(saltpeter.Window{Scope: saltpeter.ScopeAll, FromMillis: a.env.Millis, Actor: a.env.Actor, Reason: reason})
+	s.setWindow(saltpeter.Window{
+		Scope: saltpeter.ScopeAll, FromMillis: a.env.Millis, Actor: a.env.Actor, Reason: reason,
+	})
 	a.changed.Plan, a.changed.Epoch = true, true
 	a.emitEvent(saltpeter.Event{Type: saltpeter.EventEpochBegun, Actor: a.env.Actor, Text: reason})
 	return ended
@@ -98,7 +100,8 @@ func (c *RestorePart) apply(a *applier) any {
 	case draft != nil && draft.id == c.ID && c.Part < draft.nextPart, c.ID == s.lastRestore.ID:
 		return PartTaken{Next: c.Part + 1} // this part was already received, or the restore is complete
 	case c.Part == 0 && c.Epoch != 0 && c.Epoch != s.Epoch:
-		return reject(saltpeter.CodeConflict, "the record became another since this restore began").withHint("look at what was restored, then begin again")
+		return reject(saltpeter.CodeConflict, "the record became another since this restore began").
+			withHint("look at what was restored, then begin again")
 	case c.Part == 0:
 		a.dropRestoreDraft()
 		draft = &restoreDraft{id: c.ID, outputKeys: new(btree.Map[uint64, uint64])}
@@ -130,7 +133,8 @@ func (c *RestorePart) apply(a *applier) any {
 // canStoreFrames reports whether all frames are within the limits of the output store.
 func canStoreFrames(frames []backup.Frame) bool {
 	return !slices.ContainsFunc(frames, func(f backup.Frame) bool {
-		return f.Seq == 0 || f.Seq >= saltpeter.MaxSeq || f.Skipped > saltpeter.MaxSkipped || len(f.Data) > outlog.MaxData
+		return f.Seq == 0 || f.Seq >= saltpeter.MaxSeq || f.Skipped > saltpeter.MaxSkipped ||
+			len(f.Data) > outlog.MaxData
 	})
 }
 
@@ -186,7 +190,8 @@ func (c *Restore) apply(a *applier) any {
 	}
 	if restored.ClusterID != s.ClusterID && !c.Foreign {
 		a.dropRestoreDraft()
-		return reject(saltpeter.CodeConflict, "the backup is of cluster %s, this is %s", restored.ClusterID, s.ClusterID)
+		return reject(saltpeter.CodeConflict, "the backup is of cluster %s, this is %s",
+			restored.ClusterID, s.ClusterID)
 	}
 	result := Restored{Index: a.changed.Index, Epoch: max(s.Epoch, restored.Epoch) + 1}
 	result.LeftOut = a.swapInRestoredState(restored)
@@ -303,7 +308,8 @@ func (s *state) keepHighWaterMarks(old *state) {
 // hasSameOutput reports whether the finished run r from a backup has the same output as current, its counterpart in the
 // current state. If so, the output store already has that output.
 func hasSameOutput(r, current *run) bool {
-	if current == nil || current.ID != r.ID || !r.State.Final() || r.Backs > 0 || current.numTargets() != r.numTargets() {
+	if current == nil || current.ID != r.ID || !r.State.Final() || r.Backs > 0 ||
+		current.numTargets() != r.numTargets() {
 		return false
 	}
 	if r.packed != nil && current.packed != nil && bytes.Equal(r.packed.columns().tail, current.packed.columns().tail) {
@@ -312,7 +318,8 @@ func hasSameOutput(r, current *run) bool {
 	for i := range r.numTargets() {
 		restoredTarget := r.targetAt(i)
 		currentTarget := current.targetAt(i)
-		if restoredTarget.NextSeq != currentTarget.NextSeq || restoredTarget.StoredBytes != currentTarget.StoredBytes || restoredTarget.TruncatedBytes != currentTarget.TruncatedBytes {
+		if restoredTarget.NextSeq != currentTarget.NextSeq || restoredTarget.StoredBytes != currentTarget.StoredBytes ||
+			restoredTarget.TruncatedBytes != currentTarget.TruncatedBytes {
 			return false
 		}
 	}

@@ -41,7 +41,9 @@ func (a *applier) clearKnownFailure(j *job, actor string) {
 	if j.KnownFailure == nil {
 		return
 	}
-	a.emitEvent(saltpeter.Event{Type: saltpeter.EventKnownLifted, Job: j.Name, Group: j.Group, Actor: actor, Text: j.KnownFailure.Remark})
+	a.emitEvent(saltpeter.Event{
+		Type: saltpeter.EventKnownLifted, Job: j.Name, Group: j.Group, Actor: actor, Text: j.KnownFailure.Remark,
+	})
 	j.KnownFailure = nil
 }
 

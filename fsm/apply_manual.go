@@ -20,11 +20,14 @@ func (c *StartRun) apply(a *applier) any {
 		return refusal
 	}
 	if s.isShadowed(j.Group) {
-		return reject(saltpeter.CodeConflict, "not started: this cluster is the shadow of another scheduler, which still starts the jobs of group %q", j.Group).
+		return reject(saltpeter.CodeConflict,
+			"not started: this cluster is the shadow of another scheduler, which still starts the jobs of group %q",
+			j.Group).
 			withHint("start it there, or take the group over: taken_over in saltpeter_config")
 	}
 	if w := s.windows.activeForJob(j.Name, j.Group, a.env.Millis, false); w != nil {
-		return reject(saltpeter.CodeConflict, "not started: %s%s", describeWindow(w), w.UntilText(a.env.Millis)).withHint("%s", endWindowHint(w))
+		return reject(saltpeter.CodeConflict, "not started: %s%s", describeWindow(w), w.UntilText(a.env.Millis)).
+			withHint("%s", endWindowHint(w))
 	}
 	if req.Digest != "" && req.Digest != j.Digest.String() {
 		return reject(saltpeter.CodeConflict, "not started: job %q has changed just now", req.Job).withHint("try again")
@@ -34,7 +37,8 @@ func (c *StartRun) apply(a *applier) any {
 			return reject(saltpeter.CodeConflict, "not started: another start is waiting already, and only one may").
 				withHint("see: spctl runs %s", j.Name)
 		}
-		return reject(saltpeter.CodeConflict, "not started: previous run %s is still running (allow_overlap is off)", blocker).
+		return reject(saltpeter.CodeConflict, "not started: previous run %s is still running (allow_overlap is off)",
+			blocker).
 			withHint("wait for it, or: spctl kill %s", (&saltpeter.Skip{Detail: blocker}).Blocker())
 	}
 	return a.startManualRun(j, def, req, saltpeter.CauseManual, saltpeter.Digest{})
@@ -64,7 +68,8 @@ func (c *RunCommand) apply(a *applier) any {
 		return reject(saltpeter.CodeInvalid, "this is no definition of a single command")
 	}
 	if w := s.windows.activeForJob(def.Name, def.Group, a.env.Millis, false); w != nil {
-		return reject(saltpeter.CodeConflict, "not started: %s%s", describeWindow(w), w.UntilText(a.env.Millis)).withHint("%s", endWindowHint(w))
+		return reject(saltpeter.CodeConflict, "not started: %s%s", describeWindow(w), w.UntilText(a.env.Millis)).
+			withHint("%s", endWindowHint(w))
 	}
 	j := s.mutJob(def.Name)
 	switch {
@@ -72,7 +77,9 @@ func (c *RunCommand) apply(a *applier) any {
 		j = &job{gen: s.gen, Name: def.Name}
 		s.jobs.Set(j.Name, j)
 	case j.Active:
-		return reject(saltpeter.CodeConflict, "not started: a job in the files is named %s, as the runs of single commands are", def.Name).withHint("rename that job")
+		return reject(saltpeter.CodeConflict,
+			"not started: a job in the files is named %s, as the runs of single commands are", def.Name).
+			withHint("rename that job")
 	}
 	if s.definition(digest) == nil {
 		s.definitions.Set(string(digest[:]), newDefinition(digest, def, c.Definition))
@@ -96,7 +103,8 @@ func (a *applier) checkIdempotencyKey(req *saltpeter.StartRequest, defDigest sal
 	case !ok:
 		return nil
 	case previous.RequestDigest != requestDigest(req, defDigest):
-		return reject(saltpeter.CodeMismatch, "idempotency key %q was used for another request, which made run %s", req.Key, previous.RunID).
+		return reject(saltpeter.CodeMismatch, "idempotency key %q was used for another request, which made run %s",
+			req.Key, previous.RunID).
 			withHint("use a new key for a new request")
 	default:
 		return RunStarted{Run: previous.Run, RunID: previous.RunID}
@@ -104,7 +112,9 @@ func (a *applier) checkIdempotencyKey(req *saltpeter.StartRequest, defDigest sal
 }
 
 // startManualRun starts the run that req asks for. defDigest is the digest of a one-off job's definition, or zero.
-func (a *applier) startManualRun(j *job, def *saltpeter.Job, req *saltpeter.StartRequest, cause string, defDigest saltpeter.Digest) any {
+func (a *applier) startManualRun(
+	j *job, def *saltpeter.Job, req *saltpeter.StartRequest, cause string, defDigest saltpeter.Digest,
+) any {
 	if refusal := a.checkManualRunLimits(j, req); refusal != nil {
 		return refusal
 	}
@@ -126,7 +136,9 @@ func (a *applier) startManualRun(j *job, def *saltpeter.Job, req *saltpeter.Star
 		r.Command = strings.ToValidUTF8(def.Command[:min(len(def.Command), maxShownCommandBytes)], "")
 	}
 	a.beginRun(j, r)
-	a.s.addStartKey(startKey{Key: req.Key, Run: r.Num, RunID: r.ID, RequestDigest: requestDigest(req, defDigest), Millis: a.env.Millis})
+	a.s.addStartKey(startKey{
+		Key: req.Key, Run: r.Num, RunID: r.ID, RequestDigest: requestDigest(req, defDigest), Millis: a.env.Millis,
+	})
 	return RunStarted{Run: r.Num, RunID: r.ID}
 }
 

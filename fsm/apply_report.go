@@ -136,7 +136,8 @@ func (a *applier) recordStarted(r *run, i uint32) {
 
 // canStoreChunk reports whether a chunk of output is within the limits of the output store.
 func canStoreChunk(update *saltpeter.Update) bool {
-	return update.Seq < saltpeter.MaxSeq && update.Covers <= saltpeter.MaxCovers && update.Skipped <= saltpeter.MaxSkipped && len(update.Data) <= outlog.MaxData
+	return update.Seq < saltpeter.MaxSeq && update.Covers <= saltpeter.MaxCovers &&
+		update.Skipped <= saltpeter.MaxSkipped && len(update.Data) <= outlog.MaxData
 }
 
 // recordOutput stores a chunk of output for target i. Beyond limits that a correct wrapper never reaches, the bytes are
@@ -149,9 +150,16 @@ func (a *applier) recordOutput(r *run, i uint32, update *saltpeter.Update) {
 	switch {
 	case update.Kind == saltpeter.UpdateSkip:
 		// A skip covers update.Covers sequence numbers, and is stored under the last one.
-		frame = outlog.Frame{Seq: update.Seq + max(update.Covers, 1) - 1, Kind: outlog.Skip, AtMillis: update.AtMillis, Skipped: update.Skipped}
+		frame = outlog.Frame{
+			Seq:      update.Seq + max(update.Covers, 1) - 1,
+			Kind:     outlog.Skip,
+			AtMillis: update.AtMillis,
+			Skipped:  update.Skipped,
+		}
 	case !withinChunkLimit || t.StoredBytes+uint64(len(update.Data)) > MostStored(job):
-		frame = outlog.Frame{Seq: update.Seq, Kind: outlog.Skip, AtMillis: update.AtMillis, Skipped: uint64(len(update.Data))}
+		frame = outlog.Frame{
+			Seq: update.Seq, Kind: outlog.Skip, AtMillis: update.AtMillis, Skipped: uint64(len(update.Data)),
+		}
 	}
 	if withinChunkLimit {
 		a.storeFrame(r, t, i, &frame)

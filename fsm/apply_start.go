@@ -73,12 +73,15 @@ func (a *applier) detectSecondHost(r *run, i uint32, wrapper *saltpeter.WrapperI
 }
 
 func (t *target) isSecondHost(wrapper *saltpeter.WrapperInfo) bool {
-	return t.GrantedMillis != 0 && !t.hasFlag(flagTwoHosts) && !t.hasFlag(flagRebooted) && wrapper.BootID != t.host.Value().bootID
+	return t.GrantedMillis != 0 && !t.hasFlag(flagTwoHosts) && !t.hasFlag(flagRebooted) &&
+		wrapper.BootID != t.host.Value().bootID
 }
 
 // Settled reports whether a StartTarget or RefuseLock command for this target would change nothing, because the target
 // is already decided. If so, result is what StartTarget would return. The result is only reliable after a barrier.
-func (v *View) Settled(ref saltpeter.TargetRef, wrapper *saltpeter.WrapperInfo, nonce saltpeter.Nonce) (result TargetAsked, decided bool) {
+func (v *View) Settled(
+	ref saltpeter.TargetRef, wrapper *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
+) (result TargetAsked, decided bool) {
 	r, reason := v.s.findRequestedRun(ref, wrapper)
 	if r == nil {
 		return TargetAsked{Refusal: reason}, true

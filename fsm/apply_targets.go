@@ -112,7 +112,9 @@ func (a *applier) selectTargets(r *run) {
 		targets = append(targets, t)
 	}
 	if r.Selected > 0 && r.Selected == limit {
-		targets = slices.DeleteFunc(targets, func(t target) bool { return t.State == saltpeter.Unreachable || t.State == saltpeter.Overlapping })
+		targets = slices.DeleteFunc(targets, func(t target) bool {
+			return t.State == saltpeter.Unreachable || t.State == saltpeter.Overlapping
+		})
 	}
 	missing := r.Machines
 	if repick && len(targets) == 0 {
@@ -189,8 +191,15 @@ func (a *applier) emitOutcomeEvent(r *run, i uint32) {
 // emitResultEvent emits the result of target i. replacesAssumed is true if it corrects an assumed result.
 func (a *applier) emitResultEvent(r *run, i uint32, replacesAssumed bool) {
 	t := r.targetAt(i)
-	a.emitTargetEvent(r, i, saltpeter.Event{Type: saltpeter.EventMachineResult, Code: int(t.Code), State: t.State.String(), Text: t.Text,
-		Again: replacesAssumed, Stored: t.StoredBytes, LeftOut: t.TruncatedBytes})
+	a.emitTargetEvent(r, i, saltpeter.Event{
+		Type:    saltpeter.EventMachineResult,
+		Code:    int(t.Code),
+		State:   t.State.String(),
+		Text:    t.Text,
+		Again:   replacesAssumed,
+		Stored:  t.StoredBytes,
+		LeftOut: t.TruncatedBytes,
+	})
 }
 
 func (c *LaunchBatch) apply(a *applier) any { return a.launchBatch(c.Run, c.Batch, false) }
@@ -476,7 +485,9 @@ func (c *Kill) apply(a *applier) any {
 // canKillFinished reports whether killing these targets of a finished run has any effect, because a lost grant holder
 // may still be running the command. It is also true for a repeated Kill, which must return the same result.
 func (a *applier) canKillFinished(r *run, indexes []uint32) bool {
-	return slices.ContainsFunc(indexes, func(i uint32) bool { return r.targetAt(i).nonce != nil || a.killedByThisCommand(r.targetAt(i)) })
+	return slices.ContainsFunc(indexes, func(i uint32) bool {
+		return r.targetAt(i).nonce != nil || a.killedByThisCommand(r.targetAt(i))
+	})
 }
 
 // killedByThisCommand reports whether the current Kill, or an earlier copy of it, ended t before its grant.

@@ -74,7 +74,8 @@ func (c *SetWindows) apply(a *applier) any {
 // validateWindows checks the windows of one SetWindows command, and returns nil if all of them can be set.
 func (a *applier) validateWindows(list []saltpeter.Window) *Refusal {
 	if len(list) > maxWindowsPerCommand {
-		return reject(saltpeter.CodeTooLarge, "%d maintenances at once are too many", len(list)).withHint("at most %d; a pattern like web-* covers many machines", maxWindowsPerCommand)
+		return reject(saltpeter.CodeTooLarge, "%d maintenances at once are too many", len(list)).
+			withHint("at most %d; a pattern like web-* covers many machines", maxWindowsPerCommand)
 	}
 	newPatterns := 0
 	for i := range list {
@@ -88,7 +89,8 @@ func (a *applier) validateWindows(list []saltpeter.Window) *Refusal {
 		if w.UntilMillis != 0 && w.UntilMillis <= max(a.env.Millis, w.FromMillis) {
 			return reject(saltpeter.CodeInvalid, "the maintenance would end before it begins")
 		}
-		if w.Pattern && !slices.ContainsFunc(a.s.windows.forScope(w.Scope, w.Name), func(old *saltpeter.Window) bool { return isActiveOrPlanned(old, a.env.Millis) }) {
+		if w.Pattern && !slices.ContainsFunc(a.s.windows.forScope(w.Scope, w.Name),
+			func(old *saltpeter.Window) bool { return isActiveOrPlanned(old, a.env.Millis) }) {
 			newPatterns++
 		}
 	}
@@ -102,7 +104,9 @@ func (a *applier) validateWindows(list []saltpeter.Window) *Refusal {
 		return refusal
 	}
 	if newPatterns > 0 && existingPatterns+newPatterns > maxPatternWindows {
-		return reject(saltpeter.CodeConflict, "%d maintenances with wildcards are on or planned, and no more than %d may be", existingPatterns, maxPatternWindows).
+		return reject(saltpeter.CodeConflict,
+			"%d maintenances with wildcards are on or planned, and no more than %d may be",
+			existingPatterns, maxPatternWindows).
 			withHint("end some: spctl maintenance off; or name machines without wildcards")
 	}
 	return nil
@@ -163,7 +167,9 @@ func (c *LiftWindow) apply(a *applier) any {
 	}
 	if anyEnded {
 		match.File, match.Actor = false, a.env.Actor
-		a.emitEvent(saltpeter.Event{Type: saltpeter.EventWindowLifted, Actor: a.env.Actor, Text: describeWindow(&match)})
+		a.emitEvent(saltpeter.Event{
+			Type: saltpeter.EventWindowLifted, Actor: a.env.Actor, Text: describeWindow(&match),
+		})
 	}
 	return result
 }

@@ -94,7 +94,8 @@ func (a *applier) recordNoRetryReason(j *job, r *run) {
 	if j.Active {
 		retry = a.s.definition(j.Digest).job.Retry
 	}
-	unsuccessful := r.State == saltpeter.RunFailed || r.State == saltpeter.RunLaunchFailed || r.State == saltpeter.RunKilled
+	unsuccessful := r.State == saltpeter.RunFailed || r.State == saltpeter.RunLaunchFailed ||
+		r.State == saltpeter.RunKilled
 	hasReason := r.Attempt != nil && r.Attempt.Dropped != ""
 	if !a.s.follows(CodeRules3) || !unsuccessful || retry.Times == 0 || r.TriedAgain() || hasReason {
 		return

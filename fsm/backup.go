@@ -54,7 +54,9 @@ func writeOutput(w *backup.Writer, s *state, store *outlog.Store) (err error) {
 			err = writePackedOutput(w, r, store)
 		} else if r.hasOutput() {
 			for i := uint32(0); i < r.numTargets() && err == nil; i++ {
-				err = writeTargetOutput(w, r, i, func(k outlog.Key, yield func(outlog.Frame) bool) error { return store.Frames(k, 0, yield) })
+				err = writeTargetOutput(w, r, i, func(k outlog.Key, yield func(outlog.Frame) bool) error {
+					return store.Frames(k, 0, yield)
+				})
 			}
 		}
 		return err == nil
@@ -94,7 +96,15 @@ func writeFrames(w *backup.Writer, r *run, key outlog.Key, endSeq uint64, read f
 		if f.Seq >= endSeq {
 			return false
 		}
-		writeErr = w.Frame(backup.Frame{Run: r.Num, Target: key.Target, Seq: f.Seq, AtMillis: f.AtMillis, Skip: f.Kind == outlog.Skip, Skipped: f.Skipped, Data: f.Data})
+		writeErr = w.Frame(backup.Frame{
+			Run:      r.Num,
+			Target:   key.Target,
+			Seq:      f.Seq,
+			AtMillis: f.AtMillis,
+			Skip:     f.Kind == outlog.Skip,
+			Skipped:  f.Skipped,
+			Data:     f.Data,
+		})
 		return writeErr == nil
 	})
 	if writeErr != nil {

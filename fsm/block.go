@@ -46,8 +46,9 @@ const (
 )
 
 func rowFlagsOf(r *run) uint8 {
-	return uint8(int(r.State) | rowHasOutput*boolToInt(r.outputSize() > 0) | rowNotAllOK*boolToInt(r.Counts.NotAllOK()) |
-		rowKilled*boolToInt(r.KilledBy != "") | rowOutputDropped*boolToInt(r.OutputDropped))
+	return uint8(
+		int(r.State) | rowHasOutput*boolToInt(r.outputSize() > 0) | rowNotAllOK*boolToInt(r.Counts.NotAllOK()) |
+			rowKilled*boolToInt(r.KilledBy != "") | rowOutputDropped*boolToInt(r.OutputDropped))
 }
 
 func (ref rowRef) state() saltpeter.RunState {
@@ -92,7 +93,12 @@ type blockBuilder struct {
 
 // newBlockBuilder starts a block. If old is not nil, the new block replaces it and inherits its summary.
 func newBlockBuilder(first uint64, old *block) *blockBuilder {
-	bb := &blockBuilder{block: block{first: first, minEndedMillis: math.MaxInt64, claimed: emptyRange, ticks: emptyRange, launches: emptyRange}, data: make([]byte, 0, 8<<10)}
+	bb := &blockBuilder{
+		block: block{
+			first: first, minEndedMillis: math.MaxInt64, claimed: emptyRange, ticks: emptyRange, launches: emptyRange,
+		},
+		data: make([]byte, 0, 8<<10),
+	}
 	if old != nil {
 		bb.minEndedMillis = old.minEndedMillis
 		bb.claimed = old.claimed
@@ -105,9 +111,15 @@ func newBlockBuilder(first uint64, old *block) *blockBuilder {
 // addRow registers the row that the caller has just appended to data.
 func (bb *blockBuilder) addRow(numOffset, flags uint8, targetCount int, large *packedTargets) {
 	if large != nil {
-		bb.largeTargets = append(append(bb.largeTargets, make([]*packedTargets, len(bb.rows)-len(bb.largeTargets))...), large)
+		bb.largeTargets = append(append(bb.largeTargets, make([]*packedTargets, len(bb.rows)-len(bb.largeTargets))...),
+			large)
 	}
-	bb.rows = append(bb.rows, rowRef{endOffset: uint32(len(bb.data)), checksum: spill.Sum(bb.data[bb.rowStart(len(bb.rows)):]), numOffset: numOffset, flags: flags})
+	bb.rows = append(bb.rows, rowRef{
+		endOffset: uint32(len(bb.data)),
+		checksum:  spill.Sum(bb.data[bb.rowStart(len(bb.rows)):]),
+		numOffset: numOffset,
+		flags:     flags,
+	})
 	bb.targetCount += targetCount
 }
 
@@ -197,7 +209,9 @@ func (b *block) largeTargetsAt(i int) *packedTargets {
 
 // findRow returns the row index of a run, and whether the block still contains that run.
 func (b *block) findRow(num uint64) (int, bool) {
-	i, ok := slices.BinarySearchFunc(b.rows, num-b.first, func(ref rowRef, numOffset uint64) int { return cmp.Compare(uint64(ref.numOffset), numOffset) })
+	i, ok := slices.BinarySearchFunc(b.rows, num-b.first, func(ref rowRef, numOffset uint64) int {
+		return cmp.Compare(uint64(ref.numOffset), numOffset)
+	})
 	return i, ok && b.isLive(i)
 }
 

@@ -19,7 +19,8 @@ func Known() Capabilities {
 
 // Covers reports whether a node with these capabilities can apply a log that uses commands up to code.
 func (c Capabilities) Covers(code Code) bool {
-	return max(c.Commands, int(BaseCode)) >= int(code) && max(c.Envelope, 1) >= commandVersion && max(c.Snapshot, 1) >= snapshotVersion
+	return max(c.Commands, int(BaseCode)) >= int(code) && max(c.Envelope, 1) >= commandVersion &&
+		max(c.Snapshot, 1) >= snapshotVersion
 }
 
 // Knowledge returns the capabilities that the node has reported.

@@ -151,12 +151,13 @@ type PutDefinitions struct {
 // ApplyConfig carries one part of a configuration revision. The revision becomes active when its last part is applied.
 // Across all parts, the jobs must be sorted by name, and so must the machines under maintenance.
 type ApplyConfig struct {
-	ID          string                    `cbor:"1,keyasint"` // identifies the proposal; part 0 restarts it
-	Part        int                       `cbor:"2,keyasint,omitempty"`
-	Last        bool                      `cbor:"3,keyasint,omitempty"`
-	Jobs        []saltpeter.JobDigest     `cbor:"4,keyasint,omitempty"`
-	FilesDigest string                    `cbor:"5,keyasint,omitempty"` // only in the last part
-	Settings    []byte                    `cbor:"6,keyasint,omitempty"` // saltpeter.Settings as JSON; only in the last part
+	ID          string                `cbor:"1,keyasint"` // identifies the proposal; part 0 restarts it
+	Part        int                   `cbor:"2,keyasint,omitempty"`
+	Last        bool                  `cbor:"3,keyasint,omitempty"`
+	Jobs        []saltpeter.JobDigest `cbor:"4,keyasint,omitempty"`
+	FilesDigest string                `cbor:"5,keyasint,omitempty"` // only in the last part
+	// saltpeter.Settings as JSON; only in the last part
+	Settings    []byte                    `cbor:"6,keyasint,omitempty"`
 	Maintenance saltpeter.FileMaintenance `cbor:"7,keyasint,omitzero"`
 	// Pushed is true if a user pushed this revision. The nodes' own files are then ignored until a revision that was
 	// made from them is applied.
@@ -461,7 +462,9 @@ func Decode(b []byte) (Envelope, Command, error) {
 	}
 	newCommand := commandFactory(Code(b[0]))
 	if newCommand == nil || b[1] != commandVersion {
-		return Envelope{}, nil, fmt.Errorf("%w: code %d version %d (this program knows codes up to %d, version %d: it is older than what the cluster has used)",
+		return Envelope{}, nil, fmt.Errorf(
+			"%w: code %d version %d (this program knows codes up to %d, version %d: it is older than what the "+
+				"cluster has used)",
 			ErrUnknownCommand, b[0], b[1], maxSupportedCode, commandVersion)
 	}
 	var e encodedCommand

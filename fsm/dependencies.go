@@ -118,7 +118,13 @@ func (a *applier) startDependentJob(j *job, parentID string) {
 		a.s.pruneSkips(j, now)
 		// Keep this skip out of the series of skipped scheduled ticks.
 		j.SkipSeriesOpen = false
-		a.recordSkip(j, saltpeter.Skip{Reason: reason, First: now, Last: now, Count: 1, Detail: detail + "; due after " + cmp.Or(parentID, "a missed start")})
+		a.recordSkip(j, saltpeter.Skip{
+			Reason: reason,
+			First:  now,
+			Last:   now,
+			Count:  1,
+			Detail: detail + "; due after " + cmp.Or(parentID, "a missed start"),
+		})
 		j.SkipSeriesOpen = false
 		return
 	}
@@ -140,8 +146,12 @@ func (s *state) inheritAfter(r, repeated *run) {
 
 // skipReasonNow returns why j can't start right now, with a detail text, or 0 if it can. An empty machines means all
 // machines that the job matches. The run ignore, which may be nil, does not count as overlapping.
-func (a *applier) skipReasonNow(j *job, def *saltpeter.Job, machines []string, ignore *run) (saltpeter.SkipReason, string) {
-	w := a.s.windows.findBlocking(j.Name, j.Group, func(w *saltpeter.Window) bool { return isWindowActive(w, a.env.Millis) })
+func (a *applier) skipReasonNow(
+	j *job, def *saltpeter.Job, machines []string, ignore *run,
+) (saltpeter.SkipReason, string) {
+	w := a.s.windows.findBlocking(j.Name, j.Group, func(w *saltpeter.Window) bool {
+		return isWindowActive(w, a.env.Millis)
+	})
 	switch {
 	case w != nil && w.Pause:
 		return saltpeter.SkipPaused, describeWindow(w)

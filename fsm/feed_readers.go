@@ -53,7 +53,9 @@ func (c *MoveReader) apply(a *applier) any {
 
 // findReader returns the index of the named reader in the sorted list, or the index at which it would be inserted.
 func (s *state) findReader(name string) (int, bool) {
-	return slices.BinarySearchFunc(s.Readers, name, func(r saltpeter.Reader, name string) int { return strings.Compare(r.Name, name) })
+	return slices.BinarySearchFunc(s.Readers, name, func(r saltpeter.Reader, name string) int {
+		return strings.Compare(r.Name, name)
+	})
 }
 
 func (s *state) removeReader(name string) {
@@ -84,7 +86,8 @@ func (a *applier) syncSearchReaders(old, current *saltpeter.Settings) {
 // addReader adds a reader that starts at the next event, unless the reader already exists.
 func (s *state) addReader(name string, millis int64) {
 	if i, exists := s.findReader(name); !exists {
-		s.Readers = slices.Insert(slices.Clone(s.Readers), i, saltpeter.Reader{Name: name, Next: s.FeedNext, Millis: millis})
+		s.Readers = slices.Insert(slices.Clone(s.Readers), i,
+			saltpeter.Reader{Name: name, Next: s.FeedNext, Millis: millis})
 	}
 }
 

@@ -23,7 +23,8 @@ func (a *applier) checkGroupAccess(subject, group string) *Refusal {
 
 func (a *applier) rejectForbidden(format string, args ...any) *Refusal {
 	refusal := reject(saltpeter.CodeForbidden, format, args...)
-	refusal.Message = cmp.Or(a.env.Actor, "the caller") + " may act on jobs of " + formatGroups(a.env.Groups) + " only, and " + refusal.Message
+	refusal.Message = cmp.Or(a.env.Actor, "the caller") + " may act on jobs of " + formatGroups(a.env.Groups) +
+		" only, and " + refusal.Message
 	return refusal.withHint("ask somebody with the role operator for all groups, or an admin for another token")
 }
 

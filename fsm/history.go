@@ -71,8 +71,15 @@ func (r *run) endKey() endKey   { return endKey{r.EndedMillis, r.Num, true} }
 func (b *block) endKey() endKey { return endKey{b.minEndedMillis, b.first, false} }
 
 func newHistory(p packingConfig) history {
-	return history{packingConfig: p, unpacked: new(btree.Map[uint64, *run]), blocks: new(btree.Map[uint64, *block]), byID: runIDIndex{new(btree.Map[uint16, []uint64])},
-		byEnd: btree.NewBTreeGOptions(endKey.less, btree.Options{NoLocks: true}), byLaunch: new(btree.Map[int64, uint64]), symbols: newStringTable()}
+	return history{
+		packingConfig: p,
+		unpacked:      new(btree.Map[uint64, *run]),
+		blocks:        new(btree.Map[uint64, *block]),
+		byID:          runIDIndex{new(btree.Map[uint16, []uint64])},
+		byEnd:         btree.NewBTreeGOptions(endKey.less, btree.Options{NoLocks: true}),
+		byLaunch:      new(btree.Map[int64, uint64]),
+		symbols:       newStringTable(),
+	}
 }
 
 // clone returns a read-only copy of the history in O(1).

@@ -38,13 +38,18 @@ func (h *history) scanRows(yieldUnpacked func(*run) bool, yieldRow func(*block, 
 
 // descend calls yield for the runs with numbers up to from, newest first. It skips the blocks and rows that wantsBlock
 // and wantsRow reject, but does not filter unpacked runs. The runs are for reading only.
-func (h *history) descend(from uint64, wantsBlock func(*block) bool, wantsRow func(rowRef) bool, yield func(*run) bool) {
+func (h *history) descend(
+	from uint64, wantsBlock func(*block) bool, wantsRow func(rowRef) bool, yield func(*run) bool,
+) {
 	h.descendFiltered(from, wantsBlock, wantsRow, func(*block, int, *packedRow) bool { return true }, yield)
 }
 
 // descendFiltered is like descend, with an additional filter, mayPass, for rows that have been read but not yet
 // decoded.
-func (h *history) descendFiltered(from uint64, wantsBlock func(*block) bool, wantsRow func(rowRef) bool, mayPass func(*block, int, *packedRow) bool, yield func(*run) bool) {
+func (h *history) descendFiltered(
+	from uint64, wantsBlock func(*block) bool, wantsRow func(rowRef) bool, mayPass func(*block, int, *packedRow) bool,
+	yield func(*run) bool,
+) {
 	unpacked := h.unpacked.Iter()
 	var hasNext bool
 	switch {
@@ -80,7 +85,8 @@ func (h *history) descendFiltered(from uint64, wantsBlock func(*block) bool, wan
 // scanByEnd calls yield for each finished run in order of end time. If withOutput is true, it skips runs without
 // output. The runs are for reading only.
 func (h *history) scanByEnd(withOutput bool, yield func(*run) bool) {
-	queue := btree.NewBTreeGOptions(func(a, b *run) bool { return a.endKey().less(b.endKey()) }, btree.Options{NoLocks: true})
+	queue := btree.NewBTreeGOptions(func(a, b *run) bool { return a.endKey().less(b.endKey()) },
+		btree.Options{NoLocks: true})
 	enqueue := func(r *run) bool {
 		if !withOutput || r.outputSize() > 0 {
 			queue.Set(r)
@@ -114,7 +120,9 @@ func (h *history) scanByEnd(withOutput bool, yield func(*run) bool) {
 }
 
 // descendAmong is like descend, but only visits the runs in nums, which must be sorted.
-func (h *history) descendAmong(nums []uint64, wantsBlock func(*block) bool, wantsRow func(rowRef) bool, yield func(*run) bool) {
+func (h *history) descendAmong(
+	nums []uint64, wantsBlock func(*block) bool, wantsRow func(rowRef) bool, yield func(*run) bool,
+) {
 	var b *block
 	wanted := false
 	for pos := len(nums) - 1; pos >= 0; pos-- {
@@ -148,9 +156,10 @@ func (h *history) descendAmong(nums []uint64, wantsBlock func(*block) bool, want
 
 // eachInTickRange calls yield for each run in nums whose tick is between from and to, inclusive, newest first.
 func (h *history) eachInTickRange(nums []uint64, from, to int64, yield func(*run) bool) {
-	h.descendAmong(nums, func(b *block) bool { return b.ticks.overlaps(from, to) || from <= 0 }, func(rowRef) bool { return true }, func(r *run) bool {
-		return r.Tick < from || r.Tick > to || yield(r)
-	})
+	h.descendAmong(nums, func(b *block) bool { return b.ticks.overlaps(from, to) || from <= 0 },
+		func(rowRef) bool { return true }, func(r *run) bool {
+			return r.Tick < from || r.Tick > to || yield(r)
+		})
 }
 
 // hasOutput reports whether a run has output in the output store. It does not read the run's row.
@@ -176,7 +185,9 @@ func (v *View) FindRuns(filter saltpeter.RunFilter, yield func(*saltpeter.Run, *
 		}
 		return filter.Machine == "" || b.machines.mayContain(hash)
 	}
-	flags := uint8(rowNotAllOK*boolToInt(filter.NotAllOK) | rowKilled*boolToInt(filter.Killed) | rowOutputDropped*boolToInt(filter.OutputDropped))
+	flags := uint8(
+		rowNotAllOK*boolToInt(filter.NotAllOK) | rowKilled*boolToInt(filter.Killed) | rowOutputDropped*boolToInt(
+			filter.OutputDropped))
 	wantsRow := func(ref rowRef) bool {
 		return ref.flags&flags == flags && (filter.State == nil || filter.State(ref.state()))
 	}
@@ -241,7 +252,9 @@ func (v *View) FindOutcomes(num uint64, wanted func(saltpeter.TargetState) bool,
 	}
 	if r.packed != nil {
 		c := r.packed.columns()
-		c.cols[colState].Find(r.packed.count, stateMask, func(i int) { yield(r.packed.symbols[c.hosts.At(i)].text.Value()) })
+		c.cols[colState].Find(r.packed.count, stateMask, func(i int) {
+			yield(r.packed.symbols[c.hosts.At(i)].text.Value())
+		})
 		return
 	}
 	for i := range r.numTargets() {

@@ -81,7 +81,9 @@ func (h *history) needsTargetSpill(r *run) bool {
 func (h *history) withSpilledTargets(r *run) *run {
 	c := *r
 	data := appendTargets(nil, r, h.symbols)
-	c.setPackedTargets(&packedTargets{count: int(r.numTargets()), symbols: h.symbols.list, spilled: h.spillFile.Put(data)})
+	c.setPackedTargets(&packedTargets{
+		count: int(r.numTargets()), symbols: h.symbols.list, spilled: h.spillFile.Put(data),
+	})
 	c.gen = 0 // makes the next getMutable count its weight again
 	return &c
 }

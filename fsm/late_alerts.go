@@ -139,7 +139,9 @@ func formatLateness(millis int64) string {
 
 func (a *applier) raiseLateAlert(j *job, r *run, text string) {
 	j.Alert = a.s.withoutStaleLateAlert(j, r, a.env.Millis).Alert
-	a.raiseAlert(j, saltpeter.AlertLate, saltpeter.Event{Run: r.ID, Ref: saltpeter.TargetRef{Run: r.Num}, Code: int(a.s.scheduledMillis(r) / 1000), Text: text})
+	a.raiseAlert(j, saltpeter.AlertLate, saltpeter.Event{
+		Run: r.ID, Ref: saltpeter.TargetRef{Run: r.Num}, Code: int(a.s.scheduledMillis(r) / 1000), Text: text,
+	})
 }
 
 // Late returns the runs that need a lateness alert at millis. It stops searching once it has found limit runs.
@@ -169,10 +171,19 @@ func (c *SetAlerts) apply(a *applier) any {
 		return reject(saltpeter.CodeTooLarge, "%d alerts are too many", len(c.Alerts))
 	}
 	indexOf := func(list []saltpeter.Alert, alert *saltpeter.Alert) int {
-		return slices.IndexFunc(list, func(b saltpeter.Alert) bool { return b.Kind == alert.Kind && b.Name == alert.Name })
+		return slices.IndexFunc(list, func(b saltpeter.Alert) bool {
+			return b.Kind == alert.Kind && b.Name == alert.Name
+		})
 	}
 	emit := func(eventType saltpeter.EventType, alert *saltpeter.Alert) {
-		a.emitAlertEvent(saltpeter.Event{Type: eventType, State: string(alert.Kind), Name: alert.Name, Text: alert.Text, Channels: alert.Channels, Since: alert.Millis})
+		a.emitAlertEvent(saltpeter.Event{
+			Type:     eventType,
+			State:    string(alert.Kind),
+			Name:     alert.Name,
+			Text:     alert.Text,
+			Channels: alert.Channels,
+			Since:    alert.Millis,
+		})
 	}
 	var open []saltpeter.Alert
 	for i := range a.s.ClusterAlerts {
@@ -184,7 +195,13 @@ func (c *SetAlerts) apply(a *applier) any {
 	}
 	channels := a.s.revision.Settings.Notify
 	for i := range c.Alerts {
-		alert := saltpeter.Alert{Kind: saltpeter.AlertKind(sanitizeEventText(string(c.Alerts[i].Kind))), Name: sanitizeEventText(c.Alerts[i].Name), Text: sanitizeEventText(c.Alerts[i].Text), Millis: a.env.Millis, Channels: channels}
+		alert := saltpeter.Alert{
+			Kind:     saltpeter.AlertKind(sanitizeEventText(string(c.Alerts[i].Kind))),
+			Name:     sanitizeEventText(c.Alerts[i].Name),
+			Text:     sanitizeEventText(c.Alerts[i].Text),
+			Millis:   a.env.Millis,
+			Channels: channels,
+		}
 		if indexOf(open, &alert) < 0 && len(channels) > 0 {
 			open = append(open, alert)
 			emit(saltpeter.EventAlertRaised, &alert)

@@ -65,10 +65,11 @@ func (a *applier) checkWindowLimit(list ...saltpeter.Window) *Refusal {
 	added, existing := 0, 0
 	for i := range list {
 		w := &list[i]
-		added += boolToInt(!slices.ContainsFunc(a.s.windows.forScope(w.Scope, w.Name), func(old *saltpeter.Window) bool {
-			sameStart := !w.Planned || old.FromMillis == w.FromMillis
-			return !old.File && old.Pause == w.Pause && isActiveOrPlanned(old, a.env.Millis) && sameStart
-		}))
+		added += boolToInt(!slices.ContainsFunc(a.s.windows.forScope(w.Scope, w.Name),
+			func(old *saltpeter.Window) bool {
+				sameStart := !w.Planned || old.FromMillis == w.FromMillis
+				return !old.File && old.Pause == w.Pause && isActiveOrPlanned(old, a.env.Millis) && sameStart
+			}))
 	}
 	if added == 0 {
 		return nil
@@ -79,7 +80,8 @@ func (a *applier) checkWindowLimit(list ...saltpeter.Window) *Refusal {
 	if existing+added <= maxOpenWindows {
 		return nil
 	}
-	return reject(saltpeter.CodeTooMany, "%d maintenances and pauses are on or planned, and no more than %d may be", existing, maxOpenWindows).
+	return reject(saltpeter.CodeTooMany, "%d maintenances and pauses are on or planned, and no more than %d may be",
+		existing, maxOpenWindows).
 		withHint("end some: spctl maintenance off; one for a group, or a pattern such as web-*, covers many")
 }
 
@@ -92,13 +94,16 @@ func (a *applier) checkManualRunLimits(j *job, req *saltpeter.StartRequest) *Ref
 	case !s.follows(CodeRules1):
 		return nil
 	case j.ActiveRuns >= limit:
-		return reject(saltpeter.CodeTooMany, "not started: %d runs of the job are unfinished, and no more than %d may be", j.ActiveRuns, limit).
+		return reject(saltpeter.CodeTooMany,
+			"not started: %d runs of the job are unfinished, and no more than %d may be", j.ActiveRuns, limit).
 			withHint("see: spctl runs %s; a timeout ends commands that hang", j.Name)
 	case s.startKeys.Len() >= maxStartKeys:
-		return reject(saltpeter.CodeTooMany, "%d runs were started by hand within a day, and no more may be", s.startKeys.Len()).
+		return reject(saltpeter.CodeTooMany, "%d runs were started by hand within a day, and no more may be",
+			s.startKeys.Len()).
 			withHint("give the job a schedule, or start one run for many machines")
 	case s.namedMachines+len(req.Machines) > s.maxUnpackedMachines():
-		return reject(saltpeter.CodeTooMany, "runs that have no machines yet, or never had any, name %d, and no more than %d may be named",
+		return reject(saltpeter.CodeTooMany,
+			"runs that have no machines yet, or never had any, name %d, and no more than %d may be named",
 			s.namedMachines, s.maxUnpackedMachines()).withHint("find out why they have none: spctl runs; spctl doctor")
 	default:
 		return nil

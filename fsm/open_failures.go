@@ -60,7 +60,9 @@ func (s *state) openFailuresOf(job string) (failures []openFailure) {
 }
 
 func (s *state) eachOpenFailure(job string, yield func(openFailure) bool) {
-	s.openFailures.Ascend(openFailure{Job: job}, func(failure openFailure) bool { return failure.Job == job && yield(failure) })
+	s.openFailures.Ascend(openFailure{Job: job}, func(failure openFailure) bool {
+		return failure.Job == job && yield(failure)
+	})
 }
 
 // hasConfirmedFailure reports whether the job has a confirmed open failure. If run is not 0, only that run's failures

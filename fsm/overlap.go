@@ -91,7 +91,8 @@ func (s *state) blocksWholeJob(r *run, millis int64) bool {
 	switch {
 	case len(r.Machines) > 0 && (s.definition(r.Digest).job.NumberOfTargets == 0 || !s.coversWholeJob(r)):
 		return false
-	case counts[saltpeter.Launched] == 0, counts.Unfinished() > int(counts[saltpeter.Launched]), r.Backs > 0, counts[saltpeter.OK]+counts[saltpeter.Failed]+counts[saltpeter.TimedOut] == 0:
+	case counts[saltpeter.Launched] == 0, counts.Unfinished() > int(counts[saltpeter.Launched]), r.Backs > 0,
+		counts[saltpeter.OK]+counts[saltpeter.Failed]+counts[saltpeter.TimedOut] == 0:
 		return true
 	default:
 		launched := r.Batches[len(r.Batches)-1].Millis
@@ -192,7 +193,8 @@ func (a *applier) stopAfterFailures(r *run) {
 	if !def.StopAfter.Reached(failed, total) {
 		return
 	}
-	reason := fmt.Sprintf("the run has stopped after failures on %d of %d machines (stop_after_failures: %s)", failed, total, def.StopAfter)
+	reason := fmt.Sprintf("the run has stopped after failures on %d of %d machines (stop_after_failures: %s)",
+		failed, total, def.StopAfter)
 	for ; r.launchCursor < r.numTargets(); r.launchCursor++ {
 		if r.targetAt(r.launchCursor).State == saltpeter.Waiting {
 			a.endTarget(r, r.launchCursor, targetResult{state: saltpeter.NotStarted, text: reason})

@@ -151,7 +151,9 @@ func (a *applier) cancelReason(j *job, r *run) string {
 		return "the job is no longer there"
 	}
 	isManual := r.Cause == saltpeter.CauseManual || r.Cause == saltpeter.CauseRerun
-	w := a.s.windows.findBlocking(j.Name, j.Group, func(w *saltpeter.Window) bool { return isWindowActive(w, a.env.Millis) && !(isManual && w.Pause) })
+	w := a.s.windows.findBlocking(j.Name, j.Group, func(w *saltpeter.Window) bool {
+		return isWindowActive(w, a.env.Millis) && !(isManual && w.Pause)
+	})
 	switch {
 	case w != nil:
 		return describeWindow(w)

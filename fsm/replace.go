@@ -96,7 +96,8 @@ func (a *applier) earlierRunUnderMaintenance(r *run) string {
 		earlier, _ := a.s.runs.Get(num)
 		for i := range earlier.numTargets() {
 			t := earlier.targetAt(i)
-			if t.isInProgress() && t.nonce != nil && a.s.windows.activeForMachine(t.machine.Value(), a.env.Millis) != nil {
+			if t.isInProgress() && t.nonce != nil &&
+				a.s.windows.activeForMachine(t.machine.Value(), a.env.Millis) != nil {
 				return earlier.ID + " still runs on " + t.machine.Value() + ", which is under maintenance"
 			}
 		}

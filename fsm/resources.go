@@ -22,7 +22,8 @@ type resourceUsage struct {
 
 func newResourceUsage() resourceUsage {
 	less := func(a, b queueEntry) bool {
-		return cmp.Or(cmp.Compare(a.resource, b.resource), cmp.Compare(a.machine, b.machine), cmp.Compare(a.rank, b.rank),
+		return cmp.Or(cmp.Compare(a.resource, b.resource), cmp.Compare(a.machine, b.machine),
+			cmp.Compare(a.rank, b.rank),
 			cmp.Compare(a.turn, b.turn), cmp.Compare(a.num, b.num)) < 0
 	}
 	return resourceUsage{new(btree.Map[string, int]), btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
@@ -44,7 +45,8 @@ func inUseKey(resource, machine string) string { return resource + "\x00" + mach
 
 // holdsSlots reports whether the target occupies resource slots, because its command may be running or about to start.
 func (t *target) holdsSlots() bool {
-	return t.State == saltpeter.Launched || t.State == saltpeter.Granted || t.State == saltpeter.Started || t.hasFlag(flagReconnected)
+	return t.State == saltpeter.Launched || t.State == saltpeter.Granted || t.State == saltpeter.Started ||
+		t.hasFlag(flagReconnected)
 }
 
 // resourcesOf returns the resources that r uses. It returns nil immediately if the settings define no resources.

@@ -28,8 +28,12 @@ type delayedLimits struct {
 // atLeast returns l with each limit raised to at least its value in other.
 func (l retentionLimits) atLeast(other retentionLimits) retentionLimits {
 	return retentionLimits{
-		AgeMillis: max(l.AgeMillis, other.AgeMillis), Runs: max(l.Runs, other.Runs), Targets: max(l.Targets, other.Targets),
-		Output: max(l.Output, other.Output), ByDisk: l.ByDisk || other.ByDisk, Feed: max(l.Feed, other.Feed),
+		AgeMillis: max(l.AgeMillis, other.AgeMillis),
+		Runs:      max(l.Runs, other.Runs),
+		Targets:   max(l.Targets, other.Targets),
+		Output:    max(l.Output, other.Output),
+		ByDisk:    l.ByDisk || other.ByDisk,
+		Feed:      max(l.Feed, other.Feed),
 	}
 }
 

@@ -197,7 +197,9 @@ func (a *applier) startRetry(r *run) {
 	next.Origin = a.env.Origin
 	next.Parameters = r.Parameters
 	a.s.inheritAfter(next, r)
-	next.Attempt = &saltpeter.Attempt{Number: attempt.Number + 1, First: attempt.First, Whole: attempt.Whole, Before: others}
+	next.Attempt = &saltpeter.Attempt{
+		Number: attempt.Number + 1, First: attempt.First, Whole: attempt.Whole, Before: others,
+	}
 	if a.retryPicksNewMachines(def, r) {
 		next.Machines = nil
 		next.Attempt.Instead = machines
@@ -214,7 +216,8 @@ func (a *applier) startRetry(r *run) {
 
 // retryCancelReason returns why r can't be retried on machines now, or "" if it can.
 func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines []string) string {
-	if a.s.follows(CodeRules3) && r.State == saltpeter.RunFailed && len(machines) == 0 && !a.s.hasConfirmedFailure(j.Name, r.Num) {
+	if a.s.follows(CodeRules3) && r.State == saltpeter.RunFailed && len(machines) == 0 &&
+		!a.s.hasConfirmedFailure(j.Name, r.Num) {
 		return nothingToRetryText
 	}
 	anyRetryable, anyOpen := a.s.checkRetryableTargets(r, def.Retry.Lost)

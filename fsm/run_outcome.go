@@ -31,7 +31,8 @@ func (r *run) computeOutcome(job *saltpeter.Job) runOutcome {
 		outcome.state = saltpeter.RunOK
 	}
 	if n := r.retryNumber(); n > 0 {
-		outcome.text = cmp.Or(outcome.text, fmt.Sprintf("%d of %d machines ok", succeeded, counted)) + retryCountSuffix(n)
+		outcome.text = cmp.Or(outcome.text, fmt.Sprintf("%d of %d machines ok", succeeded, counted)) +
+			retryCountSuffix(n)
 	}
 	return outcome
 }

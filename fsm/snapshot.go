@@ -229,7 +229,8 @@ func readSnapshot(r io.Reader, p packingConfig) (*state, *headRecord, error) {
 		return nil, nil, fmt.Errorf("%w: not a snapshot of this program", ErrSnapshot)
 	}
 	if v := magic[len(snapshotMagic)]; v != snapshotVersion {
-		return nil, nil, fmt.Errorf("%w: %w: format version %d (this program reads %d)", ErrSnapshot, ErrNewer, v, snapshotVersion)
+		return nil, nil, fmt.Errorf("%w: %w: format version %d (this program reads %d)",
+			ErrSnapshot, ErrNewer, v, snapshotVersion)
 	}
 	loader := newSnapshotLoader(p)
 	for {

@@ -27,8 +27,13 @@ type snapshotLoader struct {
 }
 
 func newSnapshotLoader(p packingConfig) *snapshotLoader {
-	return &snapshotLoader{s: newState(p), head: new(headRecord), definitions: make(map[saltpeter.Digest]*definition), jobs: make(map[string]*job),
-		idBuckets: make(map[uint16][]uint64)}
+	return &snapshotLoader{
+		s:           newState(p),
+		head:        new(headRecord),
+		definitions: make(map[saltpeter.Digest]*definition),
+		jobs:        make(map[string]*job),
+		idBuckets:   make(map[uint16][]uint64),
+	}
 }
 
 func (l *snapshotLoader) addRecord(kind recordKind, body []byte) error {
@@ -80,7 +85,9 @@ func (l *snapshotLoader) addHead(body []byte) error {
 		return fmt.Errorf("head: %w", err)
 	}
 	if head.HighestCode > maxSupportedCode {
-		return fmt.Errorf("%w: commands up to %d were used (this program knows codes up to %d: it is older than what the cluster has used)",
+		return fmt.Errorf(
+			"%w: commands up to %d were used (this program knows codes up to %d: it is older than what the cluster "+
+				"has used)",
 			ErrNewer, head.HighestCode, maxSupportedCode)
 	}
 	if slices.Contains(head.Windows, nil) {
@@ -168,14 +175,16 @@ func (l *snapshotLoader) addPage(body []byte) error {
 		return fmt.Errorf("page: %w", err)
 	}
 	r := l.currentRun
-	if r == nil || r.Num != record.Run || r.numTargets()%pageSize != 0 || len(record.Targets) == 0 || len(record.Targets) > pageSize {
+	if r == nil || r.Num != record.Run || r.numTargets()%pageSize != 0 || len(record.Targets) == 0 ||
+		len(record.Targets) > pageSize {
 		return fmt.Errorf("a page of run %d with %d targets stands elsewhere", record.Run, len(record.Targets))
 	}
 	targets := make([]target, len(record.Targets))
 	for i := range record.Targets {
 		t := targetFromRecord(&record.Targets[i])
 		if !t.State.Valid() || t.Batch < -1 || int(t.Batch) >= len(r.Batches) {
-			return fmt.Errorf("target %d of run %d has state %d, batch %d", int(r.numTargets())+i, r.Num, t.State, t.Batch)
+			return fmt.Errorf("target %d of run %d has state %d, batch %d",
+				int(r.numTargets())+i, r.Num, t.State, t.Batch)
 		}
 		r.assumedCount += boolToInt(t.hasFlag(flagAssumed))
 		r.storedBytes += t.StoredBytes
@@ -186,7 +195,11 @@ func (l *snapshotLoader) addPage(body []byte) error {
 }
 
 func targetFromRecord(record *targetRecord) target {
-	t := target{machine: unique.Make(record.Machine), host: unique.Make(hostInfo{record.BootID, record.Host, record.Version}), targetStatus: record.targetStatus}
+	t := target{
+		machine:      unique.Make(record.Machine),
+		host:         unique.Make(hostInfo{record.BootID, record.Host, record.Version}),
+		targetStatus: record.targetStatus,
+	}
 	if len(record.Nonce) == len(saltpeter.Nonce{}) {
 		n := saltpeter.Nonce(record.Nonce)
 		t.nonce = &n
@@ -308,7 +321,12 @@ func (l *snapshotLoader) loadRestoreRecord(record *restoreRecord) {
 	if record.NextPart == 0 {
 		return
 	}
-	s.restoreDraft = &restoreDraft{id: record.DraftID, nextPart: record.NextPart, lastPartMillis: record.Millis, outputKeys: new(btree.Map[uint64, uint64])}
+	s.restoreDraft = &restoreDraft{
+		id:             record.DraftID,
+		nextPart:       record.NextPart,
+		lastPartMillis: record.Millis,
+		outputKeys:     new(btree.Map[uint64, uint64]),
+	}
 	for _, pair := range record.Keys {
 		s.restoreDraft.outputKeys.Set(pair[0], pair[1])
 	}

@@ -11,7 +11,10 @@ import (
 // snapshotDecMode decodes snapshot records. Unlike decMode, it puts no practical limit on the length of arrays; the
 // size of a record limits them.
 var snapshotDecMode = must(cbor.DecOptions{
-	DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxArrayElements: math.MaxInt32, MaxNestedLevels: 16, UTF8: cbor.UTF8DecodeInvalid,
+	DupMapKey:        cbor.DupMapKeyEnforcedAPF,
+	MaxArrayElements: math.MaxInt32,
+	MaxNestedLevels:  16,
+	UTF8:             cbor.UTF8DecodeInvalid,
 }.DecMode())
 
 // This file defines the records of snapshot format version 1. Each one embeds a type of the state, and adds the related
@@ -74,8 +77,16 @@ type targetRecord struct {
 }
 
 func newHeadRecord(s *state, outputs, events outlog.Manifest) *headRecord {
-	h := &headRecord{header: s.header, Revision: revisionRecord{*s.revision, s.settingsJSON}, Windows: s.windows.list, Overfull: s.overfullJobs.Keys(),
-		Outputs: outputs, Events: events, Tokens: s.tokens.Values(), Restored: restoreRecord{lastRestore: s.lastRestore}}
+	h := &headRecord{
+		header:   s.header,
+		Revision: revisionRecord{*s.revision, s.settingsJSON},
+		Windows:  s.windows.list,
+		Overfull: s.overfullJobs.Keys(),
+		Outputs:  outputs,
+		Events:   events,
+		Tokens:   s.tokens.Values(),
+		Restored: restoreRecord{lastRestore: s.lastRestore},
+	}
 	if s.configDraft != nil {
 		h.configDraft = *s.configDraft
 	}
@@ -104,7 +115,13 @@ func newPageRecord(num uint64, p *targetPage) *pageRecord {
 	for i := range p.targets {
 		t := &p.targets[i]
 		info := t.host.Value()
-		record.Targets[i] = targetRecord{Machine: t.machine.Value(), targetStatus: t.targetStatus, BootID: info.bootID, Host: info.host, Version: info.version}
+		record.Targets[i] = targetRecord{
+			Machine:      t.machine.Value(),
+			targetStatus: t.targetStatus,
+			BootID:       info.bootID,
+			Host:         info.host,
+			Version:      info.version,
+		}
 		if t.nonce != nil {
 			record.Targets[i].Nonce = t.nonce[:]
 		}

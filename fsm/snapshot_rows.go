@@ -101,7 +101,8 @@ func (l *snapshotLoader) addRows(body []byte) error {
 		return fmt.Errorf("rows: %w", err)
 	}
 	for _, fields := range record.Symbols {
-		l.symbols = append(l.symbols, newHashedSymbol(symbol{unique.Make(fields[0]), unique.Make(hostInfo{fields[1], fields[2], fields[3]})}))
+		l.symbols = append(l.symbols,
+			newHashedSymbol(symbol{unique.Make(fields[0]), unique.Make(hostInfo{fields[1], fields[2], fields[3]})}))
 	}
 	// One run is reused for validation, because most rows are copied into blocks unchanged.
 	r := new(run)

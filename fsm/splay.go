@@ -19,7 +19,9 @@ func (s *state) delaysLaunches(r *run) bool {
 
 // sortBySplay moves the waiting targets to the front, and sorts each batch of them by splay delay.
 func sortBySplay(targets []target, def *saltpeter.Job, batchSize int) {
-	slices.SortStableFunc(targets, func(a, b target) int { return boolToInt(a.State.Final()) - boolToInt(b.State.Final()) })
+	slices.SortStableFunc(targets, func(a, b target) int {
+		return boolToInt(a.State.Final()) - boolToInt(b.State.Final())
+	})
 	delays := make(map[string]int64, len(targets))
 	for _, t := range targets {
 		if !t.State.Final() {

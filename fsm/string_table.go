@@ -30,7 +30,11 @@ type stringTable struct {
 }
 
 func newStringTable() *stringTable {
-	return &stringTable{numbers: make(map[symbol]uint32), texts: make(map[string]uint32), renumberCache: make(map[*hashedSymbol][]uint32)}
+	return &stringTable{
+		numbers:       make(map[symbol]uint32),
+		texts:         make(map[string]uint32),
+		renumberCache: make(map[*hashedSymbol][]uint32),
+	}
 }
 
 func (st *stringTable) intern(sym symbol) uint64 {

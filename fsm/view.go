@@ -46,8 +46,15 @@ func (v *View) Job(name string) (saltpeter.JobStatus, bool) {
 
 func (v *View) jobStatus(j *job) saltpeter.JobStatus {
 	status := saltpeter.JobStatus{
-		Job: v.s.definition(j.Digest).job, Digest: j.Digest, Revision: j.Revision, Mark: j.HighWaterMark, Active: j.ActiveRuns, Skipped: j.SkippedTicks,
-		LastFail: j.LastFail, Known: j.KnownFailure, Trimmed: len(j.Runs) >= v.s.limits.Runs || v.s.isSkipListFull(j),
+		Job:      v.s.definition(j.Digest).job,
+		Digest:   j.Digest,
+		Revision: j.Revision,
+		Mark:     j.HighWaterMark,
+		Active:   j.ActiveRuns,
+		Skipped:  j.SkippedTicks,
+		LastFail: j.LastFail,
+		Known:    j.KnownFailure,
+		Trimmed:  len(j.Runs) >= v.s.limits.Runs || v.s.isSkipListFull(j),
 	}
 	for _, name := range status.Job.AfterAll {
 		if !slices.Contains(j.SucceededDeps, name) {
@@ -131,7 +138,9 @@ func (v *View) RunByID(id string) (*saltpeter.Run, bool) {
 
 // Runs calls yield for each run with a number below before, newest first. If before is 0, it starts at the newest run.
 func (v *View) Runs(before uint64, yield func(*saltpeter.Run) bool) {
-	v.FindRuns(saltpeter.RunFilter{Before: before}, func(r *saltpeter.Run, _ *saltpeter.Target) bool { return yield(r) })
+	v.FindRuns(saltpeter.RunFilter{Before: before}, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		return yield(r)
+	})
 }
 
 // HasStart reports whether a manual run was started with this idempotency key.
@@ -143,7 +152,9 @@ func (v *View) HasStart(key string) bool {
 // RunsOfJob is like Runs, but only for the named job, which need not be active.
 func (v *View) RunsOfJob(name string, before uint64, yield func(*saltpeter.Run) bool) {
 	if name != "" {
-		v.FindRuns(saltpeter.RunFilter{Job: name, Before: before}, func(r *saltpeter.Run, _ *saltpeter.Target) bool { return yield(r) })
+		v.FindRuns(saltpeter.RunFilter{Job: name, Before: before}, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+			return yield(r)
+		})
 	}
 }
 
@@ -282,7 +293,9 @@ func (v *View) KeptFrom(machine string, millis int64) string {
 
 // Keeps reports whether a maintenance window or a pause prevents job from running at millis.
 func (v *View) Keeps(job *saltpeter.Job, millis int64) bool {
-	return v.s.windows.findBlocking(job.Name, job.Group, func(w *saltpeter.Window) bool { return isWindowActive(w, millis) }) != nil
+	return v.s.windows.findBlocking(job.Name, job.Group, func(w *saltpeter.Window) bool {
+		return isWindowActive(w, millis)
+	}) != nil
 }
 
 // Nodes returns the information that each node has published about itself, sorted by node ID.
@@ -331,12 +344,24 @@ func (v *View) FeedNext() uint64 { return v.s.FeedNext }
 func (r *run) exportTarget(i uint32) saltpeter.Target {
 	t := r.targetAt(i)
 	out := saltpeter.Target{
-		Ref: saltpeter.TargetRef{Run: r.Num, Target: i}, Machine: t.machine.Value(), State: t.State,
-		Code: int(t.Code), Signal: int(t.Signal), Text: t.Text,
-		Presumed: t.hasFlag(flagAssumed), Replaced: t.hasFlag(flagReplaced), Back: t.hasFlag(flagReconnected), TwoHosts: t.hasFlag(flagTwoHosts),
-		Killing: t.hasFlag(flagKilling), Done: t.hasFlag(flagDone),
-		GrantedMillis: t.GrantedMillis, StartedMillis: t.StartedMillis, EndedMillis: t.EndedMillis,
-		NextSeq: t.NextSeq, Stored: t.StoredBytes, LeftOut: t.TruncatedBytes,
+		Ref:           saltpeter.TargetRef{Run: r.Num, Target: i},
+		Machine:       t.machine.Value(),
+		State:         t.State,
+		Code:          int(t.Code),
+		Signal:        int(t.Signal),
+		Text:          t.Text,
+		Presumed:      t.hasFlag(flagAssumed),
+		Replaced:      t.hasFlag(flagReplaced),
+		Back:          t.hasFlag(flagReconnected),
+		TwoHosts:      t.hasFlag(flagTwoHosts),
+		Killing:       t.hasFlag(flagKilling),
+		Done:          t.hasFlag(flagDone),
+		GrantedMillis: t.GrantedMillis,
+		StartedMillis: t.StartedMillis,
+		EndedMillis:   t.EndedMillis,
+		NextSeq:       t.NextSeq,
+		Stored:        t.StoredBytes,
+		LeftOut:       t.TruncatedBytes,
 	}
 	info := t.host.Value()
 	out.BootID = info.bootID

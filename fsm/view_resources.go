@@ -27,7 +27,8 @@ func (v *View) Resources() (list []saltpeter.ResourceUse) {
 		slices.SortStableFunc(use.Waiting, func(a, b saltpeter.SlotUsage) int {
 			x := v.s.runs.findByID(a.Run)
 			y := v.s.runs.findByID(b.Run)
-			return cmp.Or(cmp.Compare(x.slotsHeld(), y.slotsHeld()), cmp.Compare(v.s.queueTurnOf(x), v.s.queueTurnOf(y)))
+			return cmp.Or(cmp.Compare(x.slotsHeld(), y.slotsHeld()),
+				cmp.Compare(v.s.queueTurnOf(x), v.s.queueTurnOf(y)))
 		})
 		list = append(list, use)
 	}

@@ -60,7 +60,8 @@ func (ws *windowSet) forScope(scope saltpeter.Scope, name string) []*saltpeter.W
 
 // forJob returns the windows that cover a job, including those that have ended.
 func (ws *windowSet) forJob(name, group string) []*saltpeter.Window {
-	matching := slices.Concat(ws.forScope(saltpeter.ScopeAll, ""), ws.forScope(saltpeter.ScopeGroup, group), ws.forScope(saltpeter.ScopeJob, name))
+	matching := slices.Concat(ws.forScope(saltpeter.ScopeAll, ""), ws.forScope(saltpeter.ScopeGroup, group),
+		ws.forScope(saltpeter.ScopeJob, name))
 	for _, win := range ws.patterns {
 		if win.CoversJob(name, group) {
 			matching = append(matching, win)
