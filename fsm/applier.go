@@ -15,13 +15,14 @@ type effects interface {
 	dropOutput(run uint64)
 	dropKey(key outlog.Key)
 	compact(from, to uint64)
-	lose(feed bool, lost []outlog.SegmentInfo)
+	// markSegmentsLost declares segments of the output store, or of the change feed if feed is true, as lost.
+	markSegmentsLost(feed bool, lost []outlog.SegmentInfo)
 	appendEvent(seq uint64, encoded []byte, limit int64)
 	trimFeed(limit int64)
 	// halt halts the Store on an entry that only a newer version can apply.
 	halt(err error)
-	// working signals that a slow command is still making progress.
-	working()
+	// reportProgress signals that a slow command is still making progress.
+	reportProgress()
 }
 
 // applier applies the commands of one log entry. Only raft's goroutine uses it.

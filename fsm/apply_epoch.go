@@ -177,7 +177,7 @@ func (c *Restore) apply(a *applier) any {
 	if draft == nil || draft.id != c.ID || draft.nextPart != c.Parts {
 		return reject(saltpeter.CodeConflict, "another restore began, or parts are missing").withHint("begin again")
 	}
-	restored, err := readBackupState(draft.stateChunks, s.runs.packingConfig, a.effects.working)
+	restored, err := readBackupState(draft.stateChunks, s.runs.packingConfig, a.effects.reportProgress)
 	// Halt, because rejecting a backup that newer nodes accept would make the nodes' states diverge.
 	if errors.Is(err, ErrNewer) {
 		err = fmt.Errorf("restore a backup: %w", err)
@@ -211,7 +211,7 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 	old := *s
 	usedKeys := make(map[uint64]bool) // output keys that the restored state uses
 	restored.freeze().runs.Scan(func(r *run) bool {
-		a.effects.working()
+		a.effects.reportProgress()
 		key, hasOutput := old.restoreDraft.outputKeys.Get(r.Num)
 		current, _ := old.runs.Get(r.Num)
 		if !hasOutput && restored.ClusterID == old.ClusterID && hasSameOutput(r, current) {
@@ -238,7 +238,7 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 		return true
 	})
 	old.runs.Scan(func(r *run) bool {
-		a.effects.working()
+		a.effects.reportProgress()
 		if !usedKeys[r.outputStoreKey()] && r.hasOutput() {
 			a.effects.dropOutput(r.outputStoreKey())
 		}

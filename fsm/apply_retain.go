@@ -376,7 +376,7 @@ func (c *LoseSegments) apply(a *applier) any {
 	if c.Feed {
 		storeName = "the change feed"
 	}
-	a.effects.lose(c.Feed, lost)
+	a.effects.markSegmentsLost(c.Feed, lost)
 	// The change feed needs a new event after it loses segments, and this event serves that purpose too.
 	a.emitEvent(saltpeter.Event{Type: saltpeter.EventNodeChanged, Actor: a.env.Actor,
 		Text: fmt.Sprintf("%d segments of %s are on no node any more", len(lost), storeName)})

@@ -89,8 +89,8 @@ func (a *applier) validateWindows(list []saltpeter.Window) *Refusal {
 		if w.UntilMillis != 0 && w.UntilMillis <= max(a.env.Millis, w.FromMillis) {
 			return reject(saltpeter.CodeInvalid, "the maintenance would end before it begins")
 		}
-		if w.Pattern && !slices.ContainsFunc(a.s.windows.forScope(w.Scope, w.Name),
-			func(old *saltpeter.Window) bool { return isActiveOrPlanned(old, a.env.Millis) }) {
+		isOpen := func(old *saltpeter.Window) bool { return isActiveOrPlanned(old, a.env.Millis) }
+		if w.Pattern && !slices.ContainsFunc(a.s.windows.forScope(w.Scope, w.Name), isOpen) {
 			newPatterns++
 		}
 	}

@@ -213,15 +213,15 @@ func finishedRuns(w *world, runs, n int) {
 
 type noEffects struct{}
 
-func (noEffects) lose(bool, []outlog.SegmentInfo)       {}
-func (noEffects) appendOutput(outlog.Key, outlog.Frame) {}
-func (noEffects) dropOutput(uint64)                     {}
-func (noEffects) dropKey(outlog.Key)                    {}
-func (noEffects) compact(uint64, uint64)                {}
-func (noEffects) appendEvent(uint64, []byte, int64)     {}
-func (noEffects) trimFeed(int64)                        {}
-func (noEffects) halt(error)                            {}
-func (noEffects) working()                              {}
+func (noEffects) markSegmentsLost(bool, []outlog.SegmentInfo) {}
+func (noEffects) appendOutput(outlog.Key, outlog.Frame)       {}
+func (noEffects) dropOutput(uint64)                           {}
+func (noEffects) dropKey(outlog.Key)                          {}
+func (noEffects) compact(uint64, uint64)                      {}
+func (noEffects) appendEvent(uint64, []byte, int64)           {}
+func (noEffects) trimFeed(int64)                              {}
+func (noEffects) halt(error)                                  {}
+func (noEffects) reportProgress()                             {}
 
 // shapes are the ways in which a million targets come.
 var shapes = []struct {

@@ -46,9 +46,11 @@ const (
 )
 
 func rowFlagsOf(r *run) uint8 {
-	return uint8(
-		int(r.State) | rowHasOutput*boolToInt(r.outputSize() > 0) | rowNotAllOK*boolToInt(r.Counts.NotAllOK()) |
-			rowKilled*boolToInt(r.KilledBy != "") | rowOutputDropped*boolToInt(r.OutputDropped))
+	return uint8(int(r.State) |
+		rowHasOutput*boolToInt(r.outputSize() > 0) |
+		rowNotAllOK*boolToInt(r.Counts.NotAllOK()) |
+		rowKilled*boolToInt(r.KilledBy != "") |
+		rowOutputDropped*boolToInt(r.OutputDropped))
 }
 
 func (ref rowRef) state() saltpeter.RunState {
@@ -111,8 +113,8 @@ func newBlockBuilder(first uint64, old *block) *blockBuilder {
 // addRow registers the row that the caller has just appended to data.
 func (bb *blockBuilder) addRow(numOffset, flags uint8, targetCount int, large *packedTargets) {
 	if large != nil {
-		bb.largeTargets = append(append(bb.largeTargets, make([]*packedTargets, len(bb.rows)-len(bb.largeTargets))...),
-			large)
+		bb.largeTargets = append(bb.largeTargets, make([]*packedTargets, len(bb.rows)-len(bb.largeTargets))...)
+		bb.largeTargets = append(bb.largeTargets, large)
 	}
 	bb.rows = append(bb.rows, rowRef{
 		endOffset: uint32(len(bb.data)),

@@ -156,7 +156,7 @@ type ApplyConfig struct {
 	Last        bool                  `cbor:"3,keyasint,omitempty"`
 	Jobs        []saltpeter.JobDigest `cbor:"4,keyasint,omitempty"`
 	FilesDigest string                `cbor:"5,keyasint,omitempty"` // only in the last part
-	// saltpeter.Settings as JSON; only in the last part
+	// Settings is a saltpeter.Settings as JSON. It is set in the last part.
 	Settings    []byte                    `cbor:"6,keyasint,omitempty"`
 	Maintenance saltpeter.FileMaintenance `cbor:"7,keyasint,omitzero"`
 	// Pushed is true if a user pushed this revision. The nodes' own files are then ignored until a revision that was
@@ -463,8 +463,8 @@ func Decode(b []byte) (Envelope, Command, error) {
 	newCommand := commandFactory(Code(b[0]))
 	if newCommand == nil || b[1] != commandVersion {
 		return Envelope{}, nil, fmt.Errorf(
-			"%w: code %d version %d (this program knows codes up to %d, version %d: it is older than what the "+
-				"cluster has used)",
+			"%w: code %d version %d (this program knows codes up to %d, version %d: "+
+				"it is older than what the cluster has used)",
 			ErrUnknownCommand, b[0], b[1], maxSupportedCode, commandVersion)
 	}
 	var e encodedCommand

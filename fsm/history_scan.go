@@ -85,8 +85,8 @@ func (h *history) descendFiltered(
 // scanByEnd calls yield for each finished run in order of end time. If withOutput is true, it skips runs without
 // output. The runs are for reading only.
 func (h *history) scanByEnd(withOutput bool, yield func(*run) bool) {
-	queue := btree.NewBTreeGOptions(func(a, b *run) bool { return a.endKey().less(b.endKey()) },
-		btree.Options{NoLocks: true})
+	less := func(a, b *run) bool { return a.endKey().less(b.endKey()) }
+	queue := btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 	enqueue := func(r *run) bool {
 		if !withOutput || r.outputSize() > 0 {
 			queue.Set(r)
@@ -156,10 +156,10 @@ func (h *history) descendAmong(
 
 // eachInTickRange calls yield for each run in nums whose tick is between from and to, inclusive, newest first.
 func (h *history) eachInTickRange(nums []uint64, from, to int64, yield func(*run) bool) {
-	h.descendAmong(nums, func(b *block) bool { return b.ticks.overlaps(from, to) || from <= 0 },
-		func(rowRef) bool { return true }, func(r *run) bool {
-			return r.Tick < from || r.Tick > to || yield(r)
-		})
+	wantsBlock := func(b *block) bool { return b.ticks.overlaps(from, to) || from <= 0 }
+	h.descendAmong(nums, wantsBlock, func(rowRef) bool { return true }, func(r *run) bool {
+		return r.Tick < from || r.Tick > to || yield(r)
+	})
 }
 
 // hasOutput reports whether a run has output in the output store. It does not read the run's row.
@@ -185,9 +185,9 @@ func (v *View) FindRuns(filter saltpeter.RunFilter, yield func(*saltpeter.Run, *
 		}
 		return filter.Machine == "" || b.machines.mayContain(hash)
 	}
-	flags := uint8(
-		rowNotAllOK*boolToInt(filter.NotAllOK) | rowKilled*boolToInt(filter.Killed) | rowOutputDropped*boolToInt(
-			filter.OutputDropped))
+	flags := uint8(rowNotAllOK*boolToInt(filter.NotAllOK) |
+		rowKilled*boolToInt(filter.Killed) |
+		rowOutputDropped*boolToInt(filter.OutputDropped))
 	wantsRow := func(ref rowRef) bool {
 		return ref.flags&flags == flags && (filter.State == nil || filter.State(ref.state()))
 	}
@@ -272,8 +272,10 @@ func (v *View) Outcomes(num uint64, yield func(target uint32, machine string, st
 		return
 	}
 	if r.packed == nil {
-		for i := uint32(0); i < r.numTargets() && yield(i, r.targetAt(i).machine.Value(), r.targetAt(i).State); {
-			i++
+		for i := range r.numTargets() {
+			if t := r.targetAt(i); !yield(i, t.machine.Value(), t.State) {
+				break
+			}
 		}
 		return
 	}

@@ -65,11 +65,13 @@ func (a *applier) checkWindowLimit(list ...saltpeter.Window) *Refusal {
 	added, existing := 0, 0
 	for i := range list {
 		w := &list[i]
-		added += boolToInt(!slices.ContainsFunc(a.s.windows.forScope(w.Scope, w.Name),
-			func(old *saltpeter.Window) bool {
-				sameStart := !w.Planned || old.FromMillis == w.FromMillis
-				return !old.File && old.Pause == w.Pause && isActiveOrPlanned(old, a.env.Millis) && sameStart
-			}))
+		isReplaced := func(old *saltpeter.Window) bool {
+			sameStart := !w.Planned || old.FromMillis == w.FromMillis
+			return !old.File && old.Pause == w.Pause && isActiveOrPlanned(old, a.env.Millis) && sameStart
+		}
+		if !slices.ContainsFunc(a.s.windows.forScope(w.Scope, w.Name), isReplaced) {
+			added++
+		}
 	}
 	if added == 0 {
 		return nil

@@ -81,21 +81,19 @@ func appendTargets(b []byte, r *run, table *stringTable) []byte {
 		t := r.targetAt(uint32(i))
 		previous := r.batchBaseTime(t.Batch)
 		row := [columnCount + 1]uint64{
-			colState:   uint64(t.State),
-			colBatch:   uint64(t.Batch + 1),
-			colGranted: encodeTimeDelta(&previous, t.GrantedMillis),
-			colStarted: encodeTimeDelta(&previous, t.StartedMillis),
-			colEnded: encodeTimeDelta(&previous,
-				t.EndedMillis),
+			colState:     uint64(t.State),
+			colBatch:     uint64(t.Batch + 1),
+			colGranted:   encodeTimeDelta(&previous, t.GrantedMillis),
+			colStarted:   encodeTimeDelta(&previous, t.StartedMillis),
+			colEnded:     encodeTimeDelta(&previous, t.EndedMillis),
 			colNextSeq:   t.NextSeq,
 			colStored:    t.StoredBytes,
 			colFlags:     uint64(t.Flags),
 			colCode:      uint64(uint32(t.Code)),
 			colSignal:    uint64(t.Signal),
 			colTruncated: t.TruncatedBytes,
-			colText: textNumber(
-				t.Text),
-			columnCount: table.intern(symbol{t.machine, t.host}),
+			colText:      textNumber(t.Text),
+			columnCount:  table.intern(symbol{t.machine, t.host}),
 		}
 		if t.nonce != nil {
 			row[colNonce] = textNumber(string(t.nonce[:]))
@@ -228,12 +226,11 @@ func (r *run) unpackTarget(c *targetColumns, i int) target {
 	}
 	host := r.packed.symbols[c.hosts.At(i)]
 	t := target{machine: host.text, host: host.host, targetStatus: targetStatus{
-		State:  saltpeter.TargetState(v[colState]),
-		Flags:  targetFlags(v[colFlags]),
-		Code:   int32(v[colCode]),
-		Signal: uint8(v[colSignal]),
-		Batch: int32(
-			v[colBatch]) - 1,
+		State:          saltpeter.TargetState(v[colState]),
+		Flags:          targetFlags(v[colFlags]),
+		Code:           int32(v[colCode]),
+		Signal:         uint8(v[colSignal]),
+		Batch:          int32(v[colBatch]) - 1,
 		NextSeq:        v[colNextSeq],
 		StoredBytes:    v[colStored],
 		TruncatedBytes: v[colTruncated],
@@ -325,9 +322,11 @@ func (r *run) validatePackedTargets(packed []byte, symbolCount int) error {
 		return err
 	}
 	texts := uint64(len(c.texts) + 1)
-	if !c.hosts.Below(n, uint64(symbolCount)) || !c.cols[colBatch].Below(n, uint64(len(r.Batches)+1)) ||
+	if !c.hosts.Below(n, uint64(symbolCount)) ||
+		!c.cols[colBatch].Below(n, uint64(len(r.Batches)+1)) ||
 		!c.cols[colText].Below(n, texts) ||
-		!c.cols[colNonce].Below(n, texts) || !c.cols[colState].Below(n, uint64(len(r.Counts))) {
+		!c.cols[colNonce].Below(n, texts) ||
+		!c.cols[colState].Below(n, uint64(len(r.Counts))) {
 		return errMalformedPacked
 	}
 	var counts saltpeter.Counts

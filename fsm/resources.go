@@ -22,9 +22,13 @@ type resourceUsage struct {
 
 func newResourceUsage() resourceUsage {
 	less := func(a, b queueEntry) bool {
-		return cmp.Or(cmp.Compare(a.resource, b.resource), cmp.Compare(a.machine, b.machine),
+		return cmp.Or(
+			cmp.Compare(a.resource, b.resource),
+			cmp.Compare(a.machine, b.machine),
 			cmp.Compare(a.rank, b.rank),
-			cmp.Compare(a.turn, b.turn), cmp.Compare(a.num, b.num)) < 0
+			cmp.Compare(a.turn, b.turn),
+			cmp.Compare(a.num, b.num),
+		) < 0
 	}
 	return resourceUsage{new(btree.Map[string, int]), btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
 }

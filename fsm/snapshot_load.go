@@ -86,8 +86,8 @@ func (l *snapshotLoader) addHead(body []byte) error {
 	}
 	if head.HighestCode > maxSupportedCode {
 		return fmt.Errorf(
-			"%w: commands up to %d were used (this program knows codes up to %d: it is older than what the cluster "+
-				"has used)",
+			"%w: commands up to %d were used (this program knows codes up to %d: "+
+				"it is older than what the cluster has used)",
 			ErrNewer, head.HighestCode, maxSupportedCode)
 	}
 	if slices.Contains(head.Windows, nil) {

@@ -236,8 +236,8 @@ func (e *storeEffects) haltOnError(err error) {
 	}
 }
 
-func (e *storeEffects) halt(err error) { (*Store)(e).halt(err) }
-func (e *storeEffects) working()       { e.progress.Add(1) }
+func (e *storeEffects) halt(err error)  { (*Store)(e).halt(err) }
+func (e *storeEffects) reportProgress() { e.progress.Add(1) }
 
 func (e *storeEffects) appendOutput(k outlog.Key, frame outlog.Frame) {
 	e.haltOnError(e.output.Append(k, frame))
@@ -245,7 +245,7 @@ func (e *storeEffects) appendOutput(k outlog.Key, frame outlog.Frame) {
 func (e *storeEffects) dropOutput(run uint64)   { e.haltOnError(e.output.DropRun(run)) }
 func (e *storeEffects) dropKey(k outlog.Key)    { e.haltOnError(e.output.Drop(k)) }
 func (e *storeEffects) compact(from, to uint64) { e.haltOnError(e.output.Compact(from, to)) }
-func (e *storeEffects) lose(feed bool, lost []outlog.SegmentInfo) {
+func (e *storeEffects) markSegmentsLost(feed bool, lost []outlog.SegmentInfo) {
 	if feed {
 		e.haltOnError(e.feed.Lose(lost))
 		return
