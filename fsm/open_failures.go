@@ -18,8 +18,7 @@ import (
 //
 //   - It is opened as soon as the target fails (recordTargetResult). At this point it does not count yet, because the
 //     run is unfinished and the job may tolerate the failure.
-//   - It is confirmed when the run finishes and has failed as a whole (recordRunResult). From then on it counts against
-//     the job.
+//   - It is confirmed when the run itself ends as a failure (recordRunResult). From then on it counts against the job.
 //   - It moves to the retry, if there is one (moveFailuresToRetry), or to a newer run that is in progress on the
 //     machine (yieldToNewerRuns). That run is then responsible for it.
 //   - It is cleared when the same run or a newer one succeeds on that machine (clearFailure), or succeeds for the whole
