@@ -18,59 +18,63 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// apiCallLimit is how long an endpoint is waited for where the caller sets no deadline. Salt's own limits are minutes.
-const apiCallLimit = 10 * time.Second
+// defaultAPITimeout is the default timeout of a salt-api request. Salt's own timeouts are several minutes long.
+const defaultAPITimeout = 10 * time.Second
 
-// runnersAtOnce is how many runners an endpoint is given at a time. Each is a process of its own, of half a second of a core: more of
-// them only take longer together, until publishes beside them end with an error 500.
-const runnersAtOnce = 4
+// maxConcurrentRunners limits the concurrent runner calls to one endpoint. Each runner is a separate process that uses
+// half a second of CPU. Running more of them only slows them all down, until concurrent publishes fail with HTTP 500.
+const maxConcurrentRunners = 4
 
-// pingLooksAtOnce is how many of them look for who has answered a ping: machines that are down are looked for again and again, and launches
-// need runners, too.
-const pingLooksAtOnce = runnersAtOnce / 2
+// maxConcurrentPingPolls limits how many runners may poll for ping replies. A machine that is down is polled
+// repeatedly, and launches need runners too.
+const maxConcurrentPingPolls = maxConcurrentRunners / 2
 
-// APIOptions say where an endpoint is and who we are there. URL, EAuth, User and Password are required.
+// APIOptions holds the address and credentials of a salt-api endpoint. URL, EAuth, User and Password are required.
 type APIOptions struct {
-	URL   string // "https://10.0.0.5:8000"
-	EAuth string // of external_auth in Salt's configuration: "sharedsecret", "pam", "ldap", "file", ...
+	URL string // for example "https://10.0.0.5:8000"
+	// EAuth is the external_auth backend in Salt's configuration, such as "sharedsecret", "pam", "ldap" or "file".
+	EAuth string
 	User  string
-	// Password gives the password. It is asked for at each login; what it gives is in no error and no log.
+	// Password returns the password. It is called at each login. The password never appears in errors or logs.
 	Password func() (string, error)
-	CAFile   string // PEM; the certificates that vouch for the endpoint's; empty = the system's
-	Insecure bool   // take any certificate
-	// Limit bounds one request; 0 = 10 s.
+	CAFile   string // PEM file with the CAs to trust; empty means the system's CAs
+	Insecure bool   // skip verification of the endpoint's certificate
+	// Limit is the timeout of one request. The default is 10 seconds.
 	Limit time.Duration
-	// Dial makes connections; nil = the system's.
+	// Dial opens connections. If it is nil, the default dialer is used.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// API is a Master reached through salt-api (rest_cherrypy). It keeps one session: salt-api forgets them when it is
-// restarted, and has its own for each endpoint.
+// API is a Master that is reached through salt-api (rest_cherrypy). It keeps one login session. Sessions are specific
+// to an endpoint, and are lost when salt-api restarts.
 //
-// It starts no goroutine that outlives a call.
+// API starts no goroutine that outlives a call.
 type API struct {
-	o       APIOptions
-	session session
-	runners chan struct{} // of runnersAtOnce
-	looks   chan struct{} // of pingLooksAtOnce
+	opts          APIOptions
+	session       session
+	runnerSlots   chan struct{} // semaphore of size maxConcurrentRunners
+	pingPollSlots chan struct{} // semaphore of size maxConcurrentPingPolls
 
-	mu     sync.Mutex   // guards the following
-	client *http.Client // nil before the first use
-	master masterFacts
-	listed time.Time // when it was asked whose keys the master has accepted; later than now where that is denied
+	mu     sync.Mutex   // guards the fields below
+	client *http.Client // nil until first use
+	info   masterInfo
+	// keysListedAt is when KeyMarks last listed the accepted keys. If Salt denies the listing, it is set to a future
+	// time to delay the next attempt.
+	keysListedAt time.Time
 }
 
-// NewAPI makes the connection to an endpoint. It connects at its first use; files are read then, and again where that failed.
-func NewAPI(o APIOptions) *API {
-	o.URL = strings.TrimSuffix(o.URL, "/")
-	o.Limit = cmp.Or(o.Limit, apiCallLimit)
-	return &API{o: o, session: session{turn: make(chan struct{}, 1)}, runners: make(chan struct{}, runnersAtOnce), looks: make(chan struct{}, pingLooksAtOnce)}
+// NewAPI returns a client for a salt-api endpoint. The client connects and reads its files on first use. If reading
+// fails, it tries again on the next use.
+func NewAPI(opts APIOptions) *API {
+	opts.URL = strings.TrimSuffix(opts.URL, "/")
+	opts.Limit = cmp.Or(opts.Limit, defaultAPITimeout)
+	return &API{opts: opts, session: session{lock: make(chan struct{}, 1)}, runnerSlots: make(chan struct{}, maxConcurrentRunners), pingPollSlots: make(chan struct{}, maxConcurrentPingPolls)}
 }
 
-// Name gives the endpoint's address.
-func (a *API) Name() string { return a.o.URL }
+// Name returns the endpoint's URL.
+func (a *API) Name() string { return a.opts.URL }
 
-// Close gives up the connections that nobody uses.
+// Close closes idle HTTP connections.
 func (a *API) Close() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -79,104 +83,110 @@ func (a *API) Close() {
 	}
 }
 
-// Publish publishes by local_async under our id. An empty answer is believed only where the master does not know any of
-// the target: an overloaded one gives it, too. A general failure is what an unknown nodegroup gets, too.
+// Publish publishes p under p.ID with salt-api's local_async client.
+//
+// Two responses are ambiguous, so Publish resolves the target to interpret them. An empty response means that no minion
+// matches, or that the master is overloaded. HTTP 500 is a general failure, but is also the response to an unknown
+// nodegroup.
 func (a *API) Publish(ctx context.Context, p *Publication) ([]string, error) {
-	if err := p.Target.evaluable(); err != nil {
+	if err := p.Target.validateForAPI(); err != nil {
 		return nil, err
 	}
-	got, err := a.publish(ctx, p, p.ID.String())
-	if len(got.Minions) > 0 || err != nil && !isStatus(err, http.StatusInternalServerError) {
-		return got.Minions, err
+	resp, err := a.publish(ctx, p, p.ID.String())
+	if len(resp.Minions) > 0 || err != nil && !isStatus(err, http.StatusInternalServerError) {
+		return resp.Minions, err
 	}
-	m, wrong := a.Resolve(ctx, p.Target)
+	matched, resolveErr := a.Resolve(ctx, p.Target)
 	switch {
-	case errors.Is(wrong, ErrExpression):
-		return nil, wrong
+	case errors.Is(resolveErr, ErrExpression):
+		return nil, resolveErr
 	case err != nil:
 		return nil, err
-	case wrong == nil && len(m.Minions) == 0:
+	case resolveErr == nil && len(matched.Minions) == 0:
 		return nil, nil
 	default:
 		return nil, fmt.Errorf("%w: salt-api named no minion for a target that has some, as it does when it is overloaded", ErrOutcomeUnknown)
 	}
 }
 
-// published is the answer to local_async.
-type published struct {
+// publishResponse is salt-api's response to a local_async call.
+type publishResponse struct {
 	JID     string   `json:"jid"`
 	Minions []string `json:"minions"`
 }
 
-// publish sends one job; without a jid Salt chooses one.
-func (a *API) publish(ctx context.Context, p *Publication, jid string) (published, error) {
-	low := target(p.Target, map[string]any{"client": "local_async", "fun": p.Function})
+// publish sends one job to salt-api. If jid is empty, Salt chooses the job ID.
+func (a *API) publish(ctx context.Context, p *Publication, jid string) (publishResponse, error) {
+	fields := withTarget(p.Target, map[string]any{"client": "local_async", "fun": p.Function})
 	if len(p.Kwargs) > 0 {
-		low["kwarg"] = p.Kwargs // never arg: a text such as X=5 in it would be taken for a keyword
+		// Don't use "arg": Salt would parse a string such as X=5 in it as a keyword argument.
+		fields["kwarg"] = p.Kwargs
 	}
 	if jid != "" {
-		low["jid"] = jid
+		fields["jid"] = jid
 	}
-	var got published
-	err := a.call(ctx, &lowstate{fields: low, into: &got, lost: ErrOutcomeUnknown, until: p.Deadline, limit: p.Target.patience()})
-	return got, err
+	var resp publishResponse
+	err := a.call(ctx, &lowstate{fields: fields, result: &resp, unknownOutcomeErr: ErrOutcomeUnknown, startDeadline: p.Deadline, timeout: p.Target.apiTimeout()})
+	return resp, err
 }
 
-func target(e Expression, low map[string]any) map[string]any {
-	low["tgt_type"] = e.Type
+// withTarget adds the target expression e to the fields of a salt-api call, and returns fields.
+func withTarget(e Expression, fields map[string]any) map[string]any {
+	fields["tgt_type"] = e.Type
 	if e.Type == "list" || len(e.Text) > 1 {
-		low["tgt"] = e.Text
+		fields["tgt"] = e.Text
 	} else {
-		low["tgt"] = e.Text[0]
+		fields["tgt"] = e.Text[0]
 	}
-	return low
+	return fields
 }
 
-// pingPause is between two looks at who has answered a ping: at first, and at last.
+// The interval between polls for ping replies starts at the minimum and doubles up to the maximum.
 const (
-	pingPauseFirst = 300 * time.Millisecond
-	pingPauseLast  = 2 * time.Second
+	minPingPollInterval = 300 * time.Millisecond
+	maxPingPollInterval = 2 * time.Second
 )
 
-// Ping publishes test.ping and looks into the master's job cache for who has returned. The event stream would be faster,
-// but brings everything that happens on the master.
-func (a *API) Ping(ctx context.Context, q Ping, answered func(minion string)) error {
-	wanted, left := setOf(q.Minions), make(map[string]bool, len(q.Minions))
-	jid := "" // Salt's own for the first, and the same for the others
-	for _, target := range q.targets() {
-		p, err := a.publish(ctx, &Publication{Target: target, Function: "test.ping"}, jid)
+// Ping publishes test.ping and polls the master's job cache for replies. The event stream would be faster, but it
+// carries every event on the master.
+func (a *API) Ping(ctx context.Context, ping Ping, answered func(minion string)) error {
+	wanted, pending := setOf(ping.Minions), make(map[string]bool, len(ping.Minions))
+	jid := "" // Salt chooses the job ID of the first publish, and the others reuse it
+	for _, target := range ping.targets() {
+		resp, err := a.publish(ctx, &Publication{Target: target, Function: "test.ping"}, jid)
 		if err != nil {
 			return err
 		}
-		if len(p.Minions) == 0 {
-			if m, err := a.Resolve(ctx, target); err != nil || len(m.Minions) > 0 {
+		if len(resp.Minions) == 0 {
+			if matched, err := a.Resolve(ctx, target); err != nil || len(matched.Minions) > 0 {
 				return fmt.Errorf("%w: salt-api named no minion for a ping", ErrOutcomeUnknown)
 			}
 			continue
 		}
-		jid = p.JID
-		for _, m := range p.Minions {
-			if wanted[m] {
-				left[m] = true
+		jid = resp.JID
+		for _, minion := range resp.Minions {
+			if wanted[minion] {
+				pending[minion] = true
 			}
 		}
 	}
-	return a.awaitPing(ctx, jid, left, answered)
+	return a.waitForPingReplies(ctx, jid, pending, answered)
 }
 
-// awaitPing looks until nobody is left. It is an error if no look succeeded.
-func (a *API) awaitPing(ctx context.Context, jid string, left map[string]bool, answered func(string)) error {
-	failed, looked := fmt.Errorf("%w: no time left to check which minions answered", ErrUnreachable), len(left) == 0
-	for wait := pingPauseFirst; len(left) > 0 && sleep.For(ctx, wait); wait = min(2*wait, pingPauseLast) {
-		got, err := a.lookForPing(ctx, jid)
+// waitForPingReplies polls the job cache until all pending minions have replied or ctx is done. It returns an error if
+// ctx is canceled or if no poll succeeded.
+func (a *API) waitForPingReplies(ctx context.Context, jid string, pending map[string]bool, answered func(string)) error {
+	lastErr, polled := fmt.Errorf("%w: no time left to check which minions answered", ErrUnreachable), len(pending) == 0
+	for interval := minPingPollInterval; len(pending) > 0 && sleep.For(ctx, interval); interval = min(2*interval, maxPingPollInterval) {
+		returns, err := a.pollPingReturns(ctx, jid)
 		if err != nil {
-			failed = err
+			lastErr = err
 			continue
 		}
-		looked = true
-		for _, r := range got {
-			if left[r.Minion] {
-				delete(left, r.Minion)
+		polled = true
+		for _, r := range returns {
+			if pending[r.Minion] {
+				delete(pending, r.Minion)
 				answered(r.Minion)
 			}
 		}
@@ -184,43 +194,46 @@ func (a *API) awaitPing(ctx context.Context, jid string, left map[string]bool, a
 	switch {
 	case errors.Is(ctx.Err(), context.Canceled):
 		return ctx.Err()
-	case looked:
+	case polled:
 		return nil
 	default:
-		return failed
+		return lastErr
 	}
 }
 
-func (a *API) lookForPing(ctx context.Context, jid string) ([]Return, error) {
-	if err := take(ctx, a.looks); err != nil {
+func (a *API) pollPingReturns(ctx context.Context, jid string) ([]Return, error) {
+	if err := acquireSlot(ctx, a.pingPollSlots); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
-	defer func() { <-a.looks }()
-	return a.lookup(ctx, jid)
+	defer func() { <-a.pingPollSlots }()
+	return a.lookupJob(ctx, jid)
 }
 
-// Returns gives what the master's job cache has of a publication. All of it travels: salt-api can't cut it.
+// Returns returns the results of a publication from the master's job cache. It ignores the output limit, because
+// salt-api can't truncate results.
 func (a *API) Returns(ctx context.Context, id saltpeter.LaunchID, minions []string, _ int) ([]Return, error) {
-	all, err := a.lookup(ctx, id.String())
-	wanted := sorted(slices.Clone(minions))
+	all, err := a.lookupJob(ctx, id.String())
+	wanted := sortUnique(slices.Clone(minions))
 	return slices.DeleteFunc(all, func(r Return) bool { _, found := slices.BinarySearch(wanted, r.Minion); return !found }), err
 }
 
-func (a *API) lookup(ctx context.Context, jid string) ([]Return, error) {
-	var got struct{ Result map[string]json.RawMessage }
-	err := a.call(ctx, &lowstate{fields: runner("jobs.list_job", map[string]any{"jid": jid}), into: &got, lost: ErrUnreachable})
+// lookupJob returns all results of a job from the master's job cache, sorted by minion.
+func (a *API) lookupJob(ctx context.Context, jid string) ([]Return, error) {
+	var resp struct{ Result map[string]json.RawMessage }
+	err := a.call(ctx, &lowstate{fields: withRunner("jobs.list_job", map[string]any{"jid": jid}), result: &resp, unknownOutcomeErr: ErrUnreachable})
 	if err != nil {
 		return nil, err
 	}
-	out := make([]Return, 0, len(got.Result))
-	for _, minion := range slices.Sorted(maps.Keys(got.Result)) {
-		out = append(out, decodeResult(minion, got.Result[minion]))
+	out := make([]Return, 0, len(resp.Result))
+	for _, minion := range slices.Sorted(maps.Keys(resp.Result)) {
+		out = append(out, decodeJobResult(minion, resp.Result[minion]))
 	}
 	return out, nil
 }
 
-// decodeResult takes one minion's entry of a job. What is no object with a return is the return itself.
-func decodeResult(minion string, raw json.RawMessage) Return {
+// decodeJobResult decodes one minion's entry in a job cache record. If the entry is not an object with a "return"
+// field, the whole entry is treated as the return value.
+func decodeJobResult(minion string, raw json.RawMessage) Return {
 	var r minionReturn
 	if json.Unmarshal(raw, &r) != nil || r.Return == nil {
 		r = minionReturn{Return: raw}
@@ -229,19 +242,21 @@ func decodeResult(minion string, raw json.RawMessage) Return {
 	return r.decode()
 }
 
-func runner(fun string, fields map[string]any) map[string]any {
+// withRunner turns fields into a call of the runner function fun, and returns fields.
+func withRunner(fun string, fields map[string]any) map[string]any {
 	fields["client"], fields["fun"] = "runner", fun
 	return fields
 }
 
-// wheel calls a function of the master itself, for at most limit. What fails in it is told as text in the place of the answer.
-func (a *API) wheel(ctx context.Context, fun string, fields map[string]any, limit time.Duration, into any) error {
+// callWheel calls a wheel function, which runs on the master itself, and decodes its return value into result. Salt
+// reports a failure in the function by returning a string instead of the expected value.
+func (a *API) callWheel(ctx context.Context, fun string, fields map[string]any, timeout time.Duration, result any) error {
 	fields["client"], fields["fun"] = "wheel", fun
-	var got struct {
+	var resp struct {
 		Data struct{ Return json.RawMessage }
 	}
-	if err := a.call(ctx, &lowstate{fields: fields, into: &got, lost: ErrUnreachable, limit: limit}); err != nil {
+	if err := a.call(ctx, &lowstate{fields: fields, result: &resp, unknownOutcomeErr: ErrUnreachable, timeout: timeout}); err != nil {
 		return err
 	}
-	return decodeAnswer(got.Data.Return, into, ErrUnreachable)
+	return decodeResult(resp.Data.Return, result, ErrUnreachable)
 }

@@ -20,93 +20,93 @@ import (
 )
 
 const (
-	// maxAnswer bounds an answer, in bytes: 10,000 minions with all their grains are less.
-	maxAnswer = 64 << 20
-	// idleLimit is how long a connection that nobody uses is kept.
-	idleLimit = time.Minute
+	// maxResponseBytes limits the size of a salt-api response. The grains of 10,000 minions fit within it.
+	maxResponseBytes = 64 << 20
+	// idleConnTimeout is how long an idle HTTP connection stays open.
+	idleConnTimeout = time.Minute
 )
 
-// http makes the client at the first use.
-func (a *API) http() (*http.Client, error) {
+// httpClient returns the HTTP client, which it creates on first use.
+func (a *API) httpClient() (*http.Client, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.client != nil {
 		return a.client, nil
 	}
-	pool, err := readPool(a.o.CAFile)
+	pool, err := loadCertPool(a.opts.CAFile)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
 	a.client = &http.Client{
-		// A redirect would take password or token elsewhere.
+		// Following a redirect would send the password or token to another server.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
-			DialContext: a.o.Dial, IdleConnTimeout: idleLimit, MaxIdleConnsPerHost: 8, TLSHandshakeTimeout: a.o.Limit,
+			DialContext: a.opts.Dial, IdleConnTimeout: idleConnTimeout, MaxIdleConnsPerHost: 8, TLSHandshakeTimeout: a.opts.Limit,
 			MaxResponseHeaderBytes: bounded.MaxHeader,
 
-			TLSClientConfig: &tls.Config{RootCAs: pool, InsecureSkipVerify: a.o.Insecure, MinVersion: tls.VersionTLS12}, //nolint:gosec // only where it is written down
+			TLSClientConfig: &tls.Config{RootCAs: pool, InsecureSkipVerify: a.opts.Insecure, MinVersion: tls.VersionTLS12}, //nolint:gosec // only where it is written down
 		},
 	}
 	return a.client, nil
 }
 
-// readPool gives the certificates of a file; nil, the system's, without one.
-func readPool(file string) (*x509.CertPool, error) {
+// loadCertPool reads the PEM certificates in file. If file is empty, it returns nil, which selects the system's CAs.
+func loadCertPool(file string) (*x509.CertPool, error) {
 	if file == "" {
 		return nil, nil
 	}
-	b, err := os.ReadFile(file)
+	pemData, err := os.ReadFile(file)
 	if err != nil {
 		return nil, fmt.Errorf("read ca_file: %w", err)
 	}
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(b) {
+	if !pool.AppendCertsFromPEM(pemData) {
 		return nil, fmt.Errorf("ca_file %s holds no certificate", file)
 	}
 	return pool, nil
 }
 
-// lowstate is one call of a function, as salt-api calls it.
+// lowstate describes one function call. The name is salt-api's term for such a request.
 type lowstate struct {
-	fields map[string]any
-	into   any
-	lost   error         // class where it is not known what became of it
-	until  time.Time     // when it is too late to begin; zero = never
-	limit  time.Duration // how long it may take; 0 = as the endpoint's requests
+	fields            map[string]any
+	result            any
+	unknownOutcomeErr error         // error class to report if the outcome of the call is unknown
+	startDeadline     time.Time     // latest time to send the call; zero means no deadline
+	timeout           time.Duration // 0 means APIOptions.Limit
 }
 
-// call has salt-api call a function. A session that has ended is renewed once.
-func (a *API) call(ctx context.Context, low *lowstate) error {
-	if low.fields["client"] == "runner" {
-		if err := take(ctx, a.runners); err != nil {
+// call calls a function through salt-api. If the session has expired, it logs in again and retries once.
+func (a *API) call(ctx context.Context, req *lowstate) error {
+	if req.fields["client"] == "runner" {
+		if err := acquireSlot(ctx, a.runnerSlots); err != nil {
 			return fmt.Errorf("%w: %w", ErrUnreachable, err)
 		}
-		defer func() { <-a.runners }()
+		defer func() { <-a.runnerSlots }()
 	}
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(low.limit, a.o.Limit))
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(req.timeout, a.opts.Limit))
 	defer cancel()
-	spent := ""
+	expiredToken := ""
 	for {
-		token, err := a.session.get(ctx, spent, a.login)
+		token, err := a.session.getToken(ctx, expiredToken, a.login)
 		if err != nil {
 			return err
 		}
-		if !low.until.IsZero() && time.Now().After(low.until) {
+		if !req.startDeadline.IsZero() && time.Now().After(req.startDeadline) {
 			return fmt.Errorf("%w: the login took too long to start in time", ErrUnreachable)
 		}
-		err = a.post(ctx, "/", token, []any{low.fields}, low.into, low.lost)
+		err = a.post(ctx, "/", token, []any{req.fields}, req.result, req.unknownOutcomeErr)
 		if !isStatus(err, http.StatusUnauthorized) {
 			return err
 		}
-		if spent != "" || !sessionEnded(err) {
-			return fmt.Errorf("%w: %v for user %q: %w", ErrDenied, low.fields["fun"], a.o.User, err)
+		if expiredToken != "" || !sessionMayHaveExpired(err) {
+			return fmt.Errorf("%w: %v for user %q: %w", ErrDenied, req.fields["fun"], a.opts.User, err)
 		}
-		spent = token
+		expiredToken = token
 	}
 }
 
-// take takes a slot, which is given back by reading from slots.
-func take(ctx context.Context, slots chan struct{}) error {
+// acquireSlot takes a slot from the semaphore slots. The caller releases the slot by receiving from slots.
+func acquireSlot(ctx context.Context, slots chan struct{}) error {
 	select {
 	case slots <- struct{}{}:
 		return nil
@@ -115,20 +115,20 @@ func take(ctx context.Context, slots chan struct{}) error {
 	}
 }
 
-// post sends one request and takes the first element of what salt-api returns. lost is the class of errors that leave open
-// whether it was done.
-func (a *API) post(ctx context.Context, path, token string, body, into any, lost error) error {
-	client, err := a.http()
+// post sends one request and decodes the value that salt-api returns into result. Errors that leave the outcome of the
+// request unknown wrap unknownOutcomeErr.
+func (a *API) post(ctx context.Context, path, token string, body, result any, unknownOutcomeErr error) error {
+	client, err := a.httpClient()
 	if err != nil {
 		return err
 	}
-	text, err := json.Marshal(body)
+	payload, err := json.Marshal(body)
 	if err != nil {
 		return fmt.Errorf("%w: encode request: %w", ErrUnreachable, err)
 	}
 	var connected atomic.Bool
 	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
-	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodPost, a.o.URL+path, bytes.NewReader(text))
+	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodPost, a.opts.URL+path, bytes.NewReader(payload))
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
@@ -140,48 +140,49 @@ func (a *API) post(ctx context.Context, path, token string, body, into any, lost
 	}
 	resp, err := client.Do(req)
 	if err != nil {
-		if !connected.Load() { // without a connection it can't have arrived
-			lost = ErrUnreachable
+		if !connected.Load() { // without a connection, the request can't have arrived
+			unknownOutcomeErr = ErrUnreachable
 		}
-		return fmt.Errorf("%w: %w", lost, bounded.Error(err))
+		return fmt.Errorf("%w: %w", unknownOutcomeErr, bounded.Error(err))
 	}
 	defer func() { _ = resp.Body.Close() }()
-	b, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
+	respBody, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes+1))
 	switch {
 	case resp.StatusCode != http.StatusOK:
-		return statusErrorOf(resp, b, lost)
+		return newStatusError(resp, respBody, unknownOutcomeErr)
 	case err != nil:
-		return fmt.Errorf("%w: read answer: %w", lost, bounded.Error(err))
-	case len(b) > maxAnswer:
-		return fmt.Errorf("%w: the answer is longer than %d bytes", lost, maxAnswer)
+		return fmt.Errorf("%w: read answer: %w", unknownOutcomeErr, bounded.Error(err))
+	case len(respBody) > maxResponseBytes:
+		return fmt.Errorf("%w: the answer is longer than %d bytes", unknownOutcomeErr, maxResponseBytes)
 	}
-	return decodeReturn(b, into, lost)
+	return decodeResponseBody(respBody, result, unknownOutcomeErr)
 }
 
-// decodeReturn takes the one element of {"return":[...]}.
-func decodeReturn(body []byte, into any, lost error) error {
-	var got struct{ Return []json.RawMessage }
-	if err := json.Unmarshal(body, &got); err != nil || len(got.Return) != 1 {
-		return fmt.Errorf("%w: the answer is not salt-api's", lost)
+// decodeResponseBody decodes the single element of a {"return":[...]} body into result.
+func decodeResponseBody(body []byte, result any, unknownOutcomeErr error) error {
+	var envelope struct{ Return []json.RawMessage }
+	if err := json.Unmarshal(body, &envelope); err != nil || len(envelope.Return) != 1 {
+		return fmt.Errorf("%w: the answer is not salt-api's", unknownOutcomeErr)
 	}
-	return decodeAnswer(got.Return[0], into, lost)
+	return decodeResult(envelope.Return[0], result, unknownOutcomeErr)
 }
 
-// decodeAnswer takes one answer. Salt puts text, or true or false, into the place of what it could not do.
-func decodeAnswer(raw json.RawMessage, into any, lost error) error {
+// decodeResult decodes the return value of a Salt function into result. When a function fails, Salt returns a string or
+// a boolean instead of the expected value.
+func decodeResult(raw json.RawMessage, result any, unknownOutcomeErr error) error {
 	var text string
 	if json.Unmarshal(raw, &text) == nil && len(raw) > 0 && raw[0] == '"' {
-		if _, wanted := into.(*string); !wanted {
-			return fmt.Errorf("%w: salt says: %s", lost, oneLine(text))
+		if _, wantsString := result.(*string); !wantsString {
+			return fmt.Errorf("%w: salt says: %s", unknownOutcomeErr, summarizeError(text))
 		}
 	}
-	err := json.Unmarshal(raw, into)
-	var wrong *json.UnmarshalTypeError
+	err := json.Unmarshal(raw, result)
+	var typeErr *json.UnmarshalTypeError
 	switch {
-	case errors.As(err, &wrong):
-		return fmt.Errorf("%w: salt answers with %.100s instead of %s", lost, wrong.Value, wrong.Type)
+	case errors.As(err, &typeErr):
+		return fmt.Errorf("%w: salt answers with %.100s instead of %s", unknownOutcomeErr, typeErr.Value, typeErr.Type)
 	case err != nil:
-		return fmt.Errorf("%w: the answer is empty", lost)
+		return fmt.Errorf("%w: the answer is empty", unknownOutcomeErr)
 	}
 	return nil
 }

@@ -10,14 +10,14 @@ import (
 	"strings"
 )
 
-// maxText bounds what is taken over of Salt's texts, in bytes.
-const maxText = 300
+// maxErrorTextBytes limits how much of a Salt error message is kept.
+const maxErrorTextBytes = 300
 
-// statusError is an answer that is no success.
+// statusError is a salt-api response with a status other than 200.
 type statusError struct {
 	class  error
 	status int
-	text   string // what salt-api says, for people
+	text   string // salt-api's error message
 }
 
 func (e *statusError) Error() string {
@@ -34,54 +34,58 @@ func isStatus(err error, status int) bool {
 	return ok && e.status == status
 }
 
-// denials are the texts by which salt-api says that more than a new login is needed. Status 401 is all it gives for an ended
-// session and for a missing right, so this is the one place where text decides, and only over whether to log in again.
-var denials = []string{"Authorization error", "Authentication failure of type", "Could not authenticate"}
+// denialMessages are the salt-api errors that a new login can't fix. salt-api responds with 401 both to an expired
+// session and to a missing permission, so only the message distinguishes them. This is the only decision that depends
+// on message text, and it only determines whether to log in again.
+var denialMessages = []string{"Authorization error", "Authentication failure of type", "Could not authenticate"}
 
-// sessionEnded reports whether a 401 can mean that the session has ended.
-func sessionEnded(err error) bool {
+// sessionMayHaveExpired reports whether the 401 error err could be caused by an expired session.
+func sessionMayHaveExpired(err error) bool {
 	e, ok := errors.AsType[*statusError](err)
-	return ok && !slices.ContainsFunc(denials, func(text string) bool { return strings.Contains(e.text, text) })
+	return ok && !slices.ContainsFunc(denialMessages, func(text string) bool { return strings.Contains(e.text, text) })
 }
 
-// statusErrorOf classifies an answer by its status.
-func statusErrorOf(resp *http.Response, body []byte, lost error) error {
-	e := &statusError{class: lost, status: resp.StatusCode, text: textOf(body)}
-	switch s := resp.StatusCode; {
-	case s >= 300 && s < 400:
+// newStatusError returns the error for a failed response. The HTTP status determines the error class.
+func newStatusError(resp *http.Response, body []byte, unknownOutcomeErr error) error {
+	e := &statusError{class: unknownOutcomeErr, status: resp.StatusCode, text: errorBodyText(body)}
+	switch status := resp.StatusCode; {
+	case status >= 300 && status < 400:
 		e.class = ErrUnreachable
 		e.text = fmt.Sprintf("it redirects to %.100q, and redirects are not followed", resp.Header.Get("Location"))
-	case s == http.StatusBadRequest, s == http.StatusForbidden, s == http.StatusUnauthorized:
+	case status == http.StatusBadRequest, status == http.StatusForbidden, status == http.StatusUnauthorized:
 		e.class = ErrDenied
-	case s >= 400 && s < 500: // not salt-api's address, or a body that it does not take: nothing was done
+	case status >= 400 && status < 500:
+		// The URL is wrong or salt-api rejected the body, so nothing was executed.
 		e.class = ErrUnreachable
 	}
 	return e
 }
 
-// textOf gives what an error's body says to people: the first paragraph of a page, or the text in a JSON object.
-func textOf(body []byte) string {
+// errorBodyText extracts the message from an error response: the "return" string of a JSON object, or the first
+// paragraph of an HTML page.
+func errorBodyText(body []byte) string {
 	var object struct{ Return string }
 	if json.Unmarshal(body, &object) == nil {
-		return oneLine(object.Return)
+		return summarizeError(object.Return)
 	}
 	_, rest, ok := strings.Cut(string(body), "<p>")
 	if !ok {
 		return ""
 	}
 	text, _, _ := strings.Cut(rest, "</p>")
-	return oneLine(html.UnescapeString(text))
+	return summarizeError(html.UnescapeString(text))
 }
 
-// oneLine gives the beginning of a text without control characters: of a traceback, the last line says more.
-func oneLine(text string) string {
+// summarizeError reduces an error message to one line without control characters, truncated to maxErrorTextBytes. For a
+// Python traceback it uses the last line, which is the most informative.
+func summarizeError(text string) string {
 	if strings.Contains(text, "Traceback") {
 		lines := strings.Split(strings.TrimSpace(text), "\n")
 		text = lines[len(lines)-1]
 	}
 	text = strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r <= ' ' || r == 0x7f }), " ")
-	if len(text) > maxText {
-		text = strings.ToValidUTF8(text[:maxText], "") + "…"
+	if len(text) > maxErrorTextBytes {
+		text = strings.ToValidUTF8(text[:maxErrorTextBytes], "") + "…"
 	}
 	return text
 }

@@ -9,100 +9,101 @@ import (
 	"time"
 )
 
-// factsFor is for how long is believed what changes rarely: the version, the number of keys.
-const factsFor = 5 * time.Minute
+// masterInfoTTL is how long rarely changing details of a master, such as its version and key count, are cached.
+const masterInfoTTL = 5 * time.Minute
 
-// nobody is a target that no master can have: a minion's id holds no slash.
-var nobody = Expression{Type: "list", Text: []string{"saltpeter/nobody"}}
+// noMinionTarget is a target that never matches, because a minion ID can't contain a slash.
+var noMinionTarget = Expression{Type: "list", Text: []string{"saltpeter/nobody"}}
 
-// masterFacts are what is known of the master behind an endpoint.
-type masterFacts struct {
-	perms    []string // of the last login: what stands in it as plain text
-	health   Health
-	until    time.Time
-	learning chan struct{} // closed when the question that is under way is answered; nil = there is none
-	known    bool          // it was answered before
+// masterInfo holds cached details of the master behind an endpoint.
+type masterInfo struct {
+	perms       []string // permissions from the last login; only those that are plain strings
+	health      Health
+	expires     time.Time
+	refreshDone chan struct{} // closed when the current refresh finishes; nil if none is running
+	loaded      bool          // at least one refresh has finished
 }
 
-// notToldYet is said of a master while the first question about it takes long.
-const notToldYet = "version, zmq_filtering and accepted keys are not known yet"
+// infoPendingNote is the health note for a caller that times out while the master's details are first being fetched.
+const infoPendingNote = "version, zmq_filtering and accepted keys are not known yet"
 
-// Health publishes test.ping to nobody: the master's own work up to the point where it would send something. It fails
-// where salt-api still answers but its master is gone.
+// Health publishes test.ping to a target that matches no minion. This exercises the master's publish path without
+// sending anything, so it fails if salt-api is up but its master is down.
 func (a *API) Health(ctx context.Context) (Health, error) {
-	began := time.Now()
-	if _, err := a.publish(ctx, &Publication{Target: nobody, Function: "test.ping"}, ""); err != nil {
+	start := time.Now()
+	if _, err := a.publish(ctx, &Publication{Target: noMinionTarget, Function: "test.ping"}, ""); err != nil {
 		return Health{}, fmt.Errorf("publish to nobody: %w", err)
 	}
-	took := time.Since(began)
-	h := a.facts(ctx)
-	h.Took = took
-	return h, nil
+	elapsed := time.Since(start)
+	health := a.cachedInfo(ctx)
+	health.Took = elapsed
+	return health, nil
 }
 
-// facts gives what is known, asked for anew if it is old. What can't be had is said in the notes. While somebody asks, others get what was known before;
-// before the first answer they wait for it.
-func (a *API) facts(ctx context.Context) Health {
+// cachedInfo returns the master's details, and refreshes them if they have expired. Details that can't be fetched are
+// listed in the notes. During a refresh, other callers get the previous details, or wait if there are none yet.
+func (a *API) cachedInfo(ctx context.Context) Health {
 	a.mu.Lock()
-	m, perms := a.master, slices.Clone(a.master.perms)
+	info, perms := a.info, slices.Clone(a.info.perms)
 	switch {
-	case m.learning != nil && !m.known:
+	case info.refreshDone != nil && !info.loaded:
 		a.mu.Unlock()
 		select {
-		case <-m.learning:
+		case <-info.refreshDone:
 			a.mu.Lock()
 			defer a.mu.Unlock()
-			return a.master.health
+			return a.info.health
 		case <-ctx.Done():
-			return Health{Notes: notToldYet}
+			return Health{Notes: infoPendingNote}
 		}
-	case m.learning != nil, time.Now().Before(m.until):
+	case info.refreshDone != nil, time.Now().Before(info.expires):
 		a.mu.Unlock()
-		return m.health
+		return info.health
 	}
 	done := make(chan struct{})
 	defer close(done)
-	a.master.learning = done
+	a.info.refreshDone = done
 	a.mu.Unlock()
-	h, sure := a.learn(ctx, perms)
+	health, cacheable := a.fetchInfo(ctx, perms)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.master.learning, a.master.known, a.master.health = nil, true, h
-	if sure {
-		a.master.until = time.Now().Add(factsFor)
+	a.info.refreshDone, a.info.loaded, a.info.health = nil, true, health
+	if cacheable {
+		a.info.expires = time.Now().Add(masterInfoTTL)
 	}
-	return h
+	return health
 }
 
-// learn asks the master about itself. It is not sure where there was no answer.
-func (a *API) learn(ctx context.Context, perms []string) (h Health, sure bool) {
-	sure = true
+// fetchInfo fetches the master's details. cacheable is false if a request failed for any reason other than a missing
+// permission.
+func (a *API) fetchInfo(ctx context.Context, perms []string) (health Health, cacheable bool) {
+	cacheable = true
 	var notes []string
-	note := func(err error, text string) {
+	noteFailure := func(err error, text string) {
 		if err == nil {
 			return
 		}
-		sure = sure && errors.Is(err, ErrDenied)
+		cacheable = cacheable && errors.Is(err, ErrDenied)
 		notes = append(notes, text)
 	}
 	var keys struct{ Minions []string }
-	err := a.wheel(ctx, "key.list_all", map[string]any{}, a.o.Limit, &keys)
-	note(err, "accepted keys can't be counted: no right to wheel key.list_all, or no answer")
-	h.Minions = len(keys.Minions)
-	// Being denied puts the login's secrets on the master's event bus, so only what is surely allowed is asked for. And these
-	// two functions give a lot: nobody should be allowed them for a version.
+	err := a.callWheel(ctx, "key.list_all", map[string]any{}, a.opts.Limit, &keys)
+	noteFailure(err, "accepted keys can't be counted: no right to wheel key.list_all, or no answer")
+	health.Minions = len(keys.Minions)
+	// A denied call exposes the login's secrets on the master's event bus, so only make calls that are certainly
+	// allowed. Users should not grant config.get and salt.cmd just to see a version, because both are very powerful.
 	if slices.Contains(perms, "@runner") {
-		remembers := true
-		note(a.call(ctx, &lowstate{fields: runner("config.get", map[string]any{"arg": []string{"minion_data_cache"}}), into: &remembers, lost: ErrUnreachable}), "minion_data_cache unknown")
-		if !remembers {
-			notes = append(notes, noDataCache)
+		hasDataCache := true
+		noteFailure(a.call(ctx, &lowstate{fields: withRunner("config.get", map[string]any{"arg": []string{"minion_data_cache"}}), result: &hasDataCache, unknownOutcomeErr: ErrUnreachable}), "minion_data_cache unknown")
+		if !hasDataCache {
+			notes = append(notes, noDataCacheNote)
 		}
-		note(a.call(ctx, &lowstate{fields: runner("salt.cmd", map[string]any{"arg": []string{"test.version"}}), into: &h.Version, lost: ErrUnreachable}), "version unknown")
-		note(a.call(ctx, &lowstate{fields: runner("config.get", map[string]any{"arg": []string{"zmq_filtering"}}), into: &h.Filtered, lost: ErrUnreachable}), "zmq_filtering unknown")
+		noteFailure(a.call(ctx, &lowstate{fields: withRunner("salt.cmd", map[string]any{"arg": []string{"test.version"}}), result: &health.Version, unknownOutcomeErr: ErrUnreachable}), "version unknown")
+		noteFailure(a.call(ctx, &lowstate{fields: withRunner("config.get", map[string]any{"arg": []string{"zmq_filtering"}}), result: &health.Filtered, unknownOutcomeErr: ErrUnreachable}), "zmq_filtering unknown")
 	}
-	if h.Version == "3008.0" || h.Version == "3008.1" {
-		notes = append(notes, "salt-api of "+h.Version+" forgets sessions within a minute: install 3008.2 or later")
+	if health.Version == "3008.0" || health.Version == "3008.1" {
+		notes = append(notes, "salt-api of "+health.Version+" forgets sessions within a minute: install 3008.2 or later")
 	}
-	h.Notes = strings.Join(notes, "; ")
-	return h, sure
+	health.Notes = strings.Join(notes, "; ")
+	return health, cacheable
 }

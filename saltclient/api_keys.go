@@ -7,11 +7,11 @@ import (
 	"strings"
 )
 
-// globOf escapes what means something in a pattern, by which keys are asked for. A comma parts two of them and can't be
-// escaped, so any character is allowed there.
-var globOf = strings.NewReplacer("[", "[[]", "*", "[*]", "?", "[?]", ",", "?")
+// globEscaper turns a minion ID into a glob for key.print. A comma separates globs and can't be escaped, so it is
+// replaced with a wildcard.
+var globEscaper = strings.NewReplacer("[", "[[]", "*", "[*]", "?", "[?]", ",", "?")
 
-// Key gives the key that the master has accepted for a minion.
+// Key returns the public key that the master has accepted for a minion.
 func (a *API) Key(ctx context.Context, minion string) ([]byte, error) {
 	keys, err := a.ReadKeys(ctx, []string{minion})
 	if err != nil {
@@ -23,14 +23,15 @@ func (a *API) Key(ctx context.Context, minion string) ([]byte, error) {
 	return nil, fmt.Errorf("%w for %q", ErrNoKey, minion)
 }
 
-// ReadKeys implements keyReader. It needs the right to the wheel function key.print, which goes through all keys of the master.
+// ReadKeys implements bulkKeyReader. It needs permission for the wheel function key.print, which scans all of the
+// master's keys.
 func (a *API) ReadKeys(ctx context.Context, minions []string) (map[string][]byte, error) {
 	match := "*"
 	if minions != nil {
 		var globs []string
 		for _, id := range minions {
-			if possibleID(id) {
-				globs = append(globs, globOf.Replace(id))
+			if isValidMinionID(id) {
+				globs = append(globs, globEscaper.Replace(id))
 			}
 		}
 		if len(globs) == 0 {
@@ -38,12 +39,12 @@ func (a *API) ReadKeys(ctx context.Context, minions []string) (map[string][]byte
 		}
 		match = strings.Join(globs, ",")
 	}
-	var got struct{ Minions map[string]string }
-	if err := a.wheel(ctx, "key.print", map[string]any{"match": match}, keysLimit, &got); err != nil {
+	var resp struct{ Minions map[string]string }
+	if err := a.callWheel(ctx, "key.print", map[string]any{"match": match}, keyReadTimeout, &resp); err != nil {
 		return nil, err
 	}
-	keys := make(map[string][]byte, len(got.Minions))
-	for id, text := range got.Minions {
+	keys := make(map[string][]byte, len(resp.Minions))
+	for id, text := range resp.Minions {
 		if block, _ := pem.Decode([]byte(text)); block != nil {
 			keys[id] = []byte(text)
 		}
@@ -51,7 +52,7 @@ func (a *API) ReadKeys(ctx context.Context, minions []string) (map[string][]byte
 	return keys, nil
 }
 
-// possibleID reports whether a minion can have this id: it names a file of the master's.
-func possibleID(id string) bool {
+// isValidMinionID reports whether id can be a minion ID. The master uses the ID as a file name.
+func isValidMinionID(id string) bool {
 	return id != "" && !strings.HasPrefix(id, ".") && !strings.ContainsAny(id, "/\\\x00")
 }

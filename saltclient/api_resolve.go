@@ -12,55 +12,58 @@ import (
 	"unicode"
 )
 
-// Resolve asks the master's caches, through the runner cache. Nobody is asked, but it takes two calls:
+// Resolve matches e against the master's caches with the cache runner, without contacting any minion.
 //
-// cache.mine gives little for each minion. But where nothing matches, it gives all minions instead of none. So one of those
-// that it gave is looked up again, by cache.grains together with the expression: if it doesn't come, nothing matched.
-// An expression that Salt can't evaluate matches nothing, too, but then also not together with "or that one".
+// It calls cache.mine first, because that returns little data per minion. However, cache.mine returns all minions if
+// none match. So Resolve picks one of the returned minions and calls cache.grains for "e and that minion". If that
+// finds nothing, either e matches nothing or Salt can't evaluate e. A call for "e or that minion" distinguishes the two
+// cases, because it finds the minion only if e is valid.
 func (a *API) Resolve(ctx context.Context, e Expression) (Matched, error) {
-	if err := e.evaluable(); err != nil {
+	if err := e.validateForAPI(); err != nil {
 		return Matched{}, err
 	}
-	found, err := a.cached(ctx, "cache.mine", e)
+	found, err := a.cachedMinions(ctx, "cache.mine", e)
 	switch {
 	case err != nil:
 		return Matched{}, err
 	case e.Type == "list":
-		return matchedOf(e.Text, found), nil
+		return splitListMatch(e.Text, found), nil
 	case len(found) == 0, e.Type == "glob" && e.Text[0] == "*":
 		return Matched{Minions: found}, nil
 	}
-	sample := slices.IndexFunc(found, func(id string) bool { return oneWord(id) && !strings.Contains(id, ",") })
-	word, ok := compoundWord(e)
+	sample := slices.IndexFunc(found, func(id string) bool { return isPlainWord(id) && !strings.Contains(id, ",") })
+	term, ok := asCompoundTerm(e)
 	if sample < 0 || !ok {
-		found, err = a.cached(ctx, "cache.grains", e)
+		found, err = a.cachedMinions(ctx, "cache.grains", e)
 		return Matched{Minions: found}, err
 	}
-	return a.confirm(ctx, e, word, found, found[sample])
+	return a.confirmMatch(ctx, e, term, found, found[sample])
 }
 
-// confirm gives found, if one of them is really matched.
-func (a *API) confirm(ctx context.Context, e Expression, word string, found []string, sample string) (Matched, error) {
-	got, err := a.cached(ctx, "cache.grains", Expression{Type: "compound", Text: []string{"( " + word + " ) and L@" + sample}})
+// confirmMatch returns found if e really matches sample, which is one of found. Otherwise it returns an empty match, or
+// ErrExpression if Salt can't evaluate e. term is e in compound syntax.
+func (a *API) confirmMatch(ctx context.Context, e Expression, term string, found []string, sample string) (Matched, error) {
+	ids, err := a.cachedMinions(ctx, "cache.grains", Expression{Type: "compound", Text: []string{"( " + term + " ) and L@" + sample}})
 	if err != nil {
 		return Matched{}, err
 	}
-	if slices.Contains(got, sample) {
+	if slices.Contains(ids, sample) {
 		return Matched{Minions: found}, nil
 	}
-	got, err = a.cached(ctx, "cache.grains", Expression{Type: "compound", Text: []string{"( " + word + " ) or L@" + sample}})
+	ids, err = a.cachedMinions(ctx, "cache.grains", Expression{Type: "compound", Text: []string{"( " + term + " ) or L@" + sample}})
 	if err != nil {
 		return Matched{}, err
 	}
-	if !slices.Contains(got, sample) {
+	if !slices.Contains(ids, sample) {
 		return Matched{}, fmt.Errorf("%w: %s %q is malformed, or needs a nodegroup or module that the master doesn't have", ErrExpression, e.Type, e.Text[0])
 	}
 	return Matched{}, nil
 }
 
-// matchedOf divides a list. That found holds another id says that nothing matched and all were given.
-func matchedOf(list, found []string) Matched {
-	ids := sorted(slices.Clone(list))
+// splitListMatch splits the IDs of a list target into found and missing minions. If found contains an ID that is not in
+// list, nothing matched and cache.mine returned all minions.
+func splitListMatch(list, found []string) Matched {
+	ids := sortUnique(slices.Clone(list))
 	if slices.ContainsFunc(found, func(id string) bool { _, ok := slices.BinarySearch(ids, id); return !ok }) {
 		return Matched{Missing: ids}
 	}
@@ -68,21 +71,21 @@ func matchedOf(list, found []string) Matched {
 	return Matched{Minions: found, Missing: missing}
 }
 
-// evaluable refuses what Salt takes silently for a target that matches nothing.
-func (e Expression) evaluable() error {
-	if err := e.check(); err != nil {
+// validateForAPI rejects invalid expressions that Salt would silently treat as matching no minion.
+func (e Expression) validateForAPI() error {
+	if err := e.validate(); err != nil {
 		return err
 	}
-	if _, known := compoundLetters[e.Type]; !known && e.Type != "list" && e.Type != "compound" {
+	if _, known := compoundPrefixes[e.Type]; !known && e.Type != "list" && e.Type != "compound" {
 		return fmt.Errorf("%w: target_type %q is not known", ErrExpression, e.Type)
 	}
 	if e.Type != "ipcidr" {
 		return nil
 	}
-	address, mask, masked := strings.Cut(e.Text[0], "/")
+	address, mask, hasMask := strings.Cut(e.Text[0], "/")
 	_, err := netip.ParseAddr(address)
-	if err == nil && masked {
-		if _, bits := strconv.Atoi(mask); bits != nil {
+	if err == nil && hasMask {
+		if _, atoiErr := strconv.Atoi(mask); atoiErr != nil {
 			_, err = netip.ParseAddr(mask)
 		}
 	}
@@ -92,27 +95,27 @@ func (e Expression) evaluable() error {
 	return nil
 }
 
-// compoundLetters write an expression of another type as a word of a compound one.
-var compoundLetters = map[string]string{
+// compoundPrefixes maps each target type to its prefix in a compound expression.
+var compoundPrefixes = map[string]string{
 	"glob": "", "pcre": "E@", "grain": "G@", "grain_pcre": "P@", "pillar": "I@", "pillar_pcre": "J@",
 	"nodegroup": "N@", "range": "R@", "ipcidr": "S@",
 }
 
-// compoundWord writes an expression as a part of a compound one, if it can be.
-func compoundWord(e Expression) (string, bool) {
+// asCompoundTerm converts e to a term of a compound expression, and reports whether that is possible.
+func asCompoundTerm(e Expression) (string, bool) {
 	text := e.Text[0]
 	if e.Type == "compound" {
 		return text, len(e.Text) == 1
 	}
-	letter, known := compoundLetters[e.Type]
+	prefix, known := compoundPrefixes[e.Type]
 	if e.Type == "glob" && strings.Contains(text, "@") {
 		return "", false
 	}
-	return letter + text, known && oneWord(text)
+	return prefix + text, known && isPlainWord(text)
 }
 
-// oneWord reports whether a compound expression takes a text as one plain word.
-func oneWord(text string) bool {
+// isPlainWord reports whether a compound expression parses text as a single word that is not an operator.
+func isPlainWord(text string) bool {
 	switch text {
 	case "", "and", "or", "not", "(", ")":
 		return false
@@ -120,11 +123,11 @@ func oneWord(text string) bool {
 	return !strings.ContainsFunc(text, unicode.IsSpace)
 }
 
-// cached gives the ids for which a function of the runner cache has an entry, sorted.
-func (a *API) cached(ctx context.Context, fun string, e Expression) ([]string, error) {
-	var got map[string]json.RawMessage
-	if err := a.call(ctx, &lowstate{fields: target(e, runner(fun, map[string]any{})), into: &got, lost: ErrUnreachable, limit: e.patience()}); err != nil {
+// cachedMinions calls the cache runner function fun for the target e, and returns the sorted minion IDs in the result.
+func (a *API) cachedMinions(ctx context.Context, fun string, e Expression) ([]string, error) {
+	var entries map[string]json.RawMessage
+	if err := a.call(ctx, &lowstate{fields: withTarget(e, withRunner(fun, map[string]any{})), result: &entries, unknownOutcomeErr: ErrUnreachable, timeout: e.apiTimeout()}); err != nil {
 		return nil, err
 	}
-	return slices.Sorted(maps.Keys(got)), nil
+	return slices.Sorted(maps.Keys(entries)), nil
 }

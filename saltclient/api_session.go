@@ -11,90 +11,95 @@ import (
 )
 
 const (
-	// sessionLimit is how long a session is used at most: salt-api's own end after 10 hours, whatever the token says.
-	sessionLimit = 8 * time.Hour
-	// sessionShare is the part of a token's life after which another is taken.
-	sessionShare = 0.8
-	// refusedFor is how long a refused login is not tried again: more would lock the account in many directories.
-	refusedFor = 30 * time.Second
+	// maxSessionAge is the longest time that a session is used. salt-api ends its sessions after 10 hours, regardless
+	// of the token's expiry.
+	maxSessionAge = 8 * time.Hour
+	// tokenRenewFraction is the fraction of a token's lifetime after which the token is renewed.
+	tokenRenewFraction = 0.8
+	// deniedRetryDelay is the delay before a denied login or key request is retried. Many directory services lock an
+	// account after repeated failed logins.
+	deniedRetryDelay = 30 * time.Second
 )
 
-// session holds an endpoint's token. One login is under way at a time; others wait for it.
+// session holds the login token for an endpoint. Only one login runs at a time, and other callers wait for it.
 type session struct {
-	turn chan struct{} // one slot, held while the following are read or changed
+	lock chan struct{} // semaphore of size 1 that guards the fields below
 
-	token   string
-	until   time.Time
-	refused error // of the last login
-	again   time.Time
+	token     string
+	renewAt   time.Time
+	deniedErr error // error of the last login, if Salt denied it
+	retryAt   time.Time
 }
 
-// get gives a token that is not spent, by login if need be.
-func (s *session) get(ctx context.Context, spent string, login func(context.Context) (string, time.Duration, error)) (string, error) {
-	if err := take(ctx, s.turn); err != nil {
+// getToken returns the cached token. It calls login if that token is missing, is due for renewal or equals
+// expiredToken.
+func (s *session) getToken(ctx context.Context, expiredToken string, login func(context.Context) (string, time.Duration, error)) (string, error) {
+	if err := acquireSlot(ctx, s.lock); err != nil {
 		return "", fmt.Errorf("%w: wait for login: %w", ErrUnreachable, err)
 	}
-	defer func() { <-s.turn }()
+	defer func() { <-s.lock }()
 	now := time.Now()
-	if s.token != "" && s.token != spent && now.Before(s.until) {
+	if s.token != "" && s.token != expiredToken && now.Before(s.renewAt) {
 		return s.token, nil
 	}
-	if s.refused != nil && now.Before(s.again) {
-		return "", s.refused
+	if s.deniedErr != nil && now.Before(s.retryAt) {
+		return "", s.deniedErr
 	}
-	s.token, s.refused = "", nil
-	token, life, err := login(ctx)
+	s.token, s.deniedErr = "", nil
+	token, lifetime, err := login(ctx)
 	if errors.Is(err, ErrDenied) {
-		s.refused, s.again = err, time.Now().Add(refusedFor)
+		s.deniedErr, s.retryAt = err, time.Now().Add(deniedRetryDelay)
 	}
 	if err != nil {
 		return "", err
 	}
-	s.token, s.until = token, now.Add(life)
+	s.token, s.renewAt = token, now.Add(lifetime)
 	return token, nil
 }
 
-// login gives a token and for how long it is used.
+// login logs in to salt-api, and returns the token and how long to use it.
 func (a *API) login(ctx context.Context) (string, time.Duration, error) {
-	password, err := a.o.Password()
+	password, err := a.opts.Password()
 	if err != nil {
-		return "", 0, fmt.Errorf("%w: password of %s: %w", ErrDenied, a.o.User, err)
+		return "", 0, fmt.Errorf("%w: password of %s: %w", ErrDenied, a.opts.User, err)
 	}
-	body := map[string]string{"username": a.o.User, "password": password, "eauth": a.o.EAuth}
-	var got struct {
+	body := map[string]string{"username": a.opts.User, "password": password, "eauth": a.opts.EAuth}
+	var resp struct {
 		Token         string
 		Start, Expire float64
 		Perms         json.RawMessage
 	}
-	err = a.post(ctx, "/login", "", body, &got, ErrUnreachable)
+	err = a.post(ctx, "/login", "", body, &resp, ErrUnreachable)
 	switch {
 	case isStatus(err, http.StatusUnauthorized):
-		return "", 0, fmt.Errorf("%w: login of %q with eauth %q: %w", ErrDenied, a.o.User, a.o.EAuth, err)
+		return "", 0, fmt.Errorf("%w: login of %q with eauth %q: %w", ErrDenied, a.opts.User, a.opts.EAuth, err)
 	case err != nil:
 		return "", 0, fmt.Errorf("login: %w", err)
-	case got.Token == "":
+	case resp.Token == "":
 		return "", 0, fmt.Errorf("%w: login: the answer contains no token", ErrUnreachable)
 	}
 	a.mu.Lock()
-	a.master.perms = plainPerms(got.Perms)
+	a.info.perms = stringPerms(resp.Perms)
 	a.mu.Unlock()
-	return got.Token, tokenLife(got.Start, got.Expire), nil
+	return resp.Token, tokenLifetime(resp.Start, resp.Expire), nil
 }
 
-// tokenLife is for how long a token is used. Its times are seconds by the master's clock: only their difference counts.
-func tokenLife(start, expire float64) time.Duration {
-	seconds := (expire - start) * sessionShare
-	if math.IsNaN(seconds) || seconds < 0 || seconds > sessionLimit.Seconds() {
-		return sessionLimit
+// tokenLifetime returns how long to use a token. start and expire are in seconds on the master's clock, so only their
+// difference is meaningful.
+func tokenLifetime(start, expire float64) time.Duration {
+	seconds := (expire - start) * tokenRenewFraction
+	if math.IsNaN(seconds) || seconds < 0 || seconds > maxSessionAge.Seconds() {
+		return maxSessionAge
 	}
 	return time.Duration(seconds * float64(time.Second))
 }
 
-// plainPerms gives the rights that are plain texts among those that a login tells: whole clients ("@runner") and functions.
-func plainPerms(raw json.RawMessage) []string {
+// stringPerms returns the permissions in a login response that are plain strings. These grant whole clients ("@runner")
+// or functions.
+func stringPerms(raw json.RawMessage) []string {
 	var all []any
 	if json.Unmarshal(raw, &all) != nil {
-		return nil // an empty object where there are none
+		return nil // Salt sends an empty object if there are no permissions
 	}
 	var out []string
 	for _, p := range all {

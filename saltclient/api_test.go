@@ -20,158 +20,158 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// saltAPI plays rest_cherrypy in front of a master with the minions a, b and c.
-type saltAPI struct {
+// fakeSaltAPI simulates salt-api (rest_cherrypy) in front of a master with the minions a, b and c.
+type fakeSaltAPI struct {
 	t *testing.T
 	*httptest.Server
 
-	mu      sync.Mutex // guards the following
-	logins  int
-	tokens  map[string]bool
-	life    float64 // of tokens, in seconds
-	refuse  string  // text of the 401 that logins get
-	calls   []map[string]any
-	answers map[string][]http.HandlerFunc // by function: the next ones, in the place of its own answer
-	result  string                        // of jobs.list_job
+	mu            sync.Mutex // guards the fields below
+	logins        int
+	tokens        map[string]bool
+	tokenLifetime float64 // in seconds
+	loginError    string  // if set, logins fail with 401 and this message
+	calls         []map[string]any
+	queued        map[string][]http.HandlerFunc // by function: handlers that replace the next default responses
+	jobResult     string                        // "Result" field in responses to jobs.list_job
 }
 
-func newSaltAPI(t *testing.T) *saltAPI {
-	s := &saltAPI{t: t, tokens: map[string]bool{}, life: 43200, answers: map[string][]http.HandlerFunc{}, result: `{}`}
+func newFakeSaltAPI(t *testing.T) *fakeSaltAPI {
+	s := &fakeSaltAPI{t: t, tokens: map[string]bool{}, tokenLifetime: 43200, queued: map[string][]http.HandlerFunc{}, jobResult: `{}`}
 	s.Server = httptest.NewServer(s)
 	t.Cleanup(s.Close)
 	return s
 }
 
-func (s *saltAPI) open(o APIOptions) *API {
-	o.URL, o.EAuth, o.User = s.URL+"/", "sharedsecret", "sp"
-	if o.Password == nil {
-		o.Password = func() (string, error) { return "hunter2", nil }
+func (s *fakeSaltAPI) newClient(opts APIOptions) *API {
+	opts.URL, opts.EAuth, opts.User = s.URL+"/", "sharedsecret", "sp"
+	if opts.Password == nil {
+		opts.Password = func() (string, error) { return "hunter2", nil }
 	}
-	a := NewAPI(o)
+	a := NewAPI(opts)
 	s.t.Cleanup(a.Close)
 	return a
 }
 
-// next has the next calls of a function answered so.
-func (s *saltAPI) next(fun string, answers ...http.HandlerFunc) {
+// queueResponses overrides the responses to the next calls of fun, one handler per call.
+func (s *fakeSaltAPI) queueResponses(fun string, handlers ...http.HandlerFunc) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.answers[fun] = append(s.answers[fun], answers...)
+	s.queued[fun] = append(s.queued[fun], handlers...)
 }
 
-func says(status int, body string) http.HandlerFunc {
+func respondWith(status int, body string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(status)
 		_, _ = fmt.Fprint(w, body)
 	}
 }
 
-// page is an error as CherryPy shows it.
-func page(status int, text string) http.HandlerFunc {
-	return says(status, "<!DOCTYPE html>\n<html><body><h2>no</h2>\n<p>"+text+"</p><pre id=\"traceback\"></pre><p>more</p></body></html>")
+// errorPage returns a handler that sends an error page in CherryPy's format.
+func errorPage(status int, text string) http.HandlerFunc {
+	return respondWith(status, "<!DOCTYPE html>\n<html><body><h2>no</h2>\n<p>"+text+"</p><pre id=\"traceback\"></pre><p>more</p></body></html>")
 }
 
-func hangs(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
+func hangForever(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
 
-func cuts(w http.ResponseWriter, _ *http.Request) {
+func abortMidResponse(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Length", "1000")
 	_, _ = fmt.Fprint(w, `{"return": [{"jid"`)
 	panic(http.ErrAbortHandler)
 }
 
-func (s *saltAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *fakeSaltAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Header.Get("X-Requested-With") != "XMLHttpRequest" || r.Header.Get("Accept") != "application/json" || r.Header.Get("Content-Type") != "application/json" {
 		s.t.Errorf("headers %v", r.Header)
 	}
 	if r.URL.Path == "/login" {
-		s.login(w, r)
+		s.handleLogin(w, r)
 		return
 	}
-	var low []map[string]any
-	if err := json.NewDecoder(r.Body).Decode(&low); err != nil || len(low) != 1 {
-		s.t.Errorf("body: %v, %d chunks", err, len(low))
+	var chunks []map[string]any
+	if err := json.NewDecoder(r.Body).Decode(&chunks); err != nil || len(chunks) != 1 {
+		s.t.Errorf("body: %v, %d chunks", err, len(chunks))
 		return
 	}
-	fun, ok := low[0]["fun"].(string)
+	fun, ok := chunks[0]["fun"].(string)
 	if !ok {
-		s.t.Errorf("fun is %v", low[0]["fun"])
+		s.t.Errorf("fun is %v", chunks[0]["fun"])
 	}
 	s.mu.Lock()
-	s.calls = append(s.calls, low[0])
-	answer := s.answer(low[0])
+	s.calls = append(s.calls, chunks[0])
+	handler := s.defaultResponse(chunks[0])
 	if !s.tokens[r.Header.Get("X-Auth-Token")] {
-		answer = page(401, "No permission -- see authorization schemes")
-	} else if q := s.answers[fun]; len(q) > 0 {
-		answer, s.answers[fun] = q[0], q[1:]
+		handler = errorPage(401, "No permission -- see authorization schemes")
+	} else if queue := s.queued[fun]; len(queue) > 0 {
+		handler, s.queued[fun] = queue[0], queue[1:]
 	}
 	s.mu.Unlock()
-	answer(w, r)
+	handler(w, r)
 }
 
-func (s *saltAPI) login(w http.ResponseWriter, r *http.Request) {
-	var in struct{ Username, Password, EAuth string }
-	if err := json.NewDecoder(r.Body).Decode(&in); err != nil {
+func (s *fakeSaltAPI) handleLogin(w http.ResponseWriter, r *http.Request) {
+	var creds struct{ Username, Password, EAuth string }
+	if err := json.NewDecoder(r.Body).Decode(&creds); err != nil {
 		s.t.Error(err)
 	}
 	s.mu.Lock()
 	s.logins++
 	token := fmt.Sprint("token", s.logins)
-	refuse, life := s.refuse, s.life
-	if in.Password != "hunter2" {
-		refuse = "Could not authenticate using provided credentials"
+	loginError, lifetime := s.loginError, s.tokenLifetime
+	if creds.Password != "hunter2" {
+		loginError = "Could not authenticate using provided credentials"
 	}
-	s.tokens[token] = refuse == ""
-	answer := says(200, fmt.Sprintf(`{"return":[{"token":%q,"start":1795436627.25,"expire":%f,"user":"sp","perms":[".*","@runner",{"@wheel":["key.*"]}]}]}`, token, 1795436627.25+life))
-	if q := s.answers["/login"]; len(q) > 0 {
-		answer, s.answers["/login"] = q[0], q[1:]
+	s.tokens[token] = loginError == ""
+	handler := respondWith(200, fmt.Sprintf(`{"return":[{"token":%q,"start":1795436627.25,"expire":%f,"user":"sp","perms":[".*","@runner",{"@wheel":["key.*"]}]}]}`, token, 1795436627.25+lifetime))
+	if queue := s.queued["/login"]; len(queue) > 0 {
+		handler, s.queued["/login"] = queue[0], queue[1:]
 	}
 	s.mu.Unlock()
-	if refuse != "" {
-		answer = page(401, refuse)
+	if loginError != "" {
+		handler = errorPage(401, loginError)
 	}
-	answer(w, r)
+	handler(w, r)
 }
 
-// answer is what a sound master says.
-func (s *saltAPI) answer(low map[string]any) http.HandlerFunc {
+// defaultResponse returns a handler that responds to call as a healthy master would.
+func (s *fakeSaltAPI) defaultResponse(call map[string]any) http.HandlerFunc {
 	wheel := func(text string) http.HandlerFunc {
-		return says(200, `{"return":[{"tag":"salt/wheel/1","data":{"success":true,"return":`+text+`}}]}`)
+		return respondWith(200, `{"return":[{"tag":"salt/wheel/1","data":{"success":true,"return":`+text+`}}]}`)
 	}
-	switch low["fun"] {
+	switch call["fun"] {
 	case "cache.mine", "cache.grains":
-		got := matchABC(low["tgt"])
-		if len(got) == 0 && low["fun"] == "cache.mine" {
-			got = []string{"a", "b", "c"} // as Salt does
+		got := matchTestTarget(call["tgt"])
+		if len(got) == 0 && call["fun"] == "cache.mine" {
+			got = []string{"a", "b", "c"} // like Salt, return all minions if none match
 		}
-		return says(200, `{"return":[{`+strings.Join(quoted(got, ":{}"), ",")+`}]}`)
+		return respondWith(200, `{"return":[{`+strings.Join(quoteAll(got, ":{}"), ",")+`}]}`)
 	case "jobs.list_job":
-		return says(200, `{"return":[{"jid":"1","Result":`+s.result+`}]}`)
+		return respondWith(200, `{"return":[{"jid":"1","Result":`+s.jobResult+`}]}`)
 	case "key.print":
 		return wheel(`{"minions":{"a":"-----BEGIN PUBLIC KEY-----\nAAAA\n-----END PUBLIC KEY-----\n"},"minions_pre":{"b":"x"}}`)
 	case "key.list_all":
 		return wheel(`{"minions":["a","b","c"],"minions_pre":["d"]}`)
 	case "salt.cmd":
-		return says(200, `{"return":["3008.1"]}`)
+		return respondWith(200, `{"return":["3008.1"]}`)
 	case "config.get":
-		return says(200, `{"return":[true]}`)
+		return respondWith(200, `{"return":[true]}`)
 	default:
-		got := matchABC(low["tgt"])
+		got := matchTestTarget(call["tgt"])
 		if len(got) == 0 {
-			return says(200, `{"return":[{}]}`)
+			return respondWith(200, `{"return":[{}]}`)
 		}
-		return says(200, `{"return":[{"jid":"20261123122348910159","minions":[`+strings.Join(quoted(got, ""), ",")+`]}]}`)
+		return respondWith(200, `{"return":[{"jid":"20261123122348910159","minions":[`+strings.Join(quoteAll(got, ""), ",")+`]}]}`)
 	}
 }
 
-func quoted(ids []string, end string) (out []string) {
+func quoteAll(ids []string, suffix string) (out []string) {
 	for _, id := range ids {
-		out = append(out, fmt.Sprintf("%q%s", id, end))
+		out = append(out, fmt.Sprintf("%q%s", id, suffix))
 	}
 	return out
 }
 
-// matchABC knows the expressions of these tests.
-func matchABC(tgt any) []string {
+// matchTestTarget returns the minions that match tgt. It supports only the expressions that these tests use.
+func matchTestTarget(tgt any) []string {
 	if list, ok := tgt.([]any); ok {
 		var out []string
 		for _, id := range list {
@@ -187,7 +187,7 @@ func matchABC(tgt any) []string {
 	}[tgt.(string)]
 }
 
-func (s *saltAPI) count(fun string) (n int) {
+func (s *fakeSaltAPI) callCount(fun string) (n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range s.calls {
@@ -198,47 +198,49 @@ func (s *saltAPI) count(fun string) (n int) {
 	return n
 }
 
-func list(ids ...string) Expression    { return Expression{Type: "list", Text: ids} }
-func one(kind, text string) Expression { return Expression{Type: kind, Text: []string{text}} }
-func pings(e Expression) *Publication  { return &Publication{ID: 1, Target: e, Function: "test.ping"} }
+func listExpr(ids ...string) Expression    { return Expression{Type: "list", Text: ids} }
+func newExpr(kind, text string) Expression { return Expression{Type: kind, Text: []string{text}} }
+func pingPublication(e Expression) *Publication {
+	return &Publication{ID: 1, Target: e, Function: "test.ping"}
+}
 
-func TestAPIResolves(t *testing.T) {
-	a := newSaltAPI(t).open(APIOptions{})
+func TestAPIResolve(t *testing.T) {
+	a := newFakeSaltAPI(t).newClient(APIOptions{})
 	for _, c := range []struct {
-		e       Expression
-		want    Matched
-		wrong   bool
-		explain string
+		expr        Expression
+		want        Matched
+		wantInvalid bool
+		explain     string
 	}{
-		{e: one("glob", "*"), want: Matched{Minions: []string{"a", "b", "c"}}},
-		{e: one("grain", "role:web"), want: Matched{Minions: []string{"a", "b"}}},
-		{e: one("nodegroup", "all"), want: Matched{Minions: []string{"a", "b", "c"}}, explain: "really all"},
-		{e: one("grain", "role:no"), explain: "cache.mine gives all where nothing matches"},
-		{e: one("nodegroup", "nope"), wrong: true},
-		{e: one("compound", "G@x and ("), wrong: true},
-		{e: one("grain", "has space"), want: Matched{Minions: []string{"c"}}},
-		{e: one("grain", "no such"), explain: "no word of a compound expression"},
-		{e: one("pillar_exact", "a:b"), wrong: true},
-		{e: one("ipcidr", "10.0.0/8"), wrong: true},
-		{e: list(), wrong: true},
-		{e: list("a", "x", "b"), want: Matched{Minions: []string{"a", "b"}, Missing: []string{"x"}}},
-		{e: list("x", "y"), want: Matched{Missing: []string{"x", "y"}}},
+		{expr: newExpr("glob", "*"), want: Matched{Minions: []string{"a", "b", "c"}}},
+		{expr: newExpr("grain", "role:web"), want: Matched{Minions: []string{"a", "b"}}},
+		{expr: newExpr("nodegroup", "all"), want: Matched{Minions: []string{"a", "b", "c"}}, explain: "really all"},
+		{expr: newExpr("grain", "role:no"), explain: "cache.mine gives all where nothing matches"},
+		{expr: newExpr("nodegroup", "nope"), wantInvalid: true},
+		{expr: newExpr("compound", "G@x and ("), wantInvalid: true},
+		{expr: newExpr("grain", "has space"), want: Matched{Minions: []string{"c"}}},
+		{expr: newExpr("grain", "no such"), explain: "no word of a compound expression"},
+		{expr: newExpr("pillar_exact", "a:b"), wantInvalid: true},
+		{expr: newExpr("ipcidr", "10.0.0/8"), wantInvalid: true},
+		{expr: listExpr(), wantInvalid: true},
+		{expr: listExpr("a", "x", "b"), want: Matched{Minions: []string{"a", "b"}, Missing: []string{"x"}}},
+		{expr: listExpr("x", "y"), want: Matched{Missing: []string{"x", "y"}}},
 	} {
-		got, err := a.Resolve(t.Context(), c.e)
-		if errors.Is(err, ErrExpression) != c.wrong || (err != nil) != c.wrong {
-			t.Errorf("%v: %v", c.e, err)
+		got, err := a.Resolve(t.Context(), c.expr)
+		if errors.Is(err, ErrExpression) != c.wantInvalid || (err != nil) != c.wantInvalid {
+			t.Errorf("%v: %v", c.expr, err)
 		}
 		if !slices.Equal(got.Minions, c.want.Minions) || !slices.Equal(got.Missing, c.want.Missing) {
-			t.Errorf("%v: %v, want %v (%s)", c.e, got, c.want, c.explain)
+			t.Errorf("%v: %v, want %v (%s)", c.expr, got, c.want, c.explain)
 		}
 	}
 }
 
-func TestAPIPublishes(t *testing.T) {
+func TestAPIPublish(t *testing.T) {
 	const id = saltpeter.LaunchID(5)
-	s := newSaltAPI(t)
-	p := &Publication{ID: id, Target: list("a", "x"), Function: "cmd.run_all", Kwargs: map[string]any{"cmd": "X=5 true"}}
-	got, err := s.open(APIOptions{}).Publish(t.Context(), p)
+	s := newFakeSaltAPI(t)
+	p := &Publication{ID: id, Target: listExpr("a", "x"), Function: "cmd.run_all", Kwargs: map[string]any{"cmd": "X=5 true"}}
+	got, err := s.newClient(APIOptions{}).Publish(t.Context(), p)
 	if err != nil || !slices.Equal(got, []string{"a"}) {
 		t.Fatal(got, err)
 	}
@@ -246,54 +248,55 @@ func TestAPIPublishes(t *testing.T) {
 		"client": "local_async", "fun": "cmd.run_all", "tgt": []any{"a", "x"}, "tgt_type": "list",
 		"jid": id.String(), "kwarg": map[string]any{"cmd": "X=5 true"},
 	}
-	if text, wanted := fmt.Sprint(s.calls[0]), fmt.Sprint(want); text != wanted {
-		t.Errorf("sent %s, want %s", text, wanted)
+	if text, wantText := fmt.Sprint(s.calls[0]), fmt.Sprint(want); text != wantText {
+		t.Errorf("sent %s, want %s", text, wantText)
 	}
 }
 
-// A publish that fails is doubtful unless it certainly did nothing.
-func TestAPIClassesOfErrors(t *testing.T) {
-	none := says(200, `{"return":[{}]}`)
+// A failed publish must return ErrOutcomeUnknown unless it is certain that nothing was published.
+func TestAPIPublishErrorClasses(t *testing.T) {
+	emptyResponse := respondWith(200, `{"return":[{}]}`)
 	for name, c := range map[string]struct {
-		answers []http.HandlerFunc
-		target  Expression
-		want    error
-		text    string
+		responses []http.HandlerFunc
+		target    Expression
+		want      error
+		text      string
 	}{
-		"500":               {[]http.HandlerFunc{says(500, `{"status": 500, "return": "An unexpected error occurred"}`)}, list("a"), ErrOutcomeUnknown, "An unexpected error occurred"},
-		"503":               {[]http.HandlerFunc{page(503, "Message timed out")}, list("a"), ErrOutcomeUnknown, "Message timed out"},
-		"hang":              {[]http.HandlerFunc{hangs}, list("a"), ErrOutcomeUnknown, ""},
-		"cut":               {[]http.HandlerFunc{cuts}, list("a"), ErrOutcomeUnknown, ""},
-		"empty, known":      {[]http.HandlerFunc{none}, list("a"), ErrOutcomeUnknown, "overloaded"},
-		"empty, expression": {[]http.HandlerFunc{none}, one("grain", "role:web"), ErrOutcomeUnknown, "overloaded"},
-		"empty, unknown":    {[]http.HandlerFunc{none}, list("x"), nil, ""},
-		"empty, wrong":      {[]http.HandlerFunc{none}, one("nodegroup", "nope"), ErrExpression, ""},
-		"wrong":             {nil, one("pillar_exact", "a:b"), ErrExpression, "pillar_exact"},
-		"500, wrong":        {[]http.HandlerFunc{says(500, "")}, one("nodegroup", "nope"), ErrExpression, ""},
-		"true":              {[]http.HandlerFunc{says(200, `{"return":[true]}`)}, list("a"), ErrOutcomeUnknown, "bool"},
-		"text":              {[]http.HandlerFunc{says(200, `{"return":["Traceback:\n  x\nOops: why"]}`)}, list("a"), ErrOutcomeUnknown, "Oops: why"},
-		"list":              {[]http.HandlerFunc{says(200, `{"return":[["a"]]}`)}, list("a"), ErrOutcomeUnknown, "array"},
-		"no element":        {[]http.HandlerFunc{says(200, `{"return":[]}`)}, list("a"), ErrOutcomeUnknown, "not salt-api's"},
-		"another server":    {[]http.HandlerFunc{says(200, `<html>hello`)}, list("a"), ErrOutcomeUnknown, "not salt-api's"},
-		"not there":         {[]http.HandlerFunc{page(404, "The path '/' was not found.")}, list("a"), ErrUnreachable, "404"},
-		"too big":           {[]http.HandlerFunc{page(413, "too big")}, list("a"), ErrUnreachable, "413"},
-		"disabled":          {[]http.HandlerFunc{page(400, "Client disabled: &#39;local_async&#39;. Add")}, list("a"), ErrDenied, "Client disabled: 'local_async'"},
-		"no right":          {[]http.HandlerFunc{page(401, "Authorization error occurred.")}, list("a"), ErrDenied, "Authorization error"},
-		"ended twice":       {[]http.HandlerFunc{page(401, "Authentication error occurred."), page(401, "Authentication error occurred.")}, list("a"), ErrDenied, "Authentication error"},
-		"ended once":        {[]http.HandlerFunc{page(401, "Authentication error occurred.")}, list("a"), nil, ""},
+		"500":               {[]http.HandlerFunc{respondWith(500, `{"status": 500, "return": "An unexpected error occurred"}`)}, listExpr("a"), ErrOutcomeUnknown, "An unexpected error occurred"},
+		"503":               {[]http.HandlerFunc{errorPage(503, "Message timed out")}, listExpr("a"), ErrOutcomeUnknown, "Message timed out"},
+		"hang":              {[]http.HandlerFunc{hangForever}, listExpr("a"), ErrOutcomeUnknown, ""},
+		"cut":               {[]http.HandlerFunc{abortMidResponse}, listExpr("a"), ErrOutcomeUnknown, ""},
+		"empty, known":      {[]http.HandlerFunc{emptyResponse}, listExpr("a"), ErrOutcomeUnknown, "overloaded"},
+		"empty, expression": {[]http.HandlerFunc{emptyResponse}, newExpr("grain", "role:web"), ErrOutcomeUnknown, "overloaded"},
+		"empty, unknown":    {[]http.HandlerFunc{emptyResponse}, listExpr("x"), nil, ""},
+		"empty, wrong":      {[]http.HandlerFunc{emptyResponse}, newExpr("nodegroup", "nope"), ErrExpression, ""},
+		"wrong":             {nil, newExpr("pillar_exact", "a:b"), ErrExpression, "pillar_exact"},
+		"500, wrong":        {[]http.HandlerFunc{respondWith(500, "")}, newExpr("nodegroup", "nope"), ErrExpression, ""},
+		"true":              {[]http.HandlerFunc{respondWith(200, `{"return":[true]}`)}, listExpr("a"), ErrOutcomeUnknown, "bool"},
+		"text":              {[]http.HandlerFunc{respondWith(200, `{"return":["Traceback:\n  x\nOops: why"]}`)}, listExpr("a"), ErrOutcomeUnknown, "Oops: why"},
+		"list":              {[]http.HandlerFunc{respondWith(200, `{"return":[["a"]]}`)}, listExpr("a"), ErrOutcomeUnknown, "array"},
+		"no element":        {[]http.HandlerFunc{respondWith(200, `{"return":[]}`)}, listExpr("a"), ErrOutcomeUnknown, "not salt-api's"},
+		"another server":    {[]http.HandlerFunc{respondWith(200, `<html>hello`)}, listExpr("a"), ErrOutcomeUnknown, "not salt-api's"},
+		"not there":         {[]http.HandlerFunc{errorPage(404, "The path '/' was not found.")}, listExpr("a"), ErrUnreachable, "404"},
+		"too big":           {[]http.HandlerFunc{errorPage(413, "too big")}, listExpr("a"), ErrUnreachable, "413"},
+		"disabled":          {[]http.HandlerFunc{errorPage(400, "Client disabled: &#39;local_async&#39;. Add")}, listExpr("a"), ErrDenied, "Client disabled: 'local_async'"},
+		"no right":          {[]http.HandlerFunc{errorPage(401, "Authorization error occurred.")}, listExpr("a"), ErrDenied, "Authorization error"},
+		"ended twice":       {[]http.HandlerFunc{errorPage(401, "Authentication error occurred."), errorPage(401, "Authentication error occurred.")}, listExpr("a"), ErrDenied, "Authentication error"},
+		"ended once":        {[]http.HandlerFunc{errorPage(401, "Authentication error occurred.")}, listExpr("a"), nil, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newSaltAPI(t)
-			limit := patience
+			s := newFakeSaltAPI(t)
+			timeout := testTimeout
 			if name == "hang" {
-				limit = 2 * time.Second
+				timeout = 2 * time.Second
 			}
-			a := s.open(APIOptions{Limit: limit})
-			if _, err := a.Resolve(t.Context(), list("a")); err != nil { // the login, beside what is tried
+			a := s.newClient(APIOptions{Limit: timeout})
+			// Log in first, so that only the publish is under test.
+			if _, err := a.Resolve(t.Context(), listExpr("a")); err != nil {
 				t.Fatal(err)
 			}
-			s.next("test.ping", c.answers...)
-			_, err := a.Publish(t.Context(), pings(c.target))
+			s.queueResponses("test.ping", c.responses...)
+			_, err := a.Publish(t.Context(), pingPublication(c.target))
 			if !errors.Is(err, c.want) || (err == nil) != (c.want == nil) || (err != nil && !strings.Contains(err.Error(), c.text)) {
 				t.Errorf("%v, want %v with %q", err, c.want, c.text)
 			}
@@ -304,23 +307,23 @@ func TestAPIClassesOfErrors(t *testing.T) {
 	}
 }
 
-func TestAPIFollowsNoRedirect(t *testing.T) {
-	s := newSaltAPI(t)
-	elsewhere := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("followed") }))
-	defer elsewhere.Close()
-	s.next("/login", func(w http.ResponseWriter, r *http.Request) {
-		http.Redirect(w, r, elsewhere.URL, http.StatusTemporaryRedirect)
+func TestAPIDoesNotFollowRedirects(t *testing.T) {
+	s := newFakeSaltAPI(t)
+	redirectTarget := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("followed") }))
+	defer redirectTarget.Close()
+	s.queueResponses("/login", func(w http.ResponseWriter, r *http.Request) {
+		http.Redirect(w, r, redirectTarget.URL, http.StatusTemporaryRedirect)
 	})
-	if _, err := s.open(APIOptions{}).Health(t.Context()); !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), elsewhere.URL) {
+	if _, err := s.newClient(APIOptions{}).Health(t.Context()); !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), redirectTarget.URL) {
 		t.Error(err)
 	}
 }
 
-func TestAPIThatIsNotThere(t *testing.T) {
-	s := newSaltAPI(t)
-	a := s.open(APIOptions{})
+func TestAPIUnreachableEndpoint(t *testing.T) {
+	s := newFakeSaltAPI(t)
+	a := s.newClient(APIOptions{})
 	s.Close()
-	if _, err := a.Publish(t.Context(), pings(list("a"))); !errors.Is(err, ErrUnreachable) {
+	if _, err := a.Publish(t.Context(), pingPublication(listExpr("a"))); !errors.Is(err, ErrUnreachable) {
 		t.Error(err)
 	}
 	tls := httptest.NewTLSServer(http.NotFoundHandler())
@@ -335,66 +338,66 @@ func TestAPIThatIsNotThere(t *testing.T) {
 	}
 }
 
-func TestAPIWithItsOwnCA(t *testing.T) {
-	s := newSaltAPI(t)
+func TestAPICustomCA(t *testing.T) {
+	s := newFakeSaltAPI(t)
 	s.Server = httptest.NewTLSServer(s)
 	defer s.Close()
 	file := filepath.Join(t.TempDir(), "ca.pem")
 	if err := os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw}), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := s.open(APIOptions{CAFile: file}).Publish(t.Context(), pings(list("a"))); err != nil || !slices.Equal(got, []string{"a"}) {
+	if got, err := s.newClient(APIOptions{CAFile: file}).Publish(t.Context(), pingPublication(listExpr("a"))); err != nil || !slices.Equal(got, []string{"a"}) {
 		t.Error(got, err)
 	}
 }
 
 func TestAPISessions(t *testing.T) {
-	ask := func(t *testing.T, a *API) {
+	mustPublish := func(t *testing.T, a *API) {
 		t.Helper()
-		if _, err := a.Publish(t.Context(), pings(list("a"))); err != nil {
+		if _, err := a.Publish(t.Context(), pingPublication(listExpr("a"))); err != nil {
 			t.Fatal(err)
 		}
 	}
 	t.Run("kept", func(t *testing.T) {
-		s := newSaltAPI(t)
-		a := s.open(APIOptions{})
-		var g sync.WaitGroup
+		s := newFakeSaltAPI(t)
+		a := s.newClient(APIOptions{})
+		var wg sync.WaitGroup
 		for range 8 {
-			g.Go(func() { ask(t, a) })
+			wg.Go(func() { mustPublish(t, a) })
 		}
-		g.Wait()
+		wg.Wait()
 		if s.logins != 1 {
 			t.Errorf("%d logins", s.logins)
 		}
 	})
 	t.Run("lost", func(t *testing.T) { // salt-api was restarted
-		s := newSaltAPI(t)
-		a := s.open(APIOptions{})
-		ask(t, a)
+		s := newFakeSaltAPI(t)
+		a := s.newClient(APIOptions{})
+		mustPublish(t, a)
 		s.mu.Lock()
 		clear(s.tokens)
 		s.mu.Unlock()
-		ask(t, a)
-		if s.logins != 2 || s.count("test.ping") != 3 {
-			t.Errorf("%d logins, %d calls", s.logins, s.count("test.ping"))
+		mustPublish(t, a)
+		if s.logins != 2 || s.callCount("test.ping") != 3 {
+			t.Errorf("%d logins, %d calls", s.logins, s.callCount("test.ping"))
 		}
 	})
-	t.Run("short", func(t *testing.T) { // renewed before it ends
-		s := newSaltAPI(t)
-		s.life = 0.001
-		a := s.open(APIOptions{})
-		ask(t, a)
-		time.Sleep(2 * time.Millisecond) // the token's life by the only clock that there is
-		ask(t, a)
+	t.Run("short", func(t *testing.T) { // the token is renewed before it expires
+		s := newFakeSaltAPI(t)
+		s.tokenLifetime = 0.001
+		a := s.newClient(APIOptions{})
+		mustPublish(t, a)
+		time.Sleep(2 * time.Millisecond) // let the token expire; this test has no fake clock
+		mustPublish(t, a)
 		if s.logins != 2 {
 			t.Errorf("%d logins", s.logins)
 		}
 	})
-	t.Run("refused", func(t *testing.T) { // not tried again and again: accounts get locked
-		s := newSaltAPI(t)
-		a := s.open(APIOptions{Password: func() (string, error) { return "wr0ng", nil }})
+	t.Run("refused", func(t *testing.T) { // retrying a denied login could lock the account
+		s := newFakeSaltAPI(t)
+		a := s.newClient(APIOptions{Password: func() (string, error) { return "wr0ng", nil }})
 		for range 3 {
-			_, err := a.Publish(t.Context(), pings(list("a")))
+			_, err := a.Publish(t.Context(), pingPublication(listExpr("a")))
 			if !errors.Is(err, ErrDenied) || !strings.Contains(err.Error(), "Could not authenticate") || strings.Contains(err.Error(), "wr0ng") {
 				t.Fatal(err)
 			}
@@ -403,25 +406,25 @@ func TestAPISessions(t *testing.T) {
 			t.Errorf("%d logins", s.logins)
 		}
 	})
-	t.Run("hangs", func(t *testing.T) { // Salt's own limit is three minutes
-		s := newSaltAPI(t)
-		s.next("/login", hangs)
-		a := s.open(APIOptions{Limit: 100 * time.Millisecond})
-		if _, err := a.Publish(t.Context(), pings(list("a"))); !errors.Is(err, ErrUnreachable) {
-			t.Fatal(err) // certainly nothing was published
+	t.Run("hangs", func(t *testing.T) { // Salt's own timeout is three minutes
+		s := newFakeSaltAPI(t)
+		s.queueResponses("/login", hangForever)
+		a := s.newClient(APIOptions{Limit: 100 * time.Millisecond})
+		if _, err := a.Publish(t.Context(), pingPublication(listExpr("a"))); !errors.Is(err, ErrUnreachable) {
+			t.Fatal(err) // nothing can have been published
 		}
-		ask(t, a)
+		mustPublish(t, a)
 	})
 	t.Run("no password", func(t *testing.T) {
-		s := newSaltAPI(t)
-		_, err := s.open(APIOptions{Password: func() (string, error) { return "", errors.New("no such file") }}).Health(t.Context())
+		s := newFakeSaltAPI(t)
+		_, err := s.newClient(APIOptions{Password: func() (string, error) { return "", errors.New("no such file") }}).Health(t.Context())
 		if !errors.Is(err, ErrDenied) || !strings.Contains(err.Error(), "no such file") {
 			t.Error(err)
 		}
 	})
 }
 
-func TestTokenLife(t *testing.T) {
+func TestTokenLifetime(t *testing.T) {
 	for _, c := range []struct {
 		start, expire float64
 		want          time.Duration
@@ -430,17 +433,17 @@ func TestTokenLife(t *testing.T) {
 		{1795436627, 1795436727, 80 * time.Second},
 		{0, 0, 0}, {5, 1, 8 * time.Hour},
 	} {
-		if got := tokenLife(c.start, c.expire); got != c.want {
+		if got := tokenLifetime(c.start, c.expire); got != c.want {
 			t.Errorf("%v to %v: %v, want %v", c.start, c.expire, got, c.want)
 		}
 	}
 }
 
 func TestAPIReturns(t *testing.T) {
-	s := newSaltAPI(t)
-	s.result = `{"c":{"return":true,"retcode":0,"success":true},"a":{"return":{"pid":1,"retcode":7,"stdout":"o","stderr":"e"},"retcode":7,"success":false},
+	s := newFakeSaltAPI(t)
+	s.jobResult = `{"c":{"return":true,"retcode":0,"success":true},"a":{"return":{"pid":1,"retcode":7,"stdout":"o","stderr":"e"},"retcode":7,"success":false},
 		"b":{"return":"ERROR: User 'x' is not available","retcode":1,"success":false},"d":false,"e":{"out":"nested"},"unasked":true}`
-	got, err := s.open(APIOptions{}).Returns(t.Context(), 1, []string{"a", "b", "c", "d", "e", "x"}, 100)
+	got, err := s.newClient(APIOptions{}).Returns(t.Context(), 1, []string{"a", "b", "c", "d", "e", "x"}, 100)
 	want := []Return{
 		{Minion: "a", Code: 7, Stdout: "o", Stderr: "e"}, {Minion: "b", Code: 1, Refused: "ERROR: User 'x' is not available"},
 		{Minion: "c", Success: true, Stdout: "true"}, {Minion: "d", Success: true, Stdout: "false"}, {Minion: "e", Success: true, Stdout: `{"out":"nested"}`},
@@ -450,42 +453,42 @@ func TestAPIReturns(t *testing.T) {
 	}
 }
 
-func TestAPIPings(t *testing.T) {
-	s := newSaltAPI(t)
-	a := s.open(APIOptions{})
-	s.next("jobs.list_job", says(200, `{"return":[{"Result":{}}]}`), says(500, ""),
-		says(200, `{"return":[{"Result":{"a":{"return":true}}}]}`), says(200, `{"return":[{"Result":{"a":{"return":true},"c":{"return":true}}}]}`))
+func TestAPIPing(t *testing.T) {
+	s := newFakeSaltAPI(t)
+	a := s.newClient(APIOptions{})
+	s.queueResponses("jobs.list_job", respondWith(200, `{"return":[{"Result":{}}]}`), respondWith(500, ""),
+		respondWith(200, `{"return":[{"Result":{"a":{"return":true}}}]}`), respondWith(200, `{"return":[{"Result":{"a":{"return":true},"c":{"return":true}}}]}`))
 	var up []string
-	note := func(m string) { up = append(up, m) }
-	if err := a.Ping(t.Context(), Ping{Minions: []string{"a", "c", "x"}}, note); err != nil || !slices.Equal(up, []string{"a", "c"}) {
+	onReply := func(m string) { up = append(up, m) }
+	if err := a.Ping(t.Context(), Ping{Minions: []string{"a", "c", "x"}}, onReply); err != nil || !slices.Equal(up, []string{"a", "c"}) {
 		t.Error(up, err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	if err := a.Ping(ctx, Ping{Minions: []string{"a"}}, note); err != nil || len(up) != 2 {
+	if err := a.Ping(ctx, Ping{Minions: []string{"a"}}, onReply); err != nil || len(up) != 2 {
 		t.Error("a deadline is no error:", up, err)
 	}
-	s.next("jobs.list_job", hangs)
-	if err := a.Ping(within(t, 500*time.Millisecond), Ping{Minions: []string{"a"}}, note); !errors.Is(err, ErrUnreachable) {
+	s.queueResponses("jobs.list_job", hangForever)
+	if err := a.Ping(timeoutContext(t, 500*time.Millisecond), Ping{Minions: []string{"a"}}, onReply); !errors.Is(err, ErrUnreachable) {
 		t.Error("nobody could look who has answered:", err)
 	}
-	s.next("test.ping", says(200, `{"return":[{}]}`))
-	if err := a.Ping(t.Context(), Ping{Minions: []string{"a"}}, note); !errors.Is(err, ErrOutcomeUnknown) {
+	s.queueResponses("test.ping", respondWith(200, `{"return":[{}]}`))
+	if err := a.Ping(t.Context(), Ping{Minions: []string{"a"}}, onReply); !errors.Is(err, ErrOutcomeUnknown) {
 		t.Error("nobody named:", err)
 	}
-	s.next("test.ping", page(401, "Authorization error occurred."))
-	if err := a.Ping(t.Context(), Ping{Minions: []string{"a"}}, note); !errors.Is(err, ErrDenied) {
+	s.queueResponses("test.ping", errorPage(401, "Authorization error occurred."))
+	if err := a.Ping(t.Context(), Ping{Minions: []string{"a"}}, onReply); !errors.Is(err, ErrDenied) {
 		t.Error(err)
 	}
 }
 
 func TestAPIKey(t *testing.T) {
-	s := newSaltAPI(t)
-	a := s.open(APIOptions{})
+	s := newFakeSaltAPI(t)
+	a := s.newClient(APIOptions{})
 	if key, err := a.Key(t.Context(), "a"); err != nil || !strings.HasPrefix(string(key), "-----BEGIN PUBLIC KEY-----\n") {
 		t.Error(key, err)
 	}
-	for _, id := range []string{"b", "*,", "", "../a"} { // b's key is not accepted
+	for _, id := range []string{"b", "*,", "", "../a"} { // b's key is pending, not accepted
 		if _, err := a.Key(t.Context(), id); !errors.Is(err, ErrNoKey) {
 			t.Errorf("%q: %v", id, err)
 		}
@@ -493,90 +496,91 @@ func TestAPIKey(t *testing.T) {
 	if got := s.calls[2]["match"]; got != "[*]?" {
 		t.Errorf("asked for %v", got)
 	}
-	s.next("key.print", page(401, `Authentication failure of type "token" occurred for user sp.`))
+	s.queueResponses("key.print", errorPage(401, `Authentication failure of type "token" occurred for user sp.`))
 	if _, err := a.Key(t.Context(), "a"); !errors.Is(err, ErrDenied) || s.logins != 1 {
 		t.Error(err, s.logins)
 	}
-	s.next("key.print", says(200, `{"return":[{"data":{"success":true,"return":"Exception occurred in wheel key.print: x"}}]}`))
+	s.queueResponses("key.print", respondWith(200, `{"return":[{"data":{"success":true,"return":"Exception occurred in wheel key.print: x"}}]}`))
 	if _, err := a.Key(t.Context(), "a"); !errors.Is(err, ErrUnreachable) {
 		t.Error(err)
 	}
 }
 
 func TestAPIHealth(t *testing.T) {
-	s := newSaltAPI(t)
-	a := s.open(APIOptions{})
-	for range 2 { // what changes rarely is asked for once
+	s := newFakeSaltAPI(t)
+	a := s.newClient(APIOptions{})
+	for range 2 { // the second call uses the cached details
 		h, err := a.Health(t.Context())
-		if err != nil || h.Version != "3008.1" || !h.Filtered || h.Minions != 3 || !strings.Contains(h.Notes, "3008.2") || s.count("key.list_all") != 1 {
+		if err != nil || h.Version != "3008.1" || !h.Filtered || h.Minions != 3 || !strings.Contains(h.Notes, "3008.2") || s.callCount("key.list_all") != 1 {
 			t.Fatalf("%+v %v", h, err)
 		}
 	}
-	a = s.open(APIOptions{Limit: 300 * time.Millisecond})
-	s.next("test.ping", hangs) // salt-api is there, its master is not
+	a = s.newClient(APIOptions{Limit: 300 * time.Millisecond})
+	s.queueResponses("test.ping", hangForever) // salt-api is up, but its master is down
 	if _, err := a.Health(t.Context()); !errors.Is(err, ErrOutcomeUnknown) {
 		t.Error(err)
 	}
-	s = newSaltAPI(t)
-	s.next("key.list_all", page(401, "Authorization error occurred."))
-	s.next("config.get", says(200, `{"return":[false]}`))
-	if h, err := s.open(APIOptions{}).Health(t.Context()); err != nil || !strings.Contains(h.Notes, "key.list_all") || !strings.Contains(h.Notes, noDataCache) {
+	s = newFakeSaltAPI(t)
+	s.queueResponses("key.list_all", errorPage(401, "Authorization error occurred."))
+	s.queueResponses("config.get", respondWith(200, `{"return":[false]}`))
+	if h, err := s.newClient(APIOptions{}).Health(t.Context()); err != nil || !strings.Contains(h.Notes, "key.list_all") || !strings.Contains(h.Notes, noDataCacheNote) {
 		t.Errorf("%+v %v", h, err)
 	}
-	s = newSaltAPI(t) // with the rights of docs/salt.md
-	s.next("/login", says(200, `{"return":[{"token":"token1","start":1795436627,"expire":1795479827,"perms":[{"*":["test.ping"]},{"@runner":["cache.mine"]},{"@wheel":["key.list_all"]}]}]}`))
-	if h, err := s.open(APIOptions{}).Health(t.Context()); err != nil || h.Version != "" || h.Minions != 3 || s.count("config.get")+s.count("salt.cmd") != 0 {
+	s = newFakeSaltAPI(t) // has only the permissions listed in docs/salt.md
+	s.queueResponses("/login", respondWith(200, `{"return":[{"token":"token1","start":1795436627,"expire":1795479827,"perms":[{"*":["test.ping"]},{"@runner":["cache.mine"]},{"@wheel":["key.list_all"]}]}]}`))
+	if h, err := s.newClient(APIOptions{}).Health(t.Context()); err != nil || h.Version != "" || h.Minions != 3 || s.callCount("config.get")+s.callCount("salt.cmd") != 0 {
 		t.Errorf("%+v %v", h, err)
 	}
 }
 
-func TestAPITooLate(t *testing.T) {
-	s := newSaltAPI(t)
-	p := pings(list("a"))
+func TestAPIPublishAfterDeadline(t *testing.T) {
+	s := newFakeSaltAPI(t)
+	p := pingPublication(listExpr("a"))
 	p.Deadline = time.Now().Add(-time.Millisecond)
-	if _, err := s.open(APIOptions{}).Publish(t.Context(), p); !errors.Is(err, ErrUnreachable) || s.count("test.ping") != 0 {
+	if _, err := s.newClient(APIOptions{}).Publish(t.Context(), p); !errors.Is(err, ErrUnreachable) || s.callCount("test.ping") != 0 {
 		t.Error(err)
 	}
 }
 
-// Whoever asks how the master is while the first answer about it is still to come waits for that: without it, it would seem to have no keys.
-func TestAPIWaitsForTheFirstFacts(t *testing.T) {
-	s := newSaltAPI(t)
-	a := s.open(APIOptions{})
-	asked, answer := make(chan struct{}), make(chan struct{})
-	s.next("key.list_all", func(w http.ResponseWriter, r *http.Request) {
-		close(asked)
-		<-answer
-		s.answer(map[string]any{"fun": "key.list_all"})(w, r)
+// A Health call during the first fetch of the master's details must wait for it. Otherwise the master would appear to
+// have no keys.
+func TestAPIHealthWaitsForFirstInfoFetch(t *testing.T) {
+	s := newFakeSaltAPI(t)
+	a := s.newClient(APIOptions{})
+	requested, release := make(chan struct{}), make(chan struct{})
+	s.queueResponses("key.list_all", func(w http.ResponseWriter, r *http.Request) {
+		close(requested)
+		<-release
+		s.defaultResponse(map[string]any{"fun": "key.list_all"})(w, r)
 	})
-	var g sync.WaitGroup
-	ask := func() {
-		g.Go(func() {
+	var wg sync.WaitGroup
+	checkHealth := func() {
+		wg.Go(func() {
 			if h, err := a.Health(t.Context()); err != nil || h.Minions != 3 || h.Version == "" {
 				t.Errorf("%+v, %v", h, err)
 			}
 		})
 	}
-	ask()
-	<-asked
+	checkHealth()
+	<-requested
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if h := a.facts(ctx); h.Notes != notToldYet {
+	if h := a.cachedInfo(ctx); h.Notes != infoPendingNote {
 		t.Errorf("who has no time to wait hears %+v", h)
 	}
-	ask()
-	for s.count("test.ping") < 2 { // the second one's question, which comes before it waits
+	checkHealth()
+	for s.callCount("test.ping") < 2 { // the second Health call publishes before it waits
 		time.Sleep(time.Millisecond)
 	}
-	close(answer)
-	g.Wait()
+	close(release)
+	wg.Wait()
 }
 
-func TestAPITellsHowMinionsStand(t *testing.T) {
-	s := newSaltAPI(t)
-	s.next("key.list_all", says(200, `{"return":[{"tag":"t","data":{"success":true,"return":{"minions":["a","b","c"],"minions_pre":["d","e"],"minions_denied":["a"],"minions_rejected":["f"]}}}]}`))
-	s.next("cache.grains", says(200, `{"return":[{"a":{"os":"Debian"},"b":{}}]}`))
-	got, err := s.open(APIOptions{}).Standings(t.Context(), []string{"a", "b", "d", "f", "x"})
+func TestAPIKeyStatuses(t *testing.T) {
+	s := newFakeSaltAPI(t)
+	s.queueResponses("key.list_all", respondWith(200, `{"return":[{"tag":"t","data":{"success":true,"return":{"minions":["a","b","c"],"minions_pre":["d","e"],"minions_denied":["a"],"minions_rejected":["f"]}}}]}`))
+	s.queueResponses("cache.grains", respondWith(200, `{"return":[{"a":{"os":"Debian"},"b":{}}]}`))
+	got, err := s.newClient(APIOptions{}).Standings(t.Context(), []string{"a", "b", "d", "f", "x"})
 	if want := map[string]KeyStatus{"a": {Denied: true}, "b": {Blank: true}, "d": {Pending: true}, "f": {Rejected: true}}; err != nil || !maps.Equal(got, want) {
 		t.Errorf("%+v, %v", got, err)
 	}

@@ -15,136 +15,140 @@ import (
 )
 
 //go:embed bridge.py
-var bridgeProgram string
+var bridgeScript string
 
 const (
-	// bridgeProtocol is the version of the lines that are spoken with bridge.py.
+	// bridgeProtocol is the version of the line protocol between the node and bridge.py.
 	bridgeProtocol = 1
-	// bridgeStartLimit is how long Salt may take to load; it needs 0.2 s once its files are in memory.
-	bridgeStartLimit = 30 * time.Second
-	// hungGrace is how long after a call's deadline a bridge that has said nothing since the call may live on.
-	hungGrace = 5 * time.Second
-	// stuckGrace is the same for one that goes on saying other things.
-	stuckGrace = 30 * time.Second
-	// restartLongest is the longest wait between two starts.
-	restartLongest = 30 * time.Second
-	// bridgeCallLimit bounds calls whose context has no deadline.
-	bridgeCallLimit = 15 * time.Second
+	// bridgeStartTimeout is how long bridge.py may take to load Salt. Loading takes 0.2 s once the files are cached.
+	bridgeStartTimeout = 30 * time.Second
+	// bridgeHungTimeout is how long after a call's deadline the bridge is killed, if it has sent nothing since the call
+	// was written.
+	bridgeHungTimeout = 5 * time.Second
+	// bridgeStuckTimeout is how long after a call's deadline the bridge is killed, if it still sends other messages but
+	// has not responded to that call.
+	bridgeStuckTimeout = 30 * time.Second
+	// maxRestartDelay is the longest delay before the bridge is restarted.
+	maxRestartDelay = 30 * time.Second
+	// defaultBridgeCallTimeout is the timeout for calls whose context has no deadline.
+	defaultBridgeCallTimeout = 15 * time.Second
 )
 
-// BridgeOptions are what a Bridge is made of. Only Logger is required.
+// BridgeOptions configures a Bridge. Only Logger is required.
 type BridgeOptions struct {
-	Name   string // of the master; default this host's name
-	Python string // Salt's interpreter; default: what the programs of an installed Salt are run by (FindPython)
-	Config string // directory of the file "master"; default /etc/salt
+	Name   string // name of the master; defaults to the host name
+	Python string // Salt's Python interpreter; defaults to the result of FindPython
+	Config string // directory that contains the file "master"; defaults to /etc/salt
 	Logger *slog.Logger
 
-	program string // in place of bridge.py, in tests
-	limits  bridgeLimits
+	script   string // replaces bridge.py in tests
+	timeouts bridgeTimeouts
 }
 
-// bridgeLimits are shorter in tests.
-type bridgeLimits struct{ start, hung, stuck, pause time.Duration }
+// bridgeTimeouts holds the bridge's timing parameters, so that tests can shorten them.
+type bridgeTimeouts struct{ start, hung, stuck, restartDelay time.Duration }
 
-// Bridge is the master on this host, reached by Salt's own Python: a small program of ours that it runs. It needs no salt-api
-// and no rights but those of root or of the master's user.
+// Bridge is a Master for the Salt master on this host. It runs bridge.py in Salt's own Python interpreter. It does not
+// need salt-api or any Salt permissions, but must run as root or as the master's user.
 //
-// Run owns the process and the goroutines that talk to it. The methods of Master may be called at any time; while the
-// process is not there they fail at once, except that they wait for its first start and for a start after it ended
-// unexpectedly.
+// Run owns the process and the goroutines that communicate with it. The Master methods may be called at any time. They
+// wait for the first start of the process, and for a restart after an unexpected exit. If the process can't be started
+// or Run has returned, they fail immediately.
 type Bridge struct {
-	o       BridgeOptions
-	returns *returns
-	notices *notices
+	opts    BridgeOptions
+	returns *returnCache
+	saltLog *logForwarder
 
-	mu      sync.Mutex // guards all below
-	current *bridgeProcess
-	failed  error         // why the last start came to nothing
-	changed chan struct{} // closed at every change of the two
+	mu       sync.Mutex // guards the fields below
+	current  *bridgeProcess
+	startErr error         // why the last start failed
+	changed  chan struct{} // closed and replaced whenever current or startErr is set
 }
 
 var _ Master = (*Bridge)(nil)
 
-// NewBridge makes a Bridge; nothing runs yet.
-func NewBridge(o BridgeOptions) *Bridge {
-	if o.Name == "" {
-		o.Name, _ = os.Hostname()
+// NewBridge returns a Bridge. Call Run to start its process.
+func NewBridge(opts BridgeOptions) *Bridge {
+	if opts.Name == "" {
+		opts.Name, _ = os.Hostname()
 	}
-	o.Name = cmp.Or(o.Name, "local")
-	o.Config = cmp.Or(o.Config, "/etc/salt")
-	o.program = cmp.Or(o.program, bridgeProgram)
-	l := &o.limits
-	l.start, l.hung = cmp.Or(l.start, bridgeStartLimit), cmp.Or(l.hung, hungGrace)
-	l.stuck, l.pause = cmp.Or(l.stuck, stuckGrace), cmp.Or(l.pause, 250*time.Millisecond)
-	return &Bridge{o: o, returns: newReturns(), notices: newNotices(o.Logger), changed: make(chan struct{})}
+	opts.Name = cmp.Or(opts.Name, "local")
+	opts.Config = cmp.Or(opts.Config, "/etc/salt")
+	opts.script = cmp.Or(opts.script, bridgeScript)
+	timeouts := &opts.timeouts
+	timeouts.start, timeouts.hung = cmp.Or(timeouts.start, bridgeStartTimeout), cmp.Or(timeouts.hung, bridgeHungTimeout)
+	timeouts.stuck, timeouts.restartDelay = cmp.Or(timeouts.stuck, bridgeStuckTimeout), cmp.Or(timeouts.restartDelay, 250*time.Millisecond)
+	return &Bridge{opts: opts, returns: newReturnCache(), saltLog: newLogForwarder(opts.Logger), changed: make(chan struct{})}
 }
 
-// Name gives the master's name.
-func (b *Bridge) Name() string { return b.o.Name }
+// Name returns the master's name.
+func (b *Bridge) Name() string { return b.opts.Name }
 
-// Run keeps the bridge's process running until ctx ends: it starts it, again after it ended or was killed because it hung,
-// with growing pauses while that fails.
+// Run keeps the bridge process running until ctx is done. It restarts the process, with exponential backoff, whenever
+// the process exits or is killed for hanging.
 func (b *Bridge) Run(ctx context.Context) error {
-	defer b.set(nil, errors.New("the bridge to salt has ended"))
-	pause, said := b.o.limits.pause, ""
+	defer b.setProcess(nil, errors.New("the bridge to salt has ended"))
+	delay, lastLogged := b.opts.timeouts.restartDelay, ""
 	for ctx.Err() == nil {
-		began := time.Now()
-		ready, err := b.live(ctx)
+		start := time.Now()
+		ready, err := b.runOnce(ctx)
 		if ctx.Err() != nil {
 			break
 		}
 		switch {
-		case ready: // it worked: those who call wait for the next one
-			said = ""
-			b.o.Logger.Warn("bridge to salt ended, starting it again", "master", b.o.Name, "ran", time.Since(began).Round(time.Millisecond), "err", err)
-			if time.Since(began) > restartLongest {
-				pause = b.o.limits.pause
+		case ready:
+			// The process had been working, so callers wait for the restart instead of failing.
+			lastLogged = ""
+			b.opts.Logger.Warn("bridge to salt ended, starting it again", "master", b.opts.Name, "ran", time.Since(start).Round(time.Millisecond), "err", err)
+			if time.Since(start) > maxRestartDelay {
+				delay = b.opts.timeouts.restartDelay
 			}
 		default:
-			b.set(nil, err)
-			if said != err.Error() {
-				said = err.Error()
-				b.o.Logger.Error("bridge to salt can't be started, retrying", "master", b.o.Name, "err", err)
+			b.setProcess(nil, err)
+			if lastLogged != err.Error() {
+				lastLogged = err.Error()
+				b.opts.Logger.Error("bridge to salt can't be started, retrying", "master", b.opts.Name, "err", err)
 			}
 		}
-		sleep.For(ctx, pause)
-		pause = min(2*pause, restartLongest)
+		sleep.For(ctx, delay)
+		delay = min(2*delay, maxRestartDelay)
 	}
 	return nil
 }
 
-// live runs one process from start to end and reports whether it ever was ready.
-func (b *Bridge) live(ctx context.Context) (ready bool, err error) {
-	python := b.o.Python
+// runOnce runs one bridge process until it exits, and reports whether it ever became ready.
+func (b *Bridge) runOnce(ctx context.Context) (ready bool, err error) {
+	python := b.opts.Python
 	if python == "" {
 		if python, err = FindPython(ctx); err != nil {
 			return false, err
 		}
 	}
 	p := newBridgeProcess(b, python)
-	return p.runProcess(ctx, func() { b.set(p, nil) }, func() { b.set(nil, nil) })
+	return p.runProcess(ctx, func() { b.setProcess(p, nil) }, func() { b.setProcess(nil, nil) })
 }
 
-// set says which process takes calls, or why there is none.
-func (b *Bridge) set(p *bridgeProcess, failed error) {
+// setProcess sets the process that serves calls, or the error that explains why there is none. If both are nil, callers
+// wait.
+func (b *Bridge) setProcess(p *bridgeProcess, startErr error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.current, b.failed = p, failed
+	b.current, b.startErr = p, startErr
 	close(b.changed)
 	b.changed = make(chan struct{})
 }
 
-// process gives the one that takes calls.
-func (b *Bridge) process(ctx context.Context) (*bridgeProcess, error) {
+// waitForProcess returns the running bridge process. It waits if the process is being started.
+func (b *Bridge) waitForProcess(ctx context.Context) (*bridgeProcess, error) {
 	for {
 		b.mu.Lock()
-		p, failed, changed := b.current, b.failed, b.changed
+		p, startErr, changed := b.current, b.startErr, b.changed
 		b.mu.Unlock()
 		switch {
 		case p != nil:
 			return p, nil
-		case failed != nil:
-			return nil, fmt.Errorf("%w: %w", ErrUnreachable, failed)
+		case startErr != nil:
+			return nil, fmt.Errorf("%w: %w", ErrUnreachable, startErr)
 		}
 		select {
 		case <-changed:

@@ -13,38 +13,38 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Classes of errors beside those that bridge.py gives.
+// These error classes are set by the Go side. All others come from bridge.py.
 const (
-	classGone = "gone" // the process ended with the call under way
-	classLate = "late" // no answer until the deadline
+	classExited  = "gone" // the process exited during the call
+	classTimeout = "late" // no response arrived before the deadline
 )
 
-// bridgeClasses are bridge.py's words for the errors.
-var bridgeClasses = map[string]error{
+// bridgeErrorClasses maps the error classes that bridge.py reports to Go errors.
+var bridgeErrorClasses = map[string]error{
 	"unreachable": ErrUnreachable, "doubtful": ErrOutcomeUnknown, "denied": ErrDenied, "expression": ErrExpression, "nokey": ErrNoKey,
 }
 
-// Resolve gives the minions that an expression matches, by the master's caches.
+// Resolve returns the minions that e matches according to the master's caches.
 func (b *Bridge) Resolve(ctx context.Context, e Expression) (Matched, error) {
-	var m Matched
-	if err := e.check(); err != nil {
-		return m, err
+	var matched Matched
+	if err := e.validate(); err != nil {
+		return matched, err
 	}
-	err := b.call(ctx, "resolve", map[string]any{"type": e.Type, "text": e.Text}, &m, ErrUnreachable, nil)
-	return m, err
+	err := b.call(ctx, "resolve", map[string]any{"type": e.Type, "text": e.Text}, &matched, ErrUnreachable, nil)
+	return matched, err
 }
 
-// check refuses what has no text at all; the rest is for Salt to decide.
-func (e Expression) check() error {
+// validate checks that e has the right number of strings for its type. Salt checks everything else.
+func (e Expression) validate() error {
 	if len(e.Text) == 0 || e.Type != "list" && e.Type != "compound" && len(e.Text) != 1 {
 		return fmt.Errorf("%w: target_type %s with %d texts", ErrExpression, e.Type, len(e.Text))
 	}
 	return nil
 }
 
-// Publish publishes by Salt's LocalClient under our id.
+// Publish publishes p under p.ID with Salt's LocalClient.
 func (b *Bridge) Publish(ctx context.Context, p *Publication) ([]string, error) {
-	if err := p.Target.check(); err != nil {
+	if err := p.Target.validate(); err != nil {
 		return nil, err
 	}
 	return b.publish(ctx, p.ID.String(), p)
@@ -55,48 +55,48 @@ func (b *Bridge) publish(ctx context.Context, jid string, p *Publication) ([]str
 	if !p.Deadline.IsZero() {
 		fields["expires"] = p.Deadline
 	}
-	var got struct{ Minions []string }
-	err := b.call(ctx, "publish", fields, &got, ErrOutcomeUnknown, nil)
-	return got.Minions, err
+	var resp struct{ Minions []string }
+	err := b.call(ctx, "publish", fields, &resp, ErrOutcomeUnknown, nil)
+	return resp.Minions, err
 }
 
-// Ping publishes test.ping under an id of Salt's form and takes the returns from the master's event bus.
-func (b *Bridge) Ping(ctx context.Context, q Ping, answered func(minion string)) error {
-	if len(q.Minions) == 0 {
+// Ping publishes test.ping under a new job ID and reads the replies from the master's event bus.
+func (b *Bridge) Ping(ctx context.Context, ping Ping, answered func(minion string)) error {
+	if len(ping.Minions) == 0 {
 		return nil
 	}
-	ctx, cancel := withDeadline(ctx)
+	ctx, cancel := ensureDeadline(ctx)
 	defer cancel()
-	p, err := b.process(ctx)
+	proc, err := b.waitForProcess(ctx)
 	if err != nil {
 		return err
 	}
-	bus, cancel := context.WithTimeout(ctx, 3*time.Second)
+	busCtx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	if err := p.awaitBus(bus); err != nil {
+	if err := proc.waitForBus(busCtx); err != nil {
 		return err
 	}
-	jid := b.returns.pingID(time.Now())
-	wanted, left := setOf(q.Minions), make(map[string]bool, len(q.Minions))
-	answers, forget := b.returns.listen(jid, wanted)
-	defer forget()
-	for _, target := range q.targets() {
+	jid := b.returns.newPingID(time.Now())
+	wanted, pending := setOf(ping.Minions), make(map[string]bool, len(ping.Minions))
+	replies, unsubscribe := b.returns.subscribe(jid, wanted)
+	defer unsubscribe()
+	for _, target := range ping.targets() {
 		expected, err := b.publish(ctx, jid, &Publication{Target: target, Function: "test.ping", Output: 1})
 		if err != nil {
 			return err
 		}
-		for _, m := range expected {
-			if wanted[m] {
-				left[m] = true
+		for _, minion := range expected {
+			if wanted[minion] {
+				pending[minion] = true
 			}
 		}
 	}
-	for len(left) > 0 {
+	for len(pending) > 0 {
 		select {
-		case m := <-answers:
-			delete(left, m)
-			answered(m)
-		case <-p.ended:
+		case minion := <-replies:
+			delete(pending, minion)
+			answered(minion)
+		case <-proc.exited:
 			return fmt.Errorf("%w: the bridge ended", ErrUnreachable)
 		case <-ctx.Done():
 			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
@@ -116,19 +116,21 @@ func setOf(ids []string) map[string]bool {
 	return set
 }
 
-// Returns gives what came over the master's event bus and, where that isn't all, what the master's job cache has.
-func (b *Bridge) Returns(ctx context.Context, id saltpeter.LaunchID, minions []string, output int) ([]Return, error) {
+// Returns returns the results received from the master's event bus. It looks up missing results in the master's job
+// cache.
+func (b *Bridge) Returns(ctx context.Context, id saltpeter.LaunchID, minions []string, outputLimit int) ([]Return, error) {
 	jid := id.String()
-	err := b.lookUp(ctx, jid, b.returns.ask(jid, minions, time.Now()), output)
+	err := b.fetchReturns(ctx, jid, b.returns.reserveLookup(jid, minions, time.Now()), outputLimit)
 	return b.returns.list(jid, minions), err
 }
 
-func (b *Bridge) lookUp(ctx context.Context, jid string, minions []string, output int) error {
+// fetchReturns copies the returns of the given minions from the master's job cache into b.returns.
+func (b *Bridge) fetchReturns(ctx context.Context, jid string, minions []string, outputLimit int) error {
 	if len(minions) == 0 {
 		return nil
 	}
-	began := time.Now()
-	fields := map[string]any{"jid": jid, "minions": minions, "output": output}
+	start := time.Now()
+	fields := map[string]any{"jid": jid, "minions": minions, "output": outputLimit}
 	err := b.call(ctx, "lookup", fields, &struct{}{}, ErrUnreachable, func(part json.RawMessage) error {
 		var r minionReturn
 		if err := json.Unmarshal(part, &r); err != nil {
@@ -138,91 +140,94 @@ func (b *Bridge) lookUp(ctx context.Context, jid string, minions []string, outpu
 		return nil
 	})
 	if err != nil {
-		b.returns.unasked(jid)
+		b.returns.lookupFailed(jid)
 		return err
 	}
-	b.returns.asked(jid, time.Since(began))
+	b.returns.lookupSucceeded(jid, time.Since(start))
 	return nil
 }
 
-// Key reads the key that the master has accepted for a minion.
+// Key returns the public key that the master has accepted for a minion.
 func (b *Bridge) Key(ctx context.Context, minion string) ([]byte, error) {
-	if !possibleID(minion) {
+	if !isValidMinionID(minion) {
 		return nil, fmt.Errorf("%w: %q can't be a minion's id", ErrNoKey, minion)
 	}
-	var got struct{ PEM string }
-	if err := b.call(ctx, "key", map[string]any{"minion": minion}, &got, ErrUnreachable, nil); err != nil {
+	var resp struct{ PEM string }
+	if err := b.call(ctx, "key", map[string]any{"minion": minion}, &resp, ErrUnreachable, nil); err != nil {
 		return nil, err
 	}
-	if block, _ := pem.Decode([]byte(got.PEM)); block == nil {
+	if block, _ := pem.Decode([]byte(resp.PEM)); block == nil {
 		return nil, fmt.Errorf("%w: the master's key for %q is not PEM", ErrNoKey, minion)
 	}
-	return []byte(got.PEM), nil
+	return []byte(resp.PEM), nil
 }
 
-// Health has a worker of the master send a word back, which needs more than its sockets.
+// Health sends a request to one of the master's workers. Open sockets alone don't prove that the master works.
 func (b *Bridge) Health(ctx context.Context) (Health, error) {
-	var got struct {
+	var resp struct {
 		Salt          string
 		Filtered, Bus bool
 		JobCache      bool `json:"job_cache"`
 		DataCache     bool `json:"data_cache"`
 		Keys          int
 	}
-	if p, err := b.process(ctx); err == nil {
-		bus, cancel := context.WithTimeout(ctx, 2*time.Second) // it is connected some 0.2 s after the start
-		_ = p.awaitBus(bus)                                    // the answer tells
+	if proc, err := b.waitForProcess(ctx); err == nil {
+		// The event bus connects about 0.2 s after the process starts.
+		busCtx, cancel := context.WithTimeout(ctx, 2*time.Second)
+		_ = proc.waitForBus(busCtx) // the response includes the state of the bus
 		cancel()
 	}
-	began := time.Now()
-	if err := b.call(ctx, "health", map[string]any{}, &got, ErrUnreachable, nil); err != nil {
+	start := time.Now()
+	if err := b.call(ctx, "health", map[string]any{}, &resp, ErrUnreachable, nil); err != nil {
 		return Health{}, err
 	}
-	h := Health{Version: got.Salt, Took: time.Since(began), Filtered: got.Filtered, Minions: got.Keys}
+	health := Health{Version: resp.Salt, Took: time.Since(start), Filtered: resp.Filtered, Minions: resp.Keys}
 	var notes []string
-	if !got.Bus {
+	if !resp.Bus {
 		notes = append(notes, "the event bus is silent: pings and returns are not received")
 	}
-	if !got.JobCache {
+	if !resp.JobCache {
 		notes = append(notes, "job_cache is off: returns that were missed can't be looked up")
 	}
-	if !got.DataCache {
-		notes = append(notes, noDataCache)
+	if !resp.DataCache {
+		notes = append(notes, noDataCacheNote)
 	}
-	h.Notes = strings.Join(notes, "; ")
-	return h, nil
+	health.Notes = strings.Join(notes, "; ")
+	return health, nil
 }
 
-// noDataCache is what an operator should know of a master without minion_data_cache.
-const noDataCache = "minion_data_cache is off, so grain and pillar targets match all minions, and most end as not started: set it to True"
+// noDataCacheNote is the health note for a master that has minion_data_cache turned off.
+const noDataCacheNote = "minion_data_cache is off, so grain and pillar targets match all minions, and most end as not started: set it to True"
 
-// call asks the bridge; lost is the class where it may have been done without our knowing.
-func (b *Bridge) call(ctx context.Context, op string, fields map[string]any, into any, lost error, part func(json.RawMessage) error) error {
-	ctx, cancel := withDeadline(ctx)
+// call sends a request to the bridge and decodes the response into result. Errors that leave the outcome of the request
+// unknown wrap unknownOutcomeErr. If onPart is not nil, it receives each partial response.
+func (b *Bridge) call(ctx context.Context, op string, fields map[string]any, result any, unknownOutcomeErr error, onPart func(json.RawMessage) error) error {
+	ctx, cancel := ensureDeadline(ctx)
 	defer cancel()
-	p, err := b.process(ctx)
+	proc, err := b.waitForProcess(ctx)
 	if err != nil {
 		return err
 	}
-	l, err := p.call(ctx, op, fields, part)
+	line, err := proc.call(ctx, op, fields, onPart)
 	if err != nil {
 		return err
 	}
 	switch {
-	case l.Class == classLate:
-		return fmt.Errorf("%w: the bridge: %s: %w", lost, l.Error, ctx.Err())
-	case l.Error != "":
-		return fmt.Errorf("%w: %s", cmp.Or(bridgeClasses[l.Class], lost), l.Error)
+	case line.Class == classTimeout:
+		return fmt.Errorf("%w: the bridge: %s: %w", unknownOutcomeErr, line.Error, ctx.Err())
+	case line.Error != "":
+		return fmt.Errorf("%w: %s", cmp.Or(bridgeErrorClasses[line.Class], unknownOutcomeErr), line.Error)
 	}
-	if err := json.Unmarshal(l.OK, into); err != nil {
+	if err := json.Unmarshal(line.OK, result); err != nil {
 		return fmt.Errorf("decode bridge's answer to %s: %w", op, err)
 	}
 	return nil
 }
 
-func withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
+// ensureDeadline returns a child of ctx that has a deadline. It uses defaultBridgeCallTimeout if ctx has none.
+func ensureDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return context.WithCancel(ctx)
 	}
-	return context.WithTimeout(ctx, bridgeCallLimit)
+	return context.WithTimeout(ctx, defaultBridgeCallTimeout)
 }

@@ -11,63 +11,63 @@ import (
 )
 
 const (
-	// noticeLimit bounds one line of Salt in our log.
-	noticeLimit = 2 << 10
-	// noticeBurst is how many lines go into our log at once; then it is one a second.
-	noticeBurst = 20
+	// maxLogLineBytes limits the length of a line of Salt's output in the node's log.
+	maxLogLineBytes = 2 << 10
+	// logBurst is how many lines may be logged in a burst. After that, the limit is one line per second.
+	logBurst = 20
 )
 
-// notices passes on what Salt says beside its answers, at a bounded rate.
-type notices struct {
-	logger *slog.Logger
-	limit  *rate.Limiter
+// logForwarder copies Salt's diagnostic output to the node's log at a limited rate.
+type logForwarder struct {
+	logger  *slog.Logger
+	limiter *rate.Limiter
 
-	mu      sync.Mutex // guards below
+	mu      sync.Mutex // guards dropped
 	dropped int
 }
 
-func newNotices(l *slog.Logger) *notices {
-	return &notices{logger: l, limit: rate.NewLimiter(1, noticeBurst)}
+func newLogForwarder(logger *slog.Logger) *logForwarder {
+	return &logForwarder{logger: logger, limiter: rate.NewLimiter(1, logBurst)}
 }
 
-// follow logs lines until there are no more.
-func (n *notices) follow(r io.Reader, master string) {
-	lines := bufio.NewReaderSize(r, noticeLimit)
+// forwardLines logs each line from r until reading fails. It truncates long lines.
+func (f *logForwarder) forwardLines(r io.Reader, master string) {
+	lines := bufio.NewReaderSize(r, maxLogLineBytes)
 	for {
-		line, long, err := lines.ReadLine()
+		line, truncated, err := lines.ReadLine()
 		if err != nil {
 			return
 		}
 		text := string(line)
-		if long {
+		if truncated {
 			text += "…"
 		}
-		n.say(master, text)
-		for long && err == nil {
-			_, long, err = lines.ReadLine()
+		f.logLine(master, text)
+		for truncated && err == nil {
+			_, truncated, err = lines.ReadLine()
 		}
 	}
 }
 
-// say logs one line.
-func (n *notices) say(master, text string) {
+// logLine logs one line of Salt's output, or drops it if the rate limit is exceeded.
+func (f *logForwarder) logLine(master, text string) {
 	text = strings.TrimSpace(text)
 	if text == "" {
 		return
 	}
-	if len(text) > noticeLimit {
-		text = text[:noticeLimit] + "…"
+	if len(text) > maxLogLineBytes {
+		text = text[:maxLogLineBytes] + "…"
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if !n.limit.Allow() {
-		n.dropped++
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.limiter.Allow() {
+		f.dropped++
 		return
 	}
-	log := n.logger.Info
+	log := f.logger.Info
 	if strings.HasPrefix(text, "ERROR") || strings.HasPrefix(text, "CRITICAL") || strings.HasPrefix(text, "WARNING") {
-		log = n.logger.Warn
+		log = f.logger.Warn
 	}
-	log("salt says", "master", master, "text", text, "left_out", n.dropped)
-	n.dropped = 0
+	log("salt says", "master", master, "text", text, "left_out", f.dropped)
+	f.dropped = 0
 }

@@ -22,45 +22,47 @@ import (
 )
 
 const (
-	// lineLimit bounds a line of the bridge; it cuts the strings of returns itself.
-	lineLimit = 128 << 20
-	// queueLimit is how many requests may wait for the bridge to read them; its pipe takes some hundred more.
-	queueLimit = 1024
-	// endLimit is how long it may take to end by itself.
-	endLimit = 2 * time.Second
+	// maxBridgeLineBytes limits the length of a line from the bridge. bridge.py truncates the strings in returns
+	// itself.
+	maxBridgeLineBytes = 128 << 20
+	// maxQueuedRequests is how many requests may wait to be written to the bridge. The pipe buffers a few hundred more.
+	maxQueuedRequests = 1024
+	// bridgeExitTimeout is how long the bridge may take to exit after its stdin is closed, before it is killed.
+	bridgeExitTimeout = 2 * time.Second
 )
 
-// bridgeProcess is one life of bridge.py. Requests are written by one goroutine and lines read by another, so that a process
-// that neither reads nor answers blocks nobody.
+// bridgeProcess is one running instance of bridge.py. Dedicated goroutines write the requests and read the responses,
+// so callers don't block on a process that has stopped reading or responding.
 type bridgeProcess struct {
-	b      *Bridge
+	bridge *Bridge
 	python string
 	cmd    *exec.Cmd
 	queue  chan *bridgeCall
-	ended  chan struct{} // closed when the process has
+	exited chan struct{} // closed when the process has exited
 
-	mu       sync.Mutex // guards all below
-	lastID   uint64
-	pending  map[uint64]*bridgeCall
-	lastLine time.Time // the last line
-	bus      bool      // the master's event bus is connected
-	busy     chan struct{}
-	fate     error // why it ended or was ended
+	mu         sync.Mutex // guards the fields below
+	lastID     uint64
+	pending    map[uint64]*bridgeCall
+	lastLineAt time.Time // when the last line was received
+	busUp      bool      // the master's event bus is connected
+	// busChanged is closed and replaced whenever busUp is set.
+	busChanged chan struct{}
+	exitErr    error // why the process exited or was killed
 }
 
-// bridgeCall is one request.
+// bridgeCall is one request to the bridge and its response.
 type bridgeCall struct {
-	id       uint64
-	line     []byte
-	deadline time.Time
-	written  time.Time                   // when it was written; zero before
-	part     func(json.RawMessage) error // takes parts of the answer; nil if there are none
-	done     chan struct{}               // closed when answer is there
-	answer   bridgeLine
-	overdue  bool // seen so by the watch once
+	id        uint64
+	line      []byte
+	deadline  time.Time
+	writtenAt time.Time                   // zero until the request is written
+	onPart    func(json.RawMessage) error // receives partial responses; may be nil
+	done      chan struct{}               // closed when response is set
+	response  bridgeLine
+	overdue   bool // checkHung has already seen this call overdue once
 }
 
-// bridgeLine is what the bridge says.
+// bridgeLine is one line of the bridge's output: an event, a response or a partial response.
 type bridgeLine struct {
 	Event    string          `json:"event"`
 	Protocol int             `json:"protocol"`
@@ -75,17 +77,17 @@ type bridgeLine struct {
 	minionReturn
 }
 
-func newBridgeProcess(b *Bridge, python string) *bridgeProcess {
+func newBridgeProcess(bridge *Bridge, python string) *bridgeProcess {
 	return &bridgeProcess{
-		b: b, python: python, queue: make(chan *bridgeCall, queueLimit), ended: make(chan struct{}),
-		pending: make(map[uint64]*bridgeCall), busy: make(chan struct{}),
+		bridge: bridge, python: python, queue: make(chan *bridgeCall, maxQueuedRequests), exited: make(chan struct{}),
+		pending: make(map[uint64]*bridgeCall), busChanged: make(chan struct{}),
 	}
 }
 
-// runProcess starts the process and stays until it has ended: by itself, by ctx, or killed because it hung. It takes requests from
-// the call of ready to that of gone.
-func (p *bridgeProcess) runProcess(ctx context.Context, ready, gone func()) (wasReady bool, err error) {
-	// The kernel ends the process with the thread that started it, so this goroutine keeps the thread.
+// runProcess starts the process and blocks until it exits, whether by itself, because ctx is done or because it hung.
+// The process accepts requests between the calls to onReady and onExit.
+func (p *bridgeProcess) runProcess(ctx context.Context, onReady, onExit func()) (wasReady bool, err error) {
+	// Pdeathsig kills the process when the thread that started it exits, so keep this goroutine on that thread.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	stdin, stdout, stderr, err := p.start()
@@ -93,62 +95,63 @@ func (p *bridgeProcess) runProcess(ctx context.Context, ready, gone func()) (was
 		return false, err
 	}
 	hello := make(chan struct{})
-	said, closed := make(chan struct{}), make(chan struct{})
-	var g sync.WaitGroup
-	g.Go(func() { defer close(said); p.b.notices.follow(stderr, p.b.o.Name) })
-	g.Go(func() { p.write(stdin) })
-	g.Go(func() { p.watch(ctx, stdin, hello) })
-	g.Go(func() {
-		defer close(closed)
-		p.read(stdout, func() { wasReady = true; close(hello); ready() })
+	stderrDone, stdoutDone := make(chan struct{}), make(chan struct{})
+	var wg sync.WaitGroup
+	wg.Go(func() { defer close(stderrDone); p.bridge.saltLog.forwardLines(stderr, p.bridge.opts.Name) })
+	wg.Go(func() { p.writeRequests(stdin) })
+	wg.Go(func() { p.supervise(ctx, stdin, hello) })
+	wg.Go(func() {
+		defer close(stdoutDone)
+		p.readResponses(stdout, func() { wasReady = true; close(hello); onReady() })
 	})
-	<-closed
-	p.kill(nil) // one that closed its stdout is of no use
-	<-said
-	waited := p.cmd.Wait()
+	<-stdoutDone
+	p.kill(nil) // a process that has closed its stdout is useless
+	<-stderrDone
+	waitErr := p.cmd.Wait()
 	if wasReady {
-		gone()
+		onExit()
 	}
-	p.close(cmp.Or(waited, errors.New("ended")))
-	g.Wait()
-	return wasReady, p.fate
+	p.markExited(cmp.Or(waitErr, errors.New("ended")))
+	wg.Wait()
+	return wasReady, p.exitErr
 }
 
-// start makes the process, which is given the program by a pipe, so that no file of it lies around and no command line
-// holds it.
+// start starts the Python process. It passes the script through a pipe, so that the script needs no file and does not
+// appear on the command line.
 func (p *bridgeProcess) start() (stdin io.WriteCloser, stdout, stderr io.Reader, err error) {
-	program, w, err := os.Pipe()
+	scriptReader, scriptWriter, err := os.Pipe()
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	defer program.Close()
-	p.cmd = exec.Command(p.python, "/dev/fd/3", p.b.o.Config)
-	p.cmd.Env, p.cmd.Dir, p.cmd.ExtraFiles = bridgeEnvironment(os.Environ()), "/", []*os.File{program}
+	defer scriptReader.Close()
+	p.cmd = exec.Command(p.python, "/dev/fd/3", p.bridge.opts.Config)
+	p.cmd.Env, p.cmd.Dir, p.cmd.ExtraFiles = bridgeEnvironment(os.Environ()), "/", []*os.File{scriptReader}
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	in, err1 := p.cmd.StdinPipe()
-	out, err2 := p.cmd.StdoutPipe()
-	errs, err3 := p.cmd.StderrPipe()
-	if err := cmp.Or(err1, err2, err3); err != nil {
-		w.Close()
+	inPipe, stdinErr := p.cmd.StdinPipe()
+	outPipe, stdoutErr := p.cmd.StdoutPipe()
+	errPipe, stderrErr := p.cmd.StderrPipe()
+	if err := cmp.Or(stdinErr, stdoutErr, stderrErr); err != nil {
+		scriptWriter.Close()
 		return nil, nil, nil, err
 	}
 	if err := p.cmd.Start(); err != nil {
-		w.Close()
+		scriptWriter.Close()
 		return nil, nil, nil, fmt.Errorf("start bridge to salt with %s: %w", p.python, err)
 	}
-	// It is smaller than what a pipe holds, so this waits for nobody.
-	_, err = io.WriteString(w, p.b.o.program)
-	w.Close()
+	// The script fits into the pipe's buffer, so this write does not block.
+	_, err = io.WriteString(scriptWriter, p.bridge.opts.script)
+	scriptWriter.Close()
 	if err != nil {
 		p.kill(fmt.Errorf("give bridge its program: %w", err))
 	}
-	return in, out, errs, nil
+	return inPipe, outPipe, errPipe, nil
 }
 
-// bridgeEnvironment is what Salt is run with: not this node's own settings, and not who used sudo, which Salt would ask for
-// rights of their own.
-func bridgeEnvironment(all []string) []string {
-	env := slices.DeleteFunc(slices.Clone(all), func(kv string) bool {
+// bridgeEnvironment returns the environment for Salt's Python, based on environ. It removes the node's own settings,
+// and forces a UTF-8 locale. It also removes the SUDO_ variables, because Salt would otherwise check the permissions of
+// the user who ran sudo.
+func bridgeEnvironment(environ []string) []string {
+	env := slices.DeleteFunc(slices.Clone(environ), func(kv string) bool {
 		name, _, _ := strings.Cut(kv, "=")
 		return name == "NOTIFY_SOCKET" || name == "PYTHONSTARTUP" || name == "LANG" || strings.HasPrefix(name, "SUDO_") || strings.HasPrefix(name, "SALTPETER_") ||
 			strings.HasPrefix(name, "SPCTL_") || strings.HasPrefix(name, "LC_")
@@ -156,79 +159,79 @@ func bridgeEnvironment(all []string) []string {
 	return append(env, "LANG=C.UTF-8", "PYTHONUNBUFFERED=1", "PYTHONWARNINGS=ignore")
 }
 
-// kill ends the process at once. The first reason stands.
-func (p *bridgeProcess) kill(why error) {
+// kill kills the process group immediately. Only the first reason is recorded.
+func (p *bridgeProcess) kill(reason error) {
 	p.mu.Lock()
-	p.fate = cmp.Or(p.fate, why)
+	p.exitErr = cmp.Or(p.exitErr, reason)
 	p.mu.Unlock()
 	_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL)
 }
 
-// close ends all calls that are left; the process has ended.
-func (p *bridgeProcess) close(why error) {
+// markExited fails all pending calls and closes p.exited. The process must have exited.
+func (p *bridgeProcess) markExited(reason error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.fate = cmp.Or(p.fate, why)
-	for id, c := range p.pending {
-		c.answer = bridgeLine{Error: "the bridge ended: " + p.fate.Error(), Class: classGone}
-		if c.written.IsZero() {
-			c.answer.Class = "unreachable"
+	p.exitErr = cmp.Or(p.exitErr, reason)
+	for id, call := range p.pending {
+		call.response = bridgeLine{Error: "the bridge ended: " + p.exitErr.Error(), Class: classExited}
+		if call.writtenAt.IsZero() {
+			call.response.Class = "unreachable"
 		}
 		delete(p.pending, id)
-		close(c.done)
+		close(call.done)
 	}
-	close(p.ended)
+	close(p.exited)
 }
 
-// write passes requests on, those that nobody wants any more left out.
-func (p *bridgeProcess) write(stdin io.WriteCloser) {
+// writeRequests writes queued requests to stdin until the process exits. It skips requests whose callers have given up.
+func (p *bridgeProcess) writeRequests(stdin io.WriteCloser) {
 	defer stdin.Close()
 	for {
 		select {
-		case <-p.ended:
+		case <-p.exited:
 			return
-		case c := <-p.queue:
+		case call := <-p.queue:
 			p.mu.Lock()
-			_, wanted := p.pending[c.id]
-			if wanted {
-				c.written = time.Now()
+			_, isPending := p.pending[call.id]
+			if isPending {
+				call.writtenAt = time.Now()
 			}
 			p.mu.Unlock()
-			if !wanted {
+			if !isPending {
 				continue
 			}
-			if _, err := stdin.Write(c.line); err != nil {
-				return // its stdout ends too
+			if _, err := stdin.Write(call.line); err != nil {
+				return // stdout closes too, which ends runProcess
 			}
 		}
 	}
 }
 
-// read takes lines until there are no more.
-func (p *bridgeProcess) read(stdout io.Reader, ready func()) {
+// readResponses handles the bridge's output until stdout closes. It calls onReady at the first hello event.
+func (p *bridgeProcess) readResponses(stdout io.Reader, onReady func()) {
 	lines := bufio.NewScanner(stdout)
-	lines.Buffer(make([]byte, 64<<10), lineLimit)
-	welcomed := false
+	lines.Buffer(make([]byte, 64<<10), maxBridgeLineBytes)
+	gotHello := false
 	for lines.Scan() {
-		var l bridgeLine
-		if err := json.Unmarshal(bytes.TrimSpace(lines.Bytes()), &l); err != nil {
-			p.b.notices.say(p.b.o.Name, "not a line of the bridge: "+lines.Text())
+		var line bridgeLine
+		if err := json.Unmarshal(bytes.TrimSpace(lines.Bytes()), &line); err != nil {
+			p.bridge.saltLog.logLine(p.bridge.opts.Name, "not a line of the bridge: "+lines.Text())
 			continue
 		}
-		if len(l.Error) > noticeLimit { // it is copied into errors and logs
-			l.Error = strings.ToValidUTF8(l.Error[:noticeLimit], "") + "…"
+		if len(line.Error) > maxLogLineBytes { // the text is copied into errors and logs
+			line.Error = strings.ToValidUTF8(line.Error[:maxLogLineBytes], "") + "…"
 		}
 		switch {
-		case l.Event == "fatal":
-			p.kill(errors.New(l.Error))
-		case l.Event == "hello" && l.Protocol != bridgeProtocol:
-			p.kill(fmt.Errorf("the bridge speaks protocol %d, this node %d", l.Protocol, bridgeProtocol))
-		case l.Event == "hello" && !welcomed:
-			welcomed = true
-			p.b.o.Logger.Info("bridge to salt is ready", "master", p.b.o.Name, "salt", l.Salt, "python", p.python)
-			ready()
+		case line.Event == "fatal":
+			p.kill(errors.New(line.Error))
+		case line.Event == "hello" && line.Protocol != bridgeProtocol:
+			p.kill(fmt.Errorf("the bridge speaks protocol %d, this node %d", line.Protocol, bridgeProtocol))
+		case line.Event == "hello" && !gotHello:
+			gotHello = true
+			p.bridge.opts.Logger.Info("bridge to salt is ready", "master", p.bridge.opts.Name, "salt", line.Salt, "python", p.python)
+			onReady()
 		default:
-			p.handleLine(&l)
+			p.handleLine(&line)
 		}
 	}
 	if err := lines.Err(); err != nil && !errors.Is(err, os.ErrClosed) {
@@ -236,90 +239,92 @@ func (p *bridgeProcess) read(stdout io.Reader, ready func()) {
 	}
 }
 
-// handleLine acts on one line.
-func (p *bridgeProcess) handleLine(l *bridgeLine) {
+// handleLine processes a return event, a bus event or a response to a pending call.
+func (p *bridgeProcess) handleLine(line *bridgeLine) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.lastLine = time.Now()
-	switch l.Event {
+	p.lastLineAt = time.Now()
+	switch line.Event {
 	case "return":
-		p.b.returns.addReturn(l.JID, l.minionReturn)
+		p.bridge.returns.addReturn(line.JID, line.minionReturn)
 		return
 	case "bus":
-		p.bus = l.Up
-		close(p.busy)
-		p.busy = make(chan struct{})
+		p.busUp = line.Up
+		close(p.busChanged)
+		p.busChanged = make(chan struct{})
 		return
 	}
-	c := p.pending[l.ID]
-	if c == nil {
-		return // nobody wants it any more
+	call := p.pending[line.ID]
+	if call == nil {
+		return // the call is no longer pending
 	}
-	if l.Part != nil {
-		if c.part != nil {
-			_ = c.part(l.Part)
+	if line.Part != nil {
+		if call.onPart != nil {
+			_ = call.onPart(line.Part)
 		}
 		return
 	}
-	c.answer = *l
-	delete(p.pending, l.ID)
-	close(c.done)
+	call.response = *line
+	delete(p.pending, line.ID)
+	close(call.done)
 }
 
-// watch ends the process with ctx, when it doesn't begin, and when it hangs.
-func (p *bridgeProcess) watch(ctx context.Context, stdin io.Closer, hello chan struct{}) {
-	begin := time.NewTimer(p.b.o.limits.start)
-	defer begin.Stop()
-	tick := time.NewTicker(p.b.o.limits.hung / 5)
-	defer tick.Stop()
+// supervise stops the process when ctx is done, and kills it if it does not start in time or hangs.
+func (p *bridgeProcess) supervise(ctx context.Context, stdin io.Closer, hello chan struct{}) {
+	startTimer := time.NewTimer(p.bridge.opts.timeouts.start)
+	defer startTimer.Stop()
+	ticker := time.NewTicker(p.bridge.opts.timeouts.hung / 5)
+	defer ticker.Stop()
 	done := ctx.Done()
-	var end <-chan time.Time
+	var exitTimeout <-chan time.Time
 	for {
 		select {
-		case <-p.ended:
+		case <-p.exited:
 			return
 		case <-hello:
-			begin.Stop()
+			startTimer.Stop()
 			hello = nil
-		case <-begin.C:
-			p.kill(fmt.Errorf("salt did not load within %s", p.b.o.limits.start))
+		case <-startTimer.C:
+			p.kill(fmt.Errorf("salt did not load within %s", p.bridge.opts.timeouts.start))
 		case <-done:
 			done = nil
 			_ = stdin.Close()
-			end = time.After(endLimit)
-		case <-end:
+			exitTimeout = time.After(bridgeExitTimeout)
+		case <-exitTimeout:
 			p.kill(ctx.Err())
-		case <-tick.C:
-			if why := p.hung(time.Now()); why != nil {
-				p.kill(why)
+		case <-ticker.C:
+			if err := p.checkHung(time.Now()); err != nil {
+				p.kill(err)
 			}
 		}
 	}
 }
 
-// hung says what shows that the process hangs: a call that should have been refused long ago. It must be seen so twice, as
-// this process itself may have been stopped, with answers waiting.
-func (p *bridgeProcess) hung(now time.Time) error {
+// checkHung returns an error if a call is still pending long after its deadline, when the bridge should have rejected
+// it. The call must be overdue in two checks, because the node itself may have been suspended while responses were
+// waiting in the pipe.
+func (p *bridgeProcess) checkHung(now time.Time) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, c := range p.pending {
-		late := now.Sub(c.deadline)
-		silent := p.lastLine.Before(c.written)
-		if c.written.IsZero() || late < p.b.o.limits.hung || !silent && late < p.b.o.limits.stuck {
+	for _, call := range p.pending {
+		pastDeadline := now.Sub(call.deadline)
+		silent := p.lastLineAt.Before(call.writtenAt)
+		if call.writtenAt.IsZero() || pastDeadline < p.bridge.opts.timeouts.hung || !silent && pastDeadline < p.bridge.opts.timeouts.stuck {
 			continue
 		}
-		if c.overdue {
-			return fmt.Errorf("hangs: no answer %s after a call's deadline", late.Round(time.Millisecond))
+		if call.overdue {
+			return fmt.Errorf("hangs: no answer %s after a call's deadline", pastDeadline.Round(time.Millisecond))
 		}
-		c.overdue = true
+		call.overdue = true
 	}
 	return nil
 }
 
-// call sends a request and waits for its answer. The context must have a deadline, at which the bridge drops it too.
-func (p *bridgeProcess) call(ctx context.Context, op string, fields map[string]any, part func(json.RawMessage) error) (bridgeLine, error) {
+// call sends a request and waits for the response. ctx must have a deadline, after which the bridge also drops the
+// request.
+func (p *bridgeProcess) call(ctx context.Context, op string, fields map[string]any, onPart func(json.RawMessage) error) (bridgeLine, error) {
 	deadline, _ := ctx.Deadline()
-	c := &bridgeCall{deadline: deadline, part: part, done: make(chan struct{})}
+	call := &bridgeCall{deadline: deadline, onPart: onPart, done: make(chan struct{})}
 	expires, ok := fields["expires"].(time.Time)
 	if !ok || expires.After(deadline) {
 		expires = deadline
@@ -329,61 +334,62 @@ func (p *bridgeProcess) call(ctx context.Context, op string, fields map[string]a
 		return bridgeLine{}, fmt.Errorf("read clock: %w", err)
 	}
 	fields["op"], fields["expires"] = op, (time.Duration(now.Nano()) + time.Until(expires)).Seconds()
-	if err := p.enter(c, fields); err != nil {
+	if err := p.enqueue(call, fields); err != nil {
 		return bridgeLine{}, err
 	}
 	select {
-	case <-c.done:
-		return c.answer, nil
+	case <-call.done:
+		return call.response, nil
 	case <-ctx.Done():
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if c.written.IsZero() { // it will not be
-		delete(p.pending, c.id)
+	if call.writtenAt.IsZero() { // removing the call ensures that it is never written
+		delete(p.pending, call.id)
 		return bridgeLine{}, fmt.Errorf("%w: the bridge reads no requests: %w", ErrUnreachable, ctx.Err())
 	}
-	c.part = nil
-	return bridgeLine{Error: "no answer in time", Class: classLate}, nil
+	call.onPart = nil
+	return bridgeLine{Error: "no answer in time", Class: classTimeout}, nil
 }
 
-func (p *bridgeProcess) enter(c *bridgeCall, fields map[string]any) error {
+// enqueue assigns an ID to call, encodes the request and queues it for writing. It fails if the queue is full.
+func (p *bridgeProcess) enqueue(call *bridgeCall, fields map[string]any) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	select {
-	case <-p.ended:
-		return fmt.Errorf("%w: %w", ErrUnreachable, p.fate)
+	case <-p.exited:
+		return fmt.Errorf("%w: %w", ErrUnreachable, p.exitErr)
 	default:
 	}
 	p.lastID++
-	c.id, fields["id"] = p.lastID, p.lastID
+	call.id, fields["id"] = p.lastID, p.lastID
 	line, err := json.Marshal(fields)
 	if err != nil {
 		return fmt.Errorf("encode request: %w", err)
 	}
 	line = append(line, '\n')
-	c.line = line
+	call.line = line
 	select {
-	case p.queue <- c:
-		p.pending[c.id] = c
+	case p.queue <- call:
+		p.pending[call.id] = call
 		return nil
 	default:
-		return fmt.Errorf("%w: %d requests wait for the bridge", ErrUnreachable, queueLimit)
+		return fmt.Errorf("%w: %d requests wait for the bridge", ErrUnreachable, maxQueuedRequests)
 	}
 }
 
-// awaitBus waits until the master's event bus is connected.
-func (p *bridgeProcess) awaitBus(ctx context.Context) error {
+// waitForBus waits until the bridge is connected to the master's event bus.
+func (p *bridgeProcess) waitForBus(ctx context.Context) error {
 	for {
 		p.mu.Lock()
-		up, busy := p.bus, p.busy
+		up, busy := p.busUp, p.busChanged
 		p.mu.Unlock()
 		if up {
 			return nil
 		}
 		select {
 		case <-busy:
-		case <-p.ended:
+		case <-p.exited:
 			return fmt.Errorf("%w: the bridge ended", ErrUnreachable)
 		case <-ctx.Done():
 			return fmt.Errorf("%w: the master's event bus is silent", ErrUnreachable)

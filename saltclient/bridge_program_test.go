@@ -15,45 +15,46 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// playSalt runs bridge.py itself over a stand-in for Salt, which a text in Python may change.
-func playSalt(t *testing.T, change string) *Bridge {
+// startBridgeWithFakeSalt runs the real bridge.py on top of a fake Salt. patch is Python code that customizes the fake.
+func startBridgeWithFakeSalt(t *testing.T, patch string) *Bridge {
 	t.Helper()
-	salt, err := os.ReadFile("testdata/played_salt.py")
+	fakeSalt, err := os.ReadFile("testdata/played_salt.py")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return startBridge(t, string(salt)+change+"\n"+bridgeProgram, nil)
+	return startBridge(t, string(fakeSalt)+patch+"\n"+bridgeScript, nil)
 }
 
-// Salt 3006 makes a new key for local users whenever the master starts.
-func TestBridgePublishesAfterTheMasterWasRestarted(t *testing.T) {
-	b := playSalt(t, "")
+// Salt 3006 generates a new key for local users every time the master starts.
+func TestBridgePublishAfterMasterRestart(t *testing.T) {
+	b := startBridgeWithFakeSalt(t, "")
 	for _, key := range []string{"first", "second"} {
-		started(t, b)
-		if err := os.WriteFile(filepath.Join(b.o.Config, "key"), []byte(key), 0o600); err != nil {
+		waitForBridgeStart(t, b)
+		if err := os.WriteFile(filepath.Join(b.opts.Config, "key"), []byte(key), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		for i := range 20 { // through each of its threads
-			p := &Publication{ID: saltpeter.LaunchID(i), Target: everyone, Function: "test.ping"}
-			if got, err := b.Publish(within(t, 5*time.Second), p); err != nil || len(got) != 3 {
+		for i := range 20 { // enough calls to use every publisher thread
+			p := &Publication{ID: saltpeter.LaunchID(i), Target: allMinions, Function: "test.ping"}
+			if got, err := b.Publish(timeoutContext(t, 5*time.Second), p); err != nil || len(got) != 3 {
 				t.Fatalf("publish %d with the %s key: %v, %v", i, key, got, err)
 			}
 		}
 	}
 }
 
-// Of what minions write only as much travels as is wanted, whether the bus or the job cache has it; and nothing of what nobody asks for.
-func TestBridgeCutsReturns(t *testing.T) {
-	b := playSalt(t, `
+// Returns are truncated to Publication.Output, whether they come from the event bus or the job cache. If Output is 0,
+// the bridge forwards no return.
+func TestBridgeTruncatesReturns(t *testing.T) {
+	b := startBridgeWithFakeSalt(t, `
 def returned(minion, arg): return {"pid": 1, "retcode": 0, "stdout": "äöü" * 10, "stderr": ""}
 def heard(minion, data): return data if minion != "m2" else None
 `)
-	p := &Publication{ID: 7, Target: list("m1", "m2", "m3"), Function: "cmd.run_all", Output: 9}
-	if _, err := b.Publish(within(t, patience), p); err != nil {
+	p := &Publication{ID: 7, Target: listExpr("m1", "m2", "m3"), Function: "cmd.run_all", Output: 9}
+	if _, err := b.Publish(timeoutContext(t, testTimeout), p); err != nil {
 		t.Fatal(err)
 	}
 	want := Return{Success: true, Stdout: "äöüä", LeftOut: 52}
-	for ctx := within(t, patience); ; {
+	for ctx := timeoutContext(t, testTimeout); ; {
 		got, err := b.Returns(ctx, p.ID, []string{"m2", "m1"}, p.Output)
 		if err != nil {
 			t.Fatal(err)
@@ -69,41 +70,43 @@ def heard(minion, data): return data if minion != "m2" else None
 		}
 		break
 	}
-	unasked := &Publication{ID: 8, Target: everyone, Function: "cmd.run_all"}
-	if _, err := b.Publish(within(t, patience), unasked); err != nil {
+	noOutput := &Publication{ID: 8, Target: allMinions, Function: "cmd.run_all"}
+	if _, err := b.Publish(timeoutContext(t, testTimeout), noOutput); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.Ping(within(t, patience), Ping{Minions: []string{"m1"}}, func(string) {}); err != nil { // what came before its answer is there
+	// Once the ping reply has arrived, all earlier events have too.
+	if err := b.Ping(timeoutContext(t, testTimeout), Ping{Minions: []string{"m1"}}, func(string) {}); err != nil {
 		t.Fatal(err)
 	}
-	if got := b.returns.list(unasked.ID.String(), []string{"m1", "m3"}); len(got) > 0 {
+	if got := b.returns.list(noOutput.ID.String(), []string{"m1", "m3"}); len(got) > 0 {
 		t.Errorf("passed on, though nobody asks for it: %+v", got)
 	}
 }
 
-// Salt puts a word in the place of texts that are too long for an event. The job cache has them.
-func TestBridgeTakesNoTrimmedReturn(t *testing.T) {
-	b := playSalt(t, `
+// In events, Salt replaces long strings with VALUE_TRIMMED. The bridge must read the full return from the job cache.
+func TestBridgeIgnoresTrimmedReturnEvent(t *testing.T) {
+	b := startBridgeWithFakeSalt(t, `
 def returned(minion, arg): return {"pid": 1, "retcode": 0, "stdout": "whole", "stderr": ""}
 def heard(minion, data):
     ping = "_" in data["jid"]
     return data if ping else dict(data, **{"return": dict(data["return"], stdout="VALUE_TRIMMED")})
 `)
-	p := &Publication{ID: 7, Target: list("m1"), Function: "cmd.run_all", Output: 9}
-	if _, err := b.Publish(within(t, patience), p); err != nil {
+	p := &Publication{ID: 7, Target: listExpr("m1"), Function: "cmd.run_all", Output: 9}
+	if _, err := b.Publish(timeoutContext(t, testTimeout), p); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.Ping(within(t, patience), Ping{Minions: []string{"m1"}}, func(string) {}); err != nil { // the event was before its answer
+	// The trimmed event arrives before the ping reply.
+	if err := b.Ping(timeoutContext(t, testTimeout), Ping{Minions: []string{"m1"}}, func(string) {}); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := b.Returns(within(t, patience), p.ID, []string{"m1"}, p.Output); err != nil || len(got) != 1 || got[0].Stdout != "whole" {
+	if got, err := b.Returns(timeoutContext(t, testTimeout), p.ID, []string{"m1"}, p.Output); err != nil || len(got) != 1 || got[0].Stdout != "whole" {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }
 
-// Salt 3008 adds to what a glob matches the resources that minions manage, or says in its log that it can't.
-func TestBridgeMatchesMinionsAlone(t *testing.T) {
-	b := playSalt(t, `
+// Salt 3008 adds the resources that minions manage to the matches of a glob, or logs an error if it can't.
+func TestBridgeResolveExcludesResources(t *testing.T) {
+	b := startBridgeWithFakeSalt(t, `
 import logging
 class CkMinions(CkMinions):
     def check_minions(self, expr, tgt_type):
@@ -116,14 +119,14 @@ class CkMinions(CkMinions):
 salt = sys.modules["salt"]
 salt.utils.minions.CkMinions = CkMinions
 `)
-	if got, err := b.Resolve(within(t, patience), everyone); err != nil || !slices.Equal(got.Minions, []string{"m1", "m2", "m3"}) {
+	if got, err := b.Resolve(timeoutContext(t, testTimeout), allMinions); err != nil || !slices.Equal(got.Minions, []string{"m1", "m2", "m3"}) {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }
 
-// What a range server gives is a list, where the rest of Salt's matching wants another answer.
-func TestBridgeMatchesARange(t *testing.T) {
-	b := playSalt(t, `
+// Salt's range matcher returns a list, although the rest of its matching code expects a dict.
+func TestBridgeResolveRange(t *testing.T) {
+	b := startBridgeWithFakeSalt(t, `
 class CkMinions(CkMinions):
     def check_minions(self, expr, tgt_type):
         got = self._check_range_minions(expr, True) if tgt_type == "range" else super().check_minions(expr, tgt_type)
@@ -133,14 +136,14 @@ class CkMinions(CkMinions):
 salt = sys.modules["salt"]
 salt.utils.minions.CkMinions = CkMinions
 `)
-	if got, err := b.Resolve(within(t, patience), one("range", "%web")); err != nil || !slices.Equal(got.Minions, []string{"m1"}) || len(got.Missing) > 0 {
+	if got, err := b.Resolve(timeoutContext(t, testTimeout), newExpr("range", "%web")); err != nil || !slices.Equal(got.Minions, []string{"m1"}) || len(got.Missing) > 0 {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }
 
-// Salt 3008 reads every key to list them. That is done once, and again when one was accepted or deleted.
-func TestBridgeListsKeysOnce(t *testing.T) {
-	b := playSalt(t, `
+// Salt 3008 reads every key to list the keys. The bridge repeats that only after a key is accepted or deleted.
+func TestBridgeCachesKeyList(t *testing.T) {
+	b := startBridgeWithFakeSalt(t, `
 class Key:
     reads = 0
     def list_keys(self):
@@ -154,27 +157,28 @@ salt.utils.minions.CkMinions = CkMinions
 os.makedirs(conf + "/minions/m1")
 os.utime(conf + "/minions", (1e9, 1e9))
 `)
-	matched := func(want ...string) {
+	assertMatches := func(want ...string) {
 		t.Helper()
-		for range 20 { // by each thread
-			got, err := b.Resolve(within(t, patience), everyone)
+		for range 20 { // enough calls to use every thread
+			got, err := b.Resolve(timeoutContext(t, testTimeout), allMinions)
 			if err != nil {
 				t.Fatal(err)
 			}
-			expect(t, "matched", got.Minions, want...)
+			assertStrings(t, "matched", got.Minions, want...)
 		}
 	}
-	matched("m1", "read 1")
-	dir := filepath.Join(b.o.Config, "minions")
+	assertMatches("m1", "read 1")
+	dir := filepath.Join(b.opts.Config, "minions")
 	if err := errors.Join(os.Mkdir(filepath.Join(dir, "m2"), 0o755), os.Chtimes(dir, time.Time{}, time.Unix(1_100_000_000, 0))); err != nil {
 		t.Fatal(err)
 	}
-	matched("m1", "m2", "read 2")
+	assertMatches("m1", "m2", "read 2")
 }
 
-// Salt reads the data of all minions for each word of an expression. Whoever asks finds what was read for others, until it changes.
-func TestBridgeReadsMinionsDataOnce(t *testing.T) {
-	b := playSalt(t, `
+// Salt reads the data of all minions for each term of an expression. The bridge caches that data across requests until
+// the files change.
+func TestBridgeCachesMinionData(t *testing.T) {
+	b := startBridgeWithFakeSalt(t, `
 import json
 class Cache:
     def fetch(self, bank, key):
@@ -196,9 +200,9 @@ salt.utils.minions.CkMinions = CkMinions
 master_config = salt.config.master_config
 salt.config.master_config = lambda file: dict(master_config(file), cache="localfs")
 `)
-	started(t, b)
-	write := func(i int, role string) {
-		dir := filepath.Join(b.o.Config, "minions", fmt.Sprintf("m%02d", i))
+	waitForBridgeStart(t, b)
+	writeGrains := func(i int, role string) {
+		dir := filepath.Join(b.opts.Config, "minions", fmt.Sprintf("m%02d", i))
 		text := fmt.Sprintf(`{"grains": {"n": "%d", "odd": "%d", "role": %q}, "pillar": {}}`, i, i%2, role)
 		if err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, "new"), []byte(text), 0o600), os.Rename(filepath.Join(dir, "new"), filepath.Join(dir, "data.p"))); err != nil {
 			t.Fatal(err)
@@ -206,35 +210,35 @@ salt.config.master_config = lambda file: dict(master_config(file), cache="localf
 	}
 	const minions = 50
 	for i := range minions {
-		write(i, "web")
+		writeGrains(i, "web")
 	}
-	ask := func(text string, want int) {
-		if got, err := b.Resolve(within(t, 20*time.Second), one("compound", text)); err != nil || len(got.Minions) != want {
+	assertMatchCount := func(text string, want int) {
+		if got, err := b.Resolve(timeoutContext(t, 20*time.Second), newExpr("compound", text)); err != nil || len(got.Minions) != want {
 			t.Errorf("%s: %d, %v, want %d", text, len(got.Minions), err, want)
 		}
 	}
-	reads := func(most int) {
+	assertMaxReads := func(maxReads int) {
 		t.Helper()
-		if text, err := os.ReadFile(filepath.Join(b.o.Config, "reads")); err != nil || len(text) > most {
-			t.Errorf("%d reads, want at most %d, %v", len(text), most, err)
+		if text, err := os.ReadFile(filepath.Join(b.opts.Config, "reads")); err != nil || len(text) > maxReads {
+			t.Errorf("%d reads, want at most %d, %v", len(text), maxReads, err)
 		}
 	}
-	var g sync.WaitGroup
+	var wg sync.WaitGroup
 	for i := range 10 {
-		g.Go(func() { ask(fmt.Sprintf("G@role:web and G@odd:1 and G@n:%d", i), i%2) })
+		wg.Go(func() { assertMatchCount(fmt.Sprintf("G@role:web and G@odd:1 and G@n:%d", i), i%2) })
 	}
-	g.Wait()
-	reads(minions)
-	write(1, "db")
-	ask("G@role:web and G@odd:1", minions/2-1)
-	reads(minions + 1)
-	ask("G@*:db", 1) // needs all that there is
-	reads(2*minions + 1)
+	wg.Wait()
+	assertMaxReads(minions)
+	writeGrains(1, "db")
+	assertMatchCount("G@role:web and G@odd:1", minions/2-1)
+	assertMaxReads(minions + 1)
+	assertMatchCount("G@*:db", 1) // a wildcard key bypasses the cache
+	assertMaxReads(2*minions + 1)
 }
 
-// What is to be published soon or never isn't when Salt's client was there too late.
-func TestBridgeLooksAtTheTimeLast(t *testing.T) {
-	b := playSalt(t, `
+// The bridge must not publish if creating Salt's client took until after the publication's deadline.
+func TestBridgeChecksDeadlineJustBeforePublish(t *testing.T) {
+	b := startBridgeWithFakeSalt(t, `
 import time
 class LocalClient(LocalClient):
     def __init__(self, mopts):
@@ -244,19 +248,19 @@ class LocalClient(LocalClient):
 salt = sys.modules["salt"]
 salt.client.LocalClient = LocalClient
 `)
-	started(t, b)
-	p := &Publication{ID: 7, Target: everyone, Function: "cmd.run_all", Output: 9, Deadline: time.Now().Add(300 * time.Millisecond)}
-	if got, err := b.Publish(within(t, patience), p); !errors.Is(err, ErrUnreachable) {
+	waitForBridgeStart(t, b)
+	p := &Publication{ID: 7, Target: allMinions, Function: "cmd.run_all", Output: 9, Deadline: time.Now().Add(300 * time.Millisecond)}
+	if got, err := b.Publish(timeoutContext(t, testTimeout), p); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("got %v, %v", got, err)
 	}
-	if got, err := b.Returns(within(t, patience), p.ID, []string{"m1"}, p.Output); err != nil || len(got) > 0 {
+	if got, err := b.Returns(timeoutContext(t, testTimeout), p.ID, []string{"m1"}, p.Output); err != nil || len(got) > 0 {
 		t.Errorf("it was published: %+v, %v", got, err)
 	}
 }
 
-// A master that remembers nothing of its minions takes them all for matched: an operator should know.
-func TestBridgeSaysThatTheMasterRemembersNothing(t *testing.T) {
-	b := playSalt(t, `
+// Without minion_data_cache, every minion matches grain and pillar targets, so the operator must be warned.
+func TestBridgeHealthReportsDisabledDataCache(t *testing.T) {
+	b := startBridgeWithFakeSalt(t, `
 class ReqChannel:
     factory = classmethod(lambda cls, *_, **__: cls())
     def __enter__(self): return self
@@ -268,14 +272,14 @@ salt.utils.network.ip_bracket = str
 master_config = salt.config.master_config
 salt.config.master_config = lambda file: dict(master_config(file), interface="", ret_port=1, minion_data_cache=False)
 `)
-	if h, err := b.Health(within(t, patience)); err != nil || h.Notes != noDataCache || h.Minions != 3 {
+	if h, err := b.Health(timeoutContext(t, testTimeout)); err != nil || h.Notes != noDataCacheNote || h.Minions != 3 {
 		t.Errorf("%+v, %v", h, err)
 	}
 }
 
-// A master that its cluster has not taken in answers nothing: what was to be published certainly was not.
-func TestBridgeOnAMasterOutsideItsCluster(t *testing.T) {
-	b := playSalt(t, `
+// A master that has not joined its Salt cluster yet rejects all requests, so it has certainly published nothing.
+func TestBridgeMasterNotInSaltCluster(t *testing.T) {
+	b := startBridgeWithFakeSalt(t, `
 refusal = {"enc": "clear", "load": {"ret": False, "cluster_retry": True}}
 LocalClient.pub = lambda self, *_, **__: {"jid": refusal["load"]["jid"]}
 class ReqChannel:
@@ -289,18 +293,18 @@ salt.utils.network.ip_bracket = str
 master_config = salt.config.master_config
 salt.config.master_config = lambda file: dict(master_config(file), interface="", ret_port=1)
 `)
-	_, published := b.Publish(within(t, patience), &Publication{ID: 7, Target: everyone, Function: "cmd.run_all"})
-	_, health := b.Health(within(t, patience))
-	for _, err := range []error{published, health} {
+	_, publishErr := b.Publish(timeoutContext(t, testTimeout), &Publication{ID: 7, Target: allMinions, Function: "cmd.run_all"})
+	_, healthErr := b.Health(timeoutContext(t, testTimeout))
+	for _, err := range []error{publishErr, healthErr} {
 		if !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), "until the other masters of its cluster") {
 			t.Error(err)
 		}
 	}
 }
 
-// What is remarkable about minions comes from the master's files, or from where 3008 may keep keys.
-func TestBridgeTellsHowMinionsStand(t *testing.T) {
-	change := `
+// The key status comes from the master's files, or from the key cache that Salt 3008 can use instead.
+func TestBridgeKeyStatuses(t *testing.T) {
+	patch := `
 class Cache:
     def __init__(self, opts=None, driver=None): pass
     def contains(self, bank, key): return key == "m2" and bank == "grains"
@@ -317,8 +321,8 @@ for name in "minions/m1", "minions/m2", "minions_denied/m2", "minions_pre/new", 
 master_config = salt.config.master_config
 salt.config.master_config = lambda file: dict(master_config(file), **{"keys.cache_driver": "mmap_key"})
 `} {
-		b := playSalt(t, change+driver)
-		got, err := b.Standings(within(t, patience), []string{"m1", "m2", "new", "bad", "none", "../master", ""})
+		b := startBridgeWithFakeSalt(t, patch+driver)
+		got, err := b.Standings(timeoutContext(t, testTimeout), []string{"m1", "m2", "new", "bad", "none", "../master", ""})
 		want := map[string]KeyStatus{"m1": {Blank: true}, "m2": {Denied: true}, "new": {Pending: true}, "bad": {Rejected: true}}
 		if err != nil || !maps.Equal(got, want) {
 			t.Errorf("%s: %+v, %v", name, got, err)
@@ -326,9 +330,9 @@ salt.config.master_config = lambda file: dict(master_config(file), **{"keys.cach
 	}
 }
 
-// What a master's configuration includes may lie anywhere, and counts as soon as it is written.
-func TestBridgeSeesIncludedFiles(t *testing.T) {
-	b := playSalt(t, `
+// The master's configuration can include files from any directory, and the bridge must notice changes to them.
+func TestBridgeReloadsIncludedConfig(t *testing.T) {
+	b := startBridgeWithFakeSalt(t, `
 class CkMinions:
     cache = None
     def __init__(self, opts): self.opts = opts
@@ -342,12 +346,13 @@ salt.config.master_config = read
 os.makedirs(conf + "/groups")
 open(conf + "/groups/a", "w").close()
 `)
-	started(t, b)
-	if err := os.WriteFile(filepath.Join(b.o.Config, "groups", "a"), []byte("m1"), 0o600); err != nil {
+	waitForBridgeStart(t, b)
+	if err := os.WriteFile(filepath.Join(b.opts.Config, "groups", "a"), []byte("m1"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for ctx := within(t, patience); ; time.Sleep(20 * time.Millisecond) { // it looks once a second
-		got, err := b.Resolve(ctx, one("nodegroup", "web"))
+	// The bridge checks the files once per second.
+	for ctx := timeoutContext(t, testTimeout); ; time.Sleep(20 * time.Millisecond) {
+		got, err := b.Resolve(ctx, newExpr("nodegroup", "web"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -357,9 +362,9 @@ open(conf + "/groups/a", "w").close()
 	}
 }
 
-// Salt changes the options that it is given. If threads shared them, one would fail while iterating over them.
-func TestBridgeGivesEachThreadItsOwnOptions(t *testing.T) {
-	b := playSalt(t, `
+// Salt modifies the options that it receives. If threads shared them, one would fail while iterating over them.
+func TestBridgeCopiesOptionsPerThread(t *testing.T) {
+	b := startBridgeWithFakeSalt(t, `
 def matcher_init(self, opts, init=CkMinions.__init__):
     if "changed" in opts:
         raise RuntimeError("the options are shared")
@@ -371,11 +376,11 @@ def changing_client(mopts):
     return client
 sys.modules["salt"].client.LocalClient = changing_client
 `)
-	started(t, b)
-	if _, err := b.Publish(within(t, patience), &Publication{Target: everyone, Function: "test.ping"}); err != nil {
+	waitForBridgeStart(t, b)
+	if _, err := b.Publish(timeoutContext(t, testTimeout), &Publication{Target: allMinions, Function: "test.ping"}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := b.Resolve(within(t, patience), everyone); err != nil {
+	if _, err := b.Resolve(timeoutContext(t, testTimeout), allMinions); err != nil {
 		t.Error(err)
 	}
 }

@@ -14,64 +14,64 @@ import (
 	"github.com/syscollective/saltpeter/internal/bounded"
 )
 
-// onedir is where Salt's own packages put the Python that they bring.
-const onedir = "/opt/saltstack/salt"
+// onedirPath is where Salt's official ("onedir") packages install their bundled Python.
+const onedirPath = "/opt/saltstack/salt"
 
-// ErrNoSalt says that no interpreter with Salt was found on this host.
+// ErrNoSalt is returned when no Python interpreter on this host has Salt installed.
 var ErrNoSalt = errors.New("no Python with Salt was found")
 
-// FindPython gives the interpreter that Salt is installed in: what salt-master and salt-call in PATH are run by, or the one of
-// Salt's packages. Its error lists what was tried.
+// FindPython returns the Python interpreter that has Salt installed. It tries the interpreters of salt-master and
+// salt-call in PATH, and then the one in Salt's official packages. The error lists everything that was tried.
 func FindPython(ctx context.Context) (string, error) {
 	var tried []string
-	for _, c := range pythonCandidates(os.Getenv("PATH")) {
-		err := hasSalt(ctx, c.path)
+	for _, candidate := range pythonCandidates(os.Getenv("PATH")) {
+		err := checkSaltImport(ctx, candidate.path)
 		if err == nil {
-			return c.path, nil
+			return candidate.path, nil
 		}
-		tried = append(tried, fmt.Sprintf("%s (%s): %v", c.path, c.from, err))
+		tried = append(tried, fmt.Sprintf("%s (%s): %v", candidate.path, candidate.source, err))
 	}
 	if len(tried) == 0 {
-		tried = append(tried, "no salt-master, salt-call or "+onedir+" here")
+		tried = append(tried, "no salt-master, salt-call or "+onedirPath+" here")
 	}
 	return "", fmt.Errorf("%w: is Salt's master on this host? tried: %s", ErrNoSalt, strings.Join(tried, "; "))
 }
 
-// pythonAt is an interpreter and where it is known from.
-type pythonAt struct{ path, from string }
+// pythonCandidate is the path of an interpreter, with a description of how it was found.
+type pythonCandidate struct{ path, source string }
 
-// pythonCandidates gives what may be Salt's Python, the likeliest first.
-func pythonCandidates(path string) []pythonAt {
-	var out []pythonAt
+// pythonCandidates returns the interpreters that may have Salt installed, most likely first.
+func pythonCandidates(searchPath string) []pythonCandidate {
+	var candidates []pythonCandidate
 	seen := make(map[string]bool)
-	add := func(python, from string) {
-		if st, err := os.Stat(python); err == nil && !st.IsDir() && st.Mode()&0o111 != 0 && !seen[python] {
+	add := func(python, source string) {
+		if info, err := os.Stat(python); err == nil && !info.IsDir() && info.Mode()&0o111 != 0 && !seen[python] {
 			seen[python] = true
-			out = append(out, pythonAt{python, from})
+			candidates = append(candidates, pythonCandidate{python, source})
 		}
 	}
-	dirs := append(filepath.SplitList(path), "/usr/bin", "/usr/local/bin", onedir)
+	dirs := append(filepath.SplitList(searchPath), "/usr/bin", "/usr/local/bin", onedirPath)
 	for _, program := range []string{"salt-master", "salt-call"} {
 		for _, dir := range dirs {
 			file, err := filepath.EvalSymlinks(filepath.Join(dir, program))
 			if err != nil || !filepath.IsAbs(file) {
 				continue
 			}
-			if python := interpreter(file, path); python != "" {
+			if python := shebangPython(file, searchPath); python != "" {
 				add(python, file)
 			}
-			// The packages' programs are shell scripts beside the directory of their Python.
+			// In Salt's official packages, the programs are shell scripts next to the directory that contains Python.
 			for _, python := range []string{"bin/python3", "python3", "python"} {
 				add(filepath.Join(filepath.Dir(file), python), "beside "+file)
 			}
 		}
 	}
-	add(onedir+"/bin/python3", "Salt's packages")
-	return out
+	add(onedirPath+"/bin/python3", "Salt's packages")
+	return candidates
 }
 
-// interpreter gives the Python in a script's first line, or "".
-func interpreter(file, path string) string {
+// shebangPython returns the Python interpreter named in the "#!" line of file, or "" if there is none.
+func shebangPython(file, searchPath string) string {
 	f, err := os.Open(file)
 	if err != nil {
 		return ""
@@ -91,7 +91,7 @@ func interpreter(file, path string) string {
 	if filepath.IsAbs(words[0]) {
 		return words[0]
 	}
-	for _, dir := range filepath.SplitList(path) {
+	for _, dir := range filepath.SplitList(searchPath) {
 		if file := filepath.Join(dir, words[0]); filepath.IsAbs(file) {
 			if _, err := os.Stat(file); err == nil {
 				return file
@@ -101,8 +101,8 @@ func interpreter(file, path string) string {
 	return ""
 }
 
-// hasSalt reports why an interpreter is not Salt's.
-func hasSalt(ctx context.Context, python string) error {
+// checkSaltImport returns an error if the interpreter python can't import Salt.
+func checkSaltImport(ctx context.Context, python string) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, python, "-c", "import salt.version")

@@ -41,18 +41,18 @@ func TestPythonCandidates(t *testing.T) {
 			t.Errorf("%s: got %v", name, got)
 		}
 	}
-	// As the packages lay it out: a link to a shell script beside the directory of its Python.
-	beside := write("opt/bin/python3", "")
+	// Salt's official packages link to a shell script that is next to the directory containing Python.
+	bundledPython := write("opt/bin/python3", "")
 	write("opt/salt-master", "#!/bin/sh\n")
 	if err := errors.Join(os.MkdirAll(filepath.Join(dir, "links"), 0o755), os.Symlink(filepath.Join(dir, "opt/salt-master"), filepath.Join(dir, "links/salt-master"))); err != nil {
 		t.Fatal(err)
 	}
-	if got := pythonCandidates(filepath.Join(dir, "links")); len(got) == 0 || got[0].path != beside {
+	if got := pythonCandidates(filepath.Join(dir, "links")); len(got) == 0 || got[0].path != bundledPython {
 		t.Errorf("packages: got %v", got)
 	}
 }
 
-func TestFindPythonSaysWhatItTried(t *testing.T) {
+func TestFindPythonErrorListsCandidates(t *testing.T) {
 	dir := t.TempDir()
 	broken := filepath.Join(dir, "python3")
 	err := errors.Join(os.WriteFile(broken, []byte("#!/bin/sh\necho \"No module named 'salt'\" >&2\nexit 1\n"), 0o755),

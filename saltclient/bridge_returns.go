@@ -12,31 +12,32 @@ import (
 )
 
 const (
-	// returnsJobs and returnsBytes bound what is remembered of returns; what was dropped is looked up.
-	returnsJobs  = 4096
-	returnsBytes = 64 << 20
-	// lookupEvery is the shortest time between two lookups of one id; slow lookups are rarer, up to lookupRarest.
-	lookupEvery, lookupRarest = 5 * time.Second, 20 * time.Second
+	// maxCachedJobs and maxCachedReturnBytes limit the size of a returnCache. Evicted returns are looked up again in
+	// the master's job cache.
+	maxCachedJobs        = 4096
+	maxCachedReturnBytes = 64 << 20
+	// These bound the interval between two lookups of one job ID. The interval grows with the duration of the lookup.
+	minLookupInterval, maxLookupInterval = 5 * time.Second, 20 * time.Second
 )
 
-// minionReturn is a minion's return as Salt has it.
+// minionReturn is a minion's return in Salt's format.
 type minionReturn struct {
 	Minion  string          `json:"minion"`
 	Return  json.RawMessage `json:"return"`
 	Code    *int            `json:"retcode"`
 	Success *bool           `json:"success"`
-	LeftOut int             `json:"left_out"` // bytes
+	LeftOut int             `json:"left_out"` // bytes truncated by bridge.py
 }
 
-// decode says what it means. Salt puts an error of its own into the place of the return, as text, with a code; a command
-// that timed out has its code only inside.
+// decode converts r to a Return. Salt reports its own errors as a string in place of the return value, with an error
+// code. For a command that timed out, only the return value contains the exit code.
 func (r minionReturn) decode() Return {
 	out := Return{Minion: r.Minion, Success: r.Success == nil || *r.Success, LeftOut: r.LeftOut}
 	if r.Code != nil {
 		out.Code = *r.Code
 	}
 	var text string
-	var run struct {
+	var cmdResult struct {
 		Code   *int `json:"retcode"`
 		Stdout *string
 		Stderr string
@@ -48,12 +49,12 @@ func (r minionReturn) decode() Return {
 		} else {
 			out.Stdout = text
 		}
-	case json.Unmarshal(r.Return, &run) == nil && run.Stdout != nil:
-		out.Stdout, out.Stderr = *run.Stdout, run.Stderr
-		if run.Code != nil {
-			// A code that the minion doesn't say again outside is its own, for a command that it ended.
-			out.TimedOut = *run.Code != 0 && r.Code != nil && *r.Code == 0
-			out.Code = *run.Code
+	case json.Unmarshal(r.Return, &cmdResult) == nil && cmdResult.Stdout != nil:
+		out.Stdout, out.Stderr = *cmdResult.Stdout, cmdResult.Stderr
+		if cmdResult.Code != nil {
+			// If the outer code is 0 but the inner one is not, the minion killed the command at its timeout.
+			out.TimedOut = *cmdResult.Code != 0 && r.Code != nil && *r.Code == 0
+			out.Code = *cmdResult.Code
 		}
 	case string(r.Return) != "null":
 		out.Stdout = string(r.Return)
@@ -61,147 +62,155 @@ func (r minionReturn) decode() Return {
 	return out
 }
 
-// returns remembers what minions returned, for a while.
-type returns struct {
-	most int // bytes
+// returnCache is a bounded cache of minions' returns by job ID.
+type returnCache struct {
+	maxBytes int
 
-	mu        sync.Mutex // guards all below
-	jobs      map[string]*returned
-	order     []string // of jobs, oldest first
+	mu        sync.Mutex // guards the fields below
+	jobs      map[string]*jobReturns
+	order     []string // keys of jobs, oldest first
 	bytes     int
 	listeners map[string]func(minion string)
-	pings     int
+	pingCount int
 }
 
-// returned is what is known of one jid.
-type returned struct {
-	minions map[string]Return
-	next    time.Time // when it may be looked up again
+// jobReturns holds the cached returns of one job.
+type jobReturns struct {
+	minions    map[string]Return
+	nextLookup time.Time // earliest time of the next job cache lookup
 }
 
-func newReturns() *returns {
-	return &returns{most: returnsBytes, jobs: make(map[string]*returned), listeners: make(map[string]func(string))}
+func newReturnCache() *returnCache {
+	return &returnCache{maxBytes: maxCachedReturnBytes, jobs: make(map[string]*jobReturns), listeners: make(map[string]func(string))}
 }
 
-// job gives an id's entry, made where it isn't there.
-func (r *returns) job(jid string) *returned {
-	j := r.jobs[jid]
-	if j == nil {
-		j = &returned{minions: make(map[string]Return)}
-		r.jobs[jid] = j
-		r.order = append(r.order, jid)
-		r.shrink()
+// getOrAddJob returns the entry for jid, and creates it if necessary. c.mu must be held.
+func (c *returnCache) getOrAddJob(jid string) *jobReturns {
+	job := c.jobs[jid]
+	if job == nil {
+		job = &jobReturns{minions: make(map[string]Return)}
+		c.jobs[jid] = job
+		c.order = append(c.order, jid)
+		c.evict()
 	}
-	return j
+	return job
 }
 
-// shrink forgets the oldest jobs, and of the last one some returns if they are too much by themselves.
-func (r *returns) shrink() {
-	for len(r.order) > 1 && (len(r.order) > returnsJobs || r.bytes > r.most) {
-		for _, ret := range r.jobs[r.order[0]].minions {
-			r.bytes -= ret.weight()
+// evict drops the oldest jobs until the cache is within its limits. If the newest job alone is too large, evict drops
+// some of its returns. c.mu must be held.
+func (c *returnCache) evict() {
+	for len(c.order) > 1 && (len(c.order) > maxCachedJobs || c.bytes > c.maxBytes) {
+		for _, ret := range c.jobs[c.order[0]].minions {
+			c.bytes -= ret.totalSize()
 		}
-		delete(r.jobs, r.order[0])
-		r.order = slices.Delete(r.order, 0, 1)
+		delete(c.jobs, c.order[0])
+		c.order = slices.Delete(c.order, 0, 1)
 	}
-	last := r.jobs[r.order[len(r.order)-1]].minions
+	last := c.jobs[c.order[len(c.order)-1]].minions
 	for minion, ret := range last {
-		if r.bytes <= r.most {
+		if c.bytes <= c.maxBytes {
 			return
 		}
-		r.bytes -= ret.weight()
+		c.bytes -= ret.totalSize()
 		delete(last, minion)
 	}
 }
 
-// addReturn takes one; a minion's first counts, since it sends its return again where it got no thanks.
-func (r *returns) addReturn(jid string, m minionReturn) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if hear := r.listeners[jid]; hear != nil {
-		hear(m.Minion)
+// addReturn stores a minion's return, or notifies the job's subscriber if there is one. Only a minion's first return is
+// kept, because minions resend returns that were not acknowledged.
+func (c *returnCache) addReturn(jid string, raw minionReturn) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if listener := c.listeners[jid]; listener != nil {
+		listener(raw.Minion)
 		return
 	}
-	j := r.job(jid)
-	if _, ok := j.minions[m.Minion]; ok {
+	job := c.getOrAddJob(jid)
+	if _, ok := job.minions[raw.Minion]; ok {
 		return
 	}
-	ret := m.decode()
-	j.minions[m.Minion] = ret
-	r.bytes += ret.weight()
-	r.shrink()
+	ret := raw.decode()
+	job.minions[raw.Minion] = ret
+	c.bytes += ret.totalSize()
+	c.evict()
 }
 
-// ask gives those of some minions that are to be looked up now: they are not there, and the last lookup was long enough ago.
-func (r *returns) ask(jid string, minions []string, now time.Time) (missing []string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	j := r.job(jid)
-	if now.Before(j.next) {
+// reserveLookup returns the minions whose returns are not cached, and delays the next lookup if there are any. It
+// returns nil if the previous lookup was too recent.
+func (c *returnCache) reserveLookup(jid string, minions []string, now time.Time) (missing []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	job := c.getOrAddJob(jid)
+	if now.Before(job.nextLookup) {
 		return nil
 	}
-	for _, m := range minions {
-		if _, there := j.minions[m]; !there {
-			missing = append(missing, m)
+	for _, minion := range minions {
+		if _, ok := job.minions[minion]; !ok {
+			missing = append(missing, minion)
 		}
 	}
 	if len(missing) > 0 {
-		j.next = now.Add(lookupEvery)
+		job.nextLookup = now.Add(minLookupInterval)
 	}
 	return missing
 }
 
-func (r *returns) unasked(jid string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.job(jid).next = time.Time{}
+// lookupFailed allows the next lookup of jid immediately.
+func (c *returnCache) lookupFailed(jid string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.getOrAddJob(jid).nextLookup = time.Time{}
 }
 
-func (r *returns) asked(jid string, took time.Duration) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	j := r.job(jid)
-	j.next = j.next.Add(min(20*took, lookupRarest-lookupEvery))
+// lookupSucceeded delays the next lookup of jid in proportion to the duration of this one.
+func (c *returnCache) lookupSucceeded(jid string, elapsed time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	job := c.getOrAddJob(jid)
+	job.nextLookup = job.nextLookup.Add(min(20*elapsed, maxLookupInterval-minLookupInterval))
 }
 
-func (r *Return) weight() int { return r.size() + len(r.Minion) }
+// totalSize returns the combined length of r's output and minion ID, in bytes.
+func (r *Return) totalSize() int { return r.outputSize() + len(r.Minion) }
 
-// list gives what there is of some minions.
-func (r *returns) list(jid string, minions []string) []Return {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	j := r.job(jid)
+// list returns the cached returns of the given minions, sorted by minion.
+func (c *returnCache) list(jid string, minions []string) []Return {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	job := c.getOrAddJob(jid)
 	var out []Return
-	for _, m := range sorted(slices.Clone(minions)) {
-		if ret, there := j.minions[m]; there {
+	for _, minion := range sortUnique(slices.Clone(minions)) {
+		if ret, ok := job.minions[minion]; ok {
 			out = append(out, ret)
 		}
 	}
 	return out
 }
 
-// pingID gives an id of the form that Salt makes with unique_jid: no launch has it.
-func (r *returns) pingID(now time.Time) string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.pings++
-	return fmt.Sprintf("%s_%d.%d", saltpeter.LaunchIDAt(now), os.Getpid(), r.pings)
+// newPingID returns a job ID in the format of Salt's unique_jid option, which can't collide with a launch ID.
+func (c *returnCache) newPingID(now time.Time) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.pingCount++
+	return fmt.Sprintf("%s_%d.%d", saltpeter.LaunchIDAt(now), os.Getpid(), c.pingCount)
 }
 
-// listen has those of some minions that return for an id named instead of remembered, each once: one that got no thanks returns again.
-func (r *returns) listen(jid string, minions map[string]bool) (<-chan string, func()) {
-	c, returned := make(chan string, len(minions)), make(map[string]bool, len(minions))
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.listeners[jid] = func(minion string) {
-		if minions[minion] && !returned[minion] {
-			returned[minion] = true
-			c <- minion
+// subscribe returns a channel that receives each of the given minions when it returns for jid, and a function that
+// unsubscribes. These returns are not cached. Each minion is sent only once, even if it resends an unacknowledged
+// return.
+func (c *returnCache) subscribe(jid string, minions map[string]bool) (<-chan string, func()) {
+	replies, seen := make(chan string, len(minions)), make(map[string]bool, len(minions))
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.listeners[jid] = func(minion string) {
+		if minions[minion] && !seen[minion] {
+			seen[minion] = true
+			replies <- minion
 		}
 	}
-	return c, func() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		delete(r.listeners, jid)
+	return replies, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		delete(c.listeners, jid)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// What Salt 3006 to 3008 really put into returns.
+// These cases are real returns from Salt 3006 to 3008.
 func TestDecodeReturn(t *testing.T) {
 	for _, c := range []struct {
 		json string
@@ -48,48 +48,48 @@ func FuzzDecodeReturn(f *testing.F) {
 	})
 }
 
-func TestReturnsAreBounded(t *testing.T) {
-	r, m := newReturns(), []string{"m"}
-	r.most = 64 << 10
+func TestReturnCacheIsBounded(t *testing.T) {
+	cache, minions := newReturnCache(), []string{"m"}
+	cache.maxBytes = 64 << 10
 	big := minionReturn{Minion: "m", Return: json.RawMessage(`"` + strings.Repeat("x", 1<<10) + `"`)}
 	for i := range 74 {
-		r.addReturn(fmt.Sprint("big", i), big)
+		cache.addReturn(fmt.Sprint("big", i), big)
 	}
-	if r.bytes > r.most || len(r.jobs) != len(r.order) || len(r.list("big0", m)) != 0 || len(r.list(r.order[len(r.order)-2], m)) != 1 {
-		t.Errorf("%d bytes of %d jobs", r.bytes, len(r.jobs))
+	if cache.bytes > cache.maxBytes || len(cache.jobs) != len(cache.order) || len(cache.list("big0", minions)) != 0 || len(cache.list(cache.order[len(cache.order)-2], minions)) != 1 {
+		t.Errorf("%d bytes of %d jobs", cache.bytes, len(cache.jobs))
 	}
-	for i := range returnsJobs + 10 {
-		r.list(fmt.Sprint(i), m)
+	for i := range maxCachedJobs + 10 {
+		cache.list(fmt.Sprint(i), minions)
 	}
-	if len(r.jobs) != returnsJobs || len(r.order) != returnsJobs || r.bytes != 0 {
-		t.Errorf("%d jobs, %d bytes", len(r.jobs), r.bytes)
+	if len(cache.jobs) != maxCachedJobs || len(cache.order) != maxCachedJobs || cache.bytes != 0 {
+		t.Errorf("%d jobs, %d bytes", len(cache.jobs), cache.bytes)
 	}
 	now := time.Unix(1_800_000_000, 0)
 	var all []string
 	for i := range 74 {
 		all = append(all, fmt.Sprint("m", i))
 		big.Minion = all[i]
-		r.addReturn("one job", big)
+		cache.addReturn("one job", big)
 	}
-	if there, missing := r.list("one job", all), r.ask("one job", all, now); r.bytes > r.most || len(there) < 50 || len(there)+len(missing) != len(all) {
-		t.Errorf("of one job that is too much by itself: %d bytes, %d returns, %d are looked up", r.bytes, len(there), len(missing))
+	if cached, missing := cache.list("one job", all), cache.reserveLookup("one job", all, now); cache.bytes > cache.maxBytes || len(cached) < 50 || len(cached)+len(missing) != len(all) {
+		t.Errorf("of one job that is too much by itself: %d bytes, %d returns, %d are looked up", cache.bytes, len(cached), len(missing))
 	}
 }
 
-func TestReturnsAreLookedUpWhereTheyAreNotAll(t *testing.T) {
+func TestReturnCacheReserveLookup(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
-	r, both := newReturns(), []string{"b", "a"}
-	expect(t, "an unknown id, at once", r.ask("unknown", both, now), both...)
-	expect(t, "not again at once", r.ask("unknown", both, now))
-	r.asked("unknown", time.Second)
-	expect(t, "a slow lookup is made rarer", r.ask("unknown", both, now.Add(19*time.Second)))
-	expect(t, "but not given up", r.ask("unknown", both, now.Add(20*time.Second)), both...)
-	r.addReturn("1", minionReturn{Minion: "a"})
-	expect(t, "one is missing", r.ask("1", both, now), "b")
-	r.addReturn("1", minionReturn{Minion: "b"})
-	expect(t, "all are there", r.ask("1", both, now.Add(time.Hour)))
-	r.addReturn("1", minionReturn{Minion: "b", Return: json.RawMessage(`"later"`)})
-	if got := r.list("1", both); len(got) != 2 || got[0].Minion != "a" || got[1].Stdout != "" {
+	cache, both := newReturnCache(), []string{"b", "a"}
+	assertStrings(t, "an unknown id, at once", cache.reserveLookup("unknown", both, now), both...)
+	assertStrings(t, "not again at once", cache.reserveLookup("unknown", both, now))
+	cache.lookupSucceeded("unknown", time.Second)
+	assertStrings(t, "a slow lookup is made rarer", cache.reserveLookup("unknown", both, now.Add(19*time.Second)))
+	assertStrings(t, "but not given up", cache.reserveLookup("unknown", both, now.Add(20*time.Second)), both...)
+	cache.addReturn("1", minionReturn{Minion: "a"})
+	assertStrings(t, "one is missing", cache.reserveLookup("1", both, now), "b")
+	cache.addReturn("1", minionReturn{Minion: "b"})
+	assertStrings(t, "all are there", cache.reserveLookup("1", both, now.Add(time.Hour)))
+	cache.addReturn("1", minionReturn{Minion: "b", Return: json.RawMessage(`"later"`)})
+	if got := cache.list("1", both); len(got) != 2 || got[0].Minion != "a" || got[1].Stdout != "" {
 		t.Errorf("got %+v", got)
 	}
 }

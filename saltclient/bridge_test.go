@@ -18,8 +18,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
-// stubHead stands in for Salt: a program that speaks the bridge's lines. What follows it in a test is how it behaves.
-const stubHead = `
+// stubPrelude holds the helpers for stubs that replace bridge.py. Each test appends the code that defines the stub's
+// behavior.
+const stubPrelude = `
 import json, os, sys, time, threading
 def say(**f):
     sys.stdout.write(json.dumps(f) + "\n"); sys.stdout.flush()
@@ -37,8 +38,8 @@ def lives():
     return len(open(sys.argv[1] + "/pids").readlines())
 `
 
-// answering resolves everything to m1 and answers publishes with their targets.
-const answering = stubHead + `
+// workingStub resolves every expression to m1, and sends a successful return for each target of a publish.
+const workingStub = stubPrelude + `
 hello()
 for r in requests():
     if r["op"] == "resolve": say(id=r["id"], ok={"minions": ["m1"], "missing": []})
@@ -47,24 +48,24 @@ for r in requests():
         for m in r["text"]: say(event="return", jid=r["jid"], minion=m, retcode=0, success=True, **{"return": True})
 `
 
-// startBridge runs a bridge with a stub in place of bridge.py until the test ends.
-func startBridge(t *testing.T, program string, log *bytes.Buffer) *Bridge {
+// startBridge runs a Bridge until the test ends, with script in place of bridge.py.
+func startBridge(t *testing.T, script string, log *bytes.Buffer) *Bridge {
 	t.Helper()
-	return startBridgeWithin(t, patience, program, log)
+	return startBridgeWithTimeout(t, testTimeout, script, log)
 }
 
-func startBridgeWithin(t *testing.T, start time.Duration, program string, log *bytes.Buffer) *Bridge {
+func startBridgeWithTimeout(t *testing.T, startTimeout time.Duration, script string, log *bytes.Buffer) *Bridge {
 	t.Helper()
 	python := testenv.RequireProgram(t, "python3")
-	o := BridgeOptions{Name: "m", Python: python, Config: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
-		program: program}
-	o.limits = bridgeLimits{
-		start: start, hung: 200 * time.Millisecond, stuck: time.Second, pause: 10 * time.Millisecond,
+	opts := BridgeOptions{Name: "m", Python: python, Config: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
+		script: script}
+	opts.timeouts = bridgeTimeouts{
+		start: startTimeout, hung: 200 * time.Millisecond, stuck: time.Second, restartDelay: 10 * time.Millisecond,
 	}
 	if log != nil {
-		o.Logger = slog.New(slog.NewTextHandler(log, nil))
+		opts.Logger = slog.New(slog.NewTextHandler(log, nil))
 	}
-	b := NewBridge(o)
+	b := NewBridge(opts)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
 	go func() { done <- b.Run(ctx) }()
@@ -73,7 +74,7 @@ func startBridgeWithin(t *testing.T, start time.Duration, program string, log *b
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
-		for _, pid := range lives(b) {
+		for _, pid := range bridgePIDs(b) {
 			if err := syscall.Kill(pid, 0); !errors.Is(err, syscall.ESRCH) {
 				t.Errorf("process %d was left: %v", pid, err)
 			}
@@ -82,9 +83,9 @@ func startBridgeWithin(t *testing.T, start time.Duration, program string, log *b
 	return b
 }
 
-// lives gives the processes that a bridge has had.
-func lives(b *Bridge) []int {
-	text, _ := os.ReadFile(filepath.Join(b.o.Config, "pids"))
+// bridgePIDs returns the IDs of all processes that b has started.
+func bridgePIDs(b *Bridge) []int {
+	text, _ := os.ReadFile(filepath.Join(b.opts.Config, "pids"))
 	var out []int
 	for _, f := range strings.Fields(string(text)) {
 		pid, _ := strconv.Atoi(f)
@@ -93,30 +94,30 @@ func lives(b *Bridge) []int {
 	return out
 }
 
-// patience ends what hangs. A busy host may take many seconds to start Python.
-const patience = time.Minute
+// testTimeout only guards against hangs. A busy host may take many seconds to start Python.
+const testTimeout = time.Minute
 
-func within(t *testing.T, d time.Duration) context.Context {
+func timeoutContext(t *testing.T, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-var everyone = Expression{Type: "glob", Text: []string{"*"}}
+var allMinions = Expression{Type: "glob", Text: []string{"*"}}
 
-// started waits until the bridge's first process is there.
-func started(t *testing.T, b *Bridge) {
+// waitForBridgeStart waits until the bridge's first process is ready.
+func waitForBridgeStart(t *testing.T, b *Bridge) {
 	t.Helper()
-	if _, err := b.process(within(t, 20*time.Second)); err != nil {
+	if _, err := b.waitForProcess(timeoutContext(t, 20*time.Second)); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// resolves waits until the bridge answers.
-func resolves(t *testing.T, b *Bridge) {
+// waitForResolve waits until a Resolve call succeeds and returns m1.
+func waitForResolve(t *testing.T, b *Bridge) {
 	t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(5 * time.Millisecond) {
-		m, err := b.Resolve(within(t, time.Second), everyone)
+		m, err := b.Resolve(timeoutContext(t, time.Second), allMinions)
 		if err == nil && len(m.Minions) == 1 && m.Minions[0] == "m1" {
 			return
 		}
@@ -126,102 +127,102 @@ func resolves(t *testing.T, b *Bridge) {
 	}
 }
 
-func TestBridgeAnswersManyAtOnce(t *testing.T) {
-	b := startBridge(t, answering, nil)
-	var g sync.WaitGroup
+func TestBridgeConcurrentCalls(t *testing.T) {
+	b := startBridge(t, workingStub, nil)
+	var wg sync.WaitGroup
 	for i := range 200 {
-		g.Go(func() {
+		wg.Go(func() {
 			id := fmt.Sprintf("m%d", i)
-			got, err := b.Publish(within(t, patience), &Publication{ID: 1, Target: Expression{"list", []string{id}}, Function: "f"})
+			got, err := b.Publish(timeoutContext(t, testTimeout), &Publication{ID: 1, Target: Expression{"list", []string{id}}, Function: "f"})
 			if err != nil || len(got) != 1 || got[0] != id {
 				t.Errorf("%s: got %v, %v", id, got, err)
 			}
 		})
 	}
-	g.Wait()
+	wg.Wait()
 	var up []string
-	err := b.Ping(within(t, patience), Ping{Minions: []string{"a", "b"}}, func(m string) { up = append(up, m) })
+	err := b.Ping(timeoutContext(t, testTimeout), Ping{Minions: []string{"a", "b"}}, func(m string) { up = append(up, m) })
 	if err != nil || len(up) != 2 {
 		t.Errorf("ping: %v, %v", up, err)
 	}
 }
 
-// A minion that got no thanks sends its return again.
-func TestBridgePingWithADoubledReturn(t *testing.T) {
-	b := startBridge(t, stubHead+`
+// A minion resends its return if the master does not acknowledge it.
+func TestBridgePingIgnoresDuplicateReturn(t *testing.T) {
+	b := startBridge(t, stubPrelude+`
 hello()
 for r in requests():
     say(id=r["id"], ok={"minions": r["text"]})
     for m in ("a", "a", "b"): say(event="return", jid=r["jid"], minion=m, retcode=0, success=True, **{"return": True})
 `, nil)
 	up := map[string]int{}
-	if err := b.Ping(within(t, patience), Ping{Minions: []string{"a", "b"}}, func(m string) { up[m]++ }); err != nil || up["a"] != 1 || up["b"] != 1 {
+	if err := b.Ping(timeoutContext(t, testTimeout), Ping{Minions: []string{"a", "b"}}, func(m string) { up[m]++ }); err != nil || up["a"] != 1 || up["b"] != 1 {
 		t.Errorf("answers: %v, %v", up, err)
 	}
 }
 
-func TestBridgeIsStartedAgainAfterItDied(t *testing.T) {
-	b := startBridge(t, answering, nil)
-	resolves(t, b)
-	if err := syscall.Kill(lives(b)[0], syscall.SIGKILL); err != nil {
+func TestBridgeRestartsAfterExit(t *testing.T) {
+	b := startBridge(t, workingStub, nil)
+	waitForResolve(t, b)
+	if err := syscall.Kill(bridgePIDs(b)[0], syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	resolves(t, b)
-	if n := len(lives(b)); n != 2 {
+	waitForResolve(t, b)
+	if n := len(bridgePIDs(b)); n != 2 {
 		t.Errorf("%d processes", n)
 	}
 }
 
-// What was under way when it died may have been published; what was not, not.
-func TestBridgeDiesDuringCalls(t *testing.T) {
-	b := startBridge(t, stubHead+`
+// If the process exits during a publish, the outcome is unknown. Other calls fail with ErrUnreachable.
+func TestBridgeExitDuringCall(t *testing.T) {
+	b := startBridge(t, stubPrelude+`
 hello()
 for r in requests():
     if lives() < 3: os._exit(3)
     say(id=r["id"], ok={"minions": ["m1"]})
 `, nil)
-	if _, err := b.Publish(within(t, 5*time.Second), &Publication{Target: everyone}); !errors.Is(err, ErrOutcomeUnknown) {
+	if _, err := b.Publish(timeoutContext(t, 5*time.Second), &Publication{Target: allMinions}); !errors.Is(err, ErrOutcomeUnknown) {
 		t.Errorf("publish: %v", err)
 	}
-	if _, err := b.Resolve(within(t, 5*time.Second), everyone); !errors.Is(err, ErrUnreachable) {
+	if _, err := b.Resolve(timeoutContext(t, 5*time.Second), allMinions); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("resolve: %v", err)
 	}
-	resolves(t, b)
+	waitForResolve(t, b)
 }
 
-func TestBridgeThatHangsIsKilled(t *testing.T) {
+func TestBridgeKillsHungProcess(t *testing.T) {
 	for name, hang := range map[string]string{
 		"stopped": "os.kill(os.getpid(), 19)",
 		"silent":  "time.sleep(3600)",
 		"chatty":  "\n        while True: say(event='return', jid='x', minion='m', **{'return': 1}); time.sleep(0.02)",
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := startBridge(t, stubHead+`
+			b := startBridge(t, stubPrelude+`
 hello()
 for r in requests():
     if lives() == 1: `+hang+`
     say(id=r["id"], ok={"minions": ["m1"]})
 `, nil)
-			started(t, b)
-			began := time.Now()
-			_, err := b.Publish(within(t, 300*time.Millisecond), &Publication{Target: everyone})
+			waitForBridgeStart(t, b)
+			start := time.Now()
+			_, err := b.Publish(timeoutContext(t, 300*time.Millisecond), &Publication{Target: allMinions})
 			if !errors.Is(err, ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("publish: %v", err)
 			}
-			if took := time.Since(began); took > 3*time.Second {
-				t.Errorf("the caller was held for %s", took)
+			if elapsed := time.Since(start); elapsed > 3*time.Second {
+				t.Errorf("the caller was held for %s", elapsed)
 			}
-			resolves(t, b)
-			if n := len(lives(b)); n != 2 {
+			waitForResolve(t, b)
+			if n := len(bridgePIDs(b)); n != 2 {
 				t.Errorf("%d processes", n)
 			}
 		})
 	}
 }
 
-// One that is slow, but answers others meanwhile, lives.
-func TestBridgeThatIsSlowLives(t *testing.T) {
-	b := startBridge(t, stubHead+`
+// A process that is slow on one call is not killed as long as it responds to others.
+func TestBridgeKeepsSlowProcess(t *testing.T) {
+	b := startBridge(t, stubPrelude+`
 hello()
 def later(r):
     time.sleep(1); say(id=r["id"], error="late", **{"class": "doubtful"})
@@ -229,38 +230,38 @@ for r in requests():
     if r["op"] == "publish": threading.Thread(target=later, args=(r,), daemon=True).start()
     else: say(id=r["id"], ok={"minions": ["m1"]})
 `, nil)
-	started(t, b)
-	if _, err := b.Publish(within(t, 50*time.Millisecond), &Publication{Target: everyone}); !errors.Is(err, ErrOutcomeUnknown) {
+	waitForBridgeStart(t, b)
+	if _, err := b.Publish(timeoutContext(t, 50*time.Millisecond), &Publication{Target: allMinions}); !errors.Is(err, ErrOutcomeUnknown) {
 		t.Errorf("publish: %v", err)
 	}
 	for end := time.Now().Add(900 * time.Millisecond); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		resolves(t, b)
+		waitForResolve(t, b)
 	}
-	if n := len(lives(b)); n != 1 {
+	if n := len(bridgePIDs(b)); n != 1 {
 		t.Errorf("%d processes", n)
 	}
 }
 
-// A request that nobody read is certainly not published, and is not passed on later.
-func TestBridgeThatReadsNothing(t *testing.T) {
-	b := startBridge(t, stubHead+`
+// If the process stops reading, a partly written publish has an unknown outcome, and the process is replaced.
+func TestBridgeProcessStopsReading(t *testing.T) {
+	b := startBridge(t, stubPrelude+`
 hello()
 if lives() == 1: time.sleep(3600)
 for r in requests(): say(id=r["id"], ok={"minions": ["m1"]})
 `, nil)
-	started(t, b)
+	waitForBridgeStart(t, b)
 	big := &Publication{Target: Expression{"list", []string{strings.Repeat("x", 1<<20)}}}
-	_, first := b.Publish(within(t, 300*time.Millisecond), big)
-	if !errors.Is(first, ErrOutcomeUnknown) {
-		t.Errorf("half written: %v", first)
+	_, publishErr := b.Publish(timeoutContext(t, 300*time.Millisecond), big)
+	if !errors.Is(publishErr, ErrOutcomeUnknown) {
+		t.Errorf("half written: %v", publishErr)
 	}
-	resolves(t, b)
+	waitForResolve(t, b)
 }
 
-func TestBridgeThatIsOfAnotherVersionOrBroken(t *testing.T) {
+func TestBridgeStartFailures(t *testing.T) {
 	for want, c := range map[string]struct {
-		program string
-		limit   time.Duration // for the start
+		script       string
+		startTimeout time.Duration
 	}{
 		"protocol 2, this node 1":   {"hello(2)\nfor r in requests(): pass\n", time.Minute},
 		"ImportError: no salt here": {"say(event='fatal', error='ImportError: no salt here')\n", time.Minute},
@@ -268,15 +269,15 @@ func TestBridgeThatIsOfAnotherVersionOrBroken(t *testing.T) {
 		"salt did not load within":  {"time.sleep(3600)\n", time.Second},
 	} {
 		t.Run(want, func(t *testing.T) {
-			b := startBridgeWithin(t, c.limit, stubHead+c.program, nil)
-			_, err := b.Resolve(within(t, 20*time.Second), everyone)
+			b := startBridgeWithTimeout(t, c.startTimeout, stubPrelude+c.script, nil)
+			_, err := b.Resolve(timeoutContext(t, 20*time.Second), allMinions)
 			if !errors.Is(err, ErrUnreachable) || !strings.Contains(fmt.Sprint(err), want) {
 				t.Errorf("got %v", err)
 			}
-			began := time.Now()
-			_, err = b.Publish(within(t, 20*time.Second), &Publication{Target: everyone})
-			if !errors.Is(err, ErrUnreachable) || time.Since(began) > time.Second {
-				t.Errorf("the second call: %v after %s", err, time.Since(began))
+			start := time.Now()
+			_, err = b.Publish(timeoutContext(t, 20*time.Second), &Publication{Target: allMinions})
+			if !errors.Is(err, ErrUnreachable) || time.Since(start) > time.Second {
+				t.Errorf("the second call: %v after %s", err, time.Since(start))
 			}
 		})
 	}
@@ -287,7 +288,7 @@ func TestBridgeWithoutPython(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- b.Run(ctx) }()
-	_, err := b.Resolve(within(t, patience), everyone)
+	_, err := b.Resolve(timeoutContext(t, testTimeout), allMinions)
 	if !errors.Is(err, ErrUnreachable) || !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("got %v", err)
 	}
@@ -295,21 +296,22 @@ func TestBridgeWithoutPython(t *testing.T) {
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
-	if _, err := b.Resolve(t.Context(), everyone); !errors.Is(err, ErrUnreachable) {
+	if _, err := b.Resolve(t.Context(), allMinions); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("after its end: %v", err)
 	}
 }
 
-func TestBridgeWithGarbageAndChatter(t *testing.T) {
-	testenv.RequireProgram(t, "python3") // before the cleanup, which would also run for a skipped test
+func TestBridgeToleratesUnexpectedOutput(t *testing.T) {
+	// Skip before registering the cleanup, which would also run for a skipped test.
+	testenv.RequireProgram(t, "python3")
 	var log bytes.Buffer
 	t.Cleanup(func() {
 		lines := strings.Count(log.String(), "\n")
-		if lines < 10 || lines > 60 || log.Len() > 60*(noticeLimit+300) || !strings.Contains(log.String(), "number 1") {
+		if lines < 10 || lines > 60 || log.Len() > 60*(maxLogLineBytes+300) || !strings.Contains(log.String(), "number 1") {
 			t.Errorf("%d lines, %d bytes of log:\n%.3000s", lines, log.Len(), log.String())
 		}
 	})
-	b := startBridge(t, stubHead+`
+	b := startBridge(t, stubPrelude+`
 print("a banner\n\n{\"id\": ")
 print("[1, 2]")
 hello()
@@ -321,52 +323,52 @@ for r in requests():
     say(id=r["id"], ok={"minions": ["m1"]})
     say(id=r["id"], ok={"minions": ["twice"]})
 `, &log)
-	resolves(t, b)
-	resolves(t, b)
+	waitForResolve(t, b)
+	waitForResolve(t, b)
 }
 
 func TestBridgeErrorClasses(t *testing.T) {
-	b := startBridge(t, stubHead+`
+	b := startBridge(t, stubPrelude+`
 hello()
 for r in requests(): say(id=r["id"], error="why", **{"class": r["text"][0]})
 `, nil)
 	for class, want := range map[string]error{"unreachable": ErrUnreachable, "denied": ErrDenied, "expression": ErrExpression,
 		"nokey": ErrNoKey, "doubtful": ErrOutcomeUnknown, "failed": ErrOutcomeUnknown, "new word": ErrOutcomeUnknown} {
 		e := Expression{"glob", []string{class}}
-		if _, err := b.Publish(within(t, 5*time.Second), &Publication{Target: e}); !errors.Is(err, want) || !strings.Contains(err.Error(), "why") {
+		if _, err := b.Publish(timeoutContext(t, 5*time.Second), &Publication{Target: e}); !errors.Is(err, want) || !strings.Contains(err.Error(), "why") {
 			t.Errorf("publish %s: %v", class, err)
 		}
 	}
-	if _, err := b.Resolve(within(t, 5*time.Second), Expression{"glob", []string{"failed"}}); !errors.Is(err, ErrUnreachable) {
+	if _, err := b.Resolve(timeoutContext(t, 5*time.Second), Expression{"glob", []string{"failed"}}); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("resolve: %v", err)
 	}
 	for _, e := range []Expression{{"glob", nil}, {"glob", []string{"a", "b"}}, {}} {
-		if _, err := b.Resolve(within(t, 5*time.Second), e); !errors.Is(err, ErrExpression) {
+		if _, err := b.Resolve(timeoutContext(t, 5*time.Second), e); !errors.Is(err, ErrExpression) {
 			t.Errorf("%v: %v", e, err)
 		}
 	}
 }
 
-// The bridge gets to know when it is too late: by the call's deadline, or by the publication's own.
+// A request expires at the call's deadline or the publication's deadline, whichever is earlier.
 func TestBridgeRequestsExpire(t *testing.T) {
-	b := startBridge(t, stubHead+`
+	b := startBridge(t, stubPrelude+`
 hello()
 for r in requests(): say(id=r["id"], ok={"minions": ["%.2f" % left(r)]})
 `, nil)
-	started(t, b)
+	waitForBridgeStart(t, b)
 	for _, c := range []struct {
 		call, publication time.Duration
 		want              float64
 	}{{10 * time.Second, 0, 10}, {10 * time.Second, 2 * time.Second, 2}, {3 * time.Second, time.Hour, 3}, {3 * time.Second, -time.Second, -1}} {
-		p := &Publication{Target: everyone}
+		p := &Publication{Target: allMinions}
 		if c.publication != 0 {
 			p.Deadline = time.Now().Add(c.publication)
 		}
-		got, err := b.Publish(within(t, c.call), p)
+		got, err := b.Publish(timeoutContext(t, c.call), p)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if left, err := strconv.ParseFloat(got[0], 64); err != nil || left > c.want+0.01 || left < c.want-1.5 {
+		if remaining, err := strconv.ParseFloat(got[0], 64); err != nil || remaining > c.want+0.01 || remaining < c.want-1.5 {
 			t.Errorf("%v: the bridge has %s s", c, got[0])
 		}
 	}

@@ -5,35 +5,36 @@ import (
 	"time"
 )
 
-// checkupLimit is how long a minion lets sp_wrapper check live, which waits 6 s for a gateway.
-const checkupLimit = 12 * time.Second
+// checkupTimeout is how long a minion lets "sp_wrapper check" run. The check waits up to 6 s for a gateway.
+const checkupTimeout = 12 * time.Second
 
-// ExitMissing is the code that a publication of ours returns where the wrapper isn't at its path, ExitUnusable where it
-// can't be executed.
+// The scripts that start the wrapper exit with ExitMissing if the wrapper is not at its path, and with ExitUnusable if
+// it can't be executed.
 const (
 	ExitMissing  = 127
 	ExitUnusable = 126
 )
 
-// Checkup is what a minion is asked about its wrapper.
+// Checkup holds the parameters of "sp_wrapper check", which tests the wrapper on a minion.
 type Checkup struct {
-	Wrapper  string // path on the machine
-	Cluster  string // UUID
+	Wrapper  string // path of the wrapper on the machine
+	Cluster  string // cluster UUID
 	Identity string // the active wrapper_identity
 	Pin      string
 	URLs     []string
-	Env      map[string]any // texts for the environment of its process
+	Env      map[string]any // environment variables for the check; the values are strings
 }
 
-// Publication makes the question, without id and target. Like a launch it is one text for all minions and holds no secret.
+// Publication returns the publication that runs the check. The caller must set its ID and target. As with a launch, the
+// command is the same for all minions and contains no secret.
 func (c *Checkup) Publication() (Publication, error) {
-	common := carried{cluster: c.Cluster, pin: c.Pin, urls: c.URLs, wrapper: c.Wrapper, identity: c.Identity}
-	if err := common.checkCommon(); err != nil {
+	payload := launchPayload{cluster: c.Cluster, pin: c.Pin, urls: c.URLs, wrapperPath: c.Wrapper, identity: c.Identity}
+	if err := payload.validateCommon(); err != nil {
 		return Publication{}, err
 	}
-	kwargs := runAll(common.commandLine(startScript,
-		"check --json --machine", machineWord, "--cluster", c.Cluster, "--urls", quote(strings.Join(c.URLs, ",")), "--pin", c.Pin,
-	), checkupLimit)
+	kwargs := runAllKwargs(payload.commandLine(startScript,
+		"check --json --machine", machineTemplate, "--cluster", c.Cluster, "--urls", shellQuote(strings.Join(c.URLs, ",")), "--pin", c.Pin,
+	), checkupTimeout)
 	if len(c.Env) > 0 {
 		kwargs["env"] = c.Env
 	}

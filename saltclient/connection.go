@@ -13,209 +13,227 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Limits bound what one master is given to do at a time. A zero value means the default.
+// Limits restricts the load on each master. A zero field selects the default.
 type Limits struct {
-	Publishes float64 // per second; default 200: twice of what one master of two cores can do
-	Bytes     int     // that go to minions, per second; default 1 GiB: what a link of 10 Gbit/s carries
-	InFlight  int     // publishes at a time, and as many other questions; default 8
-}
-
-func (l Limits) orDefault() Limits {
-	return Limits{Publishes: cmp.Or(l.Publishes, 200), Bytes: cmp.Or(l.Bytes, 1<<30), InFlight: cmp.Or(l.InFlight, 8)}
-}
-
-// MasterState is how a master is, for people.
-type MasterState struct {
-	Name     string
-	Health   Health    // of the last answer; zero before the first
-	Failing  string    // why it doesn't work; empty = it does
-	Err      error     // that it fails with, one of the classes; nil where it works
-	Unasked  bool      // nothing is known of it yet
-	Silent   bool      // it works, and no minion answers through it; only the leader knows that
-	NewKey   bool      // since then it has had another key of its own
-	Since    time.Time // since when it is so
-	Waiting  int       // calls that wait for its limits
+	// Publishes is the maximum number of publishes per second. The default of 200 is twice the capacity of a master
+	// with two cores.
+	Publishes float64
+	// Bytes is the maximum number of bytes per second sent to minions. The default of 1 GiB fills a 10 Gbit/s link.
+	Bytes int
+	// InFlight is the maximum number of concurrent publishes. The same limit applies separately to other requests. The
+	// default is 8.
 	InFlight int
 }
 
-// connection is what is known of the connection to one master, and what keeps it within its limits.
+func (limits Limits) withDefaults() Limits {
+	return Limits{Publishes: cmp.Or(limits.Publishes, 200), Bytes: cmp.Or(limits.Bytes, 1<<30), InFlight: cmp.Or(limits.InFlight, 8)}
+}
+
+// MasterState is the status of a master as shown to operators.
+type MasterState struct {
+	Name     string
+	Health   Health    // from the last successful health check; zero before the first
+	Failing  string    // text of Err; empty if the master works
+	Err      error     // wraps one of this package's error classes; nil if the master works
+	Unasked  bool      // the master has neither succeeded nor failed yet
+	Silent   bool      // the master works, but no minion replies through it; only the leader checks this
+	NewKey   bool      // the master's own key has changed since a minion last replied
+	Since    time.Time // when the master last started or stopped failing
+	Waiting  int       // number of calls that are waiting because of Limits
+	InFlight int
+}
+
+// connection tracks the state of one master and enforces its Limits.
 type connection struct {
-	slots chan struct{} // of what publishes
-	reads chan struct{} // of what doesn't: a thousand wrappers' keys don't hold up a launch
-	rate  *rate.Limiter
-	bytes *rate.Limiter
-	keys  keyring // of a keyReader
+	publishSlots chan struct{} // semaphore for publishes
+	// querySlots is the semaphore for all other requests. It is separate so that the key lookups of a thousand wrappers
+	// don't delay a launch.
+	querySlots     chan struct{}
+	publishLimiter *rate.Limiter
+	byteLimiter    *rate.Limiter
+	keys           keyCache // used only if the master is a bulkKeyReader
 
-	matched  memory
-	matching singleflight.Group // by expression
+	lastMatches matchCache
+	matchGroup  singleflight.Group // deduplicates concurrent matches of one expression
 
-	gathering gathering // of launches
+	batcher launchBatcher
 
-	waiting, waited atomic.Int64 // calls that wait for the limits now; nanoseconds that all have waited
+	// waitingCalls is the number of calls now waiting because of Limits. waitedNanos is the total wait of all calls.
+	waitingCalls, waitedNanos atomic.Int64
 
-	mu      sync.Mutex // guards the following
-	master  Master
-	alone   bool          // there is no other
-	broken  chan struct{} // closed while it fails
-	health  Health
-	fails   int // in a row
-	err     error
-	since   time.Time
-	told    bool // that it fails
-	marks   keyMarks
-	hearing hearing
-	asked   bool // it has answered, or failed to
-	counts  counts
+	mu            sync.Mutex // guards the fields below
+	master        Master
+	isOnlyMaster  bool
+	failing       chan struct{} // closed while the master is failing
+	health        Health
+	failureCount  int // consecutive failures
+	err           error
+	stateSince    time.Time
+	loggedFailing bool // the last log message reported the master as failing
+	fingerprints  fingerprintState
+	reachability  minionReachability
+	contacted     bool // a success or a failure has been recorded
+	counts        callCounts
 }
 
-// counts are since the connection is known.
-type counts struct {
+// callCounts holds the totals for a connection's metrics.
+type callCounts struct {
 	publishes, failedPublishes float64
-	asks, failedAsks           float64 // what is no publish
-	bytes                      float64 // of publishes
+	queries, failedQueries     float64 // all calls other than publishes
+	publishedBytes             float64
 }
 
-func newConnection(l Limits) *connection {
+func newConnection(limits Limits) *connection {
 	c := &connection{
-		slots: make(chan struct{}, l.InFlight), reads: make(chan struct{}, l.InFlight), since: time.Now(),
-		rate:  rate.NewLimiter(rate.Limit(l.Publishes), max(1, int(l.Publishes/2))),
-		bytes: rate.NewLimiter(rate.Limit(l.Bytes), l.Bytes), broken: make(chan struct{}),
+		publishSlots: make(chan struct{}, limits.InFlight), querySlots: make(chan struct{}, limits.InFlight), stateSince: time.Now(),
+		publishLimiter: rate.NewLimiter(rate.Limit(limits.Publishes), max(1, int(limits.Publishes/2))),
+		byteLimiter:    rate.NewLimiter(rate.Limit(limits.Bytes), limits.Bytes), failing: make(chan struct{}),
 	}
 	c.keys.read = c.readKeys
 	return c
 }
 
-func (c *connection) get() Master {
+func (c *connection) getMaster() Master {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.master
 }
 
-func (c *connection) set(m Master, alone bool) {
+func (c *connection) setMaster(m Master, isOnlyMaster bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.master, c.alone = m, alone
+	c.master, c.isOnlyMaster = m, isOnlyMaster
 }
 
-// askMaster asks a connection's master a question, within its limits and for at most limit. An error may come with a part of the answer.
-func askMaster[T any](ctx context.Context, c *connection, limit time.Duration, question func(context.Context, Master) (T, error)) (answer T, err error) {
-	if err := c.enter(ctx, c.reads, 0); err != nil {
-		return answer, err
+// queryMaster runs query against the master of c, subject to the connection's limits and to timeout. It may return a
+// partial result together with an error.
+func queryMaster[T any](ctx context.Context, c *connection, timeout time.Duration, query func(context.Context, Master) (T, error)) (result T, err error) {
+	if err := c.waitForCapacity(ctx, c.querySlots, 0); err != nil {
+		return result, err
 	}
-	defer func() { <-c.reads }()
-	err = c.call(ctx, limit, 0, func(ctx context.Context) (err error) {
-		answer, err = question(ctx, c.get())
+	defer func() { <-c.querySlots }()
+	err = c.call(ctx, timeout, 0, func(ctx context.Context) (err error) {
+		result, err = query(ctx, c.getMaster())
 		return err
 	})
-	return answer, err
+	return result, err
 }
 
-// publishTime is how much must be left until a publication's deadline: a living master answers in less.
-const publishTime = 100 * time.Millisecond
+// publishMargin is the time that must remain before a publication's deadline to start publishing. A healthy master
+// responds faster than this.
+const publishMargin = 100 * time.Millisecond
 
-// dataPublishLimit is how long a publish may take whose target has the master go through the data of all its minions. It leaves an attempt
-// time for another master.
-const dataPublishLimit = 15 * time.Second
+// dataPublishTimeout is the timeout of a publish whose target makes the master scan the data of all its minions. It
+// leaves enough time in a launch attempt to try another master.
+const dataPublishTimeout = 15 * time.Second
 
-// publish publishes, within the master's limits. What they hold up until it is too late is not begun.
+// publish publishes p, subject to the connection's limits. If the limits delay p until its deadline is too close, p is
+// not sent.
 func (c *connection) publish(ctx context.Context, p *Publication) (minions []string, err error) {
-	size, early := p.size(), ctx
+	size, waitCtx := p.size(), ctx
 	if !p.Deadline.IsZero() {
 		var cancel context.CancelFunc
-		early, cancel = context.WithDeadline(ctx, p.Deadline.Add(-publishTime))
+		waitCtx, cancel = context.WithDeadline(ctx, p.Deadline.Add(-publishMargin))
 		defer cancel()
 	}
-	if err := c.enter(early, c.slots, c.weight(p)); err != nil {
+	if err := c.waitForCapacity(waitCtx, c.publishSlots, c.broadcastBytes(p)); err != nil {
 		return nil, err
 	}
-	defer func() { <-c.slots }()
-	limit := callLimit
-	if p.Target.dataWords() != nil {
-		limit = dataPublishLimit
+	defer func() { <-c.publishSlots }()
+	timeout := callTimeout
+	if p.Target.dataTerms() != nil {
+		timeout = dataPublishTimeout
 	}
-	err = c.call(ctx, limit, size, func(ctx context.Context) (err error) {
-		minions, err = c.get().Publish(ctx, p)
+	err = c.call(ctx, timeout, size, func(ctx context.Context) (err error) {
+		minions, err = c.getMaster().Publish(ctx, p)
 		return err
 	})
 	return minions, err
 }
 
-// ping pings for at most limit. It takes no slot: it waits for machines and not for the master, and a few that are down would
-// hold up every launch.
-func (c *connection) ping(ctx context.Context, limit time.Duration, q Ping, answered func(machine string)) error {
-	size, weight := 0, 0
-	for _, target := range q.targets() {
+// ping pings minions for at most timeout. It does not take a publish slot, because it waits for machines rather than
+// for the master. Otherwise a few machines that are down would block every launch.
+func (c *connection) ping(ctx context.Context, timeout time.Duration, ping Ping, answered func(machine string)) error {
+	size, broadcastSize := 0, 0
+	for _, target := range ping.targets() {
 		p := &Publication{Target: target}
-		size, weight = size+p.size(), weight+c.weight(p)
+		size, broadcastSize = size+p.size(), broadcastSize+c.broadcastBytes(p)
 	}
-	if err := c.enter(ctx, nil, weight); err != nil {
+	if err := c.waitForCapacity(ctx, nil, broadcastSize); err != nil {
 		return err
 	}
-	heard := func(machine string) {
-		c.hears()
+	onReply := func(machine string) {
+		c.recordMinionReply()
 		answered(machine)
 	}
-	return c.call(ctx, limit, size, func(ctx context.Context) error { return c.get().Ping(ctx, q, heard) })
+	return c.call(ctx, timeout, size, func(ctx context.Context) error { return c.getMaster().Ping(ctx, ping, onReply) })
 }
 
-// call has f use the master for at most limit; size > 0 says that it publishes so many bytes. Errors that say something about
-// the master are remembered until it publishes again or says itself that it is well: much else comes from files, which outlive it.
-func (c *connection) call(ctx context.Context, limit time.Duration, size int, f func(context.Context) error) error {
-	call, cancel := context.WithTimeout(ctx, limit)
+// call runs f with a timeout and updates the master's state from the result. size is the size of the publication in
+// bytes, or 0 if f does not publish.
+//
+// After a failure, the master counts as failing until a publish or a health check succeeds. Other calls don't clear the
+// failure, because many are served from files and succeed even if the master is down.
+func (c *connection) call(ctx context.Context, timeout time.Duration, size int, f func(context.Context) error) error {
+	callCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	err := f(call)
-	c.count(size, err)
-	if sound(err) && size > 0 {
-		c.worked()
+	err := f(callCtx)
+	c.countCall(size, err)
+	if indicatesHealthy(err) && size > 0 {
+		c.recordSuccess()
 	}
 	if err == nil {
 		return nil
 	}
-	if errors.Is(err, context.DeadlineExceeded) && call.Err() != nil && ctx.Err() == nil {
-		err = fmt.Errorf("%w within %s", ErrOutcomeUnknown, limit)
+	if errors.Is(err, context.DeadlineExceeded) && callCtx.Err() != nil && ctx.Err() == nil {
+		err = fmt.Errorf("%w within %s", ErrOutcomeUnknown, timeout)
 	}
-	err = fmt.Errorf("%s: %w", c.get().Name(), err)
+	err = fmt.Errorf("%s: %w", c.getMaster().Name(), err)
 	switch {
-	case sound(err):
-	case ctx.Err() != nil: // who asked has gone: it says nothing about the master
-	case size == 0 && errors.Is(err, ErrDenied): // it may publish all the same
+	case indicatesHealthy(err):
+	case ctx.Err() != nil:
+		// The caller gave up, so the error is not the master's fault.
+	case size == 0 && errors.Is(err, ErrDenied):
+		// A master that denies a query may still allow publishes.
 	default:
-		c.failed(err)
+		c.recordFailure(err)
 	}
 	return err
 }
 
-// weight gives how many bytes of a publish go to minions: the whole of it to each, or to each that it is for where the master looks at that.
-func (c *connection) weight(p *Publication) int {
-	h := c.state().Health
-	receivers := h.Minions
-	if h.Filtered && p.Target.Type == "list" {
+// broadcastBytes estimates how many bytes the master sends to minions for p. Every minion receives the whole
+// publication, unless the target is a list and the master uses zmq_filtering.
+func (c *connection) broadcastBytes(p *Publication) int {
+	health := c.state().Health
+	receivers := health.Minions
+	if health.Filtered && p.Target.Type == "list" {
 		receivers = len(p.Target.Text)
 	}
 	return p.size() * max(1, receivers)
 }
 
-// enter waits for the limits of what sends so many bytes to minions, if any, and takes one of slots, if there are any.
-func (c *connection) enter(ctx context.Context, slots chan struct{}, weight int) error {
-	began := time.Now()
-	c.waiting.Add(1)
-	err := c.admit(ctx, slots, weight)
-	c.waiting.Add(-1)
-	c.waited.Add(int64(time.Since(began)))
+// waitForCapacity calls acquireCapacity and records the wait for metrics. Its error wraps ErrUnreachable.
+func (c *connection) waitForCapacity(ctx context.Context, slots chan struct{}, broadcastSize int) error {
+	start := time.Now()
+	c.waitingCalls.Add(1)
+	err := c.acquireCapacity(ctx, slots, broadcastSize)
+	c.waitingCalls.Add(-1)
+	c.waitedNanos.Add(int64(time.Since(start)))
 	if err != nil {
-		return fmt.Errorf("%w: wait for %s: %w", ErrUnreachable, c.get().Name(), err)
+		return fmt.Errorf("%w: wait for %s: %w", ErrUnreachable, c.getMaster().Name(), err)
 	}
 	return nil
 }
 
-func (c *connection) admit(ctx context.Context, slots chan struct{}, weight int) error {
-	var broken <-chan struct{} // questions are answered from files, which outlive a master
-	if weight > 0 {
-		broken = c.breaks()
-		if err := c.rate.Wait(ctx); err != nil {
+// acquireCapacity waits for the rate limiters if broadcastSize is positive. It then takes a slot, unless slots is nil.
+func (c *connection) acquireCapacity(ctx context.Context, slots chan struct{}, broadcastSize int) error {
+	var failing <-chan struct{} // nil for queries, which are served from files even if the master is down
+	if broadcastSize > 0 {
+		failing = c.failureSignal()
+		if err := c.publishLimiter.Wait(ctx); err != nil {
 			return err
 		}
-		if err := c.bytes.WaitN(ctx, min(weight, c.bytes.Burst())); err != nil {
+		if err := c.byteLimiter.WaitN(ctx, min(broadcastSize, c.byteLimiter.Burst())); err != nil {
 			return err
 		}
 	}
@@ -225,107 +243,109 @@ func (c *connection) admit(ctx context.Context, slots chan struct{}, weight int)
 	select {
 	case slots <- struct{}{}:
 		return nil
-	case <-broken:
-		return errBroken
+	case <-failing:
+		return errMasterFailed
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-// errBroken says that a master began to fail while something waited for it.
-var errBroken = errors.New("it fails since")
+// errMasterFailed is returned when a master starts failing while a publish is waiting for a slot.
+var errMasterFailed = errors.New("it fails since")
 
-// breaks gives what is closed when the master begins to fail, so that nobody waits for it whom another one serves. It is nil where there is none,
-// or where the master is tried although it fails.
-func (c *connection) breaks() <-chan struct{} {
+// failureSignal returns a channel that is closed when the master starts failing, so that waiting callers can switch to
+// another master. It returns nil if there is no other master, or if this one is being tried although it is already
+// failing.
+func (c *connection) failureSignal() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.alone || c.fails > 0 {
+	if c.isOnlyMaster || c.failureCount > 0 {
 		return nil
 	}
-	return c.broken
+	return c.failing
 }
 
-// sound reports whether an answer says nothing bad of the master.
-func sound(err error) bool {
+// indicatesHealthy reports whether err is nil or an error that a healthy master can return.
+func indicatesHealthy(err error) bool {
 	return err == nil || errors.Is(err, ErrNoKey) || errors.Is(err, ErrExpression)
 }
 
-// count counts a call.
-func (c *connection) count(size int, err error) {
+// countCall updates the metrics for one call. size is 0 unless the call was a publish.
+func (c *connection) countCall(size int, err error) {
 	failed := 0.0
-	if !sound(err) {
+	if !indicatesHealthy(err) {
 		failed = 1
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if size == 0 {
-		c.counts.asks++
-		c.counts.failedAsks += failed
+		c.counts.queries++
+		c.counts.failedQueries += failed
 		return
 	}
 	c.counts.publishes++
 	c.counts.failedPublishes += failed
-	c.counts.bytes += float64(size)
+	c.counts.publishedBytes += float64(size)
 }
 
-func (c *connection) worked() {
+func (c *connection) recordSuccess() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.fails > 0 {
-		c.since, c.broken = time.Now(), make(chan struct{})
+	if c.failureCount > 0 {
+		c.stateSince, c.failing = time.Now(), make(chan struct{})
 	}
-	c.fails, c.err, c.asked = 0, nil, true
+	c.failureCount, c.err, c.contacted = 0, nil, true
 }
 
-// failed takes down an error.
-func (c *connection) failed(err error) {
+// recordFailure marks the master as failing with err.
+func (c *connection) recordFailure(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.fails == 0 {
-		c.since = time.Now()
-		close(c.broken)
+	if c.failureCount == 0 {
+		c.stateSince = time.Now()
+		close(c.failing)
 	}
-	c.fails++
-	c.err, c.asked = err, true
+	c.failureCount++
+	c.err, c.contacted = err, true
 }
 
-// healthChanged notes what people are told of the master, and reports whether that has changed: whoever found out first, a check or a launch.
-func (c *connection) healthChanged(fails bool) bool {
+// updateLoggedState records whether the master is failing, and reports whether this differs from the state that was
+// last logged. A change is therefore logged once, whether a health check or a launch detected it.
+func (c *connection) updateLoggedState(failing bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	changed := fails != c.told
-	c.told = fails
+	changed := failing != c.loggedFailing
+	c.loggedFailing = failing
 	return changed
 }
 
-// checked takes an answer about the master's health.
-func (c *connection) checked(h Health, err error) {
+// recordHealthCheck updates the master's state from the result of a health check.
+func (c *connection) recordHealthCheck(health Health, err error) {
 	if err != nil {
-		c.failed(fmt.Errorf("%s: %w", c.get().Name(), err))
+		c.recordFailure(fmt.Errorf("%s: %w", c.getMaster().Name(), err))
 		return
 	}
-	c.worked()
+	c.recordSuccess()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.health = h
+	c.health = health
 }
 
-// failures ranks connections: 0 works, 1 doesn't.
-func (c *connection) failures() int {
+// failureRank returns 0 if the master works and 1 if it is failing. It is the sort key for connections.
+func (c *connection) failureRank() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return min(c.fails, 1)
+	return min(c.failureCount, 1)
 }
 
 func (c *connection) state() MasterState {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := MasterState{Name: c.master.Name(), Health: c.health, Since: c.since, Waiting: int(c.waiting.Load()), InFlight: len(c.slots) + len(c.reads), Unasked: !c.asked}
+	state := MasterState{Name: c.master.Name(), Health: c.health, Since: c.stateSince, Waiting: int(c.waitingCalls.Load()), InFlight: len(c.publishSlots) + len(c.querySlots), Unasked: !c.contacted}
 	if c.err != nil {
-		s.Failing, s.Err = c.err.Error(), c.err
+		state.Failing, state.Err = c.err.Error(), c.err
 	} else {
-		s.Silent, s.NewKey = c.hearing.silent(), c.hearing.newKey
+		state.Silent, state.NewKey = c.reachability.isSilent(), c.reachability.masterKeyChanged
 	}
-	return s
+	return state
 }

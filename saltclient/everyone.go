@@ -8,45 +8,45 @@ import (
 	"time"
 )
 
-// told is what one master says to a question.
-type told[T any] struct {
-	from   *connection
-	answer T // with an error, too, there may be a part of one
-	err    error
+// masterReply is one master's result of a query.
+type masterReply[T any] struct {
+	conn  *connection
+	value T // may hold a partial result even if err is set
+	err   error
 }
 
-// askAll asks all connections side by side, and gives what they say in the order in which it came. Who takes more than grace longer than the first
-// that had an answer is not waited for.
-func askAll[T any](ctx context.Context, connections []*connection, grace time.Duration, question func(context.Context, Master) (T, error)) []told[T] {
-	return fromAll(ctx, connections, grace, func(ctx context.Context, c *connection) (T, error) {
-		return askMaster(ctx, c, callLimit, question)
+// queryAll runs query against all connections concurrently, and returns the replies in order of arrival. Queries that
+// are still running grace after the first success are canceled.
+func queryAll[T any](ctx context.Context, connections []*connection, grace time.Duration, query func(context.Context, Master) (T, error)) []masterReply[T] {
+	return fanOut(ctx, connections, grace, func(ctx context.Context, c *connection) (T, error) {
+		return queryMaster(ctx, c, callTimeout, query)
 	})
 }
 
-// fromAll is askAll for what is asked of each separately.
-func fromAll[T any](ctx context.Context, connections []*connection, grace time.Duration, ask func(context.Context, *connection) (T, error)) []told[T] {
-	late := fmt.Errorf("no answer %s after another master's", grace)
+// fanOut is like queryAll, but passes each connection to call, which must apply limits and timeouts itself.
+func fanOut[T any](ctx context.Context, connections []*connection, grace time.Duration, call func(context.Context, *connection) (T, error)) []masterReply[T] {
+	lateErr := fmt.Errorf("no answer %s after another master's", grace)
 	ctx, cancel := context.WithCancelCause(ctx)
-	answers := make(chan told[T], len(connections))
-	var g sync.WaitGroup
-	defer g.Wait()
+	replies := make(chan masterReply[T], len(connections))
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer cancel(nil)
 	for _, c := range connections {
-		g.Go(func() {
-			a := told[T]{from: c}
-			a.answer, a.err = ask(ctx, c)
-			if a.err != nil && errors.Is(context.Cause(ctx), late) {
-				a.err = fmt.Errorf("%s: %w", c.get().Name(), late)
+		wg.Go(func() {
+			reply := masterReply[T]{conn: c}
+			reply.value, reply.err = call(ctx, c)
+			if reply.err != nil && errors.Is(context.Cause(ctx), lateErr) {
+				reply.err = fmt.Errorf("%s: %w", c.getMaster().Name(), lateErr)
 			}
-			answers <- a
+			replies <- reply
 		})
 	}
-	out := make([]told[T], len(connections))
+	out := make([]masterReply[T], len(connections))
 	var timer *time.Timer
-	for i := range out { // each ends with ctx
-		out[i] = <-answers
+	for i := range out { // every call returns once ctx is done
+		out[i] = <-replies
 		if out[i].err == nil && timer == nil {
-			timer = time.AfterFunc(grace, func() { cancel(late) })
+			timer = time.AfterFunc(grace, func() { cancel(lateErr) })
 			defer timer.Stop()
 		}
 	}

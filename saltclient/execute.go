@@ -12,17 +12,19 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Where Salt alone runs a job's command, publishing is executing. So each machine is published to through one master, once, and through another
-// one only if it is certain that the first has published nothing. What can't be had from a minion's return can't be had at all.
+// This file runs jobs without the wrapper. Publishing then executes the command, so each machine is published to once,
+// through one master. Another master is tried only if the first one certainly published nothing. The minion's return is
+// the only source of information about the result.
 
-// returnsGrace is how much longer than the first the other masters may take to say what came back.
+// returnsGrace is how long Returned waits for the other masters after the first one has responded.
 const returnsGrace = 500 * time.Millisecond
 
-// errUnasked is under the error of a question that no id can be drawn for.
-var errUnasked = errors.New("no question can be asked here")
+// errNoQueryID is returned when minions can't be queried because Options.QuestionID is nil.
+var errNoQueryID = errors.New("no question can be asked here")
 
-// directRun makes what runs a job's command on the machines of its target that match. Many can read it there.
-func directRun(launch *saltpeter.Launch, job *saltpeter.Job, until time.Time) Publication {
+// directPublication returns the publication that runs a job's command on the matching machines without the wrapper. The
+// command is then widely readable in Salt.
+func directPublication(launch *saltpeter.Launch, job *saltpeter.Job, deadline time.Time) Publication {
 	kwargs := map[string]any{
 		"cmd": job.Command, "python_shell": true, "shell": "/bin/sh", "redirect_stderr": true,
 		"output_loglevel": "quiet",
@@ -38,19 +40,19 @@ func directRun(launch *saltpeter.Launch, job *saltpeter.Job, until time.Time) Pu
 		kwargs["timeout"] = int((job.Timeout + time.Second - 1) / time.Second)
 	}
 	target := expressionOf(job)
-	if own := target.ownWords(); own != nil {
+	if terms := target.minionSideTerms(); terms != nil {
 		kwargs["template"] = "jinja"
-		kwargs["cmd"] = "{% if " + ownMatch(own) + " %}{{ " + literal(job.Command) + " }}{% else %}" + unmatchedScript + "{% endif %}"
-		if job.Cwd != "" { // is a template, too, then
-			kwargs["cwd"] = "{{ " + literal(job.Cwd) + " }}"
+		kwargs["cmd"] = "{% if " + jinjaMatchCondition(terms) + " %}{{ " + jinjaString(job.Command) + " }}{% else %}" + unmatchedScript + "{% endif %}"
+		if job.Cwd != "" { // Salt renders cwd as a template too
+			kwargs["cwd"] = "{{ " + jinjaString(job.Cwd) + " }}"
 		}
 	}
-	// cmd.run, by which the Python program did it, returns 0 for a command that was ended at its timeout.
-	return Publication{ID: launch.ID, Target: target, Function: "cmd.run_all", Kwargs: kwargs, Deadline: until, Output: outputOf(job)}
+	// The Python Saltpeter used cmd.run, but that returns 0 for a command that was killed at its timeout.
+	return Publication{ID: launch.ID, Target: target, Function: "cmd.run_all", Kwargs: kwargs, Deadline: deadline, Output: jobOutputLimit(job)}
 }
 
-// directEnv returns the variables of a command that runs without the wrapper. As in the Python program, the job's
-// env is left out, except for the defaults of parameters.
+// directEnv returns the environment of a command that runs without the wrapper. As in the Python Saltpeter, the job's
+// env is omitted, except for the default values of parameters.
 func directEnv(launch *saltpeter.Launch, job *saltpeter.Job) map[string]string {
 	env := make(map[string]string)
 	for name := range job.Parameters {
@@ -63,120 +65,126 @@ func directEnv(launch *saltpeter.Launch, job *saltpeter.Job) map[string]string {
 	return env
 }
 
-// outputOf is how much of a command's output is wanted, in bytes. It must fit into a line of the bridge, where a byte may take six.
-func outputOf(job *saltpeter.Job) int { return int(min(job.OutputLimit, lineLimit/8)) }
+// jobOutputLimit returns how many bytes of a command's output to fetch. The output must fit into one line from the
+// bridge, where JSON escaping can turn one byte into six.
+func jobOutputLimit(job *saltpeter.Job) int { return int(min(job.OutputLimit, maxBridgeLineBytes/8)) }
 
-// Execute has a job's command executed by Salt alone on the launch's machines, at most once on each, and not begun after until.
-// It gives the machines that were certainly not reached, with what failed. For those it may be called again; for all others it
-// must not, whatever becomes of them.
-func (m *Masters) Execute(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, until time.Time) (unreached []string, err error) {
-	order := m.order()
-	if len(order) == 0 {
+// Execute runs a job's command on the launch's machines without the wrapper, at most once on each. It publishes nothing
+// after deadline.
+//
+// It returns the machines that were certainly not reached, and the errors that occurred. The caller may retry those
+// machines, but must never retry any other, whatever its outcome.
+func (m *Masters) Execute(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, deadline time.Time) (unreached []string, err error) {
+	conns := m.rankedConnections()
+	if len(conns) == 0 {
 		return launch.Machines, errNoMaster
 	}
-	p := directRun(launch, job, until)
-	lists := func(machines []string) (out []part) {
-		for list := range slices.Chunk(machines, listLimit) {
-			out = append(out, part{machines: list})
+	p := directPublication(launch, job, deadline)
+	splitIntoLists := func(machines []string) (out []targetPart) {
+		for list := range slices.Chunk(machines, maxListSize) {
+			out = append(out, targetPart{machines: list})
 		}
 		return out
 	}
-	unreached, errs := m.inRounds(ctx, order, launch.Machines, lists, func(c *connection, left int, some part) ([]string, error) {
-		share := time.Until(until) / time.Duration(left) // a master that hangs leaves time for the others
-		return m.executePart(ctx, c, p, share, some.machines)
+	unreached, errs := m.sendWithFailover(ctx, conns, launch.Machines, splitIntoLists, func(c *connection, mastersLeft int, part targetPart) ([]string, error) {
+		// Leave time for the other masters in case this one hangs.
+		timeout := time.Until(deadline) / time.Duration(mastersLeft)
+		return m.executeOnMaster(ctx, c, p, timeout, part.machines)
 	})
 	return unreached, errors.Join(errs...)
 }
 
-// executePart asks the master first which of the machines it has keys of: that a machine is not named after a publish doesn't say
-// that it did not get it.
-func (m *Masters) executePart(ctx context.Context, c *connection, p Publication, share time.Duration, list []string) (unreached []string, err error) {
-	early, cancel := context.WithDeadline(ctx, p.Deadline)
+// executeOnMaster publishes p to machines through one master, and returns the machines that were certainly not reached.
+// It first checks which machines the master has keys for, because a machine that is missing from a publish response may
+// still have received the job.
+func (m *Masters) executeOnMaster(ctx context.Context, c *connection, p Publication, timeout time.Duration, machines []string) (unreached []string, err error) {
+	queryCtx, cancel := context.WithDeadline(ctx, p.Deadline)
 	defer cancel()
-	known, err := askMaster(early, c, min(callLimit, share), func(ctx context.Context, m Master) (Matched, error) {
-		return m.Resolve(ctx, Expression{Type: "list", Text: list})
+	known, err := queryMaster(queryCtx, c, min(callTimeout, timeout), func(ctx context.Context, master Master) (Matched, error) {
+		return master.Resolve(ctx, Expression{Type: "list", Text: machines})
 	})
 	if err != nil {
-		return list, err
+		return machines, err
 	}
-	unreached = slices.DeleteFunc(slices.Clone(list), func(id string) bool { return slices.Contains(known.Minions, id) })
-	here := slices.DeleteFunc(slices.Clone(list), func(id string) bool { return slices.Contains(unreached, id) })
-	if len(here) == 0 {
+	unreached = slices.DeleteFunc(slices.Clone(machines), func(id string) bool { return slices.Contains(known.Minions, id) })
+	accepted := slices.DeleteFunc(slices.Clone(machines), func(id string) bool { return slices.Contains(unreached, id) })
+	if len(accepted) == 0 {
 		return unreached, nil
 	}
-	p.Target = p.Target.among(here)
+	p.Target = p.Target.launchTarget(accepted)
 	_, err = c.publish(ctx, &p)
 	switch {
 	case err == nil:
-		m.history.published(p.ID, c.get().Name(), here)
+		m.history.recordPublish(p.ID, c.getMaster().Name(), accepted)
 		return unreached, nil
 	case notPublished(err):
-		return list, err
+		return machines, err
 	default:
 		return unreached, err
 	}
 }
 
-// notPublished reports whether an error says for certain that nothing was published.
+// notPublished reports whether err proves that nothing was published.
 func notPublished(err error) bool {
 	return !errors.Is(err, ErrOutcomeUnknown) && (errors.Is(err, ErrUnreachable) || errors.Is(err, ErrDenied) || errors.Is(err, ErrExpression))
 }
 
-// Returned gives what came back of an execution on the launch's machines to any master, as far as those say within a moment. Where a machine's
-// return is known to several, the first counts.
+// Returned returns the results of Execute that the masters have received so far. It waits only briefly for slow
+// masters. If several masters have a return from the same machine, the first response wins.
 func (m *Masters) Returned(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job) ([]saltpeter.Returned, error) {
-	order := m.order()
-	if len(order) == 0 {
+	conns := m.rankedConnections()
+	if len(conns) == 0 {
 		return nil, errNoMaster
 	}
-	by := make(map[string]Return)
+	byMinion := make(map[string]Return)
 	var errs []error
-	for _, a := range askAll(ctx, order, returnsGrace, func(ctx context.Context, master Master) ([]Return, error) {
-		return master.Returns(ctx, launch.ID, launch.Machines, outputOf(job))
+	for _, reply := range queryAll(ctx, conns, returnsGrace, func(ctx context.Context, master Master) ([]Return, error) {
+		return master.Returns(ctx, launch.ID, launch.Machines, jobOutputLimit(job))
 	}) {
-		for _, r := range a.answer {
-			if _, known := by[r.Minion]; !known {
-				by[r.Minion] = r
+		for _, r := range reply.value {
+			if _, known := byMinion[r.Minion]; !known {
+				byMinion[r.Minion] = r
 			}
 		}
-		if a.err != nil {
-			errs = append(errs, a.err)
+		if reply.err != nil {
+			errs = append(errs, reply.err)
 		}
 	}
-	if len(errs) == len(order) {
+	if len(errs) == len(conns) {
 		return nil, errors.Join(errs...)
 	}
 	var out []saltpeter.Returned
 	for _, machine := range launch.Machines {
-		if r, ok := by[machine]; ok {
-			out = append(out, r.executed())
+		if r, ok := byMinion[machine]; ok {
+			out = append(out, r.toReturned())
 		}
 	}
 	return out, nil
 }
 
-// refusedText is how much of a refusal of Salt's stands in the replicated state, in bytes; all of it is in the output.
-const refusedText = 200
+// maxRejectionTextBytes limits how much of a Salt error is stored in the replicated state. The target's output contains
+// the full text.
+const maxRejectionTextBytes = 200
 
-// executed says what a return means where the function ran a command.
-func (r Return) executed() saltpeter.Returned {
+// toReturned converts the return of a command that ran without the wrapper to a saltpeter.Returned.
+func (r Return) toReturned() saltpeter.Returned {
 	out := saltpeter.Returned{Machine: r.Minion, Code: r.Code, TimedOut: r.TimedOut, Output: []byte(r.Stdout + r.Stderr), LeftOut: r.LeftOut}
-	if r.unmatched() {
-		return saltpeter.Returned{Machine: r.Minion, Declined: true, Unmatched: true, Text: r.complaint()}
+	if r.isUnmatched() {
+		return saltpeter.Returned{Machine: r.Minion, Declined: true, Unmatched: true, Text: r.errorText()}
 	}
 	if r.Refused != "" {
 		line, _, _ := strings.Cut(r.Refused, "\n")
-		out.Text = "salt: " + strings.ToValidUTF8(line[:min(len(line), refusedText)], "")
+		out.Text = "salt: " + strings.ToValidUTF8(line[:min(len(line), maxRejectionTextBytes)], "")
 		out.Output = []byte(r.Refused)
 		out.Code = cmp.Or(out.Code, 1)
 	}
 	return out
 }
 
-// Running asks machines, through every master, which of them still execute a launch (saltutil.find_job). An error says that none
-// could be asked.
+// Running returns the machines that are still running a launch's command. It calls saltutil.find_job through every
+// master. An error means that the machines could not be queried.
 func (m *Masters) Running(ctx context.Context, launch *saltpeter.Launch, machines []string) (running []string, err error) {
-	replies, err := m.ask(ctx, "saltutil.find_job", launch.ID, machines)
+	replies, err := m.queryJob(ctx, "saltutil.find_job", launch.ID, machines)
 	if err != nil {
 		return nil, err
 	}
@@ -188,21 +196,21 @@ func (m *Masters) Running(ctx context.Context, launch *saltpeter.Launch, machine
 	return running, nil
 }
 
-// Stop has machines end an execution with all its processes: SIGTERM, or SIGKILL where it is hard. A minion returns nothing of
-// a job that was ended so.
+// Stop kills a launch's command and all its processes on machines. It sends SIGKILL if hard is true, and SIGTERM
+// otherwise. Minions send no return for a job that was killed this way.
 func (m *Masters) Stop(ctx context.Context, launch *saltpeter.Launch, machines []string, hard bool) error {
 	function := "saltutil.term_job"
 	if hard {
 		function = "saltutil.kill_job"
 	}
-	_, err := m.ask(ctx, function, launch.ID, machines)
+	_, err := m.queryJob(ctx, function, launch.ID, machines)
 	return err
 }
 
-// ask has machines do something about a job, under an id of its own.
-func (m *Masters) ask(ctx context.Context, function string, about saltpeter.LaunchID, machines []string) (map[string]Reply, error) {
-	if m.o.QuestionID == nil {
-		return nil, errUnasked
+// queryJob calls a saltutil function for the job launchID on machines. The call is published under a new ID.
+func (m *Masters) queryJob(ctx context.Context, function string, launchID saltpeter.LaunchID, machines []string) (map[string]Reply, error) {
+	if m.opts.QuestionID == nil {
+		return nil, errNoQueryID
 	}
-	return m.Ask(ctx, Publication{ID: m.o.QuestionID(machines), Function: function, Kwargs: map[string]any{"jid": about.String()}}, machines)
+	return m.Ask(ctx, Publication{ID: m.opts.QuestionID(machines), Function: function, Kwargs: map[string]any{"jid": launchID.String()}}, machines)
 }

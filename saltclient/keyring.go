@@ -13,136 +13,144 @@ import (
 )
 
 const (
-	// gatherKeys is how long ids are gathered for one question.
-	gatherKeys = 50 * time.Millisecond
-	// keysByName is how many keys are asked for by name. Salt compares each name with each key that it has; for more of them it is
-	// cheaper to have all.
-	keysByName = 100
-	// keysLimit is how long a question may take: Salt 3008 needs 12 s for 10,000 keys.
-	keysLimit = time.Minute
-	// keepKeys is for how long keys are kept.
-	keepKeys = time.Minute
+	// keyBatchDelay is how long minion IDs are collected before their keys are requested together.
+	keyBatchDelay = 50 * time.Millisecond
+	// maxKeysByName is the most keys that are requested by name. Salt compares every name with every key that it has,
+	// so above this number it is cheaper to fetch all keys.
+	maxKeysByName = 100
+	// keyReadTimeout is the timeout of a key request. Salt 3008 needs 12 s for 10,000 keys.
+	keyReadTimeout = time.Minute
+	// keyCacheTTL is how long a key is cached.
+	keyCacheTTL = time.Minute
 )
 
-// keyReader is a master for which a question about keys is dear, however few it asks for.
-type keyReader interface {
-	// ReadKeys gives the keys that the master has accepted, by minion: those of some, or of all where minions is nil.
+// bulkKeyReader is an optional interface for masters on which every key request is expensive, even one for a single
+// key.
+type bulkKeyReader interface {
+	// ReadKeys returns the accepted keys of the given minions, by minion ID. If minions is nil, it returns all accepted
+	// keys.
 	ReadKeys(ctx context.Context, minions []string) (map[string][]byte, error)
 }
 
-// keyring asks a keyReader one question at a time, for all who came meanwhile, and keeps what it said for a while.
-type keyring struct {
+// keyCache batches and caches the key requests to a bulkKeyReader. Only one request runs at a time, and callers that
+// arrive in the meantime share the next one.
+type keyCache struct {
 	read func(ctx context.Context, minions []string) (map[string][]byte, error)
 
-	mu        sync.Mutex // guards the following
-	now, next *keyQuestion
-	working   bool
-	denied    *keyQuestion // stands for others until again
-	again     time.Time
-	kept      map[string]keptKey
+	mu            sync.Mutex // guards the fields below
+	current, next *keyRequest
+	running       bool
+	denied        *keyRequest // the last denied request; its result is reused until retryAt
+	retryAt       time.Time
+	cached        map[string]cachedKey
 }
 
-// keyQuestion is one for all who wait for done.
-type keyQuestion struct {
-	minions map[string]bool // nil = all
+// keyRequest is one ReadKeys call that several callers share. keys and err are valid once done is closed.
+type keyRequest struct {
+	minions map[string]bool // nil means all minions
 	done    chan struct{}
 	keys    map[string][]byte
 	err     error
 }
 
-type keptKey struct {
-	key   []byte
-	until time.Time
+type cachedKey struct {
+	key     []byte
+	expires time.Time
 }
 
-// recall gives a key that is kept, nil if there is none. It may prove a machine, but refuses none: that may have got another since.
-func (k *keyring) recall(minion string) []byte {
+// lookup returns the cached key of a minion, or nil. A cached key is enough to authenticate a machine, but not to
+// reject one, because the machine may have a new key.
+func (k *keyCache) lookup(minion string) []byte {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if kept := k.kept[minion]; time.Now().Before(kept.until) {
-		return kept.key
+	if entry := k.cached[minion]; time.Now().Before(entry.expires) {
+		return entry.key
 	}
 	return nil
 }
 
-// get has a key read.
-func (k *keyring) get(ctx context.Context, minion string) ([]byte, error) {
-	q := k.join(ctx, minion)
+// fetch reads a minion's key from the master as part of a shared request, ignoring the cache.
+func (k *keyCache) fetch(ctx context.Context, minion string) ([]byte, error) {
+	req := k.joinRequest(ctx, minion)
 	select {
-	case <-q.done:
+	case <-req.done:
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%w: wait for keys: %w", ErrUnreachable, ctx.Err())
 	}
-	key, accepted := q.keys[minion]
-	if q.err == nil && !accepted {
+	key, accepted := req.keys[minion]
+	if req.err == nil && !accepted {
 		return nil, fmt.Errorf("%w for %q", ErrNoKey, minion)
 	}
-	return key, q.err
+	return key, req.err
 }
 
-// join gives the question that will tell a minion's key. One that is under way is as good: whoever waited in vain comes again, and whom
-// its answer refuses is looked at twice.
-func (k *keyring) join(ctx context.Context, minion string) *keyQuestion {
+// joinRequest returns a request that will fetch the minion's key, and schedules one if necessary. Joining a running
+// request is good enough, because a caller that times out retries, and a machine is checked twice before it is
+// rejected.
+func (k *keyCache) joinRequest(ctx context.Context, minion string) *keyRequest {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if time.Now().Before(k.again) {
+	if time.Now().Before(k.retryAt) {
 		return k.denied
 	}
-	if k.now != nil && (k.now.minions == nil || k.now.minions[minion]) {
-		return k.now
+	if k.current != nil && (k.current.minions == nil || k.current.minions[minion]) {
+		return k.current
 	}
 	if k.next == nil {
-		k.next = &keyQuestion{minions: make(map[string]bool), done: make(chan struct{})}
+		k.next = &keyRequest{minions: make(map[string]bool), done: make(chan struct{})}
 	}
 	k.next.minions[minion] = true
-	if !k.working {
-		k.working = true
-		go k.work(context.WithoutCancel(ctx)) // for all who wait, whoever of them leaves; it ends when nobody asks
+	if !k.running {
+		k.running = true
+		// The goroutine serves all waiting callers, so it must survive this one. It exits when no request is left.
+		go k.runRequests(context.WithoutCancel(ctx))
 	}
 	return k.next
 }
 
-// work asks until there is no further question.
-func (k *keyring) work(ctx context.Context) {
+// runRequests runs key requests one after another until none is pending.
+func (k *keyCache) runRequests(ctx context.Context) {
 	for more := true; more; {
-		sleep.For(ctx, gatherKeys)
-		q, minions := k.begin()
-		began := time.Now()
-		q.keys, q.err = k.read(ctx, minions)
-		more = k.end(q, began)
+		sleep.For(ctx, keyBatchDelay)
+		req, minions := k.startRequest()
+		start := time.Now()
+		req.keys, req.err = k.read(ctx, minions)
+		more = k.finishRequest(req, start)
 	}
 }
 
-func (k *keyring) begin() (q *keyQuestion, minions []string) {
+// startRequest makes the next request the current one. It returns the minions to read, or nil to read all keys.
+func (k *keyCache) startRequest() (req *keyRequest, minions []string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	q = k.next
-	k.now, k.next = q, nil
-	if len(q.minions) > keysByName {
-		q.minions = nil
-		return q, nil
+	req = k.next
+	k.current, k.next = req, nil
+	if len(req.minions) > maxKeysByName {
+		req.minions = nil
+		return req, nil
 	}
-	return q, slices.Sorted(maps.Keys(q.minions))
+	return req, slices.Sorted(maps.Keys(req.minions))
 }
 
-// end keeps the answer, and reports whether there is another question.
-func (k *keyring) end(q *keyQuestion, began time.Time) bool {
+// finishRequest caches the result of req and wakes its callers. It reports whether another request is pending.
+func (k *keyCache) finishRequest(req *keyRequest, start time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.now, k.working = nil, k.next != nil
-	if errors.Is(q.err, ErrDenied) { // each time it is, our login stands on the master's event bus
-		k.denied, k.again = q, time.Now().Add(refusedFor)
+	k.current, k.running = nil, k.next != nil
+	// Back off, because every denied call exposes the login on the master's event bus.
+	if errors.Is(req.err, ErrDenied) {
+		k.denied, k.retryAt = req, time.Now().Add(deniedRetryDelay)
 	}
-	kept := make(map[string]keptKey, len(k.kept)+len(q.keys))
-	for minion, old := range k.kept {
-		if asked := q.err == nil && (q.minions == nil || q.minions[minion]); !asked && began.Before(old.until) {
-			kept[minion] = old
+	cached := make(map[string]cachedKey, len(k.cached)+len(req.keys))
+	for minion, old := range k.cached {
+		if refreshed := req.err == nil && (req.minions == nil || req.minions[minion]); !refreshed && start.Before(old.expires) {
+			cached[minion] = old
 		}
 	}
-	for minion, key := range q.keys {
-		kept[minion] = keptKey{key, began.Add(keepKeys)}
+	for minion, key := range req.keys {
+		cached[minion] = cachedKey{key, start.Add(keyCacheTTL)}
 	}
-	k.kept = kept
-	close(q.done)
-	return k.working
+	k.cached = cached
+	close(req.done)
+	return k.running
 }

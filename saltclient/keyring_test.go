@@ -12,46 +12,47 @@ import (
 	"time"
 )
 
-// dear is a master for which each question about keys takes some time.
-type dear struct {
-	stub
-	key string // of each minion, with its id behind
+// bulkKeyMaster is a stub master that implements bulkKeyReader.
+type bulkKeyMaster struct {
+	stubMaster
+	keyPrefix string // a minion's key is this prefix followed by its ID
 }
 
-func (d *dear) ReadKeys(ctx context.Context, minions []string) (map[string][]byte, error) {
-	what := fmt.Sprint(len(minions))
+func (m *bulkKeyMaster) ReadKeys(ctx context.Context, minions []string) (map[string][]byte, error) {
+	label := fmt.Sprint(len(minions))
 	if minions == nil {
-		minions, what = d.keys, "all"
+		minions, label = m.keys, "all"
 	}
-	if err := d.begin(ctx, "keys %s", what); err != nil {
+	if err := m.simulateCall(ctx, "keys %s", label); err != nil {
 		return nil, err
 	}
 	out := make(map[string][]byte)
 	for _, id := range minions {
-		if slices.Contains(d.keys, id) {
-			out[id] = []byte(d.key + id)
+		if slices.Contains(m.keys, id) {
+			out[id] = []byte(m.keyPrefix + id)
 		}
 	}
 	return out, nil
 }
 
-// behindAPI gives masters with one that is dear and has the keys of m0 to m999.
-func behindAPI(took time.Duration) (*dear, *Masters) {
-	s := &dear{stub{name: "api", slow: took}, "key of "}
+// newBulkKeyMasters returns a bulkKeyMaster that has keys for m0 to m999, and Masters that use only that master.
+func newBulkKeyMasters(latency time.Duration) (*bulkKeyMaster, *Masters) {
+	s := &bulkKeyMaster{stubMaster{name: "api", latency: latency}, "key of "}
 	for i := range 1000 {
 		s.keys = append(s.keys, fmt.Sprint("m", i))
 	}
-	m := newStubs(Limits{})
-	m.o.Masters = func() []Master { return []Master{s} }
+	m := newStubMasters(Limits{})
+	m.opts.Masters = func() []Master { return []Master{s} }
 	return s, m
 }
 
-// identify has wrappers come together, each of which asks again after a gateway's patience.
-func identify(t *testing.T, m *Masters, machines []string) (longest time.Duration) {
-	began := time.Now()
-	var g sync.WaitGroup
+// authenticateAll looks up the keys of all machines concurrently, as when their wrappers connect at once. Each lookup
+// is retried after the gateway's timeout. authenticateAll returns the total time.
+func authenticateAll(t *testing.T, m *Masters, machines []string) (elapsed time.Duration) {
+	start := time.Now()
+	var wg sync.WaitGroup
 	for _, id := range machines {
-		g.Go(func() {
+		wg.Go(func() {
 			for {
 				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 				for key, err := range m.Keys(ctx, id) {
@@ -61,94 +62,94 @@ func identify(t *testing.T, m *Masters, machines []string) (longest time.Duratio
 					}
 				}
 				cancel()
-				if time.Since(began) > time.Minute {
+				if time.Since(start) > time.Minute {
 					t.Errorf("%s is not identified", id)
 					return
 				}
 			}
 		})
 	}
-	g.Wait()
-	return time.Since(began)
+	wg.Wait()
+	return time.Since(start)
 }
 
-// However many wrappers come together, they are few questions; and none soon after.
-func TestKeysOfManyAreOneQuestion(t *testing.T) {
+// Any number of concurrent lookups share one request, and later lookups are served from the cache.
+func TestKeysBatchesConcurrentRequests(t *testing.T) {
 	for _, c := range []struct {
-		took time.Duration // of a question
-		came int
-		want []string
-		in   time.Duration
+		latency    time.Duration // of one key request
+		wrappers   int
+		want       []string
+		maxElapsed time.Duration
 	}{
 		{100 * time.Millisecond, 1, []string{"keys 1"}, time.Second},
-		{100 * time.Millisecond, keysByName, []string{fmt.Sprint("keys ", keysByName)}, time.Second},
+		{100 * time.Millisecond, maxKeysByName, []string{fmt.Sprint("keys ", maxKeysByName)}, time.Second},
 		{100 * time.Millisecond, 1000, []string{"keys all"}, time.Second},
 		{12 * time.Second, 1000, []string{"keys all"}, 13 * time.Second},
 	} {
-		t.Run(fmt.Sprint(c.came, " in ", c.took), func(t *testing.T) {
+		t.Run(fmt.Sprint(c.wrappers, " in ", c.latency), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s, m := behindAPI(c.took)
-				came := slices.Clone(s.keys[:c.came])
-				if took := identify(t, m, came); took > c.in {
-					t.Errorf("it took %s", took)
+				s, m := newBulkKeyMasters(c.latency)
+				machines := slices.Clone(s.keys[:c.wrappers])
+				if elapsed := authenticateAll(t, m, machines); elapsed > c.maxElapsed {
+					t.Errorf("it took %s", elapsed)
 				}
-				expect(t, "at first", s.took(), c.want...)
-				if took := identify(t, m, came); took > 0 {
-					t.Errorf("the next time it took %s", took)
+				assertStrings(t, "at first", s.drainCalls(), c.want...)
+				if elapsed := authenticateAll(t, m, machines); elapsed > 0 {
+					t.Errorf("the next time it took %s", elapsed)
 				}
-				expect(t, "then", s.took())
-				time.Sleep(keepKeys)
-				identify(t, m, came)
-				expect(t, "a minute later", s.took(), c.want...)
+				assertStrings(t, "then", s.drainCalls())
+				time.Sleep(keyCacheTTL)
+				authenticateAll(t, m, machines)
+				assertStrings(t, "a minute later", s.drainCalls(), c.want...)
 			})
 		})
 	}
 }
 
-// What is kept may prove a machine, but what the master has now comes after it: a machine that has got another key is not refused.
-func TestKeptKeyIsNotTheLastWord(t *testing.T) {
+// Keys yields the master's current key after the cached one, so a machine with a new key is not rejected.
+func TestKeysYieldsCurrentKeyAfterCachedKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, m := behindAPI(0)
-		keysOf(t, m, "m1", 1)
-		s.key = "new key of "
-		if keys, errs := keysOf(t, m, "m1", 9); !slices.Equal(keys, []string{"key of m1", "new key of m1"}) || len(errs) > 0 {
+		s, m := newBulkKeyMasters(0)
+		collectKeys(t, m, "m1", 1)
+		s.keyPrefix = "new key of "
+		if keys, errs := collectKeys(t, m, "m1", 9); !slices.Equal(keys, []string{"key of m1", "new key of m1"}) || len(errs) > 0 {
 			t.Errorf("after it was changed: %q, %v", keys, errs)
 		}
-		if keys, errs := keysOf(t, m, "m1", 1); !slices.Equal(keys, []string{"new key of m1"}) || len(errs) > 0 {
+		if keys, errs := collectKeys(t, m, "m1", 1); !slices.Equal(keys, []string{"new key of m1"}) || len(errs) > 0 {
 			t.Errorf("then: %q, %v", keys, errs)
 		}
 		s.keys = s.keys[2:]
-		if keys, errs := keysOf(t, m, "m1", 9); len(keys) != 1 || len(errs) != 1 || !errors.Is(errs[0], ErrNoKey) {
+		if keys, errs := collectKeys(t, m, "m1", 9); len(keys) != 1 || len(errs) != 1 || !errors.Is(errs[0], ErrNoKey) {
 			t.Errorf("after it was deleted: %q, %v", keys, errs)
 		}
-		if keys, _ := keysOf(t, m, "m1", 9); len(keys) > 0 {
+		if keys, _ := collectKeys(t, m, "m1", 9); len(keys) > 0 {
 			t.Errorf("a key that was deleted is kept: %q", keys)
 		}
 	})
 }
 
-// Each denial shows our login on the master's event bus.
-func TestDeniedKeysAreNotAskedForAgainAtOnce(t *testing.T) {
+// Every denied call exposes the login on the master's event bus, so it must not be retried immediately.
+func TestKeysDelaysRetryAfterDenial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, m := behindAPI(0)
-		s.fails(fmt.Errorf("%w: key.print", ErrDenied))
+		s, m := newBulkKeyMasters(0)
+		s.setError(fmt.Errorf("%w: key.print", ErrDenied))
 		for range 10 {
-			if keys, errs := keysOf(t, m, "m1", 9); len(keys) > 0 || len(errs) != 1 || !errors.Is(errs[0], ErrDenied) {
+			if keys, errs := collectKeys(t, m, "m1", 9); len(keys) > 0 || len(errs) != 1 || !errors.Is(errs[0], ErrDenied) {
 				t.Errorf("%q, %v", keys, errs)
 			}
 		}
-		expect(t, "asked", s.took(), "keys 1")
-		s.fails(nil)
-		time.Sleep(refusedFor)
-		if keys, errs := keysOf(t, m, "m1", 9); len(keys) != 1 {
+		assertStrings(t, "asked", s.drainCalls(), "keys 1")
+		s.setError(nil)
+		time.Sleep(deniedRetryDelay)
+		if keys, errs := collectKeys(t, m, "m1", 9); len(keys) != 1 {
 			t.Errorf("once it is allowed: %q, %v", keys, errs)
 		}
 	})
 }
 
-func TestAPIReadsManyKeys(t *testing.T) {
-	s := newSaltAPI(t)
-	a := s.open(APIOptions{})
+func TestAPIReadKeys(t *testing.T) {
+	s := newFakeSaltAPI(t)
+	a := s.newClient(APIOptions{})
 	for match, minions := range map[string][]string{"*": nil, "a,b?c,[*]": {"a", "../a", "b,c", "*"}} {
 		if keys, err := a.ReadKeys(t.Context(), minions); err != nil || len(keys) != 1 || !strings.HasPrefix(string(keys["a"]), "-----BEGIN") {
 			t.Errorf("%q: %q, %v", minions, keys, err)
@@ -157,7 +158,7 @@ func TestAPIReadsManyKeys(t *testing.T) {
 			t.Errorf("asked for %v, want %s", got, match)
 		}
 	}
-	if keys, err := a.ReadKeys(t.Context(), []string{"../a"}); err != nil || len(keys) > 0 || s.count("key.print") != 2 {
+	if keys, err := a.ReadKeys(t.Context(), []string{"../a"}); err != nil || len(keys) > 0 || s.callCount("key.print") != 2 {
 		t.Errorf("what is no id is not asked for: %q, %v", keys, err)
 	}
 }

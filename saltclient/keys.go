@@ -8,54 +8,59 @@ import (
 	"time"
 )
 
-// keyStage is how long the preferred master alone is asked for a key: a wrapper has no more patience than callLimit, and would not live to
-// see the next one asked.
-const keyStage = 500 * time.Millisecond
+// keyFallbackDelay is how long Keys waits for the preferred master before it also queries the others. A wrapper waits
+// no longer than callTimeout, so Keys can't wait for a hung master to time out.
+const keyFallbackDelay = 500 * time.Millisecond
 
-// Keys gives the keys that masters have accepted for a machine, as long as they are asked for: first what is kept, then what the preferred
-// master has now, and only after that, or when it is silent for a moment, what all others have, as it comes. What each can't tell is an
-// error among them; that a master has none is so only where none has, ErrNoKey, or where it had one before.
+// Keys returns an iterator over the keys that the masters have accepted for a machine. It queries masters only as far
+// as the caller iterates. It yields the cached keys first, and then the preferred master's current key. After that, or
+// if the preferred master is slow, it yields the keys of the other masters as they arrive.
+//
+// It yields an error for each master that fails. It yields ErrNoKey only if no master has a key, or if a master has
+// deleted the machine's key.
 func (m *Masters) Keys(ctx context.Context, machine string) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
-		order := m.order()
-		if len(order) == 0 {
+		conns := m.rankedConnections()
+		if len(conns) == 0 {
 			yield(nil, errNoMaster)
 			return
 		}
-		for _, c := range order {
-			if key := c.keys.recall(machine); key != nil && !yield(key, nil) {
+		for _, c := range conns {
+			if key := c.keys.lookup(machine); key != nil && !yield(key, nil) {
 				return
 			}
 		}
 		ctx, cancel := context.WithCancel(ctx)
-		answers := make(chan told[[]byte], len(order))
-		var g sync.WaitGroup
-		defer g.Wait()
+		replies := make(chan masterReply[[]byte], len(conns))
+		var wg sync.WaitGroup
+		defer wg.Wait()
 		defer cancel()
-		ask := func(connections []*connection) {
+		startFetch := func(connections []*connection) {
 			for _, c := range connections {
-				g.Go(func() {
-					key, err := c.key(ctx, machine)
-					answers <- told[[]byte]{from: c, answer: key, err: err}
+				wg.Go(func() {
+					key, err := c.fetchKey(ctx, machine)
+					replies <- masterReply[[]byte]{conn: c, value: key, err: err}
 				})
 			}
 		}
-		ask(order[:1])
-		askOthers := sync.OnceFunc(func() { ask(order[1:]) })
-		silent, missing := time.After(keyStage), 0
-		for said := 0; said < len(order); askOthers() {
+		startFetch(conns[:1])
+		fetchFromOthers := sync.OnceFunc(func() { startFetch(conns[1:]) })
+		fallback, missing := time.After(keyFallbackDelay), 0
+		for received := 0; received < len(conns); fetchFromOthers() {
 			select {
-			case <-silent:
+			case <-fallback:
 				continue
-			case a := <-answers:
-				said++
-				if errors.Is(a.err, ErrNoKey) {
-					_, lost := a.from.markOf(machine)
-					if missing++; missing < len(order) && !lost { // else it was deleted, and that a silent master may still have it is no reason
+			case reply := <-replies:
+				received++
+				if errors.Is(reply.err, ErrNoKey) {
+					_, deleted := reply.conn.fingerprintOf(machine)
+					// Report a missing key only once all masters agree. Report a deleted key at once, even though an
+					// unresponsive master may still have it.
+					if missing++; missing < len(conns) && !deleted {
 						continue
 					}
 				}
-				if !yield(a.answer, a.err) {
+				if !yield(reply.value, reply.err) {
 					return
 				}
 			}
@@ -63,22 +68,22 @@ func (m *Masters) Keys(ctx context.Context, machine string) iter.Seq2[[]byte, er
 	}
 }
 
-// key gives the key that the master has accepted for a machine.
-func (c *connection) key(ctx context.Context, machine string) ([]byte, error) {
-	if _, dear := c.get().(keyReader); dear {
-		return c.keys.get(ctx, machine)
+// fetchKey returns the key that the master has accepted for a machine.
+func (c *connection) fetchKey(ctx context.Context, machine string) ([]byte, error) {
+	if _, isBulk := c.getMaster().(bulkKeyReader); isBulk {
+		return c.keys.fetch(ctx, machine)
 	}
-	return askMaster(ctx, c, callLimit, func(ctx context.Context, m Master) ([]byte, error) { return m.Key(ctx, machine) })
+	return queryMaster(ctx, c, callTimeout, func(ctx context.Context, m Master) ([]byte, error) { return m.Key(ctx, machine) })
 }
 
-// readKeys has a keyReader read.
+// readKeys reads the keys of machines from a master that is a bulkKeyReader, subject to the connection's limits.
 func (c *connection) readKeys(ctx context.Context, machines []string) (map[string][]byte, error) {
-	return askMaster(ctx, c, keysLimit, func(ctx context.Context, m Master) (map[string][]byte, error) { return readKeys(ctx, m, machines) })
+	return queryMaster(ctx, c, keyReadTimeout, func(ctx context.Context, m Master) (map[string][]byte, error) { return readKeys(ctx, m, machines) })
 }
 
-// readKeys gives a master's keys of some machines, with an error those that it gave before.
+// readKeys returns the keys that master has accepted for machines. On error, it also returns the keys read so far.
 func readKeys(ctx context.Context, master Master, machines []string) (map[string][]byte, error) {
-	if reader, dear := master.(keyReader); dear {
+	if reader, isBulk := master.(bulkKeyReader); isBulk {
 		return reader.ReadKeys(ctx, machines)
 	}
 	keys := make(map[string][]byte, len(machines))

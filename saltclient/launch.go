@@ -14,154 +14,161 @@ import (
 )
 
 const (
-	// startLimit is how long a minion lets the wrapper's first process live. It checks its arguments and detaches, in
-	// milliseconds; longer means a file system that hangs.
-	startLimit = 30 * time.Second
-	maxGateway = 64   // URLs, as many as a wrapper takes
-	maxPath    = 4096 // bytes of the wrapper's path
+	// wrapperStartTimeout is how long a minion lets the wrapper's initial process run. That process checks its
+	// arguments and detaches within milliseconds, so a timeout indicates a hung file system.
+	wrapperStartTimeout = 30 * time.Second
+	maxGateways         = 64   // the most URLs that a wrapper accepts
+	maxPathBytes        = 4096 // limit for the wrapper's path
 )
 
-// StateOption names the option in a minion's configuration that gives the directory for what its wrappers keep, locks included.
-// It is for hosts with several minions, which would share the default one's locks.
+// StateOption is the minion configuration option that sets the directory for the wrappers' state, including their
+// locks. It is meant for hosts with several minions, which would otherwise share the locks in the default directory.
 const StateOption = "sp_wrapper_state"
 
-// Starter makes the publications that start wrappers. All minions of a launch get the same one; each fills in its own id and
-// the directory of its key itself.
+// Starter builds the publications that start wrappers. All minions of a launch receive the same publication, and each
+// fills in its own ID and key directory.
 type Starter struct {
-	Cluster  string                        // UUID
-	Identity func() string                 // the active wrapper_identity
-	URLs     func(*saltpeter.Job) []string // gateways that the job's wrappers dial
-	// Secrets gives what a launch carries: its start token and the pin of the wrapper CA.
+	Cluster  string                        // cluster UUID
+	Identity func() string                 // returns the active wrapper_identity
+	URLs     func(*saltpeter.Job) []string // returns the gateways that the job's wrappers dial
+	// Secrets returns the start token of a launch and the pin of the wrapper CA.
 	Secrets func(saltpeter.LaunchID) (token, pin string, err error)
-	// Module has the execution module saltpeter start them, which all minions must have then; without it, cmd.run_all does.
+	// Module selects the saltpeter execution module instead of cmd.run_all to start wrappers. The module must then be
+	// installed on all minions.
 	Module bool
 }
 
-// startScript starts its $0, or what lies at the other of the usual places (saltpeter.WrapperPlaces). Where nothing can be started it says why and what
-// to do: left to itself, some versions of Salt answer that with the whole environment of the minion, which then stands in the job cache.
-const startScript = `w=$0; ` + findScript + `exec "$w" "$@"`
+// startScript is a shell script that executes the wrapper at $0, or at the other standard path (see
+// saltpeter.WrapperPlaces). If it finds no executable wrapper, it prints the cause and the fix. Without this check,
+// some versions of Salt would return the minion's whole environment, which would end up in the job cache.
+const startScript = `w=$0; ` + findWrapperScript + `exec "$w" "$@"`
 
-// findScript looks for the wrapper $w, which is $0, and ends where none can be started.
-const findScript = `u() { [ -f "$w" ] && [ -x "$w" ]; }; u || case $w in ` +
+// findWrapperScript is a shell fragment that sets $w to an executable wrapper, or exits with an error message. $w must
+// initially equal $0.
+const findWrapperScript = `u() { [ -f "$w" ] && [ -x "$w" ]; }; u || case $w in ` +
 	saltpeter.WrapperPath + `) w=` + saltpeter.PackagedWrapperPath + `;; ` + saltpeter.PackagedWrapperPath + `) w=` + saltpeter.WrapperPath + `;; esac; ` +
 	`u || { [ -e "$0" ] && w=$0; s="salt MINION state.apply saltpeter.wrapper"; ` +
 	`[ -e "$w" ] || { echo "sp_wrapper is not at $0: $s" >&2; exit 127; }; ` +
 	`[ -d "$w" ] && echo "$w ` + IsDirectory + `: remove it, then $s" >&2 || echo "$w ` + NoProgram + `: $s" >&2; exit 126; }; `
 
-// What is said of a wrapper's path beside ExitUnusable, where it is not the system that refuses to execute it.
+// These messages accompany ExitUnusable when the start script, rather than the operating system, rejects the wrapper's
+// path.
 const (
 	IsDirectory = "is a directory"
 	NoProgram   = "has no mode that lets it be executed"
 )
 
-// What each minion fills in itself.
+// Each minion renders these Jinja templates with its own configuration.
 const (
-	machineWord = `{{ opts['id'] | string | quote }}`
-	keyWord     = `{{ (opts['pki_dir'] ~ '/minion.pem') | quote }}`
-	stateWords  = `{{ (' --state ' ~ opts['` + StateOption + `'] | string | quote) if opts.get('` + StateOption + `') else '' }}`
+	machineTemplate   = `{{ opts['id'] | string | quote }}`
+	keyPathTemplate   = `{{ (opts['pki_dir'] ~ '/minion.pem') | quote }}`
+	stateFlagTemplate = `{{ (' --state ' ~ opts['` + StateOption + `'] | string | quote) if opts.get('` + StateOption + `') else '' }}`
 )
 
-// errLaunch is under every error about what a launch would carry.
-var errLaunch = errors.New("can't be launched through salt")
+// errInvalidLaunch is wrapped by every error about an invalid launch payload.
+var errInvalidLaunch = errors.New("can't be launched through salt")
 
-// carried is all that travels through Salt. Many can read it there: no command, environment or secret of a job is ever in it.
-type carried struct {
+// launchPayload holds everything that a launch sends through Salt. It is widely readable there, so it never contains a
+// job's command, environment or secrets.
+type launchPayload struct {
 	id, cluster, token, pin string
 	urls                    []string
 	window                  time.Duration
 	identity                string
-	wrapper                 string   // path on the machine
-	own                     []string // what the minion's own data must match; nil = nothing
+	wrapperPath             string   // path on the machine
+	matchTerms              []string // compound terms that the minion's own data must match; may be nil
 }
 
-// Publication makes what starts the wrappers of a launch on its machines, without a target; window is their start window.
+// Publication returns the publication that starts the wrappers of a launch. The caller must set its target. window is
+// the wrappers' start window.
 func (s *Starter) Publication(launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) (*Publication, error) {
 	token, pin, err := s.Secrets(launch.ID)
 	if err != nil {
 		return nil, err
 	}
-	c := carried{
+	payload := launchPayload{
 		id: launch.ID.String(), cluster: s.Cluster, token: token, pin: pin, urls: s.URLs(job), window: window,
-		identity: s.Identity(), wrapper: job.WrapperPath, own: expressionOf(job).ownWords(),
+		identity: s.Identity(), wrapperPath: job.WrapperPath, matchTerms: expressionOf(job).minionSideTerms(),
 	}
-	if err := c.check(); err != nil {
+	if err := payload.validate(); err != nil {
 		return nil, err
 	}
 	if s.Module {
-		return &Publication{ID: launch.ID, Function: "saltpeter.launch", Kwargs: c.kwargs()}, nil
+		return &Publication{ID: launch.ID, Function: "saltpeter.launch", Kwargs: payload.moduleKwargs()}, nil
 	}
-	return &Publication{ID: launch.ID, Function: "cmd.run_all", Kwargs: runAll(c.command(), startLimit), carries: &c}, nil
+	return &Publication{ID: launch.ID, Function: "cmd.run_all", Kwargs: runAllKwargs(payload.command(), wrapperStartTimeout), payload: &payload}, nil
 }
 
-// runAll gives the arguments of cmd.run_all for a text of ours.
-func runAll(command string, limit time.Duration) map[string]any {
+// runAllKwargs returns the arguments of cmd.run_all for command, which is a Jinja template.
+func runAllKwargs(command string, timeout time.Duration) map[string]any {
 	return map[string]any{
 		"cmd":      command,
 		"template": "jinja",
-		// Without a shell Salt splits the text as one would, and expands nothing.
+		// Without a shell, Salt splits the command into words as a shell would, but expands nothing.
 		"python_shell": false,
-		// Salt wants a shell that is there all the same, and takes the one of whoever started the minion.
+		// Salt still requires a shell that exists, and defaults to the shell of the user who started the minion.
 		"shell":   "/bin/sh",
-		"cwd":     "/", // else it is root's home, rendered as a template, too
-		"timeout": int(limit / time.Second),
-		// Nothing of it in the minion's log. What the wrapper says is returned: it is why it did not start.
+		"cwd":     "/", // the default is root's home, which would also be rendered as a template
+		"timeout": int(timeout / time.Second),
+		// Keep the command out of the minion's log. The wrapper's output is still returned, and explains a failed
+		// start.
 		"output_loglevel": "quiet",
 	}
 }
 
-// check refuses what would arrive as something else, or what no wrapper takes.
-func (c *carried) check() error {
-	if err := checkPlain("token", c.token); err != nil {
+// validate rejects values that would be altered on the way through Salt, or that no wrapper accepts.
+func (p *launchPayload) validate() error {
+	if err := validateSafeString("token", p.token); err != nil {
 		return err
 	}
-	if c.identity != saltpeter.IdentitySaltKey && c.identity != saltpeter.IdentityToken {
-		return fmt.Errorf("%w: wrapper_identity %q (allowed: %s, %s)", errLaunch, c.identity, saltpeter.IdentitySaltKey, saltpeter.IdentityToken)
+	if p.identity != saltpeter.IdentitySaltKey && p.identity != saltpeter.IdentityToken {
+		return fmt.Errorf("%w: wrapper_identity %q (allowed: %s, %s)", errInvalidLaunch, p.identity, saltpeter.IdentitySaltKey, saltpeter.IdentityToken)
 	}
-	if c.window <= 0 {
-		return fmt.Errorf("%w: start window %v", errLaunch, c.window)
+	if p.window <= 0 {
+		return fmt.Errorf("%w: start window %v", errInvalidLaunch, p.window)
 	}
-	return c.checkCommon()
+	return p.validateCommon()
 }
 
-// checkCommon is check for what a wrapper that waits is told as well.
-func (c *carried) checkCommon() error {
-	if err := errors.Join(checkPlain("cluster", c.cluster), checkPlain("pin", c.pin)); err != nil {
+// validateCommon validates the fields that launches share with standby wrappers and wrapper checks.
+func (p *launchPayload) validateCommon() error {
+	if err := errors.Join(validateSafeString("cluster", p.cluster), validateSafeString("pin", p.pin)); err != nil {
 		return err
 	}
-	if err := checkGateways(c.urls); err != nil {
+	if err := validateGateways(p.urls); err != nil {
 		return err
 	}
-	if err := checkPath(c.wrapper); err != nil {
-		return fmt.Errorf("%w: wrapper_path %q %w", errLaunch, c.wrapper, err)
+	if err := validatePath(p.wrapperPath); err != nil {
+		return fmt.Errorf("%w: wrapper_path %q %w", errInvalidLaunch, p.wrapperPath, err)
 	}
 	return nil
 }
 
-func checkPlain(what, text string) error {
-	if text == "" || strings.ContainsFunc(text, func(r rune) bool { return !plain(r) }) {
-		return fmt.Errorf("%w: %s %q is malformed", errLaunch, what, text)
+func validateSafeString(name, text string) error {
+	if text == "" || strings.ContainsFunc(text, func(r rune) bool { return !isSafeRune(r) }) {
+		return fmt.Errorf("%w: %s %q is malformed", errInvalidLaunch, name, text)
 	}
 	return nil
 }
 
-// plain reports whether a rune means itself to jinja, to whoever splits a command line and in a list with commas.
-func plain(r rune) bool {
+// isSafeRune reports whether r has no special meaning in Jinja, on a command line or in a comma-separated list.
+func isSafeRune(r rune) bool {
 	return r < utf8.RuneSelf && (unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("-_.:/+=", r))
 }
 
-func checkGateways(urls []string) error {
-	if len(urls) == 0 || len(urls) > maxGateway {
-		return fmt.Errorf("%w: %d gateways (allowed: 1 to %d)", errLaunch, len(urls), maxGateway)
+func validateGateways(urls []string) error {
+	if len(urls) == 0 || len(urls) > maxGateways {
+		return fmt.Errorf("%w: %d gateways (allowed: 1 to %d)", errInvalidLaunch, len(urls), maxGateways)
 	}
 	for _, u := range urls {
-		if err := checkGateway(u); err != nil {
-			return fmt.Errorf("%w: gateway %q %w", errLaunch, u, err)
+		if err := validateGateway(u); err != nil {
+			return fmt.Errorf("%w: gateway %q %w", errInvalidLaunch, u, err)
 		}
 	}
 	return nil
 }
 
-func checkGateway(text string) error {
+func validateGateway(text string) error {
 	u, err := url.Parse(text)
 	if err != nil {
 		return err
@@ -169,18 +176,18 @@ func checkGateway(text string) error {
 	if u.Scheme != "wss" || u.Host == "" {
 		return errors.New("is not wss://host:port")
 	}
-	if strings.ContainsFunc(text, func(r rune) bool { return !plain(r) && r != '[' && r != ']' && r != '~' }) {
+	if strings.ContainsFunc(text, func(r rune) bool { return !isSafeRune(r) && r != '[' && r != ']' && r != '~' }) {
 		return errors.New("has a character that is not allowed (letters, digits, -_.:/+=~ and [] are)")
 	}
 	return nil
 }
 
-func checkPath(text string) error {
+func validatePath(text string) error {
 	switch {
 	case !path.IsAbs(text):
 		return errors.New("is not absolute")
-	case len(text) > maxPath:
-		return fmt.Errorf("is longer than %d bytes", maxPath)
+	case len(text) > maxPathBytes:
+		return fmt.Errorf("is longer than %d bytes", maxPathBytes)
 	case !utf8.ValidString(text) || strings.ContainsFunc(text, unicode.IsControl):
 		return errors.New("has a control character, or is not UTF-8")
 	case strings.Contains(text, "{{") || strings.Contains(text, "{%") || strings.Contains(text, "{#"):
@@ -189,42 +196,44 @@ func checkPath(text string) error {
 	return nil
 }
 
-// command gives the one text for all minions: rendered by each with its own options, then split as by a shell. The filter quote is
-// shlex.quote in every supported version of Salt, which undoes it by shlex.split.
-func (c *carried) command() string {
-	start := c.commandLine(startScript,
-		"launch", "--id", c.id, "--machine", machineWord, "--cluster", c.cluster,
-		"--urls", quote(strings.Join(c.urls, ",")), "--token", quote(c.token), "--pin", c.pin, "--window", c.window.String(), "--identity", c.identity,
+// command returns the command template for all minions. Each minion renders it with its own options and then splits it
+// into words. In every supported version of Salt, the quote filter is shlex.quote and the split is its inverse,
+// shlex.split.
+func (p *launchPayload) command() string {
+	start := p.commandLine(startScript,
+		"launch", "--id", p.id, "--machine", machineTemplate, "--cluster", p.cluster,
+		"--urls", shellQuote(strings.Join(p.urls, ",")), "--token", shellQuote(p.token), "--pin", p.pin, "--window", p.window.String(), "--identity", p.identity,
 	)
-	if c.own == nil {
+	if p.matchTerms == nil {
 		return start
 	}
-	return "{% if " + ownMatch(c.own) + " %}" + start + "{% else %}/bin/sh -c " + quote(unmatchedScript) + "{% endif %}"
+	return "{% if " + jinjaMatchCondition(p.matchTerms) + " %}" + start + "{% else %}/bin/sh -c " + shellQuote(unmatchedScript) + "{% endif %}"
 }
 
-// commandLine has a script start the wrapper with some words, followed by the minion's key, if that is its identity, and its state directory.
-func (c *carried) commandLine(script string, words ...string) string {
-	if c.identity == saltpeter.IdentitySaltKey {
-		words = append(words, "--key", keyWord)
+// commandLine returns a command that starts the wrapper through script with args. It appends the minion's key path if
+// wrapper_identity is salt-key, and the state directory if the minion has one.
+func (p *launchPayload) commandLine(script string, args ...string) string {
+	if p.identity == saltpeter.IdentitySaltKey {
+		args = append(args, "--key", keyPathTemplate)
 	}
-	return "/bin/sh -c " + quote(script) + " " + quote(c.wrapper) + " " + strings.Join(words, " ") + stateWords
+	return "/bin/sh -c " + shellQuote(script) + " " + shellQuote(p.wrapperPath) + " " + strings.Join(args, " ") + stateFlagTemplate
 }
 
-// kwargs gives the arguments of the execution module.
-func (c *carried) kwargs() map[string]any {
+// moduleKwargs returns the arguments for the execution module function saltpeter.launch.
+func (p *launchPayload) moduleKwargs() map[string]any {
 	kwargs := map[string]any{
-		"launch_id": c.id, "cluster": c.cluster, "urls": strings.Join(c.urls, ","), "token": c.token, "pin": c.pin,
-		"window": c.window.String(), "identity": c.identity, "wrapper": c.wrapper, "limit": int(startLimit / time.Second),
+		"launch_id": p.id, "cluster": p.cluster, "urls": strings.Join(p.urls, ","), "token": p.token, "pin": p.pin,
+		"window": p.window.String(), "identity": p.identity, "wrapper": p.wrapperPath, "limit": int(wrapperStartTimeout / time.Second),
 	}
-	if c.own != nil {
-		kwargs["match"] = c.own
+	if p.matchTerms != nil {
+		kwargs["match"] = p.matchTerms
 	}
 	return kwargs
 }
 
-// quote writes a word so that a splitter of command lines gives it back.
-func quote(word string) string {
-	if word != "" && !strings.ContainsFunc(word, func(r rune) bool { return !plain(r) }) {
+// shellQuote quotes word, if necessary, so that a command line parser reads it back unchanged.
+func shellQuote(word string) string {
+	if word != "" && !strings.ContainsFunc(word, func(r rune) bool { return !isSafeRune(r) }) {
 		return word
 	}
 	return "'" + strings.ReplaceAll(word, "'", `'"'"'`) + "'"

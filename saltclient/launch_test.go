@@ -22,7 +22,7 @@ const (
 	launchPin   = "ab12"
 )
 
-func testStarter() *Starter {
+func newTestStarter() *Starter {
 	return &Starter{
 		Cluster:  "0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11",
 		Identity: func() string { return saltpeter.IdentitySaltKey },
@@ -31,7 +31,7 @@ func testStarter() *Starter {
 	}
 }
 
-func testLaunch(t testing.TB) *saltpeter.Launch {
+func newTestLaunch(t testing.TB) *saltpeter.Launch {
 	t.Helper()
 	id, err := saltpeter.ParseLaunchID("20261123000000000001")
 	if err != nil {
@@ -40,9 +40,9 @@ func testLaunch(t testing.TB) *saltpeter.Launch {
 	return &saltpeter.Launch{ID: id, Run: 7, RunID: "backup_1795392000", Job: "backup", Machines: []string{"web-1"}}
 }
 
-func publication(t testing.TB, s *Starter, job *saltpeter.Job) *Publication {
+func mustPublication(t testing.TB, s *Starter, job *saltpeter.Job) *Publication {
 	t.Helper()
-	p, err := s.Publication(testLaunch(t), job, time.Minute)
+	p, err := s.Publication(newTestLaunch(t), job, time.Minute)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,26 +50,26 @@ func publication(t testing.TB, s *Starter, job *saltpeter.Job) *Publication {
 }
 
 func TestLaunchCommand(t *testing.T) {
-	p := publication(t, testStarter(), &saltpeter.Job{WrapperPath: "/usr/local/bin/sp_wrapper"})
+	p := mustPublication(t, newTestStarter(), &saltpeter.Job{WrapperPath: "/usr/local/bin/sp_wrapper"})
 	want := "/bin/sh -c '" + startScript + "' /usr/local/bin/sp_wrapper launch --id 20261123000000000001 --machine {{ opts['id'] | string | quote }}" +
 		" --cluster 0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11 --urls 'wss://10.0.0.1:8889,wss://[fe80::1]:8889' --token 1.kJ-_x0 --pin ab12 --window 1m0s" +
 		" --identity salt-key --key {{ (opts['pki_dir'] ~ '/minion.pem') | quote }}" +
 		"{{ (' --state ' ~ opts['sp_wrapper_state'] | string | quote) if opts.get('sp_wrapper_state') else '' }}"
 	if p.Function != "cmd.run_all" || p.Kwargs["cmd"] != want || p.Kwargs["template"] != "jinja" || p.Kwargs["python_shell"] != false ||
-		p.Kwargs["timeout"] != 30 || p.Kwargs["output_loglevel"] != "quiet" || p.ID != testLaunch(t).ID {
+		p.Kwargs["timeout"] != 30 || p.Kwargs["output_loglevel"] != "quiet" || p.ID != newTestLaunch(t).ID {
 		t.Errorf("got %+v\nwant %s", p, want)
 	}
-	s := testStarter()
+	s := newTestStarter()
 	s.Identity = func() string { return saltpeter.IdentityToken }
-	if text := publication(t, s, &saltpeter.Job{WrapperPath: "/w"}).Kwargs["cmd"].(string); !strings.Contains(text, " --identity token{{") || strings.Contains(text, "--key") {
+	if text := mustPublication(t, s, &saltpeter.Job{WrapperPath: "/w"}).Kwargs["cmd"].(string); !strings.Contains(text, " --identity token{{") || strings.Contains(text, "--key") {
 		t.Errorf("with wrapper_identity token: %s", text)
 	}
 }
 
 func TestLaunchModule(t *testing.T) {
-	s := testStarter()
+	s := newTestStarter()
 	s.Module = true
-	p := publication(t, s, &saltpeter.Job{WrapperPath: "/opt/my wrapper"})
+	p := mustPublication(t, s, &saltpeter.Job{WrapperPath: "/opt/my wrapper"})
 	want := map[string]any{
 		"launch_id": "20261123000000000001", "cluster": s.Cluster, "urls": "wss://10.0.0.1:8889,wss://[fe80::1]:8889", "token": launchToken, "pin": launchPin,
 		"window": "1m0s", "identity": "salt-key", "wrapper": "/opt/my wrapper", "limit": 30,
@@ -79,8 +79,9 @@ func TestLaunchModule(t *testing.T) {
 	}
 }
 
-// render has jinja and shlex do with texts what a minion does, for each of its ids.
-const render = `
+// renderScript is a Python script that renders and splits command templates as a minion does, once for each set of
+// minion options.
+const renderScript = `
 import json, shlex, sys
 from jinja2 import StrictUndefined
 from jinja2.sandbox import SandboxedEnvironment
@@ -96,26 +97,26 @@ given = json.load(sys.stdin)
 json.dump([[rendered(text, opts) for opts in given["opts"]] for text in given["texts"]], sys.stdout)
 `
 
-// onMinion is what a minion makes of a text, and the words of it as a command line.
-type onMinion struct {
+// renderedCommand is a command template as rendered by one minion, and the words that it splits into.
+type renderedCommand struct {
 	Text string
 	Argv []string
 }
 
-// onMinions returns each text as rendered by a minion with each set of options. It needs Python with jinja2.
-// integration/salt tests the same with real Salt.
-func onMinions(t *testing.T, texts []string, opts []map[string]any) (out [][]onMinion) {
+// renderOnMinions renders each template with each set of minion options. It needs Python with jinja2. The tests in
+// integration/salt check the same behavior with real Salt.
+func renderOnMinions(t *testing.T, templates []string, opts []map[string]any) (out [][]renderedCommand) {
 	t.Helper()
-	pythons := []string{"python3", "/usr/bin/python3"} // the system's own has what .ci/needs installs
+	pythons := []string{"python3", "/usr/bin/python3"} // .ci/needs installs jinja2 for the system Python
 	i := slices.IndexFunc(pythons, func(p string) bool { return exec.Command(p, "-c", "import jinja2").Run() == nil })
 	if i < 0 {
 		testenv.Missing(t, "python3 with jinja2")
 	}
-	in, err := json.Marshal(map[string]any{"texts": texts, "opts": opts})
+	in, err := json.Marshal(map[string]any{"texts": templates, "opts": opts})
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command(pythons[i], "-c", render)
+	cmd := exec.Command(pythons[i], "-c", renderScript)
 	cmd.Stdin = bytes.NewReader(in)
 	b, err := cmd.Output()
 	if err != nil {
@@ -127,16 +128,16 @@ func onMinions(t *testing.T, texts []string, opts []map[string]any) (out [][]onM
 	return out
 }
 
-// argvs gives the words of one text on each minion.
-func argvs(t *testing.T, text string, opts []map[string]any) (out [][]string) {
+// renderArgs returns the arguments that the template text yields on each minion.
+func renderArgs(t *testing.T, text string, opts []map[string]any) (out [][]string) {
 	t.Helper()
-	for _, m := range onMinions(t, []string{text}, opts)[0] {
+	for _, m := range renderOnMinions(t, []string{text}, opts)[0] {
 		out = append(out, m.Argv)
 	}
 	return out
 }
 
-// One text gives each minion its own id, however odd, and nothing is expanded.
+// Each minion's ID must reach the wrapper unchanged, whatever special characters it contains.
 func TestLaunchCommandRendered(t *testing.T) {
 	ids := []string{
 		"web-1", "web 1", " lead and trail ", "it's", `say "hi"`, `back\slash\`, "$HOME", "$(id)", "`id`", "{{ opts }}", "{%x%}", "{#", "a;b|c&d>e", "*", "~", "#no",
@@ -150,9 +151,9 @@ func TestLaunchCommandRendered(t *testing.T) {
 			opts[i]["sp_wrapper_state"] = "/var/" + id
 		}
 	}
-	opts = append(opts, map[string]any{"id": 4711, "pki_dir": "/p"}) // YAML's idea of an id of digits
-	s := testStarter()
-	for i, got := range argvs(t, publication(t, s, &saltpeter.Job{WrapperPath: wrapper}).Kwargs["cmd"].(string), opts) {
+	opts = append(opts, map[string]any{"id": 4711, "pki_dir": "/p"}) // YAML parses an all-digit ID as a number
+	s := newTestStarter()
+	for i, got := range renderArgs(t, mustPublication(t, s, &saltpeter.Job{WrapperPath: wrapper}).Kwargs["cmd"].(string), opts) {
 		id, dir := "4711", "/p"
 		if i < len(ids) {
 			id, dir = ids[i], "/etc/"+ids[i]
@@ -170,7 +171,7 @@ func TestLaunchCommandRendered(t *testing.T) {
 	}
 }
 
-// What a machine without the wrapper answers.
+// The script must explain a missing or unusable wrapper, and otherwise pass its arguments on unchanged.
 func TestStartScript(t *testing.T) {
 	var stderr strings.Builder
 	cmd := exec.Command("/bin/sh", "-c", startScript, "/no/such wrapper", "launch")
@@ -197,28 +198,29 @@ func TestStartScript(t *testing.T) {
 	}
 }
 
-// The state and the package put the wrapper into different places: a job that names one finds it at the other.
-func TestStartScriptLooksInBothPlaces(t *testing.T) {
+// The Salt state and the OS package install the wrapper at different paths. A job that names one path must also find
+// the wrapper at the other.
+func TestStartScriptTriesBothStandardPaths(t *testing.T) {
 	for _, path := range []string{saltpeter.WrapperPath, saltpeter.PackagedWrapperPath, "/opt/sp_wrapper"} {
 		first, second := saltpeter.WrapperPlaces(path)
-		for _, there := range []string{first, second} {
+		for _, actualPath := range []string{first, second} {
 			root := t.TempDir()
-			if err := errors.Join(os.MkdirAll(filepath.Dir(root+there), 0o755), os.WriteFile(root+there, []byte("#!/bin/sh\necho \"$@\"\n"), 0o755)); err != nil {
+			if err := errors.Join(os.MkdirAll(filepath.Dir(root+actualPath), 0o755), os.WriteFile(root+actualPath, []byte("#!/bin/sh\necho \"$@\"\n"), 0o755)); err != nil {
 				t.Fatal(err)
 			}
 			script := startScript
-			for _, usual := range []string{"/usr/local/bin/", "/usr/bin/"} {
-				script = strings.ReplaceAll(script, " "+usual, " "+root+usual) // the patterns
-				script = strings.ReplaceAll(script, "="+usual, "="+root+usual)
+			for _, standardDir := range []string{"/usr/local/bin/", "/usr/bin/"} {
+				script = strings.ReplaceAll(script, " "+standardDir, " "+root+standardDir) // rewrite the case patterns
+				script = strings.ReplaceAll(script, "="+standardDir, "="+root+standardDir)
 			}
 			if out, err := exec.Command("/bin/sh", "-c", script, root+path, "launch").CombinedOutput(); err != nil || string(out) != "launch\n" {
-				t.Errorf("job says %s, it is at %s: %v: %s", path, there, err, out)
+				t.Errorf("job says %s, it is at %s: %v: %s", path, actualPath, err, out)
 			}
 		}
 	}
 }
 
-func TestLaunchRefusals(t *testing.T) {
+func TestLaunchRejectsInvalidValues(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*Starter, *saltpeter.Job)
 		want   string
@@ -230,46 +232,46 @@ func TestLaunchRefusals(t *testing.T) {
 		"no path":                  {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "" }, "not absolute"},
 		"a line in the path":       {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "/x\n/y" }, "control character"},
 		"a path that is no text":   {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "/x\xff" }, "UTF-8"},
-		"an endless path":          {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "/" + strings.Repeat("x", maxPath) }, "longer"},
-		"a template in a URL":      {func(s *Starter, _ *saltpeter.Job) { gateways(s, "wss://{{x}}:1") }, "{{x}}"},
-		"a template in its path":   {func(s *Starter, _ *saltpeter.Job) { gateways(s, "wss://h:1/{{x}}") }, "not allowed"},
-		"a comma in a URL":         {func(s *Starter, _ *saltpeter.Job) { gateways(s, "wss://h:1/a,b") }, "not allowed"},
-		"a URL without TLS":        {func(s *Starter, _ *saltpeter.Job) { gateways(s, "ws://h:1") }, "wss://"},
-		"a password in a URL":      {func(s *Starter, _ *saltpeter.Job) { gateways(s, "wss://u:p@h:1") }, "not allowed"},
-		"no URL":                   {func(s *Starter, _ *saltpeter.Job) { gateways(s) }, "0 gateways"},
-		"an odd token":             {func(s *Starter, _ *saltpeter.Job) { secrets(s, "a b", launchPin) }, "token"},
-		"no pin":                   {func(s *Starter, _ *saltpeter.Job) { secrets(s, launchToken, "") }, "pin"},
+		"an endless path":          {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "/" + strings.Repeat("x", maxPathBytes) }, "longer"},
+		"a template in a URL":      {func(s *Starter, _ *saltpeter.Job) { setGateways(s, "wss://{{x}}:1") }, "{{x}}"},
+		"a template in its path":   {func(s *Starter, _ *saltpeter.Job) { setGateways(s, "wss://h:1/{{x}}") }, "not allowed"},
+		"a comma in a URL":         {func(s *Starter, _ *saltpeter.Job) { setGateways(s, "wss://h:1/a,b") }, "not allowed"},
+		"a URL without TLS":        {func(s *Starter, _ *saltpeter.Job) { setGateways(s, "ws://h:1") }, "wss://"},
+		"a password in a URL":      {func(s *Starter, _ *saltpeter.Job) { setGateways(s, "wss://u:p@h:1") }, "not allowed"},
+		"no URL":                   {func(s *Starter, _ *saltpeter.Job) { setGateways(s) }, "0 gateways"},
+		"an odd token":             {func(s *Starter, _ *saltpeter.Job) { setSecrets(s, "a b", launchPin) }, "token"},
+		"no pin":                   {func(s *Starter, _ *saltpeter.Job) { setSecrets(s, launchToken, "") }, "pin"},
 		"an unknown kind of proof": {func(s *Starter, _ *saltpeter.Job) { s.Identity = func() string { return "none" } }, "salt-key, token"},
 	} {
-		s, job := testStarter(), &saltpeter.Job{WrapperPath: "/w"}
+		s, job := newTestStarter(), &saltpeter.Job{WrapperPath: "/w"}
 		c.change(s, job)
 		for _, s.Module = range []bool{false, true} {
-			p, err := s.Publication(testLaunch(t), job, time.Minute)
-			if p != nil || !errors.Is(err, errLaunch) || !strings.Contains(err.Error(), c.want) {
+			p, err := s.Publication(newTestLaunch(t), job, time.Minute)
+			if p != nil || !errors.Is(err, errInvalidLaunch) || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%s: got %+v, %v", name, p, err)
 			}
 		}
 	}
-	s, broken := testStarter(), errors.New("no such key")
-	s.Secrets = func(saltpeter.LaunchID) (string, string, error) { return "", "", broken }
-	if _, err := s.Publication(testLaunch(t), &saltpeter.Job{WrapperPath: "/w"}, time.Minute); !errors.Is(err, broken) {
+	s, secretsErr := newTestStarter(), errors.New("no such key")
+	s.Secrets = func(saltpeter.LaunchID) (string, string, error) { return "", "", secretsErr }
+	if _, err := s.Publication(newTestLaunch(t), &saltpeter.Job{WrapperPath: "/w"}, time.Minute); !errors.Is(err, secretsErr) {
 		t.Errorf("no secrets: %v", err)
 	}
-	if _, err := testStarter().Publication(testLaunch(t), &saltpeter.Job{WrapperPath: "/w"}, 0); !errors.Is(err, errLaunch) {
+	if _, err := newTestStarter().Publication(newTestLaunch(t), &saltpeter.Job{WrapperPath: "/w"}, 0); !errors.Is(err, errInvalidLaunch) {
 		t.Errorf("no window: %v", err)
 	}
 }
 
-func gateways(s *Starter, urls ...string) { s.URLs = func(*saltpeter.Job) []string { return urls } }
+func setGateways(s *Starter, urls ...string) { s.URLs = func(*saltpeter.Job) []string { return urls } }
 
-func secrets(s *Starter, token, pin string) {
+func setSecrets(s *Starter, token, pin string) {
 	s.Secrets = func(saltpeter.LaunchID) (string, string, error) { return token, pin, nil }
 }
 
 const canary = "canary-7b1c"
 
-// mark puts a canary into everything of a value that can hold text.
-func mark(v reflect.Value) (marked int) {
+// fillWithCanary stores canary in every exported part of v that can hold text, and returns how many it filled.
+func fillWithCanary(v reflect.Value) (filled int) {
 	switch v.Kind() {
 	case reflect.String:
 		v.SetString(canary)
@@ -277,7 +279,7 @@ func mark(v reflect.Value) (marked int) {
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if v.Type().Field(i).IsExported() {
-				marked += mark(v.Field(i))
+				filled += fillWithCanary(v.Field(i))
 			}
 		}
 	case reflect.Slice:
@@ -286,27 +288,28 @@ func mark(v reflect.Value) (marked int) {
 			v.SetBytes([]byte(canary))
 			return 1
 		}
-		return mark(v.Index(0))
+		return fillWithCanary(v.Index(0))
 	case reflect.Map:
 		key, value := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
-		marked = mark(key) + mark(value)
+		filled = fillWithCanary(key) + fillWithCanary(value)
 		v.Set(reflect.MakeMap(v.Type()))
 		v.SetMapIndex(key, value)
 	}
-	return marked
+	return filled
 }
 
-// Nothing of a job travels through Salt but where its wrapper lies and the gateways that it dials, nor its name.
-func TestNothingOfAJobTravels(t *testing.T) {
+// The only job details that a launch sends through Salt are the wrapper path and the gateways. Not even the job's name
+// is sent.
+func TestLaunchOmitsJobDetails(t *testing.T) {
 	var job saltpeter.Job
-	if n := mark(reflect.ValueOf(&job).Elem()); n < 20 {
+	if n := fillWithCanary(reflect.ValueOf(&job).Elem()); n < 20 {
 		t.Fatalf("only %d fields are marked", n)
 	}
 	job.WrapperPath = "/usr/local/bin/sp_wrapper"
-	launch := testLaunch(t)
+	launch := newTestLaunch(t)
 	launch.Job, launch.RunID, launch.Machines = canary, canary, []string{canary}
 	for _, module := range []bool{false, true} {
-		s := testStarter()
+		s := newTestStarter()
 		s.Module = module
 		p, err := s.Publication(launch, &job, time.Minute)
 		if err != nil {
@@ -319,9 +322,9 @@ func TestNothingOfAJobTravels(t *testing.T) {
 	}
 }
 
-// What has a wrapper wait holds neither a launch nor a token.
-func TestWaitingCommand(t *testing.T) {
-	s, job := testStarter(), &saltpeter.Job{WrapperPath: "/opt/my wrapper"}
+// The command that starts a standby wrapper contains neither a launch ID nor a token.
+func TestStandbyCommand(t *testing.T) {
+	s, job := newTestStarter(), &saltpeter.Job{WrapperPath: "/opt/my wrapper"}
 	p, err := s.Waiting(job, 3*time.Second)
 	want := "/bin/sh -c '" + startScript + "' '/opt/my wrapper' wait --machine {{ opts['id'] | string | quote }}" +
 		" --cluster 0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11 --urls 'wss://10.0.0.1:8889,wss://[fe80::1]:8889' --pin ab12" +
@@ -335,17 +338,17 @@ func TestWaitingCommand(t *testing.T) {
 		t.Errorf("%v, %+v", err, p)
 	}
 	s.Identity = func() string { return saltpeter.IdentityToken }
-	if _, err := s.Waiting(job, time.Second); !errors.Is(err, errLaunch) {
+	if _, err := s.Waiting(job, time.Second); !errors.Is(err, errInvalidLaunch) {
 		t.Errorf("with wrapper_identity token: %v", err)
 	}
 }
 
-// Where machines' own data decides, they are asked before something is handed to them.
-func TestWhoseLaunchesWait(t *testing.T) {
+// If a target depends on minion data, machines must be checked before their standby wrappers receive a launch.
+func TestPrestarterByTargetType(t *testing.T) {
 	m := NewMasters(Options{})
-	for kind, waits := range map[string]bool{"glob": true, "pcre": true, "list": true, "range": true, "grain": false, "pillar": false, "compound": false, "nodegroup": false, "ipcidr": false} {
+	for kind, matchesByID := range map[string]bool{"glob": true, "pcre": true, "list": true, "range": true, "grain": false, "pillar": false, "compound": false, "nodegroup": false, "ipcidr": false} {
 		job := &saltpeter.Job{TargetType: kind, Targets: []string{"x"}, WrapperPath: "/w"}
-		if got := m.Place(job); got != "/w" || m.Judged(job) == waits {
+		if got := m.Place(job); got != "/w" || m.Judged(job) == matchesByID {
 			t.Errorf("%s: %q, judged: %t", kind, got, m.Judged(job))
 		}
 	}

@@ -9,140 +9,141 @@ import (
 )
 
 const (
-	// rememberedLaunches is of how many launches it is remembered how they went out.
-	rememberedLaunches = 4096
-	// homesLimit bounds the machines whose master is remembered, and those whose last contact is.
-	homesLimit = 100_000
+	// maxTrackedLaunches is how many launches a launchHistory remembers.
+	maxTrackedLaunches = 4096
+	// maxTrackedMachines limits the size of each per-machine map in a launchHistory.
+	maxTrackedMachines = 100_000
 )
 
-// launchHistory remembers through which masters launches went out, and which machines only another master than the preferred one
-// reaches: with failover between masters, a minion listens to one of those that have its key, and Salt doesn't tell to which.
+// launchHistory records which masters published each launch, and which machines can only be reached through a master
+// other than the first choice. With multi-master failover, a minion listens to just one of the masters that have its
+// key, and Salt does not report which one.
 type launchHistory struct {
-	mu       sync.Mutex // guards the following
-	launches map[saltpeter.LaunchID]*outgoing
-	order    []saltpeter.LaunchID // of launches, oldest first
-	homes    map[string]string    // machine → master
-	lastSeen map[string]time.Time // machine → when a wrapper came on it last
-	silent   map[string]time.Time // machine → when it did not answer a ping, if no wrapper came since
+	mu               sync.Mutex // guards the fields below
+	launches         map[saltpeter.LaunchID]*launchRecord
+	order            []saltpeter.LaunchID // keys of launches, oldest first
+	preferredMasters map[string]string    // machine → name of the master that it listens to
+	lastSeen         map[string]time.Time // machine → when a wrapper last connected from it
+	missedPing       map[string]time.Time // machine → when it missed a ping; cleared when a wrapper connects
 }
 
-// outgoing is how one launch went out.
-type outgoing struct {
-	masters []string             // that published it
-	bundles []saltpeter.LaunchID // publications of several launches in which it went out
-	again   map[string]string    // machine → master that was tried after another one
+// launchRecord records how one launch was published.
+type launchRecord struct {
+	masters    []string             // masters that published the launch
+	bundles    []saltpeter.LaunchID // IDs of the bundles that included the launch
+	retriedVia map[string]string    // machine → master that was tried after another one
 }
 
 func newLaunchHistory() launchHistory {
-	return launchHistory{launches: make(map[saltpeter.LaunchID]*outgoing), homes: make(map[string]string), lastSeen: make(map[string]time.Time), silent: make(map[string]time.Time)}
+	return launchHistory{launches: make(map[saltpeter.LaunchID]*launchRecord), preferredMasters: make(map[string]string), lastSeen: make(map[string]time.Time), missedPing: make(map[string]time.Time)}
 }
 
-// sent gives the masters through which a launch went out, and the publications of several launches that held it.
-func (s *launchHistory) sent(id saltpeter.LaunchID) (masters []string, bundles []saltpeter.LaunchID) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if o := s.launches[id]; o != nil {
-		return slices.Clone(o.masters), slices.Clone(o.bundles)
+// publishedVia returns the masters that published a launch, and the IDs of the bundles that included it.
+func (h *launchHistory) publishedVia(id saltpeter.LaunchID) (masters []string, bundles []saltpeter.LaunchID) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if record := h.launches[id]; record != nil {
+		return slices.Clone(record.masters), slices.Clone(record.bundles)
 	}
 	return nil, nil
 }
 
-// published says that a master has published a launch for machines.
-func (s *launchHistory) published(id saltpeter.LaunchID, master string, machines []string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	o := s.launch(id)
-	if !slices.Contains(o.masters, master) {
-		o.masters = append(o.masters, master)
+// recordPublish records that master published a launch to machines.
+func (h *launchHistory) recordPublish(id saltpeter.LaunchID, master string, machines []string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	record := h.getOrAddLaunch(id)
+	if !slices.Contains(record.masters, master) {
+		record.masters = append(record.masters, master)
 	}
-	if len(o.masters) < 2 {
+	if len(record.masters) < 2 {
 		return
 	}
-	if o.again == nil {
-		o.again = make(map[string]string)
+	if record.retriedVia == nil {
+		record.retriedVia = make(map[string]string)
 	}
 	for _, machine := range machines {
-		o.again[machine] = master
+		record.retriedVia[machine] = master
 	}
 }
 
-// bundled notes that a launch goes out in a publication of several.
-func (s *launchHistory) bundled(id, publication saltpeter.LaunchID) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	o := s.launch(id)
-	o.bundles = append(o.bundles, publication)
+// recordBundle records that the launch id was published as part of the bundle bundleID.
+func (h *launchHistory) recordBundle(id, bundleID saltpeter.LaunchID) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	record := h.getOrAddLaunch(id)
+	record.bundles = append(record.bundles, bundleID)
 }
 
-// launch gives how one went out so far. s.mu must be held.
-func (s *launchHistory) launch(id saltpeter.LaunchID) *outgoing {
-	if o := s.launches[id]; o != nil {
-		return o
+// getOrAddLaunch returns the launchRecord for id, and creates it if necessary. h.mu must be held.
+func (h *launchHistory) getOrAddLaunch(id saltpeter.LaunchID) *launchRecord {
+	if record := h.launches[id]; record != nil {
+		return record
 	}
-	if s.order = append(s.order, id); len(s.order) > rememberedLaunches {
-		delete(s.launches, s.order[0])
-		s.order = s.order[1:]
+	if h.order = append(h.order, id); len(h.order) > maxTrackedLaunches {
+		delete(h.launches, h.order[0])
+		h.order = h.order[1:]
 	}
-	o := new(outgoing)
-	s.launches[id] = o
-	return o
+	record := new(launchRecord)
+	h.launches[id] = record
+	return record
 }
 
-// wrapperCame says that a launch's wrapper came on a machine. If it did only after a second master was tried, that one is
-// where the machine listens.
-func (s *launchHistory) wrapperCame(id saltpeter.LaunchID, machine string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if _, known := s.lastSeen[machine]; !known && len(s.lastSeen) >= homesLimit {
-		clear(s.lastSeen) // a fleet of just that many must not lose them at each
+// recordWrapperConnected records that a launch's wrapper connected from machine. If that happened only after a second
+// master was tried, that master becomes the machine's preferred master.
+func (h *launchHistory) recordWrapperConnected(id saltpeter.LaunchID, machine string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if _, known := h.lastSeen[machine]; !known && len(h.lastSeen) >= maxTrackedMachines {
+		clear(h.lastSeen) // only for a new machine, or a fleet of exactly this size would clear the map every time
 	}
-	s.lastSeen[machine] = time.Now()
-	delete(s.silent, machine)
-	o := s.launches[id]
-	if o == nil || o.again[machine] == "" {
+	h.lastSeen[machine] = time.Now()
+	delete(h.missedPing, machine)
+	record := h.launches[id]
+	if record == nil || record.retriedVia[machine] == "" {
 		return
 	}
-	if len(s.homes) >= homesLimit {
-		clear(s.homes)
+	if len(h.preferredMasters) >= maxTrackedMachines {
+		clear(h.preferredMasters)
 	}
-	s.homes[machine] = o.again[machine]
-	delete(o.again, machine)
+	h.preferredMasters[machine] = record.retriedVia[machine]
+	delete(record.retriedVia, machine)
 }
 
-// pinged notes who of the machines that were asked did not answer.
-func (s *launchHistory) pinged(asked, answered []string) {
+// recordPing records which of the pinged machines did not reply.
+func (h *launchHistory) recordPing(pinged, answered []string) {
 	up := setOf(answered)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.silent) >= homesLimit {
-		clear(s.silent)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(h.missedPing) >= maxTrackedMachines {
+		clear(h.missedPing)
 	}
-	for _, machine := range asked {
+	for _, machine := range pinged {
 		if up[machine] {
-			delete(s.silent, machine)
+			delete(h.missedPing, machine)
 		} else {
-			s.silent[machine] = time.Now()
+			h.missedPing[machine] = time.Now()
 		}
 	}
 }
 
-// silentSince reports whether a machine did not answer its last ping, after an instant.
-func (s *launchHistory) silentSince(machine string, at time.Time) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.silent[machine].After(at)
+// missedPingSince reports whether machine missed its most recent ping, and did so after since.
+func (h *launchHistory) missedPingSince(machine string, since time.Time) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.missedPing[machine].After(since)
 }
 
-// seenSince reports whether a wrapper came on a machine after an instant.
-func (s *launchHistory) seenSince(machine string, at time.Time) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.lastSeen[machine].After(at)
+// seenSince reports whether a wrapper connected from machine after since.
+func (h *launchHistory) seenSince(machine string, since time.Time) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.lastSeen[machine].After(since)
 }
 
-// home gives the master at which a machine is known to listen; empty where it isn't known.
-func (s *launchHistory) home(machine string) string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.homes[machine]
+// preferredMaster returns the name of the master that machine is known to listen to, or "" if it is unknown.
+func (h *launchHistory) preferredMaster(machine string) string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.preferredMasters[machine]
 }

@@ -11,93 +11,104 @@ import (
 )
 
 const (
-	// listenEvery is how often it is looked whether minions should be asked for a sign of life.
-	listenEvery = 3 * time.Second
-	// heardFor is for how long one answer says that minions hear a master. quietAgain is how soon a master is tried again that nobody hears.
-	heardFor, quietAgain = time.Minute, 30 * time.Second
-	// fewAsked is how many minions are asked first. Where they are silent it is a whole list.
-	fewAsked = 5
-	// quietRounds is how often nobody must answer to say so. After a master was started its minions need some seconds to come back.
-	quietRounds = 3
+	// probeCheckInterval is how often the leader checks whether a probe is due. A probe pings a sample of minions to
+	// verify that they still accept jobs from a master.
+	probeCheckInterval = 3 * time.Second
+	// probeInterval is the time from a minion's last reply to the next probe. silentProbeInterval is the time between
+	// probes of a master through which no minion replies.
+	probeInterval, silentProbeInterval = time.Minute, 30 * time.Second
+	// probeSampleSize is how many minions the first probe pings. If none replies, later probes ping up to maxListSize.
+	probeSampleSize = 5
+	// maxFailedProbes is the number of consecutive probes without a reply after which a master counts as silent. After
+	// a master starts, its minions need a few seconds to reconnect.
+	maxFailedProbes = 3
 )
 
-// hearing is whether any minion hears a master. A master is well by all other signs while all minions refuse it: they do that once it has a new key.
-type hearing struct {
-	asked, heard time.Time // when minions were asked last, and when one answered
-	rounds       int       // in which nobody answered, since one did
-	newKey       bool      // the master got another key since then
+// minionReachability tracks whether any minion replies through a master. After a master's key changes, all minions
+// reject it, although it looks healthy in every other way.
+type minionReachability struct {
+	lastFailedProbe, lastReply time.Time
+	failedProbes               int  // probes without a reply since lastReply
+	masterKeyChanged           bool // the master's own key has changed since lastReply
 }
 
-// silent reports whether no minion hears the master.
-func (h *hearing) silent() bool { return h.rounds >= quietRounds || h.newKey && h.rounds > 0 }
+// isSilent reports whether the master is considered unable to reach any minion.
+func (r *minionReachability) isSilent() bool {
+	return r.failedProbes >= maxFailedProbes || r.masterKeyChanged && r.failedProbes > 0
+}
 
-func (h *hearing) due() bool {
+func (r *minionReachability) probeDue() bool {
 	switch {
-	case h.silent():
-		return time.Since(h.asked) >= quietAgain
-	case h.rounds > 0, h.newKey:
+	case r.isSilent():
+		return time.Since(r.lastFailedProbe) >= silentProbeInterval
+	case r.failedProbes > 0, r.masterKeyChanged:
 		return true
 	}
-	return time.Since(h.heard) >= heardFor
+	return time.Since(r.lastReply) >= probeInterval
 }
 
-// listen asks some minions of each master for a sign of life, while this node leads.
-func (m *Masters) listen(ctx context.Context) {
-	for sleep.For(ctx, listenEvery) {
-		if m.o.Leads == nil || !m.o.Leads() {
+// runProbes probes the minions of each master when a probe is due and this node is the leader. It returns when ctx is
+// done.
+func (m *Masters) runProbes(ctx context.Context) {
+	for sleep.For(ctx, probeCheckInterval) {
+		if m.opts.Leads == nil || !m.opts.Leads() {
 			continue
 		}
-		m.each(func(c *connection) {
+		m.forEachConnection(func(c *connection) {
 			c.mu.Lock()
-			due := c.hearing.due()
+			due := c.reachability.probeDue()
 			c.mu.Unlock()
 			if due {
-				c.listen(ctx)
+				c.probeMinions(ctx)
 			}
 		})
 	}
 }
 
-// Listen asks minions of all masters for a sign of life now, and tells how the masters are. For people who look for a fault one round is enough.
+// Listen probes the minions of all masters now, and returns the masters' states. It is meant for diagnostics, so a
+// single probe without a reply marks a master as Silent.
 func (m *Masters) Listen(ctx context.Context) []MasterState {
-	m.each(func(c *connection) { c.listen(ctx) })
-	all := m.all()
-	out := make([]MasterState, len(all))
-	for i, c := range all {
-		out[i] = c.state()
+	m.forEachConnection(func(c *connection) { c.probeMinions(ctx) })
+	conns := m.allConnections()
+	states := make([]MasterState, len(conns))
+	for i, c := range conns {
+		states[i] = c.state()
 		c.mu.Lock()
-		out[i].Silent = c.err == nil && c.hearing.rounds > 0
+		states[i].Silent = c.err == nil && c.reachability.failedProbes > 0
 		c.mu.Unlock()
 	}
-	return out
+	return states
 }
 
-// listen asks one round. A master that fails, or has no minions, is not listened to; one with a new key is being started.
-func (c *connection) listen(ctx context.Context) {
+// probeMinions pings a random sample of the master's minions and records a failed probe if none replies. It skips a
+// master that has no minions or is failing. A failing master whose key has changed is still probed, because it is
+// starting up.
+func (c *connection) probeMinions(ctx context.Context) {
 	c.mu.Lock()
-	minions, most, well := slices.Collect(maps.Keys(c.marks.KeyFingerprints.Marks)), fewAsked, c.err == nil || c.hearing.newKey
-	if c.hearing.rounds > 0 {
-		most = listLimit
+	minions, sampleSize, shouldProbe := slices.Collect(maps.Keys(c.fingerprints.KeyFingerprints.Marks)), probeSampleSize, c.err == nil || c.reachability.masterKeyChanged
+	if c.reachability.failedProbes > 0 {
+		sampleSize = maxListSize
 	}
 	c.mu.Unlock()
-	if !well || len(minions) == 0 {
+	if !shouldProbe || len(minions) == 0 {
 		return
 	}
 	rand.Shuffle(len(minions), func(i, j int) { minions[i], minions[j] = minions[j], minions[i] })
-	asking, cancel := context.WithCancel(ctx)
+	pingCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	err := c.ping(asking, callLimit, Ping{Minions: minions[:min(most, len(minions))]}, func(string) { cancel() }) // one is enough
+	// One reply is enough, so the first one cancels the ping.
+	err := c.ping(pingCtx, callTimeout, Ping{Minions: minions[:min(sampleSize, len(minions))]}, func(string) { cancel() })
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if asking.Err() == nil && err == nil {
-		c.hearing.rounds++
-		c.hearing.asked = time.Now()
+	if pingCtx.Err() == nil && err == nil {
+		c.reachability.failedProbes++
+		c.reachability.lastFailedProbe = time.Now()
 	}
 }
 
-// hears notes that a minion answered through the master.
-func (c *connection) hears() {
+// recordMinionReply records that a minion replied through this master, which resets the probe state.
+func (c *connection) recordMinionReply() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.hearing = hearing{heard: time.Now()}
+	c.reachability = minionReachability{lastReply: time.Now()}
 }

@@ -16,241 +16,250 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// Masters are asked for what came back of a question after returnsSoon, then less and less often: behind salt-api each time
-// costs the master a process.
+// Ask polls the masters for returns at an interval that doubles from the minimum to the maximum. It backs off because
+// every poll through salt-api starts a process on the master.
 const (
-	returnsSoon   = 250 * time.Millisecond
-	returnsRarest = 2 * time.Second
+	minReturnPollInterval = 250 * time.Millisecond
+	maxReturnPollInterval = 2 * time.Second
 )
 
-// answerLimit is how much of an answer to a question is taken, in bytes: a wrapper's answer on 64 gateways is a quarter of it.
-const answerLimit = 64 << 10
+// maxReplyBytes limits the output that Ask fetches from each machine. A wrapper's report on 64 gateways needs a quarter
+// of it.
+const maxReplyBytes = 64 << 10
 
-// MinionMatch is one machine that an expression matches.
+// MinionMatch is a machine that matches a target expression.
 type MinionMatch struct {
 	Machine string
-	Masters []string // names of those that match it and have accepted its key, sorted; none has where it is empty
+	// Masters lists the masters that match the machine and have accepted its key, sorted by name. It is empty if no
+	// master has accepted the key.
+	Masters []string
 }
 
-// Look gives the machines that an expression matches, by machine, each with the masters that say so, and why other masters
-// say nothing. Nobody but the masters is asked. An error means that none could tell.
-func (m *Masters) Look(ctx context.Context, e Expression) (seen []MinionMatch, failed []error, err error) {
-	order := m.order()
-	if len(order) == 0 {
+// Look returns the machines that e matches, sorted by name, each with the masters that match it. It contacts no minion.
+// masterErrs holds the errors of the masters that failed. err is set only if no master responded or ctx is done.
+func (m *Masters) Look(ctx context.Context, e Expression) (matches []MinionMatch, masterErrs []error, err error) {
+	conns := m.rankedConnections()
+	if len(conns) == 0 {
 		return nil, nil, errNoMaster
 	}
-	answers, silent, err := matches(ctx, order, matchGrace, e, (*connection).resolve)
+	replies, failures, err := collectMatches(ctx, conns, matchGrace, e, (*connection).resolve)
 	switch {
 	case err != nil:
 		return nil, nil, err
-	case len(answers) == 0:
-		return nil, nil, errorsOf(silent)
+	case len(replies) == 0:
+		return nil, nil, joinReplyErrors(failures)
 	}
-	for _, s := range silent {
-		failed = append(failed, s.err)
+	for _, failure := range failures {
+		masterErrs = append(masterErrs, failure.err)
 	}
-	by := map[string][]string{}
-	for _, a := range answers {
-		for _, id := range a.answer.Missing {
-			if _, listed := by[id]; !listed {
-				by[id] = nil
+	mastersByMachine := map[string][]string{}
+	for _, reply := range replies {
+		for _, id := range reply.value.Missing {
+			if _, listed := mastersByMachine[id]; !listed {
+				mastersByMachine[id] = nil
 			}
 		}
-		for _, id := range a.answer.Minions {
-			by[id] = append(by[id], a.from.get().Name())
+		for _, id := range reply.value.Minions {
+			mastersByMachine[id] = append(mastersByMachine[id], reply.conn.getMaster().Name())
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(by)) {
-		seen = append(seen, MinionMatch{Machine: id, Masters: sorted(by[id])})
+	for _, id := range slices.Sorted(maps.Keys(mastersByMachine)) {
+		matches = append(matches, MinionMatch{Machine: id, Masters: sortUnique(mastersByMachine[id])})
 	}
-	return seen, failed, nil
+	return matches, masterErrs, nil
 }
 
-// Examine asks every master anew how it is, and what each launch asks: a right to that may be missing where the master is well. With keys it
-// asks for one, too, without which no wrapper can prove whose machine it is on.
-func (m *Masters) Examine(ctx context.Context, keys bool) []MasterState {
-	m.check(ctx)
+// Examine runs a health check on every master and returns the masters' states. It also makes the queries that launches
+// need, because a healthy master may still deny them. If checkKeys is true, it reads a key as well, because wrappers
+// can't prove their identity unless keys are readable.
+func (m *Masters) Examine(ctx context.Context, checkKeys bool) []MasterState {
+	m.checkHealth(ctx)
 	states := m.States()
-	for _, a := range askAll(ctx, m.all(), callLimit, func(ctx context.Context, master Master) (struct{}, error) {
-		_, err := master.Resolve(ctx, nobody)
+	for _, reply := range queryAll(ctx, m.allConnections(), callTimeout, func(ctx context.Context, master Master) (struct{}, error) {
+		_, err := master.Resolve(ctx, noMinionTarget)
 		if err == nil {
-			_, err = master.Returns(ctx, saltpeter.LaunchIDAt(time.Now()), nobody.Text, 1)
+			_, err = master.Returns(ctx, saltpeter.LaunchIDAt(time.Now()), noMinionTarget.Text, 1)
 		}
-		if err == nil && keys {
-			_, err = readKeys(ctx, master, []string{"saltpeter-nobody"}) // that there is none is an answer
+		if err == nil && checkKeys {
+			_, err = readKeys(ctx, master, []string{"saltpeter-nobody"}) // a missing key is not an error
 		}
 		return struct{}{}, err
 	}) {
-		i := slices.IndexFunc(states, func(s MasterState) bool { return s.Name == a.from.get().Name() })
-		if a.err != nil && i >= 0 && states[i].Err == nil {
-			states[i].Failing, states[i].Err = a.err.Error(), a.err
+		i := slices.IndexFunc(states, func(s MasterState) bool { return s.Name == reply.conn.getMaster().Name() })
+		if reply.err != nil && i >= 0 && states[i].Err == nil {
+			states[i].Failing, states[i].Err = reply.err.Error(), reply.err
 		}
 	}
 	return states
 }
 
-// Accepted gives the keys that masters have accepted for machines, by machine and the masters' names, and why others could not tell.
-// That a master has none is no failure.
-func (m *Masters) Accepted(ctx context.Context, machines []string) (keys map[string]map[string][]byte, failed []error) {
+// Accepted returns the accepted keys of machines, indexed by machine and then by master name. masterErrs holds the
+// errors of the masters that failed. A missing key is not an error.
+func (m *Masters) Accepted(ctx context.Context, machines []string) (keys map[string]map[string][]byte, masterErrs []error) {
 	keys = make(map[string]map[string][]byte, len(machines))
 	read := func(ctx context.Context, master Master) (map[string][]byte, error) {
 		return readKeys(ctx, master, machines)
 	}
-	for _, a := range askAll(ctx, m.order(), matchGrace, read) {
-		for machine, key := range a.answer {
+	for _, reply := range queryAll(ctx, m.rankedConnections(), matchGrace, read) {
+		for machine, key := range reply.value {
 			if keys[machine] == nil {
 				keys[machine] = make(map[string][]byte)
 			}
-			keys[machine][a.from.get().Name()] = key
+			keys[machine][reply.conn.getMaster().Name()] = key
 		}
-		if a.err != nil {
-			failed = append(failed, a.err)
+		if reply.err != nil {
+			masterErrs = append(masterErrs, reply.err)
 		}
 	}
-	return keys, failed
+	return keys, masterErrs
 }
 
-// Refused gives what machines returned, as far as masters know, that started no wrapper for a launch.
-func (m *Masters) Refused(ctx context.Context, launch saltpeter.LaunchID, machines []string) (said []saltpeter.Returned) {
-	told := make(map[string]bool)
-	note := func(r *Return) {
-		if r != nil && (r.Code != 0 || r.Refused != "") && !told[r.Minion] {
-			told[r.Minion] = true
-			said = append(said, saltpeter.Returned{Machine: r.Minion, Declined: true, Unmatched: r.unmatched(), Text: r.Minion + " started no wrapper: " + r.complaint()})
+// Refused implements scheduler.LaunchErrorSource. It returns the errors reported by machines that failed to start a
+// wrapper for a launch, as far as the masters have received them.
+func (m *Masters) Refused(ctx context.Context, launch saltpeter.LaunchID, machines []string) (failures []saltpeter.Returned) {
+	reported := make(map[string]bool)
+	addFailure := func(r *Return) {
+		if r != nil && (r.Code != 0 || r.Refused != "") && !reported[r.Minion] {
+			reported[r.Minion] = true
+			failures = append(failures, saltpeter.Returned{Machine: r.Minion, Declined: true, Unmatched: r.isUnmatched(), Text: r.Minion + " started no wrapper: " + r.errorText()})
 		}
 	}
-	returned := func(id saltpeter.LaunchID, output int, take func(r *Return)) {
-		for _, a := range askAll(ctx, m.order(), matchGrace, func(ctx context.Context, master Master) ([]Return, error) {
-			return master.Returns(ctx, id, machines, output)
+	forEachReturn := func(id saltpeter.LaunchID, outputLimit int, visit func(r *Return)) {
+		for _, reply := range queryAll(ctx, m.rankedConnections(), matchGrace, func(ctx context.Context, master Master) ([]Return, error) {
+			return master.Returns(ctx, id, machines, outputLimit)
 		}) {
-			for i := range a.answer {
-				take(&a.answer[i])
+			for i := range reply.value {
+				visit(&reply.value[i])
 			}
 		}
 	}
-	_, bundled := m.history.sent(launch)
-	for _, id := range bundled {
-		returned(id, bundleOutput, func(r *Return) { note(r.about(launch)) })
+	_, bundleIDs := m.history.publishedVia(launch)
+	for _, id := range bundleIDs {
+		forEachReturn(id, maxBundleOutputBytes, func(r *Return) { addFailure(r.resultForLaunch(launch)) })
 	}
-	if len(said) == 0 { // it may have gone out alone
-		returned(launch, maxText, note)
+	if len(failures) == 0 { // the launch may also have been published on its own
+		forEachReturn(launch, maxErrorTextBytes, addFailure)
 	}
-	return said
+	return failures
 }
 
-// complaint is what a minion says of what it did not do. Where that names a command for people, it has the minion's id.
-func (r *Return) complaint() string {
-	text := oneLine(cmp.Or(r.Refused, r.Stderr+r.Stdout, fmt.Sprintf("exit code %d", r.Code)))
-	return strings.ReplaceAll(text, "salt MINION ", "salt "+quote(r.Minion)+" ")
+// errorText returns the minion's error message as one line. In suggested salt commands, it replaces the placeholder
+// MINION with the minion's ID.
+func (r *Return) errorText() string {
+	text := summarizeError(cmp.Or(r.Refused, r.Stderr+r.Stdout, fmt.Sprintf("exit code %d", r.Code)))
+	return strings.ReplaceAll(text, "salt MINION ", "salt "+shellQuote(r.Minion)+" ")
 }
 
-// each has f use all connections side by side.
-func (m *Masters) each(f func(*connection)) {
-	var g sync.WaitGroup
-	for _, c := range m.all() {
-		g.Go(func() { f(c) })
+// forEachConnection calls f for all connections concurrently, and waits for the calls to return.
+func (m *Masters) forEachConnection(f func(*connection)) {
+	var wg sync.WaitGroup
+	for _, c := range m.allConnections() {
+		wg.Go(func() { f(c) })
 	}
-	g.Wait()
+	wg.Wait()
 }
 
-// Reply is what a machine returned to a question.
+// Reply is a machine's return from Masters.Ask.
 type Reply struct {
 	Return
-	After time.Duration // since it was asked, as far as it was noticed
+	After time.Duration // time from the request until a poll found the return
 }
 
-// Ask publishes a question to machines through every master, since each machine may listen to another one and does a job
-// that it gets twice only once, and gives what they returned, by machine: when all have, or at ctx's deadline. Its error says that
-// some were not asked.
+// Ask publishes p to machines and returns their replies by machine, once all have replied or ctx is done. It publishes
+// through every master, because machines may listen to different ones, and a minion runs a duplicate job only once. An
+// error means that p could not be published to some of the machines.
 func (m *Masters) Ask(ctx context.Context, p Publication, machines []string) (map[string]Reply, error) {
-	p.Output = answerLimit
-	lists := slices.Collect(slices.Chunk(machines, listLimit))
-	a := asking{
-		publication: p, lists: lists, published: make([]bool, len(lists)), began: time.Now(),
-		silent: slices.Clone(machines), got: make(map[string]Reply, len(machines)),
+	p.Output = maxReplyBytes
+	lists := slices.Collect(slices.Chunk(machines, maxListSize))
+	collector := returnCollector{
+		publication: p, lists: lists, published: make([]bool, len(lists)), start: time.Now(),
+		pending: slices.Clone(machines), replies: make(map[string]Reply, len(machines)),
 	}
-	a.ctx, a.end = context.WithCancel(ctx)
-	defer a.end()
-	m.each(a.through)
-	if slices.Contains(a.published, false) {
-		return nil, errors.Join(append(a.errs, errUntaken)...)
+	collector.ctx, collector.cancel = context.WithCancel(ctx)
+	defer collector.cancel()
+	m.forEachConnection(collector.collectVia)
+	if slices.Contains(collector.published, false) {
+		return nil, errors.Join(append(collector.errs, errNoMasterAccepted)...)
 	}
-	return a.got, nil
+	return collector.replies, nil
 }
 
-// errUntaken says that some machines could not be asked.
-var errUntaken = errors.New("no master accepted the request")
+// errNoMasterAccepted is returned by Ask when no master accepted the publication for some of the machines.
+var errNoMasterAccepted = errors.New("no master accepted the request")
 
-// asking collects what machines return.
-type asking struct {
+// returnCollector publishes a query through several masters and collects the returns for one call to Ask.
+type returnCollector struct {
 	ctx         context.Context //nolint:containedctx // of one call; ends early when all have returned
-	end         context.CancelFunc
+	cancel      context.CancelFunc
 	publication Publication
-	lists       [][]string // of machines
-	began       time.Time
+	lists       [][]string // the machines, split into target lists
+	start       time.Time
 
-	mu        sync.Mutex // guards the following
-	silent    []string   // machines that have not returned
-	got       map[string]Reply
-	published []bool // which lists some master took
+	mu        sync.Mutex // guards the fields below
+	pending   []string   // machines that have not returned yet
+	replies   map[string]Reply
+	published []bool // for each list, whether a master accepted it
 	errs      []error
 }
 
-// through asks through one master, and waits for the returns that come to it.
-func (a *asking) through(c *connection) {
-	var g sync.WaitGroup
-	var took atomic.Bool
-	for i := range a.lists { // side by side: each must get there, however little time there is
-		g.Go(func() {
-			if a.publish(c, i) {
-				took.Store(true)
+// collectVia publishes all lists through one master, and then polls that master for returns until rc.ctx is done.
+func (rc *returnCollector) collectVia(c *connection) {
+	var wg sync.WaitGroup
+	var accepted atomic.Bool
+	// Publish concurrently, so that every list is sent even if little time is left.
+	for i := range rc.lists {
+		wg.Go(func() {
+			if rc.publishList(c, i) {
+				accepted.Store(true)
 			}
 		})
 	}
-	g.Wait()
-	if !took.Load() {
+	wg.Wait()
+	if !accepted.Load() {
 		return
 	}
-	for wait := returnsSoon; sleep.For(a.ctx, wait); wait = min(2*wait, returnsRarest) {
-		got, _ := askMaster(a.ctx, c, callLimit, func(ctx context.Context, m Master) ([]Return, error) {
-			return m.Returns(ctx, a.publication.ID, a.wanted(), a.publication.Output)
+	for interval := minReturnPollInterval; sleep.For(rc.ctx, interval); interval = min(2*interval, maxReturnPollInterval) {
+		returns, _ := queryMaster(rc.ctx, c, callTimeout, func(ctx context.Context, m Master) ([]Return, error) {
+			return m.Returns(ctx, rc.publication.ID, rc.pendingMachines(), rc.publication.Output)
 		})
-		a.addReturns(got) // after an error it is asked again
+		rc.addReturns(returns) // errors are ignored, because the next poll retries
 	}
 }
 
-// publish asks a list of machines through one master, and reports whether that took it.
-func (a *asking) publish(c *connection, list int) bool {
-	p := a.publication
-	p.Target = Expression{Type: "list", Text: a.lists[list]}
-	_, err := c.publish(a.ctx, &p)
-	a.mu.Lock()
-	defer a.mu.Unlock()
+// publishList publishes to rc.lists[index] through one master, and reports whether the master may have accepted the
+// job.
+func (rc *returnCollector) publishList(c *connection, index int) bool {
+	p := rc.publication
+	p.Target = Expression{Type: "list", Text: rc.lists[index]}
+	_, err := c.publish(rc.ctx, &p)
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
 	if err != nil {
-		a.errs = append(a.errs, err)
+		rc.errs = append(rc.errs, err)
 	}
-	took := err == nil || errors.Is(err, ErrOutcomeUnknown) // a doubtful one may have arrived: its returns tell
-	a.published[list] = a.published[list] || took
-	return took
+	// A publish with an unknown outcome may have been delivered, so its returns are worth polling for.
+	accepted := err == nil || errors.Is(err, ErrOutcomeUnknown)
+	rc.published[index] = rc.published[index] || accepted
+	return accepted
 }
 
-func (a *asking) wanted() []string {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return slices.Clone(a.silent)
+func (rc *returnCollector) pendingMachines() []string {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	return slices.Clone(rc.pending)
 }
 
-// addReturns notes returns, and ends the wait when all are there.
-func (a *asking) addReturns(got []Return) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for _, r := range got {
-		if _, known := a.got[r.Minion]; !known {
-			a.got[r.Minion] = Reply{r, time.Since(a.began)}
+// addReturns records returns, and cancels rc.ctx once all machines have returned.
+func (rc *returnCollector) addReturns(returns []Return) {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	for _, r := range returns {
+		if _, known := rc.replies[r.Minion]; !known {
+			rc.replies[r.Minion] = Reply{r, time.Since(rc.start)}
 		}
 	}
-	a.silent = slices.DeleteFunc(a.silent, func(m string) bool { _, known := a.got[m]; return known })
-	if len(a.silent) == 0 {
-		a.end()
+	rc.pending = slices.DeleteFunc(rc.pending, func(m string) bool { _, known := rc.replies[m]; return known })
+	if len(rc.pending) == 0 {
+		rc.cancel()
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
 
-// mastersOf joins masters of a fleet.
-func mastersOf(fakes ...*salttest.Fake) *saltclient.Masters {
+// newMasters returns Masters for the given fakes.
+func newMasters(fakes ...*salttest.Fake) *saltclient.Masters {
 	return saltclient.NewMasters(saltclient.Options{Logger: slog.New(slog.DiscardHandler), Masters: func() []saltclient.Master {
 		var out []saltclient.Master
 		for _, f := range fakes {
@@ -26,56 +26,56 @@ func mastersOf(fakes ...*salttest.Fake) *saltclient.Masters {
 	}})
 }
 
-func TestLook(t *testing.T) {
+func TestMatchMinions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fleet := salttest.NewFleet("a", "b")
 		one, two := fleet.Master("one"), fleet.Master("two")
-		m := mastersOf(one, two)
+		m := newMasters(one, two)
 		list := saltclient.Expression{Type: "list", Text: []string{"b", "a", "ghost"}}
-		seen, failed, err := m.Look(t.Context(), list)
+		matches, masterErrs, err := m.Look(t.Context(), list)
 		both := []string{"one", "two"}
 		want := []saltclient.MinionMatch{{Machine: "a", Masters: both}, {Machine: "b", Masters: both}, {Machine: "ghost"}}
-		if err != nil || len(failed) > 0 || !reflect.DeepEqual(seen, want) {
-			t.Errorf("%+v, %v, %v", seen, failed, err)
+		if err != nil || len(masterErrs) > 0 || !reflect.DeepEqual(matches, want) {
+			t.Errorf("%+v, %v, %v", matches, masterErrs, err)
 		}
 
 		two.Fail(salttest.Fault{Ops: []string{"resolve"}, Err: saltclient.ErrDenied})
-		seen, failed, err = m.Look(t.Context(), list)
-		if err != nil || len(failed) != 1 || !errors.Is(failed[0], saltclient.ErrDenied) || !slices.Equal(seen[0].Masters, []string{"one"}) {
-			t.Errorf("one master denies it: %+v, %v, %v", seen, failed, err)
+		matches, masterErrs, err = m.Look(t.Context(), list)
+		if err != nil || len(masterErrs) != 1 || !errors.Is(masterErrs[0], saltclient.ErrDenied) || !slices.Equal(matches[0].Masters, []string{"one"}) {
+			t.Errorf("one master denies it: %+v, %v, %v", matches, masterErrs, err)
 		}
 		two.Heal()
 		two.Fail(salttest.Fault{Ops: []string{"resolve"}, Hang: true})
-		began := time.Now()
-		if seen, failed, err = m.Look(t.Context(), list); err != nil || len(failed) != 1 || len(seen) != 3 || time.Since(began) > 3*time.Second {
-			t.Errorf("one master hangs: %+v, %v, %v after %s", seen, failed, err, time.Since(began))
+		start := time.Now()
+		if matches, masterErrs, err = m.Look(t.Context(), list); err != nil || len(masterErrs) != 1 || len(matches) != 3 || time.Since(start) > 3*time.Second {
+			t.Errorf("one master hangs: %+v, %v, %v after %s", matches, masterErrs, err, time.Since(start))
 		}
 		two.Heal()
 		if _, _, err = m.Look(t.Context(), saltclient.Expression{Type: "nodegroup", Text: []string{"none"}}); !errors.Is(err, saltclient.ErrExpression) {
 			t.Errorf("unknown nodegroup: %v", err)
 		}
-		if _, _, err = mastersOf().Look(t.Context(), list); !errors.Is(err, saltclient.ErrUnreachable) {
+		if _, _, err = newMasters().Look(t.Context(), list); !errors.Is(err, saltclient.ErrUnreachable) {
 			t.Errorf("no master: %v", err)
 		}
 	})
 }
 
-func TestAccepted(t *testing.T) {
+func TestAcceptedKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fleet := salttest.NewFleet("a")
 		one, two, three := fleet.Master("one"), fleet.Master("two"), fleet.Master("three")
-		m := mastersOf(one, two, three)
+		m := newMasters(one, two, three)
 		two.Fail(salttest.Fault{Ops: []string{"key"}, Err: saltclient.ErrNoKey})
 		three.Fail(salttest.Fault{Ops: []string{"key"}, Err: saltclient.ErrUnreachable})
-		keys, failed := m.Accepted(t.Context(), []string{"a", "ghost"})
-		if len(keys) != 1 || len(keys["a"]) != 1 || len(keys["a"]["one"]) == 0 || len(failed) != 1 || !errors.Is(failed[0], saltclient.ErrUnreachable) {
-			t.Errorf("%v, %v", keys, failed)
+		keys, masterErrs := m.Accepted(t.Context(), []string{"a", "ghost"})
+		if len(keys) != 1 || len(keys["a"]) != 1 || len(keys["a"]["one"]) == 0 || len(masterErrs) != 1 || !errors.Is(masterErrs[0], saltclient.ErrUnreachable) {
+			t.Errorf("%v, %v", keys, masterErrs)
 		}
 	})
 }
 
-// A question reaches machines that listen to one master only, once each, and ends when all have returned.
-func TestAsk(t *testing.T) {
+// Ask reaches each machine exactly once, even one that listens to a single master, and returns when all have replied.
+func TestQueryMinions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fleet := salttest.NewFleet("a", "b", "c", "down")
 		fleet.Change("a", func(m *salttest.Minion) { m.Masters = []string{"one"} })
@@ -86,30 +86,30 @@ func TestAsk(t *testing.T) {
 		})
 		one, two, dead := fleet.Master("one"), fleet.Master("two"), fleet.Master("dead")
 		dead.Fail(salttest.Fault{Err: saltclient.ErrUnreachable})
-		m := mastersOf(one, two, dead)
-		ask := func(id saltpeter.LaunchID, machines ...string) (map[string]saltclient.Reply, time.Duration, error) {
+		m := newMasters(one, two, dead)
+		query := func(id saltpeter.LaunchID, machines ...string) (map[string]saltclient.Reply, time.Duration, error) {
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 			defer cancel()
-			began := time.Now()
+			start := time.Now()
 			got, err := m.Ask(ctx, saltclient.Publication{ID: id, Function: "f"}, machines)
-			return got, time.Since(began), err
+			return got, time.Since(start), err
 		}
-		got, took, err := ask(1, "a", "b", "c")
-		if err != nil || len(got) != 3 || got["b"].Stdout != "f" || got["b"].After < 3*time.Second || got["a"].After > time.Second || took > 4*time.Second {
-			t.Errorf("%v after %s, %v", got, took, err)
+		got, elapsed, err := query(1, "a", "b", "c")
+		if err != nil || len(got) != 3 || got["b"].Stdout != "f" || got["b"].After < 3*time.Second || got["a"].After > time.Second || elapsed > 4*time.Second {
+			t.Errorf("%v after %s, %v", got, elapsed, err)
 		}
 		for minion, times := range fleet.Executions(1) {
 			if times != 1 {
 				t.Errorf("%s did it %d times", minion, times)
 			}
 		}
-		if got, took, err = ask(2, "a", "down"); err != nil || len(got) != 1 || took < 20*time.Second {
-			t.Errorf("one is down: %v after %s, %v", got, took, err)
+		if got, elapsed, err = query(2, "a", "down"); err != nil || len(got) != 1 || elapsed < 20*time.Second {
+			t.Errorf("one is down: %v after %s, %v", got, elapsed, err)
 		}
 		one.Fail(salttest.Fault{Ops: []string{"publish"}, Err: saltclient.ErrDenied})
 		two.Fail(salttest.Fault{Ops: []string{"publish"}, Err: saltclient.ErrDenied})
-		if _, took, err = ask(3, "a"); !errors.Is(err, saltclient.ErrDenied) || took > time.Second {
-			t.Errorf("nobody may: %v after %s", err, took)
+		if _, elapsed, err = query(3, "a"); !errors.Is(err, saltclient.ErrDenied) || elapsed > time.Second {
+			t.Errorf("nobody may: %v after %s", err, elapsed)
 		}
 	})
 }

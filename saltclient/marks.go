@@ -12,148 +12,160 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// marksEvery is how often masters are asked whether they accept the same keys as before.
-const marksEvery = 2 * time.Second
+// fingerprintPollInterval is how often the masters are polled for changes to their accepted keys.
+const fingerprintPollInterval = 2 * time.Second
 
-// KeyFingerprints are what changes with each key that a master has accepted.
+// KeyFingerprints holds a fingerprint of each key that a master has accepted, so that changes can be detected.
 type KeyFingerprints struct {
-	State string            `json:"state" cbor:"1,keyasint"`
-	Marks map[string]string `json:"marks" cbor:"2,keyasint"`         // by minion; the same for the same key. Nil = as in the state that was known
-	Own   string            `json:"own" cbor:"3,keyasint,omitempty"` // of the master's own key; empty = unknown
+	// State identifies this set of keys. The caller passes it to the next KeyMarks call.
+	State string `json:"state" cbor:"1,keyasint"`
+	// Marks maps minion IDs to fingerprints. Equal keys have equal fingerprints. Marks is nil if nothing has changed
+	// since the state that the caller passed.
+	Marks map[string]string `json:"marks" cbor:"2,keyasint"`
+	// Own is the fingerprint of the master's own key, or empty if it is unknown.
+	Own string `json:"own" cbor:"3,keyasint,omitempty"`
 }
 
-// registrar is a master that can tell cheaply whether it still accepts the same keys.
-type registrar interface {
-	// KeyMarks gives the marks, unless they are those of a state that is known.
-	KeyMarks(ctx context.Context, known string) (KeyFingerprints, error)
+// keyFingerprinter is an optional interface for masters that can cheaply detect changes to their accepted keys.
+type keyFingerprinter interface {
+	// KeyMarks returns the fingerprints of the accepted keys. It may omit them if the state still equals knownState.
+	KeyMarks(ctx context.Context, knownState string) (KeyFingerprints, error)
 }
 
-// keyMarks are the marks of one master as they were told last.
-type keyMarks struct {
+// fingerprintState holds the most recent key fingerprints of one master.
+type fingerprintState struct {
 	KeyFingerprints
-	lost map[string]bool // minions whose key it does not accept any more
+	deleted map[string]bool // minions whose keys the master no longer accepts
 }
 
-// watchKeys keeps the marks up to date until ctx ends.
+// watchKeys keeps the key fingerprints of all masters up to date until ctx is done.
 func (m *Masters) watchKeys(ctx context.Context) {
 	for {
-		m.each(func(c *connection) { c.lookAtKeys(ctx) })
-		if !sleep.For(ctx, marksEvery) {
+		m.forEachConnection(func(c *connection) { c.refreshFingerprints(ctx) })
+		if !sleep.For(ctx, fingerprintPollInterval) {
 			return
 		}
 	}
 }
 
-// lookAtKeys asks for the marks. A master that can't tell counts as failing for nobody, and what it said before goes on counting.
-func (c *connection) lookAtKeys(ctx context.Context) {
-	who, ok := c.get().(registrar)
+// refreshFingerprints fetches the master's key fingerprints. On error it keeps the previous ones, and does not mark the
+// master as failing.
+func (c *connection) refreshFingerprints(ctx context.Context) {
+	fingerprinter, ok := c.getMaster().(keyFingerprinter)
 	if !ok {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	c.mu.Lock()
-	known := c.marks
+	previous := c.fingerprints
 	c.mu.Unlock()
-	got, err := who.KeyMarks(ctx, known.State)
+	latest, err := fingerprinter.KeyMarks(ctx, previous.State)
 	if err != nil {
 		return
 	}
 	c.mu.Lock()
-	c.hearing.newKey = c.hearing.newKey || known.Own != "" && got.Own != "" && known.Own != got.Own
-	c.marks.Own = cmp.Or(got.Own, known.Own)
+	c.reachability.masterKeyChanged = c.reachability.masterKeyChanged || previous.Own != "" && latest.Own != "" && previous.Own != latest.Own
+	c.fingerprints.Own = cmp.Or(latest.Own, previous.Own)
 	c.mu.Unlock()
-	if got.Marks == nil {
+	if latest.Marks == nil {
 		return
 	}
-	got.Own = cmp.Or(got.Own, known.Own)
-	now := keyMarks{KeyFingerprints: got, lost: make(map[string]bool)}
-	for _, before := range []map[string]bool{known.lost, setOf(slices.Collect(maps.Keys(known.KeyFingerprints.Marks)))} {
-		for minion := range before {
-			if _, accepted := got.Marks[minion]; !accepted {
-				now.lost[minion] = true
+	latest.Own = cmp.Or(latest.Own, previous.Own)
+	updated := fingerprintState{KeyFingerprints: latest, deleted: make(map[string]bool)}
+	for _, minions := range []map[string]bool{previous.deleted, setOf(slices.Collect(maps.Keys(previous.KeyFingerprints.Marks)))} {
+		for minion := range minions {
+			if _, accepted := latest.Marks[minion]; !accepted {
+				updated.deleted[minion] = true
 			}
 		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.marks = now
+	c.fingerprints = updated
 }
 
-func (c *connection) markOf(machine string) (mark string, lost bool) {
+// fingerprintOf returns the fingerprint of the machine's accepted key, or "" if none is known. deleted reports whether
+// the master had accepted a key for the machine but no longer does.
+func (c *connection) fingerprintOf(machine string) (fingerprint string, deleted bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.marks.KeyFingerprints.Marks[machine], c.marks.lost[machine]
+	return c.fingerprints.KeyFingerprints.Marks[machine], c.fingerprints.deleted[machine]
 }
 
-// KeyMark gives what changes when a master accepts another key of a machine, or none any more, as far as masters tell. It asks nobody.
+// KeyMark returns a string that changes when a master replaces or deletes the machine's accepted key. It uses the most
+// recently polled fingerprints and makes no request.
 func (m *Masters) KeyMark(machine string) string {
-	var marks []string
-	for _, c := range m.all() {
-		if mark, _ := c.markOf(machine); mark != "" {
-			marks = append(marks, mark)
+	var fingerprints []string
+	for _, c := range m.allConnections() {
+		if fingerprint, _ := c.fingerprintOf(machine); fingerprint != "" {
+			fingerprints = append(fingerprints, fingerprint)
 		}
 	}
-	return strings.Join(marks, " ")
+	return strings.Join(fingerprints, " ")
 }
 
-// SameKey gives the other machines of which masters have accepted the key of this one, sorted: a minion that is renamed keeps its key.
+// SameKey returns the other machines that have the same accepted key as machine, sorted. This happens when a minion is
+// renamed, because it keeps its key.
 func (m *Masters) SameKey(machine string) (others []string) {
-	for _, c := range m.all() {
+	for _, c := range m.allConnections() {
 		c.mu.Lock()
-		marks := c.marks.KeyFingerprints.Marks // is not changed
+		fingerprints := c.fingerprints.KeyFingerprints.Marks // never modified, so it can be read without the lock
 		c.mu.Unlock()
-		own := marks[machine]
-		for other, mark := range marks {
-			if own != "" && mark == own && other != machine {
+		machineFingerprint := fingerprints[machine]
+		for other, fingerprint := range fingerprints {
+			if machineFingerprint != "" && fingerprint == machineFingerprint && other != machine {
 				others = append(others, other)
 			}
 		}
 	}
-	return sorted(others)
+	return sortUnique(others)
 }
 
-// KeyMarks implements registrar.
-func (b *Bridge) KeyMarks(ctx context.Context, known string) (got KeyFingerprints, err error) {
-	err = b.call(ctx, "marks", map[string]any{"known": known}, &got, ErrUnreachable, nil)
-	return got, err
+// KeyMarks returns the fingerprints of the accepted keys. It may omit them if the state still equals knownState. It
+// implements keyFingerprinter.
+func (b *Bridge) KeyMarks(ctx context.Context, knownState string) (result KeyFingerprints, err error) {
+	err = b.call(ctx, "marks", map[string]any{"known": knownState}, &result, ErrUnreachable, nil)
+	return result, err
 }
 
-// KeyMarks implements registrar. A node that doesn't know the question says so.
-func (r *Remote) KeyMarks(ctx context.Context, known string) (KeyFingerprints, error) {
-	a, err := r.do(ctx, &request{Verb: verbMarks, Known: known})
-	if err != nil || a.Marks == nil {
+// KeyMarks implements keyFingerprinter. It returns an error if the other node's version does not support the request.
+func (r *Remote) KeyMarks(ctx context.Context, knownState string) (KeyFingerprints, error) {
+	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindFingerprints, KnownState: knownState})
+	if err != nil || resp.Fingerprints == nil {
 		return KeyFingerprints{}, err
 	}
-	return *a.Marks, nil
+	return *resp.Fingerprints, nil
 }
 
-// namesEvery is how often salt-api is asked whose keys the master has accepted.
-const namesEvery = time.Minute
+// keyListInterval is how often the accepted keys are listed through salt-api.
+const keyListInterval = time.Minute
 
-// KeyMarks implements registrar, by the names alone: keys themselves are dear.
-func (a *API) KeyMarks(ctx context.Context, known string) (KeyFingerprints, error) {
+// KeyMarks implements keyFingerprinter. It uses the minion IDs as fingerprints, because reading the keys through
+// salt-api is expensive.
+func (a *API) KeyMarks(ctx context.Context, knownState string) (KeyFingerprints, error) {
 	a.mu.Lock()
-	soon := time.Since(a.listed) < namesEvery
-	if !soon {
-		a.listed = time.Now()
+	tooSoon := time.Since(a.keysListedAt) < keyListInterval
+	if !tooSoon {
+		a.keysListedAt = time.Now()
 	}
 	a.mu.Unlock()
-	if soon {
-		return KeyFingerprints{State: known}, nil
+	if tooSoon {
+		return KeyFingerprints{State: knownState}, nil
 	}
 	var keys struct{ Minions []string }
-	if err := a.wheel(ctx, "key.list_all", map[string]any{}, a.o.Limit, &keys); err != nil {
-		if errors.Is(err, ErrDenied) { // each time it is, our login stands on the master's event bus
+	if err := a.callWheel(ctx, "key.list_all", map[string]any{}, a.opts.Limit, &keys); err != nil {
+		// Back off, because every denied call exposes the login on the master's event bus.
+		if errors.Is(err, ErrDenied) {
 			a.mu.Lock()
 			defer a.mu.Unlock()
-			a.listed = time.Now().Add(time.Hour)
+			a.keysListedAt = time.Now().Add(time.Hour)
 		}
 		return KeyFingerprints{}, err
 	}
-	got := KeyFingerprints{State: "listed", Marks: make(map[string]string, len(keys.Minions))}
+	result := KeyFingerprints{State: "listed", Marks: make(map[string]string, len(keys.Minions))}
 	for _, id := range keys.Minions {
-		got.Marks[id] = id
+		result.Marks[id] = id
 	}
-	return got, nil
+	return result, nil
 }

@@ -13,29 +13,30 @@ import (
 	"time"
 )
 
-// registry is a stub that tells which keys it has accepted; what it accepts and who hears it may be changed while it is silent or nobody asks.
-type registry struct {
-	*stub
-	own string
+// fingerprintMaster is a stub master that implements keyFingerprinter. Tests may change its keys and connected minions
+// with update, while it is failing or idle.
+type fingerprintMaster struct {
+	*stubMaster
+	ownKey string
 }
 
-func (r *registry) KeyMarks(ctx context.Context, _ string) (KeyFingerprints, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	got := KeyFingerprints{State: "s", Marks: map[string]string{}, Own: r.own}
-	for _, id := range r.keys {
+func (m *fingerprintMaster) KeyMarks(ctx context.Context, _ string) (KeyFingerprints, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	got := KeyFingerprints{State: "s", Marks: map[string]string{}, Own: m.ownKey}
+	for _, id := range m.keys {
 		got.Marks[id] = "mark of " + id
 	}
-	return got, r.err
+	return got, m.err
 }
 
-func (r *registry) set(f func(*registry)) { r.mu.Lock(); f(r); r.mu.Unlock() }
+func (m *fingerprintMaster) update(f func(*fingerprintMaster)) { m.mu.Lock(); f(m); m.mu.Unlock() }
 
-// watched runs Masters that watch two registries.
-func watched(t *testing.T, leads func() bool) (a, b *registry, m *Masters) {
+// runWithFingerprintMasters runs Masters with two fingerprintMasters until the test ends.
+func runWithFingerprintMasters(t *testing.T, isLeader func() bool) (a, b *fingerprintMaster, m *Masters) {
 	all := []string{"m1", "m2"}
-	a, b = &registry{stub: &stub{name: "a", keys: all, connected: all}}, &registry{stub: &stub{name: "b", keys: all, connected: all}}
-	m = NewMasters(Options{Masters: func() []Master { return []Master{a, b} }, Leads: leads, Logger: slog.New(slog.DiscardHandler)})
+	a, b = &fingerprintMaster{stubMaster: &stubMaster{name: "a", keys: all, connected: all}}, &fingerprintMaster{stubMaster: &stubMaster{name: "b", keys: all, connected: all}}
+	m = NewMasters(Options{Masters: func() []Master { return []Master{a, b} }, Leads: isLeader, Logger: slog.New(slog.DiscardHandler)})
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- m.Run(ctx) }()
@@ -43,82 +44,83 @@ func watched(t *testing.T, leads func() bool) (a, b *registry, m *Masters) {
 	return a, b, m
 }
 
-// A key that was deleted is missed soon, also where it is the only thing that a master still says, while another is silent.
-func TestDeletedKeyIsMissed(t *testing.T) {
+// A key that is deleted on one master must be detected quickly, even while the other master is unreachable.
+func TestWatchKeysDetectsDeletedKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, b, m := watched(t, nil)
-		time.Sleep(marksEvery)
+		a, b, m := runWithFingerprintMasters(t, nil)
+		time.Sleep(fingerprintPollInterval)
 		before, other := m.KeyMark("m1"), m.KeyMark("m2")
-		b.set(func(s *registry) { s.err = ErrUnreachable })
-		time.Sleep(2 * marksEvery)
+		b.update(func(s *fingerprintMaster) { s.err = ErrUnreachable })
+		time.Sleep(2 * fingerprintPollInterval)
 		if m.KeyMark("m1") != before || before == "" {
 			t.Error("the silence of a master changes a key")
 		}
-		a.set(func(s *registry) { s.keys = []string{"m2"} })
-		time.Sleep(2 * marksEvery)
+		a.update(func(s *fingerprintMaster) { s.keys = []string{"m2"} })
+		time.Sleep(2 * fingerprintPollInterval)
 		if m.KeyMark("m1") == before || m.KeyMark("m2") != other {
 			t.Error("a deleted key is not missed, or another one is")
 		}
-		deleted := func(machine string) (is bool) {
+		isDeleted := func(machine string) (found bool) {
 			for _, err := range m.Keys(t.Context(), machine) {
-				is = is || errors.Is(err, ErrNoKey)
+				found = found || errors.Is(err, ErrNoKey)
 			}
-			return is
+			return found
 		}
-		if !deleted("m1") || deleted("m2") || deleted("m3") { // m3 may be one of b's
+		// The unreachable master b may have a key for m3.
+		if !isDeleted("m1") || isDeleted("m2") || isDeleted("m3") {
 			t.Error("what is said of the keys is wrong")
 		}
 	})
 }
 
-func TestSameKey(t *testing.T) {
-	_, _, m := twoStubs()
-	for i, c := range m.all() {
-		c.marks.KeyFingerprints.Marks = map[string]string{"old": "k", "new": []string{"k", "other"}[i], "x": "y"}
+func TestMachinesWithSameKey(t *testing.T) {
+	_, _, m := newTwoStubMasters()
+	for i, c := range m.allConnections() {
+		c.fingerprints.KeyFingerprints.Marks = map[string]string{"old": "k", "new": []string{"k", "other"}[i], "x": "y"}
 	}
-	expect(t, "same key", m.SameKey("old"), "new")
-	expect(t, "same key", m.SameKey("x"))
-	expect(t, "same key", m.SameKey("unknown"))
+	assertStrings(t, "same key", m.SameKey("old"), "new")
+	assertStrings(t, "same key", m.SameKey("x"))
+	assertStrings(t, "same key", m.SameKey("unknown"))
 }
 
-// A run does not wait again for the old name of a machine that was renamed.
-func TestNobodyWaitsForAnOldName(t *testing.T) {
+// A run must not keep waiting for the old name of a renamed machine.
+func TestPublishReportsRenamedMinion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, b, m := twoStubs()
-		for _, c := range m.all() {
-			c.marks.KeyFingerprints.Marks = map[string]string{"m1": "k", "m2": "k", "m3": "other"}
+		a, b, m := newTwoStubMasters()
+		for _, c := range m.allConnections() {
+			c.fingerprints.KeyFingerprints.Marks = map[string]string{"m1": "k", "m2": "k", "m3": "other"}
 		}
 		a.connected, b.connected = []string{"m2"}, []string{"m2"}
-		publish := func() strangers {
-			err := m.Publish(t.Context(), launchOf(7, "m1", "m2", "m3"), webJob, time.Minute)
-			old, _ := errors.AsType[strangers](err)
-			if err != nil && old == nil {
+		publish := func() unknownMinionsError {
+			err := m.Publish(t.Context(), newLaunch(7, "m1", "m2", "m3"), webJob, time.Minute)
+			renamed, _ := errors.AsType[unknownMinionsError](err)
+			if err != nil && renamed == nil {
 				t.Error(err)
 			}
-			return old
+			return renamed
 		}
-		if old := publish(); old != nil { // nothing is known yet
-			t.Errorf("%v", old)
+		if renamed := publish(); renamed != nil { // no ping has been missed yet
+			t.Errorf("%v", renamed)
 		}
-		m.history.pinged([]string{"m1", "m3"}, nil)
+		m.history.recordPing([]string{"m1", "m3"}, nil)
 		m.WrapperCame(7, "m2")
-		if old := publish(); len(old) != 1 || old["m1"] == "" {
-			t.Errorf("%v", old)
+		if renamed := publish(); len(renamed) != 1 || renamed["m1"] == "" {
+			t.Errorf("%v", renamed)
 		}
-		m.WrapperCame(7, "m1") // it is there after all
-		if old := publish(); old != nil {
-			t.Errorf("%v", old)
+		m.WrapperCame(7, "m1") // m1 is up after all
+		if renamed := publish(); renamed != nil {
+			t.Errorf("%v", renamed)
 		}
 	})
 }
 
-// Minions refuse a master that got a new key, which is well by all other signs.
-func TestMasterThatNoMinionHears(t *testing.T) {
+// Minions reject a master whose key has changed, although the master looks healthy in every other way.
+func TestProbeDetectsSilentMaster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var leads atomic.Bool
-		leads.Store(true)
-		a, b, m := watched(t, leads.Load)
-		silent := func(want ...bool) {
+		var isLeader atomic.Bool
+		isLeader.Store(true)
+		a, b, m := runWithFingerprintMasters(t, isLeader.Load)
+		assertSilent := func(want ...bool) {
 			t.Helper()
 			var got []bool
 			for _, s := range m.States() {
@@ -128,42 +130,42 @@ func TestMasterThatNoMinionHears(t *testing.T) {
 				t.Errorf("after %v silent: %v, want %v", time.Now(), got, want)
 			}
 		}
-		a.set(func(s *registry) { s.own = "one" })
+		a.update(func(s *fingerprintMaster) { s.ownKey = "one" })
 		time.Sleep(5 * time.Minute)
-		silent(false, false)
-		if n := len(slices.DeleteFunc(b.took(), func(call string) bool { return call == "health" })); n > 6 {
+		assertSilent(false, false)
+		if n := len(slices.DeleteFunc(b.drainCalls(), func(call string) bool { return call == "health" })); n > 6 {
 			t.Errorf("minions were asked %d times in 5 minutes", n)
 		}
-		a.set(func(s *registry) { s.connected, s.own = nil, "two" })
-		time.Sleep(marksEvery + listenEvery + callLimit + time.Second)
-		silent(true, false)
-		b.set(func(s *registry) { s.connected = nil })
-		time.Sleep(heardFor + quietRounds*(listenEvery+callLimit))
-		silent(true, true)
-		a.set(func(s *registry) { s.connected = []string{"m2"} })
-		time.Sleep(quietAgain + listenEvery)
-		silent(false, true)
-		leads.Store(false)
-		a.took()
+		a.update(func(s *fingerprintMaster) { s.connected, s.ownKey = nil, "two" })
+		time.Sleep(fingerprintPollInterval + probeCheckInterval + callTimeout + time.Second)
+		assertSilent(true, false)
+		b.update(func(s *fingerprintMaster) { s.connected = nil })
+		time.Sleep(probeInterval + maxFailedProbes*(probeCheckInterval+callTimeout))
+		assertSilent(true, true)
+		a.update(func(s *fingerprintMaster) { s.connected = []string{"m2"} })
+		time.Sleep(silentProbeInterval + probeCheckInterval)
+		assertSilent(false, true)
+		isLeader.Store(false)
+		a.drainCalls()
 		time.Sleep(5 * time.Minute)
-		if calls := slices.DeleteFunc(a.took(), func(call string) bool { return call == "health" }); len(calls) > 0 {
+		if calls := slices.DeleteFunc(a.drainCalls(), func(call string) bool { return call == "health" }); len(calls) > 0 {
 			t.Errorf("who doesn't lead asks minions: %q", calls)
 		}
 	})
 }
 
-// The real program tells of keys by their files.
-func TestBridgeMarksKeys(t *testing.T) {
-	b := playSalt(t, "")
-	dir := filepath.Join(b.o.Config, "minions")
-	write := func(name, text string) {
+// bridge.py computes the fingerprints from the master's key files.
+func TestBridgeKeyFingerprints(t *testing.T) {
+	b := startBridgeWithFakeSalt(t, "")
+	dir := filepath.Join(b.opts.Config, "minions")
+	writeKey := func(name, text string) {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	look := func(known string) KeyFingerprints {
+	mustFingerprints := func(knownState string) KeyFingerprints {
 		t.Helper()
-		got, err := b.KeyMarks(within(t, patience), known)
+		got, err := b.KeyMarks(timeoutContext(t, testTimeout), knownState)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -172,10 +174,10 @@ func TestBridgeMarksKeys(t *testing.T) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	write("m1", "key\n")
-	write("m2", "key")
-	write("m3", "another")
-	first := look("")
+	writeKey("m1", "key\n")
+	writeKey("m2", "key")
+	writeKey("m3", "another")
+	first := mustFingerprints("")
 	if m := first.Marks; len(m) != 3 || m["m1"] == "" || m["m1"] != m["m2"] || m["m1"] == m["m3"] {
 		t.Errorf("%+v", first)
 	}
@@ -183,14 +185,14 @@ func TestBridgeMarksKeys(t *testing.T) {
 	if err := os.Chtimes(dir, old, old); err != nil {
 		t.Fatal(err)
 	}
-	settled := look(first.State)
-	if again := look(settled.State); settled.Marks == nil || again.Marks != nil || again.State != settled.State {
-		t.Errorf("%+v, then %+v", settled, again)
+	stable := mustFingerprints(first.State)
+	if again := mustFingerprints(stable.State); stable.Marks == nil || again.Marks != nil || again.State != stable.State {
+		t.Errorf("%+v, then %+v", stable, again)
 	}
 	if err := os.Remove(filepath.Join(dir, "m3")); err != nil {
 		t.Fatal(err)
 	}
-	if m := look(settled.State).Marks; len(m) != 2 || m["m1"] != first.Marks["m1"] {
+	if m := mustFingerprints(stable.State).Marks; len(m) != 2 || m["m1"] != first.Marks["m1"] {
 		t.Errorf("after a deletion: %+v", m)
 	}
 }

@@ -9,122 +9,140 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Master is a connection to one Salt master. Its methods may be called side by side; each ends when its context does. Their
-// errors are one of the classes below, wrapped around what Salt said.
+// Master is a connection to one Salt master. Its methods are safe for concurrent use, and return when their context is
+// done. Their errors wrap one of this package's error classes, such as ErrUnreachable, and include Salt's message.
 type Master interface {
-	// Name tells masters apart, for people and as a label of metrics: "salt01", "https://10.0.0.5:8000".
+	// Name identifies the master in messages and metric labels, for example "salt01" or "https://10.0.0.5:8000".
 	Name() string
-	// Resolve gives the minions that an expression matches by what the master has in its caches; nobody is asked, so those
-	// that are down are among them. No minion and no error means that nothing matches.
+	// Resolve returns the minions that e matches according to the master's caches. It contacts no minion, so the result
+	// includes minions that are down. An empty result without an error means that nothing matches.
 	Resolve(ctx context.Context, e Expression) (Matched, error)
-	// Publish sends a job under its id and gives the minions that the master expects to do it. The same id again is no
-	// second execution as long as the minion remembers it.
+	// Publish sends a job under p.ID, and returns the minions that the master expects to run it. Publishing the same ID
+	// again does not run the job again, as long as the minion remembers the ID.
 	Publish(ctx context.Context, p *Publication) (minions []string, err error)
-	// Ping asks minions (test.ping) and tells of each that answers, until all have or ctx's deadline has come, which is no
-	// error.
+	// Ping sends test.ping and calls answered for each minion that replies. It returns when all have replied or at
+	// ctx's deadline. Reaching the deadline is not an error.
 	Ping(ctx context.Context, p Ping, answered func(minion string)) error
-	// Returns gives what these minions have returned so far for a publication, sorted by minion; output is as in the publication.
-	// With an error, too, it may give some.
-	Returns(ctx context.Context, id saltpeter.LaunchID, minions []string, output int) ([]Return, error)
-	// Key gives the public key (PEM, "PUBLIC KEY") that the master has accepted for a minion; ErrNoKey where there is none.
+	// Returns returns the results that the given minions have sent so far for a publication, sorted by minion.
+	// outputLimit has the same meaning as Publication.Output. Returns may return partial results together with an
+	// error.
+	Returns(ctx context.Context, id saltpeter.LaunchID, minions []string, outputLimit int) ([]Return, error)
+	// Key returns the public key that the master has accepted for a minion, as a PEM "PUBLIC KEY" block. It returns
+	// ErrNoKey if there is none.
 	Key(ctx context.Context, minion string) ([]byte, error)
-	// Health asks whether the master itself answers, not only what stands before it.
+	// Health checks that the master itself responds, not just the bridge or salt-api in front of it.
 	Health(ctx context.Context) (Health, error)
 }
 
-// Expression says which minions are meant, in Salt's words.
+// Expression is a Salt target expression, which selects minions. Its field names are part of the protocol between
+// nodes.
 type Expression struct {
-	Type string   // a job's target_type: glob pcre list grain grain_pcre pillar pillar_pcre nodegroup range compound ipcidr
-	Text []string // one text; the minions' ids where Type is "list"; a compound one may be given word by word
+	// Type is a job's target_type: glob, pcre, list, grain, grain_pcre, pillar, pillar_pcre, nodegroup, range, compound
+	// or ipcidr.
+	Type string
+	// Text is normally a single string. For a list, it holds the minion IDs. A compound expression may be split into
+	// words.
+	Text []string
 }
 
-// travels reports whether it goes to minions as it stands: of a list, and of a range, all ids do.
-func (e Expression) travels() bool { return e.Type != "" && e.Type != "list" && e.Type != "range" }
+// isSentVerbatim reports whether the master sends e to minions as it is written. For a list or a range, the master
+// sends every matching minion ID instead.
+func (e Expression) isSentVerbatim() bool {
+	return e.Type != "" && e.Type != "list" && e.Type != "range"
+}
 
-// expressionOf gives a job's target.
+// expressionOf returns a job's target expression.
 func expressionOf(job *saltpeter.Job) Expression {
 	return Expression{Type: job.TargetType, Text: job.Targets}
 }
 
-// Matched is the answer to an expression.
+// Matched is the result of resolving an Expression.
 type Matched struct {
 	Minions []string // sorted
-	Missing []string // ids of a list that the master has no accepted key of; sorted
+	Missing []string // IDs in a list target that have no accepted key; sorted
 }
 
-// Ping asks who is up.
+// Ping is a request to check which minions are up.
 type Ping struct {
 	Minions []string
-	By      Expression // that they must match, also by their own data; none where its Type is empty
-	Most    bool       // of those that it matches are asked
-	// Quiet is after how much silence since the last answer nobody is waited for any more; 0 = for ever. It is for a master whose answers come
-	// together.
+	// By is an expression that the minions must also match with their own data. It is ignored if its Type is empty.
+	By Expression
+	// Most is true if Minions contains most of the minions that By matches. The ping may then target By instead of
+	// listing them.
+	Most bool
+	// Quiet ends the ping once no further reply has arrived for this long. Zero means no such limit. It is used by
+	// masters that deliver all replies in one response.
 	Quiet time.Duration
 }
 
-// targets gives what is published to, under one id. A list goes to every minion as a whole, so there are no long ones.
+// targets returns the targets to publish the ping to, all under one job ID. It splits long lists, because the master
+// sends the whole list to every minion.
 func (p *Ping) targets() (out []Expression) {
-	if p.Most && len(p.Minions) > listLimit && p.By.travels() {
+	if p.Most && len(p.Minions) > maxListSize && p.By.isSentVerbatim() {
 		return []Expression{p.By}
 	}
-	for list := range slices.Chunk(p.Minions, listLimit) {
-		out = append(out, p.By.beside(list))
+	for list := range slices.Chunk(p.Minions, maxListSize) {
+		out = append(out, p.By.filteredTarget(list))
 	}
 	return out
 }
 
-// Publication is one job for minions.
+// Publication is a Salt job to publish to minions. Its field names are part of the protocol between nodes.
 type Publication struct {
 	ID       saltpeter.LaunchID
 	Target   Expression
-	Function string         // "cmd.run_all"
-	Kwargs   map[string]any // of the function: strings, booleans, numbers, lists and maps of them
-	// Output is how much of each text of a return is wanted, in bytes; what is beyond need not travel. 0 means that nobody will ask
-	// what came back.
+	Function string         // for example "cmd.run_all"
+	Kwargs   map[string]any // arguments of Function: strings, booleans, numbers, and lists and maps of these
+	// Output is how many bytes of each string in a return the caller needs. A master may truncate the rest. Zero means
+	// that the caller will not read the returns.
 	Output int
-	// Deadline is when it is too late to begin: a request that waited somewhere for longer is refused with ErrUnreachable.
-	// Zero means that it is never too late. It is for publications that are executions.
+	// Deadline is the latest time to start publishing. A request that is delayed beyond it fails with ErrUnreachable.
+	// Zero means no deadline. It is used for publications that execute a job's command directly.
 	Deadline time.Time
 
-	carries *carried // of a launch that may be put together with others
+	payload *launchPayload // set for launches that can be bundled with others
 }
 
-// Return is what a minion returned for a publication.
+// Return is a minion's result for a publication. Its field names are part of the protocol between nodes.
 type Return struct {
 	Minion  string
-	Code    int    // Salt's retcode; the command's own where the function runs one
-	Success bool   // what Salt thinks of it
-	Stdout  string // of cmd.run_all, else the return as text
+	Code    int    // Salt's retcode, or the exit code if the function ran a command
+	Success bool   // Salt's success flag
+	Stdout  string // stdout of cmd.run_all; for other functions, the return value as text
 	Stderr  string
-	LeftOut int // bytes that these had beyond what was wanted
-	// TimedOut says that the minion ended the command at the publication's timeout. What it had written is lost.
+	LeftOut int // bytes truncated from Stdout and Stderr
+	// TimedOut is true if the minion killed the command at its timeout. The command's output is lost in that case.
 	TimedOut bool
-	// Refused is Salt's text where the function itself could not be done: not available, wrong user, no such directory.
+	// Refused is Salt's error message if the function could not run at all, for example because the function, the user
+	// or the directory does not exist.
 	Refused string
 }
 
-// Health is how a master is.
+// Health is the result of a master's health check. Its field names are part of the protocol between nodes.
 type Health struct {
-	Version string        // of Salt, "3007.14"
-	Took    time.Duration // that the answer needed
-	// Filtered says that publishes go only to the minions that they are for (zmq_filtering); otherwise every minion takes
-	// every publish.
+	Version string        // Salt version, for example "3007.14"
+	Took    time.Duration // response time
+	// Filtered is true if the master sends a publication only to the targeted minions (zmq_filtering). Otherwise every
+	// minion receives every publication.
 	Filtered bool
-	Minions  int    // accepted keys
-	Notes    string // what an operator should know: a version with known faults, a right that is missing; may be empty
+	Minions  int    // number of accepted keys
+	Notes    string // warnings for the operator, such as a buggy Salt version or a missing permission
 }
 
-// The classes of errors.
+// These are the error classes that Master methods return.
 var (
-	// ErrUnreachable says that it certainly did not get there: nothing was published. Try another master.
+	// ErrUnreachable means that the request did not reach the master, so nothing was published. Try another master.
 	ErrUnreachable = errors.New("salt master can't be reached")
-	// ErrOutcomeUnknown says that it may or may not have been published: do it again under the same id, there or elsewhere.
+	// ErrOutcomeUnknown means that the job may or may not have been published. Retry a launch under the same ID, on
+	// this master or another.
 	ErrOutcomeUnknown = errors.New("salt gave no clear answer")
-	// ErrDenied says that Salt does not let us: login, permission, client not enabled. Another master may.
+	// ErrDenied means that Salt rejected the login, that a permission is missing, or that the salt-api client is
+	// disabled. Another master may allow the request.
 	ErrDenied = errors.New("salt denies it")
-	// ErrExpression says that the expression is wrong or needs something that the master has not: an unknown nodegroup, a
-	// malformed compound, a range without its server. The same on every master with the same configuration.
+	// ErrExpression means that the target expression is invalid or needs something that the master lacks. Examples are
+	// an unknown nodegroup, a malformed compound expression and a range without a range server. Every master with the
+	// same configuration returns this error too.
 	ErrExpression = errors.New("target expression is not understood by salt")
-	// ErrNoKey says that the master has accepted no key for the minion.
+	// ErrNoKey means that the master has not accepted a key for the minion.
 	ErrNoKey = errors.New("no accepted key")
 )

@@ -16,169 +16,180 @@ import (
 )
 
 const (
-	// listLimit is how many machines go into one list; more are several lists under one id, or the original expression.
-	listLimit = 200
-	// callLimit is how long one master is waited for before another is asked. A living one answers within 50 ms.
-	callLimit = 5 * time.Second
-	// matchGrace is how much longer than the first the other masters may take to match an expression.
+	// maxListSize is the most machines in one list target. More machines are reached with several lists under one job
+	// ID, or with the job's original expression.
+	maxListSize = 200
+	// callTimeout is how long to wait for one master before trying another. A healthy master responds within 50 ms.
+	callTimeout = 5 * time.Second
+	// matchGrace is how long to wait for the other masters after the first one has matched an expression.
 	matchGrace = 2 * time.Second
-	// firstGrace is the same where it is not known whom one that works has matched before: machines that it alone knows would be missing.
-	firstGrace = 4 * time.Second
-	// checkEvery is how often each master is asked how it is.
-	checkEvery = 10 * time.Second
+	// firstMatchGrace replaces matchGrace while a working master has no cached match for the expression. It is longer
+	// because, without that master's response, the run would miss the machines that only this master knows.
+	firstMatchGrace = 4 * time.Second
+	// healthCheckInterval is how often each master's health is checked.
+	healthCheckInterval = 10 * time.Second
 )
 
-// Options are what Masters are made of. Masters, Publication and Logger are required.
+// Options configures Masters. Masters, Publication and Logger are required.
 type Options struct {
-	// Masters gives the connections that there are, the preferred first. It is asked often and must be quick; names tell them apart.
+	// Masters returns the available masters in order of preference. They are identified by name. The function is called
+	// often, so it must be fast.
 	Masters func() []Master
-	// Publication makes what starts the wrappers of a launch on its machines; window is their start window. Its target and
-	// id are filled in here.
+	// Publication builds the publication that starts the wrappers of a launch. window is their start window. Masters
+	// sets the target and the ID.
 	Publication func(launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) (*Publication, error)
-	// Waiting makes what has wrappers wait for a job's launches; they connect within spread. It is needed by Ring alone.
+	// Waiting builds the publication that starts standby wrappers for a job. They connect within spread. Only Summon
+	// needs it.
 	Waiting func(job *saltpeter.Job, spread time.Duration) (*Publication, error)
-	// Together says that launches which come at once may be put together; nil = they may not.
+	// Together reports whether concurrent launches may be bundled into one publication. If it is nil, they may not.
 	Together func() bool
-	// QuestionID draws an id for a question to machines, which no launch ever has. It is needed where Salt alone runs commands.
+	// QuestionID returns a job ID that no launch will ever use. It is needed for jobs that run without the wrapper, for
+	// bundles and for standby wrappers.
 	QuestionID func(machines []string) saltpeter.LaunchID
-	// Leads reports whether this node leads: then it listens whether minions hear the masters. Nil = never.
+	// Leads reports whether this node is the leader. Only the leader probes whether minions reply through each master.
+	// If Leads is nil, Run never probes.
 	Leads      func() bool
 	Limits     Limits
 	Logger     *slog.Logger
-	Registerer prometheus.Registerer // nil = no metrics; they are there while Run runs
+	Registerer prometheus.Registerer // may be nil; metrics are registered only while Run is running
 }
 
-// Masters launches through several Salt masters: those of this host, endpoints, other nodes' ones. The first that works does
-// it; a machine that only another one reaches is found by a second publish, and remembered.
+// Masters launches jobs through several Salt masters: the local one, salt-api endpoints and those of other nodes. It
+// uses the first master that works. If a machine can only be reached through another master, a repeated publish finds
+// that master, and Masters remembers it.
 //
-// Run owns the goroutine that asks each how it is. All other methods may be called at any time.
+// Run owns the goroutines that monitor the masters. All other methods may be called at any time.
 type Masters struct {
-	o Options
+	opts Options
 
 	mu          sync.Mutex // guards connections
 	connections map[string]*connection
 
-	history  launchHistory
-	matching singleflight.Group // by expression
+	history    launchHistory
+	matchGroup singleflight.Group // deduplicates concurrent matches of one expression
 }
 
-// NewMasters makes Masters.
-func NewMasters(o Options) *Masters {
-	o.Limits = o.Limits.orDefault()
-	return &Masters{o: o, connections: make(map[string]*connection), history: newLaunchHistory()}
+// NewMasters returns a Masters. Call Run to start monitoring the masters.
+func NewMasters(opts Options) *Masters {
+	opts.Limits = opts.Limits.withDefaults()
+	return &Masters{opts: opts, connections: make(map[string]*connection), history: newLaunchHistory()}
 }
 
-// Run asks every master how it is, again and again, until ctx ends.
+// Run monitors the health, accepted keys and minion reachability of every master until ctx is done.
 func (m *Masters) Run(ctx context.Context) error {
-	if r := m.o.Registerer; r != nil {
-		all := collector{m}
-		if err := r.Register(all); err != nil {
+	if registerer := m.opts.Registerer; registerer != nil {
+		metrics := metricsCollector{m}
+		if err := registerer.Register(metrics); err != nil {
 			return fmt.Errorf("register metrics: %w", err)
 		}
-		defer r.Unregister(all)
+		defer registerer.Unregister(metrics)
 	}
-	var beside sync.WaitGroup
-	defer beside.Wait()
-	beside.Go(func() { m.watchKeys(ctx) })
-	beside.Go(func() { m.listen(ctx) })
-	tick := time.NewTicker(checkEvery)
-	defer tick.Stop()
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { m.watchKeys(ctx) })
+	wg.Go(func() { m.runProbes(ctx) })
+	ticker := time.NewTicker(healthCheckInterval)
+	defer ticker.Stop()
 	for {
-		m.check(ctx)
+		m.checkHealth(ctx)
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-ticker.C:
 		}
 	}
 }
 
-func (m *Masters) check(ctx context.Context) {
-	m.each(func(c *connection) {
-		ctx, cancel := context.WithTimeout(ctx, callLimit)
+// checkHealth runs a health check on every master, and logs those that have started or stopped failing.
+func (m *Masters) checkHealth(ctx context.Context) {
+	m.forEachConnection(func(c *connection) {
+		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
-		c.checked(c.get().Health(ctx))
-		if s := c.state(); c.healthChanged(s.Err != nil) {
-			if s.Err != nil {
-				m.o.Logger.Warn("salt master is failing", "master", s.Name, "err", s.Err)
+		c.recordHealthCheck(c.getMaster().Health(ctx))
+		if state := c.state(); c.updateLoggedState(state.Err != nil) {
+			if state.Err != nil {
+				m.opts.Logger.Warn("salt master is failing", "master", state.Name, "err", state.Err)
 			} else {
-				m.o.Logger.Info("salt master works again", "master", s.Name)
+				m.opts.Logger.Info("salt master works again", "master", state.Name)
 			}
 		}
 	})
 }
 
-// States tells how the masters are, the preferred first.
+// States returns the states of all masters in order of preference.
 func (m *Masters) States() []MasterState {
-	all := m.all()
-	out := make([]MasterState, len(all))
-	for i, c := range all {
-		out[i] = c.state()
+	conns := m.allConnections()
+	states := make([]MasterState, len(conns))
+	for i, c := range conns {
+		states[i] = c.state()
 	}
-	return out
+	return states
 }
 
-// Some reports whether there is any master to launch through, working or not.
-func (m *Masters) Some() bool { return len(m.o.Masters()) > 0 }
+// Some reports whether at least one master is configured, whether or not it works.
+func (m *Masters) Some() bool { return len(m.opts.Masters()) > 0 }
 
-// all gives the connections in the order of preference, and forgets those that are gone.
-func (m *Masters) all() []*connection {
-	masters := m.o.Masters()
+// allConnections returns a connection for each current master, in order of preference. It discards the connections of
+// masters that were removed.
+func (m *Masters) allConnections() []*connection {
+	masters := m.opts.Masters()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	now := make(map[string]*connection, len(masters))
-	out := make([]*connection, 0, len(masters))
+	current := make(map[string]*connection, len(masters))
+	conns := make([]*connection, 0, len(masters))
 	for _, master := range masters {
 		name := master.Name()
-		if now[name] != nil {
+		if current[name] != nil {
 			continue
 		}
 		c := m.connections[name]
 		if c == nil {
-			c = newConnection(m.o.Limits)
+			c = newConnection(m.opts.Limits)
 		}
-		c.set(master, len(masters) == 1)
-		now[name] = c
-		out = append(out, c)
+		c.setMaster(master, len(masters) == 1)
+		current[name] = c
+		conns = append(conns, c)
 	}
-	m.connections = now
-	return out
+	m.connections = current
+	return conns
 }
 
-// order gives the connections, those that failed lately last.
-func (m *Masters) order() []*connection {
-	all := m.all()
-	slices.SortStableFunc(all, func(a, b *connection) int { return cmp.Compare(a.failures(), b.failures()) })
-	return all
+// rankedConnections returns all connections in order of preference, with the failing ones last.
+func (m *Masters) rankedConnections() []*connection {
+	conns := m.allConnections()
+	slices.SortStableFunc(conns, func(a, b *connection) int { return cmp.Compare(a.failureRank(), b.failureRank()) })
+	return conns
 }
 
 var errNoMaster = fmt.Errorf("%w: no Salt master is known: no node runs on one, and no endpoint is given", ErrUnreachable)
 
-// Resolve gives the machines that a job's expression matches on any master, of subset if that is not empty; ids of a list
-// that no master has a key of are among them, down. Only with needUp it is asked who is up.
+// Resolve returns the machines that a job's target matches on any master. If subset is not empty, the result is limited
+// to it. For a list target, the result includes IDs that no master has a key for, and these count as down. Resolve
+// pings the machines only if needUp is true.
 func (m *Masters) Resolve(ctx context.Context, job saltpeter.Job, subset []string, needUp bool) ([]saltpeter.Resolved, error) {
 	found, err := m.match(ctx, expressionOf(&job))
 	if err != nil {
 		return nil, err
 	}
-	machines, number := slices.Clone(found.all), job.NumberOfTargets
+	machines, wanted := slices.Clone(found.all), job.NumberOfTargets
 	if len(subset) > 0 {
-		machines, number = slices.DeleteFunc(machines, func(id string) bool { return !slices.Contains(subset, id) }), 0
+		machines, wanted = slices.DeleteFunc(machines, func(id string) bool { return !slices.Contains(subset, id) }), 0
 	}
 	var up map[string]bool
 	if needUp && len(machines) > 0 {
-		if up, err = m.whoIsUp(ctx, machines, expressionOf(&job), found, number); err != nil {
+		if up, err = m.findUpMachines(ctx, machines, expressionOf(&job), found, wanted); err != nil {
 			return nil, err
 		}
 	}
-	out := make([]saltpeter.Resolved, len(machines))
+	resolved := make([]saltpeter.Resolved, len(machines))
 	for i, id := range machines {
-		out[i] = saltpeter.Resolved{Machine: id, Up: up[id]}
+		resolved[i] = saltpeter.Resolved{Machine: id, Up: up[id]}
 	}
-	return out, nil
+	return resolved, nil
 }
 
-func sorted(ids []string) []string {
+// sortUnique sorts ids in place and returns them without duplicates.
+func sortUnique(ids []string) []string {
 	slices.Sort(ids)
 	return slices.Compact(ids)
 }

@@ -14,31 +14,33 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// matchLimit is how long a master may take to match an expression: grains and pillar are looked for in the data of all its minions.
-const matchLimit = 20 * time.Second
+// matchTimeout is how long a master may take to match an expression. To match grains or pillar, the master must scan
+// the data of all its minions.
+const matchTimeout = 20 * time.Second
 
-// patience gives how long salt-api may take over an expression; 0 = as long as over anything.
-func (e Expression) patience() time.Duration {
-	if e.dataWords() == nil {
+// apiTimeout returns the timeout of a salt-api call that evaluates e, or 0 for the default timeout.
+func (e Expression) apiTimeout() time.Duration {
+	if e.dataTerms() == nil {
 		return 0
 	}
-	return matchLimit
+	return matchTimeout
 }
 
-// key tells expressions apart.
-func (e Expression) key() string { return e.Type + " " + strings.Join(e.Text, ",") }
+// cacheKey returns a string that identifies e.
+func (e Expression) cacheKey() string { return e.Type + " " + strings.Join(e.Text, ",") }
 
-// matched is whom masters match. It is shared, and not changed.
-type matched struct {
-	all []string                 // sorted
-	by  map[*connection][]string // each of them
+// combinedMatch holds the minions that an expression matches on all masters. It is shared between callers, and must not
+// be modified.
+type combinedMatch struct {
+	all    []string                 // union of all matches, sorted
+	byConn map[*connection][]string // matches of each master
 }
 
-// working gives whom those match that work now.
-func (f matched) working() map[string]bool {
-	known := make(map[string]bool, len(f.all))
-	for c, ids := range f.by {
-		if c.failures() == 0 {
+// onWorkingMasters returns the set of minions that are matched by a master that is currently working.
+func (m combinedMatch) onWorkingMasters() map[string]bool {
+	known := make(map[string]bool, len(m.all))
+	for c, ids := range m.byConn {
+		if c.failureRank() == 0 {
 			for _, id := range ids {
 				known[id] = true
 			}
@@ -47,176 +49,185 @@ func (f matched) working() map[string]bool {
 	return known
 }
 
-// match gives whom any master matches. All who want to know the same of an expression at a time share one answer.
-func (m *Masters) match(ctx context.Context, e Expression) (matched, error) {
-	if e.Type == "list" && m.Some() { // ids without a key are in a run as well, so there is nothing to ask
-		found := matched{all: sorted(slices.Clone(e.Text)), by: make(map[*connection][]string)}
-		for _, c := range m.all() { // any may have them
-			found.by[c] = found.all
+// match returns the minions that e matches on any master. Concurrent calls for the same expression share one result.
+func (m *Masters) match(ctx context.Context, e Expression) (combinedMatch, error) {
+	// A run includes every listed ID, even one without a key, so no master needs to be queried.
+	if e.Type == "list" && m.Some() {
+		found := combinedMatch{all: sortUnique(slices.Clone(e.Text)), byConn: make(map[*connection][]string)}
+		for _, c := range m.allConnections() { // any master may have their keys
+			found.byConn[c] = found.all
 		}
 		return found, nil
 	}
-	return shared(ctx, &m.matching, e, m.matchOnce)
+	return matchShared(ctx, &m.matchGroup, e, m.matchOnAllMasters)
 }
 
-// shared asks about an expression once for all who want to know the same at a time, whoever of them leaves.
-func shared[T any](ctx context.Context, group *singleflight.Group, e Expression, ask func(ctx context.Context, e Expression, text string) (T, error)) (T, error) {
-	text := e.key()
-	answer := group.DoChan(text, func() (any, error) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), matchLimit)
+// matchShared calls resolve once for all concurrent callers with the same expression. The call continues even if the
+// caller that started it is canceled.
+func matchShared[T any](ctx context.Context, group *singleflight.Group, e Expression, resolve func(ctx context.Context, e Expression, key string) (T, error)) (T, error) {
+	key := e.cacheKey()
+	result := group.DoChan(key, func() (any, error) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), matchTimeout)
 		defer cancel()
-		return ask(ctx, e, text)
+		return resolve(ctx, e, key)
 	})
 	select {
-	case a := <-answer:
-		found, _ := a.Val.(T)
-		return found, a.Err
+	case res := <-result:
+		found, _ := res.Val.(T)
+		return found, res.Err
 	case <-ctx.Done():
-		var none T
-		return none, fmt.Errorf("match %s: %w", e.Type, ctx.Err())
+		var zero T
+		return zero, fmt.Errorf("match %s: %w", e.Type, ctx.Err())
 	}
 }
 
-// matchOnce asks. A master that is silent matches whom it did last: machines that only it knows are not left out of a run because it is being
-// restarted.
-func (m *Masters) matchOnce(ctx context.Context, e Expression, text string) (matched, error) {
-	found := matched{by: make(map[*connection][]string)}
-	order := m.order()
-	if len(order) == 0 {
+// matchOnAllMasters resolves e on the masters and combines the results. For a master that does not respond, it uses
+// that master's last match. This keeps the machines that only one master knows in their runs while that master
+// restarts.
+func (m *Masters) matchOnAllMasters(ctx context.Context, e Expression, key string) (combinedMatch, error) {
+	found := combinedMatch{byConn: make(map[*connection][]string)}
+	conns := m.rankedConnections()
+	if len(conns) == 0 {
 		return found, errNoMaster
 	}
-	ask, failing, grace := worthAsking(order, text)
-	answers, silent, err := matches(ctx, ask, grace, e, (*connection).match)
+	toQuery, skipped, grace := planMatch(conns, key)
+	replies, failures, err := collectMatches(ctx, toQuery, grace, e, (*connection).resolveAndCache)
 	if err != nil {
 		return found, err
 	}
-	silent = append(silent, failing...)
-	for _, a := range answers {
-		found.by[a.from] = a.answer.Minions
+	failures = append(failures, skipped...)
+	for _, reply := range replies {
+		found.byConn[reply.conn] = reply.value.Minions
 	}
-	if len(answers) > 0 {
-		// A nodegroup may be known to some masters only.
-		silent = slices.DeleteFunc(silent, func(s told[Matched]) bool { return errors.Is(s.err, ErrExpression) })
-		for _, s := range silent {
-			found.by[s.from] = m.lastMatched(s.from, text)
+	if len(replies) > 0 {
+		// Ignore masters that reject the expression: a nodegroup may be defined on only some of them.
+		failures = slices.DeleteFunc(failures, func(failure masterReply[Matched]) bool { return errors.Is(failure.err, ErrExpression) })
+		for _, failure := range failures {
+			found.byConn[failure.conn] = m.lastKnownMatch(failure.conn, key)
 		}
 	}
-	for _, ids := range found.by {
+	for _, ids := range found.byConn {
 		found.all = append(found.all, ids...)
 	}
-	if len(found.all) == 0 { // whom the silent ones match is not known
-		err := errorsOf(silent)
-		if err != nil && !slices.ContainsFunc(silent, func(s told[Matched]) bool { return !errors.Is(s.err, ErrExpression) }) {
-			err = saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err) // every master refuses it
+	// An empty match is an error if a master failed, because that master might match some machines.
+	if len(found.all) == 0 {
+		err := joinReplyErrors(failures)
+		if err != nil && !slices.ContainsFunc(failures, func(failure masterReply[Matched]) bool { return !errors.Is(failure.err, ErrExpression) }) {
+			err = saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err) // all failures are rejections of the expression
 		}
 		return found, err
 	}
-	found.all = sorted(found.all)
+	found.all = sortUnique(found.all)
 	return found, nil
 }
 
-// matches asks all connections whom an expression matches, and parts those that answer from those that don't.
-func matches(
-	ctx context.Context, connections []*connection, grace time.Duration, e Expression, ask func(*connection, context.Context, Expression) (Matched, error),
-) (answers, silent []told[Matched], err error) {
-	for _, a := range fromAll(ctx, connections, grace, func(ctx context.Context, c *connection) (Matched, error) { return ask(c, ctx, e) }) {
-		if a.err != nil {
-			silent = append(silent, a)
+// collectMatches resolves e on all connections concurrently, and separates the successful replies from the failures.
+func collectMatches(
+	ctx context.Context, connections []*connection, grace time.Duration, e Expression, resolve func(*connection, context.Context, Expression) (Matched, error),
+) (replies, failures []masterReply[Matched], err error) {
+	for _, reply := range fanOut(ctx, connections, grace, func(ctx context.Context, c *connection) (Matched, error) { return resolve(c, ctx, e) }) {
+		if reply.err != nil {
+			failures = append(failures, reply)
 		} else {
-			answers = append(answers, a)
+			replies = append(replies, reply)
 		}
 	}
-	if len(silent) > 0 && ctx.Err() != nil {
+	if len(failures) > 0 && ctx.Err() != nil {
 		return nil, nil, fmt.Errorf("match %s: %w", e.Type, ctx.Err())
 	}
-	return answers, silent, nil
+	return replies, failures, nil
 }
 
-// resolve asks a master whom an expression matches.
+// resolve returns the minions that e matches on this master.
 func (c *connection) resolve(ctx context.Context, e Expression) (Matched, error) {
-	return askMaster(ctx, c, matchLimit, func(ctx context.Context, m Master) (Matched, error) { return m.Resolve(ctx, e) })
+	return queryMaster(ctx, c, matchTimeout, func(ctx context.Context, m Master) (Matched, error) { return m.Resolve(ctx, e) })
 }
 
-// match is resolve for runs: it keeps the answer. The question goes on when nobody waits for it any more, so that whom a slow master matches is
-// known the next time.
-func (c *connection) match(ctx context.Context, e Expression) (Matched, error) {
-	return shared(ctx, &c.matching, e, func(ctx context.Context, e Expression, text string) (Matched, error) {
+// resolveAndCache is like resolve, but also stores the result in c.lastMatches. The request continues after its callers
+// stop waiting, so that the result of a slow master is available for the next run.
+func (c *connection) resolveAndCache(ctx context.Context, e Expression) (Matched, error) {
+	return matchShared(ctx, &c.matchGroup, e, func(ctx context.Context, e Expression, key string) (Matched, error) {
 		found, err := c.resolve(ctx, e)
-		if err == nil || errors.Is(err, ErrExpression) { // what a master doesn't understand matches nobody there
-			c.matched.keep(text, append([]string{}, found.Minions...)) // not nil, even if it is nobody
+		// An expression that a master rejects matches no minion on that master.
+		if err == nil || errors.Is(err, ErrExpression) {
+			// Store a non-nil slice even for an empty match, because nil means that the master never responded.
+			c.lastMatches.store(key, append([]string{}, found.Minions...))
 		}
 		return found, err
 	})
 }
 
-func errorsOf(silent []told[Matched]) error {
-	errs := make([]error, len(silent))
-	for i, s := range silent {
-		errs[i] = s.err
+func joinReplyErrors(failures []masterReply[Matched]) error {
+	errs := make([]error, len(failures))
+	for i, failure := range failures {
+		errs[i] = failure.err
 	}
 	return errors.Join(errs...)
 }
 
-// worthAsking gives the connections to ask whom an expression matches, and how much longer than the first the others may take. One that fails is silent
-// without being asked, where another works and it was asked before; one that works is waited for until it has answered once.
-func worthAsking(order []*connection, text string) (ask []*connection, failing []told[Matched], grace time.Duration) {
+// planMatch selects the connections to query for the expression with the given cache key. It skips a failing master if
+// another master works and the failing one has been queried for this expression before. grace is how long to wait for
+// the other masters after the first response. It is longer if a working master has never responded for this expression.
+func planMatch(conns []*connection, key string) (toQuery []*connection, skipped []masterReply[Matched], grace time.Duration) {
 	grace = matchGrace
-	others := order[0].failures() == 0
-	for _, c := range order {
-		last, asked := c.matched.recall(text)
+	anyWorking := conns[0].failureRank() == 0
+	for _, c := range conns {
+		last, cached := c.lastMatches.lookup(key)
 		err := c.state().Err
-		if err != nil && asked && others {
-			failing = append(failing, told[Matched]{from: c, err: err})
+		if err != nil && cached && anyWorking {
+			skipped = append(skipped, masterReply[Matched]{conn: c, err: err})
 			continue
 		}
-		ask = append(ask, c)
+		toQuery = append(toQuery, c)
 		if err == nil && last == nil {
-			grace = firstGrace
+			grace = firstMatchGrace
 		}
 	}
-	return ask, failing, grace
+	return toQuery, skipped, grace
 }
 
-// lastMatched gives whom a master matched when it last answered. That it never did is said once.
-func (m *Masters) lastMatched(c *connection, text string) []string {
-	last, asked := c.matched.recall(text)
-	if !asked {
-		c.matched.keep(text, nil)
-		m.o.Logger.Warn("salt master never answered a target match: machines that only it knows are missing from runs", "master", c.get().Name(), "targets", text)
+// lastKnownMatch returns a master's most recent match for the expression with the given cache key. If there is none, it
+// logs a warning once.
+func (m *Masters) lastKnownMatch(c *connection, key string) []string {
+	last, cached := c.lastMatches.lookup(key)
+	if !cached {
+		c.lastMatches.store(key, nil)
+		m.opts.Logger.Warn("salt master never answered a target match: machines that only it knows are missing from runs", "master", c.getMaster().Name(), "targets", key)
 	}
 	return last
 }
 
-// memoryLimit is how many ids a half of a memory holds before the other half is forgotten.
-const memoryLimit = 200_000
+// maxMatchCacheSize is the size at which a matchCache starts a new generation and drops the previous one.
+const maxMatchCacheSize = 200_000
 
-// memory keeps whom a master matched last, by expression.
-type memory struct {
-	mu          sync.Mutex          // guards the following
-	now, before map[string][]string // nil ids: it was asked and never answered
-	size        int                 // of now
+// matchCache holds a master's most recent match for each expression. It keeps two generations of entries to bound its
+// size.
+type matchCache struct {
+	mu                sync.Mutex          // guards the fields below
+	current, previous map[string][]string // a nil slice means that the master was queried but never responded
+	size              int                 // number of expressions and minion IDs in current
 }
 
-func (m *memory) keep(text string, ids []string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.now == nil || m.size >= memoryLimit {
-		m.now, m.before, m.size = make(map[string][]string), m.now, 0
+func (c *matchCache) store(key string, ids []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.current == nil || c.size >= maxMatchCacheSize {
+		c.current, c.previous, c.size = make(map[string][]string), c.current, 0
 	}
-	old, again := m.now[text]
-	if !again {
-		m.size++
+	old, exists := c.current[key]
+	if !exists {
+		c.size++
 	}
-	m.size += len(ids) - len(old)
-	m.now[text] = ids
+	c.size += len(ids) - len(old)
+	c.current[key] = ids
 }
 
-// recall also says whether the master was ever asked.
-func (m *memory) recall(text string) (ids []string, asked bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if ids, asked = m.now[text]; !asked {
-		ids, asked = m.before[text]
+// lookup returns the cached match for key. cached is true and ids is nil if the master was queried but never responded.
+func (c *matchCache) lookup(key string) (ids []string, cached bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if ids, cached = c.current[key]; !cached {
+		ids, cached = c.previous[key]
 	}
-	return ids, asked
+	return ids, cached
 }

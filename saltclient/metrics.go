@@ -2,59 +2,59 @@ package saltclient
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// collector gives the metrics of the masters that there are now. A label names one of them: a node or an endpoint.
-type collector struct{ m *Masters }
+// metricsCollector exports the metrics of the current masters. The "master" label is a node name or an endpoint URL.
+type metricsCollector struct{ masters *Masters }
 
-// metricDescs are what there is of each master. All figures are of what this node had the master do, through whichever connection.
-var metricDescs = struct{ working, publishes, bytes, asks, inFlight, waiting, waited *prometheus.Desc }{
-	working:   metricDesc("master_working", "1 if the last contact with the master succeeded, 0 if it failed.", "master"),
-	publishes: metricDesc("publishes_total", "Publishes given to the master, by outcome.", "master", "outcome"),
-	bytes:     metricDesc("publish_bytes_total", "Machines' ids and arguments in publishes given to the master, in bytes.", "master"),
-	asks:      metricDesc("asks_total", "Questions to the master (targets, pings, returns, keys), by outcome.", "master", "outcome"),
-	inFlight:  metricDesc("in_flight", "Calls that the master has not answered yet, by kind.", "master", "kind"),
-	waiting:   metricDesc("waiting", "Calls that wait for the master's limits.", "master"),
-	waited:    metricDesc("waited_seconds_total", "Time that calls waited for the master's limits.", "master"),
+// metricDescs describes the metrics of each master. They count only this node's requests, for any kind of connection.
+var metricDescs = struct{ working, publishes, bytes, queries, inFlight, waiting, waited *prometheus.Desc }{
+	working:   newMetricDesc("master_working", "1 if the last contact with the master succeeded, 0 if it failed.", "master"),
+	publishes: newMetricDesc("publishes_total", "Publishes given to the master, by outcome.", "master", "outcome"),
+	bytes:     newMetricDesc("publish_bytes_total", "Machines' ids and arguments in publishes given to the master, in bytes.", "master"),
+	queries:   newMetricDesc("asks_total", "Questions to the master (targets, pings, returns, keys), by outcome.", "master", "outcome"),
+	inFlight:  newMetricDesc("in_flight", "Calls that the master has not answered yet, by kind.", "master", "kind"),
+	waiting:   newMetricDesc("waiting", "Calls that wait for the master's limits.", "master"),
+	waited:    newMetricDesc("waited_seconds_total", "Time that calls waited for the master's limits.", "master"),
 }
 
-func metricDesc(name, help string, labels ...string) *prometheus.Desc {
+func newMetricDesc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("saltpeter_saltclient_"+name, help, labels, nil)
 }
 
 // Describe implements prometheus.Collector.
-func (all collector) Describe(ch chan<- *prometheus.Desc) {
-	d := &metricDescs
-	for _, desc := range []*prometheus.Desc{d.working, d.publishes, d.bytes, d.asks, d.inFlight, d.waiting, d.waited} {
+func (mc metricsCollector) Describe(ch chan<- *prometheus.Desc) {
+	descs := &metricDescs
+	for _, desc := range []*prometheus.Desc{descs.working, descs.publishes, descs.bytes, descs.queries, descs.inFlight, descs.waiting, descs.waited} {
 		ch <- desc
 	}
 }
 
 // Collect implements prometheus.Collector.
-func (all collector) Collect(ch chan<- prometheus.Metric) {
-	for _, c := range all.m.all() {
+func (mc metricsCollector) Collect(ch chan<- prometheus.Metric) {
+	for _, c := range mc.masters.allConnections() {
 		c.collect(ch)
 	}
 }
 
-// collect gives the metrics of one master.
+// collect sends the metrics of one master to ch.
 func (c *connection) collect(ch chan<- prometheus.Metric) {
 	c.mu.Lock()
-	name, n, working := c.master.Name(), c.counts, 1.0
-	if c.fails > 0 {
+	name, counts, working := c.master.Name(), c.counts, 1.0
+	if c.failureCount > 0 {
 		working = 0
 	}
 	c.mu.Unlock()
-	give := func(desc *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
+	emit := func(desc *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(desc, kind, value, append([]string{name}, labels...)...)
 	}
-	d := &metricDescs
-	give(d.working, prometheus.GaugeValue, working)
-	give(d.publishes, prometheus.CounterValue, n.publishes-n.failedPublishes, "ok")
-	give(d.publishes, prometheus.CounterValue, n.failedPublishes, "failed")
-	give(d.bytes, prometheus.CounterValue, n.bytes)
-	give(d.asks, prometheus.CounterValue, n.asks-n.failedAsks, "ok")
-	give(d.asks, prometheus.CounterValue, n.failedAsks, "failed")
-	give(d.inFlight, prometheus.GaugeValue, float64(len(c.slots)), "publish")
-	give(d.inFlight, prometheus.GaugeValue, float64(len(c.reads)), "ask")
-	give(d.waiting, prometheus.GaugeValue, float64(c.waiting.Load()))
-	give(d.waited, prometheus.CounterValue, float64(c.waited.Load())/1e9)
+	descs := &metricDescs
+	emit(descs.working, prometheus.GaugeValue, working)
+	emit(descs.publishes, prometheus.CounterValue, counts.publishes-counts.failedPublishes, "ok")
+	emit(descs.publishes, prometheus.CounterValue, counts.failedPublishes, "failed")
+	emit(descs.bytes, prometheus.CounterValue, counts.publishedBytes)
+	emit(descs.queries, prometheus.CounterValue, counts.queries-counts.failedQueries, "ok")
+	emit(descs.queries, prometheus.CounterValue, counts.failedQueries, "failed")
+	emit(descs.inFlight, prometheus.GaugeValue, float64(len(c.publishSlots)), "publish")
+	emit(descs.inFlight, prometheus.GaugeValue, float64(len(c.querySlots)), "ask")
+	emit(descs.waiting, prometheus.GaugeValue, float64(c.waitingCalls.Load()))
+	emit(descs.waited, prometheus.CounterValue, float64(c.waitedNanos.Load())/1e9)
 }

@@ -17,31 +17,31 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// The metrics tell what each master was given and what waits; a master that is no more has none.
+// The metrics count each master's requests and waiting calls. A master that was removed has no metrics.
 func TestMetrics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, b := &stub{name: "a", keys: []string{"m1"}}, &stub{name: "b", err: ErrUnreachable}
+		a, b := &stubMaster{name: "a", keys: []string{"m1"}}, &stubMaster{name: "b", err: ErrUnreachable}
 		var masters atomic.Pointer[[]Master]
 		masters.Store(&[]Master{a, b})
 		reg := prometheus.NewPedanticRegistry()
-		m := newStubs(Limits{InFlight: 1})
-		m.o.Masters, m.o.Registerer = func() []Master { return slices.Clone(*masters.Load()) }, reg
+		m := newStubMasters(Limits{InFlight: 1})
+		m.opts.Masters, m.opts.Registerer = func() []Master { return slices.Clone(*masters.Load()) }, reg
 		ctx, cancel := context.WithCancel(t.Context())
-		var g sync.WaitGroup
-		g.Go(func() {
+		var wg sync.WaitGroup
+		wg.Go(func() {
 			if err := m.Run(ctx); err != nil {
 				t.Error(err)
 			}
 		})
 		synctest.Wait()
-		if err := m.Publish(t.Context(), launchOf(1, "m1"), webJob, time.Minute); err != nil {
+		if err := m.Publish(t.Context(), newLaunch(1, "m1"), webJob, time.Minute); err != nil {
 			t.Fatal(err)
 		}
 		a.mu.Lock()
-		a.slow = 2 * time.Second
+		a.latency = 2 * time.Second
 		a.mu.Unlock()
-		for range 3 { // one is in flight, then the next
-			g.Go(func() { _ = m.Publish(t.Context(), launchOf(2, "m1"), webJob, time.Minute) })
+		for range 3 { // the publishes run one at a time
+			wg.Go(func() { _ = m.Publish(t.Context(), newLaunch(2, "m1"), webJob, time.Minute) })
 		}
 		time.Sleep(3 * time.Second)
 		size := (&Publication{Target: Expression{Text: []string{"m1"}}, Kwargs: map[string]any{"cmd": "true"}}).size()
@@ -69,14 +69,14 @@ saltpeter_saltclient_waiting{master="a"} 1
 		}
 		time.Sleep(10 * time.Second)
 		cancel()
-		g.Wait()
+		wg.Wait()
 		if got := metricLines(t, reg, ""); len(got) != 0 {
 			t.Errorf("after the end: %v", got)
 		}
 	})
 }
 
-// metricLines gives the lines of /metrics that have a text.
+// metricLines returns the lines of /metrics that contain text.
 func metricLines(t *testing.T, reg prometheus.Gatherer, text string) (lines []string) {
 	t.Helper()
 	rec := httptest.NewRecorder()

@@ -9,106 +9,114 @@ import (
 	"unicode"
 )
 
-// A master matches grains and pillars by what it remembers of its minions. That may be old, and a minion of which it remembers nothing counts as
-// matched: the cache was deleted or is switched off, or the minion has only ever listened to another master. So each minion looks by its own data,
-// too, before it starts anything. It is told to do so in what it executes: as a part of the target, the expression would have the master go through
-// the data of all its minions once more for each launch, which takes seconds where there are thousands.
+// A master matches grains and pillar against its cache of minion data, and that cache may be stale. A minion without
+// cached data also counts as matched. That happens if the cache was deleted or disabled, or if the minion has only ever
+// used another master. So each minion checks the expression against its own data before it starts anything.
+//
+// The check is part of the command rather than the target. In the target, it would make the master scan the data of all
+// its minions again for every launch, which takes seconds with thousands of minions.
 
-// unmatchedCode is what a minion returns that the expression does not match by its own data, unmatchedText what it says.
+// A minion whose own data does not match the target prints unmatchedText and exits with unmatchedCode.
 const (
-	unmatchedCode  = 125
-	unmatchedBegin = "its own data does not match the targets"
-	unmatchedText  = unmatchedBegin + ", what a Salt master remembers of it is old or missing: salt MINION saltutil.refresh_pillar"
+	unmatchedCode   = 125
+	unmatchedPrefix = "its own data does not match the targets"
+	unmatchedText   = unmatchedPrefix + ", what a Salt master remembers of it is old or missing: salt MINION saltutil.refresh_pillar"
 )
 
-// unmatched reports whether a minion returned that, by our command or by the execution module.
-func (r *Return) unmatched() bool {
-	return r.Code == unmatchedCode && strings.TrimSpace(r.Stdout) == unmatchedText || strings.Contains(r.Refused, unmatchedBegin)
+// isUnmatched reports whether the minion declined the job because its own data does not match the target. It recognizes
+// the responses of both unmatchedScript and the execution module.
+func (r *Return) isUnmatched() bool {
+	return r.Code == unmatchedCode && strings.TrimSpace(r.Stdout) == unmatchedText || strings.Contains(r.Refused, unmatchedPrefix)
 }
 
-// unmatchedScript is what such a minion executes in the place of anything else.
+// unmatchedScript runs instead of the real command on a minion whose own data does not match the target.
 var unmatchedScript = fmt.Sprintf(`echo "%s"; exit %d`, unmatchedText, unmatchedCode)
 
-// dataWords gives an expression that minions' data decides as words of a compound one, nil where their ids do.
-func (e Expression) dataWords() []string {
+// dataTerms returns e as the terms of a compound expression if matching it can depend on minion data. It returns nil if
+// e depends only on minion IDs.
+func (e Expression) dataTerms() []string {
 	switch e.Type {
 	case "compound":
 		return strings.Fields(e.Text[0])
 	case "grain", "grain_pcre", "pillar", "pillar_pcre", "ipcidr", "nodegroup":
-		return []string{compoundLetters[e.Type] + e.Text[0]}
+		return []string{compoundPrefixes[e.Type] + e.Text[0]}
 	default:
 		return nil
 	}
 }
 
-// ownWords gives the words that a minion can check by itself: it doesn't know the master's nodegroups.
-func (e Expression) ownWords() []string {
-	words := e.dataWords()
-	if namesGroup(words) {
+// minionSideTerms returns the terms that a minion can check against its own data. It returns nil if e uses a nodegroup,
+// because minions don't know the master's nodegroups.
+func (e Expression) minionSideTerms() []string {
+	terms := e.dataTerms()
+	if hasNodegroup(terms) {
 		return nil
 	}
-	return words
+	return terms
 }
 
-func namesGroup(words []string) bool {
-	return slices.ContainsFunc(words, func(w string) bool { return strings.HasPrefix(w, "N@") })
+func hasNodegroup(terms []string) bool {
+	return slices.ContainsFunc(terms, func(term string) bool { return strings.HasPrefix(term, "N@") })
 }
 
-// ownMatch is a template's test whether the minion that renders it is matched.
-func ownMatch(words []string) string {
-	literals := make([]string, len(words))
-	for i, w := range words {
-		literals[i] = literal(w)
+// jinjaMatchCondition returns a Jinja condition that is true if the rendering minion matches the compound terms.
+func jinjaMatchCondition(terms []string) string {
+	literals := make([]string, len(terms))
+	for i, term := range terms {
+		literals[i] = jinjaString(term)
 	}
 	return "salt['match.compound']([" + strings.Join(literals, ", ") + "])"
 }
 
-// literal writes a text in a template. What Go escapes, jinja reads likewise.
-func literal(text string) string { return strconv.QuoteToASCII(text) }
+// jinjaString quotes text as a Jinja string literal. Jinja understands Go's escape sequences.
+func jinjaString(text string) string { return strconv.QuoteToASCII(text) }
 
-// among gives the target for some minions that an expression has matched, and that check by themselves: their list. Only a nodegroup must stand beside
-// it, which Salt resolves nowhere but in targets.
-func (e Expression) among(minions []string) Expression {
-	if !namesGroup(e.dataWords()) {
+// launchTarget returns the target for a launch on minions that e has already matched. This is normally a plain list,
+// because the minions check their own data. If e uses a nodegroup, the target includes e too, because Salt resolves
+// nodegroups only in targets.
+func (e Expression) launchTarget(minions []string) Expression {
+	if !hasNodegroup(e.dataTerms()) {
 		return Expression{Type: "list", Text: minions}
 	}
-	return e.beside(minions)
+	return e.filteredTarget(minions)
 }
 
-// beside gives the target for some minions, of which those whose own data does not match don't hear of it. Salt cuts a target at blanks: where data is
-// compared with some, all hear of it.
-func (e Expression) beside(minions []string) Expression {
-	words := e.dataWords()
-	if words == nil || !namesGroup(words) && slices.ContainsFunc(words, func(w string) bool { return strings.ContainsFunc(w, unicode.IsSpace) }) {
+// filteredTarget returns a target that selects those of minions that also match e. Salt splits a compound target at
+// whitespace, so it can't express a data term that contains any. In that case, and if e depends only on minion IDs, the
+// target is the plain list of minions.
+func (e Expression) filteredTarget(minions []string) Expression {
+	terms := e.dataTerms()
+	if terms == nil || !hasNodegroup(terms) && slices.ContainsFunc(terms, func(term string) bool { return strings.ContainsFunc(term, unicode.IsSpace) }) {
 		return Expression{Type: "list", Text: minions}
 	}
-	return Expression{Type: "compound", Text: slices.Concat([]string{"("}, words, []string{")", "and", "("}, idWords(minions), []string{")"})}
+	return Expression{Type: "compound", Text: slices.Concat([]string{"("}, terms, []string{")", "and", "("}, minionIDTerms(minions), []string{")"})}
 }
 
-// idWords writes ids for a compound expression: as a list, and as a pattern what would end a word or an entry of the list.
-func idWords(ids []string) (words []string) {
-	var plain, odd []string
+// minionIDTerms returns compound terms that match exactly the given minion IDs. It uses a list term where possible, and
+// a regular expression for IDs that contain whitespace or commas or that look like operators.
+func minionIDTerms(ids []string) (terms []string) {
+	var plain, patterns []string
 	for _, id := range ids {
-		if oneWord(id) && !strings.Contains(id, ",") {
+		if isPlainWord(id) && !strings.Contains(id, ",") {
 			plain = append(plain, id)
 		} else {
-			odd = append(odd, patternOf(id))
+			patterns = append(patterns, minionIDPattern(id))
 		}
 	}
 	if len(plain) > 0 {
-		words = append(words, "L@"+strings.Join(plain, ","))
+		terms = append(terms, "L@"+strings.Join(plain, ","))
 	}
-	if len(plain) > 0 && len(odd) > 0 {
-		words = append(words, "or")
+	if len(plain) > 0 && len(patterns) > 0 {
+		terms = append(terms, "or")
 	}
-	if len(odd) > 0 {
-		words = append(words, "E@(?:"+strings.Join(odd, "|")+`)\Z`)
+	if len(patterns) > 0 {
+		terms = append(terms, "E@(?:"+strings.Join(patterns, "|")+`)\Z`)
 	}
-	return words
+	return terms
 }
 
-// patternOf writes an id as a pattern of Python's without blanks.
-func patternOf(id string) string {
+// minionIDPattern returns a Python regular expression that matches id and contains no whitespace.
+func minionIDPattern(id string) string {
 	var b strings.Builder
 	for _, r := range regexp.QuoteMeta(id) {
 		if unicode.IsSpace(r) {

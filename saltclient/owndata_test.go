@@ -12,14 +12,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
-// What a minion executes that matches by its own data, and what another one does: for each type that data decides, however it is written.
-func TestOwnDataDecides(t *testing.T) {
+// For every target type that depends on minion data, a matching minion runs the real command and any other minion runs
+// unmatchedScript. Special characters in the target must not affect this.
+func TestCommandsCheckMinionData(t *testing.T) {
 	command, cwd := "echo '{{ 1 }}' \"%}\" \\n\nü😀 ", "/srv/{{ x }}"
-	var texts []string
+	var templates []string
 	var matches [][]string
 	for _, c := range []struct {
 		kind, text string
-		words      []string // nil: ids decide, or Salt must resolve a nodegroup
+		terms      []string // nil if the target depends only on IDs or uses a nodegroup
 	}{
 		{"glob", "web*", nil},
 		{"pcre", "web.*", nil},
@@ -35,57 +36,58 @@ func TestOwnDataDecides(t *testing.T) {
 		{"compound", "G@role:db and  not web1", []string{"G@role:db", "and", "not", "web1"}},
 	} {
 		job := &saltpeter.Job{WrapperPath: "/w", TargetType: c.kind, Targets: []string{c.text}, Command: command, Cwd: cwd}
-		start := publication(t, testStarter(), job).Kwargs["cmd"].(string)
-		alone := directRun(testLaunch(t), job, time.Time{}).Kwargs
-		if c.words == nil {
-			if strings.Contains(start, "{%") || alone["cmd"] != command || alone["cwd"] != cwd || alone["template"] != nil {
-				t.Errorf("%s: %s, %v", c.kind, start, alone)
+		launchCmd := mustPublication(t, newTestStarter(), job).Kwargs["cmd"].(string)
+		direct := directPublication(newTestLaunch(t), job, time.Time{}).Kwargs
+		if c.terms == nil {
+			if strings.Contains(launchCmd, "{%") || direct["cmd"] != command || direct["cwd"] != cwd || direct["template"] != nil {
+				t.Errorf("%s: %s, %v", c.kind, launchCmd, direct)
 			}
 			continue
 		}
-		s := testStarter()
+		s := newTestStarter()
 		s.Module = true
-		if match := publication(t, s, job).Kwargs["match"]; alone["template"] != "jinja" || !slices.Equal(match.([]string), c.words) {
-			t.Errorf("%s: the module is told %q, and without the wrapper %v", c.kind, match, alone)
+		if match := mustPublication(t, s, job).Kwargs["match"]; direct["template"] != "jinja" || !slices.Equal(match.([]string), c.terms) {
+			t.Errorf("%s: the module is told %q, and without the wrapper %v", c.kind, match, direct)
 		}
-		texts, matches = append(texts, start, alone["cmd"].(string), alone["cwd"].(string)), append(matches, c.words)
+		templates, matches = append(templates, launchCmd, direct["cmd"].(string), direct["cwd"].(string)), append(matches, c.terms)
 	}
-	made := onMinions(t, texts, []map[string]any{{"id": "m1", "pki_dir": "/p", "matches": matches}, {"id": "m2", "pki_dir": "/p", "matches": nil}})
-	for i := 0; i < len(made); i += 3 {
-		start, alone, in := made[i], made[i+1], made[i+2]
-		if !slices.Contains(start[0].Argv, "m1") || !slices.Equal(start[1].Argv, []string{"/bin/sh", "-c", unmatchedScript}) {
-			t.Errorf("%s: the wrapper is started by %q, and where it is not matched by %q", texts[i], start[0].Argv, start[1].Argv)
+	rendered := renderOnMinions(t, templates, []map[string]any{{"id": "m1", "pki_dir": "/p", "matches": matches}, {"id": "m2", "pki_dir": "/p", "matches": nil}})
+	for i := 0; i < len(rendered); i += 3 {
+		launchCmd, direct, dir := rendered[i], rendered[i+1], rendered[i+2]
+		if !slices.Contains(launchCmd[0].Argv, "m1") || !slices.Equal(launchCmd[1].Argv, []string{"/bin/sh", "-c", unmatchedScript}) {
+			t.Errorf("%s: the wrapper is started by %q, and where it is not matched by %q", templates[i], launchCmd[0].Argv, launchCmd[1].Argv)
 		}
-		if alone[0].Text != command || alone[1].Text != unmatchedScript || in[0].Text != cwd {
-			t.Errorf("%s: without the wrapper %q is executed in %q, and where it is not matched %q", texts[i+1], alone[0].Text, in[0].Text, alone[1].Text)
+		if direct[0].Text != command || direct[1].Text != unmatchedScript || dir[0].Text != cwd {
+			t.Errorf("%s: without the wrapper %q is executed in %q, and where it is not matched %q", templates[i+1], direct[0].Text, dir[0].Text, direct[1].Text)
 		}
 	}
 }
 
-// What a minion says that is not matched is known from what a command returns.
-func TestUnmatchedIsDeclined(t *testing.T) {
+// The result of unmatchedScript must be recognized as a declined job, unlike another command with the same exit code.
+func TestUnmatchedReturnIsDeclined(t *testing.T) {
 	out, err := exec.Command("/bin/sh", "-c", unmatchedScript).Output()
 	code := err.(*exec.ExitError).ExitCode()
-	if got := (Return{Minion: "m1", Code: code, Stdout: string(out)}).executed(); !got.Declined || !strings.HasSuffix(got.Text, ": salt m1 saltutil.refresh_pillar") || len(got.Output) > 0 {
+	if got := (Return{Minion: "m1", Code: code, Stdout: string(out)}).toReturned(); !got.Declined || !strings.HasSuffix(got.Text, ": salt m1 saltutil.refresh_pillar") || len(got.Output) > 0 {
 		t.Errorf("%+v", got)
 	}
-	if got := (Return{Minion: "m1", Code: code, Stdout: "else\n"}).executed(); got.Declined || got.Code != code {
+	if got := (Return{Minion: "m1", Code: code, Stdout: "else\n"}).toReturned(); got.Declined || got.Code != code {
 		t.Errorf("a command that ends with the same code: %+v", got)
 	}
 }
 
-// A nodegroup stands beside the ids, since Salt resolves it in targets alone. Salt cuts them at blanks, and a list at commas.
-func TestAmongANodegroup(t *testing.T) {
+// Salt resolves nodegroups only in targets, so the launch target combines the nodegroup with the IDs. The IDs need
+// escaping, because Salt splits a target at whitespace and a list at commas.
+func TestLaunchTargetWithNodegroup(t *testing.T) {
 	ids := []string{"web-1", "db_2.example", "Büro 1,'x'$(y)", "a\u00a0b", "or", "x,y", "web[1]"}
-	got := Expression{Type: "nodegroup", Text: []string{"my group"}}.among(ids)
+	got := Expression{Type: "nodegroup", Text: []string{"my group"}}.launchTarget(ids)
 	want := []string{"(", "N@my group", ")", "and", "(", "L@web-1,db_2.example,web[1]", "or", `E@(?:Büro\u00201,'x'\$\(y\)|a\u00a0b|or|x,y)\Z`, ")"}
 	if got.Type != "compound" || !slices.Equal(got.Text, want) {
 		t.Errorf("got  %q\nwant %q", got.Text, want)
 	}
-	if only := (Expression{Type: "compound", Text: []string{"N@a or b*"}}).among([]string{"x y"}); strings.Join(only.Text, " ") != `( N@a or b* ) and ( E@(?:x\u0020y)\Z )` {
+	if only := (Expression{Type: "compound", Text: []string{"N@a or b*"}}).launchTarget([]string{"x y"}); strings.Join(only.Text, " ") != `( N@a or b* ) and ( E@(?:x\u0020y)\Z )` {
 		t.Errorf("got %q", only.Text)
 	}
-	if other := (Expression{Type: "grain", Text: []string{"a:b"}}).among(ids); other.Type != "list" || !slices.Equal(other.Text, ids) {
+	if other := (Expression{Type: "grain", Text: []string{"a:b"}}).launchTarget(ids); other.Type != "list" || !slices.Equal(other.Text, ids) {
 		t.Errorf("got %q", other)
 	}
 	python := exec.Command(testenv.RequireProgram(t, "python3"), "-c",
@@ -97,8 +99,9 @@ func TestAmongANodegroup(t *testing.T) {
 	}
 }
 
-// A blank can't be written in a target, neither in a pattern nor in a pillar's key: those who check by themselves later are asked by their ids.
-func TestBesideDataWithBlanks(t *testing.T) {
+// A compound target can't express whitespace in a pattern or a pillar key. Such minions are targeted by ID instead, and
+// check their own data later.
+func TestFilteredTargetWithWhitespace(t *testing.T) {
 	ids := []string{"a", "b"}
 	for _, c := range []struct{ kind, text, want string }{
 		{"grain", "os:Debian", "compound ( G@os:Debian ) and ( L@a,b )"},
@@ -109,7 +112,7 @@ func TestBesideDataWithBlanks(t *testing.T) {
 		{"nodegroup", "my group", "compound ( N@my group ) and ( L@a,b )"},
 		{"glob", "*", "list a b"},
 	} {
-		got := Expression{Type: c.kind, Text: []string{c.text}}.beside(ids)
+		got := Expression{Type: c.kind, Text: []string{c.text}}.filteredTarget(ids)
 		if text := got.Type + " " + strings.Join(got.Text, " "); text != c.want {
 			t.Errorf("%s %s: %s, want %s", c.kind, c.text, text, c.want)
 		}

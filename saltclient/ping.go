@@ -12,189 +12,202 @@ import (
 )
 
 const (
-	// pingStage is how long a ping waits for machines at the master that they probably listen to, before all are asked.
-	pingStage = 2 * time.Second
-	// pingQuiet is after how much silence of all others those who have not answered count as down, where a run waits for it:
-	// more than a minion on a busy host needs.
-	pingQuiet = 5 * time.Second
-	// pingLimit is how long a run waits for answers at most, however long it took to match the machines.
-	pingLimit = 15 * time.Second
+	// pingFallbackDelay is how long a ping waits for machines on their preferred masters before it tries all masters.
+	pingFallbackDelay = 2 * time.Second
+	// pingIdleTimeout ends a run's ping once no further reply has arrived for this long. The remaining machines count
+	// as down. It is longer than a minion on a busy host needs to reply.
+	pingIdleTimeout = 5 * time.Second
+	// pingTimeout is the longest time that a run waits for ping replies. It does not include the time to match the
+	// target.
+	pingTimeout = 15 * time.Second
 )
 
-// Ping asks machines whether they are there, each first through the master that it probably listens to and, if it is silent
-// for some seconds, through all. It ends when all have answered, or with ctx's deadline. Its error says that no master could ask.
+// Ping returns the machines that reply to a ping. It pings each machine through its preferred master first, and through
+// all masters if there is no reply within pingFallbackDelay. It returns when all machines have replied or at ctx's
+// deadline. An error means that no master could send the ping.
 func (m *Masters) Ping(ctx context.Context, machines []string) ([]string, error) {
-	return m.pingAll(ctx, machines, nil)
+	return m.pingAndRecord(ctx, machines, nil)
 }
 
-func (m *Masters) pingAll(ctx context.Context, machines []string, answered func(machine string)) ([]string, error) {
+// pingAndRecord pings machines and records in the launch history which of them did not reply.
+func (m *Masters) pingAndRecord(ctx context.Context, machines []string, answered func(machine string)) ([]string, error) {
 	up, err := m.ping(ctx, machines, Expression{}, 0, answered)
 	if err == nil {
-		m.history.pinged(machines, up)
+		m.history.recordPing(machines, up)
 	}
 	return up, err
 }
 
-// PingEach is Ping that tells of each machine as it answers.
+// PingEach is like Ping, but calls answered for each machine as it replies. It implements scheduler.StreamingPinger.
 func (m *Masters) PingEach(ctx context.Context, machines []string, answered func(machine string)) error {
-	_, err := m.pingAll(ctx, machines, answered)
+	_, err := m.pingAndRecord(ctx, machines, answered)
 	return err
 }
 
-// whoIsUp gives who is up of machines that an expression matches, for a run on a number of them; 0 = on all. The silence of those that only
-// failing masters match says nothing: they count as up if the run needs them, and it waits for their masters.
-func (m *Masters) whoIsUp(ctx context.Context, machines []string, by Expression, found matched, number int) (map[string]bool, error) {
-	if number == 0 && by.dataWords() != nil {
-		by = Expression{} // who is not matched by its own data says so when it is launched on, and is not down
+// findUpMachines returns which of the matched machines are up, for a run that needs wanted machines (0 means all).
+//
+// A machine that only failing masters match can't be pinged, so its silence proves nothing. It counts as up if the run
+// needs it, and the run then waits for its master.
+func (m *Masters) findUpMachines(ctx context.Context, machines []string, filter Expression, found combinedMatch, wanted int) (map[string]bool, error) {
+	if wanted == 0 && filter.dataTerms() != nil {
+		// A machine whose own data does not match must not count as down. It reports the mismatch at launch.
+		filter = Expression{}
 	}
-	began := time.Now()
-	asking, cancel := context.WithTimeout(ctx, pingLimit)
+	start := time.Now()
+	pingCtx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
-	answered, err := m.ping(asking, machines, by, pingQuiet, nil)
+	answered, err := m.ping(pingCtx, machines, filter, pingIdleTimeout, nil)
 	if err != nil {
 		return nil, err
 	}
-	if until, ok := ctx.Deadline(); ok && !time.Now().Before(until) { // who had no time to answer is not down
+	// A machine that had no time to reply must not count as down.
+	if deadline, ok := ctx.Deadline(); ok && !time.Now().Before(deadline) {
 		return nil, fmt.Errorf("ask who is up: %w", context.DeadlineExceeded)
 	}
-	up, asked := setOf(answered), found.working()
-	for _, id := range machines { // a minion with much to do answers late; that another launch's wrapper came tells as much
-		if m.history.seenSince(id, began.Add(-pingQuiet)) {
+	up, reachable := setOf(answered), found.onWorkingMasters()
+	// A busy minion replies late, but a recent wrapper connection for another launch also proves that it is up.
+	for _, id := range machines {
+		if m.history.seenSince(id, start.Add(-pingIdleTimeout)) {
 			up[id] = true
 		}
 	}
 	for _, id := range machines {
-		if !asked[id] && (number == 0 || len(up) < number) {
+		if !reachable[id] && (wanted == 0 || len(up) < wanted) {
 			up[id] = true
 		}
 	}
 	return up, nil
 }
 
-// ping ends also when nobody has answered for quiet since somebody did, and since the silent were asked again; 0 = not. By matches the machines, if
-// there is such an expression. Tell, if not nil, is called for each that answers.
-func (m *Masters) ping(ctx context.Context, machines []string, by Expression, quiet time.Duration, tell func(machine string)) ([]string, error) {
-	order := m.order()
-	if len(order) == 0 {
+// ping returns the machines that reply to a ping. If filter is set, only machines that match it reply. If onReply is
+// not nil, it is called once for each machine that replies.
+//
+// A nonzero idleTimeout ends the ping early when no further reply arrives for that long. That timer starts at the first
+// reply, and restarts when the remaining machines are pinged through all masters.
+func (m *Masters) ping(ctx context.Context, machines []string, filter Expression, idleTimeout time.Duration, onReply func(machine string)) ([]string, error) {
+	conns := m.rankedConnections()
+	if len(conns) == 0 {
 		return nil, errNoMaster
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	p := &pinging{up: make(map[string]bool, len(machines)), want: len(machines), by: by, quiet: quiet, tell: tell, end: cancel}
-	var g sync.WaitGroup
-	for c, group := range assign(m.homes(order), order, 0, machines) {
-		g.Go(func() { p.ask(ctx, c, group) })
+	collector := &pingCollector{up: make(map[string]bool, len(machines)), total: len(machines), filter: filter, idleTimeout: idleTimeout, onReply: onReply, cancel: cancel}
+	var wg sync.WaitGroup
+	for c, group := range assignConnections(m.preferredMasters(conns), conns, 0, machines) {
+		wg.Go(func() { collector.pingVia(ctx, c, group) })
 	}
-	if len(order) > 1 {
-		g.Go(func() {
-			if !sleep.For(ctx, pingStage) {
+	if len(conns) > 1 {
+		wg.Go(func() {
+			if !sleep.For(ctx, pingFallbackDelay) {
 				return
 			}
-			silent := p.silent(machines)
-			p.patience() // who is asked only now has as long as the others had
-			for _, c := range order {
-				g.Go(func() { p.ask(ctx, c, silent) })
+			unanswered := collector.unanswered(machines)
+			collector.resetIdleTimer() // machines that are only reached now get as much time as the others had
+			for _, c := range conns {
+				wg.Go(func() { collector.pingVia(ctx, c, unanswered) })
 			}
 		})
 	}
-	g.Wait()
+	wg.Wait()
 	cancel()
-	return p.result(machines)
+	return collector.result(machines)
 }
 
-// pinging collects answers to pings.
-type pinging struct {
-	want  int
-	by    Expression // matches them; there is none where its Type is empty
-	quiet time.Duration
-	tell  func(machine string) // nil = nobody wants to know at once
-	end   context.CancelFunc
+// pingCollector collects the replies to one ping, which may use several masters.
+type pingCollector struct {
+	total       int
+	filter      Expression // expression that the machines must match; ignored if its Type is empty
+	idleTimeout time.Duration
+	onReply     func(machine string) // may be nil
+	cancel      context.CancelFunc
 
-	mu    sync.Mutex // guards the following
-	up    map[string]bool
-	timer *time.Timer // ends it after quiet; nil before the first answer
-	asked bool
-	errs  []error
+	mu        sync.Mutex // guards the fields below
+	up        map[string]bool
+	idleTimer *time.Timer // calls cancel after idleTimeout; nil until the first reply
+	// sent is true once a master has completed the ping or delivered a reply.
+	sent bool
+	errs []error
 }
 
-// ask pings through one connection. That not all answer in time is no failure: who is down doesn't.
-func (p *pinging) ask(ctx context.Context, c *connection, machines []string) {
-	limit := callLimit
-	if until, ok := ctx.Deadline(); ok {
-		limit = time.Until(until)
+// pingVia pings machines through one connection. Missing replies are not an error, because machines may be down.
+func (p *pingCollector) pingVia(ctx context.Context, c *connection, machines []string) {
+	timeout := callTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = time.Until(deadline)
 	}
-	err := c.ping(ctx, limit, Ping{Minions: machines, By: p.by, Most: 2*len(machines) > p.want, Quiet: p.quiet}, p.answered)
+	err := c.ping(ctx, timeout, Ping{Minions: machines, By: p.filter, Most: 2*len(machines) > p.total, Quiet: p.idleTimeout}, p.handleReply)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err == nil {
-		p.asked = true
+		p.sent = true
 	} else {
 		p.errs = append(p.errs, err)
 	}
 }
 
-func (p *pinging) answered(machine string) {
-	if p.note(machine) && p.tell != nil {
-		p.tell(machine)
+func (p *pingCollector) handleReply(machine string) {
+	if p.recordReply(machine) && p.onReply != nil {
+		p.onReply(machine)
 	}
 }
 
-// note reports whether the answer is the machine's first.
-func (p *pinging) note(machine string) bool {
+// recordReply marks machine as up, and reports whether this is its first reply.
+func (p *pingCollector) recordReply(machine string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.asked = true
+	p.sent = true
 	if p.up[machine] {
 		return false
 	}
 	p.up[machine] = true
 	switch {
-	case len(p.up) == p.want:
-		p.end()
-	case p.quiet == 0:
-	case p.timer == nil:
-		p.timer = time.AfterFunc(p.quiet, p.end)
+	case len(p.up) == p.total:
+		p.cancel()
+	case p.idleTimeout == 0:
+	case p.idleTimer == nil:
+		p.idleTimer = time.AfterFunc(p.idleTimeout, p.cancel)
 	default:
-		p.timer.Reset(p.quiet)
+		p.idleTimer.Reset(p.idleTimeout)
 	}
 	return true
 }
 
-// patience begins the wait for the quiet anew, if it has begun.
-func (p *pinging) patience() {
+// resetIdleTimer restarts the idle timeout if it has started and replies are still missing.
+func (p *pingCollector) resetIdleTimer() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.timer != nil && len(p.up) < p.want {
-		p.timer.Reset(p.quiet)
+	if p.idleTimer != nil && len(p.up) < p.total {
+		p.idleTimer.Reset(p.idleTimeout)
 	}
 }
 
-func (p *pinging) silent(machines []string) []string {
+func (p *pingCollector) unanswered(machines []string) []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return p.up[m] })
 }
 
-func (p *pinging) result(machines []string) ([]string, error) {
+func (p *pingCollector) result(machines []string) ([]string, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.timer != nil {
-		p.timer.Stop()
+	if p.idleTimer != nil {
+		p.idleTimer.Stop()
 	}
-	if !p.asked {
+	if !p.sent {
 		return nil, errors.Join(p.errs...)
 	}
 	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !p.up[m] }), nil
 }
 
-// collectPing gives who answered until all have, the silence was long enough or ctx ended.
-func collectPing(ctx context.Context, m Master, q Ping) ([]string, error) {
-	asking, cancel := context.WithCancel(ctx)
+// collectPing pings through a single master and returns the minions that replied. It returns when all have replied,
+// when no further reply has arrived for ping.Quiet, or when ctx is done.
+func collectPing(ctx context.Context, m Master, ping Ping) ([]string, error) {
+	pingCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	p := &pinging{up: make(map[string]bool, len(q.Minions)), want: len(q.Minions), quiet: q.Quiet, end: cancel}
-	err := m.Ping(asking, q, p.answered)
-	if asking.Err() != nil && ctx.Err() == nil { // there was no more to wait for
+	collector := &pingCollector{up: make(map[string]bool, len(ping.Minions)), total: len(ping.Minions), idleTimeout: ping.Quiet, cancel: cancel}
+	err := m.Ping(pingCtx, ping, collector.handleReply)
+	if pingCtx.Err() != nil && ctx.Err() == nil { // the collector ended the ping, which is not an error
 		err = nil
 	}
-	up, _ := p.result(q.Minions) // whether it could ask is known
+	up, _ := collector.result(ping.Minions) // err already shows whether the ping was sent
 	return up, err
 }

@@ -10,20 +10,20 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Certain reports whether a machine's wrapper was certainly started where Publish gave no error. It was not: a minion that
-// is down, or listens to another master, has missed it.
+// Certain always returns false, because a successful Publish does not guarantee that the wrappers started. A minion
+// that is down, or that listens to another master, misses the launch.
 func (m *Masters) Certain() bool { return false }
 
-// WrapperCame tells that a launch's wrapper came on a machine.
+// WrapperCame records that the wrapper of a launch has connected from machine.
 func (m *Masters) WrapperCame(id saltpeter.LaunchID, machine string) {
-	m.history.wrapperCame(id, machine)
+	m.history.recordWrapperConnected(id, machine)
 }
 
-// Publish has wrappers started under the launch's id on its machines. Each machine's launch goes through one master that
-// knows the machine; where one fails, through the next. Coming again with the same id, it goes through masters that have
-// not had it yet, if there are any.
+// Publish starts the wrappers of a launch on its machines, using the launch ID as the job ID. Each machine is reached
+// through one master that knows it. If that master fails, Publish tries the next one. A repeated call for the same
+// launch prefers the masters that have not published it yet.
 func (m *Masters) Publish(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) error {
-	p, err := m.o.Publication(launch, job, window)
+	p, err := m.opts.Publication(launch, job, window)
 	if err != nil {
 		return err
 	}
@@ -31,98 +31,103 @@ func (m *Masters) Publish(ctx context.Context, launch *saltpeter.Launch, job *sa
 	return m.publishAll(ctx, p, launch, job)
 }
 
-// publishAll publishes for all machines of a launch.
+// publishAll publishes p to all machines of a launch.
 func (m *Masters) publishAll(ctx context.Context, p *Publication, launch *saltpeter.Launch, job *saltpeter.Job) error {
-	order := m.fresh(launch.ID)
-	if len(order) == 0 {
+	conns := m.connectionsForLaunch(launch.ID)
+	if len(conns) == 0 {
 		return errNoMaster
 	}
-	cut := func(machines []string) []part { return parts(launch, job, machines) }
-	left, errs := m.inRounds(ctx, order, launch.Machines, cut, func(c *connection, _ int, some part) ([]string, error) { return m.publishPart(ctx, c, *p, some) })
-	if len(left) > 0 && len(errs) == 0 && job.TargetType == "list" && ctx.Err() == nil {
-		return m.strangersAmong(ctx, left)
+	split := func(machines []string) []targetPart { return splitTargets(launch, job, machines) }
+	remaining, errs := m.sendWithFailover(ctx, conns, launch.Machines, split, func(c *connection, _ int, part targetPart) ([]string, error) { return m.publishPart(ctx, c, *p, part) })
+	if len(remaining) > 0 && len(errs) == 0 && job.TargetType == "list" && ctx.Err() == nil {
+		return m.checkMissingKeys(ctx, remaining)
 	}
-	if len(errs) == 0 && len(left) == 0 {
-		return m.oldNamesAmong(launch.Machines)
+	if len(errs) == 0 && len(remaining) == 0 {
+		return m.checkRenamedMinions(launch.Machines)
 	}
-	if len(left) == len(launch.Machines) || len(errs) == 0 {
+	if len(remaining) == len(launch.Machines) || len(errs) == 0 {
 		return errors.Join(errs...)
 	}
-	return unreached(left, errs)
+	return newUnreachedError(remaining, errs)
 }
 
-// unreached says of machines that no master which works knows why the others could not do it. It is published again for them.
-func unreached(machines []string, errs []error) error {
+// newUnreachedError returns a saltpeter.Unreached error for machines that no working master knows, with errs as the
+// reason. The scheduler then publishes to these machines again. The result is nil if machines is empty.
+func newUnreachedError(machines []string, errs []error) error {
 	if len(machines) == 0 {
 		return nil
 	}
-	why, text := make(saltpeter.Unreached, len(machines)), oneLine(errors.Join(errs...).Error())
+	reasons, text := make(saltpeter.Unreached, len(machines)), summarizeError(errors.Join(errs...).Error())
 	for _, id := range machines {
-		why[id] = text
+		reasons[id] = text
 	}
-	return why
+	return reasons
 }
 
-// fresh gives the connections, first those that did not publish a launch yet.
-func (m *Masters) fresh(id saltpeter.LaunchID) []*connection {
-	order := m.order()
-	used, _ := m.history.sent(id)
-	had := func(c *connection) bool { return slices.Contains(used, c.get().Name()) }
-	return slices.Concat(slices.DeleteFunc(slices.Clone(order), had), slices.DeleteFunc(order, func(c *connection) bool { return !had(c) }))
+// connectionsForLaunch returns the ranked connections, starting with those that have not published the launch yet.
+func (m *Masters) connectionsForLaunch(id saltpeter.LaunchID) []*connection {
+	conns := m.rankedConnections()
+	used, _ := m.history.publishedVia(id)
+	wasUsed := func(c *connection) bool { return slices.Contains(used, c.getMaster().Name()) }
+	return slices.Concat(slices.DeleteFunc(slices.Clone(conns), wasUsed), slices.DeleteFunc(conns, func(c *connection) bool { return !wasUsed(c) }))
 }
 
-// homes gives the master at which a machine is known to listen, if that works now; empty where it doesn't or isn't known.
-func (m *Masters) homes(order []*connection) func(machine string) string {
-	working := make(map[string]bool, len(order))
-	for _, c := range order {
-		working[c.get().Name()] = c.failures() == 0
+// preferredMasters returns a function that maps a machine to the name of the master that it listens to. The function
+// returns "" if that master is unknown or failing.
+func (m *Masters) preferredMasters(conns []*connection) func(machine string) string {
+	working := make(map[string]bool, len(conns))
+	for _, c := range conns {
+		working[c.getMaster().Name()] = c.failureRank() == 0
 	}
 	return func(machine string) string {
-		if home := m.history.home(machine); working[home] {
-			return home
+		if preferred := m.history.preferredMaster(machine); working[preferred] {
+			return preferred
 		}
 		return ""
 	}
 }
 
-// assign says which connection is tried for each machine in a round: in the first its home, else all in their order.
-func assign(home func(machine string) string, order []*connection, round int, machines []string) map[*connection][]string {
+// assignConnections groups machines by the connection to try in the given round.
+func assignConnections(preferred func(machine string) string, conns []*connection, round int, machines []string) map[*connection][]string {
 	groups := make(map[*connection][]string, 1)
 	for _, machine := range machines {
-		c := candidate(order, home(machine), round)
+		c := connectionForRound(conns, preferred(machine), round)
 		groups[c] = append(groups[c], machine)
 	}
 	return groups
 }
 
-// candidate gives the connection of a round for a machine whose home is known or empty.
-func candidate(order []*connection, home string, round int) *connection {
-	at := slices.IndexFunc(order, func(c *connection) bool { return c.get().Name() == home })
+// connectionForRound returns the connection to try in the given round. Round 0 uses the master named preferred, if
+// there is one. Later rounds use the remaining connections in order.
+func connectionForRound(conns []*connection, preferred string, round int) *connection {
+	index := slices.IndexFunc(conns, func(c *connection) bool { return c.getMaster().Name() == preferred })
 	switch {
-	case at <= 0 || round > at:
-		return order[round]
+	case index <= 0 || round > index:
+		return conns[round]
 	case round == 0:
-		return order[at]
+		return conns[index]
 	default:
-		return order[round-1]
+		return conns[round-1]
 	}
 }
 
-// inRounds has send reach each machine through one master, and in further rounds through the next ones, of which left are still to come. It gives the
-// machines that were not reached, and what failed.
-func (m *Masters) inRounds(
-	ctx context.Context, order []*connection, machines []string, cut func(machines []string) []part, send func(c *connection, left int, some part) ([]string, error),
+// sendWithFailover calls send to reach each machine through one master, and retries the unreached machines through the
+// next master in each further round. split divides a master's machines into parts, which are sent concurrently.
+// mastersLeft includes the current master. sendWithFailover returns the machines that were never reached, and all
+// errors.
+func (m *Masters) sendWithFailover(
+	ctx context.Context, conns []*connection, machines []string, split func(machines []string) []targetPart, send func(c *connection, mastersLeft int, part targetPart) ([]string, error),
 ) (unreached []string, errs []error) {
-	unreached, homes := machines, m.homes(order)
+	unreached, preferred := machines, m.preferredMasters(conns)
 	var mu sync.Mutex // guards unreached and errs
-	for round := 0; round < len(order) && len(unreached) > 0 && ctx.Err() == nil; round++ {
-		groups := assign(homes, order, round, unreached)
+	for round := 0; round < len(conns) && len(unreached) > 0 && ctx.Err() == nil; round++ {
+		groups := assignConnections(preferred, conns, round, unreached)
 		unreached = nil
-		var g sync.WaitGroup
+		var wg sync.WaitGroup
 		for c, group := range groups {
-			for _, some := range cut(group) {
-				g.Go(func() {
-					missing, err := send(c, len(order)-round, some)
+			for _, part := range split(group) {
+				wg.Go(func() {
+					missing, err := send(c, len(conns)-round, part)
 					mu.Lock()
 					defer mu.Unlock()
 					unreached = append(unreached, missing...)
@@ -132,46 +137,49 @@ func (m *Masters) inRounds(
 				})
 			}
 		}
-		g.Wait()
+		wg.Wait()
 	}
 	return unreached, errs
 }
 
-// part is what one publication is for.
-type part struct {
+// targetPart is the target of one publication, with the machines that it is meant to reach.
+type targetPart struct {
 	target   Expression
 	machines []string
 }
 
-// parts cuts machines into lists. All that a job's expression matched, if they are too many for a list, are reached by the
-// expression itself: that it may match more by now does no harm, since only a grant executes.
-func parts(launch *saltpeter.Launch, job *saltpeter.Job, machines []string) []part {
+// splitTargets splits machines into lists of at most maxListSize. If the launch covers all matches of the job's
+// expression and one list is not enough, it uses the expression itself. The expression may match more machines by now,
+// but that is harmless because a command runs only with a grant.
+func splitTargets(launch *saltpeter.Launch, job *saltpeter.Job, machines []string) []targetPart {
 	target := expressionOf(job)
-	if launch.AllMatched && len(machines) > listLimit && target.travels() {
-		return []part{{target, machines}}
+	if launch.AllMatched && len(machines) > maxListSize && target.isSentVerbatim() {
+		return []targetPart{{target, machines}}
 	}
-	var out []part
-	for list := range slices.Chunk(machines, listLimit) {
-		out = append(out, part{target.among(list), list})
+	var out []targetPart
+	for list := range slices.Chunk(machines, maxListSize) {
+		out = append(out, targetPart{target.launchTarget(list), list})
 	}
 	return out
 }
 
-// publishPart gives the machines that the master doesn't name.
-func (m *Masters) publishPart(ctx context.Context, c *connection, p Publication, part part) ([]string, error) {
+// publishPart publishes p to one part through one master, and returns the machines that the master did not list as
+// recipients.
+func (m *Masters) publishPart(ctx context.Context, c *connection, p Publication, part targetPart) ([]string, error) {
 	p.Target = part.target
-	var got []string
+	var expected []string
 	var err error
-	together := p.carries != nil && part.target.Type == "list" && len(part.machines) <= fewMachines && m.Gathers()
-	if _, bundled := m.history.sent(p.ID); together && len(bundled) == 0 { // what came to nothing among others goes alone
-		got, err = m.gather(ctx, c, &parcel{launch: p, machines: part.machines, done: make(chan struct{})})
+	canBundle := p.payload != nil && part.target.Type == "list" && len(part.machines) <= maxMachinesToBundle && m.Gathers()
+	// A launch that was already sent in a bundle is retried on its own.
+	if _, bundleIDs := m.history.publishedVia(p.ID); canBundle && len(bundleIDs) == 0 {
+		expected, err = m.publishBatched(ctx, c, &pendingLaunch{publication: p, machines: part.machines, done: make(chan struct{})})
 	} else {
-		got, err = c.publish(ctx, &p)
+		expected, err = c.publish(ctx, &p)
 	}
 	if err != nil {
 		return part.machines, err
 	}
-	known := setOf(got)
+	known := setOf(expected)
 	var reached, missing []string
 	for _, id := range part.machines {
 		if known[id] {
@@ -180,11 +188,11 @@ func (m *Masters) publishPart(ctx context.Context, c *connection, p Publication,
 			missing = append(missing, id)
 		}
 	}
-	m.history.published(p.ID, c.get().Name(), reached)
+	m.history.recordPublish(p.ID, c.getMaster().Name(), reached)
 	return missing, nil
 }
 
-// size estimates what a publication weighs on a master's bus, in bytes.
+// size estimates the size of p on the master's publish bus, in bytes.
 func (p *Publication) size() int {
 	n := 256
 	for _, t := range p.Target.Text {

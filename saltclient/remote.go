@@ -13,82 +13,94 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Remote is the master of another node, reached over the nodes' own link.
+// Remote is a Master that forwards calls to another node's master over the cluster connection.
 type Remote struct {
-	Node string // its name
-	// Ask brings a request (see Serve) to that node and its answer back. An error wraps ErrOutcomeUnknown if the request may have
-	// arrived.
+	Node string // name of the other node
+	// Ask sends a request to the other node, which handles it with Serve, and returns the response. Its error must wrap
+	// ErrOutcomeUnknown if the request may have arrived.
 	Ask func(ctx context.Context, request []byte) ([]byte, error)
-	// Term gives the term in which this node leads, 0 if it doesn't: only a leader publishes, and a node that knows of a newer
-	// one refuses.
+	// Term returns the term in which this node is the leader, or 0 if it is not. Only the leader may publish, and the
+	// other node rejects a publish if it knows of a newer term.
 	Term func() uint64
 }
 
-// verb is what a request is for. The numbers are on the link: append only.
-type verb byte
+// requestKind identifies the operation of a remoteRequest. The values are sent between nodes, so only append new ones.
+type requestKind byte
 
 const (
-	verbResolve verb = iota + 1
-	verbPublish
-	verbPing
-	verbReturns
-	verbKey
-	verbHealth
-	verbClock
-	verbStandings
-	verbMarks
+	kindResolve requestKind = iota + 1
+	kindPublish
+	kindPing
+	kindReturns
+	kindKey
+	kindHealth
+	kindClock
+	kindKeyStatuses
+	kindFingerprints
 )
 
-// ownClock is where a node's own clock begins, by which a publication's deadline is kept: two wall clocks may differ by seconds.
-var ownClock = time.Now()
+// clockOrigin is the zero point of this node's monotonic clock. Publication deadlines are sent relative to the
+// receiver's origin, because the wall clocks of two nodes may differ by seconds.
+var clockOrigin = time.Now()
 
-// clocksApart is by how much nodes' wall clocks may differ at most. A node that was stopped as a whole sees by it alone that a request is old.
-const clocksApart = 5 * time.Second
+// maxClockSkew is the largest expected difference between the wall clocks of two nodes. After a node's whole host was
+// suspended, only the wall clock shows that a request is stale.
+const maxClockSkew = 5 * time.Second
 
-type request struct {
-	Verb    verb               `cbor:"1,keyasint"`
-	Patient time.Duration      `cbor:"2,keyasint,omitempty"` // how long the asking node waits; 0 = for ever
+// remoteRequest is a request from a Remote to another node. Kind determines which fields are used.
+type remoteRequest struct {
+	Kind requestKind `cbor:"1,keyasint"`
+	// Timeout is how long the sender waits. Zero means no limit.
+	Timeout time.Duration      `cbor:"2,keyasint,omitempty"`
 	Term    uint64             `cbor:"3,keyasint,omitempty"`
 	Target  Expression         `cbor:"4,keyasint,omitzero"`
 	Publish *Publication       `cbor:"5,keyasint,omitempty"`
 	Minions []string           `cbor:"6,keyasint,omitempty"`
 	ID      saltpeter.LaunchID `cbor:"7,keyasint,omitempty"`
 	Output  int                `cbor:"8,keyasint,omitempty"`
-	From    int                `cbor:"9,keyasint,omitempty"`  // bytes of the first return's text that were given before
-	Before  time.Duration      `cbor:"10,keyasint,omitempty"` // the publication's deadline by the asked node's own clock
-	Most    bool               `cbor:"11,keyasint,omitempty"` // of a ping, like the next
-	Quiet   time.Duration      `cbor:"12,keyasint,omitempty"`
-	Known   string             `cbor:"13,keyasint,omitempty"` // the state of marks
+	// Offset is how many bytes of the first return's output were already sent.
+	Offset int `cbor:"9,keyasint,omitempty"`
+	// Deadline is the publication's deadline, measured from the receiver's clockOrigin.
+	Deadline time.Duration `cbor:"10,keyasint,omitempty"`
+	// Most and Quiet are the fields of the same name in Ping.
+	Most  bool          `cbor:"11,keyasint,omitempty"`
+	Quiet time.Duration `cbor:"12,keyasint,omitempty"`
+	// KnownState is the argument of KeyMarks.
+	KnownState string `cbor:"13,keyasint,omitempty"`
 }
 
-type answer struct {
-	Class   byte          `cbor:"1,keyasint,omitempty"` // index of classes + 1; 0 = no error
+// remoteResponse is the response to a remoteRequest.
+type remoteResponse struct {
+	Class   byte          `cbor:"1,keyasint,omitempty"` // 1 + index into wireErrorClasses; 0 means success
 	Error   string        `cbor:"2,keyasint,omitempty"`
 	Minions []string      `cbor:"3,keyasint,omitempty"`
 	Missing []string      `cbor:"4,keyasint,omitempty"`
 	Returns []Return      `cbor:"5,keyasint,omitempty"`
 	Key     []byte        `cbor:"6,keyasint,omitempty"`
 	Health  *Health       `cbor:"7,keyasint,omitempty"`
-	More    bool          `cbor:"8,keyasint,omitempty"` // returns, or the rest of the last one's text
-	Clock   time.Duration `cbor:"9,keyasint,omitempty"` // that node's own
+	More    bool          `cbor:"8,keyasint,omitempty"` // more returns follow, or the rest of the last one
+	Clock   time.Duration `cbor:"9,keyasint,omitempty"` // time since the responder's clockOrigin
 
-	Standings map[string]KeyStatus `cbor:"10,keyasint,omitempty"`
-	Marks     *KeyFingerprints     `cbor:"11,keyasint,omitempty"`
+	KeyStatuses  map[string]KeyStatus `cbor:"10,keyasint,omitempty"`
+	Fingerprints *KeyFingerprints     `cbor:"11,keyasint,omitempty"`
 }
 
-// classes are on the link by their place: append only.
-var classes = []error{ErrOutcomeUnknown, ErrUnreachable, ErrDenied, ErrExpression, ErrNoKey}
+// wireErrorClasses lists the error classes that are sent between nodes by index, so only append new ones.
+var wireErrorClasses = []error{ErrOutcomeUnknown, ErrUnreachable, ErrDenied, ErrExpression, ErrNoKey}
 
-// These keep nested maps usable as JSON, times exact, and texts that are cut anywhere.
+// These CBOR modes keep nested maps encodable as JSON, preserve times exactly, and accept strings that were split in
+// the middle of a UTF-8 sequence.
 var (
-	encoding, _ = cbor.EncOptions{Time: cbor.TimeRFC3339Nano}.EncMode() // constant and valid, as the next
-	decoding, _ = cbor.DecOptions{DefaultMapType: reflect.TypeFor[map[string]any](), UTF8: cbor.UTF8DecodeInvalid}.DecMode()
+	// Both sets of options are constant and valid, so the errors can be ignored.
+	cborEncoder, _ = cbor.EncOptions{Time: cbor.TimeRFC3339Nano}.EncMode()
+	cborDecoder, _ = cbor.DecOptions{DefaultMapType: reflect.TypeFor[map[string]any](), UTF8: cbor.UTF8DecodeInvalid}.DecMode()
 )
 
-// travel is what an answer's transport takes at most: so much earlier than the asking node's deadline the other one stops.
-const travel = 200 * time.Millisecond
+// responseMargin is the time reserved for sending a response. The other node stops this long before the caller's
+// deadline.
+const responseMargin = 200 * time.Millisecond
 
-// remoteError is another node's error under its class.
+// remoteError is an error reported by another node. It unwraps to its error class.
 type remoteError struct {
 	class error
 	text  string
@@ -97,13 +109,13 @@ type remoteError struct {
 func (e *remoteError) Error() string { return e.text }
 func (e *remoteError) Unwrap() error { return e.class }
 
-// Name gives the node's name.
+// Name returns the other node's name.
 func (r *Remote) Name() string { return r.Node }
 
 // Resolve implements Master.
 func (r *Remote) Resolve(ctx context.Context, e Expression) (Matched, error) {
-	a, err := r.do(ctx, &request{Verb: verbResolve, Target: e})
-	return Matched{Minions: a.Minions, Missing: a.Missing}, err
+	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindResolve, Target: e})
+	return Matched{Minions: resp.Minions, Missing: resp.Missing}, err
 }
 
 // Publish implements Master.
@@ -112,165 +124,172 @@ func (r *Remote) Publish(ctx context.Context, p *Publication) ([]string, error) 
 	if term == 0 {
 		return nil, fmt.Errorf("%w: this node does not lead any more", ErrUnreachable)
 	}
-	q := &request{Verb: verbPublish, Term: term, Publish: p}
+	req := &remoteRequest{Kind: kindPublish, Term: term, Publish: p}
 	if !p.Deadline.IsZero() {
-		a, err := r.do(ctx, &request{Verb: verbClock})
-		if err != nil { // whatever it means, nothing was published
+		resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindClock})
+		if err != nil { // whatever the error is, nothing was published yet
 			return nil, fmt.Errorf("%w: ask for its clock: %s", ErrUnreachable, err.Error())
 		}
-		q.Before = a.Clock + time.Until(p.Deadline)
+		req.Deadline = resp.Clock + time.Until(p.Deadline)
 	}
-	a, err := r.do(ctx, q)
-	return a.Minions, err
+	resp, err := r.roundTrip(ctx, req)
+	return resp.Minions, err
 }
 
-// answersTogether is after how much silence a ping is answered for those who spoke.
-const answersTogether = time.Second
+// remotePingIdleTimeout is how long the other node waits for a further ping reply before it sends the replies so far.
+const remotePingIdleTimeout = time.Second
 
-// Ping implements Master. The answers come together: first of those who speak at once, who need not wait for who is down, then of the others.
+// Ping implements Master. The other node sends all replies in one response, so Ping makes two requests unless p.Quiet
+// is set. The first returns the minions that reply quickly, without waiting for those that are down. The second waits
+// for the rest.
 func (r *Remote) Ping(ctx context.Context, p Ping, answered func(string)) error {
 	if p.Quiet > 0 {
-		return r.ping(ctx, p, answered)
+		return r.pingOnce(ctx, p, answered)
 	}
-	silent, soon := setOf(p.Minions), p
-	soon.Quiet = answersTogether
-	err := r.ping(ctx, soon, func(m string) {
-		delete(silent, m)
+	pending, first := setOf(p.Minions), p
+	first.Quiet = remotePingIdleTimeout
+	err := r.pingOnce(ctx, first, func(m string) {
+		delete(pending, m)
 		answered(m)
 	})
-	if err != nil || len(silent) == 0 || len(silent) == len(p.Minions) || ctx.Err() != nil { // where nobody spoke, it took all the time
+	// If no minion replied, the first request has already used all the time.
+	if err != nil || len(pending) == 0 || len(pending) == len(p.Minions) || ctx.Err() != nil {
 		return err
 	}
-	p.Minions = slices.DeleteFunc(slices.Clone(p.Minions), func(m string) bool { return !silent[m] })
-	return r.ping(ctx, p, answered)
+	p.Minions = slices.DeleteFunc(slices.Clone(p.Minions), func(m string) bool { return !pending[m] })
+	return r.pingOnce(ctx, p, answered)
 }
 
-func (r *Remote) ping(ctx context.Context, p Ping, answered func(string)) error {
-	a, err := r.do(ctx, &request{Verb: verbPing, Minions: p.Minions, Target: p.By, Most: p.Most, Quiet: p.Quiet})
-	for _, m := range a.Minions {
+func (r *Remote) pingOnce(ctx context.Context, p Ping, answered func(string)) error {
+	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindPing, Minions: p.Minions, Target: p.By, Most: p.Most, Quiet: p.Quiet})
+	for _, m := range resp.Minions {
 		answered(m)
 	}
-	return err // that a node doesn't answer says nothing about the machines
+	return err // an unresponsive node does not mean that the machines are down
 }
 
 // Key implements Master.
 func (r *Remote) Key(ctx context.Context, minion string) ([]byte, error) {
-	a, err := r.do(ctx, &request{Verb: verbKey, Minions: []string{minion}})
-	return a.Key, err
+	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindKey, Minions: []string{minion}})
+	return resp.Key, err
 }
 
 // Health implements Master.
 func (r *Remote) Health(ctx context.Context) (Health, error) {
-	a, err := r.do(ctx, &request{Verb: verbHealth})
-	if err != nil || a.Health == nil {
+	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindHealth})
+	if err != nil || resp.Health == nil {
 		return Health{}, err
 	}
-	return *a.Health, nil
+	return *resp.Health, nil
 }
 
-func (r *Remote) do(ctx context.Context, q *request) (answer, error) {
-	if until, ok := ctx.Deadline(); ok {
-		q.Patient = max(time.Until(until)-travel, time.Millisecond)
+// roundTrip sends req to the other node and returns its response. If the other node reports an error, the response may
+// still hold a partial result.
+func (r *Remote) roundTrip(ctx context.Context, req *remoteRequest) (remoteResponse, error) {
+	if deadline, ok := ctx.Deadline(); ok {
+		req.Timeout = max(time.Until(deadline)-responseMargin, time.Millisecond)
 	}
-	b, err := encoding.Marshal(q)
+	data, err := cborEncoder.Marshal(req)
 	if err != nil {
-		return answer{}, fmt.Errorf("encode request: %w", err)
+		return remoteResponse{}, fmt.Errorf("encode request: %w", err)
 	}
-	b, err = r.Ask(ctx, b)
+	data, err = r.Ask(ctx, data)
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return answer{}, ctx.Err()
+		return remoteResponse{}, ctx.Err()
 	case err != nil && errors.Is(err, ErrOutcomeUnknown):
-		return answer{}, err
+		return remoteResponse{}, err
 	case err != nil:
-		return answer{}, fmt.Errorf("%w: %w", ErrUnreachable, err)
+		return remoteResponse{}, fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
-	var a answer
-	if err := decoding.Unmarshal(b, &a); err != nil {
-		return answer{}, fmt.Errorf("%w: decode answer: %w", ErrOutcomeUnknown, err)
+	var resp remoteResponse
+	if err := cborDecoder.Unmarshal(data, &resp); err != nil {
+		return remoteResponse{}, fmt.Errorf("%w: decode answer: %w", ErrOutcomeUnknown, err)
 	}
-	if a.Class == 0 {
-		return a, nil
+	if resp.Class == 0 {
+		return resp, nil
 	}
-	e := &remoteError{class: ErrOutcomeUnknown, text: a.Error}
-	if i := int(a.Class) - 1; i < len(classes) {
-		e.class = classes[i]
+	remoteErr := &remoteError{class: ErrOutcomeUnknown, text: resp.Error}
+	if i := int(resp.Class) - 1; i < len(wireErrorClasses) {
+		remoteErr.class = wireErrorClasses[i]
 	}
-	return a, e
+	return resp, remoteErr
 }
 
-// Serve has a master answer another node's request. newest is the newest term that this node knows: what an older leader
-// wants published is refused.
-func Serve(ctx context.Context, m Master, newest uint64, payload []byte) ([]byte, error) {
-	var q request
-	if err := decoding.Unmarshal(payload, &q); err != nil {
+// Serve executes another node's request on master and returns the encoded response. newestTerm is the newest term that
+// this node knows. Serve rejects a publish from the leader of an older term.
+func Serve(ctx context.Context, master Master, newestTerm uint64, payload []byte) ([]byte, error) {
+	var req remoteRequest
+	if err := cborDecoder.Unmarshal(payload, &req); err != nil {
 		return nil, fmt.Errorf("decode request: %w", err)
 	}
-	if q.Patient > 0 {
+	if req.Timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, q.Patient)
+		ctx, cancel = context.WithTimeout(ctx, req.Timeout)
 		defer cancel()
 	}
-	a := new(answer)
-	if err := q.put(ctx, m, newest, a); err != nil {
-		class := slices.IndexFunc(classes, func(class error) bool { return errors.Is(err, class) })
-		a.Error, a.Class = err.Error(), byte(max(class, 0))+1 // what has no class is doubtful
+	resp := new(remoteResponse)
+	if err := req.execute(ctx, master, newestTerm, resp); err != nil {
+		class := slices.IndexFunc(wireErrorClasses, func(class error) bool { return errors.Is(err, class) })
+		// An error without a class is sent as ErrOutcomeUnknown.
+		resp.Error, resp.Class = err.Error(), byte(max(class, 0))+1
 	}
-	return encoding.Marshal(a)
+	return cborEncoder.Marshal(resp)
 }
 
-// put has the master answer.
-func (q *request) put(ctx context.Context, m Master, newest uint64, a *answer) (err error) {
-	switch q.Verb {
-	case verbResolve:
-		var got Matched
-		got, err = m.Resolve(ctx, q.Target)
-		a.Minions, a.Missing = got.Minions, got.Missing
-	case verbPublish:
-		if q.Term < newest || q.Publish == nil {
-			return fmt.Errorf("%w: refused: published by the leader of term %d, and this node knows of term %d", ErrUnreachable, q.Term, newest)
+// execute runs req on master and fills in resp.
+func (req *remoteRequest) execute(ctx context.Context, master Master, newestTerm uint64, resp *remoteResponse) (err error) {
+	switch req.Kind {
+	case kindResolve:
+		var matched Matched
+		matched, err = master.Resolve(ctx, req.Target)
+		resp.Minions, resp.Missing = matched.Minions, matched.Missing
+	case kindPublish:
+		if req.Term < newestTerm || req.Publish == nil {
+			return fmt.Errorf("%w: refused: published by the leader of term %d, and this node knows of term %d", ErrUnreachable, req.Term, newestTerm)
 		}
-		if until := q.Publish.Deadline; !until.IsZero() {
-			if time.Now().After(until.Add(clocksApart)) {
-				return fmt.Errorf("%w: refused: it was to be published until %s", ErrUnreachable, until)
+		if deadline := req.Publish.Deadline; !deadline.IsZero() {
+			if time.Now().After(deadline.Add(maxClockSkew)) {
+				return fmt.Errorf("%w: refused: it was to be published until %s", ErrUnreachable, deadline)
 			}
-			q.Publish.Deadline = time.Now().Add(q.Before - time.Since(ownClock))
+			req.Publish.Deadline = time.Now().Add(req.Deadline - time.Since(clockOrigin))
 		}
-		a.Minions, err = m.Publish(ctx, q.Publish)
-	case verbPing:
-		a.Minions, err = collectPing(ctx, m, Ping{Minions: q.Minions, By: q.Target, Most: q.Most, Quiet: q.Quiet})
-	case verbReturns:
-		var got []Return
-		got, err = m.Returns(ctx, q.ID, q.Minions, q.Output)
-		if len(got) > 0 && got[0].Minion != q.Minions[0] { // the first one's was given in part, and is forgotten here since
-			q.From = 0
+		resp.Minions, err = master.Publish(ctx, req.Publish)
+	case kindPing:
+		resp.Minions, err = collectPing(ctx, master, Ping{Minions: req.Minions, By: req.Target, Most: req.Most, Quiet: req.Quiet})
+	case kindReturns:
+		var returns []Return
+		returns, err = master.Returns(ctx, req.ID, req.Minions, req.Output)
+		// The partly sent return is no longer cached, so the offset does not apply.
+		if len(returns) > 0 && returns[0].Minion != req.Minions[0] {
+			req.Offset = 0
 		}
-		a.Returns, a.More = pageOf(got, q.From)
-	case verbKey:
-		if len(q.Minions) != 1 {
-			return fmt.Errorf("%w: a key of %d minions", ErrNoKey, len(q.Minions))
+		resp.Returns, resp.More = pageOfReturns(returns, req.Offset)
+	case kindKey:
+		if len(req.Minions) != 1 {
+			return fmt.Errorf("%w: a key of %d minions", ErrNoKey, len(req.Minions))
 		}
-		a.Key, err = m.Key(ctx, q.Minions[0])
-	case verbHealth:
-		a.Health = new(Health)
-		*a.Health, err = m.Health(ctx)
-	case verbClock:
-		a.Clock = time.Since(ownClock)
-	case verbStandings:
-		who, ok := m.(clerk)
+		resp.Key, err = master.Key(ctx, req.Minions[0])
+	case kindHealth:
+		resp.Health = new(Health)
+		*resp.Health, err = master.Health(ctx)
+	case kindClock:
+		resp.Clock = time.Since(clockOrigin)
+	case kindKeyStatuses:
+		reader, ok := master.(keyStatusReader)
 		if !ok {
 			return fmt.Errorf("%w: this master can't report the state of its minions", ErrUnreachable)
 		}
-		a.Standings, err = who.Standings(ctx, q.Minions)
-	case verbMarks:
-		who, ok := m.(registrar)
+		resp.KeyStatuses, err = reader.Standings(ctx, req.Minions)
+	case kindFingerprints:
+		fingerprinter, ok := master.(keyFingerprinter)
 		if !ok {
 			return fmt.Errorf("%w: this master can't tell which keys have changed", ErrUnreachable)
 		}
-		a.Marks = new(KeyFingerprints)
-		*a.Marks, err = who.KeyMarks(ctx, q.Known)
+		resp.Fingerprints = new(KeyFingerprints)
+		*resp.Fingerprints, err = fingerprinter.KeyMarks(ctx, req.KnownState)
 	default:
-		err = fmt.Errorf("%w: this node's version does not know request %d", ErrUnreachable, q.Verb)
+		err = fmt.Errorf("%w: this node's version does not know request %d", ErrUnreachable, req.Kind)
 	}
 	return err
 }

@@ -8,79 +8,83 @@ import (
 )
 
 const (
-	// pageSize is how much of returns goes into one answer between nodes, in bytes; a frame of the link takes twice as much.
-	pageSize = 512 << 10
-	// pageEach is what a return takes beside its texts, at most.
-	pageEach = 128
+	// returnsPageBytes is how many bytes of returns go into one response between nodes. A frame of the cluster
+	// connection holds twice as much.
+	returnsPageBytes = 512 << 10
+	// returnOverheadBytes is the most that an encoded return needs in addition to its strings.
+	returnOverheadBytes = 128
 )
 
-// Returns implements Master. What doesn't fit into one answer comes in several.
-func (r *Remote) Returns(ctx context.Context, id saltpeter.LaunchID, minions []string, output int) ([]Return, error) {
-	var got []Return
-	q := &request{Verb: verbReturns, ID: id, Minions: sorted(slices.Clone(minions)), Output: output}
+// Returns implements Master. It fetches large results in several pages.
+func (r *Remote) Returns(ctx context.Context, id saltpeter.LaunchID, minions []string, outputLimit int) ([]Return, error) {
+	var returns []Return
+	req := &remoteRequest{Kind: kindReturns, ID: id, Minions: sortUnique(slices.Clone(minions)), Output: outputLimit}
 	for {
-		a, err := r.do(ctx, q)
-		var last *Return // its text may go on
-		if n := len(got); n > 0 {
-			got, last = got[:n-1], &got[n-1]
+		resp, err := r.roundTrip(ctx, req)
+		var last *Return // its output may continue on this page
+		if n := len(returns); n > 0 {
+			returns, last = returns[:n-1], &returns[n-1]
 		}
 		if err != nil {
-			return got, err
+			return returns, err
 		}
-		if last != nil && len(a.Returns) > 0 && a.Returns[0].Minion == last.Minion { // else that node has forgotten it meanwhile
-			a.Returns[0] = last.with(&a.Returns[0])
+		// If the minion differs, the other node has evicted the incomplete return, so it is dropped.
+		if last != nil && len(resp.Returns) > 0 && resp.Returns[0].Minion == last.Minion {
+			resp.Returns[0] = last.appendOutput(&resp.Returns[0])
 		}
-		got = append(got, a.Returns...)
-		if !a.More || len(got) == 0 {
-			return got, nil
+		returns = append(returns, resp.Returns...)
+		if !resp.More || len(returns) == 0 {
+			return returns, nil
 		}
-		last = &got[len(got)-1]
-		from, _ := slices.BinarySearch(q.Minions, last.Minion)
-		q.Minions, q.From = q.Minions[from:], last.size()
+		last = &returns[len(returns)-1]
+		index, _ := slices.BinarySearch(req.Minions, last.Minion)
+		req.Minions, req.Offset = req.Minions[index:], last.outputSize()
 	}
 }
 
-// pageOf gives as much as fits into an answer, the first return without the beginning of its text that was given before, and whether there is more.
-func pageOf(all []Return, from int) (out []Return, more bool) {
-	room := pageSize
+// pageOfReturns returns as much of all as fits into one response, and reports whether more remains. It skips the first
+// offset bytes of the first return's output, which were already sent.
+func pageOfReturns(all []Return, offset int) (page []Return, more bool) {
+	remaining := returnsPageBytes
 	for i := range all {
-		r := all[i].part(from, room)
-		out = append(out, r)
-		room -= r.weight() + pageEach
-		if room <= 0 {
-			return out, i+1 < len(all) || from+r.size() < all[i].size()
+		r := all[i].sliceOutput(offset, remaining)
+		page = append(page, r)
+		remaining -= r.totalSize() + returnOverheadBytes
+		if remaining <= 0 {
+			return page, i+1 < len(all) || offset+r.outputSize() < all[i].outputSize()
 		}
-		from = 0
+		offset = 0
 	}
-	return out, false
+	return page, false
 }
 
-// texts are a return's, in an order that stays.
-func (r *Return) texts() []*string { return []*string{&r.Stdout, &r.Stderr, &r.Refused} }
+// outputFields returns pointers to r's output strings. Paging between nodes depends on their order.
+func (r *Return) outputFields() []*string { return []*string{&r.Stdout, &r.Stderr, &r.Refused} }
 
-// size is that of all texts, in bytes.
-func (r *Return) size() (n int) {
-	for _, t := range r.texts() {
-		n += len(*t)
+// outputSize returns the total length of r's output strings, in bytes.
+func (r *Return) outputSize() (n int) {
+	for _, field := range r.outputFields() {
+		n += len(*field)
 	}
 	return n
 }
 
-// part gives a return with so many bytes of its texts, taken as one, from some place on.
-func (r Return) part(from, most int) Return {
-	for _, t := range r.texts() {
-		skip := min(from, len(*t))
-		size := min(most, len(*t)-skip)
-		*t = (*t)[skip : skip+size]
-		from, most = from-skip, most-size
+// sliceOutput returns a copy of r with at most maxBytes of output, starting at offset. It treats the output strings as
+// one concatenated string.
+func (r Return) sliceOutput(offset, maxBytes int) Return {
+	for _, field := range r.outputFields() {
+		skip := min(offset, len(*field))
+		size := min(maxBytes, len(*field)-skip)
+		*field = (*field)[skip : skip+size]
+		offset, maxBytes = offset-skip, maxBytes-size
 	}
 	return r
 }
 
-// with gives a return with the next part of its texts.
-func (r Return) with(next *Return) Return {
-	for i, t := range r.texts() {
-		*t += *next.texts()[i]
+// appendOutput returns a copy of r with the output of next appended to each output string.
+func (r Return) appendOutput(next *Return) Return {
+	for i, field := range r.outputFields() {
+		*field += *next.outputFields()[i]
 	}
 	return r
 }

@@ -12,36 +12,36 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// whole is a master that notes what it is asked and answers everything.
-type whole struct {
-	stub
+// recordingMaster is a stub master that records its last publication, and has fixed results for Returns and Health.
+type recordingMaster struct {
+	stubMaster
 	published *Publication
 }
 
-func (w *whole) Publish(ctx context.Context, p *Publication) ([]string, error) {
-	w.published = p
-	return w.stub.Publish(ctx, p)
+func (master *recordingMaster) Publish(ctx context.Context, p *Publication) ([]string, error) {
+	master.published = p
+	return master.stubMaster.Publish(ctx, p)
 }
 
-func (w *whole) Returns(_ context.Context, id saltpeter.LaunchID, _ []string, _ int) ([]Return, error) {
+func (master *recordingMaster) Returns(_ context.Context, id saltpeter.LaunchID, _ []string, _ int) ([]Return, error) {
 	return []Return{{Minion: "m1", Code: 3, Stdout: id.String()}}, nil
 }
 
-func (w *whole) Health(context.Context) (Health, error) {
-	return Health{Version: "3008.5", Took: time.Second, Filtered: true, Minions: 7, Notes: "slow"}, w.err
+func (master *recordingMaster) Health(context.Context) (Health, error) {
+	return Health{Version: "3008.5", Took: time.Second, Filtered: true, Minions: 7, Notes: "slow"}, master.err
 }
 
-// remoteOf gives w as another node sees it.
-func remoteOf(w *whole, newest uint64) *Remote {
+// newRemote returns a Remote that leads in term 5 and is served by master.
+func newRemote(master *recordingMaster, newestTerm uint64) *Remote {
 	return &Remote{Node: "n2", Term: func() uint64 { return 5 }, Ask: func(ctx context.Context, request []byte) ([]byte, error) {
-		return Serve(ctx, w, newest, request)
+		return Serve(ctx, master, newestTerm, request)
 	}}
 }
 
-func TestRemoteSaysWhatTheMasterSays(t *testing.T) {
+func TestRemoteForwardsResultsAndErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &whole{stub: stub{name: "m", keys: []string{"m1", "m2"}, connected: []string{"m1"}}}
-		r := remoteOf(w, 5)
+		master := &recordingMaster{stubMaster: stubMaster{name: "m", keys: []string{"m1", "m2"}, connected: []string{"m1"}}}
+		r := newRemote(master, 5)
 		ctx := t.Context()
 		matched, err := r.Resolve(ctx, Expression{Type: "list", Text: []string{"m2", "m9"}})
 		if err != nil || !reflect.DeepEqual(matched, Matched{Minions: []string{"m2"}, Missing: []string{"m9"}}) {
@@ -49,16 +49,16 @@ func TestRemoteSaysWhatTheMasterSays(t *testing.T) {
 		}
 		p := &Publication{ID: 20, Target: Expression{Type: "glob", Text: []string{"*"}}, Function: "cmd.run_all",
 			Kwargs: map[string]any{"cmd": "x", "python_shell": false, "env": map[string]any{"A": "1"}, "list": []any{"a"}}}
-		if got, err := r.Publish(ctx, p); err != nil || len(got) != 2 || !reflect.DeepEqual(w.published, p) {
-			t.Errorf("publish: %v, %v; it came as %+v", got, err, w.published)
+		if got, err := r.Publish(ctx, p); err != nil || len(got) != 2 || !reflect.DeepEqual(master.published, p) {
+			t.Errorf("publish: %v, %v; it came as %+v", got, err, master.published)
 		}
 		var up []string
-		short, cancel := context.WithTimeout(ctx, 3*time.Second)
+		shortCtx, cancel := context.WithTimeout(ctx, 3*time.Second)
 		defer cancel()
-		if err := r.Ping(short, Ping{Minions: []string{"m1", "m2"}}, func(m string) { up = append(up, m) }); err != nil {
+		if err := r.Ping(shortCtx, Ping{Minions: []string{"m1", "m2"}}, func(m string) { up = append(up, m) }); err != nil {
 			t.Error(err)
 		}
-		expect(t, "ping", up, "m1")
+		assertStrings(t, "ping", up, "m1")
 		if got, err := r.Returns(ctx, 77, []string{"m1"}, 100); err != nil || len(got) != 1 || got[0].Code != 3 {
 			t.Errorf("returns: %+v, %v", got, err)
 		}
@@ -71,147 +71,148 @@ func TestRemoteSaysWhatTheMasterSays(t *testing.T) {
 		if h, err := r.Health(ctx); err != nil || h != (Health{"3008.5", time.Second, true, 7, "slow"}) {
 			t.Errorf("health %+v, %v", h, err)
 		}
-		for _, class := range classes {
-			w.fails(fmt.Errorf("%w: because", class))
+		for _, class := range wireErrorClasses {
+			master.setError(fmt.Errorf("%w: because", class))
 			if _, err := r.Resolve(ctx, Expression{}); !errors.Is(err, class) || err.Error() != class.Error()+": because" {
 				t.Errorf("%v came as %v", class, err)
 			}
 		}
-		w.fails(errors.New("something else"))
+		master.setError(errors.New("something else"))
 		if _, err := r.Health(ctx); !errors.Is(err, ErrOutcomeUnknown) {
 			t.Errorf("an error without a class: %v", err)
 		}
 	})
 }
 
-// Where all masters are other nodes', too, a machine that is down holds a run up no longer than the silence after the last answer.
-func TestRemotePingEndsAfterSilence(t *testing.T) {
+// Even through another node's master, a machine that is down delays a run by no more than pingIdleTimeout after the
+// last reply.
+func TestRemotePingIdleTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &whole{stub: stub{name: "m", keys: []string{"m1", "m2"}, connected: []string{"m1"}}}
-		m := newStubs(Limits{})
-		m.o.Masters = func() []Master { return []Master{remoteOf(w, 5)} }
-		began := time.Now()
-		resolved, err := m.Resolve(within(t, 20*time.Second), *webJob, nil, true)
-		if took := time.Since(began); err != nil || len(resolved) != 2 || !resolved[0].Up || resolved[1].Up || took != pingQuiet {
-			t.Errorf("%+v, %v after %s", resolved, err, took)
+		master := &recordingMaster{stubMaster: stubMaster{name: "m", keys: []string{"m1", "m2"}, connected: []string{"m1"}}}
+		m := newStubMasters(Limits{})
+		m.opts.Masters = func() []Master { return []Master{newRemote(master, 5)} }
+		start := time.Now()
+		resolved, err := m.Resolve(timeoutContext(t, 20*time.Second), *webJob, nil, true)
+		if elapsed := time.Since(start); err != nil || len(resolved) != 2 || !resolved[0].Up || resolved[1].Up || elapsed != pingIdleTimeout {
+			t.Errorf("%+v, %v after %s", resolved, err, elapsed)
 		}
 	})
 }
 
-func TestRemoteHangs(t *testing.T) {
+func TestRemoteWithHungMaster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &whole{stub: stub{name: "m", hangs: true}}
+		master := &recordingMaster{stubMaster: stubMaster{name: "m", hangs: true}}
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
-		began := time.Now()
-		_, err := remoteOf(w, 5).Resolve(ctx, Expression{})
-		if !errors.Is(err, ErrOutcomeUnknown) || time.Since(began) != 2*time.Second-travel {
-			t.Errorf("%v after %s", err, time.Since(began))
+		start := time.Now()
+		_, err := newRemote(master, 5).Resolve(ctx, Expression{})
+		if !errors.Is(err, ErrOutcomeUnknown) || time.Since(start) != 2*time.Second-responseMargin {
+			t.Errorf("%v after %s", err, time.Since(start))
 		}
 	})
 }
 
-// A publication's deadline holds on another node, too, whatever the wall clocks say, and however long it was on its way.
-func TestRemoteKeepsTheDeadline(t *testing.T) {
+// The other node enforces a publication's deadline, regardless of clock skew and transit time.
+func TestRemotePublishDeadline(t *testing.T) {
 	for _, c := range []struct {
-		ahead, way time.Duration // by which the other node's wall clock is ahead, and which the request needs
-		want       error
+		clockSkew, transitTime time.Duration // clockSkew is positive if the other node's clock is ahead
+		want                   error
 	}{
 		{0, 0, nil}, {4 * time.Second, 0, nil}, {-4 * time.Second, 0, nil}, {0, time.Second, nil},
 		{0, 2 * time.Second, ErrUnreachable}, {-4 * time.Second, 2 * time.Second, ErrUnreachable}, {10 * time.Second, 0, ErrUnreachable},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			there := &punctual{stub{name: "m", keys: []string{"m1"}}}
+			master := &deadlineMaster{stubMaster{name: "m", keys: []string{"m1"}}}
 			r := &Remote{Node: "n2", Term: func() uint64 { return 5 }, Ask: func(ctx context.Context, b []byte) ([]byte, error) {
-				var q request
-				if err := decoding.Unmarshal(b, &q); err != nil {
+				var req remoteRequest
+				if err := cborDecoder.Unmarshal(b, &req); err != nil {
 					return nil, err
 				}
-				if q.Publish != nil {
-					time.Sleep(c.way)
-					q.Publish.Deadline = q.Publish.Deadline.Add(-c.ahead)
+				if req.Publish != nil {
+					time.Sleep(c.transitTime)
+					req.Publish.Deadline = req.Publish.Deadline.Add(-c.clockSkew)
 				}
-				b, err := encoding.Marshal(&q)
+				b, err := cborEncoder.Marshal(&req)
 				if err != nil {
 					return nil, err
 				}
-				return Serve(ctx, there, 5, b)
+				return Serve(ctx, master, 5, b)
 			}}
-			_, err := r.Publish(t.Context(), &Publication{Target: list("m1"), Deadline: time.Now().Add(2*time.Second - time.Millisecond)})
+			_, err := r.Publish(t.Context(), &Publication{Target: listExpr("m1"), Deadline: time.Now().Add(2*time.Second - time.Millisecond)})
 			if !errors.Is(err, c.want) {
-				t.Errorf("clock %s ahead, %s on its way: %v, want %v", c.ahead, c.way, err, c.want)
+				t.Errorf("clock %s ahead, %s on its way: %v, want %v", c.clockSkew, c.transitTime, err, c.want)
 			}
 		})
 	}
 }
 
-// punctual refuses what is too old, as every master does.
-type punctual struct{ stub }
+// deadlineMaster is a stub master that rejects publications after their deadline, as real masters do.
+type deadlineMaster struct{ stubMaster }
 
-func (s *punctual) Publish(ctx context.Context, p *Publication) ([]string, error) {
+func (s *deadlineMaster) Publish(ctx context.Context, p *Publication) ([]string, error) {
 	if time.Now().After(p.Deadline) {
 		return nil, fmt.Errorf("%w: too old", ErrUnreachable)
 	}
-	return s.stub.Publish(ctx, p)
+	return s.stubMaster.Publish(ctx, p)
 }
 
-func TestRemoteRefusesAnOlderTerm(t *testing.T) {
-	w := &whole{stub: stub{name: "m", keys: []string{"m1"}}}
-	_, err := remoteOf(w, 6).Publish(t.Context(), &Publication{Target: Expression{Type: "glob"}})
-	if !errors.Is(err, ErrUnreachable) || w.published != nil {
+func TestRemoteRejectsOlderTerm(t *testing.T) {
+	master := &recordingMaster{stubMaster: stubMaster{name: "m", keys: []string{"m1"}}}
+	_, err := newRemote(master, 6).Publish(t.Context(), &Publication{Target: Expression{Type: "glob"}})
+	if !errors.Is(err, ErrUnreachable) || master.published != nil {
 		t.Errorf("published for a deposed leader: %v", err)
 	}
-	deposed := remoteOf(w, 5)
+	deposed := newRemote(master, 5)
 	deposed.Term = func() uint64 { return 0 }
-	if _, err := deposed.Publish(t.Context(), &Publication{}); !errors.Is(err, ErrUnreachable) || w.published != nil {
+	if _, err := deposed.Publish(t.Context(), &Publication{}); !errors.Is(err, ErrUnreachable) || master.published != nil {
 		t.Errorf("a node that does not lead published: %v", err)
 	}
 }
 
-func TestRemoteThatCantBeAsked(t *testing.T) {
-	ask := func(b []byte, err error) *Remote {
+func TestRemoteTransportErrors(t *testing.T) {
+	remoteReturning := func(b []byte, err error) *Remote {
 		return &Remote{Node: "n2", Term: func() uint64 { return 1 }, Ask: func(context.Context, []byte) ([]byte, error) { return b, err }}
 	}
 	for _, c := range []struct {
 		r    *Remote
 		want error
 	}{
-		{ask(nil, errors.New("no link")), ErrUnreachable},
-		{ask(nil, fmt.Errorf("%w: link lost", ErrOutcomeUnknown)), ErrOutcomeUnknown},
-		{ask([]byte{0xff}, nil), ErrOutcomeUnknown},
-		{ask([]byte{0xa1, 0x01, 0x63}, nil), ErrOutcomeUnknown}, // a class that this version doesn't know comes cut
+		{remoteReturning(nil, errors.New("no link")), ErrUnreachable},
+		{remoteReturning(nil, fmt.Errorf("%w: link lost", ErrOutcomeUnknown)), ErrOutcomeUnknown},
+		{remoteReturning([]byte{0xff}, nil), ErrOutcomeUnknown},
+		{remoteReturning([]byte{0xa1, 0x01, 0x63}, nil), ErrOutcomeUnknown}, // a truncated response
 	} {
 		if _, err := c.r.Publish(t.Context(), &Publication{}); !errors.Is(err, c.want) {
 			t.Errorf("got %v, want %v", err, c.want)
 		}
 	}
 	for _, b := range [][]byte{nil, {0xff}, []byte("{}")} {
-		if _, err := Serve(t.Context(), &whole{}, 1, b); err == nil {
+		if _, err := Serve(t.Context(), &recordingMaster{}, 1, b); err == nil {
 			t.Errorf("served %x", b)
 		}
 	}
 }
 
-// Another node's answers come together: those of who is up don't wait for who is down.
-func TestRemotePingTellsBeforeItsEnd(t *testing.T) {
+// Although the other node sends ping replies in one response, they must not be delayed by machines that are down.
+func TestRemotePingReportsRepliesEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &whole{stub: stub{name: "m", keys: []string{"m1", "m2"}, connected: []string{"m1"}}}
-		m := newStubs(Limits{})
-		m.o.Masters = func() []Master { return []Master{remoteOf(w, 5)} }
-		began, told := time.Now(), map[string]time.Duration{}
-		err := m.PingEach(within(t, 15*time.Second), []string{"m1", "m2"}, func(machine string) { told[machine] = time.Since(began) })
-		if took := time.Since(began); err != nil || len(told) != 1 || told["m1"] != answersTogether || took < 14*time.Second {
-			t.Errorf("told %v, %v after %s", told, err, took)
+		master := &recordingMaster{stubMaster: stubMaster{name: "m", keys: []string{"m1", "m2"}, connected: []string{"m1"}}}
+		m := newStubMasters(Limits{})
+		m.opts.Masters = func() []Master { return []Master{newRemote(master, 5)} }
+		start, repliedAfter := time.Now(), map[string]time.Duration{}
+		err := m.PingEach(timeoutContext(t, 15*time.Second), []string{"m1", "m2"}, func(machine string) { repliedAfter[machine] = time.Since(start) })
+		if elapsed := time.Since(start); err != nil || len(repliedAfter) != 1 || repliedAfter["m1"] != remotePingIdleTimeout || elapsed < 14*time.Second {
+			t.Errorf("told %v, %v after %s", repliedAfter, err, elapsed)
 		}
 	})
 }
 
-// An expression that every master refuses is wrong.
-func TestRefusedByAllMasters(t *testing.T) {
+// An expression that every master rejects is reported with CodeInvalid.
+func TestResolveExpressionRejectedByAllMasters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, b, m := twoStubs()
-		for _, s := range []*stub{a, b} {
-			s.fails(fmt.Errorf("%w: unknown nodegroup x", ErrExpression))
+		a, b, m := newTwoStubMasters()
+		for _, s := range []*stubMaster{a, b} {
+			s.setError(fmt.Errorf("%w: unknown nodegroup x", ErrExpression))
 		}
 		if _, err := m.Resolve(t.Context(), *webJob, nil, false); saltpeter.CodeOf(err) != saltpeter.CodeInvalid || !errors.Is(err, ErrExpression) {
 			t.Error(err)
@@ -219,21 +220,21 @@ func TestRefusedByAllMasters(t *testing.T) {
 	})
 }
 
-// A list may name machines that no master has a key of. While a master is silent, that is not known.
-func TestPublishTellsStrangers(t *testing.T) {
+// Publish reports listed machines that no master has a key for, but not while a master is unreachable.
+func TestPublishReportsUnknownMinions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, b, m := twoStubs()
+		_, b, m := newTwoStubMasters()
 		job := &saltpeter.Job{TargetType: "list", Targets: []string{"m1", "ghost"}}
 		publish := func(id saltpeter.LaunchID) map[string]string {
-			none, _ := errors.AsType[strangers](m.Publish(t.Context(), &saltpeter.Launch{ID: id, Machines: job.Targets}, job, time.Minute))
-			return none.Unknown()
+			unknown, _ := errors.AsType[unknownMinionsError](m.Publish(t.Context(), &saltpeter.Launch{ID: id, Machines: job.Targets}, job, time.Minute))
+			return unknown.Unknown()
 		}
-		if none := publish(7); len(none) != 1 || none["ghost"] != "no Salt master has accepted a key of ghost: spctl doctor ghost tells what to do" {
-			t.Errorf("strangers: %q", none)
+		if unknown := publish(7); len(unknown) != 1 || unknown["ghost"] != "no Salt master has accepted a key of ghost: spctl doctor ghost tells what to do" {
+			t.Errorf("strangers: %q", unknown)
 		}
-		b.fails(fmt.Errorf("%w: it is down", ErrUnreachable))
-		if none := publish(8); len(none) > 0 {
-			t.Errorf("one master can't say: %q", none)
+		b.setError(fmt.Errorf("%w: it is down", ErrUnreachable))
+		if unknown := publish(8); len(unknown) > 0 {
+			t.Errorf("one master can't say: %q", unknown)
 		}
 	})
 }

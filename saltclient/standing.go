@@ -8,64 +8,67 @@ import (
 	"sync"
 )
 
-// KeyStatus is what a master has of a minion beside the key that it has accepted. The zero value is nothing remarkable.
+// KeyStatus describes problems with a minion's key or cached data on one master. The zero value means that there are
+// none.
 type KeyStatus struct {
-	Pending  bool `json:"pending" cbor:"1,keyasint,omitempty"` // a key that waits to be accepted
+	Pending  bool `json:"pending" cbor:"1,keyasint,omitempty"` // a key is waiting to be accepted
 	Rejected bool `json:"rejected" cbor:"2,keyasint,omitempty"`
-	Denied   bool `json:"denied" cbor:"3,keyasint,omitempty"` // a minion of that id came with another key than the one that is here
-	// Blank says that nothing is remembered of an accepted minion's grains and pillar, so that it counts as matched wherever these decide.
+	// Denied is true if a minion with this ID presented a key that differs from the master's copy.
+	Denied bool `json:"denied" cbor:"3,keyasint,omitempty"`
+	// Blank is true if the minion is accepted but the master has no cached grains or pillar for it. The minion then
+	// matches every grain or pillar target.
 	Blank bool `json:"blank" cbor:"4,keyasint,omitempty"`
 }
 
-// clerk is a master that tells how minions stand.
-type clerk interface {
-	// Standings gives what is remarkable, by minion.
+// keyStatusReader is an optional interface for masters that can report the KeyStatus of minions.
+type keyStatusReader interface {
+	// Standings returns the KeyStatus of each of the given minions for which it is not zero.
 	Standings(ctx context.Context, minions []string) (map[string]KeyStatus, error)
 }
 
-// Standings gives how machines stand with masters, by machine and the masters' names. It is for people who look for a fault: masters that can't tell, or
-// take longer than others, are left out, and count as failing for nobody.
+// Standings returns the nonzero KeyStatus of machines, indexed by machine and then by master name. It is meant for
+// diagnostics. Masters that don't support the query, fail or time out are omitted, and are not marked as failing.
 func (m *Masters) Standings(ctx context.Context, machines []string) map[string]map[string]KeyStatus {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var mu sync.Mutex // guards out
 	out := make(map[string]map[string]KeyStatus)
-	m.each(func(c *connection) {
-		master := c.get()
-		who, ok := master.(clerk)
+	m.forEachConnection(func(c *connection) {
+		master := c.getMaster()
+		reader, ok := master.(keyStatusReader)
 		if !ok {
 			return
 		}
-		got, err := who.Standings(ctx, machines)
+		statuses, err := reader.Standings(ctx, machines)
 		if err != nil {
-			m.o.Logger.Debug("master does not tell how minions stand", "master", master.Name(), "err", err)
+			m.opts.Logger.Debug("master does not tell how minions stand", "master", master.Name(), "err", err)
 			return
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		for machine, s := range got {
+		for machine, status := range statuses {
 			if out[machine] == nil {
 				out[machine] = make(map[string]KeyStatus)
 			}
-			out[machine][master.Name()] = s
+			out[machine][master.Name()] = status
 		}
 	})
 	return out
 }
 
-// Standings implements clerk.
-func (b *Bridge) Standings(ctx context.Context, minions []string) (got map[string]KeyStatus, err error) {
-	err = b.call(ctx, "standings", map[string]any{"minions": minions}, &got, ErrUnreachable, nil)
-	return got, err
+// Standings returns the KeyStatus of each of the given minions for which it is not zero. It implements keyStatusReader.
+func (b *Bridge) Standings(ctx context.Context, minions []string) (statuses map[string]KeyStatus, err error) {
+	err = b.call(ctx, "standings", map[string]any{"minions": minions}, &statuses, ErrUnreachable, nil)
+	return statuses, err
 }
 
-// Standings implements clerk. A node that doesn't know the question says so.
+// Standings implements keyStatusReader. It returns an error if the other node's version does not support the request.
 func (r *Remote) Standings(ctx context.Context, minions []string) (map[string]KeyStatus, error) {
-	a, err := r.do(ctx, &request{Verb: verbStandings, Minions: minions})
-	return a.Standings, err
+	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindKeyStatuses, Minions: minions})
+	return resp.KeyStatuses, err
 }
 
-// Standings implements clerk by the rights that are needed anyhow.
+// Standings implements keyStatusReader. It uses only salt-api permissions that Saltpeter needs anyway.
 func (a *API) Standings(ctx context.Context, minions []string) (map[string]KeyStatus, error) {
 	var keys struct {
 		Minions  []string
@@ -73,41 +76,42 @@ func (a *API) Standings(ctx context.Context, minions []string) (map[string]KeySt
 		Rejected []string `json:"minions_rejected"`
 		Denied   []string `json:"minions_denied"`
 	}
-	if err := a.wheel(ctx, "key.list_all", map[string]any{}, keysLimit, &keys); err != nil {
+	if err := a.callWheel(ctx, "key.list_all", map[string]any{}, keyReadTimeout, &keys); err != nil {
 		return nil, err
 	}
 	wanted, out := setOf(minions), make(map[string]KeyStatus)
-	mark := func(ids []string, set func(*KeyStatus)) {
+	setFlag := func(ids []string, set func(*KeyStatus)) {
 		for _, id := range ids {
 			if wanted[id] {
-				s := out[id]
-				set(&s)
-				out[id] = s
+				status := out[id]
+				set(&status)
+				out[id] = status
 			}
 		}
 	}
-	mark(keys.Pending, func(s *KeyStatus) { s.Pending = true })
-	mark(keys.Rejected, func(s *KeyStatus) { s.Rejected = true })
-	mark(keys.Denied, func(s *KeyStatus) { s.Denied = true })
+	setFlag(keys.Pending, func(status *KeyStatus) { status.Pending = true })
+	setFlag(keys.Rejected, func(status *KeyStatus) { status.Rejected = true })
+	setFlag(keys.Denied, func(status *KeyStatus) { status.Denied = true })
 	accepted := slices.DeleteFunc(keys.Minions, func(id string) bool { return !wanted[id] })
-	mark(a.blank(ctx, accepted), func(s *KeyStatus) { s.Blank = true })
+	setFlag(a.minionsWithoutGrains(ctx, accepted), func(status *KeyStatus) { status.Blank = true })
 	return out, nil
 }
 
-// blank gives those of accepted minions of whose grains the master remembers nothing; none where it can't tell, or is told to remember none.
-func (a *API) blank(ctx context.Context, accepted []string) (ids []string) {
+// minionsWithoutGrains returns the accepted minions for which the master has no cached grains. It returns nil if the
+// request fails or minion_data_cache is off.
+func (a *API) minionsWithoutGrains(ctx context.Context, accepted []string) (ids []string) {
 	a.mu.Lock()
-	remembers := !strings.Contains(a.master.health.Notes, noDataCache)
+	hasDataCache := !strings.Contains(a.info.health.Notes, noDataCacheNote)
 	a.mu.Unlock()
-	if len(accepted) == 0 || !remembers {
+	if len(accepted) == 0 || !hasDataCache {
 		return nil
 	}
-	var got map[string]map[string]json.RawMessage
-	low := target(Expression{Type: "list", Text: accepted}, runner("cache.grains", map[string]any{}))
-	if err := a.call(ctx, &lowstate{fields: low, into: &got, lost: ErrUnreachable}); err != nil {
+	var grainsByMinion map[string]map[string]json.RawMessage
+	fields := withTarget(Expression{Type: "list", Text: accepted}, withRunner("cache.grains", map[string]any{}))
+	if err := a.call(ctx, &lowstate{fields: fields, result: &grainsByMinion, unknownOutcomeErr: ErrUnreachable}); err != nil {
 		return nil
 	}
-	for id, grains := range got {
+	for id, grains := range grainsByMinion {
 		if len(grains) == 0 {
 			ids = append(ids, id)
 		}

@@ -6,51 +6,57 @@ import (
 	"time"
 )
 
-// strangers is the error of a publish that went well but for machines that nobody has to wait for: no master has a key of them, or they are old names. It implements scheduler.Unknown.
-type strangers map[string]string
+// unknownMinionsError is returned by a publish that succeeded except for machines that will never start a wrapper, so
+// the run need not wait for them. Either no master has their key, or they are old names of renamed minions. It maps
+// each machine to the reason, and implements scheduler.Unknown.
+type unknownMinionsError map[string]string
 
-func (s strangers) Error() string { return fmt.Sprintf("%d machines can't be reached", len(s)) }
+func (e unknownMinionsError) Error() string {
+	return fmt.Sprintf("%d machines can't be reached", len(e))
+}
 
-// Unknown says why, by machine.
-func (s strangers) Unknown() map[string]string { return s }
+// Unknown returns the reason why each machine can't be reached.
+func (e unknownMinionsError) Unknown() map[string]string { return e }
 
-// renamedFor is for how long a machine that did not answer a ping counts as the old name of another one with the same key.
-const renamedFor = 10 * time.Minute
+// renameDetectionWindow is how long after a missed ping a machine can be treated as the old name of another machine
+// with the same key.
+const renameDetectionWindow = 10 * time.Minute
 
-// oldNamesAmong gives those machines that are old names of others: they did not answer a ping, and a wrapper came on another machine with the same
-// key. Nobody has to wait for them again.
-func (m *Masters) oldNamesAmong(machines []string) error {
-	since, old := time.Now().Add(-renamedFor), make(strangers)
+// checkRenamedMinions returns an unknownMinionsError if any of machines is the old name of a renamed minion. That is
+// the case if it recently missed a ping, and a wrapper recently connected from another machine with the same key.
+func (m *Masters) checkRenamedMinions(machines []string) error {
+	since, renamed := time.Now().Add(-renameDetectionWindow), make(unknownMinionsError)
 	for _, id := range machines {
-		if !m.history.silentSince(id, since) {
+		if !m.history.missedPingSince(id, since) {
 			continue
 		}
-		for _, now := range m.SameKey(id) {
-			if m.history.seenSince(now, since) {
-				old[id] = id + " does not answer, and " + now + " has the same key: if the minion was renamed, delete its old key: salt-key -d " + quote(id)
+		for _, newName := range m.SameKey(id) {
+			if m.history.seenSince(newName, since) {
+				renamed[id] = id + " does not answer, and " + newName + " has the same key: if the minion was renamed, delete its old key: salt-key -d " + shellQuote(id)
 			}
 		}
 	}
-	if len(old) == 0 {
+	if len(renamed) == 0 {
 		return nil
 	}
-	return old
+	return renamed
 }
 
-// strangersAmong gives those of a list's machines that no master named when they were published to, if all masters say that they have no key of them.
-func (m *Masters) strangersAmong(ctx context.Context, machines []string) error {
-	seen, failed, err := m.Look(ctx, Expression{Type: "list", Text: machines})
-	if err != nil || len(failed) > 0 {
+// checkMissingKeys returns an unknownMinionsError if all masters confirm that they have no key for some of machines.
+// The caller passes the machines of a list target that no master listed as recipients.
+func (m *Masters) checkMissingKeys(ctx context.Context, machines []string) error {
+	matches, masterErrs, err := m.Look(ctx, Expression{Type: "list", Text: machines})
+	if err != nil || len(masterErrs) > 0 {
 		return nil //nolint:nilerr // it is not known
 	}
-	none := make(strangers)
-	for _, s := range seen {
-		if len(s.Masters) == 0 {
-			none[s.Machine] = "no Salt master has accepted a key of " + s.Machine + ": spctl doctor " + quote(s.Machine) + " tells what to do"
+	unknown := make(unknownMinionsError)
+	for _, match := range matches {
+		if len(match.Masters) == 0 {
+			unknown[match.Machine] = "no Salt master has accepted a key of " + match.Machine + ": spctl doctor " + shellQuote(match.Machine) + " tells what to do"
 		}
 	}
-	if len(none) == 0 {
+	if len(unknown) == 0 {
 		return nil
 	}
-	return none
+	return unknown
 }

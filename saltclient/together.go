@@ -12,185 +12,197 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// A minion forks for each publication and works for 0.2 s, whatever is in it. So launches gather while a publication is under way, and the
-// next one takes them all: one that comes alone is as fast as ever.
+// A minion forks and spends 0.2 s on every publication, regardless of its content. So launches that arrive while a
+// publish is in progress are collected, and then sent in one publication, called a bundle. A launch that arrives alone
+// is not delayed.
 
 const (
-	// fewMachines is for how many machines a launch is put together with others. One for more has little to gain.
-	fewMachines = 16
-	// bundleBytes and bundleMachines bound one publication: each minion returns its whole text.
-	bundleBytes, bundleMachines = 32 << 10, 200
-	// bundleOutput is how much of what a minion says of its launches is looked at.
-	bundleOutput = 64 << 10
+	// maxMachinesToBundle is the most machines that a launch can have and still be bundled. Larger launches gain
+	// little.
+	maxMachinesToBundle = 16
+	// maxBundleBytes and maxBundleMachines limit the size of one bundle, because every minion includes the whole
+	// command in its return.
+	maxBundleBytes, maxBundleMachines = 32 << 10, 200
+	// maxBundleOutputBytes is how much of a minion's output for a bundle is read.
+	maxBundleOutputBytes = 64 << 10
 )
 
-// manyScript starts the wrapper $0 for each "launch:token" in $1. A "-" before some says that this machine's own data does not match their targets,
-// a "+" that it does. For each launch that came to nothing it prints the launch, a code and why.
-const manyScript = `set -f; w=$0; ` + findScript + `p=$1; shift; own=1; said=$(for x in $p; do case $x in -) own=;; +) own=1;; *) (` +
+// bundleScript is a shell script that starts the wrapper $0 once for each "launch:token" word in $1. The word "-" means
+// that this machine's own data does not match the targets of the following launches, and "+" means that it does. For
+// each launch that fails to start, the script prints the launch ID, an exit code and the reason.
+const bundleScript = `set -f; w=$0; ` + findWrapperScript + `p=$1; shift; own=1; said=$(for x in $p; do case $x in -) own=;; +) own=1;; *) (` +
 	`if [ "$own" ]; then text=$("$w" launch --id "${x%%:*}" --token "${x#*:}" "$@" 2>&1); code=$?; else text="` + unmatchedText + `"; code=125; fi; ` +
 	`[ $code = 0 ] || echo "${x%%:*} $code" $text) & ;; esac; done; wait); [ -z "$said" ] || { echo "$said"; exit 1; }`
 
-// parcel is a launch on its way to some machines.
-type parcel struct {
-	launch   Publication
-	machines []string
-	done     chan struct{}
-	got      []string // whom the master names
-	err      error
+// pendingLaunch is a launch that is waiting in a launchBatcher. expected and err are valid once done is closed.
+type pendingLaunch struct {
+	publication Publication
+	machines    []string
+	done        chan struct{}
+	expected    []string // minions that the master listed as recipients
+	err         error
 }
 
-// gathering puts the launches together that wait for one master.
-type gathering struct {
-	mu      sync.Mutex // guards what follows
-	waiting []*parcel
-	busy    bool
+// launchBatcher collects the launches that are waiting to be published through one master.
+type launchBatcher struct {
+	mu      sync.Mutex // guards the fields below
+	pending []*pendingLaunch
+	running bool
 }
 
-// gather publishes a launch, with those that wait as well.
-func (m *Masters) gather(ctx context.Context, c *connection, p *parcel) ([]string, error) {
-	g := &c.gathering
-	g.mu.Lock()
-	g.waiting = append(g.waiting, p)
-	begin := !g.busy
-	g.busy = true
-	g.mu.Unlock()
-	if begin {
-		go m.bring(context.WithoutCancel(ctx), c) // for all who wait, whoever of them leaves; it ends when nobody does
+// publishBatched publishes launch together with any other launches that are waiting for the same master. It returns the
+// minions that the master listed as recipients.
+func (m *Masters) publishBatched(ctx context.Context, c *connection, launch *pendingLaunch) ([]string, error) {
+	batcher := &c.batcher
+	batcher.mu.Lock()
+	batcher.pending = append(batcher.pending, launch)
+	needsStart := !batcher.running
+	batcher.running = true
+	batcher.mu.Unlock()
+	if needsStart {
+		// The goroutine serves all waiting callers, so it must survive this one. It exits when no launch is left.
+		go m.runBatcher(context.WithoutCancel(ctx), c)
 	}
 	select {
-	case <-p.done:
-		return p.got, p.err
+	case <-launch.done:
+		return launch.expected, launch.err
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: wait for %s: %w", ErrOutcomeUnknown, c.get().Name(), ctx.Err())
+		return nil, fmt.Errorf("%w: wait for %s: %w", ErrOutcomeUnknown, c.getMaster().Name(), ctx.Err())
 	}
 }
 
-// bring publishes until nothing waits.
-func (m *Masters) bring(ctx context.Context, c *connection) {
-	g := &c.gathering
+// runBatcher publishes the pending launches of a connection until there are none left.
+func (m *Masters) runBatcher(ctx context.Context, c *connection) {
+	batcher := &c.batcher
 	for {
-		g.mu.Lock()
-		list := g.waiting
-		g.waiting, g.busy = nil, len(list) > 0
-		g.mu.Unlock()
-		if len(list) == 0 {
+		batcher.mu.Lock()
+		launches := batcher.pending
+		batcher.pending, batcher.running = nil, len(launches) > 0
+		batcher.mu.Unlock()
+		if len(launches) == 0 {
 			return
 		}
-		var all sync.WaitGroup
-		for _, bundle := range bundles(list) {
-			all.Go(func() { m.publishBundle(ctx, c, bundle) })
+		var wg sync.WaitGroup
+		for _, bundle := range splitIntoBundles(launches) {
+			wg.Go(func() { m.publishBundle(ctx, c, bundle) })
 		}
-		all.Wait()
+		wg.Wait()
 	}
 }
 
-// bundles parts launches into publications: what they have in common must be the same.
-func bundles(list []*parcel) (out [][]*parcel) {
-	open := make(map[string]int) // what is common → place in out
-	bytes, machines := make(map[int]int), make(map[int]map[string]bool)
-	for _, p := range list {
-		common := p.launch.carries.common()
-		at, ok := open[common]
-		size := len(p.machines) * (len(p.launch.carries.id) + len(p.launch.carries.token) + 2)
-		for _, id := range p.machines {
+// splitIntoBundles groups launches into bundles that stay within the size limits. All launches in a bundle have the
+// same bundleKey.
+func splitIntoBundles(launches []*pendingLaunch) (bundles [][]*pendingLaunch) {
+	openBundles := make(map[string]int) // bundle key → index in bundles
+	sizes, machines := make(map[int]int), make(map[int]map[string]bool)
+	for _, launch := range launches {
+		key := launch.publication.payload.bundleKey()
+		index, ok := openBundles[key]
+		size := len(launch.machines) * (len(launch.publication.payload.id) + len(launch.publication.payload.token) + 2)
+		for _, id := range launch.machines {
 			size += len(id)
 		}
-		if !ok || bytes[at]+size > bundleBytes || len(machines[at])+len(p.machines) > bundleMachines {
-			at = len(out)
-			out, open[common], machines[at] = append(out, nil), at, make(map[string]bool)
+		if !ok || sizes[index]+size > maxBundleBytes || len(machines[index])+len(launch.machines) > maxBundleMachines {
+			index = len(bundles)
+			bundles, openBundles[key], machines[index] = append(bundles, nil), index, make(map[string]bool)
 		}
-		out[at] = append(out[at], p)
-		bytes[at] += size
-		for _, id := range p.machines {
-			machines[at][id] = true
+		bundles[index] = append(bundles[index], launch)
+		sizes[index] += size
+		for _, id := range launch.machines {
+			machines[index][id] = true
 		}
 	}
-	return out
+	return bundles
 }
 
-func (m *Masters) publishBundle(ctx context.Context, c *connection, list []*parcel) {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+// publishBundle publishes launches in one publication and wakes their callers. A single launch is published unchanged,
+// under its own ID.
+func (m *Masters) publishBundle(ctx context.Context, c *connection, launches []*pendingLaunch) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	p := list[0].launch
-	if len(list) > 1 {
+	p := launches[0].publication
+	if len(launches) > 1 {
 		var machines []string
-		for _, one := range list {
-			machines = append(machines, one.machines...)
+		for _, launch := range launches {
+			machines = append(machines, launch.machines...)
 		}
-		machines = sorted(machines)
-		p = Publication{ID: m.o.QuestionID(machines), Target: Expression{Type: "list", Text: machines}, Function: "cmd.run_all", Kwargs: runAll(manyCommand(list), startLimit)}
+		machines = sortUnique(machines)
+		p = Publication{ID: m.opts.QuestionID(machines), Target: Expression{Type: "list", Text: machines}, Function: "cmd.run_all", Kwargs: runAllKwargs(bundleCommand(launches), wrapperStartTimeout)}
 	}
-	got, err := c.publish(ctx, &p)
-	for _, one := range list {
-		if len(list) > 1 && !notPublished(err) { // else the next master gets them together, too
-			m.history.bundled(one.launch.ID, p.ID)
+	expected, err := c.publish(ctx, &p)
+	for _, launch := range launches {
+		// If nothing was published, the launches may be bundled again for the next master.
+		if len(launches) > 1 && !notPublished(err) {
+			m.history.recordBundle(launch.publication.ID, p.ID)
 		}
-		one.got, one.err = got, err
-		close(one.done)
+		launch.expected, launch.err = expected, err
+		close(launch.done)
 	}
 }
 
-// common gives what makes launches fit into one publication.
-func (c *carried) common() string {
-	return strings.Join([]string{c.wrapper, c.cluster, c.pin, c.window.String(), c.identity, strings.Join(c.urls, ",")}, "\x00")
+// bundleKey returns a key that is equal for launches that can share a bundle.
+func (payload *launchPayload) bundleKey() string {
+	return strings.Join([]string{payload.wrapperPath, payload.cluster, payload.pin, payload.window.String(), payload.identity, strings.Join(payload.urls, ",")}, "\x00")
 }
 
-// manyCommand is command for several launches: each machine takes its own of them out of the text.
-func manyCommand(list []*parcel) string {
+// bundleCommand returns the command template for a bundle. Each machine selects its own launches when it renders the
+// template.
+func bundleCommand(launches []*pendingLaunch) string {
 	type group struct {
-		own []string // as in carried
-		on  map[string][]string
+		matchTerms        []string // see launchPayload.matchTerms
+		launchesByMachine map[string][]string
 	}
 	var groups []*group
-	for _, p := range list {
-		c := p.launch.carries
-		i := slices.IndexFunc(groups, func(g *group) bool { return slices.Equal(g.own, c.own) })
+	for _, launch := range launches {
+		payload := launch.publication.payload
+		i := slices.IndexFunc(groups, func(g *group) bool { return slices.Equal(g.matchTerms, payload.matchTerms) })
 		if i < 0 {
 			i = len(groups)
-			groups = append(groups, &group{own: c.own, on: make(map[string][]string)})
+			groups = append(groups, &group{matchTerms: payload.matchTerms, launchesByMachine: make(map[string][]string)})
 		}
-		for _, id := range p.machines {
-			groups[i].on[id] = append(groups[i].on[id], c.id+":"+c.token)
+		for _, id := range launch.machines {
+			groups[i].launchesByMachine[id] = append(groups[i].launchesByMachine[id], payload.id+":"+payload.token)
 		}
 	}
-	var word strings.Builder
+	var template strings.Builder
 	for _, g := range groups {
-		word.WriteString("{% set mine = {")
-		for _, id := range slices.Sorted(maps.Keys(g.on)) {
-			word.WriteString(literal(id) + ": " + literal(strings.Join(g.on[id], " ")) + ", ")
+		template.WriteString("{% set mine = {")
+		for _, id := range slices.Sorted(maps.Keys(g.launchesByMachine)) {
+			template.WriteString(jinjaString(id) + ": " + jinjaString(strings.Join(g.launchesByMachine[id], " ")) + ", ")
 		}
-		word.WriteString("}.get(opts['id'] | string) %}{% if mine %}")
-		if g.own != nil {
-			word.WriteString("{{ '+' if " + ownMatch(g.own) + " else '-' }} ")
+		template.WriteString("}.get(opts['id'] | string) %}{% if mine %}")
+		if g.matchTerms != nil {
+			template.WriteString("{{ '+' if " + jinjaMatchCondition(g.matchTerms) + " else '-' }} ")
 		} else {
-			word.WriteString("+ ")
+			template.WriteString("+ ")
 		}
-		word.WriteString("{{ mine }} {% endif %}")
+		template.WriteString("{{ mine }} {% endif %}")
 	}
-	c := list[0].launch.carries
-	return c.commandLine(manyScript,
-		"'"+word.String()+"'", "--machine", machineWord, "--cluster", c.cluster,
-		"--urls", quote(strings.Join(c.urls, ",")), "--pin", c.pin, "--window", c.window.String(), "--identity", c.identity,
+	payload := launches[0].publication.payload
+	return payload.commandLine(bundleScript,
+		"'"+template.String()+"'", "--machine", machineTemplate, "--cluster", payload.cluster,
+		"--urls", shellQuote(strings.Join(payload.urls, ",")), "--pin", payload.pin, "--window", payload.window.String(), "--identity", payload.identity,
 	)
 }
 
-// about gives what a minion said of one launch of several, nil if it started a wrapper for it.
-func (r *Return) about(launch saltpeter.LaunchID) *Return {
+// resultForLaunch extracts the error for one launch from a minion's return for a bundle. It returns nil if the minion
+// started the wrapper for that launch.
+func (r *Return) resultForLaunch(launchID saltpeter.LaunchID) *Return {
 	if r.Refused != "" {
 		return r
 	}
 	for line := range strings.Lines(r.Stdout) {
-		if said, ok := strings.CutPrefix(line, launch.String()+" "); ok {
-			number, text, _ := strings.Cut(said, " ")
-			code, _ := strconv.Atoi(number)
+		if rest, ok := strings.CutPrefix(line, launchID.String()+" "); ok {
+			codeText, text, _ := strings.Cut(rest, " ")
+			code, _ := strconv.Atoi(codeText)
 			return &Return{Minion: r.Minion, Code: max(code, 1), Stdout: text}
 		}
 	}
-	if r.Code != 0 && r.Stdout == "" { // the script itself came to nothing
+	if r.Code != 0 && r.Stdout == "" { // the script itself failed
 		return r
 	}
 	return nil
 }
 
-// Gathers implements scheduler.BatchLauncher.
-func (m *Masters) Gathers() bool { return m.o.Together != nil && m.o.Together() }
+// Gathers reports whether concurrent launches may be bundled. It implements scheduler.BatchLauncher.
+func (m *Masters) Gathers() bool { return m.opts.Together != nil && m.opts.Together() }

@@ -14,19 +14,19 @@ import (
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
 
-// A master that remembers nothing of some minions takes them for matched. Those whose own data doesn't match start nothing, however they are
-// published to: in a list, by the expression, again, or where publishing is executing.
+// A master treats minions without cached data as matched. Those whose own data does not match must start nothing,
+// whether they are reached by a list, by the expression, by a repeated publish or without the wrapper.
 func TestOnlyMatchedMinionsStart(t *testing.T) {
 	for _, matched := range []int{1, 300} {
 		for _, module := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%d, module %v", matched, module), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) { onlyMatchedStart(t, matched, module) })
+				synctest.Test(t, func(t *testing.T) { checkOnlyMatchedMinionsStart(t, matched, module) })
 			})
 		}
 	}
 }
 
-func onlyMatchedStart(t *testing.T, matched int, module bool) {
+func checkOnlyMatchedMinionsStart(t *testing.T, matched int, module bool) {
 	fleet, want := salttest.NewFleet(), []string{}
 	for i := range matched {
 		want = append(want, fmt.Sprintf("db%03d", i))
@@ -46,20 +46,22 @@ func onlyMatchedStart(t *testing.T, matched int, module bool) {
 	if err != nil || len(found) != matched+1 {
 		t.Fatalf("resolved to %d, %v: the fake remembers everything", len(found), err)
 	}
-	for number, up := range []int{matched + 1, matched} { // a run on all says of each why it did not start, a run on some wants those that do
+	// A run on all machines keeps the unmatched ones, so that it can report why they did not start. A run on a fixed
+	// number of machines wants only those that match.
+	for wanted, wantUp := range []int{matched + 1, matched} {
 		job := *job
-		job.NumberOfTargets = number
+		job.NumberOfTargets = wanted
 		found, err := m.Resolve(t.Context(), job, nil, true)
 		down := slices.DeleteFunc(found, func(r saltpeter.Resolved) bool { return r.Up })
-		if err != nil || len(down) != matched+1-up {
-			t.Errorf("%d of them: %v are down, %v", number, down, err)
+		if err != nil || len(down) != matched+1-wantUp {
+			t.Errorf("%d of them: %v are down, %v", wanted, down, err)
 		}
 	}
 	launch := &saltpeter.Launch{ID: saltpeter.LaunchIDAt(time.Now()), AllMatched: true}
 	for _, f := range found {
 		launch.Machines = append(launch.Machines, f.Machine)
 	}
-	executed := func(id saltpeter.LaunchID) {
+	assertExecutions := func(id saltpeter.LaunchID) {
 		t.Helper()
 		if got := fleet.Executions(id); len(got) != matched || got["web"] > 0 {
 			t.Errorf("%d executed it, web %d times", len(got), got["web"])
@@ -68,26 +70,26 @@ func onlyMatchedStart(t *testing.T, matched int, module bool) {
 	if err := m.Publish(t.Context(), launch, job, time.Minute); err != nil {
 		t.Fatal(err)
 	}
-	executed(launch.ID)
-	why := m.Refused(t.Context(), launch.ID, []string{"web", "db000"})
-	if len(why) != 1 || !why[0].Unmatched || !strings.HasPrefix(why[0].Text, "web started no wrapper: ") || !strings.Contains(why[0].Text, "does not match") ||
-		strings.Contains(why[0].Text, "MINION") {
-		t.Errorf("who started no wrapper: %+v", why)
+	assertExecutions(launch.ID)
+	failures := m.Refused(t.Context(), launch.ID, []string{"web", "db000"})
+	if len(failures) != 1 || !failures[0].Unmatched || !strings.HasPrefix(failures[0].Text, "web started no wrapper: ") || !strings.Contains(failures[0].Text, "does not match") ||
+		strings.Contains(failures[0].Text, "MINION") {
+		t.Errorf("who started no wrapper: %+v", failures)
 	}
 	fleet.Restart("web")
 	if err := m.Publish(t.Context(), &saltpeter.Launch{ID: launch.ID, Machines: []string{"web"}}, job, time.Minute); err != nil {
 		t.Fatal(err)
 	}
-	executed(launch.ID)
+	assertExecutions(launch.ID)
 
 	launch.ID++
-	if left, err := m.Execute(t.Context(), launch, job, time.Now().Add(time.Second)); err != nil || len(left) > 0 {
-		t.Fatal(left, err)
+	if unreached, err := m.Execute(t.Context(), launch, job, time.Now().Add(time.Second)); err != nil || len(unreached) > 0 {
+		t.Fatal(unreached, err)
 	}
-	executed(launch.ID)
-	back, err := m.Returned(t.Context(), launch, job)
-	i := slices.IndexFunc(back, func(r saltpeter.Returned) bool { return r.Machine == "web" })
-	if err != nil || i < 0 || !back[i].Declined || !back[i].Unmatched || back[i].Text == "" {
-		t.Errorf("what came back of web: %d of %d, %v", i, len(back), err)
+	assertExecutions(launch.ID)
+	returned, err := m.Returned(t.Context(), launch, job)
+	i := slices.IndexFunc(returned, func(r saltpeter.Returned) bool { return r.Machine == "web" })
+	if err != nil || i < 0 || !returned[i].Declined || !returned[i].Unmatched || returned[i].Text == "" {
+		t.Errorf("what came back of web: %d of %d, %v", i, len(returned), err)
 	}
 }

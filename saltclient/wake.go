@@ -10,58 +10,62 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Waiting makes the publication that has wrappers wait on machines for what is launched there, without a target. It holds no token: the
-// machine's key is all that lets a wrapper wait.
+// Waiting returns the publication that starts standby wrappers for a job. The caller must set its ID and target. It
+// contains no token, because a standby wrapper authenticates only with the machine's key.
 func (s *Starter) Waiting(job *saltpeter.Job, spread time.Duration) (*Publication, error) {
 	if identity := s.Identity(); identity != saltpeter.IdentitySaltKey {
-		return nil, fmt.Errorf("%w: wrapper_identity %s lets no wrapper wait", errLaunch, identity)
+		return nil, fmt.Errorf("%w: wrapper_identity %s lets no wrapper wait", errInvalidLaunch, identity)
 	}
 	_, pin, err := s.Secrets(saltpeter.LaunchIDAt(time.Now()))
 	if err != nil {
 		return nil, err
 	}
-	c := carried{cluster: s.Cluster, pin: pin, urls: s.URLs(job), window: spread, wrapper: job.WrapperPath}
-	if err := c.checkCommon(); err != nil {
+	payload := launchPayload{cluster: s.Cluster, pin: pin, urls: s.URLs(job), window: spread, wrapperPath: job.WrapperPath}
+	if err := payload.validateCommon(); err != nil {
 		return nil, err
 	}
 	if s.Module {
 		return &Publication{Function: "saltpeter.wait", Kwargs: map[string]any{
-			"cluster": c.cluster, "urls": strings.Join(c.urls, ","), "pin": c.pin, "place": c.wrapper, "spread": spread.String(), "wrapper": c.wrapper,
-			"limit": int(startLimit / time.Second),
+			"cluster": payload.cluster, "urls": strings.Join(payload.urls, ","), "pin": payload.pin, "place": payload.wrapperPath, "spread": spread.String(), "wrapper": payload.wrapperPath,
+			"limit": int(wrapperStartTimeout / time.Second),
 		}}, nil
 	}
 	words := []string{
-		"/bin/sh -c", quote(startScript), quote(c.wrapper), "wait", "--machine", machineWord, "--cluster", c.cluster, "--urls", quote(strings.Join(c.urls, ",")),
-		"--pin", c.pin, "--identity", saltpeter.IdentitySaltKey, "--key", keyWord, "--place", quote(c.wrapper), "--spread", spread.String(),
+		"/bin/sh -c", shellQuote(startScript), shellQuote(payload.wrapperPath), "wait", "--machine", machineTemplate, "--cluster", payload.cluster, "--urls", shellQuote(strings.Join(payload.urls, ",")),
+		"--pin", payload.pin, "--identity", saltpeter.IdentitySaltKey, "--key", keyPathTemplate, "--place", shellQuote(payload.wrapperPath), "--spread", spread.String(),
 	}
-	return &Publication{Function: "cmd.run_all", Kwargs: runAll(strings.Join(words, " ")+stateWords, startLimit)}, nil
+	return &Publication{Function: "cmd.run_all", Kwargs: runAllKwargs(strings.Join(words, " ")+stateFlagTemplate, wrapperStartTimeout)}, nil
 }
 
-// Place implements scheduler.Prestarter: a job may name a wrapper of its own.
+// Place implements scheduler.Prestarter. It returns the job's wrapper path, which identifies the standby wrappers that
+// can take its launches. It returns "" if the job can't use standby wrappers.
 func (m *Masters) Place(job *saltpeter.Job) string {
-	if m.Judged(job) && expressionOf(job).beside([]string{"x"}).Type == "list" { // it can't stand in a ping's target
+	// The expression depends on minion data, but can't be used in a ping's target.
+	if m.Judged(job) && expressionOf(job).filteredTarget([]string{"x"}).Type == "list" {
 		return ""
 	}
 	return job.WrapperPath
 }
 
-// Judged implements scheduler.Prestarter: whether the machines' own data decides.
-func (m *Masters) Judged(job *saltpeter.Job) bool { return expressionOf(job).dataWords() != nil }
+// Judged reports whether machines must check the job's target against their own data. It implements
+// scheduler.Prestarter.
+func (m *Masters) Judged(job *saltpeter.Job) bool { return expressionOf(job).dataTerms() != nil }
 
-// Judge implements scheduler.Prestarter: who matches by its own data answers the ping.
+// Judge returns the machines whose own data matches the job's target. It sends a ping that only those machines reply
+// to. It implements scheduler.Prestarter.
 func (m *Masters) Judge(ctx context.Context, job *saltpeter.Job, machines []string) ([]string, error) {
-	return m.ping(ctx, machines, expressionOf(job), pingQuiet, nil)
+	return m.ping(ctx, machines, expressionOf(job), pingIdleTimeout, nil)
 }
 
-// Summon implements scheduler.Prestarter.
+// Summon starts standby wrappers on machines, which connect within spread. It implements scheduler.Prestarter.
 func (m *Masters) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {
-	p, err := m.o.Waiting(job, spread)
+	p, err := m.opts.Waiting(job, spread)
 	if err != nil {
 		return err
 	}
-	p.ID = m.o.QuestionID(machines)
+	p.ID = m.opts.QuestionID(machines)
 	err = m.publishAll(ctx, p, &saltpeter.Launch{ID: p.ID, Machines: machines}, job)
-	if _, ok := errors.AsType[strangers](err); ok { // their launch will say so
+	if _, ok := errors.AsType[unknownMinionsError](err); ok { // the launch itself will report these machines
 		return nil
 	}
 	return err

@@ -8,77 +8,78 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// fit reports whether a minion is matched.
-type fit func(id string) bool
+// matchFunc reports whether the minion with the given ID matches.
+type matchFunc func(id string) bool
 
-// compound reads the words of a compound expression: and binds closer than or.
-type compound struct {
-	words []string
-	word  func(string) (fit, error) // what one that is no operator matches
+// compoundParser parses the words of a compound expression. "and" has higher precedence than "or".
+type compoundParser struct {
+	words     []string
+	parseTerm func(string) (matchFunc, error) // parses a word that is not an operator
 }
 
-// all reads everything.
-func (c *compound) all() (fit, error) {
-	f, err := c.either()
-	if err == nil && len(c.words) > 0 {
-		err = fmt.Errorf("%w: compound with %q too many", saltclient.ErrExpression, c.words[0])
+// parse parses the whole expression, and fails if any words are left over.
+func (p *compoundParser) parse() (matchFunc, error) {
+	match, err := p.parseOr()
+	if err == nil && len(p.words) > 0 {
+		err = fmt.Errorf("%w: compound with %q too many", saltclient.ErrExpression, p.words[0])
 	}
-	return f, err
+	return match, err
 }
 
-func (c *compound) either() (fit, error) {
-	return c.joined("or", c.both, func(a, b fit) fit { return func(id string) bool { return a(id) || b(id) } })
+func (p *compoundParser) parseOr() (matchFunc, error) {
+	return p.parseBinary("or", p.parseAnd, func(a, b matchFunc) matchFunc { return func(id string) bool { return a(id) || b(id) } })
 }
 
-func (c *compound) both() (fit, error) {
-	return c.joined("and", c.one, func(a, b fit) fit { return func(id string) bool { return a(id) && b(id) } })
+func (p *compoundParser) parseAnd() (matchFunc, error) {
+	return p.parseBinary("and", p.parseUnary, func(a, b matchFunc) matchFunc { return func(id string) bool { return a(id) && b(id) } })
 }
 
-func (c *compound) joined(operator string, part func() (fit, error), join func(a, b fit) fit) (fit, error) {
-	f, err := part()
-	for err == nil && c.take(operator) {
-		var next fit
-		if next, err = part(); err == nil {
-			f = join(f, next)
+func (p *compoundParser) parseBinary(operator string, parseOperand func() (matchFunc, error), join func(a, b matchFunc) matchFunc) (matchFunc, error) {
+	match, err := parseOperand()
+	for err == nil && p.consume(operator) {
+		var next matchFunc
+		if next, err = parseOperand(); err == nil {
+			match = join(match, next)
 		}
 	}
-	return f, err
+	return match, err
 }
 
-func (c *compound) one() (fit, error) {
+func (p *compoundParser) parseUnary() (matchFunc, error) {
 	switch {
-	case c.take("not"):
-		f, err := c.one()
-		return func(id string) bool { return !f(id) }, err
-	case c.take("("):
-		f, err := c.either()
-		if err == nil && !c.take(")") {
+	case p.consume("not"):
+		match, err := p.parseUnary()
+		return func(id string) bool { return !match(id) }, err
+	case p.consume("("):
+		match, err := p.parseOr()
+		if err == nil && !p.consume(")") {
 			err = fmt.Errorf("%w: compound without )", saltclient.ErrExpression)
 		}
-		return f, err
-	case len(c.words) == 0 || slices.Contains([]string{"and", "or", ")"}, c.words[0]):
+		return match, err
+	case len(p.words) == 0 || slices.Contains([]string{"and", "or", ")"}, p.words[0]):
 		return nil, fmt.Errorf("%w: compound with an operator out of place", saltclient.ErrExpression)
 	}
-	word := c.words[0]
-	c.words = c.words[1:]
-	return c.word(word)
+	word := p.words[0]
+	p.words = p.words[1:]
+	return p.parseTerm(word)
 }
 
-func (c *compound) take(operator string) bool {
-	if len(c.words) == 0 || c.words[0] != operator {
+// consume removes the next word if it equals operator, and reports whether it did.
+func (p *compoundParser) consume(operator string) bool {
+	if len(p.words) == 0 || p.words[0] != operator {
 		return false
 	}
-	c.words = c.words[1:]
+	p.words = p.words[1:]
 	return true
 }
 
-// engines are what stands before the @ of a word.
-var engines = map[string]string{"G": "grain", "I": "pillar", "L": "list", "E": "pcre", "N": "nodegroup"}
+// termTypes maps the prefix before the "@" in a compound term to its target type.
+var termTypes = map[string]string{"G": "grain", "I": "pillar", "L": "list", "E": "pcre", "N": "nodegroup"}
 
-// expressionOf gives a word of a compound expression as one of its own.
-func expressionOf(word string) saltclient.Expression {
-	if engine, text, ok := strings.Cut(word, "@"); ok && engines[engine] != "" {
-		e := saltclient.Expression{Type: engines[engine], Text: []string{text}}
+// termToExpression converts one term of a compound expression to a standalone expression.
+func termToExpression(word string) saltclient.Expression {
+	if prefix, text, ok := strings.Cut(word, "@"); ok && termTypes[prefix] != "" {
+		e := saltclient.Expression{Type: termTypes[prefix], Text: []string{text}}
 		if e.Type == "list" {
 			e.Text = strings.Split(text, ",")
 		}

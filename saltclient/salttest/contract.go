@@ -17,58 +17,62 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// Subject is a master under contract, and what its world is like.
+// Subject is a master under test, with a description of its minions and configuration.
 type Subject struct {
 	Master  saltclient.Master
-	Up      []string // two or more minions that answer; odd characters in their ids are welcome
-	Down    string   // one that the master has accepted and that does not run; "" if there is none
-	Matches []Match  // expressions that mean something here, beside globs and lists
-	Wrong   []saltclient.Expression
-	// Count makes the function and arguments of a publication whose executions can be counted.
-	Count      func(id saltpeter.LaunchID) (function string, kwargs map[string]any)
+	Up      []string // two or more running minions; IDs with special characters are encouraged
+	Down    string   // an accepted minion that is not running, or "" if there is none
+	Matches []Match  // valid expressions to test in addition to globs and lists
+	// Wrong lists further expressions that the master must reject.
+	Wrong []saltclient.Expression
+	// Count returns the function and arguments of a job whose executions can be counted.
+	Count func(id saltpeter.LaunchID) (function string, kwargs map[string]any)
+	// Executions returns how many times each minion has run the Count job with the given ID.
 	Executions func(t *testing.T, id saltpeter.LaunchID) map[string]int
-	// Fails is a function that writes "out" and "err" and ends with code 7, Refused one that can't be done; they are like
-	// Count's. Nil where a subject can't.
+	// Fails returns a job that prints "out" to stdout and "err" to stderr, and exits with code 7. Refused returns a job
+	// that Salt can't run. Either may be nil if the subject does not support it.
 	Fails, Refused func() (function string, kwargs map[string]any)
-	// Faults are what can be done to the master. At the end of each the suite waits until it is healthy again.
+	// Faults lists the ways to break the master. After each one, the suite waits until the master is healthy again.
 	Faults   []SubjectFault
-	Patience time.Duration // how long what must come may take
+	Patience time.Duration // how long to wait for an expected result
 }
 
-// Match is an expression and the minions that it means.
+// Match is an expression and the minions that it must match.
 type Match struct {
 	Expression saltclient.Expression
 	Minions    []string
 }
 
-// SubjectFault is something that makes the master fail.
+// SubjectFault is a way to break a Subject's master. Begin injects the fault, and End removes it.
 type SubjectFault struct {
 	Name       string
 	Begin, End func(t *testing.T)
 }
 
-// Setup calls check with a subject: a fresh one in a bubble for a fake, the same one again for real Salt.
+// Setup calls check with a Subject. A fake creates a new Subject in a synctest bubble for each call, and real Salt
+// reuses the same one.
 type Setup func(t *testing.T, check func(t *testing.T, s *Subject))
 
-// Contract checks what everybody who uses a saltclient.Master relies on.
+// Contract tests the behavior that all users of a saltclient.Master rely on.
 func Contract(t *testing.T, setup Setup) {
 	for _, c := range []struct {
 		name  string
 		check func(*testing.T, *Subject)
 	}{
-		{"Resolve", resolves}, {"NoMatch", matchesNobody}, {"WrongExpression", refusesWrong}, {"Publish", publishes},
-		{"SameIDTwice", publishesTwice}, {"WiderList", publishesWider}, {"TooOld", refusesOld}, {"Returns", returns}, {"Refused", saysRefused},
-		{"Ping", pings}, {"PingMatched", pingsMatched}, {"PingSilent", pingsSilent}, {"Key", keys}, {"Health", isHealthy}, {"SideBySide", worksSideBySide},
-		{"ContextEnds", endsWithContext}, {"Faults", fails},
+		{"Resolve", checkResolve}, {"NoMatch", checkNoMatch}, {"WrongExpression", checkInvalidExpression}, {"Publish", checkPublish},
+		{"SameIDTwice", checkSameIDTwice}, {"WiderList", checkWiderList}, {"TooOld", checkExpiredDeadline}, {"Returns", checkReturns}, {"Refused", checkRejectedJob},
+		{"Ping", checkPing}, {"PingMatched", checkPingWithFilter}, {"PingSilent", checkPingDownMinion}, {"Key", checkKey}, {"Health", checkHealth}, {"SideBySide", checkConcurrentCalls},
+		{"ContextEnds", checkCanceledContext}, {"Faults", checkFaults},
 	} {
 		t.Run(c.name, func(t *testing.T) { setup(t, c.check) })
 	}
 }
 
-// output is how much is wanted of returns, in bytes: more than there is.
-const output = 1 << 10
+// outputLimit is the output limit of the test jobs, in bytes. It is larger than any of their outputs.
+const outputLimit = 1 << 10
 
-// lastID makes ids as the state machine does: from the clock, each larger than the last.
+// lastID is the last ID that nextID returned. Like launch IDs, these IDs are based on the clock and strictly
+// increasing.
 var lastID atomic.Int64
 
 func nextID() saltpeter.LaunchID {
@@ -81,19 +85,22 @@ func nextID() saltpeter.LaunchID {
 	}
 }
 
-func list(ids ...string) saltclient.Expression {
+func listExpr(ids ...string) saltclient.Expression {
 	return saltclient.Expression{Type: "list", Text: ids}
 }
 
-func glob(text string) saltclient.Expression {
+func globExpr(text string) saltclient.Expression {
 	return saltclient.Expression{Type: "glob", Text: []string{text}}
 }
 
-// globOf matches one minion. Salt 3008 takes a comma in a glob for the end of one and the begin of another.
-func globOf(id string) saltclient.Expression { return glob(strings.ReplaceAll(id, ",", "?")) }
+// globForMinion returns a glob that matches the minion id. It replaces commas with wildcards, because Salt 3008 treats
+// a comma as a separator between globs.
+func globForMinion(id string) saltclient.Expression {
+	return globExpr(strings.ReplaceAll(id, ",", "?"))
+}
 
-// all gives the minions that the master knows.
-func (s *Subject) all() []string {
+// allMinions returns the minions that the master has accepted, sorted.
+func (s *Subject) allMinions() []string {
 	out := slices.Clone(s.Up)
 	if s.Down != "" {
 		out = append(out, s.Down)
@@ -102,34 +109,34 @@ func (s *Subject) all() []string {
 	return out
 }
 
-func (s *Subject) ctx(t *testing.T) context.Context {
+func (s *Subject) timeoutContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), s.Patience)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// publish publishes what is counted.
-func (s *Subject) publish(t *testing.T, id saltpeter.LaunchID, e saltclient.Expression, want ...string) {
+// mustPublish publishes the Count job to e, and checks that the master lists want as the recipients.
+func (s *Subject) mustPublish(t *testing.T, id saltpeter.LaunchID, e saltclient.Expression, want ...string) {
 	t.Helper()
 	fun, kwargs := s.Count(id)
-	got, err := s.Master.Publish(s.ctx(t), &saltclient.Publication{ID: id, Target: e, Function: fun, Kwargs: kwargs, Output: output})
-	if err != nil || !same(got, want) {
+	got, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{ID: id, Target: e, Function: fun, Kwargs: kwargs, Output: outputLimit})
+	if err != nil || !equalUnordered(got, want) {
 		t.Fatalf("publish to %v: got %q, %v, want %q", e, got, err, want)
 	}
 }
 
-// awaitReturns waits until these minions, and no others, have returned, and gives their returns by minion.
-func (s *Subject) awaitReturns(t *testing.T, id saltpeter.LaunchID, minions ...string) map[string]saltclient.Return {
+// waitForReturns waits until exactly the given minions have returned, and returns their results by minion.
+func (s *Subject) waitForReturns(t *testing.T, id saltpeter.LaunchID, minions ...string) map[string]saltclient.Return {
 	t.Helper()
-	ctx := s.ctx(t)
+	ctx := s.timeoutContext(t)
 	for {
-		got, err := s.Master.Returns(ctx, id, append(s.all(), "nobody"), output)
-		by := make(map[string]saltclient.Return)
+		got, err := s.Master.Returns(ctx, id, append(s.allMinions(), "nobody"), outputLimit)
+		byMinion := make(map[string]saltclient.Return)
 		for _, r := range got {
-			by[r.Minion] = r
+			byMinion[r.Minion] = r
 		}
-		if err == nil && same(slices.Collect(maps.Keys(by)), minions) {
-			return by
+		if err == nil && equalUnordered(slices.Collect(maps.Keys(byMinion)), minions) {
+			return byMinion
 		}
 		select {
 		case <-time.After(50 * time.Millisecond):
@@ -139,8 +146,8 @@ func (s *Subject) awaitReturns(t *testing.T, id saltpeter.LaunchID, minions ...s
 	}
 }
 
-// executed waits until each has done it once, and no other has.
-func (s *Subject) executed(t *testing.T, id saltpeter.LaunchID, minions ...string) {
+// waitForExecutions waits until each of the given minions has run the job once, and no other minion has run it.
+func (s *Subject) waitForExecutions(t *testing.T, id saltpeter.LaunchID, minions ...string) {
 	t.Helper()
 	want := make(map[string]int)
 	for _, m := range minions {
@@ -159,69 +166,69 @@ func (s *Subject) executed(t *testing.T, id saltpeter.LaunchID, minions ...strin
 	}
 }
 
-func same(a, b []string) bool {
+func equalUnordered(a, b []string) bool {
 	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }
 
-func resolves(t *testing.T, s *Subject) {
+func checkResolve(t *testing.T, s *Subject) {
 	matches := append([]Match{
-		{glob("*"), s.all()}, {list(s.all()...), s.all()}, {list(s.Up[0]), s.Up[:1]}, {globOf(s.Up[0]), s.Up[:1]},
+		{globExpr("*"), s.allMinions()}, {listExpr(s.allMinions()...), s.allMinions()}, {listExpr(s.Up[0]), s.Up[:1]}, {globForMinion(s.Up[0]), s.Up[:1]},
 	}, s.Matches...)
 	for _, m := range matches {
-		got, err := s.Master.Resolve(s.ctx(t), m.Expression)
-		if err != nil || !same(got.Minions, m.Minions) || len(got.Missing) > 0 {
+		got, err := s.Master.Resolve(s.timeoutContext(t), m.Expression)
+		if err != nil || !equalUnordered(got.Minions, m.Minions) || len(got.Missing) > 0 {
 			t.Errorf("%v: got %+v, %v, want %q", m.Expression, got, err, m.Minions)
 		}
 		if !slices.IsSorted(got.Minions) {
 			t.Errorf("%v: not sorted: %q", m.Expression, got.Minions)
 		}
 	}
-	got, err := s.Master.Resolve(s.ctx(t), list("zz-nobody", s.Up[0], "aa-nobody"))
+	got, err := s.Master.Resolve(s.timeoutContext(t), listExpr("zz-nobody", s.Up[0], "aa-nobody"))
 	if err != nil || !slices.Equal(got.Minions, s.Up[:1]) || !slices.Equal(got.Missing, []string{"aa-nobody", "zz-nobody"}) {
 		t.Errorf("a list of known and unknown: got %+v, %v", got, err)
 	}
 }
 
-func matchesNobody(t *testing.T, s *Subject) {
+func checkNoMatch(t *testing.T, s *Subject) {
 	id := nextID()
-	for _, e := range []saltclient.Expression{glob("nobody-*"), list("nobody")} {
-		if got, err := s.Master.Resolve(s.ctx(t), e); err != nil || len(got.Minions) > 0 {
+	for _, e := range []saltclient.Expression{globExpr("nobody-*"), listExpr("nobody")} {
+		if got, err := s.Master.Resolve(s.timeoutContext(t), e); err != nil || len(got.Minions) > 0 {
 			t.Errorf("resolve %v: got %+v, %v", e, got, err)
 		}
-		s.publish(t, id, e)
+		s.mustPublish(t, id, e)
 	}
-	if got, err := s.Master.Returns(s.ctx(t), id, s.all(), output); err != nil || len(got) > 0 {
+	if got, err := s.Master.Returns(s.timeoutContext(t), id, s.allMinions(), outputLimit); err != nil || len(got) > 0 {
 		t.Errorf("returns: %v, %v", got, err)
 	}
-	s.executed(t, id)
+	s.waitForExecutions(t, id)
 }
 
-func refusesWrong(t *testing.T, s *Subject) {
-	wrong := append([]saltclient.Expression{{Type: "glob"}, {Type: "glob", Text: []string{"a", "b"}}, {Type: "nonsense", Text: []string{"x"}}}, s.Wrong...)
-	for _, e := range wrong {
-		if got, err := s.Master.Resolve(s.ctx(t), e); !errors.Is(err, saltclient.ErrExpression) {
+func checkInvalidExpression(t *testing.T, s *Subject) {
+	invalid := append([]saltclient.Expression{{Type: "glob"}, {Type: "glob", Text: []string{"a", "b"}}, {Type: "nonsense", Text: []string{"x"}}}, s.Wrong...)
+	for _, e := range invalid {
+		if got, err := s.Master.Resolve(s.timeoutContext(t), e); !errors.Is(err, saltclient.ErrExpression) {
 			t.Errorf("resolve %v: got %+v, %v", e, got, err)
 		}
 		fun, kwargs := s.Count(1)
-		got, err := s.Master.Publish(s.ctx(t), &saltclient.Publication{ID: nextID(), Target: e, Function: fun, Kwargs: kwargs, Output: output})
+		got, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{ID: nextID(), Target: e, Function: fun, Kwargs: kwargs, Output: outputLimit})
 		if !errors.Is(err, saltclient.ErrExpression) {
 			t.Errorf("publish to %v: got %q, %v", e, got, err)
 		}
 	}
 }
 
-func publishes(t *testing.T, s *Subject) {
+func checkPublish(t *testing.T, s *Subject) {
 	for _, c := range []struct {
-		e       saltclient.Expression
-		matched []string
-		does    []string
+		target    saltclient.Expression
+		matched   []string
+		executing []string
 	}{
-		{glob("*"), s.all(), s.Up}, {list(s.Up[1]), s.Up[1:2], s.Up[1:2]}, {list(s.Up[0], "nobody"), s.Up[:1], s.Up[:1]},
+		{globExpr("*"), s.allMinions(), s.Up}, {listExpr(s.Up[1]), s.Up[1:2], s.Up[1:2]}, {listExpr(s.Up[0], "nobody"), s.Up[:1], s.Up[:1]},
 	} {
 		id := nextID()
-		s.publish(t, id, c.e, c.matched...)
-		s.executed(t, id, c.does...)
-		for m, r := range s.awaitReturns(t, id, c.does...) {
+		s.mustPublish(t, id, c.target, c.matched...)
+		s.waitForExecutions(t, id, c.executing...)
+		for m, r := range s.waitForReturns(t, id, c.executing...) {
 			if r.Code != 0 || !r.Success || r.Refused != "" {
 				t.Errorf("%s returned %+v", m, r)
 			}
@@ -229,43 +236,44 @@ func publishes(t *testing.T, s *Subject) {
 	}
 }
 
-func publishesTwice(t *testing.T, s *Subject) {
+func checkSameIDTwice(t *testing.T, s *Subject) {
 	id := nextID()
 	for range 3 {
-		s.publish(t, id, list(s.Up...), s.Up...)
-		s.awaitReturns(t, id, s.Up...)
+		s.mustPublish(t, id, listExpr(s.Up...), s.Up...)
+		s.waitForReturns(t, id, s.Up...)
 	}
-	s.executed(t, id, s.Up...)
+	s.waitForExecutions(t, id, s.Up...)
 }
 
-func publishesWider(t *testing.T, s *Subject) {
+func checkWiderList(t *testing.T, s *Subject) {
 	id := nextID()
-	s.publish(t, id, list(s.Up[0]), s.Up[0])
-	s.executed(t, id, s.Up[0])
-	s.publish(t, id, list(s.Up...), s.Up...)
-	s.executed(t, id, s.Up...)
-	s.awaitReturns(t, id, s.Up...)
+	s.mustPublish(t, id, listExpr(s.Up[0]), s.Up[0])
+	s.waitForExecutions(t, id, s.Up[0])
+	s.mustPublish(t, id, listExpr(s.Up...), s.Up...)
+	s.waitForExecutions(t, id, s.Up...)
+	s.waitForReturns(t, id, s.Up...)
 }
 
-func refusesOld(t *testing.T, s *Subject) {
+func checkExpiredDeadline(t *testing.T, s *Subject) {
 	id, later := nextID(), nextID()
 	fun, kwargs := s.Count(id)
-	_, err := s.Master.Publish(s.ctx(t), &saltclient.Publication{ID: id, Target: list(s.Up[0]), Function: fun, Kwargs: kwargs, Output: output, Deadline: time.Now().Add(-time.Second)})
+	_, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: outputLimit, Deadline: time.Now().Add(-time.Second)})
 	if !errors.Is(err, saltclient.ErrUnreachable) {
 		t.Errorf("got %v", err)
 	}
-	s.publish(t, later, list(s.Up[0]), s.Up[0]) // what was published before would be executed before
-	s.executed(t, later, s.Up[0])
-	s.executed(t, id)
+	// If the expired job had been published, it would run before this one.
+	s.mustPublish(t, later, listExpr(s.Up[0]), s.Up[0])
+	s.waitForExecutions(t, later, s.Up[0])
+	s.waitForExecutions(t, id)
 	fun, kwargs = s.Count(id)
-	if _, err := s.Master.Publish(s.ctx(t), &saltclient.Publication{ID: id, Target: list(s.Up[0]), Function: fun, Kwargs: kwargs, Output: output, Deadline: time.Now().Add(s.Patience)}); err != nil {
+	if _, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: outputLimit, Deadline: time.Now().Add(s.Patience)}); err != nil {
 		t.Errorf("in time: %v", err)
 	}
-	s.executed(t, id, s.Up[0])
+	s.waitForExecutions(t, id, s.Up[0])
 }
 
-func returns(t *testing.T, s *Subject) {
-	if got, err := s.Master.Returns(s.ctx(t), nextID(), s.all(), output); err != nil || len(got) > 0 {
+func checkReturns(t *testing.T, s *Subject) {
+	if got, err := s.Master.Returns(s.timeoutContext(t), nextID(), s.allMinions(), outputLimit); err != nil || len(got) > 0 {
 		t.Errorf("of an id that was never published: %+v, %v", got, err)
 	}
 	if s.Fails == nil {
@@ -273,57 +281,57 @@ func returns(t *testing.T, s *Subject) {
 	}
 	id := nextID()
 	fun, kwargs := s.Fails()
-	if _, err := s.Master.Publish(s.ctx(t), &saltclient.Publication{ID: id, Target: list(s.Up...), Function: fun, Kwargs: kwargs, Output: output}); err != nil {
+	if _, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{ID: id, Target: listExpr(s.Up...), Function: fun, Kwargs: kwargs, Output: outputLimit}); err != nil {
 		t.Fatal(err)
 	}
-	for m, r := range s.awaitReturns(t, id, s.Up...) {
+	for m, r := range s.waitForReturns(t, id, s.Up...) {
 		if want := (saltclient.Return{Minion: m, Code: 7, Stdout: "out", Stderr: "err"}); r != want {
 			t.Errorf("got %+v, want %+v", r, want)
 		}
 	}
-	if got, err := s.Master.Returns(s.ctx(t), id, s.Up[1:2], output); err != nil || len(got) != 1 || got[0].Minion != s.Up[1] {
+	if got, err := s.Master.Returns(s.timeoutContext(t), id, s.Up[1:2], outputLimit); err != nil || len(got) != 1 || got[0].Minion != s.Up[1] {
 		t.Errorf("of one minion alone: %+v, %v", got, err)
 	}
 	id = nextID()
-	if _, err := s.Master.Publish(s.ctx(t), &saltclient.Publication{ID: id, Target: list(s.Up[0]), Function: fun, Kwargs: kwargs, Output: 2}); err != nil {
+	if _, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: 2}); err != nil {
 		t.Fatal(err)
 	}
-	r := s.awaitReturns(t, id, s.Up[0])[s.Up[0]]
+	r := s.waitForReturns(t, id, s.Up[0])[s.Up[0]]
 	if !strings.HasPrefix(r.Stdout, "ou") || len(r.Stdout)+len(r.Stderr)+r.LeftOut != 6 {
 		t.Errorf("of more than is wanted the rest is counted: %+v", r)
 	}
 }
 
-func saysRefused(t *testing.T, s *Subject) {
+func checkRejectedJob(t *testing.T, s *Subject) {
 	if s.Refused == nil {
 		return
 	}
 	id := nextID()
 	fun, kwargs := s.Refused()
-	if _, err := s.Master.Publish(s.ctx(t), &saltclient.Publication{ID: id, Target: list(s.Up[0]), Function: fun, Kwargs: kwargs, Output: output}); err != nil {
+	if _, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: outputLimit}); err != nil {
 		t.Fatal(err)
 	}
-	if r := s.awaitReturns(t, id, s.Up[0])[s.Up[0]]; r.Refused == "" || r.Code == 0 {
+	if r := s.waitForReturns(t, id, s.Up[0])[s.Up[0]]; r.Refused == "" || r.Code == 0 {
 		t.Errorf("got %+v", r)
 	}
 }
 
-// ping gives who answered within a time.
-func (s *Subject) ping(t *testing.T, limit time.Duration, minions ...string) (map[string]bool, error) {
-	ctx, cancel := context.WithTimeout(t.Context(), limit)
+// ping returns the minions that reply within timeout.
+func (s *Subject) ping(t *testing.T, timeout time.Duration, minions ...string) (map[string]bool, error) {
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	up := make(map[string]bool)
 	err := s.Master.Ping(ctx, saltclient.Ping{Minions: minions}, func(m string) { up[m] = true })
 	return up, err
 }
 
-func pings(t *testing.T, s *Subject) {
-	began := time.Now()
+func checkPing(t *testing.T, s *Subject) {
+	start := time.Now()
 	up, err := s.ping(t, s.Patience, append(slices.Clone(s.Up), "nobody")...)
-	if err != nil || !same(slices.Collect(maps.Keys(up)), s.Up) {
+	if err != nil || !equalUnordered(slices.Collect(maps.Keys(up)), s.Up) {
 		t.Errorf("got %v, %v", up, err)
 	}
-	if time.Since(began) >= s.Patience {
+	if time.Since(start) >= s.Patience {
 		t.Error("it waited to the end though all had answered")
 	}
 	if up, err := s.ping(t, s.Patience); err != nil || len(up) > 0 {
@@ -331,39 +339,40 @@ func pings(t *testing.T, s *Subject) {
 	}
 }
 
-// pingsMatched checks that where minions' data decides only those answer that match.
-func pingsMatched(t *testing.T, s *Subject) {
+// checkPingWithFilter checks that only the minions that match Ping.By reply, if that expression depends on minion data.
+func checkPingWithFilter(t *testing.T, s *Subject) {
 	for _, m := range s.Matches {
-		if m.Expression.Type == "pcre" || slices.Contains(m.Minions, s.Down) { // the one would be waited for
+		// A pcre depends only on IDs, and the ping would wait for a matching minion that is down.
+		if m.Expression.Type == "pcre" || slices.Contains(m.Minions, s.Down) {
 			continue
 		}
 		up := make(map[string]bool)
-		err := s.Master.Ping(s.ctx(t), saltclient.Ping{Minions: s.Up, By: m.Expression}, func(m string) { up[m] = true })
-		if err != nil || !same(slices.Collect(maps.Keys(up)), m.Minions) {
+		err := s.Master.Ping(s.timeoutContext(t), saltclient.Ping{Minions: s.Up, By: m.Expression}, func(m string) { up[m] = true })
+		if err != nil || !equalUnordered(slices.Collect(maps.Keys(up)), m.Minions) {
 			t.Errorf("%v: got %v, %v, want %q", m.Expression, up, err, m.Minions)
 		}
 	}
 }
 
-func pingsSilent(t *testing.T, s *Subject) {
+func checkPingDownMinion(t *testing.T, s *Subject) {
 	if s.Down == "" {
 		return
 	}
-	limit := s.Patience / 4
-	began := time.Now()
-	up, err := s.ping(t, limit, s.Up[0], s.Down)
+	timeout := s.Patience / 4
+	start := time.Now()
+	up, err := s.ping(t, timeout, s.Up[0], s.Down)
 	if err != nil || !up[s.Up[0]] || up[s.Down] {
 		t.Errorf("got %v, %v", up, err)
 	}
-	if took := time.Since(began); took < limit || took > limit+s.Patience {
-		t.Errorf("it took %s", took)
+	if elapsed := time.Since(start); elapsed < timeout || elapsed > timeout+s.Patience {
+		t.Errorf("it took %s", elapsed)
 	}
 }
 
-func keys(t *testing.T, s *Subject) {
+func checkKey(t *testing.T, s *Subject) {
 	seen := make(map[string]string)
-	for _, m := range s.all() {
-		key, err := s.Master.Key(s.ctx(t), m)
+	for _, m := range s.allMinions() {
+		key, err := s.Master.Key(s.timeoutContext(t), m)
 		block, _ := pem.Decode(key)
 		if err != nil || block == nil || block.Type != "PUBLIC KEY" {
 			t.Errorf("%q: got %q, %v", m, key, err)
@@ -374,15 +383,15 @@ func keys(t *testing.T, s *Subject) {
 		seen[string(key)] = m
 	}
 	for _, m := range []string{"nobody", "", ".", "..", "../minions/" + s.Up[0], "./" + s.Up[0], s.Up[0] + "\x00", s.Up[0] + "/", "*"} {
-		if key, err := s.Master.Key(s.ctx(t), m); !errors.Is(err, saltclient.ErrNoKey) {
+		if key, err := s.Master.Key(s.timeoutContext(t), m); !errors.Is(err, saltclient.ErrNoKey) {
 			t.Errorf("%q: got %q, %v", m, key, err)
 		}
 	}
 }
 
-func isHealthy(t *testing.T, s *Subject) {
-	h, err := s.Master.Health(s.ctx(t))
-	if err != nil || h.Version == "" || h.Took <= 0 || h.Minions != len(s.all()) || h.Notes != "" {
+func checkHealth(t *testing.T, s *Subject) {
+	h, err := s.Master.Health(s.timeoutContext(t))
+	if err != nil || h.Version == "" || h.Took <= 0 || h.Minions != len(s.allMinions()) || h.Notes != "" {
 		t.Errorf("got %+v, %v", h, err)
 	}
 	if s.Master.Name() == "" {
@@ -390,105 +399,109 @@ func isHealthy(t *testing.T, s *Subject) {
 	}
 }
 
-func worksSideBySide(t *testing.T, s *Subject) {
+func checkConcurrentCalls(t *testing.T, s *Subject) {
 	const n = 20
 	ids := make([]saltpeter.LaunchID, n)
 	errs := make([]error, n)
-	var g sync.WaitGroup
+	var wg sync.WaitGroup
 	for i := range n {
 		ids[i] = nextID()
-		g.Go(func() {
+		wg.Go(func() {
 			m := s.Up[i%len(s.Up)]
 			fun, kwargs := s.Count(ids[i])
-			got, err := s.Master.Publish(s.ctx(t), &saltclient.Publication{ID: ids[i], Target: list(m), Function: fun, Kwargs: kwargs, Output: output})
+			got, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{ID: ids[i], Target: listExpr(m), Function: fun, Kwargs: kwargs, Output: outputLimit})
 			if err == nil && !slices.Equal(got, []string{m}) {
 				err = fmt.Errorf("published to %q, not to %q", got, m)
 			}
-			matched, err2 := s.Master.Resolve(s.ctx(t), globOf(m))
-			if err2 == nil && !slices.Equal(matched.Minions, []string{m}) {
-				err2 = fmt.Errorf("resolved to %q, not to %q", matched.Minions, m)
+			matched, resolveErr := s.Master.Resolve(s.timeoutContext(t), globForMinion(m))
+			if resolveErr == nil && !slices.Equal(matched.Minions, []string{m}) {
+				resolveErr = fmt.Errorf("resolved to %q, not to %q", matched.Minions, m)
 			}
-			errs[i] = errors.Join(err, err2)
+			errs[i] = errors.Join(err, resolveErr)
 		})
 	}
-	g.Wait()
+	wg.Wait()
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)
 	}
 	for i, id := range ids {
-		s.executed(t, id, s.Up[i%len(s.Up)])
+		s.waitForExecutions(t, id, s.Up[i%len(s.Up)])
 	}
 }
 
-// calls are all that asks a master, each with a context.
-func (s *Subject) calls(id saltpeter.LaunchID) map[string]func(context.Context) error {
+// masterCalls returns one call for each Master method that takes a context, by name.
+func (s *Subject) masterCalls(id saltpeter.LaunchID) map[string]func(context.Context) error {
 	fun, kwargs := s.Count(id)
 	return map[string]func(context.Context) error{
-		"resolve": func(ctx context.Context) error { _, err := s.Master.Resolve(ctx, glob("*")); return err },
+		"resolve": func(ctx context.Context) error { _, err := s.Master.Resolve(ctx, globExpr("*")); return err },
 		"publish": func(ctx context.Context) error {
-			_, err := s.Master.Publish(ctx, &saltclient.Publication{ID: id, Target: list(s.Up[0]), Function: fun, Kwargs: kwargs, Output: output})
+			_, err := s.Master.Publish(ctx, &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: outputLimit})
 			return err
 		},
 		"ping": func(ctx context.Context) error {
 			return s.Master.Ping(ctx, saltclient.Ping{Minions: s.Up[:1]}, func(string) {})
 		},
-		"returns": func(ctx context.Context) error { _, err := s.Master.Returns(ctx, id, s.all(), output); return err },
-		"key":     func(ctx context.Context) error { _, err := s.Master.Key(ctx, s.Up[0]); return err },
-		"health":  func(ctx context.Context) error { _, err := s.Master.Health(ctx); return err },
+		"returns": func(ctx context.Context) error {
+			_, err := s.Master.Returns(ctx, id, s.allMinions(), outputLimit)
+			return err
+		},
+		"key":    func(ctx context.Context) error { _, err := s.Master.Key(ctx, s.Up[0]); return err },
+		"health": func(ctx context.Context) error { _, err := s.Master.Health(ctx); return err },
 	}
 }
 
-func endsWithContext(t *testing.T, s *Subject) {
+func checkCanceledContext(t *testing.T, s *Subject) {
 	id := nextID()
-	for name, call := range s.calls(id) {
+	for name, call := range s.masterCalls(id) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		began := time.Now()
+		start := time.Now()
 		err := call(ctx)
 		if err == nil {
 			t.Errorf("%s: no error with a context that has ended", name)
 		}
-		if took := time.Since(began); took > time.Second {
-			t.Errorf("%s took %s with a context that has ended", name, took)
+		if elapsed := time.Since(start); elapsed > time.Second {
+			t.Errorf("%s took %s with a context that has ended", name, elapsed)
 		}
 	}
-	s.executed(t, id)
+	s.waitForExecutions(t, id)
 }
 
-// fails checks that a master that fails is told from one that works, in time, and that it publishes again afterwards. What
-// comes from its files may still be had.
-func fails(t *testing.T, s *Subject) {
-	limit := s.Patience / 4
-	for _, f := range s.Faults {
-		f.Begin(t)
-		for name, call := range s.calls(nextID()) {
-			ctx, cancel := context.WithTimeout(t.Context(), limit)
-			began := time.Now()
+// checkFaults checks that calls to a broken master fail in time, and that the master publishes again after it recovers.
+// Calls that are served from the master's files may still succeed during the fault.
+func checkFaults(t *testing.T, s *Subject) {
+	timeout := s.Patience / 4
+	for _, fault := range s.Faults {
+		fault.Begin(t)
+		for name, call := range s.masterCalls(nextID()) {
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			start := time.Now()
 			err := call(ctx)
-			took := time.Since(began)
+			elapsed := time.Since(start)
 			cancel()
-			asksMaster := name == "publish" || name == "health"
-			if asksMaster && !errors.Is(err, saltclient.ErrUnreachable) && !errors.Is(err, saltclient.ErrOutcomeUnknown) {
-				t.Errorf("%s: %s: %v", f.Name, name, err)
+			needsMaster := name == "publish" || name == "health"
+			if needsMaster && !errors.Is(err, saltclient.ErrUnreachable) && !errors.Is(err, saltclient.ErrOutcomeUnknown) {
+				t.Errorf("%s: %s: %v", fault.Name, name, err)
 			}
-			if took > limit+2*time.Second {
-				t.Errorf("%s: %s took %s", f.Name, name, took)
+			if elapsed > timeout+2*time.Second {
+				t.Errorf("%s: %s took %s", fault.Name, name, elapsed)
 			}
 		}
-		f.End(t)
+		fault.End(t)
 		deadline := time.Now().Add(4 * s.Patience)
 		for {
-			_, err := s.Master.Health(s.ctx(t))
+			_, err := s.Master.Health(s.timeoutContext(t))
 			if err == nil {
 				break
 			}
 			if time.Now().After(deadline) {
-				t.Fatalf("%s: it never gets well: %v", f.Name, err)
+				t.Fatalf("%s: it never gets well: %v", fault.Name, err)
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
-		for range 10 { // a connection may publish by several clients, each with a state of its own
-			s.publish(t, nextID(), list(s.Up[0]), s.Up[0])
+		// A Master may publish through several Salt clients, each with its own state.
+		for range 10 {
+			s.mustPublish(t, nextID(), listExpr(s.Up[0]), s.Up[0])
 		}
 	}
 }

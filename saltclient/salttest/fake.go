@@ -14,115 +14,119 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// Fault is what is wrong with a master. The zero value is nothing.
+// Fault describes how calls to a fake master misbehave. The zero value has no effect.
 type Fault struct {
-	Ops       []string      // which calls have it: resolve publish ping returns key standings health; nil: all
-	Calls     int           // how many of them; 0: all until Heal
-	After     time.Duration // how long they take
-	Hang      bool          // they end with their context only
-	Err       error         // what they fail with
-	Delivered bool          // a publish that fails, hangs or answers nothing gets through all the same
-	Empty     bool          // a publish says that nobody matches, as an overloaded master does
+	// Ops lists the affected calls: resolve, publish, ping, returns, key, standings or health. Nil means all.
+	Ops       []string
+	Calls     int           // number of calls to affect; 0 means all until Heal
+	After     time.Duration // how long each call takes
+	Hang      bool          // calls block until their context is done
+	Err       error         // error that the calls return
+	Delivered bool          // a publish is delivered even if it fails, hangs or has an empty response
+	Empty     bool          // a publish reports no matching minions, as an overloaded master does
 }
 
-// Fake is one master of a fleet.
+// Fake is a simulated Salt master for the minions of a Fleet.
 type Fake struct {
 	name  string
 	fleet *Fleet
 
-	mu     sync.Mutex // guards all below
-	faults []*Fault
-	health saltclient.Health
-	pings  int
-	calls  map[string]int
+	mu        sync.Mutex // guards the fields below
+	faults    []*Fault
+	health    saltclient.Health
+	pingCount int
+	calls     map[string]int
 }
 
 var _ saltclient.Master = (*Fake)(nil)
 
-// Master makes a master that all minions are connected to which don't say otherwise.
+// Master returns a new fake master. All minions are connected to it, unless their Masters field excludes it.
 func (f *Fleet) Master(name string) *Fake {
 	return &Fake{name: name, fleet: f, health: saltclient.Health{Version: "3007.99", Took: time.Millisecond}, calls: make(map[string]int)}
 }
 
-// Fail begins a fault. Several may hold; the first that fits a call counts.
-func (m *Fake) Fail(f Fault) {
+// Fail injects a fault. Several faults can be active, and each call uses the first one that applies to it.
+func (m *Fake) Fail(fault Fault) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.faults = append(m.faults, &f)
+	m.faults = append(m.faults, &fault)
 }
 
-// Heal ends all faults.
+// Heal removes all faults.
 func (m *Fake) Heal() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.faults = nil
 }
 
-// SetHealth says what Health answers; the number of minions is filled in.
+// SetHealth sets the result of Health, which fills in the number of minions itself.
 func (m *Fake) SetHealth(h saltclient.Health) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.health = h
 }
 
-// Calls gives how often an operation was called: resolve publish ping returns key health.
+// Calls returns how many times op was called. The operations are listed at Fault.Ops.
 func (m *Fake) Calls(op string) int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.calls[op]
 }
 
-// fault takes the one that a call has, if any, and bears what it does.
-func (m *Fake) fault(ctx context.Context, op string, through func()) (Fault, error) {
-	f := m.pick(op)
-	if f.Delivered && through != nil {
-		through()
+// applyFault applies the first matching fault, if any, to a call of op. It calls deliver first if the fault has
+// Delivered set.
+func (m *Fake) applyFault(ctx context.Context, op string, deliver func()) (Fault, error) {
+	fault := m.nextFault(op)
+	if fault.Delivered && deliver != nil {
+		deliver()
 	}
-	lost := saltclient.ErrUnreachable
+	timeoutErr := saltclient.ErrUnreachable
 	if op == "publish" {
-		lost = saltclient.ErrOutcomeUnknown
+		timeoutErr = saltclient.ErrOutcomeUnknown
 	}
-	wait := time.After(f.After)
-	if f.Hang {
+	wait := time.After(fault.After)
+	if fault.Hang {
 		wait = nil
 	}
-	if f.Hang || f.After > 0 {
+	if fault.Hang || fault.After > 0 {
 		select {
 		case <-wait:
 		case <-ctx.Done():
-			return f, fmt.Errorf("%w: %w", lost, ctx.Err())
+			return fault, fmt.Errorf("%w: %w", timeoutErr, ctx.Err())
 		}
 	}
 	if ctx.Err() != nil {
-		return f, fmt.Errorf("%w: %w", saltclient.ErrUnreachable, ctx.Err())
+		return fault, fmt.Errorf("%w: %w", saltclient.ErrUnreachable, ctx.Err())
 	}
-	return f, f.Err
+	return fault, fault.Err
 }
 
-func (m *Fake) pick(op string) Fault {
+// nextFault counts a call of op and returns the first fault that applies to it, or the zero Fault.
+func (m *Fake) nextFault(op string) Fault {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.calls[op]++
-	for i, f := range m.faults {
-		if f.Ops != nil && !slices.Contains(f.Ops, op) {
+	for i, fault := range m.faults {
+		if fault.Ops != nil && !slices.Contains(fault.Ops, op) {
 			continue
 		}
-		if f.Calls > 0 {
-			if f.Calls--; f.Calls == 0 {
+		if fault.Calls > 0 {
+			if fault.Calls--; fault.Calls == 0 {
 				m.faults = slices.Delete(m.faults, i, i+1)
 			}
 		}
-		return *f
+		return *fault
 	}
 	return Fault{}
 }
 
-// Name gives the master's name.
+// Name returns the master's name.
 func (m *Fake) Name() string { return m.name }
 
-// Resolve matches glob, pcre, list, nodegroup, grain, pillar and compounds of these.
+// Resolve returns the minions that e matches. It supports glob, pcre, list, nodegroup, grain, pillar and compounds of
+// these.
 func (m *Fake) Resolve(ctx context.Context, e saltclient.Expression) (saltclient.Matched, error) {
-	if _, err := m.fault(ctx, "resolve", nil); err != nil {
+	if _, err := m.applyFault(ctx, "resolve", nil); err != nil {
 		return saltclient.Matched{}, err
 	}
 	m.fleet.mu.Lock()
@@ -130,17 +134,17 @@ func (m *Fake) Resolve(ctx context.Context, e saltclient.Expression) (saltclient
 	return m.match(e)
 }
 
-// match is what the master makes of an expression.
+// match returns the minions that e matches according to this master. m.fleet.mu must be held.
 func (m *Fake) match(e saltclient.Expression) (saltclient.Matched, error) {
 	var out saltclient.Matched
-	f := m.fleet
-	fits, err := f.matcher(e, m.name)
+	fleet := m.fleet
+	matches, err := fleet.matcher(e, m.name)
 	if err != nil {
 		return out, err
 	}
-	known := f.accepted()
+	known := fleet.acceptedIDs()
 	for _, id := range known {
-		if fits(id) {
+		if matches(id) {
 			out.Minions = append(out.Minions, id)
 		}
 	}
@@ -155,14 +159,15 @@ func (m *Fake) match(e saltclient.Expression) (saltclient.Matched, error) {
 	return out, nil
 }
 
-// matcher gives whom an expression matches by what a master remembers, or by the minions' own data where it is "".
-func (f *Fleet) matcher(e saltclient.Expression, master string) (fit, error) {
+// matcher returns a function that evaluates e against the cached data of the named master. If master is "", it uses the
+// minions' own data.
+func (f *Fleet) matcher(e saltclient.Expression, master string) (matchFunc, error) {
 	if e.Type == "list" {
 		return func(id string) bool { return slices.Contains(e.Text, id) }, nil
 	}
 	if e.Type == "compound" {
-		c := compound{strings.Fields(strings.Join(e.Text, " ")), func(word string) (fit, error) { return f.matcher(expressionOf(word), master) }}
-		return c.all()
+		parser := compoundParser{strings.Fields(strings.Join(e.Text, " ")), func(word string) (matchFunc, error) { return f.matcher(termToExpression(word), master) }}
+		return parser.parse()
 	}
 	if len(e.Text) != 1 {
 		return nil, fmt.Errorf("%w: %d texts", saltclient.ErrExpression, len(e.Text))
@@ -197,15 +202,15 @@ func (f *Fleet) matcher(e saltclient.Expression, master string) (fit, error) {
 	return nil, fmt.Errorf("%w: %s %q", saltclient.ErrExpression, e.Type, text)
 }
 
-func regexpMatcher(pattern string) (fit, error) {
-	re, err := regexp.Compile(strings.ReplaceAll(pattern, `\Z`, `\z`)) // Python's word for the end
+func regexpMatcher(pattern string) (matchFunc, error) {
+	re, err := regexp.Compile(strings.ReplaceAll(pattern, `\Z`, `\z`)) // Go's \z is Python's \Z
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", saltclient.ErrExpression, err)
 	}
 	return re.MatchString, nil
 }
 
-// Publish has the minions do it that don't remember its id.
+// Publish runs p on the matching minions, except those that remember its job ID.
 func (m *Fake) Publish(ctx context.Context, p *saltclient.Publication) ([]string, error) {
 	publish := func() ([]string, error) {
 		m.fleet.mu.Lock()
@@ -216,11 +221,11 @@ func (m *Fake) Publish(ctx context.Context, p *saltclient.Publication) ([]string
 		}
 		return got.Minions, err
 	}
-	f, err := m.fault(ctx, "publish", func() { _, _ = publish() })
+	fault, err := m.applyFault(ctx, "publish", func() { _, _ = publish() })
 	switch {
 	case err != nil:
 		return nil, err
-	case f.Empty:
+	case fault.Empty:
 		return nil, nil
 	case !p.Deadline.IsZero() && time.Now().After(p.Deadline):
 		return nil, fmt.Errorf("%w: too old", saltclient.ErrUnreachable)
@@ -228,57 +233,58 @@ func (m *Fake) Publish(ctx context.Context, p *saltclient.Publication) ([]string
 	return publish()
 }
 
-// Ping tells of the minions that answer, in the order of their delays.
-func (m *Fake) Ping(ctx context.Context, q saltclient.Ping, answered func(minion string)) error {
-	if _, err := m.fault(ctx, "ping", nil); err != nil {
+// Ping calls answered for each minion that replies, in the order of their delays.
+func (m *Fake) Ping(ctx context.Context, ping saltclient.Ping, answered func(minion string)) error {
+	if _, err := m.applyFault(ctx, "ping", nil); err != nil {
 		return err
 	}
-	began := time.Now()
-	answers, all := m.pong(q)
-	for _, a := range answers {
-		if !sleepUntil(ctx, began.Add(a.after)) {
-			return endOfPing(ctx)
+	start := time.Now()
+	replies, complete := m.pingReplies(ping)
+	for _, reply := range replies {
+		if !sleepUntil(ctx, start.Add(reply.delay)) {
+			return pingContextError(ctx)
 		}
-		answered(a.minion)
+		answered(reply.minion)
 	}
-	if !all {
+	if !complete {
 		<-ctx.Done()
-		return endOfPing(ctx)
+		return pingContextError(ctx)
 	}
 	return nil
 }
 
-// pong is an answer to a ping.
-type pong struct {
+// pingReply is a minion's reply to a ping, which arrives after delay.
+type pingReply struct {
 	minion string
-	after  time.Duration
+	delay  time.Duration
 }
 
-// pong gives the answers to a ping, and whether nobody that the master knows stays silent.
-func (m *Fake) pong(q saltclient.Ping) (answers []pong, all bool) {
+// pingReplies returns the replies to a ping in order of arrival. complete is true if every accepted minion in the ping
+// replies.
+func (m *Fake) pingReplies(ping saltclient.Ping) (replies []pingReply, complete bool) {
 	m.mu.Lock()
-	m.pings++
-	jid := fmt.Sprintf("ping %s %d", m.name, m.pings)
+	m.pingCount++
+	jid := fmt.Sprintf("ping %s %d", m.name, m.pingCount)
 	m.mu.Unlock()
 	m.fleet.mu.Lock()
 	defer m.fleet.mu.Unlock()
-	all = true
-	for _, id := range q.Minions {
-		if !slices.Contains(m.fleet.accepted(), id) {
-			continue // the master knows that it won't answer
+	complete = true
+	for _, id := range ping.Minions {
+		if !slices.Contains(m.fleet.acceptedIDs(), id) {
+			continue // a master does not wait for a minion without an accepted key
 		}
-		minion := m.fleet.reached(id, m.name)
-		if minion == nil || q.By.Type != "" && !m.fleet.matchesItself(id, q.By) || !minion.hears(jid) || minion.Silent {
-			all = false
+		minion := m.fleet.reachableMinion(id, m.name)
+		if minion == nil || ping.By.Type != "" && !m.fleet.matchesOwnData(id, ping.By) || !minion.receiveJob(jid) || minion.Silent {
+			complete = false
 			continue
 		}
-		answers = append(answers, pong{id, minion.Delay})
+		replies = append(replies, pingReply{id, minion.Delay})
 		if minion.Doubled {
-			answers = append(answers, pong{id, minion.Delay})
+			replies = append(replies, pingReply{id, minion.Delay})
 		}
 	}
-	slices.SortStableFunc(answers, func(a, b pong) int { return int(a.after - b.after) })
-	return answers, all
+	slices.SortStableFunc(replies, func(a, b pingReply) int { return int(a.delay - b.delay) })
+	return replies, complete
 }
 
 func sleepUntil(ctx context.Context, at time.Time) bool {
@@ -293,52 +299,52 @@ func sleepUntil(ctx context.Context, at time.Time) bool {
 	}
 }
 
-// endOfPing is no error at the deadline.
-func endOfPing(ctx context.Context) error {
+// pingContextError returns the result of a ping whose context is done. Reaching the deadline is not an error.
+func pingContextError(ctx context.Context) error {
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return nil
 	}
 	return ctx.Err()
 }
 
-// Returns gives the returns that have come to this master.
+// Returns returns the results that have reached this master so far.
 func (m *Fake) Returns(ctx context.Context, id saltpeter.LaunchID, minions []string, _ int) ([]saltclient.Return, error) {
-	if _, err := m.fault(ctx, "returns", nil); err != nil {
+	if _, err := m.applyFault(ctx, "returns", nil); err != nil {
 		return nil, err
 	}
 	m.fleet.mu.Lock()
 	defer m.fleet.mu.Unlock()
 	var out []saltclient.Return
-	for _, d := range m.fleet.returned[m.name][id] {
-		if !time.Now().Before(d.at) && slices.Contains(minions, d.Minion) {
-			out = append(out, d.Return)
+	for _, ret := range m.fleet.returns[m.name][id] {
+		if !time.Now().Before(ret.arrivesAt) && slices.Contains(minions, ret.Minion) {
+			out = append(out, ret.Return)
 		}
 	}
 	slices.SortFunc(out, func(a, b saltclient.Return) int { return strings.Compare(a.Minion, b.Minion) })
 	return out, nil
 }
 
-// Key gives a minion's accepted key.
+// Key returns a minion's accepted key.
 func (m *Fake) Key(ctx context.Context, minion string) ([]byte, error) {
-	if _, err := m.fault(ctx, "key", nil); err != nil {
+	if _, err := m.applyFault(ctx, "key", nil); err != nil {
 		return nil, err
 	}
 	m.fleet.mu.Lock()
 	defer m.fleet.mu.Unlock()
-	k := m.fleet.minions[minion]
-	if k == nil || k.NoKey {
+	entry := m.fleet.minions[minion]
+	if entry == nil || entry.NoKey {
 		return nil, fmt.Errorf("%w of %q", saltclient.ErrNoKey, minion)
 	}
-	return slices.Clone(k.key), nil
+	return slices.Clone(entry.key), nil
 }
 
-// Health answers what SetHealth said.
+// Health returns the value set by SetHealth, with the current number of accepted minions.
 func (m *Fake) Health(ctx context.Context) (saltclient.Health, error) {
-	if _, err := m.fault(ctx, "health", nil); err != nil {
+	if _, err := m.applyFault(ctx, "health", nil); err != nil {
 		return saltclient.Health{}, err
 	}
 	m.fleet.mu.Lock()
-	known := len(m.fleet.accepted())
+	known := len(m.fleet.acceptedIDs())
 	m.fleet.mu.Unlock()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -347,20 +353,21 @@ func (m *Fake) Health(ctx context.Context) (saltclient.Health, error) {
 	return h, nil
 }
 
-// Standings tells of a minion what it says itself, and who remembers nothing of it.
+// Standings returns the nonzero Stands field of each minion. It also sets Blank if the minion's Unknown field lists
+// this master.
 func (m *Fake) Standings(ctx context.Context, minions []string) (map[string]saltclient.KeyStatus, error) {
-	if _, err := m.fault(ctx, "standings", nil); err != nil {
+	if _, err := m.applyFault(ctx, "standings", nil); err != nil {
 		return nil, err
 	}
 	m.fleet.mu.Lock()
 	defer m.fleet.mu.Unlock()
 	out := make(map[string]saltclient.KeyStatus)
 	for _, id := range minions {
-		if k := m.fleet.minions[id]; k != nil {
-			s := k.Stands
-			s.Blank = s.Blank || slices.Contains(k.Unknown, m.name)
-			if s != (saltclient.KeyStatus{}) {
-				out[id] = s
+		if minion := m.fleet.minions[id]; minion != nil {
+			status := minion.Stands
+			status.Blank = status.Blank || slices.Contains(minion.Unknown, m.name)
+			if status != (saltclient.KeyStatus{}) {
+				out[id] = status
 			}
 		}
 	}

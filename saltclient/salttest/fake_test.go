@@ -11,21 +11,21 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-func TestFakeKeepsTheContract(t *testing.T) {
+func TestFakeContract(t *testing.T) {
 	Contract(t, func(t *testing.T, check func(*testing.T, *Subject)) {
-		synctest.Test(t, func(t *testing.T) { check(t, fakeSubject()) })
+		synctest.Test(t, func(t *testing.T) { check(t, newFakeSubject()) })
 	})
 }
 
-func fakeSubject() *Subject {
-	odd := "Büro 1,'x'$(y)"
-	f := NewFleet("a1", "a2", odd, "down")
-	f.Change("down", func(m *Minion) { m.Down = true })
-	f.Change("a1", func(m *Minion) { m.Grains, m.Delay = map[string]string{"role": "web"}, time.Second })
-	f.Change("a2", func(m *Minion) { m.Pillar = map[string]string{"tier": "front"} })
-	f.Change("stranger", func(m *Minion) { m.NoKey = true })
-	f.Group("web", "a1", "down")
-	f.Does(func(minion string, p *saltclient.Publication) saltclient.Return {
+func newFakeSubject() *Subject {
+	oddID := "Büro 1,'x'$(y)"
+	fleet := NewFleet("a1", "a2", oddID, "down")
+	fleet.Change("down", func(m *Minion) { m.Down = true })
+	fleet.Change("a1", func(m *Minion) { m.Grains, m.Delay = map[string]string{"role": "web"}, time.Second })
+	fleet.Change("a2", func(m *Minion) { m.Pillar = map[string]string{"tier": "front"} })
+	fleet.Change("stranger", func(m *Minion) { m.NoKey = true })
+	fleet.Group("web", "a1", "down")
+	fleet.Does(func(minion string, p *saltclient.Publication) saltclient.Return {
 		switch p.Function {
 		case "fails":
 			return saltclient.Return{Code: 7, Stdout: "out", Stderr: "err"}
@@ -34,15 +34,15 @@ func fakeSubject() *Subject {
 		}
 		return saltclient.Return{Success: true}
 	})
-	m := f.Master("m1")
-	named := func(fun string) func() (string, map[string]any) {
+	m := fleet.Master("m1")
+	jobNamed := func(fun string) func() (string, map[string]any) {
 		return func() (string, map[string]any) { return fun, nil }
 	}
-	fault := func(name string, begin Fault) SubjectFault {
-		return SubjectFault{name, func(*testing.T) { m.Fail(begin) }, func(*testing.T) { m.Heal() }}
+	fault := func(name string, injected Fault) SubjectFault {
+		return SubjectFault{name, func(*testing.T) { m.Fail(injected) }, func(*testing.T) { m.Heal() }}
 	}
 	return &Subject{
-		Master: m, Up: []string{"a1", "a2", odd}, Down: "down", Patience: 20 * time.Second,
+		Master: m, Up: []string{"a1", "a2", oddID}, Down: "down", Patience: 20 * time.Second,
 		Matches: []Match{
 			{saltclient.Expression{Type: "pcre", Text: []string{"a[12]|down"}}, []string{"a1", "a2", "down"}},
 			{saltclient.Expression{Type: "grain", Text: []string{"role:web"}}, []string{"a1"}},
@@ -53,8 +53,8 @@ func fakeSubject() *Subject {
 		Wrong: []saltclient.Expression{{Type: "nodegroup", Text: []string{"nope"}}, {Type: "pcre", Text: []string{"("}},
 			{Type: "compound", Text: []string{"( and"}}, {Type: "range", Text: []string{"%x"}}},
 		Count:      func(saltpeter.LaunchID) (string, map[string]any) { return "count", nil },
-		Executions: func(_ *testing.T, id saltpeter.LaunchID) map[string]int { return f.Executions(id) },
-		Fails:      named("fails"), Refused: named("refused"),
+		Executions: func(_ *testing.T, id saltpeter.LaunchID) map[string]int { return fleet.Executions(id) },
+		Fails:      jobNamed("fails"), Refused: jobNamed("refused"),
 		Faults: []SubjectFault{
 			fault("dead", Fault{Err: saltclient.ErrUnreachable}), fault("hangs", Fault{Hang: true}),
 			fault("500 after 9 s", Fault{After: 9 * time.Second, Err: saltclient.ErrOutcomeUnknown}),
@@ -62,82 +62,82 @@ func fakeSubject() *Subject {
 	}
 }
 
-func count(id saltpeter.LaunchID, minions ...string) *saltclient.Publication {
-	return &saltclient.Publication{ID: id, Target: list(minions...), Function: "count"}
+func countedPublication(id saltpeter.LaunchID, minions ...string) *saltclient.Publication {
+	return &saltclient.Publication{ID: id, Target: listExpr(minions...), Function: "count"}
 }
 
-// The faults of real Salt that a caller must live with.
-func TestFakeForgets(t *testing.T) {
-	f := NewFleet("a", "b")
-	m1, m2 := f.Master("m1"), f.Master("m2")
+// Like real Salt, the fake runs a job ID again once the minion has forgotten it. Callers must cope with that.
+func TestFakeJobDeduplication(t *testing.T) {
+	fleet := NewFleet("a", "b")
+	m1, m2 := fleet.Master("m1"), fleet.Master("m2")
 	publish := func(m *Fake, id saltpeter.LaunchID, minions ...string) {
 		t.Helper()
-		if _, err := m.Publish(t.Context(), count(id, minions...)); err != nil {
+		if _, err := m.Publish(t.Context(), countedPublication(id, minions...)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	publish(m1, 1, "a", "b")
 	publish(m2, 1, "a", "b")
-	if got := f.Executions(1); got["a"] != 1 || got["b"] != 1 {
+	if got := fleet.Executions(1); got["a"] != 1 || got["b"] != 1 {
 		t.Errorf("by two masters: %v", got)
 	}
-	if got, _ := m2.Returns(t.Context(), 1, []string{"a", "b"}, output); len(got) != 0 {
+	if got, _ := m2.Returns(t.Context(), 1, []string{"a", "b"}, outputLimit); len(got) != 0 {
 		t.Errorf("the second master has returns: %v", got)
 	}
-	f.Restart("a")
+	fleet.Restart("a")
 	publish(m1, 1, "a", "b")
-	if got := f.Executions(1); got["a"] != 2 || got["b"] != 1 {
+	if got := fleet.Executions(1); got["a"] != 2 || got["b"] != 1 {
 		t.Errorf("after a restart: %v", got)
 	}
-	for i := range saltpeter.LaunchID(remembered) {
+	for i := range saltpeter.LaunchID(maxRecentJobs) {
 		publish(m1, 100+i, "b")
 	}
 	publish(m1, 1, "b")
-	if got := f.Executions(1); got["b"] != 2 {
-		t.Errorf("after %d other jobs: %v", remembered, got)
+	if got := fleet.Executions(1); got["b"] != 2 {
+		t.Errorf("after %d other jobs: %v", maxRecentJobs, got)
 	}
-	f.Change("b", func(m *Minion) { m.Masters = []string{"m2"} })
+	fleet.Change("b", func(m *Minion) { m.Masters = []string{"m2"} })
 	publish(m1, 2, "b")
-	if got := f.Executions(2); len(got) != 0 {
+	if got := fleet.Executions(2); len(got) != 0 {
 		t.Errorf("by a master that it isn't connected to: %v", got)
 	}
 }
 
 func TestFakeFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := NewFleet("a", "b")
-		m := f.Master("m1")
+		fleet := NewFleet("a", "b")
+		m := fleet.Master("m1")
 		m.Fail(Fault{Ops: []string{"publish"}, Calls: 1, After: 9 * time.Second, Err: saltclient.ErrOutcomeUnknown, Delivered: true})
-		began := time.Now()
-		_, err := m.Publish(t.Context(), count(1, "a"))
-		if !errors.Is(err, saltclient.ErrOutcomeUnknown) || time.Since(began) != 9*time.Second || f.Executions(1)["a"] != 1 {
-			t.Errorf("%v after %s, %v", err, time.Since(began), f.Executions(1))
+		start := time.Now()
+		_, err := m.Publish(t.Context(), countedPublication(1, "a"))
+		if !errors.Is(err, saltclient.ErrOutcomeUnknown) || time.Since(start) != 9*time.Second || fleet.Executions(1)["a"] != 1 {
+			t.Errorf("%v after %s, %v", err, time.Since(start), fleet.Executions(1))
 		}
-		if got, err := m.Publish(t.Context(), count(2, "a")); err != nil || len(got) != 1 {
+		if got, err := m.Publish(t.Context(), countedPublication(2, "a")); err != nil || len(got) != 1 {
 			t.Errorf("the call after: %v, %v", got, err)
 		}
 		m.Fail(Fault{Empty: true})
-		if got, err := m.Publish(t.Context(), count(3, "a")); err != nil || len(got) != 0 || len(f.Executions(3)) != 0 {
+		if got, err := m.Publish(t.Context(), countedPublication(3, "a")); err != nil || len(got) != 0 || len(fleet.Executions(3)) != 0 {
 			t.Errorf("empty: %v, %v", got, err)
 		}
 		m.Heal()
-		f.Change("a", func(m *Minion) { m.Silent = true })
-		f.Change("b", func(m *Minion) { m.Doubled, m.Delay = true, 2*time.Second })
-		if _, err := m.Publish(t.Context(), count(4, "a", "b")); err != nil {
+		fleet.Change("a", func(m *Minion) { m.Silent = true })
+		fleet.Change("b", func(m *Minion) { m.Doubled, m.Delay = true, 2*time.Second })
+		if _, err := m.Publish(t.Context(), countedPublication(4, "a", "b")); err != nil {
 			t.Fatal(err)
 		}
-		if got, _ := m.Returns(t.Context(), 4, []string{"a", "b"}, output); len(got) != 0 {
+		if got, _ := m.Returns(t.Context(), 4, []string{"a", "b"}, outputLimit); len(got) != 0 {
 			t.Errorf("too early: %v", got)
 		}
 		time.Sleep(2 * time.Second)
-		if got, _ := m.Returns(t.Context(), 4, []string{"a", "b"}, output); len(got) != 1 || got[0].Minion != "b" || f.Executions(4)["a"] != 1 {
-			t.Errorf("got %v, %v", got, f.Executions(4))
+		if got, _ := m.Returns(t.Context(), 4, []string{"a", "b"}, outputLimit); len(got) != 1 || got[0].Minion != "b" || fleet.Executions(4)["a"] != 1 {
+			t.Errorf("got %v, %v", got, fleet.Executions(4))
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		var answers []string
-		if err := m.Ping(ctx, saltclient.Ping{Minions: []string{"a", "b"}}, func(m string) { answers = append(answers, m) }); err != nil || len(answers) != 2 {
-			t.Errorf("ping: %v, %v", answers, err)
+		var replies []string
+		if err := m.Ping(ctx, saltclient.Ping{Minions: []string{"a", "b"}}, func(m string) { replies = append(replies, m) }); err != nil || len(replies) != 2 {
+			t.Errorf("ping: %v, %v", replies, err)
 		}
 		if m.Calls("publish") != 4 || m.Calls("ping") != 1 {
 			t.Errorf("%d publishes, %d pings", m.Calls("publish"), m.Calls("ping"))

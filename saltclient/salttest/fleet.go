@@ -1,9 +1,9 @@
-// Package salttest has a fake of Salt for tests, with the faults that real Salt showed, and the contract that every connection to a
-// Salt master keeps: the fake, the bridge, the api.
+// Package salttest provides a fake Salt for tests, including the faults observed in real Salt. It also provides
+// [Contract], the test suite that every saltclient.Master must pass: the fake, the bridge and the salt-api client.
 //
-// A Fleet is minions; its masters are Fakes, which share them as hot-hot masters do. Nothing runs by itself: what a minion
-// does is done when it is published, and what is due later is there when somebody looks. So a test in a bubble of
-// testing/synctest always sees the same.
+// A [Fleet] is a set of minions. Each [Fake] is a master, and all masters share the minions as in an active-active Salt
+// setup. The fake starts no goroutines. A minion runs a job during Publish, and a delayed return becomes visible once
+// its time has come. Tests in a testing/synctest bubble are therefore deterministic.
 package salttest
 
 import (
@@ -24,48 +24,51 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// remembered is how many jobs a minion remembers (minion_jid_queue_hwm); an older id is a new one to it.
-const remembered = 100
+// maxRecentJobs is how many job IDs a minion remembers (minion_jid_queue_hwm). The minion runs an older job again.
+const maxRecentJobs = 100
 
-// Minion is how one minion behaves.
+// Minion configures the behavior of one simulated minion.
 type Minion struct {
-	Down    bool          // does and answers nothing; masters list it all the same
-	Silent  bool          // does what it is told and says nothing
-	Delay   time.Duration // until its answers come
-	Doubled bool          // sends each answer twice; of returns the master keeps one
-	Masters []string      // those that it is connected to; nil: all
-	NoKey   bool          // its key is not accepted: masters don't know it
+	Down    bool          // runs no jobs and never replies, but masters still list it
+	Silent  bool          // runs jobs but never replies
+	Delay   time.Duration // how long its replies take to arrive
+	Doubled bool          // sends each reply twice; the master stores only one copy of a return
+	Masters []string      // masters that it is connected to; nil means all
+	NoKey   bool          // its key is not accepted, so masters don't know it
 	Grains  map[string]string
 	Pillar  map[string]string
-	Stands  saltclient.KeyStatus // by all masters
-	Unknown []string             // masters that remember nothing of its grains and pillar: it counts as matched there
+	Stands  saltclient.KeyStatus // reported by all masters
+	// Unknown lists the masters that have no cached grains or pillar for this minion. On those masters, it matches
+	// every grain and pillar target.
+	Unknown []string
 
-	key    []byte
-	recent []string // ids of jobs, oldest first
+	key        []byte
+	recentJobs []string // job IDs, oldest first
 }
 
-// Fleet is minions and what they have done.
+// Fleet is a set of simulated minions. It records the jobs that they have run.
 type Fleet struct {
-	mu       sync.Mutex // guards all below
-	minions  map[string]*Minion
-	groups   map[string][]string
-	do       func(minion string, p *saltclient.Publication) saltclient.Return
-	done     map[saltpeter.LaunchID]map[string]int
-	returned map[string]map[saltpeter.LaunchID][]due // by master: a return goes to the one whose publish was first
+	mu         sync.Mutex // guards the fields below
+	minions    map[string]*Minion
+	groups     map[string][]string
+	execute    func(minion string, p *saltclient.Publication) saltclient.Return
+	executions map[saltpeter.LaunchID]map[string]int
+	// returns is indexed by master name. A return goes to the master that published the job first.
+	returns map[string]map[saltpeter.LaunchID][]scheduledReturn
 }
 
-// due is a return and when it is there.
-type due struct {
-	at time.Time
+// scheduledReturn is a return and the time when it reaches the master.
+type scheduledReturn struct {
+	arrivesAt time.Time
 	saltclient.Return
 }
 
-// NewFleet makes minions that are up and return success.
+// NewFleet returns a fleet of running minions on which every job succeeds.
 func NewFleet(ids ...string) *Fleet {
 	f := &Fleet{
-		minions: make(map[string]*Minion), groups: make(map[string][]string), done: make(map[saltpeter.LaunchID]map[string]int),
-		returned: make(map[string]map[saltpeter.LaunchID][]due),
-		do: func(minion string, _ *saltclient.Publication) saltclient.Return {
+		minions: make(map[string]*Minion), groups: make(map[string][]string), executions: make(map[saltpeter.LaunchID]map[string]int),
+		returns: make(map[string]map[saltpeter.LaunchID][]scheduledReturn),
+		execute: func(minion string, _ *saltclient.Publication) saltclient.Return {
 			return saltclient.Return{Minion: minion, Success: true}
 		},
 	}
@@ -75,21 +78,21 @@ func NewFleet(ids ...string) *Fleet {
 	return f
 }
 
-// publicKey gives a key that depends on the id alone.
+// publicKey returns a PEM public key that is derived only from id.
 func publicKey(id string) []byte {
 	seed := sha256.Sum256([]byte(id))
 	public, _, err := ed25519.GenerateKey(bytes.NewReader(seed[:]))
 	if err != nil {
-		return nil // never: the reader has enough
+		return nil // unreachable: the seed is long enough
 	}
 	der, err := x509.MarshalPKIXPublicKey(public)
 	if err != nil {
-		return nil // never: it knows the type
+		return nil // unreachable: Ed25519 keys are supported
 	}
 	return pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})
 }
 
-// Change changes a minion's behaviour; one that isn't there is made.
+// Change calls change to modify a minion. It creates the minion if it does not exist.
 func (f *Fleet) Change(id string, change func(*Minion)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -99,10 +102,10 @@ func (f *Fleet) Change(id string, change func(*Minion)) {
 	change(f.minions[id])
 }
 
-// Restart has a minion forget which jobs it has done.
-func (f *Fleet) Restart(id string) { f.Change(id, func(m *Minion) { m.recent = nil }) }
+// Restart simulates a restart of a minion, which forgets the job IDs that it has seen.
+func (f *Fleet) Restart(id string) { f.Change(id, func(m *Minion) { m.recentJobs = nil }) }
 
-// SetKey gives a minion another accepted key (PEM).
+// SetKey replaces a minion's accepted key with the PEM-encoded key.
 func (f *Fleet) SetKey(id string, key []byte) { f.Change(id, func(m *Minion) { m.key = key }) }
 
 // Group defines a nodegroup.
@@ -112,23 +115,23 @@ func (f *Fleet) Group(name string, ids ...string) {
 	f.groups[name] = slices.Clone(ids)
 }
 
-// Does says what minions do when they are told something, and return. It is called once per execution, and must not call the
-// fleet.
-func (f *Fleet) Does(do func(minion string, p *saltclient.Publication) saltclient.Return) {
+// Does sets the function that runs a job on a minion and produces its return. The function is called once per
+// execution, and must not call the fleet's methods.
+func (f *Fleet) Does(execute func(minion string, p *saltclient.Publication) saltclient.Return) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.do = do
+	f.execute = execute
 }
 
-// Executions gives how often each minion has done a publication.
+// Executions returns how many times each minion has run the job with the given ID.
 func (f *Fleet) Executions(id saltpeter.LaunchID) map[string]int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return maps.Clone(f.done[id])
+	return maps.Clone(f.executions[id])
 }
 
-// accepted gives the ids that masters know, sorted.
-func (f *Fleet) accepted() []string {
+// acceptedIDs returns the sorted IDs of the minions with an accepted key. f.mu must be held.
+func (f *Fleet) acceptedIDs() []string {
 	var out []string
 	for id, m := range f.minions {
 		if !m.NoKey {
@@ -139,8 +142,8 @@ func (f *Fleet) accepted() []string {
 	return out
 }
 
-// reached gives a minion that takes what a master publishes.
-func (f *Fleet) reached(id, master string) *Minion {
+// reachableMinion returns the minion with the given ID if it receives jobs from master, and nil otherwise.
+func (f *Fleet) reachableMinion(id, master string) *Minion {
 	m := f.minions[id]
 	if m == nil || m.Down || m.NoKey || m.Masters != nil && !slices.Contains(m.Masters, master) {
 		return nil
@@ -148,68 +151,68 @@ func (f *Fleet) reached(id, master string) *Minion {
 	return m
 }
 
-// hears notes a job's id and reports whether it is new to the minion.
-func (m *Minion) hears(jid string) bool {
-	if slices.Contains(m.recent, jid) {
+// receiveJob records a job ID and reports whether it is new to the minion.
+func (m *Minion) receiveJob(jid string) bool {
+	if slices.Contains(m.recentJobs, jid) {
 		return false
 	}
-	m.recent = append(m.recent, jid)
-	if len(m.recent) > remembered {
-		m.recent = slices.Delete(m.recent, 0, 1)
+	m.recentJobs = append(m.recentJobs, jid)
+	if len(m.recentJobs) > maxRecentJobs {
+		m.recentJobs = slices.Delete(m.recentJobs, 0, 1)
 	}
 	return true
 }
 
-// deliver has minions do a publication, each that doesn't remember it.
+// deliver runs p on each of the minions that is reachable, matches the target and does not remember the job ID.
 func (f *Fleet) deliver(master string, minions []string, p *saltclient.Publication) {
 	for _, id := range minions {
-		m := f.reached(id, master)
-		if m == nil || !f.matchesItself(id, p.Target) || !m.hears(p.ID.String()) {
+		m := f.reachableMinion(id, master)
+		if m == nil || !f.matchesOwnData(id, p.Target) || !m.receiveJob(p.ID.String()) {
 			continue
 		}
-		if f.done[p.ID] == nil {
-			f.done[p.ID] = make(map[string]int)
+		if f.executions[p.ID] == nil {
+			f.executions[p.ID] = make(map[string]int)
 		}
-		ret, wanted := f.decides(id, p)
-		if wanted {
-			f.done[p.ID][id]++
-			ret = f.do(id, p)
+		ret, matched := f.checkOwnData(id, p)
+		if matched {
+			f.executions[p.ID][id]++
+			ret = f.execute(id, p)
 		}
 		ret.Minion = id
 		if m.Silent {
 			continue
 		}
-		if f.returned[master] == nil {
-			f.returned[master] = make(map[saltpeter.LaunchID][]due)
+		if f.returns[master] == nil {
+			f.returns[master] = make(map[saltpeter.LaunchID][]scheduledReturn)
 		}
-		f.returned[master][p.ID] = append(f.returned[master][p.ID], due{time.Now().Add(m.Delay), ret})
+		f.returns[master][p.ID] = append(f.returns[master][p.ID], scheduledReturn{time.Now().Add(m.Delay), ret})
 	}
 }
 
-// onlyMatched is the form of a command that a minion executes only if it matches by its own data.
-var onlyMatched = regexp.MustCompile(`^{% if salt\['match\.compound'\]\(\[(.*?)\]\) %}.*{% else %}.*echo "(.*)"; exit (\d+)'?{% endif %}$`)
+// guardedCommandPattern matches a command template that runs only on minions whose own data matches the target.
+var guardedCommandPattern = regexp.MustCompile(`^{% if salt\['match\.compound'\]\(\[(.*?)\]\) %}.*{% else %}.*echo "(.*)"; exit (\d+)'?{% endif %}$`)
 
-// decides reports whether a minion's own data lets it execute a publication, and what it returns instead.
-func (f *Fleet) decides(id string, p *saltclient.Publication) (instead saltclient.Return, wanted bool) {
+// checkOwnData reports whether the minion's own data allows it to run p. If not, the minion sends unmatchedReturn.
+func (f *Fleet) checkOwnData(id string, p *saltclient.Publication) (unmatchedReturn saltclient.Return, matched bool) {
 	text, _ := p.Kwargs["cmd"].(string)
-	words, asked := p.Kwargs["match"].([]string)
-	if asked {
-		instead = saltclient.Return{Code: 1, Refused: "ERROR: its own data does not match the targets, what"}
+	terms, guarded := p.Kwargs["match"].([]string)
+	if guarded {
+		unmatchedReturn = saltclient.Return{Code: 1, Refused: "ERROR: its own data does not match the targets, what"}
 	}
-	if found := onlyMatched.FindStringSubmatch(text); found != nil {
-		asked = true
+	if found := guardedCommandPattern.FindStringSubmatch(text); found != nil {
+		guarded = true
 		for literal := range strings.SplitSeq(found[1], ", ") {
-			word, _ := strconv.Unquote(literal)
-			words = append(words, word)
+			term, _ := strconv.Unquote(literal)
+			terms = append(terms, term)
 		}
-		instead.Stdout = found[2] + "\n"
-		instead.Code, _ = strconv.Atoi(found[3])
+		unmatchedReturn.Stdout = found[2] + "\n"
+		unmatchedReturn.Code, _ = strconv.Atoi(found[3])
 	}
-	return instead, !asked || f.matchesItself(id, saltclient.Expression{Type: "compound", Text: words})
+	return unmatchedReturn, !guarded || f.matchesOwnData(id, saltclient.Expression{Type: "compound", Text: terms})
 }
 
-// matchesItself reports whether an expression matches a minion by its own data.
-func (f *Fleet) matchesItself(id string, e saltclient.Expression) bool {
-	fits, err := f.matcher(e, "")
-	return err == nil && fits(id)
+// matchesOwnData reports whether e matches the minion's own data.
+func (f *Fleet) matchesOwnData(id string, e saltclient.Expression) bool {
+	matches, err := f.matcher(e, "")
+	return err == nil && matches(id)
 }
