@@ -68,7 +68,12 @@ type API struct {
 func NewAPI(opts APIOptions) *API {
 	opts.URL = strings.TrimSuffix(opts.URL, "/")
 	opts.Limit = cmp.Or(opts.Limit, defaultAPITimeout)
-	return &API{opts: opts, session: session{lock: make(chan struct{}, 1)}, runnerSlots: make(chan struct{}, maxConcurrentRunners), pingPollSlots: make(chan struct{}, maxConcurrentPingPolls)}
+	return &API{
+		opts:          opts,
+		session:       session{lock: make(chan struct{}, 1)},
+		runnerSlots:   make(chan struct{}, maxConcurrentRunners),
+		pingPollSlots: make(chan struct{}, maxConcurrentPingPolls),
+	}
 }
 
 // Name returns the endpoint's URL.
@@ -93,7 +98,7 @@ func (a *API) Publish(ctx context.Context, p *Publication) ([]string, error) {
 		return nil, err
 	}
 	resp, err := a.publish(ctx, p, p.ID.String())
-	if len(resp.Minions) > 0 || err != nil && !isStatus(err, http.StatusInternalServerError) {
+	if len(resp.Minions) > 0 || (err != nil && !isStatus(err, http.StatusInternalServerError)) {
 		return resp.Minions, err
 	}
 	matched, resolveErr := a.Resolve(ctx, p.Target)
@@ -150,7 +155,8 @@ const (
 // Ping publishes test.ping and polls the master's job cache for replies. The event stream would be faster, but it
 // carries every event on the master.
 func (a *API) Ping(ctx context.Context, ping Ping, answered func(minion string)) error {
-	wanted, pending := setOf(ping.Minions), make(map[string]bool, len(ping.Minions))
+	wanted := setOf(ping.Minions)
+	pending := make(map[string]bool, len(ping.Minions))
 	jid := "" // Salt chooses the job ID of the first publish, and the others reuse it
 	for _, target := range ping.targets() {
 		resp, err := a.publish(ctx, &Publication{Target: target, Function: "test.ping"}, jid)
@@ -176,8 +182,11 @@ func (a *API) Ping(ctx context.Context, ping Ping, answered func(minion string))
 // waitForPingReplies polls the job cache until all pending minions have replied or ctx is done. It returns an error if
 // ctx is canceled or if no poll succeeded.
 func (a *API) waitForPingReplies(ctx context.Context, jid string, pending map[string]bool, answered func(string)) error {
-	lastErr, polled := fmt.Errorf("%w: no time left to check which minions answered", ErrUnreachable), len(pending) == 0
-	for interval := minPingPollInterval; len(pending) > 0 && sleep.For(ctx, interval); interval = min(2*interval, maxPingPollInterval) {
+	lastErr := fmt.Errorf("%w: no time left to check which minions answered", ErrUnreachable)
+	polled := len(pending) == 0
+	interval := minPingPollInterval
+	for len(pending) > 0 && sleep.For(ctx, interval) {
+		interval = min(2*interval, maxPingPollInterval)
 		returns, err := a.pollPingReturns(ctx, jid)
 		if err != nil {
 			lastErr = err
@@ -214,14 +223,18 @@ func (a *API) pollPingReturns(ctx context.Context, jid string) ([]Return, error)
 func (a *API) Returns(ctx context.Context, id saltpeter.LaunchID, minions []string, _ int) ([]Return, error) {
 	all, err := a.lookupJob(ctx, id.String())
 	wanted := sortUnique(slices.Clone(minions))
-	return slices.DeleteFunc(all, func(r Return) bool { _, found := slices.BinarySearch(wanted, r.Minion); return !found }), err
+	unwanted := func(r Return) bool {
+		_, found := slices.BinarySearch(wanted, r.Minion)
+		return !found
+	}
+	return slices.DeleteFunc(all, unwanted), err
 }
 
 // lookupJob returns all results of a job from the master's job cache, sorted by minion.
 func (a *API) lookupJob(ctx context.Context, jid string) ([]Return, error) {
 	var resp struct{ Result map[string]json.RawMessage }
-	err := a.call(ctx, &lowstate{fields: withRunner("jobs.list_job", map[string]any{"jid": jid}), result: &resp, unknownOutcomeErr: ErrUnreachable})
-	if err != nil {
+	fields := withRunner("jobs.list_job", map[string]any{"jid": jid})
+	if err := a.call(ctx, &lowstate{fields: fields, result: &resp, unknownOutcomeErr: ErrUnreachable}); err != nil {
 		return nil, err
 	}
 	out := make([]Return, 0, len(resp.Result))
@@ -255,7 +268,8 @@ func (a *API) callWheel(ctx context.Context, fun string, fields map[string]any, 
 	var resp struct {
 		Data struct{ Return json.RawMessage }
 	}
-	if err := a.call(ctx, &lowstate{fields: fields, result: &resp, unknownOutcomeErr: ErrUnreachable, timeout: timeout}); err != nil {
+	req := &lowstate{fields: fields, result: &resp, unknownOutcomeErr: ErrUnreachable, timeout: timeout}
+	if err := a.call(ctx, req); err != nil {
 		return err
 	}
 	return decodeResult(resp.Data.Return, result, ErrUnreachable)

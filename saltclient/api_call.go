@@ -41,10 +41,16 @@ func (a *API) httpClient() (*http.Client, error) {
 		// Following a redirect would send the password or token to another server.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
-			DialContext: a.opts.Dial, IdleConnTimeout: idleConnTimeout, MaxIdleConnsPerHost: 8, TLSHandshakeTimeout: a.opts.Limit,
+			DialContext:            a.opts.Dial,
+			IdleConnTimeout:        idleConnTimeout,
+			MaxIdleConnsPerHost:    8,
+			TLSHandshakeTimeout:    a.opts.Limit,
 			MaxResponseHeaderBytes: bounded.MaxHeader,
-
-			TLSClientConfig: &tls.Config{RootCAs: pool, InsecureSkipVerify: a.opts.Insecure, MinVersion: tls.VersionTLS12}, //nolint:gosec // only where it is written down
+			TLSClientConfig: &tls.Config{
+				RootCAs:            pool,
+				InsecureSkipVerify: a.opts.Insecure, //nolint:gosec // only if the operator has configured it
+				MinVersion:         tls.VersionTLS12,
+			},
 		},
 	}
 	return a.client, nil

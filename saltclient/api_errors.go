@@ -47,8 +47,9 @@ func sessionMayHaveExpired(err error) bool {
 
 // newStatusError returns the error for a failed response. The HTTP status determines the error class.
 func newStatusError(resp *http.Response, body []byte, unknownOutcomeErr error) error {
-	e := &statusError{class: unknownOutcomeErr, status: resp.StatusCode, text: errorBodyText(body)}
-	switch status := resp.StatusCode; {
+	status := resp.StatusCode
+	e := &statusError{class: unknownOutcomeErr, status: status, text: errorBodyText(body)}
+	switch {
 	case status >= 300 && status < 400:
 		e.class = ErrUnreachable
 		e.text = fmt.Sprintf("it redirects to %.100q, and redirects are not followed", resp.Header.Get("Location"))

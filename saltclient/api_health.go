@@ -44,7 +44,8 @@ func (a *API) Health(ctx context.Context) (Health, error) {
 // listed in the notes. During a refresh, other callers get the previous details, or wait if there are none yet.
 func (a *API) cachedInfo(ctx context.Context) Health {
 	a.mu.Lock()
-	info, perms := a.info, slices.Clone(a.info.perms)
+	info := a.info
+	perms := slices.Clone(a.info.perms)
 	switch {
 	case info.refreshDone != nil && !info.loaded:
 		a.mu.Unlock()
@@ -67,7 +68,9 @@ func (a *API) cachedInfo(ctx context.Context) Health {
 	health, cacheable := a.fetchInfo(ctx, perms)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.info.refreshDone, a.info.loaded, a.info.health = nil, true, health
+	a.info.refreshDone = nil
+	a.info.loaded = true
+	a.info.health = health
 	if cacheable {
 		a.info.expires = time.Now().Add(masterInfoTTL)
 	}
@@ -93,13 +96,17 @@ func (a *API) fetchInfo(ctx context.Context, perms []string) (health Health, cac
 	// A denied call exposes the login's secrets on the master's event bus, so only make calls that are certainly
 	// allowed. Users should not grant config.get and salt.cmd just to see a version, because both are very powerful.
 	if slices.Contains(perms, "@runner") {
+		callRunner := func(fun, arg string, result any) error {
+			fields := withRunner(fun, map[string]any{"arg": []string{arg}})
+			return a.call(ctx, &lowstate{fields: fields, result: result, unknownOutcomeErr: ErrUnreachable})
+		}
 		hasDataCache := true
-		noteFailure(a.call(ctx, &lowstate{fields: withRunner("config.get", map[string]any{"arg": []string{"minion_data_cache"}}), result: &hasDataCache, unknownOutcomeErr: ErrUnreachable}), "minion_data_cache unknown")
+		noteFailure(callRunner("config.get", "minion_data_cache", &hasDataCache), "minion_data_cache unknown")
 		if !hasDataCache {
 			notes = append(notes, noDataCacheNote)
 		}
-		noteFailure(a.call(ctx, &lowstate{fields: withRunner("salt.cmd", map[string]any{"arg": []string{"test.version"}}), result: &health.Version, unknownOutcomeErr: ErrUnreachable}), "version unknown")
-		noteFailure(a.call(ctx, &lowstate{fields: withRunner("config.get", map[string]any{"arg": []string{"zmq_filtering"}}), result: &health.Filtered, unknownOutcomeErr: ErrUnreachable}), "zmq_filtering unknown")
+		noteFailure(callRunner("salt.cmd", "test.version", &health.Version), "version unknown")
+		noteFailure(callRunner("config.get", "zmq_filtering", &health.Filtered), "zmq_filtering unknown")
 	}
 	if health.Version == "3008.0" || health.Version == "3008.1" {
 		notes = append(notes, "salt-api of "+health.Version+" forgets sessions within a minute: install 3008.2 or later")

@@ -43,14 +43,16 @@ func (a *API) Resolve(ctx context.Context, e Expression) (Matched, error) {
 // confirmMatch returns found if e really matches sample, which is one of found. Otherwise it returns an empty match, or
 // ErrExpression if Salt can't evaluate e. term is e in compound syntax.
 func (a *API) confirmMatch(ctx context.Context, e Expression, term string, found []string, sample string) (Matched, error) {
-	ids, err := a.cachedMinions(ctx, "cache.grains", Expression{Type: "compound", Text: []string{"( " + term + " ) and L@" + sample}})
+	intersection := Expression{Type: "compound", Text: []string{"( " + term + " ) and L@" + sample}}
+	ids, err := a.cachedMinions(ctx, "cache.grains", intersection)
 	if err != nil {
 		return Matched{}, err
 	}
 	if slices.Contains(ids, sample) {
 		return Matched{Minions: found}, nil
 	}
-	ids, err = a.cachedMinions(ctx, "cache.grains", Expression{Type: "compound", Text: []string{"( " + term + " ) or L@" + sample}})
+	union := Expression{Type: "compound", Text: []string{"( " + term + " ) or L@" + sample}}
+	ids, err = a.cachedMinions(ctx, "cache.grains", union)
 	if err != nil {
 		return Matched{}, err
 	}
@@ -126,7 +128,13 @@ func isPlainWord(text string) bool {
 // cachedMinions calls the cache runner function fun for the target e, and returns the sorted minion IDs in the result.
 func (a *API) cachedMinions(ctx context.Context, fun string, e Expression) ([]string, error) {
 	var entries map[string]json.RawMessage
-	if err := a.call(ctx, &lowstate{fields: withTarget(e, withRunner(fun, map[string]any{})), result: &entries, unknownOutcomeErr: ErrUnreachable, timeout: e.apiTimeout()}); err != nil {
+	req := &lowstate{
+		fields:            withTarget(e, withRunner(fun, map[string]any{})),
+		result:            &entries,
+		unknownOutcomeErr: ErrUnreachable,
+		timeout:           e.apiTimeout(),
+	}
+	if err := a.call(ctx, req); err != nil {
 		return nil, err
 	}
 	return slices.Sorted(maps.Keys(entries)), nil

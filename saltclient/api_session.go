@@ -48,12 +48,14 @@ func (s *session) getToken(ctx context.Context, expiredToken string, login func(
 	s.token, s.deniedErr = "", nil
 	token, lifetime, err := login(ctx)
 	if errors.Is(err, ErrDenied) {
-		s.deniedErr, s.retryAt = err, time.Now().Add(deniedRetryDelay)
+		s.deniedErr = err
+		s.retryAt = time.Now().Add(deniedRetryDelay)
 	}
 	if err != nil {
 		return "", err
 	}
-	s.token, s.renewAt = token, now.Add(lifetime)
+	s.token = token
+	s.renewAt = now.Add(lifetime)
 	return token, nil
 }
 

@@ -43,7 +43,9 @@ func newFakeSaltAPI(t *testing.T) *fakeSaltAPI {
 }
 
 func (s *fakeSaltAPI) newClient(opts APIOptions) *API {
-	opts.URL, opts.EAuth, opts.User = s.URL+"/", "sharedsecret", "sp"
+	opts.URL = s.URL + "/"
+	opts.EAuth = "sharedsecret"
+	opts.User = "sp"
 	if opts.Password == nil {
 		opts.Password = func() (string, error) { return "hunter2", nil }
 	}
@@ -343,10 +345,12 @@ func TestAPICustomCA(t *testing.T) {
 	s.Server = httptest.NewTLSServer(s)
 	defer s.Close()
 	file := filepath.Join(t.TempDir(), "ca.pem")
-	if err := os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw}), 0o600); err != nil {
+	cert := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw})
+	if err := os.WriteFile(file, cert, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := s.newClient(APIOptions{CAFile: file}).Publish(t.Context(), pingPublication(listExpr("a"))); err != nil || !slices.Equal(got, []string{"a"}) {
+	got, err := s.newClient(APIOptions{CAFile: file}).Publish(t.Context(), pingPublication(listExpr("a")))
+	if err != nil || !slices.Equal(got, []string{"a"}) {
 		t.Error(got, err)
 	}
 }
@@ -469,7 +473,8 @@ func TestAPIPing(t *testing.T) {
 		t.Error("a deadline is no error:", up, err)
 	}
 	s.queueResponses("jobs.list_job", hangForever)
-	if err := a.Ping(timeoutContext(t, 500*time.Millisecond), Ping{Minions: []string{"a"}}, onReply); !errors.Is(err, ErrUnreachable) {
+	shortCtx := timeoutContext(t, 500*time.Millisecond)
+	if err := a.Ping(shortCtx, Ping{Minions: []string{"a"}}, onReply); !errors.Is(err, ErrUnreachable) {
 		t.Error("nobody could look who has answered:", err)
 	}
 	s.queueResponses("test.ping", respondWith(200, `{"return":[{}]}`))
@@ -581,7 +586,8 @@ func TestAPIKeyStatuses(t *testing.T) {
 	s.queueResponses("key.list_all", respondWith(200, `{"return":[{"tag":"t","data":{"success":true,"return":{"minions":["a","b","c"],"minions_pre":["d","e"],"minions_denied":["a"],"minions_rejected":["f"]}}}]}`))
 	s.queueResponses("cache.grains", respondWith(200, `{"return":[{"a":{"os":"Debian"},"b":{}}]}`))
 	got, err := s.newClient(APIOptions{}).Standings(t.Context(), []string{"a", "b", "d", "f", "x"})
-	if want := map[string]KeyStatus{"a": {Denied: true}, "b": {Blank: true}, "d": {Pending: true}, "f": {Rejected: true}}; err != nil || !maps.Equal(got, want) {
+	want := map[string]KeyStatus{"a": {Denied: true}, "b": {Blank: true}, "d": {Pending: true}, "f": {Rejected: true}}
+	if err != nil || !maps.Equal(got, want) {
 		t.Errorf("%+v, %v", got, err)
 	}
 }

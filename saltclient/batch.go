@@ -22,7 +22,8 @@ const (
 	maxMachinesToBundle = 16
 	// maxBundleBytes and maxBundleMachines limit the size of one bundle, because every minion includes the whole
 	// command in its return.
-	maxBundleBytes, maxBundleMachines = 32 << 10, 200
+	maxBundleBytes    = 32 << 10
+	maxBundleMachines = 200
 	// maxBundleOutputBytes is how much of a minion's output for a bundle is read.
 	maxBundleOutputBytes = 64 << 10
 )
@@ -77,7 +78,8 @@ func (m *Masters) runBatcher(ctx context.Context, c *connection) {
 	for {
 		batcher.mu.Lock()
 		launches := batcher.pending
-		batcher.pending, batcher.running = nil, len(launches) > 0
+		batcher.pending = nil
+		batcher.running = len(launches) > 0
 		batcher.mu.Unlock()
 		if len(launches) == 0 {
 			return
@@ -94,17 +96,21 @@ func (m *Masters) runBatcher(ctx context.Context, c *connection) {
 // same bundleKey.
 func splitIntoBundles(launches []*pendingLaunch) (bundles [][]*pendingLaunch) {
 	openBundles := make(map[string]int) // bundle key → index in bundles
-	sizes, machines := make(map[int]int), make(map[int]map[string]bool)
+	sizes := make(map[int]int)
+	machines := make(map[int]map[string]bool)
 	for _, launch := range launches {
-		key := launch.publication.payload.bundleKey()
+		payload := launch.publication.payload
+		key := payload.bundleKey()
 		index, ok := openBundles[key]
-		size := len(launch.machines) * (len(launch.publication.payload.id) + len(launch.publication.payload.token) + 2)
+		size := len(launch.machines) * (len(payload.id) + len(payload.token) + 2)
 		for _, id := range launch.machines {
 			size += len(id)
 		}
 		if !ok || sizes[index]+size > maxBundleBytes || len(machines[index])+len(launch.machines) > maxBundleMachines {
 			index = len(bundles)
-			bundles, openBundles[key], machines[index] = append(bundles, nil), index, make(map[string]bool)
+			bundles = append(bundles, nil)
+			openBundles[key] = index
+			machines[index] = make(map[string]bool)
 		}
 		bundles[index] = append(bundles[index], launch)
 		sizes[index] += size
@@ -127,7 +133,12 @@ func (m *Masters) publishBundle(ctx context.Context, c *connection, launches []*
 			machines = append(machines, launch.machines...)
 		}
 		machines = sortUnique(machines)
-		p = Publication{ID: m.opts.QuestionID(machines), Target: Expression{Type: "list", Text: machines}, Function: "cmd.run_all", Kwargs: runAllKwargs(bundleCommand(launches), wrapperStartTimeout)}
+		p = Publication{
+			ID:       m.opts.QuestionID(machines),
+			Target:   Expression{Type: "list", Text: machines},
+			Function: "cmd.run_all",
+			Kwargs:   runAllKwargs(bundleCommand(launches), wrapperStartTimeout),
+		}
 	}
 	expected, err := c.publish(ctx, &p)
 	for _, launch := range launches {

@@ -123,11 +123,15 @@ func TestPublishBundlesConcurrentLaunches(t *testing.T) {
 		if err := g.Wait(); err != nil {
 			t.Error(err)
 		}
-		if calls, elapsed := s.drainCalls(), time.Since(start); len(calls) != 2 || calls[0] != "publish list a" || calls[1] != "publish list a,b,c,nobody" || elapsed > 300*time.Millisecond {
+		calls := s.drainCalls()
+		elapsed := time.Since(start)
+		wantCalls := []string{"publish list a", "publish list a,b,c,nobody"}
+		if !slices.Equal(calls, wantCalls) || elapsed > 300*time.Millisecond {
 			t.Errorf("%q after %v", calls, elapsed)
 		}
 		s.setError(fmt.Errorf("%w: it is away", ErrUnreachable))
-		if err := m.Publish(t.Context(), newTestLaunch(t), &saltpeter.Job{WrapperPath: "/w"}, time.Minute); !errors.Is(err, ErrUnreachable) {
+		err := m.Publish(t.Context(), newTestLaunch(t), &saltpeter.Job{WrapperPath: "/w"}, time.Minute)
+		if !errors.Is(err, ErrUnreachable) {
 			t.Error(err)
 		}
 	})

@@ -76,8 +76,10 @@ func NewBridge(opts BridgeOptions) *Bridge {
 	opts.Config = cmp.Or(opts.Config, "/etc/salt")
 	opts.script = cmp.Or(opts.script, bridgeScript)
 	timeouts := &opts.timeouts
-	timeouts.start, timeouts.hung = cmp.Or(timeouts.start, bridgeStartTimeout), cmp.Or(timeouts.hung, bridgeHungTimeout)
-	timeouts.stuck, timeouts.restartDelay = cmp.Or(timeouts.stuck, bridgeStuckTimeout), cmp.Or(timeouts.restartDelay, 250*time.Millisecond)
+	timeouts.start = cmp.Or(timeouts.start, bridgeStartTimeout)
+	timeouts.hung = cmp.Or(timeouts.hung, bridgeHungTimeout)
+	timeouts.stuck = cmp.Or(timeouts.stuck, bridgeStuckTimeout)
+	timeouts.restartDelay = cmp.Or(timeouts.restartDelay, 250*time.Millisecond)
 	return &Bridge{opts: opts, returns: newReturnCache(), saltLog: newLogForwarder(opts.Logger), changed: make(chan struct{})}
 }
 
@@ -88,22 +90,22 @@ func (b *Bridge) Name() string { return b.opts.Name }
 // the process exits or is killed for hanging.
 func (b *Bridge) Run(ctx context.Context) error {
 	defer b.setProcess(nil, errors.New("the bridge to salt has ended"))
-	delay, lastLogged := b.opts.timeouts.restartDelay, ""
+	delay := b.opts.timeouts.restartDelay
+	lastLogged := ""
 	for ctx.Err() == nil {
 		start := time.Now()
 		ready, err := b.runOnce(ctx)
 		if ctx.Err() != nil {
 			break
 		}
-		switch {
-		case ready:
+		if ready {
 			// The process had been working, so callers wait for the restart instead of failing.
 			lastLogged = ""
 			b.opts.Logger.Warn("bridge to salt ended, starting it again", "master", b.opts.Name, "ran", time.Since(start).Round(time.Millisecond), "err", err)
 			if time.Since(start) > maxRestartDelay {
 				delay = b.opts.timeouts.restartDelay
 			}
-		default:
+		} else {
 			b.setProcess(nil, err)
 			if lastLogged != err.Error() {
 				lastLogged = err.Error()
@@ -142,7 +144,9 @@ func (b *Bridge) setProcess(p *bridgeProcess, startErr error) {
 func (b *Bridge) waitForProcess(ctx context.Context) (*bridgeProcess, error) {
 	for {
 		b.mu.Lock()
-		p, startErr, changed := b.current, b.startErr, b.changed
+		p := b.current
+		startErr := b.startErr
+		changed := b.changed
 		b.mu.Unlock()
 		switch {
 		case p != nil:

@@ -36,7 +36,8 @@ func (b *Bridge) Resolve(ctx context.Context, e Expression) (Matched, error) {
 
 // validate checks that e has the right number of strings for its type. Salt checks everything else.
 func (e Expression) validate() error {
-	if len(e.Text) == 0 || e.Type != "list" && e.Type != "compound" && len(e.Text) != 1 {
+	allowsMultiple := e.Type == "list" || e.Type == "compound"
+	if len(e.Text) == 0 || (len(e.Text) > 1 && !allowsMultiple) {
 		return fmt.Errorf("%w: target_type %s with %d texts", ErrExpression, e.Type, len(e.Text))
 	}
 	return nil
@@ -77,7 +78,8 @@ func (b *Bridge) Ping(ctx context.Context, ping Ping, answered func(minion strin
 		return err
 	}
 	jid := b.returns.newPingID(time.Now())
-	wanted, pending := setOf(ping.Minions), make(map[string]bool, len(ping.Minions))
+	wanted := setOf(ping.Minions)
+	pending := make(map[string]bool, len(ping.Minions))
 	replies, unsubscribe := b.returns.subscribe(jid, wanted)
 	defer unsubscribe()
 	for _, target := range ping.targets() {

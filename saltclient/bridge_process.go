@@ -95,14 +95,22 @@ func (p *bridgeProcess) runProcess(ctx context.Context, onReady, onExit func()) 
 		return false, err
 	}
 	hello := make(chan struct{})
-	stderrDone, stdoutDone := make(chan struct{}), make(chan struct{})
+	stderrDone := make(chan struct{})
+	stdoutDone := make(chan struct{})
 	var wg sync.WaitGroup
-	wg.Go(func() { defer close(stderrDone); p.bridge.saltLog.forwardLines(stderr, p.bridge.opts.Name) })
+	wg.Go(func() {
+		defer close(stderrDone)
+		p.bridge.saltLog.forwardLines(stderr, p.bridge.opts.Name)
+	})
 	wg.Go(func() { p.writeRequests(stdin) })
 	wg.Go(func() { p.supervise(ctx, stdin, hello) })
 	wg.Go(func() {
 		defer close(stdoutDone)
-		p.readResponses(stdout, func() { wasReady = true; close(hello); onReady() })
+		p.readResponses(stdout, func() {
+			wasReady = true
+			close(hello)
+			onReady()
+		})
 	})
 	<-stdoutDone
 	p.kill(nil) // a process that has closed its stdout is useless
@@ -125,7 +133,9 @@ func (p *bridgeProcess) start() (stdin io.WriteCloser, stdout, stderr io.Reader,
 	}
 	defer scriptReader.Close()
 	p.cmd = exec.Command(p.python, "/dev/fd/3", p.bridge.opts.Config)
-	p.cmd.Env, p.cmd.Dir, p.cmd.ExtraFiles = bridgeEnvironment(os.Environ()), "/", []*os.File{scriptReader}
+	p.cmd.Env = bridgeEnvironment(os.Environ())
+	p.cmd.Dir = "/"
+	p.cmd.ExtraFiles = []*os.File{scriptReader}
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	inPipe, stdinErr := p.cmd.StdinPipe()
 	outPipe, stdoutErr := p.cmd.StdoutPipe()
@@ -153,7 +163,8 @@ func (p *bridgeProcess) start() (stdin io.WriteCloser, stdout, stderr io.Reader,
 func bridgeEnvironment(environ []string) []string {
 	env := slices.DeleteFunc(slices.Clone(environ), func(kv string) bool {
 		name, _, _ := strings.Cut(kv, "=")
-		return name == "NOTIFY_SOCKET" || name == "PYTHONSTARTUP" || name == "LANG" || strings.HasPrefix(name, "SUDO_") || strings.HasPrefix(name, "SALTPETER_") ||
+		return name == "NOTIFY_SOCKET" || name == "PYTHONSTARTUP" || name == "LANG" ||
+			strings.HasPrefix(name, "SUDO_") || strings.HasPrefix(name, "SALTPETER_") ||
 			strings.HasPrefix(name, "SPCTL_") || strings.HasPrefix(name, "LC_")
 	})
 	return append(env, "LANG=C.UTF-8", "PYTHONUNBUFFERED=1", "PYTHONWARNINGS=ignore")
@@ -306,10 +317,14 @@ func (p *bridgeProcess) supervise(ctx context.Context, stdin io.Closer, hello ch
 func (p *bridgeProcess) checkHung(now time.Time) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	timeouts := p.bridge.opts.timeouts
 	for _, call := range p.pending {
 		pastDeadline := now.Sub(call.deadline)
+		if call.writtenAt.IsZero() || pastDeadline < timeouts.hung {
+			continue
+		}
 		silent := p.lastLineAt.Before(call.writtenAt)
-		if call.writtenAt.IsZero() || pastDeadline < p.bridge.opts.timeouts.hung || !silent && pastDeadline < p.bridge.opts.timeouts.stuck {
+		if !silent && pastDeadline < timeouts.stuck {
 			continue
 		}
 		if call.overdue {
@@ -333,7 +348,8 @@ func (p *bridgeProcess) call(ctx context.Context, op string, fields map[string]a
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &now); err != nil {
 		return bridgeLine{}, fmt.Errorf("read clock: %w", err)
 	}
-	fields["op"], fields["expires"] = op, (time.Duration(now.Nano()) + time.Until(expires)).Seconds()
+	fields["op"] = op
+	fields["expires"] = (time.Duration(now.Nano()) + time.Until(expires)).Seconds()
 	if err := p.enqueue(call, fields); err != nil {
 		return bridgeLine{}, err
 	}
@@ -362,7 +378,8 @@ func (p *bridgeProcess) enqueue(call *bridgeCall, fields map[string]any) error {
 	default:
 	}
 	p.lastID++
-	call.id, fields["id"] = p.lastID, p.lastID
+	call.id = p.lastID
+	fields["id"] = p.lastID
 	line, err := json.Marshal(fields)
 	if err != nil {
 		return fmt.Errorf("encode request: %w", err)
@@ -382,13 +399,13 @@ func (p *bridgeProcess) enqueue(call *bridgeCall, fields map[string]any) error {
 func (p *bridgeProcess) waitForBus(ctx context.Context) error {
 	for {
 		p.mu.Lock()
-		up, busy := p.busUp, p.busChanged
+		up, changed := p.busUp, p.busChanged
 		p.mu.Unlock()
 		if up {
 			return nil
 		}
 		select {
-		case <-busy:
+		case <-changed:
 		case <-p.exited:
 			return fmt.Errorf("%w: the bridge ended", ErrUnreachable)
 		case <-ctx.Done():

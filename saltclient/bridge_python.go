@@ -106,7 +106,8 @@ func checkSaltImport(ctx context.Context, python string) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, python, "-c", "import salt.version")
-	cmd.Env, cmd.Dir = bridgeEnvironment(os.Environ()), "/"
+	cmd.Env = bridgeEnvironment(os.Environ())
+	cmd.Dir = "/"
 	out, err := bounded.CombinedOutput(cmd)
 	if err == nil {
 		return nil

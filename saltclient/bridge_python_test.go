@@ -15,7 +15,8 @@ func TestPythonCandidates(t *testing.T) {
 	}
 	write := func(name, text string) string {
 		file := filepath.Join(dir, name)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(text), 0o755)); err != nil {
+		err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(text), 0o755))
+		if err != nil {
 			t.Fatal(err)
 		}
 		return file
@@ -44,7 +45,11 @@ func TestPythonCandidates(t *testing.T) {
 	// Salt's official packages link to a shell script that is next to the directory containing Python.
 	bundledPython := write("opt/bin/python3", "")
 	write("opt/salt-master", "#!/bin/sh\n")
-	if err := errors.Join(os.MkdirAll(filepath.Join(dir, "links"), 0o755), os.Symlink(filepath.Join(dir, "opt/salt-master"), filepath.Join(dir, "links/salt-master"))); err != nil {
+	err = errors.Join(
+		os.MkdirAll(filepath.Join(dir, "links"), 0o755),
+		os.Symlink(filepath.Join(dir, "opt/salt-master"), filepath.Join(dir, "links/salt-master")),
+	)
+	if err != nil {
 		t.Fatal(err)
 	}
 	if got := pythonCandidates(filepath.Join(dir, "links")); len(got) == 0 || got[0].path != bundledPython {

@@ -16,8 +16,10 @@ const (
 	// the master's job cache.
 	maxCachedJobs        = 4096
 	maxCachedReturnBytes = 64 << 20
-	// These bound the interval between two lookups of one job ID. The interval grows with the duration of the lookup.
-	minLookupInterval, maxLookupInterval = 5 * time.Second, 20 * time.Second
+	// minLookupInterval and maxLookupInterval bound the time between two job cache lookups for one job ID. The slower a
+	// lookup is, the longer the interval.
+	minLookupInterval = 5 * time.Second
+	maxLookupInterval = 20 * time.Second
 )
 
 // minionReturn is a minion's return in Salt's format.
@@ -50,7 +52,8 @@ func (r minionReturn) decode() Return {
 			out.Stdout = text
 		}
 	case json.Unmarshal(r.Return, &cmdResult) == nil && cmdResult.Stdout != nil:
-		out.Stdout, out.Stderr = *cmdResult.Stdout, cmdResult.Stderr
+		out.Stdout = *cmdResult.Stdout
+		out.Stderr = cmdResult.Stderr
 		if cmdResult.Code != nil {
 			// If the outer code is 0 but the inner one is not, the minion killed the command at its timeout.
 			out.TimedOut = *cmdResult.Code != 0 && r.Code != nil && *r.Code == 0
@@ -199,7 +202,8 @@ func (c *returnCache) newPingID(now time.Time) string {
 // unsubscribes. These returns are not cached. Each minion is sent only once, even if it resends an unacknowledged
 // return.
 func (c *returnCache) subscribe(jid string, minions map[string]bool) (<-chan string, func()) {
-	replies, seen := make(chan string, len(minions)), make(map[string]bool, len(minions))
+	replies := make(chan string, len(minions))
+	seen := make(map[string]bool, len(minions))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.listeners[jid] = func(minion string) {

@@ -71,7 +71,9 @@ func TestReturnCacheIsBounded(t *testing.T) {
 		big.Minion = all[i]
 		cache.addReturn("one job", big)
 	}
-	if cached, missing := cache.list("one job", all), cache.reserveLookup("one job", all, now); cache.bytes > cache.maxBytes || len(cached) < 50 || len(cached)+len(missing) != len(all) {
+	cached := cache.list("one job", all)
+	missing := cache.reserveLookup("one job", all, now)
+	if cache.bytes > cache.maxBytes || len(cached) < 50 || len(cached)+len(missing) != len(all) {
 		t.Errorf("of one job that is too much by itself: %d bytes, %d returns, %d are looked up", cache.bytes, len(cached), len(missing))
 	}
 }

@@ -64,7 +64,8 @@ def heard(minion, data): return data if minion != "m2" else None
 			continue
 		}
 		for i, minion := range []string{"m1", "m2"} {
-			if want.Minion = minion; got[i] != want {
+			want.Minion = minion
+			if got[i] != want {
 				t.Errorf("got %+v, want %+v", got[i], want)
 			}
 		}
@@ -169,7 +170,11 @@ os.utime(conf + "/minions", (1e9, 1e9))
 	}
 	assertMatches("m1", "read 1")
 	dir := filepath.Join(b.opts.Config, "minions")
-	if err := errors.Join(os.Mkdir(filepath.Join(dir, "m2"), 0o755), os.Chtimes(dir, time.Time{}, time.Unix(1_100_000_000, 0))); err != nil {
+	err := errors.Join(
+		os.Mkdir(filepath.Join(dir, "m2"), 0o755),
+		os.Chtimes(dir, time.Time{}, time.Unix(1_100_000_000, 0)),
+	)
+	if err != nil {
 		t.Fatal(err)
 	}
 	assertMatches("m1", "m2", "read 2")
@@ -204,7 +209,12 @@ salt.config.master_config = lambda file: dict(master_config(file), cache="localf
 	writeGrains := func(i int, role string) {
 		dir := filepath.Join(b.opts.Config, "minions", fmt.Sprintf("m%02d", i))
 		text := fmt.Sprintf(`{"grains": {"n": "%d", "odd": "%d", "role": %q}, "pillar": {}}`, i, i%2, role)
-		if err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, "new"), []byte(text), 0o600), os.Rename(filepath.Join(dir, "new"), filepath.Join(dir, "data.p"))); err != nil {
+		err := errors.Join(
+			os.MkdirAll(dir, 0o755),
+			os.WriteFile(filepath.Join(dir, "new"), []byte(text), 0o600),
+			os.Rename(filepath.Join(dir, "new"), filepath.Join(dir, "data.p")),
+		)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -377,7 +387,8 @@ def changing_client(mopts):
 sys.modules["salt"].client.LocalClient = changing_client
 `)
 	waitForBridgeStart(t, b)
-	if _, err := b.Publish(timeoutContext(t, testTimeout), &Publication{Target: allMinions, Function: "test.ping"}); err != nil {
+	p := &Publication{Target: allMinions, Function: "test.ping"}
+	if _, err := b.Publish(timeoutContext(t, testTimeout), p); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := b.Resolve(timeoutContext(t, testTimeout), allMinions); err != nil {

@@ -156,7 +156,8 @@ for r in requests():
     for m in ("a", "a", "b"): say(event="return", jid=r["jid"], minion=m, retcode=0, success=True, **{"return": True})
 `, nil)
 	up := map[string]int{}
-	if err := b.Ping(timeoutContext(t, testTimeout), Ping{Minions: []string{"a", "b"}}, func(m string) { up[m]++ }); err != nil || up["a"] != 1 || up["b"] != 1 {
+	err := b.Ping(timeoutContext(t, testTimeout), Ping{Minions: []string{"a", "b"}}, func(m string) { up[m]++ })
+	if err != nil || up["a"] != 1 || up["b"] != 1 {
 		t.Errorf("answers: %v, %v", up, err)
 	}
 }
@@ -181,7 +182,8 @@ for r in requests():
     if lives() < 3: os._exit(3)
     say(id=r["id"], ok={"minions": ["m1"]})
 `, nil)
-	if _, err := b.Publish(timeoutContext(t, 5*time.Second), &Publication{Target: allMinions}); !errors.Is(err, ErrOutcomeUnknown) {
+	_, err := b.Publish(timeoutContext(t, 5*time.Second), &Publication{Target: allMinions})
+	if !errors.Is(err, ErrOutcomeUnknown) {
 		t.Errorf("publish: %v", err)
 	}
 	if _, err := b.Resolve(timeoutContext(t, 5*time.Second), allMinions); !errors.Is(err, ErrUnreachable) {
@@ -231,7 +233,8 @@ for r in requests():
     else: say(id=r["id"], ok={"minions": ["m1"]})
 `, nil)
 	waitForBridgeStart(t, b)
-	if _, err := b.Publish(timeoutContext(t, 50*time.Millisecond), &Publication{Target: allMinions}); !errors.Is(err, ErrOutcomeUnknown) {
+	_, err := b.Publish(timeoutContext(t, 50*time.Millisecond), &Publication{Target: allMinions})
+	if !errors.Is(err, ErrOutcomeUnknown) {
 		t.Errorf("publish: %v", err)
 	}
 	for end := time.Now().Add(900 * time.Millisecond); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
@@ -339,7 +342,8 @@ for r in requests(): say(id=r["id"], error="why", **{"class": r["text"][0]})
 			t.Errorf("publish %s: %v", class, err)
 		}
 	}
-	if _, err := b.Resolve(timeoutContext(t, 5*time.Second), Expression{"glob", []string{"failed"}}); !errors.Is(err, ErrUnreachable) {
+	_, err := b.Resolve(timeoutContext(t, 5*time.Second), Expression{"glob", []string{"failed"}})
+	if !errors.Is(err, ErrUnreachable) {
 		t.Errorf("resolve: %v", err)
 	}
 	for _, e := range []Expression{{"glob", nil}, {"glob", []string{"a", "b"}}, {}} {

@@ -85,9 +85,12 @@ type callCounts struct {
 
 func newConnection(limits Limits) *connection {
 	c := &connection{
-		publishSlots: make(chan struct{}, limits.InFlight), querySlots: make(chan struct{}, limits.InFlight), stateSince: time.Now(),
+		publishSlots:   make(chan struct{}, limits.InFlight),
+		querySlots:     make(chan struct{}, limits.InFlight),
+		stateSince:     time.Now(),
 		publishLimiter: rate.NewLimiter(rate.Limit(limits.Publishes), max(1, int(limits.Publishes/2))),
-		byteLimiter:    rate.NewLimiter(rate.Limit(limits.Bytes), limits.Bytes), failing: make(chan struct{}),
+		byteLimiter:    rate.NewLimiter(rate.Limit(limits.Bytes), limits.Bytes),
+		failing:        make(chan struct{}),
 	}
 	c.keys.read = c.readKeys
 	return c
@@ -157,7 +160,8 @@ func (c *connection) ping(ctx context.Context, timeout time.Duration, ping Ping,
 	size, broadcastSize := 0, 0
 	for _, target := range ping.targets() {
 		p := &Publication{Target: target}
-		size, broadcastSize = size+p.size(), broadcastSize+c.broadcastBytes(p)
+		size += p.size()
+		broadcastSize += c.broadcastBytes(p)
 	}
 	if err := c.waitForCapacity(ctx, nil, broadcastSize); err != nil {
 		return err
@@ -189,15 +193,16 @@ func (c *connection) call(ctx context.Context, timeout time.Duration, size int, 
 		err = fmt.Errorf("%w within %s", ErrOutcomeUnknown, timeout)
 	}
 	err = fmt.Errorf("%s: %w", c.getMaster().Name(), err)
-	switch {
-	case indicatesHealthy(err):
-	case ctx.Err() != nil:
-		// The caller gave up, so the error is not the master's fault.
-	case size == 0 && errors.Is(err, ErrDenied):
-		// A master that denies a query may still allow publishes.
-	default:
-		c.recordFailure(err)
+	if indicatesHealthy(err) {
+		return err
 	}
+	if ctx.Err() != nil {
+		return err // the caller gave up, so the error is not the master's fault
+	}
+	if size == 0 && errors.Is(err, ErrDenied) {
+		return err // a master that denies a query may still allow publishes
+	}
+	c.recordFailure(err)
 	return err
 }
 
@@ -292,9 +297,12 @@ func (c *connection) recordSuccess() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.failureCount > 0 {
-		c.stateSince, c.failing = time.Now(), make(chan struct{})
+		c.stateSince = time.Now()
+		c.failing = make(chan struct{})
 	}
-	c.failureCount, c.err, c.contacted = 0, nil, true
+	c.failureCount = 0
+	c.err = nil
+	c.contacted = true
 }
 
 // recordFailure marks the master as failing with err.
@@ -341,11 +349,20 @@ func (c *connection) failureRank() int {
 func (c *connection) state() MasterState {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	state := MasterState{Name: c.master.Name(), Health: c.health, Since: c.stateSince, Waiting: int(c.waitingCalls.Load()), InFlight: len(c.publishSlots) + len(c.querySlots), Unasked: !c.contacted}
+	state := MasterState{
+		Name:     c.master.Name(),
+		Health:   c.health,
+		Since:    c.stateSince,
+		Waiting:  int(c.waitingCalls.Load()),
+		InFlight: len(c.publishSlots) + len(c.querySlots),
+		Unasked:  !c.contacted,
+	}
 	if c.err != nil {
-		state.Failing, state.Err = c.err.Error(), c.err
+		state.Failing = c.err.Error()
+		state.Err = c.err
 	} else {
-		state.Silent, state.NewKey = c.reachability.isSilent(), c.reachability.masterKeyChanged
+		state.Silent = c.reachability.isSilent()
+		state.NewKey = c.reachability.masterKeyChanged
 	}
 	return state
 }

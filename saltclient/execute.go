@@ -126,7 +126,10 @@ func (m *Masters) executeOnMaster(ctx context.Context, c *connection, p Publicat
 
 // notPublished reports whether err proves that nothing was published.
 func notPublished(err error) bool {
-	return !errors.Is(err, ErrOutcomeUnknown) && (errors.Is(err, ErrUnreachable) || errors.Is(err, ErrDenied) || errors.Is(err, ErrExpression))
+	if errors.Is(err, ErrOutcomeUnknown) {
+		return false
+	}
+	return errors.Is(err, ErrUnreachable) || errors.Is(err, ErrDenied) || errors.Is(err, ErrExpression)
 }
 
 // Returned returns the results of Execute that the masters have received so far. It waits only briefly for slow
@@ -138,9 +141,10 @@ func (m *Masters) Returned(ctx context.Context, launch *saltpeter.Launch, job *s
 	}
 	byMinion := make(map[string]Return)
 	var errs []error
-	for _, reply := range queryAll(ctx, conns, returnsGrace, func(ctx context.Context, master Master) ([]Return, error) {
+	fetch := func(ctx context.Context, master Master) ([]Return, error) {
 		return master.Returns(ctx, launch.ID, launch.Machines, jobOutputLimit(job))
-	}) {
+	}
+	for _, reply := range queryAll(ctx, conns, returnsGrace, fetch) {
 		for _, r := range reply.value {
 			if _, known := byMinion[r.Minion]; !known {
 				byMinion[r.Minion] = r

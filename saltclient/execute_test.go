@@ -120,9 +120,12 @@ func TestExecutePublication(t *testing.T) {
 		deadline := time.Now().Add(time.Second)
 		job := &saltpeter.Job{Command: "echo $HOME | cat", Cwd: "/srv", User: "web", Timeout: 1500 * time.Millisecond, Env: map[string]string{"X": "secret"}}
 		launch := &saltpeter.Launch{ID: 9, Job: "j", RunID: "j_1", Machines: []string{"a"}}
-		job.Parameters, job.Env["COLOR"], job.Env["SIZE"] = map[string]string{"COLOR": ".*", "SIZE": ".*"}, "blue", "1"
+		job.Parameters = map[string]string{"COLOR": ".*", "SIZE": ".*"}
+		job.Env["COLOR"] = "blue"
+		job.Env["SIZE"] = "1"
 		launch.Variables = map[string]string{"SIZE": "2", "SP_AFTER": "a_1"}
-		if unreached, err := newExecutingMasters(fleet.Master("m")).Execute(t.Context(), launch, job, deadline); len(unreached) > 0 || err != nil {
+		unreached, err := newExecutingMasters(fleet.Master("m")).Execute(t.Context(), launch, job, deadline)
+		if len(unreached) > 0 || err != nil {
 			t.Fatal(unreached, err)
 		}
 		want := saltclient.Publication{ID: 9, Target: saltclient.Expression{Type: "list", Text: []string{"a"}}, Function: "cmd.run_all", Deadline: deadline,
@@ -152,7 +155,8 @@ func TestReturned(t *testing.T) {
 		one, two := fleet.Master("one"), fleet.Master("two")
 		launch := &saltpeter.Launch{ID: 9, Machines: []string{"a", "b", "c", "d"}}
 		m := newExecutingMasters(one, two)
-		if unreached, err := m.Execute(t.Context(), launch, &saltpeter.Job{}, time.Now().Add(time.Second)); len(unreached) > 0 || err != nil {
+		unreached, err := m.Execute(t.Context(), launch, &saltpeter.Job{}, time.Now().Add(time.Second))
+		if len(unreached) > 0 || err != nil {
 			t.Fatal(unreached, err)
 		}
 		want := []saltpeter.Returned{
@@ -198,7 +202,8 @@ func TestRunningAndStop(t *testing.T) {
 			}
 		}
 		jid := "map[jid:" + launch.ID.String() + "]"
-		if want := []string{"saltutil.find_job" + jid, "saltutil.term_job" + jid, "saltutil.kill_job" + jid}; !slices.Equal(calls, want) {
+		want := []string{"saltutil.find_job" + jid, "saltutil.term_job" + jid, "saltutil.kill_job" + jid}
+		if !slices.Equal(calls, want) {
 			t.Errorf("asked %v, want %v", calls, want)
 		}
 		one.Fail(salttest.Fault{Err: saltclient.ErrUnreachable})

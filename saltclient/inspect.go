@@ -75,7 +75,7 @@ func (m *Masters) Look(ctx context.Context, e Expression) (matches []MinionMatch
 func (m *Masters) Examine(ctx context.Context, checkKeys bool) []MasterState {
 	m.checkHealth(ctx)
 	states := m.States()
-	for _, reply := range queryAll(ctx, m.allConnections(), callTimeout, func(ctx context.Context, master Master) (struct{}, error) {
+	checkPermissions := func(ctx context.Context, master Master) (struct{}, error) {
 		_, err := master.Resolve(ctx, noMinionTarget)
 		if err == nil {
 			_, err = master.Returns(ctx, saltpeter.LaunchIDAt(time.Now()), noMinionTarget.Text, 1)
@@ -84,10 +84,12 @@ func (m *Masters) Examine(ctx context.Context, checkKeys bool) []MasterState {
 			_, err = readKeys(ctx, master, []string{"saltpeter-nobody"}) // a missing key is not an error
 		}
 		return struct{}{}, err
-	}) {
+	}
+	for _, reply := range queryAll(ctx, m.allConnections(), callTimeout, checkPermissions) {
 		i := slices.IndexFunc(states, func(s MasterState) bool { return s.Name == reply.conn.getMaster().Name() })
 		if reply.err != nil && i >= 0 && states[i].Err == nil {
-			states[i].Failing, states[i].Err = reply.err.Error(), reply.err
+			states[i].Failing = reply.err.Error()
+			states[i].Err = reply.err
 		}
 	}
 	return states
@@ -119,15 +121,25 @@ func (m *Masters) Accepted(ctx context.Context, machines []string) (keys map[str
 func (m *Masters) Refused(ctx context.Context, launch saltpeter.LaunchID, machines []string) (failures []saltpeter.Returned) {
 	reported := make(map[string]bool)
 	addFailure := func(r *Return) {
-		if r != nil && (r.Code != 0 || r.Refused != "") && !reported[r.Minion] {
-			reported[r.Minion] = true
-			failures = append(failures, saltpeter.Returned{Machine: r.Minion, Declined: true, Unmatched: r.isUnmatched(), Text: r.Minion + " started no wrapper: " + r.errorText()})
+		if r == nil || reported[r.Minion] {
+			return
 		}
+		if r.Code == 0 && r.Refused == "" {
+			return
+		}
+		reported[r.Minion] = true
+		failures = append(failures, saltpeter.Returned{
+			Machine:   r.Minion,
+			Declined:  true,
+			Unmatched: r.isUnmatched(),
+			Text:      r.Minion + " started no wrapper: " + r.errorText(),
+		})
 	}
 	forEachReturn := func(id saltpeter.LaunchID, outputLimit int, visit func(r *Return)) {
-		for _, reply := range queryAll(ctx, m.rankedConnections(), matchGrace, func(ctx context.Context, master Master) ([]Return, error) {
+		fetch := func(ctx context.Context, master Master) ([]Return, error) {
 			return master.Returns(ctx, id, machines, outputLimit)
-		}) {
+		}
+		for _, reply := range queryAll(ctx, m.rankedConnections(), matchGrace, fetch) {
 			for i := range reply.value {
 				visit(&reply.value[i])
 			}
@@ -189,7 +201,7 @@ var errNoMasterAccepted = errors.New("no master accepted the request")
 
 // returnCollector publishes a query through several masters and collects the returns for one call to Ask.
 type returnCollector struct {
-	ctx         context.Context //nolint:containedctx // of one call; ends early when all have returned
+	ctx         context.Context //nolint:containedctx // scoped to one call; canceled once all machines have returned
 	cancel      context.CancelFunc
 	publication Publication
 	lists       [][]string // the machines, split into target lists

@@ -51,7 +51,8 @@ func TestMatchMinions(t *testing.T) {
 			t.Errorf("one master hangs: %+v, %v, %v after %s", matches, masterErrs, err, time.Since(start))
 		}
 		two.Heal()
-		if _, _, err = m.Look(t.Context(), saltclient.Expression{Type: "nodegroup", Text: []string{"none"}}); !errors.Is(err, saltclient.ErrExpression) {
+		_, _, err = m.Look(t.Context(), saltclient.Expression{Type: "nodegroup", Text: []string{"none"}})
+		if !errors.Is(err, saltclient.ErrExpression) {
 			t.Errorf("unknown nodegroup: %v", err)
 		}
 		if _, _, err = newMasters().Look(t.Context(), list); !errors.Is(err, saltclient.ErrUnreachable) {
@@ -63,7 +64,9 @@ func TestMatchMinions(t *testing.T) {
 func TestAcceptedKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fleet := salttest.NewFleet("a")
-		one, two, three := fleet.Master("one"), fleet.Master("two"), fleet.Master("three")
+		one := fleet.Master("one")
+		two := fleet.Master("two")
+		three := fleet.Master("three")
 		m := newMasters(one, two, three)
 		two.Fail(salttest.Fault{Ops: []string{"key"}, Err: saltclient.ErrNoKey})
 		three.Fail(salttest.Fault{Ops: []string{"key"}, Err: saltclient.ErrUnreachable})
@@ -84,7 +87,9 @@ func TestQueryMinions(t *testing.T) {
 		fleet.Does(func(minion string, p *saltclient.Publication) saltclient.Return {
 			return saltclient.Return{Minion: minion, Success: true, Stdout: p.Function}
 		})
-		one, two, dead := fleet.Master("one"), fleet.Master("two"), fleet.Master("dead")
+		one := fleet.Master("one")
+		two := fleet.Master("two")
+		dead := fleet.Master("dead")
 		dead.Fail(salttest.Fault{Err: saltclient.ErrUnreachable})
 		m := newMasters(one, two, dead)
 		query := func(id saltpeter.LaunchID, machines ...string) (map[string]saltclient.Reply, time.Duration, error) {

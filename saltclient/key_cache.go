@@ -136,14 +136,18 @@ func (k *keyCache) startRequest() (req *keyRequest, minions []string) {
 func (k *keyCache) finishRequest(req *keyRequest, start time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.current, k.running = nil, k.next != nil
+	k.current = nil
+	k.running = k.next != nil
 	// Back off, because every denied call exposes the login on the master's event bus.
 	if errors.Is(req.err, ErrDenied) {
-		k.denied, k.retryAt = req, time.Now().Add(deniedRetryDelay)
+		k.denied = req
+		k.retryAt = time.Now().Add(deniedRetryDelay)
 	}
 	cached := make(map[string]cachedKey, len(k.cached)+len(req.keys))
 	for minion, old := range k.cached {
-		if refreshed := req.err == nil && (req.minions == nil || req.minions[minion]); !refreshed && start.Before(old.expires) {
+		requested := req.minions == nil || req.minions[minion]
+		refreshed := requested && req.err == nil
+		if !refreshed && start.Before(old.expires) {
 			cached[minion] = old
 		}
 	}

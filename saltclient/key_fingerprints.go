@@ -65,7 +65,9 @@ func (c *connection) refreshFingerprints(ctx context.Context) {
 		return
 	}
 	c.mu.Lock()
-	c.reachability.masterKeyChanged = c.reachability.masterKeyChanged || previous.Own != "" && latest.Own != "" && previous.Own != latest.Own
+	if previous.Own != "" && latest.Own != "" && previous.Own != latest.Own {
+		c.reachability.masterKeyChanged = true
+	}
 	c.fingerprints.Own = cmp.Or(latest.Own, previous.Own)
 	c.mu.Unlock()
 	if latest.Marks == nil {
@@ -73,7 +75,8 @@ func (c *connection) refreshFingerprints(ctx context.Context) {
 	}
 	latest.Own = cmp.Or(latest.Own, previous.Own)
 	updated := fingerprintState{KeyFingerprints: latest, deleted: make(map[string]bool)}
-	for _, minions := range []map[string]bool{previous.deleted, setOf(slices.Collect(maps.Keys(previous.KeyFingerprints.Marks)))} {
+	previouslyAccepted := setOf(slices.Collect(maps.Keys(previous.KeyFingerprints.Marks)))
+	for _, minions := range []map[string]bool{previous.deleted, previouslyAccepted} {
 		for minion := range minions {
 			if _, accepted := latest.Marks[minion]; !accepted {
 				updated.deleted[minion] = true

@@ -148,7 +148,8 @@ func TestProbeDetectsSilentMaster(t *testing.T) {
 		isLeader.Store(false)
 		a.drainCalls()
 		time.Sleep(5 * time.Minute)
-		if calls := slices.DeleteFunc(a.drainCalls(), func(call string) bool { return call == "health" }); len(calls) > 0 {
+		calls := slices.DeleteFunc(a.drainCalls(), func(call string) bool { return call == "health" })
+		if len(calls) > 0 {
 			t.Errorf("who doesn't lead asks minions: %q", calls)
 		}
 	})

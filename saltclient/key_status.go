@@ -79,7 +79,8 @@ func (a *API) Standings(ctx context.Context, minions []string) (map[string]KeySt
 	if err := a.callWheel(ctx, "key.list_all", map[string]any{}, keyReadTimeout, &keys); err != nil {
 		return nil, err
 	}
-	wanted, out := setOf(minions), make(map[string]KeyStatus)
+	wanted := setOf(minions)
+	out := make(map[string]KeyStatus)
 	setFlag := func(ids []string, set func(*KeyStatus)) {
 		for _, id := range ids {
 			if wanted[id] {
@@ -108,7 +109,8 @@ func (a *API) minionsWithoutGrains(ctx context.Context, accepted []string) (ids 
 	}
 	var grainsByMinion map[string]map[string]json.RawMessage
 	fields := withTarget(Expression{Type: "list", Text: accepted}, withRunner("cache.grains", map[string]any{}))
-	if err := a.call(ctx, &lowstate{fields: fields, result: &grainsByMinion, unknownOutcomeErr: ErrUnreachable}); err != nil {
+	req := &lowstate{fields: fields, result: &grainsByMinion, unknownOutcomeErr: ErrUnreachable}
+	if err := a.call(ctx, req); err != nil {
 		return nil
 	}
 	for id, grains := range grainsByMinion {

@@ -45,7 +45,9 @@ func (m *Masters) Keys(ctx context.Context, machine string) iter.Seq2[[]byte, er
 		}
 		startFetch(conns[:1])
 		fetchFromOthers := sync.OnceFunc(func() { startFetch(conns[1:]) })
-		fallback, missing := time.After(keyFallbackDelay), 0
+		fallback := time.After(keyFallbackDelay)
+		missing := 0
+		// The post statement queries the other masters after the first reply or the fallback delay.
 		for received := 0; received < len(conns); fetchFromOthers() {
 			select {
 			case <-fallback:
@@ -53,10 +55,11 @@ func (m *Masters) Keys(ctx context.Context, machine string) iter.Seq2[[]byte, er
 			case reply := <-replies:
 				received++
 				if errors.Is(reply.err, ErrNoKey) {
+					missing++
 					_, deleted := reply.conn.fingerprintOf(machine)
 					// Report a missing key only once all masters agree. Report a deleted key at once, even though an
 					// unresponsive master may still have it.
-					if missing++; missing < len(conns) && !deleted {
+					if missing < len(conns) && !deleted {
 						continue
 					}
 				}

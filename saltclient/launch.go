@@ -153,7 +153,10 @@ func validateSafeString(name, text string) error {
 
 // isSafeRune reports whether r has no special meaning in Jinja, on a command line or in a comma-separated list.
 func isSafeRune(r rune) bool {
-	return r < utf8.RuneSelf && (unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("-_.:/+=", r))
+	if r >= utf8.RuneSelf {
+		return false
+	}
+	return unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("-_.:/+=", r)
 }
 
 func validateGateways(urls []string) error {

@@ -35,7 +35,12 @@ type launchRecord struct {
 }
 
 func newLaunchHistory() launchHistory {
-	return launchHistory{launches: make(map[saltpeter.LaunchID]*launchRecord), preferredMasters: make(map[string]string), lastSeen: make(map[string]time.Time), missedPing: make(map[string]time.Time)}
+	return launchHistory{
+		launches:         make(map[saltpeter.LaunchID]*launchRecord),
+		preferredMasters: make(map[string]string),
+		lastSeen:         make(map[string]time.Time),
+		missedPing:       make(map[string]time.Time),
+	}
 }
 
 // publishedVia returns the masters that published a launch, and the IDs of the bundles that included it.
@@ -80,7 +85,8 @@ func (h *launchHistory) getOrAddLaunch(id saltpeter.LaunchID) *launchRecord {
 	if record := h.launches[id]; record != nil {
 		return record
 	}
-	if h.order = append(h.order, id); len(h.order) > maxTrackedLaunches {
+	h.order = append(h.order, id)
+	if len(h.order) > maxTrackedLaunches {
 		delete(h.launches, h.order[0])
 		h.order = h.order[1:]
 	}

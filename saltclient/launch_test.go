@@ -61,7 +61,8 @@ func TestLaunchCommand(t *testing.T) {
 	}
 	s := newTestStarter()
 	s.Identity = func() string { return saltpeter.IdentityToken }
-	if text := mustPublication(t, s, &saltpeter.Job{WrapperPath: "/w"}).Kwargs["cmd"].(string); !strings.Contains(text, " --identity token{{") || strings.Contains(text, "--key") {
+	text := mustPublication(t, s, &saltpeter.Job{WrapperPath: "/w"}).Kwargs["cmd"].(string)
+	if !strings.Contains(text, " --identity token{{") || strings.Contains(text, "--key") {
 		t.Errorf("with wrapper_identity token: %s", text)
 	}
 }
@@ -205,7 +206,11 @@ func TestStartScriptTriesBothStandardPaths(t *testing.T) {
 		first, second := saltpeter.WrapperPlaces(path)
 		for _, actualPath := range []string{first, second} {
 			root := t.TempDir()
-			if err := errors.Join(os.MkdirAll(filepath.Dir(root+actualPath), 0o755), os.WriteFile(root+actualPath, []byte("#!/bin/sh\necho \"$@\"\n"), 0o755)); err != nil {
+			err := errors.Join(
+				os.MkdirAll(filepath.Dir(root+actualPath), 0o755),
+				os.WriteFile(root+actualPath, []byte("#!/bin/sh\necho \"$@\"\n"), 0o755),
+			)
+			if err != nil {
 				t.Fatal(err)
 			}
 			script := startScript
@@ -213,7 +218,8 @@ func TestStartScriptTriesBothStandardPaths(t *testing.T) {
 				script = strings.ReplaceAll(script, " "+standardDir, " "+root+standardDir) // rewrite the case patterns
 				script = strings.ReplaceAll(script, "="+standardDir, "="+root+standardDir)
 			}
-			if out, err := exec.Command("/bin/sh", "-c", script, root+path, "launch").CombinedOutput(); err != nil || string(out) != "launch\n" {
+			out, err := exec.Command("/bin/sh", "-c", script, root+path, "launch").CombinedOutput()
+			if err != nil || string(out) != "launch\n" {
 				t.Errorf("job says %s, it is at %s: %v: %s", path, actualPath, err, out)
 			}
 		}
@@ -254,10 +260,12 @@ func TestLaunchRejectsInvalidValues(t *testing.T) {
 	}
 	s, secretsErr := newTestStarter(), errors.New("no such key")
 	s.Secrets = func(saltpeter.LaunchID) (string, string, error) { return "", "", secretsErr }
-	if _, err := s.Publication(newTestLaunch(t), &saltpeter.Job{WrapperPath: "/w"}, time.Minute); !errors.Is(err, secretsErr) {
+	_, err := s.Publication(newTestLaunch(t), &saltpeter.Job{WrapperPath: "/w"}, time.Minute)
+	if !errors.Is(err, secretsErr) {
 		t.Errorf("no secrets: %v", err)
 	}
-	if _, err := newTestStarter().Publication(newTestLaunch(t), &saltpeter.Job{WrapperPath: "/w"}, 0); !errors.Is(err, errInvalidLaunch) {
+	_, err = newTestStarter().Publication(newTestLaunch(t), &saltpeter.Job{WrapperPath: "/w"}, 0)
+	if !errors.Is(err, errInvalidLaunch) {
 		t.Errorf("no window: %v", err)
 	}
 }
@@ -307,7 +315,9 @@ func TestLaunchOmitsJobDetails(t *testing.T) {
 	}
 	job.WrapperPath = "/usr/local/bin/sp_wrapper"
 	launch := newTestLaunch(t)
-	launch.Job, launch.RunID, launch.Machines = canary, canary, []string{canary}
+	launch.Job = canary
+	launch.RunID = canary
+	launch.Machines = []string{canary}
 	for _, module := range []bool{false, true} {
 		s := newTestStarter()
 		s.Module = module
@@ -352,7 +362,8 @@ func TestPrestarterByTargetType(t *testing.T) {
 			t.Errorf("%s: %q, judged: %t", kind, got, m.Judged(job))
 		}
 	}
-	if got := m.Place(&saltpeter.Job{TargetType: "grain", Targets: []string{"os:Red Hat"}, WrapperPath: "/w"}); got != "" {
+	job := &saltpeter.Job{TargetType: "grain", Targets: []string{"os:Red Hat"}, WrapperPath: "/w"}
+	if got := m.Place(job); got != "" {
 		t.Errorf("data with a blank, which no ping can ask for: %q", got)
 	}
 }

@@ -171,9 +171,11 @@ func (m *Masters) Resolve(ctx context.Context, job saltpeter.Job, subset []strin
 	if err != nil {
 		return nil, err
 	}
-	machines, wanted := slices.Clone(found.all), job.NumberOfTargets
+	machines := slices.Clone(found.all)
+	wanted := job.NumberOfTargets
 	if len(subset) > 0 {
-		machines, wanted = slices.DeleteFunc(machines, func(id string) bool { return !slices.Contains(subset, id) }), 0
+		machines = slices.DeleteFunc(machines, func(id string) bool { return !slices.Contains(subset, id) })
+		wanted = 0
 	}
 	var up map[string]bool
 	if needUp && len(machines) > 0 {

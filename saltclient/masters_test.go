@@ -41,7 +41,9 @@ func (s *stubMaster) simulateCall(ctx context.Context, format string, args ...an
 	s.calls = append(s.calls, fmt.Sprintf(format, args...))
 	s.inFlight++
 	s.maxInFlight = max(s.maxInFlight, s.inFlight)
-	err, hangs, latency := s.err, s.hangs, s.latency
+	err := s.err
+	hangs := s.hangs
+	latency := s.latency
 	s.mu.Unlock()
 	defer func() { s.mu.Lock(); s.inFlight--; s.mu.Unlock() }()
 	if hangs {
@@ -495,7 +497,8 @@ func TestResolveDoesNotClearMasterFailure(t *testing.T) {
 				t.Fatal(err)
 			}
 			start := time.Now()
-			if err := m.Publish(t.Context(), newLaunch(saltpeter.LaunchID(i), "m1"), webJob, time.Minute); err != nil || time.Since(start) != want {
+			err := m.Publish(t.Context(), newLaunch(saltpeter.LaunchID(i), "m1"), webJob, time.Minute)
+			if err != nil || time.Since(start) != want {
 				t.Errorf("launch %d: %v after %s, want %s", i, err, time.Since(start), want)
 			}
 		}
@@ -683,7 +686,11 @@ func TestResolveRemovedNodegroup(t *testing.T) {
 			a.setError(c.a)
 			b.setError(c.b)
 			found, err := m.Resolve(t.Context(), job, nil, false)
-			if c.want < 0 && !errors.Is(err, ErrExpression) || c.want >= 0 && (err != nil || len(found) != c.want) {
+			ok := err == nil && len(found) == c.want
+			if c.want < 0 {
+				ok = errors.Is(err, ErrExpression)
+			}
+			if !ok {
 				t.Errorf("%d: %v, %v", i, found, err)
 			}
 			m.checkHealth(t.Context())
@@ -781,7 +788,8 @@ func TestPublishRateAndConcurrencyLimits(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range 250 {
 			wg.Go(func() {
-				if err := m.Publish(t.Context(), newLaunch(saltpeter.LaunchID(i), "m1"), webJob, time.Minute); err != nil {
+				err := m.Publish(t.Context(), newLaunch(saltpeter.LaunchID(i), "m1"), webJob, time.Minute)
+				if err != nil {
 					t.Error(err)
 				}
 			})
@@ -881,7 +889,8 @@ func collectKeys(t *testing.T, m *Masters, machine string, maxKeys int) (keys []
 			errs = append(errs, err)
 			continue
 		}
-		if keys = append(keys, string(key)); len(keys) == maxKeys {
+		keys = append(keys, string(key))
+		if len(keys) == maxKeys {
 			break
 		}
 	}

@@ -99,9 +99,10 @@ func (m *Masters) matchOnAllMasters(ctx context.Context, e Expression, key strin
 	for _, reply := range replies {
 		found.byConn[reply.conn] = reply.value.Minions
 	}
+	isRejection := func(reply masterReply[Matched]) bool { return errors.Is(reply.err, ErrExpression) }
 	if len(replies) > 0 {
 		// Ignore masters that reject the expression: a nodegroup may be defined on only some of them.
-		failures = slices.DeleteFunc(failures, func(failure masterReply[Matched]) bool { return errors.Is(failure.err, ErrExpression) })
+		failures = slices.DeleteFunc(failures, isRejection)
 		for _, failure := range failures {
 			found.byConn[failure.conn] = m.lastKnownMatch(failure.conn, key)
 		}
@@ -112,8 +113,9 @@ func (m *Masters) matchOnAllMasters(ctx context.Context, e Expression, key strin
 	// An empty match is an error if a master failed, because that master might match some machines.
 	if len(found.all) == 0 {
 		err := joinReplyErrors(failures)
-		if err != nil && !slices.ContainsFunc(failures, func(failure masterReply[Matched]) bool { return !errors.Is(failure.err, ErrExpression) }) {
-			err = saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err) // all failures are rejections of the expression
+		onlyRejections := !slices.ContainsFunc(failures, func(f masterReply[Matched]) bool { return !isRejection(f) })
+		if err != nil && onlyRejections {
+			err = saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err)
 		}
 		return found, err
 	}
@@ -212,7 +214,9 @@ func (c *matchCache) store(key string, ids []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.current == nil || c.size >= maxMatchCacheSize {
-		c.current, c.previous, c.size = make(map[string][]string), c.current, 0
+		c.previous = c.current
+		c.current = make(map[string][]string)
+		c.size = 0
 	}
 	old, exists := c.current[key]
 	if !exists {
@@ -226,7 +230,8 @@ func (c *matchCache) store(key string, ids []string) {
 func (c *matchCache) lookup(key string) (ids []string, cached bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if ids, cached = c.current[key]; !cached {
+	ids, cached = c.current[key]
+	if !cached {
 		ids, cached = c.previous[key]
 	}
 	return ids, cached

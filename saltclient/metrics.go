@@ -38,7 +38,9 @@ func (mc metricsCollector) Collect(ch chan<- prometheus.Metric) {
 // collect sends the metrics of one master to ch.
 func (c *connection) collect(ch chan<- prometheus.Metric) {
 	c.mu.Lock()
-	name, counts, working := c.master.Name(), c.counts, 1.0
+	name := c.master.Name()
+	counts := c.counts
+	working := 1.0
 	if c.failureCount > 0 {
 		working = 0
 	}

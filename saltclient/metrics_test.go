@@ -85,7 +85,8 @@ func metricLines(t *testing.T, reg prometheus.Gatherer, text string) (lines []st
 		t.Fatal(rec.Body)
 	}
 	for line := range strings.Lines(rec.Body.String()) {
-		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") && strings.Contains(line, text) {
+		line = strings.TrimSpace(line)
+		if line != "" && !strings.HasPrefix(line, "#") && strings.Contains(line, text) {
 			lines = append(lines, line)
 		}
 	}

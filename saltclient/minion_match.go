@@ -26,7 +26,8 @@ const (
 // isUnmatched reports whether the minion declined the job because its own data does not match the target. It recognizes
 // the responses of both unmatchedScript and the execution module.
 func (r *Return) isUnmatched() bool {
-	return r.Code == unmatchedCode && strings.TrimSpace(r.Stdout) == unmatchedText || strings.Contains(r.Refused, unmatchedPrefix)
+	fromScript := r.Code == unmatchedCode && strings.TrimSpace(r.Stdout) == unmatchedText
+	return fromScript || strings.Contains(r.Refused, unmatchedPrefix)
 }
 
 // unmatchedScript runs instead of the real command on a minion whose own data does not match the target.
@@ -86,10 +87,12 @@ func (e Expression) launchTarget(minions []string) Expression {
 // target is the plain list of minions.
 func (e Expression) filteredTarget(minions []string) Expression {
 	terms := e.dataTerms()
-	if terms == nil || !hasNodegroup(terms) && slices.ContainsFunc(terms, func(term string) bool { return strings.ContainsFunc(term, unicode.IsSpace) }) {
+	hasSpace := func(term string) bool { return strings.ContainsFunc(term, unicode.IsSpace) }
+	if terms == nil || (!hasNodegroup(terms) && slices.ContainsFunc(terms, hasSpace)) {
 		return Expression{Type: "list", Text: minions}
 	}
-	return Expression{Type: "compound", Text: slices.Concat([]string{"("}, terms, []string{")", "and", "("}, minionIDTerms(minions), []string{")"})}
+	words := slices.Concat([]string{"("}, terms, []string{")", "and", "("}, minionIDTerms(minions), []string{")"})
+	return Expression{Type: "compound", Text: words}
 }
 
 // minionIDTerms returns compound terms that match exactly the given minion IDs. It uses a list term where possible, and

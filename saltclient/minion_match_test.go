@@ -53,7 +53,9 @@ func TestCommandsCheckMinionData(t *testing.T) {
 	}
 	rendered := renderOnMinions(t, templates, []map[string]any{{"id": "m1", "pki_dir": "/p", "matches": matches}, {"id": "m2", "pki_dir": "/p", "matches": nil}})
 	for i := 0; i < len(rendered); i += 3 {
-		launchCmd, direct, dir := rendered[i], rendered[i+1], rendered[i+2]
+		launchCmd := rendered[i]
+		direct := rendered[i+1]
+		dir := rendered[i+2]
 		if !slices.Contains(launchCmd[0].Argv, "m1") || !slices.Equal(launchCmd[1].Argv, []string{"/bin/sh", "-c", unmatchedScript}) {
 			t.Errorf("%s: the wrapper is started by %q, and where it is not matched by %q", templates[i], launchCmd[0].Argv, launchCmd[1].Argv)
 		}
@@ -84,7 +86,8 @@ func TestLaunchTargetWithNodegroup(t *testing.T) {
 	if got.Type != "compound" || !slices.Equal(got.Text, want) {
 		t.Errorf("got  %q\nwant %q", got.Text, want)
 	}
-	if only := (Expression{Type: "compound", Text: []string{"N@a or b*"}}).launchTarget([]string{"x y"}); strings.Join(only.Text, " ") != `( N@a or b* ) and ( E@(?:x\u0020y)\Z )` {
+	only := Expression{Type: "compound", Text: []string{"N@a or b*"}}.launchTarget([]string{"x y"})
+	if strings.Join(only.Text, " ") != `( N@a or b* ) and ( E@(?:x\u0020y)\Z )` {
 		t.Errorf("got %q", only.Text)
 	}
 	if other := (Expression{Type: "grain", Text: []string{"a:b"}}).launchTarget(ids); other.Type != "list" || !slices.Equal(other.Text, ids) {

@@ -64,7 +64,8 @@ func (m *Masters) findUpMachines(ctx context.Context, machines []string, filter 
 	if deadline, ok := ctx.Deadline(); ok && !time.Now().Before(deadline) {
 		return nil, fmt.Errorf("ask who is up: %w", context.DeadlineExceeded)
 	}
-	up, reachable := setOf(answered), found.onWorkingMasters()
+	up := setOf(answered)
+	reachable := found.onWorkingMasters()
 	// A busy minion replies late, but a recent wrapper connection for another launch also proves that it is up.
 	for _, id := range machines {
 		if m.history.seenSince(id, start.Add(-pingIdleTimeout)) {
@@ -159,13 +160,16 @@ func (p *pingCollector) recordReply(machine string) bool {
 		return false
 	}
 	p.up[machine] = true
-	switch {
-	case len(p.up) == p.total:
+	if len(p.up) == p.total {
 		p.cancel()
-	case p.idleTimeout == 0:
-	case p.idleTimer == nil:
+		return true
+	}
+	if p.idleTimeout == 0 {
+		return true
+	}
+	if p.idleTimer == nil {
 		p.idleTimer = time.AfterFunc(p.idleTimeout, p.cancel)
-	default:
+	} else {
 		p.idleTimer.Reset(p.idleTimeout)
 	}
 	return true

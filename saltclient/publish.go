@@ -38,7 +38,8 @@ func (m *Masters) publishAll(ctx context.Context, p *Publication, launch *saltpe
 		return errNoMaster
 	}
 	split := func(machines []string) []targetPart { return splitTargets(launch, job, machines) }
-	remaining, errs := m.sendWithFailover(ctx, conns, launch.Machines, split, func(c *connection, _ int, part targetPart) ([]string, error) { return m.publishPart(ctx, c, *p, part) })
+	send := func(c *connection, _ int, part targetPart) ([]string, error) { return m.publishPart(ctx, c, *p, part) }
+	remaining, errs := m.sendWithFailover(ctx, conns, launch.Machines, split, send)
 	if len(remaining) > 0 && len(errs) == 0 && job.TargetType == "list" && ctx.Err() == nil {
 		return m.checkMissingKeys(ctx, remaining)
 	}
@@ -57,7 +58,8 @@ func newUnreachedError(machines []string, errs []error) error {
 	if len(machines) == 0 {
 		return nil
 	}
-	reasons, text := make(saltpeter.Unreached, len(machines)), summarizeError(errors.Join(errs...).Error())
+	reasons := make(saltpeter.Unreached, len(machines))
+	text := summarizeError(errors.Join(errs...).Error())
 	for _, id := range machines {
 		reasons[id] = text
 	}
@@ -69,7 +71,9 @@ func (m *Masters) connectionsForLaunch(id saltpeter.LaunchID) []*connection {
 	conns := m.rankedConnections()
 	used, _ := m.history.publishedVia(id)
 	wasUsed := func(c *connection) bool { return slices.Contains(used, c.getMaster().Name()) }
-	return slices.Concat(slices.DeleteFunc(slices.Clone(conns), wasUsed), slices.DeleteFunc(conns, func(c *connection) bool { return !wasUsed(c) }))
+	unusedConns := slices.DeleteFunc(slices.Clone(conns), wasUsed)
+	usedConns := slices.DeleteFunc(conns, func(c *connection) bool { return !wasUsed(c) })
+	return slices.Concat(unusedConns, usedConns)
 }
 
 // preferredMasters returns a function that maps a machine to the name of the master that it listens to. The function
@@ -118,7 +122,8 @@ func connectionForRound(conns []*connection, preferred string, round int) *conne
 func (m *Masters) sendWithFailover(
 	ctx context.Context, conns []*connection, machines []string, split func(machines []string) []targetPart, send func(c *connection, mastersLeft int, part targetPart) ([]string, error),
 ) (unreached []string, errs []error) {
-	unreached, preferred := machines, m.preferredMasters(conns)
+	unreached = machines
+	preferred := m.preferredMasters(conns)
 	var mu sync.Mutex // guards unreached and errs
 	for round := 0; round < len(conns) && len(unreached) > 0 && ctx.Err() == nil; round++ {
 		groups := assignConnections(preferred, conns, round, unreached)
@@ -171,8 +176,10 @@ func (m *Masters) publishPart(ctx context.Context, c *connection, p Publication,
 	var err error
 	canBundle := p.payload != nil && part.target.Type == "list" && len(part.machines) <= maxMachinesToBundle && m.Gathers()
 	// A launch that was already sent in a bundle is retried on its own.
-	if _, bundleIDs := m.history.publishedVia(p.ID); canBundle && len(bundleIDs) == 0 {
-		expected, err = m.publishBatched(ctx, c, &pendingLaunch{publication: p, machines: part.machines, done: make(chan struct{})})
+	_, bundleIDs := m.history.publishedVia(p.ID)
+	if canBundle && len(bundleIDs) == 0 {
+		launch := &pendingLaunch{publication: p, machines: part.machines, done: make(chan struct{})}
+		expected, err = m.publishBatched(ctx, c, launch)
 	} else {
 		expected, err = c.publish(ctx, &p)
 	}

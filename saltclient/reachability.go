@@ -14,9 +14,10 @@ const (
 	// probeCheckInterval is how often the leader checks whether a probe is due. A probe pings a sample of minions to
 	// verify that they still accept jobs from a master.
 	probeCheckInterval = 3 * time.Second
-	// probeInterval is the time from a minion's last reply to the next probe. silentProbeInterval is the time between
-	// probes of a master through which no minion replies.
-	probeInterval, silentProbeInterval = time.Minute, 30 * time.Second
+	// probeInterval is the time from a minion's last reply to the next probe.
+	probeInterval = time.Minute
+	// silentProbeInterval is the time between probes of a master through which no minion replies.
+	silentProbeInterval = 30 * time.Second
 	// probeSampleSize is how many minions the first probe pings. If none replies, later probes ping up to maxListSize.
 	probeSampleSize = 5
 	// maxFailedProbes is the number of consecutive probes without a reply after which a master counts as silent. After
@@ -34,7 +35,7 @@ type minionReachability struct {
 
 // isSilent reports whether the master is considered unable to reach any minion.
 func (r *minionReachability) isSilent() bool {
-	return r.failedProbes >= maxFailedProbes || r.masterKeyChanged && r.failedProbes > 0
+	return r.failedProbes >= maxFailedProbes || (r.masterKeyChanged && r.failedProbes > 0)
 }
 
 func (r *minionReachability) probeDue() bool {
@@ -85,7 +86,9 @@ func (m *Masters) Listen(ctx context.Context) []MasterState {
 // starting up.
 func (c *connection) probeMinions(ctx context.Context) {
 	c.mu.Lock()
-	minions, sampleSize, shouldProbe := slices.Collect(maps.Keys(c.fingerprints.KeyFingerprints.Marks)), probeSampleSize, c.err == nil || c.reachability.masterKeyChanged
+	minions := slices.Collect(maps.Keys(c.fingerprints.KeyFingerprints.Marks))
+	sampleSize := probeSampleSize
+	shouldProbe := c.err == nil || c.reachability.masterKeyChanged
 	if c.reachability.failedProbes > 0 {
 		sampleSize = maxListSize
 	}
@@ -96,8 +99,9 @@ func (c *connection) probeMinions(ctx context.Context) {
 	rand.Shuffle(len(minions), func(i, j int) { minions[i], minions[j] = minions[j], minions[i] })
 	pingCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	sample := minions[:min(sampleSize, len(minions))]
 	// One reply is enough, so the first one cancels the ping.
-	err := c.ping(pingCtx, callTimeout, Ping{Minions: minions[:min(sampleSize, len(minions))]}, func(string) { cancel() })
+	err := c.ping(pingCtx, callTimeout, Ping{Minions: sample}, func(string) { cancel() })
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if pingCtx.Err() == nil && err == nil {

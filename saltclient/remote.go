@@ -146,7 +146,8 @@ func (r *Remote) Ping(ctx context.Context, p Ping, answered func(string)) error 
 	if p.Quiet > 0 {
 		return r.pingOnce(ctx, p, answered)
 	}
-	pending, first := setOf(p.Minions), p
+	pending := setOf(p.Minions)
+	first := p
 	first.Quiet = remotePingIdleTimeout
 	err := r.pingOnce(ctx, first, func(m string) {
 		delete(pending, m)
@@ -232,7 +233,8 @@ func Serve(ctx context.Context, master Master, newestTerm uint64, payload []byte
 	if err := req.execute(ctx, master, newestTerm, resp); err != nil {
 		class := slices.IndexFunc(wireErrorClasses, func(class error) bool { return errors.Is(err, class) })
 		// An error without a class is sent as ErrOutcomeUnknown.
-		resp.Error, resp.Class = err.Error(), byte(max(class, 0))+1
+		resp.Error = err.Error()
+		resp.Class = byte(max(class, 0)) + 1
 	}
 	return cborEncoder.Marshal(resp)
 }
@@ -243,7 +245,8 @@ func (req *remoteRequest) execute(ctx context.Context, master Master, newestTerm
 	case kindResolve:
 		var matched Matched
 		matched, err = master.Resolve(ctx, req.Target)
-		resp.Minions, resp.Missing = matched.Minions, matched.Missing
+		resp.Minions = matched.Minions
+		resp.Missing = matched.Missing
 	case kindPublish:
 		if req.Term < newestTerm || req.Publish == nil {
 			return fmt.Errorf("%w: refused: published by the leader of term %d, and this node knows of term %d", ErrUnreachable, req.Term, newestTerm)

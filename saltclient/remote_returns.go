@@ -23,7 +23,8 @@ func (r *Remote) Returns(ctx context.Context, id saltpeter.LaunchID, minions []s
 		resp, err := r.roundTrip(ctx, req)
 		var last *Return // its output may continue on this page
 		if n := len(returns); n > 0 {
-			returns, last = returns[:n-1], &returns[n-1]
+			last = &returns[n-1]
+			returns = returns[:n-1]
 		}
 		if err != nil {
 			return returns, err
@@ -38,7 +39,8 @@ func (r *Remote) Returns(ctx context.Context, id saltpeter.LaunchID, minions []s
 		}
 		last = &returns[len(returns)-1]
 		index, _ := slices.BinarySearch(req.Minions, last.Minion)
-		req.Minions, req.Offset = req.Minions[index:], last.outputSize()
+		req.Minions = req.Minions[index:]
+		req.Offset = last.outputSize()
 	}
 }
 
@@ -76,7 +78,8 @@ func (r Return) sliceOutput(offset, maxBytes int) Return {
 		skip := min(offset, len(*field))
 		size := min(maxBytes, len(*field)-skip)
 		*field = (*field)[skip : skip+size]
-		offset, maxBytes = offset-skip, maxBytes-size
+		offset -= skip
+		maxBytes -= size
 	}
 	return r
 }

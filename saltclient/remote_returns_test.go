@@ -42,7 +42,8 @@ func TestRemoteReturnsPaging(t *testing.T) {
 	requests := 0
 	linkErr := errors.New("link lost")
 	r := &Remote{Node: "n2", Ask: func(ctx context.Context, request []byte) ([]byte, error) {
-		if requests++; requests == 5 && linkErr != nil {
+		requests++
+		if requests == 5 && linkErr != nil {
 			return nil, linkErr
 		}
 		b, err := Serve(ctx, master, 1, request)

@@ -55,7 +55,8 @@ func TestRemoteForwardsResultsAndErrors(t *testing.T) {
 		var up []string
 		shortCtx, cancel := context.WithTimeout(ctx, 3*time.Second)
 		defer cancel()
-		if err := r.Ping(shortCtx, Ping{Minions: []string{"m1", "m2"}}, func(m string) { up = append(up, m) }); err != nil {
+		err = r.Ping(shortCtx, Ping{Minions: []string{"m1", "m2"}}, func(m string) { up = append(up, m) })
+		if err != nil {
 			t.Error(err)
 		}
 		assertStrings(t, "ping", up, "m1")

@@ -25,7 +25,8 @@ const renameDetectionWindow = 10 * time.Minute
 // checkRenamedMinions returns an unknownMinionsError if any of machines is the old name of a renamed minion. That is
 // the case if it recently missed a ping, and a wrapper recently connected from another machine with the same key.
 func (m *Masters) checkRenamedMinions(machines []string) error {
-	since, renamed := time.Now().Add(-renameDetectionWindow), make(unknownMinionsError)
+	since := time.Now().Add(-renameDetectionWindow)
+	renamed := make(unknownMinionsError)
 	for _, id := range machines {
 		if !m.history.missedPingSince(id, since) {
 			continue
@@ -47,7 +48,7 @@ func (m *Masters) checkRenamedMinions(machines []string) error {
 func (m *Masters) checkMissingKeys(ctx context.Context, machines []string) error {
 	matches, masterErrs, err := m.Look(ctx, Expression{Type: "list", Text: machines})
 	if err != nil || len(masterErrs) > 0 {
-		return nil //nolint:nilerr // it is not known
+		return nil //nolint:nilerr // a master that did not respond may have the keys
 	}
 	unknown := make(unknownMinionsError)
 	for _, match := range matches {

@@ -77,7 +77,8 @@ func checkOnlyMatchedMinionsStart(t *testing.T, matched int, module bool) {
 		t.Errorf("who started no wrapper: %+v", failures)
 	}
 	fleet.Restart("web")
-	if err := m.Publish(t.Context(), &saltpeter.Launch{ID: launch.ID, Machines: []string{"web"}}, job, time.Minute); err != nil {
+	retry := &saltpeter.Launch{ID: launch.ID, Machines: []string{"web"}}
+	if err := m.Publish(t.Context(), retry, job, time.Minute); err != nil {
 		t.Fatal(err)
 	}
 	assertExecutions(launch.ID)

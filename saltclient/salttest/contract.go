@@ -59,10 +59,23 @@ func Contract(t *testing.T, setup Setup) {
 		name  string
 		check func(*testing.T, *Subject)
 	}{
-		{"Resolve", checkResolve}, {"NoMatch", checkNoMatch}, {"WrongExpression", checkInvalidExpression}, {"Publish", checkPublish},
-		{"SameIDTwice", checkSameIDTwice}, {"WiderList", checkWiderList}, {"TooOld", checkExpiredDeadline}, {"Returns", checkReturns}, {"Refused", checkRejectedJob},
-		{"Ping", checkPing}, {"PingMatched", checkPingWithFilter}, {"PingSilent", checkPingDownMinion}, {"Key", checkKey}, {"Health", checkHealth}, {"SideBySide", checkConcurrentCalls},
-		{"ContextEnds", checkCanceledContext}, {"Faults", checkFaults},
+		{"Resolve", checkResolve},
+		{"NoMatch", checkNoMatch},
+		{"WrongExpression", checkInvalidExpression},
+		{"Publish", checkPublish},
+		{"SameIDTwice", checkSameIDTwice},
+		{"WiderList", checkWiderList},
+		{"TooOld", checkExpiredDeadline},
+		{"Returns", checkReturns},
+		{"Refused", checkRejectedJob},
+		{"Ping", checkPing},
+		{"PingMatched", checkPingWithFilter},
+		{"PingSilent", checkPingDownMinion},
+		{"Key", checkKey},
+		{"Health", checkHealth},
+		{"SideBySide", checkConcurrentCalls},
+		{"ContextEnds", checkCanceledContext},
+		{"Faults", checkFaults},
 	} {
 		t.Run(c.name, func(t *testing.T) { setup(t, c.check) })
 	}
@@ -257,7 +270,9 @@ func checkWiderList(t *testing.T, s *Subject) {
 func checkExpiredDeadline(t *testing.T, s *Subject) {
 	id, later := nextID(), nextID()
 	fun, kwargs := s.Count(id)
-	_, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: outputLimit, Deadline: time.Now().Add(-time.Second)})
+	p := &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: outputLimit}
+	p.Deadline = time.Now().Add(-time.Second)
+	_, err := s.Master.Publish(s.timeoutContext(t), p)
 	if !errors.Is(err, saltclient.ErrUnreachable) {
 		t.Errorf("got %v", err)
 	}
@@ -266,14 +281,17 @@ func checkExpiredDeadline(t *testing.T, s *Subject) {
 	s.waitForExecutions(t, later, s.Up[0])
 	s.waitForExecutions(t, id)
 	fun, kwargs = s.Count(id)
-	if _, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: outputLimit, Deadline: time.Now().Add(s.Patience)}); err != nil {
+	p = &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: outputLimit}
+	p.Deadline = time.Now().Add(s.Patience)
+	if _, err := s.Master.Publish(s.timeoutContext(t), p); err != nil {
 		t.Errorf("in time: %v", err)
 	}
 	s.waitForExecutions(t, id, s.Up[0])
 }
 
 func checkReturns(t *testing.T, s *Subject) {
-	if got, err := s.Master.Returns(s.timeoutContext(t), nextID(), s.allMinions(), outputLimit); err != nil || len(got) > 0 {
+	got, err := s.Master.Returns(s.timeoutContext(t), nextID(), s.allMinions(), outputLimit)
+	if err != nil || len(got) > 0 {
 		t.Errorf("of an id that was never published: %+v, %v", got, err)
 	}
 	if s.Fails == nil {
@@ -281,7 +299,8 @@ func checkReturns(t *testing.T, s *Subject) {
 	}
 	id := nextID()
 	fun, kwargs := s.Fails()
-	if _, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{ID: id, Target: listExpr(s.Up...), Function: fun, Kwargs: kwargs, Output: outputLimit}); err != nil {
+	p := &saltclient.Publication{ID: id, Target: listExpr(s.Up...), Function: fun, Kwargs: kwargs, Output: outputLimit}
+	if _, err := s.Master.Publish(s.timeoutContext(t), p); err != nil {
 		t.Fatal(err)
 	}
 	for m, r := range s.waitForReturns(t, id, s.Up...) {
@@ -289,11 +308,13 @@ func checkReturns(t *testing.T, s *Subject) {
 			t.Errorf("got %+v, want %+v", r, want)
 		}
 	}
-	if got, err := s.Master.Returns(s.timeoutContext(t), id, s.Up[1:2], outputLimit); err != nil || len(got) != 1 || got[0].Minion != s.Up[1] {
+	got, err = s.Master.Returns(s.timeoutContext(t), id, s.Up[1:2], outputLimit)
+	if err != nil || len(got) != 1 || got[0].Minion != s.Up[1] {
 		t.Errorf("of one minion alone: %+v, %v", got, err)
 	}
 	id = nextID()
-	if _, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: 2}); err != nil {
+	p = &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: 2}
+	if _, err := s.Master.Publish(s.timeoutContext(t), p); err != nil {
 		t.Fatal(err)
 	}
 	r := s.waitForReturns(t, id, s.Up[0])[s.Up[0]]
@@ -308,7 +329,8 @@ func checkRejectedJob(t *testing.T, s *Subject) {
 	}
 	id := nextID()
 	fun, kwargs := s.Refused()
-	if _, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: outputLimit}); err != nil {
+	p := &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: outputLimit}
+	if _, err := s.Master.Publish(s.timeoutContext(t), p); err != nil {
 		t.Fatal(err)
 	}
 	if r := s.waitForReturns(t, id, s.Up[0])[s.Up[0]]; r.Refused == "" || r.Code == 0 {

@@ -111,7 +111,8 @@ func (m *Fake) nextFault(op string) Fault {
 			continue
 		}
 		if fault.Calls > 0 {
-			if fault.Calls--; fault.Calls == 0 {
+			fault.Calls--
+			if fault.Calls == 0 {
 				m.faults = slices.Delete(m.faults, i, i+1)
 			}
 		}
@@ -274,7 +275,8 @@ func (m *Fake) pingReplies(ping saltclient.Ping) (replies []pingReply, complete 
 			continue // a master does not wait for a minion without an accepted key
 		}
 		minion := m.fleet.reachableMinion(id, m.name)
-		if minion == nil || ping.By.Type != "" && !m.fleet.matchesOwnData(id, ping.By) || !minion.receiveJob(jid) || minion.Silent {
+		targeted := minion != nil && (ping.By.Type == "" || m.fleet.matchesOwnData(id, ping.By))
+		if !targeted || !minion.receiveJob(jid) || minion.Silent {
 			complete = false
 			continue
 		}

@@ -136,7 +136,8 @@ func TestFakeFaults(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		var replies []string
-		if err := m.Ping(ctx, saltclient.Ping{Minions: []string{"a", "b"}}, func(m string) { replies = append(replies, m) }); err != nil || len(replies) != 2 {
+		err = m.Ping(ctx, saltclient.Ping{Minions: []string{"a", "b"}}, func(m string) { replies = append(replies, m) })
+		if err != nil || len(replies) != 2 {
 			t.Errorf("ping: %v, %v", replies, err)
 		}
 		if m.Calls("publish") != 4 || m.Calls("ping") != 1 {

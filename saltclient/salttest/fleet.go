@@ -145,7 +145,10 @@ func (f *Fleet) acceptedIDs() []string {
 // reachableMinion returns the minion with the given ID if it receives jobs from master, and nil otherwise.
 func (f *Fleet) reachableMinion(id, master string) *Minion {
 	m := f.minions[id]
-	if m == nil || m.Down || m.NoKey || m.Masters != nil && !slices.Contains(m.Masters, master) {
+	if m == nil || m.Down || m.NoKey {
+		return nil
+	}
+	if m.Masters != nil && !slices.Contains(m.Masters, master) {
 		return nil
 	}
 	return m
