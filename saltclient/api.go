@@ -110,7 +110,9 @@ func (a *API) Publish(ctx context.Context, p *Publication) ([]string, error) {
 	case resolveErr == nil && len(matched.Minions) == 0:
 		return nil, nil
 	default:
-		return nil, fmt.Errorf("%w: salt-api named no minion for a target that has some, as it does when it is overloaded", ErrOutcomeUnknown)
+		return nil, fmt.Errorf(
+			"%w: salt-api named no minion for a target that has some, as it does when it is overloaded",
+			ErrOutcomeUnknown)
 	}
 }
 
@@ -131,7 +133,13 @@ func (a *API) publish(ctx context.Context, p *Publication, jid string) (publishR
 		fields["jid"] = jid
 	}
 	var resp publishResponse
-	err := a.call(ctx, &lowstate{fields: fields, result: &resp, unknownOutcomeErr: ErrOutcomeUnknown, startDeadline: p.Deadline, timeout: p.Target.apiTimeout()})
+	err := a.call(ctx, &lowstate{
+		fields:            fields,
+		result:            &resp,
+		unknownOutcomeErr: ErrOutcomeUnknown,
+		startDeadline:     p.Deadline,
+		timeout:           p.Target.apiTimeout(),
+	})
 	return resp, err
 }
 
@@ -181,7 +189,9 @@ func (a *API) Ping(ctx context.Context, ping Ping, answered func(minion string))
 
 // waitForPingReplies polls the job cache until all pending minions have replied or ctx is done. It returns an error if
 // ctx is canceled or if no poll succeeded.
-func (a *API) waitForPingReplies(ctx context.Context, jid string, pending map[string]bool, answered func(string)) error {
+func (a *API) waitForPingReplies(
+	ctx context.Context, jid string, pending map[string]bool, answered func(string),
+) error {
 	lastErr := fmt.Errorf("%w: no time left to check which minions answered", ErrUnreachable)
 	polled := len(pending) == 0
 	interval := minPingPollInterval
@@ -263,7 +273,9 @@ func withRunner(fun string, fields map[string]any) map[string]any {
 
 // callWheel calls a wheel function, which runs on the master itself, and decodes its return value into result. Salt
 // reports a failure in the function by returning a string instead of the expected value.
-func (a *API) callWheel(ctx context.Context, fun string, fields map[string]any, timeout time.Duration, result any) error {
+func (a *API) callWheel(
+	ctx context.Context, fun string, fields map[string]any, timeout time.Duration, result any,
+) error {
 	fields["client"], fields["fun"] = "wheel", fun
 	var resp struct {
 		Data struct{ Return json.RawMessage }

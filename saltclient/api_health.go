@@ -109,7 +109,8 @@ func (a *API) fetchInfo(ctx context.Context, perms []string) (health Health, cac
 		noteFailure(callRunner("config.get", "zmq_filtering", &health.Filtered), "zmq_filtering unknown")
 	}
 	if health.Version == "3008.0" || health.Version == "3008.1" {
-		notes = append(notes, "salt-api of "+health.Version+" forgets sessions within a minute: install 3008.2 or later")
+		notes = append(notes,
+			"salt-api of "+health.Version+" forgets sessions within a minute: install 3008.2 or later")
 	}
 	health.Notes = strings.Join(notes, "; ")
 	return health, cacheable

@@ -42,7 +42,9 @@ func (a *API) Resolve(ctx context.Context, e Expression) (Matched, error) {
 
 // confirmMatch returns found if e really matches sample, which is one of found. Otherwise it returns an empty match, or
 // ErrExpression if Salt can't evaluate e. term is e in compound syntax.
-func (a *API) confirmMatch(ctx context.Context, e Expression, term string, found []string, sample string) (Matched, error) {
+func (a *API) confirmMatch(
+	ctx context.Context, e Expression, term string, found []string, sample string,
+) (Matched, error) {
 	intersection := Expression{Type: "compound", Text: []string{"( " + term + " ) and L@" + sample}}
 	ids, err := a.cachedMinions(ctx, "cache.grains", intersection)
 	if err != nil {
@@ -57,7 +59,9 @@ func (a *API) confirmMatch(ctx context.Context, e Expression, term string, found
 		return Matched{}, err
 	}
 	if !slices.Contains(ids, sample) {
-		return Matched{}, fmt.Errorf("%w: %s %q is malformed, or needs a nodegroup or module that the master doesn't have", ErrExpression, e.Type, e.Text[0])
+		return Matched{}, fmt.Errorf(
+			"%w: %s %q is malformed, or needs a nodegroup or module that the master doesn't have",
+			ErrExpression, e.Type, e.Text[0])
 	}
 	return Matched{}, nil
 }

@@ -33,7 +33,9 @@ type session struct {
 
 // getToken returns the cached token. It calls login if that token is missing, is due for renewal or equals
 // expiredToken.
-func (s *session) getToken(ctx context.Context, expiredToken string, login func(context.Context) (string, time.Duration, error)) (string, error) {
+func (s *session) getToken(
+	ctx context.Context, expiredToken string, login func(context.Context) (string, time.Duration, error),
+) (string, error) {
 	if err := acquireSlot(ctx, s.lock); err != nil {
 		return "", fmt.Errorf("%w: wait for login: %w", ErrUnreachable, err)
 	}

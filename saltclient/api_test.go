@@ -36,7 +36,9 @@ type fakeSaltAPI struct {
 }
 
 func newFakeSaltAPI(t *testing.T) *fakeSaltAPI {
-	s := &fakeSaltAPI{t: t, tokens: map[string]bool{}, tokenLifetime: 43200, queued: map[string][]http.HandlerFunc{}, jobResult: `{}`}
+	s := &fakeSaltAPI{
+		t: t, tokens: map[string]bool{}, tokenLifetime: 43200, queued: map[string][]http.HandlerFunc{}, jobResult: `{}`,
+	}
 	s.Server = httptest.NewServer(s)
 	t.Cleanup(s.Close)
 	return s
@@ -70,7 +72,8 @@ func respondWith(status int, body string) http.HandlerFunc {
 
 // errorPage returns a handler that sends an error page in CherryPy's format.
 func errorPage(status int, text string) http.HandlerFunc {
-	return respondWith(status, "<!DOCTYPE html>\n<html><body><h2>no</h2>\n<p>"+text+"</p><pre id=\"traceback\"></pre><p>more</p></body></html>")
+	return respondWith(status, "<!DOCTYPE html>\n<html><body><h2>no</h2>\n<p>"+text+
+		"</p><pre id=\"traceback\"></pre><p>more</p></body></html>")
 }
 
 func hangForever(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
@@ -82,7 +85,8 @@ func abortMidResponse(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (s *fakeSaltAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.Header.Get("X-Requested-With") != "XMLHttpRequest" || r.Header.Get("Accept") != "application/json" || r.Header.Get("Content-Type") != "application/json" {
+	if r.Header.Get("X-Requested-With") != "XMLHttpRequest" || r.Header.Get("Accept") != "application/json" ||
+		r.Header.Get("Content-Type") != "application/json" {
 		s.t.Errorf("headers %v", r.Header)
 	}
 	if r.URL.Path == "/login" {
@@ -123,7 +127,10 @@ func (s *fakeSaltAPI) handleLogin(w http.ResponseWriter, r *http.Request) {
 		loginError = "Could not authenticate using provided credentials"
 	}
 	s.tokens[token] = loginError == ""
-	handler := respondWith(200, fmt.Sprintf(`{"return":[{"token":%q,"start":1795436627.25,"expire":%f,"user":"sp","perms":[".*","@runner",{"@wheel":["key.*"]}]}]}`, token, 1795436627.25+lifetime))
+	handler := respondWith(200,
+		fmt.Sprintf(
+			`{"return":[{"token":%q,"start":1795436627.25,"expire":%f,"user":"sp","perms":[".*","@runner",`+
+				`{"@wheel":["key.*"]}]}]}`, token, 1795436627.25+lifetime))
 	if queue := s.queued["/login"]; len(queue) > 0 {
 		handler, s.queued["/login"] = queue[0], queue[1:]
 	}
@@ -149,7 +156,8 @@ func (s *fakeSaltAPI) defaultResponse(call map[string]any) http.HandlerFunc {
 	case "jobs.list_job":
 		return respondWith(200, `{"return":[{"jid":"1","Result":`+s.jobResult+`}]}`)
 	case "key.print":
-		return wheel(`{"minions":{"a":"-----BEGIN PUBLIC KEY-----\nAAAA\n-----END PUBLIC KEY-----\n"},"minions_pre":{"b":"x"}}`)
+		return wheel(
+			`{"minions":{"a":"-----BEGIN PUBLIC KEY-----\nAAAA\n-----END PUBLIC KEY-----\n"},"minions_pre":{"b":"x"}}`)
 	case "key.list_all":
 		return wheel(`{"minions":["a","b","c"],"minions_pre":["d"]}`)
 	case "salt.cmd":
@@ -161,7 +169,8 @@ func (s *fakeSaltAPI) defaultResponse(call map[string]any) http.HandlerFunc {
 		if len(got) == 0 {
 			return respondWith(200, `{"return":[{}]}`)
 		}
-		return respondWith(200, `{"return":[{"jid":"20261123122348910159","minions":[`+strings.Join(quoteAll(got, ""), ",")+`]}]}`)
+		return respondWith(200,
+			`{"return":[{"jid":"20261123122348910159","minions":[`+strings.Join(quoteAll(got, ""), ",")+`]}]}`)
 	}
 }
 
@@ -241,7 +250,9 @@ func TestAPIResolve(t *testing.T) {
 func TestAPIPublish(t *testing.T) {
 	const id = saltpeter.LaunchID(5)
 	s := newFakeSaltAPI(t)
-	p := &Publication{ID: id, Target: listExpr("a", "x"), Function: "cmd.run_all", Kwargs: map[string]any{"cmd": "X=5 true"}}
+	p := &Publication{
+		ID: id, Target: listExpr("a", "x"), Function: "cmd.run_all", Kwargs: map[string]any{"cmd": "X=5 true"},
+	}
 	got, err := s.newClient(APIOptions{}).Publish(t.Context(), p)
 	if err != nil || !slices.Equal(got, []string{"a"}) {
 		t.Fatal(got, err)
@@ -264,27 +275,43 @@ func TestAPIPublishErrorClasses(t *testing.T) {
 		want      error
 		text      string
 	}{
-		"500":               {[]http.HandlerFunc{respondWith(500, `{"status": 500, "return": "An unexpected error occurred"}`)}, listExpr("a"), ErrOutcomeUnknown, "An unexpected error occurred"},
-		"503":               {[]http.HandlerFunc{errorPage(503, "Message timed out")}, listExpr("a"), ErrOutcomeUnknown, "Message timed out"},
-		"hang":              {[]http.HandlerFunc{hangForever}, listExpr("a"), ErrOutcomeUnknown, ""},
-		"cut":               {[]http.HandlerFunc{abortMidResponse}, listExpr("a"), ErrOutcomeUnknown, ""},
-		"empty, known":      {[]http.HandlerFunc{emptyResponse}, listExpr("a"), ErrOutcomeUnknown, "overloaded"},
-		"empty, expression": {[]http.HandlerFunc{emptyResponse}, newExpr("grain", "role:web"), ErrOutcomeUnknown, "overloaded"},
-		"empty, unknown":    {[]http.HandlerFunc{emptyResponse}, listExpr("x"), nil, ""},
-		"empty, wrong":      {[]http.HandlerFunc{emptyResponse}, newExpr("nodegroup", "nope"), ErrExpression, ""},
-		"wrong":             {nil, newExpr("pillar_exact", "a:b"), ErrExpression, "pillar_exact"},
-		"500, wrong":        {[]http.HandlerFunc{respondWith(500, "")}, newExpr("nodegroup", "nope"), ErrExpression, ""},
-		"true":              {[]http.HandlerFunc{respondWith(200, `{"return":[true]}`)}, listExpr("a"), ErrOutcomeUnknown, "bool"},
-		"text":              {[]http.HandlerFunc{respondWith(200, `{"return":["Traceback:\n  x\nOops: why"]}`)}, listExpr("a"), ErrOutcomeUnknown, "Oops: why"},
-		"list":              {[]http.HandlerFunc{respondWith(200, `{"return":[["a"]]}`)}, listExpr("a"), ErrOutcomeUnknown, "array"},
-		"no element":        {[]http.HandlerFunc{respondWith(200, `{"return":[]}`)}, listExpr("a"), ErrOutcomeUnknown, "not salt-api's"},
-		"another server":    {[]http.HandlerFunc{respondWith(200, `<html>hello`)}, listExpr("a"), ErrOutcomeUnknown, "not salt-api's"},
-		"not there":         {[]http.HandlerFunc{errorPage(404, "The path '/' was not found.")}, listExpr("a"), ErrUnreachable, "404"},
-		"too big":           {[]http.HandlerFunc{errorPage(413, "too big")}, listExpr("a"), ErrUnreachable, "413"},
-		"disabled":          {[]http.HandlerFunc{errorPage(400, "Client disabled: &#39;local_async&#39;. Add")}, listExpr("a"), ErrDenied, "Client disabled: 'local_async'"},
-		"no right":          {[]http.HandlerFunc{errorPage(401, "Authorization error occurred.")}, listExpr("a"), ErrDenied, "Authorization error"},
-		"ended twice":       {[]http.HandlerFunc{errorPage(401, "Authentication error occurred."), errorPage(401, "Authentication error occurred.")}, listExpr("a"), ErrDenied, "Authentication error"},
-		"ended once":        {[]http.HandlerFunc{errorPage(401, "Authentication error occurred.")}, listExpr("a"), nil, ""},
+		"500": {[]http.HandlerFunc{
+			respondWith(500, `{"status": 500, "return": "An unexpected error occurred"}`),
+		}, listExpr("a"), ErrOutcomeUnknown, "An unexpected error occurred"},
+		"503": {[]http.HandlerFunc{errorPage(503, "Message timed out")}, listExpr("a"), ErrOutcomeUnknown,
+			"Message timed out"},
+		"hang":         {[]http.HandlerFunc{hangForever}, listExpr("a"), ErrOutcomeUnknown, ""},
+		"cut":          {[]http.HandlerFunc{abortMidResponse}, listExpr("a"), ErrOutcomeUnknown, ""},
+		"empty, known": {[]http.HandlerFunc{emptyResponse}, listExpr("a"), ErrOutcomeUnknown, "overloaded"},
+		"empty, expression": {[]http.HandlerFunc{emptyResponse}, newExpr("grain", "role:web"), ErrOutcomeUnknown,
+			"overloaded"},
+		"empty, unknown": {[]http.HandlerFunc{emptyResponse}, listExpr("x"), nil, ""},
+		"empty, wrong":   {[]http.HandlerFunc{emptyResponse}, newExpr("nodegroup", "nope"), ErrExpression, ""},
+		"wrong":          {nil, newExpr("pillar_exact", "a:b"), ErrExpression, "pillar_exact"},
+		"500, wrong": {[]http.HandlerFunc{respondWith(500, "")}, newExpr("nodegroup", "nope"),
+			ErrExpression, ""},
+		"true": {[]http.HandlerFunc{respondWith(200, `{"return":[true]}`)}, listExpr("a"),
+			ErrOutcomeUnknown, "bool"},
+		"text": {[]http.HandlerFunc{respondWith(200, `{"return":["Traceback:\n  x\nOops: why"]}`)},
+			listExpr("a"), ErrOutcomeUnknown, "Oops: why"},
+		"list": {[]http.HandlerFunc{respondWith(200, `{"return":[["a"]]}`)}, listExpr("a"),
+			ErrOutcomeUnknown, "array"},
+		"no element": {[]http.HandlerFunc{respondWith(200, `{"return":[]}`)}, listExpr("a"), ErrOutcomeUnknown,
+			"not salt-api's"},
+		"another server": {[]http.HandlerFunc{respondWith(200, `<html>hello`)}, listExpr("a"), ErrOutcomeUnknown,
+			"not salt-api's"},
+		"not there": {[]http.HandlerFunc{errorPage(404, "The path '/' was not found.")}, listExpr("a"),
+			ErrUnreachable, "404"},
+		"too big": {[]http.HandlerFunc{errorPage(413, "too big")}, listExpr("a"), ErrUnreachable, "413"},
+		"disabled": {[]http.HandlerFunc{errorPage(400, "Client disabled: &#39;local_async&#39;. Add")},
+			listExpr("a"), ErrDenied, "Client disabled: 'local_async'"},
+		"no right": {[]http.HandlerFunc{errorPage(401, "Authorization error occurred.")}, listExpr("a"),
+			ErrDenied, "Authorization error"},
+		"ended twice": {[]http.HandlerFunc{
+			errorPage(401, "Authentication error occurred."), errorPage(401, "Authentication error occurred."),
+		}, listExpr("a"), ErrDenied, "Authentication error"},
+		"ended once": {[]http.HandlerFunc{errorPage(401, "Authentication error occurred.")},
+			listExpr("a"), nil, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newFakeSaltAPI(t)
@@ -299,10 +326,12 @@ func TestAPIPublishErrorClasses(t *testing.T) {
 			}
 			s.queueResponses("test.ping", c.responses...)
 			_, err := a.Publish(t.Context(), pingPublication(c.target))
-			if !errors.Is(err, c.want) || (err == nil) != (c.want == nil) || (err != nil && !strings.Contains(err.Error(), c.text)) {
+			if !errors.Is(err, c.want) || (err == nil) != (c.want == nil) ||
+				(err != nil && !strings.Contains(err.Error(), c.text)) {
 				t.Errorf("%v, want %v with %q", err, c.want, c.text)
 			}
-			if err != nil && (strings.Contains(err.Error(), "hunter2") || strings.Contains(err.Error(), "token1") || strings.Contains(err.Error(), "<")) {
+			if err != nil && (strings.Contains(err.Error(), "hunter2") || strings.Contains(err.Error(), "token1") ||
+				strings.Contains(err.Error(), "<")) {
 				t.Errorf("says too much: %v", err)
 			}
 		})
@@ -311,12 +340,14 @@ func TestAPIPublishErrorClasses(t *testing.T) {
 
 func TestAPIDoesNotFollowRedirects(t *testing.T) {
 	s := newFakeSaltAPI(t)
-	redirectTarget := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("followed") }))
+	redirectTarget := httptest.NewServer(
+		http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("followed") }))
 	defer redirectTarget.Close()
 	s.queueResponses("/login", func(w http.ResponseWriter, r *http.Request) {
 		http.Redirect(w, r, redirectTarget.URL, http.StatusTemporaryRedirect)
 	})
-	if _, err := s.newClient(APIOptions{}).Health(t.Context()); !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), redirectTarget.URL) {
+	if _, err := s.newClient(APIOptions{}).Health(t.Context()); !errors.Is(err, ErrUnreachable) ||
+		!strings.Contains(err.Error(), redirectTarget.URL) {
 		t.Error(err)
 	}
 }
@@ -331,10 +362,13 @@ func TestAPIUnreachableEndpoint(t *testing.T) {
 	tls := httptest.NewTLSServer(http.NotFoundHandler())
 	defer tls.Close()
 	a = NewAPI(APIOptions{URL: tls.URL, Password: func() (string, error) { return "", nil }})
-	if _, err := a.Health(t.Context()); !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), "certificate") {
+	if _, err := a.Health(t.Context()); !errors.Is(err, ErrUnreachable) ||
+		!strings.Contains(err.Error(), "certificate") {
 		t.Error(err)
 	}
-	a = NewAPI(APIOptions{URL: tls.URL, CAFile: t.TempDir() + "/ca.pem", Password: func() (string, error) { return "", nil }})
+	a = NewAPI(APIOptions{
+		URL: tls.URL, CAFile: t.TempDir() + "/ca.pem", Password: func() (string, error) { return "", nil },
+	})
 	if _, err := a.Health(t.Context()); !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), "ca_file") {
 		t.Error(err)
 	}
@@ -402,7 +436,8 @@ func TestAPISessions(t *testing.T) {
 		a := s.newClient(APIOptions{Password: func() (string, error) { return "wr0ng", nil }})
 		for range 3 {
 			_, err := a.Publish(t.Context(), pingPublication(listExpr("a")))
-			if !errors.Is(err, ErrDenied) || !strings.Contains(err.Error(), "Could not authenticate") || strings.Contains(err.Error(), "wr0ng") {
+			if !errors.Is(err, ErrDenied) || !strings.Contains(err.Error(), "Could not authenticate") ||
+				strings.Contains(err.Error(), "wr0ng") {
 				t.Fatal(err)
 			}
 		}
@@ -421,7 +456,8 @@ func TestAPISessions(t *testing.T) {
 	})
 	t.Run("no password", func(t *testing.T) {
 		s := newFakeSaltAPI(t)
-		_, err := s.newClient(APIOptions{Password: func() (string, error) { return "", errors.New("no such file") }}).Health(t.Context())
+		_, err := s.newClient(APIOptions{Password: func() (string, error) { return "", errors.New("no such file") }}).
+			Health(t.Context())
 		if !errors.Is(err, ErrDenied) || !strings.Contains(err.Error(), "no such file") {
 			t.Error(err)
 		}
@@ -449,8 +485,13 @@ func TestAPIReturns(t *testing.T) {
 		"b":{"return":"ERROR: User 'x' is not available","retcode":1,"success":false},"d":false,"e":{"out":"nested"},"unasked":true}`
 	got, err := s.newClient(APIOptions{}).Returns(t.Context(), 1, []string{"a", "b", "c", "d", "e", "x"}, 100)
 	want := []Return{
-		{Minion: "a", Code: 7, Stdout: "o", Stderr: "e"}, {Minion: "b", Code: 1, Refused: "ERROR: User 'x' is not available"},
-		{Minion: "c", Success: true, Stdout: "true"}, {Minion: "d", Success: true, Stdout: "false"}, {Minion: "e", Success: true, Stdout: `{"out":"nested"}`},
+		{Minion: "a", Code: 7, Stdout: "o", Stderr: "e"},
+		{Minion: "b", Code: 1, Refused: "ERROR: User 'x' is not available"},
+		{Minion: "c", Success: true, Stdout: "true"},
+		{Minion: "d", Success: true, Stdout: "false"},
+		{
+			Minion: "e", Success: true, Stdout: `{"out":"nested"}`,
+		},
 	}
 	if err != nil || !slices.Equal(got, want) {
 		t.Errorf("%+v %v", got, err)
@@ -461,10 +502,12 @@ func TestAPIPing(t *testing.T) {
 	s := newFakeSaltAPI(t)
 	a := s.newClient(APIOptions{})
 	s.queueResponses("jobs.list_job", respondWith(200, `{"return":[{"Result":{}}]}`), respondWith(500, ""),
-		respondWith(200, `{"return":[{"Result":{"a":{"return":true}}}]}`), respondWith(200, `{"return":[{"Result":{"a":{"return":true},"c":{"return":true}}}]}`))
+		respondWith(200, `{"return":[{"Result":{"a":{"return":true}}}]}`), respondWith(200,
+			`{"return":[{"Result":{"a":{"return":true},"c":{"return":true}}}]}`))
 	var up []string
 	onReply := func(m string) { up = append(up, m) }
-	if err := a.Ping(t.Context(), Ping{Minions: []string{"a", "c", "x"}}, onReply); err != nil || !slices.Equal(up, []string{"a", "c"}) {
+	if err := a.Ping(t.Context(), Ping{Minions: []string{"a", "c", "x"}}, onReply); err != nil ||
+		!slices.Equal(up, []string{"a", "c"}) {
 		t.Error(up, err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -490,7 +533,8 @@ func TestAPIPing(t *testing.T) {
 func TestAPIKey(t *testing.T) {
 	s := newFakeSaltAPI(t)
 	a := s.newClient(APIOptions{})
-	if key, err := a.Key(t.Context(), "a"); err != nil || !strings.HasPrefix(string(key), "-----BEGIN PUBLIC KEY-----\n") {
+	if key, err := a.Key(t.Context(), "a"); err != nil ||
+		!strings.HasPrefix(string(key), "-----BEGIN PUBLIC KEY-----\n") {
 		t.Error(key, err)
 	}
 	for _, id := range []string{"b", "*,", "", "../a"} { // b's key is pending, not accepted
@@ -505,7 +549,8 @@ func TestAPIKey(t *testing.T) {
 	if _, err := a.Key(t.Context(), "a"); !errors.Is(err, ErrDenied) || s.logins != 1 {
 		t.Error(err, s.logins)
 	}
-	s.queueResponses("key.print", respondWith(200, `{"return":[{"data":{"success":true,"return":"Exception occurred in wheel key.print: x"}}]}`))
+	s.queueResponses("key.print",
+		respondWith(200, `{"return":[{"data":{"success":true,"return":"Exception occurred in wheel key.print: x"}}]}`))
 	if _, err := a.Key(t.Context(), "a"); !errors.Is(err, ErrUnreachable) {
 		t.Error(err)
 	}
@@ -516,7 +561,8 @@ func TestAPIHealth(t *testing.T) {
 	a := s.newClient(APIOptions{})
 	for range 2 { // the second call uses the cached details
 		h, err := a.Health(t.Context())
-		if err != nil || h.Version != "3008.1" || !h.Filtered || h.Minions != 3 || !strings.Contains(h.Notes, "3008.2") || s.callCount("key.list_all") != 1 {
+		if err != nil || h.Version != "3008.1" || !h.Filtered || h.Minions != 3 ||
+			!strings.Contains(h.Notes, "3008.2") || s.callCount("key.list_all") != 1 {
 			t.Fatalf("%+v %v", h, err)
 		}
 	}
@@ -528,12 +574,17 @@ func TestAPIHealth(t *testing.T) {
 	s = newFakeSaltAPI(t)
 	s.queueResponses("key.list_all", errorPage(401, "Authorization error occurred."))
 	s.queueResponses("config.get", respondWith(200, `{"return":[false]}`))
-	if h, err := s.newClient(APIOptions{}).Health(t.Context()); err != nil || !strings.Contains(h.Notes, "key.list_all") || !strings.Contains(h.Notes, noDataCacheNote) {
+	if h, err := s.newClient(APIOptions{}).Health(t.Context()); err != nil ||
+		!strings.Contains(h.Notes, "key.list_all") || !strings.Contains(h.Notes, noDataCacheNote) {
 		t.Errorf("%+v %v", h, err)
 	}
 	s = newFakeSaltAPI(t) // has only the permissions listed in docs/salt.md
-	s.queueResponses("/login", respondWith(200, `{"return":[{"token":"token1","start":1795436627,"expire":1795479827,"perms":[{"*":["test.ping"]},{"@runner":["cache.mine"]},{"@wheel":["key.list_all"]}]}]}`))
-	if h, err := s.newClient(APIOptions{}).Health(t.Context()); err != nil || h.Version != "" || h.Minions != 3 || s.callCount("config.get")+s.callCount("salt.cmd") != 0 {
+	s.queueResponses("/login",
+		respondWith(200,
+			`{"return":[{"token":"token1","start":1795436627,"expire":1795479827,"perms":[{"*":["test.ping"]},`+
+				`{"@runner":["cache.mine"]},{"@wheel":["key.list_all"]}]}]}`))
+	if h, err := s.newClient(APIOptions{}).Health(t.Context()); err != nil || h.Version != "" || h.Minions != 3 ||
+		s.callCount("config.get")+s.callCount("salt.cmd") != 0 {
 		t.Errorf("%+v %v", h, err)
 	}
 }
@@ -542,7 +593,8 @@ func TestAPIPublishAfterDeadline(t *testing.T) {
 	s := newFakeSaltAPI(t)
 	p := pingPublication(listExpr("a"))
 	p.Deadline = time.Now().Add(-time.Millisecond)
-	if _, err := s.newClient(APIOptions{}).Publish(t.Context(), p); !errors.Is(err, ErrUnreachable) || s.callCount("test.ping") != 0 {
+	if _, err := s.newClient(APIOptions{}).Publish(t.Context(), p); !errors.Is(err, ErrUnreachable) ||
+		s.callCount("test.ping") != 0 {
 		t.Error(err)
 	}
 }
@@ -583,7 +635,10 @@ func TestAPIHealthWaitsForFirstInfoFetch(t *testing.T) {
 
 func TestAPIKeyStatuses(t *testing.T) {
 	s := newFakeSaltAPI(t)
-	s.queueResponses("key.list_all", respondWith(200, `{"return":[{"tag":"t","data":{"success":true,"return":{"minions":["a","b","c"],"minions_pre":["d","e"],"minions_denied":["a"],"minions_rejected":["f"]}}}]}`))
+	s.queueResponses("key.list_all",
+		respondWith(200,
+			`{"return":[{"tag":"t","data":{"success":true,"return":{"minions":["a","b","c"],"minions_pre":["d","e"],`+
+				`"minions_denied":["a"],"minions_rejected":["f"]}}}]}`))
 	s.queueResponses("cache.grains", respondWith(200, `{"return":[{"a":{"os":"Debian"},"b":{}}]}`))
 	got, err := s.newClient(APIOptions{}).Standings(t.Context(), []string{"a", "b", "d", "f", "x"})
 	want := map[string]KeyStatus{"a": {Denied: true}, "b": {Blank: true}, "d": {Pending: true}, "f": {Rejected: true}}

@@ -31,8 +31,10 @@ const (
 // bundleScript is a shell script that starts the wrapper $0 once for each "launch:token" word in $1. The word "-" means
 // that this machine's own data does not match the targets of the following launches, and "+" means that it does. For
 // each launch that fails to start, the script prints the launch ID, an exit code and the reason.
-const bundleScript = `set -f; w=$0; ` + findWrapperScript + `p=$1; shift; own=1; said=$(for x in $p; do case $x in -) own=;; +) own=1;; *) (` +
-	`if [ "$own" ]; then text=$("$w" launch --id "${x%%:*}" --token "${x#*:}" "$@" 2>&1); code=$?; else text="` + unmatchedText + `"; code=125; fi; ` +
+const bundleScript = `set -f; w=$0; ` + findWrapperScript +
+	`p=$1; shift; own=1; said=$(for x in $p; do case $x in -) own=;; +) own=1;; *) (` +
+	`if [ "$own" ]; then text=$("$w" launch --id "${x%%:*}" --token "${x#*:}" "$@" 2>&1); code=$?; else text="` +
+	unmatchedText + `"; code=125; fi; ` +
 	`[ $code = 0 ] || echo "${x%%:*} $code" $text) & ;; esac; done; wait); [ -z "$said" ] || { echo "$said"; exit 1; }`
 
 // pendingLaunch is a launch that is waiting in a launchBatcher. expected and err are valid once done is closed.
@@ -153,7 +155,10 @@ func (m *Masters) publishBundle(ctx context.Context, c *connection, launches []*
 
 // bundleKey returns a key that is equal for launches that can share a bundle.
 func (payload *launchPayload) bundleKey() string {
-	return strings.Join([]string{payload.wrapperPath, payload.cluster, payload.pin, payload.window.String(), payload.identity, strings.Join(payload.urls, ",")}, "\x00")
+	return strings.Join([]string{
+		payload.wrapperPath, payload.cluster, payload.pin, payload.window.String(), payload.identity,
+		strings.Join(payload.urls, ","),
+	}, "\x00")
 }
 
 // bundleCommand returns the command template for a bundle. Each machine selects its own launches when it renders the
@@ -169,7 +174,9 @@ func bundleCommand(launches []*pendingLaunch) string {
 		i := slices.IndexFunc(groups, func(g *group) bool { return slices.Equal(g.matchTerms, payload.matchTerms) })
 		if i < 0 {
 			i = len(groups)
-			groups = append(groups, &group{matchTerms: payload.matchTerms, launchesByMachine: make(map[string][]string)})
+			groups = append(groups, &group{
+				matchTerms: payload.matchTerms, launchesByMachine: make(map[string][]string),
+			})
 		}
 		for _, id := range launch.machines {
 			groups[i].launchesByMachine[id] = append(groups[i].launchesByMachine[id], payload.id+":"+payload.token)
@@ -179,7 +186,8 @@ func bundleCommand(launches []*pendingLaunch) string {
 	for _, g := range groups {
 		template.WriteString("{% set mine = {")
 		for _, id := range slices.Sorted(maps.Keys(g.launchesByMachine)) {
-			template.WriteString(jinjaString(id) + ": " + jinjaString(strings.Join(g.launchesByMachine[id], " ")) + ", ")
+			template.WriteString(
+				jinjaString(id) + ": " + jinjaString(strings.Join(g.launchesByMachine[id], " ")) + ", ")
 		}
 		template.WriteString("}.get(opts['id'] | string) %}{% if mine %}")
 		if g.matchTerms != nil {
@@ -192,7 +200,8 @@ func bundleCommand(launches []*pendingLaunch) string {
 	payload := launches[0].publication.payload
 	return payload.commandLine(bundleScript,
 		"'"+template.String()+"'", "--machine", machineTemplate, "--cluster", payload.cluster,
-		"--urls", shellQuote(strings.Join(payload.urls, ",")), "--pin", payload.pin, "--window", payload.window.String(), "--identity", payload.identity,
+		"--urls", shellQuote(strings.Join(payload.urls, ",")), "--pin", payload.pin, "--window",
+		payload.window.String(), "--identity", payload.identity,
 	)
 }
 

@@ -67,9 +67,13 @@ func TestBundleCommand(t *testing.T) {
 	grain := &saltpeter.Job{WrapperPath: wrapper, TargetType: "grain", Targets: []string{"role:web"}}
 	pillar := &saltpeter.Job{WrapperPath: wrapper, TargetType: "pillar", Targets: []string{"tier:x"}}
 	launches := []*pendingLaunch{
-		newPendingLaunch(t, 0, plain, oddID, "other"), newPendingLaunch(t, 1, plain, oddID), newPendingLaunch(t, 2, grain, oddID), newPendingLaunch(t, 3, pillar, oddID), newPendingLaunch(t, 4, plain, "other"),
+		newPendingLaunch(t, 0, plain, oddID, "other"), newPendingLaunch(t, 1, plain, oddID),
+		newPendingLaunch(t, 2, grain, oddID), newPendingLaunch(t, 3, pillar, oddID),
+		newPendingLaunch(t, 4, plain, "other"),
 	}
-	argv := renderArgs(t, bundleCommand(launches), []map[string]any{{"id": oddID, "pki_dir": "/pki", "matches": [][]string{{"G@role:web"}}}})[0]
+	argv := renderArgs(t, bundleCommand(launches), []map[string]any{
+		{"id": oddID, "pki_dir": "/pki", "matches": [][]string{{"G@role:web"}}},
+	})[0]
 	output, err := exec.Command(argv[0], argv[1:]...).Output()
 	if err == nil {
 		t.Error("two launches came to nothing, and the code is 0")
@@ -82,7 +86,9 @@ func TestBundleCommand(t *testing.T) {
 	slices.Sort(started)
 	id := func(n int) string { return launches[n].publication.ID.String() }
 	for i, n := range []int{0, 1, 2} {
-		if i >= len(started) || !strings.HasPrefix(started[i], "launch --id "+id(n)+" --token "+launchToken+" --machine "+oddID+" --cluster ") || !strings.HasSuffix(started[i], "--key /pki/minion.pem") {
+		if i >= len(started) ||
+			!strings.HasPrefix(started[i], "launch --id "+id(n)+" --token "+launchToken+" --machine "+oddID+
+				" --cluster ") || !strings.HasSuffix(started[i], "--key /pki/minion.pem") {
 			t.Errorf("started: %q", started)
 		}
 	}
@@ -104,8 +110,13 @@ func TestPublishBundlesConcurrentLaunches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &stubMaster{name: "m1", keys: []string{"a", "b", "c"}, latency: 100 * time.Millisecond}
 		s.connected = s.keys
-		m := NewMasters(Options{Masters: func() []Master { return []Master{s} }, Publication: newTestStarter().Publication, Together: func() bool { return true },
-			QuestionID: func([]string) saltpeter.LaunchID { return 5 }, Logger: slog.New(slog.DiscardHandler)})
+		m := NewMasters(Options{
+			Masters:     func() []Master { return []Master{s} },
+			Publication: newTestStarter().Publication,
+			Together:    func() bool { return true },
+			QuestionID:  func([]string) saltpeter.LaunchID { return 5 },
+			Logger:      slog.New(slog.DiscardHandler),
+		})
 		start := time.Now()
 		var g errgroup.Group
 		for n := range 60 {

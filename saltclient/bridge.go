@@ -80,7 +80,9 @@ func NewBridge(opts BridgeOptions) *Bridge {
 	timeouts.hung = cmp.Or(timeouts.hung, bridgeHungTimeout)
 	timeouts.stuck = cmp.Or(timeouts.stuck, bridgeStuckTimeout)
 	timeouts.restartDelay = cmp.Or(timeouts.restartDelay, 250*time.Millisecond)
-	return &Bridge{opts: opts, returns: newReturnCache(), saltLog: newLogForwarder(opts.Logger), changed: make(chan struct{})}
+	return &Bridge{
+		opts: opts, returns: newReturnCache(), saltLog: newLogForwarder(opts.Logger), changed: make(chan struct{}),
+	}
 }
 
 // Name returns the master's name.
@@ -101,7 +103,8 @@ func (b *Bridge) Run(ctx context.Context) error {
 		if ready {
 			// The process had been working, so callers wait for the restart instead of failing.
 			lastLogged = ""
-			b.opts.Logger.Warn("bridge to salt ended, starting it again", "master", b.opts.Name, "ran", time.Since(start).Round(time.Millisecond), "err", err)
+			b.opts.Logger.Warn("bridge to salt ended, starting it again",
+				"master", b.opts.Name, "ran", time.Since(start).Round(time.Millisecond), "err", err)
 			if time.Since(start) > maxRestartDelay {
 				delay = b.opts.timeouts.restartDelay
 			}

@@ -21,7 +21,11 @@ const (
 
 // bridgeErrorClasses maps the error classes that bridge.py reports to Go errors.
 var bridgeErrorClasses = map[string]error{
-	"unreachable": ErrUnreachable, "doubtful": ErrOutcomeUnknown, "denied": ErrDenied, "expression": ErrExpression, "nokey": ErrNoKey,
+	"unreachable": ErrUnreachable,
+	"doubtful":    ErrOutcomeUnknown,
+	"denied":      ErrDenied,
+	"expression":  ErrExpression,
+	"nokey":       ErrNoKey,
 }
 
 // Resolve returns the minions that e matches according to the master's caches.
@@ -52,7 +56,14 @@ func (b *Bridge) Publish(ctx context.Context, p *Publication) ([]string, error) 
 }
 
 func (b *Bridge) publish(ctx context.Context, jid string, p *Publication) ([]string, error) {
-	fields := map[string]any{"jid": jid, "type": p.Target.Type, "text": p.Target.Text, "fun": p.Function, "kwarg": p.Kwargs, "output": p.Output}
+	fields := map[string]any{
+		"jid":    jid,
+		"type":   p.Target.Type,
+		"text":   p.Target.Text,
+		"fun":    p.Function,
+		"kwarg":  p.Kwargs,
+		"output": p.Output,
+	}
 	if !p.Deadline.IsZero() {
 		fields["expires"] = p.Deadline
 	}
@@ -120,7 +131,9 @@ func setOf(ids []string) map[string]bool {
 
 // Returns returns the results received from the master's event bus. It looks up missing results in the master's job
 // cache.
-func (b *Bridge) Returns(ctx context.Context, id saltpeter.LaunchID, minions []string, outputLimit int) ([]Return, error) {
+func (b *Bridge) Returns(
+	ctx context.Context, id saltpeter.LaunchID, minions []string, outputLimit int,
+) ([]Return, error) {
 	jid := id.String()
 	err := b.fetchReturns(ctx, jid, b.returns.reserveLookup(jid, minions, time.Now()), outputLimit)
 	return b.returns.list(jid, minions), err
@@ -199,11 +212,15 @@ func (b *Bridge) Health(ctx context.Context) (Health, error) {
 }
 
 // noDataCacheNote is the health note for a master that has minion_data_cache turned off.
-const noDataCacheNote = "minion_data_cache is off, so grain and pillar targets match all minions, and most end as not started: set it to True"
+const noDataCacheNote = "minion_data_cache is off, so grain and pillar targets match all minions, " +
+	"and most end as not started: set it to True"
 
 // call sends a request to the bridge and decodes the response into result. Errors that leave the outcome of the request
 // unknown wrap unknownOutcomeErr. If onPart is not nil, it receives each partial response.
-func (b *Bridge) call(ctx context.Context, op string, fields map[string]any, result any, unknownOutcomeErr error, onPart func(json.RawMessage) error) error {
+func (b *Bridge) call(
+	ctx context.Context, op string, fields map[string]any, result any, unknownOutcomeErr error,
+	onPart func(json.RawMessage) error,
+) error {
 	ctx, cancel := ensureDeadline(ctx)
 	defer cancel()
 	proc, err := b.waitForProcess(ctx)

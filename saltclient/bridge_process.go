@@ -239,7 +239,8 @@ func (p *bridgeProcess) readResponses(stdout io.Reader, onReady func()) {
 			p.kill(fmt.Errorf("the bridge speaks protocol %d, this node %d", line.Protocol, bridgeProtocol))
 		case line.Event == "hello" && !gotHello:
 			gotHello = true
-			p.bridge.opts.Logger.Info("bridge to salt is ready", "master", p.bridge.opts.Name, "salt", line.Salt, "python", p.python)
+			p.bridge.opts.Logger.Info("bridge to salt is ready",
+				"master", p.bridge.opts.Name, "salt", line.Salt, "python", p.python)
 			onReady()
 		default:
 			p.handleLine(&line)
@@ -337,7 +338,9 @@ func (p *bridgeProcess) checkHung(now time.Time) error {
 
 // call sends a request and waits for the response. ctx must have a deadline, after which the bridge also drops the
 // request.
-func (p *bridgeProcess) call(ctx context.Context, op string, fields map[string]any, onPart func(json.RawMessage) error) (bridgeLine, error) {
+func (p *bridgeProcess) call(
+	ctx context.Context, op string, fields map[string]any, onPart func(json.RawMessage) error,
+) (bridgeLine, error) {
 	deadline, _ := ctx.Deadline()
 	call := &bridgeCall{deadline: deadline, onPart: onPart, done: make(chan struct{})}
 	expires, ok := fields["expires"].(time.Time)

@@ -70,7 +70,8 @@ func TestFindPythonErrorListsCandidates(t *testing.T) {
 	if err == nil {
 		t.Skipf("Salt is installed on this host: %s", python)
 	}
-	if !errors.Is(err, ErrNoSalt) || !strings.Contains(err.Error(), broken) || !strings.Contains(err.Error(), "No module named 'salt'") {
+	if !errors.Is(err, ErrNoSalt) || !strings.Contains(err.Error(), broken) ||
+		!strings.Contains(err.Error(), "No module named 'salt'") {
 		t.Error(err)
 	}
 }

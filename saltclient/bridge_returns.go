@@ -84,7 +84,9 @@ type jobReturns struct {
 }
 
 func newReturnCache() *returnCache {
-	return &returnCache{maxBytes: maxCachedReturnBytes, jobs: make(map[string]*jobReturns), listeners: make(map[string]func(string))}
+	return &returnCache{
+		maxBytes: maxCachedReturnBytes, jobs: make(map[string]*jobReturns), listeners: make(map[string]func(string)),
+	}
 }
 
 // getOrAddJob returns the entry for jid, and creates it if necessary. c.mu must be held.

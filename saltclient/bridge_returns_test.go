@@ -14,14 +14,21 @@ func TestDecodeReturn(t *testing.T) {
 		json string
 		want Return
 	}{
-		{`{"return": {"pid": 1, "retcode": 7, "stdout": "out", "stderr": "err"}, "retcode": 7, "success": false}`, Return{Code: 7, Stdout: "out", Stderr: "err"}},
-		{`{"return": {"stdout": "['sleep', '5'] : Timed out after 1 seconds", "stderr": "", "retcode": 1, "pid": 2}, "retcode": 0, "success": true}`,
-			Return{Code: 1, Success: true, TimedOut: true, Stdout: "['sleep', '5'] : Timed out after 1 seconds"}},
+		{`{"return": {"pid": 1, "retcode": 7, "stdout": "out", "stderr": "err"}, "retcode": 7, "success": false}`,
+			Return{Code: 7, Stdout: "out", Stderr: "err"}},
+		{
+			`{"return": {"stdout": "['sleep', '5'] : Timed out after 1 seconds", "stderr": "", "retcode": 1, "pid": ` +
+				`2}, "retcode": 0, "success": true}`,
+			Return{Code: 1, Success: true, TimedOut: true, Stdout: "['sleep', '5'] : Timed out after 1 seconds"},
+		},
 		{`{"return": {"pid": 2535, "retcode": null, "stdout": "", "stderr": ""}, "retcode": 0}`, Return{Success: true}},
-		{`{"return": "'nosuch.fun' is not available.", "out": "nested", "retcode": 1, "success": false}`, Return{Code: 1, Refused: "'nosuch.fun' is not available."}},
-		{`{"return": "ERROR: User 'x' is not available", "retcode": 1}`, Return{Code: 1, Success: true, Refused: "ERROR: User 'x' is not available"}},
+		{`{"return": "'nosuch.fun' is not available.", "out": "nested", "retcode": 1, "success": false}`,
+			Return{Code: 1, Refused: "'nosuch.fun' is not available."}},
+		{`{"return": "ERROR: User 'x' is not available", "retcode": 1}`,
+			Return{Code: 1, Success: true, Refused: "ERROR: User 'x' is not available"}},
 		{`{"return": "hi", "retcode": 0, "success": true}`, Return{Success: true, Stdout: "hi"}},
-		{`{"return": {"id": "m", "pid": 4}, "retcode": 3, "success": false}`, Return{Code: 3, Stdout: `{"id": "m", "pid": 4}`}},
+		{`{"return": {"id": "m", "pid": 4}, "retcode": 3, "success": false}`,
+			Return{Code: 3, Stdout: `{"id": "m", "pid": 4}`}},
 		{`{"return": true, "retcode": 0}`, Return{Success: true, Stdout: "true"}},
 		{`{"return": null}`, Return{Success: true}},
 		{`{}`, Return{Success: true}},
@@ -55,7 +62,8 @@ func TestReturnCacheIsBounded(t *testing.T) {
 	for i := range 74 {
 		cache.addReturn(fmt.Sprint("big", i), big)
 	}
-	if cache.bytes > cache.maxBytes || len(cache.jobs) != len(cache.order) || len(cache.list("big0", minions)) != 0 || len(cache.list(cache.order[len(cache.order)-2], minions)) != 1 {
+	if cache.bytes > cache.maxBytes || len(cache.jobs) != len(cache.order) || len(cache.list("big0", minions)) != 0 ||
+		len(cache.list(cache.order[len(cache.order)-2], minions)) != 1 {
 		t.Errorf("%d bytes of %d jobs", cache.bytes, len(cache.jobs))
 	}
 	for i := range maxCachedJobs + 10 {
@@ -74,7 +82,8 @@ func TestReturnCacheIsBounded(t *testing.T) {
 	cached := cache.list("one job", all)
 	missing := cache.reserveLookup("one job", all, now)
 	if cache.bytes > cache.maxBytes || len(cached) < 50 || len(cached)+len(missing) != len(all) {
-		t.Errorf("of one job that is too much by itself: %d bytes, %d returns, %d are looked up", cache.bytes, len(cached), len(missing))
+		t.Errorf("of one job that is too much by itself: %d bytes, %d returns, %d are looked up",
+			cache.bytes, len(cached), len(missing))
 	}
 }
 

@@ -100,7 +100,8 @@ def heard(minion, data):
 	if err := b.Ping(timeoutContext(t, testTimeout), Ping{Minions: []string{"m1"}}, func(string) {}); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := b.Returns(timeoutContext(t, testTimeout), p.ID, []string{"m1"}, p.Output); err != nil || len(got) != 1 || got[0].Stdout != "whole" {
+	if got, err := b.Returns(timeoutContext(t, testTimeout), p.ID, []string{"m1"}, p.Output); err != nil ||
+		len(got) != 1 || got[0].Stdout != "whole" {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }
@@ -120,7 +121,8 @@ class CkMinions(CkMinions):
 salt = sys.modules["salt"]
 salt.utils.minions.CkMinions = CkMinions
 `)
-	if got, err := b.Resolve(timeoutContext(t, testTimeout), allMinions); err != nil || !slices.Equal(got.Minions, []string{"m1", "m2", "m3"}) {
+	if got, err := b.Resolve(timeoutContext(t, testTimeout), allMinions); err != nil ||
+		!slices.Equal(got.Minions, []string{"m1", "m2", "m3"}) {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }
@@ -137,7 +139,8 @@ class CkMinions(CkMinions):
 salt = sys.modules["salt"]
 salt.utils.minions.CkMinions = CkMinions
 `)
-	if got, err := b.Resolve(timeoutContext(t, testTimeout), newExpr("range", "%web")); err != nil || !slices.Equal(got.Minions, []string{"m1"}) || len(got.Missing) > 0 {
+	if got, err := b.Resolve(timeoutContext(t, testTimeout), newExpr("range", "%web")); err != nil ||
+		!slices.Equal(got.Minions, []string{"m1"}) || len(got.Missing) > 0 {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }
@@ -223,7 +226,8 @@ salt.config.master_config = lambda file: dict(master_config(file), cache="localf
 		writeGrains(i, "web")
 	}
 	assertMatchCount := func(text string, want int) {
-		if got, err := b.Resolve(timeoutContext(t, 20*time.Second), newExpr("compound", text)); err != nil || len(got.Minions) != want {
+		if got, err := b.Resolve(timeoutContext(t, 20*time.Second), newExpr("compound", text)); err != nil ||
+			len(got.Minions) != want {
 			t.Errorf("%s: %d, %v, want %d", text, len(got.Minions), err, want)
 		}
 	}
@@ -259,11 +263,14 @@ salt = sys.modules["salt"]
 salt.client.LocalClient = LocalClient
 `)
 	waitForBridgeStart(t, b)
-	p := &Publication{ID: 7, Target: allMinions, Function: "cmd.run_all", Output: 9, Deadline: time.Now().Add(300 * time.Millisecond)}
+	p := &Publication{
+		ID: 7, Target: allMinions, Function: "cmd.run_all", Output: 9, Deadline: time.Now().Add(300 * time.Millisecond),
+	}
 	if got, err := b.Publish(timeoutContext(t, testTimeout), p); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("got %v, %v", got, err)
 	}
-	if got, err := b.Returns(timeoutContext(t, testTimeout), p.ID, []string{"m1"}, p.Output); err != nil || len(got) > 0 {
+	if got, err := b.Returns(timeoutContext(t, testTimeout), p.ID, []string{"m1"}, p.Output); err != nil ||
+		len(got) > 0 {
 		t.Errorf("it was published: %+v, %v", got, err)
 	}
 }
@@ -303,7 +310,9 @@ salt.utils.network.ip_bracket = str
 master_config = salt.config.master_config
 salt.config.master_config = lambda file: dict(master_config(file), interface="", ret_port=1)
 `)
-	_, publishErr := b.Publish(timeoutContext(t, testTimeout), &Publication{ID: 7, Target: allMinions, Function: "cmd.run_all"})
+	_, publishErr := b.Publish(timeoutContext(t, testTimeout), &Publication{
+		ID: 7, Target: allMinions, Function: "cmd.run_all",
+	})
 	_, healthErr := b.Health(timeoutContext(t, testTimeout))
 	for _, err := range []error{publishErr, healthErr} {
 		if !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), "until the other masters of its cluster") {
@@ -332,8 +341,12 @@ master_config = salt.config.master_config
 salt.config.master_config = lambda file: dict(master_config(file), **{"keys.cache_driver": "mmap_key"})
 `} {
 		b := startBridgeWithFakeSalt(t, patch+driver)
-		got, err := b.Standings(timeoutContext(t, testTimeout), []string{"m1", "m2", "new", "bad", "none", "../master", ""})
-		want := map[string]KeyStatus{"m1": {Blank: true}, "m2": {Denied: true}, "new": {Pending: true}, "bad": {Rejected: true}}
+		got, err := b.Standings(timeoutContext(t, testTimeout), []string{
+			"m1", "m2", "new", "bad", "none", "../master", "",
+		})
+		want := map[string]KeyStatus{
+			"m1": {Blank: true}, "m2": {Denied: true}, "new": {Pending: true}, "bad": {Rejected: true},
+		}
 		if err != nil || !maps.Equal(got, want) {
 			t.Errorf("%s: %+v, %v", name, got, err)
 		}

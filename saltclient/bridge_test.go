@@ -133,7 +133,9 @@ func TestBridgeConcurrentCalls(t *testing.T) {
 	for i := range 200 {
 		wg.Go(func() {
 			id := fmt.Sprintf("m%d", i)
-			got, err := b.Publish(timeoutContext(t, testTimeout), &Publication{ID: 1, Target: Expression{"list", []string{id}}, Function: "f"})
+			got, err := b.Publish(timeoutContext(t, testTimeout), &Publication{
+				ID: 1, Target: Expression{"list", []string{id}}, Function: "f",
+			})
 			if err != nil || len(got) != 1 || got[0] != id {
 				t.Errorf("%s: got %v, %v", id, got, err)
 			}
@@ -141,7 +143,8 @@ func TestBridgeConcurrentCalls(t *testing.T) {
 	}
 	wg.Wait()
 	var up []string
-	err := b.Ping(timeoutContext(t, testTimeout), Ping{Minions: []string{"a", "b"}}, func(m string) { up = append(up, m) })
+	err := b.Ping(timeoutContext(t, testTimeout), Ping{Minions: []string{"a", "b"}},
+		func(m string) { up = append(up, m) })
 	if err != nil || len(up) != 2 {
 		t.Errorf("ping: %v, %v", up, err)
 	}
@@ -310,7 +313,8 @@ func TestBridgeToleratesUnexpectedOutput(t *testing.T) {
 	var log bytes.Buffer
 	t.Cleanup(func() {
 		lines := strings.Count(log.String(), "\n")
-		if lines < 10 || lines > 60 || log.Len() > 60*(maxLogLineBytes+300) || !strings.Contains(log.String(), "number 1") {
+		if lines < 10 || lines > 60 || log.Len() > 60*(maxLogLineBytes+300) ||
+			!strings.Contains(log.String(), "number 1") {
 			t.Errorf("%d lines, %d bytes of log:\n%.3000s", lines, log.Len(), log.String())
 		}
 	})
@@ -335,10 +339,18 @@ func TestBridgeErrorClasses(t *testing.T) {
 hello()
 for r in requests(): say(id=r["id"], error="why", **{"class": r["text"][0]})
 `, nil)
-	for class, want := range map[string]error{"unreachable": ErrUnreachable, "denied": ErrDenied, "expression": ErrExpression,
-		"nokey": ErrNoKey, "doubtful": ErrOutcomeUnknown, "failed": ErrOutcomeUnknown, "new word": ErrOutcomeUnknown} {
+	for class, want := range map[string]error{
+		"unreachable": ErrUnreachable,
+		"denied":      ErrDenied,
+		"expression":  ErrExpression,
+		"nokey":       ErrNoKey,
+		"doubtful":    ErrOutcomeUnknown,
+		"failed":      ErrOutcomeUnknown,
+		"new word":    ErrOutcomeUnknown,
+	} {
 		e := Expression{"glob", []string{class}}
-		if _, err := b.Publish(timeoutContext(t, 5*time.Second), &Publication{Target: e}); !errors.Is(err, want) || !strings.Contains(err.Error(), "why") {
+		if _, err := b.Publish(timeoutContext(t, 5*time.Second), &Publication{Target: e}); !errors.Is(err, want) ||
+			!strings.Contains(err.Error(), "why") {
 			t.Errorf("publish %s: %v", class, err)
 		}
 	}
@@ -363,7 +375,12 @@ for r in requests(): say(id=r["id"], ok={"minions": ["%.2f" % left(r)]})
 	for _, c := range []struct {
 		call, publication time.Duration
 		want              float64
-	}{{10 * time.Second, 0, 10}, {10 * time.Second, 2 * time.Second, 2}, {3 * time.Second, time.Hour, 3}, {3 * time.Second, -time.Second, -1}} {
+	}{
+		{10 * time.Second, 0, 10},
+		{10 * time.Second, 2 * time.Second, 2},
+		{3 * time.Second, time.Hour, 3},
+		{3 * time.Second, -time.Second, -1},
+	} {
 		p := &Publication{Target: allMinions}
 		if c.publication != 0 {
 			p.Deadline = time.Now().Add(c.publication)
@@ -372,14 +389,17 @@ for r in requests(): say(id=r["id"], ok={"minions": ["%.2f" % left(r)]})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if remaining, err := strconv.ParseFloat(got[0], 64); err != nil || remaining > c.want+0.01 || remaining < c.want-1.5 {
+		if remaining, err := strconv.ParseFloat(got[0], 64); err != nil || remaining > c.want+0.01 ||
+			remaining < c.want-1.5 {
 			t.Errorf("%v: the bridge has %s s", c, got[0])
 		}
 	}
 }
 
 func TestBridgeEnvironment(t *testing.T) {
-	got := strings.Join(bridgeEnvironment([]string{"PATH=/bin", "SUDO_USER=joe", "SALTPETER_KEY=x", "NOTIFY_SOCKET=/n", "LANG=de"}), " ")
+	got := strings.Join(bridgeEnvironment([]string{
+		"PATH=/bin", "SUDO_USER=joe", "SALTPETER_KEY=x", "NOTIFY_SOCKET=/n", "LANG=de",
+	}), " ")
 	if got != "PATH=/bin LANG=C.UTF-8 PYTHONUNBUFFERED=1 PYTHONWARNINGS=ignore" {
 		t.Error(got)
 	}

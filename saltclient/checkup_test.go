@@ -9,7 +9,13 @@ import (
 )
 
 func newTestCheckup() *Checkup {
-	return &Checkup{Wrapper: "/opt/sp wrapper", Cluster: "0b7e5c1e", Identity: saltpeter.IdentitySaltKey, Pin: launchPin, URLs: []string{"wss://10.0.0.1:8889"}}
+	return &Checkup{
+		Wrapper:  "/opt/sp wrapper",
+		Cluster:  "0b7e5c1e",
+		Identity: saltpeter.IdentitySaltKey,
+		Pin:      launchPin,
+		URLs:     []string{"wss://10.0.0.1:8889"},
+	}
 }
 
 func TestCheckupCommand(t *testing.T) {
@@ -17,8 +23,10 @@ func TestCheckupCommand(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := "/bin/sh -c '" + startScript + "' '/opt/sp wrapper' check --json --machine " + machineTemplate + " --cluster 0b7e5c1e --urls wss://10.0.0.1:8889 --pin ab12 --key " + keyPathTemplate + stateFlagTemplate
-	if p.Function != "cmd.run_all" || p.Kwargs["cmd"] != want || p.Kwargs["python_shell"] != false || p.Kwargs["timeout"] != 12 {
+	want := "/bin/sh -c '" + startScript + "' '/opt/sp wrapper' check --json --machine " + machineTemplate +
+		" --cluster 0b7e5c1e --urls wss://10.0.0.1:8889 --pin ab12 --key " + keyPathTemplate + stateFlagTemplate
+	if p.Function != "cmd.run_all" || p.Kwargs["cmd"] != want || p.Kwargs["python_shell"] != false ||
+		p.Kwargs["timeout"] != 12 {
 		t.Errorf("got %+v\nwant %s", p, want)
 	}
 	byToken := newTestCheckup()
@@ -51,7 +59,9 @@ func TestCheckupCommandRendered(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	opts := []map[string]any{{"id": "it's", "pki_dir": "/etc/a b"}, {"id": "$(id)", "pki_dir": "/p", "sp_wrapper_state": "/var/x y"}}
+	opts := []map[string]any{
+		{"id": "it's", "pki_dir": "/etc/a b"}, {"id": "$(id)", "pki_dir": "/p", "sp_wrapper_state": "/var/x y"},
+	}
 	got := renderArgs(t, p.Kwargs["cmd"].(string), opts)
 	prefix := []string{"/bin/sh", "-c", startScript, "/opt/sp wrapper", "check", "--json", "--machine"}
 	connectArgs := []string{"--cluster", "0b7e5c1e", "--urls", "wss://10.0.0.1:8889", "--pin", launchPin, "--key"}

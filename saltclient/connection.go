@@ -26,7 +26,11 @@ type Limits struct {
 }
 
 func (limits Limits) withDefaults() Limits {
-	return Limits{Publishes: cmp.Or(limits.Publishes, 200), Bytes: cmp.Or(limits.Bytes, 1<<30), InFlight: cmp.Or(limits.InFlight, 8)}
+	return Limits{
+		Publishes: cmp.Or(limits.Publishes, 200),
+		Bytes:     cmp.Or(limits.Bytes, 1<<30),
+		InFlight:  cmp.Or(limits.InFlight, 8),
+	}
 }
 
 // MasterState is the status of a master as shown to operators.
@@ -110,7 +114,9 @@ func (c *connection) setMaster(m Master, isOnlyMaster bool) {
 
 // queryMaster runs query against the master of c, subject to the connection's limits and to timeout. It may return a
 // partial result together with an error.
-func queryMaster[T any](ctx context.Context, c *connection, timeout time.Duration, query func(context.Context, Master) (T, error)) (result T, err error) {
+func queryMaster[T any](
+	ctx context.Context, c *connection, timeout time.Duration, query func(context.Context, Master) (T, error),
+) (result T, err error) {
 	if err := c.waitForCapacity(ctx, c.querySlots, 0); err != nil {
 		return result, err
 	}

@@ -42,13 +42,21 @@ func directPublication(launch *saltpeter.Launch, job *saltpeter.Job, deadline ti
 	target := expressionOf(job)
 	if terms := target.minionSideTerms(); terms != nil {
 		kwargs["template"] = "jinja"
-		kwargs["cmd"] = "{% if " + jinjaMatchCondition(terms) + " %}{{ " + jinjaString(job.Command) + " }}{% else %}" + unmatchedScript + "{% endif %}"
+		kwargs["cmd"] = "{% if " + jinjaMatchCondition(terms) + " %}{{ " + jinjaString(job.Command) + " }}{% else %}" +
+			unmatchedScript + "{% endif %}"
 		if job.Cwd != "" { // Salt renders cwd as a template too
 			kwargs["cwd"] = "{{ " + jinjaString(job.Cwd) + " }}"
 		}
 	}
 	// The Python Saltpeter used cmd.run, but that returns 0 for a command that was killed at its timeout.
-	return Publication{ID: launch.ID, Target: target, Function: "cmd.run_all", Kwargs: kwargs, Deadline: deadline, Output: jobOutputLimit(job)}
+	return Publication{
+		ID:       launch.ID,
+		Target:   target,
+		Function: "cmd.run_all",
+		Kwargs:   kwargs,
+		Deadline: deadline,
+		Output:   jobOutputLimit(job),
+	}
 }
 
 // directEnv returns the environment of a command that runs without the wrapper. As in the Python Saltpeter, the job's
@@ -74,7 +82,9 @@ func jobOutputLimit(job *saltpeter.Job) int { return int(min(job.OutputLimit, ma
 //
 // It returns the machines that were certainly not reached, and the errors that occurred. The caller may retry those
 // machines, but must never retry any other, whatever its outcome.
-func (m *Masters) Execute(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, deadline time.Time) (unreached []string, err error) {
+func (m *Masters) Execute(
+	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, deadline time.Time,
+) (unreached []string, err error) {
 	conns := m.rankedConnections()
 	if len(conns) == 0 {
 		return launch.Machines, errNoMaster
@@ -86,28 +96,35 @@ func (m *Masters) Execute(ctx context.Context, launch *saltpeter.Launch, job *sa
 		}
 		return out
 	}
-	unreached, errs := m.sendWithFailover(ctx, conns, launch.Machines, splitIntoLists, func(c *connection, mastersLeft int, part targetPart) ([]string, error) {
-		// Leave time for the other masters in case this one hangs.
-		timeout := time.Until(deadline) / time.Duration(mastersLeft)
-		return m.executeOnMaster(ctx, c, p, timeout, part.machines)
-	})
+	unreached, errs := m.sendWithFailover(ctx, conns, launch.Machines, splitIntoLists,
+		func(c *connection, mastersLeft int, part targetPart) ([]string, error) {
+			// Leave time for the other masters in case this one hangs.
+			timeout := time.Until(deadline) / time.Duration(mastersLeft)
+			return m.executeOnMaster(ctx, c, p, timeout, part.machines)
+		})
 	return unreached, errors.Join(errs...)
 }
 
 // executeOnMaster publishes p to machines through one master, and returns the machines that were certainly not reached.
 // It first checks which machines the master has keys for, because a machine that is missing from a publish response may
 // still have received the job.
-func (m *Masters) executeOnMaster(ctx context.Context, c *connection, p Publication, timeout time.Duration, machines []string) (unreached []string, err error) {
+func (m *Masters) executeOnMaster(
+	ctx context.Context, c *connection, p Publication, timeout time.Duration, machines []string,
+) (unreached []string, err error) {
 	queryCtx, cancel := context.WithDeadline(ctx, p.Deadline)
 	defer cancel()
-	known, err := queryMaster(queryCtx, c, min(callTimeout, timeout), func(ctx context.Context, master Master) (Matched, error) {
-		return master.Resolve(ctx, Expression{Type: "list", Text: machines})
-	})
+	known, err := queryMaster(queryCtx, c, min(callTimeout, timeout),
+		func(ctx context.Context, master Master) (Matched, error) {
+			return master.Resolve(ctx, Expression{Type: "list", Text: machines})
+		})
 	if err != nil {
 		return machines, err
 	}
-	unreached = slices.DeleteFunc(slices.Clone(machines), func(id string) bool { return slices.Contains(known.Minions, id) })
-	accepted := slices.DeleteFunc(slices.Clone(machines), func(id string) bool { return slices.Contains(unreached, id) })
+	unreached = slices.DeleteFunc(slices.Clone(machines), func(id string) bool {
+		return slices.Contains(known.Minions, id)
+	})
+	accepted := slices.DeleteFunc(slices.Clone(machines),
+		func(id string) bool { return slices.Contains(unreached, id) })
 	if len(accepted) == 0 {
 		return unreached, nil
 	}
@@ -134,7 +151,9 @@ func notPublished(err error) bool {
 
 // Returned returns the results of Execute that the masters have received so far. It waits only briefly for slow
 // masters. If several masters have a return from the same machine, the first response wins.
-func (m *Masters) Returned(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job) ([]saltpeter.Returned, error) {
+func (m *Masters) Returned(
+	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job,
+) ([]saltpeter.Returned, error) {
 	conns := m.rankedConnections()
 	if len(conns) == 0 {
 		return nil, errNoMaster
@@ -172,7 +191,9 @@ const maxRejectionTextBytes = 200
 
 // toReturned converts the return of a command that ran without the wrapper to a saltpeter.Returned.
 func (r Return) toReturned() saltpeter.Returned {
-	out := saltpeter.Returned{Machine: r.Minion, Code: r.Code, TimedOut: r.TimedOut, Output: []byte(r.Stdout + r.Stderr), LeftOut: r.LeftOut}
+	out := saltpeter.Returned{
+		Machine: r.Minion, Code: r.Code, TimedOut: r.TimedOut, Output: []byte(r.Stdout + r.Stderr), LeftOut: r.LeftOut,
+	}
 	if r.isUnmatched() {
 		return saltpeter.Returned{Machine: r.Minion, Declined: true, Unmatched: true, Text: r.errorText()}
 	}
@@ -187,7 +208,9 @@ func (r Return) toReturned() saltpeter.Returned {
 
 // Running returns the machines that are still running a launch's command. It calls saltutil.find_job through every
 // master. An error means that the machines could not be queried.
-func (m *Masters) Running(ctx context.Context, launch *saltpeter.Launch, machines []string) (running []string, err error) {
+func (m *Masters) Running(
+	ctx context.Context, launch *saltpeter.Launch, machines []string,
+) (running []string, err error) {
 	replies, err := m.queryJob(ctx, "saltutil.find_job", launch.ID, machines)
 	if err != nil {
 		return nil, err
@@ -212,9 +235,13 @@ func (m *Masters) Stop(ctx context.Context, launch *saltpeter.Launch, machines [
 }
 
 // queryJob calls a saltutil function for the job launchID on machines. The call is published under a new ID.
-func (m *Masters) queryJob(ctx context.Context, function string, launchID saltpeter.LaunchID, machines []string) (map[string]Reply, error) {
+func (m *Masters) queryJob(
+	ctx context.Context, function string, launchID saltpeter.LaunchID, machines []string,
+) (map[string]Reply, error) {
 	if m.opts.QuestionID == nil {
 		return nil, errNoQueryID
 	}
-	return m.Ask(ctx, Publication{ID: m.opts.QuestionID(machines), Function: function, Kwargs: map[string]any{"jid": launchID.String()}}, machines)
+	return m.Ask(ctx, Publication{
+		ID: m.opts.QuestionID(machines), Function: function, Kwargs: map[string]any{"jid": launchID.String()},
+	}, machines)
 }

@@ -45,12 +45,14 @@ func TestExecuteAtMostOnce(t *testing.T) {
 		"denied":           {salttest.Fault{Ops: []string{"publish"}, Err: saltclient.ErrDenied}, 2, 0},
 		"resolve failed":   {salttest.Fault{Ops: []string{"resolve"}, Err: saltclient.ErrUnreachable}, 2, 0},
 		// Enough time is left for the second master.
-		"resolve hangs":   {salttest.Fault{Ops: []string{"resolve"}, Hang: true}, 2, 0},
-		"doubtful, gone":  {salttest.Fault{Ops: []string{"publish"}, Err: saltclient.ErrOutcomeUnknown}, 0, 0},
-		"doubtful, there": {salttest.Fault{Ops: []string{"publish"}, Err: saltclient.ErrOutcomeUnknown, Delivered: true}, 2, 0},
-		"hangs, there":    {salttest.Fault{Ops: []string{"publish"}, Hang: true, Delivered: true}, 2, 0},
-		"empty, there":    {salttest.Fault{Ops: []string{"publish"}, Empty: true, Delivered: true}, 2, 0},
-		"empty, gone":     {salttest.Fault{Ops: []string{"publish"}, Empty: true}, 0, 0},
+		"resolve hangs":  {salttest.Fault{Ops: []string{"resolve"}, Hang: true}, 2, 0},
+		"doubtful, gone": {salttest.Fault{Ops: []string{"publish"}, Err: saltclient.ErrOutcomeUnknown}, 0, 0},
+		"doubtful, there": {salttest.Fault{
+			Ops: []string{"publish"}, Err: saltclient.ErrOutcomeUnknown, Delivered: true,
+		}, 2, 0},
+		"hangs, there": {salttest.Fault{Ops: []string{"publish"}, Hang: true, Delivered: true}, 2, 0},
+		"empty, there": {salttest.Fault{Ops: []string{"publish"}, Empty: true, Delivered: true}, 2, 0},
+		"empty, gone":  {salttest.Fault{Ops: []string{"publish"}, Empty: true}, 0, 0},
 		// The publish misses its deadline, so the loop below overrides the expected counts.
 		"slow": {salttest.Fault{Ops: []string{"publish"}, After: 3 * time.Second}, 2, 0},
 	} {
@@ -59,12 +61,15 @@ func TestExecuteAtMostOnce(t *testing.T) {
 				fleet := salttest.NewFleet("a", "b")
 				one, two := fleet.Master("one"), fleet.Master("two")
 				one.Fail(c.fault)
-				launch := &saltpeter.Launch{ID: 7_000_000_000_000_000, Job: "j", RunID: "j_1", Machines: []string{"a", "b", "ghost"}}
+				launch := &saltpeter.Launch{
+					ID: 7_000_000_000_000_000, Job: "j", RunID: "j_1", Machines: []string{"a", "b", "ghost"},
+				}
 				deadline := time.Now().Add(2 * time.Second)
 				if name == "slow" {
 					c.wantExecuted, c.wantUnreached = 0, 2
 				}
-				unreached, err := newExecutingMasters(one, two).Execute(t.Context(), launch, &saltpeter.Job{Command: "true"}, deadline)
+				unreached, err := newExecutingMasters(one, two).Execute(t.Context(), launch,
+					&saltpeter.Job{Command: "true"}, deadline)
 				if len(unreached) != c.wantUnreached+1 || !slices.Contains(unreached, "ghost") {
 					t.Errorf("unreached %v, %v", unreached, err)
 				}
@@ -95,7 +100,8 @@ func TestExecuteOverRateLimit(t *testing.T) {
 		for i := range 1000 {
 			wg.Go(func() {
 				launch := &saltpeter.Launch{ID: saltpeter.LaunchID(1_000_000 + i), Machines: []string{"a"}}
-				unreached, _ := m.Execute(t.Context(), launch, &saltpeter.Job{Command: "true"}, start.Add(2*time.Second))
+				unreached, _ := m.Execute(t.Context(), launch, &saltpeter.Job{Command: "true"},
+					start.Add(2*time.Second))
 				late.Add(int64(len(unreached)))
 			})
 		}
@@ -118,7 +124,13 @@ func TestExecutePublication(t *testing.T) {
 			return saltclient.Return{Success: true}
 		})
 		deadline := time.Now().Add(time.Second)
-		job := &saltpeter.Job{Command: "echo $HOME | cat", Cwd: "/srv", User: "web", Timeout: 1500 * time.Millisecond, Env: map[string]string{"X": "secret"}}
+		job := &saltpeter.Job{
+			Command: "echo $HOME | cat",
+			Cwd:     "/srv",
+			User:    "web",
+			Timeout: 1500 * time.Millisecond,
+			Env:     map[string]string{"X": "secret"},
+		}
 		launch := &saltpeter.Launch{ID: 9, Job: "j", RunID: "j_1", Machines: []string{"a"}}
 		job.Parameters = map[string]string{"COLOR": ".*", "SIZE": ".*"}
 		job.Env["COLOR"] = "blue"
@@ -128,11 +140,24 @@ func TestExecutePublication(t *testing.T) {
 		if len(unreached) > 0 || err != nil {
 			t.Fatal(unreached, err)
 		}
-		want := saltclient.Publication{ID: 9, Target: saltclient.Expression{Type: "list", Text: []string{"a"}}, Function: "cmd.run_all", Deadline: deadline,
-			Kwargs: map[string]any{"cmd": "echo $HOME | cat", "cwd": "/srv", "runas": "web", "timeout": 2, "python_shell": true, "shell": "/bin/sh",
-				"redirect_stderr": true, "output_loglevel": "quiet",
+		want := saltclient.Publication{
+			ID:       9,
+			Target:   saltclient.Expression{Type: "list", Text: []string{"a"}},
+			Function: "cmd.run_all",
+			Deadline: deadline,
+			Kwargs: map[string]any{
+				"cmd":             "echo $HOME | cat",
+				"cwd":             "/srv",
+				"runas":           "web",
+				"timeout":         2,
+				"python_shell":    true,
+				"shell":           "/bin/sh",
+				"redirect_stderr": true,
+				"output_loglevel": "quiet",
 				"env": map[string]string{"SP_JOB_NAME": "j", "SP_JOB_INSTANCE_NAME": "j_1",
-					"COLOR": "blue", "SIZE": "2", "SP_AFTER": "a_1"}}}
+					"COLOR": "blue", "SIZE": "2", "SP_AFTER": "a_1"},
+			},
+		}
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("got  %+v\nwant %+v", got, want)
 		}
@@ -162,7 +187,12 @@ func TestReturned(t *testing.T) {
 		want := []saltpeter.Returned{
 			{Machine: "a", Output: []byte("hi\n")},
 			{Machine: "c", Output: []byte("Timed out"), Code: 1, TimedOut: true},
-			{Machine: "d", Output: []byte("ERROR: User 'x' is not available\nmore"), Code: 1, Text: "salt: ERROR: User 'x' is not available"},
+			{
+				Machine: "d",
+				Output:  []byte("ERROR: User 'x' is not available\nmore"),
+				Code:    1,
+				Text:    "salt: ERROR: User 'x' is not available",
+			},
 		}
 		// b listens only to the second master, but Masters does not know that. Execute never publishes twice, so b has
 		// no return.
@@ -228,10 +258,12 @@ func TestRunningAndStopWithSeveralLists(t *testing.T) {
 		}
 		one := fleet.Master("one")
 		m, launch := newExecutingMasters(one), &saltpeter.Launch{ID: saltpeter.LaunchIDAt(time.Now())}
-		if got, err := m.Running(timeoutContext(t, 15*time.Second), launch, all); err != nil || !slices.Equal(got, all[1:]) {
+		if got, err := m.Running(timeoutContext(t, 15*time.Second), launch, all); err != nil ||
+			!slices.Equal(got, all[1:]) {
 			t.Errorf("%d run it, %v", len(got), err)
 		}
-		if err := m.Stop(timeoutContext(t, 2*time.Second), launch, all, false); err != nil || len(fleet.Executions(2)) != len(all)-1 {
+		if err := m.Stop(timeoutContext(t, 2*time.Second), launch, all, false); err != nil ||
+			len(fleet.Executions(2)) != len(all)-1 {
 			t.Errorf("%d were told to end it, %v", len(fleet.Executions(2)), err)
 		}
 		one.Fail(salttest.Fault{Ops: []string{"publish"}, Calls: 1, Err: saltclient.ErrUnreachable})

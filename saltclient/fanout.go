@@ -17,14 +17,19 @@ type masterReply[T any] struct {
 
 // queryAll runs query against all connections concurrently, and returns the replies in order of arrival. Queries that
 // are still running grace after the first success are canceled.
-func queryAll[T any](ctx context.Context, connections []*connection, grace time.Duration, query func(context.Context, Master) (T, error)) []masterReply[T] {
+func queryAll[T any](
+	ctx context.Context, connections []*connection, grace time.Duration, query func(context.Context, Master) (T, error),
+) []masterReply[T] {
 	return fanOut(ctx, connections, grace, func(ctx context.Context, c *connection) (T, error) {
 		return queryMaster(ctx, c, callTimeout, query)
 	})
 }
 
 // fanOut is like queryAll, but passes each connection to call, which must apply limits and timeouts itself.
-func fanOut[T any](ctx context.Context, connections []*connection, grace time.Duration, call func(context.Context, *connection) (T, error)) []masterReply[T] {
+func fanOut[T any](
+	ctx context.Context, connections []*connection, grace time.Duration,
+	call func(context.Context, *connection) (T, error),
+) []masterReply[T] {
 	lateErr := fmt.Errorf("no answer %s after another master's", grace)
 	ctx, cancel := context.WithCancelCause(ctx)
 	replies := make(chan masterReply[T], len(connections))

@@ -97,7 +97,9 @@ func (m *Masters) Examine(ctx context.Context, checkKeys bool) []MasterState {
 
 // Accepted returns the accepted keys of machines, indexed by machine and then by master name. masterErrs holds the
 // errors of the masters that failed. A missing key is not an error.
-func (m *Masters) Accepted(ctx context.Context, machines []string) (keys map[string]map[string][]byte, masterErrs []error) {
+func (m *Masters) Accepted(
+	ctx context.Context, machines []string,
+) (keys map[string]map[string][]byte, masterErrs []error) {
 	keys = make(map[string]map[string][]byte, len(machines))
 	read := func(ctx context.Context, master Master) (map[string][]byte, error) {
 		return readKeys(ctx, master, machines)
@@ -118,7 +120,9 @@ func (m *Masters) Accepted(ctx context.Context, machines []string) (keys map[str
 
 // Refused implements scheduler.LaunchErrorSource. It returns the errors reported by machines that failed to start a
 // wrapper for a launch, as far as the masters have received them.
-func (m *Masters) Refused(ctx context.Context, launch saltpeter.LaunchID, machines []string) (failures []saltpeter.Returned) {
+func (m *Masters) Refused(
+	ctx context.Context, launch saltpeter.LaunchID, machines []string,
+) (failures []saltpeter.Returned) {
 	reported := make(map[string]bool)
 	addFailure := func(r *Return) {
 		if r == nil || reported[r.Minion] {
@@ -230,7 +234,8 @@ func (rc *returnCollector) collectVia(c *connection) {
 	if !accepted.Load() {
 		return
 	}
-	for interval := minReturnPollInterval; sleep.For(rc.ctx, interval); interval = min(2*interval, maxReturnPollInterval) {
+	for interval := minReturnPollInterval; sleep.For(rc.ctx, interval); interval = min(2*interval,
+		maxReturnPollInterval) {
 		returns, _ := queryMaster(rc.ctx, c, callTimeout, func(ctx context.Context, m Master) ([]Return, error) {
 			return m.Returns(ctx, rc.publication.ID, rc.pendingMachines(), rc.publication.Output)
 		})

@@ -17,13 +17,16 @@ import (
 
 // newMasters returns Masters for the given fakes.
 func newMasters(fakes ...*salttest.Fake) *saltclient.Masters {
-	return saltclient.NewMasters(saltclient.Options{Logger: slog.New(slog.DiscardHandler), Masters: func() []saltclient.Master {
-		var out []saltclient.Master
-		for _, f := range fakes {
-			out = append(out, f)
-		}
-		return out
-	}})
+	return saltclient.NewMasters(saltclient.Options{
+		Logger: slog.New(slog.DiscardHandler),
+		Masters: func() []saltclient.Master {
+			var out []saltclient.Master
+			for _, f := range fakes {
+				out = append(out, f)
+			}
+			return out
+		},
+	})
 }
 
 func TestMatchMinions(t *testing.T) {
@@ -34,20 +37,24 @@ func TestMatchMinions(t *testing.T) {
 		list := saltclient.Expression{Type: "list", Text: []string{"b", "a", "ghost"}}
 		matches, masterErrs, err := m.Look(t.Context(), list)
 		both := []string{"one", "two"}
-		want := []saltclient.MinionMatch{{Machine: "a", Masters: both}, {Machine: "b", Masters: both}, {Machine: "ghost"}}
+		want := []saltclient.MinionMatch{
+			{Machine: "a", Masters: both}, {Machine: "b", Masters: both}, {Machine: "ghost"},
+		}
 		if err != nil || len(masterErrs) > 0 || !reflect.DeepEqual(matches, want) {
 			t.Errorf("%+v, %v, %v", matches, masterErrs, err)
 		}
 
 		two.Fail(salttest.Fault{Ops: []string{"resolve"}, Err: saltclient.ErrDenied})
 		matches, masterErrs, err = m.Look(t.Context(), list)
-		if err != nil || len(masterErrs) != 1 || !errors.Is(masterErrs[0], saltclient.ErrDenied) || !slices.Equal(matches[0].Masters, []string{"one"}) {
+		if err != nil || len(masterErrs) != 1 || !errors.Is(masterErrs[0], saltclient.ErrDenied) ||
+			!slices.Equal(matches[0].Masters, []string{"one"}) {
 			t.Errorf("one master denies it: %+v, %v, %v", matches, masterErrs, err)
 		}
 		two.Heal()
 		two.Fail(salttest.Fault{Ops: []string{"resolve"}, Hang: true})
 		start := time.Now()
-		if matches, masterErrs, err = m.Look(t.Context(), list); err != nil || len(masterErrs) != 1 || len(matches) != 3 || time.Since(start) > 3*time.Second {
+		if matches, masterErrs, err = m.Look(t.Context(), list); err != nil || len(masterErrs) != 1 ||
+			len(matches) != 3 || time.Since(start) > 3*time.Second {
 			t.Errorf("one master hangs: %+v, %v, %v after %s", matches, masterErrs, err, time.Since(start))
 		}
 		two.Heal()
@@ -71,7 +78,8 @@ func TestAcceptedKeys(t *testing.T) {
 		two.Fail(salttest.Fault{Ops: []string{"key"}, Err: saltclient.ErrNoKey})
 		three.Fail(salttest.Fault{Ops: []string{"key"}, Err: saltclient.ErrUnreachable})
 		keys, masterErrs := m.Accepted(t.Context(), []string{"a", "ghost"})
-		if len(keys) != 1 || len(keys["a"]) != 1 || len(keys["a"]["one"]) == 0 || len(masterErrs) != 1 || !errors.Is(masterErrs[0], saltclient.ErrUnreachable) {
+		if len(keys) != 1 || len(keys["a"]) != 1 || len(keys["a"]["one"]) == 0 || len(masterErrs) != 1 ||
+			!errors.Is(masterErrs[0], saltclient.ErrUnreachable) {
 			t.Errorf("%v, %v", keys, masterErrs)
 		}
 	})
@@ -100,7 +108,8 @@ func TestQueryMinions(t *testing.T) {
 			return got, time.Since(start), err
 		}
 		got, elapsed, err := query(1, "a", "b", "c")
-		if err != nil || len(got) != 3 || got["b"].Stdout != "f" || got["b"].After < 3*time.Second || got["a"].After > time.Second || elapsed > 4*time.Second {
+		if err != nil || len(got) != 3 || got["b"].Stdout != "f" || got["b"].After < 3*time.Second ||
+			got["a"].After > time.Second || elapsed > 4*time.Second {
 			t.Errorf("%v after %s, %v", got, elapsed, err)
 		}
 		for minion, times := range fleet.Executions(1) {

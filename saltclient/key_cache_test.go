@@ -112,7 +112,8 @@ func TestKeysYieldsCurrentKeyAfterCachedKey(t *testing.T) {
 		s, m := newBulkKeyMasters(0)
 		collectKeys(t, m, "m1", 1)
 		s.keyPrefix = "new key of "
-		if keys, errs := collectKeys(t, m, "m1", 9); !slices.Equal(keys, []string{"key of m1", "new key of m1"}) || len(errs) > 0 {
+		if keys, errs := collectKeys(t, m, "m1", 9); !slices.Equal(keys, []string{"key of m1", "new key of m1"}) ||
+			len(errs) > 0 {
 			t.Errorf("after it was changed: %q, %v", keys, errs)
 		}
 		if keys, errs := collectKeys(t, m, "m1", 1); !slices.Equal(keys, []string{"new key of m1"}) || len(errs) > 0 {
@@ -134,7 +135,8 @@ func TestKeysDelaysRetryAfterDenial(t *testing.T) {
 		s, m := newBulkKeyMasters(0)
 		s.setError(fmt.Errorf("%w: key.print", ErrDenied))
 		for range 10 {
-			if keys, errs := collectKeys(t, m, "m1", 9); len(keys) > 0 || len(errs) != 1 || !errors.Is(errs[0], ErrDenied) {
+			if keys, errs := collectKeys(t, m, "m1", 9); len(keys) > 0 || len(errs) != 1 ||
+				!errors.Is(errs[0], ErrDenied) {
 				t.Errorf("%q, %v", keys, errs)
 			}
 		}
@@ -151,14 +153,16 @@ func TestAPIReadKeys(t *testing.T) {
 	s := newFakeSaltAPI(t)
 	a := s.newClient(APIOptions{})
 	for match, minions := range map[string][]string{"*": nil, "a,b?c,[*]": {"a", "../a", "b,c", "*"}} {
-		if keys, err := a.ReadKeys(t.Context(), minions); err != nil || len(keys) != 1 || !strings.HasPrefix(string(keys["a"]), "-----BEGIN") {
+		if keys, err := a.ReadKeys(t.Context(), minions); err != nil || len(keys) != 1 ||
+			!strings.HasPrefix(string(keys["a"]), "-----BEGIN") {
 			t.Errorf("%q: %q, %v", minions, keys, err)
 		}
 		if got := s.calls[len(s.calls)-1]["match"]; got != match {
 			t.Errorf("asked for %v, want %s", got, match)
 		}
 	}
-	if keys, err := a.ReadKeys(t.Context(), []string{"../a"}); err != nil || len(keys) > 0 || s.callCount("key.print") != 2 {
+	if keys, err := a.ReadKeys(t.Context(), []string{"../a"}); err != nil || len(keys) > 0 ||
+		s.callCount("key.print") != 2 {
 		t.Errorf("what is no id is not asked for: %q, %v", keys, err)
 	}
 }

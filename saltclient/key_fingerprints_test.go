@@ -35,8 +35,12 @@ func (m *fingerprintMaster) update(f func(*fingerprintMaster)) { m.mu.Lock(); f(
 // runWithFingerprintMasters runs Masters with two fingerprintMasters until the test ends.
 func runWithFingerprintMasters(t *testing.T, isLeader func() bool) (a, b *fingerprintMaster, m *Masters) {
 	all := []string{"m1", "m2"}
-	a, b = &fingerprintMaster{stubMaster: &stubMaster{name: "a", keys: all, connected: all}}, &fingerprintMaster{stubMaster: &stubMaster{name: "b", keys: all, connected: all}}
-	m = NewMasters(Options{Masters: func() []Master { return []Master{a, b} }, Leads: isLeader, Logger: slog.New(slog.DiscardHandler)})
+	a, b = &fingerprintMaster{stubMaster: &stubMaster{name: "a", keys: all, connected: all}}, &fingerprintMaster{
+		stubMaster: &stubMaster{name: "b", keys: all, connected: all},
+	}
+	m = NewMasters(Options{
+		Masters: func() []Master { return []Master{a, b} }, Leads: isLeader, Logger: slog.New(slog.DiscardHandler),
+	})
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- m.Run(ctx) }()
@@ -187,7 +191,8 @@ func TestBridgeKeyFingerprints(t *testing.T) {
 		t.Fatal(err)
 	}
 	stable := mustFingerprints(first.State)
-	if again := mustFingerprints(stable.State); stable.Marks == nil || again.Marks != nil || again.State != stable.State {
+	if again := mustFingerprints(stable.State); stable.Marks == nil || again.Marks != nil ||
+		again.State != stable.State {
 		t.Errorf("%+v, then %+v", stable, again)
 	}
 	if err := os.Remove(filepath.Join(dir, "m3")); err != nil {

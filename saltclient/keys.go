@@ -76,12 +76,16 @@ func (c *connection) fetchKey(ctx context.Context, machine string) ([]byte, erro
 	if _, isBulk := c.getMaster().(bulkKeyReader); isBulk {
 		return c.keys.fetch(ctx, machine)
 	}
-	return queryMaster(ctx, c, callTimeout, func(ctx context.Context, m Master) ([]byte, error) { return m.Key(ctx, machine) })
+	return queryMaster(ctx, c, callTimeout, func(ctx context.Context, m Master) ([]byte, error) {
+		return m.Key(ctx, machine)
+	})
 }
 
 // readKeys reads the keys of machines from a master that is a bulkKeyReader, subject to the connection's limits.
 func (c *connection) readKeys(ctx context.Context, machines []string) (map[string][]byte, error) {
-	return queryMaster(ctx, c, keyReadTimeout, func(ctx context.Context, m Master) (map[string][]byte, error) { return readKeys(ctx, m, machines) })
+	return queryMaster(ctx, c, keyReadTimeout, func(ctx context.Context, m Master) (map[string][]byte, error) {
+		return readKeys(ctx, m, machines)
+	})
 }
 
 // readKeys returns the keys that master has accepted for machines. On error, it also returns the keys read so far.

@@ -46,10 +46,12 @@ const startScript = `w=$0; ` + findWrapperScript + `exec "$w" "$@"`
 // findWrapperScript is a shell fragment that sets $w to an executable wrapper, or exits with an error message. $w must
 // initially equal $0.
 const findWrapperScript = `u() { [ -f "$w" ] && [ -x "$w" ]; }; u || case $w in ` +
-	saltpeter.WrapperPath + `) w=` + saltpeter.PackagedWrapperPath + `;; ` + saltpeter.PackagedWrapperPath + `) w=` + saltpeter.WrapperPath + `;; esac; ` +
+	saltpeter.WrapperPath + `) w=` + saltpeter.PackagedWrapperPath + `;; ` + saltpeter.PackagedWrapperPath + `) w=` +
+	saltpeter.WrapperPath + `;; esac; ` +
 	`u || { [ -e "$0" ] && w=$0; s="salt MINION state.apply saltpeter.wrapper"; ` +
 	`[ -e "$w" ] || { echo "sp_wrapper is not at $0: $s" >&2; exit 127; }; ` +
-	`[ -d "$w" ] && echo "$w ` + IsDirectory + `: remove it, then $s" >&2 || echo "$w ` + NoProgram + `: $s" >&2; exit 126; }; `
+	`[ -d "$w" ] && echo "$w ` + IsDirectory + `: remove it, then $s" >&2 || echo "$w ` + NoProgram +
+	`: $s" >&2; exit 126; }; `
 
 // These messages accompany ExitUnusable when the start script, rather than the operating system, rejects the wrapper's
 // path.
@@ -62,7 +64,8 @@ const (
 const (
 	machineTemplate   = `{{ opts['id'] | string | quote }}`
 	keyPathTemplate   = `{{ (opts['pki_dir'] ~ '/minion.pem') | quote }}`
-	stateFlagTemplate = `{{ (' --state ' ~ opts['` + StateOption + `'] | string | quote) if opts.get('` + StateOption + `') else '' }}`
+	stateFlagTemplate = `{{ (' --state ' ~ opts['` + StateOption + `'] | string | quote) if opts.get('` + StateOption +
+		`') else '' }}`
 )
 
 // errInvalidLaunch is wrapped by every error about an invalid launch payload.
@@ -81,7 +84,9 @@ type launchPayload struct {
 
 // Publication returns the publication that starts the wrappers of a launch. The caller must set its target. window is
 // the wrappers' start window.
-func (s *Starter) Publication(launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) (*Publication, error) {
+func (s *Starter) Publication(
+	launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
+) (*Publication, error) {
 	token, pin, err := s.Secrets(launch.ID)
 	if err != nil {
 		return nil, err
@@ -96,7 +101,12 @@ func (s *Starter) Publication(launch *saltpeter.Launch, job *saltpeter.Job, wind
 	if s.Module {
 		return &Publication{ID: launch.ID, Function: "saltpeter.launch", Kwargs: payload.moduleKwargs()}, nil
 	}
-	return &Publication{ID: launch.ID, Function: "cmd.run_all", Kwargs: runAllKwargs(payload.command(), wrapperStartTimeout), payload: &payload}, nil
+	return &Publication{
+		ID:       launch.ID,
+		Function: "cmd.run_all",
+		Kwargs:   runAllKwargs(payload.command(), wrapperStartTimeout),
+		payload:  &payload,
+	}, nil
 }
 
 // runAllKwargs returns the arguments of cmd.run_all for command, which is a Jinja template.
@@ -122,7 +132,8 @@ func (p *launchPayload) validate() error {
 		return err
 	}
 	if p.identity != saltpeter.IdentitySaltKey && p.identity != saltpeter.IdentityToken {
-		return fmt.Errorf("%w: wrapper_identity %q (allowed: %s, %s)", errInvalidLaunch, p.identity, saltpeter.IdentitySaltKey, saltpeter.IdentityToken)
+		return fmt.Errorf("%w: wrapper_identity %q (allowed: %s, %s)",
+			errInvalidLaunch, p.identity, saltpeter.IdentitySaltKey, saltpeter.IdentityToken)
 	}
 	if p.window <= 0 {
 		return fmt.Errorf("%w: start window %v", errInvalidLaunch, p.window)
@@ -205,12 +216,14 @@ func validatePath(text string) error {
 func (p *launchPayload) command() string {
 	start := p.commandLine(startScript,
 		"launch", "--id", p.id, "--machine", machineTemplate, "--cluster", p.cluster,
-		"--urls", shellQuote(strings.Join(p.urls, ",")), "--token", shellQuote(p.token), "--pin", p.pin, "--window", p.window.String(), "--identity", p.identity,
+		"--urls", shellQuote(strings.Join(p.urls, ",")), "--token", shellQuote(p.token), "--pin", p.pin, "--window",
+		p.window.String(), "--identity", p.identity,
 	)
 	if p.matchTerms == nil {
 		return start
 	}
-	return "{% if " + jinjaMatchCondition(p.matchTerms) + " %}" + start + "{% else %}/bin/sh -c " + shellQuote(unmatchedScript) + "{% endif %}"
+	return "{% if " + jinjaMatchCondition(p.matchTerms) + " %}" + start + "{% else %}/bin/sh -c " +
+		shellQuote(unmatchedScript) + "{% endif %}"
 }
 
 // commandLine returns a command that starts the wrapper through script with args. It appends the minion's key path if
@@ -219,14 +232,22 @@ func (p *launchPayload) commandLine(script string, args ...string) string {
 	if p.identity == saltpeter.IdentitySaltKey {
 		args = append(args, "--key", keyPathTemplate)
 	}
-	return "/bin/sh -c " + shellQuote(script) + " " + shellQuote(p.wrapperPath) + " " + strings.Join(args, " ") + stateFlagTemplate
+	return "/bin/sh -c " + shellQuote(script) + " " + shellQuote(p.wrapperPath) + " " + strings.Join(args, " ") +
+		stateFlagTemplate
 }
 
 // moduleKwargs returns the arguments for the execution module function saltpeter.launch.
 func (p *launchPayload) moduleKwargs() map[string]any {
 	kwargs := map[string]any{
-		"launch_id": p.id, "cluster": p.cluster, "urls": strings.Join(p.urls, ","), "token": p.token, "pin": p.pin,
-		"window": p.window.String(), "identity": p.identity, "wrapper": p.wrapperPath, "limit": int(wrapperStartTimeout / time.Second),
+		"launch_id": p.id,
+		"cluster":   p.cluster,
+		"urls":      strings.Join(p.urls, ","),
+		"token":     p.token,
+		"pin":       p.pin,
+		"window":    p.window.String(),
+		"identity":  p.identity,
+		"wrapper":   p.wrapperPath,
+		"limit":     int(wrapperStartTimeout / time.Second),
 	}
 	if p.matchTerms != nil {
 		kwargs["match"] = p.matchTerms

@@ -51,11 +51,13 @@ func mustPublication(t testing.TB, s *Starter, job *saltpeter.Job) *Publication 
 
 func TestLaunchCommand(t *testing.T) {
 	p := mustPublication(t, newTestStarter(), &saltpeter.Job{WrapperPath: "/usr/local/bin/sp_wrapper"})
-	want := "/bin/sh -c '" + startScript + "' /usr/local/bin/sp_wrapper launch --id 20261123000000000001 --machine {{ opts['id'] | string | quote }}" +
+	want := "/bin/sh -c '" + startScript +
+		"' /usr/local/bin/sp_wrapper launch --id 20261123000000000001 --machine {{ opts['id'] | string | quote }}" +
 		" --cluster 0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11 --urls 'wss://10.0.0.1:8889,wss://[fe80::1]:8889' --token 1.kJ-_x0 --pin ab12 --window 1m0s" +
 		" --identity salt-key --key {{ (opts['pki_dir'] ~ '/minion.pem') | quote }}" +
 		"{{ (' --state ' ~ opts['sp_wrapper_state'] | string | quote) if opts.get('sp_wrapper_state') else '' }}"
-	if p.Function != "cmd.run_all" || p.Kwargs["cmd"] != want || p.Kwargs["template"] != "jinja" || p.Kwargs["python_shell"] != false ||
+	if p.Function != "cmd.run_all" || p.Kwargs["cmd"] != want || p.Kwargs["template"] != "jinja" ||
+		p.Kwargs["python_shell"] != false ||
 		p.Kwargs["timeout"] != 30 || p.Kwargs["output_loglevel"] != "quiet" || p.ID != newTestLaunch(t).ID {
 		t.Errorf("got %+v\nwant %s", p, want)
 	}
@@ -72,8 +74,15 @@ func TestLaunchModule(t *testing.T) {
 	s.Module = true
 	p := mustPublication(t, s, &saltpeter.Job{WrapperPath: "/opt/my wrapper"})
 	want := map[string]any{
-		"launch_id": "20261123000000000001", "cluster": s.Cluster, "urls": "wss://10.0.0.1:8889,wss://[fe80::1]:8889", "token": launchToken, "pin": launchPin,
-		"window": "1m0s", "identity": "salt-key", "wrapper": "/opt/my wrapper", "limit": 30,
+		"launch_id": "20261123000000000001",
+		"cluster":   s.Cluster,
+		"urls":      "wss://10.0.0.1:8889,wss://[fe80::1]:8889",
+		"token":     launchToken,
+		"pin":       launchPin,
+		"window":    "1m0s",
+		"identity":  "salt-key",
+		"wrapper":   "/opt/my wrapper",
+		"limit":     30,
 	}
 	if p.Function != "saltpeter.launch" || !reflect.DeepEqual(p.Kwargs, want) {
 		t.Errorf("got %+v", p)
@@ -141,8 +150,10 @@ func renderArgs(t *testing.T, text string, opts []map[string]any) (out [][]strin
 // Each minion's ID must reach the wrapper unchanged, whatever special characters it contains.
 func TestLaunchCommandRendered(t *testing.T) {
 	ids := []string{
-		"web-1", "web 1", " lead and trail ", "it's", `say "hi"`, `back\slash\`, "$HOME", "$(id)", "`id`", "{{ opts }}", "{%x%}", "{#", "a;b|c&d>e", "*", "~", "#no",
-		"-x", "--identity", "--key=/etc/shadow", "Büro", "日本", "😀", "a\nb", "\t", "=", "a=b", "!", "''", `'"'"'`, "x\u00a0y",
+		"web-1", "web 1", " lead and trail ", "it's", `say "hi"`, `back\slash\`, "$HOME", "$(id)", "`id`", "{{ opts }}",
+		"{%x%}", "{#", "a;b|c&d>e", "*", "~", "#no",
+		"-x", "--identity", "--key=/etc/shadow", "Büro", "日本", "😀", "a\nb", "\t", "=", "a=b", "!", "''",
+		`'"'"'`, "x\u00a0y",
 	}
 	wrapper := "/opt/it's {a} \"dir\"/$sp/sp_wrapper }}"
 	var opts []map[string]any
@@ -154,14 +165,17 @@ func TestLaunchCommandRendered(t *testing.T) {
 	}
 	opts = append(opts, map[string]any{"id": 4711, "pki_dir": "/p"}) // YAML parses an all-digit ID as a number
 	s := newTestStarter()
-	for i, got := range renderArgs(t, mustPublication(t, s, &saltpeter.Job{WrapperPath: wrapper}).Kwargs["cmd"].(string), opts) {
+	for i, got := range renderArgs(t,
+		mustPublication(t, s, &saltpeter.Job{WrapperPath: wrapper}).Kwargs["cmd"].(string), opts) {
 		id, dir := "4711", "/p"
 		if i < len(ids) {
 			id, dir = ids[i], "/etc/"+ids[i]
 		}
 		want := []string{
-			"/bin/sh", "-c", startScript, wrapper, "launch", "--id", "20261123000000000001", "--machine", id, "--cluster", s.Cluster, "--urls", "wss://10.0.0.1:8889,wss://[fe80::1]:8889",
-			"--token", launchToken, "--pin", launchPin, "--window", "1m0s", "--identity", "salt-key", "--key", dir + "/minion.pem",
+			"/bin/sh", "-c", startScript, wrapper, "launch", "--id", "20261123000000000001", "--machine", id,
+			"--cluster", s.Cluster, "--urls", "wss://10.0.0.1:8889,wss://[fe80::1]:8889",
+			"--token", launchToken, "--pin", launchPin, "--window", "1m0s", "--identity", "salt-key", "--key",
+			dir + "/minion.pem",
 		}
 		if i < len(ids) && i%2 == 1 {
 			want = append(want, "--state", "/var/"+id)
@@ -177,7 +191,8 @@ func TestStartScript(t *testing.T) {
 	var stderr strings.Builder
 	cmd := exec.Command("/bin/sh", "-c", startScript, "/no/such wrapper", "launch")
 	cmd.Stderr = &stderr
-	if err := cmd.Run(); cmd.ProcessState.ExitCode() != 127 || stderr.String() != "sp_wrapper is not at /no/such wrapper: salt MINION state.apply saltpeter.wrapper\n" {
+	if err := cmd.Run(); cmd.ProcessState.ExitCode() != 127 ||
+		stderr.String() != "sp_wrapper is not at /no/such wrapper: salt MINION state.apply saltpeter.wrapper\n" {
 		t.Errorf("%v: %s", err, stderr.String())
 	}
 	file := filepath.Join(t.TempDir(), "sp wrapper")
@@ -189,7 +204,8 @@ func TestStartScript(t *testing.T) {
 		file:               " has no mode that lets it be executed: salt MINION state.apply saltpeter.wrapper\n",
 	} {
 		out, err := exec.Command("/bin/sh", "-c", startScript, path, "launch").CombinedOutput()
-		if code, _ := errors.AsType[*exec.ExitError](err); code == nil || code.ExitCode() != ExitUnusable || string(out) != path+want {
+		if code, _ := errors.AsType[*exec.ExitError](err); code == nil || code.ExitCode() != ExitUnusable ||
+			string(out) != path+want {
 			t.Errorf("%s: %v: %s", path, err, out)
 		}
 	}
@@ -231,23 +247,33 @@ func TestLaunchRejectsInvalidValues(t *testing.T) {
 		change func(*Starter, *saltpeter.Job)
 		want   string
 	}{
-		"a template in the path":   {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "/x/{{ opts }}" }, "template"},
-		"a block in the path":      {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "/x{%y" }, "template"},
-		"a comment in the path":    {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "/x{#y" }, "template"},
-		"a relative path":          {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "sp_wrapper" }, "not absolute"},
-		"no path":                  {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "" }, "not absolute"},
-		"a line in the path":       {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "/x\n/y" }, "control character"},
-		"a path that is no text":   {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "/x\xff" }, "UTF-8"},
-		"an endless path":          {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "/" + strings.Repeat("x", maxPathBytes) }, "longer"},
-		"a template in a URL":      {func(s *Starter, _ *saltpeter.Job) { setGateways(s, "wss://{{x}}:1") }, "{{x}}"},
-		"a template in its path":   {func(s *Starter, _ *saltpeter.Job) { setGateways(s, "wss://h:1/{{x}}") }, "not allowed"},
-		"a comma in a URL":         {func(s *Starter, _ *saltpeter.Job) { setGateways(s, "wss://h:1/a,b") }, "not allowed"},
-		"a URL without TLS":        {func(s *Starter, _ *saltpeter.Job) { setGateways(s, "ws://h:1") }, "wss://"},
-		"a password in a URL":      {func(s *Starter, _ *saltpeter.Job) { setGateways(s, "wss://u:p@h:1") }, "not allowed"},
-		"no URL":                   {func(s *Starter, _ *saltpeter.Job) { setGateways(s) }, "0 gateways"},
-		"an odd token":             {func(s *Starter, _ *saltpeter.Job) { setSecrets(s, "a b", launchPin) }, "token"},
-		"no pin":                   {func(s *Starter, _ *saltpeter.Job) { setSecrets(s, launchToken, "") }, "pin"},
-		"an unknown kind of proof": {func(s *Starter, _ *saltpeter.Job) { s.Identity = func() string { return "none" } }, "salt-key, token"},
+		"a template in the path": {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "/x/{{ opts }}" },
+			"template"},
+		"a block in the path":   {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "/x{%y" }, "template"},
+		"a comment in the path": {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "/x{#y" }, "template"},
+		"a relative path": {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "sp_wrapper" },
+			"not absolute"},
+		"no path": {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "" }, "not absolute"},
+		"a line in the path": {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "/x\n/y" },
+			"control character"},
+		"a path that is no text": {func(_ *Starter, j *saltpeter.Job) { j.WrapperPath = "/x\xff" }, "UTF-8"},
+		"an endless path": {func(_ *Starter, j *saltpeter.Job) {
+			j.WrapperPath = "/" + strings.Repeat("x", maxPathBytes)
+		}, "longer"},
+		"a template in a URL": {func(s *Starter, _ *saltpeter.Job) { setGateways(s, "wss://{{x}}:1") }, "{{x}}"},
+		"a template in its path": {func(s *Starter, _ *saltpeter.Job) { setGateways(s, "wss://h:1/{{x}}") },
+			"not allowed"},
+		"a comma in a URL": {func(s *Starter, _ *saltpeter.Job) { setGateways(s, "wss://h:1/a,b") },
+			"not allowed"},
+		"a URL without TLS": {func(s *Starter, _ *saltpeter.Job) { setGateways(s, "ws://h:1") }, "wss://"},
+		"a password in a URL": {func(s *Starter, _ *saltpeter.Job) { setGateways(s, "wss://u:p@h:1") },
+			"not allowed"},
+		"no URL":       {func(s *Starter, _ *saltpeter.Job) { setGateways(s) }, "0 gateways"},
+		"an odd token": {func(s *Starter, _ *saltpeter.Job) { setSecrets(s, "a b", launchPin) }, "token"},
+		"no pin":       {func(s *Starter, _ *saltpeter.Job) { setSecrets(s, launchToken, "") }, "pin"},
+		"an unknown kind of proof": {func(s *Starter, _ *saltpeter.Job) {
+			s.Identity = func() string { return "none" }
+		}, "salt-key, token"},
 	} {
 		s, job := newTestStarter(), &saltpeter.Job{WrapperPath: "/w"}
 		c.change(s, job)
@@ -344,7 +370,8 @@ func TestStandbyCommand(t *testing.T) {
 		t.Errorf("%v, got %+v\nwant %s", err, p, want)
 	}
 	s.Module = true
-	if p, err = s.Waiting(job, time.Second); err != nil || p.Function != "saltpeter.wait" || p.Kwargs["place"] != job.WrapperPath || p.Kwargs["token"] != nil {
+	if p, err = s.Waiting(job, time.Second); err != nil || p.Function != "saltpeter.wait" ||
+		p.Kwargs["place"] != job.WrapperPath || p.Kwargs["token"] != nil {
 		t.Errorf("%v, %+v", err, p)
 	}
 	s.Identity = func() string { return saltpeter.IdentityToken }
@@ -356,7 +383,17 @@ func TestStandbyCommand(t *testing.T) {
 // If a target depends on minion data, machines must be checked before their standby wrappers receive a launch.
 func TestPrestarterByTargetType(t *testing.T) {
 	m := NewMasters(Options{})
-	for kind, matchesByID := range map[string]bool{"glob": true, "pcre": true, "list": true, "range": true, "grain": false, "pillar": false, "compound": false, "nodegroup": false, "ipcidr": false} {
+	for kind, matchesByID := range map[string]bool{
+		"glob":      true,
+		"pcre":      true,
+		"list":      true,
+		"range":     true,
+		"grain":     false,
+		"pillar":    false,
+		"compound":  false,
+		"nodegroup": false,
+		"ipcidr":    false,
+	} {
 		job := &saltpeter.Job{TargetType: kind, Targets: []string{"x"}, WrapperPath: "/w"}
 		if got := m.Place(job); got != "/w" || m.Judged(job) == matchesByID {
 			t.Errorf("%s: %q, judged: %t", kind, got, m.Judged(job))

@@ -161,12 +161,15 @@ func (m *Masters) rankedConnections() []*connection {
 	return conns
 }
 
-var errNoMaster = fmt.Errorf("%w: no Salt master is known: no node runs on one, and no endpoint is given", ErrUnreachable)
+var errNoMaster = fmt.Errorf("%w: no Salt master is known: no node runs on one, and no endpoint is given",
+	ErrUnreachable)
 
 // Resolve returns the machines that a job's target matches on any master. If subset is not empty, the result is limited
 // to it. For a list target, the result includes IDs that no master has a key for, and these count as down. Resolve
 // pings the machines only if needUp is true.
-func (m *Masters) Resolve(ctx context.Context, job saltpeter.Job, subset []string, needUp bool) ([]saltpeter.Resolved, error) {
+func (m *Masters) Resolve(
+	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
+) ([]saltpeter.Resolved, error) {
 	found, err := m.match(ctx, expressionOf(&job))
 	if err != nil {
 		return nil, err

@@ -232,7 +232,8 @@ func TestResolveCombinesMasters(t *testing.T) {
 		b.setError(ErrUnreachable)
 		assertStrings(t, "one master down", resolveNames(webJob, nil, false), "m1", "m2", "m3")
 		a.setError(fmt.Errorf("%w: unknown nodegroup x", ErrExpression))
-		if _, err := m.Resolve(t.Context(), *webJob, nil, false); !errors.Is(err, ErrExpression) || !errors.Is(err, ErrUnreachable) || saltpeter.CodeOf(err) == saltpeter.CodeInvalid {
+		if _, err := m.Resolve(t.Context(), *webJob, nil, false); !errors.Is(err, ErrExpression) ||
+			!errors.Is(err, ErrUnreachable) || saltpeter.CodeOf(err) == saltpeter.CodeInvalid {
 			t.Errorf("no master answers: %v", err)
 		}
 	})
@@ -314,7 +315,8 @@ func TestMatchCacheIsBounded(t *testing.T) {
 		cache.store(fmt.Sprint(i), ids)
 	}
 	last, known := cache.lookup("39")
-	if _, first := cache.lookup("0"); first || !known || len(last) != len(ids) || len(cache.current)+len(cache.previous) > 9 {
+	if _, first := cache.lookup("0"); first || !known || len(last) != len(ids) ||
+		len(cache.current)+len(cache.previous) > 9 {
 		t.Errorf("it has %d and %d", len(cache.current), len(cache.previous))
 	}
 }
@@ -336,7 +338,9 @@ func TestMastersFailWithoutMaster(t *testing.T) {
 	_, resolveErr := m.Resolve(t.Context(), *webJob, nil, false)
 	_, pingErr := m.Ping(t.Context(), []string{"m1"})
 	_, keyErrs := collectKeys(t, m, "m1", 9)
-	for _, err := range []error{resolveErr, pingErr, errors.Join(keyErrs...), m.Publish(t.Context(), newLaunch(1, "m1"), webJob, time.Minute)} {
+	for _, err := range []error{
+		resolveErr, pingErr, errors.Join(keyErrs...), m.Publish(t.Context(), newLaunch(1, "m1"), webJob, time.Minute),
+	} {
 		if !errors.Is(err, ErrUnreachable) {
 			t.Errorf("without a master: %v", err)
 		}
@@ -429,7 +433,8 @@ func TestPublishReportsUnreachedMachines(t *testing.T) {
 	b.setError(fmt.Errorf("%w: it is\nbeing restarted", ErrUnreachable))
 	err := m.Publish(t.Context(), newLaunch(1, "m1", "m2"), webJob, time.Minute)
 	var unreached saltpeter.Unreached
-	if !errors.As(err, &unreached) || len(unreached) != 1 || unreached["m2"] != "b: salt master can't be reached: it is being restarted" {
+	if !errors.As(err, &unreached) || len(unreached) != 1 ||
+		unreached["m2"] != "b: salt master can't be reached: it is being restarted" {
 		t.Errorf("%v: %q", err, unreached)
 	}
 	b.setError(nil)
@@ -443,7 +448,8 @@ func TestPublishTimesOutOnHungMaster(t *testing.T) {
 		a, b, m := newTwoStubMasters()
 		a.hangs = true
 		start := time.Now()
-		if err := m.Publish(t.Context(), newLaunch(1, "m1"), webJob, time.Minute); err != nil || time.Since(start) != callTimeout {
+		if err := m.Publish(t.Context(), newLaunch(1, "m1"), webJob, time.Minute); err != nil ||
+			time.Since(start) != callTimeout {
 			t.Errorf("%v after %s", err, time.Since(start))
 		}
 		assertStrings(t, "b", b.drainCalls(), "publish list m1")
@@ -451,7 +457,8 @@ func TestPublishTimesOutOnHungMaster(t *testing.T) {
 			t.Errorf("state of a: %+v", s)
 		}
 		start = time.Now()
-		if err := m.Publish(t.Context(), newLaunch(2, "m1"), webJob, time.Minute); err != nil || time.Since(start) != 0 {
+		if err := m.Publish(t.Context(), newLaunch(2, "m1"), webJob, time.Minute); err != nil ||
+			time.Since(start) != 0 {
 			t.Errorf("%v after %s: the hung one was asked first again", err, time.Since(start))
 		}
 	})
@@ -466,7 +473,8 @@ func TestPublishMovesWaitingLaunchesOffHungMaster(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range saltpeter.LaunchID(100) {
 			wg.Go(func() {
-				if err := m.Publish(t.Context(), newLaunch(i, "m1"), webJob, time.Minute); err != nil || time.Since(start) > callTimeout {
+				if err := m.Publish(t.Context(), newLaunch(i, "m1"), webJob, time.Minute); err != nil ||
+					time.Since(start) > callTimeout {
 					t.Errorf("launch %d: %v after %s", i, err, time.Since(start))
 				}
 			})
@@ -571,7 +579,8 @@ func TestExecuteSkipsFailingPreferredMaster(t *testing.T) {
 		m.history.preferredMasters["m1"] = "b"
 		b.hangs = true
 		for range 2 {
-			left, err := m.Execute(t.Context(), newLaunch(7, "m1"), &saltpeter.Job{Command: "true"}, time.Now().Add(2*time.Second))
+			left, err := m.Execute(t.Context(), newLaunch(7, "m1"), &saltpeter.Job{Command: "true"},
+				time.Now().Add(2*time.Second))
 			if len(left) > 0 {
 				t.Errorf("not published: %v", err)
 			}
@@ -655,7 +664,8 @@ func TestPingFallbackRestartsIdleTimeout(t *testing.T) {
 		a, b, m := newTwoStubMasters()
 		a.connected, b.connected = []string{"m1"}, []string{"m2"}
 		b.latency = pingIdleTimeout - pingFallbackDelay/2
-		resolved, err := m.Resolve(t.Context(), saltpeter.Job{TargetType: "list", Targets: []string{"m1", "m2"}}, nil, true)
+		resolved, err := m.Resolve(t.Context(), saltpeter.Job{TargetType: "list", Targets: []string{"m1", "m2"}}, nil,
+			true)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -716,7 +726,9 @@ func TestResolveAssumesUpWhenMasterFails(t *testing.T) {
 				m.opts.Masters = func() []Master { return []Master{a, fileBackedMaster{b}} }
 			}
 			up := func(wanted int) (up []string) {
-				found, err := m.Resolve(t.Context(), saltpeter.Job{TargetType: "glob", Targets: []string{"*"}, NumberOfTargets: wanted}, nil, true)
+				found, err := m.Resolve(t.Context(), saltpeter.Job{
+					TargetType: "glob", Targets: []string{"*"}, NumberOfTargets: wanted,
+				}, nil, true)
 				if err != nil || len(found) != 4 {
 					t.Errorf("%v, %v", found, err)
 				}
@@ -749,8 +761,11 @@ func (s slowResolveMaster) Resolve(ctx context.Context, e Expression) (Matched, 
 func TestPingAfterSlowMatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newStubMasters(Limits{})
-		m.opts.Masters = func() []Master { return []Master{slowResolveMaster{&stubMaster{name: "a", keys: []string{"m1"}}}} }
-		if found, err := m.Resolve(timeoutContext(t, matchTimeout), *webJob, nil, true); !errors.Is(err, context.DeadlineExceeded) {
+		m.opts.Masters = func() []Master {
+			return []Master{slowResolveMaster{&stubMaster{name: "a", keys: []string{"m1"}}}}
+		}
+		if found, err := m.Resolve(timeoutContext(t, matchTimeout), *webJob, nil, true); !errors.Is(err,
+			context.DeadlineExceeded) {
 			t.Errorf("a ping that was cut short: %v, %v", found, err)
 		}
 		start := time.Now()
@@ -769,7 +784,8 @@ func TestResolveCountsRecentWrapperAsUp(t *testing.T) {
 		m.WrapperCame(1, "m2")
 		time.Sleep(pingIdleTimeout / 2)
 		for _, want := range []bool{true, false} {
-			resolved, err := m.Resolve(t.Context(), saltpeter.Job{TargetType: "list", Targets: []string{"m1", "m2"}}, nil, true)
+			resolved, err := m.Resolve(t.Context(), saltpeter.Job{TargetType: "list", Targets: []string{"m1", "m2"}},
+				nil, true)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -875,7 +891,8 @@ func TestMasterFailureIsLoggedOnce(t *testing.T) {
 		if err := m.Publish(t.Context(), newLaunch(1, "m1"), webJob, time.Minute); err != nil {
 			t.Fatal(err)
 		}
-		checkAndAssertLog(1, `level=WARN msg="salt master is failing" master=a err="a: salt master can't be reached: gone"`)
+		checkAndAssertLog(1,
+			`level=WARN msg="salt master is failing" master=a err="a: salt master can't be reached: gone"`)
 		a.setError(nil)
 		checkAndAssertLog(2, `level=INFO msg="salt master works again" master=a`)
 	})
@@ -900,7 +917,8 @@ func collectKeys(t *testing.T, m *Masters, machine string, maxKeys int) (keys []
 func TestKeys(t *testing.T) {
 	a, b, m := newTwoStubMasters()
 	both := []string{"a: key of m1", "b: key of m1"}
-	if keys, errs := collectKeys(t, m, "m1", 1); len(errs) > 0 || !slices.Equal(keys, both[:1]) || len(b.drainCalls()) > 0 {
+	if keys, errs := collectKeys(t, m, "m1", 1); len(errs) > 0 || !slices.Equal(keys, both[:1]) ||
+		len(b.drainCalls()) > 0 {
 		t.Errorf("the first is enough, and only its master is asked: %q, %v", keys, errs)
 	}
 	if keys, errs := collectKeys(t, m, "m1", 9); len(errs) > 0 || !slices.Equal(keys, both) {
@@ -914,10 +932,12 @@ func TestKeys(t *testing.T) {
 		t.Errorf("none has one: %q, %v", keys, errs)
 	}
 	b.setError(ErrUnreachable)
-	if keys, errs := collectKeys(t, m, "m2", 9); len(keys) > 0 || len(errs) != 1 || !errors.Is(errs[0], ErrUnreachable) {
+	if keys, errs := collectKeys(t, m, "m2", 9); len(keys) > 0 || len(errs) != 1 ||
+		!errors.Is(errs[0], ErrUnreachable) {
 		t.Errorf("one has none, the other fails: %q, %v", keys, errs)
 	}
-	if keys, errs := collectKeys(t, m, "m1", 9); !slices.Equal(keys, both[:1]) || len(errs) != 1 || !errors.Is(errs[0], ErrUnreachable) {
+	if keys, errs := collectKeys(t, m, "m1", 9); !slices.Equal(keys, both[:1]) || len(errs) != 1 ||
+		!errors.Is(errs[0], ErrUnreachable) {
 		t.Errorf("one has it, the other fails: %q, %v", keys, errs)
 	}
 }
@@ -931,7 +951,8 @@ func TestKeysStopsWithoutWaitingForOtherMasters(t *testing.T) {
 		if keys, errs := collectKeys(t, m, "m1", 1); len(keys) != 1 || len(errs) > 0 || time.Since(start) != 0 {
 			t.Errorf("%q, %v after %s", keys, errs, time.Since(start))
 		}
-		if keys, errs := collectKeys(t, m, "m1", 9); len(keys) != 1 || len(errs) != 1 || time.Since(start) != callTimeout {
+		if keys, errs := collectKeys(t, m, "m1", 9); len(keys) != 1 || len(errs) != 1 ||
+			time.Since(start) != callTimeout {
 			t.Errorf("all: %q, %v after %s", keys, errs, time.Since(start))
 		}
 	})
@@ -943,7 +964,8 @@ func TestKeysFallsBackFromHungMaster(t *testing.T) {
 		a, _, m := newTwoStubMasters()
 		a.hangs = true
 		start := time.Now()
-		if keys, errs := collectKeys(t, m, "m1", 1); len(keys) != 1 || len(errs) > 0 || time.Since(start) != keyFallbackDelay {
+		if keys, errs := collectKeys(t, m, "m1", 1); len(keys) != 1 || len(errs) > 0 ||
+			time.Since(start) != keyFallbackDelay {
 			t.Errorf("%q, %v after %s", keys, errs, time.Since(start))
 		}
 	})
@@ -986,7 +1008,8 @@ func TestQueriesDoNotBlockPublish(t *testing.T) {
 		a.hangs = false
 		a.mu.Unlock()
 		start := time.Now()
-		if err := m.Publish(t.Context(), newLaunch(1, "m1"), webJob, time.Minute); err != nil || time.Since(start) != 0 {
+		if err := m.Publish(t.Context(), newLaunch(1, "m1"), webJob, time.Minute); err != nil ||
+			time.Since(start) != 0 {
 			t.Errorf("%v after %s", err, time.Since(start))
 		}
 		wg.Wait()

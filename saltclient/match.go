@@ -64,7 +64,10 @@ func (m *Masters) match(ctx context.Context, e Expression) (combinedMatch, error
 
 // matchShared calls resolve once for all concurrent callers with the same expression. The call continues even if the
 // caller that started it is canceled.
-func matchShared[T any](ctx context.Context, group *singleflight.Group, e Expression, resolve func(ctx context.Context, e Expression, key string) (T, error)) (T, error) {
+func matchShared[T any](
+	ctx context.Context, group *singleflight.Group, e Expression,
+	resolve func(ctx context.Context, e Expression, key string) (T, error),
+) (T, error) {
 	key := e.cacheKey()
 	result := group.DoChan(key, func() (any, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), matchTimeout)
@@ -125,9 +128,12 @@ func (m *Masters) matchOnAllMasters(ctx context.Context, e Expression, key strin
 
 // collectMatches resolves e on all connections concurrently, and separates the successful replies from the failures.
 func collectMatches(
-	ctx context.Context, connections []*connection, grace time.Duration, e Expression, resolve func(*connection, context.Context, Expression) (Matched, error),
+	ctx context.Context, connections []*connection, grace time.Duration, e Expression,
+	resolve func(*connection, context.Context, Expression) (Matched, error),
 ) (replies, failures []masterReply[Matched], err error) {
-	for _, reply := range fanOut(ctx, connections, grace, func(ctx context.Context, c *connection) (Matched, error) { return resolve(c, ctx, e) }) {
+	for _, reply := range fanOut(ctx, connections, grace, func(ctx context.Context, c *connection) (Matched, error) {
+		return resolve(c, ctx, e)
+	}) {
 		if reply.err != nil {
 			failures = append(failures, reply)
 		} else {
@@ -142,7 +148,9 @@ func collectMatches(
 
 // resolve returns the minions that e matches on this master.
 func (c *connection) resolve(ctx context.Context, e Expression) (Matched, error) {
-	return queryMaster(ctx, c, matchTimeout, func(ctx context.Context, m Master) (Matched, error) { return m.Resolve(ctx, e) })
+	return queryMaster(ctx, c, matchTimeout, func(ctx context.Context, m Master) (Matched, error) {
+		return m.Resolve(ctx, e)
+	})
 }
 
 // resolveAndCache is like resolve, but also stores the result in c.lastMatches. The request continues after its callers
@@ -170,7 +178,9 @@ func joinReplyErrors(failures []masterReply[Matched]) error {
 // planMatch selects the connections to query for the expression with the given cache key. It skips a failing master if
 // another master works and the failing one has been queried for this expression before. grace is how long to wait for
 // the other masters after the first response. It is longer if a working master has never responded for this expression.
-func planMatch(conns []*connection, key string) (toQuery []*connection, skipped []masterReply[Matched], grace time.Duration) {
+func planMatch(
+	conns []*connection, key string,
+) (toQuery []*connection, skipped []masterReply[Matched], grace time.Duration) {
 	grace = matchGrace
 	anyWorking := conns[0].failureRank() == 0
 	for _, c := range conns {
@@ -194,7 +204,9 @@ func (m *Masters) lastKnownMatch(c *connection, key string) []string {
 	last, cached := c.lastMatches.lookup(key)
 	if !cached {
 		c.lastMatches.store(key, nil)
-		m.opts.Logger.Warn("salt master never answered a target match: machines that only it knows are missing from runs", "master", c.getMaster().Name(), "targets", key)
+		m.opts.Logger.Warn(
+			"salt master never answered a target match: machines that only it knows are missing from runs",
+			"master", c.getMaster().Name(), "targets", key)
 	}
 	return last
 }

@@ -7,13 +7,16 @@ type metricsCollector struct{ masters *Masters }
 
 // metricDescs describes the metrics of each master. They count only this node's requests, for any kind of connection.
 var metricDescs = struct{ working, publishes, bytes, queries, inFlight, waiting, waited *prometheus.Desc }{
-	working:   newMetricDesc("master_working", "1 if the last contact with the master succeeded, 0 if it failed.", "master"),
+	working: newMetricDesc("master_working", "1 if the last contact with the master succeeded, 0 if it failed.",
+		"master"),
 	publishes: newMetricDesc("publishes_total", "Publishes given to the master, by outcome.", "master", "outcome"),
-	bytes:     newMetricDesc("publish_bytes_total", "Machines' ids and arguments in publishes given to the master, in bytes.", "master"),
-	queries:   newMetricDesc("asks_total", "Questions to the master (targets, pings, returns, keys), by outcome.", "master", "outcome"),
-	inFlight:  newMetricDesc("in_flight", "Calls that the master has not answered yet, by kind.", "master", "kind"),
-	waiting:   newMetricDesc("waiting", "Calls that wait for the master's limits.", "master"),
-	waited:    newMetricDesc("waited_seconds_total", "Time that calls waited for the master's limits.", "master"),
+	bytes: newMetricDesc("publish_bytes_total",
+		"Machines' ids and arguments in publishes given to the master, in bytes.", "master"),
+	queries: newMetricDesc("asks_total", "Questions to the master (targets, pings, returns, keys), by outcome.",
+		"master", "outcome"),
+	inFlight: newMetricDesc("in_flight", "Calls that the master has not answered yet, by kind.", "master", "kind"),
+	waiting:  newMetricDesc("waiting", "Calls that wait for the master's limits.", "master"),
+	waited:   newMetricDesc("waited_seconds_total", "Time that calls waited for the master's limits.", "master"),
 }
 
 func newMetricDesc(name, help string, labels ...string) *prometheus.Desc {
@@ -23,7 +26,9 @@ func newMetricDesc(name, help string, labels ...string) *prometheus.Desc {
 // Describe implements prometheus.Collector.
 func (mc metricsCollector) Describe(ch chan<- *prometheus.Desc) {
 	descs := &metricDescs
-	for _, desc := range []*prometheus.Desc{descs.working, descs.publishes, descs.bytes, descs.queries, descs.inFlight, descs.waiting, descs.waited} {
+	for _, desc := range []*prometheus.Desc{
+		descs.working, descs.publishes, descs.bytes, descs.queries, descs.inFlight, descs.waiting, descs.waited,
+	} {
 		ch <- desc
 	}
 }

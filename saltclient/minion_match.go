@@ -20,7 +20,8 @@ import (
 const (
 	unmatchedCode   = 125
 	unmatchedPrefix = "its own data does not match the targets"
-	unmatchedText   = unmatchedPrefix + ", what a Salt master remembers of it is old or missing: salt MINION saltutil.refresh_pillar"
+	unmatchedText   = unmatchedPrefix +
+		", what a Salt master remembers of it is old or missing: salt MINION saltutil.refresh_pillar"
 )
 
 // isUnmatched reports whether the minion declined the job because its own data does not match the target. It recognizes

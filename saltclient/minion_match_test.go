@@ -35,32 +35,42 @@ func TestCommandsCheckMinionData(t *testing.T) {
 		{"ipcidr", "10.0.0.0/8", []string{"S@10.0.0.0/8"}},
 		{"compound", "G@role:db and  not web1", []string{"G@role:db", "and", "not", "web1"}},
 	} {
-		job := &saltpeter.Job{WrapperPath: "/w", TargetType: c.kind, Targets: []string{c.text}, Command: command, Cwd: cwd}
+		job := &saltpeter.Job{
+			WrapperPath: "/w", TargetType: c.kind, Targets: []string{c.text}, Command: command, Cwd: cwd,
+		}
 		launchCmd := mustPublication(t, newTestStarter(), job).Kwargs["cmd"].(string)
 		direct := directPublication(newTestLaunch(t), job, time.Time{}).Kwargs
 		if c.terms == nil {
-			if strings.Contains(launchCmd, "{%") || direct["cmd"] != command || direct["cwd"] != cwd || direct["template"] != nil {
+			if strings.Contains(launchCmd, "{%") || direct["cmd"] != command || direct["cwd"] != cwd ||
+				direct["template"] != nil {
 				t.Errorf("%s: %s, %v", c.kind, launchCmd, direct)
 			}
 			continue
 		}
 		s := newTestStarter()
 		s.Module = true
-		if match := mustPublication(t, s, job).Kwargs["match"]; direct["template"] != "jinja" || !slices.Equal(match.([]string), c.terms) {
+		if match := mustPublication(t, s, job).Kwargs["match"]; direct["template"] != "jinja" ||
+			!slices.Equal(match.([]string), c.terms) {
 			t.Errorf("%s: the module is told %q, and without the wrapper %v", c.kind, match, direct)
 		}
-		templates, matches = append(templates, launchCmd, direct["cmd"].(string), direct["cwd"].(string)), append(matches, c.terms)
+		templates, matches = append(templates, launchCmd, direct["cmd"].(string),
+			direct["cwd"].(string)), append(matches, c.terms)
 	}
-	rendered := renderOnMinions(t, templates, []map[string]any{{"id": "m1", "pki_dir": "/p", "matches": matches}, {"id": "m2", "pki_dir": "/p", "matches": nil}})
+	rendered := renderOnMinions(t, templates, []map[string]any{
+		{"id": "m1", "pki_dir": "/p", "matches": matches}, {"id": "m2", "pki_dir": "/p", "matches": nil},
+	})
 	for i := 0; i < len(rendered); i += 3 {
 		launchCmd := rendered[i]
 		direct := rendered[i+1]
 		dir := rendered[i+2]
-		if !slices.Contains(launchCmd[0].Argv, "m1") || !slices.Equal(launchCmd[1].Argv, []string{"/bin/sh", "-c", unmatchedScript}) {
-			t.Errorf("%s: the wrapper is started by %q, and where it is not matched by %q", templates[i], launchCmd[0].Argv, launchCmd[1].Argv)
+		if !slices.Contains(launchCmd[0].Argv, "m1") ||
+			!slices.Equal(launchCmd[1].Argv, []string{"/bin/sh", "-c", unmatchedScript}) {
+			t.Errorf("%s: the wrapper is started by %q, and where it is not matched by %q",
+				templates[i], launchCmd[0].Argv, launchCmd[1].Argv)
 		}
 		if direct[0].Text != command || direct[1].Text != unmatchedScript || dir[0].Text != cwd {
-			t.Errorf("%s: without the wrapper %q is executed in %q, and where it is not matched %q", templates[i+1], direct[0].Text, dir[0].Text, direct[1].Text)
+			t.Errorf("%s: without the wrapper %q is executed in %q, and where it is not matched %q",
+				templates[i+1], direct[0].Text, dir[0].Text, direct[1].Text)
 		}
 	}
 }
@@ -69,7 +79,8 @@ func TestCommandsCheckMinionData(t *testing.T) {
 func TestUnmatchedReturnIsDeclined(t *testing.T) {
 	out, err := exec.Command("/bin/sh", "-c", unmatchedScript).Output()
 	code := err.(*exec.ExitError).ExitCode()
-	if got := (Return{Minion: "m1", Code: code, Stdout: string(out)}).toReturned(); !got.Declined || !strings.HasSuffix(got.Text, ": salt m1 saltutil.refresh_pillar") || len(got.Output) > 0 {
+	if got := (Return{Minion: "m1", Code: code, Stdout: string(out)}).toReturned(); !got.Declined ||
+		!strings.HasSuffix(got.Text, ": salt m1 saltutil.refresh_pillar") || len(got.Output) > 0 {
 		t.Errorf("%+v", got)
 	}
 	if got := (Return{Minion: "m1", Code: code, Stdout: "else\n"}).toReturned(); got.Declined || got.Code != code {
@@ -82,7 +93,10 @@ func TestUnmatchedReturnIsDeclined(t *testing.T) {
 func TestLaunchTargetWithNodegroup(t *testing.T) {
 	ids := []string{"web-1", "db_2.example", "Büro 1,'x'$(y)", "a\u00a0b", "or", "x,y", "web[1]"}
 	got := Expression{Type: "nodegroup", Text: []string{"my group"}}.launchTarget(ids)
-	want := []string{"(", "N@my group", ")", "and", "(", "L@web-1,db_2.example,web[1]", "or", `E@(?:Büro\u00201,'x'\$\(y\)|a\u00a0b|or|x,y)\Z`, ")"}
+	want := []string{
+		"(", "N@my group", ")", "and", "(", "L@web-1,db_2.example,web[1]", "or",
+		`E@(?:Büro\u00201,'x'\$\(y\)|a\u00a0b|or|x,y)\Z`, ")",
+	}
 	if got.Type != "compound" || !slices.Equal(got.Text, want) {
 		t.Errorf("got  %q\nwant %q", got.Text, want)
 	}
@@ -90,14 +104,16 @@ func TestLaunchTargetWithNodegroup(t *testing.T) {
 	if strings.Join(only.Text, " ") != `( N@a or b* ) and ( E@(?:x\u0020y)\Z )` {
 		t.Errorf("got %q", only.Text)
 	}
-	if other := (Expression{Type: "grain", Text: []string{"a:b"}}).launchTarget(ids); other.Type != "list" || !slices.Equal(other.Text, ids) {
+	if other := (Expression{Type: "grain", Text: []string{"a:b"}}).launchTarget(ids); other.Type != "list" ||
+		!slices.Equal(other.Text, ids) {
 		t.Errorf("got %q", other)
 	}
 	python := exec.Command(testenv.RequireProgram(t, "python3"), "-c",
 		"import re, sys; print([bool(re.match(sys.argv[1], i)) for i in sys.argv[2:]])",
 		strings.TrimPrefix(want[7], "E@"))
 	python.Args = append(python.Args, ids[2], ids[3], "or", "x,y", "orb", "x", "Büro 1")
-	if out, err := python.Output(); err != nil || !regexp.MustCompile(`^\[True, True, True, True, False, False, False\]`).Match(out) {
+	if out, err := python.Output(); err != nil ||
+		!regexp.MustCompile(`^\[True, True, True, True, False, False, False\]`).Match(out) {
 		t.Errorf("%v: the pattern matches %s", err, out)
 	}
 }

@@ -30,7 +30,9 @@ func (m *Masters) Ping(ctx context.Context, machines []string) ([]string, error)
 }
 
 // pingAndRecord pings machines and records in the launch history which of them did not reply.
-func (m *Masters) pingAndRecord(ctx context.Context, machines []string, answered func(machine string)) ([]string, error) {
+func (m *Masters) pingAndRecord(
+	ctx context.Context, machines []string, answered func(machine string),
+) ([]string, error) {
 	up, err := m.ping(ctx, machines, Expression{}, 0, answered)
 	if err == nil {
 		m.history.recordPing(machines, up)
@@ -48,7 +50,9 @@ func (m *Masters) PingEach(ctx context.Context, machines []string, answered func
 //
 // A machine that only failing masters match can't be pinged, so its silence proves nothing. It counts as up if the run
 // needs it, and the run then waits for its master.
-func (m *Masters) findUpMachines(ctx context.Context, machines []string, filter Expression, found combinedMatch, wanted int) (map[string]bool, error) {
+func (m *Masters) findUpMachines(
+	ctx context.Context, machines []string, filter Expression, found combinedMatch, wanted int,
+) (map[string]bool, error) {
 	if wanted == 0 && filter.dataTerms() != nil {
 		// A machine whose own data does not match must not count as down. It reports the mismatch at launch.
 		filter = Expression{}
@@ -85,13 +89,22 @@ func (m *Masters) findUpMachines(ctx context.Context, machines []string, filter 
 //
 // A nonzero idleTimeout ends the ping early when no further reply arrives for that long. That timer starts at the first
 // reply, and restarts when the remaining machines are pinged through all masters.
-func (m *Masters) ping(ctx context.Context, machines []string, filter Expression, idleTimeout time.Duration, onReply func(machine string)) ([]string, error) {
+func (m *Masters) ping(
+	ctx context.Context, machines []string, filter Expression, idleTimeout time.Duration, onReply func(machine string),
+) ([]string, error) {
 	conns := m.rankedConnections()
 	if len(conns) == 0 {
 		return nil, errNoMaster
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	collector := &pingCollector{up: make(map[string]bool, len(machines)), total: len(machines), filter: filter, idleTimeout: idleTimeout, onReply: onReply, cancel: cancel}
+	collector := &pingCollector{
+		up:          make(map[string]bool, len(machines)),
+		total:       len(machines),
+		filter:      filter,
+		idleTimeout: idleTimeout,
+		onReply:     onReply,
+		cancel:      cancel,
+	}
 	var wg sync.WaitGroup
 	for c, group := range assignConnections(m.preferredMasters(conns), conns, 0, machines) {
 		wg.Go(func() { collector.pingVia(ctx, c, group) })
@@ -135,7 +148,9 @@ func (p *pingCollector) pingVia(ctx context.Context, c *connection, machines []s
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = time.Until(deadline)
 	}
-	err := c.ping(ctx, timeout, Ping{Minions: machines, By: p.filter, Most: 2*len(machines) > p.total, Quiet: p.idleTimeout}, p.handleReply)
+	err := c.ping(ctx, timeout, Ping{
+		Minions: machines, By: p.filter, Most: 2*len(machines) > p.total, Quiet: p.idleTimeout,
+	}, p.handleReply)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err == nil {
@@ -207,7 +222,9 @@ func (p *pingCollector) result(machines []string) ([]string, error) {
 func collectPing(ctx context.Context, m Master, ping Ping) ([]string, error) {
 	pingCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	collector := &pingCollector{up: make(map[string]bool, len(ping.Minions)), total: len(ping.Minions), idleTimeout: ping.Quiet, cancel: cancel}
+	collector := &pingCollector{
+		up: make(map[string]bool, len(ping.Minions)), total: len(ping.Minions), idleTimeout: ping.Quiet, cancel: cancel,
+	}
 	err := m.Ping(pingCtx, ping, collector.handleReply)
 	if pingCtx.Err() != nil && ctx.Err() == nil { // the collector ended the ping, which is not an error
 		err = nil

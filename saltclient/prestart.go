@@ -20,21 +20,32 @@ func (s *Starter) Waiting(job *saltpeter.Job, spread time.Duration) (*Publicatio
 	if err != nil {
 		return nil, err
 	}
-	payload := launchPayload{cluster: s.Cluster, pin: pin, urls: s.URLs(job), window: spread, wrapperPath: job.WrapperPath}
+	payload := launchPayload{
+		cluster: s.Cluster, pin: pin, urls: s.URLs(job), window: spread, wrapperPath: job.WrapperPath,
+	}
 	if err := payload.validateCommon(); err != nil {
 		return nil, err
 	}
 	if s.Module {
 		return &Publication{Function: "saltpeter.wait", Kwargs: map[string]any{
-			"cluster": payload.cluster, "urls": strings.Join(payload.urls, ","), "pin": payload.pin, "place": payload.wrapperPath, "spread": spread.String(), "wrapper": payload.wrapperPath,
-			"limit": int(wrapperStartTimeout / time.Second),
+			"cluster": payload.cluster,
+			"urls":    strings.Join(payload.urls, ","),
+			"pin":     payload.pin,
+			"place":   payload.wrapperPath,
+			"spread":  spread.String(),
+			"wrapper": payload.wrapperPath,
+			"limit":   int(wrapperStartTimeout / time.Second),
 		}}, nil
 	}
 	words := []string{
-		"/bin/sh -c", shellQuote(startScript), shellQuote(payload.wrapperPath), "wait", "--machine", machineTemplate, "--cluster", payload.cluster, "--urls", shellQuote(strings.Join(payload.urls, ",")),
-		"--pin", payload.pin, "--identity", saltpeter.IdentitySaltKey, "--key", keyPathTemplate, "--place", shellQuote(payload.wrapperPath), "--spread", spread.String(),
+		"/bin/sh -c", shellQuote(startScript), shellQuote(payload.wrapperPath), "wait", "--machine", machineTemplate,
+		"--cluster", payload.cluster, "--urls", shellQuote(strings.Join(payload.urls, ",")),
+		"--pin", payload.pin, "--identity", saltpeter.IdentitySaltKey, "--key", keyPathTemplate, "--place",
+		shellQuote(payload.wrapperPath), "--spread", spread.String(),
 	}
-	return &Publication{Function: "cmd.run_all", Kwargs: runAllKwargs(strings.Join(words, " ")+stateFlagTemplate, wrapperStartTimeout)}, nil
+	return &Publication{
+		Function: "cmd.run_all", Kwargs: runAllKwargs(strings.Join(words, " ")+stateFlagTemplate, wrapperStartTimeout),
+	}, nil
 }
 
 // Place implements scheduler.Prestarter. It returns the job's wrapper path, which identifies the standby wrappers that

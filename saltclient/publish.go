@@ -22,7 +22,9 @@ func (m *Masters) WrapperCame(id saltpeter.LaunchID, machine string) {
 // Publish starts the wrappers of a launch on its machines, using the launch ID as the job ID. Each machine is reached
 // through one master that knows it. If that master fails, Publish tries the next one. A repeated call for the same
 // launch prefers the masters that have not published it yet.
-func (m *Masters) Publish(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) error {
+func (m *Masters) Publish(
+	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
+) error {
 	p, err := m.opts.Publication(launch, job, window)
 	if err != nil {
 		return err
@@ -92,7 +94,9 @@ func (m *Masters) preferredMasters(conns []*connection) func(machine string) str
 }
 
 // assignConnections groups machines by the connection to try in the given round.
-func assignConnections(preferred func(machine string) string, conns []*connection, round int, machines []string) map[*connection][]string {
+func assignConnections(
+	preferred func(machine string) string, conns []*connection, round int, machines []string,
+) map[*connection][]string {
 	groups := make(map[*connection][]string, 1)
 	for _, machine := range machines {
 		c := connectionForRound(conns, preferred(machine), round)
@@ -120,7 +124,8 @@ func connectionForRound(conns []*connection, preferred string, round int) *conne
 // mastersLeft includes the current master. sendWithFailover returns the machines that were never reached, and all
 // errors.
 func (m *Masters) sendWithFailover(
-	ctx context.Context, conns []*connection, machines []string, split func(machines []string) []targetPart, send func(c *connection, mastersLeft int, part targetPart) ([]string, error),
+	ctx context.Context, conns []*connection, machines []string, split func(machines []string) []targetPart,
+	send func(c *connection, mastersLeft int, part targetPart) ([]string, error),
 ) (unreached []string, errs []error) {
 	unreached = machines
 	preferred := m.preferredMasters(conns)
@@ -174,7 +179,8 @@ func (m *Masters) publishPart(ctx context.Context, c *connection, p Publication,
 	p.Target = part.target
 	var expected []string
 	var err error
-	canBundle := p.payload != nil && part.target.Type == "list" && len(part.machines) <= maxMachinesToBundle && m.Gathers()
+	canBundle := p.payload != nil && part.target.Type == "list" && len(part.machines) <= maxMachinesToBundle &&
+		m.Gathers()
 	// A launch that was already sent in a bundle is retried on its own.
 	_, bundleIDs := m.history.publishedVia(p.ID)
 	if canBundle && len(bundleIDs) == 0 {

@@ -93,7 +93,9 @@ var wireErrorClasses = []error{ErrOutcomeUnknown, ErrUnreachable, ErrDenied, Err
 var (
 	// Both sets of options are constant and valid, so the errors can be ignored.
 	cborEncoder, _ = cbor.EncOptions{Time: cbor.TimeRFC3339Nano}.EncMode()
-	cborDecoder, _ = cbor.DecOptions{DefaultMapType: reflect.TypeFor[map[string]any](), UTF8: cbor.UTF8DecodeInvalid}.DecMode()
+	cborDecoder, _ = cbor.DecOptions{
+		DefaultMapType: reflect.TypeFor[map[string]any](), UTF8: cbor.UTF8DecodeInvalid,
+	}.DecMode()
 )
 
 // responseMargin is the time reserved for sending a response. The other node stops this long before the caller's
@@ -162,7 +164,9 @@ func (r *Remote) Ping(ctx context.Context, p Ping, answered func(string)) error 
 }
 
 func (r *Remote) pingOnce(ctx context.Context, p Ping, answered func(string)) error {
-	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindPing, Minions: p.Minions, Target: p.By, Most: p.Most, Quiet: p.Quiet})
+	resp, err := r.roundTrip(ctx, &remoteRequest{
+		Kind: kindPing, Minions: p.Minions, Target: p.By, Most: p.Most, Quiet: p.Quiet,
+	})
 	for _, m := range resp.Minions {
 		answered(m)
 	}
@@ -240,7 +244,9 @@ func Serve(ctx context.Context, master Master, newestTerm uint64, payload []byte
 }
 
 // execute runs req on master and fills in resp.
-func (req *remoteRequest) execute(ctx context.Context, master Master, newestTerm uint64, resp *remoteResponse) (err error) {
+func (req *remoteRequest) execute(
+	ctx context.Context, master Master, newestTerm uint64, resp *remoteResponse,
+) (err error) {
 	switch req.Kind {
 	case kindResolve:
 		var matched Matched
@@ -249,7 +255,8 @@ func (req *remoteRequest) execute(ctx context.Context, master Master, newestTerm
 		resp.Missing = matched.Missing
 	case kindPublish:
 		if req.Term < newestTerm || req.Publish == nil {
-			return fmt.Errorf("%w: refused: published by the leader of term %d, and this node knows of term %d", ErrUnreachable, req.Term, newestTerm)
+			return fmt.Errorf("%w: refused: published by the leader of term %d, and this node knows of term %d",
+				ErrUnreachable, req.Term, newestTerm)
 		}
 		if deadline := req.Publish.Deadline; !deadline.IsZero() {
 			if time.Now().After(deadline.Add(maxClockSkew)) {
@@ -259,7 +266,9 @@ func (req *remoteRequest) execute(ctx context.Context, master Master, newestTerm
 		}
 		resp.Minions, err = master.Publish(ctx, req.Publish)
 	case kindPing:
-		resp.Minions, err = collectPing(ctx, master, Ping{Minions: req.Minions, By: req.Target, Most: req.Most, Quiet: req.Quiet})
+		resp.Minions, err = collectPing(ctx, master, Ping{
+			Minions: req.Minions, By: req.Target, Most: req.Most, Quiet: req.Quiet,
+		})
 	case kindReturns:
 		var returns []Return
 		returns, err = master.Returns(ctx, req.ID, req.Minions, req.Output)

@@ -16,7 +16,9 @@ const (
 )
 
 // Returns implements Master. It fetches large results in several pages.
-func (r *Remote) Returns(ctx context.Context, id saltpeter.LaunchID, minions []string, outputLimit int) ([]Return, error) {
+func (r *Remote) Returns(
+	ctx context.Context, id saltpeter.LaunchID, minions []string, outputLimit int,
+) ([]Return, error) {
 	var returns []Return
 	req := &remoteRequest{Kind: kindReturns, ID: id, Minions: sortUnique(slices.Clone(minions)), Output: outputLimit}
 	for {

@@ -20,8 +20,12 @@ type returnsMaster struct {
 	returns []Return
 }
 
-func (master *returnsMaster) Returns(_ context.Context, _ saltpeter.LaunchID, minions []string, _ int) ([]Return, error) {
-	return slices.DeleteFunc(slices.Clone(master.returns), func(r Return) bool { return !slices.Contains(minions, r.Minion) }), nil
+func (master *returnsMaster) Returns(
+	_ context.Context, _ saltpeter.LaunchID, minions []string, _ int,
+) ([]Return, error) {
+	return slices.DeleteFunc(slices.Clone(master.returns), func(r Return) bool {
+		return !slices.Contains(minions, r.Minion)
+	}), nil
 }
 
 // Returns that don't fit into one frame of the cluster connection arrive in several pages.
@@ -62,7 +66,8 @@ func TestRemoteReturnsPaging(t *testing.T) {
 	}
 	evicting := &Remote{Node: "n2", Ask: func(ctx context.Context, request []byte) ([]byte, error) {
 		defer func() {
-			master.returns = slices.DeleteFunc(slices.Clone(master.returns), func(r Return) bool { return r.Minion == "m007" })
+			master.returns = slices.DeleteFunc(slices.Clone(master.returns),
+				func(r Return) bool { return r.Minion == "m007" })
 		}()
 		return Serve(ctx, master, 1, request)
 	}}

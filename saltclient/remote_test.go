@@ -33,22 +33,34 @@ func (master *recordingMaster) Health(context.Context) (Health, error) {
 
 // newRemote returns a Remote that leads in term 5 and is served by master.
 func newRemote(master *recordingMaster, newestTerm uint64) *Remote {
-	return &Remote{Node: "n2", Term: func() uint64 { return 5 }, Ask: func(ctx context.Context, request []byte) ([]byte, error) {
-		return Serve(ctx, master, newestTerm, request)
-	}}
+	return &Remote{
+		Node: "n2",
+		Term: func() uint64 { return 5 },
+		Ask: func(ctx context.Context, request []byte) ([]byte, error) {
+			return Serve(ctx, master, newestTerm, request)
+		},
+	}
 }
 
 func TestRemoteForwardsResultsAndErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		master := &recordingMaster{stubMaster: stubMaster{name: "m", keys: []string{"m1", "m2"}, connected: []string{"m1"}}}
+		master := &recordingMaster{
+			stubMaster: stubMaster{name: "m", keys: []string{"m1", "m2"}, connected: []string{"m1"}},
+		}
 		r := newRemote(master, 5)
 		ctx := t.Context()
 		matched, err := r.Resolve(ctx, Expression{Type: "list", Text: []string{"m2", "m9"}})
 		if err != nil || !reflect.DeepEqual(matched, Matched{Minions: []string{"m2"}, Missing: []string{"m9"}}) {
 			t.Errorf("resolve: %+v, %v", matched, err)
 		}
-		p := &Publication{ID: 20, Target: Expression{Type: "glob", Text: []string{"*"}}, Function: "cmd.run_all",
-			Kwargs: map[string]any{"cmd": "x", "python_shell": false, "env": map[string]any{"A": "1"}, "list": []any{"a"}}}
+		p := &Publication{
+			ID:       20,
+			Target:   Expression{Type: "glob", Text: []string{"*"}},
+			Function: "cmd.run_all",
+			Kwargs: map[string]any{
+				"cmd": "x", "python_shell": false, "env": map[string]any{"A": "1"}, "list": []any{"a"},
+			},
+		}
 		if got, err := r.Publish(ctx, p); err != nil || len(got) != 2 || !reflect.DeepEqual(master.published, p) {
 			t.Errorf("publish: %v, %v; it came as %+v", got, err, master.published)
 		}
@@ -74,7 +86,8 @@ func TestRemoteForwardsResultsAndErrors(t *testing.T) {
 		}
 		for _, class := range wireErrorClasses {
 			master.setError(fmt.Errorf("%w: because", class))
-			if _, err := r.Resolve(ctx, Expression{}); !errors.Is(err, class) || err.Error() != class.Error()+": because" {
+			if _, err := r.Resolve(ctx, Expression{}); !errors.Is(err, class) ||
+				err.Error() != class.Error()+": because" {
 				t.Errorf("%v came as %v", class, err)
 			}
 		}
@@ -89,12 +102,15 @@ func TestRemoteForwardsResultsAndErrors(t *testing.T) {
 // last reply.
 func TestRemotePingIdleTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		master := &recordingMaster{stubMaster: stubMaster{name: "m", keys: []string{"m1", "m2"}, connected: []string{"m1"}}}
+		master := &recordingMaster{
+			stubMaster: stubMaster{name: "m", keys: []string{"m1", "m2"}, connected: []string{"m1"}},
+		}
 		m := newStubMasters(Limits{})
 		m.opts.Masters = func() []Master { return []Master{newRemote(master, 5)} }
 		start := time.Now()
 		resolved, err := m.Resolve(timeoutContext(t, 20*time.Second), *webJob, nil, true)
-		if elapsed := time.Since(start); err != nil || len(resolved) != 2 || !resolved[0].Up || resolved[1].Up || elapsed != pingIdleTimeout {
+		if elapsed := time.Since(start); err != nil || len(resolved) != 2 || !resolved[0].Up || resolved[1].Up ||
+			elapsed != pingIdleTimeout {
 			t.Errorf("%+v, %v after %s", resolved, err, elapsed)
 		}
 	})
@@ -119,27 +135,38 @@ func TestRemotePublishDeadline(t *testing.T) {
 		clockSkew, transitTime time.Duration // clockSkew is positive if the other node's clock is ahead
 		want                   error
 	}{
-		{0, 0, nil}, {4 * time.Second, 0, nil}, {-4 * time.Second, 0, nil}, {0, time.Second, nil},
-		{0, 2 * time.Second, ErrUnreachable}, {-4 * time.Second, 2 * time.Second, ErrUnreachable}, {10 * time.Second, 0, ErrUnreachable},
+		{0, 0, nil},
+		{4 * time.Second, 0, nil},
+		{-4 * time.Second, 0, nil},
+		{0, time.Second, nil},
+		{0, 2 * time.Second, ErrUnreachable},
+		{-4 * time.Second, 2 * time.Second, ErrUnreachable},
+		{10 * time.Second, 0, ErrUnreachable},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			master := &deadlineMaster{stubMaster{name: "m", keys: []string{"m1"}}}
-			r := &Remote{Node: "n2", Term: func() uint64 { return 5 }, Ask: func(ctx context.Context, b []byte) ([]byte, error) {
-				var req remoteRequest
-				if err := cborDecoder.Unmarshal(b, &req); err != nil {
-					return nil, err
-				}
-				if req.Publish != nil {
-					time.Sleep(c.transitTime)
-					req.Publish.Deadline = req.Publish.Deadline.Add(-c.clockSkew)
-				}
-				b, err := cborEncoder.Marshal(&req)
-				if err != nil {
-					return nil, err
-				}
-				return Serve(ctx, master, 5, b)
-			}}
-			_, err := r.Publish(t.Context(), &Publication{Target: listExpr("m1"), Deadline: time.Now().Add(2*time.Second - time.Millisecond)})
+			r := &Remote{
+				Node: "n2",
+				Term: func() uint64 { return 5 },
+				Ask: func(ctx context.Context, b []byte) ([]byte, error) {
+					var req remoteRequest
+					if err := cborDecoder.Unmarshal(b, &req); err != nil {
+						return nil, err
+					}
+					if req.Publish != nil {
+						time.Sleep(c.transitTime)
+						req.Publish.Deadline = req.Publish.Deadline.Add(-c.clockSkew)
+					}
+					b, err := cborEncoder.Marshal(&req)
+					if err != nil {
+						return nil, err
+					}
+					return Serve(ctx, master, 5, b)
+				},
+			}
+			_, err := r.Publish(t.Context(), &Publication{
+				Target: listExpr("m1"), Deadline: time.Now().Add(2*time.Second - time.Millisecond),
+			})
 			if !errors.Is(err, c.want) {
 				t.Errorf("clock %s ahead, %s on its way: %v, want %v", c.clockSkew, c.transitTime, err, c.want)
 			}
@@ -165,14 +192,19 @@ func TestRemoteRejectsOlderTerm(t *testing.T) {
 	}
 	deposed := newRemote(master, 5)
 	deposed.Term = func() uint64 { return 0 }
-	if _, err := deposed.Publish(t.Context(), &Publication{}); !errors.Is(err, ErrUnreachable) || master.published != nil {
+	if _, err := deposed.Publish(t.Context(), &Publication{}); !errors.Is(err, ErrUnreachable) ||
+		master.published != nil {
 		t.Errorf("a node that does not lead published: %v", err)
 	}
 }
 
 func TestRemoteTransportErrors(t *testing.T) {
 	remoteReturning := func(b []byte, err error) *Remote {
-		return &Remote{Node: "n2", Term: func() uint64 { return 1 }, Ask: func(context.Context, []byte) ([]byte, error) { return b, err }}
+		return &Remote{
+			Node: "n2",
+			Term: func() uint64 { return 1 },
+			Ask:  func(context.Context, []byte) ([]byte, error) { return b, err },
+		}
 	}
 	for _, c := range []struct {
 		r    *Remote
@@ -197,12 +229,16 @@ func TestRemoteTransportErrors(t *testing.T) {
 // Although the other node sends ping replies in one response, they must not be delayed by machines that are down.
 func TestRemotePingReportsRepliesEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		master := &recordingMaster{stubMaster: stubMaster{name: "m", keys: []string{"m1", "m2"}, connected: []string{"m1"}}}
+		master := &recordingMaster{
+			stubMaster: stubMaster{name: "m", keys: []string{"m1", "m2"}, connected: []string{"m1"}},
+		}
 		m := newStubMasters(Limits{})
 		m.opts.Masters = func() []Master { return []Master{newRemote(master, 5)} }
 		start, repliedAfter := time.Now(), map[string]time.Duration{}
-		err := m.PingEach(timeoutContext(t, 15*time.Second), []string{"m1", "m2"}, func(machine string) { repliedAfter[machine] = time.Since(start) })
-		if elapsed := time.Since(start); err != nil || len(repliedAfter) != 1 || repliedAfter["m1"] != remotePingIdleTimeout || elapsed < 14*time.Second {
+		err := m.PingEach(timeoutContext(t, 15*time.Second), []string{"m1", "m2"},
+			func(machine string) { repliedAfter[machine] = time.Since(start) })
+		if elapsed := time.Since(start); err != nil || len(repliedAfter) != 1 ||
+			repliedAfter["m1"] != remotePingIdleTimeout || elapsed < 14*time.Second {
 			t.Errorf("told %v, %v after %s", repliedAfter, err, elapsed)
 		}
 	})
@@ -215,7 +251,8 @@ func TestResolveExpressionRejectedByAllMasters(t *testing.T) {
 		for _, s := range []*stubMaster{a, b} {
 			s.setError(fmt.Errorf("%w: unknown nodegroup x", ErrExpression))
 		}
-		if _, err := m.Resolve(t.Context(), *webJob, nil, false); saltpeter.CodeOf(err) != saltpeter.CodeInvalid || !errors.Is(err, ErrExpression) {
+		if _, err := m.Resolve(t.Context(), *webJob, nil, false); saltpeter.CodeOf(err) != saltpeter.CodeInvalid ||
+			!errors.Is(err, ErrExpression) {
 			t.Error(err)
 		}
 	})
@@ -227,10 +264,12 @@ func TestPublishReportsUnknownMinions(t *testing.T) {
 		_, b, m := newTwoStubMasters()
 		job := &saltpeter.Job{TargetType: "list", Targets: []string{"m1", "ghost"}}
 		publish := func(id saltpeter.LaunchID) map[string]string {
-			unknown, _ := errors.AsType[unknownMinionsError](m.Publish(t.Context(), &saltpeter.Launch{ID: id, Machines: job.Targets}, job, time.Minute))
+			unknown, _ := errors.AsType[unknownMinionsError](
+				m.Publish(t.Context(), &saltpeter.Launch{ID: id, Machines: job.Targets}, job, time.Minute))
 			return unknown.Unknown()
 		}
-		if unknown := publish(7); len(unknown) != 1 || unknown["ghost"] != "no Salt master has accepted a key of ghost: spctl doctor ghost tells what to do" {
+		if unknown := publish(7); len(unknown) != 1 ||
+			unknown["ghost"] != "no Salt master has accepted a key of ghost: spctl doctor ghost tells what to do" {
 			t.Errorf("strangers: %q", unknown)
 		}
 		b.setError(fmt.Errorf("%w: it is down", ErrUnreachable))

@@ -33,7 +33,8 @@ func (m *Masters) checkRenamedMinions(machines []string) error {
 		}
 		for _, newName := range m.SameKey(id) {
 			if m.history.seenSince(newName, since) {
-				renamed[id] = id + " does not answer, and " + newName + " has the same key: if the minion was renamed, delete its old key: salt-key -d " + shellQuote(id)
+				renamed[id] = id + " does not answer, and " + newName +
+					" has the same key: if the minion was renamed, delete its old key: salt-key -d " + shellQuote(id)
 			}
 		}
 	}
@@ -53,7 +54,8 @@ func (m *Masters) checkMissingKeys(ctx context.Context, machines []string) error
 	unknown := make(unknownMinionsError)
 	for _, match := range matches {
 		if len(match.Masters) == 0 {
-			unknown[match.Machine] = "no Salt master has accepted a key of " + match.Machine + ": spctl doctor " + shellQuote(match.Machine) + " tells what to do"
+			unknown[match.Machine] = "no Salt master has accepted a key of " + match.Machine + ": spctl doctor " +
+				shellQuote(match.Machine) + " tells what to do"
 		}
 	}
 	if len(unknown) == 0 {

@@ -35,11 +35,16 @@ func checkOnlyMatchedMinionsStart(t *testing.T, matched int, module bool) {
 	fleet.Change("web", func(m *salttest.Minion) { m.Unknown = []string{"two"} })
 	one, two := fleet.Master("one"), fleet.Master("two")
 	starter := saltclient.Starter{
-		Cluster: "c", Module: module, Identity: func() string { return saltpeter.IdentityToken }, URLs: func(*saltpeter.Job) []string { return []string{"wss://h:1"} },
-		Secrets: func(saltpeter.LaunchID) (string, string, error) { return "t", "p", nil },
+		Cluster:  "c",
+		Module:   module,
+		Identity: func() string { return saltpeter.IdentityToken },
+		URLs:     func(*saltpeter.Job) []string { return []string{"wss://h:1"} },
+		Secrets:  func(saltpeter.LaunchID) (string, string, error) { return "t", "p", nil },
 	}
 	m := saltclient.NewMasters(saltclient.Options{
-		Masters: func() []saltclient.Master { return []saltclient.Master{one, two} }, Publication: starter.Publication, Logger: slog.New(slog.DiscardHandler),
+		Masters:     func() []saltclient.Master { return []saltclient.Master{one, two} },
+		Publication: starter.Publication,
+		Logger:      slog.New(slog.DiscardHandler),
 	})
 	job := &saltpeter.Job{TargetType: "grain", Targets: []string{"role:db"}, WrapperPath: "/w", Command: "true"}
 	found, err := m.Resolve(t.Context(), *job, nil, false)
@@ -72,7 +77,9 @@ func checkOnlyMatchedMinionsStart(t *testing.T, matched int, module bool) {
 	}
 	assertExecutions(launch.ID)
 	failures := m.Refused(t.Context(), launch.ID, []string{"web", "db000"})
-	if len(failures) != 1 || !failures[0].Unmatched || !strings.HasPrefix(failures[0].Text, "web started no wrapper: ") || !strings.Contains(failures[0].Text, "does not match") ||
+	if len(failures) != 1 || !failures[0].Unmatched ||
+		!strings.HasPrefix(failures[0].Text, "web started no wrapper: ") ||
+		!strings.Contains(failures[0].Text, "does not match") ||
 		strings.Contains(failures[0].Text, "MINION") {
 		t.Errorf("who started no wrapper: %+v", failures)
 	}
@@ -84,7 +91,8 @@ func checkOnlyMatchedMinionsStart(t *testing.T, matched int, module bool) {
 	assertExecutions(launch.ID)
 
 	launch.ID++
-	if unreached, err := m.Execute(t.Context(), launch, job, time.Now().Add(time.Second)); err != nil || len(unreached) > 0 {
+	if unreached, err := m.Execute(t.Context(), launch, job, time.Now().Add(time.Second)); err != nil ||
+		len(unreached) > 0 {
 		t.Fatal(unreached, err)
 	}
 	assertExecutions(launch.ID)

@@ -27,14 +27,20 @@ func (p *compoundParser) parse() (matchFunc, error) {
 }
 
 func (p *compoundParser) parseOr() (matchFunc, error) {
-	return p.parseBinary("or", p.parseAnd, func(a, b matchFunc) matchFunc { return func(id string) bool { return a(id) || b(id) } })
+	return p.parseBinary("or", p.parseAnd, func(a, b matchFunc) matchFunc {
+		return func(id string) bool { return a(id) || b(id) }
+	})
 }
 
 func (p *compoundParser) parseAnd() (matchFunc, error) {
-	return p.parseBinary("and", p.parseUnary, func(a, b matchFunc) matchFunc { return func(id string) bool { return a(id) && b(id) } })
+	return p.parseBinary("and", p.parseUnary, func(a, b matchFunc) matchFunc {
+		return func(id string) bool { return a(id) && b(id) }
+	})
 }
 
-func (p *compoundParser) parseBinary(operator string, parseOperand func() (matchFunc, error), join func(a, b matchFunc) matchFunc) (matchFunc, error) {
+func (p *compoundParser) parseBinary(
+	operator string, parseOperand func() (matchFunc, error), join func(a, b matchFunc) matchFunc,
+) (matchFunc, error) {
 	match, err := parseOperand()
 	for err == nil && p.consume(operator) {
 		var next matchFunc

@@ -132,7 +132,9 @@ func (s *Subject) timeoutContext(t *testing.T) context.Context {
 func (s *Subject) mustPublish(t *testing.T, id saltpeter.LaunchID, e saltclient.Expression, want ...string) {
 	t.Helper()
 	fun, kwargs := s.Count(id)
-	got, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{ID: id, Target: e, Function: fun, Kwargs: kwargs, Output: outputLimit})
+	got, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{
+		ID: id, Target: e, Function: fun, Kwargs: kwargs, Output: outputLimit,
+	})
 	if err != nil || !equalUnordered(got, want) {
 		t.Fatalf("publish to %v: got %q, %v, want %q", e, got, err, want)
 	}
@@ -185,7 +187,10 @@ func equalUnordered(a, b []string) bool {
 
 func checkResolve(t *testing.T, s *Subject) {
 	matches := append([]Match{
-		{globExpr("*"), s.allMinions()}, {listExpr(s.allMinions()...), s.allMinions()}, {listExpr(s.Up[0]), s.Up[:1]}, {globForMinion(s.Up[0]), s.Up[:1]},
+		{globExpr("*"), s.allMinions()},
+		{listExpr(s.allMinions()...), s.allMinions()},
+		{listExpr(s.Up[0]), s.Up[:1]},
+		{globForMinion(s.Up[0]), s.Up[:1]},
 	}, s.Matches...)
 	for _, m := range matches {
 		got, err := s.Master.Resolve(s.timeoutContext(t), m.Expression)
@@ -197,7 +202,8 @@ func checkResolve(t *testing.T, s *Subject) {
 		}
 	}
 	got, err := s.Master.Resolve(s.timeoutContext(t), listExpr("zz-nobody", s.Up[0], "aa-nobody"))
-	if err != nil || !slices.Equal(got.Minions, s.Up[:1]) || !slices.Equal(got.Missing, []string{"aa-nobody", "zz-nobody"}) {
+	if err != nil || !slices.Equal(got.Minions, s.Up[:1]) ||
+		!slices.Equal(got.Missing, []string{"aa-nobody", "zz-nobody"}) {
 		t.Errorf("a list of known and unknown: got %+v, %v", got, err)
 	}
 }
@@ -217,13 +223,17 @@ func checkNoMatch(t *testing.T, s *Subject) {
 }
 
 func checkInvalidExpression(t *testing.T, s *Subject) {
-	invalid := append([]saltclient.Expression{{Type: "glob"}, {Type: "glob", Text: []string{"a", "b"}}, {Type: "nonsense", Text: []string{"x"}}}, s.Wrong...)
+	invalid := append([]saltclient.Expression{
+		{Type: "glob"}, {Type: "glob", Text: []string{"a", "b"}}, {Type: "nonsense", Text: []string{"x"}},
+	}, s.Wrong...)
 	for _, e := range invalid {
 		if got, err := s.Master.Resolve(s.timeoutContext(t), e); !errors.Is(err, saltclient.ErrExpression) {
 			t.Errorf("resolve %v: got %+v, %v", e, got, err)
 		}
 		fun, kwargs := s.Count(1)
-		got, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{ID: nextID(), Target: e, Function: fun, Kwargs: kwargs, Output: outputLimit})
+		got, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{
+			ID: nextID(), Target: e, Function: fun, Kwargs: kwargs, Output: outputLimit,
+		})
 		if !errors.Is(err, saltclient.ErrExpression) {
 			t.Errorf("publish to %v: got %q, %v", e, got, err)
 		}
@@ -236,7 +246,9 @@ func checkPublish(t *testing.T, s *Subject) {
 		matched   []string
 		executing []string
 	}{
-		{globExpr("*"), s.allMinions(), s.Up}, {listExpr(s.Up[1]), s.Up[1:2], s.Up[1:2]}, {listExpr(s.Up[0], "nobody"), s.Up[:1], s.Up[:1]},
+		{globExpr("*"), s.allMinions(), s.Up},
+		{listExpr(s.Up[1]), s.Up[1:2], s.Up[1:2]},
+		{listExpr(s.Up[0], "nobody"), s.Up[:1], s.Up[:1]},
 	} {
 		id := nextID()
 		s.mustPublish(t, id, c.target, c.matched...)
@@ -369,7 +381,8 @@ func checkPingWithFilter(t *testing.T, s *Subject) {
 			continue
 		}
 		up := make(map[string]bool)
-		err := s.Master.Ping(s.timeoutContext(t), saltclient.Ping{Minions: s.Up, By: m.Expression}, func(m string) { up[m] = true })
+		err := s.Master.Ping(s.timeoutContext(t), saltclient.Ping{Minions: s.Up, By: m.Expression},
+			func(m string) { up[m] = true })
 		if err != nil || !equalUnordered(slices.Collect(maps.Keys(up)), m.Minions) {
 			t.Errorf("%v: got %v, %v, want %q", m.Expression, up, err, m.Minions)
 		}
@@ -404,7 +417,9 @@ func checkKey(t *testing.T, s *Subject) {
 		}
 		seen[string(key)] = m
 	}
-	for _, m := range []string{"nobody", "", ".", "..", "../minions/" + s.Up[0], "./" + s.Up[0], s.Up[0] + "\x00", s.Up[0] + "/", "*"} {
+	for _, m := range []string{
+		"nobody", "", ".", "..", "../minions/" + s.Up[0], "./" + s.Up[0], s.Up[0] + "\x00", s.Up[0] + "/", "*",
+	} {
 		if key, err := s.Master.Key(s.timeoutContext(t), m); !errors.Is(err, saltclient.ErrNoKey) {
 			t.Errorf("%q: got %q, %v", m, key, err)
 		}
@@ -431,7 +446,9 @@ func checkConcurrentCalls(t *testing.T, s *Subject) {
 		wg.Go(func() {
 			m := s.Up[i%len(s.Up)]
 			fun, kwargs := s.Count(ids[i])
-			got, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{ID: ids[i], Target: listExpr(m), Function: fun, Kwargs: kwargs, Output: outputLimit})
+			got, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{
+				ID: ids[i], Target: listExpr(m), Function: fun, Kwargs: kwargs, Output: outputLimit,
+			})
 			if err == nil && !slices.Equal(got, []string{m}) {
 				err = fmt.Errorf("published to %q, not to %q", got, m)
 			}
@@ -457,7 +474,9 @@ func (s *Subject) masterCalls(id saltpeter.LaunchID) map[string]func(context.Con
 	return map[string]func(context.Context) error{
 		"resolve": func(ctx context.Context) error { _, err := s.Master.Resolve(ctx, globExpr("*")); return err },
 		"publish": func(ctx context.Context) error {
-			_, err := s.Master.Publish(ctx, &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: outputLimit})
+			_, err := s.Master.Publish(ctx, &saltclient.Publication{
+				ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: outputLimit,
+			})
 			return err
 		},
 		"ping": func(ctx context.Context) error {
@@ -502,7 +521,8 @@ func checkFaults(t *testing.T, s *Subject) {
 			elapsed := time.Since(start)
 			cancel()
 			needsMaster := name == "publish" || name == "health"
-			if needsMaster && !errors.Is(err, saltclient.ErrUnreachable) && !errors.Is(err, saltclient.ErrOutcomeUnknown) {
+			if needsMaster && !errors.Is(err, saltclient.ErrUnreachable) &&
+				!errors.Is(err, saltclient.ErrOutcomeUnknown) {
 				t.Errorf("%s: %s: %v", fault.Name, name, err)
 			}
 			if elapsed > timeout+2*time.Second {

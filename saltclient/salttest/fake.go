@@ -42,7 +42,12 @@ var _ saltclient.Master = (*Fake)(nil)
 
 // Master returns a new fake master. All minions are connected to it, unless their Masters field excludes it.
 func (f *Fleet) Master(name string) *Fake {
-	return &Fake{name: name, fleet: f, health: saltclient.Health{Version: "3007.99", Took: time.Millisecond}, calls: make(map[string]int)}
+	return &Fake{
+		name:   name,
+		fleet:  f,
+		health: saltclient.Health{Version: "3007.99", Took: time.Millisecond},
+		calls:  make(map[string]int),
+	}
 }
 
 // Fail injects a fault. Several faults can be active, and each call uses the first one that applies to it.
@@ -167,7 +172,10 @@ func (f *Fleet) matcher(e saltclient.Expression, master string) (matchFunc, erro
 		return func(id string) bool { return slices.Contains(e.Text, id) }, nil
 	}
 	if e.Type == "compound" {
-		parser := compoundParser{strings.Fields(strings.Join(e.Text, " ")), func(word string) (matchFunc, error) { return f.matcher(termToExpression(word), master) }}
+		parser := compoundParser{
+			strings.Fields(strings.Join(e.Text, " ")),
+			func(word string) (matchFunc, error) { return f.matcher(termToExpression(word), master) },
+		}
 		return parser.parse()
 	}
 	if len(e.Text) != 1 {
@@ -310,7 +318,9 @@ func pingContextError(ctx context.Context) error {
 }
 
 // Returns returns the results that have reached this master so far.
-func (m *Fake) Returns(ctx context.Context, id saltpeter.LaunchID, minions []string, _ int) ([]saltclient.Return, error) {
+func (m *Fake) Returns(
+	ctx context.Context, id saltpeter.LaunchID, minions []string, _ int,
+) ([]saltclient.Return, error) {
 	if _, err := m.applyFault(ctx, "returns", nil); err != nil {
 		return nil, err
 	}

@@ -107,17 +107,25 @@ func TestFakeFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fleet := NewFleet("a", "b")
 		m := fleet.Master("m1")
-		m.Fail(Fault{Ops: []string{"publish"}, Calls: 1, After: 9 * time.Second, Err: saltclient.ErrOutcomeUnknown, Delivered: true})
+		m.Fail(Fault{
+			Ops:       []string{"publish"},
+			Calls:     1,
+			After:     9 * time.Second,
+			Err:       saltclient.ErrOutcomeUnknown,
+			Delivered: true,
+		})
 		start := time.Now()
 		_, err := m.Publish(t.Context(), countedPublication(1, "a"))
-		if !errors.Is(err, saltclient.ErrOutcomeUnknown) || time.Since(start) != 9*time.Second || fleet.Executions(1)["a"] != 1 {
+		if !errors.Is(err, saltclient.ErrOutcomeUnknown) || time.Since(start) != 9*time.Second ||
+			fleet.Executions(1)["a"] != 1 {
 			t.Errorf("%v after %s, %v", err, time.Since(start), fleet.Executions(1))
 		}
 		if got, err := m.Publish(t.Context(), countedPublication(2, "a")); err != nil || len(got) != 1 {
 			t.Errorf("the call after: %v, %v", got, err)
 		}
 		m.Fail(Fault{Empty: true})
-		if got, err := m.Publish(t.Context(), countedPublication(3, "a")); err != nil || len(got) != 0 || len(fleet.Executions(3)) != 0 {
+		if got, err := m.Publish(t.Context(), countedPublication(3, "a")); err != nil || len(got) != 0 ||
+			len(fleet.Executions(3)) != 0 {
 			t.Errorf("empty: %v, %v", got, err)
 		}
 		m.Heal()
@@ -130,7 +138,8 @@ func TestFakeFaults(t *testing.T) {
 			t.Errorf("too early: %v", got)
 		}
 		time.Sleep(2 * time.Second)
-		if got, _ := m.Returns(t.Context(), 4, []string{"a", "b"}, outputLimit); len(got) != 1 || got[0].Minion != "b" || fleet.Executions(4)["a"] != 1 {
+		if got, _ := m.Returns(t.Context(), 4, []string{"a", "b"}, outputLimit); len(got) != 1 ||
+			got[0].Minion != "b" || fleet.Executions(4)["a"] != 1 {
 			t.Errorf("got %v, %v", got, fleet.Executions(4))
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)

@@ -66,8 +66,10 @@ type scheduledReturn struct {
 // NewFleet returns a fleet of running minions on which every job succeeds.
 func NewFleet(ids ...string) *Fleet {
 	f := &Fleet{
-		minions: make(map[string]*Minion), groups: make(map[string][]string), executions: make(map[saltpeter.LaunchID]map[string]int),
-		returns: make(map[string]map[saltpeter.LaunchID][]scheduledReturn),
+		minions:    make(map[string]*Minion),
+		groups:     make(map[string][]string),
+		executions: make(map[saltpeter.LaunchID]map[string]int),
+		returns:    make(map[string]map[saltpeter.LaunchID][]scheduledReturn),
 		execute: func(minion string, _ *saltclient.Publication) saltclient.Return {
 			return saltclient.Return{Minion: minion, Success: true}
 		},
@@ -193,7 +195,8 @@ func (f *Fleet) deliver(master string, minions []string, p *saltclient.Publicati
 }
 
 // guardedCommandPattern matches a command template that runs only on minions whose own data matches the target.
-var guardedCommandPattern = regexp.MustCompile(`^{% if salt\['match\.compound'\]\(\[(.*?)\]\) %}.*{% else %}.*echo "(.*)"; exit (\d+)'?{% endif %}$`)
+var guardedCommandPattern = regexp.MustCompile(
+	`^{% if salt\['match\.compound'\]\(\[(.*?)\]\) %}.*{% else %}.*echo "(.*)"; exit (\d+)'?{% endif %}$`)
 
 // checkOwnData reports whether the minion's own data allows it to run p. If not, the minion sends unmatchedReturn.
 func (f *Fleet) checkOwnData(id string, p *saltclient.Publication) (unmatchedReturn saltclient.Return, matched bool) {
