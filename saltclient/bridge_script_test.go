@@ -18,7 +18,7 @@ import (
 // startBridgeWithFakeSalt runs the real bridge.py on top of a fake Salt. patch is Python code that customizes the fake.
 func startBridgeWithFakeSalt(t *testing.T, patch string) *Bridge {
 	t.Helper()
-	fakeSalt, err := os.ReadFile("testdata/played_salt.py")
+	fakeSalt, err := os.ReadFile("testdata/fake_salt.py")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,8 +46,8 @@ func TestBridgePublishAfterMasterRestart(t *testing.T) {
 // the bridge forwards no return.
 func TestBridgeTruncatesReturns(t *testing.T) {
 	b := startBridgeWithFakeSalt(t, `
-def returned(minion, arg): return {"pid": 1, "retcode": 0, "stdout": "äöü" * 10, "stderr": ""}
-def heard(minion, data): return data if minion != "m2" else None
+def run_job(minion, arg): return {"pid": 1, "retcode": 0, "stdout": "äöü" * 10, "stderr": ""}
+def bus_event(minion, data): return data if minion != "m2" else None
 `)
 	p := &Publication{ID: 7, Target: listExpr("m1", "m2", "m3"), Function: "cmd.run_all", Output: 9}
 	if _, err := b.Publish(timeoutContext(t, testTimeout), p); err != nil {
@@ -87,10 +87,10 @@ def heard(minion, data): return data if minion != "m2" else None
 // In events, Salt replaces long strings with VALUE_TRIMMED. The bridge must read the full return from the job cache.
 func TestBridgeIgnoresTrimmedReturnEvent(t *testing.T) {
 	b := startBridgeWithFakeSalt(t, `
-def returned(minion, arg): return {"pid": 1, "retcode": 0, "stdout": "whole", "stderr": ""}
-def heard(minion, data):
-    ping = "_" in data["jid"]
-    return data if ping else dict(data, **{"return": dict(data["return"], stdout="VALUE_TRIMMED")})
+def run_job(minion, arg): return {"pid": 1, "retcode": 0, "stdout": "whole", "stderr": ""}
+def bus_event(minion, data):
+    is_ping = "_" in data["jid"]
+    return data if is_ping else dict(data, **{"return": dict(data["return"], stdout="VALUE_TRIMMED")})
 `)
 	p := &Publication{ID: 7, Target: listExpr("m1"), Function: "cmd.run_all", Output: 9}
 	if _, err := b.Publish(timeoutContext(t, testTimeout), p); err != nil {
@@ -152,14 +152,15 @@ class Key:
     reads = 0
     def list_keys(self):
         Key.reads += 1
-        return {"minions": os.listdir(conf + "/minions")}
+        return {"minions": os.listdir(config_dir + "/minions")}
 class CkMinions(CkMinions):
     def __init__(self, opts): self.key = Key()
-    def check_minions(self, expr, tgt_type): return {"minions": self.key.list_keys()["minions"] + ["read %d" % Key.reads]}
+    def check_minions(self, expr, tgt_type):
+        return {"minions": self.key.list_keys()["minions"] + ["read %d" % Key.reads]}
 salt = sys.modules["salt"]
 salt.utils.minions.CkMinions = CkMinions
-os.makedirs(conf + "/minions/m1")
-os.utime(conf + "/minions", (1e9, 1e9))
+os.makedirs(config_dir + "/minions/m1")
+os.utime(config_dir + "/minions", (1e9, 1e9))
 `)
 	assertMatches := func(want ...string) {
 		t.Helper()
@@ -190,19 +191,20 @@ func TestBridgeCachesMinionData(t *testing.T) {
 import json
 class Cache:
     def fetch(self, bank, key):
-        with open(conf + "/reads", "a") as f: f.write(".")
-        with open("%s/%s/%s.p" % (conf, bank, key)) as f: return json.load(f)
+        with open(config_dir + "/reads", "a") as f: f.write(".")
+        with open("%s/%s/%s.p" % (config_dir, bank, key)) as f: return json.load(f)
 class CkMinions(CkMinions):
     def __init__(self, opts): self.cache = Cache()
     def check_minions(self, expr, tgt_type):
-        got = set(os.listdir(conf + "/minions"))
+        got = set(os.listdir(config_dir + "/minions"))
         for word in expr.split(" and "):
             got &= self._check_cache_minions(word[2:], ":", True, "grains")
         return {"minions": got}
     def _check_cache_minions(self, expr, delimiter, greedy, search_type):
         key, value = expr.split(delimiter)
-        all = ((m, self.cache.fetch("minions/" + m, "data")[search_type]) for m in os.listdir(conf + "/minions"))
-        return {m for m, data in all if value in (data.values() if key == "*" else [data.get(key)])}
+        minions = os.listdir(config_dir + "/minions")
+        entries = ((m, self.cache.fetch("minions/" + m, "data")[search_type]) for m in minions)
+        return {m for m, data in entries if value in (data.values() if key == "*" else [data.get(key)])}
 salt = sys.modules["salt"]
 salt.utils.minions.CkMinions = CkMinions
 master_config = salt.config.master_config
@@ -258,7 +260,7 @@ class LocalClient(LocalClient):
     def __init__(self, mopts):
         super().__init__(mopts)
         time.sleep(0.4)
-    _LocalClient__read_master_key = lambda self: key()
+    _LocalClient__read_master_key = lambda self: local_user_key()
 salt = sys.modules["salt"]
 salt.client.LocalClient = LocalClient
 `)
@@ -297,13 +299,13 @@ salt.config.master_config = lambda file: dict(master_config(file), interface="",
 // A master that has not joined its Salt cluster yet rejects all requests, so it has certainly published nothing.
 func TestBridgeMasterNotInSaltCluster(t *testing.T) {
 	b := startBridgeWithFakeSalt(t, `
-refusal = {"enc": "clear", "load": {"ret": False, "cluster_retry": True}}
-LocalClient.pub = lambda self, *_, **__: {"jid": refusal["load"]["jid"]}
+retry_response = {"enc": "clear", "load": {"ret": False, "cluster_retry": True}}
+LocalClient.pub = lambda self, *_, **__: {"jid": retry_response["load"]["jid"]}
 class ReqChannel:
     factory = classmethod(lambda cls, *_, **__: cls())
     def __enter__(self): return self
     def __exit__(self, *_): pass
-    def send(self, load, timeout): return refusal
+    def send(self, load, timeout): return retry_response
 salt = sys.modules["salt"]
 salt.channel.client.ReqChannel = ReqChannel
 salt.utils.network.ip_bracket = str
@@ -334,7 +336,7 @@ CkMinions.cache = Cache()
 salt = sys.modules["salt"]
 salt.cache.Cache = Cache
 for name in "minions/m1", "minions/m2", "minions_denied/m2", "minions_pre/new", "minions_rejected/bad":
-    os.makedirs(conf + "/" + name, exist_ok=True)
+    os.makedirs(config_dir + "/" + name, exist_ok=True)
 `
 	for name, driver := range map[string]string{"files": "", "3008": `
 master_config = salt.config.master_config
@@ -363,11 +365,11 @@ class CkMinions:
 salt = sys.modules["salt"]
 salt.utils.minions.CkMinions = CkMinions
 master_config = salt.config.master_config
-def read(file):
-    with open(conf + "/groups/a") as f: return dict(master_config(file), include="groups/*", group=f.read())
-salt.config.master_config = read
-os.makedirs(conf + "/groups")
-open(conf + "/groups/a", "w").close()
+def load_config(file):
+    with open(config_dir + "/groups/a") as f: return dict(master_config(file), include="groups/*", group=f.read())
+salt.config.master_config = load_config
+os.makedirs(config_dir + "/groups")
+open(config_dir + "/groups/a", "w").close()
 `)
 	waitForBridgeStart(t, b)
 	if err := os.WriteFile(filepath.Join(b.opts.Config, "groups", "a"), []byte("m1"), 0o600); err != nil {

@@ -22,30 +22,30 @@ import (
 // behavior.
 const stubPrelude = `
 import json, os, sys, time, threading
-def say(**f):
-    sys.stdout.write(json.dumps(f) + "\n"); sys.stdout.flush()
+def send(**fields):
+    sys.stdout.write(json.dumps(fields) + "\n"); sys.stdout.flush()
 def requests():
     for line in sys.stdin:
         yield json.loads(line)
-def left(r):
+def seconds_left(r):
     return r["expires"] - time.clock_gettime(time.CLOCK_BOOTTIME)
-def hello(protocol=1):
+def send_hello(protocol=1):
     with open(sys.argv[1] + "/pids", "a") as f:
         f.write("%d\n" % os.getpid())
-    say(event="hello", protocol=protocol, salt="3007.99", pid=os.getpid(), host="h")
-    say(event="bus", up=True)
-def lives():
+    send(event="hello", protocol=protocol, salt="3007.99", pid=os.getpid(), host="h")
+    send(event="bus", up=True)
+def start_count():
     return len(open(sys.argv[1] + "/pids").readlines())
 `
 
 // workingStub resolves every expression to m1, and sends a successful return for each target of a publish.
 const workingStub = stubPrelude + `
-hello()
+send_hello()
 for r in requests():
-    if r["op"] == "resolve": say(id=r["id"], ok={"minions": ["m1"], "missing": []})
+    if r["op"] == "resolve": send(id=r["id"], ok={"minions": ["m1"], "missing": []})
     if r["op"] == "publish":
-        say(id=r["id"], ok={"minions": r["text"]})
-        for m in r["text"]: say(event="return", jid=r["jid"], minion=m, retcode=0, success=True, **{"return": True})
+        send(id=r["id"], ok={"minions": r["text"]})
+        for m in r["text"]: send(event="return", jid=r["jid"], minion=m, retcode=0, success=True, **{"return": True})
 `
 
 // startBridge runs a Bridge until the test ends, with script in place of bridge.py.
@@ -153,10 +153,10 @@ func TestBridgeConcurrentCalls(t *testing.T) {
 // A minion resends its return if the master does not acknowledge it.
 func TestBridgePingIgnoresDuplicateReturn(t *testing.T) {
 	b := startBridge(t, stubPrelude+`
-hello()
+send_hello()
 for r in requests():
-    say(id=r["id"], ok={"minions": r["text"]})
-    for m in ("a", "a", "b"): say(event="return", jid=r["jid"], minion=m, retcode=0, success=True, **{"return": True})
+    send(id=r["id"], ok={"minions": r["text"]})
+    for m in ("a", "a", "b"): send(event="return", jid=r["jid"], minion=m, retcode=0, success=True, **{"return": True})
 `, nil)
 	up := map[string]int{}
 	err := b.Ping(timeoutContext(t, testTimeout), Ping{Minions: []string{"a", "b"}}, func(m string) { up[m]++ })
@@ -180,10 +180,10 @@ func TestBridgeRestartsAfterExit(t *testing.T) {
 // If the process exits during a publish, the outcome is unknown. Other calls fail with ErrUnreachable.
 func TestBridgeExitDuringCall(t *testing.T) {
 	b := startBridge(t, stubPrelude+`
-hello()
+send_hello()
 for r in requests():
-    if lives() < 3: os._exit(3)
-    say(id=r["id"], ok={"minions": ["m1"]})
+    if start_count() < 3: os._exit(3)
+    send(id=r["id"], ok={"minions": ["m1"]})
 `, nil)
 	_, err := b.Publish(timeoutContext(t, 5*time.Second), &Publication{Target: allMinions})
 	if !errors.Is(err, ErrOutcomeUnknown) {
@@ -199,14 +199,14 @@ func TestBridgeKillsHungProcess(t *testing.T) {
 	for name, hang := range map[string]string{
 		"stopped": "os.kill(os.getpid(), 19)",
 		"silent":  "time.sleep(3600)",
-		"chatty":  "\n        while True: say(event='return', jid='x', minion='m', **{'return': 1}); time.sleep(0.02)",
+		"chatty":  "\n        while True: send(event='return', jid='x', minion='m', **{'return': 1}); time.sleep(0.02)",
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := startBridge(t, stubPrelude+`
-hello()
+send_hello()
 for r in requests():
-    if lives() == 1: `+hang+`
-    say(id=r["id"], ok={"minions": ["m1"]})
+    if start_count() == 1: `+hang+`
+    send(id=r["id"], ok={"minions": ["m1"]})
 `, nil)
 			waitForBridgeStart(t, b)
 			start := time.Now()
@@ -228,12 +228,12 @@ for r in requests():
 // A process that is slow on one call is not killed as long as it responds to others.
 func TestBridgeKeepsSlowProcess(t *testing.T) {
 	b := startBridge(t, stubPrelude+`
-hello()
-def later(r):
-    time.sleep(1); say(id=r["id"], error="late", **{"class": "doubtful"})
+send_hello()
+def fail_later(r):
+    time.sleep(1); send(id=r["id"], error="late", **{"class": "doubtful"})
 for r in requests():
-    if r["op"] == "publish": threading.Thread(target=later, args=(r,), daemon=True).start()
-    else: say(id=r["id"], ok={"minions": ["m1"]})
+    if r["op"] == "publish": threading.Thread(target=fail_later, args=(r,), daemon=True).start()
+    else: send(id=r["id"], ok={"minions": ["m1"]})
 `, nil)
 	waitForBridgeStart(t, b)
 	_, err := b.Publish(timeoutContext(t, 50*time.Millisecond), &Publication{Target: allMinions})
@@ -251,9 +251,9 @@ for r in requests():
 // If the process stops reading, a partly written publish has an unknown outcome, and the process is replaced.
 func TestBridgeProcessStopsReading(t *testing.T) {
 	b := startBridge(t, stubPrelude+`
-hello()
-if lives() == 1: time.sleep(3600)
-for r in requests(): say(id=r["id"], ok={"minions": ["m1"]})
+send_hello()
+if start_count() == 1: time.sleep(3600)
+for r in requests(): send(id=r["id"], ok={"minions": ["m1"]})
 `, nil)
 	waitForBridgeStart(t, b)
 	big := &Publication{Target: Expression{"list", []string{strings.Repeat("x", 1<<20)}}}
@@ -269,8 +269,8 @@ func TestBridgeStartFailures(t *testing.T) {
 		script       string
 		startTimeout time.Duration
 	}{
-		"protocol 2, this node 1":   {"hello(2)\nfor r in requests(): pass\n", time.Minute},
-		"ImportError: no salt here": {"say(event='fatal', error='ImportError: no salt here')\n", time.Minute},
+		"protocol 2, this node 1":   {"send_hello(2)\nfor r in requests(): pass\n", time.Minute},
+		"ImportError: no salt here": {"send(event='fatal', error='ImportError: no salt here')\n", time.Minute},
 		"exit status 9":             {"sys.exit(9)\n", time.Minute},
 		"salt did not load within":  {"time.sleep(3600)\n", time.Second},
 	} {
@@ -321,14 +321,14 @@ func TestBridgeToleratesUnexpectedOutput(t *testing.T) {
 	b := startBridge(t, stubPrelude+`
 print("a banner\n\n{\"id\": ")
 print("[1, 2]")
-hello()
+send_hello()
 for i in range(500): sys.stderr.write("WARNING salt.x: number %d\n" % i)
 sys.stderr.write("y" * 100000 + "\n"); sys.stderr.flush()
 for r in requests():
     print("in between", flush=True)
-    say(id=r["id"] + 1000, ok={"minions": ["wrong"]})
-    say(id=r["id"], ok={"minions": ["m1"]})
-    say(id=r["id"], ok={"minions": ["twice"]})
+    send(id=r["id"] + 1000, ok={"minions": ["wrong"]})
+    send(id=r["id"], ok={"minions": ["m1"]})
+    send(id=r["id"], ok={"minions": ["twice"]})
 `, &log)
 	waitForResolve(t, b)
 	waitForResolve(t, b)
@@ -336,8 +336,8 @@ for r in requests():
 
 func TestBridgeErrorClasses(t *testing.T) {
 	b := startBridge(t, stubPrelude+`
-hello()
-for r in requests(): say(id=r["id"], error="why", **{"class": r["text"][0]})
+send_hello()
+for r in requests(): send(id=r["id"], error="why", **{"class": r["text"][0]})
 `, nil)
 	for class, want := range map[string]error{
 		"unreachable": ErrUnreachable,
@@ -368,8 +368,8 @@ for r in requests(): say(id=r["id"], error="why", **{"class": r["text"][0]})
 // A request expires at the call's deadline or the publication's deadline, whichever is earlier.
 func TestBridgeRequestsExpire(t *testing.T) {
 	b := startBridge(t, stubPrelude+`
-hello()
-for r in requests(): say(id=r["id"], ok={"minions": ["%.2f" % left(r)]})
+send_hello()
+for r in requests(): send(id=r["id"], ok={"minions": ["%.2f" % seconds_left(r)]})
 `, nil)
 	waitForBridgeStart(t, b)
 	for _, c := range []struct {

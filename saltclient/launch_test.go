@@ -53,7 +53,8 @@ func TestLaunchCommand(t *testing.T) {
 	p := mustPublication(t, newTestStarter(), &saltpeter.Job{WrapperPath: "/usr/local/bin/sp_wrapper"})
 	want := "/bin/sh -c '" + startScript +
 		"' /usr/local/bin/sp_wrapper launch --id 20261123000000000001 --machine {{ opts['id'] | string | quote }}" +
-		" --cluster 0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11 --urls 'wss://10.0.0.1:8889,wss://[fe80::1]:8889' --token 1.kJ-_x0 --pin ab12 --window 1m0s" +
+		" --cluster 0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11 --urls 'wss://10.0.0.1:8889,wss://[fe80::1]:8889'" +
+		" --token 1.kJ-_x0 --pin ab12 --window 1m0s" +
 		" --identity salt-key --key {{ (opts['pki_dir'] ~ '/minion.pem') | quote }}" +
 		"{{ (' --state ' ~ opts['sp_wrapper_state'] | string | quote) if opts.get('sp_wrapper_state') else '' }}"
 	if p.Function != "cmd.run_all" || p.Kwargs["cmd"] != want || p.Kwargs["template"] != "jinja" ||
@@ -97,14 +98,15 @@ from jinja2 import StrictUndefined
 from jinja2.sandbox import SandboxedEnvironment
 env = SandboxedEnvironment(undefined=StrictUndefined)
 env.filters["quote"] = shlex.quote
-def words(text):
+def split_words(text):
     try: return shlex.split(text)
     except ValueError: return None
-def rendered(text, opts):
-    text = env.from_string(text).render(opts=opts, salt={"match.compound": lambda words: words in (opts.get("matches") or [])})
-    return {"text": text, "argv": words(text)}
-given = json.load(sys.stdin)
-json.dump([[rendered(text, opts) for opts in given["opts"]] for text in given["texts"]], sys.stdout)
+def render(text, opts):
+    salt = {"match.compound": lambda terms: terms in (opts.get("matches") or [])}
+    text = env.from_string(text).render(opts=opts, salt=salt)
+    return {"text": text, "argv": split_words(text)}
+request = json.load(sys.stdin)
+json.dump([[render(text, opts) for opts in request["opts"]] for text in request["texts"]], sys.stdout)
 `
 
 // renderedCommand is a command template as rendered by one minion, and the words that it splits into.
@@ -165,8 +167,8 @@ func TestLaunchCommandRendered(t *testing.T) {
 	}
 	opts = append(opts, map[string]any{"id": 4711, "pki_dir": "/p"}) // YAML parses an all-digit ID as a number
 	s := newTestStarter()
-	for i, got := range renderArgs(t,
-		mustPublication(t, s, &saltpeter.Job{WrapperPath: wrapper}).Kwargs["cmd"].(string), opts) {
+	command := mustPublication(t, s, &saltpeter.Job{WrapperPath: wrapper}).Kwargs["cmd"].(string)
+	for i, got := range renderArgs(t, command, opts) {
 		id, dir := "4711", "/p"
 		if i < len(ids) {
 			id, dir = ids[i], "/etc/"+ids[i]
@@ -174,8 +176,8 @@ func TestLaunchCommandRendered(t *testing.T) {
 		want := []string{
 			"/bin/sh", "-c", startScript, wrapper, "launch", "--id", "20261123000000000001", "--machine", id,
 			"--cluster", s.Cluster, "--urls", "wss://10.0.0.1:8889,wss://[fe80::1]:8889",
-			"--token", launchToken, "--pin", launchPin, "--window", "1m0s", "--identity", "salt-key", "--key",
-			dir + "/minion.pem",
+			"--token", launchToken, "--pin", launchPin, "--window", "1m0s", "--identity", "salt-key",
+			"--key", dir + "/minion.pem",
 		}
 		if i < len(ids) && i%2 == 1 {
 			want = append(want, "--state", "/var/"+id)
@@ -364,7 +366,8 @@ func TestStandbyCommand(t *testing.T) {
 	p, err := s.Waiting(job, 3*time.Second)
 	want := "/bin/sh -c '" + startScript + "' '/opt/my wrapper' wait --machine {{ opts['id'] | string | quote }}" +
 		" --cluster 0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11 --urls 'wss://10.0.0.1:8889,wss://[fe80::1]:8889' --pin ab12" +
-		" --identity salt-key --key {{ (opts['pki_dir'] ~ '/minion.pem') | quote }} --place '/opt/my wrapper' --spread 3s" +
+		" --identity salt-key --key {{ (opts['pki_dir'] ~ '/minion.pem') | quote }}" +
+		" --place '/opt/my wrapper' --spread 3s" +
 		"{{ (' --state ' ~ opts['sp_wrapper_state'] | string | quote) if opts.get('sp_wrapper_state') else '' }}"
 	if err != nil || p.Function != "cmd.run_all" || p.Kwargs["cmd"] != want {
 		t.Errorf("%v, got %+v\nwant %s", err, p, want)
