@@ -268,50 +268,50 @@ func TestAPIPublish(t *testing.T) {
 
 // A failed publish must return ErrOutcomeUnknown unless it is certain that nothing was published.
 func TestAPIPublishErrorClasses(t *testing.T) {
+	type handlers = []http.HandlerFunc
+	known := listExpr("a")
 	emptyResponse := respondWith(200, `{"return":[{}]}`)
+	sessionExpired := errorPage(401, "Authentication error occurred.")
 	for name, c := range map[string]struct {
 		responses []http.HandlerFunc
 		target    Expression
 		want      error
 		text      string
 	}{
-		"500": {[]http.HandlerFunc{
-			respondWith(500, `{"status": 500, "return": "An unexpected error occurred"}`),
-		}, listExpr("a"), ErrOutcomeUnknown, "An unexpected error occurred"},
-		"503": {[]http.HandlerFunc{errorPage(503, "Message timed out")}, listExpr("a"), ErrOutcomeUnknown,
-			"Message timed out"},
-		"hang":         {[]http.HandlerFunc{hangForever}, listExpr("a"), ErrOutcomeUnknown, ""},
-		"cut":          {[]http.HandlerFunc{abortMidResponse}, listExpr("a"), ErrOutcomeUnknown, ""},
-		"empty, known": {[]http.HandlerFunc{emptyResponse}, listExpr("a"), ErrOutcomeUnknown, "overloaded"},
-		"empty, expression": {[]http.HandlerFunc{emptyResponse}, newExpr("grain", "role:web"), ErrOutcomeUnknown,
-			"overloaded"},
-		"empty, unknown": {[]http.HandlerFunc{emptyResponse}, listExpr("x"), nil, ""},
-		"empty, wrong":   {[]http.HandlerFunc{emptyResponse}, newExpr("nodegroup", "nope"), ErrExpression, ""},
-		"wrong":          {nil, newExpr("pillar_exact", "a:b"), ErrExpression, "pillar_exact"},
-		"500, wrong": {[]http.HandlerFunc{respondWith(500, "")}, newExpr("nodegroup", "nope"),
-			ErrExpression, ""},
-		"true": {[]http.HandlerFunc{respondWith(200, `{"return":[true]}`)}, listExpr("a"),
-			ErrOutcomeUnknown, "bool"},
-		"text": {[]http.HandlerFunc{respondWith(200, `{"return":["Traceback:\n  x\nOops: why"]}`)},
-			listExpr("a"), ErrOutcomeUnknown, "Oops: why"},
-		"list": {[]http.HandlerFunc{respondWith(200, `{"return":[["a"]]}`)}, listExpr("a"),
-			ErrOutcomeUnknown, "array"},
-		"no element": {[]http.HandlerFunc{respondWith(200, `{"return":[]}`)}, listExpr("a"), ErrOutcomeUnknown,
-			"not salt-api's"},
-		"another server": {[]http.HandlerFunc{respondWith(200, `<html>hello`)}, listExpr("a"), ErrOutcomeUnknown,
-			"not salt-api's"},
-		"not there": {[]http.HandlerFunc{errorPage(404, "The path '/' was not found.")}, listExpr("a"),
-			ErrUnreachable, "404"},
-		"too big": {[]http.HandlerFunc{errorPage(413, "too big")}, listExpr("a"), ErrUnreachable, "413"},
-		"disabled": {[]http.HandlerFunc{errorPage(400, "Client disabled: &#39;local_async&#39;. Add")},
-			listExpr("a"), ErrDenied, "Client disabled: 'local_async'"},
-		"no right": {[]http.HandlerFunc{errorPage(401, "Authorization error occurred.")}, listExpr("a"),
-			ErrDenied, "Authorization error"},
-		"ended twice": {[]http.HandlerFunc{
-			errorPage(401, "Authentication error occurred."), errorPage(401, "Authentication error occurred."),
-		}, listExpr("a"), ErrDenied, "Authentication error"},
-		"ended once": {[]http.HandlerFunc{errorPage(401, "Authentication error occurred.")},
-			listExpr("a"), nil, ""},
+		"500": {
+			handlers{respondWith(500, `{"status": 500, "return": "An unexpected error occurred"}`)},
+			known, ErrOutcomeUnknown, "An unexpected error occurred",
+		},
+		"503": {handlers{errorPage(503, "Message timed out")}, known, ErrOutcomeUnknown, "Message timed out"},
+
+		"hang":              {handlers{hangForever}, known, ErrOutcomeUnknown, ""},
+		"cut":               {handlers{abortMidResponse}, known, ErrOutcomeUnknown, ""},
+		"empty, known":      {handlers{emptyResponse}, known, ErrOutcomeUnknown, "overloaded"},
+		"empty, expression": {handlers{emptyResponse}, newExpr("grain", "role:web"), ErrOutcomeUnknown, "overloaded"},
+		"empty, unknown":    {handlers{emptyResponse}, listExpr("x"), nil, ""},
+		"empty, wrong":      {handlers{emptyResponse}, newExpr("nodegroup", "nope"), ErrExpression, ""},
+		"wrong":             {nil, newExpr("pillar_exact", "a:b"), ErrExpression, "pillar_exact"},
+		"500, wrong":        {handlers{respondWith(500, "")}, newExpr("nodegroup", "nope"), ErrExpression, ""},
+		"true":              {handlers{respondWith(200, `{"return":[true]}`)}, known, ErrOutcomeUnknown, "bool"},
+		"text": {
+			handlers{respondWith(200, `{"return":["Traceback:\n  x\nOops: why"]}`)},
+			known, ErrOutcomeUnknown, "Oops: why",
+		},
+		"list":           {handlers{respondWith(200, `{"return":[["a"]]}`)}, known, ErrOutcomeUnknown, "array"},
+		"no element":     {handlers{respondWith(200, `{"return":[]}`)}, known, ErrOutcomeUnknown, "not salt-api's"},
+		"another server": {handlers{respondWith(200, `<html>hello`)}, known, ErrOutcomeUnknown, "not salt-api's"},
+		"not there":      {handlers{errorPage(404, "The path '/' was not found.")}, known, ErrUnreachable, "404"},
+		"too big":        {handlers{errorPage(413, "too big")}, known, ErrUnreachable, "413"},
+		"disabled": {
+			handlers{errorPage(400, "Client disabled: &#39;local_async&#39;. Add")},
+			known, ErrDenied, "Client disabled: 'local_async'",
+		},
+		"no right": {
+			handlers{errorPage(401, "Authorization error occurred.")},
+			known, ErrDenied, "Authorization error",
+		},
+		"ended twice": {handlers{sessionExpired, sessionExpired}, known, ErrDenied, "Authentication error"},
+		"ended once":  {handlers{sessionExpired}, known, nil, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newFakeSaltAPI(t)
@@ -481,17 +481,17 @@ func TestTokenLifetime(t *testing.T) {
 
 func TestAPIReturns(t *testing.T) {
 	s := newFakeSaltAPI(t)
-	s.jobResult = `{"c":{"return":true,"retcode":0,"success":true},"a":{"return":{"pid":1,"retcode":7,"stdout":"o","stderr":"e"},"retcode":7,"success":false},
-		"b":{"return":"ERROR: User 'x' is not available","retcode":1,"success":false},"d":false,"e":{"out":"nested"},"unasked":true}`
+	s.jobResult = `{"c":{"return":true,"retcode":0,"success":true},` +
+		`"a":{"return":{"pid":1,"retcode":7,"stdout":"o","stderr":"e"},"retcode":7,"success":false},
+		"b":{"return":"ERROR: User 'x' is not available","retcode":1,"success":false},` +
+		`"d":false,"e":{"out":"nested"},"unasked":true}`
 	got, err := s.newClient(APIOptions{}).Returns(t.Context(), 1, []string{"a", "b", "c", "d", "e", "x"}, 100)
 	want := []Return{
 		{Minion: "a", Code: 7, Stdout: "o", Stderr: "e"},
 		{Minion: "b", Code: 1, Refused: "ERROR: User 'x' is not available"},
 		{Minion: "c", Success: true, Stdout: "true"},
 		{Minion: "d", Success: true, Stdout: "false"},
-		{
-			Minion: "e", Success: true, Stdout: `{"out":"nested"}`,
-		},
+		{Minion: "e", Success: true, Stdout: `{"out":"nested"}`},
 	}
 	if err != nil || !slices.Equal(got, want) {
 		t.Errorf("%+v %v", got, err)
@@ -502,8 +502,8 @@ func TestAPIPing(t *testing.T) {
 	s := newFakeSaltAPI(t)
 	a := s.newClient(APIOptions{})
 	s.queueResponses("jobs.list_job", respondWith(200, `{"return":[{"Result":{}}]}`), respondWith(500, ""),
-		respondWith(200, `{"return":[{"Result":{"a":{"return":true}}}]}`), respondWith(200,
-			`{"return":[{"Result":{"a":{"return":true},"c":{"return":true}}}]}`))
+		respondWith(200, `{"return":[{"Result":{"a":{"return":true}}}]}`),
+		respondWith(200, `{"return":[{"Result":{"a":{"return":true},"c":{"return":true}}}]}`))
 	var up []string
 	onReply := func(m string) { up = append(up, m) }
 	if err := a.Ping(t.Context(), Ping{Minions: []string{"a", "c", "x"}}, onReply); err != nil ||

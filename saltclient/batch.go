@@ -154,11 +154,9 @@ func (m *Masters) publishBundle(ctx context.Context, c *connection, launches []*
 }
 
 // bundleKey returns a key that is equal for launches that can share a bundle.
-func (payload *launchPayload) bundleKey() string {
-	return strings.Join([]string{
-		payload.wrapperPath, payload.cluster, payload.pin, payload.window.String(), payload.identity,
-		strings.Join(payload.urls, ","),
-	}, "\x00")
+func (p *launchPayload) bundleKey() string {
+	fields := []string{p.wrapperPath, p.cluster, p.pin, p.window.String(), p.identity, strings.Join(p.urls, ",")}
+	return strings.Join(fields, "\x00")
 }
 
 // bundleCommand returns the command template for a bundle. Each machine selects its own launches when it renders the
@@ -186,8 +184,8 @@ func bundleCommand(launches []*pendingLaunch) string {
 	for _, g := range groups {
 		template.WriteString("{% set mine = {")
 		for _, id := range slices.Sorted(maps.Keys(g.launchesByMachine)) {
-			template.WriteString(
-				jinjaString(id) + ": " + jinjaString(strings.Join(g.launchesByMachine[id], " ")) + ", ")
+			words := strings.Join(g.launchesByMachine[id], " ")
+			template.WriteString(jinjaString(id) + ": " + jinjaString(words) + ", ")
 		}
 		template.WriteString("}.get(opts['id'] | string) %}{% if mine %}")
 		if g.matchTerms != nil {
@@ -200,8 +198,8 @@ func bundleCommand(launches []*pendingLaunch) string {
 	payload := launches[0].publication.payload
 	return payload.commandLine(bundleScript,
 		"'"+template.String()+"'", "--machine", machineTemplate, "--cluster", payload.cluster,
-		"--urls", shellQuote(strings.Join(payload.urls, ",")), "--pin", payload.pin, "--window",
-		payload.window.String(), "--identity", payload.identity,
+		"--urls", shellQuote(strings.Join(payload.urls, ",")), "--pin", payload.pin,
+		"--window", payload.window.String(), "--identity", payload.identity,
 	)
 }
 

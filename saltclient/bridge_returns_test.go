@@ -17,8 +17,8 @@ func TestDecodeReturn(t *testing.T) {
 		{`{"return": {"pid": 1, "retcode": 7, "stdout": "out", "stderr": "err"}, "retcode": 7, "success": false}`,
 			Return{Code: 7, Stdout: "out", Stderr: "err"}},
 		{
-			`{"return": {"stdout": "['sleep', '5'] : Timed out after 1 seconds", "stderr": "", "retcode": 1, "pid": ` +
-				`2}, "retcode": 0, "success": true}`,
+			`{"return": {"stdout": "['sleep', '5'] : Timed out after 1 seconds", "stderr": "", "retcode": 1, ` +
+				`"pid": 2}, "retcode": 0, "success": true}`,
 			Return{Code: 1, Success: true, TimedOut: true, Stdout: "['sleep', '5'] : Timed out after 1 seconds"},
 		},
 		{`{"return": {"pid": 2535, "retcode": null, "stdout": "", "stderr": ""}, "retcode": 0}`, Return{Success: true}},

@@ -33,8 +33,8 @@ func (c *Checkup) Publication() (Publication, error) {
 		return Publication{}, err
 	}
 	kwargs := runAllKwargs(payload.commandLine(startScript,
-		"check --json --machine", machineTemplate, "--cluster", c.Cluster, "--urls", shellQuote(
-			strings.Join(c.URLs, ",")), "--pin", c.Pin,
+		"check --json --machine", machineTemplate, "--cluster", c.Cluster,
+		"--urls", shellQuote(strings.Join(c.URLs, ",")), "--pin", c.Pin,
 	), checkupTimeout)
 	if len(c.Env) > 0 {
 		kwargs["env"] = c.Env

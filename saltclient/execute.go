@@ -123,8 +123,9 @@ func (m *Masters) executeOnMaster(
 	unreached = slices.DeleteFunc(slices.Clone(machines), func(id string) bool {
 		return slices.Contains(known.Minions, id)
 	})
-	accepted := slices.DeleteFunc(slices.Clone(machines),
-		func(id string) bool { return slices.Contains(unreached, id) })
+	accepted := slices.DeleteFunc(slices.Clone(machines), func(id string) bool {
+		return slices.Contains(unreached, id)
+	})
 	if len(accepted) == 0 {
 		return unreached, nil
 	}
@@ -241,7 +242,6 @@ func (m *Masters) queryJob(
 	if m.opts.QuestionID == nil {
 		return nil, errNoQueryID
 	}
-	return m.Ask(ctx, Publication{
-		ID: m.opts.QuestionID(machines), Function: function, Kwargs: map[string]any{"jid": launchID.String()},
-	}, machines)
+	kwargs := map[string]any{"jid": launchID.String()}
+	return m.Ask(ctx, Publication{ID: m.opts.QuestionID(machines), Function: function, Kwargs: kwargs}, machines)
 }

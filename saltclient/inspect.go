@@ -234,8 +234,9 @@ func (rc *returnCollector) collectVia(c *connection) {
 	if !accepted.Load() {
 		return
 	}
-	for interval := minReturnPollInterval; sleep.For(rc.ctx, interval); interval = min(2*interval,
-		maxReturnPollInterval) {
+	interval := minReturnPollInterval
+	for sleep.For(rc.ctx, interval) {
+		interval = min(2*interval, maxReturnPollInterval)
 		returns, _ := queryMaster(rc.ctx, c, callTimeout, func(ctx context.Context, m Master) ([]Return, error) {
 			return m.Returns(ctx, rc.publication.ID, rc.pendingMachines(), rc.publication.Output)
 		})

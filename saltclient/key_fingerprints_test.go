@@ -35,9 +35,8 @@ func (m *fingerprintMaster) update(f func(*fingerprintMaster)) { m.mu.Lock(); f(
 // runWithFingerprintMasters runs Masters with two fingerprintMasters until the test ends.
 func runWithFingerprintMasters(t *testing.T, isLeader func() bool) (a, b *fingerprintMaster, m *Masters) {
 	all := []string{"m1", "m2"}
-	a, b = &fingerprintMaster{stubMaster: &stubMaster{name: "a", keys: all, connected: all}}, &fingerprintMaster{
-		stubMaster: &stubMaster{name: "b", keys: all, connected: all},
-	}
+	a = &fingerprintMaster{stubMaster: &stubMaster{name: "a", keys: all, connected: all}}
+	b = &fingerprintMaster{stubMaster: &stubMaster{name: "b", keys: all, connected: all}}
 	m = NewMasters(Options{
 		Masters: func() []Master { return []Master{a, b} }, Leads: isLeader, Logger: slog.New(slog.DiscardHandler),
 	})

@@ -46,12 +46,12 @@ const startScript = `w=$0; ` + findWrapperScript + `exec "$w" "$@"`
 // findWrapperScript is a shell fragment that sets $w to an executable wrapper, or exits with an error message. $w must
 // initially equal $0.
 const findWrapperScript = `u() { [ -f "$w" ] && [ -x "$w" ]; }; u || case $w in ` +
-	saltpeter.WrapperPath + `) w=` + saltpeter.PackagedWrapperPath + `;; ` + saltpeter.PackagedWrapperPath + `) w=` +
-	saltpeter.WrapperPath + `;; esac; ` +
+	saltpeter.WrapperPath + `) w=` + saltpeter.PackagedWrapperPath + `;; ` +
+	saltpeter.PackagedWrapperPath + `) w=` + saltpeter.WrapperPath + `;; esac; ` +
 	`u || { [ -e "$0" ] && w=$0; s="salt MINION state.apply saltpeter.wrapper"; ` +
 	`[ -e "$w" ] || { echo "sp_wrapper is not at $0: $s" >&2; exit 127; }; ` +
-	`[ -d "$w" ] && echo "$w ` + IsDirectory + `: remove it, then $s" >&2 || echo "$w ` + NoProgram +
-	`: $s" >&2; exit 126; }; `
+	`[ -d "$w" ] && echo "$w ` + IsDirectory + `: remove it, then $s" >&2 || ` +
+	`echo "$w ` + NoProgram + `: $s" >&2; exit 126; }; `
 
 // These messages accompany ExitUnusable when the start script, rather than the operating system, rejects the wrapper's
 // path.
@@ -64,8 +64,8 @@ const (
 const (
 	machineTemplate   = `{{ opts['id'] | string | quote }}`
 	keyPathTemplate   = `{{ (opts['pki_dir'] ~ '/minion.pem') | quote }}`
-	stateFlagTemplate = `{{ (' --state ' ~ opts['` + StateOption + `'] | string | quote) if opts.get('` + StateOption +
-		`') else '' }}`
+	stateFlagTemplate = `{{ (' --state ' ~ opts['` + StateOption + `'] | string | quote) ` +
+		`if opts.get('` + StateOption + `') else '' }}`
 )
 
 // errInvalidLaunch is wrapped by every error about an invalid launch payload.
@@ -216,8 +216,8 @@ func validatePath(text string) error {
 func (p *launchPayload) command() string {
 	start := p.commandLine(startScript,
 		"launch", "--id", p.id, "--machine", machineTemplate, "--cluster", p.cluster,
-		"--urls", shellQuote(strings.Join(p.urls, ",")), "--token", shellQuote(p.token), "--pin", p.pin, "--window",
-		p.window.String(), "--identity", p.identity,
+		"--urls", shellQuote(strings.Join(p.urls, ",")), "--token", shellQuote(p.token), "--pin", p.pin,
+		"--window", p.window.String(), "--identity", p.identity,
 	)
 	if p.matchTerms == nil {
 		return start

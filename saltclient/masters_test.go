@@ -664,8 +664,8 @@ func TestPingFallbackRestartsIdleTimeout(t *testing.T) {
 		a, b, m := newTwoStubMasters()
 		a.connected, b.connected = []string{"m1"}, []string{"m2"}
 		b.latency = pingIdleTimeout - pingFallbackDelay/2
-		resolved, err := m.Resolve(t.Context(), saltpeter.Job{TargetType: "list", Targets: []string{"m1", "m2"}}, nil,
-			true)
+		job := saltpeter.Job{TargetType: "list", Targets: []string{"m1", "m2"}}
+		resolved, err := m.Resolve(t.Context(), job, nil, true)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -764,8 +764,8 @@ func TestPingAfterSlowMatch(t *testing.T) {
 		m.opts.Masters = func() []Master {
 			return []Master{slowResolveMaster{&stubMaster{name: "a", keys: []string{"m1"}}}}
 		}
-		if found, err := m.Resolve(timeoutContext(t, matchTimeout), *webJob, nil, true); !errors.Is(err,
-			context.DeadlineExceeded) {
+		shortCtx := timeoutContext(t, matchTimeout)
+		if found, err := m.Resolve(shortCtx, *webJob, nil, true); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a ping that was cut short: %v, %v", found, err)
 		}
 		start := time.Now()
@@ -784,8 +784,8 @@ func TestResolveCountsRecentWrapperAsUp(t *testing.T) {
 		m.WrapperCame(1, "m2")
 		time.Sleep(pingIdleTimeout / 2)
 		for _, want := range []bool{true, false} {
-			resolved, err := m.Resolve(t.Context(), saltpeter.Job{TargetType: "list", Targets: []string{"m1", "m2"}},
-				nil, true)
+			job := saltpeter.Job{TargetType: "list", Targets: []string{"m1", "m2"}}
+			resolved, err := m.Resolve(t.Context(), job, nil, true)
 			if err != nil {
 				t.Fatal(err)
 			}

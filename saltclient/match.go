@@ -131,9 +131,8 @@ func collectMatches(
 	ctx context.Context, connections []*connection, grace time.Duration, e Expression,
 	resolve func(*connection, context.Context, Expression) (Matched, error),
 ) (replies, failures []masterReply[Matched], err error) {
-	for _, reply := range fanOut(ctx, connections, grace, func(ctx context.Context, c *connection) (Matched, error) {
-		return resolve(c, ctx, e)
-	}) {
+	call := func(ctx context.Context, c *connection) (Matched, error) { return resolve(c, ctx, e) }
+	for _, reply := range fanOut(ctx, connections, grace, call) {
 		if reply.err != nil {
 			failures = append(failures, reply)
 		} else {

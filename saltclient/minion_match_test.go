@@ -53,8 +53,8 @@ func TestCommandsCheckMinionData(t *testing.T) {
 			!slices.Equal(match.([]string), c.terms) {
 			t.Errorf("%s: the module is told %q, and without the wrapper %v", c.kind, match, direct)
 		}
-		templates, matches = append(templates, launchCmd, direct["cmd"].(string),
-			direct["cwd"].(string)), append(matches, c.terms)
+		templates = append(templates, launchCmd, direct["cmd"].(string), direct["cwd"].(string))
+		matches = append(matches, c.terms)
 	}
 	rendered := renderOnMinions(t, templates, []map[string]any{
 		{"id": "m1", "pki_dir": "/p", "matches": matches}, {"id": "m2", "pki_dir": "/p", "matches": nil},

@@ -148,9 +148,8 @@ func (p *pingCollector) pingVia(ctx context.Context, c *connection, machines []s
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = time.Until(deadline)
 	}
-	err := c.ping(ctx, timeout, Ping{
-		Minions: machines, By: p.filter, Most: 2*len(machines) > p.total, Quiet: p.idleTimeout,
-	}, p.handleReply)
+	ping := Ping{Minions: machines, By: p.filter, Most: 2*len(machines) > p.total, Quiet: p.idleTimeout}
+	err := c.ping(ctx, timeout, ping, p.handleReply)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err == nil {

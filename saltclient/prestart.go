@@ -40,8 +40,8 @@ func (s *Starter) Waiting(job *saltpeter.Job, spread time.Duration) (*Publicatio
 	words := []string{
 		"/bin/sh -c", shellQuote(startScript), shellQuote(payload.wrapperPath), "wait", "--machine", machineTemplate,
 		"--cluster", payload.cluster, "--urls", shellQuote(strings.Join(payload.urls, ",")),
-		"--pin", payload.pin, "--identity", saltpeter.IdentitySaltKey, "--key", keyPathTemplate, "--place",
-		shellQuote(payload.wrapperPath), "--spread", spread.String(),
+		"--pin", payload.pin, "--identity", saltpeter.IdentitySaltKey, "--key", keyPathTemplate,
+		"--place", shellQuote(payload.wrapperPath), "--spread", spread.String(),
 	}
 	return &Publication{
 		Function: "cmd.run_all", Kwargs: runAllKwargs(strings.Join(words, " ")+stateFlagTemplate, wrapperStartTimeout),
