@@ -17,59 +17,60 @@ import (
 	"github.com/syscollective/saltpeter/internal/bounded"
 )
 
-// maxLookup limits the output of getent and id, in bytes. The 65,536 groups that Linux allows fit.
-const maxLookup = 1 << 20
+// maxLookupOutput limits the output of getent and id, in bytes. It is enough for the 65,536 groups that Linux allows.
+const maxLookupOutput = 1 << 20
 
 // account is the user that a command runs as.
 type account struct {
-	Name   string `json:"name"`
-	UID    int    `json:"uid"`
-	GID    int    `json:"gid"`
-	Groups []int  `json:"groups"`
-	Home   string `json:"home"`
-	Shell  string `json:"shell"`
-	Switch bool   `json:"switch"` // the wrapper runs as another user
+	Name        string `json:"name"`
+	UID         int    `json:"uid"`
+	GID         int    `json:"gid"`
+	Groups      []int  `json:"groups"`
+	Home        string `json:"home"`
+	Shell       string `json:"shell"`
+	NeedsSwitch bool   `json:"switch"` // the wrapper itself runs as a different user
 }
 
-// lookupLimit bounds how long a directory may take to answer.
-const lookupLimit = 10 * time.Second
+// lookupTimeout limits how long a directory service, such as LDAP, may take to look up a user.
+const lookupTimeout = 10 * time.Second
 
-// accountFor looks a user up; nil for the empty name, which means the wrapper's own.
-func accountFor(ctx context.Context, name string) (*account, error) {
+// lookupAccount returns the account of the named user. It returns nil for an empty name, which means that the command
+// runs as the wrapper's own user.
+func lookupAccount(ctx context.Context, name string) (*account, error) {
 	if name == "" {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookupLimit)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	line, err := passwdLine(ctx, name)
+	line, err := lookupPasswdEntry(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	f := strings.Split(line, ":")
-	if len(f) < 7 {
+	fields := strings.Split(line, ":")
+	if len(fields) < 7 {
 		return nil, fmt.Errorf("look up user %q: malformed entry", name)
 	}
-	uid, err1 := strconv.Atoi(f[2])
-	gid, err2 := strconv.Atoi(f[3])
+	uid, err1 := strconv.Atoi(fields[2])
+	gid, err2 := strconv.Atoi(fields[3])
 	if err := errors.Join(err1, err2); err != nil {
 		return nil, fmt.Errorf("look up user %q: %w", name, err)
 	}
-	a := &account{Name: f[0], UID: uid, GID: gid, Home: f[5], Shell: f[6], Switch: uid != os.Geteuid()}
-	a.Home = cmp.Or(a.Home, "/")
-	a.Shell = cmp.Or(a.Shell, "/bin/sh")
-	if !a.Switch {
-		return a, nil
+	acct := &account{Name: fields[0], UID: uid, GID: gid, Home: fields[5], Shell: fields[6], NeedsSwitch: uid != os.Geteuid()}
+	acct.Home = cmp.Or(acct.Home, "/")
+	acct.Shell = cmp.Or(acct.Shell, "/bin/sh")
+	if !acct.NeedsSwitch {
+		return acct, nil
 	}
 	if os.Geteuid() != 0 {
 		return nil, fmt.Errorf("run as user %q: the wrapper is not root", name)
 	}
-	a.Groups, err = groupsOf(ctx, a)
-	return a, err
+	acct.Groups, err = lookupGroups(ctx, acct)
+	return acct, err
 }
 
-// passwdLine finds a user's entry in the local file, or by getent, which also asks directories such as LDAP that a static
-// binary can't ask itself.
-func passwdLine(ctx context.Context, name string) (string, error) {
+// lookupPasswdEntry returns a user's line from /etc/passwd. It falls back to getent, which also queries directory
+// services such as LDAP that a static binary can't query itself.
+func lookupPasswdEntry(ctx context.Context, name string) (string, error) {
 	if strings.ContainsAny(name, ":\n\x00") || strings.HasPrefix(name, "-") {
 		return "", fmt.Errorf("look up user %q: malformed name", name)
 	}
@@ -81,7 +82,7 @@ func passwdLine(ctx context.Context, name string) (string, error) {
 			}
 		}
 	}
-	out, err := bounded.Output(exec.CommandContext(ctx, "getent", "passwd", name), maxLookup)
+	out, err := bounded.Output(exec.CommandContext(ctx, "getent", "passwd", name), maxLookupOutput)
 	if err != nil || len(out) == 0 {
 		return "", fmt.Errorf("look up user %q: %w", name, user.UnknownUserError(name))
 	}
@@ -89,30 +90,30 @@ func passwdLine(ctx context.Context, name string) (string, error) {
 	return line, nil
 }
 
-// groupsOf lists the groups that initgroups would set. Where `id` is missing, the local file has to do.
-func groupsOf(ctx context.Context, a *account) ([]int, error) {
+// lookupGroups returns the groups that initgroups(3) would set. If running id fails, it uses the local group file.
+func lookupGroups(ctx context.Context, acct *account) ([]int, error) {
 	var ids []string
-	out, err := bounded.Output(exec.CommandContext(ctx, "id", "-G", a.Name), maxLookup)
+	out, err := bounded.Output(exec.CommandContext(ctx, "id", "-G", acct.Name), maxLookupOutput)
 	if err == nil {
 		ids = strings.Fields(string(out))
 	} else {
-		u := &user.User{Uid: strconv.Itoa(a.UID), Gid: strconv.Itoa(a.GID), Username: a.Name}
+		u := &user.User{Uid: strconv.Itoa(acct.UID), Gid: strconv.Itoa(acct.GID), Username: acct.Name}
 		if ids, err = u.GroupIds(); err != nil {
-			return nil, fmt.Errorf("look up groups of %q: %w", a.Name, err)
+			return nil, fmt.Errorf("look up groups of %q: %w", acct.Name, err)
 		}
 	}
 	groups := make([]int, 0, len(ids))
 	for _, id := range ids {
 		gid, err := strconv.Atoi(id)
 		if err != nil {
-			return nil, fmt.Errorf("look up groups of %q: %w", a.Name, err)
+			return nil, fmt.Errorf("look up groups of %q: %w", acct.Name, err)
 		}
 		groups = append(groups, gid)
 	}
 	return groups, nil
 }
 
-// credential is what enter does, for a process that is being started.
+// credential returns the account's user and groups, for starting a new process as that user.
 func (a *account) credential() *syscall.Credential {
 	groups := make([]uint32, len(a.Groups))
 	for i, gid := range a.Groups {
@@ -121,8 +122,8 @@ func (a *account) credential() *syscall.Credential {
 	return &syscall.Credential{Uid: uint32(a.UID), Gid: uint32(a.GID), Groups: groups}
 }
 
-// enter makes the calling process the user's, for good.
-func (a *account) enter() error {
+// switchUser permanently changes the user and groups of the calling process to those of the account.
+func (a *account) switchUser() error {
 	if err := syscall.Setgroups(a.Groups); err != nil {
 		return fmt.Errorf("set groups of %q: %w", a.Name, err)
 	}

@@ -21,22 +21,24 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// checkDial is how long check waits for a gateway's challenge.
-const checkDial = 6 * time.Second
+// checkDialTimeout is how long `sp_wrapper check` waits for a gateway's challenge.
+const checkDialTimeout = 6 * time.Second
 
-// errCheckFailed ends check after it has told what is wrong.
+// errCheckFailed is returned by runCheck after it has printed the problems that it found.
 var errCheckFailed = errors.New("a wrapper can't work here")
 
-// check tells whether a wrapper could work on this machine. It starts nothing and needs no token: a gateway that sends its
-// challenge is reached.
-func check(args []string, version string, std Streams) error {
-	f := newFlags(modeCheck) // an empty --cluster takes any; an empty --key or --machine leaves the key or the state directory out
+// runCheck implements `sp_wrapper check`, which tests whether a wrapper could work on this machine. It starts no
+// command and needs no token, because a gateway counts as reachable as soon as it sends its challenge.
+func runCheck(args []string, version string, streams Streams) error {
+	// Without --cluster, any cluster is accepted. Without --key, the key is not checked. Without --machine and --state,
+	// the state directory is not checked.
+	f := newOptionFlags(modeCheck)
 	asJSON := f.Bool("json", false, "print JSON")
-	if err := f.read(args); err != nil {
+	if err := f.parseArgs(args); err != nil {
 		return err
 	}
-	if f.stat == "" && f.o.Machine != "" {
-		f.stat = defaultState(f.o.Cluster, f.o.Machine)
+	if f.state == "" && f.opts.Machine != "" {
+		f.state = defaultStateDir(f.opts.Cluster, f.opts.Machine)
 	}
 	if f.urls == "" {
 		return errors.New("--urls: missing: wss://host:port, comma-separated")
@@ -46,66 +48,68 @@ func check(args []string, version string, std Streams) error {
 	if err := errors.Join(err1, err2); err != nil {
 		return err
 	}
-	program, _ := os.Executable() // only shown
-	c := wire.Checkup{Version: version, Program: program, Protocol: wire.Version, Millis: time.Now().UnixMilli(), Gateways: dialAll(context.Background(), newDialer(pin), urls, f.o.Cluster)}
+	program, _ := os.Executable() // only for display
+	checkup := wire.Checkup{Version: version, Program: program, Protocol: wire.Version, Millis: time.Now().UnixMilli(), Gateways: checkGateways(context.Background(), newDialer(pin), urls, f.opts.Cluster)}
 	if f.key != "" {
-		c.Key = checkKey(f.key)
+		checkup.Key = checkKey(f.key)
 	}
-	if f.stat != "" {
-		c.State = checkState(f.stat)
+	if f.state != "" {
+		checkup.State = checkState(f.state)
 	}
 	if dir := os.Getenv(wire.LogsVariable); dir != "" {
-		c.Logs = &wire.StateCheck{Path: dir}
-		if err := errors.Join(os.MkdirAll(dir, 0o755), tryFile(dir)); err != nil { // as a run does
-			c.Logs.Error = err.Error()
+		checkup.Logs = &wire.StateCheck{Path: dir}
+		// A real run also creates the directory.
+		if err := errors.Join(os.MkdirAll(dir, 0o755), checkWritable(dir)); err != nil {
+			checkup.Logs.Error = err.Error()
 		}
 	}
-	if err := tellCheck(&c, *asJSON, std.Out); err != nil {
+	if err := printCheckup(&checkup, *asJSON, streams.Out); err != nil {
 		return err
 	}
-	if !c.OK() {
+	if !checkup.OK() {
 		return errCheckFailed
 	}
 	return nil
 }
 
-// tellCheck writes what was found, one thing on a line, or as JSON.
-func tellCheck(c *wire.Checkup, asJSON bool, out io.Writer) error {
+// printCheckup writes the results to out, either one per line or as JSON.
+func printCheckup(checkup *wire.Checkup, asJSON bool, out io.Writer) error {
 	if asJSON {
-		return json.NewEncoder(out).Encode(c)
+		return json.NewEncoder(out).Encode(checkup)
 	}
-	lines := [][3]string{{"sp_wrapper", c.Version, ""}}
-	if k := c.Key; k != nil {
-		lines = append(lines, [3]string{"key", k.Path, cmp.Or(k.Error, "ok")})
+	lines := [][3]string{{"sp_wrapper", checkup.Version, ""}}
+	if key := checkup.Key; key != nil {
+		lines = append(lines, [3]string{"key", key.Path, cmp.Or(key.Error, "ok")})
 	}
-	if s := c.State; s != nil {
-		lines = append(lines, [3]string{"state", s.Path, cmp.Or(s.Error, "ok")})
+	if state := checkup.State; state != nil {
+		lines = append(lines, [3]string{"state", state.Path, cmp.Or(state.Error, "ok")})
 	}
-	if l := c.Logs; l != nil {
-		lines = append(lines, [3]string{"logs", l.Path, cmp.Or(l.Error, "ok")})
+	if logs := checkup.Logs; logs != nil {
+		lines = append(lines, [3]string{"logs", logs.Path, cmp.Or(logs.Error, "ok")})
 	}
-	for _, g := range c.Gateways {
-		text := fmt.Sprintf("%s after %d ms", g.Result, g.Millis)
-		if g.Detail != "" {
-			text += ": " + g.Detail
+	for _, gateway := range checkup.Gateways {
+		text := fmt.Sprintf("%s after %d ms", gateway.Result, gateway.Millis)
+		if gateway.Detail != "" {
+			text += ": " + gateway.Detail
 		}
-		lines = append(lines, [3]string{"gateway", g.URL, text})
+		lines = append(lines, [3]string{"gateway", gateway.URL, text})
 	}
-	for _, l := range lines {
-		if _, err := fmt.Fprintf(out, "%-10s  %s  %s\n", l[0], l[1], l[2]); err != nil {
+	for _, line := range lines {
+		if _, err := fmt.Fprintf(out, "%-10s  %s  %s\n", line[0], line[1], line[2]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// checkKey reads the minion's key as a launch does, and names its public half, for whoever knows what the master has accepted.
+// checkKey reads the minion's private key as a launch does. It returns the hash of the public key, which can be
+// compared with the key that the Salt master has accepted.
 func checkKey(path string) *wire.KeyCheck {
-	out := &wire.KeyCheck{Path: path}
+	result := &wire.KeyCheck{Path: path}
 	block, err := readKeyFile(path)
 	if err != nil {
-		out.Error = err.Error()
-		return out
+		result.Error = err.Error()
+		return result
 	}
 	private, err := parseSaltKey(block)
 	var der []byte
@@ -113,30 +117,30 @@ func checkKey(path string) *wire.KeyCheck {
 		der, err = x509.MarshalPKIXPublicKey(&private.PublicKey)
 	}
 	if err != nil {
-		out.Error = fmt.Sprintf("%s: %v", path, err)
-		return out
+		result.Error = fmt.Sprintf("%s: %v", path, err)
+		return result
 	}
 	sum := sha256.Sum256(der)
-	out.Public = sum[:]
-	return out
+	result.Public = sum[:]
+	return result
 }
 
-// checkState makes the directory as a launch does, and writes there.
+// checkState creates the state directory as a launch does, and checks that it is writable.
 func checkState(dir string) *wire.StateCheck {
-	out := &wire.StateCheck{Path: dir}
+	result := &wire.StateCheck{Path: dir}
 	if err := fileutil.MakeStateDir(fileutil.WrapperProgram, dir); err != nil {
-		out.Error = err.Error()
-		return out
+		result.Error = err.Error()
+		return result
 	}
-	if err := tryFile(dir); err != nil {
-		out.Error = err.Error()
+	if err := checkWritable(dir); err != nil {
+		result.Error = err.Error()
 	}
-	return out
+	return result
 }
 
-// tryFile writes to a directory, and leaves nothing there.
-func tryFile(dir string) error {
-	f, err := tempFile(dir)
+// checkWritable writes a temporary file in dir. It leaves no file behind.
+func checkWritable(dir string) error {
+	f, err := createUnlinkedTemp(dir)
 	if err != nil {
 		return err
 	}
@@ -144,53 +148,53 @@ func tryFile(dir string) error {
 	return errors.Join(err, f.Close())
 }
 
-// dialAll dials all gateways at once.
-func dialAll(ctx context.Context, d Dialer, urls []string, cluster string) []wire.DialCheck {
-	out := make([]wire.DialCheck, len(urls))
-	var g sync.WaitGroup
-	for i, u := range urls {
-		g.Go(func() { out[i] = dialCheck(ctx, d, u, cluster) })
+// checkGateways checks all gateways concurrently, and returns the results in the order of urls.
+func checkGateways(ctx context.Context, dialer Dialer, urls []string, cluster string) []wire.DialCheck {
+	results := make([]wire.DialCheck, len(urls))
+	var wg sync.WaitGroup
+	for i, gateway := range urls {
+		wg.Go(func() { results[i] = checkGateway(ctx, dialer, gateway, cluster) })
 	}
-	g.Wait()
-	return out
+	wg.Wait()
+	return results
 }
 
-// dialCheck dials one and waits for its challenge, like a session's race.
-func dialCheck(ctx context.Context, d Dialer, gateway, cluster string) wire.DialCheck {
-	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, checkDial)
+// checkGateway dials one gateway and waits for its challenge, as a session does.
+func checkGateway(ctx context.Context, dialer Dialer, gateway, cluster string) wire.DialCheck {
+	start := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, checkDialTimeout)
 	defer cancel()
 	otherCluster := false
-	r := dialOne(ctx, d, gateway, func(m *wire.Message) error {
-		want := cmp.Or(cluster, m.Cluster)
-		otherCluster = m.Cluster != want
-		return wantChallenge(m, want)
+	attempt := dialOne(ctx, dialer, gateway, func(msg *wire.Message) error {
+		want := cmp.Or(cluster, msg.Cluster)
+		otherCluster = msg.Cluster != want
+		return validateChallenge(msg, want)
 	})
-	out := wire.DialCheck{URL: gateway, Result: wire.DialOK}
-	if r.err == nil {
-		r.link.Close()
+	result := wire.DialCheck{URL: gateway, Result: wire.DialOK}
+	if attempt.err == nil {
+		attempt.link.Close()
 	} else {
-		out.Detail = causeOf(r.err).Error()
-		out.Result = dialResult(r.err)
+		result.Detail = unwrapURLError(attempt.err).Error()
+		result.Result = classifyDialError(attempt.err)
 		if otherCluster {
-			out.Result = wire.DialCluster
+			result.Result = wire.DialCluster
 		}
 	}
-	out.Millis = time.Since(began).Milliseconds()
-	return out
+	result.Millis = time.Since(start).Milliseconds()
+	return result
 }
 
-// causeOf leaves out what the libraries were doing when it failed: who reads it knows.
-func causeOf(err error) error {
+// unwrapURLError strips the operation and URL that net/http adds to an error, because the report already shows the URL.
+func unwrapURLError(err error) error {
 	if e, ok := errors.AsType[*url.Error](err); ok {
 		return e.Err
 	}
 	return err
 }
 
-// dialResult names a failure.
-func dialResult(err error) string {
-	if dns, ok := errors.AsType[*net.DNSError](err); ok && dns.IsNotFound {
+// classifyDialError returns the result constant, such as wire.DialTimeout, that describes err.
+func classifyDialError(err error) string {
+	if dnsErr, ok := errors.AsType[*net.DNSError](err); ok && dnsErr.IsNotFound {
 		return wire.DialHost
 	}
 	switch {

@@ -17,19 +17,19 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// askCheck runs the program's check in this process.
-func askCheck(t *testing.T, args ...string) (code int, got wire.Checkup, errs string) {
+// runCheckCommand runs `sp_wrapper check --json` in this process.
+func runCheckCommand(t *testing.T, args ...string) (code int, got wire.Checkup, stderr string) {
 	t.Helper()
-	var out, e bytes.Buffer
-	code = Main(append([]string{"sp_wrapper", "check", "--json"}, args...), "1.2.3", Streams{Out: &out, Err: &e}, nil)
+	var out, errBuf bytes.Buffer
+	code = Main(append([]string{"sp_wrapper", "check", "--json"}, args...), "1.2.3", Streams{Out: &out, Err: &errBuf}, nil)
 	if err := json.Unmarshal(out.Bytes(), &got); err != nil && out.Len() > 0 {
 		t.Fatalf("%v: %s", err, out.String())
 	}
-	return code, got, e.String()
+	return code, got, errBuf.String()
 }
 
-// closedPort gives the URL of a port on which nothing listens.
-func closedPort(t *testing.T) string {
+// closedPortURL returns the URL of a local port on which nothing listens.
+func closedPortURL(t *testing.T) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -39,61 +39,61 @@ func closedPort(t *testing.T) string {
 	return "wss://" + ln.Addr().String()
 }
 
-// Whoever asks for help gets it, on stdout and without an error.
+// Requested help goes to stdout with exit code 0. Without arguments, the usage goes to stderr with exit code 1.
 func TestHelp(t *testing.T) {
 	for _, args := range []string{"--help", "-h", "help", "launch --help", "launch --id 7 -h", "check --help"} {
-		var out, errs bytes.Buffer
-		code := Main(append([]string{"sp_wrapper"}, strings.Fields(args)...), "1.2.3", Streams{Out: &out, Err: &errs}, nil)
-		if code != 0 || out.String() != usage || errs.Len() > 0 {
-			t.Errorf("%s: code %d, %q, %q", args, code, out.String(), errs.String())
+		var out, stderr bytes.Buffer
+		code := Main(append([]string{"sp_wrapper"}, strings.Fields(args)...), "1.2.3", Streams{Out: &out, Err: &stderr}, nil)
+		if code != 0 || out.String() != usage || stderr.Len() > 0 {
+			t.Errorf("%s: code %d, %q, %q", args, code, out.String(), stderr.String())
 		}
 	}
-	var out, errs bytes.Buffer
-	if code := Main([]string{"sp_wrapper"}, "1.2.3", Streams{Out: &out, Err: &errs}, nil); code != 1 || out.Len() > 0 || errs.String() != usage {
-		t.Errorf("without arguments: code %d, %q, %q", code, out.String(), errs.String())
+	var out, stderr bytes.Buffer
+	if code := Main([]string{"sp_wrapper"}, "1.2.3", Streams{Out: &out, Err: &stderr}, nil); code != 1 || out.Len() > 0 || stderr.String() != usage {
+		t.Errorf("without arguments: code %d, %q, %q", code, out.String(), stderr.String())
 	}
 }
 
 func TestCheckGateways(t *testing.T) {
-	g := newGateway(t, newRecord(spec1()))
-	pin, other := g.ring.Pin().String(), strings.Repeat("ab", 32)
-	dead := closedPort(t)
+	gateway := newTestGateway(t, newFakeState(defaultSpec()))
+	pin, otherPin := gateway.keyring.Pin().String(), strings.Repeat("ab", 32)
+	closedURL := closedPortURL(t)
 	tests := map[string]struct {
 		urls, pin, cluster string
 		code               int
 		want               []string
 	}{
-		"well":              {g.url, pin, testCluster, 0, []string{wire.DialOK}},
-		"any cluster":       {g.url, pin, "", 0, []string{wire.DialOK}},
-		"one of two is off": {dead + "," + g.url, pin, testCluster, 0, []string{wire.DialRefused, wire.DialOK}},
-		"nothing listens":   {dead, pin, testCluster, 1, []string{wire.DialRefused}},
-		"other pin":         {g.url, other, testCluster, 1, []string{wire.DialPin}},
-		"other cluster":     {g.url, pin, "someone else", 1, []string{wire.DialCluster}},
-		"other path":        {g.url + "/nothing", pin, testCluster, 1, []string{wire.DialFailed}},
+		"well":              {gateway.url, pin, testCluster, 0, []string{wire.DialOK}},
+		"any cluster":       {gateway.url, pin, "", 0, []string{wire.DialOK}},
+		"one of two is off": {closedURL + "," + gateway.url, pin, testCluster, 0, []string{wire.DialRefused, wire.DialOK}},
+		"nothing listens":   {closedURL, pin, testCluster, 1, []string{wire.DialRefused}},
+		"other pin":         {gateway.url, otherPin, testCluster, 1, []string{wire.DialPin}},
+		"other cluster":     {gateway.url, pin, "someone else", 1, []string{wire.DialCluster}},
+		"other path":        {gateway.url + "/nothing", pin, testCluster, 1, []string{wire.DialFailed}},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			code, got, errs := askCheck(t, "--urls", tt.urls, "--pin", tt.pin, "--cluster", tt.cluster)
+			code, got, stderr := runCheckCommand(t, "--urls", tt.urls, "--pin", tt.pin, "--cluster", tt.cluster)
 			if code != tt.code || len(got.Gateways) != len(tt.want) || got.Version != "1.2.3" || got.Protocol != wire.Version || got.Key != nil || got.State != nil {
-				t.Fatalf("code %d: %+v, %s", code, got, errs)
+				t.Fatalf("code %d: %+v, %s", code, got, stderr)
 			}
 			for i, want := range tt.want {
 				if r := got.Gateways[i]; r.Result != want || (r.Detail == "") != (want == wire.DialOK) || strings.Contains(r.Detail, "https://") {
 					t.Errorf("%+v, want %s", r, want)
 				}
 			}
-			if off := time.Since(time.UnixMilli(got.Millis)).Abs(); off > time.Minute {
-				t.Errorf("its clock is %s off ours", off)
+			if skew := time.Since(time.UnixMilli(got.Millis)).Abs(); skew > time.Minute {
+				t.Errorf("its clock is %s off ours", skew)
 			}
 		})
 	}
 }
 
-// A node that accepts and stays silent, as a stopped one does, is no gateway.
+// A paused node accepts connections but sends no challenge, which must count as a timeout.
 func TestCheckSilentGateway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		got := dialAll(t.Context(), fakeNet{"wss://a": {rec: newRecord(spec1()), silent: true}}, []string{"wss://a"}, testCluster)
-		if got[0].Result != wire.DialTimeout || got[0].Millis != checkDial.Milliseconds() {
+		got := checkGateways(t.Context(), fakeNet{"wss://a": {state: newFakeState(defaultSpec()), paused: true}}, []string{"wss://a"}, testCluster)
+		if got[0].Result != wire.DialTimeout || got[0].Millis != checkDialTimeout.Milliseconds() {
 			t.Errorf("%+v", got[0])
 		}
 	})
@@ -101,42 +101,42 @@ func TestCheckSilentGateway(t *testing.T) {
 
 func TestCheckUnknownHost(t *testing.T) {
 	err := &net.OpError{Op: "dial", Err: &net.DNSError{Err: "no such host", Name: "nosuch.example", IsNotFound: true}}
-	if got := dialResult(err); got != wire.DialHost {
+	if got := classifyDialError(err); got != wire.DialHost {
 		t.Error(got)
 	}
 }
 
-func TestCheckMachine(t *testing.T) {
-	g := newGateway(t, newRecord(spec1()))
-	reach := []string{"--urls", g.url, "--pin", g.ring.Pin().String()}
-	der, err := x509.MarshalPKIXPublicKey(&saltKey().PublicKey)
+func TestCheckKeyAndStateDir(t *testing.T) {
+	gateway := newTestGateway(t, newFakeState(defaultSpec()))
+	gatewayArgs := []string{"--urls", gateway.url, "--pin", gateway.keyring.Pin().String()}
+	der, err := x509.MarshalPKIXPublicKey(&testSaltKey().PublicKey)
 	if err != nil {
 		t.Fatal(err)
 	}
 	public := sha256.Sum256(der)
-	path := writePEM(t, pkcs8(t, saltKey()))
+	path := writePEM(t, encodePKCS8(t, testSaltKey()))
 	state := filepath.Join(t.TempDir(), "new", "state")
-	code, got, errs := askCheck(t, append(reach, "--key", path, "--state", state)...)
+	code, got, stderr := runCheckCommand(t, append(gatewayArgs, "--key", path, "--state", state)...)
 	if code != 0 || got.Key.Error != "" || !bytes.Equal(got.Key.Public, public[:]) || got.State.Error != "" || got.State.Path != state {
-		t.Errorf("well: code %d, %+v, %+v, %s", code, got.Key, got.State, errs)
+		t.Errorf("well: code %d, %+v, %+v, %s", code, got.Key, got.State, stderr)
 	}
 	if left, err := os.ReadDir(state); err != nil || len(left) != 0 {
 		t.Errorf("it left %v, %v", left, err)
 	}
-	code, got, errs = askCheck(t, append(reach, "--key", path+".not", "--state", filepath.Join(path, "x"))...)
-	if code != 1 || !strings.Contains(got.Key.Error, "can't be read by user") || got.State.Error == "" || !strings.Contains(errs, errCheckFailed.Error()) {
-		t.Errorf("neither: code %d, %+v, %+v, %s", code, got.Key, got.State, errs)
+	code, got, stderr = runCheckCommand(t, append(gatewayArgs, "--key", path+".not", "--state", filepath.Join(path, "x"))...)
+	if code != 1 || !strings.Contains(got.Key.Error, "can't be read by user") || got.State.Error == "" || !strings.Contains(stderr, errCheckFailed.Error()) {
+		t.Errorf("neither: code %d, %+v, %+v, %s", code, got.Key, got.State, stderr)
 	}
 	garbage := filepath.Join(t.TempDir(), "k.pem")
 	if err := os.WriteFile(garbage, []byte("-----BEGIN DSA PRIVATE KEY-----\nAAAA\n-----END DSA PRIVATE KEY-----\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if code, got, _ = askCheck(t, append(reach, "--key", garbage)...); code != 1 || !strings.Contains(got.Key.Error, "allowed: RSA PRIVATE KEY") {
+	if code, got, _ = runCheckCommand(t, append(gatewayArgs, "--key", garbage)...); code != 1 || !strings.Contains(got.Key.Error, "allowed: RSA PRIVATE KEY") {
 		t.Errorf("another kind of key: code %d, %+v", code, got.Key)
 	}
 }
 
-func TestCheckArguments(t *testing.T) {
+func TestCheckRejectsBadArguments(t *testing.T) {
 	pin := keys.Pin{}.String()
 	tests := map[string]struct {
 		args []string
@@ -150,16 +150,16 @@ func TestCheckArguments(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			if code, _, errs := askCheck(t, tt.args...); code != 1 || !strings.Contains(errs, tt.want) {
-				t.Errorf("code %d, %q does not say %q", code, errs, tt.want)
+			if code, _, stderr := runCheckCommand(t, tt.args...); code != 1 || !strings.Contains(stderr, tt.want) {
+				t.Errorf("code %d, %q does not say %q", code, stderr, tt.want)
 			}
 		})
 	}
 }
 
-func TestCheckForPeople(t *testing.T) {
+func TestPrintCheckupAsText(t *testing.T) {
 	var out bytes.Buffer
-	err := tellCheck(&wire.Checkup{
+	err := printCheckup(&wire.Checkup{
 		Version: "1.2.3", Key: &wire.KeyCheck{Path: "/k"}, State: &wire.StateCheck{Path: "/s", Error: "no space"},
 		Gateways: []wire.DialCheck{{URL: "wss://a", Result: wire.DialOK, Millis: 12}, {URL: "wss://b", Result: wire.DialRefused, Detail: "connection refused", Millis: 1}},
 	}, false, &out)
@@ -169,19 +169,20 @@ func TestCheckForPeople(t *testing.T) {
 	}
 }
 
-// A node asks for the directory of jobs' logs by the environment. That it can't be written keeps no job from running.
-func TestCheckLogs(t *testing.T) {
-	g := newGateway(t, newRecord(spec1()))
-	args := []string{"--urls", g.url, "--pin", g.ring.Pin().String()}
+// The directory for job logs is passed in the environment. If it is not writable, the check reports that but still
+// succeeds, because jobs can run without it.
+func TestCheckLogDir(t *testing.T) {
+	gateway := newTestGateway(t, newFakeState(defaultSpec()))
+	args := []string{"--urls", gateway.url, "--pin", gateway.keyring.Pin().String()}
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "file"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for name, well := range map[string]bool{"logs": true, "file": false, "file/below": false} {
+	for name, writable := range map[string]bool{"logs": true, "file": false, "file/below": false} {
 		t.Setenv(wire.LogsVariable, filepath.Join(dir, name))
-		code, got, errs := askCheck(t, args...)
-		if code != 0 || got.Logs == nil || got.Logs.Path != filepath.Join(dir, name) || (got.Logs.Error == "") != well {
-			t.Errorf("%s: code %d, %+v, %s", name, code, got.Logs, errs)
+		code, got, stderr := runCheckCommand(t, args...)
+		if code != 0 || got.Logs == nil || got.Logs.Path != filepath.Join(dir, name) || (got.Logs.Error == "") != writable {
+			t.Errorf("%s: code %d, %+v, %s", name, code, got.Logs, stderr)
 		}
 	}
 	if left, err := os.ReadDir(filepath.Join(dir, "logs")); err != nil || len(left) > 0 {

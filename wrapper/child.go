@@ -11,30 +11,31 @@ import (
 	"time"
 )
 
-// What the child tells through its status pipe, which closes by execution itself.
+// Messages that the child writes to its status pipe. A successful exec closes the pipe.
 const (
-	statusReady   = "\x00"     // it is about to become the command; what follows is why it did not
-	statusTooLate = "too late" // ErrTooLate
+	statusReady   = "\x00"     // the child is about to exec; any further text explains why it didn't
+	statusTooLate = "too late" // the parent returns ErrTooLate
 )
 
-// The child's pipes.
+// File descriptors of the child's pipes.
 const (
-	childControl = 3
-	childStatus  = 4
+	childControlFD = 3
+	childStatusFD  = 4
 )
 
-// child waits for its instruction and becomes the command. It only returns, with an exit code, if it does not.
-func child(now func() time.Duration) int {
-	keepNothing()
-	status := os.NewFile(childStatus, "status")
-	control := os.NewFile(childControl, "control")
-	b, err := io.ReadAll(control)
+// runChild is the main function of the child process. It waits for execParams on the control pipe, and then replaces
+// itself with the command. It returns an exit code only if the command was not executed.
+func runChild(now func() time.Duration) int {
+	closeExtraFilesOnExec()
+	status := os.NewFile(childStatusFD, "status")
+	control := os.NewFile(childControlFD, "control")
+	encoded, err := io.ReadAll(control)
 	control.Close()
-	var ins instruction
-	if err != nil || json.Unmarshal(b, &ins) != nil {
-		return 0 // the parent changed its mind, or died
+	var params execParams
+	if err != nil || json.Unmarshal(encoded, &params) != nil {
+		return 0 // the parent canceled the start, or died
 	}
-	err = become(ins, now, status)
+	err = execCommand(params, now, status)
 	text := err.Error()
 	if errors.Is(err, ErrTooLate) {
 		text = statusTooLate
@@ -43,10 +44,11 @@ func child(now func() time.Duration) int {
 	return 1
 }
 
-// keepNothing lets no file but the standard ones pass to the next program: callers leak some now and then, and a command
-// that held the status pipe would never be seen to have started.
-func keepNothing() {
-	syscall.CloseOnExec(childStatus)
+// closeExtraFilesOnExec marks all file descriptors except stdin, stdout and stderr as close-on-exec. The wrapper's
+// callers sometimes leak descriptors. Also, if a command inherited the status pipe, the parent would never see it
+// start.
+func closeExtraFilesOnExec() {
+	syscall.CloseOnExec(childStatusFD)
 	fds, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
 		return
@@ -58,43 +60,46 @@ func keepNothing() {
 	}
 }
 
-// become gives up what the wrapper has, says that it is ready, looks at the clock as its last act, and executes.
-func become(ins instruction, now func() time.Duration, status io.Writer) error {
-	if ins.OOM != "" {
-		_ = os.WriteFile(oomFile, []byte(ins.OOM), 0) // a wrong score must not cost the run
+// execCommand resets the OOM score, sets the limits, user and directory, reports that it is ready, and executes the
+// command. It checks the deadline as the very last step before the exec. It returns only on failure.
+func execCommand(params execParams, now func() time.Duration, status io.Writer) error {
+	if params.OOMScore != "" {
+		// A wrong OOM score must not prevent the run.
+		_ = os.WriteFile(oomScorePath, []byte(params.OOMScore), 0)
 	}
-	if err := setLimits(os.Getpid(), ins.Limits); err != nil { // while it may raise them
+	// Set the limits before switching users, while the process may still raise them.
+	if err := setRlimits(os.Getpid(), params.Limits); err != nil {
 		return err
 	}
-	if ins.User != nil && ins.User.Switch {
-		if err := ins.User.enter(); err != nil {
+	if params.User != nil && params.User.NeedsSwitch {
+		if err := params.User.switchUser(); err != nil {
 			return err
 		}
 	}
-	if err := enterDir(ins.Dirs); err != nil {
+	if err := chdirToFirstUsable(params.Dirs); err != nil {
 		return err
 	}
 	if _, err := io.WriteString(status, statusReady); err != nil {
 		return fmt.Errorf("tell that it is ready: %w", err)
 	}
-	if now() > ins.Deadline {
+	if now() > params.Deadline {
 		return ErrTooLate
 	}
-	err := syscall.Exec(ins.Argv[0], ins.Argv, ins.Env)
-	return fmt.Errorf("execute %s: %w", ins.Argv[0], err)
+	err := syscall.Exec(params.Argv[0], params.Argv, params.Env)
+	return fmt.Errorf("execute %s: %w", params.Argv[0], err)
 }
 
-// enterDir changes to the first directory that it can.
-func enterDir(dirs []string) error {
-	var first error
+// chdirToFirstUsable changes to the first of dirs that can be entered. If all fail, it returns the first error.
+func chdirToFirstUsable(dirs []string) error {
+	var firstErr error
 	for _, dir := range dirs {
 		err := os.Chdir(dir)
 		if err == nil {
 			return nil
 		}
-		if first == nil {
-			first = fmt.Errorf("change directory: %w", err)
+		if firstErr == nil {
+			firstErr = fmt.Errorf("change directory: %w", err)
 		}
 	}
-	return first
+	return firstErr
 }

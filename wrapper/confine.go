@@ -19,55 +19,57 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// resources are the limits that the kernel has for each process, by their names in limits.conf.
-var resources = map[string]int{
+// rlimitResources maps the names of per-process limits, as used in limits.conf, to their resource numbers.
+var rlimitResources = map[string]int{
 	"as": unix.RLIMIT_AS, "core": unix.RLIMIT_CORE, "cpu": unix.RLIMIT_CPU, "data": unix.RLIMIT_DATA, "fsize": unix.RLIMIT_FSIZE, "memlock": unix.RLIMIT_MEMLOCK,
 	"nofile": unix.RLIMIT_NOFILE, "nproc": unix.RLIMIT_NPROC, "sigpending": unix.RLIMIT_SIGPENDING, "stack": unix.RLIMIT_STACK,
 }
 
-// limit is one of them with its value.
-type limit struct {
-	Name string `json:"name"`
-	Most uint64 `json:"most"`
+// rlimit is the value of one per-process limit. Name is a key of rlimitResources.
+type rlimit struct {
+	Name  string `json:"name"`
+	Value uint64 `json:"most"`
 }
 
-// processLimits gives those that are set for each process.
-func processLimits(all saltpeter.Limits) (list []limit, err error) {
-	for _, name := range slices.Sorted(maps.Keys(all)) {
+// processRlimits returns the per-process limits among a job's limits, sorted by name. It omits memory and cpus, which
+// applyCgroupLimits sets.
+func processRlimits(limits saltpeter.Limits) (rlimits []rlimit, err error) {
+	for _, name := range slices.Sorted(maps.Keys(limits)) {
 		if name == saltpeter.LimitMemory || name == saltpeter.LimitCPUs {
 			continue
 		}
-		if _, ok := resources[name]; !ok {
+		if _, ok := rlimitResources[name]; !ok {
 			return nil, fmt.Errorf("limit %s is not known to this sp_wrapper", name)
 		}
-		most := uint64(all[name])
-		if all[name] == saltpeter.Unlimited {
-			most = unix.RLIM_INFINITY
+		value := uint64(limits[name])
+		if limits[name] == saltpeter.Unlimited {
+			value = unix.RLIM_INFINITY
 		}
-		list = append(list, limit{name, most})
+		rlimits = append(rlimits, rlimit{name, value})
 	}
-	return list, nil
+	return rlimits, nil
 }
 
-// setLimits sets limits of a process that is about to become the command.
-func setLimits(pid int, list []limit) error {
-	for _, l := range list {
-		if err := setLimit(pid, l, unix.Prlimit); err != nil {
-			return fmt.Errorf("set limit %s: %w", l.Name, err)
+// setRlimits sets the limits of a process whose command has not started running yet.
+func setRlimits(pid int, rlimits []rlimit) error {
+	for _, limit := range rlimits {
+		if err := setRlimit(pid, limit, unix.Prlimit); err != nil {
+			return fmt.Errorf("set limit %s: %w", limit.Name, err)
 		}
 	}
 	return nil
 }
 
-// confine moves a process that is about to become the command into a systemd unit that has its limits for memory and processors. What it starts
-// belongs to that too.
-func confine(ctx context.Context, pid int, spec *saltpeter.Spec) error {
+// applyCgroupLimits moves a process into a new systemd unit that has the job's memory and cpus limits. It must be
+// called before the command starts running, so that the command's children belong to the unit too. It does nothing if
+// the job has neither limit.
+func applyCgroupLimits(ctx context.Context, pid int, spec *saltpeter.Spec) error {
 	var properties [][]string
-	if most, ok := spec.Limits[saltpeter.LimitMemory]; ok {
-		properties = append(properties, []string{"MemoryMax", "t", strconv.FormatInt(most, 10)}, []string{"MemorySwapMax", "t", "0"})
+	if maxBytes, ok := spec.Limits[saltpeter.LimitMemory]; ok {
+		properties = append(properties, []string{"MemoryMax", "t", strconv.FormatInt(maxBytes, 10)}, []string{"MemorySwapMax", "t", "0"})
 	}
-	if thousandths, ok := spec.Limits[saltpeter.LimitCPUs]; ok {
-		properties = append(properties, []string{"CPUQuotaPerSecUSec", "t", strconv.FormatInt(thousandths*1000, 10)})
+	if milliCPUs, ok := spec.Limits[saltpeter.LimitCPUs]; ok {
+		properties = append(properties, []string{"CPUQuotaPerSecUSec", "t", strconv.FormatInt(milliCPUs*1000, 10)})
 	}
 	if len(properties) == 0 {
 		return nil
@@ -75,9 +77,9 @@ func confine(ctx context.Context, pid int, spec *saltpeter.Spec) error {
 	if _, err := os.Stat(systemdDir); err != nil {
 		return errors.New("limits for memory and cpus need systemd, which is not running here")
 	}
-	ctx, cancel := context.WithTimeout(ctx, unitLimit)
+	ctx, cancel := context.WithTimeout(ctx, unitTimeout)
 	defer cancel()
-	unit := unitName(spec.Run, pid)
+	unit := commandUnitName(spec.Run, pid)
 	out, err := startUnit(ctx, unit, strconv.Itoa(pid), properties...)
 	if err == nil {
 		err = awaitUnit(ctx, strconv.Itoa(pid), unit)
@@ -89,23 +91,24 @@ func confine(ctx context.Context, pid int, spec *saltpeter.Spec) error {
 		if _, limited := spec.Limits[name]; !limited {
 			continue
 		}
-		if err := awaitLimit(ctx, pid, unit, controller); err != nil {
+		if err := awaitController(ctx, pid, unit, controller); err != nil {
 			return fmt.Errorf("set limit %s: %w", name, err)
 		}
 	}
 	return nil
 }
 
-// holdLimit is how long systemd may take from the first to the last tree of groups, where each controller has its own.
-const holdLimit = 500 * time.Millisecond
+// controllerTimeout is how long systemd may take to move a process in all cgroup hierarchies, on systems that have a
+// separate hierarchy for each controller.
+const controllerTimeout = 500 * time.Millisecond
 
-// awaitLimit waits until the kernel holds a process to the limits of a controller.
-func awaitLimit(ctx context.Context, pid int, unit, controller string) error {
-	ctx, cancel := context.WithTimeout(ctx, holdLimit)
+// awaitController waits until the kernel enforces the limits of a cgroup controller on the process.
+func awaitController(ctx context.Context, pid int, unit, controller string) error {
+	ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
 	defer cancel()
 	for {
-		groups, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))
-		if err != nil || counts(string(groups), unit, controller, "/sys/fs/cgroup") {
+		cgroups, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))
+		if err != nil || controllerEnforced(string(cgroups), unit, controller, "/sys/fs/cgroup") {
 			return err
 		}
 		select {
@@ -116,28 +119,31 @@ func awaitLimit(ctx context.Context, pid int, unit, controller string) error {
 	}
 }
 
-// unitName gives a name by which people find the unit of a run, in the letters and the length that systemd allows.
-func unitName(run string, pid int) string {
-	allowed := func(r rune) rune {
+// commandUnitName returns the name of the systemd unit for a run's command. The name includes the run ID so that
+// operators can find the unit, and has only the characters and length that systemd allows.
+func commandUnitName(run string, pid int) string {
+	sanitize := func(r rune) rune {
 		if r < 128 && (unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("_.-", r)) {
 			return r
 		}
 		return '_'
 	}
-	const most = 200
-	name := strings.Map(allowed, run)
-	return fmt.Sprintf("sp_command-%s-%d.scope", name[max(0, len(name)-most):], pid)
+	const maxRunLength = 200
+	name := strings.Map(sanitize, run)
+	return fmt.Sprintf("sp_command-%s-%d.scope", name[max(0, len(name)-maxRunLength):], pid)
 }
 
-// counts reports whether the kernel holds a unit to the limits of a controller, by the groups of a process in it: systemd takes them also where it
-// does not, as in some containers.
-func counts(groups, unit, controller, root string) bool {
-	for line := range strings.Lines(groups) {
+// controllerEnforced reports whether the kernel enforces a cgroup controller's limits on unit. The check is needed
+// because systemd also accepts limits that have no effect, as in some containers. cgroups is the content of
+// /proc/PID/cgroup for a process in the unit, and root is the cgroup mount point.
+func controllerEnforced(cgroups, unit, controller, root string) bool {
+	for line := range strings.Lines(cgroups) {
 		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)
 		if len(parts) < 3 || !strings.Contains(parts[2], unit) {
 			continue
 		}
-		if slices.Contains(strings.Split(parts[1], ","), controller) { // the first version of groups has a tree for each
+		// cgroup v1 has a separate hierarchy for each controller.
+		if slices.Contains(strings.Split(parts[1], ","), controller) {
 			return true
 		}
 		if _, err := os.Stat(filepath.Join(root, parts[2], controller+".max")); parts[1] == "" && err == nil {

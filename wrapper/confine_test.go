@@ -11,10 +11,10 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// written runs a command in the way that is asked for, and gives what it writes.
-func written(t *testing.T, e *processExecutor, spec *saltpeter.Spec) (string, error) {
+// runAndReadOutput runs a command with executor, and returns its output.
+func runAndReadOutput(t *testing.T, executor *processExecutor, spec *saltpeter.Spec) (string, error) {
 	t.Helper()
-	p, err := e.Prepare(t.Context(), spec)
+	p, err := executor.Prepare(t.Context(), spec)
 	if err != nil {
 		return "", err
 	}
@@ -23,20 +23,21 @@ func written(t *testing.T, e *processExecutor, spec *saltpeter.Spec) (string, er
 	if err := p.Exec(bootTime() + time.Minute); err != nil {
 		return "", err
 	}
-	text, err := io.ReadAll(reading{p})
+	out, err := io.ReadAll(processReader{p})
 	if err != nil {
 		t.Error(err)
 	}
 	p.Wait()
-	return string(text), nil
+	return string(out), nil
 }
 
-type reading struct{ p Process }
+type processReader struct{ p Process }
 
-func (r reading) Read(b []byte) (int, error) { return r.p.Read(b) }
+func (r processReader) Read(b []byte) (int, error) { return r.p.Read(b) }
 
-// The command has its limits and secrets in both ways in which it may be started, and older wrappers are told instead.
-func TestLimitsAndSecretsReachTheCommand(t *testing.T) {
+// Limits and secrets must apply both with ptrace and with a child. The spec's Command is only a notice for older
+// wrappers, so Script must run instead.
+func TestPrepareAppliesLimitsAndSecrets(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "password")
 	if err := os.WriteFile(file, []byte("swordfish\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -45,32 +46,32 @@ func TestLimitsAndSecretsReachTheCommand(t *testing.T) {
 		Command: saltpeter.TooOldCommand, Script: `ulimit -n; ulimit -c; test "$PASSWORD" = swordfish && echo "it is $PASSWORD"`,
 		Secrets: map[string]saltpeter.Secret{"PASSWORD": {File: file}}, Limits: saltpeter.Limits{"nofile": 77, "core": 0},
 	}
-	for name, e := range map[string]*processExecutor{"held": {holds: true, self: selfChild(), env: os.Environ()}, "child": {self: selfChild(), env: os.Environ()}} {
-		if got, err := written(t, e, spec); err != nil || got != "77\n0\nit is ***\n" {
+	for name, executor := range map[string]*processExecutor{"held": {usePtrace: true, childCommand: selfChildCommand(), env: os.Environ()}, "child": {childCommand: selfChildCommand(), env: os.Environ()}} {
+		if got, err := runAndReadOutput(t, executor, spec); err != nil || got != "77\n0\nit is ***\n" {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}
 		for limit, want := range map[string]string{"magic": "not known", saltpeter.LimitMemory: "need systemd"} {
 			if _, err := os.Stat(systemdDir); err == nil && limit == saltpeter.LimitMemory {
 				continue
 			}
-			if got, err := written(t, e, &saltpeter.Spec{Script: "echo ran", Limits: saltpeter.Limits{limit: 1 << 30}}); err == nil || !strings.Contains(err.Error(), want) {
+			if got, err := runAndReadOutput(t, executor, &saltpeter.Spec{Script: "echo ran", Limits: saltpeter.Limits{limit: 1 << 30}}); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s with limit %s: %q, %v", name, limit, got, err)
 			}
 		}
 	}
 }
 
-func TestUnitName(t *testing.T) {
-	if got, want := unitName("día 1/2@x_1798020759", 42), "sp_command-d_a_1_2_x_1798020759-42.scope"; got != want {
+func TestCommandUnitName(t *testing.T) {
+	if got, want := commandUnitName("día 1/2@x_1798020759", 42), "sp_command-d_a_1_2_x_1798020759-42.scope"; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
-	if got := unitName(strings.Repeat("x", 300)+"_17", 42); len(got) > 255 || !strings.HasSuffix(got, "x_17-42.scope") {
+	if got := commandUnitName(strings.Repeat("x", 300)+"_17", 42); len(got) > 255 || !strings.HasSuffix(got, "x_17-42.scope") {
 		t.Errorf("%s has %d letters", got, len(got))
 	}
 }
 
-// A limit that systemd took and the kernel doesn't hold is none.
-func TestLimitsThatTheKernelHolds(t *testing.T) {
+// A limit counts only if the kernel enforces it, even if systemd accepted it.
+func TestControllerEnforced(t *testing.T) {
 	root := t.TempDir()
 	dir := filepath.Join(root, "system.slice", "u.scope")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -79,9 +80,9 @@ func TestLimitsThatTheKernelHolds(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "memory.max"), []byte("1"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range []struct {
-		groups, controller string
-		want               bool
+	for _, tt := range []struct {
+		cgroups, controller string
+		want                bool
 	}{
 		{"0::/system.slice/u.scope\n", "memory", true},
 		{"0::/system.slice/u.scope\n", "cpu", false},
@@ -89,8 +90,8 @@ func TestLimitsThatTheKernelHolds(t *testing.T) {
 		{"3:cpu,cpuacct:/system.slice/u.scope\n0::/x\n", "cpu", true},
 		{"4:memory:/\n1:name=systemd:/system.slice/u.scope\n0::/elsewhere/u.scope\n", "memory", false},
 	} {
-		if got := counts(c.groups, "u.scope", c.controller, root); got != c.want {
-			t.Errorf("%s of %q: %v", c.controller, c.groups, got)
+		if got := controllerEnforced(tt.cgroups, "u.scope", tt.controller, root); got != tt.want {
+			t.Errorf("%s of %q: %v", tt.controller, tt.cgroups, got)
 		}
 	}
 }

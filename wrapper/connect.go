@@ -10,66 +10,68 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// steadyAfter is how long a connection must have worked for its end to count as the first break.
-const steadyAfter = 5 * time.Second
+// stableAfter is how long a connection must have worked for its loss to reset the dial backoff.
+const stableAfter = 5 * time.Second
 
-// leaderless is the longest pause between two looks for a node that hears a leader, while the one in use answers and hears none.
-// When there is a leader again, most wrappers learn it from the node in use; the others find another node before they are taken
-// for lost.
-const leaderless = 40 * time.Second
+// maxLeaderlessDialDelay is the longest delay between searches for a node that is in contact with the leader, while the
+// current node responds but has no such contact. Once a leader is elected, most wrappers learn that from their current
+// node. The others find another node before their targets are assumed lost.
+const maxLeaderlessDialDelay = 40 * time.Second
 
-// link is one connection of a session: what is to be sent on it, and what was learnt from it.
+// link is a session's state for one gateway connection: the items waiting to be sent, and what the node has reported.
 type link struct {
 	Link
-	url       string
-	challenge *wire.Message
-	cancel    context.CancelFunc
-	out       chan outItem // to the writer, which takes the next when it is done with the last
-	next      *outItem     // built, not taken yet
-	control   []*wire.Message
+	url          string
+	challenge    *wire.Message
+	cancel       context.CancelFunc
+	outgoing     chan outbound // unbuffered; read by the writer goroutine
+	nextItem     *outbound     // built, but not yet passed to the writer
+	controlQueue []*wire.Message
 
-	hello    bool // hello was sent and is not answered
-	retryAt  time.Time
-	accepted bool // hello or resume was answered: the node works for us
-	opened   time.Time
-	age      time.Duration // of the leader contact as last reported; negative = never
-	waiting  time.Time     // since when an answer is due; zero = none is
-	beatAt   time.Time
-	beats    uint64
-	targets  []*targetConn // by ordinal
-	numbers  int           // how many ordinals were given
-	parting                // of a wrapper that waits
+	helloPending     bool // hello was sent and has no response yet
+	helloRetryAt     time.Time
+	accepted         bool // the node accepted a hello or resume
+	openedAt         time.Time
+	leaderAge        time.Duration // reported time since the node's last leader contact; negative if never
+	awaitingSince    time.Time     // when the wait for a response began; zero if none is pending
+	lastHeartbeat    time.Time
+	heartbeatCount   uint64
+	targets          []*targetConn // sorted by ordinal
+	nextOrdinal      int           // also the number of ordinals assigned so far
+	standbyLinkState               // used only by a standby wrapper
 }
 
-// targetConn is a target's place on one connection.
+// targetConn is the protocol state of one target on one connection.
 type targetConn struct {
-	ord     int // what stands for the target there
-	t       *target
-	mayAsk  bool // hello's answer lists it
-	open    bool // the node takes the winner's updates
-	resume  time.Time
-	resumed bool // resume was sent and is not answered
+	ordinal        int // identifies the target in messages on this connection
+	target         *target
+	mayRequest     bool // start requests may be sent, as when the response to hello lists the run
+	acceptsUpdates bool // the node knows that this wrapper is the grant holder
+	resumeAt       time.Time
+	resumePending  bool // resume was sent and has no response yet
 
-	pos                                          uint64 // the number to send next
-	low                                          uint64 // everything below it is in the replicated state, as this node said
-	startedSent, softSent, remarkSent, finalSent bool
+	nextSeq                                              uint64 // sequence number of the next frame to send
+	ackedSeq                                             uint64 // this node has acknowledged all lower sequence numbers
+	startedSent, softTimeoutSent, warningSent, finalSent bool
 }
 
-type outItem struct {
+// outbound is an item for a link's writer: a control message, or an output frame if msg is nil.
+type outbound struct {
 	msg   *wire.Message
 	frame wire.Frame
 }
 
+// inbound is a message that was received on a link, or the error that ended the link.
 type inbound struct {
-	l   *link
-	msg *wire.Message
-	err error
+	link *link
+	msg  *wire.Message
+	err  error
 }
 
-// run starts the link's reader and writer. They end with ctx or with the connection.
-func (l *link) run(ctx context.Context, s *Session) {
+// start starts the link's reader and writer goroutines. They exit when ctx is done or the connection fails.
+func (l *link) start(ctx context.Context, s *Session) {
 	ctx, l.cancel = context.WithCancel(ctx)
-	tell := func(in inbound) bool {
+	deliver := func(in inbound) bool {
 		select {
 		case s.inbound <- in:
 			return in.err == nil
@@ -79,15 +81,15 @@ func (l *link) run(ctx context.Context, s *Session) {
 	}
 	s.wg.Go(func() {
 		for ok := true; ok; {
-			m, err := l.Recv(ctx)
-			ok = tell(inbound{l, m, err})
+			msg, err := l.Recv(ctx)
+			ok = deliver(inbound{l, msg, err})
 		}
 	})
 	s.wg.Go(func() {
 		for {
 			var err error
 			select {
-			case item := <-l.out:
+			case item := <-l.outgoing:
 				if item.msg != nil {
 					err = l.Send(ctx, item.msg)
 				} else {
@@ -97,315 +99,338 @@ func (l *link) run(ctx context.Context, s *Session) {
 				return
 			}
 			if err != nil {
-				tell(inbound{l, nil, err})
+				deliver(inbound{l, nil, err})
 				return
 			}
 		}
 	})
 }
 
-// offer gives the channel and the item to send next; a nil channel if there is none. Updates of targets are only taken from
-// a session that is given.
-func (l *link) offer(updates *Session) (chan<- outItem, outItem) {
+// nextSend returns the writer's channel and the next item to send on it. The channel is nil if there is nothing to
+// send. Control messages go first. Target updates are included only if session is not nil.
+func (l *link) nextSend(session *Session) (chan<- outbound, outbound) {
 	if l == nil {
-		return nil, outItem{}
+		return nil, outbound{}
 	}
-	if l.next == nil && len(l.control) > 0 {
-		l.next = &outItem{msg: l.control[0]}
-		l.control = l.control[1:]
+	if l.nextItem == nil && len(l.controlQueue) > 0 {
+		l.nextItem = &outbound{msg: l.controlQueue[0]}
+		l.controlQueue = l.controlQueue[1:]
 	}
-	if l.next == nil && updates != nil {
-		l.next = updates.nextUpdate(l)
+	if l.nextItem == nil && session != nil {
+		l.nextItem = session.nextUpdate(l)
 	}
-	if l.next == nil {
-		return nil, outItem{}
+	if l.nextItem == nil {
+		return nil, outbound{}
 	}
-	return l.out, *l.next
+	return l.outgoing, *l.nextItem
 }
 
-// queue adds a control message to which the gateway owes an answer.
-func (l *link) queue(m *wire.Message, now time.Time) {
-	l.control = append(l.control, m)
-	if l.waiting.IsZero() {
-		l.waiting = now
+// enqueue queues a control message to which the gateway must respond.
+func (l *link) enqueue(msg *wire.Message, now time.Time) {
+	l.controlQueue = append(l.controlQueue, msg)
+	if l.awaitingSince.IsZero() {
+		l.awaitingSince = now
 	}
 }
 
-// sick reports whether other nodes should be tried: this one is silent, or cut off from the leader.
-func (l *link) sick(now time.Time) bool { return l.age < 0 || l.age > sickAfter || l.silent(now) }
-
-func (l *link) silent(now time.Time) bool {
-	return !l.waiting.IsZero() && now.Sub(l.waiting) > sickAfter
+// unhealthy reports whether the node has stopped responding or has lost contact with the leader. If so, the session
+// tries other nodes.
+func (l *link) unhealthy(now time.Time) bool {
+	return l.leaderAge < 0 || l.leaderAge > unhealthyAfter || l.unresponsive(now)
 }
 
-// connOf gives a target's place on the connection, nil if it has none.
-func (l *link) connOf(t *target) *targetConn {
+func (l *link) unresponsive(now time.Time) bool {
+	return !l.awaitingSince.IsZero() && now.Sub(l.awaitingSince) > unhealthyAfter
+}
+
+// connByTarget returns the state of t on this connection, or nil if t is not attached to it. l may be nil.
+func (l *link) connByTarget(t *target) *targetConn {
 	if l == nil {
 		return nil
 	}
-	for _, place := range l.targets {
-		if place.t == t {
-			return place
+	for _, conn := range l.targets {
+		if conn.target == t {
+			return conn
 		}
 	}
 	return nil
 }
 
-// at gives the place that an ordinal stands for, nil if there is none any more.
-func (l *link) at(ord int) *targetConn {
-	i, ok := slices.BinarySearchFunc(l.targets, ord, func(place *targetConn, ord int) int { return cmp.Compare(place.ord, ord) })
+// connByOrdinal returns the state of the target with the given ordinal, or nil if that target is no longer attached.
+func (l *link) connByOrdinal(ordinal int) *targetConn {
+	i, ok := slices.BinarySearchFunc(l.targets, ordinal, func(conn *targetConn, ordinal int) int { return cmp.Compare(conn.ordinal, ordinal) })
 	if !ok {
 		return nil
 	}
 	return l.targets[i]
 }
 
-// add gives a target the next ordinal.
-func (l *link) add(place *targetConn) {
-	place.ord = l.numbers
-	l.numbers++
-	l.targets = append(l.targets, place)
+// addConn attaches a target to the connection, and assigns it the next ordinal.
+func (l *link) addConn(conn *targetConn) {
+	conn.ordinal = l.nextOrdinal
+	l.nextOrdinal++
+	l.targets = append(l.targets, conn)
 }
 
-// tendDial dials when there is no connection, and tries other nodes when the one in use is sick.
-func (s *Session) tendDial(ctx context.Context) {
-	if s.cand != nil && s.now.Sub(s.cand.opened) > sickAfter {
-		s.drop(s.cand, "no answer")
+// maybeDial dials in the background if there is no connection, or if the current one is unhealthy. The result arrives
+// on s.dialResults.
+func (s *Session) maybeDial(ctx context.Context) {
+	if s.candidate != nil && s.now.Sub(s.candidate.openedAt) > unhealthyAfter {
+		s.dropLink(s.candidate, "no answer")
 	}
 	switch {
-	case s.dialing || s.cand != nil || s.mute():
+	case s.dialing || s.candidate != nil || s.nothingToReport():
 		return
-	case s.cur != nil && !s.cur.sick(s.now):
-		if !s.cur.waiting.IsZero() {
-			s.wakeBy(s.cur.waiting.Add(sickAfter + time.Millisecond))
+	case s.current != nil && !s.current.unhealthy(s.now):
+		if !s.current.awaitingSince.IsZero() {
+			// Check again when the pending response becomes overdue.
+			s.wakeBy(s.current.awaitingSince.Add(unhealthyAfter + time.Millisecond))
 		}
 		return
-	case s.now.Before(s.dialAt):
-		s.wakeBy(s.dialAt)
+	case s.now.Before(s.nextDialAt):
+		s.wakeBy(s.nextDialAt)
 		return
 	}
-	if s.cur == nil && s.tries > 0 {
-		s.askOthers()
+	if s.current == nil && s.dialAttempts > 0 {
+		s.loadSharedURLs()
 	}
-	urls, want := s.dialOrder()
+	urls, validate := s.dialOrder()
 	s.dialing = true
 	s.wg.Go(func() {
-		d, err := race(ctx, s.parts.Dialer, urls, want)
+		winner, err := dialFirst(ctx, s.deps.Dialer, urls, validate)
 		select {
-		case s.dialed <- raceResult{d, err}:
+		case s.dialResults <- dialResult{winner, err}:
 		case <-ctx.Done():
 			if err == nil {
-				d.link.Close()
+				winner.link.Close()
 			}
 		}
 	})
 }
 
-// mute reports whether there is nothing left to tell any node: what still runs here is not in the replicated state.
-func (s *Session) mute() bool {
-	return s.told && !s.waits.takes() && !slices.ContainsFunc(s.targets, func(t *target) bool { return t.phase != phaseGone && !t.disowned })
+// nothingToReport reports whether the session no longer needs a connection: it expects no more runs, and every target
+// is either done or unknown to the cluster.
+func (s *Session) nothingToReport() bool {
+	return s.gotRuns && !s.standby.acceptsLaunches() && !slices.ContainsFunc(s.targets, func(t *target) bool { return t.phase != phaseDone && !t.orphaned })
 }
 
-// dialOrder gives the URLs in an order of their own for every wrapper, so that a launch on many machines doesn't meet in one
-// node; those that the launch prefers come first, those that sent us elsewhere late, the one in use last. What is dialed beside a sick
-// connection must hear the leader itself.
+// dialOrder returns the gateway URLs in the order in which to dial them, and a function that validates a challenge.
+//
+// The URLs are shuffled, so that the wrappers of a large launch don't all connect to one node. The launch's preferred
+// URLs come first, nodes that turned this wrapper away come later, and the current node comes last. If there is a
+// current connection, a new node is accepted only if it is in contact with the leader.
 func (s *Session) dialOrder() ([]string, func(*wire.Message) error) {
 	urls := shuffled(s.urls)
-	later := func(url string) int {
+	rank := func(url string) int {
 		if slices.Contains(s.opts.First, url) {
 			return 0
 		}
 		return 1
 	}
-	slices.SortStableFunc(urls, func(a, b string) int { return cmp.Or(cmp.Compare(s.sentAway[a], s.sentAway[b]), later(a)-later(b)) })
-	cluster, waits := s.opts.Cluster, s.waits.takes() && len(s.targets) == 0
-	want := func(m *wire.Message) error {
-		if waits && !m.Waits {
-			return errNoWaiting
+	slices.SortStableFunc(urls, func(a, b string) int {
+		return cmp.Or(cmp.Compare(s.rejectionCounts[a], s.rejectionCounts[b]), rank(a)-rank(b))
+	})
+	cluster, needsStandby := s.opts.Cluster, s.standby.acceptsLaunches() && len(s.targets) == 0
+	validate := func(msg *wire.Message) error {
+		if needsStandby && !msg.Waits {
+			return errNoStandbySupport
 		}
-		return wantChallenge(m, cluster)
+		return validateChallenge(msg, cluster)
 	}
-	if s.cur == nil {
-		return urls, want
+	if s.current == nil {
+		return urls, validate
 	}
-	if i := slices.Index(urls, s.cur.url); i >= 0 {
-		urls = append(slices.Delete(urls, i, i+1), s.cur.url)
+	if i := slices.Index(urls, s.current.url); i >= 0 {
+		urls = append(slices.Delete(urls, i, i+1), s.current.url)
 	}
-	return urls, func(m *wire.Message) error { return cmp.Or(want(m), wantFresh(m)) }
+	return urls, func(msg *wire.Message) error { return cmp.Or(validate(msg), requireLeaderContact(msg)) }
 }
 
-// learnURLs takes up where gateways are now, which may be others than a node told before. Those of the launch stay: one may be an address
-// that always leads to some node.
-func (s *Session) learnURLs(list string) {
-	told, err := parseURLs(list)
+// updateURLs replaces the previously reported gateways with the comma-separated list that a node has just sent. The
+// launch's URLs are always kept, because one of them may be a stable address that always leads to some node.
+func (s *Session) updateURLs(list string) {
+	reported, err := parseURLs(list)
 	if err != nil {
 		s.log.Warn("ignoring a node's list of gateways", "err", err)
 		return
 	}
-	s.share(told)
-	s.urls, _ = preferred(slices.Concat(s.opts.URLs, told))
+	s.shareURLs(reported)
+	s.urls, _ = dedupURLs(slices.Concat(s.opts.URLs, reported))
 }
 
-func (s *Session) onDialed(ctx context.Context, d raceResult) {
+func (s *Session) onDialed(ctx context.Context, result dialResult) {
 	s.dialing = false
-	if d.err != nil {
-		if s.tries&(s.tries-1) == 0 { // less and less often: nodes may be away for hours
-			s.log.Warn("no gateway answers", "tries", s.tries+1, "err", d.err)
+	if result.err != nil {
+		// Log only at powers of two, because the nodes may be unreachable for hours.
+		if s.dialAttempts&(s.dialAttempts-1) == 0 {
+			s.log.Warn("no gateway answers", "tries", s.dialAttempts+1, "err", result.err)
 		}
-		s.pause()
-		if s.cur != nil && !s.cur.silent(s.now) {
-			s.dialAt = s.now.Add(leaderless/2 + rand.N(leaderless/2))
+		s.scheduleRedial()
+		if s.current != nil && !s.current.unresponsive(s.now) {
+			s.nextDialAt = s.now.Add(maxLeaderlessDialDelay/2 + rand.N(maxLeaderlessDialDelay/2))
 		}
 		return
 	}
-	l := &link{Link: d.link, url: d.url, challenge: d.challenge, out: make(chan outItem), opened: s.now, age: leaderAge(d.challenge)}
-	if s.cur == nil {
-		s.cur = l
+	l := &link{Link: result.link, url: result.url, challenge: result.challenge, outgoing: make(chan outbound), openedAt: s.now, leaderAge: parseLeaderAge(result.challenge)}
+	if s.current == nil {
+		s.current = l
 	} else {
-		s.cand = l
+		s.candidate = l
 	}
-	l.run(ctx, s)
-	s.open(l)
+	l.start(ctx, s)
+	s.beginHandshake(l)
 }
 
-// pause sets the time of the next dial. Beside a connection that is only cut off from the leader there is less hurry.
-func (s *Session) pause() {
-	wait := backoff(s.tries)
-	if s.cur != nil {
-		wait *= 3
+// scheduleRedial sets the time of the next dial, and advances the backoff. The delay is longer while a connection still
+// exists, because replacing it is less urgent.
+func (s *Session) scheduleRedial() {
+	delay := dialBackoff(s.dialAttempts)
+	if s.current != nil {
+		delay *= 3
 	}
-	s.dialAt = s.now.Add(wait)
-	s.tries++
+	s.nextDialAt = s.now.Add(delay)
+	s.dialAttempts++
 }
 
-// open begins on a new connection: with hello if a run may still be asked for, else by resuming all targets.
-func (s *Session) open(l *link) {
-	if !s.helloRefused && s.wantsStart() && (s.waits == nil || l.challenge.Waits) {
-		l.hello = true
-		l.queue(s.hello(l), s.now)
+// beginHandshake starts the protocol on a new connection. It sends hello if the wrapper may still need to request a
+// start. Otherwise it resumes all targets.
+func (s *Session) beginHandshake(l *link) {
+	if !s.helloRejected && s.needsHello() && (s.standby == nil || l.challenge.Waits) {
+		l.helloPending = true
+		l.enqueue(s.helloMessage(l), s.now)
 		return
 	}
 	for _, t := range s.targets {
-		s.connFor(l, t)
+		s.attachForResume(l, t)
 	}
 }
 
-// wantsStart reports whether anything is still to be asked.
-func (s *Session) wantsStart() bool {
-	if !s.told || s.waits.takes() {
+// needsHello reports whether the wrapper still expects runs, or has a target that is still trying to start.
+func (s *Session) needsHello() bool {
+	if !s.gotRuns || s.standby.acceptsLaunches() {
 		return true
 	}
 	return slices.ContainsFunc(s.targets, func(t *target) bool {
-		return t.phase == phaseNew || t.phase == phaseLock || t.phase == phaseAsk || t.phase == phaseLocked
+		return t.phase == phaseNew || t.phase == phaseAwaitLock || t.phase == phaseRequesting || t.phase == phaseLockFailed
 	})
 }
 
-// connFor gives a target a place on the connection, where it is resumed, unless nobody needs to hear of it any more.
-func (s *Session) connFor(l *link, t *target) {
-	if t.phase == phaseGone || t.disowned {
+// attachForResume attaches t to the connection and schedules its resume message. It skips targets that have nothing
+// more to report.
+func (s *Session) attachForResume(l *link, t *target) {
+	if t.phase == phaseDone || t.orphaned {
 		return
 	}
-	l.add(&targetConn{t: t, resume: s.now})
+	l.addConn(&targetConn{target: t, resumeAt: s.now})
 }
 
-// tendLink sends what is due: heartbeats, hello and resume again after a retry.
-func (s *Session) tendLink(l *link) {
+// sendDue queues the messages that are due on l: a retried hello, resumes, a standby wrapper's drain notice, and the
+// heartbeat.
+func (s *Session) sendDue(l *link) {
 	if l == nil {
 		return
 	}
-	if !l.retryAt.IsZero() {
-		if s.now.Before(l.retryAt) {
-			s.wakeBy(l.retryAt)
+	if !l.helloRetryAt.IsZero() {
+		if s.now.Before(l.helloRetryAt) {
+			s.wakeBy(l.helloRetryAt)
 		} else {
-			l.retryAt = time.Time{}
-			l.queue(s.hello(l), s.now)
+			l.helloRetryAt = time.Time{}
+			l.enqueue(s.helloMessage(l), s.now)
 		}
 	}
-	for _, place := range l.targets {
-		if place.resume.IsZero() {
+	for _, conn := range l.targets {
+		if conn.resumeAt.IsZero() {
 			continue
 		}
-		if s.now.Before(place.resume) {
-			s.wakeBy(place.resume)
+		if s.now.Before(conn.resumeAt) {
+			s.wakeBy(conn.resumeAt)
 			continue
 		}
-		place.resume, place.resumed = time.Time{}, true
-		m := s.introduce(wire.TypeResume)
-		m.Run, m.Secret, m.Launch, m.RunNum, m.Target = place.ord, place.t.secret[:], place.t.launch, place.t.entry.RunNum, place.t.entry.Target
-		l.queue(m, s.now)
+		conn.resumeAt, conn.resumePending = time.Time{}, true
+		msg := s.newIdentifiedMessage(wire.TypeResume)
+		msg.Run, msg.Secret, msg.Launch, msg.RunNum, msg.Target = conn.ordinal, conn.target.secret[:], conn.target.launch, conn.target.entry.RunNum, conn.target.entry.Target
+		l.enqueue(msg, s.now)
 	}
-	s.tendParting(l)
-	s.tendBeat(l) // from the first moment: the answer tells whether the node still hears the leader
+	s.maybeSendDrain(l)
+	// Heartbeats start as soon as the connection opens, because the response shows whether the node is still in contact
+	// with the leader.
+	s.maybeHeartbeat(l)
 }
 
-// setBeat sets the time between heartbeats. One goes out at once, to say so.
-func (s *Session) setBeat(every time.Duration) {
-	if s.waits != nil {
-		every = min(every, s.beat) // runs of different settings share the connection
+// setHeartbeatInterval changes the time between heartbeats. A change triggers an immediate heartbeat, which announces
+// the new interval to the node.
+func (s *Session) setHeartbeatInterval(interval time.Duration) {
+	if s.standby != nil {
+		// Runs with different settings share a standby wrapper's connection, so the shortest interval applies.
+		interval = min(interval, s.heartbeatInterval)
 	}
-	if every = max(every, minRetry); every == s.beat {
+	if interval = max(interval, minRetryDelay); interval == s.heartbeatInterval {
 		return
 	}
-	s.beat = every
-	for _, l := range []*link{s.cur, s.cand} {
+	s.heartbeatInterval = interval
+	for _, l := range []*link{s.current, s.candidate} {
 		if l != nil {
-			l.beatAt = time.Time{}
+			l.lastHeartbeat = time.Time{}
 		}
 	}
 }
 
-func (s *Session) tendBeat(l *link) {
-	if due := l.beatAt.Add(s.beat); s.now.Before(due) {
+func (s *Session) maybeHeartbeat(l *link) {
+	if due := l.lastHeartbeat.Add(s.heartbeatInterval); s.now.Before(due) {
 		s.wakeBy(due)
 		return
 	}
-	l.beatAt = s.now
-	l.beats++
-	if len(l.control) < 16 { // a connection that takes nothing needs no more of them
-		l.queue(&wire.Message{Type: wire.TypeBeat, N: l.beats, AfterMS: s.beat.Milliseconds()}, s.now)
+	l.lastHeartbeat = s.now
+	l.heartbeatCount++
+	// Don't pile up heartbeats on a stalled connection.
+	if len(l.controlQueue) < 16 {
+		l.enqueue(&wire.Message{Type: wire.TypeBeat, N: l.heartbeatCount, AfterMS: s.heartbeatInterval.Milliseconds()}, s.now)
 	}
-	s.wakeBy(s.now.Add(s.beat))
+	s.wakeBy(s.now.Add(s.heartbeatInterval))
 }
 
-// accept notes that a node works for us; one that was tried beside another takes its place.
-func (s *Session) accept(l *link) {
+// markAccepted records that the node has accepted this wrapper. If l is the candidate, it replaces the current
+// connection.
+func (s *Session) markAccepted(l *link) {
 	l.accepted = true
-	if l == s.cand {
-		old := s.cur
-		s.cur, s.cand = l, nil
-		s.drop(old, "another node is closer to the leader")
+	if l == s.candidate {
+		old := s.current
+		s.current, s.candidate = l, nil
+		s.dropLink(old, "another node is closer to the leader")
 	}
 }
 
-// drop gives a connection up.
-func (s *Session) drop(l *link, why string) {
+// dropLink closes a connection. If it was the current one, the candidate replaces it. Otherwise, or if there is no
+// candidate, dropLink schedules the next dial.
+func (s *Session) dropLink(l *link, reason string) {
 	if l == nil {
 		return
 	}
-	s.log.Info("connection given up", "url", l.url, "why", why)
+	s.log.Info("connection given up", "url", l.url, "why", reason)
 	if l.cancel != nil {
 		l.cancel()
 	}
 	l.Close()
-	if l.accepted && s.now.Sub(l.opened) > steadyAfter {
-		s.tries = 0
+	if l.accepted && s.now.Sub(l.openedAt) > stableAfter {
+		s.dialAttempts = 0
 	}
 	switch l {
-	case s.cand:
-		s.cand = nil
-		s.pause()
-	case s.cur:
-		s.cur, s.cand = s.cand, nil
-		if s.cur == nil {
-			s.pause()
+	case s.candidate:
+		s.candidate = nil
+		s.scheduleRedial()
+	case s.current:
+		s.current, s.candidate = s.candidate, nil
+		if s.current == nil {
+			s.scheduleRedial()
 		}
 	}
 }
 
-// leaderAge reads how long ago a node last heard the leader; negative = never.
-func leaderAge(m *wire.Message) time.Duration {
-	if m.LeaderAge == nil || *m.LeaderAge < 0 {
+// parseLeaderAge returns how long ago the sender of msg last had contact with the leader. The result is negative if it
+// never had any.
+func parseLeaderAge(msg *wire.Message) time.Duration {
+	if msg.LeaderAge == nil || *msg.LeaderAge < 0 {
 		return -1
 	}
-	return time.Duration(*m.LeaderAge) * time.Millisecond
+	return time.Duration(*msg.LeaderAge) * time.Millisecond
 }

@@ -11,111 +11,113 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// spoken is a fake node's record, asked by messages. Each wrapper has a connection.
-type spoken struct {
+// protocolClient implements contract.Wrappers by sending protocol messages to a fake node. It has one connection for
+// each wrapper.
+type protocolClient struct {
 	net   fakeNet
 	links map[saltpeter.Nonce]Link
 }
 
-func secretOf(n saltpeter.Nonce) []byte {
-	for _, s := range contract.Secrets {
-		if sha256.Sum256(s) == n {
-			return s
+func secretForNonce(nonce saltpeter.Nonce) []byte {
+	for _, secret := range contract.Secrets {
+		if sha256.Sum256(secret) == nonce {
+			return secret
 		}
 	}
 	return nil
 }
 
-// dial connects a wrapper anew.
-func (s spoken) dial(ctx context.Context, who saltpeter.Nonce) (Link, error) {
-	l, err := s.net.Dial(ctx, "wss://a")
+// dial opens a new connection for the wrapper with the given nonce.
+func (c protocolClient) dial(ctx context.Context, nonce saltpeter.Nonce) (Link, error) {
+	l, err := c.net.Dial(ctx, "wss://a")
 	if err == nil {
-		s.links[who] = l
+		c.links[nonce] = l
 		_, err = l.Recv(ctx) // the challenge
 	}
 	return l, err
 }
 
-// ask sends a message, and gives the first of some types that comes back. An answer that opens a target comes with an ack, before or after
-// it, which must not be taken for that of the next update.
-func ask(ctx context.Context, l Link, m *wire.Message, types ...wire.Type) (*wire.Message, error) {
-	if err := l.Send(ctx, m); err != nil {
+// roundTrip sends msg, and returns the first response that has one of the given types. A response that opens a target
+// for updates comes with an ack, before or after it. roundTrip consumes that ack, so that it is not mistaken for the
+// ack of the next update.
+func roundTrip(ctx context.Context, l Link, msg *wire.Message, types ...wire.Type) (*wire.Message, error) {
+	if err := l.Send(ctx, msg); err != nil {
 		return nil, err
 	}
-	got, err := answer(ctx, l, append(types, wire.TypeAck)...)
+	got, err := receiveType(ctx, l, append(types, wire.TypeAck)...)
 	switch {
 	case err != nil:
 	case got.Type == wire.TypeAck:
-		return answer(ctx, l, types...)
+		return receiveType(ctx, l, types...)
 	case got.Type == wire.TypeGrant || got.Next > 0:
-		_, err = answer(ctx, l, wire.TypeAck)
+		_, err = receiveType(ctx, l, wire.TypeAck)
 	}
 	return got, err
 }
 
-func answer(ctx context.Context, l Link, types ...wire.Type) (*wire.Message, error) {
+func receiveType(ctx context.Context, l Link, types ...wire.Type) (*wire.Message, error) {
 	for {
-		m, err := l.Recv(ctx)
+		msg, err := l.Recv(ctx)
 		if err != nil {
 			return nil, err
 		}
 		for _, want := range types {
-			if m.Type == want {
-				return m, nil
+			if msg.Type == want {
+				return msg, nil
 			}
 		}
 	}
 }
 
-func (s spoken) Start(ctx context.Context, a saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
-	l, err := s.dial(ctx, a.Nonce)
+func (c protocolClient) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
+	l, err := c.dial(ctx, req.Nonce)
 	if err != nil {
 		return saltpeter.GrantResponse{}, err
 	}
-	if _, err := ask(ctx, l, &wire.Message{Type: wire.TypeHello, Nonce: a.Nonce[:]}, wire.TypeRuns); err != nil {
+	if _, err := roundTrip(ctx, l, &wire.Message{Type: wire.TypeHello, Nonce: req.Nonce[:]}, wire.TypeRuns); err != nil {
 		return saltpeter.GrantResponse{}, err
 	}
-	m, err := ask(ctx, l, &wire.Message{Type: wire.TypeStart, Ask: a.Ask}, wire.TypeGrant, wire.TypeRefused)
+	msg, err := roundTrip(ctx, l, &wire.Message{Type: wire.TypeStart, Ask: req.Ask}, wire.TypeGrant, wire.TypeRefused)
 	if err != nil {
 		return saltpeter.GrantResponse{}, err
 	}
-	return saltpeter.GrantResponse{Granted: m.Type == wire.TypeGrant, Spec: m.Spec}, nil
+	return saltpeter.GrantResponse{Granted: msg.Type == wire.TypeGrant, Spec: msg.Spec}, nil
 }
 
-func (s spoken) Resume(ctx context.Context, a saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
-	l, err := s.dial(ctx, a.Nonce)
+func (c protocolClient) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
+	l, err := c.dial(ctx, req.Nonce)
 	if err != nil {
 		return saltpeter.ResumeResponse{}, err
 	}
-	m, err := ask(ctx, l, &wire.Message{Type: wire.TypeResume, RunNum: a.Ref.Run, Secret: secretOf(a.Nonce)}, wire.TypeGrant, wire.TypeResumed)
+	msg, err := roundTrip(ctx, l, &wire.Message{Type: wire.TypeResume, RunNum: req.Ref.Run, Secret: secretForNonce(req.Nonce)}, wire.TypeGrant, wire.TypeResumed)
 	if err != nil {
 		return saltpeter.ResumeResponse{}, err
 	}
-	state, _ := saltpeter.ParseTargetState(m.State)
-	return saltpeter.ResumeResponse{Winner: m.Next > 0, State: state, Done: m.Done, Next: m.Next, Spec: m.Spec}, nil
+	state, _ := saltpeter.ParseTargetState(msg.State)
+	return saltpeter.ResumeResponse{Winner: msg.Next > 0, State: state, Done: msg.Done, Next: msg.Next, Spec: msg.Spec}, nil
 }
 
-func (s spoken) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
-	l := s.links[reports[0].Nonce]
+func (c protocolClient) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
+	l := c.links[reports[0].Nonce]
 	var last *wire.Message
-	for _, u := range reports[0].Updates {
+	for _, update := range reports[0].Updates {
 		var err error
-		switch u.Kind {
+		switch update.Kind {
 		case saltpeter.UpdateOutput:
-			err = l.SendFrame(ctx, &wire.Frame{Kind: wire.FrameOutput, Seq: u.Seq, Data: u.Data})
+			err = l.SendFrame(ctx, &wire.Frame{Kind: wire.FrameOutput, Seq: update.Seq, Data: update.Data})
 		case saltpeter.UpdateSkip:
-			err = l.SendFrame(ctx, &wire.Frame{Kind: wire.FrameSkip, Seq: u.Seq, Covers: u.Covers, Skipped: u.Skipped})
+			err = l.SendFrame(ctx, &wire.Frame{Kind: wire.FrameSkip, Seq: update.Seq, Covers: update.Covers, Skipped: update.Skipped})
 		case saltpeter.UpdateStarted:
 			err = l.Send(ctx, &wire.Message{Type: wire.TypeStarted})
 		case saltpeter.UpdateDeclined:
-			err = l.Send(ctx, &wire.Message{Type: wire.TypeDeclined, Code: u.Code})
+			err = l.Send(ctx, &wire.Message{Type: wire.TypeDeclined, Code: update.Code})
 		case saltpeter.UpdateResult:
-			err = l.Send(ctx, &wire.Message{Type: wire.TypeResult, Seq: u.Seq, Code: u.Code})
+			err = l.Send(ctx, &wire.Message{Type: wire.TypeResult, Seq: update.Seq, Code: update.Code})
 		default:
 			err = errors.New("no such word")
 		}
 		if err == nil {
-			last, err = answer(ctx, l, wire.TypeAck)
+			last, err = receiveType(ctx, l, wire.TypeAck)
 		}
 		if err != nil {
 			return nil, err
@@ -124,10 +126,10 @@ func (s spoken) Report(ctx context.Context, reports []saltpeter.Report) ([]saltp
 	return []saltpeter.ReportResponse{{Ref: reports[0].Ref, Next: last.Next, Started: last.Started, Done: last.Ended}}, nil
 }
 
-func TestFakeNodesKeepTheContract(t *testing.T) {
+func TestFakeNodeSatisfiesContract(t *testing.T) {
 	contract.TestWrappers(t, true, func(t *testing.T) (contract.Wrappers, saltpeter.GrantRequest) {
-		s := spoken{net: fakeNet{"wss://a": &node{rec: newRecord(spec1())}}, links: map[saltpeter.Nonce]Link{}}
-		t.Cleanup(s.net["wss://a"].cutAll)
-		return s, saltpeter.GrantRequest{Ref: saltpeter.TargetRef{Run: 1}}
+		client := protocolClient{net: fakeNet{"wss://a": &fakeNode{state: newFakeState(defaultSpec())}}, links: map[saltpeter.Nonce]Link{}}
+		t.Cleanup(client.net["wss://a"].closeLinks)
+		return client, saltpeter.GrantRequest{Ref: saltpeter.TargetRef{Run: 1}}
 	})
 }

@@ -1,19 +1,29 @@
-// Package wrapper is sp_wrapper: the program on the machine that asks for the right to run a job's command, runs it and
-// reports what it did.
+// Package wrapper implements sp_wrapper, which runs on each machine. It requests permission to start a job's command,
+// runs the command, and reports its output and result. [Main] is the entry point, and [Session] implements the protocol
+// that internal/wire/PROTOCOL.md describes.
 //
-// A launcher starts it with a launch's id, the gateways' URLs and a token. It detaches, draws a secret, says hello to the
-// first gateway that answers and is told its runs. For each it takes the job's lock, asks to start, and on a grant starts
-// itself again as a child that waits; the child's process id goes into a journal on disk before the child may become the
-// command. Output goes out in numbered frames and is kept until it is in the replicated state.
+// A launcher starts the wrapper with a launch ID, the gateways' URLs and a token. The wrapper detaches, generates a
+// secret, and sends hello to the first gateway that responds. The response lists the wrapper's runs. For each run, the
+// wrapper acquires the job's lock and sends a start request. When it receives the grant, it starts a process that does
+// not run the command yet, writes that process's PID to a journal on disk, and only then lets the command run. Output
+// is sent in numbered frames, which are kept until they are in the replicated state.
 //
-// Ownership: one goroutine, Session.Run, owns everything about connections, runs and output. Goroutines beside it only
-// wait for one thing each and hand it to that loop: a reader and a writer per connection, a race of dials, a lock that is
-// waited for, an execution and the reader of its output. All are started and waited for by Session.Run, but for a write to a
-// job's log that hangs. A session reaches gateways, locks, the journal and the command's process only through the interfaces Dialer,
-// Locker, Journal and Executor, so that tests run it without processes or a network.
+// # Goroutines
 //
-// Invariants: a command is executed only on a grant for this wrapper's secret, at most 20 s of CLOCK_BOOTTIME after the
-// ask that the grant answers, and after its journal entry is on disk. The secret is never written anywhere. A frame's number and
-// bytes never change once it was sent. Nothing here ever blocks the command: what can't be kept is counted and left out.
-// No failure of a connection ends a command; only its timeout or a kill does.
+// The goroutine that calls [Session.Run] owns all state about connections, runs and output. Every other goroutine waits
+// for one thing and passes it to that loop. There is a reader and a writer for each connection, and a goroutine each
+// for dialing, waiting for a lock, executing a command and reading its output. Session.Run starts them all and waits
+// for them to exit, except for a write to a job log that hangs.
+//
+// A session reaches gateways, locks, the journal and processes only through the interfaces [Dialer], [Locker],
+// [Journal] and [Executor], so that tests can run it without processes or a network.
+//
+// # Invariants
+//
+//   - A command is executed only with a grant for this wrapper's secret, and only after its journal entry is on disk.
+//   - A command is executed at most 20 s of CLOCK_BOOTTIME after the start request that the grant answers.
+//   - The secret is never stored or logged.
+//   - A frame's sequence number and bytes never change after it was sent.
+//   - The wrapper never blocks the command. Output that can't be kept is counted and dropped.
+//   - A connection failure never ends a command. Only its timeout or a kill request does.
 package wrapper

@@ -14,85 +14,86 @@ import (
 )
 
 const (
-	execKillWait = time.Second           // for a hanging child, before it is killed
-	endPoll      = 50 * time.Millisecond // while a command is being ended
-	afterKill    = 2 * time.Second       // for what outlives even KILL, or left its session and holds the output
-	chunkSize    = 64 << 10              // read from the command at once
-	restLimit    = 1 << 20               // read after the end, where children are not waited for
-	defaultGrace = 10 * time.Second      // TERM → KILL
+	execKillDelay    = time.Second           // extra time for a child that hangs before the exec, until SIGKILL
+	exitPollInterval = 50 * time.Millisecond // between checks for surviving processes during termination
+	drainTimeout     = 2 * time.Second       // wait for processes that survive SIGKILL or escape with the output pipe
+	chunkSize        = 64 << 10              // bytes per read of the command's output
+	maxDrainBytes    = 1 << 20               // read after the command exits, if its children are not waited for
+	defaultKillGrace = 10 * time.Second      // between SIGTERM and SIGKILL
 )
 
-// The codes of targets whose command did not start.
-var codeNotStart, codeKilled = saltpeter.NotStarted.Code(), saltpeter.Killed.Code()
+// Exit codes that are reported for targets whose command did not start.
+var codeNotStarted, codeKilled = saltpeter.NotStarted.Code(), saltpeter.Killed.Code()
 
-// eventKind says what a goroutine beside the loop tells it.
+// eventKind identifies the type of an event.
 type eventKind int
 
 const (
-	eventLock      eventKind = iota // err nil: the job's lock is ours, release gives it back
-	eventStarted                    // the command was executed
-	eventDeclined                   // it was not and will not be
-	eventSoft                       // soft_timeout went by
-	eventEnded                      // it ended; all its output was handed over before
-	eventSucceeded                  // err nil: another wrapper waits in this one's place
+	eventLock        eventKind = iota // the wait for the job's lock ended; if err is nil, release unlocks it
+	eventStarted                      // the command was executed
+	eventDeclined                     // the command was not executed, and won't be
+	eventSoftTimeout                  // the job's soft_timeout elapsed
+	eventEnded                        // the command ended, and all its output was delivered
+	eventHandover                     // a handover ended; if err is nil, a new standby wrapper is ready
 )
 
-// event is one such thing, about one target.
+// event is a notification from a background goroutine to the session's loop. Every kind except eventHandover concerns
+// one target.
 type event struct {
-	kind    eventKind
-	t       *target
-	err     error
-	release func()
-	pid     int
-	began   time.Time
-	text    string
-	code    int
-	signal  int
-	cause   string
-	// unmatched says that the machine is none of the run's, since it is one under another name.
-	unmatched bool
-	held      bool   // it had ended before cause came: what it started held its output open
-	at        uint64 // ms since the command's start
+	kind      eventKind
+	target    *target
+	err       error
+	release   func()
+	pid       int
+	startedAt time.Time
+	text      string
+	code      int
+	signal    int
+	cause     string
+	// unmatched reports that the target is a duplicate: this machine already runs the command under another name.
+	unmatched      bool
+	outputHeldOpen bool   // the command had exited before the timeout or kill, but a child kept its output open
+	elapsedMS      uint64 // since the command started
 }
 
-// chunk is a piece of output on its way to the loop, which gives the buffer back.
+// chunk is a chunk of command output on its way to the session's loop. The loop must return the buffer through recycle.
 type chunk struct {
-	t    *target
-	data []byte
-	at   uint64
-	back chan<- []byte
+	target    *target
+	data      []byte
+	elapsedMS uint64
+	recycle   chan<- []byte
 }
 
-// execution brings one target from its grant to the end of its command. It runs in a goroutine of its own and ends by
-// itself; when the session is torn down, which a session with a running command never is but in tests, it kills.
+// execution runs one target's command, from the grant until the command ends. It has its own goroutine, which exits on
+// its own. If its context is canceled, it kills the command. Only tests cancel a session while a command is running.
 type execution struct {
-	t        *target
+	target   *target
 	spec     *saltpeter.Spec
-	entry    Entry         // without the process
-	deadline time.Duration // CLOCK_BOOTTIME
+	entry    Entry         // start fills in PID and Start
+	deadline time.Duration // latest CLOCK_BOOTTIME at which the command may start
 	journal  Journal
 	executor Executor
-	minion   Minion // nil = unknown
+	minion   Minion // nil if unknown
 	events   chan<- event
 	chunks   chan<- chunk
-	kills    chan time.Duration // grace; buffered, one is enough
+	kills    chan time.Duration // the grace period of a kill request; capacity 1
 
-	began   time.Time
-	gone    bool // the command itself has ended
-	held    bool // it had before it was to be ended: what it started held its output open
-	buf     chan []byte
-	reading atomic.Pointer[time.Time] // since when the output is read; nil while the session has what was read
+	startedAt        time.Time
+	exited           bool // the command's own process has exited
+	exitedBeforeKill bool // it had already exited when the timeout or kill request came
+	freeBuffers      chan []byte
+	readingSince     atomic.Pointer[time.Time] // when the current read began; nil between reads, as while the session is busy
 	// cancelPrepare interrupts Executor.Prepare, which may wait for a secret or a user's account.
 	cancelPrepare atomic.Pointer[context.CancelFunc]
 }
 
-// kill asks for the command's end. Asked again it changes nothing.
-func (x *execution) kill(grace time.Duration) {
+// kill requests that the command be terminated, with grace between SIGTERM and SIGKILL. Repeated calls have no effect.
+func (e *execution) kill(grace time.Duration) {
 	select {
-	case x.kills <- grace:
+	case e.kills <- grace:
 	default:
 	}
-	if cancel := x.cancelPrepare.Load(); cancel != nil {
+	if cancel := e.cancelPrepare.Load(); cancel != nil {
 		(*cancel)()
 	}
 }
@@ -103,290 +104,301 @@ func killedBeforeStart() event {
 }
 
 // prepare calls Executor.Prepare with a context that a kill cancels.
-func (x *execution) prepare(ctx context.Context) (Process, error) {
+func (e *execution) prepare(ctx context.Context) (Process, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	x.cancelPrepare.Store(&cancel)
-	if len(x.kills) > 0 {
+	e.cancelPrepare.Store(&cancel)
+	if len(e.kills) > 0 {
 		cancel()
 	}
-	return x.executor.Prepare(ctx, x.spec)
+	return e.executor.Prepare(ctx, e.spec)
 }
 
-func (x *execution) tell(ctx context.Context, n event) {
-	n.t = x.t
+func (e *execution) sendEvent(ctx context.Context, ev event) {
+	ev.target = e.target
 	select {
-	case x.events <- n:
+	case e.events <- ev:
 	case <-ctx.Done():
 	}
 }
 
-func (x *execution) run(ctx context.Context) {
-	p, err := x.prepare(ctx)
+// run prepares, starts and supervises the command. Its last event is eventDeclined or eventEnded.
+func (e *execution) run(ctx context.Context) {
+	proc, err := e.prepare(ctx)
 	if err != nil {
-		n := event{kind: eventDeclined, text: err.Error(), code: codeNotStart}
-		if len(x.kills) > 0 {
-			n = killedBeforeStart()
+		ev := event{kind: eventDeclined, text: err.Error(), code: codeNotStarted}
+		if len(e.kills) > 0 {
+			ev = killedBeforeStart()
 		}
-		x.tell(ctx, n)
+		e.sendEvent(ctx, ev)
 		return
 	}
-	defer p.Close()
-	if n := x.start(ctx, p); n.kind == eventDeclined {
-		p.Close() // ends a child that still waits
-		p.Wait()
-		p.Reap()
-		x.forget(&n)
-		x.tell(ctx, n)
+	defer proc.Close()
+	if ev := e.start(ctx, proc); ev.kind == eventDeclined {
+		proc.Close() // makes a child that is still waiting exit
+		proc.Wait()
+		proc.Reap()
+		e.removeJournalEntry(&ev)
+		e.sendEvent(ctx, ev)
 		return
 	}
-	x.began = time.Now()
-	x.tell(ctx, event{kind: eventStarted, pid: p.PID(), began: x.began})
-	cause := x.watch(ctx, p)
-	at := x.since()
-	cpuTime := x.cpuTime(p)
-	status := p.Reap()
-	n := event{kind: eventEnded, code: status.ExitStatus(), cause: cause, held: x.held && cause != wire.CauseExit, at: at}
+	e.startedAt = time.Now()
+	e.sendEvent(ctx, event{kind: eventStarted, pid: proc.PID(), startedAt: e.startedAt})
+	cause := e.supervise(ctx, proc)
+	elapsedMS := e.elapsedMS()
+	cpuTime := e.cpuTime(proc)
+	status := proc.Reap()
+	ev := event{kind: eventEnded, code: status.ExitStatus(), cause: cause, outputHeldOpen: e.exitedBeforeKill && cause != wire.CauseExit, elapsedMS: elapsedMS}
 	if status.Signaled() {
-		n.signal = int(status.Signal())
-		n.code = 128 + n.signal
+		ev.signal = int(status.Signal())
+		ev.code = 128 + ev.signal
 	}
 	if cause == wire.CauseExit {
-		n.text = exceededLimit(x.spec.Limits, n.code, cpuTime)
+		ev.text = explainExceededLimit(e.spec.Limits, ev.code, cpuTime)
 	}
-	x.forget(&n)
-	x.tell(ctx, n)
+	e.removeJournalEntry(&ev)
+	e.sendEvent(ctx, ev)
 }
 
 // cpuTime returns the CPU time of a process that has ended but is not yet reaped, if the job limits it.
-func (x *execution) cpuTime(p Process) time.Duration {
-	if _, limited := x.spec.Limits["cpu"]; !limited {
+func (e *execution) cpuTime(proc Process) time.Duration {
+	if _, limited := e.spec.Limits["cpu"]; !limited {
 		return 0
 	}
-	stat, _ := readStat(p.PID())
+	stat, _ := readStat(proc.PID())
 	return stat.cpuTime
 }
 
-// forget takes the entry out of the journal; the error is for the log.
-func (x *execution) forget(n *event) {
-	if err := x.journal.Remove(x.entry); err != nil {
-		n.err = err
+// removeJournalEntry removes the command from the journal. It stores any error in ev, for logging.
+func (e *execution) removeJournalEntry(ev *event) {
+	if err := e.journal.Remove(e.entry); err != nil {
+		ev.err = err
 	}
 }
 
-// start writes the journal and lets the child become the command.
-func (x *execution) start(ctx context.Context, p Process) event {
-	x.entry.PID, x.entry.Start = p.PID(), p.Start()
-	if err := x.journal.Write(x.entry); err != nil {
-		return event{kind: eventDeclined, text: err.Error(), code: codeNotStart}
+// start writes the journal entry and lets the prepared process run the command. It returns an eventStarted or
+// eventDeclined.
+func (e *execution) start(ctx context.Context, proc Process) event {
+	e.entry.PID, e.entry.Start = proc.PID(), proc.Start()
+	if err := e.journal.Write(e.entry); err != nil {
+		return event{kind: eventDeclined, text: err.Error(), code: codeNotStarted}
 	}
 	killed := killedBeforeStart()
 	select {
-	case <-x.kills:
+	case <-e.kills:
 		return killed
 	case <-ctx.Done():
 		return killed
 	default:
 	}
-	if x.minion != nil {
-		if other := x.minion.Begin(x.entry.Run); other != "" {
-			old, now := other, x.spec.Machine
-			if x.minion.Renamed() != "" {
-				old, now = now, old
+	if e.minion != nil {
+		if otherName := e.minion.Begin(e.entry.Run); otherName != "" {
+			oldName, newName := otherName, e.spec.Machine
+			if e.minion.Renamed() != "" {
+				oldName, newName = newName, oldName
 			}
-			return event{kind: eventDeclined, unmatched: true, code: codeNotStart, text: fmt.Sprintf(
-				"%s and %s are one machine, which runs the command as %s: the minion was renamed, so delete its old key: salt-key -d %s", old, now, other, old)}
+			return event{kind: eventDeclined, unmatched: true, code: codeNotStarted, text: fmt.Sprintf(
+				"%s and %s are one machine, which runs the command as %s: the minion was renamed, so delete its old key: salt-key -d %s", oldName, newName, otherName, oldName)}
 		}
 	}
 	done := make(chan error, 1)
-	go func() { done <- p.Exec(x.deadline) }()
-	err := x.awaitExec(ctx, p, done)
+	go func() { done <- proc.Exec(e.deadline) }()
+	err := e.awaitExec(ctx, proc, done)
 	if err == nil {
 		return event{kind: eventStarted}
 	}
-	n := event{kind: eventDeclined, text: err.Error(), code: codeNotStart}
+	declined := event{kind: eventDeclined, text: err.Error(), code: codeNotStarted}
 	select {
-	case <-x.kills:
+	case <-e.kills:
 		return killed
 	default:
-		return n
+		return declined
 	}
 }
 
-// errHangs is why a command was not started whose child had to be killed on its way.
-var errHangs = errors.New("its directory or shell can't be reached: their file system doesn't answer")
+// errStartHung reports that the child hung before it could execute the command, and had to be killed.
+var errStartHung = errors.New("its directory or shell can't be reached: their file system doesn't answer")
 
-// awaitExec waits for Exec. A child that hangs on its way, in a dead file system say, is killed when a kill comes, or once the
-// grant is too old for it to start. Before that Exec gets another execKillWait: where all is well, the kill then meets the
-// command, and where this process was stopped meanwhile, it first reads what the child did.
-func (x *execution) awaitExec(ctx context.Context, p Process, done <-chan error) error {
-	var kill chan time.Duration = x.kills
-	var late <-chan time.Time
-	stop, tooOld, killed := ctx.Done(), time.After(x.spec.ExecLimit()), false
+// awaitExec waits for the result of Process.Exec on done.
+//
+// The child may hang, for example on a dead file system. It is killed if a kill request arrives or the grant expires,
+// but only after a further execKillDelay. The delay lets a healthy child finish the exec, so that the kill request
+// applies to the command. It also lets a wrapper that was paused read the child's result first.
+func (e *execution) awaitExec(ctx context.Context, proc Process, done <-chan error) error {
+	var kills chan time.Duration = e.kills
+	var forceKill <-chan time.Time
+	canceled, grantExpired, killed := ctx.Done(), time.After(e.spec.ExecLimit()), false
 	for {
 		select {
 		case err := <-done:
 			if err != nil && killed {
-				return errHangs
+				return errStartHung
 			}
 			return err
-		case grace := <-kill:
-			x.kill(grace) // for whoever comes next
-			kill, late = nil, time.After(execKillWait)
-		case <-stop:
-			stop, late = nil, time.After(0)
-		case <-tooOld:
-			late = time.After(execKillWait)
-		case <-late:
+		case grace := <-kills:
+			e.kill(grace) // put the request back for start or supervise
+			kills, forceKill = nil, time.After(execKillDelay)
+		case <-canceled:
+			canceled, forceKill = nil, time.After(0)
+		case <-grantExpired:
+			forceKill = time.After(execKillDelay)
+		case <-forceKill:
 			killed = true
-			p.SignalAll(syscall.SIGKILL)
+			proc.SignalAll(syscall.SIGKILL)
 		}
 	}
 }
 
-func (x *execution) since() uint64 { return uint64(max(0, time.Since(x.began).Milliseconds())) }
+func (e *execution) elapsedMS() uint64 { return uint64(max(0, time.Since(e.startedAt).Milliseconds())) }
 
-// ending is the state of a command that is being ended.
-type ending struct {
-	cause string
-	late  string      // what came when the command had ended by itself already
-	kill  *time.Timer // when KILL follows TERM
-	last  *time.Timer // when whatever is left is not waited for any more
-	due   time.Time   // when last is to fire, for what came late
-	poll  *time.Ticker
+// termination is the state of terminating a command after a timeout or kill request.
+type termination struct {
+	cause         string
+	lateCause     string      // the timeout or kill that came after all of the command's processes had exited
+	killTimer     *time.Timer // fires when SIGKILL is due
+	drainTimer    *time.Timer // fires when the wait for remaining processes and output ends
+	drainDeadline time.Time   // when drainTimer is due; set only with lateCause
+	pollTicker    *time.Ticker
 }
 
-// watch waits for the command's end and ends it at its timeout or on a kill. The end is the end of the process, of its
-// output where children are waited for, and of all that it started where we ended it. It gives the cause.
-func (x *execution) watch(ctx context.Context, p Process) string {
-	read, gone := make(chan struct{}), make(chan struct{})
-	x.buf = make(chan []byte, 2)
-	x.buf <- make([]byte, chunkSize)
-	x.buf <- make([]byte, chunkSize)
-	go func() { defer close(read); x.read(ctx, p) }()
-	go func() { defer close(gone); p.Wait() }()
-	timeout, soft := timerFor(x.spec.Timeout), timerFor(x.spec.SoftTimeout)
-	e := ending{cause: wire.CauseExit, kill: timerFor(0), last: timerFor(0), poll: time.NewTicker(time.Hour)}
-	for _, t := range []*time.Timer{timeout, soft, e.kill, e.last} {
-		defer t.Stop()
+// supervise waits for the command to end, and terminates it on a timeout or kill request. It returns the cause, such as
+// wire.CauseExit.
+//
+// The command has ended when its process has exited and its output has been read. If the job waits for children, the
+// output must also be closed. If the wrapper terminated the command, all processes that the command started must have
+// exited too.
+func (e *execution) supervise(ctx context.Context, proc Process) string {
+	readDone, exited := make(chan struct{}), make(chan struct{})
+	e.freeBuffers = make(chan []byte, 2)
+	e.freeBuffers <- make([]byte, chunkSize)
+	e.freeBuffers <- make([]byte, chunkSize)
+	go func() { defer close(readDone); e.readOutput(ctx, proc) }()
+	go func() { defer close(exited); proc.Wait() }()
+	timeout, softTimeout := newOptionalTimer(e.spec.Timeout), newOptionalTimer(e.spec.SoftTimeout)
+	term := termination{cause: wire.CauseExit, killTimer: newOptionalTimer(0), drainTimer: newOptionalTimer(0), pollTicker: time.NewTicker(time.Hour)}
+	for _, timer := range []*time.Timer{timeout, softTimeout, term.killTimer, term.drainTimer} {
+		defer timer.Stop()
 	}
-	defer e.poll.Stop()
-	readEnded, procEnded, stop := false, false, ctx.Done()
-	for allEnded := false; !readEnded || !procEnded || (e.cause != wire.CauseExit && !allEnded); {
+	defer term.pollTicker.Stop()
+	readEnded, procEnded, canceled := false, false, ctx.Done()
+	for allEnded := false; !readEnded || !procEnded || (term.cause != wire.CauseExit && !allEnded); {
 		select {
-		case <-read:
-			read, readEnded = nil, true
-		case <-gone:
-			gone, procEnded, x.gone = nil, true, true
-			if !x.spec.WaitForChildren {
-				p.StopReading()
+		case <-readDone:
+			readDone, readEnded = nil, true
+		case <-exited:
+			exited, procEnded, e.exited = nil, true, true
+			if !e.spec.WaitForChildren {
+				proc.StopReading()
 			}
-		case <-soft.C:
-			x.tell(ctx, event{kind: eventSoft})
+		case <-softTimeout.C:
+			e.sendEvent(ctx, event{kind: eventSoftTimeout})
 		case <-timeout.C:
-			x.end(p, &e, wire.CauseTimeout, x.spec.KillGrace)
-		case grace := <-x.kills:
-			x.end(p, &e, wire.CauseKill, grace)
-		case <-stop:
-			stop = nil
-			x.end(p, &e, wire.CauseKill, time.Nanosecond)
-		case <-e.kill.C:
-			p.SignalAll(syscall.SIGKILL)
-			e.last.Reset(afterKill)
-		case <-e.poll.C:
-			if e.cause != wire.CauseExit && procEnded && !allEnded && !p.AnyAlive() {
+			e.terminate(proc, &term, wire.CauseTimeout, e.spec.KillGrace)
+		case grace := <-e.kills:
+			e.terminate(proc, &term, wire.CauseKill, grace)
+		case <-canceled:
+			canceled = nil
+			e.terminate(proc, &term, wire.CauseKill, time.Nanosecond)
+		case <-term.killTimer.C:
+			proc.SignalAll(syscall.SIGKILL)
+			term.drainTimer.Reset(drainTimeout)
+		case <-term.pollTicker.C:
+			if term.cause != wire.CauseExit && procEnded && !allEnded && !proc.AnyAlive() {
 				allEnded = true
-				e.kill.Stop()
-				e.last.Reset(afterKill)
+				term.killTimer.Stop()
+				term.drainTimer.Reset(drainTimeout)
 			}
-		case <-e.last.C:
-			if e.cause == wire.CauseExit {
-				if !readEnded && x.unsure(p, &e) {
-					e.wait()
+		case <-term.drainTimer.C:
+			if term.cause == wire.CauseExit {
+				if !readEnded && e.shouldKeepDraining(proc, &term) {
+					term.resetDrainTimer()
 					continue
 				}
-				e.cause = e.late
+				term.cause = term.lateCause
 			}
 			allEnded = true
-			p.SignalAll(syscall.SIGKILL) // what moved to a group of its own while the others were killed
-			p.StopReading()
+			// This catches processes that moved to a new group while the others were being killed.
+			proc.SignalAll(syscall.SIGKILL)
+			proc.StopReading()
 		}
 	}
-	return e.cause
+	return term.cause
 }
 
-// end begins to end the command. Once begun, it goes its way: a kill during a timeout's grace changes nothing.
-func (x *execution) end(p Process, e *ending, cause string, grace time.Duration) {
-	grace = cmp.Or(max(grace, 0), max(x.spec.KillGrace, 0), defaultGrace)
-	if e.cause != wire.CauseExit || e.late != "" {
+// terminate sends SIGTERM and schedules SIGKILL. Only the first call has an effect, so a kill request does not change
+// the grace period of a timeout.
+func (e *execution) terminate(proc Process, term *termination, cause string, grace time.Duration) {
+	grace = cmp.Or(max(grace, 0), max(e.spec.KillGrace, 0), defaultKillGrace)
+	if term.cause != wire.CauseExit || term.lateCause != "" {
 		return
 	}
-	x.held = x.gone
-	// Where nothing of it runs any more it has ended by itself, perhaps while this process was stopped: what it left
-	// is read, and only if somebody outside its session goes on holding its output does the cause count.
-	if p.AnyAlive() {
-		e.cause = cause
-		e.poll.Reset(endPoll)
+	e.exitedBeforeKill = e.exited
+	// If none of its processes is alive, the command ended on its own, perhaps while the wrapper was paused. Its
+	// remaining output is read, and cause applies only if a process outside its session keeps the output open.
+	if proc.AnyAlive() {
+		term.cause = cause
+		term.pollTicker.Reset(exitPollInterval)
 	} else {
-		e.late = cause
-		e.wait()
+		term.lateCause = cause
+		term.resetDrainTimer()
 	}
-	p.SignalAll(syscall.SIGTERM)
-	e.kill.Reset(grace)
+	proc.SignalAll(syscall.SIGTERM)
+	term.killTimer.Reset(grace)
 }
 
-// wait gives what is left of a command that ended by itself some time to be read.
-func (e *ending) wait() {
-	e.due = time.Now().Add(afterKill)
-	e.last.Reset(afterKill)
+// resetDrainTimer allows another drainTimeout for reading the output of a command that ended on its own.
+func (t *termination) resetDrainTimer() {
+	t.drainDeadline = time.Now().Add(drainTimeout)
+	t.drainTimer.Reset(drainTimeout)
 }
 
-// unsure reports whether the output may still be open for a harmless reason: the session has not taken what was read or only just has, something
-// of the command still runs, or this process was stopped and woke up after the deadline. Otherwise somebody outside the command's
-// session holds it open.
-func (x *execution) unsure(p Process, e *ending) bool {
-	since := x.reading.Load()
-	return since == nil || time.Since(*since) < endPoll || p.AnyAlive() || time.Since(e.due) > endPoll
+// shouldKeepDraining reports whether the output may still be unfinished for a harmless reason: the session has not
+// consumed the last chunk or has only just done so, one of the command's processes is alive, or the wrapper was paused
+// past the drain deadline. Otherwise, a process outside the command's session is keeping the output open.
+func (e *execution) shouldKeepDraining(proc Process, term *termination) bool {
+	since := e.readingSince.Load()
+	return since == nil || time.Since(*since) < exitPollInterval || proc.AnyAlive() || time.Since(term.drainDeadline) > exitPollInterval
 }
 
-// read hands the output to the loop until it ends, or until StopReading; then what lies in the pipe at that moment.
-func (x *execution) read(ctx context.Context, p Process) {
-	rest := 0
-	next := p.Read
+// readOutput sends the command's output to the session's loop until EOF or StopReading. It then drains the data that is
+// already in the pipe, up to maxDrainBytes.
+func (e *execution) readOutput(ctx context.Context, proc Process) {
+	drained := 0
+	read := proc.Read
 	for {
 		var buf []byte
 		select {
-		case buf = <-x.buf:
+		case buf = <-e.freeBuffers:
 		case <-ctx.Done():
 			return
 		}
-		began := time.Now()
-		x.reading.Store(&began)
-		n, err := next(buf)
-		x.reading.Store(nil)
+		start := time.Now()
+		e.readingSince.Store(&start)
+		n, err := read(buf)
+		e.readingSince.Store(nil)
 		if n > 0 {
 			select {
-			case x.chunks <- chunk{x.t, buf[:n], x.since(), x.buf}:
+			case e.chunks <- chunk{e.target, buf[:n], e.elapsedMS(), e.freeBuffers}:
 			case <-ctx.Done():
 				return
 			}
 		} else {
-			x.buf <- buf
+			e.freeBuffers <- buf
 		}
-		if rest > 0 {
-			rest += n
+		if drained > 0 {
+			drained += n
 		}
-		if err != nil && rest > 0 || rest > restLimit {
+		if err != nil && drained > 0 || drained > maxDrainBytes {
 			return
 		}
 		if err != nil {
-			next, rest = p.ReadRest, 1
+			read, drained = proc.ReadRest, 1
 		}
 	}
 }
 
-// timerFor gives a timer that fires after d, never if d is 0.
-func timerFor(d time.Duration) *time.Timer {
+// newOptionalTimer returns a timer that fires after d, or a stopped timer if d is not positive.
+func newOptionalTimer(d time.Duration) *time.Timer {
 	if d > 0 {
 		return time.NewTimer(d)
 	}

@@ -20,23 +20,24 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// ran is what an execution told.
-type ran struct {
-	declined, started, soft, ended *event
-	out                            bytes.Buffer
-	bytes                          int
+// executionResult collects the events and output of an execution.
+type executionResult struct {
+	declined, started, softTimeout, ended *event
+	out                                   bytes.Buffer
+	totalBytes                            int
 }
 
-// harness runs one execution with real processes.
-type harness struct {
-	x     *execution
-	state string
-	fate  chan *ran
-	begun chan struct{}
+// executionHarness runs one execution without a session, usually with real processes.
+type executionHarness struct {
+	execution *execution
+	stateDir  string
+	result    chan *executionResult
+	started   chan struct{}
 }
 
-// busy is how long a host that is busy may take for what is done in a second. Exact times are tested without real processes.
-const busy = 25 * time.Second
+// slowHostTimeout is how long a loaded host may take for work that normally takes a second. Exact timing is tested with
+// fake processes.
+const slowHostTimeout = 25 * time.Second
 
 func newSpec(command string) *saltpeter.Spec {
 	return &saltpeter.Spec{
@@ -44,75 +45,76 @@ func newSpec(command string) *saltpeter.Spec {
 	}
 }
 
-func testExecutor(extra ...string) *processExecutor {
-	return &processExecutor{self: append([]string{"/proc/self/exe", "sp_wrapper", modeChild}, extra...), env: os.Environ()}
+func newTestExecutor(extraArgs ...string) *processExecutor {
+	return &processExecutor{childCommand: append([]string{"/proc/self/exe", "sp_wrapper", modeChild}, extraArgs...), env: os.Environ()}
 }
 
-// begin starts an execution; output is kept up to 1 MiB and counted beyond.
-func begin(t *testing.T, spec *saltpeter.Spec, executor Executor) *harness {
+// startTestExecution starts an execution in the background. It keeps about the first MiB of output, and only counts the
+// rest.
+func startTestExecution(t *testing.T, spec *saltpeter.Spec, executor Executor) *executionHarness {
 	t.Helper()
-	state := t.TempDir()
-	eventc, chunks := make(chan event), make(chan chunk)
-	h := &harness{state: state, fate: make(chan *ran, 1), begun: make(chan struct{})}
-	h.x = &execution{
-		t: &target{}, spec: spec, deadline: bootTime() + saltpeter.MaxExecWithin, journal: newJournal(state, bootID()), executor: executor,
-		events: eventc, chunks: chunks, kills: make(chan time.Duration, 1),
+	stateDir := t.TempDir()
+	events, chunks := make(chan event), make(chan chunk)
+	h := &executionHarness{stateDir: stateDir, result: make(chan *executionResult, 1), started: make(chan struct{})}
+	h.execution = &execution{
+		target: &target{}, spec: spec, deadline: bootTime() + saltpeter.MaxExecWithin, journal: newFileJournal(stateDir, bootID()), executor: executor,
+		events: events, chunks: chunks, kills: make(chan time.Duration, 1),
 		entry: Entry{Run: spec.Run, RunNum: 1, Job: spec.Job, BootID: bootID()},
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
-	go func() { defer close(done); h.x.run(ctx) }()
+	go func() { defer close(done); h.execution.run(ctx) }()
 	t.Cleanup(func() { cancel(); <-done })
 	go func() {
-		r := new(ran)
-		for r.declined == nil && r.ended == nil {
+		result := new(executionResult)
+		for result.declined == nil && result.ended == nil {
 			select {
-			case n := <-eventc:
-				r.take(n, h)
+			case ev := <-events:
+				result.recordEvent(ev, h)
 			case c := <-chunks:
-				r.bytes += len(c.data)
-				if r.out.Len() < 1<<20 {
-					r.out.Write(c.data)
+				result.totalBytes += len(c.data)
+				if result.out.Len() < 1<<20 {
+					result.out.Write(c.data)
 				}
-				c.back <- c.data[:cap(c.data)]
+				c.recycle <- c.data[:cap(c.data)]
 			}
 		}
-		h.fate <- r
+		h.result <- result
 	}()
 	return h
 }
 
-func (r *ran) take(n event, h *harness) {
-	switch n.kind {
+func (r *executionResult) recordEvent(ev event, h *executionHarness) {
+	switch ev.kind {
 	case eventDeclined:
-		r.declined = &n
+		r.declined = &ev
 	case eventStarted:
-		r.started = &n
-		close(h.begun)
-	case eventSoft:
-		r.soft = &n
+		r.started = &ev
+		close(h.started)
+	case eventSoftTimeout:
+		r.softTimeout = &ev
 	case eventEnded:
-		r.ended = &n
+		r.ended = &ev
 	}
 }
 
-func (h *harness) wait(t *testing.T) *ran {
+func (h *executionHarness) wait(t *testing.T) *executionResult {
 	t.Helper()
 	select {
-	case r := <-h.fate:
-		return r
+	case result := <-h.result:
+		return result
 	case <-time.After(30 * time.Second):
 		t.Fatal("the execution does not end")
 		return nil
 	}
 }
 
-func execute(t *testing.T, spec *saltpeter.Spec) *ran {
+func runTestExecution(t *testing.T, spec *saltpeter.Spec) *executionResult {
 	t.Helper()
-	return begin(t, spec, testExecutor()).wait(t)
+	return startTestExecution(t, spec, newTestExecutor()).wait(t)
 }
 
-func TestCommandEnds(t *testing.T) {
+func TestExecutionExitCodeAndOutput(t *testing.T) {
 	tests := []struct {
 		name, command string
 		code, signal  int
@@ -131,32 +133,32 @@ func TestCommandEnds(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			r := execute(t, newSpec(tt.command))
-			if r.ended == nil {
-				t.Fatalf("declined: %+v", r.declined)
+			result := runTestExecution(t, newSpec(tt.command))
+			if result.ended == nil {
+				t.Fatalf("declined: %+v", result.declined)
 			}
-			if r.ended.code != tt.code || r.ended.signal != tt.signal || r.ended.cause != wire.CauseExit || r.out.String() != tt.out {
-				t.Errorf("code %d signal %d cause %s output %q", r.ended.code, r.ended.signal, r.ended.cause, r.out.String())
+			if result.ended.code != tt.code || result.ended.signal != tt.signal || result.ended.cause != wire.CauseExit || result.out.String() != tt.out {
+				t.Errorf("code %d signal %d cause %s output %q", result.ended.code, result.ended.signal, result.ended.cause, result.out.String())
 			}
 		})
 	}
 }
 
-func TestCommandHasItsOwnSessionAndGroup(t *testing.T) {
-	r := execute(t, newSpec(`echo $$ $(cut -d' ' -f5,6 /proc/$$/stat)`))
-	f := strings.Fields(r.out.String())
-	if len(f) != 3 || f[0] != f[1] || f[1] != f[2] || f[0] != strconv.Itoa(r.started.pid) {
-		t.Errorf("pid, group and session are %v, the wrapper knows %d", f, r.started.pid)
+func TestExecutionUsesOwnSessionAndGroup(t *testing.T) {
+	result := runTestExecution(t, newSpec(`echo $$ $(cut -d' ' -f5,6 /proc/$$/stat)`))
+	fields := strings.Fields(result.out.String())
+	if len(fields) != 3 || fields[0] != fields[1] || fields[1] != fields[2] || fields[0] != strconv.Itoa(result.started.pid) {
+		t.Errorf("pid, group and session are %v, the wrapper knows %d", fields, result.started.pid)
 	}
 }
 
-func TestEnvironment(t *testing.T) {
+func TestExecutionEnvironment(t *testing.T) {
 	t.Setenv("SP_CRASHPOINT", "x")
 	t.Setenv("FROM_WRAPPER", "inherited")
 	t.Setenv("OVERRIDDEN", "old")
 	spec := newSpec("env")
 	spec.Env = map[string]string{"OVERRIDDEN": "new", "MULTI": "a b", "SP_JOB_NAME": "mine"}
-	env := strings.Split(execute(t, spec).out.String(), "\n")
+	env := strings.Split(runTestExecution(t, spec).out.String(), "\n")
 	for _, want := range []string{
 		"SP_JOB_INSTANCE=job_1", "SP_JOB_INSTANCE_NAME=job_1", "SP_MACHINE_ID=m1", "PYTHONUNBUFFERED=1",
 		"FROM_WRAPPER=inherited", "OVERRIDDEN=new", "MULTI=a b", "SP_JOB_NAME=mine",
@@ -172,76 +174,76 @@ func TestEnvironment(t *testing.T) {
 	}
 }
 
-// TestEnvironmentIsExact: what this machine calls a thing need not be UTF-8.
-func TestEnvironmentIsExact(t *testing.T) {
+// Paths and environment variables need not be valid UTF-8.
+func TestExecutionPreservesNonUTF8Environment(t *testing.T) {
 	home := filepath.Join(t.TempDir(), "caf\xe9")
 	if err := os.Mkdir(home, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("HOME", home)
 	t.Setenv("NAME", "\xff\xfe")
-	r := execute(t, newSpec(`printf '%s\n%s' "$NAME" "$(readlink /proc/self/cwd)"`))
-	if want := "\xff\xfe\n" + home; r.out.String() != want {
-		t.Errorf("got %q, want %q", r.out.String(), want)
+	result := runTestExecution(t, newSpec(`printf '%s\n%s' "$NAME" "$(readlink /proc/self/cwd)"`))
+	if want := "\xff\xfe\n" + home; result.out.String() != want {
+		t.Errorf("got %q, want %q", result.out.String(), want)
 	}
 }
 
-func TestDirectory(t *testing.T) {
+func TestExecutionWorkingDirectory(t *testing.T) {
 	spec := newSpec("pwd")
 	spec.Cwd = "/usr"
-	if r := execute(t, spec); r.out.String() != "/usr\n" {
-		t.Errorf("cwd /usr: %q", r.out.String())
+	if result := runTestExecution(t, spec); result.out.String() != "/usr\n" {
+		t.Errorf("cwd /usr: %q", result.out.String())
 	}
 	t.Setenv("HOME", "/var")
-	if r := execute(t, newSpec("pwd")); r.out.String() != "/var\n" {
-		t.Errorf("no cwd: %q, want the home directory", r.out.String())
+	if result := runTestExecution(t, newSpec("pwd")); result.out.String() != "/var\n" {
+		t.Errorf("no cwd: %q, want the home directory", result.out.String())
 	}
 	t.Setenv("HOME", "/no/such/home")
-	if r := execute(t, newSpec("pwd")); r.out.String() != "/\n" {
-		t.Errorf("no cwd and no home: %q, want /", r.out.String())
+	if result := runTestExecution(t, newSpec("pwd")); result.out.String() != "/\n" {
+		t.Errorf("no cwd and no home: %q, want /", result.out.String())
 	}
 }
 
-// A minion that systemd started has no HOME, and gives none to wrappers. Its commands run in the account's home all the same, as a
-// crontab's do.
-func TestHomeOfTheAccount(t *testing.T) {
-	me, err := user.Current()
+// A minion that systemd started has no HOME, so its wrappers have none either. Commands must still run in the account's
+// home directory, as they do under cron.
+func TestExecutionDefaultsToAccountHome(t *testing.T) {
+	current, err := user.Current()
 	if err != nil {
 		t.Skip(err)
 	}
-	executor := testExecutor()
+	executor := newTestExecutor()
 	executor.env = []string{"PATH=" + os.Getenv("PATH")}
-	r := begin(t, newSpec("pwd; echo $HOME"), executor).wait(t)
-	if want := me.HomeDir + "\n" + me.HomeDir + "\n"; r.out.String() != want {
-		t.Errorf("directory and HOME are %q, want %q", r.out.String(), want)
+	result := startTestExecution(t, newSpec("pwd; echo $HOME"), executor).wait(t)
+	if want := current.HomeDir + "\n" + current.HomeDir + "\n"; result.out.String() != want {
+		t.Errorf("directory and HOME are %q, want %q", result.out.String(), want)
 	}
 }
 
-func TestUser(t *testing.T) {
+func TestExecutionSwitchesUser(t *testing.T) {
 	testenv.RequireRoot(t)
 	spec := newSpec(`id -u; id -g; id -G; echo $HOME $USER $LOGNAME $SHELL; grep -E '^(CapEff|Groups)' /proc/self/status | tr -d '\t '`)
 	spec.User = "nobody"
-	mine, err := os.Getgroups()
+	ownGroups, err := os.Getgroups()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := syscall.Setgroups([]int{0, 4}); err != nil { // groups that the command must not keep
 		t.Fatal(err)
 	}
-	defer syscall.Setgroups(mine)
-	who, err := user.Lookup("nobody")
+	defer syscall.Setgroups(ownGroups)
+	nobody, err := user.Lookup("nobody")
 	if err != nil {
 		testenv.Missing(t, "the user nobody")
 	}
-	r := execute(t, spec)
-	if r.ended == nil {
-		t.Fatalf("declined: %s", r.declined.text)
+	result := runTestExecution(t, spec)
+	if result.ended == nil {
+		t.Fatalf("declined: %s", result.declined.text)
 	}
-	lines := strings.Split(r.out.String(), "\n")
-	if lines[0] != who.Uid || lines[1] != who.Gid || lines[2] != who.Gid {
-		t.Errorf("ids are %v, want those of %+v and no group of root", lines[:3], who)
+	lines := strings.Split(result.out.String(), "\n")
+	if lines[0] != nobody.Uid || lines[1] != nobody.Gid || lines[2] != nobody.Gid {
+		t.Errorf("ids are %v, want those of %+v and no group of root", lines[:3], nobody)
 	}
-	if f := strings.Fields(lines[3]); len(f) != 4 || f[0] != who.HomeDir || f[1] != "nobody" || f[2] != "nobody" {
+	if fields := strings.Fields(lines[3]); len(fields) != 4 || fields[0] != nobody.HomeDir || fields[1] != "nobody" || fields[2] != "nobody" {
 		t.Errorf("HOME USER LOGNAME SHELL are %q", lines[3])
 	}
 	if !slices.Contains(lines, "CapEff:0000000000000000") {
@@ -249,9 +251,9 @@ func TestUser(t *testing.T) {
 	}
 }
 
-func TestNotStarted(t *testing.T) {
-	mark := filepath.Join(t.TempDir(), "ran")
-	run := "touch " + mark
+func TestExecutionDeclinesInvalidSpec(t *testing.T) {
+	marker := filepath.Join(t.TempDir(), "ran")
+	command := "touch " + marker
 	tests := []struct {
 		name string
 		spec func(*saltpeter.Spec)
@@ -265,44 +267,44 @@ func TestNotStarted(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			spec := newSpec(run)
+			spec := newSpec(command)
 			tt.spec(spec)
-			h := begin(t, spec, testExecutor())
-			r := h.wait(t)
-			if r.declined == nil || r.declined.code != codeNotStart || !strings.Contains(r.declined.text, tt.want) {
-				t.Fatalf("got %+v, want declined with %q", r.declined, tt.want)
+			h := startTestExecution(t, spec, newTestExecutor())
+			result := h.wait(t)
+			if result.declined == nil || result.declined.code != codeNotStarted || !strings.Contains(result.declined.text, tt.want) {
+				t.Fatalf("got %+v, want declined with %q", result.declined, tt.want)
 			}
-			if _, err := os.Stat(mark); err == nil {
+			if _, err := os.Stat(marker); err == nil {
 				t.Error("the command ran")
 			}
-			if left := entriesIn(h.state); len(left) > 0 {
+			if left := journalFiles(h.stateDir); len(left) > 0 {
 				t.Errorf("the journal keeps %v", left)
 			}
 		})
 	}
 }
 
-// The child looks at the clock as its last act, so a wrapper or child that was stopped in between starts nothing.
-func TestTooLateToStart(t *testing.T) {
+// The child checks the deadline just before the exec, so no command starts late even if the wrapper or the child was
+// paused.
+func TestExecutionDeclinesAfterDeadline(t *testing.T) {
 	for _, tt := range []struct {
-		ahead time.Duration
-		late  bool
+		clockSkew time.Duration
+		late      bool
 	}{{19 * time.Second, false}, {21 * time.Second, true}} {
-		mark := filepath.Join(t.TempDir(), "ran")
-		r := begin(t, newSpec("touch "+mark), testExecutor(strconv.Itoa(int(tt.ahead.Milliseconds())))).wait(t)
-		_, err := os.Stat(mark)
-		if ranIt := err == nil; ranIt == tt.late || (r.declined != nil) != tt.late {
-			t.Errorf("%v after the ask: ran %v, declined %+v", tt.ahead, ranIt, r.declined)
+		marker := filepath.Join(t.TempDir(), "ran")
+		result := startTestExecution(t, newSpec("touch "+marker), newTestExecutor(strconv.Itoa(int(tt.clockSkew.Milliseconds())))).wait(t)
+		_, err := os.Stat(marker)
+		if ran := err == nil; ran == tt.late || (result.declined != nil) != tt.late {
+			t.Errorf("%v after the ask: ran %v, declined %+v", tt.clockSkew, ran, result.declined)
 		}
-		if tt.late && r.declined.text != ErrTooLate.Error() {
-			t.Errorf("declined with %q", r.declined.text)
+		if tt.late && result.declined.text != ErrTooLate.Error() {
+			t.Errorf("declined with %q", result.declined.text)
 		}
 	}
 }
 
-// A waiting child that dies has not started anything, and its parent knows that.
-func TestChildDiesBeforeItStarts(t *testing.T) {
-	executor := testExecutor()
+func TestExecFailsIfChildDied(t *testing.T) {
+	executor := newTestExecutor()
 	p, err := executor.Prepare(t.Context(), newSpec("sleep 100"))
 	if err != nil {
 		t.Fatal(err)
@@ -316,17 +318,18 @@ func TestChildDiesBeforeItStarts(t *testing.T) {
 	p.Reap()
 }
 
-// Whether a command was executed is the child's own answer: what its process is called, or does then, says nothing.
-func TestWhatAChildTells(t *testing.T) {
-	for _, c := range []struct{ name, tells, want string }{
+// Only the child's status pipe determines whether the command was executed. The process's name and later behavior don't
+// matter.
+func TestExecInterpretsChildStatus(t *testing.T) {
+	for _, tt := range []struct{ name, status, want string }{
 		{"ready, and no more", `\0`, ""},
 		{"ready, and then too late", `\0too late`, ErrTooLate.Error()},
 		{"ready, and then refused by the kernel", `\0execute: denied`, "execute: denied"},
 		{"no directory", "change directory", "change directory"},
 		{"nothing", "", "child died before it became the command"},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			executor := &processExecutor{self: []string{"/bin/sh", "sh", "-c", "cat <&3 >&2; printf '" + c.tells + "' >&4"}}
+		t.Run(tt.name, func(t *testing.T) {
+			executor := &processExecutor{childCommand: []string{"/bin/sh", "sh", "-c", "cat <&3 >&2; printf '" + tt.status + "' >&4"}}
 			p, err := executor.Prepare(t.Context(), newSpec("true"))
 			if err != nil {
 				t.Fatal(err)
@@ -337,23 +340,23 @@ func TestWhatAChildTells(t *testing.T) {
 			if err := p.Exec(bootTime() + saltpeter.MaxExecWithin); err != nil {
 				got = err.Error()
 			}
-			if got != c.want {
-				t.Errorf("%q, want %q", got, c.want)
+			if got != tt.want {
+				t.Errorf("%q, want %q", got, tt.want)
 			}
 		})
 	}
 }
 
-// A command that dies at once is not taken for a child that never became one.
-func TestCommandDiesAtOnce(t *testing.T) {
+// A command that dies immediately must not be mistaken for a child that died before the exec.
+func TestExecutionReportsImmediateDeathAsStarted(t *testing.T) {
 	for range 20 {
-		if r := execute(t, newSpec("kill -9 $$")); r.ended == nil || r.ended.signal != 9 {
-			t.Fatalf("got %+v", r.declined)
+		if result := runTestExecution(t, newSpec("kill -9 $$")); result.ended == nil || result.ended.signal != 9 {
+			t.Fatalf("got %+v", result.declined)
 		}
 	}
 }
 
-func TestTimeoutAndKill(t *testing.T) {
+func TestExecutionTimeoutAndKill(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		name, command string
@@ -375,57 +378,57 @@ func TestTimeoutAndKill(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			spec := newSpec(tt.command)
 			spec.Timeout = tt.timeout
-			h := begin(t, spec, testExecutor())
-			<-h.begun
+			h := startTestExecution(t, spec, newTestExecutor())
+			<-h.started
 			if tt.timeout == 0 {
-				waitFor(t, "the command to run", func() bool { return h.x.since() > 200 })
-				h.x.kill(0)
+				waitForCondition(t, "the command to run", func() bool { return h.execution.elapsedMS() > 200 })
+				h.execution.kill(0)
 			}
-			r := h.wait(t)
-			if r.ended.cause != tt.cause || r.ended.code != tt.code || r.out.String() != tt.out {
-				t.Errorf("cause %s code %d output %q", r.ended.cause, r.ended.code, r.out.String())
+			result := h.wait(t)
+			if result.ended.cause != tt.cause || result.ended.code != tt.code || result.out.String() != tt.out {
+				t.Errorf("cause %s code %d output %q", result.ended.cause, result.ended.code, result.out.String())
 			}
-			if len(groupsIn(r.started.pid)) > 0 {
+			if len(sessionGroups(result.started.pid)) > 0 {
 				t.Error("something of it is left")
 			}
-			if d := time.Duration(r.ended.at) * time.Millisecond; d > busy {
+			if d := time.Duration(result.ended.elapsedMS) * time.Millisecond; d > slowHostTimeout {
 				t.Errorf("it took %v", d)
 			}
 		})
 	}
 }
 
-// A command that is being ended has the time that it was given first, whoever asks again.
-func TestKillDuringTheGraceOfATimeout(t *testing.T) {
+// A command that is being terminated keeps its original grace period, even if kill requests arrive.
+func TestKillKeepsGracePeriodOfTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		spec := newSpec("")
 		spec.Timeout, spec.KillGrace = 10*time.Second, 20*time.Second
-		stubborn := func(p *fakeProcess) int {
+		ignoreSIGTERM := func(p *fakeProcess) int {
 			for <-p.signals != syscall.SIGKILL {
 			}
 			return 137
 		}
-		h := begin(t, spec, &fakeExecutor{script: stubborn, boot: bootTime})
-		<-h.begun
+		h := startTestExecution(t, spec, &fakeExecutor{script: ignoreSIGTERM, boot: bootTime})
+		<-h.started
 		time.Sleep(25 * time.Second)
-		h.x.kill(0)
+		h.execution.kill(0)
 		time.Sleep(time.Second)
-		h.x.kill(time.Second)
-		if r := h.wait(t); r.ended.cause != wire.CauseTimeout || r.ended.at/1000 != 30 {
-			t.Errorf("ended by %s after %d ms, want the timeout's end after 30 s", r.ended.cause, r.ended.at)
+		h.execution.kill(time.Second)
+		if result := h.wait(t); result.ended.cause != wire.CauseTimeout || result.ended.elapsedMS/1000 != 30 {
+			t.Errorf("ended by %s after %d ms, want the timeout's end after 30 s", result.ended.cause, result.ended.elapsedMS)
 		}
 	})
 }
 
-// What left the group and holds the output must not keep an ended run open for ever.
-func TestEscapedChildIsNotWaitedForAfterKill(t *testing.T) {
+// A child that left the session and holds the output pipe must not keep a terminated run open forever.
+func TestTimeoutDoesNotWaitForEscapedChild(t *testing.T) {
 	t.Parallel()
 	spec := newSpec("setsid sleep 60 & echo $!; wait")
 	spec.Timeout = 300 * time.Millisecond
-	r := execute(t, spec)
-	killEscapedChild(r.out.String())
-	if r.ended.cause != wire.CauseTimeout || r.ended.at > uint64(busy.Milliseconds()) {
-		t.Errorf("cause %s after %d ms", r.ended.cause, r.ended.at)
+	result := runTestExecution(t, spec)
+	killEscapedChild(result.out.String())
+	if result.ended.cause != wire.CauseTimeout || result.ended.elapsedMS > uint64(slowHostTimeout.Milliseconds()) {
+		t.Errorf("cause %s after %d ms", result.ended.cause, result.ended.elapsedMS)
 	}
 }
 
@@ -436,108 +439,109 @@ func killEscapedChild(output string) {
 	}
 }
 
-// A command that has ended, and whose child keeps the run going, is told from one that takes too long.
-func TestWhatHoldsTheOutputIsToldApart(t *testing.T) {
+// A command that has exited while its child keeps the run open gets a different message than a command that runs too
+// long.
+func TestTimeoutDetectsOutputHeldOpen(t *testing.T) {
 	t.Parallel()
-	for command, held := range map[string]bool{
+	for command, heldOpen := range map[string]bool{
 		"sleep 60 & echo on": true, "setsid sleep 60 & echo $!; exit 3": true,
 		"sleep 60": false, "sleep 60 & wait": false,
 	} {
 		spec := newSpec(command)
 		spec.Timeout = 300 * time.Millisecond
-		r := execute(t, spec)
-		killEscapedChild(r.out.String())
-		text := whyEnded(*r.ended, spec.Timeout)
-		if r.ended.cause != wire.CauseTimeout || r.ended.held != held || strings.Contains(text, "wait_for_children: false") != held ||
+		result := runTestExecution(t, spec)
+		killEscapedChild(result.out.String())
+		text := describeTermination(*result.ended, spec.Timeout)
+		if result.ended.cause != wire.CauseTimeout || result.ended.outputHeldOpen != heldOpen || strings.Contains(text, "wait_for_children: false") != heldOpen ||
 			!strings.HasPrefix(text, "Job exceeded timeout of 0.3 seconds") {
-			t.Errorf("%s: cause %s, held %t: %s", command, r.ended.cause, r.ended.held, text)
+			t.Errorf("%s: cause %s, held %t: %s", command, result.ended.cause, result.ended.outputHeldOpen, text)
 		}
 	}
-	if text := whyEnded(event{cause: wire.CauseKill}, 0); text != "" {
+	if text := describeTermination(event{cause: wire.CauseKill}, 0); text != "" {
 		t.Errorf("a kill says %q", text)
 	}
-	if text := whyEnded(event{cause: wire.CauseKill, held: true}, 0); !strings.HasPrefix(text, "Job terminated by user request; the command itself had ended with code 0") {
+	if text := describeTermination(event{cause: wire.CauseKill, outputHeldOpen: true}, 0); !strings.HasPrefix(text, "Job terminated by user request; the command itself had ended with code 0") {
 		t.Errorf("a kill says %q", text)
 	}
 }
 
-func TestChildrenAreNotWaitedForIfSo(t *testing.T) {
+func TestExecutionWithoutWaitForChildren(t *testing.T) {
 	spec := newSpec("sleep 60 & head -c 60000 /dev/zero")
 	spec.WaitForChildren = false
-	r := execute(t, spec)
-	if r.ended.code != 0 || r.ended.at > uint64(busy.Milliseconds()) {
-		t.Errorf("code %d after %d ms", r.ended.code, r.ended.at)
+	result := runTestExecution(t, spec)
+	if result.ended.code != 0 || result.ended.elapsedMS > uint64(slowHostTimeout.Milliseconds()) {
+		t.Errorf("code %d after %d ms", result.ended.code, result.ended.elapsedMS)
 	}
-	if r.bytes != 60000 {
-		t.Errorf("%d bytes arrived, want all that lay in the pipe", r.bytes)
+	if result.totalBytes != 60000 {
+		t.Errorf("%d bytes arrived, want all that lay in the pipe", result.totalBytes)
 	}
-	if len(groupsIn(r.started.pid)) == 0 {
+	if len(sessionGroups(result.started.pid)) == 0 {
 		t.Error("the child was ended too")
 	}
-	(&process{proc: &os.Process{Pid: r.started.pid}}).SignalAll(9)
+	(&process{proc: &os.Process{Pid: result.started.pid}}).SignalAll(9)
 }
 
-func TestSoftTimeoutOnlySays(t *testing.T) {
+func TestSoftTimeoutDoesNotKill(t *testing.T) {
 	spec := newSpec("sleep 0.4")
 	spec.SoftTimeout = 100 * time.Millisecond
-	if r := execute(t, spec); r.soft == nil || r.ended.code != 0 {
-		t.Errorf("soft %+v, ended %+v", r.soft, r.ended)
+	if result := runTestExecution(t, spec); result.softTimeout == nil || result.ended.code != 0 {
+		t.Errorf("soft %+v, ended %+v", result.softTimeout, result.ended)
 	}
 }
 
 func TestKillBeforeStart(t *testing.T) {
-	mark := filepath.Join(t.TempDir(), "ran")
-	spec := newSpec("touch " + mark)
-	h := &slowExecutor{Executor: testExecutor(), go1: make(chan struct{})}
-	x := begin(t, spec, h)
-	x.x.kill(0)
-	close(h.go1)
-	r := x.wait(t)
-	if r.declined == nil || r.declined.code != codeKilled || r.declined.cause != wire.CauseKill {
-		t.Errorf("got %+v", r.declined)
+	marker := filepath.Join(t.TempDir(), "ran")
+	spec := newSpec("touch " + marker)
+	executor := &gatedExecutor{Executor: newTestExecutor(), proceed: make(chan struct{})}
+	h := startTestExecution(t, spec, executor)
+	h.execution.kill(0)
+	close(executor.proceed)
+	result := h.wait(t)
+	if result.declined == nil || result.declined.code != codeKilled || result.declined.cause != wire.CauseKill {
+		t.Errorf("got %+v", result.declined)
 	}
-	if _, err := os.Stat(mark); err == nil {
+	if _, err := os.Stat(marker); err == nil {
 		t.Error("the command ran")
 	}
 }
 
-// slowExecutor prepares when it is told to.
-type slowExecutor struct {
+// gatedExecutor is an Executor whose Prepare blocks until proceed is closed.
+type gatedExecutor struct {
 	Executor
-	go1 chan struct{}
+	proceed chan struct{}
 }
 
-func (e *slowExecutor) Prepare(ctx context.Context, spec *saltpeter.Spec) (Process, error) {
-	<-e.go1
+func (e *gatedExecutor) Prepare(ctx context.Context, spec *saltpeter.Spec) (Process, error) {
+	<-e.proceed
 	return e.Executor.Prepare(ctx, spec)
 }
 
-func TestChatty100MB(t *testing.T) {
-	r := execute(t, newSpec("head -c 100000000 /dev/zero"))
-	if r.bytes != 100000000 || r.ended.code != 0 {
-		t.Errorf("%d bytes, code %d", r.bytes, r.ended.code)
+func TestExecutionReadsLargeOutput(t *testing.T) {
+	result := runTestExecution(t, newSpec("head -c 100000000 /dev/zero"))
+	if result.totalBytes != 100000000 || result.ended.code != 0 {
+		t.Errorf("%d bytes, code %d", result.totalBytes, result.ended.code)
 	}
-	t.Logf("100 MB in %d ms", r.ended.at)
+	t.Logf("100 MB in %d ms", result.ended.elapsedMS)
 }
 
-func TestCommandKeepsTheCallersOOMScore(t *testing.T) {
-	before, err := os.ReadFile(oomFile)
+func TestExecutionRestoresOOMScore(t *testing.T) {
+	before, err := os.ReadFile(oomScorePath)
 	if err != nil {
 		t.Skip(err)
 	}
 	score := strings.TrimSpace(string(before))
 	want := "77"
-	executor := testExecutor()
-	executor.oom = want
-	r := begin(t, newSpec("cat "+oomFile), executor).wait(t)
-	if got := strings.TrimSpace(r.out.String()); got != want {
+	executor := newTestExecutor()
+	executor.oomScore = want
+	result := startTestExecution(t, newSpec("cat "+oomScorePath), executor).wait(t)
+	if got := strings.TrimSpace(result.out.String()); got != want {
 		t.Errorf("the command's score is %s, want %s (ours is %s)", got, want, score)
 	}
 }
 
-// Commands must be able to be ended by signals that a wrapper handles itself. What this test's own caller ignores (nohup: SIGHUP),
-// everything below does, as with any program.
-func TestCommandInheritsNoIgnoredSignal(t *testing.T) {
+// The signals that the wrapper handles must still be able to end a command. Signals that the test's caller ignores,
+// such as SIGHUP under nohup, are inherited as usual.
+func TestExecutionDoesNotIgnoreSignals(t *testing.T) {
 	status, err := os.ReadFile("/proc/self/status")
 	if err != nil {
 		t.Fatal(err)
@@ -548,29 +552,29 @@ func TestCommandInheritsNoIgnoredSignal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := execute(t, newSpec("grep ^SigIgn /proc/self/status; grep ^SigBlk /proc/self/status"))
-	for line := range strings.Lines(r.out.String()) {
+	result := runTestExecution(t, newSpec("grep ^SigIgn /proc/self/status; grep ^SigBlk /proc/self/status"))
+	for line := range strings.Lines(result.out.String()) {
 		name, mask, _ := strings.Cut(strings.TrimSpace(line), ":")
-		v, err := strconv.ParseUint(strings.TrimSpace(mask), 16, 64)
-		if v &^= inherited; err != nil || v != 0 {
+		signals, err := strconv.ParseUint(strings.TrimSpace(mask), 16, 64)
+		if signals &^= inherited; err != nil || signals != 0 {
 			t.Errorf("%s is %s", name, mask)
 		}
 	}
 }
 
-// waitFor polls a condition of the operating system.
-func waitFor(t *testing.T, what string, ok func() bool) {
+// waitForCondition polls until condition returns true, and fails the test after 20 seconds.
+func waitForCondition(t *testing.T, description string, condition func() bool) {
 	t.Helper()
-	for end := time.Now().Add(20 * time.Second); !ok(); {
-		if time.Now().After(end) {
-			t.Fatal("waited in vain for " + what)
+	for deadline := time.Now().Add(20 * time.Second); !condition(); {
+		if time.Now().After(deadline) {
+			t.Fatal("waited in vain for " + description)
 		}
 		<-time.After(5 * time.Millisecond)
 	}
 }
 
 func BenchmarkExec(b *testing.B) {
-	executor := testExecutor()
+	executor := newTestExecutor()
 	for b.Loop() {
 		p, err := executor.Prepare(b.Context(), newSpec("exit 0"))
 		if err != nil {

@@ -18,56 +18,62 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Executor is what a session needs to run commands.
+// Executor starts the processes that run commands.
 type Executor interface {
-	// Prepare starts a process that waits to become the spec's command. An error means that nothing was started.
-	// ctx applies to this call only, not to the process.
+	// Prepare starts a process that runs the spec's command only after [Process.Exec] is called. An error means that
+	// nothing was started. ctx applies to this call only, not to the process.
 	Prepare(ctx context.Context, spec *saltpeter.Spec) (Process, error)
 }
 
-// Process is one command, or the child that waits to become it.
+// Process is a command's process. Until Exec is called, it waits and does not run the command.
 type Process interface {
 	PID() int
-	Start() uint64 // start time in ticks since boot, which execution keeps
-	// Exec lets the child become the command unless CLOCK_BOOTTIME is past the deadline by then. It returns nil exactly if the
-	// command was executed, ErrTooLate, or what is wrong with directory, user or shell. It may hang in a dead file system.
+	// Start returns the process's start time, in clock ticks since boot. Exec does not change it.
+	Start() uint64
+	// Exec lets the process run the command, unless CLOCK_BOOTTIME is past deadline by then. It returns nil if and only
+	// if the command was executed. Otherwise it returns ErrTooLate, or an error about the directory, user or shell.
+	// Exec may hang on a dead file system.
 	Exec(deadline time.Duration) error
-	// Read gives what the command writes; io.EOF once nobody can write any more.
+	// Read reads the command's output. It returns io.EOF once all writers have closed the pipe.
 	Read(p []byte) (int, error)
-	// ReadRest gives what lies in the pipe already, io.EOF when there is nothing more now. It follows a Read that StopReading ended.
+	// ReadRest reads output that is already in the pipe, and returns io.EOF if there is none. It is called after
+	// StopReading has interrupted Read.
 	ReadRest(p []byte) (int, error)
+	// StopReading interrupts Read.
 	StopReading()
-	// Wait returns when the process itself has ended. Its pid, and with it the number of its session, stays taken until Reap.
+	// Wait blocks until the process itself has exited. Its PID, which is also its session ID, stays reserved until
+	// Reap.
 	Wait()
-	// SignalAll sends a signal to the command and all that it started, but for what left its session.
+	// SignalAll sends sig to the command and all processes that it started, except those that left its session.
 	SignalAll(sig syscall.Signal)
-	// AnyAlive reports whether any of those still runs.
+	// AnyAlive reports whether any process in the command's session is still running.
 	AnyAlive() bool
-	// Reap frees the pid, after Wait, and says how the process ended.
+	// Reap releases the PID and returns the exit status. It must be called after Wait.
 	Reap() syscall.WaitStatus
-	// Close frees the pipes. A child that still waits ends.
+	// Close closes the pipes. A process that is still waiting for Exec exits.
 	Close()
 }
 
-// ErrTooLate is what Exec returns when too much time went by since the ask.
+// ErrTooLate is returned by [Process.Exec] when too much time has passed since the start request.
 var ErrTooLate = errors.New("the grant is too old to start on it")
 
-// instruction is what the child is told through its control pipe.
-type instruction struct {
-	Argv     anyBytes      `json:"argv"`
-	Env      anyBytes      `json:"env"`
-	Dirs     anyBytes      `json:"dirs"` // the first that can be entered
+// execParams describes how to execute a command. A child receives it as JSON on its control pipe.
+type execParams struct {
+	Argv     rawStrings    `json:"argv"`
+	Env      rawStrings    `json:"env"`
+	Dirs     rawStrings    `json:"dirs"` // the first one that can be entered is used
 	User     *account      `json:"user,omitempty"`
-	OOM      string        `json:"oom,omitempty"` // oom_score_adj to go back to
-	Limits   []limit       `json:"limits,omitempty"`
-	Deadline time.Duration `json:"deadline"` // CLOCK_BOOTTIME
+	OOMScore string        `json:"oom,omitempty"` // the oom_score_adj to restore
+	Limits   []rlimit      `json:"limits,omitempty"`
+	Deadline time.Duration `json:"deadline"` // latest CLOCK_BOOTTIME for the exec
 }
 
-// anyBytes are strings that JSON leaves as they are: a path or a variable of this machine need not be UTF-8.
-type anyBytes []string
+// rawStrings is a list of strings that survives JSON encoding byte for byte. Paths and environment variables need not
+// be valid UTF-8.
+type rawStrings []string
 
-// MarshalJSON gives a list of base64.
-func (s anyBytes) MarshalJSON() ([]byte, error) {
+// MarshalJSON encodes the strings as an array of base64 values.
+func (s rawStrings) MarshalJSON() ([]byte, error) {
 	out := make([][]byte, len(s))
 	for i := range s {
 		out[i] = []byte(s[i])
@@ -75,74 +81,75 @@ func (s anyBytes) MarshalJSON() ([]byte, error) {
 	return json.Marshal(out)
 }
 
-// UnmarshalJSON reads what MarshalJSON gives.
-func (s *anyBytes) UnmarshalJSON(b []byte) error {
+// UnmarshalJSON decodes the output of MarshalJSON.
+func (s *rawStrings) UnmarshalJSON(b []byte) error {
 	var in [][]byte
 	if err := json.Unmarshal(b, &in); err != nil {
 		return err
 	}
-	*s = make(anyBytes, len(in))
+	*s = make(rawStrings, len(in))
 	for i := range in {
 		(*s)[i] = string(in[i])
 	}
 	return nil
 }
 
-// processExecutor runs commands as processes of this machine.
+// processExecutor is the Executor that runs commands as local processes.
 type processExecutor struct {
-	holds bool     // commands are held by tracing where that works
-	self  []string // else: how this program starts itself as a child: path, name, arguments
-	env   []string // the wrapper's environment
-	oom   string   // the oom_score_adj that commands get
-	salt  string   // the minion's configuration directory; empty = Salt's default
-	// ready, if not nil, is closed when the move of this process to a systemd unit of its own is over: children start only then,
-	// so that they belong to it as well.
-	ready <-chan struct{}
+	usePtrace     bool     // suspend commands with ptrace where possible
+	childCommand  []string // path and argv of the child that is used otherwise
+	env           []string // the wrapper's environment
+	oomScore      string   // the oom_score_adj for commands
+	saltConfigDir string   // the minion's configuration directory; empty for Salt's default
+	// unitReady, if not nil, is closed when the wrapper has finished moving to its own systemd unit. Prepare waits for
+	// that, so that commands belong to the unit too.
+	unitReady <-chan struct{}
 }
 
-// selfChild starts the very file that runs, even if it was replaced on disk since.
-func selfChild() []string { return []string{"/proc/self/exe", "sp_wrapper", modeChild} }
+// selfChildCommand returns the path and argv that start the running binary as a child. The path works even if the
+// binary has been replaced on disk.
+func selfChildCommand() []string { return []string{"/proc/self/exe", "sp_wrapper", modeChild} }
 
 // Prepare implements Executor.
 func (e *processExecutor) Prepare(ctx context.Context, spec *saltpeter.Spec) (Process, error) {
-	if e.ready != nil {
+	if e.unitReady != nil {
 		select {
-		case <-e.ready:
+		case <-e.unitReady:
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
 	}
-	who, err := accountFor(ctx, spec.User)
+	acct, err := lookupAccount(ctx, spec.User)
 	if err != nil {
 		return nil, err
 	}
-	limited, cancel := context.WithTimeout(ctx, spec.ExecLimit())
+	prepareCtx, cancel := context.WithTimeout(ctx, spec.ExecLimit())
 	defer cancel()
-	secrets, err := findSecrets(limited, spec.Secrets, e.salt)
+	secrets, err := readSecrets(prepareCtx, spec.Secrets, e.saltConfigDir)
 	if err != nil {
 		return nil, err
 	}
-	ins := instruction{
-		Argv: []string{"/bin/sh", "-c", cmp.Or(spec.Script, spec.Command)},
-		Env:  commandEnv(e.env, spec, who),
-		Dirs: []string{spec.Cwd},
-		User: who,
-		OOM:  e.oom,
+	params := execParams{
+		Argv:     []string{"/bin/sh", "-c", cmp.Or(spec.Script, spec.Command)},
+		Env:      commandEnv(e.env, spec, acct),
+		Dirs:     []string{spec.Cwd},
+		User:     acct,
+		OOMScore: e.oomScore,
 	}
 	for name, value := range secrets {
-		ins.Env = append(ins.Env, name+"="+value)
+		params.Env = append(params.Env, name+"="+value)
 	}
-	if ins.Limits, err = processLimits(spec.Limits); err != nil {
+	if params.Limits, err = processRlimits(spec.Limits); err != nil {
 		return nil, err
 	}
 	if spec.Cwd == "" {
-		ins.Dirs = []string{cmp.Or(valueOf(ins.Env, "HOME"), "/"), "/"}
+		params.Dirs = []string{cmp.Or(envValue(params.Env, "HOME"), "/"), "/"}
 	}
-	p, err := e.begin(ins)
+	p, err := e.startProcess(params)
 	if err != nil {
 		return nil, err
 	}
-	if err := confine(limited, p.PID(), spec); err != nil {
+	if err := applyCgroupLimits(prepareCtx, p.PID(), spec); err != nil {
 		p.Close()
 		p.Wait()
 		p.Reap()
@@ -151,38 +158,40 @@ func (e *processExecutor) Prepare(ctx context.Context, spec *saltpeter.Spec) (Pr
 	return maskSecrets(p, secrets), nil
 }
 
-// begin starts what is about to become the command.
-func (e *processExecutor) begin(ins instruction) (Process, error) {
-	if e.holds {
-		if p, err := e.hold(ins); err == nil {
+// startProcess starts the process that will run the command. It tries ptrace first, and falls back to a child.
+func (e *processExecutor) startProcess(params execParams) (Process, error) {
+	if e.usePtrace {
+		if p, err := e.startSuspended(params); err == nil {
 			return p, nil
 		}
 	}
-	return e.start(ins) // which says what is wrong with user, directory or limits
+	// The child also reports exactly what is wrong with the user, directory or limits.
+	return e.startChild(params)
 }
 
-// start starts the child with pipes: 3 brings its instruction, 4 takes its status.
-func (e *processExecutor) start(ins instruction) (Process, error) {
-	p := &process{ins: ins}
-	var files [4]*os.File // the child's ends
+// startChild starts a copy of the wrapper that waits to execute the command. The child reads its execParams from file
+// descriptor 3, and writes its status to file descriptor 4.
+func (e *processExecutor) startChild(params execParams) (Process, error) {
+	p := &process{params: params}
+	var childFiles [4]*os.File // stdin, output, control, status
 	defer func() {
-		for _, f := range files {
-			f.Close() // harmless if nil
+		for _, f := range childFiles {
+			f.Close() // safe on a nil file
 		}
 	}()
-	var err [4]error
-	files[0], err[0] = os.Open(os.DevNull)
-	p.out, files[1], err[1] = outputPipe()
-	files[2], p.control, err[2] = os.Pipe()
-	p.status, files[3], err[3] = os.Pipe()
-	if err := errors.Join(err[:]...); err != nil {
+	var errs [4]error
+	childFiles[0], errs[0] = os.Open(os.DevNull)
+	p.out, childFiles[1], errs[1] = newOutputPipe()
+	childFiles[2], p.control, errs[2] = os.Pipe()
+	p.status, childFiles[3], errs[3] = os.Pipe()
+	if err := errors.Join(errs[:]...); err != nil {
 		p.Close()
 		return nil, fmt.Errorf("make pipes: %w", err)
 	}
-	proc, startErr := os.StartProcess(e.self[0], e.self[1:], &os.ProcAttr{
+	proc, startErr := os.StartProcess(e.childCommand[0], e.childCommand[1:], &os.ProcAttr{
 		Dir:   "/",
 		Env:   []string{},
-		Files: []*os.File{files[0], files[1], files[1], files[2], files[3]},
+		Files: []*os.File{childFiles[0], childFiles[1], childFiles[1], childFiles[2], childFiles[3]},
 		Sys:   &syscall.SysProcAttr{Setsid: true},
 	})
 	if startErr != nil {
@@ -196,65 +205,69 @@ func (e *processExecutor) start(ins instruction) (Process, error) {
 		p.Reap()
 		return nil, fmt.Errorf("read child's start time: %w", statErr)
 	}
-	p.start = stat.start
+	p.startTime = stat.startTime
 	return p, nil
 }
 
-// outputPipe makes the pipe that takes a command's output. Opening /dev/stderr opens it once more, and that asks for its mode: also of the
-// job's user, and of others that the command becomes. Who does not have the pipe already finds no way to it.
-func outputPipe() (out, in *os.File, err error) {
-	if out, in, err = os.Pipe(); err != nil {
+// newOutputPipe returns a pipe for a command's output.
+//
+// The pipe is world-writable, because opening /dev/stderr reopens it and checks its mode. That must work for the job's
+// user, and for any user that the command switches to. A process that doesn't already have the pipe can't reach it.
+func newOutputPipe() (reader, writer *os.File, err error) {
+	if reader, writer, err = os.Pipe(); err != nil {
 		return nil, nil, err
 	}
-	_ = in.Chmod(0o666) // most commands need none of this
-	return out, in, nil
+	_ = writer.Chmod(0o666) // most commands work even if this fails
+	return reader, writer, nil
 }
 
-// commandEnv builds the command's environment: the wrapper's without what is only ours, then the user's, then what the job's
-// commands are promised, then the job's own, which wins.
-func commandEnv(base []string, spec *saltpeter.Spec, who *account) []string {
+// commandEnv returns the command's environment. Its sources are, from lowest to highest priority: base without the
+// wrapper's internal variables, the user's account, the variables that every job gets, and the job's own env.
+func commandEnv(base []string, spec *saltpeter.Spec, acct *account) []string {
 	vars := make(map[string]string, len(base)+len(spec.Env)+10)
 	var order []string
-	set := func(k, v string) {
-		if _, ok := vars[k]; !ok {
-			order = append(order, k)
+	set := func(name, value string) {
+		if _, ok := vars[name]; !ok {
+			order = append(order, name)
 		}
-		vars[k] = v
+		vars[name] = value
 	}
-	for _, kv := range base {
-		k, v, _ := strings.Cut(kv, "=")
-		if !ownVariable(k) {
-			set(k, v)
-		}
-	}
-	if vars["HOME"] == "" { // systemd gives a service of root none, and a minion is one
-		if me, err := user.Current(); err == nil {
-			set("HOME", me.HomeDir)
+	for _, entry := range base {
+		name, value, _ := strings.Cut(entry, "=")
+		if !isWrapperVariable(name) {
+			set(name, value)
 		}
 	}
-	if who != nil {
-		set("HOME", who.Home)
-		set("USER", who.Name)
-		set("LOGNAME", who.Name)
-		set("SHELL", who.Shell)
+	// systemd sets no HOME for services that run as root, such as the minion.
+	if vars["HOME"] == "" {
+		if current, err := user.Current(); err == nil {
+			set("HOME", current.HomeDir)
+		}
+	}
+	if acct != nil {
+		set("HOME", acct.Home)
+		set("USER", acct.Name)
+		set("LOGNAME", acct.Name)
+		set("SHELL", acct.Shell)
 	}
 	set("SP_JOB_NAME", spec.Job)
 	set("SP_JOB_INSTANCE", spec.Run)
 	set("SP_JOB_INSTANCE_NAME", spec.Run)
 	set("SP_MACHINE_ID", spec.Machine)
 	set("PYTHONUNBUFFERED", "1")
-	for k, v := range spec.Env {
-		set(k, v)
+	for name, value := range spec.Env {
+		set(name, value)
 	}
 	env := make([]string, 0, len(order))
-	for _, k := range order {
-		env = append(env, k+"="+vars[k])
+	for _, name := range order {
+		env = append(env, name+"="+vars[name])
 	}
 	return env
 }
 
-// ownVariable says which variables are between us and whoever started us. PWD is the wrapper's own directory.
-func ownVariable(name string) bool {
+// isWrapperVariable reports whether an environment variable is meant for the wrapper only, and must not reach commands.
+// That includes PWD, which names the wrapper's own directory.
+func isWrapperVariable(name string) bool {
 	switch name {
 	case "", "SP_CRASHPOINT", "SP_CRASHLOG", "SP_CRASHARM", "NOTIFY_SOCKET", "PWD", "OLDPWD":
 		return true
@@ -262,41 +275,41 @@ func ownVariable(name string) bool {
 	return false
 }
 
-// process is a command as a process of this machine.
+// process is the Process that processExecutor returns.
 type process struct {
-	ins     instruction
-	proc    *os.Process
-	start   uint64
-	control *os.File
-	status  *os.File
-	out     *os.File
-	held    *held // in place of control and status
+	params    execParams
+	proc      *os.Process
+	startTime uint64
+	control   *os.File
+	status    *os.File
+	out       *os.File
+	suspended *suspendedExec // set instead of control and status if ptrace is used
 }
 
 func (p *process) PID() int      { return p.proc.Pid }
-func (p *process) Start() uint64 { return p.start }
+func (p *process) Start() uint64 { return p.startTime }
 
-// Exec implements Process. A child that said that it is ready, and nothing after that, became the command, or was killed at that
-// very moment. The two can't be told apart, so it counts as started.
+// Exec implements Process. If the child reported that it was ready and wrote nothing more, it either executed the
+// command or was killed at that very moment. The two cases look the same, so both count as started.
 func (p *process) Exec(deadline time.Duration) error {
-	if p.held != nil {
-		return p.held.exec(deadline)
+	if p.suspended != nil {
+		return p.suspended.exec(deadline)
 	}
-	p.ins.Deadline = deadline
-	b, err := json.Marshal(p.ins)
+	p.params.Deadline = deadline
+	encoded, err := json.Marshal(p.params)
 	if err != nil {
 		return fmt.Errorf("encode instruction: %w", err)
 	}
-	p.ins.Env = nil
-	_, writeErr := p.control.Write(b)
+	p.params.Env = nil
+	_, writeErr := p.control.Write(encoded)
 	p.control.Close()
 	text, err := io.ReadAll(io.LimitReader(p.status, 4096))
-	why, ready := strings.CutPrefix(string(text), statusReady)
+	reason, ready := strings.CutPrefix(string(text), statusReady)
 	switch {
-	case why == statusTooLate:
+	case reason == statusTooLate:
 		return ErrTooLate
-	case why != "":
-		return errors.New(why)
+	case reason != "":
+		return errors.New(reason)
 	case ready:
 		return nil
 	}
@@ -341,10 +354,11 @@ func (p *process) Wait() {
 	}
 }
 
-// SignalAll implements Process. The command's session has more groups than its own where a shell controls jobs, or by timeout(1).
+// SignalAll implements Process. It signals every process group in the command's session, because shell job control and
+// timeout(1) create additional groups.
 func (p *process) SignalAll(sig syscall.Signal) {
 	_ = syscall.Kill(-p.proc.Pid, sig)
-	for _, group := range groupsIn(p.proc.Pid) {
+	for _, group := range sessionGroups(p.proc.Pid) {
 		if group != p.proc.Pid {
 			_ = syscall.Kill(-group, sig)
 		}
@@ -352,7 +366,7 @@ func (p *process) SignalAll(sig syscall.Signal) {
 }
 
 // AnyAlive implements Process.
-func (p *process) AnyAlive() bool { return len(groupsIn(p.proc.Pid)) > 0 }
+func (p *process) AnyAlive() bool { return len(sessionGroups(p.proc.Pid)) > 0 }
 
 // Reap implements Process.
 func (p *process) Reap() syscall.WaitStatus {
@@ -366,10 +380,10 @@ func (p *process) Reap() syscall.WaitStatus {
 
 // Close implements Process.
 func (p *process) Close() {
-	if p.held != nil {
-		p.held.close()
+	if p.suspended != nil {
+		p.suspended.close()
 	}
 	for _, f := range []*os.File{p.control, p.status, p.out} {
-		f.Close() // harmless if nil
+		f.Close() // safe on a nil file
 	}
 }

@@ -17,462 +17,474 @@ import (
 
 const testCluster = "6f1c0a52-0000-4000-8000-000000000001"
 
-// record is the cluster's record as the fake nodes share it, with one target per run.
-type record struct {
-	mu      sync.Mutex
-	targets []*recorded
-	trouble []string // what no wrapper may do
-	heard   time.Time
-	silence time.Duration // the longest of a winner, as the leader hears it
+// fakeState is the replicated state that the fake nodes share. Each run has one target.
+type fakeState struct {
+	mu          sync.Mutex
+	targets     []*fakeTarget
+	violations  []string // protocol violations by the wrapper
+	lastContact time.Time
+	maxSilence  time.Duration // longest gap between messages from a grant holder, as seen by the leader
 }
 
-// recorded is one target of the replicated state.
-type recorded struct {
-	entry   wire.RunEntry
-	spec    saltpeter.Spec
-	state   saltpeter.TargetState
-	nonce   [32]byte
-	next    uint64
-	seen    map[uint64][]byte // the frames as they first came, committed or not
-	out     []byte
-	holes   []hole
-	started int
-	final   *wire.Message
-	updates []wire.Type
-	grants  int
-	unknown bool // forgotten: "no such run"
+// fakeTarget is one target in a fakeState.
+type fakeTarget struct {
+	entry      wire.RunEntry
+	spec       saltpeter.Spec
+	state      saltpeter.TargetState
+	nonce      [32]byte
+	nextSeq    uint64
+	seenFrames map[uint64][]byte // each frame as it first arrived, even if it was not committed
+	out        []byte
+	gaps       []outputGap
+	started    int
+	final      *wire.Message
+	updates    []wire.Type
+	grants     int
+	unknown    bool // the nodes respond as if the run did not exist
 }
 
-// hole is a skip: n bytes are left out after off bytes of out.
-type hole struct {
-	off int
-	n   uint64
+// outputGap records a skip frame: size bytes are missing after offset bytes of the received output.
+type outputGap struct {
+	offset int
+	size   uint64
 }
 
-func newRecord(specs ...saltpeter.Spec) *record {
-	r := &record{}
+func newFakeState(specs ...saltpeter.Spec) *fakeState {
+	state := &fakeState{}
 	for i, spec := range specs {
-		r.targets = append(r.targets, &recorded{
+		state.targets = append(state.targets, &fakeTarget{
 			entry: wire.RunEntry{
 				RunNum: uint64(i + 1), Run: spec.Run, Job: spec.Job, AllowOverlap: true, State: "launched",
 				HeartbeatMS: 5000, StartWindowMS: 60000,
 			},
-			spec: spec, state: saltpeter.Launched, next: 1, seen: map[uint64][]byte{},
+			spec: spec, state: saltpeter.Launched, nextSeq: 1, seenFrames: map[uint64][]byte{},
 		})
 	}
-	return r
+	return state
 }
 
-func (r *record) bad(text string) { r.trouble = append(r.trouble, text) }
+func (s *fakeState) addViolation(text string) { s.violations = append(s.violations, text) }
 
-// node is one fake gateway. Its fields may be changed while it serves, under the record's mutex.
-type node struct {
-	rec       *record
-	down      bool          // refuses connections
-	silent    bool          // is stopped: accepts, and reads nothing until it goes on
-	noLeader  bool          // answers asks with retry, and commits nothing
-	leaderAge time.Duration // as it tells; negative = never
-	alone     time.Time     // when it was cut off from the leader: the age grows from then on
-	slow      time.Duration // between an update and its commit
-	hold      time.Duration // before a grant
-	refuse    string        // starts, if not empty
-	refuseAll string        // hellos, if not empty
-	sendAway  bool          // hellos, to other nodes
-	askless   bool          // grants name no ask
-	ackless   bool          // what is committed is not acked
-	until     time.Time     // grants wait for this time
-	lossy     int           // of so many frames one is lost inside of the node
-	lose      int           // this frame of a connection is lost
-	deaf      bool          // asks get no answer
-	pace      time.Duration // of heartbeats, as the last one told
-	urls      string        // of gateways, as it tells
-	old       bool          // knows no wrappers that wait
-	stay      bool          // asks them to stay
-	waiting   []*fakeLink   // of those that wait, the newest last
-	links     []*fakeLink
-	hellos    int
-	dials     int
+// fakeNode is a fake gateway. Tests may change its fields while it is serving, if they hold state.mu.
+type fakeNode struct {
+	state             *fakeState
+	down              bool          // rejects connections
+	paused            bool          // accepts connections, but reads nothing
+	noLeader          bool          // responds to requests with retry, and commits nothing
+	leaderAge         time.Duration // the age that it reports; negative means never
+	isolatedAt        time.Time     // if set, the reported leader age grows from this time on
+	commitDelay       time.Duration // between an update and its commit
+	grantDelay        time.Duration // before a grant is sent
+	startRejection    string        // if not empty, start requests are rejected with this text
+	helloRejection    string        // if not empty, hellos are finally rejected with this text
+	redirectHello     bool          // rejects hellos, so that the wrapper tries another node
+	omitRequestNum    bool          // grants don't name the request that they answer
+	omitAcks          bool          // commits are not acknowledged
+	holdGrantsUntil   time.Time     // grants are delayed until this time
+	dropEvery         int           // drops every n-th frame
+	dropFrame         int           // drops the n-th frame of each connection
+	ignoreStarts      bool          // start requests get no response
+	heartbeatInterval time.Duration // as announced by the wrapper's last heartbeat
+	urls              string        // the gateway list that it reports
+	noStandby         bool          // acts like an old version without standby wrappers
+	stay              bool          // asks standby wrappers to stay
+	standbyLinks      []*fakeLink   // connections of standby wrappers, newest last
+	links             []*fakeLink
+	hellos            int
+	dials             int
 }
 
 // isolate cuts a node off from the leader.
-func (nd *node) isolate() { nd.noLeader, nd.alone = true, time.Now() }
+func (n *fakeNode) isolate() { n.noLeader, n.isolatedAt = true, time.Now() }
 
-func (nd *node) age() *int64 {
-	age := nd.leaderAge
-	if !nd.alone.IsZero() {
-		age += time.Since(nd.alone)
+func (n *fakeNode) leaderAgeMS() *int64 {
+	age := n.leaderAge
+	if !n.isolatedAt.IsZero() {
+		age += time.Since(n.isolatedAt)
 	}
 	ms := age.Milliseconds()
 	return &ms
 }
 
-// fakeNet is the network: it dials nodes by URL.
-type fakeNet map[string]*node
+// fakeNet is a Dialer that connects to fake nodes by URL.
+type fakeNet map[string]*fakeNode
 
-func (n fakeNet) Dial(ctx context.Context, url string) (Link, error) {
-	nd := n[strings.TrimSuffix(url, wire.Path)]
-	nd.rec.mu.Lock()
-	defer nd.rec.mu.Unlock()
-	nd.dials++
-	if nd.down {
+func (f fakeNet) Dial(ctx context.Context, url string) (Link, error) {
+	node := f[strings.TrimSuffix(url, wire.Path)]
+	node.state.mu.Lock()
+	defer node.state.mu.Unlock()
+	node.dials++
+	if node.down {
 		return nil, errors.New("connection refused")
 	}
-	l := &fakeLink{node: nd, up: make(chan any, 100), downlink: make(chan *wire.Message, 256), cut: make(chan struct{})}
-	nd.links = append(nd.links, l)
+	l := &fakeLink{node: node, uplink: make(chan any, 100), downlink: make(chan *wire.Message, 256), closed: make(chan struct{})}
+	node.links = append(node.links, l)
 	go l.serve()
 	return l, nil
 }
 
-// cutAll cuts the node's connections.
-func (nd *node) cutAll() {
-	nd.rec.mu.Lock()
-	links := nd.links
-	nd.links = nil
-	nd.rec.mu.Unlock()
+// closeLinks closes all connections to the node.
+func (n *fakeNode) closeLinks() {
+	n.state.mu.Lock()
+	links := n.links
+	n.links = nil
+	n.state.mu.Unlock()
 	for _, l := range links {
 		l.Close()
 	}
 }
 
-// fakeLink is both ends of a connection to a node.
+// fakeLink implements both ends of a connection to a fakeNode.
 type fakeLink struct {
-	node     *node
-	up       chan any // *wire.Message or []byte
+	node     *fakeNode
+	uplink   chan any // *wire.Message or []byte
 	downlink chan *wire.Message
-	cut      chan struct{}
+	closed   chan struct{}
 	once     sync.Once
 
-	hello   bool
-	frames  int
-	nonce   [32]byte
-	targets map[int]*recorded
-	opened  map[int]bool
+	helloAccepted bool
+	frameCount    int
+	nonce         [32]byte
+	targets       map[int]*fakeTarget
+	opened        map[int]bool
 }
 
 func (l *fakeLink) Exporter() []byte { return []byte("exporter") }
-func (l *fakeLink) Close()           { l.once.Do(func() { close(l.cut) }) }
+func (l *fakeLink) Close()           { l.once.Do(func() { close(l.closed) }) }
 
-func (l *fakeLink) put(ctx context.Context, v any) error {
+func (l *fakeLink) sendToNode(ctx context.Context, item any) error {
 	select {
-	case <-l.cut:
+	case <-l.closed:
 		return io.ErrClosedPipe
 	default:
 	}
 	select {
-	case l.up <- v:
+	case l.uplink <- item:
 		return nil
-	case <-l.cut:
+	case <-l.closed:
 		return io.ErrClosedPipe
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (l *fakeLink) Send(ctx context.Context, m *wire.Message) error {
-	b, err := wire.Encode(m)
+func (l *fakeLink) Send(ctx context.Context, msg *wire.Message) error {
+	b, err := wire.Encode(msg)
 	if err != nil {
 		return err
 	}
-	m, err = wire.Decode(b)
+	msg, err = wire.Decode(b)
 	if err != nil {
 		return err
 	}
-	return l.put(ctx, m)
+	return l.sendToNode(ctx, msg)
 }
 
 func (l *fakeLink) SendFrame(ctx context.Context, f *wire.Frame) error {
-	rec := l.node.rec
-	rec.mu.Lock()
-	if t := l.targets[f.Run]; t != nil && f.Seq >= t.next+frameWindow {
-		rec.bad(fmt.Sprintf("frame %d is outside of the window from %d", f.Seq, t.next))
+	state := l.node.state
+	state.mu.Lock()
+	if t := l.targets[f.Run]; t != nil && f.Seq >= t.nextSeq+maxUnackedFrames {
+		state.addViolation(fmt.Sprintf("frame %d is outside of the window from %d", f.Seq, t.nextSeq))
 	}
-	rec.mu.Unlock()
-	return l.put(ctx, wire.AppendFrame(nil, f))
+	state.mu.Unlock()
+	return l.sendToNode(ctx, wire.AppendFrame(nil, f))
 }
 
 func (l *fakeLink) Recv(ctx context.Context) (*wire.Message, error) {
 	select {
-	case m := <-l.downlink:
-		return m, nil
-	case <-l.cut:
+	case msg := <-l.downlink:
+		return msg, nil
+	case <-l.closed:
 		return nil, io.EOF
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-func (l *fakeLink) send(m wire.Message) {
+func (l *fakeLink) sendToWrapper(msg wire.Message) {
 	select {
-	case l.downlink <- &m:
-	case <-l.cut:
+	case l.downlink <- &msg:
+	case <-l.closed:
 	}
 }
 
-// serve is the node's side.
+// serve runs the node's end of the connection until it is closed.
 func (l *fakeLink) serve() {
-	rec := l.node.rec
-	l.targets, l.opened = map[int]*recorded{}, map[int]bool{}
-	if !l.awake() {
+	state := l.node.state
+	l.targets, l.opened = map[int]*fakeTarget{}, map[int]bool{}
+	if !l.waitWhilePaused() {
 		return
 	}
-	rec.mu.Lock()
-	age := l.node.age()
-	rec.mu.Unlock()
-	l.send(wire.Message{Type: wire.TypeChallenge, Versions: []int{1}, Cluster: testCluster, Challenge: make([]byte, 32), LeaderAge: age, Waits: !l.node.old})
+	state.mu.Lock()
+	age := l.node.leaderAgeMS()
+	state.mu.Unlock()
+	l.sendToWrapper(wire.Message{Type: wire.TypeChallenge, Versions: []int{1}, Cluster: testCluster, Challenge: make([]byte, 32), LeaderAge: age, Waits: !l.node.noStandby})
 	var pending []func()
 	for {
-		var v any
+		var item any
 		select {
-		case v = <-l.up:
-		case <-l.cut:
+		case item = <-l.uplink:
+		case <-l.closed:
 			return
 		}
-		if !l.awake() {
+		if !l.waitWhilePaused() {
 			return
 		}
-		rec.mu.Lock()
-		commit, answer := l.take(v)
-		slow, noLeader := l.node.slow, l.node.noLeader
-		rec.mu.Unlock()
+		state.mu.Lock()
+		commit, respond := l.handle(item)
+		delay, noLeader := l.node.commitDelay, l.node.noLeader
+		state.mu.Unlock()
 		pending = append(pending, commit)
-		if len(l.up) > 0 && len(pending) < 8 && answer == nil {
-			continue // more is there: one commit for all
+		if len(l.uplink) > 0 && len(pending) < 8 && respond == nil {
+			continue // more items are queued, so commit them together
 		}
-		slow = max(slow, time.Millisecond) // or what is lost again and again is asked for again and again in one instant
-		if noLeader {                      // updates wait
-			if answer != nil && l.pause(slow) {
-				answer()
+		// Always let time pass. Otherwise a frame that keeps being dropped would be requested in an endless loop at one
+		// fake instant.
+		delay = max(delay, time.Millisecond)
+		// Updates stay pending until there is a leader.
+		if noLeader {
+			if respond != nil && l.sleep(delay) {
+				respond()
 			}
 			continue
 		}
-		if !l.pause(slow) {
-			return // what was not committed is lost with the connection
+		if !l.sleep(delay) {
+			return // uncommitted updates are lost with the connection
 		}
-		rec.mu.Lock()
-		for _, c := range pending {
-			if c != nil {
-				c()
+		state.mu.Lock()
+		for _, commitOne := range pending {
+			if commitOne != nil {
+				commitOne()
 			}
 		}
-		rec.mu.Unlock()
+		state.mu.Unlock()
 		pending = nil
-		if answer != nil {
-			answer()
+		if respond != nil {
+			respond()
 		}
-		l.ack()
+		l.sendAcks()
 	}
 }
 
-// awake waits until the node is not stopped; false means that the connection is cut.
-func (l *fakeLink) awake() bool {
+// waitWhilePaused blocks while the node is paused. It returns false if the connection is closed first.
+func (l *fakeLink) waitWhilePaused() bool {
 	for {
-		l.node.rec.mu.Lock()
-		silent := l.node.silent
-		l.node.rec.mu.Unlock()
-		if !silent {
+		l.node.state.mu.Lock()
+		paused := l.node.paused
+		l.node.state.mu.Unlock()
+		if !paused {
 			return true
 		}
-		if !l.pause(100 * time.Millisecond) {
+		if !l.sleep(100 * time.Millisecond) {
 			return false
 		}
 	}
 }
 
-func (l *fakeLink) pause(d time.Duration) bool {
+func (l *fakeLink) sleep(d time.Duration) bool {
 	if d == 0 {
 		return true
 	}
 	select {
 	case <-time.After(d):
 		return true
-	case <-l.cut:
+	case <-l.closed:
 		return false
 	}
 }
 
-// ack tells what is in the replicated state.
-func (l *fakeLink) ack() {
-	for ord := range l.opened {
-		rec := l.targets[ord]
-		l.node.rec.mu.Lock()
-		m := wire.Message{Type: wire.TypeAck, Run: ord, Next: rec.next, Started: rec.started > 0, Ended: rec.final != nil}
-		ackless := l.node.ackless
-		l.node.rec.mu.Unlock()
-		if !ackless {
-			l.send(m)
+// sendAcks acknowledges the committed updates of every target that is open on this connection.
+func (l *fakeLink) sendAcks() {
+	for ordinal := range l.opened {
+		target := l.targets[ordinal]
+		l.node.state.mu.Lock()
+		msg := wire.Message{Type: wire.TypeAck, Run: ordinal, Next: target.nextSeq, Started: target.started > 0, Ended: target.final != nil}
+		omitAcks := l.node.omitAcks
+		l.node.state.mu.Unlock()
+		if !omitAcks {
+			l.sendToWrapper(msg)
 		}
 	}
 }
 
-// take judges one thing that came in; commit changes the replicated state, answer is sent after that.
-func (l *fakeLink) take(v any) (commit, answer func()) {
-	if r := l.node.rec; len(l.opened) > 0 && !l.node.noLeader {
-		if !r.heard.IsZero() {
-			r.silence = max(r.silence, time.Since(r.heard))
+// handle processes one message or frame, with the state locked. commit applies it to the replicated state, and respond
+// sends the response after that. Either may be nil.
+func (l *fakeLink) handle(item any) (commit, respond func()) {
+	if state := l.node.state; len(l.opened) > 0 && !l.node.noLeader {
+		if !state.lastContact.IsZero() {
+			state.maxSilence = max(state.maxSilence, time.Since(state.lastContact))
 		}
-		r.heard = time.Now()
+		state.lastContact = time.Now()
 	}
-	if b, ok := v.([]byte); ok {
-		return l.takeFrame(b)
+	if b, ok := item.([]byte); ok {
+		return l.handleFrame(b)
 	}
-	m := v.(*wire.Message)
-	nd, rec := l.node, l.node.rec
-	if m.Type == wire.TypeBeat {
-		nd.pace = time.Duration(m.AfterMS) * time.Millisecond
-		answer := wire.Message{Type: wire.TypeBeat, N: m.N, LeaderAge: nd.age(), URLs: nd.urls, Stay: nd.stay}
-		return nil, func() { l.send(answer) }
+	msg := item.(*wire.Message)
+	node, state := l.node, l.node.state
+	if msg.Type == wire.TypeBeat {
+		node.heartbeatInterval = time.Duration(msg.AfterMS) * time.Millisecond
+		response := wire.Message{Type: wire.TypeBeat, N: msg.N, LeaderAge: node.leaderAgeMS(), URLs: node.urls, Stay: node.stay}
+		return nil, func() { l.sendToWrapper(response) }
 	}
-	if nd.noLeader && (m.Type == wire.TypeHello || m.Type == wire.TypeResume || m.Type == wire.TypeStart || m.Type == wire.TypeLocked) {
-		return nil, func() { l.send(wire.Message{Type: wire.TypeRetry, Run: m.Run, AfterMS: 300}) }
+	if node.noLeader && (msg.Type == wire.TypeHello || msg.Type == wire.TypeResume || msg.Type == wire.TypeStart || msg.Type == wire.TypeLocked) {
+		return nil, func() { l.sendToWrapper(wire.Message{Type: wire.TypeRetry, Run: msg.Run, AfterMS: 300}) }
 	}
-	switch m.Type {
+	switch msg.Type {
 	case wire.TypeHello:
-		return nil, l.takeHello(m)
+		return nil, l.handleHello(msg)
 	case wire.TypeResume:
-		return nil, l.takeResume(m)
+		return nil, l.handleResume(msg)
 	case wire.TypeWait:
-		return nil, l.takeWait(m)
+		return nil, l.handleWait(msg)
 	}
-	l.bind(m)
-	t := l.targets[m.Run]
+	l.bindTarget(msg)
+	t := l.targets[msg.Run]
 	if t == nil {
-		rec.bad("word without a place: " + string(m.Type))
+		state.addViolation("word without a place: " + string(msg.Type))
 		return nil, nil
 	}
-	if m.Type == wire.TypeStart {
-		if nd.deaf {
+	if msg.Type == wire.TypeStart {
+		if node.ignoreStarts {
 			return nil, nil
 		}
-		return nil, l.takeStart(t, m)
+		return nil, l.handleStart(t, msg)
 	}
-	if m.Type == wire.TypeLocked {
-		return func() { t.updates = append(t.updates, m.Type); t.state = saltpeter.NotStarted },
-			func() { l.send(wire.Message{Type: wire.TypeAck, Run: m.Run, Ended: true}) }
+	if msg.Type == wire.TypeLocked {
+		return func() { t.updates = append(t.updates, msg.Type); t.state = saltpeter.NotStarted },
+			func() { l.sendToWrapper(wire.Message{Type: wire.TypeAck, Run: msg.Run, Ended: true}) }
 	}
-	if !l.opened[m.Run] && !(m.Type == wire.TypeDeclined && l.hello) {
-		rec.bad("word before grant or resume: " + string(m.Type))
+	if !l.opened[msg.Run] && !(msg.Type == wire.TypeDeclined && l.helloAccepted) {
+		state.addViolation("word before grant or resume: " + string(msg.Type))
 	}
-	return l.takeUpdate(t, m)
+	return l.handleUpdate(t, msg)
 }
 
-func (l *fakeLink) takeHello(m *wire.Message) func() {
+func (l *fakeLink) handleHello(msg *wire.Message) func() {
 	l.node.hellos++
-	if r := l.node.refuseAll; r != "" {
-		return func() { l.send(wire.Message{Type: wire.TypeRefused, Text: r, Final: true}) }
+	if reason := l.node.helloRejection; reason != "" {
+		return func() { l.sendToWrapper(wire.Message{Type: wire.TypeRefused, Text: reason, Final: true}) }
 	}
-	if l.node.sendAway {
-		return func() { l.send(wire.Message{Type: wire.TypeRefused, Text: "try another node"}) }
+	if l.node.redirectHello {
+		return func() { l.sendToWrapper(wire.Message{Type: wire.TypeRefused, Text: "try another node"}) }
 	}
-	l.hello = true
-	copy(l.nonce[:], m.Nonce)
+	l.helloAccepted = true
+	copy(l.nonce[:], msg.Nonce)
 	runs := wire.Message{Type: wire.TypeRuns}
-	for i, t := range l.node.rec.targets {
+	for i, t := range l.node.state.targets {
 		l.targets[i] = t
-		e := t.entry
-		e.State = t.state.String()
-		runs.Runs = append(runs.Runs, e)
+		entry := t.entry
+		entry.State = t.state.String()
+		runs.Runs = append(runs.Runs, entry)
 	}
-	return func() { l.send(runs) }
+	return func() { l.sendToWrapper(runs) }
 }
 
-func (l *fakeLink) takeStart(t *recorded, m *wire.Message) func() {
-	refused := func(text string) func() {
-		return func() { l.send(wire.Message{Type: wire.TypeRefused, Run: m.Run, Text: text, Final: true}) }
+func (l *fakeLink) handleStart(t *fakeTarget, msg *wire.Message) func() {
+	reject := func(text string) func() {
+		return func() { l.sendToWrapper(wire.Message{Type: wire.TypeRefused, Run: msg.Run, Text: text, Final: true}) }
 	}
 	switch {
-	case l.node.refuse != "":
-		return refused(l.node.refuse)
+	case l.node.startRejection != "":
+		return reject(l.node.startRejection)
 	case t.state == saltpeter.Launched:
 		t.state, t.nonce = saltpeter.Granted, l.nonce
 	case t.state != saltpeter.Granted || t.nonce != l.nonce:
-		return refused("state " + t.state.String())
+		return reject("state " + t.state.String())
 	}
-	l.opened[m.Run] = true
+	l.opened[msg.Run] = true
 	t.grants++
 	spec := t.spec
-	ask := m.Ask
-	if l.node.askless {
-		ask = 0
+	requestNum := msg.Ask
+	if l.node.omitRequestNum {
+		requestNum = 0
 	}
-	hold := l.node.hold
-	if wait := time.Until(l.node.until); wait > 0 {
-		hold = wait + time.Duration(ask)*time.Millisecond // in order
+	delay := l.node.grantDelay
+	if wait := time.Until(l.node.holdGrantsUntil); wait > 0 {
+		delay = wait + time.Duration(requestNum)*time.Millisecond // keeps the grants in order
 	}
 	return func() {
 		go func() {
-			if l.pause(hold) {
-				l.send(wire.Message{Type: wire.TypeGrant, Run: m.Run, Ask: ask, Spec: &spec})
+			if l.sleep(delay) {
+				l.sendToWrapper(wire.Message{Type: wire.TypeGrant, Run: msg.Run, Ask: requestNum, Spec: &spec})
 			}
 		}()
 	}
 }
 
-func (l *fakeLink) takeResume(m *wire.Message) func() {
-	var t *recorded
-	for _, c := range l.node.rec.targets {
-		if c.entry.RunNum == m.RunNum && c.entry.Target == m.Target {
-			t = c
+func (l *fakeLink) handleResume(msg *wire.Message) func() {
+	var t *fakeTarget
+	for _, candidate := range l.node.state.targets {
+		if candidate.entry.RunNum == msg.RunNum && candidate.entry.Target == msg.Target {
+			t = candidate
 		}
 	}
 	if t == nil || t.unknown {
-		return func() { l.send(wire.Message{Type: wire.TypeResumed, Run: m.Run, State: wire.StateUnknown}) }
+		return func() { l.sendToWrapper(wire.Message{Type: wire.TypeResumed, Run: msg.Run, State: wire.StateUnknown}) }
 	}
-	if t.final != nil { // with that the winner is forgotten
-		return func() { l.send(wire.Message{Type: wire.TypeResumed, Run: m.Run, State: t.state.String(), Done: true}) }
-	}
-	if sha256.Sum256(m.Secret) != t.nonce {
-		if t.state != saltpeter.Waiting && t.state != saltpeter.Launched {
-			return func() { l.send(wire.Message{Type: wire.TypeRefused, Run: m.Run, Text: "not the winner", Final: true}) }
+	// After the final update, the state no longer knows the grant holder.
+	if t.final != nil {
+		return func() {
+			l.sendToWrapper(wire.Message{Type: wire.TypeResumed, Run: msg.Run, State: t.state.String(), Done: true})
 		}
-		return func() { l.send(wire.Message{Type: wire.TypeResumed, Run: m.Run, State: t.state.String()}) }
+	}
+	if sha256.Sum256(msg.Secret) != t.nonce {
+		if t.state != saltpeter.Waiting && t.state != saltpeter.Launched {
+			return func() {
+				l.sendToWrapper(wire.Message{Type: wire.TypeRefused, Run: msg.Run, Text: "not the winner", Final: true})
+			}
+		}
+		return func() { l.sendToWrapper(wire.Message{Type: wire.TypeResumed, Run: msg.Run, State: t.state.String()}) }
 	}
 	l.nonce = t.nonce
-	l.targets[m.Run], l.opened[m.Run] = t, true
+	l.targets[msg.Run], l.opened[msg.Run] = t, true
 	if t.state == saltpeter.Granted {
 		spec := t.spec
-		return func() { l.send(wire.Message{Type: wire.TypeGrant, Run: m.Run, Ask: m.Ask, Spec: &spec, Next: t.next}) }
+		return func() {
+			l.sendToWrapper(wire.Message{Type: wire.TypeGrant, Run: msg.Run, Ask: msg.Ask, Spec: &spec, Next: t.nextSeq})
+		}
 	}
-	answer := wire.Message{Type: wire.TypeResumed, Run: m.Run, State: t.state.String(), Next: t.next, Started: t.started > 0}
-	return func() { l.send(answer) }
+	response := wire.Message{Type: wire.TypeResumed, Run: msg.Run, State: t.state.String(), Next: t.nextSeq, Started: t.started > 0}
+	return func() { l.sendToWrapper(response) }
 }
 
-// takeUpdate commits a control message of the winner.
-func (l *fakeLink) takeUpdate(t *recorded, m *wire.Message) (func(), func()) {
+// handleUpdate returns the commit and response functions for a control message from the grant holder.
+func (l *fakeLink) handleUpdate(t *fakeTarget, msg *wire.Message) (func(), func()) {
 	if t.unknown {
-		return nil, func() { l.send(wire.Message{Type: wire.TypeRefused, Run: m.Run, Text: "unknown run"}) }
+		return nil, func() { l.sendToWrapper(wire.Message{Type: wire.TypeRefused, Run: msg.Run, Text: "unknown run"}) }
 	}
-	gap := m.Type == wire.TypeResult && m.Seq > l.expected(t)
+	gap := msg.Type == wire.TypeResult && msg.Seq > l.expectedSeq(t)
 	commit := func() {
-		t.updates = append(t.updates, m.Type)
-		switch m.Type {
+		t.updates = append(t.updates, msg.Type)
+		switch msg.Type {
 		case wire.TypeStarted:
 			t.started++
 			t.state = saltpeter.Started
 		case wire.TypeResult:
-			if m.Seq == t.next && t.final == nil {
-				t.final = m
-				t.next++
+			if msg.Seq == t.nextSeq && t.final == nil {
+				t.final = msg
+				t.nextSeq++
 				t.state = saltpeter.OK
 			}
 		case wire.TypeDeclined:
 			if t.final == nil {
-				t.final = m
+				t.final = msg
 				t.state = saltpeter.NotStarted
 			}
 		}
 	}
 	if gap {
-		next := l.expected(t)
-		return nil, func() { l.send(wire.Message{Type: wire.TypeExpect, Run: m.Run, Next: next}) }
+		next := l.expectedSeq(t)
+		return nil, func() { l.sendToWrapper(wire.Message{Type: wire.TypeExpect, Run: msg.Run, Next: next}) }
 	}
 	return commit, nil
 }
 
-// expected is the number that comes next; what waits for its commit on this connection is in order by then.
-func (l *fakeLink) expected(t *recorded) uint64 {
-	next := t.next
-	for f := t.seen[next]; f != nil; f = t.seen[next] {
-		frame, err := wire.ParseFrame(f)
+// expectedSeq returns the next sequence number that t expects, counting the frames that have arrived but are not
+// committed yet.
+func (l *fakeLink) expectedSeq(t *fakeTarget) uint64 {
+	next := t.nextSeq
+	for encoded := t.seenFrames[next]; encoded != nil; encoded = t.seenFrames[next] {
+		frame, err := wire.ParseFrame(encoded)
 		if err != nil {
 			break
 		}
@@ -481,48 +493,49 @@ func (l *fakeLink) expected(t *recorded) uint64 {
 	return next
 }
 
-// takeFrame commits output. A number that comes twice must be the same bytes.
-func (l *fakeLink) takeFrame(b []byte) (func(), func()) {
-	f, err := wire.ParseFrame(b)
-	t := l.targets[f.Run]
-	if err != nil || t == nil || !l.opened[f.Run] {
-		l.node.rec.bad("frame that can't be taken")
+// handleFrame returns the commit and response functions for an output frame. It records a violation if a sequence
+// number arrives twice with different bytes.
+func (l *fakeLink) handleFrame(encoded []byte) (func(), func()) {
+	frame, err := wire.ParseFrame(encoded)
+	t := l.targets[frame.Run]
+	if err != nil || t == nil || !l.opened[frame.Run] {
+		l.node.state.addViolation("frame that can't be taken")
 		return nil, nil
 	}
 	if t.unknown {
-		return nil, func() { l.send(wire.Message{Type: wire.TypeRefused, Run: f.Run, Text: "unknown run"}) }
+		return nil, func() { l.sendToWrapper(wire.Message{Type: wire.TypeRefused, Run: frame.Run, Text: "unknown run"}) }
 	}
-	if l.frames++; l.frames == l.node.lose || (l.node.lossy > 0 && l.frames%l.node.lossy == 0) {
+	if l.frameCount++; l.frameCount == l.node.dropFrame || (l.node.dropEvery > 0 && l.frameCount%l.node.dropEvery == 0) {
 		return nil, nil
 	}
-	ord := f.Run
-	f.Run = 0
-	norm := wire.AppendFrame(nil, &f)
-	// What is in the replicated state may come again as a skip: its ack, by another node, overtook a resume's answer.
-	stale := f.Kind == wire.FrameSkip && f.Seq+f.Covers <= t.next
-	if was, ok := t.seen[f.Seq]; ok && !stale && !bytes.Equal(was, norm) {
-		before, _ := wire.ParseFrame(was)
-		l.node.rec.bad(fmt.Sprintf("number %d came with other bytes: kind %d covers %d skipped %d at %d size %d, before kind %d covers %d skipped %d at %d size %d; record is at %d",
-			f.Seq, f.Kind, f.Covers, f.Skipped, f.AtMillis, len(f.Data), before.Kind, before.Covers, before.Skipped, before.AtMillis, len(before.Data), t.next))
+	ordinal := frame.Run
+	frame.Run = 0
+	normalized := wire.AppendFrame(nil, &frame)
+	// A committed frame may be resent as a skip frame, if another node's ack overtook the response to a resume.
+	stale := frame.Kind == wire.FrameSkip && frame.Seq+frame.Covers <= t.nextSeq
+	if previous, ok := t.seenFrames[frame.Seq]; ok && !stale && !bytes.Equal(previous, normalized) {
+		before, _ := wire.ParseFrame(previous)
+		l.node.state.addViolation(fmt.Sprintf("number %d came with other bytes: kind %d covers %d skipped %d at %d size %d, before kind %d covers %d skipped %d at %d size %d; record is at %d",
+			frame.Seq, frame.Kind, frame.Covers, frame.Skipped, frame.AtMillis, len(frame.Data), before.Kind, before.Covers, before.Skipped, before.AtMillis, len(before.Data), t.nextSeq))
 	}
 	if !stale {
-		t.seen[f.Seq] = norm
+		t.seenFrames[frame.Seq] = normalized
 	}
-	data := bytes.Clone(f.Data)
+	data := bytes.Clone(frame.Data)
 	return func() {
-		if f.Seq != t.next {
-			if f.Seq > t.next {
-				next := t.next
-				go l.send(wire.Message{Type: wire.TypeExpect, Run: ord, Next: next})
+		if frame.Seq != t.nextSeq {
+			if frame.Seq > t.nextSeq {
+				next := t.nextSeq
+				go l.sendToWrapper(wire.Message{Type: wire.TypeExpect, Run: ordinal, Next: next})
 			}
 			return
 		}
-		if f.Kind == wire.FrameSkip {
-			t.holes = append(t.holes, hole{len(t.out), f.Skipped})
-			t.next += f.Covers
+		if frame.Kind == wire.FrameSkip {
+			t.gaps = append(t.gaps, outputGap{len(t.out), frame.Skipped})
+			t.nextSeq += frame.Covers
 			return
 		}
 		t.out = append(t.out, data...)
-		t.next++
+		t.nextSeq++
 	}, nil
 }

@@ -10,24 +10,24 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// fakeExecutor runs scripts in place of commands.
+// fakeExecutor is an Executor that runs a Go function instead of each command.
 type fakeExecutor struct {
-	script func(p *fakeProcess) int // gives the exit code
+	script func(p *fakeProcess) int // returns the exit code
 	mu     sync.Mutex
 	procs  []*fakeProcess
 	boot   func() time.Duration
 }
 
 func (e *fakeExecutor) Prepare(context.Context, *saltpeter.Spec) (Process, error) {
-	p := &fakeProcess{e: e, gone: make(chan struct{}), signals: make(chan syscall.Signal, 8)}
-	p.r, p.w = io.Pipe()
+	p := &fakeProcess{executor: e, exited: make(chan struct{}), signals: make(chan syscall.Signal, 8)}
+	p.reader, p.writer = io.Pipe()
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.procs = append(e.procs, p)
 	return p, nil
 }
 
-func (e *fakeExecutor) executed() int {
+func (e *fakeExecutor) executedCount() int {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	n := 0
@@ -39,42 +39,42 @@ func (e *fakeExecutor) executed() int {
 	return n
 }
 
-// fakeProcess is a script that runs, or waits to.
+// fakeProcess is the Process that fakeExecutor returns. Exec runs the executor's script.
 type fakeProcess struct {
-	e        *fakeExecutor
-	r        *io.PipeReader
-	w        *io.PipeWriter
-	gone     chan struct{}
+	executor *fakeExecutor
+	reader   *io.PipeReader
+	writer   *io.PipeWriter
+	exited   chan struct{}
 	signals  chan syscall.Signal
 	executed bool
 	code     int
-	over     sync.Once
+	exitOnce sync.Once
 }
 
 func (p *fakeProcess) PID() int      { return 42 }
 func (p *fakeProcess) Start() uint64 { return 1 }
 
 func (p *fakeProcess) Exec(deadline time.Duration) error {
-	if p.e.boot() > deadline {
+	if p.executor.boot() > deadline {
 		return ErrTooLate
 	}
-	p.e.mu.Lock()
+	p.executor.mu.Lock()
 	p.executed = true
-	p.e.mu.Unlock()
+	p.executor.mu.Unlock()
 	go func() {
-		code := p.e.script(p)
-		p.w.Close()
-		p.end(code)
+		code := p.executor.script(p)
+		p.writer.Close()
+		p.exit(code)
 	}()
 	return nil
 }
 
-func (p *fakeProcess) end(code int) { p.over.Do(func() { p.code = code; close(p.gone) }) }
+func (p *fakeProcess) exit(code int) { p.exitOnce.Do(func() { p.code = code; close(p.exited) }) }
 
-func (p *fakeProcess) Read(b []byte) (int, error)   { return p.r.Read(b) }
+func (p *fakeProcess) Read(b []byte) (int, error)   { return p.reader.Read(b) }
 func (p *fakeProcess) ReadRest([]byte) (int, error) { return 0, io.EOF }
-func (p *fakeProcess) StopReading()                 { p.r.Close() }
-func (p *fakeProcess) Wait()                        { <-p.gone }
+func (p *fakeProcess) StopReading()                 { p.reader.Close() }
+func (p *fakeProcess) Wait()                        { <-p.exited }
 func (p *fakeProcess) Reap() syscall.WaitStatus     { return syscall.WaitStatus(p.code << 8) }
 
 func (p *fakeProcess) SignalAll(sig syscall.Signal) {
@@ -86,7 +86,7 @@ func (p *fakeProcess) SignalAll(sig syscall.Signal) {
 
 func (p *fakeProcess) AnyAlive() bool {
 	select {
-	case <-p.gone:
+	case <-p.exited:
 		return false
 	default:
 		return true
@@ -94,11 +94,11 @@ func (p *fakeProcess) AnyAlive() bool {
 }
 
 func (p *fakeProcess) Close() {
-	p.r.Close()
-	p.e.mu.Lock()
-	defer p.e.mu.Unlock()
+	p.reader.Close()
+	p.executor.mu.Lock()
+	defer p.executor.mu.Unlock()
 	if !p.executed {
-		p.end(1)
+		p.exit(1)
 	}
 }
 
@@ -131,7 +131,7 @@ func (j *fakeJournal) Remove(e Entry) error {
 
 func (j *fakeJournal) Orphans() ([]Entry, error) { return j.orphans, nil }
 
-// fakeLocker gives every lock, or the error that it is given.
+// fakeLocker is a Locker that grants every lock, or returns err if that is set. held counts the locks that are held.
 type fakeLocker struct {
 	err  error
 	held *int

@@ -10,25 +10,29 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
-// Gateways is what the wrappers of one machine tell each other of where nodes are. All nodes may get new addresses while a command runs. Its
-// wrapper then knows none of them, but one that is launched afterwards does.
+// Gateways is a list of gateway URLs that the wrappers on one machine share. All nodes may get new addresses while a
+// command is running. Its wrapper then can't reach any node, but it can learn the new addresses from a wrapper that was
+// launched later.
 type Gateways interface {
-	// Note takes the URLs of all gateways, as a node or a new launch has told them.
+	// Note stores the URLs of all gateways, as reported by a node or a new launch.
 	Note(urls []string)
-	// Known gives those that were noted last.
+	// Known returns the URLs that were stored last.
 	Known() []string
 }
 
-// gatewaysFile has a URL on each line. Whoever can't read or write it does without: nothing is lost by that which was not before.
+// gatewaysFile implements Gateways with the path of a file that has one URL per line. Read and write errors are
+// ignored, because a wrapper also works without the list.
 type gatewaysFile string
 
-func gatewaysIn(state string) gatewaysFile { return gatewaysFile(filepath.Join(state, "gateways")) }
+func newGatewaysFile(stateDir string) gatewaysFile {
+	return gatewaysFile(filepath.Join(stateDir, "gateways"))
+}
 
 // Note implements Gateways.
 func (f gatewaysFile) Note(urls []string) {
 	text := []byte(strings.Join(slices.Sorted(slices.Values(urls)), "\n") + "\n")
 	if old, err := os.ReadFile(string(f)); err != nil || !bytes.Equal(old, text) {
-		_ = fileutil.WriteAtomic(string(f), text) // see above
+		_ = fileutil.WriteAtomic(string(f), text) // the list is optional
 	}
 }
 
@@ -45,26 +49,29 @@ func (f gatewaysFile) Known() []string {
 	return urls
 }
 
-// shareLaunch shares what this wrapper's launch says, once a node has answered it. Load balancers of a single job are left out.
-func (s *Session) shareLaunch() {
-	if s.waits == nil {
-		s.share(slices.DeleteFunc(slices.Clone(s.opts.URLs), func(url string) bool { return slices.Contains(s.opts.First, url) }))
+// shareLaunchURLs shares the launch's URLs with the other wrappers on this machine. It is called once a node has
+// accepted the launch. It omits the preferred URLs, which may be load balancers for a single job.
+func (s *Session) shareLaunchURLs() {
+	if s.standby == nil {
+		s.shareURLs(slices.DeleteFunc(slices.Clone(s.opts.URLs), func(url string) bool { return slices.Contains(s.opts.First, url) }))
 	}
 }
 
-// share tells the other wrappers of this machine where gateways are. Nothing waits for the disk.
-func (s *Session) share(urls []string) {
-	if known := s.parts.Gateways; known != nil && len(urls) > 0 {
-		s.wg.Go(func() { known.Note(urls) })
+// shareURLs stores gateway URLs for the other wrappers on this machine. It writes in the background, so that a slow
+// disk can't block the session.
+func (s *Session) shareURLs(urls []string) {
+	if cache := s.deps.Gateways; cache != nil && len(urls) > 0 {
+		s.wg.Go(func() { cache.Note(urls) })
 	}
 }
 
-// askOthers takes up where other wrappers of this machine were told of gateways, since none answers where this one looks.
-func (s *Session) askOthers() {
-	if s.parts.Gateways == nil {
+// loadSharedURLs adds the gateway URLs that other wrappers on this machine have stored. It is called when none of the
+// known gateways responds.
+func (s *Session) loadSharedURLs() {
+	if s.deps.Gateways == nil {
 		return
 	}
-	for _, url := range s.parts.Gateways.Known() {
+	for _, url := range s.deps.Gateways.Known() {
 		if !slices.Contains(s.urls, url) && len(s.urls) < maxURLs {
 			s.urls = append(slices.Clip(s.urls), url)
 		}

@@ -13,81 +13,87 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// held is a command that is stopped before its first instruction: it has a pid for the journal, and runs as soon as it is let go. A child of
-// this program that waits to become the command (child.go) does the same for one more start of a Go program, 3 ms of CPU; it is what is left
-// where the kernel lets nobody trace, or the directory can't be entered just like that.
-type held struct {
-	deadline chan time.Duration // of Exec; closed without one, the command never runs
+// suspendedExec controls a command that ptrace has stopped before its first instruction. The command already has a PID
+// for the journal, and runs as soon as the tracer detaches.
+//
+// The child in child.go does the same, but starting another Go process costs 3 ms of CPU time. The child is the
+// fallback if the kernel forbids tracing, or the directory can't be entered right away.
+type suspendedExec struct {
+	deadline chan time.Duration // receives the deadline of Exec; if closed instead, the command never runs
 	done     chan error
-	over     sync.Once
+	once     sync.Once
 }
 
-// statLimit bounds how long a directory may take to answer, before it is left to a child that can be killed.
-const statLimit = time.Second
+// statTimeout limits the wait for the command's directory. After that, the start is left to a child, which can be
+// killed if it hangs.
+const statTimeout = time.Second
 
-// hold starts a command and stops it before its first instruction.
-func (e *processExecutor) hold(ins instruction) (*process, error) {
-	if !answers(ins.Dirs[0]) {
+// startSuspended starts a command and stops it before its first instruction.
+func (e *processExecutor) startSuspended(params execParams) (*process, error) {
+	if !dirResponds(params.Dirs[0]) {
 		return nil, errors.New("its directory does not answer")
 	}
-	null, err := os.Open(os.DevNull)
+	devNull, err := os.Open(os.DevNull)
 	if err != nil {
 		return nil, err
 	}
-	defer null.Close()
-	out, in, err := outputPipe()
+	defer devNull.Close()
+	reader, writer, err := newOutputPipe()
 	if err != nil {
 		return nil, err
 	}
-	defer in.Close()
-	attr := &os.ProcAttr{Dir: ins.Dirs[0], Env: ins.Env, Files: []*os.File{null, in, in}, Sys: &syscall.SysProcAttr{Setsid: true, Ptrace: true}}
-	if u := ins.User; u != nil && u.Switch {
-		attr.Sys.Credential = u.credential()
+	defer writer.Close()
+	attr := &os.ProcAttr{Dir: params.Dirs[0], Env: params.Env, Files: []*os.File{devNull, writer, writer}, Sys: &syscall.SysProcAttr{Setsid: true, Ptrace: true}}
+	if acct := params.User; acct != nil && acct.NeedsSwitch {
+		attr.Sys.Credential = acct.credential()
 	}
-	p := &process{out: out, held: &held{deadline: make(chan time.Duration), done: make(chan error, 1)}}
+	p := &process{out: reader, suspended: &suspendedExec{deadline: make(chan time.Duration), done: make(chan error, 1)}}
 	started := make(chan error)
-	go p.trace(ins, attr, started)
+	go p.runTracer(params, attr, started)
 	if err := <-started; err != nil {
-		out.Close()
+		reader.Close()
 		return nil, err
 	}
 	return p, nil
 }
 
-// answers reports whether a directory is there and answers soon: one in a dead file system would hold up every start of this process.
-func answers(dir string) bool {
-	ok := make(chan bool, 1)
+// dirResponds reports whether dir is a directory and responds within statTimeout. Starting a process in a directory on
+// a dead file system would block all other starts by this wrapper.
+func dirResponds(dir string) bool {
+	result := make(chan bool, 1)
 	go func() {
 		info, err := os.Stat(dir)
-		ok <- err == nil && info.IsDir()
+		result <- err == nil && info.IsDir()
 	}()
 	select {
-	case is := <-ok:
-		return is
-	case <-time.After(statLimit):
+	case isDir := <-result:
+		return isDir
+	case <-time.After(statTimeout):
 		return false
 	}
 }
 
-// trace starts the command, holds it, and lets it go or ends it. All requests about a traced process have to come from one thread.
-func (p *process) trace(ins instruction, attr *os.ProcAttr, started chan<- error) {
+// runTracer starts the command in a stopped state, reports the result on started, and later either releases or kills
+// the command. It locks its goroutine to a thread, because all ptrace requests for a process must come from one thread.
+func (p *process) runTracer(params execParams, attr *os.ProcAttr, started chan<- error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	if unix.Gettid() == os.Getpid() { // what throughThread needs, the main thread doesn't give
-		over := make(chan struct{})
-		go func() { defer close(over); p.trace(ins, attr, started) }()
-		<-over
+	// pathViaThread doesn't work on the main thread, so use another goroutine.
+	if unix.Gettid() == os.Getpid() {
+		done := make(chan struct{})
+		go func() { defer close(done); p.runTracer(params, attr, started) }()
+		<-done
 		return
 	}
-	proc, err := os.StartProcess(throughThread(ins.Argv[0]), ins.Argv, attr)
+	proc, err := os.StartProcess(pathViaThread(params.Argv[0]), params.Argv, attr)
 	if err != nil {
 		started <- err
 		return
 	}
 	p.proc = proc
-	err = p.stopped(ins.OOM)
+	err = p.awaitStop(params.OOMScore)
 	if err == nil {
-		err = setLimits(proc.Pid, ins.Limits)
+		err = setRlimits(proc.Pid, params.Limits)
 	}
 	if err != nil {
 		_ = proc.Kill()
@@ -96,31 +102,36 @@ func (p *process) trace(ins instruction, attr *os.ProcAttr, started chan<- error
 		return
 	}
 	started <- nil
-	deadline, ok := <-p.held.deadline
+	deadline, ok := <-p.suspended.deadline
 	switch {
 	case !ok:
 		_ = proc.Kill()
-	case bootTime() > deadline: // the last look at the clock
+	case bootTime() > deadline:
+		// This is the last deadline check before the command runs.
 		_ = proc.Kill()
-		p.held.done <- ErrTooLate
+		p.suspended.done <- ErrTooLate
 	default:
 		if err := unix.PtraceDetach(proc.Pid); err != nil {
-			p.held.done <- fmt.Errorf("let the command run: %w", err)
+			p.suspended.done <- fmt.Errorf("let the command run: %w", err)
 			return
 		}
-		p.held.done <- nil
+		p.suspended.done <- nil
 	}
 }
 
-// throughThread gives a program's path by way of the calling thread, which is there as long as the thread is. Where this process is killed just
-// after its fork, the child belongs to init, and init would trace it: it would be held for ever. So there is nothing that it can execute. The
-// main thread's directory stays until somebody has waited for the process.
-func throughThread(path string) string {
+// pathViaThread returns an equivalent of the absolute path that leads through the calling thread's directory in /proc,
+// and so is valid only while that thread exists.
+//
+// If the wrapper is killed just after the fork, init inherits the child and would become its tracer, which would leave
+// the command stopped forever. With this path, the exec fails instead. The caller must not be the main thread, whose
+// directory exists until the wrapper has been reaped.
+func pathViaThread(path string) string {
 	return fmt.Sprintf("/proc/%d/task/%d/../../../..%s", os.Getpid(), unix.Gettid(), path)
 }
 
-// stopped waits for the stop, and has the command die with this process as long as it lasts.
-func (p *process) stopped(oom string) error {
+// awaitStop waits for the traced command to stop, and makes the kernel kill it if the wrapper dies while it is traced.
+// It also sets the command's OOM score and records its start time.
+func (p *process) awaitStop(oomScore string) error {
 	var status unix.WaitStatus
 	for {
 		_, err := unix.Wait4(p.proc.Pid, &status, 0, nil)
@@ -138,22 +149,23 @@ func (p *process) stopped(oom string) error {
 	if err := unix.PtraceSetOptions(p.proc.Pid, unix.PTRACE_O_EXITKILL); err != nil {
 		return fmt.Errorf("hold the command: %w", err)
 	}
-	if oom != "" {
-		_ = os.WriteFile("/proc/"+strconv.Itoa(p.proc.Pid)+"/oom_score_adj", []byte(oom), 0) // a wrong score must not cost the run
+	if oomScore != "" {
+		// A wrong OOM score must not prevent the run.
+		_ = os.WriteFile("/proc/"+strconv.Itoa(p.proc.Pid)+"/oom_score_adj", []byte(oomScore), 0)
 	}
 	stat, err := readStat(p.proc.Pid)
-	p.start = stat.start
+	p.startTime = stat.startTime
 	return err
 }
 
-// exec lets the command run, unless it is too late or it died while it was held.
-func (h *held) exec(deadline time.Duration) (err error) {
-	h.over.Do(func() {
-		h.deadline <- deadline
-		err = <-h.done
+// exec lets the command run. It fails if the deadline has passed, or if the process died while it was suspended.
+func (s *suspendedExec) exec(deadline time.Duration) (err error) {
+	s.once.Do(func() {
+		s.deadline <- deadline
+		err = <-s.done
 	})
 	return err
 }
 
-// close ends a command that was not let go.
-func (h *held) close() { h.over.Do(func() { close(h.deadline) }) }
+// close kills the command, unless exec was called first.
+func (s *suspendedExec) close() { s.once.Do(func() { close(s.deadline) }) }

@@ -19,18 +19,19 @@ import (
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
-// bothWays are the ways in which a command is kept waiting.
-func bothWays() map[string]*processExecutor {
-	child := testExecutor()
-	heldOne := testExecutor()
-	heldOne.holds = true
-	return map[string]*processExecutor{"held": heldOne, "child": child}
+// executorsByMode returns an executor for each way of making a command wait: "held" uses ptrace, and "child" uses a
+// child process.
+func executorsByMode() map[string]*processExecutor {
+	child := newTestExecutor()
+	traced := newTestExecutor()
+	traced.usePtrace = true
+	return map[string]*processExecutor{"held": traced, "child": child}
 }
 
-// A command finds the same world, whichever way it was kept waiting.
-func TestCommandsFindTheSameWorld(t *testing.T) {
-	keepNothing() // as launch does for who started it
-	for _, spec := range []func(*saltpeter.Spec){
+// A command must see the same environment, user, limits and signal state with ptrace as with a child.
+func TestPtraceAndChildStartIdenticalCommands(t *testing.T) {
+	closeExtraFilesOnExec() // as `sp_wrapper launch` does with its caller's files
+	for _, modify := range []func(*saltpeter.Spec){
 		func(*saltpeter.Spec) {},
 		func(s *saltpeter.Spec) { s.Cwd = "/usr" },
 		func(s *saltpeter.Spec) { s.Env = map[string]string{"HOME": "/nowhere", "X": "a\nb"} },
@@ -40,50 +41,51 @@ func TestCommandsFindTheSameWorld(t *testing.T) {
 			}
 		},
 	} {
-		said := map[string]string{}
-		for way, executor := range bothWays() {
-			s := newSpec("env | grep -v ^_= | sort; pwd; id; ulimit -a; umask; ls /proc/self/fd | wc -l; grep -E '^(Sig(Blk|Ign|Cgt)|TracerPid|NoNewPrivs|Cap)' /proc/self/status; cat /proc/self/oom_score_adj; cut -d' ' -f7 /proc/self/stat; [ $(cut -d' ' -f6 /proc/$$/stat) = $$ ] && echo leads")
-			spec(s)
-			executor.oom = "300"
-			r := <-begin(t, s, executor).fate
-			if r.ended == nil || r.ended.code != 0 {
-				t.Fatalf("%s: %+v", way, r.declined)
+		outputs := map[string]string{}
+		for mode, executor := range executorsByMode() {
+			spec := newSpec("env | grep -v ^_= | sort; pwd; id; ulimit -a; umask; ls /proc/self/fd | wc -l; grep -E '^(Sig(Blk|Ign|Cgt)|TracerPid|NoNewPrivs|Cap)' /proc/self/status; cat /proc/self/oom_score_adj; cut -d' ' -f7 /proc/self/stat; [ $(cut -d' ' -f6 /proc/$$/stat) = $$ ] && echo leads")
+			modify(spec)
+			executor.oomScore = "300"
+			result := <-startTestExecution(t, spec, executor).result
+			if result.ended == nil || result.ended.code != 0 {
+				t.Fatalf("%s: %+v", mode, result.declined)
 			}
-			said[way] = r.out.String()
+			outputs[mode] = result.out.String()
 		}
-		held, child := strings.Split(said["held"], "\n"), strings.Split(said["child"], "\n")
-		for i := range max(len(held), len(child)) {
-			if i >= len(held) || i >= len(child) || held[i] != child[i] {
-				t.Fatalf("line %d: held:\n%s\nas a child:\n%s", i, strings.Join(held[min(i, len(held)):], "\n"), strings.Join(child[min(i, len(child)):], "\n"))
+		traced, child := strings.Split(outputs["held"], "\n"), strings.Split(outputs["child"], "\n")
+		for i := range max(len(traced), len(child)) {
+			if i >= len(traced) || i >= len(child) || traced[i] != child[i] {
+				t.Fatalf("line %d: held:\n%s\nas a child:\n%s", i, strings.Join(traced[min(i, len(traced)):], "\n"), strings.Join(child[min(i, len(child)):], "\n"))
 			}
 		}
-		if !strings.Contains(said["held"], "\n300\n") || !strings.Contains(said["held"], "TracerPid:\t0") {
-			t.Errorf("%s", said["held"])
+		if !strings.Contains(outputs["held"], "\n300\n") || !strings.Contains(outputs["held"], "TracerPid:\t0") {
+			t.Errorf("%s", outputs["held"])
 		}
 	}
 }
 
-// Scripts write to /dev/stderr, and programs have /dev/stdout as their log file: that opens the output's pipe again, also as another user.
-func TestCommandsOpenTheirOutputAgain(t *testing.T) {
-	for way, executor := range bothWays() {
-		s := newSpec("echo one > /dev/stderr; echo two | tee /dev/stderr > /dev/null; echo three > /dev/fd/1")
+// Scripts write to /dev/stderr, and some programs log to /dev/stdout. That reopens the output pipe, which must also
+// work for another user.
+func TestCommandCanReopenOutput(t *testing.T) {
+	for mode, executor := range executorsByMode() {
+		spec := newSpec("echo one > /dev/stderr; echo two | tee /dev/stderr > /dev/null; echo three > /dev/fd/1")
 		if os.Getuid() == 0 {
-			s.User = "nobody"
+			spec.User = "nobody"
 		}
-		r := <-begin(t, s, executor).fate
-		if r.ended == nil || r.ended.code != 0 || r.out.String() != "one\ntwo\nthree\n" {
-			t.Errorf("%s: %+v %q", way, r.ended, r.out.String())
+		result := <-startTestExecution(t, spec, executor).result
+		if result.ended == nil || result.ended.code != 0 || result.out.String() != "one\ntwo\nthree\n" {
+			t.Errorf("%s: %+v %q", mode, result.ended, result.out.String())
 		}
 	}
 }
 
-// A command that is held has not begun, and never does if it is too late or given up.
-func TestAHeldCommandHasNotBegun(t *testing.T) {
-	executor := bothWays()["held"]
-	for _, c := range []struct {
-		name string
-		end  func(Process) error
-		runs bool
+// A suspended command has not run yet. It never runs if the deadline has passed, or if the process is closed or killed.
+func TestSuspendedCommandRunsOnlyAfterExec(t *testing.T) {
+	executor := executorsByMode()["held"]
+	for _, tt := range []struct {
+		name   string
+		action func(Process) error
+		runs   bool
 	}{
 		{"let go", func(p Process) error { return p.Exec(bootTime() + time.Minute) }, true},
 		{"too late", func(p Process) error { return p.Exec(bootTime() - 1) }, false},
@@ -94,40 +96,42 @@ func TestAHeldCommandHasNotBegun(t *testing.T) {
 			return p.Exec(bootTime() + time.Minute)
 		}, false},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			mark := t.TempDir() + "/ran"
-			p, err := executor.Prepare(t.Context(), newSpec("touch "+mark))
+		t.Run(tt.name, func(t *testing.T) {
+			marker := t.TempDir() + "/ran"
+			p, err := executor.Prepare(t.Context(), newSpec("touch "+marker))
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer p.Close()
-			if p.(*process).held == nil {
+			if p.(*process).suspended == nil {
 				testenv.Missing(t, "permission to use ptrace")
 			}
-			if s, err := readStat(p.PID()); err != nil || s.state != 't' || s.start != p.Start() {
-				t.Errorf("it is %+v, %v", s, err)
+			if stat, err := readStat(p.PID()); err != nil || stat.state != 't' || stat.startTime != p.Start() {
+				t.Errorf("it is %+v, %v", stat, err)
 			}
-			if err := c.end(p); (err == nil) != c.runs {
+			if err := tt.action(p); (err == nil) != tt.runs {
 				t.Errorf("%v", err)
 			}
 			p.Wait()
 			p.Reap()
-			if _, err := os.Stat(mark); (err == nil) != c.runs {
+			if _, err := os.Stat(marker); (err == nil) != tt.runs {
 				t.Errorf("it ran: %t", err == nil)
 			}
 		})
 	}
 }
 
-// Nothing stays of a command whose wrapper is killed while it starts it: whoever inherits it would trace it, and never let it go.
-func TestNobodyInheritsAHeldCommand(t *testing.T) {
+// If a wrapper is killed while it starts a command, the command must not remain. The process that inherits it would
+// become its tracer, and never release it.
+func TestSuspendedCommandDiesWithWrapper(t *testing.T) {
 	if out, err := exec.Command("/proc/self/exe", "kill-holders").CombinedOutput(); err != nil {
 		t.Errorf("%v: %s", err, out)
 	}
 }
 
-// killHolders is a parent of wrappers that are killed, and inherits what they leave.
-func killHolders() int {
+// superviseKilledWrappers repeatedly starts a wrapper that kills itself, and inherits the processes that it leaves. It
+// returns exit code 1 if one of them is stopped.
+func superviseKilledWrappers() int {
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		fmt.Println(err)
 		return 1
@@ -153,13 +157,13 @@ func killHolders() int {
 	return 0
 }
 
-// holdUntilKilled holds one command after the other, and is killed in the midst of it.
-func holdUntilKilled() {
-	executor := bothWays()["held"]
+// suspendUntilKilled starts suspended commands in a loop, and kills its own process in the middle of that.
+func suspendUntilKilled() {
+	executor := executorsByMode()["held"]
 	for range 4 {
 		go func() {
 			for {
-				if p, err := executor.hold(instruction{Argv: []string{"/bin/true"}, Dirs: []string{"/"}}); err == nil {
+				if p, err := executor.startSuspended(execParams{Argv: []string{"/bin/true"}, Dirs: []string{"/"}}); err == nil {
 					p.Close()
 					p.Reap()
 				}
@@ -171,40 +175,41 @@ func holdUntilKilled() {
 	select {}
 }
 
-// What can't be held is told as before: by the child.
-func TestWhatCannotBeHeldIsExplained(t *testing.T) {
-	s := newSpec("true")
-	s.Cwd = "/nowhere"
-	r := <-begin(t, s, bothWays()["held"]).fate
-	if r.declined == nil || !strings.HasPrefix(r.declined.text, "change directory: chdir /nowhere") {
-		t.Errorf("%+v", r.declined)
+// If a command can't be started with ptrace, the child takes over and reports the reason.
+func TestPtraceFailureFallsBackToChild(t *testing.T) {
+	spec := newSpec("true")
+	spec.Cwd = "/nowhere"
+	result := <-startTestExecution(t, spec, executorsByMode()["held"]).result
+	if result.declined == nil || !strings.HasPrefix(result.declined.text, "change directory: chdir /nowhere") {
+		t.Errorf("%+v", result.declined)
 	}
 	if _, err := user.Lookup("nobody"); err != nil || os.Getuid() != 0 {
 		return
 	}
-	closed := t.TempDir()
-	if err := os.Chmod(closed, 0o700); err != nil {
+	privateDir := t.TempDir()
+	if err := os.Chmod(privateDir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	s = newSpec("true")
-	s.User, s.Cwd = "nobody", closed
-	if r := <-begin(t, s, bothWays()["held"]).fate; r.declined == nil || !strings.HasPrefix(r.declined.text, "change directory: chdir "+closed) {
-		t.Errorf("%+v", r.declined)
+	spec = newSpec("true")
+	spec.User, spec.Cwd = "nobody", privateDir
+	if result := <-startTestExecution(t, spec, executorsByMode()["held"]).result; result.declined == nil || !strings.HasPrefix(result.declined.text, "change directory: chdir "+privateDir) {
+		t.Errorf("%+v", result.declined)
 	}
 }
 
-// BenchmarkCPU runs whole wrappers, as a launch starts them, and gives the CPU that a run of `true` costs its machine beside that command:
-// "run-ms", and "command-ms" for `sh -c true` alone.
+// BenchmarkCPU launches real wrappers that run `true`. It reports the CPU time of `sh -c true` alone as "command-ms",
+// and the additional CPU time of a run as "run-ms".
 func BenchmarkCPU(b *testing.B) {
-	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil { // what detached itself is counted here
+	// Adopt the detached processes, so that their CPU time is counted.
+	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		b.Fatal(err)
 	}
 	defer func() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0) }()
-	spent := func(f func()) time.Duration {
+	measureCPU := func(f func()) time.Duration {
 		var before, after syscall.Rusage
 		_ = syscall.Getrusage(syscall.RUSAGE_CHILDREN, &before)
 		f()
-		for { // detached ones
+		for { // reap the detached processes
 			if pid, err := unix.Wait4(-1, nil, 0, nil); pid <= 0 && err != unix.EINTR {
 				break
 			}
@@ -212,22 +217,22 @@ func BenchmarkCPU(b *testing.B) {
 		_ = syscall.Getrusage(syscall.RUSAGE_CHILDREN, &after)
 		return time.Duration(after.Utime.Nano() + after.Stime.Nano() - before.Utime.Nano() - before.Stime.Nano())
 	}
-	minion := writePEM(b, &pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(saltKey())})
+	keyPath := writePEM(b, &pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(testSaltKey())})
 	for _, kind := range []string{identityFile, identitySalt} {
 		b.Run(kind, func(b *testing.B) {
 			var run, command time.Duration
 			for b.Loop() {
-				spec := spec1()
+				spec := defaultSpec()
 				spec.Command = "true"
-				m := newMachine(b, "", spec)
+				machine := newTestMachine(b, "", spec)
 				if kind == identitySalt {
-					m.args = append(m.args, "--identity", kind, "--key", minion) // the later ones count
+					machine.args = append(machine.args, "--identity", kind, "--key", keyPath) // later flags override earlier ones
 				}
-				run += spent(func() {
-					m.launch(b)
-					m.waitFinal(b)
+				run += measureCPU(func() {
+					machine.launch(b)
+					machine.waitForFinalUpdate(b)
 				})
-				command += spent(func() { _ = exec.Command("/bin/sh", "-c", "true").Run() })
+				command += measureCPU(func() { _ = exec.Command("/bin/sh", "-c", "true").Run() })
 			}
 			b.ReportMetric((run-command).Seconds()*1000/float64(b.N), "run-ms")
 			b.ReportMetric(command.Seconds()*1000/float64(b.N), "command-ms")

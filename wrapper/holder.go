@@ -11,38 +11,42 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// holder is who has a lock.
-type holder struct {
-	pid     int
-	run     string // run id
-	machine string
-	start   uint64 // of the process, ticks since boot; 0 if it is not known
+// lockOwner identifies the process and run that hold a job's lock.
+type lockOwner struct {
+	pid       int
+	run       string // run ID
+	machine   string
+	startTime uint64 // of the process, in clock ticks since boot; 0 if unknown
 }
 
-// descriptionSuffix makes the name of the file beside a lock file in which our own wrappers say what the lock file itself has
-// no room for: the Python program's wrapper takes all of it for a pid. It is of help, and a lock works without it.
-const descriptionSuffix = ".holder"
+// ownerFileSuffix is appended to a lock file's path to name its owner file, which stores the whole lockOwner. The lock
+// file itself can hold only the PID, because the Python Saltpeter's wrapper parses all of it as a PID. Locks also work
+// without an owner file.
+const ownerFileSuffix = ".holder"
 
-// readHolder reads who has the lock file f at path; of a file that says nothing, the zero value. What the second file
-// says counts for the same pid and owner only: it may be that of a wrapper that died, or of somebody who would like to be one.
-func readHolder(f *os.File, path string) holder {
-	var h holder
+// readLockOwner returns the owner of the lock file f at path, or the zero value if f holds no PID. It trusts the owner
+// file only if that has the same PID and belongs to the same user as f. Otherwise the owner file may be left over from
+// a dead wrapper, or forged.
+func readLockOwner(f *os.File, path string) lockOwner {
+	var owner lockOwner
 	text, _ := io.ReadAll(io.NewSectionReader(f, 0, 64))
-	first, _, _ := strings.Cut(string(text), "\n")
-	h.pid, _ = strconv.Atoi(strings.TrimSpace(first))
-	if h.pid == 0 {
-		return h
+	firstLine, _, _ := strings.Cut(string(text), "\n")
+	owner.pid, _ = strconv.Atoi(strings.TrimSpace(firstLine))
+	if owner.pid == 0 {
+		return owner
 	}
-	if d, owner := readDescription(path); d.pid == h.pid && owner == ownerOf(f) {
-		return d
+	if details, uid := readOwnerFile(path); details.pid == owner.pid && uid == fileUID(f) {
+		return details
 	}
-	return h
+	return owner
 }
 
-// describe writes the second file. In a directory that others may write to it never goes through a link.
-func (h holder) describe(path string) {
-	path += descriptionSuffix
-	if !isDescription(path) { // somebody's file
+// writeOwnerFile writes the owner file for the lock at path, and ignores errors. It never follows a symlink, because
+// the directory may be writable by other users.
+func (o lockOwner) writeOwnerFile(path string) {
+	path += ownerFileSuffix
+	// Don't overwrite an unrelated file.
+	if !canReplaceOwnerFile(path) {
 		return
 	}
 	os.Remove(path)
@@ -51,48 +55,50 @@ func (h holder) describe(path string) {
 		return
 	}
 	defer f.Close()
-	if _, err := fmt.Fprintf(f, "%d\n%s\n%s\n%d\n", h.pid, h.run, h.machine, h.start); err != nil {
+	if _, err := fmt.Fprintf(f, "%d\n%s\n%s\n%d\n", o.pid, o.run, o.machine, o.startTime); err != nil {
 		os.Remove(path)
 	}
 }
 
-// isDescription reports whether the file at path may be replaced: it is one of these, a link, or not there.
-func isDescription(path string) bool {
+// canReplaceOwnerFile reports whether the file at path may be replaced: it looks like an owner file, is a symlink, or
+// does not exist.
+func canReplaceOwnerFile(path string) bool {
 	f, err := os.OpenFile(path, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return true
 	}
 	defer f.Close()
 	text, err := io.ReadAll(io.LimitReader(f, 4096))
-	first, rest, _ := strings.Cut(string(text), "\n")
-	return err == nil && isLockText([]byte(first)) && strings.Count(rest, "\n") <= 3
+	firstLine, rest, _ := strings.Cut(string(text), "\n")
+	return err == nil && isLockFileContent([]byte(firstLine)) && strings.Count(rest, "\n") <= 3
 }
 
-// readDescription reads the second file of the lock at path and its owner, the zero value if there is none.
-func readDescription(path string) (h holder, owner uint32) {
-	f, err := os.OpenFile(path+descriptionSuffix, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+// readOwnerFile returns the content of a lock's owner file, and the user that the file belongs to. It returns zero
+// values if there is no owner file.
+func readOwnerFile(lockPath string) (owner lockOwner, uid uint32) {
+	f, err := os.OpenFile(lockPath+ownerFileSuffix, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return h, 0
+		return owner, 0
 	}
 	defer f.Close()
 	lines := bufio.NewScanner(io.LimitReader(f, 4096))
 	for i := 0; lines.Scan(); i++ {
 		switch line := lines.Text(); i {
 		case 0:
-			h.pid, _ = strconv.Atoi(line)
+			owner.pid, _ = strconv.Atoi(line)
 		case 1:
-			h.run = line
+			owner.run = line
 		case 2:
-			h.machine = line
+			owner.machine = line
 		case 3:
-			h.start, _ = strconv.ParseUint(line, 10, 64)
+			owner.startTime, _ = strconv.ParseUint(line, 10, 64)
 		}
 	}
-	return h, ownerOf(f)
+	return owner, fileUID(f)
 }
 
-func ownerOf(f *os.File) uint32 {
+func fileUID(f *os.File) uint32 {
 	var st unix.Stat_t
-	_ = unix.Fstat(int(f.Fd()), &st) // of an open file: it doesn't fail
+	_ = unix.Fstat(int(f.Fd()), &st) // can't fail on an open file
 	return st.Uid
 }

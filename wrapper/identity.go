@@ -17,32 +17,36 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// The kinds of identity that --identity names.
+// The values of the --identity flag.
 const (
 	identitySalt  = saltpeter.IdentitySaltKey // the minion's own Salt key, <pki_dir>/minion.pem
-	identityToken = saltpeter.IdentityToken   // no proof: the launch's token is all
-	identityFile  = wire.ProofFileKey         // a key that a launcher made for a machine that its host plays
+	identityToken = saltpeter.IdentityToken   // no proof other than the launch's token
+	identityFile  = wire.ProofFileKey         // a key that the launcher created for a simulated machine
 )
 
 var errEncrypted = errors.New("is encrypted with a passphrase, which is not supported")
 
-// maxKeyFile bounds what is read of a key file; a key of 16,384 bits takes 13 KB.
-const maxKeyFile = 64 << 10
+// maxKeyFileSize is the size limit of a key file, in bytes. A 16,384-bit key takes 13 KB.
+const maxKeyFileSize = 64 << 10
 
-// prover proves to a gateway which machine this is; a nil one proves nothing.
+// prover signs a handshake transcript, to prove the machine's identity to a gateway. A nil prover means that no proof
+// is sent.
 type prover func(transcript []byte) (*wire.Proof, error)
 
-// loadIdentity gives the machine's prover, nil where the token alone is the identity.
+// loadIdentity reads the private key at path and returns a prover for it. It returns nil if kind is identityToken.
 func loadIdentity(kind, path string) (prover, error) {
-	return identify(kind, path, loadFileKey, loadSaltKey)
+	return loadIdentityWith(kind, path, loadFileKey, loadSaltKey)
 }
 
-// seeIdentity finds what most often is wrong with a key, and leaves the arithmetic to the process that proves with it: reading an RSA key takes
-// a quarter of what this one needs.
-func seeIdentity(kind, path string) (prover, error) { return identify(kind, path, seeKey, seeKey) }
+// precheckIdentity is like loadIdentity, but only checks for the most common problems with the key, and returns no
+// prover. Fully parsing an RSA key would take a quarter of the launching process's time, so that is left to the
+// detached process.
+func precheckIdentity(kind, path string) (prover, error) {
+	return loadIdentityWith(kind, path, precheckKey, precheckKey)
+}
 
-// seeKey looks whether a block holds a whole key, of whatever kind.
-func seeKey(block *pem.Block) (prover, error) {
+// precheckKey checks that block holds a complete, unencrypted private key of any type. The prover is always nil.
+func precheckKey(block *pem.Block) (prover, error) {
 	var key asn1.RawValue
 	switch {
 	case !strings.HasSuffix(block.Type, "PRIVATE KEY"):
@@ -54,14 +58,15 @@ func seeKey(block *pem.Block) (prover, error) {
 	return nil, err
 }
 
-func identify(kind, path string, file, salt func(*pem.Block) (prover, error)) (prover, error) {
-	load := file
+// loadIdentityWith reads the key file at path, and passes its PEM block to the loader for the given kind of identity.
+func loadIdentityWith(kind, path string, loadFile, loadSalt func(*pem.Block) (prover, error)) (prover, error) {
+	load := loadFile
 	switch kind {
 	case identityToken:
 		return nil, nil
 	case identityFile:
 	case identitySalt:
-		load = salt
+		load = loadSalt
 	default:
 		return nil, fmt.Errorf("--identity: %q (allowed: %s, %s, %s)", kind, identitySalt, identityFile, identityToken)
 	}
@@ -79,18 +84,19 @@ func identify(kind, path string, file, salt func(*pem.Block) (prover, error)) (p
 	return prove, nil
 }
 
-// readKeyFile reads the first PEM block of a file. Its error names the user, since keys are often another's.
+// readKeyFile returns the first PEM block of a file. A read error names the current user, because the key often belongs
+// to another user.
 func readKeyFile(path string) (*pem.Block, error) {
 	info, err := os.Stat(path)
 	if err != nil {
-		return nil, unreadable(path, err)
+		return nil, unreadableKeyError(path, err)
 	}
-	if !info.Mode().IsRegular() || info.Size() > maxKeyFile {
-		return nil, fmt.Errorf("%s is not a file of at most %d bytes", path, maxKeyFile)
+	if !info.Mode().IsRegular() || info.Size() > maxKeyFileSize {
+		return nil, fmt.Errorf("%s is not a file of at most %d bytes", path, maxKeyFileSize)
 	}
 	text, err := os.ReadFile(path)
 	if err != nil {
-		return nil, unreadable(path, err)
+		return nil, unreadableKeyError(path, err)
 	}
 	block, _ := pem.Decode(text)
 	if block == nil {
@@ -99,14 +105,14 @@ func readKeyFile(path string) (*pem.Block, error) {
 	return block, nil
 }
 
-// unreadable says who can't read a file, and why.
-func unreadable(path string, err error) error {
+// unreadableKeyError returns an error that names the file, the current user, and the reason why the user can't read it.
+func unreadableKeyError(path string, err error) error {
 	name := "uid " + strconv.Itoa(os.Geteuid())
-	if u, lookup := user.LookupId(strconv.Itoa(os.Geteuid())); lookup == nil {
+	if u, lookupErr := user.LookupId(strconv.Itoa(os.Geteuid())); lookupErr == nil {
 		name = u.Username + " (" + name + ")"
 	}
-	if inner, ok := errors.AsType[*os.PathError](err); ok {
-		err = inner.Err
+	if pathErr, ok := errors.AsType[*os.PathError](err); ok {
+		err = pathErr.Err
 	}
 	return fmt.Errorf("%s can't be read by user %s: %w", path, name, err)
 }
@@ -131,7 +137,7 @@ func loadSaltKey(block *pem.Block) (prover, error) {
 	return func(transcript []byte) (*wire.Proof, error) { return wire.ProveBySalt(private, transcript) }, nil
 }
 
-// parseSaltKey reads a minion's key as Salt's versions write it: PKCS 1, or PKCS 8.
+// parseSaltKey parses a minion's private key. Depending on its version, Salt writes the key as PKCS #1 or PKCS #8.
 func parseSaltKey(block *pem.Block) (*rsa.PrivateKey, error) {
 	var key any
 	var err error

@@ -24,11 +24,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// saltKey is a minion's key, made once: that takes a while.
-var saltKey = sync.OnceValue(func() *rsa.PrivateKey {
+// testSaltKey returns a minion's RSA key. It is generated only once, because that is slow.
+var testSaltKey = sync.OnceValue(func() *rsa.PrivateKey {
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
-		panic(err) // of a test binary
+		panic(err) // there is no testing.T to fail here
 	}
 	return key
 })
@@ -42,7 +42,7 @@ func writePEM(t testing.TB, block *pem.Block) string {
 	return path
 }
 
-func pkcs8(t testing.TB, key any) *pem.Block {
+func encodePKCS8(t testing.TB, key any) *pem.Block {
 	t.Helper()
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
@@ -51,66 +51,66 @@ func pkcs8(t testing.TB, key any) *pem.Block {
 	return &pem.Block{Type: "PRIVATE KEY", Bytes: der}
 }
 
-func TestProofByFileKey(t *testing.T) {
-	path, public := writeKey(t, t.TempDir())
+func TestLoadIdentityFileKey(t *testing.T) {
+	path, public := writeEd25519Key(t, t.TempDir())
 	prove, err := loadIdentity(identityFile, path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := prove([]byte("transcript"))
-	if err != nil || p.Kind != wire.ProofFileKey || !ed25519.Verify(public, []byte("transcript"), p.Signature) || !public.Equal(ed25519.PublicKey(p.Key)) {
-		t.Errorf("proof %+v, %v", p, err)
+	proof, err := prove([]byte("transcript"))
+	if err != nil || proof.Kind != wire.ProofFileKey || !ed25519.Verify(public, []byte("transcript"), proof.Signature) || !public.Equal(ed25519.PublicKey(proof.Key)) {
+		t.Errorf("proof %+v, %v", proof, err)
 	}
 	if prove, err := loadIdentity(identityToken, ""); prove != nil || err != nil {
 		t.Errorf("a proof without a key, %v", err)
 	}
 }
 
-func TestProofBySaltKey(t *testing.T) {
-	key := saltKey()
+func TestLoadIdentitySaltKey(t *testing.T) {
+	key := testSaltKey()
 	for name, block := range map[string]*pem.Block{
 		"PKCS 1": {Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)},
-		"PKCS 8": pkcs8(t, key),
+		"PKCS 8": encodePKCS8(t, key),
 	} {
 		prove, err := loadIdentity(identitySalt, writePEM(t, block))
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		p, err := prove([]byte("transcript"))
-		if err != nil || p.Kind != wire.ProofSaltKey || !wire.VerifyBySalt(&key.PublicKey, []byte("transcript"), p.Signature) {
-			t.Errorf("%s: proof %+v, %v", name, p, err)
+		proof, err := prove([]byte("transcript"))
+		if err != nil || proof.Kind != wire.ProofSaltKey || !wire.VerifyBySalt(&key.PublicKey, []byte("transcript"), proof.Signature) {
+			t.Errorf("%s: proof %+v, %v", name, proof, err)
 		}
-		if wire.VerifyBySalt(&key.PublicKey, []byte("transcripT"), p.Signature) {
+		if wire.VerifyBySalt(&key.PublicKey, []byte("transcripT"), proof.Signature) {
 			t.Errorf("%s: the proof is for another transcript too", name)
 		}
 	}
 }
 
-func TestKeysThatAreRefused(t *testing.T) {
+func TestLoadIdentityRejectsBadKeys(t *testing.T) {
 	small, err := rsa.GenerateKey(rand.Reader, 1024)
 	if err != nil {
-		t.Skip(err) // a Go that makes none
+		t.Skip(err) // this Go version can't generate such a small key
 	}
-	curve, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	ecdsaKey, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, edward, _ := ed25519.GenerateKey(nil)
-	rsaPEM := &pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(saltKey())}
-	torn := &pem.Block{Type: rsaPEM.Type, Bytes: rsaPEM.Bytes[:len(rsaPEM.Bytes)-9]}
-	locked := &pem.Block{Type: rsaPEM.Type, Bytes: []byte("x"), Headers: map[string]string{"Proc-Type": "4,ENCRYPTED", "DEK-Info": "AES-256-CBC,00"}}
+	_, ed25519Key, _ := ed25519.GenerateKey(nil)
+	rsaPEM := &pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(testSaltKey())}
+	truncated := &pem.Block{Type: rsaPEM.Type, Bytes: rsaPEM.Bytes[:len(rsaPEM.Bytes)-9]}
+	encrypted := &pem.Block{Type: rsaPEM.Type, Bytes: []byte("x"), Headers: map[string]string{"Proc-Type": "4,ENCRYPTED", "DEK-Info": "AES-256-CBC,00"}}
 	huge := filepath.Join(t.TempDir(), "huge")
-	if err := os.WriteFile(huge, bytes.Repeat([]byte("x"), maxKeyFile+1), 0o600); err != nil {
+	if err := os.WriteFile(huge, bytes.Repeat([]byte("x"), maxKeyFileSize+1), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for name, c := range map[string]struct{ kind, path, want string }{
-		"small":        {identitySalt, writePEM(t, pkcs8(t, small)), "1024 bits"},
-		"a curve":      {identitySalt, writePEM(t, pkcs8(t, curve)), "allowed: RSA"},
-		"Ed25519":      {identitySalt, writePEM(t, pkcs8(t, edward)), "allowed: RSA"},
-		"RSA as file":  {identityFile, writePEM(t, pkcs8(t, saltKey())), "allowed: Ed25519"},
+	for name, tt := range map[string]struct{ kind, path, want string }{
+		"small":        {identitySalt, writePEM(t, encodePKCS8(t, small)), "1024 bits"},
+		"a curve":      {identitySalt, writePEM(t, encodePKCS8(t, ecdsaKey)), "allowed: RSA"},
+		"Ed25519":      {identitySalt, writePEM(t, encodePKCS8(t, ed25519Key)), "allowed: RSA"},
+		"RSA as file":  {identityFile, writePEM(t, encodePKCS8(t, testSaltKey())), "allowed: Ed25519"},
 		"public":       {identitySalt, writePEM(t, &pem.Block{Type: "PUBLIC KEY", Bytes: []byte("x")}), `holds a "PUBLIC KEY"`},
-		"torn":         {identitySalt, writePEM(t, torn), "minion.pem: "},
-		"encrypted":    {identitySalt, writePEM(t, locked), "passphrase"},
+		"torn":         {identitySalt, writePEM(t, truncated), "minion.pem: "},
+		"encrypted":    {identitySalt, writePEM(t, encrypted), "passphrase"},
 		"no PEM":       {identitySalt, "/etc/passwd", "no PEM block"},
 		"too large":    {identitySalt, huge, "not a file of at most"},
 		"a directory":  {identitySalt, t.TempDir(), "not a file of at most"},
@@ -119,26 +119,26 @@ func TestKeysThatAreRefused(t *testing.T) {
 		"none":         {identitySalt, "", "needs the path"},
 		"unknown kind": {"magic", "", "allowed: salt-key, ed25519-file, token"},
 	} {
-		if _, err := loadIdentity(c.kind, c.path); err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s: got %v, want %q", name, err, c.want)
+		if _, err := loadIdentity(tt.kind, tt.path); err == nil || !strings.Contains(err.Error(), tt.want) {
+			t.Errorf("%s: got %v, want %q", name, err, tt.want)
 		}
-		// Most of it is told to who starts the wrapper.
-		if _, err := seeIdentity(c.kind, c.path); (err == nil) != (name == "small" || name == "a curve" || name == "Ed25519" || name == "RSA as file") {
+		// The precheck reports most of these problems to the launcher.
+		if _, err := precheckIdentity(tt.kind, tt.path); (err == nil) != (name == "small" || name == "a curve" || name == "Ed25519" || name == "RSA as file") {
 			t.Errorf("%s: %v at the start", name, err)
 		}
 	}
 }
 
-// A key that is root's: the error says whose it isn't.
-func TestUnreadableKeyNamesUserAndPath(t *testing.T) {
+// If only root can read the key, the error names the path and the user who can't read it.
+func TestLaunchReportsUnreadableKey(t *testing.T) {
 	testenv.RequireRoot(t)
-	dir, err := os.MkdirTemp("", "key") // t.TempDir's parent is closed to others
+	dir, err := os.MkdirTemp("", "key") // other users can't enter the parent of t.TempDir
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
 	bin := filepath.Join(dir, "sp_wrapper")
-	program, err := os.ReadFile(binary(t, ""))
+	program, err := os.ReadFile(buildBinary(t, ""))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -155,36 +155,37 @@ func TestUnreadableKeyNamesUserAndPath(t *testing.T) {
 	}
 }
 
-// A node that can't check who this is sends the wrapper to others, and is asked again only when there is none.
-func TestWrapperGoesWhereItsIdentityCanBeChecked(t *testing.T) {
+// A node that can't verify the wrapper's identity sends it to other nodes. The wrapper returns to that node only if no
+// other node accepts it.
+func TestSessionTriesOtherNodesAfterHelloRejection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, says("x", time.Second, 0))
-		w.node("a").sendAway, w.node("b").sendAway = true, true
-		w.start(t)
-		w.wait(t, time.Minute)
-		if r := w.first(); r.final == nil || r.final.Code != 0 {
-			t.Errorf("final %+v", r.final)
+		f := newSessionFixture(t, 3, printThenExit("x", time.Second, 0))
+		f.node("a").redirectHello, f.node("b").redirectHello = true, true
+		f.start(t)
+		f.waitForExit(t, time.Minute)
+		if target := f.firstTarget(); target.final == nil || target.final.Code != 0 {
+			t.Errorf("final %+v", target.final)
 		}
-		if a, b := w.node("a").hellos, w.node("b").hellos; a > 1 || b > 1 {
+		if a, b := f.node("a").hellos, f.node("b").hellos; a > 1 || b > 1 {
 			t.Errorf("asked again at those that had sent it away: %d and %d hellos", a, b)
 		}
 	})
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 2, says("x", time.Second, 0))
-		w.node("a").sendAway, w.node("b").sendAway = true, true
-		began := time.Now()
-		w.start(t)
+		f := newSessionFixture(t, 2, printThenExit("x", time.Second, 0))
+		f.node("a").redirectHello, f.node("b").redirectHello = true, true
+		start := time.Now()
+		f.start(t)
 		time.Sleep(20 * time.Second)
 		synctest.Wait()
-		w.rec.mu.Lock()
-		if a, b := w.node("a").hellos, w.node("b").hellos; a < 2 || b < 2 || a+b > 30 {
+		f.state.mu.Lock()
+		if a, b := f.node("a").hellos, f.node("b").hellos; a < 2 || b < 2 || a+b > 30 {
 			t.Errorf("%d and %d hellos in 20 s", a, b)
 		}
-		w.node("b").sendAway = false
-		w.rec.mu.Unlock()
-		w.wait(t, time.Minute)
-		if r := w.first(); r.final == nil || r.final.Code != 0 || time.Since(began) > 40*time.Second {
-			t.Errorf("final %+v after %v", r.final, time.Since(began))
+		f.node("b").redirectHello = false
+		f.state.mu.Unlock()
+		f.waitForExit(t, time.Minute)
+		if target := f.firstTarget(); target.final == nil || target.final.Code != 0 || time.Since(start) > 40*time.Second {
+			t.Errorf("final %+v after %v", target.final, time.Since(start))
 		}
 	})
 }

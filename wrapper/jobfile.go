@@ -9,25 +9,26 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
-// maxJobLog is how long a job's log gets, in bytes, before it is moved aside: some days of a job that runs each second.
-const maxJobLog = 64 << 20
+// maxJobLogSize is the size in bytes at which a job log is rotated. That is several days' worth for a job that runs
+// every second.
+const maxJobLogSize = 64 << 20
 
-// olderLog is what a job's log is called after that. Numbers are left to logrotate.
-const olderLog = ".old"
+// rotatedLogSuffix is appended to the name of a rotated job log. It is not a number, because logrotate uses those.
+const rotatedLogSuffix = ".old"
 
-// openLog opens a job's log to append to it, or makes it.
-func openLog(path string) (*os.File, error) {
+// openJobLog opens a job log for appending, and creates it if necessary. It rotates a full log first.
+func openJobLog(path string) (*os.File, error) {
 	for {
 		f, linked, err := fileutil.OpenAppend(path, os.O_CREATE)
 		if err != nil || linked {
 			return f, err
 		}
 		info, err := f.Stat()
-		if err == nil && (!info.Mode().IsRegular() || info.Size() < maxJobLog) {
+		if err == nil && (!info.Mode().IsRegular() || info.Size() < maxJobLogSize) {
 			return f, nil
 		}
 		if err == nil {
-			err = moveAside(f, path)
+			err = rotateJobLog(f, path)
 		}
 		if err = errors.Join(err, f.Close()); err != nil {
 			return nil, err
@@ -35,18 +36,19 @@ func openLog(path string) (*os.File, error) {
 	}
 }
 
-// moveAside gives a log that is full another name, in place of the one before. Of several wrappers at it one does.
-func moveAside(f *os.File, path string) error {
+// rotateJobLog renames the full log f, replacing the previously rotated log. If several wrappers try this at once, only
+// one of them renames the file.
+func rotateJobLog(f *os.File, path string) error {
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX); err != nil {
 		return err
 	}
-	full, err1 := f.Stat()
-	there, err2 := os.Lstat(path)
+	opened, err1 := f.Stat()
+	current, err2 := os.Lstat(path)
 	if err := errors.Join(err1, err2); err != nil {
 		return err
 	}
-	if !os.SameFile(full, there) {
+	if !os.SameFile(opened, current) {
 		return nil
 	}
-	return os.Rename(path, path+olderLog)
+	return os.Rename(path, path+rotatedLogSuffix)
 }

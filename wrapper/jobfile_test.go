@@ -11,13 +11,13 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
-func TestAJobLogIsNoOtherFile(t *testing.T) {
+func TestJobLogRejectsHardLink(t *testing.T) {
 	dir := t.TempDir()
 	victim, path := filepath.Join(dir, "victim"), filepath.Join(dir, "j.log")
 	if err := errors.Join(os.WriteFile(victim, []byte("precious"), 0o600), os.Link(victim, path)); err != nil {
 		t.Fatal(err)
 	}
-	if err := appendFile(path, []byte("x")); !errors.Is(err, fileutil.ErrUntrustedLink) {
+	if err := appendToJobLog(path, []byte("x")); !errors.Is(err, fileutil.ErrUntrustedLink) {
 		t.Error(err)
 	}
 	if text, err := os.ReadFile(victim); err != nil || string(text) != "precious" {
@@ -25,11 +25,11 @@ func TestAJobLogIsNoOtherFile(t *testing.T) {
 	}
 }
 
-func TestAJobLogIsReadableAsBefore(t *testing.T) {
+func TestJobLogIsWorldReadable(t *testing.T) {
 	old := unix.Umask(0o022)
 	defer unix.Umask(old)
 	path := filepath.Join(t.TempDir(), "logs", "j.log")
-	if err := appendFile(path, []byte("x")); err != nil {
+	if err := appendToJobLog(path, []byte("x")); err != nil {
 		t.Fatal(err)
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o644 {
@@ -37,22 +37,22 @@ func TestAJobLogIsReadableAsBefore(t *testing.T) {
 	}
 }
 
-func TestAJobLogDoesNotGrowForEver(t *testing.T) {
+func TestJobLogRotatesWhenFull(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "j.log")
 	for _, first := range []string{"one", "two"} {
-		if err := errors.Join(os.WriteFile(path, []byte(first), 0o600), os.Truncate(path, maxJobLog), appendFile(path, []byte("next"))); err != nil {
+		if err := errors.Join(os.WriteFile(path, []byte(first), 0o600), os.Truncate(path, maxJobLogSize), appendToJobLog(path, []byte("next"))); err != nil {
 			t.Fatal(err)
 		}
-		if now, err := os.ReadFile(path); err != nil || string(now) != "next" {
-			t.Errorf("%d bytes, %v", len(now), err)
+		if current, err := os.ReadFile(path); err != nil || string(current) != "next" {
+			t.Errorf("%d bytes, %v", len(current), err)
 		}
-		old, err := os.Open(path + olderLog)
+		old, err := os.Open(path + rotatedLogSuffix)
 		if err != nil {
 			t.Fatal(err)
 		}
-		begin := make([]byte, 3)
-		if _, err := old.Read(begin); err != nil || string(begin) != first {
-			t.Errorf("moved aside is %q, %v", begin, err)
+		prefix := make([]byte, 3)
+		if _, err := old.Read(prefix); err != nil || string(prefix) != first {
+			t.Errorf("moved aside is %q, %v", prefix, err)
 		}
 		old.Close()
 	}

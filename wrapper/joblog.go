@@ -12,73 +12,76 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// The log levels at which a wrapper writes nothing into the job's log.
+// silentLevels lists the log levels at which a wrapper writes no job log.
 var silentLevels = map[string]bool{"off": true, "none": true, "quiet": true}
 
-// logPatience is how long the session waits for a record of a job's log. A directory that hangs, being on a network, must hold up
-// neither heartbeats nor the command.
-const logPatience = time.Second
+// logWriteTimeout is how long the session waits for a write to a job log. A log directory on a hung network file system
+// must not delay heartbeats or the command.
+const logWriteTimeout = time.Second
 
-// errLogHangs says that a record is not in the log by now.
-var errLogHangs = errors.New("the file system doesn't answer")
+// errLogWriteTimeout reports that a write to a job log did not finish in time.
+var errLogWriteTimeout = errors.New("the file system doesn't answer")
 
-// logFiles writes the job logs of a session. After one record that took too long there are no others until it is done.
-type logFiles struct{ late <-chan error }
+// jobLogWriter writes the job logs of a session. After a write times out, all further writes fail until that write has
+// finished. stalled receives its result.
+type jobLogWriter struct{ stalled <-chan error }
 
-// jobLog is the wrapper's log of one job, {logdir}/{job}.log, in the Python program's format. It is opened for each record, so that
-// it may be rotated at any time. A nil jobLog writes nothing. Unlike that program's it has no commands, which may hold secrets.
+// jobLog is the wrapper's log of one job, {logdir}/{job}.log. It has the Python Saltpeter's format, except that it
+// omits commands, which may contain secrets. The file is opened for each record, so it can be rotated at any time. A
+// nil *jobLog writes nothing.
 type jobLog struct {
-	files *logFiles
-	path  string
-	run   string
-	open  bool // the output's first line was written
+	writer        *jobLogWriter
+	path          string
+	run           string
+	outputStarted bool // the OUTPUT START line was written
 }
 
-// newJobLog gives the log that the spec asks for, nil for none.
-func newJobLog(files *logFiles, spec *saltpeter.Spec) *jobLog {
+// newJobLog returns the log that spec configures, or nil if logging is off.
+func newJobLog(writer *jobLogWriter, spec *saltpeter.Spec) *jobLog {
 	if spec.LogDir == "" || silentLevels[spec.LogLevel] {
 		return nil
 	}
-	return &jobLog{files: files, path: filepath.Join(spec.LogDir, fileutil.SafeName(spec.Job)+".log"), run: spec.Run}
+	return &jobLog{writer: writer, path: filepath.Join(spec.LogDir, fileutil.SafeName(spec.Job)+".log"), run: spec.Run}
 }
 
-// write appends one record.
-func (l *jobLog) write(text string) error {
+// writeRecord appends one line, prefixed with the time and the run ID.
+func (l *jobLog) writeRecord(text string) error {
 	if l == nil {
 		return nil
 	}
-	return l.append(fmt.Appendf(nil, "%s [%s] %s\n", time.Now().UTC().Format(time.DateTime), l.run, text))
+	return l.writeRaw(fmt.Appendf(nil, "%s [%s] %s\n", time.Now().UTC().Format(time.DateTime), l.run, text))
 }
 
-func (l *jobLog) append(b []byte) error {
-	if err := l.files.append(l.path, b); err != nil {
+func (l *jobLog) writeRaw(b []byte) error {
+	if err := l.writer.appendWithTimeout(l.path, b); err != nil {
 		return fmt.Errorf("write wrapper log: %w", err)
 	}
 	return nil
 }
 
-// append writes in a goroutine that is given up when it takes too long: it ends with its write, or with the process.
-func (w *logFiles) append(path string, b []byte) error {
-	if w.late != nil && len(w.late) == 0 {
-		return errLogHangs
+// appendWithTimeout appends b to the log at path, and waits at most logWriteTimeout. After a timeout, its goroutine
+// keeps running until the write finishes or the process exits.
+func (w *jobLogWriter) appendWithTimeout(path string, b []byte) error {
+	if w.stalled != nil && len(w.stalled) == 0 {
+		return errLogWriteTimeout
 	}
-	w.late = nil
+	w.stalled = nil
 	done := make(chan error, 1)
-	go func() { done <- appendFile(path, b) }()
+	go func() { done <- appendToJobLog(path, b) }()
 	select {
 	case err := <-done:
 		return err
-	case <-time.After(logPatience):
-		w.late = done
-		return errLogHangs
+	case <-time.After(logWriteTimeout):
+		w.stalled = done
+		return errLogWriteTimeout
 	}
 }
 
-func appendFile(path string, b []byte) error {
+func appendToJobLog(path string, b []byte) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
-	f, err := openLog(path)
+	f, err := openJobLog(path)
 	if err != nil {
 		return err
 	}
@@ -86,64 +89,65 @@ func appendFile(path string, b []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// ended records how the command ended.
-func (l *jobLog) ended(n event, timeout time.Duration) error {
+// writeResult logs how the command ended.
+func (l *jobLog) writeResult(ev event, timeout time.Duration) error {
 	switch {
-	case n.cause == wire.CauseTimeout:
-		return l.write(fmt.Sprintf("Job completed: TIMEOUT (killed after %ds, exit code: %d)", int(timeout.Seconds()), n.code))
-	case n.cause == wire.CauseKill:
-		return l.write(fmt.Sprintf("Job completed: KILLED (exit code: %d)", n.code))
-	case n.code == 0:
-		return l.write("Job completed: SUCCESS")
+	case ev.cause == wire.CauseTimeout:
+		return l.writeRecord(fmt.Sprintf("Job completed: TIMEOUT (killed after %ds, exit code: %d)", int(timeout.Seconds()), ev.code))
+	case ev.cause == wire.CauseKill:
+		return l.writeRecord(fmt.Sprintf("Job completed: KILLED (exit code: %d)", ev.code))
+	case ev.code == 0:
+		return l.writeRecord("Job completed: SUCCESS")
 	}
-	return l.write(fmt.Sprintf("Job completed: FAILED (exit code: %d)", n.code))
+	return l.writeRecord(fmt.Sprintf("Job completed: FAILED (exit code: %d)", ev.code))
 }
 
-// output appends a frame of output, below a line that begins it.
-func (l *jobLog) output(f wire.Frame) error {
+// writeOutput appends a frame of the command's output. It writes the OUTPUT START line before the first frame.
+func (l *jobLog) writeOutput(frame wire.Frame) error {
 	if l == nil {
 		return nil
 	}
 	var b []byte
-	if !l.open {
+	if !l.outputStarted {
 		b = append(b, "--- OUTPUT START ---\n"...)
 	}
-	if f.Kind == wire.FrameSkip {
-		b = fmt.Appendf(b, "\n[%d bytes left out]\n", f.Skipped)
+	if frame.Kind == wire.FrameSkip {
+		b = fmt.Appendf(b, "\n[%d bytes left out]\n", frame.Skipped)
 	}
-	b = append(b, f.Data...)
-	err := l.append(b)
-	l.open = l.open || err == nil
+	b = append(b, frame.Data...)
+	err := l.writeRaw(b)
+	l.outputStarted = l.outputStarted || err == nil
 	return err
 }
 
-// close ends the output, if there was any.
-func (l *jobLog) close() error {
-	if l == nil || !l.open {
+// endOutput writes the OUTPUT END line, if any output was logged.
+func (l *jobLog) endOutput() error {
+	if l == nil || !l.outputStarted {
 		return nil
 	}
-	l.open = false
-	return l.append([]byte("\n--- OUTPUT END ---\n"))
+	l.outputStarted = false
+	return l.writeRaw([]byte("\n--- OUTPUT END ---\n"))
 }
 
-// toJobLog moves the output of a run that the replicated state doesn't know into the job's log.
-func (s *Session) toJobLog(t *target) {
-	for t.out.acked < t.out.store.next {
-		f, after, err := t.out.frame(t.out.acked)
+// flushToJobLog moves the target's unacknowledged output to its job log. It is used for runs that are not in the
+// replicated state.
+func (s *Session) flushToJobLog(t *target) {
+	for t.output.ackedSeq < t.output.frameBuffer.nextSeq {
+		frame, nextSeq, err := t.output.readFrame(t.output.ackedSeq)
 		if err != nil {
 			s.log.Warn("output is lost", "run", t.entry.Run, "err", err)
 		}
-		if err := t.log.output(f); err != nil {
+		if err := t.log.writeOutput(frame); err != nil {
 			s.log.Warn("output of a run that the cluster does not know is lost", "run", t.entry.Run, "err", err)
 		}
-		t.out.ack(after)
+		t.output.ack(nextSeq)
 	}
 }
 
-// closeJobLog does so with the rest of the output, and ends it there.
-func (s *Session) closeJobLog(t *target) {
-	s.toJobLog(t)
-	if err := t.log.close(); err != nil {
+// finishJobLog flushes the target's remaining output to its job log, and marks the end of the output.
+func (s *Session) finishJobLog(t *target) {
+	s.flushToJobLog(t)
+	if err := t.log.endOutput(); err != nil {
 		s.log.Warn("end of output is not in the log", "run", t.entry.Run, "err", err)
 	}
 }

@@ -15,8 +15,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
-// Entry is what the journal tells of a command that may run: enough to find it after its wrapper died. The secret is not
-// among it: who reads the journal can't speak for the run.
+// Entry is the journal's record of a command that may be running. It has enough information to find the command after
+// its wrapper has died. It does not include the secret, so that reading the journal does not allow anyone to report for
+// the run.
 type Entry struct {
 	Run     string `json:"run"`
 	RunNum  uint64 `json:"run_num"`
@@ -24,61 +25,66 @@ type Entry struct {
 	Job     string `json:"job"`
 	Launch  string `json:"launch"`
 	BootID  string `json:"boot_id"`
-	PID     int    `json:"pid"`   // the command's, also its process group
-	Start   uint64 `json:"start"` // ticks since boot
+	PID     int    `json:"pid"`   // the command's PID, which is also its process group ID
+	Start   uint64 `json:"start"` // the command's start time, in clock ticks since boot
 	Wrapper int    `json:"wrapper_pid"`
-	Since   uint64 `json:"wrapper_start"`
+	// Since is the wrapper's start time, in clock ticks since boot.
+	Since uint64 `json:"wrapper_start"`
 }
 
-func (e Entry) ref() saltpeter.TargetRef { return saltpeter.TargetRef{Run: e.RunNum, Target: e.Target} }
+func (entry Entry) ref() saltpeter.TargetRef {
+	return saltpeter.TargetRef{Run: entry.RunNum, Target: entry.Target}
+}
 
-// Journal is what a session needs of the record of commands on disk.
+// Journal records on disk which commands may be running.
 type Journal interface {
-	// Write puts e on disk, for good when it returns nil.
-	Write(e Entry) error
-	// Remove takes e away: the command ended, or never began.
-	Remove(e Entry) error
-	// Orphans lists the commands that still run though their wrapper is gone.
+	// Write stores e. The entry is durable if Write returns nil.
+	Write(entry Entry) error
+	// Remove deletes e, after its command has ended or failed to start.
+	Remove(entry Entry) error
+	// Orphans returns the entries of commands that are still running although their wrapper has died.
 	Orphans() ([]Entry, error)
 }
 
-// fileJournal keeps one file per command. Files appear whole or not at all.
+// fileJournal is a Journal that keeps one file per command. Files are written atomically.
 type fileJournal struct {
-	dir    string
-	spares spares
-	bootID string
-	pid    int    // of this wrapper
-	since  uint64 // when it was started, in ticks since boot
+	dir       string
+	reserve   diskReserve
+	bootID    string
+	pid       int    // this wrapper's PID
+	startTime uint64 // this wrapper's start time, in clock ticks since boot
 }
 
-func newJournal(state, boot string) *fileJournal {
-	dir := filepath.Join(state, "journal")
-	j := &fileJournal{dir: dir, spares: spares(dir), bootID: boot, pid: os.Getpid()}
-	if me, err := readStat(j.pid); err == nil { // else the entry looks like an orphan's, which is only a remark
-		j.since = me.start
+func newFileJournal(stateDir, currentBootID string) *fileJournal {
+	dir := filepath.Join(stateDir, "journal")
+	j := &fileJournal{dir: dir, reserve: diskReserve(dir), bootID: currentBootID, pid: os.Getpid()}
+	// On an error, startTime stays 0, which matches any process with this PID.
+	if self, err := readStat(j.pid); err == nil {
+		j.startTime = self.startTime
 	}
 	return j
 }
 
-func (j *fileJournal) path(e Entry) string {
-	return filepath.Join(j.dir, fmt.Sprintf("%d-%d.json", e.RunNum, e.Target))
+func (j *fileJournal) entryPath(entry Entry) string {
+	return filepath.Join(j.dir, fmt.Sprintf("%d-%d.json", entry.RunNum, entry.Target))
 }
 
-// Write replaces an entry of the same target. An entry that names no wrapper is this one's.
-func (j *fileJournal) Write(e Entry) error {
-	if e.Wrapper == 0 {
-		e.Wrapper, e.Since = j.pid, j.since
+// Write implements Journal. It replaces any entry for the same target. If the entry names no wrapper, Write fills in
+// the current process.
+func (j *fileJournal) Write(entry Entry) error {
+	if entry.Wrapper == 0 {
+		entry.Wrapper, entry.Since = j.pid, j.startTime
 	}
-	b, err := json.Marshal(e)
+	encoded, err := json.Marshal(entry)
 	if err != nil {
 		return fmt.Errorf("encode journal entry: %w", err)
 	}
 	if err := os.MkdirAll(j.dir, 0o700); err != nil {
 		return fmt.Errorf("make journal: %w", err)
 	}
-	err = fileutil.WriteAtomic(j.path(e), b)
+	err = fileutil.WriteAtomic(j.entryPath(entry), encoded)
 	if errors.Is(err, unix.ENOSPC) {
-		err = j.writeSpare(j.path(e), b)
+		err = j.writeFromReserve(j.entryPath(entry), encoded)
 	}
 	if err != nil {
 		return fmt.Errorf("write journal: %w", err)
@@ -86,36 +92,37 @@ func (j *fileJournal) Write(e Entry) error {
 	return nil
 }
 
-// writeSpare is fileutil.WriteAtomic without a new file.
-func (j *fileJournal) writeSpare(path string, b []byte) error {
-	own := path + ".new"
-	if err := j.spares.take(own); err != nil {
+// writeFromReserve is like fileutil.WriteAtomic, but reuses a file from the disk reserve instead of creating one.
+func (j *fileJournal) writeFromReserve(path string, data []byte) error {
+	tempPath := path + ".new"
+	if err := j.reserve.moveTo(tempPath); err != nil {
 		return err
 	}
-	defer os.Remove(own) // unless it is the entry by then
-	f, err := os.OpenFile(own, os.O_WRONLY, 0)
+	defer os.Remove(tempPath) // does nothing after a successful rename
+	f, err := os.OpenFile(tempPath, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(b)
-	if err := errors.Join(err, f.Truncate(int64(len(b))), f.Sync(), f.Close()); err != nil {
+	_, err = f.Write(data)
+	if err := errors.Join(err, f.Truncate(int64(len(data))), f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	if err := os.Rename(own, path); err != nil {
+	if err := os.Rename(tempPath, path); err != nil {
 		return err
 	}
 	return fileutil.SyncDir(j.dir)
 }
 
-// Remove needs no sync: an entry that comes back after a power loss is of another boot.
-func (j *fileJournal) Remove(e Entry) error {
-	if err := j.spares.keep(j.path(e)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+// Remove implements Journal. It does not sync, because an entry that reappears after a power loss has an old boot ID
+// and is ignored.
+func (j *fileJournal) Remove(entry Entry) error {
+	if err := j.reserve.recycle(j.entryPath(entry)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove journal entry: %w", err)
 	}
 	return nil
 }
 
-// Orphans also sweeps away the entries of dead wrappers whose commands are dead too.
+// Orphans implements Journal. It also deletes the entries whose wrapper and command are both dead.
 func (j *fileJournal) Orphans() ([]Entry, error) {
 	files, err := os.ReadDir(j.dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -124,29 +131,30 @@ func (j *fileJournal) Orphans() ([]Entry, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read journal: %w", err)
 	}
-	var out []Entry
-	for _, f := range files {
-		if !strings.HasSuffix(f.Name(), ".json") {
+	var orphans []Entry
+	for _, file := range files {
+		if !strings.HasSuffix(file.Name(), ".json") {
 			continue
 		}
-		path := filepath.Join(j.dir, f.Name())
-		b, err := os.ReadFile(path)
+		path := filepath.Join(j.dir, file.Name())
+		encoded, err := os.ReadFile(path)
 		if err != nil {
 			continue // its wrapper has just removed it
 		}
-		var e Entry
-		if err := json.Unmarshal(b, &e); err != nil {
-			os.Remove(path) // entries appear whole: this one was never ours
+		var entry Entry
+		if err := json.Unmarshal(encoded, &entry); err != nil {
+			// Entries are written atomically, so no wrapper wrote this file.
+			os.Remove(path)
 			continue
 		}
-		sameBoot := e.BootID == j.bootID
+		sameBoot := entry.BootID == j.bootID
 		switch {
-		case sameBoot && alive(e.Wrapper, e.Since):
-		case sameBoot && alive(e.PID, e.Start):
-			out = append(out, e)
+		case sameBoot && processAlive(entry.Wrapper, entry.Since):
+		case sameBoot && processAlive(entry.PID, entry.Start):
+			orphans = append(orphans, entry)
 		default:
 			os.Remove(path)
 		}
 	}
-	return out, nil
+	return orphans, nil
 }

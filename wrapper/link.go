@@ -17,27 +17,28 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// Link is what a session needs of a connection to a gateway. One goroutine may send while another receives.
+// Link is a connection to a gateway. One goroutine may send while another receives.
 type Link interface {
-	Send(ctx context.Context, m *wire.Message) error
+	Send(ctx context.Context, msg *wire.Message) error
 	SendFrame(ctx context.Context, f *wire.Frame) error
-	// Recv gives the next control message.
+	// Recv returns the next control message.
 	Recv(ctx context.Context) (*wire.Message, error)
-	// Exporter gives the bytes that bind a proof to this connection, nil if it has none.
+	// Exporter returns the TLS keying material that binds an identity proof to this connection, or nil if there is
+	// none.
 	Exporter() []byte
-	// Close cuts the connection at once.
+	// Close closes the connection immediately.
 	Close()
 }
 
-// Dialer is what a session needs to reach a gateway.
+// Dialer opens connections to gateways.
 type Dialer interface {
 	Dial(ctx context.Context, url string) (Link, error)
 }
 
-// exporterSize is how many bytes of the TLS exporter enter a proof.
+// exporterSize is the number of bytes of TLS keying material that an identity proof signs.
 const exporterSize = 32
 
-// webSocketDialer dials gateways whose certificates come from the pinned authority.
+// webSocketDialer is a Dialer that accepts only gateways with a certificate from the pinned certificate authority.
 type webSocketDialer struct {
 	tls  *tls.Config
 	dial func(ctx context.Context, network, addr string) (net.Conn, error)
@@ -48,9 +49,9 @@ func newDialer(pin keys.Pin) *webSocketDialer {
 	return &webSocketDialer{tls: keys.PinnedClientTLS(pin), dial: d.DialContext}
 }
 
-// by has it find hosts by names that are remembered.
-func (d *webSocketDialer) by(known *dnscache.Cache) *webSocketDialer {
-	d.dial = func(ctx context.Context, _, addr string) (net.Conn, error) { return known.Dial(ctx, addr) }
+// withDNSCache makes d resolve host names through cache, and returns d.
+func (d *webSocketDialer) withDNSCache(cache *dnscache.Cache) *webSocketDialer {
+	d.dial = func(ctx context.Context, _, addr string) (net.Conn, error) { return cache.Dial(ctx, addr) }
 	return d
 }
 
@@ -61,8 +62,8 @@ func (d *webSocketDialer) Dial(ctx context.Context, url string) (Link, error) {
 		DisableKeepAlives:      true,
 		MaxResponseHeaderBytes: bounded.MaxHeader,
 		DialTLSContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
-			conn, bytes, err := d.handshake(ctx, network, addr)
-			exporter = bytes
+			conn, keyingMaterial, err := d.handshake(ctx, network, addr)
+			exporter = keyingMaterial
 			return conn, err
 		},
 	}
@@ -77,7 +78,8 @@ func (d *webSocketDialer) Dial(ctx context.Context, url string) (Link, error) {
 	return &webSocketLink{conn: conn, exporter: exporter}, nil
 }
 
-// handshake makes the TLS connection itself, for its exporter.
+// handshake opens a TLS connection, and returns it with its exported keying material. Dial uses it instead of
+// net/http's own handshake in order to get that material.
 func (d *webSocketDialer) handshake(ctx context.Context, network, addr string) (net.Conn, []byte, error) {
 	raw, err := d.dial(ctx, network, addr)
 	if err != nil {
@@ -101,18 +103,18 @@ func (d *webSocketDialer) handshake(ctx context.Context, network, addr string) (
 type webSocketLink struct {
 	conn     *websocket.Conn
 	exporter []byte
-	frame    []byte // reused by SendFrame
+	frameBuf []byte // reused by SendFrame
 }
 
 // Exporter implements Link.
 func (l *webSocketLink) Exporter() []byte { return l.exporter }
 
-// Close implements Link. What it could say of a connection that is given up is of no use to anybody.
+// Close implements Link. It ignores errors, because the connection is being abandoned.
 func (l *webSocketLink) Close() { _ = l.conn.CloseNow() }
 
 // Send implements Link.
-func (l *webSocketLink) Send(ctx context.Context, m *wire.Message) error {
-	b, err := wire.Encode(m)
+func (l *webSocketLink) Send(ctx context.Context, msg *wire.Message) error {
+	b, err := wire.Encode(msg)
 	if err != nil {
 		return err
 	}
@@ -121,8 +123,8 @@ func (l *webSocketLink) Send(ctx context.Context, m *wire.Message) error {
 
 // SendFrame implements Link.
 func (l *webSocketLink) SendFrame(ctx context.Context, f *wire.Frame) error {
-	l.frame = wire.AppendFrame(l.frame[:0], f)
-	return l.conn.Write(ctx, websocket.MessageBinary, l.frame)
+	l.frameBuf = wire.AppendFrame(l.frameBuf[:0], f)
+	return l.conn.Write(ctx, websocket.MessageBinary, l.frameBuf)
 }
 
 // Recv implements Link.

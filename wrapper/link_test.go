@@ -22,22 +22,22 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// gateway serves a fake node over real TLS and WebSockets.
-type gateway struct {
+// testGateway serves a fakeNode over real TLS and WebSocket connections.
+type testGateway struct {
 	url       string
-	ring      *keys.Keyring
-	nd        *node
+	keyring   *keys.Keyring
+	node      *fakeNode
 	exporters chan []byte
 	wg        sync.WaitGroup
 }
 
-func newGateway(t testing.TB, rec *record) *gateway {
+func newTestGateway(t testing.TB, state *fakeState) *testGateway {
 	t.Helper()
-	ring, err := keys.NewKeyring(keys.Generate())
+	keyring, err := keys.NewKeyring(keys.Generate())
 	if err != nil {
 		t.Fatal(err)
 	}
-	config, err := ring.WrapperTLS()
+	config, err := keyring.WrapperTLS()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,14 +45,14 @@ func newGateway(t testing.TB, rec *record) *gateway {
 	if err != nil {
 		t.Fatal(err)
 	}
-	g := &gateway{url: "wss://" + ln.Addr().String(), ring: ring, nd: &node{rec: rec}, exporters: make(chan []byte, 100)}
-	srv := &http.Server{Handler: http.HandlerFunc(g.serve)}
+	gateway := &testGateway{url: "wss://" + ln.Addr().String(), keyring: keyring, node: &fakeNode{state: state}, exporters: make(chan []byte, 100)}
+	srv := &http.Server{Handler: http.HandlerFunc(gateway.serve)}
 	go srv.Serve(ln)
-	t.Cleanup(func() { srv.Close(); g.nd.cutAll(); g.wg.Wait() })
-	return g
+	t.Cleanup(func() { srv.Close(); gateway.node.closeLinks(); gateway.wg.Wait() })
+	return gateway
 }
 
-func (g *gateway) serve(w http.ResponseWriter, r *http.Request) {
+func (g *testGateway) serve(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path != wire.Path {
 		http.NotFound(w, r)
 		return
@@ -71,7 +71,7 @@ func (g *gateway) serve(w http.ResponseWriter, r *http.Request) {
 	g.wg.Add(1)
 	defer g.wg.Done()
 	defer conn.CloseNow()
-	l, err := fakeNet{"": g.nd}.Dial(context.Background(), "")
+	l, err := fakeNet{"": g.node}.Dial(context.Background(), "")
 	if err != nil {
 		return
 	}
@@ -81,11 +81,11 @@ func (g *gateway) serve(w http.ResponseWriter, r *http.Request) {
 	go func() {
 		defer conn.CloseNow()
 		for {
-			m, err := l.Recv(ctx)
+			msg, err := l.Recv(ctx)
 			if err != nil {
 				return
 			}
-			b, err := wire.Encode(m)
+			b, err := wire.Encode(msg)
 			if err != nil || conn.Write(ctx, websocket.MessageText, b) != nil {
 				return
 			}
@@ -96,142 +96,142 @@ func (g *gateway) serve(w http.ResponseWriter, r *http.Request) {
 		if err != nil {
 			return
 		}
-		var v any = b
+		var item any = b
 		if kind == websocket.MessageText {
-			if v, err = wire.Decode(b); err != nil {
+			if item, err = wire.Decode(b); err != nil {
 				return
 			}
 		}
-		if l.(*fakeLink).put(ctx, v) != nil {
+		if l.(*fakeLink).sendToNode(ctx, item) != nil {
 			return
 		}
 	}
 }
 
 func TestWebSocketLink(t *testing.T) {
-	g := newGateway(t, newRecord(spec1()))
-	l, err := newDialer(g.ring.Pin()).Dial(t.Context(), g.url+wire.Path)
+	gateway := newTestGateway(t, newFakeState(defaultSpec()))
+	l, err := newDialer(gateway.keyring.Pin()).Dial(t.Context(), gateway.url+wire.Path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	if got, want := string(l.Exporter()), string(<-g.exporters); got != want || len(got) != exporterSize {
+	if got, want := string(l.Exporter()), string(<-gateway.exporters); got != want || len(got) != exporterSize {
 		t.Errorf("both ends export different bytes: %x, %x", got, want)
 	}
-	m, err := l.Recv(t.Context())
-	if err != nil || m.Type != wire.TypeChallenge {
-		t.Fatalf("first message %+v, %v", m, err)
+	msg, err := l.Recv(t.Context())
+	if err != nil || msg.Type != wire.TypeChallenge {
+		t.Fatalf("first message %+v, %v", msg, err)
 	}
 	if err := l.Send(t.Context(), &wire.Message{Type: wire.TypeHello, Nonce: make([]byte, 32)}); err != nil {
 		t.Fatal(err)
 	}
-	if m, err = l.Recv(t.Context()); err != nil || m.Type != wire.TypeRuns {
-		t.Fatalf("answer %+v, %v", m, err)
+	if msg, err = l.Recv(t.Context()); err != nil || msg.Type != wire.TypeRuns {
+		t.Fatalf("answer %+v, %v", msg, err)
 	}
 }
 
-func TestOnlyThePinnedAuthorityIsTaken(t *testing.T) {
-	g := newGateway(t, newRecord(spec1()))
-	if _, err := newDialer(keys.Pin{1}).Dial(t.Context(), g.url+wire.Path); !errors.Is(err, keys.ErrPeer) {
+func TestDialRejectsWrongPin(t *testing.T) {
+	gateway := newTestGateway(t, newFakeState(defaultSpec()))
+	if _, err := newDialer(keys.Pin{1}).Dial(t.Context(), gateway.url+wire.Path); !errors.Is(err, keys.ErrPeer) {
 		t.Errorf("got %v, want ErrPeer", err)
 	}
 }
 
-// The dial's context bounds the dial alone: the race ends it as soon as it has a winner.
-func TestLinkOutlivesItsDial(t *testing.T) {
-	g := newGateway(t, newRecord(spec1()))
+// The context of a dial must not apply to the connection, because dialFirst cancels it as soon as one dial succeeds.
+func TestLinkOutlivesDialContext(t *testing.T) {
+	gateway := newTestGateway(t, newFakeState(defaultSpec()))
 	ctx, cancel := context.WithCancel(t.Context())
-	d, err := race(ctx, newDialer(g.ring.Pin()), []string{g.url + wire.Path}, func(m *wire.Message) error { return wantChallenge(m, testCluster) })
+	conn, err := dialFirst(ctx, newDialer(gateway.keyring.Pin()), []string{gateway.url + wire.Path}, func(msg *wire.Message) error { return validateChallenge(msg, testCluster) })
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer d.link.Close()
+	defer conn.link.Close()
 	cancel()
-	if err := d.link.Send(t.Context(), &wire.Message{Type: wire.TypeBeat, N: 1}); err != nil {
+	if err := conn.link.Send(t.Context(), &wire.Message{Type: wire.TypeBeat, N: 1}); err != nil {
 		t.Fatal(err)
 	}
-	if m, err := d.link.Recv(t.Context()); err != nil || m.N != 1 {
-		t.Errorf("got %+v, %v", m, err)
+	if msg, err := conn.link.Recv(t.Context()); err != nil || msg.N != 1 {
+		t.Errorf("got %+v, %v", msg, err)
 	}
 }
 
-func TestRace(t *testing.T) {
+func TestDialFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		rec := newRecord(spec1())
+		state := newFakeState(defaultSpec())
 		net := fakeNet{
-			"silent": {rec: rec, silent: true}, "down": {rec: rec, down: true},
-			"old": {rec: rec, leaderAge: 20 * time.Second}, "good": {rec: rec, leaderAge: time.Second}, "never": {rec: rec, leaderAge: -time.Second},
+			"silent": {state: state, paused: true}, "down": {state: state, down: true},
+			"old": {state: state, leaderAge: 20 * time.Second}, "good": {state: state, leaderAge: time.Second}, "never": {state: state, leaderAge: -time.Second},
 		}
 		defer func() {
-			for _, nd := range net {
-				nd.cutAll()
+			for _, node := range net {
+				node.closeLinks()
 			}
 		}()
-		first := func(m *wire.Message) error { return wantChallenge(m, testCluster) }
-		fresh := func(m *wire.Message) error { return wantFresh(m) }
+		anyChallenge := func(msg *wire.Message) error { return validateChallenge(msg, testCluster) }
+		withLeader := func(msg *wire.Message) error { return requireLeaderContact(msg) }
 		tests := []struct {
-			urls  string
-			want  func(*wire.Message) error
-			win   string
-			after time.Duration
+			urls     string
+			validate func(*wire.Message) error
+			winner   string
+			after    time.Duration
 		}{
-			{"good", first, "good", 0},
-			{"silent good", first, "good", raceStagger},
-			{"silent silent good", first, "good", 2 * raceStagger},
-			{"down good", first, "good", 0},
-			{"old good", first, "old", 0},
-			{"old never good", fresh, "good", 0},
-			{"old never", fresh, "", 0},
-			{"silent", first, "", raceLimit},
-			{"silent down", first, "", raceLimit},
+			{"good", anyChallenge, "good", 0},
+			{"silent good", anyChallenge, "good", dialStagger},
+			{"silent silent good", anyChallenge, "good", 2 * dialStagger},
+			{"down good", anyChallenge, "good", 0},
+			{"old good", anyChallenge, "old", 0},
+			{"old never good", withLeader, "good", 0},
+			{"old never", withLeader, "", 0},
+			{"silent", anyChallenge, "", dialTimeout},
+			{"silent down", anyChallenge, "", dialTimeout},
 		}
 		for _, tt := range tests {
-			began := time.Now()
-			d, err := race(t.Context(), net, strings.Fields(tt.urls), tt.want)
-			if d.url != tt.win || (err != nil) != (tt.win == "") || (err != nil && !errors.Is(err, errNoWinner)) {
-				t.Errorf("%s: %q won, %v", tt.urls, d.url, err)
+			start := time.Now()
+			conn, err := dialFirst(t.Context(), net, strings.Fields(tt.urls), tt.validate)
+			if conn.url != tt.winner || (err != nil) != (tt.winner == "") || (err != nil && !errors.Is(err, errNoUsableGateway)) {
+				t.Errorf("%s: %q won, %v", tt.urls, conn.url, err)
 			}
-			if took := time.Since(began); took != tt.after {
-				t.Errorf("%s: took %v, want %v", tt.urls, took, tt.after)
+			if elapsed := time.Since(start); elapsed != tt.after {
+				t.Errorf("%s: took %v, want %v", tt.urls, elapsed, tt.after)
 			}
-			if d.link != nil {
-				d.link.Close()
+			if conn.link != nil {
+				conn.link.Close()
 			}
 		}
 	})
 }
 
-func TestWantChallenge(t *testing.T) {
+func TestValidateChallenge(t *testing.T) {
 	good := wire.Message{Type: wire.TypeChallenge, Versions: []int{2, 1}, Cluster: testCluster}
 	other, old, beat := good, good, good
 	other.Cluster, old.Versions, beat.Type = "x", []int{2}, wire.TypeBeat
-	if err := wantChallenge(&good, testCluster); err != nil {
+	if err := validateChallenge(&good, testCluster); err != nil {
 		t.Error(err)
 	}
-	for _, m := range []*wire.Message{&other, &old, &beat} {
-		if wantChallenge(m, testCluster) == nil {
-			t.Errorf("%+v is taken", m)
+	for _, msg := range []*wire.Message{&other, &old, &beat} {
+		if validateChallenge(msg, testCluster) == nil {
+			t.Errorf("%+v is taken", msg)
 		}
 	}
 }
 
-func TestBackoff(t *testing.T) {
-	for n := range 2 * longAway {
+func TestDialBackoff(t *testing.T) {
+	for n := range 2 * longOutageAttempts {
 		low, high := time.Duration(0), 200*time.Millisecond
 		if n > 0 {
 			high = min(250*time.Millisecond<<min(n, 10), 5*time.Second)
 			low = high / 2
 		}
-		if n > longAway {
+		if n > longOutageAttempts {
 			low, high = 15*time.Second, 30*time.Second
 		}
-		if d := backoff(n); d < low || d >= high {
+		if d := dialBackoff(n); d < low || d >= high {
 			t.Errorf("try %d after %v, want %v to %v", n, d, low, high)
 		}
 	}
 }
 
-func writeKey(t testing.TB, dir string) (path string, public ed25519.PublicKey) {
+func writeEd25519Key(t testing.TB, dir string) (path string, public ed25519.PublicKey) {
 	t.Helper()
 	public, private, err := ed25519.GenerateKey(nil)
 	if err != nil {
@@ -248,18 +248,18 @@ func writeKey(t testing.TB, dir string) (path string, public ed25519.PublicKey) 
 	return path, public
 }
 
-func TestOptions(t *testing.T) {
+func TestParseOptions(t *testing.T) {
 	pin := strings.Repeat("ab", 32)
 	good := []string{"--id", "20261123000000000000", "--machine", "m1", "--cluster", testCluster, "--urls", "wss://a:8889, wss://b:8889/x", "--token", "-t", "--pin", pin}
-	o, err := ParseOptions(append(good, "--state", "rel"))
+	opts, err := ParseOptions(append(good, "--state", "rel"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if strings.Join(o.URLs, " ") != "wss://a:8889/v1/wrapper wss://b:8889/x" || o.Token != "-t" || !filepath.IsAbs(o.State) || o.LockDir != o.State || o.Window != time.Minute {
-		t.Errorf("options %+v", o)
+	if strings.Join(opts.URLs, " ") != "wss://a:8889/v1/wrapper wss://b:8889/x" || opts.Token != "-t" || !filepath.IsAbs(opts.State) || opts.LockDir != opts.State || opts.Window != time.Minute {
+		t.Errorf("options %+v", opts)
 	}
-	if o, err = ParseOptions(good); err != nil || o.LockDir != "/tmp" || !strings.HasSuffix(o.State, "/sp_wrapper/"+testCluster+"/m1") {
-		t.Errorf("defaults %+v, %v", o, err)
+	if opts, err = ParseOptions(good); err != nil || opts.LockDir != "/tmp" || !strings.HasSuffix(opts.State, "/sp_wrapper/"+testCluster+"/m1") {
+		t.Errorf("defaults %+v, %v", opts, err)
 	}
 	for _, bad := range [][]string{
 		{"--id", "1"}, {"--machine", ""}, {"--urls", "ws://a"}, {"--urls", ""}, {"--pin", "ab"}, {"--window", "0s"},
@@ -279,8 +279,8 @@ func FuzzParseStat(f *testing.F) {
 	f.Add(b)
 	f.Add([]byte("1 (a) b) S 0 1 1 0 -1 4194560 0 0 0 0 0 0 0 0 20 0 1 0 7 0 0"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		s, err := parseStat(b)
-		if err == nil && s.state == 0 {
+		stat, err := parseStat(b)
+		if err == nil && stat.state == 0 {
 			t.Errorf("no state in %q", b)
 		}
 	})

@@ -7,28 +7,32 @@ import (
 	"strings"
 )
 
-// utf8Locale is what commands get where nothing says in which characters text is written.
+// utf8Locale is the variable that commands get if their environment selects no character encoding.
 const utf8Locale = "LC_CTYPE=C.UTF-8"
 
-// withUTF8 gives an environment in which text is UTF-8 unless something else is chosen. Salt starts programs with LC_CTYPE=C. Python makes
-// C.UTF-8 of that (PEP 538), and so commands had it that a Python wrapper started: they sort, count and print text beyond ASCII by it.
-func withUTF8(env []string) []string {
-	if _, err := os.Stat("/usr/lib/locale/C.utf8"); err != nil { // programs would complain of a locale that is not installed
+// withUTF8Locale returns env with LC_CTYPE set to C.UTF-8, unless env sets LC_ALL or selects a locale other than C or
+// POSIX.
+//
+// Salt starts programs with LC_CTYPE=C, which Python turns into C.UTF-8 (PEP 538). Commands inherited that from the
+// Python Saltpeter's wrapper, and rely on it to sort, count and print non-ASCII text.
+func withUTF8Locale(env []string) []string {
+	// Commands would print warnings about a locale that is not installed.
+	if _, err := os.Stat("/usr/lib/locale/C.utf8"); err != nil {
 		return env
 	}
-	chosen := cmp.Or(valueOf(env, "LC_CTYPE"), valueOf(env, "LANG"))
-	if valueOf(env, "LC_ALL") != "" || chosen != "" && chosen != "C" && chosen != "POSIX" {
+	locale := cmp.Or(envValue(env, "LC_CTYPE"), envValue(env, "LANG"))
+	if envValue(env, "LC_ALL") != "" || locale != "" && locale != "C" && locale != "POSIX" {
 		return env
 	}
-	rest := slices.DeleteFunc(slices.Clone(env), func(kv string) bool { return strings.HasPrefix(kv, "LC_CTYPE=") })
+	rest := slices.DeleteFunc(slices.Clone(env), func(entry string) bool { return strings.HasPrefix(entry, "LC_CTYPE=") })
 	return append(rest, utf8Locale)
 }
 
-// valueOf gives a variable's value in an environment, empty if it is not set.
-func valueOf(env []string, name string) string {
-	for _, kv := range slices.Backward(env) {
-		if v, ok := strings.CutPrefix(kv, name+"="); ok {
-			return v
+// envValue returns the value of the named variable in env, or "" if it is not set.
+func envValue(env []string, name string) string {
+	for _, entry := range slices.Backward(env) {
+		if value, ok := strings.CutPrefix(entry, name+"="); ok {
+			return value
 		}
 	}
 	return ""

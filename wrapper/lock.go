@@ -14,214 +14,221 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
-// lockWait is how long a lock is waited for: a job that is due every second must not collide with its own predecessor.
+// Acquire waits up to lockTimeout, so that a job that is due every second does not collide with its previous run.
 const (
-	lockWait  = 5 * time.Second
-	lockRetry = 50 * time.Millisecond
+	lockTimeout       = 5 * time.Second
+	lockRetryInterval = 50 * time.Millisecond
 )
 
-// ErrSameRun says that a wrapper of the same run on the same machine holds the lock: the launcher started two.
+// ErrSameRun reports that another wrapper for the same run and machine holds the lock, because the launcher started
+// two.
 var ErrSameRun = errors.New("lock is held by the same run")
 
-// errHeld says that a try met another holder.
-var errHeld = errors.New("lock is held")
+// errLockHeld reports that one attempt to acquire a lock found it held.
+var errLockHeld = errors.New("lock is held")
 
-// HeldError says that something else holds a job's lock.
+// HeldError reports that another run or process holds a job's lock.
 type HeldError struct {
 	Job string
-	PID int // of the holder, 0 if unknown
+	PID int // the holder's PID, or 0 if unknown
 }
 
-// Error gives the sentence that people know from the Python program's wrapper.
+// Error returns the same message as the Python Saltpeter's wrapper, which users already know.
 func (e *HeldError) Error() string {
 	return fmt.Sprintf("LOCKFILE ERROR: Job %s already running (PID %d), overlap not allowed", e.Job, e.PID)
 }
 
-// Locker is what a session needs of a job's lock on the machine.
+// Locker acquires the locks that keep the runs of a job from overlapping on this machine.
 type Locker interface {
-	// Acquire takes the lock of a job, waiting up to lockWait. The error is ErrSameRun or a
-	// HeldError where somebody holds it.
+	// Acquire acquires a job's lock, waiting up to five seconds. If the lock is held, the error is ErrSameRun or a
+	// *HeldError.
 	Acquire(ctx context.Context, req LockRequest) (release func(), err error)
 }
 
-// LockRequest says who wants which lock.
+// LockRequest identifies a lock, and the run that wants it.
 type LockRequest struct {
-	Path    string // empty: the default of the job
+	Path    string // the lock file; empty for the job's default
 	Job     string
 	Run     string
 	Machine string
 }
 
-// fileLocker takes locks as files that hold the owner's pid and nothing else, as the Python program's wrapper writes and
-// reads them; what we know beside stands in a second file. While our own wrapper lives, it also holds a lock of the
-// kernel on the file, which falls with the process; a file without one is believed only while its process lives.
+// fileLocker is a Locker that uses lock files.
+//
+// A lock file contains only its owner's PID, for compatibility with the Python Saltpeter's wrapper. Further details are
+// in a separate owner file. This wrapper also holds an flock(2) on the lock file, which the kernel releases if the
+// process dies. A lock file without an flock is honored only while the process with its PID is alive.
 type fileLocker struct {
-	dir   string // of default lock files
-	guard string // if anybody may write there, and this process is root: see openOwn
-	// spares help where the disk has no room for a lock file.
-	spares spares
+	dir       string // directory of the default lock files
+	guardPath string // set if dir is world-writable and the wrapper is root; see openRootLock
+	// reserve provides a lock file when the disk is full.
+	reserve diskReserve
 }
 
 // Acquire implements Locker.
 func (l fileLocker) Acquire(ctx context.Context, req LockRequest) (func(), error) {
-	path, second, open := l.place(req)
-	self, err := readStat(os.Getpid())
+	path, fallback, open := l.locate(req)
+	stat, err := readStat(os.Getpid())
 	if err != nil {
 		return nil, fmt.Errorf("read own start time: %w", err)
 	}
-	me := holder{pid: os.Getpid(), run: req.Run, machine: req.Machine, start: self.start}
-	end := time.Now().Add(lockWait)
-	remove, stays := os.Remove, false
+	self := lockOwner{pid: os.Getpid(), run: req.Run, machine: req.Machine, startTime: stat.startTime}
+	deadline := time.Now().Add(lockTimeout)
+	remove, keepFile := os.Remove, false
 	if req.Path != "" {
 		open = func(path string) (f *os.File, err error) {
-			f, stays, err = openNamed(path)
+			f, keepFile, err = openNamedLock(path)
 			return f, err
 		}
 	}
 	for {
-		f, other, err := tryLock(open, path, me)
-		if errors.Is(err, unix.ENOSPC) && l.spares.take(path) == nil {
-			remove = l.spares.keep
+		f, other, err := tryLock(open, path, self)
+		if errors.Is(err, unix.ENOSPC) && l.reserve.moveTo(path) == nil {
+			remove = l.reserve.recycle
 			continue
 		}
-		if err != nil && !errors.Is(err, errHeld) && second != "" {
-			path, open, second = second, openLock, ""
+		if err != nil && !errors.Is(err, errLockHeld) && fallback != "" {
+			path, open, fallback = fallback, openLock, ""
 			continue
 		}
-		if err == nil && second != "" {
-			if by, held := heldAt(second); held {
-				unlock(path, f, me, remove)
-				other, err = by, errHeld
+		if err == nil && fallback != "" {
+			if owner, held := flockOwner(fallback); held {
+				unlock(path, f, self, remove)
+				other, err = owner, errLockHeld
 			}
 		}
 		switch {
-		case err != nil && !errors.Is(err, errHeld):
+		case err != nil && !errors.Is(err, errLockHeld):
 			return nil, fmt.Errorf("lock %s: %w", path, err)
 		case err == nil:
-			if stays {
+			if keepFile {
 				remove = func(string) error { return f.Truncate(0) }
 			}
-			rest := keepYoung(path, path+descriptionSuffix)
-			return func() { rest(); unlock(path, f, me, remove) }, nil
-		case other.run == me.run && other.machine == me.machine:
+			stopTouching := touchPeriodically(path, path+ownerFileSuffix)
+			return func() { stopTouching(); unlock(path, f, self, remove) }, nil
+		case other.run == self.run && other.machine == self.machine:
 			return nil, fmt.Errorf("lock %s: %w", path, ErrSameRun)
-		case time.Now().After(end):
+		case time.Now().After(deadline):
 			return nil, &HeldError{req.Job, other.pid}
 		}
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-time.After(lockRetry):
+		case <-time.After(lockRetryInterval):
 		}
 	}
 }
 
-// place says where a lock lies and how its file is opened. second is where root's lies instead if /tmp takes no file: that may be full, or
-// read-only, and the job the one that makes room.
-func (l fileLocker) place(req LockRequest) (path, second string, open func(path string) (*os.File, error)) {
+// locate returns the path of the requested lock, and the function that opens it. If the wrapper is root, fallback is
+// the path to use when no file can be created in /tmp. That directory may be full or read-only, and the job may be the
+// one that frees up space.
+func (l fileLocker) locate(req LockRequest) (path, fallback string, open func(path string) (*os.File, error)) {
 	if req.Path != "" {
 		return req.Path, "", openLock
 	}
 	name := "sp_wrapper_" + fileutil.SafeName(req.Job) + ".lock"
-	if l.guard == "" {
+	if l.guardPath == "" {
 		return filepath.Join(l.dir, name), "", openLock
 	}
-	own := func(path string) (*os.File, error) { return openOwn(path, l.guard) }
-	return filepath.Join(l.dir, name), filepath.Join(filepath.Dir(l.guard), name), own
+	openGuarded := func(path string) (*os.File, error) { return openRootLock(path, l.guardPath) }
+	return filepath.Join(l.dir, name), filepath.Join(filepath.Dir(l.guardPath), name), openGuarded
 }
 
-// tryLock takes the lock at once or says who holds it.
-func tryLock(open func(path string) (*os.File, error), path string, me holder) (*os.File, holder, error) {
+// tryLock makes one attempt to acquire the lock. If the lock is held, it returns the owner and errLockHeld.
+func tryLock(open func(path string) (*os.File, error), path string, self lockOwner) (*os.File, lockOwner, error) {
 	f, err := open(path)
 	if err != nil {
-		return nil, holder{}, err
+		return nil, lockOwner{}, err
 	}
-	other, err := claimLock(f, path, me)
+	other, err := claimLock(f, path, self)
 	if err != nil {
 		f.Close()
 		return nil, other, err
 	}
-	return f, me, nil
+	return f, self, nil
 }
 
-// heldAt says who holds the kernel's lock on a file, if anybody does.
-func heldAt(path string) (holder, bool) {
-	f, err := os.OpenFile(path, lockFlags, 0)
+// flockOwner reports whether a process holds an flock on the file at path, and returns that owner.
+func flockOwner(path string) (lockOwner, bool) {
+	f, err := os.OpenFile(path, lockOpenFlags, 0)
 	if err != nil {
-		return holder{}, false
+		return lockOwner{}, false
 	}
 	defer f.Close()
 	if !errors.Is(unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB), unix.EWOULDBLOCK) {
-		return holder{}, false
+		return lockOwner{}, false
 	}
-	return readHolder(f, path), true
+	return readLockOwner(f, path), true
 }
 
-const lockFlags = unix.O_RDWR | unix.O_NOFOLLOW | unix.O_CLOEXEC | unix.O_NONBLOCK
+const lockOpenFlags = unix.O_RDWR | unix.O_NOFOLLOW | unix.O_CLOEXEC | unix.O_NONBLOCK
 
-// openLock opens or makes the file. It never follows a link, never makes the file through one, and doesn't ask to create
-// a file that exists: in a sticky directory the kernel may refuse that for a file of another user.
+// openLock opens or creates a lock file, and never follows a symlink. It uses O_CREAT only if the file does not exist,
+// because in a sticky directory the kernel may reject that flag for another user's file.
 func openLock(path string) (*os.File, error) {
-	f, _, err := openOrMake(path)
+	f, _, err := openOrCreate(path)
 	return f, err
 }
 
-func openOrMake(path string) (f *os.File, made bool, err error) {
+func openOrCreate(path string) (f *os.File, created bool, err error) {
 	for range 10 {
-		f, err = os.OpenFile(path, lockFlags, 0)
-		if made = errors.Is(err, fs.ErrNotExist); made {
-			f, err = os.OpenFile(path, lockFlags|unix.O_CREAT|unix.O_EXCL, 0o600)
+		f, err = os.OpenFile(path, lockOpenFlags, 0)
+		if created = errors.Is(err, fs.ErrNotExist); created {
+			f, err = os.OpenFile(path, lockOpenFlags|unix.O_CREAT|unix.O_EXCL, 0o600)
 		}
 		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrExist) {
-			return f, made, err
+			return f, created, err
 		}
 	}
 	return nil, false, fmt.Errorf("open: the file comes and goes")
 }
 
-// claimLock makes an open lock file ours.
-func claimLock(f *os.File, path string, me holder) (holder, error) {
+// claimLock locks the open file f and writes the PID of self to it. If the lock is held, it returns the owner and
+// errLockHeld.
+func claimLock(f *os.File, path string, self lockOwner) (lockOwner, error) {
 	err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {
-		return readHolder(f, path), errHeld
+		return readLockOwner(f, path), errLockHeld
 	}
 	if err != nil {
-		return holder{}, fmt.Errorf("flock: %w", err)
+		return lockOwner{}, fmt.Errorf("flock: %w", err)
 	}
-	var mine, there unix.Stat_t
-	if err := unix.Fstat(int(f.Fd()), &mine); err != nil {
-		return holder{}, fmt.Errorf("fstat: %w", err)
+	var opened, atPath unix.Stat_t
+	if err := unix.Fstat(int(f.Fd()), &opened); err != nil {
+		return lockOwner{}, fmt.Errorf("fstat: %w", err)
 	}
-	if mine.Mode&unix.S_IFMT != unix.S_IFREG || mine.Nlink > 1 {
-		return holder{}, errors.New("not a plain file of its own")
+	if opened.Mode&unix.S_IFMT != unix.S_IFREG || opened.Nlink > 1 {
+		return lockOwner{}, errors.New("not a plain file of its own")
 	}
-	if err := unix.Lstat(path, &there); err != nil || there.Ino != mine.Ino || there.Dev != mine.Dev {
-		return holder{}, errHeld // its last owner has just removed it: try again
+	if err := unix.Lstat(path, &atPath); err != nil || atPath.Ino != opened.Ino || atPath.Dev != opened.Dev {
+		// The previous owner has just removed the file, so the caller must try again.
+		return lockOwner{}, errLockHeld
 	}
-	if other := readHolder(f, path); other.pid != 0 && other.pid != me.pid && alive(other.pid, other.start) {
-		return other, errHeld
+	if other := readLockOwner(f, path); other.pid != 0 && other.pid != self.pid && processAlive(other.pid, other.startTime) {
+		return other, errLockHeld
 	}
-	// On a full disk the kernel's lock has to do where the pid has no room. A file that has some keeps it, being cut after that.
-	n, err := f.WriteAt(fmt.Appendf(nil, "%d\n", me.pid), 0)
+	// If the disk is too full for the PID, the flock alone has to do. Truncate only after writing, so that the file
+	// keeps a disk block that it already has.
+	n, err := f.WriteAt(fmt.Appendf(nil, "%d\n", self.pid), 0)
 	if err != nil && !errors.Is(err, unix.ENOSPC) {
-		return holder{}, fmt.Errorf("write: %w", err)
+		return lockOwner{}, fmt.Errorf("write: %w", err)
 	}
 	if err := f.Truncate(int64(n)); err != nil {
-		return holder{}, fmt.Errorf("truncate: %w", err)
+		return lockOwner{}, fmt.Errorf("truncate: %w", err)
 	}
-	me.describe(path)
-	return me, nil
+	self.writeOwnerFile(path)
+	return self, nil
 }
 
-// unlock removes the files while they are still ours, then lets the kernel's lock go.
-func unlock(path string, f *os.File, me holder, remove func(string) error) {
-	if by, _ := readDescription(path); by == me {
-		os.Remove(path + descriptionSuffix)
+// unlock removes the lock file and the owner file if they still belong to self, and then releases the flock.
+func unlock(path string, f *os.File, self lockOwner, remove func(string) error) {
+	if owner, _ := readOwnerFile(path); owner == self {
+		os.Remove(path + ownerFileSuffix)
 	}
-	var mine, there unix.Stat_t
-	err1, err2 := unix.Fstat(int(f.Fd()), &mine), unix.Lstat(path, &there)
-	if err1 == nil && err2 == nil && mine.Ino == there.Ino && mine.Dev == there.Dev {
-		_ = remove(path) // a file that stays is free with its kernel's lock
+	var opened, atPath unix.Stat_t
+	err1, err2 := unix.Fstat(int(f.Fd()), &opened), unix.Lstat(path, &atPath)
+	if err1 == nil && err2 == nil && opened.Ino == atPath.Ino && opened.Dev == atPath.Dev {
+		_ = remove(path) // a leftover file is harmless once its flock is released
 	}
 	f.Close()
 }

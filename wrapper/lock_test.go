@@ -16,99 +16,100 @@ import (
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
-// takeLockOnce is a process that takes a lock, writes into a ledger while it has it, and gives it back. It exits 3 if somebody
-// else was in.
-func takeLockOnce(args []string) int {
-	dir, inside, guard := args[0], args[1], args[2]
-	release, err := fileLocker{dir: dir, guard: guard}.Acquire(context.Background(), request("", "run-"+strconv.Itoa(os.Getpid()), "m"))
+// runLockContender is the main function of a process that acquires a lock, creates a marker file while it holds the
+// lock, and releases it. It returns exit code 3 if another process held the lock at the same time.
+func runLockContender(args []string) int {
+	dir, marker, guard := args[0], args[1], args[2]
+	release, err := fileLocker{dir: dir, guardPath: guard}.Acquire(context.Background(), newLockRequest("", "run-"+strconv.Itoa(os.Getpid()), "m"))
 	if err != nil {
 		return 1
 	}
 	defer release()
-	f, err := os.OpenFile(inside, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	f, err := os.OpenFile(marker, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return 3
 	}
 	f.Close()
 	<-time.After(time.Millisecond)
-	if os.Remove(inside) != nil {
+	if os.Remove(marker) != nil {
 		return 3
 	}
 	return 0
 }
 
-func TestLockRace(t *testing.T) {
+func TestLockIsExclusiveAcrossProcesses(t *testing.T) {
 	dir := t.TempDir()
-	raceForLock(t, dir, "")
+	runLockContenders(t, dir, "")
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 		t.Errorf("left: %v, %v", left, err)
 	}
 }
 
-// raceForLock has many processes take the default lock in dir.
-func raceForLock(t *testing.T, dir, guard string) {
+// runLockContenders starts many processes that compete for the default lock in dir, and checks that they exclude each
+// other.
+func runLockContenders(t *testing.T, dir, guard string) {
 	t.Helper()
 	var procs []*exec.Cmd
-	inside := filepath.Join(t.TempDir(), "inside")
+	marker := filepath.Join(t.TempDir(), "inside")
 	for range 24 {
-		cmd := exec.Command("/proc/self/exe", "take-lock", dir, inside, guard)
+		cmd := exec.Command("/proc/self/exe", "take-lock", dir, marker, guard)
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
 		procs = append(procs, cmd)
 	}
-	took := 0
+	acquired := 0
 	for _, cmd := range procs {
 		err := cmd.Wait()
 		if cmd.ProcessState.ExitCode() == 3 {
 			t.Fatal("two had the lock at once")
 		}
 		if err == nil {
-			took++
+			acquired++
 		}
 	}
-	if took < 12 {
-		t.Errorf("only %d of %d got the lock", took, len(procs))
+	if acquired < 12 {
+		t.Errorf("only %d of %d got the lock", acquired, len(procs))
 	}
 }
 
-func request(path, run, machine string) LockRequest {
+func newLockRequest(path, run, machine string) LockRequest {
 	return LockRequest{Path: path, Job: "j", Run: run, Machine: machine}
 }
 
-// acquire tries with little patience: ctx ends long before the lock's own wait does.
-func acquire(t *testing.T, req LockRequest) (func(), error) {
+// tryAcquire calls Acquire with a context that expires long before lockTimeout.
+func tryAcquire(t *testing.T, req LockRequest) (func(), error) {
 	t.Helper()
-	return acquireWith(t, fileLocker{}, req)
+	return tryAcquireWith(t, fileLocker{}, req)
 }
 
-func acquireWith(t *testing.T, l fileLocker, req LockRequest) (func(), error) {
+func tryAcquireWith(t *testing.T, locker fileLocker, req LockRequest) (func(), error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
-	return l.Acquire(ctx, req)
+	return locker.Acquire(ctx, req)
 }
 
-func TestLockHeld(t *testing.T) {
+func TestAcquireHeldLock(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "lock")
-	release, err := acquire(t, request(path, "a_1", "m1"))
+	release, err := tryAcquire(t, newLockRequest(path, "a_1", "m1"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if text, err := os.ReadFile(path); err != nil || string(text) != strconv.Itoa(os.Getpid())+"\n" {
 		t.Errorf("the file holds %q, %v: the Python program takes all of it for a pid", text, err)
 	}
-	if _, err := acquire(t, request(path, "a_1", "m1")); !errors.Is(err, ErrSameRun) {
+	if _, err := tryAcquire(t, newLockRequest(path, "a_1", "m1")); !errors.Is(err, ErrSameRun) {
 		t.Errorf("same run: %v", err)
 	}
-	if _, err := acquire(t, request(path, "a_1", "m2")); !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := tryAcquire(t, newLockRequest(path, "a_1", "m2")); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("same run of another machine that shares the file: %v, want to wait", err)
 	}
-	if _, err := acquire(t, request(path, "a_2", "m1")); !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := tryAcquire(t, newLockRequest(path, "a_2", "m1")); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("another run: %v, want to wait", err)
 	}
 	release()
-	release, err = acquire(t, request(path, "a_2", "m1"))
+	release, err = tryAcquire(t, newLockRequest(path, "a_2", "m1"))
 	if err != nil {
 		t.Fatalf("after release: %v", err)
 	}
@@ -118,18 +119,18 @@ func TestLockHeld(t *testing.T) {
 	}
 }
 
-// TestLockWithoutDescription: what stands beside a lock file is of help only. Where it can't be written or read, a held lock
-// is a held lock, and never one of the same run.
-func TestLockWithoutDescription(t *testing.T) {
+// The owner file is optional. If it can't be written or read, a held lock still counts as held, but never by the same
+// run.
+func TestAcquireWithoutOwnerFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "lock")
-	if err := os.MkdirAll(path+descriptionSuffix+"/in the way", 0o755); err != nil {
+	if err := os.MkdirAll(path+ownerFileSuffix+"/in the way", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	release, err := acquire(t, request(path, "a_1", "m1"))
+	release, err := tryAcquire(t, newLockRequest(path, "a_1", "m1"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := acquire(t, request(path, "a_1", "m1")); !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := tryAcquire(t, newLockRequest(path, "a_1", "m1")); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("held: %v, want to wait", err)
 	}
 	release()
@@ -138,19 +139,19 @@ func TestLockWithoutDescription(t *testing.T) {
 	}
 }
 
-func TestLockGivesUp(t *testing.T) {
+func TestAcquireTimesOut(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("waits 5 s")
 	}
 	path := filepath.Join(t.TempDir(), "lock")
-	release, err := acquire(t, request(path, "a_1", "m1"))
+	release, err := tryAcquire(t, newLockRequest(path, "a_1", "m1"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer release()
 	start := time.Now()
-	_, err = fileLocker{}.Acquire(t.Context(), request(path, "a_2", "m1"))
+	_, err = fileLocker{}.Acquire(t.Context(), newLockRequest(path, "a_2", "m1"))
 	held, ok := errors.AsType[*HeldError](err)
 	if !ok || held.PID != os.Getpid() {
 		t.Fatalf("got %v", err)
@@ -159,12 +160,12 @@ func TestLockGivesUp(t *testing.T) {
 	if held.Error() != want {
 		t.Errorf("text %q, want %q", held.Error(), want)
 	}
-	if d := time.Since(start); d < lockWait || d > lockWait+2*time.Second {
+	if d := time.Since(start); d < lockTimeout || d > lockTimeout+2*time.Second {
 		t.Errorf("gave up after %v", d)
 	}
 }
 
-func TestLockFilesFoundThere(t *testing.T) {
+func TestAcquireExistingLockFile(t *testing.T) {
 	sleeper := exec.Command("sleep", "100")
 	if err := sleeper.Start(); err != nil {
 		t.Fatal(err)
@@ -176,15 +177,15 @@ func TestLockFilesFoundThere(t *testing.T) {
 	}
 	pid := sleeper.Process.Pid
 	tests := []struct {
-		name, text, beside string
-		held               bool
+		name, text, ownerText string
+		held                  bool
 	}{
 		{"a line's end", "\n", "", false},
 		{"a dead process", "4194000\n", "", false},
 		{"a living process, as the Python program writes it", fmt.Sprintf("%d\n", pid), "", true},
 		{"a living process without the end of the line", strconv.Itoa(pid), "", true},
-		{"a living process with its start time", fmt.Sprintf("%d\n", pid), fmt.Sprintf("%d\nr_1\nm\n%d\n", pid, stat.start), true},
-		{"a process that got the pid of a dead one", fmt.Sprintf("%d\n", pid), fmt.Sprintf("%d\nr_1\nm\n%d\n", pid, stat.start-1), false},
+		{"a living process with its start time", fmt.Sprintf("%d\n", pid), fmt.Sprintf("%d\nr_1\nm\n%d\n", pid, stat.startTime), true},
+		{"a process that got the pid of a dead one", fmt.Sprintf("%d\n", pid), fmt.Sprintf("%d\nr_1\nm\n%d\n", pid, stat.startTime-1), false},
 		{"a dead wrapper of ours", "4194000\n", "4194000\nr_2\nm\n7\n", false},
 		{"a Python wrapper after a dead one of ours", fmt.Sprintf("%d\n", pid), "4194000\nr_2\nm\n7\n", true},
 		{"nonsense beside it", fmt.Sprintf("%d\n", pid), "\x00\n\n\n\n", true},
@@ -195,19 +196,19 @@ func TestLockFilesFoundThere(t *testing.T) {
 			if err := os.WriteFile(path, []byte(tt.text), 0o644); err != nil {
 				t.Fatal(err)
 			}
-			if tt.beside != "" {
-				if err := os.WriteFile(path+descriptionSuffix, []byte(tt.beside), 0o644); err != nil {
+			if tt.ownerText != "" {
+				if err := os.WriteFile(path+ownerFileSuffix, []byte(tt.ownerText), 0o644); err != nil {
 					t.Fatal(err)
 				}
 			}
-			release, err := acquire(t, request(path, "r_2", "m"))
+			release, err := tryAcquire(t, newLockRequest(path, "r_2", "m"))
 			if (err != nil) != tt.held || tt.held && !errors.Is(err, context.DeadlineExceeded) {
 				t.Fatalf("got %v, want held %v", err, tt.held)
 			}
 			if release == nil {
 				return
 			}
-			if got, _ := readDescription(path); got.pid != os.Getpid() || got.run != "r_2" {
+			if got, _ := readOwnerFile(path); got.pid != os.Getpid() || got.run != "r_2" {
 				t.Errorf("beside the lock stands %+v", got)
 			}
 			release()
@@ -218,11 +219,11 @@ func TestLockFilesFoundThere(t *testing.T) {
 	}
 }
 
-func TestLockFollowsNoLink(t *testing.T) {
+func TestAcquireRejectsLinks(t *testing.T) {
 	dir := t.TempDir()
 	victims := []string{filepath.Join(dir, "a"), filepath.Join(dir, "b")}
-	for _, v := range victims {
-		if err := os.WriteFile(v, []byte("precious"), 0o600); err != nil {
+	for _, victim := range victims {
+		if err := os.WriteFile(victim, []byte("precious"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -231,26 +232,26 @@ func TestLockFollowsNoLink(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, path := range []string{soft, hard, dir} {
-		if _, err := acquire(t, request(path, "a_1", "m")); err == nil || errors.Is(err, context.DeadlineExceeded) {
+		if _, err := tryAcquire(t, newLockRequest(path, "a_1", "m")); err == nil || errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("%s: got %v", filepath.Base(path), err)
 		}
 	}
-	for _, v := range victims {
-		if b, _ := os.ReadFile(v); string(b) != "precious" {
+	for _, victim := range victims {
+		if b, _ := os.ReadFile(victim); string(b) != "precious" {
 			t.Errorf("the file behind a link is now %q", b)
 		}
 	}
 }
 
-// entriesIn lists the files of a journal's entries.
-func entriesIn(state string) []string {
-	files, _ := filepath.Glob(filepath.Join(state, "journal", "*.json")) // an error only of the pattern
+// journalFiles returns the paths of the journal entries in a state directory.
+func journalFiles(stateDir string) []string {
+	files, _ := filepath.Glob(filepath.Join(stateDir, "journal", "*.json")) // fails only for a malformed pattern
 	return files
 }
 
-func TestJournal(t *testing.T) {
+func TestJournalOrphans(t *testing.T) {
 	dir := t.TempDir()
-	j := newJournal(dir, "boot-1")
+	j := newFileJournal(dir, "boot-1")
 	sleeper := exec.Command("sleep", "100")
 	if err := sleeper.Start(); err != nil {
 		t.Fatal(err)
@@ -259,12 +260,12 @@ func TestJournal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	entry := Entry{Run: "a_1", RunNum: 1, Job: "a", BootID: "boot-1", PID: sleeper.Process.Pid, Start: stat.start, Wrapper: 4194000, Since: 1}
-	other := entry
-	other.RunNum, other.BootID = 2, "boot-0"
-	mine := entry
-	mine.RunNum, mine.Wrapper, mine.Since = 3, 0, 0 // as the session writes it: the journal knows whose it is
-	for _, e := range []Entry{entry, other, mine} {
+	entry := Entry{Run: "a_1", RunNum: 1, Job: "a", BootID: "boot-1", PID: sleeper.Process.Pid, Start: stat.startTime, Wrapper: 4194000, Since: 1}
+	otherBoot := entry
+	otherBoot.RunNum, otherBoot.BootID = 2, "boot-0"
+	own := entry
+	own.RunNum, own.Wrapper, own.Since = 3, 0, 0 // as the session writes it; the journal fills in the wrapper
+	for _, e := range []Entry{entry, otherBoot, own} {
 		if err := j.Write(e); err != nil {
 			t.Fatal(err)
 		}
@@ -278,45 +279,45 @@ func TestJournal(t *testing.T) {
 	if got, err := j.Orphans(); err != nil || len(got) != 0 {
 		t.Fatalf("orphans after death: %+v, %v", got, err)
 	}
-	if err := j.Remove(mine); err != nil {
+	if err := j.Remove(own); err != nil {
 		t.Fatal(err)
 	}
-	if left := entriesIn(dir); len(left) != 0 {
+	if left := journalFiles(dir); len(left) != 0 {
 		t.Errorf("left: %v", left)
 	}
 }
 
-// TestFullDisk: a machine's disk on which nothing can be made or written keeps no job from starting, the one that makes room among them.
-func TestFullDisk(t *testing.T) {
+// A full disk must not keep jobs from starting, because one of them may be the job that frees up space.
+func TestLockAndJournalOnFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=64k,nr_inodes=32"); err != nil {
 		testenv.Missing(t, "permission to mount a file system: "+err.Error())
 	}
 	defer unix.Unmount(dir, unix.MNT_DETACH)
-	j := newJournal(dir, "boot-1")
-	locker := fileLocker{dir: dir, guard: filepath.Join(t.TempDir(), "guard"), spares: j.spares}
-	entry := Entry{Run: "a_1", RunNum: 1, BootID: "boot-1", PID: os.Getpid(), Start: j.since, Wrapper: 4194000, Since: 1}
+	j := newFileJournal(dir, "boot-1")
+	locker := fileLocker{dir: dir, guardPath: filepath.Join(t.TempDir(), "guard"), reserve: j.reserve}
+	entry := Entry{Run: "a_1", RunNum: 1, BootID: "boot-1", PID: os.Getpid(), Start: j.startTime, Wrapper: 4194000, Since: 1}
 	earlier := entry
 	earlier.RunNum = 2
 	if err := errors.Join(j.Write(entry), j.Write(earlier), j.Remove(entry), j.Remove(earlier)); err != nil {
 		t.Fatal(err)
 	}
-	var full error
-	for i := 0; full == nil; i++ {
-		full = os.WriteFile(filepath.Join(dir, "log-"+strconv.Itoa(i)), make([]byte, 8<<10), 0o600)
+	var fillErr error
+	for i := 0; fillErr == nil; i++ {
+		fillErr = os.WriteFile(filepath.Join(dir, "log-"+strconv.Itoa(i)), make([]byte, 8<<10), 0o600)
 	}
-	for full = nil; full == nil; {
-		_, full = os.CreateTemp(dir, "mail-*")
+	for fillErr = nil; fillErr == nil; {
+		_, fillErr = os.CreateTemp(dir, "mail-*")
 	}
-	if !errors.Is(full, unix.ENOSPC) {
-		t.Fatal(full)
+	if !errors.Is(fillErr, unix.ENOSPC) {
+		t.Fatal(fillErr)
 	}
 	for range 3 {
-		release, err := acquireWith(t, locker, request("", "a_1", "m"))
+		release, err := tryAcquireWith(t, locker, newLockRequest("", "a_1", "m"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := acquireWith(t, locker, request("", "a_2", "m")); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := tryAcquireWith(t, locker, newLockRequest("", "a_2", "m")); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("the lock is held, and another wrapper gets %v", err)
 		}
 		if err := j.Write(entry); err != nil {

@@ -8,26 +8,27 @@ import (
 	"time"
 )
 
-// TestMain plays the waiting child, a taker of locks, and wrappers that die, when a test starts this binary as one.
+// TestMain runs a helper process instead of the tests if a test starts this binary with a special argument: a child
+// that waits to execute a command, a lock contender, or a wrapper that gets killed.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 {
 		switch os.Args[1] {
 		case modeChild:
-			os.Exit(child(childClock))
+			os.Exit(runChild(childClock))
 		case "take-lock":
-			os.Exit(takeLockOnce(os.Args[2:]))
+			os.Exit(runLockContender(os.Args[2:]))
 		case "hold":
-			holdUntilKilled()
+			suspendUntilKilled()
 		case "kill-holders":
-			os.Exit(killHolders())
+			os.Exit(superviseKilledWrappers())
 		}
 	}
 	code := m.Run()
-	cleanBuilds()
+	removeBuilds()
 	os.Exit(code)
 }
 
-// childClock is CLOCK_BOOTTIME, ahead by the milliseconds that a test gives as an argument.
+// childClock returns CLOCK_BOOTTIME, plus the milliseconds that a test has passed as the second argument.
 func childClock() time.Duration {
 	if len(os.Args) < 3 {
 		return bootTime()
@@ -39,7 +40,7 @@ func childClock() time.Duration {
 	return bootTime() + time.Duration(ms)*time.Millisecond
 }
 
-func quiet(t testing.TB) *slog.Logger {
+func discardLogger(t testing.TB) *slog.Logger {
 	t.Helper()
 	return slog.New(slog.DiscardHandler)
 }

@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// minMasked is the length from which a secret's line is masked. Shorter ones would match much ordinary output.
-const minMasked = 6
+// minMaskedLength is the length from which a line of a secret is masked. Shorter lines would match too much ordinary
+// output.
+const minMaskedLength = 6
 
 // span is a range of offsets in a command's output.
 type span struct{ start, end int64 }
@@ -16,13 +17,13 @@ type span struct{ start, end int64 }
 // share one mask. The result does not depend on how the output is split into reads.
 type maskedProcess struct {
 	Process
-	matcher *matcher
-	state   int32  // of matcher, after the last byte read
-	read    int64  // bytes read from Process
-	pending []byte // the last bytes read, held back because a secret may begin there
-	matches []span // found but not yet masked; in order and disjoint
-	ready   []byte // masked output for the caller
-	err     error  // returned once ready is empty
+	matcher   *matcher
+	state     int32  // the matcher's state after the last byte read
+	bytesRead int64  // bytes read from Process
+	pending   []byte // the last bytes read, held back because a secret may begin there
+	matches   []span // found but not yet masked; in order and disjoint
+	ready     []byte // masked output for the caller
+	err       error  // returned once ready is empty
 }
 
 // maskSecrets returns p with the secrets masked in its output, or p itself if no line is long enough to mask.
@@ -30,7 +31,7 @@ func maskSecrets(p Process, secrets map[string]string) Process {
 	var lines []string
 	for _, value := range secrets {
 		for line := range strings.Lines(value) {
-			if line = strings.TrimSpace(line); len(line) >= minMasked {
+			if line = strings.TrimSpace(line); len(line) >= minMaskedLength {
 				lines = append(lines, line)
 			}
 		}
@@ -59,7 +60,7 @@ func (m *maskedProcess) readMasked(read func([]byte) (int, error), p []byte) (in
 		if errors.Is(m.err, io.EOF) {
 			m.state = 0
 		}
-		m.release(m.read - int64(m.matcher.nodes[m.state].partial))
+		m.release(m.bytesRead - int64(m.matcher.nodes[m.state].partial))
 	}
 	n := copy(p, m.ready)
 	m.ready = m.ready[n:]
@@ -70,13 +71,13 @@ func (m *maskedProcess) readMasked(read func([]byte) (int, error), p []byte) (in
 func (m *maskedProcess) scan(output []byte) {
 	m.pending = append(m.pending, output...)
 	for _, c := range output {
-		m.read++
+		m.bytesRead++
 		m.state = m.matcher.next(m.state, c)
 		length := m.matcher.nodes[m.state].matched
 		if length == 0 {
 			continue
 		}
-		match := span{m.read - int64(length), m.read}
+		match := span{m.bytesRead - int64(length), m.bytesRead}
 		for last := len(m.matches) - 1; last >= 0 && m.matches[last].end > match.start; last-- {
 			match.start = min(match.start, m.matches[last].start)
 			m.matches = m.matches[:last]
@@ -87,7 +88,7 @@ func (m *maskedProcess) scan(output []byte) {
 
 // release moves the output before the offset limit from pending to ready. No future match may start before limit.
 func (m *maskedProcess) release(limit int64) {
-	offset := m.read - int64(len(m.pending))
+	offset := m.bytesRead - int64(len(m.pending))
 	for len(m.matches) > 0 && m.matches[0].start < max(limit, offset) {
 		match := m.matches[0]
 		m.matches = m.matches[1:]

@@ -11,35 +11,36 @@ import (
 	"testing"
 )
 
-// pieces is a process whose output comes in pieces, the last of them after StopReading.
-type pieces struct {
+// chunkedProcess is a Process whose output arrives in the given chunks. The last chunksAfterStop of them are available
+// only through ReadRest, as after StopReading.
+type chunkedProcess struct {
 	Process
-	list [][]byte
-	stop int
+	chunks          [][]byte
+	chunksAfterStop int
 }
 
-func (p *pieces) next(b []byte, end error) (int, error) {
-	if len(p.list) == p.stop {
-		p.stop = 0
-		return 0, end
+func (p *chunkedProcess) next(b []byte, endErr error) (int, error) {
+	if len(p.chunks) == p.chunksAfterStop {
+		p.chunksAfterStop = 0
+		return 0, endErr
 	}
-	n := copy(b, p.list[0])
-	p.list = p.list[1:]
+	n := copy(b, p.chunks[0])
+	p.chunks = p.chunks[1:]
 	return n, nil
 }
 
-func (p *pieces) Read(b []byte) (int, error)     { return p.next(b, os.ErrDeadlineExceeded) }
-func (p *pieces) ReadRest(b []byte) (int, error) { return p.next(b, io.EOF) }
+func (p *chunkedProcess) Read(b []byte) (int, error)     { return p.next(b, os.ErrDeadlineExceeded) }
+func (p *chunkedProcess) ReadRest(b []byte) (int, error) { return p.next(b, io.EOF) }
 
-// maskInPieces returns text with the secrets masked, after splitting it into reads at random.
-func maskInPieces(r *rand.Rand, secrets map[string]string, text string) string {
-	p := &pieces{}
+// maskInRandomChunks returns text with the secrets masked, after splitting it into reads at random.
+func maskInRandomChunks(rnd *rand.Rand, secrets map[string]string, text string) string {
+	p := &chunkedProcess{}
 	for rest := []byte(text); len(rest) > 0; {
-		n := 1 + r.IntN(1+r.IntN(len(rest)))
-		p.list = append(p.list, rest[:n])
+		n := 1 + rnd.IntN(1+rnd.IntN(len(rest)))
+		p.chunks = append(p.chunks, rest[:n])
 		rest = rest[n:]
 	}
-	p.stop = r.IntN(len(p.list) + 1)
+	p.chunksAfterStop = rnd.IntN(len(p.chunks) + 1)
 	masked, out, buf := maskSecrets(p, secrets), bytes.Buffer{}, make([]byte, len(text))
 	read := masked.Read
 	for {
@@ -54,44 +55,44 @@ func maskInPieces(r *rand.Rand, secrets map[string]string, text string) string {
 	}
 }
 
-// Wherever the output is cut, no value is seen, and all else is.
-func TestSecretsAreHiddenWhereverOutputIsCut(t *testing.T) {
+// However the output is split, secrets must be masked and all other text must be kept.
+func TestMaskSecretsAcrossChunks(t *testing.T) {
 	secrets := map[string]string{
 		"A": "correct horse", "B": "correct horse battery", "C": "-----BEGIN KEY-----\r\nc2VjcmV0\r\nabc\r\n",
 		"D": "short", "E": "battery staple",
 	}
-	r := rand.New(rand.NewPCG(1, 2))
-	for _, c := range []struct{ text, want string }{
+	rnd := rand.New(rand.NewPCG(1, 2))
+	for _, tt := range []struct{ text, want string }{
 		{"correct correct horse battery correct horse bat\n", "correct *** *** bat\n"},
 		{"c2VjcmV0c2VjcmV0 -----BEGIN KEY----- abc short correct hor", "****** *** abc short correct hor"},
 		{"(correct horse battery staple)", "(***)"},
 	} {
 		for range 500 {
-			if got := maskInPieces(r, secrets, c.text); got != c.want {
-				t.Fatalf("%q: got %q, want %q", c.text, got, c.want)
+			if got := maskInRandomChunks(rnd, secrets, tt.text); got != tt.want {
+				t.Fatalf("%q: got %q, want %q", tt.text, got, tt.want)
 			}
 		}
 	}
-	if _, same := maskSecrets(&pieces{}, map[string]string{"D": "short"}).(*pieces); !same {
+	if _, same := maskSecrets(&chunkedProcess{}, map[string]string{"D": "short"}).(*chunkedProcess); !same {
 		t.Error("a secret that is too short is masked")
 	}
 }
 
-func TestMaskSecretsAgreesWithPlainSearch(t *testing.T) {
-	r := rand.New(rand.NewPCG(3, 4))
-	word := func(length int) string {
+func TestMaskSecretsMatchesNaiveSearch(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(3, 4))
+	randomWord := func(length int) string {
 		b := make([]byte, length)
 		for i := range b {
-			b[i] = "aab"[r.IntN(3)]
+			b[i] = "aab"[rnd.IntN(3)]
 		}
 		return string(b)
 	}
 	for range 3000 {
-		lines := make([]string, 1+r.IntN(6))
+		lines := make([]string, 1+rnd.IntN(6))
 		for i := range lines {
-			lines[i] = word(minMasked + r.IntN(5))
+			lines[i] = randomWord(minMaskedLength + rnd.IntN(5))
 		}
-		text, want, maskedUntil := word(1+r.IntN(60)), []byte{}, 0
+		text, want, maskedUntil := randomWord(1+rnd.IntN(60)), []byte{}, 0
 		for i := range len(text) {
 			end := i
 			for _, line := range lines {
@@ -106,14 +107,14 @@ func TestMaskSecretsAgreesWithPlainSearch(t *testing.T) {
 			}
 			maskedUntil = max(maskedUntil, end)
 		}
-		if got := maskInPieces(r, map[string]string{"A": strings.Join(lines, "\n")}, text); got != string(want) {
+		if got := maskInRandomChunks(rnd, map[string]string{"A": strings.Join(lines, "\n")}, text); got != string(want) {
 			t.Fatalf("%q in %q: got %q, want %q", lines, text, got, want)
 		}
 	}
 }
 
-func TestMaskSecretsReleasesACompleteMatchAtOnce(t *testing.T) {
-	masked := maskSecrets(&pieces{list: [][]byte{[]byte("is hunter22")}}, map[string]string{"A": "hunter22"})
+func TestMaskSecretsReleasesCompleteMatch(t *testing.T) {
+	masked := maskSecrets(&chunkedProcess{chunks: [][]byte{[]byte("is hunter22")}}, map[string]string{"A": "hunter22"})
 	buf := make([]byte, 100)
 	if n, err := masked.Read(buf); err != nil || string(buf[:n]) != "is ***" {
 		t.Errorf("got %q, %v", buf[:n], err)
@@ -122,7 +123,7 @@ func TestMaskSecretsReleasesACompleteMatchAtOnce(t *testing.T) {
 
 // The matcher's work for a byte is one step, plus fallbacks that each shorten the prefix. So the steps for a text
 // are at most twice its length, however many patterns there are.
-func TestMatcherFallbacksShortenThePrefix(t *testing.T) {
+func TestMatcherFallbacksShortenPrefix(t *testing.T) {
 	var lines []string
 	for i := range 1000 {
 		lines = append(lines, fmt.Sprintf("%06d", i*i))
@@ -146,15 +147,15 @@ func BenchmarkMaskSecrets(b *testing.B) {
 	}
 	for _, count := range []int{1, 100, 2000} {
 		b.Run(fmt.Sprint(count, "-lines"), func(b *testing.B) {
-			r, secret := rand.New(rand.NewPCG(5, 6)), []byte{}
+			rnd, secret := rand.New(rand.NewPCG(5, 6)), []byte{}
 			for range count {
-				secret = fmt.Appendf(secret, "%x%x%x%x\n", r.Uint64(), r.Uint64(), r.Uint64(), r.Uint64())
+				secret = fmt.Appendf(secret, "%x%x%x%x\n", rnd.Uint64(), rnd.Uint64(), rnd.Uint64(), rnd.Uint64())
 			}
-			p, buf := &pieces{}, make([]byte, chunkSize)
+			p, buf := &chunkedProcess{}, make([]byte, chunkSize)
 			masked := maskSecrets(p, map[string]string{"A": string(secret)})
 			b.SetBytes(int64(len(output)))
 			for b.Loop() {
-				p.list = [][]byte{output}
+				p.chunks = [][]byte{output}
 				if _, err := masked.Read(buf); err != nil {
 					b.Fatal(err)
 				}

@@ -19,53 +19,61 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
-// Minion is what the wrappers of one Salt minion know together. An administrator may rename it while they wait and run commands: then one machine
-// has two names for the nodes, of which Salt reaches only the new one.
+// Minion detects that a Salt minion was renamed, using state that all of its wrappers share. An operator may rename a
+// minion while its wrappers are on standby or running commands. The nodes then know one machine under two names, and
+// Salt reaches only the new one.
 type Minion interface {
-	// Renamed gives the name under which the minion has started wrappers since; empty if that is still this wrapper's.
+	// Renamed returns the minion's new name, or "" if the minion last started a wrapper under this wrapper's name.
 	Renamed() string
-	// Begin notes that the command of a run is about to start. If it was started under another name of the minion it gives that, and notes nothing.
+	// Begin records that a run's command is about to start. If the command was already started under another name of
+	// the minion, Begin returns that name and records nothing.
 	Begin(run string) (other string)
-	// Began gives the other name under which the command of a run was started; empty = none.
+	// Began returns the minion's other name under which a run's command was started, or "" if there is none.
 	Began(run string) (other string)
 }
 
 const (
-	// mostTurns is how often a minion may get another name in a day. More of it means that several minions share one key: they are machines of their own.
-	mostTurns, turnsWithin = 6, 24 * time.Hour
-	// rememberedRuns is how many commands are remembered: more than one machine starts while a launch may still come.
-	rememberedRuns = 1024
+	// If a minion's name changes maxRenames times within renameWindow, several minions must be sharing one key. They
+	// are then treated as separate machines.
+	maxRenames, renameWindow = 6, 24 * time.Hour
+	// runSlotCount is the number of started commands that are remembered. It is more than one machine starts while a
+	// launch can still arrive.
+	runSlotCount = 1024
 )
 
-// minionFiles keep what a minion's wrappers know of it. The minion is known by its key file: hosts may have one name, and be clones
-// of one image, and one host may have several minions. Where the files can't be read or written, each name is a machine of its own.
+// minionFiles implements Minion with files that the minion's wrappers share.
+//
+// It identifies the minion by its key file, because hosts may share a host name or be clones of one image, and one host
+// may have several minions. If the files can't be read or written, each name counts as a separate machine.
 type minionFiles struct {
-	dir  string
-	key  string // absolute path of the minion's private key
-	name string
+	dir     string
+	keyPath string // absolute path of the minion's private key
+	name    string
 }
 
-// newMinion gives nil where no minion's key is known.
+// newMinion returns the Minion for a wrapper, or nil if the wrapper has no Salt key.
 func newMinion(o *Options) Minion {
 	if o.SaltKey == "" {
 		return nil
 	}
-	return o.minion()
+	return o.minionFiles()
 }
 
-// minion has its files in one place on the host, since the state directory may have got another name together with the minion. Only where that can't
-// be made they are in the state directory.
-func (o *Options) minion() *minionFiles {
-	dir := filepath.Dir(defaultState(o.Cluster, o.Machine))
+// minionFiles returns the files for this wrapper's minion. They are in a fixed directory on the host, because the state
+// directory may have been renamed along with the minion. The state directory is used only if the fixed directory can't
+// be created.
+func (o *Options) minionFiles() *minionFiles {
+	dir := filepath.Dir(defaultStateDir(o.Cluster, o.Machine))
 	if fileutil.MakeStateDir(fileutil.WrapperProgram, dir) != nil {
 		dir = o.State
 	}
-	return &minionFiles{dir: dir, key: o.SaltKey, name: o.Machine}
+	return &minionFiles{dir: dir, keyPath: o.SaltKey, name: o.Machine}
 }
 
-// path is looked for anew each time: the minion may have been installed anew, with another key.
+// path returns the path of the minion's file with the given suffix. It is computed on each call, because the minion may
+// have been reinstalled with a new key.
 func (m *minionFiles) path(suffix string) (string, error) {
-	info, err := os.Stat(m.key)
+	info, err := os.Stat(m.keyPath)
 	if err != nil {
 		return "", err
 	}
@@ -76,109 +84,115 @@ func (m *minionFiles) path(suffix string) (string, error) {
 	return filepath.Join(m.dir, fmt.Sprintf(".minion-%x-%x.%s", st.Dev, st.Ino, suffix)), nil
 }
 
-// naming is the names under which a minion has started wrappers, each when that began.
-type naming struct {
-	Turns  []turn `json:"turns"`
-	Shared bool   `json:"shared,omitempty"` // several minions have this key
+// nameHistory lists the names under which a minion has started wrappers, oldest first.
+type nameHistory struct {
+	Records []nameRecord `json:"turns"`
+	Shared  bool         `json:"shared,omitempty"` // several minions share this key
 }
 
-type turn struct {
+// nameRecord records when a minion began to use a name.
+type nameRecord struct {
 	Name string    `json:"name"`
 	At   time.Time `json:"at"`
 }
 
-func (m *minionFiles) naming() (n naming, path string) {
+// readNameHistory returns the minion's name history and the path of its file. The history is empty if the file can't be
+// read. The path is empty if the key file can't be found.
+func (m *minionFiles) readNameHistory() (history nameHistory, path string) {
 	path, err := m.path("names")
 	if err != nil {
-		return n, ""
+		return history, ""
 	}
 	text, err := os.ReadFile(path)
-	if err != nil || json.Unmarshal(text, &n) != nil {
-		return naming{}, path
+	if err != nil || json.Unmarshal(text, &history) != nil {
+		return nameHistory{}, path
 	}
-	return n, path
+	return history, path
 }
 
-func (n *naming) now() string {
-	if len(n.Turns) == 0 {
+func (h *nameHistory) currentName() string {
+	if len(h.Records) == 0 {
 		return ""
 	}
-	return n.Turns[len(n.Turns)-1].Name
+	return h.Records[len(h.Records)-1].Name
 }
 
-// started notes under which name a wrapper is started. Where another wrapper does that, and not the minion, it may be an old one.
-func (m *minionFiles) started(byMinion bool) {
-	n, path := m.naming()
-	known := slices.ContainsFunc(n.Turns, func(t turn) bool { return t.Name == m.name })
-	if path == "" || n.Shared || n.now() == m.name || known && !byMinion {
+// recordName adds this wrapper's name to the history. byMinion is false if another wrapper started this one. The name
+// may then be outdated, so it is recorded as the oldest.
+func (m *minionFiles) recordName(byMinion bool) {
+	history, path := m.readNameHistory()
+	known := slices.ContainsFunc(history.Records, func(r nameRecord) bool { return r.Name == m.name })
+	if path == "" || history.Shared || history.currentName() == m.name || known && !byMinion {
 		return
 	}
-	if mine := (turn{m.name, time.Now()}); byMinion {
-		n.Turns = append(n.Turns, mine)
+	if record := (nameRecord{m.name, time.Now()}); byMinion {
+		history.Records = append(history.Records, record)
 	} else {
-		n.Turns = slices.Insert(n.Turns, 0, mine)
+		history.Records = slices.Insert(history.Records, 0, record)
 	}
-	if over := len(n.Turns) - 1 - mostTurns; over >= 0 {
-		n.Turns = n.Turns[over:]
-		n.Shared = time.Since(n.Turns[0].At) < turnsWithin
+	if excess := len(history.Records) - 1 - maxRenames; excess >= 0 {
+		history.Records = history.Records[excess:]
+		history.Shared = time.Since(history.Records[0].At) < renameWindow
 	}
-	if text, err := json.Marshal(n); err == nil {
-		_ = fileutil.WriteAtomic(path, text)
+	if encoded, err := json.Marshal(history); err == nil {
+		_ = fileutil.WriteAtomic(path, encoded)
 	}
 }
 
 // Renamed implements Minion.
 func (m *minionFiles) Renamed() string {
-	n, _ := m.naming()
-	if now := n.now(); now != m.name && !n.Shared {
-		return now
+	history, _ := m.readNameHistory()
+	if current := history.currentName(); current != m.name && !history.Shared {
+		return current
 	}
 	return ""
 }
 
 // Begin implements Minion.
-func (m *minionFiles) Begin(run string) string { return m.look(run, true) }
+func (m *minionFiles) Begin(run string) string { return m.lookupRun(run, true) }
 
 // Began implements Minion.
-func (m *minionFiles) Began(run string) string { return m.look(run, false) }
+func (m *minionFiles) Began(run string) string { return m.lookupRun(run, false) }
 
-// look finds a run among the last ones. Each has its place in the file by its hash, so that nothing has to be searched or removed.
-func (m *minionFiles) look(run string, begin bool) (other string) {
-	n, _ := m.naming()
+// lookupRun returns the minion's other name under which run was started, or "" if there is none. In that case it
+// records the run under this wrapper's name if recordStart is set. The file has fixed-size slots that are indexed by
+// the run's hash, so it needs no searching or cleanup.
+func (m *minionFiles) lookupRun(run string, recordStart bool) (other string) {
+	history, _ := m.readNameHistory()
 	path, err := m.path("runs")
-	if err != nil || n.Shared {
+	if err != nil || history.Shared {
 		return ""
 	}
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return ""
 	}
-	defer f.Close() // and the lock goes
+	defer f.Close() // also releases the flock
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX); err != nil {
 		return ""
 	}
-	sum := hashOf(run)
-	line := func(name string) string { return fmt.Sprintf("%016x %016x\n", sum, hashOf(name)) }
-	mine := line(m.name)
-	place, kept := int64(sum%rememberedRuns)*int64(len(mine)), make([]byte, len(mine))
-	if _, err := f.ReadAt(kept, place); err != nil && !errors.Is(err, io.EOF) {
+	runHash := hashString(run)
+	formatSlot := func(name string) string { return fmt.Sprintf("%016x %016x\n", runHash, hashString(name)) }
+	ownSlot := formatSlot(m.name)
+	offset, buf := int64(runHash%runSlotCount)*int64(len(ownSlot)), make([]byte, len(ownSlot))
+	if _, err := f.ReadAt(buf, offset); err != nil && !errors.Is(err, io.EOF) {
 		return ""
 	}
-	if was := string(kept); was != mine && strings.HasPrefix(was, mine[:16]) {
-		for _, t := range n.Turns {
-			if line(t.Name) == was {
-				other = t.Name
+	if stored := string(buf); stored != ownSlot && strings.HasPrefix(stored, ownSlot[:16]) {
+		for _, record := range history.Records {
+			if formatSlot(record.Name) == stored {
+				other = record.Name
 			}
 		}
 		return cmp.Or(other, "another name")
 	}
-	if begin {
-		_, _ = f.WriteAt([]byte(mine), place) // a full disk keeps no command from starting
+	if recordStart {
+		_, _ = f.WriteAt([]byte(ownSlot), offset) // a full disk must not prevent the start
 	}
 	return ""
 }
 
-func hashOf(text string) uint64 {
+func hashString(text string) uint64 {
 	h := fnv.New64a()
 	_, _ = io.WriteString(h, text)
 	return h.Sum64()

@@ -11,165 +11,166 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// minionIn makes what a minion's wrappers know under some name; its key is a file of its own in the directory.
-func minionIn(t *testing.T, dir, key, name string) *minionFiles {
+// newTestMinion returns the minionFiles of a minion with the given name. It creates the key file in dir if necessary.
+func newTestMinion(t *testing.T, dir, key, name string) *minionFiles {
 	t.Helper()
-	m := &minionFiles{dir: dir, key: filepath.Join(dir, key), name: name}
-	if _, err := os.Stat(m.key); err != nil {
-		if err := os.WriteFile(m.key, []byte(key), 0o600); err != nil {
+	m := &minionFiles{dir: dir, keyPath: filepath.Join(dir, key), name: name}
+	if _, err := os.Stat(m.keyPath); err != nil {
+		if err := os.WriteFile(m.keyPath, []byte(key), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	return m
 }
 
-func TestRenamedMinion(t *testing.T) {
+func TestMinionDetectsRename(t *testing.T) {
 	dir := t.TempDir()
-	old, now, other := minionIn(t, dir, "key", "web-2"), minionIn(t, dir, "key", "web-9"), minionIn(t, dir, "other key", "web-3")
+	old, renamed, other := newTestMinion(t, dir, "key", "web-2"), newTestMinion(t, dir, "key", "web-9"), newTestMinion(t, dir, "other key", "web-3")
 	if old.Renamed() != "" || old.Begin("run 0") != "" {
 		t.Error("a minion that never started a wrapper is renamed")
 	}
-	old.started(true)
-	other.started(true)
+	old.recordName(true)
+	other.recordName(true)
 	if old.Renamed() != "" || other.Renamed() != "" {
 		t.Error("two minions of one host are taken for one")
 	}
 	if got := []string{old.Begin("run 1"), old.Begin("run 1"), other.Begin("run 1")}; got[0]+got[1]+got[2] != "" {
 		t.Errorf("run 1 is taken for started: %q", got)
 	}
-	now.started(true)
-	if got := old.Renamed(); got != "web-9" || now.Renamed() != "" {
+	renamed.recordName(true)
+	if got := old.Renamed(); got != "web-9" || renamed.Renamed() != "" {
 		t.Errorf("renamed to %q", got)
 	}
-	if got := []string{now.Began("run 1"), now.Begin("run 1"), now.Began("run 2"), now.Begin("run 2"), old.Begin("run 2")}; fmt.Sprint(got) != "[web-2 web-2   web-9]" {
+	if got := []string{renamed.Began("run 1"), renamed.Begin("run 1"), renamed.Began("run 2"), renamed.Begin("run 2"), old.Begin("run 2")}; fmt.Sprint(got) != "[web-2 web-2   web-9]" {
 		t.Errorf("started under another name: %q", got)
 	}
-	old.started(true) // and back
-	if old.Renamed() != "" || now.Renamed() != "web-2" {
+	old.recordName(true) // renamed back
+	if old.Renamed() != "" || renamed.Renamed() != "web-2" {
 		t.Error("the first name is not the minion's again")
 	}
-	if err := os.Rename(other.key, now.key); err != nil { // it was installed anew
+	if err := os.Rename(other.keyPath, renamed.keyPath); err != nil { // reinstalled with a new key
 		t.Fatal(err)
 	}
-	now.started(true)
+	renamed.recordName(true)
 	if old.Renamed() != "web-9" {
 		t.Error("a new key hides the new name")
 	}
 }
 
-// Minions that share a key take turns: each is a machine of its own.
-func TestMinionsWithOneKey(t *testing.T) {
+// Minions that share a key start wrappers alternately, and must be treated as separate machines.
+func TestMinionDetectsSharedKey(t *testing.T) {
 	dir := t.TempDir()
-	a, b := minionIn(t, dir, "key", "a"), minionIn(t, dir, "key", "b")
-	for range mostTurns {
-		a.started(true)
-		b.started(true)
+	a, b := newTestMinion(t, dir, "key", "a"), newTestMinion(t, dir, "key", "b")
+	for range maxRenames {
+		a.recordName(true)
+		b.recordName(true)
 	}
 	if a.Renamed()+b.Renamed()+a.Begin("run")+b.Begin("run") != "" {
 		t.Error("two minions with one key are taken for one that was renamed")
 	}
 }
 
-// Who waits under the minion's old name brings its commands to their end, and starts no more.
-func TestWaitingForARenamedMinion(t *testing.T) {
+// A standby wrapper with the minion's old name finishes its running commands, and starts no new ones.
+func TestStandbyDrainsAfterRename(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		w, _ := newWaiting(t, 1, says("hello", 20*time.Second, 7))
-		w.parts.Succession = nil
-		me := minionIn(t, dir, "key", "m1")
-		me.started(false)
-		w.parts.Minion = me
-		w.start(t)
+		f, _ := newStandbyFixture(t, 1, printThenExit("hello", 20*time.Second, 7))
+		f.deps.Succession = nil
+		minion := newTestMinion(t, dir, "key", "m1")
+		minion.recordName(false)
+		f.deps.Minion = minion
+		f.start(t)
 		time.Sleep(time.Second)
-		w.launch(w.node("a"), 1)
+		f.launch(f.node("a"), 1)
 		time.Sleep(time.Second)
-		now := minionIn(t, dir, "key", "m9")
-		now.started(true)
-		w.launch(w.node("a"), 2)
+		renamed := newTestMinion(t, dir, "key", "m9")
+		renamed.recordName(true)
+		f.launch(f.node("a"), 2)
 		time.Sleep(time.Second)
-		w.change(func() {
-			if n := len(w.node("a").waiting); n != 0 {
+		f.withLock(func() {
+			if n := len(f.node("a").standbyLinks); n != 0 {
 				t.Errorf("%d still wait", n)
 			}
 		})
-		r := w.ended(t, 1)
-		checkOutput(t, *r, []byte("hello"))
-		w.wait(t, time.Minute)
-		if r.final.Code != 7 || w.run(2).grants != 0 || now.Began("job_1") != "m1" {
-			t.Errorf("%+v, the second was granted %d times", r.final, w.run(2).grants)
+		target := f.waitForFinalUpdate(t, 1)
+		assertOutput(t, *target, []byte("hello"))
+		f.waitForExit(t, time.Minute)
+		if target.final.Code != 7 || f.targetByRun(2).grants != 0 || renamed.Began("job_1") != "m1" {
+			t.Errorf("%+v, the second was granted %d times", target.final, f.targetByRun(2).grants)
 		}
 	})
 }
 
-// Where no node takes the old name any more, who was told of a run under it leaves the job's lock to the wrappers under the new one.
-func TestRenamedLeavesTheLock(t *testing.T) {
+// If no node accepts the old name, a wrapper that received a run under that name must release the job's lock for the
+// wrappers with the new name.
+func TestStandbyReleasesLockAfterRename(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		w, _ := newWaiting(t, 1, says("", 0, 0))
-		w.parts.Minion = minionIn(t, dir, "key", "m1")
-		minionIn(t, dir, "key", "m1").started(true)
-		a := w.node("a")
-		w.launch(a, 1)
-		w.run(1).entry.AllowOverlap = false
-		w.start(t)
+		f, _ := newStandbyFixture(t, 1, printThenExit("", 0, 0))
+		f.deps.Minion = newTestMinion(t, dir, "key", "m1")
+		newTestMinion(t, dir, "key", "m1").recordName(true)
+		node := f.node("a")
+		f.launch(node, 1)
+		f.targetByRun(1).entry.AllowOverlap = false
+		f.start(t)
 		time.Sleep(time.Second)
-		w.change(func() { a.noLeader = true })
-		w.hand(a, 1)
+		f.withLock(func() { node.noLeader = true })
+		f.sendLaunch(node, 1)
 		time.Sleep(time.Second)
-		w.change(func() { a.down = true })
-		a.cutAll()
-		locks := func() int {
-			w.locker.mu.Lock()
-			defer w.locker.mu.Unlock()
-			return w.held
+		f.withLock(func() { node.down = true })
+		node.closeLinks()
+		heldLocks := func() int {
+			f.locker.mu.Lock()
+			defer f.locker.mu.Unlock()
+			return f.heldLocks
 		}
 		time.Sleep(30 * time.Second)
-		before := locks()
-		minionIn(t, dir, "key", "m9").started(true)
+		before := heldLocks()
+		newTestMinion(t, dir, "key", "m9").recordName(true)
 		time.Sleep(2 * time.Second)
-		if after := locks(); before != 1 || after != 0 {
+		if after := heldLocks(); before != 1 || after != 0 {
 			t.Errorf("%d locks are held before it is renamed, and %d afterwards", before, after)
 		}
-		w.change(func() { a.noLeader, a.down = false, false })
-		w.wait(t, 10*time.Minute)
-		if w.executor.executed() != 0 {
+		f.withLock(func() { node.noLeader, node.down = false, false })
+		f.waitForExit(t, 10*time.Minute)
+		if f.executor.executedCount() != 0 {
 			t.Error("it is executed without the lock")
 		}
 	})
 }
 
-// A run that has both names of a machine is executed there once, whether its lock is free or not.
-func TestRunOnBothNames(t *testing.T) {
-	for name, held := range map[string]error{"free": nil, "held": &HeldError{Job: "job"}} {
+// A run that targets both names of a machine executes there only once, whether or not the job's lock is free.
+func TestSessionDeclinesRunStartedUnderOtherName(t *testing.T) {
+	for name, lockErr := range map[string]error{"free": nil, "held": &HeldError{Job: "job"}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				dir := t.TempDir()
-				minionIn(t, dir, "key", "m0").Begin("job_1")
-				w := newWorld(t, 1, says("", 0, 0))
-				w.rec.targets[0].entry.AllowOverlap = false
-				w.locker.err = held
-				w.parts.Minion = minionIn(t, dir, "key", "m1")
-				w.start(t)
-				w.wait(t, time.Minute)
-				if f := w.rec.targets[0].final; f == nil || f.Type != wire.TypeDeclined || !f.Unmatched || w.executor.executed() != 0 {
-					t.Errorf("%+v, %d executions", f, w.executor.executed())
+				newTestMinion(t, dir, "key", "m0").Begin("job_1")
+				f := newSessionFixture(t, 1, printThenExit("", 0, 0))
+				f.state.targets[0].entry.AllowOverlap = false
+				f.locker.err = lockErr
+				f.deps.Minion = newTestMinion(t, dir, "key", "m1")
+				f.start(t)
+				f.waitForExit(t, time.Minute)
+				if final := f.state.targets[0].final; final == nil || final.Type != wire.TypeDeclined || !final.Unmatched || f.executor.executedCount() != 0 {
+					t.Errorf("%+v, %d executions", final, f.executor.executedCount())
 				}
 			})
 		})
 	}
 }
 
-// A minion's directory for its wrappers may have its name, too: both names are known in one place all the same.
-func TestRenamedWithItsDirectory(t *testing.T) {
+// The state directory may be renamed along with the minion, but both names must still use the same minion files.
+func TestMinionFilesIgnoreStateDir(t *testing.T) {
 	t.Setenv("XDG_STATE_HOME", t.TempDir())
-	if _, err := os.Stat(stateBase()); os.IsNotExist(err) { // root's state directory is always in /var/lib
-		t.Cleanup(func() { os.Remove(stateBase()) })
+	if _, err := os.Stat(stateBaseDir()); os.IsNotExist(err) { // root's state directory is always in /var/lib
+		t.Cleanup(func() { os.Remove(stateBaseDir()) })
 	}
-	o := Options{Cluster: "test " + t.Name(), SaltKey: "/k", State: t.TempDir()}
-	old := o.minion()
+	opts := Options{Cluster: "test " + t.Name(), SaltKey: "/k", State: t.TempDir()}
+	old := opts.minionFiles()
 	t.Cleanup(func() { os.Remove(old.dir) })
-	o.Machine, o.State = "web-9", t.TempDir()
-	if now := o.minion(); now.dir != old.dir || now.dir == o.State {
-		t.Errorf("%s and %s", old.dir, now.dir)
+	opts.Machine, opts.State = "web-9", t.TempDir()
+	if renamed := opts.minionFiles(); renamed.dir != old.dir || renamed.dir == opts.State {
+		t.Errorf("%s and %s", old.dir, renamed.dir)
 	}
 }

@@ -12,281 +12,284 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// A node that lost the leader a moment ago looks well when it is dialed. It answers neither hello nor resume, and as it gets
-// older the wrapper goes on to one that does.
-func TestLeavesANodeThatWasJustCutOff(t *testing.T) {
-	for name, begin := range map[string]func(w *world){
-		"hello": func(w *world) { w.change(w.node("a").isolate) },
-		"resume": func(w *world) {
+// A node that has just lost the leader looks healthy when it is dialed, but accepts neither hello nor resume. As its
+// leader age grows, the wrapper must move to another node.
+func TestSessionLeavesNewlyIsolatedNode(t *testing.T) {
+	for name, isolate := range map[string]func(f *sessionFixture){
+		"hello": func(f *sessionFixture) { f.withLock(f.node("a").isolate) },
+		"resume": func(f *sessionFixture) {
 			time.Sleep(10 * time.Second)
-			w.change(w.node("a").isolate)
-			w.node("a").cutAll()
+			f.withLock(f.node("a").isolate)
+			f.node("a").closeLinks()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, 2, says("hello", 20*time.Second, 0))
-				w.node("b").down = true
-				w.start(t)
-				begin(w)
-				time.Sleep(time.Second) // dialed, and "b" was not there
-				w.change(func() { w.node("b").down = false })
-				w.wait(t, time.Minute)
-				checkOutput(t, w.first(), []byte("hello"))
+				f := newSessionFixture(t, 2, printThenExit("hello", 20*time.Second, 0))
+				f.node("b").down = true
+				f.start(t)
+				isolate(f)
+				time.Sleep(time.Second) // let the wrapper dial while "b" is down
+				f.withLock(func() { f.node("b").down = false })
+				f.waitForExit(t, time.Minute)
+				assertOutput(t, f.firstTarget(), []byte("hello"))
 			})
 		})
 	}
 }
 
-// Where no node hears a leader, thousands of wrappers are not to take the nodes' time with new connections just when they elect one.
-func TestDialsLittleWithoutALeader(t *testing.T) {
+// While there is no leader, thousands of wrappers must not flood the nodes with new connections during the election.
+func TestSessionLimitsDialsWithoutLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, says("hello", time.Hour, 0))
-		w.start(t)
+		f := newSessionFixture(t, 3, printThenExit("hello", time.Hour, 0))
+		f.start(t)
 		time.Sleep(time.Minute)
 		dials := func() (n int) {
-			w.change(func() {
-				for _, nd := range w.net {
-					n += nd.dials
+			f.withLock(func() {
+				for _, node := range f.net {
+					n += node.dials
 				}
 			})
 			return n
 		}
 		before := dials()
-		w.change(func() {
-			for _, nd := range w.net {
-				nd.isolate()
+		f.withLock(func() {
+			for _, node := range f.net {
+				node.isolate()
 			}
 		})
-		for _, c := range []struct {
+		for _, tt := range []struct {
 			after time.Duration
 			limit int
 		}{{20 * time.Second, 3}, {5 * time.Minute, 3 * 15}} {
-			time.Sleep(c.after)
-			if n := dials() - before; n < 3 || n > c.limit {
-				t.Errorf("%d dials of 3 nodes within %v, want 3 to %d", n, c.after, c.limit)
+			time.Sleep(tt.after)
+			if n := dials() - before; n < 3 || n > tt.limit {
+				t.Errorf("%d dials of 3 nodes within %v, want 3 to %d", n, tt.after, tt.limit)
 			}
 		}
-		// The leader is back, and not for the node in use: the wrapper is there before it is taken for lost.
+		// The leader returns, but the current node stays isolated. The wrapper must move before its target is assumed
+		// lost.
 		synctest.Wait()
-		w.change(func() {
-			for url, nd := range w.net {
-				if url != w.Session.cur.url {
-					nd.noLeader, nd.alone = false, time.Time{}
+		f.withLock(func() {
+			for url, node := range f.net {
+				if url != f.Session.current.url {
+					node.noLeader, node.isolatedAt = false, time.Time{}
 				}
 			}
 		})
 		time.Sleep(45 * time.Second)
 		synctest.Wait()
-		w.change(func() {
-			if w.net[w.Session.cur.url].noLeader {
+		f.withLock(func() {
+			if f.net[f.Session.current.url].noLeader {
 				t.Error("it uses a node that is cut off from the leader")
 			}
 		})
-		w.wait(t, time.Hour)
+		f.waitForExit(t, time.Hour)
 	})
 }
 
-// A command may outlast every node that its launch named: its wrapper goes where a node said that others are.
-func TestGoesToNodesThatCameLater(t *testing.T) {
+// A command may outlive every node that its launch named, so its wrapper must use the gateways that nodes report later.
+func TestSessionUsesReportedGateways(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, says("hello", time.Hour, 0))
-		w.opts.URLs, w.Session.urls = w.opts.URLs[:1], w.opts.URLs[:1]
-		w.start(t)
+		f := newSessionFixture(t, 3, printThenExit("hello", time.Hour, 0))
+		f.opts.URLs, f.Session.urls = f.opts.URLs[:1], f.opts.URLs[:1]
+		f.start(t)
 		time.Sleep(time.Minute)
 		for _, move := range []struct{ from, to string }{{"a", "b"}, {"b", "c"}} {
-			w.change(func() { w.node(move.from).urls = "wss://" + move.to })
+			f.withLock(func() { f.node(move.from).urls = "wss://" + move.to })
 			time.Sleep(time.Minute)
-			w.change(func() { w.node(move.from).down = true })
-			w.node(move.from).cutAll()
+			f.withLock(func() { f.node(move.from).down = true })
+			f.node(move.from).closeLinks()
 			time.Sleep(time.Minute)
 		}
-		w.wait(t, time.Hour)
-		checkOutput(t, w.first(), []byte("hello"))
-		if got := len(w.Session.urls); got != 2 {
-			t.Errorf("it knows %d gateways: %q", got, w.Session.urls)
+		f.waitForExit(t, time.Hour)
+		assertOutput(t, f.firstTarget(), []byte("hello"))
+		if got := len(f.Session.urls); got != 2 {
+			t.Errorf("it knows %d gateways: %q", got, f.Session.urls)
 		}
 	})
 }
 
-// All nodes come back with new addresses, and none tells this wrapper. One that is launched afterwards on the same machine is told them.
-func TestFindsNodesThatAllHaveMoved(t *testing.T) {
+// All nodes come back with new addresses that this wrapper doesn't know. It must learn them from a wrapper that was
+// launched later on the same machine.
+func TestSessionUsesSharedGateways(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		state := t.TempDir()
-		w := newWorld(t, 3, says("hello", time.Hour, 0))
-		w.opts.URLs, w.Session.urls = w.opts.URLs[:1], w.opts.URLs[:1]
-		w.Session.parts.Gateways = gatewaysIn(state)
-		w.start(t)
+		stateDir := t.TempDir()
+		f := newSessionFixture(t, 3, printThenExit("hello", time.Hour, 0))
+		f.opts.URLs, f.Session.urls = f.opts.URLs[:1], f.opts.URLs[:1]
+		f.Session.deps.Gateways = newGatewaysFile(stateDir)
+		f.start(t)
 		time.Sleep(time.Minute)
-		w.change(func() { w.node("a").down = true })
-		w.node("a").cutAll()
+		f.withLock(func() { f.node("a").down = true })
+		f.node("a").closeLinks()
 		time.Sleep(time.Minute)
-		w.change(func() {
-			if n := w.node("b").dials; n > 0 {
+		f.withLock(func() {
+			if n := f.node("b").dials; n > 0 {
 				t.Errorf("%d dials of a node that nobody named", n)
 			}
 		})
-		gatewaysIn(state).Note([]string{"wss://c", "wss://b"})
+		newGatewaysFile(stateDir).Note([]string{"wss://c", "wss://b"})
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
-		if w.Session.cur == nil {
+		if f.Session.current == nil {
 			t.Error("ten seconds later it has found none of them")
 		}
-		w.wait(t, time.Hour)
-		checkOutput(t, w.first(), []byte("hello"))
+		f.waitForExit(t, time.Hour)
+		assertOutput(t, f.firstTarget(), []byte("hello"))
 	})
 }
 
-// What one wrapper was told another reads; what is no URL of a gateway is left out.
+// A wrapper can read the URLs that another one stored. A file with an invalid gateway URL is ignored.
 func TestGatewaysFile(t *testing.T) {
-	f := gatewaysIn(t.TempDir())
-	if got := f.Known(); got != nil {
+	file := newGatewaysFile(t.TempDir())
+	if got := file.Known(); got != nil {
 		t.Errorf("%q before anything was noted", got)
 	}
-	f.Note([]string{"wss://10.0.0.2:8889/x", "wss://10.0.0.1:8889/x"})
-	if got := f.Known(); len(got) != 2 || got[0] != "wss://10.0.0.1:8889/x" {
+	file.Note([]string{"wss://10.0.0.2:8889/x", "wss://10.0.0.1:8889/x"})
+	if got := file.Known(); len(got) != 2 || got[0] != "wss://10.0.0.1:8889/x" {
 		t.Errorf("%q", got)
 	}
-	if err := os.WriteFile(string(f), []byte("http://10.0.0.1\n"), 0o600); err != nil {
+	if err := os.WriteFile(string(file), []byte("http://10.0.0.1\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := f.Known(); got != nil {
+	if got := file.Known(); got != nil {
 		t.Errorf("%q", got)
 	}
 }
 
-// The answer to a resume may be the grant again, where "started" was on its way when a connection broke. The node works for this
-// wrapper all the same: it is moved to.
-func TestMovesOnARepeatedGrant(t *testing.T) {
+// If the started message was lost with a connection, the response to a resume is the grant again. That must also count
+// as acceptance, so that the wrapper switches to the new node.
+func TestSessionSwitchesNodeOnRepeatedGrant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 2, says("hello", 2*time.Minute, 0))
-		w.node("b").down = true
-		w.Session.parts.Journal = &watchedJournal{w.journal, func() {
-			w.change(func() { w.node("a").isolate(); w.node("b").down = false }) // after its grant, before "started" is committed
+		f := newSessionFixture(t, 2, printThenExit("hello", 2*time.Minute, 0))
+		f.node("b").down = true
+		f.Session.deps.Journal = &hookedJournal{f.journal, func() {
+			// This runs after the grant, and before the started message is committed.
+			f.withLock(func() { f.node("a").isolate(); f.node("b").down = false })
 		}}
-		w.start(t)
+		f.start(t)
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if w.Session.cur.url != "wss://b" || w.first().state != saltpeter.Started {
-			t.Errorf("a minute after its node was cut off the wrapper uses %s, and its target is %s", w.Session.cur.url, w.first().state)
+		if f.Session.current.url != "wss://b" || f.firstTarget().state != saltpeter.Started {
+			t.Errorf("a minute after its node was cut off the wrapper uses %s, and its target is %s", f.Session.current.url, f.firstTarget().state)
 		}
-		w.wait(t, 2*time.Minute)
-		checkOutput(t, w.first(), []byte("hello"))
+		f.waitForExit(t, 2*time.Minute)
+		assertOutput(t, f.firstTarget(), []byte("hello"))
 	})
 }
 
-// After a break each run of a launch is resumed, and none takes an update from another.
-func TestAllRunsGoOnAfterABreak(t *testing.T) {
+// After a disconnect, every run of the launch is resumed, and their updates don't get mixed up.
+func TestSessionResumesAllRunsAfterDisconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var specs []saltpeter.Spec
 		for i := range 8 {
-			s := spec1()
-			s.Job = fmt.Sprintf("job%d", i)
-			s.Run = s.Job + "_1"
-			specs = append(specs, s)
+			spec := defaultSpec()
+			spec.Job = fmt.Sprintf("job%d", i)
+			spec.Run = spec.Job + "_1"
+			specs = append(specs, spec)
 		}
-		w := newWorld(t, 1, says("hello", 10*time.Second, 0), specs...)
-		w.start(t)
+		f := newSessionFixture(t, 1, printThenExit("hello", 10*time.Second, 0), specs...)
+		f.start(t)
 		time.Sleep(time.Second)
-		w.node("a").cutAll()
-		w.wait(t, 20*time.Second)
-		for _, r := range w.rec.targets {
-			checkOutput(t, *r, []byte("hello"))
+		f.node("a").closeLinks()
+		f.waitForExit(t, 20*time.Second)
+		for _, target := range f.state.targets {
+			assertOutput(t, *target, []byte("hello"))
 		}
 	})
 }
 
-// A gateway that misses a frame of one run has the wrapper go back in that run alone: another's frame that was about to be sent
-// still is.
-func TestExpectIsAboutOneRun(t *testing.T) {
+// If a gateway misses a frame, the wrapper rewinds only that run. Another run's frame that was about to be sent is
+// still sent.
+func TestExpectRewindsOnlyOneRun(t *testing.T) {
 	l := &link{}
 	for range 2 {
-		out, err := newOutput(0, nil)
+		out, err := newOutputBuffer(0, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		out.write([]byte("x"), 0)
-		out.cut(0)
-		l.add(&targetConn{t: &target{phase: phaseRun, out: out}, pos: 2})
+		out.flush(0)
+		l.addConn(&targetConn{target: &target{phase: phaseRunning, output: out}, nextSeq: 2})
 	}
-	s := &Session{cur: l}
+	s := &Session{current: l}
 	for run, kept := range []bool{true, false} {
-		l.next = &outItem{frame: wire.Frame{Run: 1, Seq: 1}}
+		l.nextItem = &outbound{frame: wire.Frame{Run: 1, Seq: 1}}
 		s.receive(inbound{l, &wire.Message{Type: wire.TypeExpect, Run: run, Next: 1}, nil})
-		if (l.next != nil) != kept || l.targets[run].pos != 1 {
-			t.Errorf("run %d is to go back: run 1 still sends %v; position %d", run, l.next != nil, l.targets[run].pos)
+		if (l.nextItem != nil) != kept || l.targets[run].nextSeq != 1 {
+			t.Errorf("run %d is to go back: run 1 still sends %v; position %d", run, l.nextItem != nil, l.targets[run].nextSeq)
 		}
 	}
 }
 
-// Whatever befalls the other nodes: while one of them is well, a wrapper is never silent for so long that its runs would be taken for
-// lost, and each of them is executed once.
-func TestHeardWhileOneNodeIsWell(t *testing.T) {
+// As long as one node is healthy, faults on the others must never keep the wrapper silent until its runs are assumed
+// lost. Each run must execute exactly once.
+func TestSessionStaysInContactWithOneHealthyNode(t *testing.T) {
 	seeds := 200
 	if testing.Short() {
 		seeds = 20
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { hurtOthers(t, rand.New(rand.NewPCG(uint64(seed), 3))) })
+			synctest.Test(t, func(t *testing.T) { runWithFaultsOnOtherNodes(t, rand.New(rand.NewPCG(uint64(seed), 3))) })
 		})
 	}
 }
 
-func hurtOthers(t *testing.T, rnd *rand.Rand) {
-	other := spec1()
+func runWithFaultsOnOtherNodes(t *testing.T, rnd *rand.Rand) {
+	other := defaultSpec()
 	other.Run, other.Job = "other_1", "other"
-	pieces := 1 + rnd.IntN(30)
-	w := newWorld(t, 3, func(p *fakeProcess) int {
-		for i := range pieces {
-			fmt.Fprintf(p.w, "%d ", i)
+	chunkCount := 1 + rnd.IntN(30)
+	f := newSessionFixture(t, 3, func(p *fakeProcess) int {
+		for i := range chunkCount {
+			fmt.Fprintf(p.writer, "%d ", i)
 			time.Sleep(time.Duration(i%9) * 5 * time.Second)
 		}
 		return 5
-	}, spec1(), other)
-	w.start(t)
-	others := []*node{w.node("b"), w.node("c")}
+	}, defaultSpec(), other)
+	f.start(t)
+	others := []*fakeNode{f.node("b"), f.node("c")}
 	for range 4 + rnd.IntN(20) {
 		time.Sleep(time.Duration(rnd.IntN(1+rnd.IntN(60_000))) * time.Millisecond)
-		nd := others[rnd.IntN(2)]
-		cut := rnd.IntN(3) == 0
-		w.change(func() {
+		node := others[rnd.IntN(2)]
+		disconnect := rnd.IntN(3) == 0
+		f.withLock(func() {
 			switch rnd.IntN(6) {
 			case 0:
-				nd.down = !nd.down
-				cut = cut || nd.down
+				node.down = !node.down
+				disconnect = disconnect || node.down
 			case 1:
-				nd.isolate()
+				node.isolate()
 			case 2:
-				nd.noLeader, nd.alone = false, time.Time{}
+				node.noLeader, node.isolatedAt = false, time.Time{}
 			case 3:
-				nd.silent = !nd.silent
+				node.paused = !node.paused
 			case 4:
-				nd.slow = time.Duration(rnd.IntN(3)) * 300 * time.Millisecond
+				node.commitDelay = time.Duration(rnd.IntN(3)) * 300 * time.Millisecond
 			case 5:
-				nd.hold = time.Duration(rnd.IntN(4)) * time.Second
+				node.grantDelay = time.Duration(rnd.IntN(4)) * time.Second
 			}
 		})
-		if cut {
-			nd.cutAll()
+		if disconnect {
+			node.closeLinks()
 		}
 	}
-	w.wait(t, 30*time.Minute)
-	if w.rec.silence > 45*time.Second {
-		t.Errorf("silent for %v", w.rec.silence)
+	f.waitForExit(t, 30*time.Minute)
+	if f.state.maxSilence > 45*time.Second {
+		t.Errorf("silent for %v", f.state.maxSilence)
 	}
-	var wrote []byte
-	for i := range pieces {
-		wrote = fmt.Appendf(wrote, "%d ", i)
+	var written []byte
+	for i := range chunkCount {
+		written = fmt.Appendf(written, "%d ", i)
 	}
-	if n := w.executor.executed(); n != 2 {
+	if n := f.executor.executedCount(); n != 2 {
 		t.Errorf("executed %d times", n)
 	}
-	for _, r := range w.rec.targets {
-		if r.final == nil || r.final.Code != 5 {
-			t.Errorf("%s: final %+v", r.entry.Run, r.final)
+	for _, target := range f.state.targets {
+		if target.final == nil || target.final.Code != 5 {
+			t.Errorf("%s: final %+v", target.entry.Run, target.final)
 			continue
 		}
-		checkOutput(t, *r, wrote)
+		assertOutput(t, *target, written)
 	}
 }

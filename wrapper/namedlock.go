@@ -10,22 +10,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// errNoLock is about a file that a job names as its lockfile and that is something else, such as a script: a lock would destroy it.
-var errNoLock = errors.New("this file is not a lock: it holds more than a process id. Set lockfile to a path that does not exist")
+// errNotLockFile reports that a job's lockfile setting names another kind of file, such as a script. Using that file as
+// a lock would destroy it.
+var errNotLockFile = errors.New("this file is not a lock: it holds more than a process id. Set lockfile to a path that does not exist")
 
-// longestLock is more than any lock file has, in bytes: a pid with some white space.
-const longestLock = 64
+// maxLockFileSize is the size limit of a lock file, in bytes. It is ample for a PID and some white space.
+const maxLockFileSize = 64
 
-// openNamed opens or makes the lock file that a job names. One that holds anything but a pid is refused. Stays says of an empty one that it
-// was there before, perhaps for others who lock it too, and is to be there afterwards.
-func openNamed(path string) (f *os.File, stays bool, err error) {
-	f, made, err := openOrMake(path)
-	if err != nil || made {
+// openNamedLock opens or creates the file that a job's lockfile setting names. It rejects a file that contains anything
+// but a PID. keepFile is true if the file already existed and was empty. Other programs may lock such a file too, so it
+// must not be removed afterwards.
+func openNamedLock(path string) (f *os.File, keepFile bool, err error) {
+	f, created, err := openOrCreate(path)
+	if err != nil || created {
 		return f, false, err
 	}
-	text, err := io.ReadAll(io.NewSectionReader(f, 0, longestLock+1))
-	if err == nil && !isLockText(text) {
-		err = errNoLock
+	text, err := io.ReadAll(io.NewSectionReader(f, 0, maxLockFileSize+1))
+	if err == nil && !isLockFileContent(text) {
+		err = errNotLockFile
 	}
 	if err != nil {
 		f.Close()
@@ -34,36 +36,38 @@ func openNamed(path string) (f *os.File, stays bool, err error) {
 	return f, len(text) == 0, nil
 }
 
-// isLockText reports whether a file with this content may be a lock: while its owner changes, pieces of two pids may stand there.
-func isLockText(text []byte) bool {
-	return len(text) <= longestLock && strings.Trim(string(text), "0123456789 \r\n") == ""
+// isLockFileContent reports whether text could be the content of a lock file. It accepts more than one number, because
+// the file may contain parts of two PIDs while its owner changes.
+func isLockFileContent(text []byte) bool {
+	return len(text) <= maxLockFileSize && strings.Trim(string(text), "0123456789 \r\n") == ""
 }
 
-// touchEvery is how often a lock is touched that is held. What cleans /tmp, such as systemd-tmpfiles, deletes files that are some days old,
-// and the next run would find no lock.
-const touchEvery = time.Hour
+// touchInterval is how often the timestamps of a held lock are updated. Cleaners such as systemd-tmpfiles delete files
+// in /tmp that are a few days old, and the next run would then find no lock.
+const touchInterval = time.Hour
 
-// keepYoung touches files until its result is called. It owns one goroutine, which ends then.
-func keepYoung(paths ...string) (stop func()) {
-	over, done := make(chan struct{}), make(chan struct{})
+// touchPeriodically starts a goroutine that updates the timestamps of the files every touchInterval. stop ends the
+// goroutine and waits for it.
+func touchPeriodically(paths ...string) (stop func()) {
+	quit, done := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)
-		tick := time.NewTicker(touchEvery)
-		defer tick.Stop()
+		ticker := time.NewTicker(touchInterval)
+		defer ticker.Stop()
 		for {
 			select {
-			case <-over:
+			case <-quit:
 				return
-			case <-tick.C:
+			case <-ticker.C:
 			}
 			now := []unix.Timespec{{Nsec: unix.UTIME_NOW}, {Nsec: unix.UTIME_NOW}}
 			for _, path := range paths {
-				_ = unix.UtimesNanoAt(unix.AT_FDCWD, path, now, unix.AT_SYMLINK_NOFOLLOW) // one that is gone can't be kept
+				_ = unix.UtimesNanoAt(unix.AT_FDCWD, path, now, unix.AT_SYMLINK_NOFOLLOW) // the file may have been deleted
 			}
 		}
 	}()
 	return func() {
-		close(over)
+		close(quit)
 		<-done
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// A job's lockfile may name a file that is something else: it stays as it was.
-func TestALockfileDestroysNothing(t *testing.T) {
+// If a job's lockfile setting names a file that is not a lock, that file must stay unchanged.
+func TestNamedLockPreservesOtherFiles(t *testing.T) {
 	for name, text := range map[string]string{
 		"a script":          "#!/bin/sh\necho important\n",
 		"one word":          "hello\n",
@@ -22,49 +22,49 @@ func TestALockfileDestroysNothing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "lock")
-			precious := path
+			existing := path
 			if text == "beside" {
-				precious = path + descriptionSuffix
+				existing = path + ownerFileSuffix
 			}
-			if err := os.WriteFile(precious, []byte(text), 0o755); err != nil {
+			if err := os.WriteFile(existing, []byte(text), 0o755); err != nil {
 				t.Fatal(err)
 			}
-			release, err := acquire(t, request(path, "j_1", "m"))
-			if refused := errors.Is(err, errNoLock); refused != (text != "" && precious == path) {
+			release, err := tryAcquire(t, newLockRequest(path, "j_1", "m"))
+			if rejected := errors.Is(err, errNotLockFile); rejected != (text != "" && existing == path) {
 				t.Fatalf("got %v", err)
 			}
 			if release != nil {
-				if _, err := acquire(t, request(path, "j_2", "m")); err == nil {
+				if _, err := tryAcquire(t, newLockRequest(path, "j_2", "m")); err == nil {
 					t.Error("the lock was given twice")
 				}
 				release()
 			}
-			if got, err := os.ReadFile(precious); err != nil || string(got) != text {
+			if got, err := os.ReadFile(existing); err != nil || string(got) != text {
 				t.Errorf("the file is now %q, %v", got, err)
 			}
 		})
 	}
 }
 
-// What cleans /tmp deletes files that were not touched for days.
-func TestAHeldLockStaysYoung(t *testing.T) {
+// Cleaners of /tmp delete files that have not been touched for days.
+func TestHeldLockIsTouched(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "lock")
 	synctest.Test(t, func(t *testing.T) {
-		release, err := fileLocker{}.Acquire(t.Context(), request(path, "j_1", "m"))
+		release, err := fileLocker{}.Acquire(t.Context(), newLockRequest(path, "j_1", "m"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer release()
-		long := time.Unix(1_000_000_000, 0)
-		for _, file := range []string{path, path + descriptionSuffix} {
-			if err := os.Chtimes(file, long, long); err != nil {
+		longAgo := time.Unix(1_000_000_000, 0)
+		for _, file := range []string{path, path + ownerFileSuffix} {
+			if err := os.Chtimes(file, longAgo, longAgo); err != nil {
 				t.Fatal(err)
 			}
 		}
-		time.Sleep(touchEvery)
+		time.Sleep(touchInterval)
 		synctest.Wait()
-		for _, file := range []string{path, path + descriptionSuffix} {
-			if info, err := os.Stat(file); err != nil || info.ModTime().Equal(long) {
+		for _, file := range []string{path, path + ownerFileSuffix} {
+			if info, err := os.Stat(file); err != nil || info.ModTime().Equal(longAgo) {
 				t.Errorf("%s is %v old, %v", filepath.Base(file), info.ModTime(), err)
 			}
 		}

@@ -6,21 +6,22 @@ import (
 )
 
 const (
-	oomFile = "/proc/self/oom_score_adj"
-	// oomWrapper makes the kernel take nearly everything else first: a wrapper that dies takes the end of its run with it.
-	oomWrapper = "-900"
+	oomScorePath = "/proc/self/oom_score_adj"
+	// wrapperOOMScore makes the OOM killer choose almost any other process first, because a run's result is lost if its
+	// wrapper dies.
+	wrapperOOMScore = "-900"
 )
 
-// shield lowers this process's own oom score, where it may, and gives the score that its commands shall have: the one that it
-// was started with.
-func shield() (before string) {
-	b, err := os.ReadFile(oomFile)
+// lowerOOMScore lowers the wrapper's own OOM score, and returns the original score, which commands should get. It
+// returns "" if the score could not be changed.
+func lowerOOMScore() (original string) {
+	b, err := os.ReadFile(oomScorePath)
 	if err != nil {
 		return ""
 	}
-	before = strings.TrimSpace(string(b))
-	if os.WriteFile(oomFile, []byte(oomWrapper), 0) != nil {
-		return "" // nothing to go back to
+	original = strings.TrimSpace(string(b))
+	if os.WriteFile(oomScorePath, []byte(wrapperOOMScore), 0) != nil {
+		return "" // nothing to restore
 	}
-	return before
+	return original
 }

@@ -19,85 +19,90 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// maxURLs bounds the gateways of a launch.
+// maxURLs limits the number of gateway URLs in a list.
 const maxURLs = 64
 
-// Options are the arguments of `sp_wrapper launch` or `sp_wrapper wait`, checked.
+// Options holds the validated arguments of `sp_wrapper launch` or `sp_wrapper wait`.
 type Options struct {
-	Launch  string // 20 digits
+	Launch  string // launch ID, 20 digits
 	Machine string
 	Cluster string // UUID
 	URLs    []string
-	First   []string // of URLs: those that are dialed before the others
+	First   []string // the subset of URLs to dial first
 	Token   string
 	Pin     keys.Pin
-	Window  time.Duration                                // start window
-	Prove   func(transcript []byte) (*wire.Proof, error) // nil = the token is all
-	State   string                                       // directory for journal, spool and the wrapper's own log
-	SaltKey string                                       // the minion's private key, if the machine proves itself by that
-	// LockDir is where the default lock file of a job lies, LockGuard a file of root's alone if anybody may write there.
+	Window  time.Duration                                // how long to keep requesting a start
+	Prove   func(transcript []byte) (*wire.Proof, error) // proves the machine's identity; nil if the token is enough
+	State   string                                       // directory for the journal, spool and wrapper.log
+	SaltKey string                                       // path of the minion's private key, if that is the identity
+	// LockDir is the directory of the jobs' default lock files. If it is world-writable and the wrapper is root,
+	// LockGuard is a file that only root can open, which serializes the creation of lock files.
 	LockDir, LockGuard string
 
-	Waits  bool          // takes launches as they come; Launch and Token are empty
-	Place  string        // whose launches it takes: who started it knows what it means
-	Spread time.Duration // within which it dials first
-	// path is where the program lies, ready the descriptor that tells who started it that it waits, 0 = none, again the arguments of
-	// one that is to wait in its place.
-	path  string
-	ready int
-	again []string
+	Waits  bool          // run as a standby wrapper; Launch and Token are empty
+	Place  string        // opaque value from the launcher that selects the launches to receive
+	Spread time.Duration // maximum random delay before the first dial
+	// programPath is the path of the sp_wrapper binary, from which a successor is started.
+	programPath string
+	// readyFD is the file descriptor on which to notify the predecessor that this wrapper is on standby, or 0.
+	readyFD int
+	// successorArgs are the arguments for a standby wrapper that replaces this one.
+	successorArgs []string
 }
 
-// flags are the arguments as they were given.
-type flags struct {
+// optionFlags holds the command-line flags before they are validated.
+type optionFlags struct {
 	*flag.FlagSet
-	o                              *Options
-	urls, pin, identity, key, stat string
-	identify                       func(kind, path string) (prover, error)
+	opts                            *Options
+	urls, pin, identity, key, state string
+	loadIdentity                    func(kind, path string) (prover, error)
 }
 
-// newFlags makes the flags that launch, wait and check all have.
-func newFlags(mode string) *flags {
-	f := &flags{FlagSet: flag.NewFlagSet(mode, flag.ContinueOnError), o: new(Options), identify: loadIdentity}
+// newOptionFlags returns the flags that the launch, wait and check modes have in common.
+func newOptionFlags(mode string) *optionFlags {
+	f := &optionFlags{FlagSet: flag.NewFlagSet(mode, flag.ContinueOnError), opts: new(Options), loadIdentity: loadIdentity}
 	f.SetOutput(io.Discard)
-	f.StringVar(&f.o.Machine, "machine", "", "this machine's id")
-	f.StringVar(&f.o.Cluster, "cluster", "", "cluster UUID")
+	f.StringVar(&f.opts.Machine, "machine", "", "this machine's id")
+	f.StringVar(&f.opts.Cluster, "cluster", "", "cluster UUID")
 	f.StringVar(&f.urls, "urls", "", "gateways, separated by commas")
 	f.StringVar(&f.pin, "pin", "", "pin of the wrapper CA's key")
 	f.StringVar(&f.key, "key", "", "private key (PEM): minion.pem, or Ed25519 in PKCS 8")
-	f.StringVar(&f.stat, "state", "", "state directory")
+	f.StringVar(&f.state, "state", "", "state directory")
 	return f
 }
 
-// ParseOptions reads and checks the arguments after "launch". Usage errors are described on stderr's behalf in the error.
-func ParseOptions(args []string) (*Options, error) { return parseLaunch(args, loadIdentity) }
+// ParseOptions parses and validates the arguments after "launch". It prints nothing, and describes any misuse in the
+// error.
+func ParseOptions(args []string) (*Options, error) { return parseLaunchArgs(args, loadIdentity) }
 
-// parseLaunch takes how the machine's key is read: to prove with it, or only to see whether that will work.
-func parseLaunch(args []string, identify func(kind, path string) (prover, error)) (*Options, error) {
-	f := newFlags(modeLaunch)
-	f.identify = identify
-	f.StringVar(&f.o.Launch, "id", "", "launch id")
-	f.StringVar(&f.o.Token, "token", "", "start token")
-	f.DurationVar(&f.o.Window, "window", time.Minute, "start window")
-	return f.parse(args, (*Options).checkLaunch)
+// parseLaunchArgs is like ParseOptions, but reads the machine's key with load, which is loadIdentity or the cheaper
+// precheckIdentity.
+func parseLaunchArgs(args []string, load func(kind, path string) (prover, error)) (*Options, error) {
+	f := newOptionFlags(modeLaunch)
+	f.loadIdentity = load
+	f.StringVar(&f.opts.Launch, "id", "", "launch id")
+	f.StringVar(&f.opts.Token, "token", "", "start token")
+	f.DurationVar(&f.opts.Window, "window", time.Minute, "start window")
+	return f.parseOptions(args, (*Options).validateLaunch)
 }
 
-// parseWait reads and checks the arguments after "wait".
-func parseWait(args []string) (*Options, error) {
-	f := newFlags(modeWait)
-	f.o.Waits, f.o.Window = true, time.Minute
-	f.StringVar(&f.o.Place, "place", "", "whose launches are taken")
-	f.DurationVar(&f.o.Spread, "spread", 0, "dial within this time")
-	f.StringVar(&f.o.path, "program", "", "path of this program")
-	f.IntVar(&f.o.ready, "ready", 0, "descriptor to notify once it is waiting")
-	o, err := f.parse(args, (*Options).checkWait)
+// parseWaitArgs parses and validates the arguments after "wait".
+func parseWaitArgs(args []string) (*Options, error) {
+	f := newOptionFlags(modeWait)
+	f.opts.Waits, f.opts.Window = true, time.Minute
+	f.StringVar(&f.opts.Place, "place", "", "whose launches are taken")
+	f.DurationVar(&f.opts.Spread, "spread", 0, "dial within this time")
+	f.StringVar(&f.opts.programPath, "program", "", "path of this program")
+	f.IntVar(&f.opts.readyFD, "ready", 0, "descriptor to notify once it is waiting")
+	opts, err := f.parseOptions(args, (*Options).validateWait)
 	if err != nil {
 		return nil, err
 	}
-	if o.Prove == nil {
+	if opts.Prove == nil {
 		return nil, fmt.Errorf("--identity: %s proves nothing before a launch (allowed: %s, %s)", identityToken, identitySalt, identityFile)
 	}
-	for _, path := range []*string{&f.key, &f.stat} { // it will be somewhere else when it reads them again
+	// Make the paths absolute, because they are used again from another working directory.
+	for _, path := range []*string{&f.key, &f.state} {
 		if *path == "" {
 			continue
 		}
@@ -105,24 +110,24 @@ func parseWait(args []string) (*Options, error) {
 			return nil, fmt.Errorf("find %s: %w", *path, err)
 		}
 	}
-	f.Visit(func(set *flag.Flag) {
-		if set.Name != "program" && set.Name != "spread" && set.Name != "ready" {
-			o.again = append(o.again, "--"+set.Name, set.Value.String())
+	f.Visit(func(arg *flag.Flag) {
+		if arg.Name != "program" && arg.Name != "spread" && arg.Name != "ready" {
+			opts.successorArgs = append(opts.successorArgs, "--"+arg.Name, arg.Value.String())
 		}
 	})
-	// The key may be replaced while it waits.
-	o.Prove = func(transcript []byte) (*wire.Proof, error) {
+	// Reload the key for each proof, because it may be replaced while the wrapper is on standby.
+	opts.Prove = func(transcript []byte) (*wire.Proof, error) {
 		prove, err := loadIdentity(f.identity, f.key)
 		if err != nil {
 			return nil, err
 		}
 		return prove(transcript)
 	}
-	return o, nil
+	return opts, nil
 }
 
-// read takes the arguments, which must all be flags.
-func (f *flags) read(args []string) error {
+// parseArgs parses the flags, and rejects positional arguments.
+func (f *optionFlags) parseArgs(args []string) error {
 	if err := f.Parse(args); err != nil {
 		return fmt.Errorf("read arguments: %w", err)
 	}
@@ -132,84 +137,86 @@ func (f *flags) read(args []string) error {
 	return nil
 }
 
-func (f *flags) parse(args []string, check func(*Options) error) (*Options, error) {
+// parseOptions parses and validates the arguments of launch or wait, and fills in the default directories. validate
+// checks the options that are specific to the mode.
+func (f *optionFlags) parseOptions(args []string, validate func(*Options) error) (*Options, error) {
 	f.StringVar(&f.identity, "identity", identityToken, "salt-key, ed25519-file or token")
-	if err := f.read(args); err != nil {
+	if err := f.parseArgs(args); err != nil {
 		return nil, err
 	}
-	o := f.o
+	opts := f.opts
 	var errs [5]error
-	errs[0] = check(o)
-	errs[1] = cmp.Or(checkText("machine", o.Machine), checkText("cluster", o.Cluster))
-	o.URLs, errs[2] = parseURLs(f.urls)
-	o.URLs, o.First = preferred(o.URLs)
-	o.Pin, errs[3] = keys.ParsePin(f.pin)
-	o.Prove, errs[4] = f.identify(f.identity, f.key)
+	errs[0] = validate(opts)
+	errs[1] = cmp.Or(validateRequired("machine", opts.Machine), validateRequired("cluster", opts.Cluster))
+	opts.URLs, errs[2] = parseURLs(f.urls)
+	opts.URLs, opts.First = dedupURLs(opts.URLs)
+	opts.Pin, errs[3] = keys.ParsePin(f.pin)
+	opts.Prove, errs[4] = f.loadIdentity(f.identity, f.key)
 	if err := errors.Join(errs[:]...); err != nil {
 		return nil, err
 	}
 	if f.identity == identitySalt {
 		var err error
-		if o.SaltKey, err = filepath.Abs(f.key); err != nil {
+		if opts.SaltKey, err = filepath.Abs(f.key); err != nil {
 			return nil, fmt.Errorf("--key: %w", err)
 		}
 	}
-	if f.stat == "" {
-		o.State, o.LockDir = defaultState(o.Cluster, o.Machine), "/tmp"
+	if f.state == "" {
+		opts.State, opts.LockDir = defaultStateDir(opts.Cluster, opts.Machine), "/tmp"
 		if os.Geteuid() == 0 {
-			o.LockGuard = filepath.Join(stateBase(), ".locks")
+			opts.LockGuard = filepath.Join(stateBaseDir(), ".locks")
 		}
-		return o, nil
+		return opts, nil
 	}
-	dir, err := filepath.Abs(f.stat)
+	dir, err := filepath.Abs(f.state)
 	if err != nil {
 		return nil, fmt.Errorf("--state: %w", err)
 	}
-	o.State, o.LockDir = dir, dir
-	return o, nil
+	opts.State, opts.LockDir = dir, dir
+	return opts, nil
 }
 
-// checkLaunch checks what only a launch has.
-func (o *Options) checkLaunch() error {
+// validateLaunch validates the options that only the launch mode has.
+func (o *Options) validateLaunch() error {
 	if _, err := saltpeter.ParseLaunchID(o.Launch); err != nil {
 		return fmt.Errorf("--id: %w", err)
 	}
 	if o.Window <= 0 {
 		return fmt.Errorf("--window: %v is not a positive duration", o.Window)
 	}
-	return checkText("token", o.Token)
+	return validateRequired("token", o.Token)
 }
 
-// maxSpread bounds how late a wrapper that waits may dial.
+// maxSpread limits how long a standby wrapper may delay its first dial.
 const maxSpread = time.Minute
 
-// checkWait checks what only a wrapper that waits has.
-func (o *Options) checkWait() error {
+// validateWait validates the options that only the wait mode has.
+func (o *Options) validateWait() error {
 	switch {
 	case o.Spread < 0 || o.Spread > maxSpread:
 		return fmt.Errorf("--spread: %v (allowed: 0s to %v)", o.Spread, maxSpread)
-	case o.ready != 0 && o.ready != readyFile:
-		return fmt.Errorf("--ready: %d (allowed: %d)", o.ready, readyFile)
-	case len(o.Place) > maxPlace:
-		return fmt.Errorf("--place: %d bytes (at most %d)", len(o.Place), maxPlace)
+	case o.readyFD != 0 && o.readyFD != handoverReadyFD:
+		return fmt.Errorf("--ready: %d (allowed: %d)", o.readyFD, handoverReadyFD)
+	case len(o.Place) > maxPlaceLength:
+		return fmt.Errorf("--place: %d bytes (at most %d)", len(o.Place), maxPlaceLength)
 	}
 	return nil
 }
 
-// maxPlace is as much as a gateway takes.
-const maxPlace = 4096
+// maxPlaceLength is the longest --place value that a gateway accepts, in bytes.
+const maxPlaceLength = 4096
 
-// checkText checks an argument that must be there.
-func checkText(name, value string) error {
+// validateRequired returns an error if a required flag is empty, too long, or contains a NUL.
+func validateRequired(name, value string) error {
 	if value == "" || len(value) > 4096 || strings.ContainsRune(value, 0) {
 		return fmt.Errorf("--%s: missing or malformed", name)
 	}
 	return nil
 }
 
-// parseURLs reads a list of wss URLs; one without a path gets the protocol's.
+// parseURLs parses a comma-separated list of wss URLs. A URL without a path gets wire.Path.
 func parseURLs(list string) ([]string, error) {
-	var out []string
+	var urls []string
 	for part := range strings.SplitSeq(list, ",") {
 		u, err := url.Parse(strings.TrimSpace(part))
 		if err != nil {
@@ -221,31 +228,33 @@ func parseURLs(list string) ([]string, error) {
 		if u.Path == "" || u.Path == "/" {
 			u.Path = wire.Path
 		}
-		out = append(out, u.String())
+		urls = append(urls, u.String())
 	}
-	if len(out) > maxURLs {
-		return nil, fmt.Errorf("--urls: %d of them (at most %d)", len(out), maxURLs)
+	if len(urls) > maxURLs {
+		return nil, fmt.Errorf("--urls: %d of them (at most %d)", len(urls), maxURLs)
 	}
-	return out, nil
+	return urls, nil
 }
 
-// preferred gives each URL once, and those that were named more than once: that says that they come first. Older wrappers take it for nothing.
-func preferred(urls []string) (once, first []string) {
+// dedupURLs returns each URL once, and separately the URLs that were listed more than once. Repeating a URL marks it as
+// preferred, in a way that older wrappers ignore.
+func dedupURLs(urls []string) (unique, preferred []string) {
 	for _, u := range urls {
 		switch {
-		case !slices.Contains(once, u):
-			once = append(once, u)
-		case !slices.Contains(first, u):
-			first = append(first, u)
+		case !slices.Contains(unique, u):
+			unique = append(unique, u)
+		case !slices.Contains(preferred, u):
+			preferred = append(preferred, u)
 		}
 	}
-	return once, first
+	return unique, preferred
 }
 
-// stateBase holds what all wrappers of this host have in common, and a directory for each cluster.
-func stateBase() string { return fileutil.StateDir(fileutil.WrapperProgram) }
+// stateBaseDir returns the directory that holds the files shared by all wrappers on this host, and a subdirectory for
+// each cluster.
+func stateBaseDir() string { return fileutil.StateDir(fileutil.WrapperProgram) }
 
-// defaultState is where a wrapper of this cluster and machine keeps its files.
-func defaultState(cluster, machine string) string {
-	return filepath.Join(stateBase(), fileutil.SafeName(cluster), fileutil.SafeName(machine))
+// defaultStateDir returns the state directory that a wrapper uses if --state is not set.
+func defaultStateDir(cluster, machine string) string {
+	return filepath.Join(stateBaseDir(), fileutil.SafeName(cluster), fileutil.SafeName(machine))
 }

@@ -5,27 +5,28 @@ import (
 	"testing"
 )
 
-// The address that a job's files give is dialed first by every wrapper, until it has sent one away; the nodes in any order.
-func TestTheAddressOfTheFilesIsDialedFirst(t *testing.T) {
-	front, nodes := "wss://lb:443/v1/wrapper", []string{"wss://a:1/v1/wrapper", "wss://b:1/v1/wrapper", "wss://c:1/v1/wrapper"}
+// Every wrapper dials the address from the job's configuration first, until that address rejects it. The nodes follow
+// in random order.
+func TestDialOrderPutsPreferredURLFirst(t *testing.T) {
+	preferred, nodes := "wss://lb:443/v1/wrapper", []string{"wss://a:1/v1/wrapper", "wss://b:1/v1/wrapper", "wss://c:1/v1/wrapper"}
 	given, err := parseURLs("wss://lb:443,wss://lb:443,wss://a:1,wss://b:1,wss://c:1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := &Options{}
-	if o.URLs, o.First = preferred(given); !slices.Equal(o.URLs, append([]string{front}, nodes...)) || !slices.Equal(o.First, []string{front}) {
-		t.Fatalf("%+v", o)
+	opts := &Options{}
+	if opts.URLs, opts.First = dedupURLs(given); !slices.Equal(opts.URLs, append([]string{preferred}, nodes...)) || !slices.Equal(opts.First, []string{preferred}) {
+		t.Fatalf("%+v", opts)
 	}
 	second := map[string]bool{}
 	for range 200 {
-		s := NewSession(o, Parts{}, About{}, nil)
+		s := NewSession(opts, Parts{}, About{}, nil)
 		urls, _ := s.dialOrder()
-		if urls[0] != front {
+		if urls[0] != preferred {
 			t.Fatalf("dialed first: %s", urls[0])
 		}
 		second[urls[1]] = true
-		s.sentAway[front]++
-		if urls, _ = s.dialOrder(); urls[3] != front {
+		s.rejectionCounts[preferred]++
+		if urls, _ = s.dialOrder(); urls[3] != preferred {
 			t.Fatalf("it sent us away, and yet: %v", urls)
 		}
 	}

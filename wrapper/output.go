@@ -5,143 +5,148 @@ import (
 )
 
 const (
-	maxPiece     = 32 << 10 // payload of one frame
-	cutEvery     = 200      // ms: while a command is chatty, this much output goes into one frame
-	middleRate   = 64 << 10 // bytes/s of the middle
-	middleBurst  = 16 << 10
-	defaultLimit = 1 << 20
+	maxFrameSize       = 32 << 10 // bytes of payload in one frame
+	flushIntervalMS    = 200      // minimum time between frames that are not full
+	middleRate         = 64 << 10 // bytes per second at which the middle of long output is sent
+	middleBurst        = 16 << 10
+	defaultOutputLimit = 1 << 20
 )
 
-// output makes numbered frames of what a command writes. It is owned by the session's loop and has no clock: times are
-// milliseconds since the command's start.
+// outputBuffer splits a command's output into numbered frames, and enforces the job's output limit. It belongs to the
+// session's loop. It has no clock, so callers pass all times as milliseconds since the command started.
 //
-// The first half of the limit is framed freely. What follows goes through a buffer of the other half, out of which it is
-// framed at a bounded rate until another half of the limit has gone that way; from then on the buffer only keeps the end. What falls out of the
-// buffer is counted and becomes a skip. When the command ends, the buffer's rest is framed. So output up to the limit is
-// whole, and at most 1.5 limits are framed.
-type output struct {
-	*store
+// The head of the output, up to half the limit, is framed without a rate limit. The rest passes through a tail buffer
+// whose size is also half the limit. The middle of the output is framed from that buffer at middleRate, until another
+// half of the limit has been framed. After that, the buffer only keeps the newest bytes. Bytes that it drops are
+// counted and reported in a skip frame. When the command ends, the rest of the buffer is framed.
+//
+// So output up to the limit is complete, and at most 1.5 times the limit is framed.
+type outputBuffer struct {
+	*frameBuffer
 	tail *tailBuffer
 
-	free    int64 // bytes left of the first half
-	middle  int64 // bytes left that may be framed out of the buffer before the end
-	tokens  int64 // of the middle's rate, in bytes × 1000
-	tokenAt uint64
+	headLeft     int64 // bytes that may still be framed without a rate limit
+	middleLeft   int64 // bytes that may still be framed from tail before the command ends
+	tokens       int64 // token bucket for middleRate, in thousandths of a byte
+	lastRefillMS uint64
 
-	piece   []byte // of the first half, not framed yet
-	pieceAt uint64
-	lost    int64  // bytes that fell out of the buffer since the last frame
-	nextCut uint64 // no frame before this time, unless it is full
-	closed  bool
+	pending     []byte // bytes of the head that are not framed yet
+	pendingAtMS uint64
+	dropped     int64  // bytes that tail has dropped since the last frame
+	nextFlushMS uint64 // until this time, only full frames are created
+	finished    bool
 }
 
-// newOutput makes an output with a limit in bytes. The error is worth a log line only: it works with less room.
-func newOutput(limit int64, temp func() (*os.File, error)) (*output, error) {
+// newOutputBuffer returns a buffer with the given output limit in bytes. An error only needs to be logged: the returned
+// buffer still works, but keeps less output.
+func newOutputBuffer(limit int64, createTemp func() (*os.File, error)) (*outputBuffer, error) {
 	if limit <= 0 {
-		limit = defaultLimit
+		limit = defaultOutputLimit
 	}
 	half := limit / 2
-	r, err := newTailBuffer(max(half, 1), temp)
-	return &output{store: newStore(temp), tail: r, free: limit - half, middle: half, tokens: middleBurst * 1000}, err
+	tail, err := newTailBuffer(max(half, 1), createTemp)
+	return &outputBuffer{frameBuffer: newFrameBuffer(createTemp), tail: tail, headLeft: limit - half, middleLeft: half, tokens: middleBurst * 1000}, err
 }
 
-// close closes the files, either of which may be nil.
-func (o *output) close() {
-	o.tail.file.Close()
-	o.spool.Close()
+// close closes the temporary files. Either of them may be nil.
+func (b *outputBuffer) close() {
+	b.tail.file.Close()
+	b.spool.Close()
 }
 
-// write takes what the command wrote; p is not kept.
-func (o *output) write(p []byte, at uint64) {
-	for len(p) > 0 && o.free > 0 {
-		if len(o.piece) == 0 {
-			o.pieceAt = at
-			o.piece = make([]byte, 0, min(maxPiece, max(len(p), 512)))
+// write adds output that the command wrote at atMS. It does not retain p.
+func (b *outputBuffer) write(p []byte, atMS uint64) {
+	for len(p) > 0 && b.headLeft > 0 {
+		if len(b.pending) == 0 {
+			b.pendingAtMS = atMS
+			b.pending = make([]byte, 0, min(maxFrameSize, max(len(p), 512)))
 		}
-		n := min(len(p), maxPiece-len(o.piece), int(min(o.free, maxPiece)))
-		o.piece = append(o.piece, p[:n]...)
-		o.free -= int64(n)
+		n := min(len(p), maxFrameSize-len(b.pending), int(min(b.headLeft, maxFrameSize)))
+		b.pending = append(b.pending, p[:n]...)
+		b.headLeft -= int64(n)
 		p = p[n:]
-		if len(o.piece) == maxPiece {
-			o.cutPiece(at)
+		if len(b.pending) == maxFrameSize {
+			b.flushPending(atMS)
 		}
 	}
 	if len(p) > 0 {
-		o.cutPiece(at)
-		o.lost += o.tail.write(p, at)
+		b.flushPending(atMS)
+		b.dropped += b.tail.write(p, atMS)
 	}
 }
 
-// cut frames what is due. It gives the time at which it wants to be called again; false if nothing waits for a time.
-func (o *output) cut(at uint64) (again uint64, ok bool) {
-	if len(o.piece) == 0 && (o.tail.len() == 0 || o.middle <= 0) {
+// flush frames the output that is due at atMS. It returns the time at which to call it again, or false if no output is
+// waiting for a later flush.
+func (b *outputBuffer) flush(atMS uint64) (nextMS uint64, ok bool) {
+	if len(b.pending) == 0 && (b.tail.len() == 0 || b.middleLeft <= 0) {
 		return 0, false
 	}
-	if at < o.nextCut {
-		return o.nextCut, true
+	if atMS < b.nextFlushMS {
+		return b.nextFlushMS, true
 	}
-	o.cutPiece(at)
-	o.refill(at)
-	if n := min(o.tokens/1000, o.middle, o.tail.len()); n > 0 {
-		o.tokens -= n * 1000
-		o.middle -= n
-		o.fromTail(n, at)
+	b.flushPending(atMS)
+	b.refillTokens(atMS)
+	if n := min(b.tokens/1000, b.middleLeft, b.tail.len()); n > 0 {
+		b.tokens -= n * 1000
+		b.middleLeft -= n
+		b.flushTail(n, atMS)
 	}
-	if o.tail.len() == 0 || o.middle <= 0 {
+	if b.tail.len() == 0 || b.middleLeft <= 0 {
 		return 0, false
 	}
-	o.nextCut = at + cutEvery
-	return o.nextCut, true
+	b.nextFlushMS = atMS + flushIntervalMS
+	return b.nextFlushMS, true
 }
 
-// finish frames all that is left: the command has ended.
-func (o *output) finish(at uint64) {
-	if o.closed {
+// finish frames all remaining output. It is called when the command has ended.
+func (b *outputBuffer) finish(atMS uint64) {
+	if b.finished {
 		return
 	}
-	o.closed = true
-	o.cutPiece(at)
-	o.fromTail(o.tail.len(), at)
-	if o.lost > 0 {
-		o.skip(uint64(o.lost), at)
-		o.lost = 0
+	b.finished = true
+	b.flushPending(atMS)
+	b.flushTail(b.tail.len(), atMS)
+	if b.dropped > 0 {
+		b.addSkip(uint64(b.dropped), atMS)
+		b.dropped = 0
 	}
 }
 
-// refill adds to the middle's rate what the time has brought.
-func (o *output) refill(at uint64) {
-	if at > o.tokenAt {
-		gain := int64(min(at-o.tokenAt, 1<<20)) * middleRate
-		o.tokens = min(o.tokens+gain, middleBurst*1000)
-		o.tokenAt = at
+// refillTokens adds the tokens that have accrued since the last refill, up to middleBurst.
+func (b *outputBuffer) refillTokens(atMS uint64) {
+	if atMS > b.lastRefillMS {
+		gain := int64(min(atMS-b.lastRefillMS, 1<<20)) * middleRate
+		b.tokens = min(b.tokens+gain, middleBurst*1000)
+		b.lastRefillMS = atMS
 	}
 }
 
-func (o *output) cutPiece(at uint64) {
-	if len(o.piece) == 0 {
+func (b *outputBuffer) flushPending(atMS uint64) {
+	if len(b.pending) == 0 {
 		return
 	}
-	o.add(o.piece, o.pieceAt)
-	o.piece = nil
-	o.nextCut = at + cutEvery
+	b.addOutput(b.pending, b.pendingAtMS)
+	b.pending = nil
+	b.nextFlushMS = atMS + flushIntervalMS
 }
 
-// fromTail frames the n oldest bytes of the buffer, behind the skip of what fell out before them.
-func (o *output) fromTail(n int64, at uint64) {
+// flushTail frames the n oldest bytes of the tail buffer, after a skip frame for any bytes that were dropped before
+// them.
+func (b *outputBuffer) flushTail(n int64, atMS uint64) {
 	for n > 0 {
-		if o.lost > 0 {
-			o.skip(uint64(o.lost), o.tail.timeOf(o.tail.begin))
-			o.lost = 0
+		if b.dropped > 0 {
+			b.addSkip(uint64(b.dropped), b.tail.writeTime(b.tail.begin))
+			b.dropped = 0
 		}
-		p, written, lost := o.tail.take(min(n, maxPiece))
-		o.lost += lost
-		if len(p) == 0 && lost == 0 {
+		data, writtenAtMS, lost := b.tail.consume(min(n, maxFrameSize))
+		b.dropped += lost
+		if len(data) == 0 && lost == 0 {
 			return
 		}
-		n -= int64(len(p)) + lost
-		if len(p) > 0 {
-			o.add(p, written)
-			o.nextCut = at + cutEvery
+		n -= int64(len(data)) + lost
+		if len(data) > 0 {
+			b.addOutput(data, writtenAtMS)
+			b.nextFlushMS = atMS + flushIntervalMS
 		}
 	}
 }

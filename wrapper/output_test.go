@@ -13,65 +13,67 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// collect takes all frames from number seq on, checks their numbers, and gives what they hold and leave out.
-func collect(t rapid.TB, o *output, seq uint64) (data []byte, holes []hole) {
-	for seq < o.store.next {
-		f, after, err := o.frame(seq)
+// collectFrames reads all frames from seq on, and checks their sequence numbers. It returns their data, and the gaps
+// that skip frames describe.
+func collectFrames(t rapid.TB, buf *outputBuffer, seq uint64) (data []byte, gaps []outputGap) {
+	for seq < buf.frameBuffer.nextSeq {
+		frame, nextSeq, err := buf.readFrame(seq)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if f.Seq != seq || after <= seq || len(f.Data) > maxPiece {
-			t.Fatalf("frame %d after %d, with %d bytes", f.Seq, seq, len(f.Data))
+		if frame.Seq != seq || nextSeq <= seq || len(frame.Data) > maxFrameSize {
+			t.Fatalf("frame %d after %d, with %d bytes", frame.Seq, seq, len(frame.Data))
 		}
-		if f.Kind == wire.FrameSkip {
-			if after != seq+f.Covers {
-				t.Fatalf("skip of %d numbers leads from %d to %d", f.Covers, seq, after)
+		if frame.Kind == wire.FrameSkip {
+			if nextSeq != seq+frame.Covers {
+				t.Fatalf("skip of %d numbers leads from %d to %d", frame.Covers, seq, nextSeq)
 			}
-			holes = append(holes, hole{len(data), f.Skipped})
+			gaps = append(gaps, outputGap{len(data), frame.Skipped})
 		}
-		data = append(data, f.Data...)
-		seq = after
+		data = append(data, frame.Data...)
+		seq = nextSeq
 	}
-	return data, holes
+	return data, gaps
 }
 
-func reckon(t rapid.TB, wrote, data []byte, holes []hole) (left uint64) {
-	pos, taken := 0, 0
-	for _, h := range append(holes, hole{len(data), 0}) {
-		n := h.off - taken
-		if pos+n > len(wrote) || !bytes.Equal(data[taken:h.off], wrote[pos:pos+n]) {
+// assertOutputMatches checks that data and gaps account for every written byte. It returns the number of skipped bytes.
+func assertOutputMatches(t rapid.TB, written, data []byte, gaps []outputGap) (skipped uint64) {
+	pos, consumed := 0, 0
+	for _, gap := range append(gaps, outputGap{len(data), 0}) {
+		n := gap.offset - consumed
+		if pos+n > len(written) || !bytes.Equal(data[consumed:gap.offset], written[pos:pos+n]) {
 			t.Fatalf("frames differ from what was written near byte %d", pos)
 		}
-		pos, taken = pos+n+int(h.n), h.off
-		left += h.n
+		pos, consumed = pos+n+int(gap.size), gap.offset
+		skipped += gap.size
 	}
-	if pos != len(wrote) {
-		t.Fatalf("frames account for %d bytes of %d", pos, len(wrote))
+	if pos != len(written) {
+		t.Fatalf("frames account for %d bytes of %d", pos, len(written))
 	}
-	return left
+	return skipped
 }
 
 func TestOutputAccountsForEveryByte(t *testing.T) {
 	dir := t.TempDir()
 	rapid.Check(t, func(t *rapid.T) {
 		limit := rapid.Int64Range(1, 5000).Draw(t, "limit")
-		broken := rapid.IntRange(0, 3).Draw(t, "disk") == 0
-		o, _ := newOutput(limit, func() (*os.File, error) {
-			if broken {
+		diskBroken := rapid.IntRange(0, 3).Draw(t, "disk") == 0
+		buf, _ := newOutputBuffer(limit, func() (*os.File, error) {
+			if diskBroken {
 				return nil, errors.New("no disk")
 			}
-			return tempFile(dir)
+			return createUnlinkedTemp(dir)
 		})
-		defer o.close()
-		o.memMax = rapid.SampledFrom([]int64{0, 100, 4000, 1 << 20}).Draw(t, "memory")
-		o.spoolMax = rapid.Int64Range(0, 2000).Draw(t, "spool")
-		small := o.memMax < 8000
+		defer buf.close()
+		buf.memoryLimit = rapid.SampledFrom([]int64{0, 100, 4000, 1 << 20}).Draw(t, "memory")
+		buf.spoolLimit = rapid.Int64Range(0, 2000).Draw(t, "spool")
+		lowMemory := buf.memoryLimit < 8000
 		seed := rapid.Uint64().Draw(t, "seed")
-		o.store.small = []int{smallFrames, 1, 3}[seed%3]
+		buf.frameBuffer.mergeThreshold = []int{mergeThreshold, 1, 3}[seed%3]
 		rnd := rand.New(rand.NewPCG(seed, 0))
-		var wrote, got []byte
-		var holes []hole
-		at, seq, again := uint64(0), uint64(1), uint64(0)
+		var written, got []byte
+		var gaps []outputGap
+		atMS, seq, ackSeq := uint64(0), uint64(1), uint64(0)
 		for range rapid.IntRange(0, 60).Draw(t, "steps") {
 			switch rnd.IntN(4) {
 			case 0, 1:
@@ -79,76 +81,77 @@ func TestOutputAccountsForEveryByte(t *testing.T) {
 				for i := range b {
 					b[i] = byte(rnd.Uint32())
 				}
-				o.write(b, at)
-				wrote = append(wrote, b...)
+				buf.write(b, atMS)
+				written = append(written, b...)
 			case 2:
-				at += uint64(rnd.IntN(400))
-				if next, ok := o.cut(at); ok && next <= at {
-					t.Fatalf("wants to be called again at %d, it is %d", next, at)
+				atMS += uint64(rnd.IntN(400))
+				if next, ok := buf.flush(atMS); ok && next <= atMS {
+					t.Fatalf("wants to be called again at %d, it is %d", next, atMS)
 				}
-			case 3: // some of what was sent is acked, and must not be asked for again
-				data, hs := collect(t, o, seq)
-				for _, h := range hs {
-					holes = append(holes, hole{len(got) + h.off, h.n})
+			case 3:
+				// Send all frames, and acknowledge some. Those must not be requested again.
+				data, newGaps := collectFrames(t, buf, seq)
+				for _, gap := range newGaps {
+					gaps = append(gaps, outputGap{len(got) + gap.offset, gap.size})
 				}
 				got = append(got, data...)
-				seq = o.store.next
-				again = o.acked + uint64(rnd.IntN(int(seq-o.acked)+1))
-				if f, after, err := o.frame(o.acked); seq > o.acked && (err != nil || after <= o.acked || f.Seq != o.acked) {
-					t.Fatalf("number %d: %+v, %v", o.acked, f, err)
+				seq = buf.frameBuffer.nextSeq
+				ackSeq = buf.ackedSeq + uint64(rnd.IntN(int(seq-buf.ackedSeq)+1))
+				if frame, nextSeq, err := buf.readFrame(buf.ackedSeq); seq > buf.ackedSeq && (err != nil || nextSeq <= buf.ackedSeq || frame.Seq != buf.ackedSeq) {
+					t.Fatalf("number %d: %+v, %v", buf.ackedSeq, frame, err)
 				}
 				if rnd.IntN(2) == 0 {
-					o.ack(again)
+					buf.ack(ackSeq)
 				}
 			}
 		}
-		o.finish(at)
-		data, hs := collect(t, o, seq)
-		for _, h := range hs {
-			holes = append(holes, hole{len(got) + h.off, h.n})
+		buf.finish(atMS)
+		data, newGaps := collectFrames(t, buf, seq)
+		for _, gap := range newGaps {
+			gaps = append(gaps, outputGap{len(got) + gap.offset, gap.size})
 		}
 		got = append(got, data...)
-		left := reckon(t, wrote, got, holes)
+		skipped := assertOutputMatches(t, written, got, gaps)
 		if int64(len(got)) > limit+limit/2+1 {
 			t.Fatalf("%d bytes are framed with a limit of %d", len(got), limit)
 		}
-		if left > 0 && int64(len(wrote)) <= limit && !small {
-			t.Fatalf("%d of %d bytes are left out, the limit is %d", left, len(wrote), limit)
+		if skipped > 0 && int64(len(written)) <= limit && !lowMemory {
+			t.Fatalf("%d of %d bytes are left out, the limit is %d", skipped, len(written), limit)
 		}
 	})
 }
 
-// Up to the limit everything is whole; beyond it the beginning and the end are.
-func TestOutputKeepsBothEnds(t *testing.T) {
+// Output up to the limit is complete. Beyond the limit, its head and tail are complete.
+func TestOutputKeepsHeadAndTail(t *testing.T) {
 	for _, tt := range []struct {
 		name         string
 		total, limit int
 	}{{"just the limit", 1 << 20, 1 << 20}, {"twice", 2 << 20, 1 << 20}, {"hundred times", 100 << 20, 1 << 20}, {"small", 1000, 100}, {"ring in a file", 40 << 20, 8 << 20}} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()
-			o, err := newOutput(int64(tt.limit), func() (*os.File, error) { return tempFile(dir) })
+			buf, err := newOutputBuffer(int64(tt.limit), func() (*os.File, error) { return createUnlinkedTemp(dir) })
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer o.close()
-			wrote := make([]byte, tt.total)
-			for i := range wrote {
-				wrote[i] = byte(i * 7 >> 3)
+			defer buf.close()
+			written := make([]byte, tt.total)
+			for i := range written {
+				written[i] = byte(i * 7 >> 3)
 			}
-			for rest := wrote; len(rest) > 0; {
+			for rest := written; len(rest) > 0; {
 				n := min(len(rest), 50000)
-				o.write(rest[:n], 0)
-				o.cut(0)
+				buf.write(rest[:n], 0)
+				buf.flush(0)
 				rest = rest[n:]
 			}
-			o.finish(1)
-			data, holes := collect(t, o, 1)
-			left := reckon(t, wrote, data, holes)
+			buf.finish(1)
+			data, gaps := collectFrames(t, buf, 1)
+			skipped := assertOutputMatches(t, written, data, gaps)
 			half := tt.limit / 2
-			if tt.total <= tt.limit && left != 0 {
-				t.Errorf("%d bytes are left out below the limit", left)
+			if tt.total <= tt.limit && skipped != 0 {
+				t.Errorf("%d bytes are left out below the limit", skipped)
 			}
-			if !bytes.Equal(data[:half], wrote[:half]) || !bytes.Equal(data[len(data)-half:], wrote[len(wrote)-half:]) {
+			if !bytes.Equal(data[:half], written[:half]) || !bytes.Equal(data[len(data)-half:], written[len(written)-half:]) {
 				t.Error("beginning or end is not whole")
 			}
 			if len(data) > tt.limit*3/2 {
@@ -158,26 +161,26 @@ func TestOutputKeepsBothEnds(t *testing.T) {
 	}
 }
 
-// The middle is sent at no more than its rate, until another half has gone.
+// The middle of the output is framed at no more than middleRate, and only up to half the limit.
 func TestOutputMiddleRate(t *testing.T) {
-	o, err := newOutput(1<<20, nil)
+	buf, err := newOutputBuffer(1<<20, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	o.write(make([]byte, 1<<19), 0)
-	o.cut(0)
-	if o.store.next != 17 {
-		t.Fatalf("the first half is in %d frames", o.store.next-1)
+	buf.write(make([]byte, 1<<19), 0)
+	buf.flush(0)
+	if buf.frameBuffer.nextSeq != 17 {
+		t.Fatalf("the first half is in %d frames", buf.frameBuffer.nextSeq-1)
 	}
-	before := o.store.next
+	before := buf.frameBuffer.nextSeq
 	framed := func() (n int64) {
-		data, _ := collect(t, o, before)
+		data, _ := collectFrames(t, buf, before)
 		return int64(len(data))
 	}
-	for at := uint64(1); at <= 20000; at++ {
-		o.write(make([]byte, 1<<10), at) // 1 MB/s
-		o.cut(at)
-		if at == 4000 {
+	for atMS := uint64(1); atMS <= 20000; atMS++ {
+		buf.write(make([]byte, 1<<10), atMS) // 1 MB/s
+		buf.flush(atMS)
+		if atMS == 4000 {
 			if got := framed(); got > 4*middleRate+middleBurst || got < 3*middleRate {
 				t.Errorf("%d bytes in 4 s", got)
 			}
@@ -186,105 +189,106 @@ func TestOutputMiddleRate(t *testing.T) {
 	if got := framed(); got != 1<<19 {
 		t.Errorf("%d bytes of the middle, want half the limit", got)
 	}
-	if _, ok := o.cut(20001); ok {
+	if _, ok := buf.flush(20001); ok {
 		t.Error("it wants to be called although nothing can be framed before the end")
 	}
 }
 
-// A quiet command's output is framed at once, a chatty one's five times a second.
-func TestOutputCutTimes(t *testing.T) {
-	o, err := newOutput(1<<20, nil)
+// Occasional output is framed immediately, and continuous output five times per second.
+func TestOutputFlushInterval(t *testing.T) {
+	buf, err := newOutputBuffer(1<<20, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for at := uint64(0); at < 1000; at += 10 {
-		o.write([]byte("x"), at)
-		o.cut(at)
+	for atMS := uint64(0); atMS < 1000; atMS += 10 {
+		buf.write([]byte("x"), atMS)
+		buf.flush(atMS)
 	}
-	if n := o.store.next - 1; n < 5 || n > 6 {
+	if n := buf.frameBuffer.nextSeq - 1; n < 5 || n > 6 {
 		t.Errorf("%d frames in a chatty second", n)
 	}
-	o.cut(1500)
-	before := o.store.next
-	o.write([]byte("y"), 2000)
-	o.cut(2000)
-	if o.store.next != before+1 {
+	buf.flush(1500)
+	before := buf.frameBuffer.nextSeq
+	buf.write([]byte("y"), 2000)
+	buf.flush(2000)
+	if buf.frameBuffer.nextSeq != before+1 {
 		t.Error("after a quiet while, output is not framed at once")
 	}
 }
 
-// A command that says a word now and then while no node can be reached costs no more than what it says.
-func TestFewFramesWhileCutOff(t *testing.T) {
+// If a command writes a byte now and then while no node is reachable, the frames must not take much more memory than
+// the output.
+func TestOutputMergesSmallFrames(t *testing.T) {
 	dir := t.TempDir()
-	for name, memory := range map[string]int64{"in memory": storeInMemory, "on disk": 0} {
-		o, err := newOutput(0, func() (*os.File, error) { return tempFile(dir) })
+	for name, memory := range map[string]int64{"in memory": maxMemoryBytes, "on disk": 0} {
+		buf, err := newOutputBuffer(0, func() (*os.File, error) { return createUnlinkedTemp(dir) })
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer o.close()
-		o.memMax = memory
-		var wrote []byte
-		for at := uint64(0); at < 24*3600*1000; at += 1000 {
-			o.write([]byte{byte(at / 1000)}, at)
-			wrote = append(wrote, byte(at/1000))
-			o.cut(at)
+		defer buf.close()
+		buf.memoryLimit = memory
+		var written []byte
+		for atMS := uint64(0); atMS < 24*3600*1000; atMS += 1000 {
+			buf.write([]byte{byte(atMS / 1000)}, atMS)
+			written = append(written, byte(atMS/1000))
+			buf.flush(atMS)
 		}
-		if most := smallFrames + len(wrote)/maxPiece + 1; len(o.frames) > most {
-			t.Errorf("%s: %d frames for %d bytes of a day, want at most %d", name, len(o.frames), len(wrote), most)
+		if maxFrames := mergeThreshold + len(written)/maxFrameSize + 1; len(buf.frames) > maxFrames {
+			t.Errorf("%s: %d frames for %d bytes of a day, want at most %d", name, len(buf.frames), len(written), maxFrames)
 		}
-		if data, holes := collect(t, o, 1); len(holes) > 0 || !bytes.Equal(data, wrote) {
+		if data, gaps := collectFrames(t, buf, 1); len(gaps) > 0 || !bytes.Equal(data, written) {
 			t.Errorf("%s: what it wrote does not come back", name)
 		}
 	}
 }
 
-// A full spool leaves the middle out, as one skip, and takes frames again when there is room.
-func TestFullSpool(t *testing.T) {
+// When the spool is full, further output becomes a single skip frame. Output is kept again once an ack frees up space.
+func TestOutputSkipsWhenSpoolIsFull(t *testing.T) {
 	dir := t.TempDir()
-	o, err := newOutput(1<<30, func() (*os.File, error) { return tempFile(dir) })
+	buf, err := newOutputBuffer(1<<30, func() (*os.File, error) { return createUnlinkedTemp(dir) })
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer o.close()
-	o.memMax, o.spoolMax = 2*maxPiece, 3*maxPiece
-	var wrote []byte
-	put := func(n int) {
+	defer buf.close()
+	buf.memoryLimit, buf.spoolLimit = 2*maxFrameSize, 3*maxFrameSize
+	var written []byte
+	writeFrames := func(n int) {
 		for range n {
-			b := bytes.Repeat([]byte{byte(len(wrote) >> 15)}, maxPiece)
-			wrote = append(wrote, b...)
-			o.write(b, 1)
+			b := bytes.Repeat([]byte{byte(len(written) >> 15)}, maxFrameSize)
+			written = append(written, b...)
+			buf.write(b, 1)
 		}
 	}
-	put(10)
-	if len(o.frames) != 6 || o.frames[5].covers != 5 {
-		t.Fatalf("%d frames are kept, the last covers %d", len(o.frames), o.frames[len(o.frames)-1].covers)
+	writeFrames(10)
+	if len(buf.frames) != 6 || buf.frames[5].covers != 5 {
+		t.Fatalf("%d frames are kept, the last covers %d", len(buf.frames), buf.frames[len(buf.frames)-1].covers)
 	}
-	first, holes := collect(t, o, 1)
-	next := o.store.next
-	o.ack(next)
-	put(4)
-	second, more := collect(t, o, next)
-	if len(more) != 0 || len(second) != 4*maxPiece {
-		t.Errorf("after the ack %d bytes are kept and %d skips made", len(second), len(more))
+	first, gaps := collectFrames(t, buf, 1)
+	next := buf.frameBuffer.nextSeq
+	buf.ack(next)
+	writeFrames(4)
+	second, laterGaps := collectFrames(t, buf, next)
+	if len(laterGaps) != 0 || len(second) != 4*maxFrameSize {
+		t.Errorf("after the ack %d bytes are kept and %d skips made", len(second), len(laterGaps))
 	}
-	reckon(t, wrote, append(first, second...), holes)
+	assertOutputMatches(t, written, append(first, second...), gaps)
 }
 
-func TestBrokenSpoolIsASkip(t *testing.T) {
+func TestOutputSkipsUnreadableSpool(t *testing.T) {
 	dir := t.TempDir()
-	o, err := newOutput(1<<30, func() (*os.File, error) { return tempFile(dir) })
+	buf, err := newOutputBuffer(1<<30, func() (*os.File, error) { return createUnlinkedTemp(dir) })
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer o.close()
-	o.memMax = 0
-	o.write(make([]byte, maxPiece), 0)
-	o.spool.Close()
-	f, after, err := o.frame(1)
-	if err == nil || f.Kind != wire.FrameSkip || f.Skipped != maxPiece || after != 2 {
-		t.Errorf("frame %+v, %v", f, err)
+	defer buf.close()
+	buf.memoryLimit = 0
+	buf.write(make([]byte, maxFrameSize), 0)
+	buf.spool.Close()
+	frame, nextSeq, err := buf.readFrame(1)
+	if err == nil || frame.Kind != wire.FrameSkip || frame.Skipped != maxFrameSize || nextSeq != 2 {
+		t.Errorf("frame %+v, %v", frame, err)
 	}
-	if again, _, err := o.frame(1); err != nil || again.Kind != wire.FrameSkip || again.Skipped != maxPiece {
+	if again, _, err := buf.readFrame(1); err != nil || again.Kind != wire.FrameSkip || again.Skipped != maxFrameSize {
 		t.Errorf("again: %+v, %v", again, err)
 	}
 }
@@ -292,15 +296,15 @@ func TestBrokenSpoolIsASkip(t *testing.T) {
 func BenchmarkOutput(b *testing.B) {
 	p := make([]byte, 32<<10)
 	b.SetBytes(int64(len(p)))
-	o, err := newOutput(1<<20, nil)
+	buf, err := newOutputBuffer(1<<20, nil)
 	if err != nil {
 		b.Fatal(err)
 	}
 	start := time.Now()
 	for b.Loop() {
-		at := uint64(time.Since(start).Milliseconds())
-		o.write(p, at)
-		o.cut(at)
-		o.ack(o.store.next)
+		atMS := uint64(time.Since(start).Milliseconds())
+		buf.write(p, atMS)
+		buf.flush(atMS)
+		buf.ack(buf.frameBuffer.nextSeq)
 	}
 }

@@ -12,74 +12,74 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// lateProcess ends by itself before its timeout, but the end of its output is read only later: as a wrapper finds it that
-// was stopped meanwhile. forever means that somebody outside its group goes on holding the output.
-type lateProcess struct {
+// lateEOFProcess has exited before its timeout, but its output reaches EOF only after eofDelay. That is what a wrapper
+// sees after it was paused. neverEOF simulates a process outside the session that keeps the output open.
+type lateEOFProcess struct {
 	*fakeProcess
-	eof     time.Duration
-	forever bool
-	stopped chan struct{}
+	eofDelay time.Duration
+	neverEOF bool
+	stopped  chan struct{}
 }
 
-func (p *lateProcess) Read([]byte) (int, error) {
-	var end <-chan time.Time
-	if !p.forever {
-		end = time.After(p.eof)
+func (p *lateEOFProcess) Read([]byte) (int, error) {
+	var eof <-chan time.Time
+	if !p.neverEOF {
+		eof = time.After(p.eofDelay)
 	}
 	select {
-	case <-end:
+	case <-eof:
 	case <-p.stopped:
 	}
 	return 0, io.EOF
 }
 
-func (p *lateProcess) StopReading() { close(p.stopped) }
+func (p *lateEOFProcess) StopReading() { close(p.stopped) }
 
-// AnyAlive implements Process: it has ended.
-func (p *lateProcess) AnyAlive() bool { return false }
+// AnyAlive implements Process. The process has already exited.
+func (p *lateEOFProcess) AnyAlive() bool { return false }
 
-// A command that ended by itself keeps its own outcome, however late its wrapper comes to see it.
-func TestOwnEndBeforeAnOverdueTimeout(t *testing.T) {
-	for _, c := range []struct {
-		name    string
-		forever bool
-		kill    bool
-		cause   string
+// A command that exited on its own keeps its own result, however late the wrapper notices the exit.
+func TestSuperviseKeepsExitBeforeLateTimeout(t *testing.T) {
+	for _, tt := range []struct {
+		name     string
+		neverEOF bool
+		kill     bool
+		cause    string
 	}{
 		{"timeout", false, false, wire.CauseExit},
 		{"kill", false, true, wire.CauseExit},
 		{"output is held beyond the timeout", true, false, wire.CauseTimeout},
 		{"output is held beyond a kill", true, true, wire.CauseKill},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				p := &lateProcess{fakeProcess: &fakeProcess{gone: make(chan struct{})}, eof: 3 * time.Second, forever: c.forever, stopped: make(chan struct{})}
-				x := &execution{spec: &saltpeter.Spec{Timeout: 2 * time.Second, KillGrace: time.Second, WaitForChildren: true}, kills: make(chan time.Duration, 1)}
-				if c.kill {
-					x.spec.Timeout = 0
-					time.AfterFunc(2*time.Second, func() { x.kill(time.Second) })
+				p := &lateEOFProcess{fakeProcess: &fakeProcess{exited: make(chan struct{})}, eofDelay: 3 * time.Second, neverEOF: tt.neverEOF, stopped: make(chan struct{})}
+				e := &execution{spec: &saltpeter.Spec{Timeout: 2 * time.Second, KillGrace: time.Second, WaitForChildren: true}, kills: make(chan time.Duration, 1)}
+				if tt.kill {
+					e.spec.Timeout = 0
+					time.AfterFunc(2*time.Second, func() { e.kill(time.Second) })
 				}
-				x.began = time.Now()
-				p.end(7) // it has ended, and nobody has looked yet
-				if got := x.watch(t.Context(), p); got != c.cause {
-					t.Errorf("the cause is %q, not %q", got, c.cause)
+				e.startedAt = time.Now()
+				p.exit(7) // the process exits before supervise is called
+				if got := e.supervise(t.Context(), p); got != tt.cause {
+					t.Errorf("the cause is %q, not %q", got, tt.cause)
 				}
 			})
 		})
 	}
 }
 
-// slowProcess ended by itself and left output; a look at its group takes a while when this process is stopped in it.
+// slowProcess has exited and left unread output. Its delays simulate a wrapper that is paused during a call.
 type slowProcess struct {
 	*fakeProcess
-	left   int
-	pauses []time.Duration // of the looks
-	pause  time.Duration   // of each read
+	bytesLeft   int
+	aliveDelays []time.Duration // for successive calls of AnyAlive
+	readDelay   time.Duration   // for each Read
 }
 
 func (p *slowProcess) Read(b []byte) (int, error) {
-	time.Sleep(p.pause)
-	if p.left--; p.left < 0 {
+	time.Sleep(p.readDelay)
+	if p.bytesLeft--; p.bytesLeft < 0 {
 		return 0, io.EOF
 	}
 	return copy(b, "x"), nil
@@ -87,49 +87,49 @@ func (p *slowProcess) Read(b []byte) (int, error) {
 
 func (p *slowProcess) StopReading() {}
 
-// AnyAlive implements Process: it has ended.
+// AnyAlive implements Process. The process has already exited.
 func (p *slowProcess) AnyAlive() bool {
-	if len(p.pauses) > 0 {
-		time.Sleep(p.pauses[0])
-		p.pauses = p.pauses[1:]
+	if len(p.aliveDelays) > 0 {
+		time.Sleep(p.aliveDelays[0])
+		p.aliveDelays = p.aliveDelays[1:]
 	}
 	return false
 }
 
-// That the end of the output is not read yet says that somebody holds it only where nothing else keeps it from being read.
-func TestOwnEndBehindASlowSession(t *testing.T) {
-	for name, c := range map[string]struct {
-		process *slowProcess
-		taken   time.Duration // how long the session takes for a piece
+// A missing EOF means that another process holds the output only if nothing else has kept the wrapper from reading.
+func TestSuperviseKeepsExitWithSlowReader(t *testing.T) {
+	for name, tt := range map[string]struct {
+		process      *slowProcess
+		consumeDelay time.Duration // how long the session takes for each chunk
 	}{
-		"the session takes nothing for a while": {&slowProcess{left: 3}, 7 * time.Second},
-		"this process is stopped, and again":    {&slowProcess{pause: 10 * time.Second, pauses: []time.Duration{3 * time.Second, 4 * time.Second}}, 0},
+		"the session takes nothing for a while": {&slowProcess{bytesLeft: 3}, 7 * time.Second},
+		"this process is stopped, and again":    {&slowProcess{readDelay: 10 * time.Second, aliveDelays: []time.Duration{3 * time.Second, 4 * time.Second}}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				p := c.process
-				p.fakeProcess = &fakeProcess{gone: make(chan struct{})}
+				p := tt.process
+				p.fakeProcess = &fakeProcess{exited: make(chan struct{})}
 				chunks := make(chan chunk)
-				x := &execution{spec: &saltpeter.Spec{Timeout: 2 * time.Second, KillGrace: time.Second, WaitForChildren: true},
+				e := &execution{spec: &saltpeter.Spec{Timeout: 2 * time.Second, KillGrace: time.Second, WaitForChildren: true},
 					kills: make(chan time.Duration, 1), chunks: chunks}
-				x.began = time.Now()
-				p.end(7)
+				e.startedAt = time.Now()
+				p.exit(7)
 				ctx, cancel := context.WithCancel(t.Context())
 				var session sync.WaitGroup
 				defer session.Wait()
 				defer cancel()
 				session.Go(func() {
 					for {
-						time.Sleep(c.taken)
+						time.Sleep(tt.consumeDelay)
 						select {
-						case k := <-chunks:
-							k.back <- k.data[:cap(k.data)]
+						case c := <-chunks:
+							c.recycle <- c.data[:cap(c.data)]
 						case <-ctx.Done():
 							return
 						}
 					}
 				})
-				if got := x.watch(t.Context(), p); got != wire.CauseExit {
+				if got := e.supervise(t.Context(), p); got != wire.CauseExit {
 					t.Errorf("the cause is %q", got)
 				}
 			})
@@ -137,53 +137,53 @@ func TestOwnEndBehindASlowSession(t *testing.T) {
 	}
 }
 
-// A grant that came too late to be followed is declined when the asking ends, also if nothing was answered after it: what
-// was granted and not declined stays in the replicated state as a command that may run.
-func TestStaleGrantIsDeclinedWhenTheWindowIsOver(t *testing.T) {
+// A grant that arrived too late to use must be declined when the start window expires, even if no later request got a
+// response. Otherwise the replicated state keeps showing a command that may be running.
+func TestSessionDeclinesStaleGrantAfterWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, says("", time.Second, 0))
-		w.node("a").hold = time.Second
-		w.start(t)
-		time.Sleep(500 * time.Millisecond) // the ask is on its way
-		w.skew.Add(int64(30 * time.Second))
-		time.Sleep(700 * time.Millisecond) // its grant has come
-		w.change(func() { w.node("a").down = true })
-		w.node("a").cutAll()
-		time.Sleep(20 * time.Minute) // all asking is over
-		w.change(func() { w.node("a").down = false })
-		w.wait(t, time.Minute)
-		if r := w.first(); w.executor.executed() != 0 || r.final == nil || r.final.Type != wire.TypeDeclined {
-			t.Errorf("executed %d, final %+v", w.executor.executed(), r.final)
+		f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
+		f.node("a").grantDelay = time.Second
+		f.start(t)
+		time.Sleep(500 * time.Millisecond) // the start request is in flight
+		f.bootClockSkew.Add(int64(30 * time.Second))
+		time.Sleep(700 * time.Millisecond) // its grant has arrived
+		f.withLock(func() { f.node("a").down = true })
+		f.node("a").closeLinks()
+		time.Sleep(20 * time.Minute) // longer than maxRequestPeriod
+		f.withLock(func() { f.node("a").down = false })
+		f.waitForExit(t, time.Minute)
+		if target := f.firstTarget(); f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined {
+			t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
 		}
 	})
 }
 
-// An ask may be granted when nobody is left to hear it: the majority was away, and what it was asked commits when it is back. The replicated state
-// is told that nothing ran, also long after the asking has ended.
-func TestGrantAfterTheAskingIsDeclined(t *testing.T) {
+// A start request may be committed long after the wrapper stopped waiting for it, when the cluster regains its
+// majority. The wrapper must still report that the command did not run.
+func TestSessionDeclinesGrantCommittedAfterWindow(t *testing.T) {
 	for name, granted := range map[string]bool{"granted": true, "not granted": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, 1, says("", time.Second, 0))
-				w.rec.targets[0].entry.AllowOverlap = false
-				w.node("a").deaf = true
-				w.start(t)
+				f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
+				f.state.targets[0].entry.AllowOverlap = false
+				f.node("a").ignoreStarts = true
+				f.start(t)
 				time.Sleep(time.Second)
-				w.change(func() { w.node("a").deaf = false; w.node("a").isolate() })
-				time.Sleep(3 * time.Hour) // all asking is over
+				f.withLock(func() { f.node("a").ignoreStarts = false; f.node("a").isolate() })
+				time.Sleep(3 * time.Hour) // longer than maxRequestPeriod
 				synctest.Wait()
-				if !w.running() || w.held != 0 {
-					t.Errorf("it runs: %v, with %d locks", w.running(), w.held)
+				if !f.running() || f.heldLocks != 0 {
+					t.Errorf("it runs: %v, with %d locks", f.running(), f.heldLocks)
 				}
-				w.change(func() {
-					w.node("a").noLeader, w.node("a").alone = false, time.Time{}
+				f.withLock(func() {
+					f.node("a").noLeader, f.node("a").isolatedAt = false, time.Time{}
 					if granted {
-						w.rec.targets[0].state, w.rec.targets[0].nonce = saltpeter.Granted, w.Session.nonce
+						f.state.targets[0].state, f.state.targets[0].nonce = saltpeter.Granted, f.Session.nonce
 					}
 				})
-				w.wait(t, time.Minute)
-				if r := w.first(); w.executor.executed() != 0 || granted != (r.final != nil && r.final.Type == wire.TypeDeclined) {
-					t.Errorf("executed %d, final %+v", w.executor.executed(), r.final)
+				f.waitForExit(t, time.Minute)
+				if target := f.firstTarget(); f.executor.executedCount() != 0 || granted != (target.final != nil && target.final.Type == wire.TypeDeclined) {
+					t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
 				}
 			})
 		})

@@ -11,20 +11,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// openOwn opens or makes a lock file that is root's alone, in a directory where anybody may put one, like /tmp: what others put there
-// would keep root's jobs from running, so it is replaced. guard is a file that only root can open: while it is locked no other wrapper
-// makes a lock file, so that none of theirs is taken for somebody's.
-func openOwn(path, guard string) (*os.File, error) {
-	g, err := os.OpenFile(guard, unix.O_RDWR|unix.O_CREAT|unix.O_CLOEXEC, 0o600)
+// openRootLock opens or creates a lock file that only root can lock, in a world-writable directory such as /tmp. It
+// replaces anything that another user has put at path, because that could keep root's jobs from running.
+//
+// guardPath is a file that only root can open. It is locked during the call, so that no other wrapper creates a lock
+// file that this one could mistake for another user's.
+func openRootLock(path, guardPath string) (*os.File, error) {
+	guard, err := os.OpenFile(guardPath, unix.O_RDWR|unix.O_CREAT|unix.O_CLOEXEC, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	defer g.Close()
-	if err := unix.Flock(int(g.Fd()), unix.LOCK_EX); err != nil {
-		return nil, fmt.Errorf("lock %s: %w", guard, err)
+	defer guard.Close()
+	if err := unix.Flock(int(guard.Fd()), unix.LOCK_EX); err != nil {
+		return nil, fmt.Errorf("lock %s: %w", guardPath, err)
 	}
-	if f, err := os.OpenFile(path, lockFlags, 0); err == nil {
-		if isOwn(f, path) {
+	if f, err := os.OpenFile(path, lockOpenFlags, 0); err == nil {
+		if isTrustedRootLock(f, path) {
 			return f, nil
 		}
 		f.Close()
@@ -34,7 +36,8 @@ func openOwn(path, guard string) (*os.File, error) {
 		return nil, err
 	}
 	err = os.Rename(f.Name(), path)
-	for tries := 0; errors.Is(err, fs.ErrExist) && tries < 10; tries++ { // a directory: what is in it is none of our business
+	// If a directory is in the way, rename it and leave its contents alone.
+	for tries := 0; errors.Is(err, fs.ErrExist) && tries < 10; tries++ {
 		_ = os.Rename(path, path+".moved-"+rand.Text())
 		err = os.Rename(f.Name(), path)
 	}
@@ -46,9 +49,9 @@ func openOwn(path, guard string) (*os.File, error) {
 	return f, nil
 }
 
-// isOwn reports whether an open lock file is root's and nobody else can have locked it. The Python program's are readable by
-// all: they count as long as their process lives.
-func isOwn(f *os.File, path string) bool {
+// isTrustedRootLock reports whether the open lock file belongs to root, and no other user can have locked it. The
+// Python Saltpeter's lock files are world-readable, so they are trusted only while their process is alive.
+func isTrustedRootLock(f *os.File, path string) bool {
 	var st unix.Stat_t
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil || st.Mode&unix.S_IFMT != unix.S_IFREG || st.Uid != 0 || st.Nlink != 1 {
 		return false
@@ -56,6 +59,6 @@ func isOwn(f *os.File, path string) bool {
 	if st.Mode&0o077 == 0 {
 		return true
 	}
-	by := readHolder(f, path)
-	return alive(by.pid, by.start)
+	owner := readLockOwner(f, path)
+	return processAlive(owner.pid, owner.startTime)
 }

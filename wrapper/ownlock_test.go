@@ -17,10 +17,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
-const stranger = 65534
+const otherUID = 65534
 
-// openToAll makes a directory like /tmp, and a guard that only root can open.
-func openToAll(t *testing.T) (dir, guard string) {
+// newWorldWritableDir returns a directory with the same mode as /tmp, and the path of a guard file that only root can
+// open.
+func newWorldWritableDir(t *testing.T) (dir, guard string) {
 	t.Helper()
 	testenv.RequireRoot(t)
 	dir = t.TempDir()
@@ -30,14 +31,15 @@ func openToAll(t *testing.T) (dir, guard string) {
 	return dir, filepath.Join(t.TempDir(), "guard")
 }
 
-// Whatever others put in the place of a lock file in /tmp, root's job runs, and nothing behind a link is touched.
-func TestOthersCantHoldRootsLock(t *testing.T) {
+// Whatever other users put at the path of a lock file in /tmp, root's job must run, and the targets of links must stay
+// unchanged.
+func TestRootLockReplacesUntrustedFiles(t *testing.T) {
 	write := func(path, text string, owner int, mode os.FileMode) error {
 		return errors.Join(os.WriteFile(path, []byte(text), mode), os.Chown(path, owner, owner))
 	}
-	living := strconv.Itoa(os.Getppid())
-	for name, put := range map[string]func(path, victim string) error{
-		"a living pid":         func(path, _ string) error { return write(path, living, stranger, 0o644) },
+	livePID := strconv.Itoa(os.Getppid())
+	for name, plant := range map[string]func(path, victim string) error{
+		"a living pid":         func(path, _ string) error { return write(path, livePID, otherUID, 0o644) },
 		"a soft link":          func(path, victim string) error { return os.Symlink(victim, path) },
 		"a hard link":          func(path, victim string) error { return os.Link(victim, path) },
 		"a pipe":               func(path, _ string) error { return syscall.Mkfifo(path, 0o666) },
@@ -45,17 +47,18 @@ func TestOthersCantHoldRootsLock(t *testing.T) {
 		"a lock on root's old": func(path, _ string) error { return write(path, "4194000\n", 0, 0o644) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir, guard := openToAll(t)
+			dir, guard := newWorldWritableDir(t)
 			victim := filepath.Join(t.TempDir(), "victim")
 			path := filepath.Join(dir, "sp_wrapper_j.lock")
-			if err := errors.Join(os.WriteFile(victim, []byte("precious"), 0o600), put(path, victim)); err != nil {
+			if err := errors.Join(os.WriteFile(victim, []byte("precious"), 0o600), plant(path, victim)); err != nil {
 				t.Fatal(err)
 			}
-			if f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0); err == nil { // and locked by somebody who may read it
+			// Also lock the file, as any user who can read it could.
+			if f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0); err == nil {
 				defer f.Close()
 				_ = unix.Flock(int(f.Fd()), unix.LOCK_EX)
 			}
-			release, err := acquireIn(t, dir, guard)
+			release, err := tryAcquireIn(t, dir, guard)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -72,53 +75,54 @@ func TestOthersCantHoldRootsLock(t *testing.T) {
 	}
 }
 
-func acquireIn(t *testing.T, dir, guard string) (func(), error) {
+func tryAcquireIn(t *testing.T, dir, guard string) (func(), error) {
 	t.Helper()
-	return acquireWith(t, fileLocker{dir: dir, guard: guard}, request("", "j_1", "m"))
+	return tryAcquireWith(t, fileLocker{dir: dir, guardPath: guard}, newLockRequest("", "j_1", "m"))
 }
 
-// What root's own processes hold stays held: a wrapper of ours, and one of the Python program, whose files all can read.
-func TestRootsOwnLocksHold(t *testing.T) {
-	dir, guard := openToAll(t)
+// Locks that root's own processes hold are honored. That includes the Python Saltpeter's wrapper, whose lock files are
+// world-readable.
+func TestRootLockHonorsRootProcesses(t *testing.T) {
+	dir, guard := newWorldWritableDir(t)
 	path := filepath.Join(dir, "sp_wrapper_j.lock")
 	if err := os.WriteFile(path, fmt.Appendln(nil, os.Getppid()), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := acquireIn(t, dir, guard); err == nil {
+	if _, err := tryAcquireIn(t, dir, guard); err == nil {
 		t.Fatal("taken from a living wrapper of the Python program")
 	}
 	os.Remove(path)
-	release, err := acquireIn(t, dir, guard)
+	release, err := tryAcquireIn(t, dir, guard)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer release()
-	if _, err := acquireIn(t, dir, guard); !errors.Is(err, ErrSameRun) {
+	if _, err := tryAcquireIn(t, dir, guard); !errors.Is(err, ErrSameRun) {
 		t.Errorf("taken from a wrapper of the same run: %v", err)
 	}
 }
 
-// Root's job starts though /tmp takes no file, and its lock holds when it takes some again.
-func TestRootsLockWithoutItsDirectory(t *testing.T) {
-	dir, guard := openToAll(t)
+// Root's job must start even if no file can be created in /tmp, and its lock must still hold once /tmp works again.
+func TestRootLockUsesFallbackDirectory(t *testing.T) {
+	dir, guard := newWorldWritableDir(t)
 	if err := os.Remove(dir); err != nil {
 		t.Fatal(err)
 	}
-	release, err := acquireIn(t, dir, guard)
+	release, err := tryAcquireIn(t, dir, guard)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := acquireIn(t, dir, guard); !errors.Is(err, ErrSameRun) {
+	if _, err := tryAcquireIn(t, dir, guard); !errors.Is(err, ErrSameRun) {
 		t.Errorf("taken twice: %v", err)
 	}
 	if err := os.Mkdir(dir, 0o777|os.ModeSticky); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := acquireIn(t, dir, guard); !errors.Is(err, ErrSameRun) {
+	if _, err := tryAcquireIn(t, dir, guard); !errors.Is(err, ErrSameRun) {
 		t.Errorf("taken twice, in both places: %v", err)
 	}
 	release()
-	release, err = acquireIn(t, dir, guard)
+	release, err = tryAcquireIn(t, dir, guard)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -130,36 +134,36 @@ func TestRootsLockWithoutItsDirectory(t *testing.T) {
 	}
 }
 
-// A lock file that the job names may be another user's: that is what one names it for.
-func TestNamedLockMayBeAnothers(t *testing.T) {
-	dir, guard := openToAll(t)
+// A lock file that the job names may belong to another user, because sharing a lock is the purpose of that setting.
+func TestNamedLockHonorsOtherUsers(t *testing.T) {
+	dir, guard := newWorldWritableDir(t)
 	path := filepath.Join(dir, "app.pid")
-	if err := errors.Join(os.WriteFile(path, fmt.Appendln(nil, os.Getppid()), 0o644), os.Chown(path, stranger, stranger)); err != nil {
+	if err := errors.Join(os.WriteFile(path, fmt.Appendln(nil, os.Getppid()), 0o644), os.Chown(path, otherUID, otherUID)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := acquireWith(t, fileLocker{dir: dir, guard: guard}, request(path, "j_1", "m")); err == nil {
+	if _, err := tryAcquireWith(t, fileLocker{dir: dir, guardPath: guard}, newLockRequest(path, "j_1", "m")); err == nil {
 		t.Error("taken from a living process")
 	}
 }
 
-// Somebody puts a file there again and again while root's wrappers take the lock from each other.
-func TestOthersCantBreakRootsLock(t *testing.T) {
-	dir, guard := openToAll(t)
-	bait := filepath.Join(dir, "bait")
-	if err := errors.Join(os.WriteFile(bait, []byte("1\n"), 0o666), os.Chown(bait, stranger, stranger)); err != nil {
+// Another user's file keeps appearing at the lock's path while root's wrappers compete for the lock.
+func TestRootLockIsExclusiveDespiteInterference(t *testing.T) {
+	dir, guard := newWorldWritableDir(t)
+	foreignFile := filepath.Join(dir, "bait")
+	if err := errors.Join(os.WriteFile(foreignFile, []byte("1\n"), 0o666), os.Chown(foreignFile, otherUID, otherUID)); err != nil {
 		t.Fatal(err)
 	}
 	path := filepath.Join(dir, "sp_wrapper_j.lock")
-	var over atomic.Bool
-	var putting sync.WaitGroup
-	putting.Go(func() {
-		for !over.Load() {
-			_ = os.Link(bait, path)
+	var done atomic.Bool
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for !done.Load() {
+			_ = os.Link(foreignFile, path)
 		}
 	})
-	raceForLock(t, dir, guard)
-	over.Store(true)
-	putting.Wait()
+	runLockContenders(t, dir, guard)
+	done.Store(true)
+	wg.Wait()
 	if left, _ := filepath.Glob(dir + "/.sp_wrapper-*"); len(left) > 0 {
 		t.Errorf("left: %s", strings.Join(left, " "))
 	}

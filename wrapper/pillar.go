@@ -15,13 +15,13 @@ import (
 	"syscall"
 )
 
-// pillarTemplate is rendered by salt-call. It writes a pillarAnswer to file descriptor 3 and renders to nothing.
+// pillarTemplate is rendered by salt-call. It writes a pillarResponse to file descriptor 3 and renders to nothing.
 //
-// A function that returns the values, such as pillar.item, won't do. Salt 3008 masks its result, and all versions
-// store it: even with --no-return-event, in the minion's job cache (cache_jobs) and in its returners.
+// A function that returns the values, such as pillar.item, won't do. Salt 3008 masks its result, and all versions store
+// it in the minion's job cache (cache_jobs) and in its returners, even with --no-return-event.
 //
-// The keys arrive as base64 of a JSON list, because salt-call reads arguments as YAML and would turn 007 into 7.
-// Values are cut at max_length, which is already too long for a variable, to limit the answer's size.
+// The keys arrive as base64 of a JSON list, because salt-call reads arguments as YAML and would turn 007 into 7. To
+// limit the response's size, values are cut at max_length, which is already too long for a variable.
 const pillarTemplate = `{% set values = [] %}` +
 	`{% for key in (encoded_keys | base64_decode | load_json) %}` +
 	`{% set value = pillar | traverse(key, none) %}` +
@@ -29,8 +29,8 @@ const pillarTemplate = `{% set values = [] %}` +
 	`{% endfor %}` +
 	`{% do salt['file.write']('/proc/self/fd/3', dict(values=values, failed='_errors' in pillar) | json) %}`
 
-// pillarAnswer is the output of pillarTemplate.
-type pillarAnswer struct {
+// pillarResponse is the output of pillarTemplate.
+type pillarResponse struct {
 	Values []any `json:"values"` // one for each key: a string, json.Number or bool, otherwise nil
 	Failed bool  `json:"failed"` // part of the pillar failed to render or decrypt
 }
@@ -38,8 +38,8 @@ type pillarAnswer struct {
 // saltMask is what Salt 3008 puts in place of a pillar value.
 const saltMask = "**********"
 
-// readPillarSecrets returns the pillar's values for keys; both maps are indexed by variable name.
-// It asks for all keys at once, because each salt-call takes seconds.
+// readPillarSecrets returns the pillar's values for keys. Both maps are indexed by variable name. It queries all keys
+// at once, because each salt-call takes seconds.
 func readPillarSecrets(ctx context.Context, saltDir string, keys map[string]string) (map[string]string, error) {
 	values := make(map[string]string, len(keys))
 	if len(keys) == 0 {
@@ -50,15 +50,16 @@ func readPillarSecrets(ctx context.Context, saltDir string, keys map[string]stri
 	for i, name := range names {
 		list[i] = keys[name]
 	}
-	answer, err := awaitResult(ctx, func() (pillarAnswer, error) { return queryPillar(ctx, saltDir, list) })
+	response, err := awaitResult(ctx, func() (pillarResponse, error) { return queryPillar(ctx, saltDir, list) })
 	if err != nil {
 		return nil, fmt.Errorf("secret %s: ask for the pillar: %w", names[0], err)
 	}
-	if answer.Failed { // even a key that is present may have a default in place of its value, or be encrypted
+	// Even a key that is present may then hold a default or a value that is still encrypted.
+	if response.Failed {
 		return nil, fmt.Errorf("secret %s: the machine's pillar has errors: see the Salt master's log", names[0])
 	}
 	for i, name := range names {
-		switch value := answer.Values[i]; value {
+		switch value := response.Values[i]; value {
 		case nil, "":
 			return nil, fmt.Errorf("secret %s: the machine's pillar has no text at %s", name, keys[name])
 		case saltMask:
@@ -70,11 +71,11 @@ func readPillarSecrets(ctx context.Context, saltDir string, keys map[string]stri
 	return values, nil
 }
 
-// queryPillar runs salt-call, which fetches the pillar from the master. The answer has one value for each key.
-func queryPillar(ctx context.Context, saltDir string, keys []string) (pillarAnswer, error) {
+// queryPillar runs salt-call, which fetches the pillar from the master. The response has one value for each key.
+func queryPillar(ctx context.Context, saltDir string, keys []string) (pillarResponse, error) {
 	encoded, err := json.Marshal(keys)
 	if err != nil {
-		return pillarAnswer{}, err
+		return pillarResponse{}, err
 	}
 	var args []string
 	if saltDir != "" {
@@ -82,43 +83,44 @@ func queryPillar(ctx context.Context, saltDir string, keys []string) (pillarAnsw
 	}
 	args = append(args, "--no-return-event", "--log-level=quiet", "slsutil.renderer", "default_renderer=jinja",
 		"string="+pillarTemplate, "encoded_keys="+base64.StdEncoding.EncodeToString(encoded),
-		fmt.Sprint("max_length=", maxVariable))
-	out, in, err := outputPipe()
+		fmt.Sprint("max_length=", maxVariableSize))
+	reader, writer, err := newOutputPipe()
 	if err != nil {
-		return pillarAnswer{}, err
+		return pillarResponse{}, err
 	}
-	defer out.Close()
+	defer reader.Close()
 	cmd := exec.CommandContext(ctx, "salt-call", args...)
-	cmd.ExtraFiles = []*os.File{in}
+	cmd.ExtraFiles = []*os.File{writer}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error {
-		out.Close()
+		reader.Close()
 		return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 	}
 	err = cmd.Start()
-	in.Close()
+	writer.Close()
 	if err != nil {
-		return pillarAnswer{}, err
+		return pillarResponse{}, err
 	}
-	const maxEscape = len(`\ud83d\ude00`) // of one character in JSON
-	decoder := json.NewDecoder(io.LimitReader(out, int64(len(keys)+1)*int64(maxVariable*maxEscape)))
+	const maxEscape = len(`\ud83d\ude00`) // longest JSON encoding of one character
+	decoder := json.NewDecoder(io.LimitReader(reader, int64(len(keys)+1)*int64(maxVariableSize*maxEscape)))
 	decoder.UseNumber()
-	var answer pillarAnswer
-	decodeErr := decoder.Decode(&answer)
-	out.Close()
+	var response pillarResponse
+	decodeErr := decoder.Decode(&response)
+	reader.Close()
 	if err := cmd.Wait(); err != nil {
-		return pillarAnswer{}, fmt.Errorf("salt-call: %w: try salt-call pillar.ls on the machine", err)
+		return pillarResponse{}, fmt.Errorf("salt-call: %w: try salt-call pillar.ls on the machine", err)
 	}
-	if decodeErr != nil || len(answer.Values) != len(keys) { // decodeErr may quote a value
-		return pillarAnswer{}, errors.New("salt-call gave no valid answer")
+	if decodeErr != nil || len(response.Values) != len(keys) { // decodeErr may quote a value
+		return pillarResponse{}, errors.New("salt-call gave no valid answer")
 	}
-	return answer, nil
+	return response, nil
 }
 
-// saltConfigOf returns the minion's configuration directory if its key is DIR/pki/minion/minion.pem, otherwise "".
-func saltConfigOf(key string) string {
-	dir := filepath.Dir(filepath.Dir(filepath.Dir(key)))
-	if _, err := os.Stat(filepath.Join(dir, "minion")); key == "" || err != nil {
+// saltConfigDirForKey returns the minion's configuration directory DIR if keyPath is DIR/pki/minion/minion.pem.
+// Otherwise it returns "".
+func saltConfigDirForKey(keyPath string) string {
+	dir := filepath.Dir(filepath.Dir(filepath.Dir(keyPath)))
+	if _, err := os.Stat(filepath.Join(dir, "minion")); keyPath == "" || err != nil {
 		return ""
 	}
 	return dir

@@ -13,16 +13,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// bootTime is the time since the machine's boot, suspend included: what the 20 s between ask and start are measured on.
+// bootTime returns CLOCK_BOOTTIME, the time since boot including any suspend. The deadline between a start request and
+// the exec is measured on this clock.
 func bootTime() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
-		return 0 // can't happen on a kernel that Go runs on
+		return 0 // can't happen on a kernel that Go supports
 	}
 	return time.Duration(ts.Nano())
 }
 
-// bootID tells this boot of the machine from any other.
+// bootID returns an ID that is unique to the current boot of the machine.
 func bootID() string {
 	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
@@ -31,12 +32,12 @@ func bootID() string {
 	return strings.TrimSpace(string(b))
 }
 
-// procStat is what is read of /proc/<pid>/stat.
+// procStat holds the fields of /proc/PID/stat that the wrapper uses.
 type procStat struct {
-	state   byte
-	group   int
-	session int
-	start   uint64 // ticks since boot: with the pid it names a process for ever
+	state     byte
+	group     int
+	session   int
+	startTime uint64 // in clock ticks since boot; distinguishes processes that reuse a PID
 	// cpuTime is user and system time, including that of the children that the process waited for.
 	cpuTime time.Duration
 }
@@ -44,7 +45,7 @@ type procStat struct {
 // clockTick is the unit of times in /proc, on all architectures that Go supports.
 const clockTick = 10 * time.Millisecond
 
-// readStat reads a process's state; it works for zombies too.
+// readStat reads /proc/PID/stat. It also works for zombies.
 func readStat(pid int) (procStat, error) {
 	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
@@ -53,7 +54,8 @@ func readStat(pid int) (procStat, error) {
 	return parseStat(b)
 }
 
-// parseStat reads what follows the name, which stands in parentheses and may hold spaces and parentheses itself.
+// parseStat parses the content of /proc/PID/stat. It starts after the process name, which is in parentheses and may
+// itself contain spaces and parentheses.
 func parseStat(b []byte) (procStat, error) {
 	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
 	if len(fields) < 20 || len(fields[0]) != 1 {
@@ -61,11 +63,11 @@ func parseStat(b []byte) (procStat, error) {
 	}
 	group, err1 := strconv.Atoi(fields[2])
 	session, err2 := strconv.Atoi(fields[3])
-	start, err3 := strconv.ParseUint(fields[19], 10, 64)
+	startTime, err3 := strconv.ParseUint(fields[19], 10, 64)
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return procStat{}, fmt.Errorf("parse stat: %w", err)
 	}
-	stat := procStat{state: fields[0][0], group: group, session: session, start: start}
+	stat := procStat{state: fields[0][0], group: group, session: session, startTime: startTime}
 	for _, field := range fields[11:15] { // utime, stime, cutime, cstime
 		ticks, _ := strconv.ParseInt(field, 10, 64)
 		stat.cpuTime += time.Duration(ticks) * clockTick
@@ -73,19 +75,20 @@ func parseStat(b []byte) (procStat, error) {
 	return stat, nil
 }
 
-func (s procStat) dead() bool { return s.state == 'Z' || s.state == 'X' }
+func (s procStat) isDead() bool { return s.state == 'Z' || s.state == 'X' }
 
-// alive reports whether the process with this pid and start time runs; a start of 0 means that any will do.
-func alive(pid int, start uint64) bool {
+// processAlive reports whether the process with this PID and start time is running. A startTime of 0 matches any
+// process.
+func processAlive(pid int, startTime uint64) bool {
 	if pid <= 0 {
 		return false
 	}
-	s, err := readStat(pid)
-	return err == nil && !s.dead() && (start == 0 || s.start == start)
+	stat, err := readStat(pid)
+	return err == nil && !stat.isDead() && (startTime == 0 || stat.startTime == startTime)
 }
 
-// groupsIn lists the process groups of a session that have a member which is not a zombie.
-func groupsIn(session int) []int {
+// sessionGroups returns the process groups in a session that have at least one process that is not a zombie.
+func sessionGroups(session int) []int {
 	dir, err := os.Open("/proc")
 	if err != nil {
 		return nil
@@ -101,8 +104,8 @@ func groupsIn(session int) []int {
 		if err != nil {
 			continue
 		}
-		if s, err := readStat(pid); err == nil && s.session == session && !s.dead() && !slices.Contains(groups, s.group) {
-			groups = append(groups, s.group)
+		if stat, err := readStat(pid); err == nil && stat.session == session && !stat.isDead() && !slices.Contains(groups, stat.group) {
+			groups = append(groups, stat.group)
 		}
 	}
 	return groups

@@ -19,15 +19,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
-// The modes in which the program runs: its first argument.
+// The modes of sp_wrapper, which its first argument selects.
 const (
-	modeLaunch  = "launch"  // checks its arguments, starts the next, ends
-	modeRun     = "run"     // detached: asks, runs, reports
-	modeWait    = "wait"    // as launch, for whatever is launched
-	modeWaiting = "waiting" // as run, for whatever is launched
-	modeChild   = "child"   // waits to become a command
-	modeCheck   = "check"   // tells whether a wrapper could work here
-	modeVersion = "version" // tells its version
+	modeLaunch  = "launch"  // validates its arguments, starts modeRun in the background, and exits
+	modeRun     = "run"     // the detached process, which requests, runs and reports the commands
+	modeWait    = "wait"    // like modeLaunch, but starts modeWaiting
+	modeWaiting = "waiting" // like modeRun, but as a standby wrapper
+	modeChild   = "child"   // waits to execute a command
+	modeCheck   = "check"   // checks whether a wrapper could work on this machine
+	modeVersion = "version" // prints the version
 )
 
 const (
@@ -35,7 +35,7 @@ const (
 	exitFailed = 1
 )
 
-// Streams are where a process that a person started writes to.
+// Streams holds the standard output and standard error of sp_wrapper.
 type Streams struct {
 	Out, Err io.Writer
 }
@@ -48,29 +48,29 @@ const usage = `usage: sp_wrapper launch --id ID --machine MACHINE --cluster UUID
        sp_wrapper version
 `
 
-// Main is the program. It gives the exit code, 0 or 1: what became of a command is told over the wire only. Compose, if not nil, is what a test
-// build puts around the parts.
-func Main(args []string, version string, std Streams, compose func(Parts) Parts) int {
+// Main runs sp_wrapper and returns its exit code, 0 or 1. The code does not reflect a command's result, which is
+// reported only to the cluster. Test builds can pass compose to wrap the session's dependencies; otherwise it is nil.
+func Main(args []string, version string, streams Streams, compose func(Parts) Parts) int {
 	if len(args) < 2 {
-		fmt.Fprint(std.Err, usage)
+		fmt.Fprint(streams.Err, usage)
 		return exitFailed
 	}
 	var err error
 	switch args[1] {
 	case modeLaunch:
-		err = launch(args[2:], version, std)
+		err = runLaunch(args[2:], version, streams)
 	case modeWait:
-		err = wait(args, version, std)
+		err = runWait(args, version, streams)
 	case modeRun:
-		err = run(args[2:], version, ParseOptions, compose)
+		err = runDetached(args[2:], version, ParseOptions, compose)
 	case modeWaiting:
-		err = run(args[2:], version, parseWait, compose)
+		err = runDetached(args[2:], version, parseWaitArgs, compose)
 	case modeChild:
-		return child(bootTime)
+		return runChild(bootTime)
 	case modeCheck:
-		err = check(args[2:], version, std)
+		err = runCheck(args[2:], version, streams)
 	case modeVersion:
-		fmt.Fprintf(std.Out, "sp_wrapper %s\n", version)
+		fmt.Fprintf(streams.Out, "sp_wrapper %s\n", version)
 	case "help", "-h", "-help", "--help":
 		err = flag.ErrHelp
 	default:
@@ -78,26 +78,26 @@ func Main(args []string, version string, std Streams, compose func(Parts) Parts)
 	}
 	switch {
 	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprint(std.Out, usage)
+		fmt.Fprint(streams.Out, usage)
 	case err != nil:
-		fmt.Fprintln(std.Err, "sp_wrapper:", err)
+		fmt.Fprintln(streams.Err, "sp_wrapper:", err)
 		return exitFailed
 	}
 	return exitOK
 }
 
-// launch checks the arguments and starts this program again in a session of its own, with nothing of the caller's left open.
-func launch(args []string, version string, std Streams) error {
-	opts, err := parseLaunch(args, seeIdentity)
+// runLaunch implements `sp_wrapper launch`. It validates the arguments and starts the detached wrapper.
+func runLaunch(args []string, version string, streams Streams) error {
+	opts, err := parseLaunchArgs(args, precheckIdentity)
 	if err != nil {
 		return err
 	}
-	return detach(opts, append([]string{"sp_wrapper", modeRun}, args...), version, std)
+	return detach(opts, append([]string{"sp_wrapper", modeRun}, args...), version, streams)
 }
 
-// wait is launch for a wrapper that waits.
-func wait(args []string, version string, std Streams) error {
-	opts, err := parseWait(args[2:])
+// runWait implements `sp_wrapper wait`. It validates the arguments and starts a detached standby wrapper.
+func runWait(args []string, version string, streams Streams) error {
+	opts, err := parseWaitArgs(args[2:])
 	if err != nil {
 		return err
 	}
@@ -107,92 +107,97 @@ func wait(args []string, version string, std Streams) error {
 			return fmt.Errorf("find this program: %w", err)
 		}
 	}
-	return detach(opts, slices.Concat([]string{"sp_wrapper", modeWaiting}, args[2:], []string{"--program", path}), version, std)
+	return detach(opts, slices.Concat([]string{"sp_wrapper", modeWaiting}, args[2:], []string{"--program", path}), version, streams)
 }
 
-func detach(opts *Options, args []string, version string, std Streams) error {
+// detach starts this binary again with args, in a new process session and without the caller's open files.
+func detach(opts *Options, args []string, version string, streams Streams) error {
 	if err := fileutil.MakeStateDir(fileutil.WrapperProgram, opts.State); err != nil {
 		return fmt.Errorf("make state directory: %w", err)
 	}
 	if opts.SaltKey != "" {
-		opts.minion().started(opts.ready == 0)
+		opts.minionFiles().recordName(opts.readyFD == 0)
 	}
-	logFile, err := openOwnLog(opts.State)
+	logFile, err := openWrapperLog(opts.State)
 	if err != nil {
 		return err
 	}
 	defer logFile.Close()
-	null, err := os.Open(os.DevNull)
+	devNull, err := os.Open(os.DevNull)
 	if err != nil {
 		return err
 	}
-	defer null.Close()
-	files := []*os.File{null, logFile, logFile}
-	if opts.ready != 0 {
-		files = append(files, os.NewFile(uintptr(opts.ready), "ready"))
+	defer devNull.Close()
+	files := []*os.File{devNull, logFile, logFile}
+	if opts.readyFD != 0 {
+		files = append(files, os.NewFile(uintptr(opts.readyFD), "ready"))
 	}
-	keepNothing()
+	closeExtraFilesOnExec()
 	proc, err := os.StartProcess("/proc/self/exe", args, &os.ProcAttr{Env: os.Environ(), Files: files, Sys: &syscall.SysProcAttr{Setsid: true}})
 	if err != nil {
 		return fmt.Errorf("start in background: %w", err)
 	}
-	fmt.Fprintf(std.Out, "Saltpeter Wrapper version %s\nWrapper started successfully\n", version)
+	fmt.Fprintf(streams.Out, "Saltpeter Wrapper version %s\nWrapper started successfully\n", version)
 	return proc.Release()
 }
 
-// run is the detached process.
-func run(args []string, version string, parse func([]string) (*Options, error), compose func(Parts) Parts) error {
-	opts, err := parse(args) // relative paths are read before the directory changes
+// runDetached is the main function of the detached process. It runs a Session with the real dependencies.
+func runDetached(args []string, version string, parse func([]string) (*Options, error), compose func(Parts) Parts) error {
+	// Parse before changing the directory, because paths may be relative.
+	opts, err := parse(args)
 	if err != nil {
 		return err
 	}
 	if err := os.Chdir("/"); err != nil {
 		return fmt.Errorf("change directory: %w", err)
 	}
-	debug.SetGCPercent(50) // many of these run on one machine
-	// Started as /proc/self/exe, it would be "exe" to ps and pgrep.
+	debug.SetGCPercent(50) // one machine may run many wrappers
+	// The process was started as /proc/self/exe, so ps and pgrep would show it as "exe".
 	_ = os.WriteFile("/proc/self/comm", []byte("sp_wrapper"), 0)
 	name := cmp.Or(opts.Launch, modeWait)
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil)).With("component", "wrapper", "launch", name, "pid", os.Getpid())
 	stop := make(chan os.Signal, 4)
-	// Handled, not ignored: a command inherits what is ignored. Sent at a machine's shutdown, they must not cost a result.
+	// These signals are sent when the machine shuts down, and must not cause a result to be lost. They are handled
+	// rather than ignored, because commands would inherit ignored signals.
 	signal.Notify(stop, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
 	host, err := os.Hostname()
 	if err != nil {
 		host = opts.Machine
 	}
-	boot := bootID()
+	currentBootID := bootID()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	executor := &processExecutor{holds: true, self: selfChild(), env: withUTF8(os.Environ()), oom: shield(), ready: moveToUnit(ctx, name, log), salt: saltConfigOf(opts.SaltKey)}
-	journal := newJournal(opts.State, boot)
-	var next Handover
+	executor := &processExecutor{usePtrace: true, childCommand: selfChildCommand(), env: withUTF8Locale(os.Environ()), oomScore: lowerOOMScore(), unitReady: moveToOwnUnit(ctx, name, log), saltConfigDir: saltConfigDirForKey(opts.SaltKey)}
+	journal := newFileJournal(opts.State, currentBootID)
+	var handover Handover
 	if opts.Waits {
-		next = newProgram(opts.path, opts.again, opts.ready)
+		handover = newProcessHandover(opts.programPath, opts.successorArgs, opts.readyFD)
 	}
-	hosts := dnscache.Open(filepath.Join(opts.State, "names.json"), nil) // a name server that is away holds no start up
-	defer hosts.Close()
+	// Cache addresses on disk, so that a DNS outage doesn't delay the start.
+	dnsCache := dnscache.Open(filepath.Join(opts.State, "names.json"), nil)
+	defer dnsCache.Close()
 	parts := Parts{
-		Dialer:   newDialer(opts.Pin).by(hosts),
-		Locker:   fileLocker{dir: opts.LockDir, guard: opts.LockGuard, spares: journal.spares},
+		Dialer:   newDialer(opts.Pin).withDNSCache(dnsCache),
+		Locker:   fileLocker{dir: opts.LockDir, guardPath: opts.LockGuard, reserve: journal.reserve},
 		Journal:  journal,
 		Executor: executor,
 		Boot:     bootTime,
-		Temp:     func() (*os.File, error) { return tempFile(opts.State) },
-		Stop:     stop, Gateways: gatewaysIn(opts.State), Succession: next, Minion: newMinion(opts),
+		Temp:     func() (*os.File, error) { return createUnlinkedTemp(opts.State) },
+		Stop:     stop, Gateways: newGatewaysFile(opts.State), Succession: handover, Minion: newMinion(opts),
 	}
 	if compose != nil {
 		parts = compose(parts)
 	}
-	session := NewSession(opts, parts, About{BootID: boot, Host: host, Build: version}, log)
+	session := NewSession(opts, parts, About{BootID: currentBootID, Host: host, Build: version}, log)
 	if err := session.Run(ctx); err != nil {
 		return fmt.Errorf("run session: %w", err)
 	}
 	return nil
 }
 
-// tempFile makes a file that nobody else sees and that is gone with this process.
-func tempFile(dir string) (*os.File, error) {
+// createUnlinkedTemp creates a temporary file in dir and unlinks it, so that other processes can't open it and it
+// disappears when the wrapper exits.
+func createUnlinkedTemp(dir string) (*os.File, error) {
 	f, err := os.CreateTemp(dir, ".spool-*")
 	if err != nil {
 		return nil, err
@@ -204,13 +209,14 @@ func tempFile(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// ownLogMax is when the wrappers' own log begins anew; one old one is kept.
-const ownLogMax = 1 << 20
+// maxWrapperLogSize is the size in bytes above which wrapper.log is rotated. One old file is kept.
+const maxWrapperLogSize = 1 << 20
 
-// openOwnLog opens the log that all wrappers of one state directory share: what they could not tell a gateway.
-func openOwnLog(state string) (*os.File, error) {
-	path := filepath.Join(state, "wrapper.log")
-	if info, err := os.Stat(path); err == nil && info.Size() > ownLogMax {
+// openWrapperLog opens wrapper.log, which all wrappers with the same state directory share. It records what they could
+// not report to a gateway.
+func openWrapperLog(stateDir string) (*os.File, error) {
+	path := filepath.Join(stateDir, "wrapper.log")
+	if info, err := os.Stat(path); err == nil && info.Size() > maxWrapperLogSize {
 		if err := os.Rename(path, path+".1"); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return nil, fmt.Errorf("rotate log: %w", err)
 		}

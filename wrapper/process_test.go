@@ -19,17 +19,18 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// Budgets of the binary, as the release builds it.
+// Resource budgets for a release build of sp_wrapper.
 const (
-	maxBinary = 8 << 20
-	maxRSS    = 12 << 20
-	maxStart  = 15 * time.Millisecond
+	maxBinarySize = 8 << 20
+	maxRSS        = 12 << 20
+	maxLaunchTime = 15 * time.Millisecond
 )
 
-var builds sync.Map // tags → func() (string, error)
+var builds sync.Map // maps build tags to a func() (string, error) that returns the binary's path
 
-// binary builds the program once per set of tags, as releases are built.
-func binary(t testing.TB, tags string) string {
+// buildBinary builds sp_wrapper with the flags of a release, and returns its path. It builds only once for each set of
+// tags.
+func buildBinary(t testing.TB, tags string) string {
 	t.Helper()
 	build, _ := builds.LoadOrStore(tags, sync.OnceValues(func() (string, error) {
 		dir, err := os.MkdirTemp("", "sp_wrapper-test")
@@ -51,7 +52,7 @@ func binary(t testing.TB, tags string) string {
 	return path
 }
 
-func cleanBuilds() {
+func removeBuilds() {
 	builds.Range(func(_, build any) bool {
 		if path, err := build.(func() (string, error))(); err == nil {
 			os.RemoveAll(filepath.Dir(path))
@@ -60,121 +61,121 @@ func cleanBuilds() {
 	})
 }
 
-// machine is a wrapper process that is launched against a gateway.
-type machine struct {
-	g     *gateway
-	state string
-	args  []string
-	bin   string
-	env   []string
+// testMachine launches real wrapper processes against a testGateway.
+type testMachine struct {
+	gateway  *testGateway
+	stateDir string
+	args     []string
+	bin      string
+	env      []string
 }
 
-func newMachine(t testing.TB, tags string, specs ...saltpeter.Spec) *machine {
+func newTestMachine(t testing.TB, tags string, specs ...saltpeter.Spec) *testMachine {
 	t.Helper()
-	g := newGateway(t, newRecord(specs...))
+	gateway := newTestGateway(t, newFakeState(specs...))
 	dir := t.TempDir()
-	key, _ := writeKey(t, dir)
-	m := &machine{g: g, state: filepath.Join(dir, "state"), bin: binary(t, tags), env: os.Environ()}
-	m.args = []string{
-		"launch", "--id", "20261123000000000000", "--machine", "m1", "--cluster", testCluster, "--urls", g.url, "--token", "token",
-		"--pin", g.ring.Pin().String(), "--identity", identityFile, "--key", key, "--state", m.state,
+	key, _ := writeEd25519Key(t, dir)
+	machine := &testMachine{gateway: gateway, stateDir: filepath.Join(dir, "state"), bin: buildBinary(t, tags), env: os.Environ()}
+	machine.args = []string{
+		"launch", "--id", "20261123000000000000", "--machine", "m1", "--cluster", testCluster, "--urls", gateway.url, "--token", "token",
+		"--pin", gateway.keyring.Pin().String(), "--identity", identityFile, "--key", key, "--state", machine.stateDir,
 	}
-	t.Cleanup(func() { m.endAll() })
-	return m
+	t.Cleanup(func() { machine.killAll() })
+	return machine
 }
 
-// launch starts the wrapper and gives how long its first process took.
-func (m *machine) launch(t testing.TB) time.Duration {
+// launch runs `sp_wrapper launch`, and returns how long it took to exit.
+func (m *testMachine) launch(t testing.TB) time.Duration {
 	t.Helper()
 	cmd := exec.Command(m.bin, m.args...)
 	cmd.Env = m.env
-	began := time.Now()
+	start := time.Now()
 	out, err := cmd.CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "Wrapper started successfully\n") {
 		t.Fatalf("launch: %v, %s", err, out)
 	}
-	return time.Since(began)
+	return time.Since(start)
 }
 
-// pids lists the detached processes of this machine.
-func (m *machine) pids() (pids []int) {
+// pids returns the PIDs of this machine's detached wrappers.
+func (m *testMachine) pids() (pids []int) {
 	entries, _ := os.ReadDir("/proc")
-	for _, e := range entries {
-		pid, err := strconv.Atoi(e.Name())
+	for _, entry := range entries {
+		pid, err := strconv.Atoi(entry.Name())
 		if err != nil {
 			continue
 		}
-		line, err := os.ReadFile(filepath.Join("/proc", e.Name(), "cmdline"))
-		if s, statErr := readStat(pid); err == nil && statErr == nil && !s.dead() &&
-			bytes.Contains(line, []byte("\x00"+modeRun+"\x00")) && bytes.Contains(line, []byte(m.state)) {
+		cmdline, err := os.ReadFile(filepath.Join("/proc", entry.Name(), "cmdline"))
+		if stat, statErr := readStat(pid); err == nil && statErr == nil && !stat.isDead() &&
+			bytes.Contains(cmdline, []byte("\x00"+modeRun+"\x00")) && bytes.Contains(cmdline, []byte(m.stateDir)) {
 			pids = append(pids, pid)
 		}
 	}
 	return pids
 }
 
-func (m *machine) endAll() {
+func (m *testMachine) killAll() {
 	for _, pid := range m.pids() {
 		_ = syscall.Kill(pid, syscall.SIGKILL)
 	}
 }
 
-// first gives a copy of the first target.
-func (m *machine) first() recorded {
-	m.g.nd.rec.mu.Lock()
-	defer m.g.nd.rec.mu.Unlock()
-	return *m.g.nd.rec.targets[0]
+// firstTarget returns a copy of the first target.
+func (m *testMachine) firstTarget() fakeTarget {
+	m.gateway.node.state.mu.Lock()
+	defer m.gateway.node.state.mu.Unlock()
+	return *m.gateway.node.state.targets[0]
 }
 
-func (m *machine) waitFinal(t testing.TB) recorded {
+func (m *testMachine) waitForFinalUpdate(t testing.TB) fakeTarget {
 	t.Helper()
-	poll(t, "the final update", func() bool { return m.first().final != nil })
-	return m.first()
+	pollUntil(t, "the final update", func() bool { return m.firstTarget().final != nil })
+	return m.firstTarget()
 }
 
-func (m *machine) waitGone(t testing.TB) {
+func (m *testMachine) waitForExit(t testing.TB) {
 	t.Helper()
-	poll(t, "the wrapper's end", func() bool { return len(m.pids()) == 0 })
+	pollUntil(t, "the wrapper's end", func() bool { return len(m.pids()) == 0 })
 }
 
-func poll(t testing.TB, what string, ok func() bool) {
+func pollUntil(t testing.TB, description string, condition func() bool) {
 	t.Helper()
-	for end := time.Now().Add(30 * time.Second); !ok(); {
-		if time.Now().After(end) {
-			t.Fatal("waited in vain for " + what)
+	for deadline := time.Now().Add(30 * time.Second); !condition(); {
+		if time.Now().After(deadline) {
+			t.Fatal("waited in vain for " + description)
 		}
 		<-time.After(2 * time.Millisecond)
 	}
 }
 
-func TestProcess(t *testing.T) {
-	logs := t.TempDir()
-	spec := spec1()
+func TestBinaryRunsCommand(t *testing.T) {
+	logDir := t.TempDir()
+	spec := defaultSpec()
 	spec.Command = "echo out; echo err >&2; cat /proc/$PPID/comm; cut -d' ' -f6 /proc/$PPID/stat; exit 3"
-	spec.LogDir = logs
-	m := newMachine(t, "", spec)
-	m.launch(t)
-	r := m.waitFinal(t)
-	if r.final.Code != 3 || !bytes.HasPrefix(r.out, []byte("out\nerr\nsp_wrapper\n")) {
-		t.Errorf("final %+v, output %q", r.final, r.out)
+	spec.LogDir = logDir
+	machine := newTestMachine(t, "", spec)
+	machine.launch(t)
+	target := machine.waitForFinalUpdate(t)
+	if target.final.Code != 3 || !bytes.HasPrefix(target.out, []byte("out\nerr\nsp_wrapper\n")) {
+		t.Errorf("final %+v, output %q", target.final, target.out)
 	}
-	m.waitGone(t)
-	if left := entriesIn(m.state); len(left) != 0 {
+	machine.waitForExit(t)
+	if left := journalFiles(machine.stateDir); len(left) != 0 {
 		t.Errorf("the journal keeps %v", left)
 	}
-	log, err := os.ReadFile(filepath.Join(logs, "job.log"))
+	log, err := os.ReadFile(filepath.Join(logDir, "job.log"))
 	if err != nil || !bytes.Contains(log, []byte("[job_1] Job completed: FAILED (exit code: 3)\n")) {
 		t.Errorf("log %q, %v", log, err)
 	}
-	secrets, _ := os.ReadFile(filepath.Join(m.state, "wrapper.log"))
-	if bytes.Contains(secrets, []byte("token")) {
-		t.Errorf("the log holds the token: %s", secrets)
+	wrapperLog, _ := os.ReadFile(filepath.Join(machine.stateDir, "wrapper.log"))
+	if bytes.Contains(wrapperLog, []byte("token")) {
+		t.Errorf("the log holds the token: %s", wrapperLog)
 	}
 }
 
-func TestProcessRefusesBadArguments(t *testing.T) {
+func TestBinaryRejectsBadArguments(t *testing.T) {
 	for _, args := range [][]string{{}, {"launch"}, {"launch", "--id", "x"}, {"nonsense"}} {
-		cmd := exec.Command(binary(t, ""), args...)
+		cmd := exec.Command(buildBinary(t, ""), args...)
 		out, err := cmd.CombinedOutput()
 		if cmd.ProcessState.ExitCode() != 1 || len(out) == 0 {
 			t.Errorf("%v: %v, %q", args, err, out)
@@ -182,83 +183,84 @@ func TestProcessRefusesBadArguments(t *testing.T) {
 	}
 }
 
-// 900 KB of noise, with the connection cut again and again, arrive as they were.
-func TestProcessOutputIsExact(t *testing.T) {
-	spec := spec1()
+// 900 KB of random output must arrive unchanged, although the connection is closed repeatedly.
+func TestBinaryDeliversOutputAcrossDisconnects(t *testing.T) {
+	spec := defaultSpec()
 	noise := filepath.Join(t.TempDir(), "noise")
 	spec.Command = "head -c 900000 /dev/urandom > " + noise + "; for i in $(seq 0 29); do tail -c +$((i*30000+1)) " + noise + " | head -c 30000; sleep 0.05; done"
-	m := newMachine(t, "", spec)
-	m.launch(t)
-	for cuts := 0; m.first().final == nil && cuts < 100; cuts++ {
+	machine := newTestMachine(t, "", spec)
+	machine.launch(t)
+	for round := 0; machine.firstTarget().final == nil && round < 100; round++ {
 		<-time.After(100 * time.Millisecond)
-		if cuts < 15 {
-			m.g.nd.cutAll()
+		if round < 15 {
+			machine.gateway.node.closeLinks()
 		}
 	}
-	r := m.waitFinal(t)
+	target := machine.waitForFinalUpdate(t)
 	want, err := os.ReadFile(noise)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if sha256.Sum256(r.out) != sha256.Sum256(want) || len(r.holes) != 0 {
-		t.Errorf("%d bytes and %d holes arrived of %d", len(r.out), len(r.holes), len(want))
+	if sha256.Sum256(target.out) != sha256.Sum256(want) || len(target.gaps) != 0 {
+		t.Errorf("%d bytes and %d holes arrived of %d", len(target.out), len(target.gaps), len(want))
 	}
 }
 
-// After kill -9 the next wrapper of that job is told that the command still runs, and starts nothing until it has ended.
-func TestProcessKilled(t *testing.T) {
-	spec := spec1()
+// After a wrapper is killed with SIGKILL, the job's next wrapper finds that the command is still running, and starts
+// nothing until it has ended.
+func TestBinaryDetectsOrphanedCommand(t *testing.T) {
+	spec := defaultSpec()
 	spec.Command = "sleep 300"
-	m := newMachine(t, "", spec)
-	m.g.nd.rec.targets[0].entry.AllowOverlap = false
-	m.launch(t)
-	poll(t, "start", func() bool { return m.first().started > 0 })
-	wrappers := m.pids()
-	m.endAll()
-	// waitGone would return too early: a dying process loses its command line before it counts as dead.
-	poll(t, "the wrapper's end", func() bool {
-		return !slices.ContainsFunc(wrappers, func(pid int) bool { return alive(pid, 0) })
+	machine := newTestMachine(t, "", spec)
+	machine.gateway.node.state.targets[0].entry.AllowOverlap = false
+	machine.launch(t)
+	pollUntil(t, "start", func() bool { return machine.firstTarget().started > 0 })
+	wrappers := machine.pids()
+	machine.killAll()
+	// waitForExit would return too early, because a dying process loses its command line before it counts as dead.
+	pollUntil(t, "the wrapper's end", func() bool {
+		return !slices.ContainsFunc(wrappers, func(pid int) bool { return processAlive(pid, 0) })
 	})
-	orphans, err := newJournal(m.state, bootID()).Orphans()
-	if err != nil || len(orphans) != 1 || !alive(orphans[0].PID, orphans[0].Start) {
+	orphans, err := newFileJournal(machine.stateDir, bootID()).Orphans()
+	if err != nil || len(orphans) != 1 || !processAlive(orphans[0].PID, orphans[0].Start) {
 		t.Fatalf("orphans %+v, %v", orphans, err)
 	}
 	defer syscall.Kill(-orphans[0].PID, syscall.SIGKILL)
-	m.g.nd.rec.mu.Lock()
-	old := m.g.nd.rec.targets[0]
-	next := newRecord(spec1()).targets[0]
+	machine.gateway.node.state.mu.Lock()
+	old := machine.gateway.node.state.targets[0]
+	next := newFakeState(defaultSpec()).targets[0]
 	next.entry.AllowOverlap, next.entry.Run, next.entry.RunNum = false, "job_2", 2
-	m.g.nd.rec.targets = []*recorded{next}
-	m.g.nd.rec.mu.Unlock()
-	m.launch(t)
-	m.waitGone(t)
-	if r := m.first(); len(r.updates) != 1 || r.updates[0] != wire.TypeLocked || old.final != nil {
-		t.Errorf("updates of the next run %v, final update of the first %+v", r.updates, old.final)
+	machine.gateway.node.state.targets = []*fakeTarget{next}
+	machine.gateway.node.state.mu.Unlock()
+	machine.launch(t)
+	machine.waitForExit(t)
+	if target := machine.firstTarget(); len(target.updates) != 1 || target.updates[0] != wire.TypeLocked || old.final != nil {
+		t.Errorf("updates of the next run %v, final update of the first %+v", target.updates, old.final)
 	}
 	_ = syscall.Kill(-orphans[0].PID, syscall.SIGKILL)
-	poll(t, "the command's end", func() bool { return !alive(orphans[0].PID, orphans[0].Start) })
-	m.g.nd.rec.mu.Lock()
+	pollUntil(t, "the command's end", func() bool { return !processAlive(orphans[0].PID, orphans[0].Start) })
+	machine.gateway.node.state.mu.Lock()
 	next.state, next.updates, next.spec.Command = saltpeter.Launched, nil, "exit 0"
-	m.g.nd.rec.mu.Unlock()
-	m.launch(t)
-	if r := m.waitFinal(t); r.final.Type != wire.TypeResult || r.final.Code != 0 {
-		t.Errorf("final %+v", r.final)
+	machine.gateway.node.state.mu.Unlock()
+	machine.launch(t)
+	if target := machine.waitForFinalUpdate(t); target.final.Type != wire.TypeResult || target.final.Code != 0 {
+		t.Errorf("final %+v", target.final)
 	}
 }
 
-// Signals at a machine's shutdown cost no result.
-func TestProcessGoesOnAfterTERM(t *testing.T) {
-	spec := spec1()
+// The signals that are sent at a machine's shutdown must not cause a result to be lost.
+func TestBinarySurvivesSIGTERM(t *testing.T) {
+	spec := defaultSpec()
 	spec.Command = "sleep 0.7; echo done"
-	m := newMachine(t, "", spec)
-	m.launch(t)
-	poll(t, "start", func() bool { return m.first().started > 0 })
-	for _, pid := range m.pids() {
+	machine := newTestMachine(t, "", spec)
+	machine.launch(t)
+	pollUntil(t, "start", func() bool { return machine.firstTarget().started > 0 })
+	for _, pid := range machine.pids() {
 		_ = syscall.Kill(pid, syscall.SIGTERM)
 		_ = syscall.Kill(pid, syscall.SIGHUP)
 	}
-	if r := m.waitFinal(t); r.final.Code != 0 || string(r.out) != "done\n" {
-		t.Errorf("final %+v, output %q", r.final, r.out)
+	if target := machine.waitForFinalUpdate(t); target.final.Code != 0 || string(target.out) != "done\n" {
+		t.Errorf("final %+v, output %q", target.final, target.out)
 	}
 }
 
@@ -266,74 +268,74 @@ func TestCrashPoints(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds another binary")
 	}
-	ran := func(marks string) int {
-		b, _ := os.ReadFile(marks)
+	countRuns := func(markerFile string) int {
+		b, _ := os.ReadFile(markerFile)
 		return bytes.Count(b, []byte("x"))
 	}
-	tests := map[string]int{ // how often the command ran after a kill at the point
+	tests := map[string]int{ // how often the command runs if the wrapper is killed at each point; -1 means at most once
 		"claim.before": 0, "claim.after": 0, "grant.before": 0, "grant.after": -1, "journal.before": 0, "journal.after": 0,
 		"exec.before": 0, "exec.after": 1, "result.before": 1, "result.after": 1,
 	}
 	for point, want := range tests {
 		t.Run(point, func(t *testing.T) {
 			t.Parallel()
-			marks := filepath.Join(t.TempDir(), "marks")
-			spec := spec1()
-			spec.Command = "printf x >> " + marks
-			m := newMachine(t, "crashpoints", spec)
+			markerFile := filepath.Join(t.TempDir(), "marks")
+			spec := defaultSpec()
+			spec.Command = "printf x >> " + markerFile
+			machine := newTestMachine(t, "crashpoints", spec)
 			log := filepath.Join(t.TempDir(), "crash.log")
-			m.env = append(m.env, "SP_CRASHPOINT="+point+":kill", "SP_CRASHLOG="+log)
-			m.launch(t)
-			poll(t, "the crash", func() bool { b, _ := os.ReadFile(log); return bytes.HasPrefix(b, []byte(point+" 1 kill ")) })
-			m.waitGone(t)
+			machine.env = append(machine.env, "SP_CRASHPOINT="+point+":kill", "SP_CRASHLOG="+log)
+			machine.launch(t)
+			pollUntil(t, "the crash", func() bool { b, _ := os.ReadFile(log); return bytes.HasPrefix(b, []byte(point+" 1 kill ")) })
+			machine.waitForExit(t)
 			if want == 1 {
-				poll(t, "the command", func() bool { return ran(marks) == 1 })
+				pollUntil(t, "the command", func() bool { return countRuns(markerFile) == 1 })
 			}
-			if got := ran(marks); want >= 0 && got != want || got > 1 {
+			if got := countRuns(markerFile); want >= 0 && got != want || got > 1 {
 				t.Errorf("the command ran %d times, want %d", got, want)
 			}
 		})
 	}
 	t.Run("stop", func(t *testing.T) {
-		spec := spec1()
+		spec := defaultSpec()
 		spec.Command = "exit 4"
-		m := newMachine(t, "crashpoints", spec)
+		machine := newTestMachine(t, "crashpoints", spec)
 		log := filepath.Join(t.TempDir(), "crash.log")
-		m.env = append(m.env, "SP_CRASHPOINT=result.before:1:stop", "SP_CRASHLOG="+log)
-		m.launch(t)
-		poll(t, "the stop", func() bool {
-			pids := m.pids()
+		machine.env = append(machine.env, "SP_CRASHPOINT=result.before:1:stop", "SP_CRASHLOG="+log)
+		machine.launch(t)
+		pollUntil(t, "the stop", func() bool {
+			pids := machine.pids()
 			if len(pids) != 1 {
 				return false
 			}
-			s, err := readStat(pids[0])
-			return err == nil && s.state == 'T'
+			stat, err := readStat(pids[0])
+			return err == nil && stat.state == 'T'
 		})
-		if m.first().final != nil {
+		if machine.firstTarget().final != nil {
 			t.Error("the result was sent before the stop")
 		}
-		_ = syscall.Kill(m.pids()[0], syscall.SIGCONT)
-		if r := m.waitFinal(t); r.final.Code != 4 {
-			t.Errorf("final %+v", r.final)
+		_ = syscall.Kill(machine.pids()[0], syscall.SIGCONT)
+		if target := machine.waitForFinalUpdate(t); target.final.Code != 4 {
+			t.Errorf("final %+v", target.final)
 		}
 	})
 }
 
 func TestBinaryBudgets(t *testing.T) {
-	info, err := os.Stat(binary(t, ""))
+	info, err := os.Stat(buildBinary(t, ""))
 	if err != nil {
 		t.Fatal(err)
 	}
-	spec := spec1()
+	spec := defaultSpec()
 	spec.Command = "sleep 5"
-	m := newMachine(t, "", spec)
-	first := m.launch(t)
-	poll(t, "start", func() bool { return m.first().started > 0 })
-	<-time.After(300 * time.Millisecond) // a steady state is measured
-	rss := status(t, m.pids()[0], "VmRSS")
+	machine := newTestMachine(t, "", spec)
+	launchTime := machine.launch(t)
+	pollUntil(t, "start", func() bool { return machine.firstTarget().started > 0 })
+	<-time.After(300 * time.Millisecond) // let memory use settle
+	rss := readMemoryStat(t, machine.pids()[0], "VmRSS")
 	t.Logf("file %.2f MB (budget %d), RSS %.1f MB, peak %.1f MB (budget %d), first process %v (budget %v, see BenchmarkStart)",
-		float64(info.Size())/1e6, maxBinary>>20, float64(rss)/1e6, float64(status(t, m.pids()[0], "VmHWM"))/1e6, maxRSS>>20, first, maxStart)
-	if info.Size() > maxBinary {
+		float64(info.Size())/1e6, maxBinarySize>>20, float64(rss)/1e6, float64(readMemoryStat(t, machine.pids()[0], "VmHWM"))/1e6, maxRSS>>20, launchTime, maxLaunchTime)
+	if info.Size() > maxBinarySize {
 		t.Errorf("the file has %d bytes", info.Size())
 	}
 	if rss > maxRSS {
@@ -341,8 +343,8 @@ func TestBinaryBudgets(t *testing.T) {
 	}
 }
 
-// status reads a size of a process, in bytes.
-func status(t testing.TB, pid int, field string) int64 {
+// readMemoryStat returns a size from /proc/PID/status, in bytes.
+func readMemoryStat(t testing.TB, pid int, field string) int64 {
 	t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
@@ -361,36 +363,36 @@ func status(t testing.TB, pid int, field string) int64 {
 	return 0
 }
 
-// BenchmarkStart measures `sp_wrapper launch` (ns/op) and, as "hello-ms", the time until the detached process has said hello;
-// "start-ms" until the command was started.
+// BenchmarkStart measures `sp_wrapper launch` as ns/op. It also reports the time until the detached process has sent
+// hello as "hello-ms", and the time until the command has started as "start-ms".
 func BenchmarkStart(b *testing.B) {
-	var hello, start time.Duration
+	var toHello, toStarted time.Duration
 	for b.Loop() {
 		b.StopTimer()
-		spec := spec1()
-		m := newMachine(b, "", spec)
+		spec := defaultSpec()
+		machine := newTestMachine(b, "", spec)
 		b.StartTimer()
-		began := time.Now()
-		m.launch(b)
+		start := time.Now()
+		machine.launch(b)
 		b.StopTimer()
-		for m.hellos() == 0 {
+		for machine.hellos() == 0 {
 			<-time.After(100 * time.Microsecond)
 		}
-		hello += time.Since(began)
-		for m.first().started == 0 {
+		toHello += time.Since(start)
+		for machine.firstTarget().started == 0 {
 			<-time.After(100 * time.Microsecond)
 		}
-		start += time.Since(began)
-		m.waitFinal(b)
-		m.waitGone(b)
+		toStarted += time.Since(start)
+		machine.waitForFinalUpdate(b)
+		machine.waitForExit(b)
 		b.StartTimer()
 	}
-	b.ReportMetric(float64(hello.Microseconds())/1000/float64(b.N), "hello-ms")
-	b.ReportMetric(float64(start.Microseconds())/1000/float64(b.N), "start-ms")
+	b.ReportMetric(float64(toHello.Microseconds())/1000/float64(b.N), "hello-ms")
+	b.ReportMetric(float64(toStarted.Microseconds())/1000/float64(b.N), "start-ms")
 }
 
-func (m *machine) hellos() int {
-	m.g.nd.rec.mu.Lock()
-	defer m.g.nd.rec.mu.Unlock()
-	return m.g.nd.hellos
+func (m *testMachine) hellos() int {
+	m.gateway.node.state.mu.Lock()
+	defer m.gateway.node.state.mu.Unlock()
+	return m.gateway.node.hellos
 }

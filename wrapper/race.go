@@ -12,118 +12,121 @@ import (
 )
 
 const (
-	raceStagger = 250 * time.Millisecond // between two dials of a race
-	raceLimit   = 10 * time.Second       // for a dial, from connect to challenge
+	dialStagger = 250 * time.Millisecond // between the starts of two dials in dialFirst
+	dialTimeout = 10 * time.Second       // for one dial, from connecting to the challenge
 )
 
-// longAway is after how many tries in vain nodes are taken to stay away for a while.
-const longAway = 1000
+// longOutageAttempts is the number of failed dials after which the outage is assumed to be long, and the backoff grows.
+const longOutageAttempts = 1000
 
-// errNoWinner says that a race ended without a challenge that was wanted, errNoWaiting what a gateway lacks for a wrapper that waits.
+// Errors from dialing gateways.
 var (
-	errNoWinner  = errors.New("no gateway sent a usable challenge")
-	errNoWaiting = errors.New("gateway takes no wrappers that wait")
+	errNoUsableGateway  = errors.New("no gateway sent a usable challenge")
+	errNoStandbySupport = errors.New("gateway takes no wrappers that wait")
 )
 
-// dialed is a connection with the challenge that came first on it.
-type dialed struct {
+// gatewayConn is a new connection to a gateway, with the challenge that the gateway sent.
+type gatewayConn struct {
 	link      Link
 	url       string
 	challenge *wire.Message
 }
 
-// race dials the URLs one after the other, raceStagger apart, at once when one fails, and gives the first connection whose
-// challenge is wanted. A stopped node accepts TCP and stays silent, so nothing less than a challenge counts. All others are
-// closed, and their goroutines ended, before it returns.
-func race(ctx context.Context, d Dialer, urls []string, want func(*wire.Message) error) (dialed, error) {
-	ctx, cancel := context.WithTimeout(ctx, raceLimit+time.Duration(len(urls))*raceStagger)
+// dialFirst returns the first connection whose challenge passes validate. It starts dialing the URLs in order,
+// dialStagger apart, or immediately after a dial fails. A connection counts only once its challenge arrives, because a
+// paused node still accepts TCP connections. All other connections are closed, and their goroutines have exited, before
+// dialFirst returns.
+func dialFirst(ctx context.Context, dialer Dialer, urls []string, validate func(*wire.Message) error) (gatewayConn, error) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout+time.Duration(len(urls))*dialStagger)
 	defer cancel()
-	results := make(chan raceResult)
+	results := make(chan dialResult)
 	var errs []error
 	started, ended := 0, 0
-	next := time.NewTimer(0)
-	defer next.Stop()
-	var winner dialed
+	nextDial := time.NewTimer(0)
+	defer nextDial.Stop()
+	var winner gatewayConn
 	for won := false; ended < started || (!won && started < len(urls)); {
 		select {
-		case <-next.C:
+		case <-nextDial.C:
 			if !won && started < len(urls) {
-				go func(url string) { results <- dialOne(ctx, d, url, want) }(urls[started])
+				go func(url string) { results <- dialOne(ctx, dialer, url, validate) }(urls[started])
 				started++
-				next.Reset(raceStagger)
+				nextDial.Reset(dialStagger)
 			}
-		case r := <-results:
+		case result := <-results:
 			ended++
 			switch {
-			case r.err != nil:
-				errs = append(errs, fmt.Errorf("%s: %w", r.url, r.err))
-				next.Reset(0)
+			case result.err != nil:
+				errs = append(errs, fmt.Errorf("%s: %w", result.url, result.err))
+				nextDial.Reset(0)
 			case won:
-				r.link.Close()
+				result.link.Close()
 			default:
-				won, winner = true, r.dialed
+				won, winner = true, result.gatewayConn
 				cancel()
 			}
 		}
 	}
 	if winner.link == nil {
-		return dialed{}, fmt.Errorf("%w: %w", errNoWinner, errors.Join(errs...))
+		return gatewayConn{}, fmt.Errorf("%w: %w", errNoUsableGateway, errors.Join(errs...))
 	}
 	return winner, nil
 }
 
-type raceResult struct {
-	dialed
+type dialResult struct {
+	gatewayConn
 	err error
 }
 
-// dialOne dials one URL and waits for its challenge.
-func dialOne(ctx context.Context, d Dialer, url string, want func(*wire.Message) error) raceResult {
-	ctx, cancel := context.WithTimeout(ctx, raceLimit)
+// dialOne dials one URL, waits for the challenge, and validates it.
+func dialOne(ctx context.Context, dialer Dialer, url string, validate func(*wire.Message) error) dialResult {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	r := raceResult{dialed: dialed{url: url}}
-	if r.link, r.err = d.Dial(ctx, url); r.err != nil {
-		return r
+	result := dialResult{gatewayConn: gatewayConn{url: url}}
+	if result.link, result.err = dialer.Dial(ctx, url); result.err != nil {
+		return result
 	}
-	r.challenge, r.err = r.link.Recv(ctx)
-	if r.err == nil {
-		r.err = want(r.challenge)
+	result.challenge, result.err = result.link.Recv(ctx)
+	if result.err == nil {
+		result.err = validate(result.challenge)
 	}
-	if r.err != nil {
-		r.link.Close()
+	if result.err != nil {
+		result.link.Close()
 	}
-	return r
+	return result
 }
 
-// wantChallenge checks a gateway's first message.
-func wantChallenge(m *wire.Message, cluster string) error {
+// validateChallenge checks that a gateway's first message is a challenge from the given cluster, and that the gateway
+// supports this protocol version.
+func validateChallenge(msg *wire.Message, cluster string) error {
 	switch {
-	case m.Type != wire.TypeChallenge:
-		return fmt.Errorf("first message is %q, not a challenge", m.Type)
-	case !slices.Contains(m.Versions, wire.Version):
-		return fmt.Errorf("gateway speaks versions %v, not %d", m.Versions, wire.Version)
-	case m.Cluster != cluster:
-		return fmt.Errorf("gateway is of cluster %q, not %q", m.Cluster, cluster)
+	case msg.Type != wire.TypeChallenge:
+		return fmt.Errorf("first message is %q, not a challenge", msg.Type)
+	case !slices.Contains(msg.Versions, wire.Version):
+		return fmt.Errorf("gateway speaks versions %v, not %d", msg.Versions, wire.Version)
+	case msg.Cluster != cluster:
+		return fmt.Errorf("gateway is of cluster %q, not %q", msg.Cluster, cluster)
 	}
 	return nil
 }
 
-// backoff gives the pause before the n-th try after a break, from 0: the first within 200 ms, so that a node's wrappers don't
-// come back in one instant, then longer and longer up to a few seconds, and after about an hour up to half a minute.
-func backoff(n int) time.Duration {
-	if n == 0 {
+// dialBackoff returns the random delay before a dial. attempt counts from 0 after a lost connection. The first delay is
+// up to 200 ms, so that a node's wrappers don't all reconnect at once. Later delays grow to at most 5 s, and to at most
+// 30 s after about an hour.
+func dialBackoff(attempt int) time.Duration {
+	if attempt == 0 {
 		return rand.N(200 * time.Millisecond)
 	}
-	top := min(250*time.Millisecond<<min(n, 10), 5*time.Second)
-	if n > longAway {
-		top = 30 * time.Second
+	ceiling := min(250*time.Millisecond<<min(attempt, 10), 5*time.Second)
+	if attempt > longOutageAttempts {
+		ceiling = 30 * time.Second
 	}
-	return top/2 + rand.N(top/2)
+	return ceiling/2 + rand.N(ceiling/2)
 }
 
-// wantFresh checks that the node of a challenge hears the leader.
-func wantFresh(m *wire.Message) error {
-	if age := leaderAge(m); age < 0 || age > sickAfter {
+// requireLeaderContact returns an error unless the node that sent a challenge has had recent contact with the leader.
+func requireLeaderContact(msg *wire.Message) error {
+	if age := parseLeaderAge(msg); age < 0 || age > unhealthyAfter {
 		return fmt.Errorf("gateway last heard the leader %v ago, like the one in use", age)
 	}
 	return nil

@@ -7,269 +7,282 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// receive takes what came in on a connection; what comes from one that was given up is ignored.
+// receive handles a message or error from a connection. It ignores connections that were already dropped.
 func (s *Session) receive(in inbound) {
-	l := in.l
-	if l != s.cur && l != s.cand {
+	l := in.link
+	if l != s.current && l != s.candidate {
 		return
 	}
 	if in.err != nil {
-		s.drop(l, in.err.Error())
+		s.dropLink(l, in.err.Error())
 		return
 	}
-	l.waiting = time.Time{}
-	m := in.msg
-	switch m.Type {
+	l.awaitingSince = time.Time{}
+	msg := in.msg
+	switch msg.Type {
 	case wire.TypeBeat:
-		l.age = leaderAge(m)
-		if m.URLs != "" {
-			s.learnURLs(m.URLs)
+		l.leaderAge = parseLeaderAge(msg)
+		if msg.URLs != "" {
+			s.updateURLs(msg.URLs)
 		}
-		s.waits.heard(m.Stay, s.now)
+		s.standby.extendStay(msg.Stay, s.now)
 	case wire.TypeRuns:
-		s.onRuns(l, m)
+		s.onRuns(l, msg)
 	case wire.TypeRefused:
-		s.onRefused(l, m)
+		s.onRefused(l, msg)
 	case wire.TypeRetry:
-		s.onRetry(l, m)
+		s.onRetry(l, msg)
 	case wire.TypeLaunch:
-		s.onLaunch(l, m)
+		s.onLaunch(l, msg)
 	default:
-		if place := l.at(m.Run); place != nil {
-			s.onUpdate(l, place, m)
+		if conn := l.connByOrdinal(msg.Run); conn != nil {
+			s.onTargetMessage(l, conn, msg)
 		}
 	}
 }
 
-// onUpdate takes a message about one target.
-func (s *Session) onUpdate(l *link, place *targetConn, m *wire.Message) {
-	t := place.t
-	if t.phase == phaseGone || t.disowned {
+// onTargetMessage handles a message about one target.
+func (s *Session) onTargetMessage(l *link, conn *targetConn, msg *wire.Message) {
+	t := conn.target
+	if t.phase == phaseDone || t.orphaned {
 		return
 	}
-	switch m.Type {
-	case wire.TypeGrant: // to a winner, who may ask again even where hello was refused
-		place.open, place.mayAsk, place.resumed = true, true, false
-		place.pos = max(place.pos, 1)
-		s.accept(l) // it may answer a resume
-		s.onGrant(t, m)
+	switch msg.Type {
+	case wire.TypeGrant:
+		// The grant holder may repeat its start request, even if hello was rejected.
+		conn.acceptsUpdates, conn.mayRequest, conn.resumePending = true, true, false
+		conn.nextSeq = max(conn.nextSeq, 1)
+		s.markAccepted(l) // a grant may also be the response to a resume
+		s.onGrant(t, msg)
 	case wire.TypeResumed:
-		place.resumed = false
-		s.accept(l)
-		s.onResumed(place, m)
+		conn.resumePending = false
+		s.markAccepted(l)
+		s.onResumed(conn, msg)
 	case wire.TypeAck:
-		s.onAck(place, m)
+		s.onAck(conn, msg)
 	case wire.TypeExpect:
-		s.onExpect(l, place, m)
+		s.onExpect(l, conn, msg)
 	case wire.TypeKill:
-		place.open = true // only winners are killed
-		s.onKill(t, time.Duration(m.GraceMS)*time.Millisecond)
+		conn.acceptsUpdates = true // only the grant holder receives a kill
+		s.onKill(t, time.Duration(msg.GraceMS)*time.Millisecond)
 	}
 }
 
-// onRuns takes hello's answer: what is listed may be asked for; what is past that, or not listed, is resumed.
-func (s *Session) onRuns(l *link, m *wire.Message) {
-	if !l.hello {
-		l.over = l.over || l.told
+// onRuns handles the response to hello. The listed runs may request a start. Targets that are past that stage, or are
+// not listed, are resumed.
+func (s *Session) onRuns(l *link, msg *wire.Message) {
+	if !l.helloPending {
+		l.drainAcked = l.drainAcked || l.drainSent
 		return
 	}
-	l.hello, s.told = false, true
-	s.accept(l)
-	s.shareLaunch()
-	if s.waits != nil {
-		s.onAwaited(l)
+	l.helloPending, s.gotRuns = false, true
+	s.markAccepted(l)
+	s.shareLaunchURLs()
+	if s.standby != nil {
+		s.onStandbyAccepted(l)
 		return
 	}
-	for _, e := range m.Runs {
-		s.place(l, s.learn(e, s.opts.Launch))
+	for _, entry := range msg.Runs {
+		s.attachForRequest(l, s.findOrAddTarget(entry, s.opts.Launch))
 	}
 	for _, t := range s.targets {
-		if l.connOf(t) == nil {
-			s.connFor(l, t)
+		if l.connByTarget(t) == nil {
+			s.attachForResume(l, t)
 		}
 	}
 }
 
-// place gives a target that may be asked for its place on a connection. What is past that is resumed there.
-func (s *Session) place(l *link, t *target) {
-	place := &targetConn{t: t, mayAsk: true}
-	if t.phase >= phaseDoubt && t.phase != phaseGone && !t.disowned {
-		place.resume = s.now
-	} else if t.phase == phaseAsk {
-		t.askOpen, t.askAt = false, s.now
+// attachForRequest attaches t to the connection and allows it to send start requests. If t is past that stage, it is
+// resumed instead.
+func (s *Session) attachForRequest(l *link, t *target) {
+	conn := &targetConn{target: t, mayRequest: true}
+	if t.phase >= phaseGrantUnknown && t.phase != phaseDone && !t.orphaned {
+		conn.resumeAt = s.now
+	} else if t.phase == phaseRequesting {
+		t.requestPending, t.nextRequestAt = false, s.now
 	}
-	l.add(place)
+	l.addConn(conn)
 }
 
-// onRefused takes a refusal: of hello before its answer, else of one target.
-func (s *Session) onRefused(l *link, m *wire.Message) {
-	if l.hello {
-		s.onHelloRefused(l, m)
+// onRefused handles a rejection. The rejection applies to hello if that is pending, and otherwise to one target.
+func (s *Session) onRefused(l *link, msg *wire.Message) {
+	if l.helloPending {
+		s.onHelloRefused(l, msg)
 		return
 	}
-	place := l.at(m.Run)
-	if place == nil {
+	conn := l.connByOrdinal(msg.Run)
+	if conn == nil {
 		return
 	}
-	t := place.t
+	t := conn.target
 	switch {
-	case t.phase == phaseGone || t.disowned:
-	case t.phase == phaseLocked || t.phase == phaseDoubt:
-		t.leave()
+	case t.phase == phaseDone || t.orphaned:
+	case t.phase == phaseLockFailed || t.phase == phaseGrantUnknown:
+		t.finish()
 	case t.phase >= phaseGranted:
-		s.disown(t, m.Text)
-	case !m.Final:
-		t.askOpen, t.askAt = false, s.now.Add(retryAfter(m))
-	case t.granted: // and never executed: that is worth more than the silence that the replicated state may rest on
-		place.open = true
-		s.decline(t, "refused when asked again: "+m.Text, codeNotStart, "")
-	case len(t.asks) > 1:
-		s.doubt(t)
+		s.markOrphaned(t, msg.Text)
+	case !msg.Final:
+		t.requestPending, t.nextRequestAt = false, s.now.Add(retryDelay(msg))
+	case t.granted:
+		// The command was granted but never executed. Decline it explicitly, because otherwise the cluster can only
+		// assume a result from the wrapper's silence.
+		conn.acceptsUpdates = true
+		s.decline(t, "refused when asked again: "+msg.Text, codeNotStarted, "")
+	case len(t.requestTimes) > 1:
+		s.markGrantUnknown(t)
 	default:
-		s.log.Info("refused", "run", t.entry.Run, "why", m.Text)
-		t.leave()
+		s.log.Info("refused", "run", t.entry.Run, "why", msg.Text)
+		t.finish()
 	}
 }
 
-// onHelloRefused ends the session, unless an ask of before a break may have been granted: that is then resumed.
-func (s *Session) onHelloRefused(l *link, m *wire.Message) {
-	s.log.Warn("hello refused", "url", l.url, "why", m.Text, "final", m.Final)
-	if !m.Final {
-		s.sentAway[l.url]++
-		s.drop(l, "refused: "+m.Text)
+// onHelloRefused handles a rejected hello. If the rejection is not final, the session tries another node. Otherwise all
+// targets end, except those with an earlier start request, which may have been granted and are therefore resumed.
+func (s *Session) onHelloRefused(l *link, msg *wire.Message) {
+	s.log.Warn("hello refused", "url", l.url, "why", msg.Text, "final", msg.Final)
+	if !msg.Final {
+		s.rejectionCounts[l.url]++
+		s.dropLink(l, "refused: "+msg.Text)
 		return
 	}
-	l.hello, l.waits, s.helloRefused = false, false, true
-	live := false
+	l.helloPending, l.registered, s.helloRejected = false, false, true
+	anyResumed := false
 	for _, t := range s.targets {
-		if len(t.asks) == 0 {
-			t.leave()
+		if len(t.requestTimes) == 0 {
+			t.finish()
 			continue
 		}
-		live = true
-		s.connFor(l, t)
+		anyResumed = true
+		s.attachForResume(l, t)
 	}
-	s.told = true
-	if live {
-		s.accept(l)
-	}
-}
-
-// onRetry asks the same again later.
-func (s *Session) onRetry(l *link, m *wire.Message) {
-	at := s.now.Add(retryAfter(m))
-	if l.hello {
-		l.retryAt = at
-		return
-	}
-	place := l.at(m.Run)
-	if place == nil {
-		return
-	}
-	switch t := place.t; {
-	case t.phase == phaseGone || t.disowned:
-	case place.resumed:
-		place.resumed, place.resume = false, at
-	case t.phase == phaseAsk:
-		t.askOpen, t.askAt = false, at
-	case t.phase == phaseLocked:
-		place.finalSent = false
+	s.gotRuns = true
+	if anyResumed {
+		s.markAccepted(l)
 	}
 }
 
-// onResumed takes the leader's word on a run that this wrapper may have won.
-func (s *Session) onResumed(place *targetConn, m *wire.Message) {
-	t := place.t
-	state, known := saltpeter.ParseTargetState(m.State)
+// onRetry schedules the message that the node could not process to be sent again later.
+func (s *Session) onRetry(l *link, msg *wire.Message) {
+	retryAt := s.now.Add(retryDelay(msg))
+	if l.helloPending {
+		l.helloRetryAt = retryAt
+		return
+	}
+	conn := l.connByOrdinal(msg.Run)
+	if conn == nil {
+		return
+	}
+	switch t := conn.target; {
+	case t.phase == phaseDone || t.orphaned:
+	case conn.resumePending:
+		conn.resumePending, conn.resumeAt = false, retryAt
+	case t.phase == phaseRequesting:
+		t.requestPending, t.nextRequestAt = false, retryAt
+	case t.phase == phaseLockFailed:
+		conn.finalSent = false
+	}
+}
+
+// onResumed handles the leader's response to a resume, for a run whose grant this wrapper may hold.
+func (s *Session) onResumed(conn *targetConn, msg *wire.Message) {
+	t := conn.target
+	state, known := saltpeter.ParseTargetState(msg.State)
 	switch {
 	case t.phase < phaseGranted:
-		s.onResumedUnstarted(place, m, state, known)
-	case m.State == wire.StateUnknown:
-		s.disown(t, "unknown run")
-	case m.Done && t.phase == phaseFinal:
-		t.leave()
-	case m.Done:
-		s.disown(t, "the record has the last update of another")
+		s.onResumedUnstarted(conn, msg, state, known)
+	case msg.State == wire.StateUnknown:
+		s.markOrphaned(t, "unknown run")
+	case msg.Done && t.phase == phaseFinal:
+		t.finish()
+	case msg.Done:
+		s.markOrphaned(t, "the record has the last update of another")
 	default:
-		place.open = true
-		place.pos, place.low = max(m.Next, 1), m.Next
-		if t.out != nil {
-			t.out.ack(m.Next)
+		conn.acceptsUpdates = true
+		conn.nextSeq, conn.ackedSeq = max(msg.Next, 1), msg.Next
+		if t.output != nil {
+			t.output.ack(msg.Next)
 		}
-		if m.Kill {
-			s.onKill(t, time.Duration(m.GraceMS)*time.Millisecond)
+		if msg.Kill {
+			s.onKill(t, time.Duration(msg.GraceMS)*time.Millisecond)
 		}
 	}
 }
 
-// onResumedUnstarted takes the leader's word on a run that has not started here.
-func (s *Session) onResumedUnstarted(place *targetConn, m *wire.Message, state saltpeter.TargetState, known bool) {
-	t := place.t
+// onResumedUnstarted handles the leader's response to a resume, for a run whose command has not started on this
+// machine.
+func (s *Session) onResumedUnstarted(conn *targetConn, msg *wire.Message, state saltpeter.TargetState, known bool) {
+	t := conn.target
 	switch {
-	case !known || m.Done:
-		t.leave()
-	case state.Final() && (t.granted || m.Next > 0): // only a winner is told a number
-		place.open = true
-		s.decline(t, "the run was over before it started", codeNotStart, "")
+	case !known || msg.Done:
+		t.finish()
+	case state.Final() && (t.granted || msg.Next > 0):
+		// Only the grant holder is sent a sequence number.
+		conn.acceptsUpdates = true
+		s.decline(t, "the run was over before it started", codeNotStarted, "")
 	case state.Final():
-		t.leave()
-	case m.Kill:
-		place.open = true
+		t.finish()
+	case msg.Kill:
+		conn.acceptsUpdates = true
 		s.decline(t, "killed before it started", codeKilled, wire.CauseKill)
-	case t.phase == phaseDoubt:
-		t.leave()
-	case state == saltpeter.Granted: // its grant follows; should it not, an ask brings it
-		place.mayAsk, place.open = true, true
-		t.askOpen, t.askAt = false, s.now.Add(time.Second)
-	case s.helloRefused || s.waits != nil: // never granted, and there is no asking without hello, or where no wrapper may wait
-		t.leave()
+	case t.phase == phaseGrantUnknown:
+		t.finish()
+	case state == saltpeter.Granted:
+		// The grant should follow. If it doesn't, another start request fetches it.
+		conn.mayRequest, conn.acceptsUpdates = true, true
+		t.requestPending, t.nextRequestAt = false, s.now.Add(time.Second)
+	case s.helloRejected || s.standby != nil:
+		// The run was never granted. A start can't be requested without an accepted hello, or from a node that doesn't
+		// support standby wrappers.
+		t.finish()
 	default:
-		place.mayAsk = true
-		t.askOpen, t.askAt = false, s.now
+		conn.mayRequest = true
+		t.requestPending, t.nextRequestAt = false, s.now
 	}
 }
 
-// onAck forgets what is in the replicated state.
-func (s *Session) onAck(place *targetConn, m *wire.Message) {
-	t := place.t
-	if t.out != nil && m.Next > 0 {
-		t.out.ack(m.Next)
-		place.low = max(place.low, min(m.Next, t.out.store.next))
-		place.pos = max(place.pos, place.low)
+// onAck discards the output that is now in the replicated state, and finishes the target if its final update was
+// acknowledged.
+func (s *Session) onAck(conn *targetConn, msg *wire.Message) {
+	t := conn.target
+	if t.output != nil && msg.Next > 0 {
+		t.output.ack(msg.Next)
+		conn.ackedSeq = max(conn.ackedSeq, min(msg.Next, t.output.frameBuffer.nextSeq))
+		conn.nextSeq = max(conn.nextSeq, conn.ackedSeq)
 	}
-	t.startedAcked = t.startedAcked || m.Started
-	if t.phase == phaseLocked || (m.Ended && t.phase == phaseFinal) {
-		t.leave()
+	t.startedAcked = t.startedAcked || msg.Started
+	if t.phase == phaseLockFailed || (msg.Ended && t.phase == phaseFinal) {
+		t.finish()
 	}
 }
 
-// onExpect goes back to the number that the gateway wants, unless that was overtaken by its own ack.
-func (s *Session) onExpect(l *link, place *targetConn, m *wire.Message) {
-	if place.t.out == nil || m.Next == 0 || m.Next < place.low || m.Next > place.t.out.store.next {
+// onExpect rewinds the output to the sequence number that the gateway expects, unless the gateway has already
+// acknowledged that frame.
+func (s *Session) onExpect(l *link, conn *targetConn, msg *wire.Message) {
+	if conn.target.output == nil || msg.Next == 0 || msg.Next < conn.ackedSeq || msg.Next > conn.target.output.frameBuffer.nextSeq {
 		return
 	}
-	place.pos, place.finalSent = m.Next, false
-	if l.next != nil && l.next.msg == nil && l.next.frame.Run == m.Run {
-		l.next = nil
+	conn.nextSeq, conn.finalSent = msg.Next, false
+	if l.nextItem != nil && l.nextItem.msg == nil && l.nextItem.frame.Run == msg.Run {
+		l.nextItem = nil
 	}
 }
 
-// onKill ends a command, or keeps it from starting.
+// onKill terminates the target's command, or prevents it from starting.
 func (s *Session) onKill(t *target, grace time.Duration) {
 	switch t.phase {
-	case phaseNew, phaseLock, phaseLocked:
-		t.leave()
-	case phaseAsk, phaseDoubt, phaseGranted:
+	case phaseNew, phaseAwaitLock, phaseLockFailed:
+		t.finish()
+	case phaseRequesting, phaseGrantUnknown, phaseGranted:
 		s.decline(t, "killed before it started", codeKilled, wire.CauseKill)
-	case phasePrepare, phaseRun:
-		t.work.kill(grace)
+	case phasePreparing, phaseRunning:
+		t.execution.kill(grace)
 	}
 }
 
-// retryAfter reads after which pause to ask again.
-func retryAfter(m *wire.Message) time.Duration {
-	if m.AfterMS <= 0 {
-		return defaultRetry
+// retryDelay returns the delay that msg requests before a retry, clamped between minRetryDelay and maxRetryDelay.
+func retryDelay(msg *wire.Message) time.Duration {
+	if msg.AfterMS <= 0 {
+		return defaultRetryDelay
 	}
-	return min(max(time.Duration(m.AfterMS)*time.Millisecond, minRetry), maxRetry)
+	return min(max(time.Duration(msg.AfterMS)*time.Millisecond, minRetryDelay), maxRetryDelay)
 }

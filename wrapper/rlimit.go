@@ -17,31 +17,31 @@ import (
 // prlimitFunc is the signature of unix.Prlimit, which tests replace.
 type prlimitFunc func(pid, resource int, limit, old *unix.Rlimit) error
 
-// setLimit sets the soft and hard limit of a process.
+// setRlimit sets the soft and hard limit of a process.
 //
-// Linux has no unlimited nofile, so that means the highest value that can be set: fs.nr_open, or without
-// CAP_SYS_RESOURCE the current hard limit.
-func setLimit(pid int, l limit, prlimit prlimitFunc) error {
-	resource := resources[l.Name]
+// Linux has no unlimited nofile, so an unlimited value means the highest one that can be set. That is fs.nr_open, or
+// the current hard limit if the wrapper lacks CAP_SYS_RESOURCE.
+func setRlimit(pid int, limit rlimit, prlimit prlimitFunc) error {
+	resource := rlimitResources[limit.Name]
 	set := func(value uint64) error { return prlimit(pid, resource, &unix.Rlimit{Cur: value, Max: value}, nil) }
-	err := set(l.Most)
+	err := set(limit.Value)
 	var current unix.Rlimit
 	if !errors.Is(err, unix.EPERM) || prlimit(pid, resource, nil, &current) != nil {
 		return err
 	}
 	if resource == unix.RLIMIT_NOFILE {
 		ceiling := maxOpenFiles()
-		if l.Most == unix.RLIM_INFINITY {
+		if limit.Value == unix.RLIM_INFINITY {
 			if set(ceiling) == nil {
 				return nil
 			}
 			return set(min(ceiling, current.Max))
 		}
-		if l.Most > ceiling {
+		if limit.Value > ceiling {
 			return fmt.Errorf("%w: the machine's fs.nr_open is %d", err, ceiling)
 		}
 	}
-	if l.Most > current.Max {
+	if limit.Value > current.Max {
 		return fmt.Errorf("%w: raising it above the minion's hard limit of %d needs CAP_SYS_RESOURCE", err, current.Max)
 	}
 	return err
@@ -56,11 +56,12 @@ func maxOpenFiles() uint64 {
 	return 1 << 20
 }
 
-// exceededLimit returns a remark that names the limit which explains a command's exit code, or "" if none does.
-// cpuTime includes the children that the command waited for.
+// explainExceededLimit returns a message that names the limit that explains a command's exit code, or "" if no limit
+// does. cpuTime includes the children that the command waited for.
 //
-// The kernel does not report why it sent a signal, and a shell passes on a child's signal only as 128 plus its number.
-func exceededLimit(limits saltpeter.Limits, code int, cpuTime time.Duration) string {
+// The result is a guess. The kernel does not report why it sent a signal, and a shell passes on a child's signal only
+// as 128 plus its number.
+func explainExceededLimit(limits saltpeter.Limits, code int, cpuTime time.Duration) string {
 	isSet := func(name string) bool {
 		value, ok := limits[name]
 		return ok && value != saltpeter.Unlimited

@@ -11,62 +11,62 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-func TestSetLimit(t *testing.T) {
+func TestSetRlimit(t *testing.T) {
 	ceiling := maxOpenFiles()
-	for _, c := range []struct {
-		limit      limit
+	for _, tt := range []struct {
+		limit      rlimit
 		privileged bool
 		want       uint64
 		wantErr    string
 	}{
-		{limit{"nofile", unix.RLIM_INFINITY}, true, ceiling, ""},
-		{limit{"nofile", unix.RLIM_INFINITY}, false, 50, ""},
-		{limit{"nofile", 60}, true, 60, ""},
-		{limit{"nofile", 60}, false, 0, "hard limit of 50"},
-		{limit{"nofile", ceiling + 1}, true, 0, fmt.Sprint("fs.nr_open is ", ceiling)},
-		{limit{"memlock", unix.RLIM_INFINITY}, true, unix.RLIM_INFINITY, ""},
-		{limit{"memlock", unix.RLIM_INFINITY}, false, 0, "hard limit of 50"},
+		{rlimit{"nofile", unix.RLIM_INFINITY}, true, ceiling, ""},
+		{rlimit{"nofile", unix.RLIM_INFINITY}, false, 50, ""},
+		{rlimit{"nofile", 60}, true, 60, ""},
+		{rlimit{"nofile", 60}, false, 0, "hard limit of 50"},
+		{rlimit{"nofile", ceiling + 1}, true, 0, fmt.Sprint("fs.nr_open is ", ceiling)},
+		{rlimit{"memlock", unix.RLIM_INFINITY}, true, unix.RLIM_INFINITY, ""},
+		{rlimit{"memlock", unix.RLIM_INFINITY}, false, 0, "hard limit of 50"},
 	} {
 		current := unix.Rlimit{Cur: 10, Max: 50}
-		err := setLimit(1, c.limit, func(_, resource int, value, old *unix.Rlimit) error {
+		err := setRlimit(1, tt.limit, func(_, resource int, value, old *unix.Rlimit) error {
 			if old != nil {
 				*old = current
 				return nil
 			}
 			aboveCeiling := resource == unix.RLIMIT_NOFILE && value.Max > ceiling
-			if aboveCeiling || (value.Max > current.Max && !c.privileged) {
+			if aboveCeiling || (value.Max > current.Max && !tt.privileged) {
 				return unix.EPERM
 			}
 			current = *value
 			return nil
 		})
-		if c.wantErr != "" {
-			if err == nil || !strings.Contains(err.Error(), c.wantErr) {
-				t.Errorf("%+v: got %v", c, err)
+		if tt.wantErr != "" {
+			if err == nil || !strings.Contains(err.Error(), tt.wantErr) {
+				t.Errorf("%+v: got %v", tt, err)
 			}
-		} else if err != nil || current != (unix.Rlimit{Cur: c.want, Max: c.want}) {
-			t.Errorf("%+v: got %+v, %v", c, current, err)
+		} else if err != nil || current != (unix.Rlimit{Cur: tt.want, Max: tt.want}) {
+			t.Errorf("%+v: got %+v, %v", tt, current, err)
 		}
 	}
 }
 
-func TestUnlimitedNofileStarts(t *testing.T) {
+func TestPrepareAcceptsUnlimitedNofile(t *testing.T) {
 	var own unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &own); err != nil {
 		t.Fatal(err)
 	}
 	spec := &saltpeter.Spec{Script: "ulimit -n", Limits: saltpeter.Limits{"nofile": saltpeter.Unlimited}}
-	for _, holds := range []bool{true, false} {
-		got, err := written(t, &processExecutor{holds: holds, self: selfChild()}, spec)
+	for _, usePtrace := range []bool{true, false} {
+		got, err := runAndReadOutput(t, &processExecutor{usePtrace: usePtrace, childCommand: selfChildCommand()}, spec)
 		if err != nil || (got != fmt.Sprintln(maxOpenFiles()) && got != fmt.Sprintln(own.Max)) {
-			t.Errorf("holds %v: got %q, %v", holds, got, err)
+			t.Errorf("holds %v: got %q, %v", usePtrace, got, err)
 		}
 	}
 }
 
-func TestExceededLimit(t *testing.T) {
+func TestExplainExceededLimit(t *testing.T) {
 	both := saltpeter.Limits{"cpu": 60, "memory": 1 << 30}
-	for _, c := range []struct {
+	for _, tt := range []struct {
 		limits  saltpeter.Limits
 		code    int
 		cpuTime time.Duration
@@ -82,24 +82,24 @@ func TestExceededLimit(t *testing.T) {
 		{saltpeter.Limits{"stack": 1 << 16}, 139, 0, "(limits: stack)"},
 		{nil, 137, time.Hour, ""},
 	} {
-		got := exceededLimit(c.limits, c.code, c.cpuTime)
-		if !strings.HasSuffix(got, c.want) || (got == "") != (c.want == "") {
-			t.Errorf("%+v: got %q", c, got)
+		got := explainExceededLimit(tt.limits, tt.code, tt.cpuTime)
+		if !strings.HasSuffix(got, tt.want) || (got == "") != (tt.want == "") {
+			t.Errorf("%+v: got %q", tt, got)
 		}
 	}
 }
 
-func TestExecutionNamesTheExceededLimit(t *testing.T) {
-	for name, c := range map[string]struct {
+func TestExecutionReportsExceededLimit(t *testing.T) {
+	for name, tt := range map[string]struct {
 		command string
 		value   int64
 	}{
 		"cpu":   {"(while :; do :; done); exit $?", 1},
 		"fsize": {"echo text > file", 0},
 	} {
-		spec := newSpec(c.command)
-		spec.Cwd, spec.Limits = t.TempDir(), saltpeter.Limits{name: c.value, "core": 0}
-		if r := execute(t, spec); r.ended == nil || !strings.HasSuffix(r.ended.text, "(limits: "+name+")") {
+		spec := newSpec(tt.command)
+		spec.Cwd, spec.Limits = t.TempDir(), saltpeter.Limits{name: tt.value, "core": 0}
+		if r := runTestExecution(t, spec); r.ended == nil || !strings.HasSuffix(r.ended.text, "(limits: "+name+")") {
 			t.Errorf("%s: ended %+v, declined %+v", name, r.ended, r.declined)
 		}
 	}

@@ -16,15 +16,15 @@ import (
 	"github.com/syscollective/saltpeter/wrapper/internal/envfile"
 )
 
-// maxSecretFile is the size limit of a file with secrets, in bytes.
-const maxSecretFile = 1 << 20
+// maxSecretFileSize is the size limit of a file with secrets, in bytes.
+const maxSecretFileSize = 1 << 20
 
-// maxVariable is Linux's limit for NAME=VALUE and its closing NUL (MAX_ARG_STRLEN): 128 KiB with 4 KiB pages.
-var maxVariable = 32 * os.Getpagesize()
+// maxVariableSize is Linux's limit for NAME=VALUE and its closing NUL (MAX_ARG_STRLEN): 128 KiB with 4 KiB pages.
+var maxVariableSize = 32 * os.Getpagesize()
 
-// findSecrets reads the secrets on this machine, and returns their values by variable name.
+// readSecrets reads the secrets on this machine, and returns their values by variable name.
 // An error names the secret, but never a value.
-func findSecrets(ctx context.Context, secrets map[string]saltpeter.Secret, saltDir string) (map[string]string, error) {
+func readSecrets(ctx context.Context, secrets map[string]saltpeter.Secret, saltDir string) (map[string]string, error) {
 	values := make(map[string]string, len(secrets))
 	pillarKeys := make(map[string]string) // by variable name
 	names := slices.Sorted(maps.Keys(secrets))
@@ -46,21 +46,21 @@ func findSecrets(ctx context.Context, secrets map[string]saltpeter.Secret, saltD
 	}
 	maps.Copy(values, fromPillar)
 	for _, name := range names {
-		if err := checkVariable(name, values[name]); err != nil {
+		if err := validateVariable(name, values[name]); err != nil {
 			return nil, fmt.Errorf("secret %s: %w", name, err)
 		}
 	}
 	return values, nil
 }
 
-// checkVariable returns an error if value can't be passed in the environment.
-func checkVariable(name, value string) error {
+// validateVariable returns an error if value can't be passed in the environment.
+func validateVariable(name, value string) error {
 	if strings.ContainsRune(value, 0) {
 		return errors.New("holds a NUL character")
 	}
-	if len(name)+len("=\x00")+len(value) > maxVariable {
+	if len(name)+len("=\x00")+len(value) > maxVariableSize {
 		return fmt.Errorf("is too long for an environment variable (%d KiB with its name): "+
-			"let the command read it from a file", maxVariable>>10)
+			"let the command read it from a file", maxVariableSize>>10)
 	}
 	return nil
 }
@@ -116,11 +116,11 @@ func readSecretFile(path string) (string, error) {
 		return "", err
 	}
 	defer f.Close()
-	content, err := io.ReadAll(io.LimitReader(f, maxSecretFile+1))
+	content, err := io.ReadAll(io.LimitReader(f, maxSecretFileSize+1))
 	if err != nil {
 		return "", err
 	}
-	if len(content) > maxSecretFile {
+	if len(content) > maxSecretFileSize {
 		return "", errors.New("is larger than 1 MiB")
 	}
 	text := strings.TrimPrefix(string(content), "\ufeff")

@@ -14,10 +14,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// checkSecret checks the value that findSecrets returns for a secret named A, or its error if wantErr is set.
-func checkSecret(t *testing.T, secret saltpeter.Secret, want, wantErr string) {
+// assertSecret checks the value that readSecrets returns for a secret named A, or its error if wantErr is set.
+func assertSecret(t *testing.T, secret saltpeter.Secret, want, wantErr string) {
 	t.Helper()
-	got, err := findSecrets(t.Context(), map[string]saltpeter.Secret{"A": secret}, "")
+	got, err := readSecrets(t.Context(), map[string]saltpeter.Secret{"A": secret}, "")
 	if wantErr == "" {
 		if err != nil || got["A"] != want {
 			t.Errorf("%+v: got %.50q, %v; want %.50q", secret, got["A"], err, want)
@@ -31,9 +31,9 @@ func checkSecret(t *testing.T, secret saltpeter.Secret, want, wantErr string) {
 	}
 }
 
-func TestFindSecretsInFiles(t *testing.T) {
+func TestReadSecretsFromFiles(t *testing.T) {
 	dir := t.TempDir()
-	put := func(name, text string) string {
+	writeFile := func(name, text string) string {
 		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -47,40 +47,41 @@ func TestFindSecretsInFiles(t *testing.T) {
 	if err := os.Symlink("plain", link); err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range []struct {
+	for _, tt := range []struct {
 		secret    saltpeter.Secret
 		want, err string
 	}{
-		{saltpeter.Secret{File: put("plain", "hunter22\n")}, "hunter22", ""},
+		{saltpeter.Secret{File: writeFile("plain", "hunter22\n")}, "hunter22", ""},
 		{saltpeter.Secret{File: link}, "hunter22", ""},
-		{saltpeter.Secret{File: put("windows", "\ufeffline 1\r\nline 2\r\n")}, "line 1\r\nline 2", ""},
-		{saltpeter.Secret{File: put("empty", "\ufeff\n")}, "", dir + "/empty: is empty"},
+		{saltpeter.Secret{File: writeFile("windows", "\ufeffline 1\r\nline 2\r\n")}, "line 1\r\nline 2", ""},
+		{saltpeter.Secret{File: writeFile("empty", "\ufeff\n")}, "", dir + "/empty: is empty"},
 		{saltpeter.Secret{File: dir + "/none"}, "", "A: " + dir + "/none: no such file or directory"},
-		{saltpeter.Secret{File: put("nul", "hunter\x00b")}, "", "NUL"},
-		{saltpeter.Secret{File: put("huge", strings.Repeat("x", maxSecretFile+1))}, "", "larger than 1 MiB"},
+		{saltpeter.Secret{File: writeFile("nul", "hunter\x00b")}, "", "NUL"},
+		{saltpeter.Secret{File: writeFile("huge", strings.Repeat("x", maxSecretFileSize+1))}, "", "larger than 1 MiB"},
 		{saltpeter.Secret{File: pipe}, "", pipe + ": is not a regular file"},
 		{saltpeter.Secret{File: os.DevNull}, "", "is not a regular file"},
 		{saltpeter.Secret{EnvFile: pipe}, "", "is not a regular file"},
-		{saltpeter.Secret{EnvFile: put("env", "\ufeffA=\"hunter\\$2\" # new\r\nB=2\r\n")}, "hunter$2", ""},
-		{saltpeter.Secret{EnvFile: put("words", "\nA=hunter two\n")}, "", dir + "/words: line 2: "},
-		{saltpeter.Secret{EnvFile: put("other", "AA=1\n")}, "", "has no line A="},
+		{saltpeter.Secret{EnvFile: writeFile("env", "\ufeffA=\"hunter\\$2\" # new\r\nB=2\r\n")}, "hunter$2", ""},
+		{saltpeter.Secret{EnvFile: writeFile("words", "\nA=hunter two\n")}, "", dir + "/words: line 2: "},
+		{saltpeter.Secret{EnvFile: writeFile("other", "AA=1\n")}, "", "has no line A="},
 	} {
-		checkSecret(t, c.secret, c.want, c.err)
+		assertSecret(t, tt.secret, tt.want, tt.err)
 	}
 }
 
-func TestCheckVariableAgreesWithTheKernel(t *testing.T) {
-	longest := strings.Repeat("x", maxVariable-len("KEY=\x00"))
+func TestValidateVariableMatchesKernelLimit(t *testing.T) {
+	longest := strings.Repeat("x", maxVariableSize-len("KEY=\x00"))
 	for value, fits := range map[string]bool{longest: true, longest + "x": false} {
-		_, err := written(t, testExecutor(), &saltpeter.Spec{Command: ":", Env: map[string]string{"KEY": value}})
-		if checkErr := checkVariable("KEY", value); (err == nil) != fits || (checkErr == nil) != fits {
+		_, err := runAndReadOutput(t, newTestExecutor(), &saltpeter.Spec{Command: ":", Env: map[string]string{"KEY": value}})
+		if checkErr := validateVariable("KEY", value); (err == nil) != fits || (checkErr == nil) != fits {
 			t.Errorf("%d bytes: the start returns %v, and the check %v", len(value), err, checkErr)
 		}
 	}
 }
 
-// fakeSaltCall puts a salt-call that runs script first in PATH. The real one is tested in integration/salt.
-func fakeSaltCall(t *testing.T, script string) {
+// installFakeSaltCall puts a salt-call that runs script at the front of PATH. The real one is tested in
+// integration/salt.
+func installFakeSaltCall(t *testing.T, script string) {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "salt-call"), []byte("#!/bin/sh\n"+script+"\n"), 0o700); err != nil {
@@ -89,8 +90,8 @@ func fakeSaltCall(t *testing.T, script string) {
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 }
 
-func TestFindSecretsInPillar(t *testing.T) {
-	for _, c := range []struct{ script, want, err string }{
+func TestReadSecretsFromPillar(t *testing.T) {
+	for _, tt := range []struct{ script, want, err string }{
 		{`echo noise; echo '{"values": ["hunter22"]}' >&3`, "hunter22", ""},
 		{`echo '{"values": [12345678901234567890]}' >&3`, "12345678901234567890", ""},
 		{`[ "$1" = --no-return-event ] && echo '{"values": [true]}' >&3`, "true", ""},
@@ -104,26 +105,26 @@ func TestFindSecretsInPillar(t *testing.T) {
 		{`printf '"' >&3; tr '\0' x </dev/zero >&3`, "", "ask for the pillar"},
 		{`echo hunter22 >&2; exit 1`, "", "exit status 1"},
 	} {
-		fakeSaltCall(t, c.script)
-		checkSecret(t, saltpeter.Secret{Pillar: "a:b"}, c.want, c.err)
+		installFakeSaltCall(t, tt.script)
+		assertSecret(t, saltpeter.Secret{Pillar: "a:b"}, tt.want, tt.err)
 	}
 }
 
-func TestKillEndsTheWaitForASecret(t *testing.T) {
+func TestKillInterruptsSecretLookup(t *testing.T) {
 	pipe := filepath.Join(t.TempDir(), "pipe")
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	fakeSaltCall(t, "sleep 600 >"+pipe+" & wait")
+	installFakeSaltCall(t, "sleep 600 >"+pipe+" & wait")
 	spec := newSpec("true")
 	spec.Secrets = map[string]saltpeter.Secret{"A": {Pillar: "a"}}
-	h := begin(t, spec, testExecutor())
+	h := startTestExecution(t, spec, newTestExecutor())
 	fromChild, err := os.Open(pipe) // returns once salt-call's child runs
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer fromChild.Close()
-	h.x.kill(0)
+	h.execution.kill(0)
 	if r := h.wait(t); r.declined == nil || r.declined.code != codeKilled || r.declined.cause != wire.CauseKill {
 		t.Errorf("got %+v", r.declined)
 	}
@@ -132,7 +133,7 @@ func TestKillEndsTheWaitForASecret(t *testing.T) {
 	}
 }
 
-func TestAwaitResultLeavesAReadThatHangs(t *testing.T) {
+func TestAwaitResultAbandonsHungRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), saltpeter.MaxExecWithin)
 		defer cancel()

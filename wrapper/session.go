@@ -17,332 +17,348 @@ import (
 )
 
 const (
-	askLimit     = 15 * time.Minute // asking to start ends, whatever the window says
-	askAgain     = 5 * time.Second  // an ask without an answer is repeated, under a new number
-	askPause     = time.Second      // at least, between an ask and one that its answer makes necessary
-	defaultBeat  = 5 * time.Second
-	sickAfter    = 10 * time.Second    // silence of a gateway, or its leader's age, that makes a wrapper try other nodes
-	keepFinal    = 30 * 24 * time.Hour // a last update that no node has taken by then is not kept for longer
-	lockedWait   = 5 * time.Second     // for the answer to "locked"
-	frameWindow  = 32                  // numbers that may be on their way without an ack
-	minRetry     = 50 * time.Millisecond
-	maxRetry     = 10 * time.Second
-	defaultRetry = 500 * time.Millisecond
+	maxRequestPeriod         = 15 * time.Minute // start requests end after this, even if the start window is still open
+	requestTimeout           = 5 * time.Second  // an unanswered start request is repeated after this, with a new number
+	minRequestInterval       = time.Second      // between a start request and the one that follows an unusable grant
+	defaultHeartbeatInterval = 5 * time.Second
+	unhealthyAfter           = 10 * time.Second    // a gateway's silence or leader age above this triggers a search for another node
+	finalUpdateTimeout       = 30 * 24 * time.Hour // how long to keep trying to deliver a final update
+	lockedAckTimeout         = 5 * time.Second     // how long to wait for the response to a "locked" message
+	maxUnackedFrames         = 32                  // sequence numbers that may be in flight
+	minRetryDelay            = 50 * time.Millisecond
+	maxRetryDelay            = 10 * time.Second
+	defaultRetryDelay        = 500 * time.Millisecond
 )
 
-// Parts are what a session is composed of.
+// Parts holds the dependencies of a Session.
 type Parts struct {
 	Dialer   Dialer
 	Locker   Locker
 	Journal  Journal
 	Executor Executor
-	// Boot reads CLOCK_BOOTTIME.
+	// Boot returns the current CLOCK_BOOTTIME.
 	Boot func() time.Duration
-	// Temp makes a file without a name, for output that doesn't fit in memory.
+	// Temp creates an unlinked temporary file, for output that doesn't fit in memory.
 	Temp func() (*os.File, error)
-	// Stop, if not nil, asks the session to give up what it has not started. It never ends a command.
+	// Stop receives signals that make the session abandon the runs that it has not started. A signal never ends a
+	// command. Stop may be nil.
 	Stop <-chan os.Signal
-	// Gateways is what this machine's wrappers know together; nil = nothing.
+	// Gateways shares gateway URLs between the wrappers on this machine. It may be nil.
 	Gateways Gateways
-	// Succession is for a wrapper that waits; nil = it has none.
+	// Succession starts the next standby wrapper. If it is nil, a standby wrapper never hands over.
 	Succession Handover
-	// Minion is who started the wrapper; nil = unknown, or no minion.
+	// Minion tracks the name of the Salt minion that started the wrapper. It is nil if there is no minion, or it is
+	// unknown.
 	Minion Minion
 }
 
-// About is what a wrapper tells of its machine and itself.
+// About describes the wrapper and its host to the gateway.
 type About struct {
 	BootID string
 	Host   string
 	Build  string
 }
 
-// Session is one wrapper's work, from hello to the last update of its last run. One that waits takes its machine's launches as they come.
+// Session is the work of one wrapper, from its hello to the final update of its last run. An ordinary session serves a
+// single launch. A standby wrapper's session accepts its machine's launches as they arrive.
 type Session struct {
-	opts   *Options
-	parts  Parts
-	about  About
-	log    *slog.Logger
-	secret [sha256.Size]byte
-	nonce  [sha256.Size]byte
-	remark string   // of the journal, for hello
-	waits  *waiting // nil where it was started for one launch
+	opts          *Options
+	deps          Parts
+	hostInfo      About
+	log           *slog.Logger
+	secret        [sha256.Size]byte
+	nonce         [sha256.Size]byte
+	orphanWarning string        // lists the journal's orphaned commands, for the gateway
+	standby       *standbyState // nil unless this is a standby wrapper
 
-	targets []*target
-	told    bool // a gateway has said which runs there are
-	over    bool // asking to start has ended
-	stopped bool // this process was asked to stop: nothing is started any more
-	// helloRefused says that hello is useless, but that a run may have been granted before.
-	helloRefused bool
+	targets       []*target
+	gotRuns       bool // a gateway has listed the runs, or has finally rejected hello
+	windowExpired bool // the start window ended before gotRuns was set
+	stopRequested bool // a stop signal arrived, so no more commands may start
+	// helloRejected reports that a gateway has rejected hello for good. A run may still have been granted earlier.
+	helloRejected bool
 
-	cur, cand *link // the connection in use, and one that may take its place
-	dialing   bool
-	dialAt    time.Time
-	tries     int
-	urls      []string       // of gateways: the launch's, and those that a node has told since
-	sentAway  map[string]int // how often the node at a URL said that another should be asked
-	beat      time.Duration
+	current, candidate *link // the connection in use, and one that may replace it
+	dialing            bool
+	nextDialAt         time.Time
+	dialAttempts       int
+	urls               []string       // gateway URLs from the launch, and those reported since
+	rejectionCounts    map[string]int // by URL: how often the node sent this wrapper to another node
+	heartbeatInterval  time.Duration
 
-	began    time.Time
-	now      time.Time // of this turn of the loop
-	wake     time.Time // when the next turn is due at the latest
-	counted  time.Duration
-	lastTick time.Time
-	turn     int // for fairness between targets
-	logs     logFiles
+	startedAt time.Time
+	now       time.Time // the time of the current loop iteration
+	wakeAt    time.Time // the latest time for the next loop iteration
+	// healthyTime is the total time spent connected to a healthy node. Start windows are measured on it.
+	healthyTime          time.Duration
+	healthyTimeUpdatedAt time.Time
+	nextTargetIndex      int // round-robin position for sending updates
+	logWriter            jobLogWriter
 
-	inbound chan inbound
-	dialed  chan raceResult
-	events  chan event
-	chunks  chan chunk
-	wg      sync.WaitGroup
+	inbound     chan inbound
+	dialResults chan dialResult
+	events      chan event
+	chunks      chan chunk
+	wg          sync.WaitGroup
 }
 
-// NewSession makes a session and draws its secret.
-func NewSession(opts *Options, parts Parts, about About, log *slog.Logger) *Session {
+// NewSession returns a session with a new random secret.
+func NewSession(opts *Options, deps Parts, hostInfo About, log *slog.Logger) *Session {
 	s := &Session{
-		opts: opts, parts: parts, about: about, log: log, beat: defaultBeat, urls: opts.URLs, sentAway: make(map[string]int),
-		inbound: make(chan inbound), dialed: make(chan raceResult), events: make(chan event), chunks: make(chan chunk),
+		opts: opts, deps: deps, hostInfo: hostInfo, log: log, heartbeatInterval: defaultHeartbeatInterval, urls: opts.URLs, rejectionCounts: make(map[string]int),
+		inbound: make(chan inbound), dialResults: make(chan dialResult), events: make(chan event), chunks: make(chan chunk),
 	}
 	if opts.Waits {
-		s.waits = new(waiting)
+		s.standby = new(standbyState)
 	}
-	rand.Read(s.secret[:]) // never fails: crypto/rand ends the process instead
+	rand.Read(s.secret[:]) // never fails; crypto/rand crashes the process instead
 	s.nonce = sha256.Sum256(s.secret[:])
 	return s
 }
 
-// Run works until every run of the launch has its last update in the replicated state, or needs none. When ctx ends before, it kills
-// what it runs.
+// Run runs the session until every run has its final update in the replicated state, or needs none. If ctx is canceled
+// first, Run kills the running commands and returns the context's error.
 func (s *Session) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer s.close()
 	defer s.wg.Wait()
 	defer cancel()
-	s.began = time.Now()
-	s.lastTick = s.began
-	s.remark = s.orphans()
-	s.beginWaiting()
+	s.startedAt = time.Now()
+	s.healthyTimeUpdatedAt = s.startedAt
+	s.orphanWarning = s.describeOrphans()
+	s.initStandby()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
 		s.now = time.Now()
-		s.wake = s.now.Add(time.Hour)
-		s.tend(ctx)
+		s.wakeAt = s.now.Add(time.Hour)
+		s.step(ctx)
 		if s.finished() {
 			return nil
 		}
-		timer.Reset(s.wake.Sub(s.now))
-		curOut, curItem := s.cur.offer(s)
-		candOut, candItem := s.cand.offer(nil)
-		var do func()
+		timer.Reset(s.wakeAt.Sub(s.now))
+		currentOut, currentItem := s.current.nextSend(s)
+		candidateOut, candidateItem := s.candidate.nextSend(nil)
+		var handle func()
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-timer.C:
-		case curOut <- curItem:
-			s.cur.next = nil
-		case candOut <- candItem:
-			s.cand.next = nil
+		case currentOut <- currentItem:
+			s.current.nextItem = nil
+		case candidateOut <- candidateItem:
+			s.candidate.nextItem = nil
 		case in := <-s.inbound:
-			do = func() { s.receive(in) }
-		case d := <-s.dialed:
-			do = func() { s.onDialed(ctx, d) }
-		case n := <-s.events:
-			do = func() { s.onEvent(n) }
+			handle = func() { s.receive(in) }
+		case result := <-s.dialResults:
+			handle = func() { s.onDialed(ctx, result) }
+		case ev := <-s.events:
+			handle = func() { s.onEvent(ev) }
 		case c := <-s.chunks:
-			do = func() { s.onChunk(c) }
-		case sig := <-s.parts.Stop:
-			do = func() { s.stop(sig) }
+			handle = func() { s.onChunk(c) }
+		case sig := <-s.deps.Stop:
+			handle = func() { s.onStopSignal(sig) }
 		}
 		s.now = time.Now()
-		if do != nil {
-			do()
+		if handle != nil {
+			handle()
 		}
 	}
 }
 
-// close frees what is left when all goroutines have ended.
+// close releases the connections, locks and output buffers. It must be called after all goroutines have exited.
 func (s *Session) close() {
-	for _, l := range []*link{s.cur, s.cand} {
+	for _, l := range []*link{s.current, s.candidate} {
 		if l != nil {
 			l.Close()
 		}
 	}
 	for _, t := range s.targets {
-		t.free()
+		t.releaseResources()
 	}
 }
 
-// tend does all that is due now and notes when to be called again.
-func (s *Session) tend(ctx context.Context) {
+// step does all work that is due now, and moves s.wakeAt up to the next deadline.
+func (s *Session) step(ctx context.Context) {
 	s.now = time.Now()
-	s.countWindow()
-	s.tendWaiting(ctx)
-	s.tendDial(ctx)
-	s.tendLink(s.cur)
-	s.tendLink(s.cand)
+	s.updateStartWindows()
+	s.stepStandby(ctx)
+	s.maybeDial(ctx)
+	s.sendDue(s.current)
+	s.sendDue(s.candidate)
 	for _, t := range s.targets {
 		if t.phase == phaseNew {
-			s.takeLock(ctx, t)
+			s.beginLocking(ctx, t)
 		}
 		if t.phase == phaseGranted {
-			s.execute(ctx, t)
+			s.startExecution(ctx, t)
 		}
-		s.tendTarget(t)
+		s.stepTarget(t)
 	}
 }
 
-// finished reports whether nothing is left to do.
+// finished reports whether the session has no more work, so that Run can return.
 func (s *Session) finished() bool {
 	switch {
-	case s.waits != nil:
-		return len(s.targets) == 0 && s.waitedEnough()
-	case !s.told:
-		return s.over
+	case s.standby != nil:
+		return len(s.targets) == 0 && s.drained()
+	case !s.gotRuns:
+		return s.windowExpired
 	}
-	return !slices.ContainsFunc(s.targets, func(t *target) bool { return t.phase != phaseGone })
+	return !slices.ContainsFunc(s.targets, func(t *target) bool { return t.phase != phaseDone })
 }
 
-// stop gives up what was not granted, as if its start window were over.
-func (s *Session) stop(sig os.Signal) {
+// onStopSignal abandons the targets that have no grant, as if their start window had expired.
+func (s *Session) onStopSignal(sig os.Signal) {
 	s.log.Info("asked to stop", "signal", sig.String())
-	s.stopped = true
+	s.stopRequested = true
 	for _, t := range s.targets {
-		if t.phase == phaseLocked {
-			t.leave()
+		if t.phase == phaseLockFailed {
+			t.finish()
 		}
 	}
 }
 
+// wakeBy makes the loop run again no later than at.
 func (s *Session) wakeBy(at time.Time) {
-	if at.Before(s.wake) {
-		s.wake = at
+	if at.Before(s.wakeAt) {
+		s.wakeAt = at
 	}
 }
 
-// countWindow counts the start window, which only runs while a gateway reports a fresh leader, and ends the asking.
-func (s *Session) countWindow() {
-	if s.cur != nil && !s.cur.sick(s.now) {
-		s.counted += s.now.Sub(s.lastTick)
+// updateStartWindows advances the start windows, and stops the start requests of targets whose window has expired. A
+// window advances only while the current gateway has recent contact with the leader.
+func (s *Session) updateStartWindows() {
+	if s.current != nil && !s.current.unhealthy(s.now) {
+		s.healthyTime += s.now.Sub(s.healthyTimeUpdatedAt)
 	}
-	s.lastTick = s.now
-	if !s.told && s.waits == nil {
-		s.over = s.over || s.stopped || s.now.Sub(s.began) >= askLimit || s.counted >= s.opts.Window
-		s.wakeBy(s.now.Add(s.opts.Window - s.counted))
-		s.wakeBy(s.began.Add(askLimit))
+	s.healthyTimeUpdatedAt = s.now
+	if !s.gotRuns && s.standby == nil {
+		s.windowExpired = s.windowExpired || s.stopRequested || s.now.Sub(s.startedAt) >= maxRequestPeriod || s.healthyTime >= s.opts.Window
+		s.wakeBy(s.now.Add(s.opts.Window - s.healthyTime))
+		s.wakeBy(s.startedAt.Add(maxRequestPeriod))
 	}
 	for _, t := range s.targets {
-		if t.phase > phaseAsk {
+		if t.phase > phaseRequesting {
 			continue
 		}
-		left := t.window - (s.counted - t.counted)
-		if s.stopped || s.now.Sub(t.came) >= askLimit || left <= 0 {
-			s.windowOver(t)
+		remaining := t.window - (s.healthyTime - t.healthyTimeAtOpen)
+		if s.stopRequested || s.now.Sub(t.windowOpenedAt) >= maxRequestPeriod || remaining <= 0 {
+			s.expireStartWindow(t)
 			continue
 		}
-		if s.cur == nil && s.parts.Minion != nil {
-			if s.renamed() != "" { // nodes may never take it by this name again, and the wrappers under the new one need the lock
-				t.askOpen = false
-				s.windowOver(t)
+		if s.current == nil && s.deps.Minion != nil {
+			// The nodes may never accept the old name again, and the wrappers under the new name need the job's lock.
+			if s.newMinionName() != "" {
+				t.requestPending = false
+				s.expireStartWindow(t)
 				continue
 			}
 			s.wakeBy(s.now.Add(time.Second))
 		}
-		s.wakeBy(s.now.Add(left))
-		s.wakeBy(t.came.Add(askLimit))
+		s.wakeBy(s.now.Add(remaining))
+		s.wakeBy(t.windowOpenedAt.Add(maxRequestPeriod))
 	}
 }
 
-// windowOver ends a target's asking. An ask on its way may still be granted, so its answer is waited for as long as it could be
-// followed, and a little while in any case: a process that was stopped finds the window over before it has read what came
-// meanwhile, and a grant that is not declined stays in the replicated state as a command that may run.
-func (s *Session) windowOver(t *target) {
-	if !t.over {
-		t.over, t.overAt = true, s.now
+// expireStartWindow stops a target's start requests.
+//
+// A pending request may still be granted, so the target first waits for the response as long as a grant would be
+// usable, and at least requestTimeout. The minimum is for a wrapper that was paused, which sees the window expire
+// before it has read the messages that arrived meanwhile. A grant must be declined, or the replicated state keeps
+// showing a command that may be running.
+func (s *Session) expireStartWindow(t *target) {
+	if !t.windowExpired {
+		t.windowExpired, t.windowExpiredAt = true, s.now
 	}
-	end := t.askedAt.Add(saltpeter.MaxExecWithin)
-	if least := t.overAt.Add(askAgain); end.Before(least) {
-		end = least
+	deadline := t.lastRequestAt.Add(saltpeter.MaxExecWithin)
+	if minDeadline := t.windowExpiredAt.Add(requestTimeout); deadline.Before(minDeadline) {
+		deadline = minDeadline
 	}
-	if t.askOpen && s.now.Before(end) {
-		s.wakeBy(end)
+	if t.requestPending && s.now.Before(deadline) {
+		s.wakeBy(deadline)
 		return
 	}
 	s.log.Info("not started: the asking is over", "run", t.entry.Run)
 	switch {
 	case t.granted:
-		s.decline(t, ErrTooLate.Error(), codeNotStart, "") // that is worth more than the silence that the replicated state rests on
-		s.presentSecret(t)
-	case len(t.asks) > 0:
-		s.doubt(t)
+		// Decline explicitly, because otherwise the cluster can only assume a result from the wrapper's silence.
+		s.decline(t, ErrTooLate.Error(), codeNotStarted, "")
+		s.scheduleResume(t)
+	case len(t.requestTimes) > 0:
+		s.markGrantUnknown(t)
 	default:
-		t.leave()
+		t.finish()
 	}
 }
 
-// doubt ends a target's asking although an ask may have been granted unheard, or be committed hours later, when a majority is back:
-// the replicated state would have it as a command that may run.
-func (s *Session) doubt(t *target) {
+// markGrantUnknown releases the target's lock and resumes it, to find out whether one of its start requests was
+// granted. The grant may have been lost, or may be committed hours later when the cluster regains its majority. Unless
+// the wrapper declines it, the replicated state would show a command that may be running.
+func (s *Session) markGrantUnknown(t *target) {
 	t.unlock()
-	t.phase, t.finalAt = phaseDoubt, s.now
-	s.presentSecret(t)
+	t.phase, t.finalAt = phaseGrantUnknown, s.now
+	s.scheduleResume(t)
 }
 
-// presentSecret resumes a target on the connection in use, unless its updates are taken there; on the next one it is resumed anyway.
-func (s *Session) presentSecret(t *target) {
-	if place := s.cur.connOf(t); place != nil && !place.open {
-		place.resume = s.now
+// scheduleResume resumes t on the current connection, unless the node already accepts its updates. Any later connection
+// resumes it anyway.
+func (s *Session) scheduleResume(t *target) {
+	if conn := s.current.connByTarget(t); conn != nil && !conn.acceptsUpdates {
+		conn.resumeAt = s.now
 		s.wakeBy(s.now)
 	}
 }
 
-// orphans says for hello which commands outlived their wrappers.
-func (s *Session) orphans() string {
-	entries, err := s.parts.Journal.Orphans()
+// describeOrphans returns a warning that lists up to ten commands that have outlived their wrappers, or "" if there are
+// none.
+func (s *Session) describeOrphans() string {
+	entries, err := s.deps.Journal.Orphans()
 	if err != nil {
 		s.log.Warn("journal is not readable", "err", err)
 		return ""
 	}
-	var parts []string
-	for _, e := range entries[:min(len(entries), 10)] {
-		parts = append(parts, fmt.Sprintf("%s (PID %d)", e.Run, e.PID))
+	var descriptions []string
+	for _, entry := range entries[:min(len(entries), 10)] {
+		descriptions = append(descriptions, fmt.Sprintf("%s (PID %d)", entry.Run, entry.PID))
 	}
-	if len(parts) == 0 {
+	if len(descriptions) == 0 {
 		return ""
 	}
-	return "command may still run: " + strings.Join(parts, ", ")
+	return "command may still run: " + strings.Join(descriptions, ", ")
 }
 
-// hello is the first message of a wrapper that still wants to start something.
-func (s *Session) hello(l *link) *wire.Message {
-	if s.waits != nil {
-		return s.wait(l)
+// helloMessage returns the first message of a wrapper that still wants to start a command. For a standby wrapper, that
+// is a wait message.
+func (s *Session) helloMessage(l *link) *wire.Message {
+	if s.standby != nil {
+		return s.waitMessage(l)
 	}
-	m := s.introduce(wire.TypeHello)
-	m.Launch = s.opts.Launch
-	m.Nonce = s.nonce[:]
-	m.Token = s.opts.Token
-	m.Text = s.remark
-	s.prove(m, wire.Transcript(s.opts.Cluster, s.opts.Launch, s.opts.Machine, s.nonce[:], l.challenge.Challenge, l.Exporter()))
-	return m
+	msg := s.newIdentifiedMessage(wire.TypeHello)
+	msg.Launch = s.opts.Launch
+	msg.Nonce = s.nonce[:]
+	msg.Token = s.opts.Token
+	msg.Text = s.orphanWarning
+	s.addProof(msg, wire.Transcript(s.opts.Cluster, s.opts.Launch, s.opts.Machine, s.nonce[:], l.challenge.Challenge, l.Exporter()))
+	return msg
 }
 
-// prove adds the machine's proof to a message, if it has any.
-func (s *Session) prove(m *wire.Message, transcript []byte) {
+// addProof signs transcript and adds the proof to msg, if the machine has a key.
+func (s *Session) addProof(msg *wire.Message, transcript []byte) {
 	if s.opts.Prove == nil {
 		return
 	}
 	var err error
-	if m.Proof, err = s.opts.Prove(transcript); err != nil {
-		s.log.Error("identity can't be proved", "err", err) // the gateway refuses it, and shows that
+	if msg.Proof, err = s.opts.Prove(transcript); err != nil {
+		// The message is sent anyway, so that the gateway rejects it and shows the problem.
+		s.log.Error("identity can't be proved", "err", err)
 	}
 }
 
-// introduce makes a message that says who speaks.
-func (s *Session) introduce(kind wire.Type) *wire.Message {
+// newIdentifiedMessage returns a message of the given type, with the fields that identify this wrapper and its machine.
+func (s *Session) newIdentifiedMessage(kind wire.Type) *wire.Message {
 	return &wire.Message{
 		Type: kind, Version: wire.Version, Machine: s.opts.Machine,
-		BootID: s.about.BootID, Host: s.about.Host, Build: s.about.Build,
+		BootID: s.hostInfo.BootID, Host: s.hostInfo.Host, Build: s.hostInfo.Build,
 	}
 }

@@ -20,11 +20,13 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-func says(text string, d time.Duration, code int) func(*fakeProcess) int {
+// printThenExit returns a script for fakeExecutor that prints text, and exits with code after duration. If it receives
+// a signal first, it exits with 99.
+func printThenExit(text string, duration time.Duration, code int) func(*fakeProcess) int {
 	return func(p *fakeProcess) int {
-		fmt.Fprint(p.w, text)
+		fmt.Fprint(p.writer, text)
 		select {
-		case <-time.After(d):
+		case <-time.After(duration):
 		case <-p.signals:
 			return 99
 		}
@@ -32,115 +34,116 @@ func says(text string, d time.Duration, code int) func(*fakeProcess) int {
 	}
 }
 
-func TestRunEndToEnd(t *testing.T) {
+func TestSessionRunsCommand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, says("hello", 3*time.Second, 7))
-		w.start(t)
-		w.wait(t, time.Minute)
-		r := w.first()
-		checkOutput(t, r, []byte("hello"))
-		if r.final == nil || r.final.Type != wire.TypeResult || r.final.Code != 7 || r.final.AtMillis != 3000 || r.final.Seq != 2 || r.final.Cause != wire.CauseExit {
-			t.Errorf("final update %+v", r.final)
+		f := newSessionFixture(t, 1, printThenExit("hello", 3*time.Second, 7))
+		f.start(t)
+		f.waitForExit(t, time.Minute)
+		target := f.firstTarget()
+		assertOutput(t, target, []byte("hello"))
+		if target.final == nil || target.final.Type != wire.TypeResult || target.final.Code != 7 || target.final.AtMillis != 3000 || target.final.Seq != 2 || target.final.Cause != wire.CauseExit {
+			t.Errorf("final update %+v", target.final)
 		}
-		if want := []wire.Type{wire.TypeStarted, wire.TypeResult}; !slices.Equal(r.updates, want) {
-			t.Errorf("updates %v, want %v", r.updates, want)
+		if want := []wire.Type{wire.TypeStarted, wire.TypeResult}; !slices.Equal(target.updates, want) {
+			t.Errorf("updates %v, want %v", target.updates, want)
 		}
-		if w.journal.writes != 1 || w.executor.executed() != 1 {
-			t.Errorf("%d journal writes, %d executions", w.journal.writes, w.executor.executed())
+		if f.journal.writes != 1 || f.executor.executedCount() != 1 {
+			t.Errorf("%d journal writes, %d executions", f.journal.writes, f.executor.executedCount())
 		}
 	})
 }
 
-// The cluster's settings say how often a wrapper gives a sign, and it tells the node how long it may be silent.
-func TestHeartbeatAsSet(t *testing.T) {
+// The wrapper uses the heartbeat interval from the cluster's settings, and announces it to the node.
+func TestSessionUsesSpecHeartbeat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		spec := spec1()
+		spec := defaultSpec()
 		spec.Heartbeat = 2 * time.Minute
-		w := newWorld(t, 1, says("", time.Hour, 0), spec)
-		w.start(t)
+		f := newSessionFixture(t, 1, printThenExit("", time.Hour, 0), spec)
+		f.start(t)
 		time.Sleep(time.Second)
-		w.change(func() {
-			if w.node("a").pace != spec.Heartbeat {
-				t.Errorf("told to be silent for %v", w.node("a").pace)
+		f.withLock(func() {
+			if f.node("a").heartbeatInterval != spec.Heartbeat {
+				t.Errorf("told to be silent for %v", f.node("a").heartbeatInterval)
 			}
 		})
-		w.wait(t, 2*time.Hour)
-		if w.rec.silence > spec.Heartbeat || w.rec.silence < spec.Heartbeat-time.Second {
-			t.Errorf("silent for %v", w.rec.silence)
+		f.waitForExit(t, 2*time.Hour)
+		if f.state.maxSilence > spec.Heartbeat || f.state.maxSilence < spec.Heartbeat-time.Second {
+			t.Errorf("silent for %v", f.state.maxSilence)
 		}
 	})
 }
 
-// Whoever reads of a command that was ended learns after which time.
-func TestTimeoutIsTold(t *testing.T) {
+// The result of a command that timed out states the timeout.
+func TestSessionReportsTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		spec := spec1()
+		spec := defaultSpec()
 		spec.Timeout = 90 * time.Second
-		w := newWorld(t, 1, says("x", time.Hour, 0), spec)
-		w.start(t)
-		w.wait(t, 2*time.Minute)
-		if r := w.first(); r.final == nil || r.final.Cause != wire.CauseTimeout || r.final.Text != "Job exceeded timeout of 90 seconds" {
-			t.Errorf("final update %+v", r.final)
+		f := newSessionFixture(t, 1, printThenExit("x", time.Hour, 0), spec)
+		f.start(t)
+		f.waitForExit(t, 2*time.Minute)
+		if target := f.firstTarget(); target.final == nil || target.final.Cause != wire.CauseTimeout || target.final.Text != "Job exceeded timeout of 90 seconds" {
+			t.Errorf("final update %+v", target.final)
 		}
 	})
 }
 
-func TestSeveralRunsOfOneLaunch(t *testing.T) {
+func TestSessionRunsAllRunsOfLaunch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, b := spec1(), spec1()
+		a, b := defaultSpec(), defaultSpec()
 		b.Run, b.Job = "other_1", "other"
-		w := newWorld(t, 1, says("x", time.Second, 0), a, b)
-		w.start(t)
-		w.wait(t, time.Minute)
-		for _, r := range w.rec.targets {
-			checkOutput(t, *r, []byte("x"))
-			if r.final == nil || r.final.Code != 0 {
-				t.Errorf("%s: %+v", r.entry.Run, r.final)
+		f := newSessionFixture(t, 1, printThenExit("x", time.Second, 0), a, b)
+		f.start(t)
+		f.waitForExit(t, time.Minute)
+		for _, target := range f.state.targets {
+			assertOutput(t, *target, []byte("x"))
+			if target.final == nil || target.final.Code != 0 {
+				t.Errorf("%s: %+v", target.entry.Run, target.final)
 			}
 		}
 	})
 }
 
-// Whatever breaks, the replicated state has every byte once and in order, and the command ran once.
-func TestExactThroughBreaks(t *testing.T) {
+// Whatever fails, the replicated state must get every byte once and in order, and the command must run only once.
+func TestSessionDeliversOutputDespiteFaults(t *testing.T) {
 	seeds := 150
 	if testing.Short() {
 		seeds = 20
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { breaks(t, rand.New(rand.NewPCG(uint64(seed), 1))) })
+			synctest.Test(t, func(t *testing.T) { runWithRandomFaults(t, rand.New(rand.NewPCG(uint64(seed), 1))) })
 		})
 	}
 }
 
-func breaks(t *testing.T, rnd *rand.Rand) {
-	var wrote bytes.Buffer
-	pieces, seed := 1+rnd.IntN(60), rnd.Uint64() // drawn here: the script runs beside us
+func runWithRandomFaults(t *testing.T, rnd *rand.Rand) {
+	var written bytes.Buffer
+	// Draw these here, because the script runs concurrently and can't share rnd.
+	chunkCount, seed := 1+rnd.IntN(60), rnd.Uint64()
 	script := func(p *fakeProcess) int {
-		own := rand.New(rand.NewPCG(seed, 2))
-		for range pieces {
-			b := make([]byte, 1+own.IntN(20000))
+		scriptRand := rand.New(rand.NewPCG(seed, 2))
+		for range chunkCount {
+			b := make([]byte, 1+scriptRand.IntN(20000))
 			for i := range b {
-				b[i] = byte(own.Uint32())
+				b[i] = byte(scriptRand.Uint32())
 			}
-			wrote.Write(b)
-			if _, err := p.w.Write(b); err != nil {
+			written.Write(b)
+			if _, err := p.writer.Write(b); err != nil {
 				return 98
 			}
-			time.Sleep(time.Duration(own.IntN(1500)) * time.Millisecond)
+			time.Sleep(time.Duration(scriptRand.IntN(1500)) * time.Millisecond)
 		}
 		return 5
 	}
-	spec := spec1()
+	spec := defaultSpec()
 	spec.OutputLimit = []int64{1 << 20, 1 << 20, 300 << 10, 20 << 10}[rnd.IntN(4)]
-	w := newWorld(t, 3, script, spec)
-	busy := time.Duration(500+rnd.IntN(4000)) * time.Millisecond
-	began := time.Now()
+	f := newSessionFixture(t, 3, script, spec)
+	maxFaultInterval := time.Duration(500+rnd.IntN(4000)) * time.Millisecond
+	start := time.Now()
 	stop := make(chan struct{})
 	stopped := make(chan struct{})
-	for _, nd := range w.net {
-		nd.slow = time.Duration(rnd.IntN(300)) * time.Millisecond
+	for _, node := range f.net {
+		node.commitDelay = time.Duration(rnd.IntN(300)) * time.Millisecond
 	}
 	go func() {
 		defer close(stopped)
@@ -148,66 +151,68 @@ func breaks(t *testing.T, rnd *rand.Rand) {
 			select {
 			case <-stop:
 				return
-			case <-time.After(time.Duration(rnd.Int64N(int64(busy)))):
+			case <-time.After(time.Duration(rnd.Int64N(int64(maxFaultInterval)))):
 			}
-			urls := w.opts.URLs
-			nd := w.net[urls[rnd.IntN(len(urls))]]
-			calm := time.Since(began) > 2*time.Minute // so that the run ends
-			w.change(func() {
-				nd.down = !calm && rnd.IntN(4) == 0
-				nd.silent = !calm && rnd.IntN(5) == 0
-				nd.noLeader = !calm && rnd.IntN(6) == 0
-				nd.leaderAge = time.Duration(rnd.IntN(3)) * time.Second
-				nd.lossy = []int{0, 0, 3, 10}[rnd.IntN(4)]
-				if !calm && rnd.IntN(6) == 0 {
-					nd.leaderAge = 20 * time.Second
+			urls := f.opts.URLs
+			node := f.net[urls[rnd.IntN(len(urls))]]
+			faultsOver := time.Since(start) > 2*time.Minute // so that the run can finish
+			f.withLock(func() {
+				node.down = !faultsOver && rnd.IntN(4) == 0
+				node.paused = !faultsOver && rnd.IntN(5) == 0
+				node.noLeader = !faultsOver && rnd.IntN(6) == 0
+				node.leaderAge = time.Duration(rnd.IntN(3)) * time.Second
+				node.dropEvery = []int{0, 0, 3, 10}[rnd.IntN(4)]
+				if !faultsOver && rnd.IntN(6) == 0 {
+					node.leaderAge = 20 * time.Second
 				}
 			})
-			if rnd.IntN(3) > 0 && !calm {
-				nd.cutAll()
+			if rnd.IntN(3) > 0 && !faultsOver {
+				node.closeLinks()
 			}
 		}
 	}()
-	w.start(t)
-	w.wait(t, 2*time.Hour)
+	f.start(t)
+	f.waitForExit(t, 2*time.Hour)
 	close(stop)
 	<-stopped
-	r := w.first()
+	target := f.firstTarget()
 	dials := 0
-	for _, nd := range w.net {
-		dials += nd.dials
+	for _, node := range f.net {
+		dials += node.dials
 	}
-	t.Logf("%d bytes, %d frames, %d dials, executed %d times", wrote.Len(), r.next-1, dials, w.executor.executed())
-	if w.executor.executed() == 0 { // never granted within the window, or the grant came too late
-		if r.state != saltpeter.Launched && r.state != saltpeter.NotStarted && r.state != saltpeter.Granted {
-			t.Fatalf("not executed, but %v", r.state)
+	t.Logf("%d bytes, %d frames, %d dials, executed %d times", written.Len(), target.nextSeq-1, dials, f.executor.executedCount())
+	// The run was not granted within the start window, or the grant came too late.
+	if f.executor.executedCount() == 0 {
+		if target.state != saltpeter.Launched && target.state != saltpeter.NotStarted && target.state != saltpeter.Granted {
+			t.Fatalf("not executed, but %v", target.state)
 		}
 		return
 	}
-	left := checkOutput(t, r, wrote.Bytes())
-	if limit := int(spec.OutputLimit); (left != 0 && wrote.Len() <= limit) || len(r.out) > limit*3/2 {
-		t.Errorf("%d bytes of %d are left out with a limit of %d", left, wrote.Len(), limit)
+	skipped := assertOutput(t, target, written.Bytes())
+	if limit := int(spec.OutputLimit); (skipped != 0 && written.Len() <= limit) || len(target.out) > limit*3/2 {
+		t.Errorf("%d bytes of %d are left out with a limit of %d", skipped, written.Len(), limit)
 	}
-	if r.final == nil || r.final.Code != 5 || w.executor.executed() != 1 || r.started == 0 {
-		t.Errorf("final %+v, executed %d, started %d", r.final, w.executor.executed(), r.started)
+	if target.final == nil || target.final.Code != 5 || f.executor.executedCount() != 1 || target.started == 0 {
+		t.Errorf("final %+v, executed %d, started %d", target.final, f.executor.executedCount(), target.started)
 	}
 }
 
-// A connection breaks between the commit of the last update and its ack. The replicated state knows no winner any more by then, but says that it
-// has the update: the wrapper leaves, and what the replicated state has is not in the machine's log.
-func TestAckOfTheLastUpdateIsLost(t *testing.T) {
+// The connection fails between the commit of the final update and its ack. The replicated state has forgotten the grant
+// holder by then, but reports that it has the final update. The wrapper must exit without copying the output to the job
+// log.
+func TestSessionExitsIfFinalAckIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		spec := spec1()
+		spec := defaultSpec()
 		spec.LogDir = t.TempDir()
-		w := newWorld(t, 1, says("hello", time.Second, 0), spec)
-		w.node("a").ackless = true
-		w.start(t)
+		f := newSessionFixture(t, 1, printThenExit("hello", time.Second, 0), spec)
+		f.node("a").omitAcks = true
+		f.start(t)
 		time.Sleep(5 * time.Second)
-		if r := w.first(); r.final == nil || !w.running() {
-			t.Fatalf("final update %+v, runs: %v", r.final, w.running())
+		if target := f.firstTarget(); target.final == nil || !f.running() {
+			t.Fatalf("final update %+v, runs: %v", target.final, f.running())
 		}
-		w.node("a").cutAll()
-		w.wait(t, time.Second)
+		f.node("a").closeLinks()
+		f.waitForExit(t, time.Second)
 		log, err := os.ReadFile(filepath.Join(spec.LogDir, "job.log"))
 		if err != nil || !strings.HasSuffix(string(log), "[job_1] Job completed: SUCCESS\n") {
 			t.Errorf("log %q, %v", log, err)
@@ -215,55 +220,55 @@ func TestAckOfTheLastUpdateIsLost(t *testing.T) {
 	})
 }
 
-func TestResultIsDeliveredHoursLater(t *testing.T) {
+func TestSessionDeliversResultAfterLongOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 2, says("hello", time.Hour, 0))
-		w.start(t)
+		f := newSessionFixture(t, 2, printThenExit("hello", time.Hour, 0))
+		f.start(t)
 		time.Sleep(time.Minute)
-		all := func(down bool) {
-			for _, nd := range w.net {
-				w.change(func() { nd.down = down })
-				nd.cutAll()
+		setAllDown := func(down bool) {
+			for _, node := range f.net {
+				f.withLock(func() { node.down = down })
+				node.closeLinks()
 			}
 		}
-		all(true)
+		setAllDown(true)
 		time.Sleep(8 * time.Hour)
-		if !w.running() {
+		if !f.running() {
 			t.Fatal("the wrapper gave up")
 		}
-		w.net["wss://a"].rec.mu.Lock()
-		dials := w.node("a").dials
-		w.net["wss://a"].rec.mu.Unlock()
+		f.net["wss://a"].state.mu.Lock()
+		dials := f.node("a").dials
+		f.net["wss://a"].state.mu.Unlock()
 		if dials > 10000 {
 			t.Errorf("%d dials of a node that is down, in 8 hours", dials)
 		}
-		all(false)
+		setAllDown(false)
 		before := time.Now()
-		w.wait(t, time.Minute)
+		f.waitForExit(t, time.Minute)
 		if d := time.Since(before); d > 31*time.Second {
 			t.Errorf("delivered after %v", d)
 		}
-		r := w.first()
-		checkOutput(t, r, []byte("hello"))
-		if r.final == nil || r.final.AtMillis != 3600000 {
-			t.Errorf("final %+v", r.final)
+		target := f.firstTarget()
+		assertOutput(t, target, []byte("hello"))
+		if target.final == nil || target.final.AtMillis != 3600000 {
+			t.Errorf("final %+v", target.final)
 		}
 	})
 }
 
-// A cluster that never comes back doesn't keep its wrappers for ever; the output is in their own log.
-func TestClusterNeverComesBack(t *testing.T) {
+// If the cluster never comes back, the wrapper eventually exits, and the job log on the machine has the result.
+func TestSessionGivesUpAfterFinalUpdateTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		spec := spec1()
+		spec := defaultSpec()
 		spec.LogDir = t.TempDir()
-		w := newWorld(t, 1, says("hello", time.Minute, 0), spec)
-		w.start(t)
+		f := newSessionFixture(t, 1, printThenExit("hello", time.Minute, 0), spec)
+		f.start(t)
 		time.Sleep(30 * time.Second)
-		w.change(func() { w.node("a").down = true })
-		w.node("a").cutAll()
-		began := time.Now()
-		w.wait(t, 2*keepFinal)
-		if d := time.Since(began); d < keepFinal {
+		f.withLock(func() { f.node("a").down = true })
+		f.node("a").closeLinks()
+		start := time.Now()
+		f.waitForExit(t, 2*finalUpdateTimeout)
+		if d := time.Since(start); d < finalUpdateTimeout {
 			t.Errorf("gave up after %v", d)
 		}
 		b, err := os.ReadFile(filepath.Join(spec.LogDir, "job.log"))
@@ -273,111 +278,114 @@ func TestClusterNeverComesBack(t *testing.T) {
 	})
 }
 
-// A stopped node accepts connections and stays silent: the next is tried, and an established one is left.
-func TestSilentNode(t *testing.T) {
+// A paused node accepts connections but never responds. The wrapper must dial the next node, and must leave a node that
+// pauses later.
+func TestSessionAvoidsPausedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 2, says("hello", time.Minute, 0))
-		w.node("a").silent = true
-		began := time.Now()
-		w.start(t)
+		f := newSessionFixture(t, 2, printThenExit("hello", time.Minute, 0))
+		f.node("a").paused = true
+		start := time.Now()
+		f.start(t)
 		time.Sleep(2 * time.Second)
-		if w.executor.executed() != 1 {
-			t.Fatalf("not started after %v beside a silent node", time.Since(began))
+		if f.executor.executedCount() != 1 {
+			t.Fatalf("not started after %v beside a silent node", time.Since(start))
 		}
-		w.change(func() { w.node("a").silent, w.node("b").silent = false, true })
+		f.withLock(func() { f.node("a").paused, f.node("b").paused = false, true })
 		time.Sleep(20 * time.Second)
-		w.change(func() {
-			if len(w.node("a").links) == 0 {
+		f.withLock(func() {
+			if len(f.node("a").links) == 0 {
 				t.Error("no other node was tried when the one in use fell silent")
 			}
 		})
-		w.wait(t, 2*time.Minute)
-		if r := w.first(); r.final == nil || r.final.Code != 0 {
-			t.Errorf("final %+v", r.final)
+		f.waitForExit(t, 2*time.Minute)
+		if target := f.firstTarget(); target.final == nil || target.final.Code != 0 {
+			t.Errorf("final %+v", target.final)
 		}
 	})
 }
 
-// A node that is cut off from the leader is left for one that is not, and not before that one has accepted.
-func TestMovesToAYoungerLeader(t *testing.T) {
+// The wrapper leaves a node that has lost the leader, but only after a node with leader contact has accepted it.
+func TestSessionSwitchesToNodeWithLeaderContact(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 2, says("hello", 5*time.Minute, 0))
-		w.node("b").down = true
-		w.start(t)
+		f := newSessionFixture(t, 2, printThenExit("hello", 5*time.Minute, 0))
+		f.node("b").down = true
+		f.start(t)
 		time.Sleep(time.Second)
-		w.change(func() { w.node("a").leaderAge = 15 * time.Second })
+		f.withLock(func() { f.node("a").leaderAge = 15 * time.Second })
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if a := w.Session.cur; a == nil || a.url != "wss://a" {
+		if current := f.Session.current; current == nil || current.url != "wss://a" {
 			t.Fatal("the only node that answers was given up")
 		}
-		w.change(func() { w.node("b").down, w.node("b").leaderAge = false, 30*time.Second })
+		f.withLock(func() { f.node("b").down, f.node("b").leaderAge = false, 30*time.Second })
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if w.Session.cur.url != "wss://a" {
+		if f.Session.current.url != "wss://a" {
 			t.Error("moved to a node that is no closer to the leader")
 		}
-		w.change(func() { w.node("b").leaderAge = time.Second })
+		f.withLock(func() { f.node("b").leaderAge = time.Second })
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if w.Session.cur.url != "wss://b" {
+		if f.Session.current.url != "wss://b" {
 			t.Error("did not move to the node that hears the leader")
 		}
-		w.wait(t, 10*time.Minute)
-		checkOutput(t, w.first(), []byte("hello"))
+		f.waitForExit(t, 10*time.Minute)
+		assertOutput(t, f.firstTarget(), []byte("hello"))
 	})
 }
 
-func TestGrantCountsFromItsAsk(t *testing.T) {
+func TestGrantAgeCountsFromRequest(t *testing.T) {
 	for _, tt := range []struct {
-		name string
-		hold time.Duration
-		runs bool
+		name       string
+		grantDelay time.Duration
+		runs       bool
 	}{{"19 s", 19 * time.Second, true}, {"for ever later than the asks", 45 * time.Second, false}} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, 1, says("", time.Second, 0))
-				w.node("a").hold = tt.hold
-				w.start(t)
-				w.wait(t, 30*time.Minute)
-				if got := w.executor.executed() == 1; got != tt.runs {
-					t.Errorf("executed %v, want %v; final %+v", got, tt.runs, w.first().final)
+				f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
+				f.node("a").grantDelay = tt.grantDelay
+				f.start(t)
+				f.waitForExit(t, 30*time.Minute)
+				if got := f.executor.executedCount() == 1; got != tt.runs {
+					t.Errorf("executed %v, want %v; final %+v", got, tt.runs, f.firstTarget().final)
 				}
 			})
 		})
 	}
 }
 
-// Where several asks wait for their answers, an old one's grant is not followed, and a younger one's is.
-func TestYoungerAskCounts(t *testing.T) {
+// If several start requests are pending, the wrapper ignores the grant for one that is too old, and uses the grant for
+// a newer one.
+func TestSessionUsesGrantOfNewerRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, says("", time.Second, 3))
-		w.node("a").until = time.Now().Add(22 * time.Second)
-		w.start(t)
-		w.wait(t, time.Minute)
-		if r := w.first(); w.executor.executed() != 1 || r.final == nil || r.final.Code != 3 {
-			t.Errorf("executed %d, final %+v", w.executor.executed(), r.final)
+		f := newSessionFixture(t, 1, printThenExit("", time.Second, 3))
+		f.node("a").holdGrantsUntil = time.Now().Add(22 * time.Second)
+		f.start(t)
+		f.waitForExit(t, time.Minute)
+		if target := f.firstTarget(); f.executor.executedCount() != 1 || target.final == nil || target.final.Code != 3 {
+			t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
 		}
 	})
 }
 
-func TestAsksAgain(t *testing.T) {
+func TestSessionRepeatsUnansweredRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, says("", time.Second, 0))
-		w.node("a").deaf = true
-		w.start(t)
+		f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
+		f.node("a").ignoreStarts = true
+		f.start(t)
 		time.Sleep(12 * time.Second)
-		w.change(func() { w.node("a").deaf = false })
-		time.Sleep(askAgain)
-		if w.executor.executed() != 1 {
+		f.withLock(func() { f.node("a").ignoreStarts = false })
+		time.Sleep(requestTimeout)
+		if f.executor.executedCount() != 1 {
 			t.Error("an ask without an answer is not repeated")
 		}
-		w.wait(t, time.Minute)
+		f.waitForExit(t, time.Minute)
 	})
 }
 
-// A machine that was suspended between ask and grant says that it did not start, also if the replicated state has lost it by then.
-func TestSuspendedBeforeGrant(t *testing.T) {
+// If the machine is suspended between the start request and the grant, the wrapper reports that the command did not
+// start. It does so even if the target is assumed lost by then.
+func TestSessionDeclinesAfterSuspendBeforeGrant(t *testing.T) {
 	tests := []struct {
 		name   string
 		window time.Duration
@@ -389,114 +397,118 @@ func TestSuspendedBeforeGrant(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, 1, says("", time.Second, 0))
-				w.rec.targets[0].entry.StartWindowMS = tt.window.Milliseconds()
-				w.node("a").until = time.Now().Add(12 * time.Second)
-				w.start(t)
+				f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
+				f.state.targets[0].entry.StartWindowMS = tt.window.Milliseconds()
+				f.node("a").holdGrantsUntil = time.Now().Add(12 * time.Second)
+				f.start(t)
 				time.Sleep(11 * time.Second)
-				w.skew.Store(int64(90 * time.Second))
-				w.change(func() { w.rec.targets[0].state = tt.state })
-				w.wait(t, time.Minute)
-				if r := w.first(); w.executor.executed() != 0 || r.final == nil || r.final.Type != wire.TypeDeclined {
-					t.Errorf("executed %d, final %+v", w.executor.executed(), r.final)
+				f.bootClockSkew.Store(int64(90 * time.Second))
+				f.withLock(func() { f.state.targets[0].state = tt.state })
+				f.waitForExit(t, time.Minute)
+				if target := f.firstTarget(); f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined {
+					t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
 				}
 			})
 		})
 	}
 }
 
-// The last frame is lost inside of a node: the result does not go before it is there.
-func TestLastFrameIsAskedForAgain(t *testing.T) {
+// If a node loses the last frame, the wrapper must resend it before the result can be committed.
+func TestSessionResendsLostLastFrame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, func(p *fakeProcess) int {
+		f := newSessionFixture(t, 1, func(p *fakeProcess) int {
 			for range 3 {
-				fmt.Fprint(p.w, "x")
+				fmt.Fprint(p.writer, "x")
 				time.Sleep(time.Second)
 			}
 			return 0
 		})
-		w.node("a").lose = 3
-		w.start(t)
-		w.wait(t, 10*time.Second)
-		checkOutput(t, w.first(), []byte("xxx"))
+		f.node("a").dropFrame = 3
+		f.start(t)
+		f.waitForExit(t, 10*time.Second)
+		assertOutput(t, f.firstTarget(), []byte("xxx"))
 	})
 }
 
-// A burst goes out as far as the window reaches, and everything arrives.
-func TestBurstKeepsTheWindow(t *testing.T) {
+// During a burst of output, no more than maxUnackedFrames are in flight, and all output arrives.
+func TestSessionLimitsUnackedFrames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		spec := spec1()
+		spec := defaultSpec()
 		spec.OutputLimit = 16 << 20
-		wrote := bytes.Repeat([]byte("0123456789abcdef"), 8<<20/16)
-		w := newWorld(t, 1, func(p *fakeProcess) int { _, _ = p.w.Write(wrote); return 0 }, spec)
-		w.node("a").slow, w.node("a").lossy = 100*time.Millisecond, 50
-		w.start(t)
-		w.wait(t, 10*time.Minute)
-		if left := checkOutput(t, w.first(), wrote); left != 0 {
-			t.Errorf("%d bytes are left out", left)
+		written := bytes.Repeat([]byte("0123456789abcdef"), 8<<20/16)
+		f := newSessionFixture(t, 1, func(p *fakeProcess) int { _, _ = p.writer.Write(written); return 0 }, spec)
+		f.node("a").commitDelay, f.node("a").dropEvery = 100*time.Millisecond, 50
+		f.start(t)
+		f.waitForExit(t, 10*time.Minute)
+		if skipped := assertOutput(t, f.firstTarget(), written); skipped != 0 {
+			t.Errorf("%d bytes are left out", skipped)
 		}
 	})
 }
 
-// The clock that counts goes on in suspend: a wrapper that was stopped between grant and start starts nothing, and says so.
-func TestStoppedAfterGrant(t *testing.T) {
+// CLOCK_BOOTTIME keeps running during a suspend. A wrapper that is suspended between the grant and the exec must start
+// nothing, and report that.
+func TestSessionDeclinesAfterSuspendAfterGrant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, says("", time.Second, 0))
-		w.Session.parts.Journal = &watchedJournal{w.journal, func() { w.skew.Add(int64(90 * time.Second)) }}
-		w.start(t)
-		w.wait(t, time.Minute)
-		r := w.first()
-		if w.executor.executed() != 0 || r.final == nil || r.final.Type != wire.TypeDeclined || r.final.Code != codeNotStart {
-			t.Errorf("executed %d, final %+v", w.executor.executed(), r.final)
+		f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
+		f.Session.deps.Journal = &hookedJournal{f.journal, func() { f.bootClockSkew.Add(int64(90 * time.Second)) }}
+		f.start(t)
+		f.waitForExit(t, time.Minute)
+		target := f.firstTarget()
+		if f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined || target.final.Code != codeNotStarted {
+			t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
 		}
 	})
 }
 
-// A spec may bound the time between ask and start more closely: it follows lost_after of the cluster.
-func TestExecWithinOfTheSpec(t *testing.T) {
+// A spec can shorten the time that is allowed between the start request and the exec, to match the cluster's lost_after
+// setting.
+func TestSessionHonorsExecWithin(t *testing.T) {
 	for within, runs := range map[time.Duration]bool{2 * time.Second: false, 10 * time.Second: true, time.Hour: true} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(t, 1, says("", time.Second, 0))
-			w.rec.targets[0].spec.ExecWithin = within
-			w.Session.parts.Journal = &watchedJournal{w.journal, func() { w.skew.Add(int64(5 * time.Second)) }}
-			w.start(t)
-			w.wait(t, time.Minute)
-			if got := w.executor.executed() == 1; got != runs {
+			f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
+			f.state.targets[0].spec.ExecWithin = within
+			f.Session.deps.Journal = &hookedJournal{f.journal, func() { f.bootClockSkew.Add(int64(5 * time.Second)) }}
+			f.start(t)
+			f.waitForExit(t, time.Minute)
+			if got := f.executor.executedCount() == 1; got != runs {
 				t.Errorf("within %s, stopped for 5 s: executed %v", within, got)
 			}
 		})
 	}
 }
 
-// watchedJournal is where something happens between a grant and the start, such as that the machine is suspended.
-type watchedJournal struct {
+// hookedJournal calls beforeWrite before each Write. Tests use it to act between the grant and the exec, for example to
+// simulate a suspend.
+type hookedJournal struct {
 	Journal
-	before func()
+	beforeWrite func()
 }
 
-func (j *watchedJournal) Write(e Entry) error {
-	j.before()
+func (j *hookedJournal) Write(e Entry) error {
+	j.beforeWrite()
 	return j.Journal.Write(e)
 }
 
-// A directory on a dead file system must not keep a run open: what can't start in time any more is ended, and declined.
-func TestHangsBeforeItStarts(t *testing.T) {
+// A directory on a dead file system must not keep a run open. Once the grant has expired, the child is killed and the
+// run is declined.
+func TestSessionDeclinesHungStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, says("", time.Second, 0))
-		w.Session.parts.Executor = hangingExecutor{w.executor}
-		w.start(t)
-		w.wait(t, saltpeter.MaxExecWithin+2*execKillWait)
-		if r := w.first(); r.final == nil || r.final.Type != wire.TypeDeclined || r.final.Code != codeNotStart || r.final.Text != errHangs.Error() {
-			t.Errorf("final %+v", r.final)
+		f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
+		f.Session.deps.Executor = hangingExecutor{f.executor}
+		f.start(t)
+		f.waitForExit(t, saltpeter.MaxExecWithin+2*execKillDelay)
+		if target := f.firstTarget(); target.final == nil || target.final.Type != wire.TypeDeclined || target.final.Code != codeNotStarted || target.final.Text != errStartHung.Error() {
+			t.Errorf("final %+v", target.final)
 		}
 	})
 }
 
-// hangingExecutor makes processes that hang in chdir(2) until they are killed.
+// hangingExecutor returns processes whose Exec hangs until they are killed, as if in chdir(2).
 type hangingExecutor struct{ *fakeExecutor }
 
-func (e hangingExecutor) Prepare(ctx context.Context, s *saltpeter.Spec) (Process, error) {
-	p, err := e.fakeExecutor.Prepare(ctx, s)
+func (e hangingExecutor) Prepare(ctx context.Context, spec *saltpeter.Spec) (Process, error) {
+	p, err := e.fakeExecutor.Prepare(ctx, spec)
 	return hangingProcess{p.(*fakeProcess)}, err
 }
 
@@ -508,23 +520,23 @@ func (p hangingProcess) Exec(time.Duration) error {
 			break
 		}
 	}
-	p.end(137)
+	p.exit(137)
 	return errors.New("died")
 }
 
-// A grant that names no ask says nothing about time: it is not followed.
-func TestGrantWithoutAsk(t *testing.T) {
+// A grant that names no start request has an unknown age, so it must not be used.
+func TestSessionIgnoresGrantWithoutRequestNumber(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, says("", time.Second, 0))
-		w.node("a").askless = true
-		w.start(t)
+		f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
+		f.node("a").omitRequestNum = true
+		f.start(t)
 		time.Sleep(30 * time.Second)
-		if w.executor.executed() != 0 {
+		if f.executor.executedCount() != 0 {
 			t.Fatal("executed on a grant that answers no ask")
 		}
-		w.change(func() { w.node("a").askless = false })
-		w.wait(t, 2*time.Minute)
-		if w.executor.executed() != 1 {
+		f.withLock(func() { f.node("a").omitRequestNum = false })
+		f.waitForExit(t, 2*time.Minute)
+		if f.executor.executedCount() != 1 {
 			t.Error("not executed on a grant that answers one")
 		}
 	})
@@ -533,103 +545,103 @@ func TestGrantWithoutAsk(t *testing.T) {
 func TestStartWindow(t *testing.T) {
 	tests := []struct {
 		name     string
-		set      func(*world)
+		setup    func(*sessionFixture)
 		min, max time.Duration
 	}{
-		{"runs while a leader is near", func(w *world) { w.node("a").noLeader = true }, 55 * time.Second, 70 * time.Second},
-		{"stands still while none is", func(w *world) { w.node("a").noLeader, w.node("a").leaderAge = true, 11*time.Second }, 15 * time.Minute, 15*time.Minute + 30*time.Second},
-		{"stands still without a node", func(w *world) { w.node("a").down = true }, 15 * time.Minute, 15*time.Minute + 30*time.Second},
+		{"runs while a leader is near", func(f *sessionFixture) { f.node("a").noLeader = true }, 55 * time.Second, 70 * time.Second},
+		{"stands still while none is", func(f *sessionFixture) { f.node("a").noLeader, f.node("a").leaderAge = true, 11*time.Second }, 15 * time.Minute, 15*time.Minute + 30*time.Second},
+		{"stands still without a node", func(f *sessionFixture) { f.node("a").down = true }, 15 * time.Minute, 15*time.Minute + 30*time.Second},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, 1, says("", time.Second, 0))
-				tt.set(w)
-				began := time.Now()
-				w.start(t)
-				w.wait(t, time.Hour)
-				if d := time.Since(began); d < tt.min || d > tt.max || w.executor.executed() != 0 {
-					t.Errorf("gave up after %v, want %v to %v; executed %d", d, tt.min, tt.max, w.executor.executed())
+				f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
+				tt.setup(f)
+				start := time.Now()
+				f.start(t)
+				f.waitForExit(t, time.Hour)
+				if d := time.Since(start); d < tt.min || d > tt.max || f.executor.executedCount() != 0 {
+					t.Errorf("gave up after %v, want %v to %v; executed %d", d, tt.min, tt.max, f.executor.executedCount())
 				}
 			})
 		})
 	}
 }
 
-func TestRefusals(t *testing.T) {
+func TestSessionStartsNothingWhenRejected(t *testing.T) {
 	tests := []struct {
-		name string
-		set  func(*world)
-		word wire.Type
+		name       string
+		setup      func(*sessionFixture)
+		wantUpdate wire.Type
 	}{
-		{"start is refused", func(w *world) { w.node("a").refuse = "killed" }, ""},
-		{"hello is refused", func(w *world) { w.node("a").refuseAll = "token" }, ""},
-		{"another wrapper won", func(w *world) { w.rec.targets[0].state = saltpeter.Granted }, ""},
-		{"the lock is held", func(w *world) {
-			w.rec.targets[0].entry.AllowOverlap = false
-			w.locker.err = &HeldError{"job", 7}
+		{"start is refused", func(f *sessionFixture) { f.node("a").startRejection = "killed" }, ""},
+		{"hello is refused", func(f *sessionFixture) { f.node("a").helloRejection = "token" }, ""},
+		{"another wrapper won", func(f *sessionFixture) { f.state.targets[0].state = saltpeter.Granted }, ""},
+		{"the lock is held", func(f *sessionFixture) {
+			f.state.targets[0].entry.AllowOverlap = false
+			f.locker.err = &HeldError{"job", 7}
 		}, wire.TypeLocked},
-		{"the same run has the lock", func(w *world) {
-			w.rec.targets[0].entry.AllowOverlap = false
-			w.locker.err = ErrSameRun
+		{"the same run has the lock", func(f *sessionFixture) {
+			f.state.targets[0].entry.AllowOverlap = false
+			f.locker.err = ErrSameRun
 		}, ""},
-		{"a command outlived its wrapper", func(w *world) {
-			w.rec.targets[0].entry.AllowOverlap = false
-			w.journal.orphans = []Entry{{Run: "job_0", Job: "job", PID: 9}}
+		{"a command outlived its wrapper", func(f *sessionFixture) {
+			f.state.targets[0].entry.AllowOverlap = false
+			f.journal.orphans = []Entry{{Run: "job_0", Job: "job", PID: 9}}
 		}, wire.TypeLocked},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, 1, says("", time.Second, 0))
-				tt.set(w)
-				w.start(t)
-				w.wait(t, 10*time.Second)
+				f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
+				tt.setup(f)
+				f.start(t)
+				f.waitForExit(t, 10*time.Second)
 				var want []wire.Type
-				if tt.word != "" {
-					want = []wire.Type{tt.word}
+				if tt.wantUpdate != "" {
+					want = []wire.Type{tt.wantUpdate}
 				}
-				if r := w.first(); w.executor.executed() != 0 || !slices.Equal(r.updates, want) {
-					t.Errorf("executed %d, updates %v, want %v", w.executor.executed(), r.updates, want)
+				if target := f.firstTarget(); f.executor.executedCount() != 0 || !slices.Equal(target.updates, want) {
+					t.Errorf("executed %d, updates %v, want %v", f.executor.executedCount(), target.updates, want)
 				}
 			})
 		})
 	}
 }
 
-// TestTurnedAwayAfterAGrantOnItsWay: a start was granted, and a break kept the wrapper from hearing it. Whatever turns it
-// away after that, its secret brings it to its target: it executes while it may, and else says that it never did.
-func TestTurnedAwayAfterAGrantOnItsWay(t *testing.T) {
-	lost := func(w *world) { w.rec.targets[0].state = saltpeter.Lost }
+// A start was granted, but the grant was lost with the connection. Whatever rejection follows, the wrapper resumes its
+// target with its secret. It executes the command if that is still allowed, and otherwise reports that it never did.
+func TestSessionResumesLostGrantAfterRejection(t *testing.T) {
+	markLost := func(f *sessionFixture) { f.state.targets[0].state = saltpeter.Lost }
 	tests := []struct {
-		name string
-		set  func(*world)
-		want wire.Type // its last update
+		name  string
+		setup func(*sessionFixture)
+		want  wire.Type // type of the final update
 	}{
-		{"hello is refused", func(w *world) { w.node("a").refuseAll = "token" }, wire.TypeResult},
-		{"hello is refused, and it was taken for lost", func(w *world) { w.node("a").refuseAll = "token"; lost(w) }, wire.TypeDeclined},
-		{"start is refused, for it was taken for lost", lost, wire.TypeDeclined},
-		{"hello is refused, and the record has forgotten it", func(w *world) { w.node("a").refuseAll = "token"; w.rec.targets[0].unknown = true }, ""},
-		{"another wrapper won", func(w *world) { w.rec.targets[0].nonce[0]++ }, ""},
-		{"hello is refused, and another wrapper won", func(w *world) { w.node("a").refuseAll = "token"; w.rec.targets[0].nonce[0]++ }, ""},
+		{"hello is refused", func(f *sessionFixture) { f.node("a").helloRejection = "token" }, wire.TypeResult},
+		{"hello is refused, and it was taken for lost", func(f *sessionFixture) { f.node("a").helloRejection = "token"; markLost(f) }, wire.TypeDeclined},
+		{"start is refused, for it was taken for lost", markLost, wire.TypeDeclined},
+		{"hello is refused, and the record has forgotten it", func(f *sessionFixture) { f.node("a").helloRejection = "token"; f.state.targets[0].unknown = true }, ""},
+		{"another wrapper won", func(f *sessionFixture) { f.state.targets[0].nonce[0]++ }, ""},
+		{"hello is refused, and another wrapper won", func(f *sessionFixture) { f.node("a").helloRejection = "token"; f.state.targets[0].nonce[0]++ }, ""},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, 1, says("", time.Second, 0))
-				w.node("a").hold = time.Hour
-				w.start(t)
+				f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
+				f.node("a").grantDelay = time.Hour
+				f.start(t)
 				time.Sleep(time.Second)
-				w.change(func() {
-					if w.rec.targets[0].state != saltpeter.Granted {
+				f.withLock(func() {
+					if f.state.targets[0].state != saltpeter.Granted {
 						t.Error("not granted yet")
 					}
-					w.node("a").hold = 0
-					tt.set(w)
+					f.node("a").grantDelay = 0
+					tt.setup(f)
 				})
-				w.node("a").cutAll()
-				w.wait(t, 20*time.Second)
-				got := w.first()
+				f.node("a").closeLinks()
+				f.waitForExit(t, 20*time.Second)
+				got := f.firstTarget()
 				if tt.want == "" {
 					if len(got.updates) > 0 {
 						t.Errorf("said %v", got.updates)
@@ -637,7 +649,7 @@ func TestTurnedAwayAfterAGrantOnItsWay(t *testing.T) {
 				} else if got.final == nil || got.final.Type != tt.want {
 					t.Errorf("said %v, want %s", got.updates, tt.want)
 				}
-				if n := w.executor.executed(); (n == 1) != (tt.want == wire.TypeResult) {
+				if n := f.executor.executedCount(); (n == 1) != (tt.want == wire.TypeResult) {
 					t.Errorf("executed %d times", n)
 				}
 			})
@@ -645,84 +657,85 @@ func TestTurnedAwayAfterAGrantOnItsWay(t *testing.T) {
 	}
 }
 
-func TestOverlapAllowedNeedsNoLock(t *testing.T) {
+func TestSessionSkipsLockIfOverlapAllowed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, says("", time.Second, 0))
-		w.locker.err = &HeldError{"job", 7}
-		w.journal.orphans = []Entry{{Run: "job_0", Job: "job", PID: 9}}
-		w.start(t)
-		w.wait(t, time.Minute)
-		if w.executor.executed() != 1 {
+		f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
+		f.locker.err = &HeldError{"job", 7}
+		f.journal.orphans = []Entry{{Run: "job_0", Job: "job", PID: 9}}
+		f.start(t)
+		f.waitForExit(t, time.Minute)
+		if f.executor.executedCount() != 1 {
 			t.Error("not executed")
 		}
 	})
 }
 
-// A wrapper is killed while the next one waits for its lock: the lock is free then, and its command still runs.
-func TestLockOfAWrapperThatDies(t *testing.T) {
+// A wrapper is killed while the next one waits for its lock. The lock is then free, but the first command is still
+// running.
+func TestSessionChecksOrphansAfterLocking(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, says("", time.Second, 0))
-		w.rec.targets[0].entry.AllowOverlap = false
-		w.Session.parts.Locker = dyingHolder{w.locker, func() { w.journal.orphans = []Entry{{Run: "job_0", Job: "job", PID: 9}} }}
-		w.start(t)
-		w.wait(t, time.Minute)
-		if r := w.first(); w.executor.executed() != 0 || !slices.Equal(r.updates, []wire.Type{wire.TypeLocked}) {
-			t.Errorf("executed %d, updates %v", w.executor.executed(), r.updates)
+		f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
+		f.state.targets[0].entry.AllowOverlap = false
+		f.Session.deps.Locker = hookedLocker{f.locker, func() { f.journal.orphans = []Entry{{Run: "job_0", Job: "job", PID: 9}} }}
+		f.start(t)
+		f.waitForExit(t, time.Minute)
+		if target := f.firstTarget(); f.executor.executedCount() != 0 || !slices.Equal(target.updates, []wire.Type{wire.TypeLocked}) {
+			t.Errorf("executed %d, updates %v", f.executor.executedCount(), target.updates)
 		}
 	})
 }
 
-// dyingHolder is a lock that is given when its holder dies.
-type dyingHolder struct {
+// hookedLocker calls beforeAcquire before each Acquire. Tests use it to simulate the death of the lock's holder.
+type hookedLocker struct {
 	Locker
-	die func()
+	beforeAcquire func()
 }
 
-func (l dyingHolder) Acquire(ctx context.Context, req LockRequest) (func(), error) {
-	l.die()
+func (l hookedLocker) Acquire(ctx context.Context, req LockRequest) (func(), error) {
+	l.beforeAcquire()
 	return l.Locker.Acquire(ctx, req)
 }
 
-// The lock is free again before the replicated state hears of the end.
-func TestLockGoesBeforeTheResult(t *testing.T) {
+// The lock must be released before the result reaches the replicated state.
+func TestSessionUnlocksBeforeReportingResult(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, says("", time.Second, 0))
-		w.rec.targets[0].entry.AllowOverlap = false
-		w.start(t)
+		f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
+		f.state.targets[0].entry.AllowOverlap = false
+		f.start(t)
 		time.Sleep(500 * time.Millisecond)
 		synctest.Wait()
-		if w.held != 1 {
-			t.Fatalf("%d locks are held while the command runs", w.held)
+		if f.heldLocks != 1 {
+			t.Fatalf("%d locks are held while the command runs", f.heldLocks)
 		}
-		w.node("a").cutAll()
-		w.change(func() { w.node("a").down = true })
+		f.node("a").closeLinks()
+		f.withLock(func() { f.node("a").down = true })
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
-		if w.held != 0 {
+		if f.heldLocks != 0 {
 			t.Error("the lock is held while the result waits")
 		}
-		w.change(func() { w.node("a").down = false })
-		w.wait(t, time.Minute)
+		f.withLock(func() { f.node("a").down = false })
+		f.waitForExit(t, time.Minute)
 	})
 }
 
-func TestKill(t *testing.T) {
+func TestSessionKillsCommand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, says("", time.Hour, 0))
-		w.start(t)
+		f := newSessionFixture(t, 1, printThenExit("", time.Hour, 0))
+		f.start(t)
 		time.Sleep(5 * time.Second)
-		w.change(func() { w.node("a").links[0].send(wire.Message{Type: wire.TypeKill, GraceMS: 1000}) })
-		w.wait(t, time.Minute)
-		if r := w.first(); r.final == nil || r.final.Cause != wire.CauseKill || r.final.Code != 99 {
-			t.Errorf("final %+v", r.final)
+		f.withLock(func() { f.node("a").links[0].sendToWrapper(wire.Message{Type: wire.TypeKill, GraceMS: 1000}) })
+		f.waitForExit(t, time.Minute)
+		if target := f.firstTarget(); target.final == nil || target.final.Cause != wire.CauseKill || target.final.Code != 99 {
+			t.Errorf("final %+v", target.final)
 		}
 	})
 }
 
-func TestKillEscalates(t *testing.T) {
+func TestKillEscalatesToSIGKILL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var got []syscall.Signal
-		w := newWorld(t, 1, func(p *fakeProcess) int {
+		f := newSessionFixture(t, 1, func(p *fakeProcess) int {
 			for sig := range p.signals {
 				got = append(got, sig)
 				if sig == syscall.SIGKILL {
@@ -731,12 +744,12 @@ func TestKillEscalates(t *testing.T) {
 			}
 			return 0
 		})
-		w.start(t)
+		f.start(t)
 		time.Sleep(5 * time.Second)
-		w.change(func() { w.node("a").links[0].send(wire.Message{Type: wire.TypeKill}) })
-		began := time.Now()
-		w.wait(t, time.Minute)
-		if d := time.Since(began); d < 10*time.Second || d > 12*time.Second {
+		f.withLock(func() { f.node("a").links[0].sendToWrapper(wire.Message{Type: wire.TypeKill}) })
+		start := time.Now()
+		f.waitForExit(t, time.Minute)
+		if d := time.Since(start); d < 10*time.Second || d > 12*time.Second {
 			t.Errorf("ended after %v, want the grace of 10 s", d)
 		}
 		if !slices.Equal(got, []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL}) {
@@ -745,10 +758,10 @@ func TestKillEscalates(t *testing.T) {
 	})
 }
 
-// A process that makes a group of its own at that very moment is missed by the first KILL, not by the last.
-func TestKillIsRepeated(t *testing.T) {
+// The first SIGKILL can miss a process that is just moving to a new process group, so a second one must follow.
+func TestKillRepeatsSIGKILL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, func(p *fakeProcess) int {
+		f := newSessionFixture(t, 1, func(p *fakeProcess) int {
 			for kills := 0; kills < 2; {
 				if <-p.signals == syscall.SIGKILL {
 					kills++
@@ -756,36 +769,36 @@ func TestKillIsRepeated(t *testing.T) {
 			}
 			return 97
 		})
-		w.start(t)
+		f.start(t)
 		time.Sleep(time.Second)
-		w.change(func() { w.node("a").links[0].send(wire.Message{Type: wire.TypeKill}) })
-		w.wait(t, 15*time.Second)
+		f.withLock(func() { f.node("a").links[0].sendToWrapper(wire.Message{Type: wire.TypeKill}) })
+		f.waitForExit(t, 15*time.Second)
 	})
 }
 
-func TestRecordForgetsTheRun(t *testing.T) {
+func TestSessionLogsOutputOfUnknownRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		spec := spec1()
+		spec := defaultSpec()
 		spec.LogDir = dir
-		w := newWorld(t, 1, func(p *fakeProcess) int {
-			fmt.Fprintln(p.w, "before")
+		f := newSessionFixture(t, 1, func(p *fakeProcess) int {
+			fmt.Fprintln(p.writer, "before")
 			time.Sleep(10 * time.Second)
-			fmt.Fprintln(p.w, "after")
+			fmt.Fprintln(p.writer, "after")
 			time.Sleep(10 * time.Second)
 			return 0
 		}, spec)
-		w.start(t)
+		f.start(t)
 		time.Sleep(time.Second)
-		w.change(func() { w.rec.targets[0].unknown = true })
-		w.node("a").cutAll()
+		f.withLock(func() { f.state.targets[0].unknown = true })
+		f.node("a").closeLinks()
 		time.Sleep(time.Second)
-		w.node("a").cutAll() // it has nothing to say: it stays away
-		w.wait(t, time.Minute)
-		if w.node("a").dials != 2 {
-			t.Errorf("dialed %d times", w.node("a").dials)
+		f.node("a").closeLinks() // the wrapper has nothing to report, so it must not reconnect
+		f.waitForExit(t, time.Minute)
+		if f.node("a").dials != 2 {
+			t.Errorf("dialed %d times", f.node("a").dials)
 		}
-		if w.executor.procs[0].code != 0 {
+		if f.executor.procs[0].code != 0 {
 			t.Error("the command did not go on to its end")
 		}
 		b, err := os.ReadFile(filepath.Join(dir, "job.log"))
@@ -801,140 +814,143 @@ func TestRecordForgetsTheRun(t *testing.T) {
 	})
 }
 
-// A log directory that can't be written is a remark; the job is none the worse.
-func TestLogDirNotWritable(t *testing.T) {
+// An unwritable log directory causes a remark, but does not affect the job.
+func TestSessionWarnsAboutUnwritableJobLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		spec := spec1()
+		spec := defaultSpec()
 		spec.LogDir = "/proc/no-such-directory"
-		w := newWorld(t, 1, says("x", time.Second, 0), spec)
-		w.start(t)
-		w.wait(t, time.Minute)
-		r := w.first()
-		checkOutput(t, r, []byte("x"))
-		if want := []wire.Type{wire.TypeStarted, wire.TypeRemark, wire.TypeResult}; !slices.Equal(r.updates, want) || r.final.Code != 0 {
-			t.Errorf("updates %v, want %v", r.updates, want)
+		f := newSessionFixture(t, 1, printThenExit("x", time.Second, 0), spec)
+		f.start(t)
+		f.waitForExit(t, time.Minute)
+		target := f.firstTarget()
+		assertOutput(t, target, []byte("x"))
+		if want := []wire.Type{wire.TypeStarted, wire.TypeRemark, wire.TypeResult}; !slices.Equal(target.updates, want) || target.final.Code != 0 {
+			t.Errorf("updates %v, want %v", target.updates, want)
 		}
 	})
 }
 
-// Nor is it for one that hangs: here a pipe that nobody reads. What is written once it answers again is in the log.
-func TestLogDirHangs(t *testing.T) {
-	spec := spec1()
+// A job log that hangs, here a pipe with no reader, does not affect the job either. Writes succeed again once the file
+// system responds.
+func TestSessionWarnsAboutHungJobLog(t *testing.T) {
+	spec := defaultSpec()
 	spec.LogDir = t.TempDir()
 	path := filepath.Join(spec.LogDir, "job.log")
 	if err := syscall.Mkfifo(path, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	w := newWorld(t, 1, says("x", 0, 0), spec)
-	w.start(t)
-	w.wait(t, 10*time.Second)
-	if r := w.first(); !slices.Equal(r.updates, []wire.Type{wire.TypeStarted, wire.TypeRemark, wire.TypeResult}) || r.final.Code != 0 {
-		t.Errorf("updates %v, final %+v", r.updates, r.final)
+	f := newSessionFixture(t, 1, printThenExit("x", 0, 0), spec)
+	f.start(t)
+	f.waitForExit(t, 10*time.Second)
+	if target := f.firstTarget(); !slices.Equal(target.updates, []wire.Type{wire.TypeStarted, wire.TypeRemark, wire.TypeResult}) || target.final.Code != 0 {
+		t.Errorf("updates %v, final %+v", target.updates, target.final)
 	}
-	f, err := os.Open(path) // the first record goes on
+	pipe, err := os.Open(path) // unblocks the first write
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer f.Close()
-	if first, err := io.ReadAll(f); err != nil || !strings.Contains(string(first), "Starting job") {
+	defer pipe.Close()
+	if first, err := io.ReadAll(pipe); err != nil || !strings.Contains(string(first), "Starting job") {
 		t.Errorf("first record %q, %v", first, err)
 	}
-	poll(t, "the log to be written again", func() bool { return w.logs.append(path+".new", []byte("on")) == nil })
+	pollUntil(t, "the log to be written again", func() bool { return f.logWriter.appendWithTimeout(path+".new", []byte("on")) == nil })
 }
 
-func TestJournalNotWritable(t *testing.T) {
+func TestSessionDeclinesIfJournalFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, says("x", time.Second, 0))
-		w.journal.err = errors.New("disk full")
-		w.start(t)
-		w.wait(t, time.Minute)
-		if r := w.first(); w.executor.executed() != 0 || r.final == nil || r.final.Type != wire.TypeDeclined || !strings.Contains(r.final.Text, "disk full") {
-			t.Errorf("executed %d, final %+v", w.executor.executed(), r.final)
+		f := newSessionFixture(t, 1, printThenExit("x", time.Second, 0))
+		f.journal.err = errors.New("disk full")
+		f.start(t)
+		f.waitForExit(t, time.Minute)
+		if target := f.firstTarget(); f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined || !strings.Contains(target.final.Text, "disk full") {
+			t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
 		}
 	})
 }
 
-// After a restored backup the replicated state wants numbers that were forgotten long ago: they come as a skip that counts their bytes.
-func TestRecordGoesBack(t *testing.T) {
+// After a backup is restored, the cluster may request frames that the wrapper discarded long ago. They are sent as a
+// skip frame with the correct byte count.
+func TestSessionSkipsDiscardedFramesAfterRestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var wrote bytes.Buffer
-		w := newWorld(t, 1, func(p *fakeProcess) int {
+		var written bytes.Buffer
+		f := newSessionFixture(t, 1, func(p *fakeProcess) int {
 			for i := range 20 {
 				b := bytes.Repeat([]byte{byte('a' + i)}, 100*(i+1))
-				wrote.Write(b)
-				if _, err := p.w.Write(b); err != nil {
+				written.Write(b)
+				if _, err := p.writer.Write(b); err != nil {
 					return 98
 				}
 				time.Sleep(time.Second)
 			}
 			return 0
 		})
-		w.start(t)
+		f.start(t)
 		time.Sleep(10*time.Second + 500*time.Millisecond)
 		var lost int
-		w.change(func() {
-			r := w.rec.targets[0]
+		f.withLock(func() {
+			target := f.state.targets[0]
 			keep := 100 + 200 + 300
-			lost = len(r.out) - keep
-			r.next, r.out, r.seen = 4, r.out[:keep], map[uint64][]byte{}
+			lost = len(target.out) - keep
+			target.nextSeq, target.out, target.seenFrames = 4, target.out[:keep], map[uint64][]byte{}
 		})
-		w.node("a").cutAll()
-		w.wait(t, time.Minute)
-		if left := checkOutput(t, w.first(), wrote.Bytes()); left != uint64(lost) {
-			t.Errorf("%d bytes are counted as left out, want %d", left, lost)
+		f.node("a").closeLinks()
+		f.waitForExit(t, time.Minute)
+		if skipped := assertOutput(t, f.firstTarget(), written.Bytes()); skipped != uint64(lost) {
+			t.Errorf("%d bytes are counted as left out, want %d", skipped, lost)
 		}
 	})
 }
 
-func TestStopEndsOnlyTheAsking(t *testing.T) {
+func TestStopSignalEndsRequestsButNotCommands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stop := make(chan os.Signal, 1)
-		w := newWorld(t, 1, says("", time.Minute, 0))
-		w.Session.parts.Stop = stop
-		w.start(t)
+		f := newSessionFixture(t, 1, printThenExit("", time.Minute, 0))
+		f.Session.deps.Stop = stop
+		f.start(t)
 		time.Sleep(time.Second)
 		stop <- syscall.SIGTERM
-		w.wait(t, 2*time.Minute)
-		if r := w.first(); r.final == nil || r.final.AtMillis != 60000 {
-			t.Errorf("a running command was given up: %+v", r.final)
+		f.waitForExit(t, 2*time.Minute)
+		if target := f.firstTarget(); target.final == nil || target.final.AtMillis != 60000 {
+			t.Errorf("a running command was given up: %+v", target.final)
 		}
-		asking := newWorld(t, 1, says("", time.Minute, 0))
-		asking.Session.parts.Stop = stop
-		asking.node("a").down = true
-		asking.start(t)
+		requesting := newSessionFixture(t, 1, printThenExit("", time.Minute, 0))
+		requesting.Session.deps.Stop = stop
+		requesting.node("a").down = true
+		requesting.start(t)
 		time.Sleep(time.Second)
 		stop <- syscall.SIGTERM
-		asking.wait(t, time.Second)
+		requesting.waitForExit(t, time.Second)
 	})
 }
 
-// A machine that shuts down while an ask is on its way: what is granted after that is not executed, and the replicated state learns so.
-func TestStopWhileAsking(t *testing.T) {
+// The machine shuts down while a start request is pending. The wrapper must not use the grant that follows, and must
+// decline it.
+func TestStopSignalDeclinesPendingGrant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stop := make(chan os.Signal, 1)
-		w := newWorld(t, 1, says("", time.Second, 0))
-		w.Session.parts.Stop = stop
-		w.node("a").hold = 2 * time.Second
-		w.start(t)
+		f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
+		f.Session.deps.Stop = stop
+		f.node("a").grantDelay = 2 * time.Second
+		f.start(t)
 		time.Sleep(time.Second)
 		stop <- syscall.SIGTERM
-		w.wait(t, 2*time.Second)
-		if r := w.first(); w.executor.executed() != 0 || r.final == nil || r.final.Type != wire.TypeDeclined || r.final.Code != codeNotStart {
-			t.Errorf("executed %d, final %+v", w.executor.executed(), r.final)
+		f.waitForExit(t, 2*time.Second)
+		if target := f.firstTarget(); f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined || target.final.Code != codeNotStarted {
+			t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
 		}
 	})
 }
 
-func TestHelloIsSigned(t *testing.T) {
+func TestHelloMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, says("", time.Second, 0))
-		w.journal.orphans = []Entry{{Run: "old_1", Job: "old", PID: 9}}
-		m := func() *wire.Message {
-			w.Session.remark = w.Session.orphans()
-			return w.Session.hello(&link{Link: &fakeLink{}, challenge: &wire.Message{Challenge: []byte("c")}})
+		f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
+		f.journal.orphans = []Entry{{Run: "old_1", Job: "old", PID: 9}}
+		msg := func() *wire.Message {
+			f.Session.orphanWarning = f.Session.describeOrphans()
+			return f.Session.helloMessage(&link{Link: &fakeLink{}, challenge: &wire.Message{Challenge: []byte("c")}})
 		}()
-		if m.Proof != nil || m.Text != "command may still run: old_1 (PID 9)" || m.Token != "token" || len(m.Nonce) != 32 {
-			t.Errorf("hello %+v", m)
+		if msg.Proof != nil || msg.Text != "command may still run: old_1 (PID 9)" || msg.Token != "token" || len(msg.Nonce) != 32 {
+			t.Errorf("hello %+v", msg)
 		}
 	})
 }

@@ -10,29 +10,32 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// spares is a directory of old files that still have a block of the disk each. When the disk is full, a start writes its lock and
-// its journal entry into them: the job that makes room has to start as well.
-type spares string
+// diskReserve is the path of a directory with old files that each still occupy a disk block. When the disk is full, the
+// wrapper reuses them for lock files and journal entries, so that a job that frees up space can still start.
+type diskReserve string
 
-// spareFiles is how many are kept; a start takes one or two, for as long as its command runs.
-const spareFiles = 16
+// maxReserveFiles is the number of files that a diskReserve keeps. A running command uses one or two.
+const maxReserveFiles = 16
 
-func (s spares) file(n int) string { return filepath.Join(string(s), fmt.Sprintf("spare-%d", n)) }
+func (r diskReserve) filePath(n int) string {
+	return filepath.Join(string(r), fmt.Sprintf("spare-%d", n))
+}
 
-// take moves a file to path, where none may be.
-func (s spares) take(path string) error {
-	for n := range spareFiles {
-		if err := moveNew(s.file(n), path); !errors.Is(err, fs.ErrNotExist) {
+// moveTo moves a file from the reserve to path, which must not exist. It returns ENOSPC if the reserve is empty.
+func (r diskReserve) moveTo(path string) error {
+	for n := range maxReserveFiles {
+		if err := renameNoReplace(r.filePath(n), path); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
 	return unix.ENOSPC
 }
 
-// keep takes a file that is not needed any more, or removes it.
-func (s spares) keep(path string) error {
-	for n := range spareFiles {
-		err := moveNew(path, s.file(n))
+// recycle moves a file that is no longer needed into the reserve. If the reserve is full or the move fails, it removes
+// the file.
+func (r diskReserve) recycle(path string) error {
+	for n := range maxReserveFiles {
+		err := renameNoReplace(path, r.filePath(n))
 		if err == nil {
 			return nil
 		}
@@ -43,7 +46,7 @@ func (s spares) keep(path string) error {
 	return os.Remove(path)
 }
 
-// moveNew renames a file and replaces none.
-func moveNew(from, to string) error {
+// renameNoReplace renames a file, and fails if the destination exists.
+func renameNoReplace(from, to string) error {
 	return unix.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, unix.RENAME_NOREPLACE)
 }

@@ -8,226 +8,236 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// Bounds of what is kept until it is acked.
+// Limits on the output that is kept until it is acknowledged.
 const (
-	storeInMemory = 1 << 20   // payload bytes in memory; more go to the spool file
-	spoolMax      = 256 << 20 // bytes of the spool file; more are left out
-	smallFrames   = 256       // that wait; once there are more, small ones are put together: each takes some 600 bytes beside its payload
+	maxMemoryBytes = 1 << 20   // payload in memory; any more goes to the spool file
+	maxSpoolBytes  = 256 << 20 // size of the spool file; any more is dropped
+	// mergeThreshold is the number of unacknowledged frames from which small frames are merged. Each frame takes about
+	// 600 bytes in addition to its payload.
+	mergeThreshold = 256
 )
 
-// store keeps the numbered frames that are not in the replicated state yet: in memory, then in a spool file without a name.
-// Frames are numbered as they are added.
-type store struct {
-	temp     func() (*os.File, error)
-	memMax   int64
-	spoolMax int64
-	small    int
+// frameBuffer numbers output frames, and keeps them until they are in the replicated state. It stores their payloads in
+// memory first, and then in an unlinked spool file.
+type frameBuffer struct {
+	createTemp     func() (*os.File, error)
+	memoryLimit    int64
+	spoolLimit     int64
+	mergeThreshold int
 
-	frames []kept // ascending; frames[0] holds the lowest number that is not acked
-	next   uint64 // the number of the next frame, from 1
-	acked  uint64 // everything below it is in the replicated state
-	sent   uint64 // everything below it was handed out: such frames never change
+	frames   []bufferedFrame // in order; frames[0] covers the lowest unacknowledged sequence number
+	nextSeq  uint64          // sequence number of the next new frame, starting at 1
+	ackedSeq uint64          // all lower sequence numbers are in the replicated state
+	sentSeq  uint64          // all lower frames were returned by readFrame, and must not change
 
-	mem   int64
-	spool *os.File
-	end   int64 // of the spool file
-	live  int   // frames in the spool file
+	memoryBytes   int64
+	spool         *os.File
+	spoolEnd      int64 // offset of the next write to spool
+	spooledFrames int   // unacknowledged frames in spool
 
-	sizes []uint32          // bytes that number i+1 stands for, for ranges that are asked for again after they were dropped
-	large map[uint64]uint64 // those that don't fit
+	// sizes[i] is the number of output bytes that sequence number i+1 represents. It is needed if a gateway requests
+	// frames that were already discarded.
+	sizes      []uint32
+	largeSizes map[uint64]uint64 // by sequence number, for sizes that overflow uint32
 }
 
-// kept is one frame. Its payload is in data, or in the spool file at off.
-type kept struct {
-	kind    wire.FrameKind
-	seq     uint64
-	at      uint64
-	covers  uint64 // skip: numbers; output: 1
-	skipped uint64
-	data    []byte
-	off     int64
-	size    int
+// bufferedFrame is a frame in a frameBuffer. Its payload is in data, or in the spool file at spoolOffset.
+type bufferedFrame struct {
+	kind        wire.FrameKind
+	seq         uint64
+	atMS        uint64
+	covers      uint64 // count of sequence numbers; always 1 for an output frame
+	skipped     uint64
+	data        []byte
+	spoolOffset int64
+	size        int
 }
 
-func newStore(temp func() (*os.File, error)) *store {
-	return &store{temp: temp, memMax: storeInMemory, spoolMax: spoolMax, small: smallFrames, next: 1, acked: 1, sent: 1}
+func newFrameBuffer(createTemp func() (*os.File, error)) *frameBuffer {
+	return &frameBuffer{createTemp: createTemp, memoryLimit: maxMemoryBytes, spoolLimit: maxSpoolBytes, mergeThreshold: mergeThreshold, nextSeq: 1, ackedSeq: 1, sentSeq: 1}
 }
 
-// add numbers a piece of output. Where there is no room for it, it becomes part of a skip.
-func (s *store) add(data []byte, at uint64) {
-	if s.extend(data) {
+// addOutput adds data as an output frame, and may retain the slice. If there is no space for the data, it is dropped
+// and counted in a skip frame.
+func (b *frameBuffer) addOutput(data []byte, atMS uint64) {
+	if b.mergeIntoLast(data) {
 		return
 	}
-	f := kept{kind: wire.FrameOutput, seq: s.next, at: at, covers: 1, size: len(data)}
+	f := bufferedFrame{kind: wire.FrameOutput, seq: b.nextSeq, atMS: atMS, covers: 1, size: len(data)}
 	switch {
-	case s.mem+int64(len(data)) <= s.memMax:
+	case b.memoryBytes+int64(len(data)) <= b.memoryLimit:
 		f.data = data
-		s.mem += int64(len(data))
-	case s.toSpool(&f, data):
+		b.memoryBytes += int64(len(data))
+	case b.spoolFrame(&f, data):
 	default:
-		s.number(uint64(len(data)))
-		s.leaveOut(f.seq, at, uint64(len(data)))
+		b.assignSeq(uint64(len(data)))
+		b.coverWithSkip(f.seq, atMS, uint64(len(data)))
 		return
 	}
-	s.number(uint64(len(data)))
-	s.frames = append(s.frames, f)
+	b.assignSeq(uint64(len(data)))
+	b.frames = append(b.frames, f)
 }
 
-// extend puts data behind the newest frame, which then grows up to maxPiece, where many wait: a command that says a word now and then
-// would fill the memory with frames while no node can be reached. One that was handed out never changes.
-func (s *store) extend(data []byte) bool {
-	if len(s.frames) < s.small {
+// mergeIntoLast appends data to the newest frame if many frames are unacknowledged, and reports whether it did.
+// Otherwise a command that writes a few bytes at a time would fill the memory with frames while no node is reachable. A
+// frame never grows beyond maxFrameSize, and never changes after it was sent.
+func (b *frameBuffer) mergeIntoLast(data []byte) bool {
+	if len(b.frames) < b.mergeThreshold {
 		return false
 	}
-	f, n := &s.frames[len(s.frames)-1], int64(len(data))
+	last, n := &b.frames[len(b.frames)-1], int64(len(data))
 	switch {
-	case f.kind != wire.FrameOutput || f.seq < s.sent || f.size+len(data) > maxPiece:
+	case last.kind != wire.FrameOutput || last.seq < b.sentSeq || last.size+len(data) > maxFrameSize:
 		return false
-	case f.data != nil && s.mem+n <= s.memMax:
-		f.data = append(f.data, data...)
-		s.mem += n
-	case f.data != nil || f.off+int64(f.size) != s.end || !s.write(data):
+	case last.data != nil && b.memoryBytes+n <= b.memoryLimit:
+		last.data = append(last.data, data...)
+		b.memoryBytes += n
+	case last.data != nil || last.spoolOffset+int64(last.size) != b.spoolEnd || !b.appendToSpool(data):
 		return false
 	}
-	f.size += len(data)
-	s.sizes[f.seq-1] += uint32(n)
+	last.size += len(data)
+	b.sizes[last.seq-1] += uint32(n)
 	return true
 }
 
-// skip numbers a piece of output that is left out.
-func (s *store) skip(n, at uint64) {
-	f := kept{kind: wire.FrameSkip, seq: s.next, at: at, covers: 1, skipped: n}
-	s.number(n)
-	s.frames = append(s.frames, f)
+// addSkip adds a skip frame for size bytes of dropped output.
+func (b *frameBuffer) addSkip(size, atMS uint64) {
+	f := bufferedFrame{kind: wire.FrameSkip, seq: b.nextSeq, atMS: atMS, covers: 1, skipped: size}
+	b.assignSeq(size)
+	b.frames = append(b.frames, f)
 }
 
-// leaveOut lets the number seq, the newest, be covered by the skip before it if that was never sent, else by one of its own.
-func (s *store) leaveOut(seq, at, n uint64) {
-	if len(s.frames) > 0 {
-		last := &s.frames[len(s.frames)-1]
-		if last.kind == wire.FrameSkip && last.seq >= s.sent {
+// coverWithSkip records that the size bytes of seq, the newest sequence number, were dropped. It extends the last frame
+// if that is an unsent skip frame, and otherwise adds a new one.
+func (b *frameBuffer) coverWithSkip(seq, atMS, size uint64) {
+	if len(b.frames) > 0 {
+		last := &b.frames[len(b.frames)-1]
+		if last.kind == wire.FrameSkip && last.seq >= b.sentSeq {
 			last.covers++
-			last.skipped += n
+			last.skipped += size
 			return
 		}
 	}
-	s.frames = append(s.frames, kept{kind: wire.FrameSkip, seq: seq, at: at, covers: 1, skipped: n})
+	b.frames = append(b.frames, bufferedFrame{kind: wire.FrameSkip, seq: seq, atMS: atMS, covers: 1, skipped: size})
 }
 
-// number uses up the next number, for n bytes.
-func (s *store) number(n uint64) {
-	if n >= 1<<32-1 {
-		if s.large == nil {
-			s.large = make(map[uint64]uint64)
+// assignSeq uses up the next sequence number, and records that it represents size bytes.
+func (b *frameBuffer) assignSeq(size uint64) {
+	if size >= 1<<32-1 {
+		if b.largeSizes == nil {
+			b.largeSizes = make(map[uint64]uint64)
 		}
-		s.large[s.next] = n
-		n = 1<<32 - 1
+		b.largeSizes[b.nextSeq] = size
+		size = 1<<32 - 1
 	}
-	s.sizes = append(s.sizes, uint32(n))
-	s.next++
+	b.sizes = append(b.sizes, uint32(size))
+	b.nextSeq++
 }
 
-// toSpool writes data to the spool file; false means that there is no room, or no working disk.
-func (s *store) toSpool(f *kept, data []byte) bool {
-	if s.spool == nil {
-		file, err := s.temp()
+// spoolFrame writes data to the spool file, and records its offset in f. It returns false if the spool is full or the
+// disk fails.
+func (b *frameBuffer) spoolFrame(f *bufferedFrame, data []byte) bool {
+	if b.spool == nil {
+		file, err := b.createTemp()
 		if err != nil {
 			return false
 		}
-		s.spool = file
+		b.spool = file
 	}
-	f.off = s.end
-	if !s.write(data) {
+	f.spoolOffset = b.spoolEnd
+	if !b.appendToSpool(data) {
 		return false
 	}
-	s.live++
+	b.spooledFrames++
 	return true
 }
 
-// write appends to the spool file.
-func (s *store) write(data []byte) bool {
-	if s.end+int64(len(data)) > s.spoolMax {
+// appendToSpool appends data to the spool file, and reports whether it succeeded.
+func (b *frameBuffer) appendToSpool(data []byte) bool {
+	if b.spoolEnd+int64(len(data)) > b.spoolLimit {
 		return false
 	}
-	if _, err := s.spool.WriteAt(data, s.end); err != nil {
+	if _, err := b.spool.WriteAt(data, b.spoolEnd); err != nil {
 		return false
 	}
-	s.end += int64(len(data))
+	b.spoolEnd += int64(len(data))
 	return true
 }
 
-// ack forgets everything below next.
-func (s *store) ack(next uint64) {
-	next = min(next, s.next)
+// ack discards all frames with sequence numbers below nextSeq.
+func (b *frameBuffer) ack(nextSeq uint64) {
+	nextSeq = min(nextSeq, b.nextSeq)
 	n := 0
-	for n < len(s.frames) && s.frames[n].seq+s.frames[n].covers <= next {
-		f := &s.frames[n]
+	for n < len(b.frames) && b.frames[n].seq+b.frames[n].covers <= nextSeq {
+		f := &b.frames[n]
 		if f.data != nil {
-			s.mem -= int64(f.size)
+			b.memoryBytes -= int64(f.size)
 		} else if f.kind == wire.FrameOutput && f.size > 0 {
-			s.live--
+			b.spooledFrames--
 		}
 		n++
 	}
 	if n > 0 {
-		clear(s.frames[:n])
-		s.frames = s.frames[n:]
+		clear(b.frames[:n])
+		b.frames = b.frames[n:]
 	}
-	s.acked = max(s.acked, next)
-	s.sent = max(s.sent, next)
-	if s.live == 0 {
-		s.end = 0 // nothing in the file is needed: write from its beginning again
+	b.ackedSeq = max(b.ackedSeq, nextSeq)
+	b.sentSeq = max(b.sentSeq, nextSeq)
+	if b.spooledFrames == 0 {
+		b.spoolEnd = 0 // the file holds no needed data, so reuse it from the start
 	}
 }
 
-// frame gives the frame that carries the number seq, and the number after it. A number that was forgotten comes back as a
-// skip up to the lowest that is kept. It must be below s.next.
-func (s *store) frame(seq uint64) (wire.Frame, uint64, error) {
-	i := sort.Search(len(s.frames), func(i int) bool { return s.frames[i].seq+s.frames[i].covers > seq })
-	if i == len(s.frames) || s.frames[i].seq > seq {
-		after := s.next
-		if i < len(s.frames) {
-			after = s.frames[i].seq
+// readFrame returns the frame for seq, which must be below b.nextSeq, and the sequence number that follows the frame.
+// If the frame was already discarded, it returns a skip frame that reaches up to the oldest frame that is kept. If the
+// spool file can't be read, it returns a skip frame along with the error.
+func (b *frameBuffer) readFrame(seq uint64) (wire.Frame, uint64, error) {
+	i := sort.Search(len(b.frames), func(i int) bool { return b.frames[i].seq+b.frames[i].covers > seq })
+	if i == len(b.frames) || b.frames[i].seq > seq {
+		nextSeq := b.nextSeq
+		if i < len(b.frames) {
+			nextSeq = b.frames[i].seq
 		}
-		return s.forgotten(seq, after), after, nil
+		return b.skipFrameFor(seq, nextSeq), nextSeq, nil
 	}
-	f := &s.frames[i]
-	after := f.seq + f.covers
-	if f.seq < seq { // inside of a skip: only its rest is asked for
-		return s.forgotten(seq, after), after, nil
+	f := &b.frames[i]
+	nextSeq := f.seq + f.covers
+	// seq is in the middle of a skip frame, so return only the rest of that.
+	if f.seq < seq {
+		return b.skipFrameFor(seq, nextSeq), nextSeq, nil
 	}
-	out := wire.Frame{Kind: f.kind, Seq: f.seq, AtMillis: f.at, Data: f.data}
+	frame := wire.Frame{Kind: f.kind, Seq: f.seq, AtMillis: f.atMS, Data: f.data}
 	if f.kind == wire.FrameSkip {
-		out.Covers, out.Skipped = f.covers, f.skipped
+		frame.Covers, frame.Skipped = f.covers, f.skipped
 	} else if f.data == nil && f.size > 0 {
-		out.Data = make([]byte, f.size)
-		if _, err := s.spool.ReadAt(out.Data, f.off); err != nil {
-			return s.unreadable(f), after, fmt.Errorf("read spool: %w", err)
+		frame.Data = make([]byte, f.size)
+		if _, err := b.spool.ReadAt(frame.Data, f.spoolOffset); err != nil {
+			return b.convertToSkip(f), nextSeq, fmt.Errorf("read spool: %w", err)
 		}
 	}
-	s.sent = max(s.sent, after)
-	return out, after, nil
+	b.sentSeq = max(b.sentSeq, nextSeq)
+	return frame, nextSeq, nil
 }
 
-// unreadable turns a frame that the spool file can't give back into a skip, for good.
-func (s *store) unreadable(f *kept) wire.Frame {
+// convertToSkip permanently turns a frame whose payload can't be read from the spool file into a skip frame.
+func (b *frameBuffer) convertToSkip(f *bufferedFrame) wire.Frame {
 	f.kind, f.skipped = wire.FrameSkip, uint64(f.size)
 	f.size = 0
-	s.live--
-	s.sent = max(s.sent, f.seq+f.covers)
-	return wire.Frame{Kind: wire.FrameSkip, Seq: f.seq, AtMillis: f.at, Covers: f.covers, Skipped: f.skipped}
+	b.spooledFrames--
+	b.sentSeq = max(b.sentSeq, f.seq+f.covers)
+	return wire.Frame{Kind: wire.FrameSkip, Seq: f.seq, AtMillis: f.atMS, Covers: f.covers, Skipped: f.skipped}
 }
 
-// forgotten makes the skip that stands for the numbers [seq, after).
-func (s *store) forgotten(seq, after uint64) wire.Frame {
-	f := wire.Frame{Kind: wire.FrameSkip, Seq: seq, Covers: after - seq}
-	for n := seq; n < after; n++ {
-		size := uint64(s.sizes[n-1])
-		if big, ok := s.large[n]; ok {
-			size = big
+// skipFrameFor returns a skip frame that covers the sequence numbers [seq, endSeq), and marks them as sent.
+func (b *frameBuffer) skipFrameFor(seq, endSeq uint64) wire.Frame {
+	f := wire.Frame{Kind: wire.FrameSkip, Seq: seq, Covers: endSeq - seq}
+	for n := seq; n < endSeq; n++ {
+		size := uint64(b.sizes[n-1])
+		if largeSize, ok := b.largeSizes[n]; ok {
+			size = largeSize
 		}
 		f.Skipped += size
 	}
-	s.sent = max(s.sent, after)
+	b.sentSeq = max(b.sentSeq, endSeq)
 	return f
 }

@@ -17,82 +17,84 @@ import (
 	"github.com/syscollective/saltpeter/internal/bounded"
 )
 
-// readyFile is the descriptor by which a wrapper that waits tells the one before it that it does.
-const readyFile = 3
+// handoverReadyFD is the file descriptor on which a new standby wrapper notifies its predecessor that it is ready.
+const handoverReadyFD = 3
 
 const (
-	detachLimit = 30 * time.Second // for the program to check its arguments and detach
-	readyLimit  = time.Minute      // until it waits
+	detachTimeout = 30 * time.Second // for the successor to validate its arguments and detach
+	readyTimeout  = time.Minute      // for the successor to be ready for launches
 )
 
-// program is the wrapper's own program as a Succession.
-type program struct {
-	path  string   // where it lies
-	args  []string // with which it waits
-	began fs.FileInfo
-	ready *os.File // nil once it was used, or if nobody waits for it
+// processHandover implements Handover by starting the sp_wrapper binary that is currently on disk.
+type processHandover struct {
+	path         string   // of the binary
+	args         []string // arguments for `sp_wrapper wait`
+	originalFile fs.FileInfo
+	readyPipe    *os.File // nil after Ready, or if there is no predecessor
 }
 
-func newProgram(path string, args []string, ready int) *program {
-	p := &program{path: path, args: args}
-	p.began, _ = os.Stat(path) // nil: it is gone already
-	if ready == readyFile {
-		syscall.CloseOnExec(readyFile)
-		p.ready = os.NewFile(readyFile, "ready")
+func newProcessHandover(path string, args []string, readyFD int) *processHandover {
+	h := &processHandover{path: path, args: args}
+	h.originalFile, _ = os.Stat(path) // nil if the binary is already gone
+	if readyFD == handoverReadyFD {
+		syscall.CloseOnExec(handoverReadyFD)
+		h.readyPipe = os.NewFile(handoverReadyFD, "ready")
 	}
-	return p
+	return h
 }
 
-// Replaced implements Succession.
-func (p *program) Replaced() bool {
-	now, err := os.Stat(p.path)
-	return err != nil || p.began == nil || !os.SameFile(now, p.began)
+// Replaced implements Handover.
+func (h *processHandover) Replaced() bool {
+	current, err := os.Stat(h.path)
+	return err != nil || h.originalFile == nil || !os.SameFile(current, h.originalFile)
 }
 
-// Ready implements Succession.
-func (p *program) Ready() {
-	if p.ready == nil {
+// Ready implements Handover.
+func (h *processHandover) Ready() {
+	if h.readyPipe == nil {
 		return
 	}
-	_, _ = p.ready.Write([]byte{1}) // who is gone needs not know
-	p.ready.Close()
-	p.ready = nil
+	_, _ = h.readyPipe.Write([]byte{1}) // the predecessor may have exited
+	h.readyPipe.Close()
+	h.readyPipe = nil
 }
 
-// Start implements Succession.
-func (p *program) Start(ctx context.Context) error {
-	ready, tell, err := os.Pipe()
+// Start implements Handover.
+func (h *processHandover) Start(ctx context.Context) error {
+	readyReader, readyWriter, err := os.Pipe()
 	if err != nil {
-		return fmt.Errorf("start %s: %w", p.path, err)
+		return fmt.Errorf("start %s: %w", h.path, err)
 	}
-	defer ready.Close()
-	err = p.detach(ctx, tell)
-	tell.Close()
+	defer readyReader.Close()
+	err = h.launchSuccessor(ctx, readyWriter)
+	readyWriter.Close()
 	if err != nil {
 		return err
 	}
-	if err := ready.SetReadDeadline(time.Now().Add(readyLimit)); err != nil {
-		return fmt.Errorf("wait for %s: %w", p.path, err)
+	if err := readyReader.SetReadDeadline(time.Now().Add(readyTimeout)); err != nil {
+		return fmt.Errorf("wait for %s: %w", h.path, err)
 	}
-	defer context.AfterFunc(ctx, func() { ready.Close() })()
-	if _, err := io.ReadFull(ready, make([]byte, 1)); err != nil {
-		return fmt.Errorf("wait for %s: %w", p.path, err)
+	defer context.AfterFunc(ctx, func() { readyReader.Close() })()
+	if _, err := io.ReadFull(readyReader, make([]byte, 1)); err != nil {
+		return fmt.Errorf("wait for %s: %w", h.path, err)
 	}
 	return nil
 }
 
-func (p *program) detach(ctx context.Context, tell *os.File) error {
-	ctx, cancel := context.WithTimeout(ctx, detachLimit)
+// launchSuccessor runs `sp_wrapper wait`, which exits once the successor has detached. The error wraps ErrNoSuccessor
+// if the binary is missing, is not executable, or fails.
+func (h *processHandover) launchSuccessor(ctx context.Context, readyWriter *os.File) error {
+	ctx, cancel := context.WithTimeout(ctx, detachTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, p.path, slices.Concat([]string{modeWait}, p.args, []string{"--ready", strconv.Itoa(readyFile)})...)
-	cmd.Dir, cmd.ExtraFiles = "/", []*os.File{tell}
+	cmd := exec.CommandContext(ctx, h.path, slices.Concat([]string{modeWait}, h.args, []string{"--ready", strconv.Itoa(handoverReadyFD)})...)
+	cmd.Dir, cmd.ExtraFiles = "/", []*os.File{readyWriter}
 	out, err := bounded.CombinedOutput(cmd)
-	_, ended := errors.AsType[*exec.ExitError](err)
+	_, exited := errors.AsType[*exec.ExitError](err)
 	switch {
 	case err == nil:
 		return nil
-	case ctx.Err() == nil && (ended || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission)):
-		return fmt.Errorf("%w: %s: %w %s", ErrNoSuccessor, p.path, err, bytes.TrimSpace(out))
+	case ctx.Err() == nil && (exited || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission)):
+		return fmt.Errorf("%w: %s: %w %s", ErrNoSuccessor, h.path, err, bytes.TrimSpace(out))
 	}
-	return fmt.Errorf("start %s: %w", p.path, err)
+	return fmt.Errorf("start %s: %w", h.path, err)
 }

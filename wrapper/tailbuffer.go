@@ -5,147 +5,147 @@ import (
 	"os"
 )
 
-// tailInMemory is the largest buffer that is kept in memory; larger ones lie in a file, so that an operator's large
-// output_limit costs disk and not the machine's memory.
-const tailInMemory = 1 << 20
+// maxTailInMemory is the largest tailBuffer that is kept in memory. Larger ones use a file, so that a large
+// output_limit costs disk space rather than memory.
+const maxTailInMemory = 1 << 20
 
-// tailBuffer keeps the newest bytes of a stream, up to a capacity. Offsets count all bytes ever written.
+// tailBuffer is a ring buffer that keeps the newest bytes of a stream. Its offsets count from the start of the stream.
 type tailBuffer struct {
-	size       int64
-	mem        []byte // allocated as it fills
+	capacity   int64
+	mem        []byte // grows as needed; unused if file is set
 	file       *os.File
-	begin, end int64  // offsets of what is kept
-	marks      []mark // when bytes were written, oldest first
+	begin, end int64      // offsets of the bytes that are kept
+	marks      []timeMark // when bytes were written, oldest first
 }
 
-// mark says that the bytes from an offset on were written at a time.
-type mark struct {
-	off int64
-	at  uint64 // ms since the command's start
+// timeMark records when the bytes from an offset on were written.
+type timeMark struct {
+	offset int64
+	atMS   uint64 // since the command started
 }
 
-// markEvery is how fine the buffer remembers times, in ms.
-const markEvery = 200
+// timeMarkIntervalMS is the resolution of a tailBuffer's write times, in milliseconds.
+const timeMarkIntervalMS = 200
 
-func newTailBuffer(size int64, temp func() (*os.File, error)) (*tailBuffer, error) {
-	r := &tailBuffer{size: size}
-	if size <= tailInMemory {
-		return r, nil
+func newTailBuffer(capacity int64, createTemp func() (*os.File, error)) (*tailBuffer, error) {
+	b := &tailBuffer{capacity: capacity}
+	if capacity <= maxTailInMemory {
+		return b, nil
 	}
-	f, err := temp()
+	f, err := createTemp()
 	if err != nil {
-		r.size = tailInMemory // less is kept, but the command runs
-		return r, fmt.Errorf("make ring file: %w", err)
+		b.capacity = maxTailInMemory // keep less output, but let the command run
+		return b, fmt.Errorf("make ring file: %w", err)
 	}
-	r.file = f
-	return r, nil
+	b.file = f
+	return b, nil
 }
 
-func (r *tailBuffer) len() int64 { return r.end - r.begin }
+func (b *tailBuffer) len() int64 { return b.end - b.begin }
 
-// write appends p and gives how many of the oldest bytes (p's own included) fell out. An error of the file means that all
-// that was kept is lost, and counts as fallen out.
-func (r *tailBuffer) write(p []byte, at uint64) (lost int64) {
-	r.mark(at)
-	if skip := int64(len(p)) - r.size; skip > 0 {
-		lost = r.len() + skip
-		r.end += skip
-		r.begin = r.end
+// write appends p, and returns how many of the oldest bytes were dropped to make space, including bytes of p itself. If
+// writing to the file fails, the whole content is dropped and included in the count.
+func (b *tailBuffer) write(p []byte, atMS uint64) (dropped int64) {
+	b.addTimeMark(atMS)
+	if skip := int64(len(p)) - b.capacity; skip > 0 {
+		dropped = b.len() + skip
+		b.end += skip
+		b.begin = b.end
 		p = p[skip:]
 	}
-	if over := r.len() + int64(len(p)) - r.size; over > 0 {
-		lost += over
-		r.begin += over
+	if excess := b.len() + int64(len(p)) - b.capacity; excess > 0 {
+		dropped += excess
+		b.begin += excess
 	}
-	err := r.put(p)
-	r.end += int64(len(p))
+	err := b.store(p)
+	b.end += int64(len(p))
 	if err != nil {
-		lost += r.len()
-		r.begin = r.end
+		dropped += b.len()
+		b.begin = b.end
 	}
-	r.forget()
-	return lost
+	b.pruneTimeMarks()
+	return dropped
 }
 
-// put stores p at the buffer's end, in at most two pieces.
-func (r *tailBuffer) put(p []byte) error {
-	if r.file == nil && int64(len(r.mem)) < r.size {
-		r.grow(r.end + int64(len(p)))
+// store copies p to the end of the ring, wrapping around at most once.
+func (b *tailBuffer) store(p []byte) error {
+	if b.file == nil && int64(len(b.mem)) < b.capacity {
+		b.grow(b.end + int64(len(p)))
 	}
-	for off := r.end; len(p) > 0; {
-		pos := off % r.size
-		n := min(int64(len(p)), r.size-pos)
-		if r.file == nil {
-			copy(r.mem[pos:], p[:n])
-		} else if _, err := r.file.WriteAt(p[:n], pos); err != nil {
+	for offset := b.end; len(p) > 0; {
+		pos := offset % b.capacity
+		n := min(int64(len(p)), b.capacity-pos)
+		if b.file == nil {
+			copy(b.mem[pos:], p[:n])
+		} else if _, err := b.file.WriteAt(p[:n], pos); err != nil {
 			return err
 		}
-		off, p = off+n, p[n:]
+		offset, p = offset+n, p[n:]
 	}
 	return nil
 }
 
-// grow makes room in memory for the offsets below want, until the buffer's full size is reached.
-func (r *tailBuffer) grow(want int64) {
-	if want <= int64(len(r.mem)) {
+// grow enlarges mem to hold the offsets below endOffset, up to the buffer's capacity.
+func (b *tailBuffer) grow(endOffset int64) {
+	if endOffset <= int64(len(b.mem)) {
 		return
 	}
-	n := min(max(want, 2*int64(len(r.mem)), 4096), r.size)
+	n := min(max(endOffset, 2*int64(len(b.mem)), 4096), b.capacity)
 	mem := make([]byte, n)
-	copy(mem, r.mem)
-	r.mem = mem
+	copy(mem, b.mem)
+	b.mem = mem
 }
 
-// take removes up to n of the oldest bytes; at is when the first of them was written. What the file can't give back is
-// reported as lost.
-func (r *tailBuffer) take(n int64) (p []byte, at uint64, lost int64) {
-	n = min(n, r.len())
-	p = make([]byte, n)
-	at = r.timeOf(r.begin)
-	for got := int64(0); got < n; {
-		pos := (r.begin + got) % r.size
-		piece := p[got:min(n, got+r.size-pos)]
-		if r.file == nil {
-			copy(piece, r.mem[pos:])
-		} else if _, err := r.file.ReadAt(piece, pos); err != nil {
-			r.begin += n
-			r.forget()
-			return nil, at, n
+// consume removes and returns up to n of the oldest bytes, with the time at which the first of them was written. If
+// they can't be read from the file, it returns their count as lost instead.
+func (b *tailBuffer) consume(n int64) (data []byte, atMS uint64, lost int64) {
+	n = min(n, b.len())
+	data = make([]byte, n)
+	atMS = b.writeTime(b.begin)
+	for copied := int64(0); copied < n; {
+		pos := (b.begin + copied) % b.capacity
+		part := data[copied:min(n, copied+b.capacity-pos)]
+		if b.file == nil {
+			copy(part, b.mem[pos:])
+		} else if _, err := b.file.ReadAt(part, pos); err != nil {
+			b.begin += n
+			b.pruneTimeMarks()
+			return nil, atMS, n
 		}
-		got += int64(len(piece))
+		copied += int64(len(part))
 	}
-	r.begin += n
-	r.forget()
-	return p, at, 0
+	b.begin += n
+	b.pruneTimeMarks()
+	return data, atMS, 0
 }
 
-// mark remembers the time of the next byte, unless the last mark is young enough.
-func (r *tailBuffer) mark(at uint64) {
-	if n := len(r.marks); n > 0 && at < r.marks[n-1].at+markEvery {
+// addTimeMark records atMS as the write time of the next byte, unless the last mark is recent enough.
+func (b *tailBuffer) addTimeMark(atMS uint64) {
+	if n := len(b.marks); n > 0 && atMS < b.marks[n-1].atMS+timeMarkIntervalMS {
 		return
 	}
-	r.marks = append(r.marks, mark{r.end, at})
+	b.marks = append(b.marks, timeMark{b.end, atMS})
 }
 
-// timeOf gives the time of the byte at off, which must be kept.
-func (r *tailBuffer) timeOf(off int64) uint64 {
-	var at uint64
-	for _, m := range r.marks {
-		if m.off > off {
+// writeTime returns when the byte at offset was written. That byte must still be in the buffer.
+func (b *tailBuffer) writeTime(offset int64) uint64 {
+	var atMS uint64
+	for _, m := range b.marks {
+		if m.offset > offset {
 			break
 		}
-		at = m.at
+		atMS = m.atMS
 	}
-	return at
+	return atMS
 }
 
-// forget drops the marks that only concern bytes that are gone.
-func (r *tailBuffer) forget() {
+// pruneTimeMarks drops the marks that apply only to bytes that have left the buffer.
+func (b *tailBuffer) pruneTimeMarks() {
 	n := 0
-	for n+1 < len(r.marks) && r.marks[n+1].off <= r.begin {
+	for n+1 < len(b.marks) && b.marks[n+1].offset <= b.begin {
 		n++
 	}
 	if n > 0 {
-		r.marks = append(r.marks[:0], r.marks[n:]...)
+		b.marks = append(b.marks[:0], b.marks[n:]...)
 	}
 }

@@ -14,125 +14,132 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// phase is how far a target has come on this machine.
+// phase is a target's stage on this machine. The order of the constants matters, because phases are compared.
 type phase int
 
 const (
-	phaseNew     phase = iota // told by a gateway
-	phaseLock                 // waits for the job's lock
-	phaseAsk                  // asks to start
-	phaseLocked               // the lock can't be had: that is to be said
-	phaseDoubt                // the asking is over, and an ask may have been granted unheard: the secret will tell
-	phaseGranted              // may start, and will in this turn
-	phasePrepare              // its child is being made
-	phaseRun                  // the command runs
-	phaseFinal                // it ended or was declined: that is to be in the replicated state
-	phaseGone                 // nothing is left to do
+	phaseNew          phase = iota // announced by a gateway
+	phaseAwaitLock                 // waiting for the job's lock
+	phaseRequesting                // requesting a start
+	phaseLockFailed                // the lock is unavailable, which must be reported
+	phaseGrantUnknown              // requests have ended, and a resume must show whether one was granted
+	phaseGranted                   // granted; execution starts in this loop iteration
+	phasePreparing                 // the process is being prepared
+	phaseRunning                   // the command is running
+	phaseFinal                     // ended or declined; waiting for the final update to be acknowledged
+	phaseDone                      // nothing is left to do
 )
 
-// target is one run of a launch on this machine. It is owned by the session's loop.
+// target is the state of one run on this machine. It belongs to the session's loop.
 type target struct {
 	entry  wire.RunEntry
 	launch string
-	secret [sha256.Size]byte // who has it speaks for the run
+	secret [sha256.Size]byte // proves to the cluster that this wrapper may report for the run
 	phase  phase
 	window time.Duration
 
-	came    time.Time     // when the asking for it began
-	counted time.Duration // of the session's window until then
+	windowOpenedAt    time.Time     // when start requests could begin
+	healthyTimeAtOpen time.Duration // Session.healthyTime when the start window opened
 
-	asks    []time.Duration // CLOCK_BOOTTIME of ask number i+1
-	askOpen bool            // the newest ask is not answered
-	askedAt time.Time
-	askAt   time.Time // not before
-	over    bool      // the window is: no more asks
-	overAt  time.Time // since when
-	granted bool      // a grant was seen, whatever became of it
-	release func()    // of the lock
+	requestTimes    []time.Duration // requestTimes[i] is the CLOCK_BOOTTIME of start request number i+1
+	requestPending  bool            // the newest start request has no response yet
+	lastRequestAt   time.Time
+	nextRequestAt   time.Time // earliest time for the next start request
+	windowExpired   bool      // no more start requests may be sent
+	windowExpiredAt time.Time
+	granted         bool   // a grant was received, even if it was not usable
+	releaseLock     func() // nil unless the job's lock is held
 
-	spec     *saltpeter.Spec
-	deadline time.Duration // CLOCK_BOOTTIME
-	work     *execution
-	log      *jobLog
-	began    time.Time
-	pid      int
-	out      *output
-	soft     bool
-	remark   string
+	spec         *saltpeter.Spec
+	deadline     time.Duration // latest CLOCK_BOOTTIME at which the command may start
+	execution    *execution
+	log          *jobLog
+	startedAt    time.Time
+	pid          int
+	output       *outputBuffer
+	softTimedOut bool
+	logWarning   string
 
-	startedAcked bool
-	final        *wire.Message // result or declined
-	finalAt      time.Time
-	lockedUntil  time.Time // what phaseLocked waits for at most
-	// disowned says that the replicated state doesn't know the run: its output goes to the job's log on this machine.
-	disowned bool
+	startedAcked      bool
+	final             *wire.Message // the final update: result, declined or locked
+	finalAt           time.Time
+	lockedAckDeadline time.Time // when phaseLockFailed ends even without an ack
+	// orphaned reports that the run is not in the replicated state. Its output goes to the job log on this machine
+	// instead.
+	orphaned bool
 }
 
-// leave ends a target that has nothing more to say.
-func (t *target) leave() {
-	t.free()
-	t.phase = phaseGone
+// finish releases the resources of a target that has nothing more to report, and marks it as done.
+func (t *target) finish() {
+	t.releaseResources()
+	t.phase = phaseDone
 }
 
-func (t *target) free() {
+func (t *target) releaseResources() {
 	t.unlock()
-	if t.out != nil {
-		t.out.close()
+	if t.output != nil {
+		t.output.close()
 	}
 }
 
 func (t *target) unlock() {
-	if t.release != nil {
-		t.release()
-		t.release = nil
+	if t.releaseLock != nil {
+		t.releaseLock()
+		t.releaseLock = nil
 	}
 }
 
-// at gives the milliseconds since the command's start.
-func (t *target) at(now time.Time) uint64 { return uint64(max(0, now.Sub(t.began).Milliseconds())) }
+// elapsedMS returns the milliseconds from the command's start until now.
+func (t *target) elapsedMS(now time.Time) uint64 {
+	return uint64(max(0, now.Sub(t.startedAt).Milliseconds()))
+}
 
-// learn takes up a run that a gateway told of.
-func (s *Session) learn(e wire.RunEntry, launch string) *target {
+// findOrAddTarget returns the target for a run that a gateway has announced, and creates it if it is new.
+func (s *Session) findOrAddTarget(entry wire.RunEntry, launch string) *target {
 	for _, t := range s.targets {
-		if t.entry.RunNum == e.RunNum && t.entry.Target == e.Target {
+		if t.entry.RunNum == entry.RunNum && t.entry.Target == entry.Target {
 			return t
 		}
 	}
-	t := &target{entry: e, launch: launch, secret: s.secret, came: s.began, window: time.Duration(e.StartWindowMS) * time.Millisecond}
-	if s.waits != nil { // a secret is one run's: what is launched twice is told apart by the replicated state
+	t := &target{entry: entry, launch: launch, secret: s.secret, windowOpenedAt: s.startedAt, window: time.Duration(entry.StartWindowMS) * time.Millisecond}
+	// A standby wrapper uses a new secret for each run, so that the replicated state can distinguish two launches of
+	// the same run.
+	if s.standby != nil {
 		rand.Read(t.secret[:])
-		t.came, t.counted = s.now, s.counted
+		t.windowOpenedAt, t.healthyTimeAtOpen = s.now, s.healthyTime
 	}
-	if after := time.Duration(e.AfterMS) * time.Millisecond; after > 0 {
-		t.askAt = s.now.Add(after)
-		t.came = t.askAt // it goes on asking as long as any other
+	if delay := time.Duration(entry.AfterMS) * time.Millisecond; delay > 0 {
+		t.nextRequestAt = s.now.Add(delay)
+		t.windowOpenedAt = t.nextRequestAt // a delayed target gets as much time for requests as any other
 	}
 	if t.window <= 0 {
 		t.window = s.opts.Window
 	}
-	if beat := time.Duration(e.HeartbeatMS) * time.Millisecond; beat > 0 {
-		s.setBeat(beat)
+	if interval := time.Duration(entry.HeartbeatMS) * time.Millisecond; interval > 0 {
+		s.setHeartbeatInterval(interval)
 	}
 	s.targets = append(s.targets, t)
 	return t
 }
 
-// takeLock waits for the job's lock beside the loop, where overlap is off.
-func (s *Session) takeLock(ctx context.Context, t *target) {
-	if s.now.Before(t.askAt) { // its moment has not come
-		s.wakeBy(t.askAt)
+// beginLocking starts acquiring the job's lock in the background, once the target's start delay has passed. If the job
+// allows overlap, it skips the lock.
+func (s *Session) beginLocking(ctx context.Context, t *target) {
+	// The start delay (splay) has not passed yet.
+	if s.now.Before(t.nextRequestAt) {
+		s.wakeBy(t.nextRequestAt)
 		return
 	}
 	if t.entry.AllowOverlap {
-		t.phase, t.askAt = phaseAsk, s.now
+		t.phase, t.nextRequestAt = phaseRequesting, s.now
 		return
 	}
-	t.phase = phaseLock
+	t.phase = phaseAwaitLock
 	req := LockRequest{Path: t.entry.Lockfile, Job: t.entry.Job, Run: t.entry.Run, Machine: s.opts.Machine}
 	s.wg.Go(func() {
-		release, err := s.lock(ctx, req)
+		release, err := s.acquireLock(ctx, req)
 		select {
-		case s.events <- event{kind: eventLock, t: t, err: err, release: release}:
+		case s.events <- event{kind: eventLock, target: t, err: err, release: release}:
 		case <-ctx.Done():
 			if err == nil {
 				release()
@@ -141,17 +148,17 @@ func (s *Session) takeLock(ctx context.Context, t *target) {
 	})
 }
 
-// lock takes a job's lock, unless a command of that job outlived its wrapper. It looks for one with the lock in its hands: that may have
-// fallen with the wrapper just now.
-func (s *Session) lock(ctx context.Context, req LockRequest) (func(), error) {
-	release, err := s.parts.Locker.Acquire(ctx, req)
+// acquireLock acquires a job's lock, but fails if one of the job's commands has outlived its wrapper. It checks the
+// journal only after it has the lock, because the lock may have been released by a wrapper's death just now.
+func (s *Session) acquireLock(ctx context.Context, req LockRequest) (func(), error) {
+	release, err := s.deps.Locker.Acquire(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	orphans, err := s.parts.Journal.Orphans()
-	for _, e := range orphans {
-		if e.Job == req.Job {
-			err = &HeldError{Job: req.Job, PID: e.PID}
+	orphans, err := s.deps.Journal.Orphans()
+	for _, orphan := range orphans {
+		if orphan.Job == req.Job {
+			err = &HeldError{Job: req.Job, PID: orphan.PID}
 		}
 	}
 	if err != nil {
@@ -161,235 +168,242 @@ func (s *Session) lock(ctx context.Context, req LockRequest) (func(), error) {
 	return release, nil
 }
 
-func (s *Session) onLock(t *target, n event) {
+func (s *Session) onLock(t *target, ev event) {
 	switch {
-	case t.phase != phaseLock:
-		if n.release != nil {
-			n.release()
+	case t.phase != phaseAwaitLock:
+		if ev.release != nil {
+			ev.release()
 		}
-	case n.err == nil:
-		t.release = n.release
-		t.phase, t.askAt = phaseAsk, s.now
-	case s.parts.Minion != nil && s.parts.Minion.Began(t.entry.Run) != "": // under another name: once it is granted that is said
-		t.phase, t.askAt = phaseAsk, s.now
-	case errors.Is(n.err, ErrSameRun):
+	case ev.err == nil:
+		t.releaseLock = ev.release
+		t.phase, t.nextRequestAt = phaseRequesting, s.now
+	case s.deps.Minion != nil && s.deps.Minion.Began(t.entry.Run) != "":
+		// The command already ran under the minion's other name. Request a start anyway, so that this can be reported
+		// after the grant.
+		t.phase, t.nextRequestAt = phaseRequesting, s.now
+	case errors.Is(ev.err, ErrSameRun):
 		s.log.Info("not started: another wrapper is already handling this run", "run", t.entry.Run)
-		t.leave()
+		t.finish()
 	default:
-		s.log.Info("not started", "run", t.entry.Run, "err", n.err)
-		t.phase = phaseLocked
-		t.final = &wire.Message{Type: wire.TypeLocked, Text: clip(n.err.Error())}
-		t.lockedUntil = s.now.Add(t.window + lockedWait)
+		s.log.Info("not started", "run", t.entry.Run, "err", ev.err)
+		t.phase = phaseLockFailed
+		t.final = &wire.Message{Type: wire.TypeLocked, Text: truncateText(ev.err.Error())}
+		t.lockedAckDeadline = s.now.Add(t.window + lockedAckTimeout)
 	}
 }
 
-// tendTarget does what is due for one target.
-func (s *Session) tendTarget(t *target) {
+// stepTarget does the work that is due for t in its current phase.
+func (s *Session) stepTarget(t *target) {
 	switch t.phase {
-	case phaseAsk:
-		s.tendAsk(t)
-	case phaseLocked:
-		if !s.now.Before(t.lockedUntil) {
-			t.leave()
+	case phaseRequesting:
+		s.maybeRequestStart(t)
+	case phaseLockFailed:
+		if !s.now.Before(t.lockedAckDeadline) {
+			t.finish()
 			return
 		}
-		s.wakeBy(t.lockedUntil)
-	case phaseRun:
-		if again, ok := t.out.cut(t.at(s.now)); ok {
-			s.wakeBy(t.began.Add(time.Duration(again) * time.Millisecond))
+		s.wakeBy(t.lockedAckDeadline)
+	case phaseRunning:
+		if nextMS, ok := t.output.flush(t.elapsedMS(s.now)); ok {
+			s.wakeBy(t.startedAt.Add(time.Duration(nextMS) * time.Millisecond))
 		}
-		if t.disowned {
-			s.toJobLog(t)
+		if t.orphaned {
+			s.flushToJobLog(t)
 		}
-	case phaseDoubt, phaseFinal:
-		end := t.finalAt.Add(keepFinal)
-		if s.now.Before(end) {
-			s.wakeBy(end)
+	case phaseGrantUnknown, phaseFinal:
+		deadline := t.finalAt.Add(finalUpdateTimeout)
+		if s.now.Before(deadline) {
+			s.wakeBy(deadline)
 			return
 		}
-		s.disown(t, "no node took its last update for 30 days")
+		s.markOrphaned(t, "no node took its last update for 30 days")
 	}
 }
 
-// tendAsk asks to start, and again where no answer came.
-func (s *Session) tendAsk(t *target) {
-	place := s.cur.connOf(t)
-	if place == nil || !place.mayAsk || t.over {
+// maybeRequestStart sends a start request if one is due, or if the previous request got no response in time.
+func (s *Session) maybeRequestStart(t *target) {
+	conn := s.current.connByTarget(t)
+	if conn == nil || !conn.mayRequest || t.windowExpired {
 		return
 	}
-	due := t.askAt
-	if t.askOpen {
-		due = t.askedAt.Add(askAgain)
+	due := t.nextRequestAt
+	if t.requestPending {
+		due = t.lastRequestAt.Add(requestTimeout)
 	}
 	if s.now.Before(due) {
 		s.wakeBy(due)
 		return
 	}
-	t.asks = append(t.asks, s.parts.Boot())
-	t.askOpen, t.askedAt = true, s.now
-	s.cur.queue(s.claim(place, wire.Message{Type: wire.TypeStart, Ask: uint32(len(t.asks))}), s.now)
-	s.wakeBy(s.now.Add(askAgain))
+	t.requestTimes = append(t.requestTimes, s.deps.Boot())
+	t.requestPending, t.lastRequestAt = true, s.now
+	s.current.enqueue(s.claimMessage(conn, wire.Message{Type: wire.TypeStart, Ask: uint32(len(t.requestTimes))}), s.now)
+	s.wakeBy(s.now.Add(requestTimeout))
 }
 
-// onGrant takes a grant if the ask that it answers is young enough to be followed; one that answers an older ask, or none
-// that is known, only says that asking again will do.
-func (s *Session) onGrant(t *target, m *wire.Message) {
+// onGrant handles a grant. The command may start only if the grant answers a start request that is recent enough. A
+// grant for an older or unknown request only shows that a new request will succeed.
+func (s *Session) onGrant(t *target, msg *wire.Message) {
 	t.granted = true
-	if t.phase != phaseAsk && t.phase != phaseDoubt {
+	if t.phase != phaseRequesting && t.phase != phaseGrantUnknown {
 		return
 	}
-	if m.Kill {
+	if msg.Kill {
 		s.decline(t, "killed before it started", codeKilled, wire.CauseKill)
 		return
 	}
-	if s.stopped {
-		s.decline(t, "the wrapper was asked to stop before it started", codeNotStart, "")
+	if s.stopRequested {
+		s.decline(t, "the wrapper was asked to stop before it started", codeNotStarted, "")
 		return
 	}
-	n := int(m.Ask)
+	requestNum := int(msg.Ask)
 	switch {
-	case t.phase == phaseDoubt:
-		s.decline(t, ErrTooLate.Error(), codeNotStart, "")
-	case m.Spec != nil && n >= 1 && n <= len(t.asks) && s.parts.Boot()-t.asks[n-1] <= m.Spec.ExecLimit():
-		t.spec, t.deadline = m.Spec, t.asks[n-1]+m.Spec.ExecLimit()
-		t.phase, t.askOpen = phaseGranted, false
-	case n >= 1 && n < len(t.asks) && t.askOpen: // a younger ask is on its way
-	case t.over:
-		s.decline(t, ErrTooLate.Error(), codeNotStart, "")
+	case t.phase == phaseGrantUnknown:
+		s.decline(t, ErrTooLate.Error(), codeNotStarted, "")
+	case msg.Spec != nil && requestNum >= 1 && requestNum <= len(t.requestTimes) && s.deps.Boot()-t.requestTimes[requestNum-1] <= msg.Spec.ExecLimit():
+		t.spec, t.deadline = msg.Spec, t.requestTimes[requestNum-1]+msg.Spec.ExecLimit()
+		t.phase, t.requestPending = phaseGranted, false
+	case requestNum >= 1 && requestNum < len(t.requestTimes) && t.requestPending:
+		// A newer request is still pending, so wait for its grant.
+	case t.windowExpired:
+		s.decline(t, ErrTooLate.Error(), codeNotStarted, "")
 	default:
-		t.askOpen, t.askAt = false, t.askedAt.Add(askPause)
+		t.requestPending, t.nextRequestAt = false, t.lastRequestAt.Add(minRequestInterval)
 	}
 }
 
-// execute starts a granted target's execution beside the loop.
-func (s *Session) execute(ctx context.Context, t *target) {
-	t.phase = phasePrepare
+// startExecution starts the goroutine that runs a granted target's command.
+func (s *Session) startExecution(ctx context.Context, t *target) {
+	t.phase = phasePreparing
 	if t.spec.Heartbeat > 0 {
-		s.setBeat(t.spec.Heartbeat)
+		s.setHeartbeatInterval(t.spec.Heartbeat)
 	}
-	out, err := newOutput(t.spec.OutputLimit, s.parts.Temp)
+	out, err := newOutputBuffer(t.spec.OutputLimit, s.deps.Temp)
 	if err != nil {
 		s.log.Warn("no room for output on disk", "run", t.entry.Run, "err", err)
 	}
-	t.out = out
-	t.log = newJobLog(&s.logs, t.spec)
-	t.work = &execution{
-		t: t, spec: t.spec, deadline: t.deadline, journal: s.parts.Journal, executor: s.parts.Executor,
-		minion: s.parts.Minion, events: s.events, chunks: s.chunks, kills: make(chan time.Duration, 1),
+	t.output = out
+	t.log = newJobLog(&s.logWriter, t.spec)
+	t.execution = &execution{
+		target: t, spec: t.spec, deadline: t.deadline, journal: s.deps.Journal, executor: s.deps.Executor,
+		minion: s.deps.Minion, events: s.events, chunks: s.chunks, kills: make(chan time.Duration, 1),
 		entry: Entry{
 			Run: t.entry.Run, RunNum: t.entry.RunNum, Target: t.entry.Target, Job: t.entry.Job,
-			Launch: t.launch, BootID: s.about.BootID,
+			Launch: t.launch, BootID: s.hostInfo.BootID,
 		},
 	}
-	s.wg.Go(func() { t.work.run(ctx) })
+	s.wg.Go(func() { t.execution.run(ctx) })
 }
 
-// decline says that the command was not and will not be executed.
+// decline sets the target's final update to report that the command was not executed, and won't be.
 func (s *Session) decline(t *target, text string, code int, cause string) {
 	t.unlock()
 	s.log.Info("declined", "run", t.entry.Run, "why", text)
-	if t.disowned {
-		t.leave()
+	if t.orphaned {
+		t.finish()
 		return
 	}
 	t.phase, t.finalAt = phaseFinal, s.now
-	t.final = &wire.Message{Type: wire.TypeDeclined, Text: clip(text), Code: code, Cause: cause}
+	t.final = &wire.Message{Type: wire.TypeDeclined, Text: truncateText(text), Code: code, Cause: cause}
 }
 
-// onEvent takes what a goroutine beside the loop tells.
-func (s *Session) onEvent(n event) {
-	t := n.t
-	switch n.kind {
+// onEvent handles an event from a background goroutine.
+func (s *Session) onEvent(ev event) {
+	t := ev.target
+	switch ev.kind {
 	case eventLock:
-		s.onLock(t, n)
+		s.onLock(t, ev)
 	case eventDeclined:
-		s.note(t, t.log.write("Job not started: "+n.text))
-		s.decline(t, n.text, n.code, n.cause)
+		s.recordLogError(t, t.log.writeRecord("Job not started: "+ev.text))
+		s.decline(t, ev.text, ev.code, ev.cause)
 		if t.final != nil {
-			t.final.Unmatched = n.unmatched
+			t.final.Unmatched = ev.unmatched
 		}
 	case eventStarted:
-		t.phase, t.began, t.pid = phaseRun, n.began, n.pid
-		s.note(t, t.log.write("Starting job"))
-	case eventSoft:
-		t.soft = true
+		t.phase, t.startedAt, t.pid = phaseRunning, ev.startedAt, ev.pid
+		s.recordLogError(t, t.log.writeRecord("Starting job"))
+	case eventSoftTimeout:
+		t.softTimedOut = true
 	case eventEnded:
-		s.onEnded(t, n)
-	case eventSucceeded:
-		s.onSucceeded(n.err)
+		s.onEnded(t, ev)
+	case eventHandover:
+		s.onHandover(ev.err)
 	}
 }
 
-// onEnded makes the command's end the target's last update. The lock goes first: who learns of the end may start the next.
-func (s *Session) onEnded(t *target, n event) {
-	if n.err != nil {
-		s.log.Warn("can't remove a finished command from the journal", "run", t.entry.Run, "err", n.err)
+// onEnded turns the end of a command into the target's final update. It releases the lock first, because the next run
+// may start as soon as the cluster has the result.
+func (s *Session) onEnded(t *target, ev event) {
+	if ev.err != nil {
+		s.log.Warn("can't remove a finished command from the journal", "run", t.entry.Run, "err", ev.err)
 	}
 	t.unlock()
-	t.out.finish(n.at)
-	if t.disowned {
-		s.closeJobLog(t)
+	t.output.finish(ev.elapsedMS)
+	if t.orphaned {
+		s.finishJobLog(t)
 	}
-	s.note(t, t.log.ended(n, t.spec.Timeout))
+	s.recordLogError(t, t.log.writeResult(ev, t.spec.Timeout))
 	t.phase, t.finalAt = phaseFinal, s.now
-	t.final = &wire.Message{Type: wire.TypeResult, AtMillis: n.at, Code: n.code, Signal: n.signal, Cause: n.cause, Seq: t.out.store.next}
-	t.final.Text = cmp.Or(whyEnded(n, t.spec.Timeout), n.text)
-	if t.disowned {
-		t.leave()
+	t.final = &wire.Message{Type: wire.TypeResult, AtMillis: ev.elapsedMS, Code: ev.code, Signal: ev.signal, Cause: ev.cause, Seq: t.output.frameBuffer.nextSeq}
+	t.final.Text = cmp.Or(describeTermination(ev, t.spec.Timeout), ev.text)
+	if t.orphaned {
+		t.finish()
 	}
 }
 
-// whyEnded tells why a command was ended, in the words of the Python program, which job logs show; empty where it ended by itself. People
-// start daemons from jobs: where only such a one was left, it says what to do.
-func whyEnded(n event, timeout time.Duration) (text string) {
-	if n.cause == wire.CauseTimeout {
+// describeTermination returns the message for a command that timed out or was killed, or "" if none is needed. It uses
+// the Python Saltpeter's wording, because job logs show it. Users often start daemons from jobs, so if only a child
+// process kept the run going, the message also explains how to avoid that.
+func describeTermination(ev event, timeout time.Duration) (text string) {
+	if ev.cause == wire.CauseTimeout {
 		text = fmt.Sprintf("Job exceeded timeout of %v seconds", timeout.Seconds())
 	}
-	if !n.held {
+	if !ev.outputHeldOpen {
 		return text
 	}
 	return fmt.Sprintf("%s; the command itself had ended with code %d, but what it started held its output open: redirect that (my-daemon >/dev/null 2>&1 &), "+
-		"or set wait_for_children: false", cmp.Or(text, "Job terminated by user request"), n.code)
+		"or set wait_for_children: false", cmp.Or(text, "Job terminated by user request"), ev.code)
 }
 
-// maxText keeps texts for people below what a gateway takes.
-const maxText = 2000
+// maxTextLength keeps messages for users below the length that a gateway accepts. It is in bytes.
+const maxTextLength = 2000
 
-func clip(text string) string {
-	if len(text) <= maxText {
+func truncateText(text string) string {
+	if len(text) <= maxTextLength {
 		return text
 	}
-	return strings.ToValidUTF8(text[:maxText], "") + "…"
+	return strings.ToValidUTF8(text[:maxTextLength], "") + "…"
 }
 
-// note makes trouble with the job's log a remark, once: it must not hurt the job, but somebody should know.
-func (s *Session) note(t *target, err error) {
-	if err != nil && t.remark == "" {
-		t.remark = clip(err.Error())
+// recordLogError keeps the first job log error as a warning for the gateway. Such an error must not fail the job, but
+// operators should see it.
+func (s *Session) recordLogError(t *target, err error) {
+	if err != nil && t.logWarning == "" {
+		t.logWarning = truncateText(err.Error())
 	}
 }
 
 func (s *Session) onChunk(c chunk) {
-	c.t.out.write(c.data, c.at)
-	c.back <- c.data[:cap(c.data)]
+	c.target.output.write(c.data, c.elapsedMS)
+	c.recycle <- c.data[:cap(c.data)]
 }
 
-// disown lets a run go on that the replicated state doesn't know: its output goes to the job's log on this machine from now on.
-func (s *Session) disown(t *target, why string) {
-	s.log.Warn("the cluster rejects this run's updates", "run", t.entry.Run, "why", why)
+// markOrphaned stops reporting a run that is not in the replicated state. A running command continues, and its output
+// goes to the job log on this machine from now on.
+func (s *Session) markOrphaned(t *target, reason string) {
+	s.log.Warn("the cluster rejects this run's updates", "run", t.entry.Run, "why", reason)
 	switch t.phase {
-	case phasePrepare, phaseRun:
-		if !t.disowned {
-			t.disowned = true
-			s.note(t, t.log.write("The cluster does not know this run: "+why))
+	case phasePreparing, phaseRunning:
+		if !t.orphaned {
+			t.orphaned = true
+			s.recordLogError(t, t.log.writeRecord("The cluster does not know this run: "+reason))
 		}
 	case phaseFinal:
-		t.disowned = true
-		if t.out != nil {
-			s.closeJobLog(t)
+		t.orphaned = true
+		if t.output != nil {
+			s.finishJobLog(t)
 		}
-		t.leave()
+		t.finish()
 	default:
-		t.leave()
+		t.finish()
 	}
 }

@@ -15,16 +15,17 @@ import (
 )
 
 const (
-	systemdDir = "/run/systemd/system" // there exactly if systemd runs
-	unitLimit  = 2 * time.Second
+	systemdDir  = "/run/systemd/system" // exists if and only if systemd is running
+	unitTimeout = 2 * time.Second
 )
 
-// moveToUnit moves this process into a scope of its own where systemd runs, so that an upgrade of the minion, which ends its
-// whole unit, ends no command. The channel is closed when the move is over, or has failed: then things stay as they are.
+// moveToOwnUnit moves the wrapper into its own systemd scope, in the background. Upgrading the minion stops the
+// minion's whole unit, which would otherwise end running commands. The returned channel is closed when the move has
+// finished or failed, or at once without systemd. After a failure, the wrapper stays in its unit.
 //
-// This is the call that `systemd-run --scope` makes for a process that is still to be started; here it is made by busctl for the one
-// that runs already, so that a systemd that refuses costs nothing.
-func moveToUnit(ctx context.Context, launch string, log *slog.Logger) <-chan struct{} {
+// This is the call that `systemd-run --scope` makes before it starts a process. Making it with busctl for a running
+// process means that a rejection by systemd does no harm.
+func moveToOwnUnit(ctx context.Context, launch string, log *slog.Logger) <-chan struct{} {
 	done := make(chan struct{})
 	if _, err := os.Stat(systemdDir); err != nil {
 		close(done)
@@ -32,7 +33,7 @@ func moveToUnit(ctx context.Context, launch string, log *slog.Logger) <-chan str
 	}
 	go func() {
 		defer close(done)
-		ctx, cancel := context.WithTimeout(ctx, unitLimit)
+		ctx, cancel := context.WithTimeout(ctx, unitTimeout)
 		defer cancel()
 		pid := strconv.Itoa(os.Getpid())
 		unit := fmt.Sprintf("sp_wrapper-%s-%s.scope", launch, pid)
@@ -46,18 +47,20 @@ func moveToUnit(ctx context.Context, launch string, log *slog.Logger) <-chan str
 	return done
 }
 
-// oomContinue has systemd leave the others alone when the kernel kills one process of a unit for its memory. By default it ends them
-// all: the rest of the command, and the wrapper if that has not told its result in time.
-var oomContinue = []string{"OOMPolicy", "s", "continue"}
+// oomPolicyContinue makes systemd leave a unit's other processes running when the OOM killer kills one of them. By
+// default, systemd would stop the rest of the command, and also the wrapper, possibly before it has reported the
+// result.
+var oomPolicyContinue = []string{"OOMPolicy", "s", "continue"}
 
-// startUnit asks for the move. Scopes have an OOMPolicy since systemd 253: an older one refuses the first call.
-func startUnit(ctx context.Context, unit, pid string, more ...[]string) (out []byte, err error) {
-	for _, policy := range [][]string{oomContinue, nil} {
-		properties := more
+// startUnit requests a new systemd scope that contains pid, and returns the output of busctl. Scopes support OOMPolicy
+// only since systemd 253, so startUnit retries without that property if the first call fails.
+func startUnit(ctx context.Context, unit, pid string, extraProperties ...[]string) (out []byte, err error) {
+	for _, policy := range [][]string{oomPolicyContinue, nil} {
+		properties := extraProperties
 		if policy != nil {
-			properties = append(slices.Clip(more), policy)
+			properties = append(slices.Clip(extraProperties), policy)
 		}
-		cmd := exec.CommandContext(ctx, "busctl", unitCall(unit, pid, properties...)...)
+		cmd := exec.CommandContext(ctx, "busctl", startUnitArgs(unit, pid, properties...)...)
 		if out, err = bounded.CombinedOutput(cmd); err == nil {
 			return out, nil
 		}
@@ -65,9 +68,12 @@ func startUnit(ctx context.Context, unit, pid string, more ...[]string) (out []b
 	return out, err
 }
 
-// unitCall gives the arguments of busctl; more are properties beside those that every unit has. What stands after the network is ended before it at a machine's
-// shutdown: the result still finds a node, and nobody waits for one in vain.
-func unitCall(unit, pid string, more ...[]string) []string {
+// startUnitArgs returns the busctl arguments that create a scope. extraProperties are added to those that every scope
+// has.
+//
+// The scope is ordered after network.target, so that at shutdown it is stopped before the network. The result can then
+// still reach a node, and the shutdown doesn't wait for a wrapper that has no network.
+func startUnitArgs(unit, pid string, extraProperties ...[]string) []string {
 	bus := "--system"
 	if os.Geteuid() != 0 {
 		bus = "--user"
@@ -75,16 +81,16 @@ func unitCall(unit, pid string, more ...[]string) []string {
 	return slices.Concat([]string{
 		bus, "--quiet", "call", "org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager",
 		"StartTransientUnit", "ssa(sv)a(sa(sv))", unit, "fail",
-		strconv.Itoa(3 + len(more)), "Description", "s", "Saltpeter command", "PIDs", "au", "1", pid,
+		strconv.Itoa(3 + len(extraProperties)), "Description", "s", "Saltpeter command", "PIDs", "au", "1", pid,
 		"After", "as", "1", "network.target",
-	}, slices.Concat(more...), []string{"0"})
+	}, slices.Concat(extraProperties...), []string{"0"})
 }
 
-// awaitUnit waits until the move has happened: the call only asks for it.
+// awaitUnit waits until the process is in the unit. startUnit only requests the move.
 func awaitUnit(ctx context.Context, pid, unit string) error {
 	for {
-		b, err := os.ReadFile("/proc/" + pid + "/cgroup")
-		if err != nil || bytes.Contains(b, []byte(unit)) {
+		cgroups, err := os.ReadFile("/proc/" + pid + "/cgroup")
+		if err != nil || bytes.Contains(cgroups, []byte(unit)) {
 			return err
 		}
 		select {

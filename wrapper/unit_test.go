@@ -7,22 +7,22 @@ import (
 	"testing"
 )
 
-// TestUnitOutlivesOOM: a process that the kernel kills for its memory must not take the rest of the command with it, and a systemd
-// that doesn't know how to say so still makes the unit.
-func TestUnitOutlivesOOM(t *testing.T) {
-	const property = " 4 Description s Saltpeter command PIDs au 1 7 After as 1 network.target OOMPolicy s continue 0"
-	const plain = " 3 Description s Saltpeter command PIDs au 1 7 After as 1 network.target 0"
-	for name, c := range map[string]struct {
+// An OOM kill of one process must not stop the rest of the command. If systemd is too old for OOMPolicy, the unit must
+// be created without it.
+func TestStartUnitSetsOOMPolicy(t *testing.T) {
+	const withPolicy = " 4 Description s Saltpeter command PIDs au 1 7 After as 1 network.target OOMPolicy s continue 0"
+	const withoutPolicy = " 3 Description s Saltpeter command PIDs au 1 7 After as 1 network.target 0"
+	for name, tt := range map[string]struct {
 		busctl string
 		want   []string
 	}{
-		"new": {"", []string{property}},
-		"old": {`case "$*" in *OOMPolicy*) echo "unknown property" >&2; exit 1;; esac`, []string{property, plain}},
+		"new": {"", []string{withPolicy}},
+		"old": {`case "$*" in *OOMPolicy*) echo "unknown property" >&2; exit 1;; esac`, []string{withPolicy, withoutPolicy}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			calls := filepath.Join(dir, "calls")
-			script := "#!/bin/sh\necho \"$*\" >> " + calls + "\n" + c.busctl + "\n"
+			script := "#!/bin/sh\necho \"$*\" >> " + calls + "\n" + tt.busctl + "\n"
 			if err := os.WriteFile(filepath.Join(dir, "busctl"), []byte(script), 0o700); err != nil {
 				t.Fatal(err)
 			}
@@ -35,9 +35,9 @@ func TestUnitOutlivesOOM(t *testing.T) {
 				t.Fatal(err)
 			}
 			got := strings.Split(strings.TrimSpace(string(text)), "\n")
-			for i, want := range c.want {
-				if len(got) != len(c.want) || !strings.HasSuffix(got[i], " x.scope fail"+want) {
-					t.Fatalf("calls %q, want the ends %q", got, c.want)
+			for i, want := range tt.want {
+				if len(got) != len(tt.want) || !strings.HasSuffix(got[i], " x.scope fail"+want) {
+					t.Fatalf("calls %q, want the ends %q", got, tt.want)
 				}
 			}
 		})

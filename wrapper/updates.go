@@ -4,80 +4,83 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// nextUpdate gives the next message or frame of any target that may go out on the connection, nil if there is none. Targets take
-// turns, so that a chatty one doesn't hold up another.
-func (s *Session) nextUpdate(l *link) *outItem {
+// nextUpdate returns the next message or frame that any target may send on l, or nil if there is none. Targets take
+// turns, so that one with a lot of output doesn't delay the others.
+func (s *Session) nextUpdate(l *link) *outbound {
 	for i := range l.targets {
-		next := (s.turn + i) % len(l.targets)
-		if item := s.updateOf(l.targets[next]); item != nil {
-			s.turn = next + 1
+		index := (s.nextTargetIndex + i) % len(l.targets)
+		if item := s.nextTargetUpdate(l.targets[index]); item != nil {
+			s.nextTargetIndex = index + 1
 			return item
 		}
 	}
 	return nil
 }
 
-// updateOf gives a target's next update: started, remarks, output in the window, the last update.
-func (s *Session) updateOf(place *targetConn) *outItem {
-	t := place.t
-	if t.phase == phaseLocked && place.mayAsk && !place.finalSent {
-		place.finalSent = true
-		t.lockedUntil = s.now.Add(lockedWait)
-		return &outItem{msg: s.claim(place, *t.final)}
+// nextTargetUpdate returns the next item that one target may send, or nil. Status updates go first, then output, and
+// the final update goes last.
+func (s *Session) nextTargetUpdate(conn *targetConn) *outbound {
+	t := conn.target
+	if t.phase == phaseLockFailed && conn.mayRequest && !conn.finalSent {
+		conn.finalSent = true
+		t.lockedAckDeadline = s.now.Add(lockedAckTimeout)
+		return &outbound{msg: s.claimMessage(conn, *t.final)}
 	}
-	if !place.open || t.disowned || (t.phase != phaseRun && t.phase != phaseFinal) {
+	if !conn.acceptsUpdates || t.orphaned || (t.phase != phaseRunning && t.phase != phaseFinal) {
 		return nil
 	}
 	if t.pid != 0 {
-		if item := s.aside(place); item != nil {
+		if item := s.nextStatusUpdate(conn); item != nil {
 			return item
 		}
-		if item := s.frameOf(place); item != nil {
+		if item := s.nextOutputFrame(conn); item != nil {
 			return item
 		}
 	}
-	done := t.out == nil || t.pid == 0 || place.pos == t.out.store.next
-	if t.phase == phaseFinal && !place.finalSent && done {
-		place.finalSent = true
-		return control(place, *t.final)
+	allOutputSent := t.output == nil || t.pid == 0 || conn.nextSeq == t.output.frameBuffer.nextSeq
+	if t.phase == phaseFinal && !conn.finalSent && allOutputSent {
+		conn.finalSent = true
+		return targetMessage(conn, *t.final)
 	}
 	return nil
 }
 
-// aside gives the updates without a number, each once per connection.
-func (s *Session) aside(place *targetConn) *outItem {
-	t := place.t
+// nextStatusUpdate returns the next started, remark or soft timeout message, or nil. These updates have no sequence
+// number, so each is sent once per connection.
+func (s *Session) nextStatusUpdate(conn *targetConn) *outbound {
+	t := conn.target
 	switch {
-	case !t.startedAcked && !place.startedSent:
-		place.startedSent = true
-		return control(place, wire.Message{Type: wire.TypeStarted, PID: t.pid})
-	case t.remark != "" && !place.remarkSent:
-		place.remarkSent = true
-		return control(place, wire.Message{Type: wire.TypeRemark, Text: t.remark})
-	case t.soft && !place.softSent:
-		place.softSent = true
-		return control(place, wire.Message{Type: wire.TypeSoft, AtMillis: uint64(t.spec.SoftTimeout.Milliseconds())})
+	case !t.startedAcked && !conn.startedSent:
+		conn.startedSent = true
+		return targetMessage(conn, wire.Message{Type: wire.TypeStarted, PID: t.pid})
+	case t.logWarning != "" && !conn.warningSent:
+		conn.warningSent = true
+		return targetMessage(conn, wire.Message{Type: wire.TypeRemark, Text: t.logWarning})
+	case t.softTimedOut && !conn.softTimeoutSent:
+		conn.softTimeoutSent = true
+		return targetMessage(conn, wire.Message{Type: wire.TypeSoft, AtMillis: uint64(t.spec.SoftTimeout.Milliseconds())})
 	}
 	return nil
 }
 
-// frameOf gives the next frame of output, nil while the window is full or nothing is there.
-func (s *Session) frameOf(place *targetConn) *outItem {
-	out := place.t.out
-	place.pos = max(place.pos, 1)
-	if place.pos >= out.store.next || (place.pos > out.acked && place.pos-out.acked >= frameWindow) {
+// nextOutputFrame returns the target's next output frame. It returns nil if there is none, or if maxUnackedFrames are
+// already in flight.
+func (s *Session) nextOutputFrame(conn *targetConn) *outbound {
+	out := conn.target.output
+	conn.nextSeq = max(conn.nextSeq, 1)
+	if conn.nextSeq >= out.frameBuffer.nextSeq || (conn.nextSeq > out.ackedSeq && conn.nextSeq-out.ackedSeq >= maxUnackedFrames) {
 		return nil
 	}
-	f, after, err := out.frame(place.pos)
+	frame, nextSeq, err := out.readFrame(conn.nextSeq)
 	if err != nil {
-		s.log.Warn("output is lost", "run", place.t.entry.Run, "err", err)
+		s.log.Warn("output is lost", "run", conn.target.entry.Run, "err", err)
 	}
-	f.Run = place.ord
-	place.pos = after
-	return &outItem{frame: f}
+	frame.Run = conn.ordinal
+	conn.nextSeq = nextSeq
+	return &outbound{frame: frame}
 }
 
-func control(place *targetConn, m wire.Message) *outItem {
-	m.Run = place.ord
-	return &outItem{msg: &m}
+func targetMessage(conn *targetConn, msg wire.Message) *outbound {
+	msg.Run = conn.ordinal
+	return &outbound{msg: &msg}
 }

@@ -12,279 +12,293 @@ import (
 )
 
 const (
-	waitIdle     = 5 * time.Minute  // without a launch, then a wrapper that waits leaves
-	waitStay     = time.Hour        // the same, from when a node asked it to stay
-	waitRuns     = 200              // taken by one process, then another takes over: memory grows
-	waitCommand  = 10 * time.Second // that a command runs, likewise: what kills its wrapper is to take no launches along
-	waitLook     = 5 * time.Second  // between two looks at the program's file
-	succeedAgain = time.Minute      // until a successor is started again that did not come
-	partingLimit = 5 * time.Second  // for a node's word that it hands over no more launches
-	remarkFor    = time.Second      // the journal is not read again for the next launch
-	maxNumbers   = 1 << 15          // ordinals of one connection; frames have room for twice as many
+	standbyIdleTimeout = 5 * time.Minute // a standby wrapper exits after this long without a launch
+	standbyStayTimeout = time.Hour       // but not sooner than this after a node asked it to stay
+	maxStandbyRuns     = 200             // hand over after this many runs, because memory use grows
+	// longCommandThreshold is the run time of a command after which its standby wrapper hands over, so that killing
+	// that wrapper does not affect later launches.
+	longCommandThreshold = 10 * time.Second
+	binaryCheckInterval  = 5 * time.Second // between checks whether the binary was replaced
+	handoverRetryDelay   = time.Minute     // after a successor failed to start
+	drainAckTimeout      = 5 * time.Second // for a node to confirm that it sends no more launches
+	orphanCheckInterval  = time.Second     // launches within this time share one read of the journal
+	maxOrdinals          = 1 << 15         // per connection; frames can encode twice as many
 )
 
-// Handover is how one wrapper that waits follows another.
+// Handover lets a standby wrapper start a successor that receives its machine's launches instead.
 type Handover interface {
-	// Replaced reports whether the program's file is another than the one that runs.
+	// Replaced reports whether the binary on disk differs from the one that is running.
 	Replaced() bool
-	// Start starts the program as it is now, and returns when that waits in this one's place. ErrNoSuccessor says that it can't.
+	// Start starts a successor from the binary on disk, and returns when the successor is ready for launches. It
+	// returns ErrNoSuccessor if that binary can't run as a standby wrapper.
 	Start(ctx context.Context) error
-	// Ready tells whoever started this one that it waits.
+	// Ready notifies this wrapper's predecessor, if any, that this wrapper is ready for launches.
 	Ready()
 }
 
-// ErrNoSuccessor says that the program that lies on the machine now can't wait: whoever needs one starts another.
+// ErrNoSuccessor reports that the binary now on disk can't run as a standby wrapper. The current wrapper then stops
+// accepting launches, and the cluster starts another wrapper when it needs one.
 var ErrNoSuccessor = errors.New("no wrapper can wait in this one's place")
 
-// waiting is what a session has beside that takes its machine's launches as they come. A nil one takes none.
-type waiting struct {
-	since  time.Duration // CLOCK_BOOTTIME at its start
-	last   time.Time     // when something was launched, at first the start
-	stay   time.Time     // until when nodes want it to stay
-	taken  int           // runs
-	looked time.Time     // at the program's file
-	remark time.Time     // when the journal was read
+// standbyState is the additional state of a standby wrapper's session. A nil *standbyState accepts no launches.
+type standbyState struct {
+	startBootTime    time.Duration // CLOCK_BOOTTIME when the session started
+	lastLaunchAt     time.Time     // initially the session's start
+	stayUntil        time.Time     // a node has asked the wrapper not to exit before this time
+	runCount         int           // runs accepted so far
+	binaryCheckedAt  time.Time
+	orphansCheckedAt time.Time
 
-	succeeding bool      // a successor is on its way
-	succeedAt  time.Time // not before
-	done       bool      // takes no more launches
-	doneAt     time.Time
+	handoverPending bool      // a successor is being started
+	nextHandoverAt  time.Time // earliest time for the next handover attempt
+	draining        bool      // no more launches are accepted
+	drainingSince   time.Time
 }
 
-// parting is how far a wrapper that waits has come on a connection.
-type parting struct {
-	waits bool // it said that it waits there
-	told  bool // and that it takes no more launches
-	over  bool // which the node has heard: none is on its way any more
+// standbyLinkState is the state of a standby wrapper on one connection.
+type standbyLinkState struct {
+	registered bool // the wrapper has offered to accept launches on this connection
+	drainSent  bool // the wrapper has withdrawn that offer
+	drainAcked bool // the node has confirmed the withdrawal, so no launch is in flight
 }
 
-// takes reports whether launches are taken.
-func (w *waiting) takes() bool { return w != nil && !w.done }
+// acceptsLaunches reports whether the session is a standby wrapper that is not draining. st may be nil.
+func (standby *standbyState) acceptsLaunches() bool { return standby != nil && !standby.draining }
 
-// heard takes a node's word whether it should stay though nothing is launched.
-func (w *waiting) heard(stay bool, now time.Time) {
-	if w != nil && stay {
-		w.stay = now.Add(waitStay)
+// extendStay postpones the idle timeout if stay is set, which means that a node has asked the wrapper to stay even
+// without launches. st may be nil.
+func (standby *standbyState) extendStay(stay bool, now time.Time) {
+	if standby != nil && stay {
+		standby.stayUntil = now.Add(standbyStayTimeout)
 	}
 }
 
-// beginWaiting spreads the dials of wrappers that were started together.
-func (s *Session) beginWaiting() {
-	if s.waits == nil {
+// initStandby initializes a standby wrapper's state. It delays the first dial at random, so that wrappers that were
+// started together don't all connect at once.
+func (s *Session) initStandby() {
+	if s.standby == nil {
 		return
 	}
-	s.waits.since, s.waits.last = s.parts.Boot(), s.began
+	s.standby.startBootTime, s.standby.lastLaunchAt = s.deps.Boot(), s.startedAt
 	if s.opts.Spread > 0 {
-		s.dialAt = s.began.Add(rand.N(s.opts.Spread))
+		s.nextDialAt = s.startedAt.Add(rand.N(s.opts.Spread))
 	}
 }
 
-// wait is the first message of a wrapper that waits, on each connection.
-func (s *Session) wait(l *link) *wire.Message {
-	m := s.introduce(wire.TypeWait)
-	l.waits = s.waits.takes()
-	m.Place, m.SinceMS, m.Done = s.opts.Place, s.waits.since.Milliseconds(), !l.waits
-	s.prove(m, wire.WaitTranscript(s.opts.Cluster, s.opts.Machine, l.challenge.Challenge, l.Exporter()))
-	return m
+// waitMessage returns the first message that a standby wrapper sends on each connection, and records on l whether it
+// offers to accept launches.
+func (s *Session) waitMessage(l *link) *wire.Message {
+	msg := s.newIdentifiedMessage(wire.TypeWait)
+	l.registered = s.standby.acceptsLaunches()
+	msg.Place, msg.SinceMS, msg.Done = s.opts.Place, s.standby.startBootTime.Milliseconds(), !l.registered
+	s.addProof(msg, wire.WaitTranscript(s.opts.Cluster, s.opts.Machine, l.challenge.Challenge, l.Exporter()))
+	return msg
 }
 
-// onAwaited takes a node's word that it hands over launches, or knows who speaks: what is not granted is asked for there.
-func (s *Session) onAwaited(l *link) {
-	if s.parts.Succession != nil {
-		s.parts.Succession.Ready()
+// onStandbyAccepted handles a node's acceptance of the wait message. It notifies the predecessor, and attaches the open
+// targets to the connection, where those without a grant can request a start.
+func (s *Session) onStandbyAccepted(l *link) {
+	if s.deps.Succession != nil {
+		s.deps.Succession.Ready()
 	}
 	for _, t := range s.targets {
-		if l.connOf(t) == nil && t.phase != phaseGone && !t.disowned {
-			s.place(l, t)
+		if l.connByTarget(t) == nil && t.phase != phaseDone && !t.orphaned {
+			s.attachForRequest(l, t)
 		}
 	}
 }
 
-// onLaunch takes what is launched.
-func (s *Session) onLaunch(l *link, m *wire.Message) {
-	w := s.waits
-	if w == nil || s.stopped {
+// onLaunch adds the runs of a launch that a node has sent to this standby wrapper.
+func (s *Session) onLaunch(l *link, msg *wire.Message) {
+	standby := s.standby
+	if standby == nil || s.stopRequested {
 		return
 	}
-	if now := s.renamed(); now != "" { // its wrappers start what is launched there
-		if !w.done {
-			s.takeNoMore("the minion is called " + now + " now")
+	// The wrappers that run under the minion's new name handle its launches.
+	if newName := s.newMinionName(); newName != "" {
+		if !standby.draining {
+			s.startDraining("the minion is called " + newName + " now")
 		}
 		return
 	}
-	if s.now.Sub(w.remark) >= remarkFor {
-		s.remark, w.remark = s.orphans(), s.now
+	if s.now.Sub(standby.orphansCheckedAt) >= orphanCheckInterval {
+		s.orphanWarning, standby.orphansCheckedAt = s.describeOrphans(), s.now
 	}
-	w.last = s.now
-	for _, e := range m.Runs {
-		t := s.learn(e, m.Launch)
-		if l.connOf(t) == nil {
-			w.taken++
-			s.place(l, t)
+	standby.lastLaunchAt = s.now
+	for _, entry := range msg.Runs {
+		t := s.findOrAddTarget(entry, msg.Launch)
+		if l.connByTarget(t) == nil {
+			standby.runCount++
+			s.attachForRequest(l, t)
 		}
 	}
-	if l.numbers >= maxNumbers {
-		s.drop(l, "its numbers are used up")
+	if l.nextOrdinal >= maxOrdinals {
+		s.dropLink(l, "its numbers are used up")
 	}
 }
 
-// renamed gives the minion's name if it got another one since this wrapper was started.
-func (s *Session) renamed() string {
-	if s.parts.Minion == nil {
+// newMinionName returns the minion's new name if it was renamed after this wrapper started. Otherwise it returns "".
+func (s *Session) newMinionName() string {
+	if s.deps.Minion == nil {
 		return ""
 	}
-	return s.parts.Minion.Renamed()
+	return s.deps.Minion.Renamed()
 }
 
-// claim completes what is said of a target before it is granted: of a wrapper that waits, a node knows only by that what it speaks of.
-func (s *Session) claim(place *targetConn, m wire.Message) *wire.Message {
-	m.Run = place.ord
-	if s.waits == nil {
-		return &m
+// claimMessage addresses a message about a target that has no grant yet. A standby wrapper also adds the launch, run,
+// target and nonce, because its wait message identifies none of them.
+func (s *Session) claimMessage(conn *targetConn, msg wire.Message) *wire.Message {
+	msg.Run = conn.ordinal
+	if s.standby == nil {
+		return &msg
 	}
-	t := place.t
+	t := conn.target
 	nonce := sha256.Sum256(t.secret[:])
-	m.Launch, m.RunNum, m.Target, m.Nonce = t.launch, t.entry.RunNum, t.entry.Target, nonce[:]
-	if m.Type == wire.TypeStart {
-		m.Text = s.remark
+	msg.Launch, msg.RunNum, msg.Target, msg.Nonce = t.launch, t.entry.RunNum, t.entry.Target, nonce[:]
+	if msg.Type == wire.TypeStart {
+		msg.Text = s.orphanWarning
 	}
-	return &m
+	return &msg
 }
 
-// tendWaiting forgets what is over, and sees whether it is time to leave, or for a successor.
-func (s *Session) tendWaiting(ctx context.Context) {
-	w := s.waits
-	if w == nil {
+// stepStandby removes finished targets, and starts draining or a handover when that is due.
+func (s *Session) stepStandby(ctx context.Context) {
+	standby := s.standby
+	if standby == nil {
 		return
 	}
-	s.forgetGone()
-	if w.done {
+	s.removeDoneTargets()
+	if standby.draining {
 		return
 	}
-	leave := w.last.Add(waitIdle)
-	if w.stay.After(leave) {
-		leave = w.stay
+	idleDeadline := standby.lastLaunchAt.Add(standbyIdleTimeout)
+	if standby.stayUntil.After(idleDeadline) {
+		idleDeadline = standby.stayUntil
 	}
 	switch {
-	case s.stopped, s.helloRefused:
-		s.takeNoMore("no launch is handed over")
-	case !s.now.Before(leave):
-		s.takeNoMore("nothing was launched for a while")
+	case s.stopRequested, s.helloRejected:
+		s.startDraining("no launch is handed over")
+	case !s.now.Before(idleDeadline):
+		s.startDraining("nothing was launched for a while")
 	default:
-		s.wakeBy(leave)
-		s.tendSuccession(ctx)
+		s.wakeBy(idleDeadline)
+		s.maybeHandOver(ctx)
 	}
 }
 
-// forgetGone keeps what is over from taking memory. A node that speaks of it is not heard.
-func (s *Session) forgetGone() {
-	gone := func(t *target) bool { return t.phase == phaseGone }
-	if !slices.ContainsFunc(s.targets, gone) {
+// removeDoneTargets removes finished targets, so that a standby wrapper does not accumulate them. Later messages about
+// them are ignored.
+func (s *Session) removeDoneTargets() {
+	isDone := func(t *target) bool { return t.phase == phaseDone }
+	if !slices.ContainsFunc(s.targets, isDone) {
 		return
 	}
-	s.targets = slices.DeleteFunc(s.targets, gone)
-	for _, l := range []*link{s.cur, s.cand} {
+	s.targets = slices.DeleteFunc(s.targets, isDone)
+	for _, l := range []*link{s.current, s.candidate} {
 		if l != nil {
-			l.targets = slices.DeleteFunc(l.targets, func(place *targetConn) bool { return gone(place.t) })
+			l.targets = slices.DeleteFunc(l.targets, func(conn *targetConn) bool { return isDone(conn.target) })
 		}
 	}
 	if len(s.targets) == 0 {
-		s.beat = defaultBeat
+		s.heartbeatInterval = defaultHeartbeatInterval
 	}
 }
 
-// tendSuccession has another wrapper wait in this one's place, once that is better.
-func (s *Session) tendSuccession(ctx context.Context) {
-	w := s.waits
-	if s.parts.Succession == nil || w.succeeding {
+// maybeHandOver starts a successor in the background if there is a reason to hand over. The result arrives as an
+// eventHandover.
+func (s *Session) maybeHandOver(ctx context.Context) {
+	standby := s.standby
+	if s.deps.Succession == nil || standby.handoverPending {
 		return
 	}
-	if s.now.Before(w.succeedAt) {
-		s.wakeBy(w.succeedAt)
+	if s.now.Before(standby.nextHandoverAt) {
+		s.wakeBy(standby.nextHandoverAt)
 		return
 	}
-	why := s.whySucceeded()
-	if why == "" {
+	reason := s.handoverReason()
+	if reason == "" {
 		return
 	}
-	s.log.Info("another wrapper is to wait in this one's place", "why", why)
-	w.succeeding = true
+	s.log.Info("another wrapper is to wait in this one's place", "why", reason)
+	standby.handoverPending = true
 	s.wg.Go(func() {
-		err := s.parts.Succession.Start(ctx)
+		err := s.deps.Succession.Start(ctx)
 		select {
-		case s.events <- event{kind: eventSucceeded, err: err}:
+		case s.events <- event{kind: eventHandover, err: err}:
 		case <-ctx.Done():
 		}
 	})
 }
 
-// whySucceeded says why another wrapper should take the next launches; empty = this one may.
-func (s *Session) whySucceeded() string {
-	w := s.waits
-	if w.taken >= waitRuns {
+// handoverReason returns why a successor should accept future launches, or "" if this wrapper can continue.
+func (s *Session) handoverReason() string {
+	standby := s.standby
+	if standby.runCount >= maxStandbyRuns {
 		return "it has taken many runs"
 	}
 	for _, t := range s.targets {
-		if t.phase != phaseRun {
+		if t.phase != phaseRunning {
 			continue
 		}
-		long := t.began.Add(waitCommand)
-		if !s.now.Before(long) {
+		longAt := t.startedAt.Add(longCommandThreshold)
+		if !s.now.Before(longAt) {
 			return "a command runs for long"
 		}
-		s.wakeBy(long)
+		s.wakeBy(longAt)
 	}
-	if look := w.looked.Add(waitLook); s.now.Before(look) {
-		s.wakeBy(look)
+	if nextCheck := standby.binaryCheckedAt.Add(binaryCheckInterval); s.now.Before(nextCheck) {
+		s.wakeBy(nextCheck)
 		return ""
 	}
-	w.looked = s.now
-	s.wakeBy(s.now.Add(waitLook))
-	if s.parts.Succession.Replaced() {
+	standby.binaryCheckedAt = s.now
+	s.wakeBy(s.now.Add(binaryCheckInterval))
+	if s.deps.Succession.Replaced() {
 		return "the program was replaced"
 	}
 	return ""
 }
 
-// onSucceeded hears whether another waits now. Until then this one does.
-func (s *Session) onSucceeded(err error) {
-	w := s.waits
-	w.succeeding, w.succeedAt = false, s.now.Add(succeedAgain)
+// onHandover handles the result of starting a successor. After a temporary failure, this wrapper keeps accepting
+// launches and tries again later.
+func (s *Session) onHandover(err error) {
+	standby := s.standby
+	standby.handoverPending, standby.nextHandoverAt = false, s.now.Add(handoverRetryDelay)
 	switch {
-	case w.done:
+	case standby.draining:
 	case err == nil:
-		s.takeNoMore("another wrapper waits in this one's place")
+		s.startDraining("another wrapper waits in this one's place")
 	case errors.Is(err, ErrNoSuccessor):
-		s.takeNoMore(err.Error())
+		s.startDraining(err.Error())
 	default:
 		s.log.Warn("no other wrapper came", "err", err)
 	}
 }
 
-// takeNoMore ends the waiting; what was taken is done to its end.
-func (s *Session) takeNoMore(why string) {
-	s.log.Info("no longer accepting launches", "why", why)
-	s.waits.done, s.waits.doneAt = true, s.now
+// startDraining stops accepting launches. The runs that were already accepted continue to their end.
+func (s *Session) startDraining(reason string) {
+	s.log.Info("no longer accepting launches", "why", reason)
+	s.standby.draining, s.standby.drainingSince = true, s.now
 }
 
-// tendParting tells a node that no more launches are taken.
-func (s *Session) tendParting(l *link) {
-	if s.waits != nil && s.waits.done && l.waits && !l.told {
-		l.told = true
-		l.queue(&wire.Message{Type: wire.TypeWait, Done: true}, s.now)
+// maybeSendDrain notifies the node, once per connection, that a draining wrapper accepts no more launches.
+func (s *Session) maybeSendDrain(l *link) {
+	if s.standby != nil && s.standby.draining && l.registered && !l.drainSent {
+		l.drainSent = true
+		l.enqueue(&wire.Message{Type: wire.TypeWait, Done: true}, s.now)
 	}
 }
 
-// waitedEnough reports whether no launch may come any more: the node in use has heard that none is taken.
-func (s *Session) waitedEnough() bool {
-	w := s.waits
+// drained reports whether a standby wrapper can receive no more launches: it is draining, and the current node has
+// confirmed that, or does not need to, or has not done so within drainAckTimeout.
+func (s *Session) drained() bool {
+	standby := s.standby
 	switch {
-	case !w.done:
+	case !standby.draining:
 		return false
-	case s.cur == nil, !s.cur.waits, s.cur.over:
+	case s.current == nil, !s.current.registered, s.current.drainAcked:
 		return true
 	}
-	end := w.doneAt.Add(partingLimit)
-	s.wakeBy(end)
-	return !s.now.Before(end)
+	deadline := standby.drainingSince.Add(drainAckTimeout)
+	s.wakeBy(deadline)
+	return !s.now.Before(deadline)
 }

@@ -15,214 +15,217 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// takeWait takes a wrapper that waits, or that does no more.
-func (l *fakeLink) takeWait(m *wire.Message) func() {
-	nd := l.node
-	if r := nd.refuseAll; r != "" {
-		return func() { l.send(wire.Message{Type: wire.TypeRefused, Text: r, Final: true}) }
+// handleWait registers a standby wrapper, or unregisters it if it is draining. It returns the function that sends the
+// response.
+func (l *fakeLink) handleWait(msg *wire.Message) func() {
+	node := l.node
+	if reason := node.helloRejection; reason != "" {
+		return func() { l.sendToWrapper(wire.Message{Type: wire.TypeRefused, Text: reason, Final: true}) }
 	}
-	if nd.old {
-		nd.rec.bad("an old node is told of waiting")
+	if node.noStandby {
+		node.state.addViolation("an old node is told of waiting")
 	}
-	l.hello = true
-	nd.waiting = slices.DeleteFunc(nd.waiting, func(o *fakeLink) bool { return o == l })
-	if !m.Done {
-		nd.waiting = append(nd.waiting, l)
+	l.helloAccepted = true
+	node.standbyLinks = slices.DeleteFunc(node.standbyLinks, func(other *fakeLink) bool { return other == l })
+	if !msg.Done {
+		node.standbyLinks = append(node.standbyLinks, l)
 	}
-	return func() { l.send(wire.Message{Type: wire.TypeRuns}) }
+	return func() { l.sendToWrapper(wire.Message{Type: wire.TypeRuns}) }
 }
 
-// bind takes what a wrapper that waits says of the run that it speaks of.
-func (l *fakeLink) bind(m *wire.Message) {
-	if m.RunNum == 0 || l.targets[m.Run] != nil {
+// bindTarget associates the ordinal in a standby wrapper's message with the run that the message names.
+func (l *fakeLink) bindTarget(msg *wire.Message) {
+	if msg.RunNum == 0 || l.targets[msg.Run] != nil {
 		return
 	}
-	for _, t := range l.node.rec.targets {
-		if t.entry.RunNum == m.RunNum {
-			l.targets[m.Run] = t
+	for _, t := range l.node.state.targets {
+		if t.entry.RunNum == msg.RunNum {
+			l.targets[msg.Run] = t
 		}
 	}
-	copy(l.nonce[:], m.Nonce)
+	copy(l.nonce[:], msg.Nonce)
 }
 
-// launch makes a run and hands it to who waits at a node.
-func (w *world) launch(nd *node, num int) {
-	spec := spec1()
+// launch adds run number num to the state, and sends it to the node's newest standby wrapper.
+func (f *sessionFixture) launch(node *fakeNode, num int) {
+	spec := defaultSpec()
 	spec.Run = fmt.Sprintf("job_%d", num)
-	w.rec.mu.Lock()
-	t := newRecord(spec).targets[0]
+	f.state.mu.Lock()
+	t := newFakeState(spec).targets[0]
 	t.entry.RunNum = uint64(num)
-	w.rec.targets = append(w.rec.targets, t)
-	w.rec.mu.Unlock()
-	w.hand(nd, num)
+	f.state.targets = append(f.state.targets, t)
+	f.state.mu.Unlock()
+	f.sendLaunch(node, num)
 }
 
-func (w *world) hand(nd *node, num int) {
-	w.rec.mu.Lock()
-	t := w.run(num)
+func (f *sessionFixture) sendLaunch(node *fakeNode, num int) {
+	f.state.mu.Lock()
+	t := f.targetByRun(num)
 	var l *fakeLink
-	if len(nd.waiting) > 0 {
-		l = nd.waiting[len(nd.waiting)-1]
+	if len(node.standbyLinks) > 0 {
+		l = node.standbyLinks[len(node.standbyLinks)-1]
 	}
-	w.rec.mu.Unlock()
+	f.state.mu.Unlock()
 	if l != nil {
-		l.send(wire.Message{Type: wire.TypeLaunch, Launch: fmt.Sprintf("%020d", num), Runs: []wire.RunEntry{t.entry}})
+		l.sendToWrapper(wire.Message{Type: wire.TypeLaunch, Launch: fmt.Sprintf("%020d", num), Runs: []wire.RunEntry{t.entry}})
 	}
 }
 
-func (w *world) run(num int) *recorded {
-	i := slices.IndexFunc(w.rec.targets, func(t *recorded) bool { return t.entry.RunNum == uint64(num) })
-	return w.rec.targets[i]
+func (f *sessionFixture) targetByRun(num int) *fakeTarget {
+	i := slices.IndexFunc(f.state.targets, func(t *fakeTarget) bool { return t.entry.RunNum == uint64(num) })
+	return f.state.targets[i]
 }
 
-// ended gives a run once it has its last update.
-func (w *world) ended(t *testing.T, num int) *recorded {
+// waitForFinalUpdate waits until run number num has its final update, and returns its target.
+func (f *sessionFixture) waitForFinalUpdate(t *testing.T, num int) *fakeTarget {
 	t.Helper()
 	for range 600 {
-		w.rec.mu.Lock()
-		r := w.run(num)
-		done := r.final != nil
-		w.rec.mu.Unlock()
+		f.state.mu.Lock()
+		target := f.targetByRun(num)
+		done := target.final != nil
+		f.state.mu.Unlock()
 		if done {
-			return r
+			return target
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	t.Fatalf("run %d does not end: %v", num, w.run(num).state)
+	t.Fatalf("run %d does not end: %v", num, f.targetByRun(num).state)
 	return nil
 }
 
-// heirs is a Succession whose successors are counted.
-type heirs struct {
+// fakeHandover is a Handover that counts its calls.
+type fakeHandover struct {
 	replaced atomic.Bool
 	started  atomic.Int32
 	ready    atomic.Int32
 	err      error
 }
 
-func (h *heirs) Replaced() bool { return h.replaced.Load() }
-func (h *heirs) Ready()         { h.ready.Add(1) }
-func (h *heirs) Start(context.Context) error {
+func (h *fakeHandover) Replaced() bool { return h.replaced.Load() }
+func (h *fakeHandover) Ready()         { h.ready.Add(1) }
+func (h *fakeHandover) Start(context.Context) error {
 	time.Sleep(30 * time.Millisecond)
 	h.started.Add(1)
 	return h.err
 }
 
-// newWaiting makes a wrapper that waits; nothing is launched yet.
-func newWaiting(t *testing.T, nodes int, script func(p *fakeProcess) int) (*world, *heirs) {
-	w, h := newWorld(t, nodes, script), new(heirs)
-	w.rec.targets = nil
-	w.opts.Launch, w.opts.Token, w.opts.Waits = "", "", true
-	w.waits, w.parts.Succession = new(waiting), h
-	return w, h
+// newStandbyFixture returns a fixture for a standby wrapper that has no runs yet.
+func newStandbyFixture(t *testing.T, nodes int, script func(p *fakeProcess) int) (*sessionFixture, *fakeHandover) {
+	f, handover := newSessionFixture(t, nodes, script), new(fakeHandover)
+	f.state.targets = nil
+	f.opts.Launch, f.opts.Token, f.opts.Waits = "", "", true
+	f.standby, f.deps.Succession = new(standbyState), handover
+	return f, handover
 }
 
-func TestWaitingWrapper(t *testing.T) {
+func TestStandbyRunsLaunches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, h := newWaiting(t, 1, says("hello", time.Second, 7))
-		w.start(t)
+		f, handover := newStandbyFixture(t, 1, printThenExit("hello", time.Second, 7))
+		f.start(t)
 		time.Sleep(time.Second)
 		for num := 1; num <= 3; num++ {
-			w.launch(w.node("a"), num)
-			w.hand(w.node("a"), num) // twice is once
-			began := time.Now()
-			r := w.ended(t, num)
-			checkOutput(t, *r, []byte("hello"))
-			if took := time.Since(began); r.final.Code != 7 || r.grants != 1 || took > 2*time.Second {
-				t.Errorf("run %d: %+v, granted %d times, after %v", num, r.final, r.grants, took)
+			f.launch(f.node("a"), num)
+			f.sendLaunch(f.node("a"), num) // a duplicate launch must be ignored
+			start := time.Now()
+			target := f.waitForFinalUpdate(t, num)
+			assertOutput(t, *target, []byte("hello"))
+			if elapsed := time.Since(start); target.final.Code != 7 || target.grants != 1 || elapsed > 2*time.Second {
+				t.Errorf("run %d: %+v, granted %d times, after %v", num, target.final, target.grants, elapsed)
 			}
-			time.Sleep(4 * time.Minute) // not long enough to leave
+			time.Sleep(4 * time.Minute) // less than standbyIdleTimeout
 		}
-		if n := len(w.Session.targets); n != 0 {
+		if n := len(f.Session.targets); n != 0 {
 			t.Errorf("%d runs are still in memory", n)
 		}
-		w.wait(t, 2*time.Minute)
-		if w.executor.executed() != 3 || h.ready.Load() == 0 || h.started.Load() != 0 || len(w.node("a").waiting) != 0 {
-			t.Errorf("%d executions, %+v, %d wait", w.executor.executed(), h, len(w.node("a").waiting))
+		f.waitForExit(t, 2*time.Minute)
+		if f.executor.executedCount() != 3 || handover.ready.Load() == 0 || handover.started.Load() != 0 || len(f.node("a").standbyLinks) != 0 {
+			t.Errorf("%d executions, %+v, %d wait", f.executor.executedCount(), handover, len(f.node("a").standbyLinks))
 		}
 	})
 }
 
-// Many runs at once share the connection, whatever breaks: each has its own secret and its own ordinal.
-func TestWaitingThroughBreaks(t *testing.T) {
+// Many concurrent runs share one connection, which keeps failing. Each run must have its own secret and ordinal.
+func TestStandbyRunsLaunchesDespiteDisconnects(t *testing.T) {
 	for seed := range uint64(20) {
 		synctest.Test(t, func(t *testing.T) {
 			rnd := rand.New(rand.NewPCG(seed, 1))
-			w, _ := newWaiting(t, 2, says("hello", 3*time.Second, 7))
-			w.start(t)
+			f, _ := newStandbyFixture(t, 2, printThenExit("hello", 3*time.Second, 7))
+			f.start(t)
 			time.Sleep(time.Second)
 			for num := 1; num <= 30; num++ {
-				for _, nd := range w.net {
-					w.launch(nd, num*2+len(w.rec.targets)%2)
+				for _, node := range f.net {
+					f.launch(node, num*2+len(f.state.targets)%2)
 				}
 				time.Sleep(time.Duration(rnd.IntN(400)) * time.Millisecond)
 				if rnd.IntN(4) == 0 {
-					w.node([]string{"a", "b"}[rnd.IntN(2)]).cutAll()
+					f.node([]string{"a", "b"}[rnd.IntN(2)]).closeLinks()
 				}
 			}
 			time.Sleep(time.Minute)
 			synctest.Wait()
-			for _, r := range w.rec.targets { // what was lost on its way is handed over again
-				for _, nd := range w.net {
-					if r.grants == 0 {
-						w.hand(nd, int(r.entry.RunNum))
+			// Resend the launches that were lost with a connection.
+			for _, target := range f.state.targets {
+				for _, node := range f.net {
+					if target.grants == 0 {
+						f.sendLaunch(node, int(target.entry.RunNum))
 					}
 				}
 			}
 			time.Sleep(time.Minute)
 			synctest.Wait()
 			nonces := map[[32]byte]bool{}
-			for _, r := range w.rec.targets {
-				checkOutput(t, *r, []byte("hello"))
-				if r.grants > 0 && (r.final == nil || r.final.Code != 7) {
-					t.Errorf("seed %d: run %d was granted and is %v", seed, r.entry.RunNum, r.state)
+			for _, target := range f.state.targets {
+				assertOutput(t, *target, []byte("hello"))
+				if target.grants > 0 && (target.final == nil || target.final.Code != 7) {
+					t.Errorf("seed %d: run %d was granted and is %v", seed, target.entry.RunNum, target.state)
 				}
-				if r.grants > 0 && nonces[r.nonce] {
+				if target.grants > 0 && nonces[target.nonce] {
 					t.Errorf("seed %d: two runs have one secret", seed)
 				}
-				nonces[r.nonce] = true
+				nonces[target.nonce] = true
 			}
-			w.wait(t, 10*time.Minute)
-			if n := w.executor.executed(); n != len(w.rec.targets) {
-				t.Errorf("seed %d: %d of %d were executed", seed, n, len(w.rec.targets))
+			f.waitForExit(t, 10*time.Minute)
+			if n := f.executor.executedCount(); n != len(f.state.targets) {
+				t.Errorf("seed %d: %d of %d were executed", seed, n, len(f.state.targets))
 			}
 		})
 	}
 }
 
-// A command that runs for long is alone with those that began before it: another process takes what comes.
-func TestSuccession(t *testing.T) {
-	for name, c := range map[string]struct {
-		err    error
-		change func(h *heirs)
-		runs   int
-		begun  int32 // successors
-		ends   time.Duration
+// A standby wrapper hands over when a command runs for a long time or the binary is replaced. It still finishes its own
+// commands.
+func TestStandbyHandover(t *testing.T) {
+	for name, tt := range map[string]struct {
+		err         error
+		change      func(handover *fakeHandover)
+		runs        int
+		wantStarts  int32 // expected calls of Handover.Start
+		exitTimeout time.Duration
 	}{
-		"long command":            {runs: 1, begun: 1, ends: time.Minute},
-		"program was replaced":    {change: func(h *heirs) { h.replaced.Store(true) }, begun: 1, ends: 10 * time.Second},
-		"program that can't wait": {change: func(h *heirs) { h.replaced.Store(true) }, err: ErrNoSuccessor, begun: 1, ends: 10 * time.Second},
-		"no successor comes":      {change: func(h *heirs) { h.replaced.Store(true) }, err: errors.New("no memory"), begun: 5, ends: 6 * time.Minute},
+		"long command":            {runs: 1, wantStarts: 1, exitTimeout: time.Minute},
+		"program was replaced":    {change: func(handover *fakeHandover) { handover.replaced.Store(true) }, wantStarts: 1, exitTimeout: 10 * time.Second},
+		"program that can't wait": {change: func(handover *fakeHandover) { handover.replaced.Store(true) }, err: ErrNoSuccessor, wantStarts: 1, exitTimeout: 10 * time.Second},
+		"no successor comes":      {change: func(handover *fakeHandover) { handover.replaced.Store(true) }, err: errors.New("no memory"), wantStarts: 5, exitTimeout: 6 * time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w, h := newWaiting(t, 1, says("x", 50*time.Second, 0))
-				h.err = c.err
-				if c.change != nil {
-					c.change(h)
+				f, handover := newStandbyFixture(t, 1, printThenExit("x", 50*time.Second, 0))
+				handover.err = tt.err
+				if tt.change != nil {
+					tt.change(handover)
 				}
-				w.start(t)
+				f.start(t)
 				time.Sleep(time.Second)
-				for num := range c.runs {
-					w.launch(w.node("a"), num+1)
+				for num := range tt.runs {
+					f.launch(f.node("a"), num+1)
 				}
-				w.wait(t, c.ends)
-				if got := h.started.Load(); got != c.begun {
-					t.Errorf("%d successors, want %d", got, c.begun)
+				f.waitForExit(t, tt.exitTimeout)
+				if got := handover.started.Load(); got != tt.wantStarts {
+					t.Errorf("%d successors, want %d", got, tt.wantStarts)
 				}
-				for _, r := range w.rec.targets {
-					if r.final == nil || r.final.Code != 0 {
-						t.Errorf("%+v", r.final)
+				for _, target := range f.state.targets {
+					if target.final == nil || target.final.Code != 0 {
+						t.Errorf("%+v", target.final)
 					}
 				}
 			})
@@ -230,52 +233,53 @@ func TestSuccession(t *testing.T) {
 	}
 }
 
-func TestWaitingEnds(t *testing.T) {
-	for name, c := range map[string]struct {
-		change func(nd *node)
+func TestStandbyExitConditions(t *testing.T) {
+	for name, tt := range map[string]struct {
+		change func(node *fakeNode)
 		after  time.Duration
 	}{
-		"refused for good":         {func(nd *node) { nd.refuseAll = "not your key" }, 0},
-		"no node takes it":         {func(nd *node) { nd.old = true }, waitIdle},
-		"no node is there":         {func(nd *node) { nd.down = true }, waitIdle},
-		"asked to stay, then down": {func(nd *node) { nd.stay = true }, waitStay},
+		"refused for good":         {func(node *fakeNode) { node.helloRejection = "not your key" }, 0},
+		"no node takes it":         {func(node *fakeNode) { node.noStandby = true }, standbyIdleTimeout},
+		"no node is there":         {func(node *fakeNode) { node.down = true }, standbyIdleTimeout},
+		"asked to stay, then down": {func(node *fakeNode) { node.stay = true }, standbyStayTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w, _ := newWaiting(t, 1, says("", 0, 0))
-				w.change(func() { c.change(w.node("a")) })
-				began := time.Now()
-				w.start(t)
+				f, _ := newStandbyFixture(t, 1, printThenExit("", 0, 0))
+				f.withLock(func() { tt.change(f.node("a")) })
+				start := time.Now()
+				f.start(t)
 				time.Sleep(500 * time.Millisecond)
-				w.change(func() { w.node("a").down = w.node("a").stay || w.node("a").down })
-				if w.node("a").stay {
-					w.node("a").cutAll()
+				f.withLock(func() { f.node("a").down = f.node("a").stay || f.node("a").down })
+				if f.node("a").stay {
+					f.node("a").closeLinks()
 				}
-				w.wait(t, 2*time.Hour)
-				if took := time.Since(began); took < c.after || took > c.after+30*time.Second {
-					t.Errorf("left after %v, want %v", took, c.after)
+				f.waitForExit(t, 2*time.Hour)
+				if elapsed := time.Since(start); elapsed < tt.after || elapsed > tt.after+30*time.Second {
+					t.Errorf("left after %v, want %v", elapsed, tt.after)
 				}
 			})
 		})
 	}
 }
 
-// A node that resumes a run of a wrapper that waits may be too old to know of waiting: the run ends well there.
-func TestWaitingBesideAnOldNode(t *testing.T) {
+// A standby wrapper may have to resume a run on a node that is too old to support standby wrappers. The run must still
+// finish there.
+func TestStandbyResumesOnOldNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, _ := newWaiting(t, 2, says("hello", 8*time.Second, 3))
-		w.change(func() { w.node("b").old = true })
-		w.start(t)
+		f, _ := newStandbyFixture(t, 2, printThenExit("hello", 8*time.Second, 3))
+		f.withLock(func() { f.node("b").noStandby = true })
+		f.start(t)
 		time.Sleep(time.Second)
-		w.launch(w.node("a"), 1)
+		f.launch(f.node("a"), 1)
 		time.Sleep(time.Second)
-		w.change(func() { w.node("a").down = true })
-		w.node("a").cutAll()
-		r := w.ended(t, 1)
-		checkOutput(t, *r, []byte("hello"))
-		if r.final.Code != 3 || r.state != saltpeter.OK {
-			t.Errorf("%+v", r.final)
+		f.withLock(func() { f.node("a").down = true })
+		f.node("a").closeLinks()
+		target := f.waitForFinalUpdate(t, 1)
+		assertOutput(t, *target, []byte("hello"))
+		if target.final.Code != 3 || target.state != saltpeter.OK {
+			t.Errorf("%+v", target.final)
 		}
-		w.wait(t, 10*time.Minute)
+		f.waitForExit(t, 10*time.Minute)
 	})
 }

@@ -10,116 +10,119 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// world is a wrapper among fakes.
-type world struct {
+// sessionFixture is a Session whose nodes, executor, journal and locker are fakes.
+type sessionFixture struct {
 	*Session
-	rec      *record
-	net      fakeNet
-	executor *fakeExecutor
-	journal  *fakeJournal
-	locker   *fakeLocker
-	held     int
-	skew     atomic.Int64 // ns by which CLOCK_BOOTTIME ran ahead
-	done     chan error
+	state         *fakeState
+	net           fakeNet
+	executor      *fakeExecutor
+	journal       *fakeJournal
+	locker        *fakeLocker
+	heldLocks     int
+	bootClockSkew atomic.Int64 // nanoseconds added to CLOCK_BOOTTIME, to simulate a suspend
+	done          chan error
 }
 
-func spec1() saltpeter.Spec {
+func defaultSpec() saltpeter.Spec {
 	return saltpeter.Spec{Run: "job_1", Job: "job", Machine: "m1", Command: "true", KillGrace: 10 * time.Second, OutputLimit: 1 << 20, WaitForChildren: true}
 }
 
-// newWorld makes one with nodes a, b, c…, and a script for commands.
-func newWorld(t *testing.T, nodes int, script func(p *fakeProcess) int, specs ...saltpeter.Spec) *world {
+// newSessionFixture returns a fixture with the given number of nodes, named a, b, c and so on. script runs instead of
+// each command.
+func newSessionFixture(t *testing.T, nodes int, script func(p *fakeProcess) int, specs ...saltpeter.Spec) *sessionFixture {
 	t.Helper()
 	if len(specs) == 0 {
-		specs = []saltpeter.Spec{spec1()}
+		specs = []saltpeter.Spec{defaultSpec()}
 	}
-	w := &world{rec: newRecord(specs...), net: fakeNet{}, done: make(chan error, 1)}
+	f := &sessionFixture{state: newFakeState(specs...), net: fakeNet{}, done: make(chan error, 1)}
 	opts := &Options{Launch: "20261123000000000000", Machine: "m1", Cluster: testCluster, Token: "token", Window: time.Minute}
 	for i := range nodes {
 		url := "wss://" + string(rune('a'+i))
 		opts.URLs = append(opts.URLs, url)
-		w.net[url] = &node{rec: w.rec}
+		f.net[url] = &fakeNode{state: f.state}
 	}
 	start := time.Now()
-	boot := func() time.Duration { return time.Since(start) + time.Duration(w.skew.Load()) }
-	w.executor = &fakeExecutor{script: script, boot: boot}
-	w.journal = &fakeJournal{entries: map[saltpeter.TargetRef]Entry{}}
-	w.locker = &fakeLocker{held: &w.held}
+	boot := func() time.Duration { return time.Since(start) + time.Duration(f.bootClockSkew.Load()) }
+	f.executor = &fakeExecutor{script: script, boot: boot}
+	f.journal = &fakeJournal{entries: map[saltpeter.TargetRef]Entry{}}
+	f.locker = &fakeLocker{held: &f.heldLocks}
 	dir := t.TempDir()
-	w.Session = NewSession(opts, Parts{
-		Dialer: w.net, Locker: w.locker, Journal: w.journal, Executor: w.executor, Boot: boot,
-		Temp: func() (*os.File, error) { return tempFile(dir) },
-	}, About{BootID: "boot", Host: "host", Build: "test"}, quiet(t))
-	return w
+	f.Session = NewSession(opts, Parts{
+		Dialer: f.net, Locker: f.locker, Journal: f.journal, Executor: f.executor, Boot: boot,
+		Temp: func() (*os.File, error) { return createUnlinkedTemp(dir) },
+	}, About{BootID: "boot", Host: "host", Build: "test"}, discardLogger(t))
+	return f
 }
 
-func (w *world) start(t *testing.T) {
-	go func() { w.done <- w.Run(t.Context()) }()
+func (f *sessionFixture) start(t *testing.T) {
+	go func() { f.done <- f.Run(t.Context()) }()
 }
 
-// wait waits for the end of the wrapper, and checks what holds always.
-func (w *world) wait(t *testing.T, limit time.Duration) {
+// waitForExit waits for the session to end. It then checks that the wrapper followed the protocol, and left no locks or
+// journal entries.
+func (f *sessionFixture) waitForExit(t *testing.T, timeout time.Duration) {
 	t.Helper()
 	select {
-	case err := <-w.done:
+	case err := <-f.done:
 		if err != nil {
 			t.Fatalf("run: %v", err)
 		}
-	case <-time.After(limit):
-		t.Fatalf("the wrapper did not end within %v", limit)
+	case <-time.After(timeout):
+		t.Fatalf("the wrapper did not end within %v", timeout)
 	}
-	for _, nd := range w.net {
-		nd.cutAll()
+	for _, node := range f.net {
+		node.closeLinks()
 	}
-	w.rec.mu.Lock()
-	defer w.rec.mu.Unlock()
-	for _, text := range w.rec.trouble {
-		t.Error(text)
+	f.state.mu.Lock()
+	defer f.state.mu.Unlock()
+	for _, violation := range f.state.violations {
+		t.Error(violation)
 	}
-	if w.held != 0 {
-		t.Errorf("%d locks are still held", w.held)
+	if f.heldLocks != 0 {
+		t.Errorf("%d locks are still held", f.heldLocks)
 	}
-	if len(w.journal.entries) != 0 {
-		t.Errorf("the journal keeps %v", w.journal.entries)
+	if len(f.journal.entries) != 0 {
+		t.Errorf("the journal keeps %v", f.journal.entries)
 	}
 }
 
-// running reports whether the wrapper still runs.
-func (w *world) running() bool { return len(w.done) == 0 }
+// running reports whether the session has not ended yet.
+func (f *sessionFixture) running() bool { return len(f.done) == 0 }
 
-// node gives a node by its letter.
-func (w *world) node(letter string) *node { return w.net["wss://"+letter] }
+// node returns the node with the given letter.
+func (f *sessionFixture) node(letter string) *fakeNode { return f.net["wss://"+letter] }
 
-// change changes nodes under the record's mutex.
-func (w *world) change(f func()) {
-	w.rec.mu.Lock()
-	defer w.rec.mu.Unlock()
-	f()
+// withLock calls fn with the state's mutex held, so that fn can read or change nodes and targets.
+func (f *sessionFixture) withLock(fn func()) {
+	f.state.mu.Lock()
+	defer f.state.mu.Unlock()
+	fn()
 }
 
-// first gives a copy of the first target.
-func (w *world) first() recorded {
-	w.rec.mu.Lock()
-	defer w.rec.mu.Unlock()
-	return *w.rec.targets[0]
+// firstTarget returns a copy of the first target.
+func (f *sessionFixture) firstTarget() fakeTarget {
+	f.state.mu.Lock()
+	defer f.state.mu.Unlock()
+	return *f.state.targets[0]
 }
 
-// checkOutput compares the replicated state with what the command wrote: every byte is there in its place, or counted as left out.
-func checkOutput(t *testing.T, r recorded, wrote []byte) (left uint64) {
+// assertOutput checks that every byte that the command wrote is either in the target's output, at the right position,
+// or counted in a skip frame. It returns the number of skipped bytes.
+func assertOutput(t *testing.T, target fakeTarget, written []byte) (skipped uint64) {
 	t.Helper()
-	var rest = r.out
-	pos, taken := 0, 0
-	for _, h := range append(r.holes, hole{len(r.out), 0}) {
-		n := h.off - taken
-		if pos+n > len(wrote) || !bytes.Equal(rest[:n], wrote[pos:pos+n]) {
+	var rest = target.out
+	pos, consumed := 0, 0
+	for _, gap := range append(target.gaps, outputGap{len(target.out), 0}) {
+		n := gap.offset - consumed
+		if pos+n > len(written) || !bytes.Equal(rest[:n], written[pos:pos+n]) {
 			t.Fatalf("the record differs from what was written, near byte %d", pos)
 		}
-		rest, taken = rest[n:], h.off
-		pos += n + int(h.n)
-		left += h.n
+		rest, consumed = rest[n:], gap.offset
+		pos += n + int(gap.size)
+		skipped += gap.size
 	}
-	if pos != len(wrote) {
-		t.Fatalf("the record accounts for %d bytes of %d", pos, len(wrote))
+	if pos != len(written) {
+		t.Fatalf("the record accounts for %d bytes of %d", pos, len(written))
 	}
-	return left
+	return skipped
 }

@@ -1,4 +1,5 @@
-// Command sp_wrapper runs one launch's commands on this machine and reports to the cluster's nodes.
+// Command sp_wrapper runs the commands of a launch on this machine, and reports their output and results to the
+// cluster. Package wrapper implements it, and owns all its goroutines.
 package main
 
 import (
@@ -8,7 +9,7 @@ import (
 	"github.com/syscollective/saltpeter/wrapper"
 )
 
-// compose is what a test build puts around the parts; the product has none.
+// compose wraps the session's dependencies in builds with the crashpoints tag. It is nil in release builds.
 var compose func(wrapper.Parts) wrapper.Parts
 
 func main() {

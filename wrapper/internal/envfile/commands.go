@@ -6,7 +6,7 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-const setByCommand = "has a command that may set the variable, and commands are not run"
+const setByCommandText = "has a command that may set the variable, and commands are not run"
 
 // invalidate marks every variable that node may change as unknown. Commands are not run, but one such as
 // ulimit -n 1024 must not make the whole file unusable.
@@ -28,7 +28,7 @@ func (f *File) invalidate(node syntax.Node) {
 			}
 		case *syntax.Assign:
 			if node.Name != nil {
-				f.variables[node.Name.Value] = variable{err: errorAt(node, notPlain)}
+				f.variables[node.Name.Value] = variable{err: errorAt(node, notPlainText)}
 			}
 			if node.Value != nil {
 				f.invalidateSideEffects(node.Value)
@@ -86,11 +86,11 @@ func (f *File) invalidateCall(call *syntax.CallExpr) {
 // invalidateName marks the variable that a command's word names, as in unset NAME.
 func (f *File) invalidateName(node syntax.Node, word string) {
 	if name, _, _ := strings.Cut(word, "="); syntax.ValidName(name) {
-		f.variables[name] = variable{err: errorAt(node, setByCommand)}
+		f.variables[name] = variable{err: errorAt(node, setByCommandText)}
 	}
 }
 
 func (f *File) invalidateAll(node syntax.Node) {
 	f.variables = make(map[string]variable)
-	f.unlistedErr = errorAt(node, setByCommand)
+	f.unlistedErr = errorAt(node, setByCommandText)
 }

@@ -1,7 +1,8 @@
-// Package envfile reads variables from files such as /etc/default/NAME, without running them.
+// Package envfile reads variables from files such as /etc/default/NAME, without running them. [Parse] returns a [File],
+// in which the variables can be looked up. The package starts no goroutines.
 //
-// A variable has the value that a shell would give it, or an error where that value depends on the environment or on
-// a command. Errors name a line, but never quote the file, which holds secrets.
+// A variable has the value that a shell would assign to it. If that value depends on the environment or on a command,
+// the lookup returns an error instead. Errors name a line, but never quote the file, which holds secrets.
 package envfile
 
 import (
@@ -23,7 +24,8 @@ type File struct {
 	source    string // as given to the parser
 	variables map[string]variable
 	functions map[string]bool
-	// declared has the names in readonly, declare or typeset, whose attributes change what later assignments do.
+	// declared holds the names that appear in readonly, declare or typeset, whose attributes change what later
+	// assignments do.
 	declared map[string]error
 	// unlistedErr applies to all names outside variables. It is set by a command that may set any variable.
 	unlistedErr error
@@ -58,7 +60,7 @@ func Parse(text string) (*File, error) {
 		}
 		// In KEY=abc;def the command is most likely the rest of the value.
 		for _, assign := range onSameLine {
-			f.variables[assign.Name.Value] = variable{err: errorAt(stmt, notPlain)}
+			f.variables[assign.Name.Value] = variable{err: errorAt(stmt, notPlainText)}
 		}
 		onSameLine = nil
 		f.invalidate(stmt)
@@ -67,7 +69,7 @@ func Parse(text string) (*File, error) {
 	return f, nil
 }
 
-// recordDeclared remembers the variables to which stmt may give attributes.
+// recordDeclared records the variables on which stmt may set attributes.
 func (f *File) recordDeclared(stmt *syntax.Stmt) {
 	decl, ok := stmt.Cmd.(*syntax.DeclClause)
 	if !ok || decl.Variant.Value == "export" {
@@ -75,7 +77,7 @@ func (f *File) recordDeclared(stmt *syntax.Stmt) {
 	}
 	for _, arg := range decl.Args {
 		if arg.Name != nil {
-			f.declared[arg.Name.Value] = errorAt(stmt, notPlain)
+			f.declared[arg.Name.Value] = errorAt(stmt, notPlainText)
 		}
 	}
 }
@@ -134,7 +136,7 @@ func (f *File) applyExport(cmd *syntax.DeclClause) ([]*syntax.Assign, bool) {
 	}
 	// In export KEY=two words the bare name is most likely the rest of the value.
 	if n := len(assigns); n > 0 && cmd.Args[len(cmd.Args)-1].Naked {
-		f.variables[assigns[n-1].Name.Value] = variable{err: errorAt(assigns[n-1], notPlain)}
+		f.variables[assigns[n-1].Name.Value] = variable{err: errorAt(assigns[n-1], notPlainText)}
 	}
 	return assigns, true
 }
@@ -150,7 +152,7 @@ func (f *File) evaluate(assign *syntax.Assign) variable {
 	}
 	if assign.Append || assign.Index != nil || assign.Array != nil {
 		f.invalidate(assign)
-		return variable{err: errorAt(assign, notPlain)}
+		return variable{err: errorAt(assign, notPlainText)}
 	}
 	if assign.Value == nil {
 		return variable{}
@@ -163,7 +165,7 @@ func (f *File) evaluate(assign *syntax.Assign) variable {
 	return variable{value: value.String()}
 }
 
-const notPlain = "is not a plain NAME=VALUE; if it is meant to be one, put the value in single quotes"
+const notPlainText = "is not a plain NAME=VALUE; if it is meant to be one, put the value in single quotes"
 
 func errorAt(node syntax.Node, problem string) error {
 	return fmt.Errorf("line %d: %s", node.Pos().Line(), problem)

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// values maps files to the value of KEY.
-var values = map[string]string{
+// validFiles maps file contents to the expected value of KEY.
+var validFiles = map[string]string{
 	"KEY=plain":                                 "plain",
 	"KEY=word # comment\n":                      "word",
 	"KEY=a#b\n":                                 "a#b",
@@ -45,8 +45,8 @@ var values = map[string]string{
 	"KEY=a\nf() { return; }\nreturn":            "a",
 }
 
-// refusals maps files to the start of the error for KEY.
-var refusals = map[string]string{
+// rejectedFiles maps file contents to the expected start of the error for KEY.
+var rejectedFiles = map[string]string{
 	"KEYS=hunter\n#KEY=hunter":             "has no line KEY=",
 	"\nKEY=hunter two":                     "line 2: is not a plain",
 	"readonly KEY=hunter\nKEY=two":         "line 1: is not a plain",
@@ -89,16 +89,16 @@ func lookup(text, name string) (string, error) {
 	return f.Lookup(name)
 }
 
-func TestLookupReturnsTheShellsValue(t *testing.T) {
-	for text, want := range values {
+func TestLookupMatchesShell(t *testing.T) {
+	for text, want := range validFiles {
 		if got, err := lookup(text, "KEY"); err != nil || got != want {
 			t.Errorf("%q: got %q, %v; want %q", text, got, err, want)
 		}
 	}
 }
 
-func TestLookupNamesTheLineOfUnsupportedForms(t *testing.T) {
-	for text, want := range refusals {
+func TestLookupRejectsUnsupportedSyntax(t *testing.T) {
+	for text, want := range rejectedFiles {
 		got, err := lookup(text, "KEY")
 		if err == nil || !strings.HasPrefix(err.Error(), want) || strings.Contains(err.Error(), "hunter") {
 			t.Errorf("%q: got %q, %v; want the error %q, without the value", text, got, err, want)
@@ -112,15 +112,16 @@ func TestParseLimitsExpansion(t *testing.T) {
 	}
 }
 
-// FuzzParse checks that no file panics or gets quoted in an error, and that any value survives each way of quoting.
+// FuzzParse checks that no input causes a panic or is quoted in an error, and that any value survives both kinds of
+// quoting.
 func FuzzParse(f *testing.F) {
-	for _, table := range []map[string]string{values, refusals} {
+	for _, table := range []map[string]string{validFiles, rejectedFiles} {
 		for text := range table {
 			f.Add(text)
 		}
 	}
 	problems := []string{
-		notPlain, setByCommand, errExpansion.Error(), errReference.Error(), errTooLarge.Error(), "has no line KEY=",
+		notPlainText, setByCommandText, errExpansion.Error(), errReference.Error(), errTooLarge.Error(), "has no line KEY=",
 		"has a NUL character", "is not valid shell syntax: check the quotes, and that comments begin with #",
 		"may end the file before the variable is set, and commands are not run",
 	}
