@@ -49,7 +49,8 @@ func TestHelp(t *testing.T) {
 		}
 	}
 	var out, stderr bytes.Buffer
-	if code := Main([]string{"sp_wrapper"}, "1.2.3", Streams{Out: &out, Err: &stderr}, nil); code != 1 || out.Len() > 0 || stderr.String() != usage {
+	code := Main([]string{"sp_wrapper"}, "1.2.3", Streams{Out: &out, Err: &stderr}, nil)
+	if code != 1 || out.Len() > 0 || stderr.String() != usage {
 		t.Errorf("without arguments: code %d, %q, %q", code, out.String(), stderr.String())
 	}
 }
@@ -78,7 +79,9 @@ func TestCheckGateways(t *testing.T) {
 				t.Fatalf("code %d: %+v, %s", code, got, stderr)
 			}
 			for i, want := range tt.want {
-				if r := got.Gateways[i]; r.Result != want || (r.Detail == "") != (want == wire.DialOK) || strings.Contains(r.Detail, "https://") {
+				r := got.Gateways[i]
+				wantDetail := want != wire.DialOK
+				if r.Result != want || (r.Detail != "") != wantDetail || strings.Contains(r.Detail, "https://") {
 					t.Errorf("%+v, want %s", r, want)
 				}
 			}
@@ -128,10 +131,12 @@ func TestCheckKeyAndStateDir(t *testing.T) {
 		t.Errorf("neither: code %d, %+v, %+v, %s", code, got.Key, got.State, stderr)
 	}
 	garbage := filepath.Join(t.TempDir(), "k.pem")
-	if err := os.WriteFile(garbage, []byte("-----BEGIN DSA PRIVATE KEY-----\nAAAA\n-----END DSA PRIVATE KEY-----\n"), 0o600); err != nil {
+	const dsaKey = "-----BEGIN DSA PRIVATE KEY-----\nAAAA\n-----END DSA PRIVATE KEY-----\n"
+	if err := os.WriteFile(garbage, []byte(dsaKey), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if code, got, _ = runCheckCommand(t, append(gatewayArgs, "--key", garbage)...); code != 1 || !strings.Contains(got.Key.Error, "allowed: RSA PRIVATE KEY") {
+	code, got, _ = runCheckCommand(t, append(gatewayArgs, "--key", garbage)...)
+	if code != 1 || !strings.Contains(got.Key.Error, "allowed: RSA PRIVATE KEY") {
 		t.Errorf("another kind of key: code %d, %+v", code, got.Key)
 	}
 }
@@ -163,7 +168,11 @@ func TestPrintCheckupAsText(t *testing.T) {
 		Version: "1.2.3", Key: &wire.KeyCheck{Path: "/k"}, State: &wire.StateCheck{Path: "/s", Error: "no space"},
 		Gateways: []wire.DialCheck{{URL: "wss://a", Result: wire.DialOK, Millis: 12}, {URL: "wss://b", Result: wire.DialRefused, Detail: "connection refused", Millis: 1}},
 	}, false, &out)
-	want := "sp_wrapper  1.2.3  \nkey         /k  ok\nstate       /s  no space\ngateway     wss://a  ok after 12 ms\ngateway     wss://b  refused after 1 ms: connection refused\n"
+	want := "sp_wrapper  1.2.3  \n" +
+		"key         /k  ok\n" +
+		"state       /s  no space\n" +
+		"gateway     wss://a  ok after 12 ms\n" +
+		"gateway     wss://b  refused after 1 ms: connection refused\n"
 	if err != nil || out.String() != want {
 		t.Errorf("%v\n%s", err, out.String())
 	}

@@ -107,7 +107,8 @@ func runWait(args []string, version string, streams Streams) error {
 			return fmt.Errorf("find this program: %w", err)
 		}
 	}
-	return detach(opts, slices.Concat([]string{"sp_wrapper", modeWaiting}, args[2:], []string{"--program", path}), version, streams)
+	detachedArgs := slices.Concat([]string{"sp_wrapper", modeWaiting}, args[2:], []string{"--program", path})
+	return detach(opts, detachedArgs, version, streams)
 }
 
 // detach starts this binary again with args, in a new process session and without the caller's open files.
@@ -133,7 +134,8 @@ func detach(opts *Options, args []string, version string, streams Streams) error
 		files = append(files, os.NewFile(uintptr(opts.readyFD), "ready"))
 	}
 	closeExtraFilesOnExec()
-	proc, err := os.StartProcess("/proc/self/exe", args, &os.ProcAttr{Env: os.Environ(), Files: files, Sys: &syscall.SysProcAttr{Setsid: true}})
+	attr := &os.ProcAttr{Env: os.Environ(), Files: files, Sys: &syscall.SysProcAttr{Setsid: true}}
+	proc, err := os.StartProcess("/proc/self/exe", args, attr)
 	if err != nil {
 		return fmt.Errorf("start in background: %w", err)
 	}
@@ -177,13 +179,16 @@ func runDetached(args []string, version string, parse func([]string) (*Options, 
 	dnsCache := dnscache.Open(filepath.Join(opts.State, "names.json"), nil)
 	defer dnsCache.Close()
 	parts := Parts{
-		Dialer:   newDialer(opts.Pin).withDNSCache(dnsCache),
-		Locker:   fileLocker{dir: opts.LockDir, guardPath: opts.LockGuard, reserve: journal.reserve},
-		Journal:  journal,
-		Executor: executor,
-		Boot:     bootTime,
-		Temp:     func() (*os.File, error) { return createUnlinkedTemp(opts.State) },
-		Stop:     stop, Gateways: newGatewaysFile(opts.State), Succession: handover, Minion: newMinion(opts),
+		Dialer:     newDialer(opts.Pin).withDNSCache(dnsCache),
+		Locker:     fileLocker{dir: opts.LockDir, guardPath: opts.LockGuard, reserve: journal.reserve},
+		Journal:    journal,
+		Executor:   executor,
+		Boot:       bootTime,
+		Temp:       func() (*os.File, error) { return createUnlinkedTemp(opts.State) },
+		Stop:       stop,
+		Gateways:   newGatewaysFile(opts.State),
+		Succession: handover,
+		Minion:     newMinion(opts),
 	}
 	if compose != nil {
 		parts = compose(parts)

@@ -229,18 +229,23 @@ func TestBinaryDetectsOrphanedCommand(t *testing.T) {
 	machine.gateway.node.state.mu.Lock()
 	old := machine.gateway.node.state.targets[0]
 	next := newFakeState(defaultSpec()).targets[0]
-	next.entry.AllowOverlap, next.entry.Run, next.entry.RunNum = false, "job_2", 2
+	next.entry.AllowOverlap = false
+	next.entry.Run = "job_2"
+	next.entry.RunNum = 2
 	machine.gateway.node.state.targets = []*fakeTarget{next}
 	machine.gateway.node.state.mu.Unlock()
 	machine.launch(t)
 	machine.waitForExit(t)
-	if target := machine.firstTarget(); len(target.updates) != 1 || target.updates[0] != wire.TypeLocked || old.final != nil {
+	target := machine.firstTarget()
+	if len(target.updates) != 1 || target.updates[0] != wire.TypeLocked || old.final != nil {
 		t.Errorf("updates of the next run %v, final update of the first %+v", target.updates, old.final)
 	}
 	_ = syscall.Kill(-orphans[0].PID, syscall.SIGKILL)
 	pollUntil(t, "the command's end", func() bool { return !processAlive(orphans[0].PID, orphans[0].Start) })
 	machine.gateway.node.state.mu.Lock()
-	next.state, next.updates, next.spec.Command = saltpeter.Launched, nil, "exit 0"
+	next.state = saltpeter.Launched
+	next.updates = nil
+	next.spec.Command = "exit 0"
 	machine.gateway.node.state.mu.Unlock()
 	machine.launch(t)
 	if target := machine.waitForFinalUpdate(t); target.final.Type != wire.TypeResult || target.final.Code != 0 {
@@ -291,7 +296,7 @@ func TestCrashPoints(t *testing.T) {
 			if want == 1 {
 				pollUntil(t, "the command", func() bool { return countRuns(markerFile) == 1 })
 			}
-			if got := countRuns(markerFile); want >= 0 && got != want || got > 1 {
+			if got := countRuns(markerFile); (want >= 0 && got != want) || got > 1 {
 				t.Errorf("the command ran %d times, want %d", got, want)
 			}
 		})

@@ -50,8 +50,9 @@ type targetConn struct {
 	resumeAt       time.Time
 	resumePending  bool // resume was sent and has no response yet
 
-	nextSeq                                              uint64 // sequence number of the next frame to send
-	ackedSeq                                             uint64 // this node has acknowledged all lower sequence numbers
+	nextSeq  uint64 // sequence number of the next frame to send
+	ackedSeq uint64 // this node has acknowledged all lower sequence numbers
+
 	startedSent, softTimeoutSent, warningSent, finalSent bool
 }
 
@@ -80,9 +81,11 @@ func (l *link) start(ctx context.Context, s *Session) {
 		}
 	}
 	s.wg.Go(func() {
-		for ok := true; ok; {
+		for {
 			msg, err := l.Recv(ctx)
-			ok = deliver(inbound{l, msg, err})
+			if !deliver(inbound{l, msg, err}) {
+				return
+			}
 		}
 	})
 	s.wg.Go(func() {
@@ -158,7 +161,9 @@ func (l *link) connByTarget(t *target) *targetConn {
 
 // connByOrdinal returns the state of the target with the given ordinal, or nil if that target is no longer attached.
 func (l *link) connByOrdinal(ordinal int) *targetConn {
-	i, ok := slices.BinarySearchFunc(l.targets, ordinal, func(conn *targetConn, ordinal int) int { return cmp.Compare(conn.ordinal, ordinal) })
+	i, ok := slices.BinarySearchFunc(l.targets, ordinal, func(conn *targetConn, ordinal int) int {
+		return cmp.Compare(conn.ordinal, ordinal)
+	})
 	if !ok {
 		return nil
 	}
@@ -211,7 +216,7 @@ func (s *Session) maybeDial(ctx context.Context) {
 // nothingToReport reports whether the session no longer needs a connection: it expects no more runs, and every target
 // is either done or unknown to the cluster.
 func (s *Session) nothingToReport() bool {
-	return s.gotRuns && !s.standby.acceptsLaunches() && !slices.ContainsFunc(s.targets, func(t *target) bool { return t.phase != phaseDone && !t.orphaned })
+	return s.gotRuns && !s.standby.acceptsLaunches() && !slices.ContainsFunc(s.targets, (*target).needsReporting)
 }
 
 // dialOrder returns the gateway URLs in the order in which to dial them, and a function that validates a challenge.
@@ -230,7 +235,8 @@ func (s *Session) dialOrder() ([]string, func(*wire.Message) error) {
 	slices.SortStableFunc(urls, func(a, b string) int {
 		return cmp.Or(cmp.Compare(s.rejectionCounts[a], s.rejectionCounts[b]), rank(a)-rank(b))
 	})
-	cluster, needsStandby := s.opts.Cluster, s.standby.acceptsLaunches() && len(s.targets) == 0
+	cluster := s.opts.Cluster
+	needsStandby := s.standby.acceptsLaunches() && len(s.targets) == 0
 	validate := func(msg *wire.Message) error {
 		if needsStandby && !msg.Waits {
 			return errNoStandbySupport
@@ -295,7 +301,8 @@ func (s *Session) scheduleRedial() {
 // beginHandshake starts the protocol on a new connection. It sends hello if the wrapper may still need to request a
 // start. Otherwise it resumes all targets.
 func (s *Session) beginHandshake(l *link) {
-	if !s.helloRejected && s.needsHello() && (s.standby == nil || l.challenge.Waits) {
+	nodeSupportsMode := s.standby == nil || l.challenge.Waits
+	if !s.helloRejected && s.needsHello() && nodeSupportsMode {
 		l.helloPending = true
 		l.enqueue(s.helloMessage(l), s.now)
 		return
@@ -318,7 +325,7 @@ func (s *Session) needsHello() bool {
 // attachForResume attaches t to the connection and schedules its resume message. It skips targets that have nothing
 // more to report.
 func (s *Session) attachForResume(l *link, t *target) {
-	if t.phase == phaseDone || t.orphaned {
+	if !t.needsReporting() {
 		return
 	}
 	l.addConn(&targetConn{target: t, resumeAt: s.now})
@@ -346,9 +353,14 @@ func (s *Session) sendDue(l *link) {
 			s.wakeBy(conn.resumeAt)
 			continue
 		}
-		conn.resumeAt, conn.resumePending = time.Time{}, true
+		conn.resumeAt = time.Time{}
+		conn.resumePending = true
 		msg := s.newIdentifiedMessage(wire.TypeResume)
-		msg.Run, msg.Secret, msg.Launch, msg.RunNum, msg.Target = conn.ordinal, conn.target.secret[:], conn.target.launch, conn.target.entry.RunNum, conn.target.entry.Target
+		msg.Run = conn.ordinal
+		msg.Secret = conn.target.secret[:]
+		msg.Launch = conn.target.launch
+		msg.RunNum = conn.target.entry.RunNum
+		msg.Target = conn.target.entry.Target
 		l.enqueue(msg, s.now)
 	}
 	s.maybeSendDrain(l)
@@ -364,7 +376,8 @@ func (s *Session) setHeartbeatInterval(interval time.Duration) {
 		// Runs with different settings share a standby wrapper's connection, so the shortest interval applies.
 		interval = min(interval, s.heartbeatInterval)
 	}
-	if interval = max(interval, minRetryDelay); interval == s.heartbeatInterval {
+	interval = max(interval, minRetryDelay)
+	if interval == s.heartbeatInterval {
 		return
 	}
 	s.heartbeatInterval = interval
@@ -384,7 +397,8 @@ func (s *Session) maybeHeartbeat(l *link) {
 	l.heartbeatCount++
 	// Don't pile up heartbeats on a stalled connection.
 	if len(l.controlQueue) < 16 {
-		l.enqueue(&wire.Message{Type: wire.TypeBeat, N: l.heartbeatCount, AfterMS: s.heartbeatInterval.Milliseconds()}, s.now)
+		msg := &wire.Message{Type: wire.TypeBeat, N: l.heartbeatCount, AfterMS: s.heartbeatInterval.Milliseconds()}
+		l.enqueue(msg, s.now)
 	}
 	s.wakeBy(s.now.Add(s.heartbeatInterval))
 }
@@ -395,13 +409,14 @@ func (s *Session) markAccepted(l *link) {
 	l.accepted = true
 	if l == s.candidate {
 		old := s.current
-		s.current, s.candidate = l, nil
+		s.current = l
+		s.candidate = nil
 		s.dropLink(old, "another node is closer to the leader")
 	}
 }
 
-// dropLink closes a connection. If it was the current one, the candidate replaces it. Otherwise, or if there is no
-// candidate, dropLink schedules the next dial.
+// dropLink closes a connection, which may be nil. If it was the current one, the candidate replaces it. dropLink
+// schedules the next dial if it has closed the candidate, or if no connection is left.
 func (s *Session) dropLink(l *link, reason string) {
 	if l == nil {
 		return
@@ -419,7 +434,8 @@ func (s *Session) dropLink(l *link, reason string) {
 		s.candidate = nil
 		s.scheduleRedial()
 	case s.current:
-		s.current, s.candidate = s.candidate, nil
+		s.current = s.candidate
+		s.candidate = nil
 		if s.current == nil {
 			s.scheduleRedial()
 		}

@@ -45,8 +45,10 @@ func roundTrip(ctx context.Context, l Link, msg *wire.Message, types ...wire.Typ
 		return nil, err
 	}
 	got, err := receiveType(ctx, l, append(types, wire.TypeAck)...)
+	if err != nil {
+		return got, err
+	}
 	switch {
-	case err != nil:
 	case got.Type == wire.TypeAck:
 		return receiveType(ctx, l, types...)
 	case got.Type == wire.TypeGrant || got.Next > 0:
@@ -74,7 +76,8 @@ func (c protocolClient) Start(ctx context.Context, req saltpeter.GrantRequest) (
 	if err != nil {
 		return saltpeter.GrantResponse{}, err
 	}
-	if _, err := roundTrip(ctx, l, &wire.Message{Type: wire.TypeHello, Nonce: req.Nonce[:]}, wire.TypeRuns); err != nil {
+	hello := &wire.Message{Type: wire.TypeHello, Nonce: req.Nonce[:]}
+	if _, err := roundTrip(ctx, l, hello, wire.TypeRuns); err != nil {
 		return saltpeter.GrantResponse{}, err
 	}
 	msg, err := roundTrip(ctx, l, &wire.Message{Type: wire.TypeStart, Ask: req.Ask}, wire.TypeGrant, wire.TypeRefused)

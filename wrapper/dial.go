@@ -45,10 +45,12 @@ func dialFirst(ctx context.Context, dialer Dialer, urls []string, validate func(
 	nextDial := time.NewTimer(0)
 	defer nextDial.Stop()
 	var winner gatewayConn
-	for won := false; ended < started || (!won && started < len(urls)); {
+	won := false
+	canDialMore := func() bool { return !won && started < len(urls) }
+	for ended < started || canDialMore() {
 		select {
 		case <-nextDial.C:
-			if !won && started < len(urls) {
+			if canDialMore() {
 				go func(url string) { results <- dialOne(ctx, dialer, url, validate) }(urls[started])
 				started++
 				nextDial.Reset(dialStagger)
@@ -62,7 +64,8 @@ func dialFirst(ctx context.Context, dialer Dialer, urls []string, validate func(
 			case won:
 				result.link.Close()
 			default:
-				won, winner = true, result.gatewayConn
+				won = true
+				winner = result.gatewayConn
 				cancel()
 			}
 		}

@@ -14,7 +14,9 @@ func TestDialOrderPutsPreferredURLFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	opts := &Options{}
-	if opts.URLs, opts.First = dedupURLs(given); !slices.Equal(opts.URLs, append([]string{preferred}, nodes...)) || !slices.Equal(opts.First, []string{preferred}) {
+	opts.URLs, opts.First = dedupURLs(given)
+	wantURLs := append([]string{preferred}, nodes...)
+	if !slices.Equal(opts.URLs, wantURLs) || !slices.Equal(opts.First, []string{preferred}) {
 		t.Fatalf("%+v", opts)
 	}
 	second := map[string]bool{}
@@ -26,7 +28,8 @@ func TestDialOrderPutsPreferredURLFirst(t *testing.T) {
 		}
 		second[urls[1]] = true
 		s.rejectionCounts[preferred]++
-		if urls, _ = s.dialOrder(); urls[3] != preferred {
+		urls, _ = s.dialOrder()
+		if urls[3] != preferred {
 			t.Fatalf("it sent us away, and yet: %v", urls)
 		}
 	}

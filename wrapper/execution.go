@@ -23,7 +23,10 @@ const (
 )
 
 // Exit codes that are reported for targets whose command did not start.
-var codeNotStarted, codeKilled = saltpeter.NotStarted.Code(), saltpeter.Killed.Code()
+var (
+	codeNotStarted = saltpeter.NotStarted.Code()
+	codeKilled     = saltpeter.Killed.Code()
+)
 
 // eventKind identifies the type of an event.
 type eventKind int
@@ -80,9 +83,10 @@ type execution struct {
 
 	startedAt        time.Time
 	exited           bool // the command's own process has exited
-	exitedBeforeKill bool // it had already exited when the timeout or kill request came
+	exitedBeforeKill bool // the process had already exited when the timeout or kill request came
 	freeBuffers      chan []byte
-	readingSince     atomic.Pointer[time.Time] // when the current read began; nil between reads, as while the session is busy
+	// readingSince is when the current read of the output began. It is nil while the reader waits for the session.
+	readingSince atomic.Pointer[time.Time]
 	// cancelPrepare interrupts Executor.Prepare, which may wait for a secret or a user's account.
 	cancelPrepare atomic.Pointer[context.CancelFunc]
 }
@@ -193,12 +197,14 @@ func (e *execution) start(ctx context.Context, proc Process) event {
 	}
 	if e.minion != nil {
 		if otherName := e.minion.Begin(e.entry.Run); otherName != "" {
-			oldName, newName := otherName, e.spec.Machine
+			oldName := otherName
+			newName := e.spec.Machine
 			if e.minion.Renamed() != "" {
 				oldName, newName = newName, oldName
 			}
-			return event{kind: eventDeclined, unmatched: true, code: codeNotStarted, text: fmt.Sprintf(
-				"%s and %s are one machine, which runs the command as %s: the minion was renamed, so delete its old key: salt-key -d %s", oldName, newName, otherName, oldName)}
+			text := fmt.Sprintf("%s and %s are one machine, which runs the command as %s: "+
+				"the minion was renamed, so delete its old key: salt-key -d %s", oldName, newName, otherName, oldName)
+			return event{kind: eventDeclined, unmatched: true, code: codeNotStarted, text: text}
 		}
 	}
 	done := make(chan error, 1)
@@ -227,7 +233,9 @@ var errStartHung = errors.New("its directory or shell can't be reached: their fi
 func (e *execution) awaitExec(ctx context.Context, proc Process, done <-chan error) error {
 	var kills chan time.Duration = e.kills
 	var forceKill <-chan time.Time
-	canceled, grantExpired, killed := ctx.Done(), time.After(e.spec.ExecLimit()), false
+	canceled := ctx.Done()
+	grantExpired := time.After(e.spec.ExecLimit())
+	killed := false
 	for {
 		select {
 		case err := <-done:
@@ -237,9 +245,11 @@ func (e *execution) awaitExec(ctx context.Context, proc Process, done <-chan err
 			return err
 		case grace := <-kills:
 			e.kill(grace) // put the request back for start or supervise
-			kills, forceKill = nil, time.After(execKillDelay)
+			kills = nil
+			forceKill = time.After(execKillDelay)
 		case <-canceled:
-			canceled, forceKill = nil, time.After(0)
+			canceled = nil
+			forceKill = time.After(0)
 		case <-grantExpired:
 			forceKill = time.After(execKillDelay)
 		case <-forceKill:
@@ -268,25 +278,37 @@ type termination struct {
 // output must also be closed. If the wrapper terminated the command, all processes that the command started must have
 // exited too.
 func (e *execution) supervise(ctx context.Context, proc Process) string {
-	readDone, exited := make(chan struct{}), make(chan struct{})
+	readDone := make(chan struct{})
+	exited := make(chan struct{})
 	e.freeBuffers = make(chan []byte, 2)
 	e.freeBuffers <- make([]byte, chunkSize)
 	e.freeBuffers <- make([]byte, chunkSize)
 	go func() { defer close(readDone); e.readOutput(ctx, proc) }()
 	go func() { defer close(exited); proc.Wait() }()
-	timeout, softTimeout := newOptionalTimer(e.spec.Timeout), newOptionalTimer(e.spec.SoftTimeout)
+	timeout := newOptionalTimer(e.spec.Timeout)
+	softTimeout := newOptionalTimer(e.spec.SoftTimeout)
 	term := termination{cause: wire.CauseExit, killTimer: newOptionalTimer(0), drainTimer: newOptionalTimer(0), pollTicker: time.NewTicker(time.Hour)}
 	for _, timer := range []*time.Timer{timeout, softTimeout, term.killTimer, term.drainTimer} {
 		defer timer.Stop()
 	}
 	defer term.pollTicker.Stop()
-	readEnded, procEnded, canceled := false, false, ctx.Done()
-	for allEnded := false; !readEnded || !procEnded || (term.cause != wire.CauseExit && !allEnded); {
+	readEnded := false
+	procEnded := false
+	allEnded := false
+	finished := func() bool {
+		awaitingOthers := term.cause != wire.CauseExit && !allEnded
+		return readEnded && procEnded && !awaitingOthers
+	}
+	canceled := ctx.Done()
+	for !finished() {
 		select {
 		case <-readDone:
-			readDone, readEnded = nil, true
+			readDone = nil
+			readEnded = true
 		case <-exited:
-			exited, procEnded, e.exited = nil, true, true
+			exited = nil
+			procEnded = true
+			e.exited = true
 			if !e.spec.WaitForChildren {
 				proc.StopReading()
 			}
@@ -363,6 +385,7 @@ func (e *execution) shouldKeepDraining(proc Process, term *termination) bool {
 // readOutput sends the command's output to the session's loop until EOF or StopReading. It then drains the data that is
 // already in the pipe, up to maxDrainBytes.
 func (e *execution) readOutput(ctx context.Context, proc Process) {
+	draining := false
 	drained := 0
 	read := proc.Read
 	for {
@@ -385,14 +408,14 @@ func (e *execution) readOutput(ctx context.Context, proc Process) {
 		} else {
 			e.freeBuffers <- buf
 		}
-		if drained > 0 {
+		if draining {
 			drained += n
-		}
-		if err != nil && drained > 0 || drained > maxDrainBytes {
-			return
-		}
-		if err != nil {
-			read, drained = proc.ReadRest, 1
+			if err != nil || drained >= maxDrainBytes {
+				return
+			}
+		} else if err != nil {
+			draining = true
+			read = proc.ReadRest
 		}
 	}
 }

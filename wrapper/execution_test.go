@@ -243,7 +243,8 @@ func TestExecutionSwitchesUser(t *testing.T) {
 	if lines[0] != nobody.Uid || lines[1] != nobody.Gid || lines[2] != nobody.Gid {
 		t.Errorf("ids are %v, want those of %+v and no group of root", lines[:3], nobody)
 	}
-	if fields := strings.Fields(lines[3]); len(fields) != 4 || fields[0] != nobody.HomeDir || fields[1] != "nobody" || fields[2] != "nobody" {
+	fields := strings.Fields(lines[3])
+	if len(fields) != 4 || fields[0] != nobody.HomeDir || fields[1] != "nobody" || fields[2] != "nobody" {
 		t.Errorf("HOME USER LOGNAME SHELL are %q", lines[3])
 	}
 	if !slices.Contains(lines, "CapEff:0000000000000000") {
@@ -294,7 +295,8 @@ func TestExecutionDeclinesAfterDeadline(t *testing.T) {
 		marker := filepath.Join(t.TempDir(), "ran")
 		result := startTestExecution(t, newSpec("touch "+marker), newTestExecutor(strconv.Itoa(int(tt.clockSkew.Milliseconds())))).wait(t)
 		_, err := os.Stat(marker)
-		if ran := err == nil; ran == tt.late || (result.declined != nil) != tt.late {
+		ran := err == nil
+		if ran == tt.late || (result.declined != nil) != tt.late {
 			t.Errorf("%v after the ask: ran %v, declined %+v", tt.clockSkew, ran, result.declined)
 		}
 		if tt.late && result.declined.text != ErrTooLate.Error() {
@@ -460,7 +462,8 @@ func TestTimeoutDetectsOutputHeldOpen(t *testing.T) {
 	if text := describeTermination(event{cause: wire.CauseKill}, 0); text != "" {
 		t.Errorf("a kill says %q", text)
 	}
-	if text := describeTermination(event{cause: wire.CauseKill, outputHeldOpen: true}, 0); !strings.HasPrefix(text, "Job terminated by user request; the command itself had ended with code 0") {
+	text := describeTermination(event{cause: wire.CauseKill, outputHeldOpen: true}, 0)
+	if !strings.HasPrefix(text, "Job terminated by user request; the command itself had ended with code 0") {
 		t.Errorf("a kill says %q", text)
 	}
 }
@@ -556,7 +559,7 @@ func TestExecutionDoesNotIgnoreSignals(t *testing.T) {
 	for line := range strings.Lines(result.out.String()) {
 		name, mask, _ := strings.Cut(strings.TrimSpace(line), ":")
 		signals, err := strconv.ParseUint(strings.TrimSpace(mask), 16, 64)
-		if signals &^= inherited; err != nil || signals != 0 {
+		if err != nil || signals&^inherited != 0 {
 			t.Errorf("%s is %s", name, mask)
 		}
 	}

@@ -326,7 +326,9 @@ func (l *fakeLink) handle(item any) (commit, respond func()) {
 		response := wire.Message{Type: wire.TypeBeat, N: msg.N, LeaderAge: node.leaderAgeMS(), URLs: node.urls, Stay: node.stay}
 		return nil, func() { l.sendToWrapper(response) }
 	}
-	if node.noLeader && (msg.Type == wire.TypeHello || msg.Type == wire.TypeResume || msg.Type == wire.TypeStart || msg.Type == wire.TypeLocked) {
+	needsLeader := msg.Type == wire.TypeHello || msg.Type == wire.TypeResume ||
+		msg.Type == wire.TypeStart || msg.Type == wire.TypeLocked
+	if node.noLeader && needsLeader {
 		return nil, func() { l.sendToWrapper(wire.Message{Type: wire.TypeRetry, Run: msg.Run, AfterMS: 300}) }
 	}
 	switch msg.Type {
@@ -505,7 +507,9 @@ func (l *fakeLink) handleFrame(encoded []byte) (func(), func()) {
 	if t.unknown {
 		return nil, func() { l.sendToWrapper(wire.Message{Type: wire.TypeRefused, Run: frame.Run, Text: "unknown run"}) }
 	}
-	if l.frameCount++; l.frameCount == l.node.dropFrame || (l.node.dropEvery > 0 && l.frameCount%l.node.dropEvery == 0) {
+	l.frameCount++
+	periodicDrop := l.node.dropEvery > 0 && l.frameCount%l.node.dropEvery == 0
+	if l.frameCount == l.node.dropFrame || periodicDrop {
 		return nil, nil
 	}
 	ordinal := frame.Run
@@ -515,8 +519,11 @@ func (l *fakeLink) handleFrame(encoded []byte) (func(), func()) {
 	stale := frame.Kind == wire.FrameSkip && frame.Seq+frame.Covers <= t.nextSeq
 	if previous, ok := t.seenFrames[frame.Seq]; ok && !stale && !bytes.Equal(previous, normalized) {
 		before, _ := wire.ParseFrame(previous)
-		l.node.state.addViolation(fmt.Sprintf("number %d came with other bytes: kind %d covers %d skipped %d at %d size %d, before kind %d covers %d skipped %d at %d size %d; record is at %d",
-			frame.Seq, frame.Kind, frame.Covers, frame.Skipped, frame.AtMillis, len(frame.Data), before.Kind, before.Covers, before.Skipped, before.AtMillis, len(before.Data), t.nextSeq))
+		l.node.state.addViolation(fmt.Sprintf(
+			"number %d came with other bytes: kind %d covers %d skipped %d at %d size %d, "+
+				"before kind %d covers %d skipped %d at %d size %d; record is at %d",
+			frame.Seq, frame.Kind, frame.Covers, frame.Skipped, frame.AtMillis, len(frame.Data),
+			before.Kind, before.Covers, before.Skipped, before.AtMillis, len(before.Data), t.nextSeq))
 	}
 	if !stale {
 		t.seenFrames[frame.Seq] = normalized

@@ -64,12 +64,10 @@ func (b *frameBuffer) addOutput(data []byte, atMS uint64) {
 		return
 	}
 	f := bufferedFrame{kind: wire.FrameOutput, seq: b.nextSeq, atMS: atMS, covers: 1, size: len(data)}
-	switch {
-	case b.memoryBytes+int64(len(data)) <= b.memoryLimit:
+	if b.memoryBytes+int64(len(data)) <= b.memoryLimit {
 		f.data = data
 		b.memoryBytes += int64(len(data))
-	case b.spoolFrame(&f, data):
-	default:
+	} else if !b.spoolFrame(&f, data) {
 		b.assignSeq(uint64(len(data)))
 		b.coverWithSkip(f.seq, atMS, uint64(len(data)))
 		return
@@ -85,7 +83,8 @@ func (b *frameBuffer) mergeIntoLast(data []byte) bool {
 	if len(b.frames) < b.mergeThreshold {
 		return false
 	}
-	last, n := &b.frames[len(b.frames)-1], int64(len(data))
+	last := &b.frames[len(b.frames)-1]
+	n := int64(len(data))
 	switch {
 	case last.kind != wire.FrameOutput || last.seq < b.sentSeq || last.size+len(data) > maxFrameSize:
 		return false
@@ -208,7 +207,8 @@ func (b *frameBuffer) readFrame(seq uint64) (wire.Frame, uint64, error) {
 	}
 	frame := wire.Frame{Kind: f.kind, Seq: f.seq, AtMillis: f.atMS, Data: f.data}
 	if f.kind == wire.FrameSkip {
-		frame.Covers, frame.Skipped = f.covers, f.skipped
+		frame.Covers = f.covers
+		frame.Skipped = f.skipped
 	} else if f.data == nil && f.size > 0 {
 		frame.Data = make([]byte, f.size)
 		if _, err := b.spool.ReadAt(frame.Data, f.spoolOffset); err != nil {
@@ -221,7 +221,8 @@ func (b *frameBuffer) readFrame(seq uint64) (wire.Frame, uint64, error) {
 
 // convertToSkip permanently turns a frame whose payload can't be read from the spool file into a skip frame.
 func (b *frameBuffer) convertToSkip(f *bufferedFrame) wire.Frame {
-	f.kind, f.skipped = wire.FrameSkip, uint64(f.size)
+	f.kind = wire.FrameSkip
+	f.skipped = uint64(f.size)
 	f.size = 0
 	b.spooledFrames--
 	b.sentSeq = max(b.sentSeq, f.seq+f.covers)

@@ -53,7 +53,8 @@ func (f gatewaysFile) Known() []string {
 // accepted the launch. It omits the preferred URLs, which may be load balancers for a single job.
 func (s *Session) shareLaunchURLs() {
 	if s.standby == nil {
-		s.shareURLs(slices.DeleteFunc(slices.Clone(s.opts.URLs), func(url string) bool { return slices.Contains(s.opts.First, url) }))
+		isPreferred := func(url string) bool { return slices.Contains(s.opts.First, url) }
+		s.shareURLs(slices.DeleteFunc(slices.Clone(s.opts.URLs), isPreferred))
 	}
 }
 

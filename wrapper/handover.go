@@ -86,14 +86,17 @@ func (h *processHandover) Start(ctx context.Context) error {
 func (h *processHandover) launchSuccessor(ctx context.Context, readyWriter *os.File) error {
 	ctx, cancel := context.WithTimeout(ctx, detachTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, h.path, slices.Concat([]string{modeWait}, h.args, []string{"--ready", strconv.Itoa(handoverReadyFD)})...)
-	cmd.Dir, cmd.ExtraFiles = "/", []*os.File{readyWriter}
+	args := slices.Concat([]string{modeWait}, h.args, []string{"--ready", strconv.Itoa(handoverReadyFD)})
+	cmd := exec.CommandContext(ctx, h.path, args...)
+	cmd.Dir = "/"
+	cmd.ExtraFiles = []*os.File{readyWriter}
 	out, err := bounded.CombinedOutput(cmd)
-	_, exited := errors.AsType[*exec.ExitError](err)
-	switch {
-	case err == nil:
+	if err == nil {
 		return nil
-	case ctx.Err() == nil && (exited || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission)):
+	}
+	_, exited := errors.AsType[*exec.ExitError](err)
+	unusable := exited || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission)
+	if ctx.Err() == nil && unusable {
 		return fmt.Errorf("%w: %s: %w %s", ErrNoSuccessor, h.path, err, bytes.TrimSpace(out))
 	}
 	return fmt.Errorf("start %s: %w", h.path, err)

@@ -60,11 +60,12 @@ func precheckKey(block *pem.Block) (prover, error) {
 
 // loadIdentityWith reads the key file at path, and passes its PEM block to the loader for the given kind of identity.
 func loadIdentityWith(kind, path string, loadFile, loadSalt func(*pem.Block) (prover, error)) (prover, error) {
-	load := loadFile
+	var load func(*pem.Block) (prover, error)
 	switch kind {
 	case identityToken:
 		return nil, nil
 	case identityFile:
+		load = loadFile
 	case identitySalt:
 		load = loadSalt
 	default:

@@ -123,7 +123,8 @@ func TestLoadIdentityRejectsBadKeys(t *testing.T) {
 			t.Errorf("%s: got %v, want %q", name, err, tt.want)
 		}
 		// The precheck reports most of these problems to the launcher.
-		if _, err := precheckIdentity(tt.kind, tt.path); (err == nil) != (name == "small" || name == "a curve" || name == "Ed25519" || name == "RSA as file") {
+		passesPrecheck := name == "small" || name == "a curve" || name == "Ed25519" || name == "RSA as file"
+		if _, err := precheckIdentity(tt.kind, tt.path); (err == nil) != passesPrecheck {
 			t.Errorf("%s: %v at the start", name, err)
 		}
 	}
@@ -143,14 +144,20 @@ func TestLaunchReportsUnreadableKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	key := filepath.Join(dir, "minion.pem")
-	if err := errors.Join(os.WriteFile(bin, program, 0o755), os.WriteFile(key, []byte("root's"), 0o400), os.Chmod(dir, 0o755)); err != nil {
+	err = errors.Join(
+		os.WriteFile(bin, program, 0o755),
+		os.WriteFile(key, []byte("root's"), 0o400),
+		os.Chmod(dir, 0o755),
+	)
+	if err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.Command(bin, "launch", "--id", "20261123000000000000", "--machine", "m", "--cluster", "c", "--urls", "wss://a", "--token", "t",
 		"--pin", strings.Repeat("ab", 32), "--identity", "salt-key", "--key", key)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	out, err := cmd.CombinedOutput()
-	if want := "--key: " + key + " can't be read by user "; err == nil || !strings.Contains(string(out), want) || !strings.Contains(string(out), "uid 65534): permission denied") {
+	want := "--key: " + key + " can't be read by user "
+	if err == nil || !strings.Contains(string(out), want) || !strings.Contains(string(out), "uid 65534): permission denied") {
 		t.Errorf("%v: %s", err, out)
 	}
 }
@@ -184,7 +191,8 @@ func TestSessionTriesOtherNodesAfterHelloRejection(t *testing.T) {
 		f.node("b").redirectHello = false
 		f.state.mu.Unlock()
 		f.waitForExit(t, time.Minute)
-		if target := f.firstTarget(); target.final == nil || target.final.Code != 0 || time.Since(start) > 40*time.Second {
+		target := f.firstTarget()
+		if target.final == nil || target.final.Code != 0 || time.Since(start) > 40*time.Second {
 			t.Errorf("final %+v after %v", target.final, time.Since(start))
 		}
 	})

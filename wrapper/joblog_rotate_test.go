@@ -40,7 +40,12 @@ func TestJobLogIsWorldReadable(t *testing.T) {
 func TestJobLogRotatesWhenFull(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "j.log")
 	for _, first := range []string{"one", "two"} {
-		if err := errors.Join(os.WriteFile(path, []byte(first), 0o600), os.Truncate(path, maxJobLogSize), appendToJobLog(path, []byte("next"))); err != nil {
+		err := errors.Join(
+			os.WriteFile(path, []byte(first), 0o600),
+			os.Truncate(path, maxJobLogSize),
+			appendToJobLog(path, []byte("next")),
+		)
+		if err != nil {
 			t.Fatal(err)
 		}
 		if current, err := os.ReadFile(path); err != nil || string(current) != "next" {

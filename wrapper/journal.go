@@ -73,7 +73,8 @@ func (j *fileJournal) entryPath(entry Entry) string {
 // the current process.
 func (j *fileJournal) Write(entry Entry) error {
 	if entry.Wrapper == 0 {
-		entry.Wrapper, entry.Since = j.pid, j.startTime
+		entry.Wrapper = j.pid
+		entry.Since = j.startTime
 	}
 	encoded, err := json.Marshal(entry)
 	if err != nil {
@@ -148,11 +149,12 @@ func (j *fileJournal) Orphans() ([]Entry, error) {
 			continue
 		}
 		sameBoot := entry.BootID == j.bootID
-		switch {
-		case sameBoot && processAlive(entry.Wrapper, entry.Since):
-		case sameBoot && processAlive(entry.PID, entry.Start):
+		if sameBoot && processAlive(entry.Wrapper, entry.Since) {
+			continue
+		}
+		if sameBoot && processAlive(entry.PID, entry.Start) {
 			orphans = append(orphans, entry)
-		default:
+		} else {
 			os.Remove(path)
 		}
 	}

@@ -21,8 +21,16 @@ import (
 
 // rlimitResources maps the names of per-process limits, as used in limits.conf, to their resource numbers.
 var rlimitResources = map[string]int{
-	"as": unix.RLIMIT_AS, "core": unix.RLIMIT_CORE, "cpu": unix.RLIMIT_CPU, "data": unix.RLIMIT_DATA, "fsize": unix.RLIMIT_FSIZE, "memlock": unix.RLIMIT_MEMLOCK,
-	"nofile": unix.RLIMIT_NOFILE, "nproc": unix.RLIMIT_NPROC, "sigpending": unix.RLIMIT_SIGPENDING, "stack": unix.RLIMIT_STACK,
+	"as":         unix.RLIMIT_AS,
+	"core":       unix.RLIMIT_CORE,
+	"cpu":        unix.RLIMIT_CPU,
+	"data":       unix.RLIMIT_DATA,
+	"fsize":      unix.RLIMIT_FSIZE,
+	"memlock":    unix.RLIMIT_MEMLOCK,
+	"nofile":     unix.RLIMIT_NOFILE,
+	"nproc":      unix.RLIMIT_NPROC,
+	"sigpending": unix.RLIMIT_SIGPENDING,
+	"stack":      unix.RLIMIT_STACK,
 }
 
 // rlimit is the value of one per-process limit. Name is a key of rlimitResources.
@@ -123,7 +131,8 @@ func awaitController(ctx context.Context, pid int, unit, controller string) erro
 // operators can find the unit, and has only the characters and length that systemd allows.
 func commandUnitName(run string, pid int) string {
 	sanitize := func(r rune) rune {
-		if r < 128 && (unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("_.-", r)) {
+		allowed := unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("_.-", r)
+		if r <= unicode.MaxASCII && allowed {
 			return r
 		}
 		return '_'
@@ -146,7 +155,8 @@ func controllerEnforced(cgroups, unit, controller, root string) bool {
 		if slices.Contains(strings.Split(parts[1], ","), controller) {
 			return true
 		}
-		if _, err := os.Stat(filepath.Join(root, parts[2], controller+".max")); parts[1] == "" && err == nil {
+		_, err := os.Stat(filepath.Join(root, parts[2], controller+".max"))
+		if parts[1] == "" && err == nil {
 			return true
 		}
 	}

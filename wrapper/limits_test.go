@@ -46,7 +46,10 @@ func TestPrepareAppliesLimitsAndSecrets(t *testing.T) {
 		Command: saltpeter.TooOldCommand, Script: `ulimit -n; ulimit -c; test "$PASSWORD" = swordfish && echo "it is $PASSWORD"`,
 		Secrets: map[string]saltpeter.Secret{"PASSWORD": {File: file}}, Limits: saltpeter.Limits{"nofile": 77, "core": 0},
 	}
-	for name, executor := range map[string]*processExecutor{"held": {usePtrace: true, childCommand: selfChildCommand(), env: os.Environ()}, "child": {childCommand: selfChildCommand(), env: os.Environ()}} {
+	for name, executor := range map[string]*processExecutor{
+		"held":  {usePtrace: true, childCommand: selfChildCommand(), env: os.Environ()},
+		"child": {childCommand: selfChildCommand(), env: os.Environ()},
+	} {
 		if got, err := runAndReadOutput(t, executor, spec); err != nil || got != "77\n0\nit is ***\n" {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}
@@ -54,7 +57,9 @@ func TestPrepareAppliesLimitsAndSecrets(t *testing.T) {
 			if _, err := os.Stat(systemdDir); err == nil && limit == saltpeter.LimitMemory {
 				continue
 			}
-			if got, err := runAndReadOutput(t, executor, &saltpeter.Spec{Script: "echo ran", Limits: saltpeter.Limits{limit: 1 << 30}}); err == nil || !strings.Contains(err.Error(), want) {
+			limited := &saltpeter.Spec{Script: "echo ran", Limits: saltpeter.Limits{limit: 1 << 30}}
+			got, err := runAndReadOutput(t, executor, limited)
+			if err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s with limit %s: %q, %v", name, limit, got, err)
 			}
 		}
@@ -62,10 +67,12 @@ func TestPrepareAppliesLimitsAndSecrets(t *testing.T) {
 }
 
 func TestCommandUnitName(t *testing.T) {
-	if got, want := commandUnitName("día 1/2@x_1798020759", 42), "sp_command-d_a_1_2_x_1798020759-42.scope"; got != want {
+	const want = "sp_command-d_a_1_2_x_1798020759-42.scope"
+	if got := commandUnitName("día 1/2@x_1798020759", 42); got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
-	if got := commandUnitName(strings.Repeat("x", 300)+"_17", 42); len(got) > 255 || !strings.HasSuffix(got, "x_17-42.scope") {
+	got := commandUnitName(strings.Repeat("x", 300)+"_17", 42)
+	if len(got) > 255 || !strings.HasSuffix(got, "x_17-42.scope") {
 		t.Errorf("%s has %d letters", got, len(got))
 	}
 }

@@ -203,8 +203,12 @@ func TestDialFirst(t *testing.T) {
 
 func TestValidateChallenge(t *testing.T) {
 	good := wire.Message{Type: wire.TypeChallenge, Versions: []int{2, 1}, Cluster: testCluster}
-	other, old, beat := good, good, good
-	other.Cluster, old.Versions, beat.Type = "x", []int{2}, wire.TypeBeat
+	other := good
+	old := good
+	beat := good
+	other.Cluster = "x"
+	old.Versions = []int{2}
+	beat.Type = wire.TypeBeat
 	if err := validateChallenge(&good, testCluster); err != nil {
 		t.Error(err)
 	}
@@ -258,7 +262,8 @@ func TestParseOptions(t *testing.T) {
 	if strings.Join(opts.URLs, " ") != "wss://a:8889/v1/wrapper wss://b:8889/x" || opts.Token != "-t" || !filepath.IsAbs(opts.State) || opts.LockDir != opts.State || opts.Window != time.Minute {
 		t.Errorf("options %+v", opts)
 	}
-	if opts, err = ParseOptions(good); err != nil || opts.LockDir != "/tmp" || !strings.HasSuffix(opts.State, "/sp_wrapper/"+testCluster+"/m1") {
+	opts, err = ParseOptions(good)
+	if err != nil || opts.LockDir != "/tmp" || !strings.HasSuffix(opts.State, "/sp_wrapper/"+testCluster+"/m1") {
 		t.Errorf("defaults %+v, %v", opts, err)
 	}
 	for _, bad := range [][]string{

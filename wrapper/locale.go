@@ -21,10 +21,13 @@ func withUTF8Locale(env []string) []string {
 		return env
 	}
 	locale := cmp.Or(envValue(env, "LC_CTYPE"), envValue(env, "LANG"))
-	if envValue(env, "LC_ALL") != "" || locale != "" && locale != "C" && locale != "POSIX" {
+	isDefault := locale == "" || locale == "C" || locale == "POSIX"
+	if envValue(env, "LC_ALL") != "" || !isDefault {
 		return env
 	}
-	rest := slices.DeleteFunc(slices.Clone(env), func(entry string) bool { return strings.HasPrefix(entry, "LC_CTYPE=") })
+	rest := slices.DeleteFunc(slices.Clone(env), func(entry string) bool {
+		return strings.HasPrefix(entry, "LC_CTYPE=")
+	})
 	return append(rest, utf8Locale)
 }
 

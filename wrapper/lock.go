@@ -40,7 +40,7 @@ func (e *HeldError) Error() string {
 
 // Locker acquires the locks that keep the runs of a job from overlapping on this machine.
 type Locker interface {
-	// Acquire acquires a job's lock, waiting up to five seconds. If the lock is held, the error is ErrSameRun or a
+	// Acquire takes a job's lock, waiting up to five seconds. If the lock is held, the error is ErrSameRun or a
 	// *HeldError.
 	Acquire(ctx context.Context, req LockRequest) (release func(), err error)
 }
@@ -74,7 +74,8 @@ func (l fileLocker) Acquire(ctx context.Context, req LockRequest) (func(), error
 	}
 	self := lockOwner{pid: os.Getpid(), run: req.Run, machine: req.Machine, startTime: stat.startTime}
 	deadline := time.Now().Add(lockTimeout)
-	remove, keepFile := os.Remove, false
+	remove := os.Remove
+	keepFile := false
 	if req.Path != "" {
 		open = func(path string) (f *os.File, err error) {
 			f, keepFile, err = openNamedLock(path)
@@ -88,13 +89,16 @@ func (l fileLocker) Acquire(ctx context.Context, req LockRequest) (func(), error
 			continue
 		}
 		if err != nil && !errors.Is(err, errLockHeld) && fallback != "" {
-			path, open, fallback = fallback, openLock, ""
+			path = fallback
+			open = openLock
+			fallback = ""
 			continue
 		}
 		if err == nil && fallback != "" {
 			if owner, held := flockOwner(fallback); held {
 				unlock(path, f, self, remove)
-				other, err = owner, errLockHeld
+				other = owner
+				err = errLockHeld
 			}
 		}
 		switch {
@@ -173,7 +177,8 @@ func openLock(path string) (*os.File, error) {
 func openOrCreate(path string) (f *os.File, created bool, err error) {
 	for range 10 {
 		f, err = os.OpenFile(path, lockOpenFlags, 0)
-		if created = errors.Is(err, fs.ErrNotExist); created {
+		created = errors.Is(err, fs.ErrNotExist)
+		if created {
 			f, err = os.OpenFile(path, lockOpenFlags|unix.O_CREAT|unix.O_EXCL, 0o600)
 		}
 		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrExist) {
@@ -204,7 +209,8 @@ func claimLock(f *os.File, path string, self lockOwner) (lockOwner, error) {
 		// The previous owner has just removed the file, so the caller must try again.
 		return lockOwner{}, errLockHeld
 	}
-	if other := readLockOwner(f, path); other.pid != 0 && other.pid != self.pid && processAlive(other.pid, other.startTime) {
+	other := readLockOwner(f, path)
+	if other.pid != 0 && other.pid != self.pid && processAlive(other.pid, other.startTime) {
 		return other, errLockHeld
 	}
 	// If the disk is too full for the PID, the flock alone has to do. Truncate only after writing, so that the file
@@ -226,7 +232,8 @@ func unlock(path string, f *os.File, self lockOwner, remove func(string) error) 
 		os.Remove(path + ownerFileSuffix)
 	}
 	var opened, atPath unix.Stat_t
-	err1, err2 := unix.Fstat(int(f.Fd()), &opened), unix.Lstat(path, &atPath)
+	err1 := unix.Fstat(int(f.Fd()), &opened)
+	err2 := unix.Lstat(path, &atPath)
 	if err1 == nil && err2 == nil && opened.Ino == atPath.Ino && opened.Dev == atPath.Dev {
 		_ = remove(path) // a leftover file is harmless once its flock is released
 	}

@@ -12,7 +12,8 @@ import (
 
 // errNotLockFile reports that a job's lockfile setting names another kind of file, such as a script. Using that file as
 // a lock would destroy it.
-var errNotLockFile = errors.New("this file is not a lock: it holds more than a process id. Set lockfile to a path that does not exist")
+var errNotLockFile = errors.New(
+	"this file is not a lock: it holds more than a process id. Set lockfile to a path that does not exist")
 
 // maxLockFileSize is the size limit of a lock file, in bytes. It is ample for a PID and some white space.
 const maxLockFileSize = 64
@@ -49,7 +50,8 @@ const touchInterval = time.Hour
 // touchPeriodically starts a goroutine that updates the timestamps of the files every touchInterval. stop ends the
 // goroutine and waits for it.
 func touchPeriodically(paths ...string) (stop func()) {
-	quit, done := make(chan struct{}), make(chan struct{})
+	quit := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		ticker := time.NewTicker(touchInterval)
@@ -62,7 +64,8 @@ func touchPeriodically(paths ...string) (stop func()) {
 			}
 			now := []unix.Timespec{{Nsec: unix.UTIME_NOW}, {Nsec: unix.UTIME_NOW}}
 			for _, path := range paths {
-				_ = unix.UtimesNanoAt(unix.AT_FDCWD, path, now, unix.AT_SYMLINK_NOFOLLOW) // the file may have been deleted
+				// Ignore errors, because the file may have been deleted.
+				_ = unix.UtimesNanoAt(unix.AT_FDCWD, path, now, unix.AT_SYMLINK_NOFOLLOW)
 			}
 		}
 	}()

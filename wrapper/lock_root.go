@@ -53,7 +53,10 @@ func openRootLock(path, guardPath string) (*os.File, error) {
 // Python Saltpeter's lock files are world-readable, so they are trusted only while their process is alive.
 func isTrustedRootLock(f *os.File, path string) bool {
 	var st unix.Stat_t
-	if err := unix.Fstat(int(f.Fd()), &st); err != nil || st.Mode&unix.S_IFMT != unix.S_IFREG || st.Uid != 0 || st.Nlink != 1 {
+	if err := unix.Fstat(int(f.Fd()), &st); err != nil {
+		return false
+	}
+	if st.Mode&unix.S_IFMT != unix.S_IFREG || st.Uid != 0 || st.Nlink != 1 {
 		return false
 	}
 	if st.Mode&0o077 == 0 {

@@ -138,10 +138,12 @@ func TestRootLockUsesFallbackDirectory(t *testing.T) {
 func TestNamedLockHonorsOtherUsers(t *testing.T) {
 	dir, guard := newWorldWritableDir(t)
 	path := filepath.Join(dir, "app.pid")
-	if err := errors.Join(os.WriteFile(path, fmt.Appendln(nil, os.Getppid()), 0o644), os.Chown(path, otherUID, otherUID)); err != nil {
+	err := errors.Join(os.WriteFile(path, fmt.Appendln(nil, os.Getppid()), 0o644), os.Chown(path, otherUID, otherUID))
+	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := tryAcquireWith(t, fileLocker{dir: dir, guardPath: guard}, newLockRequest(path, "j_1", "m")); err == nil {
+	locker := fileLocker{dir: dir, guardPath: guard}
+	if _, err := tryAcquireWith(t, locker, newLockRequest(path, "j_1", "m")); err == nil {
 		t.Error("taken from a living process")
 	}
 }
@@ -150,7 +152,8 @@ func TestNamedLockHonorsOtherUsers(t *testing.T) {
 func TestRootLockIsExclusiveDespiteInterference(t *testing.T) {
 	dir, guard := newWorldWritableDir(t)
 	foreignFile := filepath.Join(dir, "bait")
-	if err := errors.Join(os.WriteFile(foreignFile, []byte("1\n"), 0o666), os.Chown(foreignFile, otherUID, otherUID)); err != nil {
+	err := errors.Join(os.WriteFile(foreignFile, []byte("1\n"), 0o666), os.Chown(foreignFile, otherUID, otherUID))
+	if err != nil {
 		t.Fatal(err)
 	}
 	path := filepath.Join(dir, "sp_wrapper_j.lock")

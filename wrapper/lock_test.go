@@ -19,7 +19,9 @@ import (
 // runLockContender is the main function of a process that acquires a lock, creates a marker file while it holds the
 // lock, and releases it. It returns exit code 3 if another process held the lock at the same time.
 func runLockContender(args []string) int {
-	dir, marker, guard := args[0], args[1], args[2]
+	dir := args[0]
+	marker := args[1]
+	guard := args[2]
 	release, err := fileLocker{dir: dir, guardPath: guard}.Acquire(context.Background(), newLockRequest("", "run-"+strconv.Itoa(os.Getpid()), "m"))
 	if err != nil {
 		return 1
@@ -202,7 +204,7 @@ func TestAcquireExistingLockFile(t *testing.T) {
 				}
 			}
 			release, err := tryAcquire(t, newLockRequest(path, "r_2", "m"))
-			if (err != nil) != tt.held || tt.held && !errors.Is(err, context.DeadlineExceeded) {
+			if (err != nil) != tt.held || (tt.held && !errors.Is(err, context.DeadlineExceeded)) {
 				t.Fatalf("got %v, want held %v", err, tt.held)
 			}
 			if release == nil {
@@ -264,7 +266,10 @@ func TestJournalOrphans(t *testing.T) {
 	otherBoot := entry
 	otherBoot.RunNum, otherBoot.BootID = 2, "boot-0"
 	own := entry
-	own.RunNum, own.Wrapper, own.Since = 3, 0, 0 // as the session writes it; the journal fills in the wrapper
+	own.RunNum = 3
+	// The session leaves these fields empty, and the journal fills them in.
+	own.Wrapper = 0
+	own.Since = 0
 	for _, e := range []Entry{entry, otherBoot, own} {
 		if err := j.Write(e); err != nil {
 			t.Fatal(err)

@@ -31,7 +31,8 @@ func maskSecrets(p Process, secrets map[string]string) Process {
 	var lines []string
 	for _, value := range secrets {
 		for line := range strings.Lines(value) {
-			if line = strings.TrimSpace(line); len(line) >= minMaskedLength {
+			line = strings.TrimSpace(line)
+			if len(line) >= minMaskedLength {
 				lines = append(lines, line)
 			}
 		}

@@ -41,7 +41,9 @@ func maskInRandomChunks(rnd *rand.Rand, secrets map[string]string, text string) 
 		rest = rest[n:]
 	}
 	p.chunksAfterStop = rnd.IntN(len(p.chunks) + 1)
-	masked, out, buf := maskSecrets(p, secrets), bytes.Buffer{}, make([]byte, len(text))
+	masked := maskSecrets(p, secrets)
+	out := bytes.Buffer{}
+	buf := make([]byte, len(text))
 	read := masked.Read
 	for {
 		n, err := read(buf)
@@ -92,7 +94,9 @@ func TestMaskSecretsMatchesNaiveSearch(t *testing.T) {
 		for i := range lines {
 			lines[i] = randomWord(minMaskedLength + rnd.IntN(5))
 		}
-		text, want, maskedUntil := randomWord(1+rnd.IntN(60)), []byte{}, 0
+		text := randomWord(1 + rnd.IntN(60))
+		want := []byte{}
+		maskedUntil := 0
 		for i := range len(text) {
 			end := i
 			for _, line := range lines {
@@ -107,7 +111,8 @@ func TestMaskSecretsMatchesNaiveSearch(t *testing.T) {
 			}
 			maskedUntil = max(maskedUntil, end)
 		}
-		if got := maskInRandomChunks(rnd, map[string]string{"A": strings.Join(lines, "\n")}, text); got != string(want) {
+		got := maskInRandomChunks(rnd, map[string]string{"A": strings.Join(lines, "\n")}, text)
+		if got != string(want) {
 			t.Fatalf("%q in %q: got %q, want %q", lines, text, got, want)
 		}
 	}

@@ -32,17 +32,21 @@ func newMatcher(patterns []string) *matcher {
 	queue := []entry{{0, slices.Compact(patterns)}}
 	m := &matcher{nodes: make([]matcherNode, 1), labels: make([]byte, 1)}
 	for i := 0; len(queue) > 0; i++ {
-		depth, rest := queue[0].depth, queue[0].patterns
+		depth := queue[0].depth
+		rest := queue[0].patterns
 		queue = queue[1:]
 		node := m.nodes[i]
-		node.matched, node.partial = m.nodes[node.fallback].matched, m.nodes[node.fallback].partial
+		node.matched = m.nodes[node.fallback].matched
+		node.partial = m.nodes[node.fallback].partial
 		if len(rest) > 0 && len(rest[0]) == int(depth) {
-			node.matched, rest = depth, rest[1:]
+			node.matched = depth
+			rest = rest[1:]
 		}
 		node.firstChild = int32(len(m.nodes))
 		for len(rest) > 0 {
 			node.partial = depth
-			label, n := rest[0][depth], 1
+			label := rest[0][depth]
+			n := 1
 			for n < len(rest) && rest[n][depth] == label {
 				n++
 			}
@@ -52,8 +56,10 @@ func newMatcher(patterns []string) *matcher {
 			} else {
 				child.fallback = m.next(node.fallback, label)
 			}
-			m.nodes, m.labels = append(m.nodes, child), append(m.labels, label)
-			queue, rest = append(queue, entry{depth + 1, rest[:n]}), rest[n:]
+			m.nodes = append(m.nodes, child)
+			m.labels = append(m.labels, label)
+			queue = append(queue, entry{depth + 1, rest[:n]})
+			rest = rest[n:]
 		}
 		node.endChild = int32(len(m.nodes))
 		m.nodes[i] = node

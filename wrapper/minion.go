@@ -35,7 +35,9 @@ type Minion interface {
 const (
 	// If a minion's name changes maxRenames times within renameWindow, several minions must be sharing one key. They
 	// are then treated as separate machines.
-	maxRenames, renameWindow = 6, 24 * time.Hour
+	maxRenames   = 6
+	renameWindow = 24 * time.Hour
+
 	// runSlotCount is the number of started commands that are remembered. It is more than one machine starts while a
 	// launch can still arrive.
 	runSlotCount = 1024
@@ -122,10 +124,14 @@ func (h *nameHistory) currentName() string {
 func (m *minionFiles) recordName(byMinion bool) {
 	history, path := m.readNameHistory()
 	known := slices.ContainsFunc(history.Records, func(r nameRecord) bool { return r.Name == m.name })
-	if path == "" || history.Shared || history.currentName() == m.name || known && !byMinion {
+	if path == "" || history.Shared || history.currentName() == m.name {
 		return
 	}
-	if record := (nameRecord{m.name, time.Now()}); byMinion {
+	if known && !byMinion {
+		return
+	}
+	record := nameRecord{m.name, time.Now()}
+	if byMinion {
 		history.Records = append(history.Records, record)
 	} else {
 		history.Records = slices.Insert(history.Records, 0, record)
@@ -174,7 +180,8 @@ func (m *minionFiles) lookupRun(run string, recordStart bool) (other string) {
 	runHash := hashString(run)
 	formatSlot := func(name string) string { return fmt.Sprintf("%016x %016x\n", runHash, hashString(name)) }
 	ownSlot := formatSlot(m.name)
-	offset, buf := int64(runHash%runSlotCount)*int64(len(ownSlot)), make([]byte, len(ownSlot))
+	offset := int64(runHash%runSlotCount) * int64(len(ownSlot))
+	buf := make([]byte, len(ownSlot))
 	if _, err := f.ReadAt(buf, offset); err != nil && !errors.Is(err, io.EOF) {
 		return ""
 	}

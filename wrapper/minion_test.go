@@ -25,7 +25,9 @@ func newTestMinion(t *testing.T, dir, key, name string) *minionFiles {
 
 func TestMinionDetectsRename(t *testing.T) {
 	dir := t.TempDir()
-	old, renamed, other := newTestMinion(t, dir, "key", "web-2"), newTestMinion(t, dir, "key", "web-9"), newTestMinion(t, dir, "other key", "web-3")
+	old := newTestMinion(t, dir, "key", "web-2")
+	renamed := newTestMinion(t, dir, "key", "web-9")
+	other := newTestMinion(t, dir, "other key", "web-3")
 	if old.Renamed() != "" || old.Begin("run 0") != "" {
 		t.Error("a minion that never started a wrapper is renamed")
 	}
@@ -41,7 +43,11 @@ func TestMinionDetectsRename(t *testing.T) {
 	if got := old.Renamed(); got != "web-9" || renamed.Renamed() != "" {
 		t.Errorf("renamed to %q", got)
 	}
-	if got := []string{renamed.Began("run 1"), renamed.Begin("run 1"), renamed.Began("run 2"), renamed.Begin("run 2"), old.Begin("run 2")}; fmt.Sprint(got) != "[web-2 web-2   web-9]" {
+	got := []string{
+		renamed.Began("run 1"), renamed.Begin("run 1"),
+		renamed.Began("run 2"), renamed.Begin("run 2"), old.Begin("run 2"),
+	}
+	if fmt.Sprint(got) != "[web-2 web-2   web-9]" {
 		t.Errorf("started under another name: %q", got)
 	}
 	old.recordName(true) // renamed back
@@ -152,7 +158,8 @@ func TestSessionDeclinesRunStartedUnderOtherName(t *testing.T) {
 				f.deps.Minion = newTestMinion(t, dir, "key", "m1")
 				f.start(t)
 				f.waitForExit(t, time.Minute)
-				if final := f.state.targets[0].final; final == nil || final.Type != wire.TypeDeclined || !final.Unmatched || f.executor.executedCount() != 0 {
+				final := f.state.targets[0].final
+				if final == nil || final.Type != wire.TypeDeclined || !final.Unmatched || f.executor.executedCount() != 0 {
 					t.Errorf("%+v, %d executions", final, f.executor.executedCount())
 				}
 			})

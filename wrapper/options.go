@@ -89,7 +89,8 @@ func parseLaunchArgs(args []string, load func(kind, path string) (prover, error)
 // parseWaitArgs parses and validates the arguments after "wait".
 func parseWaitArgs(args []string) (*Options, error) {
 	f := newOptionFlags(modeWait)
-	f.opts.Waits, f.opts.Window = true, time.Minute
+	f.opts.Waits = true
+	f.opts.Window = time.Minute
 	f.StringVar(&f.opts.Place, "place", "", "whose launches are taken")
 	f.DurationVar(&f.opts.Spread, "spread", 0, "dial within this time")
 	f.StringVar(&f.opts.programPath, "program", "", "path of this program")
@@ -162,7 +163,8 @@ func (f *optionFlags) parseOptions(args []string, validate func(*Options) error)
 		}
 	}
 	if f.state == "" {
-		opts.State, opts.LockDir = defaultStateDir(opts.Cluster, opts.Machine), "/tmp"
+		opts.State = defaultStateDir(opts.Cluster, opts.Machine)
+		opts.LockDir = "/tmp"
 		if os.Geteuid() == 0 {
 			opts.LockGuard = filepath.Join(stateBaseDir(), ".locks")
 		}
@@ -172,7 +174,8 @@ func (f *optionFlags) parseOptions(args []string, validate func(*Options) error)
 	if err != nil {
 		return nil, fmt.Errorf("--state: %w", err)
 	}
-	opts.State, opts.LockDir = dir, dir
+	opts.State = dir
+	opts.LockDir = dir
 	return opts, nil
 }
 

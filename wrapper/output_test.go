@@ -73,7 +73,9 @@ func TestOutputAccountsForEveryByte(t *testing.T) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		var written, got []byte
 		var gaps []outputGap
-		atMS, seq, ackSeq := uint64(0), uint64(1), uint64(0)
+		atMS := uint64(0)
+		seq := uint64(1)
+		ackSeq := uint64(0)
 		for range rapid.IntRange(0, 60).Draw(t, "steps") {
 			switch rnd.IntN(4) {
 			case 0, 1:
@@ -97,7 +99,8 @@ func TestOutputAccountsForEveryByte(t *testing.T) {
 				got = append(got, data...)
 				seq = buf.frameBuffer.nextSeq
 				ackSeq = buf.ackedSeq + uint64(rnd.IntN(int(seq-buf.ackedSeq)+1))
-				if frame, nextSeq, err := buf.readFrame(buf.ackedSeq); seq > buf.ackedSeq && (err != nil || nextSeq <= buf.ackedSeq || frame.Seq != buf.ackedSeq) {
+				frame, nextSeq, err := buf.readFrame(buf.ackedSeq)
+				if seq > buf.ackedSeq && (err != nil || nextSeq <= buf.ackedSeq || frame.Seq != buf.ackedSeq) {
 					t.Fatalf("number %d: %+v, %v", buf.ackedSeq, frame, err)
 				}
 				if rnd.IntN(2) == 0 {

@@ -79,7 +79,8 @@ type slowProcess struct {
 
 func (p *slowProcess) Read(b []byte) (int, error) {
 	time.Sleep(p.readDelay)
-	if p.bytesLeft--; p.bytesLeft < 0 {
+	p.bytesLeft--
+	if p.bytesLeft < 0 {
 		return 0, io.EOF
 	}
 	return copy(b, "x"), nil
@@ -152,7 +153,8 @@ func TestSessionDeclinesStaleGrantAfterWindow(t *testing.T) {
 		time.Sleep(20 * time.Minute) // longer than maxRequestPeriod
 		f.withLock(func() { f.node("a").down = false })
 		f.waitForExit(t, time.Minute)
-		if target := f.firstTarget(); f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined {
+		target := f.firstTarget()
+		if f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined {
 			t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
 		}
 	})
@@ -182,7 +184,8 @@ func TestSessionDeclinesGrantCommittedAfterWindow(t *testing.T) {
 					}
 				})
 				f.waitForExit(t, time.Minute)
-				if target := f.firstTarget(); f.executor.executedCount() != 0 || granted != (target.final != nil && target.final.Type == wire.TypeDeclined) {
+				target := f.firstTarget()
+				if f.executor.executedCount() != 0 || granted != (target.final != nil && target.final.Type == wire.TypeDeclined) {
 					t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
 				}
 			})

@@ -84,7 +84,10 @@ func processAlive(pid int, startTime uint64) bool {
 		return false
 	}
 	stat, err := readStat(pid)
-	return err == nil && !stat.isDead() && (startTime == 0 || stat.startTime == startTime)
+	if err != nil || stat.isDead() {
+		return false
+	}
+	return startTime == 0 || stat.startTime == startTime
 }
 
 // sessionGroups returns the process groups in a session that have at least one process that is not a zombie.
@@ -104,7 +107,8 @@ func sessionGroups(session int) []int {
 		if err != nil {
 			continue
 		}
-		if stat, err := readStat(pid); err == nil && stat.session == session && !stat.isDead() && !slices.Contains(groups, stat.group) {
+		stat, err := readStat(pid)
+		if err == nil && stat.session == session && !stat.isDead() && !slices.Contains(groups, stat.group) {
 			groups = append(groups, stat.group)
 		}
 	}

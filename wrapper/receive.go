@@ -44,13 +44,15 @@ func (s *Session) receive(in inbound) {
 // onTargetMessage handles a message about one target.
 func (s *Session) onTargetMessage(l *link, conn *targetConn, msg *wire.Message) {
 	t := conn.target
-	if t.phase == phaseDone || t.orphaned {
+	if !t.needsReporting() {
 		return
 	}
 	switch msg.Type {
 	case wire.TypeGrant:
 		// The grant holder may repeat its start request, even if hello was rejected.
-		conn.acceptsUpdates, conn.mayRequest, conn.resumePending = true, true, false
+		conn.acceptsUpdates = true
+		conn.mayRequest = true
+		conn.resumePending = false
 		conn.nextSeq = max(conn.nextSeq, 1)
 		s.markAccepted(l) // a grant may also be the response to a resume
 		s.onGrant(t, msg)
@@ -72,10 +74,14 @@ func (s *Session) onTargetMessage(l *link, conn *targetConn, msg *wire.Message) 
 // not listed, are resumed.
 func (s *Session) onRuns(l *link, msg *wire.Message) {
 	if !l.helloPending {
-		l.drainAcked = l.drainAcked || l.drainSent
+		// A node also responds to a standby wrapper's drain notice with a runs message.
+		if l.drainSent {
+			l.drainAcked = true
+		}
 		return
 	}
-	l.helloPending, s.gotRuns = false, true
+	l.helloPending = false
+	s.gotRuns = true
 	s.markAccepted(l)
 	s.shareLaunchURLs()
 	if s.standby != nil {
@@ -96,10 +102,11 @@ func (s *Session) onRuns(l *link, msg *wire.Message) {
 // resumed instead.
 func (s *Session) attachForRequest(l *link, t *target) {
 	conn := &targetConn{target: t, mayRequest: true}
-	if t.phase >= phaseGrantUnknown && t.phase != phaseDone && !t.orphaned {
+	if t.phase >= phaseGrantUnknown && t.needsReporting() {
 		conn.resumeAt = s.now
 	} else if t.phase == phaseRequesting {
-		t.requestPending, t.nextRequestAt = false, s.now
+		t.requestPending = false
+		t.nextRequestAt = s.now
 	}
 	l.addConn(conn)
 }
@@ -111,18 +118,18 @@ func (s *Session) onRefused(l *link, msg *wire.Message) {
 		return
 	}
 	conn := l.connByOrdinal(msg.Run)
-	if conn == nil {
+	if conn == nil || !conn.target.needsReporting() {
 		return
 	}
 	t := conn.target
 	switch {
-	case t.phase == phaseDone || t.orphaned:
 	case t.phase == phaseLockFailed || t.phase == phaseGrantUnknown:
 		t.finish()
 	case t.phase >= phaseGranted:
 		s.markOrphaned(t, msg.Text)
 	case !msg.Final:
-		t.requestPending, t.nextRequestAt = false, s.now.Add(retryDelay(msg))
+		t.requestPending = false
+		t.nextRequestAt = s.now.Add(retryDelay(msg))
 	case t.granted:
 		// The command was granted but never executed. Decline it explicitly, because otherwise the cluster can only
 		// assume a result from the wrapper's silence.
@@ -145,7 +152,9 @@ func (s *Session) onHelloRefused(l *link, msg *wire.Message) {
 		s.dropLink(l, "refused: "+msg.Text)
 		return
 	}
-	l.helloPending, l.registered, s.helloRejected = false, false, true
+	l.helloPending = false
+	l.registered = false
+	s.helloRejected = true
 	anyResumed := false
 	for _, t := range s.targets {
 		if len(t.requestTimes) == 0 {
@@ -169,15 +178,17 @@ func (s *Session) onRetry(l *link, msg *wire.Message) {
 		return
 	}
 	conn := l.connByOrdinal(msg.Run)
-	if conn == nil {
+	if conn == nil || !conn.target.needsReporting() {
 		return
 	}
-	switch t := conn.target; {
-	case t.phase == phaseDone || t.orphaned:
+	t := conn.target
+	switch {
 	case conn.resumePending:
-		conn.resumePending, conn.resumeAt = false, retryAt
+		conn.resumePending = false
+		conn.resumeAt = retryAt
 	case t.phase == phaseRequesting:
-		t.requestPending, t.nextRequestAt = false, retryAt
+		t.requestPending = false
+		t.nextRequestAt = retryAt
 	case t.phase == phaseLockFailed:
 		conn.finalSent = false
 	}
@@ -198,7 +209,8 @@ func (s *Session) onResumed(conn *targetConn, msg *wire.Message) {
 		s.markOrphaned(t, "the record has the last update of another")
 	default:
 		conn.acceptsUpdates = true
-		conn.nextSeq, conn.ackedSeq = max(msg.Next, 1), msg.Next
+		conn.nextSeq = max(msg.Next, 1)
+		conn.ackedSeq = msg.Next
 		if t.output != nil {
 			t.output.ack(msg.Next)
 		}
@@ -212,11 +224,11 @@ func (s *Session) onResumed(conn *targetConn, msg *wire.Message) {
 // machine.
 func (s *Session) onResumedUnstarted(conn *targetConn, msg *wire.Message, state saltpeter.TargetState, known bool) {
 	t := conn.target
+	holdsGrant := t.granted || msg.Next > 0 // only the grant holder is sent a sequence number
 	switch {
 	case !known || msg.Done:
 		t.finish()
-	case state.Final() && (t.granted || msg.Next > 0):
-		// Only the grant holder is sent a sequence number.
+	case state.Final() && holdsGrant:
 		conn.acceptsUpdates = true
 		s.decline(t, "the run was over before it started", codeNotStarted, "")
 	case state.Final():
@@ -228,15 +240,18 @@ func (s *Session) onResumedUnstarted(conn *targetConn, msg *wire.Message, state 
 		t.finish()
 	case state == saltpeter.Granted:
 		// The grant should follow. If it doesn't, another start request fetches it.
-		conn.mayRequest, conn.acceptsUpdates = true, true
-		t.requestPending, t.nextRequestAt = false, s.now.Add(time.Second)
+		conn.mayRequest = true
+		conn.acceptsUpdates = true
+		t.requestPending = false
+		t.nextRequestAt = s.now.Add(time.Second)
 	case s.helloRejected || s.standby != nil:
 		// The run was never granted. A start can't be requested without an accepted hello, or from a node that doesn't
 		// support standby wrappers.
 		t.finish()
 	default:
 		conn.mayRequest = true
-		t.requestPending, t.nextRequestAt = false, s.now
+		t.requestPending = false
+		t.nextRequestAt = s.now
 	}
 }
 
@@ -250,7 +265,8 @@ func (s *Session) onAck(conn *targetConn, msg *wire.Message) {
 		conn.nextSeq = max(conn.nextSeq, conn.ackedSeq)
 	}
 	t.startedAcked = t.startedAcked || msg.Started
-	if t.phase == phaseLockFailed || (msg.Ended && t.phase == phaseFinal) {
+	finalAcked := msg.Ended && t.phase == phaseFinal
+	if t.phase == phaseLockFailed || finalAcked {
 		t.finish()
 	}
 }
@@ -258,10 +274,12 @@ func (s *Session) onAck(conn *targetConn, msg *wire.Message) {
 // onExpect rewinds the output to the sequence number that the gateway expects, unless the gateway has already
 // acknowledged that frame.
 func (s *Session) onExpect(l *link, conn *targetConn, msg *wire.Message) {
-	if conn.target.output == nil || msg.Next == 0 || msg.Next < conn.ackedSeq || msg.Next > conn.target.output.frameBuffer.nextSeq {
+	out := conn.target.output
+	if out == nil || msg.Next == 0 || msg.Next < conn.ackedSeq || msg.Next > out.frameBuffer.nextSeq {
 		return
 	}
-	conn.nextSeq, conn.finalSent = msg.Next, false
+	conn.nextSeq = msg.Next
+	conn.finalSent = false
 	if l.nextItem != nil && l.nextItem.msg == nil && l.nextItem.frame.Run == msg.Run {
 		l.nextItem = nil
 	}

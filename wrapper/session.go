@@ -17,14 +17,22 @@ import (
 )
 
 const (
-	maxRequestPeriod         = 15 * time.Minute // start requests end after this, even if the start window is still open
-	requestTimeout           = 5 * time.Second  // an unanswered start request is repeated after this, with a new number
-	minRequestInterval       = time.Second      // between a start request and the one that follows an unusable grant
+	// maxRequestPeriod is how long a wrapper sends start requests, even if the start window is still open.
+	maxRequestPeriod = 15 * time.Minute
+	// requestTimeout is how long to wait for a response before a start request is repeated with a new number.
+	requestTimeout = 5 * time.Second
+	// minRequestInterval is the minimum time between a start request whose grant was unusable and the next request.
+	minRequestInterval = time.Second
+	// unhealthyAfter is how long a node may be silent, or out of contact with the leader, before others are tried.
+	unhealthyAfter = 10 * time.Second
+	// finalUpdateTimeout is how long a wrapper keeps trying to deliver a target's final update.
+	finalUpdateTimeout = 30 * 24 * time.Hour
+	// lockedAckTimeout is how long to wait for the response to a "locked" message.
+	lockedAckTimeout = 5 * time.Second
+	// maxUnackedFrames is the number of a target's sequence numbers that may be in flight.
+	maxUnackedFrames = 32
+
 	defaultHeartbeatInterval = 5 * time.Second
-	unhealthyAfter           = 10 * time.Second    // a gateway's silence or leader age above this triggers a search for another node
-	finalUpdateTimeout       = 30 * 24 * time.Hour // how long to keep trying to deliver a final update
-	lockedAckTimeout         = 5 * time.Second     // how long to wait for the response to a "locked" message
-	maxUnackedFrames         = 32                  // sequence numbers that may be in flight
 	minRetryDelay            = 50 * time.Millisecond
 	maxRetryDelay            = 10 * time.Second
 	defaultRetryDelay        = 500 * time.Millisecond
@@ -59,8 +67,8 @@ type About struct {
 	Build  string
 }
 
-// Session is the work of one wrapper, from its hello to the final update of its last run. An ordinary session serves a
-// single launch. A standby wrapper's session accepts its machine's launches as they arrive.
+// Session runs the protocol for one wrapper, from its hello to the final update of its last run. An ordinary session
+// serves a single launch. A standby wrapper's session accepts its machine's launches as they arrive.
 type Session struct {
 	opts          *Options
 	deps          Parts
@@ -105,8 +113,17 @@ type Session struct {
 // NewSession returns a session with a new random secret.
 func NewSession(opts *Options, deps Parts, hostInfo About, log *slog.Logger) *Session {
 	s := &Session{
-		opts: opts, deps: deps, hostInfo: hostInfo, log: log, heartbeatInterval: defaultHeartbeatInterval, urls: opts.URLs, rejectionCounts: make(map[string]int),
-		inbound: make(chan inbound), dialResults: make(chan dialResult), events: make(chan event), chunks: make(chan chunk),
+		opts:              opts,
+		deps:              deps,
+		hostInfo:          hostInfo,
+		log:               log,
+		heartbeatInterval: defaultHeartbeatInterval,
+		urls:              opts.URLs,
+		rejectionCounts:   make(map[string]int),
+		inbound:           make(chan inbound),
+		dialResults:       make(chan dialResult),
+		events:            make(chan event),
+		chunks:            make(chan chunk),
 	}
 	if opts.Waits {
 		s.standby = new(standbyState)
@@ -178,7 +195,7 @@ func (s *Session) close() {
 	}
 }
 
-// step does all work that is due now, and moves s.wakeAt up to the next deadline.
+// step does all work that is due now, and lowers s.wakeAt to the next deadline.
 func (s *Session) step(ctx context.Context) {
 	s.now = time.Now()
 	s.updateStartWindows()
@@ -234,7 +251,9 @@ func (s *Session) updateStartWindows() {
 	}
 	s.healthyTimeUpdatedAt = s.now
 	if !s.gotRuns && s.standby == nil {
-		s.windowExpired = s.windowExpired || s.stopRequested || s.now.Sub(s.startedAt) >= maxRequestPeriod || s.healthyTime >= s.opts.Window
+		if s.stopRequested || s.now.Sub(s.startedAt) >= maxRequestPeriod || s.healthyTime >= s.opts.Window {
+			s.windowExpired = true
+		}
 		s.wakeBy(s.now.Add(s.opts.Window - s.healthyTime))
 		s.wakeBy(s.startedAt.Add(maxRequestPeriod))
 	}
@@ -269,7 +288,8 @@ func (s *Session) updateStartWindows() {
 // showing a command that may be running.
 func (s *Session) expireStartWindow(t *target) {
 	if !t.windowExpired {
-		t.windowExpired, t.windowExpiredAt = true, s.now
+		t.windowExpired = true
+		t.windowExpiredAt = s.now
 	}
 	deadline := t.lastRequestAt.Add(saltpeter.MaxExecWithin)
 	if minDeadline := t.windowExpiredAt.Add(requestTimeout); deadline.Before(minDeadline) {
@@ -297,7 +317,8 @@ func (s *Session) expireStartWindow(t *target) {
 // the wrapper declines it, the replicated state would show a command that may be running.
 func (s *Session) markGrantUnknown(t *target) {
 	t.unlock()
-	t.phase, t.finalAt = phaseGrantUnknown, s.now
+	t.phase = phaseGrantUnknown
+	t.finalAt = s.now
 	s.scheduleResume(t)
 }
 
@@ -339,7 +360,9 @@ func (s *Session) helloMessage(l *link) *wire.Message {
 	msg.Nonce = s.nonce[:]
 	msg.Token = s.opts.Token
 	msg.Text = s.orphanWarning
-	s.addProof(msg, wire.Transcript(s.opts.Cluster, s.opts.Launch, s.opts.Machine, s.nonce[:], l.challenge.Challenge, l.Exporter()))
+	transcript := wire.Transcript(
+		s.opts.Cluster, s.opts.Launch, s.opts.Machine, s.nonce[:], l.challenge.Challenge, l.Exporter())
+	s.addProof(msg, transcript)
 	return msg
 }
 

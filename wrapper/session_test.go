@@ -81,7 +81,8 @@ func TestSessionReportsTimeout(t *testing.T) {
 		f := newSessionFixture(t, 1, printThenExit("x", time.Hour, 0), spec)
 		f.start(t)
 		f.waitForExit(t, 2*time.Minute)
-		if target := f.firstTarget(); target.final == nil || target.final.Cause != wire.CauseTimeout || target.final.Text != "Job exceeded timeout of 90 seconds" {
+		target := f.firstTarget()
+		if target.final == nil || target.final.Cause != wire.CauseTimeout || target.final.Text != "Job exceeded timeout of 90 seconds" {
 			t.Errorf("final update %+v", target.final)
 		}
 	})
@@ -405,7 +406,8 @@ func TestSessionDeclinesAfterSuspendBeforeGrant(t *testing.T) {
 				f.bootClockSkew.Store(int64(90 * time.Second))
 				f.withLock(func() { f.state.targets[0].state = tt.state })
 				f.waitForExit(t, time.Minute)
-				if target := f.firstTarget(); f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined {
+				target := f.firstTarget()
+				if f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined {
 					t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
 				}
 			})
@@ -498,7 +500,8 @@ func TestSessionDeclinesHungStart(t *testing.T) {
 		f.Session.deps.Executor = hangingExecutor{f.executor}
 		f.start(t)
 		f.waitForExit(t, saltpeter.MaxExecWithin+2*execKillDelay)
-		if target := f.firstTarget(); target.final == nil || target.final.Type != wire.TypeDeclined || target.final.Code != codeNotStarted || target.final.Text != errStartHung.Error() {
+		target := f.firstTarget()
+		if target.final == nil || target.final.Type != wire.TypeDeclined || target.final.Code != codeNotStarted || target.final.Text != errStartHung.Error() {
 			t.Errorf("final %+v", target.final)
 		}
 	})
@@ -679,7 +682,8 @@ func TestSessionChecksOrphansAfterLocking(t *testing.T) {
 		f.Session.deps.Locker = hookedLocker{f.locker, func() { f.journal.orphans = []Entry{{Run: "job_0", Job: "job", PID: 9}} }}
 		f.start(t)
 		f.waitForExit(t, time.Minute)
-		if target := f.firstTarget(); f.executor.executedCount() != 0 || !slices.Equal(target.updates, []wire.Type{wire.TypeLocked}) {
+		target := f.firstTarget()
+		if f.executor.executedCount() != 0 || !slices.Equal(target.updates, []wire.Type{wire.TypeLocked}) {
 			t.Errorf("executed %d, updates %v", f.executor.executedCount(), target.updates)
 		}
 	})
@@ -726,7 +730,8 @@ func TestSessionKillsCommand(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		f.withLock(func() { f.node("a").links[0].sendToWrapper(wire.Message{Type: wire.TypeKill, GraceMS: 1000}) })
 		f.waitForExit(t, time.Minute)
-		if target := f.firstTarget(); target.final == nil || target.final.Cause != wire.CauseKill || target.final.Code != 99 {
+		target := f.firstTarget()
+		if target.final == nil || target.final.Cause != wire.CauseKill || target.final.Code != 99 {
 			t.Errorf("final %+v", target.final)
 		}
 	})
@@ -824,7 +829,8 @@ func TestSessionWarnsAboutUnwritableJobLog(t *testing.T) {
 		f.waitForExit(t, time.Minute)
 		target := f.firstTarget()
 		assertOutput(t, target, []byte("x"))
-		if want := []wire.Type{wire.TypeStarted, wire.TypeRemark, wire.TypeResult}; !slices.Equal(target.updates, want) || target.final.Code != 0 {
+		want := []wire.Type{wire.TypeStarted, wire.TypeRemark, wire.TypeResult}
+		if !slices.Equal(target.updates, want) || target.final.Code != 0 {
 			t.Errorf("updates %v, want %v", target.updates, want)
 		}
 	})
@@ -842,7 +848,8 @@ func TestSessionWarnsAboutHungJobLog(t *testing.T) {
 	f := newSessionFixture(t, 1, printThenExit("x", 0, 0), spec)
 	f.start(t)
 	f.waitForExit(t, 10*time.Second)
-	if target := f.firstTarget(); !slices.Equal(target.updates, []wire.Type{wire.TypeStarted, wire.TypeRemark, wire.TypeResult}) || target.final.Code != 0 {
+	target := f.firstTarget()
+	if !slices.Equal(target.updates, []wire.Type{wire.TypeStarted, wire.TypeRemark, wire.TypeResult}) || target.final.Code != 0 {
 		t.Errorf("updates %v, final %+v", target.updates, target.final)
 	}
 	pipe, err := os.Open(path) // unblocks the first write
@@ -862,7 +869,8 @@ func TestSessionDeclinesIfJournalFails(t *testing.T) {
 		f.journal.err = errors.New("disk full")
 		f.start(t)
 		f.waitForExit(t, time.Minute)
-		if target := f.firstTarget(); f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined || !strings.Contains(target.final.Text, "disk full") {
+		target := f.firstTarget()
+		if f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined || !strings.Contains(target.final.Text, "disk full") {
 			t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
 		}
 	})
@@ -891,7 +899,9 @@ func TestSessionSkipsDiscardedFramesAfterRestore(t *testing.T) {
 			target := f.state.targets[0]
 			keep := 100 + 200 + 300
 			lost = len(target.out) - keep
-			target.nextSeq, target.out, target.seenFrames = 4, target.out[:keep], map[uint64][]byte{}
+			target.nextSeq = 4
+			target.out = target.out[:keep]
+			target.seenFrames = map[uint64][]byte{}
 		})
 		f.node("a").closeLinks()
 		f.waitForExit(t, time.Minute)
@@ -935,7 +945,8 @@ func TestStopSignalDeclinesPendingGrant(t *testing.T) {
 		time.Sleep(time.Second)
 		stop <- syscall.SIGTERM
 		f.waitForExit(t, 2*time.Second)
-		if target := f.firstTarget(); f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined || target.final.Code != codeNotStarted {
+		target := f.firstTarget()
+		if f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined || target.final.Code != codeNotStarted {
 			t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
 		}
 	})

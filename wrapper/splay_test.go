@@ -13,7 +13,9 @@ func TestSessionWaitsForStartDelay(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
 			entry := &f.state.targets[0].entry
-			entry.AllowOverlap, entry.AfterMS, entry.StartWindowMS = false, delay.Milliseconds(), (delay + time.Minute).Milliseconds()
+			entry.AllowOverlap = false
+			entry.AfterMS = delay.Milliseconds()
+			entry.StartWindowMS = (delay + time.Minute).Milliseconds()
 			f.start(t)
 			time.Sleep(delay / 2)
 			f.node("a").closeLinks() // the wrapper must reconnect

@@ -13,7 +13,7 @@ import (
 
 const (
 	standbyIdleTimeout = 5 * time.Minute // a standby wrapper exits after this long without a launch
-	standbyStayTimeout = time.Hour       // but not sooner than this after a node asked it to stay
+	standbyStayTimeout = time.Hour       // how long a node's request to stay overrides standbyIdleTimeout
 	maxStandbyRuns     = 200             // hand over after this many runs, because memory use grows
 	// longCommandThreshold is the run time of a command after which its standby wrapper hands over, so that killing
 	// that wrapper does not affect later launches.
@@ -62,14 +62,14 @@ type standbyLinkState struct {
 	drainAcked bool // the node has confirmed the withdrawal, so no launch is in flight
 }
 
-// acceptsLaunches reports whether the session is a standby wrapper that is not draining. st may be nil.
-func (standby *standbyState) acceptsLaunches() bool { return standby != nil && !standby.draining }
+// acceptsLaunches reports whether the session is a standby wrapper that is not draining. s may be nil.
+func (s *standbyState) acceptsLaunches() bool { return s != nil && !s.draining }
 
 // extendStay postpones the idle timeout if stay is set, which means that a node has asked the wrapper to stay even
-// without launches. st may be nil.
-func (standby *standbyState) extendStay(stay bool, now time.Time) {
-	if standby != nil && stay {
-		standby.stayUntil = now.Add(standbyStayTimeout)
+// without launches. s may be nil.
+func (s *standbyState) extendStay(stay bool, now time.Time) {
+	if s != nil && stay {
+		s.stayUntil = now.Add(standbyStayTimeout)
 	}
 }
 
@@ -79,7 +79,8 @@ func (s *Session) initStandby() {
 	if s.standby == nil {
 		return
 	}
-	s.standby.startBootTime, s.standby.lastLaunchAt = s.deps.Boot(), s.startedAt
+	s.standby.startBootTime = s.deps.Boot()
+	s.standby.lastLaunchAt = s.startedAt
 	if s.opts.Spread > 0 {
 		s.nextDialAt = s.startedAt.Add(rand.N(s.opts.Spread))
 	}
@@ -90,7 +91,9 @@ func (s *Session) initStandby() {
 func (s *Session) waitMessage(l *link) *wire.Message {
 	msg := s.newIdentifiedMessage(wire.TypeWait)
 	l.registered = s.standby.acceptsLaunches()
-	msg.Place, msg.SinceMS, msg.Done = s.opts.Place, s.standby.startBootTime.Milliseconds(), !l.registered
+	msg.Place = s.opts.Place
+	msg.SinceMS = s.standby.startBootTime.Milliseconds()
+	msg.Done = !l.registered
 	s.addProof(msg, wire.WaitTranscript(s.opts.Cluster, s.opts.Machine, l.challenge.Challenge, l.Exporter()))
 	return msg
 }
@@ -102,7 +105,7 @@ func (s *Session) onStandbyAccepted(l *link) {
 		s.deps.Succession.Ready()
 	}
 	for _, t := range s.targets {
-		if l.connByTarget(t) == nil && t.phase != phaseDone && !t.orphaned {
+		if l.connByTarget(t) == nil && t.needsReporting() {
 			s.attachForRequest(l, t)
 		}
 	}
@@ -122,7 +125,8 @@ func (s *Session) onLaunch(l *link, msg *wire.Message) {
 		return
 	}
 	if s.now.Sub(standby.orphansCheckedAt) >= orphanCheckInterval {
-		s.orphanWarning, standby.orphansCheckedAt = s.describeOrphans(), s.now
+		s.orphanWarning = s.describeOrphans()
+		standby.orphansCheckedAt = s.now
 	}
 	standby.lastLaunchAt = s.now
 	for _, entry := range msg.Runs {
@@ -154,7 +158,10 @@ func (s *Session) claimMessage(conn *targetConn, msg wire.Message) *wire.Message
 	}
 	t := conn.target
 	nonce := sha256.Sum256(t.secret[:])
-	msg.Launch, msg.RunNum, msg.Target, msg.Nonce = t.launch, t.entry.RunNum, t.entry.Target, nonce[:]
+	msg.Launch = t.launch
+	msg.RunNum = t.entry.RunNum
+	msg.Target = t.entry.Target
+	msg.Nonce = nonce[:]
 	if msg.Type == wire.TypeStart {
 		msg.Text = s.orphanWarning
 	}
@@ -262,9 +269,12 @@ func (s *Session) handoverReason() string {
 // launches and tries again later.
 func (s *Session) onHandover(err error) {
 	standby := s.standby
-	standby.handoverPending, standby.nextHandoverAt = false, s.now.Add(handoverRetryDelay)
+	standby.handoverPending = false
+	standby.nextHandoverAt = s.now.Add(handoverRetryDelay)
+	if standby.draining {
+		return
+	}
 	switch {
-	case standby.draining:
 	case err == nil:
 		s.startDraining("another wrapper waits in this one's place")
 	case errors.Is(err, ErrNoSuccessor):
@@ -277,7 +287,8 @@ func (s *Session) onHandover(err error) {
 // startDraining stops accepting launches. The runs that were already accepted continue to their end.
 func (s *Session) startDraining(reason string) {
 	s.log.Info("no longer accepting launches", "why", reason)
-	s.standby.draining, s.standby.drainingSince = true, s.now
+	s.standby.draining = true
+	s.standby.drainingSince = s.now
 }
 
 // maybeSendDrain notifies the node, once per connection, that a draining wrapper accepts no more launches.
@@ -288,8 +299,8 @@ func (s *Session) maybeSendDrain(l *link) {
 	}
 }
 
-// drained reports whether a standby wrapper can receive no more launches: it is draining, and the current node has
-// confirmed that, or does not need to, or has not done so within drainAckTimeout.
+// drained reports whether a draining standby wrapper can receive no more launches. If the wrapper is registered on the
+// current connection, that takes the node's confirmation, for which it waits at most drainAckTimeout.
 func (s *Session) drained() bool {
 	standby := s.standby
 	switch {

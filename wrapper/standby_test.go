@@ -113,7 +113,9 @@ func (h *fakeHandover) Start(context.Context) error {
 func newStandbyFixture(t *testing.T, nodes int, script func(p *fakeProcess) int) (*sessionFixture, *fakeHandover) {
 	f, handover := newSessionFixture(t, nodes, script), new(fakeHandover)
 	f.state.targets = nil
-	f.opts.Launch, f.opts.Token, f.opts.Waits = "", "", true
+	f.opts.Launch = ""
+	f.opts.Token = ""
+	f.opts.Waits = true
 	f.standby, f.deps.Succession = new(standbyState), handover
 	return f, handover
 }

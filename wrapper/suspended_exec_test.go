@@ -43,7 +43,10 @@ func TestPtraceAndChildStartIdenticalCommands(t *testing.T) {
 	} {
 		outputs := map[string]string{}
 		for mode, executor := range executorsByMode() {
-			spec := newSpec("env | grep -v ^_= | sort; pwd; id; ulimit -a; umask; ls /proc/self/fd | wc -l; grep -E '^(Sig(Blk|Ign|Cgt)|TracerPid|NoNewPrivs|Cap)' /proc/self/status; cat /proc/self/oom_score_adj; cut -d' ' -f7 /proc/self/stat; [ $(cut -d' ' -f6 /proc/$$/stat) = $$ ] && echo leads")
+			spec := newSpec("env | grep -v ^_= | sort; pwd; id; ulimit -a; umask; ls /proc/self/fd | wc -l; " +
+				"grep -E '^(Sig(Blk|Ign|Cgt)|TracerPid|NoNewPrivs|Cap)' /proc/self/status; " +
+				"cat /proc/self/oom_score_adj; cut -d' ' -f7 /proc/self/stat; " +
+				"[ $(cut -d' ' -f6 /proc/$$/stat) = $$ ] && echo leads")
 			modify(spec)
 			executor.oomScore = "300"
 			result := <-startTestExecution(t, spec, executor).result
@@ -163,7 +166,8 @@ func suspendUntilKilled() {
 	for range 4 {
 		go func() {
 			for {
-				if p, err := executor.startSuspended(execParams{Argv: []string{"/bin/true"}, Dirs: []string{"/"}}); err == nil {
+				p, err := executor.startSuspended(execParams{Argv: []string{"/bin/true"}, Dirs: []string{"/"}})
+				if err == nil {
 					p.Close()
 					p.Reap()
 				}
@@ -192,7 +196,8 @@ func TestPtraceFailureFallsBackToChild(t *testing.T) {
 	}
 	spec = newSpec("true")
 	spec.User, spec.Cwd = "nobody", privateDir
-	if result := <-startTestExecution(t, spec, executorsByMode()["held"]).result; result.declined == nil || !strings.HasPrefix(result.declined.text, "change directory: chdir "+privateDir) {
+	result = <-startTestExecution(t, spec, executorsByMode()["held"]).result
+	if result.declined == nil || !strings.HasPrefix(result.declined.text, "change directory: chdir "+privateDir) {
 		t.Errorf("%+v", result.declined)
 	}
 }

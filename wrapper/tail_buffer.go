@@ -80,7 +80,8 @@ func (b *tailBuffer) store(p []byte) error {
 		} else if _, err := b.file.WriteAt(p[:n], pos); err != nil {
 			return err
 		}
-		offset, p = offset+n, p[n:]
+		offset += n
+		p = p[n:]
 	}
 	return nil
 }

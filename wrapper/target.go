@@ -69,6 +69,9 @@ type target struct {
 	orphaned bool
 }
 
+// needsReporting reports whether the wrapper still exchanges messages about t with the cluster.
+func (t *target) needsReporting() bool { return t.phase != phaseDone && !t.orphaned }
+
 // finish releases the resources of a target that has nothing more to report, and marks it as done.
 func (t *target) finish() {
 	t.releaseResources()
@@ -106,7 +109,8 @@ func (s *Session) findOrAddTarget(entry wire.RunEntry, launch string) *target {
 	// the same run.
 	if s.standby != nil {
 		rand.Read(t.secret[:])
-		t.windowOpenedAt, t.healthyTimeAtOpen = s.now, s.healthyTime
+		t.windowOpenedAt = s.now
+		t.healthyTimeAtOpen = s.healthyTime
 	}
 	if delay := time.Duration(entry.AfterMS) * time.Millisecond; delay > 0 {
 		t.nextRequestAt = s.now.Add(delay)
@@ -131,7 +135,8 @@ func (s *Session) beginLocking(ctx context.Context, t *target) {
 		return
 	}
 	if t.entry.AllowOverlap {
-		t.phase, t.nextRequestAt = phaseRequesting, s.now
+		t.phase = phaseRequesting
+		t.nextRequestAt = s.now
 		return
 	}
 	t.phase = phaseAwaitLock
@@ -176,11 +181,13 @@ func (s *Session) onLock(t *target, ev event) {
 		}
 	case ev.err == nil:
 		t.releaseLock = ev.release
-		t.phase, t.nextRequestAt = phaseRequesting, s.now
+		t.phase = phaseRequesting
+		t.nextRequestAt = s.now
 	case s.deps.Minion != nil && s.deps.Minion.Began(t.entry.Run) != "":
 		// The command already ran under the minion's other name. Request a start anyway, so that this can be reported
 		// after the grant.
-		t.phase, t.nextRequestAt = phaseRequesting, s.now
+		t.phase = phaseRequesting
+		t.nextRequestAt = s.now
 	case errors.Is(ev.err, ErrSameRun):
 		s.log.Info("not started: another wrapper is already handling this run", "run", t.entry.Run)
 		t.finish()
@@ -235,7 +242,8 @@ func (s *Session) maybeRequestStart(t *target) {
 		return
 	}
 	t.requestTimes = append(t.requestTimes, s.deps.Boot())
-	t.requestPending, t.lastRequestAt = true, s.now
+	t.requestPending = true
+	t.lastRequestAt = s.now
 	s.current.enqueue(s.claimMessage(conn, wire.Message{Type: wire.TypeStart, Ask: uint32(len(t.requestTimes))}), s.now)
 	s.wakeBy(s.now.Add(requestTimeout))
 }
@@ -256,18 +264,22 @@ func (s *Session) onGrant(t *target, msg *wire.Message) {
 		return
 	}
 	requestNum := int(msg.Ask)
+	knownRequest := requestNum >= 1 && requestNum <= len(t.requestTimes)
 	switch {
 	case t.phase == phaseGrantUnknown:
 		s.decline(t, ErrTooLate.Error(), codeNotStarted, "")
-	case msg.Spec != nil && requestNum >= 1 && requestNum <= len(t.requestTimes) && s.deps.Boot()-t.requestTimes[requestNum-1] <= msg.Spec.ExecLimit():
-		t.spec, t.deadline = msg.Spec, t.requestTimes[requestNum-1]+msg.Spec.ExecLimit()
-		t.phase, t.requestPending = phaseGranted, false
-	case requestNum >= 1 && requestNum < len(t.requestTimes) && t.requestPending:
-		// A newer request is still pending, so wait for its grant.
+	case msg.Spec != nil && knownRequest && s.deps.Boot()-t.requestTimes[requestNum-1] <= msg.Spec.ExecLimit():
+		t.spec = msg.Spec
+		t.deadline = t.requestTimes[requestNum-1] + msg.Spec.ExecLimit()
+		t.phase = phaseGranted
+		t.requestPending = false
+	case knownRequest && requestNum < len(t.requestTimes) && t.requestPending:
+		return // a newer request is still pending, so wait for its grant
 	case t.windowExpired:
 		s.decline(t, ErrTooLate.Error(), codeNotStarted, "")
 	default:
-		t.requestPending, t.nextRequestAt = false, t.lastRequestAt.Add(minRequestInterval)
+		t.requestPending = false
+		t.nextRequestAt = t.lastRequestAt.Add(minRequestInterval)
 	}
 }
 
@@ -302,7 +314,8 @@ func (s *Session) decline(t *target, text string, code int, cause string) {
 		t.finish()
 		return
 	}
-	t.phase, t.finalAt = phaseFinal, s.now
+	t.phase = phaseFinal
+	t.finalAt = s.now
 	t.final = &wire.Message{Type: wire.TypeDeclined, Text: truncateText(text), Code: code, Cause: cause}
 }
 
@@ -319,7 +332,9 @@ func (s *Session) onEvent(ev event) {
 			t.final.Unmatched = ev.unmatched
 		}
 	case eventStarted:
-		t.phase, t.startedAt, t.pid = phaseRunning, ev.startedAt, ev.pid
+		t.phase = phaseRunning
+		t.startedAt = ev.startedAt
+		t.pid = ev.pid
 		s.recordLogError(t, t.log.writeRecord("Starting job"))
 	case eventSoftTimeout:
 		t.softTimedOut = true
@@ -342,7 +357,8 @@ func (s *Session) onEnded(t *target, ev event) {
 		s.finishJobLog(t)
 	}
 	s.recordLogError(t, t.log.writeResult(ev, t.spec.Timeout))
-	t.phase, t.finalAt = phaseFinal, s.now
+	t.phase = phaseFinal
+	t.finalAt = s.now
 	t.final = &wire.Message{Type: wire.TypeResult, AtMillis: ev.elapsedMS, Code: ev.code, Signal: ev.signal, Cause: ev.cause, Seq: t.output.frameBuffer.nextSeq}
 	t.final.Text = cmp.Or(describeTermination(ev, t.spec.Timeout), ev.text)
 	if t.orphaned {
@@ -360,8 +376,9 @@ func describeTermination(ev event, timeout time.Duration) (text string) {
 	if !ev.outputHeldOpen {
 		return text
 	}
-	return fmt.Sprintf("%s; the command itself had ended with code %d, but what it started held its output open: redirect that (my-daemon >/dev/null 2>&1 &), "+
-		"or set wait_for_children: false", cmp.Or(text, "Job terminated by user request"), ev.code)
+	return fmt.Sprintf("%s; the command itself had ended with code %d, but what it started held its output open: "+
+		"redirect that (my-daemon >/dev/null 2>&1 &), or set wait_for_children: false",
+		cmp.Or(text, "Job terminated by user request"), ev.code)
 }
 
 // maxTextLength keeps messages for users below the length that a gateway accepts. It is in bytes.

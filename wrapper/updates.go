@@ -26,7 +26,8 @@ func (s *Session) nextTargetUpdate(conn *targetConn) *outbound {
 		t.lockedAckDeadline = s.now.Add(lockedAckTimeout)
 		return &outbound{msg: s.claimMessage(conn, *t.final)}
 	}
-	if !conn.acceptsUpdates || t.orphaned || (t.phase != phaseRunning && t.phase != phaseFinal) {
+	hasUpdates := t.phase == phaseRunning || t.phase == phaseFinal
+	if !conn.acceptsUpdates || t.orphaned || !hasUpdates {
 		return nil
 	}
 	if t.pid != 0 {
@@ -58,7 +59,8 @@ func (s *Session) nextStatusUpdate(conn *targetConn) *outbound {
 		return targetMessage(conn, wire.Message{Type: wire.TypeRemark, Text: t.logWarning})
 	case t.softTimedOut && !conn.softTimeoutSent:
 		conn.softTimeoutSent = true
-		return targetMessage(conn, wire.Message{Type: wire.TypeSoft, AtMillis: uint64(t.spec.SoftTimeout.Milliseconds())})
+		atMS := uint64(t.spec.SoftTimeout.Milliseconds())
+		return targetMessage(conn, wire.Message{Type: wire.TypeSoft, AtMillis: atMS})
 	}
 	return nil
 }
@@ -68,7 +70,8 @@ func (s *Session) nextStatusUpdate(conn *targetConn) *outbound {
 func (s *Session) nextOutputFrame(conn *targetConn) *outbound {
 	out := conn.target.output
 	conn.nextSeq = max(conn.nextSeq, 1)
-	if conn.nextSeq >= out.frameBuffer.nextSeq || (conn.nextSeq > out.ackedSeq && conn.nextSeq-out.ackedSeq >= maxUnackedFrames) {
+	windowFull := conn.nextSeq > out.ackedSeq && conn.nextSeq-out.ackedSeq >= maxUnackedFrames
+	if conn.nextSeq >= out.frameBuffer.nextSeq || windowFull {
 		return nil
 	}
 	frame, nextSeq, err := out.readFrame(conn.nextSeq)

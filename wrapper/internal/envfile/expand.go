@@ -78,10 +78,20 @@ func isPlainReference(ref *syntax.ParamExp) bool {
 	return ref.End().Offset()-ref.Pos().Offset() == uint(length)
 }
 
+// expandsTilde reports whether a shell expands an unquoted ~ that follows prefix in an assigned value.
+func expandsTilde(prefix string) bool {
+	return prefix == "" || strings.HasSuffix(prefix, ":")
+}
+
+// isEscapable reports whether a shell removes a backslash before c. quoted means inside double quotes.
+func isEscapable(c byte, quoted bool) bool {
+	return !quoted || strings.IndexByte("$`\"", c) >= 0
+}
+
 // unescape appends text to out without the backslashes that a shell removes.
 func unescape(out *strings.Builder, text string, quoted bool) error {
 	for i := 0; i < len(text); i++ {
-		if text[i] == '~' && !quoted && (out.Len() == 0 || strings.HasSuffix(out.String(), ":")) {
+		if text[i] == '~' && !quoted && expandsTilde(out.String()) {
 			return errExpansion
 		}
 		if strings.HasPrefix(text[i:], twoBackslashes) {
@@ -89,8 +99,7 @@ func unescape(out *strings.Builder, text string, quoted bool) error {
 			i += len(twoBackslashes) - 1
 			continue
 		}
-		escapes := text[i] == '\\' && i+1 < len(text)
-		if escapes && (!quoted || strings.IndexByte("$`\"", text[i+1]) >= 0) {
+		if text[i] == '\\' && i+1 < len(text) && isEscapable(text[i+1], quoted) {
 			i++
 		}
 		out.WriteByte(text[i])
