@@ -55,7 +55,9 @@ func lookupAccount(ctx context.Context, name string) (*account, error) {
 	if err := errors.Join(err1, err2); err != nil {
 		return nil, fmt.Errorf("look up user %q: %w", name, err)
 	}
-	acct := &account{Name: fields[0], UID: uid, GID: gid, Home: fields[5], Shell: fields[6], NeedsSwitch: uid != os.Geteuid()}
+	acct := &account{
+		Name: fields[0], UID: uid, GID: gid, Home: fields[5], Shell: fields[6], NeedsSwitch: uid != os.Geteuid(),
+	}
 	acct.Home = cmp.Or(acct.Home, "/")
 	acct.Shell = cmp.Or(acct.Shell, "/bin/sh")
 	if !acct.NeedsSwitch {

@@ -49,7 +49,13 @@ func runCheck(args []string, version string, streams Streams) error {
 		return err
 	}
 	program, _ := os.Executable() // only for display
-	checkup := wire.Checkup{Version: version, Program: program, Protocol: wire.Version, Millis: time.Now().UnixMilli(), Gateways: checkGateways(context.Background(), newDialer(pin), urls, f.opts.Cluster)}
+	checkup := wire.Checkup{
+		Version:  version,
+		Program:  program,
+		Protocol: wire.Version,
+		Millis:   time.Now().UnixMilli(),
+		Gateways: checkGateways(context.Background(), newDialer(pin), urls, f.opts.Cluster),
+	}
 	if f.key != "" {
 		checkup.Key = checkKey(f.key)
 	}
@@ -202,7 +208,8 @@ func classifyDialError(err error) string {
 		return wire.DialPin
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return wire.DialRefused
-	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, syscall.ETIMEDOUT):
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded),
+		errors.Is(err, syscall.ETIMEDOUT):
 		return wire.DialTimeout
 	}
 	return wire.DialFailed

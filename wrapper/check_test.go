@@ -21,7 +21,8 @@ import (
 func runCheckCommand(t *testing.T, args ...string) (code int, got wire.Checkup, stderr string) {
 	t.Helper()
 	var out, errBuf bytes.Buffer
-	code = Main(append([]string{"sp_wrapper", "check", "--json"}, args...), "1.2.3", Streams{Out: &out, Err: &errBuf}, nil)
+	code = Main(append([]string{"sp_wrapper", "check", "--json"}, args...), "1.2.3",
+		Streams{Out: &out, Err: &errBuf}, nil)
 	if err := json.Unmarshal(out.Bytes(), &got); err != nil && out.Len() > 0 {
 		t.Fatalf("%v: %s", err, out.String())
 	}
@@ -43,7 +44,8 @@ func closedPortURL(t *testing.T) string {
 func TestHelp(t *testing.T) {
 	for _, args := range []string{"--help", "-h", "help", "launch --help", "launch --id 7 -h", "check --help"} {
 		var out, stderr bytes.Buffer
-		code := Main(append([]string{"sp_wrapper"}, strings.Fields(args)...), "1.2.3", Streams{Out: &out, Err: &stderr}, nil)
+		code := Main(append([]string{"sp_wrapper"}, strings.Fields(args)...), "1.2.3",
+			Streams{Out: &out, Err: &stderr}, nil)
 		if code != 0 || out.String() != usage || stderr.Len() > 0 {
 			t.Errorf("%s: code %d, %q, %q", args, code, out.String(), stderr.String())
 		}
@@ -64,18 +66,20 @@ func TestCheckGateways(t *testing.T) {
 		code               int
 		want               []string
 	}{
-		"well":              {gateway.url, pin, testCluster, 0, []string{wire.DialOK}},
-		"any cluster":       {gateway.url, pin, "", 0, []string{wire.DialOK}},
-		"one of two is off": {closedURL + "," + gateway.url, pin, testCluster, 0, []string{wire.DialRefused, wire.DialOK}},
-		"nothing listens":   {closedURL, pin, testCluster, 1, []string{wire.DialRefused}},
-		"other pin":         {gateway.url, otherPin, testCluster, 1, []string{wire.DialPin}},
-		"other cluster":     {gateway.url, pin, "someone else", 1, []string{wire.DialCluster}},
-		"other path":        {gateway.url + "/nothing", pin, testCluster, 1, []string{wire.DialFailed}},
+		"well":        {gateway.url, pin, testCluster, 0, []string{wire.DialOK}},
+		"any cluster": {gateway.url, pin, "", 0, []string{wire.DialOK}},
+		"one of two is off": {closedURL + "," + gateway.url, pin, testCluster, 0,
+			[]string{wire.DialRefused, wire.DialOK}},
+		"nothing listens": {closedURL, pin, testCluster, 1, []string{wire.DialRefused}},
+		"other pin":       {gateway.url, otherPin, testCluster, 1, []string{wire.DialPin}},
+		"other cluster":   {gateway.url, pin, "someone else", 1, []string{wire.DialCluster}},
+		"other path":      {gateway.url + "/nothing", pin, testCluster, 1, []string{wire.DialFailed}},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			code, got, stderr := runCheckCommand(t, "--urls", tt.urls, "--pin", tt.pin, "--cluster", tt.cluster)
-			if code != tt.code || len(got.Gateways) != len(tt.want) || got.Version != "1.2.3" || got.Protocol != wire.Version || got.Key != nil || got.State != nil {
+			if code != tt.code || len(got.Gateways) != len(tt.want) || got.Version != "1.2.3" ||
+				got.Protocol != wire.Version || got.Key != nil || got.State != nil {
 				t.Fatalf("code %d: %+v, %s", code, got, stderr)
 			}
 			for i, want := range tt.want {
@@ -95,7 +99,8 @@ func TestCheckGateways(t *testing.T) {
 // A paused node accepts connections but sends no challenge, which must count as a timeout.
 func TestCheckSilentGateway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		got := checkGateways(t.Context(), fakeNet{"wss://a": {state: newFakeState(defaultSpec()), paused: true}}, []string{"wss://a"}, testCluster)
+		got := checkGateways(t.Context(), fakeNet{"wss://a": {state: newFakeState(defaultSpec()), paused: true}},
+			[]string{"wss://a"}, testCluster)
 		if got[0].Result != wire.DialTimeout || got[0].Millis != checkDialTimeout.Milliseconds() {
 			t.Errorf("%+v", got[0])
 		}
@@ -120,14 +125,17 @@ func TestCheckKeyAndStateDir(t *testing.T) {
 	path := writePEM(t, encodePKCS8(t, testSaltKey()))
 	state := filepath.Join(t.TempDir(), "new", "state")
 	code, got, stderr := runCheckCommand(t, append(gatewayArgs, "--key", path, "--state", state)...)
-	if code != 0 || got.Key.Error != "" || !bytes.Equal(got.Key.Public, public[:]) || got.State.Error != "" || got.State.Path != state {
+	if code != 0 || got.Key.Error != "" || !bytes.Equal(got.Key.Public, public[:]) || got.State.Error != "" ||
+		got.State.Path != state {
 		t.Errorf("well: code %d, %+v, %+v, %s", code, got.Key, got.State, stderr)
 	}
 	if left, err := os.ReadDir(state); err != nil || len(left) != 0 {
 		t.Errorf("it left %v, %v", left, err)
 	}
-	code, got, stderr = runCheckCommand(t, append(gatewayArgs, "--key", path+".not", "--state", filepath.Join(path, "x"))...)
-	if code != 1 || !strings.Contains(got.Key.Error, "can't be read by user") || got.State.Error == "" || !strings.Contains(stderr, errCheckFailed.Error()) {
+	code, got, stderr = runCheckCommand(t,
+		append(gatewayArgs, "--key", path+".not", "--state", filepath.Join(path, "x"))...)
+	if code != 1 || !strings.Contains(got.Key.Error, "can't be read by user") || got.State.Error == "" ||
+		!strings.Contains(stderr, errCheckFailed.Error()) {
 		t.Errorf("neither: code %d, %+v, %+v, %s", code, got.Key, got.State, stderr)
 	}
 	garbage := filepath.Join(t.TempDir(), "k.pem")
@@ -166,7 +174,10 @@ func TestPrintCheckupAsText(t *testing.T) {
 	var out bytes.Buffer
 	err := printCheckup(&wire.Checkup{
 		Version: "1.2.3", Key: &wire.KeyCheck{Path: "/k"}, State: &wire.StateCheck{Path: "/s", Error: "no space"},
-		Gateways: []wire.DialCheck{{URL: "wss://a", Result: wire.DialOK, Millis: 12}, {URL: "wss://b", Result: wire.DialRefused, Detail: "connection refused", Millis: 1}},
+		Gateways: []wire.DialCheck{
+			{URL: "wss://a", Result: wire.DialOK, Millis: 12},
+			{URL: "wss://b", Result: wire.DialRefused, Detail: "connection refused", Millis: 1},
+		},
 	}, false, &out)
 	want := "sp_wrapper  1.2.3  \n" +
 		"key         /k  ok\n" +
@@ -190,7 +201,8 @@ func TestCheckLogDir(t *testing.T) {
 	for name, writable := range map[string]bool{"logs": true, "file": false, "file/below": false} {
 		t.Setenv(wire.LogsVariable, filepath.Join(dir, name))
 		code, got, stderr := runCheckCommand(t, args...)
-		if code != 0 || got.Logs == nil || got.Logs.Path != filepath.Join(dir, name) || (got.Logs.Error == "") != writable {
+		if code != 0 || got.Logs == nil || got.Logs.Path != filepath.Join(dir, name) ||
+			(got.Logs.Error == "") != writable {
 			t.Errorf("%s: code %d, %+v, %s", name, code, got.Logs, stderr)
 		}
 	}

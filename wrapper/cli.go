@@ -144,7 +144,9 @@ func detach(opts *Options, args []string, version string, streams Streams) error
 }
 
 // runDetached is the main function of the detached process. It runs a Session with the real dependencies.
-func runDetached(args []string, version string, parse func([]string) (*Options, error), compose func(Parts) Parts) error {
+func runDetached(
+	args []string, version string, parse func([]string) (*Options, error), compose func(Parts) Parts,
+) error {
 	// Parse before changing the directory, because paths may be relative.
 	opts, err := parse(args)
 	if err != nil {
@@ -157,7 +159,8 @@ func runDetached(args []string, version string, parse func([]string) (*Options, 
 	// The process was started as /proc/self/exe, so ps and pgrep would show it as "exe".
 	_ = os.WriteFile("/proc/self/comm", []byte("sp_wrapper"), 0)
 	name := cmp.Or(opts.Launch, modeWait)
-	log := slog.New(slog.NewTextHandler(os.Stderr, nil)).With("component", "wrapper", "launch", name, "pid", os.Getpid())
+	log := slog.New(slog.NewTextHandler(os.Stderr, nil)).With("component", "wrapper", "launch", name, "pid",
+		os.Getpid())
 	stop := make(chan os.Signal, 4)
 	// These signals are sent when the machine shuts down, and must not cause a result to be lost. They are handled
 	// rather than ignored, because commands would inherit ignored signals.
@@ -169,7 +172,14 @@ func runDetached(args []string, version string, parse func([]string) (*Options, 
 	currentBootID := bootID()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	executor := &processExecutor{usePtrace: true, childCommand: selfChildCommand(), env: withUTF8Locale(os.Environ()), oomScore: lowerOOMScore(), unitReady: moveToOwnUnit(ctx, name, log), saltConfigDir: saltConfigDirForKey(opts.SaltKey)}
+	executor := &processExecutor{
+		usePtrace:     true,
+		childCommand:  selfChildCommand(),
+		env:           withUTF8Locale(os.Environ()),
+		oomScore:      lowerOOMScore(),
+		unitReady:     moveToOwnUnit(ctx, name, log),
+		saltConfigDir: saltConfigDirForKey(opts.SaltKey),
+	}
 	journal := newFileJournal(opts.State, currentBootID)
 	var handover Handover
 	if opts.Waits {

@@ -38,7 +38,8 @@ func buildBinary(t testing.TB, tags string) string {
 			return "", err
 		}
 		path := filepath.Join(dir, "sp_wrapper")
-		cmd := exec.Command("go", "build", "-trimpath", "-ldflags", "-s -w", "-tags", tags, "-o", path, "../cmd/sp_wrapper")
+		cmd := exec.Command("go", "build", "-trimpath", "-ldflags", "-s -w",
+			"-tags", tags, "-o", path, "../cmd/sp_wrapper")
 		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return "", fmt.Errorf("%w: %s", err, out)
@@ -75,9 +76,12 @@ func newTestMachine(t testing.TB, tags string, specs ...saltpeter.Spec) *testMac
 	gateway := newTestGateway(t, newFakeState(specs...))
 	dir := t.TempDir()
 	key, _ := writeEd25519Key(t, dir)
-	machine := &testMachine{gateway: gateway, stateDir: filepath.Join(dir, "state"), bin: buildBinary(t, tags), env: os.Environ()}
+	machine := &testMachine{
+		gateway: gateway, stateDir: filepath.Join(dir, "state"), bin: buildBinary(t, tags), env: os.Environ(),
+	}
 	machine.args = []string{
-		"launch", "--id", "20261123000000000000", "--machine", "m1", "--cluster", testCluster, "--urls", gateway.url, "--token", "token",
+		"launch", "--id", "20261123000000000000", "--machine", "m1", "--cluster", testCluster, "--urls", gateway.url,
+		"--token", "token",
 		"--pin", gateway.keyring.Pin().String(), "--identity", identityFile, "--key", key, "--state", machine.stateDir,
 	}
 	t.Cleanup(func() { machine.killAll() })
@@ -187,7 +191,8 @@ func TestBinaryRejectsBadArguments(t *testing.T) {
 func TestBinaryDeliversOutputAcrossDisconnects(t *testing.T) {
 	spec := defaultSpec()
 	noise := filepath.Join(t.TempDir(), "noise")
-	spec.Command = "head -c 900000 /dev/urandom > " + noise + "; for i in $(seq 0 29); do tail -c +$((i*30000+1)) " + noise + " | head -c 30000; sleep 0.05; done"
+	spec.Command = "head -c 900000 /dev/urandom > " + noise + "; for i in $(seq 0 29); do tail -c +$((i*30000+1)) " +
+		noise + " | head -c 30000; sleep 0.05; done"
 	machine := newTestMachine(t, "", spec)
 	machine.launch(t)
 	for round := 0; machine.firstTarget().final == nil && round < 100; round++ {
@@ -278,8 +283,16 @@ func TestCrashPoints(t *testing.T) {
 		return bytes.Count(b, []byte("x"))
 	}
 	tests := map[string]int{ // how often the command runs if the wrapper is killed at each point; -1 means at most once
-		"claim.before": 0, "claim.after": 0, "grant.before": 0, "grant.after": -1, "journal.before": 0, "journal.after": 0,
-		"exec.before": 0, "exec.after": 1, "result.before": 1, "result.after": 1,
+		"claim.before":   0,
+		"claim.after":    0,
+		"grant.before":   0,
+		"grant.after":    -1,
+		"journal.before": 0,
+		"journal.after":  0,
+		"exec.before":    0,
+		"exec.after":     1,
+		"result.before":  1,
+		"result.after":   1,
 	}
 	for point, want := range tests {
 		t.Run(point, func(t *testing.T) {
@@ -291,7 +304,8 @@ func TestCrashPoints(t *testing.T) {
 			log := filepath.Join(t.TempDir(), "crash.log")
 			machine.env = append(machine.env, "SP_CRASHPOINT="+point+":kill", "SP_CRASHLOG="+log)
 			machine.launch(t)
-			pollUntil(t, "the crash", func() bool { b, _ := os.ReadFile(log); return bytes.HasPrefix(b, []byte(point+" 1 kill ")) })
+			pollUntil(t, "the crash",
+				func() bool { b, _ := os.ReadFile(log); return bytes.HasPrefix(b, []byte(point+" 1 kill ")) })
 			machine.waitForExit(t)
 			if want == 1 {
 				pollUntil(t, "the command", func() bool { return countRuns(markerFile) == 1 })
@@ -338,8 +352,11 @@ func TestBinaryBudgets(t *testing.T) {
 	pollUntil(t, "start", func() bool { return machine.firstTarget().started > 0 })
 	<-time.After(300 * time.Millisecond) // let memory use settle
 	rss := readMemoryStat(t, machine.pids()[0], "VmRSS")
-	t.Logf("file %.2f MB (budget %d), RSS %.1f MB, peak %.1f MB (budget %d), first process %v (budget %v, see BenchmarkStart)",
-		float64(info.Size())/1e6, maxBinarySize>>20, float64(rss)/1e6, float64(readMemoryStat(t, machine.pids()[0], "VmHWM"))/1e6, maxRSS>>20, launchTime, maxLaunchTime)
+	t.Logf(
+		"file %.2f MB (budget %d), RSS %.1f MB, peak %.1f MB (budget %d), first process %v (budget %v, "+
+			"see BenchmarkStart)",
+		float64(info.Size())/1e6, maxBinarySize>>20, float64(rss)/1e6,
+		float64(readMemoryStat(t, machine.pids()[0], "VmHWM"))/1e6, maxRSS>>20, launchTime, maxLaunchTime)
 	if info.Size() > maxBinarySize {
 		t.Errorf("the file has %d bytes", info.Size())
 	}

@@ -277,7 +277,14 @@ func (s *Session) onDialed(ctx context.Context, result dialResult) {
 		}
 		return
 	}
-	l := &link{Link: result.link, url: result.url, challenge: result.challenge, outgoing: make(chan outbound), openedAt: s.now, leaderAge: parseLeaderAge(result.challenge)}
+	l := &link{
+		Link:      result.link,
+		url:       result.url,
+		challenge: result.challenge,
+		outgoing:  make(chan outbound),
+		openedAt:  s.now,
+		leaderAge: parseLeaderAge(result.challenge),
+	}
 	if s.current == nil {
 		s.current = l
 	} else {
@@ -318,7 +325,8 @@ func (s *Session) needsHello() bool {
 		return true
 	}
 	return slices.ContainsFunc(s.targets, func(t *target) bool {
-		return t.phase == phaseNew || t.phase == phaseAwaitLock || t.phase == phaseRequesting || t.phase == phaseLockFailed
+		return t.phase == phaseNew || t.phase == phaseAwaitLock || t.phase == phaseRequesting ||
+			t.phase == phaseLockFailed
 	})
 }
 

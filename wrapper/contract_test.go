@@ -92,12 +92,16 @@ func (c protocolClient) Resume(ctx context.Context, req saltpeter.ResumeRequest)
 	if err != nil {
 		return saltpeter.ResumeResponse{}, err
 	}
-	msg, err := roundTrip(ctx, l, &wire.Message{Type: wire.TypeResume, RunNum: req.Ref.Run, Secret: secretForNonce(req.Nonce)}, wire.TypeGrant, wire.TypeResumed)
+	msg, err := roundTrip(ctx, l, &wire.Message{
+		Type: wire.TypeResume, RunNum: req.Ref.Run, Secret: secretForNonce(req.Nonce),
+	}, wire.TypeGrant, wire.TypeResumed)
 	if err != nil {
 		return saltpeter.ResumeResponse{}, err
 	}
 	state, _ := saltpeter.ParseTargetState(msg.State)
-	return saltpeter.ResumeResponse{Winner: msg.Next > 0, State: state, Done: msg.Done, Next: msg.Next, Spec: msg.Spec}, nil
+	return saltpeter.ResumeResponse{
+		Winner: msg.Next > 0, State: state, Done: msg.Done, Next: msg.Next, Spec: msg.Spec,
+	}, nil
 }
 
 func (c protocolClient) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
@@ -109,7 +113,9 @@ func (c protocolClient) Report(ctx context.Context, reports []saltpeter.Report) 
 		case saltpeter.UpdateOutput:
 			err = l.SendFrame(ctx, &wire.Frame{Kind: wire.FrameOutput, Seq: update.Seq, Data: update.Data})
 		case saltpeter.UpdateSkip:
-			err = l.SendFrame(ctx, &wire.Frame{Kind: wire.FrameSkip, Seq: update.Seq, Covers: update.Covers, Skipped: update.Skipped})
+			err = l.SendFrame(ctx, &wire.Frame{
+				Kind: wire.FrameSkip, Seq: update.Seq, Covers: update.Covers, Skipped: update.Skipped,
+			})
 		case saltpeter.UpdateStarted:
 			err = l.Send(ctx, &wire.Message{Type: wire.TypeStarted})
 		case saltpeter.UpdateDeclined:
@@ -126,12 +132,16 @@ func (c protocolClient) Report(ctx context.Context, reports []saltpeter.Report) 
 			return nil, err
 		}
 	}
-	return []saltpeter.ReportResponse{{Ref: reports[0].Ref, Next: last.Next, Started: last.Started, Done: last.Ended}}, nil
+	return []saltpeter.ReportResponse{
+		{Ref: reports[0].Ref, Next: last.Next, Started: last.Started, Done: last.Ended},
+	}, nil
 }
 
 func TestFakeNodeSatisfiesContract(t *testing.T) {
 	contract.TestWrappers(t, true, func(t *testing.T) (contract.Wrappers, saltpeter.GrantRequest) {
-		client := protocolClient{net: fakeNet{"wss://a": &fakeNode{state: newFakeState(defaultSpec())}}, links: map[saltpeter.Nonce]Link{}}
+		client := protocolClient{
+			net: fakeNet{"wss://a": &fakeNode{state: newFakeState(defaultSpec())}}, links: map[saltpeter.Nonce]Link{},
+		}
 		t.Cleanup(client.net["wss://a"].closeLinks)
 		return client, saltpeter.GrantRequest{Ref: saltpeter.TargetRef{Run: 1}}
 	})

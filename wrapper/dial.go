@@ -36,7 +36,9 @@ type gatewayConn struct {
 // dialStagger apart, or immediately after a dial fails. A connection counts only once its challenge arrives, because a
 // paused node still accepts TCP connections. All other connections are closed, and their goroutines have exited, before
 // dialFirst returns.
-func dialFirst(ctx context.Context, dialer Dialer, urls []string, validate func(*wire.Message) error) (gatewayConn, error) {
+func dialFirst(
+	ctx context.Context, dialer Dialer, urls []string, validate func(*wire.Message) error,
+) (gatewayConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout+time.Duration(len(urls))*dialStagger)
 	defer cancel()
 	results := make(chan dialResult)

@@ -152,7 +152,13 @@ func (e *execution) run(ctx context.Context) {
 	elapsedMS := e.elapsedMS()
 	cpuTime := e.cpuTime(proc)
 	status := proc.Reap()
-	ev := event{kind: eventEnded, code: status.ExitStatus(), cause: cause, outputHeldOpen: e.exitedBeforeKill && cause != wire.CauseExit, elapsedMS: elapsedMS}
+	ev := event{
+		kind:           eventEnded,
+		code:           status.ExitStatus(),
+		cause:          cause,
+		outputHeldOpen: e.exitedBeforeKill && cause != wire.CauseExit,
+		elapsedMS:      elapsedMS,
+	}
 	if status.Signaled() {
 		ev.signal = int(status.Signal())
 		ev.code = 128 + ev.signal
@@ -287,7 +293,12 @@ func (e *execution) supervise(ctx context.Context, proc Process) string {
 	go func() { defer close(exited); proc.Wait() }()
 	timeout := newOptionalTimer(e.spec.Timeout)
 	softTimeout := newOptionalTimer(e.spec.SoftTimeout)
-	term := termination{cause: wire.CauseExit, killTimer: newOptionalTimer(0), drainTimer: newOptionalTimer(0), pollTicker: time.NewTicker(time.Hour)}
+	term := termination{
+		cause:      wire.CauseExit,
+		killTimer:  newOptionalTimer(0),
+		drainTimer: newOptionalTimer(0),
+		pollTicker: time.NewTicker(time.Hour),
+	}
 	for _, timer := range []*time.Timer{timeout, softTimeout, term.killTimer, term.drainTimer} {
 		defer timer.Stop()
 	}
@@ -379,7 +390,8 @@ func (t *termination) resetDrainTimer() {
 // past the drain deadline. Otherwise, a process outside the command's session is keeping the output open.
 func (e *execution) shouldKeepDraining(proc Process, term *termination) bool {
 	since := e.readingSince.Load()
-	return since == nil || time.Since(*since) < exitPollInterval || proc.AnyAlive() || time.Since(term.drainDeadline) > exitPollInterval
+	return since == nil || time.Since(*since) < exitPollInterval || proc.AnyAlive() ||
+		time.Since(term.drainDeadline) > exitPollInterval
 }
 
 // readOutput sends the command's output to the session's loop until EOF or StopReading. It then drains the data that is

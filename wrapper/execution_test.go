@@ -41,12 +41,19 @@ const slowHostTimeout = 25 * time.Second
 
 func newSpec(command string) *saltpeter.Spec {
 	return &saltpeter.Spec{
-		Run: "job_1", Job: "job", Machine: "m1", Command: command, KillGrace: 500 * time.Millisecond, WaitForChildren: true,
+		Run:             "job_1",
+		Job:             "job",
+		Machine:         "m1",
+		Command:         command,
+		KillGrace:       500 * time.Millisecond,
+		WaitForChildren: true,
 	}
 }
 
 func newTestExecutor(extraArgs ...string) *processExecutor {
-	return &processExecutor{childCommand: append([]string{"/proc/self/exe", "sp_wrapper", modeChild}, extraArgs...), env: os.Environ()}
+	return &processExecutor{
+		childCommand: append([]string{"/proc/self/exe", "sp_wrapper", modeChild}, extraArgs...), env: os.Environ(),
+	}
 }
 
 // startTestExecution starts an execution in the background. It keeps about the first MiB of output, and only counts the
@@ -57,9 +64,15 @@ func startTestExecution(t *testing.T, spec *saltpeter.Spec, executor Executor) *
 	events, chunks := make(chan event), make(chan chunk)
 	h := &executionHarness{stateDir: stateDir, result: make(chan *executionResult, 1), started: make(chan struct{})}
 	h.execution = &execution{
-		target: &target{}, spec: spec, deadline: bootTime() + saltpeter.MaxExecWithin, journal: newFileJournal(stateDir, bootID()), executor: executor,
-		events: events, chunks: chunks, kills: make(chan time.Duration, 1),
-		entry: Entry{Run: spec.Run, RunNum: 1, Job: spec.Job, BootID: bootID()},
+		target:   &target{},
+		spec:     spec,
+		deadline: bootTime() + saltpeter.MaxExecWithin,
+		journal:  newFileJournal(stateDir, bootID()),
+		executor: executor,
+		events:   events,
+		chunks:   chunks,
+		kills:    make(chan time.Duration, 1),
+		entry:    Entry{Run: spec.Run, RunNum: 1, Job: spec.Job, BootID: bootID()},
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
@@ -137,8 +150,10 @@ func TestExecutionExitCodeAndOutput(t *testing.T) {
 			if result.ended == nil {
 				t.Fatalf("declined: %+v", result.declined)
 			}
-			if result.ended.code != tt.code || result.ended.signal != tt.signal || result.ended.cause != wire.CauseExit || result.out.String() != tt.out {
-				t.Errorf("code %d signal %d cause %s output %q", result.ended.code, result.ended.signal, result.ended.cause, result.out.String())
+			if result.ended.code != tt.code || result.ended.signal != tt.signal ||
+				result.ended.cause != wire.CauseExit || result.out.String() != tt.out {
+				t.Errorf("code %d signal %d cause %s output %q",
+					result.ended.code, result.ended.signal, result.ended.cause, result.out.String())
 			}
 		})
 	}
@@ -147,7 +162,8 @@ func TestExecutionExitCodeAndOutput(t *testing.T) {
 func TestExecutionUsesOwnSessionAndGroup(t *testing.T) {
 	result := runTestExecution(t, newSpec(`echo $$ $(cut -d' ' -f5,6 /proc/$$/stat)`))
 	fields := strings.Fields(result.out.String())
-	if len(fields) != 3 || fields[0] != fields[1] || fields[1] != fields[2] || fields[0] != strconv.Itoa(result.started.pid) {
+	if len(fields) != 3 || fields[0] != fields[1] || fields[1] != fields[2] ||
+		fields[0] != strconv.Itoa(result.started.pid) {
 		t.Errorf("pid, group and session are %v, the wrapper knows %d", fields, result.started.pid)
 	}
 }
@@ -221,7 +237,9 @@ func TestExecutionDefaultsToAccountHome(t *testing.T) {
 
 func TestExecutionSwitchesUser(t *testing.T) {
 	testenv.RequireRoot(t)
-	spec := newSpec(`id -u; id -g; id -G; echo $HOME $USER $LOGNAME $SHELL; grep -E '^(CapEff|Groups)' /proc/self/status | tr -d '\t '`)
+	spec := newSpec(
+		`id -u; id -g; id -G; echo $HOME $USER $LOGNAME $SHELL; grep -E '^(CapEff|Groups)' /proc/self/status | tr -d ` +
+			`'\t '`)
 	spec.User = "nobody"
 	ownGroups, err := os.Getgroups()
 	if err != nil {
@@ -264,7 +282,8 @@ func TestExecutionDeclinesInvalidSpec(t *testing.T) {
 		{"directory is a file", func(s *saltpeter.Spec) { s.Cwd = "/etc/passwd" }, "not a directory"},
 		{"no such user", func(s *saltpeter.Spec) { s.User = "nobody-of-that-name" }, "unknown user"},
 		{"malformed user", func(s *saltpeter.Spec) { s.User = "a:b" }, "malformed"},
-		{"too long a command", func(s *saltpeter.Spec) { s.Command += strings.Repeat(" ", 300<<10) }, "argument list too long"},
+		{"too long a command", func(s *saltpeter.Spec) { s.Command += strings.Repeat(" ", 300<<10) },
+			"argument list too long"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -272,7 +291,8 @@ func TestExecutionDeclinesInvalidSpec(t *testing.T) {
 			tt.spec(spec)
 			h := startTestExecution(t, spec, newTestExecutor())
 			result := h.wait(t)
-			if result.declined == nil || result.declined.code != codeNotStarted || !strings.Contains(result.declined.text, tt.want) {
+			if result.declined == nil || result.declined.code != codeNotStarted ||
+				!strings.Contains(result.declined.text, tt.want) {
 				t.Fatalf("got %+v, want declined with %q", result.declined, tt.want)
 			}
 			if _, err := os.Stat(marker); err == nil {
@@ -293,7 +313,8 @@ func TestExecutionDeclinesAfterDeadline(t *testing.T) {
 		late      bool
 	}{{19 * time.Second, false}, {21 * time.Second, true}} {
 		marker := filepath.Join(t.TempDir(), "ran")
-		result := startTestExecution(t, newSpec("touch "+marker), newTestExecutor(strconv.Itoa(int(tt.clockSkew.Milliseconds())))).wait(t)
+		result := startTestExecution(t, newSpec("touch "+marker),
+			newTestExecutor(strconv.Itoa(int(tt.clockSkew.Milliseconds())))).wait(t)
 		_, err := os.Stat(marker)
 		ran := err == nil
 		if ran == tt.late || (result.declined != nil) != tt.late {
@@ -331,7 +352,9 @@ func TestExecInterpretsChildStatus(t *testing.T) {
 		{"nothing", "", "child died before it became the command"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			executor := &processExecutor{childCommand: []string{"/bin/sh", "sh", "-c", "cat <&3 >&2; printf '" + tt.status + "' >&4"}}
+			executor := &processExecutor{
+				childCommand: []string{"/bin/sh", "sh", "-c", "cat <&3 >&2; printf '" + tt.status + "' >&4"},
+			}
 			p, err := executor.Prepare(t.Context(), newSpec("true"))
 			if err != nil {
 				t.Fatal(err)
@@ -368,13 +391,17 @@ func TestExecutionTimeoutAndKill(t *testing.T) {
 		out           string
 	}{
 		{"timeout", "echo on; sleep 100", 300 * time.Millisecond, wire.CauseTimeout, 143, "on\n"},
-		{"timeout of one that won't go", "trap '' TERM; echo on; sleep 100 & wait; wait", 300 * time.Millisecond, wire.CauseTimeout, 137, "on\n"},
-		{"timeout of one that cleans up", "trap 'echo bye; exit 3' TERM; echo on; sleep 100 & wait", 300 * time.Millisecond, wire.CauseTimeout, 3, "on\nbye\n"},
-		{"timeout while children hold the output", "sleep 100 & echo on; exit 0", 300 * time.Millisecond, wire.CauseTimeout, 0, "on\n"},
+		{"timeout of one that won't go", "trap '' TERM; echo on; sleep 100 & wait; wait", 300 * time.Millisecond,
+			wire.CauseTimeout, 137, "on\n"},
+		{"timeout of one that cleans up", "trap 'echo bye; exit 3' TERM; echo on; sleep 100 & wait",
+			300 * time.Millisecond, wire.CauseTimeout, 3, "on\nbye\n"},
+		{"timeout while children hold the output", "sleep 100 & echo on; exit 0", 300 * time.Millisecond,
+			wire.CauseTimeout, 0, "on\n"},
 		{"kill", "echo on; sleep 100", 0, wire.CauseKill, 143, "on\n"},
 		{"kill of what timeout(1) runs", "timeout 100 sleep 100; echo done", 0, wire.CauseKill, 143, ""},
 		{"kill of what timeout(1) runs in a pipe", "timeout 100 sleep 100 | cat", 0, wire.CauseKill, 143, ""},
-		{"kill of a tree", "(trap '' TERM; sleep 100 & sleep 100 & wait; wait) & echo on; wait", 0, wire.CauseKill, 143, "on\n"},
+		{"kill of a tree", "(trap '' TERM; sleep 100 & sleep 100 & wait; wait) & echo on; wait", 0, wire.CauseKill,
+			143, "on\n"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -417,7 +444,8 @@ func TestKillKeepsGracePeriodOfTimeout(t *testing.T) {
 		time.Sleep(time.Second)
 		h.execution.kill(time.Second)
 		if result := h.wait(t); result.ended.cause != wire.CauseTimeout || result.ended.elapsedMS/1000 != 30 {
-			t.Errorf("ended by %s after %d ms, want the timeout's end after 30 s", result.ended.cause, result.ended.elapsedMS)
+			t.Errorf("ended by %s after %d ms, want the timeout's end after 30 s",
+				result.ended.cause, result.ended.elapsedMS)
 		}
 	})
 }
@@ -454,7 +482,8 @@ func TestTimeoutDetectsOutputHeldOpen(t *testing.T) {
 		result := runTestExecution(t, spec)
 		killEscapedChild(result.out.String())
 		text := describeTermination(*result.ended, spec.Timeout)
-		if result.ended.cause != wire.CauseTimeout || result.ended.outputHeldOpen != heldOpen || strings.Contains(text, "wait_for_children: false") != heldOpen ||
+		if result.ended.cause != wire.CauseTimeout || result.ended.outputHeldOpen != heldOpen ||
+			strings.Contains(text, "wait_for_children: false") != heldOpen ||
 			!strings.HasPrefix(text, "Job exceeded timeout of 0.3 seconds") {
 			t.Errorf("%s: cause %s, held %t: %s", command, result.ended.cause, result.ended.outputHeldOpen, text)
 		}

@@ -117,7 +117,9 @@ func (f fakeNet) Dial(ctx context.Context, url string) (Link, error) {
 	if node.down {
 		return nil, errors.New("connection refused")
 	}
-	l := &fakeLink{node: node, uplink: make(chan any, 100), downlink: make(chan *wire.Message, 256), closed: make(chan struct{})}
+	l := &fakeLink{
+		node: node, uplink: make(chan any, 100), downlink: make(chan *wire.Message, 256), closed: make(chan struct{}),
+	}
 	node.links = append(node.links, l)
 	go l.serve()
 	return l, nil
@@ -218,7 +220,14 @@ func (l *fakeLink) serve() {
 	state.mu.Lock()
 	age := l.node.leaderAgeMS()
 	state.mu.Unlock()
-	l.sendToWrapper(wire.Message{Type: wire.TypeChallenge, Versions: []int{1}, Cluster: testCluster, Challenge: make([]byte, 32), LeaderAge: age, Waits: !l.node.noStandby})
+	l.sendToWrapper(wire.Message{
+		Type:      wire.TypeChallenge,
+		Versions:  []int{1},
+		Cluster:   testCluster,
+		Challenge: make([]byte, 32),
+		LeaderAge: age,
+		Waits:     !l.node.noStandby,
+	})
 	var pending []func()
 	for {
 		var item any
@@ -298,7 +307,13 @@ func (l *fakeLink) sendAcks() {
 	for ordinal := range l.opened {
 		target := l.targets[ordinal]
 		l.node.state.mu.Lock()
-		msg := wire.Message{Type: wire.TypeAck, Run: ordinal, Next: target.nextSeq, Started: target.started > 0, Ended: target.final != nil}
+		msg := wire.Message{
+			Type:    wire.TypeAck,
+			Run:     ordinal,
+			Next:    target.nextSeq,
+			Started: target.started > 0,
+			Ended:   target.final != nil,
+		}
 		omitAcks := l.node.omitAcks
 		l.node.state.mu.Unlock()
 		if !omitAcks {
@@ -323,7 +338,9 @@ func (l *fakeLink) handle(item any) (commit, respond func()) {
 	node, state := l.node, l.node.state
 	if msg.Type == wire.TypeBeat {
 		node.heartbeatInterval = time.Duration(msg.AfterMS) * time.Millisecond
-		response := wire.Message{Type: wire.TypeBeat, N: msg.N, LeaderAge: node.leaderAgeMS(), URLs: node.urls, Stay: node.stay}
+		response := wire.Message{
+			Type: wire.TypeBeat, N: msg.N, LeaderAge: node.leaderAgeMS(), URLs: node.urls, Stay: node.stay,
+		}
 		return nil, func() { l.sendToWrapper(response) }
 	}
 	needsLeader := msg.Type == wire.TypeHello || msg.Type == wire.TypeResume ||
@@ -442,10 +459,14 @@ func (l *fakeLink) handleResume(msg *wire.Message) func() {
 	if t.state == saltpeter.Granted {
 		spec := t.spec
 		return func() {
-			l.sendToWrapper(wire.Message{Type: wire.TypeGrant, Run: msg.Run, Ask: msg.Ask, Spec: &spec, Next: t.nextSeq})
+			l.sendToWrapper(wire.Message{
+				Type: wire.TypeGrant, Run: msg.Run, Ask: msg.Ask, Spec: &spec, Next: t.nextSeq,
+			})
 		}
 	}
-	response := wire.Message{Type: wire.TypeResumed, Run: msg.Run, State: t.state.String(), Next: t.nextSeq, Started: t.started > 0}
+	response := wire.Message{
+		Type: wire.TypeResumed, Run: msg.Run, State: t.state.String(), Next: t.nextSeq, Started: t.started > 0,
+	}
 	return func() { l.sendToWrapper(response) }
 }
 
@@ -505,7 +526,9 @@ func (l *fakeLink) handleFrame(encoded []byte) (func(), func()) {
 		return nil, nil
 	}
 	if t.unknown {
-		return nil, func() { l.sendToWrapper(wire.Message{Type: wire.TypeRefused, Run: frame.Run, Text: "unknown run"}) }
+		return nil, func() {
+			l.sendToWrapper(wire.Message{Type: wire.TypeRefused, Run: frame.Run, Text: "unknown run"})
+		}
 	}
 	l.frameCount++
 	periodicDrop := l.node.dropEvery > 0 && l.frameCount%l.node.dropEvery == 0

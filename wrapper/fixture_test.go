@@ -24,18 +24,30 @@ type sessionFixture struct {
 }
 
 func defaultSpec() saltpeter.Spec {
-	return saltpeter.Spec{Run: "job_1", Job: "job", Machine: "m1", Command: "true", KillGrace: 10 * time.Second, OutputLimit: 1 << 20, WaitForChildren: true}
+	return saltpeter.Spec{
+		Run:             "job_1",
+		Job:             "job",
+		Machine:         "m1",
+		Command:         "true",
+		KillGrace:       10 * time.Second,
+		OutputLimit:     1 << 20,
+		WaitForChildren: true,
+	}
 }
 
 // newSessionFixture returns a fixture with the given number of nodes, named a, b, c and so on. script runs instead of
 // each command.
-func newSessionFixture(t *testing.T, nodes int, script func(p *fakeProcess) int, specs ...saltpeter.Spec) *sessionFixture {
+func newSessionFixture(
+	t *testing.T, nodes int, script func(p *fakeProcess) int, specs ...saltpeter.Spec,
+) *sessionFixture {
 	t.Helper()
 	if len(specs) == 0 {
 		specs = []saltpeter.Spec{defaultSpec()}
 	}
 	f := &sessionFixture{state: newFakeState(specs...), net: fakeNet{}, done: make(chan error, 1)}
-	opts := &Options{Launch: "20261123000000000000", Machine: "m1", Cluster: testCluster, Token: "token", Window: time.Minute}
+	opts := &Options{
+		Launch: "20261123000000000000", Machine: "m1", Cluster: testCluster, Token: "token", Window: time.Minute,
+	}
 	for i := range nodes {
 		url := "wss://" + string(rune('a'+i))
 		opts.URLs = append(opts.URLs, url)

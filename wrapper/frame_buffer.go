@@ -54,7 +54,15 @@ type bufferedFrame struct {
 }
 
 func newFrameBuffer(createTemp func() (*os.File, error)) *frameBuffer {
-	return &frameBuffer{createTemp: createTemp, memoryLimit: maxMemoryBytes, spoolLimit: maxSpoolBytes, mergeThreshold: mergeThreshold, nextSeq: 1, ackedSeq: 1, sentSeq: 1}
+	return &frameBuffer{
+		createTemp:     createTemp,
+		memoryLimit:    maxMemoryBytes,
+		spoolLimit:     maxSpoolBytes,
+		mergeThreshold: mergeThreshold,
+		nextSeq:        1,
+		ackedSeq:       1,
+		sentSeq:        1,
+	}
 }
 
 // addOutput adds data as an output frame, and may retain the slice. If there is no space for the data, it is dropped

@@ -58,7 +58,8 @@ func TestLoadIdentityFileKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	proof, err := prove([]byte("transcript"))
-	if err != nil || proof.Kind != wire.ProofFileKey || !ed25519.Verify(public, []byte("transcript"), proof.Signature) || !public.Equal(ed25519.PublicKey(proof.Key)) {
+	if err != nil || proof.Kind != wire.ProofFileKey ||
+		!ed25519.Verify(public, []byte("transcript"), proof.Signature) || !public.Equal(ed25519.PublicKey(proof.Key)) {
 		t.Errorf("proof %+v, %v", proof, err)
 	}
 	if prove, err := loadIdentity(identityToken, ""); prove != nil || err != nil {
@@ -77,7 +78,8 @@ func TestLoadIdentitySaltKey(t *testing.T) {
 			t.Fatalf("%s: %v", name, err)
 		}
 		proof, err := prove([]byte("transcript"))
-		if err != nil || proof.Kind != wire.ProofSaltKey || !wire.VerifyBySalt(&key.PublicKey, []byte("transcript"), proof.Signature) {
+		if err != nil || proof.Kind != wire.ProofSaltKey ||
+			!wire.VerifyBySalt(&key.PublicKey, []byte("transcript"), proof.Signature) {
 			t.Errorf("%s: proof %+v, %v", name, proof, err)
 		}
 		if wire.VerifyBySalt(&key.PublicKey, []byte("transcripT"), proof.Signature) {
@@ -98,17 +100,22 @@ func TestLoadIdentityRejectsBadKeys(t *testing.T) {
 	_, ed25519Key, _ := ed25519.GenerateKey(nil)
 	rsaPEM := &pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(testSaltKey())}
 	truncated := &pem.Block{Type: rsaPEM.Type, Bytes: rsaPEM.Bytes[:len(rsaPEM.Bytes)-9]}
-	encrypted := &pem.Block{Type: rsaPEM.Type, Bytes: []byte("x"), Headers: map[string]string{"Proc-Type": "4,ENCRYPTED", "DEK-Info": "AES-256-CBC,00"}}
+	encrypted := &pem.Block{
+		Type:    rsaPEM.Type,
+		Bytes:   []byte("x"),
+		Headers: map[string]string{"Proc-Type": "4,ENCRYPTED", "DEK-Info": "AES-256-CBC,00"},
+	}
 	huge := filepath.Join(t.TempDir(), "huge")
 	if err := os.WriteFile(huge, bytes.Repeat([]byte("x"), maxKeyFileSize+1), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for name, tt := range map[string]struct{ kind, path, want string }{
-		"small":        {identitySalt, writePEM(t, encodePKCS8(t, small)), "1024 bits"},
-		"a curve":      {identitySalt, writePEM(t, encodePKCS8(t, ecdsaKey)), "allowed: RSA"},
-		"Ed25519":      {identitySalt, writePEM(t, encodePKCS8(t, ed25519Key)), "allowed: RSA"},
-		"RSA as file":  {identityFile, writePEM(t, encodePKCS8(t, testSaltKey())), "allowed: Ed25519"},
-		"public":       {identitySalt, writePEM(t, &pem.Block{Type: "PUBLIC KEY", Bytes: []byte("x")}), `holds a "PUBLIC KEY"`},
+		"small":       {identitySalt, writePEM(t, encodePKCS8(t, small)), "1024 bits"},
+		"a curve":     {identitySalt, writePEM(t, encodePKCS8(t, ecdsaKey)), "allowed: RSA"},
+		"Ed25519":     {identitySalt, writePEM(t, encodePKCS8(t, ed25519Key)), "allowed: RSA"},
+		"RSA as file": {identityFile, writePEM(t, encodePKCS8(t, testSaltKey())), "allowed: Ed25519"},
+		"public": {identitySalt, writePEM(t, &pem.Block{Type: "PUBLIC KEY", Bytes: []byte("x")}),
+			`holds a "PUBLIC KEY"`},
 		"torn":         {identitySalt, writePEM(t, truncated), "minion.pem: "},
 		"encrypted":    {identitySalt, writePEM(t, encrypted), "passphrase"},
 		"no PEM":       {identitySalt, "/etc/passwd", "no PEM block"},
@@ -152,12 +159,14 @@ func TestLaunchReportsUnreadableKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command(bin, "launch", "--id", "20261123000000000000", "--machine", "m", "--cluster", "c", "--urls", "wss://a", "--token", "t",
+	cmd := exec.Command(bin, "launch", "--id", "20261123000000000000", "--machine", "m", "--cluster", "c", "--urls",
+		"wss://a", "--token", "t",
 		"--pin", strings.Repeat("ab", 32), "--identity", "salt-key", "--key", key)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	out, err := cmd.CombinedOutput()
 	want := "--key: " + key + " can't be read by user "
-	if err == nil || !strings.Contains(string(out), want) || !strings.Contains(string(out), "uid 65534): permission denied") {
+	if err == nil || !strings.Contains(string(out), want) ||
+		!strings.Contains(string(out), "uid 65534): permission denied") {
 		t.Errorf("%v: %s", err, out)
 	}
 }

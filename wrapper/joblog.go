@@ -93,7 +93,8 @@ func appendToJobLog(path string, b []byte) error {
 func (l *jobLog) writeResult(ev event, timeout time.Duration) error {
 	switch {
 	case ev.cause == wire.CauseTimeout:
-		return l.writeRecord(fmt.Sprintf("Job completed: TIMEOUT (killed after %ds, exit code: %d)", int(timeout.Seconds()), ev.code))
+		return l.writeRecord(fmt.Sprintf("Job completed: TIMEOUT (killed after %ds, exit code: %d)",
+			int(timeout.Seconds()), ev.code))
 	case ev.cause == wire.CauseKill:
 		return l.writeRecord(fmt.Sprintf("Job completed: KILLED (exit code: %d)", ev.code))
 	case ev.code == 0:

@@ -43,8 +43,12 @@ func TestPrepareAppliesLimitsAndSecrets(t *testing.T) {
 		t.Fatal(err)
 	}
 	spec := &saltpeter.Spec{
-		Command: saltpeter.TooOldCommand, Script: `ulimit -n; ulimit -c; test "$PASSWORD" = swordfish && echo "it is $PASSWORD"`,
-		Secrets: map[string]saltpeter.Secret{"PASSWORD": {File: file}}, Limits: saltpeter.Limits{"nofile": 77, "core": 0},
+		Command: saltpeter.TooOldCommand,
+		Script:  `ulimit -n; ulimit -c; test "$PASSWORD" = swordfish && echo "it is $PASSWORD"`,
+		Secrets: map[string]saltpeter.Secret{"PASSWORD": {File: file}},
+		Limits: saltpeter.Limits{
+			"nofile": 77, "core": 0,
+		},
 	}
 	for name, executor := range map[string]*processExecutor{
 		"held":  {usePtrace: true, childCommand: selfChildCommand(), env: os.Environ()},

@@ -45,7 +45,12 @@ func newTestGateway(t testing.TB, state *fakeState) *testGateway {
 	if err != nil {
 		t.Fatal(err)
 	}
-	gateway := &testGateway{url: "wss://" + ln.Addr().String(), keyring: keyring, node: &fakeNode{state: state}, exporters: make(chan []byte, 100)}
+	gateway := &testGateway{
+		url:       "wss://" + ln.Addr().String(),
+		keyring:   keyring,
+		node:      &fakeNode{state: state},
+		exporters: make(chan []byte, 100),
+	}
 	srv := &http.Server{Handler: http.HandlerFunc(gateway.serve)}
 	go srv.Serve(ln)
 	t.Cleanup(func() { srv.Close(); gateway.node.closeLinks(); gateway.wg.Wait() })
@@ -141,7 +146,8 @@ func TestDialRejectsWrongPin(t *testing.T) {
 func TestLinkOutlivesDialContext(t *testing.T) {
 	gateway := newTestGateway(t, newFakeState(defaultSpec()))
 	ctx, cancel := context.WithCancel(t.Context())
-	conn, err := dialFirst(ctx, newDialer(gateway.keyring.Pin()), []string{gateway.url + wire.Path}, func(msg *wire.Message) error { return validateChallenge(msg, testCluster) })
+	conn, err := dialFirst(ctx, newDialer(gateway.keyring.Pin()), []string{gateway.url + wire.Path},
+		func(msg *wire.Message) error { return validateChallenge(msg, testCluster) })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -159,8 +165,11 @@ func TestDialFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		state := newFakeState(defaultSpec())
 		net := fakeNet{
-			"silent": {state: state, paused: true}, "down": {state: state, down: true},
-			"old": {state: state, leaderAge: 20 * time.Second}, "good": {state: state, leaderAge: time.Second}, "never": {state: state, leaderAge: -time.Second},
+			"silent": {state: state, paused: true},
+			"down":   {state: state, down: true},
+			"old":    {state: state, leaderAge: 20 * time.Second},
+			"good":   {state: state, leaderAge: time.Second},
+			"never":  {state: state, leaderAge: -time.Second},
 		}
 		defer func() {
 			for _, node := range net {
@@ -188,7 +197,8 @@ func TestDialFirst(t *testing.T) {
 		for _, tt := range tests {
 			start := time.Now()
 			conn, err := dialFirst(t.Context(), net, strings.Fields(tt.urls), tt.validate)
-			if conn.url != tt.winner || (err != nil) != (tt.winner == "") || (err != nil && !errors.Is(err, errNoUsableGateway)) {
+			if conn.url != tt.winner || (err != nil) != (tt.winner == "") ||
+				(err != nil && !errors.Is(err, errNoUsableGateway)) {
 				t.Errorf("%s: %q won, %v", tt.urls, conn.url, err)
 			}
 			if elapsed := time.Since(start); elapsed != tt.after {
@@ -254,12 +264,16 @@ func writeEd25519Key(t testing.TB, dir string) (path string, public ed25519.Publ
 
 func TestParseOptions(t *testing.T) {
 	pin := strings.Repeat("ab", 32)
-	good := []string{"--id", "20261123000000000000", "--machine", "m1", "--cluster", testCluster, "--urls", "wss://a:8889, wss://b:8889/x", "--token", "-t", "--pin", pin}
+	good := []string{
+		"--id", "20261123000000000000", "--machine", "m1", "--cluster", testCluster, "--urls",
+		"wss://a:8889, wss://b:8889/x", "--token", "-t", "--pin", pin,
+	}
 	opts, err := ParseOptions(append(good, "--state", "rel"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if strings.Join(opts.URLs, " ") != "wss://a:8889/v1/wrapper wss://b:8889/x" || opts.Token != "-t" || !filepath.IsAbs(opts.State) || opts.LockDir != opts.State || opts.Window != time.Minute {
+	if strings.Join(opts.URLs, " ") != "wss://a:8889/v1/wrapper wss://b:8889/x" || opts.Token != "-t" ||
+		!filepath.IsAbs(opts.State) || opts.LockDir != opts.State || opts.Window != time.Minute {
 		t.Errorf("options %+v", opts)
 	}
 	opts, err = ParseOptions(good)
@@ -267,8 +281,17 @@ func TestParseOptions(t *testing.T) {
 		t.Errorf("defaults %+v, %v", opts, err)
 	}
 	for _, bad := range [][]string{
-		{"--id", "1"}, {"--machine", ""}, {"--urls", "ws://a"}, {"--urls", ""}, {"--pin", "ab"}, {"--window", "0s"},
-		{"--identity", "magic"}, {"--identity", "ed25519-file", "--key", "/no/such"}, {"--identity", "salt-key"}, {"--nonsense"}, {"surplus"},
+		{"--id", "1"},
+		{"--machine", ""},
+		{"--urls", "ws://a"},
+		{"--urls", ""},
+		{"--pin", "ab"},
+		{"--window", "0s"},
+		{"--identity", "magic"},
+		{"--identity", "ed25519-file", "--key", "/no/such"},
+		{"--identity", "salt-key"},
+		{"--nonsense"},
+		{"surplus"},
 	} {
 		if _, err := ParseOptions(append(append([]string{}, good...), bad...)); err == nil {
 			t.Errorf("%v is taken", bad)

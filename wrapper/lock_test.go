@@ -22,7 +22,8 @@ func runLockContender(args []string) int {
 	dir := args[0]
 	marker := args[1]
 	guard := args[2]
-	release, err := fileLocker{dir: dir, guardPath: guard}.Acquire(context.Background(), newLockRequest("", "run-"+strconv.Itoa(os.Getpid()), "m"))
+	release, err := fileLocker{dir: dir, guardPath: guard}.Acquire(context.Background(),
+		newLockRequest("", "run-"+strconv.Itoa(os.Getpid()), "m"))
 	if err != nil {
 		return 1
 	}
@@ -186,8 +187,10 @@ func TestAcquireExistingLockFile(t *testing.T) {
 		{"a dead process", "4194000\n", "", false},
 		{"a living process, as the Python program writes it", fmt.Sprintf("%d\n", pid), "", true},
 		{"a living process without the end of the line", strconv.Itoa(pid), "", true},
-		{"a living process with its start time", fmt.Sprintf("%d\n", pid), fmt.Sprintf("%d\nr_1\nm\n%d\n", pid, stat.startTime), true},
-		{"a process that got the pid of a dead one", fmt.Sprintf("%d\n", pid), fmt.Sprintf("%d\nr_1\nm\n%d\n", pid, stat.startTime-1), false},
+		{"a living process with its start time", fmt.Sprintf("%d\n", pid),
+			fmt.Sprintf("%d\nr_1\nm\n%d\n", pid, stat.startTime), true},
+		{"a process that got the pid of a dead one", fmt.Sprintf("%d\n", pid),
+			fmt.Sprintf("%d\nr_1\nm\n%d\n", pid, stat.startTime-1), false},
 		{"a dead wrapper of ours", "4194000\n", "4194000\nr_2\nm\n7\n", false},
 		{"a Python wrapper after a dead one of ours", fmt.Sprintf("%d\n", pid), "4194000\nr_2\nm\n7\n", true},
 		{"nonsense beside it", fmt.Sprintf("%d\n", pid), "\x00\n\n\n\n", true},
@@ -234,7 +237,8 @@ func TestAcquireRejectsLinks(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, path := range []string{soft, hard, dir} {
-		if _, err := tryAcquire(t, newLockRequest(path, "a_1", "m")); err == nil || errors.Is(err, context.DeadlineExceeded) {
+		if _, err := tryAcquire(t, newLockRequest(path, "a_1", "m")); err == nil ||
+			errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("%s: got %v", filepath.Base(path), err)
 		}
 	}
@@ -262,7 +266,16 @@ func TestJournalOrphans(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	entry := Entry{Run: "a_1", RunNum: 1, Job: "a", BootID: "boot-1", PID: sleeper.Process.Pid, Start: stat.startTime, Wrapper: 4194000, Since: 1}
+	entry := Entry{
+		Run:     "a_1",
+		RunNum:  1,
+		Job:     "a",
+		BootID:  "boot-1",
+		PID:     sleeper.Process.Pid,
+		Start:   stat.startTime,
+		Wrapper: 4194000,
+		Since:   1,
+	}
 	otherBoot := entry
 	otherBoot.RunNum, otherBoot.BootID = 2, "boot-0"
 	own := entry
@@ -301,7 +314,9 @@ func TestLockAndJournalOnFullDisk(t *testing.T) {
 	defer unix.Unmount(dir, unix.MNT_DETACH)
 	j := newFileJournal(dir, "boot-1")
 	locker := fileLocker{dir: dir, guardPath: filepath.Join(t.TempDir(), "guard"), reserve: j.reserve}
-	entry := Entry{Run: "a_1", RunNum: 1, BootID: "boot-1", PID: os.Getpid(), Start: j.startTime, Wrapper: 4194000, Since: 1}
+	entry := Entry{
+		Run: "a_1", RunNum: 1, BootID: "boot-1", PID: os.Getpid(), Start: j.startTime, Wrapper: 4194000, Since: 1,
+	}
 	earlier := entry
 	earlier.RunNum = 2
 	if err := errors.Join(j.Write(entry), j.Write(earlier), j.Remove(entry), j.Remove(earlier)); err != nil {
@@ -322,7 +337,8 @@ func TestLockAndJournalOnFullDisk(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := tryAcquireWith(t, locker, newLockRequest("", "a_2", "m")); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := tryAcquireWith(t, locker, newLockRequest("", "a_2", "m")); !errors.Is(err,
+			context.DeadlineExceeded) {
 			t.Errorf("the lock is held, and another wrapper gets %v", err)
 		}
 		if err := j.Write(entry); err != nil {

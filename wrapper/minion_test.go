@@ -159,7 +159,8 @@ func TestSessionDeclinesRunStartedUnderOtherName(t *testing.T) {
 				f.start(t)
 				f.waitForExit(t, time.Minute)
 				final := f.state.targets[0].final
-				if final == nil || final.Type != wire.TypeDeclined || !final.Unmatched || f.executor.executedCount() != 0 {
+				if final == nil || final.Type != wire.TypeDeclined || !final.Unmatched ||
+					f.executor.executedCount() != 0 {
 					t.Errorf("%+v, %d executions", final, f.executor.executedCount())
 				}
 			})

@@ -60,7 +60,9 @@ type optionFlags struct {
 
 // newOptionFlags returns the flags that the launch, wait and check modes have in common.
 func newOptionFlags(mode string) *optionFlags {
-	f := &optionFlags{FlagSet: flag.NewFlagSet(mode, flag.ContinueOnError), opts: new(Options), loadIdentity: loadIdentity}
+	f := &optionFlags{
+		FlagSet: flag.NewFlagSet(mode, flag.ContinueOnError), opts: new(Options), loadIdentity: loadIdentity,
+	}
 	f.SetOutput(io.Discard)
 	f.StringVar(&f.opts.Machine, "machine", "", "this machine's id")
 	f.StringVar(&f.opts.Cluster, "cluster", "", "cluster UUID")
@@ -100,7 +102,8 @@ func parseWaitArgs(args []string) (*Options, error) {
 		return nil, err
 	}
 	if opts.Prove == nil {
-		return nil, fmt.Errorf("--identity: %s proves nothing before a launch (allowed: %s, %s)", identityToken, identitySalt, identityFile)
+		return nil, fmt.Errorf("--identity: %s proves nothing before a launch (allowed: %s, %s)",
+			identityToken, identitySalt, identityFile)
 	}
 	// Make the paths absolute, because they are used again from another working directory.
 	for _, path := range []*string{&f.key, &f.state} {

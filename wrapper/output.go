@@ -45,7 +45,13 @@ func newOutputBuffer(limit int64, createTemp func() (*os.File, error)) (*outputB
 	}
 	half := limit / 2
 	tail, err := newTailBuffer(max(half, 1), createTemp)
-	return &outputBuffer{frameBuffer: newFrameBuffer(createTemp), tail: tail, headLeft: limit - half, middleLeft: half, tokens: middleBurst * 1000}, err
+	return &outputBuffer{
+		frameBuffer: newFrameBuffer(createTemp),
+		tail:        tail,
+		headLeft:    limit - half,
+		middleLeft:  half,
+		tokens:      middleBurst * 1000,
+	}, err
 }
 
 // close closes the temporary files. Either of them may be nil.

@@ -129,7 +129,13 @@ func TestOutputKeepsHeadAndTail(t *testing.T) {
 	for _, tt := range []struct {
 		name         string
 		total, limit int
-	}{{"just the limit", 1 << 20, 1 << 20}, {"twice", 2 << 20, 1 << 20}, {"hundred times", 100 << 20, 1 << 20}, {"small", 1000, 100}, {"ring in a file", 40 << 20, 8 << 20}} {
+	}{
+		{"just the limit", 1 << 20, 1 << 20},
+		{"twice", 2 << 20, 1 << 20},
+		{"hundred times", 100 << 20, 1 << 20},
+		{"small", 1000, 100},
+		{"ring in a file", 40 << 20, 8 << 20},
+	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()
 			buf, err := newOutputBuffer(int64(tt.limit), func() (*os.File, error) { return createUnlinkedTemp(dir) })
@@ -154,7 +160,8 @@ func TestOutputKeepsHeadAndTail(t *testing.T) {
 			if tt.total <= tt.limit && skipped != 0 {
 				t.Errorf("%d bytes are left out below the limit", skipped)
 			}
-			if !bytes.Equal(data[:half], written[:half]) || !bytes.Equal(data[len(data)-half:], written[len(written)-half:]) {
+			if !bytes.Equal(data[:half], written[:half]) ||
+				!bytes.Equal(data[len(data)-half:], written[len(written)-half:]) {
 				t.Error("beginning or end is not whole")
 			}
 			if len(data) > tt.limit*3/2 {
@@ -237,7 +244,8 @@ func TestOutputMergesSmallFrames(t *testing.T) {
 			buf.flush(atMS)
 		}
 		if maxFrames := mergeThreshold + len(written)/maxFrameSize + 1; len(buf.frames) > maxFrames {
-			t.Errorf("%s: %d frames for %d bytes of a day, want at most %d", name, len(buf.frames), len(written), maxFrames)
+			t.Errorf("%s: %d frames for %d bytes of a day, want at most %d",
+				name, len(buf.frames), len(written), maxFrames)
 		}
 		if data, gaps := collectFrames(t, buf, 1); len(gaps) > 0 || !bytes.Equal(data, written) {
 			t.Errorf("%s: what it wrote does not come back", name)

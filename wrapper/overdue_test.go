@@ -53,8 +53,16 @@ func TestSuperviseKeepsExitBeforeLateTimeout(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				p := &lateEOFProcess{fakeProcess: &fakeProcess{exited: make(chan struct{})}, eofDelay: 3 * time.Second, neverEOF: tt.neverEOF, stopped: make(chan struct{})}
-				e := &execution{spec: &saltpeter.Spec{Timeout: 2 * time.Second, KillGrace: time.Second, WaitForChildren: true}, kills: make(chan time.Duration, 1)}
+				p := &lateEOFProcess{
+					fakeProcess: &fakeProcess{exited: make(chan struct{})},
+					eofDelay:    3 * time.Second,
+					neverEOF:    tt.neverEOF,
+					stopped:     make(chan struct{}),
+				}
+				e := &execution{
+					spec:  &saltpeter.Spec{Timeout: 2 * time.Second, KillGrace: time.Second, WaitForChildren: true},
+					kills: make(chan time.Duration, 1),
+				}
 				if tt.kill {
 					e.spec.Timeout = 0
 					time.AfterFunc(2*time.Second, func() { e.kill(time.Second) })
@@ -104,15 +112,20 @@ func TestSuperviseKeepsExitWithSlowReader(t *testing.T) {
 		consumeDelay time.Duration // how long the session takes for each chunk
 	}{
 		"the session takes nothing for a while": {&slowProcess{bytesLeft: 3}, 7 * time.Second},
-		"this process is stopped, and again":    {&slowProcess{readDelay: 10 * time.Second, aliveDelays: []time.Duration{3 * time.Second, 4 * time.Second}}, 0},
+		"this process is stopped, and again": {&slowProcess{
+			readDelay: 10 * time.Second, aliveDelays: []time.Duration{3 * time.Second, 4 * time.Second},
+		}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				p := tt.process
 				p.fakeProcess = &fakeProcess{exited: make(chan struct{})}
 				chunks := make(chan chunk)
-				e := &execution{spec: &saltpeter.Spec{Timeout: 2 * time.Second, KillGrace: time.Second, WaitForChildren: true},
-					kills: make(chan time.Duration, 1), chunks: chunks}
+				e := &execution{
+					spec:   &saltpeter.Spec{Timeout: 2 * time.Second, KillGrace: time.Second, WaitForChildren: true},
+					kills:  make(chan time.Duration, 1),
+					chunks: chunks,
+				}
 				e.startedAt = time.Now()
 				p.exit(7)
 				ctx, cancel := context.WithCancel(t.Context())
@@ -185,7 +198,8 @@ func TestSessionDeclinesGrantCommittedAfterWindow(t *testing.T) {
 				})
 				f.waitForExit(t, time.Minute)
 				target := f.firstTarget()
-				if f.executor.executedCount() != 0 || granted != (target.final != nil && target.final.Type == wire.TypeDeclined) {
+				if f.executor.executedCount() != 0 ||
+					granted != (target.final != nil && target.final.Type == wire.TypeDeclined) {
 					t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
 				}
 			})

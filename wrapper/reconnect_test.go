@@ -171,7 +171,8 @@ func TestSessionSwitchesNodeOnRepeatedGrant(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if f.Session.current.url != "wss://b" || f.firstTarget().state != saltpeter.Started {
-			t.Errorf("a minute after its node was cut off the wrapper uses %s, and its target is %s", f.Session.current.url, f.firstTarget().state)
+			t.Errorf("a minute after its node was cut off the wrapper uses %s, and its target is %s",
+				f.Session.current.url, f.firstTarget().state)
 		}
 		f.waitForExit(t, 2*time.Minute)
 		assertOutput(t, f.firstTarget(), []byte("hello"))
@@ -217,7 +218,8 @@ func TestExpectRewindsOnlyOneRun(t *testing.T) {
 		l.nextItem = &outbound{frame: wire.Frame{Run: 1, Seq: 1}}
 		s.receive(inbound{l, &wire.Message{Type: wire.TypeExpect, Run: run, Next: 1}, nil})
 		if (l.nextItem != nil) != kept || l.targets[run].nextSeq != 1 {
-			t.Errorf("run %d is to go back: run 1 still sends %v; position %d", run, l.nextItem != nil, l.targets[run].nextSeq)
+			t.Errorf("run %d is to go back: run 1 still sends %v; position %d",
+				run, l.nextItem != nil, l.targets[run].nextSeq)
 		}
 	}
 }
@@ -231,7 +233,9 @@ func TestSessionStaysInContactWithOneHealthyNode(t *testing.T) {
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { runWithFaultsOnOtherNodes(t, rand.New(rand.NewPCG(uint64(seed), 3))) })
+			synctest.Test(t, func(t *testing.T) {
+				runWithFaultsOnOtherNodes(t, rand.New(rand.NewPCG(uint64(seed), 3)))
+			})
 		})
 	}
 }

@@ -41,7 +41,8 @@ func TestSessionRunsCommand(t *testing.T) {
 		f.waitForExit(t, time.Minute)
 		target := f.firstTarget()
 		assertOutput(t, target, []byte("hello"))
-		if target.final == nil || target.final.Type != wire.TypeResult || target.final.Code != 7 || target.final.AtMillis != 3000 || target.final.Seq != 2 || target.final.Cause != wire.CauseExit {
+		if target.final == nil || target.final.Type != wire.TypeResult || target.final.Code != 7 ||
+			target.final.AtMillis != 3000 || target.final.Seq != 2 || target.final.Cause != wire.CauseExit {
 			t.Errorf("final update %+v", target.final)
 		}
 		if want := []wire.Type{wire.TypeStarted, wire.TypeResult}; !slices.Equal(target.updates, want) {
@@ -82,7 +83,8 @@ func TestSessionReportsTimeout(t *testing.T) {
 		f.start(t)
 		f.waitForExit(t, 2*time.Minute)
 		target := f.firstTarget()
-		if target.final == nil || target.final.Cause != wire.CauseTimeout || target.final.Text != "Job exceeded timeout of 90 seconds" {
+		if target.final == nil || target.final.Cause != wire.CauseTimeout ||
+			target.final.Text != "Job exceeded timeout of 90 seconds" {
 			t.Errorf("final update %+v", target.final)
 		}
 	})
@@ -181,10 +183,12 @@ func runWithRandomFaults(t *testing.T, rnd *rand.Rand) {
 	for _, node := range f.net {
 		dials += node.dials
 	}
-	t.Logf("%d bytes, %d frames, %d dials, executed %d times", written.Len(), target.nextSeq-1, dials, f.executor.executedCount())
+	t.Logf("%d bytes, %d frames, %d dials, executed %d times",
+		written.Len(), target.nextSeq-1, dials, f.executor.executedCount())
 	// The run was not granted within the start window, or the grant came too late.
 	if f.executor.executedCount() == 0 {
-		if target.state != saltpeter.Launched && target.state != saltpeter.NotStarted && target.state != saltpeter.Granted {
+		if target.state != saltpeter.Launched && target.state != saltpeter.NotStarted &&
+			target.state != saltpeter.Granted {
 			t.Fatalf("not executed, but %v", target.state)
 		}
 		return
@@ -457,7 +461,8 @@ func TestSessionDeclinesAfterSuspendAfterGrant(t *testing.T) {
 		f.start(t)
 		f.waitForExit(t, time.Minute)
 		target := f.firstTarget()
-		if f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined || target.final.Code != codeNotStarted {
+		if f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined ||
+			target.final.Code != codeNotStarted {
 			t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
 		}
 	})
@@ -501,7 +506,8 @@ func TestSessionDeclinesHungStart(t *testing.T) {
 		f.start(t)
 		f.waitForExit(t, saltpeter.MaxExecWithin+2*execKillDelay)
 		target := f.firstTarget()
-		if target.final == nil || target.final.Type != wire.TypeDeclined || target.final.Code != codeNotStarted || target.final.Text != errStartHung.Error() {
+		if target.final == nil || target.final.Type != wire.TypeDeclined || target.final.Code != codeNotStarted ||
+			target.final.Text != errStartHung.Error() {
 			t.Errorf("final %+v", target.final)
 		}
 	})
@@ -551,9 +557,13 @@ func TestStartWindow(t *testing.T) {
 		setup    func(*sessionFixture)
 		min, max time.Duration
 	}{
-		{"runs while a leader is near", func(f *sessionFixture) { f.node("a").noLeader = true }, 55 * time.Second, 70 * time.Second},
-		{"stands still while none is", func(f *sessionFixture) { f.node("a").noLeader, f.node("a").leaderAge = true, 11*time.Second }, 15 * time.Minute, 15*time.Minute + 30*time.Second},
-		{"stands still without a node", func(f *sessionFixture) { f.node("a").down = true }, 15 * time.Minute, 15*time.Minute + 30*time.Second},
+		{"runs while a leader is near", func(f *sessionFixture) { f.node("a").noLeader = true }, 55 * time.Second,
+			70 * time.Second},
+		{"stands still while none is", func(f *sessionFixture) {
+			f.node("a").noLeader, f.node("a").leaderAge = true, 11*time.Second
+		}, 15 * time.Minute, 15*time.Minute + 30*time.Second},
+		{"stands still without a node", func(f *sessionFixture) { f.node("a").down = true }, 15 * time.Minute,
+			15*time.Minute + 30*time.Second},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -564,7 +574,8 @@ func TestStartWindow(t *testing.T) {
 				f.start(t)
 				f.waitForExit(t, time.Hour)
 				if d := time.Since(start); d < tt.min || d > tt.max || f.executor.executedCount() != 0 {
-					t.Errorf("gave up after %v, want %v to %v; executed %d", d, tt.min, tt.max, f.executor.executedCount())
+					t.Errorf("gave up after %v, want %v to %v; executed %d",
+						d, tt.min, tt.max, f.executor.executedCount())
 				}
 			})
 		})
@@ -622,11 +633,14 @@ func TestSessionResumesLostGrantAfterRejection(t *testing.T) {
 		want  wire.Type // type of the final update
 	}{
 		{"hello is refused", func(f *sessionFixture) { f.node("a").helloRejection = "token" }, wire.TypeResult},
-		{"hello is refused, and it was taken for lost", func(f *sessionFixture) { f.node("a").helloRejection = "token"; markLost(f) }, wire.TypeDeclined},
+		{"hello is refused, and it was taken for lost",
+			func(f *sessionFixture) { f.node("a").helloRejection = "token"; markLost(f) }, wire.TypeDeclined},
 		{"start is refused, for it was taken for lost", markLost, wire.TypeDeclined},
-		{"hello is refused, and the record has forgotten it", func(f *sessionFixture) { f.node("a").helloRejection = "token"; f.state.targets[0].unknown = true }, ""},
+		{"hello is refused, and the record has forgotten it",
+			func(f *sessionFixture) { f.node("a").helloRejection = "token"; f.state.targets[0].unknown = true }, ""},
 		{"another wrapper won", func(f *sessionFixture) { f.state.targets[0].nonce[0]++ }, ""},
-		{"hello is refused, and another wrapper won", func(f *sessionFixture) { f.node("a").helloRejection = "token"; f.state.targets[0].nonce[0]++ }, ""},
+		{"hello is refused, and another wrapper won",
+			func(f *sessionFixture) { f.node("a").helloRejection = "token"; f.state.targets[0].nonce[0]++ }, ""},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -679,7 +693,9 @@ func TestSessionChecksOrphansAfterLocking(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
 		f.state.targets[0].entry.AllowOverlap = false
-		f.Session.deps.Locker = hookedLocker{f.locker, func() { f.journal.orphans = []Entry{{Run: "job_0", Job: "job", PID: 9}} }}
+		f.Session.deps.Locker = hookedLocker{
+			f.locker, func() { f.journal.orphans = []Entry{{Run: "job_0", Job: "job", PID: 9}} },
+		}
 		f.start(t)
 		f.waitForExit(t, time.Minute)
 		target := f.firstTarget()
@@ -811,7 +827,10 @@ func TestSessionLogsOutputOfUnknownRun(t *testing.T) {
 			t.Fatal(err)
 		}
 		text := string(b)
-		for _, want := range []string{"[job_1] Starting job\n", "--- OUTPUT START ---\nafter\n\n--- OUTPUT END ---\n", "[job_1] Job completed: SUCCESS\n"} {
+		for _, want := range []string{
+			"[job_1] Starting job\n", "--- OUTPUT START ---\nafter\n\n--- OUTPUT END ---\n",
+			"[job_1] Job completed: SUCCESS\n",
+		} {
 			if !strings.Contains(text, want) {
 				t.Errorf("%q is not in the log:\n%s", want, text)
 			}
@@ -849,7 +868,8 @@ func TestSessionWarnsAboutHungJobLog(t *testing.T) {
 	f.start(t)
 	f.waitForExit(t, 10*time.Second)
 	target := f.firstTarget()
-	if !slices.Equal(target.updates, []wire.Type{wire.TypeStarted, wire.TypeRemark, wire.TypeResult}) || target.final.Code != 0 {
+	if !slices.Equal(target.updates, []wire.Type{wire.TypeStarted, wire.TypeRemark, wire.TypeResult}) ||
+		target.final.Code != 0 {
 		t.Errorf("updates %v, final %+v", target.updates, target.final)
 	}
 	pipe, err := os.Open(path) // unblocks the first write
@@ -860,7 +880,8 @@ func TestSessionWarnsAboutHungJobLog(t *testing.T) {
 	if first, err := io.ReadAll(pipe); err != nil || !strings.Contains(string(first), "Starting job") {
 		t.Errorf("first record %q, %v", first, err)
 	}
-	pollUntil(t, "the log to be written again", func() bool { return f.logWriter.appendWithTimeout(path+".new", []byte("on")) == nil })
+	pollUntil(t, "the log to be written again",
+		func() bool { return f.logWriter.appendWithTimeout(path+".new", []byte("on")) == nil })
 }
 
 func TestSessionDeclinesIfJournalFails(t *testing.T) {
@@ -870,7 +891,8 @@ func TestSessionDeclinesIfJournalFails(t *testing.T) {
 		f.start(t)
 		f.waitForExit(t, time.Minute)
 		target := f.firstTarget()
-		if f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined || !strings.Contains(target.final.Text, "disk full") {
+		if f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined ||
+			!strings.Contains(target.final.Text, "disk full") {
 			t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
 		}
 	})
@@ -946,7 +968,8 @@ func TestStopSignalDeclinesPendingGrant(t *testing.T) {
 		stop <- syscall.SIGTERM
 		f.waitForExit(t, 2*time.Second)
 		target := f.firstTarget()
-		if f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined || target.final.Code != codeNotStarted {
+		if f.executor.executedCount() != 0 || target.final == nil || target.final.Type != wire.TypeDeclined ||
+			target.final.Code != codeNotStarted {
 			t.Errorf("executed %d, final %+v", f.executor.executedCount(), target.final)
 		}
 	})
@@ -960,7 +983,8 @@ func TestHelloMessage(t *testing.T) {
 			f.Session.orphanWarning = f.Session.describeOrphans()
 			return f.Session.helloMessage(&link{Link: &fakeLink{}, challenge: &wire.Message{Challenge: []byte("c")}})
 		}()
-		if msg.Proof != nil || msg.Text != "command may still run: old_1 (PID 9)" || msg.Token != "token" || len(msg.Nonce) != 32 {
+		if msg.Proof != nil || msg.Text != "command may still run: old_1 (PID 9)" || msg.Token != "token" ||
+			len(msg.Nonce) != 32 {
 			t.Errorf("hello %+v", msg)
 		}
 	})

@@ -67,7 +67,9 @@ func (f *sessionFixture) sendLaunch(node *fakeNode, num int) {
 	}
 	f.state.mu.Unlock()
 	if l != nil {
-		l.sendToWrapper(wire.Message{Type: wire.TypeLaunch, Launch: fmt.Sprintf("%020d", num), Runs: []wire.RunEntry{t.entry}})
+		l.sendToWrapper(wire.Message{
+			Type: wire.TypeLaunch, Launch: fmt.Sprintf("%020d", num), Runs: []wire.RunEntry{t.entry},
+		})
 	}
 }
 
@@ -140,7 +142,8 @@ func TestStandbyRunsLaunches(t *testing.T) {
 			t.Errorf("%d runs are still in memory", n)
 		}
 		f.waitForExit(t, 2*time.Minute)
-		if f.executor.executedCount() != 3 || handover.ready.Load() == 0 || handover.started.Load() != 0 || len(f.node("a").standbyLinks) != 0 {
+		if f.executor.executedCount() != 3 || handover.ready.Load() == 0 || handover.started.Load() != 0 ||
+			len(f.node("a").standbyLinks) != 0 {
 			t.Errorf("%d executions, %+v, %d wait", f.executor.executedCount(), handover, len(f.node("a").standbyLinks))
 		}
 	})
@@ -204,10 +207,24 @@ func TestStandbyHandover(t *testing.T) {
 		wantStarts  int32 // expected calls of Handover.Start
 		exitTimeout time.Duration
 	}{
-		"long command":            {runs: 1, wantStarts: 1, exitTimeout: time.Minute},
-		"program was replaced":    {change: func(handover *fakeHandover) { handover.replaced.Store(true) }, wantStarts: 1, exitTimeout: 10 * time.Second},
-		"program that can't wait": {change: func(handover *fakeHandover) { handover.replaced.Store(true) }, err: ErrNoSuccessor, wantStarts: 1, exitTimeout: 10 * time.Second},
-		"no successor comes":      {change: func(handover *fakeHandover) { handover.replaced.Store(true) }, err: errors.New("no memory"), wantStarts: 5, exitTimeout: 6 * time.Minute},
+		"long command": {runs: 1, wantStarts: 1, exitTimeout: time.Minute},
+		"program was replaced": {
+			change:      func(handover *fakeHandover) { handover.replaced.Store(true) },
+			wantStarts:  1,
+			exitTimeout: 10 * time.Second,
+		},
+		"program that can't wait": {
+			change:      func(handover *fakeHandover) { handover.replaced.Store(true) },
+			err:         ErrNoSuccessor,
+			wantStarts:  1,
+			exitTimeout: 10 * time.Second,
+		},
+		"no successor comes": {
+			change:      func(handover *fakeHandover) { handover.replaced.Store(true) },
+			err:         errors.New("no memory"),
+			wantStarts:  5,
+			exitTimeout: 6 * time.Minute,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

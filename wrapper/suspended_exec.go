@@ -43,7 +43,12 @@ func (e *processExecutor) startSuspended(params execParams) (*process, error) {
 		return nil, err
 	}
 	defer writer.Close()
-	attr := &os.ProcAttr{Dir: params.Dirs[0], Env: params.Env, Files: []*os.File{devNull, writer, writer}, Sys: &syscall.SysProcAttr{Setsid: true, Ptrace: true}}
+	attr := &os.ProcAttr{
+		Dir:   params.Dirs[0],
+		Env:   params.Env,
+		Files: []*os.File{devNull, writer, writer},
+		Sys:   &syscall.SysProcAttr{Setsid: true, Ptrace: true},
+	}
 	if acct := params.User; acct != nil && acct.NeedsSwitch {
 		attr.Sys.Credential = acct.credential()
 	}

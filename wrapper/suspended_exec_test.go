@@ -58,7 +58,8 @@ func TestPtraceAndChildStartIdenticalCommands(t *testing.T) {
 		traced, child := strings.Split(outputs["held"], "\n"), strings.Split(outputs["child"], "\n")
 		for i := range max(len(traced), len(child)) {
 			if i >= len(traced) || i >= len(child) || traced[i] != child[i] {
-				t.Fatalf("line %d: held:\n%s\nas a child:\n%s", i, strings.Join(traced[min(i, len(traced)):], "\n"), strings.Join(child[min(i, len(child)):], "\n"))
+				t.Fatalf("line %d: held:\n%s\nas a child:\n%s",
+					i, strings.Join(traced[min(i, len(traced)):], "\n"), strings.Join(child[min(i, len(child)):], "\n"))
 			}
 		}
 		if !strings.Contains(outputs["held"], "\n300\n") || !strings.Contains(outputs["held"], "TracerPid:\t0") {
@@ -231,7 +232,8 @@ func BenchmarkCPU(b *testing.B) {
 				spec.Command = "true"
 				machine := newTestMachine(b, "", spec)
 				if kind == identitySalt {
-					machine.args = append(machine.args, "--identity", kind, "--key", keyPath) // later flags override earlier ones
+					// later flags override earlier ones
+					machine.args = append(machine.args, "--identity", kind, "--key", keyPath)
 				}
 				run += measureCPU(func() {
 					machine.launch(b)

@@ -17,7 +17,8 @@ func TestStartUnitSetsOOMPolicy(t *testing.T) {
 		want   []string
 	}{
 		"new": {"", []string{withPolicy}},
-		"old": {`case "$*" in *OOMPolicy*) echo "unknown property" >&2; exit 1;; esac`, []string{withPolicy, withoutPolicy}},
+		"old": {`case "$*" in *OOMPolicy*) echo "unknown property" >&2; exit 1;; esac`,
+			[]string{withPolicy, withoutPolicy}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()

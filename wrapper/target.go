@@ -104,7 +104,13 @@ func (s *Session) findOrAddTarget(entry wire.RunEntry, launch string) *target {
 			return t
 		}
 	}
-	t := &target{entry: entry, launch: launch, secret: s.secret, windowOpenedAt: s.startedAt, window: time.Duration(entry.StartWindowMS) * time.Millisecond}
+	t := &target{
+		entry:          entry,
+		launch:         launch,
+		secret:         s.secret,
+		windowOpenedAt: s.startedAt,
+		window:         time.Duration(entry.StartWindowMS) * time.Millisecond,
+	}
 	// A standby wrapper uses a new secret for each run, so that the replicated state can distinguish two launches of
 	// the same run.
 	if s.standby != nil {
@@ -359,7 +365,14 @@ func (s *Session) onEnded(t *target, ev event) {
 	s.recordLogError(t, t.log.writeResult(ev, t.spec.Timeout))
 	t.phase = phaseFinal
 	t.finalAt = s.now
-	t.final = &wire.Message{Type: wire.TypeResult, AtMillis: ev.elapsedMS, Code: ev.code, Signal: ev.signal, Cause: ev.cause, Seq: t.output.frameBuffer.nextSeq}
+	t.final = &wire.Message{
+		Type:     wire.TypeResult,
+		AtMillis: ev.elapsedMS,
+		Code:     ev.code,
+		Signal:   ev.signal,
+		Cause:    ev.cause,
+		Seq:      t.output.frameBuffer.nextSeq,
+	}
 	t.final.Text = cmp.Or(describeTermination(ev, t.spec.Timeout), ev.text)
 	if t.orphaned {
 		t.finish()
