@@ -159,8 +159,8 @@ func runDetached(
 	// The process was started as /proc/self/exe, so ps and pgrep would show it as "exe".
 	_ = os.WriteFile("/proc/self/comm", []byte("sp_wrapper"), 0)
 	name := cmp.Or(opts.Launch, modeWait)
-	log := slog.New(slog.NewTextHandler(os.Stderr, nil)).With("component", "wrapper", "launch", name, "pid",
-		os.Getpid())
+	log := slog.New(slog.NewTextHandler(os.Stderr, nil)).
+		With("component", "wrapper", "launch", name, "pid", os.Getpid())
 	stop := make(chan os.Signal, 4)
 	// These signals are sent when the machine shuts down, and must not cause a result to be lost. They are handled
 	// rather than ignored, because commands would inherit ignored signals.

@@ -80,9 +80,9 @@ func newTestMachine(t testing.TB, tags string, specs ...saltpeter.Spec) *testMac
 		gateway: gateway, stateDir: filepath.Join(dir, "state"), bin: buildBinary(t, tags), env: os.Environ(),
 	}
 	machine.args = []string{
-		"launch", "--id", "20261123000000000000", "--machine", "m1", "--cluster", testCluster, "--urls", gateway.url,
-		"--token", "token",
-		"--pin", gateway.keyring.Pin().String(), "--identity", identityFile, "--key", key, "--state", machine.stateDir,
+		"launch", "--id", "20261123000000000000", "--machine", "m1", "--cluster", testCluster,
+		"--urls", gateway.url, "--token", "token", "--pin", gateway.keyring.Pin().String(),
+		"--identity", identityFile, "--key", key, "--state", machine.stateDir,
 	}
 	t.Cleanup(func() { machine.killAll() })
 	return machine
@@ -304,8 +304,10 @@ func TestCrashPoints(t *testing.T) {
 			log := filepath.Join(t.TempDir(), "crash.log")
 			machine.env = append(machine.env, "SP_CRASHPOINT="+point+":kill", "SP_CRASHLOG="+log)
 			machine.launch(t)
-			pollUntil(t, "the crash",
-				func() bool { b, _ := os.ReadFile(log); return bytes.HasPrefix(b, []byte(point+" 1 kill ")) })
+			pollUntil(t, "the crash", func() bool {
+				b, _ := os.ReadFile(log)
+				return bytes.HasPrefix(b, []byte(point+" 1 kill "))
+			})
 			machine.waitForExit(t)
 			if want == 1 {
 				pollUntil(t, "the command", func() bool { return countRuns(markerFile) == 1 })
@@ -353,8 +355,8 @@ func TestBinaryBudgets(t *testing.T) {
 	<-time.After(300 * time.Millisecond) // let memory use settle
 	rss := readMemoryStat(t, machine.pids()[0], "VmRSS")
 	t.Logf(
-		"file %.2f MB (budget %d), RSS %.1f MB, peak %.1f MB (budget %d), first process %v (budget %v, "+
-			"see BenchmarkStart)",
+		"file %.2f MB (budget %d), RSS %.1f MB, peak %.1f MB (budget %d), "+
+			"first process %v (budget %v, see BenchmarkStart)",
 		float64(info.Size())/1e6, maxBinarySize>>20, float64(rss)/1e6,
 		float64(readMemoryStat(t, machine.pids()[0], "VmHWM"))/1e6, maxRSS>>20, launchTime, maxLaunchTime)
 	if info.Size() > maxBinarySize {

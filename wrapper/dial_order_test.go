@@ -8,9 +8,8 @@ import (
 // Every wrapper dials the address from the job's configuration first, until that address rejects it. The nodes follow
 // in random order.
 func TestDialOrderPutsPreferredURLFirst(t *testing.T) {
-	preferred, nodes := "wss://lb:443/v1/wrapper", []string{
-		"wss://a:1/v1/wrapper", "wss://b:1/v1/wrapper", "wss://c:1/v1/wrapper",
-	}
+	preferred := "wss://lb:443/v1/wrapper"
+	nodes := []string{"wss://a:1/v1/wrapper", "wss://b:1/v1/wrapper", "wss://c:1/v1/wrapper"}
 	given, err := parseURLs("wss://lb:443,wss://lb:443,wss://a:1,wss://b:1,wss://c:1")
 	if err != nil {
 		t.Fatal(err)

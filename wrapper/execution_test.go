@@ -237,9 +237,8 @@ func TestExecutionDefaultsToAccountHome(t *testing.T) {
 
 func TestExecutionSwitchesUser(t *testing.T) {
 	testenv.RequireRoot(t)
-	spec := newSpec(
-		`id -u; id -g; id -G; echo $HOME $USER $LOGNAME $SHELL; grep -E '^(CapEff|Groups)' /proc/self/status | tr -d ` +
-			`'\t '`)
+	spec := newSpec(`id -u; id -g; id -G; echo $HOME $USER $LOGNAME $SHELL; ` +
+		`grep -E '^(CapEff|Groups)' /proc/self/status | tr -d '\t '`)
 	spec.User = "nobody"
 	ownGroups, err := os.Getgroups()
 	if err != nil {
@@ -313,8 +312,8 @@ func TestExecutionDeclinesAfterDeadline(t *testing.T) {
 		late      bool
 	}{{19 * time.Second, false}, {21 * time.Second, true}} {
 		marker := filepath.Join(t.TempDir(), "ran")
-		result := startTestExecution(t, newSpec("touch "+marker),
-			newTestExecutor(strconv.Itoa(int(tt.clockSkew.Milliseconds())))).wait(t)
+		executor := newTestExecutor(strconv.Itoa(int(tt.clockSkew.Milliseconds())))
+		result := startTestExecution(t, newSpec("touch "+marker), executor).wait(t)
 		_, err := os.Stat(marker)
 		ran := err == nil
 		if ran == tt.late || (result.declined != nil) != tt.late {

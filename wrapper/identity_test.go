@@ -159,9 +159,8 @@ func TestLaunchReportsUnreadableKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command(bin, "launch", "--id", "20261123000000000000", "--machine", "m", "--cluster", "c", "--urls",
-		"wss://a", "--token", "t",
-		"--pin", strings.Repeat("ab", 32), "--identity", "salt-key", "--key", key)
+	cmd := exec.Command(bin, "launch", "--id", "20261123000000000000", "--machine", "m", "--cluster", "c",
+		"--urls", "wss://a", "--token", "t", "--pin", strings.Repeat("ab", 32), "--identity", "salt-key", "--key", key)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	out, err := cmd.CombinedOutput()
 	want := "--key: " + key + " can't be read by user "

@@ -74,7 +74,8 @@ func setRlimits(pid int, rlimits []rlimit) error {
 func applyCgroupLimits(ctx context.Context, pid int, spec *saltpeter.Spec) error {
 	var properties [][]string
 	if maxBytes, ok := spec.Limits[saltpeter.LimitMemory]; ok {
-		properties = append(properties, []string{"MemoryMax", "t", strconv.FormatInt(maxBytes, 10)},
+		properties = append(properties,
+			[]string{"MemoryMax", "t", strconv.FormatInt(maxBytes, 10)},
 			[]string{"MemorySwapMax", "t", "0"})
 	}
 	if milliCPUs, ok := spec.Limits[saltpeter.LimitCPUs]; ok {

@@ -46,9 +46,7 @@ func TestPrepareAppliesLimitsAndSecrets(t *testing.T) {
 		Command: saltpeter.TooOldCommand,
 		Script:  `ulimit -n; ulimit -c; test "$PASSWORD" = swordfish && echo "it is $PASSWORD"`,
 		Secrets: map[string]saltpeter.Secret{"PASSWORD": {File: file}},
-		Limits: saltpeter.Limits{
-			"nofile": 77, "core": 0,
-		},
+		Limits:  saltpeter.Limits{"nofile": 77, "core": 0},
 	}
 	for name, executor := range map[string]*processExecutor{
 		"held":  {usePtrace: true, childCommand: selfChildCommand(), env: os.Environ()},

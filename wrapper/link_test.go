@@ -265,8 +265,8 @@ func writeEd25519Key(t testing.TB, dir string) (path string, public ed25519.Publ
 func TestParseOptions(t *testing.T) {
 	pin := strings.Repeat("ab", 32)
 	good := []string{
-		"--id", "20261123000000000000", "--machine", "m1", "--cluster", testCluster, "--urls",
-		"wss://a:8889, wss://b:8889/x", "--token", "-t", "--pin", pin,
+		"--id", "20261123000000000000", "--machine", "m1", "--cluster", testCluster,
+		"--urls", "wss://a:8889, wss://b:8889/x", "--token", "-t", "--pin", pin,
 	}
 	opts, err := ParseOptions(append(good, "--state", "rel"))
 	if err != nil {

@@ -64,8 +64,8 @@ func TestRootLockReplacesUntrustedFiles(t *testing.T) {
 			}
 			text, err := os.ReadFile(path)
 			info, err2 := os.Lstat(path)
-			if err := errors.Join(err, err2); err != nil || string(text) != fmt.Sprintln(os.Getpid()) ||
-				info.Mode() != 0o600 {
+			err = errors.Join(err, err2)
+			if err != nil || string(text) != fmt.Sprintln(os.Getpid()) || info.Mode() != 0o600 {
 				t.Errorf("the lock file holds %q, mode %v, %v", text, info.Mode(), err)
 			}
 			release()

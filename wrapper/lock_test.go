@@ -22,8 +22,8 @@ func runLockContender(args []string) int {
 	dir := args[0]
 	marker := args[1]
 	guard := args[2]
-	release, err := fileLocker{dir: dir, guardPath: guard}.Acquire(context.Background(),
-		newLockRequest("", "run-"+strconv.Itoa(os.Getpid()), "m"))
+	locker := fileLocker{dir: dir, guardPath: guard}
+	release, err := locker.Acquire(context.Background(), newLockRequest("", "run-"+strconv.Itoa(os.Getpid()), "m"))
 	if err != nil {
 		return 1
 	}
@@ -237,8 +237,8 @@ func TestAcquireRejectsLinks(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, path := range []string{soft, hard, dir} {
-		if _, err := tryAcquire(t, newLockRequest(path, "a_1", "m")); err == nil ||
-			errors.Is(err, context.DeadlineExceeded) {
+		_, err := tryAcquire(t, newLockRequest(path, "a_1", "m"))
+		if err == nil || errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("%s: got %v", filepath.Base(path), err)
 		}
 	}
@@ -337,8 +337,8 @@ func TestLockAndJournalOnFullDisk(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := tryAcquireWith(t, locker, newLockRequest("", "a_2", "m")); !errors.Is(err,
-			context.DeadlineExceeded) {
+		_, err = tryAcquireWith(t, locker, newLockRequest("", "a_2", "m"))
+		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("the lock is held, and another wrapper gets %v", err)
 		}
 		if err := j.Write(entry); err != nil {

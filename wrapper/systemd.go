@@ -79,8 +79,8 @@ func startUnitArgs(unit, pid string, extraProperties ...[]string) []string {
 		bus = "--user"
 	}
 	return slices.Concat([]string{
-		bus, "--quiet", "call", "org.freedesktop.systemd1", "/org/freedesktop/systemd1",
-		"org.freedesktop.systemd1.Manager",
+		bus, "--quiet", "call",
+		"org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager",
 		"StartTransientUnit", "ssa(sv)a(sa(sv))", unit, "fail",
 		strconv.Itoa(3 + len(extraProperties)), "Description", "s", "Saltpeter command", "PIDs", "au", "1", pid,
 		"After", "as", "1", "network.target",

@@ -122,8 +122,8 @@ func FuzzParse(f *testing.F) {
 	}
 	problems := []string{
 		notPlainText, setByCommandText, errExpansion.Error(), errReference.Error(), errTooLarge.Error(),
-		"has no line KEY=",
-		"has a NUL character", "is not valid shell syntax: check the quotes, and that comments begin with #",
+		"has no line KEY=", "has a NUL character",
+		"is not valid shell syntax: check the quotes, and that comments begin with #",
 		"may end the file before the variable is set, and commands are not run",
 	}
 	for i := range problems {
