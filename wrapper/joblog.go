@@ -133,15 +133,15 @@ func (l *jobLog) endOutput() error {
 // flushToJobLog moves the target's unacknowledged output to its job log. It is used for runs that are not in the
 // replicated state.
 func (s *Session) flushToJobLog(t *target) {
-	for t.output.ackedSeq < t.output.frameBuffer.nextSeq {
-		frame, nextSeq, err := t.output.readFrame(t.output.ackedSeq)
+	for t.output.AckedSeq() < t.output.NextSeq() {
+		frame, nextSeq, err := t.output.ReadFrame(t.output.AckedSeq())
 		if err != nil {
 			s.log.Warn("output is lost", "run", t.entry.Run, "err", err)
 		}
 		if err := t.log.writeOutput(frame); err != nil {
 			s.log.Warn("output of a run that the cluster does not know is lost", "run", t.entry.Run, "err", err)
 		}
-		t.output.ack(nextSeq)
+		t.output.Ack(nextSeq)
 	}
 }
 

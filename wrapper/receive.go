@@ -212,7 +212,7 @@ func (s *Session) onResumed(conn *targetConn, msg *wire.Message) {
 		conn.nextSeq = max(msg.Next, 1)
 		conn.ackedSeq = msg.Next
 		if t.output != nil {
-			t.output.ack(msg.Next)
+			t.output.Ack(msg.Next)
 		}
 		if msg.Kill {
 			s.onKill(t, time.Duration(msg.GraceMS)*time.Millisecond)
@@ -260,8 +260,8 @@ func (s *Session) onResumedUnstarted(conn *targetConn, msg *wire.Message, state 
 func (s *Session) onAck(conn *targetConn, msg *wire.Message) {
 	t := conn.target
 	if t.output != nil && msg.Next > 0 {
-		t.output.ack(msg.Next)
-		conn.ackedSeq = max(conn.ackedSeq, min(msg.Next, t.output.frameBuffer.nextSeq))
+		t.output.Ack(msg.Next)
+		conn.ackedSeq = max(conn.ackedSeq, min(msg.Next, t.output.NextSeq()))
 		conn.nextSeq = max(conn.nextSeq, conn.ackedSeq)
 	}
 	t.startedAcked = t.startedAcked || msg.Started
@@ -275,7 +275,7 @@ func (s *Session) onAck(conn *targetConn, msg *wire.Message) {
 // acknowledged that frame.
 func (s *Session) onExpect(l *link, conn *targetConn, msg *wire.Message) {
 	out := conn.target.output
-	if out == nil || msg.Next == 0 || msg.Next < conn.ackedSeq || msg.Next > out.frameBuffer.nextSeq {
+	if out == nil || msg.Next == 0 || msg.Next < conn.ackedSeq || msg.Next > out.NextSeq() {
 		return
 	}
 	conn.nextSeq = msg.Next

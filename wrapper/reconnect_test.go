@@ -10,6 +10,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/wire"
+	"github.com/syscollective/saltpeter/wrapper/internal/output"
 )
 
 // A node that has just lost the leader looks healthy when it is dialed, but accepts neither hello nor resume. As its
@@ -205,12 +206,12 @@ func TestSessionResumesAllRunsAfterDisconnect(t *testing.T) {
 func TestExpectRewindsOnlyOneRun(t *testing.T) {
 	l := &link{}
 	for range 2 {
-		out, err := newOutputBuffer(0, nil)
+		out, err := output.NewBuffer(0, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		out.write([]byte("x"), 0)
-		out.flush(0)
+		out.Write([]byte("x"), 0)
+		out.Flush(0)
 		l.addConn(&targetConn{target: &target{phase: phaseRunning, output: out}, nextSeq: 2})
 	}
 	s := &Session{current: l}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/wire"
+	"github.com/syscollective/saltpeter/wrapper/internal/output"
 )
 
 // phase is a target's stage on this machine. The order of the constants matters, because phases are compared.
@@ -56,7 +57,7 @@ type target struct {
 	log          *jobLog
 	startedAt    time.Time
 	pid          int
-	output       *outputBuffer
+	output       *output.Buffer
 	softTimedOut bool
 	logWarning   string
 
@@ -81,7 +82,7 @@ func (t *target) finish() {
 func (t *target) releaseResources() {
 	t.unlock()
 	if t.output != nil {
-		t.output.close()
+		t.output.Close()
 	}
 }
 
@@ -217,7 +218,7 @@ func (s *Session) stepTarget(t *target) {
 		}
 		s.wakeBy(t.lockedAckDeadline)
 	case phaseRunning:
-		if nextMS, ok := t.output.flush(t.elapsedMS(s.now)); ok {
+		if nextMS, ok := t.output.Flush(t.elapsedMS(s.now)); ok {
 			s.wakeBy(t.startedAt.Add(time.Duration(nextMS) * time.Millisecond))
 		}
 		if t.orphaned {
@@ -295,7 +296,7 @@ func (s *Session) startExecution(ctx context.Context, t *target) {
 	if t.spec.Heartbeat > 0 {
 		s.setHeartbeatInterval(t.spec.Heartbeat)
 	}
-	out, err := newOutputBuffer(t.spec.OutputLimit, s.deps.Temp)
+	out, err := output.NewBuffer(t.spec.OutputLimit, s.deps.Temp)
 	if err != nil {
 		s.log.Warn("no room for output on disk", "run", t.entry.Run, "err", err)
 	}
@@ -358,7 +359,7 @@ func (s *Session) onEnded(t *target, ev event) {
 		s.log.Warn("can't remove a finished command from the journal", "run", t.entry.Run, "err", ev.err)
 	}
 	t.unlock()
-	t.output.finish(ev.elapsedMS)
+	t.output.Finish(ev.elapsedMS)
 	if t.orphaned {
 		s.finishJobLog(t)
 	}
@@ -371,7 +372,7 @@ func (s *Session) onEnded(t *target, ev event) {
 		Code:     ev.code,
 		Signal:   ev.signal,
 		Cause:    ev.cause,
-		Seq:      t.output.frameBuffer.nextSeq,
+		Seq:      t.output.NextSeq(),
 	}
 	t.final.Text = cmp.Or(describeTermination(ev, t.spec.Timeout), ev.text)
 	if t.orphaned {
@@ -413,7 +414,7 @@ func (s *Session) recordLogError(t *target, err error) {
 }
 
 func (s *Session) onChunk(c chunk) {
-	c.target.output.write(c.data, c.elapsedMS)
+	c.target.output.Write(c.data, c.elapsedMS)
 	c.recycle <- c.data[:cap(c.data)]
 }
 

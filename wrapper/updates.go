@@ -38,7 +38,7 @@ func (s *Session) nextTargetUpdate(conn *targetConn) *outbound {
 			return item
 		}
 	}
-	allOutputSent := t.output == nil || t.pid == 0 || conn.nextSeq == t.output.frameBuffer.nextSeq
+	allOutputSent := t.output == nil || t.pid == 0 || conn.nextSeq == t.output.NextSeq()
 	if t.phase == phaseFinal && !conn.finalSent && allOutputSent {
 		conn.finalSent = true
 		return targetMessage(conn, *t.final)
@@ -70,11 +70,11 @@ func (s *Session) nextStatusUpdate(conn *targetConn) *outbound {
 func (s *Session) nextOutputFrame(conn *targetConn) *outbound {
 	out := conn.target.output
 	conn.nextSeq = max(conn.nextSeq, 1)
-	windowFull := conn.nextSeq > out.ackedSeq && conn.nextSeq-out.ackedSeq >= maxUnackedFrames
-	if conn.nextSeq >= out.frameBuffer.nextSeq || windowFull {
+	windowFull := conn.nextSeq > out.AckedSeq() && conn.nextSeq-out.AckedSeq() >= maxUnackedFrames
+	if conn.nextSeq >= out.NextSeq() || windowFull {
 		return nil
 	}
-	frame, nextSeq, err := out.readFrame(conn.nextSeq)
+	frame, nextSeq, err := out.ReadFrame(conn.nextSeq)
 	if err != nil {
 		s.log.Warn("output is lost", "run", conn.target.entry.Run, "err", err)
 	}

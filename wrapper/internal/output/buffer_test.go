@@ -1,4 +1,4 @@
-package wrapper
+package output
 
 import (
 	"bytes"
@@ -13,11 +13,17 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
+// outputGap records a skip frame: size bytes are missing after offset bytes of the collected output.
+type outputGap struct {
+	offset int
+	size   uint64
+}
+
 // collectFrames reads all frames from seq on, and checks their sequence numbers. It returns their data, and the gaps
 // that skip frames describe.
-func collectFrames(t rapid.TB, buf *outputBuffer, seq uint64) (data []byte, gaps []outputGap) {
-	for seq < buf.frameBuffer.nextSeq {
-		frame, nextSeq, err := buf.readFrame(seq)
+func collectFrames(t rapid.TB, buf *Buffer, seq uint64) (data []byte, gaps []outputGap) {
+	for seq < buf.NextSeq() {
+		frame, nextSeq, err := buf.ReadFrame(seq)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -58,18 +64,18 @@ func TestOutputAccountsForEveryByte(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		limit := rapid.Int64Range(1, 5000).Draw(t, "limit")
 		diskBroken := rapid.IntRange(0, 3).Draw(t, "disk") == 0
-		buf, _ := newOutputBuffer(limit, func() (*os.File, error) {
+		buf, _ := NewBuffer(limit, func() (*os.File, error) {
 			if diskBroken {
 				return nil, errors.New("no disk")
 			}
-			return createUnlinkedTemp(dir)
+			return os.CreateTemp(dir, "")
 		})
-		defer buf.close()
+		defer buf.Close()
 		buf.memoryLimit = rapid.SampledFrom([]int64{0, 100, 4000, 1 << 20}).Draw(t, "memory")
 		buf.spoolLimit = rapid.Int64Range(0, 2000).Draw(t, "spool")
 		lowMemory := buf.memoryLimit < 8000
 		seed := rapid.Uint64().Draw(t, "seed")
-		buf.frameBuffer.mergeThreshold = []int{mergeThreshold, 1, 3}[seed%3]
+		buf.mergeThreshold = []int{mergeThreshold, 1, 3}[seed%3]
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		var written, got []byte
 		var gaps []outputGap
@@ -83,11 +89,11 @@ func TestOutputAccountsForEveryByte(t *testing.T) {
 				for i := range b {
 					b[i] = byte(rnd.Uint32())
 				}
-				buf.write(b, atMS)
+				buf.Write(b, atMS)
 				written = append(written, b...)
 			case 2:
 				atMS += uint64(rnd.IntN(400))
-				if next, ok := buf.flush(atMS); ok && next <= atMS {
+				if next, ok := buf.Flush(atMS); ok && next <= atMS {
 					t.Fatalf("wants to be called again at %d, it is %d", next, atMS)
 				}
 			case 3:
@@ -97,18 +103,18 @@ func TestOutputAccountsForEveryByte(t *testing.T) {
 					gaps = append(gaps, outputGap{len(got) + gap.offset, gap.size})
 				}
 				got = append(got, data...)
-				seq = buf.frameBuffer.nextSeq
-				ackSeq = buf.ackedSeq + uint64(rnd.IntN(int(seq-buf.ackedSeq)+1))
-				frame, nextSeq, err := buf.readFrame(buf.ackedSeq)
-				if seq > buf.ackedSeq && (err != nil || nextSeq <= buf.ackedSeq || frame.Seq != buf.ackedSeq) {
-					t.Fatalf("number %d: %+v, %v", buf.ackedSeq, frame, err)
+				seq = buf.NextSeq()
+				ackSeq = buf.AckedSeq() + uint64(rnd.IntN(int(seq-buf.AckedSeq())+1))
+				frame, nextSeq, err := buf.ReadFrame(buf.AckedSeq())
+				if seq > buf.AckedSeq() && (err != nil || nextSeq <= buf.AckedSeq() || frame.Seq != buf.AckedSeq()) {
+					t.Fatalf("number %d: %+v, %v", buf.AckedSeq(), frame, err)
 				}
 				if rnd.IntN(2) == 0 {
-					buf.ack(ackSeq)
+					buf.Ack(ackSeq)
 				}
 			}
 		}
-		buf.finish(atMS)
+		buf.Finish(atMS)
 		data, newGaps := collectFrames(t, buf, seq)
 		for _, gap := range newGaps {
 			gaps = append(gaps, outputGap{len(got) + gap.offset, gap.size})
@@ -138,22 +144,22 @@ func TestOutputKeepsHeadAndTail(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()
-			buf, err := newOutputBuffer(int64(tt.limit), func() (*os.File, error) { return createUnlinkedTemp(dir) })
+			buf, err := NewBuffer(int64(tt.limit), func() (*os.File, error) { return os.CreateTemp(dir, "") })
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer buf.close()
+			defer buf.Close()
 			written := make([]byte, tt.total)
 			for i := range written {
 				written[i] = byte(i * 7 >> 3)
 			}
 			for rest := written; len(rest) > 0; {
 				n := min(len(rest), 50000)
-				buf.write(rest[:n], 0)
-				buf.flush(0)
+				buf.Write(rest[:n], 0)
+				buf.Flush(0)
 				rest = rest[n:]
 			}
-			buf.finish(1)
+			buf.Finish(1)
 			data, gaps := collectFrames(t, buf, 1)
 			skipped := assertOutputMatches(t, written, data, gaps)
 			half := tt.limit / 2
@@ -173,23 +179,23 @@ func TestOutputKeepsHeadAndTail(t *testing.T) {
 
 // The middle of the output is framed at no more than middleRate, and only up to half the limit.
 func TestOutputMiddleRate(t *testing.T) {
-	buf, err := newOutputBuffer(1<<20, nil)
+	buf, err := NewBuffer(1<<20, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	buf.write(make([]byte, 1<<19), 0)
-	buf.flush(0)
-	if buf.frameBuffer.nextSeq != 17 {
-		t.Fatalf("the first half is in %d frames", buf.frameBuffer.nextSeq-1)
+	buf.Write(make([]byte, 1<<19), 0)
+	buf.Flush(0)
+	if buf.NextSeq() != 17 {
+		t.Fatalf("the first half is in %d frames", buf.NextSeq()-1)
 	}
-	before := buf.frameBuffer.nextSeq
+	before := buf.NextSeq()
 	framed := func() (n int64) {
 		data, _ := collectFrames(t, buf, before)
 		return int64(len(data))
 	}
 	for atMS := uint64(1); atMS <= 20000; atMS++ {
-		buf.write(make([]byte, 1<<10), atMS) // 1 MB/s
-		buf.flush(atMS)
+		buf.Write(make([]byte, 1<<10), atMS) // 1 MB/s
+		buf.Flush(atMS)
 		if atMS == 4000 {
 			if got := framed(); got > 4*middleRate+middleBurst || got < 3*middleRate {
 				t.Errorf("%d bytes in 4 s", got)
@@ -199,29 +205,29 @@ func TestOutputMiddleRate(t *testing.T) {
 	if got := framed(); got != 1<<19 {
 		t.Errorf("%d bytes of the middle, want half the limit", got)
 	}
-	if _, ok := buf.flush(20001); ok {
+	if _, ok := buf.Flush(20001); ok {
 		t.Error("it wants to be called although nothing can be framed before the end")
 	}
 }
 
 // Occasional output is framed immediately, and continuous output five times per second.
 func TestOutputFlushInterval(t *testing.T) {
-	buf, err := newOutputBuffer(1<<20, nil)
+	buf, err := NewBuffer(1<<20, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for atMS := uint64(0); atMS < 1000; atMS += 10 {
-		buf.write([]byte("x"), atMS)
-		buf.flush(atMS)
+		buf.Write([]byte("x"), atMS)
+		buf.Flush(atMS)
 	}
-	if n := buf.frameBuffer.nextSeq - 1; n < 5 || n > 6 {
+	if n := buf.NextSeq() - 1; n < 5 || n > 6 {
 		t.Errorf("%d frames in a chatty second", n)
 	}
-	buf.flush(1500)
-	before := buf.frameBuffer.nextSeq
-	buf.write([]byte("y"), 2000)
-	buf.flush(2000)
-	if buf.frameBuffer.nextSeq != before+1 {
+	buf.Flush(1500)
+	before := buf.NextSeq()
+	buf.Write([]byte("y"), 2000)
+	buf.Flush(2000)
+	if buf.NextSeq() != before+1 {
 		t.Error("after a quiet while, output is not framed at once")
 	}
 }
@@ -231,17 +237,17 @@ func TestOutputFlushInterval(t *testing.T) {
 func TestOutputMergesSmallFrames(t *testing.T) {
 	dir := t.TempDir()
 	for name, memory := range map[string]int64{"in memory": maxMemoryBytes, "on disk": 0} {
-		buf, err := newOutputBuffer(0, func() (*os.File, error) { return createUnlinkedTemp(dir) })
+		buf, err := NewBuffer(0, func() (*os.File, error) { return os.CreateTemp(dir, "") })
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer buf.close()
+		defer buf.Close()
 		buf.memoryLimit = memory
 		var written []byte
 		for atMS := uint64(0); atMS < 24*3600*1000; atMS += 1000 {
-			buf.write([]byte{byte(atMS / 1000)}, atMS)
+			buf.Write([]byte{byte(atMS / 1000)}, atMS)
 			written = append(written, byte(atMS/1000))
-			buf.flush(atMS)
+			buf.Flush(atMS)
 		}
 		if maxFrames := mergeThreshold + len(written)/maxFrameSize + 1; len(buf.frames) > maxFrames {
 			t.Errorf("%s: %d frames for %d bytes of a day, want at most %d",
@@ -256,18 +262,18 @@ func TestOutputMergesSmallFrames(t *testing.T) {
 // When the spool is full, further output becomes a single skip frame. Output is kept again once an ack frees up space.
 func TestOutputSkipsWhenSpoolIsFull(t *testing.T) {
 	dir := t.TempDir()
-	buf, err := newOutputBuffer(1<<30, func() (*os.File, error) { return createUnlinkedTemp(dir) })
+	buf, err := NewBuffer(1<<30, func() (*os.File, error) { return os.CreateTemp(dir, "") })
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer buf.close()
+	defer buf.Close()
 	buf.memoryLimit, buf.spoolLimit = 2*maxFrameSize, 3*maxFrameSize
 	var written []byte
 	writeFrames := func(n int) {
 		for range n {
 			b := bytes.Repeat([]byte{byte(len(written) >> 15)}, maxFrameSize)
 			written = append(written, b...)
-			buf.write(b, 1)
+			buf.Write(b, 1)
 		}
 	}
 	writeFrames(10)
@@ -275,8 +281,8 @@ func TestOutputSkipsWhenSpoolIsFull(t *testing.T) {
 		t.Fatalf("%d frames are kept, the last covers %d", len(buf.frames), buf.frames[len(buf.frames)-1].covers)
 	}
 	first, gaps := collectFrames(t, buf, 1)
-	next := buf.frameBuffer.nextSeq
-	buf.ack(next)
+	next := buf.NextSeq()
+	buf.Ack(next)
 	writeFrames(4)
 	second, laterGaps := collectFrames(t, buf, next)
 	if len(laterGaps) != 0 || len(second) != 4*maxFrameSize {
@@ -287,19 +293,19 @@ func TestOutputSkipsWhenSpoolIsFull(t *testing.T) {
 
 func TestOutputSkipsUnreadableSpool(t *testing.T) {
 	dir := t.TempDir()
-	buf, err := newOutputBuffer(1<<30, func() (*os.File, error) { return createUnlinkedTemp(dir) })
+	buf, err := NewBuffer(1<<30, func() (*os.File, error) { return os.CreateTemp(dir, "") })
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer buf.close()
+	defer buf.Close()
 	buf.memoryLimit = 0
-	buf.write(make([]byte, maxFrameSize), 0)
+	buf.Write(make([]byte, maxFrameSize), 0)
 	buf.spool.Close()
-	frame, nextSeq, err := buf.readFrame(1)
+	frame, nextSeq, err := buf.ReadFrame(1)
 	if err == nil || frame.Kind != wire.FrameSkip || frame.Skipped != maxFrameSize || nextSeq != 2 {
 		t.Errorf("frame %+v, %v", frame, err)
 	}
-	if again, _, err := buf.readFrame(1); err != nil || again.Kind != wire.FrameSkip || again.Skipped != maxFrameSize {
+	if again, _, err := buf.ReadFrame(1); err != nil || again.Kind != wire.FrameSkip || again.Skipped != maxFrameSize {
 		t.Errorf("again: %+v, %v", again, err)
 	}
 }
@@ -307,15 +313,15 @@ func TestOutputSkipsUnreadableSpool(t *testing.T) {
 func BenchmarkOutput(b *testing.B) {
 	p := make([]byte, 32<<10)
 	b.SetBytes(int64(len(p)))
-	buf, err := newOutputBuffer(1<<20, nil)
+	buf, err := NewBuffer(1<<20, nil)
 	if err != nil {
 		b.Fatal(err)
 	}
 	start := time.Now()
 	for b.Loop() {
 		atMS := uint64(time.Since(start).Milliseconds())
-		buf.write(p, atMS)
-		buf.flush(atMS)
-		buf.ack(buf.frameBuffer.nextSeq)
+		buf.Write(p, atMS)
+		buf.Flush(atMS)
+		buf.Ack(buf.NextSeq())
 	}
 }

@@ -1,19 +1,24 @@
-package wrapper
+// Package output buffers a command's output in the wrapper until the cluster has acknowledged it.
+//
+// A [Buffer] splits the output into numbered frames, enforces the job's output limit, and keeps the frames in memory
+// or in a temporary file so that they can be sent again. Writing never waits for the cluster: output that can't be
+// kept is counted and reported in a skip frame. The package starts no goroutines.
+package output
 
 import (
 	"os"
 )
 
 const (
-	maxFrameSize       = 32 << 10 // bytes of payload in one frame
-	flushIntervalMS    = 200      // minimum time between frames that are not full
-	middleRate         = 64 << 10 // bytes per second at which the middle of long output is sent
-	middleBurst        = 16 << 10
-	defaultOutputLimit = 1 << 20
+	maxFrameSize    = 32 << 10 // bytes of payload in one frame
+	flushIntervalMS = 200      // minimum time between frames that are not full
+	middleRate      = 64 << 10 // bytes per second at which the middle of long output is sent
+	middleBurst     = 16 << 10
+	defaultLimit    = 1 << 20
 )
 
-// outputBuffer splits a command's output into numbered frames, and enforces the job's output limit. It belongs to the
-// session's loop. It has no clock, so callers pass all times as milliseconds since the command started.
+// Buffer splits a command's output into numbered frames, and enforces the job's output limit. It is not safe for
+// concurrent use. It has no clock, so callers pass all times as milliseconds since the command started.
 //
 // The head of the output, up to half the limit, is framed without a rate limit. The rest passes through a tail buffer
 // whose size is also half the limit. The middle of the output is framed from that buffer at middleRate, until another
@@ -21,7 +26,7 @@ const (
 // counted and reported in a skip frame. When the command ends, the rest of the buffer is framed.
 //
 // So output up to the limit is complete, and at most 1.5 times the limit is framed.
-type outputBuffer struct {
+type Buffer struct {
 	*frameBuffer
 	tail *tailBuffer
 
@@ -37,15 +42,16 @@ type outputBuffer struct {
 	finished    bool
 }
 
-// newOutputBuffer returns a buffer with the given output limit in bytes. An error only needs to be logged: the returned
-// buffer still works, but keeps less output.
-func newOutputBuffer(limit int64, createTemp func() (*os.File, error)) (*outputBuffer, error) {
+// NewBuffer returns a buffer with the given output limit in bytes, or 1 MiB if limit is not positive. createTemp
+// provides files for output that doesn't fit in memory. An error only needs to be logged: the returned buffer still
+// works, but keeps less output.
+func NewBuffer(limit int64, createTemp func() (*os.File, error)) (*Buffer, error) {
 	if limit <= 0 {
-		limit = defaultOutputLimit
+		limit = defaultLimit
 	}
 	half := limit / 2
 	tail, err := newTailBuffer(max(half, 1), createTemp)
-	return &outputBuffer{
+	return &Buffer{
 		frameBuffer: newFrameBuffer(createTemp),
 		tail:        tail,
 		headLeft:    limit - half,
@@ -54,14 +60,14 @@ func newOutputBuffer(limit int64, createTemp func() (*os.File, error)) (*outputB
 	}, err
 }
 
-// close closes the temporary files. Either of them may be nil.
-func (b *outputBuffer) close() {
+// Close closes the temporary files. Either of them may be nil.
+func (b *Buffer) Close() {
 	b.tail.file.Close()
 	b.spool.Close()
 }
 
-// write adds output that the command wrote at atMS. It does not retain p.
-func (b *outputBuffer) write(p []byte, atMS uint64) {
+// Write adds output that the command wrote at atMS. It does not retain p.
+func (b *Buffer) Write(p []byte, atMS uint64) {
 	for len(p) > 0 && b.headLeft > 0 {
 		if len(b.pending) == 0 {
 			b.pendingAtMS = atMS
@@ -81,9 +87,9 @@ func (b *outputBuffer) write(p []byte, atMS uint64) {
 	}
 }
 
-// flush frames the output that is due at atMS. It returns the time at which to call it again, or false if no output is
+// Flush frames the output that is due at atMS. It returns the time at which to call it again, or false if no output is
 // waiting for a later flush.
-func (b *outputBuffer) flush(atMS uint64) (nextMS uint64, ok bool) {
+func (b *Buffer) Flush(atMS uint64) (nextMS uint64, ok bool) {
 	if len(b.pending) == 0 && (b.tail.len() == 0 || b.middleLeft <= 0) {
 		return 0, false
 	}
@@ -104,8 +110,8 @@ func (b *outputBuffer) flush(atMS uint64) (nextMS uint64, ok bool) {
 	return b.nextFlushMS, true
 }
 
-// finish frames all remaining output. It is called when the command has ended.
-func (b *outputBuffer) finish(atMS uint64) {
+// Finish frames all remaining output. It is called when the command has ended.
+func (b *Buffer) Finish(atMS uint64) {
 	if b.finished {
 		return
 	}
@@ -119,7 +125,7 @@ func (b *outputBuffer) finish(atMS uint64) {
 }
 
 // refillTokens adds the tokens that have accrued since the last refill, up to middleBurst.
-func (b *outputBuffer) refillTokens(atMS uint64) {
+func (b *Buffer) refillTokens(atMS uint64) {
 	if atMS > b.lastRefillMS {
 		gain := int64(min(atMS-b.lastRefillMS, 1<<20)) * middleRate
 		b.tokens = min(b.tokens+gain, middleBurst*1000)
@@ -127,7 +133,7 @@ func (b *outputBuffer) refillTokens(atMS uint64) {
 	}
 }
 
-func (b *outputBuffer) flushPending(atMS uint64) {
+func (b *Buffer) flushPending(atMS uint64) {
 	if len(b.pending) == 0 {
 		return
 	}
@@ -138,7 +144,7 @@ func (b *outputBuffer) flushPending(atMS uint64) {
 
 // flushTail frames the n oldest bytes of the tail buffer, after a skip frame for any bytes that were dropped before
 // them.
-func (b *outputBuffer) flushTail(n int64, atMS uint64) {
+func (b *Buffer) flushTail(n int64, atMS uint64) {
 	for n > 0 {
 		if b.dropped > 0 {
 			b.addSkip(uint64(b.dropped), b.tail.writeTime(b.tail.begin))

@@ -1,4 +1,4 @@
-package wrapper
+package output
 
 import (
 	"fmt"
@@ -28,7 +28,7 @@ type frameBuffer struct {
 	frames   []bufferedFrame // in order; frames[0] covers the lowest unacknowledged sequence number
 	nextSeq  uint64          // sequence number of the next new frame, starting at 1
 	ackedSeq uint64          // all lower sequence numbers are in the replicated state
-	sentSeq  uint64          // all lower frames were returned by readFrame, and must not change
+	sentSeq  uint64          // all lower frames were returned by ReadFrame, and must not change
 
 	memoryBytes   int64
 	spool         *os.File
@@ -64,6 +64,12 @@ func newFrameBuffer(createTemp func() (*os.File, error)) *frameBuffer {
 		sentSeq:        1,
 	}
 }
+
+// NextSeq returns the sequence number that the next new frame will get. The first frame has number 1.
+func (b *frameBuffer) NextSeq() uint64 { return b.nextSeq }
+
+// AckedSeq returns the lowest sequence number that has not been acknowledged.
+func (b *frameBuffer) AckedSeq() uint64 { return b.ackedSeq }
 
 // addOutput adds data as an output frame, and may retain the slice. If there is no space for the data, it is dropped
 // and counted in a skip frame.
@@ -171,8 +177,8 @@ func (b *frameBuffer) appendToSpool(data []byte) bool {
 	return true
 }
 
-// ack discards all frames with sequence numbers below nextSeq.
-func (b *frameBuffer) ack(nextSeq uint64) {
+// Ack discards all frames with sequence numbers below nextSeq.
+func (b *frameBuffer) Ack(nextSeq uint64) {
 	nextSeq = min(nextSeq, b.nextSeq)
 	n := 0
 	for n < len(b.frames) && b.frames[n].seq+b.frames[n].covers <= nextSeq {
@@ -195,10 +201,10 @@ func (b *frameBuffer) ack(nextSeq uint64) {
 	}
 }
 
-// readFrame returns the frame for seq, which must be below b.nextSeq, and the sequence number that follows the frame.
+// ReadFrame returns the frame for seq, which must be below NextSeq, and the sequence number that follows the frame.
 // If the frame was already discarded, it returns a skip frame that reaches up to the oldest frame that is kept. If the
 // spool file can't be read, it returns a skip frame along with the error.
-func (b *frameBuffer) readFrame(seq uint64) (wire.Frame, uint64, error) {
+func (b *frameBuffer) ReadFrame(seq uint64) (wire.Frame, uint64, error) {
 	i := sort.Search(len(b.frames), func(i int) bool { return b.frames[i].seq+b.frames[i].covers > seq })
 	if i == len(b.frames) || b.frames[i].seq > seq {
 		nextSeq := b.nextSeq
