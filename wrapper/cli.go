@@ -17,6 +17,8 @@ import (
 
 	"github.com/syscollective/saltpeter/internal/dnscache"
 	"github.com/syscollective/saltpeter/internal/fileutil"
+	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
+	"github.com/syscollective/saltpeter/wrapper/internal/runfiles"
 )
 
 // The modes of sp_wrapper, which its first argument selects.
@@ -66,7 +68,7 @@ func Main(args []string, version string, streams Streams, compose func(Parts) Pa
 	case modeWaiting:
 		err = runDetached(args[2:], version, parseWaitArgs, compose)
 	case modeChild:
-		return runChild(bootTime)
+		return runChild(procfs.BootTime)
 	case modeCheck:
 		err = runCheck(args[2:], version, streams)
 	case modeVersion:
@@ -169,7 +171,7 @@ func runDetached(
 	if err != nil {
 		host = opts.Machine
 	}
-	currentBootID := bootID()
+	currentBootID := procfs.BootID()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	executor := &processExecutor{
@@ -180,7 +182,7 @@ func runDetached(
 		unitReady:     moveToOwnUnit(ctx, name, log),
 		saltConfigDir: saltConfigDirForKey(opts.SaltKey),
 	}
-	journal := newFileJournal(opts.State, currentBootID)
+	journal := runfiles.NewFileJournal(opts.State, currentBootID)
 	var handover Handover
 	if opts.Waits {
 		handover = newProcessHandover(opts.programPath, opts.successorArgs, opts.readyFD)
@@ -190,10 +192,10 @@ func runDetached(
 	defer dnsCache.Close()
 	parts := Parts{
 		Dialer:     newDialer(opts.Pin).withDNSCache(dnsCache),
-		Locker:     fileLocker{dir: opts.LockDir, guardPath: opts.LockGuard, reserve: journal.reserve},
+		Locker:     runfiles.NewFileLocker(opts.LockDir, opts.LockGuard, journal),
 		Journal:    journal,
 		Executor:   executor,
-		Boot:       bootTime,
+		Boot:       procfs.BootTime,
 		Temp:       func() (*os.File, error) { return createUnlinkedTemp(opts.State) },
 		Stop:       stop,
 		Gateways:   newGatewaysFile(opts.State),

@@ -17,6 +17,8 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/wire"
+	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
+	"github.com/syscollective/saltpeter/wrapper/internal/runfiles"
 )
 
 // Resource budgets for a release build of sp_wrapper.
@@ -110,7 +112,7 @@ func (m *testMachine) pids() (pids []int) {
 			continue
 		}
 		cmdline, err := os.ReadFile(filepath.Join("/proc", entry.Name(), "cmdline"))
-		if stat, statErr := readStat(pid); err == nil && statErr == nil && !stat.isDead() &&
+		if err == nil && procfs.IsAlive(pid, 0) &&
 			bytes.Contains(cmdline, []byte("\x00"+modeRun+"\x00")) && bytes.Contains(cmdline, []byte(m.stateDir)) {
 			pids = append(pids, pid)
 		}
@@ -224,10 +226,10 @@ func TestBinaryDetectsOrphanedCommand(t *testing.T) {
 	machine.killAll()
 	// waitForExit would return too early, because a dying process loses its command line before it counts as dead.
 	pollUntil(t, "the wrapper's end", func() bool {
-		return !slices.ContainsFunc(wrappers, func(pid int) bool { return processAlive(pid, 0) })
+		return !slices.ContainsFunc(wrappers, func(pid int) bool { return procfs.IsAlive(pid, 0) })
 	})
-	orphans, err := newFileJournal(machine.stateDir, bootID()).Orphans()
-	if err != nil || len(orphans) != 1 || !processAlive(orphans[0].PID, orphans[0].Start) {
+	orphans, err := runfiles.NewFileJournal(machine.stateDir, procfs.BootID()).Orphans()
+	if err != nil || len(orphans) != 1 || !procfs.IsAlive(orphans[0].PID, orphans[0].Start) {
 		t.Fatalf("orphans %+v, %v", orphans, err)
 	}
 	defer syscall.Kill(-orphans[0].PID, syscall.SIGKILL)
@@ -246,7 +248,7 @@ func TestBinaryDetectsOrphanedCommand(t *testing.T) {
 		t.Errorf("updates of the next run %v, final update of the first %+v", target.updates, old.final)
 	}
 	_ = syscall.Kill(-orphans[0].PID, syscall.SIGKILL)
-	pollUntil(t, "the command's end", func() bool { return !processAlive(orphans[0].PID, orphans[0].Start) })
+	pollUntil(t, "the command's end", func() bool { return !procfs.IsAlive(orphans[0].PID, orphans[0].Start) })
 	machine.gateway.node.state.mu.Lock()
 	next.state = saltpeter.Launched
 	next.updates = nil
@@ -329,8 +331,8 @@ func TestCrashPoints(t *testing.T) {
 			if len(pids) != 1 {
 				return false
 			}
-			stat, err := readStat(pids[0])
-			return err == nil && stat.state == 'T'
+			stat, err := procfs.ReadStat(pids[0])
+			return err == nil && stat.State == 'T'
 		})
 		if machine.firstTarget().final != nil {
 			t.Error("the result was sent before the stop")

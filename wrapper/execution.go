@@ -11,6 +11,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/wire"
+	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
 const (
@@ -175,8 +176,8 @@ func (e *execution) cpuTime(proc Process) time.Duration {
 	if _, limited := e.spec.Limits["cpu"]; !limited {
 		return 0
 	}
-	stat, _ := readStat(proc.PID())
-	return stat.cpuTime
+	stat, _ := procfs.ReadStat(proc.PID())
+	return stat.CPUTime
 }
 
 // removeJournalEntry removes the command from the journal. It stores any error in ev, for logging.

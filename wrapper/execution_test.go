@@ -18,6 +18,8 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 	"github.com/syscollective/saltpeter/internal/wire"
+	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
+	"github.com/syscollective/saltpeter/wrapper/internal/runfiles"
 )
 
 // executionResult collects the events and output of an execution.
@@ -66,13 +68,13 @@ func startTestExecution(t *testing.T, spec *saltpeter.Spec, executor Executor) *
 	h.execution = &execution{
 		target:   &target{},
 		spec:     spec,
-		deadline: bootTime() + saltpeter.MaxExecWithin,
-		journal:  newFileJournal(stateDir, bootID()),
+		deadline: procfs.BootTime() + saltpeter.MaxExecWithin,
+		journal:  runfiles.NewFileJournal(stateDir, procfs.BootID()),
 		executor: executor,
 		events:   events,
 		chunks:   chunks,
 		kills:    make(chan time.Duration, 1),
-		entry:    Entry{Run: spec.Run, RunNum: 1, Job: spec.Job, BootID: bootID()},
+		entry:    Entry{Run: spec.Run, RunNum: 1, Job: spec.Job, BootID: procfs.BootID()},
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
@@ -125,6 +127,12 @@ func (h *executionHarness) wait(t *testing.T) *executionResult {
 func runTestExecution(t *testing.T, spec *saltpeter.Spec) *executionResult {
 	t.Helper()
 	return startTestExecution(t, spec, newTestExecutor()).wait(t)
+}
+
+// journalFiles returns the paths of the journal entries in a state directory.
+func journalFiles(stateDir string) []string {
+	files, _ := filepath.Glob(filepath.Join(stateDir, "journal", "*.json")) // fails only for a malformed pattern
+	return files
 }
 
 func TestExecutionExitCodeAndOutput(t *testing.T) {
@@ -334,7 +342,7 @@ func TestExecFailsIfChildDied(t *testing.T) {
 	defer p.Close()
 	p.SignalAll(9)
 	p.Wait()
-	if err := p.Exec(bootTime() + saltpeter.MaxExecWithin); err == nil {
+	if err := p.Exec(procfs.BootTime() + saltpeter.MaxExecWithin); err == nil {
 		t.Error("a dead child is taken for a command")
 	}
 	p.Reap()
@@ -361,7 +369,7 @@ func TestExecInterpretsChildStatus(t *testing.T) {
 			defer p.Reap()
 			defer p.Close()
 			got := ""
-			if err := p.Exec(bootTime() + saltpeter.MaxExecWithin); err != nil {
+			if err := p.Exec(procfs.BootTime() + saltpeter.MaxExecWithin); err != nil {
 				got = err.Error()
 			}
 			if got != tt.want {
@@ -416,7 +424,7 @@ func TestExecutionTimeoutAndKill(t *testing.T) {
 			if result.ended.cause != tt.cause || result.ended.code != tt.code || result.out.String() != tt.out {
 				t.Errorf("cause %s code %d output %q", result.ended.cause, result.ended.code, result.out.String())
 			}
-			if len(sessionGroups(result.started.pid)) > 0 {
+			if len(procfs.SessionGroups(result.started.pid)) > 0 {
 				t.Error("something of it is left")
 			}
 			if d := time.Duration(result.ended.elapsedMS) * time.Millisecond; d > slowHostTimeout {
@@ -436,7 +444,7 @@ func TestKillKeepsGracePeriodOfTimeout(t *testing.T) {
 			}
 			return 137
 		}
-		h := startTestExecution(t, spec, &fakeExecutor{script: ignoreSIGTERM, boot: bootTime})
+		h := startTestExecution(t, spec, &fakeExecutor{script: ignoreSIGTERM, boot: procfs.BootTime})
 		<-h.started
 		time.Sleep(25 * time.Second)
 		h.execution.kill(0)
@@ -506,7 +514,7 @@ func TestExecutionWithoutWaitForChildren(t *testing.T) {
 	if result.totalBytes != 60000 {
 		t.Errorf("%d bytes arrived, want all that lay in the pipe", result.totalBytes)
 	}
-	if len(sessionGroups(result.started.pid)) == 0 {
+	if len(procfs.SessionGroups(result.started.pid)) == 0 {
 		t.Error("the child was ended too")
 	}
 	(&process{proc: &os.Process{Pid: result.started.pid}}).SignalAll(9)
@@ -611,7 +619,7 @@ func BenchmarkExec(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		if err := p.Exec(bootTime() + saltpeter.MaxExecWithin); err != nil {
+		if err := p.Exec(procfs.BootTime() + saltpeter.MaxExecWithin); err != nil {
 			b.Fatal(fmt.Errorf("exec: %w", err))
 		}
 		p.Wait()

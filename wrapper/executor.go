@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
 // Executor starts the processes that run commands.
@@ -199,13 +200,13 @@ func (e *processExecutor) startChild(params execParams) (Process, error) {
 		return nil, fmt.Errorf("start child: %w", startErr)
 	}
 	p.proc = proc
-	stat, statErr := readStat(proc.Pid)
+	stat, statErr := procfs.ReadStat(proc.Pid)
 	if statErr != nil {
 		p.Close()
 		p.Reap()
 		return nil, fmt.Errorf("read child's start time: %w", statErr)
 	}
-	p.startTime = stat.startTime
+	p.startTime = stat.StartTime
 	return p, nil
 }
 
@@ -358,7 +359,7 @@ func (p *process) Wait() {
 // timeout(1) create additional groups.
 func (p *process) SignalAll(sig syscall.Signal) {
 	_ = syscall.Kill(-p.proc.Pid, sig)
-	for _, group := range sessionGroups(p.proc.Pid) {
+	for _, group := range procfs.SessionGroups(p.proc.Pid) {
 		if group != p.proc.Pid {
 			_ = syscall.Kill(-group, sig)
 		}
@@ -366,7 +367,7 @@ func (p *process) SignalAll(sig syscall.Signal) {
 }
 
 // AnyAlive implements Process.
-func (p *process) AnyAlive() bool { return len(sessionGroups(p.proc.Pid)) > 0 }
+func (p *process) AnyAlive() bool { return len(procfs.SessionGroups(p.proc.Pid)) > 0 }
 
 // Reap implements Process.
 func (p *process) Reap() syscall.WaitStatus {

@@ -111,6 +111,11 @@ type fakeJournal struct {
 	err     error
 }
 
+// targetRefOf returns the target that a journal entry belongs to.
+func targetRefOf(e Entry) saltpeter.TargetRef {
+	return saltpeter.TargetRef{Run: e.RunNum, Target: e.Target}
+}
+
 func (j *fakeJournal) Write(e Entry) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -118,14 +123,14 @@ func (j *fakeJournal) Write(e Entry) error {
 		return j.err
 	}
 	j.writes++
-	j.entries[e.ref()] = e
+	j.entries[targetRefOf(e)] = e
 	return nil
 }
 
 func (j *fakeJournal) Remove(e Entry) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	delete(j.entries, e.ref())
+	delete(j.entries, targetRefOf(e))
 	return nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
 // runAndReadOutput runs a command with executor, and returns its output.
@@ -20,7 +21,7 @@ func runAndReadOutput(t *testing.T, executor *processExecutor, spec *saltpeter.S
 	}
 	defer p.Reap()
 	defer p.Close()
-	if err := p.Exec(bootTime() + time.Minute); err != nil {
+	if err := p.Exec(procfs.BootTime() + time.Minute); err != nil {
 		return "", err
 	}
 	out, err := io.ReadAll(processReader{p})

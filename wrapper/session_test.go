@@ -593,7 +593,7 @@ func TestSessionStartsNothingWhenRejected(t *testing.T) {
 		{"another wrapper won", func(f *sessionFixture) { f.state.targets[0].state = saltpeter.Granted }, ""},
 		{"the lock is held", func(f *sessionFixture) {
 			f.state.targets[0].entry.AllowOverlap = false
-			f.locker.err = &HeldError{"job", 7}
+			f.locker.err = &HeldError{Job: "job", PID: 7}
 		}, wire.TypeLocked},
 		{"the same run has the lock", func(f *sessionFixture) {
 			f.state.targets[0].entry.AllowOverlap = false
@@ -677,7 +677,7 @@ func TestSessionResumesLostGrantAfterRejection(t *testing.T) {
 func TestSessionSkipsLockIfOverlapAllowed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
-		f.locker.err = &HeldError{"job", 7}
+		f.locker.err = &HeldError{Job: "job", PID: 7}
 		f.journal.orphans = []Entry{{Run: "job_0", Job: "job", PID: 9}}
 		f.start(t)
 		f.waitForExit(t, time.Minute)

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
 // suspendedExec controls a command that ptrace has stopped before its first instruction. The command already has a PID
@@ -111,7 +113,7 @@ func (p *process) runTracer(params execParams, attr *os.ProcAttr, started chan<-
 	switch {
 	case !ok:
 		_ = proc.Kill()
-	case bootTime() > deadline:
+	case procfs.BootTime() > deadline:
 		// This is the last deadline check before the command runs.
 		_ = proc.Kill()
 		p.suspended.done <- ErrTooLate
@@ -158,8 +160,8 @@ func (p *process) awaitStop(oomScore string) error {
 		// A wrong OOM score must not prevent the run.
 		_ = os.WriteFile("/proc/"+strconv.Itoa(p.proc.Pid)+"/oom_score_adj", []byte(oomScore), 0)
 	}
-	stat, err := readStat(p.proc.Pid)
-	p.startTime = stat.startTime
+	stat, err := procfs.ReadStat(p.proc.Pid)
+	p.startTime = stat.StartTime
 	return err
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
+	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
 // executorsByMode returns an executor for each way of making a command wait: "held" uses ptrace, and "child" uses a
@@ -91,13 +92,13 @@ func TestSuspendedCommandRunsOnlyAfterExec(t *testing.T) {
 		action func(Process) error
 		runs   bool
 	}{
-		{"let go", func(p Process) error { return p.Exec(bootTime() + time.Minute) }, true},
-		{"too late", func(p Process) error { return p.Exec(bootTime() - 1) }, false},
+		{"let go", func(p Process) error { return p.Exec(procfs.BootTime() + time.Minute) }, true},
+		{"too late", func(p Process) error { return p.Exec(procfs.BootTime() - 1) }, false},
 		{"given up", func(p Process) error { p.Close(); return ErrTooLate }, false},
 		{"killed meanwhile", func(p Process) error {
 			p.SignalAll(syscall.SIGKILL)
 			p.Wait()
-			return p.Exec(bootTime() + time.Minute)
+			return p.Exec(procfs.BootTime() + time.Minute)
 		}, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -110,7 +111,7 @@ func TestSuspendedCommandRunsOnlyAfterExec(t *testing.T) {
 			if p.(*process).suspended == nil {
 				testenv.Missing(t, "permission to use ptrace")
 			}
-			if stat, err := readStat(p.PID()); err != nil || stat.state != 't' || stat.startTime != p.Start() {
+			if stat, err := procfs.ReadStat(p.PID()); err != nil || stat.State != 't' || stat.StartTime != p.Start() {
 				t.Errorf("it is %+v, %v", stat, err)
 			}
 			if err := tt.action(p); (err == nil) != tt.runs {

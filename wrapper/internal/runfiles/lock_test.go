@@ -1,4 +1,4 @@
-package wrapper
+package runfiles
 
 import (
 	"context"
@@ -11,9 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
-	"github.com/syscollective/saltpeter/internal/test/testenv"
+	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
 // runLockContender is the main function of a process that acquires a lock, creates a marker file while it holds the
@@ -86,7 +84,7 @@ func tryAcquire(t *testing.T, req LockRequest) (func(), error) {
 	return tryAcquireWith(t, fileLocker{}, req)
 }
 
-func tryAcquireWith(t *testing.T, locker fileLocker, req LockRequest) (func(), error) {
+func tryAcquireWith(t *testing.T, locker Locker, req LockRequest) (func(), error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
@@ -174,7 +172,7 @@ func TestAcquireExistingLockFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = sleeper.Process.Kill(); _ = sleeper.Wait() }()
-	stat, err := readStat(sleeper.Process.Pid)
+	stat, err := procfs.ReadStat(sleeper.Process.Pid)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -188,9 +186,9 @@ func TestAcquireExistingLockFile(t *testing.T) {
 		{"a living process, as the Python program writes it", fmt.Sprintf("%d\n", pid), "", true},
 		{"a living process without the end of the line", strconv.Itoa(pid), "", true},
 		{"a living process with its start time", fmt.Sprintf("%d\n", pid),
-			fmt.Sprintf("%d\nr_1\nm\n%d\n", pid, stat.startTime), true},
+			fmt.Sprintf("%d\nr_1\nm\n%d\n", pid, stat.StartTime), true},
 		{"a process that got the pid of a dead one", fmt.Sprintf("%d\n", pid),
-			fmt.Sprintf("%d\nr_1\nm\n%d\n", pid, stat.startTime-1), false},
+			fmt.Sprintf("%d\nr_1\nm\n%d\n", pid, stat.StartTime-1), false},
 		{"a dead wrapper of ours", "4194000\n", "4194000\nr_2\nm\n7\n", false},
 		{"a Python wrapper after a dead one of ours", fmt.Sprintf("%d\n", pid), "4194000\nr_2\nm\n7\n", true},
 		{"nonsense beside it", fmt.Sprintf("%d\n", pid), "\x00\n\n\n\n", true},
@@ -246,113 +244,5 @@ func TestAcquireRejectsLinks(t *testing.T) {
 		if b, _ := os.ReadFile(victim); string(b) != "precious" {
 			t.Errorf("the file behind a link is now %q", b)
 		}
-	}
-}
-
-// journalFiles returns the paths of the journal entries in a state directory.
-func journalFiles(stateDir string) []string {
-	files, _ := filepath.Glob(filepath.Join(stateDir, "journal", "*.json")) // fails only for a malformed pattern
-	return files
-}
-
-func TestJournalOrphans(t *testing.T) {
-	dir := t.TempDir()
-	j := newFileJournal(dir, "boot-1")
-	sleeper := exec.Command("sleep", "100")
-	if err := sleeper.Start(); err != nil {
-		t.Fatal(err)
-	}
-	stat, err := readStat(sleeper.Process.Pid)
-	if err != nil {
-		t.Fatal(err)
-	}
-	entry := Entry{
-		Run:     "a_1",
-		RunNum:  1,
-		Job:     "a",
-		BootID:  "boot-1",
-		PID:     sleeper.Process.Pid,
-		Start:   stat.startTime,
-		Wrapper: 4194000,
-		Since:   1,
-	}
-	otherBoot := entry
-	otherBoot.RunNum, otherBoot.BootID = 2, "boot-0"
-	own := entry
-	own.RunNum = 3
-	// The session leaves these fields empty, and the journal fills them in.
-	own.Wrapper = 0
-	own.Since = 0
-	for _, e := range []Entry{entry, otherBoot, own} {
-		if err := j.Write(e); err != nil {
-			t.Fatal(err)
-		}
-	}
-	got, err := j.Orphans()
-	if err != nil || len(got) != 1 || got[0] != entry {
-		t.Fatalf("orphans %+v, %v; want only the one of this boot whose wrapper is dead", got, err)
-	}
-	_ = sleeper.Process.Kill()
-	_ = sleeper.Wait()
-	if got, err := j.Orphans(); err != nil || len(got) != 0 {
-		t.Fatalf("orphans after death: %+v, %v", got, err)
-	}
-	if err := j.Remove(own); err != nil {
-		t.Fatal(err)
-	}
-	if left := journalFiles(dir); len(left) != 0 {
-		t.Errorf("left: %v", left)
-	}
-}
-
-// A full disk must not keep jobs from starting, because one of them may be the job that frees up space.
-func TestLockAndJournalOnFullDisk(t *testing.T) {
-	dir := t.TempDir()
-	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=64k,nr_inodes=32"); err != nil {
-		testenv.Missing(t, "permission to mount a file system: "+err.Error())
-	}
-	defer unix.Unmount(dir, unix.MNT_DETACH)
-	j := newFileJournal(dir, "boot-1")
-	locker := fileLocker{dir: dir, guardPath: filepath.Join(t.TempDir(), "guard"), reserve: j.reserve}
-	entry := Entry{
-		Run: "a_1", RunNum: 1, BootID: "boot-1", PID: os.Getpid(), Start: j.startTime, Wrapper: 4194000, Since: 1,
-	}
-	earlier := entry
-	earlier.RunNum = 2
-	if err := errors.Join(j.Write(entry), j.Write(earlier), j.Remove(entry), j.Remove(earlier)); err != nil {
-		t.Fatal(err)
-	}
-	var fillErr error
-	for i := 0; fillErr == nil; i++ {
-		fillErr = os.WriteFile(filepath.Join(dir, "log-"+strconv.Itoa(i)), make([]byte, 8<<10), 0o600)
-	}
-	for fillErr = nil; fillErr == nil; {
-		_, fillErr = os.CreateTemp(dir, "mail-*")
-	}
-	if !errors.Is(fillErr, unix.ENOSPC) {
-		t.Fatal(fillErr)
-	}
-	for range 3 {
-		release, err := tryAcquireWith(t, locker, newLockRequest("", "a_1", "m"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, err = tryAcquireWith(t, locker, newLockRequest("", "a_2", "m"))
-		if !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("the lock is held, and another wrapper gets %v", err)
-		}
-		if err := j.Write(entry); err != nil {
-			t.Fatal(err)
-		}
-		if got, err := j.Orphans(); err != nil || len(got) != 1 || got[0] != entry {
-			t.Errorf("the journal has %+v, %v", got, err)
-		}
-		if err := j.Remove(entry); err != nil {
-			t.Error(err)
-		}
-		release()
-	}
-	if left, _ := filepath.Glob(filepath.Join(dir, "*.lock*")); len(left) > 0 {
-		t.Errorf("left: %v", left)
 	}
 }

@@ -1,4 +1,4 @@
-package wrapper
+package runfiles
 
 import (
 	"crypto/rand"
@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
 // openRootLock opens or creates a lock file that only root can lock, in a world-writable directory such as /tmp. It
@@ -63,5 +65,5 @@ func isTrustedRootLock(f *os.File, path string) bool {
 		return true
 	}
 	owner := readLockOwner(f, path)
-	return processAlive(owner.pid, owner.startTime)
+	return procfs.IsAlive(owner.pid, owner.startTime)
 }

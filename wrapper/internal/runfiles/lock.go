@@ -1,4 +1,4 @@
-package wrapper
+package runfiles
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/syscollective/saltpeter/internal/fileutil"
+	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
 // Acquire waits up to lockTimeout, so that a job that is due every second does not collide with its previous run.
@@ -65,14 +66,21 @@ type fileLocker struct {
 	reserve diskReserve
 }
 
+// NewFileLocker returns a Locker that keeps the jobs' default lock files in dir. If dir is world-writable and the
+// wrapper is root, guardPath must name a file that only root can open, and otherwise be empty. When the disk is full,
+// the Locker reuses the old files that journal has kept.
+func NewFileLocker(dir, guardPath string, journal *FileJournal) Locker {
+	return fileLocker{dir: dir, guardPath: guardPath, reserve: journal.reserve}
+}
+
 // Acquire implements Locker.
 func (l fileLocker) Acquire(ctx context.Context, req LockRequest) (func(), error) {
 	path, fallback, open := l.locate(req)
-	stat, err := readStat(os.Getpid())
+	stat, err := procfs.ReadStat(os.Getpid())
 	if err != nil {
 		return nil, fmt.Errorf("read own start time: %w", err)
 	}
-	self := lockOwner{pid: os.Getpid(), run: req.Run, machine: req.Machine, startTime: stat.startTime}
+	self := lockOwner{pid: os.Getpid(), run: req.Run, machine: req.Machine, startTime: stat.StartTime}
 	deadline := time.Now().Add(lockTimeout)
 	remove := os.Remove
 	keepFile := false
@@ -210,7 +218,7 @@ func claimLock(f *os.File, path string, self lockOwner) (lockOwner, error) {
 		return lockOwner{}, errLockHeld
 	}
 	other := readLockOwner(f, path)
-	if other.pid != 0 && other.pid != self.pid && processAlive(other.pid, other.startTime) {
+	if other.pid != 0 && other.pid != self.pid && procfs.IsAlive(other.pid, other.startTime) {
 		return other, errLockHeld
 	}
 	// If the disk is too full for the PID, the flock alone has to do. Truncate only after writing, so that the file

@@ -1,4 +1,4 @@
-package wrapper
+package runfiles
 
 import (
 	"encoding/json"
@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/fileutil"
+	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
 // Entry is the journal's record of a command that may be running. It has enough information to find the command after
@@ -32,10 +32,6 @@ type Entry struct {
 	Since uint64 `json:"wrapper_start"`
 }
 
-func (entry Entry) ref() saltpeter.TargetRef {
-	return saltpeter.TargetRef{Run: entry.RunNum, Target: entry.Target}
-}
-
 // Journal records on disk which commands may be running.
 type Journal interface {
 	// Write stores e. The entry is durable if Write returns nil.
@@ -46,8 +42,8 @@ type Journal interface {
 	Orphans() ([]Entry, error)
 }
 
-// fileJournal is a Journal that keeps one file per command. Files are written atomically.
-type fileJournal struct {
+// FileJournal is a Journal that keeps one file per command. Files are written atomically.
+type FileJournal struct {
 	dir       string
 	reserve   diskReserve
 	bootID    string
@@ -55,23 +51,25 @@ type fileJournal struct {
 	startTime uint64 // this wrapper's start time, in clock ticks since boot
 }
 
-func newFileJournal(stateDir, currentBootID string) *fileJournal {
+// NewFileJournal returns the journal in a wrapper's state directory. currentBootID is compared with the entries' boot
+// IDs, to recognize commands from before a reboot.
+func NewFileJournal(stateDir, currentBootID string) *FileJournal {
 	dir := filepath.Join(stateDir, "journal")
-	j := &fileJournal{dir: dir, reserve: diskReserve(dir), bootID: currentBootID, pid: os.Getpid()}
+	j := &FileJournal{dir: dir, reserve: diskReserve(dir), bootID: currentBootID, pid: os.Getpid()}
 	// On an error, startTime stays 0, which matches any process with this PID.
-	if self, err := readStat(j.pid); err == nil {
-		j.startTime = self.startTime
+	if self, err := procfs.ReadStat(j.pid); err == nil {
+		j.startTime = self.StartTime
 	}
 	return j
 }
 
-func (j *fileJournal) entryPath(entry Entry) string {
+func (j *FileJournal) entryPath(entry Entry) string {
 	return filepath.Join(j.dir, fmt.Sprintf("%d-%d.json", entry.RunNum, entry.Target))
 }
 
 // Write implements Journal. It replaces any entry for the same target. If the entry names no wrapper, Write fills in
 // the current process.
-func (j *fileJournal) Write(entry Entry) error {
+func (j *FileJournal) Write(entry Entry) error {
 	if entry.Wrapper == 0 {
 		entry.Wrapper = j.pid
 		entry.Since = j.startTime
@@ -94,7 +92,7 @@ func (j *fileJournal) Write(entry Entry) error {
 }
 
 // writeFromReserve is like fileutil.WriteAtomic, but reuses a file from the disk reserve instead of creating one.
-func (j *fileJournal) writeFromReserve(path string, data []byte) error {
+func (j *FileJournal) writeFromReserve(path string, data []byte) error {
 	tempPath := path + ".new"
 	if err := j.reserve.moveTo(tempPath); err != nil {
 		return err
@@ -116,7 +114,7 @@ func (j *fileJournal) writeFromReserve(path string, data []byte) error {
 
 // Remove implements Journal. It does not sync, because an entry that reappears after a power loss has an old boot ID
 // and is ignored.
-func (j *fileJournal) Remove(entry Entry) error {
+func (j *FileJournal) Remove(entry Entry) error {
 	if err := j.reserve.recycle(j.entryPath(entry)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove journal entry: %w", err)
 	}
@@ -124,7 +122,7 @@ func (j *fileJournal) Remove(entry Entry) error {
 }
 
 // Orphans implements Journal. It also deletes the entries whose wrapper and command are both dead.
-func (j *fileJournal) Orphans() ([]Entry, error) {
+func (j *FileJournal) Orphans() ([]Entry, error) {
 	files, err := os.ReadDir(j.dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -149,10 +147,10 @@ func (j *fileJournal) Orphans() ([]Entry, error) {
 			continue
 		}
 		sameBoot := entry.BootID == j.bootID
-		if sameBoot && processAlive(entry.Wrapper, entry.Since) {
+		if sameBoot && procfs.IsAlive(entry.Wrapper, entry.Since) {
 			continue
 		}
-		if sameBoot && processAlive(entry.PID, entry.Start) {
+		if sameBoot && procfs.IsAlive(entry.PID, entry.Start) {
 			orphans = append(orphans, entry)
 		} else {
 			os.Remove(path)

@@ -1,0 +1,25 @@
+package wrapper
+
+import (
+	"github.com/syscollective/saltpeter/wrapper/internal/runfiles"
+)
+
+// This file has the public names of the types and errors that the internal packages define.
+
+// Journal records on disk which commands may be running.
+type Journal = runfiles.Journal
+
+// Entry is a [Journal]'s record of one command.
+type Entry = runfiles.Entry
+
+// Locker acquires the locks that keep the runs of a job from overlapping on this machine.
+type Locker = runfiles.Locker
+
+// LockRequest identifies a lock for a [Locker], and the run that wants it.
+type LockRequest = runfiles.LockRequest
+
+// HeldError is returned by a [Locker] if another run or process holds the job's lock.
+type HeldError = runfiles.HeldError
+
+// ErrSameRun is returned by a [Locker] if another wrapper for the same run and machine holds the job's lock.
+var ErrSameRun = runfiles.ErrSameRun
