@@ -2,9 +2,19 @@ package wrapper
 
 import (
 	"github.com/syscollective/saltpeter/wrapper/internal/runfiles"
+	"github.com/syscollective/saltpeter/wrapper/internal/spawn"
 )
 
 // This file has the public names of the types and errors that the internal packages define.
+
+// Executor starts the processes that run commands.
+type Executor = spawn.Executor
+
+// Process is a command's process, as returned by an [Executor]. It does not run the command until Exec is called.
+type Process = spawn.Process
+
+// ErrTooLate is returned by a [Process]'s Exec method if too much time has passed since the start request.
+var ErrTooLate = spawn.ErrTooLate
 
 // Journal records on disk which commands may be running.
 type Journal = runfiles.Journal

@@ -19,6 +19,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 	"github.com/syscollective/saltpeter/wrapper/internal/runfiles"
+	"github.com/syscollective/saltpeter/wrapper/internal/spawn"
 )
 
 // The modes of sp_wrapper, which its first argument selects.
@@ -27,9 +28,10 @@ const (
 	modeRun     = "run"     // the detached process, which requests, runs and reports the commands
 	modeWait    = "wait"    // like modeLaunch, but starts modeWaiting
 	modeWaiting = "waiting" // like modeRun, but as a standby wrapper
-	modeChild   = "child"   // waits to execute a command
 	modeCheck   = "check"   // checks whether a wrapper could work on this machine
 	modeVersion = "version" // prints the version
+
+	modeChild = spawn.ChildMode // waits to execute a command
 )
 
 const (
@@ -68,7 +70,7 @@ func Main(args []string, version string, streams Streams, compose func(Parts) Pa
 	case modeWaiting:
 		err = runDetached(args[2:], version, parseWaitArgs, compose)
 	case modeChild:
-		return runChild(procfs.BootTime)
+		return spawn.RunChild(procfs.BootTime)
 	case modeCheck:
 		err = runCheck(args[2:], version, streams)
 	case modeVersion:
@@ -135,7 +137,7 @@ func detach(opts *Options, args []string, version string, streams Streams) error
 	if opts.readyFD != 0 {
 		files = append(files, os.NewFile(uintptr(opts.readyFD), "ready"))
 	}
-	closeExtraFilesOnExec()
+	spawn.CloseExtraFilesOnExec()
 	attr := &os.ProcAttr{Env: os.Environ(), Files: files, Sys: &syscall.SysProcAttr{Setsid: true}}
 	proc, err := os.StartProcess("/proc/self/exe", args, attr)
 	if err != nil {
@@ -174,14 +176,7 @@ func runDetached(
 	currentBootID := procfs.BootID()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	executor := &processExecutor{
-		usePtrace:     true,
-		childCommand:  selfChildCommand(),
-		env:           withUTF8Locale(os.Environ()),
-		oomScore:      lowerOOMScore(),
-		unitReady:     moveToOwnUnit(ctx, name, log),
-		saltConfigDir: saltConfigDirForKey(opts.SaltKey),
-	}
+	executor := spawn.NewLocalExecutor(ctx, name, opts.SaltKey, log)
 	journal := runfiles.NewFileJournal(opts.State, currentBootID)
 	var handover Handover
 	if opts.Waits {

@@ -3,6 +3,8 @@ package wrapper
 import (
 	"bytes"
 	"crypto/sha256"
+	"crypto/x509"
+	"encoding/pem"
 	"fmt"
 	"os"
 	"os/exec"
@@ -14,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/wire"
@@ -421,4 +425,48 @@ func (m *testMachine) hellos() int {
 	m.gateway.node.state.mu.Lock()
 	defer m.gateway.node.state.mu.Unlock()
 	return m.gateway.node.hellos
+}
+
+// BenchmarkCPU launches real wrappers that run `true`. It reports the CPU time of `sh -c true` alone as "command-ms",
+// and the additional CPU time of a run as "run-ms".
+func BenchmarkCPU(b *testing.B) {
+	// Adopt the detached processes, so that their CPU time is counted.
+	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
+		b.Fatal(err)
+	}
+	defer func() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0) }()
+	measureCPU := func(f func()) time.Duration {
+		var before, after syscall.Rusage
+		_ = syscall.Getrusage(syscall.RUSAGE_CHILDREN, &before)
+		f()
+		for { // reap the detached processes
+			if pid, err := unix.Wait4(-1, nil, 0, nil); pid <= 0 && err != unix.EINTR {
+				break
+			}
+		}
+		_ = syscall.Getrusage(syscall.RUSAGE_CHILDREN, &after)
+		return time.Duration(after.Utime.Nano() + after.Stime.Nano() - before.Utime.Nano() - before.Stime.Nano())
+	}
+	keyPath := writePEM(b, &pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(testSaltKey())})
+	for _, kind := range []string{identityFile, identitySalt} {
+		b.Run(kind, func(b *testing.B) {
+			var run, command time.Duration
+			for b.Loop() {
+				spec := defaultSpec()
+				spec.Command = "true"
+				machine := newTestMachine(b, "", spec)
+				if kind == identitySalt {
+					// later flags override earlier ones
+					machine.args = append(machine.args, "--identity", kind, "--key", keyPath)
+				}
+				run += measureCPU(func() {
+					machine.launch(b)
+					machine.waitForFinalUpdate(b)
+				})
+				command += measureCPU(func() { _ = exec.Command("/bin/sh", "-c", "true").Run() })
+			}
+			b.ReportMetric((run-command).Seconds()*1000/float64(b.N), "run-ms")
+			b.ReportMetric(command.Seconds()*1000/float64(b.N), "command-ms")
+		})
+	}
 }

@@ -18,6 +18,11 @@
 // A session reaches gateways, locks, the journal and processes only through the interfaces [Dialer], [Locker],
 // [Journal] and [Executor], so that tests can run it without processes or a network.
 //
+// # Internal packages
+//
+// The machine-side work is in the packages below wrapper/internal: spawn starts processes, runfiles has the job locks
+// and the journal, output buffers a command's output, procfs reads /proc, and envfile parses files with secrets.
+//
 // # Invariants
 //
 //   - A command is executed only with a grant for this wrapper's secret, and only after its journal entry is on disk.

@@ -12,6 +12,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
+	"github.com/syscollective/saltpeter/wrapper/internal/spawn"
 )
 
 const (
@@ -165,7 +166,7 @@ func (e *execution) run(ctx context.Context) {
 		ev.code = 128 + ev.signal
 	}
 	if cause == wire.CauseExit {
-		ev.text = explainExceededLimit(e.spec.Limits, ev.code, cpuTime)
+		ev.text = spawn.ExplainExceededLimit(e.spec.Limits, ev.code, cpuTime)
 	}
 	e.removeJournalEntry(&ev)
 	e.sendEvent(ctx, ev)

@@ -3,11 +3,9 @@ package wrapper
 import (
 	"bytes"
 	"context"
-	"fmt"
+	"io"
 	"os"
-	"os/user"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -16,10 +14,10 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/test/testenv"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 	"github.com/syscollective/saltpeter/wrapper/internal/runfiles"
+	"github.com/syscollective/saltpeter/wrapper/internal/spawn"
 )
 
 // executionResult collects the events and output of an execution.
@@ -52,9 +50,10 @@ func newSpec(command string) *saltpeter.Spec {
 	}
 }
 
-func newTestExecutor(extraArgs ...string) *processExecutor {
-	return &processExecutor{
-		childCommand: append([]string{"/proc/self/exe", "sp_wrapper", modeChild}, extraArgs...), env: os.Environ(),
+func newTestExecutor(extraArgs ...string) *spawn.LocalExecutor {
+	return &spawn.LocalExecutor{
+		ChildCommand: append([]string{"/proc/self/exe", "sp_wrapper", modeChild}, extraArgs...),
+		Env:          os.Environ(),
 	}
 }
 
@@ -176,107 +175,6 @@ func TestExecutionUsesOwnSessionAndGroup(t *testing.T) {
 	}
 }
 
-func TestExecutionEnvironment(t *testing.T) {
-	t.Setenv("SP_CRASHPOINT", "x")
-	t.Setenv("FROM_WRAPPER", "inherited")
-	t.Setenv("OVERRIDDEN", "old")
-	spec := newSpec("env")
-	spec.Env = map[string]string{"OVERRIDDEN": "new", "MULTI": "a b", "SP_JOB_NAME": "mine"}
-	env := strings.Split(runTestExecution(t, spec).out.String(), "\n")
-	for _, want := range []string{
-		"SP_JOB_INSTANCE=job_1", "SP_JOB_INSTANCE_NAME=job_1", "SP_MACHINE_ID=m1", "PYTHONUNBUFFERED=1",
-		"FROM_WRAPPER=inherited", "OVERRIDDEN=new", "MULTI=a b", "SP_JOB_NAME=mine",
-	} {
-		if !slices.Contains(env, want) {
-			t.Errorf("%s is missing", want)
-		}
-	}
-	for _, kv := range env {
-		if strings.HasPrefix(kv, "SP_CRASHPOINT=") {
-			t.Errorf("the command sees %s", kv)
-		}
-	}
-}
-
-// Paths and environment variables need not be valid UTF-8.
-func TestExecutionPreservesNonUTF8Environment(t *testing.T) {
-	home := filepath.Join(t.TempDir(), "caf\xe9")
-	if err := os.Mkdir(home, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	t.Setenv("HOME", home)
-	t.Setenv("NAME", "\xff\xfe")
-	result := runTestExecution(t, newSpec(`printf '%s\n%s' "$NAME" "$(readlink /proc/self/cwd)"`))
-	if want := "\xff\xfe\n" + home; result.out.String() != want {
-		t.Errorf("got %q, want %q", result.out.String(), want)
-	}
-}
-
-func TestExecutionWorkingDirectory(t *testing.T) {
-	spec := newSpec("pwd")
-	spec.Cwd = "/usr"
-	if result := runTestExecution(t, spec); result.out.String() != "/usr\n" {
-		t.Errorf("cwd /usr: %q", result.out.String())
-	}
-	t.Setenv("HOME", "/var")
-	if result := runTestExecution(t, newSpec("pwd")); result.out.String() != "/var\n" {
-		t.Errorf("no cwd: %q, want the home directory", result.out.String())
-	}
-	t.Setenv("HOME", "/no/such/home")
-	if result := runTestExecution(t, newSpec("pwd")); result.out.String() != "/\n" {
-		t.Errorf("no cwd and no home: %q, want /", result.out.String())
-	}
-}
-
-// A minion that systemd started has no HOME, so its wrappers have none either. Commands must still run in the account's
-// home directory, as they do under cron.
-func TestExecutionDefaultsToAccountHome(t *testing.T) {
-	current, err := user.Current()
-	if err != nil {
-		t.Skip(err)
-	}
-	executor := newTestExecutor()
-	executor.env = []string{"PATH=" + os.Getenv("PATH")}
-	result := startTestExecution(t, newSpec("pwd; echo $HOME"), executor).wait(t)
-	if want := current.HomeDir + "\n" + current.HomeDir + "\n"; result.out.String() != want {
-		t.Errorf("directory and HOME are %q, want %q", result.out.String(), want)
-	}
-}
-
-func TestExecutionSwitchesUser(t *testing.T) {
-	testenv.RequireRoot(t)
-	spec := newSpec(`id -u; id -g; id -G; echo $HOME $USER $LOGNAME $SHELL; ` +
-		`grep -E '^(CapEff|Groups)' /proc/self/status | tr -d '\t '`)
-	spec.User = "nobody"
-	ownGroups, err := os.Getgroups()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := syscall.Setgroups([]int{0, 4}); err != nil { // groups that the command must not keep
-		t.Fatal(err)
-	}
-	defer syscall.Setgroups(ownGroups)
-	nobody, err := user.Lookup("nobody")
-	if err != nil {
-		testenv.Missing(t, "the user nobody")
-	}
-	result := runTestExecution(t, spec)
-	if result.ended == nil {
-		t.Fatalf("declined: %s", result.declined.text)
-	}
-	lines := strings.Split(result.out.String(), "\n")
-	if lines[0] != nobody.Uid || lines[1] != nobody.Gid || lines[2] != nobody.Gid {
-		t.Errorf("ids are %v, want those of %+v and no group of root", lines[:3], nobody)
-	}
-	fields := strings.Fields(lines[3])
-	if len(fields) != 4 || fields[0] != nobody.HomeDir || fields[1] != "nobody" || fields[2] != "nobody" {
-		t.Errorf("HOME USER LOGNAME SHELL are %q", lines[3])
-	}
-	if !slices.Contains(lines, "CapEff:0000000000000000") {
-		t.Errorf("the command kept capabilities: %v", lines)
-	}
-}
-
 func TestExecutionDeclinesInvalidSpec(t *testing.T) {
 	marker := filepath.Join(t.TempDir(), "ran")
 	command := "touch " + marker
@@ -330,52 +228,6 @@ func TestExecutionDeclinesAfterDeadline(t *testing.T) {
 		if tt.late && result.declined.text != ErrTooLate.Error() {
 			t.Errorf("declined with %q", result.declined.text)
 		}
-	}
-}
-
-func TestExecFailsIfChildDied(t *testing.T) {
-	executor := newTestExecutor()
-	p, err := executor.Prepare(t.Context(), newSpec("sleep 100"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer p.Close()
-	p.SignalAll(9)
-	p.Wait()
-	if err := p.Exec(procfs.BootTime() + saltpeter.MaxExecWithin); err == nil {
-		t.Error("a dead child is taken for a command")
-	}
-	p.Reap()
-}
-
-// Only the child's status pipe determines whether the command was executed. The process's name and later behavior don't
-// matter.
-func TestExecInterpretsChildStatus(t *testing.T) {
-	for _, tt := range []struct{ name, status, want string }{
-		{"ready, and no more", `\0`, ""},
-		{"ready, and then too late", `\0too late`, ErrTooLate.Error()},
-		{"ready, and then refused by the kernel", `\0execute: denied`, "execute: denied"},
-		{"no directory", "change directory", "change directory"},
-		{"nothing", "", "child died before it became the command"},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			executor := &processExecutor{
-				childCommand: []string{"/bin/sh", "sh", "-c", "cat <&3 >&2; printf '" + tt.status + "' >&4"},
-			}
-			p, err := executor.Prepare(t.Context(), newSpec("true"))
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer p.Reap()
-			defer p.Close()
-			got := ""
-			if err := p.Exec(procfs.BootTime() + saltpeter.MaxExecWithin); err != nil {
-				got = err.Error()
-			}
-			if got != tt.want {
-				t.Errorf("%q, want %q", got, tt.want)
-			}
-		})
 	}
 }
 
@@ -517,7 +369,7 @@ func TestExecutionWithoutWaitForChildren(t *testing.T) {
 	if len(procfs.SessionGroups(result.started.pid)) == 0 {
 		t.Error("the child was ended too")
 	}
-	(&process{proc: &os.Process{Pid: result.started.pid}}).SignalAll(9)
+	_ = syscall.Kill(-result.started.pid, syscall.SIGKILL)
 }
 
 func TestSoftTimeoutDoesNotKill(t *testing.T) {
@@ -563,44 +415,6 @@ func TestExecutionReadsLargeOutput(t *testing.T) {
 	t.Logf("100 MB in %d ms", result.ended.elapsedMS)
 }
 
-func TestExecutionRestoresOOMScore(t *testing.T) {
-	before, err := os.ReadFile(oomScorePath)
-	if err != nil {
-		t.Skip(err)
-	}
-	score := strings.TrimSpace(string(before))
-	want := "77"
-	executor := newTestExecutor()
-	executor.oomScore = want
-	result := startTestExecution(t, newSpec("cat "+oomScorePath), executor).wait(t)
-	if got := strings.TrimSpace(result.out.String()); got != want {
-		t.Errorf("the command's score is %s, want %s (ours is %s)", got, want, score)
-	}
-}
-
-// The signals that the wrapper handles must still be able to end a command. Signals that the test's caller ignores,
-// such as SIGHUP under nohup, are inherited as usual.
-func TestExecutionDoesNotIgnoreSignals(t *testing.T) {
-	status, err := os.ReadFile("/proc/self/status")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, rest, _ := strings.Cut(string(status), "SigIgn:")
-	line, _, _ := strings.Cut(rest, "\n")
-	inherited, err := strconv.ParseUint(strings.TrimSpace(line), 16, 64)
-	if err != nil {
-		t.Fatal(err)
-	}
-	result := runTestExecution(t, newSpec("grep ^SigIgn /proc/self/status; grep ^SigBlk /proc/self/status"))
-	for line := range strings.Lines(result.out.String()) {
-		name, mask, _ := strings.Cut(strings.TrimSpace(line), ":")
-		signals, err := strconv.ParseUint(strings.TrimSpace(mask), 16, 64)
-		if err != nil || signals&^inherited != 0 {
-			t.Errorf("%s is %s", name, mask)
-		}
-	}
-}
-
 // waitForCondition polls until condition returns true, and fails the test after 20 seconds.
 func waitForCondition(t *testing.T, description string, condition func() bool) {
 	t.Helper()
@@ -612,18 +426,46 @@ func waitForCondition(t *testing.T, description string, condition func() bool) {
 	}
 }
 
-func BenchmarkExec(b *testing.B) {
-	executor := newTestExecutor()
-	for b.Loop() {
-		p, err := executor.Prepare(b.Context(), newSpec("exit 0"))
-		if err != nil {
-			b.Fatal(err)
+func TestExecutionReportsExceededLimit(t *testing.T) {
+	for name, tt := range map[string]struct {
+		command string
+		value   int64
+	}{
+		"cpu":   {"(while :; do :; done); exit $?", 1},
+		"fsize": {"echo text > file", 0},
+	} {
+		spec := newSpec(tt.command)
+		spec.Cwd, spec.Limits = t.TempDir(), saltpeter.Limits{name: tt.value, "core": 0}
+		if r := runTestExecution(t, spec); r.ended == nil || !strings.HasSuffix(r.ended.text, "(limits: "+name+")") {
+			t.Errorf("%s: ended %+v, declined %+v", name, r.ended, r.declined)
 		}
-		if err := p.Exec(procfs.BootTime() + saltpeter.MaxExecWithin); err != nil {
-			b.Fatal(fmt.Errorf("exec: %w", err))
-		}
-		p.Wait()
-		p.Reap()
-		p.Close()
+	}
+}
+
+func TestKillInterruptsSecretLookup(t *testing.T) {
+	pipe := filepath.Join(t.TempDir(), "pipe")
+	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	binDir := t.TempDir()
+	script := "#!/bin/sh\nsleep 600 >" + pipe + " & wait\n"
+	if err := os.WriteFile(filepath.Join(binDir, "salt-call"), []byte(script), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", binDir+":"+os.Getenv("PATH"))
+	spec := newSpec("true")
+	spec.Secrets = map[string]saltpeter.Secret{"A": {Pillar: "a"}}
+	h := startTestExecution(t, spec, newTestExecutor())
+	fromChild, err := os.Open(pipe) // returns once salt-call's child runs
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer fromChild.Close()
+	h.execution.kill(0)
+	if r := h.wait(t); r.declined == nil || r.declined.code != codeKilled || r.declined.cause != wire.CauseKill {
+		t.Errorf("got %+v", r.declined)
+	}
+	if _, err := io.ReadAll(fromChild); err != nil { // returns once that child has ended
+		t.Error(err)
 	}
 }

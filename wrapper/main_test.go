@@ -8,20 +8,14 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
+	"github.com/syscollective/saltpeter/wrapper/internal/spawn"
 )
 
-// TestMain runs a helper process instead of the tests if a test starts this binary with a special argument: a child
-// that waits to execute a command, or a wrapper that gets killed.
+// TestMain runs a child that waits to execute a command, instead of the tests, if an executor has started this binary
+// as one.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 {
-		switch os.Args[1] {
-		case modeChild:
-			os.Exit(runChild(childClock))
-		case "hold":
-			suspendUntilKilled()
-		case "kill-holders":
-			os.Exit(superviseKilledWrappers())
-		}
+	if len(os.Args) > 1 && os.Args[1] == modeChild {
+		os.Exit(spawn.RunChild(childClock))
 	}
 	code := m.Run()
 	removeBuilds()

@@ -1,8 +1,6 @@
-package wrapper
+package spawn
 
 import (
-	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"os"
@@ -22,16 +20,16 @@ import (
 
 // executorsByMode returns an executor for each way of making a command wait: "held" uses ptrace, and "child" uses a
 // child process.
-func executorsByMode() map[string]*processExecutor {
+func executorsByMode() map[string]*LocalExecutor {
 	child := newTestExecutor()
 	traced := newTestExecutor()
 	traced.usePtrace = true
-	return map[string]*processExecutor{"held": traced, "child": child}
+	return map[string]*LocalExecutor{"held": traced, "child": child}
 }
 
 // A command must see the same environment, user, limits and signal state with ptrace as with a child.
 func TestPtraceAndChildStartIdenticalCommands(t *testing.T) {
-	closeExtraFilesOnExec() // as `sp_wrapper launch` does with its caller's files
+	CloseExtraFilesOnExec() // as `sp_wrapper launch` does with its caller's files
 	for _, modify := range []func(*saltpeter.Spec){
 		func(*saltpeter.Spec) {},
 		func(s *saltpeter.Spec) { s.Cwd = "/usr" },
@@ -50,11 +48,11 @@ func TestPtraceAndChildStartIdenticalCommands(t *testing.T) {
 				"[ $(cut -d' ' -f6 /proc/$$/stat) = $$ ] && echo leads")
 			modify(spec)
 			executor.oomScore = "300"
-			result := <-startTestExecution(t, spec, executor).result
-			if result.ended == nil || result.ended.code != 0 {
-				t.Fatalf("%s: %+v", mode, result.declined)
+			out, err := runAndReadOutput(t, executor, spec)
+			if err != nil {
+				t.Fatalf("%s: %v", mode, err)
 			}
-			outputs[mode] = result.out.String()
+			outputs[mode] = out
 		}
 		traced, child := strings.Split(outputs["held"], "\n"), strings.Split(outputs["child"], "\n")
 		for i := range max(len(traced), len(child)) {
@@ -77,9 +75,9 @@ func TestCommandCanReopenOutput(t *testing.T) {
 		if os.Getuid() == 0 {
 			spec.User = "nobody"
 		}
-		result := <-startTestExecution(t, spec, executor).result
-		if result.ended == nil || result.ended.code != 0 || result.out.String() != "one\ntwo\nthree\n" {
-			t.Errorf("%s: %+v %q", mode, result.ended, result.out.String())
+		out, err := runAndReadOutput(t, executor, spec)
+		if err != nil || out != "one\ntwo\nthree\n" {
+			t.Errorf("%s: %q, %v", mode, out, err)
 		}
 	}
 }
@@ -185,9 +183,9 @@ func suspendUntilKilled() {
 func TestPtraceFailureFallsBackToChild(t *testing.T) {
 	spec := newSpec("true")
 	spec.Cwd = "/nowhere"
-	result := <-startTestExecution(t, spec, executorsByMode()["held"]).result
-	if result.declined == nil || !strings.HasPrefix(result.declined.text, "change directory: chdir /nowhere") {
-		t.Errorf("%+v", result.declined)
+	_, err := runAndReadOutput(t, executorsByMode()["held"], spec)
+	if err == nil || !strings.HasPrefix(err.Error(), "change directory: chdir /nowhere") {
+		t.Errorf("got %v", err)
 	}
 	if _, err := user.Lookup("nobody"); err != nil || os.Getuid() != 0 {
 		return
@@ -198,52 +196,8 @@ func TestPtraceFailureFallsBackToChild(t *testing.T) {
 	}
 	spec = newSpec("true")
 	spec.User, spec.Cwd = "nobody", privateDir
-	result = <-startTestExecution(t, spec, executorsByMode()["held"]).result
-	if result.declined == nil || !strings.HasPrefix(result.declined.text, "change directory: chdir "+privateDir) {
-		t.Errorf("%+v", result.declined)
-	}
-}
-
-// BenchmarkCPU launches real wrappers that run `true`. It reports the CPU time of `sh -c true` alone as "command-ms",
-// and the additional CPU time of a run as "run-ms".
-func BenchmarkCPU(b *testing.B) {
-	// Adopt the detached processes, so that their CPU time is counted.
-	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
-		b.Fatal(err)
-	}
-	defer func() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0) }()
-	measureCPU := func(f func()) time.Duration {
-		var before, after syscall.Rusage
-		_ = syscall.Getrusage(syscall.RUSAGE_CHILDREN, &before)
-		f()
-		for { // reap the detached processes
-			if pid, err := unix.Wait4(-1, nil, 0, nil); pid <= 0 && err != unix.EINTR {
-				break
-			}
-		}
-		_ = syscall.Getrusage(syscall.RUSAGE_CHILDREN, &after)
-		return time.Duration(after.Utime.Nano() + after.Stime.Nano() - before.Utime.Nano() - before.Stime.Nano())
-	}
-	keyPath := writePEM(b, &pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(testSaltKey())})
-	for _, kind := range []string{identityFile, identitySalt} {
-		b.Run(kind, func(b *testing.B) {
-			var run, command time.Duration
-			for b.Loop() {
-				spec := defaultSpec()
-				spec.Command = "true"
-				machine := newTestMachine(b, "", spec)
-				if kind == identitySalt {
-					// later flags override earlier ones
-					machine.args = append(machine.args, "--identity", kind, "--key", keyPath)
-				}
-				run += measureCPU(func() {
-					machine.launch(b)
-					machine.waitForFinalUpdate(b)
-				})
-				command += measureCPU(func() { _ = exec.Command("/bin/sh", "-c", "true").Run() })
-			}
-			b.ReportMetric((run-command).Seconds()*1000/float64(b.N), "run-ms")
-			b.ReportMetric(command.Seconds()*1000/float64(b.N), "command-ms")
-		})
+	_, err = runAndReadOutput(t, executorsByMode()["held"], spec)
+	if err == nil || !strings.HasPrefix(err.Error(), "change directory: chdir "+privateDir) {
+		t.Errorf("got %v", err)
 	}
 }

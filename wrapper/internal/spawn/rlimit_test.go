@@ -1,4 +1,4 @@
-package wrapper
+package spawn
 
 import (
 	"fmt"
@@ -57,7 +57,7 @@ func TestPrepareAcceptsUnlimitedNofile(t *testing.T) {
 	}
 	spec := &saltpeter.Spec{Script: "ulimit -n", Limits: saltpeter.Limits{"nofile": saltpeter.Unlimited}}
 	for _, usePtrace := range []bool{true, false} {
-		got, err := runAndReadOutput(t, &processExecutor{usePtrace: usePtrace, childCommand: selfChildCommand()}, spec)
+		got, err := runAndReadOutput(t, &LocalExecutor{usePtrace: usePtrace, ChildCommand: selfChildCommand()}, spec)
 		if err != nil || (got != fmt.Sprintln(maxOpenFiles()) && got != fmt.Sprintln(own.Max)) {
 			t.Errorf("holds %v: got %q, %v", usePtrace, got, err)
 		}
@@ -82,25 +82,9 @@ func TestExplainExceededLimit(t *testing.T) {
 		{saltpeter.Limits{"stack": 1 << 16}, 139, 0, "(limits: stack)"},
 		{nil, 137, time.Hour, ""},
 	} {
-		got := explainExceededLimit(tt.limits, tt.code, tt.cpuTime)
+		got := ExplainExceededLimit(tt.limits, tt.code, tt.cpuTime)
 		if !strings.HasSuffix(got, tt.want) || (got == "") != (tt.want == "") {
 			t.Errorf("%+v: got %q", tt, got)
-		}
-	}
-}
-
-func TestExecutionReportsExceededLimit(t *testing.T) {
-	for name, tt := range map[string]struct {
-		command string
-		value   int64
-	}{
-		"cpu":   {"(while :; do :; done); exit $?", 1},
-		"fsize": {"echo text > file", 0},
-	} {
-		spec := newSpec(tt.command)
-		spec.Cwd, spec.Limits = t.TempDir(), saltpeter.Limits{name: tt.value, "core": 0}
-		if r := runTestExecution(t, spec); r.ended == nil || !strings.HasSuffix(r.ended.text, "(limits: "+name+")") {
-			t.Errorf("%s: ended %+v, declined %+v", name, r.ended, r.declined)
 		}
 	}
 }

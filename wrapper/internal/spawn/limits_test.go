@@ -1,40 +1,13 @@
-package wrapper
+package spawn
 
 import (
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
-
-// runAndReadOutput runs a command with executor, and returns its output.
-func runAndReadOutput(t *testing.T, executor *processExecutor, spec *saltpeter.Spec) (string, error) {
-	t.Helper()
-	p, err := executor.Prepare(t.Context(), spec)
-	if err != nil {
-		return "", err
-	}
-	defer p.Reap()
-	defer p.Close()
-	if err := p.Exec(procfs.BootTime() + time.Minute); err != nil {
-		return "", err
-	}
-	out, err := io.ReadAll(processReader{p})
-	if err != nil {
-		t.Error(err)
-	}
-	p.Wait()
-	return string(out), nil
-}
-
-type processReader struct{ p Process }
-
-func (r processReader) Read(b []byte) (int, error) { return r.p.Read(b) }
 
 // Limits and secrets must apply both with ptrace and with a child. The spec's Command is only a notice for older
 // wrappers, so Script must run instead.
@@ -49,9 +22,9 @@ func TestPrepareAppliesLimitsAndSecrets(t *testing.T) {
 		Secrets: map[string]saltpeter.Secret{"PASSWORD": {File: file}},
 		Limits:  saltpeter.Limits{"nofile": 77, "core": 0},
 	}
-	for name, executor := range map[string]*processExecutor{
-		"held":  {usePtrace: true, childCommand: selfChildCommand(), env: os.Environ()},
-		"child": {childCommand: selfChildCommand(), env: os.Environ()},
+	for name, executor := range map[string]*LocalExecutor{
+		"held":  {usePtrace: true, ChildCommand: selfChildCommand(), Env: os.Environ()},
+		"child": {ChildCommand: selfChildCommand(), Env: os.Environ()},
 	} {
 		if got, err := runAndReadOutput(t, executor, spec); err != nil || got != "77\n0\nit is ***\n" {
 			t.Errorf("%s: %q, %v", name, got, err)

@@ -1,4 +1,4 @@
-package wrapper
+package spawn
 
 import (
 	"encoding/json"
@@ -10,6 +10,10 @@ import (
 	"syscall"
 	"time"
 )
+
+// ChildMode is the first argument with which a LocalExecutor starts sp_wrapper as a child. The binary must then call
+// RunChild.
+const ChildMode = "child"
 
 // Messages that the child writes to its status pipe. A successful exec closes the pipe.
 const (
@@ -23,10 +27,11 @@ const (
 	childStatusFD  = 4
 )
 
-// runChild is the main function of the child process. It waits for execParams on the control pipe, and then replaces
-// itself with the command. It returns an exit code only if the command was not executed.
-func runChild(now func() time.Duration) int {
-	closeExtraFilesOnExec()
+// RunChild is the main function of the child process. It waits for its parameters on the control pipe, and then
+// replaces itself with the command. It returns an exit code only if the command was not executed. now must return
+// CLOCK_BOOTTIME.
+func RunChild(now func() time.Duration) int {
+	CloseExtraFilesOnExec()
 	status := os.NewFile(childStatusFD, "status")
 	control := os.NewFile(childControlFD, "control")
 	encoded, err := io.ReadAll(control)
@@ -44,10 +49,10 @@ func runChild(now func() time.Duration) int {
 	return 1
 }
 
-// closeExtraFilesOnExec marks all file descriptors except stdin, stdout and stderr as close-on-exec. The wrapper's
+// CloseExtraFilesOnExec marks all file descriptors except stdin, stdout and stderr as close-on-exec. The wrapper's
 // callers sometimes leak descriptors. Also, if a command inherited the status pipe, the parent would never see it
 // start.
-func closeExtraFilesOnExec() {
+func CloseExtraFilesOnExec() {
 	syscall.CloseOnExec(childStatusFD)
 	fds, err := os.ReadDir("/proc/self/fd")
 	if err != nil {

@@ -1,8 +1,7 @@
-package wrapper
+package spawn
 
 import (
 	"context"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,7 +10,6 @@ import (
 	"testing/synctest"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/wire"
 )
 
 // assertSecret checks the value that readSecrets returns for a secret named A, or its error if wantErr is set.
@@ -109,29 +107,6 @@ func TestReadSecretsFromPillar(t *testing.T) {
 	} {
 		installFakeSaltCall(t, tt.script)
 		assertSecret(t, saltpeter.Secret{Pillar: "a:b"}, tt.want, tt.err)
-	}
-}
-
-func TestKillInterruptsSecretLookup(t *testing.T) {
-	pipe := filepath.Join(t.TempDir(), "pipe")
-	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	installFakeSaltCall(t, "sleep 600 >"+pipe+" & wait")
-	spec := newSpec("true")
-	spec.Secrets = map[string]saltpeter.Secret{"A": {Pillar: "a"}}
-	h := startTestExecution(t, spec, newTestExecutor())
-	fromChild, err := os.Open(pipe) // returns once salt-call's child runs
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer fromChild.Close()
-	h.execution.kill(0)
-	if r := h.wait(t); r.declined == nil || r.declined.code != codeKilled || r.declined.cause != wire.CauseKill {
-		t.Errorf("got %+v", r.declined)
-	}
-	if _, err := io.ReadAll(fromChild); err != nil { // returns once that child has ended
-		t.Error(err)
 	}
 }
 

@@ -1,4 +1,4 @@
-package wrapper
+package spawn
 
 import (
 	"cmp"
@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"os/user"
 	"strings"
@@ -95,24 +96,41 @@ func (s *rawStrings) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// processExecutor is the Executor that runs commands as local processes.
-type processExecutor struct {
-	usePtrace     bool     // suspend commands with ptrace where possible
-	childCommand  []string // path and argv of the child that is used otherwise
-	env           []string // the wrapper's environment
-	oomScore      string   // the oom_score_adj for commands
-	saltConfigDir string   // the minion's configuration directory; empty for Salt's default
+// LocalExecutor is the Executor that runs commands as processes on this machine.
+type LocalExecutor struct {
+	// ChildCommand is the path and argv of a program that calls RunChild. It is used if ptrace is not.
+	ChildCommand []string
+	// Env is the environment that commands inherit.
+	Env []string
+
+	usePtrace     bool   // suspend commands with ptrace where possible
+	oomScore      string // the oom_score_adj for commands
+	saltConfigDir string // the minion's configuration directory; empty for Salt's default
 	// unitReady, if not nil, is closed when the wrapper has finished moving to its own systemd unit. Prepare waits for
 	// that, so that commands belong to the unit too.
 	unitReady <-chan struct{}
 }
 
+// NewLocalExecutor returns the executor for a detached wrapper. It also changes the calling process, so it must be
+// called only once: it lowers the OOM score, and starts moving the process to its own systemd unit, whose name
+// includes launch. saltKeyPath is the path of the minion's private key, which locates Salt's configuration, or "".
+func NewLocalExecutor(ctx context.Context, launch, saltKeyPath string, log *slog.Logger) *LocalExecutor {
+	return &LocalExecutor{
+		ChildCommand:  selfChildCommand(),
+		Env:           withUTF8Locale(os.Environ()),
+		usePtrace:     true,
+		oomScore:      lowerOOMScore(),
+		unitReady:     moveToOwnUnit(ctx, launch, log),
+		saltConfigDir: saltConfigDirForKey(saltKeyPath),
+	}
+}
+
 // selfChildCommand returns the path and argv that start the running binary as a child. The path works even if the
 // binary has been replaced on disk.
-func selfChildCommand() []string { return []string{"/proc/self/exe", "sp_wrapper", modeChild} }
+func selfChildCommand() []string { return []string{"/proc/self/exe", "sp_wrapper", ChildMode} }
 
 // Prepare implements Executor.
-func (e *processExecutor) Prepare(ctx context.Context, spec *saltpeter.Spec) (Process, error) {
+func (e *LocalExecutor) Prepare(ctx context.Context, spec *saltpeter.Spec) (Process, error) {
 	if e.unitReady != nil {
 		select {
 		case <-e.unitReady:
@@ -132,7 +150,7 @@ func (e *processExecutor) Prepare(ctx context.Context, spec *saltpeter.Spec) (Pr
 	}
 	params := execParams{
 		Argv:     []string{"/bin/sh", "-c", cmp.Or(spec.Script, spec.Command)},
-		Env:      commandEnv(e.env, spec, acct),
+		Env:      commandEnv(e.Env, spec, acct),
 		Dirs:     []string{spec.Cwd},
 		User:     acct,
 		OOMScore: e.oomScore,
@@ -160,7 +178,7 @@ func (e *processExecutor) Prepare(ctx context.Context, spec *saltpeter.Spec) (Pr
 }
 
 // startProcess starts the process that will run the command. It tries ptrace first, and falls back to a child.
-func (e *processExecutor) startProcess(params execParams) (Process, error) {
+func (e *LocalExecutor) startProcess(params execParams) (Process, error) {
 	if e.usePtrace {
 		if p, err := e.startSuspended(params); err == nil {
 			return p, nil
@@ -172,7 +190,7 @@ func (e *processExecutor) startProcess(params execParams) (Process, error) {
 
 // startChild starts a copy of the wrapper that waits to execute the command. The child reads its execParams from file
 // descriptor 3, and writes its status to file descriptor 4.
-func (e *processExecutor) startChild(params execParams) (Process, error) {
+func (e *LocalExecutor) startChild(params execParams) (Process, error) {
 	p := &process{params: params}
 	var childFiles [4]*os.File // stdin, output, control, status
 	defer func() {
@@ -189,7 +207,7 @@ func (e *processExecutor) startChild(params execParams) (Process, error) {
 		p.Close()
 		return nil, fmt.Errorf("make pipes: %w", err)
 	}
-	proc, startErr := os.StartProcess(e.childCommand[0], e.childCommand[1:], &os.ProcAttr{
+	proc, startErr := os.StartProcess(e.ChildCommand[0], e.ChildCommand[1:], &os.ProcAttr{
 		Dir:   "/",
 		Env:   []string{},
 		Files: []*os.File{childFiles[0], childFiles[1], childFiles[1], childFiles[2], childFiles[3]},
@@ -276,7 +294,7 @@ func isWrapperVariable(name string) bool {
 	return false
 }
 
-// process is the Process that processExecutor returns.
+// process is the Process that LocalExecutor returns.
 type process struct {
 	params    execParams
 	proc      *os.Process

@@ -1,4 +1,4 @@
-package wrapper
+package spawn
 
 import (
 	"errors"
@@ -56,12 +56,12 @@ func maxOpenFiles() uint64 {
 	return 1 << 20
 }
 
-// explainExceededLimit returns a message that names the limit that explains a command's exit code, or "" if no limit
+// ExplainExceededLimit returns a message that names the limit that explains a command's exit code, or "" if no limit
 // does. cpuTime includes the children that the command waited for.
 //
 // The result is a guess. The kernel does not report why it sent a signal, and a shell passes on a child's signal only
 // as 128 plus its number.
-func explainExceededLimit(limits saltpeter.Limits, code int, cpuTime time.Duration) string {
+func ExplainExceededLimit(limits saltpeter.Limits, code int, cpuTime time.Duration) string {
 	isSet := func(name string) bool {
 		value, ok := limits[name]
 		return ok && value != saltpeter.Unlimited

@@ -1,4 +1,4 @@
-package wrapper
+package spawn
 
 import (
 	"errors"
@@ -31,7 +31,7 @@ type suspendedExec struct {
 const statTimeout = time.Second
 
 // startSuspended starts a command and stops it before its first instruction.
-func (e *processExecutor) startSuspended(params execParams) (*process, error) {
+func (e *LocalExecutor) startSuspended(params execParams) (*process, error) {
 	if !dirResponds(params.Dirs[0]) {
 		return nil, errors.New("its directory does not answer")
 	}

@@ -1,4 +1,4 @@
-package wrapper
+package spawn
 
 import (
 	"bytes"
@@ -146,6 +146,7 @@ func TestMatcherFallbacksShortenPrefix(t *testing.T) {
 }
 
 func BenchmarkMaskSecrets(b *testing.B) {
+	const chunkSize = 64 << 10 // as the wrapper reads
 	var output []byte
 	for i := 0; len(output) < chunkSize-10; i++ {
 		output = fmt.Appendln(output, i)

@@ -1,0 +1,24 @@
+package spawn
+
+import (
+	"os"
+	"testing"
+
+	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
+)
+
+// TestMain runs a helper process instead of the tests if a test starts this binary with a special argument: a child
+// that waits to execute a command, a wrapper that gets killed, or the parent of such wrappers.
+func TestMain(m *testing.M) {
+	if len(os.Args) > 1 {
+		switch os.Args[1] {
+		case ChildMode:
+			os.Exit(RunChild(procfs.BootTime))
+		case "hold":
+			suspendUntilKilled()
+		case "kill-holders":
+			os.Exit(superviseKilledWrappers())
+		}
+	}
+	os.Exit(m.Run())
+}
