@@ -5,7 +5,7 @@ import (
 	"github.com/syscollective/saltpeter/wrapper/internal/spawn"
 )
 
-// This file has the public names of the types and errors that the internal packages define.
+// This file declares the public names for types and errors that internal packages define.
 
 // Executor starts the processes that run commands.
 type Executor = spawn.Executor

@@ -264,6 +264,8 @@ func (s *Session) updateURLs(list string) {
 	s.urls, _ = dedupURLs(slices.Concat(s.opts.URLs, reported))
 }
 
+// onDialed handles the result of maybeDial. A new connection becomes the current one, or the candidate if there is a
+// current one already.
 func (s *Session) onDialed(ctx context.Context, result dialResult) {
 	s.dialing = false
 	if result.err != nil {

@@ -20,8 +20,13 @@
 //
 // # Internal packages
 //
-// The machine-side work is in the packages below wrapper/internal: spawn starts processes, runfiles has the job locks
-// and the journal, output buffers a command's output, procfs reads /proc, and envfile parses files with secrets.
+// This package mainly implements the protocol. The rest is in the packages below wrapper/internal:
+//
+//   - spawn starts processes.
+//   - runfiles implements the job locks and the journal.
+//   - output buffers a command's output.
+//   - procfs reads /proc.
+//   - envfile parses files that contain secrets.
 //
 // # Invariants
 //

@@ -37,7 +37,7 @@ type target struct {
 	launch string
 	secret [sha256.Size]byte // proves to the cluster that this wrapper may report for the run
 	phase  phase
-	window time.Duration
+	window time.Duration // length of the start window
 
 	windowOpenedAt    time.Time     // when start requests could begin
 	healthyTimeAtOpen time.Duration // Session.healthyTime when the start window opened
@@ -51,8 +51,8 @@ type target struct {
 	granted         bool   // a grant was received, even if it was not usable
 	releaseLock     func() // nil unless the job's lock is held
 
-	spec         *saltpeter.Spec
-	deadline     time.Duration // latest CLOCK_BOOTTIME at which the command may start
+	spec         *saltpeter.Spec // from the grant
+	deadline     time.Duration   // latest CLOCK_BOOTTIME at which the command may start
 	execution    *execution
 	log          *jobLog
 	startedAt    time.Time
@@ -63,8 +63,8 @@ type target struct {
 
 	startedAcked      bool
 	final             *wire.Message // the final update: result, declined or locked
-	finalAt           time.Time
-	lockedAckDeadline time.Time // when phaseLockFailed ends even without an ack
+	finalAt           time.Time     // when phaseFinal or phaseGrantUnknown began
+	lockedAckDeadline time.Time     // when phaseLockFailed ends even without an ack
 	// orphaned reports that the run is not in the replicated state. Its output goes to the job log on this machine
 	// instead.
 	orphaned bool
@@ -180,6 +180,7 @@ func (s *Session) acquireLock(ctx context.Context, req LockRequest) (func(), err
 	return release, nil
 }
 
+// onLock handles the result of acquireLock. If the target has ended in the meantime, it releases the lock again.
 func (s *Session) onLock(t *target, ev event) {
 	switch {
 	case t.phase != phaseAwaitLock:

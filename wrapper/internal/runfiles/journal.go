@@ -25,9 +25,9 @@ type Entry struct {
 	Job     string `json:"job"`
 	Launch  string `json:"launch"`
 	BootID  string `json:"boot_id"`
-	PID     int    `json:"pid"`   // the command's PID, which is also its process group ID
-	Start   uint64 `json:"start"` // the command's start time, in clock ticks since boot
-	Wrapper int    `json:"wrapper_pid"`
+	PID     int    `json:"pid"`         // the command's PID, which is also its process group ID
+	Start   uint64 `json:"start"`       // the command's start time, in clock ticks since boot
+	Wrapper int    `json:"wrapper_pid"` // the wrapper's PID
 	// Since is the wrapper's start time, in clock ticks since boot.
 	Since uint64 `json:"wrapper_start"`
 }

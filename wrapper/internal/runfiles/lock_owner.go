@@ -60,8 +60,8 @@ func (o lockOwner) writeOwnerFile(path string) {
 	}
 }
 
-// canReplaceOwnerFile reports whether the file at path may be replaced: it looks like an owner file, is a symlink, or
-// does not exist.
+// canReplaceOwnerFile reports whether the file at path may be replaced: it looks like an owner file, or it can't be
+// opened, as when it is a symlink or does not exist.
 func canReplaceOwnerFile(path string) bool {
 	f, err := os.OpenFile(path, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
