@@ -9,34 +9,35 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Bounds of what is known of machines.
+// Limits on the machine summaries.
 const (
-	maxMachines = 100_000 // those that took part in the newest runs
-	// The history is read in steps of so many results, where a run counts as runResults more.
-	stepResults = 1_000_000
-	runResults  = 50
+	maxMachines = 100_000 // the machines with the newest runs are kept
+	// The history is loaded in steps of about resultsPerStep results. Each run counts as runOverhead extra results.
+	resultsPerStep = 1_000_000
+	runOverhead    = 50
 )
 
-// Machine is how a machine did in the runs that it took part in.
+// Machine summarizes a machine's recent results.
 type Machine struct {
 	Name    string
-	Results []Result // the last ones, oldest first
-	Failed  []Result // the last ones that went wrong, oldest first
-	Heard   int64    // ms: when its wrapper last said something that was recorded; 0 = never
-	Version string   // of that wrapper
+	Results []Result // most recent results, oldest first
+	Failed  []Result // most recent failures, oldest first
+	Heard   int64    // last recorded message from the machine's wrapper, in Unix ms; 0 if none
+	Version string   // version of that wrapper
 	Host    string
 }
 
-// Result is what one run came to on a machine, or has come to by now.
+// Result is the outcome, or the current state, of one run on one machine.
 type Result struct {
 	Run       uint64
-	Began, At int64 // ms; At is 0 while it has no outcome
+	Began, At int64 // start and end in Unix ms; At is 0 until there is an outcome
 	State     saltpeter.TargetState
 	Target    uint32
 }
 
-// Fleet gives every machine that took part in a run that is kept, in no order. After a start, those that ran only long ago are missing until
-// Keep has read the whole history. What yield gets is good only during the call.
+// Fleet calls yield for every machine that took part in a retained run, in no particular order. The Machine is valid
+// only during the call. After startup, machines that last ran long ago are missing until Keep has loaded the whole
+// history.
 func (x *Index) Fleet(ctx context.Context, index uint64, yield func(*Machine)) error {
 	x.fleetMu.Lock()
 	defer x.fleetMu.Unlock()
@@ -49,7 +50,7 @@ func (x *Index) Fleet(ctx context.Context, index uint64, yield func(*Machine)) e
 	return nil
 }
 
-// Machine is Fleet for one machine; yield is not called if it is not known.
+// Machine is like Fleet for a single machine. It does not call yield if the machine is unknown.
 func (x *Index) Machine(ctx context.Context, name string, index uint64, yield func(*Machine)) error {
 	x.fleetMu.Lock()
 	defer x.fleetMu.Unlock()
@@ -60,81 +61,83 @@ func (x *Index) Machine(ctx context.Context, name string, index uint64, yield fu
 	return err
 }
 
-// syncFleet brings the machines up to date. x.fleetMu must be held.
+// syncFleet updates the machine summaries. x.fleetMu must be held.
 func (x *Index) syncFleet(ctx context.Context, index uint64) error {
 	x.mu.Lock()
-	v, err := x.sync(ctx, index)
-	moved := x.moved
+	view, err := x.sync(ctx, index)
+	changes := x.fleetChanges
 	if err == nil {
-		x.moved = changed{}
+		x.fleetChanges = changeSet{}
 	}
 	x.mu.Unlock()
 	if err != nil {
 		return err
 	}
-	if moved.all {
-		x.fleet, x.unread = map[string]*Machine{}, 0
-		x.readOlder(v)
+	if changes.all {
+		x.fleet, x.unloadedBelow = map[string]*Machine{}, 0
+		x.loadOlderRuns(view)
 	}
-	for _, num := range slices.Sorted(maps.Keys(moved.runs)) {
-		r, ok := v.Run(num)
+	for _, num := range slices.Sorted(maps.Keys(changes.runs)) {
+		r, ok := view.Run(num)
 		if !ok {
 			continue
 		}
-		v.TargetsOf(num, 0, func(t saltpeter.Target) bool {
-			x.machine(t.Machine).take(r, &t)
+		view.TargetsOf(num, 0, func(t saltpeter.Target) bool {
+			x.getOrAddMachine(t.Machine).recordResult(r, &t)
 			return true
 		})
 	}
-	x.dropMachines(v)
+	x.evictMachines(view)
 	return nil
 }
 
-// readOlder adds the next runs to the fleet, newest first. It unpacks only the results that a machine keeps. x.fleetMu must be held.
-func (x *Index) readOlder(v View) {
-	before, work := x.unread, 0
-	x.unread = 0
+// loadOlderRuns adds the next step of the history to the fleet, newest run first. It unpacks only the results that a
+// machine's summary needs. x.fleetMu must be held.
+func (x *Index) loadOlderRuns(view View) {
+	before, work := x.unloadedBelow, 0
+	x.unloadedBelow = 0
 	var needed []uint32
-	v.Runs(before, func(r *saltpeter.Run) bool {
+	view.Runs(before, func(r *saltpeter.Run) bool {
 		needed = needed[:0]
-		v.Outcomes(r.Num, func(target uint32, name string, state saltpeter.TargetState) bool {
+		view.Outcomes(r.Num, func(target uint32, name string, state saltpeter.TargetState) bool {
 			m := x.fleet[name]
-			if m == nil || len(m.Results) < keepRecent || len(m.Failed) < keepRecent && IsFailure(state) || m.Heard == 0 && state == saltpeter.OK {
+			if m == nil || len(m.Results) < maxRecent || len(m.Failed) < maxRecent && IsFailure(state) || m.Heard == 0 && state == saltpeter.OK {
 				needed = append(needed, target)
 			}
 			return true
 		})
-		work += runResults + r.Counts.Total()
-		for rest := needed; len(rest) > 0; { // one call for each stretch of neighbours
-			v.TargetsOf(r.Num, rest[0], func(t saltpeter.Target) bool {
-				x.machine(t.Machine).take(r, &t)
+		work += runOverhead + r.Counts.Total()
+		// One call of TargetsOf covers each range of consecutive targets.
+		for rest := needed; len(rest) > 0; {
+			view.TargetsOf(r.Num, rest[0], func(t saltpeter.Target) bool {
+				x.getOrAddMachine(t.Machine).recordResult(r, &t)
 				rest = rest[1:]
 				return len(rest) > 0 && rest[0] == t.Ref.Target+1
 			})
 		}
-		if work >= stepResults {
-			x.unread = r.Num
+		if work >= resultsPerStep {
+			x.unloadedBelow = r.Num
 		}
-		return x.unread == 0
+		return x.unloadedBelow == 0
 	})
 }
 
-// catchUp reads one more step of the history, and reports whether more is left.
-func (x *Index) catchUp(ctx context.Context) bool {
+// loadNextStep loads one more step of the history, and reports whether any history remains.
+func (x *Index) loadNextStep(ctx context.Context) bool {
 	x.fleetMu.Lock()
 	defer x.fleetMu.Unlock()
-	if x.unread == 0 {
+	if x.unloadedBelow == 0 {
 		return false
 	}
-	v, err := x.view(ctx)
+	view, err := x.readView(ctx)
 	if err != nil {
 		return false
 	}
-	x.readOlder(v)
-	return x.unread != 0
+	x.loadOlderRuns(view)
+	return x.unloadedBelow != 0
 }
 
-func (x *Index) machine(name string) *Machine {
+func (x *Index) getOrAddMachine(name string) *Machine {
 	m := x.fleet[name]
 	if m == nil {
 		m = &Machine{Name: name}
@@ -143,13 +146,13 @@ func (x *Index) machine(name string) *Machine {
 	return m
 }
 
-// take notes what a run came to on the machine.
-func (m *Machine) take(r *saltpeter.Run, t *saltpeter.Target) {
+// recordResult adds or updates the machine's result in run r.
+func (m *Machine) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
 	res := Result{Run: r.Num, Target: t.Ref.Target, Began: cmp.Or(t.StartedMillis, t.LaunchedMillis, r.ClaimedMillis), At: t.EndedMillis, State: t.State}
-	m.Results = put(m.Results, res, true)
-	m.Failed = put(m.Failed, res, IsFailure(t.State))
-	if heard := heard(t); heard >= m.Heard && heard != 0 {
-		m.Heard, m.Version, m.Host = heard, cmp.Or(t.WrapperVersion, m.Version), cmp.Or(t.Host, m.Host)
+	m.Results = updateRecent(m.Results, res, true)
+	m.Failed = updateRecent(m.Failed, res, IsFailure(t.State))
+	if seen := lastSeenMillis(t); seen >= m.Heard && seen != 0 {
+		m.Heard, m.Version, m.Host = seen, cmp.Or(t.WrapperVersion, m.Version), cmp.Or(t.Host, m.Host)
 	}
 }
 
@@ -158,8 +161,9 @@ func IsFailure(s saltpeter.TargetState) bool {
 	return s.Final() && s != saltpeter.OK && s != saltpeter.Killed && !s.LeftOut()
 }
 
-// heard gives when the machine itself last said something.
-func heard(t *saltpeter.Target) int64 {
+// lastSeenMillis returns the time of the last message that the machine itself sent for t. An assumed result does not
+// count.
+func lastSeenMillis(t *saltpeter.Target) int64 {
 	at := max(t.GrantedMillis, t.StartedMillis)
 	switch t.State {
 	case saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut:
@@ -170,17 +174,18 @@ func heard(t *saltpeter.Target) int64 {
 	return at
 }
 
-// put puts a result in its place among the last ones, or takes it out.
-func put(list []Result, res Result, in bool) []Result {
+// updateRecent inserts or replaces res in a list of recent results that is sorted by run. If include is false, it
+// removes that run's result instead. The list holds at most maxRecent results.
+func updateRecent(list []Result, res Result, include bool) []Result {
 	i, found := slices.BinarySearchFunc(list, res.Run, func(r Result, num uint64) int { return cmp.Compare(r.Run, num) })
 	switch {
-	case found && in:
+	case found && include:
 		list[i] = res
 	case found:
 		list = slices.Delete(list, i, i+1)
-	case !in || i == 0 && len(list) >= keepRecent:
+	case !include || i == 0 && len(list) >= maxRecent:
 	default:
-		if len(list) >= keepRecent {
+		if len(list) >= maxRecent {
 			list = slices.Delete(list, 0, 1)
 			i--
 		}
@@ -189,14 +194,15 @@ func put(list []Result, res Result, in bool) []Result {
 	return list
 }
 
-// dropMachines forgets machines whose runs are all forgotten, and the least recent ones of too many.
-func (x *Index) dropMachines(v View) {
-	kept := map[uint64]bool{} // thousands of machines share a run
+// evictMachines removes the machines whose runs have all been deleted. Above maxMachines, it also removes those that
+// ran least recently.
+func (x *Index) evictMachines(view View) {
+	retained := map[uint64]bool{} // cached, because thousands of machines can share a run
 	for name, m := range x.fleet {
-		if !kept[m.newest()] {
-			_, kept[m.newest()] = v.Run(m.newest())
+		if !retained[m.lastRun()] {
+			_, retained[m.lastRun()] = view.Run(m.lastRun())
 		}
-		if !kept[m.newest()] {
+		if !retained[m.lastRun()] {
 			delete(x.fleet, name)
 		}
 	}
@@ -204,10 +210,10 @@ func (x *Index) dropMachines(v View) {
 	if excess <= 0 {
 		return
 	}
-	all := slices.SortedFunc(maps.Values(x.fleet), func(a, b *Machine) int { return cmp.Compare(a.newest(), b.newest()) })
+	all := slices.SortedFunc(maps.Values(x.fleet), func(a, b *Machine) int { return cmp.Compare(a.lastRun(), b.lastRun()) })
 	for _, m := range all[:excess] {
 		delete(x.fleet, m.Name)
 	}
 }
 
-func (m *Machine) newest() uint64 { return m.Results[len(m.Results)-1].Run }
+func (m *Machine) lastRun() uint64 { return m.Results[len(m.Results)-1].Run }

@@ -1,8 +1,11 @@
-// Package index keeps summaries of the replicated state for people: how a job has been doing, how many starts each minute had, how
-// the machines are. Every node derives them for itself; they are in no snapshot and nothing is decided on them.
+// Package index maintains summaries of the replicated state for display: each job's recent runs, the number of runs
+// started per minute, and each machine's recent results. Every node derives them locally. They are not part of
+// snapshots, and no decision depends on them.
 //
-// It owns no goroutine. Who applies the log only notes which runs have changed (Touched); who reads brings the summaries up to date
-// first, at a cost that grows with what has changed since the last reader and not with jobs, history or machines.
+// The code that applies the log only records the changed runs in a [Touched]. An [Index] updates its summaries when
+// they are read. The cost depends on what has changed since the last read, not on the number of jobs, runs or machines.
+//
+// The package starts no goroutines.
 package index
 
 import (
@@ -13,7 +16,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// View is what the index reads of the replicated state.
+// View is the part of the replicated state that the index reads.
 type View interface {
 	Index() uint64
 	Run(num uint64) (*saltpeter.Run, bool)
@@ -25,104 +28,107 @@ type View interface {
 
 // Index holds the summaries of one node.
 type Index struct {
-	touched *Touched
-	view    func(context.Context) (View, error) // the present state
+	tracker  *Touched
+	readView func(context.Context) (View, error) // returns the current replicated state
 
-	mu      sync.Mutex // guards what follows; held while summaries are made
-	jobs    map[string]*Job
-	minutes minutes
-	seen    uint64  // index of the view of the last sync, where nobody notes changes
-	moved   changed // since the fleet was brought up to date
+	mu           sync.Mutex // guards the following fields; held while summaries are built
+	jobs         map[string]*Job
+	minutes      minuteCounter
+	lastIndex    uint64    // index of the view at the last sync; used only without a tracker
+	fleetChanges changeSet // changes that are not yet applied to fleet
 
-	fleetMu sync.Mutex // guards what follows; taken before mu
-	fleet   map[string]*Machine
-	unread  uint64 // the runs below this number are not in fleet yet; 0 = all are
+	fleetMu       sync.Mutex // guards the following fields; must be locked before mu
+	fleet         map[string]*Machine
+	unloadedBelow uint64 // runs below this number are not in fleet yet; 0 if all are loaded
 }
 
-// changed is what has changed: runs, or everything.
-type changed struct {
+// changeSet is a set of changed runs. If all is set, everything counts as changed.
+type changeSet struct {
 	runs map[uint64]struct{}
 	all  bool
 }
 
-// New gives an index over the state that view reads. Without touched, every new state counts as changed everywhere.
-func New(touched *Touched, view func(context.Context) (View, error)) *Index {
-	return &Index{touched: touched, view: view, jobs: map[string]*Job{}, moved: changed{all: true}}
+// New returns an Index over the state that readView returns. If tracker is nil, every change of the state invalidates
+// all summaries.
+func New(tracker *Touched, readView func(context.Context) (View, error)) *Index {
+	return &Index{tracker: tracker, readView: readView, jobs: map[string]*Job{}, fleetChanges: changeSet{all: true}}
 }
 
-// sync forgets the summaries that are out of date, and gives the state of which new ones are to be made: at least as new as the entry
-// with the given index. x.mu must be held.
+// sync discards outdated summaries and returns the view from which to rebuild them. The view includes at least the
+// entry with the given index. x.mu must be held.
 func (x *Index) sync(ctx context.Context, index uint64) (View, error) {
-	if x.touched == nil {
-		v, err := x.view(ctx)
-		if err == nil && v.Index() != x.seen {
-			x.seen = v.Index()
-			x.forget()
+	if x.tracker == nil {
+		view, err := x.readView(ctx)
+		if err == nil && view.Index() != x.lastIndex {
+			x.lastIndex = view.Index()
+			x.reset()
 		}
-		return v, err
+		return view, err
 	}
-	runs, all := x.touched.take(index)
-	v, err := x.view(ctx) // after the changes were taken: what comes in between is only looked at twice
+	runs, all := x.tracker.takeChanges(index)
+	// Read the view after taking the changes. A change in between is then processed twice instead of being missed.
+	view, err := x.readView(ctx)
 	if all || err != nil {
-		x.forget()
+		x.reset()
 	}
 	if err != nil {
 		return nil, err
 	}
 	for num := range runs {
-		r, ok := v.Run(num)
+		r, ok := view.Run(num)
 		if !ok {
 			continue
 		}
 		delete(x.jobs, r.Job)
-		x.minutes.change(r)
-		x.moved.add(num)
+		x.minutes.updateRun(r)
+		x.fleetChanges.add(num)
 	}
-	return v, nil
+	return view, nil
 }
 
-// forget forgets all summaries.
-func (x *Index) forget() {
+// reset discards all summaries.
+func (x *Index) reset() {
 	clear(x.jobs)
-	x.minutes = minutes{}
-	x.moved = changed{all: true}
+	x.minutes = minuteCounter{}
+	x.fleetChanges = changeSet{all: true}
 }
 
-func (c *changed) add(num uint64) {
+func (c *changeSet) add(num uint64) {
 	if c.all {
 		return
 	}
 	if c.runs == nil {
 		c.runs = map[uint64]struct{}{}
 	}
-	if c.runs[num] = struct{}{}; len(c.runs) > maxTouched {
-		*c = changed{all: true}
+	if c.runs[num] = struct{}{}; len(c.runs) > maxChangedRuns {
+		*c = changeSet{all: true}
 	}
 }
 
-// keepRecent is how many runs of a job, or on a machine, its summary looks back.
-const keepRecent = 20
+// maxRecent is the number of recent runs in the summary of a job or machine.
+const maxRecent = 20
 
-// Job is how a job has been doing lately.
+// Job summarizes a job's recent runs.
 type Job struct {
-	Recent []Start // the last runs, oldest first
-	// InARow counts the finished runs that ended like the last one, which is ok or not. It stops at MaxInARow.
+	Recent []Start // most recent runs, oldest first
+	// InARow is the length of the current streak: the number of consecutive finished runs that all failed, or all did
+	// not fail. Counting stops at MaxInARow.
 	InARow int
-	Usual  time.Duration // that it takes when it is ok; 0 = not known
+	Usual  time.Duration // median duration of recent successful runs; 0 if unknown
 }
 
-// Start is the part of a run that a job's summary keeps.
+// Start is the part of a run that a job's summary stores.
 type Start struct {
 	ID    string
-	At    int64 // ms: when it was due, or else claimed
-	Took  int64 // ms; 0 until it is finished
+	At    int64 // scheduled time, or else claim time, in Unix ms
+	Took  int64 // duration in ms; 0 until the run is finished
 	State saltpeter.RunState
 }
 
-// MaxInARow is how far back the runs in a row are counted.
+// MaxInARow is the limit at which Job.InARow stops counting.
 const MaxInARow = 100
 
-// Job gives the summary of a job, as of the entry with the given index or newer.
+// Job returns the summary of a job. It reflects at least the entry with the given index.
 func (x *Index) Job(ctx context.Context, name string, index uint64) (*Job, error) {
 	jobs, err := x.Jobs(ctx, []string{name}, index)
 	if err != nil {
@@ -131,22 +137,22 @@ func (x *Index) Job(ctx context.Context, name string, index uint64) (*Job, error
 	return jobs[0], nil
 }
 
-// Jobs is Job for many.
+// Jobs is like Job for several jobs. The summaries are in the order of names.
 func (x *Index) Jobs(ctx context.Context, names []string, index uint64) ([]*Job, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	v, err := x.sync(ctx, index)
+	view, err := x.sync(ctx, index)
 	if err != nil {
 		return nil, err
 	}
 	out := make([]*Job, len(names))
 	for i, name := range names {
-		j := x.jobs[name]
-		if j == nil {
-			j = summarize(v, name)
-			x.jobs[name] = j
+		job := x.jobs[name]
+		if job == nil {
+			job = summarizeJob(view, name)
+			x.jobs[name] = job
 		}
-		out[i] = j
+		out[i] = job
 	}
 	return out, nil
 }

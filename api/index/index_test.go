@@ -12,23 +12,23 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// record is a state that changes.
-type record struct {
+// fakeView is a mutable fake of the replicated state.
+type fakeView struct {
 	index   uint64
-	runs    []*saltpeter.Run // by number, from 1; nil = forgotten
+	runs    []*saltpeter.Run // run n is at index n-1; nil if it was deleted
 	targets map[uint64][]saltpeter.Target
 }
 
-func (r *record) Index() uint64 { return r.index }
+func (r *fakeView) Index() uint64 { return r.index }
 
-func (r *record) Run(num uint64) (*saltpeter.Run, bool) {
+func (r *fakeView) Run(num uint64) (*saltpeter.Run, bool) {
 	if num == 0 || num > uint64(len(r.runs)) || r.runs[num-1] == nil {
 		return nil, false
 	}
 	return r.runs[num-1], true
 }
 
-func (r *record) Runs(before uint64, yield func(*saltpeter.Run) bool) {
+func (r *fakeView) Runs(before uint64, yield func(*saltpeter.Run) bool) {
 	for _, run := range slices.Backward(r.runs) {
 		if run != nil && (before == 0 || run.Num < before) && !yield(run) {
 			return
@@ -36,11 +36,11 @@ func (r *record) Runs(before uint64, yield func(*saltpeter.Run) bool) {
 	}
 }
 
-func (r *record) RunsOfJob(job string, before uint64, yield func(*saltpeter.Run) bool) {
+func (r *fakeView) RunsOfJob(job string, before uint64, yield func(*saltpeter.Run) bool) {
 	r.Runs(before, func(run *saltpeter.Run) bool { return run.Job != job || yield(run) })
 }
 
-func (r *record) TargetsOf(num uint64, from uint32, yield func(saltpeter.Target) bool) {
+func (r *fakeView) TargetsOf(num uint64, from uint32, yield func(saltpeter.Target) bool) {
 	for _, t := range r.targets[num][from:] {
 		if !yield(t) {
 			return
@@ -48,14 +48,14 @@ func (r *record) TargetsOf(num uint64, from uint32, yield func(saltpeter.Target)
 	}
 }
 
-func (r *record) Outcomes(num uint64, yield func(uint32, string, saltpeter.TargetState) bool) {
+func (r *fakeView) Outcomes(num uint64, yield func(uint32, string, saltpeter.TargetState) bool) {
 	r.TargetsOf(num, 0, func(t saltpeter.Target) bool { return yield(t.Ref.Target, t.Machine, t.State) })
 }
 
-// change replaces a run by a changed copy, as the replicated state does.
-func (r *record) change(num uint64, f func(*saltpeter.Run, []saltpeter.Target)) {
+// updateRun replaces a run with a modified copy, as the replicated state does.
+func (r *fakeView) updateRun(num uint64, modify func(*saltpeter.Run, []saltpeter.Target)) {
 	run, targets := *r.runs[num-1], slices.Clone(r.targets[num])
-	f(&run, targets)
+	modify(&run, targets)
 	run.Counts = saltpeter.Counts{}
 	for _, t := range targets {
 		run.Counts[t.State]++
@@ -63,10 +63,10 @@ func (r *record) change(num uint64, f func(*saltpeter.Run, []saltpeter.Target)) 
 	r.runs[num-1], r.targets[num] = &run, targets
 }
 
-const base = int64(1_800_000_000_000) // ms
+const baseMillis = int64(1_800_000_000_000)
 
-// step changes something, and tells which run that was.
-func (r *record) step(rnd *rand.Rand, now int64) uint64 {
+// mutateRandomRun adds or changes a random run, and returns its number.
+func (r *fakeView) mutateRandomRun(rnd *rand.Rand, now int64) uint64 {
 	if len(r.runs) == 0 || rnd.IntN(3) == 0 {
 		num := uint64(len(r.runs) + 1)
 		job := fmt.Sprint("job", rnd.IntN(4))
@@ -80,7 +80,7 @@ func (r *record) step(rnd *rand.Rand, now int64) uint64 {
 	if r.runs[num-1] == nil {
 		return num
 	}
-	r.change(num, func(run *saltpeter.Run, targets []saltpeter.Target) {
+	r.updateRun(num, func(run *saltpeter.Run, targets []saltpeter.Target) {
 		for i := range targets {
 			targets[i].State = []saltpeter.TargetState{saltpeter.Started, saltpeter.OK, saltpeter.Failed, saltpeter.Unreachable}[rnd.IntN(4)]
 			targets[i].StartedMillis, targets[i].EndedMillis = now, now
@@ -91,14 +91,14 @@ func (r *record) step(rnd *rand.Rand, now int64) uint64 {
 	return num
 }
 
-// all is everything that an index tells.
-type all struct {
+// indexContents holds all summaries of an Index.
+type indexContents struct {
 	Jobs    []*Job
 	Minutes [MinutesBack + 1]Minute
 	Fleet   map[string]Machine
 }
 
-func look(t *testing.T, x *Index, r *record, now int64) (out all) {
+func mustReadIndex(t *testing.T, x *Index, r *fakeView, now int64) (out indexContents) {
 	t.Helper()
 	var err error
 	if out.Jobs, err = x.Jobs(t.Context(), []string{"job0", "job1", "job2", "job3"}, r.index); err != nil {
@@ -109,9 +109,9 @@ func look(t *testing.T, x *Index, r *record, now int64) (out all) {
 	}
 	out.Fleet = map[string]Machine{}
 	err = x.Fleet(t.Context(), r.index, func(m *Machine) {
-		c := *m
-		c.Results, c.Failed = slices.Clone(m.Results), slices.Clone(m.Failed)
-		out.Fleet[m.Name] = c
+		clone := *m
+		clone.Results, clone.Failed = slices.Clone(m.Results), slices.Clone(m.Failed)
+		out.Fleet[m.Name] = clone
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -119,27 +119,27 @@ func look(t *testing.T, x *Index, r *record, now int64) (out all) {
 	return out
 }
 
-// TestWhatChangesIsAllThatIsLookedAt: an index that follows the changes tells the same as one that is made anew.
-func TestWhatChangesIsAllThatIsLookedAt(t *testing.T) {
+// An index that is updated incrementally must equal one that is built from scratch.
+func TestIncrementalUpdateMatchesRebuild(t *testing.T) {
 	for seed := range uint64(20) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
-		r := &record{targets: map[uint64][]saltpeter.Target{}}
+		r := &fakeView{targets: map[uint64][]saltpeter.Target{}}
 		view := func(context.Context) (View, error) { return r, nil }
-		touched := NewTouched()
-		follows := New(touched, view)
-		now := base
+		tracker := NewTouched()
+		incremental := New(tracker, view)
+		now := baseMillis
 		for range 300 {
 			now += int64(rnd.IntN(40_000))
 			r.index++
 			if rnd.IntN(5) == 0 {
-				touched.Pass(r.index)
+				tracker.Pass(r.index)
 				continue
 			}
-			touched.Note(r.index, []uint64{r.step(rnd, now)}, false)
+			tracker.Note(r.index, []uint64{r.mutateRandomRun(rnd, now)}, false)
 			if rnd.IntN(4) > 0 {
 				continue
 			}
-			got, want := look(t, follows, r, now), look(t, New(nil, view), r, now)
+			got, want := mustReadIndex(t, incremental, r, now), mustReadIndex(t, New(nil, view), r, now)
 			if !reflect.DeepEqual(got.Jobs, want.Jobs) {
 				t.Fatalf("seed %d, index %d: jobs differ", seed, r.index)
 			}
@@ -158,31 +158,31 @@ func TestWhatChangesIsAllThatIsLookedAt(t *testing.T) {
 	}
 }
 
-// TestMachinesGoWithTheirRuns: an index does not outgrow the replicated state.
-func TestMachinesGoWithTheirRuns(t *testing.T) {
-	r := &record{index: 1, targets: map[uint64][]saltpeter.Target{}}
-	touched := NewTouched()
-	x := New(touched, func(context.Context) (View, error) { return r, nil })
+// The index must not outgrow the replicated state.
+func TestIndexDropsMachinesOfDeletedRuns(t *testing.T) {
+	r := &fakeView{index: 1, targets: map[uint64][]saltpeter.Target{}}
+	tracker := NewTouched()
+	x := New(tracker, func(context.Context) (View, error) { return r, nil })
 	rnd := rand.New(rand.NewPCG(1, 1))
-	touched.Note(1, []uint64{r.step(rnd, base)}, false)
-	if n := len(look(t, x, r, base).Fleet); n == 0 {
+	tracker.Note(1, []uint64{r.mutateRandomRun(rnd, baseMillis)}, false)
+	if n := len(mustReadIndex(t, x, r, baseMillis).Fleet); n == 0 {
 		t.Fatal("no machine")
 	}
 	r.runs[0] = nil
-	if n := len(look(t, x, r, base).Fleet); n != 0 {
+	if n := len(mustReadIndex(t, x, r, baseMillis).Fleet); n != 0 {
 		t.Errorf("%d machines of no run", n)
 	}
-	if n := len(look(t, x, r, base+61*60_000).Minutes); n != MinutesBack+1 || len(x.minutes.marks) != 0 || len(x.minutes.counts) != 0 {
-		t.Errorf("an hour later there are %d marks in %d minutes", len(x.minutes.marks), len(x.minutes.counts))
+	if n := len(mustReadIndex(t, x, r, baseMillis+61*60_000).Minutes); n != MinutesBack+1 || len(x.minutes.runs) != 0 || len(x.minutes.counts) != 0 {
+		t.Errorf("an hour later there are %d marks in %d minutes", len(x.minutes.runs), len(x.minutes.counts))
 	}
 }
 
-// TestTheWholeHistoryIsReadInSteps: after a start, a machine that ran only long ago appears too, and no step reads more than its share.
-func TestTheWholeHistoryIsReadInSteps(t *testing.T) {
-	const perStep = stepResults/(runResults+1) + 1
-	r := &record{index: 1, targets: map[uint64][]saltpeter.Target{}}
+// After startup, a machine that last ran long ago must appear eventually, and no step may exceed its budget.
+func TestFleetLoadsHistoryInSteps(t *testing.T) {
+	const perStep = resultsPerStep/(runOverhead+1) + 1
+	r := &fakeView{index: 1, targets: map[uint64][]saltpeter.Target{}}
 	for num := uint64(1); num <= 2*perStep+1; num++ {
-		run, target := &saltpeter.Run{Num: num}, saltpeter.Target{Machine: "busy", State: saltpeter.OK, StartedMillis: base}
+		run, target := &saltpeter.Run{Num: num}, saltpeter.Target{Machine: "busy", State: saltpeter.OK, StartedMillis: baseMillis}
 		if num == 1 {
 			target.Machine = "rare"
 		}
@@ -196,21 +196,21 @@ func TestTheWholeHistoryIsReadInSteps(t *testing.T) {
 	if err := x.Fleet(t.Context(), 0, func(*Machine) {}); err != nil || len(x.fleet) != 1 {
 		t.Fatalf("the first step finds %d machines (%v)", len(x.fleet), err)
 	}
-	if more, last := x.catchUp(t.Context()), x.catchUp(t.Context()); !more || last {
+	if more, last := x.loadNextStep(t.Context()), x.loadNextStep(t.Context()); !more || last {
 		t.Errorf("more is left after the second step: %t, after the third: %t", more, last)
 	}
-	if busy := x.fleet["busy"]; x.fleet["rare"] == nil || len(busy.Failed) != 1 || len(busy.Results) != keepRecent || busy.newest() != 2*perStep+1 {
+	if busy := x.fleet["busy"]; x.fleet["rare"] == nil || len(busy.Failed) != 1 || len(busy.Results) != maxRecent || busy.lastRun() != 2*perStep+1 {
 		t.Errorf("rare is %+v, busy is %+v", x.fleet["rare"], busy)
 	}
 }
 
-// TestInARowEndsSomewhere: a job that has always failed costs no more than others.
-func TestInARowEndsSomewhere(t *testing.T) {
-	r := &record{}
+// Summarizing a job that has always failed must not scan its whole history.
+func TestSummarizeJobLimitsStreak(t *testing.T) {
+	r := &fakeView{}
 	for num := range uint64(5000) {
-		r.runs = append(r.runs, &saltpeter.Run{Num: num + 1, Job: "j", State: saltpeter.RunFailed, ClaimedMillis: base, EndedMillis: base + 10})
+		r.runs = append(r.runs, &saltpeter.Run{Num: num + 1, Job: "j", State: saltpeter.RunFailed, ClaimedMillis: baseMillis, EndedMillis: baseMillis + 10})
 	}
-	if j := summarize(r, "j"); j.InARow != MaxInARow || len(j.Recent) != keepRecent || j.Usual != 0 {
+	if j := summarizeJob(r, "j"); j.InARow != MaxInARow || len(j.Recent) != maxRecent || j.Usual != 0 {
 		t.Errorf("%d in a row, %d recent", j.InARow, len(j.Recent))
 	}
 }

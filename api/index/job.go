@@ -8,35 +8,35 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// summarize looks back over the runs of a job.
-func summarize(v View, name string) *Job {
-	j := &Job{}
-	var last saltpeter.RunState
-	rowEnded := false
-	v.RunsOfJob(name, 0, func(r *saltpeter.Run) bool {
+// summarizeJob builds the summary of a job from its most recent runs.
+func summarizeJob(view View, name string) *Job {
+	job := &Job{}
+	var lastState saltpeter.RunState
+	streakEnded := false
+	view.RunsOfJob(name, 0, func(r *saltpeter.Run) bool {
 		if r.Attempt != nil && r.Attempt.Next != "" {
-			return true // the attempt after it stands for both
+			return true // the next attempt represents this run too
 		}
-		if len(j.Recent) < keepRecent {
-			j.Recent = append(j.Recent, startOf(r))
+		if len(job.Recent) < maxRecent {
+			job.Recent = append(job.Recent, toRecentRun(r))
 		}
 		switch {
-		case rowEnded || !r.State.Final() || r.TriedAgain():
-		case j.InARow == 0:
-			last, j.InARow = r.State, 1
-		case Failed(r.State) != Failed(last):
-			rowEnded = true
+		case streakEnded || !r.State.Final() || r.TriedAgain():
+		case job.InARow == 0:
+			lastState, job.InARow = r.State, 1
+		case Failed(r.State) != Failed(lastState):
+			streakEnded = true
 		default:
-			j.InARow++
+			job.InARow++
 		}
-		return len(j.Recent) < keepRecent || !rowEnded && j.InARow < MaxInARow
+		return len(job.Recent) < maxRecent || !streakEnded && job.InARow < MaxInARow
 	})
-	slices.Reverse(j.Recent)
-	j.Usual = usual(j.Recent)
-	return j
+	slices.Reverse(job.Recent)
+	job.Usual = medianDuration(job.Recent)
+	return job
 }
 
-func startOf(r *saltpeter.Run) Start {
+func toRecentRun(r *saltpeter.Run) Start {
 	s := Start{ID: r.ID, At: cmp.Or(r.Tick*1000, r.ClaimedMillis), State: r.State}
 	if r.State.Final() {
 		s.Took = r.EndedMillis - Began(r)
@@ -44,25 +44,27 @@ func startOf(r *saltpeter.Run) Start {
 	return s
 }
 
-// Failed reports whether a run in this state went wrong by itself: one that a person killed did not, nor one that matched no machine.
+// Failed reports whether a run in state s counts as failed. A run that a user killed, or that matched no machine, does
+// not.
 func Failed(s saltpeter.RunState) bool {
 	return s == saltpeter.RunFailed || s == saltpeter.RunLaunchFailed
 }
 
-// usual gives the median of what the runs took that were ok.
-func usual(runs []Start) time.Duration {
-	var took []int64
+// medianDuration returns the median duration of the successful runs, or 0 if there are none.
+func medianDuration(runs []Start) time.Duration {
+	var durations []int64
 	for _, r := range runs {
 		if r.State == saltpeter.RunOK {
-			took = append(took, max(r.Took, 1))
+			durations = append(durations, max(r.Took, 1))
 		}
 	}
-	if len(took) == 0 {
+	if len(durations) == 0 {
 		return 0
 	}
-	slices.Sort(took)
-	return time.Duration(took[len(took)/2]) * time.Millisecond
+	slices.Sort(durations)
+	return time.Duration(durations[len(durations)/2]) * time.Millisecond
 }
 
-// Began gives when a run's first machine was launched, or else when the run was claimed, in ms.
+// Began returns the time when a run's first machine was launched, or else when the run was claimed, in Unix
+// milliseconds.
 func Began(r *saltpeter.Run) int64 { return cmp.Or(r.StartedMillis, r.ClaimedMillis) }

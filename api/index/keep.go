@@ -5,40 +5,42 @@ import (
 	"time"
 )
 
-// keepEvery is how often the summaries are brought up to date where nobody reads them.
-const keepEvery = 5 * time.Second
+// refreshInterval is how often the summaries are updated in the background.
+const refreshInterval = 5 * time.Second
 
-// stepEvery is the pause between two steps through the history after a start.
-const stepEvery = 500 * time.Millisecond
+// loadStepDelay is the pause between two steps of loading the history after startup.
+const loadStepDelay = 500 * time.Millisecond
 
-// Keep brings the summaries up to date from time to time until ctx ends, so that who looks after a while does not wait for all that happened.
+// Keep updates the summaries periodically until ctx ends, so that the first reader after a quiet period does not have
+// to wait for a large update.
 func (x *Index) Keep(ctx context.Context) error {
-	tick := time.NewTicker(keepEvery)
-	defer tick.Stop()
-	var step <-chan time.Time
-	for seen := uint64(0); ; {
+	ticker := time.NewTicker(refreshInterval)
+	defer ticker.Stop()
+	var nextStep <-chan time.Time
+	for refreshedIndex := uint64(0); ; {
 		select {
-		case <-step:
-			if step = nil; x.catchUp(ctx) {
-				step = time.After(stepEvery)
+		case <-nextStep:
+			if nextStep = nil; x.loadNextStep(ctx) {
+				nextStep = time.After(loadStepDelay)
 			}
 			continue
-		case <-tick.C:
-			step = time.After(stepEvery)
+		case <-ticker.C:
+			nextStep = time.After(loadStepDelay)
 		case <-ctx.Done():
 			return nil
 		}
-		last, _ := x.touched.Last()
-		if last == seen {
+		last, _ := x.tracker.Last()
+		if last == refreshedIndex {
 			continue
 		}
-		seen = last
+		refreshedIndex = last
 		_, err := x.Minutes(ctx, time.Now().Unix(), 0, func(string) bool { return false })
 		if err == nil {
 			err = x.Fleet(ctx, 0, func(*Machine) {})
 		}
-		if err != nil { // the replicated state can't be read: who asks for it is told
-			seen = 0
+		// Try again at the next tick. Readers get the error from their own calls.
+		if err != nil {
+			refreshedIndex = 0
 		}
 	}
 }

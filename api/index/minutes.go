@@ -8,120 +8,121 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// MinutesBack is how many whole minutes before the present one are counted.
+// MinutesBack is the number of whole minutes before the current one for which runs are counted.
 const MinutesBack = 60
 
-// maxMarks bounds the runs that are counted, the newest.
-const maxMarks = 500_000
+// maxCountedRuns limits the number of runs that are counted. The newest ones are kept.
+const maxCountedRuns = 500_000
 
-// Minute counts the runs that began in one minute.
+// Minute counts the runs that started in one minute.
 type Minute struct{ OK, Failed int }
 
-// minutes counts the runs of the last hour by the minute of their claim and by group.
-type minutes struct {
-	marks  []mark // by number of the run
-	counts map[minuteOf]*Minute
+// minuteCounter counts the runs of the last hour by group and by the minute in which they were claimed.
+type minuteCounter struct {
+	runs   []countedRun // sorted by run number
+	counts map[minuteKey]*Minute
 }
 
-type minuteOf struct {
-	minute int64 // Unix
+type minuteKey struct {
+	minute int64 // minutes since the Unix epoch
 	group  string
 }
 
-// mark is a run that is counted.
-type mark struct {
+// countedRun records how one run is counted in a minuteCounter.
+type countedRun struct {
 	num    uint64
-	of     minuteOf
+	key    minuteKey
 	failed bool
 }
 
-// Minutes gives how the runs of a group did that began in the minutes up to the one of now; which says of which groups.
-func (x *Index) Minutes(ctx context.Context, now int64, index uint64, which func(group string) bool) ([MinutesBack + 1]Minute, error) {
+// Minutes returns the run counts for each minute of the last hour, ending with the minute of now, which is in Unix
+// seconds. It counts only the groups for which includeGroup returns true.
+func (x *Index) Minutes(ctx context.Context, now int64, index uint64, includeGroup func(group string) bool) ([MinutesBack + 1]Minute, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	var out [MinutesBack + 1]Minute
-	v, err := x.sync(ctx, index)
+	view, err := x.sync(ctx, index)
 	if err != nil {
 		return out, err
 	}
-	first := now/60 - MinutesBack
-	x.minutes.follow(v, first)
-	for at, n := range x.minutes.counts {
-		if i := at.minute - first; i >= 0 && i <= MinutesBack && which(at.group) {
-			out[i].OK += n.OK
-			out[i].Failed += n.Failed
+	firstMinute := now/60 - MinutesBack
+	x.minutes.advance(view, firstMinute)
+	for key, count := range x.minutes.counts {
+		if i := key.minute - firstMinute; i >= 0 && i <= MinutesBack && includeGroup(key.group) {
+			out[i].OK += count.OK
+			out[i].Failed += count.Failed
 		}
 	}
 	return out, nil
 }
 
-// follow adds the runs that are new, and forgets those of before the first minute.
-func (m *minutes) follow(v View, first int64) {
+// advance counts the new runs, and drops the runs that were claimed before firstMinute.
+func (m *minuteCounter) advance(view View, firstMinute int64) {
 	if m.counts == nil {
-		m.counts = map[minuteOf]*Minute{}
+		m.counts = map[minuteKey]*Minute{}
 	}
 	newest := uint64(0)
-	if n := len(m.marks); n > 0 {
-		newest = m.marks[n-1].num
+	if n := len(m.runs); n > 0 {
+		newest = m.runs[n-1].num
 	}
-	old := len(m.marks)
-	v.Runs(0, func(r *saltpeter.Run) bool {
+	oldLen := len(m.runs)
+	view.Runs(0, func(r *saltpeter.Run) bool {
 		minute := r.ClaimedMillis / 60_000
-		if r.Num <= newest || minute < first || len(m.marks)-old == maxMarks {
+		if r.Num <= newest || minute < firstMinute || len(m.runs)-oldLen == maxCountedRuns {
 			return false
 		}
-		m.marks = append(m.marks, mark{r.Num, minuteOf{minute, r.Group}, false})
-		m.count(&m.marks[len(m.marks)-1], 1)
-		m.set(&m.marks[len(m.marks)-1], r)
+		m.runs = append(m.runs, countedRun{r.Num, minuteKey{minute, r.Group}, false})
+		m.addToCount(&m.runs[len(m.runs)-1], 1)
+		m.updateOutcome(&m.runs[len(m.runs)-1], r)
 		return true
 	})
-	slices.Reverse(m.marks[old:])
-	m.trim(first)
+	slices.Reverse(m.runs[oldLen:])
+	m.trim(firstMinute)
 }
 
-// trim forgets what lies before the first minute, or is too much.
-func (m *minutes) trim(first int64) {
-	gone := 0
-	for gone < len(m.marks) && (m.marks[gone].of.minute < first || len(m.marks)-gone > maxMarks) {
-		m.count(&m.marks[gone], -1)
-		gone++
+// trim drops the runs that were claimed before firstMinute, and the oldest runs beyond maxCountedRuns.
+func (m *minuteCounter) trim(firstMinute int64) {
+	dropped := 0
+	for dropped < len(m.runs) && (m.runs[dropped].key.minute < firstMinute || len(m.runs)-dropped > maxCountedRuns) {
+		m.addToCount(&m.runs[dropped], -1)
+		dropped++
 	}
-	if gone > len(m.marks)/2 {
-		m.marks = slices.Clone(m.marks[gone:]) // gives the memory back
+	if dropped > len(m.runs)/2 {
+		m.runs = slices.Clone(m.runs[dropped:]) // releases the old array
 	} else {
-		m.marks = m.marks[gone:]
+		m.runs = m.runs[dropped:]
 	}
-	for at := range m.counts {
-		if at.minute < first {
-			delete(m.counts, at)
+	for key := range m.counts {
+		if key.minute < firstMinute {
+			delete(m.counts, key)
 		}
 	}
 }
 
-func (m *minutes) count(k *mark, by int) {
-	n := m.counts[k.of]
-	if n == nil {
-		n = new(Minute)
-		m.counts[k.of] = n
+func (m *minuteCounter) addToCount(entry *countedRun, delta int) {
+	count := m.counts[entry.key]
+	if count == nil {
+		count = new(Minute)
+		m.counts[entry.key] = count
 	}
-	if k.failed {
-		n.Failed += by
+	if entry.failed {
+		count.Failed += delta
 	} else {
-		n.OK += by
+		count.OK += delta
 	}
 }
 
-// change counts a run that is known already as it is now.
-func (m *minutes) change(r *saltpeter.Run) {
-	if i, found := slices.BinarySearchFunc(m.marks, r.Num, func(k mark, num uint64) int { return cmp.Compare(k.num, num) }); found {
-		m.set(&m.marks[i], r)
+// updateRun updates the counts for a changed run, if that run is already counted.
+func (m *minuteCounter) updateRun(r *saltpeter.Run) {
+	if i, found := slices.BinarySearchFunc(m.runs, r.Num, func(entry countedRun, num uint64) int { return cmp.Compare(entry.num, num) }); found {
+		m.updateOutcome(&m.runs[i], r)
 	}
 }
 
-func (m *minutes) set(k *mark, r *saltpeter.Run) {
-	if failed := Failed(r.State); failed != k.failed {
-		m.count(k, -1)
-		k.failed = failed
-		m.count(k, 1)
+func (m *minuteCounter) updateOutcome(entry *countedRun, r *saltpeter.Run) {
+	if failed := Failed(r.State); failed != entry.failed {
+		m.addToCount(entry, -1)
+		entry.failed = failed
+		m.addToCount(entry, 1)
 	}
 }

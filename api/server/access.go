@@ -14,34 +14,36 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// confirmWait is how long a read waits for the leader's word that a token was not revoked.
-const confirmWait = 2 * time.Second
+// confirmTimeout limits how long a request waits for the leader when it confirms a token or reads back a write.
+const confirmTimeout = 2 * time.Second
 
-// Need says what a route or a page does, which decides who may use it.
+// Need identifies the permission that a route or page requires.
 type Need int
 
-// The needs of routes and pages.
+// The permissions that routes and pages can require.
 const (
-	NeedCluster     Need = iota // changes the cluster; default: what a route says nothing about needs the most
-	NeedRead                    // shows the replicated state
-	NeedStart                   // starts runs
-	NeedKill                    // kills them
-	NeedMaintenance             // begins and ends maintenance, pauses and resumes jobs
-	NeedDiagnose                // asks machines how they are
+	// NeedCluster allows changing the cluster. It is the zero value, so a route that names no permission requires the
+	// highest role.
+	NeedCluster     Need = iota
+	NeedRead             // read the replicated state
+	NeedStart            // start runs
+	NeedKill             // kill runs
+	NeedMaintenance      // start and end maintenance, pause and resume jobs
+	NeedDiagnose         // ping and diagnose machines
 	needMatch
 	needExec
 	needTokens
-	needNothing // health and the like: tells nothing
+	needNone // public routes, such as health checks, that reveal nothing
 )
 
-// right is a line of the table of who may do what.
-type right struct {
-	what string
-	role saltpeter.Role // the least that may; RoleViewer also where everybody may read
+// permission describes an action and the lowest role that may perform it.
+type permission struct {
+	description string
+	minRole     saltpeter.Role // RoleViewer includes anonymous callers if api_read is open
 }
 
-// rights says who may do what. docs/security.md shows it.
-var rights = [...]right{
+// permissions maps each Need to its permission. docs/security.md shows the same table.
+var permissions = [...]permission{
 	NeedRead:        {"read everything: jobs, runs, output, status, members, metrics", saltpeter.RoleViewer},
 	NeedStart:       {"start runs", saltpeter.RoleOperator},
 	NeedKill:        {"kill runs", saltpeter.RoleOperator},
@@ -53,247 +55,257 @@ var rights = [...]right{
 	NeedCluster:     {"change the cluster: members, leadership, configuration, snapshots and everything else", saltpeter.RoleAdmin},
 }
 
-// principal is who asks, as far as it is known.
+// principal is the identity behind a request, as far as authentication could establish it.
 type principal struct {
-	role  saltpeter.Role // 0 = nobody in particular
-	name  string         // of the token, the user, or "anonymous"
-	how   string         // "token", "cookie", "socket", "auth: none", "api_read: open"
-	key   string         // for the limits
-	hash  saltpeter.Digest
-	token bool // it came with a token, which hash finds
-	// groups are the only ones whose jobs it may act on, none = all: the replicated state refuses the others.
+	role       saltpeter.Role // 0 if the caller is not authenticated
+	name       string         // token name, user name or "anonymous"
+	authMethod string         // "token", "cookie", "socket", "auth: none", "api_read: open"
+	limitKey   string         // identifies the caller in rate limits and stream limits
+	tokenHash  saltpeter.Digest
+	hasToken   bool // authenticated by the token that tokenHash identifies
+	// groups restricts the caller to the jobs of these groups. Empty means all groups. The replicated state enforces
+	// the restriction.
 	groups []string
 }
 
-// whence names the caller, and where it calls from, by its connection alone: no credential was checked yet.
-func whence(r *http.Request, origin Origin) (name, from string) {
+// connIdentity returns the caller's name and address based on the connection alone, before any credentials are checked.
+func connIdentity(r *http.Request, origin Origin) (name, addr string) {
 	if origin == OriginSocket {
-		return callerOf(r).name, "unix socket"
+		return socketCallerOf(r).name, "unix socket"
 	}
 	return "anonymous", r.RemoteAddr
 }
 
-// admit lets a request pass or says what it lacks.
-func (c *call) admit(need Need) error {
-	c.access = need
-	err := c.check(need)
+// authorize returns an error unless the caller has the given permission. It logs rejected requests.
+func (c *call) authorize(need Need) error {
+	c.need = need
+	err := c.checkAccess(need)
 	switch saltpeter.CodeOf(err) {
 	case saltpeter.CodeUnauthenticated, saltpeter.CodeForbidden, saltpeter.CodeTooMany:
-		c.s.refused.note(c.r.Context(), c, err)
+		c.srv.rejections.record(c.r.Context(), c, err)
 	}
 	return err
 }
 
-// check is admit without the log. The settings that decide are the active ones, as this node knows them: access must not
-// depend on there being a leader.
-func (c *call) check(use Need) error {
-	v, err := c.s.cfg.Node.Read(c.r.Context(), true)
-	if err == nil && v.Settings().Auth == "none" {
+// checkAccess is like authorize, but does not log. It uses this node's copy of the active settings, because access must
+// not depend on having a leader.
+func (c *call) checkAccess(need Need) error {
+	view, err := c.srv.cfg.Node.Read(c.r.Context(), true)
+	if err == nil && view.Settings().Auth == "none" {
 		c.w.Header().Set("X-Saltpeter-Auth", "none")
 	}
-	if use == needNothing {
+	if need == needNone {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	need := rights[use]
-	c.need = need.role
-	who, err := c.authenticate(v)
+	perm := permissions[need]
+	c.minRole = perm.minRole
+	caller, err := c.authenticate(view)
 	if err != nil {
 		return err
 	}
-	if c.who = who; who.role == 0 && need.role == saltpeter.RoleViewer && v.Settings().APIRead == "open" {
-		c.who.role, c.who.how = saltpeter.RoleViewer, "api_read: open"
+	if c.caller = caller; caller.role == 0 && perm.minRole == saltpeter.RoleViewer && view.Settings().APIRead == "open" {
+		c.caller.role, c.caller.authMethod = saltpeter.RoleViewer, "api_read: open"
 	}
-	c.by.Name, c.by.Groups = c.who.name, c.who.groups
-	if err := c.sameHost(); err != nil {
+	c.actor.Name, c.actor.Groups = c.caller.name, c.caller.groups
+	if err := c.checkLoopbackHost(); err != nil {
 		return err
 	}
-	if c.who.role < need.role && !c.endsOwn() {
-		return c.lacks(v, need)
+	if c.caller.role < perm.minRole && !c.revokesOwnToken() {
+		return c.accessDeniedError(view, perm)
 	}
-	if need.role > saltpeter.RoleViewer {
-		if wait := c.s.writes.Take(c.who.key); wait > 0 {
-			return tooFast(wait, "%s makes more than %d changes a second", c.who.name, writeRate)
+	if perm.minRole > saltpeter.RoleViewer {
+		if wait := c.srv.writeLimiter.Take(c.caller.limitKey); wait > 0 {
+			return rateLimitError(wait, "%s makes more than %d changes a second", c.caller.name, writeRate)
 		}
 	}
-	return c.confirm(need)
+	return c.confirmToken(perm)
 }
 
-// authenticate finds out who asks, as far as this node knows.
-func (c *call) authenticate(v summary.View) (principal, error) {
-	who := principal{name: "anonymous", key: "addr " + neighbourhood(c.r.RemoteAddr)}
+// authenticate identifies the caller by its socket credentials, bearer token or cookie.
+func (c *call) authenticate(view summary.View) (principal, error) {
+	caller := principal{name: "anonymous", limitKey: "addr " + addrLimitKey(c.r.RemoteAddr)}
 	if c.origin == OriginSocket {
-		at := callerOf(c.r)
-		who.name, who.key = at.name, at.key
-		if at.admin {
-			who.role, who.how = saltpeter.RoleAdmin, "socket"
-			return who, nil
+		socketUser := socketCallerOf(c.r)
+		caller.name, caller.limitKey = socketUser.name, socketUser.limitKey
+		if socketUser.isAdmin {
+			caller.role, caller.authMethod = saltpeter.RoleAdmin, "socket"
+			return caller, nil
 		}
 	}
-	hash, given, err := c.credentials()
-	if v.Settings().Auth == "none" { // a token only says in whose name
-		who.role, who.how = saltpeter.RoleAdmin, "auth: none"
-		if t, ok := tokenOf(v, hash); ok && err == nil && t.Good(c.s.cfg.Now().UnixMilli()) {
-			who.name = t.Name
+	hash, present, err := c.credentials()
+	if view.Settings().Auth == "none" { // the token only supplies the caller's name
+		caller.role, caller.authMethod = saltpeter.RoleAdmin, "auth: none"
+		if token, ok := findToken(view, hash); ok && err == nil && token.Good(c.srv.cfg.Now().UnixMilli()) {
+			caller.name = token.Name
 		}
-		return who, nil
+		return caller, nil
 	}
-	if !given {
-		return who, err
+	if !present {
+		return caller, err
 	}
-	t, err := c.token(v, hash, who.key, err)
-	if err != nil && c.cookie && v.Settings().APIRead == "open" { // who was signed in may still read
-		return who, nil
+	token, err := c.lookupToken(view, hash, caller.limitKey, err)
+	// A browser whose session has ended may still read anonymously.
+	if err != nil && c.fromCookie && view.Settings().APIRead == "open" {
+		return caller, nil
 	}
 	if err != nil {
-		if wait := c.s.failures.Take(who.key); wait > 0 && saltpeter.CodeOf(err) == saltpeter.CodeUnauthenticated {
-			return who, tooFast(wait, "too many tokens from this address were refused; the last one: %w", err)
+		if wait := c.srv.authFailures.Take(caller.limitKey); wait > 0 && saltpeter.CodeOf(err) == saltpeter.CodeUnauthenticated {
+			return caller, rateLimitError(wait, "too many tokens from this address were refused; the last one: %w", err)
 		}
-		return who, err
+		return caller, err
 	}
-	how := "token"
-	if c.cookie {
-		how = "cookie"
+	authMethod := "token"
+	if c.fromCookie {
+		authMethod = "cookie"
 	}
-	return principal{role: t.Role, name: t.Name, how: how, key: "token " + string(hash[:]), hash: hash, token: true, groups: t.Groups}, nil
+	return principal{role: token.Role, name: token.Name, authMethod: authMethod, limitKey: "token " + string(hash[:]), tokenHash: hash, hasToken: true, groups: token.Groups}, nil
 }
 
-// token finds a valid token. One that this node doesn't know may be new, so the leader is asked, unless the caller has failed too
-// often: then it is guessing.
-func (c *call) token(v summary.View, hash saltpeter.Digest, key string, malformed error) (saltpeter.Token, error) {
-	if malformed != nil {
-		return saltpeter.Token{}, malformed
+// lookupToken returns the token with the given hash, or an error if it is not valid. If parseErr is not nil, it returns
+// parseErr.
+//
+// A token that this node doesn't know may be new, so lookupToken checks with the leader. It skips that check for
+// callers that have failed too often, because they are guessing.
+func (c *call) lookupToken(view summary.View, hash saltpeter.Digest, limitKey string, parseErr error) (saltpeter.Token, error) {
+	if parseErr != nil {
+		return saltpeter.Token{}, parseErr
 	}
-	t, ok := tokenOf(v, hash)
-	if !ok && c.s.failures.Wait(key) == 0 {
-		fresh, err := c.ask()
-		if err != nil && !c.s.cfg.Node.Contact().Working {
-			return t, c.noMember()
+	token, ok := findToken(view, hash)
+	if !ok && c.srv.authFailures.Wait(limitKey) == 0 {
+		fresh, err := c.readAfterBarrier()
+		if err != nil && !c.srv.cfg.Node.Contact().Working {
+			return token, c.notMemberError()
 		}
 		if err != nil {
-			return t, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node does not know the token and can't reach a leader to check it: %w", err).
+			return token, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node does not know the token and can't reach a leader to check it: %w", err).
 				WithHint("try again, or run spctl status on the node itself, through its unix socket")
 		}
-		t, ok = tokenOf(fresh, hash)
+		token, ok = findToken(fresh, hash)
 	}
 	if !ok {
-		return t, saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token does not belong to this cluster").WithHint("%s", c.howToken())
+		return token, saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token does not belong to this cluster").WithHint("%s", c.tokenHint())
 	}
-	return t, c.spent(&t)
+	return token, c.checkTokenValid(&token)
 }
 
-// spent says why a known token is not valid any more, nil if it is.
-func (c *call) spent(t *saltpeter.Token) error {
+// checkTokenValid returns an error if the token has been revoked or has expired.
+func (c *call) checkTokenValid(token *saltpeter.Token) error {
 	switch {
-	case t.RevokedMillis != 0:
-		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "token %s was revoked at %s", t.Name, stampOf(t.RevokedMillis)).WithHint("%s", c.howToken())
-	case !t.Good(c.s.cfg.Now().UnixMilli()):
-		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "token %s expired at %s", t.Name, stampOf(t.ExpiresMillis)).WithHint("%s", c.howToken())
+	case token.RevokedMillis != 0:
+		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "token %s was revoked at %s", token.Name, formatMillis(token.RevokedMillis)).WithHint("%s", c.tokenHint())
+	case !token.Good(c.srv.cfg.Now().UnixMilli()):
+		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "token %s expired at %s", token.Name, formatMillis(token.ExpiresMillis)).WithHint("%s", c.tokenHint())
 	default:
 		return nil
 	}
 }
 
-func stampOf(millis int64) string { return api.Time(millis).Time().Format(time.RFC3339) }
+func formatMillis(millis int64) string { return api.Time(millis).Time().Format(time.RFC3339) }
 
-// ask reads the replicated state after a barrier. It gives up after confirmWait.
-func (c *call) ask() (summary.View, error) {
-	ctx, cancel := context.WithTimeout(c.r.Context(), confirmWait)
+// readAfterBarrier reads the replicated state after a barrier and caches the view for the next strong read. It waits at
+// most confirmTimeout.
+func (c *call) readAfterBarrier() (summary.View, error) {
+	ctx, cancel := context.WithTimeout(c.r.Context(), confirmTimeout)
 	defer cancel()
-	v, err := c.s.cfg.Node.Read(ctx, false)
+	view, err := c.srv.cfg.Node.Read(ctx, false)
 	if err == nil {
-		c.fresh = v
+		c.barrierView = view
 	}
-	return v, err
+	return view, err
 }
 
-// confirm asks the leader whether the token was revoked on another node. A change needs the answer. A read does without where no
-// leader answers: a node that is cut off still shows its record to the tokens that it knows.
-func (c *call) confirm(need right) error {
-	if !c.who.token {
+// confirmToken checks with the leader that the caller's token was not revoked on another node. A write fails if the
+// leader does not respond. A read proceeds, so that a node that is cut off still serves its state to the tokens it
+// knows.
+func (c *call) confirmToken(perm permission) error {
+	if !c.caller.hasToken {
 		return nil
 	}
-	v := c.fresh
-	if n := c.s.cfg.Node.Contact(); v == nil && (need.role > saltpeter.RoleViewer || n.Leader != "" && n.Working) {
+	view := c.barrierView
+	if contact := c.srv.cfg.Node.Contact(); view == nil && (perm.minRole > saltpeter.RoleViewer || contact.Leader != "" && contact.Working) {
 		var err error
-		if v, err = c.ask(); err != nil && need.role > saltpeter.RoleViewer {
+		if view, err = c.readAfterBarrier(); err != nil && perm.minRole > saltpeter.RoleViewer {
 			return err
 		} else if err != nil {
 			return nil //nolint:nilerr // there is no leader to ask
 		}
 	}
-	if v == nil {
+	if view == nil {
 		return nil
 	}
-	return c.stillGood(v)
+	return c.recheckToken(view)
 }
 
-// stillGood returns an error if the token that let the request in was revoked or has expired since. Streams ask from time to
-// time.
-func (c *call) stillGood(v summary.View) error {
-	if !c.who.token {
+// recheckToken returns an error if the request's token has been revoked or has expired since the request was
+// authorized. Streams call it periodically.
+func (c *call) recheckToken(view summary.View) error {
+	if !c.caller.hasToken {
 		return nil
 	}
-	t, ok := tokenOf(v, c.who.hash)
-	if !ok { // it was revoked so long ago that it is forgotten
-		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token is no longer valid in this cluster").WithHint("%s", c.howToken())
+	token, ok := findToken(view, c.caller.tokenHash)
+	// The token was revoked so long ago that it has been deleted.
+	if !ok {
+		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token is no longer valid in this cluster").WithHint("%s", c.tokenHint())
 	}
-	return c.spent(&t)
+	return c.checkTokenValid(&token)
 }
 
-// ended reports whether a stream has to end because its token is not valid any more.
-func (c *call) ended() bool {
-	v, err := c.s.cfg.Node.Read(c.r.Context(), true)
-	return err == nil && c.stillGood(v) != nil
+// tokenInvalidated reports whether a stream must end because its token is no longer valid.
+func (c *call) tokenInvalidated() bool {
+	view, err := c.srv.cfg.Node.Read(c.r.Context(), true)
+	return err == nil && c.recheckToken(view) != nil
 }
 
-// lacks says what a refused request needed: a higher role, a token, or a node that is ready to decide.
-func (c *call) lacks(v summary.View, need right) error {
-	if c.who.role > 0 {
-		return saltpeter.Errorf(saltpeter.CodeForbidden, "%s has the role %s, and this needs %s", c.who.name, c.who.role, need.role).
-			WithHint("to %s you need the role %s; an admin can create a token: spctl token create NAME --role %s", need.what, need.role, need.role)
+// accessDeniedError explains why a request lacks a permission: the caller's role is too low, it sent no token, or this
+// node is not ready to decide.
+func (c *call) accessDeniedError(view summary.View, perm permission) error {
+	if c.caller.role > 0 {
+		return saltpeter.Errorf(saltpeter.CodeForbidden, "%s has the role %s, and this needs %s", c.caller.name, c.caller.role, perm.minRole).
+			WithHint("to %s you need the role %s; an admin can create a token: spctl token create NAME --role %s", perm.description, perm.minRole, perm.minRole)
 	}
-	if !c.s.cfg.Node.Contact().Working {
-		return c.noMember()
+	if !c.srv.cfg.Node.Contact().Working {
+		return c.notMemberError()
 	}
-	if v.Revision().Number == 0 {
-		// A node that has just started does not know yet what the settings say: nobody is let in, nobody is sent away.
+	if view.Revision().Number == 0 {
+		// A node that has just started has no settings yet, so it can neither accept nor finally reject the caller.
 		return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node has no active configuration yet").
 			WithHint("it is starting, or its files have errors: see spctl status and spctl config check on the node itself")
 	}
-	return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "this needs a token of the role %s or higher, and none was given", need.role).
-		WithHint("%s", c.howToken())
+	return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "this needs a token of the role %s or higher, and none was given", perm.minRole).
+		WithHint("%s", c.tokenHint())
 }
 
-// noMember is the answer of a node that is no working member to callers that it does not know. It says how to find out why, not
-// why.
-func (c *call) noMember() error {
+// notMemberError is the error for unauthenticated callers while this node is not a working cluster member. It explains
+// how to find the reason, but does not reveal it.
+func (c *call) notMemberError() error {
 	return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node is not part of a cluster").
 		WithHint("as root or in the group saltpeter, see why, or start a new cluster:\nSPCTL_ADDR=%[1]s spctl status\nSPCTL_ADDR=%[1]s spctl cluster init", c.socketURL())
 }
 
 func (c *call) socketURL() string {
-	return "unix://" + cmp.Or(c.s.cfg.Socket, "/run/saltpeter/admin.sock")
+	return "unix://" + cmp.Or(c.srv.cfg.Socket, "/run/saltpeter/admin.sock")
 }
 
-// howToken tells how to come by a token.
-func (c *call) howToken() string {
+// tokenHint returns a hint that explains how to send and create a token.
+func (c *call) tokenHint() string {
 	return "send Authorization: Bearer sp_… (spctl: SPCTL_TOKEN, SPCTL_TOKEN_FILE or --token-file); to make a token, on a node as root or in the group saltpeter:\n" +
-		"SPCTL_ADDR=" + c.socketURL() + " spctl token create NAME --role " + c.need.String()
+		"SPCTL_ADDR=" + c.socketURL() + " spctl token create NAME --role " + c.minRole.String()
 }
 
-// tooFast is the answer to callers that have to wait before they ask again.
-func tooFast(wait time.Duration, format string, args ...any) error {
+// rateLimitError returns the error for a caller that must wait before it tries again.
+func rateLimitError(wait time.Duration, format string, args ...any) error {
 	e := saltpeter.Errorf(saltpeter.CodeTooMany, format, args...)
-	return &httpError{wait: wait, err: e.WithHint("wait %s and try again", wait.Round(time.Second)+time.Second)}
+	return &httpError{retryAfter: wait, err: e.WithHint("wait %s and try again", wait.Round(time.Second)+time.Second)}
 }
 
-// sameHost refuses a request without a token that came over loopback and names another host in its Host header. A web page could
-// send it whose name was pointed at 127.0.0.1: to the browser, page and API would be of the same origin.
-func (c *call) sameHost() error {
-	if c.origin == OriginSocket || c.who.token || c.who.role == 0 || !overLoopback(c.r) {
+// checkLoopbackHost protects against DNS rebinding. It rejects a request without a token that arrives over loopback and
+// names another host in its Host header. A web page whose domain was pointed at 127.0.0.1 could send such a request,
+// because the browser would treat the page and the API as one origin.
+func (c *call) checkLoopbackHost() error {
+	if c.origin == OriginSocket || c.caller.hasToken || c.caller.role == 0 || !overLoopback(c.r) {
 		return nil
 	}
 	host := c.r.Host
@@ -304,7 +316,7 @@ func (c *call) sameHost() error {
 		return nil
 	}
 	switch strings.ToLower(strings.TrimSuffix(host, ".")) {
-	case "", "localhost", strings.ToLower(c.s.cfg.Node.Contact().Name):
+	case "", "localhost", strings.ToLower(c.srv.cfg.Node.Contact().Name):
 		return nil
 	}
 	return saltpeter.Errorf(saltpeter.CodeForbidden, "the Host header names %q, and without a token this node answers on loopback only to its own name", host).

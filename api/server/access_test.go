@@ -19,23 +19,23 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// guarded gives a node that asks for tokens, and a token of each role: viewer, operator, admin, one that has expired and one
-// that was revoked.
-func guarded(t *testing.T) (*apitest.Node, map[string]string) {
+// newNodeWithTokens returns a node that requires tokens, and token secrets by name: viewer, operator, admin, expired,
+// revoked and unknown.
+func newNodeWithTokens(t *testing.T) (*apitest.Node, map[string]string) {
 	t.Helper()
 	n := apitest.SampleNode()
 	n.Configure(func(s *saltpeter.Settings) { s.Auth = "token" })
 	tokens := map[string]string{"": "", "unknown": "sp_" + strings.Repeat("a", 48)}
 	h := newServer(t, n).Handler(server.OriginSocket)
 	for name, role := range map[string]string{"viewer": "viewer", "operator": "operator", "admin": "admin", "revoked": "admin"} {
-		resp := ask(h, "POST", "/api/v1/tokens", fmt.Sprintf(`{"name":%q,"role":%q}`, name, role))
-		var made api.Token
-		if err := json.Unmarshal(bodyOf(t, resp), &made); err != nil || resp.StatusCode != 201 || !api.IsSecret(made.Secret) {
-			t.Fatalf("%d %+v %v", resp.StatusCode, made, err)
+		resp := doRequest(h, "POST", "/api/v1/tokens", fmt.Sprintf(`{"name":%q,"role":%q}`, name, role))
+		var created api.Token
+		if err := json.Unmarshal(mustReadBody(t, resp), &created); err != nil || resp.StatusCode != 201 || !api.IsSecret(created.Secret) {
+			t.Fatalf("%d %+v %v", resp.StatusCode, created, err)
 		}
-		tokens[name] = made.Secret
+		tokens[name] = created.Secret
 	}
-	if resp := ask(h, "DELETE", "/api/v1/tokens/revoked", ""); resp.StatusCode != 200 {
+	if resp := doRequest(h, "DELETE", "/api/v1/tokens/revoked", ""); resp.StatusCode != 200 {
 		t.Fatalf("revoke: %d", resp.StatusCode)
 	}
 	tokens["expired"] = "sp_" + strings.Repeat("b", 48)
@@ -46,28 +46,28 @@ func guarded(t *testing.T) (*apitest.Node, map[string]string) {
 	return n, tokens
 }
 
-// members stands for a cluster of which only access is looked at.
-type members struct{ server.Members }
+// fakeMembers is a stub for tests that only check access.
+type fakeMembers struct{ server.Members }
 
-func (members) Cluster(context.Context) (api.Cluster, error) { return api.Cluster{}, nil }
-func (members) Transfer(context.Context, saltpeter.Actor, string) (api.Transferred, error) {
+func (fakeMembers) Cluster(context.Context) (api.Cluster, error) { return api.Cluster{}, nil }
+func (fakeMembers) Transfer(context.Context, saltpeter.Actor, string) (api.Transferred, error) {
 	return api.Transferred{}, nil
 }
 
-// reach matches nothing.
-type reach struct{ server.Machines }
+// fakeMachines is a stub that matches no machines.
+type fakeMachines struct{ server.Machines }
 
-func (reach) Masters(context.Context) []api.SaltMaster { return nil }
+func (fakeMachines) Masters(context.Context) []api.SaltMaster { return nil }
 
-func (reach) Match(context.Context, string, []string, bool) (api.Matched, error) {
+func (fakeMachines) Match(context.Context, string, []string, bool) (api.Matched, error) {
 	return api.Matched{}, nil
 }
 
-// TestWhoMayDoWhat: listener × credential × route → status.
-func TestWhoMayDoWhat(t *testing.T) {
+// TestAccessMatrix checks the status for every combination of listener, credential and route.
+func TestAccessMatrix(t *testing.T) {
 	routes := []struct {
 		request, body    string
-		ok               int
+		okStatus         int
 		viewer, operator bool
 	}{
 		{"GET /api/v1/jobs", "", 200, true, true},
@@ -92,8 +92,8 @@ func TestWhoMayDoWhat(t *testing.T) {
 		{"DELETE /api/v1/tokens/nothing", "", 404, false, false},
 	}
 	modes := []struct {
-		name, auth, read string
-		origin           server.Origin
+		name, auth, apiRead string
+		origin              server.Origin
 	}{
 		{"socket", "token", "token", server.OriginSocket},
 		{"network", "token", "token", server.OriginNetwork},
@@ -101,64 +101,65 @@ func TestWhoMayDoWhat(t *testing.T) {
 		{"network, auth: none", "none", "token", server.OriginNetwork},
 	}
 	for _, mode := range modes {
-		for _, r := range routes {
+		for _, route := range routes {
 			for _, cred := range []string{"", "viewer", "operator", "admin", "unknown", "revoked", "expired"} {
-				n, tokens := guarded(t)
-				n.Configure(func(s *saltpeter.Settings) { s.Auth, s.APIRead = mode.auth, mode.read })
-				s, err := server.New(server.Config{Node: n, Cluster: members{}, Machines: reach{}, Now: n.Now})
+				n, tokens := newNodeWithTokens(t)
+				n.Configure(func(s *saltpeter.Settings) { s.Auth, s.APIRead = mode.auth, mode.apiRead })
+				s, err := server.New(server.Config{Node: n, Cluster: fakeMembers{}, Machines: fakeMachines{}, Now: n.Now})
 				if err != nil {
 					t.Fatal(err)
 				}
 				want := 401
 				switch {
 				case mode.origin == server.OriginSocket, mode.auth == "none", cred == "admin":
-					want = r.ok
-				case cred == "viewer" && r.viewer, cred == "operator" && r.operator, cred == "" && mode.read == "open" && r.viewer:
-					want = r.ok
+					want = route.okStatus
+				case cred == "viewer" && route.viewer, cred == "operator" && route.operator, cred == "" && mode.apiRead == "open" && route.viewer:
+					want = route.okStatus
 				case cred == "viewer", cred == "operator":
 					want = 403
 				}
 				before := len(n.Actors())
-				method, path, _ := strings.Cut(r.request, " ")
+				method, path, _ := strings.Cut(route.request, " ")
 				var header []string
 				if cred != "" {
 					header = append(header, "Authorization: Bearer "+tokens[cred])
 				}
-				resp := ask(s.Handler(mode.origin), method, path, r.body, header...)
+				resp := doRequest(s.Handler(mode.origin), method, path, route.body, header...)
 				if resp.StatusCode != want {
-					t.Errorf("%s, %q, %s: %d %s, want %d", mode.name, cred, r.request, resp.StatusCode, bodyOf(t, resp), want)
+					t.Errorf("%s, %q, %s: %d %s, want %d", mode.name, cred, route.request, resp.StatusCode, mustReadBody(t, resp), want)
 					continue
 				}
-				least := "admin"
-				if r.viewer {
-					least = "viewer"
-				} else if r.operator {
-					least = "operator"
+				minRole := "admin"
+				if route.viewer {
+					minRole = "viewer"
+				} else if route.operator {
+					minRole = "operator"
 				}
-				refused(t, resp, want, cred, least, len(n.Actors()) > before)
-				if by := n.Actors(); len(by) > before && mode.name == "network" && (by[before].Name != cred || by[before].Origin == "" || by[before].Request != "req-1") {
-					t.Errorf("%q, %s: written by %+v", cred, r.request, by[before])
+				assertRejection(t, resp, want, cred, minRole, len(n.Actors()) > before)
+				if actors := n.Actors(); len(actors) > before && mode.name == "network" && (actors[before].Name != cred || actors[before].Origin == "" || actors[before].Request != "req-1") {
+					t.Errorf("%q, %s: written by %+v", cred, route.request, actors[before])
 				}
 			}
 		}
 	}
 }
 
-// refused checks the words of a refusal, which lead to a token that is let in.
-func refused(t *testing.T, resp *http.Response, status int, cred, least string, wrote bool) {
+// assertRejection checks the message of a 401 or 403 response. Its hint must show how to create a token with a
+// sufficient role.
+func assertRejection(t *testing.T, resp *http.Response, status int, cred, minRole string, wrote bool) {
 	t.Helper()
 	if status != 401 && status != 403 {
 		return
 	}
-	p, challenge := problemOf(t, resp), resp.Header.Get("WWW-Authenticate")
-	if wrote || !strings.HasSuffix(p.Hint, "spctl token create NAME --role "+least) {
+	p, challenge := mustReadProblem(t, resp), resp.Header.Get("WWW-Authenticate")
+	if wrote || !strings.HasSuffix(p.Hint, "spctl token create NAME --role "+minRole) {
 		t.Errorf("%q: wrote %t, %+v", cred, wrote, p)
 	}
-	says := map[string]string{
+	wantDetail := map[string]string{
 		"": "none was given", "viewer": "viewer has the role viewer, and this needs ", "operator": "operator has the role operator, and this needs admin",
 		"unknown": "does not belong to this cluster", "revoked": "token revoked was revoked at 2026", "expired": "token expired expired at 2026",
 	}[cred]
-	if !strings.Contains(p.Detail, says) {
+	if !strings.Contains(p.Detail, wantDetail) {
 		t.Errorf("%q: %q", cred, p.Detail)
 	}
 	wantChallenge := map[bool]string{true: `Bearer realm="saltpeter"`, false: `Bearer realm="saltpeter", error="invalid_token"`}[cred == ""]
@@ -171,7 +172,7 @@ func refused(t *testing.T, resp *http.Response, status int, cred, least string, 
 }
 
 func TestAuthorizationHeaders(t *testing.T) {
-	n, tokens := guarded(t)
+	n, tokens := newNodeWithTokens(t)
 	h := newServer(t, n).Handler(server.OriginNetwork)
 	good := tokens["viewer"]
 	for _, test := range []struct {
@@ -183,7 +184,7 @@ func TestAuthorizationHeaders(t *testing.T) {
 		{"Bearer " + good[:50], 401}, {"Bearer " + strings.ToUpper(good), 401}, {"Bearer " + good + " " + good, 401},
 		{"Bearer sp_" + strings.Repeat("\xff", 48), 401}, {"Bearer " + strings.Repeat("a", 60_000), 401},
 	} {
-		if resp := ask(h, "GET", "/api/v1/jobs", "", "Authorization: "+test.header); resp.StatusCode != test.status {
+		if resp := doRequest(h, "GET", "/api/v1/jobs", "", "Authorization: "+test.header); resp.StatusCode != test.status {
 			t.Errorf("%.80q: %d", test.header, resp.StatusCode)
 		}
 	}
@@ -224,9 +225,9 @@ func FuzzAuthorization(f *testing.F) {
 	})
 }
 
-// TestAccessWithoutALeader: who was known before the cluster was lost may read what there is, and nobody may change anything.
-func TestAccessWithoutALeader(t *testing.T) {
-	n, tokens := guarded(t)
+// Without a leader, known tokens can still read this node's state, but all writes fail.
+func TestAccessWithoutLeader(t *testing.T) {
+	n, tokens := newNodeWithTokens(t)
 	n.SetStatus(func(s *summary.NodeStatus) { s.Leader = "" })
 	n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader answered in time"))
 	h := newServer(t, n).Handler(server.OriginNetwork)
@@ -239,58 +240,58 @@ func TestAccessWithoutALeader(t *testing.T) {
 		{"revoked", "GET /api/v1/jobs?consistency=stale", 401}, {"unknown", "GET /api/v1/jobs?consistency=stale", 503},
 	} {
 		method, path, _ := strings.Cut(test.request, " ")
-		resp := ask(h, method, path, "", "Authorization: Bearer "+tokens[test.cred])
+		resp := doRequest(h, method, path, "", "Authorization: Bearer "+tokens[test.cred])
 		if resp.StatusCode != test.status {
-			t.Errorf("%+v: %d %s", test, resp.StatusCode, bodyOf(t, resp))
+			t.Errorf("%+v: %d %s", test, resp.StatusCode, mustReadBody(t, resp))
 		}
 	}
 }
 
-// TestLimits: who fails too often is told to wait, and who changes too much; a token that is good passes from the same address.
-func TestLimits(t *testing.T) {
-	n, tokens := guarded(t)
+// Too many failed authentications or too many writes are rate limited, but a valid token from the same address still
+// works.
+func TestRateLimits(t *testing.T) {
+	n, tokens := newNodeWithTokens(t)
 	h := newServer(t, n).Handler(server.OriginNetwork)
 	code, tries := 401, 0
 	var resp *http.Response
 	for ; code == 401 && tries < 1000; tries++ {
-		resp = ask(h, "GET", "/api/v1/jobs", "", "Authorization: Bearer "+tokens["unknown"])
+		resp = doRequest(h, "GET", "/api/v1/jobs", "", "Authorization: Bearer "+tokens["unknown"])
 		code = resp.StatusCode
 	}
-	if p := problemOf(t, resp); code != 429 || tries < 10 || p.Code != saltpeter.CodeTooMany || !strings.Contains(p.Detail, "too many tokens from this address were refused") || resp.Header.Get("Retry-After") == "0" {
+	if p := mustReadProblem(t, resp); code != 429 || tries < 10 || p.Code != saltpeter.CodeTooMany || !strings.Contains(p.Detail, "too many tokens from this address were refused") || resp.Header.Get("Retry-After") == "0" {
 		t.Errorf("%d after %d tries, %+v", code, tries, p)
 	}
 	n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader answered in time"))
-	for code, tries = 503, 0; code == 503 && tries < 20; tries++ { // a guess may be due again
-		code = ask(h, "GET", "/api/v1/jobs", "", "Authorization: Bearer "+tokens["unknown"]).StatusCode
+	for code, tries = 503, 0; code == 503 && tries < 20; tries++ { // the limiter may have refilled in the meantime
+		code = doRequest(h, "GET", "/api/v1/jobs", "", "Authorization: Bearer "+tokens["unknown"]).StatusCode
 	}
 	if n.Fail(nil); code != 429 {
 		t.Errorf("the leader is still asked about guesses: %d", code)
 	}
-	if resp := ask(h, "GET", "/api/v1/jobs", "", "Authorization: Bearer "+tokens["viewer"]); resp.StatusCode != 200 {
+	if resp := doRequest(h, "GET", "/api/v1/jobs", "", "Authorization: Bearer "+tokens["viewer"]); resp.StatusCode != 200 {
 		t.Errorf("a good token from that address: %d", resp.StatusCode)
 	}
 	post := func(cred string) *http.Response {
-		return ask(h, "POST", "/api/v1/runs/nothing/kill", "", "Authorization: Bearer "+tokens[cred])
+		return doRequest(h, "POST", "/api/v1/runs/nothing/kill", "", "Authorization: Bearer "+tokens[cred])
 	}
 	code = 404
 	for tries = 0; code == 404 && tries < 100_000; tries++ {
 		resp = post("operator")
 		code = resp.StatusCode
 	}
-	if p := problemOf(t, resp); code != 429 || tries < 2500 || !strings.Contains(p.Detail, "operator makes more than 500 changes a second") {
+	if p := mustReadProblem(t, resp); code != 429 || tries < 2500 || !strings.Contains(p.Detail, "operator makes more than 500 changes a second") {
 		t.Errorf("%d after %d changes, %+v", code, tries, p)
 	}
 	if resp := post("admin"); resp.StatusCode != 404 {
 		t.Errorf("another token: %d", resp.StatusCode)
 	}
-	if resp := ask(h, "GET", "/api/v1/jobs", "", "Authorization: Bearer "+tokens["operator"]); resp.StatusCode != 200 {
+	if resp := doRequest(h, "GET", "/api/v1/jobs", "", "Authorization: Bearer "+tokens["operator"]); resp.StatusCode != 200 {
 		t.Errorf("a read by the busy token: %d", resp.StatusCode)
 	}
 }
 
-// TestRevocationEndsStreams: whoever follows something is cut off with his token.
 func TestRevocationEndsStreams(t *testing.T) {
-	n, tokens := guarded(t)
+	n, tokens := newNodeWithTokens(t)
 	srv := httptest.NewServer(newServer(t, n).Handler(server.OriginNetwork))
 	defer srv.Close()
 	req, err := http.NewRequest("GET", srv.URL+"/api/v1/runs/cache%2Fwarm%20%E2%98%83%20100%25_1795417495/machines/web2/output?follow=1", nil)
@@ -306,49 +307,50 @@ func TestRevocationEndsStreams(t *testing.T) {
 	if _, err := n.RevokeToken(t.Context(), saltpeter.Actor{Name: "root"}, saltpeter.DigestOf([]byte(tokens["viewer"]))); err != nil {
 		t.Fatal(err)
 	}
-	bodyOf(t, resp) // until its end: the test's time limit is the judge
+	// Read to the end. If the stream stays open, the test times out.
+	mustReadBody(t, resp)
 	if got := resp.Trailer.Get("X-Saltpeter-Output-Final"); got != "false" {
 		t.Errorf("trailer %q", got)
 	}
 }
 
-// TestHostOnLoopback: without a token a page of another site must not get in by a name that points to 127.0.0.1.
-func TestHostOnLoopback(t *testing.T) {
-	n, tokens := guarded(t)
-	loop := func(host, header string) int {
+// A page of another site must not get access without a token by pointing its domain at 127.0.0.1.
+func TestLoopbackRejectsForeignHost(t *testing.T) {
+	n, tokens := newNodeWithTokens(t)
+	statusFor := func(host, secret string) int {
 		r := httptest.NewRequest("GET", "http://"+host+"/api/v1/jobs", nil)
-		if header != "" {
-			r.Header.Set("Authorization", "Bearer "+header)
+		if secret != "" {
+			r.Header.Set("Authorization", "Bearer "+secret)
 		}
 		r = r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 8888}))
 		w := httptest.NewRecorder()
 		newServer(t, n).Handler(server.OriginNetwork).ServeHTTP(w, r)
 		return w.Code
 	}
-	if got := loop("evil.example:8888", tokens["viewer"]); got != 200 {
+	if got := statusFor("evil.example:8888", tokens["viewer"]); got != 200 {
 		t.Errorf("with a token: %d", got)
 	}
-	if got := loop("evil.example:8888", ""); got != 401 {
+	if got := statusFor("evil.example:8888", ""); got != 401 {
 		t.Errorf("without a token: %d", got)
 	}
-	for _, open := range []func(s *saltpeter.Settings){
+	for _, allowAnonymous := range []func(s *saltpeter.Settings){
 		func(s *saltpeter.Settings) { s.APIRead = "open" }, func(s *saltpeter.Settings) { s.Auth = "none" },
 	} {
-		n.Configure(open)
+		n.Configure(allowAnonymous)
 		for host, want := range map[string]int{
 			"127.0.0.1:8888": 200, "127.0.0.2": 200, "localhost:8888": 200, "LOCALHOST.": 200, "[::1]:8888": 200, "sp-1:8888": 200,
 			"evil.example": 403, "evil.example:8888": 403, "127.0.0.1.evil.example": 403, "localhost.evil.example:8888": 403,
 		} {
-			if got := loop(host, ""); got != want {
+			if got := statusFor(host, ""); got != want {
 				t.Errorf("%s: %d, want %d", host, got, want)
 			}
 		}
 	}
 }
 
-// TestOriginOfPages: a page of another origin changes nothing, and reads nothing that a browser would show it.
-func TestOriginOfPages(t *testing.T) {
-	h := newServer(t, apitest.SampleNode()).Handler(server.OriginNetwork) // auth: none, the worst case
+// A page of another origin can't write, and gets no CORS headers that would let it read.
+func TestCrossOriginRequests(t *testing.T) {
+	h := newServer(t, apitest.SampleNode()).Handler(server.OriginNetwork) // auth: none is the worst case
 	for _, test := range []struct {
 		header string
 		status int
@@ -356,26 +358,26 @@ func TestOriginOfPages(t *testing.T) {
 		{"Origin: https://evil.example", 403}, {"Origin: null", 403}, {"Sec-Fetch-Site: cross-site", 403}, {"Sec-Fetch-Site: same-site", 403},
 		{"Origin: http://example.com", 201}, {"Sec-Fetch-Site: same-origin", 201}, {"Sec-Fetch-Site: none", 201}, {"X-Nothing: x", 201},
 	} {
-		resp := ask(h, "POST", "/api/v1/jobs/backup_databases/runs", "{}", test.header)
+		resp := doRequest(h, "POST", "/api/v1/jobs/backup_databases/runs", "{}", test.header)
 		if resp.StatusCode != test.status {
 			t.Errorf("%s: %d", test.header, resp.StatusCode)
 		}
 	}
-	// A proxy may put its own name into Host.
+	// A proxy may replace Host with its own name.
 	for _, test := range []struct {
 		forwarded, site string
 		status          int
 	}{{"sp.example:81", "", 201}, {"SP.example:81, inner", "", 201}, {"sp.example", "", 403}, {"sp.example:81", "cross-site", 403}} {
-		resp := ask(h, "POST", "/api/v1/jobs/backup_databases/runs", "{}", "Origin: http://sp.example:81", "X-Forwarded-Host: "+test.forwarded, "Sec-Fetch-Site: "+test.site)
+		resp := doRequest(h, "POST", "/api/v1/jobs/backup_databases/runs", "{}", "Origin: http://sp.example:81", "X-Forwarded-Host: "+test.forwarded, "Sec-Fetch-Site: "+test.site)
 		if resp.StatusCode != test.status {
 			t.Errorf("%+v: %d", test, resp.StatusCode)
 		}
 	}
-	if p := problemOf(t, ask(h, "POST", "/api/v1/jobs/backup_databases/runs", "{}", "Origin: http://sp.example:81")); !strings.Contains(p.Hint, "proxy_set_header Host $http_host;") {
+	if p := mustReadProblem(t, doRequest(h, "POST", "/api/v1/jobs/backup_databases/runs", "{}", "Origin: http://sp.example:81")); !strings.Contains(p.Hint, "proxy_set_header Host $http_host;") {
 		t.Errorf("%+v", p)
 	}
 	for _, method := range []string{"GET", "OPTIONS"} {
-		resp := ask(h, method, "/api/v1/jobs", "", "Origin: https://evil.example", "Access-Control-Request-Method: DELETE")
+		resp := doRequest(h, method, "/api/v1/jobs", "", "Origin: https://evil.example", "Access-Control-Request-Method: DELETE")
 		for name := range resp.Header {
 			if strings.HasPrefix(name, "Access-Control-") || name == "Set-Cookie" {
 				t.Errorf("%s answers %s", method, name)
@@ -384,9 +386,9 @@ func TestOriginOfPages(t *testing.T) {
 	}
 }
 
-// TestPeersOfTheSocket: this very process is admin; the socket tells its name.
-func TestPeersOfTheSocket(t *testing.T) {
-	n, _ := guarded(t)
+// The test process runs as the server's own user, so it is an admin, and the socket reveals its user name.
+func TestSocketIdentifiesPeer(t *testing.T) {
+	n, _ := newNodeWithTokens(t)
 	path := filepath.Join(t.TempDir(), "s")
 	ln, err := net.Listen("unix", path)
 	if err != nil {
@@ -395,33 +397,33 @@ func TestPeersOfTheSocket(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- newServer(t, n).Serve(ctx, ln, server.OriginSocket) }()
-	hc := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+	httpClient := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", path)
 	}}}
-	resp, err := hc.Get("http://saltpeter/api/v1/auth/me")
+	resp, err := httpClient.Get("http://saltpeter/api/v1/auth/me")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	var who api.Whoami
-	if err := json.Unmarshal(bodyOf(t, resp), &who); err != nil || who.Role != "admin" || who.How != "socket" || who.Name == "unknown user" {
-		t.Errorf("%+v, %v", who, err)
+	var identity api.Whoami
+	if err := json.Unmarshal(mustReadBody(t, resp), &identity); err != nil || identity.Role != "admin" || identity.How != "socket" || identity.Name == "unknown user" {
+		t.Errorf("%+v, %v", identity, err)
 	}
-	hc.CloseIdleConnections()
+	httpClient.CloseIdleConnections()
 	stop()
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
 }
 
-// TestHealthTellsReasonsToReaders: they hold names, addresses and paths.
-func TestHealthTellsReasonsToReaders(t *testing.T) {
-	n, tokens := guarded(t)
+// The reasons contain names, addresses and paths, so anonymous callers must not see them.
+func TestHealthShowsReasonsOnlyToReaders(t *testing.T) {
+	n, tokens := newNodeWithTokens(t)
 	n.SetStatus(func(s *summary.NodeStatus) { s.Faults = []string{"open /var/lib/saltpeter: broken"} })
 	s := newServer(t, n)
 	for _, path := range []string{"/healthz?verbose", "/readyz?verbose"} {
 		for _, cred := range []string{"", "unknown", "revoked", "viewer", "socket"} {
-			h, header, told := s.Handler(server.OriginNetwork), "", cred == "viewer" || cred == "socket"
+			h, header, wantReasons := s.Handler(server.OriginNetwork), "", cred == "viewer" || cred == "socket"
 			switch cred {
 			case "":
 			case "socket":
@@ -429,25 +431,24 @@ func TestHealthTellsReasonsToReaders(t *testing.T) {
 			default:
 				header = "Authorization: Bearer " + tokens[cred]
 			}
-			resp := ask(h, "GET", path, "", header)
-			if text := string(bodyOf(t, resp)); resp.StatusCode != 503 || strings.Contains(text, "/var/lib") != told || !strings.HasPrefix(text, "not ok") {
+			resp := doRequest(h, "GET", path, "", header)
+			if text := string(mustReadBody(t, resp)); resp.StatusCode != 503 || strings.Contains(text, "/var/lib") != wantReasons || !strings.HasPrefix(text, "not ok") {
 				t.Errorf("%s, %q: %d %q", path, cred, resp.StatusCode, text)
 			}
 		}
 	}
 }
 
-// saving writes an empty backup.
-type saving struct{ server.Backups }
+// fakeBackups writes an empty backup.
+type fakeBackups struct{ server.Backups }
 
-func (saving) Save(context.Context, io.Writer, api.SaveOptions) error { return nil }
+func (fakeBackups) Save(context.Context, io.Writer, api.SaveOptions) error { return nil }
 
-// TestReadersLeaveRoom: one who reads can't take all places for requests that follow something, and all readers together keep no admin
-// from a backup.
-func TestReadersLeaveRoom(t *testing.T) {
-	n, tokens := guarded(t)
+// One reader can't use all stream slots, and all readers together can't block an admin's backup.
+func TestStreamLimitsPerCaller(t *testing.T) {
+	n, tokens := newNodeWithTokens(t)
 	n.Configure(func(s *saltpeter.Settings) { s.APIRead = "open" })
-	s, err := server.New(server.Config{Node: n, Backups: saving{}, Now: n.Now, MaxStreams: 8})
+	s, err := server.New(server.Config{Node: n, Backups: fakeBackups{}, Now: n.Now, MaxStreams: 8})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -478,27 +479,27 @@ func TestReadersLeaveRoom(t *testing.T) {
 			t.Errorf("an admin: %d", got)
 		}
 	}
-	if resp := ask(s.Handler(server.OriginSocket), "GET", "/api/v1/snapshot", ""); resp.StatusCode != 200 {
+	if resp := doRequest(s.Handler(server.OriginSocket), "GET", "/api/v1/snapshot", ""); resp.StatusCode != 200 {
 		t.Errorf("a backup: %d", resp.StatusCode)
 	}
 }
 
-// lagging is a node whose own record is older than the leader's.
-type lagging struct {
+// laggingNode is a node whose own state is older than the leader's.
+type laggingNode struct {
 	*apitest.Node
 	old summary.View
 }
 
-func (l lagging) Read(ctx context.Context, stale bool) (summary.View, error) {
+func (l laggingNode) Read(ctx context.Context, stale bool) (summary.View, error) {
 	if stale {
 		return l.old, nil
 	}
 	return l.Node.Read(ctx, false)
 }
 
-// TestTokensAreConfirmedByTheLeader: a node that lags lets in who was given a token, and nobody whose token was revoked.
-func TestTokensAreConfirmedByTheLeader(t *testing.T) {
-	n, tokens := guarded(t)
+// A lagging node must accept a new token and reject a revoked one.
+func TestLaggingNodeConfirmsTokensWithLeader(t *testing.T) {
+	n, tokens := newNodeWithTokens(t)
 	old, err := n.Read(t.Context(), true)
 	if err != nil {
 		t.Fatal(err)
@@ -510,7 +511,7 @@ func TestTokensAreConfirmedByTheLeader(t *testing.T) {
 	if _, err := n.RevokeToken(t.Context(), saltpeter.Actor{}, saltpeter.DigestOf([]byte(tokens["operator"]))); err != nil {
 		t.Fatal(err)
 	}
-	s, err := server.New(server.Config{Node: lagging{n, old}, Now: n.Now})
+	s, err := server.New(server.Config{Node: laggingNode{n, old}, Now: n.Now})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -519,39 +520,39 @@ func TestTokensAreConfirmedByTheLeader(t *testing.T) {
 		method, path, _ := strings.Cut(request, " ")
 		body := map[string]string{"PUT": `{"forever":true}`}[method]
 		for token, want := range map[string]int{fresh: 200, tokens["operator"]: 401} {
-			if resp := ask(h, method, path, body, "Authorization: Bearer "+token); resp.StatusCode != want {
+			if resp := doRequest(h, method, path, body, "Authorization: Bearer "+token); resp.StatusCode != want {
 				t.Errorf("%s: %d, want %d", request, resp.StatusCode, want)
 			}
 		}
 	}
 }
 
-// leaving loses its leader once it has lifted a window.
-type leaving struct{ *apitest.Node }
+// leaderLosingNode loses its leader right after it has ended a window.
+type leaderLosingNode struct{ *apitest.Node }
 
-func (n leaving) LiftWindow(ctx context.Context, by saltpeter.Actor, scope saltpeter.Scope, name string, pause bool) (int, error) {
+func (n leaderLosingNode) LiftWindow(ctx context.Context, by saltpeter.Actor, scope saltpeter.Scope, name string, pause bool) (int, error) {
 	lifted, err := n.Node.LiftWindow(ctx, by, scope, name, pause)
 	n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
 	return lifted, err
 }
 
-// TestAnAnswerHoldsItsChange: what the answer to a change says is of after it, also where a token was checked just before, and it is
-// told as made though the leader is gone by then.
-func TestAnAnswerHoldsItsChange(t *testing.T) {
-	n, tokens := guarded(t)
+// The response to a write must show the state after the write, even if the token check read an earlier view. It must
+// also report success if the leader is lost after the write.
+func TestWriteResponseReflectsWrite(t *testing.T) {
+	n, tokens := newNodeWithTokens(t)
 	operator := "Authorization: Bearer " + tokens["operator"]
-	lift := func(node server.Node) (api.Lifted, *http.Response) {
+	startAndEndWindow := func(node server.Node) (api.Lifted, *http.Response) {
 		s, err := server.New(server.Config{Node: node, Now: n.Now})
 		if err != nil {
 			t.Fatal(err)
 		}
 		h := s.Handler(server.OriginNetwork)
-		if resp := ask(h, "PUT", "/api/v1/maintenance/all", `{"forever":true}`, operator); resp.StatusCode != 200 {
+		if resp := doRequest(h, "PUT", "/api/v1/maintenance/all", `{"forever":true}`, operator); resp.StatusCode != 200 {
 			t.Fatalf("on: %d", resp.StatusCode)
 		}
-		resp := ask(h, "DELETE", "/api/v1/maintenance/all", "", operator)
+		resp := doRequest(h, "DELETE", "/api/v1/maintenance/all", "", operator)
 		var got api.Lifted
-		if err := json.Unmarshal(bodyOf(t, resp), &got); err != nil || resp.StatusCode != 200 {
+		if err := json.Unmarshal(mustReadBody(t, resp), &got); err != nil || resp.StatusCode != 200 {
 			t.Fatalf("off: %d, %v", resp.StatusCode, err)
 		}
 		return got, resp
@@ -560,10 +561,10 @@ func TestAnAnswerHoldsItsChange(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, resp := lift(n); got.Lifted != 1 || len(got.Active) != 0 || resp.Header.Get("X-Saltpeter-Index") != fmt.Sprint(v.Index()+2) {
+	if got, resp := startAndEndWindow(n); got.Lifted != 1 || len(got.Active) != 0 || resp.Header.Get("X-Saltpeter-Index") != fmt.Sprint(v.Index()+2) {
 		t.Errorf("%+v, index %s after %d", got, resp.Header.Get("X-Saltpeter-Index"), v.Index())
 	}
-	if got, resp := lift(leaving{n}); got.Lifted != 1 || resp.Header.Get("X-Saltpeter-Index") != "" {
+	if got, resp := startAndEndWindow(leaderLosingNode{n}); got.Lifted != 1 || resp.Header.Get("X-Saltpeter-Index") != "" {
 		t.Errorf("without a leader: %+v, index %s", got, resp.Header.Get("X-Saltpeter-Index"))
 	}
 }

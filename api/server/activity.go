@@ -9,33 +9,33 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// activityQuery reads the filters of a request for what people did.
-func (c *call) activityQuery() summary.ActivityQuery {
-	q := summary.ActivityQuery{
-		Person: c.params["person"], Kinds: summary.SplitNames(c.params["kind"]), Group: c.params["group"], Tokens: c.who.role >= rights[needTokens].role,
+// parseActivityQuery parses the filters of a request for the list of user actions.
+func (c *call) parseActivityQuery() summary.ActivityQuery {
+	query := summary.ActivityQuery{
+		Person: c.params["person"], Kinds: summary.SplitNames(c.params["kind"]), Group: c.params["group"], Tokens: c.caller.role >= permissions[needTokens].minRole,
 	}
-	limit, before := c.numberedPlace(cursorActivity, 63)
-	q.Limit, q.Before = limit, api.Time(before)
-	for _, kind := range q.Kinds {
+	limit, before := c.numericPageParams(cursorActivity, 63)
+	query.Limit, query.Before = limit, api.Time(before)
+	for _, kind := range query.Kinds {
 		if !slices.Contains(api.ActionKinds(), kind) {
-			c.refuse(badParam("kind", kind, "one of "+strings.Join(api.ActionKinds(), ", ")))
+			c.rejectParam(invalidParamError("kind", kind, "one of "+strings.Join(api.ActionKinds(), ", ")))
 		}
-		if kind == api.ActionToken && !q.Tokens {
-			c.refuse(saltpeter.Errorf(saltpeter.CodeForbidden, "listing tokens needs the role %s", rights[needTokens].role))
+		if kind == api.ActionToken && !query.Tokens {
+			c.rejectParam(saltpeter.Errorf(saltpeter.CodeForbidden, "listing tokens needs the role %s", permissions[needTokens].minRole))
 		}
 	}
-	return q
+	return query
 }
 
-func (c *call) activity(sc *summary.Summarizer, q summary.ActivityQuery) (api.Activity, error) {
-	out, err := sc.Activity(c.r.Context(), q)
+func (c *call) activityPage(summarizer *summary.Summarizer, query summary.ActivityQuery) (api.Activity, error) {
+	out, err := summarizer.Activity(c.r.Context(), query)
 	if out.Before != 0 {
-		out.NextCursor = numberCursor(cursorActivity, uint64(out.Before))
+		out.NextCursor = encodeNumericCursor(cursorActivity, uint64(out.Before))
 	}
 	return out, err
 }
 
 func (c *call) getActivity() error {
-	q := c.activityQuery()
-	return c.once(func(v summary.View) (any, error) { return c.activity(c.s.summaries.At(v), q) })
+	query := c.parseActivityQuery()
+	return c.respondOnce(func(view summary.View) (any, error) { return c.activityPage(c.srv.summaries.At(view), query) })
 }

@@ -23,7 +23,7 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// newServer gives the API of a node; its requests come from the network.
+// newServer returns a Server for the fake node n.
 func newServer(t *testing.T, n *apitest.Node) *server.Server {
 	t.Helper()
 	s, err := server.New(server.Config{Node: n, Now: n.Now, Socket: "/run/saltpeter/admin.sock"})
@@ -33,8 +33,8 @@ func newServer(t *testing.T, n *apitest.Node) *server.Server {
 	return s
 }
 
-// ask sends one request to a handler. Its header lines are "Name: value".
-func ask(h http.Handler, method, target, body string, header ...string) *http.Response {
+// doRequest sends one request to h and returns the response. Each header has the form "Name: value".
+func doRequest(h http.Handler, method, target, body string, header ...string) *http.Response {
 	r := httptest.NewRequest(method, target, strings.NewReader(body))
 	r.Header.Set("X-Request-Id", "req-1")
 	if body != "" {
@@ -49,7 +49,7 @@ func ask(h http.Handler, method, target, body string, header ...string) *http.Re
 	return w.Result()
 }
 
-func bodyOf(t *testing.T, resp *http.Response) []byte {
+func mustReadBody(t *testing.T, resp *http.Response) []byte {
 	t.Helper()
 	b, err := io.ReadAll(resp.Body)
 	if err != nil {
@@ -58,13 +58,13 @@ func bodyOf(t *testing.T, resp *http.Response) []byte {
 	return b
 }
 
-func problemOf(t *testing.T, resp *http.Response) api.Problem {
+func mustReadProblem(t *testing.T, resp *http.Response) api.Problem {
 	t.Helper()
 	if got := resp.Header.Get("Content-Type"); got != "application/problem+json" {
 		t.Errorf("content type = %q, want application/problem+json", got)
 	}
 	var p api.Problem
-	if err := json.Unmarshal(bodyOf(t, resp), &p); err != nil {
+	if err := json.Unmarshal(mustReadBody(t, resp), &p); err != nil {
 		t.Fatal(err)
 	}
 	if p.Status != resp.StatusCode {
@@ -73,8 +73,8 @@ func problemOf(t *testing.T, resp *http.Response) api.Problem {
 	return p
 }
 
-// TestShapes pins the JSON of every resource.
-func TestShapes(t *testing.T) {
+// TestGoldenResponses compares the JSON of every resource with a golden file.
+func TestGoldenResponses(t *testing.T) {
 	const job, run = "cache%2Fwarm%20%E2%98%83%20100%25", "cache%2Fwarm%20%E2%98%83%20100%25_1795417495"
 	tests := []struct{ name, method, path, body string }{
 		{"status", "GET", "status", ""},
@@ -129,9 +129,9 @@ func TestShapes(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			n := apitest.SampleNode()
 			h := newServer(t, n).Handler(server.OriginNetwork)
-			resp := ask(h, test.method, "/api/v1/"+test.path, test.body)
+			resp := doRequest(h, test.method, "/api/v1/"+test.path, test.body)
 			var pretty bytes.Buffer
-			if err := json.Indent(&pretty, bodyOf(t, resp), "", "  "); err != nil {
+			if err := json.Indent(&pretty, mustReadBody(t, resp), "", "  "); err != nil {
 				t.Fatal(err)
 			}
 			got := fmt.Sprintf("%s /api/v1/%s %s\n%d %s\n%s", test.method, test.path, test.body, resp.StatusCode, resp.Header.Get("Content-Type"), pretty.Bytes())
@@ -140,7 +140,7 @@ func TestShapes(t *testing.T) {
 	}
 }
 
-// declaredCodes reads the error codes of the root package from its source.
+// declaredCodes returns the error codes that the root package declares, by parsing its source.
 func declaredCodes(t *testing.T) []saltpeter.ErrorCode {
 	t.Helper()
 	file, err := parser.ParseFile(token.NewFileSet(), "../../error.go", nil, 0)
@@ -163,7 +163,7 @@ func declaredCodes(t *testing.T) []saltpeter.ErrorCode {
 	return codes
 }
 
-func TestEveryErrorCodeHasAStatus(t *testing.T) {
+func TestErrorCodesMapToStatuses(t *testing.T) {
 	codes := declaredCodes(t)
 	if len(codes) < 10 {
 		t.Fatalf("found only %d codes in the root package", len(codes))
@@ -175,8 +175,8 @@ func TestEveryErrorCodeHasAStatus(t *testing.T) {
 	for _, code := range codes {
 		n := apitest.SampleNode()
 		n.Fail(saltpeter.Errorf(code, "it went wrong").WithHint("mend it"))
-		resp := ask(newServer(t, n).Handler(server.OriginNetwork), "GET", "/api/v1/jobs", "")
-		p := problemOf(t, resp)
+		resp := doRequest(newServer(t, n).Handler(server.OriginNetwork), "GET", "/api/v1/jobs", "")
+		p := mustReadProblem(t, resp)
 		if resp.StatusCode != want[code] {
 			t.Errorf("%s: status %d, want %d", code, resp.StatusCode, want[code])
 		}
@@ -186,37 +186,37 @@ func TestEveryErrorCodeHasAStatus(t *testing.T) {
 		if p.Retryable != (resp.Header.Get("Retry-After") != "") {
 			t.Errorf("%s: retryable %v, Retry-After %q", code, p.Retryable, resp.Header.Get("Retry-After"))
 		}
-		if back := p.Err(); back.Code != code || back.Message != "it went wrong" || back.Hint != "mend it" {
-			t.Errorf("%s: came back as %+v", code, back)
+		if decoded := p.Err(); decoded.Code != code || decoded.Message != "it went wrong" || decoded.Hint != "mend it" {
+			t.Errorf("%s: came back as %+v", code, decoded)
 		}
 	}
 }
 
-// broken is a node in which something panics: before an answer, or in the middle of one.
-type broken struct{ *apitest.Node }
+// panickingNode panics in Source, before a response has started, and in its feed, in the middle of a response.
+type panickingNode struct{ *apitest.Node }
 
-func (broken) Source(string, saltpeter.Digest) string { panic("no such thing") }
-func (broken) Events() summary.Feed                   { return brokenFeed{} }
+func (panickingNode) Source(string, saltpeter.Digest) string { panic("no such thing") }
+func (panickingNode) Events() summary.Feed                   { return panickingFeed{} }
 
-type brokenFeed struct{ summary.Feed }
+type panickingFeed struct{ summary.Feed }
 
-func (brokenFeed) Bounds() (first, next uint64) { return 1, 1 }
-func (brokenFeed) Moved() <-chan struct{}       { panic("no such event") }
+func (panickingFeed) Bounds() (first, next uint64) { return 1, 1 }
+func (panickingFeed) Moved() <-chan struct{}       { panic("no such event") }
 
-// TestPanicsAreTold to the log, with a stack, and to the client where nothing was answered yet.
-func TestPanicsAreTold(t *testing.T) {
+// A panic is logged with its stack, and is reported to the client if the response has not started yet.
+func TestHandlerPanicIsReported(t *testing.T) {
 	n := apitest.SampleNode()
 	var log bytes.Buffer
-	s, err := server.New(server.Config{Node: broken{n}, Log: slog.New(slog.NewTextHandler(&log, nil))})
+	s, err := server.New(server.Config{Node: panickingNode{n}, Log: slog.New(slog.NewTextHandler(&log, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}
 	h := s.Handler(server.OriginSocket)
-	if p := problemOf(t, ask(h, "GET", "/api/v1/jobs/rotate_certs", "")); p.Code != saltpeter.CodeInternal || p.RequestID != "req-1" {
+	if p := mustReadProblem(t, doRequest(h, "GET", "/api/v1/jobs/rotate_certs", "")); p.Code != saltpeter.CodeInternal || p.RequestID != "req-1" {
 		t.Errorf("%+v", p)
 	}
 	defer func() {
-		if got := recover(); got != http.ErrAbortHandler { // cuts the connection
+		if got := recover(); got != http.ErrAbortHandler { // this panic aborts the connection
 			t.Errorf("a stream that breaks ends with %v", got)
 		}
 		for _, part := range []string{"no such thing", "no such event", "request=req-1", "level=ERROR", "api_test.go"} {
@@ -225,11 +225,12 @@ func TestPanicsAreTold(t *testing.T) {
 			}
 		}
 	}()
-	ask(h, "GET", "/api/v1/events", "")
+	doRequest(h, "GET", "/api/v1/events", "")
 }
 
-// TestDoubtIsNotRetryable: who would do a thing twice by asking again is told to look first.
-func TestDoubtIsNotRetryable(t *testing.T) {
+// After a timeout, a request that is not idempotent must not be marked retryable. Its hint is to check the outcome
+// first.
+func TestTimeoutIsRetryableOnlyIfIdempotent(t *testing.T) {
 	n := apitest.SampleNode()
 	n.Fail(saltpeter.Errorf(saltpeter.CodeTimeout, "it went wrong"))
 	h := newServer(t, n).Handler(server.OriginSocket)
@@ -247,31 +248,31 @@ func TestDoubtIsNotRetryable(t *testing.T) {
 		if test.path == "tokens" {
 			body = `{"name":"x","role":"viewer"}`
 		}
-		resp := ask(h, test.method, "/api/v1/"+test.path, body, test.header)
-		p := problemOf(t, resp)
+		resp := doRequest(h, test.method, "/api/v1/"+test.path, body, test.header)
+		p := mustReadProblem(t, resp)
 		if p.Code != saltpeter.CodeTimeout || p.Retryable != test.retry || (resp.Header.Get("Retry-After") != "") != test.retry || (p.Hint == api.LookFirst) == test.retry {
 			t.Errorf("%s %s %s: %+v", test.method, test.path, test.header, p)
 		}
 	}
 }
 
-func TestErrorWithoutCodeTellsNothing(t *testing.T) {
+func TestInternalErrorHidesDetails(t *testing.T) {
 	n := apitest.SampleNode()
 	n.Fail(fmt.Errorf("open /var/lib/secret: %w", io.ErrUnexpectedEOF))
-	resp := ask(newServer(t, n).Handler(server.OriginNetwork), "GET", "/api/v1/jobs", "")
-	raw := bodyOf(t, resp)
+	resp := doRequest(newServer(t, n).Handler(server.OriginNetwork), "GET", "/api/v1/jobs", "")
+	raw := mustReadBody(t, resp)
 	if resp.StatusCode != 500 || bytes.Contains(raw, []byte("secret")) {
 		t.Errorf("answer %d %s", resp.StatusCode, raw)
 	}
 }
 
-// TestRefusals pins what is refused, with which status and which words.
-func TestRefusals(t *testing.T) {
+// TestInvalidRequests checks the status and message for each kind of invalid request.
+func TestInvalidRequests(t *testing.T) {
 	long := strings.Repeat("x", 2000)
 	tests := []struct {
 		method, path, body string
 		status             int
-		says               string
+		wantDetail         string
 	}{
 		{"GET", "/api/v1/jobz", "", 404, "there is no /api/v1/jobz"},
 		{"GET", "/nothing", "", 404, "there is no /nothing"},
@@ -331,10 +332,10 @@ func TestRefusals(t *testing.T) {
 	}
 	for _, test := range tests {
 		n := apitest.SampleNode()
-		resp := ask(newServer(t, n).Handler(server.OriginNetwork), test.method, test.path, test.body)
-		p := problemOf(t, resp)
-		if resp.StatusCode != test.status || !strings.Contains(p.Detail, test.says) {
-			t.Errorf("%s %s %.60s\n got %d %q (%v)\nwant %d %q", test.method, test.path, test.body, resp.StatusCode, p.Detail, p.Errors, test.status, test.says)
+		resp := doRequest(newServer(t, n).Handler(server.OriginNetwork), test.method, test.path, test.body)
+		p := mustReadProblem(t, resp)
+		if resp.StatusCode != test.status || !strings.Contains(p.Detail, test.wantDetail) {
+			t.Errorf("%s %s %.60s\n got %d %q (%v)\nwant %d %q", test.method, test.path, test.body, resp.StatusCode, p.Detail, p.Errors, test.status, test.wantDetail)
 		}
 		if (test.method == "GET" || test.status == 400) && len(n.Actors()) > 0 {
 			t.Errorf("%s %s wrote something", test.method, test.path)
@@ -342,27 +343,28 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-func TestMethods(t *testing.T) {
+func TestHTTPMethodsAndContentTypes(t *testing.T) {
 	h := newServer(t, apitest.SampleNode()).Handler(server.OriginNetwork)
-	resp := ask(h, "OPTIONS", "/api/v1/maintenance/all", "")
+	resp := doRequest(h, "OPTIONS", "/api/v1/maintenance/all", "")
 	if got := resp.Header.Get("Allow"); resp.StatusCode != 204 || got != "DELETE, GET, HEAD, OPTIONS, PUT" {
 		t.Errorf("OPTIONS: %d, Allow %q", resp.StatusCode, got)
 	}
-	if resp := ask(h, "HEAD", "/api/v1/status", ""); resp.StatusCode != 200 {
+	if resp := doRequest(h, "HEAD", "/api/v1/status", ""); resp.StatusCode != 200 {
 		t.Errorf("HEAD: %d", resp.StatusCode)
 	}
-	resp = ask(h, "POST", "/api/v1/jobs/backup_databases/runs", "note=x", "Content-Type: application/x-www-form-urlencoded")
-	if p := problemOf(t, resp); resp.StatusCode != 415 || p.Code != saltpeter.CodeInvalid {
+	resp = doRequest(h, "POST", "/api/v1/jobs/backup_databases/runs", "note=x", "Content-Type: application/x-www-form-urlencoded")
+	if p := mustReadProblem(t, resp); resp.StatusCode != 415 || p.Code != saltpeter.CodeInvalid {
 		t.Errorf("form: %d %+v", resp.StatusCode, p)
 	}
-	resp = ask(h, "POST", "/api/v1/jobs/backup_databases/runs", "{}", "Sec-Fetch-Site: cross-site")
-	if p := problemOf(t, resp); resp.StatusCode != 403 || p.Code != saltpeter.CodeForbidden {
+	resp = doRequest(h, "POST", "/api/v1/jobs/backup_databases/runs", "{}", "Sec-Fetch-Site: cross-site")
+	if p := mustReadProblem(t, resp); resp.StatusCode != 403 || p.Code != saltpeter.CodeForbidden {
 		t.Errorf("cross origin: %d %+v", resp.StatusCode, p)
 	}
 }
 
-// TestPages walks lists with every page size while runs are added, and must see each item of the beginning once.
-func TestPages(t *testing.T) {
+// TestPaginationIsStable pages through lists with every page size while runs are added. Each original item must appear
+// exactly once.
+func TestPaginationIsStable(t *testing.T) {
 	for limit := 1; limit <= 6; limit++ {
 		n := apitest.SampleNode()
 		for i := range 3 {
@@ -377,9 +379,9 @@ func TestPages(t *testing.T) {
 		for path, total := range want {
 			seen, pages, cursor := map[string]int{}, 0, ""
 			for {
-				resp := ask(h, "GET", fmt.Sprintf("/api/v1/%s?limit=%d&cursor=%s", path, limit, url.QueryEscape(cursor)), "")
+				resp := doRequest(h, "GET", fmt.Sprintf("/api/v1/%s?limit=%d&cursor=%s", path, limit, url.QueryEscape(cursor)), "")
 				var page api.Page[json.RawMessage]
-				if err := json.Unmarshal(bodyOf(t, resp), &page); err != nil {
+				if err := json.Unmarshal(mustReadBody(t, resp), &page); err != nil {
 					t.Fatal(err)
 				}
 				if len(page.Items) > limit {
@@ -412,48 +414,48 @@ func TestIdempotencyKey(t *testing.T) {
 	n := apitest.SampleNode()
 	h := newServer(t, n).Handler(server.OriginSocket)
 	const path = "/api/v1/jobs/backup_databases/runs"
-	id := func(resp *http.Response) string {
+	runID := func(resp *http.Response) string {
 		var run api.Run
-		if err := json.Unmarshal(bodyOf(t, resp), &run); err != nil {
+		if err := json.Unmarshal(mustReadBody(t, resp), &run); err != nil {
 			t.Fatal(err)
 		}
 		return run.ID
 	}
-	first := ask(h, "POST", path, `{"note":"a"}`, "Idempotency-Key: k1")
+	first := doRequest(h, "POST", path, `{"note":"a"}`, "Idempotency-Key: k1")
 	if got := first.Header.Get("Location"); got != "/api/v1/runs/backup_databases_1795417500" {
 		t.Errorf("Location = %q", got)
 	}
-	one := id(first)
-	if again := id(ask(h, "POST", path, `{"note":"a"}`, `Idempotency-Key: "k1"`)); again != one {
-		t.Errorf("the same key gave %s and %s", one, again)
+	firstID := runID(first)
+	if again := runID(doRequest(h, "POST", path, `{"note":"a"}`, `Idempotency-Key: "k1"`)); again != firstID {
+		t.Errorf("the same key gave %s and %s", firstID, again)
 	}
-	if other := id(ask(h, "POST", path, `{"note":"a"}`, "Idempotency-Key: k2")); other == one {
+	if other := runID(doRequest(h, "POST", path, `{"note":"a"}`, "Idempotency-Key: k2")); other == firstID {
 		t.Errorf("another key gave the same run %s", other)
 	}
-	if resp := ask(h, "POST", path, `{"note":"b"}`, "Idempotency-Key: k1"); resp.StatusCode != 422 {
+	if resp := doRequest(h, "POST", path, `{"note":"b"}`, "Idempotency-Key: k1"); resp.StatusCode != 422 {
 		t.Errorf("the same key with another note: %d", resp.StatusCode)
 	}
 	for _, bad := range []string{"two words", strings.Repeat("k", 256), "ü", `""`} {
-		if resp := ask(h, "POST", path, "", "Idempotency-Key: "+bad); resp.StatusCode != 400 {
+		if resp := doRequest(h, "POST", path, "", "Idempotency-Key: "+bad); resp.StatusCode != 400 {
 			t.Errorf("key %.20q: %d", bad, resp.StatusCode)
 		}
 	}
 }
 
-func TestConsistency(t *testing.T) {
+func TestReadConsistencyWithoutLeader(t *testing.T) {
 	n := apitest.SampleNode()
 	n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
 	h := newServer(t, n).Handler(server.OriginSocket)
-	resp := ask(h, "GET", "/api/v1/jobs", "")
+	resp := doRequest(h, "GET", "/api/v1/jobs", "")
 	if resp.StatusCode != 503 || resp.Header.Get("X-Saltpeter-Known-Leader") != "false" {
 		t.Errorf("strong read without a leader: %d %v", resp.StatusCode, resp.Header)
 	}
-	resp = ask(h, "GET", "/api/v1/jobs?consistency=stale", "")
+	resp = doRequest(h, "GET", "/api/v1/jobs?consistency=stale", "")
 	if resp.StatusCode != 200 || resp.Header.Get("X-Saltpeter-Index") == "" {
 		t.Errorf("stale read: %d %v", resp.StatusCode, resp.Header)
 	}
 	var status api.Status
-	if err := json.Unmarshal(bodyOf(t, ask(h, "GET", "/api/v1/status", "")), &status); err != nil {
+	if err := json.Unmarshal(mustReadBody(t, doRequest(h, "GET", "/api/v1/status", "")), &status); err != nil {
 		t.Fatal(err)
 	}
 	if !status.Stale || status.Jobs.Total != 3 {

@@ -9,7 +9,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// BenchmarkJobPage makes the JSON of a page of 50 jobs, as a list does, without HTTP.
+// BenchmarkJobPage encodes a page of 50 jobs like listJobs does, without HTTP.
 func BenchmarkJobPage(b *testing.B) {
 	jobs := make([]saltpeter.JobStatus, 50)
 	for i := range jobs {
@@ -21,32 +21,32 @@ func BenchmarkJobPage(b *testing.B) {
 	}
 	now := time.Date(2026, 11, 23, 7, 5, 0, 0, time.UTC)
 	var s Server
-	page := func(b *testing.B, now time.Time) {
-		p := textPage{}
+	encodePage := func(b *testing.B, now time.Time) {
+		page := encodedPage{}
 		for i := range jobs {
-			t, err := s.jobText(&jobs[i], now, api.TimeOf(now))
+			item, err := s.encodeJob(&jobs[i], now, api.TimeOf(now))
 			if err != nil {
 				b.Fatal(err)
 			}
-			p.items = append(p.items, t)
+			page.items = append(page.items, item)
 		}
-		if _, _, err := p.encode(); err != nil {
+		if _, _, err := page.encodeWithETag(); err != nil {
 			b.Fatal(err)
 		}
 	}
 	b.Run("as before", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
-			page(b, now)
+			encodePage(b, now)
 		}
 	})
-	b.Run("all changed", func(b *testing.B) { // as every page was made before its items were remembered
+	b.Run("all changed", func(b *testing.B) { // every item misses the cache
 		b.ReportAllocs()
 		for b.Loop() {
 			for i := range jobs {
 				jobs[i].Skipped++
 			}
-			page(b, now)
+			encodePage(b, now)
 		}
 	})
 }

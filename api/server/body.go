@@ -18,24 +18,24 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Limits of what clients send, in bytes unless said otherwise.
+// Limits on request data. They are in bytes, except for maxMachines.
 const (
-	maxBody     = 1 << 20
-	maxNote     = 1024
-	maxKey      = 255
-	maxMachine  = 255
-	maxMachines = 10_000 // names
+	maxBodySize          = 1 << 20
+	maxNoteLen           = 1024
+	maxIdempotencyKeyLen = 255
+	maxNameLen           = 255
+	maxMachines          = 10_000 // machine names in one request
 )
 
-// body decodes the request's body, a JSON object or nothing, into the struct that into points to; nil takes no keys. It reports all
-// problems at once.
-func (c *call) body(into any) error { return c.largeBody(into, maxBody) }
+// decodeBody decodes the request body, which must be a JSON object or empty, into the struct that dst points to. If dst
+// is nil, no keys are allowed. The error lists all invalid fields at once.
+func (c *call) decodeBody(dst any) error { return c.decodeBodyWithLimit(dst, maxBodySize) }
 
-// largeBody is body with another limit, in bytes.
-func (c *call) largeBody(into any, most int64) error {
-	raw, err := io.ReadAll(http.MaxBytesReader(c.w, c.r.Body, most))
-	if over, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return saltpeter.Errorf(saltpeter.CodeTooLarge, "the body has more than %d bytes", over.Limit)
+// decodeBodyWithLimit is like decodeBody, but accepts a body of up to limit bytes.
+func (c *call) decodeBodyWithLimit(dst any, limit int64) error {
+	raw, err := io.ReadAll(http.MaxBytesReader(c.w, c.r.Body, limit))
+	if tooLarge, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return saltpeter.Errorf(saltpeter.CodeTooLarge, "the body has more than %d bytes", tooLarge.Limit)
 	}
 	if err != nil {
 		return saltpeter.Errorf(saltpeter.CodeInvalid, "read body: %w", err)
@@ -43,69 +43,71 @@ func (c *call) largeBody(into any, most int64) error {
 	if len(bytes.TrimSpace(raw)) == 0 {
 		return nil
 	}
-	if err := checkType(c.r.Header.Get("Content-Type")); err != nil {
+	if err := checkContentType(c.r.Header.Get("Content-Type")); err != nil {
 		return err
 	}
-	return decodeObject(raw, into)
+	return decodeObject(raw, dst)
 }
 
-// checkType lets only JSON pass, which browsers do not send to other origins without asking.
-func checkType(contentType string) error {
-	media, _, err := mime.ParseMediaType(contentType)
-	if err == nil && media == "application/json" {
+// checkContentType accepts only JSON, because browsers don't send JSON to another origin without a preflight request.
+func checkContentType(contentType string) error {
+	mediaType, _, err := mime.ParseMediaType(contentType)
+	if err == nil && mediaType == "application/json" {
 		return nil
 	}
 	return &httpError{status: http.StatusUnsupportedMediaType, err: saltpeter.Errorf(saltpeter.CodeInvalid, "content type %q is not supported", contentType).
 		WithHint("send JSON with the header Content-Type: application/json")}
 }
 
-// keysOf gives where the values of a body's keys go.
-func keysOf(into any) map[string]any {
-	keys := map[string]any{}
-	if into == nil {
-		return keys
+// fieldsByJSONKey returns pointers to the fields of the struct *dst, indexed by JSON key.
+func fieldsByJSONKey(dst any) map[string]any {
+	fields := map[string]any{}
+	if dst == nil {
+		return fields
 	}
-	body := reflect.ValueOf(into).Elem()
+	body := reflect.ValueOf(dst).Elem()
 	for _, f := range reflect.VisibleFields(body.Type()) {
 		if key, _, _ := strings.Cut(f.Tag.Get("json"), ","); key != "" {
-			keys[key] = body.FieldByIndex(f.Index).Addr().Interface()
+			fields[key] = body.FieldByIndex(f.Index).Addr().Interface()
 		}
 	}
-	return keys
+	return fields
 }
 
-func decodeObject(raw []byte, into any) error {
+func decodeObject(raw []byte, dst any) error {
 	var object map[string]json.RawMessage
 	if err := json.Unmarshal(raw, &object); err != nil {
-		return malformed(raw, err)
+		return malformedJSONError(raw, err)
 	}
-	e := saltpeter.Errorf(saltpeter.CodeInvalid, "the body has invalid fields")
-	keys := keysOf(into)
+	bodyErr := saltpeter.Errorf(saltpeter.CodeInvalid, "the body has invalid fields")
+	fields := fieldsByJSONKey(dst)
 	for _, key := range slices.Sorted(maps.Keys(object)) {
-		target, known := keys[key]
+		field, known := fields[key]
 		if !known {
-			e.Problems = append(e.Problems, saltpeter.Problem{
-				Path: "/" + pointer(key), Message: "unknown key", Hint: "allowed: " + strings.Join(slices.Sorted(maps.Keys(keys)), ", "),
+			bodyErr.Problems = append(bodyErr.Problems, saltpeter.Problem{
+				Path: "/" + escapeJSONPointer(key), Message: "unknown key", Hint: "allowed: " + strings.Join(slices.Sorted(maps.Keys(fields)), ", "),
 			})
 			continue
 		}
-		if err := json.Unmarshal(object[key], target); err != nil {
-			e.Problems = append(e.Problems, saltpeter.Problem{Path: "/" + pointer(key), Message: wrongValue(err)})
+		if err := json.Unmarshal(object[key], field); err != nil {
+			bodyErr.Problems = append(bodyErr.Problems, saltpeter.Problem{Path: "/" + escapeJSONPointer(key), Message: describeTypeError(err)})
 		}
-		if list, ok := target.(*[]string); ok && *list == nil { // null is no way to say nothing
+		// Treat null as an empty list, so that it differs from an omitted key.
+		if list, ok := field.(*[]string); ok && *list == nil {
 			*list = []string{}
 		}
 	}
-	if len(e.Problems) > 0 {
-		return e
+	if len(bodyErr.Problems) > 0 {
+		return bodyErr
 	}
 	return nil
 }
 
-// malformed tells where the JSON is broken.
-func malformed(raw []byte, err error) error {
-	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
-		before := raw[:min(max(syntax.Offset, 0), int64(len(raw)))]
+// malformedJSONError returns the error for a body that is not a JSON object. For a syntax error, it includes the line
+// and column.
+func malformedJSONError(raw []byte, err error) error {
+	if syntaxErr, ok := errors.AsType[*json.SyntaxError](err); ok {
+		before := raw[:min(max(syntaxErr.Offset, 0), int64(len(raw)))]
 		line := 1 + bytes.Count(before, []byte("\n"))
 		col := len(before) - (bytes.LastIndexByte(before, '\n') + 1)
 		e := saltpeter.Errorf(saltpeter.CodeInvalid, "the body is not valid JSON: %w", err)
@@ -115,29 +117,30 @@ func malformed(raw []byte, err error) error {
 	return saltpeter.Errorf(saltpeter.CodeInvalid, "the body is not a JSON object")
 }
 
-// wrongValue tells what is expected without naming Go's types.
-func wrongValue(err error) string {
-	wrong, ok := errors.AsType[*json.UnmarshalTypeError](err)
+// describeTypeError describes a JSON decoding error without naming Go types.
+func describeTypeError(err error) string {
+	typeErr, ok := errors.AsType[*json.UnmarshalTypeError](err)
 	if !ok {
 		return err.Error()
 	}
-	want := map[string]string{"string": "a text", "bool": "true or false", "slice": "a list of strings"}[wrong.Type.Kind().String()]
+	want := map[string]string{"string": "a text", "bool": "true or false", "slice": "a list of strings"}[typeErr.Type.Kind().String()]
 	if want == "" {
 		want = "a number"
 	}
-	return fmt.Sprintf("want %s, not %s", want, wrong.Value)
+	return fmt.Sprintf("want %s, not %s", want, typeErr.Value)
 }
 
-// pointer escapes a key for a JSON pointer.
-func pointer(key string) string {
+// escapeJSONPointer escapes a key for use in a JSON pointer.
+func escapeJSONPointer(key string) string {
 	return strings.NewReplacer("~", "~0", "/", "~1").Replace(key)
 }
 
-// checkText says what is wrong with a text that people wrote.
-func checkText(key, text string, most int) error {
+// checkText returns an error if user-supplied text is longer than limit bytes, is not UTF-8, or contains control
+// characters other than line feeds and tabs.
+func checkText(key, text string, limit int) error {
 	switch {
-	case len(text) > most:
-		return fieldError(key, fmt.Sprintf("has %d bytes", len(text)), fmt.Sprintf("at most %d", most))
+	case len(text) > limit:
+		return fieldError(key, fmt.Sprintf("has %d bytes", len(text)), fmt.Sprintf("at most %d", limit))
 	case !utf8.ValidString(text):
 		return fieldError(key, "is not UTF-8", "")
 	case strings.ContainsFunc(text, func(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\t' }):
@@ -146,39 +149,39 @@ func checkText(key, text string, most int) error {
 	return nil
 }
 
-// checkMachines says what is wrong with a list of machine names, and drops those that are named twice.
+// checkMachines validates a list of machine names and returns it without duplicates.
 func checkMachines(names []string) ([]string, error) {
 	if len(names) > maxMachines {
 		return nil, fieldError("machines", fmt.Sprintf("has %d names", len(names)), fmt.Sprintf("at most %d", maxMachines))
 	}
-	seen, kept := map[string]bool{}, names[:0:0]
+	seen, unique := map[string]bool{}, names[:0:0]
 	for i, name := range names {
 		key := fmt.Sprintf("machines/%d", i)
 		if name == "" {
 			return nil, fieldError(key, "is empty", "want a machine's name")
 		}
-		if err := checkText(key, name, maxMachine); err != nil {
+		if err := checkText(key, name, maxNameLen); err != nil {
 			return nil, err
 		}
 		if !seen[name] {
-			kept = append(kept, name)
+			unique = append(unique, name)
 		}
 		seen[name] = true
 	}
-	return kept, nil
+	return unique, nil
 }
 
-// chosenMachines checks the list of machines in a body. Left out, it means all of them; empty, it is refused: a client that looked for
-// "those that failed" and found none does not mean the whole fleet.
-func chosenMachines(names []string) ([]string, error) {
+// checkMachineSelection validates the list of machines in a request body. An omitted list means all machines. An empty
+// list is rejected, because a client that searched for failed machines and found none does not mean the whole fleet.
+func checkMachineSelection(names []string) ([]string, error) {
 	if names != nil && len(names) == 0 {
 		return nil, fieldError("machines", "is empty", "leave it out to mean all")
 	}
 	return checkMachines(names)
 }
 
-func fieldError(key, wrong, hint string) error {
-	e := saltpeter.Errorf(saltpeter.CodeInvalid, "%s %s", strings.ReplaceAll(key, "/", " "), wrong).WithHint("%s", hint)
-	e.Problems = []saltpeter.Problem{{Path: "/" + key, Message: wrong, Hint: hint}}
+func fieldError(key, message, hint string) error {
+	e := saltpeter.Errorf(saltpeter.CodeInvalid, "%s %s", strings.ReplaceAll(key, "/", " "), message).WithHint("%s", hint)
+	e.Problems = []saltpeter.Problem{{Path: "/" + key, Message: message, Hint: hint}}
 	return e
 }

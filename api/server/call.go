@@ -14,117 +14,120 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// call is one request on its way through the API.
+// call holds the state of one API request.
 type call struct {
-	s       *Server
-	w       http.ResponseWriter
-	r       *http.Request
-	origin  Origin
-	by      saltpeter.Actor
-	params  params
-	invalid error          // the first parameter that was refused
-	access  Need           // of the route
-	need    saltpeter.Role // the least that may ask for it
-	who     principal
-	cookie  bool // the token came in one
-	// fresh is the replicated state after a barrier that the check of the token waited for. The first strong read uses it again.
-	fresh summary.View
+	srv        *Server
+	w          http.ResponseWriter
+	r          *http.Request
+	origin     Origin
+	actor      saltpeter.Actor
+	params     queryParams
+	paramErr   error          // error for the first invalid parameter
+	need       Need           // permission that the route requires
+	minRole    saltpeter.Role // lowest role that has the permission
+	caller     principal
+	fromCookie bool // the token came from a cookie
+	// barrierView is the view that the token check read after a barrier, or nil. The first strong read reuses it.
+	barrierView summary.View
 }
 
-// handler serves one endpoint; what it returns becomes a problem.
+// handler serves one route. An error that it returns is sent to the client as an api.Problem.
 type handler func(*call) error
 
-// view reads the replicated state in the consistency that the request asks for.
-func (c *call) view() (summary.View, error) {
-	word, least := c.word("consistency", "strong", "stale"), c.minIndex()
-	if c.invalid != nil {
-		return nil, c.invalid
+// readView reads the replicated state with the consistency that the request specifies. It fails if a parameter parsed
+// so far was invalid.
+func (c *call) readView() (summary.View, error) {
+	consistency, minIndex := c.enumParam("consistency", "strong", "stale"), c.parseMinIndex()
+	if c.paramErr != nil {
+		return nil, c.paramErr
 	}
-	stale := word == "stale" && (least == 0 || c.awaitIndex(least))
-	v, err := c.read(c.r.Context(), stale)
-	if err == nil && v.Index() < least {
-		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "this cluster has not reached index %d: it is at %d", least, v.Index()).
+	stale := consistency == "stale" && (minIndex == 0 || c.waitForIndex(minIndex))
+	view, err := c.readState(c.r.Context(), stale)
+	if err == nil && view.Index() < minIndex {
+		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "this cluster has not reached index %d: it is at %d", minIndex, view.Index()).
 			WithHint("use an X-Saltpeter-Index that this cluster returned")
 	}
-	return v, err
+	return view, err
 }
 
-func (c *call) read(ctx context.Context, stale bool) (summary.View, error) {
+// readState reads the replicated state and sets the response headers that describe its index and the leader.
+func (c *call) readState(ctx context.Context, stale bool) (summary.View, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var err error
-	v := c.fresh
-	if c.fresh = nil; v == nil || stale {
-		v, err = c.s.cfg.Node.Read(ctx, stale)
+	view := c.barrierView
+	if c.barrierView = nil; view == nil || stale {
+		view, err = c.srv.cfg.Node.Read(ctx, stale)
 	}
 	if err != nil {
 		if saltpeter.CodeOf(err) == saltpeter.CodeNoLeader {
-			c.sayContact()
+			c.setLeaderHeaders()
 			c.w.Header().Set("X-Saltpeter-Known-Leader", "false")
 		}
 		return nil, err
 	}
-	c.w.Header().Set("X-Saltpeter-Index", strconv.FormatUint(v.Index(), 10))
-	c.sayContact()
-	return v, nil
+	c.w.Header().Set("X-Saltpeter-Index", strconv.FormatUint(view.Index(), 10))
+	c.setLeaderHeaders()
+	return view, nil
 }
 
-// sayContact tells in the header who answers, who leads, and how long ago this node heard of the leader: what a stale read is
-// worth.
-func (c *call) sayContact() {
-	h, n := c.w.Header(), c.s.cfg.Node.Contact()
-	h.Set("X-Saltpeter-Served-By", url.PathEscape(n.Name))
-	h.Set("X-Saltpeter-Known-Leader", strconv.FormatBool(n.Leader != ""))
-	if n.Leader != "" {
-		h.Set("X-Saltpeter-Leader", url.PathEscape(n.Leader))
+// setLeaderHeaders sets the response headers that name this node and the leader, and the time since their last contact.
+// Clients can use them to estimate how old a stale read is.
+func (c *call) setLeaderHeaders() {
+	h, contact := c.w.Header(), c.srv.cfg.Node.Contact()
+	h.Set("X-Saltpeter-Served-By", url.PathEscape(contact.Name))
+	h.Set("X-Saltpeter-Known-Leader", strconv.FormatBool(contact.Leader != ""))
+	if contact.Leader != "" {
+		h.Set("X-Saltpeter-Leader", url.PathEscape(contact.Leader))
 	}
-	if n.Known {
-		h.Set("X-Saltpeter-Last-Contact", strconv.FormatInt(n.Age.Milliseconds(), 10))
+	if contact.Known {
+		h.Set("X-Saltpeter-Last-Contact", strconv.FormatInt(contact.Age.Milliseconds(), 10))
 	}
 }
 
-// local reads the replicated state as it is on this node.
-func (c *call) local() (summary.View, error) { return c.read(c.r.Context(), true) }
+// readLocal reads this node's copy of the replicated state, without a barrier.
+func (c *call) readLocal() (summary.View, error) { return c.readState(c.r.Context(), true) }
 
-// written reads the replicated state after a change, so that the index in the answer covers it. Where no leader answers any more, it gives
-// the replicated state as this node has it, which may lack the change, and tells no index.
-func (c *call) written() (summary.View, error) {
-	ctx, cancel := context.WithTimeout(c.r.Context(), confirmWait)
+// readAfterWrite reads the replicated state after a write, so that the index in the response covers the write. If no
+// leader responds, it returns this node's copy, which may lack the write, and omits the index header.
+func (c *call) readAfterWrite() (summary.View, error) {
+	ctx, cancel := context.WithTimeout(c.r.Context(), confirmTimeout)
 	defer cancel()
-	c.fresh = nil // it is of before the change
-	v, err := c.read(ctx, false)
+	c.barrierView = nil // the cached view predates the write
+	view, err := c.readState(ctx, false)
 	if err == nil {
-		return v, nil
+		return view, nil
 	}
-	v, err = c.local()
+	view, err = c.readLocal()
 	c.w.Header().Del("X-Saltpeter-Index")
-	return v, err
+	return view, err
 }
 
-// reply answers with JSON.
-func (c *call) reply(status int, v any) error {
-	body, err := encode(v)
+// respond sends v as a JSON response.
+func (c *call) respond(status int, v any) error {
+	body, err := encodeJSON(v)
 	if err == nil {
 		c.sendJSON(status, body)
 	}
 	return err
 }
 
-// once answers with what build makes of the replicated state; watch is for what can be waited for.
-func (c *call) once(build func(summary.View) (any, error)) error {
-	v, err := c.view()
+// respondOnce reads the replicated state and responds with the result of build. Routes that support long polling use
+// watch instead.
+func (c *call) respondOnce(build func(summary.View) (any, error)) error {
+	view, err := c.readView()
 	if err != nil {
 		return err
 	}
-	return c.tell(build(v))
+	return c.respondOK(build(view))
 }
 
-// tell answers with what somebody gave, or why there is none.
-func (c *call) tell(got any, err error) error {
+// respondOK sends result with status 200. If err is not nil, it returns err instead.
+func (c *call) respondOK(result any, err error) error {
 	if err != nil {
 		return err
 	}
-	return c.reply(http.StatusOK, got)
+	return c.respond(http.StatusOK, result)
 }
 
 func (c *call) sendJSON(status int, body []byte) {
@@ -135,26 +138,26 @@ func (c *call) sendJSON(status int, body []byte) {
 	c.write(body)
 }
 
-// write sends bytes; a client that has gone is no error of ours.
+// write writes p to the response. A failure only means that the client has disconnected, so it is just logged.
 func (c *call) write(p []byte) {
 	if _, err := c.w.Write(p); err != nil {
-		c.s.cfg.Log.Debug("client is gone", "request", c.by.Request, "err", err)
+		c.srv.cfg.Log.Debug("client is gone", "request", c.actor.Request, "err", err)
 	}
 }
 
-func etag(body []byte) string {
+func computeETag(body []byte) string {
 	sum := sha256.Sum256(body)
 	return `"` + hex.EncodeToString(sum[:12]) + `"`
 }
 
-// requestID takes the client's id for the logs if it is a sensible one, else draws one.
+// requestID returns the client's X-Request-Id if it is safe to log, and a random ID otherwise.
 func requestID(r *http.Request) string {
-	given := r.Header.Get("X-Request-Id")
-	clean := strings.Trim(given, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.")
-	if given != "" && len(given) <= 64 && clean == "" {
-		return given
+	clientID := r.Header.Get("X-Request-Id")
+	unsafePart := strings.Trim(clientID, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.")
+	if clientID != "" && len(clientID) <= 64 && unsafePart == "" {
+		return clientID
 	}
 	var b [8]byte
-	rand.Read(b[:]) // never fails: documented
+	rand.Read(b[:]) // documented never to fail
 	return hex.EncodeToString(b[:])
 }

@@ -12,113 +12,114 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// certificates reads a certificate, and reads it again when its files change.
-type certificates struct {
+// certReloader loads a TLS certificate, and reloads it when its files change.
+type certReloader struct {
 	files api.TLSFiles
 	log   *slog.Logger
 
-	mu     sync.Mutex // guards what follows
-	looked time.Time
-	stamp  string           // of the files as they were read
-	found  *tls.Certificate // in the files as they are now; nil if they can't be used
-	fault  error            // why not
-	used   *tls.Certificate // nil if there was none yet that can be used
+	mu          sync.Mutex // guards what follows
+	lastCheck   time.Time
+	fingerprint string           // identifies the version of the files that was last read
+	onDisk      *tls.Certificate // certificate in the files, or nil if they are unusable
+	loadErr     error            // why onDisk is nil
+	active      *tls.Certificate // certificate being served, or nil if none has been usable yet
 }
 
-// lookAgain is how often the files are looked at, at most.
-const lookAgain = time.Second
+// certCheckInterval is the minimum time between two checks of the certificate files.
+const certCheckInterval = time.Second
 
-func (c *certificates) config() *tls.Config {
-	return &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: c.get, NextProtos: []string{"h2", "http/1.1"}}
+func (c *certReloader) tlsConfig() *tls.Config {
+	return &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: c.getCertificate, NextProtos: []string{"h2", "http/1.1"}}
 }
 
-func (c *certificates) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+func (c *certReloader) getCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.choose()
-	if c.used == nil {
-		return nil, c.fault
+	c.refresh()
+	if c.active == nil {
+		return nil, c.loadErr
 	}
-	return c.used, nil
+	return c.active, nil
 }
 
-// choose takes what the files hold, unless only the certificate in use is good: theirs may be half written, or have expired.
-func (c *certificates) choose() {
+// refresh switches to the certificate on disk, unless only the active certificate is valid. The files may be half
+// written, or contain an expired certificate. c.mu must be held.
+func (c *certReloader) refresh() {
 	now := time.Now()
-	if now.Sub(c.looked) > lookAgain {
-		c.looked = now
-		c.look(now)
+	if now.Sub(c.lastCheck) > certCheckInterval {
+		c.lastCheck = now
+		c.loadIfChanged(now)
 	}
-	if c.found == nil || c.found == c.used || c.used != nil && !valid(c.found, now) && valid(c.used, now) {
+	if c.onDisk == nil || c.onDisk == c.active || c.active != nil && !isCertValid(c.onDisk, now) && isCertValid(c.active, now) {
 		return
 	}
-	if c.used != nil {
-		c.log.Info("API certificate reloaded", "until", c.found.Leaf.NotAfter)
+	if c.active != nil {
+		c.log.Info("API certificate reloaded", "until", c.onDisk.Leaf.NotAfter)
 	}
-	c.used = c.found
+	c.active = c.onDisk
 }
 
-func (c *certificates) look(now time.Time) {
-	stamp := stampOfFile(c.files.Cert) + stampOfFile(c.files.Key)
-	if stamp == c.stamp {
+func (c *certReloader) loadIfChanged(now time.Time) {
+	fingerprint := fileFingerprint(c.files.Cert) + fileFingerprint(c.files.Key)
+	if fingerprint == c.fingerprint {
 		return
 	}
-	c.stamp, c.found, c.fault = stamp, nil, nil
+	c.fingerprint, c.onDisk, c.loadErr = fingerprint, nil, nil
 	pair, err := tls.LoadX509KeyPair(c.files.Cert, c.files.Key)
 	if err != nil {
-		c.fault = fmt.Errorf("read the API certificate: %w", err)
-		c.log.Error("the API certificate can't be used", "err", err, "kept", c.used != nil)
+		c.loadErr = fmt.Errorf("read the API certificate: %w", err)
+		c.log.Error("the API certificate can't be used", "err", err, "kept", c.active != nil)
 		return
 	}
-	c.found = &pair
-	if is := api.CertificateOf(c.found, now); is.Level != "" {
+	c.onDisk = &pair
+	if status := api.CertificateOf(c.onDisk, now); status.Level != "" {
 		level := slog.LevelError
-		if is.Level == api.LevelWarn {
+		if status.Level == api.LevelWarn {
 			level = slog.LevelWarn
 		}
-		c.log.Log(context.Background(), level, "API certificate: "+is.Problem, "file", c.files.Cert, "kept", c.used != nil && !valid(c.found, now) && valid(c.used, now))
+		c.log.Log(context.Background(), level, "API certificate: "+status.Problem, "file", c.files.Cert, "kept", c.active != nil && !isCertValid(c.onDisk, now) && isCertValid(c.active, now))
 	}
 }
 
-// state says how the certificate in use is, and whether its files would do after a restart.
-func (c *certificates) state() api.Certificate {
+// status describes the active certificate, and warns if the files on disk would not work after a restart.
+func (c *certReloader) status() api.Certificate {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.choose()
+	c.refresh()
 	now := time.Now()
-	if c.used == nil {
-		return api.Certificate{Level: api.LevelFail, Problem: "no TLS connection works: " + c.fault.Error()}
+	if c.active == nil {
+		return api.Certificate{Level: api.LevelFail, Problem: "no TLS connection works: " + c.loadErr.Error()}
 	}
-	is := api.CertificateOf(c.used, now)
-	if c.found == c.used {
-		return is
+	status := api.CertificateOf(c.active, now)
+	if c.onDisk == c.active {
+		return status
 	}
-	why := api.CertificateOf(c.found, now).Problem
-	if c.fault != nil {
-		why = c.fault.Error()
+	reason := api.CertificateOf(c.onDisk, now).Problem
+	if c.loadErr != nil {
+		reason = c.loadErr.Error()
 	}
-	if is.Level == api.LevelFail {
-		is.Problem += ", and its files can't be used: " + why
-		return is
+	if status.Level == api.LevelFail {
+		status.Problem += ", and its files can't be used: " + reason
+		return status
 	}
-	is.Level, is.Problem = api.LevelWarn, fmt.Sprintf("its files can't be used (%s), so the previous certificate is served until the next restart or until it expires on %s", why, is.Until.Time().Format("2006-01-02 15:04 UTC"))
-	return is
+	status.Level, status.Problem = api.LevelWarn, fmt.Sprintf("its files can't be used (%s), so the previous certificate is served until the next restart or until it expires on %s", reason, status.Until.Time().Format("2006-01-02 15:04 UTC"))
+	return status
 }
 
-// Certificate says how the certificate of the network's listeners is; nil if they speak plain HTTP.
+// Certificate returns the status of the network listeners' TLS certificate, or nil if they use plain HTTP.
 func (s *Server) Certificate() *api.Certificate {
 	if s.certs == nil {
 		return nil
 	}
-	return new(s.certs.state())
+	return new(s.certs.status())
 }
 
-func valid(pair *tls.Certificate, now time.Time) bool {
+func isCertValid(pair *tls.Certificate, now time.Time) bool {
 	return api.CertificateOf(pair, now).Level != api.LevelFail
 }
 
-// stampOfFile tells one state of a file from another.
-func stampOfFile(path string) string {
+// fileFingerprint returns a string that changes when the file's size or modification time changes.
+func fileFingerprint(path string) string {
 	info, err := os.Stat(path)
 	if err != nil {
 		return err.Error()

@@ -7,28 +7,29 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// Members is what the API asks about the cluster's members. Errors that people may see are *saltpeter.Error.
+// Members lets the API inspect and change cluster membership. Errors that users may see are *saltpeter.Error.
 type Members interface {
-	// Cluster tells how every member is, as far as they answer at once.
+	// Cluster returns the status of every member, as far as the members respond promptly.
 	Cluster(ctx context.Context) (api.Cluster, error)
-	// Health looks for everything that somebody should do something about.
+	// Health runs the health checks and returns the problems that need an operator's attention.
 	Health(ctx context.Context) (api.Health, error)
-	// Init makes this node the first of a cluster; the node begins again after the answer. It is refused where there may be another cluster,
-	// unless force is set.
+	// Init makes this node the first member of a new cluster. The node restarts after responding. Unless force is set,
+	// Init fails if another cluster may already exist.
 	Init(ctx context.Context, by saltpeter.Actor, force bool) (api.ClusterBegun, error)
-	// Moved says that no other node runs with this node's data directory, whose address is another one than it was.
+	// Moved confirms that this node's address has changed and that no other node is running with its data directory.
 	Moved(ctx context.Context, by saltpeter.Actor) (api.Member, error)
-	// Remove takes a member out, named by name or id; Leave takes this node out.
+	// Remove removes the member with the given name or ID from the cluster.
 	Remove(ctx context.Context, by saltpeter.Actor, node string, force bool) (api.Removed, error)
+	// Leave removes this node from the cluster.
 	Leave(ctx context.Context, by saltpeter.Actor, force bool) (api.Removed, error)
-	// Transfer hands leadership to a member, or to the one that is the furthest if none is named.
+	// Transfer transfers leadership to the named member, or to the most up-to-date member if node is empty.
 	Transfer(ctx context.Context, by saltpeter.Actor, node string) (api.Transferred, error)
 }
 
 func (c *call) removeMember() error {
-	force := c.flag("force")
-	if c.invalid != nil {
-		return c.invalid
+	force := c.boolParam("force")
+	if c.paramErr != nil {
+		return c.paramErr
 	}
-	return c.tell(c.s.cfg.Cluster.Remove(c.r.Context(), c.by, c.r.PathValue("node"), force))
+	return c.respondOK(c.srv.cfg.Cluster.Remove(c.r.Context(), c.actor, c.r.PathValue("node"), force))
 }

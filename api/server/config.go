@@ -9,40 +9,41 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// listRevisions lists the newest revisions first.
+// listRevisions lists the revisions of the configuration, newest first.
 func (c *call) listRevisions() error {
-	limit, before := c.numberedPlace(cursorConfig, 64)
-	return c.watch(func(v summary.View) (any, error) {
-		page := listing[api.Revision]{Items: []api.Revision{}, Index: v.Index()}
-		for _, r := range slices.Backward(v.History()) {
-			if before != 0 && r.Number >= before {
+	limit, before := c.numericPageParams(cursorConfig, 64)
+	return c.watch(func(view summary.View) (any, error) {
+		page := listPage[api.Revision]{Items: []api.Revision{}, Index: view.Index()}
+		for _, revision := range slices.Backward(view.History()) {
+			if before != 0 && revision.Number >= before {
 				continue
 			}
 			if len(page.Items) == limit {
-				page.NextCursor = numberCursor(cursorConfig, page.Items[limit-1].Revision)
+				page.NextCursor = encodeNumericCursor(cursorConfig, page.Items[limit-1].Revision)
 				break
 			}
-			page.Items = append(page.Items, summary.RevisionOf(&r))
+			page.Items = append(page.Items, summary.RevisionOf(&revision))
 		}
 		return page, nil
 	})
 }
 
-// reloadConfig has the leader read its files, and tells what is active then.
+// reloadConfig makes the leader reload its configuration files, and responds with the revision that is then active.
 func (c *call) reloadConfig(body api.ForceBody) error {
-	return c.tellRead(c.s.cfg.Node.Reload(c.r.Context(), c.by, body.Force))
+	return c.respondReloaded(c.srv.cfg.Node.Reload(c.r.Context(), c.actor, body.Force))
 }
 
-// tellRead tells what became of the leader's files, and what is active now.
-func (c *call) tellRead(got api.FilesRead, err error) error {
+// respondReloaded responds with the result of reloading the leader's files and with the active revision. If err is not
+// nil, it returns err instead.
+func (c *call) respondReloaded(result api.FilesRead, err error) error {
 	if err != nil {
 		return err
 	}
-	c.fresh = nil // it is of before
-	v, err := c.read(c.r.Context(), false)
+	c.barrierView = nil // the cached view predates the reload
+	view, err := c.readState(c.r.Context(), false)
 	if err != nil {
 		return err
 	}
-	got.Problems = append([]saltpeter.Problem{}, got.Problems...)
-	return c.reply(http.StatusOK, api.Reloaded{FilesRead: got, Revision: v.Revision().Number, Since: api.Time(v.Revision().Millis), Jobs: v.JobCount()})
+	result.Problems = append([]saltpeter.Problem{}, result.Problems...)
+	return c.respond(http.StatusOK, api.Reloaded{FilesRead: result, Revision: view.Revision().Number, Since: api.Time(view.Revision().Millis), Jobs: view.JobCount()})
 }

@@ -8,46 +8,47 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// maxFiles bounds the body of a push, in bytes.
-const maxFiles = 64 << 20
+// maxPushSize limits the request body of a configuration push, in bytes.
+const maxPushSize = 64 << 20
 
-// getSource tells what is in force, and which nodes have other files.
-func (c *call) getSource() error {
-	return c.watch(func(v summary.View) (any, error) {
-		rev := v.Revision()
+// getConfigSource responds with the active configuration's source, and with whether each node's files match it.
+func (c *call) getConfigSource() error {
+	return c.watch(func(view summary.View) (any, error) {
+		rev := view.Revision()
 		out := api.ConfigSource{
-			Source: cmp.Or(api.SourceOf(rev), api.SourceFiles), Revision: rev.Number, Since: api.Time(rev.Millis), Actor: rev.Actor, Digest: rev.FilesDigest, Jobs: v.JobCount(), Nodes: []api.NodeFiles{},
+			Source: cmp.Or(api.SourceOf(rev), api.SourceFiles), Revision: rev.Number, Since: api.Time(rev.Millis), Actor: rev.Actor, Digest: rev.FilesDigest, Jobs: view.JobCount(), Nodes: []api.NodeFiles{},
 		}
-		for _, m := range c.s.cfg.Node.Status(c.r.Context()).Members {
-			n := api.NodeFiles{Node: m.Name, Leader: m.Leader}
-			if same := m.ConfigDigest == rev.FilesDigest; m.ConfigDigest != "" {
-				n.Same = &same
+		for _, member := range c.srv.cfg.Node.Status(c.r.Context()).Members {
+			node := api.NodeFiles{Node: member.Name, Leader: member.Leader}
+			if same := member.ConfigDigest == rev.FilesDigest; member.ConfigDigest != "" {
+				node.Same = &same
 			}
-			out.Nodes = append(out.Nodes, n)
+			out.Nodes = append(out.Nodes, node)
 		}
 		return out, nil
 	})
 }
 
-// pushConfig may be repeated: what is in force already is not pushed again.
+// pushConfig activates the files in the request body. It is idempotent: files that are already active are not pushed
+// again.
 func (c *call) pushConfig() error {
 	var body api.PushBody
-	if err := c.largeBody(&body, maxFiles); err != nil {
+	if err := c.decodeBodyWithLimit(&body, maxPushSize); err != nil {
 		return err
 	}
-	p := api.ConfigPush{Files: body.Files, DryRun: body.DryRun}
+	push := api.ConfigPush{Files: body.Files, DryRun: body.DryRun}
 	switch {
 	case body.From != nil:
-		p.From = *body.From
-	case !p.DryRun:
+		push.From = *body.From
+	case !push.DryRun:
 		return fieldError("from", "is missing", "the revision that the files are based on; GET /api/v1/config shows the active one")
 	}
-	got, err := c.s.cfg.Node.PushConfig(c.r.Context(), c.by, p)
-	got.Problems = append([]saltpeter.Problem{}, got.Problems...)
-	return c.tell(got, err)
+	result, err := c.srv.cfg.Node.PushConfig(c.r.Context(), c.actor, push)
+	result.Problems = append([]saltpeter.Problem{}, result.Problems...)
+	return c.respondOK(result, err)
 }
 
-// useFiles has the nodes' files count again after a push.
-func (c *call) useFiles(body api.BackBody) error {
-	return c.tellRead(c.s.cfg.Node.UseFiles(c.r.Context(), c.by, body.From, body.DryRun))
+// useNodeFiles switches back to the nodes' own configuration files after a push.
+func (c *call) useNodeFiles(body api.BackBody) error {
+	return c.respondReloaded(c.srv.cfg.Node.UseFiles(c.r.Context(), c.actor, body.From, body.DryRun))
 }

@@ -7,78 +7,83 @@ import (
 	"syscall"
 )
 
-// Connections of one network listener. They must leave room for other files of the node, root's socket among them.
+// Limits on the connections of one network listener. They must leave file descriptors for the rest of the node,
+// including the admin socket.
 const (
-	mostConns  = 4096
-	leastConns = 16
-	connShare  = 4 // of the files that the process may open
+	maxConnLimit     = 4096
+	minConnLimit     = 16
+	fileLimitDivisor = 4 // a listener may use a quarter of the process's open file limit
 )
 
-// connLimit is how many connections one listener of the network may have.
+// connLimit returns the maximum number of connections for one network listener.
 func connLimit() int {
 	var files syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) != nil {
-		return mostConns
+		return maxConnLimit
 	}
-	return int(min(max(files.Cur/connShare, leastConns), mostConns))
+	return int(min(max(files.Cur/fileLimitDivisor, minConnLimit), maxConnLimit))
 }
 
-// fullAnswer is for a connection that finds no place.
-const fullAnswer = "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nRetry-After: 1\r\nContent-Type: text/plain\r\n\r\n" +
+// serverFullResponse is sent to a new connection when the limit is reached and all other connections are busy.
+const serverFullResponse = "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nRetry-After: 1\r\nContent-Type: text/plain\r\n\r\n" +
 	"this node has too many connections: try another node, or try again later\n"
 
-// conns bounds the connections of a server, and knows those that have not sent a request yet.
-type conns struct {
-	silent
-	most  int // 0 = no limit
-	state map[net.Conn]http.ConnState
-	queue []net.Conn // those that wait for a request, in the order in which they began to; also some that do no more
+// connLimiter is a connTracker that also limits the number of connections.
+type connLimiter struct {
+	connTracker
+	limit  int // 0 means no limit
+	states map[net.Conn]http.ConnState
+	// idleQueue holds the connections that are waiting for a request, longest wait first. It may also hold connections
+	// that are no longer waiting.
+	idleQueue []net.Conn
 }
 
-// note is the server's ConnState hook. Where there are too many, the connection that has been waiting for a request the longest gives way;
-// where all are busy, the new one is told so.
-func (c *conns) note(conn net.Conn, state http.ConnState) {
-	c.silent.note(conn, state)
-	if c.most == 0 {
+// onConnState is the http.Server's ConnState hook. When the limit is exceeded, it closes the connection that has waited
+// longest for a request. If all other connections are busy, the new one gets a 503 response.
+func (c *connLimiter) onConnState(conn net.Conn, state http.ConnState) {
+	c.connTracker.onConnState(conn, state)
+	if c.limit == 0 {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if state == http.StateClosed || state == http.StateHijacked {
-		delete(c.state, conn)
+		delete(c.states, conn)
 		return
 	}
-	if c.state == nil {
-		c.state = map[net.Conn]http.ConnState{}
+	if c.states == nil {
+		c.states = map[net.Conn]http.ConnState{}
 	}
-	if c.state[conn] = state; !c.waits(conn) {
+	if c.states[conn] = state; !c.isIdle(conn) {
 		return
 	}
-	if c.queue = append(c.queue, conn); len(c.queue) > 4*c.most {
-		c.queue = slices.DeleteFunc(c.queue, func(old net.Conn) bool { return !c.waits(old) })
+	if c.idleQueue = append(c.idleQueue, conn); len(c.idleQueue) > 4*c.limit {
+		c.idleQueue = slices.DeleteFunc(c.idleQueue, func(old net.Conn) bool { return !c.isIdle(old) })
 	}
-	if len(c.state) > c.most {
-		c.makeRoom(conn)
+	if len(c.states) > c.limit {
+		c.evictIdle(conn)
 	}
 }
 
-func (c *conns) waits(conn net.Conn) bool {
-	state, open := c.state[conn]
+func (c *connLimiter) isIdle(conn net.Conn) bool {
+	state, open := c.states[conn]
 	return open && (state == http.StateNew || state == http.StateIdle)
 }
 
-// makeRoom closes one connection, at last the newest. c.mu must be held.
-func (c *conns) makeRoom(newest net.Conn) {
-	for len(c.queue) > 0 {
-		old := c.queue[0]
-		if c.queue = c.queue[1:]; !c.waits(old) {
+// evictIdle closes the connection that has been idle longest. If only the newest connection is idle, evictIdle sends it
+// a 503 response first. c.mu must be held.
+func (c *connLimiter) evictIdle(newest net.Conn) {
+	for len(c.idleQueue) > 0 {
+		oldest := c.idleQueue[0]
+		if c.idleQueue = c.idleQueue[1:]; !c.isIdle(oldest) {
 			continue
 		}
-		if old == newest {
-			_, _ = old.Write([]byte(fullAnswer)) // some bytes into an empty buffer: that does not wait
+		if oldest == newest {
+			// A short write to an empty socket buffer does not block.
+			_, _ = oldest.Write([]byte(serverFullResponse))
 		}
-		delete(c.state, old)
-		old.Close()
+		delete(c.states, oldest)
+		oldest.Close()
 		return
 	}
 }

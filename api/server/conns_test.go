@@ -14,19 +14,19 @@ import (
 	"time"
 )
 
-// limitedServer serves with room for some connections only.
-func limitedServer(t *testing.T, most int, h http.Handler) (addr string) {
+// startLimitedServer starts a server that allows at most limit connections.
+func startLimitedServer(t *testing.T, limit int, h http.Handler) (addr string) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	conns := &conns{most: most}
-	srv := &http.Server{Handler: h, ConnState: conns.note, ReadHeaderTimeout: time.Minute}
+	conns := &connLimiter{limit: limit}
+	srv := &http.Server{Handler: h, ConnState: conns.onConnState, ReadHeaderTimeout: time.Minute}
 	done := make(chan error, 1)
 	go func() { done <- srv.Serve(ln) }()
 	t.Cleanup(func() {
-		conns.close()
+		conns.closeNewConns()
 		if err := srv.Close(); err != nil {
 			t.Error(err)
 		}
@@ -35,7 +35,7 @@ func limitedServer(t *testing.T, most int, h http.Handler) (addr string) {
 	return ln.Addr().String()
 }
 
-func dial(t *testing.T, addr string) net.Conn {
+func mustDial(t *testing.T, addr string) net.Conn {
 	t.Helper()
 	conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", addr)
 	if err != nil {
@@ -45,12 +45,12 @@ func dial(t *testing.T, addr string) net.Conn {
 	return conn
 }
 
-// Who says nothing gives way to who does.
-func TestSilentConnectionsGiveWay(t *testing.T) {
-	addr := limitedServer(t, 4, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }))
+// Connections that never send a request are closed in favor of those that do.
+func TestConnLimiterEvictsSilentConnections(t *testing.T) {
+	addr := startLimitedServer(t, 4, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }))
 	var silent []net.Conn
 	for range 12 {
-		silent = append(silent, dial(t, addr))
+		silent = append(silent, mustDial(t, addr))
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
@@ -70,11 +70,11 @@ func TestSilentConnectionsGiveWay(t *testing.T) {
 	}
 }
 
-// Nor does who asked once keep others out.
-func TestIdleConnectionsGiveWay(t *testing.T) {
-	addr := limitedServer(t, 4, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }))
+// Idle keep-alive connections must not lock out new clients.
+func TestConnLimiterEvictsIdleConnections(t *testing.T) {
+	addr := startLimitedServer(t, 4, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }))
 	for i := range 40 {
-		conn := dial(t, addr)
+		conn := mustDial(t, addr)
 		if _, err := conn.Write([]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n")); err != nil {
 			t.Fatal(err)
 		}
@@ -84,35 +84,35 @@ func TestIdleConnectionsGiveWay(t *testing.T) {
 	}
 }
 
-// Where all are busy, the next one learns why at once.
-func TestAFullServerSaysSo(t *testing.T) {
-	begun, end := make(chan struct{}), make(chan struct{})
-	addr := limitedServer(t, 3, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
-		begun <- struct{}{}
-		<-end
+// If all connections are busy, a new one gets a 503 response immediately.
+func TestConnLimiterRejectsWhenAllBusy(t *testing.T) {
+	started, finish := make(chan struct{}), make(chan struct{})
+	addr := startLimitedServer(t, 3, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		started <- struct{}{}
+		<-finish
 	}))
-	defer close(end)
+	defer close(finish)
 	for range 3 {
-		if _, err := dial(t, addr).Write([]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n")); err != nil {
+		if _, err := mustDial(t, addr).Write([]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n")); err != nil {
 			t.Fatal(err)
 		}
-		<-begun
+		<-started
 	}
-	line, err := bufio.NewReader(dial(t, addr)).ReadString('\n')
+	line, err := bufio.NewReader(mustDial(t, addr)).ReadString('\n')
 	if err != nil || !strings.Contains(line, "503") {
 		t.Errorf("%q, %v", line, err)
 	}
 }
 
-// The limit is a part of the files that the process may open.
-func TestServeLimitsTheNetwork(t *testing.T) {
+// The connection limit is a fraction of the process's open file limit.
+func TestServeLimitsNetworkConnections(t *testing.T) {
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
 		t.Fatal(err)
 	}
-	few := files
-	few.Cur = 200
-	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &few); err != nil {
+	lowered := files
+	lowered.Cur = 200
+	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &lowered); err != nil {
 		t.Fatal(err)
 	}
 	defer func() {
@@ -128,9 +128,9 @@ func TestServeLimitsTheNetwork(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- s.Serve(ctx, ln, OriginNetwork) }()
-	first := dial(t, ln.Addr().String())
-	for range 200 / connShare {
-		dial(t, ln.Addr().String())
+	first := mustDial(t, ln.Addr().String())
+	for range 200 / fileLimitDivisor {
+		mustDial(t, ln.Addr().String())
 	}
 	if err := first.SetReadDeadline(time.Now().Add(headerTimeout / 2)); err != nil {
 		t.Fatal(err)

@@ -17,8 +17,9 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// bearer reads the Authorization header. given says whether there is one; an error says what is wrong with it.
-func bearer(h http.Header) (hash saltpeter.Digest, given bool, err error) {
+// parseBearer returns the hash of the token in the Authorization header. present reports whether the header exists, and
+// err is set if it is malformed.
+func parseBearer(h http.Header) (hash saltpeter.Digest, present bool, err error) {
 	lines := h.Values("Authorization")
 	if len(lines) == 0 {
 		return hash, false, nil
@@ -27,23 +28,23 @@ func bearer(h http.Header) (hash saltpeter.Digest, given bool, err error) {
 	secret = strings.TrimSpace(secret)
 	switch {
 	case len(lines) > 1:
-		return hash, true, badCredentials("there are %d Authorization headers", len(lines))
+		return hash, true, credentialsError("there are %d Authorization headers", len(lines))
 	case !strings.EqualFold(scheme, "Bearer"):
-		return hash, true, badCredentials("the Authorization header does not use the Bearer scheme")
+		return hash, true, credentialsError("the Authorization header does not use the Bearer scheme")
 	case !api.IsSecret(secret):
-		return hash, true, badCredentials("the Authorization header does not contain a token: tokens begin with sp_ and have 51 characters")
+		return hash, true, credentialsError("the Authorization header does not contain a token: tokens begin with sp_ and have 51 characters")
 	}
 	return saltpeter.DigestOf([]byte(secret)), true, nil
 }
 
-func badCredentials(format string, args ...any) *saltpeter.Error {
+func credentialsError(format string, args ...any) *saltpeter.Error {
 	return saltpeter.Errorf(saltpeter.CodeUnauthenticated, format, args...).WithHint("send: Authorization: Bearer sp_…")
 }
 
-// tokenOf finds a token by the hash of its secret. How long that takes tells nobody the secret; the hashes are compared in
-// constant time all the same.
-func tokenOf(v summary.View, hash saltpeter.Digest) (saltpeter.Token, bool) {
-	t, ok := v.Token(hash)
+// findToken finds a token by the hash of its secret. The timing of the lookup can't reveal the secret, but the hashes
+// are still compared in constant time.
+func findToken(view summary.View, hash saltpeter.Digest) (saltpeter.Token, bool) {
+	t, ok := view.Token(hash)
 	return t, ok && subtle.ConstantTimeCompare(t.Hash[:], hash[:]) == 1
 }
 
@@ -53,9 +54,9 @@ type peer struct {
 	groups []uint32
 }
 
-// trusted says whether a peer is admin by what it is: root, the user that this node runs as, a member of the group.
-func (p *peer) trusted(group int) bool {
-	return p.uid == 0 || int(p.uid) == os.Geteuid() || group > 0 && slices.Contains(p.groups, uint32(group))
+// isAdmin reports whether the peer is root, the user that this node runs as, or a member of adminGroup.
+func (p *peer) isAdmin(adminGroup int) bool {
+	return p.uid == 0 || int(p.uid) == os.Geteuid() || adminGroup > 0 && slices.Contains(p.groups, uint32(adminGroup))
 }
 
 func (p *peer) name() string {
@@ -66,33 +67,34 @@ func (p *peer) name() string {
 	return "uid " + id
 }
 
-type peerKey struct{}
+type socketCallerKey struct{}
 
-// caller is what is known of who opened a connection of the unix socket.
-type caller struct {
-	name  string
-	key   string // for the limits
-	admin bool
+// socketCaller identifies the user that opened a connection to the unix socket.
+type socketCaller struct {
+	name     string
+	limitKey string // identifies the user in rate limits and stream limits
+	isAdmin  bool
 }
 
-// withPeer notes which user of this host opened a connection of the unix socket.
-func (s *Server) withPeer(ctx context.Context, conn net.Conn) context.Context {
-	sc, ok := conn.(syscall.Conn)
+// withSocketCaller adds the user that opened conn to the context, if conn is a unix socket connection.
+func (s *Server) withSocketCaller(ctx context.Context, conn net.Conn) context.Context {
+	rawConn, ok := conn.(syscall.Conn)
 	if !ok || conn.LocalAddr().Network() != "unix" {
 		return ctx
 	}
-	who := caller{name: "unknown user", key: "socket"}
-	if p, ok := peerOf(sc); ok {
-		who = caller{name: p.name(), key: "uid " + strconv.FormatUint(uint64(p.uid), 10), admin: p.trusted(s.cfg.Group)}
+	caller := socketCaller{name: "unknown user", limitKey: "socket"}
+	if p, ok := peerOf(rawConn); ok {
+		caller = socketCaller{name: p.name(), limitKey: "uid " + strconv.FormatUint(uint64(p.uid), 10), isAdmin: p.isAdmin(s.cfg.Group)}
 	}
-	return context.WithValue(ctx, peerKey{}, who)
+	return context.WithValue(ctx, socketCallerKey{}, caller)
 }
 
-// callerOf gives the caller of a request over the socket. Without withPeer, which Serve uses, nobody looked at the connection:
-// then every caller is admin, and whoever serves the Handler answers for that.
-func callerOf(r *http.Request) caller {
-	if who, ok := r.Context().Value(peerKey{}).(caller); ok {
-		return who
+// socketCallerOf returns the caller of a request on the unix socket. Serve identifies callers with withSocketCaller. If
+// the Handler is served another way, every caller is an admin, and the code that serves it is responsible for
+// restricting access.
+func socketCallerOf(r *http.Request) socketCaller {
+	if caller, ok := r.Context().Value(socketCallerKey{}).(socketCaller); ok {
+		return caller
 	}
-	return caller{name: "unknown user", key: "socket", admin: true}
+	return socketCaller{name: "unknown user", limitKey: "socket", isAdmin: true}
 }

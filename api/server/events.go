@@ -12,10 +12,10 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// eventBatch is how many events are read at a time.
-const eventBatch = 256
+// eventBatchSize is the maximum number of events read from the change feed at a time.
+const eventBatchSize = 256
 
-func eventOf(epoch uint64, e *saltpeter.Event) api.Event {
+func toAPIEvent(epoch uint64, e *saltpeter.Event) api.Event {
 	out := api.Event{
 		ID: eventID(epoch, e.Seq), Type: e.Type.String(), Time: api.Time(e.Millis), Job: e.Job, Group: e.Group, Run: e.Run, Machine: e.Machine,
 		State: e.State, Actor: e.Actor, Again: e.Again, Text: e.Text, Request: e.Request,
@@ -35,45 +35,45 @@ func eventID(epoch, seq uint64) string {
 
 func parseEventID(id string) (epoch, seq uint64, ok bool) {
 	first, second, found := strings.Cut(id, "-")
-	epoch, err1 := strconv.ParseUint(first, 10, 64)
-	seq, err2 := strconv.ParseUint(second, 10, 64)
-	return epoch, seq, found && err1 == nil && err2 == nil
+	epoch, epochErr := strconv.ParseUint(first, 10, 64)
+	seq, seqErr := strconv.ParseUint(second, 10, 64)
+	return epoch, seq, found && epochErr == nil && seqErr == nil
 }
 
-// topics restrict a stream of events; none lets everything pass.
-type topics []string
+// topicFilter selects the events of a stream by topic. An empty filter matches all events.
+type topicFilter []string
 
 const topicHint = "a list of runs, machines, skips, maintenance, alerts, cluster, job:NAME, run:ID (a comma in a name is written %2C)"
 
-// topicName reads a name that stands in a list.
-var topicName = strings.NewReplacer("%2C", ",", "%2c", ",", "%25", "%")
+// topicUnescaper decodes the commas and percent signs in a topic of a comma-separated list.
+var topicUnescaper = strings.NewReplacer("%2C", ",", "%2c", ",", "%25", "%")
 
-func (c *call) topics() topics {
-	text, given := c.params["topics"]
-	if !given {
+func (c *call) parseTopics() topicFilter {
+	text, present := c.params["topics"]
+	if !present {
 		return nil
 	}
-	var out topics
-	for word := range strings.SplitSeq(text, ",") {
-		kind, name, named := strings.Cut(word, ":")
+	var out topicFilter
+	for topic := range strings.SplitSeq(text, ",") {
+		kind, name, hasName := strings.Cut(topic, ":")
 		switch {
-		case named && (kind == "job" || kind == "run") && name != "":
-		case slices.Contains([]string{"runs", "machines", "skips", "maintenance", "alerts", "cluster"}, word):
+		case hasName && (kind == "job" || kind == "run") && name != "":
+		case slices.Contains([]string{"runs", "machines", "skips", "maintenance", "alerts", "cluster"}, topic):
 		default:
-			c.refuse(badParam("topics", word, topicHint))
+			c.rejectParam(invalidParamError("topics", topic, topicHint))
 		}
-		out = append(out, topicName.Replace(word))
+		out = append(out, topicUnescaper.Replace(topic))
 	}
 	return out
 }
 
-func (t topics) match(e *saltpeter.Event) bool {
-	return len(t) == 0 || slices.ContainsFunc(t, func(topic string) bool {
-		kind, name, named := strings.Cut(topic, ":")
+func (f topicFilter) matches(e *saltpeter.Event) bool {
+	return len(f) == 0 || slices.ContainsFunc(f, func(topic string) bool {
+		kind, name, hasName := strings.Cut(topic, ":")
 		switch {
-		case named && kind == "job":
+		case hasName && kind == "job":
 			return e.Job == name
-		case named:
+		case hasName:
 			return e.Run == name
 		}
 		return topic == topicOf(e.Type)
@@ -98,43 +98,45 @@ func topicOf(t saltpeter.EventType) string {
 	}
 }
 
-// feedStream is one request for the change feed on its way.
+// feedStream streams the change feed to one client.
 type feedStream struct {
 	*eventStream
 	feed   summary.Feed
 	epoch  uint64
-	topics topics
-	next   uint64 // number of the next event
-	since  string // as the client gave it
-	leader string // that this node knew the last time
+	topics topicFilter
+	next   uint64 // sequence number of the next event
+	since  string // event ID that the client asked to resume after
+	leader string // leader at the time of the last check
 }
 
-// getEvents streams the change feed as server-sent events: after the id in Last-Event-ID or since ("0" is the oldest there
-// is), else from now on. With follow=false it ends where the feed ends.
+// getEvents streams the change feed as server-sent events. It starts after the ID in the Last-Event-ID header or the
+// since parameter, where "0" means the oldest available event. Without an ID, it sends only new events. With
+// follow=false, it stops at the end of the feed.
 func (c *call) getEvents() error {
-	_, chosen := c.params["follow"]
-	follow := !chosen || c.flag("follow")
-	s := &feedStream{eventStream: &eventStream{c: c}, feed: c.s.cfg.Node.Events(), since: c.r.Header.Get("Last-Event-ID")}
-	if since, given := c.params["since"]; given && s.since == "" {
+	_, hasFollow := c.params["follow"]
+	follow := !hasFollow || c.boolParam("follow")
+	s := &feedStream{eventStream: &eventStream{c: c}, feed: c.srv.cfg.Node.Events(), since: c.r.Header.Get("Last-Event-ID")}
+	if since, present := c.params["since"]; present && s.since == "" {
 		s.since = since
 	}
-	s.topics = c.topics()
-	if err := s.position(); err != nil {
+	s.topics = c.parseTopics()
+	if err := s.seek(); err != nil {
 		return err
 	}
-	release, err := c.stream()
+	release, err := c.beginStream()
 	if err != nil {
 		return err
 	}
 	defer release()
-	sent := startEvents(c)
-	sent.buf.Write(s.buf.Bytes()) // a gap
-	s.eventStream = sent
+	started := startEventStream(c)
+	started.buf.Write(s.buf.Bytes()) // carry over the gap event that seek may have queued
+	s.eventStream = started
 	if len(s.topics) == 0 || slices.Contains(s.topics, "cluster") {
-		s.look, s.leader = lookForLeader, c.s.cfg.Node.Contact().Leader
+		s.pollInterval, s.leader = leaderPollInterval, c.srv.cfg.Node.Contact().Leader
 	}
 	if follow {
-		s.place(eventID(s.epoch, s.next-1)) // for who is cut off before the first event
+		// Send an ID now, so that a client that is disconnected before the first event can resume.
+		s.queueID(eventID(s.epoch, s.next-1))
 	}
 	if c.r.Method != http.MethodHead {
 		s.run(follow)
@@ -142,14 +144,14 @@ func (c *call) getEvents() error {
 	return nil
 }
 
-// position finds where the stream begins, after a barrier unless a stale read is asked for: what a client has seen happen
-// is then behind that place.
-func (s *feedStream) position() error {
-	v, err := s.c.view()
+// seek sets the position at which the stream starts. Unless the client asked for a stale read, it waits for a barrier,
+// so that a stream of new events excludes everything that the client has already seen happen.
+func (s *feedStream) seek() error {
+	view, err := s.c.readView()
 	if err != nil {
 		return err
 	}
-	s.epoch = v.Epoch()
+	s.epoch = view.Epoch()
 	first, next := s.feed.Bounds()
 	switch s.since {
 	case "":
@@ -161,93 +163,95 @@ func (s *feedStream) position() error {
 	}
 	epoch, seq, ok := parseEventID(s.since)
 	if !ok {
-		return badParam("since", s.since, "the id of an event, or 0")
+		return invalidParamError("since", s.since, "the id of an event, or 0")
 	}
 	s.next = seq + 1
 	if epoch != s.epoch || s.next < first {
 		s.next = first
-		s.gap()
+		s.queueGap()
 	}
 	return nil
 }
 
-func (s *feedStream) gap() {
-	s.put("gap", "", api.EventGap{Since: s.since, Next: eventID(s.epoch, s.next-1)})
+func (s *feedStream) queueGap() {
+	s.queueEvent("gap", "", api.EventGap{Since: s.since, Next: eventID(s.epoch, s.next-1)})
 }
 
-// run sends what there is, and then what comes.
+// run sends the available events. If follow is set, it then keeps sending new events as they arrive.
 func (s *feedStream) run(follow bool) {
 	for {
-		moved := s.feed.Moved()
-		more, err := s.collect()
+		changed := s.feed.Moved()
+		more, err := s.queueBatch()
 		if err != nil {
-			s.c.s.cfg.Log.Error("read change feed", "request", s.c.by.Request, "err", err)
+			s.c.srv.cfg.Log.Error("read change feed", "request", s.c.actor.Request, "err", err)
 			return
 		}
 		if !s.flush() {
 			return
 		}
-		if !more && (!follow || !s.pause(moved)) {
+		if !more && (!follow || !s.waitForMore(changed)) {
 			return
 		}
 	}
 }
 
-// collect reads a batch and says whether there is more.
-func (s *feedStream) collect() (more bool, err error) {
+// queueBatch queues the next batch of events for sending, and reports whether more are available.
+func (s *feedStream) queueBatch() (more bool, err error) {
 	if first, _ := s.feed.Bounds(); s.next < first {
 		s.since, s.next = eventID(s.epoch, s.next-1), first
-		s.gap() // they were dropped while the client was reading
+		s.queueGap() // the events expired while the client was reading
 	}
-	read := 0
+	count := 0
 	err = s.feed.Events(s.next, func(e saltpeter.Event) bool {
-		if read == eventBatch {
+		if count == eventBatchSize {
 			more = true
 			return false
 		}
-		read++
+		count++
 		s.next = e.Seq + 1
-		if s.topics.match(&e) {
-			shape := eventOf(s.epoch, &e)
-			s.put(shape.Type, shape.ID, shape)
+		if s.topics.matches(&e) {
+			event := toAPIEvent(s.epoch, &e)
+			s.queueEvent(event.Type, event.ID, event)
 		}
 		return true
 	})
 	return more, err
 }
 
-// Events that a node tells by itself: without a leader nothing can be recorded. They have no place in the feed, so that none comes again.
+// Leader events are generated by each node, because nothing can be recorded without a leader. They are not part of the
+// change feed, so they are never replayed.
 const (
-	leaderLost = "leader-lost"
-	leaderWon  = "leader-won"
+	eventLeaderLost = "leader-lost"
+	eventLeaderWon  = "leader-won"
 
-	lookForLeader = time.Second
+	leaderPollInterval = time.Second
 )
 
-// tellLeader tells whether the leader that this node knows is gone, or another one is there.
-func (s *feedStream) tellLeader() {
-	now := s.c.s.cfg.Node.Contact().Leader
-	if s.look == 0 || now == s.leader {
+// queueLeaderChange queues an event if this node has lost its leader or has a new one.
+func (s *feedStream) queueLeaderChange() {
+	current := s.c.srv.cfg.Node.Contact().Leader
+	if s.pollInterval == 0 || current == s.leader {
 		return
 	}
-	e := api.Event{ID: eventID(s.epoch, s.next-1), Type: leaderWon, Time: api.TimeOf(s.c.s.cfg.Now()), Text: now}
-	if now == "" {
-		e.Type, e.Text = leaderLost, s.leader
+	e := api.Event{ID: eventID(s.epoch, s.next-1), Type: eventLeaderWon, Time: api.TimeOf(s.c.srv.cfg.Now()), Text: current}
+	if current == "" {
+		e.Type, e.Text = eventLeaderLost, s.leader
 	}
-	s.leader = now
-	s.put(e.Type, "", e)
+	s.leader = current
+	s.queueEvent(e.Type, "", e)
 }
 
-// pause waits for events and reports whether to go on. A new epoch is another history: the stream ends there, and the client
-// is told when it comes back with its id.
-func (s *feedStream) pause(moved <-chan struct{}) bool {
-	if !s.eventStream.pause(moved) {
+// waitForMore waits for new events and reports whether the stream should continue. The stream ends at a new epoch,
+// because that starts a different history. The client gets a gap event when it reconnects with its old ID.
+func (s *feedStream) waitForMore(changed <-chan struct{}) bool {
+	if !s.eventStream.waitForMore(changed) {
 		return false
 	}
-	if s.buf.Len() > 0 { // a sign of life
-		s.place(eventID(s.epoch, s.next-1))
+	// A keep-alive is queued, so send the current position with it.
+	if s.buf.Len() > 0 {
+		s.queueID(eventID(s.epoch, s.next-1))
 	}
-	s.tellLeader()
-	v, err := s.c.s.cfg.Node.Read(s.c.r.Context(), true)
-	return err == nil && v.Epoch() == s.epoch
+	s.queueLeaderChange()
+	view, err := s.c.srv.cfg.Node.Read(s.c.r.Context(), true)
+	return err == nil && view.Epoch() == s.epoch
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-func someEvents() []saltpeter.Event {
+func sampleEvents() []saltpeter.Event {
 	return []saltpeter.Event{
 		{Type: saltpeter.EventRunClaimed, Job: "a", Run: "a_1"},
 		{Type: saltpeter.EventMachineResult, Job: "a", Run: "a_1", Machine: "m1", State: "failed", Code: 7},
@@ -28,8 +28,8 @@ func someEvents() []saltpeter.Event {
 	}
 }
 
-// idsOf gives the ids of a stream that has ended, with the events that have none.
-func idsOf(t *testing.T, body io.Reader) string {
+// readEventIDs reads a stream to its end and returns its event IDs, separated by spaces. A gap event appears as "gap".
+func readEventIDs(t *testing.T, body io.Reader) string {
 	t.Helper()
 	b, err := io.ReadAll(body)
 	if err != nil {
@@ -48,9 +48,9 @@ func idsOf(t *testing.T, body io.Reader) string {
 	return strings.Join(ids, " ")
 }
 
-func TestEventsOfTopics(t *testing.T) {
+func TestEventsFilterByTopic(t *testing.T) {
 	n := apitest.New()
-	n.Emit(someEvents()...)
+	n.Emit(sampleEvents()...)
 	n.Emit(saltpeter.Event{Type: saltpeter.EventNodeChanged, Job: `c, "d"`}, saltpeter.Event{Type: saltpeter.EventNodeChanged, Job: "10%"})
 	h := newServer(t, n).Handler(server.OriginNetwork)
 	for query, want := range map[string]string{
@@ -67,29 +67,29 @@ func TestEventsOfTopics(t *testing.T) {
 		"&topics=job:10%25":                  "1-9",
 		"&topics=job:10%2525":                "1-9",
 	} {
-		resp := ask(h, "GET", "/api/v1/events?follow=false&since=0"+query, "")
-		if got := idsOf(t, resp.Body); got != want || resp.Header.Get("Content-Type") != "text/event-stream" {
+		resp := doRequest(h, "GET", "/api/v1/events?follow=false&since=0"+query, "")
+		if got := readEventIDs(t, resp.Body); got != want || resp.Header.Get("Content-Type") != "text/event-stream" {
 			t.Errorf("%q: %q (%s), want %q", query, got, resp.Header.Get("Content-Type"), want)
 		}
 	}
 }
 
-func TestEventsTellTheRequest(t *testing.T) {
+func TestEventsIncludeRequestID(t *testing.T) {
 	n := apitest.New()
 	n.Emit(saltpeter.Event{Type: saltpeter.EventWindowSet, Actor: "mira", Request: "r-1"}, saltpeter.Event{Type: saltpeter.EventSkipped})
-	body, err := io.ReadAll(ask(newServer(t, n).Handler(server.OriginNetwork), "GET", "/api/v1/events?follow=false&since=0", "").Body)
+	body, err := io.ReadAll(doRequest(newServer(t, n).Handler(server.OriginNetwork), "GET", "/api/v1/events?follow=false&since=0", "").Body)
 	if got := string(body); err != nil || !strings.Contains(got, `"request_id":"r-1"`) || strings.Count(got, "request_id") != 1 {
 		t.Errorf("got %s, %v", got, err)
 	}
 }
 
-func TestEventsGoOnAfterAnID(t *testing.T) {
+func TestEventsResumeAfterID(t *testing.T) {
 	n := apitest.New()
-	n.Emit(someEvents()...)
+	n.Emit(sampleEvents()...)
 	h := newServer(t, n).Handler(server.OriginNetwork)
 	check := func(since, want string) {
 		t.Helper()
-		if got := idsOf(t, ask(h, "GET", "/api/v1/events?follow=false", "", "Last-Event-ID: "+since).Body); got != want {
+		if got := readEventIDs(t, doRequest(h, "GET", "/api/v1/events?follow=false", "", "Last-Event-ID: "+since).Body); got != want {
 			t.Errorf("after %s: %q, want %q", since, got, want)
 		}
 	}
@@ -101,27 +101,26 @@ func TestEventsGoOnAfterAnID(t *testing.T) {
 	check("1-4", "1-5 1-6 1-7")
 	check("0", "1-5 1-6 1-7")
 	n.BeginEpoch()
-	n.Emit(someEvents()[:2]...)
+	n.Emit(sampleEvents()[:2]...)
 	check("1-5", "gap 2-1 2-2")
 }
 
-func TestEventsRefuse(t *testing.T) {
+func TestEventsRejectInvalidParameters(t *testing.T) {
 	h := newServer(t, apitest.New()).Handler(server.OriginNetwork)
 	for _, query := range []string{"since=x", "since=1-", "topics=", "topics=run", "topics=job:", "topics=x:y", "follow=perhaps", "topic=runs"} {
-		if resp := ask(h, "GET", "/api/v1/events?"+query, ""); resp.StatusCode != http.StatusUnprocessableEntity && resp.StatusCode != http.StatusBadRequest {
+		if resp := doRequest(h, "GET", "/api/v1/events?"+query, ""); resp.StatusCode != http.StatusUnprocessableEntity && resp.StatusCode != http.StatusBadRequest {
 			t.Errorf("%s: status %d", query, resp.StatusCode)
 		}
 	}
 }
 
-// TestEventsAreLive reads events as they come, from now on, and the end of the stream when the server stops or the cluster
-// begins anew.
-func TestEventsAreLive(t *testing.T) {
+// Without an ID, the stream delivers only new events, and it ends when a new epoch begins.
+func TestEventsStreamUntilNewEpoch(t *testing.T) {
 	n := apitest.New()
-	n.Emit(someEvents()...)
+	n.Emit(sampleEvents()...)
 	srv := httptest.NewServer(newServer(t, n).Handler(server.OriginNetwork))
 	defer srv.Close()
-	lines := bufio.NewScanner(get(t, srv.URL+"/api/v1/events?topics=runs").Body)
+	lines := bufio.NewScanner(mustGet(t, srv.URL+"/api/v1/events?topics=runs").Body)
 	next := func() string {
 		for lines.Scan() {
 			if id, ok := strings.CutPrefix(lines.Text(), "id: "); ok {
@@ -130,11 +129,11 @@ func TestEventsAreLive(t *testing.T) {
 		}
 		return "end"
 	}
-	if !lines.Scan() { // the stream has its place by now
+	if !lines.Scan() { // after the first line, the start position is fixed
 		t.Fatal(lines.Err())
 	}
-	for _, want := range []string{"1-7", "1-8", "1-10"} { // the first is that place
-		n.Emit(someEvents()[:2]...)
+	for _, want := range []string{"1-7", "1-8", "1-10"} { // the first ID is the start position
+		n.Emit(sampleEvents()[:2]...)
 		if got := next(); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
@@ -145,7 +144,7 @@ func TestEventsAreLive(t *testing.T) {
 	}
 }
 
-func TestEventStreamSaysThatItLives(t *testing.T) {
+func TestEventStreamSendsKeepAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := apitest.New()
 		h := newServer(t, n).Handler(server.OriginNetwork)
@@ -153,31 +152,31 @@ func TestEventStreamSaysThatItLives(t *testing.T) {
 		req := httptest.NewRequestWithContext(t.Context(), "GET", "/api/v1/events", nil)
 		ended := make(chan struct{})
 		go func() {
-			h.ServeHTTP(&piped{header: http.Header{}, w: w}, req)
+			h.ServeHTTP(&pipeResponseWriter{header: http.Header{}, w: w}, req)
 			close(ended)
 		}()
 		lines := bufio.NewScanner(r)
-		began := time.Now()
+		start := time.Now()
 		for lines.Scan() && lines.Text() != ": still here" {
 		}
-		if took := time.Since(began); took != 15*time.Second {
-			t.Errorf("the first sign of life came after %v", took)
+		if elapsed := time.Since(start); elapsed != 15*time.Second {
+			t.Errorf("the first sign of life came after %v", elapsed)
 		}
 		r.Close()
-		<-ended // the write fails
+		<-ended // the handler returns when its next write fails
 	})
 }
 
-// TestEventStreamKeepsItsPlace: a client that waits for what seldom happens is told in time that the stream lives, and where it is:
-// it would otherwise come back with an id that is long forgotten.
-func TestEventStreamKeepsItsPlace(t *testing.T) {
+// A client that waits for a rare topic gets its current position with each keep-alive. Otherwise it would reconnect
+// with an ID that has long expired.
+func TestEventStreamSendsPositionWithKeepAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := apitest.New()
 		h := newServer(t, n).Handler(server.OriginNetwork)
 		r, w := io.Pipe()
 		req := httptest.NewRequestWithContext(t.Context(), "GET", "/api/v1/events?topics=cluster", nil)
 		var group sync.WaitGroup
-		group.Go(func() { h.ServeHTTP(&piped{header: http.Header{}, w: w}, req) })
+		group.Go(func() { h.ServeHTTP(&pipeResponseWriter{header: http.Header{}, w: w}, req) })
 		group.Go(func() {
 			time.Sleep(time.Second / 2)
 			for range 40 {
@@ -186,11 +185,11 @@ func TestEventStreamKeepsItsPlace(t *testing.T) {
 			}
 			r.Close()
 		})
-		began, lines := time.Now(), bufio.NewScanner(r)
+		start, lines := time.Now(), bufio.NewScanner(r)
 		for _, want := range []string{"0s 1-0", "15s 1-15", "30s 1-30"} {
 			for lines.Scan() && !strings.HasPrefix(lines.Text(), "id: ") {
 			}
-			if got := time.Since(began).String() + " " + strings.TrimPrefix(lines.Text(), "id: "); got != want {
+			if got := time.Since(start).String() + " " + strings.TrimPrefix(lines.Text(), "id: "); got != want {
 				t.Errorf("got %s, want %s", got, want)
 			}
 		}
@@ -198,18 +197,18 @@ func TestEventStreamKeepsItsPlace(t *testing.T) {
 	})
 }
 
-// piped writes an answer into a pipe.
-type piped struct {
+// pipeResponseWriter is an http.ResponseWriter that writes the body to a pipe.
+type pipeResponseWriter struct {
 	header http.Header
 	w      io.Writer
 }
 
-func (p *piped) Header() http.Header         { return p.header }
-func (p *piped) WriteHeader(int)             {}
-func (p *piped) Write(b []byte) (int, error) { return p.w.Write(b) }
+func (p *pipeResponseWriter) Header() http.Header         { return p.header }
+func (p *pipeResponseWriter) WriteHeader(int)             {}
+func (p *pipeResponseWriter) Write(b []byte) (int, error) { return p.w.Write(b) }
 
-// TestOutputEvents reads output as events, is cut off, and goes on at another place.
-func TestOutputEvents(t *testing.T) {
+// TestOutputEventsResume reads output as server-sent events, resuming from several offsets.
+func TestOutputEventsResume(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	run := n.AddRun("j", n.Now(), "m")
@@ -219,16 +218,16 @@ func TestOutputEvents(t *testing.T) {
 	h := newServer(t, n).Handler(server.OriginNetwork)
 	path := "/api/v1/runs/" + run.ID + "/machines/m/output?format=sse"
 	for last, want := range map[string]string{"": "7 7", "6": "7 7", "7": "7"} {
-		resp := ask(h, "GET", path, "", "Last-Event-ID: "+last)
-		body := string(bodyOf(t, resp))
-		if got := idsOf(t, strings.NewReader(body)); got != want {
+		resp := doRequest(h, "GET", path, "", "Last-Event-ID: "+last)
+		body := string(mustReadBody(t, resp))
+		if got := readEventIDs(t, strings.NewReader(body)); got != want {
 			t.Errorf("after %q: ids %q, want %q", last, got, want)
 		}
 		if !strings.Contains(body, "event: end\n") {
 			t.Errorf("after %q: no end in %q", last, body)
 		}
 	}
-	if got := ask(h, "GET", path, "", "Last-Event-ID: x"); got.StatusCode == http.StatusOK {
+	if got := doRequest(h, "GET", path, "", "Last-Event-ID: x"); got.StatusCode == http.StatusOK {
 		t.Error("an id that is no offset is taken")
 	}
 }

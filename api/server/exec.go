@@ -13,17 +13,17 @@ import (
 )
 
 const (
-	maxCommand  = 64 << 10 // bytes
-	execTimeout = time.Hour
+	maxCommandLen      = 64 << 10 // bytes
+	defaultExecTimeout = time.Hour
 )
 
-// exec runs a single command.
+// exec starts a run of an ad hoc command.
 func (c *call) exec(body api.ExecBody) error {
 	if strings.TrimSpace(body.Command) == "" || len(body.Targets) == 0 {
 		return saltpeter.Errorf(saltpeter.CodeInvalid, "command or targets is missing").WithHint("say what to run, and where")
 	}
 	for _, err := range []error{
-		checkText("command", body.Command, maxCommand), checkText("user", body.User, maxMachine), checkText("cwd", body.Cwd, maxNote), checkText("note", body.Note, maxNote),
+		checkText("command", body.Command, maxCommandLen), checkText("user", body.User, maxNameLen), checkText("cwd", body.Cwd, maxNoteLen), checkText("note", body.Note, maxNoteLen),
 		checkVariableSizes("env", body.Env),
 	} {
 		if err != nil {
@@ -38,81 +38,83 @@ func (c *call) exec(body api.ExecBody) error {
 	if body.AtOnce < 0 || body.Timeout < 0 {
 		return saltpeter.Errorf(saltpeter.CodeInvalid, "at_once or timeout is negative")
 	}
-	key, err := idempotencyKey(c.r.Header.Values("Idempotency-Key"))
+	key, err := parseIdempotencyKey(c.r.Header.Values("Idempotency-Key"))
 	if err != nil {
 		return err
 	}
-	v, err := c.view()
+	view, err := c.readView()
 	if err != nil {
 		return err
 	}
-	set := v.Settings()
-	def := saltpeter.Job{
+	settings := view.Settings()
+	job := saltpeter.Job{
 		Name: saltpeter.ExecJob, Group: saltpeter.ExecJob, OneOff: true, Command: body.Command, User: body.User, Cwd: body.Cwd, Env: body.Env,
 		Targets: body.Targets, TargetType: cmp.Or(body.TargetType, "glob"), Batch: saltpeter.Batch{Size: body.AtOnce},
-		Timeout: cmp.Or(time.Duration(body.Timeout), execTimeout), KillGrace: set.KillGrace, OutputLimit: set.OutputLimit, WaitForChildren: true,
+		Timeout: cmp.Or(time.Duration(body.Timeout), defaultExecTimeout), KillGrace: settings.KillGrace, OutputLimit: settings.OutputLimit, WaitForChildren: true,
 		AllowOverlap: true, UseWrapper: true, Start: saltpeter.StartClaim,
 	}
-	run, err := c.s.cfg.Node.Exec(c.r.Context(), c.by, def, saltpeter.StartRequest{Job: def.Name, Key: key, Note: body.Note})
+	run, err := c.srv.cfg.Node.Exec(c.r.Context(), c.actor, job, saltpeter.StartRequest{Job: job.Name, Key: key, Note: body.Note})
 	if err != nil {
 		return err
 	}
-	if _, err := c.local(); err != nil { // for the index in the answer
+	if _, err := c.readLocal(); err != nil { // sets the index header of the response
 		return err
 	}
 	c.w.Header().Set("Location", "/api/v1/runs/"+api.PathEscape(run.ID))
-	return c.reply(http.StatusCreated, summary.RunOf(run))
+	return c.respond(http.StatusCreated, summary.RunOf(run))
 }
 
-// checkParameters holds what a person sets for a run to what its job allows. The replicated state refuses it if the job has changed meanwhile.
+// checkParameters validates the parameters of a manual run against its job. It records the job's digest in req, so that
+// the replicated state rejects the request if the job changes in the meantime.
 func (c *call) checkParameters(req *saltpeter.StartRequest) error {
-	v, err := c.view()
+	view, err := c.readView()
 	if err != nil {
 		return err
 	}
-	st, ok := v.Job(req.Job)
+	status, ok := view.Job(req.Job)
 	if !ok {
-		return nil // the start says that there is no such job
+		return nil // starting the run will report the unknown job
 	}
-	if req.Parent != "" && len(req.Parameters) == 0 { // a run that is repeated keeps its own
-		if parent, ok := v.RunByID(req.Parent); ok && (parent.Job == req.Job || len(st.Job.Parameters) > 0) {
+	if req.Parent != "" && len(req.Parameters) == 0 { // a rerun inherits its parent's parameters
+		if parent, ok := view.RunByID(req.Parent); ok && (parent.Job == req.Job || len(status.Job.Parameters) > 0) {
 			req.Parameters = parent.Parameters
 		}
 	}
-	if len(st.Job.Parameters)+len(req.Parameters) == 0 {
+	if len(status.Job.Parameters)+len(req.Parameters) == 0 {
 		return nil
 	}
 	if err := checkVariableSizes("parameters", req.Parameters); err != nil {
 		return err
 	}
-	if problem := jobparams.Check(st.Job, req.Parameters); problem != nil {
+	if problem := jobparams.Check(status.Job, req.Parameters); problem != nil {
 		return parameterError(shortenMiddle(problem.Message), problem.Hint)
 	}
-	req.Digest = st.Digest.String()
+	req.Digest = status.Digest.String()
 	return nil
 }
 
-// parameterError says what is wrong with a parameter, for people who know it by its name alone.
-func parameterError(wrong, hint string) error {
-	e := saltpeter.Errorf(saltpeter.CodeInvalid, "%s", wrong).WithHint("%s", hint)
-	e.Problems = []saltpeter.Problem{{Path: "/parameters", Message: wrong, Hint: hint}}
+// parameterError returns an error about a job parameter. Unlike fieldError, it does not prefix the message with the
+// JSON field, because users know a parameter only by its name.
+func parameterError(message, hint string) error {
+	e := saltpeter.Errorf(saltpeter.CodeInvalid, "%s", message).WithHint("%s", hint)
+	e.Problems = []saltpeter.Problem{{Path: "/parameters", Message: message, Hint: hint}}
 	return e
 }
 
 func (c *call) listResources() error {
-	return c.watch(func(v summary.View) (any, error) {
+	return c.watch(func(view summary.View) (any, error) {
 		found := map[string]api.ResourceUse{}
-		for _, r := range v.Resources() {
-			found[r.Name] = api.ResourceUse{Name: r.Name, Most: r.Most, PerMachine: r.Each, Used: r.Used, Holders: placesOf(r.Holders), Waiting: placesOf(r.Waiting)}
+		for _, r := range view.Resources() {
+			found[r.Name] = api.ResourceUse{Name: r.Name, Most: r.Most, PerMachine: r.Each, Used: r.Used, Holders: toAPISlots(r.Holders), Waiting: toAPISlots(r.Waiting)}
 		}
-		return pageOf(c, v, cursorResources, found)
+		return paginate(c, view, cursorResources, found)
 	})
 }
 
-func placesOf(list []saltpeter.SlotUsage) []api.PlacesOf {
+func toAPISlots(list []saltpeter.SlotUsage) []api.PlacesOf {
 	out := make([]api.PlacesOf, len(list))
-	for i, p := range list {
-		out[i] = api.PlacesOf(p)
+	for i, usage := range list {
+		out[i] = api.PlacesOf(usage)
 	}
 	return out
 }

@@ -4,9 +4,9 @@ import (
 	"time"
 )
 
-// LookAgain has the certificate's files looked at by the next who connects.
-func (s *Server) LookAgain() {
+// ForceCertCheck makes the server check the certificate files the next time it needs the certificate.
+func (s *Server) ForceCertCheck() {
 	s.certs.mu.Lock()
 	defer s.certs.mu.Unlock()
-	s.certs.looked = time.Time{}
+	s.certs.lastCheck = time.Time{}
 }

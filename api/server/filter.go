@@ -10,31 +10,33 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// runFilters are the query parameters that runQuery reads. The first is left out where the path names the job.
+// runFilters lists the query parameters that parseRunQuery reads. Routes whose path names the job omit the first one.
 var runFilters = []string{"job", "state", "group", "machine", "outcome", "cause", "person", "since", "until"}
 
-// maxFilterNames bounds the names and patterns in one filter: each is tried on every machine of a run.
+// maxFilterNames limits the number of names and patterns in one filter, because each is matched against every machine
+// of a run.
 const maxFilterNames = 1000
 
-// runQuery reads the filters of a request that chooses among runs.
-func (c *call) runQuery() summary.RunQuery {
-	q := summary.RunQuery{
-		SinceMillis: c.instant("since", time.UnixMilli(0)).UnixMilli(), UntilMillis: c.instant("until", time.UnixMilli(0)).UnixMilli(),
+// parseRunQuery parses the query parameters that filter runs.
+func (c *call) parseRunQuery() summary.RunQuery {
+	query := summary.RunQuery{
+		SinceMillis: c.timeParam("since", time.UnixMilli(0)).UnixMilli(), UntilMillis: c.timeParam("until", time.UnixMilli(0)).UnixMilli(),
 		Job: c.params["job"], Group: c.params["group"], Person: c.params["person"],
 		Machines: summary.SplitNames(c.params["machine"]), Causes: summary.SplitNames(c.params["cause"]),
-		State:   states(c, "state", saltpeter.ParseRunState, api.RunWords()),
-		Outcome: states(c, "outcome", saltpeter.ParseTargetState, api.MachineWords()),
+		State:   stateFilterParam(c, "state", saltpeter.ParseRunState, api.RunWords()),
+		Outcome: stateFilterParam(c, "outcome", saltpeter.ParseTargetState, api.MachineWords()),
 	}
-	if job, given := c.params["job"]; given && job == "" { // no job has that name; an unset variable in a script must not select all jobs
-		q.State = func(saltpeter.RunState) bool { return false }
+	// An empty job name matches nothing, so that an unset variable in a script does not select all jobs.
+	if job, present := c.params["job"]; present && job == "" {
+		query.State = func(saltpeter.RunState) bool { return false }
 	}
-	if len(q.Machines) > maxFilterNames || strings.Count(q.Job, ",") >= maxFilterNames {
-		c.refuse(saltpeter.Errorf(saltpeter.CodeInvalid, "a filter takes at most %d names", maxFilterNames).WithHint("a pattern like web-* covers many"))
+	if len(query.Machines) > maxFilterNames || strings.Count(query.Job, ",") >= maxFilterNames {
+		c.rejectParam(saltpeter.Errorf(saltpeter.CodeInvalid, "a filter takes at most %d names", maxFilterNames).WithHint("a pattern like web-* covers many"))
 	}
-	for _, cause := range q.Causes {
+	for _, cause := range query.Causes {
 		if !slices.Contains(api.CauseWords(), cause) {
-			c.refuse(badParam("cause", cause, "a cause: "+strings.Join(api.CauseWords(), ", ")))
+			c.rejectParam(invalidParamError("cause", cause, "a cause: "+strings.Join(api.CauseWords(), ", ")))
 		}
 	}
-	return q
+	return query
 }

@@ -10,18 +10,18 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-// list gives the items of a list.
-func list[T any](t *testing.T, n *apitest.Node, path string) []T {
+// mustList requests a list and returns the items of its first page.
+func mustList[T any](t *testing.T, n *apitest.Node, path string) []T {
 	t.Helper()
-	resp := ask(newServer(t, n).Handler(server.OriginNetwork), "GET", "/api/v1/"+path, "")
+	resp := doRequest(newServer(t, n).Handler(server.OriginNetwork), "GET", "/api/v1/"+path, "")
 	var page api.Page[T]
-	if err := json.Unmarshal(bodyOf(t, resp), &page); err != nil || resp.StatusCode != 200 {
+	if err := json.Unmarshal(mustReadBody(t, resp), &page); err != nil || resp.StatusCode != 200 {
 		t.Fatalf("%s: %s %v", path, resp.Status, err)
 	}
 	return page.Items
 }
 
-func TestRunsAreFiltered(t *testing.T) {
+func TestListRunsFilters(t *testing.T) {
 	const both = "backup_databases_1795399500 backup_databases_1795313100"
 	n := apitest.SampleNode()
 	tests := map[string]string{
@@ -35,7 +35,7 @@ func TestRunsAreFiltered(t *testing.T) {
 	}
 	for path, want := range tests {
 		var ids []string
-		for _, r := range list[api.Run](t, n, path) {
+		for _, r := range mustList[api.Run](t, n, path) {
 			ids = append(ids, r.ID)
 		}
 		if got := strings.Join(ids, " "); got != want {
@@ -44,9 +44,9 @@ func TestRunsAreFiltered(t *testing.T) {
 	}
 }
 
-func TestSkipsOfAllJobs(t *testing.T) {
+func TestListAllSkips(t *testing.T) {
 	n := apitest.SampleNode()
-	all := list[api.JobSkip](t, n, "skips")
+	all := mustList[api.JobSkip](t, n, "skips")
 	if len(all) < 2 {
 		t.Fatalf("%+v", all)
 	}
@@ -54,16 +54,16 @@ func TestSkipsOfAllJobs(t *testing.T) {
 		if i > 0 && s.Last > all[i-1].Last || s.Job == "" {
 			t.Errorf("%+v", all)
 		}
-		if got := list[api.JobSkip](t, n, "skips?reason="+s.Reason); len(got) == 0 || got[0].Reason != s.Reason {
+		if got := mustList[api.JobSkip](t, n, "skips?reason="+s.Reason); len(got) == 0 || got[0].Reason != s.Reason {
 			t.Errorf("%s: %+v", s.Reason, got)
 		}
 	}
-	if got := list[api.JobSkip](t, n, "skips?since=2030-01-01T00:00:00Z"); len(got) != 0 {
+	if got := mustList[api.JobSkip](t, n, "skips?since=2030-01-01T00:00:00Z"); len(got) != 0 {
 		t.Errorf("%+v", got)
 	}
 }
 
-func TestTail(t *testing.T) {
+func TestOutputTail(t *testing.T) {
 	long := strings.Repeat("x", 100_000)
 	for _, test := range []struct{ out, lines, want string }{
 		{"a\nb\nc\n", "2", "b\nc\n"}, {"a\nb\nc", "2", "b\nc"}, {"a\nb\n", "5", "a\nb\n"}, {"", "5", ""}, {"a\n", "0", ""}, {"a\n\n\n", "2", "\n\n"},
@@ -73,8 +73,8 @@ func TestTail(t *testing.T) {
 		n.AddJob("j", nil)
 		r := n.AddRun("j", n.Now(), "m")
 		n.Print(r.Num, 0, []byte(test.out))
-		resp := ask(newServer(t, n).Handler(server.OriginNetwork), "GET", "/api/v1/runs/"+r.ID+"/machines/m/output?format=raw&tail="+test.lines, "")
-		if got := string(bodyOf(t, resp)); got != test.want {
+		resp := doRequest(newServer(t, n).Handler(server.OriginNetwork), "GET", "/api/v1/runs/"+r.ID+"/machines/m/output?format=raw&tail="+test.lines, "")
+		if got := string(mustReadBody(t, resp)); got != test.want {
 			t.Errorf("%d bytes, %s lines: %d bytes", len(test.out), test.lines, len(got))
 		}
 	}

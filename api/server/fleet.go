@@ -3,11 +3,11 @@ package server
 import "github.com/syscollective/saltpeter/api/summary"
 
 func (c *call) listFleet() error {
-	return c.once(func(v summary.View) (any, error) {
-		found, err := c.s.summaries.At(v).Fleet(c.r.Context())
+	return c.respondOnce(func(view summary.View) (any, error) {
+		machines, err := c.srv.summaries.At(view).Fleet(c.r.Context())
 		if err != nil {
 			return nil, err
 		}
-		return pageOf(c, v, cursorFleet, found)
+		return paginate(c, view, cursorFleet, machines)
 	})
 }

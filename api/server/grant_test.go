@@ -7,7 +7,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-func TestGroupsOfAProviderBecomeARole(t *testing.T) {
+func TestRoleForGroups(t *testing.T) {
 	roles := map[string]string{"*": "viewer", "db": "operator:db", "web": "operator:web,cdn", "ops": "operator", "sre": "admin"}
 	for _, test := range []struct {
 		groups []string
@@ -20,11 +20,11 @@ func TestGroupsOfAProviderBecomeARole(t *testing.T) {
 		{[]string{"web", "ops", "db"}, saltpeter.RoleOperator, nil},
 		{[]string{"web", "sre"}, saltpeter.RoleAdmin, nil},
 	} {
-		if role, jobs := grantOf(roles, test.groups); role != test.role || !slices.Equal(jobs, test.jobs) {
+		if role, jobs := roleForGroups(roles, test.groups); role != test.role || !slices.Equal(jobs, test.jobs) {
 			t.Errorf("%v: %s %v", test.groups, role, jobs)
 		}
 	}
-	if role, _ := grantOf(map[string]string{"ops": "operator"}, []string{"staff"}); role != 0 {
+	if role, _ := roleForGroups(map[string]string{"ops": "operator"}, []string{"staff"}); role != 0 {
 		t.Errorf("who is in no group is %s", role)
 	}
 }

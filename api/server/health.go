@@ -9,63 +9,63 @@ import (
 	"time"
 )
 
-// readyLag is how many committed entries a node may have to apply yet and be ready, where max_lag does not say otherwise: one
-// that has just begun reads its log first.
-const readyLag = 1000
+// defaultMaxLag is the default for max_lag: the number of committed entries that a ready node may still have to apply.
+// A node that has just started is not ready until it has replayed its log.
+const defaultMaxLag = 1000
 
-// healthz answers 200 while nothing in this process is broken.
-func (c *call) healthz() error { return c.health(c.s.cfg.Node.Status(c.r.Context()).Faults) }
+// healthz responds with 200 unless this process has a fault.
+func (c *call) healthz() error { return c.respondHealth(c.srv.cfg.Node.Status(c.r.Context()).Faults) }
 
-// readyz answers 200 where requests should go: there is a leader, a configuration is active, the replicated state is as new as asked
-// for, nothing is broken.
+// readyz responds with 200 if this node should receive requests: it knows a leader, a configuration is active, its
+// state lags by at most max_lag entries, and it has no faults.
 func (c *call) readyz() error {
-	maxLag := c.number("max_lag", readyLag, 0, math.MaxInt64)
-	leaderless := c.number("leaderless", 0, 0, math.MaxInt32)
-	n := c.s.cfg.Node.Status(c.r.Context())
-	why := slices.Concat(n.Faults, n.Unready)
-	if heard := c.s.cfg.Node.Contact(); n.Leader == "" && (!heard.Known || heard.Age >= time.Duration(leaderless)*time.Second) {
-		why = append(why, "no leader is known")
+	maxLag := c.intParam("max_lag", defaultMaxLag, 0, math.MaxInt64)
+	leaderlessSeconds := c.intParam("leaderless", 0, 0, math.MaxInt32)
+	node := c.srv.cfg.Node.Status(c.r.Context())
+	problems := slices.Concat(node.Faults, node.Unready)
+	if contact := c.srv.cfg.Node.Contact(); node.Leader == "" && (!contact.Known || contact.Age >= time.Duration(leaderlessSeconds)*time.Second) {
+		problems = append(problems, "no leader is known")
 	}
-	if n.Commit > n.Applied && n.Commit-n.Applied > uint64(maxLag) {
-		why = append(why, fmt.Sprintf("%d entries are not applied yet (max_lag %d)", n.Commit-n.Applied, maxLag))
+	if node.Commit > node.Applied && node.Commit-node.Applied > uint64(maxLag) {
+		problems = append(problems, fmt.Sprintf("%d entries are not applied yet (max_lag %d)", node.Commit-node.Applied, maxLag))
 	}
-	if cert := c.s.Certificate(); cert != nil && cert.Until == 0 {
-		why = append(why, cert.Problem)
+	if cert := c.srv.Certificate(); cert != nil && cert.Until == 0 {
+		problems = append(problems, cert.Problem)
 	}
-	v, err := c.s.cfg.Node.Read(c.r.Context(), true)
+	view, err := c.srv.cfg.Node.Read(c.r.Context(), true)
 	switch {
 	case err != nil:
-		why = append(why, "the replicated state can't be read")
-	case v.Revision().Number == 0:
-		why = append(why, "no configuration is active yet")
+		problems = append(problems, "the replicated state can't be read")
+	case view.Revision().Number == 0:
+		problems = append(problems, "no configuration is active yet")
 	}
-	return c.health(why)
+	return c.respondHealth(problems)
 }
 
-// leader answers 200 on the leader only.
-func (c *call) leader() error {
-	n := c.s.cfg.Node.Status(c.r.Context())
-	if n.Leader == "" || n.Leader != n.Name || n.Role != "leader" {
-		return c.health([]string{"this node does not lead"})
+// leaderCheck responds with 200 only on the leader.
+func (c *call) leaderCheck() error {
+	node := c.srv.cfg.Node.Status(c.r.Context())
+	if node.Leader == "" || node.Leader != node.Name || node.Role != "leader" {
+		return c.respondHealth([]string{"this node does not lead"})
 	}
-	return c.health(nil)
+	return c.respondHealth(nil)
 }
 
-// health answers in plain text, as load balancers read it. The resource is open, so reasons, which name nodes, addresses and paths, are
-// told only to who may read them elsewhere.
-func (c *call) health(why []string) error {
-	verbose := c.flag("verbose")
-	if c.invalid != nil {
-		return c.invalid
+// respondHealth sends the result of a health check as plain text, for load balancers. The route is public and the
+// problems name nodes, addresses and paths, so only callers with read access see them.
+func (c *call) respondHealth(problems []string) error {
+	verbose := c.boolParam("verbose")
+	if c.paramErr != nil {
+		return c.paramErr
 	}
 	status, text := http.StatusOK, "ok\n"
-	if len(why) > 0 {
+	if len(problems) > 0 {
 		status, text = http.StatusServiceUnavailable, "not ok\n"
 	}
-	if len(why) > 0 && verbose {
+	if len(problems) > 0 && verbose {
 		text = "not ok: send a token to see why\n"
-		if c.check(NeedRead) == nil {
-			text = "not ok: " + strings.Join(why, "; ") + "\n"
+		if c.checkAccess(NeedRead) == nil {
+			text = "not ok: " + strings.Join(problems, "; ") + "\n"
 		}
 	}
 	c.w.Header().Set("Content-Type", "text/plain; charset=utf-8")
@@ -75,6 +75,6 @@ func (c *call) health(why []string) error {
 }
 
 func (c *call) serveMetrics() error {
-	c.s.cfg.Metrics.ServeHTTP(c.w, c.r)
+	c.srv.cfg.Metrics.ServeHTTP(c.w, c.r)
 	return nil
 }

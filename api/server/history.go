@@ -3,18 +3,18 @@ package server
 import "github.com/syscollective/saltpeter/api/summary"
 
 func (c *call) countRuns() error {
-	_, before := c.numberedPlace(cursorRuns, 64)
-	q := c.runQuery()
-	return c.once(func(v summary.View) (any, error) {
-		counts, next := summary.CountRuns(v, &q, before, maxScan)
+	_, before := c.numericPageParams(cursorRuns, 64)
+	query := c.parseRunQuery()
+	return c.respondOnce(func(view summary.View) (any, error) {
+		counts, next := summary.CountRuns(view, &query, before, maxScannedRuns)
 		if next != 0 {
-			counts.NextCursor = numberCursor(cursorRuns, next)
+			counts.NextCursor = encodeNumericCursor(cursorRuns, next)
 		}
 		return counts, nil
 	})
 }
 
 func (c *call) rankMachines() error {
-	q, limit := c.runQuery(), c.limit()
-	return c.once(func(v summary.View) (any, error) { return summary.RankMachines(v, q, limit), nil })
+	query, limit := c.parseRunQuery(), c.limitParam()
+	return c.respondOnce(func(view summary.View) (any, error) { return summary.RankMachines(view, query, limit), nil })
 }

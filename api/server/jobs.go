@@ -13,30 +13,30 @@ import (
 )
 
 func (c *call) listJobs() error {
-	limit, after := c.place(cursorJobs)
-	group, filtered := c.params["group"]
+	limit, after := c.pageParams(cursorJobs)
+	group, hasGroup := c.params["group"]
 	name := c.params["name"]
-	return c.watch(func(v summary.View) (any, error) {
-		page := textPage{index: v.Index()}
+	return c.watch(func(view summary.View) (any, error) {
+		page := encodedPage{index: view.Index()}
 		var jobs []*saltpeter.JobStatus
-		v.Jobs(after, func(j saltpeter.JobStatus) bool {
-			if filtered && j.Job.Group != group || !api.HasText(j.Job.Name, name) {
+		view.Jobs(after, func(job saltpeter.JobStatus) bool {
+			if hasGroup && job.Job.Group != group || !api.HasText(job.Job.Name, name) {
 				return true
 			}
 			if len(jobs) == limit {
-				page.next = encodeCursor(cursorJobs, jobs[limit-1].Job.Name)
+				page.nextCursor = encodeCursor(cursorJobs, jobs[limit-1].Job.Name)
 				return false
 			}
-			jobs = append(jobs, &j)
+			jobs = append(jobs, &job)
 			return true
 		})
-		sc := c.s.summaries.At(v)
-		next, err := sc.Next(c.r.Context(), jobs)
+		summarizer := c.srv.summaries.At(view)
+		next, err := summarizer.Next(c.r.Context(), jobs)
 		if err != nil {
 			return nil, err
 		}
-		for i, j := range jobs {
-			item, err := c.s.jobText(j, sc.Now, next[i])
+		for i, job := range jobs {
+			item, err := c.srv.encodeJob(job, summarizer.Now, next[i])
 			if err != nil {
 				return nil, err
 			}
@@ -46,85 +46,86 @@ func (c *call) listJobs() error {
 	})
 }
 
-// job reads the job that the path names.
-func (c *call) job(v summary.View) (saltpeter.JobStatus, error) {
-	return summary.FindJob(v, c.r.PathValue("job"))
+// jobFromPath returns the job that the request path names.
+func (c *call) jobFromPath(view summary.View) (saltpeter.JobStatus, error) {
+	return summary.FindJob(view, c.r.PathValue("job"))
 }
 
 func (c *call) getJob() error {
-	return c.watch(func(v summary.View) (any, error) {
-		j, err := c.job(v)
+	return c.watch(func(view summary.View) (any, error) {
+		job, err := c.jobFromPath(view)
 		if err != nil {
 			return nil, err
 		}
-		sc := c.s.summaries.At(v)
-		next, err := sc.Next(c.r.Context(), []*saltpeter.JobStatus{&j})
+		summarizer := c.srv.summaries.At(view)
+		next, err := summarizer.Next(c.r.Context(), []*saltpeter.JobStatus{&job})
 		if err != nil {
 			return nil, err
 		}
-		shape := summary.JobOf(&j, sc.Now, next[0])
-		shape.Written, shape.Source = j.Job.Written, c.s.cfg.Node.Source(j.Job.Name, j.Digest)
-		return shape, nil
+		out := summary.JobOf(&job, summarizer.Now, next[0])
+		out.Written, out.Source = job.Job.Written, c.srv.cfg.Node.Source(job.Job.Name, job.Digest)
+		return out, nil
 	})
 }
 
 func (c *call) listSkips() error {
-	limit, after := c.numberedPlace(cursorSkips, 63)
+	limit, after := c.numericPageParams(cursorSkips, 63)
 	name := c.r.PathValue("job")
-	return c.watch(func(v summary.View) (any, error) {
-		skips := v.Skips(name)
-		if _, err := summary.FindJob(v, name); err != nil && len(skips) == 0 {
+	return c.watch(func(view summary.View) (any, error) {
+		skips := view.Skips(name)
+		if _, err := summary.FindJob(view, name); err != nil && len(skips) == 0 {
 			return nil, err
 		}
-		page := listing[api.Skip]{Items: []api.Skip{}, Index: v.Index()}
+		page := listPage[api.Skip]{Items: []api.Skip{}, Index: view.Index()}
 		var last int64
-		for _, s := range skips {
-			if s.First <= int64(after) {
+		for _, skip := range skips {
+			if skip.First <= int64(after) {
 				continue
 			}
 			if len(page.Items) == limit {
-				page.NextCursor = numberCursor(cursorSkips, uint64(last))
+				page.NextCursor = encodeNumericCursor(cursorSkips, uint64(last))
 				break
 			}
-			last = s.First
-			page.Items = append(page.Items, summary.SkipOf(&s))
+			last = skip.First
+			page.Items = append(page.Items, summary.SkipOf(&skip))
 		}
 		return page, nil
 	})
 }
 
-// nextTicks lists when a job is due next.
-func (c *call) nextTicks() error {
-	n := c.number("n", 10, 1, maxNext)
-	after := c.instant("after", c.s.cfg.Now())
-	return c.once(func(v summary.View) (any, error) {
-		j, err := c.job(v)
+// listNextTicks lists a job's next scheduled times.
+func (c *call) listNextTicks() error {
+	count := c.intParam("n", 10, 1, maxNextTicks)
+	after := c.timeParam("after", c.srv.cfg.Now())
+	return c.respondOnce(func(view summary.View) (any, error) {
+		job, err := c.jobFromPath(view)
 		if err != nil {
 			return nil, err
 		}
-		return cronexpr.Of(&j.Job.Schedule).Explain(after, int(n)), nil
+		return cronexpr.Of(&job.Job.Schedule).Explain(after, int(count)), nil
 	})
 }
 
 func (c *call) pauseJob(body api.PauseBody) error {
-	forever := body.For == 0 && body.Until == 0 // a pause may simply last until it is lifted
-	return c.tell(c.begin(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: c.r.PathValue("job"), Pause: true}, api.MaintenanceBody{PauseBody: body, Forever: forever}))
+	forever := body.For == 0 && body.Until == 0 // without an end, the pause lasts until the job is resumed
+	return c.respondOK(c.startWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: c.r.PathValue("job"), Pause: true}, api.MaintenanceBody{PauseBody: body, Forever: forever}))
 }
 
 func (c *call) resumeJob() error {
-	v, err := c.view()
+	view, err := c.readView()
 	if err != nil {
 		return err
 	}
-	if _, err := c.job(v); err != nil {
+	if _, err := c.jobFromPath(view); err != nil {
 		return err
 	}
-	return c.tell(c.lift(saltpeter.ScopeJob, c.r.PathValue("job"), true))
+	return c.respondOK(c.endWindows(saltpeter.ScopeJob, c.r.PathValue("job"), true))
 }
 
-// jobKey is what the JSON of a job is made of, beside the time. The replicated state never changes what it gave out, so the same
-// pointer is the same content. Those to runs are weak: a run that the replicated state has forgotten holds up to 10,000 machines.
-type jobKey struct {
+// jobCacheKey holds everything that a job's JSON depends on, except the current time. The replicated state never
+// modifies a value that it has returned, so equal pointers mean equal content. The pointers to runs are weak, so that
+// the cache does not keep a deleted run with up to 10,000 machines in memory.
+type jobCacheKey struct {
 	job              *saltpeter.Job
 	digest           saltpeter.Digest
 	revision         uint64
@@ -133,21 +134,22 @@ type jobKey struct {
 	lastRun, lastEnd weak.Pointer[saltpeter.Run]
 	failsOn          string
 	paused           *saltpeter.Window
-	pausing          bool // the window is active
+	pauseActive      bool // the paused window is in effect now
 	next             api.Time
 }
 
-func (s *Server) jobText(j *saltpeter.JobStatus, now time.Time, next api.Time) (*text, error) {
-	key := jobKey{
-		job: j.Job, digest: j.Digest, revision: j.Revision, active: j.Active, skipped: j.Skipped,
-		lastRun: weak.Make(j.LastRun), lastEnd: weak.Make(j.LastEnd), failsOn: strings.Join(j.FailsOn, "\x00"),
-		paused: j.Paused, pausing: j.Paused != nil && j.Paused.ActiveAt(now.UnixMilli()), next: next,
+// encodeJob returns the JSON of a job, from the cache if possible. A cached entry expires at the job's next tick.
+func (s *Server) encodeJob(job *saltpeter.JobStatus, now time.Time, next api.Time) (*encodedItem, error) {
+	key := jobCacheKey{
+		job: job.Job, digest: job.Digest, revision: job.Revision, active: job.Active, skipped: job.Skipped,
+		lastRun: weak.Make(job.LastRun), lastEnd: weak.Make(job.LastEnd), failsOn: strings.Join(job.FailsOn, "\x00"),
+		paused: job.Paused, pauseActive: job.Paused != nil && job.Paused.ActiveAt(now.UnixMilli()), next: next,
 	}
-	return s.jobTexts.get(j.Job.Name, key, now.Unix(), func() (any, int64) {
-		until, due := cronexpr.Of(&j.Job.Schedule).NextUnix(now.Unix())
+	return s.jobCache.get(job.Job.Name, key, now.Unix(), func() (any, int64) {
+		until, due := cronexpr.Of(&job.Job.Schedule).NextUnix(now.Unix())
 		if !due {
 			until = math.MaxInt64
 		}
-		return summary.JobOf(j, now, next), until
+		return summary.JobOf(job, now, next), until
 	})
 }

@@ -7,33 +7,35 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-func (c *call) putKnown(body api.KnownBody) error { return c.sayKnown(body.Remark, false) }
-
-func (c *call) deleteKnown() error { return c.sayKnown("", true) }
-
-func (c *call) sayKnown(remark string, off bool) error {
-	name := c.r.PathValue("job")
-	if err := c.markKnown(name, remark, off); err != nil {
-		return err
-	}
-	v, err := c.written()
-	if err != nil {
-		return err
-	}
-	j, _ := v.Job(name)
-	return c.reply(http.StatusOK, api.KnownJob{Job: name, Known: summary.KnownOf(j.Known)})
+func (c *call) putKnownFailure(body api.KnownBody) error {
+	return c.updateKnownFailure(body.Remark, false)
 }
 
-func (c *call) markKnown(job, remark string, off bool) error {
-	if err := checkText("remark", remark, maxNote); err != nil {
+func (c *call) deleteKnownFailure() error { return c.updateKnownFailure("", true) }
+
+func (c *call) updateKnownFailure(remark string, unmark bool) error {
+	name := c.r.PathValue("job")
+	if err := c.markKnown(name, remark, unmark); err != nil {
 		return err
 	}
-	v, err := c.view()
+	view, err := c.readAfterWrite()
 	if err != nil {
 		return err
 	}
-	if _, err := summary.FindJob(v, job); err != nil {
+	job, _ := view.Job(name)
+	return c.respond(http.StatusOK, api.KnownJob{Job: name, Known: summary.KnownOf(job.Known)})
+}
+
+func (c *call) markKnown(job, remark string, unmark bool) error {
+	if err := checkText("remark", remark, maxNoteLen); err != nil {
 		return err
 	}
-	return c.s.cfg.Node.MarkKnown(c.r.Context(), c.by, job, remark, off)
+	view, err := c.readView()
+	if err != nil {
+		return err
+	}
+	if _, err := summary.FindJob(view, job); err != nil {
+		return err
+	}
+	return c.srv.cfg.Node.MarkKnown(c.r.Context(), c.actor, job, remark, unmark)
 }

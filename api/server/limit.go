@@ -11,57 +11,57 @@ import (
 	"github.com/syscollective/saltpeter/internal/ratelimit"
 )
 
-// Rates. They are those of one node.
+// Rate limits. Each node enforces them separately.
 const (
-	writeRate  = 500 // changes per second of one token, user or address, in the long run
+	writeRate  = 500 // sustained writes per second for one token, user or address
 	writeBurst = 2500
-	// failEvery is how often an address may fail to authenticate in the long run.
-	failEvery = 3 * time.Second
-	failBurst = 20
-	// refusedEvery is how often a refusal is logged in the long run.
-	refusedEvery = time.Second
-	refusedBurst = 20
+	// authFailureInterval is the sustained rate at which one address may fail to authenticate: once per interval.
+	authFailureInterval = 3 * time.Second
+	authFailureBurst    = 20
+	// rejectionLogInterval is the sustained rate at which rejected requests are logged: once per interval.
+	rejectionLogInterval = time.Second
+	rejectionLogBurst    = 20
 )
 
-// places bounds how many things go on at a time, in all and for each who asks.
-type places struct {
-	most, each int
+// streamLimiter limits the number of concurrent streams, both in total and for each caller.
+type streamLimiter struct {
+	maxTotal, maxPerCaller int
 
-	mu    sync.Mutex // guards what follows
-	all   int
-	taken map[string]int
+	mu       sync.Mutex // guards what follows
+	total    int
+	byCaller map[string]int
 }
 
-func newPlaces(most, each int) *places {
-	return &places{most: most, each: each, taken: map[string]int{}}
+func newStreamLimiter(maxTotal, maxPerCaller int) *streamLimiter {
+	return &streamLimiter{maxTotal: maxTotal, maxPerCaller: maxPerCaller, byCaller: map[string]int{}}
 }
 
-func (p *places) take(who string) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.all >= p.most || p.taken[who] >= p.each {
+func (l *streamLimiter) tryAcquire(limitKey string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.total >= l.maxTotal || l.byCaller[limitKey] >= l.maxPerCaller {
 		return false
 	}
-	p.all++
-	p.taken[who]++
+	l.total++
+	l.byCaller[limitKey]++
 	return true
 }
 
-func (p *places) leave(who string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.all--
-	if p.taken[who]--; p.taken[who] == 0 {
-		delete(p.taken, who)
+func (l *streamLimiter) release(limitKey string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.total--
+	if l.byCaller[limitKey]--; l.byCaller[limitKey] == 0 {
+		delete(l.byCaller, limitKey)
 	}
 }
 
-// neighbourhood gives the part of an address by which failures are counted: the whole of it, but only the network of an IPv6
-// address, since whoever has one address of a network has them all.
-func neighbourhood(remote string) string {
-	host, _, err := net.SplitHostPort(remote)
+// addrLimitKey returns the part of a remote address that rate limits apply to. That is the whole IPv4 address, or the
+// /64 network of an IPv6 address, because a client with one IPv6 address usually controls its whole network.
+func addrLimitKey(remoteAddr string) string {
+	host, _, err := net.SplitHostPort(remoteAddr)
 	if err != nil {
-		host = remote
+		host = remoteAddr
 	}
 	addr, err := netip.ParseAddr(host)
 	if err != nil {
@@ -75,21 +75,21 @@ func neighbourhood(remote string) string {
 	return addr.String()
 }
 
-// refusals logs what was refused, at a bounded rate.
-type refusals struct {
-	log   *slog.Logger
-	lines *ratelimit.LogLimiter
+// rejectionLog logs rejected requests at a limited rate.
+type rejectionLog struct {
+	log     *slog.Logger
+	limiter *ratelimit.LogLimiter
 }
 
-func newRefusals(log *slog.Logger) *refusals {
-	return &refusals{log: log, lines: ratelimit.NewLogLimiter(refusedEvery, refusedBurst)}
+func newRejectionLog(log *slog.Logger) *rejectionLog {
+	return &rejectionLog{log: log, limiter: ratelimit.NewLogLimiter(rejectionLogInterval, rejectionLogBurst)}
 }
 
-func (r *refusals) note(ctx context.Context, c *call, err error) {
-	dropped, ok := r.lines.Take("")
+func (r *rejectionLog) record(ctx context.Context, c *call, err error) {
+	dropped, ok := r.limiter.Take("")
 	if !ok {
 		return
 	}
-	r.log.WarnContext(ctx, "request refused", "request", c.by.Request, "method", c.r.Method, "path", c.r.URL.EscapedPath(),
-		"actor", c.by.Name, "from", c.by.Origin, "err", err, "not_logged", dropped)
+	r.log.WarnContext(ctx, "request refused", "request", c.actor.Request, "method", c.r.Method, "path", c.r.URL.EscapedPath(),
+		"actor", c.actor.Name, "from", c.actor.Origin, "err", err, "not_logged", dropped)
 }

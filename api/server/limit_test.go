@@ -13,37 +13,37 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-func TestNeighbourhood(t *testing.T) {
+func TestAddrLimitKey(t *testing.T) {
 	for remote, want := range map[string]string{
 		"10.0.0.1:99": "10.0.0.1", "[::ffff:10.0.0.1]:99": "10.0.0.1", "[2001:db8:1:2:3::4]:99": "2001:db8:1:2::/64",
 		"[2001:db8:1:2:ffff::]:1": "2001:db8:1:2::/64", "[fe80::1%eth0]:1": "fe80::/64", "@": "@", "": "",
 	} {
-		if got := neighbourhood(remote); got != want {
+		if got := addrLimitKey(remote); got != want {
 			t.Errorf("%q: %q, want %q", remote, got, want)
 		}
 	}
 }
 
-func TestRefusalsAreLoggedAtABoundedRate(t *testing.T) {
+func TestRejectionLogIsRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var text bytes.Buffer
-		r := newRefusals(slog.New(slog.NewTextHandler(&text, nil)))
+		r := newRejectionLog(slog.New(slog.NewTextHandler(&text, nil)))
 		c := &call{r: httptest.NewRequest("GET", "/api/v1/jobs", nil)}
 		for range 1000 {
-			r.note(t.Context(), c, saltpeter.Errorf(saltpeter.CodeUnauthenticated, "no"))
+			r.record(t.Context(), c, saltpeter.Errorf(saltpeter.CodeUnauthenticated, "no"))
 		}
-		if n := strings.Count(text.String(), "\n"); n != refusedBurst {
-			t.Errorf("%d lines, want %d", n, refusedBurst)
+		if n := strings.Count(text.String(), "\n"); n != rejectionLogBurst {
+			t.Errorf("%d lines, want %d", n, rejectionLogBurst)
 		}
-		time.Sleep(refusedEvery)
-		r.note(t.Context(), c, saltpeter.Errorf(saltpeter.CodeUnauthenticated, "no"))
-		if want := fmt.Sprintf("not_logged=%d", 1000-refusedBurst); !strings.Contains(text.String(), want) {
+		time.Sleep(rejectionLogInterval)
+		r.record(t.Context(), c, saltpeter.Errorf(saltpeter.CodeUnauthenticated, "no"))
+		if want := fmt.Sprintf("not_logged=%d", 1000-rejectionLogBurst); !strings.Contains(text.String(), want) {
 			t.Errorf("the log lacks %s", want)
 		}
 	})
 }
 
-func TestPeersThatAreTrusted(t *testing.T) {
+func TestPeerIsAdmin(t *testing.T) {
 	for _, test := range []struct {
 		p     peer
 		group int
@@ -52,7 +52,7 @@ func TestPeersThatAreTrusted(t *testing.T) {
 		{peer{uid: 0}, 0, true}, {peer{uid: 4711}, 0, false}, {peer{uid: 4711, groups: []uint32{0}}, 0, false},
 		{peer{uid: 4711, groups: []uint32{7, 99}}, 99, true}, {peer{uid: 4711, groups: []uint32{7}}, 99, false},
 	} {
-		if got := test.p.trusted(test.group); got != test.want {
+		if got := test.p.isAdmin(test.group); got != test.want {
 			t.Errorf("%+v: %t", test, got)
 		}
 	}

@@ -7,44 +7,44 @@ import (
 )
 
 func (c *call) listMachines() error {
-	limit, from := c.numberedPlace(cursorMachines, 32)
-	passes := states(c, "state", saltpeter.ParseTargetState, api.MachineWords())
-	return c.watch(func(v summary.View) (any, error) {
-		r, err := c.run(v)
+	limit, from := c.numericPageParams(cursorMachines, 32)
+	matchesState := stateFilterParam(c, "state", saltpeter.ParseTargetState, api.MachineWords())
+	return c.watch(func(view summary.View) (any, error) {
+		run, err := c.runFromPath(view)
 		if err != nil {
 			return nil, err
 		}
-		page := listing[api.Machine]{Items: []api.Machine{}, Index: v.Index()}
-		v.TargetsOf(r.Num, uint32(from), func(t saltpeter.Target) bool {
-			if passes != nil && !passes(t.State) {
+		page := listPage[api.Machine]{Items: []api.Machine{}, Index: view.Index()}
+		view.TargetsOf(run.Num, uint32(from), func(target saltpeter.Target) bool {
+			if matchesState != nil && !matchesState(target.State) {
 				return true
 			}
 			if len(page.Items) == limit {
-				page.NextCursor = numberCursor(cursorMachines, uint64(t.Ref.Target))
+				page.NextCursor = encodeNumericCursor(cursorMachines, uint64(target.Ref.Target))
 				return false
 			}
-			page.Items = append(page.Items, summary.MachineOf(&t))
+			page.Items = append(page.Items, summary.MachineOf(&target))
 			return true
 		})
 		return page, nil
 	})
 }
 
-// target reads the machine of a run that the path names.
-func (c *call) target(v summary.View) (*saltpeter.Run, saltpeter.Target, error) {
-	r, err := c.run(v)
+// targetFromPath returns the run and the target that the request path names.
+func (c *call) targetFromPath(view summary.View) (*saltpeter.Run, saltpeter.Target, error) {
+	run, err := c.runFromPath(view)
 	if err != nil {
 		return nil, saltpeter.Target{}, err
 	}
-	t, err := summary.FindMachine(v, r, c.r.PathValue("machine"))
-	return r, t, err
+	target, err := summary.FindMachine(view, run, c.r.PathValue("machine"))
+	return run, target, err
 }
 
 func (c *call) getMachine() error {
-	return c.once(func(v summary.View) (any, error) {
-		_, t, err := c.target(v)
-		return summary.MachineOf(&t), err
+	return c.respondOnce(func(view summary.View) (any, error) {
+		_, target, err := c.targetFromPath(view)
+		return summary.MachineOf(&target), err
 	})
 }
 
-func (c *call) killMachine() error { return c.killSome([]string{c.r.PathValue("machine")}) }
+func (c *call) killMachine() error { return c.killAndRespond([]string{c.r.PathValue("machine")}) }

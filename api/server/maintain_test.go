@@ -14,13 +14,13 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-// TestMaintenanceMeansWhatItSays: every name that the words have is covered, or the request is refused.
-func TestMaintenanceMeansWhatItSays(t *testing.T) {
+// A maintenance request must either cover every name in it or be rejected.
+func TestPutMaintenanceNames(t *testing.T) {
 	tests := []struct {
 		name, path, body string
 		status           int
-		windows          string // their names
-		machines, jobs   int    // covered
+		windows          string // expected window names
+		machines, jobs   int    // expected numbers of covered machines and jobs
 		warning          string
 	}{
 		{"a list", "machine/db07,db19", `{"forever": true}`, 200, "db07 db19", 2, 2, ""},
@@ -55,8 +55,8 @@ func TestMaintenanceMeansWhatItSays(t *testing.T) {
 				t.Fatalf("%d %s", w.Code, w.Body)
 			}
 			var names []string
-			for _, one := range got.Windows {
-				names = append(names, one.Name)
+			for _, window := range got.Windows {
+				names = append(names, window.Name)
 			}
 			if strings.Join(names, " ") != test.windows || got.Covers.Machines != test.machines || got.Covers.Jobs != test.jobs || !strings.Contains(w.Body.String(), strings.ReplaceAll(test.warning, `"`, `\"`)) {
 				t.Errorf("%s", w.Body)
@@ -64,23 +64,23 @@ func TestMaintenanceMeansWhatItSays(t *testing.T) {
 			if w.Code != http.StatusOK || test.name == "planned" {
 				return
 			}
-			// Who looks first is told the same.
+			// The coverage preview must agree with the result.
 			path := "/api/v1/coverage/" + test.path
 			if got.Until != 0 {
 				path += "?until=" + url.QueryEscape(got.Until.Time().Format(time.RFC3339))
 			}
 			w = httptest.NewRecorder()
 			s.Handler(server.OriginNetwork).ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
-			var before api.Impact
-			if err := json.Unmarshal(w.Body.Bytes(), &before); err != nil || w.Code != http.StatusOK || before.Jobs != got.Covers.Jobs || before.Running != got.Covers.Runs || before.Jobs > 0 && before.FirstJob != got.Covers.Next[0].Job {
+			var preview api.Impact
+			if err := json.Unmarshal(w.Body.Bytes(), &preview); err != nil || w.Code != http.StatusOK || preview.Jobs != got.Covers.Jobs || preview.Running != got.Covers.Runs || preview.Jobs > 0 && preview.FirstJob != got.Covers.Next[0].Job {
 				t.Errorf("%s: %d %s, and then %+v", path, w.Code, w.Body, got.Covers)
 			}
 		})
 	}
 }
 
-// TestCoverageOfNothing: programs that look first were always answered, also where nobody knows the name.
-func TestCoverageOfNothing(t *testing.T) {
+// For compatibility with existing clients, the coverage preview succeeds even for unknown names.
+func TestCoverageAcceptsUnknownNames(t *testing.T) {
 	n := apitest.SampleNode()
 	s, err := server.New(server.Config{Node: n, Now: n.Now})
 	if err != nil {

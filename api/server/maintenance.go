@@ -12,19 +12,19 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// maxWindow is the longest time that a maintenance may be set for; longer ones have to be without end.
-const maxWindow = 10 * 365 * 24 * time.Hour
+// maxWindowDuration is the longest duration of a maintenance window. A longer window must be open-ended.
+const maxWindowDuration = 10 * 365 * 24 * time.Hour
 
-// scope reads which windows the path means. A path without a scope means all jobs.
-func (c *call) scope() (saltpeter.Scope, string, error) {
-	word, name := c.r.PathValue("scope"), c.r.PathValue("name")
-	if word == "" {
+// scopeFromPath returns the maintenance scope and name in the request path. A path without a scope means all jobs.
+func (c *call) scopeFromPath() (saltpeter.Scope, string, error) {
+	scopeName, name := c.r.PathValue("scope"), c.r.PathValue("name")
+	if scopeName == "" {
 		return saltpeter.ScopeAll, "", nil
 	}
-	scope, ok := saltpeter.ParseScope(word)
+	scope, ok := saltpeter.ParseScope(scopeName)
 	switch {
 	case !ok:
-		return 0, "", saltpeter.Errorf(saltpeter.CodeNotFound, "there is no scope %q", word).
+		return 0, "", saltpeter.Errorf(saltpeter.CodeNotFound, "there is no scope %q", scopeName).
 			WithHint("scopes: all, group/NAME, job/NAME, machine/NAME")
 	case scope == saltpeter.ScopeAll && name != "":
 		return 0, "", saltpeter.Errorf(saltpeter.CodeInvalid, "scope all has no name").WithHint("use maintenance/all")
@@ -32,9 +32,9 @@ func (c *call) scope() (saltpeter.Scope, string, error) {
 	return scope, name, nil
 }
 
-// named is scope for what needs a name.
-func (c *call) named() (saltpeter.Scope, string, error) {
-	scope, name, err := c.scope()
+// namedScopeFromPath is like scopeFromPath, but requires a name for every scope except "all".
+func (c *call) namedScopeFromPath() (saltpeter.Scope, string, error) {
+	scope, name, err := c.scopeFromPath()
 	if err == nil && scope != saltpeter.ScopeAll && name == "" {
 		err = saltpeter.Errorf(saltpeter.CodeInvalid, "scope %s needs a name", scope).WithHint("use maintenance/%s/NAME", scope)
 	}
@@ -42,139 +42,143 @@ func (c *call) named() (saltpeter.Scope, string, error) {
 }
 
 func (c *call) getWindows() error {
-	scope, name, err := c.scope()
+	scope, name, err := c.scopeFromPath()
 	if err != nil {
 		return err
 	}
-	ended := c.flag("all")
-	return c.watch(func(v summary.View) (any, error) {
+	includeInactive := c.boolParam("all")
+	return c.watch(func(view summary.View) (any, error) {
 		windows := map[string]api.Window{}
-		for _, w := range v.Windows() {
-			if c.r.PathValue("scope") != "" && (w.Scope != scope || name != "" && !touches(&w, name)) {
+		for _, w := range view.Windows() {
+			if c.r.PathValue("scope") != "" && (w.Scope != scope || name != "" && !windowMatches(&w, name)) {
 				continue
 			}
-			shape := summary.WindowOf(&w, c.s.cfg.Now())
-			if !w.Pause && (shape.Active || ended) {
-				windows[windowCursor(&w)] = shape
+			apiWindow := summary.WindowOf(&w, c.srv.cfg.Now())
+			if !w.Pause && (apiWindow.Active || includeInactive) {
+				windows[windowSortKey(&w)] = apiWindow
 			}
 		}
-		return pageOf(c, v, cursorWindows, windows)
+		return paginate(c, view, cursorWindows, windows)
 	})
 }
 
-// windowCursor tells windows apart, the oldest first. It stays as it is when the same maintenance is set anew.
-func windowCursor(w *saltpeter.Window) string {
+// windowSortKey returns a unique key that sorts windows oldest first. The key does not change when the same maintenance
+// is set again.
+func windowSortKey(w *saltpeter.Window) string {
 	return fmt.Sprintf("%016d %t %s %s", w.FromMillis, w.File, w.Scope, w.Name)
 }
 
 func (c *call) putWindow() error {
-	scope, name, err := c.named()
+	scope, name, err := c.namedScopeFromPath()
 	if err != nil {
 		return err
 	}
 	var req api.MaintenanceBody
-	if err := c.body(&req); err != nil {
+	if err := c.decodeBody(&req); err != nil {
 		return err
 	}
-	windows, err := c.maintain(saltpeter.Window{Scope: scope, Name: name}, req)
+	windows, err := c.setWindows(saltpeter.Window{Scope: scope, Name: name}, req)
 	if err != nil {
 		return err
 	}
-	v, err := c.written()
+	view, err := c.readAfterWrite()
 	if err != nil {
 		return err
 	}
 	out := api.Maintenance{Windows: []api.Window{}}
 	for i := range windows {
-		out.Windows = append(out.Windows, summary.WindowOf(&windows[i], c.s.cfg.Now()))
+		out.Windows = append(out.Windows, summary.WindowOf(&windows[i], c.srv.cfg.Now()))
 	}
 	out.Window = out.Windows[0]
-	out.Covers, out.Warnings = c.s.summaries.At(v).Covers(c.r.Context(), windows)
-	return c.reply(http.StatusOK, out)
+	out.Covers, out.Warnings = c.srv.summaries.At(view).Covers(c.r.Context(), windows)
+	return c.respond(http.StatusOK, out)
 }
 
-// maintain sets one maintenance for each name, all of them or none, or a job's pause.
-func (c *call) maintain(common saltpeter.Window, req api.MaintenanceBody) ([]saltpeter.Window, error) {
-	if err := checkText("reason", req.Reason, maxNote); err != nil {
+// setWindows atomically sets one maintenance window for each name in template.Name. If template is a pause, it pauses
+// that job.
+func (c *call) setWindows(template saltpeter.Window, req api.MaintenanceBody) ([]saltpeter.Window, error) {
+	if err := checkText("reason", req.Reason, maxNoteLen); err != nil {
 		return nil, err
 	}
-	common.Actor, common.Reason = c.by.Name, req.Reason
-	if err := span(&req, &common, c.s.cfg.Now()); err != nil {
+	template.Actor, template.Reason = c.actor.Name, req.Reason
+	if err := setWindowTimes(&req, &template, c.srv.cfg.Now()); err != nil {
 		return nil, err
 	}
-	v, err := c.view()
+	view, err := c.readView()
 	if err != nil {
 		return nil, err
 	}
-	windows, err := windowsLike(v, common, common.Name)
+	windows, err := expandWindows(view, template, template.Name)
 	if err != nil {
 		return nil, err
 	}
-	if err := exist(v, windows); err != nil {
+	if err := checkWindowNames(view, windows); err != nil {
 		return nil, err
 	}
-	if len(windows) == 1 && !windows[0].Pattern && !windows[0].Planned { // as members of every age understand it
-		w, err := c.s.cfg.Node.SetWindow(c.r.Context(), c.by, windows[0])
+	// SetWindow works with nodes of every version.
+	if len(windows) == 1 && !windows[0].Pattern && !windows[0].Planned {
+		w, err := c.srv.cfg.Node.SetWindow(c.r.Context(), c.actor, windows[0])
 		return []saltpeter.Window{w}, err
 	}
-	return c.s.cfg.Node.SetWindows(c.r.Context(), c.by, windows)
+	return c.srv.cfg.Node.SetWindows(c.r.Context(), c.actor, windows)
 }
 
-// windowsLike gives a window for each name that a text has. A pause is of the one job with that name.
-func windowsLike(v summary.View, common saltpeter.Window, text string) ([]saltpeter.Window, error) {
-	if common.Pause {
-		return []saltpeter.Window{common}, nil
+// expandWindows returns a copy of template for each name in nameList. A pause is not expanded, because it applies to
+// exactly one job.
+func expandWindows(view summary.View, template saltpeter.Window, nameList string) ([]saltpeter.Window, error) {
+	if template.Pause {
+		return []saltpeter.Window{template}, nil
 	}
-	names, err := namesOf(v, common.Scope, text)
+	names, err := parseWindowNames(view, template.Scope, nameList)
 	if err != nil {
 		return nil, err
 	}
 	windows := make([]saltpeter.Window, len(names))
 	for i, name := range names {
-		w := common
-		w.Name, w.Pattern = name, saltpeter.IsPattern(name) && (w.Scope == saltpeter.ScopeMachine || !knows(v, w.Scope, name))
+		w := template
+		w.Name, w.Pattern = name, saltpeter.IsPattern(name) && (w.Scope == saltpeter.ScopeMachine || !jobOrGroupExists(view, w.Scope, name))
 		windows[i] = w
 	}
 	return windows, nil
 }
 
-// exist refuses windows of jobs and groups that don't exist: a typing error would leave running what somebody believes to be stopped.
-// Machines are known to Salt only.
-func exist(v summary.View, windows []saltpeter.Window) error {
+// checkWindowNames rejects windows for jobs and groups that don't exist. Otherwise a typo would leave a job running
+// that the operator believes is stopped. Machine names are not checked, because only Salt knows them.
+func checkWindowNames(view summary.View, windows []saltpeter.Window) error {
 	for i := range windows {
 		switch w := &windows[i]; {
 		case w.Pattern:
 		case w.Scope == saltpeter.ScopeJob:
-			if _, err := summary.FindJob(v, w.Name); err != nil {
+			if _, err := summary.FindJob(view, w.Name); err != nil {
 				return err
 			}
-		case w.Scope == saltpeter.ScopeGroup && !knows(v, w.Scope, w.Name):
-			groups := groupsOf(v)
+		case w.Scope == saltpeter.ScopeGroup && !jobOrGroupExists(view, w.Scope, w.Name):
+			groups := jobGroups(view)
 			return saltpeter.Errorf(saltpeter.CodeNotFound, "no job is in group %q", w.Name).WithHint("groups: %s", strings.Join(groups[:min(len(groups), 20)], ", "))
 		}
 	}
 	return nil
 }
 
-// begin sets a maintenance, of which it gives the first window, or a job's pause.
-func (c *call) begin(w saltpeter.Window, req api.MaintenanceBody) (api.Window, error) {
-	windows, err := c.maintain(w, req)
+// startWindow starts a maintenance or pauses a job, and returns the first window that it set.
+func (c *call) startWindow(w saltpeter.Window, req api.MaintenanceBody) (api.Window, error) {
+	windows, err := c.setWindows(w, req)
 	if err != nil {
 		return api.Window{}, err
 	}
-	_, err = c.written()
-	return summary.WindowOf(&windows[0], c.s.cfg.Now()), err
+	_, err = c.readAfterWrite()
+	return summary.WindowOf(&windows[0], c.srv.cfg.Now()), err
 }
 
-// span turns what was asked for into the window's ends.
-func span(req *api.MaintenanceBody, w *saltpeter.Window, now time.Time) error {
-	given := 0
-	for _, is := range []bool{req.For != 0, req.Until != 0, req.Forever} {
-		if is {
-			given++
+// setWindowTimes validates the times in req and sets the start and end of w.
+func setWindowTimes(req *api.MaintenanceBody, w *saltpeter.Window, now time.Time) error {
+	endCount := 0
+	for _, isSet := range []bool{req.For != 0, req.Until != 0, req.Forever} {
+		if isSet {
+			endCount++
 		}
 	}
-	if given != 1 {
+	if endCount != 1 {
 		return saltpeter.Errorf(saltpeter.CodeInvalid, "the duration is missing or given more than once").
 			WithHint(`give exactly one of "for" (seconds, or text like "2h"), "until" (a time) and "forever": true`)
 	}
@@ -182,7 +186,7 @@ func span(req *api.MaintenanceBody, w *saltpeter.Window, now time.Time) error {
 	if int64(req.From) > w.FromMillis {
 		w.FromMillis, w.Planned = int64(req.From), true
 	}
-	if w.FromMillis-now.UnixMilli() > maxWindow.Milliseconds() {
+	if w.FromMillis-now.UnixMilli() > maxWindowDuration.Milliseconds() {
 		return fieldError("from", "is more than ten years ahead", "")
 	}
 	switch {
@@ -198,59 +202,60 @@ func span(req *api.MaintenanceBody, w *saltpeter.Window, now time.Time) error {
 		return fieldError("until", "is before from", "")
 	case length <= 0:
 		return fieldError("until", "is in the past", "give a time in the future")
-	case length > maxWindow.Milliseconds():
+	case length > maxWindowDuration.Milliseconds():
 		return fieldError("for", "is more than ten years", `use "forever": true`)
 	}
 	return nil
 }
 
 func (c *call) deleteWindow() error {
-	scope, name, err := c.named()
+	scope, name, err := c.namedScopeFromPath()
 	if err != nil {
 		return err
 	}
-	if err := c.body(nil); err != nil {
+	if err := c.decodeBody(nil); err != nil {
 		return err
 	}
-	return c.tell(c.lift(scope, name, false))
+	return c.respondOK(c.endWindows(scope, name, false))
 }
 
-// lift ends the windows of a scope and some names, as far as they don't stand in the files. A pattern means all whose names it matches.
-func (c *call) lift(scope saltpeter.Scope, text string, pause bool) (api.Lifted, error) {
-	v, err := c.view()
+// endWindows ends the windows of a scope that are named in nameList, except those defined in the configuration files. A
+// pattern ends all windows whose names it matches.
+func (c *call) endWindows(scope saltpeter.Scope, nameList string, pause bool) (api.Lifted, error) {
+	view, err := c.readView()
 	if err != nil {
 		return api.Lifted{}, err
 	}
-	names := []string{text}
+	names := []string{nameList}
 	if !pause {
-		if names, err = namesOf(v, scope, text); err != nil {
+		if names, err = parseWindowNames(view, scope, nameList); err != nil {
 			return api.Lifted{}, err
 		}
 	}
-	answer := api.Lifted{Active: []api.Window{}}
-	for _, name := range meantBy(v, scope, names, pause) {
-		n, err := c.s.cfg.Node.LiftWindow(c.r.Context(), c.by, scope, name, pause)
+	result := api.Lifted{Active: []api.Window{}}
+	for _, name := range expandWindowNames(view, scope, names, pause) {
+		n, err := c.srv.cfg.Node.LiftWindow(c.r.Context(), c.actor, scope, name, pause)
 		if err != nil {
-			return answer, err
+			return result, err
 		}
-		answer.Lifted += n
+		result.Lifted += n
 	}
-	if v, err = c.written(); err != nil {
+	if view, err = c.readAfterWrite(); err != nil {
 		return api.Lifted{}, err
 	}
-	for _, w := range v.Windows() {
-		shape := summary.WindowOf(&w, c.s.cfg.Now())
-		if w.Scope == scope && w.Pause == pause && shape.Active && slices.ContainsFunc(names, func(name string) bool { return touches(&w, name) }) {
-			answer.Active = append(answer.Active, shape)
+	for _, w := range view.Windows() {
+		apiWindow := summary.WindowOf(&w, c.srv.cfg.Now())
+		if w.Scope == scope && w.Pause == pause && apiWindow.Active && slices.ContainsFunc(names, func(name string) bool { return windowMatches(&w, name) }) {
+			result.Active = append(result.Active, apiWindow)
 		}
 	}
-	return answer, nil
+	return result, nil
 }
 
-// meantBy gives the names, and those of windows that patterns among them match.
-func meantBy(v summary.View, scope saltpeter.Scope, names []string, pause bool) []string {
+// expandWindowNames returns names, followed by the names of the windows that match a pattern in names.
+func expandWindowNames(view summary.View, scope saltpeter.Scope, names []string, pause bool) []string {
 	all := slices.Clone(names)
-	for _, w := range v.Windows() {
+	for _, w := range view.Windows() {
 		if w.Scope != scope || w.Pause != pause || w.File || w.OffMillis != 0 || slices.Contains(all, w.Name) {
 			continue
 		}
@@ -261,7 +266,7 @@ func meantBy(v summary.View, scope saltpeter.Scope, names []string, pause bool) 
 	return all
 }
 
-// touches reports whether a window is about a name, or about some of those that a pattern means.
-func touches(w *saltpeter.Window, name string) bool {
+// windowMatches reports whether a window applies to name. Both the window's name and name may be patterns.
+func windowMatches(w *saltpeter.Window, name string) bool {
 	return w.Name == name || w.Pattern && saltpeter.MatchPattern(w.Name, name) || saltpeter.IsPattern(name) && saltpeter.MatchPattern(name, w.Name)
 }

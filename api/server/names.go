@@ -8,23 +8,24 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// namesOf reads the names that a maintenance is about: one, or several with commas or blanks between. A job or group may have such a name itself.
-func namesOf(v summary.View, scope saltpeter.Scope, text string) ([]string, error) {
-	if scope == saltpeter.ScopeAll || scope != saltpeter.ScopeMachine && knows(v, scope, text) {
+// parseWindowNames splits text into the names that a maintenance applies to. Commas separate the names, and for
+// machines so do semicolons and whitespace. If text is the exact name of a job or group, it is not split.
+func parseWindowNames(view summary.View, scope saltpeter.Scope, text string) ([]string, error) {
+	if scope == saltpeter.ScopeAll || scope != saltpeter.ScopeMachine && jobOrGroupExists(view, scope, text) {
 		return []string{text}, nil
 	}
-	if err := checkText("name", text, maxBody); err != nil {
+	if err := checkText("name", text, maxBodySize); err != nil {
 		return nil, err
 	}
-	if err := notSalts(scope, text); err != nil {
+	if err := rejectTargetExpression(scope, text); err != nil {
 		return nil, err
 	}
-	split := func(r rune) bool { return r == ',' }
+	isSeparator := func(r rune) bool { return r == ',' }
 	if scope == saltpeter.ScopeMachine {
-		split = func(r rune) bool { return strings.ContainsRune(",; \t\n", r) }
+		isSeparator = func(r rune) bool { return strings.ContainsRune(",; \t\n", r) }
 	}
 	var names []string
-	for _, name := range strings.FieldsFunc(text, split) {
+	for _, name := range strings.FieldsFunc(text, isSeparator) {
 		if name = strings.TrimSpace(name); name != "" && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
@@ -36,48 +37,49 @@ func namesOf(v summary.View, scope saltpeter.Scope, text string) ([]string, erro
 		return nil, fieldError("name", "has too many names", "at most 10000 at a time; a pattern like web-* covers many")
 	}
 	for _, name := range names {
-		if err := checkText("name", name, maxMachine); err != nil {
+		if err := checkText("name", name, maxNameLen); err != nil {
 			return nil, err
 		}
 	}
 	return names, nil
 }
 
-// notSalts refuses what Salt or a shell would read as more than names: by the letter it would cover nothing.
-func notSalts(scope saltpeter.Scope, text string) error {
+// rejectTargetExpression rejects machine names that Salt or a shell would expand. Taken literally, they would match no
+// machine.
+func rejectTargetExpression(scope saltpeter.Scope, text string) error {
 	if scope != saltpeter.ScopeMachine {
 		return nil
 	}
-	wrong := ""
+	problem := ""
 	switch at := strings.IndexByte(text, '@'); {
 	case strings.ContainsAny(text, "{}()|^$\\"):
-		wrong = "has characters that are not allowed in a pattern"
+		problem = "has characters that are not allowed in a pattern"
 	case at == 1 && strings.ContainsRune("GPEIJSRNL", rune(text[0])):
-		wrong = "is a Salt target expression"
+		problem = "is a Salt target expression"
 	}
-	if wrong == "" {
+	if problem == "" {
 		return nil
 	}
-	return saltpeter.Errorf(saltpeter.CodeInvalid, "%q %s", text, wrong).
+	return saltpeter.Errorf(saltpeter.CodeInvalid, "%q %s", text, problem).
 		WithHint("name machines by minion id, separated by commas, or by patterns such as web-* and db[1-3]")
 }
 
-// knows reports whether there is a job or a group with exactly that name.
-func knows(v summary.View, scope saltpeter.Scope, name string) bool {
+// jobOrGroupExists reports whether a job or a group, depending on scope, has exactly the given name.
+func jobOrGroupExists(view summary.View, scope saltpeter.Scope, name string) bool {
 	if scope == saltpeter.ScopeJob {
-		_, ok := v.Job(name)
+		_, ok := view.Job(name)
 		return ok
 	}
-	return slices.Contains(groupsOf(v), name)
+	return slices.Contains(jobGroups(view), name)
 }
 
-// groupsOf lists the groups of jobs, each once.
-func groupsOf(v summary.View) []string {
+// jobGroups returns the names of all job groups, without duplicates.
+func jobGroups(view summary.View) []string {
 	seen, groups := map[string]bool{"": true}, []string{}
-	v.Jobs("", func(j saltpeter.JobStatus) bool {
-		if !seen[j.Job.Group] {
-			seen[j.Job.Group] = true
-			groups = append(groups, j.Job.Group)
+	view.Jobs("", func(job saltpeter.JobStatus) bool {
+		if !seen[job.Job.Group] {
+			seen[job.Job.Group] = true
+			groups = append(groups, job.Job.Group)
 		}
 		return true
 	})

@@ -8,38 +8,41 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// Node is what the API asks of the node that it runs in. Errors that people may see are *saltpeter.Error; any other is
-// logged and shown as internal.
+// Node is the interface through which the API reads and changes the replicated state. Errors that users may see are
+// *saltpeter.Error. Any other error is logged and reported as an internal error.
 type Node interface {
 	summary.Node
-	// Start claims a run by hand. The same idempotency key gives the same run again.
+	// Start starts a manual run. Repeating an idempotency key returns the same run.
 	Start(ctx context.Context, by saltpeter.Actor, req saltpeter.StartRequest) (*saltpeter.Run, error)
-	// Exec runs a single command that a person gives.
+	// Exec starts a run of an ad hoc command, which def describes.
 	Exec(ctx context.Context, by saltpeter.Actor, def saltpeter.Job, req saltpeter.StartRequest) (*saltpeter.Run, error)
-	// Kill marks the named machines of a run, all of them if none is named, and tells how many were marked.
+	// Kill marks the named machines of a run to be killed, or all of them if machines is empty. It returns the number
+	// of machines marked.
 	Kill(ctx context.Context, by saltpeter.Actor, run uint64, machines []string) (killed int, err error)
-	// SetWindow begins a maintenance or a pause, or replaces the one with the same scope and name.
+	// SetWindow starts a maintenance window or a pause. It replaces an existing window with the same scope and name.
 	SetWindow(ctx context.Context, by saltpeter.Actor, w saltpeter.Window) (saltpeter.Window, error)
-	// SetWindows begins or plans maintenances, all of them or none. Those are meant that an older member doesn't understand: patterns, plans
-	// and several at once.
+	// SetWindows starts or schedules maintenance windows atomically. It is for the cases that older nodes don't
+	// support: patterns, future windows, and several windows at once.
 	SetWindows(ctx context.Context, by saltpeter.Actor, windows []saltpeter.Window) ([]saltpeter.Window, error)
-	// LiftWindow ends the windows of a scope and name that were set through the API, and tells how many.
+	// LiftWindow ends the windows with the given scope and name that were set through the API, and returns their
+	// number.
 	LiftWindow(ctx context.Context, by saltpeter.Actor, scope saltpeter.Scope, name string, pause bool) (lifted int, err error)
-	// MarkKnown says that a job's failure is known until its next success, or takes that back.
+	// MarkKnown marks a job's failure as known until the job's next success. If off is set, it removes the mark.
 	MarkKnown(ctx context.Context, by saltpeter.Actor, job, remark string, off bool) error
-	// TestChannel has every node send a test message to a channel.
+	// TestChannel makes every node send a test message to a notification channel.
 	TestChannel(ctx context.Context, by saltpeter.Actor, channel string) ([]api.ChannelTest, error)
-	// PutToken makes a token, whose name must be free; RevokeToken ends the one with the hash on every node.
+	// PutToken creates a token. Its name must not be in use.
 	PutToken(ctx context.Context, by saltpeter.Actor, t saltpeter.Token) (saltpeter.Token, error)
+	// RevokeToken revokes the token with the given hash on every node.
 	RevokeToken(ctx context.Context, by saltpeter.Actor, hash saltpeter.Digest) (saltpeter.Token, error)
-	// Reload has the leader read its configuration files, and waits until they are active or kept from it. Force has older ones go into
-	// force too.
+	// Reload makes the leader read its configuration files, and waits until they are activated or rejected. With force,
+	// files that are older than the active configuration are activated too.
 	Reload(ctx context.Context, by saltpeter.Actor, force bool) (api.FilesRead, error)
-	// PushConfig compares files that a person brings with what is active, and puts them in its place if they were made from that.
+	// PushConfig compares a user's files with the active configuration, and activates them if they are based on it.
 	PushConfig(ctx context.Context, by saltpeter.Actor, p api.ConfigPush) (api.ConfigPushed, error)
-	// UseFiles is Reload that has the nodes' files count again after a push, or only tells what they would change. If another revision than from was
-	// pushed, it changes nothing; 0 stands for any.
+	// UseFiles is like Reload, but switches back to the nodes' own files after a push. With dryRun, it only reports
+	// what would change. It changes nothing if the pushed revision is not from. A from of 0 accepts any revision.
 	UseFiles(ctx context.Context, by saltpeter.Actor, from uint64, dryRun bool) (api.FilesRead, error)
-	// Changed gives a channel that is closed at the next change of this node's replicated state.
+	// Changed returns a channel that is closed at the next change of this node's replicated state.
 	Changed() <-chan struct{}
 }

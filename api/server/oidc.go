@@ -27,40 +27,41 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// People sign in by an OpenID provider with the authorization code flow and PKCE (RFC 7636, OpenID Connect Core 1.0, section 3.1). What
-// comes of it is an ordinary token. Between the two steps all is kept in a cookie, since another node may take the second one.
+// Single sign-on uses the OpenID authorization code flow with PKCE (RFC 7636, and OpenID Connect Core 1.0, section
+// 3.1). The result is an ordinary token. Between the redirect and the callback, all state is stored in a cookie,
+// because another node may handle the callback.
 
-// Where signing in by a provider begins and ends.
+// The paths at which single sign-on starts and ends, and the cookie that holds its state in between.
 const (
 	signOnPath   = "/ui/oidc"
 	callbackPath = "/ui/oidc/callback"
 	signOnCookie = "saltpeter-signing-in"
 )
 
-// Bounds of signing in.
+// Limits and constants of single sign-on.
 const (
-	signOnLife    = 12 * time.Hour   // of the token
-	signOnTime    = 10 * time.Minute // that people may take at the provider
-	providerWait  = 10 * time.Second
-	signOnOrigin  = "sign-on"
-	maxNameOfUser = saltpeter.MaxTokenName - 8
+	sessionLifetime = 12 * time.Hour   // lifetime of the resulting token
+	signOnTimeout   = 10 * time.Minute // time that a user may spend at the provider
+	providerTimeout = 10 * time.Second
+	signOnOrigin    = "sign-on"
+	maxUserNameLen  = saltpeter.MaxTokenName - 8
 
-	maxProviderAnswer = 1 << 20 // bytes
-	maxProviderURL    = 4 << 10
+	maxProviderResponse = 1 << 20 // bytes
+	maxProviderURL      = 4 << 10
 
 	maxShownGroups = 20
-	maxShownText   = 300 // bytes of what the provider says
+	maxShownText   = 300 // bytes of provider text in an error message
 )
 
-// signOn knows the provider that is set up.
-type signOn struct {
+// providerCache caches the discovered OpenID provider and its HTTP client until the settings change.
+type providerCache struct {
 	mu       sync.Mutex // guards what follows
-	of       *saltpeter.OIDC
+	settings *saltpeter.OIDC
 	provider *oidc.Provider
 	client   *http.Client
 }
 
-// signInState is what a browser keeps while somebody signs in.
+// signInState is the state that the browser stores in a cookie during single sign-on.
 type signInState struct {
 	State    string `json:"s"`
 	Nonce    string `json:"n"`
@@ -69,156 +70,161 @@ type signInState struct {
 	Back     string `json:"b"`
 }
 
-// SignInURL gives where signing in by a provider begins, empty if none is set up.
+// SignInURL returns the path at which single sign-on starts, or "" if no provider is configured.
 func (s *Server) SignInURL(ctx context.Context) string {
-	if s.oidc(ctx) == nil {
+	if s.oidcSettings(ctx) == nil {
 		return ""
 	}
 	return signOnPath
 }
 
-func (s *Server) oidc(ctx context.Context) *saltpeter.OIDC {
-	v, err := s.cfg.Node.Read(ctx, true)
+func (s *Server) oidcSettings(ctx context.Context) *saltpeter.OIDC {
+	view, err := s.cfg.Node.Read(ctx, true)
 	if err != nil {
 		return nil
 	}
-	return v.Settings().OIDC
+	return view.Settings().OIDC
 }
 
-// find gives the provider, and asks it how it works if that is not known yet.
-func (o *signOn) find(ctx context.Context, set *saltpeter.OIDC) (*oidc.Provider, *http.Client, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.provider != nil && o.of == set {
-		return o.provider, o.client, nil
+// get returns the provider and its HTTP client. It runs OpenID discovery unless they are cached for these settings.
+func (p *providerCache) get(ctx context.Context, settings *saltpeter.OIDC) (*oidc.Provider, *http.Client, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.provider != nil && p.settings == settings {
+		return p.provider, p.client, nil
 	}
-	client, err := clientOf(set)
+	client, err := newProviderClient(settings)
 	if err != nil {
 		return nil, nil, err
 	}
-	// The provider keeps the context for the keys that it fetches later.
-	provider, err := oidc.NewProvider(oidc.ClientContext(context.WithoutCancel(ctx), client), set.Issuer)
+	// The provider retains the context to fetch keys later, so the context must outlive the request.
+	provider, err := oidc.NewProvider(oidc.ClientContext(context.WithoutCancel(ctx), client), settings.Issuer)
 	if err != nil {
 		err = bounded.Error(err)
-		return nil, nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "single sign-on at %s failed: %w", set.Issuer, err).
+		return nil, nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "single sign-on at %s failed: %w", settings.Issuer, err).
 			WithHint("sign in with a token, and see oidc in saltpeter_config")
 	}
-	if size := len(provider.Endpoint().AuthURL); size > maxProviderURL { // it is copied into every redirect
+	if size := len(provider.Endpoint().AuthURL); size > maxProviderURL { // the URL is copied into every redirect
 		return nil, nil, saltpeter.Errorf(saltpeter.CodeUnavailable,
 			"single sign-on at %s failed: authorization_endpoint has %d bytes (limit %d)",
-			set.Issuer, size, maxProviderURL)
+			settings.Issuer, size, maxProviderURL)
 	}
-	o.of, o.provider, o.client = set, provider, client
+	p.settings, p.provider, p.client = settings, provider, client
 	return provider, client, nil
 }
 
-func clientOf(set *saltpeter.OIDC) (*http.Client, error) {
+func newProviderClient(settings *saltpeter.OIDC) (*http.Client, error) {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.MaxResponseHeaderBytes = bounded.MaxHeader
-	client := &http.Client{Timeout: providerWait, Transport: bounded.Transport(transport, maxProviderAnswer)}
-	if set.CAFile == "" {
+	client := &http.Client{Timeout: providerTimeout, Transport: bounded.Transport(transport, maxProviderResponse)}
+	if settings.CAFile == "" {
 		return client, nil
 	}
-	text, err := os.ReadFile(set.CAFile)
+	caPEM, err := os.ReadFile(settings.CAFile)
 	if err != nil {
 		return nil, fmt.Errorf("read ca_file of oidc: %w", err)
 	}
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(text) {
-		return nil, fmt.Errorf("oidc: ca_file %s contains no certificate", set.CAFile)
+	if !pool.AppendCertsFromPEM(caPEM) {
+		return nil, fmt.Errorf("oidc: ca_file %s contains no certificate", settings.CAFile)
 	}
 	transport.TLSClientConfig = &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}
 	return client, nil
 }
 
-// config is what the provider knows of this client. The address to come back to is the one under which the browser came here.
-func (o *signOn) config(set *saltpeter.OIDC, p *oidc.Provider, back string) (*oauth2.Config, error) {
-	secret := os.Getenv(set.SecretEnv)
-	if set.SecretFile != "" {
-		text, err := os.ReadFile(set.SecretFile)
+// oauthConfig returns the OAuth 2.0 configuration of this client. redirectURL is the callback URL under the address
+// that the browser used to reach the cluster.
+func (p *providerCache) oauthConfig(settings *saltpeter.OIDC, provider *oidc.Provider, redirectURL string) (*oauth2.Config, error) {
+	secret := os.Getenv(settings.SecretEnv)
+	if settings.SecretFile != "" {
+		text, err := os.ReadFile(settings.SecretFile)
 		if err != nil {
 			return nil, fmt.Errorf("read client_secret_file of oidc: %w", err)
 		}
 		secret = strings.TrimSpace(string(text))
 	}
-	scopes := append([]string{oidc.ScopeOpenID, "profile", "email"}, set.Scopes...)
-	return &oauth2.Config{ClientID: set.ClientID, ClientSecret: secret, Endpoint: p.Endpoint(), RedirectURL: back, Scopes: scopes}, nil
+	scopes := append([]string{oidc.ScopeOpenID, "profile", "email"}, settings.Scopes...)
+	return &oauth2.Config{ClientID: settings.ClientID, ClientSecret: secret, Endpoint: provider.Endpoint(), RedirectURL: redirectURL, Scopes: scopes}, nil
 }
 
-// signOnHandler serves both steps.
+// signOnHandler serves both steps of single sign-on: the redirect to the provider, and the callback.
 func (s *Server) signOnHandler(origin Origin) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c := s.call(w, r, origin)
+		c := s.newCall(w, r, origin)
 		step := c.beginSignOn
 		if r.URL.Path == callbackPath {
-			step = c.endSignOn
+			step = c.finishSignOn
 		}
-		set := s.oidc(r.Context())
-		if set == nil || r.Method != http.MethodGet || r.URL.Path != signOnPath && r.URL.Path != callbackPath {
-			c.fail(saltpeter.Errorf(saltpeter.CodeNotFound, "single sign-on is not configured").WithHint("see oidc in saltpeter_config"))
+		settings := s.oidcSettings(r.Context())
+		if settings == nil || r.Method != http.MethodGet || r.URL.Path != signOnPath && r.URL.Path != callbackPath {
+			c.respondError(saltpeter.Errorf(saltpeter.CodeNotFound, "single sign-on is not configured").WithHint("see oidc in saltpeter_config"))
 			return
 		}
-		if err := step(set); err != nil {
-			s.refused.note(r.Context(), c, err)
-			c.fail(err)
+		if err := step(settings); err != nil {
+			s.rejections.record(r.Context(), c, err)
+			c.respondError(err)
 		}
 	})
 }
 
-func (c *call) beginSignOn(set *saltpeter.OIDC) error {
-	if wait := c.s.failures.Wait("addr " + neighbourhood(c.r.RemoteAddr)); wait > 0 {
-		return tooFast(wait, "too many failed sign-ins from this address")
+func (c *call) beginSignOn(settings *saltpeter.OIDC) error {
+	if wait := c.srv.authFailures.Wait("addr " + addrLimitKey(c.r.RemoteAddr)); wait > 0 {
+		return rateLimitError(wait, "too many failed sign-ins from this address")
 	}
-	next := localPath(c.r.URL.Query().Get("next"))
-	// The provider sends the browser back to url, which has to be where it began: cookies belong to a name. Once is enough, as a proxy may
-	// hide the name that the browser has asked for. One that comes by the unix socket does.
-	if at := c.baseURL(set); c.origin == OriginNetwork && !c.sharesCookies(at) && !c.r.URL.Query().Has("moved") {
-		http.Redirect(c.w, c.r, at+signOnPath+"?"+url.Values{"moved": {"1"}, "next": {next}}.Encode(), http.StatusSeeOther)
+	next := safeRedirectPath(c.r.URL.Query().Get("next"))
+	// The provider sends the browser back to the configured url. Cookies belong to a host name, so the sign-in must
+	// start there too. Redirect only once, because a proxy may hide the name that the browser requested. Don't redirect
+	// requests on the unix socket, where a proxy always hides it.
+	if base := c.baseURL(settings); c.origin == OriginNetwork && !c.sharesCookiesWith(base) && !c.r.URL.Query().Has("moved") {
+		http.Redirect(c.w, c.r, base+signOnPath+"?"+url.Values{"moved": {"1"}, "next": {next}}.Encode(), http.StatusSeeOther)
 		return nil
 	}
-	p, _, err := c.s.signOn.find(c.r.Context(), set)
+	provider, _, err := c.srv.oidcProvider.get(c.r.Context(), settings)
 	if err != nil {
 		return err
 	}
-	a := signInState{State: rand.Text(), Nonce: rand.Text(), Verifier: oauth2.GenerateVerifier(), Next: next, Back: c.baseURL(set) + callbackPath}
-	cfg, err := c.s.signOn.config(set, p, a.Back)
+	state := signInState{State: rand.Text(), Nonce: rand.Text(), Verifier: oauth2.GenerateVerifier(), Next: next, Back: c.baseURL(settings) + callbackPath}
+	cfg, err := c.srv.oidcProvider.oauthConfig(settings, provider, state.Back)
 	if err != nil {
 		return err
 	}
-	kept, err := json.Marshal(a)
+	encoded, err := json.Marshal(state)
 	if err != nil {
 		return fmt.Errorf("encode attempt: %w", err)
 	}
-	c.keepSignIn(base64.RawURLEncoding.EncodeToString(kept), int(signOnTime/time.Second))
-	http.Redirect(c.w, c.r, cfg.AuthCodeURL(a.State, oidc.Nonce(a.Nonce), oauth2.S256ChallengeOption(a.Verifier)), http.StatusSeeOther)
+	c.setSignInCookie(base64.RawURLEncoding.EncodeToString(encoded), int(signOnTimeout/time.Second))
+	http.Redirect(c.w, c.r, cfg.AuthCodeURL(state.State, oidc.Nonce(state.Nonce), oauth2.S256ChallengeOption(state.Verifier)), http.StatusSeeOther)
 	return nil
 }
 
-// baseURL is where browsers reach this cluster, and askedURL where this one has.
-func (c *call) baseURL(set *saltpeter.OIDC) string {
-	return cmp.Or(strings.TrimSuffix(set.URL, "/"), c.askedURL())
+// baseURL returns the URL at which browsers reach this cluster: the configured one, or else the one that this request
+// used.
+func (c *call) baseURL(settings *saltpeter.OIDC) string {
+	return cmp.Or(strings.TrimSuffix(settings.URL, "/"), c.requestBaseURL())
 }
 
-func (c *call) askedURL() string {
+func (c *call) requestBaseURL() string {
 	if overTLS(c.r) {
-		return "https://" + hostOf(c.r)
+		return "https://" + requestedHost(c.r)
 	}
-	return "http://" + hostOf(c.r)
+	return "http://" + requestedHost(c.r)
 }
 
-// sharesCookies reports whether a browser will send its cookies of this request to an address too. Ports don't matter to it.
-func (c *call) sharesCookies(at string) bool {
-	there, err := url.Parse(at)
-	here, bad := url.Parse(c.askedURL())
-	return err == nil && bad == nil && strings.EqualFold(there.Hostname(), here.Hostname()) && (there.Scheme == "https" || !overTLS(c.r))
+// sharesCookiesWith reports whether the browser will also send this request's cookies to otherURL. Browsers ignore the
+// port for cookies.
+func (c *call) sharesCookiesWith(otherURL string) bool {
+	other, otherErr := url.Parse(otherURL)
+	current, currentErr := url.Parse(c.requestBaseURL())
+	return otherErr == nil && currentErr == nil && strings.EqualFold(other.Hostname(), current.Hostname()) && (other.Scheme == "https" || !overTLS(c.r))
 }
 
-func (c *call) keepSignIn(value string, life int) {
-	http.SetCookie(c.w, &http.Cookie{Name: signOnCookie, Value: value, Path: signOnPath, MaxAge: life, HttpOnly: true, SameSite: http.SameSiteLaxMode, Secure: overTLS(c.r)})
+func (c *call) setSignInCookie(value string, maxAge int) {
+	http.SetCookie(c.w, &http.Cookie{Name: signOnCookie, Value: value, Path: signOnPath, MaxAge: maxAge, HttpOnly: true, SameSite: http.SameSiteLaxMode, Secure: overTLS(c.r)})
 }
 
-// localPath gives a path of this server to go to afterwards, and no other address.
-func localPath(text string) string {
+// safeRedirectPath returns text if it is a path under /ui/ on this server, and "/ui/" otherwise. This prevents open
+// redirects after sign-in.
+func safeRedirectPath(text string) string {
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != "" || u.Host != "" || !strings.HasPrefix(u.Path, "/ui/") || strings.Contains(text, `\`) {
 		return "/ui/"
@@ -226,103 +232,105 @@ func localPath(text string) string {
 	return u.String()
 }
 
-func (c *call) endSignOn(set *saltpeter.OIDC) error {
-	a, err := c.signInState()
+func (c *call) finishSignOn(settings *saltpeter.OIDC) error {
+	state, err := c.readSignInState()
 	if err != nil {
 		return err
 	}
-	c.keepSignIn("", -1)
+	c.setSignInCookie("", -1)
 	query := c.r.URL.Query()
-	if query.Get("state") != a.State || a.State == "" {
+	if query.Get("state") != state.State || state.State == "" {
 		return saltpeter.Errorf(saltpeter.CodeForbidden, "the provider's answer belongs to another sign-in attempt").WithHint("sign in again: %s", signOnPath)
 	}
-	if why := query.Get("error"); why != "" {
-		return saltpeter.Errorf(saltpeter.CodeForbidden, "the provider refused the sign-in: %s", plain.Line(cmp.Or(query.Get("error_description"), why), maxShownText))
+	if errorCode := query.Get("error"); errorCode != "" {
+		return saltpeter.Errorf(saltpeter.CodeForbidden, "the provider refused the sign-in: %s", plain.Line(cmp.Or(query.Get("error_description"), errorCode), maxShownText))
 	}
-	claims, err := c.redeem(set, &a, query.Get("code"))
+	claims, err := c.exchangeCode(settings, &state, query.Get("code"))
 	if err != nil {
-		c.s.failures.Take("addr " + neighbourhood(c.r.RemoteAddr))
+		c.srv.authFailures.Take("addr " + addrLimitKey(c.r.RemoteAddr))
 		return err
 	}
-	return c.signOnAs(set, claims, a.Next)
+	return c.startSession(settings, claims, state.Next)
 }
 
-func (c *call) signInState() (a signInState, err error) {
-	held, err := c.r.Cookie(signOnCookie)
+func (c *call) readSignInState() (state signInState, err error) {
+	cookie, err := c.r.Cookie(signOnCookie)
 	if err == nil {
 		var text []byte
-		if text, err = base64.RawURLEncoding.DecodeString(held.Value); err == nil {
-			err = json.Unmarshal(text, &a)
+		if text, err = base64.RawURLEncoding.DecodeString(cookie.Value); err == nil {
+			err = json.Unmarshal(text, &state)
 		}
 	}
 	if err != nil {
-		return a, saltpeter.Errorf(saltpeter.CodeForbidden, "no sign-in was started in this browser, or it took longer than %s", signOnTime).WithHint("sign in again: %s", signOnPath)
+		return state, saltpeter.Errorf(saltpeter.CodeForbidden, "no sign-in was started in this browser, or it took longer than %s", signOnTimeout).WithHint("sign in again: %s", signOnPath)
 	}
-	return a, nil
+	return state, nil
 }
 
-// redeem exchanges the code for what the provider says of the person.
-func (c *call) redeem(set *saltpeter.OIDC, a *signInState, code string) (map[string]any, error) {
-	p, client, err := c.s.signOn.find(c.r.Context(), set)
+// exchangeCode exchanges the authorization code for the user's verified claims.
+func (c *call) exchangeCode(settings *saltpeter.OIDC, state *signInState, code string) (map[string]any, error) {
+	provider, client, err := c.srv.oidcProvider.get(c.r.Context(), settings)
 	if err != nil {
 		return nil, err
 	}
-	cfg, err := c.s.signOn.config(set, p, a.Back)
+	cfg, err := c.srv.oidcProvider.oauthConfig(settings, provider, state.Back)
 	if err != nil {
 		return nil, err
 	}
 	ctx := oidc.ClientContext(c.r.Context(), client)
-	token, err := cfg.Exchange(ctx, code, oauth2.VerifierOption(a.Verifier))
+	token, err := cfg.Exchange(ctx, code, oauth2.VerifierOption(state.Verifier))
 	if err != nil {
 		err = bounded.Error(err)
 		return nil, saltpeter.Errorf(saltpeter.CodeForbidden, "the provider rejected the code: %w", err).WithHint("sign in again: %s", signOnPath)
 	}
-	raw, _ := token.Extra("id_token").(string)
-	id, err := p.Verifier(&oidc.Config{ClientID: set.ClientID, Now: c.s.cfg.Now}).Verify(ctx, raw)
+	rawIDToken, _ := token.Extra("id_token").(string)
+	idToken, err := provider.Verifier(&oidc.Config{ClientID: settings.ClientID, Now: c.srv.cfg.Now}).Verify(ctx, rawIDToken)
 	if err != nil {
 		err = bounded.Error(err)
 		return nil, saltpeter.Errorf(saltpeter.CodeForbidden, "the provider's answer can't be verified: %w", err)
 	}
-	if id.Nonce != a.Nonce {
+	if idToken.Nonce != state.Nonce {
 		return nil, saltpeter.Errorf(saltpeter.CodeForbidden, "the provider's answer belongs to another sign-in attempt")
 	}
 	claims := map[string]any{}
-	if err := id.Claims(&claims); err != nil {
+	if err := idToken.Claims(&claims); err != nil {
 		return nil, fmt.Errorf("read claims: %w", bounded.Error(err))
 	}
-	if claimAt(claims, set.GroupsClaim) == nil || claimAt(claims, set.NameClaim) == nil { // some providers tell them only when asked
-		if info, err := p.UserInfo(ctx, cfg.TokenSource(ctx, token)); err == nil && info.Subject == id.Subject {
-			complete(claims, set, info.Claims)
+	// Some providers return these claims only from the UserInfo endpoint.
+	if findClaim(claims, settings.GroupsClaim) == nil || findClaim(claims, settings.NameClaim) == nil {
+		if info, err := provider.UserInfo(ctx, cfg.TokenSource(ctx, token)); err == nil && info.Subject == idToken.Subject {
+			mergeClaims(claims, settings, info.Claims)
 		}
-		// Keycloak has the roles in the access token alone, unless it is told otherwise.
-		access, err := p.Verifier(&oidc.Config{SkipClientIDCheck: true, Now: c.s.cfg.Now}).Verify(ctx, token.AccessToken)
-		if err == nil && access.Subject == id.Subject {
-			complete(claims, set, access.Claims)
+		// By default, Keycloak puts the roles only in the access token.
+		accessToken, err := provider.Verifier(&oidc.Config{SkipClientIDCheck: true, Now: c.srv.cfg.Now}).Verify(ctx, token.AccessToken)
+		if err == nil && accessToken.Subject == idToken.Subject {
+			mergeClaims(claims, settings, accessToken.Claims)
 		}
 	}
 	return claims, nil
 }
 
-// complete adds what claims lack, as another answer of the provider has it.
-func complete(claims map[string]any, set *saltpeter.OIDC, read func(any) error) {
-	more := map[string]any{}
-	if read(&more) != nil {
+// mergeClaims adds the claims that decode returns to claims, without overwriting existing ones.
+func mergeClaims(claims map[string]any, settings *saltpeter.OIDC, decode func(any) error) {
+	extra := map[string]any{}
+	if decode(&extra) != nil {
 		return
 	}
-	for _, wanted := range []string{set.GroupsClaim, set.NameClaim} { // which may be a part of one that is there
-		if found := claimAt(more, wanted); found != nil && claimAt(claims, wanted) == nil {
+	// These two may be nested inside a claim that already exists, which the next loop would skip.
+	for _, wanted := range []string{settings.GroupsClaim, settings.NameClaim} {
+		if found := findClaim(extra, wanted); found != nil && findClaim(claims, wanted) == nil {
 			claims[wanted] = found
 		}
 	}
-	for key, value := range more {
+	for key, value := range extra {
 		if claims[key] == nil {
 			claims[key] = value
 		}
 	}
 }
 
-// claimAt finds a claim by its name, or by a path such as realm_access.roles. Names may hold dots too.
-func claimAt(claims map[string]any, name string) any {
+// findClaim finds a claim by its name, or by a dotted path such as realm_access.roles. A name may itself contain dots.
+func findClaim(claims map[string]any, name string) any {
 	if found := claims[name]; found != nil {
 		return found
 	}
@@ -331,7 +339,7 @@ func claimAt(claims map[string]any, name string) any {
 			continue
 		}
 		if inner, ok := claims[name[:i]].(map[string]any); ok {
-			if found := claimAt(inner, name[i+1:]); found != nil {
+			if found := findClaim(inner, name[i+1:]); found != nil {
 				return found
 			}
 		}
@@ -339,52 +347,54 @@ func claimAt(claims map[string]any, name string) any {
 	return nil
 }
 
-// signOnAs makes a token for a person, and leads the browser on.
-func (c *call) signOnAs(set *saltpeter.OIDC, claims map[string]any, next string) error {
-	name := userName(claims, set.NameClaim)
-	groups := listed(claimAt(claims, set.GroupsClaim))
-	role, jobs := grantOf(set.Roles, groups)
-	withheld := groupsWithheld(set, claims, name)
+// startSession creates a session token for the user that claims describe, and redirects the browser to next.
+func (c *call) startSession(settings *saltpeter.OIDC, claims map[string]any, next string) error {
+	name := userName(claims, settings.NameClaim)
+	groups := claimStrings(findClaim(claims, settings.GroupsClaim))
+	role, allowedGroups := roleForGroups(settings.Roles, groups)
+	withheldErr := withheldGroupsError(settings, claims, name)
 	if role == 0 {
-		return cmp.Or(withheld, noGroup(set, groups, name))
+		return cmp.Or(withheldErr, noRoleError(settings, groups, name))
 	}
-	secret, now := api.NewSecret(), c.s.cfg.Now()
-	c.by.Name, c.by.Origin = name, signOnOrigin+" "+c.r.RemoteAddr
-	if err := c.makeRoom(name); err != nil {
+	secret, now := api.NewSecret(), c.srv.cfg.Now()
+	c.actor.Name, c.actor.Origin = name, signOnOrigin+" "+c.r.RemoteAddr
+	if err := c.evictTokens(name); err != nil {
 		return err
 	}
-	t := saltpeter.Token{Name: sessionName(name, rand.Text()), Role: role, Groups: jobs, Hash: saltpeter.DigestOf([]byte(secret)), ExpiresMillis: now.Add(signOnLife).UnixMilli()}
-	if _, err := c.s.cfg.Node.PutToken(c.r.Context(), c.by, t); err != nil {
+	token := saltpeter.Token{Name: sessionName(name, rand.Text()), Role: role, Groups: allowedGroups, Hash: saltpeter.DigestOf([]byte(secret)), ExpiresMillis: now.Add(sessionLifetime).UnixMilli()}
+	if _, err := c.srv.cfg.Node.PutToken(c.r.Context(), c.actor, token); err != nil {
 		return err
 	}
-	c.replaceSession(t.Hash)
-	setCookie(c.w, c.r, secret, signOnLife)
-	most, ofMost := grantOf(set.Roles, slices.Collect(maps.Keys(set.Roles)))
-	if withheld != nil && c.s.cfg.ProblemPage != nil && saltpeter.GrantText(most, ofMost) != t.Grant() {
-		p := api.NewProblem(withheld)
-		p.Status, p.Title = http.StatusOK, "You are signed in, but only with the role "+t.Grant()
-		c.s.cfg.ProblemPage(c.w, c.r, p)
+	c.replaceSession(token.Hash)
+	setCookie(c.w, c.r, secret, sessionLifetime)
+	maxRole, maxAllowedGroups := roleForGroups(settings.Roles, slices.Collect(maps.Keys(settings.Roles)))
+	if withheldErr != nil && c.srv.cfg.ProblemPage != nil && saltpeter.GrantText(maxRole, maxAllowedGroups) != token.Grant() {
+		problem := api.NewProblem(withheldErr)
+		problem.Status, problem.Title = http.StatusOK, "You are signed in, but only with the role "+token.Grant()
+		c.srv.cfg.ProblemPage(c.w, c.r, problem)
 		return nil
 	}
 	http.Redirect(c.w, c.r, next, http.StatusSeeOther)
 	return nil
 }
 
-// groupsWithheld says that the provider left the groups out because there are too many, as Entra ID does; nil if it didn't.
-func groupsWithheld(set *saltpeter.OIDC, claims map[string]any, name string) error {
-	elsewhere, _ := claims["_claim_names"].(map[string]any)
-	has := set.GroupsClaim == "groups" && fmt.Sprint(claims["hasgroups"]) == "true"
-	if claimAt(claims, set.GroupsClaim) != nil || elsewhere[set.GroupsClaim] == nil && !has {
+// withheldGroupsError returns an error if the provider omitted the user's groups because there are too many, as Entra
+// ID does. Otherwise it returns nil.
+func withheldGroupsError(settings *saltpeter.OIDC, claims map[string]any, name string) error {
+	distributed, _ := claims["_claim_names"].(map[string]any)
+	hasGroups := settings.GroupsClaim == "groups" && fmt.Sprint(claims["hasgroups"]) == "true"
+	if findClaim(claims, settings.GroupsClaim) != nil || distributed[settings.GroupsClaim] == nil && !hasGroups {
 		return nil
 	}
 	return saltpeter.Errorf(saltpeter.CodeForbidden, "the provider sent no groups of %s: there are too many to list", name).
 		WithHint("in Entra ID, either let the token hold only the groups assigned to the application,\nor use app roles, with groups_claim: roles in saltpeter_config")
 }
 
-// noGroup says what the provider has told of a person's groups: often they only arrive under other names.
-func noGroup(set *saltpeter.OIDC, groups []string, name string) error {
+// noRoleError returns the error for a user whose groups map to no role. It lists the groups that the provider sent,
+// because they often just have unexpected names.
+func noRoleError(settings *saltpeter.OIDC, groups []string, name string) error {
 	if len(groups) == 0 {
-		return saltpeter.Errorf(saltpeter.CodeForbidden, "no group of %s may use this cluster: the provider sent nothing in the claim %s", name, set.GroupsClaim).
+		return saltpeter.Errorf(saltpeter.CodeForbidden, "no group of %s may use this cluster: the provider sent nothing in the claim %s", name, settings.GroupsClaim).
 			WithHint("let the provider add the groups to its ID tokens, or name the claim that has them: oidc: {groups_claim: …} in saltpeter_config")
 	}
 	shown := strings.Join(groups[:min(len(groups), maxShownGroups)], ", ")
@@ -395,10 +405,10 @@ func noGroup(set *saltpeter.OIDC, groups []string, name string) error {
 		WithHint("an admin maps groups to roles with oidc: {roles: …} in saltpeter_config")
 }
 
-// userName makes a name for tokens of what the provider says.
+// userName derives a name that is valid in a token from the user's claims.
 func userName(claims map[string]any, claim string) string {
 	for _, key := range []string{claim, "preferred_username", "email", "sub"} {
-		text, _ := claimAt(claims, key).(string)
+		text, _ := findClaim(claims, key).(string)
 		name := strings.Map(func(r rune) rune {
 			if saltpeter.CheckTokenName(string(r)) != nil {
 				return '_'
@@ -406,14 +416,14 @@ func userName(claims map[string]any, claim string) string {
 			return r
 		}, text)
 		if strings.Trim(name, "_") != "" {
-			return name[:min(len(name), maxNameOfUser)]
+			return name[:min(len(name), maxUserNameLen)]
 		}
 	}
 	return "somebody"
 }
 
-// listed reads a claim that is a list of texts, or one text.
-func listed(claim any) (list []string) {
+// claimStrings returns the strings in a claim that is either a list or a single string.
+func claimStrings(claim any) (list []string) {
 	switch claim := claim.(type) {
 	case string:
 		return []string{claim}
@@ -427,26 +437,28 @@ func listed(claim any) (list []string) {
 	return list
 }
 
-// grantOf gives the highest role of a person's groups, 0 for none. An operator may act on the jobs of all groups that one of them opens.
-func grantOf(roles map[string]string, groups []string) (role saltpeter.Role, jobs []string) {
-	all := false
+// roleForGroups returns the highest role that the user's groups map to, or 0 if there is none. For an operator, allowed
+// is the union of the job groups that the user's groups grant, or nil for all job groups.
+func roleForGroups(roles map[string]string, groups []string) (role saltpeter.Role, allowed []string) {
+	unrestricted := false
 	for _, group := range slices.Sorted(maps.Keys(roles)) {
-		if group != "*" && !slices.Contains(groups, group) && !slices.Contains(groups, "/"+group) { // as Keycloak writes them
+		// Keycloak prefixes group names with a slash.
+		if group != "*" && !slices.Contains(groups, group) && !slices.Contains(groups, "/"+group) {
 			continue
 		}
-		r, of, err := saltpeter.ParseGrant(roles[group])
+		groupRole, granted, err := saltpeter.ParseGrant(roles[group])
 		switch {
-		case err != nil || r < role:
+		case err != nil || groupRole < role:
 			continue
-		case r > role:
-			role, jobs, all = r, nil, false
+		case groupRole > role:
+			role, allowed, unrestricted = groupRole, nil, false
 		}
-		if all = all || len(of) == 0; all {
-			jobs = nil
+		if unrestricted = unrestricted || len(granted) == 0; unrestricted {
+			allowed = nil
 			continue
 		}
-		jobs = append(jobs, of...)
+		allowed = append(allowed, granted...)
 	}
-	slices.Sort(jobs)
-	return role, slices.Compact(jobs)
+	slices.Sort(allowed)
+	return role, slices.Compact(allowed)
 }

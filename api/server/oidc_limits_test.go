@@ -19,8 +19,9 @@ import (
 
 const discoveryPath = "/.well-known/openid-configuration"
 
-// faultyProvider serves a provider that calls fault for path, and otherwise works far enough to be asked for its keys.
-func faultyProvider(t *testing.T, path string, fault http.HandlerFunc) (issuer string) {
+// startFaultyProvider starts an OpenID provider that handles path with fault. Its other paths work just well enough
+// that the client requests its keys.
+func startFaultyProvider(t *testing.T, path string, fault http.HandlerFunc) (issuer string) {
 	t.Helper()
 	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		self := "http://" + r.Host
@@ -42,29 +43,32 @@ func faultyProvider(t *testing.T, path string, fault http.HandlerFunc) (issuer s
 	return provider.URL
 }
 
-// trySignIn begins a sign-in and returns from the provider. It returns the last page and the node's log.
+// trySignIn starts a sign-in and then calls the callback as the provider would. It returns the last page and the node's
+// log.
 func trySignIn(t *testing.T, issuer string) (page, log string) {
 	t.Helper()
 	n := apitest.New()
-	n.Configure(func(set *saltpeter.Settings) { set.OIDC = &saltpeter.OIDC{Issuer: issuer, ClientID: "saltpeter"} })
+	n.Configure(func(settings *saltpeter.Settings) {
+		settings.OIDC = &saltpeter.OIDC{Issuer: issuer, ClientID: "saltpeter"}
+	})
 	var lines bytes.Buffer
 	s, err := server.New(server.Config{Node: n, Now: time.Now, Log: slog.New(slog.NewTextHandler(&lines, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}
-	answer := httptest.NewRecorder()
-	s.Handler(server.OriginNetwork).ServeHTTP(answer, httptest.NewRequest("GET", "http://127.0.0.1/ui/oidc", nil))
-	if to, err := answer.Result().Location(); err == nil {
+	recorder := httptest.NewRecorder()
+	s.Handler(server.OriginNetwork).ServeHTTP(recorder, httptest.NewRequest("GET", "http://127.0.0.1/ui/oidc", nil))
+	if to, err := recorder.Result().Location(); err == nil {
 		state := to.Query().Get("state")
-		back := httptest.NewRequest("GET", "http://127.0.0.1/ui/oidc/callback?code=c&state="+state, nil)
-		back.AddCookie(answer.Result().Cookies()[0])
-		answer = httptest.NewRecorder()
-		s.Handler(server.OriginNetwork).ServeHTTP(answer, back)
+		callback := httptest.NewRequest("GET", "http://127.0.0.1/ui/oidc/callback?code=c&state="+state, nil)
+		callback.AddCookie(recorder.Result().Cookies()[0])
+		recorder = httptest.NewRecorder()
+		s.Handler(server.OriginNetwork).ServeHTTP(recorder, callback)
 	}
-	return answer.Body.String(), lines.String()
+	return recorder.Body.String(), lines.String()
 }
 
-func TestSignInLimitsProviderAnswers(t *testing.T) {
+func TestSignInLimitsProviderResponses(t *testing.T) {
 	sends := func(status, size int) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(status)
@@ -88,7 +92,7 @@ func TestSignInLimitsProviderAnswers(t *testing.T) {
 		"large keys":           {"/keys", sends(200, 2<<20), "too large (limit 1 MiB)"},
 		"long keys error":      {"/keys", sends(500, 1<<19), "500 Internal Server Error xxx"},
 	} {
-		page, log := trySignIn(t, faultyProvider(t, test.path, test.fault))
+		page, log := trySignIn(t, startFaultyProvider(t, test.path, test.fault))
 		for _, text := range []string{page, log} {
 			if len(text) > 1500 || !strings.Contains(text, test.want) {
 				t.Errorf("%s: %d bytes, want %q in %.600s", name, len(text), test.want, text)

@@ -23,13 +23,13 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-// accounts are those of the provider, with their groups.
-type accounts struct {
+// fakeUserStore is the provider's user storage, with extra claims for one user.
+type fakeUserStore struct {
 	*storage.Storage
-	claims map[string]any // of test-user2
+	claims map[string]any // extra claims of test-user2
 }
 
-func (a accounts) SetUserinfoFromToken(ctx context.Context, info *oidc.UserInfo, token, subject, origin string) error {
+func (a fakeUserStore) SetUserinfoFromToken(ctx context.Context, info *oidc.UserInfo, token, subject, origin string) error {
 	err := a.Storage.SetUserinfoFromToken(ctx, info, token, subject, origin)
 	if subject == "id2" {
 		for name, value := range a.claims {
@@ -39,18 +39,18 @@ func (a accounts) SetUserinfoFromToken(ctx context.Context, info *oidc.UserInfo,
 	return err
 }
 
-// provider runs an OpenID provider, and a cluster's API that people sign in to with it.
-func provider(t *testing.T) (site string, n *apitest.Node) {
+// startProvider starts an OpenID provider, and an API server that uses it for single sign-on.
+func startProvider(t *testing.T) (site string, n *apitest.Node) {
 	t.Helper()
-	return providerWith(t, map[string]any{"groups": []string{"staff", "ops"}})
+	return startProviderWithClaims(t, map[string]any{"groups": []string{"staff", "ops"}})
 }
 
-func providerWith(t *testing.T, claims map[string]any) (site string, n *apitest.Node) {
+func startProviderWithClaims(t *testing.T, claims map[string]any) (site string, n *apitest.Node) {
 	t.Helper()
 	logger := slog.Default()
-	t.Cleanup(func() { slog.SetDefault(logger) }) // which the provider replaces
-	op := httptest.NewUnstartedServer(nil)
-	issuer := "http://" + op.Listener.Addr().String()
+	t.Cleanup(func() { slog.SetDefault(logger) }) // the provider replaces the default logger
+	provider := httptest.NewUnstartedServer(nil)
+	issuer := "http://" + provider.Listener.Addr().String()
 	n = apitest.SampleNode()
 	s, err := server.New(server.Config{Node: n, Now: time.Now})
 	if err != nil {
@@ -66,19 +66,19 @@ func providerWith(t *testing.T, claims map[string]any) (site string, n *apitest.
 	web := httptest.NewServer(s.Handler(server.OriginNetwork))
 	t.Cleanup(web.Close)
 	storage.RegisterClients(storage.WebClient("saltpeter", "hush", web.URL+"/ui/oidc/callback"))
-	op.Config.Handler = exampleop.SetupServer(issuer, accounts{storage.NewStorage(storage.NewUserStore(issuer)), claims}, slog.New(slog.DiscardHandler), false)
-	op.Start()
-	t.Cleanup(op.Close)
+	provider.Config.Handler = exampleop.SetupServer(issuer, fakeUserStore{storage.NewStorage(storage.NewUserStore(issuer)), claims}, slog.New(slog.DiscardHandler), false)
+	provider.Start()
+	t.Cleanup(provider.Close)
 	t.Setenv("OIDC_TEST_SECRET", "hush")
-	n.Configure(func(set *saltpeter.Settings) {
-		set.Auth = "token"
-		set.OIDC = &saltpeter.OIDC{Issuer: issuer, ClientID: "saltpeter", SecretEnv: "OIDC_TEST_SECRET", NameClaim: "email", GroupsClaim: "groups",
+	n.Configure(func(settings *saltpeter.Settings) {
+		settings.Auth = "token"
+		settings.OIDC = &saltpeter.OIDC{Issuer: issuer, ClientID: "saltpeter", SecretEnv: "OIDC_TEST_SECRET", NameClaim: "email", GroupsClaim: "groups",
 			Roles: map[string]string{"ops": "operator", "staff": "viewer"}}
 	})
 	return web.URL, n
 }
 
-func browser(t *testing.T) *http.Client {
+func newBrowser(t *testing.T) *http.Client {
 	t.Helper()
 	jar, err := cookiejar.New(nil)
 	if err != nil {
@@ -87,53 +87,53 @@ func browser(t *testing.T) *http.Client {
 	return &http.Client{Jar: jar}
 }
 
-// signIn begins at a cluster, types name and password at the provider, and gives where that leads.
-func signIn(t *testing.T, b *http.Client, site, user string) (*http.Response, string) {
+// signIn starts single sign-on at site, submits the provider's login form, and returns the final response and its body.
+func signIn(t *testing.T, browser *http.Client, site, user string) (*http.Response, string) {
 	t.Helper()
-	resp, err := b.Get(site + "/ui/oidc?next=/ui/jobs%3Fq=db")
+	resp, err := browser.Get(site + "/ui/oidc?next=/ui/jobs%3Fq=db")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_ = bodyOf(t, resp)
+	_ = mustReadBody(t, resp)
 	form := resp.Request.URL
 	if form.Path != "/login/username" {
 		t.Fatalf("it leads to %s", form)
 	}
-	resp, err = b.PostForm(form.String(), url.Values{"username": {user}, "password": {"verysecure"}, "id": {form.Query().Get("authRequestID")}})
+	resp, err = browser.PostForm(form.String(), url.Values{"username": {user}, "password": {"verysecure"}, "id": {form.Query().Get("authRequestID")}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return resp, string(bodyOf(t, resp))
+	return resp, string(mustReadBody(t, resp))
 }
 
-func me(t *testing.T, b *http.Client, site string) (who api.Whoami, status int) {
+func whoami(t *testing.T, browser *http.Client, site string) (identity api.Whoami, status int) {
 	t.Helper()
-	resp, err := b.Get(site + "/api/v1/auth/me")
+	resp, err := browser.Get(site + "/api/v1/auth/me")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
 	if err == nil && resp.StatusCode == http.StatusOK {
-		err = json.Unmarshal(text, &who)
+		err = json.Unmarshal(text, &identity)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	return who, resp.StatusCode
+	return identity, resp.StatusCode
 }
 
-// TestSigningInByAProvider: by the code flow of a real one; what comes of it is a token that ends when it is revoked.
-func TestSigningInByAProvider(t *testing.T) {
-	site, n := provider(t)
-	b := browser(t)
-	resp, text := signIn(t, b, site, "test-user2")
+// TestSignInWithProvider runs the code flow against a real provider. The result is a token that can be revoked.
+func TestSignInWithProvider(t *testing.T) {
+	site, n := startProvider(t)
+	browser := newBrowser(t)
+	resp, text := signIn(t, browser, site, "test-user2")
 	if resp.Request.URL.String() != site+"/ui/jobs?q=db" {
 		t.Fatalf("it leads to %s: %s", resp.Request.URL, text)
 	}
-	who, _ := me(t, b, site)
-	if who.Role != "operator" || who.How != "cookie" || !strings.HasPrefix(who.Name, "test-user2@zitadel.ch-") {
-		t.Fatalf("%+v", who)
+	identity, _ := whoami(t, browser, site)
+	if identity.Role != "operator" || identity.How != "cookie" || !strings.HasPrefix(identity.Name, "test-user2@zitadel.ch-") {
+		t.Fatalf("%+v", identity)
 	}
 	v, err := n.Read(t.Context(), true)
 	if err != nil || len(v.Tokens()) != 1 {
@@ -146,43 +146,44 @@ func TestSigningInByAProvider(t *testing.T) {
 	if _, err := n.RevokeToken(t.Context(), saltpeter.Actor{Name: "admin"}, token.Hash); err != nil {
 		t.Fatal(err)
 	}
-	if _, status := me(t, b, site); status != http.StatusUnauthorized {
+	if _, status := whoami(t, browser, site); status != http.StatusUnauthorized {
 		t.Errorf("after its token was revoked the browser gets %d", status)
 	}
 }
 
-// TestSigningInByAProviderIsRefused: to who has no group here, to the answer of another browser's attempt, and to an answer that came before.
-func TestSigningInByAProviderIsRefused(t *testing.T) {
-	site, n := provider(t)
-	b := browser(t)
-	if resp, text := signIn(t, b, site, "test-user@127.0.0.1"); resp.StatusCode != http.StatusForbidden || !strings.Contains(text, "no group") {
+// Sign-in is rejected for a user without a mapped group, for a callback from another browser or attempt, and for a
+// callback with an error.
+func TestSignInWithProviderIsRejected(t *testing.T) {
+	site, n := startProvider(t)
+	browser := newBrowser(t)
+	if resp, text := signIn(t, browser, site, "test-user@127.0.0.1"); resp.StatusCode != http.StatusForbidden || !strings.Contains(text, "no group") {
 		t.Errorf("%s %s", resp.Status, text)
 	}
-	var answer string
-	b.CheckRedirect = func(r *http.Request, _ []*http.Request) error {
+	var callbackURL string
+	browser.CheckRedirect = func(r *http.Request, _ []*http.Request) error {
 		if r.URL.Path == "/ui/oidc/callback" {
-			answer = r.URL.String()
+			callbackURL = r.URL.String()
 			return http.ErrUseLastResponse
 		}
 		return nil
 	}
-	signIn(t, b, site, "test-user2")
-	for _, who := range []struct {
+	signIn(t, browser, site, "test-user2")
+	for _, test := range []struct {
 		name    string
 		browser *http.Client
 		url     string
 		status  int
 	}{
-		{"another browser", browser(t), answer, http.StatusForbidden},
-		{"another state", b, strings.Replace(answer, "state=", "state=x", 1), http.StatusForbidden},
-		{"no address of ours to come back to", b, site + "/ui/oidc/callback?error=access_denied", http.StatusForbidden},
+		{"another browser", newBrowser(t), callbackURL, http.StatusForbidden},
+		{"another state", browser, strings.Replace(callbackURL, "state=", "state=x", 1), http.StatusForbidden},
+		{"no address of ours to come back to", browser, site + "/ui/oidc/callback?error=access_denied", http.StatusForbidden},
 	} {
-		resp, err := who.browser.Get(who.url)
+		resp, err := test.browser.Get(test.url)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if text := bodyOf(t, resp); resp.StatusCode != who.status {
-			t.Errorf("%s: %s %s", who.name, resp.Status, text)
+		if text := mustReadBody(t, resp); resp.StatusCode != test.status {
+			t.Errorf("%s: %s %s", test.name, resp.Status, text)
 		}
 	}
 	if v, _ := n.Read(t.Context(), true); len(v.Tokens()) != 0 {

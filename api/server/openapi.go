@@ -12,71 +12,71 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// openapi describes what this node serves, in OpenAPI 3.1.
-func (c *call) openapi() error { return c.reply(http.StatusOK, c.s.description()) }
+// getOpenAPI responds with the OpenAPI 3.1 description of the routes that this node serves.
+func (c *call) getOpenAPI() error { return c.respond(http.StatusOK, c.srv.openAPIDocument()) }
 
-type object = map[string]any
+type jsonObject = map[string]any
 
-// description is made of the routes, and of the types of what goes in and out.
-func (s *Server) description() object {
-	k := &schemas{found: object{}}
-	paths := object{}
-	for path, methods := range resources(s.routes()) {
-		item := object{}
+// openAPIDocument builds the OpenAPI document from the routes and their request and response types.
+func (s *Server) openAPIDocument() jsonObject {
+	builder := &schemaBuilder{components: jsonObject{}}
+	paths := jsonObject{}
+	for path, methods := range groupByPath(s.routes()) {
+		item := jsonObject{}
 		for method, rt := range methods {
-			item[strings.ToLower(method)] = k.operation(method, path, rt)
+			item[strings.ToLower(method)] = builder.operation(method, path, rt)
 		}
 		if !strings.HasPrefix(path, "/") {
 			path = "/api/v1/" + path
 		}
 		paths[path] = item
 	}
-	return object{
+	return jsonObject{
 		"openapi": "3.1.0",
-		"info": object{"title": "Saltpeter", "version": "1", "license": object{"name": "see LICENSE", "url": "https://github.com/syscollective/saltpeter"},
+		"info": jsonObject{"title": "Saltpeter", "version": "1", "license": jsonObject{"name": "see LICENSE", "url": "https://github.com/syscollective/saltpeter"},
 			"description": "Every node serves the same API. Keys may be added to answers at any time; none is renamed or removed."},
-		"servers":  []object{{"url": "/"}},
-		"security": []object{{"token": []string{}}},
+		"servers":  []jsonObject{{"url": "/"}},
+		"security": []jsonObject{{"token": []string{}}},
 		"paths":    paths,
-		"components": object{
-			"securitySchemes": object{"token": object{"type": "http", "scheme": "bearer", "description": "made by: spctl token create"}},
-			"schemas":         k.found,
+		"components": jsonObject{
+			"securitySchemes": jsonObject{"token": jsonObject{"type": "http", "scheme": "bearer", "description": "made by: spctl token create"}},
+			"schemas":         builder.components,
 		},
 	}
 }
 
-var inBraces = regexp.MustCompile(`{(\w+)}`)
+var pathParamPattern = regexp.MustCompile(`{(\w+)}`)
 
-func (k *schemas) operation(method, path string, rt route) object {
-	op := object{"summary": rt.does, "operationId": operationID(method, path), "responses": k.responses(method, path, rt)}
-	if rt.access == needNothing {
-		op["security"] = []object{}
+func (b *schemaBuilder) operation(method, path string, rt route) jsonObject {
+	op := jsonObject{"summary": rt.summary, "operationId": operationID(method, path), "responses": b.responses(method, path, rt)}
+	if rt.need == needNone {
+		op["security"] = []jsonObject{}
 	} else {
-		op["description"] = "Requires the role " + rights[rt.access].role.String() + "."
+		op["description"] = "Requires the role " + permissions[rt.need].minRole.String() + "."
 	}
-	params := []object{}
-	for _, m := range inBraces.FindAllStringSubmatch(path, -1) {
-		params = append(params, object{"name": m[1], "in": "path", "required": true, "schema": object{"type": "string"}})
+	params := []jsonObject{}
+	for _, match := range pathParamPattern.FindAllStringSubmatch(path, -1) {
+		params = append(params, jsonObject{"name": match[1], "in": "path", "required": true, "schema": jsonObject{"type": "string"}})
 	}
-	for _, name := range append(slices.Clone(common), rt.params...) {
-		p := parameters[name]
-		schema := k.of(reflect.TypeOf(p.kind))
+	for _, name := range append(slices.Clone(commonParams), rt.params...) {
+		param := paramDocs[name]
+		schema := b.schemaFor(reflect.TypeOf(param.zeroValue))
 		if name == "until" || name == "after" {
-			schema = object{"type": "string", "format": "date-time"}
+			schema = jsonObject{"type": "string", "format": "date-time"}
 		}
-		params = append(params, object{"name": name, "in": "query", "description": p.text, "schema": schema})
+		params = append(params, jsonObject{"name": name, "in": "query", "description": param.description, "schema": schema})
 	}
 	if path == "jobs/{job}/runs" && method == http.MethodPost {
-		params = append(params, object{"name": "Idempotency-Key", "in": "header", "schema": object{"type": "string"},
+		params = append(params, jsonObject{"name": "Idempotency-Key", "in": "header", "schema": jsonObject{"type": "string"},
 			"description": "repeating a key within 24 hours returns the same run"})
 	}
 	op["parameters"] = params
-	if rt.takes != nil {
-		content := k.content(rt.takes)
-		if example := json.RawMessage(rt.like); json.Valid(example) {
-			content["application/json"].(object)["example"] = example
+	if rt.requestType != nil {
+		content := b.content(rt.requestType)
+		if example := json.RawMessage(rt.example); json.Valid(example) {
+			content["application/json"].(jsonObject)["example"] = example
 		}
-		op["requestBody"] = object{"content": content}
+		op["requestBody"] = jsonObject{"content": content}
 	}
 	return op
 }
@@ -84,128 +84,130 @@ func (k *schemas) operation(method, path string, rt route) object {
 func operationID(method, path string) string {
 	words := regexp.MustCompile(`[^a-zA-Z0-9]+`).Split(strings.ToLower(method)+" "+path, -1)
 	id := words[0]
-	for _, w := range words[1:] {
-		if w != "" {
-			id += strings.ToUpper(w[:1]) + w[1:]
+	for _, word := range words[1:] {
+		if word != "" {
+			id += strings.ToUpper(word[:1]) + word[1:]
 		}
 	}
 	return id
 }
 
-// statuses are the answers to success that are not 200.
-var statuses = map[string]string{
+// successStatuses holds the success status of each route that does not respond with 200.
+var successStatuses = map[string]string{
 	"POST jobs/{job}/runs": "201", "POST exec": "201", "POST tokens": "201", "POST runs/{run}/kill": "202", "POST runs/{run}/machines/{machine}/kill": "202",
 }
 
-func (k *schemas) responses(method, path string, rt route) object {
+func (b *schemaBuilder) responses(method, path string, rt route) jsonObject {
 	status := "200"
-	if other := statuses[method+" "+path]; other != "" {
+	if other := successStatuses[method+" "+path]; other != "" {
 		status = other
 	}
-	out := object{
-		status:    object{"description": "done", "content": k.content(rt.gives)},
-		"default": object{"description": "an error", "content": object{"application/problem+json": object{"schema": k.of(reflect.TypeFor[api.Problem]())}}},
+	out := jsonObject{
+		status:    jsonObject{"description": "done", "content": b.content(rt.responseType)},
+		"default": jsonObject{"description": "an error", "content": jsonObject{"application/problem+json": jsonObject{"schema": b.schemaFor(reflect.TypeFor[api.Problem]())}}},
 	}
 	if path == "search" {
-		out[status].(object)["content"].(object)[string(anyEvents)] = object{}
+		out[status].(jsonObject)["content"].(jsonObject)[string(mediaEvents)] = jsonObject{}
 	}
 	if strings.HasSuffix(path, "/output") {
-		out[status] = object{"description": "done", "content": object{"application/json": object{"schema": k.of(reflect.TypeOf(rt.gives))},
-			string(anyBytes): object{}, string(anyEvents): object{}}}
+		out[status] = jsonObject{"description": "done", "content": jsonObject{"application/json": jsonObject{"schema": b.schemaFor(reflect.TypeOf(rt.responseType))},
+			string(mediaBytes): jsonObject{}, string(mediaEvents): jsonObject{}}}
 	}
 	return out
 }
 
-func (k *schemas) content(v any) object {
-	if kind, ok := v.(media); ok {
-		return object{string(kind): object{}}
+func (b *schemaBuilder) content(v any) jsonObject {
+	if mediaType, ok := v.(mediaType); ok {
+		return jsonObject{string(mediaType): jsonObject{}}
 	}
-	return object{"application/json": object{"schema": k.of(reflect.TypeOf(v))}}
+	return jsonObject{"application/json": jsonObject{"schema": b.schemaFor(reflect.TypeOf(v))}}
 }
 
-// schemas makes JSON schemas of Go types, as encoding/json writes them.
-type schemas struct{ found object }
+// schemaBuilder builds JSON schemas for Go types, matching how encoding/json encodes them.
+type schemaBuilder struct{ components jsonObject }
 
-// words are the values of keys that have a fixed set of them, by type and key.
-var words = map[string][]string{
-	"Run.state": api.RunWords(), "Machine.state": api.MachineWords(), "Window.scope": {"all", "group", "job", "machine"}, "Skip.reason": skipWords(),
+// enumValues holds the allowed values of enumerated fields, indexed by "Type.json_key".
+var enumValues = map[string][]string{
+	"Run.state": api.RunWords(), "Machine.state": api.MachineWords(), "Window.scope": {"all", "group", "job", "machine"}, "Skip.reason": skipReasonNames(),
 	"Action.kind": api.ActionKinds(),
 	"Run.cause":   api.CauseWords(), "Token.role": {"viewer", "operator", "admin"}, "OutputPiece.encoding": {"utf-8", "base64"},
 }
 
-func (k *schemas) of(t reflect.Type) object {
+func (b *schemaBuilder) schemaFor(t reflect.Type) jsonObject {
 	switch t {
 	case reflect.TypeFor[api.Time]():
-		return object{"type": []string{"string", "null"}, "format": "date-time"}
+		return jsonObject{"type": []string{"string", "null"}, "format": "date-time"}
 	case reflect.TypeFor[time.Time]():
-		return object{"type": "string", "format": "date-time"}
+		return jsonObject{"type": "string", "format": "date-time"}
 	case reflect.TypeFor[api.Duration]():
-		return object{"type": []string{"string", "number"}, "description": `seconds, or text such as "2h"`}
+		return jsonObject{"type": []string{"string", "number"}, "description": `seconds, or text such as "2h"`}
 	case reflect.TypeFor[json.RawMessage]():
-		return object{}
+		return jsonObject{}
 	}
-	if text := reflect.TypeFor[interface{ MarshalText() ([]byte, error) }](); t.Implements(text) {
-		return object{"type": "string"}
+	if textMarshaler := reflect.TypeFor[interface{ MarshalText() ([]byte, error) }](); t.Implements(textMarshaler) {
+		return jsonObject{"type": "string"}
 	}
 	switch t.Kind() {
 	case reflect.Pointer:
-		return object{"anyOf": []object{k.of(t.Elem()), {"type": "null"}}}
+		return jsonObject{"anyOf": []jsonObject{b.schemaFor(t.Elem()), {"type": "null"}}}
 	case reflect.Slice, reflect.Array:
-		return object{"type": "array", "items": k.of(t.Elem())}
+		return jsonObject{"type": "array", "items": b.schemaFor(t.Elem())}
 	case reflect.Map:
-		return object{"type": "object", "additionalProperties": k.of(t.Elem())}
+		return jsonObject{"type": "object", "additionalProperties": b.schemaFor(t.Elem())}
 	case reflect.Struct:
-		return k.ofStruct(t)
+		return b.structRef(t)
 	case reflect.String:
-		return object{"type": "string"}
+		return jsonObject{"type": "string"}
 	case reflect.Bool:
-		return object{"type": "boolean"}
+		return jsonObject{"type": "boolean"}
 	case reflect.Float32, reflect.Float64:
-		return object{"type": "number"}
+		return jsonObject{"type": "number"}
 	case reflect.Interface:
-		return object{}
+		return jsonObject{}
 	default:
-		return object{"type": "integer"}
+		return jsonObject{"type": "integer"}
 	}
 }
 
-var unnamed = regexp.MustCompile(`[^a-zA-Z0-9.]+`)
+var invalidNameChars = regexp.MustCompile(`[^a-zA-Z0-9.]+`)
 
-// ofStruct refers to a type's schema, which it makes when it is first met.
-func (k *schemas) ofStruct(t reflect.Type) object {
+// structRef returns a reference to the schema of a struct type. It builds the schema on first use.
+func (b *schemaBuilder) structRef(t reflect.Type) jsonObject {
 	name := t.Name()
 	if inner, ok := strings.CutPrefix(name, "Page["); ok {
 		name = "PageOf" + inner[strings.LastIndexByte(inner, '.')+1:]
 	} else if !strings.HasPrefix(t.PkgPath(), reflect.TypeFor[api.Run]().PkgPath()) {
-		name = t.String() // of another package
+		name = t.String() // qualify types from other packages
 	}
-	switch { // as generated clients know them
+	// Keep the schema names that generated clients already use.
+	switch {
 	case t == reflect.TypeFor[api.Impact]():
 		name = "Cover"
 	case strings.HasSuffix(name, "Body"):
 		name = strings.ToLower(name[:1]) + name[1:]
 	}
-	name = strings.Trim(unnamed.ReplaceAllString(name, "."), ".")
-	ref := object{"$ref": "#/components/schemas/" + name}
-	if _, known := k.found[name]; known {
+	name = strings.Trim(invalidNameChars.ReplaceAllString(name, "."), ".")
+	ref := jsonObject{"$ref": "#/components/schemas/" + name}
+	if _, known := b.components[name]; known {
 		return ref
 	}
-	k.found[name] = nil // for types that hold themselves
-	properties, required := object{}, []string{}
-	for _, f := range reflect.VisibleFields(t) {
-		key, options, _ := strings.Cut(f.Tag.Get("json"), ",")
-		if f.Anonymous || !f.IsExported() || key == "-" {
+	b.components[name] = nil // placeholder that stops the recursion for recursive types
+	properties, required := jsonObject{}, []string{}
+	for _, field := range reflect.VisibleFields(t) {
+		key, options, _ := strings.Cut(field.Tag.Get("json"), ",")
+		if field.Anonymous || !field.IsExported() || key == "-" {
 			continue
 		}
 		if key == "" {
-			key = f.Name
+			key = field.Name
 		}
-		if f.Type == reflect.TypeFor[*uint64]() && options != "" { // left out, it is never null
-			f.Type = f.Type.Elem()
+		// A nil pointer is omitted, so the value is never null.
+		if field.Type == reflect.TypeFor[*uint64]() && options != "" {
+			field.Type = field.Type.Elem()
 		}
-		schema := k.of(f.Type)
-		if set := words[name+"."+key]; set != nil {
-			schema["enum"] = set
+		schema := b.schemaFor(field.Type)
+		if values := enumValues[name+"."+key]; values != nil {
+			schema["enum"] = values
 		}
 		properties[key] = schema
 		if !strings.Contains(options, "omit") {
@@ -213,9 +215,9 @@ func (k *schemas) ofStruct(t reflect.Type) object {
 		}
 	}
 	if t.Implements(reflect.TypeFor[json.Marshaler]()) {
-		required = []string{} // it writes what belongs to the case
+		required = []string{} // a custom marshaler writes only the keys that apply
 	}
 	slices.Sort(required)
-	k.found[name] = object{"type": "object", "properties": properties, "required": required}
+	b.components[name] = jsonObject{"type": "object", "properties": properties, "required": required}
 	return ref
 }

@@ -17,35 +17,35 @@ import (
 
 // Sizes of output, in bytes.
 const (
-	outputChunk   = 64 << 10 // read and written at a time
-	outputJSON    = 64 << 10 // default of a piece in JSON
-	maxOutputJSON = 1 << 20
+	outputChunkSize       = 64 << 10 // read and written at a time
+	defaultJSONOutputSize = 64 << 10 // default limit of a JSON response
+	maxJSONOutputSize     = 1 << 20
 )
 
-// streamWrite is how long a client may take to read one chunk of a stream.
-const streamWrite = 30 * time.Second
+// streamWriteTimeout is how long a client may take to read one chunk of a stream.
+const streamWriteTimeout = 30 * time.Second
 
-// getOutput gives the output of one machine: its exact bytes (format=raw, and always with follow), a piece of it in JSON, or
-// pieces as server-sent events until it is final (format=sse).
+// getOutput responds with one machine's output. By default it sends one chunk as JSON. With format=raw or follow, it
+// sends the exact bytes. With format=sse, it sends chunks as server-sent events until the output is final.
 func (c *call) getOutput() error {
-	format := c.word("format", "json", "raw", "sse")
-	follow := c.flag("follow")
-	if _, given := c.params["format"]; follow && given && format == "json" {
-		c.refuse(badParam("format", format, "raw or sse, which follow needs"))
+	format := c.enumParam("format", "json", "raw", "sse")
+	follow := c.boolParam("follow")
+	if _, present := c.params["format"]; follow && present && format == "json" {
+		c.rejectParam(invalidParamError("format", format, "raw or sse, which follow needs"))
 	}
-	limit := c.number("limit", -1, 1, 1<<62)
+	limit := c.intParam("limit", -1, 1, 1<<62)
 	if limit >= 0 && format == "sse" {
-		c.refuse(badParam("limit", c.params["limit"], "allowed with format=sse"))
+		c.rejectParam(invalidParamError("limit", c.params["limit"], "allowed with format=sse"))
 	}
-	v, err := c.view()
+	view, err := c.readView()
 	if err != nil {
 		return err
 	}
-	r, t, err := c.target(v)
+	run, target, err := c.targetFromPath(view)
 	if err != nil {
 		return err
 	}
-	out, err := c.s.cfg.Node.Output(c.r.Context(), t.Ref)
+	out, err := c.srv.cfg.Node.Output(c.r.Context(), target.Ref)
 	if err != nil {
 		return err
 	}
@@ -53,87 +53,88 @@ func (c *call) getOutput() error {
 	if err != nil {
 		return err
 	}
-	if r.OutputDropped {
+	if run.OutputDropped {
 		c.w.Header().Set("X-Saltpeter-Output-Dropped", "true")
 	}
 	switch {
 	case format == "sse":
-		return c.outputEvents(r, &t, out, offset)
+		return c.sendOutputEvents(run, &target, out, offset)
 	case follow:
 		return c.followOutput(out, offset, limit)
 	case format == "raw":
-		return c.rawOutput(out, offset, limit)
+		return c.sendRawOutput(out, offset, limit)
 	default:
-		return c.jsonOutput(r, &t, out, offset, limit)
+		return c.sendJSONOutput(run, &target, out, offset, limit)
 	}
 }
 
-func (c *call) jsonOutput(r *saltpeter.Run, t *saltpeter.Target, out summary.Output, offset, limit int64) error {
+func (c *call) sendJSONOutput(run *saltpeter.Run, target *saltpeter.Target, out summary.Output, offset, limit int64) error {
 	if limit < 0 {
-		limit = outputJSON
+		limit = defaultJSONOutputSize
 	}
-	return c.tell(pieceOf(r, t, out, offset, min(limit, maxOutputJSON)))
+	return c.respondOK(readOutputChunk(run, target, out, offset, min(limit, maxJSONOutputSize)))
 }
 
-// pieceOf reads up to limit bytes from offset on.
-func pieceOf(r *saltpeter.Run, t *saltpeter.Target, out summary.Output, offset, limit int64) (api.OutputPiece, error) {
+// readOutputChunk reads up to limit bytes of output, starting at offset.
+func readOutputChunk(run *saltpeter.Run, target *saltpeter.Target, out summary.Output, offset, limit int64) (api.OutputPiece, error) {
 	final, size := out.Final(), out.Size()
-	p := make([]byte, max(min(limit, size-offset), 0))
-	n, err := out.ReadAt(p, offset)
+	data := make([]byte, max(min(limit, size-offset), 0))
+	n, err := out.ReadAt(data, offset)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return api.OutputPiece{}, fmt.Errorf("read output: %w", err)
 	}
-	p = p[:n]
-	piece := api.OutputPiece{
-		Run: r.ID, Machine: t.Machine, Offset: offset, Next: offset + int64(n), Size: size, Final: final,
-		LeftOut: t.LeftOut, Dropped: r.OutputDropped, Gaps: append([]saltpeter.Gap{}, out.Gaps()...), Encoding: "utf-8", Data: string(p),
+	data = data[:n]
+	chunk := api.OutputPiece{
+		Run: run.ID, Machine: target.Machine, Offset: offset, Next: offset + int64(n), Size: size, Final: final,
+		LeftOut: target.LeftOut, Dropped: run.OutputDropped, Gaps: append([]saltpeter.Gap{}, out.Gaps()...), Encoding: "utf-8", Data: string(data),
 	}
-	if !utf8.Valid(p) {
-		piece.Encoding, piece.Data = "base64", base64.StdEncoding.EncodeToString(p)
+	if !utf8.Valid(data) {
+		chunk.Encoding, chunk.Data = "base64", base64.StdEncoding.EncodeToString(data)
 	}
-	return piece, nil
+	return chunk, nil
 }
 
-// outputEvents sends pieces as events "output", whose ids are offsets, and an event "end" when the output is final. A client
-// that was cut off goes on from Last-Event-ID, on this node or another.
-func (c *call) outputEvents(r *saltpeter.Run, t *saltpeter.Target, out summary.Output, offset int64) error {
+// sendOutputEvents sends each chunk as an "output" event whose ID is the next offset, and an "end" event when the
+// output is final. A disconnected client can resume from Last-Event-ID on any node.
+func (c *call) sendOutputEvents(run *saltpeter.Run, target *saltpeter.Target, out summary.Output, offset int64) error {
 	if last := c.r.Header.Get("Last-Event-ID"); last != "" {
 		var err error
 		if offset, err = strconv.ParseInt(last, 10, 64); err != nil || offset < 0 {
-			return badParam("header Last-Event-ID", last, "an offset, like the ids in this stream")
+			return invalidParamError("header Last-Event-ID", last, "an offset, like the ids in this stream")
 		}
 	}
-	release, err := c.stream()
+	release, err := c.beginStream()
 	if err != nil {
 		return err
 	}
 	defer release()
-	s := startEvents(c)
+	events := startEventStream(c)
 	for c.r.Method != http.MethodHead {
 		more, final := out.More(), out.Final()
-		piece, err := pieceOf(r, t, out, offset, outputChunk)
+		chunk, err := readOutputChunk(run, target, out, offset, outputChunkSize)
 		if err != nil {
-			c.s.cfg.Log.Error("read output", "request", c.by.Request, "err", err)
+			c.srv.cfg.Log.Error("read output", "request", c.actor.Request, "err", err)
 			return nil
 		}
-		offset = piece.Next
+		offset = chunk.Next
 		id := strconv.FormatInt(offset, 10)
-		if piece.Data != "" {
-			s.put("output", id, piece)
+		if chunk.Data != "" {
+			events.queueEvent("output", id, chunk)
 		}
-		ended := final && piece.Data == ""
+		ended := final && chunk.Data == ""
 		if ended {
-			s.put("end", id, piece)
+			events.queueEvent("end", id, chunk)
 		}
-		if !s.flush() || ended || piece.Data == "" && !s.pause(more) {
+		if !events.flush() || ended || chunk.Data == "" && !events.waitForMore(more) {
 			return nil
 		}
 	}
 	return nil
 }
 
-// rawOutput gives what is stored by now. Its length is announced, so that a client sees when it is cut off.
-func (c *call) rawOutput(out summary.Output, offset, limit int64) error {
+// sendRawOutput sends the output that is stored so far. It sets Content-Length, so that the client can detect
+// truncation.
+func (c *call) sendRawOutput(out summary.Output, offset, limit int64) error {
 	final, size := out.Final(), out.Size()
 	length := max(size-offset, 0)
 	if limit >= 0 {
@@ -147,24 +148,24 @@ func (c *call) rawOutput(out summary.Output, offset, limit int64) error {
 	if c.r.Method == http.MethodHead {
 		return nil
 	}
-	c.copyOutput(out, offset, length, make([]byte, min(length, outputChunk)))
+	c.copyOutput(out, offset, length, make([]byte, min(length, outputChunkSize)))
 	return nil
 }
 
-// copyOutput sends up to length bytes, as many as are stored, and gives the offset that it came to. An error can't be told any
-// more once bytes are on their way: the answer stays shorter than announced.
+// copyOutput sends up to length bytes of stored output. It returns the offset that it reached, and false if reading or
+// writing failed. An error can't be reported once the body has started, so the response is just shorter than announced.
 func (c *call) copyOutput(out summary.Output, offset, length int64, buf []byte) (int64, bool) {
 	rc := http.NewResponseController(c.w)
 	for length > 0 {
 		n, err := out.ReadAt(buf[:min(length, int64(len(buf)))], offset)
 		if n > 0 {
-			if !c.send(rc, buf[:n]) {
+			if !c.writeChunk(rc, buf[:n]) {
 				return offset, false
 			}
 			offset, length = offset+int64(n), length-int64(n)
 		}
 		if err != nil && !errors.Is(err, io.EOF) {
-			c.s.cfg.Log.Error("read output", "request", c.by.Request, "err", err)
+			c.srv.cfg.Log.Error("read output", "request", c.actor.Request, "err", err)
 			return offset, false
 		}
 		if n == 0 {
@@ -174,22 +175,22 @@ func (c *call) copyOutput(out summary.Output, offset, length int64, buf []byte) 
 	return offset, true
 }
 
-// send writes one chunk of a stream, with time of its own.
-func (c *call) send(rc *http.ResponseController, p []byte) bool {
-	err := ignoreUnsupported(rc.SetWriteDeadline(time.Now().Add(streamWrite)))
+// writeChunk writes one chunk of a stream with a new write deadline, and reports whether the write succeeded.
+func (c *call) writeChunk(rc *http.ResponseController, p []byte) bool {
+	err := ignoreUnsupported(rc.SetWriteDeadline(time.Now().Add(streamWriteTimeout)))
 	if err == nil {
 		_, err = c.w.Write(p)
 	}
 	if err != nil {
-		c.s.cfg.Log.Debug("client is gone", "request", c.by.Request, "err", err)
+		c.srv.cfg.Log.Debug("client is gone", "request", c.actor.Request, "err", err)
 	}
 	return err == nil
 }
 
-// followOutput sends output until the machine has its outcome. The trailer X-Saltpeter-Output-Final says "true" when
-// that is why it ended: without it a client goes on from its offset, on this node or another.
+// followOutput streams output until the machine has a result. In that case, the X-Saltpeter-Output-Final trailer is
+// "true". Otherwise the client should resume from its offset, on any node.
 func (c *call) followOutput(out summary.Output, offset, limit int64) error {
-	release, err := c.stream()
+	release, err := c.beginStream()
 	if err != nil {
 		return err
 	}
@@ -197,7 +198,7 @@ func (c *call) followOutput(out summary.Output, offset, limit int64) error {
 	h := c.w.Header()
 	h.Set("Content-Type", "application/octet-stream")
 	h.Set("Trailer", "X-Saltpeter-Output-Final")
-	h.Set("X-Accel-Buffering", "no") // proxies in front must not hold it back
+	h.Set("X-Accel-Buffering", "no") // disable buffering in reverse proxies
 	c.w.WriteHeader(http.StatusOK)
 	if c.r.Method == http.MethodHead {
 		return nil
@@ -206,16 +207,17 @@ func (c *call) followOutput(out summary.Output, offset, limit int64) error {
 	if limit >= 0 && limit < end-offset {
 		end = offset + limit
 	}
-	h.Set("X-Saltpeter-Output-Final", strconv.FormatBool(c.pump(out, offset, end)))
-	c.lastWrite()
+	h.Set("X-Saltpeter-Output-Final", strconv.FormatBool(c.streamOutput(out, offset, end)))
+	c.resetWriteDeadline()
 	return nil
 }
 
-// pump sends output up to end as it comes, and reports whether it is final and there is no more than was sent.
-func (c *call) pump(out summary.Output, offset, end int64) bool {
-	rc, buf := http.NewResponseController(c.w), make([]byte, outputChunk)
+// streamOutput sends output as it arrives, up to the offset end. It reports whether the output is final and all of it
+// was sent.
+func (c *call) streamOutput(out summary.Output, offset, end int64) bool {
+	rc, buf := http.NewResponseController(c.w), make([]byte, outputChunkSize)
 	for {
-		// Both are asked for before reading: what comes in between is then seen in the next round.
+		// Call More and Final before reading, so that the next iteration sees any output that arrives in between.
 		more, final := out.More(), out.Final()
 		var ok bool
 		if offset, ok = c.copyOutput(out, offset, end-offset, buf); !ok {
@@ -234,7 +236,7 @@ func (c *call) pump(out summary.Output, offset, end int64) bool {
 		case <-c.stopping():
 			return false
 		}
-		if c.ended() {
+		if c.tokenInvalidated() {
 			return false
 		}
 	}

@@ -8,30 +8,30 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// FuzzCursor: any text is either a cursor that encodes to itself, or refused with CodeInvalid.
+// FuzzCursor checks that any text is either a cursor that survives a round trip, or is rejected with CodeInvalid.
 func FuzzCursor(f *testing.F) {
 	f.Add("")
 	f.Add(encodeCursor(cursorJobs, "backup/☃"))
-	f.Add(numberCursor(cursorRuns, 1<<64-1))
+	f.Add(encodeNumericCursor(cursorRuns, 1<<64-1))
 	f.Add("cjAx")
 	f.Add("====")
 	f.Fuzz(func(t *testing.T, text string) {
-		for _, list := range []byte{cursorJobs, cursorRuns, cursorMachines, cursorSkips, cursorConfig} {
-			key, err := decodeCursor(list, text)
+		for _, kind := range []byte{cursorJobs, cursorRuns, cursorMachines, cursorSkips, cursorConfig} {
+			key, err := decodeCursor(kind, text)
 			if err != nil && saltpeter.CodeOf(err) != saltpeter.CodeInvalid {
-				t.Fatalf("decodeCursor(%c, %q) = %v", list, text, err)
+				t.Fatalf("decodeCursor(%c, %q) = %v", kind, text, err)
 			}
-			if again, err2 := decodeCursor(list, encodeCursor(list, key)); err == nil && key != "" && (err2 != nil || again != key) {
+			if again, err2 := decodeCursor(kind, encodeCursor(kind, key)); err == nil && key != "" && (err2 != nil || again != key) {
 				t.Fatalf("key %q of %q came back as %q, %v", key, text, again, err2)
 			}
-			if n, err := decodeNumber(list, text, 63); err == nil && text != "" && n == 0 {
-				t.Fatalf("decodeNumber(%c, %q) gave 0", list, text)
+			if n, err := decodeNumericCursor(kind, text, 63); err == nil && text != "" && n == 0 {
+				t.Fatalf("decodeNumber(%c, %q) gave 0", kind, text)
 			}
 		}
 	})
 }
 
-// FuzzBody: a body never panics, and what is refused has a reason with its place.
+// FuzzBody checks that decoding a body never panics, and that every rejection has CodeInvalid and a message.
 func FuzzBody(f *testing.F) {
 	for _, seed := range []string{`{"note":"x","machines":["a"],"for":"2h"}`, `{"for":1e400}`, `{"for":-1}`, `null`, `[1]`, `{"until":"2026-01-01T00:00:00Z"}`, `{`, "{\n\"a\":}"} {
 		f.Add([]byte(seed))

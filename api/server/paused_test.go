@@ -16,7 +16,7 @@ func TestStatusIgnoresPauseOfRemovedJob(t *testing.T) {
 	for _, job := range []string{"kept", "removed"} {
 		n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: job, Pause: true, FromMillis: 1})
 	}
-	resp := ask(newServer(t, n).Handler(server.OriginSocket), "GET", "/api/v1/status", "")
+	resp := doRequest(newServer(t, n).Handler(server.OriginSocket), "GET", "/api/v1/status", "")
 	var status api.Status
 	if err := json.NewDecoder(resp.Body).Decode(&status); err != nil || status.Jobs.Paused != 1 {
 		t.Errorf("got %+v, %v; want one paused job", status.Jobs, err)

@@ -9,27 +9,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// peerOf asks the kernel which user opened the other end of a unix socket, and which groups it was in.
+// peerOf returns the user and groups of the process that opened the other end of a unix socket.
 func peerOf(conn syscall.Conn) (p peer, ok bool) {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return peer{}, false
 	}
 	var cred *unix.Ucred
-	var failed error
+	var sockoptErr error
 	err = raw.Control(func(fd uintptr) {
-		if cred, failed = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); failed == nil {
-			p.groups, failed = peerGroups(fd)
+		if cred, sockoptErr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); sockoptErr == nil {
+			p.groups, sockoptErr = peerGroups(fd)
 		}
 	})
-	if err != nil || failed != nil {
+	if err != nil || sockoptErr != nil {
 		return peer{}, false
 	}
 	p.uid, p.groups = cred.Uid, append(p.groups, cred.Gid)
 	return p, true
 }
 
-// peerGroups gives the supplementary groups of the peer. A kernel before 4.13 doesn't tell them: then there are none.
+// peerGroups returns the peer's supplementary groups. Kernels before 4.13 don't report them, so the list is empty
+// there.
 func peerGroups(fd uintptr) ([]uint32, error) {
 	buf := make([]byte, 64*4)
 	for {

@@ -4,5 +4,5 @@ package server
 
 import "syscall"
 
-// peerOf is known on Linux only, where nodes run; spctl builds elsewhere too.
+// peerOf always fails on this system. Nodes run only on Linux, but spctl must build elsewhere too.
 func peerOf(syscall.Conn) (p peer, ok bool) { return peer{}, false }

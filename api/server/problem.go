@@ -15,80 +15,82 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// repeatable reports whether the request may be sent again without harm, though it may have been carried out already.
-func (c *call) repeatable() bool {
+// isIdempotent reports whether the request is safe to send again, even if it has already been carried out.
+func (c *call) isIdempotent() bool {
 	if c.r.Method != http.MethodPost || c.r.Header.Get("Idempotency-Key") != "" {
 		return true
 	}
-	return c.access == NeedRead || c.access == NeedDiagnose || c.access == needMatch
+	return c.need == NeedRead || c.need == NeedDiagnose || c.need == needMatch
 }
 
-// fail answers with an error. Headers that only make sense with a body of the right kind are replaced.
-func (c *call) fail(err error) {
+// respondError sends err as a problem response. It replaces the headers that described the successful response.
+func (c *call) respondError(err error) {
 	if c.r.Context().Err() != nil && errors.Is(err, context.Canceled) {
-		return // nobody is listening any more
+		return // the client has disconnected
 	}
-	p := api.NewProblem(err)
+	problem := api.NewProblem(err)
 	var wait time.Duration
-	if e, ok := errors.AsType[*httpError](err); ok {
-		p.Status, wait = cmp.Or(e.status, p.Status), e.wait
+	if httpErr, ok := errors.AsType[*httpError](err); ok {
+		problem.Status, wait = cmp.Or(httpErr.status, problem.Status), httpErr.retryAfter
 	}
-	if p.Code == saltpeter.CodeTimeout && !c.repeatable() {
-		p.Retryable, p.Hint = false, cmp.Or(p.Hint, api.LookFirst)
+	if problem.Code == saltpeter.CodeTimeout && !c.isIdempotent() {
+		problem.Retryable, problem.Hint = false, cmp.Or(problem.Hint, api.LookFirst)
 	}
-	p.Instance, p.RequestID = c.r.URL.EscapedPath(), c.by.Request
-	if p.Code == saltpeter.CodeInternal {
-		c.logFailure(err)
+	problem.Instance, problem.RequestID = c.r.URL.EscapedPath(), c.actor.Request
+	if problem.Code == saltpeter.CodeInternal {
+		c.logInternalError(err)
 	}
 	h := c.w.Header()
 	h.Del("Etag")
-	if p.Retryable {
+	if problem.Retryable {
 		h.Set("Retry-After", strconv.Itoa(1+int(wait/time.Second)))
 	}
-	// What asks for the callback without a provider's answer is no person who signs in, but a program that looks whether it is there.
-	if bare := c.r.URL.Path == callbackPath && c.r.URL.RawQuery == ""; c.s.cfg.ProblemPage != nil && strings.HasPrefix(c.r.URL.Path, "/ui/") && !bare {
-		c.s.cfg.ProblemPage(c.w, c.r, p)
+	// A request for the callback without a query is not a user signing in, but a program probing the URL, so it gets
+	// JSON instead of a page.
+	if isProbe := c.r.URL.Path == callbackPath && c.r.URL.RawQuery == ""; c.srv.cfg.ProblemPage != nil && strings.HasPrefix(c.r.URL.Path, "/ui/") && !isProbe {
+		c.srv.cfg.ProblemPage(c.w, c.r, problem)
 		return
 	}
 	h.Set("Content-Type", "application/problem+json")
-	if p.Code == saltpeter.CodeUnauthenticated {
-		h.Set("WWW-Authenticate", challenge(c.r))
+	if problem.Code == saltpeter.CodeUnauthenticated {
+		h.Set("WWW-Authenticate", authChallenge(c.r))
 	}
-	body, err := encode(p)
+	body, err := encodeJSON(problem)
 	if err != nil {
 		body = []byte("{}\n")
 	}
 	h.Set("Content-Length", strconv.Itoa(len(body)))
-	c.w.WriteHeader(p.Status)
+	c.w.WriteHeader(problem.Status)
 	c.write(body)
 }
 
-// logFailure logs what is a fault of ours.
-func (c *call) logFailure(err error) {
-	c.s.cfg.Log.Error("request failed", "request", c.by.Request, "method", c.r.Method, "path", c.r.URL.EscapedPath(), "err", err)
+// logInternalError logs an error that is the server's fault.
+func (c *call) logInternalError(err error) {
+	c.srv.cfg.Log.Error("request failed", "request", c.actor.Request, "method", c.r.Method, "path", c.r.URL.EscapedPath(), "err", err)
 }
 
-// challenge says how to authenticate, and, as RFC 6750 has it, whether that was tried.
-func challenge(r *http.Request) string {
+// authChallenge returns the WWW-Authenticate header. Following RFC 6750, it includes an error only if the request tried
+// to authenticate.
+func authChallenge(r *http.Request) string {
 	if r.Header.Get("Authorization") == "" {
 		return `Bearer realm="saltpeter"`
 	}
 	return `Bearer realm="saltpeter", error="invalid_token"`
 }
 
-// httpError is an error with what HTTP says beyond its code.
+// httpError adds an HTTP status or a retry delay to a saltpeter.Error.
 type httpError struct {
-	status int           // 0 = the status of its code
-	wait   time.Duration // until the client may try again
-	err    *saltpeter.Error
+	status     int           // 0 means the default status for the error's code
+	retryAfter time.Duration // how long the client must wait before retrying
+	err        *saltpeter.Error
 }
 
 func (e *httpError) Error() string { return e.err.Error() }
 
 func (e *httpError) Unwrap() error { return e.err }
 
-// encode gives JSON as the API writes it: one line, without escapes for HTML.
-func encode(v any) ([]byte, error) {
+// encodeJSON encodes v in the API's format: on one line, without HTML escaping.
+func encodeJSON(v any) ([]byte, error) {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
 	enc.SetEscapeHTML(false)

@@ -11,120 +11,120 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Bounds of a page.
+// Limits on the number of items in a page.
 const (
-	defaultLimit = 100
-	maxLimit     = 10_000 // a larger limit is taken as this one
+	defaultPageSize = 100
+	maxPageSize     = 10_000 // larger limits are reduced to this value
 )
 
-// params are a request's query parameters, checked to be known and given once.
-type params map[string]string
+// queryParams holds a request's query parameters, after parseQuery has checked that each is known and occurs once.
+type queryParams map[string]string
 
-// common are the parameters that every read takes.
-var common = []string{"consistency"}
+// commonParams lists the query parameters that every route accepts.
+var commonParams = []string{"consistency"}
 
-// parseQuery refuses parameters that the endpoint does not have: a filter with a typing error would otherwise be no
-// filter at all.
-func parseQuery(raw string, allowed []string) (params, error) {
+// parseQuery parses a query string and rejects parameters that the route does not accept. Otherwise a misspelled filter
+// would silently match everything.
+func parseQuery(raw string, allowed []string) (queryParams, error) {
 	values, err := url.ParseQuery(raw)
 	if err != nil {
 		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "query string: %w", err).WithHint("percent-encode what is not a letter or a digit")
 	}
-	p := params{}
-	for name, given := range values {
-		if !slices.Contains(allowed, name) && !slices.Contains(common, name) {
+	params := queryParams{}
+	for name, occurrences := range values {
+		if !slices.Contains(allowed, name) && !slices.Contains(commonParams, name) {
 			return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "unknown parameter %q", name).
-				WithHint("this resource accepts: %s", strings.Join(append(slices.Clone(allowed), common...), ", "))
+				WithHint("this resource accepts: %s", strings.Join(append(slices.Clone(allowed), commonParams...), ", "))
 		}
-		if len(given) > 1 {
-			return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "parameter %q is given %d times", name, len(given))
+		if len(occurrences) > 1 {
+			return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "parameter %q is given %d times", name, len(occurrences))
 		}
-		p[name] = given[0]
+		params[name] = occurrences[0]
 	}
-	return p, nil
+	return params, nil
 }
 
-// refuse records that a parameter is invalid; the first such error is the answer. view returns it, and so do once and watch.
-// A handler that calls none of them afterwards checks c.invalid itself.
-func (c *call) refuse(err error) { c.invalid = cmp.Or(c.invalid, err) }
+// rejectParam records that a parameter is invalid. Only the first error is kept, and readView, respondOnce and watch
+// return it. A handler that calls none of them afterwards must check c.paramErr itself.
+func (c *call) rejectParam(err error) { c.paramErr = cmp.Or(c.paramErr, err) }
 
-func badParam(name, value, want string) error {
+func invalidParamError(name, value, want string) error {
 	return saltpeter.Errorf(saltpeter.CodeInvalid, "parameter %s: %q is not %s", name, value, want)
 }
 
-// number gives a whole number in [lo, hi], def where it is not given.
-func (c *call) number(name string, def, lo, hi int64) int64 {
-	text, given := c.params[name]
-	if !given {
-		return def
+// intParam parses an integer parameter in the range [lo, hi]. It returns fallback if the parameter is absent.
+func (c *call) intParam(name string, fallback, lo, hi int64) int64 {
+	text, present := c.params[name]
+	if !present {
+		return fallback
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || n < lo || n > hi {
-		c.refuse(badParam(name, text, "a whole number from "+strconv.FormatInt(lo, 10)+" to "+strconv.FormatInt(hi, 10)))
-		return def
+		c.rejectParam(invalidParamError(name, text, "a whole number from "+strconv.FormatInt(lo, 10)+" to "+strconv.FormatInt(hi, 10)))
+		return fallback
 	}
 	return n
 }
 
-// limit gives the size of a page.
-func (c *call) limit() int {
-	return int(min(c.number("limit", defaultLimit, 1, 1<<31), maxLimit))
+// limitParam returns the requested page size.
+func (c *call) limitParam() int {
+	return int(min(c.intParam("limit", defaultPageSize, 1, 1<<31), maxPageSize))
 }
 
-// flag gives a boolean; the bare name means true.
-func (c *call) flag(name string) bool {
-	text, given := c.params[name]
-	yes := given && slices.Contains([]string{"", "true", "1", "yes"}, text)
-	if given && !yes && !slices.Contains([]string{"false", "0", "no"}, text) {
-		c.refuse(badParam(name, text, "true or false"))
+// boolParam parses a boolean parameter. A name without a value means true.
+func (c *call) boolParam(name string) bool {
+	text, present := c.params[name]
+	isTrue := present && slices.Contains([]string{"", "true", "1", "yes"}, text)
+	if present && !isTrue && !slices.Contains([]string{"false", "0", "no"}, text) {
+		c.rejectParam(invalidParamError(name, text, "true or false"))
 	}
-	return yes
+	return isTrue
 }
 
-// instant gives a time, def where it is not given.
-func (c *call) instant(name string, def time.Time) time.Time {
-	text, given := c.params[name]
-	if !given {
-		return def
+// timeParam parses an RFC 3339 time parameter. It returns fallback if the parameter is absent.
+func (c *call) timeParam(name string, fallback time.Time) time.Time {
+	text, present := c.params[name]
+	if !present {
+		return fallback
 	}
 	t, err := time.Parse(time.RFC3339, text)
 	if err != nil {
-		c.refuse(badParam(name, text, "a time like 2026-01-02T15:04:05Z"))
+		c.rejectParam(invalidParamError(name, text, "a time like 2026-01-02T15:04:05Z"))
 	}
 	return t
 }
 
-// word gives one of the allowed words, the first of them where none is given.
-func (c *call) word(name string, allowed ...string) string {
-	text, given := c.params[name]
-	if !given {
+// enumParam parses a parameter that must be one of the allowed values. The first value is the default.
+func (c *call) enumParam(name string, allowed ...string) string {
+	text, present := c.params[name]
+	if !present {
 		return allowed[0]
 	}
 	if !slices.Contains(allowed, text) {
-		c.refuse(badParam(name, text, "one of "+strings.Join(allowed, ", ")))
+		c.rejectParam(invalidParamError(name, text, "one of "+strings.Join(allowed, ", ")))
 	}
 	return text
 }
 
-// states gives a filter of states from a comma list of words. The word "unfinished" stands for all states that are no
-// outcome. The filter is nil if the parameter is not given.
-func states[S interface {
+// stateFilterParam parses a comma-separated list of states into a predicate. The value "unfinished" matches every state
+// that is not final. The predicate is nil if the parameter is absent.
+func stateFilterParam[S interface {
 	~uint8
 	Final() bool
-}](c *call, name string, parse func(string) (S, bool), all []string) func(S) bool {
-	text, given := c.params[name]
-	if !given {
+}](c *call, name string, parse func(string) (S, bool), stateNames []string) func(S) bool {
+	text, present := c.params[name]
+	if !present {
 		return nil
 	}
 	wanted, unfinished := new([256]bool), false
-	for word := range strings.SplitSeq(text, ",") {
-		if word == "unfinished" {
+	for stateName := range strings.SplitSeq(text, ",") {
+		if stateName == "unfinished" {
 			unfinished = true
 			continue
 		}
-		s, ok := parse(word)
+		s, ok := parse(stateName)
 		if !ok {
-			c.refuse(badParam(name, word, "a state: "+strings.Join(all, ", ")+", unfinished"))
+			c.rejectParam(invalidParamError(name, stateName, "a state: "+strings.Join(stateNames, ", ")+", unfinished"))
 		}
 		wanted[s] = true
 	}

@@ -8,38 +8,39 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// maxDiagnosed is how many machines one diagnosis looks at.
-const maxDiagnosed = 100
+// maxDiagnosedMachines limits the number of machines that one doctor request may name.
+const maxDiagnosedMachines = 100
 
-// Machines is what the API asks about the way to machines. Errors that people may see are *saltpeter.Error.
+// Machines lets the API match machines and diagnose problems in reaching them. Errors that users may see are
+// *saltpeter.Error.
 type Machines interface {
-	// Masters lists the Salt masters, where Salt is the launcher. It waits a second at most.
+	// Masters lists the Salt masters if the launcher is Salt. It waits for at most one second.
 	Masters(ctx context.Context) []api.SaltMaster
-	// Match gives the machines that an expression matches now, by the launcher. With ping they are asked who is up.
+	// Match asks the launcher which machines currently match an expression. If ping is set, it also pings them.
 	Match(ctx context.Context, kind string, targets []string, ping bool) (api.Matched, error)
-	// Diagnose looks for what is wrong on the way to machines, in general and with those named.
+	// Diagnose checks for problems in reaching machines, both in general and for the named machines.
 	Diagnose(ctx context.Context, machines []string) (api.Health, error)
-	// DiagnoseFleet looks for what is wrong with as many machines as there is time for, those that come after one by name; before the first of them, in
-	// general too.
+	// DiagnoseFleet checks as many machines as time allows, in name order, starting after the given name. If after is
+	// empty, it also runs the general checks.
 	DiagnoseFleet(ctx context.Context, after string) (api.Diagnosis, error)
 }
 
-// targetsOf gives the machines that a job matches; with ping they are asked who is up.
-func (c *call) targetsOf(ping bool) error {
-	return c.once(func(v summary.View) (any, error) {
-		j, err := c.job(v)
+// listJobTargets responds with the machines that a job currently matches. If ping is set, it also pings them.
+func (c *call) listJobTargets(ping bool) error {
+	return c.respondOnce(func(view summary.View) (any, error) {
+		job, err := c.jobFromPath(view)
 		if err != nil {
 			return nil, err
 		}
-		got, err := c.s.cfg.Machines.Match(c.r.Context(), j.Job.TargetType, j.Job.Targets, ping)
-		return c.s.summaries.At(v).Targets(j.Job, got), err
+		matched, err := c.srv.cfg.Machines.Match(c.r.Context(), job.Job.TargetType, job.Job.Targets, ping)
+		return c.srv.summaries.At(view).Targets(job.Job, matched), err
 	})
 }
 
-// matchTargets matches an expression that no job has, or not yet.
+// matchTargets responds with the machines that match an arbitrary expression, which need not belong to a job.
 func (c *call) matchTargets() error {
 	body := api.TargetsBody{TargetType: "glob"}
-	if err := c.body(&body); err != nil {
+	if err := c.decodeBody(&body); err != nil {
 		return err
 	}
 	switch kind := body.TargetType; {
@@ -48,23 +49,23 @@ func (c *call) matchTargets() error {
 	case kind == "" || strings.TrimSpace(kind) != kind:
 		return fieldError("target_type", "is not a target type", "glob, list, compound, …")
 	}
-	return c.tell(c.s.cfg.Machines.Match(c.r.Context(), body.TargetType, body.Targets, false))
+	return c.respondOK(c.srv.cfg.Machines.Match(c.r.Context(), body.TargetType, body.Targets, false))
 }
 
-// diagnose looks for what is wrong between this node, Salt and machines.
+// diagnose checks for problems between this node, Salt and the machines.
 func (c *call) diagnose(body api.DoctorBody) error {
 	machines, err := checkMachines(body.Machines)
 	switch {
 	case err != nil:
 		return err
-	case len(machines) > maxDiagnosed:
+	case len(machines) > maxDiagnosedMachines:
 		return fieldError("machines", "has too many names", "at most 100 at a time; all looks at every machine")
 	case body.All && len(machines) > 0:
 		return fieldError("machines", "can't be combined with all", "give one of them")
 	case body.After != "" && !body.All:
 		return fieldError("after", "requires all", "pass the value of next from the previous answer")
 	case body.All:
-		return c.tell(c.s.cfg.Machines.DiagnoseFleet(c.r.Context(), body.After))
+		return c.respondOK(c.srv.cfg.Machines.DiagnoseFleet(c.r.Context(), body.After))
 	}
-	return c.tell(c.s.cfg.Machines.Diagnose(c.r.Context(), machines))
+	return c.respondOK(c.srv.cfg.Machines.Diagnose(c.r.Context(), machines))
 }

@@ -10,12 +10,12 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-// A search server that is set and gets nothing, since a node is too old, says so.
-func TestStatusOfSearchServers(t *testing.T) {
+// The status reports a problem for a search server that is configured but receives nothing because a node is too old.
+func TestStatusReportsBlockedSearchServer(t *testing.T) {
 	n := apitest.New()
 	n.Configure(func(s *saltpeter.Settings) { s.Elasticsearch, s.Opensearch = "http://es", "http://os" })
 	n.SetReaders(saltpeter.Reader{Name: saltpeter.ReaderOpensearch, Next: 1})
-	text := string(bodyOf(t, ask(newServer(t, n).Handler(server.OriginNetwork), http.MethodGet, "/api/v1/status", "")))
+	text := string(mustReadBody(t, doRequest(newServer(t, n).Handler(server.OriginNetwork), http.MethodGet, "/api/v1/status", "")))
 	if !strings.Contains(text, `"problem":"every node has to be upgraded first"`) || strings.Count(text, `"problem":`) != 1 {
 		t.Error(text)
 	}

@@ -12,22 +12,22 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// everyRoute gives the routes of a node that has all its parts.
-func everyRoute() map[string]map[string]route {
-	return resources((&Server{cfg: Config{Cluster: struct{ Members }{}, Machines: struct{ Machines }{}, Backups: struct{ Backups }{}, Metrics: http.NotFoundHandler()}}).routes())
+// allRoutes returns the routes of a server that has all optional backends.
+func allRoutes() map[string]map[string]route {
+	return groupByPath((&Server{cfg: Config{Cluster: struct{ Members }{}, Machines: struct{ Machines }{}, Backups: struct{ Backups }{}, Metrics: http.NotFoundHandler()}}).routes())
 }
 
-// TestAnswersAreDocumented: docs/api.md names every key of what programs read most, and every type of event beside its topic.
-func TestAnswersAreDocumented(t *testing.T) {
+// docs/api.md must name every key of the most used response types, and list every event type under its topic.
+func TestResponsesAreDocumented(t *testing.T) {
 	doc, err := os.ReadFile("../../docs/api.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for heading, shape := range map[string]any{"A run": api.Run{}, "A machine": api.Machine{}, "A piece of output": api.OutputPiece{}, "An event": api.Event{}} {
-		_, about, _ := strings.Cut(string(doc), "\n**"+heading+"**")
-		about, _, _ = strings.Cut(about, "\n**")
-		for _, f := range reflect.VisibleFields(reflect.TypeOf(shape)) {
-			if key, _, _ := strings.Cut(f.Tag.Get("json"), ","); !strings.Contains(about, "`"+key+"`") {
+	for heading, response := range map[string]any{"A run": api.Run{}, "A machine": api.Machine{}, "A piece of output": api.OutputPiece{}, "An event": api.Event{}} {
+		_, section, _ := strings.Cut(string(doc), "\n**"+heading+"**")
+		section, _, _ = strings.Cut(section, "\n**")
+		for _, f := range reflect.VisibleFields(reflect.TypeOf(response)) {
+			if key, _, _ := strings.Cut(f.Tag.Get("json"), ","); !strings.Contains(section, "`"+key+"`") {
 				t.Errorf("%s: the key %s is not there", heading, key)
 			}
 		}
@@ -40,28 +40,28 @@ func TestAnswersAreDocumented(t *testing.T) {
 	}
 }
 
-// TestRightsAreDocumented: the document shows the table that decides.
-func TestRightsAreDocumented(t *testing.T) {
+// docs/security.md must contain every row of the permissions table.
+func TestPermissionsAreDocumented(t *testing.T) {
 	doc, err := os.ReadFile("../../docs/security.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, r := range rights {
-		if line := fmt.Sprintf("\n| %s | %s |\n", r.what, r.role); !strings.Contains(string(doc), line) {
+	for _, r := range permissions {
+		if line := fmt.Sprintf("\n| %s | %s |\n", r.description, r.minRole); !strings.Contains(string(doc), line) {
 			t.Errorf("docs/security.md lacks the line%s", line)
 		}
 	}
 }
 
-// TestRoutesAreDescribed: /api/v1/openapi.json knows every route and parameter.
+// Every route and parameter must have a description for /api/v1/openapi.json.
 func TestRoutesAreDescribed(t *testing.T) {
-	for path, methods := range everyRoute() {
+	for path, methods := range allRoutes() {
 		for method, rt := range methods {
-			if rt.does == "" || rt.gives == nil {
+			if rt.summary == "" || rt.responseType == nil {
 				t.Errorf("%s %s: say what it does and gives, in routes.go", method, path)
 			}
 			for _, name := range rt.params {
-				if parameters[name].text == "" {
+				if paramDocs[name].description == "" {
 					t.Errorf("%s %s: add %q to parameters, in routes.go", method, path, name)
 				}
 			}

@@ -11,95 +11,95 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// route is one method of a resource.
+// route describes one HTTP method of a resource.
 type route struct {
-	handle handler
-	params []string // query parameters beside the common ones
-	access Need
-	stream bool // it may take long: the handler bounds it itself
+	handle      handler
+	params      []string // query parameters in addition to commonParams
+	need        Need
+	longRunning bool // exempt from callTimeout; the handler sets its own limits
 
-	// What programs and people are told of it. A test holds it to what the handler does.
-	does  string
-	gives any    // a value of the answer's type; a media type for what is not JSON
-	takes any    // one of the body's type, nil for none
-	like  string // an example of the body
+	// The remaining fields describe the route in the OpenAPI document. A test checks them against the handler.
+	summary      string
+	responseType any    // a value of the response type, or a mediaType if the response is not JSON
+	requestType  any    // a value of the request body's type, or nil if there is no body
+	example      string // an example request body
 }
 
-// Types that are not JSON.
-type media string
+// mediaType is the content type of a request or response body that is not JSON.
+type mediaType string
 
 const (
-	anyText   media = "text/plain"
-	anyBytes  media = "application/octet-stream"
-	anyEvents media = "text/event-stream"
+	mediaText   mediaType = "text/plain"
+	mediaBytes  mediaType = "application/octet-stream"
+	mediaEvents mediaType = "text/event-stream"
 )
 
-// says describes a route.
-func (rt route) says(does string, gives any, like ...string) route {
-	rt.does, rt.gives, rt.like = does, gives, strings.Join(like, "")
+// doc returns rt with its OpenAPI summary, response type and optional example request.
+func (rt route) doc(text string, responseType any, example ...string) route {
+	rt.summary, rt.responseType, rt.example = text, responseType, strings.Join(example, "")
 	return rt
 }
 
-// needs has a route need another right.
-func (rt route) needs(use Need) route {
-	rt.access = use
+// requires returns rt with a different required permission.
+func (rt route) requires(need Need) route {
+	rt.need = need
 	return rt
 }
 
-// open is the route of a GET that tells nothing, and everybody may ask.
-func open(h handler, params ...string) route {
-	return route{handle: h, params: params, access: needNothing}
+// publicRoute returns a GET route that needs no permission. Its response must not reveal anything sensitive.
+func publicRoute(h handler, params ...string) route {
+	return route{handle: h, params: params, need: needNone}
 }
 
-// reading is the route of a GET for which the right to read is enough.
-func reading(h handler, params ...string) route {
-	return route{handle: h, params: params, access: NeedRead}
+// readRoute returns a GET route that requires read access.
+func readRoute(h handler, params ...string) route {
+	return route{handle: h, params: params, need: NeedRead}
 }
 
-// waiting is reading where a client may also wait for a change (watch.go).
-func waiting(h handler, params ...string) route {
-	return route{handle: h, params: append(params, waitParams...), access: NeedRead, stream: true}
+// watchRoute is like readRoute, but the client may also wait for a change. See watch.go.
+func watchRoute(h handler, params ...string) route {
+	return route{handle: h, params: append(params, waitParams...), need: NeedRead, longRunning: true}
 }
 
-// following is reading where the answer may go on for long.
-func following(h handler, params ...string) route {
-	return route{handle: h, params: params, access: NeedRead, stream: true}
+// streamRoute is like readRoute, but the response may stream for a long time.
+func streamRoute(h handler, params ...string) route {
+	return route{handle: h, params: params, need: NeedRead, longRunning: true}
 }
 
-// summed is waiting for what package summary makes.
-func summed(sum func(c *call, sc *summary.Summarizer) (any, error), params ...string) route {
-	return waiting(func(c *call) error {
-		return c.watch(func(v summary.View) (any, error) { return sum(c, c.s.summaries.At(v)) })
+// summaryRoute returns a watchRoute whose response is built with a summary.Summarizer.
+func summaryRoute(build func(c *call, summarizer *summary.Summarizer) (any, error), params ...string) route {
+	return watchRoute(func(c *call) error {
+		return c.watch(func(view summary.View) (any, error) { return build(c, c.srv.summaries.At(view)) })
 	}, params...)
 }
 
-// acting is the route of a change without a body.
-func acting(use Need, h handler) route {
-	return route{access: use, handle: func(c *call) error {
-		if err := c.body(nil); err != nil {
+// actionRoute returns a route for a write that takes no request body.
+func actionRoute(need Need, h handler) route {
+	return route{need: need, handle: func(c *call) error {
+		if err := c.decodeBody(nil); err != nil {
 			return err
 		}
 		return h(c)
 	}}
 }
 
-// taking is the route of a change with a body.
-func taking[B any](use Need, do func(*call, B) error) route {
-	var none B
-	return route{access: use, takes: none, handle: func(c *call) error {
+// bodyRoute returns a route for a write that takes a JSON request body of type B.
+func bodyRoute[B any](need Need, handle func(*call, B) error) route {
+	var zero B
+	return route{need: need, requestType: zero, handle: func(c *call) error {
 		var body B
-		if err := c.body(&body); err != nil {
+		if err := c.decodeBody(&body); err != nil {
 			return err
 		}
-		return do(c, body)
+		return handle(c, body)
 	}}
 }
 
-// paged adds the parameters of a list that is given in pages.
+// paged returns params together with the pagination parameters.
 func paged(params ...string) []string { return append([]string{"limit", "cursor"}, params...) }
 
-// resources gives the methods of each path.
-func resources(all map[string]route) map[string]map[string]route {
+// groupByPath regroups routes that are keyed by "METHOD path" into a map by path, then by method.
+func groupByPath(all map[string]route) map[string]map[string]route {
 	byPath := map[string]map[string]route{}
 	for name, rt := range all {
 		method, path, _ := strings.Cut(name, " ")
@@ -111,33 +111,33 @@ func resources(all map[string]route) map[string]map[string]route {
 	return byPath
 }
 
-// router finds resources by the escaped path, segment by segment, and unescapes each segment by itself: a name may
-// hold anything. ServeMux does the same but for a name that is a single slash.
+// router matches the escaped request path segment by segment. It unescapes each segment separately, so a name may
+// contain any character. http.ServeMux does the same, but fails for a name that is a single slash.
 type router struct {
-	bySize map[int][]resource // by number of segments
+	bySegmentCount map[int][]resource
 }
 
 type resource struct {
-	segments []string // a name in braces stands for any segment that is not empty
+	segments []string // a name in braces matches any non-empty segment
 	methods  map[string]route
 }
 
 func newRouter(all map[string]map[string]route) *router {
-	rt := &router{bySize: map[int][]resource{}}
+	rt := &router{bySegmentCount: map[int][]resource{}}
 	for pattern, methods := range all {
 		segments := strings.Split(pattern, "/")
-		rt.bySize[len(segments)] = append(rt.bySize[len(segments)], resource{segments, methods})
+		rt.bySegmentCount[len(segments)] = append(rt.bySegmentCount[len(segments)], resource{segments, methods})
 	}
 	return rt
 }
 
-// find gives the methods of the resource that a request is for, and sets its path values.
+// find returns the routes of the resource that r addresses, by method, and sets the path values of r.
 func (rt *router) find(r *http.Request) (map[string]route, error) {
 	path := r.URL.EscapedPath()
 	if rest, ok := strings.CutPrefix(path, "/api/v1/"); ok {
-		given := strings.Split(rest, "/")
-		for _, res := range rt.bySize[len(given)] {
-			if res.match(r, given) {
+		segments := strings.Split(rest, "/")
+		for _, res := range rt.bySegmentCount[len(segments)] {
+			if res.match(r, segments) {
 				return res.methods, nil
 			}
 		}
@@ -146,16 +146,16 @@ func (rt *router) find(r *http.Request) (map[string]route, error) {
 		WithHint("the API is under /api/v1, its resources are in /api/v1/openapi.json and in: spctl help api; a slash in a name is written %%2F, which nginx decodes if proxy_pass ends with a slash")
 }
 
-func (res *resource) match(r *http.Request, given []string) bool {
+func (res *resource) match(r *http.Request, segments []string) bool {
 	for i, want := range res.segments {
-		name, wild := strings.CutPrefix(want, "{")
-		if !wild && want != given[i] {
+		name, isWildcard := strings.CutPrefix(want, "{")
+		if !isWildcard && want != segments[i] {
 			return false
 		}
-		if !wild {
+		if !isWildcard {
 			continue
 		}
-		value, err := url.PathUnescape(given[i])
+		value, err := url.PathUnescape(segments[i])
 		if err != nil || value == "" {
 			return false
 		}
@@ -164,7 +164,7 @@ func (res *resource) match(r *http.Request, given []string) bool {
 	return true
 }
 
-// allowedMethods lists the methods of a resource for the Allow header.
+// allowedMethods returns the methods of a resource, for the Allow header.
 func allowedMethods(methods map[string]route) []string {
 	allowed := slices.Collect(maps.Keys(methods))
 	if _, ok := methods[http.MethodGet]; ok {

@@ -11,17 +11,18 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// maxScan bounds how many runs one page looks at. A filter that lets few pass needs more pages, and some of them may be empty.
-const maxScan = 100_000
+// maxScannedRuns limits how many runs are scanned for one page. A very selective filter therefore needs more pages, and
+// some of them may be empty.
+const maxScannedRuns = 100_000
 
-// listRuns lists runs, newest first: of all jobs, or of the job in the path or in the query.
+// listRuns lists runs, newest first. The path or the query may restrict the list to one job.
 func (c *call) listRuns() error {
-	limit, before := c.numberedPlace(cursorRuns, 64)
-	q := c.runQuery()
-	q.Job = cmp.Or(c.r.PathValue("job"), q.Job)
-	return c.watch(func(v summary.View) (any, error) {
-		page := listing[api.Run]{Items: make([]api.Run, 0, min(limit, defaultLimit)), Index: v.Index()}
-		next := q.Walk(v, before, maxScan, func(r *saltpeter.Run, t *saltpeter.Target) bool {
+	limit, before := c.numericPageParams(cursorRuns, 64)
+	query := c.parseRunQuery()
+	query.Job = cmp.Or(c.r.PathValue("job"), query.Job)
+	return c.watch(func(view summary.View) (any, error) {
+		page := listPage[api.Run]{Items: make([]api.Run, 0, min(limit, defaultPageSize)), Index: view.Index()}
+		next := query.Walk(view, before, maxScannedRuns, func(r *saltpeter.Run, t *saltpeter.Target) bool {
 			if len(page.Items) == limit {
 				return false
 			}
@@ -33,93 +34,94 @@ func (c *call) listRuns() error {
 			return true
 		})
 		if next != 0 {
-			page.NextCursor = numberCursor(cursorRuns, next)
+			page.NextCursor = encodeNumericCursor(cursorRuns, next)
 		}
 		return page, nil
 	})
 }
 
-// run reads the run that the path names.
-func (c *call) run(v summary.View) (*saltpeter.Run, error) {
-	return summary.FindRun(v, c.r.PathValue("run"))
+// runFromPath returns the run that the request path names.
+func (c *call) runFromPath(view summary.View) (*saltpeter.Run, error) {
+	return summary.FindRun(view, c.r.PathValue("run"))
 }
 
 func (c *call) getRun() error {
-	return c.watch(func(v summary.View) (any, error) {
-		r, err := c.run(v)
+	return c.watch(func(view summary.View) (any, error) {
+		run, err := c.runFromPath(view)
 		if err != nil {
 			return nil, err
 		}
-		return summary.RunOf(r), nil
+		return summary.RunOf(run), nil
 	})
 }
 
-// startRun claims a run by hand.
+// startRun starts a manual run and responds with it.
 func (c *call) startRun(body api.StartBody) error {
 	req := saltpeter.StartRequest{Job: c.r.PathValue("job"), Note: body.Note, Parent: body.Parent, Parameters: body.Parameters}
 	var err error
-	if req.Key, err = idempotencyKey(c.r.Header.Values("Idempotency-Key")); err != nil {
+	if req.Key, err = parseIdempotencyKey(c.r.Header.Values("Idempotency-Key")); err != nil {
 		return err
 	}
-	if req.Machines, err = chosenMachines(body.Machines); err != nil {
+	if req.Machines, err = checkMachineSelection(body.Machines); err != nil {
 		return err
 	}
 	if body.FailedOf != "" {
-		if err := c.repeatFailed(&req, body.FailedOf); err != nil {
+		if err := c.selectFailedMachines(&req, body.FailedOf); err != nil {
 			return err
 		}
 	}
-	run, err := c.start(req)
+	run, err := c.startManualRun(req)
 	if err != nil {
 		return err
 	}
 	c.w.Header().Set("Location", "/api/v1/runs/"+api.PathEscape(run.ID))
-	return c.reply(http.StatusCreated, summary.RunOf(run))
+	return c.respond(http.StatusCreated, summary.RunOf(run))
 }
 
-// repeatFailed has a start repeat a run on the machines on which it went wrong.
-func (c *call) repeatFailed(req *saltpeter.StartRequest, id string) error {
+// selectFailedMachines sets up req to repeat a run on the machines where that run failed.
+func (c *call) selectFailedMachines(req *saltpeter.StartRequest, runID string) error {
 	if len(req.Machines) > 0 || req.Parent != "" {
 		return saltpeter.Errorf(saltpeter.CodeInvalid, "failed_of already selects the run and its machines: leave out machines and parent")
 	}
-	v, err := c.view()
+	view, err := c.readView()
 	if err != nil {
 		return err
 	}
-	r, err := summary.FindRun(v, id)
+	run, err := summary.FindRun(view, runID)
 	if err != nil {
 		return err
 	}
-	if r.Job != req.Job {
-		return saltpeter.Errorf(saltpeter.CodeInvalid, "run %s belongs to job %s, not %s", r.ID, r.Job, req.Job)
+	if run.Job != req.Job {
+		return saltpeter.Errorf(saltpeter.CodeInvalid, "run %s belongs to job %s, not %s", run.ID, run.Job, req.Job)
 	}
-	if req.Parent, req.Machines = r.ID, summary.FailedOn(v, r); len(req.Machines) == 0 {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "run %s did not fail on any machine", r.ID)
+	if req.Parent, req.Machines = run.ID, summary.FailedOn(view, run); len(req.Machines) == 0 {
+		return saltpeter.Errorf(saltpeter.CodeConflict, "run %s did not fail on any machine", run.ID)
 	}
 	return nil
 }
 
-// start claims a run by hand. This node has it then.
-func (c *call) start(req saltpeter.StartRequest) (*saltpeter.Run, error) {
-	if err := checkText("note", req.Note, maxNote); err != nil {
+// startManualRun validates req and starts a manual run. When it returns, this node's replicated state contains the run.
+func (c *call) startManualRun(req saltpeter.StartRequest) (*saltpeter.Run, error) {
+	if err := checkText("note", req.Note, maxNoteLen); err != nil {
 		return nil, err
 	}
-	if err := checkText("parent", req.Parent, maxNote); err != nil {
+	if err := checkText("parent", req.Parent, maxNoteLen); err != nil {
 		return nil, err
 	}
 	if err := c.checkParameters(&req); err != nil {
 		return nil, err
 	}
-	run, err := c.s.cfg.Node.Start(c.r.Context(), c.by, req)
+	run, err := c.srv.cfg.Node.Start(c.r.Context(), c.actor, req)
 	if err != nil {
 		return nil, err
 	}
-	_, err = c.local() // for the index in the answer
+	_, err = c.readLocal() // sets the index header of the response
 	return run, err
 }
 
-// idempotencyKey reads the header, with or without the quotes of a structured field.
-func idempotencyKey(values []string) (string, error) {
+// parseIdempotencyKey validates the Idempotency-Key header and returns the key. The quotes of a structured field are
+// optional.
+func parseIdempotencyKey(values []string) (string, error) {
 	if len(values) == 0 {
 		return "", nil
 	}
@@ -128,49 +130,49 @@ func idempotencyKey(values []string) (string, error) {
 		key = key[1 : len(key)-1]
 	}
 	printable := !strings.ContainsFunc(key, func(r rune) bool { return r <= ' ' || r > '~' })
-	if len(values) > 1 || key == "" || len(key) > maxKey || !printable {
+	if len(values) > 1 || key == "" || len(key) > maxIdempotencyKeyLen || !printable {
 		return "", saltpeter.Errorf(saltpeter.CodeInvalid, "the Idempotency-Key header is not usable").
-			WithHint("give it once, with 1 to %d printable ASCII characters without spaces", maxKey)
+			WithHint("give it once, with 1 to %d printable ASCII characters without spaces", maxIdempotencyKeyLen)
 	}
 	return key, nil
 }
 
-// killRun kills a run, or the machines of it that the body names.
+// killRun kills a run on the machines that the body names, or on all of them.
 func (c *call) killRun(body api.MachinesBody) error {
-	machines, err := chosenMachines(body.Machines)
+	machines, err := checkMachineSelection(body.Machines)
 	if err != nil {
 		return err
 	}
-	return c.killSome(machines)
+	return c.killAndRespond(machines)
 }
 
-func (c *call) killSome(machines []string) error {
+func (c *call) killAndRespond(machines []string) error {
 	killed, err := c.kill(c.r.PathValue("run"), machines)
 	if err != nil {
 		return err
 	}
-	return c.reply(http.StatusAccepted, killed)
+	return c.respond(http.StatusAccepted, killed)
 }
 
-// kill kills a run, or machines of it.
-func (c *call) kill(run string, machines []string) (api.Killed, error) {
-	v, err := c.view()
+// kill kills a run on the given machines, or on all of them if machines is empty.
+func (c *call) kill(runID string, machines []string) (api.Killed, error) {
+	view, err := c.readView()
 	if err != nil {
 		return api.Killed{}, err
 	}
-	r, err := summary.FindRun(v, run)
+	run, err := summary.FindRun(view, runID)
 	if err != nil {
 		return api.Killed{}, err
 	}
-	for _, m := range machines {
-		if _, err := summary.FindMachine(v, r, m); err != nil {
+	for _, machine := range machines {
+		if _, err := summary.FindMachine(view, run, machine); err != nil {
 			return api.Killed{}, err
 		}
 	}
-	n, err := c.s.cfg.Node.Kill(c.r.Context(), c.by, r.Num, slices.Clip(machines))
+	killed, err := c.srv.cfg.Node.Kill(c.r.Context(), c.actor, run.Num, slices.Clip(machines))
 	if err != nil {
 		return api.Killed{}, err
 	}
-	_, err = c.written()
-	return api.Killed{Run: r.ID, Killed: n}, err
+	_, err = c.readAfterWrite()
+	return api.Killed{Run: run.ID, Killed: killed}, err
 }

@@ -10,116 +10,118 @@ import (
 )
 
 const (
-	// searchBudget is how long a search works on an answer in JSON before it gives a cursor.
+	// searchBudget is how long a search with a JSON response runs before it returns a cursor.
 	searchBudget = 5 * time.Second
-	// searchReport is how often a stream that finds nothing says how far it is.
-	searchReport = time.Second
-	// defaultLines is how many matching lines are given of each run.
-	defaultLines = 10
+	// searchProgressInterval is how often a streaming search reports its position while it finds nothing.
+	searchProgressInterval = time.Second
+	// defaultSearchLines is the default number of matching lines returned for each run.
+	defaultSearchLines = 10
 )
 
-// searchParams gives the query parameters of a search.
-func searchParams(more ...string) []string {
-	return paged(slices.Concat([]string{"q", "regexp", "ignore_case"}, more, runFilters)...)
+// searchParams returns the query parameters of a search route, including extra.
+func searchParams(extra ...string) []string {
+	return paged(slices.Concat([]string{"q", "regexp", "ignore_case"}, extra, runFilters)...)
 }
 
-// searchQuery reads a search from the request.
-func (c *call) searchQuery() summary.Search {
-	s := summary.Search{
-		RunQuery: c.runQuery(), Text: c.params["q"], Regexp: c.flag("regexp"), IgnoreCase: c.flag("ignore_case"),
-		Lines: int(c.number("lines", defaultLines, 0, summary.MaxFoundLines)), Budget: searchBudget,
+// parseSearch parses the query parameters of a search.
+func (c *call) parseSearch() summary.Search {
+	search := summary.Search{
+		RunQuery: c.parseRunQuery(), Text: c.params["q"], Regexp: c.boolParam("regexp"), IgnoreCase: c.boolParam("ignore_case"),
+		Lines: int(c.intParam("lines", defaultSearchLines, 0, summary.MaxFoundLines)), Budget: searchBudget,
 	}
-	s.Limit, s.Before = c.numberedPlace(cursorRuns, 63)
-	return s
+	search.Limit, search.Before = c.numericPageParams(cursorRuns, 63)
+	return search
 }
 
-// searching has answer carry out the search of the request.
-func (c *call) searching(answer func(*summary.Summarizer, summary.Search) error) error {
-	s := c.searchQuery()
-	v, err := c.view()
+// withSearch parses the search, reserves a stream slot, and calls respond to run the search.
+func (c *call) withSearch(respond func(*summary.Summarizer, summary.Search) error) error {
+	search := c.parseSearch()
+	view, err := c.readView()
 	if err != nil {
 		return err
 	}
-	release, err := c.stream()
+	release, err := c.beginStream()
 	if err != nil {
 		return err
 	}
 	defer release()
-	return answer(c.s.summaries.At(v), s)
+	return respond(c.srv.summaries.At(view), search)
 }
 
-// tellSearch answers with the result of a search, of which end is a part.
-func (c *call) tellSearch(result any, end *api.SearchEnd, err error) error {
-	c.lastWrite()
-	setCursor(end)
-	return c.tell(result, err)
+// respondSearch sets the cursor in end, which must point into result, and responds with result.
+func (c *call) respondSearch(result any, end *api.SearchEnd, err error) error {
+	c.resetWriteDeadline()
+	setSearchCursor(end)
+	return c.respondOK(result, err)
 }
 
-func setCursor(end *api.SearchEnd) {
+func setSearchCursor(end *api.SearchEnd) {
 	if end.Before != 0 {
-		end.NextCursor = numberCursor(cursorRuns, end.Before)
+		end.NextCursor = encodeNumericCursor(cursorRuns, end.Before)
 	}
 }
 
 func (c *call) getMessages() error {
-	return c.searching(func(sc *summary.Summarizer, s summary.Search) error {
-		messages, err := sc.Messages(c.r.Context(), s)
-		return c.tellSearch(&messages, &messages.SearchEnd, err)
+	return c.withSearch(func(summarizer *summary.Summarizer, search summary.Search) error {
+		messages, err := summarizer.Messages(c.r.Context(), search)
+		return c.respondSearch(&messages, &messages.SearchEnd, err)
 	})
 }
 
-func (c *call) search() error {
-	format := c.word("format", "json", "sse")
+func (c *call) getSearch() error {
+	format := c.enumParam("format", "json", "sse")
 	if last := c.r.Header.Get("Last-Event-ID"); last != "" && format == "sse" {
 		c.params["cursor"] = last
 	}
-	return c.searching(func(sc *summary.Summarizer, s summary.Search) error {
+	return c.withSearch(func(summarizer *summary.Summarizer, search summary.Search) error {
 		if format == "sse" {
-			return c.searchEvents(sc, s)
+			return c.sendSearchEvents(summarizer, search)
 		}
-		found, err := sc.Search(c.r.Context(), s)
-		return c.tellSearch(&found, &found.SearchEnd, err)
+		found, err := summarizer.Search(c.r.Context(), search)
+		return c.respondSearch(&found, &found.SearchEnd, err)
 	})
 }
 
-// searchEvents sends an event "run" for each run as it is found, and then "end" or "error". The ids are cursors.
-func (c *call) searchEvents(sc *summary.Summarizer, s summary.Search) error {
-	var events *eventStream // begun late, so that a search that can't begin is refused with a status
-	s.Budget = 0
-	end, err := sc.StreamSearch(c.r.Context(), s, func(r *api.FoundRun, before uint64) bool {
+// sendSearchEvents sends a "run" event for each matching run as it is found, followed by an "end" or "error" event. The
+// event IDs are cursors.
+func (c *call) sendSearchEvents(summarizer *summary.Summarizer, search summary.Search) error {
+	// The stream starts lazily, so that a search that can't start is rejected with an HTTP status.
+	var events *eventStream
+	search.Budget = 0
+	end, err := summarizer.StreamSearch(c.r.Context(), search, func(run *api.FoundRun, before uint64) bool {
 		if events == nil {
-			events = startEvents(c)
+			events = startEventStream(c)
 		}
 		switch {
-		case r != nil:
-			events.put("run", numberCursor(cursorRuns, before), r)
-		case time.Since(events.sent) < searchReport:
+		case run != nil:
+			events.queueEvent("run", encodeNumericCursor(cursorRuns, before), run)
+		case time.Since(events.lastSent) < searchProgressInterval:
 			return true
 		default:
-			events.place(numberCursor(cursorRuns, before))
+			events.queueID(encodeNumericCursor(cursorRuns, before))
 		}
 		select {
 		case <-c.stopping():
 			return false
 		default:
-			return events.flush() && c.r.Method != http.MethodHead && !c.ended()
+			return events.flush() && c.r.Method != http.MethodHead && !c.tokenInvalidated()
 		}
 	})
 	if events == nil && err != nil {
-		c.lastWrite()
+		c.resetWriteDeadline()
 		return err
 	}
 	if events == nil {
-		events = startEvents(c)
+		events = startEventStream(c)
 	}
-	if setCursor(&end); err == nil {
-		events.put("end", end.NextCursor, end)
+	if setSearchCursor(&end); err == nil {
+		events.queueEvent("end", end.NextCursor, end)
 	} else if c.r.Context().Err() == nil {
 		problem := api.NewProblem(err)
 		if problem.Status == http.StatusInternalServerError {
-			c.logFailure(err)
+			c.logInternalError(err)
 		}
-		events.put("error", "", problem)
+		events.queueEvent("error", "", problem)
 	}
 	events.flush()
 	return nil

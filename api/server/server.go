@@ -18,60 +18,65 @@ import (
 	"github.com/syscollective/saltpeter/internal/ratelimit"
 )
 
-// Origin says through which listener a request came; it decides what needs no token.
+// Origin identifies the listener on which a request arrived. It determines which requests need no token.
 type Origin int
 
-// The origins.
+// The listeners on which a request can arrive.
 const (
-	OriginSocket  Origin = iota + 1 // the unix socket: root and the group are admin
-	OriginNetwork                   // TCP, loopback included
+	OriginSocket  Origin = iota + 1 // the unix socket, where root and Config.Group are admins
+	OriginNetwork                   // TCP, including loopback
 )
 
-// Limits of the server.
+// Timeouts and limits of the server.
 const (
-	headerTimeout  = 10 * time.Second
-	bodyTimeout    = 30 * time.Second
-	answerTimeout  = time.Minute // of what is not a stream
-	callTimeout    = 30 * time.Second
-	idleTimeout    = 2 * time.Minute
-	stopTimeout    = 5 * time.Second
-	silentGrace    = 100 * time.Millisecond // for who has connected when the server stops, to send the request
-	maxHeader      = 64 << 10
-	defaultStreams = 512
+	headerTimeout   = 10 * time.Second
+	bodyTimeout     = 30 * time.Second
+	responseTimeout = time.Minute // does not apply to streams
+	callTimeout     = 30 * time.Second
+	idleTimeout     = 2 * time.Minute
+	shutdownTimeout = 5 * time.Second
+	// newConnGracePeriod is how long a new connection has to send its first request during shutdown.
+	newConnGracePeriod = 100 * time.Millisecond
+	maxHeaderBytes     = 64 << 10
+	defaultMaxStreams  = 512
 )
 
-// Config is what a Server is made of. Node is required.
+// Config configures a Server. Only Node is required.
 type Config struct {
 	Node Node
-	// Cluster serves what is about members; nil leaves it out.
+	// Cluster backs the membership routes. If it is nil, they are omitted.
 	Cluster Members
-	// Machines serves what is about the way to machines; nil leaves it out.
+	// Machines backs the routes that match and diagnose machines. If it is nil, they are omitted.
 	Machines Machines
-	// Backups saves and restores the replicated state; nil leaves it out.
+	// Backups saves and restores the replicated state. If it is nil, the snapshot routes are omitted.
 	Backups Backups
-	// Log takes what goes wrong inside; nil discards it.
+	// Log receives the server's log messages. If it is nil, they are discarded.
 	Log *slog.Logger
-	// Metrics serves /metrics; nil leaves it out.
+	// Metrics serves /metrics. If it is nil, the route is omitted.
 	Metrics http.Handler
-	// Socket is the path of the unix socket, for hints.
+	// Socket is the path of the unix socket. It is used only in error hints.
 	Socket string
-	// Group is the id of the group whose members are admin over the socket, as root and the user of this process are; 0 for
-	// none.
+	// Group is the ID of the group whose members are admins on the unix socket, or 0 for none. Root and the user of
+	// this process are always admins there.
 	Group int
-	// Now is the clock that maintenance windows and next ticks are computed with; nil is time.Now.
+	// Now is the clock for maintenance windows and upcoming ticks. The default is time.Now.
 	Now func() time.Time
-	// Pages serves the pages of the web UI; what is none of them it passes to next, which is the API. Requests of other sites that
-	// would change something don't get to it. Nil leaves pages out.
+	// Pages returns the handler for the web UI, which must pass all other requests to next, the API. Cross-origin
+	// writes are rejected before they reach it. If Pages is nil, there is no web UI.
 	Pages func(s *Server, origin Origin, next http.Handler) http.Handler
-	// ProblemPage answers with a page where something below /ui/ fails that is none of the pages, such as signing in. Nil answers as the API does.
+	// ProblemPage renders an error as a page when a request under /ui/ fails outside Pages, as in single sign-on. If it
+	// is nil, such errors are sent as JSON.
 	ProblemPage func(w http.ResponseWriter, r *http.Request, p api.Problem)
-	// TLS has the network's listeners speak TLS; nil is plain HTTP.
+	// TLS enables TLS on the network listeners. If it is nil, they use plain HTTP.
 	TLS *api.TLSFiles
-	// ShowProblem gives a problem of configuration files as text of some lines, the wrong one among them; nil is Problem.String.
+	// ShowProblem formats a problem in a configuration file as several lines of text, including the faulty line. The
+	// default is Problem.String.
 	ShowProblem func(saltpeter.Problem) string
-	// Touched notes which runs change, for the summaries. Without it they are made anew after every change.
+	// Touched tracks which runs change, so that summaries are updated incrementally. If it is nil, they are rebuilt
+	// after every change.
 	Touched *index.Touched
-	// MaxStreams bounds how many requests may follow something at a time, those of admins apart; 0 is 512.
+	// MaxStreams limits the number of concurrent streaming requests. Admins have a separate limit of the same size. The
+	// default is 512.
 	MaxStreams int
 }
 
@@ -79,24 +84,25 @@ type Config struct {
 type Server struct {
 	cfg Config
 
-	readers, admins *places                        // of requests that follow something: readers never keep an admin from a backup
-	writes          *ratelimit.RateLimiter[string] // of principals
-	failures        *ratelimit.RateLimiter[string] // of addresses
-	refused         *refusals
+	// Admins have their own stream limit, so that readers can never block a backup.
+	readerStreams, adminStreams *streamLimiter
+	writeLimiter                *ratelimit.RateLimiter[string] // by principal
+	authFailures                *ratelimit.RateLimiter[string] // by address
+	rejections                  *rejectionLog
 
-	mounted map[string]func(Origin) http.Handler // by pattern
+	mounted map[string]func(Origin) http.Handler // by ServeMux pattern
 
-	signOn signOn
+	oidcProvider providerCache
 
-	certs *certificates // nil: plain HTTP
+	certs *certReloader // nil for plain HTTP
 
-	starting func() error // see Starting
+	startupErr func() error // set only by Starting
 
 	summaries *summary.Service
-	jobTexts  texts[string, jobKey]
+	jobCache  jsonCache[string, jobCacheKey]
 }
 
-// New gives a server; it starts nothing.
+// New returns a Server for cfg. It starts no goroutines.
 func New(cfg Config) (*Server, error) {
 	if cfg.Node == nil {
 		return nil, errors.New("make api: no node")
@@ -108,76 +114,77 @@ func New(cfg Config) (*Server, error) {
 		cfg.Now = time.Now
 	}
 	if cfg.MaxStreams <= 0 {
-		cfg.MaxStreams = defaultStreams
+		cfg.MaxStreams = defaultMaxStreams
 	}
 	s := &Server{
-		cfg: cfg, refused: newRefusals(cfg.Log), writes: ratelimit.New[string](time.Second/writeRate, writeBurst), failures: ratelimit.New[string](failEvery, failBurst),
-		readers: newPlaces(cfg.MaxStreams, max(cfg.MaxStreams/4, 1)), admins: newPlaces(cfg.MaxStreams, cfg.MaxStreams),
+		cfg: cfg, rejections: newRejectionLog(cfg.Log), writeLimiter: ratelimit.New[string](time.Second/writeRate, writeBurst), authFailures: ratelimit.New[string](authFailureInterval, authFailureBurst),
+		readerStreams: newStreamLimiter(cfg.MaxStreams, max(cfg.MaxStreams/4, 1)), adminStreams: newStreamLimiter(cfg.MaxStreams, cfg.MaxStreams),
 		summaries: summary.New(summary.Config{Node: cfg.Node, Launcher: cfg.Machines, Touched: cfg.Touched, Now: cfg.Now, Show: cfg.ShowProblem, Log: cfg.Log}),
 	}
 	if cfg.TLS != nil {
-		s.certs = &certificates{files: *cfg.TLS, log: cfg.Log}
+		s.certs = &certReloader{files: *cfg.TLS, log: cfg.Log}
 	}
 	return s, nil
 }
 
-// Mount serves what a pattern of http.ServeMux means by other handlers. Requests of other sites that would change something don't get to
-// them. It is for before Serve.
-func (s *Server) Mount(pattern string, other func(Origin) http.Handler) {
+// Mount registers an additional handler for an http.ServeMux pattern. Cross-origin writes are rejected before they
+// reach it. Mount must be called before Serve.
+func (s *Server) Mount(pattern string, newHandler func(Origin) http.Handler) {
 	if s.mounted == nil {
 		s.mounted = map[string]func(Origin) http.Handler{}
 	}
-	s.mounted[pattern] = other
+	s.mounted[pattern] = newHandler
 }
 
-// KeepSummaries keeps what pages are made of up to date until ctx ends. Config.Touched has to be set.
+// KeepSummaries refreshes the data behind the summaries until ctx ends. Config.Touched must be set.
 func (s *Server) KeepSummaries(ctx context.Context) error { return s.summaries.Keep(ctx) }
 
-// Serve answers requests on ln until ctx ends, then lets those in progress finish for 5 s; streams end at once. It
-// closes ln and returns nil when it was ended by ctx.
+// Serve serves requests on ln until ctx ends. It then ends streams immediately and allows other requests 5 seconds to
+// finish. It closes ln, and returns nil if it stopped because ctx ended.
 func (s *Server) Serve(ctx context.Context, ln net.Listener, origin Origin) error {
-	base, cancel := context.WithCancel(context.WithValue(context.WithoutCancel(ctx), stopKey{}, ctx))
+	base, cancel := context.WithCancel(context.WithValue(context.WithoutCancel(ctx), serveContextKey{}, ctx))
 	defer cancel()
 	srv := &http.Server{
 		Handler:           s.Handler(origin),
 		ReadHeaderTimeout: headerTimeout,
 		ReadTimeout:       bodyTimeout,
-		WriteTimeout:      answerTimeout,
+		WriteTimeout:      responseTimeout,
 		IdleTimeout:       idleTimeout,
-		MaxHeaderBytes:    maxHeader,
+		MaxHeaderBytes:    maxHeaderBytes,
 		BaseContext:       func(net.Listener) context.Context { return base },
-		ConnContext:       s.withPeer,
+		ConnContext:       s.withSocketCaller,
 		ErrorLog:          slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug),
 	}
-	conns := new(conns)
+	conns := new(connLimiter)
 	if origin == OriginNetwork {
-		conns.most = connLimit()
+		conns.limit = connLimit()
 	}
-	srv.ConnState = conns.note
+	srv.ConnState = conns.onConnState
 	if s.certs != nil && origin == OriginNetwork {
-		srv.TLSConfig = s.certs.config()
-		either := newEitherListener(ln, srv.TLSConfig)
-		ln = either
-		looked := make(chan struct{})
-		go func() { defer close(looked); either.run() }()
-		defer func() { <-looked }()
+		srv.TLSConfig = s.certs.tlsConfig()
+		sniffer := newSniffingListener(ln, srv.TLSConfig)
+		ln = sniffer
+		snifferDone := make(chan struct{})
+		go func() { defer close(snifferDone); sniffer.run() }()
+		defer func() { <-snifferDone }()
 	}
-	stopped := make(chan error, 1)
-	go func() { stopped <- srv.Serve(ln) }()
+	serveErr := make(chan error, 1)
+	go func() { serveErr <- srv.Serve(ln) }()
 	select {
-	case err := <-stopped:
+	case err := <-serveErr:
 		return fmt.Errorf("serve %s: %w", ln.Addr(), err)
 	case <-ctx.Done():
 	}
-	// http.Server drops without an answer what it reads once its Shutdown has begun. So who is connected is served first, and nobody else let in.
+	// Once Shutdown has begun, http.Server drops the requests that it reads without responding. So stop accepting
+	// connections first, and let the existing ones finish.
 	if err := ln.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
 		s.cfg.Log.Warn("close listener", "err", err)
 	}
-	if err := <-stopped; !errors.Is(err, net.ErrClosed) {
+	if err := <-serveErr; !errors.Is(err, net.ErrClosed) {
 		s.cfg.Log.Warn("listener", "err", err)
 	}
 	srv.SetKeepAlivesEnabled(false)
-	if !conns.wait(silentGrace, stopTimeout, func() { endHTTP2(srv) }) {
+	if !conns.drain(newConnGracePeriod, shutdownTimeout, func() { shutdownHTTP2(srv) }) {
 		s.cfg.Log.Warn("requests were cut off")
 	}
 	if err := srv.Close(); err != nil {
@@ -186,132 +193,134 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener, origin Origin) erro
 	return nil
 }
 
-// endHTTP2 tells clients of HTTP/2 that their connections end: they ask nothing more, and what they have asked is answered.
-func endHTTP2(srv *http.Server) {
-	over, cancel := context.WithCancel(context.Background())
-	cancel()               // else it waits until they are closed
-	_ = srv.Shutdown(over) // only that it did not wait
+// shutdownHTTP2 notifies HTTP/2 clients that their connections are closing. They send no new requests, and their
+// pending requests still get responses.
+func shutdownHTTP2(srv *http.Server) {
+	canceled, cancel := context.WithCancel(context.Background())
+	cancel()                   // otherwise Shutdown waits for the connections to close
+	_ = srv.Shutdown(canceled) // the error only reports the canceled context
 }
 
-type stopKey struct{}
+type serveContextKey struct{}
 
-// stopping gives a channel that is closed when the server is about to stop. Outside Serve it is nil, and never closed.
+// stopping returns a channel that is closed when the server begins to shut down. Outside Serve, it returns nil.
 func (c *call) stopping() <-chan struct{} {
-	if life, ok := c.r.Context().Value(stopKey{}).(context.Context); ok {
-		return life.Done()
+	if serveCtx, ok := c.r.Context().Value(serveContextKey{}).(context.Context); ok {
+		return serveCtx.Done()
 	}
 	return nil
 }
 
-// Handler gives the API as it is for requests from origin.
+// Handler returns the HTTP handler for requests from origin.
 func (s *Server) Handler(origin Origin) http.Handler {
-	if s.starting != nil {
+	if s.startupErr != nil {
 		return s.startingHandler(origin)
 	}
 	mux := http.NewServeMux()
-	all := resources(s.routes())
+	all := groupByPath(s.routes())
 	for path, methods := range all {
 		if strings.HasPrefix(path, "/") {
-			mux.Handle(path, s.endpoint(origin, func(*http.Request) (map[string]route, error) { return methods, nil }))
+			mux.Handle(path, s.routeHandler(origin, func(*http.Request) (map[string]route, error) { return methods, nil }))
 			delete(all, path)
 		}
 	}
 	router := newRouter(all)
-	mux.Handle("/", s.endpoint(origin, router.find))
+	mux.Handle("/", s.routeHandler(origin, router.find))
 	mux.Handle(signOnPath, s.signOnHandler(origin))
 	mux.Handle(callbackPath, s.signOnHandler(origin))
-	for pattern, other := range s.mounted {
-		mux.Handle(pattern, other(origin))
+	for pattern, newHandler := range s.mounted {
+		mux.Handle(pattern, newHandler(origin))
 	}
-	whole := mux
+	root := mux
 	if s.cfg.Pages != nil {
-		whole = http.NewServeMux()
-		whole.Handle("/", s.cfg.Pages(s, origin, mux))
-		whole.Handle(signOnPath, mux)
-		whole.Handle(callbackPath, mux)
+		root = http.NewServeMux()
+		root.Handle("/", s.cfg.Pages(s, origin, mux))
+		root.Handle(signOnPath, mux)
+		root.Handle(callbackPath, mux)
 	}
-	cross := http.NewCrossOriginProtection()
-	cross.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Header.Get("Sec-Fetch-Site") == "" && fromHere(r) {
-			whole.ServeHTTP(w, r)
+	crossOrigin := http.NewCrossOriginProtection()
+	crossOrigin.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Sec-Fetch-Site") == "" && isSameOrigin(r) {
+			root.ServeHTTP(w, r)
 			return
 		}
-		c, err := s.call(w, r, origin), foreign(r)
-		s.refused.note(r.Context(), c, err)
-		c.fail(err)
+		c, err := s.newCall(w, r, origin), crossOriginError(r)
+		s.rejections.record(r.Context(), c, err)
+		c.respondError(err)
 	}))
-	return cross.Handler(whole)
+	return crossOrigin.Handler(root)
 }
 
-// call prepares a request: who asks, under which id.
-func (s *Server) call(w http.ResponseWriter, r *http.Request, origin Origin) *call {
-	c := &call{s: s, w: w, r: r, origin: origin, by: saltpeter.Actor{Request: requestID(r)}}
-	c.by.Name, c.by.Origin = whence(r, origin)
+// newCall creates the call for a request, assigns its request ID, and sets the common response headers.
+func (s *Server) newCall(w http.ResponseWriter, r *http.Request, origin Origin) *call {
+	c := &call{srv: s, w: w, r: r, origin: origin, actor: saltpeter.Actor{Request: requestID(r)}}
+	c.actor.Name, c.actor.Origin = connIdentity(r, origin)
 	h := w.Header()
-	h.Set("X-Request-Id", c.by.Request)
+	h.Set("X-Request-Id", c.actor.Request)
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Cache-Control", "no-store")
 	return c
 }
 
-// endpoint serves what find gives: it picks the method, checks access and turns errors into problems.
-func (s *Server) endpoint(origin Origin, find func(*http.Request) (map[string]route, error)) http.Handler {
+// routeHandler returns a handler for the routes that find returns. It selects the route by method, checks access, and
+// sends errors as problem responses.
+func (s *Server) routeHandler(origin Origin, find func(*http.Request) (map[string]route, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		began := &answer{ResponseWriter: w}
-		c := s.call(began, r, origin)
-		defer c.recovered(began)
+		tracked := &trackingWriter{ResponseWriter: w}
+		c := s.newCall(tracked, r, origin)
+		defer c.recoverPanic(tracked)
 		methods, err := find(r)
 		if err != nil {
-			c.fail(err)
+			c.respondError(err)
 			return
 		}
-		rt, ok := methods[method(r)]
+		rt, ok := methods[routeMethod(r)]
 		if !ok {
-			c.wrongMethod(methods)
+			c.respondAllowedMethods(methods)
 			return
 		}
 		if err := c.serve(rt); err != nil {
-			c.fail(err)
+			c.respondError(err)
 		}
 	})
 }
 
-// answer notes whether a handler has begun to answer.
-type answer struct {
+// trackingWriter records whether a handler has started its response.
+type trackingWriter struct {
 	http.ResponseWriter
-	begun bool
+	started bool
 }
 
-func (a *answer) WriteHeader(status int) {
-	a.begun = true
-	a.ResponseWriter.WriteHeader(status)
+func (w *trackingWriter) WriteHeader(status int) {
+	w.started = true
+	w.ResponseWriter.WriteHeader(status)
 }
 
-func (a *answer) Write(p []byte) (int, error) {
-	a.begun = true
-	return a.ResponseWriter.Write(p)
+func (w *trackingWriter) Write(p []byte) (int, error) {
+	w.started = true
+	return w.ResponseWriter.Write(p)
 }
 
-// Unwrap is for http.ResponseController.
-func (a *answer) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+// Unwrap returns the underlying writer, for http.ResponseController.
+func (w *trackingWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// recovered tells of a panic in a handler, which would else end the connection without a word. An answer that has begun is cut off:
-// nobody is to take it for whole.
-func (c *call) recovered(a *answer) {
-	why := recover()
-	if why == nil {
+// recoverPanic turns a panic in a handler into an error response, because net/http would just close the connection. If
+// the response has already started, it is aborted, so that the client can't mistake it for complete.
+func (c *call) recoverPanic(w *trackingWriter) {
+	value := recover()
+	if value == nil {
 		return
 	}
-	err := fmt.Errorf("panic: %v\n%s", why, debug.Stack())
-	if !a.begun {
-		c.fail(err)
+	err := fmt.Errorf("panic: %v\n%s", value, debug.Stack())
+	if !w.started {
+		c.respondError(err)
 		return
 	}
-	c.logFailure(err)
+	c.logInternalError(err)
 	panic(http.ErrAbortHandler)
 }
 
-func method(r *http.Request) string {
+func routeMethod(r *http.Request) string {
 	if r.Method == http.MethodHead {
 		return http.MethodGet
 	}
@@ -319,14 +328,14 @@ func method(r *http.Request) string {
 }
 
 func (c *call) serve(rt route) error {
-	if err := c.admit(rt.access); err != nil {
+	if err := c.authorize(rt.need); err != nil {
 		return err
 	}
 	var err error
 	if c.params, err = parseQuery(c.r.URL.RawQuery, rt.params); err != nil {
 		return err
 	}
-	if !rt.stream {
+	if !rt.longRunning {
 		ctx, cancel := context.WithTimeout(c.r.Context(), callTimeout)
 		defer cancel()
 		c.r = c.r.WithContext(ctx)
@@ -334,48 +343,48 @@ func (c *call) serve(rt route) error {
 	return rt.handle(c)
 }
 
-// wrongMethod answers OPTIONS, and everything that the resource does not have.
-func (c *call) wrongMethod(methods map[string]route) {
+// respondAllowedMethods handles OPTIONS, and any method that the resource does not support.
+func (c *call) respondAllowedMethods(methods map[string]route) {
 	allowed := allowedMethods(methods)
 	c.w.Header().Set("Allow", strings.Join(allowed, ", "))
 	if c.r.Method == http.MethodOptions {
 		c.w.WriteHeader(http.StatusNoContent)
 		return
 	}
-	c.fail(&httpError{status: http.StatusMethodNotAllowed, err: saltpeter.Errorf(saltpeter.CodeInvalid, "%s is not allowed on %s", c.r.Method, c.r.URL.EscapedPath()).
+	c.respondError(&httpError{status: http.StatusMethodNotAllowed, err: saltpeter.Errorf(saltpeter.CodeInvalid, "%s is not allowed on %s", c.r.Method, c.r.URL.EscapedPath()).
 		WithHint("allowed: %s", strings.Join(allowed, ", "))})
 }
 
-// stream reserves a place among the requests that follow something, and lifts the deadlines that are made for short
-// answers. The caller gives the place back.
-func (c *call) stream() (release func(), err error) {
-	room := c.s.readers
-	if c.who.role == saltpeter.RoleAdmin {
-		room = c.s.admins
+// beginStream reserves a stream slot and removes the deadlines that are meant for short responses. The caller must call
+// release to free the slot.
+func (c *call) beginStream() (release func(), err error) {
+	limiter := c.srv.readerStreams
+	if c.caller.role == saltpeter.RoleAdmin {
+		limiter = c.srv.adminStreams
 	}
-	if !room.take(c.who.key) {
+	if !limiter.tryAcquire(c.caller.limitKey) {
 		return nil, saltpeter.Errorf(saltpeter.CodeTooMany, "this node has too many open streams").
 			WithHint("try another node, or follow fewer machines")
 	}
 	rc := http.NewResponseController(c.w)
 	if err := errors.Join(ignoreUnsupported(rc.SetReadDeadline(time.Time{})), ignoreUnsupported(rc.SetWriteDeadline(time.Time{}))); err != nil {
-		room.leave(c.who.key)
+		limiter.release(c.caller.limitKey)
 		return nil, fmt.Errorf("lift deadlines: %w", err)
 	}
-	return func() { room.leave(c.who.key) }, nil
+	return func() { limiter.release(c.caller.limitKey) }, nil
 }
 
-// lastWrite sets a new deadline for what net/http writes after the handler of a stream has returned.
-func (c *call) lastWrite() {
-	deadline := time.Now().Add(streamWrite)
+// resetWriteDeadline sets a new deadline for the data that net/http writes after a streaming handler returns.
+func (c *call) resetWriteDeadline() {
+	deadline := time.Now().Add(streamWriteTimeout)
 	if err := http.NewResponseController(c.w).SetWriteDeadline(deadline); err != nil {
-		c.s.cfg.Log.Debug("client is gone", "request", c.by.Request, "err", err)
+		c.srv.cfg.Log.Debug("client is gone", "request", c.actor.Request, "err", err)
 	}
 }
 
 func ignoreUnsupported(err error) error {
 	if errors.Is(err, http.ErrNotSupported) {
-		return nil // a recorder in a test
+		return nil // httptest.ResponseRecorder does not support deadlines
 	}
 	return err
 }

@@ -11,40 +11,44 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// A session is the token that a person gets by signing in at a provider. Its origin tells it from those that admins make.
+// A session is the token that a user gets through single sign-on. Its Origin distinguishes it from the tokens that
+// admins create.
 
 const (
-	maxSessions = 20 // of one person; the next one ends the oldest
-	// spareTokens are kept free by ending sessions, for those who make tokens on several nodes at once.
-	spareTokens = 10
-	// maxEnded bounds how many tokens are revoked to make room for one: each takes a change of the replicated state.
-	maxEnded    = 20
-	signOutWait = 5 * time.Second // for the leader
+	maxSessionsPerUser = 20 // a further session revokes the oldest
+	// reservedTokens is the number of token slots that are kept free by revoking sessions, so that several nodes can
+	// create tokens at the same time.
+	reservedTokens = 10
+	// maxEvictedTokens limits how many tokens are revoked before creating a new one, because each takes a write to the
+	// replicated state.
+	maxEvictedTokens = 20
+	signOutTimeout   = 5 * time.Second // how long signing out waits for the leader
 )
 
-func isSession(t *saltpeter.Token) bool { return strings.HasPrefix(t.Origin, signOnOrigin+" ") }
+func isSession(token *saltpeter.Token) bool { return strings.HasPrefix(token.Origin, signOnOrigin+" ") }
 
-// sessionName makes the name of a person's next session, and personOf reads the person from it.
-func sessionName(person, random string) string {
-	return person + "-" + strings.ToLower(random[:6])
+// sessionName returns the token name for a user's new session. sessionUser extracts the user from that name.
+func sessionName(user, random string) string {
+	return user + "-" + strings.ToLower(random[:6])
 }
 
-func personOf(session *saltpeter.Token) string {
+func sessionUser(session *saltpeter.Token) string {
 	return session.Name[:max(strings.LastIndexByte(session.Name, '-'), 0)]
 }
 
-// makeRoom revokes tokens before there is another one: sessions that have expired, and the oldest ones of a person who has too many. Once
-// there are nearly as many tokens as there may be, whatever has expired goes too, and then the oldest sessions of others.
-func (c *call) makeRoom(person string) error {
-	v, err := c.s.cfg.Node.Read(c.r.Context(), false)
+// evictTokens revokes tokens before a new one is created. It always revokes expired sessions, and user's oldest
+// sessions if user has too many. Near the token limit, it also revokes other expired tokens, and then the oldest
+// sessions of other users.
+func (c *call) evictTokens(user string) error {
+	view, err := c.srv.cfg.Node.Read(c.r.Context(), false)
 	if err != nil {
 		return err
 	}
-	active := slices.DeleteFunc(slices.Clone(v.Tokens()), func(t saltpeter.Token) bool { return t.RevokedMillis != 0 })
-	now, own := c.s.cfg.Now().UnixMilli(), 1-maxSessions
+	active := slices.DeleteFunc(slices.Clone(view.Tokens()), func(token saltpeter.Token) bool { return token.RevokedMillis != 0 })
+	now, userExcess := c.srv.cfg.Now().UnixMilli(), 1-maxSessionsPerUser
 	for i := range active {
-		if t := &active[i]; person != "" && isSession(t) && t.Good(now) && personOf(t) == person {
-			own++
+		if token := &active[i]; user != "" && isSession(token) && token.Good(now) && sessionUser(token) == user {
+			userExcess++
 		}
 	}
 	slices.SortStableFunc(active, func(a, b saltpeter.Token) int {
@@ -56,72 +60,74 @@ func (c *call) makeRoom(person string) error {
 		}
 		return cmp.Compare(a.CreatedMillis, b.CreatedMillis)
 	})
-	over, ended := len(active)+spareTokens-saltpeter.MaxTokens, 0
+	totalExcess, revoked := len(active)+reservedTokens-saltpeter.MaxTokens, 0
 	for i := range active {
-		t := &active[i]
-		session, good := isSession(t), t.Good(now)
-		excess := own > 0 && session && good && personOf(t) == person
+		token := &active[i]
+		isSessionToken, valid := isSession(token), token.Good(now)
+		overUserLimit := userExcess > 0 && isSessionToken && valid && sessionUser(token) == user
 		switch {
-		case excess, session && !good:
-		case over > 0 && (session || !good):
+		case overUserLimit, isSessionToken && !valid:
+		case totalExcess > 0 && (isSessionToken || !valid):
 		default:
 			continue
 		}
-		if _, err := c.s.cfg.Node.RevokeToken(c.r.Context(), c.by, t.Hash); err != nil {
+		if _, err := c.srv.cfg.Node.RevokeToken(c.r.Context(), c.actor, token.Hash); err != nil {
 			return err
 		}
-		if over--; excess {
-			own--
+		if totalExcess--; overUserLimit {
+			userExcess--
 		}
-		if ended++; ended == maxEnded {
+		if revoked++; revoked == maxEvictedTokens {
 			break
 		}
 	}
 	return nil
 }
 
-// SignOut takes the browser's token away, and revokes it if it is a session. A token that was pasted in may be in use elsewhere.
+// SignOut deletes the browser's cookie, and revokes its token if it is a session. A token that the user pasted in is
+// not revoked, because it may be in use elsewhere.
 func (s *Server) SignOut(w http.ResponseWriter, r *http.Request) error {
 	setCookie(w, r, "", -1)
-	return s.call(w, r, OriginNetwork).endSession(saltpeter.Digest{})
+	return s.newCall(w, r, OriginNetwork).endSession(saltpeter.Digest{})
 }
 
-// endSession revokes the session that the browser has a cookie of, unless it is the one to keep.
+// endSession revokes the session in the browser's cookie, unless its hash equals keep.
 func (c *call) endSession(keep saltpeter.Digest) error {
-	hash, given, err := c.credentials()
-	if err != nil || !given || !c.cookie || hash == keep {
+	hash, present, err := c.credentials()
+	if err != nil || !present || !c.fromCookie || hash == keep {
 		return nil //nolint:nilerr // there is nothing to end
 	}
-	ctx, cancel := context.WithTimeout(c.r.Context(), signOutWait)
+	ctx, cancel := context.WithTimeout(c.r.Context(), signOutTimeout)
 	defer cancel()
-	v, err := c.s.cfg.Node.Read(ctx, false) // this node alone may not know the token yet
+	view, err := c.srv.cfg.Node.Read(ctx, false) // this node's copy may not have the token yet
 	if err != nil {
-		var unread error
-		if v, unread = c.s.cfg.Node.Read(c.r.Context(), true); unread != nil {
+		var localErr error
+		if view, localErr = c.srv.cfg.Node.Read(c.r.Context(), true); localErr != nil {
 			return err
 		}
 	}
-	t, ok := tokenOf(v, hash)
+	token, ok := findToken(view, hash)
 	if !ok {
 		return err
 	}
-	if !isSession(&t) || !t.Good(c.s.cfg.Now().UnixMilli()) {
+	if !isSession(&token) || !token.Good(c.srv.cfg.Now().UnixMilli()) {
 		return nil
 	}
 	if err == nil {
-		c.by.Name = t.Name
-		_, err = c.s.cfg.Node.RevokeToken(ctx, c.by, hash)
+		c.actor.Name = token.Name
+		_, err = c.srv.cfg.Node.RevokeToken(ctx, c.actor, hash)
 	}
 	if err != nil {
 		return saltpeter.Errorf(saltpeter.CodeUnavailable, "this browser is signed out, but the cluster could not revoke its token, which stays valid until %s: %w",
-			stampOf(t.ExpiresMillis), err).WithHint("once the cluster has a leader, an admin can end it: spctl token revoke %s", t.Name)
+			formatMillis(token.ExpiresMillis), err).WithHint("once the cluster has a leader, an admin can end it: spctl token revoke %s", token.Name)
 	}
 	return nil
 }
 
-// replaceSession ends the session that the browser has had until now, where it gets another token. If that fails, it ends by itself.
-func (c *call) replaceSession(by saltpeter.Digest) {
-	if err := c.endSession(by); err != nil {
-		c.s.cfg.Log.Warn("the browser's previous session could not be revoked", "request", c.by.Request, "err", err)
+// replaceSession revokes the browser's previous session when it gets the token newHash. If that fails, the old session
+// just expires later.
+func (c *call) replaceSession(newHash saltpeter.Digest) {
+	if err := c.endSession(newHash); err != nil {
+		c.srv.cfg.Log.Warn("the browser's previous session could not be revoked", "request", c.actor.Request, "err", err)
 	}
 }

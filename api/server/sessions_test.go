@@ -12,8 +12,8 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-// active gives the names of the tokens that are not revoked.
-func active(t *testing.T, n *apitest.Node) (names []string) {
+// activeTokenNames returns the names of the tokens that are not revoked.
+func activeTokenNames(t *testing.T, n *apitest.Node) (names []string) {
 	t.Helper()
 	v, err := n.Read(t.Context(), true)
 	if err != nil {
@@ -27,50 +27,50 @@ func active(t *testing.T, n *apitest.Node) (names []string) {
 	return names
 }
 
-// TestSigningOutRevokes: what signing in made is over then, and so it is when the browser signs in anew. A token that was pasted in stays.
-func TestSigningOutRevokes(t *testing.T) {
-	site, n := provider(t)
-	b := browser(t)
-	signIn(t, b, site, "test-user2")
-	first := active(t, n)
-	signIn(t, b, site, "test-user2")
-	if now := active(t, n); len(first) != 1 || len(now) != 1 || now[0] == first[0] {
-		t.Errorf("%v, and after signing in again %v", first, now)
+// Signing out or signing in again revokes the session, but a token that was pasted in stays valid.
+func TestSignOutRevokesSession(t *testing.T) {
+	site, n := startProvider(t)
+	browser := newBrowser(t)
+	signIn(t, browser, site, "test-user2")
+	first := activeTokenNames(t, n)
+	signIn(t, browser, site, "test-user2")
+	if names := activeTokenNames(t, n); len(first) != 1 || len(names) != 1 || names[0] == first[0] {
+		t.Errorf("%v, and after signing in again %v", first, names)
 	}
-	at, err := url.Parse(site)
+	siteURL, err := url.Parse(site)
 	if err != nil {
 		t.Fatal(err)
 	}
-	held := b.Jar.Cookies(at)
-	signOut := func(held []*http.Cookie) {
+	cookies := browser.Jar.Cookies(siteURL)
+	signOut := func(cookies []*http.Cookie) {
 		t.Helper()
-		b.Jar.SetCookies(at, held)
-		resp, err := b.Post(site+"/ui/logout", "", nil)
+		browser.Jar.SetCookies(siteURL, cookies)
+		resp, err := browser.Post(site+"/ui/logout", "", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if text := bodyOf(t, resp); resp.StatusCode != http.StatusOK || len(b.Jar.Cookies(at)) != 0 {
-			t.Errorf("%s %s, cookies %v", resp.Status, text, b.Jar.Cookies(at))
+		if text := mustReadBody(t, resp); resp.StatusCode != http.StatusOK || len(browser.Jar.Cookies(siteURL)) != 0 {
+			t.Errorf("%s %s, cookies %v", resp.Status, text, browser.Jar.Cookies(siteURL))
 		}
 	}
-	signOut(held)
-	if now := active(t, n); len(now) != 0 {
-		t.Errorf("still valid: %v", now)
+	signOut(cookies)
+	if names := activeTokenNames(t, n); len(names) != 0 {
+		t.Errorf("still valid: %v", names)
 	}
-	signOut(held) // a second tab
+	signOut(cookies) // as from a second browser tab
 	secret := "sp_" + strings.Repeat("c", 48)
 	if _, err := n.PutToken(t.Context(), saltpeter.Actor{Origin: "unix socket"}, saltpeter.Token{Name: "ci", Role: saltpeter.RoleViewer, Hash: saltpeter.DigestOf([]byte(secret))}); err != nil {
 		t.Fatal(err)
 	}
 	signOut([]*http.Cookie{{Name: "saltpeter", Value: secret, Path: "/"}})
-	if now := active(t, n); len(now) != 1 {
-		t.Errorf("signing out of a pasted token leaves %v", now)
+	if names := activeTokenNames(t, n); len(names) != 1 {
+		t.Errorf("signing out of a pasted token leaves %v", names)
 	}
 }
 
-// TestSessionsGiveWay: to newer ones, first of the same person, and to tokens that admins make.
-func TestSessionsGiveWay(t *testing.T) {
-	site, n := provider(t)
+// Old sessions are revoked to make space for newer sessions, the same user's first, and for tokens that admins create.
+func TestOldSessionsAreEvicted(t *testing.T) {
+	site, n := startProvider(t)
 	put := func(name, origin string) {
 		t.Helper()
 		token := saltpeter.Token{Name: name, Role: saltpeter.RoleViewer, Hash: saltpeter.DigestOf([]byte(name)), ExpiresMillis: 1 << 50}
@@ -78,65 +78,65 @@ func TestSessionsGiveWay(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	const person = "test-user2@zitadel.ch-"
+	const userPrefix = "test-user2@zitadel.ch-"
 	for i := range 500 {
 		put(fmt.Sprint("machine-", i), "unix socket")
 	}
 	for i := range 35 {
-		put(fmt.Sprintf("%s%06d", person, i), "sign-on 10.0.0.1:1")
+		put(fmt.Sprintf("%s%06d", userPrefix, i), "sign-on 10.0.0.1:1")
 	}
 	for i := range 465 {
 		put(fmt.Sprintf("other-%d-aaaaaa", i), "sign-on 10.0.0.1:1")
 	}
-	count := func() (all, made, own int) {
-		names := active(t, n)
+	count := func() (all, adminMade, own int) {
+		names := activeTokenNames(t, n)
 		for _, name := range names {
 			if strings.HasPrefix(name, "machine-") {
-				made++
+				adminMade++
 			}
-			if strings.HasPrefix(name, person) {
+			if strings.HasPrefix(name, userPrefix) {
 				own++
 			}
 		}
-		return len(names), made, own
+		return len(names), adminMade, own
 	}
-	if resp := ask(newServer(t, n).Handler(server.OriginSocket), "POST", "/api/v1/tokens", `{"name":"ops","role":"admin"}`); resp.StatusCode != http.StatusCreated {
+	if resp := doRequest(newServer(t, n).Handler(server.OriginSocket), "POST", "/api/v1/tokens", `{"name":"ops","role":"admin"}`); resp.StatusCode != http.StatusCreated {
 		t.Errorf("an admin's token: %s", resp.Status)
 	}
-	if all, made, _ := count(); all > saltpeter.MaxTokens || made != 500 {
-		t.Errorf("%d tokens, %d of machines", all, made)
+	if all, adminMade, _ := count(); all > saltpeter.MaxTokens || adminMade != 500 {
+		t.Errorf("%d tokens, %d of machines", all, adminMade)
 	}
 	for range 3 {
-		signIn(t, browser(t), site, "test-user2")
+		signIn(t, newBrowser(t), site, "test-user2")
 	}
-	if all, made, own := count(); all > saltpeter.MaxTokens || made != 500 || own != 20 {
-		t.Errorf("%d tokens, %d of machines, %d of the person who signs in", all, made, own)
+	if all, adminMade, own := count(); all > saltpeter.MaxTokens || adminMade != 500 || own != 20 {
+		t.Errorf("%d tokens, %d of machines, %d of the person who signs in", all, adminMade, own)
 	}
 }
 
-// TestOwnTokenIsRevokedByAnybody who has it, and nobody else's.
-func TestOwnTokenIsRevokedByAnybody(t *testing.T) {
+// Any role may revoke its own token, but not other tokens.
+func TestAnyRoleMayRevokeOwnToken(t *testing.T) {
 	for _, role := range []string{"viewer", "operator"} {
-		n, tokens := guarded(t)
+		n, tokens := newNodeWithTokens(t)
 		h := newServer(t, n).Handler(server.OriginNetwork)
 		for _, step := range []struct {
 			name   string
 			status int
 		}{{"admin", http.StatusForbidden}, {"nothing", http.StatusForbidden}, {role, http.StatusOK}, {role, http.StatusUnauthorized}} {
-			if resp := ask(h, "DELETE", "/api/v1/tokens/"+step.name, "", "Authorization: Bearer "+tokens[role]); resp.StatusCode != step.status {
+			if resp := doRequest(h, "DELETE", "/api/v1/tokens/"+step.name, "", "Authorization: Bearer "+tokens[role]); resp.StatusCode != step.status {
 				t.Errorf("%s revokes %s: %s", role, step.name, resp.Status)
 			}
 		}
 	}
 }
 
-// TestGroupsInOtherForms: as providers send them.
-func TestGroupsInOtherForms(t *testing.T) {
+// TestSignInGroupClaimFormats covers the formats in which providers send groups.
+func TestSignInGroupClaimFormats(t *testing.T) {
 	type claims = map[string]any
-	for name, c := range map[string]struct {
+	for name, test := range map[string]struct {
 		sent  claims
 		claim string
-		want  string // role, or a part of the refusal
+		want  string // the role, or part of the error message
 	}{
 		"a list":              {claims{"groups": []string{"x", "ops"}}, "groups", "operator"},
 		"one text":            {claims{"groups": "ops"}, "groups", "operator"},
@@ -151,47 +151,48 @@ func TestGroupsInOtherForms(t *testing.T) {
 		"roles of Entra ID":   {claims{"hasgroups": true, "roles": []string{"ops"}}, "roles", "operator"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			site, n := providerWith(t, c.sent)
-			n.Configure(func(set *saltpeter.Settings) { set.OIDC.GroupsClaim = c.claim })
-			b := browser(t)
-			_, text := signIn(t, b, site, "test-user2")
-			if who, _ := me(t, b, site); who.Role != c.want && !strings.Contains(text, c.want) {
-				t.Errorf("role %q, %s", who.Role, text)
+			site, n := startProviderWithClaims(t, test.sent)
+			n.Configure(func(settings *saltpeter.Settings) { settings.OIDC.GroupsClaim = test.claim })
+			browser := newBrowser(t)
+			_, text := signIn(t, browser, site, "test-user2")
+			if identity, _ := whoami(t, browser, site); identity.Role != test.want && !strings.Contains(text, test.want) {
+				t.Errorf("role %q, %s", identity.Role, text)
 			}
 		})
 	}
 }
 
-// TestSigningInUnderAnotherName begins where the provider will lead back to, and asks for that once only: a proxy may hide the name.
-func TestSigningInUnderAnotherName(t *testing.T) {
-	site, n := provider(t)
-	n.Configure(func(set *saltpeter.Settings) { set.OIDC.URL = site + "/" })
+// Sign-in first redirects to the host that the provider will return to. It does so only once, because a proxy may hide
+// the host name.
+func TestSignInRedirectsToConfiguredHost(t *testing.T) {
+	site, n := startProvider(t)
+	n.Configure(func(settings *saltpeter.Settings) { settings.OIDC.URL = site + "/" })
 	other := strings.Replace(site, "127.0.0.1", "localhost", 1)
-	if resp, text := signIn(t, browser(t), other, "test-user2"); resp.Request.URL.String() != site+"/ui/jobs?q=db" {
+	if resp, text := signIn(t, newBrowser(t), other, "test-user2"); resp.Request.URL.String() != site+"/ui/jobs?q=db" {
 		t.Errorf("it leads to %s: %s", resp.Request.URL, text)
 	}
-	b := browser(t)
-	b.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	for _, c := range []struct {
-		url, path string
-		here      bool
+	browser := newBrowser(t)
+	browser.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	for _, test := range []struct {
+		url, path    string
+		wantRedirect bool
 	}{
 		{site, "/ui/oidc", true}, {site, "/ui/oidc?moved=1", false},
-		{strings.Replace(other, "http:", "https:", 1), "/ui/oidc", false}, // behind a proxy that ends TLS and doesn't say so
-		{"http://localhost", "/ui/oidc", false},                           // cookies are for all ports
+		{strings.Replace(other, "http:", "https:", 1), "/ui/oidc", false}, // behind a proxy that terminates TLS without a header
+		{"http://localhost", "/ui/oidc", false},                           // cookies apply to all ports
 	} {
-		n.Configure(func(set *saltpeter.Settings) { set.OIDC.URL = c.url })
-		resp, err := b.Get(other + c.path)
+		n.Configure(func(settings *saltpeter.Settings) { settings.OIDC.URL = test.url })
+		resp, err := browser.Get(other + test.path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		bodyOf(t, resp)
-		if to := resp.Header.Get("Location"); strings.HasPrefix(to, c.url+"/ui/oidc?") != c.here || resp.StatusCode != http.StatusSeeOther {
-			t.Errorf("with url %s, %s leads to %s", c.url, c.path, to)
+		mustReadBody(t, resp)
+		if to := resp.Header.Get("Location"); strings.HasPrefix(to, test.url+"/ui/oidc?") != test.wantRedirect || resp.StatusCode != http.StatusSeeOther {
+			t.Errorf("with url %s, %s leads to %s", test.url, test.path, to)
 		}
 	}
-	n.Configure(func(set *saltpeter.Settings) { set.OIDC.URL = "https://sp.example" })
-	if resp := ask(newServer(t, n).Handler(server.OriginSocket), "GET", "/ui/oidc", ""); !strings.Contains(resp.Header.Get("Location"), "redirect_uri=https%3A%2F%2Fsp.example") {
+	n.Configure(func(settings *saltpeter.Settings) { settings.OIDC.URL = "https://sp.example" })
+	if resp := doRequest(newServer(t, n).Handler(server.OriginSocket), "GET", "/ui/oidc", ""); !strings.Contains(resp.Header.Get("Location"), "redirect_uri=https%3A%2F%2Fsp.example") {
 		t.Errorf("by the socket it leads to %s", resp.Header.Get("Location"))
 	}
 }

@@ -8,90 +8,92 @@ import (
 	"time"
 )
 
-// silent knows a server's connections, and which of them have not sent a request yet. When the server stops those are closed soon: they could
-// hold it up for long.
-type silent struct {
-	mu    sync.Mutex // guards what follows
-	conns map[net.Conn]bool
-	multi map[net.Conn]bool // those that speak HTTP/2: they stay open until they are told to end
-	open  int               // connections of all kinds
-	over  bool
-	left  chan struct{} // gets an item when no other than those of HTTP/2 are open any more; nil until wait
+// connTracker tracks a server's connections, so that they can be drained at shutdown. Connections that have not sent a
+// request yet are closed early, because they could delay the shutdown for a long time.
+type connTracker struct {
+	mu         sync.Mutex // guards what follows
+	newConns   map[net.Conn]bool
+	http2Conns map[net.Conn]bool // these stay open until the server asks them to close
+	open       int               // number of open connections of all kinds
+	closing    bool
+	// drained receives a value when only HTTP/2 connections remain open. It is nil until drain is called.
+	drained chan struct{}
 }
 
-// note is the server's ConnState hook.
-func (s *silent) note(conn net.Conn, state http.ConnState) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.conns, conn)
+// onConnState is the http.Server's ConnState hook.
+func (t *connTracker) onConnState(conn net.Conn, state http.ConnState) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.newConns, conn)
 	switch state {
 	case http.StateNew:
-		s.open++
-		if s.over {
+		t.open++
+		if t.closing {
 			conn.Close()
 			return
 		}
-		if s.conns == nil {
-			s.conns, s.multi = map[net.Conn]bool{}, map[net.Conn]bool{}
+		if t.newConns == nil {
+			t.newConns, t.http2Conns = map[net.Conn]bool{}, map[net.Conn]bool{}
 		}
-		s.conns[conn] = true
+		t.newConns[conn] = true
 	case http.StateActive:
 		if c, ok := conn.(*tls.Conn); ok && c.ConnectionState().NegotiatedProtocol == "h2" {
-			s.multi[conn] = true
+			t.http2Conns[conn] = true
 		}
 	case http.StateClosed, http.StateHijacked:
-		s.open--
-		delete(s.multi, conn)
+		t.open--
+		delete(t.http2Conns, conn)
 	}
-	s.lookLocked()
+	t.signalIfDrainedLocked()
 }
 
-func (s *silent) lookLocked() {
-	if s.left == nil || s.open > len(s.multi) {
+func (t *connTracker) signalIfDrainedLocked() {
+	if t.drained == nil || t.open > len(t.http2Conns) {
 		return
 	}
 	select {
-	case s.left <- struct{}{}:
+	case t.drained <- struct{}{}:
 	default:
 	}
 }
 
-// wait waits until all connections are closed, no longer than limit: false says that some are not. Those that send no request within grace are
-// closed then. Part is called once when only those of HTTP/2 are left, which it has to tell that they are to end.
-func (s *silent) wait(grace, limit time.Duration, part func()) bool {
-	s.mu.Lock()
-	s.left = make(chan struct{}, 1)
-	s.lookLocked()
-	s.mu.Unlock()
-	defer time.AfterFunc(grace, s.close).Stop()
-	late := time.NewTimer(limit)
-	defer late.Stop()
-	for told := false; ; told = true {
+// drain waits up to timeout for all connections to close, and reports whether they did. It closes connections that send
+// no request within grace. When only HTTP/2 connections remain, it calls closeHTTP2 once, which must start their
+// graceful shutdown.
+func (t *connTracker) drain(grace, timeout time.Duration, closeHTTP2 func()) bool {
+	t.mu.Lock()
+	t.drained = make(chan struct{}, 1)
+	t.signalIfDrainedLocked()
+	t.mu.Unlock()
+	defer time.AfterFunc(grace, t.closeNewConns).Stop()
+	deadline := time.NewTimer(timeout)
+	defer deadline.Stop()
+	for notified := false; ; notified = true {
 		select {
-		case <-s.left:
-		case <-late.C:
+		case <-t.drained:
+		case <-deadline.C:
 			return false
 		}
-		if s.none() {
+		if t.allClosed() {
 			return true
 		}
-		if !told {
-			part()
+		if !notified {
+			closeHTTP2()
 		}
 	}
 }
 
-func (s *silent) none() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.open == 0
+func (t *connTracker) allClosed() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.open == 0
 }
 
-func (s *silent) close() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.over = true
-	for conn := range s.conns {
+func (t *connTracker) closeNewConns() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.closing = true
+	for conn := range t.newConns {
 		conn.Close()
 	}
 }

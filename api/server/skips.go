@@ -11,54 +11,54 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// skipWords lists the reasons for which a job does not start.
-func skipWords() (words []string) {
+// skipReasonNames returns the names of all reasons for skipping a run.
+func skipReasonNames() (names []string) {
 	for r := saltpeter.SkipReason(1); !strings.HasPrefix(r.String(), "reason "); r++ {
-		words = append(words, r.String())
+		names = append(names, r.String())
 	}
-	return words
+	return names
 }
 
-// noEnd is later than any start, in ms.
-const noEnd = int64(1) << 62
+// farFutureMillis is a Unix time in milliseconds that is later than any scheduled time.
+const farFutureMillis = int64(1) << 62
 
-// allSkips lists what did not start, over all jobs, the newest first.
-func (c *call) allSkips() error {
-	since := c.instant("since", time.UnixMilli(0))
-	until := c.instant("until", time.UnixMilli(noEnd))
+// listAllSkips lists the skipped ticks of all jobs, newest first.
+func (c *call) listAllSkips() error {
+	since := c.timeParam("since", time.UnixMilli(0))
+	until := c.timeParam("until", time.UnixMilli(farFutureMillis))
 	var reasons []string
-	if text, given := c.params["reason"]; given {
+	if text, present := c.params["reason"]; present {
 		reasons = strings.Split(text, ",")
-		for _, word := range reasons {
-			if !slices.Contains(skipWords(), word) {
-				c.refuse(badParam("reason", word, "a reason: "+strings.Join(skipWords(), ", ")))
+		for _, reason := range reasons {
+			if !slices.Contains(skipReasonNames(), reason) {
+				c.rejectParam(invalidParamError("reason", reason, "a reason: "+strings.Join(skipReasonNames(), ", ")))
 			}
 		}
 	}
-	limit, after := c.place(cursorSkips)
-	group, byGroup := c.params["group"]
-	return c.watch(func(v summary.View) (any, error) {
+	limit, after := c.pageParams(cursorSkips)
+	group, hasGroup := c.params["group"]
+	return c.watch(func(view summary.View) (any, error) {
 		found := map[string]api.JobSkip{}
-		v.Jobs("", func(j saltpeter.JobStatus) bool {
-			if j.Skipped == 0 || byGroup && j.Job.Group != group {
+		view.Jobs("", func(job saltpeter.JobStatus) bool {
+			if job.Skipped == 0 || hasGroup && job.Job.Group != group {
 				return true
 			}
-			room := limit + 1 // no page needs more of one job
-			for _, s := range slices.Backward(v.LastSkips(j.Job.Name, since.Unix(), 0)) {
-				if s.Last < since.Unix() || s.First >= until.Unix() || reasons != nil && !slices.Contains(reasons, s.Reason.String()) {
+			remaining := limit + 1 // one page never needs more skips of a single job
+			for _, skip := range slices.Backward(view.LastSkips(job.Job.Name, since.Unix(), 0)) {
+				if skip.Last < since.Unix() || skip.First >= until.Unix() || reasons != nil && !slices.Contains(reasons, skip.Reason.String()) {
 					continue
 				}
-				key := fmt.Sprintf("%016d %s %d", noEnd>>8-s.Last, j.Job.Name, s.First)
+				key := fmt.Sprintf("%016d %s %d", farFutureMillis>>8-skip.Last, job.Job.Name, skip.First)
 				if key <= after {
 					continue
 				}
-				found[key] = api.JobSkip{Job: j.Job.Name, Group: j.Job.Group, Skip: summary.SkipOf(&s)}
-				if room--; room == 0 {
+				found[key] = api.JobSkip{Job: job.Job.Name, Group: job.Job.Group, Skip: summary.SkipOf(&skip)}
+				if remaining--; remaining == 0 {
 					break
 				}
 			}
 			return true
 		})
-		return pageOf(c, v, cursorSkips, found)
+		return paginate(c, view, cursorSkips, found)
 	})
 }

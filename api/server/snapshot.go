@@ -11,51 +11,51 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// Backups is what the API asks about saving and restoring the cluster's record. Errors that people may see are
-// *saltpeter.Error.
+// Backups lets the API save and restore the replicated state. Errors that users may see are *saltpeter.Error.
 type Backups interface {
-	// Save writes a backup (internal/backup) to w. Nothing was written if it fails before it began; a backup that breaks off
-	// has no valid end.
+	// Save writes a backup (see internal/backup) to w. If it fails before starting, it writes nothing. An interrupted
+	// backup lacks a valid ending.
 	Save(ctx context.Context, w io.Writer, o api.SaveOptions) error
-	// Restore reads a whole backup from r, checks it, and puts it in the place of the replicated state on all nodes.
+	// Restore reads a complete backup from r, verifies it, and replaces the replicated state with it on all nodes.
 	Restore(ctx context.Context, by saltpeter.Actor, r io.Reader, o api.RestoreOptions) (api.Restored, error)
 }
 
 func (c *call) saveSnapshot() error {
-	output := c.flag("output")
-	word := c.word("consistency", "strong", "stale")
-	if c.invalid != nil {
-		return c.invalid
+	withOutput := c.boolParam("output")
+	consistency := c.enumParam("consistency", "strong", "stale")
+	if c.paramErr != nil {
+		return c.paramErr
 	}
 	if c.r.Method == http.MethodHead {
 		return nil
 	}
-	release, err := c.stream()
+	release, err := c.beginStream()
 	if err != nil {
 		return err
 	}
 	defer release()
-	w := &slowWriter{c: c}
-	err = c.s.cfg.Backups.Save(c.r.Context(), w, api.SaveOptions{Output: output, Stale: word == "stale"})
-	if err != nil && w.begun { // it has no end, so nobody takes it for whole
-		c.s.cfg.Log.Warn("backup interrupted", "request", c.by.Request, "err", err)
+	w := &deadlineWriter{c: c}
+	err = c.srv.cfg.Backups.Save(c.r.Context(), w, api.SaveOptions{Output: withOutput, Stale: consistency == "stale"})
+	// The backup lacks its ending, so the client can't mistake it for complete.
+	if err != nil && w.started {
+		c.srv.cfg.Log.Warn("backup interrupted", "request", c.actor.Request, "err", err)
 		return nil
 	}
 	return err
 }
 
-// slowWriter gives each write a deadline of its own: a whole backup may take long.
-type slowWriter struct {
-	c     *call
-	begun bool
+// deadlineWriter sets a new deadline for each write, because a whole backup may take a long time.
+type deadlineWriter struct {
+	c       *call
+	started bool
 }
 
-func (w *slowWriter) Write(p []byte) (int, error) {
-	if !w.begun {
-		w.begun = true
+func (w *deadlineWriter) Write(p []byte) (int, error) {
+	if !w.started {
+		w.started = true
 		w.c.w.Header().Set("Content-Type", "application/octet-stream")
 	}
-	err := http.NewResponseController(w.c.w).SetWriteDeadline(time.Now().Add(streamWrite))
+	err := http.NewResponseController(w.c.w).SetWriteDeadline(time.Now().Add(streamWriteTimeout))
 	if err := ignoreUnsupported(err); err != nil {
 		return 0, err
 	}
@@ -63,29 +63,29 @@ func (w *slowWriter) Write(p []byte) (int, error) {
 }
 
 func (c *call) restoreSnapshot() error {
-	dry := c.flag("dry_run")
-	foreign := c.flag("foreign")
-	if c.invalid != nil {
-		return c.invalid
+	dryRun := c.boolParam("dry_run")
+	foreign := c.boolParam("foreign")
+	if c.paramErr != nil {
+		return c.paramErr
 	}
-	if given := c.r.Header.Get("Content-Type"); given != "application/octet-stream" {
-		return &httpError{status: http.StatusUnsupportedMediaType, err: saltpeter.Errorf(saltpeter.CodeInvalid, "content type %q is not supported", given).
+	if contentType := c.r.Header.Get("Content-Type"); contentType != "application/octet-stream" {
+		return &httpError{status: http.StatusUnsupportedMediaType, err: saltpeter.Errorf(saltpeter.CodeInvalid, "content type %q is not supported", contentType).
 			WithHint("send a backup with the header Content-Type: application/octet-stream")}
 	}
-	release, err := c.stream()
+	release, err := c.beginStream()
 	if err != nil {
 		return err
 	}
 	defer release()
-	got, err := c.s.cfg.Backups.Restore(c.r.Context(), c.by, &slowReader{c: c}, api.RestoreOptions{DryRun: dry, Foreign: foreign})
-	c.lastWrite()
-	return c.tell(got, err)
+	result, err := c.srv.cfg.Backups.Restore(c.r.Context(), c.actor, &deadlineReader{c: c}, api.RestoreOptions{DryRun: dryRun, Foreign: foreign})
+	c.resetWriteDeadline()
+	return c.respondOK(result, err)
 }
 
-// slowReader gives each read a deadline of its own.
-type slowReader struct{ c *call }
+// deadlineReader reads the request body with a new deadline for each read.
+type deadlineReader struct{ c *call }
 
-func (r *slowReader) Read(p []byte) (int, error) {
+func (r *deadlineReader) Read(p []byte) (int, error) {
 	err := http.NewResponseController(r.c.w).SetReadDeadline(time.Now().Add(bodyTimeout))
 	if err := ignoreUnsupported(err); err != nil {
 		return 0, fmt.Errorf("read body: %w", err)

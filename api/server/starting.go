@@ -9,35 +9,36 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// Starting gives a server for the time in which there is no node to ask yet: it answers everything with why. Of cfg it takes Log, TLS and
-// ProblemPage.
-func Starting(why func() error, cfg Config) *Server {
+// Starting returns a placeholder server for the time before the node is available. It responds to every request with
+// the error that reason returns. It uses only Log, TLS and ProblemPage from cfg.
+func Starting(reason func() error, cfg Config) *Server {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	s := &Server{starting: why, cfg: cfg}
+	s := &Server{startupErr: reason, cfg: cfg}
 	if cfg.TLS != nil {
-		s.certs = &certificates{files: *cfg.TLS, log: cfg.Log}
+		s.certs = &certReloader{files: *cfg.TLS, log: cfg.Log}
 	}
 	return s
 }
 
-// startingHandler has load balancers leave the node out, and people's pages load again until there is something on them.
+// startingHandler fails the health checks, so that load balancers avoid this node, and makes browsers reload their
+// pages until the node has started.
 func (s *Server) startingHandler(origin Origin) http.Handler {
-	tell := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	unavailable := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/ui/") {
 			w.Header().Set("Refresh", "5")
 		}
-		s.call(w, r, origin).fail(s.starting())
+		s.newCall(w, r, origin).respondError(s.startupErr())
 	})
 	health := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		s.call(w, r, origin)
+		s.newCall(w, r, origin)
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		w.WriteHeader(http.StatusServiceUnavailable)
-		_, _ = io.WriteString(w, "not ok: "+api.NewProblem(s.starting()).Detail+"\n")
+		_, _ = io.WriteString(w, "not ok: "+api.NewProblem(s.startupErr()).Detail+"\n")
 	})
 	mux := http.NewServeMux()
-	mux.Handle("/", tell)
+	mux.Handle("/", unavailable)
 	mux.Handle("GET /{$}", http.RedirectHandler("/ui/", http.StatusSeeOther))
 	for _, path := range []string{"/healthz", "/readyz", "/leader"} {
 		mux.Handle(path, health)

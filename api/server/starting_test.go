@@ -8,11 +8,11 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-// While there is no node yet, load balancers leave it out, programs learn that they may try again, and people's pages load again.
-func TestStarting(t *testing.T) {
-	why := func() error { return saltpeter.Errorf(saltpeter.CodeUnavailable, "it has read 7%%") }
-	h := server.Starting(why, server.Config{}).Handler(server.OriginNetwork)
-	for _, c := range []struct {
+// While the node is starting, health checks fail, API errors are retryable, and pages reload.
+func TestStartingServerIsUnavailable(t *testing.T) {
+	reason := func() error { return saltpeter.Errorf(saltpeter.CodeUnavailable, "it has read 7%%") }
+	h := server.Starting(reason, server.Config{}).Handler(server.OriginNetwork)
+	for _, test := range []struct {
 		request, body string
 		status        int
 	}{
@@ -24,13 +24,13 @@ func TestStarting(t *testing.T) {
 		{"GET /", "/ui/", 303},
 		{"GET /ui/jobs", "it has read 7%", 503},
 	} {
-		method, path, _ := strings.Cut(c.request, " ")
-		resp := ask(h, method, path, "")
-		if got := string(bodyOf(t, resp)); resp.StatusCode != c.status || !strings.Contains(got, c.body) {
-			t.Errorf("%s: %d %q", c.request, resp.StatusCode, got)
+		method, path, _ := strings.Cut(test.request, " ")
+		resp := doRequest(h, method, path, "")
+		if got := string(mustReadBody(t, resp)); resp.StatusCode != test.status || !strings.Contains(got, test.body) {
+			t.Errorf("%s: %d %q", test.request, resp.StatusCode, got)
 		}
-		if again := resp.Header.Get("Refresh") != ""; again != strings.HasPrefix(path, "/ui/") {
-			t.Errorf("%s: loads again: %t", c.request, again)
+		if refreshes := resp.Header.Get("Refresh") != ""; refreshes != strings.HasPrefix(path, "/ui/") {
+			t.Errorf("%s: loads again: %t", test.request, refreshes)
 		}
 	}
 }

@@ -8,35 +8,35 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// statusWait is how long a status waits for a leader before it tells what the node knows by itself.
-const statusWait = 2 * time.Second
+// statusTimeout is how long a status request waits for a leader before it falls back to this node's own state.
+const statusTimeout = 2 * time.Second
 
-// getStatus works without a leader, for that is when it is needed most.
+// getStatus responds with this node's status. It works without a leader, because that is when it is needed most.
 func (c *call) getStatus() error {
-	ctx, cancel := context.WithTimeout(c.r.Context(), statusWait)
+	ctx, cancel := context.WithTimeout(c.r.Context(), statusTimeout)
 	defer cancel()
-	word := c.word("consistency", "strong", "stale")
-	if c.invalid != nil {
-		return c.invalid
+	consistency := c.enumParam("consistency", "strong", "stale")
+	if c.paramErr != nil {
+		return c.paramErr
 	}
-	// A node that is no working member has nobody to wait for.
-	stale := word == "stale" || c.s.cfg.Node.Status(c.r.Context()).Forming != ""
-	v, err := c.read(ctx, stale)
+	// A node that is not a working member has no leader to wait for.
+	stale := consistency == "stale" || c.srv.cfg.Node.Status(c.r.Context()).Forming != ""
+	view, err := c.readState(ctx, stale)
 	if err != nil && c.r.Context().Err() == nil {
 		stale = true
-		v, err = c.local()
+		view, err = c.readLocal()
 	}
 	if err != nil {
 		return err
 	}
-	status := c.s.summaries.At(v).Status(c.r.Context())
-	status.Stale, status.Certificate = stale, c.s.Certificate()
-	if c.s.cfg.Machines != nil && status.Forming == "" {
-		status.Launcher.Masters = c.s.cfg.Machines.Masters(c.r.Context())
+	status := c.srv.summaries.At(view).Status(c.r.Context())
+	status.Stale, status.Certificate = stale, c.srv.Certificate()
+	if c.srv.cfg.Machines != nil && status.Forming == "" {
+		status.Launcher.Masters = c.srv.cfg.Machines.Masters(c.r.Context())
 	}
-	return c.reply(http.StatusOK, status)
+	return c.respond(http.StatusOK, status)
 }
 
 func (c *call) getVersion() error {
-	return c.reply(http.StatusOK, api.Version{Version: c.s.cfg.Node.Status(c.r.Context()).Version, API: "v1"})
+	return c.respond(http.StatusOK, api.Version{Version: c.srv.cfg.Node.Status(c.r.Context()).Version, API: "v1"})
 }

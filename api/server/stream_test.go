@@ -23,8 +23,8 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// get asks a real server, as strangers do.
-func get(t *testing.T, url string, header ...string) *http.Response {
+// mustGet sends a GET request to a real server. Each header has the form "Name: value".
+func mustGet(t *testing.T, url string, header ...string) *http.Response {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
 	if err != nil {
@@ -42,24 +42,24 @@ func get(t *testing.T, url string, header ...string) *http.Response {
 	return resp
 }
 
-// TestFollow reads output while it comes: each piece arrives before the next is written, any bytes as they are, and
-// the stream ends with the machine's outcome.
-func TestFollow(t *testing.T) {
+// Each chunk must arrive unchanged before the next one is written, and the stream must end when the machine has a
+// result.
+func TestFollowOutput(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	run := n.AddRun("j", n.Now(), "m")
 	srv := httptest.NewServer(newServer(t, n).Handler(server.OriginNetwork))
 	defer srv.Close()
 	n.Begin(run.Num, 0)
-	resp := get(t, srv.URL+"/api/v1/runs/"+run.ID+"/machines/m/output?format=raw&follow&offset=2")
+	resp := mustGet(t, srv.URL+"/api/v1/runs/"+run.ID+"/machines/m/output?format=raw&follow&offset=2")
 	if got := resp.Header.Get("Content-Type"); got != "application/octet-stream" {
 		t.Errorf("content type = %q", got)
 	}
 	var want, got []byte
 	for i := range 20 {
-		piece := bytes.Repeat([]byte{byte(i), 0xff, '\n'}, 1+i*5000)
-		n.Print(run.Num, 0, piece)
-		want = append(want, piece...)
+		chunk := bytes.Repeat([]byte{byte(i), 0xff, '\n'}, 1+i*5000)
+		n.Print(run.Num, 0, chunk)
+		want = append(want, chunk...)
 		buf := make([]byte, len(want)-2-len(got))
 		if _, err := io.ReadFull(resp.Body, buf); err != nil {
 			t.Fatalf("piece %d: %v", i, err)
@@ -80,8 +80,8 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// TestFollowUpToALimit: a piece is not taken for the whole.
-func TestFollowUpToALimit(t *testing.T) {
+// A stream that ends at its limit is reported as final only if it reached the end of the finished output.
+func TestFollowOutputWithLimit(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	run := n.AddRun("j", n.Now(), "m")
@@ -89,8 +89,8 @@ func TestFollowUpToALimit(t *testing.T) {
 	h := newServer(t, n).Handler(server.OriginNetwork)
 	path := "/api/v1/runs/" + run.ID + "/machines/m/output?format=raw&follow"
 	final := func(query string) string {
-		resp := ask(h, "GET", path+query, "")
-		bodyOf(t, resp)
+		resp := doRequest(h, "GET", path+query, "")
+		mustReadBody(t, resp)
 		return resp.Trailer.Get("X-Saltpeter-Output-Final")
 	}
 	if got := final("&limit=100"); got != "false" {
@@ -118,8 +118,8 @@ func TestRawOutput(t *testing.T) {
 		{"", 0, len(all)}, {"&offset=7", 7, len(all)}, {"&offset=7&limit=3", 7, 10}, {"&offset=70000&limit=100000", 70000, 170000},
 		{"&offset=999999999", len(all), len(all)}, {"&follow=0&limit=5", 0, 5},
 	} {
-		resp := ask(h, "GET", "/api/v1/runs/"+run.ID+"/machines/m/output?format=raw"+test.query, "")
-		if got := bodyOf(t, resp); !bytes.Equal(got, all[test.from:test.to]) {
+		resp := doRequest(h, "GET", "/api/v1/runs/"+run.ID+"/machines/m/output?format=raw"+test.query, "")
+		if got := mustReadBody(t, resp); !bytes.Equal(got, all[test.from:test.to]) {
 			t.Errorf("%q: %d bytes, want [%d:%d]", test.query, len(got), test.from, test.to)
 		}
 		if got := resp.Header.Get("Content-Length"); got != fmt.Sprint(test.to-test.from) {
@@ -131,8 +131,8 @@ func TestRawOutput(t *testing.T) {
 	}
 }
 
-// TestStreamsAreBounded fills the places for streams; one more is refused, and a place that is given back is free.
-func TestStreamsAreBounded(t *testing.T) {
+// A stream beyond the limit is rejected, and a released slot can be used again.
+func TestStreamLimit(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	run := n.AddRun("j", n.Now(), "m")
@@ -143,21 +143,21 @@ func TestStreamsAreBounded(t *testing.T) {
 	srv := httptest.NewServer(s.Handler(server.OriginNetwork))
 	defer srv.Close()
 	url := srv.URL + "/api/v1/runs/" + run.ID + "/machines/m/output?format=raw&follow=true"
-	first := get(t, url)
-	if p := problemOf(t, get(t, url)); p.Code != saltpeter.CodeTooMany {
+	first := mustGet(t, url)
+	if p := mustReadProblem(t, mustGet(t, url)); p.Code != saltpeter.CodeTooMany {
 		t.Errorf("second stream: %+v", p)
 	}
 	n.Finish(run.Num, 0, saltpeter.OK, 0)
 	if _, err := io.ReadAll(first.Body); err != nil {
 		t.Fatal(err)
 	}
-	if resp := get(t, url); resp.StatusCode != 200 {
+	if resp := mustGet(t, url); resp.StatusCode != 200 {
 		t.Errorf("after the first ended: %d", resp.StatusCode)
 	}
 }
 
-// TestWaitRun asks for changes of a run in a bubble, where time is exact.
-func TestWaitRun(t *testing.T) {
+// TestLongPollRun waits for changes of a run. It uses synctest, so the durations are exact.
+func TestLongPollRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := apitest.New()
 		n.AddJob("j", nil)
@@ -167,32 +167,32 @@ func TestWaitRun(t *testing.T) {
 			t.Fatal(err)
 		}
 		h := s.Handler(server.OriginNetwork)
-		tag := ask(h, "GET", "/api/v1/runs/"+run.ID, "").Header.Get("Etag")
+		tag := doRequest(h, "GET", "/api/v1/runs/"+run.ID, "").Header.Get("Etag")
 		if tag == "" {
 			t.Fatal("no ETag")
 		}
 		wait := func() (*http.Response, time.Duration) {
 			before := time.Now()
-			resp := ask(h, "GET", "/api/v1/runs/"+run.ID+"?wait=45", "", "If-None-Match: "+tag)
+			resp := doRequest(h, "GET", "/api/v1/runs/"+run.ID+"?wait=45", "", "If-None-Match: "+tag)
 			return resp, time.Since(before)
 		}
-		if resp, took := wait(); resp.StatusCode != 304 || took != 45*time.Second {
-			t.Errorf("nothing changed: %d after %v", resp.StatusCode, took)
+		if resp, elapsed := wait(); resp.StatusCode != 304 || elapsed != 45*time.Second {
+			t.Errorf("nothing changed: %d after %v", resp.StatusCode, elapsed)
 		}
 		go func() {
 			time.Sleep(5 * time.Second)
-			n.AddJob("other", nil) // no change of the run
+			n.AddJob("other", nil) // does not change the run
 			time.Sleep(5 * time.Second)
 			n.Begin(run.Num, 0)
 		}()
-		if resp, took := wait(); resp.StatusCode != 200 || took < 10*time.Second || took > 11*time.Second {
-			t.Errorf("changed after 10 s: %d after %v", resp.StatusCode, took)
+		if resp, elapsed := wait(); resp.StatusCode != 200 || elapsed < 10*time.Second || elapsed > 11*time.Second {
+			t.Errorf("changed after 10 s: %d after %v", resp.StatusCode, elapsed)
 		}
 	})
 }
 
-// TestSocket serves on a unix socket: who asks is known and needs no token, and a stream ends when the server stops.
-func TestSocket(t *testing.T) {
+// On the unix socket, the caller is identified without a token, and a stream ends when the server stops.
+func TestServeUnixSocket(t *testing.T) {
 	n := apitest.New()
 	n.Configure(func(s *saltpeter.Settings) { s.Auth = "token" })
 	n.AddJob("j", nil)
@@ -206,25 +206,25 @@ func TestSocket(t *testing.T) {
 	defer stop()
 	served := make(chan error, 1)
 	go func() { served <- newServer(t, n).Serve(ctx, ln, server.OriginSocket) }()
-	cl := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+	httpClient := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", path)
 	}}}
-	resp, err := cl.Post("http://node/api/v1/jobs/j/runs", "application/json", strings.NewReader("{}"))
+	resp, err := httpClient.Post("http://node/api/v1/jobs/j/runs", "application/json", strings.NewReader("{}"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if resp.Body.Close(); resp.StatusCode != 201 {
 		t.Errorf("start over the socket: %d", resp.StatusCode)
 	}
-	me, err := user.Current()
+	currentUser, err := user.Current()
 	if err != nil {
 		t.Fatal(err)
 	}
-	by := n.Actors()[0]
-	if by.Name != me.Username || by.Origin != "unix socket" || by.Request == "" {
-		t.Errorf("actor = %+v, want %s", by, me.Username)
+	actor := n.Actors()[0]
+	if actor.Name != currentUser.Username || actor.Origin != "unix socket" || actor.Request == "" {
+		t.Errorf("actor = %+v, want %s", actor, currentUser.Username)
 	}
-	stream, err := cl.Get("http://node/api/v1/runs/" + run.ID + "/machines/m/output?format=raw&follow=true")
+	stream, err := httpClient.Get("http://node/api/v1/runs/" + run.ID + "/machines/m/output?format=raw&follow=true")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -239,7 +239,7 @@ func TestSocket(t *testing.T) {
 	}
 }
 
-func TestServeTellsListenerErrors(t *testing.T) {
+func TestServeReturnsListenerError(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -250,7 +250,7 @@ func TestServeTellsListenerErrors(t *testing.T) {
 	}
 }
 
-func TestAccess(t *testing.T) {
+func TestAccessWithoutToken(t *testing.T) {
 	const read, write = "GET /api/v1/status", "POST /api/v1/runs/x/kill"
 	metrics := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "up 1\n") })
 	tests := []struct {
@@ -281,7 +281,7 @@ func TestAccess(t *testing.T) {
 			t.Fatal(err)
 		}
 		method, path, _ := strings.Cut(test.request, " ")
-		resp := ask(s.Handler(test.origin), method, path, "")
+		resp := doRequest(s.Handler(test.origin), method, path, "")
 		if resp.StatusCode != test.status {
 			t.Errorf("%+v: status %d", test, resp.StatusCode)
 		}
@@ -291,7 +291,7 @@ func TestAccess(t *testing.T) {
 		if resp.StatusCode != 401 {
 			continue
 		}
-		if p := problemOf(t, resp); p.Code != saltpeter.CodeUnauthenticated || !strings.Contains(p.Hint, "unix:///tmp/x.sock") {
+		if p := mustReadProblem(t, resp); p.Code != saltpeter.CodeUnauthenticated || !strings.Contains(p.Hint, "unix:///tmp/x.sock") {
 			t.Errorf("%+v: problem %+v", test, p)
 		}
 		if len(n.Actors()) > 0 {
@@ -300,23 +300,23 @@ func TestAccess(t *testing.T) {
 	}
 }
 
-// TestAccessBeforeConfiguration: a node that has just started does not know who may do what.
+// A node that has just started does not know its access settings yet.
 func TestAccessBeforeConfiguration(t *testing.T) {
 	n := apitest.New()
 	n.Forget()
 	s := newServer(t, n)
-	if p := problemOf(t, ask(s.Handler(server.OriginNetwork), "GET", "/api/v1/jobs", "")); p.Code != saltpeter.CodeUnavailable || !p.Retryable {
+	if p := mustReadProblem(t, doRequest(s.Handler(server.OriginNetwork), "GET", "/api/v1/jobs", "")); p.Code != saltpeter.CodeUnavailable || !p.Retryable {
 		t.Errorf("network: %+v", p)
 	}
-	if resp := ask(s.Handler(server.OriginSocket), "GET", "/api/v1/jobs", ""); resp.StatusCode != 200 {
+	if resp := doRequest(s.Handler(server.OriginSocket), "GET", "/api/v1/jobs", ""); resp.StatusCode != 200 {
 		t.Errorf("socket: %d", resp.StatusCode)
 	}
-	if resp := ask(s.Handler(server.OriginNetwork), "GET", "/readyz?verbose", ""); resp.StatusCode != 503 {
+	if resp := doRequest(s.Handler(server.OriginNetwork), "GET", "/readyz?verbose", ""); resp.StatusCode != 503 {
 		t.Errorf("readyz: %d", resp.StatusCode)
 	}
 }
 
-func TestHealth(t *testing.T) {
+func TestHealthChecks(t *testing.T) {
 	tests := []struct {
 		name    string
 		change  func(*summary.NodeStatus)
@@ -343,34 +343,34 @@ func TestHealth(t *testing.T) {
 	for _, test := range tests {
 		n := apitest.New()
 		n.SetStatus(test.change)
-		resp := ask(newServer(t, n).Handler(server.OriginNetwork), "GET", test.path, "")
-		if got := string(bodyOf(t, resp)); resp.StatusCode != test.status || got != test.content {
+		resp := doRequest(newServer(t, n).Handler(server.OriginNetwork), "GET", test.path, "")
+		if got := string(mustReadBody(t, resp)); resp.StatusCode != test.status || got != test.content {
 			t.Errorf("%s: %d %q, want %d %q", test.name, resp.StatusCode, got, test.status, test.content)
 		}
 	}
 }
 
-// Load balancers ask with HEAD, GET or OPTIONS, and with nothing to prove who they are.
+// Load balancers probe with HEAD, GET or OPTIONS, and without credentials.
 func TestHealthMethods(t *testing.T) {
 	n := apitest.New()
 	h := newServer(t, n).Handler(server.OriginNetwork)
 	for _, path := range []string{"/healthz", "/readyz", "/leader"} {
 		for method, want := range map[string]int{"GET": 200, "HEAD": 200, "OPTIONS": 204, "POST": 405} {
-			if resp := ask(h, method, path, ""); resp.StatusCode != want {
+			if resp := doRequest(h, method, path, ""); resp.StatusCode != want {
 				t.Errorf("%s %s: %d, want %d", method, path, resp.StatusCode, want)
 			}
 		}
 	}
 	for _, path := range []string{"/readyz?max_lag=-1", "/readyz?max_lag=much", "/readyz?lag=3"} {
-		if resp := ask(h, "GET", path, ""); resp.StatusCode != 400 {
+		if resp := doRequest(h, "GET", path, ""); resp.StatusCode != 400 {
 			t.Errorf("%s: %d", path, resp.StatusCode)
 		}
 	}
 }
 
-// TestNames sends names of every kind through a real server and client: jobs, runs and machines may be called
-// anything without control characters.
-func TestNames(t *testing.T) {
+// TestSpecialCharactersInNames sends unusual names through a real server and client. Names of jobs, runs and machines
+// may contain anything except control characters.
+func TestSpecialCharactersInNames(t *testing.T) {
 	names := []string{
 		"a/b", "/", "//", ".", "..", "../..", "a%2Fb", "%", "%zz", "a b", "a+b", "ünïcödé ☃", "a?b=c", "a#b", "a;b", "a:b", "a&b", `a"b'c\d`, "runs", "日本語", "+", "~",
 	}
@@ -382,10 +382,10 @@ func TestNames(t *testing.T) {
 		run := n.AddRun(name, n.Now(), name)
 		n.Print(run.Num, 0, []byte(name))
 		base := srv.URL + "/api/v1/runs/" + api.PathEscape(run.ID) + "/machines/" + api.PathEscape(name)
-		if resp := get(t, base+"/output?format=raw"); resp.StatusCode != 200 || string(bodyOf(t, resp)) != name {
+		if resp := mustGet(t, base+"/output?format=raw"); resp.StatusCode != 200 || string(mustReadBody(t, resp)) != name {
 			t.Errorf("output of machine %q: %d", name, resp.StatusCode)
 		}
-		if resp := get(t, srv.URL+"/api/v1/jobs/"+api.PathEscape(name)+"/skips"); resp.StatusCode != 200 {
+		if resp := mustGet(t, srv.URL+"/api/v1/jobs/"+api.PathEscape(name)+"/skips"); resp.StatusCode != 200 {
 			t.Errorf("skips of job %q: %d", name, resp.StatusCode)
 		}
 	}

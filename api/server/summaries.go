@@ -11,20 +11,20 @@ import (
 )
 
 func (c *call) getOverview() error {
-	since := c.instant("new_since", time.Time{})
-	return c.watch(func(v summary.View) (any, error) {
-		return c.s.summaries.At(v).Overview(c.r.Context(), c.params["group"], since)
+	since := c.timeParam("new_since", time.Time{})
+	return c.watch(func(view summary.View) (any, error) {
+		return c.srv.summaries.At(view).Overview(c.r.Context(), c.params["group"], since)
 	})
 }
 
 func (c *call) getJobSummaries() error {
-	f := summary.JobFilter{Query: c.params["q"], State: c.params["state"], Group: c.params["group"]}
-	if f.State != "" && !slices.Contains(summary.JobStates, f.State) {
-		return badParam("state", f.State, "one of "+strings.Join(summary.JobStates, ", "))
+	filter := summary.JobFilter{Query: c.params["q"], State: c.params["state"], Group: c.params["group"]}
+	if filter.State != "" && !slices.Contains(summary.JobStates, filter.State) {
+		return invalidParamError("state", filter.State, "one of "+strings.Join(summary.JobStates, ", "))
 	}
-	limit, after := c.place(cursorJobs)
-	return c.watch(func(v summary.View) (any, error) {
-		list, err := c.s.summaries.At(v).Jobs(c.r.Context(), f, after, limit)
+	limit, after := c.pageParams(cursorJobs)
+	return c.watch(func(view summary.View) (any, error) {
+		list, err := c.srv.summaries.At(view).Jobs(c.r.Context(), filter, after, limit)
 		if list.NextCursor != "" {
 			list.NextCursor = encodeCursor(cursorJobs, list.NextCursor)
 		}
@@ -35,54 +35,59 @@ func (c *call) getJobSummaries() error {
 func (c *call) getMachineSummaries() error {
 	state := c.params["state"]
 	if state != "" && !slices.Contains(summary.MachineStates, state) {
-		return badParam("state", state, "one of "+strings.Join(summary.MachineStates, ", "))
+		return invalidParamError("state", state, "one of "+strings.Join(summary.MachineStates, ", "))
 	}
-	return c.watch(func(v summary.View) (any, error) {
-		return c.s.summaries.At(v).Machines(c.r.Context(), c.params["q"], state, c.params["group"])
+	return c.watch(func(view summary.View) (any, error) {
+		return c.srv.summaries.At(view).Machines(c.r.Context(), c.params["q"], state, c.params["group"])
 	})
 }
 
 func (c *call) listWindowDetails() error {
-	return c.watch(func(v summary.View) (any, error) {
-		return listing[api.WindowDetail]{Items: c.s.summaries.At(v).Maintenance(c.r.Context()), Index: v.Index()}, nil
+	return c.watch(func(view summary.View) (any, error) {
+		return listPage[api.WindowDetail]{Items: c.srv.summaries.At(view).Maintenance(c.r.Context()), Index: view.Index()}, nil
 	})
 }
 
-// Of a timeline without times.
+// The default range of a timeline, relative to the current time.
 const (
-	timelineBack = 24 * time.Hour
-	timelineOn   = time.Hour
+	defaultTimelinePast   = 24 * time.Hour
+	defaultTimelineFuture = time.Hour
 )
 
 func (c *call) getTimeline() error {
-	from := c.instant("from", c.s.cfg.Now().Add(-timelineBack))
-	to := c.instant("to", c.s.cfg.Now().Add(timelineOn))
-	f := summary.JobFilter{Query: c.params["q"], Group: c.params["group"]}
-	return c.watch(func(v summary.View) (any, error) { return c.s.summaries.At(v).Timeline(c.r.Context(), from, to, f) })
+	from := c.timeParam("from", c.srv.cfg.Now().Add(-defaultTimelinePast))
+	to := c.timeParam("to", c.srv.cfg.Now().Add(defaultTimelineFuture))
+	filter := summary.JobFilter{Query: c.params["q"], Group: c.params["group"]}
+	return c.watch(func(view summary.View) (any, error) {
+		return c.srv.summaries.At(view).Timeline(c.r.Context(), from, to, filter)
+	})
 }
 
 func (c *call) getPlan() error {
-	from := c.instant("from", c.s.cfg.Now().Truncate(time.Hour))
-	to := c.instant("to", from.Add(24*time.Hour))
-	f := summary.JobFilter{Query: c.params["q"], Group: c.params["group"]}
-	return c.once(func(v summary.View) (any, error) { return c.s.summaries.At(v).Plan(c.r.Context(), from, to, f) })
+	from := c.timeParam("from", c.srv.cfg.Now().Truncate(time.Hour))
+	to := c.timeParam("to", from.Add(24*time.Hour))
+	filter := summary.JobFilter{Query: c.params["q"], Group: c.params["group"]}
+	return c.respondOnce(func(view summary.View) (any, error) {
+		return c.srv.summaries.At(view).Plan(c.r.Context(), from, to, filter)
+	})
 }
 
 func (c *call) getImpact() error {
-	scope, name, err := c.named()
+	scope, name, err := c.namedScopeFromPath()
 	if err != nil {
 		return err
 	}
-	until := c.instant("until", time.Time{})
-	common := saltpeter.Window{Scope: scope}
-	if !until.IsZero() { // else somebody ends it
-		common.UntilMillis = until.UnixMilli()
+	until := c.timeParam("until", time.Time{})
+	template := saltpeter.Window{Scope: scope}
+	if !until.IsZero() { // otherwise the window is open-ended
+		template.UntilMillis = until.UnixMilli()
 	}
-	return c.once(func(v summary.View) (any, error) {
-		windows, err := windowsLike(v, common, name)
+	return c.respondOnce(func(view summary.View) (any, error) {
+		windows, err := expandWindows(view, template, name)
 		if err != nil {
-			return api.Impact{Next: []api.Next{}, Warnings: []string{api.NewProblem(err).Detail}}, nil // no maintenance can have such a name
+			// No maintenance can have such a name, so report an empty impact with a warning.
+			return api.Impact{Next: []api.Next{}, Warnings: []string{api.NewProblem(err).Detail}}, nil
 		}
-		return c.s.summaries.At(v).Impact(c.r.Context(), windows), nil
+		return c.srv.summaries.At(view).Impact(c.r.Context(), windows), nil
 	})
 }

@@ -6,85 +6,85 @@ import (
 	"sync"
 )
 
-// maxTexts bounds the memory of one kind of remembered items, in bytes of JSON; beyond it all are forgotten and made anew.
-const maxTexts = 16 << 20
+// maxJSONCacheBytes limits the JSON in one jsonCache. When the limit is exceeded, the whole cache is cleared.
+const maxJSONCacheBytes = 16 << 20
 
-// text is an item of a list as JSON. The tag of the list is made of the sums of its items.
-type text struct {
+// encodedItem is a list item encoded as JSON. A page's ETag is computed from the checksums of its items.
+type encodedItem struct {
 	json []byte
 	sum  [sha256.Size]byte
 }
 
-// texts remembers the JSON of the items of lists by name, since making it costs more than the rest of an answer.
-type texts[Name, Key comparable] struct {
-	mu    sync.Mutex // guards what follows
-	known map[Name]made[Key]
-	bytes int
+// jsonCache caches the JSON of list items by name, because encoding them costs more than the rest of a response.
+type jsonCache[Name, Key comparable] struct {
+	mu      sync.Mutex // guards what follows
+	entries map[Name]cacheEntry[Key]
+	bytes   int
 }
 
-// made is a text with what it was made of. It may be used from one Unix second until just before another.
-type made[Key comparable] struct {
-	of          Key
+// cacheEntry is an encoded item with the key that it was built from. It is valid during [from, until), in Unix seconds.
+type cacheEntry[Key comparable] struct {
+	key         Key
 	from, until int64
-	text        *text
+	item        *encodedItem
 }
 
-// get gives the text of an item: the remembered one, while what it is made of is the same and its time is not over, else a new
-// one from shape, which also says until when that may be used.
-func (t *texts[Name, Key]) get(name Name, of Key, now int64, shape func() (item any, until int64)) (*text, error) {
-	t.mu.Lock()
-	m, known := t.known[name]
-	t.mu.Unlock()
-	if known && m.of == of && m.from <= now && now < m.until {
-		return m.text, nil
+// get returns the encoded item for name. It uses the cached entry if its key is equal and it is valid at now. Otherwise
+// it calls build, which returns the item and the time at which it expires.
+func (c *jsonCache[Name, Key]) get(name Name, key Key, now int64, build func() (item any, until int64)) (*encodedItem, error) {
+	c.mu.Lock()
+	entry, found := c.entries[name]
+	c.mu.Unlock()
+	if found && entry.key == key && entry.from <= now && now < entry.until {
+		return entry.item, nil
 	}
-	item, until := shape()
-	body, err := encode(item)
+	item, until := build()
+	body, err := encodeJSON(item)
 	if err != nil {
 		return nil, err
 	}
-	body = body[:len(body)-1] // the line feed
-	fresh := &text{json: body, sum: sha256.Sum256(body)}
-	t.put(name, made[Key]{of: of, from: now, until: until, text: fresh})
-	return fresh, nil
+	body = body[:len(body)-1] // drop the trailing line feed
+	encoded := &encodedItem{json: body, sum: sha256.Sum256(body)}
+	c.put(name, cacheEntry[Key]{key: key, from: now, until: until, item: encoded})
+	return encoded, nil
 }
 
-func (t *texts[Name, Key]) put(name Name, m made[Key]) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if old, known := t.known[name]; known {
-		t.bytes -= len(old.text.json)
+func (c *jsonCache[Name, Key]) put(name Name, entry cacheEntry[Key]) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if old, found := c.entries[name]; found {
+		c.bytes -= len(old.item.json)
 	}
-	if t.known == nil || t.bytes+len(m.text.json) > maxTexts {
-		t.known, t.bytes = map[Name]made[Key]{}, 0
+	if c.entries == nil || c.bytes+len(entry.item.json) > maxJSONCacheBytes {
+		c.entries, c.bytes = map[Name]cacheEntry[Key]{}, 0
 	}
-	t.known[name] = m
-	t.bytes += len(m.text.json)
+	c.entries[name] = entry
+	c.bytes += len(entry.item.json)
 }
 
-// textPage is a Page of items that are JSON already.
-type textPage struct {
-	items []*text
-	next  string
-	index uint64
+// encodedPage is a page of items that are already encoded as JSON.
+type encodedPage struct {
+	items      []*encodedItem
+	nextCursor string
+	index      uint64
 }
 
-// encode gives the same JSON as Page. The tag is made of the sums of the items.
-func (p textPage) encode() (body []byte, tag string, err error) { //nolint:unparam // one interface with Page
-	size := 64 + len(p.next)
-	for _, t := range p.items {
-		size += len(t.json) + 1
+// encodeWithETag returns the same JSON as api.Page would. The ETag is computed from the checksums of the items.
+func (p encodedPage) encodeWithETag() (body []byte, tag string, err error) { //nolint:unparam // one interface with Page
+	size := 64 + len(p.nextCursor)
+	for _, item := range p.items {
+		size += len(item.json) + 1
 	}
 	body = append(make([]byte, 0, size), `{"items":[`...)
-	sums := make([]byte, 0, len(p.items)*sha256.Size+len(p.next))
-	for i, t := range p.items {
+	sums := make([]byte, 0, len(p.items)*sha256.Size+len(p.nextCursor))
+	for i, item := range p.items {
 		if i > 0 {
 			body = append(body, ',')
 		}
-		body = append(body, t.json...)
-		sums = append(sums, t.sum[:]...)
+		body = append(body, item.json...)
+		sums = append(sums, item.sum[:]...)
 	}
-	body = append(append(body, `],"next_cursor":"`...), p.next...) // which has no character that JSON would escape
+	body = append(append(body, `],"next_cursor":"`...), p.nextCursor...) // cursors need no JSON escaping
 	body = strconv.AppendUint(append(body, `","index":`...), p.index, 10)
-	return append(body, "}\n"...), etag(append(sums, p.next...)), nil
+	return append(body, "}\n"...), computeETag(append(sums, p.nextCursor...)), nil
 }

@@ -9,77 +9,79 @@ import (
 	"time"
 )
 
-// eitherListener speaks TLS with all who connect; programs on the same host may go on in plain HTTP, as they always did.
-type eitherListener struct {
+// sniffingListener serves TLS to all clients, but also accepts plain HTTP over loopback, so that existing local
+// programs keep working.
+type sniffingListener struct {
 	net.Listener
-	config *tls.Config
-	ready  chan net.Conn
-	ended  chan struct{}
-	once   sync.Once
-	err    error // of the inner listener; set before ended is closed
-	looks  sync.WaitGroup
+	config    *tls.Config
+	ready     chan net.Conn
+	closed    chan struct{}
+	closeOnce sync.Once
+	acceptErr error // error of the inner listener; set before closed is closed
+	sniffers  sync.WaitGroup
 }
 
-func newEitherListener(ln net.Listener, config *tls.Config) *eitherListener {
-	return &eitherListener{Listener: ln, config: config, ready: make(chan net.Conn), ended: make(chan struct{})}
+func newSniffingListener(ln net.Listener, config *tls.Config) *sniffingListener {
+	return &sniffingListener{Listener: ln, config: config, ready: make(chan net.Conn), closed: make(chan struct{})}
 }
 
-// run accepts connections until the listener is closed, and returns when nothing is looked at any more.
-func (l *eitherListener) run() {
+// run accepts connections until the listener is closed, then waits for all sniff goroutines to finish.
+func (l *sniffingListener) run() {
 	for {
 		conn, err := l.Listener.Accept()
 		if err != nil {
-			l.end(err)
-			l.looks.Wait()
+			l.stop(err)
+			l.sniffers.Wait()
 			return
 		}
-		l.looks.Go(func() { l.look(conn) })
+		l.sniffers.Go(func() { l.sniff(conn) })
 	}
 }
 
-func (l *eitherListener) end(err error) {
-	l.once.Do(func() {
-		l.err = err
-		close(l.ended)
+func (l *sniffingListener) stop(err error) {
+	l.closeOnce.Do(func() {
+		l.acceptErr = err
+		close(l.closed)
 	})
 }
 
-// look finds out by the first byte which protocol a connection speaks.
-func (l *eitherListener) look(conn net.Conn) {
+// sniff passes conn to Accept as a TLS connection, unless it is a loopback connection whose first byte shows that it is
+// plain HTTP.
+func (l *sniffingListener) sniff(conn net.Conn) {
 	peeked := &peekedConn{Conn: conn, r: bufio.NewReaderSize(conn, 512)}
 	var out net.Conn = tls.Server(peeked, l.config)
-	if from, ok := conn.RemoteAddr().(*net.TCPAddr); ok && from.IP.IsLoopback() {
+	if remote, ok := conn.RemoteAddr().(*net.TCPAddr); ok && remote.IP.IsLoopback() {
 		err := conn.SetReadDeadline(time.Now().Add(headerTimeout))
 		first, peekErr := peeked.r.Peek(1)
 		if err = errors.Join(err, peekErr, conn.SetReadDeadline(time.Time{})); err != nil {
-			_ = conn.Close() // it said nothing
+			_ = conn.Close() // the client sent nothing
 			return
 		}
-		if first[0] != recordHandshake {
+		if first[0] != tlsHandshakeRecord {
 			out = peeked
 		}
 	}
 	select {
 	case l.ready <- out:
-	case <-l.ended:
+	case <-l.closed:
 		_ = conn.Close()
 	}
 }
 
-// recordHandshake is the first byte of TLS.
-const recordHandshake = 22
+// tlsHandshakeRecord is the first byte that a TLS client sends.
+const tlsHandshakeRecord = 22
 
 // Accept implements net.Listener.
-func (l *eitherListener) Accept() (net.Conn, error) {
+func (l *sniffingListener) Accept() (net.Conn, error) {
 	select {
 	case conn := <-l.ready:
 		return conn, nil
-	case <-l.ended:
-		return nil, l.err
+	case <-l.closed:
+		return nil, l.acceptErr
 	}
 }
 
-// peekedConn is a connection of which the first bytes were read already.
+// peekedConn is a connection whose first bytes may already be buffered in r.
 type peekedConn struct {
 	net.Conn
 	r *bufio.Reader

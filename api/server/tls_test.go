@@ -27,30 +27,31 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-// certify writes a new certificate for this host into the files, and gives who trusts it.
-func certify(t *testing.T, files api.TLSFiles, serial int64) *x509.CertPool {
+// writeCert writes a new self-signed certificate for 127.0.0.1 to files, and returns a pool that trusts it.
+func writeCert(t *testing.T, files api.TLSFiles, serial int64) *x509.CertPool {
 	t.Helper()
-	return certifyFor(t, files, serial, -time.Minute, time.Hour)
+	return writeCertValidFor(t, files, serial, -time.Minute, time.Hour)
 }
 
-// certifyFor does that for a certificate that is valid from and until some time after now.
-func certifyFor(t *testing.T, files api.TLSFiles, serial int64, from, until time.Duration) *x509.CertPool {
+// writeCertValidFor is like writeCert, but the certificate is valid between the offsets from and until, relative to
+// now.
+func writeCertValidFor(t *testing.T, files api.TLSFiles, serial int64, from, until time.Duration) *x509.CertPool {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
-	about := &x509.Certificate{SerialNumber: big.NewInt(serial), NotBefore: time.Now().Add(from), NotAfter: time.Now().Add(until), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true}
-	cert, err := x509.CreateCertificate(rand.Reader, about, about, key.Public(), key)
+	template := &x509.Certificate{SerialNumber: big.NewInt(serial), NotBefore: time.Now().Add(from), NotAfter: time.Now().Add(until), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true}
+	cert, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
 		t.Fatal(err)
 	}
-	secret, err := x509.MarshalPKCS8PrivateKey(key)
+	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		t.Fatal(err)
 	}
 	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert})
-	for file, content := range map[string][]byte{files.Cert: text, files.Key: pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret})} {
+	for file, content := range map[string][]byte{files.Cert: text, files.Key: pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})} {
 		if err := os.WriteFile(file, content, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -60,7 +61,7 @@ func certifyFor(t *testing.T, files api.TLSFiles, serial int64, from, until time
 	return pool
 }
 
-// serveTLS has a server with a certificate run until the test ends, and gives its address.
+// serveTLS runs a TLS server until the test ends, and returns the server and its address.
 func serveTLS(t *testing.T, files api.TLSFiles) (s *server.Server, addr string) {
 	t.Helper()
 	s, err := server.New(server.Config{Node: apitest.SampleNode(), TLS: &files})
@@ -83,90 +84,91 @@ func serveTLS(t *testing.T, files api.TLSFiles) (s *server.Server, addr string) 
 	return s, ln.Addr().String()
 }
 
-// TestThePortSpeaksTLS: with HTTP/2, by a certificate that is exchanged without a restart; programs of the same host may go on without.
-func TestThePortSpeaksTLS(t *testing.T) {
+// The port serves HTTP/2 over TLS, reloads its certificate without a restart, and still accepts plain HTTP over
+// loopback.
+func TestServeTLS(t *testing.T) {
 	files := api.TLSFiles{Cert: filepath.Join(t.TempDir(), "cert.pem"), Key: filepath.Join(t.TempDir(), "key.pem")}
-	first := certify(t, files, 1)
+	first := writeCert(t, files, 1)
 	s, addr := serveTLS(t, files)
-	serial := func(trust *x509.CertPool) int64 {
-		browser := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: trust}, ForceAttemptHTTP2: true}}
+	servedSerial := func(roots *x509.CertPool) int64 {
+		browser := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true}}
 		defer browser.CloseIdleConnections()
 		resp, err := browser.Get("https://" + addr + "/healthz")
 		if err != nil {
 			return 0
 		}
-		if bodyOf(t, resp); resp.ProtoMajor != 2 {
+		if mustReadBody(t, resp); resp.ProtoMajor != 2 {
 			t.Errorf("it speaks %s", resp.Proto)
 		}
 		return resp.TLS.PeerCertificates[0].SerialNumber.Int64()
 	}
-	if got := serial(first); got != 1 {
+	if got := servedSerial(first); got != 1 {
 		t.Fatalf("certificate %d", got)
 	}
 	if resp, err := http.Get("http://" + addr + "/healthz"); err != nil || resp.StatusCode != http.StatusOK {
 		t.Errorf("plain HTTP of this host: %v", err)
 	} else {
-		bodyOf(t, resp)
+		mustReadBody(t, resp)
 	}
-	for _, trust := range []*x509.CertPool{first, nil} {
-		c, err := client.New(client.Config{Addrs: []client.Addr{{URL: "https://" + addr}}, CAs: trust})
+	for _, roots := range []*x509.CertPool{first, nil} {
+		c, err := client.New(client.Config{Addrs: []client.Addr{{URL: "https://" + addr}}, CAs: roots})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.Status(t.Context()); (err == nil) != (trust != nil) {
-			t.Errorf("trusted: %v, %v", trust != nil, err)
+		if _, err := c.Status(t.Context()); (err == nil) != (roots != nil) {
+			t.Errorf("trusted: %v, %v", roots != nil, err)
 		}
 		c.Close()
 	}
-	second := certify(t, files, 2)
-	s.LookAgain()
-	if got := serial(second); got != 2 {
+	second := writeCert(t, files, 2)
+	s.ForceCertCheck()
+	if got := servedSerial(second); got != 2 {
 		t.Errorf("after the files were exchanged the certificate is %d", got)
 	}
 	if err := os.WriteFile(files.Cert, []byte("half"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s.LookAgain()
-	if got := serial(second); got != 2 {
+	s.ForceCertCheck()
+	if got := servedSerial(second); got != 2 {
 		t.Errorf("with a broken file the certificate is %d", got)
 	}
 }
 
-// TestCertificatesThatEnd: people are warned, and one that nobody would take replaces none that is valid.
-func TestCertificatesThatEnd(t *testing.T) {
+// An expiring certificate causes a warning, and an invalid certificate never replaces a valid one.
+func TestCertificateStatus(t *testing.T) {
 	const day = 24 * time.Hour
 	files := api.TLSFiles{Cert: filepath.Join(t.TempDir(), "cert.pem"), Key: filepath.Join(t.TempDir(), "key.pem")}
 	s, err := server.New(server.Config{Node: apitest.SampleNode(), TLS: &files})
 	if err != nil {
 		t.Fatal(err)
 	}
-	look := func(level, problem string) {
+	assertStatus := func(level, problem string) {
 		t.Helper()
-		s.LookAgain()
-		if is := s.Certificate(); is.Level != level || !strings.Contains(is.Problem, problem) || (is.Until == 0) != strings.Contains(problem, "no TLS") {
-			t.Errorf("%+v, want %s %q", is, level, problem)
+		s.ForceCertCheck()
+		if cert := s.Certificate(); cert.Level != level || !strings.Contains(cert.Problem, problem) || (cert.Until == 0) != strings.Contains(problem, "no TLS") {
+			t.Errorf("%+v, want %s %q", cert, level, problem)
 		}
 	}
-	ready := func(status int) {
+	assertReady := func(status int) {
 		t.Helper()
-		if resp := ask(s.Handler(server.OriginNetwork), "GET", "/readyz", ""); resp.StatusCode != status {
+		if resp := doRequest(s.Handler(server.OriginNetwork), "GET", "/readyz", ""); resp.StatusCode != status {
 			t.Errorf("readyz: %s", resp.Status)
 		}
 	}
-	look("fail", "no TLS connection works")
-	ready(http.StatusServiceUnavailable)
-	certifyFor(t, files, 1, -day, 60*day)
-	look("", "")
-	ready(http.StatusOK)
-	certifyFor(t, files, 2, -day, 20*day)
-	look("warn", "the certificate expires on ")
-	certifyFor(t, files, 3, -2*day, -day)
-	look("warn", "can't be used (the certificate expired on ")
-	certifyFor(t, files, 4, day, 60*day)
-	look("warn", "isn't valid before ")
+	assertStatus("fail", "no TLS connection works")
+	assertReady(http.StatusServiceUnavailable)
+	writeCertValidFor(t, files, 1, -day, 60*day)
+	assertStatus("", "")
+	assertReady(http.StatusOK)
+	writeCertValidFor(t, files, 2, -day, 20*day)
+	assertStatus("warn", "the certificate expires on ")
+	writeCertValidFor(t, files, 3, -2*day, -day)
+	assertStatus("warn", "can't be used (the certificate expired on ")
+	writeCertValidFor(t, files, 4, day, 60*day)
+	assertStatus("warn", "isn't valid before ")
 	other := api.TLSFiles{Cert: filepath.Join(t.TempDir(), "cert.pem"), Key: files.Key}
-	certifyFor(t, other, 5, -day, 60*day) // the key comes first
-	look("warn", "private key does not match")
+	writeCertValidFor(t, other, 5, -day, 60*day) // only the key file is replaced at first
+	assertStatus("warn", "private key does not match")
 	text, err := os.ReadFile(other.Cert)
 	if err == nil {
 		err = os.WriteFile(files.Cert, text, 0o600)
@@ -174,45 +176,46 @@ func TestCertificatesThatEnd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	look("", "")
+	assertStatus("", "")
 }
 
-// TestExpiredIntermediate: clients refuse a chain as soon as one of its certificates has expired.
-func TestExpiredIntermediate(t *testing.T) {
+// Clients reject a chain as soon as any of its certificates has expired.
+func TestCertificateCheckFindsExpiredIntermediate(t *testing.T) {
 	dir := t.TempDir()
 	files := api.TLSFiles{Cert: filepath.Join(dir, "cert.pem"), Key: filepath.Join(dir, "key.pem")}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
-	about := func(name string, until time.Duration) *x509.Certificate {
+	newTemplate := func(name string, until time.Duration) *x509.Certificate {
 		return &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-48 * time.Hour), NotAfter: time.Now().Add(until), IsCA: true, BasicConstraintsValid: true}
 	}
-	leaf, old, renewed := about("node", 1000*time.Hour), about("R1", -time.Hour), about("R1", 2000*time.Hour)
+	leaf, old, renewed := newTemplate("node", 1000*time.Hour), newTemplate("R1", -time.Hour), newTemplate("R1", 2000*time.Hour)
 	var chain []byte
-	for _, c := range []struct {
-		of, by *x509.Certificate
-		want   string
+	for _, test := range []struct {
+		subject, issuer *x509.Certificate
+		want            string
 	}{{leaf, old, ""}, {old, old, `the intermediate certificate "R1" expired on`}, {renewed, renewed, ""}} {
-		cert, err := x509.CreateCertificate(rand.Reader, c.of, c.by, key.Public(), key)
+		cert, err := x509.CreateCertificate(rand.Reader, test.subject, test.issuer, key.Public(), key)
 		if err != nil {
 			t.Fatal(err)
 		}
 		chain = append(chain, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert})...)
-		secret, err := x509.MarshalPKCS8PrivateKey(key)
+		keyDER, err := x509.MarshalPKCS8PrivateKey(key)
 		if err == nil {
-			err = errors.Join(os.WriteFile(files.Cert, chain, 0o600), os.WriteFile(files.Key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret}), 0o600))
+			err = errors.Join(os.WriteFile(files.Cert, chain, 0o600), os.WriteFile(files.Key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), 0o600))
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		if is := files.Check(time.Now()); (is.Problem == "") != (c.want == "") || !strings.Contains(is.Problem, c.want) {
-			t.Errorf("%+v, want %q", is, c.want)
+		if status := files.Check(time.Now()); (status.Problem == "") != (test.want == "") || !strings.Contains(status.Problem, test.want) {
+			t.Errorf("%+v, want %q", status, test.want)
 		}
 	}
 }
 
-// TestShortLivedCertificates: programs renew them, so that a share of their lives tells whether one was forgotten. What was made by hand is told of in any case.
+// Short-lived certificates are renewed automatically, so the warning depends on the fraction of their lifetime that is
+// left. A self-signed certificate that expires soon always causes a warning.
 func TestShortLivedCertificates(t *testing.T) {
 	const day = 24 * time.Hour
 	dir, now := t.TempDir(), time.Now()
@@ -221,40 +224,40 @@ func TestShortLivedCertificates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	secret, err := x509.MarshalPKCS8PrivateKey(key)
+	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range []struct {
-		by         string
-		life, left time.Duration
-		level      string
+	for _, test := range []struct {
+		issuer         string
+		lifetime, left time.Duration
+		level          string
 	}{
 		{"R1", day, 3 * time.Hour, ""}, {"R1", day, 2 * time.Hour, "warn"}, {"R1", day, -time.Minute, "fail"},
 		{"R1", 47 * day, 15 * day, ""}, {"R1", 90 * day, 22 * day, ""}, {"R1", 90 * day, 20 * day, "warn"},
 		{"node", day, day, "warn"},
 	} {
-		about := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "node"}, NotBefore: now.Add(c.left - c.life), NotAfter: now.Add(c.left)}
-		cert, err := x509.CreateCertificate(rand.Reader, about, &x509.Certificate{Subject: pkix.Name{CommonName: c.by}}, key.Public(), key)
+		template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "node"}, NotBefore: now.Add(test.left - test.lifetime), NotAfter: now.Add(test.left)}
+		cert, err := x509.CreateCertificate(rand.Reader, template, &x509.Certificate{Subject: pkix.Name{CommonName: test.issuer}}, key.Public(), key)
 		if err == nil {
 			err = errors.Join(os.WriteFile(files.Cert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}), 0o600),
-				os.WriteFile(files.Key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret}), 0o600))
+				os.WriteFile(files.Key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), 0o600))
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		if is := files.Check(now); is.Level != c.level {
-			t.Errorf("%+v: %+v", c, is)
+		if status := files.Check(now); status.Level != test.level {
+			t.Errorf("%+v: %+v", test, status)
 		}
 	}
 }
 
-// TestExpiredCertificate: where there is no other, it is used, and spctl says what is wrong.
+// An expired certificate is served if there is no other, and the client's error explains the problem.
 func TestExpiredCertificate(t *testing.T) {
 	files := api.TLSFiles{Cert: filepath.Join(t.TempDir(), "cert.pem"), Key: filepath.Join(t.TempDir(), "key.pem")}
-	trust := certifyFor(t, files, 1, -2*time.Hour, -time.Hour)
+	roots := writeCertValidFor(t, files, 1, -2*time.Hour, -time.Hour)
 	s, addr := serveTLS(t, files)
-	c, err := client.New(client.Config{Addrs: []client.Addr{{URL: "https://" + addr}}, CAs: trust})
+	c, err := client.New(client.Config{Addrs: []client.Addr{{URL: "https://" + addr}}, CAs: roots})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -263,24 +266,25 @@ func TestExpiredCertificate(t *testing.T) {
 	if e, ok := errors.AsType[*saltpeter.Error](err); !ok || !strings.Contains(e.Hint, "renew the files") {
 		t.Errorf("%+v", err)
 	}
-	if is := s.Certificate(); is.Level != "fail" || is.Until == 0 {
-		t.Errorf("%+v", is)
+	if status := s.Certificate(); status.Level != "fail" || status.Until == 0 {
+		t.Errorf("%+v", status)
 	}
 }
 
-// TestHTTP2HoldsNoStopUp: a browser keeps its connection open for minutes. A node that stops says so on it, and what was asked is answered.
-func TestHTTP2HoldsNoStopUp(t *testing.T) {
+// Browsers keep HTTP/2 connections open for minutes. A stopping node must shut them down gracefully, and still respond
+// to pending requests.
+func TestHTTP2DoesNotDelayShutdown(t *testing.T) {
 	files := api.TLSFiles{Cert: filepath.Join(t.TempDir(), "cert.pem"), Key: filepath.Join(t.TempDir(), "key.pem")}
-	trust := certify(t, files, 1)
+	roots := writeCert(t, files, 1)
 	s, err := server.New(server.Config{Node: apitest.SampleNode(), TLS: &files})
 	if err != nil {
 		t.Fatal(err)
 	}
-	asked, answer := make(chan struct{}), make(chan struct{})
+	received, respond := make(chan struct{}), make(chan struct{})
 	s.Mount("/slow", func(server.Origin) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			close(asked)
-			<-answer
+			close(received)
+			<-respond
 			w.WriteHeader(http.StatusNoContent)
 		})
 	})
@@ -292,7 +296,7 @@ func TestHTTP2HoldsNoStopUp(t *testing.T) {
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(ctx, ln, server.OriginNetwork) }()
 	get := func(path string) (int, error) {
-		browser := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: trust}, ForceAttemptHTTP2: true}}
+		browser := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true}}
 		resp, err := browser.Get("https://" + ln.Addr().String() + path)
 		if err != nil {
 			return 0, err
@@ -300,7 +304,7 @@ func TestHTTP2HoldsNoStopUp(t *testing.T) {
 		resp.Body.Close()
 		return resp.StatusCode * resp.ProtoMajor, nil
 	}
-	if got, err := get("/healthz"); got != 2*http.StatusOK { // its connection stays
+	if got, err := get("/healthz"); got != 2*http.StatusOK { // leaves an idle connection open
 		t.Fatal(got, err)
 	}
 	slow := make(chan error, 1)
@@ -311,14 +315,14 @@ func TestHTTP2HoldsNoStopUp(t *testing.T) {
 		}
 		slow <- err
 	}()
-	<-asked
-	began := time.Now()
+	<-received
+	start := time.Now()
 	stop()
-	close(answer)
+	close(respond)
 	if err := errors.Join(<-slow, <-served); err != nil {
 		t.Error(err)
 	}
-	if took := time.Since(began); took > 4*time.Second { // it would cut them off after five
-		t.Errorf("it stopped after %s", took)
+	if elapsed := time.Since(start); elapsed > 4*time.Second { // the server would close the connections after 5 seconds
+		t.Errorf("it stopped after %s", elapsed)
 	}
 }

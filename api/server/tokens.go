@@ -12,10 +12,10 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// maxExpiry is the longest life of a token that ends at all.
-const maxExpiry = 10 * 365 * 24 * time.Hour
+// maxTokenLifetime is the longest lifetime of a token that expires.
+const maxTokenLifetime = 10 * 365 * 24 * time.Hour
 
-func tokenShape(t *saltpeter.Token, now time.Time) api.Token {
+func toAPIToken(t *saltpeter.Token, now time.Time) api.Token {
 	out := api.Token{Name: t.Name, Role: t.Grant(), State: "active", Created: api.Time(t.CreatedMillis), Actor: t.Actor,
 		Origin: t.Origin, Expires: api.Time(t.ExpiresMillis), Revoked: api.Time(t.RevokedMillis)}
 	switch {
@@ -28,20 +28,20 @@ func tokenShape(t *saltpeter.Token, now time.Time) api.Token {
 }
 
 func (c *call) whoami() error {
-	return c.reply(http.StatusOK, api.Whoami{Name: c.by.Name, Role: saltpeter.GrantText(c.who.role, c.who.groups), How: c.who.how, From: c.by.Origin})
+	return c.respond(http.StatusOK, api.Whoami{Name: c.actor.Name, Role: saltpeter.GrantText(c.caller.role, c.caller.groups), How: c.caller.authMethod, From: c.actor.Origin})
 }
 
-// listTokens lists the tokens by name, with all=1 also those that were revoked not long ago.
+// listTokens lists the tokens by name. With all=1, it includes recently revoked tokens.
 func (c *call) listTokens() error {
-	all := c.flag("all")
-	return c.watch(func(v summary.View) (any, error) {
+	all := c.boolParam("all")
+	return c.watch(func(view summary.View) (any, error) {
 		tokens := map[string]api.Token{}
-		for _, t := range v.Tokens() {
+		for _, t := range view.Tokens() {
 			if all || t.RevokedMillis == 0 {
-				tokens[fmt.Sprintf("%s %016d", t.Name, t.CreatedMillis)] = tokenShape(&t, c.s.cfg.Now())
+				tokens[fmt.Sprintf("%s %016d", t.Name, t.CreatedMillis)] = toAPIToken(&t, c.srv.cfg.Now())
 			}
 		}
-		return pageOf(c, v, cursorTokens, tokens)
+		return paginate(c, view, cursorTokens, tokens)
 	})
 }
 
@@ -49,54 +49,55 @@ func (c *call) createToken(body api.TokenBody) error {
 	if err := saltpeter.CheckTokenName(body.Name); err != nil {
 		return fieldError("name", err.Error(), "")
 	}
-	t := saltpeter.Token{Name: body.Name}
+	token := saltpeter.Token{Name: body.Name}
 	var err error
-	if t.Role, t.Groups, err = saltpeter.ParseGrant(body.Role); err != nil {
+	if token.Role, token.Groups, err = saltpeter.ParseGrant(body.Role); err != nil {
 		return fieldError("role", err.Error(), "such as viewer, operator, admin, or operator:db,web for the jobs of two groups")
 	}
-	if life := time.Duration(body.Expires); life > maxExpiry {
+	if lifetime := time.Duration(body.Expires); lifetime > maxTokenLifetime {
 		return fieldError("expires", "is more than ten years", "leave it out for a token that does not expire")
-	} else if life > 0 {
-		t.ExpiresMillis = c.s.cfg.Now().Add(max(life, time.Millisecond)).UnixMilli()
+	} else if lifetime > 0 {
+		token.ExpiresMillis = c.srv.cfg.Now().Add(max(lifetime, time.Millisecond)).UnixMilli()
 	}
-	if err := c.makeRoom(""); err != nil {
+	if err := c.evictTokens(""); err != nil {
 		return err
 	}
 	secret := api.NewSecret()
-	t.Hash = saltpeter.DigestOf([]byte(secret))
-	made, err := c.s.cfg.Node.PutToken(c.r.Context(), c.by, t)
+	token.Hash = saltpeter.DigestOf([]byte(secret))
+	created, err := c.srv.cfg.Node.PutToken(c.r.Context(), c.actor, token)
 	if err != nil {
 		return err
 	}
-	shape := tokenShape(&made, c.s.cfg.Now())
-	shape.Secret = secret
-	return c.reply(http.StatusCreated, shape)
+	out := toAPIToken(&created, c.srv.cfg.Now())
+	out.Secret = secret
+	return c.respond(http.StatusCreated, out)
 }
 
-// endsOwn reports whether a request revokes the token that it came with: whoever it leaked from need not find an admin first.
-func (c *call) endsOwn() bool {
-	return c.access == needTokens && c.r.Method == http.MethodDelete && c.who.token && c.r.PathValue("token") == c.who.name
+// revokesOwnToken reports whether the request revokes the token that authenticated it. Any role may do that, so that
+// the owner of a leaked token need not find an admin first.
+func (c *call) revokesOwnToken() bool {
+	return c.need == needTokens && c.r.Method == http.MethodDelete && c.caller.hasToken && c.r.PathValue("token") == c.caller.name
 }
 
 func (c *call) revokeToken() error {
-	v, err := c.view()
+	view, err := c.readView()
 	if err != nil {
 		return err
 	}
 	name := c.r.PathValue("token")
 	var names []string
-	for _, t := range v.Tokens() {
-		if t.RevokedMillis != 0 {
+	for _, token := range view.Tokens() {
+		if token.RevokedMillis != 0 {
 			continue
 		}
-		if names = append(names, t.Name); t.Name != name {
+		if names = append(names, token.Name); token.Name != name {
 			continue
 		}
-		revoked, err := c.s.cfg.Node.RevokeToken(c.r.Context(), c.by, t.Hash)
+		revoked, err := c.srv.cfg.Node.RevokeToken(c.r.Context(), c.actor, token.Hash)
 		if err != nil {
 			return err
 		}
-		return c.reply(http.StatusOK, tokenShape(&revoked, c.s.cfg.Now()))
+		return c.respond(http.StatusOK, toAPIToken(&revoked, c.srv.cfg.Now()))
 	}
 	slices.Sort(names)
 	return saltpeter.Errorf(saltpeter.CodeNotFound, "there is no token %q", name).

@@ -9,18 +9,19 @@ import (
 )
 
 const (
-	// maxVariable is the longest NAME=VALUE that Linux passes to a program, in bytes, without the final NUL.
-	maxVariable = 128<<10 - 1
-	// maxVariables limits all variables of a request, in bytes, so that they fit into one log entry.
-	maxVariables = 240 << 10
-	// maxEscapedVariables limits them as JSON, so that they fit into a wrapper's message together with the largest job.
-	maxEscapedVariables = 512 << 10
+	// maxVariableSize is the longest NAME=VALUE that Linux passes to a program, in bytes, without the final NUL.
+	maxVariableSize = 128<<10 - 1
+	// maxVariablesSize limits the total size of a request's variables, in bytes, so that they fit into one log entry.
+	maxVariablesSize = 240 << 10
+	// maxVariablesJSONSize limits the size of a request's variables as JSON, so that they fit into one wrapper message
+	// together with the largest job.
+	maxVariablesJSONSize = 512 << 10
 
 	variableHint = "put the data in a file on the machines, and pass its path"
 )
 
-// checkVariableSizes refuses parameters or environment variables that can't reach a command as they are.
-// key is their field in the request.
+// checkVariableSizes rejects parameters or environment variables that can't be passed to a command unchanged. key is
+// the request field that holds them.
 func checkVariableSizes(key string, values map[string]string) error {
 	total := 0
 	for _, name := range slices.Sorted(maps.Keys(values)) {
@@ -28,25 +29,25 @@ func checkVariableSizes(key string, values map[string]string) error {
 			return fieldError(key, fmt.Sprintf("has the invalid name %.100q", name), "use letters, digits and _")
 		}
 		size := len(name) + len("=") + len(values[name])
-		if size > maxVariable {
-			wrong := fmt.Sprintf("is too long: %d bytes with its name (at most %d)", size, maxVariable)
-			return fieldError(key+"/"+shortenMiddle(name), wrong, variableHint)
+		if size > maxVariableSize {
+			message := fmt.Sprintf("is too long: %d bytes with its name (at most %d)", size, maxVariableSize)
+			return fieldError(key+"/"+shortenMiddle(name), message, variableHint)
 		}
 		total += size
 	}
-	if total > maxVariables {
-		wrong := fmt.Sprintf("has %d bytes in total (at most %d)", total, maxVariables)
-		return fieldError(key, wrong, variableHint)
+	if total > maxVariablesSize {
+		message := fmt.Sprintf("has %d bytes in total (at most %d)", total, maxVariablesSize)
+		return fieldError(key, message, variableHint)
 	}
-	if escaped, _ := json.Marshal(values); len(escaped) > maxEscapedVariables { // strings always encode
-		wrong := fmt.Sprintf("has %d bytes when <, >, & and control characters count six times (at most %d)",
-			len(escaped), maxEscapedVariables)
-		return fieldError(key, wrong, variableHint)
+	if escaped, _ := json.Marshal(values); len(escaped) > maxVariablesJSONSize { // strings always encode
+		message := fmt.Sprintf("has %d bytes when <, >, & and control characters count six times (at most %d)",
+			len(escaped), maxVariablesJSONSize)
+		return fieldError(key, message, variableHint)
 	}
 	return nil
 }
 
-// shortenMiddle cuts the middle out of a long text that quotes a request.
+// shortenMiddle removes the middle of a long text, for error messages that quote a request.
 func shortenMiddle(text string) string {
 	const keep = 100 // bytes at each end
 	if len(text) <= 3*keep {

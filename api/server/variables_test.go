@@ -11,27 +11,27 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-func TestExecLimitsItsListOfMachines(t *testing.T) {
+func TestExecLimitsMachineList(t *testing.T) {
 	for want, machines := range map[string][]string{
 		"10001 names": slices.Repeat([]string{"m"}, 10_001),
 		"255":         {strings.Repeat("m", 256)},
 	} {
 		text, _ := json.Marshal(map[string]any{"command": "true", "target_type": "list", "targets": machines})
-		resp := ask(newServer(t, apitest.New()).Handler(server.OriginSocket), "POST", "/api/v1/exec", string(text))
-		if p := problemOf(t, resp); p.Status != 400 || !strings.Contains(p.Detail+p.Hint, want) {
+		resp := doRequest(newServer(t, apitest.New()).Handler(server.OriginSocket), "POST", "/api/v1/exec", string(text))
+		if p := mustReadProblem(t, resp); p.Status != 400 || !strings.Contains(p.Detail+p.Hint, want) {
 			t.Errorf("got %+v, want %q", p, want)
 		}
 	}
 }
 
-func TestRerunRefusesRemovedParameter(t *testing.T) {
+func TestRerunRejectsRemovedParameter(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("load", nil)
 	run := n.AddRun("load", n.Now(), "m1")
 	run.Parameters = map[string]string{"ROWS": "1"}
 	handler := newServer(t, n).Handler(server.OriginSocket)
-	resp := ask(handler, "POST", "/api/v1/jobs/load/runs", `{"parent": "`+run.ID+`"}`)
-	if p := problemOf(t, resp); !strings.Contains(p.Detail, "ROWS is not a parameter") {
+	resp := doRequest(handler, "POST", "/api/v1/jobs/load/runs", `{"parent": "`+run.ID+`"}`)
+	if p := mustReadProblem(t, resp); !strings.Contains(p.Detail, "ROWS is not a parameter") {
 		t.Errorf("got %+v", p)
 	}
 }
@@ -43,7 +43,7 @@ func TestVariableSizes(t *testing.T) {
 	for name, test := range map[string]struct {
 		field  string
 		values values
-		want   string // in the error; empty for none
+		want   string // part of the error message, or "" for success
 	}{
 		"longest value":    {"parameters", values{"ROWS": zeros(longest)}, ""},
 		"one byte more":    {"parameters", values{"ROWS": zeros(longest + 1)}, "ROWS is too long: 131072 bytes"},
@@ -64,14 +64,14 @@ func TestVariableSizes(t *testing.T) {
 			path, body["command"], body["targets"] = "/api/v1/exec", "true", []string{"m1"}
 		}
 		text, _ := json.Marshal(body)
-		resp := ask(newServer(t, n).Handler(server.OriginSocket), "POST", path, string(text))
+		resp := doRequest(newServer(t, n).Handler(server.OriginSocket), "POST", path, string(text))
 		if test.want == "" {
 			if resp.StatusCode != 201 {
 				t.Errorf("%s: status %d", name, resp.StatusCode)
 			}
 			continue
 		}
-		if p := problemOf(t, resp); p.Status != 400 || !strings.Contains(p.Detail, test.want) || len(p.Detail) > 400 {
+		if p := mustReadProblem(t, resp); p.Status != 400 || !strings.Contains(p.Detail, test.want) || len(p.Detail) > 400 {
 			t.Errorf("%s: status %d: %.500s", name, p.Status, p.Detail)
 		}
 	}

@@ -10,82 +10,84 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// PageRequest is a request for a page. It passed the check that requests of the API pass, and gives pages what the API gives programs.
+// PageRequest is an authorized request for a web page. It has passed the same access check as an API request, and
+// offers the page the same operations as the API.
 type PageRequest struct {
-	c     *call
-	scene *summary.Summarizer // what its summaries are made of, once one was asked for
+	c          *call
+	summarizer *summary.Summarizer // set by the first call of Look
 }
 
-// Visit checks who asks for a page. The error is one that api.NewProblem shows.
+// Visit authenticates and authorizes a request for a page. Its errors are suitable for api.NewProblem.
 func (s *Server) Visit(w http.ResponseWriter, r *http.Request, origin Origin, need Need) (*PageRequest, error) {
-	c := s.call(w, r, origin)
-	if err := c.admit(need); err != nil {
+	c := s.newCall(w, r, origin)
+	if err := c.authorize(need); err != nil {
 		return nil, err
 	}
 	return &PageRequest{c: c}, nil
 }
 
-// Who tells who asks.
-func (v *PageRequest) Who() api.Who {
-	who := v.c.who
-	out := api.Who{Name: who.name, How: who.how, Groups: who.groups}
-	if who.role != 0 {
-		out.Role = saltpeter.GrantText(who.role, who.groups)
+// Who returns the caller's identity.
+func (p *PageRequest) Who() api.Who {
+	caller := p.c.caller
+	out := api.Who{Name: caller.name, How: caller.authMethod, Groups: caller.groups}
+	if caller.role != 0 {
+		out.Role = saltpeter.GrantText(caller.role, caller.groups)
 	}
 	return out
 }
 
-// May reports whether the person may do what needs that.
-func (v *PageRequest) May(need Need) bool { return v.c.who.role >= rights[need].role }
+// May reports whether the caller has the given permission.
+func (p *PageRequest) May(need Need) bool { return p.c.caller.role >= permissions[need].minRole }
 
-// pageWait is how long a page waits for a leader before it shows what this node knows.
-const pageWait = 500 * time.Millisecond
+// pageReadTimeout is how long a page waits for a leader before it shows this node's own state.
+const pageReadTimeout = 500 * time.Millisecond
 
-// Look gives what the summaries of this visit are made of: all of them show the same state.
-func (v *PageRequest) Look(ctx context.Context) (*summary.Summarizer, error) {
-	if v.scene != nil {
-		return v.scene, nil
+// Look returns the request's Summarizer. Every call returns the same one, so all summaries on a page show the same
+// state.
+func (p *PageRequest) Look(ctx context.Context) (*summary.Summarizer, error) {
+	if p.summarizer != nil {
+		return p.summarizer, nil
 	}
-	now := v.c.s.cfg.Node.Contact()
-	stale := now.Leader == "" || !now.Working
-	var got summary.View
+	contact := p.c.srv.cfg.Node.Contact()
+	stale := contact.Leader == "" || !contact.Working
+	var view summary.View
 	var err error
 	if !stale {
-		short, cancel := context.WithTimeout(ctx, pageWait)
-		got, err = v.c.read(short, false)
+		readCtx, cancel := context.WithTimeout(ctx, pageReadTimeout)
+		view, err = p.c.readState(readCtx, false)
 		cancel()
 		stale = err != nil
 	}
 	if stale {
-		got, err = v.c.read(ctx, true)
+		view, err = p.c.readState(ctx, true)
 	}
 	if err != nil {
 		return nil, err
 	}
-	v.scene = v.c.s.summaries.At(got)
-	v.scene.Stale = stale
-	return v.scene, nil
+	p.summarizer = p.c.srv.summaries.At(view)
+	p.summarizer.Stale = stale
+	return p.summarizer, nil
 }
 
-// Stream reserves a place among those who follow something, and lifts the deadlines that are made for short answers. The caller gives the
-// place back.
-func (v *PageRequest) Stream() (release func(), err error) { return v.c.stream() }
+// Stream reserves a stream slot and removes the deadlines that are meant for short responses. The caller must call
+// release to free the slot.
+func (p *PageRequest) Stream() (release func(), err error) { return p.c.beginStream() }
 
-// Ended reports whether a page that is followed has to end because its token is not good any more.
-func (v *PageRequest) Ended() bool { return v.c.ended() }
+// Ended reports whether a live page must stop streaming because its token is no longer valid.
+func (p *PageRequest) Ended() bool { return p.c.tokenInvalidated() }
 
-// Stopping gives a channel that is closed when the server is about to stop.
-func (v *PageRequest) Stopping() <-chan struct{} { return v.c.stopping() }
+// Stopping returns a channel that is closed when the server begins to shut down.
+func (p *PageRequest) Stopping() <-chan struct{} { return p.c.stopping() }
 
-// Index gives the index of the newest entry in this node's replicated state that changed something. It costs nothing.
-func (v *PageRequest) Index() uint64 {
-	if v.c.s.cfg.Touched != nil {
-		last, _ := v.c.s.cfg.Touched.Last()
+// Index returns the index of the last entry that changed this node's replicated state. It is cheap to call.
+func (p *PageRequest) Index() uint64 {
+	if p.c.srv.cfg.Touched != nil {
+		last, _ := p.c.srv.cfg.Touched.Last()
 		return last
 	}
-	got, err := v.c.s.cfg.Node.Read(v.c.r.Context(), true)
+	view, err := p.c.srv.cfg.Node.Read(p.c.r.Context(), true)
 	if err != nil {
 		return 0
 	}
-	return got.Index()
+	return view.Index()
 }

@@ -8,30 +8,32 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// What people do on pages is what the handlers of the API do. The visit has to be one that needed the right for it.
+// The actions in this file share their code with the API's handlers. They don't check access, so the PageRequest must
+// have been authorized for the action.
 
-// with has the visit's calls end with ctx.
-func (v *PageRequest) with(ctx context.Context) *call {
-	v.c.r = v.c.r.WithContext(ctx)
-	return v.c
+// withContext replaces the request's context with ctx and returns the underlying call.
+func (p *PageRequest) withContext(ctx context.Context) *call {
+	p.c.r = p.c.r.WithContext(ctx)
+	return p.c
 }
 
-// Start claims a run by hand, on some machines or, if none is named, on all that the job matches. The same key gives the same run again.
-func (v *PageRequest) Start(ctx context.Context, req saltpeter.StartRequest) (api.Run, error) {
+// Start starts a manual run on req.Machines, or on all machines that the job matches if none are named. Repeating a key
+// returns the same run.
+func (p *PageRequest) Start(ctx context.Context, req saltpeter.StartRequest) (api.Run, error) {
 	var err error
 	if req.Machines, err = checkMachines(req.Machines); err != nil {
 		return api.Run{}, err
 	}
-	r, err := v.with(ctx).start(req)
+	r, err := p.withContext(ctx).startManualRun(req)
 	if err != nil {
 		return api.Run{}, err
 	}
 	return summary.RunOf(r), nil
 }
 
-// Failed names the machines on which a run failed.
-func (v *PageRequest) Failed(ctx context.Context, run string) ([]string, error) {
-	view, err := v.with(ctx).view()
+// Failed returns the machines on which a run failed.
+func (p *PageRequest) Failed(ctx context.Context, run string) ([]string, error) {
+	view, err := p.withContext(ctx).readView()
 	if err != nil {
 		return nil, err
 	}
@@ -42,9 +44,9 @@ func (v *PageRequest) Failed(ctx context.Context, run string) ([]string, error) 
 	return summary.FailedOn(view, r), nil
 }
 
-// StartAgain starts a failing job on the machines on which it fails, with the parameters of its last failed run.
-func (v *PageRequest) StartAgain(ctx context.Context, job, key, note string) (api.Run, error) {
-	view, err := v.with(ctx).view()
+// StartAgain starts a failing job on the machines where it is failing, with the parameters of its last failed run.
+func (p *PageRequest) StartAgain(ctx context.Context, job, key, note string) (api.Run, error) {
+	view, err := p.withContext(ctx).readView()
 	if err != nil {
 		return api.Run{}, err
 	}
@@ -52,98 +54,98 @@ func (v *PageRequest) StartAgain(ctx context.Context, job, key, note string) (ap
 	if req.Parent, req.Machines, err = summary.WhereFailing(view, job); err != nil {
 		return api.Run{}, err
 	}
-	return v.Start(ctx, req)
+	return p.Start(ctx, req)
 }
 
-// Kill kills a run, or machines of it.
-func (v *PageRequest) Kill(ctx context.Context, run string, machines []string) (api.Killed, error) {
-	return v.with(ctx).kill(run, machines)
+// Kill kills a run on the given machines, or on all of them if machines is empty.
+func (p *PageRequest) Kill(ctx context.Context, run string, machines []string) (api.Killed, error) {
+	return p.withContext(ctx).kill(run, machines)
 }
 
-// SetWindow begins a maintenance or, of a job, a pause; until 0 is until somebody ends it.
-func (v *PageRequest) SetWindow(ctx context.Context, scope, name string, pause bool, reason string, until api.Time) (api.Window, error) {
-	kind, ok := saltpeter.ParseScope(scope)
+// SetWindow starts a maintenance window or, if pause is set, pauses a job. If until is 0, the window is open-ended.
+func (p *PageRequest) SetWindow(ctx context.Context, scope, name string, pause bool, reason string, until api.Time) (api.Window, error) {
+	parsedScope, ok := saltpeter.ParseScope(scope)
 	if !ok {
 		return api.Window{}, saltpeter.Errorf(saltpeter.CodeInvalid, "there is no scope %q", scope)
 	}
-	return v.with(ctx).begin(saltpeter.Window{Scope: kind, Name: name, Pause: pause}, api.MaintenanceBody{PauseBody: api.PauseBody{Reason: reason, Until: until}, Forever: until == 0})
+	return p.withContext(ctx).startWindow(saltpeter.Window{Scope: parsedScope, Name: name, Pause: pause}, api.MaintenanceBody{PauseBody: api.PauseBody{Reason: reason, Until: until}, Forever: until == 0})
 }
 
-// LiftWindow ends what SetWindow began.
-func (v *PageRequest) LiftWindow(ctx context.Context, scope, name string, pause bool) (api.Lifted, error) {
-	kind, ok := saltpeter.ParseScope(scope)
+// LiftWindow ends a maintenance window or pause that SetWindow started.
+func (p *PageRequest) LiftWindow(ctx context.Context, scope, name string, pause bool) (api.Lifted, error) {
+	parsedScope, ok := saltpeter.ParseScope(scope)
 	if !ok {
 		return api.Lifted{}, saltpeter.Errorf(saltpeter.CodeInvalid, "there is no scope %q", scope)
 	}
-	return v.with(ctx).lift(kind, name, pause)
+	return p.withContext(ctx).endWindows(parsedScope, name, pause)
 }
 
-// Cluster tells how every member is.
-func (v *PageRequest) Cluster(ctx context.Context) (api.Cluster, error) {
-	if v.c.s.cfg.Cluster == nil {
+// Cluster returns the status of every member.
+func (p *PageRequest) Cluster(ctx context.Context) (api.Cluster, error) {
+	if p.c.srv.cfg.Cluster == nil {
 		return api.Cluster{}, nil
 	}
-	return v.c.s.cfg.Cluster.Cluster(ctx)
+	return p.c.srv.cfg.Cluster.Cluster(ctx)
 }
 
-// Health looks for everything that somebody should do something about.
-func (v *PageRequest) Health(ctx context.Context) (api.Health, error) {
-	if v.c.s.cfg.Cluster == nil {
+// Health runs the health checks and returns the problems that need an operator's attention.
+func (p *PageRequest) Health(ctx context.Context) (api.Health, error) {
+	if p.c.srv.cfg.Cluster == nil {
 		return api.Health{Healthy: true}, nil
 	}
-	return v.c.s.cfg.Cluster.Health(ctx)
+	return p.c.srv.cfg.Cluster.Health(ctx)
 }
 
-// TransferLeader hands the leadership to a member, or to the one that is the furthest if none is named.
-func (v *PageRequest) TransferLeader(ctx context.Context, to string) (api.Transferred, error) {
-	if v.c.s.cfg.Cluster == nil {
+// TransferLeader transfers leadership to the named member, or to the most up-to-date member if to is empty.
+func (p *PageRequest) TransferLeader(ctx context.Context, to string) (api.Transferred, error) {
+	if p.c.srv.cfg.Cluster == nil {
 		return api.Transferred{}, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node has no members")
 	}
-	return v.c.s.cfg.Cluster.Transfer(ctx, v.c.by, to)
+	return p.c.srv.cfg.Cluster.Transfer(ctx, p.c.actor, to)
 }
 
-// Doctor looks for what is wrong on the way to a machine.
-func (v *PageRequest) Doctor(ctx context.Context, machine string) ([]api.Check, error) {
-	if v.c.s.cfg.Machines == nil {
+// Doctor checks for problems in reaching a machine.
+func (p *PageRequest) Doctor(ctx context.Context, machine string) ([]api.Check, error) {
+	if p.c.srv.cfg.Machines == nil {
 		return nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node can't start commands on machines")
 	}
 	machines, err := checkMachines([]string{machine})
 	if err != nil {
 		return nil, err
 	}
-	got, err := v.c.s.cfg.Machines.Diagnose(ctx, machines)
-	return got.Checks, err
+	health, err := p.c.srv.cfg.Machines.Diagnose(ctx, machines)
+	return health.Checks, err
 }
 
-// Leader names the leader that this node knows of; empty if there is none.
-func (v *PageRequest) Leader() string { return v.c.s.cfg.Node.Contact().Leader }
+// Leader returns the name of the leader that this node knows, or "" if there is none.
+func (p *PageRequest) Leader() string { return p.c.srv.cfg.Node.Contact().Leader }
 
-// MarkKnown says that a job's failure is known, until its next success; an empty remark takes that back.
-func (v *PageRequest) MarkKnown(ctx context.Context, job, remark string) error {
-	return v.with(ctx).markKnown(job, remark, remark == "")
+// MarkKnown marks a job's failure as known until the job's next success. An empty remark removes the mark.
+func (p *PageRequest) MarkKnown(ctx context.Context, job, remark string) error {
+	return p.withContext(ctx).markKnown(job, remark, remark == "")
 }
 
-// TestChannel has every node send a test message to a channel.
-func (v *PageRequest) TestChannel(ctx context.Context, name string) (api.ChannelTested, error) {
-	return v.with(ctx).tryChannel(name)
+// TestChannel makes every node send a test message to a notification channel.
+func (p *PageRequest) TestChannel(ctx context.Context, name string) (api.ChannelTested, error) {
+	return p.withContext(ctx).testChannel(name)
 }
 
-// Impact tells what a maintenance would keep from starting, until a time or, if that is 0, until somebody ends it.
-func (v *PageRequest) Impact(ctx context.Context, scope, name string, until api.Time) (api.Impact, error) {
-	kind, ok := saltpeter.ParseScope(scope)
+// Impact returns the runs that a maintenance window would block. If until is 0, the window is open-ended.
+func (p *PageRequest) Impact(ctx context.Context, scope, name string, until api.Time) (api.Impact, error) {
+	parsedScope, ok := saltpeter.ParseScope(scope)
 	if !ok {
 		return api.Impact{}, saltpeter.Errorf(saltpeter.CodeInvalid, "there is no scope %q", scope)
 	}
-	sc, err := v.Look(ctx)
+	summarizer, err := p.Look(ctx)
 	if err != nil {
 		return api.Impact{}, err
 	}
-	windows, err := windowsLike(sc.View, saltpeter.Window{Scope: kind, UntilMillis: int64(until)}, name)
+	windows, err := expandWindows(summarizer.View, saltpeter.Window{Scope: parsedScope, UntilMillis: int64(until)}, name)
 	if err == nil {
-		err = exist(sc.View, windows)
+		err = checkWindowNames(summarizer.View, windows)
 	}
 	if err != nil {
 		return api.Impact{}, err
 	}
-	return sc.Impact(ctx, windows), nil
+	return summarizer.Impact(ctx, windows), nil
 }

@@ -7,39 +7,39 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// Pages read their filters as the API does, with the same names, cursors and errors.
+// Pages parse their filters like the API does, with the same parameter names, cursors and errors.
 
-// asking gives a call with a page's parameters. An empty field of a form is no filter.
-func (v *PageRequest) asking(query url.Values) *call {
-	v.c.params, v.c.invalid = params{}, nil
+// withParams replaces the call's parameters with query and returns the call. Empty form fields are ignored.
+func (p *PageRequest) withParams(query url.Values) *call {
+	p.c.params, p.c.paramErr = queryParams{}, nil
 	for name := range query {
 		if value := query.Get(name); value != "" {
-			v.c.params[name] = value
+			p.c.params[name] = value
 		}
 	}
-	return v.c
+	return p.c
 }
 
-// Search reads the parameters of GET search.
-func (v *PageRequest) Search(query url.Values) (summary.Search, error) {
-	s := v.asking(query).searchQuery()
-	return s, v.c.invalid
+// Search parses query as the parameters of GET /api/v1/search.
+func (p *PageRequest) Search(query url.Values) (summary.Search, error) {
+	search := p.withParams(query).parseSearch()
+	return search, p.c.paramErr
 }
 
-// Cursor gives the value of "cursor" that continues a search; empty if it is at its end.
-func (v *PageRequest) Cursor(end api.SearchEnd) string {
-	setCursor(&end)
+// Cursor returns the cursor that continues a search, or "" if the search is complete.
+func (p *PageRequest) Cursor(end api.SearchEnd) string {
+	setSearchCursor(&end)
 	return end.NextCursor
 }
 
-// Activity answers as GET activity does.
-func (v *PageRequest) Activity(sc *summary.Summarizer, query url.Values) (api.Activity, error) {
-	q := v.asking(query).activityQuery()
-	if v.c.invalid != nil {
-		return api.Activity{}, v.c.invalid
+// Activity returns the same result as GET /api/v1/activity with the parameters in query.
+func (p *PageRequest) Activity(summarizer *summary.Summarizer, query url.Values) (api.Activity, error) {
+	q := p.withParams(query).parseActivityQuery()
+	if p.c.paramErr != nil {
+		return api.Activity{}, p.c.paramErr
 	}
-	return v.c.activity(sc, q)
+	return p.c.activityPage(summarizer, q)
 }
 
-// MayListTokens reports whether the person may see tokens.
-func (v *PageRequest) MayListTokens() bool { return v.May(needTokens) }
+// MayListTokens reports whether the caller may list tokens.
+func (p *PageRequest) MayListTokens() bool { return p.May(needTokens) }

@@ -9,22 +9,23 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// A read can wait for something new: with wait, and If-None-Match, until the answer differs from what the client has; with
-// wait and index, until the replicated state is newer than that. Nothing new in that time is the same answer again, or 304.
+// This file implements long polling. With wait and If-None-Match, a read blocks until its response differs from the
+// client's copy. With wait and index, it blocks until the replicated state is newer than that index. If the wait times
+// out, the client gets the same response again, or 304.
 
-// waitPause is the least time between two looks of a request that waits for a change.
-const waitPause = 50 * time.Millisecond
+// minRebuildInterval is the minimum time between two rebuilds of a long poll's response.
+const minRebuildInterval = 50 * time.Millisecond
 
-// maxWait is the longest that a request may wait for a change.
+// maxWait is the longest time that a request may wait for a change.
 const maxWait = time.Minute
 
-// waitParams are the query parameters of what can be waited for.
+// waitParams lists the query parameters of routes that support long polling.
 var waitParams = []string{"wait", "index"}
 
-// wait gives a time from 0 to a minute: seconds, or like 30s.
-func (c *call) wait() time.Duration {
-	text, given := c.params["wait"]
-	if !given {
+// waitParam parses the wait parameter, which is a number of seconds or a duration such as 30s, up to maxWait.
+func (c *call) waitParam() time.Duration {
+	text, present := c.params["wait"]
+	if !present {
 		return 0
 	}
 	if n, err := strconv.ParseUint(text, 10, 16); err == nil {
@@ -32,43 +33,44 @@ func (c *call) wait() time.Duration {
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil || d < 0 || d > maxWait {
-		c.refuse(badParam("wait", text, "a time of 0 to "+strconv.Itoa(int(maxWait/time.Second))+" seconds, like 30s"))
+		c.rejectParam(invalidParamError("wait", text, "a time of 0 to "+strconv.Itoa(int(maxWait/time.Second))+" seconds, like 30s"))
 	}
 	return d
 }
 
-// tagged is an answer that makes its own ETag: a list's stays the same while only the replicated state's index grows.
-type tagged interface {
-	encode() (body []byte, tag string, err error)
+// etagEncoder is a response that computes its own ETag. Lists implement it, so that their ETag stays the same when only
+// the index of the replicated state grows.
+type etagEncoder interface {
+	encodeWithETag() (body []byte, tag string, err error)
 }
 
-// watch answers with what build makes of the replicated state: at once or, if the request has wait, once that is new to the client. What is
-// wrong with the request has to be found before: build may run many times.
+// watch responds with the result of build. If the request has a wait parameter, watch first waits until the result is
+// new to the client. The caller must validate the request beforehand, because build may run many times.
 func (c *call) watch(build func(summary.View) (any, error)) error {
-	wait := c.wait()
-	newer := c.number("index", -1, 0, 1<<62)
-	v, err := c.view()
+	wait := c.waitParam()
+	afterIndex := c.intParam("index", -1, 0, 1<<62)
+	view, err := c.readView()
 	if err != nil {
 		return err
 	}
-	known := knownTags(c.r.Header.Values("If-None-Match"))
-	body, tag, err := buildTagged(v, build)
+	clientTags := etagList(c.r.Header.Values("If-None-Match"))
+	body, tag, err := buildWithETag(view, build)
 	if err != nil {
 		return err
 	}
-	if news := !known.have(tag) && int64(v.Index()) > newer; !news && wait > 0 {
-		release, err := c.stream()
+	if isNew := !clientTags.matches(tag) && int64(view.Index()) > afterIndex; !isNew && wait > 0 {
+		release, err := c.beginStream()
 		if err != nil {
 			return err
 		}
 		defer release()
-		if body, tag, err = c.await(build, known, newer, wait); err != nil {
+		if body, tag, err = c.longPoll(build, clientTags, afterIndex, wait); err != nil {
 			return err
 		}
-		c.lastWrite()
+		c.resetWriteDeadline()
 	}
 	c.w.Header().Set("Etag", tag)
-	if known.have(tag) {
+	if clientTags.matches(tag) {
 		c.w.WriteHeader(http.StatusNotModified)
 		return nil
 	}
@@ -76,13 +78,13 @@ func (c *call) watch(build func(summary.View) (any, error)) error {
 	return nil
 }
 
-// knownTags are the lines of If-None-Match.
-type knownTags []string
+// etagList holds the lines of an If-None-Match header.
+type etagList []string
 
-// have compares as RFC 9110 has it, section 13.1.2: over the whole list, and with the mark of a proxy that has compressed the answer
-// left aside.
-func (k knownTags) have(tag string) bool {
-	for part := range strings.SplitSeq(strings.Join(k, ","), ",") {
+// matches reports whether tag is in the list. It uses weak comparison (RFC 9110, section 13.1.2), which ignores the W/
+// prefix that a compressing proxy adds.
+func (l etagList) matches(tag string) bool {
+	for part := range strings.SplitSeq(strings.Join(l, ","), ",") {
 		if part = strings.TrimSpace(part); part == "*" || strings.TrimPrefix(part, "W/") == tag {
 			return true
 		}
@@ -90,43 +92,43 @@ func (k knownTags) have(tag string) bool {
 	return false
 }
 
-func buildTagged(v summary.View, build func(summary.View) (any, error)) (body []byte, tag string, err error) {
-	answer, err := build(v)
+func buildWithETag(view summary.View, build func(summary.View) (any, error)) (body []byte, tag string, err error) {
+	response, err := build(view)
 	if err != nil {
 		return nil, "", err
 	}
-	if t, ok := answer.(tagged); ok {
-		return t.encode()
+	if encoder, ok := response.(etagEncoder); ok {
+		return encoder.encodeWithETag()
 	}
-	body, err = encode(answer)
-	return body, etag(body), err
+	body, err = encodeJSON(response)
+	return body, computeETag(body), err
 }
 
-// await looks again after every change, until there is news or the time is over.
-func (c *call) await(build func(summary.View) (any, error), known knownTags, newer int64, wait time.Duration) (body []byte, tag string, err error) {
+// longPoll rebuilds the response after every change, until it is new to the client or wait has passed.
+func (c *call) longPoll(build func(summary.View) (any, error), clientTags etagList, afterIndex int64, wait time.Duration) (body []byte, tag string, err error) {
 	timeout := time.NewTimer(wait)
 	defer timeout.Stop()
 	for {
-		changed := c.s.cfg.Node.Changed()
-		v, err := c.local()
+		changed := c.srv.cfg.Node.Changed()
+		view, err := c.readLocal()
 		if err != nil {
 			return nil, "", err
 		}
-		if err := c.stillGood(v); err != nil {
+		if err := c.recheckToken(view); err != nil {
 			return nil, "", err
 		}
-		if body, tag, err = buildTagged(v, build); err != nil {
+		if body, tag, err = buildWithETag(view, build); err != nil {
 			return nil, "", err
 		}
-		if !known.have(tag) && int64(v.Index()) > newer || !c.pause(changed, timeout.C) {
+		if !clientTags.matches(tag) && int64(view.Index()) > afterIndex || !c.waitForChange(changed, timeout.C) {
 			return body, tag, nil
 		}
 	}
 }
 
-// pause waits for a change, and a little longer so that a busy record costs one look for many changes. It reports
-// whether there is time for another look.
-func (c *call) pause(changed <-chan struct{}, timeout <-chan time.Time) bool {
+// waitForChange waits for a change and then for minRebuildInterval, so that a burst of changes costs only one rebuild.
+// It reports whether the long poll should continue.
+func (c *call) waitForChange(changed <-chan struct{}, timeout <-chan time.Time) bool {
 	select {
 	case <-changed:
 	case <-timeout:
@@ -136,47 +138,47 @@ func (c *call) pause(changed <-chan struct{}, timeout <-chan time.Time) bool {
 	case <-c.stopping():
 		return false
 	}
-	short := time.NewTimer(waitPause)
-	defer short.Stop()
+	debounce := time.NewTimer(minRebuildInterval)
+	defer debounce.Stop()
 	select {
-	case <-short.C:
+	case <-debounce.C:
 		return true
 	case <-c.r.Context().Done():
 		return false
 	}
 }
 
-// minIndexHeader is how a client that goes from node to node says which write its read must show: the X-Saltpeter-Index
-// of the write's answer.
+// minIndexHeader lets a client that switches nodes read its own writes. The client sets it to the X-Saltpeter-Index of
+// the write's response.
 const minIndexHeader = "X-Saltpeter-Min-Index"
 
-// minIndexWait is how long a stale read waits for this node to come to a client's index, before the leader is asked.
-const minIndexWait = 2 * time.Second
+// minIndexTimeout is how long a stale read waits for this node to reach the client's index before it asks the leader.
+const minIndexTimeout = 2 * time.Second
 
-// minIndex gives the index that the answer must have at least.
-func (c *call) minIndex() uint64 {
+// parseMinIndex returns the lowest index that the response may have, or 0 if the client set none.
+func (c *call) parseMinIndex() uint64 {
 	text := c.r.Header.Get(minIndexHeader)
 	if text == "" {
 		return 0
 	}
 	n, err := strconv.ParseUint(strings.TrimSpace(text), 10, 63)
 	if err != nil {
-		c.refuse(badParam("header "+minIndexHeader, text, "an index from an X-Saltpeter-Index header"))
+		c.rejectParam(invalidParamError("header "+minIndexHeader, text, "an index from an X-Saltpeter-Index header"))
 	}
 	return n
 }
 
-// awaitIndex waits until this node's replicated state has come to an index, and reports whether it has.
-func (c *call) awaitIndex(index uint64) bool {
-	timeout := time.NewTimer(minIndexWait)
+// waitForIndex waits until this node's replicated state reaches index, and reports whether it did in time.
+func (c *call) waitForIndex(index uint64) bool {
+	timeout := time.NewTimer(minIndexTimeout)
 	defer timeout.Stop()
 	for {
-		changed := c.s.cfg.Node.Changed()
-		v, err := c.s.cfg.Node.Read(c.r.Context(), true)
+		changed := c.srv.cfg.Node.Changed()
+		view, err := c.srv.cfg.Node.Read(c.r.Context(), true)
 		if err != nil {
 			return false
 		}
-		if v.Index() >= index {
+		if view.Index() >= index {
 			return true
 		}
 		select {
