@@ -31,10 +31,12 @@ func (t *Touched) Note(index uint64, runs []uint64, all bool) {
 	for _, num := range runs {
 		t.runs[num] = struct{}{}
 	}
-	if t.all = t.all || all || len(t.runs) > maxChangedRuns; t.all {
+	t.all = t.all || all || len(t.runs) > maxChangedRuns
+	if t.all {
 		clear(t.runs)
 	}
-	t.index, t.lastChange = max(t.index, index), index
+	t.index = max(t.index, index)
+	t.lastChange = index
 	t.advanced.Broadcast()
 	if t.changed != nil {
 		close(t.changed)

@@ -74,7 +74,8 @@ func (x *Index) syncFleet(ctx context.Context, index uint64) error {
 		return err
 	}
 	if changes.all {
-		x.fleet, x.unloadedBelow = map[string]*Machine{}, 0
+		x.fleet = map[string]*Machine{}
+		x.unloadedBelow = 0
 		x.loadOlderRuns(view)
 	}
 	for _, num := range slices.Sorted(maps.Keys(changes.runs)) {
@@ -94,14 +95,14 @@ func (x *Index) syncFleet(ctx context.Context, index uint64) error {
 // loadOlderRuns adds the next step of the history to the fleet, newest run first. It unpacks only the results that a
 // machine's summary needs. x.fleetMu must be held.
 func (x *Index) loadOlderRuns(view View) {
-	before, work := x.unloadedBelow, 0
+	before := x.unloadedBelow
+	work := 0
 	x.unloadedBelow = 0
 	var needed []uint32
 	view.Runs(before, func(r *saltpeter.Run) bool {
 		needed = needed[:0]
 		view.Outcomes(r.Num, func(target uint32, name string, state saltpeter.TargetState) bool {
-			m := x.fleet[name]
-			if m == nil || len(m.Results) < maxRecent || len(m.Failed) < maxRecent && IsFailure(state) || m.Heard == 0 && state == saltpeter.OK {
+			if m := x.fleet[name]; m == nil || m.needsOlderResult(state) {
 				needed = append(needed, target)
 			}
 			return true
@@ -120,6 +121,17 @@ func (x *Index) loadOlderRuns(view View) {
 		}
 		return x.unloadedBelow == 0
 	})
+}
+
+// needsOlderResult reports whether an older result with the given state could still add to the machine's summary.
+func (m *Machine) needsOlderResult(state saltpeter.TargetState) bool {
+	if len(m.Results) < maxRecent {
+		return true
+	}
+	if len(m.Failed) < maxRecent && IsFailure(state) {
+		return true
+	}
+	return m.Heard == 0 && state == saltpeter.OK
 }
 
 // loadNextStep loads one more step of the history, and reports whether any history remains.
@@ -152,7 +164,9 @@ func (m *Machine) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
 	m.Results = updateRecent(m.Results, res, true)
 	m.Failed = updateRecent(m.Failed, res, IsFailure(t.State))
 	if seen := lastSeenMillis(t); seen >= m.Heard && seen != 0 {
-		m.Heard, m.Version, m.Host = seen, cmp.Or(t.WrapperVersion, m.Version), cmp.Or(t.Host, m.Host)
+		m.Heard = seen
+		m.Version = cmp.Or(t.WrapperVersion, m.Version)
+		m.Host = cmp.Or(t.Host, m.Host)
 	}
 }
 
@@ -181,17 +195,20 @@ func updateRecent(list []Result, res Result, include bool) []Result {
 	switch {
 	case found && include:
 		list[i] = res
+		return list
 	case found:
-		list = slices.Delete(list, i, i+1)
-	case !include || i == 0 && len(list) >= maxRecent:
-	default:
-		if len(list) >= maxRecent {
-			list = slices.Delete(list, 0, 1)
-			i--
-		}
-		list = slices.Insert(list, i, res)
+		return slices.Delete(list, i, i+1)
+	case !include:
+		return list
 	}
-	return list
+	if len(list) >= maxRecent {
+		if i == 0 {
+			return list // res is older than every result in the full list
+		}
+		list = slices.Delete(list, 0, 1)
+		i--
+	}
+	return slices.Insert(list, i, res)
 }
 
 // evictMachines removes the machines whose runs have all been deleted. Above maxMachines, it also removes those that

@@ -100,7 +100,8 @@ func (c *changeSet) add(num uint64) {
 	if c.runs == nil {
 		c.runs = map[uint64]struct{}{}
 	}
-	if c.runs[num] = struct{}{}; len(c.runs) > maxChangedRuns {
+	c.runs[num] = struct{}{}
+	if len(c.runs) > maxChangedRuns {
 		*c = changeSet{all: true}
 	}
 }

@@ -104,7 +104,8 @@ func mustReadIndex(t *testing.T, x *Index, r *fakeView, now int64) (out indexCon
 	if out.Jobs, err = x.Jobs(t.Context(), []string{"job0", "job1", "job2", "job3"}, r.index); err != nil {
 		t.Fatal(err)
 	}
-	if out.Minutes, err = x.Minutes(t.Context(), now/1000, r.index, func(group string) bool { return group != "3" }); err != nil {
+	out.Minutes, err = x.Minutes(t.Context(), now/1000, r.index, func(group string) bool { return group != "3" })
+	if err != nil {
 		t.Fatal(err)
 	}
 	out.Fleet = map[string]Machine{}

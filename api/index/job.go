@@ -20,16 +20,19 @@ func summarizeJob(view View, name string) *Job {
 		if len(job.Recent) < maxRecent {
 			job.Recent = append(job.Recent, toRecentRun(r))
 		}
-		switch {
-		case streakEnded || !r.State.Final() || r.TriedAgain():
-		case job.InARow == 0:
-			lastState, job.InARow = r.State, 1
-		case Failed(r.State) != Failed(lastState):
-			streakEnded = true
-		default:
-			job.InARow++
+		if !streakEnded && r.State.Final() && !r.TriedAgain() {
+			switch {
+			case job.InARow == 0:
+				lastState = r.State
+				job.InARow = 1
+			case Failed(r.State) != Failed(lastState):
+				streakEnded = true
+			default:
+				job.InARow++
+			}
 		}
-		return len(job.Recent) < maxRecent || !streakEnded && job.InARow < MaxInARow
+		streakMayGrow := !streakEnded && job.InARow < MaxInARow
+		return len(job.Recent) < maxRecent || streakMayGrow
 	})
 	slices.Reverse(job.Recent)
 	job.Usual = medianDuration(job.Recent)

@@ -114,7 +114,10 @@ func (m *minuteCounter) addToCount(entry *countedRun, delta int) {
 
 // updateRun updates the counts for a changed run, if that run is already counted.
 func (m *minuteCounter) updateRun(r *saltpeter.Run) {
-	if i, found := slices.BinarySearchFunc(m.runs, r.Num, func(entry countedRun, num uint64) int { return cmp.Compare(entry.num, num) }); found {
+	i, found := slices.BinarySearchFunc(m.runs, r.Num, func(entry countedRun, num uint64) int {
+		return cmp.Compare(entry.num, num)
+	})
+	if found {
 		m.updateOutcome(&m.runs[i], r)
 	}
 }

@@ -17,10 +17,12 @@ func (x *Index) Keep(ctx context.Context) error {
 	ticker := time.NewTicker(refreshInterval)
 	defer ticker.Stop()
 	var nextStep <-chan time.Time
-	for refreshedIndex := uint64(0); ; {
+	var refreshedIndex uint64
+	for {
 		select {
 		case <-nextStep:
-			if nextStep = nil; x.loadNextStep(ctx) {
+			nextStep = nil
+			if x.loadNextStep(ctx) {
 				nextStep = time.After(loadStepDelay)
 			}
 			continue

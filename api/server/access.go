@@ -106,10 +106,13 @@ func (c *call) checkAccess(need Need) error {
 	if err != nil {
 		return err
 	}
-	if c.caller = caller; caller.role == 0 && perm.minRole == saltpeter.RoleViewer && view.Settings().APIRead == "open" {
-		c.caller.role, c.caller.authMethod = saltpeter.RoleViewer, "api_read: open"
+	c.caller = caller
+	if caller.role == 0 && perm.minRole == saltpeter.RoleViewer && view.Settings().APIRead == "open" {
+		c.caller.role = saltpeter.RoleViewer
+		c.caller.authMethod = "api_read: open"
 	}
-	c.actor.Name, c.actor.Groups = c.caller.name, c.caller.groups
+	c.actor.Name = c.caller.name
+	c.actor.Groups = c.caller.groups
 	if err := c.checkLoopbackHost(); err != nil {
 		return err
 	}
@@ -129,15 +132,18 @@ func (c *call) authenticate(view summary.View) (principal, error) {
 	caller := principal{name: "anonymous", limitKey: "addr " + addrLimitKey(c.r.RemoteAddr)}
 	if c.origin == OriginSocket {
 		socketUser := socketCallerOf(c.r)
-		caller.name, caller.limitKey = socketUser.name, socketUser.limitKey
+		caller.name = socketUser.name
+		caller.limitKey = socketUser.limitKey
 		if socketUser.isAdmin {
-			caller.role, caller.authMethod = saltpeter.RoleAdmin, "socket"
+			caller.role = saltpeter.RoleAdmin
+			caller.authMethod = "socket"
 			return caller, nil
 		}
 	}
 	hash, present, err := c.credentials()
 	if view.Settings().Auth == "none" { // the token only supplies the caller's name
-		caller.role, caller.authMethod = saltpeter.RoleAdmin, "auth: none"
+		caller.role = saltpeter.RoleAdmin
+		caller.authMethod = "auth: none"
 		if token, ok := findToken(view, hash); ok && err == nil && token.Good(c.srv.cfg.Now().UnixMilli()) {
 			caller.name = token.Name
 		}
@@ -152,7 +158,8 @@ func (c *call) authenticate(view summary.View) (principal, error) {
 		return caller, nil
 	}
 	if err != nil {
-		if wait := c.srv.authFailures.Take(caller.limitKey); wait > 0 && saltpeter.CodeOf(err) == saltpeter.CodeUnauthenticated {
+		wait := c.srv.authFailures.Take(caller.limitKey)
+		if wait > 0 && saltpeter.CodeOf(err) == saltpeter.CodeUnauthenticated {
 			return caller, rateLimitError(wait, "too many tokens from this address were refused; the last one: %w", err)
 		}
 		return caller, err
@@ -225,11 +232,16 @@ func (c *call) confirmToken(perm permission) error {
 		return nil
 	}
 	view := c.barrierView
-	if contact := c.srv.cfg.Node.Contact(); view == nil && (perm.minRole > saltpeter.RoleViewer || contact.Leader != "" && contact.Working) {
+	contact := c.srv.cfg.Node.Contact()
+	isWrite := perm.minRole > saltpeter.RoleViewer
+	leaderReachable := contact.Leader != "" && contact.Working
+	if view == nil && (isWrite || leaderReachable) {
 		var err error
-		if view, err = c.readAfterBarrier(); err != nil && perm.minRole > saltpeter.RoleViewer {
+		view, err = c.readAfterBarrier()
+		if err != nil && isWrite {
 			return err
-		} else if err != nil {
+		}
+		if err != nil {
 			return nil //nolint:nilerr // there is no leader to ask
 		}
 	}

@@ -204,7 +204,8 @@ func FuzzAuthorization(f *testing.F) {
 	}
 	n := apitest.SampleNode()
 	n.Configure(func(s *saltpeter.Settings) { s.Auth = "token" })
-	if _, err := n.PutToken(context.Background(), saltpeter.Actor{}, saltpeter.Token{Name: "ci", Role: saltpeter.RoleAdmin, Hash: saltpeter.DigestOf([]byte(good))}); err != nil {
+	token := saltpeter.Token{Name: "ci", Role: saltpeter.RoleAdmin, Hash: saltpeter.DigestOf([]byte(good))}
+	if _, err := n.PutToken(context.Background(), saltpeter.Actor{}, token); err != nil {
 		f.Fatal(err)
 	}
 	s, err := server.New(server.Config{Node: n, Now: n.Now})
@@ -265,10 +266,12 @@ func TestRateLimits(t *testing.T) {
 	for code, tries = 503, 0; code == 503 && tries < 20; tries++ { // the limiter may have refilled in the meantime
 		code = doRequest(h, "GET", "/api/v1/jobs", "", "Authorization: Bearer "+tokens["unknown"]).StatusCode
 	}
-	if n.Fail(nil); code != 429 {
+	n.Fail(nil)
+	if code != 429 {
 		t.Errorf("the leader is still asked about guesses: %d", code)
 	}
-	if resp := doRequest(h, "GET", "/api/v1/jobs", "", "Authorization: Bearer "+tokens["viewer"]); resp.StatusCode != 200 {
+	resp = doRequest(h, "GET", "/api/v1/jobs", "", "Authorization: Bearer "+tokens["viewer"])
+	if resp.StatusCode != 200 {
 		t.Errorf("a good token from that address: %d", resp.StatusCode)
 	}
 	post := func(cred string) *http.Response {
@@ -285,7 +288,8 @@ func TestRateLimits(t *testing.T) {
 	if resp := post("admin"); resp.StatusCode != 404 {
 		t.Errorf("another token: %d", resp.StatusCode)
 	}
-	if resp := doRequest(h, "GET", "/api/v1/jobs", "", "Authorization: Bearer "+tokens["operator"]); resp.StatusCode != 200 {
+	resp = doRequest(h, "GET", "/api/v1/jobs", "", "Authorization: Bearer "+tokens["operator"])
+	if resp.StatusCode != 200 {
 		t.Errorf("a read by the busy token: %d", resp.StatusCode)
 	}
 }
@@ -304,7 +308,8 @@ func TestRevocationEndsStreams(t *testing.T) {
 		t.Fatal(resp, err)
 	}
 	defer resp.Body.Close()
-	if _, err := n.RevokeToken(t.Context(), saltpeter.Actor{Name: "root"}, saltpeter.DigestOf([]byte(tokens["viewer"]))); err != nil {
+	viewerHash := saltpeter.DigestOf([]byte(tokens["viewer"]))
+	if _, err := n.RevokeToken(t.Context(), saltpeter.Actor{Name: "root"}, viewerHash); err != nil {
 		t.Fatal(err)
 	}
 	// Read to the end. If the stream stays open, the test times out.
@@ -373,7 +378,8 @@ func TestCrossOriginRequests(t *testing.T) {
 			t.Errorf("%+v: %d", test, resp.StatusCode)
 		}
 	}
-	if p := mustReadProblem(t, doRequest(h, "POST", "/api/v1/jobs/backup_databases/runs", "{}", "Origin: http://sp.example:81")); !strings.Contains(p.Hint, "proxy_set_header Host $http_host;") {
+	rejected := doRequest(h, "POST", "/api/v1/jobs/backup_databases/runs", "{}", "Origin: http://sp.example:81")
+	if p := mustReadProblem(t, rejected); !strings.Contains(p.Hint, "proxy_set_header Host $http_host;") {
 		t.Errorf("%+v", p)
 	}
 	for _, method := range []string{"GET", "OPTIONS"} {
@@ -423,7 +429,9 @@ func TestHealthShowsReasonsOnlyToReaders(t *testing.T) {
 	s := newServer(t, n)
 	for _, path := range []string{"/healthz?verbose", "/readyz?verbose"} {
 		for _, cred := range []string{"", "unknown", "revoked", "viewer", "socket"} {
-			h, header, wantReasons := s.Handler(server.OriginNetwork), "", cred == "viewer" || cred == "socket"
+			h := s.Handler(server.OriginNetwork)
+			header := ""
+			wantReasons := cred == "viewer" || cred == "socket"
 			switch cred {
 			case "":
 			case "socket":
@@ -505,10 +513,12 @@ func TestLaggingNodeConfirmsTokensWithLeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	fresh := "sp_" + strings.Repeat("d", 48)
-	if _, err := n.PutToken(t.Context(), saltpeter.Actor{}, saltpeter.Token{Name: "fresh", Role: saltpeter.RoleOperator, Hash: saltpeter.DigestOf([]byte(fresh))}); err != nil {
+	freshToken := saltpeter.Token{Name: "fresh", Role: saltpeter.RoleOperator, Hash: saltpeter.DigestOf([]byte(fresh))}
+	if _, err := n.PutToken(t.Context(), saltpeter.Actor{}, freshToken); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := n.RevokeToken(t.Context(), saltpeter.Actor{}, saltpeter.DigestOf([]byte(tokens["operator"]))); err != nil {
+	operatorHash := saltpeter.DigestOf([]byte(tokens["operator"]))
+	if _, err := n.RevokeToken(t.Context(), saltpeter.Actor{}, operatorHash); err != nil {
 		t.Fatal(err)
 	}
 	s, err := server.New(server.Config{Node: laggingNode{n, old}, Now: n.Now})

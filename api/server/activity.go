@@ -15,7 +15,8 @@ func (c *call) parseActivityQuery() summary.ActivityQuery {
 		Person: c.params["person"], Kinds: summary.SplitNames(c.params["kind"]), Group: c.params["group"], Tokens: c.caller.role >= permissions[needTokens].minRole,
 	}
 	limit, before := c.numericPageParams(cursorActivity, 63)
-	query.Limit, query.Before = limit, api.Time(before)
+	query.Limit = limit
+	query.Before = api.Time(before)
 	for _, kind := range query.Kinds {
 		if !slices.Contains(api.ActionKinds(), kind) {
 			c.rejectParam(invalidParamError("kind", kind, "one of "+strings.Join(api.ActionKinds(), ", ")))

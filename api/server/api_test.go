@@ -377,7 +377,9 @@ func TestPaginationIsStable(t *testing.T) {
 		h := newServer(t, n).Handler(server.OriginSocket)
 		want := map[string]int{"runs": 5, "jobs": 3, "jobs/backup_databases/skips": 2, "runs/backup_databases_1795399500/machines": 3, "maintenance": 4, "tokens": 3}
 		for path, total := range want {
-			seen, pages, cursor := map[string]int{}, 0, ""
+			seen := map[string]int{}
+			pages := 0
+			cursor := ""
 			for {
 				resp := doRequest(h, "GET", fmt.Sprintf("/api/v1/%s?limit=%d&cursor=%s", path, limit, url.QueryEscape(cursor)), "")
 				var page api.Page[json.RawMessage]
@@ -393,7 +395,8 @@ func TestPaginationIsStable(t *testing.T) {
 				if path == "runs" {
 					n.AddRun("rotate_certs", n.Now())
 				}
-				if pages++; page.NextCursor == "" || pages > 10 {
+				pages++
+				if page.NextCursor == "" || pages > 10 {
 					break
 				}
 				cursor = page.NextCursor

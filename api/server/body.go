@@ -154,7 +154,8 @@ func checkMachines(names []string) ([]string, error) {
 	if len(names) > maxMachines {
 		return nil, fieldError("machines", fmt.Sprintf("has %d names", len(names)), fmt.Sprintf("at most %d", maxMachines))
 	}
-	seen, unique := map[string]bool{}, names[:0:0]
+	seen := map[string]bool{}
+	unique := names[:0:0]
 	for i, name := range names {
 		key := fmt.Sprintf("machines/%d", i)
 		if name == "" {

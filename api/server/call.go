@@ -37,7 +37,8 @@ type handler func(*call) error
 // readView reads the replicated state with the consistency that the request specifies. It fails if a parameter parsed
 // so far was invalid.
 func (c *call) readView() (summary.View, error) {
-	consistency, minIndex := c.enumParam("consistency", "strong", "stale"), c.parseMinIndex()
+	consistency := c.enumParam("consistency", "strong", "stale")
+	minIndex := c.parseMinIndex()
 	if c.paramErr != nil {
 		return nil, c.paramErr
 	}
@@ -56,7 +57,8 @@ func (c *call) readState(ctx context.Context, stale bool) (summary.View, error) 
 	defer cancel()
 	var err error
 	view := c.barrierView
-	if c.barrierView = nil; view == nil || stale {
+	c.barrierView = nil
+	if view == nil || stale {
 		view, err = c.srv.cfg.Node.Read(ctx, stale)
 	}
 	if err != nil {
@@ -74,7 +76,8 @@ func (c *call) readState(ctx context.Context, stale bool) (summary.View, error) 
 // setLeaderHeaders sets the response headers that name this node and the leader, and the time since their last contact.
 // Clients can use them to estimate how old a stale read is.
 func (c *call) setLeaderHeaders() {
-	h, contact := c.w.Header(), c.srv.cfg.Node.Contact()
+	h := c.w.Header()
+	contact := c.srv.cfg.Node.Contact()
 	h.Set("X-Saltpeter-Served-By", url.PathEscape(contact.Name))
 	h.Set("X-Saltpeter-Known-Leader", strconv.FormatBool(contact.Leader != ""))
 	if contact.Leader != "" {

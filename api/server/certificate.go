@@ -50,7 +50,10 @@ func (c *certReloader) refresh() {
 		c.lastCheck = now
 		c.loadIfChanged(now)
 	}
-	if c.onDisk == nil || c.onDisk == c.active || c.active != nil && !isCertValid(c.onDisk, now) && isCertValid(c.active, now) {
+	if c.onDisk == nil || c.onDisk == c.active {
+		return
+	}
+	if c.active != nil && !isCertValid(c.onDisk, now) && isCertValid(c.active, now) {
 		return
 	}
 	if c.active != nil {
@@ -64,7 +67,9 @@ func (c *certReloader) loadIfChanged(now time.Time) {
 	if fingerprint == c.fingerprint {
 		return
 	}
-	c.fingerprint, c.onDisk, c.loadErr = fingerprint, nil, nil
+	c.fingerprint = fingerprint
+	c.onDisk = nil
+	c.loadErr = nil
 	pair, err := tls.LoadX509KeyPair(c.files.Cert, c.files.Key)
 	if err != nil {
 		c.loadErr = fmt.Errorf("read the API certificate: %w", err)
@@ -102,7 +107,8 @@ func (c *certReloader) status() api.Certificate {
 		status.Problem += ", and its files can't be used: " + reason
 		return status
 	}
-	status.Level, status.Problem = api.LevelWarn, fmt.Sprintf("its files can't be used (%s), so the previous certificate is served until the next restart or until it expires on %s", reason, status.Until.Time().Format("2006-01-02 15:04 UTC"))
+	status.Level = api.LevelWarn
+	status.Problem = fmt.Sprintf("its files can't be used (%s), so the previous certificate is served until the next restart or until it expires on %s", reason, status.Until.Time().Format("2006-01-02 15:04 UTC"))
 	return status
 }
 

@@ -54,10 +54,12 @@ func (c *connLimiter) onConnState(conn net.Conn, state http.ConnState) {
 	if c.states == nil {
 		c.states = map[net.Conn]http.ConnState{}
 	}
-	if c.states[conn] = state; !c.isIdle(conn) {
+	c.states[conn] = state
+	if !c.isIdle(conn) {
 		return
 	}
-	if c.idleQueue = append(c.idleQueue, conn); len(c.idleQueue) > 4*c.limit {
+	c.idleQueue = append(c.idleQueue, conn)
+	if len(c.idleQueue) > 4*c.limit {
 		c.idleQueue = slices.DeleteFunc(c.idleQueue, func(old net.Conn) bool { return !c.isIdle(old) })
 	}
 	if len(c.states) > c.limit {
@@ -75,7 +77,8 @@ func (c *connLimiter) isIdle(conn net.Conn) bool {
 func (c *connLimiter) evictIdle(newest net.Conn) {
 	for len(c.idleQueue) > 0 {
 		oldest := c.idleQueue[0]
-		if c.idleQueue = c.idleQueue[1:]; !c.isIdle(oldest) {
+		c.idleQueue = c.idleQueue[1:]
+		if !c.isIdle(oldest) {
 			continue
 		}
 		if oldest == newest {

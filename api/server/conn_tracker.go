@@ -33,7 +33,8 @@ func (t *connTracker) onConnState(conn net.Conn, state http.ConnState) {
 			return
 		}
 		if t.newConns == nil {
-			t.newConns, t.http2Conns = map[net.Conn]bool{}, map[net.Conn]bool{}
+			t.newConns = map[net.Conn]bool{}
+			t.http2Conns = map[net.Conn]bool{}
 		}
 		t.newConns[conn] = true
 	case http.StateActive:

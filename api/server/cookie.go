@@ -46,7 +46,8 @@ func (c *call) credentials() (hash saltpeter.Digest, present bool, err error) {
 // link is allowed from any site.
 func (c *call) checkSameSite() error {
 	h := c.r.Header
-	isNavigation := (c.r.Method == http.MethodGet || c.r.Method == http.MethodHead) && h.Get("Sec-Fetch-Mode") == "navigate" && h.Get("Sec-Fetch-Dest") == "document"
+	isRead := c.r.Method == http.MethodGet || c.r.Method == http.MethodHead
+	isNavigation := isRead && h.Get("Sec-Fetch-Mode") == "navigate" && h.Get("Sec-Fetch-Dest") == "document"
 	switch h.Get("Sec-Fetch-Site") {
 	case "same-origin", "none":
 		return nil
@@ -67,7 +68,10 @@ func (c *call) checkSameSite() error {
 // have rewritten Host, so X-Forwarded-Host is accepted too. A page of another site can't set that header.
 func isSameOrigin(r *http.Request) bool {
 	origin, err := url.Parse(r.Header.Get("Origin"))
-	return err == nil && origin.Host != "" && (strings.EqualFold(origin.Host, r.Host) || strings.EqualFold(origin.Host, requestedHost(r)))
+	if err != nil || origin.Host == "" {
+		return false
+	}
+	return strings.EqualFold(origin.Host, r.Host) || strings.EqualFold(origin.Host, requestedHost(r))
 }
 
 // requestedHost returns the host that the browser requested: X-Forwarded-Host if a proxy set it, otherwise Host.
@@ -127,7 +131,8 @@ func setCookie(w http.ResponseWriter, r *http.Request, value string, lifetime ti
 		cookie.MaxAge = -1
 	}
 	if overTLS(r) {
-		cookie.Name, cookie.Secure = secureCookieName, true
+		cookie.Name = secureCookieName
+		cookie.Secure = true
 	}
 	http.SetCookie(w, cookie)
 }

@@ -56,7 +56,10 @@ type peer struct {
 
 // isAdmin reports whether the peer is root, the user that this node runs as, or a member of adminGroup.
 func (p *peer) isAdmin(adminGroup int) bool {
-	return p.uid == 0 || int(p.uid) == os.Geteuid() || adminGroup > 0 && slices.Contains(p.groups, uint32(adminGroup))
+	if p.uid == 0 || int(p.uid) == os.Geteuid() {
+		return true
+	}
+	return adminGroup > 0 && slices.Contains(p.groups, uint32(adminGroup))
 }
 
 func (p *peer) name() string {

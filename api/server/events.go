@@ -24,7 +24,9 @@ func toAPIEvent(epoch uint64, e *saltpeter.Event) api.Event {
 		out.Code = &e.Code
 	}
 	if e.Type == saltpeter.EventRunFinished {
-		out.OK, out.Counted, out.Retry = &e.OK, &e.Counted, api.Time(e.RetryMillis)
+		out.OK = &e.OK
+		out.Counted = &e.Counted
+		out.Retry = api.Time(e.RetryMillis)
 	}
 	return out
 }
@@ -56,10 +58,9 @@ func (c *call) parseTopics() topicFilter {
 	var out topicFilter
 	for topic := range strings.SplitSeq(text, ",") {
 		kind, name, hasName := strings.Cut(topic, ":")
-		switch {
-		case hasName && (kind == "job" || kind == "run") && name != "":
-		case slices.Contains([]string{"runs", "machines", "skips", "maintenance", "alerts", "cluster"}, topic):
-		default:
+		isNamedTopic := hasName && name != "" && (kind == "job" || kind == "run")
+		isPlainTopic := slices.Contains([]string{"runs", "machines", "skips", "maintenance", "alerts", "cluster"}, topic)
+		if !isNamedTopic && !isPlainTopic {
 			c.rejectParam(invalidParamError("topics", topic, topicHint))
 		}
 		out = append(out, topicUnescaper.Replace(topic))
@@ -132,7 +133,8 @@ func (c *call) getEvents() error {
 	started.buf.Write(s.buf.Bytes()) // carry over the gap event that seek may have queued
 	s.eventStream = started
 	if len(s.topics) == 0 || slices.Contains(s.topics, "cluster") {
-		s.pollInterval, s.leader = leaderPollInterval, c.srv.cfg.Node.Contact().Leader
+		s.pollInterval = leaderPollInterval
+		s.leader = c.srv.cfg.Node.Contact().Leader
 	}
 	if follow {
 		// Send an ID now, so that a client that is disconnected before the first event can resume.
@@ -198,7 +200,8 @@ func (s *feedStream) run(follow bool) {
 // queueBatch queues the next batch of events for sending, and reports whether more are available.
 func (s *feedStream) queueBatch() (more bool, err error) {
 	if first, _ := s.feed.Bounds(); s.next < first {
-		s.since, s.next = eventID(s.epoch, s.next-1), first
+		s.since = eventID(s.epoch, s.next-1)
+		s.next = first
 		s.queueGap() // the events expired while the client was reading
 	}
 	count := 0

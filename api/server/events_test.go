@@ -89,7 +89,8 @@ func TestEventsResumeAfterID(t *testing.T) {
 	h := newServer(t, n).Handler(server.OriginNetwork)
 	check := func(since, want string) {
 		t.Helper()
-		if got := readEventIDs(t, doRequest(h, "GET", "/api/v1/events?follow=false", "", "Last-Event-ID: "+since).Body); got != want {
+		resp := doRequest(h, "GET", "/api/v1/events?follow=false", "", "Last-Event-ID: "+since)
+		if got := readEventIDs(t, resp.Body); got != want {
 			t.Errorf("after %s: %q, want %q", since, got, want)
 		}
 	}

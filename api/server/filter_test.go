@@ -51,7 +51,7 @@ func TestListAllSkips(t *testing.T) {
 		t.Fatalf("%+v", all)
 	}
 	for i, s := range all {
-		if i > 0 && s.Last > all[i-1].Last || s.Job == "" {
+		if (i > 0 && s.Last > all[i-1].Last) || s.Job == "" {
 			t.Errorf("%+v", all)
 		}
 		if got := mustList[api.JobSkip](t, n, "skips?reason="+s.Reason); len(got) == 0 || got[0].Reason != s.Reason {

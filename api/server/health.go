@@ -23,7 +23,9 @@ func (c *call) readyz() error {
 	leaderlessSeconds := c.intParam("leaderless", 0, 0, math.MaxInt32)
 	node := c.srv.cfg.Node.Status(c.r.Context())
 	problems := slices.Concat(node.Faults, node.Unready)
-	if contact := c.srv.cfg.Node.Contact(); node.Leader == "" && (!contact.Known || contact.Age >= time.Duration(leaderlessSeconds)*time.Second) {
+	contact := c.srv.cfg.Node.Contact()
+	recentContact := contact.Known && contact.Age < time.Duration(leaderlessSeconds)*time.Second
+	if node.Leader == "" && !recentContact {
 		problems = append(problems, "no leader is known")
 	}
 	if node.Commit > node.Applied && node.Commit-node.Applied > uint64(maxLag) {
@@ -60,7 +62,8 @@ func (c *call) respondHealth(problems []string) error {
 	}
 	status, text := http.StatusOK, "ok\n"
 	if len(problems) > 0 {
-		status, text = http.StatusServiceUnavailable, "not ok\n"
+		status = http.StatusServiceUnavailable
+		text = "not ok\n"
 	}
 	if len(problems) > 0 && verbose {
 		text = "not ok: send a token to see why\n"

@@ -15,6 +15,7 @@ func (c *call) countRuns() error {
 }
 
 func (c *call) rankMachines() error {
-	query, limit := c.parseRunQuery(), c.limitParam()
+	query := c.parseRunQuery()
+	limit := c.limitParam()
 	return c.respondOnce(func(view summary.View) (any, error) { return summary.RankMachines(view, query, limit), nil })
 }

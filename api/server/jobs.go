@@ -20,7 +20,7 @@ func (c *call) listJobs() error {
 		page := encodedPage{index: view.Index()}
 		var jobs []*saltpeter.JobStatus
 		view.Jobs(after, func(job saltpeter.JobStatus) bool {
-			if hasGroup && job.Job.Group != group || !api.HasText(job.Job.Name, name) {
+			if (hasGroup && job.Job.Group != group) || !api.HasText(job.Job.Name, name) {
 				return true
 			}
 			if len(jobs) == limit {
@@ -63,7 +63,8 @@ func (c *call) getJob() error {
 			return nil, err
 		}
 		out := summary.JobOf(&job, summarizer.Now, next[0])
-		out.Written, out.Source = job.Job.Written, c.srv.cfg.Node.Source(job.Job.Name, job.Digest)
+		out.Written = job.Job.Written
+		out.Source = c.srv.cfg.Node.Source(job.Job.Name, job.Digest)
 		return out, nil
 	})
 }

@@ -56,7 +56,8 @@ func (c *jsonCache[Name, Key]) put(name Name, entry cacheEntry[Key]) {
 		c.bytes -= len(old.item.json)
 	}
 	if c.entries == nil || c.bytes+len(entry.item.json) > maxJSONCacheBytes {
-		c.entries, c.bytes = map[Name]cacheEntry[Key]{}, 0
+		c.entries = map[Name]cacheEntry[Key]{}
+		c.bytes = 0
 	}
 	c.entries[name] = entry
 	c.bytes += len(entry.item.json)

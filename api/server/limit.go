@@ -51,7 +51,8 @@ func (l *streamLimiter) release(limitKey string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.total--
-	if l.byCaller[limitKey]--; l.byCaller[limitKey] == 0 {
+	l.byCaller[limitKey]--
+	if l.byCaller[limitKey] == 0 {
 		delete(l.byCaller, limitKey)
 	}
 }
@@ -67,7 +68,8 @@ func addrLimitKey(remoteAddr string) string {
 	if err != nil {
 		return host
 	}
-	if addr = addr.Unmap().WithZone(""); addr.Is6() {
+	addr = addr.Unmap().WithZone("")
+	if addr.Is6() {
 		if network, err := addr.Prefix(64); err == nil {
 			return network.String()
 		}

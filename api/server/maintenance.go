@@ -17,7 +17,8 @@ const maxWindowDuration = 10 * 365 * 24 * time.Hour
 
 // scopeFromPath returns the maintenance scope and name in the request path. A path without a scope means all jobs.
 func (c *call) scopeFromPath() (saltpeter.Scope, string, error) {
-	scopeName, name := c.r.PathValue("scope"), c.r.PathValue("name")
+	scopeName := c.r.PathValue("scope")
+	name := c.r.PathValue("name")
 	if scopeName == "" {
 		return saltpeter.ScopeAll, "", nil
 	}
@@ -47,10 +48,14 @@ func (c *call) getWindows() error {
 		return err
 	}
 	includeInactive := c.boolParam("all")
+	hasScope := c.r.PathValue("scope") != ""
 	return c.watch(func(view summary.View) (any, error) {
 		windows := map[string]api.Window{}
 		for _, w := range view.Windows() {
-			if c.r.PathValue("scope") != "" && (w.Scope != scope || name != "" && !windowMatches(&w, name)) {
+			if hasScope && w.Scope != scope {
+				continue
+			}
+			if hasScope && name != "" && !windowMatches(&w, name) {
 				continue
 			}
 			apiWindow := summary.WindowOf(&w, c.srv.cfg.Now())
@@ -100,7 +105,8 @@ func (c *call) setWindows(template saltpeter.Window, req api.MaintenanceBody) ([
 	if err := checkText("reason", req.Reason, maxNoteLen); err != nil {
 		return nil, err
 	}
-	template.Actor, template.Reason = c.actor.Name, req.Reason
+	template.Actor = c.actor.Name
+	template.Reason = req.Reason
 	if err := setWindowTimes(&req, &template, c.srv.cfg.Now()); err != nil {
 		return nil, err
 	}
@@ -136,7 +142,8 @@ func expandWindows(view summary.View, template saltpeter.Window, nameList string
 	windows := make([]saltpeter.Window, len(names))
 	for i, name := range names {
 		w := template
-		w.Name, w.Pattern = name, saltpeter.IsPattern(name) && (w.Scope == saltpeter.ScopeMachine || !jobOrGroupExists(view, w.Scope, name))
+		w.Name = name
+		w.Pattern = saltpeter.IsPattern(name) && (w.Scope == saltpeter.ScopeMachine || !jobOrGroupExists(view, w.Scope, name))
 		windows[i] = w
 	}
 	return windows, nil
@@ -146,8 +153,11 @@ func expandWindows(view summary.View, template saltpeter.Window, nameList string
 // that the operator believes is stopped. Machine names are not checked, because only Salt knows them.
 func checkWindowNames(view summary.View, windows []saltpeter.Window) error {
 	for i := range windows {
-		switch w := &windows[i]; {
-		case w.Pattern:
+		w := &windows[i]
+		if w.Pattern {
+			continue
+		}
+		switch {
 		case w.Scope == saltpeter.ScopeJob:
 			if _, err := summary.FindJob(view, w.Name); err != nil {
 				return err
@@ -184,7 +194,8 @@ func setWindowTimes(req *api.MaintenanceBody, w *saltpeter.Window, now time.Time
 	}
 	w.FromMillis = now.UnixMilli()
 	if int64(req.From) > w.FromMillis {
-		w.FromMillis, w.Planned = int64(req.From), true
+		w.FromMillis = int64(req.From)
+		w.Planned = true
 	}
 	if w.FromMillis-now.UnixMilli() > maxWindowDuration.Milliseconds() {
 		return fieldError("from", "is more than ten years ahead", "")
@@ -197,7 +208,8 @@ func setWindowTimes(req *api.MaintenanceBody, w *saltpeter.Window, now time.Time
 	default:
 		w.UntilMillis = int64(req.Until)
 	}
-	switch length := w.UntilMillis - w.FromMillis; {
+	length := w.UntilMillis - w.FromMillis
+	switch {
 	case length <= 0 && w.Planned:
 		return fieldError("until", "is before from", "")
 	case length <= 0:
@@ -268,5 +280,11 @@ func expandWindowNames(view summary.View, scope saltpeter.Scope, names []string,
 
 // windowMatches reports whether a window applies to name. Both the window's name and name may be patterns.
 func windowMatches(w *saltpeter.Window, name string) bool {
-	return w.Name == name || w.Pattern && saltpeter.MatchPattern(w.Name, name) || saltpeter.IsPattern(name) && saltpeter.MatchPattern(name, w.Name)
+	if w.Name == name {
+		return true
+	}
+	if w.Pattern && saltpeter.MatchPattern(w.Name, name) {
+		return true
+	}
+	return saltpeter.IsPattern(name) && saltpeter.MatchPattern(name, w.Name)
 }

@@ -11,7 +11,7 @@ import (
 // parseWindowNames splits text into the names that a maintenance applies to. Commas separate the names, and for
 // machines so do semicolons and whitespace. If text is the exact name of a job or group, it is not split.
 func parseWindowNames(view summary.View, scope saltpeter.Scope, text string) ([]string, error) {
-	if scope == saltpeter.ScopeAll || scope != saltpeter.ScopeMachine && jobOrGroupExists(view, scope, text) {
+	if scope == saltpeter.ScopeAll || (scope != saltpeter.ScopeMachine && jobOrGroupExists(view, scope, text)) {
 		return []string{text}, nil
 	}
 	if err := checkText("name", text, maxBodySize); err != nil {
@@ -26,7 +26,8 @@ func parseWindowNames(view summary.View, scope saltpeter.Scope, text string) ([]
 	}
 	var names []string
 	for _, name := range strings.FieldsFunc(text, isSeparator) {
-		if name = strings.TrimSpace(name); name != "" && !slices.Contains(names, name) {
+		name = strings.TrimSpace(name)
+		if name != "" && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
 	}
@@ -51,10 +52,10 @@ func rejectTargetExpression(scope saltpeter.Scope, text string) error {
 		return nil
 	}
 	problem := ""
-	switch at := strings.IndexByte(text, '@'); {
+	switch {
 	case strings.ContainsAny(text, "{}()|^$\\"):
 		problem = "has characters that are not allowed in a pattern"
-	case at == 1 && strings.ContainsRune("GPEIJSRNL", rune(text[0])):
+	case strings.IndexByte(text, '@') == 1 && strings.ContainsRune("GPEIJSRNL", rune(text[0])):
 		problem = "is a Salt target expression"
 	}
 	if problem == "" {
@@ -75,7 +76,8 @@ func jobOrGroupExists(view summary.View, scope saltpeter.Scope, name string) boo
 
 // jobGroups returns the names of all job groups, without duplicates.
 func jobGroups(view summary.View) []string {
-	seen, groups := map[string]bool{"": true}, []string{}
+	seen := map[string]bool{"": true}
+	groups := []string{}
 	view.Jobs("", func(job saltpeter.JobStatus) bool {
 		if !seen[job.Job.Group] {
 			seen[job.Job.Group] = true

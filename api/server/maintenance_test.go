@@ -72,7 +72,7 @@ func TestPutMaintenanceNames(t *testing.T) {
 			w = httptest.NewRecorder()
 			s.Handler(server.OriginNetwork).ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
 			var preview api.Impact
-			if err := json.Unmarshal(w.Body.Bytes(), &preview); err != nil || w.Code != http.StatusOK || preview.Jobs != got.Covers.Jobs || preview.Running != got.Covers.Runs || preview.Jobs > 0 && preview.FirstJob != got.Covers.Next[0].Job {
+			if err := json.Unmarshal(w.Body.Bytes(), &preview); err != nil || w.Code != http.StatusOK || preview.Jobs != got.Covers.Jobs || preview.Running != got.Covers.Runs || (preview.Jobs > 0 && preview.FirstJob != got.Covers.Next[0].Job) {
 				t.Errorf("%s: %d %s, and then %+v", path, w.Code, w.Body, got.Covers)
 			}
 		})

@@ -109,7 +109,9 @@ func (p *providerCache) get(ctx context.Context, settings *saltpeter.OIDC) (*oid
 			"single sign-on at %s failed: authorization_endpoint has %d bytes (limit %d)",
 			settings.Issuer, size, maxProviderURL)
 	}
-	p.settings, p.provider, p.client = settings, provider, client
+	p.settings = settings
+	p.provider = provider
+	p.client = client
 	return provider, client, nil
 }
 
@@ -156,7 +158,8 @@ func (s *Server) signOnHandler(origin Origin) http.Handler {
 			step = c.finishSignOn
 		}
 		settings := s.oidcSettings(r.Context())
-		if settings == nil || r.Method != http.MethodGet || r.URL.Path != signOnPath && r.URL.Path != callbackPath {
+		knownPath := r.URL.Path == signOnPath || r.URL.Path == callbackPath
+		if settings == nil || r.Method != http.MethodGet || !knownPath {
 			c.respondError(saltpeter.Errorf(saltpeter.CodeNotFound, "single sign-on is not configured").WithHint("see oidc in saltpeter_config"))
 			return
 		}
@@ -175,7 +178,8 @@ func (c *call) beginSignOn(settings *saltpeter.OIDC) error {
 	// The provider sends the browser back to the configured url. Cookies belong to a host name, so the sign-in must
 	// start there too. Redirect only once, because a proxy may hide the name that the browser requested. Don't redirect
 	// requests on the unix socket, where a proxy always hides it.
-	if base := c.baseURL(settings); c.origin == OriginNetwork && !c.sharesCookiesWith(base) && !c.r.URL.Query().Has("moved") {
+	base := c.baseURL(settings)
+	if c.origin == OriginNetwork && !c.sharesCookiesWith(base) && !c.r.URL.Query().Has("moved") {
 		http.Redirect(c.w, c.r, base+signOnPath+"?"+url.Values{"moved": {"1"}, "next": {next}}.Encode(), http.StatusSeeOther)
 		return nil
 	}
@@ -215,7 +219,10 @@ func (c *call) requestBaseURL() string {
 func (c *call) sharesCookiesWith(otherURL string) bool {
 	other, otherErr := url.Parse(otherURL)
 	current, currentErr := url.Parse(c.requestBaseURL())
-	return otherErr == nil && currentErr == nil && strings.EqualFold(other.Hostname(), current.Hostname()) && (other.Scheme == "https" || !overTLS(c.r))
+	if otherErr != nil || currentErr != nil || !strings.EqualFold(other.Hostname(), current.Hostname()) {
+		return false
+	}
+	return other.Scheme == "https" || !overTLS(c.r)
 }
 
 func (c *call) setSignInCookie(value string, maxAge int) {
@@ -298,7 +305,8 @@ func (c *call) exchangeCode(settings *saltpeter.OIDC, state *signInState, code s
 	}
 	// Some providers return these claims only from the UserInfo endpoint.
 	if findClaim(claims, settings.GroupsClaim) == nil || findClaim(claims, settings.NameClaim) == nil {
-		if info, err := provider.UserInfo(ctx, cfg.TokenSource(ctx, token)); err == nil && info.Subject == idToken.Subject {
+		info, err := provider.UserInfo(ctx, cfg.TokenSource(ctx, token))
+		if err == nil && info.Subject == idToken.Subject {
 			mergeClaims(claims, settings, info.Claims)
 		}
 		// By default, Keycloak puts the roles only in the access token.
@@ -356,8 +364,10 @@ func (c *call) startSession(settings *saltpeter.OIDC, claims map[string]any, nex
 	if role == 0 {
 		return cmp.Or(withheldErr, noRoleError(settings, groups, name))
 	}
-	secret, now := api.NewSecret(), c.srv.cfg.Now()
-	c.actor.Name, c.actor.Origin = name, signOnOrigin+" "+c.r.RemoteAddr
+	secret := api.NewSecret()
+	now := c.srv.cfg.Now()
+	c.actor.Name = name
+	c.actor.Origin = signOnOrigin + " " + c.r.RemoteAddr
 	if err := c.evictTokens(name); err != nil {
 		return err
 	}
@@ -370,7 +380,8 @@ func (c *call) startSession(settings *saltpeter.OIDC, claims map[string]any, nex
 	maxRole, maxAllowedGroups := roleForGroups(settings.Roles, slices.Collect(maps.Keys(settings.Roles)))
 	if withheldErr != nil && c.srv.cfg.ProblemPage != nil && saltpeter.GrantText(maxRole, maxAllowedGroups) != token.Grant() {
 		problem := api.NewProblem(withheldErr)
-		problem.Status, problem.Title = http.StatusOK, "You are signed in, but only with the role "+token.Grant()
+		problem.Status = http.StatusOK
+		problem.Title = "You are signed in, but only with the role " + token.Grant()
 		c.srv.cfg.ProblemPage(c.w, c.r, problem)
 		return nil
 	}
@@ -383,7 +394,8 @@ func (c *call) startSession(settings *saltpeter.OIDC, claims map[string]any, nex
 func withheldGroupsError(settings *saltpeter.OIDC, claims map[string]any, name string) error {
 	distributed, _ := claims["_claim_names"].(map[string]any)
 	hasGroups := settings.GroupsClaim == "groups" && fmt.Sprint(claims["hasgroups"]) == "true"
-	if findClaim(claims, settings.GroupsClaim) != nil || distributed[settings.GroupsClaim] == nil && !hasGroups {
+	withheld := distributed[settings.GroupsClaim] != nil || hasGroups
+	if findClaim(claims, settings.GroupsClaim) != nil || !withheld {
 		return nil
 	}
 	return saltpeter.Errorf(saltpeter.CodeForbidden, "the provider sent no groups of %s: there are too many to list", name).
@@ -451,9 +463,12 @@ func roleForGroups(roles map[string]string, groups []string) (role saltpeter.Rol
 		case err != nil || groupRole < role:
 			continue
 		case groupRole > role:
-			role, allowed, unrestricted = groupRole, nil, false
+			role = groupRole
+			allowed = nil
+			unrestricted = false
 		}
-		if unrestricted = unrestricted || len(granted) == 0; unrestricted {
+		unrestricted = unrestricted || len(granted) == 0
+		if unrestricted {
 			allowed = nil
 			continue
 		}

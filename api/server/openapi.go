@@ -192,7 +192,8 @@ func (b *schemaBuilder) structRef(t reflect.Type) jsonObject {
 		return ref
 	}
 	b.components[name] = nil // placeholder that stops the recursion for recursive types
-	properties, required := jsonObject{}, []string{}
+	properties := jsonObject{}
+	required := []string{}
 	for _, field := range reflect.VisibleFields(t) {
 		key, options, _ := strings.Cut(field.Tag.Get("json"), ",")
 		if field.Anonymous || !field.IsExported() || key == "-" {

@@ -99,7 +99,8 @@ var samplePathValues = strings.NewReplacer("{job}", "backup_databases", "{run}",
 func newFullHandler(t *testing.T) http.Handler {
 	t.Helper()
 	n := apitest.SampleNode()
-	if _, err := n.PutToken(t.Context(), saltpeter.Actor{}, saltpeter.Token{Name: "mira", Role: saltpeter.RoleViewer, Hash: saltpeter.DigestOf([]byte("x"))}); err != nil {
+	token := saltpeter.Token{Name: "mira", Role: saltpeter.RoleViewer, Hash: saltpeter.DigestOf([]byte("x"))}
+	if _, err := n.PutToken(t.Context(), saltpeter.Actor{}, token); err != nil {
 		t.Fatal(err)
 	}
 	n.Configure(func(s *saltpeter.Settings) { s.Channels = []saltpeter.Channel{{Name: "ops"}} })
@@ -171,8 +172,11 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 				if contentType != "application/json" || method == "get" || method == "delete" {
 					return
 				}
-				keys := slices.Sorted(maps.Keys(spec.Components.Schemas[strings.TrimPrefix(body.Schema.Ref, "#/components/schemas/")].Properties))
-				if p := mustReadProblem(t, doRequest(newFullHandler(t), strings.ToUpper(method), target, `{"no such key": 1}`)); len(p.Errors) != 1 || p.Errors[0].Hint != "allowed: "+strings.Join(keys, ", ") {
+				schemaName := strings.TrimPrefix(body.Schema.Ref, "#/components/schemas/")
+				keys := slices.Sorted(maps.Keys(spec.Components.Schemas[schemaName].Properties))
+				rejected := doRequest(newFullHandler(t), strings.ToUpper(method), target, `{"no such key": 1}`)
+				p := mustReadProblem(t, rejected)
+				if len(p.Errors) != 1 || p.Errors[0].Hint != "allowed: "+strings.Join(keys, ", ") {
 					t.Errorf("it takes %+v, and described are %v", p, keys)
 				}
 			})
@@ -184,7 +188,8 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 // value.
 func TestRoutesRejectInvalidParameters(t *testing.T) {
 	var spec openAPIDoc
-	if err := json.Unmarshal(mustReadBody(t, doRequest(newFullHandler(t), "GET", "/api/v1/openapi.json", "")), &spec); err != nil {
+	specJSON := mustReadBody(t, doRequest(newFullHandler(t), "GET", "/api/v1/openapi.json", ""))
+	if err := json.Unmarshal(specJSON, &spec); err != nil {
 		t.Fatal(err)
 	}
 	handler, checked := newFullHandler(t), 0
@@ -192,7 +197,7 @@ func TestRoutesRejectInvalidParameters(t *testing.T) {
 		for method, op := range methods {
 			for _, p := range op.Parameters {
 				// Skip plain string parameters, and the limit of /api/v1/resources.
-				if p.In != "query" || p.Schema.Type == "string" && p.Schema.Format == "" || path == "/api/v1/resources" && p.Name == "limit" {
+				if p.In != "query" || (p.Schema.Type == "string" && p.Schema.Format == "") || (path == "/api/v1/resources" && p.Name == "limit") {
 					continue
 				}
 				target := path

@@ -89,7 +89,8 @@ func readOutputChunk(run *saltpeter.Run, target *saltpeter.Target, out summary.O
 		LeftOut: target.LeftOut, Dropped: run.OutputDropped, Gaps: append([]saltpeter.Gap{}, out.Gaps()...), Encoding: "utf-8", Data: string(data),
 	}
 	if !utf8.Valid(data) {
-		chunk.Encoding, chunk.Data = "base64", base64.StdEncoding.EncodeToString(data)
+		chunk.Encoding = "base64"
+		chunk.Data = base64.StdEncoding.EncodeToString(data)
 	}
 	return chunk, nil
 }
@@ -125,7 +126,10 @@ func (c *call) sendOutputEvents(run *saltpeter.Run, target *saltpeter.Target, ou
 		if ended {
 			events.queueEvent("end", id, chunk)
 		}
-		if !events.flush() || ended || chunk.Data == "" && !events.waitForMore(more) {
+		if !events.flush() || ended {
+			return nil
+		}
+		if chunk.Data == "" && !events.waitForMore(more) {
 			return nil
 		}
 	}
@@ -162,7 +166,8 @@ func (c *call) copyOutput(out summary.Output, offset, length int64, buf []byte) 
 			if !c.writeChunk(rc, buf[:n]) {
 				return offset, false
 			}
-			offset, length = offset+int64(n), length-int64(n)
+			offset += int64(n)
+			length -= int64(n)
 		}
 		if err != nil && !errors.Is(err, io.EOF) {
 			c.srv.cfg.Log.Error("read output", "request", c.actor.Request, "err", err)
@@ -215,12 +220,14 @@ func (c *call) followOutput(out summary.Output, offset, limit int64) error {
 // streamOutput sends output as it arrives, up to the offset end. It reports whether the output is final and all of it
 // was sent.
 func (c *call) streamOutput(out summary.Output, offset, end int64) bool {
-	rc, buf := http.NewResponseController(c.w), make([]byte, outputChunkSize)
+	rc := http.NewResponseController(c.w)
+	buf := make([]byte, outputChunkSize)
 	for {
 		// Call More and Final before reading, so that the next iteration sees any output that arrives in between.
 		more, final := out.More(), out.Final()
 		var ok bool
-		if offset, ok = c.copyOutput(out, offset, end-offset, buf); !ok {
+		offset, ok = c.copyOutput(out, offset, end-offset, buf)
+		if !ok {
 			return false
 		}
 		if err := rc.Flush(); err != nil {

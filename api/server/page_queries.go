@@ -11,7 +11,8 @@ import (
 
 // withParams replaces the call's parameters with query and returns the call. Empty form fields are ignored.
 func (p *PageRequest) withParams(query url.Values) *call {
-	p.c.params, p.c.paramErr = queryParams{}, nil
+	p.c.params = queryParams{}
+	p.c.paramErr = nil
 	for name := range query {
 		if value := query.Get(name); value != "" {
 			p.c.params[name] = value

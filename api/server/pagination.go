@@ -71,14 +71,15 @@ func paginate[T any](c *call, view summary.View, kind byte, items map[string]T) 
 	}
 	last := ""
 	for _, key := range slices.Sorted(maps.Keys(items)) {
-		switch {
-		case key <= after:
-		case len(page.Items) == limit:
+		if key <= after {
+			continue
+		}
+		if len(page.Items) == limit {
 			page.NextCursor = encodeCursor(kind, last)
 			return page, nil
-		default:
-			page.Items, last = append(page.Items, items[key]), key
 		}
+		page.Items = append(page.Items, items[key])
+		last = key
 	}
 	return page, nil
 }

@@ -25,7 +25,8 @@ func peerOf(conn syscall.Conn) (p peer, ok bool) {
 	if err != nil || sockoptErr != nil {
 		return peer{}, false
 	}
-	p.uid, p.groups = cred.Uid, append(p.groups, cred.Gid)
+	p.uid = cred.Uid
+	p.groups = append(p.groups, cred.Gid)
 	return p, true
 }
 

@@ -31,12 +31,15 @@ func (c *call) respondError(err error) {
 	problem := api.NewProblem(err)
 	var wait time.Duration
 	if httpErr, ok := errors.AsType[*httpError](err); ok {
-		problem.Status, wait = cmp.Or(httpErr.status, problem.Status), httpErr.retryAfter
+		problem.Status = cmp.Or(httpErr.status, problem.Status)
+		wait = httpErr.retryAfter
 	}
 	if problem.Code == saltpeter.CodeTimeout && !c.isIdempotent() {
-		problem.Retryable, problem.Hint = false, cmp.Or(problem.Hint, api.LookFirst)
+		problem.Retryable = false
+		problem.Hint = cmp.Or(problem.Hint, api.LookFirst)
 	}
-	problem.Instance, problem.RequestID = c.r.URL.EscapedPath(), c.actor.Request
+	problem.Instance = c.r.URL.EscapedPath()
+	problem.RequestID = c.actor.Request
 	if problem.Code == saltpeter.CodeInternal {
 		c.logInternalError(err)
 	}
@@ -47,7 +50,8 @@ func (c *call) respondError(err error) {
 	}
 	// A request for the callback without a query is not a user signing in, but a program probing the URL, so it gets
 	// JSON instead of a page.
-	if isProbe := c.r.URL.Path == callbackPath && c.r.URL.RawQuery == ""; c.srv.cfg.ProblemPage != nil && strings.HasPrefix(c.r.URL.Path, "/ui/") && !isProbe {
+	isProbe := c.r.URL.Path == callbackPath && c.r.URL.RawQuery == ""
+	if c.srv.cfg.ProblemPage != nil && strings.HasPrefix(c.r.URL.Path, "/ui/") && !isProbe {
 		c.srv.cfg.ProblemPage(c.w, c.r, problem)
 		return
 	}

@@ -116,7 +116,8 @@ func stateFilterParam[S interface {
 	if !present {
 		return nil
 	}
-	wanted, unfinished := new([256]bool), false
+	wanted := new([256]bool)
+	unfinished := false
 	for stateName := range strings.SplitSeq(text, ",") {
 		if stateName == "unfinished" {
 			unfinished = true
@@ -128,5 +129,5 @@ func stateFilterParam[S interface {
 		}
 		wanted[s] = true
 	}
-	return func(s S) bool { return wanted[s] || unfinished && !s.Final() }
+	return func(s S) bool { return wanted[s] || (unfinished && !s.Final()) }
 }

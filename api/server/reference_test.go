@@ -34,7 +34,8 @@ func TestResponsesAreDocumented(t *testing.T) {
 	}
 	for e := saltpeter.EventRunClaimed; !strings.HasPrefix(e.String(), "event "); e++ {
 		_, types, _ := strings.Cut(string(doc), "\n| `"+topicOf(e)+"` |")
-		if types, _, _ = strings.Cut(types, "\n"); !strings.Contains(types, "`"+e.String()+"`") {
+		types, _, _ = strings.Cut(types, "\n")
+		if !strings.Contains(types, "`"+e.String()+"`") {
 			t.Errorf("%s is not among the events of %s", e, topicOf(e))
 		}
 	}

@@ -36,7 +36,9 @@ const (
 
 // doc returns rt with its OpenAPI summary, response type and optional example request.
 func (rt route) doc(text string, responseType any, example ...string) route {
-	rt.summary, rt.responseType, rt.example = text, responseType, strings.Join(example, "")
+	rt.summary = text
+	rt.responseType = responseType
+	rt.example = strings.Join(example, "")
 	return rt
 }
 

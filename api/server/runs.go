@@ -94,7 +94,9 @@ func (c *call) selectFailedMachines(req *saltpeter.StartRequest, runID string) e
 	if run.Job != req.Job {
 		return saltpeter.Errorf(saltpeter.CodeInvalid, "run %s belongs to job %s, not %s", run.ID, run.Job, req.Job)
 	}
-	if req.Parent, req.Machines = run.ID, summary.FailedOn(view, run); len(req.Machines) == 0 {
+	req.Parent = run.ID
+	req.Machines = summary.FailedOn(view, run)
+	if len(req.Machines) == 0 {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "run %s did not fail on any machine", run.ID)
 	}
 	return nil

@@ -114,7 +114,8 @@ func (c *call) sendSearchEvents(summarizer *summary.Summarizer, search summary.S
 	if events == nil {
 		events = startEventStream(c)
 	}
-	if setSearchCursor(&end); err == nil {
+	setSearchCursor(&end)
+	if err == nil {
 		events.queueEvent("end", end.NextCursor, end)
 	} else if c.r.Context().Err() == nil {
 		problem := api.NewProblem(err)

@@ -244,7 +244,8 @@ func (s *Server) Handler(origin Origin) http.Handler {
 			root.ServeHTTP(w, r)
 			return
 		}
-		c, err := s.newCall(w, r, origin), crossOriginError(r)
+		c := s.newCall(w, r, origin)
+		err := crossOriginError(r)
 		s.rejections.record(r.Context(), c, err)
 		c.respondError(err)
 	}))
@@ -367,7 +368,9 @@ func (c *call) beginStream() (release func(), err error) {
 			WithHint("try another node, or follow fewer machines")
 	}
 	rc := http.NewResponseController(c.w)
-	if err := errors.Join(ignoreUnsupported(rc.SetReadDeadline(time.Time{})), ignoreUnsupported(rc.SetWriteDeadline(time.Time{}))); err != nil {
+	readErr := ignoreUnsupported(rc.SetReadDeadline(time.Time{}))
+	writeErr := ignoreUnsupported(rc.SetWriteDeadline(time.Time{}))
+	if err := errors.Join(readErr, writeErr); err != nil {
 		limiter.release(c.caller.limitKey)
 		return nil, fmt.Errorf("lift deadlines: %w", err)
 	}

@@ -45,7 +45,8 @@ func (c *call) evictTokens(user string) error {
 		return err
 	}
 	active := slices.DeleteFunc(slices.Clone(view.Tokens()), func(token saltpeter.Token) bool { return token.RevokedMillis != 0 })
-	now, userExcess := c.srv.cfg.Now().UnixMilli(), 1-maxSessionsPerUser
+	now := c.srv.cfg.Now().UnixMilli()
+	userExcess := 1 - maxSessionsPerUser
 	for i := range active {
 		if token := &active[i]; user != "" && isSession(token) && token.Good(now) && sessionUser(token) == user {
 			userExcess++
@@ -60,24 +61,27 @@ func (c *call) evictTokens(user string) error {
 		}
 		return cmp.Compare(a.CreatedMillis, b.CreatedMillis)
 	})
-	totalExcess, revoked := len(active)+reservedTokens-saltpeter.MaxTokens, 0
+	totalExcess := len(active) + reservedTokens - saltpeter.MaxTokens
+	revoked := 0
 	for i := range active {
 		token := &active[i]
-		isSessionToken, valid := isSession(token), token.Good(now)
+		isSessionToken := isSession(token)
+		valid := token.Good(now)
 		overUserLimit := userExcess > 0 && isSessionToken && valid && sessionUser(token) == user
-		switch {
-		case overUserLimit, isSessionToken && !valid:
-		case totalExcess > 0 && (isSessionToken || !valid):
-		default:
+		expiredSession := isSessionToken && !valid
+		overTotalLimit := totalExcess > 0 && (isSessionToken || !valid)
+		if !overUserLimit && !expiredSession && !overTotalLimit {
 			continue
 		}
 		if _, err := c.srv.cfg.Node.RevokeToken(c.r.Context(), c.actor, token.Hash); err != nil {
 			return err
 		}
-		if totalExcess--; overUserLimit {
+		totalExcess--
+		if overUserLimit {
 			userExcess--
 		}
-		if revoked++; revoked == maxEvictedTokens {
+		revoked++
+		if revoked == maxEvictedTokens {
 			break
 		}
 	}

@@ -59,7 +59,8 @@ func TestSignOutRevokesSession(t *testing.T) {
 	}
 	signOut(cookies) // as from a second browser tab
 	secret := "sp_" + strings.Repeat("c", 48)
-	if _, err := n.PutToken(t.Context(), saltpeter.Actor{Origin: "unix socket"}, saltpeter.Token{Name: "ci", Role: saltpeter.RoleViewer, Hash: saltpeter.DigestOf([]byte(secret))}); err != nil {
+	token := saltpeter.Token{Name: "ci", Role: saltpeter.RoleViewer, Hash: saltpeter.DigestOf([]byte(secret))}
+	if _, err := n.PutToken(t.Context(), saltpeter.Actor{Origin: "unix socket"}, token); err != nil {
 		t.Fatal(err)
 	}
 	signOut([]*http.Cookie{{Name: "saltpeter", Value: secret, Path: "/"}})
@@ -100,7 +101,9 @@ func TestOldSessionsAreEvicted(t *testing.T) {
 		}
 		return len(names), adminMade, own
 	}
-	if resp := doRequest(newServer(t, n).Handler(server.OriginSocket), "POST", "/api/v1/tokens", `{"name":"ops","role":"admin"}`); resp.StatusCode != http.StatusCreated {
+	socket := newServer(t, n).Handler(server.OriginSocket)
+	resp := doRequest(socket, "POST", "/api/v1/tokens", `{"name":"ops","role":"admin"}`)
+	if resp.StatusCode != http.StatusCreated {
 		t.Errorf("an admin's token: %s", resp.Status)
 	}
 	if all, adminMade, _ := count(); all > saltpeter.MaxTokens || adminMade != 500 {
@@ -123,7 +126,8 @@ func TestAnyRoleMayRevokeOwnToken(t *testing.T) {
 			name   string
 			status int
 		}{{"admin", http.StatusForbidden}, {"nothing", http.StatusForbidden}, {role, http.StatusOK}, {role, http.StatusUnauthorized}} {
-			if resp := doRequest(h, "DELETE", "/api/v1/tokens/"+step.name, "", "Authorization: Bearer "+tokens[role]); resp.StatusCode != step.status {
+			resp := doRequest(h, "DELETE", "/api/v1/tokens/"+step.name, "", "Authorization: Bearer "+tokens[role])
+			if resp.StatusCode != step.status {
 				t.Errorf("%s revokes %s: %s", role, step.name, resp.Status)
 			}
 		}
@@ -192,7 +196,8 @@ func TestSignInRedirectsToConfiguredHost(t *testing.T) {
 		}
 	}
 	n.Configure(func(settings *saltpeter.Settings) { settings.OIDC.URL = "https://sp.example" })
-	if resp := doRequest(newServer(t, n).Handler(server.OriginSocket), "GET", "/ui/oidc", ""); !strings.Contains(resp.Header.Get("Location"), "redirect_uri=https%3A%2F%2Fsp.example") {
+	resp := doRequest(newServer(t, n).Handler(server.OriginSocket), "GET", "/ui/oidc", "")
+	if !strings.Contains(resp.Header.Get("Location"), "redirect_uri=https%3A%2F%2Fsp.example") {
 		t.Errorf("by the socket it leads to %s", resp.Header.Get("Location"))
 	}
 }

@@ -40,12 +40,15 @@ func (c *call) listAllSkips() error {
 	return c.watch(func(view summary.View) (any, error) {
 		found := map[string]api.JobSkip{}
 		view.Jobs("", func(job saltpeter.JobStatus) bool {
-			if job.Skipped == 0 || hasGroup && job.Job.Group != group {
+			if job.Skipped == 0 || (hasGroup && job.Job.Group != group) {
 				return true
 			}
 			remaining := limit + 1 // one page never needs more skips of a single job
 			for _, skip := range slices.Backward(view.LastSkips(job.Job.Name, since.Unix(), 0)) {
-				if skip.Last < since.Unix() || skip.First >= until.Unix() || reasons != nil && !slices.Contains(reasons, skip.Reason.String()) {
+				if skip.Last < since.Unix() || skip.First >= until.Unix() {
+					continue
+				}
+				if reasons != nil && !slices.Contains(reasons, skip.Reason.String()) {
 					continue
 				}
 				key := fmt.Sprintf("%016d %s %d", farFutureMillis>>8-skip.Last, job.Job.Name, skip.First)
@@ -53,7 +56,8 @@ func (c *call) listAllSkips() error {
 					continue
 				}
 				found[key] = api.JobSkip{Job: job.Job.Name, Group: job.Job.Group, Skip: summary.SkipOf(&skip)}
-				if remaining--; remaining == 0 {
+				remaining--
+				if remaining == 0 {
 					break
 				}
 			}

@@ -30,7 +30,8 @@ func (c *call) getStatus() error {
 		return err
 	}
 	status := c.srv.summaries.At(view).Status(c.r.Context())
-	status.Stale, status.Certificate = stale, c.srv.Certificate()
+	status.Stale = stale
+	status.Certificate = c.srv.Certificate()
 	if c.srv.cfg.Machines != nil && status.Forming == "" {
 		status.Launcher.Masters = c.srv.cfg.Machines.Masters(c.r.Context())
 	}

@@ -72,7 +72,8 @@ func TestFollowOutput(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got = append(got, rest...); !bytes.Equal(got, append(want, "end"...)[2:]) {
+	got = append(got, rest...)
+	if !bytes.Equal(got, append(want, "end"...)[2:]) {
 		t.Errorf("got %d bytes that differ from the %d written", len(got), len(want))
 	}
 	if final := resp.Trailer.Get("X-Saltpeter-Output-Final"); final != "true" {
@@ -213,7 +214,8 @@ func TestServeUnixSocket(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if resp.Body.Close(); resp.StatusCode != 201 {
+	resp.Body.Close()
+	if resp.StatusCode != 201 {
 		t.Errorf("start over the socket: %d", resp.StatusCode)
 	}
 	currentUser, err := user.Current()
@@ -305,7 +307,8 @@ func TestAccessBeforeConfiguration(t *testing.T) {
 	n := apitest.New()
 	n.Forget()
 	s := newServer(t, n)
-	if p := mustReadProblem(t, doRequest(s.Handler(server.OriginNetwork), "GET", "/api/v1/jobs", "")); p.Code != saltpeter.CodeUnavailable || !p.Retryable {
+	p := mustReadProblem(t, doRequest(s.Handler(server.OriginNetwork), "GET", "/api/v1/jobs", ""))
+	if p.Code != saltpeter.CodeUnavailable || !p.Retryable {
 		t.Errorf("network: %+v", p)
 	}
 	if resp := doRequest(s.Handler(server.OriginSocket), "GET", "/api/v1/jobs", ""); resp.StatusCode != 200 {

@@ -15,7 +15,8 @@ const maxTailLines = 1_000_000
 
 // outputOffset returns the offset at which an output response starts, based on the offset or tail parameter.
 func (c *call) outputOffset(out summary.Output) (int64, error) {
-	offset, lines := c.intParam("offset", 0, 0, 1<<62), c.intParam("tail", 0, 0, maxTailLines)
+	offset := c.intParam("offset", 0, 0, 1<<62)
+	lines := c.intParam("tail", 0, 0, maxTailLines)
 	if _, hasTail := c.params["tail"]; c.paramErr != nil || !hasTail {
 		return offset, c.paramErr
 	}
@@ -33,7 +34,8 @@ func tailOffset(out summary.Output, lines int64) (int64, error) {
 	if lines == 0 {
 		return end, nil
 	}
-	for pos, isLastChunk := end, true; pos > 0; {
+	isLastChunk := true
+	for pos := end; pos > 0; {
 		from := max(pos-int64(len(buf)), 0)
 		chunk := buf[:pos-from]
 		if _, err := out.ReadAt(chunk, from); err != nil && !errors.Is(err, io.EOF) {
@@ -44,7 +46,8 @@ func tailOffset(out summary.Output, lines int64) (int64, error) {
 		}
 		isLastChunk = false
 		for i := bytes.LastIndexByte(chunk, '\n'); i >= 0; i = bytes.LastIndexByte(chunk[:i], '\n') {
-			if lines--; lines == 0 {
+			lines--
+			if lines == 0 {
 				return from + int64(i) + 1, nil
 			}
 		}

@@ -43,10 +43,10 @@ func (c *call) matchTargets() error {
 	if err := c.decodeBody(&body); err != nil {
 		return err
 	}
-	switch kind := body.TargetType; {
-	case len(body.Targets) == 0:
+	if len(body.Targets) == 0 {
 		return fieldError("targets", "is missing", "want a list of strings")
-	case kind == "" || strings.TrimSpace(kind) != kind:
+	}
+	if body.TargetType == "" || strings.TrimSpace(body.TargetType) != body.TargetType {
 		return fieldError("target_type", "is not a target type", "glob, list, compound, …")
 	}
 	return c.respondOK(c.srv.cfg.Machines.Match(c.r.Context(), body.TargetType, body.Targets, false))

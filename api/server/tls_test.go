@@ -97,7 +97,8 @@ func TestServeTLS(t *testing.T) {
 		if err != nil {
 			return 0
 		}
-		if mustReadBody(t, resp); resp.ProtoMajor != 2 {
+		mustReadBody(t, resp)
+		if resp.ProtoMajor != 2 {
 			t.Errorf("it speaks %s", resp.Proto)
 		}
 		return resp.TLS.PeerCertificates[0].SerialNumber.Int64()
@@ -190,7 +191,9 @@ func TestCertificateCheckFindsExpiredIntermediate(t *testing.T) {
 	newTemplate := func(name string, until time.Duration) *x509.Certificate {
 		return &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-48 * time.Hour), NotAfter: time.Now().Add(until), IsCA: true, BasicConstraintsValid: true}
 	}
-	leaf, old, renewed := newTemplate("node", 1000*time.Hour), newTemplate("R1", -time.Hour), newTemplate("R1", 2000*time.Hour)
+	leaf := newTemplate("node", 1000*time.Hour)
+	old := newTemplate("R1", -time.Hour)
+	renewed := newTemplate("R1", 2000*time.Hour)
 	var chain []byte
 	for _, test := range []struct {
 		subject, issuer *x509.Certificate

@@ -90,7 +90,8 @@ func (c *call) revokeToken() error {
 		if token.RevokedMillis != 0 {
 			continue
 		}
-		if names = append(names, token.Name); token.Name != name {
+		names = append(names, token.Name)
+		if token.Name != name {
 			continue
 		}
 		revoked, err := c.srv.cfg.Node.RevokeToken(c.r.Context(), c.actor, token.Hash)

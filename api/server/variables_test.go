@@ -61,7 +61,9 @@ func TestVariableSizes(t *testing.T) {
 		})
 		path, body := "/api/v1/jobs/load/runs", map[string]any{test.field: test.values}
 		if test.field == "env" {
-			path, body["command"], body["targets"] = "/api/v1/exec", "true", []string{"m1"}
+			path = "/api/v1/exec"
+			body["command"] = "true"
+			body["targets"] = []string{"m1"}
 		}
 		text, _ := json.Marshal(body)
 		resp := doRequest(newServer(t, n).Handler(server.OriginSocket), "POST", path, string(text))

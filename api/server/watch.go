@@ -58,7 +58,8 @@ func (c *call) watch(build func(summary.View) (any, error)) error {
 	if err != nil {
 		return err
 	}
-	if isNew := !clientTags.matches(tag) && int64(view.Index()) > afterIndex; !isNew && wait > 0 {
+	isNew := !clientTags.matches(tag) && int64(view.Index()) > afterIndex
+	if !isNew && wait > 0 {
 		release, err := c.beginStream()
 		if err != nil {
 			return err
@@ -85,7 +86,8 @@ type etagList []string
 // prefix that a compressing proxy adds.
 func (l etagList) matches(tag string) bool {
 	for part := range strings.SplitSeq(strings.Join(l, ","), ",") {
-		if part = strings.TrimSpace(part); part == "*" || strings.TrimPrefix(part, "W/") == tag {
+		part = strings.TrimSpace(part)
+		if part == "*" || strings.TrimPrefix(part, "W/") == tag {
 			return true
 		}
 	}
@@ -120,7 +122,8 @@ func (c *call) longPoll(build func(summary.View) (any, error), clientTags etagLi
 		if body, tag, err = buildWithETag(view, build); err != nil {
 			return nil, "", err
 		}
-		if !clientTags.matches(tag) && int64(view.Index()) > afterIndex || !c.waitForChange(changed, timeout.C) {
+		isNew := !clientTags.matches(tag) && int64(view.Index()) > afterIndex
+		if isNew || !c.waitForChange(changed, timeout.C) {
 			return body, tag, nil
 		}
 	}

@@ -131,7 +131,8 @@ func TestReadSetsLeaderHeaders(t *testing.T) {
 		t.Errorf("headers: %s", text)
 	}
 	n.SetStatus(func(s *summary.NodeStatus) { s.Leader = "" })
-	if got := doRequest(h, "GET", "/api/v1/runs?consistency=stale", "").Header.Get("X-Saltpeter-Known-Leader"); got != "false" {
+	header := doRequest(h, "GET", "/api/v1/runs?consistency=stale", "").Header
+	if got := header.Get("X-Saltpeter-Known-Leader"); got != "false" {
 		t.Errorf("without a leader: %q", got)
 	}
 }
