@@ -160,7 +160,13 @@ func (x *Index) getOrAddMachine(name string) *Machine {
 
 // recordResult adds or updates the machine's result in run r.
 func (m *Machine) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
-	res := Result{Run: r.Num, Target: t.Ref.Target, Began: cmp.Or(t.StartedMillis, t.LaunchedMillis, r.ClaimedMillis), At: t.EndedMillis, State: t.State}
+	res := Result{
+		Run:    r.Num,
+		Target: t.Ref.Target,
+		Began:  cmp.Or(t.StartedMillis, t.LaunchedMillis, r.ClaimedMillis),
+		At:     t.EndedMillis,
+		State:  t.State,
+	}
 	m.Results = updateRecent(m.Results, res, true)
 	m.Failed = updateRecent(m.Failed, res, IsFailure(t.State))
 	if seen := lastSeenMillis(t); seen >= m.Heard && seen != 0 {
@@ -191,7 +197,9 @@ func lastSeenMillis(t *saltpeter.Target) int64 {
 // updateRecent inserts or replaces res in a list of recent results that is sorted by run. If include is false, it
 // removes that run's result instead. The list holds at most maxRecent results.
 func updateRecent(list []Result, res Result, include bool) []Result {
-	i, found := slices.BinarySearchFunc(list, res.Run, func(r Result, num uint64) int { return cmp.Compare(r.Run, num) })
+	i, found := slices.BinarySearchFunc(list, res.Run, func(r Result, num uint64) int {
+		return cmp.Compare(r.Run, num)
+	})
 	switch {
 	case found && include:
 		list[i] = res
@@ -227,7 +235,9 @@ func (x *Index) evictMachines(view View) {
 	if excess <= 0 {
 		return
 	}
-	all := slices.SortedFunc(maps.Values(x.fleet), func(a, b *Machine) int { return cmp.Compare(a.lastRun(), b.lastRun()) })
+	all := slices.SortedFunc(maps.Values(x.fleet), func(a, b *Machine) int {
+		return cmp.Compare(a.lastRun(), b.lastRun())
+	})
 	for _, m := range all[:excess] {
 		delete(x.fleet, m.Name)
 	}

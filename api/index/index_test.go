@@ -70,9 +70,15 @@ func (r *fakeView) mutateRandomRun(rnd *rand.Rand, now int64) uint64 {
 	if len(r.runs) == 0 || rnd.IntN(3) == 0 {
 		num := uint64(len(r.runs) + 1)
 		job := fmt.Sprint("job", rnd.IntN(4))
-		r.runs = append(r.runs, &saltpeter.Run{Num: num, ID: fmt.Sprint(num), Job: job, Group: job[3:], State: saltpeter.RunRunning, ClaimedMillis: now})
+		r.runs = append(r.runs, &saltpeter.Run{
+			Num: num, ID: fmt.Sprint(num), Job: job, Group: job[3:], State: saltpeter.RunRunning, ClaimedMillis: now,
+		})
 		for i := range 1 + rnd.IntN(3) {
-			r.targets[num] = append(r.targets[num], saltpeter.Target{Ref: saltpeter.TargetRef{Run: num, Target: uint32(i)}, Machine: fmt.Sprint("m", i+rnd.IntN(2)*3), LaunchedMillis: now})
+			r.targets[num] = append(r.targets[num], saltpeter.Target{
+				Ref:            saltpeter.TargetRef{Run: num, Target: uint32(i)},
+				Machine:        fmt.Sprint("m", i+rnd.IntN(2)*3),
+				LaunchedMillis: now,
+			})
 		}
 		return num
 	}
@@ -82,7 +88,9 @@ func (r *fakeView) mutateRandomRun(rnd *rand.Rand, now int64) uint64 {
 	}
 	r.updateRun(num, func(run *saltpeter.Run, targets []saltpeter.Target) {
 		for i := range targets {
-			targets[i].State = []saltpeter.TargetState{saltpeter.Started, saltpeter.OK, saltpeter.Failed, saltpeter.Unreachable}[rnd.IntN(4)]
+			targets[i].State = []saltpeter.TargetState{
+				saltpeter.Started, saltpeter.OK, saltpeter.Failed, saltpeter.Unreachable,
+			}[rnd.IntN(4)]
 			targets[i].StartedMillis, targets[i].EndedMillis = now, now
 		}
 		run.State = []saltpeter.RunState{saltpeter.RunOK, saltpeter.RunFailed, saltpeter.RunKilled}[rnd.IntN(3)]
@@ -173,7 +181,8 @@ func TestIndexDropsMachinesOfDeletedRuns(t *testing.T) {
 	if n := len(mustReadIndex(t, x, r, baseMillis).Fleet); n != 0 {
 		t.Errorf("%d machines of no run", n)
 	}
-	if n := len(mustReadIndex(t, x, r, baseMillis+61*60_000).Minutes); n != MinutesBack+1 || len(x.minutes.runs) != 0 || len(x.minutes.counts) != 0 {
+	if n := len(mustReadIndex(t, x, r, baseMillis+61*60_000).Minutes); n != MinutesBack+1 || len(x.minutes.runs) != 0 ||
+		len(x.minutes.counts) != 0 {
 		t.Errorf("an hour later there are %d marks in %d minutes", len(x.minutes.runs), len(x.minutes.counts))
 	}
 }
@@ -183,7 +192,9 @@ func TestFleetLoadsHistoryInSteps(t *testing.T) {
 	const perStep = resultsPerStep/(runOverhead+1) + 1
 	r := &fakeView{index: 1, targets: map[uint64][]saltpeter.Target{}}
 	for num := uint64(1); num <= 2*perStep+1; num++ {
-		run, target := &saltpeter.Run{Num: num}, saltpeter.Target{Machine: "busy", State: saltpeter.OK, StartedMillis: baseMillis}
+		run, target := &saltpeter.Run{Num: num}, saltpeter.Target{
+			Machine: "busy", State: saltpeter.OK, StartedMillis: baseMillis,
+		}
 		if num == 1 {
 			target.Machine = "rare"
 		}
@@ -200,7 +211,8 @@ func TestFleetLoadsHistoryInSteps(t *testing.T) {
 	if more, last := x.loadNextStep(t.Context()), x.loadNextStep(t.Context()); !more || last {
 		t.Errorf("more is left after the second step: %t, after the third: %t", more, last)
 	}
-	if busy := x.fleet["busy"]; x.fleet["rare"] == nil || len(busy.Failed) != 1 || len(busy.Results) != maxRecent || busy.lastRun() != 2*perStep+1 {
+	if busy := x.fleet["busy"]; x.fleet["rare"] == nil || len(busy.Failed) != 1 || len(busy.Results) != maxRecent ||
+		busy.lastRun() != 2*perStep+1 {
 		t.Errorf("rare is %+v, busy is %+v", x.fleet["rare"], busy)
 	}
 }
@@ -209,7 +221,9 @@ func TestFleetLoadsHistoryInSteps(t *testing.T) {
 func TestSummarizeJobLimitsStreak(t *testing.T) {
 	r := &fakeView{}
 	for num := range uint64(5000) {
-		r.runs = append(r.runs, &saltpeter.Run{Num: num + 1, Job: "j", State: saltpeter.RunFailed, ClaimedMillis: baseMillis, EndedMillis: baseMillis + 10})
+		r.runs = append(r.runs, &saltpeter.Run{
+			Num: num + 1, Job: "j", State: saltpeter.RunFailed, ClaimedMillis: baseMillis, EndedMillis: baseMillis + 10,
+		})
 	}
 	if j := summarizeJob(r, "j"); j.InARow != MaxInARow || len(j.Recent) != maxRecent || j.Usual != 0 {
 		t.Errorf("%d in a row, %d recent", j.InARow, len(j.Recent))

@@ -37,7 +37,9 @@ type countedRun struct {
 
 // Minutes returns the run counts for each minute of the last hour, ending with the minute of now, which is in Unix
 // seconds. It counts only the groups for which includeGroup returns true.
-func (x *Index) Minutes(ctx context.Context, now int64, index uint64, includeGroup func(group string) bool) ([MinutesBack + 1]Minute, error) {
+func (x *Index) Minutes(
+	ctx context.Context, now int64, index uint64, includeGroup func(group string) bool,
+) ([MinutesBack + 1]Minute, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	var out [MinutesBack + 1]Minute

@@ -44,15 +44,17 @@ type permission struct {
 
 // permissions maps each Need to its permission. docs/security.md shows the same table.
 var permissions = [...]permission{
-	NeedRead:        {"read everything: jobs, runs, output, status, members, metrics", saltpeter.RoleViewer},
-	NeedStart:       {"start runs", saltpeter.RoleOperator},
-	NeedKill:        {"kill runs", saltpeter.RoleOperator},
-	NeedMaintenance: {"start and end maintenance, pause and resume jobs, mark failures as known", saltpeter.RoleOperator},
-	NeedDiagnose:    {"ping machines, check them with doctor, and test notifications", saltpeter.RoleOperator},
-	needMatch:       {"match any expression against machines, including their pillars", saltpeter.RoleAdmin},
-	needExec:        {"run arbitrary commands on machines", saltpeter.RoleAdmin},
-	needTokens:      {"list, create and revoke tokens", saltpeter.RoleAdmin},
-	NeedCluster:     {"change the cluster: members, leadership, configuration, snapshots and everything else", saltpeter.RoleAdmin},
+	NeedRead:  {"read everything: jobs, runs, output, status, members, metrics", saltpeter.RoleViewer},
+	NeedStart: {"start runs", saltpeter.RoleOperator},
+	NeedKill:  {"kill runs", saltpeter.RoleOperator},
+	NeedMaintenance: {"start and end maintenance, pause and resume jobs, mark failures as known",
+		saltpeter.RoleOperator},
+	NeedDiagnose: {"ping machines, check them with doctor, and test notifications", saltpeter.RoleOperator},
+	needMatch:    {"match any expression against machines, including their pillars", saltpeter.RoleAdmin},
+	needExec:     {"run arbitrary commands on machines", saltpeter.RoleAdmin},
+	needTokens:   {"list, create and revoke tokens", saltpeter.RoleAdmin},
+	NeedCluster: {"change the cluster: members, leadership, configuration, snapshots and everything else",
+		saltpeter.RoleAdmin},
 }
 
 // principal is the identity behind a request, as far as authentication could establish it.
@@ -168,7 +170,15 @@ func (c *call) authenticate(view summary.View) (principal, error) {
 	if c.fromCookie {
 		authMethod = "cookie"
 	}
-	return principal{role: token.Role, name: token.Name, authMethod: authMethod, limitKey: "token " + string(hash[:]), tokenHash: hash, hasToken: true, groups: token.Groups}, nil
+	return principal{
+		role:       token.Role,
+		name:       token.Name,
+		authMethod: authMethod,
+		limitKey:   "token " + string(hash[:]),
+		tokenHash:  hash,
+		hasToken:   true,
+		groups:     token.Groups,
+	}, nil
 }
 
 // lookupToken returns the token with the given hash, or an error if it is not valid. If parseErr is not nil, it returns
@@ -176,7 +186,9 @@ func (c *call) authenticate(view summary.View) (principal, error) {
 //
 // A token that this node doesn't know may be new, so lookupToken checks with the leader. It skips that check for
 // callers that have failed too often, because they are guessing.
-func (c *call) lookupToken(view summary.View, hash saltpeter.Digest, limitKey string, parseErr error) (saltpeter.Token, error) {
+func (c *call) lookupToken(
+	view summary.View, hash saltpeter.Digest, limitKey string, parseErr error,
+) (saltpeter.Token, error) {
 	if parseErr != nil {
 		return saltpeter.Token{}, parseErr
 	}
@@ -187,13 +199,15 @@ func (c *call) lookupToken(view summary.View, hash saltpeter.Digest, limitKey st
 			return token, c.notMemberError()
 		}
 		if err != nil {
-			return token, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node does not know the token and can't reach a leader to check it: %w", err).
+			return token, saltpeter.Errorf(saltpeter.CodeUnavailable,
+				"this node does not know the token and can't reach a leader to check it: %w", err).
 				WithHint("try again, or run spctl status on the node itself, through its unix socket")
 		}
 		token, ok = findToken(fresh, hash)
 	}
 	if !ok {
-		return token, saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token does not belong to this cluster").WithHint("%s", c.tokenHint())
+		return token, saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token does not belong to this cluster").
+			WithHint("%s", c.tokenHint())
 	}
 	return token, c.checkTokenValid(&token)
 }
@@ -202,9 +216,11 @@ func (c *call) lookupToken(view summary.View, hash saltpeter.Digest, limitKey st
 func (c *call) checkTokenValid(token *saltpeter.Token) error {
 	switch {
 	case token.RevokedMillis != 0:
-		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "token %s was revoked at %s", token.Name, formatMillis(token.RevokedMillis)).WithHint("%s", c.tokenHint())
+		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "token %s was revoked at %s",
+			token.Name, formatMillis(token.RevokedMillis)).WithHint("%s", c.tokenHint())
 	case !token.Good(c.srv.cfg.Now().UnixMilli()):
-		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "token %s expired at %s", token.Name, formatMillis(token.ExpiresMillis)).WithHint("%s", c.tokenHint())
+		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "token %s expired at %s",
+			token.Name, formatMillis(token.ExpiresMillis)).WithHint("%s", c.tokenHint())
 	default:
 		return nil
 	}
@@ -260,7 +276,8 @@ func (c *call) recheckToken(view summary.View) error {
 	token, ok := findToken(view, c.caller.tokenHash)
 	// The token was revoked so long ago that it has been deleted.
 	if !ok {
-		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token is no longer valid in this cluster").WithHint("%s", c.tokenHint())
+		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token is no longer valid in this cluster").
+			WithHint("%s", c.tokenHint())
 	}
 	return c.checkTokenValid(&token)
 }
@@ -275,8 +292,10 @@ func (c *call) tokenInvalidated() bool {
 // node is not ready to decide.
 func (c *call) accessDeniedError(view summary.View, perm permission) error {
 	if c.caller.role > 0 {
-		return saltpeter.Errorf(saltpeter.CodeForbidden, "%s has the role %s, and this needs %s", c.caller.name, c.caller.role, perm.minRole).
-			WithHint("to %s you need the role %s; an admin can create a token: spctl token create NAME --role %s", perm.description, perm.minRole, perm.minRole)
+		return saltpeter.Errorf(saltpeter.CodeForbidden, "%s has the role %s, and this needs %s",
+			c.caller.name, c.caller.role, perm.minRole).
+			WithHint("to %s you need the role %s; an admin can create a token: spctl token create NAME --role %s",
+				perm.description, perm.minRole, perm.minRole)
 	}
 	if !c.srv.cfg.Node.Contact().Working {
 		return c.notMemberError()
@@ -284,9 +303,11 @@ func (c *call) accessDeniedError(view summary.View, perm permission) error {
 	if view.Revision().Number == 0 {
 		// A node that has just started has no settings yet, so it can neither accept nor finally reject the caller.
 		return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node has no active configuration yet").
-			WithHint("it is starting, or its files have errors: see spctl status and spctl config check on the node itself")
+			WithHint(
+				"it is starting, or its files have errors: see spctl status and spctl config check on the node itself")
 	}
-	return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "this needs a token of the role %s or higher, and none was given", perm.minRole).
+	return saltpeter.Errorf(saltpeter.CodeUnauthenticated,
+		"this needs a token of the role %s or higher, and none was given", perm.minRole).
 		WithHint("%s", c.tokenHint())
 }
 
@@ -294,7 +315,8 @@ func (c *call) accessDeniedError(view summary.View, perm permission) error {
 // how to find the reason, but does not reveal it.
 func (c *call) notMemberError() error {
 	return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node is not part of a cluster").
-		WithHint("as root or in the group saltpeter, see why, or start a new cluster:\nSPCTL_ADDR=%[1]s spctl status\nSPCTL_ADDR=%[1]s spctl cluster init", c.socketURL())
+		WithHint("as root or in the group saltpeter, see why, or start a new cluster:\n"+
+			"SPCTL_ADDR=%[1]s spctl status\nSPCTL_ADDR=%[1]s spctl cluster init", c.socketURL())
 }
 
 func (c *call) socketURL() string {
@@ -303,7 +325,8 @@ func (c *call) socketURL() string {
 
 // tokenHint returns a hint that explains how to send and create a token.
 func (c *call) tokenHint() string {
-	return "send Authorization: Bearer sp_… (spctl: SPCTL_TOKEN, SPCTL_TOKEN_FILE or --token-file); to make a token, on a node as root or in the group saltpeter:\n" +
+	return "send Authorization: Bearer sp_… (spctl: SPCTL_TOKEN, SPCTL_TOKEN_FILE or --token-file); " +
+		"to make a token, on a node as root or in the group saltpeter:\n" +
 		"SPCTL_ADDR=" + c.socketURL() + " spctl token create NAME --role " + c.minRole.String()
 }
 
@@ -331,8 +354,11 @@ func (c *call) checkLoopbackHost() error {
 	case "", "localhost", strings.ToLower(c.srv.cfg.Node.Contact().Name):
 		return nil
 	}
-	return saltpeter.Errorf(saltpeter.CodeForbidden, "the Host header names %q, and without a token this node answers on loopback only to its own name", host).
-		WithHint("use http://127.0.0.1, http://localhost or a token; a proxy on this host can connect to another address of the node")
+	return saltpeter.Errorf(saltpeter.CodeForbidden,
+		"the Host header names %q, and without a token this node answers on loopback only to its own name", host).
+		WithHint(
+			"use http://127.0.0.1, http://localhost or a token; a proxy on this host can connect to another address " +
+				"of the node")
 }
 
 func overLoopback(r *http.Request) bool {

@@ -27,10 +27,13 @@ func newNodeWithTokens(t *testing.T) (*apitest.Node, map[string]string) {
 	n.Configure(func(s *saltpeter.Settings) { s.Auth = "token" })
 	tokens := map[string]string{"": "", "unknown": "sp_" + strings.Repeat("a", 48)}
 	h := newServer(t, n).Handler(server.OriginSocket)
-	for name, role := range map[string]string{"viewer": "viewer", "operator": "operator", "admin": "admin", "revoked": "admin"} {
+	for name, role := range map[string]string{
+		"viewer": "viewer", "operator": "operator", "admin": "admin", "revoked": "admin",
+	} {
 		resp := doRequest(h, "POST", "/api/v1/tokens", fmt.Sprintf(`{"name":%q,"role":%q}`, name, role))
 		var created api.Token
-		if err := json.Unmarshal(mustReadBody(t, resp), &created); err != nil || resp.StatusCode != 201 || !api.IsSecret(created.Secret) {
+		if err := json.Unmarshal(mustReadBody(t, resp), &created); err != nil || resp.StatusCode != 201 ||
+			!api.IsSecret(created.Secret) {
 			t.Fatalf("%d %+v %v", resp.StatusCode, created, err)
 		}
 		tokens[name] = created.Secret
@@ -105,7 +108,9 @@ func TestAccessMatrix(t *testing.T) {
 			for _, cred := range []string{"", "viewer", "operator", "admin", "unknown", "revoked", "expired"} {
 				n, tokens := newNodeWithTokens(t)
 				n.Configure(func(s *saltpeter.Settings) { s.Auth, s.APIRead = mode.auth, mode.apiRead })
-				s, err := server.New(server.Config{Node: n, Cluster: fakeMembers{}, Machines: fakeMachines{}, Now: n.Now})
+				s, err := server.New(server.Config{
+					Node: n, Cluster: fakeMembers{}, Machines: fakeMachines{}, Now: n.Now,
+				})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -113,7 +118,8 @@ func TestAccessMatrix(t *testing.T) {
 				switch {
 				case mode.origin == server.OriginSocket, mode.auth == "none", cred == "admin":
 					want = route.okStatus
-				case cred == "viewer" && route.viewer, cred == "operator" && route.operator, cred == "" && mode.apiRead == "open" && route.viewer:
+				case cred == "viewer" && route.viewer, cred == "operator" && route.operator, cred == "" &&
+					mode.apiRead == "open" && route.viewer:
 					want = route.okStatus
 				case cred == "viewer", cred == "operator":
 					want = 403
@@ -126,7 +132,8 @@ func TestAccessMatrix(t *testing.T) {
 				}
 				resp := doRequest(s.Handler(mode.origin), method, path, route.body, header...)
 				if resp.StatusCode != want {
-					t.Errorf("%s, %q, %s: %d %s, want %d", mode.name, cred, route.request, resp.StatusCode, mustReadBody(t, resp), want)
+					t.Errorf("%s, %q, %s: %d %s, want %d",
+						mode.name, cred, route.request, resp.StatusCode, mustReadBody(t, resp), want)
 					continue
 				}
 				minRole := "admin"
@@ -136,7 +143,8 @@ func TestAccessMatrix(t *testing.T) {
 					minRole = "operator"
 				}
 				assertRejection(t, resp, want, cred, minRole, len(n.Actors()) > before)
-				if actors := n.Actors(); len(actors) > before && mode.name == "network" && (actors[before].Name != cred || actors[before].Origin == "" || actors[before].Request != "req-1") {
+				if actors := n.Actors(); len(actors) > before && mode.name == "network" &&
+					(actors[before].Name != cred || actors[before].Origin == "" || actors[before].Request != "req-1") {
 					t.Errorf("%q, %s: written by %+v", cred, route.request, actors[before])
 				}
 			}
@@ -156,13 +164,19 @@ func assertRejection(t *testing.T, resp *http.Response, status int, cred, minRol
 		t.Errorf("%q: wrote %t, %+v", cred, wrote, p)
 	}
 	wantDetail := map[string]string{
-		"": "none was given", "viewer": "viewer has the role viewer, and this needs ", "operator": "operator has the role operator, and this needs admin",
-		"unknown": "does not belong to this cluster", "revoked": "token revoked was revoked at 2026", "expired": "token expired expired at 2026",
+		"":         "none was given",
+		"viewer":   "viewer has the role viewer, and this needs ",
+		"operator": "operator has the role operator, and this needs admin",
+		"unknown":  "does not belong to this cluster",
+		"revoked":  "token revoked was revoked at 2026",
+		"expired":  "token expired expired at 2026",
 	}[cred]
 	if !strings.Contains(p.Detail, wantDetail) {
 		t.Errorf("%q: %q", cred, p.Detail)
 	}
-	wantChallenge := map[bool]string{true: `Bearer realm="saltpeter"`, false: `Bearer realm="saltpeter", error="invalid_token"`}[cred == ""]
+	wantChallenge := map[bool]string{
+		true: `Bearer realm="saltpeter"`, false: `Bearer realm="saltpeter", error="invalid_token"`,
+	}[cred == ""]
 	if status == 403 {
 		wantChallenge = ""
 	}
@@ -184,7 +198,8 @@ func TestAuthorizationHeaders(t *testing.T) {
 		{"Bearer " + good[:50], 401}, {"Bearer " + strings.ToUpper(good), 401}, {"Bearer " + good + " " + good, 401},
 		{"Bearer sp_" + strings.Repeat("\xff", 48), 401}, {"Bearer " + strings.Repeat("a", 60_000), 401},
 	} {
-		if resp := doRequest(h, "GET", "/api/v1/jobs", "", "Authorization: "+test.header); resp.StatusCode != test.status {
+		if resp := doRequest(h, "GET", "/api/v1/jobs", "",
+			"Authorization: "+test.header); resp.StatusCode != test.status {
 			t.Errorf("%.80q: %d", test.header, resp.StatusCode)
 		}
 	}
@@ -259,7 +274,9 @@ func TestRateLimits(t *testing.T) {
 		resp = doRequest(h, "GET", "/api/v1/jobs", "", "Authorization: Bearer "+tokens["unknown"])
 		code = resp.StatusCode
 	}
-	if p := mustReadProblem(t, resp); code != 429 || tries < 10 || p.Code != saltpeter.CodeTooMany || !strings.Contains(p.Detail, "too many tokens from this address were refused") || resp.Header.Get("Retry-After") == "0" {
+	if p := mustReadProblem(t, resp); code != 429 || tries < 10 || p.Code != saltpeter.CodeTooMany ||
+		!strings.Contains(p.Detail, "too many tokens from this address were refused") ||
+		resp.Header.Get("Retry-After") == "0" {
 		t.Errorf("%d after %d tries, %+v", code, tries, p)
 	}
 	n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader answered in time"))
@@ -282,7 +299,8 @@ func TestRateLimits(t *testing.T) {
 		resp = post("operator")
 		code = resp.StatusCode
 	}
-	if p := mustReadProblem(t, resp); code != 429 || tries < 2500 || !strings.Contains(p.Detail, "operator makes more than 500 changes a second") {
+	if p := mustReadProblem(t, resp); code != 429 || tries < 2500 ||
+		!strings.Contains(p.Detail, "operator makes more than 500 changes a second") {
 		t.Errorf("%d after %d changes, %+v", code, tries, p)
 	}
 	if resp := post("admin"); resp.StatusCode != 404 {
@@ -298,7 +316,8 @@ func TestRevocationEndsStreams(t *testing.T) {
 	n, tokens := newNodeWithTokens(t)
 	srv := httptest.NewServer(newServer(t, n).Handler(server.OriginNetwork))
 	defer srv.Close()
-	req, err := http.NewRequest("GET", srv.URL+"/api/v1/runs/cache%2Fwarm%20%E2%98%83%20100%25_1795417495/machines/web2/output?follow=1", nil)
+	req, err := http.NewRequest("GET",
+		srv.URL+"/api/v1/runs/cache%2Fwarm%20%E2%98%83%20100%25_1795417495/machines/web2/output?follow=1", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -327,7 +346,8 @@ func TestLoopbackRejectsForeignHost(t *testing.T) {
 		if secret != "" {
 			r.Header.Set("Authorization", "Bearer "+secret)
 		}
-		r = r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 8888}))
+		r = r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey,
+			&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 8888}))
 		w := httptest.NewRecorder()
 		newServer(t, n).Handler(server.OriginNetwork).ServeHTTP(w, r)
 		return w.Code
@@ -343,8 +363,16 @@ func TestLoopbackRejectsForeignHost(t *testing.T) {
 	} {
 		n.Configure(allowAnonymous)
 		for host, want := range map[string]int{
-			"127.0.0.1:8888": 200, "127.0.0.2": 200, "localhost:8888": 200, "LOCALHOST.": 200, "[::1]:8888": 200, "sp-1:8888": 200,
-			"evil.example": 403, "evil.example:8888": 403, "127.0.0.1.evil.example": 403, "localhost.evil.example:8888": 403,
+			"127.0.0.1:8888":              200,
+			"127.0.0.2":                   200,
+			"localhost:8888":              200,
+			"LOCALHOST.":                  200,
+			"[::1]:8888":                  200,
+			"sp-1:8888":                   200,
+			"evil.example":                403,
+			"evil.example:8888":           403,
+			"127.0.0.1.evil.example":      403,
+			"localhost.evil.example:8888": 403,
 		} {
 			if got := statusFor(host, ""); got != want {
 				t.Errorf("%s: %d, want %d", host, got, want)
@@ -360,8 +388,15 @@ func TestCrossOriginRequests(t *testing.T) {
 		header string
 		status int
 	}{
-		{"Origin: https://evil.example", 403}, {"Origin: null", 403}, {"Sec-Fetch-Site: cross-site", 403}, {"Sec-Fetch-Site: same-site", 403},
-		{"Origin: http://example.com", 201}, {"Sec-Fetch-Site: same-origin", 201}, {"Sec-Fetch-Site: none", 201}, {"X-Nothing: x", 201},
+		{"Origin: https://evil.example", 403},
+		{"Origin: null", 403},
+		{"Sec-Fetch-Site: cross-site", 403},
+		{"Sec-Fetch-Site: same-site", 403},
+		{"Origin: http://example.com", 201},
+		{"Sec-Fetch-Site: same-origin", 201},
+		{"Sec-Fetch-Site: none",
+			201},
+		{"X-Nothing: x", 201},
 	} {
 		resp := doRequest(h, "POST", "/api/v1/jobs/backup_databases/runs", "{}", test.header)
 		if resp.StatusCode != test.status {
@@ -372,8 +407,14 @@ func TestCrossOriginRequests(t *testing.T) {
 	for _, test := range []struct {
 		forwarded, site string
 		status          int
-	}{{"sp.example:81", "", 201}, {"SP.example:81, inner", "", 201}, {"sp.example", "", 403}, {"sp.example:81", "cross-site", 403}} {
-		resp := doRequest(h, "POST", "/api/v1/jobs/backup_databases/runs", "{}", "Origin: http://sp.example:81", "X-Forwarded-Host: "+test.forwarded, "Sec-Fetch-Site: "+test.site)
+	}{
+		{"sp.example:81", "", 201},
+		{"SP.example:81, inner", "", 201},
+		{"sp.example", "", 403},
+		{"sp.example:81", "cross-site", 403},
+	} {
+		resp := doRequest(h, "POST", "/api/v1/jobs/backup_databases/runs", "{}", "Origin: http://sp.example:81",
+			"X-Forwarded-Host: "+test.forwarded, "Sec-Fetch-Site: "+test.site)
 		if resp.StatusCode != test.status {
 			t.Errorf("%+v: %d", test, resp.StatusCode)
 		}
@@ -383,7 +424,8 @@ func TestCrossOriginRequests(t *testing.T) {
 		t.Errorf("%+v", p)
 	}
 	for _, method := range []string{"GET", "OPTIONS"} {
-		resp := doRequest(h, method, "/api/v1/jobs", "", "Origin: https://evil.example", "Access-Control-Request-Method: DELETE")
+		resp := doRequest(h, method, "/api/v1/jobs", "", "Origin: https://evil.example",
+			"Access-Control-Request-Method: DELETE")
 		for name := range resp.Header {
 			if strings.HasPrefix(name, "Access-Control-") || name == "Set-Cookie" {
 				t.Errorf("%s answers %s", method, name)
@@ -403,16 +445,19 @@ func TestSocketIdentifiesPeer(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- newServer(t, n).Serve(ctx, ln, server.OriginSocket) }()
-	httpClient := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", path)
-	}}}
+	httpClient := &http.Client{
+		Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "unix", path)
+		}},
+	}
 	resp, err := httpClient.Get("http://saltpeter/api/v1/auth/me")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
 	var identity api.Whoami
-	if err := json.Unmarshal(mustReadBody(t, resp), &identity); err != nil || identity.Role != "admin" || identity.How != "socket" || identity.Name == "unknown user" {
+	if err := json.Unmarshal(mustReadBody(t, resp), &identity); err != nil || identity.Role != "admin" ||
+		identity.How != "socket" || identity.Name == "unknown user" {
 		t.Errorf("%+v, %v", identity, err)
 	}
 	httpClient.CloseIdleConnections()
@@ -440,7 +485,8 @@ func TestHealthShowsReasonsOnlyToReaders(t *testing.T) {
 				header = "Authorization: Bearer " + tokens[cred]
 			}
 			resp := doRequest(h, "GET", path, "", header)
-			if text := string(mustReadBody(t, resp)); resp.StatusCode != 503 || strings.Contains(text, "/var/lib") != wantReasons || !strings.HasPrefix(text, "not ok") {
+			if text := string(mustReadBody(t, resp)); resp.StatusCode != 503 ||
+				strings.Contains(text, "/var/lib") != wantReasons || !strings.HasPrefix(text, "not ok") {
 				t.Errorf("%s, %q: %d %q", path, cred, resp.StatusCode, text)
 			}
 		}
@@ -526,7 +572,9 @@ func TestLaggingNodeConfirmsTokensWithLeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	h := s.Handler(server.OriginNetwork)
-	for _, request := range []string{"GET /api/v1/jobs", "GET /api/v1/jobs?consistency=stale", "GET /api/v1/auth/me", "PUT /api/v1/maintenance/all"} {
+	for _, request := range []string{
+		"GET /api/v1/jobs", "GET /api/v1/jobs?consistency=stale", "GET /api/v1/auth/me", "PUT /api/v1/maintenance/all",
+	} {
 		method, path, _ := strings.Cut(request, " ")
 		body := map[string]string{"PUT": `{"forever":true}`}[method]
 		for token, want := range map[string]int{fresh: 200, tokens["operator"]: 401} {
@@ -540,7 +588,9 @@ func TestLaggingNodeConfirmsTokensWithLeader(t *testing.T) {
 // leaderLosingNode loses its leader right after it has ended a window.
 type leaderLosingNode struct{ *apitest.Node }
 
-func (n leaderLosingNode) LiftWindow(ctx context.Context, by saltpeter.Actor, scope saltpeter.Scope, name string, pause bool) (int, error) {
+func (n leaderLosingNode) LiftWindow(
+	ctx context.Context, by saltpeter.Actor, scope saltpeter.Scope, name string, pause bool,
+) (int, error) {
 	lifted, err := n.Node.LiftWindow(ctx, by, scope, name, pause)
 	n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
 	return lifted, err
@@ -557,7 +607,8 @@ func TestWriteResponseReflectsWrite(t *testing.T) {
 			t.Fatal(err)
 		}
 		h := s.Handler(server.OriginNetwork)
-		if resp := doRequest(h, "PUT", "/api/v1/maintenance/all", `{"forever":true}`, operator); resp.StatusCode != 200 {
+		if resp := doRequest(h, "PUT", "/api/v1/maintenance/all", `{"forever":true}`,
+			operator); resp.StatusCode != 200 {
 			t.Fatalf("on: %d", resp.StatusCode)
 		}
 		resp := doRequest(h, "DELETE", "/api/v1/maintenance/all", "", operator)
@@ -571,10 +622,12 @@ func TestWriteResponseReflectsWrite(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, resp := startAndEndWindow(n); got.Lifted != 1 || len(got.Active) != 0 || resp.Header.Get("X-Saltpeter-Index") != fmt.Sprint(v.Index()+2) {
+	if got, resp := startAndEndWindow(n); got.Lifted != 1 || len(got.Active) != 0 ||
+		resp.Header.Get("X-Saltpeter-Index") != fmt.Sprint(v.Index()+2) {
 		t.Errorf("%+v, index %s after %d", got, resp.Header.Get("X-Saltpeter-Index"), v.Index())
 	}
-	if got, resp := startAndEndWindow(leaderLosingNode{n}); got.Lifted != 1 || resp.Header.Get("X-Saltpeter-Index") != "" {
+	if got, resp := startAndEndWindow(leaderLosingNode{n}); got.Lifted != 1 ||
+		resp.Header.Get("X-Saltpeter-Index") != "" {
 		t.Errorf("without a leader: %+v, index %s", got, resp.Header.Get("X-Saltpeter-Index"))
 	}
 }

@@ -12,7 +12,10 @@ import (
 // parseActivityQuery parses the filters of a request for the list of user actions.
 func (c *call) parseActivityQuery() summary.ActivityQuery {
 	query := summary.ActivityQuery{
-		Person: c.params["person"], Kinds: summary.SplitNames(c.params["kind"]), Group: c.params["group"], Tokens: c.caller.role >= permissions[needTokens].minRole,
+		Person: c.params["person"],
+		Kinds:  summary.SplitNames(c.params["kind"]),
+		Group:  c.params["group"],
+		Tokens: c.caller.role >= permissions[needTokens].minRole,
 	}
 	limit, before := c.numericPageParams(cursorActivity, 63)
 	query.Limit = limit
@@ -22,7 +25,8 @@ func (c *call) parseActivityQuery() summary.ActivityQuery {
 			c.rejectParam(invalidParamError("kind", kind, "one of "+strings.Join(api.ActionKinds(), ", ")))
 		}
 		if kind == api.ActionToken && !query.Tokens {
-			c.rejectParam(saltpeter.Errorf(saltpeter.CodeForbidden, "listing tokens needs the role %s", permissions[needTokens].minRole))
+			c.rejectParam(saltpeter.Errorf(saltpeter.CodeForbidden, "listing tokens needs the role %s",
+				permissions[needTokens].minRole))
 		}
 	}
 	return query
@@ -38,5 +42,7 @@ func (c *call) activityPage(summarizer *summary.Summarizer, query summary.Activi
 
 func (c *call) getActivity() error {
 	query := c.parseActivityQuery()
-	return c.respondOnce(func(view summary.View) (any, error) { return c.activityPage(c.srv.summaries.At(view), query) })
+	return c.respondOnce(func(view summary.View) (any, error) {
+		return c.activityPage(c.srv.summaries.At(view), query)
+	})
 }

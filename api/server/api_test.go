@@ -110,11 +110,14 @@ func TestGoldenResponses(t *testing.T) {
 		{"machine", "GET", "runs/" + run + "/machines/web%2F1%20%C3%BC%252F", ""},
 		{"machine-unknown", "GET", "runs/" + run + "/machines/web9", ""},
 		{"output-json", "GET", "runs/backup_databases_1795399500/machines/db19/output?offset=5&limit=8", ""},
-		{"output-binary", "GET", "runs/cache%2Fwarm%20%E2%98%83%20100%25_1795417490/machines/web%2F1%20%C3%BC%252F/output?format=json", ""},
+		{"output-binary", "GET",
+			"runs/cache%2Fwarm%20%E2%98%83%20100%25_1795417490/machines/web%2F1%20%C3%BC%252F/output?format=json", ""},
 		{"maintenance", "GET", "maintenance", ""},
 		{"config-history", "GET", "config/history?limit=1", ""},
 		{"config-reload", "POST", "config/reload", ""},
-		{"explain", "POST", "schedule/explain", `{"expr":"0 2 13 * 5","timezone":"Europe/Bucharest","day_match":"or","after":"2026-11-23T00:00:00Z","n":2}`},
+		{"explain", "POST", "schedule/explain",
+			`{"expr":"0 2 13 * 5","timezone":"Europe/Bucharest","day_match":"or","after":"2026-11-23T00:00:00Z",` +
+				`"n":2}`},
 		{"explain-invalid", "POST", "schedule/explain", `{"expr":"*/60 * * * *"}`},
 		{"start", "POST", "jobs/backup_databases/runs", `{"note":"again","machines":["db07"]}`},
 		{"kill", "POST", "runs/" + run + "/kill", ``},
@@ -134,7 +137,8 @@ func TestGoldenResponses(t *testing.T) {
 			if err := json.Indent(&pretty, mustReadBody(t, resp), "", "  "); err != nil {
 				t.Fatal(err)
 			}
-			got := fmt.Sprintf("%s /api/v1/%s %s\n%d %s\n%s", test.method, test.path, test.body, resp.StatusCode, resp.Header.Get("Content-Type"), pretty.Bytes())
+			got := fmt.Sprintf("%s /api/v1/%s %s\n%d %s\n%s",
+				test.method, test.path, test.body, resp.StatusCode, resp.Header.Get("Content-Type"), pretty.Bytes())
 			apitest.Golden(t, test.name+".golden", []byte(got))
 		})
 	}
@@ -169,8 +173,19 @@ func TestErrorCodesMapToStatuses(t *testing.T) {
 		t.Fatalf("found only %d codes in the root package", len(codes))
 	}
 	want := map[saltpeter.ErrorCode]int{
-		"invalid": 400, "not-found": 404, "conflict": 409, "key-reused": 422, "unauthenticated": 401, "forbidden": 403, "too-large": 413,
-		"too-many": 429, "no-leader": 503, "unavailable": 503, "timeout": 504, "invalid-config": 422, "internal": 500,
+		"invalid":         400,
+		"not-found":       404,
+		"conflict":        409,
+		"key-reused":      422,
+		"unauthenticated": 401,
+		"forbidden":       403,
+		"too-large":       413,
+		"too-many":        429,
+		"no-leader":       503,
+		"unavailable":     503,
+		"timeout":         504,
+		"invalid-config":  422,
+		"internal":        500,
 	}
 	for _, code := range codes {
 		n := apitest.SampleNode()
@@ -180,7 +195,8 @@ func TestErrorCodesMapToStatuses(t *testing.T) {
 		if resp.StatusCode != want[code] {
 			t.Errorf("%s: status %d, want %d", code, resp.StatusCode, want[code])
 		}
-		if p.Code != code || p.Detail != "it went wrong" || p.Hint != "mend it" || p.Title == "" || p.RequestID != "req-1" || p.Instance != "/api/v1/jobs" {
+		if p.Code != code || p.Detail != "it went wrong" || p.Hint != "mend it" || p.Title == "" ||
+			p.RequestID != "req-1" || p.Instance != "/api/v1/jobs" {
 			t.Errorf("%s: problem %+v", code, p)
 		}
 		if p.Retryable != (resp.Header.Get("Retry-After") != "") {
@@ -212,7 +228,8 @@ func TestHandlerPanicIsReported(t *testing.T) {
 		t.Fatal(err)
 	}
 	h := s.Handler(server.OriginSocket)
-	if p := mustReadProblem(t, doRequest(h, "GET", "/api/v1/jobs/rotate_certs", "")); p.Code != saltpeter.CodeInternal || p.RequestID != "req-1" {
+	if p := mustReadProblem(t, doRequest(h, "GET", "/api/v1/jobs/rotate_certs",
+		"")); p.Code != saltpeter.CodeInternal || p.RequestID != "req-1" {
 		t.Errorf("%+v", p)
 	}
 	defer func() {
@@ -250,7 +267,8 @@ func TestTimeoutIsRetryableOnlyIfIdempotent(t *testing.T) {
 		}
 		resp := doRequest(h, test.method, "/api/v1/"+test.path, body, test.header)
 		p := mustReadProblem(t, resp)
-		if p.Code != saltpeter.CodeTimeout || p.Retryable != test.retry || (resp.Header.Get("Retry-After") != "") != test.retry || (p.Hint == api.LookFirst) == test.retry {
+		if p.Code != saltpeter.CodeTimeout || p.Retryable != test.retry ||
+			(resp.Header.Get("Retry-After") != "") != test.retry || (p.Hint == api.LookFirst) == test.retry {
 			t.Errorf("%s %s %s: %+v", test.method, test.path, test.header, p)
 		}
 	}
@@ -294,26 +312,32 @@ func TestInvalidRequests(t *testing.T) {
 		{"GET", "/api/v1/jobs/backup_databases/next?n=100000", "", 400, "parameter n"},
 		{"GET", "/api/v1/jobs/backup_databases/next?after=today", "", 400, "a time like 2026"},
 		{"GET", "/api/v1/runs/backup_databases_1795399500/machines/db19/output?offset=-1", "", 400, "parameter offset"},
-		{"GET", "/api/v1/runs/backup_databases_1795399500/machines/db19/output?format=xml", "", 400, "one of json, raw"},
-		{"GET", "/api/v1/runs/backup_databases_1795399500/machines/db19/output?format=json&follow=1", "", 400, "raw or sse, which follow needs"},
-		{"GET", "/api/v1/runs/backup_databases_1795399500/machines/db19/output?format=sse&limit=7", "", 400, "parameter limit"},
+		{"GET", "/api/v1/runs/backup_databases_1795399500/machines/db19/output?format=xml", "", 400,
+			"one of json, raw"},
+		{"GET", "/api/v1/runs/backup_databases_1795399500/machines/db19/output?format=json&follow=1", "", 400,
+			"raw or sse, which follow needs"},
+		{"GET", "/api/v1/runs/backup_databases_1795399500/machines/db19/output?format=sse&limit=7", "", 400,
+			"parameter limit"},
 		{"GET", "/api/v1/runs/backup_databases_1795399500?wait=3600", "", 400, "parameter wait"},
 		{"POST", "/api/v1/jobs/nothing/runs", "", 404, `job "nothing" not found`},
 		{"POST", "/api/v1/jobs/backup_databases/runs", `{"note":`, 400, "the body is not valid JSON"},
 		{"POST", "/api/v1/jobs/backup_databases/runs", `[]`, 400, "the body is not a JSON object"},
 		{"POST", "/api/v1/jobs/backup_databases/runs", `{} {}`, 400, "the body is not valid JSON"},
 		{"POST", "/api/v1/jobs/backup_databases/runs", `{"note":"` + long + `"}`, 400, "note has 2000 bytes"},
-		{"POST", "/api/v1/jobs/backup_databases/runs", `{"note":"` + strings.Repeat(long, 600) + `"}`, 413, "more than 1048576 bytes"},
+		{"POST", "/api/v1/jobs/backup_databases/runs", `{"note":"` + strings.Repeat(long, 600) + `"}`, 413,
+			"more than 1048576 bytes"},
 		{"POST", "/api/v1/jobs/backup_databases/runs", `{"machines":["a",""]}`, 400, "machines 1 is empty"},
 		{"POST", "/api/v1/jobs/backup_databases/runs", `{"machines":["a\u0000"]}`, 400, "has a control character"},
 		{"POST", "/api/v1/runs/backup_databases_1795399500/kill", "", 409, "the run is finished"},
-		{"POST", "/api/v1/runs/backup_databases_1795399500/kill", `{"machines":["db99"]}`, 404, `machine "db99" is not in run`},
+		{"POST", "/api/v1/runs/backup_databases_1795399500/kill", `{"machines":["db99"]}`, 404,
+			`machine "db99" is not in run`},
 		{"POST", "/api/v1/runs/backup_databases_1795399500/kill", `{"machines":[]}`, 400, "machines is empty"},
 		{"POST", "/api/v1/runs/backup_databases_1795399500/kill", `{"machines":null}`, 400, "machines is empty"},
 		{"POST", "/api/v1/jobs/backup_databases/runs", `{"machines":[]}`, 400, "machines is empty"},
 		{"POST", "/api/v1/jobs/backup_databases/runs", `{"machines":null}`, 400, "machines is empty"},
 		{"PUT", "/api/v1/maintenance/all", `{}`, 400, "the duration is missing"},
-		{"PUT", "/api/v1/maintenance/all", `{"for":60,"forever":true}`, 400, "the duration is missing or given more than once"},
+		{"PUT", "/api/v1/maintenance/all", `{"for":60,"forever":true}`, 400,
+			"the duration is missing or given more than once"},
 		{"PUT", "/api/v1/maintenance/all", `{"for":"soon"}`, 400, "the body has invalid fields"},
 		{"PUT", "/api/v1/maintenance/all", `{"for":-5}`, 400, "the body has invalid fields"},
 		{"PUT", "/api/v1/maintenance/all", `{"until":"2020-01-01T00:00:00Z"}`, 400, "until is in the past"},
@@ -327,7 +351,8 @@ func TestInvalidRequests(t *testing.T) {
 		{"POST", "/api/v1/jobs/nothing/pause", "", 404, `job "nothing" not found`},
 		{"POST", "/api/v1/jobs/nothing/resume", "", 404, `job "nothing" not found`},
 		{"POST", "/api/v1/schedule/explain", `{"expr":"* * * * *","n":0}`, 400, "n is out of range"},
-		{"POST", "/api/v1/schedule/explain", `{"expr":"* * * * *","day_match":"xor"}`, 400, "day_match is not a valid choice"},
+		{"POST", "/api/v1/schedule/explain", `{"expr":"* * * * *","day_match":"xor"}`, 400,
+			"day_match is not a valid choice"},
 		{"POST", "/api/v1/schedule/explain", `{"expr":"* * * * *","after":"noon"}`, 400, "the body has invalid fields"},
 	}
 	for _, test := range tests {
@@ -335,7 +360,8 @@ func TestInvalidRequests(t *testing.T) {
 		resp := doRequest(newServer(t, n).Handler(server.OriginNetwork), test.method, test.path, test.body)
 		p := mustReadProblem(t, resp)
 		if resp.StatusCode != test.status || !strings.Contains(p.Detail, test.wantDetail) {
-			t.Errorf("%s %s %.60s\n got %d %q (%v)\nwant %d %q", test.method, test.path, test.body, resp.StatusCode, p.Detail, p.Errors, test.status, test.wantDetail)
+			t.Errorf("%s %s %.60s\n got %d %q (%v)\nwant %d %q",
+				test.method, test.path, test.body, resp.StatusCode, p.Detail, p.Errors, test.status, test.wantDetail)
 		}
 		if (test.method == "GET" || test.status == 400) && len(n.Actors()) > 0 {
 			t.Errorf("%s %s wrote something", test.method, test.path)
@@ -352,7 +378,8 @@ func TestHTTPMethodsAndContentTypes(t *testing.T) {
 	if resp := doRequest(h, "HEAD", "/api/v1/status", ""); resp.StatusCode != 200 {
 		t.Errorf("HEAD: %d", resp.StatusCode)
 	}
-	resp = doRequest(h, "POST", "/api/v1/jobs/backup_databases/runs", "note=x", "Content-Type: application/x-www-form-urlencoded")
+	resp = doRequest(h, "POST", "/api/v1/jobs/backup_databases/runs", "note=x",
+		"Content-Type: application/x-www-form-urlencoded")
 	if p := mustReadProblem(t, resp); resp.StatusCode != 415 || p.Code != saltpeter.CodeInvalid {
 		t.Errorf("form: %d %+v", resp.StatusCode, p)
 	}
@@ -375,13 +402,21 @@ func TestPaginationIsStable(t *testing.T) {
 			}
 		}
 		h := newServer(t, n).Handler(server.OriginSocket)
-		want := map[string]int{"runs": 5, "jobs": 3, "jobs/backup_databases/skips": 2, "runs/backup_databases_1795399500/machines": 3, "maintenance": 4, "tokens": 3}
+		want := map[string]int{
+			"runs":                        5,
+			"jobs":                        3,
+			"jobs/backup_databases/skips": 2,
+			"runs/backup_databases_1795399500/machines": 3,
+			"maintenance": 4,
+			"tokens":      3,
+		}
 		for path, total := range want {
 			seen := map[string]int{}
 			pages := 0
 			cursor := ""
 			for {
-				resp := doRequest(h, "GET", fmt.Sprintf("/api/v1/%s?limit=%d&cursor=%s", path, limit, url.QueryEscape(cursor)), "")
+				resp := doRequest(h, "GET",
+					fmt.Sprintf("/api/v1/%s?limit=%d&cursor=%s", path, limit, url.QueryEscape(cursor)), "")
 				var page api.Page[json.RawMessage]
 				if err := json.Unmarshal(mustReadBody(t, resp), &page); err != nil {
 					t.Fatal(err)

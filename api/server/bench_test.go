@@ -15,9 +15,20 @@ func BenchmarkJobPage(b *testing.B) {
 	for i := range jobs {
 		jobs[i].Job = &saltpeter.Job{
 			Name: fmt.Sprintf("job%02d", i), Group: "main", Command: "true", Targets: []string{"*"}, TargetType: "glob",
-			Schedule: saltpeter.Schedule{Sec: "0", Min: fmt.Sprint(i), Hour: "*/2", Dom: "*", Mon: "*", Dow: "mon-fri", Year: "*", Timezone: "Europe/Bucharest"},
+			Schedule: saltpeter.Schedule{
+				Sec:      "0",
+				Min:      fmt.Sprint(i),
+				Hour:     "*/2",
+				Dom:      "*",
+				Mon:      "*",
+				Dow:      "mon-fri",
+				Year:     "*",
+				Timezone: "Europe/Bucharest",
+			},
 		}
-		jobs[i].LastRun = &saltpeter.Run{ID: "job_1", Job: jobs[i].Job.Name, State: saltpeter.RunOK, Counts: saltpeter.Counts{saltpeter.OK: 3}}
+		jobs[i].LastRun = &saltpeter.Run{
+			ID: "job_1", Job: jobs[i].Job.Name, State: saltpeter.RunOK, Counts: saltpeter.Counts{saltpeter.OK: 3},
+		}
 	}
 	now := time.Date(2026, 11, 23, 7, 5, 0, 0, time.UTC)
 	var s Server

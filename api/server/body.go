@@ -55,8 +55,11 @@ func checkContentType(contentType string) error {
 	if err == nil && mediaType == "application/json" {
 		return nil
 	}
-	return &httpError{status: http.StatusUnsupportedMediaType, err: saltpeter.Errorf(saltpeter.CodeInvalid, "content type %q is not supported", contentType).
-		WithHint("send JSON with the header Content-Type: application/json")}
+	return &httpError{
+		status: http.StatusUnsupportedMediaType,
+		err: saltpeter.Errorf(saltpeter.CodeInvalid, "content type %q is not supported", contentType).
+			WithHint("send JSON with the header Content-Type: application/json"),
+	}
 }
 
 // fieldsByJSONKey returns pointers to the fields of the struct *dst, indexed by JSON key.
@@ -85,12 +88,16 @@ func decodeObject(raw []byte, dst any) error {
 		field, known := fields[key]
 		if !known {
 			bodyErr.Problems = append(bodyErr.Problems, saltpeter.Problem{
-				Path: "/" + escapeJSONPointer(key), Message: "unknown key", Hint: "allowed: " + strings.Join(slices.Sorted(maps.Keys(fields)), ", "),
+				Path:    "/" + escapeJSONPointer(key),
+				Message: "unknown key",
+				Hint:    "allowed: " + strings.Join(slices.Sorted(maps.Keys(fields)), ", "),
 			})
 			continue
 		}
 		if err := json.Unmarshal(object[key], field); err != nil {
-			bodyErr.Problems = append(bodyErr.Problems, saltpeter.Problem{Path: "/" + escapeJSONPointer(key), Message: describeTypeError(err)})
+			bodyErr.Problems = append(bodyErr.Problems, saltpeter.Problem{
+				Path: "/" + escapeJSONPointer(key), Message: describeTypeError(err),
+			})
 		}
 		// Treat null as an empty list, so that it differs from an omitted key.
 		if list, ok := field.(*[]string); ok && *list == nil {
@@ -123,7 +130,9 @@ func describeTypeError(err error) string {
 	if !ok {
 		return err.Error()
 	}
-	want := map[string]string{"string": "a text", "bool": "true or false", "slice": "a list of strings"}[typeErr.Type.Kind().String()]
+	want := map[string]string{
+		"string": "a text", "bool": "true or false", "slice": "a list of strings",
+	}[typeErr.Type.Kind().String()]
 	if want == "" {
 		want = "a number"
 	}
@@ -152,7 +161,8 @@ func checkText(key, text string, limit int) error {
 // checkMachines validates a list of machine names and returns it without duplicates.
 func checkMachines(names []string) ([]string, error) {
 	if len(names) > maxMachines {
-		return nil, fieldError("machines", fmt.Sprintf("has %d names", len(names)), fmt.Sprintf("at most %d", maxMachines))
+		return nil, fieldError("machines", fmt.Sprintf("has %d names", len(names)),
+			fmt.Sprintf("at most %d", maxMachines))
 	}
 	seen := map[string]bool{}
 	unique := names[:0:0]
@@ -182,7 +192,8 @@ func checkMachineSelection(names []string) ([]string, error) {
 }
 
 func fieldError(key, message, hint string) error {
-	e := saltpeter.Errorf(saltpeter.CodeInvalid, "%s %s", strings.ReplaceAll(key, "/", " "), message).WithHint("%s", hint)
+	e := saltpeter.Errorf(saltpeter.CodeInvalid, "%s %s", strings.ReplaceAll(key, "/", " "), message).
+		WithHint("%s", hint)
 	e.Problems = []saltpeter.Problem{{Path: "/" + key, Message: message, Hint: hint}}
 	return e
 }

@@ -45,7 +45,8 @@ func (c *call) readView() (summary.View, error) {
 	stale := consistency == "stale" && (minIndex == 0 || c.waitForIndex(minIndex))
 	view, err := c.readState(c.r.Context(), stale)
 	if err == nil && view.Index() < minIndex {
-		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "this cluster has not reached index %d: it is at %d", minIndex, view.Index()).
+		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "this cluster has not reached index %d: it is at %d",
+			minIndex, view.Index()).
 			WithHint("use an X-Saltpeter-Index that this cluster returned")
 	}
 	return view, err

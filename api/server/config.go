@@ -45,5 +45,10 @@ func (c *call) respondReloaded(result api.FilesRead, err error) error {
 		return err
 	}
 	result.Problems = append([]saltpeter.Problem{}, result.Problems...)
-	return c.respond(http.StatusOK, api.Reloaded{FilesRead: result, Revision: view.Revision().Number, Since: api.Time(view.Revision().Millis), Jobs: view.JobCount()})
+	return c.respond(http.StatusOK, api.Reloaded{
+		FilesRead: result,
+		Revision:  view.Revision().Number,
+		Since:     api.Time(view.Revision().Millis),
+		Jobs:      view.JobCount(),
+	})
 }

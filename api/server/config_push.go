@@ -16,7 +16,13 @@ func (c *call) getConfigSource() error {
 	return c.watch(func(view summary.View) (any, error) {
 		rev := view.Revision()
 		out := api.ConfigSource{
-			Source: cmp.Or(api.SourceOf(rev), api.SourceFiles), Revision: rev.Number, Since: api.Time(rev.Millis), Actor: rev.Actor, Digest: rev.FilesDigest, Jobs: view.JobCount(), Nodes: []api.NodeFiles{},
+			Source:   cmp.Or(api.SourceOf(rev), api.SourceFiles),
+			Revision: rev.Number,
+			Since:    api.Time(rev.Millis),
+			Actor:    rev.Actor,
+			Digest:   rev.FilesDigest,
+			Jobs:     view.JobCount(),
+			Nodes:    []api.NodeFiles{},
 		}
 		for _, member := range c.srv.cfg.Node.Status(c.r.Context()).Members {
 			node := api.NodeFiles{Node: member.Name, Leader: member.Leader}
@@ -41,7 +47,8 @@ func (c *call) pushConfig() error {
 	case body.From != nil:
 		push.From = *body.From
 	case !push.DryRun:
-		return fieldError("from", "is missing", "the revision that the files are based on; GET /api/v1/config shows the active one")
+		return fieldError("from", "is missing",
+			"the revision that the files are based on; GET /api/v1/config shows the active one")
 	}
 	result, err := c.srv.cfg.Node.PushConfig(c.r.Context(), c.actor, push)
 	result.Problems = append([]saltpeter.Problem{}, result.Problems...)

@@ -25,7 +25,8 @@ func connLimit() int {
 }
 
 // serverFullResponse is sent to a new connection when the limit is reached and all other connections are busy.
-const serverFullResponse = "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nRetry-After: 1\r\nContent-Type: text/plain\r\n\r\n" +
+const serverFullResponse = "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nRetry-After: 1\r\n" +
+	"Content-Type: text/plain\r\n\r\n" +
 	"this node has too many connections: try another node, or try again later\n"
 
 // connLimiter is a connTracker that also limits the number of connections.

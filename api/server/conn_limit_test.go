@@ -47,7 +47,8 @@ func mustDial(t *testing.T, addr string) net.Conn {
 
 // Connections that never send a request are closed in favor of those that do.
 func TestConnLimiterEvictsSilentConnections(t *testing.T) {
-	addr := startLimitedServer(t, 4, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }))
+	addr := startLimitedServer(t, 4,
+		http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }))
 	var silent []net.Conn
 	for range 12 {
 		silent = append(silent, mustDial(t, addr))
@@ -72,7 +73,8 @@ func TestConnLimiterEvictsSilentConnections(t *testing.T) {
 
 // Idle keep-alive connections must not lock out new clients.
 func TestConnLimiterEvictsIdleConnections(t *testing.T) {
-	addr := startLimitedServer(t, 4, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }))
+	addr := startLimitedServer(t, 4,
+		http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }))
 	for i := range 40 {
 		conn := mustDial(t, addr)
 		if _, err := conn.Write([]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n")); err != nil {

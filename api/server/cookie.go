@@ -92,7 +92,9 @@ func crossOriginError(r *http.Request) error {
 	if r.Header.Get("Sec-Fetch-Site") != "" || err != nil || origin.Host == "" {
 		return saltpeter.Errorf(saltpeter.CodeForbidden, "a page of another origin may not change anything here")
 	}
-	return saltpeter.Errorf(saltpeter.CodeForbidden, "the page is at %s, but the request that arrived is for %s: either the proxy changed the Host header, or this is a page of another site", origin.Host, r.Host).
+	return saltpeter.Errorf(saltpeter.CodeForbidden,
+		"the page is at %s, but the request that arrived is for %s: either the proxy changed the Host header, "+
+			"or this is a page of another site", origin.Host, r.Host).
 		WithHint("in nginx, use:\nproxy_set_header Host $http_host;")
 }
 
@@ -111,7 +113,8 @@ func (s *Server) SignIn(w http.ResponseWriter, r *http.Request, token string) er
 	stored, ok := findToken(view, saltpeter.DigestOf([]byte(token)))
 	// With auth: none, authorize did not validate the token.
 	if !ok {
-		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token does not belong to this cluster").WithHint("%s", c.tokenHint())
+		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "the token does not belong to this cluster").
+			WithHint("%s", c.tokenHint())
 	}
 	if err := c.checkTokenValid(&stored); err != nil {
 		return err
@@ -126,7 +129,14 @@ func (s *Server) SignIn(w http.ResponseWriter, r *http.Request, token string) er
 }
 
 func setCookie(w http.ResponseWriter, r *http.Request, value string, lifetime time.Duration) {
-	cookie := &http.Cookie{Name: cookieName, Value: value, Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode, MaxAge: int(lifetime / time.Second)}
+	cookie := &http.Cookie{
+		Name:     cookieName,
+		Value:    value,
+		Path:     "/",
+		HttpOnly: true,
+		SameSite: http.SameSiteLaxMode,
+		MaxAge:   int(lifetime / time.Second),
+	}
 	if lifetime < 0 {
 		cookie.MaxAge = -1
 	}

@@ -32,7 +32,8 @@ func parseBearer(h http.Header) (hash saltpeter.Digest, present bool, err error)
 	case !strings.EqualFold(scheme, "Bearer"):
 		return hash, true, credentialsError("the Authorization header does not use the Bearer scheme")
 	case !api.IsSecret(secret):
-		return hash, true, credentialsError("the Authorization header does not contain a token: tokens begin with sp_ and have 51 characters")
+		return hash, true, credentialsError(
+			"the Authorization header does not contain a token: tokens begin with sp_ and have 51 characters")
 	}
 	return saltpeter.DigestOf([]byte(secret)), true, nil
 }
@@ -87,7 +88,9 @@ func (s *Server) withSocketCaller(ctx context.Context, conn net.Conn) context.Co
 	}
 	caller := socketCaller{name: "unknown user", limitKey: "socket"}
 	if p, ok := peerOf(rawConn); ok {
-		caller = socketCaller{name: p.name(), limitKey: "uid " + strconv.FormatUint(uint64(p.uid), 10), isAdmin: p.isAdmin(s.cfg.Group)}
+		caller = socketCaller{
+			name: p.name(), limitKey: "uid " + strconv.FormatUint(uint64(p.uid), 10), isAdmin: p.isAdmin(s.cfg.Group),
+		}
 	}
 	return context.WithValue(ctx, socketCallerKey{}, caller)
 }

@@ -17,8 +17,18 @@ const eventBatchSize = 256
 
 func toAPIEvent(epoch uint64, e *saltpeter.Event) api.Event {
 	out := api.Event{
-		ID: eventID(epoch, e.Seq), Type: e.Type.String(), Time: api.Time(e.Millis), Job: e.Job, Group: e.Group, Run: e.Run, Machine: e.Machine,
-		State: e.State, Actor: e.Actor, Again: e.Again, Text: e.Text, Request: e.Request,
+		ID:      eventID(epoch, e.Seq),
+		Type:    e.Type.String(),
+		Time:    api.Time(e.Millis),
+		Job:     e.Job,
+		Group:   e.Group,
+		Run:     e.Run,
+		Machine: e.Machine,
+		State:   e.State,
+		Actor:   e.Actor,
+		Again:   e.Again,
+		Text:    e.Text,
+		Request: e.Request,
 	}
 	if e.Type == saltpeter.EventMachineResult {
 		out.Code = &e.Code
@@ -45,7 +55,8 @@ func parseEventID(id string) (epoch, seq uint64, ok bool) {
 // topicFilter selects the events of a stream by topic. An empty filter matches all events.
 type topicFilter []string
 
-const topicHint = "a list of runs, machines, skips, maintenance, alerts, cluster, job:NAME, run:ID (a comma in a name is written %2C)"
+const topicHint = "a list of runs, machines, skips, maintenance, alerts, cluster, job:NAME, run:ID (a comma in a " +
+	"name is written %2C)"
 
 // topicUnescaper decodes the commas and percent signs in a topic of a comma-separated list.
 var topicUnescaper = strings.NewReplacer("%2C", ",", "%2c", ",", "%25", "%")
@@ -59,7 +70,9 @@ func (c *call) parseTopics() topicFilter {
 	for topic := range strings.SplitSeq(text, ",") {
 		kind, name, hasName := strings.Cut(topic, ":")
 		isNamedTopic := hasName && name != "" && (kind == "job" || kind == "run")
-		isPlainTopic := slices.Contains([]string{"runs", "machines", "skips", "maintenance", "alerts", "cluster"}, topic)
+		isPlainTopic := slices.Contains([]string{
+			"runs", "machines", "skips", "maintenance", "alerts", "cluster",
+		}, topic)
 		if !isNamedTopic && !isPlainTopic {
 			c.rejectParam(invalidParamError("topics", topic, topicHint))
 		}
@@ -83,10 +96,12 @@ func (f topicFilter) matches(e *saltpeter.Event) bool {
 
 func topicOf(t saltpeter.EventType) string {
 	switch t {
-	case saltpeter.EventRunClaimed, saltpeter.EventRunFinished, saltpeter.EventRunKilled, saltpeter.EventNoTargets, saltpeter.EventLauncherError, saltpeter.EventKnownSet, saltpeter.EventKnownLifted,
+	case saltpeter.EventRunClaimed, saltpeter.EventRunFinished, saltpeter.EventRunKilled, saltpeter.EventNoTargets,
+		saltpeter.EventLauncherError, saltpeter.EventKnownSet, saltpeter.EventKnownLifted,
 		saltpeter.EventRetryDropped:
 		return "runs"
-	case saltpeter.EventMachineStarted, saltpeter.EventMachineResult, saltpeter.EventMachineMaintenance, saltpeter.EventSoftTimeout:
+	case saltpeter.EventMachineStarted, saltpeter.EventMachineResult, saltpeter.EventMachineMaintenance,
+		saltpeter.EventSoftTimeout:
 		return "machines"
 	case saltpeter.EventOverlap, saltpeter.EventSkipped:
 		return "skips"
@@ -116,7 +131,9 @@ type feedStream struct {
 func (c *call) getEvents() error {
 	_, hasFollow := c.params["follow"]
 	follow := !hasFollow || c.boolParam("follow")
-	s := &feedStream{eventStream: &eventStream{c: c}, feed: c.srv.cfg.Node.Events(), since: c.r.Header.Get("Last-Event-ID")}
+	s := &feedStream{
+		eventStream: &eventStream{c: c}, feed: c.srv.cfg.Node.Events(), since: c.r.Header.Get("Last-Event-ID"),
+	}
 	if since, present := c.params["since"]; present && s.since == "" {
 		s.since = since
 	}
@@ -236,7 +253,9 @@ func (s *feedStream) queueLeaderChange() {
 	if s.pollInterval == 0 || current == s.leader {
 		return
 	}
-	e := api.Event{ID: eventID(s.epoch, s.next-1), Type: eventLeaderWon, Time: api.TimeOf(s.c.srv.cfg.Now()), Text: current}
+	e := api.Event{
+		ID: eventID(s.epoch, s.next-1), Type: eventLeaderWon, Time: api.TimeOf(s.c.srv.cfg.Now()), Text: current,
+	}
 	if current == "" {
 		e.Type, e.Text = eventLeaderLost, s.leader
 	}

@@ -51,7 +51,8 @@ func readEventIDs(t *testing.T, body io.Reader) string {
 func TestEventsFilterByTopic(t *testing.T) {
 	n := apitest.New()
 	n.Emit(sampleEvents()...)
-	n.Emit(saltpeter.Event{Type: saltpeter.EventNodeChanged, Job: `c, "d"`}, saltpeter.Event{Type: saltpeter.EventNodeChanged, Job: "10%"})
+	n.Emit(saltpeter.Event{Type: saltpeter.EventNodeChanged, Job: `c, "d"`},
+		saltpeter.Event{Type: saltpeter.EventNodeChanged, Job: "10%"})
 	h := newServer(t, n).Handler(server.OriginNetwork)
 	for query, want := range map[string]string{
 		"":                                   "1-1 1-2 1-3 1-4 1-5 1-6 1-7 1-8 1-9",
@@ -76,9 +77,12 @@ func TestEventsFilterByTopic(t *testing.T) {
 
 func TestEventsIncludeRequestID(t *testing.T) {
 	n := apitest.New()
-	n.Emit(saltpeter.Event{Type: saltpeter.EventWindowSet, Actor: "mira", Request: "r-1"}, saltpeter.Event{Type: saltpeter.EventSkipped})
-	body, err := io.ReadAll(doRequest(newServer(t, n).Handler(server.OriginNetwork), "GET", "/api/v1/events?follow=false&since=0", "").Body)
-	if got := string(body); err != nil || !strings.Contains(got, `"request_id":"r-1"`) || strings.Count(got, "request_id") != 1 {
+	n.Emit(saltpeter.Event{Type: saltpeter.EventWindowSet, Actor: "mira", Request: "r-1"},
+		saltpeter.Event{Type: saltpeter.EventSkipped})
+	body, err := io.ReadAll(doRequest(newServer(t, n).Handler(server.OriginNetwork), "GET",
+		"/api/v1/events?follow=false&since=0", "").Body)
+	if got := string(body); err != nil || !strings.Contains(got, `"request_id":"r-1"`) ||
+		strings.Count(got, "request_id") != 1 {
 		t.Errorf("got %s, %v", got, err)
 	}
 }
@@ -108,8 +112,11 @@ func TestEventsResumeAfterID(t *testing.T) {
 
 func TestEventsRejectInvalidParameters(t *testing.T) {
 	h := newServer(t, apitest.New()).Handler(server.OriginNetwork)
-	for _, query := range []string{"since=x", "since=1-", "topics=", "topics=run", "topics=job:", "topics=x:y", "follow=perhaps", "topic=runs"} {
-		if resp := doRequest(h, "GET", "/api/v1/events?"+query, ""); resp.StatusCode != http.StatusUnprocessableEntity && resp.StatusCode != http.StatusBadRequest {
+	for _, query := range []string{
+		"since=x", "since=1-", "topics=", "topics=run", "topics=job:", "topics=x:y", "follow=perhaps", "topic=runs",
+	} {
+		if resp := doRequest(h, "GET", "/api/v1/events?"+query,
+			""); resp.StatusCode != http.StatusUnprocessableEntity && resp.StatusCode != http.StatusBadRequest {
 			t.Errorf("%s: status %d", query, resp.StatusCode)
 		}
 	}

@@ -20,10 +20,12 @@ const (
 // exec starts a run of an ad hoc command.
 func (c *call) exec(body api.ExecBody) error {
 	if strings.TrimSpace(body.Command) == "" || len(body.Targets) == 0 {
-		return saltpeter.Errorf(saltpeter.CodeInvalid, "command or targets is missing").WithHint("say what to run, and where")
+		return saltpeter.Errorf(saltpeter.CodeInvalid, "command or targets is missing").
+			WithHint("say what to run, and where")
 	}
 	for _, err := range []error{
-		checkText("command", body.Command, maxCommandLen), checkText("user", body.User, maxNameLen), checkText("cwd", body.Cwd, maxNoteLen), checkText("note", body.Note, maxNoteLen),
+		checkText("command", body.Command, maxCommandLen), checkText("user", body.User, maxNameLen),
+		checkText("cwd", body.Cwd, maxNoteLen), checkText("note", body.Note, maxNoteLen),
 		checkVariableSizes("env", body.Env),
 	} {
 		if err != nil {
@@ -48,12 +50,27 @@ func (c *call) exec(body api.ExecBody) error {
 	}
 	settings := view.Settings()
 	job := saltpeter.Job{
-		Name: saltpeter.ExecJob, Group: saltpeter.ExecJob, OneOff: true, Command: body.Command, User: body.User, Cwd: body.Cwd, Env: body.Env,
-		Targets: body.Targets, TargetType: cmp.Or(body.TargetType, "glob"), Batch: saltpeter.Batch{Size: body.AtOnce},
-		Timeout: cmp.Or(time.Duration(body.Timeout), defaultExecTimeout), KillGrace: settings.KillGrace, OutputLimit: settings.OutputLimit, WaitForChildren: true,
-		AllowOverlap: true, UseWrapper: true, Start: saltpeter.StartClaim,
+		Name:       saltpeter.ExecJob,
+		Group:      saltpeter.ExecJob,
+		OneOff:     true,
+		Command:    body.Command,
+		User:       body.User,
+		Cwd:        body.Cwd,
+		Env:        body.Env,
+		Targets:    body.Targets,
+		TargetType: cmp.Or(body.TargetType, "glob"),
+		Batch:      saltpeter.Batch{Size: body.AtOnce},
+		Timeout: cmp.Or(time.Duration(body.Timeout),
+			defaultExecTimeout),
+		KillGrace:       settings.KillGrace,
+		OutputLimit:     settings.OutputLimit,
+		WaitForChildren: true,
+		AllowOverlap:    true,
+		UseWrapper:      true,
+		Start:           saltpeter.StartClaim,
 	}
-	run, err := c.srv.cfg.Node.Exec(c.r.Context(), c.actor, job, saltpeter.StartRequest{Job: job.Name, Key: key, Note: body.Note})
+	run, err := c.srv.cfg.Node.Exec(c.r.Context(), c.actor, job,
+		saltpeter.StartRequest{Job: job.Name, Key: key, Note: body.Note})
 	if err != nil {
 		return err
 	}
@@ -105,7 +122,14 @@ func (c *call) listResources() error {
 	return c.watch(func(view summary.View) (any, error) {
 		found := map[string]api.ResourceUse{}
 		for _, r := range view.Resources() {
-			found[r.Name] = api.ResourceUse{Name: r.Name, Most: r.Most, PerMachine: r.Each, Used: r.Used, Holders: toAPISlots(r.Holders), Waiting: toAPISlots(r.Waiting)}
+			found[r.Name] = api.ResourceUse{
+				Name:       r.Name,
+				Most:       r.Most,
+				PerMachine: r.Each,
+				Used:       r.Used,
+				Holders:    toAPISlots(r.Holders),
+				Waiting:    toAPISlots(r.Waiting),
+			}
 		}
 		return paginate(c, view, cursorResources, found)
 	})

@@ -20,18 +20,23 @@ const maxFilterNames = 1000
 // parseRunQuery parses the query parameters that filter runs.
 func (c *call) parseRunQuery() summary.RunQuery {
 	query := summary.RunQuery{
-		SinceMillis: c.timeParam("since", time.UnixMilli(0)).UnixMilli(), UntilMillis: c.timeParam("until", time.UnixMilli(0)).UnixMilli(),
-		Job: c.params["job"], Group: c.params["group"], Person: c.params["person"],
-		Machines: summary.SplitNames(c.params["machine"]), Causes: summary.SplitNames(c.params["cause"]),
-		State:   stateFilterParam(c, "state", saltpeter.ParseRunState, api.RunWords()),
-		Outcome: stateFilterParam(c, "outcome", saltpeter.ParseTargetState, api.MachineWords()),
+		SinceMillis: c.timeParam("since", time.UnixMilli(0)).UnixMilli(),
+		UntilMillis: c.timeParam("until", time.UnixMilli(0)).UnixMilli(),
+		Job:         c.params["job"],
+		Group:       c.params["group"],
+		Person:      c.params["person"],
+		Machines:    summary.SplitNames(c.params["machine"]),
+		Causes:      summary.SplitNames(c.params["cause"]),
+		State:       stateFilterParam(c, "state", saltpeter.ParseRunState, api.RunWords()),
+		Outcome:     stateFilterParam(c, "outcome", saltpeter.ParseTargetState, api.MachineWords()),
 	}
 	// An empty job name matches nothing, so that an unset variable in a script does not select all jobs.
 	if job, present := c.params["job"]; present && job == "" {
 		query.State = func(saltpeter.RunState) bool { return false }
 	}
 	if len(query.Machines) > maxFilterNames || strings.Count(query.Job, ",") >= maxFilterNames {
-		c.rejectParam(saltpeter.Errorf(saltpeter.CodeInvalid, "a filter takes at most %d names", maxFilterNames).WithHint("a pattern like web-* covers many"))
+		c.rejectParam(saltpeter.Errorf(saltpeter.CodeInvalid, "a filter takes at most %d names", maxFilterNames).
+			WithHint("a pattern like web-* covers many"))
 	}
 	for _, cause := range query.Causes {
 		if !slices.Contains(api.CauseWords(), cause) {

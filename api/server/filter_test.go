@@ -66,14 +66,21 @@ func TestListAllSkips(t *testing.T) {
 func TestOutputTail(t *testing.T) {
 	long := strings.Repeat("x", 100_000)
 	for _, test := range []struct{ out, lines, want string }{
-		{"a\nb\nc\n", "2", "b\nc\n"}, {"a\nb\nc", "2", "b\nc"}, {"a\nb\n", "5", "a\nb\n"}, {"", "5", ""}, {"a\n", "0", ""}, {"a\n\n\n", "2", "\n\n"},
-		{"a\n" + long + "\nb\n", "2", long + "\nb\n"}, {long + "\n" + long, "1", long},
+		{"a\nb\nc\n", "2", "b\nc\n"},
+		{"a\nb\nc", "2", "b\nc"},
+		{"a\nb\n", "5", "a\nb\n"},
+		{"", "5", ""},
+		{"a\n", "0", ""},
+		{"a\n\n\n", "2", "\n\n"},
+		{"a\n" + long + "\nb\n", "2", long + "\nb\n"},
+		{long + "\n" + long, "1", long},
 	} {
 		n := apitest.New()
 		n.AddJob("j", nil)
 		r := n.AddRun("j", n.Now(), "m")
 		n.Print(r.Num, 0, []byte(test.out))
-		resp := doRequest(newServer(t, n).Handler(server.OriginNetwork), "GET", "/api/v1/runs/"+r.ID+"/machines/m/output?format=raw&tail="+test.lines, "")
+		resp := doRequest(newServer(t, n).Handler(server.OriginNetwork), "GET",
+			"/api/v1/runs/"+r.ID+"/machines/m/output?format=raw&tail="+test.lines, "")
 		if got := string(mustReadBody(t, resp)); got != test.want {
 			t.Errorf("%d bytes, %s lines: %d bytes", len(test.out), test.lines, len(got))
 		}

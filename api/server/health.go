@@ -29,7 +29,8 @@ func (c *call) readyz() error {
 		problems = append(problems, "no leader is known")
 	}
 	if node.Commit > node.Applied && node.Commit-node.Applied > uint64(maxLag) {
-		problems = append(problems, fmt.Sprintf("%d entries are not applied yet (max_lag %d)", node.Commit-node.Applied, maxLag))
+		problems = append(problems,
+			fmt.Sprintf("%d entries are not applied yet (max_lag %d)", node.Commit-node.Applied, maxLag))
 	}
 	if cert := c.srv.Certificate(); cert != nil && cert.Until == 0 {
 		problems = append(problems, cert.Problem)

@@ -31,7 +31,9 @@ type cacheEntry[Key comparable] struct {
 
 // get returns the encoded item for name. It uses the cached entry if its key is equal and it is valid at now. Otherwise
 // it calls build, which returns the item and the time at which it expires.
-func (c *jsonCache[Name, Key]) get(name Name, key Key, now int64, build func() (item any, until int64)) (*encodedItem, error) {
+func (c *jsonCache[Name, Key]) get(
+	name Name, key Key, now int64, build func() (item any, until int64),
+) (*encodedItem, error) {
 	c.mu.Lock()
 	entry, found := c.entries[name]
 	c.mu.Unlock()

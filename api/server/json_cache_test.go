@@ -73,7 +73,8 @@ func TestJSONCacheSizeIsBounded(t *testing.T) {
 			sum += len(entry.item.json)
 		}
 		if sum != cache.bytes || sum > maxJSONCacheBytes || sum == 0 {
-			t.Fatalf("after %d items %d bytes are kept, %d are counted (allowed: %d)", i+1, sum, cache.bytes, maxJSONCacheBytes)
+			t.Fatalf("after %d items %d bytes are kept, %d are counted (allowed: %d)",
+				i+1, sum, cache.bytes, maxJSONCacheBytes)
 		}
 	}
 	if _, err := cache.get(99, 1, 0, func() (any, int64) { return "y", 1 }); err != nil {
@@ -87,7 +88,9 @@ func TestJSONCacheSizeIsBounded(t *testing.T) {
 // An encodedPage must encode to the same bytes as a listPage with the same items.
 func TestEncodedPageMatchesListPage(t *testing.T) {
 	var cache jsonCache[uint64, int]
-	page, want := encodedPage{nextCursor: encodeNumericCursor(cursorRuns, 7), index: 12}, listPage[api.Run]{NextCursor: encodeNumericCursor(cursorRuns, 7), Index: 12}
+	page, want := encodedPage{nextCursor: encodeNumericCursor(cursorRuns, 7), index: 12}, listPage[api.Run]{
+		NextCursor: encodeNumericCursor(cursorRuns, 7), Index: 12,
+	}
 	for i := range 3 {
 		r := &saltpeter.Run{Num: uint64(i), ID: "<j>_1", Job: "<j>", Note: "a&b"}
 		item, err := cache.get(r.Num, 0, 0, func() (any, int64) { return summary.RunOf(r), 1 })

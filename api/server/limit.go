@@ -92,6 +92,7 @@ func (r *rejectionLog) record(ctx context.Context, c *call, err error) {
 	if !ok {
 		return
 	}
-	r.log.WarnContext(ctx, "request refused", "request", c.actor.Request, "method", c.r.Method, "path", c.r.URL.EscapedPath(),
+	r.log.WarnContext(ctx, "request refused",
+		"request", c.actor.Request, "method", c.r.Method, "path", c.r.URL.EscapedPath(),
 		"actor", c.actor.Name, "from", c.actor.Origin, "err", err, "not_logged", dropped)
 }

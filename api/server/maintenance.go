@@ -37,7 +37,8 @@ func (c *call) scopeFromPath() (saltpeter.Scope, string, error) {
 func (c *call) namedScopeFromPath() (saltpeter.Scope, string, error) {
 	scope, name, err := c.scopeFromPath()
 	if err == nil && scope != saltpeter.ScopeAll && name == "" {
-		err = saltpeter.Errorf(saltpeter.CodeInvalid, "scope %s needs a name", scope).WithHint("use maintenance/%s/NAME", scope)
+		err = saltpeter.Errorf(saltpeter.CodeInvalid, "scope %s needs a name", scope).
+			WithHint("use maintenance/%s/NAME", scope)
 	}
 	return scope, name, err
 }
@@ -143,7 +144,8 @@ func expandWindows(view summary.View, template saltpeter.Window, nameList string
 	for i, name := range names {
 		w := template
 		w.Name = name
-		w.Pattern = saltpeter.IsPattern(name) && (w.Scope == saltpeter.ScopeMachine || !jobOrGroupExists(view, w.Scope, name))
+		w.Pattern = saltpeter.IsPattern(name) &&
+			(w.Scope == saltpeter.ScopeMachine || !jobOrGroupExists(view, w.Scope, name))
 		windows[i] = w
 	}
 	return windows, nil
@@ -164,7 +166,8 @@ func checkWindowNames(view summary.View, windows []saltpeter.Window) error {
 			}
 		case w.Scope == saltpeter.ScopeGroup && !jobOrGroupExists(view, w.Scope, w.Name):
 			groups := jobGroups(view)
-			return saltpeter.Errorf(saltpeter.CodeNotFound, "no job is in group %q", w.Name).WithHint("groups: %s", strings.Join(groups[:min(len(groups), 20)], ", "))
+			return saltpeter.Errorf(saltpeter.CodeNotFound, "no job is in group %q", w.Name).
+				WithHint("groups: %s", strings.Join(groups[:min(len(groups), 20)], ", "))
 		}
 	}
 	return nil
@@ -257,7 +260,8 @@ func (c *call) endWindows(scope saltpeter.Scope, nameList string, pause bool) (a
 	}
 	for _, w := range view.Windows() {
 		apiWindow := summary.WindowOf(&w, c.srv.cfg.Now())
-		if w.Scope == scope && w.Pause == pause && apiWindow.Active && slices.ContainsFunc(names, func(name string) bool { return windowMatches(&w, name) }) {
+		if w.Scope == scope && w.Pause == pause && apiWindow.Active &&
+			slices.ContainsFunc(names, func(name string) bool { return windowMatches(&w, name) }) {
 			result.Active = append(result.Active, apiWindow)
 		}
 	}
@@ -271,7 +275,9 @@ func expandWindowNames(view summary.View, scope saltpeter.Scope, names []string,
 		if w.Scope != scope || w.Pause != pause || w.File || w.OffMillis != 0 || slices.Contains(all, w.Name) {
 			continue
 		}
-		if slices.ContainsFunc(names, func(name string) bool { return saltpeter.IsPattern(name) && saltpeter.MatchPattern(name, w.Name) }) {
+		if slices.ContainsFunc(names, func(name string) bool {
+			return saltpeter.IsPattern(name) && saltpeter.MatchPattern(name, w.Name)
+		}) {
 			all = append(all, w.Name)
 		}
 	}

@@ -35,7 +35,8 @@ func parseWindowNames(view summary.View, scope saltpeter.Scope, text string) ([]
 		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%q contains no names", text)
 	}
 	if len(names) > maxMachines {
-		return nil, fieldError("name", "has too many names", "at most 10000 at a time; a pattern like web-* covers many")
+		return nil, fieldError("name", "has too many names",
+			"at most 10000 at a time; a pattern like web-* covers many")
 	}
 	for _, name := range names {
 		if err := checkText("name", name, maxNameLen); err != nil {

@@ -26,7 +26,9 @@ type Node interface {
 	SetWindows(ctx context.Context, by saltpeter.Actor, windows []saltpeter.Window) ([]saltpeter.Window, error)
 	// LiftWindow ends the windows with the given scope and name that were set through the API, and returns their
 	// number.
-	LiftWindow(ctx context.Context, by saltpeter.Actor, scope saltpeter.Scope, name string, pause bool) (lifted int, err error)
+	LiftWindow(
+		ctx context.Context, by saltpeter.Actor, scope saltpeter.Scope, name string, pause bool,
+	) (lifted int, err error)
 	// MarkKnown marks a job's failure as known until the job's next success. If off is set, it removes the mark.
 	MarkKnown(ctx context.Context, by saltpeter.Actor, job, remark string, off bool) error
 	// TestChannel makes every node send a test message to a notification channel.

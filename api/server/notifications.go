@@ -15,7 +15,8 @@ func (c *call) testChannel(name string) (api.ChannelTested, error) {
 		return api.ChannelTested{}, err
 	}
 	if !slices.ContainsFunc(view.Settings().Channels, func(c saltpeter.Channel) bool { return c.Name == name }) {
-		return api.ChannelTested{}, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no channel %q", name).WithHint("channels are named in saltpeter_notify; see: spctl notify")
+		return api.ChannelTested{}, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no channel %q", name).
+			WithHint("channels are named in saltpeter_notify; see: spctl notify")
 	}
 	nodes, err := c.srv.cfg.Node.TestChannel(c.r.Context(), c.actor, name)
 	return api.ChannelTested{Channel: name, Nodes: nodes}, err

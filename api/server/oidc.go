@@ -101,7 +101,8 @@ func (p *providerCache) get(ctx context.Context, settings *saltpeter.OIDC) (*oid
 	provider, err := oidc.NewProvider(oidc.ClientContext(context.WithoutCancel(ctx), client), settings.Issuer)
 	if err != nil {
 		err = bounded.Error(err)
-		return nil, nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "single sign-on at %s failed: %w", settings.Issuer, err).
+		return nil, nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "single sign-on at %s failed: %w",
+			settings.Issuer, err).
 			WithHint("sign in with a token, and see oidc in saltpeter_config")
 	}
 	if size := len(provider.Endpoint().AuthURL); size > maxProviderURL { // the URL is copied into every redirect
@@ -136,7 +137,9 @@ func newProviderClient(settings *saltpeter.OIDC) (*http.Client, error) {
 
 // oauthConfig returns the OAuth 2.0 configuration of this client. redirectURL is the callback URL under the address
 // that the browser used to reach the cluster.
-func (p *providerCache) oauthConfig(settings *saltpeter.OIDC, provider *oidc.Provider, redirectURL string) (*oauth2.Config, error) {
+func (p *providerCache) oauthConfig(
+	settings *saltpeter.OIDC, provider *oidc.Provider, redirectURL string,
+) (*oauth2.Config, error) {
 	secret := os.Getenv(settings.SecretEnv)
 	if settings.SecretFile != "" {
 		text, err := os.ReadFile(settings.SecretFile)
@@ -146,7 +149,13 @@ func (p *providerCache) oauthConfig(settings *saltpeter.OIDC, provider *oidc.Pro
 		secret = strings.TrimSpace(string(text))
 	}
 	scopes := append([]string{oidc.ScopeOpenID, "profile", "email"}, settings.Scopes...)
-	return &oauth2.Config{ClientID: settings.ClientID, ClientSecret: secret, Endpoint: provider.Endpoint(), RedirectURL: redirectURL, Scopes: scopes}, nil
+	return &oauth2.Config{
+		ClientID:     settings.ClientID,
+		ClientSecret: secret,
+		Endpoint:     provider.Endpoint(),
+		RedirectURL:  redirectURL,
+		Scopes:       scopes,
+	}, nil
 }
 
 // signOnHandler serves both steps of single sign-on: the redirect to the provider, and the callback.
@@ -160,7 +169,8 @@ func (s *Server) signOnHandler(origin Origin) http.Handler {
 		settings := s.oidcSettings(r.Context())
 		knownPath := r.URL.Path == signOnPath || r.URL.Path == callbackPath
 		if settings == nil || r.Method != http.MethodGet || !knownPath {
-			c.respondError(saltpeter.Errorf(saltpeter.CodeNotFound, "single sign-on is not configured").WithHint("see oidc in saltpeter_config"))
+			c.respondError(saltpeter.Errorf(saltpeter.CodeNotFound, "single sign-on is not configured").
+				WithHint("see oidc in saltpeter_config"))
 			return
 		}
 		if err := step(settings); err != nil {
@@ -180,14 +190,21 @@ func (c *call) beginSignOn(settings *saltpeter.OIDC) error {
 	// requests on the unix socket, where a proxy always hides it.
 	base := c.baseURL(settings)
 	if c.origin == OriginNetwork && !c.sharesCookiesWith(base) && !c.r.URL.Query().Has("moved") {
-		http.Redirect(c.w, c.r, base+signOnPath+"?"+url.Values{"moved": {"1"}, "next": {next}}.Encode(), http.StatusSeeOther)
+		http.Redirect(c.w, c.r, base+signOnPath+"?"+url.Values{"moved": {"1"}, "next": {next}}.Encode(),
+			http.StatusSeeOther)
 		return nil
 	}
 	provider, _, err := c.srv.oidcProvider.get(c.r.Context(), settings)
 	if err != nil {
 		return err
 	}
-	state := signInState{State: rand.Text(), Nonce: rand.Text(), Verifier: oauth2.GenerateVerifier(), Next: next, Back: c.baseURL(settings) + callbackPath}
+	state := signInState{
+		State:    rand.Text(),
+		Nonce:    rand.Text(),
+		Verifier: oauth2.GenerateVerifier(),
+		Next:     next,
+		Back:     c.baseURL(settings) + callbackPath,
+	}
 	cfg, err := c.srv.oidcProvider.oauthConfig(settings, provider, state.Back)
 	if err != nil {
 		return err
@@ -197,7 +214,8 @@ func (c *call) beginSignOn(settings *saltpeter.OIDC) error {
 		return fmt.Errorf("encode attempt: %w", err)
 	}
 	c.setSignInCookie(base64.RawURLEncoding.EncodeToString(encoded), int(signOnTimeout/time.Second))
-	http.Redirect(c.w, c.r, cfg.AuthCodeURL(state.State, oidc.Nonce(state.Nonce), oauth2.S256ChallengeOption(state.Verifier)), http.StatusSeeOther)
+	http.Redirect(c.w, c.r, cfg.AuthCodeURL(state.State, oidc.Nonce(state.Nonce),
+		oauth2.S256ChallengeOption(state.Verifier)), http.StatusSeeOther)
 	return nil
 }
 
@@ -226,14 +244,23 @@ func (c *call) sharesCookiesWith(otherURL string) bool {
 }
 
 func (c *call) setSignInCookie(value string, maxAge int) {
-	http.SetCookie(c.w, &http.Cookie{Name: signOnCookie, Value: value, Path: signOnPath, MaxAge: maxAge, HttpOnly: true, SameSite: http.SameSiteLaxMode, Secure: overTLS(c.r)})
+	http.SetCookie(c.w, &http.Cookie{
+		Name:     signOnCookie,
+		Value:    value,
+		Path:     signOnPath,
+		MaxAge:   maxAge,
+		HttpOnly: true,
+		SameSite: http.SameSiteLaxMode,
+		Secure:   overTLS(c.r),
+	})
 }
 
 // safeRedirectPath returns text if it is a path under /ui/ on this server, and "/ui/" otherwise. This prevents open
 // redirects after sign-in.
 func safeRedirectPath(text string) string {
 	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "" || u.Host != "" || !strings.HasPrefix(u.Path, "/ui/") || strings.Contains(text, `\`) {
+	if err != nil || u.Scheme != "" || u.Host != "" || !strings.HasPrefix(u.Path, "/ui/") ||
+		strings.Contains(text, `\`) {
 		return "/ui/"
 	}
 	return u.String()
@@ -247,10 +274,12 @@ func (c *call) finishSignOn(settings *saltpeter.OIDC) error {
 	c.setSignInCookie("", -1)
 	query := c.r.URL.Query()
 	if query.Get("state") != state.State || state.State == "" {
-		return saltpeter.Errorf(saltpeter.CodeForbidden, "the provider's answer belongs to another sign-in attempt").WithHint("sign in again: %s", signOnPath)
+		return saltpeter.Errorf(saltpeter.CodeForbidden, "the provider's answer belongs to another sign-in attempt").
+			WithHint("sign in again: %s", signOnPath)
 	}
 	if errorCode := query.Get("error"); errorCode != "" {
-		return saltpeter.Errorf(saltpeter.CodeForbidden, "the provider refused the sign-in: %s", plain.Line(cmp.Or(query.Get("error_description"), errorCode), maxShownText))
+		return saltpeter.Errorf(saltpeter.CodeForbidden, "the provider refused the sign-in: %s",
+			plain.Line(cmp.Or(query.Get("error_description"), errorCode), maxShownText))
 	}
 	claims, err := c.exchangeCode(settings, &state, query.Get("code"))
 	if err != nil {
@@ -269,7 +298,9 @@ func (c *call) readSignInState() (state signInState, err error) {
 		}
 	}
 	if err != nil {
-		return state, saltpeter.Errorf(saltpeter.CodeForbidden, "no sign-in was started in this browser, or it took longer than %s", signOnTimeout).WithHint("sign in again: %s", signOnPath)
+		return state, saltpeter.Errorf(saltpeter.CodeForbidden,
+			"no sign-in was started in this browser, or it took longer than %s", signOnTimeout).
+			WithHint("sign in again: %s", signOnPath)
 	}
 	return state, nil
 }
@@ -288,16 +319,19 @@ func (c *call) exchangeCode(settings *saltpeter.OIDC, state *signInState, code s
 	token, err := cfg.Exchange(ctx, code, oauth2.VerifierOption(state.Verifier))
 	if err != nil {
 		err = bounded.Error(err)
-		return nil, saltpeter.Errorf(saltpeter.CodeForbidden, "the provider rejected the code: %w", err).WithHint("sign in again: %s", signOnPath)
+		return nil, saltpeter.Errorf(saltpeter.CodeForbidden, "the provider rejected the code: %w", err).
+			WithHint("sign in again: %s", signOnPath)
 	}
 	rawIDToken, _ := token.Extra("id_token").(string)
-	idToken, err := provider.Verifier(&oidc.Config{ClientID: settings.ClientID, Now: c.srv.cfg.Now}).Verify(ctx, rawIDToken)
+	idToken, err := provider.Verifier(&oidc.Config{ClientID: settings.ClientID, Now: c.srv.cfg.Now}).Verify(ctx,
+		rawIDToken)
 	if err != nil {
 		err = bounded.Error(err)
 		return nil, saltpeter.Errorf(saltpeter.CodeForbidden, "the provider's answer can't be verified: %w", err)
 	}
 	if idToken.Nonce != state.Nonce {
-		return nil, saltpeter.Errorf(saltpeter.CodeForbidden, "the provider's answer belongs to another sign-in attempt")
+		return nil, saltpeter.Errorf(saltpeter.CodeForbidden,
+			"the provider's answer belongs to another sign-in attempt")
 	}
 	claims := map[string]any{}
 	if err := idToken.Claims(&claims); err != nil {
@@ -310,7 +344,8 @@ func (c *call) exchangeCode(settings *saltpeter.OIDC, state *signInState, code s
 			mergeClaims(claims, settings, info.Claims)
 		}
 		// By default, Keycloak puts the roles only in the access token.
-		accessToken, err := provider.Verifier(&oidc.Config{SkipClientIDCheck: true, Now: c.srv.cfg.Now}).Verify(ctx, token.AccessToken)
+		accessToken, err := provider.Verifier(&oidc.Config{SkipClientIDCheck: true, Now: c.srv.cfg.Now}).Verify(ctx,
+			token.AccessToken)
 		if err == nil && accessToken.Subject == idToken.Subject {
 			mergeClaims(claims, settings, accessToken.Claims)
 		}
@@ -371,14 +406,21 @@ func (c *call) startSession(settings *saltpeter.OIDC, claims map[string]any, nex
 	if err := c.evictTokens(name); err != nil {
 		return err
 	}
-	token := saltpeter.Token{Name: sessionName(name, rand.Text()), Role: role, Groups: allowedGroups, Hash: saltpeter.DigestOf([]byte(secret)), ExpiresMillis: now.Add(sessionLifetime).UnixMilli()}
+	token := saltpeter.Token{
+		Name:          sessionName(name, rand.Text()),
+		Role:          role,
+		Groups:        allowedGroups,
+		Hash:          saltpeter.DigestOf([]byte(secret)),
+		ExpiresMillis: now.Add(sessionLifetime).UnixMilli(),
+	}
 	if _, err := c.srv.cfg.Node.PutToken(c.r.Context(), c.actor, token); err != nil {
 		return err
 	}
 	c.replaceSession(token.Hash)
 	setCookie(c.w, c.r, secret, sessionLifetime)
 	maxRole, maxAllowedGroups := roleForGroups(settings.Roles, slices.Collect(maps.Keys(settings.Roles)))
-	if withheldErr != nil && c.srv.cfg.ProblemPage != nil && saltpeter.GrantText(maxRole, maxAllowedGroups) != token.Grant() {
+	if withheldErr != nil && c.srv.cfg.ProblemPage != nil &&
+		saltpeter.GrantText(maxRole, maxAllowedGroups) != token.Grant() {
 		problem := api.NewProblem(withheldErr)
 		problem.Status = http.StatusOK
 		problem.Title = "You are signed in, but only with the role " + token.Grant()
@@ -398,22 +440,29 @@ func withheldGroupsError(settings *saltpeter.OIDC, claims map[string]any, name s
 	if findClaim(claims, settings.GroupsClaim) != nil || !withheld {
 		return nil
 	}
-	return saltpeter.Errorf(saltpeter.CodeForbidden, "the provider sent no groups of %s: there are too many to list", name).
-		WithHint("in Entra ID, either let the token hold only the groups assigned to the application,\nor use app roles, with groups_claim: roles in saltpeter_config")
+	return saltpeter.Errorf(saltpeter.CodeForbidden, "the provider sent no groups of %s: there are too many to list",
+		name).
+		WithHint("in Entra ID, either let the token hold only the groups assigned to the application,\n" +
+			"or use app roles, with groups_claim: roles in saltpeter_config")
 }
 
 // noRoleError returns the error for a user whose groups map to no role. It lists the groups that the provider sent,
 // because they often just have unexpected names.
 func noRoleError(settings *saltpeter.OIDC, groups []string, name string) error {
 	if len(groups) == 0 {
-		return saltpeter.Errorf(saltpeter.CodeForbidden, "no group of %s may use this cluster: the provider sent nothing in the claim %s", name, settings.GroupsClaim).
-			WithHint("let the provider add the groups to its ID tokens, or name the claim that has them: oidc: {groups_claim: …} in saltpeter_config")
+		return saltpeter.Errorf(saltpeter.CodeForbidden,
+			"no group of %s may use this cluster: the provider sent nothing in the claim %s",
+			name, settings.GroupsClaim).
+			WithHint(
+				"let the provider add the groups to its ID tokens, or name the claim that has them: oidc: " +
+					"{groups_claim: …} in saltpeter_config")
 	}
 	shown := strings.Join(groups[:min(len(groups), maxShownGroups)], ", ")
 	if more := len(groups) - maxShownGroups; more > 0 {
 		shown += fmt.Sprintf(" and %d more", more)
 	}
-	return saltpeter.Errorf(saltpeter.CodeForbidden, "no group of %s may use this cluster; the provider sent these: %s", name, plain.Line(shown, maxShownText)).
+	return saltpeter.Errorf(saltpeter.CodeForbidden, "no group of %s may use this cluster; the provider sent these: %s",
+		name, plain.Line(shown, maxShownText)).
 		WithHint("an admin maps groups to roles with oidc: {roles: …} in saltpeter_config")
 }
 

@@ -8,7 +8,9 @@ import (
 )
 
 func TestRoleForGroups(t *testing.T) {
-	roles := map[string]string{"*": "viewer", "db": "operator:db", "web": "operator:web,cdn", "ops": "operator", "sre": "admin"}
+	roles := map[string]string{
+		"*": "viewer", "db": "operator:db", "web": "operator:web,cdn", "ops": "operator", "sre": "admin",
+	}
 	for _, test := range []struct {
 		groups []string
 		role   saltpeter.Role

@@ -29,7 +29,9 @@ type fakeUserStore struct {
 	claims map[string]any // extra claims of test-user2
 }
 
-func (a fakeUserStore) SetUserinfoFromToken(ctx context.Context, info *oidc.UserInfo, token, subject, origin string) error {
+func (a fakeUserStore) SetUserinfoFromToken(
+	ctx context.Context, info *oidc.UserInfo, token, subject, origin string,
+) error {
 	err := a.Storage.SetUserinfoFromToken(ctx, info, token, subject, origin)
 	if subject == "id2" {
 		for name, value := range a.claims {
@@ -66,14 +68,21 @@ func startProviderWithClaims(t *testing.T, claims map[string]any) (site string, 
 	web := httptest.NewServer(s.Handler(server.OriginNetwork))
 	t.Cleanup(web.Close)
 	storage.RegisterClients(storage.WebClient("saltpeter", "hush", web.URL+"/ui/oidc/callback"))
-	provider.Config.Handler = exampleop.SetupServer(issuer, fakeUserStore{storage.NewStorage(storage.NewUserStore(issuer)), claims}, slog.New(slog.DiscardHandler), false)
+	provider.Config.Handler = exampleop.SetupServer(issuer,
+		fakeUserStore{storage.NewStorage(storage.NewUserStore(issuer)), claims}, slog.New(slog.DiscardHandler), false)
 	provider.Start()
 	t.Cleanup(provider.Close)
 	t.Setenv("OIDC_TEST_SECRET", "hush")
 	n.Configure(func(settings *saltpeter.Settings) {
 		settings.Auth = "token"
-		settings.OIDC = &saltpeter.OIDC{Issuer: issuer, ClientID: "saltpeter", SecretEnv: "OIDC_TEST_SECRET", NameClaim: "email", GroupsClaim: "groups",
-			Roles: map[string]string{"ops": "operator", "staff": "viewer"}}
+		settings.OIDC = &saltpeter.OIDC{
+			Issuer:      issuer,
+			ClientID:    "saltpeter",
+			SecretEnv:   "OIDC_TEST_SECRET",
+			NameClaim:   "email",
+			GroupsClaim: "groups",
+			Roles:       map[string]string{"ops": "operator", "staff": "viewer"},
+		}
 	})
 	return web.URL, n
 }
@@ -99,7 +108,9 @@ func signIn(t *testing.T, browser *http.Client, site, user string) (*http.Respon
 	if form.Path != "/login/username" {
 		t.Fatalf("it leads to %s", form)
 	}
-	resp, err = browser.PostForm(form.String(), url.Values{"username": {user}, "password": {"verysecure"}, "id": {form.Query().Get("authRequestID")}})
+	resp, err = browser.PostForm(form.String(), url.Values{
+		"username": {user}, "password": {"verysecure"}, "id": {form.Query().Get("authRequestID")},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -132,7 +143,8 @@ func TestSignInWithProvider(t *testing.T) {
 		t.Fatalf("it leads to %s: %s", resp.Request.URL, text)
 	}
 	identity, _ := whoami(t, browser, site)
-	if identity.Role != "operator" || identity.How != "cookie" || !strings.HasPrefix(identity.Name, "test-user2@zitadel.ch-") {
+	if identity.Role != "operator" || identity.How != "cookie" ||
+		!strings.HasPrefix(identity.Name, "test-user2@zitadel.ch-") {
 		t.Fatalf("%+v", identity)
 	}
 	v, err := n.Read(t.Context(), true)
@@ -156,7 +168,8 @@ func TestSignInWithProvider(t *testing.T) {
 func TestSignInWithProviderIsRejected(t *testing.T) {
 	site, n := startProvider(t)
 	browser := newBrowser(t)
-	if resp, text := signIn(t, browser, site, "test-user@127.0.0.1"); resp.StatusCode != http.StatusForbidden || !strings.Contains(text, "no group") {
+	if resp, text := signIn(t, browser, site, "test-user@127.0.0.1"); resp.StatusCode != http.StatusForbidden ||
+		!strings.Contains(text, "no group") {
 		t.Errorf("%s %s", resp.Status, text)
 	}
 	var callbackURL string
@@ -176,7 +189,8 @@ func TestSignInWithProviderIsRejected(t *testing.T) {
 	}{
 		{"another browser", newBrowser(t), callbackURL, http.StatusForbidden},
 		{"another state", browser, strings.Replace(callbackURL, "state=", "state=x", 1), http.StatusForbidden},
-		{"no address of ours to come back to", browser, site + "/ui/oidc/callback?error=access_denied", http.StatusForbidden},
+		{"no address of ours to come back to", browser, site + "/ui/oidc/callback?error=access_denied",
+			http.StatusForbidden},
 	} {
 		resp, err := test.browser.Get(test.url)
 		if err != nil {

@@ -33,14 +33,21 @@ func (s *Server) openAPIDocument() jsonObject {
 	}
 	return jsonObject{
 		"openapi": "3.1.0",
-		"info": jsonObject{"title": "Saltpeter", "version": "1", "license": jsonObject{"name": "see LICENSE", "url": "https://github.com/syscollective/saltpeter"},
-			"description": "Every node serves the same API. Keys may be added to answers at any time; none is renamed or removed."},
+		"info": jsonObject{
+			"title":   "Saltpeter",
+			"version": "1",
+			"license": jsonObject{"name": "see LICENSE", "url": "https://github.com/syscollective/saltpeter"},
+			"description": "Every node serves the same API. Keys may be added to answers at any time; " +
+				"none is renamed or removed.",
+		},
 		"servers":  []jsonObject{{"url": "/"}},
 		"security": []jsonObject{{"token": []string{}}},
 		"paths":    paths,
 		"components": jsonObject{
-			"securitySchemes": jsonObject{"token": jsonObject{"type": "http", "scheme": "bearer", "description": "made by: spctl token create"}},
-			"schemas":         builder.components,
+			"securitySchemes": jsonObject{
+				"token": jsonObject{"type": "http", "scheme": "bearer", "description": "made by: spctl token create"},
+			},
+			"schemas": builder.components,
 		},
 	}
 }
@@ -48,7 +55,9 @@ func (s *Server) openAPIDocument() jsonObject {
 var pathParamPattern = regexp.MustCompile(`{(\w+)}`)
 
 func (b *schemaBuilder) operation(method, path string, rt route) jsonObject {
-	op := jsonObject{"summary": rt.summary, "operationId": operationID(method, path), "responses": b.responses(method, path, rt)}
+	op := jsonObject{
+		"summary": rt.summary, "operationId": operationID(method, path), "responses": b.responses(method, path, rt),
+	}
 	if rt.need == needNone {
 		op["security"] = []jsonObject{}
 	} else {
@@ -56,7 +65,9 @@ func (b *schemaBuilder) operation(method, path string, rt route) jsonObject {
 	}
 	params := []jsonObject{}
 	for _, match := range pathParamPattern.FindAllStringSubmatch(path, -1) {
-		params = append(params, jsonObject{"name": match[1], "in": "path", "required": true, "schema": jsonObject{"type": "string"}})
+		params = append(params, jsonObject{
+			"name": match[1], "in": "path", "required": true, "schema": jsonObject{"type": "string"},
+		})
 	}
 	for _, name := range append(slices.Clone(commonParams), rt.params...) {
 		param := paramDocs[name]
@@ -64,11 +75,17 @@ func (b *schemaBuilder) operation(method, path string, rt route) jsonObject {
 		if name == "until" || name == "after" {
 			schema = jsonObject{"type": "string", "format": "date-time"}
 		}
-		params = append(params, jsonObject{"name": name, "in": "query", "description": param.description, "schema": schema})
+		params = append(params, jsonObject{
+			"name": name, "in": "query", "description": param.description, "schema": schema,
+		})
 	}
 	if path == "jobs/{job}/runs" && method == http.MethodPost {
-		params = append(params, jsonObject{"name": "Idempotency-Key", "in": "header", "schema": jsonObject{"type": "string"},
-			"description": "repeating a key within 24 hours returns the same run"})
+		params = append(params, jsonObject{
+			"name":        "Idempotency-Key",
+			"in":          "header",
+			"schema":      jsonObject{"type": "string"},
+			"description": "repeating a key within 24 hours returns the same run",
+		})
 	}
 	op["parameters"] = params
 	if rt.requestType != nil {
@@ -94,7 +111,11 @@ func operationID(method, path string) string {
 
 // successStatuses holds the success status of each route that does not respond with 200.
 var successStatuses = map[string]string{
-	"POST jobs/{job}/runs": "201", "POST exec": "201", "POST tokens": "201", "POST runs/{run}/kill": "202", "POST runs/{run}/machines/{machine}/kill": "202",
+	"POST jobs/{job}/runs": "201",
+	"POST exec":            "201",
+	"POST tokens":          "201",
+	"POST runs/{run}/kill": "202",
+	"POST runs/{run}/machines/{machine}/kill": "202",
 }
 
 func (b *schemaBuilder) responses(method, path string, rt route) jsonObject {
@@ -103,15 +124,26 @@ func (b *schemaBuilder) responses(method, path string, rt route) jsonObject {
 		status = other
 	}
 	out := jsonObject{
-		status:    jsonObject{"description": "done", "content": b.content(rt.responseType)},
-		"default": jsonObject{"description": "an error", "content": jsonObject{"application/problem+json": jsonObject{"schema": b.schemaFor(reflect.TypeFor[api.Problem]())}}},
+		status: jsonObject{"description": "done", "content": b.content(rt.responseType)},
+		"default": jsonObject{
+			"description": "an error",
+			"content": jsonObject{
+				"application/problem+json": jsonObject{"schema": b.schemaFor(reflect.TypeFor[api.Problem]())},
+			},
+		},
 	}
 	if path == "search" {
 		out[status].(jsonObject)["content"].(jsonObject)[string(mediaEvents)] = jsonObject{}
 	}
 	if strings.HasSuffix(path, "/output") {
-		out[status] = jsonObject{"description": "done", "content": jsonObject{"application/json": jsonObject{"schema": b.schemaFor(reflect.TypeOf(rt.responseType))},
-			string(mediaBytes): jsonObject{}, string(mediaEvents): jsonObject{}}}
+		out[status] = jsonObject{
+			"description": "done",
+			"content": jsonObject{
+				"application/json":  jsonObject{"schema": b.schemaFor(reflect.TypeOf(rt.responseType))},
+				string(mediaBytes):  jsonObject{},
+				string(mediaEvents): jsonObject{},
+			},
+		}
 	}
 	return out
 }
@@ -128,9 +160,15 @@ type schemaBuilder struct{ components jsonObject }
 
 // enumValues holds the allowed values of enumerated fields, indexed by "Type.json_key".
 var enumValues = map[string][]string{
-	"Run.state": api.RunWords(), "Machine.state": api.MachineWords(), "Window.scope": {"all", "group", "job", "machine"}, "Skip.reason": skipReasonNames(),
-	"Action.kind": api.ActionKinds(),
-	"Run.cause":   api.CauseWords(), "Token.role": {"viewer", "operator", "admin"}, "OutputPiece.encoding": {"utf-8", "base64"},
+	"Run.state":     api.RunWords(),
+	"Machine.state": api.MachineWords(),
+	"Window.scope":  {"all", "group", "job", "machine"},
+	"Skip.reason":   skipReasonNames(),
+	"Action.kind":   api.ActionKinds(),
+	"Run.cause":     api.CauseWords(),
+	"Token.role":    {"viewer", "operator", "admin"},
+	"OutputPiece.encoding": {"utf-8",
+		"base64"},
 }
 
 func (b *schemaBuilder) schemaFor(t reflect.Type) jsonObject {

@@ -29,7 +29,10 @@ type fakeBackends struct {
 
 func (fakeBackends) Cluster(context.Context) (api.Cluster, error) {
 	n := int64(3)
-	return api.Cluster{Members: []api.ClusterMember{{Member: api.Member{Name: "sp-1"}, ClockMillis: &n}}, Schedules: &api.Schedules{Jobs: 1}}, nil
+	return api.Cluster{
+		Members:   []api.ClusterMember{{Member: api.Member{Name: "sp-1"}, ClockMillis: &n}},
+		Schedules: &api.Schedules{Jobs: 1},
+	}, nil
 }
 func (fakeBackends) Health(context.Context) (api.Health, error) {
 	return api.Health{Checks: []api.Check{{Check: "x"}}}, nil
@@ -60,7 +63,9 @@ func (fakeBackends) DiagnoseFleet(context.Context, string) (api.Diagnosis, error
 	return api.Diagnosis{}, nil
 }
 func (fakeBackends) Save(context.Context, io.Writer, api.SaveOptions) error { return nil }
-func (fakeBackends) Restore(_ context.Context, _ saltpeter.Actor, r io.Reader, _ api.RestoreOptions) (api.Restored, error) {
+func (fakeBackends) Restore(
+	_ context.Context, _ saltpeter.Actor, r io.Reader, _ api.RestoreOptions,
+) (api.Restored, error) {
 	_, err := io.Copy(io.Discard, r)
 	return api.Restored{}, err
 }
@@ -93,7 +98,8 @@ type openAPIDoc struct {
 }
 
 // samplePathValues replaces each path parameter with a value that exists in the sample node.
-var samplePathValues = strings.NewReplacer("{job}", "backup_databases", "{run}", "cache%2Fwarm%20%E2%98%83%20100%25_1795417495", "{machine}", "web2", "{scope}", "machine",
+var samplePathValues = strings.NewReplacer("{job}", "backup_databases", "{run}",
+	"cache%2Fwarm%20%E2%98%83%20100%25_1795417495", "{machine}", "web2", "{scope}", "machine",
 	"{name}", "db07,web*", "{node}", "sp-1", "{token}", "mira", "{channel}", "ops")
 
 func newFullHandler(t *testing.T) http.Handler {
@@ -105,7 +111,14 @@ func newFullHandler(t *testing.T) http.Handler {
 	}
 	n.Configure(func(s *saltpeter.Settings) { s.Channels = []saltpeter.Channel{{Name: "ops"}} })
 	backends := fakeBackends{}
-	s, err := server.New(server.Config{Node: n, Cluster: backends, Machines: backends, Backups: backends, Now: n.Now, Metrics: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})})
+	s, err := server.New(server.Config{
+		Node:     n,
+		Cluster:  backends,
+		Machines: backends,
+		Backups:  backends,
+		Now:      n.Now,
+		Metrics:  http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -149,13 +162,16 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 				if _, ok := op.RequestBody.Content["application/octet-stream"]; ok {
 					contentType = "application/octet-stream"
 				}
-				resp := doRequest(newFullHandler(t), strings.ToUpper(method), target, string(body.Example), "Content-Type: "+contentType)
+				resp := doRequest(newFullHandler(t), strings.ToUpper(method), target, string(body.Example),
+					"Content-Type: "+contentType)
 				want, known := op.Responses[strconv.Itoa(resp.StatusCode)]
 				if !known {
 					t.Fatalf("%s %s", resp.Status, mustReadBody(t, resp))
 				}
 				if content, ok := want.Content["application/json"]; ok && content.Schema != nil {
-					pointer := "mem:///api.json#/paths/" + strings.NewReplacer("~", "~0", "/", "~1", "{", "%7B", "}", "%7D").Replace(path) + "/" + method + "/responses/" + strconv.Itoa(resp.StatusCode) + "/content/application~1json/schema"
+					pointer := "mem:///api.json#/paths/" +
+						strings.NewReplacer("~", "~0", "/", "~1", "{", "%7B", "}", "%7D").Replace(path) + "/" + method +
+						"/responses/" + strconv.Itoa(resp.StatusCode) + "/content/application~1json/schema"
 					schema, err := compiler.Compile(pointer)
 					if err != nil {
 						t.Fatal(err)
@@ -197,15 +213,18 @@ func TestRoutesRejectInvalidParameters(t *testing.T) {
 		for method, op := range methods {
 			for _, p := range op.Parameters {
 				// Skip plain string parameters, and the limit of /api/v1/resources.
-				if p.In != "query" || (p.Schema.Type == "string" && p.Schema.Format == "") || (path == "/api/v1/resources" && p.Name == "limit") {
+				if p.In != "query" || (p.Schema.Type == "string" && p.Schema.Format == "") ||
+					(path == "/api/v1/resources" && p.Name == "limit") {
 					continue
 				}
 				target := path
 				if !strings.Contains(path, "{name}") {
 					target = strings.Replace(path, "{scope}", "all", 1)
 				}
-				resp := doRequest(handler, strings.ToUpper(method), samplePathValues.Replace(target)+"?"+p.Name+"=wrong", "")
-				if body := mustReadBody(t, resp); resp.StatusCode != 400 || !bytes.Contains(body, []byte("parameter "+p.Name)) {
+				resp := doRequest(handler, strings.ToUpper(method),
+					samplePathValues.Replace(target)+"?"+p.Name+"=wrong", "")
+				if body := mustReadBody(t, resp); resp.StatusCode != 400 ||
+					!bytes.Contains(body, []byte("parameter "+p.Name)) {
 					t.Errorf("%s %s?%s=wrong: %s %.200s", method, path, p.Name, resp.Status, body)
 				}
 				checked++

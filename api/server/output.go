@@ -68,7 +68,9 @@ func (c *call) getOutput() error {
 	}
 }
 
-func (c *call) sendJSONOutput(run *saltpeter.Run, target *saltpeter.Target, out summary.Output, offset, limit int64) error {
+func (c *call) sendJSONOutput(
+	run *saltpeter.Run, target *saltpeter.Target, out summary.Output, offset, limit int64,
+) error {
 	if limit < 0 {
 		limit = defaultJSONOutputSize
 	}
@@ -76,7 +78,9 @@ func (c *call) sendJSONOutput(run *saltpeter.Run, target *saltpeter.Target, out 
 }
 
 // readOutputChunk reads up to limit bytes of output, starting at offset.
-func readOutputChunk(run *saltpeter.Run, target *saltpeter.Target, out summary.Output, offset, limit int64) (api.OutputPiece, error) {
+func readOutputChunk(
+	run *saltpeter.Run, target *saltpeter.Target, out summary.Output, offset, limit int64,
+) (api.OutputPiece, error) {
 	final, size := out.Final(), out.Size()
 	data := make([]byte, max(min(limit, size-offset), 0))
 	n, err := out.ReadAt(data, offset)
@@ -85,8 +89,17 @@ func readOutputChunk(run *saltpeter.Run, target *saltpeter.Target, out summary.O
 	}
 	data = data[:n]
 	chunk := api.OutputPiece{
-		Run: run.ID, Machine: target.Machine, Offset: offset, Next: offset + int64(n), Size: size, Final: final,
-		LeftOut: target.LeftOut, Dropped: run.OutputDropped, Gaps: append([]saltpeter.Gap{}, out.Gaps()...), Encoding: "utf-8", Data: string(data),
+		Run:      run.ID,
+		Machine:  target.Machine,
+		Offset:   offset,
+		Next:     offset + int64(n),
+		Size:     size,
+		Final:    final,
+		LeftOut:  target.LeftOut,
+		Dropped:  run.OutputDropped,
+		Gaps:     append([]saltpeter.Gap{}, out.Gaps()...),
+		Encoding: "utf-8",
+		Data:     string(data),
 	}
 	if !utf8.Valid(data) {
 		chunk.Encoding = "base64"

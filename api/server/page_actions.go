@@ -63,12 +63,15 @@ func (p *PageRequest) Kill(ctx context.Context, run string, machines []string) (
 }
 
 // SetWindow starts a maintenance window or, if pause is set, pauses a job. If until is 0, the window is open-ended.
-func (p *PageRequest) SetWindow(ctx context.Context, scope, name string, pause bool, reason string, until api.Time) (api.Window, error) {
+func (p *PageRequest) SetWindow(
+	ctx context.Context, scope, name string, pause bool, reason string, until api.Time,
+) (api.Window, error) {
 	parsedScope, ok := saltpeter.ParseScope(scope)
 	if !ok {
 		return api.Window{}, saltpeter.Errorf(saltpeter.CodeInvalid, "there is no scope %q", scope)
 	}
-	return p.withContext(ctx).startWindow(saltpeter.Window{Scope: parsedScope, Name: name, Pause: pause}, api.MaintenanceBody{PauseBody: api.PauseBody{Reason: reason, Until: until}, Forever: until == 0})
+	return p.withContext(ctx).startWindow(saltpeter.Window{Scope: parsedScope, Name: name, Pause: pause},
+		api.MaintenanceBody{PauseBody: api.PauseBody{Reason: reason, Until: until}, Forever: until == 0})
 }
 
 // LiftWindow ends a maintenance window or pause that SetWindow started.
@@ -140,7 +143,8 @@ func (p *PageRequest) Impact(ctx context.Context, scope, name string, until api.
 	if err != nil {
 		return api.Impact{}, err
 	}
-	windows, err := expandWindows(summarizer.View, saltpeter.Window{Scope: parsedScope, UntilMillis: int64(until)}, name)
+	windows, err := expandWindows(summarizer.View, saltpeter.Window{Scope: parsedScope, UntilMillis: int64(until)},
+		name)
 	if err == nil {
 		err = checkWindowNames(summarizer.View, windows)
 	}

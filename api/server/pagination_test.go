@@ -21,7 +21,8 @@ func FuzzCursor(f *testing.F) {
 			if err != nil && saltpeter.CodeOf(err) != saltpeter.CodeInvalid {
 				t.Fatalf("decodeCursor(%c, %q) = %v", kind, text, err)
 			}
-			if again, err2 := decodeCursor(kind, encodeCursor(kind, key)); err == nil && key != "" && (err2 != nil || again != key) {
+			if again, err2 := decodeCursor(kind, encodeCursor(kind, key)); err == nil && key != "" &&
+				(err2 != nil || again != key) {
 				t.Fatalf("key %q of %q came back as %q, %v", key, text, again, err2)
 			}
 			if n, err := decodeNumericCursor(kind, text, 63); err == nil && text != "" && n == 0 {
@@ -33,7 +34,10 @@ func FuzzCursor(f *testing.F) {
 
 // FuzzBody checks that decoding a body never panics, and that every rejection has CodeInvalid and a message.
 func FuzzBody(f *testing.F) {
-	for _, seed := range []string{`{"note":"x","machines":["a"],"for":"2h"}`, `{"for":1e400}`, `{"for":-1}`, `null`, `[1]`, `{"until":"2026-01-01T00:00:00Z"}`, `{`, "{\n\"a\":}"} {
+	for _, seed := range []string{
+		`{"note":"x","machines":["a"],"for":"2h"}`, `{"for":1e400}`, `{"for":-1}`, `null`, `[1]`,
+		`{"until":"2026-01-01T00:00:00Z"}`, `{`, "{\n\"a\":}",
+	} {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {

@@ -70,7 +70,8 @@ func (c *call) respondError(err error) {
 
 // logInternalError logs an error that is the server's fault.
 func (c *call) logInternalError(err error) {
-	c.srv.cfg.Log.Error("request failed", "request", c.actor.Request, "method", c.r.Method, "path", c.r.URL.EscapedPath(), "err", err)
+	c.srv.cfg.Log.Error("request failed",
+		"request", c.actor.Request, "method", c.r.Method, "path", c.r.URL.EscapedPath(), "err", err)
 }
 
 // authChallenge returns the WWW-Authenticate header. Following RFC 6750, it includes an error only if the request tried

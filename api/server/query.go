@@ -28,16 +28,19 @@ var commonParams = []string{"consistency"}
 func parseQuery(raw string, allowed []string) (queryParams, error) {
 	values, err := url.ParseQuery(raw)
 	if err != nil {
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "query string: %w", err).WithHint("percent-encode what is not a letter or a digit")
+		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "query string: %w", err).
+			WithHint("percent-encode what is not a letter or a digit")
 	}
 	params := queryParams{}
 	for name, occurrences := range values {
 		if !slices.Contains(allowed, name) && !slices.Contains(commonParams, name) {
 			return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "unknown parameter %q", name).
-				WithHint("this resource accepts: %s", strings.Join(append(slices.Clone(allowed), commonParams...), ", "))
+				WithHint("this resource accepts: %s",
+					strings.Join(append(slices.Clone(allowed), commonParams...), ", "))
 		}
 		if len(occurrences) > 1 {
-			return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "parameter %q is given %d times", name, len(occurrences))
+			return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "parameter %q is given %d times",
+				name, len(occurrences))
 		}
 		params[name] = occurrences[0]
 	}
@@ -60,7 +63,8 @@ func (c *call) intParam(name string, fallback, lo, hi int64) int64 {
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || n < lo || n > hi {
-		c.rejectParam(invalidParamError(name, text, "a whole number from "+strconv.FormatInt(lo, 10)+" to "+strconv.FormatInt(hi, 10)))
+		c.rejectParam(invalidParamError(name, text,
+			"a whole number from "+strconv.FormatInt(lo, 10)+" to "+strconv.FormatInt(hi, 10)))
 		return fallback
 	}
 	return n

@@ -14,7 +14,14 @@ import (
 
 // allRoutes returns the routes of a server that has all optional backends.
 func allRoutes() map[string]map[string]route {
-	return groupByPath((&Server{cfg: Config{Cluster: struct{ Members }{}, Machines: struct{ Machines }{}, Backups: struct{ Backups }{}, Metrics: http.NotFoundHandler()}}).routes())
+	return groupByPath((&Server{
+		cfg: Config{
+			Cluster:  struct{ Members }{},
+			Machines: struct{ Machines }{},
+			Backups:  struct{ Backups }{},
+			Metrics:  http.NotFoundHandler(),
+		},
+	}).routes())
 }
 
 // docs/api.md must name every key of the most used response types, and list every event type under its topic.
@@ -23,7 +30,9 @@ func TestResponsesAreDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for heading, response := range map[string]any{"A run": api.Run{}, "A machine": api.Machine{}, "A piece of output": api.OutputPiece{}, "An event": api.Event{}} {
+	for heading, response := range map[string]any{
+		"A run": api.Run{}, "A machine": api.Machine{}, "A piece of output": api.OutputPiece{}, "An event": api.Event{},
+	} {
 		_, section, _ := strings.Cut(string(doc), "\n**"+heading+"**")
 		section, _, _ = strings.Cut(section, "\n**")
 		for _, f := range reflect.VisibleFields(reflect.TypeOf(response)) {

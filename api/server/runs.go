@@ -57,7 +57,9 @@ func (c *call) getRun() error {
 
 // startRun starts a manual run and responds with it.
 func (c *call) startRun(body api.StartBody) error {
-	req := saltpeter.StartRequest{Job: c.r.PathValue("job"), Note: body.Note, Parent: body.Parent, Parameters: body.Parameters}
+	req := saltpeter.StartRequest{
+		Job: c.r.PathValue("job"), Note: body.Note, Parent: body.Parent, Parameters: body.Parameters,
+	}
 	var err error
 	if req.Key, err = parseIdempotencyKey(c.r.Header.Values("Idempotency-Key")); err != nil {
 		return err
@@ -81,7 +83,8 @@ func (c *call) startRun(body api.StartBody) error {
 // selectFailedMachines sets up req to repeat a run on the machines where that run failed.
 func (c *call) selectFailedMachines(req *saltpeter.StartRequest, runID string) error {
 	if len(req.Machines) > 0 || req.Parent != "" {
-		return saltpeter.Errorf(saltpeter.CodeInvalid, "failed_of already selects the run and its machines: leave out machines and parent")
+		return saltpeter.Errorf(saltpeter.CodeInvalid,
+			"failed_of already selects the run and its machines: leave out machines and parent")
 	}
 	view, err := c.readView()
 	if err != nil {

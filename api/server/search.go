@@ -26,8 +26,12 @@ func searchParams(extra ...string) []string {
 // parseSearch parses the query parameters of a search.
 func (c *call) parseSearch() summary.Search {
 	search := summary.Search{
-		RunQuery: c.parseRunQuery(), Text: c.params["q"], Regexp: c.boolParam("regexp"), IgnoreCase: c.boolParam("ignore_case"),
-		Lines: int(c.intParam("lines", defaultSearchLines, 0, summary.MaxFoundLines)), Budget: searchBudget,
+		RunQuery:   c.parseRunQuery(),
+		Text:       c.params["q"],
+		Regexp:     c.boolParam("regexp"),
+		IgnoreCase: c.boolParam("ignore_case"),
+		Lines:      int(c.intParam("lines", defaultSearchLines, 0, summary.MaxFoundLines)),
+		Budget:     searchBudget,
 	}
 	search.Limit, search.Before = c.numericPageParams(cursorRuns, 63)
 	return search

@@ -117,9 +117,21 @@ func New(cfg Config) (*Server, error) {
 		cfg.MaxStreams = defaultMaxStreams
 	}
 	s := &Server{
-		cfg: cfg, rejections: newRejectionLog(cfg.Log), writeLimiter: ratelimit.New[string](time.Second/writeRate, writeBurst), authFailures: ratelimit.New[string](authFailureInterval, authFailureBurst),
-		readerStreams: newStreamLimiter(cfg.MaxStreams, max(cfg.MaxStreams/4, 1)), adminStreams: newStreamLimiter(cfg.MaxStreams, cfg.MaxStreams),
-		summaries: summary.New(summary.Config{Node: cfg.Node, Launcher: cfg.Machines, Touched: cfg.Touched, Now: cfg.Now, Show: cfg.ShowProblem, Log: cfg.Log}),
+		cfg:          cfg,
+		rejections:   newRejectionLog(cfg.Log),
+		writeLimiter: ratelimit.New[string](time.Second/writeRate, writeBurst),
+		authFailures: ratelimit.New[string](authFailureInterval, authFailureBurst),
+		readerStreams: newStreamLimiter(cfg.MaxStreams,
+			max(cfg.MaxStreams/4, 1)),
+		adminStreams: newStreamLimiter(cfg.MaxStreams, cfg.MaxStreams),
+		summaries: summary.New(summary.Config{
+			Node:     cfg.Node,
+			Launcher: cfg.Machines,
+			Touched:  cfg.Touched,
+			Now:      cfg.Now,
+			Show:     cfg.ShowProblem,
+			Log:      cfg.Log,
+		}),
 	}
 	if cfg.TLS != nil {
 		s.certs = &certReloader{files: *cfg.TLS, log: cfg.Log}
@@ -220,7 +232,8 @@ func (s *Server) Handler(origin Origin) http.Handler {
 	all := groupByPath(s.routes())
 	for path, methods := range all {
 		if strings.HasPrefix(path, "/") {
-			mux.Handle(path, s.routeHandler(origin, func(*http.Request) (map[string]route, error) { return methods, nil }))
+			mux.Handle(path,
+				s.routeHandler(origin, func(*http.Request) (map[string]route, error) { return methods, nil }))
 			delete(all, path)
 		}
 	}
@@ -352,8 +365,11 @@ func (c *call) respondAllowedMethods(methods map[string]route) {
 		c.w.WriteHeader(http.StatusNoContent)
 		return
 	}
-	c.respondError(&httpError{status: http.StatusMethodNotAllowed, err: saltpeter.Errorf(saltpeter.CodeInvalid, "%s is not allowed on %s", c.r.Method, c.r.URL.EscapedPath()).
-		WithHint("allowed: %s", strings.Join(allowed, ", "))})
+	c.respondError(&httpError{
+		status: http.StatusMethodNotAllowed,
+		err: saltpeter.Errorf(saltpeter.CodeInvalid, "%s is not allowed on %s", c.r.Method, c.r.URL.EscapedPath()).
+			WithHint("allowed: %s", strings.Join(allowed, ", ")),
+	})
 }
 
 // beginStream reserves a stream slot and removes the deadlines that are meant for short responses. The caller must call

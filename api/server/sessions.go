@@ -44,7 +44,9 @@ func (c *call) evictTokens(user string) error {
 	if err != nil {
 		return err
 	}
-	active := slices.DeleteFunc(slices.Clone(view.Tokens()), func(token saltpeter.Token) bool { return token.RevokedMillis != 0 })
+	active := slices.DeleteFunc(slices.Clone(view.Tokens()), func(token saltpeter.Token) bool {
+		return token.RevokedMillis != 0
+	})
 	now := c.srv.cfg.Now().UnixMilli()
 	userExcess := 1 - maxSessionsPerUser
 	for i := range active {
@@ -122,8 +124,10 @@ func (c *call) endSession(keep saltpeter.Digest) error {
 		_, err = c.srv.cfg.Node.RevokeToken(ctx, c.actor, hash)
 	}
 	if err != nil {
-		return saltpeter.Errorf(saltpeter.CodeUnavailable, "this browser is signed out, but the cluster could not revoke its token, which stays valid until %s: %w",
-			formatMillis(token.ExpiresMillis), err).WithHint("once the cluster has a leader, an admin can end it: spctl token revoke %s", token.Name)
+		return saltpeter.Errorf(saltpeter.CodeUnavailable,
+			"this browser is signed out, but the cluster could not revoke its token, which stays valid until %s: %w",
+			formatMillis(token.ExpiresMillis), err).
+			WithHint("once the cluster has a leader, an admin can end it: spctl token revoke %s", token.Name)
 	}
 	return nil
 }
@@ -132,6 +136,7 @@ func (c *call) endSession(keep saltpeter.Digest) error {
 // just expires later.
 func (c *call) replaceSession(newHash saltpeter.Digest) {
 	if err := c.endSession(newHash); err != nil {
-		c.srv.cfg.Log.Warn("the browser's previous session could not be revoked", "request", c.actor.Request, "err", err)
+		c.srv.cfg.Log.Warn("the browser's previous session could not be revoked",
+			"request", c.actor.Request, "err", err)
 	}
 }

@@ -74,7 +74,9 @@ func TestOldSessionsAreEvicted(t *testing.T) {
 	site, n := startProvider(t)
 	put := func(name, origin string) {
 		t.Helper()
-		token := saltpeter.Token{Name: name, Role: saltpeter.RoleViewer, Hash: saltpeter.DigestOf([]byte(name)), ExpiresMillis: 1 << 50}
+		token := saltpeter.Token{
+			Name: name, Role: saltpeter.RoleViewer, Hash: saltpeter.DigestOf([]byte(name)), ExpiresMillis: 1 << 50,
+		}
 		if _, err := n.PutToken(t.Context(), saltpeter.Actor{Origin: origin}, token); err != nil {
 			t.Fatal(err)
 		}
@@ -125,7 +127,12 @@ func TestAnyRoleMayRevokeOwnToken(t *testing.T) {
 		for _, step := range []struct {
 			name   string
 			status int
-		}{{"admin", http.StatusForbidden}, {"nothing", http.StatusForbidden}, {role, http.StatusOK}, {role, http.StatusUnauthorized}} {
+		}{
+			{"admin", http.StatusForbidden},
+			{"nothing", http.StatusForbidden},
+			{role, http.StatusOK},
+			{role, http.StatusUnauthorized},
+		} {
 			resp := doRequest(h, "DELETE", "/api/v1/tokens/"+step.name, "", "Authorization: Bearer "+tokens[role])
 			if resp.StatusCode != step.status {
 				t.Errorf("%s revokes %s: %s", role, step.name, resp.Status)
@@ -142,14 +149,19 @@ func TestSignInGroupClaimFormats(t *testing.T) {
 		claim string
 		want  string // the role, or part of the error message
 	}{
-		"a list":              {claims{"groups": []string{"x", "ops"}}, "groups", "operator"},
-		"one text":            {claims{"groups": "ops"}, "groups", "operator"},
-		"a Keycloak group":    {claims{"groups": []string{"/ops"}}, "groups", "operator"},
-		"a path":              {claims{"realm_access": claims{"roles": []string{"ops"}}}, "realm_access.roles", "operator"},
-		"a path with dots":    {claims{"resource_access": claims{"sp.example.org": claims{"roles": []string{"ops"}}}}, "resource_access.sp.example.org.roles", "operator"},
-		"a URL":               {claims{"https://example.org/groups": []string{"ops"}}, "https://example.org/groups", "operator"},
-		"a path to nowhere":   {claims{"realm_access": "ops"}, "realm_access.roles", "sent nothing in the claim realm_access.roles"},
-		"others":              {claims{"groups": []string{"0a1b", "2c3d"}}, "groups", "the provider sent these: 0a1b, 2c3d"},
+		"a list":           {claims{"groups": []string{"x", "ops"}}, "groups", "operator"},
+		"one text":         {claims{"groups": "ops"}, "groups", "operator"},
+		"a Keycloak group": {claims{"groups": []string{"/ops"}}, "groups", "operator"},
+		"a path": {claims{"realm_access": claims{"roles": []string{"ops"}}}, "realm_access.roles",
+			"operator"},
+		"a path with dots": {claims{"resource_access": claims{"sp.example.org": claims{"roles": []string{"ops"}}}},
+			"resource_access.sp.example.org.roles", "operator"},
+		"a URL": {claims{"https://example.org/groups": []string{"ops"}}, "https://example.org/groups",
+			"operator"},
+		"a path to nowhere": {claims{"realm_access": "ops"}, "realm_access.roles",
+			"sent nothing in the claim realm_access.roles"},
+		"others": {claims{"groups": []string{"0a1b", "2c3d"}}, "groups",
+			"the provider sent these: 0a1b, 2c3d"},
 		"too many":            {claims{"_claim_names": claims{"groups": "src1"}}, "groups", "too many to list"},
 		"too many, elsewhere": {claims{"hasgroups": true}, "groups", "too many to list"},
 		"roles of Entra ID":   {claims{"hasgroups": true, "roles": []string{"ops"}}, "roles", "operator"},
@@ -159,7 +171,8 @@ func TestSignInGroupClaimFormats(t *testing.T) {
 			n.Configure(func(settings *saltpeter.Settings) { settings.OIDC.GroupsClaim = test.claim })
 			browser := newBrowser(t)
 			_, text := signIn(t, browser, site, "test-user2")
-			if identity, _ := whoami(t, browser, site); identity.Role != test.want && !strings.Contains(text, test.want) {
+			if identity, _ := whoami(t, browser, site); identity.Role != test.want &&
+				!strings.Contains(text, test.want) {
 				t.Errorf("role %q, %s", identity.Role, text)
 			}
 		})
@@ -182,8 +195,9 @@ func TestSignInRedirectsToConfiguredHost(t *testing.T) {
 		wantRedirect bool
 	}{
 		{site, "/ui/oidc", true}, {site, "/ui/oidc?moved=1", false},
-		{strings.Replace(other, "http:", "https:", 1), "/ui/oidc", false}, // behind a proxy that terminates TLS without a header
-		{"http://localhost", "/ui/oidc", false},                           // cookies apply to all ports
+		// behind a proxy that terminates TLS without a header
+		{strings.Replace(other, "http:", "https:", 1), "/ui/oidc", false},
+		{"http://localhost", "/ui/oidc", false}, // cookies apply to all ports
 	} {
 		n.Configure(func(settings *saltpeter.Settings) { settings.OIDC.URL = test.url })
 		resp, err := browser.Get(other + test.path)
@@ -191,7 +205,8 @@ func TestSignInRedirectsToConfiguredHost(t *testing.T) {
 			t.Fatal(err)
 		}
 		mustReadBody(t, resp)
-		if to := resp.Header.Get("Location"); strings.HasPrefix(to, test.url+"/ui/oidc?") != test.wantRedirect || resp.StatusCode != http.StatusSeeOther {
+		if to := resp.Header.Get("Location"); strings.HasPrefix(to, test.url+"/ui/oidc?") != test.wantRedirect ||
+			resp.StatusCode != http.StatusSeeOther {
 			t.Errorf("with url %s, %s leads to %s", test.url, test.path, to)
 		}
 	}

@@ -69,15 +69,19 @@ func (c *call) restoreSnapshot() error {
 		return c.paramErr
 	}
 	if contentType := c.r.Header.Get("Content-Type"); contentType != "application/octet-stream" {
-		return &httpError{status: http.StatusUnsupportedMediaType, err: saltpeter.Errorf(saltpeter.CodeInvalid, "content type %q is not supported", contentType).
-			WithHint("send a backup with the header Content-Type: application/octet-stream")}
+		return &httpError{
+			status: http.StatusUnsupportedMediaType,
+			err: saltpeter.Errorf(saltpeter.CodeInvalid, "content type %q is not supported", contentType).
+				WithHint("send a backup with the header Content-Type: application/octet-stream"),
+		}
 	}
 	release, err := c.beginStream()
 	if err != nil {
 		return err
 	}
 	defer release()
-	result, err := c.srv.cfg.Backups.Restore(c.r.Context(), c.actor, &deadlineReader{c: c}, api.RestoreOptions{DryRun: dryRun, Foreign: foreign})
+	result, err := c.srv.cfg.Backups.Restore(c.r.Context(), c.actor, &deadlineReader{c: c},
+		api.RestoreOptions{DryRun: dryRun, Foreign: foreign})
 	c.resetWriteDeadline()
 	return c.respondOK(result, err)
 }

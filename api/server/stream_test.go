@@ -98,7 +98,13 @@ func TestFollowOutputWithLimit(t *testing.T) {
 		t.Errorf("all that is there of a command that runs: final %s", got)
 	}
 	n.Finish(run.Num, 0, saltpeter.OK, 0)
-	for query, want := range map[string]string{"&limit=20": "false", "&offset=70&limit=20": "false", "&limit=100": "true", "&offset=70&limit=40": "true", "": "true"} {
+	for query, want := range map[string]string{
+		"&limit=20":           "false",
+		"&offset=70&limit=20": "false",
+		"&limit=100":          "true",
+		"&offset=70&limit=40": "true",
+		"":                    "true",
+	} {
 		if got := final(query); got != want {
 			t.Errorf("%q: final %s, want %s", query, got, want)
 		}
@@ -116,8 +122,12 @@ func TestRawOutput(t *testing.T) {
 		query    string
 		from, to int
 	}{
-		{"", 0, len(all)}, {"&offset=7", 7, len(all)}, {"&offset=7&limit=3", 7, 10}, {"&offset=70000&limit=100000", 70000, 170000},
-		{"&offset=999999999", len(all), len(all)}, {"&follow=0&limit=5", 0, 5},
+		{"", 0, len(all)},
+		{"&offset=7", 7, len(all)},
+		{"&offset=7&limit=3", 7, 10},
+		{"&offset=70000&limit=100000", 70000, 170000},
+		{"&offset=999999999", len(all), len(all)},
+		{"&follow=0&limit=5", 0, 5},
 	} {
 		resp := doRequest(h, "GET", "/api/v1/runs/"+run.ID+"/machines/m/output?format=raw"+test.query, "")
 		if got := mustReadBody(t, resp); !bytes.Equal(got, all[test.from:test.to]) {
@@ -207,9 +217,11 @@ func TestServeUnixSocket(t *testing.T) {
 	defer stop()
 	served := make(chan error, 1)
 	go func() { served <- newServer(t, n).Serve(ctx, ln, server.OriginSocket) }()
-	httpClient := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", path)
-	}}}
+	httpClient := &http.Client{
+		Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "unix", path)
+		}},
+	}
 	resp, err := httpClient.Post("http://node/api/v1/jobs/j/runs", "application/json", strings.NewReader("{}"))
 	if err != nil {
 		t.Fatal(err)
@@ -293,7 +305,8 @@ func TestAccessWithoutToken(t *testing.T) {
 		if resp.StatusCode != 401 {
 			continue
 		}
-		if p := mustReadProblem(t, resp); p.Code != saltpeter.CodeUnauthenticated || !strings.Contains(p.Hint, "unix:///tmp/x.sock") {
+		if p := mustReadProblem(t, resp); p.Code != saltpeter.CodeUnauthenticated ||
+			!strings.Contains(p.Hint, "unix:///tmp/x.sock") {
 			t.Errorf("%+v: problem %+v", test, p)
 		}
 		if len(n.Actors()) > 0 {
@@ -329,19 +342,28 @@ func TestHealthChecks(t *testing.T) {
 	}{
 		{"well", func(*summary.NodeStatus) {}, "/healthz", 200, "ok\n"},
 		{"leads", func(*summary.NodeStatus) {}, "/leader", 200, "ok\n"},
-		{"fault", func(s *summary.NodeStatus) { s.Faults = []string{"the log store fails"} }, "/healthz", 503, "not ok\n"},
-		{"fault is not ready", func(s *summary.NodeStatus) { s.Faults = []string{"the log store fails"} }, "/readyz?verbose", 503, "not ok: the log store fails\n"},
+		{"fault", func(s *summary.NodeStatus) { s.Faults = []string{"the log store fails"} }, "/healthz", 503,
+			"not ok\n"},
+		{"fault is not ready", func(s *summary.NodeStatus) { s.Faults = []string{"the log store fails"} },
+			"/readyz?verbose", 503, "not ok: the log store fails\n"},
 		{"no leader is healthy", func(s *summary.NodeStatus) { s.Leader = "" }, "/healthz", 200, "ok\n"},
-		{"no leader", func(s *summary.NodeStatus) { s.Leader = "" }, "/readyz?verbose", 503, "not ok: no leader is known\n"},
+		{"no leader", func(s *summary.NodeStatus) { s.Leader = "" }, "/readyz?verbose", 503,
+			"not ok: no leader is known\n"},
 		{"no leader for a moment", func(s *summary.NodeStatus) { s.Leader = "" }, "/readyz?leaderless=10", 200, "ok\n"},
 		{"reasons are not told unasked", func(s *summary.NodeStatus) { s.Leader = "" }, "/readyz", 503, "not ok\n"},
-		{"lags", func(s *summary.NodeStatus) { s.Unready = []string{"900 entries behind"} }, "/readyz?verbose=1", 503, "not ok: 900 entries behind\n"},
+		{"lags", func(s *summary.NodeStatus) { s.Unready = []string{"900 entries behind"} }, "/readyz?verbose=1", 503,
+			"not ok: 900 entries behind\n"},
 		{"follows", func(s *summary.NodeStatus) { s.Role, s.Leader = "follower", "sp-2" }, "/leader", 503, "not ok\n"},
-		{"follows, and says so", func(s *summary.NodeStatus) { s.Role, s.Leader = "follower", "sp-2" }, "/leader?verbose", 503, "not ok: this node does not lead\n"},
-		{"behind", func(s *summary.NodeStatus) { s.Commit, s.Applied = 2000, 999 }, "/readyz?verbose", 503, "not ok: 1001 entries are not applied yet (max_lag 1000)\n"},
-		{"as far behind as may be", func(s *summary.NodeStatus) { s.Commit, s.Applied = 2000, 1000 }, "/readyz", 200, "ok\n"},
-		{"behind what was asked for", func(s *summary.NodeStatus) { s.Commit, s.Applied = 12, 10 }, "/readyz?max_lag=1&verbose", 503, "not ok: 2 entries are not applied yet (max_lag 1)\n"},
-		{"not behind what was asked for", func(s *summary.NodeStatus) { s.Commit, s.Applied = 12, 10 }, "/readyz?max_lag=2", 200, "ok\n"},
+		{"follows, and says so", func(s *summary.NodeStatus) { s.Role, s.Leader = "follower", "sp-2" },
+			"/leader?verbose", 503, "not ok: this node does not lead\n"},
+		{"behind", func(s *summary.NodeStatus) { s.Commit, s.Applied = 2000, 999 }, "/readyz?verbose", 503,
+			"not ok: 1001 entries are not applied yet (max_lag 1000)\n"},
+		{"as far behind as may be", func(s *summary.NodeStatus) { s.Commit, s.Applied = 2000, 1000 }, "/readyz",
+			200, "ok\n"},
+		{"behind what was asked for", func(s *summary.NodeStatus) { s.Commit, s.Applied = 12, 10 },
+			"/readyz?max_lag=1&verbose", 503, "not ok: 2 entries are not applied yet (max_lag 1)\n"},
+		{"not behind what was asked for", func(s *summary.NodeStatus) { s.Commit, s.Applied = 12, 10 },
+			"/readyz?max_lag=2", 200, "ok\n"},
 	}
 	for _, test := range tests {
 		n := apitest.New()
@@ -375,7 +397,8 @@ func TestHealthMethods(t *testing.T) {
 // may contain anything except control characters.
 func TestSpecialCharactersInNames(t *testing.T) {
 	names := []string{
-		"a/b", "/", "//", ".", "..", "../..", "a%2Fb", "%", "%zz", "a b", "a+b", "ünïcödé ☃", "a?b=c", "a#b", "a;b", "a:b", "a&b", `a"b'c\d`, "runs", "日本語", "+", "~",
+		"a/b", "/", "//", ".", "..", "../..", "a%2Fb", "%", "%zz", "a b", "a+b", "ünïcödé ☃", "a?b=c", "a#b", "a;b",
+		"a:b", "a&b", `a"b'c\d`, "runs", "日本語", "+", "~",
 	}
 	n := apitest.New()
 	srv := httptest.NewServer(newServer(t, n).Handler(server.OriginNetwork))
@@ -385,7 +408,8 @@ func TestSpecialCharactersInNames(t *testing.T) {
 		run := n.AddRun(name, n.Now(), name)
 		n.Print(run.Num, 0, []byte(name))
 		base := srv.URL + "/api/v1/runs/" + api.PathEscape(run.ID) + "/machines/" + api.PathEscape(name)
-		if resp := mustGet(t, base+"/output?format=raw"); resp.StatusCode != 200 || string(mustReadBody(t, resp)) != name {
+		if resp := mustGet(t, base+"/output?format=raw"); resp.StatusCode != 200 ||
+			string(mustReadBody(t, resp)) != name {
 			t.Errorf("output of machine %q: %d", name, resp.StatusCode)
 		}
 		if resp := mustGet(t, srv.URL+"/api/v1/jobs/"+api.PathEscape(name)+"/skips"); resp.StatusCode != 200 {

@@ -44,7 +44,9 @@ func (c *call) getMachineSummaries() error {
 
 func (c *call) listWindowDetails() error {
 	return c.watch(func(view summary.View) (any, error) {
-		return listPage[api.WindowDetail]{Items: c.srv.summaries.At(view).Maintenance(c.r.Context()), Index: view.Index()}, nil
+		return listPage[api.WindowDetail]{
+			Items: c.srv.summaries.At(view).Maintenance(c.r.Context()), Index: view.Index(),
+		}, nil
 	})
 }
 

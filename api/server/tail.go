@@ -21,7 +21,8 @@ func (c *call) outputOffset(out summary.Output) (int64, error) {
 		return offset, c.paramErr
 	}
 	if _, hasOffset := c.params["offset"]; hasOffset {
-		return 0, saltpeter.Errorf(saltpeter.CodeInvalid, "tail and offset can't be combined").WithHint("leave out one of them")
+		return 0, saltpeter.Errorf(saltpeter.CodeInvalid, "tail and offset can't be combined").
+			WithHint("leave out one of them")
 	}
 	return tailOffset(out, lines)
 }

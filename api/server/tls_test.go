@@ -41,7 +41,14 @@ func writeCertValidFor(t *testing.T, files api.TLSFiles, serial int64, from, unt
 	if err != nil {
 		t.Fatal(err)
 	}
-	template := &x509.Certificate{SerialNumber: big.NewInt(serial), NotBefore: time.Now().Add(from), NotAfter: time.Now().Add(until), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true}
+	template := &x509.Certificate{
+		SerialNumber:          big.NewInt(serial),
+		NotBefore:             time.Now().Add(from),
+		NotAfter:              time.Now().Add(until),
+		IPAddresses:           []net.IP{net.IPv4(127, 0, 0, 1)},
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+	}
 	cert, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
 		t.Fatal(err)
@@ -51,7 +58,9 @@ func writeCertValidFor(t *testing.T, files api.TLSFiles, serial int64, from, unt
 		t.Fatal(err)
 	}
 	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert})
-	for file, content := range map[string][]byte{files.Cert: text, files.Key: pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})} {
+	for file, content := range map[string][]byte{
+		files.Cert: text, files.Key: pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}),
+	} {
 		if err := os.WriteFile(file, content, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -91,7 +100,9 @@ func TestServeTLS(t *testing.T) {
 	first := writeCert(t, files, 1)
 	s, addr := serveTLS(t, files)
 	servedSerial := func(roots *x509.CertPool) int64 {
-		browser := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true}}
+		browser := &http.Client{
+			Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true},
+		}
 		defer browser.CloseIdleConnections()
 		resp, err := browser.Get("https://" + addr + "/healthz")
 		if err != nil {
@@ -146,7 +157,8 @@ func TestCertificateStatus(t *testing.T) {
 	assertStatus := func(level, problem string) {
 		t.Helper()
 		s.ForceCertCheck()
-		if cert := s.Certificate(); cert.Level != level || !strings.Contains(cert.Problem, problem) || (cert.Until == 0) != strings.Contains(problem, "no TLS") {
+		if cert := s.Certificate(); cert.Level != level || !strings.Contains(cert.Problem, problem) ||
+			(cert.Until == 0) != strings.Contains(problem, "no TLS") {
 			t.Errorf("%+v, want %s %q", cert, level, problem)
 		}
 	}
@@ -189,7 +201,14 @@ func TestCertificateCheckFindsExpiredIntermediate(t *testing.T) {
 		t.Fatal(err)
 	}
 	newTemplate := func(name string, until time.Duration) *x509.Certificate {
-		return &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-48 * time.Hour), NotAfter: time.Now().Add(until), IsCA: true, BasicConstraintsValid: true}
+		return &x509.Certificate{
+			SerialNumber:          big.NewInt(1),
+			Subject:               pkix.Name{CommonName: name},
+			NotBefore:             time.Now().Add(-48 * time.Hour),
+			NotAfter:              time.Now().Add(until),
+			IsCA:                  true,
+			BasicConstraintsValid: true,
+		}
 	}
 	leaf := newTemplate("node", 1000*time.Hour)
 	old := newTemplate("R1", -time.Hour)
@@ -206,12 +225,14 @@ func TestCertificateCheckFindsExpiredIntermediate(t *testing.T) {
 		chain = append(chain, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert})...)
 		keyDER, err := x509.MarshalPKCS8PrivateKey(key)
 		if err == nil {
-			err = errors.Join(os.WriteFile(files.Cert, chain, 0o600), os.WriteFile(files.Key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), 0o600))
+			err = errors.Join(os.WriteFile(files.Cert, chain, 0o600),
+				os.WriteFile(files.Key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), 0o600))
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		if status := files.Check(time.Now()); (status.Problem == "") != (test.want == "") || !strings.Contains(status.Problem, test.want) {
+		if status := files.Check(time.Now()); (status.Problem == "") != (test.want == "") ||
+			!strings.Contains(status.Problem, test.want) {
 			t.Errorf("%+v, want %q", status, test.want)
 		}
 	}
@@ -240,10 +261,17 @@ func TestShortLivedCertificates(t *testing.T) {
 		{"R1", 47 * day, 15 * day, ""}, {"R1", 90 * day, 22 * day, ""}, {"R1", 90 * day, 20 * day, "warn"},
 		{"node", day, day, "warn"},
 	} {
-		template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "node"}, NotBefore: now.Add(test.left - test.lifetime), NotAfter: now.Add(test.left)}
-		cert, err := x509.CreateCertificate(rand.Reader, template, &x509.Certificate{Subject: pkix.Name{CommonName: test.issuer}}, key.Public(), key)
+		template := &x509.Certificate{
+			SerialNumber: big.NewInt(1),
+			Subject:      pkix.Name{CommonName: "node"},
+			NotBefore:    now.Add(test.left - test.lifetime),
+			NotAfter:     now.Add(test.left),
+		}
+		cert, err := x509.CreateCertificate(rand.Reader, template,
+			&x509.Certificate{Subject: pkix.Name{CommonName: test.issuer}}, key.Public(), key)
 		if err == nil {
-			err = errors.Join(os.WriteFile(files.Cert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}), 0o600),
+			err = errors.Join(
+				os.WriteFile(files.Cert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}), 0o600),
 				os.WriteFile(files.Key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), 0o600))
 		}
 		if err != nil {
@@ -299,7 +327,9 @@ func TestHTTP2DoesNotDelayShutdown(t *testing.T) {
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(ctx, ln, server.OriginNetwork) }()
 	get := func(path string) (int, error) {
-		browser := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true}}
+		browser := &http.Client{
+			Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true},
+		}
 		resp, err := browser.Get("https://" + ln.Addr().String() + path)
 		if err != nil {
 			return 0, err

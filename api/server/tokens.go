@@ -28,7 +28,12 @@ func toAPIToken(t *saltpeter.Token, now time.Time) api.Token {
 }
 
 func (c *call) whoami() error {
-	return c.respond(http.StatusOK, api.Whoami{Name: c.actor.Name, Role: saltpeter.GrantText(c.caller.role, c.caller.groups), How: c.caller.authMethod, From: c.actor.Origin})
+	return c.respond(http.StatusOK, api.Whoami{
+		Name: c.actor.Name,
+		Role: saltpeter.GrantText(c.caller.role, c.caller.groups),
+		How:  c.caller.authMethod,
+		From: c.actor.Origin,
+	})
 }
 
 // listTokens lists the tokens by name. With all=1, it includes recently revoked tokens.
@@ -52,7 +57,8 @@ func (c *call) createToken(body api.TokenBody) error {
 	token := saltpeter.Token{Name: body.Name}
 	var err error
 	if token.Role, token.Groups, err = saltpeter.ParseGrant(body.Role); err != nil {
-		return fieldError("role", err.Error(), "such as viewer, operator, admin, or operator:db,web for the jobs of two groups")
+		return fieldError("role", err.Error(),
+			"such as viewer, operator, admin, or operator:db,web for the jobs of two groups")
 	}
 	if lifetime := time.Duration(body.Expires); lifetime > maxTokenLifetime {
 		return fieldError("expires", "is more than ten years", "leave it out for a token that does not expire")
@@ -76,7 +82,8 @@ func (c *call) createToken(body api.TokenBody) error {
 // revokesOwnToken reports whether the request revokes the token that authenticated it. Any role may do that, so that
 // the owner of a leaked token need not find an admin first.
 func (c *call) revokesOwnToken() bool {
-	return c.need == needTokens && c.r.Method == http.MethodDelete && c.caller.hasToken && c.r.PathValue("token") == c.caller.name
+	return c.need == needTokens && c.r.Method == http.MethodDelete && c.caller.hasToken &&
+		c.r.PathValue("token") == c.caller.name
 }
 
 func (c *call) revokeToken() error {

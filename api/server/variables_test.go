@@ -17,7 +17,8 @@ func TestExecLimitsMachineList(t *testing.T) {
 		"255":         {strings.Repeat("m", 256)},
 	} {
 		text, _ := json.Marshal(map[string]any{"command": "true", "target_type": "list", "targets": machines})
-		resp := doRequest(newServer(t, apitest.New()).Handler(server.OriginSocket), "POST", "/api/v1/exec", string(text))
+		resp := doRequest(newServer(t, apitest.New()).Handler(server.OriginSocket), "POST", "/api/v1/exec",
+			string(text))
 		if p := mustReadProblem(t, resp); p.Status != 400 || !strings.Contains(p.Detail+p.Hint, want) {
 			t.Errorf("got %+v, want %q", p, want)
 		}
@@ -73,7 +74,8 @@ func TestVariableSizes(t *testing.T) {
 			}
 			continue
 		}
-		if p := mustReadProblem(t, resp); p.Status != 400 || !strings.Contains(p.Detail, test.want) || len(p.Detail) > 400 {
+		if p := mustReadProblem(t, resp); p.Status != 400 || !strings.Contains(p.Detail, test.want) ||
+			len(p.Detail) > 400 {
 			t.Errorf("%s: status %d: %.500s", name, p.Status, p.Detail)
 		}
 	}

@@ -33,7 +33,8 @@ func (c *call) waitParam() time.Duration {
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil || d < 0 || d > maxWait {
-		c.rejectParam(invalidParamError("wait", text, "a time of 0 to "+strconv.Itoa(int(maxWait/time.Second))+" seconds, like 30s"))
+		c.rejectParam(invalidParamError("wait", text,
+			"a time of 0 to "+strconv.Itoa(int(maxWait/time.Second))+" seconds, like 30s"))
 	}
 	return d
 }
@@ -107,7 +108,9 @@ func buildWithETag(view summary.View, build func(summary.View) (any, error)) (bo
 }
 
 // longPoll rebuilds the response after every change, until it is new to the client or wait has passed.
-func (c *call) longPoll(build func(summary.View) (any, error), clientTags etagList, afterIndex int64, wait time.Duration) (body []byte, tag string, err error) {
+func (c *call) longPoll(
+	build func(summary.View) (any, error), clientTags etagList, afterIndex int64, wait time.Duration,
+) (body []byte, tag string, err error) {
 	timeout := time.NewTimer(wait)
 	defer timeout.Stop()
 	for {

@@ -16,8 +16,11 @@ import (
 
 // TestLongPollLists waits for changes of every list. It uses synctest, so the durations are exact.
 func TestLongPollLists(t *testing.T) {
-	for _, path := range []string{"jobs", "jobs/backup_databases", "jobs/backup_databases/skips", "jobs/backup_databases/runs", "runs", "maintenance", "tokens",
-		"runs/backup_databases_1795399500/machines", "runs/backup_databases_1795399500"} {
+	for _, path := range []string{
+		"jobs", "jobs/backup_databases", "jobs/backup_databases/skips", "jobs/backup_databases/runs", "runs",
+		"maintenance", "tokens",
+		"runs/backup_databases_1795399500/machines", "runs/backup_databases_1795399500",
+	} {
 		t.Run(path, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := apitest.SampleNode()
@@ -27,7 +30,8 @@ func TestLongPollLists(t *testing.T) {
 				if tag == "" || index == "" {
 					t.Fatalf("etag %q, index %q", tag, index)
 				}
-				if got := doRequest(h, "GET", "/api/v1/"+path, "", "If-None-Match: "+tag); got.StatusCode != http.StatusNotModified {
+				if got := doRequest(h, "GET", "/api/v1/"+path, "",
+					"If-None-Match: "+tag); got.StatusCode != http.StatusNotModified {
 					t.Errorf("the same again: status %d", got.StatusCode)
 				}
 				start := time.Now()
@@ -36,14 +40,17 @@ func TestLongPollLists(t *testing.T) {
 				if path == "jobs" {
 					want = http.StatusOK
 				}
-				if got := doRequest(h, "GET", "/api/v1/"+path+"?wait=20s", "", "If-None-Match: "+tag); got.StatusCode != want {
+				if got := doRequest(h, "GET", "/api/v1/"+path+"?wait=20s", "",
+					"If-None-Match: "+tag); got.StatusCode != want {
 					t.Errorf("status %d, want %d", got.StatusCode, want)
 				}
 				if elapsed := time.Since(start); want == http.StatusNotModified && elapsed != 20*time.Second {
 					t.Errorf("it waited %v, want 20 s", elapsed)
 				}
-				if got := doRequest(h, "GET", "/api/v1/"+path+"?wait=20&index="+index, ""); got.StatusCode != http.StatusOK || got.Header.Get("X-Saltpeter-Index") == index {
-					t.Errorf("newer than %s: status %d, index %s", index, got.StatusCode, got.Header.Get("X-Saltpeter-Index"))
+				if got := doRequest(h, "GET", "/api/v1/"+path+"?wait=20&index="+index,
+					""); got.StatusCode != http.StatusOK || got.Header.Get("X-Saltpeter-Index") == index {
+					t.Errorf("newer than %s: status %d, index %s",
+						index, got.StatusCode, got.Header.Get("X-Saltpeter-Index"))
 				}
 			})
 		})
@@ -75,7 +82,8 @@ func TestLongPollReturnsOnChange(t *testing.T) {
 			n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeAll, FromMillis: n.Now().UnixMilli()})
 		})
 		resp := doRequest(h, "GET", "/api/v1/maintenance?wait=1m", "", "If-None-Match: "+tag)
-		if elapsed := time.Since(start); resp.StatusCode != http.StatusOK || elapsed < 3*time.Second || elapsed > 4*time.Second {
+		if elapsed := time.Since(start); resp.StatusCode != http.StatusOK || elapsed < 3*time.Second ||
+			elapsed > 4*time.Second {
 			t.Errorf("status %d after %v", resp.StatusCode, elapsed)
 		}
 	})
@@ -84,7 +92,8 @@ func TestLongPollReturnsOnChange(t *testing.T) {
 func TestLongPollRejectsInvalidParameters(t *testing.T) {
 	h := newServer(t, apitest.New()).Handler(server.OriginNetwork)
 	for _, query := range []string{"wait=61", "wait=-1s", "wait=soon", "wait=2m", "index=-1", "index=x"} {
-		if got := doRequest(h, "GET", "/api/v1/runs?"+query, "").StatusCode; got != http.StatusBadRequest && got != http.StatusUnprocessableEntity {
+		if got := doRequest(h, "GET", "/api/v1/runs?"+query, "").StatusCode; got != http.StatusBadRequest &&
+			got != http.StatusUnprocessableEntity {
 			t.Errorf("%s: status %d", query, got)
 		}
 	}
@@ -95,13 +104,15 @@ func TestStaleReadWaitsForMinIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := apitest.New()
 		h := newServer(t, n).Handler(server.OriginNetwork)
-		index, err := strconv.Atoi(doRequest(h, "GET", "/api/v1/runs?consistency=stale", "").Header.Get("X-Saltpeter-Index"))
+		index, err := strconv.Atoi(
+			doRequest(h, "GET", "/api/v1/runs?consistency=stale", "").Header.Get("X-Saltpeter-Index"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		read := func(minIndex string) (status int, elapsed time.Duration) {
 			start := time.Now()
-			return doRequest(h, "GET", "/api/v1/runs?consistency=stale", "", "X-Saltpeter-Min-Index: "+minIndex).StatusCode, time.Since(start)
+			return doRequest(h, "GET", "/api/v1/runs?consistency=stale", "",
+				"X-Saltpeter-Min-Index: "+minIndex).StatusCode, time.Since(start)
 		}
 		if status, elapsed := read(strconv.Itoa(index)); status != http.StatusOK || elapsed != 0 {
 			t.Errorf("an index that is there: status %d after %v", status, elapsed)
