@@ -192,9 +192,8 @@ func TestFleetLoadsHistoryInSteps(t *testing.T) {
 	const perStep = resultsPerStep/(runOverhead+1) + 1
 	r := &fakeView{index: 1, targets: map[uint64][]saltpeter.Target{}}
 	for num := uint64(1); num <= 2*perStep+1; num++ {
-		run, target := &saltpeter.Run{Num: num}, saltpeter.Target{
-			Machine: "busy", State: saltpeter.OK, StartedMillis: baseMillis,
-		}
+		run := &saltpeter.Run{Num: num}
+		target := saltpeter.Target{Machine: "busy", State: saltpeter.OK, StartedMillis: baseMillis}
 		if num == 1 {
 			target.Machine = "rare"
 		}

@@ -47,14 +47,18 @@ var permissions = [...]permission{
 	NeedRead:  {"read everything: jobs, runs, output, status, members, metrics", saltpeter.RoleViewer},
 	NeedStart: {"start runs", saltpeter.RoleOperator},
 	NeedKill:  {"kill runs", saltpeter.RoleOperator},
-	NeedMaintenance: {"start and end maintenance, pause and resume jobs, mark failures as known",
-		saltpeter.RoleOperator},
+	NeedMaintenance: {
+		"start and end maintenance, pause and resume jobs, mark failures as known",
+		saltpeter.RoleOperator,
+	},
 	NeedDiagnose: {"ping machines, check them with doctor, and test notifications", saltpeter.RoleOperator},
 	needMatch:    {"match any expression against machines, including their pillars", saltpeter.RoleAdmin},
 	needExec:     {"run arbitrary commands on machines", saltpeter.RoleAdmin},
 	needTokens:   {"list, create and revoke tokens", saltpeter.RoleAdmin},
-	NeedCluster: {"change the cluster: members, leadership, configuration, snapshots and everything else",
-		saltpeter.RoleAdmin},
+	NeedCluster: {
+		"change the cluster: members, leadership, configuration, snapshots and everything else",
+		saltpeter.RoleAdmin,
+	},
 }
 
 // principal is the identity behind a request, as far as authentication could establish it.
@@ -303,8 +307,8 @@ func (c *call) accessDeniedError(view summary.View, perm permission) error {
 	if view.Revision().Number == 0 {
 		// A node that has just started has no settings yet, so it can neither accept nor finally reject the caller.
 		return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node has no active configuration yet").
-			WithHint(
-				"it is starting, or its files have errors: see spctl status and spctl config check on the node itself")
+			WithHint("it is starting, or its files have errors: " +
+				"see spctl status and spctl config check on the node itself")
 	}
 	return saltpeter.Errorf(saltpeter.CodeUnauthenticated,
 		"this needs a token of the role %s or higher, and none was given", perm.minRole).
@@ -356,9 +360,8 @@ func (c *call) checkLoopbackHost() error {
 	}
 	return saltpeter.Errorf(saltpeter.CodeForbidden,
 		"the Host header names %q, and without a token this node answers on loopback only to its own name", host).
-		WithHint(
-			"use http://127.0.0.1, http://localhost or a token; a proxy on this host can connect to another address " +
-				"of the node")
+		WithHint("use http://127.0.0.1, http://localhost or a token; " +
+			"a proxy on this host can connect to another address of the node")
 }
 
 func overLoopback(r *http.Request) bool {

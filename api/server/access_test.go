@@ -42,8 +42,13 @@ func newNodeWithTokens(t *testing.T) (*apitest.Node, map[string]string) {
 		t.Fatalf("revoke: %d", resp.StatusCode)
 	}
 	tokens["expired"] = "sp_" + strings.Repeat("b", 48)
-	if _, err := n.PutToken(t.Context(), saltpeter.Actor{}, saltpeter.Token{Name: "expired", Role: saltpeter.RoleAdmin,
-		Hash: saltpeter.DigestOf([]byte(tokens["expired"])), ExpiresMillis: n.Now().UnixMilli()}); err != nil {
+	expired := saltpeter.Token{
+		Name:          "expired",
+		Role:          saltpeter.RoleAdmin,
+		Hash:          saltpeter.DigestOf([]byte(tokens["expired"])),
+		ExpiresMillis: n.Now().UnixMilli(),
+	}
+	if _, err := n.PutToken(t.Context(), saltpeter.Actor{}, expired); err != nil {
 		t.Fatal(err)
 	}
 	return n, tokens
@@ -118,8 +123,8 @@ func TestAccessMatrix(t *testing.T) {
 				switch {
 				case mode.origin == server.OriginSocket, mode.auth == "none", cred == "admin":
 					want = route.okStatus
-				case cred == "viewer" && route.viewer, cred == "operator" && route.operator, cred == "" &&
-					mode.apiRead == "open" && route.viewer:
+				case cred == "viewer" && route.viewer, cred == "operator" && route.operator,
+					cred == "" && mode.apiRead == "open" && route.viewer:
 					want = route.okStatus
 				case cred == "viewer", cred == "operator":
 					want = 403
@@ -198,8 +203,8 @@ func TestAuthorizationHeaders(t *testing.T) {
 		{"Bearer " + good[:50], 401}, {"Bearer " + strings.ToUpper(good), 401}, {"Bearer " + good + " " + good, 401},
 		{"Bearer sp_" + strings.Repeat("\xff", 48), 401}, {"Bearer " + strings.Repeat("a", 60_000), 401},
 	} {
-		if resp := doRequest(h, "GET", "/api/v1/jobs", "",
-			"Authorization: "+test.header); resp.StatusCode != test.status {
+		resp := doRequest(h, "GET", "/api/v1/jobs", "", "Authorization: "+test.header)
+		if resp.StatusCode != test.status {
 			t.Errorf("%.80q: %d", test.header, resp.StatusCode)
 		}
 	}
@@ -394,8 +399,7 @@ func TestCrossOriginRequests(t *testing.T) {
 		{"Sec-Fetch-Site: same-site", 403},
 		{"Origin: http://example.com", 201},
 		{"Sec-Fetch-Site: same-origin", 201},
-		{"Sec-Fetch-Site: none",
-			201},
+		{"Sec-Fetch-Site: none", 201},
 		{"X-Nothing: x", 201},
 	} {
 		resp := doRequest(h, "POST", "/api/v1/jobs/backup_databases/runs", "{}", test.header)
@@ -607,9 +611,9 @@ func TestWriteResponseReflectsWrite(t *testing.T) {
 			t.Fatal(err)
 		}
 		h := s.Handler(server.OriginNetwork)
-		if resp := doRequest(h, "PUT", "/api/v1/maintenance/all", `{"forever":true}`,
-			operator); resp.StatusCode != 200 {
-			t.Fatalf("on: %d", resp.StatusCode)
+		started := doRequest(h, "PUT", "/api/v1/maintenance/all", `{"forever":true}`, operator)
+		if started.StatusCode != 200 {
+			t.Fatalf("on: %d", started.StatusCode)
 		}
 		resp := doRequest(h, "DELETE", "/api/v1/maintenance/all", "", operator)
 		var got api.Lifted

@@ -228,8 +228,8 @@ func TestHandlerPanicIsReported(t *testing.T) {
 		t.Fatal(err)
 	}
 	h := s.Handler(server.OriginSocket)
-	if p := mustReadProblem(t, doRequest(h, "GET", "/api/v1/jobs/rotate_certs",
-		"")); p.Code != saltpeter.CodeInternal || p.RequestID != "req-1" {
+	p := mustReadProblem(t, doRequest(h, "GET", "/api/v1/jobs/rotate_certs", ""))
+	if p.Code != saltpeter.CodeInternal || p.RequestID != "req-1" {
 		t.Errorf("%+v", p)
 	}
 	defer func() {

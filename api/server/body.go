@@ -130,9 +130,8 @@ func describeTypeError(err error) string {
 	if !ok {
 		return err.Error()
 	}
-	want := map[string]string{
-		"string": "a text", "bool": "true or false", "slice": "a list of strings",
-	}[typeErr.Type.Kind().String()]
+	descriptions := map[string]string{"string": "a text", "bool": "true or false", "slice": "a list of strings"}
+	want := descriptions[typeErr.Type.Kind().String()]
 	if want == "" {
 		want = "a number"
 	}

@@ -84,8 +84,8 @@ func (c *certReloader) loadIfChanged(now time.Time) {
 		if status.Level == api.LevelWarn {
 			level = slog.LevelWarn
 		}
-		c.log.Log(context.Background(), level, "API certificate: "+status.Problem, "file", c.files.Cert, "kept",
-			c.active != nil && !isCertValid(c.onDisk, now) && isCertValid(c.active, now))
+		kept := c.active != nil && !isCertValid(c.onDisk, now) && isCertValid(c.active, now)
+		c.log.Log(context.Background(), level, "API certificate: "+status.Problem, "file", c.files.Cert, "kept", kept)
 	}
 }
 
@@ -111,9 +111,9 @@ func (c *certReloader) status() api.Certificate {
 		return status
 	}
 	status.Level = api.LevelWarn
-	status.Problem = fmt.Sprintf(
-		"its files can't be used (%s), so the previous certificate is served until the next restart or until it "+
-			"expires on %s", reason, status.Until.Time().Format("2006-01-02 15:04 UTC"))
+	status.Problem = fmt.Sprintf("its files can't be used (%s), "+
+		"so the previous certificate is served until the next restart or until it expires on %s",
+		reason, status.Until.Time().Format("2006-01-02 15:04 UTC"))
 	return status
 }
 

@@ -55,8 +55,8 @@ func parseEventID(id string) (epoch, seq uint64, ok bool) {
 // topicFilter selects the events of a stream by topic. An empty filter matches all events.
 type topicFilter []string
 
-const topicHint = "a list of runs, machines, skips, maintenance, alerts, cluster, job:NAME, run:ID (a comma in a " +
-	"name is written %2C)"
+const topicHint = "a list of runs, machines, skips, maintenance, alerts, cluster, job:NAME, run:ID " +
+	"(a comma in a name is written %2C)"
 
 // topicUnescaper decodes the commas and percent signs in a topic of a comma-separated list.
 var topicUnescaper = strings.NewReplacer("%2C", ",", "%2c", ",", "%25", "%")
@@ -66,14 +66,12 @@ func (c *call) parseTopics() topicFilter {
 	if !present {
 		return nil
 	}
+	plainTopics := []string{"runs", "machines", "skips", "maintenance", "alerts", "cluster"}
 	var out topicFilter
 	for topic := range strings.SplitSeq(text, ",") {
 		kind, name, hasName := strings.Cut(topic, ":")
 		isNamedTopic := hasName && name != "" && (kind == "job" || kind == "run")
-		isPlainTopic := slices.Contains([]string{
-			"runs", "machines", "skips", "maintenance", "alerts", "cluster",
-		}, topic)
-		if !isNamedTopic && !isPlainTopic {
+		if !isNamedTopic && !slices.Contains(plainTopics, topic) {
 			c.rejectParam(invalidParamError("topics", topic, topicHint))
 		}
 		out = append(out, topicUnescaper.Replace(topic))

@@ -115,8 +115,8 @@ func TestEventsRejectInvalidParameters(t *testing.T) {
 	for _, query := range []string{
 		"since=x", "since=1-", "topics=", "topics=run", "topics=job:", "topics=x:y", "follow=perhaps", "topic=runs",
 	} {
-		if resp := doRequest(h, "GET", "/api/v1/events?"+query,
-			""); resp.StatusCode != http.StatusUnprocessableEntity && resp.StatusCode != http.StatusBadRequest {
+		resp := doRequest(h, "GET", "/api/v1/events?"+query, "")
+		if resp.StatusCode != http.StatusUnprocessableEntity && resp.StatusCode != http.StatusBadRequest {
 			t.Errorf("%s: status %d", query, resp.StatusCode)
 		}
 	}

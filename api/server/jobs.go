@@ -109,9 +109,8 @@ func (c *call) listNextTicks() error {
 
 func (c *call) pauseJob(body api.PauseBody) error {
 	forever := body.For == 0 && body.Until == 0 // without an end, the pause lasts until the job is resumed
-	return c.respondOK(c.startWindow(saltpeter.Window{
-		Scope: saltpeter.ScopeJob, Name: c.r.PathValue("job"), Pause: true,
-	}, api.MaintenanceBody{PauseBody: body, Forever: forever}))
+	window := saltpeter.Window{Scope: saltpeter.ScopeJob, Name: c.r.PathValue("job"), Pause: true}
+	return c.respondOK(c.startWindow(window, api.MaintenanceBody{PauseBody: body, Forever: forever}))
 }
 
 func (c *call) resumeJob() error {

@@ -275,9 +275,10 @@ func expandWindowNames(view summary.View, scope saltpeter.Scope, names []string,
 		if w.Scope != scope || w.Pause != pause || w.File || w.OffMillis != 0 || slices.Contains(all, w.Name) {
 			continue
 		}
-		if slices.ContainsFunc(names, func(name string) bool {
+		matchesWindow := func(name string) bool {
 			return saltpeter.IsPattern(name) && saltpeter.MatchPattern(name, w.Name)
-		}) {
+		}
+		if slices.ContainsFunc(names, matchesWindow) {
 			all = append(all, w.Name)
 		}
 	}

@@ -190,8 +190,8 @@ func (c *call) beginSignOn(settings *saltpeter.OIDC) error {
 	// requests on the unix socket, where a proxy always hides it.
 	base := c.baseURL(settings)
 	if c.origin == OriginNetwork && !c.sharesCookiesWith(base) && !c.r.URL.Query().Has("moved") {
-		http.Redirect(c.w, c.r, base+signOnPath+"?"+url.Values{"moved": {"1"}, "next": {next}}.Encode(),
-			http.StatusSeeOther)
+		query := url.Values{"moved": {"1"}, "next": {next}}
+		http.Redirect(c.w, c.r, base+signOnPath+"?"+query.Encode(), http.StatusSeeOther)
 		return nil
 	}
 	provider, _, err := c.srv.oidcProvider.get(c.r.Context(), settings)
@@ -214,8 +214,8 @@ func (c *call) beginSignOn(settings *saltpeter.OIDC) error {
 		return fmt.Errorf("encode attempt: %w", err)
 	}
 	c.setSignInCookie(base64.RawURLEncoding.EncodeToString(encoded), int(signOnTimeout/time.Second))
-	http.Redirect(c.w, c.r, cfg.AuthCodeURL(state.State, oidc.Nonce(state.Nonce),
-		oauth2.S256ChallengeOption(state.Verifier)), http.StatusSeeOther)
+	authURL := cfg.AuthCodeURL(state.State, oidc.Nonce(state.Nonce), oauth2.S256ChallengeOption(state.Verifier))
+	http.Redirect(c.w, c.r, authURL, http.StatusSeeOther)
 	return nil
 }
 
@@ -323,8 +323,8 @@ func (c *call) exchangeCode(settings *saltpeter.OIDC, state *signInState, code s
 			WithHint("sign in again: %s", signOnPath)
 	}
 	rawIDToken, _ := token.Extra("id_token").(string)
-	idToken, err := provider.Verifier(&oidc.Config{ClientID: settings.ClientID, Now: c.srv.cfg.Now}).Verify(ctx,
-		rawIDToken)
+	idVerifier := provider.Verifier(&oidc.Config{ClientID: settings.ClientID, Now: c.srv.cfg.Now})
+	idToken, err := idVerifier.Verify(ctx, rawIDToken)
 	if err != nil {
 		err = bounded.Error(err)
 		return nil, saltpeter.Errorf(saltpeter.CodeForbidden, "the provider's answer can't be verified: %w", err)
@@ -344,8 +344,8 @@ func (c *call) exchangeCode(settings *saltpeter.OIDC, state *signInState, code s
 			mergeClaims(claims, settings, info.Claims)
 		}
 		// By default, Keycloak puts the roles only in the access token.
-		accessToken, err := provider.Verifier(&oidc.Config{SkipClientIDCheck: true, Now: c.srv.cfg.Now}).Verify(ctx,
-			token.AccessToken)
+		accessVerifier := provider.Verifier(&oidc.Config{SkipClientIDCheck: true, Now: c.srv.cfg.Now})
+		accessToken, err := accessVerifier.Verify(ctx, token.AccessToken)
 		if err == nil && accessToken.Subject == idToken.Subject {
 			mergeClaims(claims, settings, accessToken.Claims)
 		}
@@ -440,8 +440,8 @@ func withheldGroupsError(settings *saltpeter.OIDC, claims map[string]any, name s
 	if findClaim(claims, settings.GroupsClaim) != nil || !withheld {
 		return nil
 	}
-	return saltpeter.Errorf(saltpeter.CodeForbidden, "the provider sent no groups of %s: there are too many to list",
-		name).
+	return saltpeter.Errorf(saltpeter.CodeForbidden,
+		"the provider sent no groups of %s: there are too many to list", name).
 		WithHint("in Entra ID, either let the token hold only the groups assigned to the application,\n" +
 			"or use app roles, with groups_claim: roles in saltpeter_config")
 }
@@ -453,9 +453,8 @@ func noRoleError(settings *saltpeter.OIDC, groups []string, name string) error {
 		return saltpeter.Errorf(saltpeter.CodeForbidden,
 			"no group of %s may use this cluster: the provider sent nothing in the claim %s",
 			name, settings.GroupsClaim).
-			WithHint(
-				"let the provider add the groups to its ID tokens, or name the claim that has them: oidc: " +
-					"{groups_claim: …} in saltpeter_config")
+			WithHint("let the provider add the groups to its ID tokens, or name the claim that has them: " +
+				"oidc: {groups_claim: …} in saltpeter_config")
 	}
 	shown := strings.Join(groups[:min(len(groups), maxShownGroups)], ", ")
 	if more := len(groups) - maxShownGroups; more > 0 {

@@ -160,15 +160,14 @@ type schemaBuilder struct{ components jsonObject }
 
 // enumValues holds the allowed values of enumerated fields, indexed by "Type.json_key".
 var enumValues = map[string][]string{
-	"Run.state":     api.RunWords(),
-	"Machine.state": api.MachineWords(),
-	"Window.scope":  {"all", "group", "job", "machine"},
-	"Skip.reason":   skipReasonNames(),
-	"Action.kind":   api.ActionKinds(),
-	"Run.cause":     api.CauseWords(),
-	"Token.role":    {"viewer", "operator", "admin"},
-	"OutputPiece.encoding": {"utf-8",
-		"base64"},
+	"Run.state":            api.RunWords(),
+	"Machine.state":        api.MachineWords(),
+	"Window.scope":         {"all", "group", "job", "machine"},
+	"Skip.reason":          skipReasonNames(),
+	"Action.kind":          api.ActionKinds(),
+	"Run.cause":            api.CauseWords(),
+	"Token.role":           {"viewer", "operator", "admin"},
+	"OutputPiece.encoding": {"utf-8", "base64"},
 }
 
 func (b *schemaBuilder) schemaFor(t reflect.Type) jsonObject {

@@ -98,9 +98,16 @@ type openAPIDoc struct {
 }
 
 // samplePathValues replaces each path parameter with a value that exists in the sample node.
-var samplePathValues = strings.NewReplacer("{job}", "backup_databases", "{run}",
-	"cache%2Fwarm%20%E2%98%83%20100%25_1795417495", "{machine}", "web2", "{scope}", "machine",
-	"{name}", "db07,web*", "{node}", "sp-1", "{token}", "mira", "{channel}", "ops")
+var samplePathValues = strings.NewReplacer(
+	"{job}", "backup_databases",
+	"{run}", "cache%2Fwarm%20%E2%98%83%20100%25_1795417495",
+	"{machine}", "web2",
+	"{scope}", "machine",
+	"{name}", "db07,web*",
+	"{node}", "sp-1",
+	"{token}", "mira",
+	"{channel}", "ops",
+)
 
 func newFullHandler(t *testing.T) http.Handler {
 	t.Helper()

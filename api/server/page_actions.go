@@ -143,8 +143,8 @@ func (p *PageRequest) Impact(ctx context.Context, scope, name string, until api.
 	if err != nil {
 		return api.Impact{}, err
 	}
-	windows, err := expandWindows(summarizer.View, saltpeter.Window{Scope: parsedScope, UntilMillis: int64(until)},
-		name)
+	template := saltpeter.Window{Scope: parsedScope, UntilMillis: int64(until)}
+	windows, err := expandWindows(summarizer.View, template, name)
 	if err == nil {
 		err = checkWindowNames(summarizer.View, windows)
 	}

@@ -145,9 +145,8 @@ func (rt *router) find(r *http.Request) (map[string]route, error) {
 		}
 	}
 	return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no %s", path).
-		WithHint(
-			"the API is under /api/v1, its resources are in /api/v1/openapi.json and in: spctl help api; " +
-				"a slash in a name is written %%2F, which nginx decodes if proxy_pass ends with a slash")
+		WithHint("the API is under /api/v1, its resources are in /api/v1/openapi.json and in: spctl help api; " +
+			"a slash in a name is written %%2F, which nginx decodes if proxy_pass ends with a slash")
 }
 
 func (res *resource) match(r *http.Request, segments []string) bool {

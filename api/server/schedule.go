@@ -22,7 +22,6 @@ func (c *call) explainSchedule() error {
 	case body.DayMatch != "" && body.DayMatch != "or" && body.DayMatch != "and":
 		return fieldError("day_match", "is not a valid choice", "and, or")
 	}
-	return c.respond(http.StatusOK,
-		cronexpr.Explain(cronexpr.Texts{Expr: body.Expr, Zone: body.Timezone, Match: body.DayMatch},
-			body.After.Time(), body.N))
+	texts := cronexpr.Texts{Expr: body.Expr, Zone: body.Timezone, Match: body.DayMatch}
+	return c.respond(http.StatusOK, cronexpr.Explain(texts, body.After.Time(), body.N))
 }

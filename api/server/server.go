@@ -117,13 +117,12 @@ func New(cfg Config) (*Server, error) {
 		cfg.MaxStreams = defaultMaxStreams
 	}
 	s := &Server{
-		cfg:          cfg,
-		rejections:   newRejectionLog(cfg.Log),
-		writeLimiter: ratelimit.New[string](time.Second/writeRate, writeBurst),
-		authFailures: ratelimit.New[string](authFailureInterval, authFailureBurst),
-		readerStreams: newStreamLimiter(cfg.MaxStreams,
-			max(cfg.MaxStreams/4, 1)),
-		adminStreams: newStreamLimiter(cfg.MaxStreams, cfg.MaxStreams),
+		cfg:           cfg,
+		rejections:    newRejectionLog(cfg.Log),
+		writeLimiter:  ratelimit.New[string](time.Second/writeRate, writeBurst),
+		authFailures:  ratelimit.New[string](authFailureInterval, authFailureBurst),
+		readerStreams: newStreamLimiter(cfg.MaxStreams, max(cfg.MaxStreams/4, 1)),
+		adminStreams:  newStreamLimiter(cfg.MaxStreams, cfg.MaxStreams),
 		summaries: summary.New(summary.Config{
 			Node:     cfg.Node,
 			Launcher: cfg.Machines,

@@ -30,8 +30,8 @@ func TestLongPollLists(t *testing.T) {
 				if tag == "" || index == "" {
 					t.Fatalf("etag %q, index %q", tag, index)
 				}
-				if got := doRequest(h, "GET", "/api/v1/"+path, "",
-					"If-None-Match: "+tag); got.StatusCode != http.StatusNotModified {
+				got := doRequest(h, "GET", "/api/v1/"+path, "", "If-None-Match: "+tag)
+				if got.StatusCode != http.StatusNotModified {
 					t.Errorf("the same again: status %d", got.StatusCode)
 				}
 				start := time.Now()
@@ -40,15 +40,15 @@ func TestLongPollLists(t *testing.T) {
 				if path == "jobs" {
 					want = http.StatusOK
 				}
-				if got := doRequest(h, "GET", "/api/v1/"+path+"?wait=20s", "",
-					"If-None-Match: "+tag); got.StatusCode != want {
+				got = doRequest(h, "GET", "/api/v1/"+path+"?wait=20s", "", "If-None-Match: "+tag)
+				if got.StatusCode != want {
 					t.Errorf("status %d, want %d", got.StatusCode, want)
 				}
 				if elapsed := time.Since(start); want == http.StatusNotModified && elapsed != 20*time.Second {
 					t.Errorf("it waited %v, want 20 s", elapsed)
 				}
-				if got := doRequest(h, "GET", "/api/v1/"+path+"?wait=20&index="+index,
-					""); got.StatusCode != http.StatusOK || got.Header.Get("X-Saltpeter-Index") == index {
+				got = doRequest(h, "GET", "/api/v1/"+path+"?wait=20&index="+index, "")
+				if got.StatusCode != http.StatusOK || got.Header.Get("X-Saltpeter-Index") == index {
 					t.Errorf("newer than %s: status %d, index %s",
 						index, got.StatusCode, got.Header.Get("X-Saltpeter-Index"))
 				}
