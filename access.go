@@ -6,50 +6,56 @@ import (
 	"strings"
 )
 
-// Role says what a holder of a token may do. Each role may do what those below it may.
+// Role determines which requests an API token may make. Each role includes the permissions of all lower roles.
 type Role uint8
 
-// The roles. The numbers are in snapshots and log entries: append only.
+// The roles, from lowest to highest. Their values are stored in snapshots and log entries, so add new roles only at the
+// end.
 const (
-	RoleViewer   Role = iota + 1 // reads
-	RoleOperator                 // starts, kills, pauses, sets maintenance
-	RoleAdmin                    // everything: members, configuration, tokens, snapshots
+	// RoleViewer has read-only access.
+	RoleViewer Role = iota + 1
+	// RoleOperator may also start and kill runs, pause jobs and set maintenance windows.
+	RoleOperator
+	// RoleAdmin may do everything, including managing members, configuration, tokens and snapshots.
+	RoleAdmin
 )
 
-var roles = [...]string{RoleViewer: "viewer", RoleOperator: "operator", RoleAdmin: "admin"}
+var roleNames = [...]string{RoleViewer: "viewer", RoleOperator: "operator", RoleAdmin: "admin"}
 
-// String gives the word for people, the API and the documents; "nobody" for none.
+// String returns the role's name as used in messages, the API and the manual. It returns "nobody" for the zero Role.
 func (r Role) String() string {
 	switch {
 	case r == 0:
 		return "nobody"
-	case int(r) < len(roles):
-		return roles[r]
+	case int(r) < len(roleNames):
+		return roleNames[r]
 	default:
 		return fmt.Sprintf("role %d", uint8(r))
 	}
 }
 
-// Valid reports whether it is one of the roles.
+// Valid reports whether r is a defined role.
 func (r Role) Valid() bool { return r >= RoleViewer && r <= RoleAdmin }
 
-// ParseRole is the inverse of String.
-func ParseRole(word string) (Role, bool) {
-	for i, w := range roles {
-		if i > 0 && w == word {
+// ParseRole returns the role with the given name, and whether there is such a role.
+func ParseRole(name string) (Role, bool) {
+	for i, roleName := range roleNames {
+		if i > 0 && roleName == name {
 			return Role(i), true
 		}
 	}
 	return 0, false
 }
 
-// Bounds of tokens.
+// Limits on API tokens.
 const (
-	MaxTokens    = 1000 // that are not revoked
-	MaxTokenName = 64   // bytes
+	// MaxTokens is the maximum number of tokens, not counting revoked tokens.
+	MaxTokens = 1000
+	// MaxTokenName is the maximum length of a token's name, in bytes.
+	MaxTokenName = 64
 )
 
-// Token is a bearer token of the API as the replicated state knows it: without the secret.
+// Token describes an API bearer token in the replicated state. It contains only the hash of the secret.
 type Token struct {
 	Name          string `cbor:"1,keyasint"`
 	Role          Role   `cbor:"2,keyasint"`
@@ -60,14 +66,15 @@ type Token struct {
 	ExpiresMillis int64  `cbor:"7,keyasint,omitempty"` // 0 = never
 	RevokedMillis int64  `cbor:"8,keyasint,omitempty"` // 0 = not revoked
 	RevokedBy     string `cbor:"9,keyasint,omitempty"`
-	// Groups are the only ones whose jobs an operator may act on; none = all.
+	// Groups limits an operator token to the jobs in these groups. If it is empty, the token applies to all jobs.
 	Groups []string `cbor:"10,keyasint,omitempty" since:"29,a role that is bounded to groups"`
 }
 
-// Grant gives the role with its groups as ParseGrant reads it.
+// Grant returns the token's role and groups as text, such as "operator:db,web".
 func (t *Token) Grant() string { return GrantText(t.Role, t.Groups) }
 
-// GrantText gives "operator:db,web" for an operator of these groups, and the role's word where there are none.
+// GrantText formats a role and its groups as text, such as "operator:db,web". If there are no groups, it returns only
+// the role's name.
 func GrantText(role Role, groups []string) string {
 	if len(groups) == 0 {
 		return role.String()
@@ -75,20 +82,21 @@ func GrantText(role Role, groups []string) string {
 	return role.String() + ":" + strings.Join(groups, ",")
 }
 
-// ParseGrant reads a role, which for an operator may be bounded to groups: "operator:db,web".
+// ParseGrant parses a role with an optional list of groups, such as "operator:db,web". Only the operator role may have
+// groups.
 func ParseGrant(text string) (Role, []string, error) {
-	word, list, bounded := strings.Cut(text, ":")
-	role, ok := ParseRole(strings.TrimSpace(word))
+	roleName, groupList, hasGroups := strings.Cut(text, ":")
+	role, ok := ParseRole(strings.TrimSpace(roleName))
 	switch {
 	case !ok:
-		return 0, nil, fmt.Errorf("%q is none of viewer, operator, admin", word)
-	case !bounded:
+		return 0, nil, fmt.Errorf("%q is none of viewer, operator, admin", roleName)
+	case !hasGroups:
 		return role, nil, nil
 	case role != RoleOperator:
 		return 0, nil, fmt.Errorf("%s can't be bounded to groups: only operator can", role)
 	}
 	var groups []string
-	for group := range strings.SplitSeq(list, ",") {
+	for group := range strings.SplitSeq(groupList, ",") {
 		if group = strings.TrimSpace(group); !slices.Contains(groups, group) {
 			groups = append(groups, group)
 		}
@@ -96,41 +104,43 @@ func ParseGrant(text string) (Role, []string, error) {
 	return role, groups, CheckGroups(groups)
 }
 
-// MaxGroups bounds the groups of one token.
+// MaxGroups is the maximum number of groups that a token can be limited to.
 const MaxGroups = 100
 
-// CheckGroups says what is wrong with the groups of a token, or nil.
+// CheckGroups returns an error if a token has too many groups, or if a group name is invalid.
 func CheckGroups(groups []string) error {
 	if len(groups) > MaxGroups {
 		return fmt.Errorf("%d groups are too many for a role (at most %d)", len(groups), MaxGroups)
 	}
 	for _, group := range groups {
-		if err := CheckJobName(group); err != nil { // files name groups by the same rule
+		// Group names in the configuration files follow the same rule as job names.
+		if err := CheckJobName(group); err != nil {
 			return fmt.Errorf("%q can't name a group", group)
 		}
 	}
 	return nil
 }
 
-// Good reports whether the token opens anything at millis.
+// Good reports whether the token is usable at millis, which means that it is neither revoked nor expired.
 func (t *Token) Good(millis int64) bool {
 	return t.RevokedMillis == 0 && (t.ExpiresMillis == 0 || millis < t.ExpiresMillis)
 }
 
-// CheckTokenName says what is wrong with a name, or nil: letters, digits and . _ - @, at most MaxTokenName bytes.
+// CheckTokenName returns an error unless name is 1 to [MaxTokenName] bytes long and contains only ASCII letters, digits
+// and the characters "._-@".
 func CheckTokenName(name string) error {
-	odd := strings.ContainsFunc(name, func(c rune) bool {
+	hasInvalidChar := strings.ContainsFunc(name, func(c rune) bool {
 		return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && !strings.ContainsRune("._-@", c)
 	})
-	if name == "" || len(name) > MaxTokenName || odd {
+	if name == "" || len(name) > MaxTokenName || hasInvalidChar {
 		return fmt.Errorf("%q can't name a token (letters, digits, . _ - @, at most %d)", name, MaxTokenName)
 	}
 	return nil
 }
 
-// LaunchKey says under which of the cluster's keys launches are made, from a launch id on.
+// LaunchKey records which cluster key is used for launches, starting with the launch ID in From.
 type LaunchKey struct {
 	_    struct{} `cbor:",toarray"`
 	From LaunchID
-	Key  string // id of the key, which does not give it away
+	Key  string // ID of the key; it does not reveal the key
 }

@@ -1,73 +1,103 @@
 package saltpeter
 
-// Causes of a claim, and so of a run.
+// The possible values of [Claim.Cause] and [Run.Cause], which record why a run was started.
 const (
-	CauseTick    = "tick"
-	CauseMisfire = "misfire" // a tick of a gap, which is caught up
-	CauseRetry   = "retry"   // what failed is tried again
-	CauseAfter   = "after"   // a run of the job that it comes after has succeeded
-	CauseExec    = "exec"    // a single command that a person gave
-	CauseManual  = "manual"
-	CauseRerun   = "rerun" // by hand, on machines of an earlier run
+	// CauseTick means that the run was started on schedule.
+	CauseTick = "tick"
+	// CauseMisfire means that the run catches up on a tick that could not be claimed on time.
+	CauseMisfire = "misfire"
+	// CauseRetry means that the run is an automatic retry of a failed run.
+	CauseRetry = "retry"
+	// CauseAfter means that the run was triggered by the outcome of another job. See [Job.After].
+	CauseAfter = "after"
+	// CauseExec means that the run is a one-off command from spctl exec.
+	CauseExec = "exec"
+	// CauseManual means that a user started the job.
+	CauseManual = "manual"
+	// CauseRerun means that a user started the job again on machines of an earlier run.
+	CauseRerun = "rerun"
 )
 
-// Claim asks the state machine to create the run of one tick, or to record why there is none.
+// Claim is a request to the state machine to create the run for one tick of a job, or to record why the tick is
+// skipped.
 type Claim struct {
-	Job    string `cbor:"1,keyasint"`
-	Digest Digest `cbor:"2,keyasint"` // of the definition that was planned with; refused if another is active
+	Job string `cbor:"1,keyasint"`
+	// Digest identifies the job definition that the claim was planned with. The claim is rejected if another definition
+	// is active.
+	Digest Digest `cbor:"2,keyasint"`
 	Tick   int64  `cbor:"3,keyasint"` // Unix seconds
-	// Skip is what only the planner can know: SkipMissed, SkipNoLauncher or SkipChanged; 0 = claim a run.
+	// Skip is 0 to request a run. Otherwise it is a reason for skipping that only the planner can know: [SkipMissed],
+	// [SkipNoLauncher] or [SkipChanged].
 	Skip SkipReason `cbor:"4,keyasint,omitempty"`
-	// Last and Count extend a skip over Count ticks from Tick to Last.
+	// Last and Count let one claim skip a series of ticks. The series runs from Tick to Last and contains Count ticks.
 	Last  int64  `cbor:"5,keyasint,omitempty"`
 	Count uint64 `cbor:"6,keyasint,omitempty"`
 	Cause string `cbor:"7,keyasint,omitempty"`
 }
 
-// ClaimOutcome says what the state machine decided about a Claim.
+// ClaimOutcome is the state machine's decision about a [Claim].
 type ClaimOutcome uint8
 
-// The outcomes.
+// The possible outcomes of a claim.
 const (
-	ClaimRun     ClaimOutcome = iota + 1 // a run was created, now or by an earlier proposal of the same claim
-	ClaimSkipped                         // recorded as skipped
-	ClaimDecided                         // the tick is at or below the job's high-water mark and has no run
-	ClaimStale                           // the definition is not active any more: plan again
-	ClaimEarly                           // the tick lies in the future of the command's own time
+	// ClaimRun means that a run was created, either now or by an earlier proposal of the same claim.
+	ClaimRun ClaimOutcome = iota + 1
+	// ClaimSkipped means that the tick was recorded as skipped.
+	ClaimSkipped
+	// ClaimDecided means that the tick has no run and can't get one, because it is at or below the job's high-water
+	// mark.
+	ClaimDecided
+	// ClaimStale means that the job definition is no longer active, so the caller must plan again.
+	ClaimStale
+	// ClaimEarly means that the tick is later than the timestamp of the log entry that contains the claim.
+	ClaimEarly
 )
 
-// ClaimResult is the answer to one Claim.
+// ClaimResult is the state machine's response to one [Claim].
 type ClaimResult struct {
 	Outcome ClaimOutcome
-	Run     uint64 // number of the run
+	Run     uint64 // the run's number
 	RunID   string
 	Skip    SkipReason
 }
 
-// StartRequest asks for a manual run.
+// StartRequest is a request for a manual run.
 type StartRequest struct {
-	Job      string   `cbor:"1,keyasint"`
-	Key      string   `cbor:"2,keyasint,omitempty"` // idempotency key; the same key gives the same run for 24 h
-	Note     string   `cbor:"3,keyasint,omitempty"`
-	Machines []string `cbor:"4,keyasint,omitempty"` // subset; empty = all that the job matches
-	Parent   string   `cbor:"5,keyasint,omitempty"` // the run that this one repeats
-	// Parameters are variables for the command. Whoever brings them has held them against the definition that Digest names; another one is refused.
+	Job string `cbor:"1,keyasint"`
+	// Key is an idempotency key. For 24 hours, a request with the same key returns the same run.
+	Key  string `cbor:"2,keyasint,omitempty"`
+	Note string `cbor:"3,keyasint,omitempty"`
+	// Machines limits the run to these machines. If it is empty, the run uses all machines that the job matches.
+	Machines []string `cbor:"4,keyasint,omitempty"`
+	// Parent is the ID of the run that the new run repeats, if any.
+	Parent string `cbor:"5,keyasint,omitempty"`
+	// Parameters holds variables for the command. The caller must have validated them against the job definition that
+	// Digest identifies. The request is rejected if another definition is active.
 	Parameters map[string]string `cbor:"6,keyasint,omitempty" since:"38,parameters"`
 	Digest     string            `cbor:"7,keyasint,omitempty" since:"38,parameters"`
 }
 
-// TargetEnd is an outcome that rests on silence, or on the driver's own knowledge that nothing was started.
+// TargetEnd is an outcome that the leader assigns to a target without a result from its wrapper. Either the machine has
+// been silent for too long, or the leader knows that the command was not started.
 type TargetEnd struct {
-	Target uint32      `cbor:"1,keyasint"`
-	From   TargetState `cbor:"2,keyasint"` // refused if the target is in another state by then
-	State  TargetState `cbor:"3,keyasint"` // NotStarted, Unreachable, Unmatched or Lost; Failed if its machine was restarted
-	Text   string      `cbor:"4,keyasint,omitempty"`
+	Target uint32 `cbor:"1,keyasint"`
+	// From is the target's expected state. The outcome is rejected if the target is in another state when it is
+	// applied.
+	From TargetState `cbor:"2,keyasint"`
+	// State is the new state, such as [NotStarted], [Unreachable], [Unmatched] or [Lost]. It is [Failed] if the machine
+	// rebooted.
+	State TargetState `cbor:"3,keyasint"`
+	Text  string      `cbor:"4,keyasint,omitempty"`
 }
 
-// Actor says who asks for a change, from where, and under which request id. Every command carries it.
+// Actor identifies who requested a change, and from where. Every command in the replicated log carries an Actor.
 type Actor struct {
-	Name    string   // "schedule", a token's name, a user of the unix socket
-	Origin  string   // "node sp-1", "unix socket", an address
-	Request string   // id of the request, for logs
-	Groups  []string `cbor:",omitempty"` // the only ones whose jobs it may act on; none = all
+	// Name is "schedule", the name of a token, or the name of a user of the Unix socket.
+	Name string
+	// Origin is the source of the request, such as "node sp-1", "unix socket" or a network address.
+	Origin string
+	// Request is the request ID, which is used in logs.
+	Request string
+	// Groups limits the actor to the jobs in these groups. If it is empty, the actor may act on all jobs.
+	Groups []string `cbor:",omitempty"`
 }

@@ -1,9 +1,21 @@
-// Package saltpeter holds the nouns of the program and their errors: jobs, runs, targets, launches, windows,
-// skips, events and settings. It imports the standard library alone; every other package speaks in these words,
-// and adapters between packages meet in package app.
+// Package saltpeter defines the types and errors that the other packages of Saltpeter share. Saltpeter is cron for
+// machine fleets that are managed with Salt.
 //
-// Nothing here owns a goroutine or a file. Values are plain data: whoever gets one from a view of the replicated
-// state must not change it.
+// The main types follow a job from its schedule to its result:
 //
-// Times are Unix milliseconds in UTC where a field says Millis, whole Unix seconds where it says tick.
+//   - A [Job] is a definition from the YAML files. Each of its scheduled times is called a tick.
+//   - A [Claim] is the leader's proposal to turn a tick into a [Run]. A tick that gets no run is recorded as a [Skip],
+//     for example during a maintenance [Window].
+//   - A [Target] is one machine in one run. A [Launch] starts the wrapper, sp_wrapper, on a batch of targets.
+//   - Each wrapper sends a [GrantRequest] for permission to start the command. At most one wrapper per target gets the
+//     grant. That wrapper, the grant holder, sends the output and the result in a [Report].
+//   - An [Event] records a change in the change feed, from which job logs and notifications are produced.
+//
+// [Settings] holds the cluster-wide configuration, and [Error] is an error that is shown to users.
+//
+// The package imports only the standard library, starts no goroutines and opens no files. Adapters between the other
+// packages are in package app. All values are plain data. Callers must not modify a value that they got from a view of
+// the replicated state.
+//
+// A timestamp whose name contains Millis is in Unix milliseconds. A tick is in whole Unix seconds.
 package saltpeter

@@ -6,56 +6,60 @@ import (
 	"strings"
 )
 
-// ErrorCode classes an error that a person sees. One table in package api maps it to an HTTP status, one in spctl to an
-// exit code.
+// ErrorCode classifies an [Error]. Package api maps each code to an HTTP status, and spctl maps it to an exit code.
 type ErrorCode string
 
-// The codes.
+// The error codes.
 const (
-	CodeInvalid         ErrorCode = "invalid" // the request can't be understood or is not allowed by itself
-	CodeNotFound        ErrorCode = "not-found"
-	CodeConflict        ErrorCode = "conflict"   // refused in the present state: maintenance, overlap, finished
-	CodeMismatch        ErrorCode = "key-reused" // an idempotency key came with another request
+	// CodeInvalid means that the request is malformed, or is not allowed regardless of the cluster's state.
+	CodeInvalid  ErrorCode = "invalid"
+	CodeNotFound ErrorCode = "not-found"
+	// CodeConflict means that the current state prevents the request, for example because of maintenance, an
+	// overlapping run or a run that has already finished.
+	CodeConflict ErrorCode = "conflict"
+	// CodeMismatch means that an idempotency key was reused with a different request.
+	CodeMismatch        ErrorCode = "key-reused"
 	CodeUnauthenticated ErrorCode = "unauthenticated"
 	CodeForbidden       ErrorCode = "forbidden"
 	CodeTooLarge        ErrorCode = "too-large"
 	CodeTooMany         ErrorCode = "too-many"
 	CodeNoLeader        ErrorCode = "no-leader"
 	CodeUnavailable     ErrorCode = "unavailable"
-	CodeTimeout         ErrorCode = "timeout" // no answer in time: what was asked for may have been done
-	CodeConfig          ErrorCode = "invalid-config"
-	CodeInternal        ErrorCode = "internal"
+	// CodeTimeout means that there was no response in time. The request may still have taken effect.
+	CodeTimeout  ErrorCode = "timeout"
+	CodeConfig   ErrorCode = "invalid-config"
+	CodeInternal ErrorCode = "internal"
 )
 
-// Error is an error for people: what is wrong, and what to do.
+// Error is an error that is shown to users. It describes the problem and can suggest a fix.
 type Error struct {
 	Code     ErrorCode
-	Message  string // one sentence, lower case, without a full stop
-	Hint     string // the next step, or what is allowed; may be empty
+	Message  string // one sentence in lowercase, without a period
+	Hint     string // suggested next step, or the allowed values; may be empty
 	Problems []Problem
-	Err      error // the cause, may be nil
+	Err      error // underlying cause; may be nil
 }
 
-// Error gives the message.
+// Error returns the message.
 func (e *Error) Error() string { return e.Message }
 
-// Unwrap gives the cause.
+// Unwrap returns the underlying cause, or nil.
 func (e *Error) Unwrap() error { return e.Err }
 
-// Errorf makes an Error; what a %w in the format names becomes its cause.
+// Errorf returns an [Error] with a formatted message. If format contains a %w verb, its operand becomes the cause.
 func Errorf(code ErrorCode, format string, args ...any) *Error {
 	err := fmt.Errorf(format, args...)
 	return &Error{Code: code, Message: err.Error(), Err: errors.Unwrap(err)}
 }
 
-// WithHint gives a copy with a hint.
+// WithHint returns a copy of e with a formatted hint.
 func (e *Error) WithHint(format string, args ...any) *Error {
-	c := *e
-	c.Hint = fmt.Sprintf(format, args...)
-	return &c
+	copied := *e
+	copied.Hint = fmt.Sprintf(format, args...)
+	return &copied
 }
 
-// CodeOf gives the code of the first Error in err's chain, CodeInternal if there is none.
+// CodeOf returns the code of the first [Error] in err's chain, or [CodeInternal] if there is none.
 func CodeOf(err error) ErrorCode {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Code
@@ -63,22 +67,24 @@ func CodeOf(err error) ErrorCode {
 	return CodeInternal
 }
 
-// Problem is one thing that is wrong, or remarkable, in the configuration files.
+// Problem is an error, warning or note about the configuration files.
 type Problem struct {
 	File    string `json:"file"`
-	Line    int    `json:"line"`           // from 1; 0 = the whole file
-	Col     int    `json:"col"`            // from 1, in bytes
-	Len     int    `json:"len,omitempty"`  // bytes to underline
-	Path    string `json:"path,omitempty"` // "backup.min"
+	Line    int    `json:"line"`           // 1-based; 0 means the whole file
+	Col     int    `json:"col"`            // 1-based, in bytes
+	Len     int    `json:"len,omitempty"`  // number of bytes to underline
+	Path    string `json:"path,omitempty"` // path of the key, such as "backup.min"
 	Level   string `json:"level"`          // "error", "warning" or "note"
 	Message string `json:"message"`
-	Hint    string `json:"hint,omitempty"`   // what is allowed, or what to write instead
-	Source  string `json:"source,omitempty"` // the line's text, for the caret
-	Python  bool   `json:"-"`                // it only tells what the Python program did otherwise
-	Always  bool   `json:"-"`                // it was no different under the Python program
+	Hint    string `json:"hint,omitempty"`   // allowed values, or a suggested replacement
+	Source  string `json:"source,omitempty"` // text of the line, shown above the caret
+	// Python reports whether the problem only points out a difference from the Python Saltpeter.
+	Python bool `json:"-"`
+	// Always reports whether the warning also applied under the Python Saltpeter, so that migrating changes nothing.
+	Always bool `json:"-"`
 }
 
-// String gives "file:line:col: level: path: message (hint)".
+// String formats the problem as "file:line:col: level: path: message (hint)".
 func (p Problem) String() string {
 	var b strings.Builder
 	b.WriteString(p.File)

@@ -9,20 +9,27 @@ import (
 	"strings"
 )
 
-// EventType says what an event of the change feed tells.
+// EventType identifies the kind of an [Event] in the change feed.
 type EventType uint8
 
-// The events, in the past tense. The numbers are on disk: append only.
+// The event types. Their values are stored on disk, so add new types only at the end.
 const (
-	EventRunClaimed     EventType = iota + 1
-	EventMachineStarted           // a target was launched: the log's "Starting … on …"
-	EventMachineResult            // a target has an outcome; after an assumed one a second may follow
+	EventRunClaimed EventType = iota + 1
+	// EventMachineStarted means that a target was launched. The job log shows it as "Starting … on …".
+	EventMachineStarted
+	// EventMachineResult means that a target has a result. If the result is assumed, a second event with the confirmed
+	// result may follow.
+	EventMachineResult
 	EventRunFinished
-	EventOverlap       // a tick was skipped because Text, a run, was still going
-	EventNoTargets     // nothing matched
-	EventLauncherError // the launcher could not answer
+	// EventOverlap means that a tick was skipped because an earlier run was still active. [Event.Text] names that run.
+	EventOverlap
+	// EventNoTargets means that the job matched no machines.
+	EventNoTargets
+	// EventLauncherError means that a request to the launcher failed.
+	EventLauncherError
 	EventMachineMaintenance
-	EventSkipped // a tick was skipped for another reason
+	// EventSkipped means that a tick was skipped for a reason other than overlap.
+	EventSkipped
 	EventWindowSet
 	EventWindowLifted
 	EventRunKilled
@@ -32,15 +39,21 @@ const (
 	EventEpochBegun
 	EventTokenCreated
 	EventTokenRevoked
-	EventKnownSet    // somebody said that a job's failure is known
-	EventKnownLifted // and took that back, or the job succeeded
-	// EventRetryDropped says that a run that failed is not tried again as its run-finished had it: its failure stands, unless State is ok.
+	// EventKnownSet means that a user marked a job's failure as known.
+	EventKnownSet
+	// EventKnownLifted means that a job's failure is no longer marked as known, because a user removed the mark or the
+	// job succeeded.
+	EventKnownLifted
+	// EventRetryDropped means that the retry announced by a run's run-finished event was canceled. The run's failure is
+	// then final, unless [Event.State] is "ok".
 	EventRetryDropped
-	EventAlertRaised // people are to be told of something; State is its kind
-	EventAlertEnded  // and that it is over
+	// EventAlertRaised means that an [Alert] began and users should be notified. [Event.State] holds the alert's kind.
+	EventAlertRaised
+	// EventAlertEnded means that an [Alert] is resolved and users should be notified.
+	EventAlertEnded
 )
 
-var eventTypes = [...]string{
+var eventTypeNames = [...]string{
 	EventRunClaimed: "run-claimed", EventMachineStarted: "machine-started", EventMachineResult: "machine-result",
 	EventRunFinished: "run-finished", EventOverlap: "overlap", EventNoTargets: "no-targets",
 	EventLauncherError: "launcher-error", EventMachineMaintenance: "machine-maintenance", EventSkipped: "skipped",
@@ -52,15 +65,15 @@ var eventTypes = [...]string{
 	EventAlertRaised:  "alert-raised", EventAlertEnded: "alert-ended",
 }
 
-// String gives the word for people and the API.
+// String returns the event type's name as used in messages and the API.
 func (t EventType) String() string {
-	if t > 0 && int(t) < len(eventTypes) {
-		return eventTypes[t]
+	if t > 0 && int(t) < len(eventTypeNames) {
+		return eventTypeNames[t]
 	}
 	return fmt.Sprintf("event %d", uint8(t))
 }
 
-// Event is one record of the change feed. Its sequence number is the same on every node.
+// Event is one record in the change feed. Its sequence number is the same on every node.
 type Event struct {
 	Seq    uint64    `cbor:"1,keyasint"`
 	Millis int64     `cbor:"2,keyasint"`
@@ -69,82 +82,103 @@ type Event struct {
 	Group  string    `cbor:"5,keyasint,omitempty"`
 	Run    string    `cbor:"6,keyasint,omitempty"`
 	Ref    TargetRef `cbor:"7,keyasint,omitzero"`
-	// Machine is empty for what concerns a whole run.
+	// Machine is empty if the event is about a whole run.
 	Machine string `cbor:"8,keyasint,omitempty"`
 	Code    int    `cbor:"9,keyasint,omitempty"`
-	State   string `cbor:"10,keyasint,omitempty"` // of the target or run, as a word
+	State   string `cbor:"10,keyasint,omitempty"` // name of the target's or run's state
 	Text    string `cbor:"11,keyasint,omitempty"`
-	OK      int    `cbor:"12,keyasint,omitempty"` // run-finished: targets that are ok
-	Counted int    `cbor:"13,keyasint,omitempty"` // run-finished: targets that count
+	// OK is the number of targets that succeeded, in a run-finished event.
+	OK int `cbor:"12,keyasint,omitempty"`
+	// Counted is the number of targets that count toward the run's outcome, in a run-finished event.
+	Counted int    `cbor:"13,keyasint,omitempty"`
 	Actor   string `cbor:"14,keyasint,omitempty"`
-	// Again says that a confirmed result replaced an assumed one.
+	// Again reports whether a confirmed result replaced an assumed result.
 	Again bool `cbor:"15,keyasint,omitempty"`
-	// Stored and LeftOut are the bytes of output in the replicated state, and those left out of it, at a machine-result. More may
-	// follow an assumed one; what is written of the event must not depend on when its reader comes to it.
+	// Stored and LeftOut are the number of output bytes that were stored and omitted at the time of a machine-result
+	// event. More output may arrive after an assumed result. The sizes are recorded here so that a reader's output does
+	// not depend on when it processes the event.
 	Stored  uint64 `cbor:"16,keyasint,omitempty"`
 	LeftOut uint64 `cbor:"17,keyasint,omitempty"`
-	// Request is the id of the request that asked for the change of which this tells; empty where nobody did.
+	// Request is the ID of the request that caused the event, or empty if no request did.
 	Request string `cbor:"18,keyasint,omitempty"`
-	// RetryMillis is when the run is tried again, at a run-finished: that start is not decided yet. 0 = it is not tried again.
+	// RetryMillis is the time of the run's retry, in a run-finished event, or 0 if there will be no retry. If it is
+	// set, the run's outcome is not the job's final outcome yet.
 	RetryMillis int64 `cbor:"19,keyasint,omitempty"`
-	// Channels are those on which people are told of an alert, and Since is when it began.
+	// Channels lists the notification channels of an alert. Since is the time when the alert began, in Unix
+	// milliseconds.
 	Channels []string `cbor:"20,keyasint,omitempty"`
 	Since    int64    `cbor:"21,keyasint,omitempty"`
-	Name     string   `cbor:"22,keyasint,omitempty"` // of what an alert is about, where that is neither a job nor the whole cluster
-	// Success says at a run-finished whether the job is ok by that, "yes" or "no"; empty where older rules didn't say so.
+	// Name is the subject of an alert that is about neither a job nor the whole cluster.
+	Name string `cbor:"22,keyasint,omitempty"`
+	// Success is "yes" or "no" in a run-finished event, depending on whether the job counts as successful after the
+	// run. It is empty in events that were created under older rules.
 	Success string `cbor:"23,keyasint,omitempty"`
 }
 
-// AlertKind says what people are told of.
+// AlertKind identifies the problem that an [Alert] is about.
 type AlertKind string
 
-// The kinds. They are in snapshots, log entries and messages: what a word means never changes.
+// The alert kinds. They are stored in snapshots and log entries and sent in notifications, so their meanings must never
+// change.
 const (
-	AlertFailed AlertKind = "failed" // a job's run
-	AlertMissed AlertKind = "missed" // a job's start
-	AlertLate   AlertKind = "late"   // a job is not done in time
+	// AlertFailed means that a run of the job failed.
+	AlertFailed AlertKind = "failed"
+	// AlertMissed means that the job missed a scheduled start.
+	AlertMissed AlertKind = "missed"
+	// AlertLate means that the job did not finish in time.
+	AlertLate AlertKind = "late"
 
-	AlertQuorum      AlertKind = "quorum"      // no node may fail any more
-	AlertSalt        AlertKind = "salt"        // no Salt master works
-	AlertConfig      AlertKind = "config"      // configuration files have errors
-	AlertMaintenance AlertKind = "maintenance" // one seems forgotten
-	AlertCertificate AlertKind = "certificate" // that of the API has expired or will soon, or can't be used
-	AlertHistory     AlertKind = "history"     // a lowered limit or a full disk deletes history, or is about to
+	// AlertQuorum means that the cluster can't survive the loss of another node.
+	AlertQuorum AlertKind = "quorum"
+	// AlertSalt means that no Salt master is working.
+	AlertSalt AlertKind = "salt"
+	// AlertConfig means that the configuration files have errors.
+	AlertConfig AlertKind = "config"
+	// AlertMaintenance means that a maintenance window seems to have been forgotten.
+	AlertMaintenance AlertKind = "maintenance"
+	// AlertCertificate means that the API's TLS certificate has expired, will expire soon, or can't be used.
+	AlertCertificate AlertKind = "certificate"
+	// AlertHistory means that history is being deleted, or is about to be, because of a lowered limit or a full disk.
+	AlertHistory AlertKind = "history"
 )
 
-// Alert is something that people were told of and that is not over. When it is, the same channels tell that too.
+// Alert is an unresolved problem that users were notified about. When it is resolved, the same channels are notified
+// again.
 type Alert struct {
 	Kind     AlertKind `cbor:"1,keyasint"`
-	Run      string    `cbor:"2,keyasint,omitempty"` // that it is about
-	Text     string    `cbor:"3,keyasint,omitempty"` // why, in words
-	Millis   int64     `cbor:"4,keyasint"`           // when it began
+	Run      string    `cbor:"2,keyasint,omitempty"` // ID of the affected run
+	Text     string    `cbor:"3,keyasint,omitempty"` // description of the problem
+	Millis   int64     `cbor:"4,keyasint"`           // when the alert began
 	Channels []string  `cbor:"5,keyasint,omitempty"`
-	Name     string    `cbor:"6,keyasint,omitempty"` // of what it is about, where that is neither a job nor the whole cluster
+	// Name is the subject of an alert that is about neither a job nor the whole cluster.
+	Name string `cbor:"6,keyasint,omitempty"`
 }
 
-// JobAlert is an alert about a job, or about the cluster where Job is empty.
+// JobAlert is an [Alert] together with its job. If Job is empty, the alert is about the cluster.
 type JobAlert struct {
 	Alert
 	Job, Group string
 }
 
-// Kinds of channels.
+// The possible values of [Channel.Kind].
 const (
 	ChannelWebhook      = "webhook"
 	ChannelEmail        = "email"
 	ChannelAlertmanager = "alertmanager"
 )
 
-// Channel is a way on which people are told what happens, as saltpeter_notify names it. It holds no secret, but says where each node finds it.
+// Channel is a destination for notifications, as configured in saltpeter_notify. It contains no secrets, only the files
+// or environment variables from which each node reads them.
 type Channel struct {
 	Name string `json:"name"`
 	Kind string `json:"kind"`
-	// URLs are where it leads; a webhook's may be a secret, which is then in a file or a variable.
+	// URLs lists the addresses that notifications are sent to. A webhook whose URL is secret uses URLFile or URLEnv
+	// instead.
 	URLs    []string        `json:"urls,omitempty"`
 	URLFile string          `json:"url_file,omitempty"`
 	URLEnv  string          `json:"url_env,omitempty"`
-	Body    json.RawMessage `json:"body,omitempty"` // of a webhook: its template
-	// Of email: the server as host:port, whether it is spoken to without TLS, and the addresses.
+	Body    json.RawMessage `json:"body,omitempty"` // template for a webhook's request body
+	// Server, Plain, From and To apply to email. Server is the mail server's host:port, and Plain disables TLS.
 	Server string       `json:"server,omitempty"`
 	Plain  bool         `json:"plain,omitempty"`
 	From   string       `json:"from,omitempty"`
@@ -152,82 +186,85 @@ type Channel struct {
 	Access SearchAccess `json:"access,omitzero"`
 }
 
-// ChannelWords are what stands behind a $ in the template of a webhook's body.
+// ChannelWords lists the variables that a webhook's body template can use, such as $title.
 var ChannelWords = []string{"title", "text", "link", "state", "cluster", "id"}
 
-const channelReader = "notify:"
+const channelReaderPrefix = "notify:"
 
-// ReaderOfChannel names the reader that brings events to a channel.
-func ReaderOfChannel(name string) string { return channelReader + name }
+// ReaderOfChannel returns the name of the change feed reader that delivers events to the named channel.
+func ReaderOfChannel(name string) string { return channelReaderPrefix + name }
 
-// ChannelOfReader is the inverse of ReaderOfChannel.
-func ChannelOfReader(reader string) string { return strings.TrimPrefix(reader, channelReader) }
+// ChannelOfReader returns the name of the channel that a reader delivers to. It is the inverse of [ReaderOfChannel].
+func ChannelOfReader(reader string) string { return strings.TrimPrefix(reader, channelReaderPrefix) }
 
-// IsChannelReader reports whether a reader is one of a channel.
-func IsChannelReader(reader string) bool { return strings.HasPrefix(reader, channelReader) }
+// IsChannelReader reports whether the named reader delivers to a notification channel.
+func IsChannelReader(reader string) bool { return strings.HasPrefix(reader, channelReaderPrefix) }
 
-// Reader is how far somebody has come who brings the replicated events to another place, such as a search server. Every leader goes on
-// from here.
+// Reader holds the cursor and status of a change feed reader, which delivers events to a destination such as a search
+// server. It is replicated, so that a new leader continues from the same position.
 type Reader struct {
 	Name string `cbor:"1,keyasint"`
-	Next uint64 `cbor:"2,keyasint"` // number of the first event that is not there yet
-	// Millis is when it moved last.
+	// Next is the sequence number of the first event that has not been delivered.
+	Next uint64 `cbor:"2,keyasint"`
+	// Millis is the time when the cursor last advanced.
 	Millis int64 `cbor:"3,keyasint,omitempty"`
-	// Refused counts events that the place will never take; Refusal is why the last one was refused. Dropped counts those that feed_total
-	// made go before they were read.
+	// Refused counts the events that the destination rejected permanently, and Refusal is the reason for the last
+	// rejection. Dropped counts the events that were deleted before delivery because of the feed_total limit.
 	Refused uint64 `cbor:"4,keyasint,omitempty"`
 	Refusal string `cbor:"5,keyasint,omitempty"`
 	Dropped uint64 `cbor:"6,keyasint,omitempty"`
-	// Problem is why nothing moves, and Since from when on.
+	// Problem describes why delivery is stalled. Since is the time when the problem began, in Unix milliseconds.
 	Problem string `cbor:"7,keyasint,omitempty"`
 	Since   int64  `cbor:"8,keyasint,omitempty"`
-	// RefusedMillis is when the place refused something last.
+	// RefusedMillis is the time when the destination last rejected an event.
 	RefusedMillis int64 `cbor:"9,keyasint,omitempty" since:"38,when a place refused something"`
-	// NotTold has the numbers of the last events that were refused.
+	// NotTold holds the sequence numbers of the most recently rejected events.
 	NotTold Numbers `cbor:"10,keyasint,omitempty" since:"38,what a place refused"`
 }
 
-// Numbers are the last ones of a list, separated by blanks.
+// Numbers is a size-limited list of the most recently added numbers. Each number is followed by a space.
 type Numbers string
 
-// maxNumbers bounds their text, in bytes.
-const maxNumbers = 1000
+// maxNumbersBytes is the maximum length of a [Numbers] string.
+const maxNumbersBytes = 1000
 
-// With adds a number, and drops the oldest where there are too many.
+// With returns the list with number appended. It drops the oldest numbers if the list gets too long.
 func (n Numbers) With(number uint64) Numbers {
 	n += Numbers(strconv.FormatUint(number, 10) + " ")
-	for len(n) > maxNumbers {
+	for len(n) > maxNumbersBytes {
 		_, rest, _ := strings.Cut(string(n), " ")
 		n = Numbers(rest)
 	}
 	return n
 }
 
-// Has reports whether a number is among them.
+// Has reports whether the list contains number.
 func (n Numbers) Has(number uint64) bool {
 	return strings.Contains(" "+string(n), " "+strconv.FormatUint(number, 10)+" ")
 }
 
-// Names of readers.
+// The names of the change feed readers that don't belong to a notification channel.
 const (
 	ReaderElasticsearch = "elasticsearch"
 	ReaderOpensearch    = "opensearch"
-	ReaderHeartbeat     = "heartbeat" // calls the jobs' heartbeat_url
+	// ReaderHeartbeat is the reader that calls each job's heartbeat_url.
+	ReaderHeartbeat = "heartbeat"
 )
 
-// JobProblems are the Problem of a Reader that works for each job by itself: what is wrong, by job.
+// JobProblems maps job names to problem descriptions. A reader that handles each job separately stores it as text in
+// [Reader.Problem].
 type JobProblems map[string]string
 
-// maxJobProblems bounds their text, in bytes: a reader keeps no longer one.
-const maxJobProblems = 1000
+// maxJobProblemsBytes is the maximum length of the text form of [JobProblems]. Readers don't store longer texts.
+const maxJobProblemsBytes = 1000
 
-// String gives as many as have room, a line for each.
+// String returns one line per job, sorted by job name. It omits the lines that don't fit in the size limit.
 func (p JobProblems) String() string {
 	var lines []string
 	size := 0
 	for _, job := range slices.Sorted(maps.Keys(p)) {
 		line := job + "\t" + p[job]
-		if size += len(line) + 1; size > maxJobProblems {
+		if size += len(line) + 1; size > maxJobProblemsBytes {
 			break
 		}
 		lines = append(lines, line)
@@ -235,7 +272,7 @@ func (p JobProblems) String() string {
 	return strings.Join(lines, "\n")
 }
 
-// ParseJobProblems reads what String has written.
+// ParseJobProblems parses the output of [JobProblems.String].
 func ParseJobProblems(text string) JobProblems {
 	p := JobProblems{}
 	for line := range strings.Lines(text) {

@@ -14,14 +14,15 @@ import (
 	"unicode/utf8"
 )
 
-// MaxJobName is the longest name of a job, in bytes.
+// MaxJobName is the maximum length of a job's name, in bytes.
 const MaxJobName = 128
 
-// OverlapSentence is the one value of allow_overlap that allows it, inherited from the Python program.
+// OverlapSentence is the only value of allow_overlap that allows runs to overlap. It is inherited from the Python
+// Saltpeter.
 const OverlapSentence = "i know what i am doing!"
 
-// Schedule says when a job is due: the seven fields as the operator wrote them, the zone in which they are read
-// and how day of month and day of week combine.
+// Schedule specifies when a job is due. It holds the seven cron fields as the user wrote them, their time zone, and the
+// rule for combining day of month with day of week.
 type Schedule struct {
 	Sec      string `json:"sec"`
 	Min      string `json:"min"`
@@ -30,25 +31,29 @@ type Schedule struct {
 	Mon      string `json:"mon"`
 	Dow      string `json:"dow"`
 	Year     string `json:"year"`
-	Timezone string `json:"timezone,omitempty"`  // IANA name; empty is UTC
-	MatchAny bool   `json:"match_any,omitempty"` // day_match: or
-	Written  string `json:"written,omitempty"`   // the short form, where the job was written with it
+	Timezone string `json:"timezone,omitempty"`  // IANA name; empty means UTC
+	MatchAny bool   `json:"match_any,omitempty"` // true for "day_match: or"
+	Written  string `json:"written,omitempty"`   // the short form, if the job uses one
 
-	Every  string `json:"every,omitempty" since:"38,every"`   // such as `2 weeks from 2026-01-10`
-	Except string `json:"except,omitempty" since:"38,except"` // days with the names of their calendars: `holidays(25 dec,2027-03-26),2026-12-24`
-	// LastWorking is set where Dom has LW, which older programs can't read.
+	// Every is an interval with a start date, such as "2 weeks from 2026-01-10".
+	Every string `json:"every,omitempty" since:"38,every"`
+	// Except lists the days on which the job is not due, with the names of their calendars. An example is "holidays(25
+	// dec,2027-03-26),2026-12-24".
+	Except string `json:"except,omitempty" since:"38,except"`
+	// LastWorking is set if Dom contains LW, which older versions can't read.
 	LastWorking bool `json:"last_working,omitempty" since:"38,LW"`
 	// PackedDays is set if Except contains a calendar in packed form, which older versions can't read.
 	PackedDays bool `json:"packed_days,omitempty" since:"42,a calendar of more than 1000 dates"`
 }
 
-// Batch is the size of a batch: a number of machines, or a percentage of those taken. The zero value means all at once.
+// Batch is the size of a batch, either as a number of machines or as a percentage of the run's machines. The zero value
+// runs all machines at once.
 type Batch struct {
 	Size    int  `json:"size,omitempty"`
 	Percent bool `json:"percent,omitempty"`
 }
 
-// Of gives the number of machines in one batch of a run on n machines: at least 1, n where there is no limit.
+// Of returns the batch size for a run on n machines. The size is n if there is no limit, and otherwise between 1 and n.
 func (b Batch) Of(n int) int {
 	size := b.Size
 	if b.Percent {
@@ -60,16 +65,19 @@ func (b Batch) Of(n int) int {
 	return max(size, 1)
 }
 
-// OverlapMachine has a job leave out only the machines on which its last run still goes on.
+// OverlapMachine is the value of [Job.Overlap] that skips only the machines on which the job's previous run is still
+// active.
 const OverlapMachine = "machine"
 
-// What may become of a start while the last run goes on.
+// The possible values of [Job.Queue], which apply when a job is due while its previous run is still active.
 const (
-	QueueWait    = "wait"
+	// QueueWait makes the new run wait for the previous run to finish.
+	QueueWait = "wait"
+	// QueueReplace kills the previous run and then starts the new run.
 	QueueReplace = "replace"
 )
 
-// Before gives the jobs after whose success this one starts.
+// Before returns the names of the jobs whose success triggers this job.
 func (j *Job) Before() []string {
 	if j.After != "" {
 		return []string{j.After}
@@ -77,20 +85,24 @@ func (j *Job) Before() []string {
 	return j.AfterAll
 }
 
-// MayOverlap reports whether a run of the job may begin while another goes on.
+// MayOverlap reports whether a run of the job may start while another is still active.
 func (j *Job) MayOverlap() bool { return j.AllowOverlap || j.Overlap == OverlapMachine }
 
-// ExecJob is the name under which the commands of spctl exec are kept.
+// ExecJob is the job name under which runs of spctl exec are stored.
 const ExecJob = "exec"
 
-// How a job's command reaches the machine.
+// The possible values of [Job.Start], which selects how a job's command reaches the machine.
 const (
-	StartClaim  = "claim"  // the wrapper asks for it with a start claim (default)
-	StartDirect = "direct" // the command travels in the wrapper's environment, as the Python program did
+	// StartClaim means that the wrapper receives the command with its grant. This is the default.
+	StartClaim = "claim"
+	// StartDirect means that the command is passed in the wrapper's environment, as in the Python Saltpeter.
+	StartDirect = "direct"
 )
 
-// Job is the definition of a job, complete: defaults of the settings are filled in, so that a run needs nothing else.
-// Its canonical encoding is JSON in the order of the fields; Digest is taken of that.
+// Job is the complete definition of a job. Defaults from the settings are already filled in, so a run needs nothing
+// else.
+//
+// Its canonical encoding is JSON with the fields in declaration order. The job's [Digest] is the hash of that encoding.
 type Job struct {
 	Name  string `json:"name"`
 	Group string `json:"group"`
@@ -101,62 +113,81 @@ type Job struct {
 	Cwd     string            `json:"cwd,omitempty"`
 	User    string            `json:"user,omitempty"`
 	Env     map[string]string `json:"env,omitempty"`
-	// Secrets are variables whose values each machine finds for itself.
+	// Secrets lists the environment variables whose values each machine looks up locally.
 	Secrets map[string]Secret `json:"secrets,omitempty" since:"38,secrets"`
 	Limits  Limits            `json:"limits,omitempty" since:"38,limits"`
 
-	Targets         []string `json:"targets"`                     // one expression, or the machines of target_type list
-	TargetType      string   `json:"target_type"`                 // glob pcre list grain grain_pcre pillar pillar_pcre nodegroup range compound ipcidr
-	NumberOfTargets int      `json:"number_of_targets,omitempty"` // 0 = all
-	Batch           Batch    `json:"batch,omitzero"`
-	// Splay is the time over which the machines' starts are spread; 0 = all start at once. See Moment.
+	// Targets holds a single target expression, or the machine names if TargetType is "list".
+	Targets []string `json:"targets"`
+	// TargetType is one of glob, pcre, list, grain, grain_pcre, pillar, pillar_pcre, nodegroup, range, compound and
+	// ipcidr.
+	TargetType      string `json:"target_type"`
+	NumberOfTargets int    `json:"number_of_targets,omitempty"` // 0 = all matching machines
+	Batch           Batch  `json:"batch,omitzero"`
+	// Splay is the period over which the machines' start times are spread. If it is 0, all machines start at once. See
+	// [Job.Moment].
 	Splay time.Duration `json:"splay,omitempty" since:"34,splay"`
 
-	// Unreachable is how many machines at most may be unreachable without counting: 0 = each is a failure, Whole = none is.
+	// Unreachable is the largest share of machines that may be unreachable without counting as failed. With 0, every
+	// unreachable machine is a failure. With 100%, unreachable machines are always ignored.
 	Unreachable Share `json:"unreachable,omitempty" since:"29,unreachable"`
-	// Success is how many of those that count must be ok for the run to be ok; 0 = all.
+	// Success is the share of counted machines that must succeed for the run to succeed. With 0, all must succeed.
 	Success Share `json:"success,omitempty" since:"29,success"`
-	// StopAfter is how many machines may fail until no further batch is launched.
+	// StopAfter is the number or share of failed machines at which no more batches are launched.
 	StopAfter Limit `json:"stop_after_failures,omitzero" since:"34,stop_after_failures"`
 
 	Retry Retry `json:"retry,omitzero" since:"34,retry"`
 
-	// After names the job whose success starts this one, beside its schedule.
+	// After names a job whose success starts this job, in addition to this job's own schedule.
 	After string `json:"after,omitempty" since:"34,after"`
-	// AfterAll are several such jobs, in place of After: this one starts once each of them has succeeded since it started last.
+	// AfterAll is used instead of After to name several jobs. This job starts once all of them have succeeded since its
+	// last start.
 	AfterAll []string `json:"after_all,omitempty" since:"38,several jobs in after"`
-	// AfterFailure names the job after whose failure this one starts.
+	// AfterFailure names a job whose failure starts this job.
 	AfterFailure string `json:"after_failure,omitempty" since:"38,after_failure"`
 
-	// Parameters are variables that a manual start may set, each with a pattern for its whole value. Env has the defaults; without one it must be set.
+	// Parameters maps each variable that a manual run may set to a pattern that the whole value must match. The
+	// defaults are in Env. A parameter without a default is required.
 	Parameters map[string]string `json:"parameters,omitempty" since:"38,parameters"`
 
-	// Uses names the resources of which each machine takes one place while the command may run there.
+	// Uses names the resources that the job needs. Each machine holds one slot of each resource for as long as the
+	// command may be running there.
 	Uses []string `json:"uses,omitempty" since:"38,uses"`
-	// Queue says what becomes of a start while the last run goes on: QueueWait, QueueReplace, or empty: it is skipped.
+	// Queue selects what happens when the job is due while its previous run is still active. It is [QueueWait],
+	// [QueueReplace], or empty to skip the new run.
 	Queue string `json:"queue,omitempty" since:"38,overlap: wait or replace"`
-	// StartWithin is how long a start, or a machine, may wait for its turn; 0 = no limit.
+	// StartWithin is how long a run or a machine may wait for its turn to start, or 0 for no limit.
 	StartWithin time.Duration `json:"start_within,omitempty" since:"38,start_within"`
 
-	Timeout      time.Duration `json:"timeout,omitempty"`      // 0 = none
-	SoftTimeout  time.Duration `json:"soft_timeout,omitempty"` // 0 = none; only logged and alerted
-	KillGrace    time.Duration `json:"kill_grace"`             // TERM → KILL
-	MisfireGrace time.Duration `json:"misfire_grace"`          // 0 = ticks of a gap are not caught up
+	Timeout     time.Duration `json:"timeout,omitempty"`      // 0 = none
+	SoftTimeout time.Duration `json:"soft_timeout,omitempty"` // 0 = none; only logs and alerts
+	KillGrace   time.Duration `json:"kill_grace"`             // delay between SIGTERM and SIGKILL
+	// MisfireGrace is how long after its scheduled time a missed tick is still run. With 0, missed ticks are not run.
+	MisfireGrace time.Duration `json:"misfire_grace"`
 
-	AllowOverlap    bool   `json:"allow_overlap,omitempty"`
-	Overlap         string `json:"overlap,omitempty" since:"34,overlap"` // OverlapMachine, or empty: a run waits for the whole of the last one
-	Lockfile        string `json:"lockfile,omitempty"`                   // empty: the wrapper's default for the job
-	WaitForChildren bool   `json:"wait_for_children"`                    // the run lasts until the last holder of its output ends
-	OutputLimit     int64  `json:"output_limit"`                         // bytes per target
+	AllowOverlap bool `json:"allow_overlap,omitempty"`
+	// Overlap is [OverlapMachine] to check for overlap on each machine separately. If it is empty, the whole previous
+	// run must have finished.
+	Overlap string `json:"overlap,omitempty" since:"34,overlap"`
+	// Lockfile is the path of the job's lock file. If it is empty, the wrapper uses its default for the job.
+	Lockfile string `json:"lockfile,omitempty"`
+	// WaitForChildren keeps the run active until the last process that has the command's output open exits.
+	WaitForChildren bool `json:"wait_for_children"`
+	// OutputLimit is the maximum size of each target's stored output, in bytes.
+	OutputLimit int64 `json:"output_limit"`
 
-	// Notify names the channels on which people are told of the job, and NotifyAfter from which failure in a row on; 0 = the first.
+	// Notify names the channels that are notified about the job. NotifyAfter is the number of consecutive failures at
+	// which notifications begin, with 0 meaning the first failure.
 	Notify      []string `json:"notify,omitempty" since:"34,notify"`
 	NotifyAfter int      `json:"notify_after,omitempty" since:"34,notify_after"`
-	// FinishWithin is how long after its time people are told if it is not done; 0 = never.
+	// FinishWithin is how long after its scheduled time the job must be finished before users are alerted. With 0,
+	// there is no alert.
 	FinishWithin time.Duration `json:"finish_within,omitempty" since:"34,finish_within"`
-	HeartbeatURL string        `json:"heartbeat_url,omitempty" since:"34,heartbeat_url"` // is called after each success
+	// HeartbeatURL is called after each success of the job.
+	HeartbeatURL string `json:"heartbeat_url,omitempty" since:"34,heartbeat_url"`
 
-	// OneOff says that this is no job of the files, but a single command that a person runs: its name is ExecJob.
+	// OneOff reports whether this is a single command that a user runs, rather than a job from the configuration files.
+	// If so, Name is [ExecJob].
 	OneOff bool `json:"one_off,omitempty" since:"38,spctl exec"`
 
 	UseWrapper      bool   `json:"use_wrapper"`
@@ -166,20 +197,21 @@ type Job struct {
 	WrapperLogDir   string `json:"wrapper_logdir"`
 	ServerHost      string `json:"saltpeter_server_host,omitempty"`
 
-	// Written is the mapping as the operator wrote it, as JSON, unknown keys included: what /config shows.
+	// Written is the job's YAML mapping as the user wrote it, converted to JSON and including unknown keys. The /config
+	// route shows it.
 	Written json.RawMessage `json:"written,omitempty"`
-	// Source is where the job stands on the node that read it, "file.yaml:12". It is not part of the encoding: a line more
-	// at the top of a file must not make new definitions of all jobs below it.
+	// Source is the job's location on the node that read the files, such as "file.yaml:12". It is not encoded, because
+	// inserting a line at the top of a file must not change the digests of all jobs below it.
 	Source string `json:"-"`
 }
 
-// Digest identifies the content of a definition.
+// Digest is a SHA-256 hash. It usually identifies the content of a job definition.
 type Digest [sha256.Size]byte
 
-// String gives the first 12 hexadecimal digits, enough for people.
+// String returns the first 12 hexadecimal digits of the digest, for display.
 func (d Digest) String() string { return hex.EncodeToString(d[:6]) }
 
-// Encode gives the canonical encoding of a definition. It can't fail for a Job that Check accepts.
+// Encode returns the job's canonical encoding. It can't fail for a job that has passed validation.
 func (j *Job) Encode() ([]byte, error) {
 	b, err := json.Marshal(j)
 	if err != nil {
@@ -188,7 +220,7 @@ func (j *Job) Encode() ([]byte, error) {
 	return b, nil
 }
 
-// DecodeJob is the inverse of Encode.
+// DecodeJob decodes the output of [Job.Encode].
 func DecodeJob(b []byte) (*Job, error) {
 	j := new(Job)
 	if err := json.Unmarshal(b, j); err != nil {
@@ -197,10 +229,10 @@ func DecodeJob(b []byte) (*Job, error) {
 	return j, nil
 }
 
-// DigestOf gives the digest of an encoded definition.
+// DigestOf returns the digest of an encoded job definition.
 func DigestOf(encoded []byte) Digest { return sha256.Sum256(encoded) }
 
-// CheckJobName says what is wrong with a name, or nil: 1 to MaxJobName bytes of UTF-8 without control characters.
+// CheckJobName returns an error unless name is 1 to [MaxJobName] bytes of UTF-8 without control characters.
 func CheckJobName(name string) error {
 	switch {
 	case name == "":
@@ -218,41 +250,59 @@ func CheckJobName(name string) error {
 	return nil
 }
 
-// KnownFailure is what somebody said of a job that fails. It lasts until the job's next success.
+// KnownFailure records that a user marked a failing job as a known failure. The mark lasts until the job's next
+// success.
 type KnownFailure struct {
 	Remark string `cbor:"1,keyasint,omitempty"`
 	Actor  string `cbor:"2,keyasint,omitempty"`
 	Millis int64  `cbor:"3,keyasint,omitempty"`
 }
 
-// JobStatus is an active job together with what the replicated state knows of it.
+// JobStatus is an active job's definition together with its status in the replicated state.
 type JobStatus struct {
-	Job      *Job
-	Digest   Digest
-	Revision uint64 // the configuration revision that brought this definition
-	Mark     int64  // high-water mark: ticks up to and including it are decided
-	Active   int    // runs that count for overlap: unfinished ones, and finished ones with a machine that came back
-	LastRun  *Run   // newest claimed run, nil if none is kept
-	LastEnd  *Run   // the run that says how the job is doing: while it fails, the newest that did, else its last; nil if none is kept
-	// FailsOn names machines on which it has failed and not succeeded since, the first ones only; an empty name stands for the whole job.
-	FailsOn  []string
-	Failures int    // runs that failed and starts that were missed, in a row
-	LastFail uint64 // number of the newest run that ended otherwise than ok, 0 if none is kept
+	Job    *Job
+	Digest Digest
+	// Revision is the configuration revision that introduced this definition.
+	Revision uint64
+	// Mark is the job's high-water mark. All ticks up to and including Mark have been run or skipped.
+	Mark int64
+	// Active is the number of runs that count as overlapping. These are the unfinished runs, and the finished runs in
+	// which a wrapper reconnected after an assumed result.
+	Active int
+	// LastRun is the most recently claimed run, or nil if no run is in the history.
+	LastRun *Run
+	// LastEnd is the finished run that represents the job's status. It is the newest failed run while the job is
+	// failing, and otherwise the last run. It is nil if no such run is in the history.
+	LastEnd *Run
+	// FailsOn lists the first few machines on which the job has failed and not succeeded since. An empty name means
+	// that the job failed as a whole.
+	FailsOn []string
+	// Failures is the number of consecutive failed runs and missed starts.
+	Failures int
+	// LastFail is the number of the newest run that did not succeed, or 0 if no such run is in the history.
+	LastFail uint64
 	Paused   *Window
-	Known    *KnownFailure // nil if nobody said that its failure is known
-	Skipped  uint64        // ticks skipped, over all reasons, since the job is known
-	Trimmed  bool          // it has as many runs or skips as are kept of one job, so its history may be shorter than that of others
-	// AfterMissing names the jobs of Job.AfterAll that must still succeed before it starts.
+	// Known is set if a user marked the job's failure as known.
+	Known *KnownFailure
+	// Skipped is the total number of ticks that were skipped for any reason since the job was added.
+	Skipped uint64
+	// Trimmed reports whether the job has reached the per-job limit on stored runs or skips. If so, its history may be
+	// shorter than that of other jobs.
+	Trimmed bool
+	// AfterMissing lists the jobs in [Job.AfterAll] that must still succeed before this job starts.
 	AfterMissing []string
 }
 
-// Where sp_wrapper lies on machines: Salt's file server brings it to the first place, a package to the second.
+// The standard locations of sp_wrapper on a machine.
 const (
-	WrapperPath         = "/usr/local/bin/sp_wrapper"
+	// WrapperPath is where the wrapper is installed from Salt's file server.
+	WrapperPath = "/usr/local/bin/sp_wrapper"
+	// PackagedWrapperPath is where the wrapper is installed by a system package.
 	PackagedWrapperPath = "/usr/bin/sp_wrapper"
 )
 
-// WrapperPlaces gives where a job's wrapper is looked for: at its path, then, if that is one of the usual ones, at the other.
+// WrapperPlaces returns the two paths at which to look for a job's wrapper. The first is path itself. The second is the
+// other standard location if path is a standard location, and otherwise path again.
 func WrapperPlaces(path string) (first, second string) {
 	switch path {
 	case WrapperPath:
@@ -263,59 +313,62 @@ func WrapperPlaces(path string) (first, second string) {
 	return path, path
 }
 
-// Moment says when a machine starts the job, counted from the launch: somewhere within Splay, and at every run the same.
+// Moment returns how long after the launch machine starts the job. The delay is less than Splay, and is the same in
+// every run.
 func (j *Job) Moment(machine string) time.Duration {
 	sum := sha256.Sum256([]byte(j.Name + "\x00" + machine))
-	moment, _ := bits.Mul64(binary.BigEndian.Uint64(sum[:]), uint64(max(j.Splay, 0)))
-	return time.Duration(moment) //nolint:gosec // less than Splay
+	delay, _ := bits.Mul64(binary.BigEndian.Uint64(sum[:]), uint64(max(j.Splay, 0)))
+	return time.Duration(delay) //nolint:gosec // less than Splay
 }
 
-// SplayProgress records how far a run has come with its splay delays. Due and BatchEnd are positions among its targets.
+// SplayProgress records how far a run has progressed through its splay delays. Due and BatchEnd are indexes into the
+// run's targets.
 type SplayProgress struct {
-	BeganMillis int64  `cbor:"1,keyasint,omitempty"` // when the delays of the present batch began
+	BeganMillis int64  `cbor:"1,keyasint,omitempty"` // when the current batch's delays began
 	NextMillis  int64  `cbor:"2,keyasint,omitempty"` // when the next delay ends; 0 if the batch has none left
 	Due         uint32 `cbor:"3,keyasint,omitempty"` // the first target whose delay isn't over
 	BatchEnd    uint32 `cbor:"4,keyasint,omitempty"` // the first target of the next batch
 }
 
-// Share is a part of a run's machines, in hundredths of a percent.
+// Share is a fraction of a run's machines, in hundredths of a percent.
 type Share uint16
 
-// Whole is all of them.
+// Whole is a [Share] of 100%.
 const Whole Share = 100_00
 
-// ParseShare reads a text such as "2%" or "99.5%".
+// ParseShare parses a percentage such as "2%" or "99.5%".
 func ParseShare(text string) (Share, error) {
-	number, ok := strings.CutSuffix(strings.TrimSpace(text), "%")
-	whole, rest, dotted := strings.Cut(strings.TrimSpace(number), ".")
-	if !ok || dotted && rest == "" || len(rest) > 2 || strings.ContainsAny(whole+rest, "+-_ ") {
+	number, hasPercent := strings.CutSuffix(strings.TrimSpace(text), "%")
+	integer, decimals, hasDot := strings.Cut(strings.TrimSpace(number), ".")
+	if !hasPercent || hasDot && decimals == "" || len(decimals) > 2 || strings.ContainsAny(integer+decimals, "+-_ ") {
 		return 0, fmt.Errorf("%q is no percentage with up to two decimals", text)
 	}
-	n, err := strconv.ParseUint(whole+(rest + "00")[:2], 10, 16)
-	if err != nil || whole == "" || n > uint64(Whole) {
+	n, err := strconv.ParseUint(integer+(decimals + "00")[:2], 10, 16)
+	if err != nil || integer == "" || n > uint64(Whole) {
 		return 0, fmt.Errorf("%q is not between 0%% and 100%%", text)
 	}
 	return Share(n), nil
 }
 
-// String gives the text that ParseShare reads.
+// String formats the share as a percentage that [ParseShare] accepts.
 func (s Share) String() string { return strconv.FormatFloat(float64(s)/100, 'f', -1, 64) + "%" }
 
-// Of compares n of all with the share, without rounding: negative if it is less, 0 if it is exactly that, positive if it is more.
-func (s Share) Of(n, all int) int { return n*int(Whole) - int(s)*all }
+// Of compares the ratio n/total with s, without rounding. The result is negative if the ratio is less than s, 0 if they
+// are equal, and positive if it is greater.
+func (s Share) Of(n, total int) int { return n*int(Whole) - int(s)*total }
 
-// Limit is a number of machines, or a share of them. The zero value is none.
+// Limit is a threshold, either as a number of machines or as a share of them. The zero value means no limit.
 type Limit struct {
 	Machines int   `json:"machines,omitempty"`
 	Share    Share `json:"share,omitempty"`
 }
 
-// Reached reports whether n of all machines are as many as the limit has, or more.
-func (l Limit) Reached(n, all int) bool {
-	return n > 0 && (l.Machines > 0 && n >= l.Machines || l.Share > 0 && l.Share.Of(n, all) >= 0)
+// Reached reports whether n out of total machines reach or exceed the limit.
+func (l Limit) Reached(n, total int) bool {
+	return n > 0 && (l.Machines > 0 && n >= l.Machines || l.Share > 0 && l.Share.Of(n, total) >= 0)
 }
 
-// String gives the text that people write, empty for none.
+// String formats the limit as it is written in the configuration. It returns "" if there is no limit.
 func (l Limit) String() string {
 	switch {
 	case l.Share > 0:

@@ -6,25 +6,25 @@ import (
 	"time"
 )
 
-// LaunchID is a launch's identity: microseconds since 1970, made unique and increasing by the state machine
-// (max(last + 1, now)). Salt sees it as a jid of 20 digits, YYYYMMDDhhmmssµµµµµµ in UTC.
+// LaunchID identifies a launch. It is a time in Unix microseconds, which the state machine makes unique and increasing
+// by using max(last+1, now). In Salt it appears as a 20-digit job ID (jid) of the form YYYYMMDDhhmmssµµµµµµ, in UTC.
 type LaunchID int64
 
 const jidLayout = "20060102150405"
 
-// LaunchIDAt gives the launch id that lies at t.
+// LaunchIDAt returns the launch ID that corresponds to t.
 func LaunchIDAt(t time.Time) LaunchID { return LaunchID(t.UnixMicro()) }
 
-// String gives the 20 digits.
+// String formats the ID as a 20-digit Salt job ID.
 func (l LaunchID) String() string {
 	t := time.UnixMicro(int64(l)).UTC()
 	return fmt.Sprintf("%s%06d", t.Format(jidLayout), t.Nanosecond()/1000)
 }
 
-// Time gives the instant of the id.
+// Time returns the time that the ID encodes, in UTC.
 func (l LaunchID) Time() time.Time { return time.UnixMicro(int64(l)).UTC() }
 
-// ParseLaunchID is the inverse of String.
+// ParseLaunchID parses the output of [LaunchID.String].
 func ParseLaunchID(s string) (LaunchID, error) {
 	if len(s) != 20 {
 		return 0, fmt.Errorf("parse launch id %q: want 20 digits", s)
@@ -40,30 +40,35 @@ func ParseLaunchID(s string) (LaunchID, error) {
 	return LaunchID(t.UnixMicro() + int64(micros)), nil
 }
 
-// Launch is one launch of a run's batch as a launcher needs it.
+// Launch describes one batch of a run to the launcher that starts it.
 type Launch struct {
 	ID       LaunchID
 	Run      uint64
 	RunID    string
 	Job      string
 	Machines []string
-	Targets  []uint32 // positions of Machines in the run
-	// AllMatched says that the batch is all that the job's expression matched, so that a launcher may publish to the
-	// expression instead of to a list, also where only some of it are left.
+	Targets  []uint32 // for each machine, its index among the run's targets
+	// AllMatched reports whether the batch contains every machine that the job's target expression matched. If so, a
+	// launcher may publish to the expression instead of a list of machines, even if Machines has since been reduced to
+	// a part of the batch.
 	AllMatched bool
-	// Variables is Run.Variables, for commands that run without the wrapper.
+	// Variables is the result of [Run.Variables]. It is needed for commands that run without the wrapper.
 	Variables map[string]string
 }
 
-// Unreached is the error of a publish that got through to some machines: why not to the others, by machine.
+// Unreached is the error from publishing a launch that reached only some machines. It maps each of the other machines
+// to the reason why it was not reached.
 type Unreached map[string]string
 
 func (u Unreached) Error() string { return fmt.Sprintf("%d machines are not reached", len(u)) }
 
-// Unstarted is the error of a publish that says of some machines why no wrapper can be started there: to try again would help nobody.
+// Unstarted is the error from publishing a launch when a wrapper can't be started on some machines. Retrying on those
+// machines would not help.
 type Unstarted struct {
-	Why  map[string]string // by machine
-	Rest error             // why others were not started for now; nil if there are none
+	// Why maps each machine that can't start a wrapper to the reason.
+	Why map[string]string
+	// Rest is the temporary error that prevented starts on other machines, or nil.
+	Rest error
 }
 
 func (u *Unstarted) Error() string {
@@ -73,20 +78,23 @@ func (u *Unstarted) Error() string {
 	return fmt.Sprintf("%d machines can't start a wrapper", len(u.Why))
 }
 
-// Returned is what a machine brought back of a command that no wrapper executed.
+// Returned is a machine's result for a command that ran without the wrapper.
 type Returned struct {
-	Machine  string
-	Output   []byte
-	LeftOut  int // bytes that came after Output and beyond the job's limit
-	Code     int // exit code, -n for signal n
+	Machine string
+	Output  []byte
+	// LeftOut is the number of bytes after Output that were omitted because of the job's output limit.
+	LeftOut  int
+	Code     int // exit code, or -n for signal n
 	TimedOut bool
-	Declined bool   // the machine has not executed it, and won't
-	Text     string // why it could not be executed; may be empty
-	// Unmatched says why it was declined: by the machine's own data it is none of the job's targets.
+	// Declined reports that the machine did not run the command and never will.
+	Declined bool
+	// Text explains why the command could not be run. It may be empty.
+	Text string
+	// Unmatched reports that the machine declined because its own grains or pillar don't match the job's targets.
 	Unmatched bool
 }
 
-// Resolved is one machine of a launcher's answer to a target expression.
+// Resolved is a machine that a launcher matched with a target expression.
 type Resolved struct {
 	Machine string
 	Up      bool

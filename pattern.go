@@ -5,38 +5,46 @@ import (
 	"unicode/utf8"
 )
 
-// IsPattern reports whether a name has wildcards: it then means all names that MatchPattern finds.
+// IsPattern reports whether name contains wildcards. Such a name refers to every name that it matches under
+// [MatchPattern].
 func IsPattern(name string) bool { return strings.ContainsAny(name, "*?[") }
 
-// MatchPattern reports whether a pattern means a whole name, as Salt reads a glob: * is any text, ? any character, [a-c] one of those,
-// [!a-c] any other. A bracket that is never closed stands for itself. The nodes decide by it what a maintenance covers, so what it
-// gives for a pattern must never change.
+// MatchPattern reports whether pattern matches all of name, using Salt's glob syntax:
+//
+//   - "*" matches any text.
+//   - "?" matches any single character.
+//   - "[a-c]" matches one of the listed characters, and "[!a-c]" matches any other character.
+//   - A "[" that is never closed matches itself.
+//
+// Nodes use it to decide what a maintenance window covers, so the result for a given input must never change.
 func MatchPattern(pattern, name string) bool {
-	p, n := 0, 0
-	star, from := -1, 0 // the last * and where in name its text ends by now
-	for n < len(name) {
-		if p < len(pattern) && pattern[p] == '*' {
-			star, from = p, n
-			p++
+	patternPos, namePos := 0, 0
+	// lastStar is the index of the most recent * in pattern. starEnd is the index in name where its match currently
+	// ends.
+	lastStar, starEnd := -1, 0
+	for namePos < len(name) {
+		if patternPos < len(pattern) && pattern[patternPos] == '*' {
+			lastStar, starEnd = patternPos, namePos
+			patternPos++
 			continue
 		}
-		if plen, nlen := matchOne(pattern[p:], name[n:]); nlen > 0 {
-			p, n = p+plen, n+nlen
+		if patternLen, nameLen := matchFirstChar(pattern[patternPos:], name[namePos:]); nameLen > 0 {
+			patternPos, namePos = patternPos+patternLen, namePos+nameLen
 			continue
 		}
-		if star < 0 {
+		if lastStar < 0 {
 			return false
 		}
-		_, size := utf8.DecodeRuneInString(name[from:])
-		from += size
-		p, n = star+1, from
+		_, size := utf8.DecodeRuneInString(name[starEnd:])
+		starEnd += size
+		patternPos, namePos = lastStar+1, starEnd
 	}
-	return strings.Trim(pattern[p:], "*") == ""
+	return strings.Trim(pattern[patternPos:], "*") == ""
 }
 
-// matchOne matches the first element of a pattern, which is no *, with the first character of a name. It gives the lengths of both, 0 where
-// they don't match.
-func matchOne(pattern, name string) (plen, nlen int) {
+// matchFirstChar matches the first element of pattern, which must not be *, against the first character of name. It
+// returns the number of bytes consumed from each, or zeros if they don't match.
+func matchFirstChar(pattern, name string) (patternLen, nameLen int) {
 	if pattern == "" {
 		return 0, 0
 	}
@@ -45,40 +53,42 @@ func matchOne(pattern, name string) (plen, nlen int) {
 	case '?':
 		return 1, size
 	case '[':
-		if has, length := inClass(pattern, r); length > 0 {
-			if has {
+		if matched, length := matchClass(pattern, r); length > 0 {
+			if matched {
 				return length, size
 			}
 			return 0, 0
 		}
 	}
-	if pattern[0] == name[0] { // bytes: the rest of a longer character follows
+	// Literals are compared byte by byte. Later calls compare the rest of a multibyte character.
+	if pattern[0] == name[0] {
 		return 1, 1
 	}
 	return 0, 0
 }
 
-// inClass looks for a character in the class that a pattern begins with, and gives the length of the class: 0 if it is never closed.
-func inClass(pattern string, r rune) (has bool, length int) {
-	at := 1
-	not := strings.HasPrefix(pattern[at:], "!")
-	if not {
-		at++
+// matchClass reports whether r matches the character class at the start of pattern. It also returns the length of the
+// class in bytes, or 0 if the class is never closed.
+func matchClass(pattern string, r rune) (matched bool, length int) {
+	start := 1
+	negated := strings.HasPrefix(pattern[start:], "!")
+	if negated {
+		start++
 	}
-	// A bracket that closes at once belongs to the class.
-	end := strings.IndexByte(pattern[min(at+1, len(pattern)):], ']')
+	// A "]" in the first position is a member of the class and does not close it.
+	end := strings.IndexByte(pattern[min(start+1, len(pattern)):], ']')
 	if end < 0 {
 		return false, 0
 	}
-	end += at + 1
-	chars := []rune(pattern[at:end])
+	end += start + 1
+	chars := []rune(pattern[start:end])
 	for i := 0; i < len(chars); i++ {
 		if i+2 < len(chars) && chars[i+1] == '-' {
-			has = has || chars[i] <= r && r <= chars[i+2]
+			matched = matched || chars[i] <= r && r <= chars[i+2]
 			i += 2
 			continue
 		}
-		has = has || chars[i] == r
+		matched = matched || chars[i] == r
 	}
-	return has != not, end + 1
+	return matched != negated, end + 1
 }

@@ -5,111 +5,132 @@ import (
 	"time"
 )
 
-// WrapperInfo is what a wrapper tells of itself when it says hello.
+// WrapperInfo is the information that a wrapper sends about itself when it connects.
 type WrapperInfo struct {
 	Launch  LaunchID `cbor:"1,keyasint"`
 	Machine string   `cbor:"2,keyasint"`
 	BootID  string   `cbor:"3,keyasint,omitempty"`
 	Host    string   `cbor:"4,keyasint,omitempty"`
-	Version string   `cbor:"5,keyasint,omitempty"` // of the wrapper
-	Remark  string   `cbor:"6,keyasint,omitempty"` // "command may still run: …", from the journal
+	// Version is the version of the wrapper.
+	Version string `cbor:"5,keyasint,omitempty"`
+	// Remark is a warning based on the wrapper's journal, such as "command may still run: …".
+	Remark string `cbor:"6,keyasint,omitempty"`
 }
 
-// StandbyInfo is what a wrapper tells of itself that takes its machine's launches as they come.
+// StandbyInfo is the information that a standby wrapper sends about itself. A standby wrapper stays connected and waits
+// for its machine's launches.
 type StandbyInfo struct {
-	Machine string        `cbor:"1,keyasint"`
-	BootID  string        `cbor:"2,keyasint,omitempty"`
-	Host    string        `cbor:"3,keyasint,omitempty"`
-	Version string        `cbor:"4,keyasint,omitempty"`
-	Place   string        `cbor:"5,keyasint,omitempty"` // whose launches it takes, as the launcher called it
-	Since   time.Duration `cbor:"6,keyasint,omitempty"` // its start by the machine's CLOCK_BOOTTIME: of two the younger one takes launches
+	Machine string `cbor:"1,keyasint"`
+	BootID  string `cbor:"2,keyasint,omitempty"`
+	Host    string `cbor:"3,keyasint,omitempty"`
+	Version string `cbor:"4,keyasint,omitempty"`
+	// Place is a key that the launcher assigned, usually the wrapper's install path. The wrapper accepts only launches
+	// of jobs with the same key.
+	Place string `cbor:"5,keyasint,omitempty"`
+	// Since is the wrapper's start time on the machine's CLOCK_BOOTTIME. If a machine has two standby wrappers, the
+	// newer wrapper gets the launches.
+	Since time.Duration `cbor:"6,keyasint,omitempty"`
 }
 
-// LaunchedRun is one run of a launch on the machine that said hello.
+// LaunchedRun describes a run to a wrapper that was launched for it, before the wrapper requests the grant.
 type LaunchedRun struct {
-	Ref          TargetRef     `cbor:"1,keyasint"`
-	Run          string        `cbor:"2,keyasint"`
-	Job          string        `cbor:"3,keyasint"`
-	Lockfile     string        `cbor:"4,keyasint,omitempty"` // as in the job; empty = the wrapper's default
+	Ref TargetRef `cbor:"1,keyasint"`
+	Run string    `cbor:"2,keyasint"`
+	Job string    `cbor:"3,keyasint"`
+	// Lockfile is copied from [Job.Lockfile]. If it is empty, the wrapper uses its default.
+	Lockfile     string        `cbor:"4,keyasint,omitempty"`
 	AllowOverlap bool          `cbor:"5,keyasint,omitempty"`
 	State        TargetState   `cbor:"6,keyasint"`
 	Heartbeat    time.Duration `cbor:"7,keyasint"`
 	StartWindow  time.Duration `cbor:"8,keyasint"`
-	After        time.Duration `cbor:"9,keyasint,omitempty"` // the wrapper is to ask only then; StartWindow has it in it
+	// After is how long the wrapper must wait before it requests the grant. StartWindow includes this delay.
+	After time.Duration `cbor:"9,keyasint,omitempty"`
 }
 
-// GrantRequest is a wrapper's request to execute one target: the start claim.
+// GrantRequest is a wrapper's request for permission to run one target's command. It is also called a start claim.
 type GrantRequest struct {
 	Sight WrapperInfo `cbor:"1,keyasint"`
 	Ref   TargetRef   `cbor:"2,keyasint"`
 	Nonce Nonce       `cbor:"3,keyasint"`
-	Ask   uint32      `cbor:"4,keyasint"` // numbered from 1 by the wrapper; the grant names the ask that it answers
+	// Ask numbers the wrapper's requests, starting at 1. A grant includes the number of the request that it responds
+	// to.
+	Ask uint32 `cbor:"4,keyasint"`
 }
 
-// GrantResponse is the leader's answer to a GrantRequest, after it was committed.
+// GrantResponse is the leader's response to a [GrantRequest]. It is sent after the request has been committed.
 type GrantResponse struct {
-	Granted bool   `cbor:"1,keyasint,omitempty"`
-	Refusal string `cbor:"2,keyasint,omitempty"` // why not; the wrapper exits 0 without executing
+	Granted bool `cbor:"1,keyasint,omitempty"`
+	// Refusal is the reason why the request was rejected. The wrapper then exits with code 0 without running the
+	// command.
+	Refusal string `cbor:"2,keyasint,omitempty"`
 	Spec    *Spec  `cbor:"3,keyasint,omitempty"`
-	Kill    bool   `cbor:"4,keyasint,omitempty"` // a kill is committed: decline
-	// After says that the machine's moment has not come: nothing was decided, and the wrapper is to ask again then.
+	// Kill reports that a kill has been committed, so the wrapper must decline to run the command.
+	Kill bool `cbor:"4,keyasint,omitempty"`
+	// After is set if the machine's splay delay is not over. Nothing was decided, and the wrapper must repeat its
+	// request after this time.
 	After time.Duration `cbor:"5,keyasint,omitempty"`
 }
 
-// Spec is what a grant brings: all that the wrapper needs to execute the command.
+// Spec contains everything that a wrapper needs to run the command. It is sent with the grant.
 type Spec struct {
-	Ref             TargetRef         `cbor:"1,keyasint" json:"-"`
-	Run             string            `cbor:"2,keyasint" json:"run"`
-	Job             string            `cbor:"3,keyasint" json:"job"`
-	Machine         string            `cbor:"4,keyasint" json:"machine"`
-	Command         string            `cbor:"5,keyasint" json:"command"`
-	User            string            `cbor:"6,keyasint,omitempty" json:"user,omitempty"`
-	Cwd             string            `cbor:"7,keyasint,omitempty" json:"cwd,omitempty"`
-	Env             map[string]string `cbor:"8,keyasint,omitempty" json:"env,omitempty"`
-	Timeout         time.Duration     `cbor:"9,keyasint,omitempty" json:"timeout,omitempty"` // nanoseconds; 0 = none
-	SoftTimeout     time.Duration     `cbor:"10,keyasint,omitempty" json:"soft_timeout,omitempty"`
-	KillGrace       time.Duration     `cbor:"11,keyasint" json:"kill_grace"`
-	OutputLimit     int64             `cbor:"12,keyasint" json:"output_limit"`
-	WaitForChildren bool              `cbor:"13,keyasint,omitempty" json:"wait_for_children,omitempty"`
-	LogDir          string            `cbor:"14,keyasint,omitempty" json:"log_dir,omitempty"`
-	LogLevel        string            `cbor:"15,keyasint,omitempty" json:"log_level,omitempty"`
-	Heartbeat       time.Duration     `cbor:"16,keyasint" json:"heartbeat"`
-	// ExecWithin is GrantLimit of the cluster's lost_after; 0 = 20 s. Read it by ExecLimit.
+	Ref     TargetRef         `cbor:"1,keyasint" json:"-"`
+	Run     string            `cbor:"2,keyasint" json:"run"`
+	Job     string            `cbor:"3,keyasint" json:"job"`
+	Machine string            `cbor:"4,keyasint" json:"machine"`
+	Command string            `cbor:"5,keyasint" json:"command"`
+	User    string            `cbor:"6,keyasint,omitempty" json:"user,omitempty"`
+	Cwd     string            `cbor:"7,keyasint,omitempty" json:"cwd,omitempty"`
+	Env     map[string]string `cbor:"8,keyasint,omitempty" json:"env,omitempty"`
+	// Timeout is encoded in nanoseconds. With 0, there is no timeout.
+	Timeout         time.Duration `cbor:"9,keyasint,omitempty" json:"timeout,omitempty"`
+	SoftTimeout     time.Duration `cbor:"10,keyasint,omitempty" json:"soft_timeout,omitempty"`
+	KillGrace       time.Duration `cbor:"11,keyasint" json:"kill_grace"`
+	OutputLimit     int64         `cbor:"12,keyasint" json:"output_limit"`
+	WaitForChildren bool          `cbor:"13,keyasint,omitempty" json:"wait_for_children,omitempty"`
+	LogDir          string        `cbor:"14,keyasint,omitempty" json:"log_dir,omitempty"`
+	LogLevel        string        `cbor:"15,keyasint,omitempty" json:"log_level,omitempty"`
+	Heartbeat       time.Duration `cbor:"16,keyasint" json:"heartbeat"`
+	// ExecWithin is the [GrantLimit] for the cluster's lost_after setting, with 0 meaning 20 seconds. Use
+	// [Spec.ExecLimit] to read it.
 	ExecWithin time.Duration `cbor:"17,keyasint,omitempty" json:"exec_within,omitempty"`
-	// Script is the command where a wrapper has to know more than the first one did. Command then is TooOldCommand.
+	// Script holds the command if the job needs features that old wrappers lack, such as secrets or limits. Command is
+	// then [TooOldCommand], so that an old wrapper fails instead of ignoring those features.
 	Script  string            `cbor:"18,keyasint,omitempty" json:"script,omitempty"`
 	Secrets map[string]Secret `cbor:"19,keyasint,omitempty" json:"secrets,omitempty"`
 	Limits  Limits            `cbor:"20,keyasint,omitempty" json:"limits,omitempty"`
 }
 
-// Secret says where a machine finds the value of a variable; one of the fields is set.
+// Secret specifies where a machine reads the value of a secret variable. Exactly one field is set.
 type Secret struct {
 	File    string `cbor:"1,keyasint,omitempty" json:"file,omitempty"`
 	EnvFile string `cbor:"2,keyasint,omitempty" json:"env_file,omitempty"`
 	Pillar  string `cbor:"3,keyasint,omitempty" json:"pillar,omitempty"`
 }
 
-// Limits are what a command may use, by name: memory in bytes, cpus in thousandths, and the items of limits.conf, in bytes, seconds or numbers.
+// Limits maps the names of a command's resource limits to their values. The "memory" limit is in bytes, and "cpus" is
+// in thousandths of a CPU. The other names are items of limits.conf, with values in bytes, seconds or counts.
 type Limits map[string]int64
 
-// The limits that the kernel counts for a whole command; all others are those of each process.
+// Special keys and values of [Limits]. The kernel applies LimitMemory and LimitCPUs to the command as a whole. All
+// other limits apply to each process separately.
 const (
 	LimitMemory = "memory"
 	LimitCPUs   = "cpus"
 	Unlimited   = -1
 )
 
-// TooOldCommand is what a wrapper runs that doesn't know what its job needs.
+// TooOldCommand is the command that a wrapper runs if it is too old for a job. It prints an error and fails. See
+// [Spec.Script].
 const TooOldCommand = "echo 'sp_wrapper on this machine is too old for this job: nothing was run. Upgrade it.' >&2; exit 78"
 
-// MaxExecWithin is the longest time that may go by between an ask and the execution on its grant, whatever lost_after is.
+// MaxExecWithin is the maximum time between a grant request and the start of the command, regardless of lost_after.
 const MaxExecWithin = 20 * time.Second
 
-// GrantLimit gives how long after its ask a grant may be executed: a third of lost_after, at most MaxExecWithin, so that nothing
-// starts after the replicated state says that it was lost.
+// GrantLimit returns how long after requesting a grant a wrapper may still start the command. The limit is a third of
+// lostAfter and at most [MaxExecWithin], so that no command starts after its target was recorded as lost.
 func GrantLimit(lostAfter time.Duration) time.Duration { return min(MaxExecWithin, lostAfter/3) }
 
-// ExecLimit gives how long after its ask this grant may be executed.
+// ExecLimit returns how long after requesting this grant the wrapper may still start the command.
 func (s *Spec) ExecLimit() time.Duration {
 	if s.ExecWithin > 0 {
 		return min(s.ExecWithin, MaxExecWithin)
@@ -117,109 +138,140 @@ func (s *Spec) ExecLimit() time.Duration {
 	return MaxExecWithin
 }
 
-// ResumeRequest is a wrapper's return after a break. Nonce is computed by the gateway from the secret that was presented.
+// ResumeRequest is a wrapper's request to continue with a target after it has reconnected. The gateway computes Nonce
+// from the secret that the wrapper presented.
 type ResumeRequest struct {
 	Ref   TargetRef `cbor:"1,keyasint"`
 	Nonce Nonce     `cbor:"2,keyasint"`
 }
 
-// ResumeResponse is the leader's answer to a ResumeRequest, after a barrier.
+// ResumeResponse is the leader's response to a [ResumeRequest]. It is sent after a barrier, so it reflects all earlier
+// commits.
 type ResumeResponse struct {
-	// Unknown says that the replicated state has no such run (any more): the command goes on, its output goes to the job's log on its machine.
+	// Unknown reports that the run is not in the replicated state, or no longer is. The command keeps running, and its
+	// output goes to the job's log on the machine.
 	Unknown bool        `cbor:"1,keyasint,omitempty"`
 	State   TargetState `cbor:"2,keyasint,omitempty"`
-	// Winner says that the nonce is the winner's. A stranger on a target in Launched may ask to start.
+	// Winner reports whether the nonce belongs to the grant holder. Any other wrapper may request the grant if State is
+	// [Launched].
 	Winner bool `cbor:"3,keyasint,omitempty"`
-	// Done says that the replicated state has the winner's own final result. Nobody is the winner any more then.
-	Done bool   `cbor:"4,keyasint,omitempty"`
-	Next uint64 `cbor:"5,keyasint,omitempty"` // expected sequence number
-	Spec *Spec  `cbor:"6,keyasint,omitempty"` // while granted: the grant again
-	Kill bool   `cbor:"7,keyasint,omitempty"`
+	// Done reports whether the grant holder's final result is in the replicated state. After that, the target has no
+	// grant holder.
+	Done bool `cbor:"4,keyasint,omitempty"`
+	// Next is the sequence number that the next update must have.
+	Next uint64 `cbor:"5,keyasint,omitempty"`
+	// Spec repeats the grant while the target is in state [Granted].
+	Spec *Spec `cbor:"6,keyasint,omitempty"`
+	Kill bool  `cbor:"7,keyasint,omitempty"`
 }
 
-// UpdateKind says what a winner tells.
+// UpdateKind identifies the kind of an [Update].
 type UpdateKind uint8
 
-// The kinds. The numbers are in log entries: append only.
+// The update kinds. Their values are stored in log entries, so add new kinds only at the end.
 const (
-	UpdateStarted     UpdateKind = iota + 1 // the command was executed; not numbered, repeated after a break
-	UpdateOutput                            // bytes of output
-	UpdateSkip                              // a range of output that is left out: Skipped bytes
-	UpdateResult                            // the command ended
-	UpdateDeclined                          // it was not and will not be executed; not numbered
-	UpdateRemark                            // something people should see; not numbered
-	UpdateSoftTimeout                       // soft_timeout went by; not numbered
+	// UpdateStarted reports that the command was started. It has no sequence number, and is sent again after a
+	// reconnect.
+	UpdateStarted UpdateKind = iota + 1
+	// UpdateOutput carries a chunk of output.
+	UpdateOutput
+	// UpdateSkip reports that [Update.Skipped] bytes of output were omitted.
+	UpdateSkip
+	// UpdateResult reports that the command ended.
+	UpdateResult
+	// UpdateDeclined reports that the command was not started and never will be. It has no sequence number.
+	UpdateDeclined
+	// UpdateRemark carries a message for users. It has no sequence number.
+	UpdateRemark
+	// UpdateSoftTimeout reports that the command exceeded soft_timeout. It has no sequence number.
+	UpdateSoftTimeout
 )
 
-// EndCause says why a command ended.
+// EndCause is the reason why a command ended.
 type EndCause uint8
 
-// The causes. The numbers are in log entries: append only.
+// The reasons why a command can end. Their values are stored in log entries, so add new reasons only at the end.
 const (
-	EndExit      EndCause = iota // by itself, or by a signal that we did not send
-	EndTimeout                   // the wrapper ended it at its timeout
-	EndKill                      // the wrapper ended it because of a kill
-	EndUnmatched                 // it was declined, because the machine is no target by its own data
+	// EndExit means that the command exited by itself, or by a signal that Saltpeter did not send.
+	EndExit EndCause = iota
+	// EndTimeout means that the wrapper stopped the command because it timed out.
+	EndTimeout
+	// EndKill means that the wrapper stopped the command because of a kill request.
+	EndKill
+	// EndUnmatched means that the command was declined because the machine's own grains or pillar don't match the job's
+	// targets.
+	EndUnmatched
 )
 
-// Bounds of an update's numbers, which no honest wrapper reaches. They are so low that no sum of them overflows.
+// Upper limits for the Seq, Covers and Skipped fields of an [Update]. A correct wrapper never reaches them. They are
+// low enough that sums of these fields can't overflow.
 const (
 	MaxSeq     = 1 << 62
 	MaxCovers  = 1 << 32
 	MaxSkipped = 1 << 50 // bytes
 )
 
-// Update is one thing that the winner of a start claim tells. Numbered updates are taken only in order.
+// Update is one message from a grant holder about its command. Updates that have a sequence number are accepted only in
+// order.
 type Update struct {
-	Kind     UpdateKind `cbor:"1,keyasint"`
-	Seq      uint64     `cbor:"2,keyasint,omitempty"` // of output, skip and result; the first is 1
-	AtMillis uint64     `cbor:"3,keyasint,omitempty"` // since the command's start
-	Data     []byte     `cbor:"4,keyasint,omitempty"`
-	Skipped  uint64     `cbor:"5,keyasint,omitempty"`
-	Code     int        `cbor:"6,keyasint,omitempty"` // the command's exit code, 128+n for signal n
-	Signal   int        `cbor:"7,keyasint,omitempty"`
-	Cause    EndCause   `cbor:"8,keyasint,omitempty"`
-	Text     string     `cbor:"9,keyasint,omitempty"`
-	// Covers says of a skip how many numbers it covers, itself included (0 and 1 = one): the next update has Seq+Covers.
+	Kind UpdateKind `cbor:"1,keyasint"`
+	// Seq is the sequence number of an output, skip or result update. It starts at 1.
+	Seq      uint64   `cbor:"2,keyasint,omitempty"`
+	AtMillis uint64   `cbor:"3,keyasint,omitempty"` // milliseconds since the command started
+	Data     []byte   `cbor:"4,keyasint,omitempty"`
+	Skipped  uint64   `cbor:"5,keyasint,omitempty"`
+	Code     int      `cbor:"6,keyasint,omitempty"` // exit code, or 128+n for signal n
+	Signal   int      `cbor:"7,keyasint,omitempty"`
+	Cause    EndCause `cbor:"8,keyasint,omitempty"`
+	Text     string   `cbor:"9,keyasint,omitempty"`
+	// Covers is how many sequence numbers a skip update uses, including its own. The next update has the number
+	// Seq+Covers. A value of 0 is treated as 1.
 	Covers uint64 `cbor:"10,keyasint,omitempty"`
 }
 
-// Report is a series of updates of one winner, in order.
+// Report is an ordered list of updates from one grant holder.
 type Report struct {
 	Ref     TargetRef `cbor:"1,keyasint"`
 	Nonce   Nonce     `cbor:"2,keyasint"`
 	Updates []Update  `cbor:"3,keyasint"`
 }
 
-// ReportResponse is what became of a Report once it was committed: everything numbered below Next is in the replicated state.
+// ReportResponse is the leader's response to a committed [Report]. All updates with a sequence number below Next are in
+// the replicated state.
 type ReportResponse struct {
 	Ref     TargetRef `cbor:"1,keyasint"`
 	Next    uint64    `cbor:"2,keyasint,omitempty"`
 	Started bool      `cbor:"3,keyasint,omitempty"`
-	Done    bool      `cbor:"4,keyasint,omitempty"` // the winner's final result is in the replicated state
-	Kill    bool      `cbor:"5,keyasint,omitempty"`
-	Refused string    `cbor:"6,keyasint,omitempty"` // "unknown run", "not the winner"
-	Later   bool      `cbor:"7,keyasint,omitempty"` // the leader takes no output at present: the updates from Next on are to come again in a while
+	// Done reports whether the grant holder's final result is in the replicated state.
+	Done bool `cbor:"4,keyasint,omitempty"`
+	Kill bool `cbor:"5,keyasint,omitempty"`
+	// Refused is the reason why the report was rejected, such as "unknown run" or "not the winner".
+	Refused string `cbor:"6,keyasint,omitempty"`
+	// Later reports that the leader is not accepting output right now. The wrapper must wait and then resend the
+	// updates starting at Next.
+	Later bool `cbor:"7,keyasint,omitempty"`
 }
 
-// LockRefusal is a wrapper's message that the job's lock on its machine is held by another run.
+// LockRefusal is a wrapper's message that it can't start the command because another run holds the job's lock on the
+// machine.
 type LockRefusal struct {
 	Sight WrapperInfo `cbor:"1,keyasint"`
 	Ref   TargetRef   `cbor:"2,keyasint"`
 	Text  string      `cbor:"3,keyasint"`
 }
 
-// Gap is a place in a target's stored output at which bytes of the command are missing.
+// Gap describes a range of bytes that is missing from a target's stored output.
 type Gap struct {
-	Offset int64  `json:"offset"` // of the first stored byte after it
-	Bytes  uint64 `json:"bytes"`  // that were left out there
-	// Dropped reports that they were stored once: they were deleted to make room, unless NotRestored is set.
+	Offset int64  `json:"offset"` // offset of the first stored byte after the gap
+	Bytes  uint64 `json:"bytes"`  // number of missing bytes
+	// Dropped reports that the missing bytes were stored at one time. They were deleted to free space, unless
+	// NotRestored is set.
 	Dropped bool `json:"dropped,omitempty"`
-	// NotRestored reports that the backup from which the run was restored lacked them.
+	// NotRestored reports that the run was restored from a backup that lacked the missing bytes.
 	NotRestored bool `json:"not_restored,omitempty"`
 }
 
-// Remark gives the words that readers see in the place of the missing bytes.
+// Remark returns the placeholder text that is shown instead of the missing bytes.
 func (g Gap) Remark() string {
 	if g.NotRestored {
 		return fmt.Sprintf("[%d bytes were not in the restored backup]", g.Bytes)

@@ -11,130 +11,159 @@ import (
 // RunState is the state of a run.
 type RunState uint8
 
-// The states of a run. The numbers are in snapshots and log entries: append only.
+// The states of a run. Their values are stored in snapshots and log entries, so add new states only at the end.
 const (
-	RunClaimed      RunState = iota // claimed; its targets are not known yet
-	RunRunning                      // targets are known, not all have an outcome
-	RunOK                           // as many counted targets are ok as the job asks for: all, if it says nothing
-	RunFailed                       // fewer are
-	RunKilled                       // killed by a person
-	RunLaunchFailed                 // the launcher could not say what the targets are
-	RunNoTargets                    // nothing matched, or everything that did is under maintenance
+	// RunClaimed means that the run was created, but its targets are not known yet.
+	RunClaimed RunState = iota
+	// RunRunning means that the targets are known, and some have no outcome yet.
+	RunRunning
+	// RunOK means that enough of the counted targets succeeded. By default all must succeed. See [Job.Success].
+	RunOK
+	// RunFailed means that too few of the counted targets succeeded.
+	RunFailed
+	// RunKilled means that the run was killed, by a user or by a newer run that replaced it.
+	RunKilled
+	// RunLaunchFailed means that the run ended before it had targets, usually because the launcher could not resolve
+	// them.
+	RunLaunchFailed
+	// RunNoTargets means that no machine matched, or that all matching machines are under maintenance.
+	RunNoTargets
 )
 
-var runStates = [...]string{
+var runStateNames = [...]string{
 	RunClaimed: "claimed", RunRunning: "running", RunOK: "ok", RunFailed: "failed", RunKilled: "killed",
 	RunLaunchFailed: "launch-failed", RunNoTargets: "no-targets",
 }
 
-// String gives the word for people, the API and the documents.
+// String returns the state's name as used in messages, the API and the manual.
 func (s RunState) String() string {
-	if int(s) < len(runStates) {
-		return runStates[s]
+	if int(s) < len(runStateNames) {
+		return runStateNames[s]
 	}
 	return fmt.Sprintf("state %d", uint8(s))
 }
 
-// ParseRunState is the inverse of String.
-func ParseRunState(word string) (RunState, bool) {
-	for i, w := range runStates {
-		if w == word {
+// ParseRunState returns the run state with the given name, and whether there is such a state.
+func ParseRunState(name string) (RunState, bool) {
+	for i, stateName := range runStateNames {
+		if stateName == name {
 			return RunState(i), true
 		}
 	}
 	return 0, false
 }
 
-// Heartbeat gives how often the run's wrappers send one.
+// Heartbeat returns the interval at which the run's wrappers send heartbeats.
 func (r *Run) Heartbeat() time.Duration { return time.Duration(r.HeartbeatMillis) * time.Millisecond }
 
-// LostAfter gives the shortest silence after which a wrapper of the run is taken for lost.
+// LostAfter returns the minimum time that one of the run's wrappers must be silent before it is assumed lost.
 func (r *Run) LostAfter() time.Duration { return time.Duration(r.LostAfterMillis) * time.Millisecond }
 
 // Final reports whether the run is finished.
 func (s RunState) Final() bool { return s >= RunOK }
 
-// Counts counts a run's targets by state; index it with a TargetState.
+// Counts holds the number of a run's targets in each state. It is indexed by [TargetState].
 type Counts [Unmatched + 1]uint32
 
-// Total counts all targets.
+// Total returns the number of targets in all states.
 func (c *Counts) Total() int {
-	var n uint32
-	for _, v := range c {
-		n += v
+	var total uint32
+	for _, count := range c {
+		total += count
 	}
-	return int(n)
+	return int(total)
 }
 
-// Unfinished counts the targets without an outcome.
+// Unfinished returns the number of targets that have no outcome yet.
 func (c *Counts) Unfinished() int { return int(c[Waiting] + c[Launched] + c[Granted] + c[Started]) }
 
-// LeftOut counts the targets that took no part.
+// LeftOut returns the number of skipped targets, which took no part in the run.
 func (c *Counts) LeftOut() int { return int(c[InMaintenance] + c[Overlapping] + c[Unmatched]) }
 
-// Counted counts the targets that decide about success: all with an outcome but those that were left out.
+// Counted returns the number of targets that determine whether the run succeeds. These are the targets that have an
+// outcome and were not skipped.
 func (c *Counts) Counted() int { return c.Total() - c.Unfinished() - c.LeftOut() }
 
-// NotAllOK reports whether a target that counts has an outcome other than ok.
+// NotAllOK reports whether any counted target has an outcome other than [OK].
 func (c *Counts) NotAllOK() bool { return c.Counted() > int(c[OK]) }
 
-// Run is one execution of a job. Snapshots have it under these numbers (fsm has more of the series).
+// Run is one execution of a job, on one or more machines.
+//
+// The CBOR keys are part of the snapshot format. Package fsm stores additional fields under other keys of the same
+// sequence.
 type Run struct {
-	Num    uint64   `cbor:"1,keyasint"` // the run's number in the cluster; never reused
-	ID     string   `cbor:"2,keyasint"` // "<job>_<unix seconds>", unique
-	Job    string   `cbor:"3,keyasint"`
-	Group  string   `cbor:"4,keyasint,omitempty"`
-	Digest Digest   `cbor:"5,keyasint"` // of the definition that this run executes, whatever the configuration says later
+	Num   uint64 `cbor:"1,keyasint"` // cluster-wide run number; never reused
+	ID    string `cbor:"2,keyasint"` // unique; has the form "<job>_<unix seconds>"
+	Job   string `cbor:"3,keyasint"`
+	Group string `cbor:"4,keyasint,omitempty"`
+	// Digest identifies the job definition that the run executes. Later configuration changes don't affect the run.
+	Digest Digest   `cbor:"5,keyasint"`
 	State  RunState `cbor:"6,keyasint,omitempty"`
 
-	// Tick is the second at which the job was due; 0 for a manual start.
+	// Tick is the run's scheduled time in Unix seconds, or 0 for a manual run.
 	Tick int64 `cbor:"7,keyasint,omitempty"`
-	// Key, Note and Machines belong to a manual start: its idempotency key, what the person wrote, and the subset of
-	// machines (empty = all that the job matches).
+	// Key, Note and Machines come from the request for a manual run. They are its idempotency key, the user's note, and
+	// the machines to run on. If Machines is empty, the run uses all machines that the job matches.
 	Key      string   `cbor:"8,keyasint,omitempty"`
 	Note     string   `cbor:"9,keyasint,omitempty"`
 	Machines []string `cbor:"10,keyasint,omitempty"`
-	Actor    string   `cbor:"11,keyasint,omitempty"` // who: "schedule", or a person
-	Origin   string   `cbor:"12,keyasint,omitempty"` // from where: node, socket, address
-	Parent   string   `cbor:"13,keyasint,omitempty"` // the run that this one repeats or comes after, if any
-	Cause    string   `cbor:"14,keyasint,omitempty"` // "tick", "misfire", "manual", "rerun", "retry", "after", "exec"
-	Followed bool     `cbor:"38,keyasint,omitempty"` // the jobs that come after this one were started for it; since Rules3 also where there are none
-	// Parameters are what a manual start has set; retries keep them.
+	// Actor is the user who started the run, or "schedule".
+	Actor string `cbor:"11,keyasint,omitempty"`
+	// Origin is the node, socket or address from which the run was started.
+	Origin string `cbor:"12,keyasint,omitempty"`
+	// Parent is the ID of the run that this run repeats or was triggered by, if any.
+	Parent string `cbor:"13,keyasint,omitempty"`
+	// Cause is one of the Cause constants, such as [CauseTick].
+	Cause string `cbor:"14,keyasint,omitempty"`
+	// Followed reports whether the jobs that depend on this job were started for this run. Since fsm.Rules3, it is also
+	// set if there are no such jobs.
+	Followed bool `cbor:"38,keyasint,omitempty"`
+	// Parameters holds the parameter values of a manual run. Retries use the same values.
 	Parameters map[string]string `cbor:"40,keyasint,omitempty"`
-	// Command is the beginning of the command that a person gave (spctl exec). That of a job is in its definition.
+	// Command is the beginning of the command, for a run of spctl exec. The command of a regular job is in the job's
+	// definition.
 	Command string `cbor:"43,keyasint,omitempty"`
-	// OutputDropped reports that its output is gone: it was deleted to make room, unless OutputNotRestored is set.
-	// A machine that was assumed lost may have sent more since.
+	// OutputDropped reports that the run's output is gone. It was deleted to free space, unless OutputNotRestored is
+	// set. A machine that was assumed lost may have sent more output since then.
 	OutputDropped bool `cbor:"44,keyasint,omitempty"`
-	// OutputNotRestored reports that the run came from a backup that lacked its output; since Rules5.
+	// OutputNotRestored reports that the run was restored from a backup that lacked its output. It is set since
+	// fsm.Rules5.
 	OutputNotRestored bool `cbor:"51,keyasint,omitempty"`
-	// After is set on a retry or rerun of a run that was started after another job's run, and names that run.
+	// After is set on a retry or rerun if the original run was triggered by another job. It is the ID of that job's
+	// run.
 	After string `cbor:"48,keyasint,omitempty"`
 	// Splay is set on an unfinished run whose machines are launched only after their splay delay.
 	Splay *SplayProgress `cbor:"49,keyasint,omitempty"`
-	// Attempt tells of the other runs of the same start; nil where there is none, and none will be.
+	// Attempt links the run to its retries and earlier attempts. It is nil if there are none and will be none.
 	Attempt *Attempt `cbor:"36,keyasint,omitempty"`
 
-	// HeartbeatMillis and LostAfterMillis are the settings under which it was claimed. Its wrappers keep that heartbeat whatever the
-	// settings say later, so none of them is lost before that time.
+	// HeartbeatMillis and LostAfterMillis are the durations that were configured when the run was claimed. The run's
+	// wrappers keep this heartbeat interval even if the settings change, so they are never assumed lost sooner than
+	// LostAfterMillis.
 	HeartbeatMillis int64 `cbor:"33,keyasint,omitempty"`
 	LostAfterMillis int64 `cbor:"34,keyasint,omitempty"`
 
-	ClaimedMillis int64      `cbor:"15,keyasint,omitempty"`
-	StartedMillis int64      `cbor:"16,keyasint,omitempty"` // the first target's launch; 0 = not yet
+	ClaimedMillis int64 `cbor:"15,keyasint,omitempty"`
+	// StartedMillis is the time when the first target was launched, or 0 if none has been.
+	StartedMillis int64      `cbor:"16,keyasint,omitempty"`
 	EndedMillis   int64      `cbor:"17,keyasint,omitempty"`
 	Term          uint64     `cbor:"18,keyasint,omitempty"`
 	Counts        Counts     `cbor:"-"`
 	Batches       []RunBatch `cbor:"19,keyasint,omitempty"`
-	Ignored       int        `cbor:"35,keyasint,omitempty"` // unreachable machines that don't count, as the job has it; known at its end
-	Text          string     `cbor:"20,keyasint,omitempty"` // why it ended without targets, or as it did where not all had to be ok
-	KilledBy      string     `cbor:"21,keyasint,omitempty"` // empty = not killed
-	KilledMillis  int64      `cbor:"22,keyasint,omitempty"`
-	// Backs counts the targets whose winner came back after an assumed outcome: while > 0 the run counts for overlap.
+	// Ignored is the number of unreachable machines that don't count as failed because of [Job.Unreachable]. It is set
+	// when the run finishes.
+	Ignored int `cbor:"35,keyasint,omitempty"`
+	// Text explains why the run ended without targets. If the job tolerates failed machines, Text explains the run's
+	// outcome.
+	Text         string `cbor:"20,keyasint,omitempty"`
+	KilledBy     string `cbor:"21,keyasint,omitempty"` // empty if the run was not killed
+	KilledMillis int64  `cbor:"22,keyasint,omitempty"`
+	// Backs is the number of targets whose grant holder reconnected after an assumed result. While it is positive, the
+	// run counts as active for overlap checks.
 	Backs int `cbor:"23,keyasint,omitempty"`
 }
 
-// StartedAfter returns the other job's run that this one, or the run that it repeats, was started after.
+// StartedAfter returns the ID of the other job's run that triggered r, or that triggered the run that r repeats.
 func (r *Run) StartedAfter() string {
 	if r.Cause == CauseAfter {
 		return r.Parent
@@ -154,34 +183,34 @@ func (r *Run) Variables() map[string]string {
 	return variables
 }
 
-// RunBatch is one launched batch.
+// RunBatch records one launched batch of a run.
 type RunBatch struct {
 	_       struct{} `cbor:",toarray"`
 	Launch  LaunchID
 	Millis  int64
-	Targets []uint32 // positions in the run's drawn order; finished runs may lack them
+	Targets []uint32 // indexes into the run's targets; may be empty once the run has finished
 }
 
-// RunFilter chooses among runs. What is zero lets all pass.
+// RunFilter selects runs. A field with its zero value matches all runs.
 type RunFilter struct {
-	Before                   uint64 // only lower numbers
-	Lowest                   uint64 // only this number and higher ones
+	Before                   uint64 // matches run numbers below this value
+	Lowest                   uint64 // matches run numbers at or above this value
 	Job, Machine             string
-	SinceMillis, UntilMillis int64 // claimed from then on, and before then
+	SinceMillis, UntilMillis int64 // matches runs claimed in [SinceMillis, UntilMillis)
 	State                    func(RunState) bool
 	Jobs                     func(name string) bool
 	Group                    string
 	Causes                   []string
-	Person                   string // started or killed it
-	NotAllOK                 bool   // a machine that took part has an outcome other than ok
-	Killed                   bool   // somebody killed it, whatever its state is
-	OutputDropped            bool   // its output is gone
+	Person                   string // matches runs that this user started or killed
+	NotAllOK                 bool   // matches runs in which a counted target did not succeed
+	Killed                   bool   // matches runs that were killed, whatever their state
+	OutputDropped            bool   // matches runs whose output is gone
 }
 
-// KilledByNextStart begins KilledBy of a run that no person killed: the job's next start replaced it.
+// KilledByNextStart is the prefix of [Run.KilledBy] when a run was killed because the job's next run replaced it.
 const KilledByNextStart = "the next start, "
 
-// Passes reports whether a run passes, whatever its machines are.
+// Passes reports whether r matches the filter. It ignores the filter's Machine field.
 func (f *RunFilter) Passes(r *Run) bool {
 	return (f.Before == 0 || r.Num < f.Before) && f.PassesJob(r.Job, r.Group) && f.PassesCause(r.Cause) && (f.State == nil || f.State(r.State)) &&
 		r.ClaimedMillis >= f.SinceMillis && (f.UntilMillis == 0 || r.ClaimedMillis < f.UntilMillis) &&
@@ -189,54 +218,64 @@ func (f *RunFilter) Passes(r *Run) bool {
 		r.Num >= f.Lowest && (!f.Killed || r.KilledBy != "") && (!f.OutputDropped || r.OutputDropped)
 }
 
-// PassesJob reports whether runs of a job may pass.
+// PassesJob reports whether runs of the given job and group can match the filter.
 func (f *RunFilter) PassesJob(job, group string) bool {
 	return (f.Job == "" || job == f.Job) && (f.Group == "" || group == f.Group) && (f.Jobs == nil || f.Jobs(job))
 }
 
-// PassesCause reports whether runs with a cause may pass.
+// PassesCause reports whether runs with the given cause can match the filter.
 func (f *RunFilter) PassesCause(cause string) bool {
 	return len(f.Causes) == 0 || slices.Contains(f.Causes, cause)
 }
 
-// SkipReason says why a tick has no run.
+// SkipReason is the reason why a tick has no run.
 type SkipReason uint8
 
-// The reasons. The numbers are in snapshots and log entries: append only.
+// The reasons for skipping a tick. Their values are stored in snapshots and log entries, so add new reasons only at the
+// end.
 const (
+	// SkipMaintenance means that a maintenance window covered the job.
 	SkipMaintenance SkipReason = iota + 1
+	// SkipOverlap means that an earlier run of the job was still active.
 	SkipOverlap
+	// SkipPaused means that the job was paused.
 	SkipPaused
-	SkipMissed     // older than misfire_grace when it could be decided
-	SkipNoLauncher // nothing is set up that could start wrappers
-	SkipShadow     // another scheduler makes the start, and this cluster only notes it
-	SkipChanged    // while all nodes were down the job was deleted, or got other times
+	// SkipMissed means that the tick was older than misfire_grace by the time it could be claimed.
+	SkipMissed
+	// SkipNoLauncher means that no launcher was configured to start wrappers.
+	SkipNoLauncher
+	// SkipShadow means that another scheduler runs the job, and this cluster only records the tick.
+	SkipShadow
+	// SkipChanged means that the job was deleted or rescheduled while all nodes were down.
+	SkipChanged
 )
 
-var skipReasons = [...]string{
+var skipReasonNames = [...]string{
 	SkipMaintenance: "maintenance", SkipOverlap: "overlap", SkipPaused: "paused", SkipMissed: "missed", SkipNoLauncher: "no-launcher",
 	SkipShadow: "shadow", SkipChanged: "changed",
 }
 
-// String gives the word for people, the API and the documents.
+// String returns the reason's name as used in messages, the API and the manual.
 func (r SkipReason) String() string {
-	if r > 0 && int(r) < len(skipReasons) {
-		return skipReasons[r]
+	if r > 0 && int(r) < len(skipReasonNames) {
+		return skipReasonNames[r]
 	}
 	return fmt.Sprintf("reason %d", uint8(r))
 }
 
-// Skip is a series of ticks of one job, in a row, that had no run for one reason.
+// Skip is a series of consecutive ticks of one job that were skipped for the same reason.
 type Skip struct {
 	_      struct{} `cbor:",toarray"`
 	Reason SkipReason
-	First  int64 // tick
-	Last   int64 // tick
+	First  int64 // first skipped tick
+	Last   int64 // last skipped tick
 	Count  uint64
-	Detail string // the run in the way, perhaps with a machine on which it goes on; the window, who is paused
+	// Detail describes the cause. For an overlap it names the active run, and possibly a machine on which that run is
+	// active. Otherwise it may describe the maintenance window or pause.
+	Detail string
 }
 
-// Blocker gives the run that was in the way, of a skip for SkipOverlap.
+// Blocker returns the ID of the active run that caused a skip with the reason [SkipOverlap].
 func (s *Skip) Blocker() string {
 	run, _, _ := strings.Cut(s.Detail, " goes on")
 	if i := strings.LastIndex(run, " on "); i >= 0 {
@@ -245,40 +284,47 @@ func (s *Skip) Blocker() string {
 	return run
 }
 
-// Retry says how often a job is tried again by itself where a run of it failed. The zero value means never.
+// Retry is a job's policy for automatically retrying failed runs. The zero value disables retries.
 type Retry struct {
-	Times int           `json:"times,omitempty"`
-	Delay time.Duration `json:"delay,omitempty"` // after the end of the run that failed
-	Lost  bool          `json:"lost,omitempty"`  // also where an outcome is only assumed: the command may run twice there
+	Times int `json:"times,omitempty"`
+	// Delay is the time between the end of a failed run and its retry.
+	Delay time.Duration `json:"delay,omitempty"`
+	// Lost enables retries on machines whose failure is only assumed. The command may then run twice on those machines.
+	Lost bool `json:"lost,omitempty"`
 }
 
-// Attempt tells how a run belongs to others of the same start: one that failed may be followed by another, on the machines on which it
-// failed. The last one decides about the start.
+// Attempt describes a run's position in a chain of retries. A failed run may be followed by a retry on the machines
+// where it failed. The last attempt determines the overall outcome.
 type Attempt struct {
-	Number int    `cbor:"1,keyasint,omitempty"` // 0 is the first run, 1 the first retry
-	First  string `cbor:"2,keyasint,omitempty"` // the first run
-	Whole  bool   `cbor:"3,keyasint,omitempty"` // the first run was for all machines that the job matches
-	// Before counts the machines of earlier attempts that are not tried again, by the outcome that they have from there.
-	Before      Counts `cbor:"4,keyasint,omitzero"`
-	RetryMillis int64  `cbor:"5,keyasint,omitempty"` // when the machines that failed are tried again; 0 = they are not, or have been
-	Next        string `cbor:"6,keyasint,omitempty"` // the run that tried them again
-	Dropped     string `cbor:"7,keyasint,omitempty"` // why none did
-	// Instead names the machines in whose place this attempt runs on others: with number_of_targets it picks again.
+	Number int    `cbor:"1,keyasint,omitempty"` // 0 for the original run, 1 for the first retry
+	First  string `cbor:"2,keyasint,omitempty"` // ID of the original run
+	// Whole reports whether the original run was for all machines that the job matches.
+	Whole bool `cbor:"3,keyasint,omitempty"`
+	// Before counts the machines from earlier attempts that are not being retried, by their outcome in those attempts.
+	Before Counts `cbor:"4,keyasint,omitzero"`
+	// RetryMillis is the time when the failed machines will be retried, or 0 if no retry is pending.
+	RetryMillis int64 `cbor:"5,keyasint,omitempty"`
+	// Next is the ID of the run that retried the failed machines.
+	Next string `cbor:"6,keyasint,omitempty"`
+	// Dropped is the reason why the failed machines were not retried.
+	Dropped string `cbor:"7,keyasint,omitempty"`
+	// Instead lists the machines that this attempt replaces with other machines. A job with number_of_targets picks its
+	// machines again for each attempt.
 	Instead []string `cbor:"8,keyasint,omitempty"`
 }
 
-// TriedAgain reports whether another run decides in this one's place, or will.
+// TriedAgain reports whether the run has been or will be retried, so that a later run determines the outcome.
 func (r *Run) TriedAgain() bool {
 	return r.Attempt != nil && (r.Attempt.RetryMillis != 0 || r.Attempt.Next != "")
 }
 
-// Tally counts the machines of a run together with those that earlier attempts have settled.
+// Tally returns the run's target counts, plus the machines whose outcome is final from earlier attempts.
 func (r *Run) Tally() Counts {
-	c := r.Counts
+	counts := r.Counts
 	if r.Attempt != nil {
 		for state, n := range r.Attempt.Before {
-			c[state] += n
+			counts[state] += n
 		}
 	}
-	return c
+	return counts
 }

@@ -11,16 +11,16 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestLaunchIDIsAJid(t *testing.T) {
+func TestLaunchIDFormatsAsSaltJID(t *testing.T) {
 	at := time.Date(2026, 11, 23, 13, 47, 30, 123456000, time.UTC)
 	if got := LaunchIDAt(at).String(); got != "20261123134730123456" {
 		t.Fatalf("got %s", got)
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		id := LaunchID(rapid.Int64Range(0, 4_000_000_000_000_000).Draw(t, "micros"))
-		back, err := ParseLaunchID(id.String())
-		if err != nil || back != id {
-			t.Fatalf("%d became %s became %d, %v", id, id, back, err)
+		parsed, err := ParseLaunchID(id.String())
+		if err != nil || parsed != id {
+			t.Fatalf("%d became %s became %d, %v", id, id, parsed, err)
 		}
 		if next := (id + 1).String(); next <= id.String() {
 			t.Fatalf("%s does not lie after %s", next, id)
@@ -47,7 +47,7 @@ func TestBatchOf(t *testing.T) {
 	}
 }
 
-func TestJobNames(t *testing.T) {
+func TestCheckJobName(t *testing.T) {
 	for _, good := range []string{"a", "backup db/1", "größe", strings.Repeat("x", 128)} {
 		if err := CheckJobName(good); err != nil {
 			t.Errorf("%q: %v", good, err)
@@ -60,7 +60,7 @@ func TestJobNames(t *testing.T) {
 	}
 }
 
-func TestWordsAreReadBack(t *testing.T) {
+func TestStateNamesRoundTrip(t *testing.T) {
 	for _, s := range TargetStates() {
 		if got, ok := ParseTargetState(s.String()); !ok || got != s {
 			t.Errorf("target state %d: %s is read as %d", s, s, got)
@@ -81,7 +81,7 @@ func TestWordsAreReadBack(t *testing.T) {
 	}
 }
 
-func TestWindowEnds(t *testing.T) {
+func TestWindowEndsWhenExpiredOrCanceled(t *testing.T) {
 	w := Window{FromMillis: 10, UntilMillis: 20}
 	for at, want := range map[int64]bool{9: false, 10: true, 19: true, 20: false} {
 		if w.ActiveAt(at) != want {
@@ -98,7 +98,7 @@ func TestWindowEnds(t *testing.T) {
 	}
 }
 
-func TestErrorKeepsItsCause(t *testing.T) {
+func TestErrorfWrapsCause(t *testing.T) {
 	err := error(Errorf(CodeNotFound, "read thing: %w", io.EOF).WithHint("look %s", "there"))
 	if !errors.Is(err, io.EOF) || CodeOf(err) != CodeNotFound || err.Error() != "read thing: EOF" {
 		t.Fatalf("%v, code %s", err, CodeOf(err))
@@ -111,29 +111,29 @@ func TestErrorKeepsItsCause(t *testing.T) {
 	}
 }
 
-func TestDigestLeavesOutTheJobsPlace(t *testing.T) {
+func TestDigestIgnoresJobSource(t *testing.T) {
 	a, b := Job{Name: "j", Source: "a.yaml:1"}, Job{Name: "j", Source: "a.yaml:2"}
-	ea, err := a.Encode()
+	encodedA, err := a.Encode()
 	if err != nil {
 		t.Fatal(err)
 	}
-	eb, err := b.Encode()
+	encodedB, err := b.Encode()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if DigestOf(ea) != DigestOf(eb) {
+	if DigestOf(encodedA) != DigestOf(encodedB) {
 		t.Fatal("a line more at the top of a file makes another definition")
 	}
-	back, err := DecodeJob(ea)
-	if err != nil || back.Name != "j" {
-		t.Fatalf("%+v, %v", back, err)
+	decoded, err := DecodeJob(encodedA)
+	if err != nil || decoded.Name != "j" {
+		t.Fatalf("%+v, %v", decoded, err)
 	}
 }
 
-func TestGrantLimitIsWellBelowLost(t *testing.T) {
-	for lost, want := range map[time.Duration]time.Duration{time.Minute: 20 * time.Second, time.Hour: 20 * time.Second, 6 * time.Second: 2 * time.Second} {
-		if got := GrantLimit(lost); got != want {
-			t.Errorf("lost after %s: got %s, want %s", lost, got, want)
+func TestGrantLimitStaysBelowLostAfter(t *testing.T) {
+	for lostAfter, want := range map[time.Duration]time.Duration{time.Minute: 20 * time.Second, time.Hour: 20 * time.Second, 6 * time.Second: 2 * time.Second} {
+		if got := GrantLimit(lostAfter); got != want {
+			t.Errorf("lost after %s: got %s, want %s", lostAfter, got, want)
 		}
 	}
 }
@@ -154,8 +154,8 @@ func TestParseGrant(t *testing.T) {
 
 func TestMatchPattern(t *testing.T) {
 	tests := []struct {
-		pattern string
-		yes, no []string
+		pattern             string
+		matches, mismatches []string
 	}{
 		{"web-*", []string{"web-", "web-1", "web-1.example.com"}, []string{"web", "xweb-1", "Web-1"}},
 		{"*", []string{"", "a", "a/b"}, nil},
@@ -174,12 +174,12 @@ func TestMatchPattern(t *testing.T) {
 		{"☃*", []string{"☃", "☃1"}, []string{"1"}},
 	}
 	for _, test := range tests {
-		for _, name := range test.yes {
+		for _, name := range test.matches {
 			if !MatchPattern(test.pattern, name) {
 				t.Errorf("%q does not match %q", test.pattern, name)
 			}
 		}
-		for _, name := range test.no {
+		for _, name := range test.mismatches {
 			if MatchPattern(test.pattern, name) {
 				t.Errorf("%q matches %q", test.pattern, name)
 			}
@@ -187,29 +187,29 @@ func TestMatchPattern(t *testing.T) {
 	}
 }
 
-// TestMatchPatternTakesNoLongTime: a pattern comes from users, and is matched while a log is applied.
-func TestMatchPatternTakesNoLongTime(t *testing.T) {
+// Matching must be fast, because patterns come from users and are matched while log entries are applied.
+func TestMatchPatternIsFastWithManyStars(t *testing.T) {
 	pattern, name := "", ""
 	for range 40 {
 		pattern, name = pattern+"*a", name+"aaaaa"
 	}
-	began := time.Now()
-	if MatchPattern(pattern+"*b", name) || time.Since(began) > 5*time.Second {
-		t.Errorf("took %s", time.Since(began))
+	start := time.Now()
+	if MatchPattern(pattern+"*b", name) || time.Since(start) > 5*time.Second {
+		t.Errorf("took %s", time.Since(start))
 	}
 }
 
-func TestNumbers(t *testing.T) {
+func TestNumbersKeepsMostRecent(t *testing.T) {
 	var n Numbers
 	for i := range uint64(1000) {
 		n = n.With(i)
 	}
-	for number, has := range map[uint64]bool{999: true, 950: true, 99: false, 9: false, 0: false, 1000: false} {
-		if n.Has(number) != has {
+	for number, want := range map[uint64]bool{999: true, 950: true, 99: false, 9: false, 0: false, 1000: false} {
+		if n.Has(number) != want {
 			t.Errorf("%d: %t in %q", number, n.Has(number), n)
 		}
 	}
-	if Numbers("").Has(0) || len(n) > maxNumbers {
+	if Numbers("").Has(0) || len(n) > maxNumbersBytes {
 		t.Errorf("%d bytes", len(n))
 	}
 }
@@ -220,8 +220,8 @@ func TestParseShare(t *testing.T) {
 		if err != nil || got != want {
 			t.Errorf("%q: %v, %v", text, got, err)
 		}
-		if again, err := ParseShare(got.String()); err != nil || again != got {
-			t.Errorf("%q comes back as %v, %v", got, again, err)
+		if reparsed, err := ParseShare(got.String()); err != nil || reparsed != got {
+			t.Errorf("%q comes back as %v, %v", got, reparsed, err)
 		}
 	}
 	for _, text := range []string{"", "%", "2", "-1%", "+1%", "101%", "100.01%", "1.234%", "1.%", ".5%", "1e1%", "1_0%", "1 0%", "٢%", "99999999999999999999%"} {
@@ -231,35 +231,35 @@ func TestParseShare(t *testing.T) {
 	}
 }
 
-// A share has no rounding: 2 % of 50 machines is one, of 49 none.
+// Shares are not rounded: 2% allows one machine out of 50, but none out of 49.
 func TestShareOf(t *testing.T) {
 	for _, test := range []struct {
 		share Share
 		n     int
-		all   int
-		more  bool
-		less  bool
+		total int
+		above bool
+		below bool
 	}{{200, 1, 50, false, false}, {200, 1, 49, true, false}, {200, 80, 4000, false, false}, {200, 81, 4000, true, false}, {9950, 199, 200, false, false},
 		{9950, 198, 200, false, true}, {Whole, 3, 3, false, false}, {Whole, 2, 3, false, true}, {200, 1_000_000, 1_000_000, true, false}} {
-		if got := test.share.Of(test.n, test.all); got > 0 != test.more || got < 0 != test.less {
-			t.Errorf("%d of %d against %s: %d", test.n, test.all, test.share, got)
+		if got := test.share.Of(test.n, test.total); got > 0 != test.above || got < 0 != test.below {
+			t.Errorf("%d of %d against %s: %d", test.n, test.total, test.share, got)
 		}
 	}
 }
 
-// The moments of machines are promised: who plans by them must find them again after an upgrade.
-func TestMomentsStayTheSame(t *testing.T) {
-	j := &Job{Name: "backup", Splay: 10 * time.Minute}
-	sum, least, most := time.Duration(0), j.Splay, time.Duration(0)
+// Users plan around each machine's splay delay, so the delays must not change between versions.
+func TestSplayDelayIsStableAndUniform(t *testing.T) {
+	job := &Job{Name: "backup", Splay: 10 * time.Minute}
+	sum, shortest, longest := time.Duration(0), job.Splay, time.Duration(0)
 	for i := range 5000 {
-		m := j.Moment(fmt.Sprintf("web-%04d", i))
-		sum, least, most = sum+m, min(least, m), max(most, m)
+		delay := job.Moment(fmt.Sprintf("web-%04d", i))
+		sum, shortest, longest = sum+delay, min(shortest, delay), max(longest, delay)
 	}
-	if mean := sum / 5000; least < 0 || least > time.Second || most >= j.Splay || most < j.Splay-time.Second || mean < 290*time.Second || mean > 310*time.Second {
-		t.Errorf("from %s to %s, mean %s", least, most, mean)
+	if mean := sum / 5000; shortest < 0 || shortest > time.Second || longest >= job.Splay || longest < job.Splay-time.Second || mean < 290*time.Second || mean > 310*time.Second {
+		t.Errorf("from %s to %s, mean %s", shortest, longest, mean)
 	}
 	for machine, want := range map[string]string{"web-0001": "1m6.491s", "db07": "2m13.221s"} {
-		if got := j.Moment(machine).Round(time.Millisecond).String(); got != want {
+		if got := job.Moment(machine).Round(time.Millisecond).String(); got != want {
 			t.Errorf("%s starts after %s, not %s", machine, got, want)
 		}
 	}

@@ -8,26 +8,30 @@ import (
 	"time"
 )
 
-// Launchers that saltpeter_config may name.
+// The possible values of the launcher setting.
 const (
 	LauncherSalt  = "salt"
 	LauncherLocal = "local"
 )
 
-// The functions of Salt by which wrappers are started, as salt_launch says.
+// The possible values of the salt_launch setting, which selects the Salt function that starts wrappers.
 const (
-	SaltLaunchRunAll = "cmd.run_all"      // which every minion has
-	SaltLaunchModule = "saltpeter.launch" // of our execution module, which must be on all minions
+	// SaltLaunchRunAll is built into every minion.
+	SaltLaunchRunAll = "cmd.run_all"
+	// SaltLaunchModule requires Saltpeter's execution module to be installed on all minions.
+	SaltLaunchModule = "saltpeter.launch"
 )
 
-// How machines prove who they are, as wrapper_identity says.
+// The possible values of the wrapper_identity setting, which selects how machines prove their identity.
 const (
-	IdentitySaltKey = "salt-key" // by the minion's own Salt key
-	IdentityToken   = "token"    // not at all: the launch's start token is enough
+	// IdentitySaltKey authenticates a machine with its Salt minion key.
+	IdentitySaltKey = "salt-key"
+	// IdentityToken does not authenticate the machine. The launch's start token is sufficient.
+	IdentityToken = "token"
 )
 
-// Settings are what is set for the whole cluster in saltpeter_config; they are replicated with a revision.
-// Zero durations and sizes have been replaced by their defaults when the revision is made.
+// Settings holds the cluster-wide settings from saltpeter_config. They are replicated as part of a [Revision]. Zero
+// durations and sizes are replaced by their defaults when the revision is created.
 type Settings struct {
 	Launcher     string   `json:"launcher"`
 	LocalMinions []string `json:"local_minions,omitempty"`
@@ -57,7 +61,7 @@ type Settings struct {
 	KillGrace     time.Duration `json:"kill_grace"`
 	SilenceToPing time.Duration `json:"silence_to_ping"`
 	PingTimeout   time.Duration `json:"ping_timeout"`
-	ResolveRetry  time.Duration `json:"resolve_retry"` // a launcher's error is retried for so long
+	ResolveRetry  time.Duration `json:"resolve_retry"` // how long to retry resolving targets after a launcher error
 
 	OutputLimit    int64         `json:"output_limit"`
 	HistoryAge     time.Duration `json:"history_age"`
@@ -65,7 +69,7 @@ type Settings struct {
 	HistoryTargets int           `json:"history_targets"`
 	OutputTotal    int64         `json:"output_total"`
 	FeedTotal      int64         `json:"feed_total"`
-	// HistoryDelay is 0 for the default; see DeletionDelay.
+	// HistoryDelay is 0 if the default applies. Use [Settings.DeletionDelay] to read it.
 	HistoryDelay time.Duration `json:"history_delay,omitempty" since:"42,history_delay"`
 
 	Elasticsearch      string `json:"elasticsearch,omitempty"`
@@ -75,83 +79,93 @@ type Settings struct {
 
 	ElasticsearchAccess SearchAccess `json:"elasticsearch_access,omitzero" since:"29,elasticsearch_access"`
 	OpensearchAccess    SearchAccess `json:"opensearch_access,omitzero" since:"29,opensearch_access"`
-	ClusterName         string       `json:"cluster_name,omitempty" since:"-"` // what people call the cluster
+	// ClusterName is the cluster's display name.
+	ClusterName string `json:"cluster_name,omitempty" since:"-"`
 
-	// Shadow says that another scheduler still makes the starts, but for those of the groups that were taken over from it.
+	// Shadow reports that another scheduler still runs the jobs, except for those in the groups listed in TakenOver.
 	Shadow    bool     `json:"shadow,omitempty" since:"34,shadow"`
-	TakenOver []string `json:"taken_over,omitempty" since:"34,taken_over"` // with wildcards
+	TakenOver []string `json:"taken_over,omitempty" since:"34,taken_over"` // group names; may contain wildcards
 
-	// Files of every node: the certificate of the API's port with its chain, and its key. Empty = plain HTTP.
+	// APITLSCert and APITLSKey are the paths, on every node, of the API's TLS certificate chain and private key. If
+	// they are empty, the API uses plain HTTP.
 	APITLSCert string `json:"api_tls_cert,omitempty" since:"-"`
 	APITLSKey  string `json:"api_tls_key,omitempty" since:"-"`
 
-	OIDC *OIDC `json:"oidc,omitempty" since:"-"` // nil = people sign in with tokens alone
+	OIDC *OIDC `json:"oidc,omitempty" since:"-"` // nil if users can sign in only with tokens
 
-	// NoneWaits keeps wrappers from waiting on machines for what is due: each is started for its launch.
-	NoneWaits bool      `json:"none_waits,omitempty" since:"34,waiting_wrappers: false"`
-	Channels  []Channel `json:"saltpeter_notify,omitempty" since:"34,saltpeter_notify"` // by name
-	Notify    []string  `json:"notify,omitempty" since:"34,notify"`                     // those that are told of the cluster itself
+	// NoneWaits disables standby wrappers, so that every launch starts new wrappers.
+	NoneWaits bool `json:"none_waits,omitempty" since:"34,waiting_wrappers: false"`
+	// Channels lists the notification channels, sorted by name.
+	Channels []Channel `json:"saltpeter_notify,omitempty" since:"34,saltpeter_notify"`
+	// Notify names the channels that receive alerts about the cluster itself.
+	Notify []string `json:"notify,omitempty" since:"34,notify"`
 
 	Resources map[string]Resource `json:"resources,omitempty" since:"38,resources"`
 
-	// Written is saltpeter_config as merged from the files, as JSON: what /config shows.
+	// Written is saltpeter_config as merged from the configuration files, converted to JSON. The /config route shows
+	// it.
 	Written []byte `json:"written,omitempty"`
 }
 
-// Resource is something that only so many commands may use at a time.
+// Resource limits how many commands may use something at the same time.
 type Resource struct {
-	Most int  `json:"most"`
-	Each bool `json:"each,omitempty"` // on each machine
+	// Most is the number of slots.
+	Most int `json:"most"`
+	// Each reports whether the limit applies to each machine separately, rather than to the whole cluster.
+	Each bool `json:"each,omitempty"`
 }
 
-// ResourceNames gives the names of the resources, sorted.
+// ResourceNames returns the names of the configured resources, sorted.
 func (s *Settings) ResourceNames() []string { return slices.Sorted(maps.Keys(s.Resources)) }
 
-// ResourceUse is who holds places of a resource, and who waits for them.
+// ResourceUse describes which runs hold the slots of a resource, and which runs are waiting for slots.
 type ResourceUse struct {
 	Name string
 	Resource
-	Used    int // places that machines hold
+	Used    int // number of slots in use
 	Holders []SlotUsage
-	Waiting []SlotUsage // in the order in which free places are given
+	Waiting []SlotUsage // in the order in which free slots are assigned
 }
 
-// SlotUsage is a run with so many machines that hold a place, or wait for one.
+// SlotUsage is the number of a run's machines that hold, or are waiting for, a slot of a resource.
 type SlotUsage struct {
 	Run, Job string
 	Machines int
 }
 
-// EveryJob names the resource that all jobs use.
+// EveryJob is the name of the resource that all jobs use implicitly.
 const EveryJob = "*"
 
-// SaltAPI is a salt-api (rest_cherrypy) through which a Salt master is reached. It holds no secret, but says where each node
-// finds it.
+// SaltAPI describes a salt-api server (rest_cherrypy) that provides access to a Salt master. It contains no secrets,
+// only the file or environment variable from which each node reads the password.
 type SaltAPI struct {
-	URL          string `json:"url"`   // "https://10.0.0.5:8000"
-	EAuth        string `json:"eauth"` // a module of Salt's external_auth
+	URL          string `json:"url"`   // such as "https://10.0.0.5:8000"
+	EAuth        string `json:"eauth"` // name of a Salt external_auth module
 	User         string `json:"user"`
-	PasswordFile string `json:"password_file,omitempty"` // this or the next one
+	PasswordFile string `json:"password_file,omitempty"` // alternative to PasswordEnv
 	PasswordEnv  string `json:"password_env,omitempty"`
-	CAFile       string `json:"ca_file,omitempty"` // PEM; empty = the system's
+	CAFile       string `json:"ca_file,omitempty"` // PEM file; empty to use the system's CAs
 	Insecure     bool   `json:"insecure,omitempty"`
 }
 
-// SearchAccess says how the nodes are let into a search server. Like SaltAPI it holds no secret.
+// SearchAccess specifies how nodes authenticate to a search server. It contains no secrets, only the files or
+// environment variables from which each node reads them.
 type SearchAccess struct {
 	User         string `json:"user,omitempty"`
 	PasswordFile string `json:"password_file,omitempty"`
 	PasswordEnv  string `json:"password_env,omitempty"`
 	APIKeyFile   string `json:"api_key_file,omitempty"`
 	APIKeyEnv    string `json:"api_key_env,omitempty"`
-	CAFile       string `json:"ca_file,omitempty"` // PEM; empty = the system's
+	CAFile       string `json:"ca_file,omitempty"` // PEM file; empty to use the system's CAs
 	Insecure     bool   `json:"insecure,omitempty"`
 }
 
-// Waits reports whether wrappers may wait. A token is good for one launch and says nothing of a machine, so one that waits needs a key.
+// Waits reports whether standby wrappers are allowed. They require key-based identity, because a token is valid for
+// only one launch and does not identify a machine.
 func (s *Settings) Waits() bool { return !s.NoneWaits && s.WrapperIdentity != IdentityToken }
 
-// SecretVariables names the environment variables of the nodes that hold secrets, by these settings. No command may inherit them.
+// SecretVariables returns the names of the nodes' environment variables that hold secrets under these settings.
+// Commands must not inherit these variables.
 func (s *Settings) SecretVariables() []string {
 	var names []string
 	for i := range s.SaltAPI {
@@ -159,15 +173,15 @@ func (s *Settings) SecretVariables() []string {
 			names = append(names, name)
 		}
 	}
-	others := []string{s.ElasticsearchAccess.PasswordEnv, s.ElasticsearchAccess.APIKeyEnv, s.OpensearchAccess.PasswordEnv, s.OpensearchAccess.APIKeyEnv}
+	candidates := []string{s.ElasticsearchAccess.PasswordEnv, s.ElasticsearchAccess.APIKeyEnv, s.OpensearchAccess.PasswordEnv, s.OpensearchAccess.APIKeyEnv}
 	for i := range s.Channels {
-		c := &s.Channels[i]
-		others = append(others, c.URLEnv, c.Access.PasswordEnv, c.Access.APIKeyEnv)
+		channel := &s.Channels[i]
+		candidates = append(candidates, channel.URLEnv, channel.Access.PasswordEnv, channel.Access.APIKeyEnv)
 	}
 	if s.OIDC != nil {
-		others = append(others, s.OIDC.SecretEnv)
+		candidates = append(candidates, s.OIDC.SecretEnv)
 	}
-	for _, name := range others {
+	for _, name := range candidates {
 		if name != "" {
 			names = append(names, name)
 		}
@@ -175,38 +189,41 @@ func (s *Settings) SecretVariables() []string {
 	return names
 }
 
-// Shadows reports whether another scheduler still starts the jobs of a group, so that this cluster must not.
+// Shadows reports whether another scheduler still runs the jobs in group, in which case this cluster must not run them.
 func (s *Settings) Shadows(group string) bool {
 	return s.Shadow && !slices.ContainsFunc(s.TakenOver, func(name string) bool { return name == group || MatchPattern(name, group) })
 }
 
-// DeletionDelay returns history_delay: how long a lowered limit or a full disk waits before it deletes history.
+// DeletionDelay returns the history_delay setting or its default. It is how long the cluster waits before it deletes
+// history because of a lowered limit or a full disk.
 func (s *Settings) DeletionDelay() time.Duration { return cmp.Or(s.HistoryDelay, time.Hour) }
 
-// Sets reports whether the files give a key of saltpeter_config a value.
+// Sets reports whether the configuration files set the given key of saltpeter_config.
 func (s *Settings) Sets(key string) bool {
 	var written map[string]any
 	return json.Unmarshal(s.Written, &written) == nil && written[key] != nil
 }
 
-// KeepingAMonth raises the limits of history that the files don't set. The numbers belong to the rules with which all nodes begin to do that
-// (fsm.Rules4), so that they drop the same runs whatever their programs are: other numbers need new rules.
+// KeepingAMonth returns a copy of s with higher values for the history limits that the configuration files don't set.
+// These values are part of fsm.Rules4, so that nodes delete the same runs even if their versions differ. Changing the
+// values requires new rules.
 func (s Settings) KeepingAMonth() Settings {
-	low := DefaultSettings()
-	if s.HistoryAge == low.HistoryAge && !s.Sets("history_age") {
+	defaults := DefaultSettings()
+	if s.HistoryAge == defaults.HistoryAge && !s.Sets("history_age") {
 		s.HistoryAge = 35 * 24 * time.Hour
 	}
-	if s.HistoryRuns == low.HistoryRuns && !s.Sets("history_runs") {
+	if s.HistoryRuns == defaults.HistoryRuns && !s.Sets("history_runs") {
 		s.HistoryRuns = 60_000
 	}
-	if s.HistoryTargets == low.HistoryTargets && !s.Sets("history_targets") {
+	if s.HistoryTargets == defaults.HistoryTargets && !s.Sets("history_targets") {
 		s.HistoryTargets = 50_000_000
 	}
 	return s
 }
 
-// DefaultSettings gives the settings of an empty configuration, as they are committed. Their limits of history are those that every released
-// program affords; the cluster raises them once all nodes can pack their history (KeepingAMonth).
+// DefaultSettings returns the settings that are committed for an empty configuration. The history limits are low enough
+// for every released version. The cluster raises them with [Settings.KeepingAMonth] once all nodes can pack their
+// history.
 func DefaultSettings() Settings {
 	return Settings{
 		Launcher: LauncherSalt, Auth: "token", APIRead: "token", LogDir: "/var/log/saltpeter",
@@ -220,64 +237,79 @@ func DefaultSettings() Settings {
 	}
 }
 
-// DefaultLocalMinions are the machines that the local launcher plays when the files name none.
+// DefaultLocalMinions returns the machines that the local launcher simulates if the configuration lists none.
 func DefaultLocalMinions() []string { return []string{"local-1", "local-2", "local-3"} }
 
-// OIDC says how people sign in by an OpenID provider. It holds no secret, but says where each node finds it.
+// OIDC configures sign-in through an OpenID Connect provider. It contains no secrets, only the file or environment
+// variable from which each node reads the client secret.
 type OIDC struct {
-	Issuer      string            `json:"issuer" since:"-"`
-	URL         string            `json:"url,omitempty" since:"-"` // under which browsers reach the web UI; empty = as they ask
-	ClientID    string            `json:"client_id" since:"-"`
-	SecretFile  string            `json:"client_secret_file,omitempty" since:"-"` // this, the next one, or none for a public client
-	SecretEnv   string            `json:"client_secret_env,omitempty" since:"-"`
-	CAFile      string            `json:"ca_file,omitempty" since:"-"` // PEM; empty = the system's
-	Scopes      []string          `json:"scopes,omitempty" since:"-"`  // beside openid, profile and email
-	NameClaim   string            `json:"name_claim" since:"-"`
-	GroupsClaim string            `json:"groups_claim" since:"-"`
-	Roles       map[string]string `json:"roles" since:"-"` // by group of the provider; "*" is everybody
+	Issuer string `json:"issuer" since:"-"`
+	// URL is the address at which browsers reach the web UI. If it is empty, the address is taken from the request.
+	URL      string `json:"url,omitempty" since:"-"`
+	ClientID string `json:"client_id" since:"-"`
+	// SecretFile and SecretEnv are alternative sources of the client secret. Both are empty for a public client.
+	SecretFile string `json:"client_secret_file,omitempty" since:"-"`
+	SecretEnv  string `json:"client_secret_env,omitempty" since:"-"`
+	// CAFile is a PEM file. If it is empty, the system's CAs are used.
+	CAFile string `json:"ca_file,omitempty" since:"-"`
+	// Scopes lists the scopes to request in addition to openid, profile and email.
+	Scopes      []string `json:"scopes,omitempty" since:"-"`
+	NameClaim   string   `json:"name_claim" since:"-"`
+	GroupsClaim string   `json:"groups_claim" since:"-"`
+	// Roles maps the provider's groups to roles. The group "*" matches every user.
+	Roles map[string]string `json:"roles" since:"-"`
 }
 
-// Revision is an active configuration. Settings and jobs come from the files of the node that led when it was made.
+// Revision is an active configuration. Unless it was pushed, its settings and jobs come from the files of the node that
+// was the leader when the revision was created.
 type Revision struct {
-	Number      uint64          `cbor:"1,keyasint,omitempty"`
-	Millis      int64           `cbor:"2,keyasint,omitempty"`
-	Actor       string          `cbor:"3,keyasint,omitempty"` // the node whose files these are, or a person
-	Proposal    string          `cbor:"4,keyasint,omitempty"` // id of the proposal that brought it
-	FilesDigest string          `cbor:"5,keyasint,omitempty"` // hexadecimal SHA-256 of that node's files
-	Settings    Settings        `cbor:"-"`                    // snapshots have their JSON, under 6
+	Number uint64 `cbor:"1,keyasint,omitempty"`
+	Millis int64  `cbor:"2,keyasint,omitempty"`
+	// Actor is the node whose files were loaded, or a user.
+	Actor string `cbor:"3,keyasint,omitempty"`
+	// Proposal is the ID of the proposal that created the revision.
+	Proposal string `cbor:"4,keyasint,omitempty"`
+	// FilesDigest is the SHA-256 hash of the configuration files, in hexadecimal.
+	FilesDigest string `cbor:"5,keyasint,omitempty"`
+	// Settings is stored in snapshots as JSON, under key 6.
+	Settings    Settings        `cbor:"-"`
 	Maintenance FileMaintenance `cbor:"7,keyasint,omitzero"`
 	Jobs        []JobDigest     `cbor:"8,keyasint,omitempty"` // sorted by name
-	Pushed      bool            `cbor:"9,keyasint,omitempty"` // a person brought it; the files of nodes wait
+	// Pushed reports whether a user pushed the revision. If so, the nodes don't apply their own files.
+	Pushed bool `cbor:"9,keyasint,omitempty"`
 }
 
-// PastRevision is what the history keeps of a revision, the one active included.
+// PastRevision is the summary of a revision in the configuration history. The history includes the active revision.
 type PastRevision struct {
 	Number      uint64 `cbor:"1,keyasint"`
 	Millis      int64  `cbor:"2,keyasint"`
 	Actor       string `cbor:"3,keyasint,omitempty"`
 	FilesDigest string `cbor:"4,keyasint,omitempty"`
 	Jobs        int    `cbor:"5,keyasint,omitempty"`
-	// Added, Changed and Removed count the jobs that differ from the revision before.
+	// Added, Changed and Removed count the jobs that differ from the previous revision.
 	Added   int `cbor:"6,keyasint,omitempty"`
 	Changed int `cbor:"7,keyasint,omitempty"`
 	Removed int `cbor:"8,keyasint,omitempty"`
-	// Pushed says that a person brought it, and not a node's files.
+	// Pushed reports whether a user pushed the revision, as opposed to a node loading it from its files.
 	Pushed bool `cbor:"9,keyasint,omitempty"`
-	// By is the person who had a node's files become active, empty where that was their change alone.
+	// By is the user who requested that a node's files be loaded. It is empty if the files were loaded automatically
+	// after a change.
 	By string `cbor:"10,keyasint,omitempty"`
 }
 
-// JobDigest is a job's entry in a revision.
+// JobDigest identifies one job definition in a [Revision].
 type JobDigest struct {
 	_      struct{} `cbor:",toarray"`
 	Name   string
 	Digest Digest
 }
 
-// FileMaintenance is saltpeter_maintenance, merged over all files. A name with wildcards is a pattern (IsPattern).
+// FileMaintenance is the saltpeter_maintenance section, merged from all configuration files. Its lists are sorted, and
+// the names in them may contain wildcards. See [IsPattern].
 type FileMaintenance struct {
 	Global   bool     `json:"global" cbor:"1,keyasint,omitempty"`
-	Machines []string `json:"machines,omitempty" cbor:"2,keyasint,omitempty"`                                          // sorted, as the others
-	Groups   []string `json:"groups,omitempty" cbor:"3,keyasint,omitempty" since:"29,groups in saltpeter_maintenance"` // of jobs
-	Jobs     []string `json:"jobs,omitempty" cbor:"4,keyasint,omitempty" since:"29,jobs in saltpeter_maintenance"`
+	Machines []string `json:"machines,omitempty" cbor:"2,keyasint,omitempty"`
+	// Groups lists groups of jobs.
+	Groups []string `json:"groups,omitempty" cbor:"3,keyasint,omitempty" since:"29,groups in saltpeter_maintenance"`
+	Jobs   []string `json:"jobs,omitempty" cbor:"4,keyasint,omitempty" since:"29,jobs in saltpeter_maintenance"`
 }

@@ -5,32 +5,49 @@ import (
 	"fmt"
 )
 
-// TargetState is the state of one machine inside a run. States up to Started are progress, the others are outcomes.
+// TargetState is the state of one machine in one run. The states up to [Started] mean that the target is in progress.
+// All later states are outcomes.
 type TargetState uint8
 
-// The states of a target. The numbers are in snapshots and log entries: append only.
+// The states of a target. Their values are stored in snapshots and log entries, so add new states only at the end.
 const (
-	Waiting  TargetState = iota // taken, its batch is not launched yet
-	Launched                    // LaunchBatch committed: a wrapper may win the start claim
-	Granted                     // one wrapper won; it may be starting
-	Started                     // the wrapper said that the command runs
+	// Waiting means that the machine was selected, but its batch has not been launched.
+	Waiting TargetState = iota
+	// Launched means that the launch is committed, so a wrapper may request the grant.
+	Launched
+	// Granted means that one wrapper has the grant and may be starting the command.
+	Granted
+	// Started means that the wrapper reported that the command is running.
+	Started
+	// OK means that the command succeeded.
 	OK
+	// Failed means that the command failed.
 	Failed
+	// TimedOut means that the command exceeded the job's timeout.
 	TimedOut
+	// Killed means that the target was killed, before or after its command started.
 	Killed
+	// Lost means that the machine went silent and its result is unknown. The command may still be running.
 	Lost
+	// NotStarted means that the command was not started on the machine.
 	NotStarted
+	// Unreachable means that the machine did not respond, so the command was not started.
 	Unreachable
+	// InMaintenance means that the machine was skipped because it is under maintenance.
 	InMaintenance
-	Overlapping // the job's last run still goes on there
-	Unmatched   // by its own data, the machine is none of the job's targets
+	// Overlapping means that the machine was skipped because the job's previous run is still active there.
+	Overlapping
+	// Unmatched means that the machine was skipped because its own grains or pillar don't match the job's targets.
+	Unmatched
 )
 
-// targetStates is the one table of a target's states: the word that people read, whether it is final, the code
-// that it has by itself (Failed brings the command's own) and the states that may follow. An outcome that rests on
-// the silence of a winner (assumed) may be replaced once by a confirmed one; that is no transition here.
+// targetStates defines each target state's display name, whether it is final, its default exit code, and the states
+// that may follow it. A Failed target has the command's own exit code instead of the default.
+//
+// An assumed result, which is based on the grant holder's silence, may be replaced once by a confirmed result. The
+// table does not list that replacement as a transition.
 var targetStates = [...]struct {
-	word  string
+	name  string
 	final bool
 	code  int
 	next  []TargetState
@@ -51,7 +68,7 @@ var targetStates = [...]struct {
 	Unmatched:     {"unmatched", true, 0, nil},
 }
 
-// TargetStates lists all states in their order.
+// TargetStates returns all target states in numerical order.
 func TargetStates() []TargetState {
 	all := make([]TargetState, len(targetStates))
 	for i := range all {
@@ -60,34 +77,36 @@ func TargetStates() []TargetState {
 	return all
 }
 
-// String gives the word for people, the API and the documents.
+// String returns the state's name as used in messages, the API and the manual.
 func (s TargetState) String() string {
 	if int(s) < len(targetStates) {
-		return targetStates[s].word
+		return targetStates[s].name
 	}
 	return fmt.Sprintf("state %d", uint8(s))
 }
 
-// ParseTargetState is the inverse of String.
-func ParseTargetState(word string) (TargetState, bool) {
+// ParseTargetState returns the target state with the given name, and whether there is such a state.
+func ParseTargetState(name string) (TargetState, bool) {
 	for i := range targetStates {
-		if targetStates[i].word == word {
+		if targetStates[i].name == name {
 			return TargetState(i), true
 		}
 	}
 	return 0, false
 }
 
-// Valid reports whether s is a state of the table.
+// Valid reports whether s is a defined state.
 func (s TargetState) Valid() bool { return int(s) < len(targetStates) }
 
-// Final reports whether s is an outcome.
+// Final reports whether s is an outcome, as opposed to a state in progress.
 func (s TargetState) Final() bool { return s.Valid() && targetStates[s].final }
 
-// LeftOut reports whether s says that the machine took no part, and does not count.
+// LeftOut reports whether s means that the machine was skipped. A skipped machine does not count toward the run's
+// outcome.
 func (s TargetState) LeftOut() bool { return s == InMaintenance || s == Overlapping || s == Unmatched }
 
-// Code gives the code of an outcome; Failed brings the command's own, for which this gives 1.
+// Code returns the exit code that is reported for the state. It returns 1 for [Failed], although a failed target has
+// the command's own exit code.
 func (s TargetState) Code() int {
 	if !s.Valid() {
 		return 0
@@ -95,7 +114,7 @@ func (s TargetState) Code() int {
 	return targetStates[s].code
 }
 
-// CanBecome reports whether next may follow s.
+// CanBecome reports whether a target may move from state s to next.
 func (s TargetState) CanBecome(next TargetState) bool {
 	if !s.Valid() {
 		return false
@@ -108,7 +127,7 @@ func (s TargetState) CanBecome(next TargetState) bool {
 	return false
 }
 
-// Nexts lists the states that may follow s.
+// Nexts returns the states that a target may move to from s.
 func (s TargetState) Nexts() []TargetState {
 	if !s.Valid() {
 		return nil
@@ -116,59 +135,72 @@ func (s TargetState) Nexts() []TargetState {
 	return append([]TargetState(nil), targetStates[s].next...)
 }
 
-// Nonce is SHA-256 of the secret that a wrapper drew: who knows the secret is the winner of a start claim.
+// Nonce is the SHA-256 hash of a random secret that a wrapper generates for its grant request. The wrapper later proves
+// that it is the grant holder by presenting the secret.
 type Nonce [32]byte
 
-// executionMark begins every ExecutionNonce. Nobody knows a secret with such a hash.
-const executionMark = "granted by its launch "
+// executionNoncePrefix is the start of every nonce returned by [ExecutionNonce]. It is infeasible to find a secret
+// whose hash has this prefix.
+const executionNoncePrefix = "granted by its launch "
 
-// ExecutionNonce stands for the winner of a start that no wrapper asked for, because publishing the launch is executing. No secret
-// has it as its hash, so that no wrapper can speak for that target.
-func ExecutionNonce(l LaunchID) Nonce {
+// ExecutionNonce returns the grant holder's nonce for a launch that runs the command without a wrapper. Such a launch
+// counts as its own grant. The nonce is not the hash of any known secret, so no wrapper can report for the launch's
+// targets.
+func ExecutionNonce(launch LaunchID) Nonce {
 	var n Nonce
-	copy(n[:], executionMark)
-	binary.BigEndian.PutUint64(n[len(n)-8:], uint64(l)) //nolint:gosec // bits, not a number
+	copy(n[:], executionNoncePrefix)
+	binary.BigEndian.PutUint64(n[len(n)-8:], uint64(launch)) //nolint:gosec // bits, not a number
 	return n
 }
 
-// OfExecution reports whether n is an ExecutionNonce.
-func (n Nonce) OfExecution() bool { return string(n[:len(executionMark)]) == executionMark }
+// OfExecution reports whether n was returned by [ExecutionNonce].
+func (n Nonce) OfExecution() bool {
+	return string(n[:len(executionNoncePrefix)]) == executionNoncePrefix
+}
 
-// TargetRef names one target of one run inside the cluster: the run's number and the target's position in it.
+// TargetRef identifies a target within the cluster by its run's number and its index in that run.
 type TargetRef struct {
 	_      struct{} `cbor:",toarray"`
 	Run    uint64
 	Target uint32
 }
 
-// Target is one machine inside a run.
+// Target is one machine in one run.
 type Target struct {
 	Ref     TargetRef
-	Machine string // Salt minion id
+	Machine string // Salt minion ID
 	State   TargetState
-	// Code is the return code once State is final.
-	Code     int
-	Signal   int  // the signal that ended the command, 0 if none
-	Presumed bool // the outcome rests on silence after the start was granted: the command may have run, or run still
-	// Replaced says that a confirmed result took the place of an assumed one.
+	// Code is the exit code. It is valid once State is final.
+	Code int
+	// Signal is the signal that ended the command, or 0.
+	Signal int
+	// Presumed reports that the result is assumed, because the machine went silent after the grant. The command may
+	// have run, or may still be running.
+	Presumed bool
+	// Replaced reports that a confirmed result replaced an assumed result.
 	Replaced bool
-	// Back says that the winner came back after an assumed outcome and its command still runs.
+	// Back reports that the grant holder reconnected after an assumed result, and that its command is still running.
 	Back bool
-	// TwoHosts says that wrappers with two boot ids asked under this machine's id.
+	// TwoHosts reports that wrappers with two different boot IDs made requests under this machine's name.
 	TwoHosts bool
-	// Done says that the winner's final result is in the replicated state.
+	// Done reports that the grant holder's final result is in the replicated state.
 	Done bool
-	// Won says that Nonce is the winner's, whose final result is still to come.
-	Won     bool
-	Killing bool // a kill is committed and not answered yet
+	// Won reports that Nonce belongs to the grant holder, and that the final result has not arrived yet.
+	Won bool
+	// Killing reports that a kill is committed, but the machine has not responded to it yet.
+	Killing bool
 
-	Launch                                                    LaunchID // 0 while waiting
+	Launch                                                    LaunchID // 0 until the target is launched
 	LaunchedMillis, GrantedMillis, StartedMillis, EndedMillis int64
 	Nonce                                                     Nonce
 	BootID, Host, WrapperVersion                              string
 
-	NextSeq uint64 // the sequence number that the next output or result must have; the first is 1
-	Stored  uint64 // bytes of output in the replicated state
-	LeftOut uint64 // bytes that the wrapper left out beyond output_limit
-	Text    string // why: the launcher's error, the reason of a refusal, a remark
+	// NextSeq is the sequence number that the next output or result update must have. It starts at 1.
+	NextSeq uint64
+	// Stored is the number of output bytes in the replicated state.
+	Stored uint64
+	// LeftOut is the number of output bytes that the wrapper omitted because of output_limit.
+	LeftOut uint64
+	// Text explains the state, for example with a launcher error, the reason for a rejection, or a wrapper's warning.
+	Text string
 }

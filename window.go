@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// Scope says what a window covers.
+// Scope is the kind of thing that a [Window] covers: everything, a group, a job or a machine.
 type Scope uint8
 
-// The scopes. The numbers are in snapshots and log entries: append only.
+// The scopes of a window. Their values are stored in snapshots and log entries, so add new scopes only at the end.
 const (
 	ScopeAll Scope = iota + 1
 	ScopeGroup
@@ -16,43 +16,48 @@ const (
 	ScopeMachine
 )
 
-var scopes = [...]string{ScopeAll: "all", ScopeGroup: "group", ScopeJob: "job", ScopeMachine: "machine"}
+var scopeNames = [...]string{ScopeAll: "all", ScopeGroup: "group", ScopeJob: "job", ScopeMachine: "machine"}
 
-// String gives the word for people, the API and the documents.
+// String returns the scope's name as used in messages, the API and the manual.
 func (s Scope) String() string {
-	if s > 0 && int(s) < len(scopes) {
-		return scopes[s]
+	if s > 0 && int(s) < len(scopeNames) {
+		return scopeNames[s]
 	}
 	return fmt.Sprintf("scope %d", uint8(s))
 }
 
-// ParseScope is the inverse of String.
-func ParseScope(word string) (Scope, bool) {
-	for i, w := range scopes {
-		if i > 0 && w == word {
+// ParseScope returns the scope with the given name, and whether there is such a scope.
+func ParseScope(name string) (Scope, bool) {
+	for i, scopeName := range scopeNames {
+		if i > 0 && scopeName == name {
 			return Scope(i), true
 		}
 	}
 	return 0, false
 }
 
-// Window is a maintenance, or the pause of a job: from FromMillis to UntilMillis, or until it is lifted, nothing that
-// it covers starts. Ended windows are kept for a while: a tick inside one is skipped whenever it is decided.
+// Window is a maintenance window or a job's pause. Nothing that it covers may start from FromMillis until UntilMillis,
+// or until the window is canceled.
+//
+// Windows are kept for a while after they end, so that a tick inside a window is skipped even if it is claimed later.
 type Window struct {
 	Scope       Scope  `cbor:"1,keyasint"`
-	Name        string `cbor:"2,keyasint,omitempty"` // of the group, job or machine; empty for all
-	Pause       bool   `cbor:"3,keyasint,omitempty"` // a job's pause instead of a maintenance
-	File        bool   `cbor:"4,keyasint,omitempty"` // it stands in the configuration files
+	Name        string `cbor:"2,keyasint,omitempty"` // name of the group, job or machine; empty for ScopeAll
+	Pause       bool   `cbor:"3,keyasint,omitempty"` // true for a job's pause, false for maintenance
+	File        bool   `cbor:"4,keyasint,omitempty"` // true if defined in the configuration files
 	FromMillis  int64  `cbor:"5,keyasint"`
-	UntilMillis int64  `cbor:"6,keyasint,omitempty"` // 0 = until lifted
-	OffMillis   int64  `cbor:"7,keyasint,omitempty"` // lifted at; 0 = not lifted
+	UntilMillis int64  `cbor:"6,keyasint,omitempty"` // 0 = until canceled
+	OffMillis   int64  `cbor:"7,keyasint,omitempty"` // when the window was canceled; 0 = not canceled
 	Actor       string `cbor:"8,keyasint,omitempty"`
 	Reason      string `cbor:"9,keyasint,omitempty"`
-	Pattern     bool   `cbor:"10,keyasint,omitempty" since:"29,maintenance with wildcards"` // Name has wildcards, and means whatever they match, also what comes later
-	Planned     bool   `cbor:"11,keyasint,omitempty" since:"29,planned maintenance"`        // it begins at FromMillis, not with its commit
+	// Pattern reports whether Name contains wildcards. If so, the window covers all matching names, including names
+	// that are added later.
+	Pattern bool `cbor:"10,keyasint,omitempty" since:"29,maintenance with wildcards"`
+	// Planned reports whether the window begins at FromMillis rather than when it is committed.
+	Planned bool `cbor:"11,keyasint,omitempty" since:"29,planned maintenance"`
 }
 
-// End gives the instant at which the window ends or ended, 0 if none is known.
+// End returns the time when the window ends or ended, in Unix milliseconds. It returns 0 if the window has no end yet.
 func (w *Window) End() int64 {
 	if w.OffMillis != 0 && (w.UntilMillis == 0 || w.OffMillis < w.UntilMillis) {
 		return w.OffMillis
@@ -60,8 +65,8 @@ func (w *Window) End() int64 {
 	return w.UntilMillis
 }
 
-// UntilText tells people at an instant when the window ends: " until 09:05:00 UTC", with the date where that is another day. It
-// is empty where the window has no end.
+// UntilText describes the window's scheduled end for users, such as " until 09:05:00 UTC". It includes the date if the
+// end is not on the same day as millis. It returns "" if the window has no scheduled end.
 func (w *Window) UntilText(millis int64) string {
 	if w.UntilMillis == 0 {
 		return ""
@@ -73,31 +78,31 @@ func (w *Window) UntilText(millis int64) string {
 	return until.Format(layout)
 }
 
-// ActiveAt reports whether millis lies inside [from, until or off).
+// ActiveAt reports whether the window is active at millis. The start is inclusive and the end is exclusive.
 func (w *Window) ActiveAt(millis int64) bool {
 	end := w.End()
 	return millis >= w.FromMillis && (end == 0 || millis < end)
 }
 
-// CoversJob reports whether the window is about the job: all, its group or itself.
+// CoversJob reports whether the window applies to all jobs, to the given group, or to the given job.
 func (w *Window) CoversJob(job, group string) bool {
 	switch w.Scope {
 	case ScopeAll:
 		return true
 	case ScopeGroup:
-		return w.means(group)
+		return w.matchesName(group)
 	case ScopeJob:
-		return w.means(job)
+		return w.matchesName(job)
 	default:
 		return false
 	}
 }
 
-// CoversMachine reports whether the window is about a machine by its name.
+// CoversMachine reports whether the window is a machine window that matches the given machine.
 func (w *Window) CoversMachine(machine string) bool {
-	return w.Scope == ScopeMachine && w.means(machine)
+	return w.Scope == ScopeMachine && w.matchesName(machine)
 }
 
-func (w *Window) means(name string) bool {
+func (w *Window) matchesName(name string) bool {
 	return w.Name == name || w.Pattern && MatchPattern(w.Name, name)
 }

@@ -11,148 +11,154 @@ import (
 )
 
 const (
-	// maxDrift is how far wall and monotonic time may part between two looks.
+	// maxDrift is how far the wall clock may drift from the monotonic clock between two readings. A larger difference
+	// counts as a jump.
 	maxDrift = 2 * time.Second
-	// agreement is how near to the median of a majority a clock must be.
-	agreement = time.Second
-	// settleTime is how long a node alone waits before it believes its clock, and how long one of many may stay apart.
-	settleTime = 10 * time.Second
-	// recheck is the time between two looks at a clock in doubt.
-	recheck = 500 * time.Millisecond
-	// alarmEvery is the time between two log lines about a clock that nobody agrees upon.
-	alarmEvery = time.Minute
-	// tooFar is how far from the median of a majority the clock of a node may be that leads.
-	tooFar = 5 * time.Second
+	// maxSkewAfterJump is how close the wall clock must be to the median of a majority of nodes to be trusted again
+	// after a jump.
+	maxSkewAfterJump = time.Second
+	// clockSettleDelay is how long a single node's clock must be steady after a jump before it is trusted. In a larger
+	// cluster, it is how long the leader's clock may disagree with the majority before the leadership ends.
+	clockSettleDelay = 10 * time.Second
+	// clockRecheckInterval is the time between checks of a wall clock that is not trusted.
+	clockRecheckInterval = 500 * time.Millisecond
+	// alarmLogInterval is the minimum time between log messages about a wall clock that is not trusted.
+	alarmLogInterval = time.Minute
+	// maxLeaderSkew is how far the leader's wall clock may be from the median of a majority of nodes.
+	maxLeaderSkew = 5 * time.Second
 )
 
-// clockWatch reads the wall clock and notices when it jumps. Only one goroutine uses it, but for alarmText.
-type clockWatch struct {
-	wall   func() time.Time
-	clocks Clocks
-	log    *slog.Logger
-	seen   reading // the last one that was believed
-	alarm  atomic.Pointer[string]
+// clockMonitor reads the wall clock and detects jumps. Only alarmText is safe for concurrent use.
+type clockMonitor struct {
+	wall        func() time.Time
+	clocks      Clocks
+	log         *slog.Logger
+	lastTrusted clockReading // most recent reading that was trusted
+	alarm       atomic.Pointer[string]
 }
 
-// reading is both clocks at one instant.
-type reading struct{ wall, mono time.Time }
+// clockReading is a simultaneous reading of the wall clock and the monotonic clock.
+type clockReading struct{ wall, mono time.Time }
 
-// parted gives by how much the wall clock went farther than the monotonic one since an earlier reading.
-func (r reading) parted(since reading) time.Duration {
-	return r.wall.Sub(since.wall) - r.mono.Sub(since.mono)
+// driftSince returns how much more the wall clock has advanced than the monotonic clock since an earlier reading.
+func (r clockReading) driftSince(earlier clockReading) time.Duration {
+	return r.wall.Sub(earlier.wall) - r.mono.Sub(earlier.mono)
 }
 
-func newClockWatch(o *Options, log *slog.Logger) *clockWatch {
-	c := &clockWatch{wall: func() time.Time { return o.Wall().Round(0) }, clocks: o.Clocks, log: log}
-	c.seen = c.look()
+func newClockMonitor(options *Options, log *slog.Logger) *clockMonitor {
+	c := &clockMonitor{wall: func() time.Time { return options.Wall().Round(0) }, clocks: options.Clocks, log: log}
+	c.lastTrusted = c.sample()
 	return c
 }
 
-// look reads both clocks. A process that is stopped between the two would see them parted, so the monotonic one is read
-// on both sides.
-func (c *clockWatch) look() reading {
+// sample reads both clocks. If the process were suspended between the two reads, the wall clock would appear to have
+// jumped. So sample reads the monotonic clock before and after the wall clock, and retries if too much time passed.
+func (c *clockMonitor) sample() clockReading {
 	for {
 		before := time.Now()
-		r := reading{c.wall(), time.Now()}
-		if r.mono.Sub(before) < 100*time.Millisecond {
-			return r
+		reading := clockReading{c.wall(), time.Now()}
+		if reading.mono.Sub(before) < 100*time.Millisecond {
+			return reading
 		}
 	}
 }
 
-// read gives the wall clock's time once it can be believed, and whether it has jumped. It ends with ErrClockApart if that
-// doesn't come to be.
-func (c *clockWatch) read(ctx context.Context) (now time.Time, jumped bool, err error) {
-	r := c.look()
-	if r.parted(c.seen).Abs() > maxDrift {
-		if err := c.settle(ctx, r); err != nil {
+// trustedNow returns the wall clock's time and whether the clock has jumped. After a jump, it blocks until the clock is
+// trusted again. It returns [ErrClockApart] if the clock keeps disagreeing with the majority.
+func (c *clockMonitor) trustedNow(ctx context.Context) (now time.Time, jumped bool, err error) {
+	reading := c.sample()
+	if reading.driftSince(c.lastTrusted).Abs() > maxDrift {
+		if err := c.waitUntilTrusted(ctx, reading); err != nil {
 			return time.Time{}, true, err
 		}
-		return c.seen.wall, true, nil
+		return c.lastTrusted.wall, true, nil
 	}
-	c.seen = r
-	return r.wall, false, nil
+	c.lastTrusted = reading
+	return reading.wall, false, nil
 }
 
-// doubt is the course of one doubt about the clock.
-type doubt struct {
-	steady time.Time // the clock has not jumped since
-	apart  time.Time // a majority has been apart from it since; zero = it isn't
-	told   time.Time // the last alarm
+// skewCheck holds the state of one wait for the wall clock to be trusted again after a jump.
+type skewCheck struct {
+	lastJump    time.Time // when the wall clock last jumped
+	skewedSince time.Time // when the clock began to disagree with the majority; zero if it doesn't
+	lastLogged  time.Time // when the alarm was last logged
 }
 
-// settle waits until the clock is within agreement of a majority's, was steady for a while on a node alone, or has come
-// back to where it was.
-func (c *clockWatch) settle(ctx context.Context, r reading) error {
-	c.log.Warn("wall clock jumped: nothing is claimed until it is agreed upon", "by", r.parted(c.seen))
+// waitUntilTrusted blocks until the wall clock can be trusted after a jump. That is the case when it is within
+// maxSkewAfterJump of the majority, when it has jumped back, or when it has been steady for clockSettleDelay in a
+// single-node cluster.
+func (c *clockMonitor) waitUntilTrusted(ctx context.Context, previous clockReading) error {
+	c.log.Warn("wall clock jumped: nothing is claimed until it is agreed upon", "by", previous.driftSince(c.lastTrusted))
 	defer c.alarm.Store(nil)
-	d := doubt{steady: time.Now()}
+	check := skewCheck{lastJump: time.Now()}
 	for {
-		believed, err := c.believe(ctx, &d)
+		trusted, err := c.checkSkew(ctx, &check)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		if err != nil {
 			return err
 		}
-		next := c.look()
-		jumped := next.parted(r).Abs() > maxDrift
-		if back := next.parted(c.seen).Abs() <= maxDrift; back || believed && !jumped {
-			c.log.Info("wall clock is trusted again", "back", back, "by", next.parted(c.seen))
-			c.seen = next
+		next := c.sample()
+		jumped := next.driftSince(previous).Abs() > maxDrift
+		if jumpedBack := next.driftSince(c.lastTrusted).Abs() <= maxDrift; jumpedBack || trusted && !jumped {
+			c.log.Info("wall clock is trusted again", "back", jumpedBack, "by", next.driftSince(c.lastTrusted))
+			c.lastTrusted = next
 			return nil
 		}
 		if jumped {
-			d = doubt{steady: time.Now(), told: d.told}
+			check = skewCheck{lastJump: time.Now(), lastLogged: check.lastLogged}
 		}
-		r = next
-		sleep.For(ctx, recheck)
+		previous = next
+		sleep.For(ctx, clockRecheckInterval)
 	}
 }
 
-// believe asks once whether the clock may be believed.
-func (c *clockWatch) believe(ctx context.Context, d *doubt) (believed bool, err error) {
-	offset, alone, err := c.agreed(ctx)
+// checkSkew compares the wall clock with the other nodes once, and reports whether it can be trusted. It returns
+// [ErrClockApart] if the clocks have disagreed for clockSettleDelay.
+func (c *clockMonitor) checkSkew(ctx context.Context, check *skewCheck) (trusted bool, err error) {
+	offset, alone, err := c.compareWithMajority(ctx)
 	switch {
 	case err != nil:
-		d.apart = time.Time{}
-		c.doubted(d, "the clock jumped, and nothing starts: "+err.Error())
+		check.skewedSince = time.Time{}
+		c.raiseAlarm(check, "the clock jumped, and nothing starts: "+err.Error())
 		return false, nil //nolint:nilerr // without agreement the leader stays, and says so
 	case alone:
-		c.doubted(d, "this node is alone and waits until its clock is steady")
-		return time.Since(d.steady) >= settleTime, nil
-	case offset.Abs() <= agreement:
+		c.raiseAlarm(check, "this node is alone and waits until its clock is steady")
+		return time.Since(check.lastJump) >= clockSettleDelay, nil
+	case offset.Abs() <= maxSkewAfterJump:
 		return true, nil
 	}
-	c.doubted(d, fmt.Sprintf("wall clock is %s apart from that of a majority", offset))
-	if d.apart.IsZero() {
-		d.apart = time.Now()
+	c.raiseAlarm(check, fmt.Sprintf("wall clock is %s apart from that of a majority", offset))
+	if check.skewedSince.IsZero() {
+		check.skewedSince = time.Now()
 	}
-	if time.Since(d.apart) >= settleTime {
+	if time.Since(check.skewedSince) >= clockSettleDelay {
 		return false, fmt.Errorf("%w: by %s", ErrClockApart, offset)
 	}
 	return false, nil
 }
 
-// agreed asks for the agreement, bounded.
-func (c *clockWatch) agreed(ctx context.Context) (offset time.Duration, alone bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, settleTime/2)
+// compareWithMajority calls [Clocks.Agreed] with a timeout.
+func (c *clockMonitor) compareWithMajority(ctx context.Context) (offset time.Duration, alone bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, clockSettleDelay/2)
 	defer cancel()
 	return c.clocks.Agreed(ctx)
 }
 
-// doubted shows why nothing is claimed, and logs it now and then.
-func (c *clockWatch) doubted(d *doubt, why string) {
-	c.alarm.Store(&why)
-	if d.told.IsZero() || time.Since(d.told) >= alarmEvery {
-		d.told = time.Now()
-		c.log.Error("nothing is claimed", "err", why)
+// raiseAlarm publishes the reason why no ticks are being claimed, and logs it at most once per alarmLogInterval.
+func (c *clockMonitor) raiseAlarm(check *skewCheck, reason string) {
+	c.alarm.Store(&reason)
+	if check.lastLogged.IsZero() || time.Since(check.lastLogged) >= alarmLogInterval {
+		check.lastLogged = time.Now()
+		c.log.Error("nothing is claimed", "err", reason)
 	}
 }
 
-func (c *clockWatch) alarmText() string {
-	if why := c.alarm.Load(); why != nil {
-		return *why
+// alarmText returns the reason why no ticks are being claimed, or "" if the wall clock is trusted.
+func (c *clockMonitor) alarmText() string {
+	if reason := c.alarm.Load(); reason != nil {
+		return *reason
 	}
 	return ""
 }

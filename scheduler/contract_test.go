@@ -8,10 +8,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/test/contract"
 )
 
-func TestModelKeepsTheContract(t *testing.T) {
+func TestModelSatisfiesLeaderContract(t *testing.T) {
 	contract.TestLeader(t, func(t *testing.T, j *saltpeter.Job) (contract.Leader, func() contract.View) {
 		m := newModel(time.Now)
-		m.put(j, time.Now().Unix())
-		return memoryState{m, 0}, func() contract.View { return view{m} }
+		m.putJob(j, time.Now().Unix())
+		return memoryState{m, 0}, func() contract.View { return modelView{m} }
 	})
 }

@@ -7,93 +7,99 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// decision is what follows from a target's silence: its end, a ping of its machine, and when to look again.
-type decision struct {
-	end  *saltpeter.TargetEnd
-	ping bool
-	at   time.Duration
+// silenceDecision is the action to take for a silent target. It may end the target or ping its machine, and it sets the
+// time of the next check.
+type silenceDecision struct {
+	end       *saltpeter.TargetEnd
+	ping      bool
+	nextCheck time.Duration
 }
 
-// unanswered is how long the end of a target may wait for its apply before it is proposed again.
-const unanswered = 5 * time.Second
+// endRetryDelay is how long to wait for a proposed target outcome to be applied before proposing it again.
+const endRetryDelay = 5 * time.Second
 
-// decide decides what a machine's silence means. Once it was granted the start, it may be silent for lost before it counts as
-// lost. It is pure. All times are those of the running clock, so none lies before the barrier of this leadership.
-func decide(s *watchedTarget, state saltpeter.TargetState, set *saltpeter.Settings, lost, now time.Duration) decision {
+// evaluateSilence decides what to do about a target's silence. A target that has the grant is assumed lost after it has
+// been silent for lostAfter. The function is pure. All times are on the running clock, so none is earlier than the
+// start of this leadership.
+func evaluateSilence(target *watchedTarget, state saltpeter.TargetState, settings *saltpeter.Settings, lostAfter, now time.Duration) silenceDecision {
 	if state == saltpeter.Launched {
-		return decideLaunched(s, set, lost, now)
+		return evaluateLaunched(target, settings, lostAfter, now)
 	}
-	if at := s.last + lost; now < at {
-		return decision{at: at}
+	if deadline := target.lastContact + lostAfter; now < deadline {
+		return silenceDecision{nextCheck: deadline}
 	}
-	text := fmt.Sprintf("no sign of sp_wrapper on %s for %s; the command may still run there", s.machine.name, lost)
-	if s.batch.direct {
-		text = fmt.Sprintf("nothing came back from %s, and for %s no sign that the command runs there; it may still", s.machine.name, lost)
-		if s.missed != "" {
-			text += "; publish: " + s.missed
+	text := fmt.Sprintf("no sign of sp_wrapper on %s for %s; the command may still run there", target.machine.name, lostAfter)
+	if target.batch.direct {
+		text = fmt.Sprintf("nothing came back from %s, and for %s no sign that the command runs there; it may still", target.machine.name, lostAfter)
+		if target.publishFailure != "" {
+			text += "; publish: " + target.publishFailure
 		}
 	}
-	if state.Final() { // its winner was back; it is taken for running no more
-		return ended(s, state, state, now, text)
+	// The grant holder had reconnected and is silent again, so it no longer counts as running.
+	if state.Final() {
+		return endDecision(target, state, state, now, text)
 	}
-	return ended(s, state, saltpeter.Lost, now, text)
+	return endDecision(target, state, saltpeter.Lost, now, text)
 }
 
-func decideLaunched(s *watchedTarget, set *saltpeter.Settings, lost, now time.Duration) decision {
-	if s.refused != "" && !s.reported {
-		return ended(s, saltpeter.Launched, s.outcome, now, s.refused)
+// evaluateLaunched is the part of evaluateSilence for a target that was launched but has no grant yet.
+func evaluateLaunched(target *watchedTarget, settings *saltpeter.Settings, lostAfter, now time.Duration) silenceDecision {
+	if target.failReason != "" && !target.reported {
+		return endDecision(target, saltpeter.Launched, target.failState, now, target.failReason)
 	}
-	over := max(s.batch.first, s.last, s.moment) + set.StartWindow
-	if now >= over {
-		return ended(s, saltpeter.Launched, saltpeter.NotStarted, now, whyNotStarted(s, set))
+	windowEnd := max(target.batch.startedAt, target.lastContact, target.splayEnd) + settings.StartWindow
+	if now >= windowEnd {
+		return endDecision(target, saltpeter.Launched, saltpeter.NotStarted, now, notStartedReason(target, settings))
 	}
-	// A start claim that is won and followed by silence must be noticed in time, too.
-	latest := min(over, now+lost)
-	if s.reached == never || s.reported {
-		return decision{at: latest}
+	// The target may get the grant and then go silent, so check again within lostAfter.
+	latestCheck := min(windowEnd, now+lostAfter)
+	if target.reachedAt == never || target.reported {
+		return silenceDecision{nextCheck: latestCheck}
 	}
-	quiet := max(s.machine.last, s.reached)
-	ask, gone := quiet+set.SilenceToPing, quiet+set.SilenceToPing+set.PingTimeout
-	p := &s.machine.ping
+	silentSince := max(target.machine.lastContact, target.reachedAt)
+	pingAt, unreachableAt := silentSince+settings.SilenceToPing, silentSince+settings.SilenceToPing+settings.PingTimeout
+	ping := &target.machine.ping
 	switch {
-	case now < ask:
-		return decision{at: min(ask, latest)}
-	case p.running:
-		return decision{at: min(max(p.began+set.PingTimeout, now)+beatEvery, latest)}
-	case p.began < s.reached:
-		return decision{ping: true, at: min(gone+beatEvery, latest)}
-	case p.answered: // it is up, so only the window can end it
-		return decision{at: latest}
-	case !p.known || p.began < quiet:
-		if now < p.ended+set.SilenceToPing {
-			return decision{at: min(p.ended+set.SilenceToPing, latest)}
+	case now < pingAt:
+		return silenceDecision{nextCheck: min(pingAt, latestCheck)}
+	case ping.running:
+		return silenceDecision{nextCheck: min(max(ping.startedAt+settings.PingTimeout, now)+sweepInterval, latestCheck)}
+	case ping.startedAt < target.reachedAt:
+		return silenceDecision{ping: true, nextCheck: min(unreachableAt+sweepInterval, latestCheck)}
+	case ping.answered:
+		// The machine is up, so only the end of the start window can end the target.
+		return silenceDecision{nextCheck: latestCheck}
+	case !ping.conclusive || ping.startedAt < silentSince:
+		if now < ping.endedAt+settings.SilenceToPing {
+			return silenceDecision{nextCheck: min(ping.endedAt+settings.SilenceToPing, latestCheck)}
 		}
-		return decision{ping: true, at: min(now+set.PingTimeout+beatEvery, latest)}
-	case now < gone:
-		return decision{at: min(gone, latest)}
+		return silenceDecision{ping: true, nextCheck: min(now+settings.PingTimeout+sweepInterval, latestCheck)}
+	case now < unreachableAt:
+		return silenceDecision{nextCheck: min(unreachableAt, latestCheck)}
 	default:
-		return ended(s, saltpeter.Launched, saltpeter.Unreachable, now, fmt.Sprintf(
+		return endDecision(target, saltpeter.Launched, saltpeter.Unreachable, now, fmt.Sprintf(
 			"%s did not respond: no answer to ping within %s, no sign of any kind for %s",
-			s.machine.name, set.PingTimeout, set.SilenceToPing+set.PingTimeout))
+			target.machine.name, settings.PingTimeout, settings.SilenceToPing+settings.PingTimeout))
 	}
 }
 
-func ended(s *watchedTarget, from, to saltpeter.TargetState, now time.Duration, text string) decision {
-	return decision{at: now + unanswered, end: &saltpeter.TargetEnd{Target: s.ref.Target, From: from, State: to, Text: text}}
+// endDecision returns a decision that moves target to a final state.
+func endDecision(target *watchedTarget, from, to saltpeter.TargetState, now time.Duration, text string) silenceDecision {
+	return silenceDecision{nextCheck: now + endRetryDelay, end: &saltpeter.TargetEnd{Target: target.ref.Target, From: from, State: to, Text: text}}
 }
 
-// whyNotStarted tells a person what to look at.
-func whyNotStarted(s *watchedTarget, set *saltpeter.Settings) string {
-	name, p := s.machine.name, &s.machine.ping
+// notStartedReason explains to the user why a target did not start within the start window, and what to check.
+func notStartedReason(target *watchedTarget, settings *saltpeter.Settings) string {
+	name, ping := target.machine.name, &target.machine.ping
 	switch {
-	case s.reported:
-		return fmt.Sprintf("sp_wrapper on %s reported but did not start the command within %s", name, set.StartWindow)
-	case s.missed != "":
-		return "launch failed: " + s.missed
-	case p.answered && p.began >= s.reached:
+	case target.reported:
+		return fmt.Sprintf("sp_wrapper on %s reported but did not start the command within %s", name, settings.StartWindow)
+	case target.publishFailure != "":
+		return "launch failed: " + target.publishFailure
+	case ping.answered && ping.startedAt >= target.reachedAt:
 		return fmt.Sprintf("%s answered ping but sp_wrapper did not report within %s: is it installed there, can it reach the wrapper port of a node, did one turn it away? "+
-			"spctl doctor %s tells", name, set.StartWindow, name)
+			"spctl doctor %s tells", name, settings.StartWindow, name)
 	default:
-		return fmt.Sprintf("sp_wrapper on %s did not report within %s of the launch", name, set.StartWindow)
+		return fmt.Sprintf("sp_wrapper on %s did not report within %s of the launch", name, settings.StartWindow)
 	}
 }

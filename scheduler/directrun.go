@@ -12,170 +12,188 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// DirectLauncher is what the scheduler needs of a launcher that can have a command executed without a wrapper: there publishing is
-// executing. Every call ends when its context does.
+// DirectLauncher is implemented by launchers that can run a command without a wrapper. For such a launch, publishing it
+// executes the command. All methods return when their context is done.
 type DirectLauncher interface {
-	// Execute has the job's command executed on the launch's machines, at most once on each, and not begun after until. It gives
-	// the machines that it certainly did not reach, with what failed; for those it may be called again with the same id.
+	// Execute runs the job's command at most once on each of the launch's machines, and does not begin after until. It
+	// returns the machines that it certainly did not reach, and the error. It may be called again for those machines
+	// with the same launch ID.
 	Execute(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, until time.Time) (unreached []string, err error)
-	// Returned gives what came back so far from the launch's machines. Output beyond the job's limit may be left out.
+	// Returned returns the results that have arrived from the launch's machines so far. Output beyond the job's limit
+	// may be omitted.
 	Returned(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job) ([]saltpeter.Returned, error)
-	// Running gives those of the machines that say that they still execute it. An error means that nobody could be asked.
+	// Running returns the machines that report that they are still running the command. An error means that no machine
+	// could be queried.
 	Running(ctx context.Context, launch *saltpeter.Launch, machines []string) ([]string, error)
-	// Stop has machines end it: hard is the second try.
+	// Stop asks the machines to stop the command. If hard is set, this is the second attempt and the command must end
+	// immediately.
 	Stop(ctx context.Context, launch *saltpeter.Launch, machines []string, hard bool) error
 }
 
 const (
-	// freshness is how old the proof that this node leads may be when a command is published: the commit of its launch.
-	freshness = 2 * time.Second
-	// forceAfter is how long after a timeout or a kill the outcome is assumed.
-	forceAfter = 30 * time.Second
-	// What came back is looked for after lookSoon, then less and less often, and after the end every lookLate for lateFor.
-	lookSoon, lookRarest = 200 * time.Millisecond, 2 * time.Second
-	lookLate, lateFor    = 30 * time.Second, 15 * time.Minute
-	// askRarest is the longest pause between two questions whether the command still runs.
-	askRarest = 15 * time.Second
+	// maxProofAge is how old the proof of leadership may be when a command is published. The proof is a successful
+	// commit of the command's launch.
+	maxProofAge = 2 * time.Second
+	// forceEndDelay is how long to wait for a result after a timeout or kill before the result is assumed.
+	forceEndDelay = 30 * time.Second
+	// minPollInterval and maxPollInterval bound the growing interval between polls for results.
+	minPollInterval, maxPollInterval = 200 * time.Millisecond, 2 * time.Second
+	latePollInterval, latePollPeriod = 30 * time.Second, 15 * time.Minute
+	// maxRunningCheckInterval is the longest time between checks of whether the command is still running.
+	maxRunningCheckInterval = 15 * time.Second
 )
 
-// directLauncherOf gives what executes a job's command without a wrapper, nil where a wrapper is to do it.
-func (l *leadership) directLauncherOf(job *saltpeter.Job) DirectLauncher {
+// directLauncherFor returns the launcher that runs job without a wrapper. It returns nil if the job uses a wrapper, or
+// if the configured launcher does not support direct execution.
+func (l *leadership) directLauncherFor(job *saltpeter.Job) DirectLauncher {
 	if job.UseWrapper {
 		return nil
 	}
-	x, _ := l.launcherOf(l.state.View().Settings()).(DirectLauncher)
-	return x
+	launcher, _ := l.launcherFor(l.state.View().Settings()).(DirectLauncher)
+	return launcher
 }
 
-// directRun follows one launch of which publishing is executing, until all its targets have an outcome, and for a while after that where it is
-// assumed. What a predecessor launched is looked for, and never published.
+// directRun tracks one launch that runs the command without a wrapper. It runs until all targets have a result, and for
+// a while longer if a result is only assumed. A launch inherited from an earlier leader is only polled for results, and
+// is never published.
 type directRun struct {
-	l      *leadership
+	leader *leadership
 	launch *saltpeter.Launch
 	job    *saltpeter.Job
-	batch  *batch
-	end    func([]saltpeter.TargetEnd) // has outcomes proposed
-	proved time.Time                   // when the commit was asked for that proves this leadership; zero: only look
-	began  time.Duration               // running time
+	batch  *watchedBatch
+	// proposeEnds queues target outcomes for the run's driver to propose.
+	proposeEnds func([]saltpeter.TargetEnd)
+	// provedAt is the time when this node proposed the launch, whose commit proves that the node was the leader. It is
+	// zero for an inherited launch, which must not be published.
+	provedAt time.Time
+	// startedAt is the time on the running clock when tracking began.
+	startedAt time.Duration
 
-	mu        sync.Mutex      // guards the following
-	waiting   map[string]bool // machines that were not published to
-	published time.Duration   // when one was last published to, or when the launch was found
+	mu          sync.Mutex      // guards unpublished and publishedAt
+	unpublished map[string]bool // machines that the launch has not reached yet
+	publishedAt time.Duration   // when the launch last reached a machine, or was inherited
 
-	// What follows belongs to the goroutine that looks.
-	kills  map[string]*kill         // by machine
-	forced map[string]time.Duration // when an outcome was proposed
+	// Only the goroutine that runs pollReturns uses the following fields.
+	kills       map[string]*killProgress // keyed by machine
+	nextForceAt map[string]time.Duration // earliest time to propose each machine's assumed result again
 }
 
-// kill is what was done about one on a machine.
-type kill struct {
-	known time.Duration // when it was
-	soft  time.Duration // when the machine was told to end the command, or never
-	hard  bool          // it was told to end it at once
+// killProgress tracks the attempts to kill the command on one machine. Its times are on the running clock.
+type killProgress struct {
+	noticedAt    time.Duration // when the kill request was first seen
+	softStopAt   time.Duration // when the machine was asked to stop the command, or never
+	hardStopSent bool          // whether the machine was asked to stop the command immediately
 }
 
-// execute begins to follow a launch; proved is when the commit was asked for that made it, zero for one that was found.
-func (r *runDriver) execute(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, proved time.Time) {
-	b := r.batchOf(launch.ID)
-	b.direct = true
-	r.l.silence.watch(b, r.num, launch.Targets, launch.Machines, r.l.clock.now())
-	d := &directRun{
-		l: r.l, launch: launch, job: job, batch: b, end: r.ends.add, proved: proved, began: r.l.clock.now(), published: r.l.clock.now(),
-		waiting: make(map[string]bool), kills: make(map[string]*kill), forced: make(map[string]time.Duration),
+// startDirectRun starts tracking a launch that has no wrapper. provedAt is the time when the launch was proposed, or
+// zero if it was inherited from an earlier leader.
+func (r *runDriver) startDirectRun(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, provedAt time.Time) {
+	batch := r.batchFor(launch.ID)
+	batch.direct = true
+	r.leader.silence.watch(batch, r.num, launch.Targets, launch.Machines, r.leader.clock.now())
+	direct := &directRun{
+		leader: r.leader, launch: launch, job: job, batch: batch, proposeEnds: r.ends.add, provedAt: provedAt, startedAt: r.leader.clock.now(), publishedAt: r.leader.clock.now(),
+		unpublished: make(map[string]bool), kills: make(map[string]*killProgress), nextForceAt: make(map[string]time.Duration),
 	}
-	if !proved.IsZero() {
-		d.waiting = setOf(launch.Machines)
+	if !provedAt.IsZero() {
+		direct.unpublished = toSet(launch.Machines)
 	}
-	r.followed = launch.ID
-	r.l.directRuns.Go(func() { d.follow(ctx) })
+	r.lastDirectLaunch = launch.ID
+	r.leader.directRuns.Go(func() { direct.run(ctx) })
 }
 
-// launchDirect launches the next batch by a command that counts as its grant.
-func (r *runDriver) launchDirect(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (after, error) {
-	proved := time.Now()
-	launch, err := r.l.state.ExecuteBatch(ctx, r.num, len(run.Batches))
+// launchDirect launches the next batch without wrappers. The committed launch counts as the grant for its targets.
+func (r *runDriver) launchDirect(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (stepResult, error) {
+	provedAt := time.Now()
+	launch, err := r.leader.state.ExecuteBatch(ctx, r.num, len(run.Batches))
 	switch {
-	case err != nil && saltpeter.CodeOf(err) == saltpeter.CodeConflict: // a node is too old for it
-		return again, r.l.state.EndTargets(ctx, r.num, endUnstarted(r.l.state.View(), r.num, "launch: "+err.Error(), saltpeter.Waiting))
+	case err != nil && saltpeter.CodeOf(err) == saltpeter.CodeConflict:
+		// A node in the cluster is too old to support ExecuteBatch.
+		return stepAgain, r.leader.state.EndTargets(ctx, r.num, notStartedEnds(r.leader.state.View(), r.num, "launch: "+err.Error(), saltpeter.Waiting))
 	case err != nil:
-		return again, fmt.Errorf("launch batch %d: %w", len(run.Batches), err)
+		return stepAgain, fmt.Errorf("launch batch %d: %w", len(run.Batches), err)
 	case launch == nil:
-		return r.nothingLeft(run), nil
+		return r.afterEmptyLaunch(run), nil
 	}
-	r.execute(ctx, launch, job, proved)
-	return again, nil
+	r.startDirectRun(ctx, launch, job, provedAt)
+	return stepAgain, nil
 }
 
-// followDirect begins to look for what came back of the newest batch, if publishing it was executing and nobody does.
-func (r *runDriver) followDirect(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) {
+// adoptDirectRun starts polling for the results of the newest batch, if that batch runs without a wrapper and is not
+// tracked yet.
+func (r *runDriver) adoptDirectRun(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) {
 	newest := run.Batches[len(run.Batches)-1]
-	if r.followed == newest.Launch {
+	if r.lastDirectLaunch == newest.Launch {
 		return
 	}
-	r.followed = newest.Launch
+	r.lastDirectLaunch = newest.Launch
 	launch := &saltpeter.Launch{ID: newest.Launch, Run: run.Num, RunID: run.ID, Job: run.Job}
-	v := r.l.state.View()
+	view := r.leader.state.View()
 	for _, i := range newest.Targets {
-		t, ok := v.Target(saltpeter.TargetRef{Run: run.Num, Target: i})
+		t, ok := view.Target(saltpeter.TargetRef{Run: run.Num, Target: i})
 		if ok && t.Won && t.Nonce.OfExecution() {
 			launch.Machines, launch.Targets = append(launch.Machines, t.Machine), append(launch.Targets, i)
 		}
 	}
 	if len(launch.Targets) > 0 {
-		r.execute(ctx, launch, job, time.Time{})
+		r.startDirectRun(ctx, launch, job, time.Time{})
 	}
 }
 
-func (d *directRun) follow(ctx context.Context) {
+// run publishes the launch unless it was inherited, and polls its machines until no more results are expected.
+func (d *directRun) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
-	if !d.proved.IsZero() {
+	if !d.provedAt.IsZero() {
 		wg.Go(func() { d.publish(ctx) })
 	}
-	wg.Go(func() { d.askRunning(ctx) })
-	d.look(ctx)
+	wg.Go(func() { d.pollRunning(ctx) })
+	d.pollReturns(ctx)
 }
 
 var errNotDirect = errors.New("the configured launcher can't run commands without a wrapper")
 
 func (d *directRun) launcher() (DirectLauncher, error) {
-	if x := d.l.directLauncherOf(d.job); x != nil {
-		return x, nil
+	if launcher := d.leader.directLauncherFor(d.job); launcher != nil {
+		return launcher, nil
 	}
 	return nil, errNotDirect
 }
 
-// publish has the command executed. It is tried again only for machines that it certainly did not reach, after another commit that proves
-// that this node leads; who is not reached within the start window never is.
+// publish executes the command on the launch's machines. It retries only on machines that were certainly not reached,
+// and commits the launch again before each retry to prove that this node is still the leader. It stops trying at the
+// end of the start window.
 func (d *directRun) publish(ctx context.Context) {
-	proved := d.proved
-	for n := 1; ; n++ {
-		err := d.publishOnce(ctx, proved)
+	provedAt := d.provedAt
+	for attempt := 1; ; attempt++ {
+		err := d.publishOnce(ctx, provedAt)
 		d.declineKilled(ctx)
-		left := d.unpublished(false)
-		if ctx.Err() != nil || len(left.Targets) == 0 {
+		remaining := d.unpublishedLaunch(false)
+		if ctx.Err() != nil || len(remaining.Targets) == 0 {
 			return
 		}
-		if d.l.clock.now() >= d.began+d.l.state.View().Settings().StartWindow {
-			d.decline(ctx, left, saltpeter.Update{Text: "launch failed: " + reasonOf(err)})
+		if d.leader.clock.now() >= d.startedAt+d.leader.state.View().Settings().StartWindow {
+			d.decline(ctx, remaining, saltpeter.Update{Text: "launch failed: " + errorText(err)})
 			return
 		}
-		d.l.log.Log(ctx, levelOf(n), "publish", "run", d.launch.RunID, "launch", d.launch.ID.String(), "err", err)
-		sleep.For(ctx, backOff(n, d.launch.Run))
-		d.contact(left.Machines) // they are silent because nothing was published
-		proved = time.Now()
-		if _, err := d.l.state.ExecuteBatch(ctx, d.launch.Run, d.number()); err != nil {
-			return // it leads no more, or the run is gone: whoever leads only looks
+		d.leader.log.Log(ctx, failureLogLevel(attempt), "publish", "run", d.launch.RunID, "launch", d.launch.ID.String(), "err", err)
+		sleep.For(ctx, retryDelay(attempt, d.launch.Run))
+		// These machines are silent only because the launch has not reached them.
+		d.recordContact(remaining.Machines)
+		provedAt = time.Now()
+		if _, err := d.leader.state.ExecuteBatch(ctx, d.launch.Run, d.batchNumber()); err != nil {
+			// Either the run is gone, or this node is no longer the leader. The next leader only polls for results.
+			return
 		}
-		d.declineKept(ctx)
+		d.declineInMaintenance(ctx)
 	}
 }
 
-// number gives the batch's number.
-func (d *directRun) number() int {
-	run, ok := d.l.state.View().Run(d.launch.Run)
+// batchNumber returns the index of the launch among the run's batches, or 0 if it is not found.
+func (d *directRun) batchNumber() int {
+	run, ok := d.leader.state.View().Run(d.launch.Run)
 	for i := 0; ok && i < len(run.Batches); i++ {
 		if run.Batches[i].Launch == d.launch.ID {
 			return i
@@ -184,47 +202,48 @@ func (d *directRun) number() int {
 	return 0
 }
 
-// publishOnce publishes to those that are open and were not published to.
-func (d *directRun) publishOnce(ctx context.Context, proved time.Time) error {
-	launch := d.unpublished(false)
+// publishOnce makes one attempt to execute the command on the unfinished targets that were not reached yet.
+func (d *directRun) publishOnce(ctx context.Context, provedAt time.Time) error {
+	launch := d.unpublishedLaunch(false)
 	if len(launch.Targets) == 0 {
 		return nil
 	}
-	x, err := d.launcher()
+	launcher, err := d.launcher()
 	if err != nil {
 		return err
 	}
-	unreached, err := x.Execute(ctx, launch, d.job, proved.Add(freshness))
-	d.l.silence.published(d.batch, nil, d.l.clock.now(), err)
+	unreached, err := launcher.Execute(ctx, launch, d.job, provedAt.Add(maxProofAge))
+	d.leader.silence.recordPublish(d.batch, nil, d.leader.clock.now(), err)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if len(unreached) < len(launch.Machines) {
-		d.published = d.l.clock.now()
+		d.publishedAt = d.leader.clock.now()
 	}
-	d.waiting = setOf(unreached)
+	d.unpublished = toSet(unreached)
 	if err == nil && len(unreached) > 0 {
 		err = errors.New("no master reaches the machine")
 	}
 	return err
 }
 
-// lastPublished gives when a machine was last published to.
-func (d *directRun) lastPublished() time.Duration {
+// lastPublishedAt returns the time on the running clock when the launch last reached a machine.
+func (d *directRun) lastPublishedAt() time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.published
+	return d.publishedAt
 }
 
-// unpublished gives the launch for the open targets that were not published to, those that are to be killed or the others.
-func (d *directRun) unpublished(killing bool) *saltpeter.Launch {
-	open := d.open()
+// unpublishedLaunch returns the part of the launch for unfinished targets that were not reached yet. If killing is set,
+// it includes only the targets that are being killed, and otherwise only the rest.
+func (d *directRun) unpublishedLaunch(killing bool) *saltpeter.Launch {
+	unfinished := d.unfinishedTargets()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.launchOf(slices.DeleteFunc(open, func(t saltpeter.Target) bool { return !d.waiting[t.Machine] || t.Killing != killing }))
+	return d.launchFor(slices.DeleteFunc(unfinished, func(t saltpeter.Target) bool { return !d.unpublished[t.Machine] || t.Killing != killing }))
 }
 
-// launchOf gives the launch for some of its targets.
-func (d *directRun) launchOf(targets []saltpeter.Target) *saltpeter.Launch {
+// launchFor returns a copy of the launch that contains only the given targets.
+func (d *directRun) launchFor(targets []saltpeter.Target) *saltpeter.Launch {
 	part := *d.launch
 	part.Machines, part.Targets, part.AllMatched = nil, nil, false
 	for i := range targets {
@@ -233,122 +252,127 @@ func (d *directRun) launchOf(targets []saltpeter.Target) *saltpeter.Launch {
 	return &part
 }
 
-// decline tells of machines that nothing was published to, and nothing ever will.
-func (d *directRun) decline(ctx context.Context, left *saltpeter.Launch, why saltpeter.Update) {
-	why.Kind = saltpeter.UpdateDeclined
+// decline reports the targets in remaining as declined, because the launch has not reached them and never will.
+func (d *directRun) decline(ctx context.Context, remaining *saltpeter.Launch, update saltpeter.Update) {
+	update.Kind = saltpeter.UpdateDeclined
 	var reports []saltpeter.Report
-	for _, i := range left.Targets {
-		reports = append(reports, d.reportOf(i, why))
+	for _, i := range remaining.Targets {
+		reports = append(reports, d.newReport(i, update))
 	}
-	d.report(ctx, reports)
+	d.proposeReports(ctx, reports)
 }
 
-// declineKilled tells of machines that are to be killed before anything was published to them.
+// declineKilled declines the targets that were killed before the launch reached them.
 func (d *directRun) declineKilled(ctx context.Context) {
-	d.decline(ctx, d.unpublished(true), saltpeter.Update{Cause: saltpeter.EndKill, Text: "killed before it was started"})
+	d.decline(ctx, d.unpublishedLaunch(true), saltpeter.Update{Cause: saltpeter.EndKill, Text: "killed before it was started"})
 }
 
-// declineKept tells of machines that have come under maintenance since the launch was granted, and publishes nothing to them whatever
-// becomes of that. Another commit has just shown what there is.
-func (d *directRun) declineKept(ctx context.Context) {
-	v, now := d.l.state.View(), d.l.options.Wall().UnixMilli()
-	left := d.unpublished(false)
+// declineInMaintenance declines the unpublished targets whose machines have entered maintenance since the launch. They
+// are never published to, even if recording the decline fails. The caller has just committed an entry, so the view is
+// up to date.
+func (d *directRun) declineInMaintenance(ctx context.Context) {
+	view, now := d.leader.state.View(), d.leader.options.Wall().UnixMilli()
+	remaining := d.unpublishedLaunch(false)
 	var reports []saltpeter.Report
 	d.mu.Lock()
-	for i, m := range left.Machines {
-		if why := v.KeptFrom(m, now); why != "" {
-			reports = append(reports, d.reportOf(left.Targets[i], saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: why}))
-			delete(d.waiting, m)
+	for i, machine := range remaining.Machines {
+		if reason := view.KeptFrom(machine, now); reason != "" {
+			reports = append(reports, d.newReport(remaining.Targets[i], saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: reason}))
+			delete(d.unpublished, machine)
 		}
 	}
 	d.mu.Unlock()
-	d.report(ctx, reports)
+	d.proposeReports(ctx, reports)
 }
 
-func (d *directRun) reportOf(target uint32, updates ...saltpeter.Update) saltpeter.Report {
+func (d *directRun) newReport(target uint32, updates ...saltpeter.Update) saltpeter.Report {
 	return saltpeter.Report{Ref: saltpeter.TargetRef{Run: d.launch.Run, Target: target}, Nonce: saltpeter.ExecutionNonce(d.launch.ID), Updates: updates}
 }
 
-// report brings reports into the replicated state. What does not get there is found and told again.
-func (d *directRun) report(ctx context.Context, reports []saltpeter.Report) {
+// proposeReports records reports in the replicated state. It only logs errors, because anything that was not recorded
+// is found and reported again later.
+func (d *directRun) proposeReports(ctx context.Context, reports []saltpeter.Report) {
 	if len(reports) == 0 {
 		return
 	}
-	if err := d.l.state.Report(ctx, reports); err != nil && ctx.Err() == nil {
-		d.l.log.Warn("can't record the results", "run", d.launch.RunID, "launch", d.launch.ID.String(), "err", err)
+	if err := d.leader.state.Report(ctx, reports); err != nil && ctx.Err() == nil {
+		d.leader.log.Warn("can't record the results", "run", d.launch.RunID, "launch", d.launch.ID.String(), "err", err)
 	}
 }
 
-// targets gives the launch's targets that a filter takes, of those whose outcome is still to be told.
-func (d *directRun) targets(take func(*saltpeter.Target) bool) (out []saltpeter.Target) {
-	v, nonce := d.l.state.View(), saltpeter.ExecutionNonce(d.launch.ID)
+// filterTargets returns the launch's targets that have no confirmed result yet and for which keep returns true.
+func (d *directRun) filterTargets(keep func(*saltpeter.Target) bool) (targets []saltpeter.Target) {
+	view, nonce := d.leader.state.View(), saltpeter.ExecutionNonce(d.launch.ID)
 	for _, i := range d.launch.Targets {
-		t, ok := v.Target(saltpeter.TargetRef{Run: d.launch.Run, Target: i})
-		if ok && t.Won && t.Nonce == nonce && take(&t) {
-			out = append(out, t)
+		t, ok := view.Target(saltpeter.TargetRef{Run: d.launch.Run, Target: i})
+		if ok && t.Won && t.Nonce == nonce && keep(&t) {
+			targets = append(targets, t)
 		}
 	}
-	return out
+	return targets
 }
 
-func (d *directRun) open() []saltpeter.Target {
-	return d.targets(func(t *saltpeter.Target) bool { return !t.State.Final() })
+func (d *directRun) unfinishedTargets() []saltpeter.Target {
+	return d.filterTargets(func(t *saltpeter.Target) bool { return !t.State.Final() })
 }
 
-// contact notes that machines are alive.
-func (d *directRun) contact(machines []string) {
-	now, reported := d.l.clock.now(), setOf(machines)
-	for i, m := range d.launch.Machines {
-		if reported[m] {
-			d.l.silence.contact(saltpeter.TargetRef{Run: d.launch.Run, Target: d.launch.Targets[i]}, now)
+// recordContact records a sign of life for the launch's targets on the given machines.
+func (d *directRun) recordContact(machines []string) {
+	now, alive := d.leader.clock.now(), toSet(machines)
+	for i, machine := range d.launch.Machines {
+		if alive[machine] {
+			d.leader.silence.recordContact(saltpeter.TargetRef{Run: d.launch.Run, Target: d.launch.Targets[i]}, now)
 		}
 	}
 }
 
-// askRunning asks the machines again and again whether they still run the command: an answer counts as a heartbeat, and the first one says
-// that it was started. Where nobody can be asked, nobody is silent, unless that is for good: then the run would never end.
-func (d *directRun) askRunning(ctx context.Context) {
+// pollRunning periodically asks the machines whether they are still running the command. A positive response counts as
+// a heartbeat, and the first such response marks the target as started.
+//
+// If the query fails, all machines count as alive. The exception is a launcher that no longer supports direct
+// execution, because the run would then never end.
+func (d *directRun) pollRunning(ctx context.Context) {
 	for ctx.Err() == nil {
-		pause := min(d.l.state.View().Settings().LostAfter/4, askRarest)
-		sleep.For(ctx, pause)
-		open := d.open()
-		if len(open) == 0 || ctx.Err() != nil {
+		interval := min(d.leader.state.View().Settings().LostAfter/4, maxRunningCheckInterval)
+		sleep.For(ctx, interval)
+		unfinished := d.unfinishedTargets()
+		if len(unfinished) == 0 || ctx.Err() != nil {
 			continue
 		}
-		names := make([]string, len(open))
-		for i := range open {
-			names[i] = open[i].Machine
+		names := make([]string, len(unfinished))
+		for i := range unfinished {
+			names[i] = unfinished[i].Machine
 		}
-		running, err := d.running(ctx, pause, names)
+		running, err := d.queryRunning(ctx, interval, names)
 		switch {
 		case ctx.Err() != nil:
 			return
 		case errors.Is(err, errNotDirect):
 		case err != nil:
-			d.contact(names)
+			d.recordContact(names)
 		default:
-			d.contact(running)
-			d.report(ctx, d.started(open, running))
+			d.recordContact(running)
+			d.proposeReports(ctx, d.startedReports(unfinished, running))
 		}
 	}
 }
 
-func (d *directRun) running(ctx context.Context, limit time.Duration, machines []string) ([]string, error) {
-	x, err := d.launcher()
+func (d *directRun) queryRunning(ctx context.Context, timeout time.Duration, machines []string) ([]string, error) {
+	launcher, err := d.launcher()
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return x.Running(ctx, d.launch, machines)
+	return launcher.Running(ctx, d.launch, machines)
 }
 
-// started tells that the command runs where that is not known yet.
-func (d *directRun) started(open []saltpeter.Target, running []string) (reports []saltpeter.Report) {
-	runs := setOf(running)
-	for _, t := range open {
-		if runs[t.Machine] && t.State == saltpeter.Granted {
-			reports = append(reports, d.reportOf(t.Ref.Target, saltpeter.Update{Kind: saltpeter.UpdateStarted}))
+// startedReports returns an UpdateStarted report for each target that is running but not yet recorded as started.
+func (d *directRun) startedReports(unfinished []saltpeter.Target, running []string) (reports []saltpeter.Report) {
+	isRunning := toSet(running)
+	for _, t := range unfinished {
+		if isRunning[t.Machine] && t.State == saltpeter.Granted {
+			reports = append(reports, d.newReport(t.Ref.Target, saltpeter.Update{Kind: saltpeter.UpdateStarted}))
 		}
 	}
 	return reports

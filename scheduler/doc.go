@@ -1,19 +1,31 @@
-// Package scheduler is the leader's work: it claims every tick when it is due, has the runs' wrappers started, and ends
-// what stays silent.
+// Package scheduler does the leader's work. It claims each tick when it is due, starts the wrappers for the resulting
+// runs, and ends targets that stay silent for too long.
 //
-// Three parts work from the replicated state alone. The planner is pure: marks, schedules and an instant in, claims and
-// the next wake out. The clock loop sleeps until then, proposes the claims in one go and activates configuration
-// between them, and claims nothing while the clock is in doubt. The driver takes each unfinished run one step further
-// whenever the replicated state changed: resolve, set targets, launch, publish, next batch. A run that this leader claimed and one
-// that it inherited take the same steps; there is no recovery beside them.
+// A [Scheduler] reads and changes the cluster through a [ReplicatedState], and reaches machines through a [Launcher].
+// It has three main parts, which all work from the replicated state:
 //
-// Goroutines: Lead owns them all and returns when every one has ended. The loop alone touches the planner. Each unfinished
-// run has one that takes its steps, and one more while a launch is published. A launch that Salt executes without sp_wrapper
-// has up to three of its own (execute.go): they report what came back, and may outlive the run. One advances the
-// running clock and sweeps the deadlines; each ping has one.
+//   - The planner is pure. From the jobs' schedules, their high-water marks and the current time, it computes the
+//     claims that are due and the next time to wake up.
+//   - The claim loop sleeps until that time and proposes the claims together. It activates new configurations between
+//     claims, and claims nothing while the wall clock is not trusted.
+//   - A run driver advances one unfinished run whenever the replicated state changes. It resolves and records the
+//     targets, then launches and publishes each batch. Runs inherited from an earlier leader take the same steps, so
+//     there is no separate recovery path.
 //
-// Invariants: nothing is claimed before its tick. Every deadline on somebody's silence counts from the beginning of this
-// leadership or later, and time in which this process was stopped does not count. A launch is published under the id
-// that was committed for it, however often. Whether a tick may run (maintenance, pause, overlap, already claimed) is not
-// decided here but where the claim is applied.
+// # Goroutines
+//
+// [Scheduler.Lead] owns all goroutines and returns only after they have exited. Only the claim loop's goroutine uses
+// the planner. Each unfinished run has a goroutine for its driver, and another while a launch is being published. A
+// launch that Salt executes without sp_wrapper has up to three goroutines of its own (see directRun), which record its
+// results and may outlive the run. One goroutine advances the running clock and checks the silence deadlines, and each
+// ping has its own goroutine.
+//
+// # Invariants
+//
+//   - No tick is claimed before it is due.
+//   - Silence is measured from the start of the current leadership at the earliest. Time during which this process was
+//     suspended does not count.
+//   - A launch is always published under the ID that was committed for it, however often it is repeated.
+//   - This package does not decide whether a tick may run. The state machine checks for maintenance, pauses, overlap
+//     and duplicate claims when it applies the claim.
 package scheduler

@@ -14,506 +14,534 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// runDriver is one run that is not finished, or of which a machine came back. Its goroutine takes one step at a time, and what the
-// next step is follows from the replicated state.
+// runDriver advances one run that is unfinished, or that has a reconnected target. Its goroutine takes one step at a
+// time, and derives each step from the replicated state.
 type runDriver struct {
-	l    *leadership
-	num  uint64
-	seen time.Duration               // running time at which this leadership saw the run first
-	ends *inbox[saltpeter.TargetEnd] // outcomes to propose; its wake also says that the run changed
+	leader *leadership
+	num    uint64
+	// firstSeen is the time on the running clock when this leader first saw the run.
+	firstSeen time.Duration
+	// ends holds the target outcomes to propose. Its wake channel also signals that the run has changed.
+	ends *inbox[saltpeter.TargetEnd]
 
-	pause    time.Duration // after the last error
-	failures int           // of the launcher in a row
-	watched  bool          // the targets of batches that others launched are watched
-	batches  []*batch
-	publish  *publish           // of the newest batch
-	followed saltpeter.LaunchID // the newest launch that was looked at for an execution to follow
+	errorDelay        time.Duration // current backoff after a failed step
+	resolveFailures   int           // consecutive failures to resolve the targets
+	watchingInherited bool          // whether targets launched by earlier leaders are being watched
+	batches           []*watchedBatch
+	publisher         *publisher         // publishes the newest batch
+	lastDirectLaunch  saltpeter.LaunchID // newest launch that was checked for direct execution
 }
 
 func newRunDriver(l *leadership, num uint64) *runDriver {
-	return &runDriver{l: l, num: num, seen: l.clock.now(), ends: newInbox[saltpeter.TargetEnd]()}
+	return &runDriver{leader: l, num: num, firstSeen: l.clock.now(), ends: newInbox[saltpeter.TargetEnd]()}
 }
 
-// what comes after a step.
-type after int
+// stepResult specifies what a run driver does after a step.
+type stepResult int
 
 const (
-	again after = iota // look at once
-	idle               // look when the replicated state changed
-	gone               // nothing is left to do
+	stepAgain stepResult = iota // take the next step immediately
+	stepIdle                    // wait for the replicated state to change
+	stepDone                    // stop, because the run needs no more work
 )
 
-// drive takes the run's steps until the run is finished or ctx ends.
+// drive takes steps until the run needs no more work or ctx is done.
 func (r *runDriver) drive(ctx context.Context) {
-	defer r.finish()
+	defer r.cleanUp()
 	for ctx.Err() == nil {
 		next, err := r.step(ctx)
 		switch {
 		case err != nil:
-			r.refused(ctx, err)
-		case next == gone:
+			r.backOffAfterError(ctx, err)
+		case next == stepDone:
 			return
-		case next == idle:
-			r.pause = 0
+		case next == stepIdle:
+			r.errorDelay = 0
 			select {
 			case <-ctx.Done():
 			case <-r.ends.wake:
-			case <-r.untilLate():
-			case <-r.untilSplayDue():
+			case <-r.startDeadlineTimer():
+			case <-r.splayTimer():
 			}
 		}
 	}
 }
 
-// finish ends what belongs to the run.
-func (r *runDriver) finish() {
-	r.publish.stop()
-	for _, b := range r.batches {
-		r.l.silence.forget(b)
+// cleanUp stops the run's publisher and stops watching its targets.
+func (r *runDriver) cleanUp() {
+	r.publisher.stop()
+	for _, batch := range r.batches {
+		r.leader.silence.unwatchBatch(batch)
 	}
 }
 
-// refused waits after a proposal that failed although its outcome is known: something is wrong with this run, and the
-// others must not suffer from it.
-func (r *runDriver) refused(ctx context.Context, err error) {
+// backOffAfterError logs a failed step and sleeps, longer after each consecutive failure. Such a failure means that
+// something is wrong with this run, and the backoff keeps it from slowing down other runs.
+func (r *runDriver) backOffAfterError(ctx context.Context, err error) {
 	if ctx.Err() != nil {
 		return
 	}
-	if _, ok := r.l.state.View().Run(r.num); !ok {
-		return // a restored state, which lacks the run, came in between: the next step sees it
+	if _, ok := r.leader.state.View().Run(r.num); !ok {
+		// A backup without this run was restored in the meantime. The next step ends the driver.
+		return
 	}
-	if saltpeter.CodeOf(err) != saltpeter.CodeNoLeader { // else the leadership is about to end, for all runs
-		r.l.log.Error("drive run", "run", r.num, "err", err)
+	// CodeNoLeader affects all runs and means that the leadership is about to end, so it is not logged.
+	if saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
+		r.leader.log.Error("drive run", "run", r.num, "err", err)
 	}
-	r.pause = min(max(2*r.pause, beatEvery), 30*time.Second)
-	sleep.For(ctx, r.pause)
+	r.errorDelay = min(max(2*r.errorDelay, sweepInterval), 30*time.Second)
+	sleep.For(ctx, r.errorDelay)
 }
 
-// step does the one thing that the replicated state asks for.
-func (r *runDriver) step(ctx context.Context) (after, error) {
-	v := r.l.state.View()
-	run, ok := v.Run(r.num)
-	if !ok || !toDrive(run) {
-		return gone, nil
+// step performs the next action that the run's replicated state calls for.
+func (r *runDriver) step(ctx context.Context) (stepResult, error) {
+	view := r.leader.state.View()
+	run, ok := view.Run(r.num)
+	if !ok || !needsDriver(run) {
+		return stepDone, nil
 	}
 	if run.State.Final() {
 		return r.stepFinished(ctx)
 	}
-	job, ok := v.Definition(run.Digest)
+	job, ok := view.Definition(run.Digest)
 	if !ok {
-		return idle, fmt.Errorf("definition %s of run %s is not in the replicated state", run.Digest, run.ID)
+		return stepIdle, fmt.Errorf("definition %s of run %s is not in the replicated state", run.Digest, run.ID)
 	}
-	by, why := v.StartBy(r.num)
-	late := by != 0 && r.l.options.Wall().UnixMilli() >= by
+	deadline, reason := view.StartBy(r.num)
+	late := deadline != 0 && r.leader.options.Wall().UnixMilli() >= deadline
 	if run.State == saltpeter.RunClaimed {
-		switch held := v.Held(r.num); {
-		case held == nil:
-			return r.resolve(ctx, run, job)
+		switch blocker := view.Held(r.num); {
+		case blocker == nil:
+			return r.resolveTargets(ctx, run, job)
 		case late:
-			return again, r.unclaimed(r.l.state.EndRun(ctx, r.num, saltpeter.RunLaunchFailed, why))
+			return stepAgain, r.checkLeftClaimed(r.leader.state.EndRun(ctx, r.num, saltpeter.RunLaunchFailed, reason))
 		default:
-			return idle, nil
+			return stepIdle, nil
 		}
 	}
-	if !r.watched {
-		r.watchInherited(v)
-		for _, b := range r.batches {
-			r.spread(b, job)
+	if !r.watchingInherited {
+		r.watchInherited(view)
+		for _, batch := range r.batches {
+			r.setSplayDeadlines(batch, job)
 		}
 	}
-	if ends := r.ends.take(); len(ends) > 0 {
-		return again, r.l.state.EndTargets(ctx, r.num, ends)
+	if ends := r.ends.drain(); len(ends) > 0 {
+		return stepAgain, r.leader.state.EndTargets(ctx, r.num, ends)
 	}
-	c := &run.Counts
-	if late && c[saltpeter.Waiting] > 0 {
-		return again, r.l.state.EndTargets(ctx, r.num, endUnstarted(v, r.num, why, saltpeter.Waiting))
+	counts := &run.Counts
+	if late && counts[saltpeter.Waiting] > 0 {
+		return stepAgain, r.leader.state.EndTargets(ctx, r.num, notStartedEnds(view, r.num, reason, saltpeter.Waiting))
 	}
 	switch {
-	case c[saltpeter.Launched] > 0:
-		return r.publishBatch(ctx, run, job)
+	case counts[saltpeter.Launched] > 0:
+		return r.ensurePublished(ctx, run, job)
 	case run.Splay != nil:
-		r.publish.stop()
-		if next := run.Splay.NextMillis; next != 0 && next <= r.l.options.Wall().UnixMilli() || v.FindsPlace(r.num) {
-			return r.launch(ctx, run, job)
+		r.publisher.stop()
+		if next := run.Splay.NextMillis; next != 0 && next <= r.leader.options.Wall().UnixMilli() || view.FindsPlace(r.num) {
+			return r.launchNextBatch(ctx, run, job)
 		}
-		return idle, nil
-	case c[saltpeter.Granted]+c[saltpeter.Started] > 0:
-		r.publish.stop() // each wrapper of the batch has come
-		r.followDirect(ctx, run, job)
-		if len(v.UsesOf(r.num)) > 0 && v.FindsPlace(r.num) {
-			return r.launch(ctx, run, job)
+		return stepIdle, nil
+	case counts[saltpeter.Granted]+counts[saltpeter.Started] > 0:
+		r.publisher.stop() // every wrapper of the batch has connected
+		r.adoptDirectRun(ctx, run, job)
+		if len(view.UsesOf(r.num)) > 0 && view.FindsPlace(r.num) {
+			return r.launchNextBatch(ctx, run, job)
 		}
-		return idle, nil
-	case c[saltpeter.Waiting] > 0 && len(v.UsesOf(r.num)) > 0 && !v.FindsPlace(r.num):
-		return idle, nil
-	case c[saltpeter.Waiting] > 0 && r.l.directLauncherOf(job) != nil:
+		return stepIdle, nil
+	case counts[saltpeter.Waiting] > 0 && len(view.UsesOf(r.num)) > 0 && !view.FindsPlace(r.num):
+		return stepIdle, nil
+	case counts[saltpeter.Waiting] > 0 && r.leader.directLauncherFor(job) != nil:
 		return r.launchDirect(ctx, run, job)
-	case c[saltpeter.Waiting] > 0:
-		return r.launch(ctx, run, job)
+	case counts[saltpeter.Waiting] > 0:
+		return r.launchNextBatch(ctx, run, job)
 	default:
-		return idle, nil
+		return stepIdle, nil
 	}
 }
 
-// untilLate fires at the time by which the run's machines must have started. It is nil if none is waiting.
-func (r *runDriver) untilLate() <-chan time.Time {
-	v := r.l.state.View()
-	by, _ := v.StartBy(r.num)
-	if run, ok := v.Run(r.num); by == 0 || !ok || run.State != saltpeter.RunClaimed && run.Counts[saltpeter.Waiting] == 0 {
+// startDeadlineTimer returns a channel that fires when the run's start_within deadline passes. It returns nil if there
+// is no deadline, or if nothing is waiting to start.
+func (r *runDriver) startDeadlineTimer() <-chan time.Time {
+	view := r.leader.state.View()
+	deadline, _ := view.StartBy(r.num)
+	if run, ok := view.Run(r.num); deadline == 0 || !ok || run.State != saltpeter.RunClaimed && run.Counts[saltpeter.Waiting] == 0 {
 		return nil
 	}
-	return time.After(max(time.UnixMilli(by).Sub(r.l.options.Wall()), beatEvery))
+	return time.After(max(time.UnixMilli(deadline).Sub(r.leader.options.Wall()), sweepInterval))
 }
 
-// untilSplayDue fires when the run's next machine has waited for its splay delay. It is nil if there is none, or if the
-// last launch hasn't arrived yet.
-func (r *runDriver) untilSplayDue() <-chan time.Time {
-	run, ok := r.l.state.View().Run(r.num)
+// splayTimer returns a channel that fires when the splay delay of the run's next machine ends. It returns nil if there
+// is no such machine, or if a launched target is still waiting for its grant.
+func (r *runDriver) splayTimer() <-chan time.Time {
+	run, ok := r.leader.state.View().Run(r.num)
 	if !ok || run.Splay == nil || run.Splay.NextMillis == 0 || run.Counts[saltpeter.Launched] > 0 {
 		return nil
 	}
-	return time.After(max(time.UnixMilli(run.Splay.NextMillis).Sub(r.l.options.Wall()), minSplayWait))
+	return time.After(max(time.UnixMilli(run.Splay.NextMillis).Sub(r.leader.options.Wall()), minSplayDelay))
 }
 
-// minSplayWait keeps a driver from spinning if the leader's clock is ahead of the times in its log entries.
-const minSplayWait = 20 * time.Millisecond
+// minSplayDelay keeps a driver from spinning if the leader's clock is ahead of the times in its log entries.
+const minSplayDelay = 20 * time.Millisecond
 
-// endUnstarted gives the ends of a run's machines in some states before the start.
-func endUnstarted(v View, run uint64, why string, in ...saltpeter.TargetState) (ends []saltpeter.TargetEnd) {
-	v.TargetsOf(run, 0, func(t saltpeter.Target) bool {
-		if slices.Contains(in, t.State) {
-			ends = append(ends, saltpeter.TargetEnd{Target: t.Ref.Target, From: t.State, State: saltpeter.NotStarted, Text: why})
+// notStartedEnds returns a NotStarted outcome for each of the run's targets that is in one of the given states.
+func notStartedEnds(view View, run uint64, reason string, states ...saltpeter.TargetState) (ends []saltpeter.TargetEnd) {
+	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
+		if slices.Contains(states, t.State) {
+			ends = append(ends, saltpeter.TargetEnd{Target: t.Ref.Target, From: t.State, State: saltpeter.NotStarted, Text: reason})
 		}
 		return true
 	})
 	return ends
 }
 
-// stepFinished is the step for a finished run of which machines are back: only their silence is left to be proposed.
-func (r *runDriver) stepFinished(ctx context.Context) (after, error) {
-	r.publish.stop()
-	if ends := r.ends.take(); len(ends) > 0 {
-		return again, r.l.state.EndTargets(ctx, r.num, ends)
+// stepFinished is the step for a finished run that has reconnected targets. It only proposes outcomes for those that
+// went silent again.
+func (r *runDriver) stepFinished(ctx context.Context) (stepResult, error) {
+	r.publisher.stop()
+	if ends := r.ends.drain(); len(ends) > 0 {
+		return stepAgain, r.leader.state.EndTargets(ctx, r.num, ends)
 	}
-	return idle, nil
+	return stepIdle, nil
 }
 
-// watchInherited begins to watch the targets that are in progress when this leadership comes to the run.
-func (r *runDriver) watchInherited(v View) {
-	r.watched = true
-	found := make(map[saltpeter.LaunchID]*saltpeter.Launch)
-	v.TargetsOf(r.num, 0, func(t saltpeter.Target) bool {
+// watchInherited starts watching the targets that were already in progress when this leader took over the run.
+func (r *runDriver) watchInherited(view View) {
+	r.watchingInherited = true
+	launches := make(map[saltpeter.LaunchID]*saltpeter.Launch)
+	view.TargetsOf(r.num, 0, func(t saltpeter.Target) bool {
 		if t.State != saltpeter.Waiting && !t.State.Final() {
-			s := found[t.Launch]
-			if s == nil {
-				s = new(saltpeter.Launch)
-				found[t.Launch] = s
+			launch := launches[t.Launch]
+			if launch == nil {
+				launch = new(saltpeter.Launch)
+				launches[t.Launch] = launch
 			}
-			s.Targets, s.Machines = append(s.Targets, t.Ref.Target), append(s.Machines, t.Machine)
+			launch.Targets, launch.Machines = append(launch.Targets, t.Ref.Target), append(launch.Machines, t.Machine)
 		}
 		return true
 	})
-	now := r.l.clock.now()
-	for id, s := range found {
-		b := &batch{launch: id, first: now}
-		r.batches = append(r.batches, b)
-		r.l.silence.watch(b, r.num, s.Targets, s.Machines, now)
+	now := r.leader.clock.now()
+	for id, launch := range launches {
+		batch := &watchedBatch{launch: id, startedAt: now}
+		r.batches = append(r.batches, batch)
+		r.leader.silence.watch(batch, r.num, launch.Targets, launch.Machines, now)
 	}
 }
 
-// spread tells when the machines of a launch are to start, where the job does not start them all at once.
-func (r *runDriver) spread(b *batch, job *saltpeter.Job) {
-	run, ok := r.l.state.View().Run(r.num)
+// setSplayDeadlines passes the splay delays of a batch's machines to the silence tracker. It does nothing if the job
+// has no splay, or if the run launches each machine only after its delay.
+func (r *runDriver) setSplayDeadlines(batch *watchedBatch, job *saltpeter.Job) {
+	run, ok := r.leader.state.View().Run(r.num)
 	if job.Splay == 0 || !ok || run.Splay != nil {
 		return
 	}
 	for _, launched := range run.Batches {
-		if launched.Launch == b.launch {
-			since := r.l.options.Wall().Sub(time.UnixMilli(launched.Millis))
-			r.l.silence.spread(b, r.l.clock.now(), func(machine string) time.Duration { return job.Moment(machine) - since })
+		if launched.Launch == batch.launch {
+			elapsed := r.leader.options.Wall().Sub(time.UnixMilli(launched.Millis))
+			r.leader.silence.setSplayDelays(batch, r.leader.clock.now(), func(machine string) time.Duration { return job.Moment(machine) - elapsed })
 		}
 	}
 }
 
-// launch has the next batch launched; it is published in the next step, as one is that was found launched.
-func (r *runDriver) launch(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (after, error) {
-	r.publish.stop()
-	launch, err := r.l.state.LaunchBatch(ctx, r.num, len(run.Batches))
+// launchNextBatch commits the launch of the run's next batch and starts publishing it.
+func (r *runDriver) launchNextBatch(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (stepResult, error) {
+	r.publisher.stop()
+	launch, err := r.leader.state.LaunchBatch(ctx, r.num, len(run.Batches))
 	if err != nil {
-		return again, fmt.Errorf("launch batch %d: %w", len(run.Batches), err)
+		return stepAgain, fmt.Errorf("launch batch %d: %w", len(run.Batches), err)
 	}
 	if launch == nil {
-		return r.nothingLeft(run), nil
+		return r.afterEmptyLaunch(run), nil
 	}
-	r.begin(ctx, launch, job)
-	return again, nil
+	r.startPublishing(ctx, launch, job)
+	return stepAgain, nil
 }
 
-// nothingLeft says what follows a launch that had no machine left: its apply has ended them, or changed nothing since before.
-func (r *runDriver) nothingLeft(before *saltpeter.Run) after {
-	if now, ok := r.l.state.View().Run(r.num); ok && now.Counts == before.Counts {
-		return idle
+// afterEmptyLaunch returns the step result for a launch that had no machines left. If applying the launch ended some
+// targets, the driver continues immediately. If the run's counts have not changed, the driver waits.
+func (r *runDriver) afterEmptyLaunch(before *saltpeter.Run) stepResult {
+	if current, ok := r.leader.state.View().Run(r.num); ok && current.Counts == before.Counts {
+		return stepIdle
 	}
-	return again
+	return stepAgain
 }
 
-// publishBatch sees to it that the newest batch is published, or was.
-func (r *runDriver) publishBatch(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (after, error) {
+// ensurePublished starts publishing the run's newest batch, unless this driver has already done so.
+func (r *runDriver) ensurePublished(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (stepResult, error) {
 	newest := len(run.Batches) - 1
-	if newest < 0 || r.publish != nil && r.publish.launch.ID == run.Batches[newest].Launch {
-		return idle, nil
+	if newest < 0 || r.publisher != nil && r.publisher.launch.ID == run.Batches[newest].Launch {
+		return stepIdle, nil
 	}
-	launch, err := r.l.state.LaunchBatch(ctx, r.num, newest)
+	launch, err := r.leader.state.LaunchBatch(ctx, r.num, newest)
 	if err != nil {
-		return again, fmt.Errorf("launch batch %d again: %w", newest, err)
+		return stepAgain, fmt.Errorf("launch batch %d again: %w", newest, err)
 	}
 	if launch != nil {
-		r.begin(ctx, launch, job)
+		r.startPublishing(ctx, launch, job)
 	}
-	return idle, nil
+	return stepIdle, nil
 }
 
-// begin watches a launch and starts to publish it.
-func (r *runDriver) begin(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job) {
-	b := r.batchOf(launch.ID)
-	r.l.silence.watch(b, r.num, launch.Targets, launch.Machines, b.first)
-	r.spread(b, job)
-	r.publish.stop()
-	r.publish = &publish{run: r, launch: launch, job: job, batch: b}
-	r.l.silence.bringer(b, r.publish)
-	r.publish.start(ctx)
+// startPublishing watches the targets of a launch and publishes it in the background. It stops the previous publisher.
+func (r *runDriver) startPublishing(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job) {
+	batch := r.batchFor(launch.ID)
+	r.leader.silence.watch(batch, r.num, launch.Targets, launch.Machines, batch.startedAt)
+	r.setSplayDeadlines(batch, job)
+	r.publisher.stop()
+	r.publisher = &publisher{driver: r, launch: launch, job: job, batch: batch}
+	r.leader.silence.setPublisher(batch, r.publisher)
+	r.publisher.start(ctx)
 }
 
-func (r *runDriver) batchOf(id saltpeter.LaunchID) *batch {
-	for _, b := range r.batches {
-		if b.launch == id {
-			return b
+// batchFor returns the watched batch for a launch, creating it if necessary.
+func (r *runDriver) batchFor(id saltpeter.LaunchID) *watchedBatch {
+	for _, batch := range r.batches {
+		if batch.launch == id {
+			return batch
 		}
 	}
-	b := &batch{launch: id, first: r.l.clock.now()}
-	r.batches = append(r.batches, b)
-	return b
+	batch := &watchedBatch{launch: id, startedAt: r.leader.clock.now()}
+	r.batches = append(r.batches, batch)
+	return batch
 }
 
-// resolve asks the launcher what the targets are, and brings them into the replicated state.
-func (r *runDriver) resolve(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (after, error) {
-	set := r.l.state.View().Settings()
-	some := job.NumberOfTargets > 0 && len(run.Machines) == 0 || job.Batch.Size > 0
-	machines, err := r.match(ctx, set, run, job, some)
-	if now, ok := r.l.state.View().Run(r.num); !ok || now.State != saltpeter.RunClaimed {
-		return again, nil // killed meanwhile
+// resolveTargets gets the run's machines from the launcher and records them as targets. It ends the run if no machine
+// matches, or if the launcher keeps failing.
+func (r *runDriver) resolveTargets(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (stepResult, error) {
+	settings := r.leader.state.View().Settings()
+	picksSubset := job.NumberOfTargets > 0 && len(run.Machines) == 0 || job.Batch.Size > 0
+	machines, err := r.matchMachines(ctx, settings, run, job, picksSubset)
+	if current, ok := r.leader.state.View().Run(r.num); !ok || current.State != saltpeter.RunClaimed {
+		return stepAgain, nil // the run was killed in the meantime
 	}
-	left := r.seen + set.ResolveRetry - r.l.clock.now()
+	retryTimeLeft := r.firstSeen + settings.ResolveRetry - r.leader.clock.now()
 	switch {
 	case ctx.Err() != nil:
-		return gone, nil //nolint:nilerr // the end of the leadership is no error of the run
-	case err != nil && left > 0 && (r.failures == 0 || !refusedForGood(err)): // a master may be reading its files anew: it is asked twice
-		r.failures++
-		r.l.log.Log(ctx, levelOf(r.failures), "resolve targets", "run", run.ID, "err", err)
-		sleep.For(ctx, min(backOff(r.failures, r.num), left))
-		return again, nil
+		return stepDone, nil //nolint:nilerr // the end of the leadership is no error of the run
+	case err != nil && retryTimeLeft > 0 && (r.resolveFailures == 0 || !isPermanentError(err)):
+		// Even a permanent error is retried once, because the master may have been reloading its files.
+		r.resolveFailures++
+		r.leader.log.Log(ctx, failureLogLevel(r.resolveFailures), "resolve targets", "run", run.ID, "err", err)
+		sleep.For(ctx, min(retryDelay(r.resolveFailures, r.num), retryTimeLeft))
+		return stepAgain, nil
 	case err != nil:
-		err = r.l.state.EndRun(ctx, r.num, saltpeter.RunLaunchFailed, "resolve targets: "+reasonOf(err))
-		return again, r.unclaimed(err)
+		err = r.leader.state.EndRun(ctx, r.num, saltpeter.RunLaunchFailed, "resolve targets: "+errorText(err))
+		return stepAgain, r.checkLeftClaimed(err)
 	case len(machines) == 0:
-		return again, r.unclaimed(r.l.state.EndRun(ctx, r.num, saltpeter.RunNoTargets, matchedNothing(run, job)))
+		return stepAgain, r.checkLeftClaimed(r.leader.state.EndRun(ctx, r.num, saltpeter.RunNoTargets, noMatchText(run, job)))
 	}
 	switch {
-	case len(run.Machines) > 0: // as they were named: of a retry, those that failed come before those that had no turn
-		inOrder(machines, run.Machines)
-	case some || isCutShort(job) && len(r.l.state.View().UsesOf(r.num)) > 0: // not always the same ones miss their turn
+	case len(run.Machines) > 0:
+		// Keep the requested order. A retry lists the failed machines before the machines that never had a turn.
+		sortByNameOrder(machines, run.Machines)
+	case picksSubset || mayEndEarly(job) && len(r.leader.state.View().UsesOf(r.num)) > 0:
+		// Shuffle, so that the same machines don't miss their turn every time.
 		rand.Shuffle(len(machines), func(i, j int) { machines[i], machines[j] = machines[j], machines[i] })
 	}
-	r.watched = true // nothing is launched yet
-	err = r.l.state.SetTargets(ctx, r.num, machines)
+	r.watchingInherited = true // nothing has been launched, so nothing is inherited
+	err = r.leader.state.SetTargets(ctx, r.num, machines)
 	if err == nil && job.Queue == saltpeter.QueueReplace {
-		return again, nil // it stays claimed if the list was used to replace earlier commands, and is resolved again
+		// If the list was only used to kill an earlier run's commands, the run stays claimed and is resolved again.
+		return stepAgain, nil
 	}
-	return again, r.unclaimed(err)
+	return stepAgain, r.checkLeftClaimed(err)
 }
 
-// isCutShort reports whether a job's runs may end before all their machines have had a turn.
-func isCutShort(job *saltpeter.Job) bool {
+// mayEndEarly reports whether a run of job can end before all its machines have had a turn.
+func mayEndEarly(job *saltpeter.Job) bool {
 	return job.Queue == saltpeter.QueueReplace || job.StartWithin > 0
 }
 
-// inOrder sorts machines as their names are listed.
-func inOrder(machines []saltpeter.Resolved, names []string) {
-	place := make(map[string]int, len(names))
+// sortByNameOrder sorts machines into the order in which they appear in names.
+func sortByNameOrder(machines []saltpeter.Resolved, names []string) {
+	position := make(map[string]int, len(names))
 	for i, name := range names {
-		place[name] = i
+		position[name] = i
 	}
-	slices.SortStableFunc(machines, func(a, b saltpeter.Resolved) int { return place[a.Machine] - place[b.Machine] })
+	slices.SortStableFunc(machines, func(a, b saltpeter.Resolved) int { return position[a.Machine] - position[b.Machine] })
 }
 
-// refusedForGood reports whether a launcher does not understand what it is asked, so that asking again is no use.
-func refusedForGood(err error) bool { return saltpeter.CodeOf(err) == saltpeter.CodeInvalid }
+// isPermanentError reports whether the launcher rejected a request as invalid, so that retrying would not help.
+func isPermanentError(err error) bool { return saltpeter.CodeOf(err) == saltpeter.CodeInvalid }
 
-// unclaimed holds a proposal to having ended the state "claimed": the launcher must not be asked in a circle. A lost machine that is back may have the
-// run wait again meanwhile.
-func (r *runDriver) unclaimed(err error) error {
-	v := r.l.state.View()
-	held := v.Held(r.num) != nil
-	if err != nil && !(held && saltpeter.CodeOf(err) == saltpeter.CodeConflict) {
+// checkLeftClaimed checks the result of a proposal that should have moved the run out of RunClaimed. It returns an
+// error if the run is still claimed, so that the driver does not query the launcher in a tight loop.
+//
+// A run that is waiting for another run may stay claimed. This can happen when a lost machine reconnects during the
+// proposal.
+func (r *runDriver) checkLeftClaimed(err error) error {
+	view := r.leader.state.View()
+	blocked := view.Held(r.num) != nil
+	if err != nil && !(blocked && saltpeter.CodeOf(err) == saltpeter.CodeConflict) {
 		return err
 	}
-	if now, ok := v.Run(r.num); ok && now.State == saltpeter.RunClaimed && !held {
+	if current, ok := view.Run(r.num); ok && current.State == saltpeter.RunClaimed && !blocked {
 		return errors.New("run is still without targets after they were set")
 	}
 	return nil
 }
 
-// match gives whom a run's job matches. What is due is looked at before, so that no run waits for the launcher; while that is silent, the
-// machines of the job's last run count where wrappers wait.
-func (r *runDriver) match(ctx context.Context, set *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job, needUp bool) ([]saltpeter.Resolved, error) {
+// matchMachines returns the machines that the run's job matches. A scheduled run uses the prefetched result if
+// possible, so that it does not wait for the launcher. If the launcher is not responding, it falls back to the machines
+// of the job's last run, provided that some of them have a standby wrapper.
+func (r *runDriver) matchMachines(ctx context.Context, settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job, needUp bool) ([]saltpeter.Resolved, error) {
 	if run.Tick == 0 || len(run.Machines) > 0 {
-		return r.l.ask(ctx, set, job, run.Machines, needUp)
+		return r.leader.queryLauncher(ctx, settings, job, run.Machines, needUp)
 	}
-	found, ok, silent := r.l.foresight.recall(job)
-	if ok && (!needUp || r.allWait(set, job, found)) {
-		return candidates(found, false), nil
+	matched, ok, unresponsive := r.leader.prefetcher.cachedTargets(job)
+	if ok && (!needUp || r.allHaveStandby(settings, job, matched)) {
+		return normalizeMachines(matched, false), nil
 	}
-	if last := r.last(set, run, job); silent && len(last) > 0 {
-		r.l.log.Debug("the launcher is silent: targets are those of the last run", "run", run.ID, "machines", len(last))
+	if last := r.lastRunMachines(settings, run, job); unresponsive && len(last) > 0 {
+		r.leader.log.Debug("the launcher is silent: targets are those of the last run", "run", run.ID, "machines", len(last))
 		return last, nil
 	}
-	found, err := r.l.ask(ctx, set, job, nil, needUp)
-	if last := r.last(set, run, job); err != nil && !refusedForGood(err) && len(last) > 0 {
-		r.l.log.Warn("targets can't be matched: using those of the last run", "run", run.ID, "machines", len(last), "err", err)
+	matched, err := r.leader.queryLauncher(ctx, settings, job, nil, needUp)
+	if last := r.lastRunMachines(settings, run, job); err != nil && !isPermanentError(err) && len(last) > 0 {
+		r.leader.log.Warn("targets can't be matched: using those of the last run", "run", run.ID, "machines", len(last), "err", err)
 		return last, nil
 	}
-	return found, err
+	return matched, err
 }
 
-// allWait reports whether wrappers wait on all machines: who waits is up.
-func (r *runDriver) allWait(set *saltpeter.Settings, job *saltpeter.Job, found []saltpeter.Resolved) bool {
-	summoner, place := r.l.summonerFor(set, job)
-	return place != "" && !summoner.Judged(job) && !slices.ContainsFunc(found, func(f saltpeter.Resolved) bool { return !r.l.options.Waiters.Waits(f.Machine, place) })
+// allHaveStandby reports whether every matched machine has a standby wrapper for job, which proves that the machines
+// are up. It returns false if the machines must check their own grains or pillar.
+func (r *runDriver) allHaveStandby(settings *saltpeter.Settings, job *saltpeter.Job, matched []saltpeter.Resolved) bool {
+	prestarter, wrapperPath := r.leader.prestarterFor(settings, job)
+	return wrapperPath != "" && !prestarter.Judged(job) && !slices.ContainsFunc(matched, func(m saltpeter.Resolved) bool { return !r.leader.options.Waiters.Waits(m.Machine, wrapperPath) })
 }
 
-// lastBefore gives the job's last run before this one, if that still tells whom the job matches.
-func lastBefore(v View, run *saltpeter.Run) *saltpeter.Run {
-	st, ok := v.Job(run.Job)
-	last := st.LastEnd
-	if !ok || last == nil || last.Digest != run.Digest || run.ClaimedMillis-last.ClaimedMillis > lastCounts.Milliseconds() {
+// recentRun returns the job's last finished run if that run still indicates which machines the job matches. It must
+// have the same definition as run, and be at most maxFallbackAge older. Otherwise the result is nil.
+func recentRun(view View, run *saltpeter.Run) *saltpeter.Run {
+	status, ok := view.Job(run.Job)
+	last := status.LastEnd
+	if !ok || last == nil || last.Digest != run.Digest || run.ClaimedMillis-last.ClaimedMillis > maxFallbackAge.Milliseconds() {
 		return nil
 	}
 	return last
 }
 
-// last gives the machines of the job's last run, if wrappers wait on some of them. Who came since is missing in it, so it counts for an hour.
-func (r *runDriver) last(set *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job) []saltpeter.Resolved {
-	v := r.l.state.View()
-	last := lastBefore(v, run)
-	_, place := r.l.summonerFor(set, job)
-	if place == "" || last == nil || len(last.Machines) > 0 || job.NumberOfTargets > 0 {
+// lastRunMachines returns the machines of the job's last run, if at least one of them has a standby wrapper. The list
+// lacks machines that were added since, so it is used only for maxFallbackAge.
+func (r *runDriver) lastRunMachines(settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job) []saltpeter.Resolved {
+	view := r.leader.state.View()
+	last := recentRun(view, run)
+	_, wrapperPath := r.leader.prestarterFor(settings, job)
+	if wrapperPath == "" || last == nil || len(last.Machines) > 0 || job.NumberOfTargets > 0 {
 		return nil
 	}
-	var found []saltpeter.Resolved
-	some := false
-	v.TargetsOf(last.Num, 0, func(t saltpeter.Target) bool {
+	var matched []saltpeter.Resolved
+	anyStandby := false
+	view.TargetsOf(last.Num, 0, func(t saltpeter.Target) bool {
 		if t.State != saltpeter.Unmatched {
-			found = append(found, saltpeter.Resolved{Machine: t.Machine, Up: true})
-			some = some || r.l.options.Waiters.Waits(t.Machine, place)
+			matched = append(matched, saltpeter.Resolved{Machine: t.Machine, Up: true})
+			anyStandby = anyStandby || r.leader.options.Waiters.Waits(t.Machine, wrapperPath)
 		}
 		return true
 	})
-	if !some {
+	if !anyStandby {
 		return nil
 	}
-	return found
+	return matched
 }
 
 const (
-	// pingSlack is what the answer to who is up may take beyond the ping itself.
+	// pingSlack is extra time, in addition to the ping timeout, for a query that also checks which machines are up.
 	pingSlack = time.Second
-	// leastAsk is what every question may take, however soon resolve_retry is over: with 0 it is asked once.
-	leastAsk = 5 * time.Second
-	// matches is how many questions a launcher is asked at a time that answers on this host: thousands at once would keep everything else from its cores.
-	matches = 2
+	// minResolveTimeout is the minimum timeout for one query to the launcher, however short resolve_retry is. With a
+	// resolve_retry of 0, the launcher is queried once.
+	minResolveTimeout = 5 * time.Second
+	// maxLocalResolves limits concurrent queries to a launcher that resolves targets on this host. Thousands of
+	// concurrent queries would starve everything else of CPU.
+	maxLocalResolves = 2
 )
 
-// ask bounds one question to the launcher, so that one that hangs leaves time for another.
-func (l *leadership) ask(ctx context.Context, set *saltpeter.Settings, job *saltpeter.Job, subset []string, needUp bool) ([]saltpeter.Resolved, error) {
-	launcher := l.launcherOf(set)
+// queryLauncher asks the launcher once which machines job matches. It uses a timeout, so that a hanging query leaves
+// time for a retry.
+func (l *leadership) queryLauncher(ctx context.Context, settings *saltpeter.Settings, job *saltpeter.Job, subset []string, needUp bool) ([]saltpeter.Resolved, error) {
+	launcher := l.launcherFor(settings)
 	if launcher == nil {
 		return nil, errNoLauncher
 	}
 	if launcher.Certain() {
 		select {
-		case l.matching <- struct{}{}:
-			defer func() { <-l.matching }()
+		case l.localResolves <- struct{}{}:
+			defer func() { <-l.localResolves }()
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
 	}
-	limit := max(set.ResolveRetry/3, leastAsk)
+	timeout := max(settings.ResolveRetry/3, minResolveTimeout)
 	if needUp {
-		limit += set.PingTimeout + pingSlack // the machines have to be matched before
+		timeout += settings.PingTimeout + pingSlack // the ping starts only after the machines are matched
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	found, err := launcher.Resolve(ctx, *job, subset, needUp)
+	matched, err := launcher.Resolve(ctx, *job, subset, needUp)
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {
-		return nil, fmt.Errorf("no answer within %s", limit)
+		return nil, fmt.Errorf("no answer within %s", timeout)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return candidates(found, needUp), nil
+	return normalizeMachines(matched, needUp), nil
 }
 
-// candidates drops machines that come twice: a machine is in a run once. Where nobody asked who is up, nobody is down.
-func candidates(found []saltpeter.Resolved, needUp bool) []saltpeter.Resolved {
-	seen := make(map[string]bool, len(found))
-	kept := make([]saltpeter.Resolved, 0, len(found))
-	for _, f := range found {
-		if !seen[f.Machine] {
-			seen[f.Machine] = true
-			f.Up = f.Up || !needUp
-			kept = append(kept, f)
+// normalizeMachines removes duplicates, because a machine can appear in a run only once. Unless needUp is set, it also
+// marks all machines as up.
+func normalizeMachines(matched []saltpeter.Resolved, needUp bool) []saltpeter.Resolved {
+	seen := make(map[string]bool, len(matched))
+	unique := make([]saltpeter.Resolved, 0, len(matched))
+	for _, m := range matched {
+		if !seen[m.Machine] {
+			seen[m.Machine] = true
+			m.Up = m.Up || !needUp
+			unique = append(unique, m)
 		}
 	}
-	return kept
+	return unique
 }
 
 const (
-	// maxQuoted is how much of an expression a run's text tells, in bytes: it may be a list of thousands of machines, and is kept with
-	// each run.
-	maxQuoted = 200
-	// maxReason is the same for a launcher's error. Salt's repeats an expression that it can't evaluate, each master its own: an entry of
-	// the log may not hold that.
-	maxReason = 1000
+	// maxExpressionBytes limits how much of a target expression is quoted in a run's text. An expression can list
+	// thousands of machines, and the text is stored with every run.
+	maxExpressionBytes = 200
+	// maxReasonBytes limits how much of a launcher's error is stored. Each Salt master repeats an invalid expression in
+	// its error, so the full text may not fit in a log entry.
+	maxReasonBytes = 1000
 )
 
-func cut(text string, most int) string {
-	if len(text) <= most {
+// truncate shortens text to at most maxBytes of valid UTF-8, and appends an ellipsis if it was too long.
+func truncate(text string, maxBytes int) string {
+	if len(text) <= maxBytes {
 		return text
 	}
-	return strings.ToValidUTF8(text[:most], "") + "…"
+	return strings.ToValidUTF8(text[:maxBytes], "") + "…"
 }
 
-func reasonOf(err error) string { return cut(err.Error(), maxReason) }
+// errorText returns err's message, truncated so that it can be stored in the replicated state.
+func errorText(err error) string { return truncate(err.Error(), maxReasonBytes) }
 
-func matchedNothing(run *saltpeter.Run, job *saltpeter.Job) string {
-	expression := cut(strings.Join(job.Targets, ","), maxQuoted)
+// noMatchText returns the explanation for a run whose job matched no machines.
+func noMatchText(run *saltpeter.Run, job *saltpeter.Job) string {
+	expression := truncate(strings.Join(job.Targets, ","), maxExpressionBytes)
 	if len(run.Machines) > 0 {
-		return fmt.Sprintf("%s %q matches none of the machines asked for: %s", job.TargetType, expression, cut(strings.Join(run.Machines, ","), maxQuoted))
+		return fmt.Sprintf("%s %q matches none of the machines asked for: %s", job.TargetType, expression, truncate(strings.Join(run.Machines, ","), maxExpressionBytes))
 	}
 	return fmt.Sprintf("no machine matches %s %q", job.TargetType, expression)
 }
 
-// backOff gives the wait after the nth failure in a row: from 250-500 ms to 4-8 s, different for each run, so that
-// thousands that failed together do not come back together.
-func backOff(n int, run uint64) time.Duration {
-	d := beatEvery << min(n-1, 4)
-	spread := (run*2654435761 + uint64(n)*40503) % 1024
-	return d + d*time.Duration(spread)/1024
+// retryDelay returns how long to wait after the nth consecutive failure. The delay grows from 250-500 ms to 4-8 s. It
+// differs between runs, so that thousands of runs that failed together don't retry together.
+func retryDelay(n int, run uint64) time.Duration {
+	base := sweepInterval << min(n-1, 4)
+	jitter := (run*2654435761 + uint64(n)*40503) % 1024
+	return base + base*time.Duration(jitter)/1024
 }
 
-// levelOf gives the level for the nth failure in a row: the first says something new, and where a launcher is down for thousands of
-// runs the others would bury it.
-func levelOf(n int) slog.Level {
+// failureLogLevel returns the log level for the nth consecutive failure. Only the first failure is a warning, because
+// repeats would flood the log when a launcher is down for thousands of runs.
+func failureLogLevel(n int) slog.Level {
 	if n > 1 {
 		return slog.LevelDebug
 	}

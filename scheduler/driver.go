@@ -9,103 +9,105 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// errNoLauncher stands for a launcher's error where there is none.
+// errNoLauncher is used in place of a launcher's error when no launcher is configured.
 var errNoLauncher = errors.New("no launcher is set up: see launcher in saltpeter_config")
 
-// driver has one goroutine for each run that needs work. Whether a run was claimed by this leader or found at takeover makes no
-// difference to it: both come from the replicated state.
-type driver struct {
-	l     *leadership
-	fresh *inbox[uint64] // runs that changed and have no driver
+// driverPool runs one goroutine for each run that needs work. It finds runs in the replicated state, so it treats runs
+// inherited from an earlier leader like any other.
+type driverPool struct {
+	leader  *leadership
+	pending *inbox[uint64] // numbers of changed runs that have no driver
 
-	mu   sync.Mutex // guards runs
-	runs map[uint64]*runDriver
+	mu      sync.Mutex // guards drivers
+	drivers map[uint64]*runDriver
 }
 
-func newDriver(l *leadership) *driver {
-	return &driver{l: l, fresh: newInbox[uint64](), runs: make(map[uint64]*runDriver)}
+func newDriverPool(l *leadership) *driverPool {
+	return &driverPool{leader: l, pending: newInbox[uint64](), drivers: make(map[uint64]*runDriver)}
 }
 
-// driveRuns starts a goroutine for each run that appears, until ctx ends, and waits for them.
-func (d *driver) driveRuns(ctx context.Context) {
+// driveRuns starts a driver for each run that needs one, until ctx is done. It then waits for the drivers to exit.
+func (p *driverPool) driveRuns(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	start := func(r *saltpeter.Run) bool {
-		d.start(ctx, &wg, r.Num)
+	start := func(run *saltpeter.Run) bool {
+		p.startOrWake(ctx, &wg, run.Num)
 		return true
 	}
-	d.l.state.View().Unfinished(start)
-	d.l.state.View().Backs(start)
-	d.fresh.each(ctx, func(runs []uint64) {
-		v := d.l.state.View()
+	p.leader.state.View().Unfinished(start)
+	p.leader.state.View().Backs(start)
+	p.pending.consume(ctx, func(runs []uint64) {
+		view := p.leader.state.View()
 		for _, num := range runs {
-			if r, ok := v.Run(num); ok && toDrive(r) {
-				start(r)
+			if run, ok := view.Run(num); ok && needsDriver(run) {
+				start(run)
 			}
 		}
 	})
 }
 
-// toDrive reports whether anything may have to be proposed for a run: it is not finished, or one of its machines came back
-// after it was, and may fall silent again.
-func toDrive(r *saltpeter.Run) bool { return !r.State.Final() || r.Backs > 0 }
+// needsDriver reports whether the leader may still have to propose something for run. That is the case if the run is
+// unfinished, or if one of its targets reconnected and may go silent again.
+func needsDriver(run *saltpeter.Run) bool { return !run.State.Final() || run.Backs > 0 }
 
-func (d *driver) start(ctx context.Context, wg *sync.WaitGroup, num uint64) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.runs[num] != nil {
-		sleep.Wake(d.runs[num].ends.wake)
+// startOrWake starts a driver for the run, or wakes the existing driver.
+func (p *driverPool) startOrWake(ctx context.Context, wg *sync.WaitGroup, num uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.drivers[num] != nil {
+		sleep.Wake(p.drivers[num].ends.wake)
 		return
 	}
-	r := newRunDriver(d.l, num)
-	d.runs[num] = r
+	driver := newRunDriver(p.leader, num)
+	p.drivers[num] = driver
 	wg.Go(func() {
-		defer d.forget(r)
-		r.drive(ctx)
+		defer p.remove(driver)
+		driver.drive(ctx)
 	})
 }
 
-// forget takes out a run that needs no more work. If it changed while it ended, it is looked at again: one of its
-// machines may have come back.
-func (d *driver) forget(r *runDriver) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	delete(d.runs, r.num)
+// remove unregisters a driver that has exited. If its run changed while the driver was exiting, the run is checked
+// again, because a target may have reconnected.
+func (p *driverPool) remove(driver *runDriver) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.drivers, driver.num)
 	select {
-	case <-r.ends.wake:
-		d.fresh.add([]uint64{r.num})
+	case <-driver.ends.wake:
+		p.pending.add([]uint64{driver.num})
 	default:
 	}
 }
 
-// changed wakes the runs that have a driver and notes the others.
-func (d *driver) changed(runs []uint64) {
+// notifyChanged wakes the drivers of the given runs, and queues the runs that have no driver.
+func (p *driverPool) notifyChanged(runs []uint64) {
 	if len(runs) == 0 {
 		return
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	for _, num := range runs {
-		if r := d.runs[num]; r != nil {
-			sleep.Wake(r.ends.wake)
+		if driver := p.drivers[num]; driver != nil {
+			sleep.Wake(driver.ends.wake)
 		} else {
-			d.fresh.add([]uint64{num})
+			p.pending.add([]uint64{num})
 		}
 	}
 }
 
-// end has a run's goroutine propose outcomes.
-func (d *driver) end(run uint64, ends []saltpeter.TargetEnd) {
-	d.mu.Lock()
-	r := d.runs[run]
-	d.mu.Unlock()
-	if r != nil {
-		r.ends.add(ends)
+// proposeEnds passes target outcomes to the run's driver, which proposes them. It does nothing if the run has no
+// driver.
+func (p *driverPool) proposeEnds(run uint64, ends []saltpeter.TargetEnd) {
+	p.mu.Lock()
+	driver := p.drivers[run]
+	p.mu.Unlock()
+	if driver != nil {
+		driver.ends.add(ends)
 	}
 }
 
-func (d *driver) count() int {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return len(d.runs)
+func (p *driverPool) count() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.drivers)
 }

@@ -11,315 +11,341 @@ import (
 )
 
 const (
-	// ahead is how long before a job is due its targets are matched, and wrappers are had to wait for it.
-	ahead = 15 * time.Second
-	// foreseeEvery is how often the same job is looked at.
-	foreseeEvery = 10
-	// askBefore is how old an answer may be when a job is due before the launcher is asked again; freshMatch up to which age it counts.
-	askBefore, freshMatch = 20 * time.Second, 30 * time.Second
-	// lastCounts is up to which age the machines of a job's last run are its targets while no launcher can tell.
-	lastCounts = time.Hour
-	// judgeAgain is after how long machines are asked again whether their own data matches, judgeCounts for how long what they said counts.
-	judgeAgain, judgeCounts = 8 * time.Minute, 10 * time.Minute
-	// questions is how many expressions are matched at a time.
-	questions = 8
-	// mostSpread is within which time thousands of wrappers connect that were started together, spreadEach what each of them adds to it.
-	mostSpread, spreadEach = 5 * time.Second, 2 * time.Millisecond
-	// fewTargets is how many machines wrappers are had to wait on for a job that takes some of those that it matches.
-	fewTargets = 50
+	// prefetchLead is how long before a job is due its targets are resolved and its standby wrappers are started.
+	prefetchLead = 15 * time.Second
+	// prefetchIntervalSeconds is the minimum time between two prefetches for the same job.
+	prefetchIntervalSeconds = 10
+	// A cached match is refreshed if it would be older than matchRefreshAge when the job is due. Runs use it up to
+	// maxMatchAge.
+	matchRefreshAge, maxMatchAge = 20 * time.Second, 30 * time.Second
+	// maxFallbackAge is how long old information, such as the machines of a job's last run, may be used as the job's
+	// targets while the launcher is unavailable.
+	maxFallbackAge = time.Hour
+	// Machines check their own data again after confirmRefreshAge. The result is valid up to maxConfirmAge.
+	confirmRefreshAge, maxConfirmAge = 8 * time.Minute, 10 * time.Minute
+	// maxConcurrentPrefetches is the number of target expressions that are prefetched at the same time.
+	maxConcurrentPrefetches = 8
+	// Wrappers that are started together spread their connections over spreadPerWrapper each, up to maxConnectSpread.
+	maxConnectSpread, spreadPerWrapper = 5 * time.Second, 2 * time.Millisecond
+	// maxSubsetPrestarts applies to jobs that run on only some of their matching machines. If such a job matches more
+	// machines than this, no standby wrappers are started for it.
+	maxSubsetPrestarts = 50
 )
 
-// summonAgain are the pauses after which a machine gets another summons where no wrapper came to wait: it is down, or its program can't.
-var summonAgain = [...]time.Duration{30 * time.Second, 2 * time.Minute, 10 * time.Minute, 30 * time.Minute}
+// prestartDelays is the backoff between attempts to start a standby wrapper on one machine. Attempts fail when the
+// machine is down or its wrapper has no standby mode.
+var prestartDelays = [...]time.Duration{30 * time.Second, 2 * time.Minute, 10 * time.Minute, 30 * time.Minute}
 
-// foresight has ready what runs need the moment they are due: whom their targets match, and wrappers that wait there. All of it may be
-// missing or wrong without harm: then the run asks the launcher itself.
-type foresight struct {
-	l     *leadership
-	due   *inbox[*upcoming]
-	slots chan struct{}
+// prefetcher prepares for runs shortly before they are due, by resolving their targets and starting standby wrappers.
+// It is only an optimization. If its results are missing or wrong, the run falls back to the launcher.
+type prefetcher struct {
+	leader    *leadership
+	upcoming  *inbox[*upcomingTick]
+	semaphore chan struct{}
 
-	mu       sync.Mutex             // guards what follows
-	known    map[string]*matchCache // by expression
-	summoned map[waitingFor]*summoned
-	swept    time.Time // when what nobody uses was forgotten
+	mu         sync.Mutex             // guards the fields below
+	matches    map[string]*matchEntry // keyed by expressionKey
+	backoffs   map[standbyKey]*prestartBackoff
+	lastPruned time.Time // when unused entries were last removed
 }
 
-// upcoming is a job that is due soon.
-type upcoming struct {
+// upcomingTick is a tick of a job that is due soon.
+type upcomingTick struct {
 	digest saltpeter.Digest
 	tick   int64
 }
 
-// matchCache is whom an expression matches.
-type matchCache struct {
-	found  []saltpeter.Resolved
-	at     time.Time // when found was asked for; zero = never
-	asked  time.Time // when it was asked last
-	asking bool
-	failed bool      // the last question was not answered
-	silent time.Time // since when none was; zero = the last one was
+// matchEntry caches the machines that one target expression matches.
+type matchEntry struct {
+	machines     []saltpeter.Resolved
+	resolvedAt   time.Time // start of the last successful query; zero if there was none
+	lastQueryAt  time.Time // start of the most recent query
+	querying     bool
+	failed       bool      // whether the last query failed with a temporary error
+	failingSince time.Time // start of the first of the consecutive failed queries; zero if the last query didn't fail
 
-	fit    map[string]bool // machines whose own data matches, where that decides
-	judged time.Time       // when they were asked; zero = never
-	// judging is since when they are being asked, zero if they aren't; deaf says that the last time nobody could ask them.
-	judging time.Time
-	deaf    bool
+	// confirmed holds the machines that confirmed that their own grains or pillar match. It is used only for
+	// expressions that depend on that data.
+	confirmed map[string]bool
+	// confirmedAt is the start of the last successful confirmation, or zero if there was none.
+	confirmedAt time.Time
+	// confirmingSince is the start of the confirmation that is in progress, or zero if there is none.
+	confirmingSince time.Time
+	// confirmFailed reports whether the last confirmation failed because the machines could not be queried.
+	confirmFailed bool
 }
 
-type waitingFor struct{ machine, place string }
+// standbyKey identifies a standby wrapper by its machine and its [Prestarter.Place].
+type standbyKey struct{ machine, wrapperPath string }
 
-// summoned says how often wrappers were summoned to a machine.
-type summoned struct {
-	times int
-	again time.Time
+// prestartBackoff tracks the attempts to start a standby wrapper on one machine.
+type prestartBackoff struct {
+	attempts  int
+	notBefore time.Time
 }
 
-func newForesight(l *leadership) *foresight {
-	return &foresight{l: l, due: newInbox[*upcoming](), slots: make(chan struct{}, questions), known: make(map[string]*matchCache), summoned: make(map[waitingFor]*summoned)}
+func newPrefetcher(l *leadership) *prefetcher {
+	return &prefetcher{leader: l, upcoming: newInbox[*upcomingTick](), semaphore: make(chan struct{}, maxConcurrentPrefetches), matches: make(map[string]*matchEntry), backoffs: make(map[standbyKey]*prestartBackoff)}
 }
 
-// prepare works until ctx ends.
-func (f *foresight) prepare(ctx context.Context) {
-	var g sync.WaitGroup
-	defer g.Wait()
-	var busy sync.Map // expressions that are looked at: while masters hang, looks at one must not pile up
-	f.due.each(ctx, func(due []*upcoming) {
-		f.forgetOld()
-		for key, task := range f.tasks(due) {
-			if _, on := busy.LoadOrStore(key, true); !on {
-				g.Go(func() {
-					defer busy.Delete(key)
-					f.do(ctx, key, task)
+// run prefetches for upcoming ticks until ctx is done.
+func (p *prefetcher) run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	// inFlight holds the expressions that are being prefetched, so that queries don't pile up while the masters hang.
+	var inFlight sync.Map
+	p.upcoming.consume(ctx, func(due []*upcomingTick) {
+		p.prune()
+		for key, task := range p.groupByExpression(due) {
+			if _, running := inFlight.LoadOrStore(key, true); !running {
+				wg.Go(func() {
+					defer inFlight.Delete(key)
+					p.runTask(ctx, key, task)
 				})
 			}
 		}
 	})
 }
 
-// task is what is to be done for the jobs of one expression.
-type task struct {
+// prefetchTask is the work for all upcoming jobs that share one target expression.
+type prefetchTask struct {
 	due  time.Time
-	jobs map[string]*saltpeter.Job // by place: one of each
+	jobs map[string]*saltpeter.Job // one job for each wrapper path
 }
 
-// tasks puts together what needs the same answer.
-func (f *foresight) tasks(due []*upcoming) map[string]*task {
-	v := f.l.state.View()
-	set := v.Settings()
-	launcher := f.l.launcherOf(set)
-	tasks := make(map[string]*task)
-	for _, u := range due {
-		job, ok := v.Definition(u.digest)
-		if !ok || v.Keeps(job, u.tick*1000) {
+// groupByExpression returns one task for each target expression among the upcoming ticks. It omits jobs that would not
+// benefit from prefetching.
+func (p *prefetcher) groupByExpression(due []*upcomingTick) map[string]*prefetchTask {
+	view := p.leader.state.View()
+	settings := view.Settings()
+	launcher := p.leader.launcherFor(settings)
+	tasks := make(map[string]*prefetchTask)
+	for _, upcoming := range due {
+		job, ok := view.Definition(upcoming.digest)
+		if !ok || view.Keeps(job, upcoming.tick*1000) {
 			continue
 		}
-		_, place := f.l.summonerFor(set, job)
-		if launcher == nil || place == "" && (launcher.Certain() || job.NumberOfTargets > 0 || job.Batch.Size > 0) { // that one matches in an instant, these ask who is up
+		_, wrapperPath := p.leader.prestarterFor(settings, job)
+		// Without standby wrappers, prefetching doesn't help if the launcher matches instantly, or if the run must ask
+		// which machines are up anyway.
+		if launcher == nil || wrapperPath == "" && (launcher.Certain() || job.NumberOfTargets > 0 || job.Batch.Size > 0) {
 			continue
 		}
-		key, at := keyOf(job), time.Unix(u.tick, 0)
-		t := tasks[key]
-		if t == nil {
-			t = &task{due: at, jobs: make(map[string]*saltpeter.Job)}
-			tasks[key] = t
+		key, dueAt := expressionKey(job), time.Unix(upcoming.tick, 0)
+		task := tasks[key]
+		if task == nil {
+			task = &prefetchTask{due: dueAt, jobs: make(map[string]*saltpeter.Job)}
+			tasks[key] = task
 		}
-		if at.Before(t.due) {
-			t.due = at
+		if dueAt.Before(task.due) {
+			task.due = dueAt
 		}
-		if old := t.jobs[place]; old == nil || old.NumberOfTargets > 0 {
-			t.jobs[place] = job
+		if old := task.jobs[wrapperPath]; old == nil || old.NumberOfTargets > 0 {
+			task.jobs[wrapperPath] = job
 		}
 	}
 	return tasks
 }
 
-func keyOf(job *saltpeter.Job) string { return job.TargetType + " " + strings.Join(job.Targets, ",") }
+func expressionKey(job *saltpeter.Job) string {
+	return job.TargetType + " " + strings.Join(job.Targets, ",")
+}
 
-// do asks whom the jobs match, if that is not known well enough, and summons wrappers.
-func (f *foresight) do(ctx context.Context, key string, t *task) {
+// runTask resolves the task's target expression unless the cached result is fresh, and then starts standby wrappers.
+func (p *prefetcher) runTask(ctx context.Context, key string, task *prefetchTask) {
 	select {
-	case f.slots <- struct{}{}:
-		defer func() { <-f.slots }()
+	case p.semaphore <- struct{}{}:
+		defer func() { <-p.semaphore }()
 	case <-ctx.Done():
 		return
 	}
-	var one *saltpeter.Job
-	for _, job := range t.jobs {
-		one = job
+	var anyJob *saltpeter.Job
+	for _, job := range task.jobs {
+		anyJob = job
 	}
-	found, ok := f.ask(ctx, key, one, t.due)
+	matched, ok := p.resolveTargets(ctx, key, anyJob, task.due)
 	if !ok {
 		return
 	}
-	if summoner, place := f.l.summonerFor(f.l.state.View().Settings(), one); place != "" && summoner.Judged(one) {
-		found = f.judge(ctx, summoner, key, one, found)
+	if prestarter, wrapperPath := p.leader.prestarterFor(p.leader.state.View().Settings(), anyJob); wrapperPath != "" && prestarter.Judged(anyJob) {
+		matched = p.confirmOnMinions(ctx, prestarter, key, anyJob, matched)
 	}
-	for place, job := range t.jobs {
-		if place != "" && (job.NumberOfTargets == 0 || len(found) <= fewTargets) {
-			f.summon(ctx, job, place, found)
+	for wrapperPath, job := range task.jobs {
+		if wrapperPath != "" && (job.NumberOfTargets == 0 || len(matched) <= maxSubsetPrestarts) {
+			p.prestartWrappers(ctx, job, wrapperPath, matched)
 		}
 	}
 }
 
-// ask gives whom a job matches, unless that can't be told or another asks already.
-func (f *foresight) ask(ctx context.Context, key string, job *saltpeter.Job, due time.Time) (found []saltpeter.Resolved, ok bool) {
-	f.mu.Lock()
-	p := f.known[key]
-	if p == nil {
-		p = new(matchCache)
-		f.known[key] = p
+// resolveTargets returns the machines that job matches, and whether they are known. It queries the launcher unless the
+// cached result will still be fresh at due, or another query is in progress.
+func (p *prefetcher) resolveTargets(ctx context.Context, key string, job *saltpeter.Job, due time.Time) (matched []saltpeter.Resolved, ok bool) {
+	p.mu.Lock()
+	entry := p.matches[key]
+	if entry == nil {
+		entry = new(matchEntry)
+		p.matches[key] = entry
 	}
 	now := time.Now()
-	known := !p.at.IsZero()
-	if p.asking || known && now.Sub(p.at)+max(0, due.Sub(f.l.options.Wall())) <= askBefore {
-		defer f.mu.Unlock()
-		return p.found, known
+	cached := !entry.resolvedAt.IsZero()
+	if entry.querying || cached && now.Sub(entry.resolvedAt)+max(0, due.Sub(p.leader.options.Wall())) <= matchRefreshAge {
+		defer p.mu.Unlock()
+		return entry.machines, cached
 	}
-	p.asking, p.asked = true, now
-	f.mu.Unlock()
-	found, err := f.l.ask(ctx, f.l.state.View().Settings(), job, nil, false)
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	p.asking, p.failed = false, err != nil && !refusedForGood(err)
+	entry.querying, entry.lastQueryAt = true, now
+	p.mu.Unlock()
+	matched, err := p.leader.queryLauncher(ctx, p.leader.state.View().Settings(), job, nil, false)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	entry.querying, entry.failed = false, err != nil && !isPermanentError(err)
 	switch {
-	case !p.failed:
-		p.silent = time.Time{}
-	case p.silent.IsZero():
-		p.silent = now
+	case !entry.failed:
+		entry.failingSince = time.Time{}
+	case entry.failingSince.IsZero():
+		entry.failingSince = now
 	}
 	if err != nil {
-		f.l.log.Debug("match targets before they are due", "job", job.Name, "err", err)
+		p.leader.log.Debug("match targets before they are due", "job", job.Name, "err", err)
 		return nil, false
 	}
-	p.found, p.at = found, now
-	return found, true
+	entry.machines, entry.resolvedAt = matched, now
+	return matched, true
 }
 
-// judge has machines look at their own data, if what they said is old, and gives those that match.
-func (f *foresight) judge(ctx context.Context, summoner Prestarter, key string, job *saltpeter.Job, found []saltpeter.Resolved) (fit []saltpeter.Resolved) {
-	f.mu.Lock()
-	p := f.known[key]
-	ask := p != nil && time.Since(p.judged) > judgeAgain
-	f.mu.Unlock()
-	if ask && len(found) > 0 {
-		machines := make([]string, len(found))
-		for i := range found {
-			machines[i] = found[i].Machine
+// confirmOnMinions returns the matched machines whose own grains or pillar match the job's targets. It queries the
+// machines again if their last confirmation is too old.
+func (p *prefetcher) confirmOnMinions(ctx context.Context, prestarter Prestarter, key string, job *saltpeter.Job, matched []saltpeter.Resolved) (result []saltpeter.Resolved) {
+	p.mu.Lock()
+	entry := p.matches[key]
+	stale := entry != nil && time.Since(entry.confirmedAt) > confirmRefreshAge
+	p.mu.Unlock()
+	if stale && len(matched) > 0 {
+		machines := make([]string, len(matched))
+		for i := range matched {
+			machines[i] = matched[i].Machine
 		}
-		limit, cancel := context.WithTimeout(ctx, ahead)
+		callCtx, cancel := context.WithTimeout(ctx, prefetchLead)
 		defer cancel()
-		began := time.Now()
-		f.mu.Lock()
-		p.judging = began
-		f.mu.Unlock()
-		said, err := summoner.Judge(limit, job, machines)
-		f.mu.Lock()
-		if p.judging, p.deaf = (time.Time{}), err != nil; err == nil {
-			p.fit, p.judged = setOf(said), began
+		start := time.Now()
+		p.mu.Lock()
+		entry.confirmingSince = start
+		p.mu.Unlock()
+		confirmed, err := prestarter.Judge(callCtx, job, machines)
+		p.mu.Lock()
+		if entry.confirmingSince, entry.confirmFailed = (time.Time{}), err != nil; err == nil {
+			entry.confirmed, entry.confirmedAt = toSet(confirmed), start
 		}
-		f.mu.Unlock()
+		p.mu.Unlock()
 	}
-	yes := f.fit(job)
-	for i := range found {
-		if yes[found[i].Machine] {
-			fit = append(fit, found[i])
+	isConfirmed := p.confirmedMachines(job)
+	for i := range matched {
+		if isConfirmed[matched[i].Machine] {
+			result = append(result, matched[i])
 		}
 	}
-	return fit
+	return result
 }
 
-// fit gives the machines whose own data matches a job's targets. While no launcher can ask them, what they said counts for longer. It is not changed.
-func (f *foresight) fit(job *saltpeter.Job) map[string]bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	p := f.known[keyOf(job)]
-	if p == nil || time.Since(p.judged) > lastCounts || time.Since(p.judged) > judgeCounts && !p.unanswered() {
+// confirmedMachines returns the machines that confirmed that their own grains or pillar match the job's targets, or nil
+// if there is no recent confirmation. An older confirmation is accepted while the launcher is unresponsive. The caller
+// must not modify the map.
+func (p *prefetcher) confirmedMachines(job *saltpeter.Job) map[string]bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	entry := p.matches[expressionKey(job)]
+	if entry == nil || time.Since(entry.confirmedAt) > maxFallbackAge || time.Since(entry.confirmedAt) > maxConfirmAge && !entry.unresponsive() {
 		return nil
 	}
-	return p.fit
+	return entry.confirmed
 }
 
-// unheard reports whether a job's machines should have said by now whether their own data matches, and no launcher could ask them.
-func (f *foresight) unheard(job *saltpeter.Job) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	p := f.known[keyOf(job)]
-	return p != nil && (p.deaf || p.unanswered() || !p.judging.IsZero() && time.Since(p.judging) >= leastAsk)
+// confirmUnavailable reports whether the job's machines can't currently confirm that their own grains or pillar match,
+// because the launcher is failing or overdue.
+func (p *prefetcher) confirmUnavailable(job *saltpeter.Job) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	entry := p.matches[expressionKey(job)]
+	return entry != nil && (entry.confirmFailed || entry.unresponsive() || !entry.confirmingSince.IsZero() && time.Since(entry.confirmingSince) >= minResolveTimeout)
 }
 
-// unanswered reports whether the launcher had the time to answer, and didn't.
-func (p *matchCache) unanswered() bool {
-	return p.failed || p.asking && time.Since(p.asked) >= leastAsk
+// unresponsive reports whether the last query to the launcher failed, or the current query is overdue.
+func (e *matchEntry) unresponsive() bool {
+	return e.failed || e.querying && time.Since(e.lastQueryAt) >= minResolveTimeout
 }
 
-// forgetOld keeps what nobody uses any more from growing.
-func (f *foresight) forgetOld() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if time.Since(f.swept) < time.Minute {
+// prune removes cache entries and backoffs that have not been used for maxFallbackAge. It does so at most once a
+// minute.
+func (p *prefetcher) prune() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if time.Since(p.lastPruned) < time.Minute {
 		return
 	}
-	f.swept = time.Now()
-	maps.DeleteFunc(f.known, func(_ string, p *matchCache) bool { return !p.asking && time.Since(p.asked) > lastCounts })
-	maps.DeleteFunc(f.summoned, func(_ waitingFor, s *summoned) bool { return time.Since(s.again) > lastCounts })
+	p.lastPruned = time.Now()
+	maps.DeleteFunc(p.matches, func(_ string, entry *matchEntry) bool {
+		return !entry.querying && time.Since(entry.lastQueryAt) > maxFallbackAge
+	})
+	maps.DeleteFunc(p.backoffs, func(_ standbyKey, backoff *prestartBackoff) bool {
+		return time.Since(backoff.notBefore) > maxFallbackAge
+	})
 }
 
-// recall gives whom a job matches if that is known well enough. Silent says that the launcher was asked in time, and did not answer.
-func (f *foresight) recall(job *saltpeter.Job) (found []saltpeter.Resolved, ok, silent bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	p := f.known[keyOf(job)]
-	if p == nil {
+// cachedTargets returns the machines that job matches, if the cached result is fresh. Otherwise, unresponsive reports
+// whether the prefetch was attempted and the launcher did not respond.
+func (p *prefetcher) cachedTargets(job *saltpeter.Job) (matched []saltpeter.Resolved, ok, unresponsive bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	entry := p.matches[expressionKey(job)]
+	if entry == nil {
 		return nil, false, false
 	}
-	if !p.at.IsZero() && time.Since(p.at) < freshMatch {
-		return p.found, true, false
+	if !entry.resolvedAt.IsZero() && time.Since(entry.resolvedAt) < maxMatchAge {
+		return entry.machines, true, false
 	}
-	return nil, false, p.unanswered() && (p.silent.IsZero() || time.Since(p.silent) < lastCounts)
+	return nil, false, entry.unresponsive() && (entry.failingSince.IsZero() || time.Since(entry.failingSince) < maxFallbackAge)
 }
 
-// summon has wrappers wait on those of the machines where none does.
-func (f *foresight) summon(ctx context.Context, job *saltpeter.Job, place string, found []saltpeter.Resolved) {
-	v := f.l.state.View()
-	summoner, now := f.l.summonerFor(v.Settings(), job)
-	if summoner == nil || now != place {
+// prestartWrappers starts a standby wrapper on each matched machine that has none and is not under maintenance.
+func (p *prefetcher) prestartWrappers(ctx context.Context, job *saltpeter.Job, wrapperPath string, matched []saltpeter.Resolved) {
+	view := p.leader.state.View()
+	prestarter, currentPath := p.leader.prestarterFor(view.Settings(), job)
+	if prestarter == nil || currentPath != wrapperPath {
 		return
 	}
-	var need []string
-	for i := range found {
-		if name := found[i].Machine; f.needs(name, place) && v.KeptFrom(name, f.l.options.Wall().UnixMilli()) == "" {
-			need = append(need, name)
+	var machines []string
+	for i := range matched {
+		if name := matched[i].Machine; p.reservePrestart(name, wrapperPath) && view.KeptFrom(name, p.leader.options.Wall().UnixMilli()) == "" {
+			machines = append(machines, name)
 		}
 	}
-	if len(need) == 0 {
+	if len(machines) == 0 {
 		return
 	}
-	limit, cancel := context.WithTimeout(ctx, ahead)
+	callCtx, cancel := context.WithTimeout(ctx, prefetchLead)
 	defer cancel()
-	if err := summoner.Summon(limit, job, need, min(mostSpread, time.Duration(len(need))*spreadEach)); err != nil && ctx.Err() == nil {
-		f.l.log.Info("can't start waiting wrappers", "job", job.Name, "machines", len(need), "err", err)
+	if err := prestarter.Summon(callCtx, job, machines, min(maxConnectSpread, time.Duration(len(machines))*spreadPerWrapper)); err != nil && ctx.Err() == nil {
+		p.leader.log.Info("can't start waiting wrappers", "job", job.Name, "machines", len(machines), "err", err)
 	}
 }
 
-// needs reports whether wrappers are to be summoned to a machine; then it counts as summoned.
-func (f *foresight) needs(machine, place string) bool {
-	who := waitingFor{machine, place}
-	waits := f.l.options.Waiters.Waits(machine, place)
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	r := f.summoned[who]
+// reservePrestart reports whether machine needs a standby wrapper now. If so, it also advances the backoff.
+func (p *prefetcher) reservePrestart(machine, wrapperPath string) bool {
+	key := standbyKey{machine, wrapperPath}
+	connected := p.leader.options.Waiters.Waits(machine, wrapperPath)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	backoff := p.backoffs[key]
 	switch {
-	case waits:
-		delete(f.summoned, who)
+	case connected:
+		delete(p.backoffs, key)
 		return false
-	case r == nil:
-		r = new(summoned)
-		f.summoned[who] = r
-	case time.Now().Before(r.again):
+	case backoff == nil:
+		backoff = new(prestartBackoff)
+		p.backoffs[key] = backoff
+	case time.Now().Before(backoff.notBefore):
 		return false
 	}
-	r.again = time.Now().Add(summonAgain[min(r.times, len(summonAgain)-1)])
-	r.times++
+	backoff.notBefore = time.Now().Add(prestartDelays[min(backoff.attempts, len(prestartDelays)-1)])
+	backoff.attempts++
 	return true
 }

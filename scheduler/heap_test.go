@@ -7,40 +7,40 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestHeap: whatever is pushed, moved and removed, the items come out in order and know their places.
+// After any sequence of pushes, moves and removals, items store their correct index and come out in order.
 func TestHeap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var h heap[*planned]
-		var in []*planned
+		var h heap[*plannedJob]
+		var members []*plannedJob
 		for i, op := range rapid.SliceOf(rapid.IntRange(0, 9)).Draw(t, "ops") {
-			order := rapid.Int64Range(0, 20).Draw(t, "order")
+			key := rapid.Int64Range(0, 20).Draw(t, "order")
 			switch {
-			case op < 5 || len(in) == 0:
-				x := &planned{next: order, rank: i, slot: -1}
+			case op < 5 || len(members) == 0:
+				x := &plannedJob{nextTick: key, rank: i, heapIndex: -1}
 				h.push(x)
-				in = append(in, x)
+				members = append(members, x)
 			case op < 7:
-				x := in[op%len(in)]
-				x.next = order
+				x := members[op%len(members)]
+				x.nextTick = key
 				h.push(x)
 			default:
-				i := op % len(in)
-				h.remove(in[i])
-				h.remove(in[i]) // twice does no harm
-				in = slices.Delete(in, i, i+1)
+				i := op % len(members)
+				h.remove(members[i])
+				h.remove(members[i]) // removing twice is harmless
+				members = slices.Delete(members, i, i+1)
 			}
 			for i, x := range h.items {
-				if x.slot != i {
-					t.Fatalf("item %d thinks it is at %d", i, x.slot)
+				if x.heapIndex != i {
+					t.Fatalf("item %d thinks it is at %d", i, x.heapIndex)
 				}
 			}
 		}
-		if len(h.items) != len(in) {
-			t.Fatalf("%d items, want %d", len(h.items), len(in))
+		if len(h.items) != len(members) {
+			t.Fatalf("%d items, want %d", len(h.items), len(members))
 		}
-		var last *planned
-		for x, ok := h.first(); ok; x, ok = h.first() {
-			if last != nil && x.before(last) {
+		var last *plannedJob
+		for x, ok := h.peek(); ok; x, ok = h.peek() {
+			if last != nil && x.less(last) {
 				t.Fatalf("%+v came after %+v", x, last)
 			}
 			last = x

@@ -7,43 +7,43 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// inbox gathers what one goroutine works off.
+// inbox is an unbounded queue with a single consumer. Adding items never blocks.
 type inbox[T any] struct {
 	wake chan struct{} // capacity 1
 
-	mu   sync.Mutex // guards list
-	list []T
+	mu    sync.Mutex // guards items
+	items []T
 }
 
 func newInbox[T any]() *inbox[T] { return &inbox[T]{wake: make(chan struct{}, 1)} }
 
-func (b *inbox[T]) add(some []T) {
-	if len(some) == 0 {
+func (b *inbox[T]) add(items []T) {
+	if len(items) == 0 {
 		return
 	}
 	b.mu.Lock()
-	b.list = append(b.list, some...)
+	b.items = append(b.items, items...)
 	b.mu.Unlock()
 	sleep.Wake(b.wake)
 }
 
-// take empties the inbox.
-func (b *inbox[T]) take() []T {
+// drain removes and returns all queued items.
+func (b *inbox[T]) drain() []T {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	list := b.list
-	b.list = nil
-	return list
+	items := b.items
+	b.items = nil
+	return items
 }
 
-// each gives what has come, until ctx ends.
-func (b *inbox[T]) each(ctx context.Context, do func([]T)) {
+// consume calls handle with the queued items each time the inbox is woken, until ctx is done.
+func (b *inbox[T]) consume(ctx context.Context, handle func([]T)) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-b.wake:
 		}
-		do(b.take())
+		handle(b.drain())
 	}
 }

@@ -12,65 +12,66 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// launcher is a fake: what it answers is set, what it was asked is in the model's log.
-type launcher struct {
-	m        *model
-	mu       sync.Mutex
-	machines []string
-	down     map[string]bool
-	resolve  string // "", "hang", or an error
-	publish  string
-	ping     string
-	judge    string
-	lossy    bool // a publish without error may have started nothing
-	asked    int  // questions so far
-	started  func(*saltpeter.Launch)
+// fakeLauncher is a launcher with configurable responses. It records its calls in the model's log.
+type fakeLauncher struct {
+	model        *model
+	mu           sync.Mutex
+	machines     []string
+	down         map[string]bool
+	resolveFault string // "" for success, "hang", or an error message
+	publishFault string
+	pingFault    string
+	confirmFault string
+	uncertain    bool // whether a successful Publish may have started nothing
+	calls        int  // number of calls so far
+	onPublish    func(*saltpeter.Launch)
 
 	returned map[saltpeter.LaunchID][]saltpeter.Returned
-	running  map[string]bool   // machines that say that they execute
-	refusing map[string]string // what machines say that start no wrapper
+	running  map[string]bool   // machines that report that the command is running
+	refusals map[string]string // each machine's reason for not starting a wrapper
 }
 
-// Refused implements Informer.
-func (f *launcher) Refused(_ context.Context, id saltpeter.LaunchID, machines []string) (said []saltpeter.Returned) {
+// Refused implements LaunchErrorSource.
+func (f *fakeLauncher) Refused(_ context.Context, id saltpeter.LaunchID, machines []string) (refusals []saltpeter.Returned) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.refusing != nil {
-		f.m.noteLocked("ask %s about %d", strings.Join(slices.Sorted(slices.Values(machines)), " "), id)
+	if f.refusals != nil {
+		f.model.logf("ask %s about %d", strings.Join(slices.Sorted(slices.Values(machines)), " "), id)
 	}
 	for _, name := range machines {
-		if text := f.refusing[name]; text != "" {
-			said = append(said, saltpeter.Returned{Machine: name, Text: text, Unmatched: strings.HasPrefix(text, "its own data")})
+		if text := f.refusals[name]; text != "" {
+			refusals = append(refusals, saltpeter.Returned{Machine: name, Text: text, Unmatched: strings.HasPrefix(text, "its own data")})
 		}
 	}
-	return said
+	return refusals
 }
 
-// Execute fails with publish: "unreached …" for certain, else in doubt.
-func (f *launcher) Execute(ctx context.Context, l *saltpeter.Launch, _ *saltpeter.Job, until time.Time) ([]string, error) {
-	err := f.trouble(ctx, &f.publish)
+// Execute fails if publishFault is set. A fault that starts with "unreached" means that the machines were certainly not
+// reached. With any other fault, the outcome is unknown.
+func (f *fakeLauncher) Execute(ctx context.Context, launch *saltpeter.Launch, _ *saltpeter.Job, until time.Time) ([]string, error) {
+	err := f.injectFault(ctx, &f.publishFault)
 	switch {
 	case err != nil && strings.HasPrefix(err.Error(), "unreached"):
-		f.m.noteLocked("execute %d on %s: %v", l.ID, strings.Join(l.Machines, " "), err)
-		return l.Machines, err
+		f.model.logf("execute %d on %s: %v", launch.ID, strings.Join(launch.Machines, " "), err)
+		return launch.Machines, err
 	case err != nil:
-		f.m.noteLocked("execute %d on %s: in doubt", l.ID, strings.Join(l.Machines, " "))
+		f.model.logf("execute %d on %s: in doubt", launch.ID, strings.Join(launch.Machines, " "))
 		return nil, err
 	case !time.Now().Before(until):
-		return l.Machines, errors.New("too late")
+		return launch.Machines, errors.New("too late")
 	}
-	f.m.noteLocked("execute %d on %s", l.ID, strings.Join(l.Machines, " "))
+	f.model.logf("execute %d on %s", launch.ID, strings.Join(launch.Machines, " "))
 	return nil, nil
 }
 
-func (f *launcher) Returned(_ context.Context, l *saltpeter.Launch, _ *saltpeter.Job) ([]saltpeter.Returned, error) {
+func (f *fakeLauncher) Returned(_ context.Context, launch *saltpeter.Launch, _ *saltpeter.Job) ([]saltpeter.Returned, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Clone(f.returned[l.ID]), nil
+	return slices.Clone(f.returned[launch.ID]), nil
 }
 
-func (f *launcher) Running(ctx context.Context, _ *saltpeter.Launch, machines []string) (running []string, err error) {
-	if err := f.trouble(ctx, &f.ping); err != nil {
+func (f *fakeLauncher) Running(ctx context.Context, _ *saltpeter.Launch, machines []string) (running []string, err error) {
+	if err := f.injectFault(ctx, &f.pingFault); err != nil {
 		return nil, err
 	}
 	f.mu.Lock()
@@ -83,98 +84,100 @@ func (f *launcher) Running(ctx context.Context, _ *saltpeter.Launch, machines []
 	return running, nil
 }
 
-func (f *launcher) Stop(ctx context.Context, l *saltpeter.Launch, machines []string, hard bool) error {
-	if err := f.trouble(ctx, &f.ping); err != nil {
+func (f *fakeLauncher) Stop(ctx context.Context, launch *saltpeter.Launch, machines []string, hard bool) error {
+	if err := f.injectFault(ctx, &f.pingFault); err != nil {
 		return err
 	}
-	f.m.noteLocked("stop %d on %s, hard: %v", l.ID, strings.Join(machines, " "), hard)
+	f.model.logf("stop %d on %s, hard: %v", launch.ID, strings.Join(machines, " "), hard)
 	return nil
 }
 
 var errHung = errors.New("hung")
 
-func (f *launcher) trouble(ctx context.Context, what *string) error {
+// injectFault returns the error that fault describes. For "hang", it first blocks until ctx is done.
+func (f *fakeLauncher) injectFault(ctx context.Context, fault *string) error {
 	f.mu.Lock()
-	t := *what
-	f.asked++
+	mode := *fault
+	f.calls++
 	f.mu.Unlock()
-	switch t {
+	switch mode {
 	case "":
 		return ctx.Err()
 	case "hang":
 		<-ctx.Done()
 		return fmt.Errorf("%w: %w", errHung, ctx.Err())
 	default:
-		if text, refused := strings.CutPrefix(t, "refused "); refused {
+		if text, invalid := strings.CutPrefix(mode, "refused "); invalid {
 			return saltpeter.Errorf(saltpeter.CodeInvalid, "%s", text)
 		}
-		return errors.New(t)
+		return errors.New(mode)
 	}
 }
 
-func (f *launcher) Resolve(ctx context.Context, job saltpeter.Job, subset []string, needUp bool) (out []saltpeter.Resolved, err error) {
-	if err := f.trouble(ctx, &f.resolve); err != nil {
-		f.m.noteLocked("resolve %s: error", job.Name)
+func (f *fakeLauncher) Resolve(ctx context.Context, job saltpeter.Job, subset []string, needUp bool) (matched []saltpeter.Resolved, err error) {
+	if err := f.injectFault(ctx, &f.resolveFault); err != nil {
+		f.model.logf("resolve %s: error", job.Name)
 		return nil, err
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, name := range f.machines {
 		if len(subset) == 0 || slices.Contains(subset, name) {
-			out = append(out, saltpeter.Resolved{Machine: name, Up: needUp && !f.down[name]})
+			matched = append(matched, saltpeter.Resolved{Machine: name, Up: needUp && !f.down[name]})
 		}
 	}
-	return out, nil
+	return matched, nil
 }
 
-func (f *launcher) Publish(ctx context.Context, l *saltpeter.Launch, job *saltpeter.Job, window time.Duration) error {
-	names := strings.Join(l.Machines, " ")
-	if job.Batch.Size > 0 || job.NumberOfTargets > 0 || len(l.Machines) > 5 {
-		names = fmt.Sprintf("%d machines", len(l.Machines))
+func (f *fakeLauncher) Publish(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) error {
+	names := strings.Join(launch.Machines, " ")
+	if job.Batch.Size > 0 || job.NumberOfTargets > 0 || len(launch.Machines) > 5 {
+		names = fmt.Sprintf("%d machines", len(launch.Machines))
 	}
-	err := f.trouble(ctx, &f.publish)
-	if err != nil && strings.HasPrefix(err.Error(), "misses ") { // a machine, and why
-		name, why, _ := strings.Cut(strings.TrimPrefix(err.Error(), "misses "), " ")
-		f.m.noteLocked("publish %d to %s, but %s", l.ID, names, name)
-		if len(l.Machines) == 1 { // it got to nobody
-			return errors.New(why)
+	err := f.injectFault(ctx, &f.publishFault)
+	// The fault has the form "misses MACHINE REASON".
+	if err != nil && strings.HasPrefix(err.Error(), "misses ") {
+		name, reason, _ := strings.Cut(strings.TrimPrefix(err.Error(), "misses "), " ")
+		f.model.logf("publish %d to %s, but %s", launch.ID, names, name)
+		if len(launch.Machines) == 1 { // no machine was reached
+			return errors.New(reason)
 		}
-		return saltpeter.Unreached{name: why}
+		return saltpeter.Unreached{name: reason}
 	}
 	if err != nil {
-		f.m.noteLocked("publish %d to %s: error", l.ID, names)
+		f.model.logf("publish %d to %s: error", launch.ID, names)
 		return err
 	}
-	f.m.noteLocked("publish %d to %s", l.ID, names)
-	if f.started != nil {
-		f.started(l)
+	f.model.logf("publish %d to %s", launch.ID, names)
+	if f.onPublish != nil {
+		f.onPublish(launch)
 	}
-	if i := slices.Index(l.Machines, "stranger"); i >= 0 {
-		return strangers{"stranger": "nobody knows it"}
+	if i := slices.Index(launch.Machines, "stranger"); i >= 0 {
+		return unknownMachinesError{"stranger": "nobody knows it"}
 	}
 	return nil
 }
 
-// strangers implements Unknown.
-type strangers map[string]string
+// unknownMachinesError implements Unknown.
+type unknownMachinesError map[string]string
 
-func (s strangers) Error() string              { return "strangers" }
-func (s strangers) Unknown() map[string]string { return s }
+func (e unknownMachinesError) Error() string              { return "strangers" }
+func (e unknownMachinesError) Unknown() map[string]string { return e }
 
-func (f *launcher) Certain() bool {
+func (f *fakeLauncher) Certain() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return !f.lossy
+	return !f.uncertain
 }
 
-func (f *launcher) Ping(ctx context.Context, machines []string) (up []string, err error) {
+func (f *fakeLauncher) Ping(ctx context.Context, machines []string) (up []string, err error) {
 	err = f.PingEach(ctx, machines, func(name string) { up = append(up, name) })
 	return up, err
 }
 
-func (f *launcher) PingEach(ctx context.Context, machines []string, answered func(string)) error {
-	f.m.noteLocked("ping %s", strings.Join(slices.Sorted(slices.Values(machines)), " "))
-	if err := f.trouble(ctx, &f.ping); err != nil && !errors.Is(err, errHung) {
+func (f *fakeLauncher) PingEach(ctx context.Context, machines []string, answered func(string)) error {
+	f.model.logf("ping %s", strings.Join(slices.Sorted(slices.Values(machines)), " "))
+	if err := f.injectFault(ctx, &f.pingFault); err != nil && !errors.Is(err, errHung) {
 		return err
 	}
 	f.mu.Lock()
@@ -183,7 +186,8 @@ func (f *launcher) PingEach(ctx context.Context, machines []string, answered fun
 	for _, name := range up {
 		answered(name)
 	}
-	if len(up) < len(machines) { // an answer takes as long as the last machine may
+	// A ping to a machine that is down lasts until the timeout.
+	if len(up) < len(machines) {
 		<-ctx.Done()
 	}
 	return nil

@@ -8,54 +8,56 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// leadership is all state of one leadership. Nothing in it outlives its term, so that no clock or heartbeat of an earlier
-// term can be taken for one of this.
+// leadership holds all of the scheduler's state for one term as leader. Nothing in it outlives the term, so a clock
+// reading or heartbeat from an earlier term can't be mistaken for a current one.
 type leadership struct {
-	options  *Options
-	term     uint64
-	state    ReplicatedState
-	log      *slog.Logger
-	clock    *runningClock
-	silence  *silence
-	restarts *restarts
-	driver   *driver
-	loop     *loop
+	options *Options
+	term    uint64
+	state   ReplicatedState
+	log     *slog.Logger
+	clock   *runningClock
+	silence *silenceTracker
+	reboots *rebootDetector
+	drivers *driverPool
+	loop    *claimLoop
 
-	matching  chan struct{} // has a place for each question that a launcher answers on this host's own cores
-	foresight *foresight
-	late      *inbox[string] // machines on which a wrapper has begun to wait
+	localResolves chan struct{} // semaphore for queries to a launcher that resolves targets on this host
+	prefetcher    *prefetcher
+	newStandbys   *inbox[string] // machines on which a standby wrapper has just connected
 
-	directRuns sync.WaitGroup // of what outlives the run that began it
+	directRuns sync.WaitGroup // tracks directRun goroutines, which may outlive their run's driver
 }
 
 func newLeadership(s *Scheduler, term uint64) *leadership {
 	l := &leadership{
 		options: &s.options, term: term, state: s.options.State(term),
-		log: s.options.Logger.With("component", "scheduler", "term", term), clock: newRunningClock(), silence: newSilence(),
+		log: s.options.Logger.With("component", "scheduler", "term", term), clock: newRunningClock(), silence: newSilenceTracker(),
 	}
-	l.driver, l.foresight, l.late = newDriver(l), newForesight(l), newInbox[string]()
-	l.matching = make(chan struct{}, matches)
-	l.restarts = newRestarts(l)
-	l.loop = newLoop(l, newPlanner())
+	l.drivers, l.prefetcher, l.newStandbys = newDriverPool(l), newPrefetcher(l), newInbox[string]()
+	l.localResolves = make(chan struct{}, maxLocalResolves)
+	l.reboots = newRebootDetector(l)
+	l.loop = newClaimLoop(l, newPlanner())
 	return l
 }
 
-// lead does the work until ctx or the loop ends.
+// lead runs the scheduler until ctx is done or the claim loop fails. It waits for all goroutines before it returns.
 func (l *leadership) lead(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var wg sync.WaitGroup
-	wg.Go(func() { l.driver.driveRuns(ctx) })
-	wg.Go(func() { l.watch(ctx) })
-	wg.Go(func() { l.restarts.watch(ctx) })
-	wg.Go(func() { l.foresight.prepare(ctx) })
-	wg.Go(func() { l.handLate(ctx) })
-	err := l.loop.claimUntilDone(ctx)
+	wg.Go(func() { l.drivers.driveRuns(ctx) })
+	wg.Go(func() { l.watchSilence(ctx) })
+	wg.Go(func() { l.reboots.run(ctx) })
+	wg.Go(func() { l.prefetcher.run(ctx) })
+	wg.Go(func() { l.dispatchToNewStandbys(ctx) })
+	err := l.loop.run(ctx)
 	cancel()
 	wg.Wait()
 	l.directRuns.Wait()
 	return err
 }
 
-// launcherOf gives the launcher that settings name, nil if there is none.
-func (l *leadership) launcherOf(set *saltpeter.Settings) Launcher { return l.options.Launcher(set) }
+// launcherFor returns the launcher that settings select, or nil if there is none.
+func (l *leadership) launcherFor(settings *saltpeter.Settings) Launcher {
+	return l.options.Launcher(settings)
+}

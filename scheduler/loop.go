@@ -8,66 +8,72 @@ import (
 )
 
 const (
-	// maxSleep is how long the loop sleeps at most: a clock that jumps is noticed within it.
+	// maxSleep is the longest time that the claim loop sleeps, so that it notices a clock jump within this time.
 	maxSleep = time.Second
-	// replan is the wait before a claim that was refused is planned again.
-	replan = 10 * time.Millisecond
+	// replanDelay is how long to wait before planning again after a claim was rejected.
+	replanDelay = 10 * time.Millisecond
 )
 
-// waiting is a configuration and who waits for it.
-type waiting struct {
+// configRequest is a request to the claim loop to activate a configuration. The result is sent on done.
+type configRequest struct {
 	candidate Candidate
 	done      chan error // capacity 1
 }
 
-// loop is the clock loop. Its goroutine alone owns the planner and the queue of configurations.
-type loop struct {
-	l         *leadership
-	planner   *planner
-	wallClock *clockWatch
-	dirty     chan struct{} // capacity 1: jobs or marks changed
-	arrived   chan waiting
-	ended     chan struct{} // closed when the loop has ended
-	queue     []waiting
+// claimLoop claims ticks when they are due, and activates configurations between claims. Only its own goroutine uses
+// the planner and the pending configurations.
+type claimLoop struct {
+	leader         *leadership
+	planner        *planner
+	wallClock      *clockMonitor
+	jobsChanged    chan struct{} // signals that jobs or high-water marks changed; capacity 1
+	configRequests chan configRequest
+	done           chan struct{} // closed when the loop exits
+	pendingConfigs []configRequest
 
-	seen   int64     // the second in which it was last looked for upcoming jobs
-	latest int64     // the latest mark of any job, when jobs were looked at last
-	retry  int64     // ms: when the next retry is due, as of the last turn; 0 = there is none
-	asked  time.Time // when it was asked last whether marks are in the future; zero = they are not
+	// lastPrefetchSecond is the Unix second in which upcoming ticks were last sent to the prefetcher.
+	lastPrefetchSecond int64
+	// latestMark is the latest high-water mark of any job, as of the last syncJobs.
+	latestMark int64
+	// nextRetryMillis is the time when the next retry is due, as of the last iteration, or 0 if there is none.
+	nextRetryMillis int64
+	// lastMarkCheck is the time of the last clock comparison that was caused by high-water marks in the future. It is
+	// zero if no mark is in the future.
+	lastMarkCheck time.Time
 
-	mu    sync.Mutex // guards known
-	known Status     // as of the last turn
+	mu         sync.Mutex // guards lastStatus
+	lastStatus Status     // as of the last iteration
 }
 
-func newLoop(l *leadership, p *planner) *loop {
-	return &loop{
-		l: l, planner: p, wallClock: newClockWatch(l.options, l.log),
-		dirty: make(chan struct{}, 1), arrived: make(chan waiting), ended: make(chan struct{}),
+func newClaimLoop(l *leadership, p *planner) *claimLoop {
+	return &claimLoop{
+		leader: l, planner: p, wallClock: newClockMonitor(l.options, l.log),
+		jobsChanged: make(chan struct{}, 1), configRequests: make(chan configRequest), done: make(chan struct{}),
 	}
 }
 
-// apply hands a configuration to the loop and waits for its outcome.
-func (o *loop) apply(ctx context.Context, c Candidate) error {
-	w := waiting{candidate: c, done: make(chan error, 1)}
+// submitConfig passes a configuration to the loop, and waits for the result of activating it.
+func (c *claimLoop) submitConfig(ctx context.Context, candidate Candidate) error {
+	request := configRequest{candidate: candidate, done: make(chan error, 1)}
 	select {
-	case o.arrived <- w:
-	case <-o.ended:
+	case c.configRequests <- request:
+	case <-c.done:
 		return ErrNotLeading
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	select {
-	case err := <-w.done:
+	case err := <-request.done:
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-// claimUntilDone claims until ctx ends.
-func (o *loop) claimUntilDone(ctx context.Context) error {
-	defer o.close()
-	o.sync()
+// run claims ticks until ctx is done or an error occurs.
+func (c *claimLoop) run(ctx context.Context) error {
+	defer c.close()
+	c.syncJobs()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -75,12 +81,12 @@ func (o *loop) claimUntilDone(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-timer.C:
-		case <-o.dirty:
-			o.sync()
-		case w := <-o.arrived:
-			o.queue = append(o.queue, w)
+		case <-c.jobsChanged:
+			c.syncJobs()
+		case request := <-c.configRequests:
+			c.pendingConfigs = append(c.pendingConfigs, request)
 		}
-		wait, err := o.turn(ctx)
+		wait, err := c.runOnce(ctx)
 		if err != nil {
 			return err
 		}
@@ -88,17 +94,17 @@ func (o *loop) claimUntilDone(ctx context.Context) error {
 	}
 }
 
-// close tells those whose configuration was not applied.
-func (o *loop) close() {
-	close(o.ended)
-	for _, w := range o.queue {
-		w.done <- ErrNotLeading
+// close marks the loop as done, and fails the pending configuration requests with ErrNotLeading.
+func (c *claimLoop) close() {
+	close(c.done)
+	for _, request := range c.pendingConfigs {
+		request.done <- ErrNotLeading
 	}
 }
 
-// turn does what is due at this instant, and says when to come again.
-func (o *loop) turn(ctx context.Context) (time.Duration, error) {
-	now, jumped, err := o.wallClock.read(ctx)
+// runOnce does all work that is due now, and returns how long to sleep before the next iteration.
+func (c *claimLoop) runOnce(ctx context.Context) (time.Duration, error) {
+	now, jumped, err := c.wallClock.trustedNow(ctx)
 	if ctx.Err() != nil {
 		return 0, nil //nolint:nilerr // the end of the leadership is no error
 	}
@@ -106,139 +112,147 @@ func (o *loop) turn(ctx context.Context) (time.Duration, error) {
 		return 0, err
 	}
 	if jumped {
-		o.sync()
+		c.syncJobs()
 	}
-	if err := o.pullMarks(ctx, now); err != nil {
+	if err := c.resetFutureMarks(ctx, now); err != nil {
 		return 0, err
 	}
-	again, err := o.claim(ctx, now)
+	replan, err := c.claimDue(ctx, now)
 	if err != nil {
 		return 0, err
 	}
-	if sec := now.Unix(); sec != o.seen {
-		o.seen = sec
-		o.l.foresight.due.add(o.planner.upcoming(sec, sec+int64(ahead/time.Second)))
+	if sec := now.Unix(); sec != c.lastPrefetchSecond {
+		c.lastPrefetchSecond = sec
+		c.leader.prefetcher.upcoming.add(c.planner.upcomingTicks(sec, sec+int64(prefetchLead/time.Second)))
 	}
-	retried, err := o.retryRuns(ctx, now) // after the claims: a start that is due takes the place of a retry
+	// Retries come after claims, because a scheduled run that is due replaces a pending retry.
+	retried, err := c.retryRuns(ctx, now)
 	if err != nil {
 		return 0, err
 	}
 	switch {
-	case again || retried: // configurations wait until every tick before them is decided
-		return replan, nil
-	case ctx.Err() == nil && o.applyConfigs(ctx, now):
+	case replan || retried:
+		// Configurations must wait until all earlier ticks are decided.
+		return replanDelay, nil
+	case ctx.Err() == nil && c.applyConfigs(ctx, now):
 		return 0, nil
 	default:
-		return o.sleepFor(), nil
+		return c.nextWait(), nil
 	}
 }
 
-// claim proposes everything that is due at now, and says whether something has to be planned again.
-func (o *loop) claim(ctx context.Context, now time.Time) (again bool, err error) {
+// claimDue proposes claims for all ticks that are due at now. It reports whether a claim was rejected and must be
+// planned again.
+func (c *claimLoop) claimDue(ctx context.Context, now time.Time) (replan bool, err error) {
 	for ctx.Err() == nil {
-		v := o.l.state.View()
-		claims := o.planner.due(now, o.l.launcherOf(v.Settings()) != nil)
+		view := c.leader.state.View()
+		claims := c.planner.planDue(now, c.leader.launcherFor(view.Settings()) != nil)
 		if len(claims) == 0 {
-			return again, nil
+			return replan, nil
 		}
-		results, err := o.l.state.Claim(ctx, claims)
+		results, err := c.leader.state.Claim(ctx, claims)
 		if err != nil {
 			return false, fmt.Errorf("claim %d scheduled times: %w", len(claims), err)
 		}
 		if len(results) != len(claims) {
 			return false, fmt.Errorf("claim %d scheduled times: %d answers", len(claims), len(results))
 		}
-		if o.planner.settle(o.l.state.View(), claims, results, o.badSchedule) {
+		if c.planner.applyResults(c.leader.state.View(), claims, results, c.logBadSchedule) {
 			return true, nil
 		}
 	}
-	return again, nil
+	return replan, nil
 }
 
-// retryRuns has runs tried again that are due for it, and says whether there were any.
-func (o *loop) retryRuns(ctx context.Context, now time.Time) (some bool, err error) {
-	due, next := o.l.state.View().Retries(now.UnixMilli(), maxClaims)
-	o.retry = next
+// retryRuns proposes the retries that are due at now, and reports whether there were any.
+func (c *claimLoop) retryRuns(ctx context.Context, now time.Time) (retried bool, err error) {
+	due, next := c.leader.state.View().Retries(now.UnixMilli(), maxClaims)
+	c.nextRetryMillis = next
 	if len(due) == 0 {
 		return false, nil
 	}
-	if err := o.l.state.Retry(ctx, due); err != nil {
+	if err := c.leader.state.Retry(ctx, due); err != nil {
 		return false, fmt.Errorf("retry %d runs: %w", len(due), err)
 	}
 	return true, nil
 }
 
-// applyConfigs activates the configurations that wait; every tick up to now is decided. It says whether there was one.
-func (o *loop) applyConfigs(ctx context.Context, now time.Time) (some bool) {
-	if len(o.queue) == 0 {
+// applyConfigs activates the pending configurations, and reports whether there were any. All ticks up to now must
+// already be decided.
+func (c *claimLoop) applyConfigs(ctx context.Context, now time.Time) (applied bool) {
+	if len(c.pendingConfigs) == 0 {
 		return false
 	}
-	for _, w := range o.queue {
-		w.done <- o.l.state.ApplyConfig(ctx, w.candidate, now)
+	for _, request := range c.pendingConfigs {
+		request.done <- c.leader.state.ApplyConfig(ctx, request.candidate, now)
 	}
-	o.queue = nil
-	o.sync()
+	c.pendingConfigs = nil
+	c.syncJobs()
 	return true
 }
 
-// sleepFor gives the time until the next tick or retry, at most maxSleep.
-func (o *loop) sleepFor() time.Duration {
+// nextWait returns the time until the next tick or retry, but at most maxSleep. It also updates the loop's status.
+func (c *claimLoop) nextWait() time.Duration {
 	wait := maxSleep
-	now := o.wallClock.wall()
-	tick, job, ok := o.planner.next()
+	now := c.wallClock.wall()
+	tick, job, ok := c.planner.nextDue()
 	if ok {
 		wait = min(wait, time.Unix(tick, 0).Sub(now))
 	}
-	if o.retry != 0 {
-		wait = min(wait, time.UnixMilli(o.retry).Sub(now))
+	if c.nextRetryMillis != 0 {
+		wait = min(wait, time.UnixMilli(c.nextRetryMillis).Sub(now))
 	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.known = Status{Jobs: len(o.planner.jobs), NextTick: tick, NextJob: job}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lastStatus = Status{Jobs: len(c.planner.jobs), NextTick: tick, NextJob: job}
 	return max(wait, 0)
 }
 
-func (o *loop) status(st *Status) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	st.Jobs, st.NextTick, st.NextJob, st.Alarm = o.known.Jobs, o.known.NextTick, o.known.NextJob, o.wallClock.alarmText()
+func (c *claimLoop) fillStatus(status *Status) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	status.Jobs, status.NextTick, status.NextJob, status.Alarm = c.lastStatus.Jobs, c.lastStatus.NextTick, c.lastStatus.NextJob, c.wallClock.alarmText()
 }
 
-// sync looks at all jobs.
-func (o *loop) sync() { o.latest = o.planner.sync(o.l.state.View(), o.badSchedule) }
-
-// badSchedule tells of an active job that can't be scheduled. Configurations are checked before they are activated, so
-// this is a difference between two versions of the program.
-func (o *loop) badSchedule(job string, err error) {
-	o.l.log.Error("compile schedule", "job", job, "err", err)
+// syncJobs updates the planner from all active jobs in the replicated state.
+func (c *claimLoop) syncJobs() {
+	c.latestMark = c.planner.sync(c.leader.state.View(), c.logBadSchedule)
 }
 
-// pullMarks pulls back marks that a wrong clock has left in the future: until then their jobs would not run at all. The
-// present clock must be agreed upon.
-func (o *loop) pullMarks(ctx context.Context, now time.Time) error {
-	first := o.asked.IsZero()
+// logBadSchedule logs that an active job's schedule can't be compiled. Configurations are validated before they are
+// activated, so this indicates a difference between two versions of Saltpeter.
+func (c *claimLoop) logBadSchedule(job string, err error) {
+	c.leader.log.Error("compile schedule", "job", job, "err", err)
+}
+
+// resetFutureMarks moves high-water marks that a wrong clock left in the future back to now. Otherwise the affected
+// jobs would not run until that future time. It acts only if a majority of nodes agrees with the current clock.
+func (c *claimLoop) resetFutureMarks(ctx context.Context, now time.Time) error {
+	firstCheck := c.lastMarkCheck.IsZero()
 	switch {
-	case !time.Unix(o.latest, 0).After(now.Add(markAhead)):
-		o.asked = time.Time{}
+	case !time.Unix(c.latestMark, 0).After(now.Add(maxMarkLead)):
+		c.lastMarkCheck = time.Time{}
 		return nil
-	case !first && time.Since(o.asked) < settleTime:
+	case !firstCheck && time.Since(c.lastMarkCheck) < clockSettleDelay:
 		return nil
 	}
-	o.asked = time.Now()
-	offset, alone, err := o.wallClock.agreed(ctx)
+	c.lastMarkCheck = time.Now()
+	offset, alone, err := c.wallClock.compareWithMajority(ctx)
 	switch {
 	case err != nil:
-		o.l.log.Error("marks lie in the future and no clock is agreed upon", "err", err)
+		c.leader.log.Error("marks lie in the future and no clock is agreed upon", "err", err)
 		return nil
-	case alone && first: // this clock may be the wrong one: give it time to be set
+	case alone && firstCheck:
+		// The current clock may be the wrong one, so allow time for it to be corrected.
 		return nil
-	case !alone && offset.Abs() > tooFar: // it doesn't lead for long
+	case !alone && offset.Abs() > maxLeaderSkew:
+		// This node's clock is too far off, and the node will not be the leader for long.
 		return nil
 	}
-	o.l.log.Warn("marks lie in the future: pull them back", "latest", o.latest, "now", now.Unix())
-	if err := o.l.state.PullMarks(ctx, now.Unix()); err != nil {
+	c.leader.log.Warn("marks lie in the future: pull them back", "latest", c.latestMark, "now", now.Unix())
+	if err := c.leader.state.PullMarks(ctx, now.Unix()); err != nil {
 		return fmt.Errorf("pull back marks: %w", err)
 	}
-	o.sync()
+	c.syncJobs()
 	return nil
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// model is a tiny honest state machine: claims, targets, launches and ends decide from its own state alone, in the order
-// in which they come, and only the commands of the present term count.
+// model is a minimal but faithful state machine for tests. It applies commands in the order in which they arrive,
+// decides only from its own state, and rejects commands from other terms.
 type model struct {
 	wall func() time.Time
 
@@ -23,15 +23,15 @@ type model struct {
 	runs     map[uint64]*modelRun
 	order    []uint64
 	launches int
-	retries  map[uint64]int64 // runs that are to be tried again, and when, in ms
+	retries  map[uint64]int64 // time of each run's pending retry, in Unix milliseconds
 
-	maintenance map[string]bool // machines
+	maintenance map[string]bool // machines under maintenance
 	log         []string
-	quiet       bool // no log
-	began       time.Time
-	told        func(runs []uint64, jobs bool) // the change notification
-	fail        func(what string) error        // of a proposal, before it is applied
-	gate        chan struct{}                  // closed = open; else this process stands still
+	quiet       bool // disables the log
+	start       time.Time
+	onChange    func(runs []uint64, jobs bool) // called after each change
+	injectErr   func(command string) error     // called before a proposal is applied; an error rejects it
+	gate        chan struct{}                  // blocks views and proposals until closed, to simulate a suspended process
 	revision    int
 }
 
@@ -40,65 +40,66 @@ type modelJob struct {
 	digest saltpeter.Digest
 	mark   int64
 	paused bool
-	ticks  map[int64]uint64 // runs by tick
+	ticks  map[int64]uint64 // maps each tick to its run number
 	skips  []saltpeter.Skip
 }
 
 type modelRun struct {
 	saltpeter.Run
-	targets []saltpeter.Target
-	by      []*saltpeter.Launch
+	targets  []saltpeter.Target
+	launches []*saltpeter.Launch
 }
 
 func newModel(wall func() time.Time) *model {
 	m := &model{
 		wall: wall, settings: saltpeter.DefaultSettings(), jobs: map[string]*modelJob{}, defs: map[saltpeter.Digest]*saltpeter.Job{},
 		maintenance: map[string]bool{}, retries: map[uint64]int64{},
-		runs: map[uint64]*modelRun{}, began: time.Now(), told: func([]uint64, bool) {}, gate: make(chan struct{}),
+		runs: map[uint64]*modelRun{}, start: time.Now(), onChange: func([]uint64, bool) {}, gate: make(chan struct{}),
 	}
 	close(m.gate)
 	return m
 }
 
-// put activates a definition, as a configuration does: a new or rescheduled job starts now.
-func (m *model) put(j *saltpeter.Job, now int64) {
+// putJob activates a job definition, as a new configuration would. A new or rescheduled job is due only after now.
+func (m *model) putJob(j *saltpeter.Job, now int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	enc, _ := j.Encode()
-	d := saltpeter.DigestOf(enc)
-	m.defs[d] = j
-	old := m.jobs[j.Name]
-	if old == nil {
-		old = &modelJob{mark: now, ticks: map[int64]uint64{}}
-		m.jobs[j.Name] = old
-	} else if old.job.Schedule != j.Schedule {
-		old.mark = max(old.mark, now)
+	encoded, _ := j.Encode()
+	digest := saltpeter.DigestOf(encoded)
+	m.defs[digest] = j
+	stored := m.jobs[j.Name]
+	if stored == nil {
+		stored = &modelJob{mark: now, ticks: map[int64]uint64{}}
+		m.jobs[j.Name] = stored
+	} else if stored.job.Schedule != j.Schedule {
+		stored.mark = max(stored.mark, now)
 	}
-	old.job, old.digest = j, d
+	stored.job, stored.digest = j, digest
 }
 
-func (m *model) note(format string, args ...any) {
+func (m *model) logfLocked(format string, args ...any) {
 	if !m.quiet {
-		m.log = append(m.log, fmt.Sprintf("%+.3fs ", time.Since(m.began).Seconds())+fmt.Sprintf(format, args...))
+		m.log = append(m.log, fmt.Sprintf("%+.3fs ", time.Since(m.start).Seconds())+fmt.Sprintf(format, args...))
 	}
 }
 
-func (m *model) noteLocked(format string, args ...any) {
+func (m *model) logf(format string, args ...any) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.note(format, args...)
+	m.logfLocked(format, args...)
 }
 
-// drain gives the log since the last call. Lines of one instant have no order among goroutines.
-func (m *model) drain() []string {
+// drainLog returns and clears the log. It sorts lines that have the same timestamp, because goroutines write them in no
+// particular order.
+func (m *model) drainLog() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	lines := m.log
 	m.log = nil
-	instant := func(s string) string { return s[:strings.IndexByte(s, ' ')] }
+	timestamp := func(s string) string { return s[:strings.IndexByte(s, ' ')] }
 	for i := 0; i < len(lines); {
 		j := i
-		for j < len(lines) && instant(lines[j]) == instant(lines[i]) {
+		for j < len(lines) && timestamp(lines[j]) == timestamp(lines[i]) {
 			j++
 		}
 		slices.Sort(lines[i:j])
@@ -107,38 +108,38 @@ func (m *model) drain() []string {
 	return lines
 }
 
-// apply runs a command of a term, and tells what it changed.
-func (m *model) apply(term uint64, what string, f func() (runs []uint64, jobs bool)) error {
-	<-m.open()
+// apply runs mutate as a command of the given term, and then calls onChange.
+func (m *model) apply(term uint64, command string, mutate func() (runs []uint64, jobs bool)) error {
+	<-m.currentGate()
 	m.mu.Lock()
 	if term != m.term {
 		m.mu.Unlock()
 		return ErrNotLeading
 	}
-	if m.fail != nil {
-		if err := m.fail(what); err != nil {
+	if m.injectErr != nil {
+		if err := m.injectErr(command); err != nil {
 			m.mu.Unlock()
 			return err
 		}
 	}
-	runs, jobs := f()
-	told := m.told
+	runs, jobs := mutate()
+	onChange := m.onChange
 	m.mu.Unlock()
-	told(runs, jobs)
+	onChange(runs, jobs)
 	return nil
 }
 
-func (m *model) open() chan struct{} {
+func (m *model) currentGate() chan struct{} {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.gate
 }
 
-// change applies what does not come from the scheduler.
-func (m *model) change(f func() (runs []uint64, jobs bool)) {
+// applyExternal applies a change that does not come from the scheduler, and then calls onChange.
+func (m *model) applyExternal(mutate func() (runs []uint64, jobs bool)) {
 	m.mu.Lock()
-	runs, jobs := f()
-	told := m.told
+	runs, jobs := mutate()
+	onChange := m.onChange
 	m.mu.Unlock()
-	told(runs, jobs)
+	onChange(runs, jobs)
 }

@@ -7,66 +7,70 @@ import (
 	"time"
 )
 
-// gatherAnswers is how long answers to a ping are gathered before it is asked what these machines said: each question costs the launcher something.
-const gatherAnswers = 100 * time.Millisecond
+// pingCollectDelay is how long ping responses are collected before the launcher is asked for those machines' launch
+// errors. Batching reduces the number of queries to the launcher.
+const pingCollectDelay = 100 * time.Millisecond
 
-// pingRound takes the answers to one ping, each as it comes where the launcher tells it: a machine that is down holds up the verdict on no other.
+// pingRound tracks the responses to one ping of several machines. If the launcher supports it, each response is handled
+// as it arrives, so a machine that is down does not delay decisions about the others.
 type pingRound struct {
-	l    *leadership
-	came chan string // who answered; room for all
+	leader     *leadership
+	responders chan string // machines that responded; buffered to hold all machines
 
-	mu     sync.Mutex      // guards silent
-	silent map[string]bool // who has not answered yet
+	mu      sync.Mutex      // guards pending
+	pending map[string]bool // machines that have not responded yet
 }
 
-// listen pings, and returns when all have answered or ctx ends.
-func (h *pingRound) listen(ctx context.Context, launcher Launcher, machines []string) error {
-	if t, ok := launcher.(StreamingPinger); ok {
-		return t.PingEach(ctx, machines, h.answered)
+// ping pings the machines, and returns when all have responded or ctx is done.
+func (r *pingRound) ping(ctx context.Context, launcher Launcher, machines []string) error {
+	if streaming, ok := launcher.(StreamingPinger); ok {
+		return streaming.PingEach(ctx, machines, r.recordResponse)
 	}
 	answered, err := launcher.Ping(ctx, machines)
 	for _, machine := range answered {
-		h.answered(machine)
+		r.recordResponse(machine)
 	}
 	return err
 }
 
-func (h *pingRound) answered(machine string) {
-	h.mu.Lock()
-	first := h.silent[machine]
-	delete(h.silent, machine)
-	h.mu.Unlock()
+func (r *pingRound) recordResponse(machine string) {
+	r.mu.Lock()
+	first := r.pending[machine]
+	delete(r.pending, machine)
+	r.mu.Unlock()
 	if first {
-		h.l.silence.pinged([]string{machine}, map[string]bool{machine: true}, true, h.l.clock.now())
-		h.came <- machine
+		r.leader.silence.recordPing([]string{machine}, map[string]bool{machine: true}, true, r.leader.clock.now())
+		r.responders <- machine
 	}
 }
 
-func (h *pingRound) unheard(machines []string) []string {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !h.silent[m] })
+// unresponsive returns the machines that have not responded to the ping.
+func (r *pingRound) unresponsive(machines []string) []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !r.pending[m] })
 }
 
-// askWhy asks why no wrapper comes from machines that answered, until came is closed and empty.
-func (h *pingRound) askWhy(ctx context.Context) {
-	for first := range h.came {
-		machines := h.gather(first)
-		h.l.askWhy(ctx, func() []*watchedTarget { return h.l.silence.on(machines) })
+// checkResponders asks the launcher why no wrapper has connected from the machines that responded to the ping. It
+// returns when the responders channel is closed and drained.
+func (r *pingRound) checkResponders(ctx context.Context) {
+	for first := range r.responders {
+		machines := r.collectResponders(first)
+		r.leader.fetchLaunchErrors(ctx, func() []*watchedTarget { return r.leader.silence.targetsOnLocked(machines) })
 	}
 }
 
-// gather gives who answers within a moment.
-func (h *pingRound) gather(first string) []string {
-	machines, over := []string{first}, time.After(gatherAnswers)
+// collectResponders returns first together with the machines that respond within pingCollectDelay.
+func (r *pingRound) collectResponders(first string) []string {
+	machines, timeout := []string{first}, time.After(pingCollectDelay)
 	for {
 		select {
-		case machine, more := <-h.came:
-			if !more {
+		case machine, ok := <-r.responders:
+			if !ok {
 				return machines
 			}
 			machines = append(machines, machine)
-		case <-over:
+		case <-timeout:
 			return machines
 		}
 	}

@@ -9,190 +9,197 @@ import (
 )
 
 const (
-	// lateTick is the age up to which a tick counts as claimed in time, whatever the job's misfire_grace.
-	lateTick = 2 * time.Second
-	// markAhead is how far a mark may lie in the future before it must have come from a wrong clock.
-	markAhead = 5 * time.Second
+	// onTimeTolerance is how late a tick may be claimed and still count as on time, regardless of the job's
+	// misfire_grace.
+	onTimeTolerance = 2 * time.Second
+	// maxMarkLead is how far in the future a high-water mark may be. A later mark must have come from a wrong clock.
+	maxMarkLead = 5 * time.Second
 
-	// One plan is cut after so many claims, or so many ticks counted as missed: the rest follows in the next.
-	maxClaims = 20_000
-	maxCount  = 1_000_000
+	// A plan ends after maxClaims claims or maxSkippedTicks skipped ticks. The remaining ticks go into the next plan.
+	maxClaims       = 20_000
+	maxSkippedTicks = 1_000_000
 )
 
-// planned is an active job as the planner knows it.
-type planned struct {
-	name   string
-	digest saltpeter.Digest
-	ticks  *cronexpr.Schedule
-	grace  time.Duration // ticks up to this age are claimed
-	mark   int64         // ticks up to and including it are decided
-	next   int64         // the first tick after mark; meaningful only while in the heap
-	seen   int64         // in which second it was last among what is upcoming
-	rank   int           // orders jobs that are due at the same second
-	round  uint64        // of the last sync that saw the job
-	slot   int
+// plannedJob is the planner's state for one active job.
+type plannedJob struct {
+	name         string
+	digest       saltpeter.Digest
+	schedule     *cronexpr.Schedule
+	misfireGrace time.Duration // missed ticks are still run up to this age
+	mark         int64         // high-water mark; all ticks up to and including it are decided
+	nextTick     int64         // first tick after mark; valid only while the job is in the heap
+	lastPrefetch int64         // Unix second in which upcomingTicks last returned the job
+	rank         int           // breaks ties between jobs that are due in the same second
+	generation   uint64        // generation of the last sync that saw the job
+	heapIndex    int
 }
 
-func (p *planned) before(o *planned) bool {
-	return p.next < o.next || p.next == o.next && p.rank < o.rank
+func (j *plannedJob) less(other *plannedJob) bool {
+	return j.nextTick < other.nextTick || j.nextTick == other.nextTick && j.rank < other.rank
 }
 
-func (p *planned) place() *int { return &p.slot }
+func (j *plannedJob) indexPtr() *int { return &j.heapIndex }
 
-// step moves the mark to the present tick and finds the next one.
-func (p *planned) step() (ok bool) {
-	p.mark = p.next
-	p.next, ok = p.ticks.NextUnix(p.mark)
+// advance moves the high-water mark to nextTick and computes the following tick. It returns false if there is none.
+func (j *plannedJob) advance() (ok bool) {
+	j.mark = j.nextTick
+	j.nextTick, ok = j.schedule.NextUnix(j.mark)
 	return ok
 }
 
-// planner decides what is due. It is pure: no clock, no goroutine, no effect but on itself. Marks advance in it as soon
-// as it has planned; settle corrects that by the answers of the replicated state.
+// planner computes which ticks are due. It reads no clock, starts no goroutines and changes only its own state. It
+// advances its high-water marks as soon as it plans a claim, and applyResults corrects them if the claim is rejected.
 //
-// The cost of a plan grows with the ticks that are due, never with the jobs that are not.
+// The cost of a plan depends on the number of ticks that are due, and not on the number of jobs that are not due.
 type planner struct {
-	jobs  map[string]*planned
-	heap  heap[*planned]
-	ranks int
-	round uint64
+	jobs       map[string]*plannedJob
+	heap       heap[*plannedJob]
+	nextRank   int
+	generation uint64
 }
 
-func newPlanner() *planner { return &planner{jobs: make(map[string]*planned)} }
+func newPlanner() *planner { return &planner{jobs: make(map[string]*plannedJob)} }
 
-// sync takes over what the view says of the active jobs; only those that changed cost more than a comparison. It gives
-// the latest mark of any job.
-func (p *planner) sync(v View, bad func(job string, err error)) (latest int64) {
-	p.round++
-	v.Jobs("", func(st saltpeter.JobStatus) bool {
-		latest = max(latest, st.Mark)
-		p.load(st, bad)
+// sync updates the planner from the active jobs in view, and returns the latest high-water mark of any job. An
+// unchanged job costs only a comparison.
+func (p *planner) sync(view View, onBadSchedule func(job string, err error)) (latest int64) {
+	p.generation++
+	view.Jobs("", func(status saltpeter.JobStatus) bool {
+		latest = max(latest, status.Mark)
+		p.loadIfChanged(status, onBadSchedule)
 		return true
 	})
 	for name, j := range p.jobs {
-		if j.round != p.round {
+		if j.generation != p.generation {
 			p.drop(name, j)
 		}
 	}
 	return latest
 }
 
-// reload takes over what the view says of one job. It is queued again even where the planner has its mark right.
-func (p *planner) reload(v View, name string, bad func(job string, err error)) {
-	if st, ok := v.Job(name); ok {
-		p.setJob(st, bad)
+// reload updates one job from view. It enqueues the job again even if the planner's high-water mark is already correct.
+func (p *planner) reload(view View, name string, onBadSchedule func(job string, err error)) {
+	if status, ok := view.Job(name); ok {
+		p.setJob(status, onBadSchedule)
 	} else if j := p.jobs[name]; j != nil {
 		p.drop(name, j)
 	}
 }
 
-// load takes over what the view says of a job, if that is new.
-func (p *planner) load(st saltpeter.JobStatus, bad func(job string, err error)) {
-	if j := p.jobs[st.Job.Name]; j != nil && j.digest == st.Digest && j.mark == st.Mark {
-		j.round = p.round
+// loadIfChanged updates a job from status, unless its definition and high-water mark are unchanged.
+func (p *planner) loadIfChanged(status saltpeter.JobStatus, onBadSchedule func(job string, err error)) {
+	if j := p.jobs[status.Job.Name]; j != nil && j.digest == status.Digest && j.mark == status.Mark {
+		j.generation = p.generation
 		return
 	}
-	p.setJob(st, bad)
+	p.setJob(status, onBadSchedule)
 }
 
-func (p *planner) setJob(st saltpeter.JobStatus, bad func(job string, err error)) {
-	j := p.jobs[st.Job.Name]
+func (p *planner) setJob(status saltpeter.JobStatus, onBadSchedule func(job string, err error)) {
+	j := p.jobs[status.Job.Name]
 	if j == nil {
-		j = &planned{name: st.Job.Name, rank: p.ranks, slot: -1}
-		p.ranks++
+		j = &plannedJob{name: status.Job.Name, rank: p.nextRank, heapIndex: -1}
+		p.nextRank++
 		p.jobs[j.name] = j
 	}
-	j.round = p.round
-	if j.digest != st.Digest || j.ticks == nil {
-		j.ticks = cronexpr.Of(&st.Job.Schedule)
-		if err := j.ticks.Err(); err != nil {
-			bad(j.name, fmt.Errorf("compile schedule: %w", err))
+	j.generation = p.generation
+	if j.digest != status.Digest || j.schedule == nil {
+		j.schedule = cronexpr.Of(&status.Job.Schedule)
+		if err := j.schedule.Err(); err != nil {
+			onBadSchedule(j.name, fmt.Errorf("compile schedule: %w", err))
 		}
 	}
-	j.digest, j.mark, j.grace = st.Digest, st.Mark, st.Job.MisfireGrace
-	p.queue(j)
+	j.digest, j.mark, j.misfireGrace = status.Digest, status.Mark, status.Job.MisfireGrace
+	p.enqueue(j)
 }
 
-// queue puts a job where its mark belongs.
-func (p *planner) queue(j *planned) {
-	next, due := j.ticks.NextUnix(j.mark)
-	if due {
-		j.next = next
+// enqueue positions j in the heap by its first tick after the high-water mark. It removes j if there is no such tick.
+func (p *planner) enqueue(j *plannedJob) {
+	next, hasNext := j.schedule.NextUnix(j.mark)
+	if hasNext {
+		j.nextTick = next
 		p.heap.push(j)
 	} else {
 		p.heap.remove(j)
 	}
 }
 
-func (p *planner) drop(name string, j *planned) {
+func (p *planner) drop(name string, j *plannedJob) {
 	p.heap.remove(j)
 	delete(p.jobs, name)
 }
 
-// next gives the next undecided tick of any job, which may lie in the past, and a job whose it is.
-func (p *planner) next() (tick int64, job string, ok bool) {
-	j, ok := p.heap.first()
+// nextDue returns the earliest undecided tick of any job, and the name of a job that is due then. The tick may be in
+// the past.
+func (p *planner) nextDue() (tick int64, job string, ok bool) {
+	j, ok := p.heap.peek()
 	if !ok {
 		return 0, "", false
 	}
-	return j.next, j.name, true
+	return j.nextTick, j.name, true
 }
 
-// upcoming gives the jobs that are due until a second, each every foreseeEvery seconds at most. It looks at those alone.
-func (p *planner) upcoming(now, until int64) (list []*upcoming) {
-	var look func(i int)
-	look = func(i int) {
-		if i >= len(p.heap.items) || p.heap.items[i].next > until {
+// upcomingTicks returns the next tick of each job that is due at or before until. It returns each job at most once per
+// prefetchIntervalSeconds, and does not visit jobs that are due later. Both arguments are in Unix seconds.
+func (p *planner) upcomingTicks(now, until int64) (ticks []*upcomingTick) {
+	var visit func(i int)
+	visit = func(i int) {
+		if i >= len(p.heap.items) || p.heap.items[i].nextTick > until {
 			return
 		}
-		if j := p.heap.items[i]; now >= j.seen+foreseeEvery || now < j.seen {
-			j.seen = now
-			list = append(list, &upcoming{digest: j.digest, tick: j.next})
+		if j := p.heap.items[i]; now >= j.lastPrefetch+prefetchIntervalSeconds || now < j.lastPrefetch {
+			j.lastPrefetch = now
+			ticks = append(ticks, &upcomingTick{digest: j.digest, tick: j.nextTick})
 		}
-		look(2*i + 1)
-		look(2*i + 2)
+		visit(2*i + 1)
+		visit(2*i + 2)
 	}
-	look(0)
-	return list
+	visit(0)
+	return ticks
 }
 
-// due plans everything that is due at now. Without a launcher ticks are skipped for that reason.
-func (p *planner) due(now time.Time, launcher bool) []saltpeter.Claim {
-	if !launcher {
-		return p.decide(now, saltpeter.SkipNoLauncher)
+// planDue returns the claims for the ticks that are due at now. If there is no launcher, the claims skip the ticks.
+func (p *planner) planDue(now time.Time, hasLauncher bool) []saltpeter.Claim {
+	if !hasLauncher {
+		return p.plan(now, saltpeter.SkipNoLauncher)
 	}
-	return p.decide(now, 0)
+	return p.plan(now, 0)
 }
 
-// decide plans everything that is due at now, in the order of the ticks, at most maxClaims of it. With a reason there are no runs. What follows a series of skips waits until settle has its answer: where a wrong clock
-// has claimed the series' first tick, the others are not decided, and a claim behind them would carry the mark past them.
-func (p *planner) decide(now time.Time, none saltpeter.SkipReason) []saltpeter.Claim {
+// plan returns up to maxClaims claims for the ticks that are due at now, in tick order. If skipReason is not 0, the
+// claims skip the ticks instead of creating runs.
+//
+// After a series of skipped ticks, the job's later ticks are not planned until applyResults has seen the result. A
+// leader with a wrong clock may already have claimed the first tick of the series. The other ticks then remain
+// undecided, and a later claim would move the high-water mark past them.
+func (p *planner) plan(now time.Time, skipReason saltpeter.SkipReason) []saltpeter.Claim {
 	var claims []saltpeter.Claim
-	count := 0
-	for len(claims) < maxClaims && count < maxCount {
-		j, ok := p.heap.first()
-		if !ok || time.Unix(j.next, 0).After(now) {
+	skipped := 0
+	for len(claims) < maxClaims && skipped < maxSkippedTicks {
+		j, ok := p.heap.peek()
+		if !ok || time.Unix(j.nextTick, 0).After(now) {
 			return claims
 		}
-		c := saltpeter.Claim{Job: j.name, Digest: j.digest, Tick: j.next}
-		old := j.last(now)
-		var more bool
+		claim := saltpeter.Claim{Job: j.name, Digest: j.digest, Tick: j.nextTick}
+		cutoff := j.missedCutoff(now)
+		var hasNext bool
 		switch {
-		case j.next <= old:
-			c.Skip = saltpeter.SkipMissed
-			j.series(&c, old, maxCount-count)
-		case none != 0:
-			c.Skip = none
-			j.series(&c, now.Unix(), maxCount-count)
+		case j.nextTick <= cutoff:
+			claim.Skip = saltpeter.SkipMissed
+			j.extendSkip(&claim, cutoff, maxSkippedTicks-skipped)
+		case skipReason != 0:
+			claim.Skip = skipReason
+			j.extendSkip(&claim, now.Unix(), maxSkippedTicks-skipped)
 		default:
-			c.Cause = saltpeter.CauseTick
-			if now.Sub(time.Unix(j.next, 0)) > lateTick {
-				c.Cause = saltpeter.CauseMisfire
+			claim.Cause = saltpeter.CauseTick
+			if now.Sub(time.Unix(j.nextTick, 0)) > onTimeTolerance {
+				claim.Cause = saltpeter.CauseMisfire
 			}
-			more = j.step()
+			hasNext = j.advance()
 		}
-		count += int(c.Count)
-		claims = append(claims, c)
-		if more {
+		skipped += int(claim.Count)
+		claims = append(claims, claim)
+		if hasNext {
 			p.heap.push(j)
 		} else {
 			p.heap.remove(j)
@@ -201,43 +208,47 @@ func (p *planner) decide(now time.Time, none saltpeter.SkipReason) []saltpeter.C
 	return claims
 }
 
-// last gives the newest second whose tick comes too late: as old as misfire_grace or older, and never one of the last 2 s.
-func (j *planned) last(now time.Time) int64 {
-	if j.grace <= lateTick {
-		return ceil(now.Add(-lateTick)) - 1
+// missedCutoff returns the latest Unix second whose tick counts as missed at now. A tick is missed once it is as old as
+// misfire_grace, but never while it is within onTimeTolerance.
+func (j *plannedJob) missedCutoff(now time.Time) int64 {
+	if j.misfireGrace <= onTimeTolerance {
+		return ceilUnix(now.Add(-onTimeTolerance)) - 1
 	}
-	return now.Add(-j.grace).Unix()
+	return now.Add(-j.misfireGrace).Unix()
 }
 
-// ceil gives the first whole second that is not before t.
-func ceil(t time.Time) int64 {
+// ceilUnix returns t in Unix seconds, rounded up.
+func ceilUnix(t time.Time) int64 {
 	if t.Nanosecond() > 0 {
 		return t.Unix() + 1
 	}
 	return t.Unix()
 }
 
-// series extends a skip over all ticks up to a second, at most limit of them.
-func (j *planned) series(c *saltpeter.Claim, until int64, limit int) {
-	for more := true; more && j.next <= until && c.Count < uint64(limit); more = j.step() {
-		c.Last = j.next
-		c.Count++
+// extendSkip extends a skip claim over the job's ticks up to and including until, but over at most limit ticks.
+func (j *plannedJob) extendSkip(claim *saltpeter.Claim, until int64, limit int) {
+	for hasNext := true; hasNext && j.nextTick <= until && claim.Count < uint64(limit); hasNext = j.advance() {
+		claim.Last = j.nextTick
+		claim.Count++
 	}
 }
 
-// settle takes the answers of the replicated state to claims, and says whether something has to be planned again. The driver learns of the runs from
-// Changed, as of all others.
-func (p *planner) settle(v View, claims []saltpeter.Claim, results []saltpeter.ClaimResult, bad func(job string, err error)) (again bool) {
-	for i, r := range results {
-		switch r.Outcome {
+// applyResults corrects the planner with the results of claims, and reports whether a claim was rejected and must be
+// planned again. It does not start drivers for new runs, which are announced through [Scheduler.Changed] like any other
+// change.
+func (p *planner) applyResults(view View, claims []saltpeter.Claim, results []saltpeter.ClaimResult, onBadSchedule func(job string, err error)) (replan bool) {
+	for i, result := range results {
+		switch result.Outcome {
 		case saltpeter.ClaimRun, saltpeter.ClaimSkipped:
-			if claims[i].Count > 0 { // a series: it goes on where the mark is now
-				p.reload(v, claims[i].Job, bad)
+			// After a series of skipped ticks, continue from the committed high-water mark.
+			if claims[i].Count > 0 {
+				p.reload(view, claims[i].Job, onBadSchedule)
 			}
-		default: // the view knows more than the planner did
-			p.reload(v, claims[i].Job, bad)
-			again = true
+		default:
+			// The planner's copy of the job is out of date.
+			p.reload(view, claims[i].Job, onBadSchedule)
+			replan = true
 		}
 	}
-	return again
+	return replan
 }

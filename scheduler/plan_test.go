@@ -10,77 +10,77 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// at is an instant some milliseconds after a tick of the year 2026.
-func at(tick int64, millis int64) time.Time { return time.Unix(tick, millis*1e6) }
+// timeAfterTick returns the time that is millis milliseconds after tick.
+func timeAfterTick(tick int64, millis int64) time.Time { return time.Unix(tick, millis*1e6) }
 
-// planOf gives a planner that knows the model's jobs.
-func planOf(t testing.TB, m *model) *planner {
+// newSyncedPlanner returns a planner that has loaded the model's jobs.
+func newSyncedPlanner(t testing.TB, m *model) *planner {
 	p := newPlanner()
-	p.sync(view{m}, noBad(t))
+	p.sync(modelView{m}, failOnBadSchedule(t))
 	return p
 }
 
-func noBad(t testing.TB) func(string, error) {
+func failOnBadSchedule(t testing.TB) func(string, error) {
 	return func(job string, err error) { t.Errorf("schedule of %s: %v", job, err) }
 }
 
-// TestPlanAges holds the planner to the rule of a gap: up to 2 s late is in time, up to the grace is caught up, and
-// what is older is missed.
+// A tick is on time if it is up to 2 s late. After that it is caught up until misfire_grace, and then it is missed.
 func TestPlanAges(t *testing.T) {
-	const tick = 1_767_225_600 // a whole minute
+	const tick = 1_767_225_600 // the start of a minute
 	for _, c := range []struct {
 		grace time.Duration
 		now   time.Time
 		want  string
 	}{
-		{time.Minute, at(tick-1, 999), "none"},
-		{time.Minute, at(tick, 0), "tick"},
-		{time.Minute, at(tick+2, 0), "tick"},
-		{time.Minute, at(tick+2, 1), "misfire"},
-		{time.Minute, at(tick+59, 999), "misfire"},
-		{time.Minute, at(tick+60, 0), "missed"},
-		{0, at(tick, 0), "tick"},
-		{0, at(tick+2, 0), "tick"},
-		{0, at(tick+2, 1), "missed"},
-		{time.Second, at(tick+2, 0), "tick"},
-		{3500 * time.Millisecond, at(tick+3, 499), "misfire"},
-		{3500 * time.Millisecond, at(tick+3, 500), "missed"},
+		{time.Minute, timeAfterTick(tick-1, 999), "none"},
+		{time.Minute, timeAfterTick(tick, 0), "tick"},
+		{time.Minute, timeAfterTick(tick+2, 0), "tick"},
+		{time.Minute, timeAfterTick(tick+2, 1), "misfire"},
+		{time.Minute, timeAfterTick(tick+59, 999), "misfire"},
+		{time.Minute, timeAfterTick(tick+60, 0), "missed"},
+		{0, timeAfterTick(tick, 0), "tick"},
+		{0, timeAfterTick(tick+2, 0), "tick"},
+		{0, timeAfterTick(tick+2, 1), "missed"},
+		{time.Second, timeAfterTick(tick+2, 0), "tick"},
+		{3500 * time.Millisecond, timeAfterTick(tick+3, 499), "misfire"},
+		{3500 * time.Millisecond, timeAfterTick(tick+3, 500), "missed"},
 	} {
 		m := newModel(time.Now)
-		j := testJob("j")
+		j := newTestJob("j")
 		j.Schedule.Year, j.MisfireGrace = "2026", c.grace
-		m.put(j, tick-1)
-		claims := planOf(t, m).due(c.now, true)
+		m.putJob(j, tick-1)
+		claims := newSyncedPlanner(t, m).planDue(c.now, true)
 		got := "none"
 		for _, claim := range claims {
 			if claim.Tick != tick {
-				continue // the next minute's, with the longest ages
+				// With the longest delays, the next minute's tick is due as well.
+				continue
 			}
 			if got = claim.Cause; claim.Skip != 0 {
 				got = claim.Skip.String()
 			}
 		}
 		if got != c.want {
-			t.Errorf("grace %s, %s late: %s, want %s", c.grace, c.now.Sub(at(tick, 0)), got, c.want)
+			t.Errorf("grace %s, %s late: %s, want %s", c.grace, c.now.Sub(timeAfterTick(tick, 0)), got, c.want)
 		}
 	}
 }
 
-// TestPlanOrder: one plan has the ticks of all jobs in their order, and a gap of one job as one series.
+// Claims are in tick order across all jobs, and a job's consecutive missed ticks form a single claim.
 func TestPlanOrder(t *testing.T) {
 	m := newModel(time.Now)
 	for i, sec := range []string{"*/20", "*/30", "*"} {
-		j := testJob(fmt.Sprint("j", i))
+		j := newTestJob(fmt.Sprint("j", i))
 		j.Schedule.Sec, j.MisfireGrace = sec, []time.Duration{time.Minute, time.Minute, 0}[i]
-		m.put(j, 1200)
+		m.putJob(j, 1200)
 	}
 	var got []string
-	p := planOf(t, m)
-	for claims := p.due(at(1300, 0), true); len(claims) > 0; claims = p.due(at(1300, 0), true) {
+	p := newSyncedPlanner(t, m)
+	for claims := p.planDue(timeAfterTick(1300, 0), true); len(claims) > 0; claims = p.planDue(timeAfterTick(1300, 0), true) {
 		for _, c := range claims {
-			got = append(got, fmt.Sprintf("%s %d-%d %d %s%s", c.Job, c.Tick, c.Last, c.Count, c.Cause, skipWord(c.Skip)))
+			got = append(got, fmt.Sprintf("%s %d-%d %d %s%s", c.Job, c.Tick, c.Last, c.Count, c.Cause, skipName(c.Skip)))
 		}
-		accept(t, p, m, claims)
+		acceptClaims(t, p, m, claims)
 	}
 	want := []string{
 		"j2 1201-1297 97 missed", "j0 1220-1240 2 missed", "j1 1230-1230 1 missed",
@@ -92,8 +92,8 @@ func TestPlanOrder(t *testing.T) {
 	}
 }
 
-// accept has the model take claims.
-func accept(t *testing.T, p *planner, m *model, claims []saltpeter.Claim) {
+// acceptClaims simulates the state machine accepting all claims, and passes the results to the planner.
+func acceptClaims(t *testing.T, p *planner, m *model, claims []saltpeter.Claim) {
 	t.Helper()
 	results := make([]saltpeter.ClaimResult, len(claims))
 	for i, c := range claims {
@@ -103,34 +103,34 @@ func accept(t *testing.T, p *planner, m *model, claims []saltpeter.Claim) {
 		}
 		m.jobs[c.Job].mark = max(c.Tick, c.Last)
 	}
-	if p.settle(view{m}, claims, results, noBad(t)) {
+	if p.applyResults(modelView{m}, claims, results, failOnBadSchedule(t)) {
 		t.Fatal("what was taken is to be planned again")
 	}
 }
 
-func skipWord(r saltpeter.SkipReason) string {
+func skipName(r saltpeter.SkipReason) string {
 	if r == 0 {
 		return ""
 	}
 	return r.String()
 }
 
-// TestPlanInParts: what is too much for one plan comes in several, complete and in order.
-func TestPlanInParts(t *testing.T) {
+// A backlog that is too large for one plan is split into several plans, without losing or reordering ticks.
+func TestPlanSplitsLargeBacklog(t *testing.T) {
 	m := newModel(time.Now)
-	j := testJob("missed")
+	j := newTestJob("missed")
 	j.Schedule.Sec, j.MisfireGrace = "*", 0
-	m.put(j, 0)
+	m.putJob(j, 0)
 	for i := range 3 {
-		j := testJob(fmt.Sprint("caught up ", i))
+		j := newTestJob(fmt.Sprint("caught up ", i))
 		j.Schedule.Sec, j.MisfireGrace = "*", 10_000*time.Second
-		m.put(j, 2_499_999-9_000)
+		m.putJob(j, 2_499_999-9_000)
 	}
-	p := planOf(t, m)
-	now := at(2_500_000, 0)
+	p := newSyncedPlanner(t, m)
+	now := timeAfterTick(2_500_000, 0)
 	marks := map[string]int64{"missed": 0, "caught up 0": 2_490_999, "caught up 1": 2_490_999, "caught up 2": 2_490_999}
 	plans := 0
-	for claims := p.due(now, true); len(claims) > 0; claims = p.due(now, true) {
+	for claims := p.planDue(now, true); len(claims) > 0; claims = p.planDue(now, true) {
 		plans++
 		if len(claims) > maxClaims {
 			t.Fatalf("%d claims in one plan", len(claims))
@@ -139,11 +139,11 @@ func TestPlanInParts(t *testing.T) {
 			if c.Tick != marks[c.Job]+1 {
 				t.Fatalf("%s: %d after %d", c.Job, c.Tick, marks[c.Job])
 			}
-			if marks[c.Job] = max(c.Tick, c.Last); c.Count > maxCount || c.Skip != 0 && int64(c.Count) != c.Last-c.Tick+1 {
+			if marks[c.Job] = max(c.Tick, c.Last); c.Count > maxSkippedTicks || c.Skip != 0 && int64(c.Count) != c.Last-c.Tick+1 {
 				t.Fatalf("series %+v", c)
 			}
 		}
-		accept(t, p, m, claims)
+		acceptClaims(t, p, m, claims)
 	}
 	for job, mark := range marks {
 		if mark != 2_500_000 {
@@ -155,131 +155,131 @@ func TestPlanInParts(t *testing.T) {
 	}
 }
 
-// TestSyncTouchesOnlyChanges: jobs that did not change are neither compiled again nor moved.
+// Unchanged jobs are neither recompiled nor moved in the heap.
 func TestSyncTouchesOnlyChanges(t *testing.T) {
 	m := newModel(time.Now)
 	for i := range 100 {
-		j := testJob(fmt.Sprintf("j%d", i))
+		j := newTestJob(fmt.Sprintf("j%d", i))
 		j.Schedule.Sec = fmt.Sprint(i % 10)
-		m.put(j, 1000)
+		m.putJob(j, 1000)
 	}
 	p := newPlanner()
 	compiled := func() int {
 		distinct := map[*cronexpr.Schedule]bool{}
 		for _, j := range p.jobs {
-			distinct[j.ticks] = true
+			distinct[j.schedule] = true
 		}
 		return len(distinct)
 	}
-	p.sync(view{m}, noBad(t))
+	p.sync(modelView{m}, failOnBadSchedule(t))
 	if n := compiled(); n != 10 {
 		t.Fatalf("compiled %d schedules of 10 texts", n)
 	}
-	changed := testJob("j5")
+	changed := newTestJob("j5")
 	changed.Schedule.Sec = "33"
-	m.put(changed, 1005)
+	m.putJob(changed, 1005)
 	delete(m.jobs, "j6")
 	m.jobs["j7"].mark = 5000
-	if latest := p.sync(view{m}, noBad(t)); latest != 5000 || compiled() != 11 || len(p.jobs) != 99 {
+	if latest := p.sync(modelView{m}, failOnBadSchedule(t)); latest != 5000 || compiled() != 11 || len(p.jobs) != 99 {
 		t.Errorf("latest mark %d, compiled %d, jobs %d", latest, compiled(), len(p.jobs))
 	}
-	if got := []int64{p.jobs["j4"].next, p.jobs["j5"].next, p.jobs["j7"].next}; !slices.Equal(got, []int64{1024, 1053, 5047}) {
+	if got := []int64{p.jobs["j4"].nextTick, p.jobs["j5"].nextTick, p.jobs["j7"].nextTick}; !slices.Equal(got, []int64{1024, 1053, 5047}) {
 		t.Errorf("next ticks %v", got)
 	}
 	for _, j := range p.jobs {
-		if p.heap.items[j.slot] != j {
+		if p.heap.items[j.heapIndex] != j {
 			t.Fatalf("%s is lost in the heap", j.name)
 		}
 	}
 }
 
-// TestPlanWithoutTicks: a job that is never due, and one whose schedule can't be compiled, cost nothing and harm nobody.
-func TestPlanWithoutTicks(t *testing.T) {
+// A job that is never due, or whose schedule can't be compiled, produces no claims and does not affect other jobs.
+func TestPlanIgnoresJobsWithoutTicks(t *testing.T) {
 	m := newModel(time.Now)
-	never, bad := testJob("never"), testJob("bad")
-	never.Schedule.Year, bad.Schedule.Sec = "1971", "x"
-	m.put(never, 1_767_225_600)
-	m.put(bad, 1_767_225_600)
-	m.put(testJob("good"), 1_767_225_600)
-	var told []string
+	neverDue, invalid := newTestJob("never"), newTestJob("bad")
+	neverDue.Schedule.Year, invalid.Schedule.Sec = "1971", "x"
+	m.putJob(neverDue, 1_767_225_600)
+	m.putJob(invalid, 1_767_225_600)
+	m.putJob(newTestJob("good"), 1_767_225_600)
+	var reported []string
 	p := newPlanner()
-	p.sync(view{m}, func(job string, err error) { told = append(told, job) })
-	if claims := p.due(at(1_767_225_660, 0), true); len(claims) != 1 || claims[0].Job != "good" {
+	p.sync(modelView{m}, func(job string, err error) { reported = append(reported, job) })
+	if claims := p.planDue(timeAfterTick(1_767_225_660, 0), true); len(claims) != 1 || claims[0].Job != "good" {
 		t.Errorf("claims %+v", claims)
 	}
-	if !slices.Equal(told, []string{"bad"}) {
-		t.Errorf("told of %q", told)
+	if !slices.Equal(reported, []string{"bad"}) {
+		t.Errorf("told of %q", reported)
 	}
 	m.jobs["good"].mark = 1_767_225_660
-	repaired := testJob("bad")
-	m.put(repaired, 1_767_225_600)
-	p.sync(view{m}, noBad(t))
-	if claims := p.due(at(1_767_225_660, 0), true); len(claims) != 1 || claims[0].Job != "bad" {
+	repaired := newTestJob("bad")
+	m.putJob(repaired, 1_767_225_600)
+	p.sync(modelView{m}, failOnBadSchedule(t))
+	if claims := p.planDue(timeAfterTick(1_767_225_660, 0), true); len(claims) != 1 || claims[0].Job != "bad" {
 		t.Errorf("claims after the repair %+v", claims)
 	}
 }
 
-// TestSettle: whatever the replicated state answers, the planner goes on from what that says.
-func TestSettle(t *testing.T) {
+// After each kind of rejection, the planner continues from the job's status in the replicated state.
+func TestApplyResultsReloadsRejectedJobs(t *testing.T) {
 	for _, outcome := range []saltpeter.ClaimOutcome{saltpeter.ClaimDecided, saltpeter.ClaimStale, saltpeter.ClaimEarly} {
 		m := newModel(time.Now)
-		j := testJob("j")
+		j := newTestJob("j")
 		j.MisfireGrace = 2 * time.Minute
-		m.put(j, 1199)
-		p := planOf(t, m)
-		claims := p.due(at(1260, 0), true)
+		m.putJob(j, 1199)
+		p := newSyncedPlanner(t, m)
+		claims := p.planDue(timeAfterTick(1260, 0), true)
 		if len(claims) != 2 {
 			t.Fatalf("claims %+v", claims)
 		}
 		var want int64
 		switch outcome {
-		case saltpeter.ClaimDecided: // a window was lifted meanwhile
+		case saltpeter.ClaimDecided: // a maintenance window was canceled in the meantime
 			m.jobs["j"].mark, want = 1270, 1320
-		case saltpeter.ClaimStale: // another definition
-			j := testJob("j")
+		case saltpeter.ClaimStale: // the job's definition changed
+			j := newTestJob("j")
 			j.Schedule.Sec = "7"
-			m.put(j, 1259)
+			m.putJob(j, 1259)
 			want = 1267
-		case saltpeter.ClaimEarly: // nothing was decided
+		case saltpeter.ClaimEarly: // the tick remains undecided
 			want = 1200
 		}
 		results := []saltpeter.ClaimResult{{Outcome: outcome}, {Outcome: outcome}}
-		if !p.settle(view{m}, claims, results, noBad(t)) {
+		if !p.applyResults(modelView{m}, claims, results, failOnBadSchedule(t)) {
 			t.Errorf("%d: not to be planned again", outcome)
 		}
-		if next, _, ok := p.next(); !ok || next != want {
+		if next, _, ok := p.nextDue(); !ok || next != want {
 			t.Errorf("%d: next %d, want %d", outcome, next, want)
 		}
 	}
 	m := newModel(time.Now)
-	m.put(testJob("j"), 1199)
-	p := planOf(t, m)
-	claims := p.due(at(1200, 0), true)
+	m.putJob(newTestJob("j"), 1199)
+	p := newSyncedPlanner(t, m)
+	claims := p.planDue(timeAfterTick(1200, 0), true)
 	delete(m.jobs, "j")
-	p.settle(view{m}, claims, []saltpeter.ClaimResult{{Outcome: saltpeter.ClaimStale}}, noBad(t))
-	if _, _, ok := p.next(); ok || len(p.jobs) > 0 {
+	p.applyResults(modelView{m}, claims, []saltpeter.ClaimResult{{Outcome: saltpeter.ClaimStale}}, failOnBadSchedule(t))
+	if _, _, ok := p.nextDue(); ok || len(p.jobs) > 0 {
 		t.Error("a job that is gone is still planned")
 	}
 }
 
-// A series whose first tick was decided before goes on behind it: its other ticks are not decided yet, and nothing behind them
-// may have been planned.
-func TestSettleARestOfASeries(t *testing.T) {
+// If the first tick of a skipped series was already decided, the planner must skip the rest of the series before it
+// plans any later tick.
+func TestApplyResultsContinuesPartlyDecidedSkip(t *testing.T) {
 	m := newModel(time.Now)
-	m.put(testJob("j"), 1199)
-	p := planOf(t, m)
-	claims := p.due(at(1400, 0), true)
+	m.putJob(newTestJob("j"), 1199)
+	p := newSyncedPlanner(t, m)
+	claims := p.planDue(timeAfterTick(1400, 0), true)
 	if len(claims) != 1 || claims[0].Last <= claims[0].Tick {
 		t.Fatalf("claims %+v", claims)
 	}
 	m.jobs["j"].mark = claims[0].Tick
-	p.settle(view{m}, claims, []saltpeter.ClaimResult{{Outcome: saltpeter.ClaimRun, Run: 7}}, noBad(t))
-	rest := p.due(at(1400, 0), true)
+	p.applyResults(modelView{m}, claims, []saltpeter.ClaimResult{{Outcome: saltpeter.ClaimRun, Run: 7}}, failOnBadSchedule(t))
+	rest := p.planDue(timeAfterTick(1400, 0), true)
 	if len(rest) != 1 || rest[0].Tick <= claims[0].Tick || rest[0].Last != claims[0].Last || rest[0].Count != claims[0].Count-1 {
 		t.Fatalf("rest %+v of %+v", rest, claims)
 	}
-	accept(t, p, m, rest)
-	if next := p.due(at(1400, 0), true); len(next) == 0 || next[0].Tick <= rest[0].Last {
+	acceptClaims(t, p, m, rest)
+	if next := p.planDue(timeAfterTick(1400, 0), true); len(next) == 0 || next[0].Tick <= rest[0].Last {
 		t.Errorf("then %+v", next)
 	}
 }

@@ -10,218 +10,227 @@ import (
 	"pgregory.net/rapid"
 )
 
-// world is what the property test plays with: honest state machine, wall clock, and one planner per leadership. For each
-// job it knows by brute force which ticks must be decided.
-type world struct {
-	t    *rapid.T
-	m    *model
-	now  time.Time
-	p    *planner
-	jobs map[string]*fate
+// plannerSim is the simulation for the planner's property test. It has a model state machine, a wall clock, and a new
+// planner for each leadership. For each job, it computes by brute force which ticks must be decided.
+type plannerSim struct {
+	t       *rapid.T
+	model   *model
+	now     time.Time
+	planner *planner
+	jobs    map[string]*tickOracle
 }
 
-// fate is what must become of a job's ticks: all that are due in (from, mark], and nothing else, exactly once.
-type fate struct {
-	step  int64 // due at every multiple
-	grace time.Duration
-	from  int64
-	must  map[int64]bool // due in stretches that are over
+// tickOracle tracks which ticks of one job must be decided. Each due tick after from and up to the high-water mark must
+// be decided exactly once, and no other tick may be.
+type tickOracle struct {
+	interval int64 // seconds between ticks
+	grace    time.Duration
+	from     int64
+	expected map[int64]bool // ticks up to from that must have been decided
 }
 
-func newWorld(t *rapid.T) *world {
-	w := &world{t: t, now: at(1_767_225_600, 0), jobs: map[string]*fate{}}
-	w.m = newModel(func() time.Time { return w.now })
-	w.m.quiet, w.m.term = true, 1
-	return w
+func newPlannerSim(t *rapid.T) *plannerSim {
+	sim := &plannerSim{t: t, now: timeAfterTick(1_767_225_600, 0), jobs: map[string]*tickOracle{}}
+	sim.model = newModel(func() time.Time { return sim.now })
+	sim.model.quiet, sim.model.term = true, 1
+	return sim
 }
 
-func (w *world) elect() {
-	w.m.term++
-	w.p = newPlanner()
-	w.sync()
+func (s *plannerSim) electLeader() {
+	s.model.term++
+	s.planner = newPlanner()
+	s.sync()
 }
 
-func (w *world) sync() { w.p.sync(view{w.m}, w.bad) }
+func (s *plannerSim) sync() { s.planner.sync(modelView{s.model}, s.failOnBadSchedule) }
 
-func (w *world) bad(job string, err error) { w.t.Fatalf("schedule of %s: %v", job, err) }
+func (s *plannerSim) failOnBadSchedule(job string, err error) {
+	s.t.Fatalf("schedule of %s: %v", job, err)
+}
 
-// put activates a definition. The loop has claimed every tick up to that instant before it.
-func (w *world) put(t *rapid.T, name string) {
-	steps := []int64{1, 2, 3, 7, 20, 30, 60}
-	f := &fate{step: rapid.SampledFrom(steps).Draw(t, "step"), must: map[int64]bool{}}
-	f.grace = time.Duration(rapid.SampledFrom([]int64{0, 1, 5, 60, 600}).Draw(t, "grace")) * time.Second
-	j := testJob(name)
-	j.Schedule.Sec, j.MisfireGrace = "*/"+strconv.FormatInt(f.step, 10), f.grace
-	if f.step == 60 {
+// putJob activates a random definition for the named job. As in the claim loop, all ticks up to now must have been
+// claimed first.
+func (s *plannerSim) putJob(t *rapid.T, name string) {
+	intervals := []int64{1, 2, 3, 7, 20, 30, 60}
+	oracle := &tickOracle{interval: rapid.SampledFrom(intervals).Draw(t, "step"), expected: map[int64]bool{}}
+	oracle.grace = time.Duration(rapid.SampledFrom([]int64{0, 1, 5, 60, 600}).Draw(t, "grace")) * time.Second
+	j := newTestJob(name)
+	j.Schedule.Sec, j.MisfireGrace = "*/"+strconv.FormatInt(oracle.interval, 10), oracle.grace
+	if oracle.interval == 60 {
 		j.Schedule.Sec = "0"
 	}
-	if old := w.jobs[name]; old != nil {
-		w.close(name, old)
-		f.must = old.must
+	if old := s.jobs[name]; old != nil {
+		s.recordExpectedTicks(name, old)
+		oracle.expected = old.expected
 	}
-	w.m.put(j, w.now.Unix())
-	f.from = w.m.jobs[name].mark
-	w.jobs[name] = f
+	s.model.putJob(j, s.now.Unix())
+	oracle.from = s.model.jobs[name].mark
+	s.jobs[name] = oracle
 }
 
-// due lists by brute force: a job with step n is due in each minute at the seconds that n divides.
-func (f *fate) due(tick int64) bool { return (tick%60)%f.step == 0 }
+// isDue reports whether the job is due at tick, which is the case when the second within the minute is a multiple of
+// the interval.
+func (o *tickOracle) isDue(tick int64) bool { return (tick%60)%o.interval == 0 }
 
-// close notes what the stretch that ends must have decided.
-func (w *world) close(name string, f *fate) {
-	for tick := f.from + 1; tick <= w.m.jobs[name].mark; tick++ {
-		if f.due(tick) {
-			f.must[tick] = true
+// recordExpectedTicks adds the due ticks up to the job's high-water mark to the oracle's expected ticks.
+func (s *plannerSim) recordExpectedTicks(name string, oracle *tickOracle) {
+	for tick := oracle.from + 1; tick <= s.model.jobs[name].mark; tick++ {
+		if oracle.isDue(tick) {
+			oracle.expected[tick] = true
 		}
 	}
-	f.from = w.m.jobs[name].mark
+	oracle.from = s.model.jobs[name].mark
 }
 
-// work plans and claims until nothing is due. With trouble a change comes between plan and claim, or the leadership ends
-// with the claim committed or not.
-func (w *world) work(t *rapid.T, trouble string) {
+// claimDue plans and claims until no tick is due. The fault, if any, applies to the first plan:
+//
+//   - "lifted" ends a maintenance window between planning and claiming.
+//   - "lost" changes the leader before the claims are committed.
+//   - "unknown" changes the leader after the claims are committed.
+func (s *plannerSim) claimDue(t *rapid.T, fault string) {
 	for {
-		claims := w.p.due(w.now, true)
+		claims := s.planner.planDue(s.now, true)
 		if len(claims) == 0 {
 			return
 		}
-		w.checkAges(t, claims)
-		switch trouble {
+		s.checkAges(t, claims)
+		switch fault {
 		case "lost", "unknown":
-			if trouble == "unknown" {
-				w.claim(t, claims)
+			if fault == "unknown" {
+				s.claim(t, claims)
 			}
-			w.elect()
+			s.electLeader()
 		case "lifted":
-			for name := range w.jobs {
-				w.lift(name)
+			for name := range s.jobs {
+				s.endWindow(name)
 				break
 			}
 			fallthrough
 		default:
-			results := w.claim(t, claims)
-			w.p.settle(view{w.m}, claims, results, w.bad)
+			results := s.claim(t, claims)
+			s.planner.applyResults(modelView{s.model}, claims, results, s.failOnBadSchedule)
 		}
-		trouble = ""
+		fault = ""
 	}
 }
 
-func (w *world) claim(t *rapid.T, claims []saltpeter.Claim) []saltpeter.ClaimResult {
-	results, err := memoryState{w.m, w.m.term}.Claim(t.Context(), claims)
+func (s *plannerSim) claim(t *rapid.T, claims []saltpeter.Claim) []saltpeter.ClaimResult {
+	results, err := memoryState{s.model, s.model.term}.Claim(t.Context(), claims)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, r := range results {
 		if r.Outcome == saltpeter.ClaimEarly {
-			t.Fatalf("claimed before its tick: %+v at %s", claims[i], w.now)
+			t.Fatalf("claimed before its tick: %+v at %s", claims[i], s.now)
 		}
 	}
 	return results
 }
 
-// checkAges holds each claim to the rule of the gap.
-func (w *world) checkAges(t *rapid.T, claims []saltpeter.Claim) {
+// checkAges checks that each claim is classified correctly for its age, as on time, caught up or missed.
+func (s *plannerSim) checkAges(t *rapid.T, claims []saltpeter.Claim) {
 	for _, c := range claims {
-		f := w.jobs[c.Job]
+		oracle := s.jobs[c.Job]
 		for _, tick := range []int64{c.Tick, max(c.Tick, c.Last)} {
-			age := w.now.Sub(time.Unix(tick, 0))
-			missed := age > 2*time.Second && age >= f.grace
+			age := s.now.Sub(time.Unix(tick, 0))
+			missed := age > 2*time.Second && age >= oracle.grace
 			if age < 0 || missed != (c.Skip == saltpeter.SkipMissed) || !missed && (c.Cause == "misfire") != (age > 2*time.Second) {
-				t.Fatalf("%+v at age %s, grace %s", c, age, f.grace)
+				t.Fatalf("%+v at age %s, grace %s", c, age, oracle.grace)
 			}
 		}
 	}
 }
 
-// lift is the end of a window: the mark moves to its commit, and what lay before was the window's.
-func (w *world) lift(name string) {
-	f := w.jobs[name]
-	w.close(name, f)
-	w.m.jobs[name].mark = max(w.m.jobs[name].mark, w.now.Unix())
-	f.from = w.m.jobs[name].mark
+// endWindow simulates the end of a maintenance window, which moves the high-water mark to now. The ticks that the mark
+// passes were covered by the window, so they need no decision.
+func (s *plannerSim) endWindow(name string) {
+	oracle := s.jobs[name]
+	s.recordExpectedTicks(name, oracle)
+	s.model.jobs[name].mark = max(s.model.jobs[name].mark, s.now.Unix())
+	oracle.from = s.model.jobs[name].mark
 }
 
-// check holds the replicated state against brute force.
-func (w *world) check(t *rapid.T) {
-	for name, f := range w.jobs {
-		w.close(name, f)
-		j := w.m.jobs[name]
+// checkAllDecidedOnce checks that the model decided exactly the ticks that the oracles expect, each of them once.
+func (s *plannerSim) checkAllDecidedOnce(t *rapid.T) {
+	for name, oracle := range s.jobs {
+		s.recordExpectedTicks(name, oracle)
+		j := s.model.jobs[name]
 		decided := map[int64]string{}
-		decide := func(tick int64, how string) {
+		markDecided := func(tick int64, outcome string) {
 			if decided[tick] != "" {
-				t.Fatalf("%s %d decided twice: %s, %s", name, tick, decided[tick], how)
+				t.Fatalf("%s %d decided twice: %s, %s", name, tick, decided[tick], outcome)
 			}
-			decided[tick] = how
+			decided[tick] = outcome
 		}
 		for tick, run := range j.ticks {
-			decide(tick, fmt.Sprint("run ", run))
+			markDecided(tick, fmt.Sprint("run ", run))
 		}
-		for _, s := range j.skips {
+		for _, skip := range j.skips {
 			n := uint64(0)
-			for tick := s.First; tick <= s.Last; tick++ {
-				if f.must[tick] {
-					decide(tick, s.Reason.String())
+			for tick := skip.First; tick <= skip.Last; tick++ {
+				if oracle.expected[tick] {
+					markDecided(tick, skip.Reason.String())
 					n++
 				}
 			}
-			if n != s.Count {
-				t.Fatalf("%s: %+v covers %d ticks", name, s, n)
+			if n != skip.Count {
+				t.Fatalf("%s: %+v covers %d ticks", name, skip, n)
 			}
 		}
-		for tick := range f.must {
+		for tick := range oracle.expected {
 			if decided[tick] == "" {
 				t.Fatalf("%s %d was lost", name, tick)
 			}
 		}
-		if len(decided) != len(f.must) {
-			t.Fatalf("%s: %d ticks decided, %d were due", name, len(decided), len(f.must))
+		if len(decided) != len(oracle.expected) {
+			t.Fatalf("%s: %d ticks decided, %d were due", name, len(decided), len(oracle.expected))
 		}
 	}
 }
 
-// TestNoTickLost is G2 of the planner: over random schedules, pauses, changes, clock steps and changes of leader every tick is
-// claimed or recorded exactly once, none before its time.
+// TestNoTickLost checks promise G2 of docs/promises.md for the planner. With random schedules, pauses, configuration
+// changes, clock jumps and leader changes, every tick is run or skipped exactly once, and never early.
 func TestNoTickLost(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newWorld(t)
+		sim := newPlannerSim(t)
 		for i := range rapid.IntRange(1, 4).Draw(t, "jobs") {
-			w.put(t, fmt.Sprint("job", i))
+			sim.putJob(t, fmt.Sprint("job", i))
 		}
-		w.elect()
-		latest := w.now
+		sim.electLeader()
+		latest := sim.now
 		for range rapid.IntRange(1, 30).Draw(t, "rounds") {
-			name := fmt.Sprint("job", rapid.IntRange(0, len(w.jobs)-1).Draw(t, "which"))
+			name := fmt.Sprint("job", rapid.IntRange(0, len(sim.jobs)-1).Draw(t, "which"))
 			switch rapid.SampledFrom([]string{"go", "go", "go", "wait", "elect", "put", "pause", "lift", "back"}).Draw(t, "what") {
 			case "go":
-				w.now = w.now.Add(time.Duration(rapid.IntRange(1, 90_000).Draw(t, "ms")) * time.Millisecond)
-				w.work(t, rapid.SampledFrom([]string{"", "", "lost", "unknown", "lifted"}).Draw(t, "trouble"))
+				sim.now = sim.now.Add(time.Duration(rapid.IntRange(1, 90_000).Draw(t, "ms")) * time.Millisecond)
+				sim.claimDue(t, rapid.SampledFrom([]string{"", "", "lost", "unknown", "lifted"}).Draw(t, "trouble"))
 			case "wait":
-				w.now = w.now.Add(time.Duration(rapid.IntRange(1, 900).Draw(t, "s")) * time.Second)
+				sim.now = sim.now.Add(time.Duration(rapid.IntRange(1, 900).Draw(t, "s")) * time.Second)
 			case "elect":
-				w.elect()
+				sim.electLeader()
 			case "put":
-				w.work(t, "")
-				w.put(t, name)
-				w.sync()
+				sim.claimDue(t, "")
+				sim.putJob(t, name)
+				sim.sync()
 			case "pause":
-				w.m.jobs[name].paused = !w.m.jobs[name].paused
+				sim.model.jobs[name].paused = !sim.model.jobs[name].paused
 			case "lift":
-				w.lift(name)
-				w.sync()
+				sim.endWindow(name)
+				sim.sync()
 			case "back":
-				w.now = w.now.Add(-time.Duration(rapid.IntRange(1, 100_000).Draw(t, "ms")) * time.Millisecond)
+				sim.now = sim.now.Add(-time.Duration(rapid.IntRange(1, 100_000).Draw(t, "ms")) * time.Millisecond)
 			}
-			if w.now.After(latest) {
-				latest = w.now
+			if sim.now.After(latest) {
+				latest = sim.now
 			}
-			w.check(t)
+			sim.checkAllDecidedOnce(t)
 		}
-		w.now = latest.Add(time.Minute)
-		w.work(t, "")
-		w.check(t)
-		for name, f := range w.jobs {
-			for tick := w.m.jobs[name].mark + 1; tick <= w.now.Unix(); tick++ {
-				if f.due(tick) {
+		sim.now = latest.Add(time.Minute)
+		sim.claimDue(t, "")
+		sim.checkAllDecidedOnce(t)
+		for name, oracle := range sim.jobs {
+			for tick := sim.model.jobs[name].mark + 1; tick <= sim.now.Unix(); tick++ {
+				if oracle.isDue(tick) {
 					t.Fatalf("%s %d is due and was not decided", name, tick)
 				}
 			}

@@ -10,17 +10,18 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// publish brings one launch to its machines: until it got to each, the start window is over, or nobody is waited for.
-type publish struct {
-	run    *runDriver
+// publisher delivers one launch to its machines. It stops when the launch has reached all machines, the start window
+// has ended, or no target is waiting for a wrapper.
+type publisher struct {
+	driver *runDriver
 	launch *saltpeter.Launch
 	job    *saltpeter.Job
-	batch  *batch
-	cancel context.CancelFunc // nil if it was not started
+	batch  *watchedBatch
+	cancel context.CancelFunc // nil until start is called
 	done   chan struct{}
 }
 
-func (p *publish) start(ctx context.Context) {
+func (p *publisher) start(ctx context.Context) {
 	ctx, p.cancel = context.WithCancel(ctx)
 	p.done = make(chan struct{})
 	go func() {
@@ -29,8 +30,8 @@ func (p *publish) start(ctx context.Context) {
 	}()
 }
 
-// stop ends the attempts and waits for that; there may be none.
-func (p *publish) stop() {
+// stop cancels publishing and waits for the goroutine to exit. It is safe to call on a nil or unstarted publisher.
+func (p *publisher) stop() {
 	if p == nil || p.cancel == nil {
 		return
 	}
@@ -38,120 +39,129 @@ func (p *publish) stop() {
 	<-p.done
 }
 
-// queue waits until a machine of the launch has room for it, but no longer than for half of the start window. A launcher that is certain starts the
-// wrappers itself, in milliseconds.
-func (p *publish) queue(ctx context.Context) {
-	l := p.run.l
-	for began := l.clock.now(); ctx.Err() == nil; {
-		set, now := l.state.View().Settings(), l.clock.now()
-		launcher := l.launcherOf(set)
-		if g, ok := launcher.(BatchLauncher); ok && g.Gathers() {
+// waitForCapacity blocks until one of the batch's machines can accept another launch, but for at most half of the start
+// window. It does not wait if the launcher batches launches, or if the launcher is certain, because such a launcher
+// starts the wrappers itself within milliseconds.
+func (p *publisher) waitForCapacity(ctx context.Context) {
+	leader := p.driver.leader
+	for start := leader.clock.now(); ctx.Err() == nil; {
+		settings, now := leader.state.View().Settings(), leader.clock.now()
+		launcher := leader.launcherFor(settings)
+		if batcher, ok := launcher.(BatchLauncher); ok && batcher.Gathers() {
 			return
 		}
-		if launcher == nil || launcher.Certain() || now >= p.batch.first+set.StartWindow/2 || l.silence.admit(p.batch, now, set.SilenceToPing) {
+		if launcher == nil || launcher.Certain() || now >= p.batch.startedAt+settings.StartWindow/2 || leader.silence.admit(p.batch, now, settings.SilenceToPing) {
 			return
 		}
-		sleep.For(ctx, min(max((now-began)/8, 50*time.Millisecond), time.Second))
+		sleep.For(ctx, min(max((now-start)/8, 50*time.Millisecond), time.Second))
 	}
 }
 
-// repeats are the pauses, in multiples of the silence that makes a machine be pinged, after which a launch that got through
-// is published again for those that did not report, where the launcher can't be certain that they got it.
-var repeats = [...]time.Duration{1, 2, 4}
+// republishFactors lists the delays, as multiples of silence_to_ping, after which a published launch is sent again to
+// machines whose wrapper has not reported. They apply only if the launcher can't be certain of delivery.
+var republishFactors = [...]time.Duration{1, 2, 4}
 
-// publish has the launcher start wrappers for a part of the launch, until all have reported or nobody waits for them.
-func (p *publish) publish(ctx context.Context, part *saltpeter.Launch) {
-	p.queue(ctx)
-	l := p.run.l
+// publishWithRetry publishes part of the launch through the launcher, and repeats it for machines whose wrapper has not
+// reported.
+func (p *publisher) publishWithRetry(ctx context.Context, part *saltpeter.Launch) {
+	p.waitForCapacity(ctx)
+	leader := p.driver.leader
 	repeated := 0
-	for n := 1; ctx.Err() == nil; n++ {
-		set := l.state.View().Settings()
-		now := l.clock.now()
-		launch := p.missing(part)
-		if launch == nil || now >= p.batch.first+set.StartWindow {
+	for attempt := 1; ctx.Err() == nil; attempt++ {
+		settings := leader.state.View().Settings()
+		now := leader.clock.now()
+		launch := p.unreportedPart(part)
+		if launch == nil || now >= p.batch.startedAt+settings.StartWindow {
 			return
 		}
 		if repeated > 0 {
-			launch = p.idle(launch)
+			launch = p.withoutBusyMachines(launch)
 		}
-		certain, err := p.publishOnce(ctx, set, launch)
+		certain, err := p.publishOnce(ctx, settings, launch)
 		if ctx.Err() != nil {
 			return
 		}
-		if l.silence.published(p.batch, part, l.clock.now(), err) {
-			repeated = 0 // who is reached only now gets it again as often as the others
+		if leader.silence.recordPublish(p.batch, part, leader.clock.now(), err) {
+			// Machines that were reached only now get as many repeats as the others.
+			repeated = 0
 		}
-		_, some := errors.AsType[saltpeter.Unreached](err)
-		switch last := certain || repeated == len(repeats); {
-		case (err == nil || some) && !last:
-			sleep.For(ctx, repeats[repeated]*set.SilenceToPing)
+		_, partial := errors.AsType[saltpeter.Unreached](err)
+		switch isLast := certain || repeated == len(republishFactors); {
+		case (err == nil || partial) && !isLast:
+			sleep.For(ctx, republishFactors[repeated]*settings.SilenceToPing)
 			repeated++
-			l.askWhy(ctx, func() []*watchedTarget { return p.batch.targets }) // a machine with much to do answers late
+			// Check for launch errors again, because a busy machine responds late.
+			leader.fetchLaunchErrors(ctx, func() []*watchedTarget { return p.batch.targets })
 		case err == nil:
 			return
 		default:
-			l.log.Log(ctx, levelOf(n), "publish", "run", launch.RunID, "launch", launch.ID.String(), "err", err)
-			p.hand(ctx, launch) // it may be known by now that nobody can ask the machines whether their own data matches
-			sleep.For(ctx, backOff(n, launch.Run))
+			leader.log.Log(ctx, failureLogLevel(attempt), "publish", "run", launch.RunID, "launch", launch.ID.String(), "err", err)
+			// Try the standby wrappers again. More of them may qualify if it is now known that the machines can't
+			// confirm their own grains or pillar.
+			p.dispatchToStandby(ctx, launch)
+			sleep.For(ctx, retryDelay(attempt, launch.Run))
 		}
 	}
 }
 
-// publishOnce makes one try. A third of the window bounds it, so that one that hangs leaves time for another.
-func (p *publish) publishOnce(ctx context.Context, set *saltpeter.Settings, launch *saltpeter.Launch) (certain bool, err error) {
-	launcher := p.run.l.launcherOf(set)
+// publishOnce makes one attempt to publish launch, and reports whether the launcher is certain of delivery. The timeout
+// is a third of the start window, so that a hanging attempt leaves time for another.
+func (p *publisher) publishOnce(ctx context.Context, settings *saltpeter.Settings, launch *saltpeter.Launch) (certain bool, err error) {
+	launcher := p.driver.leader.launcherFor(settings)
 	switch {
 	case launcher == nil:
 		return false, errNoLauncher
 	case len(launch.Machines) == 0:
 		return launcher.Certain(), nil
 	}
-	limit := set.StartWindow / 3
-	attempt, cancel := context.WithTimeout(ctx, limit)
+	timeout := settings.StartWindow / 3
+	callCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	err = launcher.Publish(attempt, launch, p.job, set.StartWindow)
-	if no, ok := errors.AsType[*saltpeter.Unstarted](err); ok {
-		p.run.l.silence.failed(launch.ID, saltpeter.NotStarted, no.Why, p.run.l.clock.now())
-		err = no.Rest
+	err = launcher.Publish(callCtx, launch, p.job, settings.StartWindow)
+	if unstarted, ok := errors.AsType[*saltpeter.Unstarted](err); ok {
+		p.driver.leader.silence.recordFailures(launch.ID, saltpeter.NotStarted, unstarted.Why, p.driver.leader.clock.now())
+		err = unstarted.Rest
 	}
-	if no, ok := errors.AsType[Unknown](err); ok {
-		p.run.l.silence.failed(launch.ID, saltpeter.Unreachable, no.Unknown(), p.run.l.clock.now())
+	if unknown, ok := errors.AsType[Unknown](err); ok {
+		p.driver.leader.silence.recordFailures(launch.ID, saltpeter.Unreachable, unknown.Unknown(), p.driver.leader.clock.now())
 		err = nil
 	}
-	if errors.Is(err, context.DeadlineExceeded) && attempt.Err() != nil {
-		err = fmt.Errorf("no answer within %s", limit.Round(time.Millisecond))
+	if errors.Is(err, context.DeadlineExceeded) && callCtx.Err() != nil {
+		err = fmt.Errorf("no answer within %s", timeout.Round(time.Millisecond))
 	}
 	return launcher.Certain(), err
 }
 
-// missing gives a part of the launch for the machines whose wrapper did not report, nil if there are none. It keeps its id.
-func (p *publish) missing(part *saltpeter.Launch) *saltpeter.Launch {
-	v, reported := p.run.l.state.View(), p.run.l.silence.reportedOf(p.batch)
-	left := only(part, func(target uint32) bool {
-		t, ok := v.Target(saltpeter.TargetRef{Run: p.launch.Run, Target: target})
+// unreportedPart narrows part to the targets that are still launched and whose wrapper has not reported. The result has
+// the same launch ID. It is nil if there are no such targets.
+func (p *publisher) unreportedPart(part *saltpeter.Launch) *saltpeter.Launch {
+	view, reported := p.driver.leader.state.View(), p.driver.leader.silence.reportedTargets(p.batch)
+	remaining := filterLaunch(part, func(target uint32) bool {
+		t, ok := view.Target(saltpeter.TargetRef{Run: p.launch.Run, Target: target})
 		return ok && !reported[target] && t.State == saltpeter.Launched
 	})
-	if len(left.Targets) == 0 {
+	if len(remaining.Targets) == 0 {
 		return nil
 	}
-	return left
+	return remaining
 }
 
-// idle gives the launch without the machines that have not come to it yet. They have it, and may start it twice if they get it again, which makes
-// them later still. So the expression that matches them, too, must not be published to.
-func (p *publish) idle(launch *saltpeter.Launch) *saltpeter.Launch {
-	busy := p.run.l.silence.busy(p.batch, p.run.l.clock.now())
-	left := only(launch, func(target uint32) bool { return !busy[target] })
-	left.AllMatched = left.AllMatched && len(left.Targets) == len(launch.Targets)
-	return left
+// withoutBusyMachines returns launch without the machines that have received it but are still working through earlier
+// launches. Sending it again could start a second wrapper there and delay them further. If any machine is removed,
+// AllMatched is cleared, because publishing to the expression would reach that machine too.
+func (p *publisher) withoutBusyMachines(launch *saltpeter.Launch) *saltpeter.Launch {
+	busy := p.driver.leader.silence.busyTargets(p.batch, p.driver.leader.clock.now())
+	remaining := filterLaunch(launch, func(target uint32) bool { return !busy[target] })
+	remaining.AllMatched = remaining.AllMatched && len(remaining.Targets) == len(launch.Targets)
+	return remaining
 }
 
-// only gives a launch for some of its targets.
-func only(launch *saltpeter.Launch, take func(target uint32) bool) *saltpeter.Launch {
+// filterLaunch returns a copy of launch that contains only the targets for which keep returns true.
+func filterLaunch(launch *saltpeter.Launch, keep func(target uint32) bool) *saltpeter.Launch {
 	part := *launch
 	part.Machines, part.Targets = nil, nil
 	for i, target := range launch.Targets {
-		if take(target) {
+		if keep(target) {
 			part.Machines, part.Targets = append(part.Machines, launch.Machines[i]), append(part.Targets, target)
 		}
 	}

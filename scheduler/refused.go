@@ -6,52 +6,55 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// unreported gives the machines, by launch, that answered a ping after the launch was published, and whose wrapper did not report. It looks only
-// at the targets that which gives, under the lock: each wrapper that comes waits for that.
-func (t *silence) unreported(which func() []*watchedTarget) map[saltpeter.LaunchID][]string {
+// unreportedByLaunch returns, for each launch, the machines that responded to a ping after the launch was published but
+// whose wrapper has not reported. It examines only the targets that selectTargets returns, because it holds t.mu and so
+// blocks every connecting wrapper. It calls selectTargets with t.mu held.
+func (t *silenceTracker) unreportedByLaunch(selectTargets func() []*watchedTarget) map[saltpeter.LaunchID][]string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	unreported := make(map[saltpeter.LaunchID][]string)
-	for _, s := range which() {
-		b, p := s.batch, &s.machine.ping
-		if p.answered && s.reached != never && s.reached <= p.began && !s.reported && s.refused == "" && !b.direct {
-			unreported[b.launch] = append(unreported[b.launch], s.machine.name)
+	for _, target := range selectTargets() {
+		batch, ping := target.batch, &target.machine.ping
+		if ping.answered && target.reachedAt != never && target.reachedAt <= ping.startedAt && !target.reported && target.failReason == "" && !batch.direct {
+			unreported[batch.launch] = append(unreported[batch.launch], target.machine.name)
 		}
 	}
 	return unreported
 }
 
-// refused notes why machines started no wrapper for a launch.
-func (t *silence) refused(launch saltpeter.LaunchID, said []saltpeter.Returned, now time.Duration) {
+// recordRefusals records the reasons that machines gave for not starting a wrapper for launch.
+func (t *silenceTracker) recordRefusals(launch saltpeter.LaunchID, refusals []saltpeter.Returned, now time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for i := range said {
+	for i := range refusals {
 		outcome := saltpeter.NotStarted
-		if said[i].Unmatched {
+		if refusals[i].Unmatched {
 			outcome = saltpeter.Unmatched
 		}
-		t.judge(hello{launch, said[i].Machine}, outcome, said[i].Text, now)
+		t.failTargetLocked(launchMachine{launch, refusals[i].Machine}, outcome, refusals[i].Text, now)
 	}
 }
 
-// failed notes which machines of a launch are to end with an outcome, and why.
-func (t *silence) failed(launch saltpeter.LaunchID, outcome saltpeter.TargetState, why map[string]string, now time.Duration) {
+// recordFailures marks the launch's targets on the machines in reasons to be ended with outcome.
+func (t *silenceTracker) recordFailures(launch saltpeter.LaunchID, outcome saltpeter.TargetState, reasons map[string]string, now time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for name, text := range why {
-		t.judge(hello{launch, name}, outcome, text, now)
+	for name, text := range reasons {
+		t.failTargetLocked(launchMachine{launch, name}, outcome, text, now)
 	}
 }
 
-// judge has a target that has no wrapper looked at, to end so. It needs the lock.
-func (t *silence) judge(of hello, outcome saltpeter.TargetState, why string, now time.Duration) {
-	s := t.hellos[of]
-	if s == nil {
+// failTargetLocked marks a target without a wrapper to be ended with outcome, and schedules an immediate check. The
+// caller must hold t.mu.
+func (t *silenceTracker) failTargetLocked(key launchMachine, outcome saltpeter.TargetState, reason string, now time.Duration) {
+	target := t.byLaunch[key]
+	if target == nil {
 		return
 	}
-	s.refused, s.outcome = why, outcome
-	if s.slot >= 0 { // else it is being looked at
-		s.at = now
-		t.heap.push(s)
+	target.failReason, target.failState = reason, outcome
+	// A target that is not in the heap is being checked right now.
+	if target.heapIndex >= 0 {
+		target.nextCheck = now
+		t.heap.push(target)
 	}
 }

@@ -8,20 +8,24 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// Replace activates a configuration that was made while nobody led, before Lead begins in this term. What was due meanwhile is left for Lead to catch up, as the new
-// configuration has it. Where that has no such job any more, or has it at other times, the due ticks are recorded as skipped. Next gives a job's new schedule.
-func (s *Scheduler) Replace(ctx context.Context, term uint64, c Candidate, next func(job string) (saltpeter.Schedule, bool)) error {
+// Replace activates a configuration that was changed while the cluster had no leader. It must be called before
+// [Scheduler.Lead] in the same term. newSchedule returns a job's schedule in the new configuration, and whether the job
+// still exists.
+//
+// For jobs that were deleted or rescheduled, Replace records the ticks that are due as skipped. For all other jobs,
+// Lead catches up on those ticks with the new definition.
+func (s *Scheduler) Replace(ctx context.Context, term uint64, candidate Candidate, newSchedule func(job string) (saltpeter.Schedule, bool)) error {
 	state, now := s.options.State(term), s.options.Wall()
-	bad := func(job string, err error) { s.options.Logger.Error("compile schedule", "job", job, "err", err) }
+	logBadSchedule := func(job string, err error) { s.options.Logger.Error("compile schedule", "job", job, "err", err) }
 	p := newPlanner()
-	state.View().Jobs("", func(st saltpeter.JobStatus) bool {
-		if schedule, stays := next(st.Job.Name); !stays || schedule != st.Job.Schedule {
-			p.load(st, bad)
+	state.View().Jobs("", func(status saltpeter.JobStatus) bool {
+		if schedule, exists := newSchedule(status.Job.Name); !exists || schedule != status.Job.Schedule {
+			p.loadIfChanged(status, logBadSchedule)
 		}
 		return true
 	})
 	for {
-		claims := p.decide(now, saltpeter.SkipChanged)
+		claims := p.plan(now, saltpeter.SkipChanged)
 		if len(claims) == 0 {
 			break
 		}
@@ -29,28 +33,29 @@ func (s *Scheduler) Replace(ctx context.Context, term uint64, c Candidate, next 
 		if err != nil {
 			return fmt.Errorf("skip %d scheduled times: %w", len(claims), err)
 		}
-		if p.settle(state.View(), claims, results, bad) {
-			sleep.For(ctx, replan)
+		if p.applyResults(state.View(), claims, results, logBadSchedule) {
+			sleep.For(ctx, replanDelay)
 		}
 	}
-	if err := state.ApplyConfig(ctx, c, now); err != nil {
+	if err := state.ApplyConfig(ctx, candidate, now); err != nil {
 		return err
 	}
-	return endDeleted(ctx, state, func(job string) bool { _, stays := next(job); return stays })
+	return endRunsOfDeletedJobs(ctx, state, func(job string) bool { _, exists := newSchedule(job); return exists })
 }
 
-// endDeleted ends what the runs of deleted jobs have not started yet, such as later batches. Commands that were started finish.
-func endDeleted(ctx context.Context, state ReplicatedState, stays func(job string) bool) (err error) {
-	const why = "the job was deleted while no node led"
-	v := state.View()
-	v.Unfinished(func(r *saltpeter.Run) bool {
+// endRunsOfDeletedJobs ends the parts of deleted jobs' runs that have not started yet, such as later batches. Commands
+// that have already started are allowed to finish.
+func endRunsOfDeletedJobs(ctx context.Context, state ReplicatedState, exists func(job string) bool) (err error) {
+	const reason = "the job was deleted while no node led"
+	view := state.View()
+	view.Unfinished(func(run *saltpeter.Run) bool {
 		switch {
-		case stays(r.Job), r.Cause == saltpeter.CauseExec:
-		case r.State == saltpeter.RunClaimed:
-			err = state.EndRun(ctx, r.Num, saltpeter.RunNoTargets, why)
+		case exists(run.Job), run.Cause == saltpeter.CauseExec:
+		case run.State == saltpeter.RunClaimed:
+			err = state.EndRun(ctx, run.Num, saltpeter.RunNoTargets, reason)
 		default:
-			if ends := endUnstarted(v, r.Num, why, saltpeter.Waiting, saltpeter.Launched); len(ends) > 0 {
-				err = state.EndTargets(ctx, r.Num, ends)
+			if ends := notStartedEnds(view, run.Num, reason, saltpeter.Waiting, saltpeter.Launched); len(ends) > 0 {
+				err = state.EndTargets(ctx, run.Num, ends)
 			}
 		}
 		return err == nil

@@ -10,34 +10,35 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// TestReplaceBeforeLead: after a gap, what is due is caught up as the new configuration has it. Times that are no longer in it are recorded as skipped, each once.
-func TestReplaceBeforeLead(t *testing.T) {
+// After downtime, due ticks are caught up with the new configuration. Ticks of deleted or rescheduled jobs are recorded
+// as skipped, each exactly once.
+func TestReplaceSkipsTicksOfChangedJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newStage(t)
-		defer s.depose()
-		began := time.Now().Unix()
+		h := newHarness(t)
+		defer h.depose()
+		start := time.Now().Unix()
 		for _, name := range []string{"deleted", "moved", "stays", "corrected"} {
-			s.m.put(testJob(name), began)
+			h.model.putJob(newTestJob(name), start)
 		}
-		time.Sleep(2*time.Minute + time.Second) // nobody leads
+		time.Sleep(2*time.Minute + time.Second) // there is no leader during this time
 		now := time.Now().Unix()
-		moved, corrected := testJob("moved"), testJob("corrected")
+		moved, corrected := newTestJob("moved"), newTestJob("corrected")
 		moved.Schedule.Sec, corrected.Command = "30", "new"
-		next := map[string]saltpeter.Schedule{"moved": moved.Schedule, "corrected": corrected.Schedule, "stays": testJob("stays").Schedule}
-		s.m.term = 1
-		err := s.sched.Replace(t.Context(), 1, func() {
-			s.m.put(moved, now)
-			s.m.put(corrected, now)
-		}, func(job string) (saltpeter.Schedule, bool) { schedule, ok := next[job]; return schedule, ok })
+		newSchedules := map[string]saltpeter.Schedule{"moved": moved.Schedule, "corrected": corrected.Schedule, "stays": newTestJob("stays").Schedule}
+		h.model.term = 1
+		err := h.sched.Replace(t.Context(), 1, func() {
+			h.model.putJob(moved, now)
+			h.model.putJob(corrected, now)
+		}, func(job string) (saltpeter.Schedule, bool) { schedule, ok := newSchedules[job]; return schedule, ok })
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.m.term = 0
-		s.lead()
+		h.model.term = 0
+		h.lead()
 		time.Sleep(time.Second)
 		synctest.Wait()
-		s.m.mu.Lock()
-		defer s.m.mu.Unlock()
+		h.model.mu.Lock()
+		defer h.model.mu.Unlock()
 		for name, want := range map[string]struct {
 			runs  int
 			skips []saltpeter.SkipReason
@@ -47,16 +48,16 @@ func TestReplaceBeforeLead(t *testing.T) {
 			"stays":     {1, []saltpeter.SkipReason{saltpeter.SkipMissed}},
 			"corrected": {1, []saltpeter.SkipReason{saltpeter.SkipMissed}},
 		} {
-			j, ticks := s.m.jobs[name], uint64(0)
+			j, ticks := h.model.jobs[name], uint64(0)
 			var got []saltpeter.SkipReason
 			for _, skip := range j.skips {
 				got, ticks = append(got, skip.Reason), ticks+skip.Count
 			}
 			if ticks += uint64(len(j.ticks)); len(j.ticks) != want.runs || !slices.Equal(got, want.skips) || ticks != 2 {
-				t.Errorf("%s: %d runs, skips %v\n%s", name, len(j.ticks), j.skips, strings.Join(s.m.log, "\n"))
+				t.Errorf("%s: %d runs, skips %v\n%s", name, len(j.ticks), j.skips, strings.Join(h.model.log, "\n"))
 			}
 			for _, run := range j.ticks {
-				if def := s.m.defs[s.m.runs[run].Digest]; name == "corrected" && def.Command != "new" {
+				if def := h.model.defs[h.model.runs[run].Digest]; name == "corrected" && def.Command != "new" {
 					t.Errorf("the old command was caught up: %+v", def)
 				}
 			}
@@ -64,41 +65,42 @@ func TestReplaceBeforeLead(t *testing.T) {
 	})
 }
 
-// TestReplaceEndsRunsOfDeletedJobs: what has not started by then never does. Started commands finish, and so do the runs of other jobs.
+// The unstarted targets of a deleted job never start. Started commands and the runs of other jobs are not affected.
 func TestReplaceEndsRunsOfDeletedJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newStage(t)
-		defer s.depose()
-		s.m.term = 1
-		state, runs := s.sched.options.State(1), map[string]uint64{}
+		h := newHarness(t)
+		defer h.depose()
+		h.model.term = 1
+		state, runs := h.sched.options.State(1), map[string]uint64{}
 		for _, name := range []string{"claimed", "rollout", "stays"} {
-			job := testJob(name)
+			job := newTestJob(name)
 			job.Batch.Size = 1
-			s.m.put(job, time.Now().Unix())
-			s.m.mu.Lock()
-			runs[name] = s.m.begin(s.m.jobs[name], time.Now().Unix(), saltpeter.CauseTick)
-			s.m.mu.Unlock()
+			h.model.putJob(job, time.Now().Unix())
+			h.model.mu.Lock()
+			runs[name] = h.model.createRun(h.model.jobs[name], time.Now().Unix(), saltpeter.CauseTick)
+			h.model.mu.Unlock()
 			if name == "claimed" {
 				continue
 			}
 			if err := state.SetTargets(t.Context(), runs[name], []saltpeter.Resolved{{Machine: "a", Up: true}, {Machine: "b", Up: true}}); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := state.ExecuteBatch(t.Context(), runs[name], 0); err != nil { // machine a is granted the start
+			// ExecuteBatch moves machine a to Granted.
+			if _, err := state.ExecuteBatch(t.Context(), runs[name], 0); err != nil {
 				t.Fatal(err)
 			}
 		}
-		err := s.sched.Replace(t.Context(), 1, nil, func(job string) (saltpeter.Schedule, bool) { return testJob("stays").Schedule, job == "stays" })
+		err := h.sched.Replace(t.Context(), 1, nil, func(job string) (saltpeter.Schedule, bool) { return newTestJob("stays").Schedule, job == "stays" })
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.m.mu.Lock()
-		defer s.m.mu.Unlock()
-		if r := s.m.runs[runs["claimed"]]; r.State != saltpeter.RunNoTargets || r.Text == "" {
+		h.model.mu.Lock()
+		defer h.model.mu.Unlock()
+		if r := h.model.runs[runs["claimed"]]; r.State != saltpeter.RunNoTargets || r.Text == "" {
 			t.Errorf("the claimed run is %s: %s", r.State, r.Text)
 		}
 		for name, want := range map[string]saltpeter.TargetState{"rollout": saltpeter.NotStarted, "stays": saltpeter.Waiting} {
-			if got := s.m.runs[runs[name]].targets; got[0].State != saltpeter.Granted || got[1].State != want {
+			if got := h.model.runs[runs[name]].targets; got[0].State != saltpeter.Granted || got[1].State != want {
 				t.Errorf("%s: %s on a, %s on b", name, got[0].State, got[1].State)
 			}
 		}

@@ -10,125 +10,132 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// Where a wrapper was granted the start and has been silent for a while, its machine may have been restarted: then the command is gone for
-// certain, and need not be taken for lost. A new boot id proves it. Any wrapper that comes from the machine tells that. As none may come by itself,
-// the launch is published again to machines that answer a ping: it starts nothing twice.
+// This file detects machines that rebooted while a command was running. If a grant holder has been silent for a while,
+// a new boot ID from its machine proves that the command is gone, so the target can be ended as failed instead of being
+// assumed lost.
+//
+// Every wrapper sends its boot ID when it connects. In case no wrapper is started for other reasons, the launch is
+// published again to machines that respond to a ping. That never starts the command twice.
 
 const (
-	// restartText is the outcome of a command whose machine was restarted.
-	restartText = "the machine was restarted while the command ran"
-	// A machine is asked for the first time once its wrapper is silent, then in pauses of a quarter of that silence within these bounds.
-	askOften, askRarely = 10 * time.Second, 2 * time.Minute
-	// doubtFor is how long after a run's end it is still looked for a restart of the machines that it lost.
-	doubtFor = time.Hour
-	// quietAtLeast is the silence after which a wrapper may be gone, however short lost_after is.
-	quietAtLeast = 5 * time.Second
-	// askAtOnce is how many machines are asked at a time.
-	askAtOnce = 500
+	// rebootText is the explanation that is stored with a target whose machine rebooted.
+	rebootText = "the machine was restarted while the command ran"
+	// A machine is first probed when its wrapper goes silent. The interval is then a quarter of the time since, within
+	// these limits.
+	minProbeInterval, maxProbeInterval = 10 * time.Second, 2 * time.Minute
+	// rebootCheckPeriod is how long after the end of a run its lost machines are still checked for a reboot.
+	rebootCheckPeriod = time.Hour
+	// minSuspectSilence is the minimum silence before a reboot is suspected, however short lost_after is.
+	minSuspectSilence = 5 * time.Second
+	// maxProbesPerRound is the maximum number of targets that are probed at a time.
+	maxProbesPerRound = 500
 )
 
-// suspect is a target whose wrapper is silent after it was granted the start.
-type suspect struct {
-	target saltpeter.Target
-	boot   string        // with which its machine came since; empty = none did
-	asked  time.Duration // or never
-	began  time.Duration
+// rebootSuspect is a target whose grant holder is silent, so its machine may have rebooted.
+type rebootSuspect struct {
+	target      saltpeter.Target
+	newBootID   string        // boot ID that the machine last sent since the silence; empty if it sent none
+	lastProbe   time.Duration // when the machine was last probed, or never
+	suspectedAt time.Duration
 }
 
-// restarts looks for machines that were restarted while a command ran there.
-type restarts struct {
-	l    *leadership
-	wake chan struct{} // capacity 1
+// rebootDetector detects machines that rebooted while a command was running on them.
+type rebootDetector struct {
+	leader *leadership
+	wake   chan struct{} // capacity 1
 
-	mu     sync.Mutex // guards doubts
-	doubts map[saltpeter.TargetRef]*suspect
+	mu       sync.Mutex // guards suspects
+	suspects map[saltpeter.TargetRef]*rebootSuspect
 }
 
-func newRestarts(l *leadership) *restarts {
-	return &restarts{l: l, wake: make(chan struct{}, 1), doubts: make(map[saltpeter.TargetRef]*suspect)}
+func newRebootDetector(l *leadership) *rebootDetector {
+	return &rebootDetector{leader: l, wake: make(chan struct{}, 1), suspects: make(map[saltpeter.TargetRef]*rebootSuspect)}
 }
 
-// heard takes a sign of a launch's wrapper, and reports whether it is none of life: that launch was granted to a wrapper that is silent.
-func (r *restarts) heard(s *saltpeter.WrapperInfo) (strange bool) {
+// recordWrapper records the boot ID of a wrapper that connected. It reports whether the grant for the wrapper's launch
+// is held by a silent wrapper. In that case the new connection is not a sign of life for the target.
+func (r *rebootDetector) recordWrapper(info *saltpeter.WrapperInfo) (isSuspectLaunch bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, d := range r.doubts {
-		if d.target.Machine != s.Machine {
+	for _, suspect := range r.suspects {
+		if suspect.target.Machine != info.Machine {
 			continue
 		}
-		strange = strange || d.target.Launch == s.Launch
-		if d.boot != s.BootID {
-			d.boot = s.BootID
+		isSuspectLaunch = isSuspectLaunch || suspect.target.Launch == info.Launch
+		if suspect.newBootID != info.BootID {
+			suspect.newBootID = info.BootID
 			sleep.Wake(r.wake)
 		}
 	}
-	return strange
+	return isSuspectLaunch
 }
 
-func (r *restarts) has(ref saltpeter.TargetRef) bool {
+func (r *rebootDetector) isSuspect(ref saltpeter.TargetRef) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.doubts[ref] != nil
+	return r.suspects[ref] != nil
 }
 
-// watch looks for restarts until ctx ends.
-func (r *restarts) watch(ctx context.Context) {
-	var asks sync.WaitGroup
-	defer asks.Wait()
-	busy := make(chan struct{}, 1) // one round of questions at a time: machines that are down take as long as a ping may
-	tick := time.NewTicker(askOften / 2)
-	defer tick.Stop()
+// run checks for reboots until ctx is done.
+func (r *rebootDetector) run(ctx context.Context) {
+	var probes sync.WaitGroup
+	defer probes.Wait()
+	// Only one round of probes runs at a time, because a machine that is down makes a round last the full ping timeout.
+	probing := make(chan struct{}, 1)
+	ticker := time.NewTicker(minProbeInterval / 2)
+	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-ticker.C:
 		case <-r.wake:
 		}
-		v := r.l.state.View()
-		if !v.EndsRestarted() {
+		view := r.leader.state.View()
+		if !view.EndsRestarted() {
 			continue
 		}
-		ends := r.look(v, r.l.clock.now())
-		for run, list := range ends {
-			if err := r.l.state.EndTargets(ctx, run, list); err != nil && ctx.Err() == nil {
-				r.l.log.Warn("can't record yet that a command ended when its machine restarted", "run", run, "err", err)
+		ends := r.updateSuspects(view, r.leader.clock.now())
+		for run, runEnds := range ends {
+			if err := r.leader.state.EndTargets(ctx, run, runEnds); err != nil && ctx.Err() == nil {
+				r.leader.log.Warn("can't record yet that a command ended when its machine restarted", "run", run, "err", err)
 			}
 		}
 		select {
-		case busy <- struct{}{}:
-			asks.Go(func() {
-				defer func() { <-busy }()
-				r.ask(ctx, v, r.due(r.l.clock.now()))
+		case probing <- struct{}{}:
+			probes.Go(func() {
+				defer func() { <-probing }()
+				r.probe(ctx, view, r.takeDueProbes(r.leader.clock.now()))
 			})
 		default:
 		}
 	}
 }
 
-// look brings the doubts up to date, and gives the ends of those that are over, by run.
-func (r *restarts) look(v View, now time.Duration) map[uint64][]saltpeter.TargetEnd {
-	found := make(map[saltpeter.TargetRef]saltpeter.Target)
-	take := func(t saltpeter.Target) {
+// updateSuspects refreshes the set of suspects. It returns the outcomes for the targets whose machines have rebooted,
+// keyed by run.
+func (r *rebootDetector) updateSuspects(view View, now time.Duration) map[uint64][]saltpeter.TargetEnd {
+	silent := make(map[saltpeter.TargetRef]saltpeter.Target)
+	consider := func(t saltpeter.Target) {
 		if t.Won && t.BootID != "" && !t.TwoHosts && !t.Back && (t.State == saltpeter.Granted || t.State == saltpeter.Started || t.State == saltpeter.Lost) {
-			found[t.Ref] = t
+			silent[t.Ref] = t
 		}
 	}
-	for _, ref := range r.l.silence.quiet(now, func(run uint64) time.Duration {
-		if known, ok := v.Run(run); ok {
-			return max(saltpeter.GrantLimit(known.LostAfter()), 3*known.Heartbeat())
+	for _, ref := range r.leader.silence.silentTargets(now, func(num uint64) time.Duration {
+		if run, ok := view.Run(num); ok {
+			return max(saltpeter.GrantLimit(run.LostAfter()), 3*run.Heartbeat())
 		}
 		return 0
 	}) {
-		if t, ok := v.Target(ref); ok {
-			take(t)
+		if t, ok := view.Target(ref); ok {
+			consider(t)
 		}
 	}
-	since := r.l.options.Wall().Add(-doubtFor).UnixMilli()
-	v.Doubtful(since, func(run *saltpeter.Run) bool {
-		v.TargetsOf(run.Num, 0, func(t saltpeter.Target) bool {
+	since := r.leader.options.Wall().Add(-rebootCheckPeriod).UnixMilli()
+	view.Doubtful(since, func(run *saltpeter.Run) bool {
+		view.TargetsOf(run.Num, 0, func(t saltpeter.Target) bool {
 			if t.Presumed {
-				take(t)
+				consider(t)
 			}
 			return true
 		})
@@ -137,76 +144,77 @@ func (r *restarts) look(v View, now time.Duration) map[uint64][]saltpeter.Target
 	ends := make(map[uint64][]saltpeter.TargetEnd)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for ref := range r.doubts {
-		if _, still := found[ref]; !still {
-			delete(r.doubts, ref)
+	for ref := range r.suspects {
+		if _, stillSilent := silent[ref]; !stillSilent {
+			delete(r.suspects, ref)
 		}
 	}
-	for ref, t := range found {
-		d := r.doubts[ref]
-		if d == nil {
-			d = &suspect{asked: never, began: now}
-			r.doubts[ref] = d
+	for ref, t := range silent {
+		suspect := r.suspects[ref]
+		if suspect == nil {
+			suspect = &rebootSuspect{lastProbe: never, suspectedAt: now}
+			r.suspects[ref] = suspect
 		}
-		if d.target = t; d.boot != "" && d.boot != t.BootID {
-			ends[ref.Run] = append(ends[ref.Run], saltpeter.TargetEnd{Target: ref.Target, From: t.State, State: saltpeter.Failed, Text: restartText})
+		if suspect.target = t; suspect.newBootID != "" && suspect.newBootID != t.BootID {
+			ends[ref.Run] = append(ends[ref.Run], saltpeter.TargetEnd{Target: ref.Target, From: t.State, State: saltpeter.Failed, Text: rebootText})
 		}
 	}
 	return ends
 }
 
-// due gives the targets whose machines are to be asked now, and notes that they are.
-func (r *restarts) due(now time.Duration) (list []saltpeter.Target) {
+// takeDueProbes returns the targets whose machines should be probed now, and records the time of the probe.
+func (r *rebootDetector) takeDueProbes(now time.Duration) (targets []saltpeter.Target) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, d := range r.doubts {
-		if pause := min(max((now-d.began)/4, askOften), askRarely); len(list) < askAtOnce && (d.asked == never || now >= d.asked+pause) {
-			d.asked = now
-			list = append(list, d.target)
+	for _, suspect := range r.suspects {
+		if interval := min(max((now-suspect.suspectedAt)/4, minProbeInterval), maxProbeInterval); len(targets) < maxProbesPerRound && (suspect.lastProbe == never || now >= suspect.lastProbe+interval) {
+			suspect.lastProbe = now
+			targets = append(targets, suspect.target)
 		}
 	}
-	return list
+	return targets
 }
 
-// ask has a wrapper come from each machine that is up.
-func (r *restarts) ask(ctx context.Context, v View, list []saltpeter.Target) {
-	set := v.Settings()
-	launcher := r.l.launcherOf(set)
-	if len(list) == 0 || launcher == nil {
+// probe pings the targets' machines and publishes their launches again to those that are up. The new wrappers then
+// report their boot IDs.
+func (r *rebootDetector) probe(ctx context.Context, view View, targets []saltpeter.Target) {
+	settings := view.Settings()
+	launcher := r.leader.launcherFor(settings)
+	if len(targets) == 0 || launcher == nil {
 		return
 	}
 	var machines []string
-	for _, t := range list {
+	for _, t := range targets {
 		machines = append(machines, t.Machine)
 	}
 	slices.Sort(machines)
-	limit, cancel := context.WithTimeout(ctx, set.PingTimeout)
-	answered, err := launcher.Ping(limit, slices.Compact(machines))
+	callCtx, cancel := context.WithTimeout(ctx, settings.PingTimeout)
+	answered, err := launcher.Ping(callCtx, slices.Compact(machines))
 	cancel()
 	if err != nil {
-		return // asked again
+		return // a later round probes again
 	}
-	up := setOf(answered)
+	up := toSet(answered)
 	launches := make(map[saltpeter.LaunchID]*saltpeter.Launch)
-	for _, t := range list {
-		run, ok := v.Run(t.Ref.Run)
+	for _, t := range targets {
+		run, ok := view.Run(t.Ref.Run)
 		if !up[t.Machine] || !ok {
 			continue
 		}
-		l := launches[t.Launch]
-		if l == nil {
-			l = &saltpeter.Launch{ID: t.Launch, Run: run.Num, RunID: run.ID, Job: run.Job}
-			launches[t.Launch] = l
+		launch := launches[t.Launch]
+		if launch == nil {
+			launch = &saltpeter.Launch{ID: t.Launch, Run: run.Num, RunID: run.ID, Job: run.Job}
+			launches[t.Launch] = launch
 		}
-		l.Machines, l.Targets = append(l.Machines, t.Machine), append(l.Targets, t.Ref.Target)
+		launch.Machines, launch.Targets = append(launch.Machines, t.Machine), append(launch.Targets, t.Ref.Target)
 	}
-	for _, l := range launches {
-		run, _ := v.Run(l.Run)
-		if job, ok := v.Definition(run.Digest); ok && ctx.Err() == nil {
-			limit, cancel := context.WithTimeout(ctx, set.StartWindow/3)
-			err := launcher.Publish(limit, l, job, set.StartWindow)
+	for _, launch := range launches {
+		run, _ := view.Run(launch.Run)
+		if job, ok := view.Definition(run.Digest); ok && ctx.Err() == nil {
+			callCtx, cancel := context.WithTimeout(ctx, settings.StartWindow/3)
+			err := launcher.Publish(callCtx, launch, job, settings.StartWindow)
 			cancel()
-			r.l.log.Debug("machines with a silent wrapper are asked whether they were restarted", "run", l.RunID, "machines", len(l.Machines), "err", err)
+			r.leader.log.Debug("machines with a silent wrapper are asked whether they were restarted", "run", launch.RunID, "machines", len(launch.Machines), "err", err)
 		}
 	}
 }

@@ -8,15 +8,15 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// A machine whose wrapper is silent is asked who it is once it is up again. With a new boot id its command has ended, before it counts as lost or
-// after that; with the old one nothing is known, and it is lost when it would have been.
-func TestMachinesThatWereRestarted(t *testing.T) {
+// A machine with a silent wrapper is probed once it is up again. A new boot ID fails the target, even if it was already
+// assumed lost. The old boot ID proves nothing, so the target is assumed lost at the usual time.
+func TestRebootEndsSilentTarget(t *testing.T) {
 	for _, c := range []struct {
-		name  string
-		boot  string
-		down  time.Duration // since the start
-		at    time.Duration // by when it is known
-		state saltpeter.TargetState
+		name       string
+		bootID     string
+		downtime   time.Duration // measured from the command's start
+		checkAfter time.Duration // time by which the target must be in state
+		state      saltpeter.TargetState
 	}{
 		{"soon up again", "new", 10 * time.Second, 35 * time.Second, saltpeter.Failed},
 		{"up when it was lost", "new", 5 * time.Minute, 7 * time.Minute, saltpeter.Failed},
@@ -25,43 +25,43 @@ func TestMachinesThatWereRestarted(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := newStage(t)
-				defer s.depose()
-				s.f.machines = []string{"a"}
-				j := testJob("j")
-				s.m.put(j, time.Now().Unix())
-				var began time.Time
-				s.f.started = func(l *saltpeter.Launch) {
-					sight := saltpeter.WrapperInfo{Launch: l.ID, Machine: "a", BootID: "old"}
-					if !began.IsZero() {
-						sight.BootID = c.boot
-						s.sched.Came(sight)
+				h := newHarness(t)
+				defer h.depose()
+				h.launcher.machines = []string{"a"}
+				j := newTestJob("j")
+				h.model.putJob(j, time.Now().Unix())
+				var startedAt time.Time
+				h.launcher.onPublish = func(l *saltpeter.Launch) {
+					info := saltpeter.WrapperInfo{Launch: l.ID, Machine: "a", BootID: "old"}
+					if !startedAt.IsZero() {
+						info.BootID = c.bootID
+						h.sched.Came(info)
 						return
 					}
-					began = time.Now()
-					s.sched.Came(sight)
-					s.m.set(l.Run, "a", saltpeter.Granted)
-					s.m.set(l.Run, "a", saltpeter.Started)
-					s.m.change(func() ([]uint64, bool) {
-						target := &s.m.runs[l.Run].targets[0]
+					startedAt = time.Now()
+					h.sched.Came(info)
+					h.model.setTargetState(l.Run, "a", saltpeter.Granted)
+					h.model.setTargetState(l.Run, "a", saltpeter.Started)
+					h.model.applyExternal(func() ([]uint64, bool) {
+						target := &h.model.runs[l.Run].targets[0]
 						target.Won, target.BootID = true, "old"
-						s.m.jobs["j"].paused = true
+						h.model.jobs["j"].paused = true
 						return []uint64{l.Run}, true
 					})
-					turn := func(down bool) {
-						s.f.mu.Lock()
-						defer s.f.mu.Unlock()
-						s.f.down["a"] = down
+					setDown := func(down bool) {
+						h.launcher.mu.Lock()
+						defer h.launcher.mu.Unlock()
+						h.launcher.down["a"] = down
 					}
-					turn(true)
-					time.AfterFunc(c.down, func() { turn(false) })
+					setDown(true)
+					time.AfterFunc(c.downtime, func() { setDown(false) })
 				}
-				s.lead()
-				time.Sleep(time.Minute + c.at)
-				s.m.mu.Lock()
-				defer s.m.mu.Unlock()
-				for _, r := range s.m.runs {
-					if got := r.targets[0]; got.State != c.state || c.state == saltpeter.Failed && got.Text != restartText {
+				h.lead()
+				time.Sleep(time.Minute + c.checkAfter)
+				h.model.mu.Lock()
+				defer h.model.mu.Unlock()
+				for _, r := range h.model.runs {
+					if got := r.targets[0]; got.State != c.state || c.state == saltpeter.Failed && got.Text != rebootText {
 						t.Errorf("%s: %s", got.State, got.Text)
 					}
 				}

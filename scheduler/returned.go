@@ -11,94 +11,97 @@ import (
 )
 
 const (
-	// pieceOf is how much output one update takes, in bytes, and updatesPerReport how many updates one report.
-	pieceOf, updatesPerReport = 32 << 10, 4
+	// maxChunkBytes is the maximum output in one update, and maxUpdatesPerReport is the maximum number of updates in
+	// one report.
+	maxChunkBytes, maxUpdatesPerReport = 32 << 10, 4
 )
 
-// look brings into the replicated state what comes back, and assumes the outcome of what was to end and did not. It ends when nothing more
-// is to be expected.
-func (d *directRun) look(ctx context.Context) {
-	wait, over := lookSoon, never
+// pollReturns polls the launcher for results and records them in the replicated state. It also assumes a result for
+// overdue targets. It returns when no more results are expected.
+func (d *directRun) pollReturns(ctx context.Context) {
+	interval, stopAt := minPollInterval, never
 	for {
-		sleep.For(ctx, wait)
+		sleep.For(ctx, interval)
 		if ctx.Err() != nil {
 			return
 		}
-		wanted := d.targets(func(t *saltpeter.Target) bool { return !t.State.Final() || t.Presumed })
-		open, now := d.open(), d.l.clock.now()
+		unconfirmed := d.filterTargets(func(t *saltpeter.Target) bool { return !t.State.Final() || t.Presumed })
+		unfinished, now := d.unfinishedTargets(), d.leader.clock.now()
 		switch {
-		case len(wanted) == 0:
+		case len(unconfirmed) == 0:
 			return
-		case len(open) > 0:
-			wait = min(wait*5/4, lookRarest)
-		case over == never:
-			over, wait = now+lateFor, lookLate
-		case now >= over:
+		case len(unfinished) > 0:
+			interval = min(interval*5/4, maxPollInterval)
+		case stopAt == never:
+			stopAt, interval = now+latePollPeriod, latePollInterval
+		case now >= stopAt:
 			return
 		}
-		d.reportReturns(ctx, wanted)
-		d.endOverdue(ctx, open, now)
+		d.reportReturns(ctx, unconfirmed)
+		d.endOverdue(ctx, unfinished, now)
 	}
 }
 
-// reportReturns records what came back of targets that have no confirmed outcome.
-func (d *directRun) reportReturns(ctx context.Context, wanted []saltpeter.Target) {
-	x, err := d.launcher()
+// reportReturns fetches the results that have arrived for the unconfirmed targets, and records them.
+func (d *directRun) reportReturns(ctx context.Context, unconfirmed []saltpeter.Target) {
+	launcher, err := d.launcher()
 	if err != nil {
 		return
 	}
-	got, err := x.Returned(ctx, d.launchOf(wanted), d.job)
+	returns, err := launcher.Returned(ctx, d.launchFor(unconfirmed), d.job)
 	if err != nil {
-		return // asked again
+		return // the next poll tries again
 	}
-	by := make(map[string]*saltpeter.Returned, len(got))
-	for i := range got {
-		by[got[i].Machine] = &got[i]
+	byMachine := make(map[string]*saltpeter.Returned, len(returns))
+	for i := range returns {
+		byMachine[returns[i].Machine] = &returns[i]
 	}
 	var reports []saltpeter.Report
-	for _, t := range wanted {
-		if ret := by[t.Machine]; ret != nil {
-			reports = append(reports, d.reportsOf(&t, ret)...)
+	for _, t := range unconfirmed {
+		if ret := byMachine[t.Machine]; ret != nil {
+			reports = append(reports, d.reportsFromReturn(&t, ret)...)
 		}
 	}
-	d.report(ctx, reports)
+	d.proposeReports(ctx, reports)
 }
 
-// reportsOf cuts what a machine brought back into reports, without what the replicated state has. The same return always gives the same numbers,
-// so that whoever leads goes on where another stopped.
-func (d *directRun) reportsOf(t *saltpeter.Target, ret *saltpeter.Returned) (reports []saltpeter.Report) {
+// reportsFromReturn splits a machine's result into reports, omitting the updates that are already in the replicated
+// state. The same result always produces the same sequence numbers, so a new leader can continue where the previous
+// leader stopped.
+func (d *directRun) reportsFromReturn(t *saltpeter.Target, ret *saltpeter.Returned) (reports []saltpeter.Report) {
 	if ret.Declined {
 		declined := saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: ret.Text}
 		if ret.Unmatched {
 			declined.Cause = saltpeter.EndUnmatched
 		}
-		return []saltpeter.Report{d.reportOf(t.Ref.Target, declined)}
+		return []saltpeter.Report{d.newReport(t.Ref.Target, declined)}
 	}
-	updates := updatesOf(ret, d.job.OutputLimit)
+	updates := updatesFromReturn(ret, d.job.OutputLimit)
 	for len(updates) > 0 && updates[0].Seq < t.NextSeq {
 		updates = updates[1:]
 	}
-	for some := range slices.Chunk(updates, updatesPerReport) {
-		reports = append(reports, d.reportOf(t.Ref.Target, some...))
+	for group := range slices.Chunk(updates, maxUpdatesPerReport) {
+		reports = append(reports, d.newReport(t.Ref.Target, group...))
 	}
 	return reports
 }
 
-// updatesOf says as a winner's updates what a machine brought back. Of output beyond the limit only the length is kept.
-func updatesOf(ret *saltpeter.Returned, limit int64) (updates []saltpeter.Update) {
+// updatesFromReturn converts a machine's result into the updates that a grant holder would send. For output beyond
+// limit, only the length is recorded.
+func updatesFromReturn(ret *saltpeter.Returned, limit int64) (updates []saltpeter.Update) {
 	seq := uint64(1)
-	out := ret.Output[:min(int64(len(ret.Output)), max(limit, 0))]
-	left := len(ret.Output) - len(out) + ret.LeftOut
-	for piece := range slices.Chunk(out, pieceOf) {
-		updates = append(updates, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, Data: piece})
+	output := ret.Output[:min(int64(len(ret.Output)), max(limit, 0))]
+	omitted := len(ret.Output) - len(output) + ret.LeftOut
+	for chunk := range slices.Chunk(output, maxChunkBytes) {
+		updates = append(updates, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, Data: chunk})
 		seq++
 	}
-	if left > 0 {
-		updates = append(updates, saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: seq, Skipped: uint64(left)})
+	if omitted > 0 {
+		updates = append(updates, saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: seq, Skipped: uint64(omitted)})
 		seq++
 	}
 	end := saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: seq, Code: ret.Code, Text: ret.Text}
-	if ret.Code < 0 { // by a signal
+	if ret.Code < 0 { // the command was ended by a signal
 		end.Signal, end.Code = -ret.Code, 128-ret.Code
 	}
 	if ret.TimedOut {
@@ -107,72 +110,74 @@ func updatesOf(ret *saltpeter.Returned, limit int64) (updates []saltpeter.Update
 	return append(updates, end)
 }
 
-// endOverdue has the outcome assumed of targets that were to end by now, and sees to it that those to be killed are.
-func (d *directRun) endOverdue(ctx context.Context, open []saltpeter.Target, now time.Duration) {
+// endOverdue proposes assumed results for overdue targets, and stops the commands of targets that are being killed.
+func (d *directRun) endOverdue(ctx context.Context, unfinished []saltpeter.Target, now time.Duration) {
 	var ends []saltpeter.TargetEnd
 	var soft, hard []string
-	for i := range open {
-		t := &open[i]
-		k := d.kills[t.Machine]
-		if k == nil && t.Killing {
-			k = &kill{known: now, soft: never}
-			d.kills[t.Machine] = k
+	for i := range unfinished {
+		target := &unfinished[i]
+		kill := d.kills[target.Machine]
+		if kill == nil && target.Killing {
+			kill = &killProgress{noticedAt: now, softStopAt: never}
+			d.kills[target.Machine] = kill
 		}
 		switch {
-		case k == nil:
-		case k.soft == never:
-			soft = append(soft, t.Machine)
-		case !k.hard && now >= k.soft+d.job.KillGrace:
-			hard = append(hard, t.Machine)
+		case kill == nil:
+		case kill.softStopAt == never:
+			soft = append(soft, target.Machine)
+		case !kill.hardStopSent && now >= kill.softStopAt+d.job.KillGrace:
+			hard = append(hard, target.Machine)
 		}
-		if end := d.overdue(t, now); end != nil && now >= d.forced[t.Machine] {
-			d.forced[t.Machine] = now + unanswered
+		if end := d.overdueEnd(target, now); end != nil && now >= d.nextForceAt[target.Machine] {
+			d.nextForceAt[target.Machine] = now + endRetryDelay
 			ends = append(ends, *end)
 		}
 	}
-	if d.stop(ctx, soft, false) {
-		for _, m := range soft {
-			d.kills[m].soft = now
+	if d.stopCommand(ctx, soft, false) {
+		for _, machine := range soft {
+			d.kills[machine].softStopAt = now
 		}
 	}
-	if d.stop(ctx, hard, true) {
-		for _, m := range hard {
-			d.kills[m].hard = true
+	if d.stopCommand(ctx, hard, true) {
+		for _, machine := range hard {
+			d.kills[machine].hardStopSent = true
 		}
 	}
-	d.end(ends)
+	d.proposeEnds(ends)
 }
 
-// overdue gives the end of a target that was to have ended long ago.
-func (d *directRun) overdue(t *saltpeter.Target, now time.Duration) *saltpeter.TargetEnd {
+// overdueEnd returns an assumed result for t if it was killed or timed out at least forceEndDelay ago. Otherwise it
+// returns nil.
+func (d *directRun) overdueEnd(t *saltpeter.Target, now time.Duration) *saltpeter.TargetEnd {
 	end := &saltpeter.TargetEnd{Target: t.Ref.Target, From: t.State}
-	k := d.kills[t.Machine]
+	kill := d.kills[t.Machine]
 	switch {
-	case k != nil && now >= k.known+forceAfter:
+	case kill != nil && now >= kill.noticedAt+forceEndDelay:
 		end.State = saltpeter.Killed
-		end.Text = fmt.Sprintf("killed; nothing came back from %s within %s, the command may still run there", t.Machine, forceAfter)
-	case t.State == saltpeter.Started && d.job.Timeout > 0 && now >= d.lastPublished()+d.job.Timeout+forceAfter:
+		end.Text = fmt.Sprintf("killed; nothing came back from %s within %s, the command may still run there", t.Machine, forceEndDelay)
+	case t.State == saltpeter.Started && d.job.Timeout > 0 && now >= d.lastPublishedAt()+d.job.Timeout+forceEndDelay:
 		end.State = saltpeter.TimedOut
-		end.Text = fmt.Sprintf("nothing came back from %s within %s after the timeout of %s, the command may still run there", t.Machine, forceAfter, d.job.Timeout)
+		end.Text = fmt.Sprintf("nothing came back from %s within %s after the timeout of %s, the command may still run there", t.Machine, forceEndDelay, d.job.Timeout)
 	default:
 		return nil
 	}
 	return end
 }
 
-// stop has machines end the command, and reports whether they were told. What it achieves is seen in what comes back, or doesn't.
-func (d *directRun) stop(ctx context.Context, machines []string, hard bool) bool {
+// stopCommand asks the machines to stop the command, and reports whether the request was sent. Only the machines'
+// results show whether the command actually stopped.
+func (d *directRun) stopCommand(ctx context.Context, machines []string, hard bool) bool {
 	if len(machines) == 0 {
 		return false
 	}
-	x, err := d.launcher()
+	launcher, err := d.launcher()
 	if err == nil {
-		ctx, cancel := context.WithTimeout(ctx, lookRarest)
+		ctx, cancel := context.WithTimeout(ctx, maxPollInterval)
 		defer cancel()
-		err = x.Stop(ctx, d.launch, machines, hard)
+		err = launcher.Stop(ctx, d.launch, machines, hard)
 	}
 	if err != nil && ctx.Err() == nil {
-		d.l.log.Warn("stop", "run", d.launch.RunID, "launch", d.launch.ID.String(), "err", err)
+		d.leader.log.Warn("stop", "run", d.launch.RunID, "launch", d.launch.ID.String(), "err", err)
 	}
 	return err == nil
 }

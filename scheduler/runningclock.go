@@ -6,37 +6,41 @@ import (
 )
 
 const (
-	// beatEvery is how often the running clock is advanced and the deadlines are swept.
-	beatEvery = 250 * time.Millisecond
-	// maxBeat is the most that one beat may count.
-	maxBeat = time.Second
+	// sweepInterval is how often the running clock is advanced and the silence deadlines are checked.
+	sweepInterval = 250 * time.Millisecond
+	// maxClockStep is the most time that the running clock counts between two advances.
+	maxClockStep = time.Second
 )
 
-// runningClock is a clock that counts only the time in which this process was there to see heartbeats. It begins at 0 with
-// the leadership, whose barrier was just passed. A process that was stopped for a minute and a half finds the wrappers'
-// heartbeats unread behind it; what it must not do is take its own absence for their silence.
+// runningClock counts only the time during which this process was running and able to receive heartbeats. It starts at
+// 0 when the leadership begins, just after the barrier.
+//
+// A process that was suspended resumes with the wrappers' heartbeats still unread. This clock keeps it from mistaking
+// its own pause for their silence.
 type runningClock struct {
-	mu   sync.Mutex // guards both
-	base time.Duration
-	last time.Time // of the last beat, with its monotonic reading
+	mu          sync.Mutex // guards the fields below
+	elapsed     time.Duration
+	lastAdvance time.Time // includes a monotonic clock reading
 }
 
-func newRunningClock() *runningClock { return &runningClock{last: time.Now()} }
+func newRunningClock() *runningClock { return &runningClock{lastAdvance: time.Now()} }
 
-// now gives the running time since the leadership began.
+// now returns the running time since the leadership began.
 func (c *runningClock) now() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.base + c.since()
+	return c.elapsed + c.sinceLastAdvance()
 }
 
-// advance adds the time since the last beat.
+// advance adds the time since the last advance, up to maxClockStep, and returns the new running time.
 func (c *runningClock) advance() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.base += c.since()
-	c.last = time.Now()
-	return c.base
+	c.elapsed += c.sinceLastAdvance()
+	c.lastAdvance = time.Now()
+	return c.elapsed
 }
 
-func (c *runningClock) since() time.Duration { return min(time.Since(c.last), maxBeat) }
+func (c *runningClock) sinceLastAdvance() time.Duration {
+	return min(time.Since(c.lastAdvance), maxClockStep)
+}

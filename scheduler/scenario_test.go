@@ -21,23 +21,32 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write what the scenarios give into their files")
 
-// TestScenarios plays the files of testdata/lead, each in a bubble of its own: commands, then "----", then what the
-// record and the launcher saw, with seconds since the beginning (midnight of 2000-01-01, UTC).
+// TestScenarios runs each file in testdata/lead in its own synctest bubble. A file consists of blocks. Each block has
+// commands, a "----" line, and the expected log of the model and the launcher. Log times are in seconds since midnight
+// UTC on 2000-01-01. The commands are:
 //
-//	job NAME [sec=] [hour=] [grace=] [number=] [batch=] [timeout=] [splay=] [direct]   activate a job; it starts now
-//	drop NAME, pause NAME, resume NAME                                 resume moves the mark, as lifting a pause does
-//	set KEY=DURATION …                                                 settings: lost, window, silence, ping, retry
-//	machines NAME…, down NAME…, maintenance NAME…                      what the launcher knows, what the replicated state knows
-//	launcher none|local|lossy, resolve|publish|ping ok|hang|ERROR|refused ERROR   what the launcher does
-//	lead, depose                                                       begin a term, end it
-//	advance DURATION, freeze DURATION                                  time goes by; freeze: while this process is stopped
-//	jump DURATION, clock alone|agreed|none|apart DURATION              the wall clock steps; what the others say of it
-//	running NAME…, return LAUNCH NAME CODE BYTES                       what machines execute, what Salt brings back of it
-//	hello LAUNCH NAME…, heartbeat RUN NAME…                            signs of life
-//	back RUN NAME…, result RUN NAME…                                   a lost winner comes back, says how it ended
-//	STATE RUN NAME…                                                    a wrapper's update: granted, started, ok, failed; * = all
-//	again RUN DURATION                                                 a run that is to be tried again
-//	kill RUN, config, status                                           a person's
+//	job NAME [OPTION…]                  activate a job as of now; the options are direct, sec=, hour=,
+//	                                    grace=, number=, batch=, timeout= and splay=
+//	drop|pause|resume NAME              delete, pause or resume a job; resume moves its high-water mark
+//	set KEY=DURATION…                   change the settings lost, window, silence, ping or retry
+//	machines|down|maintenance NAME…     set the machines that exist, are down, or are under maintenance
+//	launcher none|local|lossy           select no launcher, a certain launcher, or an uncertain launcher
+//	resolve|publish|ping FAULT          set a launcher method's result: ok, hang, ERROR or refused ERROR
+//	lead, depose                        begin or end a term
+//	advance DURATION                    let time pass
+//	freeze DURATION                     let time pass while this process is suspended
+//	jump DURATION                       make the wall clock jump
+//	clock alone|agreed|none             set the result of comparing clocks with the other nodes
+//	clock apart DURATION                make the wall clock differ from the majority
+//	running NAME…                       set the machines that are running a command without a wrapper
+//	return LAUNCH NAME CODE BYTES       deliver the result of a command without a wrapper
+//	hello LAUNCH NAME…                  connect wrappers
+//	heartbeat RUN NAME…                 send heartbeats
+//	back RUN NAME…                      reconnect grant holders that were assumed lost
+//	result RUN NAME…                    send the results of reconnected grant holders
+//	STATE RUN NAME…                     move targets to granted, started, ok or failed; * selects all
+//	again RUN DURATION                  schedule a retry of a run
+//	kill RUN, config, status            kill a run, apply a configuration, or log the scheduler's status
 func TestScenarios(t *testing.T) {
 	files, err := filepath.Glob("testdata/lead/*.txt")
 	if err != nil || len(files) == 0 {
@@ -50,7 +59,7 @@ func TestScenarios(t *testing.T) {
 				t.Fatal(err)
 			}
 			var got string
-			synctest.Test(t, func(t *testing.T) { got = play(t, string(data)) })
+			synctest.Test(t, func(t *testing.T) { got = runScenario(t, string(data)) })
 			if *rewrite {
 				if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
 					t.Fatal(err)
@@ -58,42 +67,42 @@ func TestScenarios(t *testing.T) {
 				return
 			}
 			if got != string(data) {
-				t.Errorf("%s differs (see it with -rewrite):\n%s", file, difference(string(data), got))
+				t.Errorf("%s differs (see it with -rewrite):\n%s", file, formatFirstDiff(string(data), got))
 			}
 		})
 	}
 }
 
-// difference gives the lines around the first one that differs.
-func difference(want, got string) string {
-	w, g := strings.Split(want, "\n"), strings.Split(got, "\n")
+// formatFirstDiff returns the lines of want and got around their first difference.
+func formatFirstDiff(want, got string) string {
+	wantLines, gotLines := strings.Split(want, "\n"), strings.Split(got, "\n")
 	i := 0
-	for i < len(w) && i < len(g) && w[i] == g[i] {
+	for i < len(wantLines) && i < len(gotLines) && wantLines[i] == gotLines[i] {
 		i++
 	}
-	near := func(lines []string) string {
+	excerpt := func(lines []string) string {
 		return strings.Join(lines[max(0, min(i-3, len(lines))):min(i+5, len(lines))], "\n")
 	}
-	return fmt.Sprintf("line %d\n--- want\n%s\n--- got\n%s", i+1, near(w), near(g))
+	return fmt.Sprintf("line %d\n--- want\n%s\n--- got\n%s", i+1, excerpt(wantLines), excerpt(gotLines))
 }
 
-// play runs a scenario and gives it with the output that it had.
-func play(t *testing.T, text string) string {
-	s := newStage(t)
-	defer s.depose()
+// runScenario runs the commands in text, and returns the scenario with its actual output.
+func runScenario(t *testing.T, text string) string {
+	h := newHarness(t)
+	defer h.depose()
 	var out strings.Builder
 	for block := range strings.SplitSeq(strings.TrimSpace(text), "\n\n") {
 		commands, _, _ := strings.Cut(block, "\n----")
 		out.WriteString(commands + "\n----\n")
 		for line := range strings.Lines(commands) {
-			if f := strings.Fields(line); len(f) > 0 && !strings.HasPrefix(f[0], "#") {
-				if err := s.do(f); err != nil {
+			if fields := strings.Fields(line); len(fields) > 0 && !strings.HasPrefix(fields[0], "#") {
+				if err := h.runCommand(fields); err != nil {
 					t.Fatalf("%s: %v", strings.TrimSpace(line), err)
 				}
 				synctest.Wait()
 			}
 		}
-		for _, line := range s.m.drain() {
+		for _, line := range h.model.drainLog() {
 			out.WriteString(line + "\n")
 		}
 		out.WriteString("\n")
@@ -101,182 +110,183 @@ func play(t *testing.T, text string) string {
 	return strings.TrimRight(out.String(), "\n") + "\n"
 }
 
-// stage is a scheduler with a model and fakes around it.
-type stage struct {
-	t       *testing.T
-	m       *model
-	f       *launcher
-	sched   *Scheduler
-	none    atomic.Bool // no launcher
-	cancel  context.CancelFunc
-	wg      sync.WaitGroup
-	clockMu sync.Mutex // guards step and clock
-	step    time.Duration
-	clock   func() (time.Duration, bool, error)
+// harness connects a Scheduler to a model, a fake launcher and a fake wall clock.
+type harness struct {
+	t           *testing.T
+	model       *model
+	launcher    *fakeLauncher
+	sched       *Scheduler
+	noLauncher  atomic.Bool // simulates that no launcher is configured
+	cancel      context.CancelFunc
+	wg          sync.WaitGroup
+	clockMu     sync.Mutex // guards clockOffset and agreed
+	clockOffset time.Duration
+	agreed      func() (time.Duration, bool, error)
 }
 
-func newStage(t *testing.T) *stage {
-	s := &stage{t: t, clock: func() (time.Duration, bool, error) { return 0, true, nil }}
-	s.m = newModel(s.wall)
-	s.f = &launcher{m: s.m, machines: []string{"a", "b"}, down: map[string]bool{}}
-	s.sched = New(Options{
-		State: func(term uint64) ReplicatedState { return memoryState{s.m, term} },
+func newHarness(t *testing.T) *harness {
+	h := &harness{t: t, agreed: func() (time.Duration, bool, error) { return 0, true, nil }}
+	h.model = newModel(h.wall)
+	h.launcher = &fakeLauncher{model: h.model, machines: []string{"a", "b"}, down: map[string]bool{}}
+	h.sched = New(Options{
+		State: func(term uint64) ReplicatedState { return memoryState{h.model, term} },
 		Launcher: func(*saltpeter.Settings) Launcher {
-			if s.none.Load() {
+			if h.noLauncher.Load() {
 				return nil
 			}
-			return s.f
+			return h.launcher
 		},
-		Clocks: s, Wall: s.wall,
+		Clocks: h, Wall: h.wall,
 	})
-	s.m.told = s.sched.Changed
-	return s
+	h.model.onChange = h.sched.Changed
+	return h
 }
 
-func (s *stage) wall() time.Time {
-	s.clockMu.Lock()
-	defer s.clockMu.Unlock()
-	return time.Now().Add(s.step)
+func (h *harness) wall() time.Time {
+	h.clockMu.Lock()
+	defer h.clockMu.Unlock()
+	return time.Now().Add(h.clockOffset)
 }
 
-func (s *stage) Agreed(context.Context) (time.Duration, bool, error) {
-	s.clockMu.Lock()
-	defer s.clockMu.Unlock()
-	return s.clock()
+func (h *harness) Agreed(context.Context) (time.Duration, bool, error) {
+	h.clockMu.Lock()
+	defer h.clockMu.Unlock()
+	return h.agreed()
 }
 
-func (s *stage) lead() {
-	s.m.mu.Lock()
-	s.m.term++
-	term := s.m.term
-	s.m.mu.Unlock()
-	ctx, cancel := context.WithCancel(s.t.Context())
-	s.cancel = cancel
-	s.wg.Go(func() {
-		if err := s.sched.Lead(ctx, term); err != nil {
-			s.m.noteLocked("lead ended: %v", err)
+func (h *harness) lead() {
+	h.model.mu.Lock()
+	h.model.term++
+	term := h.model.term
+	h.model.mu.Unlock()
+	ctx, cancel := context.WithCancel(h.t.Context())
+	h.cancel = cancel
+	h.wg.Go(func() {
+		if err := h.sched.Lead(ctx, term); err != nil {
+			h.model.logf("lead ended: %v", err)
 		}
 	})
 }
 
-func (s *stage) depose() {
-	if s.cancel != nil {
-		s.cancel()
+func (h *harness) depose() {
+	if h.cancel != nil {
+		h.cancel()
 	}
-	s.wg.Wait()
+	h.wg.Wait()
 }
 
-func (s *stage) do(f []string) error {
-	rest := f[1:]
-	switch f[0] {
+func (h *harness) runCommand(fields []string) error {
+	args := fields[1:]
+	switch fields[0] {
 	case "job":
-		return s.job(rest)
+		return h.addJob(args)
 	case "drop", "pause", "resume":
-		return s.turn(f[0], rest[0])
+		return h.changeJob(fields[0], args[0])
 	case "set":
-		return s.set(rest)
+		return h.changeSettings(args)
 	case "machines", "down", "maintenance", "running":
-		s.machines(f[0], rest)
+		h.setMachines(fields[0], args)
 	case "return":
-		return s.returns(rest)
+		return h.addReturn(args)
 	case "refuses":
-		s.f.mu.Lock()
-		defer s.f.mu.Unlock()
-		s.f.refusing = map[string]string{rest[0]: strings.Join(rest[1:], " ")}
+		h.launcher.mu.Lock()
+		defer h.launcher.mu.Unlock()
+		h.launcher.refusals = map[string]string{args[0]: strings.Join(args[1:], " ")}
 	case "launcher":
-		s.none.Store(rest[0] == "none")
-		s.f.mu.Lock()
-		s.f.lossy = rest[0] == "lossy"
-		s.f.mu.Unlock()
+		h.noLauncher.Store(args[0] == "none")
+		h.launcher.mu.Lock()
+		h.launcher.uncertain = args[0] == "lossy"
+		h.launcher.mu.Unlock()
 	case "resolve":
-		s.answer(&s.f.resolve, rest)
+		h.setFault(&h.launcher.resolveFault, args)
 	case "publish":
-		s.answer(&s.f.publish, rest)
+		h.setFault(&h.launcher.publishFault, args)
 	case "ping":
-		s.answer(&s.f.ping, rest)
+		h.setFault(&h.launcher.pingFault, args)
 	case "lead":
-		s.lead()
+		h.lead()
 	case "depose":
-		s.depose()
+		h.depose()
 	case "config":
-		s.config()
+		h.applyConfig()
 	case "status":
-		st := s.sched.Status()
-		s.m.noteLocked("leading=%v jobs=%d unfinished=%d watched=%d alarm=%q", st.Leading, st.Jobs, st.Unfinished, st.Watched, st.Alarm)
+		status := h.sched.Status()
+		h.model.logf("leading=%v jobs=%d unfinished=%d watched=%d alarm=%q", status.Leading, status.Jobs, status.Unfinished, status.Watched, status.Alarm)
 	case "advance", "freeze", "jump", "clock":
-		return s.time(f[0], rest)
+		return h.runTimeCommand(fields[0], args)
 	default:
-		return s.event(f)
+		return h.runEventCommand(fields)
 	}
 	return nil
 }
 
-func (s *stage) machines(what string, list []string) {
+func (h *harness) setMachines(command string, list []string) {
 	set := make(map[string]bool)
 	for _, name := range list {
 		set[name] = true
 	}
-	s.f.mu.Lock()
-	defer s.f.mu.Unlock()
-	s.m.mu.Lock()
-	defer s.m.mu.Unlock()
-	switch what {
+	h.launcher.mu.Lock()
+	defer h.launcher.mu.Unlock()
+	h.model.mu.Lock()
+	defer h.model.mu.Unlock()
+	switch command {
 	case "machines":
-		s.f.machines = list
+		h.launcher.machines = list
 	case "down":
-		s.f.down = set
+		h.launcher.down = set
 	case "running":
-		s.f.running = set
+		h.launcher.running = set
 	case "maintenance":
-		s.m.maintenance = set
+		h.model.maintenance = set
 	}
 }
 
-// returns has Salt bring back what a machine executed: a code and so many bytes, or that it declined.
-func (s *stage) returns(f []string) error {
-	id, err := strconv.Atoi(f[0])
-	ret := saltpeter.Returned{Machine: f[1], Declined: f[2] == "declined", Text: strings.Join(f[3:], " ")}
+// addReturn adds a machine's result to the fake launcher. The result is either an exit code and an output size, or
+// "declined" and a reason.
+func (h *harness) addReturn(args []string) error {
+	id, err := strconv.Atoi(args[0])
+	ret := saltpeter.Returned{Machine: args[1], Declined: args[2] == "declined", Text: strings.Join(args[3:], " ")}
 	if !ret.Declined {
-		var bytes int
-		var err2, err3 error
-		ret.Code, err2 = strconv.Atoi(f[2])
-		bytes, err3 = strconv.Atoi(f[3])
-		ret.Output, ret.Text = make([]byte, bytes), ""
-		err = errors.Join(err, err2, err3)
+		var size int
+		var codeErr, sizeErr error
+		ret.Code, codeErr = strconv.Atoi(args[2])
+		size, sizeErr = strconv.Atoi(args[3])
+		ret.Output, ret.Text = make([]byte, size), ""
+		err = errors.Join(err, codeErr, sizeErr)
 	}
-	s.f.mu.Lock()
-	defer s.f.mu.Unlock()
-	if s.f.returned == nil {
-		s.f.returned = make(map[saltpeter.LaunchID][]saltpeter.Returned)
+	h.launcher.mu.Lock()
+	defer h.launcher.mu.Unlock()
+	if h.launcher.returned == nil {
+		h.launcher.returned = make(map[saltpeter.LaunchID][]saltpeter.Returned)
 	}
-	s.f.returned[saltpeter.LaunchID(id)] = append(s.f.returned[saltpeter.LaunchID(id)], ret)
+	h.launcher.returned[saltpeter.LaunchID(id)] = append(h.launcher.returned[saltpeter.LaunchID(id)], ret)
 	return err
 }
 
-func (s *stage) answer(what *string, rest []string) {
-	s.f.mu.Lock()
-	defer s.f.mu.Unlock()
-	if *what = strings.Join(rest, " "); *what == "ok" {
-		*what = ""
+func (h *harness) setFault(fault *string, args []string) {
+	h.launcher.mu.Lock()
+	defer h.launcher.mu.Unlock()
+	if *fault = strings.Join(args, " "); *fault == "ok" {
+		*fault = ""
 	}
 }
 
-// testJob is a definition with the defaults of the settings.
-func testJob(name string) *saltpeter.Job {
+// newTestJob returns a job with default settings that runs on all machines every minute.
+func newTestJob(name string) *saltpeter.Job {
 	return &saltpeter.Job{
 		Name: name, Schedule: saltpeter.Schedule{Sec: "0", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
 		Targets: []string{"*"}, TargetType: "glob", UseWrapper: true, Start: saltpeter.StartClaim, MisfireGrace: time.Minute,
 	}
 }
 
-func (s *stage) job(f []string) (err error) {
-	j := testJob(f[0])
-	for _, option := range f[1:] {
+func (h *harness) addJob(args []string) (err error) {
+	j := newTestJob(args[0])
+	for _, option := range args[1:] {
 		key, value, _ := strings.Cut(option, "=")
 		switch key {
 		case "sec":
 			j.Schedule.Sec = value
-		case "hour": // once a day
+		case "hour": // makes the job run once a day
 			j.Schedule.Min, j.Schedule.Hour = "0", value
 		case "grace":
 			j.MisfireGrace, err = time.ParseDuration(value)
@@ -294,20 +304,20 @@ func (s *stage) job(f []string) (err error) {
 			err = errors.New("unknown option " + option)
 		}
 	}
-	s.m.put(j, s.wall().Unix())
-	s.sched.Changed(nil, true)
+	h.model.putJob(j, h.wall().Unix())
+	h.sched.Changed(nil, true)
 	return err
 }
 
-func (s *stage) turn(what, name string) error {
-	s.m.change(func() ([]uint64, bool) {
-		switch j := s.m.jobs[name]; what {
+func (h *harness) changeJob(command, name string) error {
+	h.model.applyExternal(func() ([]uint64, bool) {
+		switch j := h.model.jobs[name]; command {
 		case "drop":
-			delete(s.m.jobs, name)
+			delete(h.model.jobs, name)
 		default:
-			j.paused = what == "pause"
-			if what == "resume" {
-				j.mark = max(j.mark, s.wall().Unix())
+			j.paused = command == "pause"
+			if command == "resume" {
+				j.mark = max(j.mark, h.wall().Unix())
 			}
 		}
 		return nil, true
@@ -315,12 +325,12 @@ func (s *stage) turn(what, name string) error {
 	return nil
 }
 
-func (s *stage) set(options []string) error {
-	s.m.mu.Lock()
-	defer s.m.mu.Unlock()
-	set := &s.m.settings
+func (h *harness) changeSettings(options []string) error {
+	h.model.mu.Lock()
+	defer h.model.mu.Unlock()
+	settings := &h.model.settings
 	keys := map[string]*time.Duration{
-		"lost": &set.LostAfter, "window": &set.StartWindow, "silence": &set.SilenceToPing, "ping": &set.PingTimeout, "retry": &set.ResolveRetry,
+		"lost": &settings.LostAfter, "window": &settings.StartWindow, "silence": &settings.SilenceToPing, "ping": &settings.PingTimeout, "retry": &settings.ResolveRetry,
 	}
 	for _, option := range options {
 		key, value, _ := strings.Cut(option, "=")
@@ -333,102 +343,102 @@ func (s *stage) set(options []string) error {
 	return nil
 }
 
-func (s *stage) config() {
-	s.wg.Go(func() {
-		if err := s.sched.Apply(s.t.Context(), nil); err != nil {
-			s.m.noteLocked("config: %v", err)
+func (h *harness) applyConfig() {
+	h.wg.Go(func() {
+		if err := h.sched.Apply(h.t.Context(), nil); err != nil {
+			h.model.logf("config: %v", err)
 		}
 	})
 }
 
-func (s *stage) time(what string, f []string) error {
+func (h *harness) runTimeCommand(command string, args []string) error {
 	var d time.Duration
 	var err error
-	if last := f[len(f)-1]; what != "clock" || f[0] == "apart" {
+	if last := args[len(args)-1]; command != "clock" || args[0] == "apart" {
 		if d, err = time.ParseDuration(last); err != nil {
 			return err
 		}
 	}
-	switch what {
+	switch command {
 	case "advance":
 		time.Sleep(d)
 	case "freeze":
 		gate := make(chan struct{})
-		s.m.mu.Lock()
-		s.m.gate = gate
-		s.m.mu.Unlock()
+		h.model.mu.Lock()
+		h.model.gate = gate
+		h.model.mu.Unlock()
 		time.Sleep(d)
 		close(gate)
 	case "jump":
-		s.clockMu.Lock()
-		defer s.clockMu.Unlock()
-		s.step += d
+		h.clockMu.Lock()
+		defer h.clockMu.Unlock()
+		h.clockOffset += d
 	case "clock":
-		s.clockMu.Lock()
-		defer s.clockMu.Unlock()
-		answers := map[string]error{"alone": nil, "agreed": nil, "apart": nil, "none": errors.New("2 of 3 nodes do not answer")}
-		s.clock = func() (time.Duration, bool, error) { return d, f[0] == "alone", answers[f[0]] }
+		h.clockMu.Lock()
+		defer h.clockMu.Unlock()
+		errs := map[string]error{"alone": nil, "agreed": nil, "apart": nil, "none": errors.New("2 of 3 nodes do not answer")}
+		h.agreed = func() (time.Duration, bool, error) { return d, args[0] == "alone", errs[args[0]] }
 	}
 	return nil
 }
 
-// event plays what wrappers and people say.
-func (s *stage) event(f []string) error {
-	num, err := strconv.ParseUint(f[1], 10, 64)
+// runEventCommand runs a scenario command that simulates an action of a wrapper or a user.
+func (h *harness) runEventCommand(fields []string) error {
+	num, err := strconv.ParseUint(fields[1], 10, 64)
 	if err != nil {
 		return err
 	}
-	switch f[0] {
+	switch fields[0] {
 	case "kill":
-		s.m.kill(num, f[2:]...)
+		h.model.kill(num, fields[2:]...)
 		return nil
 	case "again":
-		after, err := time.ParseDuration(f[2])
-		s.m.mu.Lock()
-		defer s.m.mu.Unlock()
-		s.m.retries[num] = s.wall().Add(after).UnixMilli()
+		delay, err := time.ParseDuration(fields[2])
+		h.model.mu.Lock()
+		defer h.model.mu.Unlock()
+		h.model.retries[num] = h.wall().Add(delay).UnixMilli()
 		return err
 	}
-	for _, name := range f[2:] {
-		switch f[0] {
+	for _, name := range fields[2:] {
+		switch fields[0] {
 		case "hello":
-			s.sched.Came(saltpeter.WrapperInfo{Launch: saltpeter.LaunchID(num), Machine: name})
+			h.sched.Came(saltpeter.WrapperInfo{Launch: saltpeter.LaunchID(num), Machine: name})
 		case "heartbeat":
-			s.hear(num, name)
+			h.sendHeartbeat(num, name)
 		case "result":
-			s.m.result(num, name)
+			h.model.confirmResult(num, name)
 		case "back":
-			for _, ref := range s.m.back(num, name) {
-				s.sched.Contact(ref)
+			for _, ref := range h.model.reconnect(num, name) {
+				h.sched.Contact(ref)
 			}
 		default:
-			state, ok := saltpeter.ParseTargetState(f[0])
+			state, ok := saltpeter.ParseTargetState(fields[0])
 			if !ok {
 				return errors.New("unknown command")
 			}
-			moved := s.m.set(num, name, state)
+			moved := h.model.setTargetState(num, name, state)
 			if len(moved) == 0 {
 				return fmt.Errorf("no target %s of run %d can become %s", name, num, state)
 			}
 			for _, ref := range moved {
-				s.sched.Contact(ref)
+				h.sched.Contact(ref)
 			}
 		}
 	}
 	return nil
 }
 
-func (s *stage) hear(num uint64, name string) {
-	view{s.m}.TargetsOf(num, 0, func(t saltpeter.Target) bool {
+func (h *harness) sendHeartbeat(num uint64, name string) {
+	modelView{h.model}.TargetsOf(num, 0, func(t saltpeter.Target) bool {
 		if t.Machine == name {
-			s.sched.Contact(t.Ref)
+			h.sched.Contact(t.Ref)
 		}
 		return true
 	})
 }
 
-// names gives n machine names.
-func names(n int) []string {
+// machineNames returns n distinct machine names.
+func machineNames(n int) []string {
 	all := make([]string, n)
 	for i := range all {
 		all[i] = fmt.Sprintf("m%05d", i)

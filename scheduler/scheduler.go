@@ -13,157 +13,178 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// View is what the scheduler reads of the replicated state: an immutable view of it.
+// View is the immutable view of the replicated state that the scheduler reads.
 type View interface {
 	Settings() *saltpeter.Settings
 	Job(name string) (saltpeter.JobStatus, bool)
 	Jobs(after string, yield func(saltpeter.JobStatus) bool)
 	Definition(d saltpeter.Digest) (*saltpeter.Job, bool)
-	// Run gives a run; one that has changed is another pointer.
+	// Run returns the run with the given number. It returns a different pointer whenever the run has changed.
 	Run(num uint64) (*saltpeter.Run, bool)
 	Unfinished(yield func(*saltpeter.Run) bool)
-	// Retries gives the runs that are to be tried again by an instant, at most so many, and when the next one is due; 0 = there is none.
-	Retries(millis int64, most int) (due []uint64, next int64)
-	// Backs gives the runs with machines whose winner came back after an assumed outcome.
+	// Retries returns up to limit runs whose retry is due at millis. It also returns the time when the next retry is
+	// due, or 0 if there is none.
+	Retries(millis int64, limit int) (due []uint64, next int64)
+	// Backs yields the runs that have a target whose grant holder reconnected after an assumed result.
 	Backs(yield func(*saltpeter.Run) bool)
-	// Held gives the run for whose end another one waits, nil for none.
+	// Held returns the earlier run that the given run is waiting for, or nil if it is not waiting.
 	Held(run uint64) *saltpeter.Run
-	// UsesOf gives the limited resources that a run uses, and FindsPlace reports whether a machine of it that waits would start now.
+	// UsesOf returns the names of the limited resources that the run uses.
 	UsesOf(run uint64) []string
+	// FindsPlace reports whether one of the run's waiting machines could get its resource slots and start now.
 	FindsPlace(run uint64) bool
-	// StartBy gives until when a run's machines may start, in ms, and what is said of those that have not by then; 0 = there is no limit.
-	StartBy(run uint64) (millis int64, why string)
-	// Doubtful gives the runs that ended after an instant (ms) and have machines whose outcome is assumed.
+	// StartBy returns the deadline for starting the run's machines in Unix milliseconds, or 0 if there is none. The
+	// reason is the text to record for machines that miss the deadline.
+	StartBy(run uint64) (millis int64, reason string)
+	// Doubtful yields the runs that have assumed results and ended after the given time, in Unix milliseconds.
 	Doubtful(after int64, yield func(*saltpeter.Run) bool)
-	// EndsRestarted reports whether a target may end because its machine was restarted.
+	// EndsRestarted reports whether the cluster's current rules allow ending a target because its machine rebooted.
 	EndsRestarted() bool
 	Target(ref saltpeter.TargetRef) (saltpeter.Target, bool)
 	TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool)
-	// KeptFrom says which maintenance keeps a machine from starting anything at an instant, empty for none.
+	// KeptFrom describes the maintenance window that prevents starts on machine at millis. It returns "" if there is
+	// none.
 	KeptFrom(machine string, millis int64) string
-	// Keeps reports whether a maintenance or a pause is to keep a job from running at an instant.
+	// Keeps reports whether a maintenance window or a pause prevents job from running at millis.
 	Keeps(job *saltpeter.Job, millis int64) bool
 }
 
-// ReplicatedState is what the scheduler needs of the replicated state. Every method but View proposes idempotent commands, as many
-// as its arguments take, and returns once the last is applied, so that View shows them. One whose outcome is not known is
-// proposed again until ctx ends. After an error some may be applied: call again with the same arguments. All but Report are
-// refused outside the term that planned them.
+// ReplicatedState is the scheduler's access to the replicated state.
+//
+// Every method except View proposes as many idempotent commands as its arguments require. It returns once the last
+// command is applied, so that View reflects the change. A proposal whose outcome is unknown is repeated until ctx is
+// done. After an error, some commands may have been applied, and the caller should retry with the same arguments. All
+// commands except Report are rejected outside the term in which they were planned.
 type ReplicatedState interface {
 	View() View
-	// Claim answers each claim in its order.
+	// Claim proposes the claims, and returns one result for each in the same order.
 	Claim(ctx context.Context, claims []saltpeter.Claim) ([]saltpeter.ClaimResult, error)
-	// ApplyConfig activates a configuration as of now: every tick up to then is claimed, later ones are not.
-	ApplyConfig(ctx context.Context, c Candidate, now time.Time) error
-	// SetTargets brings the machines in drawn order; the first complete list wins.
+	// ApplyConfig activates a configuration as of now. All ticks up to now must have been claimed, and no later ticks.
+	ApplyConfig(ctx context.Context, candidate Candidate, now time.Time) error
+	// SetTargets records the run's machines in the order in which they were selected. The first complete list wins.
 	SetTargets(ctx context.Context, run uint64, machines []saltpeter.Resolved) error
-	// LaunchBatch counts batches from 0. The same batch again gives the same launch; nil means that nothing of the batch is
-	// left to launch.
+	// LaunchBatch launches the batch with the given zero-based number. Calling it again for the same batch returns the
+	// same launch. It returns nil if the batch has no machines left to launch.
 	LaunchBatch(ctx context.Context, run uint64, batch int) (*saltpeter.Launch, error)
-	// ExecuteBatch is LaunchBatch where publishing is executing: it counts as the grant. CodeConflict says that a node of the cluster does
-	// not know it yet.
+	// ExecuteBatch is like LaunchBatch for a job without a wrapper, where the launch counts as the grant. An error with
+	// CodeConflict means that a node in the cluster is too old to support it.
 	ExecuteBatch(ctx context.Context, run uint64, batch int) (*saltpeter.Launch, error)
-	// Report brings what came back of an execution, under saltpeter.ExecutionNonce; those of one target in their order.
+	// Report records the results of a launch without a wrapper. The reports must use [saltpeter.ExecutionNonce], and
+	// each target's reports must be in order.
 	Report(ctx context.Context, reports []saltpeter.Report) error
 	EndTargets(ctx context.Context, run uint64, ends []saltpeter.TargetEnd) error
-	// EndRun ends a run that has no targets: RunLaunchFailed or RunNoTargets.
+	// EndRun ends a run that has no targets. The state must be RunLaunchFailed or RunNoTargets.
 	EndRun(ctx context.Context, run uint64, state saltpeter.RunState, text string) error
-	// Retry tries runs again that are due for it.
+	// Retry starts the retries that are due for the given runs.
 	Retry(ctx context.Context, runs []uint64) error
-	// PullMarks pulls the high-water marks that lie after tick back to it.
+	// PullMarks moves all high-water marks that are later than tick back to tick.
 	PullMarks(ctx context.Context, tick int64) error
 }
 
-// Launcher is what the scheduler needs of what gets wrappers started. Every call ends when its context does.
+// Launcher resolves target expressions and starts wrappers on machines. All methods return when their context is done.
 type Launcher interface {
-	// Resolve gives the machines that a job's expression matches, of subset if that is not empty. Up needs to be right only
-	// with needUp. No machine and no error means that nothing matches. Of an expression that is wrong the error has CodeInvalid.
+	// Resolve returns the machines that the job's target expression matches, limited to subset unless that is empty.
+	// The Up field must be accurate only if needUp is set. An empty result without an error means that no machine
+	// matches. An invalid expression causes an error with CodeInvalid.
 	Resolve(ctx context.Context, job saltpeter.Job, subset []string, needUp bool) ([]saltpeter.Resolved, error)
-	// Publish has wrappers started under the launch's id on its machines; window is the start window that they are given.
-	// It may come again with the same id and fewer machines. Where it got through to some only, the error is an Unreached; where
-	// some certainly can't start a wrapper, an Unstarted.
+	// Publish starts wrappers on the launch's machines under the launch's ID, and passes them the start window. It may
+	// be called again with the same ID and fewer machines.
+	//
+	// It returns a [saltpeter.Unreached] error if it reached only some machines, and a [saltpeter.Unstarted] error if
+	// some machines certainly can't start a wrapper.
 	Publish(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) error
-	// Certain reports whether a Publish without error has certainly started every wrapper. Else it is repeated for machines
-	// that stay silent: they may have been down for a moment, or out of reach of the connection that was used.
+	// Certain reports whether a successful Publish guarantees that every wrapper was started. If it does not, Publish
+	// is repeated for machines that stay silent, because they may have been briefly down or not reachable through the
+	// connection that was used.
 	Certain() bool
-	// Ping asks machines until all have answered or ctx's deadline has come. An error means that it is not known who is up.
+	// Ping pings the machines until all have responded or ctx's deadline passes, and returns those that responded. An
+	// error means that it is unknown which machines are up.
 	Ping(ctx context.Context, machines []string) (answered []string, err error)
 }
 
-// Unknown is the error of a publish that went well but for machines that the launcher does not know: nothing will ever reach them.
+// Unknown is the error from a Publish that succeeded except on machines that the launcher does not know. Those machines
+// can never be reached.
 type Unknown interface {
 	error
-	// Unknown says why, by machine.
+	// Unknown maps each unknown machine to an explanation.
 	Unknown() map[string]string
 }
 
-// StreamingPinger is a Launcher that tells of each machine as it answers a ping.
+// StreamingPinger is implemented by launchers that can report each ping response as it arrives.
 type StreamingPinger interface {
-	// PingEach is Ping that calls answered for each, from any goroutine, and not after it has returned.
+	// PingEach is like [Launcher.Ping], but calls answered for each machine that responds. It may do so from any
+	// goroutine, but not after it has returned.
 	PingEach(ctx context.Context, machines []string, answered func(machine string)) error
 }
 
-// LaunchErrorSource is what the scheduler asks, of a launcher that knows it, where a machine is up and no wrapper comes from it.
+// LaunchErrorSource is implemented by launchers that can explain why a machine is up but did not start a wrapper.
 type LaunchErrorSource interface {
-	// Refused gives what machines said that started no wrapper for a launch: Text says why.
+	// Refused returns the responses of the machines that did not start a wrapper for launch. The Text field of each
+	// response holds the reason.
 	Refused(ctx context.Context, launch saltpeter.LaunchID, machines []string) []saltpeter.Returned
 }
 
-// BatchLauncher is a launcher that may bring launches together which are published at once: none need wait for another then.
+// BatchLauncher is implemented by launchers that can combine launches that are published at the same time.
 type BatchLauncher interface {
+	// Gathers reports whether launches are currently being combined. If so, they don't need to wait for each other.
 	Gathers() bool
 }
 
-// Clocks is what the scheduler needs of the agreement about wall clocks.
+// Clocks compares this node's wall clock with the clocks of the other nodes.
 type Clocks interface {
-	// Agreed compares this node's wall clock with the median of those of a majority: offset is how far it is ahead. Alone
-	// says that there is no other node. An error means that no majority agrees.
+	// Agreed returns how far this node's wall clock is ahead of the median clock of a majority of nodes. The alone
+	// result reports that there are no other nodes. An error means that no majority agrees on the time.
 	Agreed(ctx context.Context) (offset time.Duration, alone bool, err error)
 }
 
-// Candidate is a configuration that waits to be activated; only the ReplicatedState knows what is in it.
+// Candidate is a configuration that is waiting to be activated. It is opaque to the scheduler, and only the
+// [ReplicatedState] interprets it.
 type Candidate any
 
-// Options are what a Scheduler is made of. Record, Launcher and Clocks are required.
+// Options configures a [Scheduler]. State, Launcher and Clocks are required.
 type Options struct {
-	// State gives the replicated state for one leadership, fenced by its term.
+	// State returns the replicated state for one leadership. Its proposals are fenced by term.
 	State func(term uint64) ReplicatedState
-	// Launcher gives the launcher that settings name, nil where there is none. It is asked often and must be quick.
+	// Launcher returns the launcher that the settings select, or nil if there is none. It is called often and must be
+	// fast.
 	Launcher func(*saltpeter.Settings) Launcher
-	// Waiters are handed launches where the launcher is a Summoner and the settings want it; nil = there are none.
+	// Waiters provides the standby wrappers, and may be nil. It is used only if the launcher is a [Prestarter] and the
+	// settings allow standby wrappers.
 	Waiters Waiters
 	Clocks  Clocks
-	// Wall is this node's wall clock; nil means time.Now.
+	// Wall returns the time on this node's wall clock. It defaults to time.Now.
 	Wall   func() time.Time
 	Logger *slog.Logger
 }
 
-// Errors of this package.
+// Errors returned by this package.
 var (
-	// ErrNotLeading says that this node is not the leader, or stopped being it before the request was done.
+	// ErrNotLeading means that this node is not the leader, or lost leadership before the request completed.
 	ErrNotLeading = &saltpeter.Error{Code: saltpeter.CodeNoLeader, Message: "this node does not lead"}
-	// ErrClockApart ends a leadership: this node's wall clock stays away from that of a majority.
+	// ErrClockApart means that the leadership ended because this node's wall clock kept disagreeing with a majority of
+	// nodes.
 	ErrClockApart = errors.New("wall clock stays apart from that of a majority")
 )
 
-// Scheduler does a leader's work, one leadership after the other. Its methods may be called at any time from any
-// goroutine; except Lead they never block on the replicated state.
+// Scheduler does the leader's work during each term in which this node leads. Its methods are safe for concurrent use
+// and may be called at any time. Only Lead, Apply and Replace wait for the replicated state.
 type Scheduler struct {
 	options Options
 	current atomic.Pointer[leadership]
 }
 
-// New makes a Scheduler. It owns nothing until Lead is called.
-func New(o Options) *Scheduler {
-	if o.Wall == nil {
-		o.Wall = time.Now
+// New returns a Scheduler. It starts no goroutines until [Scheduler.Lead] is called.
+func New(options Options) *Scheduler {
+	if options.Wall == nil {
+		options.Wall = time.Now
 	}
-	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
-	return &Scheduler{options: o}
+	options.Logger = cmp.Or(options.Logger, slog.New(slog.DiscardHandler))
+	return &Scheduler{options: options}
 }
 
-// Lead does the leader's work in a term until ctx ends, and returns nil then; any other end is an error and means that
-// somebody else should lead. The barrier that begins the leadership must have been passed. One Lead at a time.
+// Lead does the leader's work for term until ctx is done, and then returns nil. If it returns an error, another node
+// should take over as leader. The caller must have waited for the term's initial barrier. Calls to Lead must not
+// overlap.
 func (s *Scheduler) Lead(ctx context.Context, term uint64) error {
 	l := newLeadership(s, term)
 	s.current.Store(l)
@@ -174,74 +195,76 @@ func (s *Scheduler) Lead(ctx context.Context, term uint64) error {
 	return nil
 }
 
-// Changed tells what an apply has touched: runs, and whether jobs or their marks are among it. It is called
-// after every apply, in no particular goroutine, and does not block.
-func (s *Scheduler) Changed(runs []uint64, jobs bool) {
+// Changed notifies the scheduler that an applied log entry changed the given runs, and whether it also changed jobs or
+// their high-water marks. It must be called after every applied entry. It may be called from any goroutine and does not
+// block.
+func (s *Scheduler) Changed(runs []uint64, jobsChanged bool) {
 	if l := s.current.Load(); l != nil {
-		l.driver.changed(runs)
-		if jobs {
-			sleep.Wake(l.loop.dirty)
+		l.drivers.notifyChanged(runs)
+		if jobsChanged {
+			sleep.Wake(l.loop.jobsChanged)
 		}
 	}
 }
 
-// Contact tells that the wrapper of a target is alive: asked, reported, sent a heartbeat.
+// Contact records a sign of life from a target's wrapper, such as a grant request, a report or a heartbeat.
 func (s *Scheduler) Contact(ref saltpeter.TargetRef) {
 	if l := s.current.Load(); l != nil {
-		l.silence.contact(ref, l.clock.now())
+		l.silence.recordContact(ref, l.clock.now())
 	}
 }
 
-// Came tells that a launch's wrapper came on a machine. Where the start was granted to another one that is silent since, it is no sign of life of
-// that, but tells whether the machine was restarted.
-func (s *Scheduler) Came(sight saltpeter.WrapperInfo) {
+// Came records that a wrapper for a launch connected from a machine. If a different, silent wrapper holds the grant,
+// the connection is not a sign of life for the target, and only shows whether the machine rebooted.
+func (s *Scheduler) Came(info saltpeter.WrapperInfo) {
 	l := s.current.Load()
-	if l != nil && !l.restarts.heard(&sight) {
-		l.silence.contactOfLaunch(sight.Launch, sight.Machine, l.clock.now())
+	if l != nil && !l.reboots.recordWrapper(&info) {
+		l.silence.recordConnect(info.Launch, info.Machine, l.clock.now())
 	}
 }
 
-// Doubts reports whether a target's winner is silent, so that another boot id may be that of the same machine after a restart.
+// Doubts reports whether the target's grant holder is silent. If so, a different boot ID may come from the same machine
+// after a reboot, rather than from a second host.
 func (s *Scheduler) Doubts(ref saltpeter.TargetRef) bool {
 	l := s.current.Load()
-	return l != nil && l.restarts.has(ref)
+	return l != nil && l.reboots.isSuspect(ref)
 }
 
-// Awaited tells that wrappers have begun to wait on machines. It does not block.
+// Awaited notifies the scheduler that standby wrappers have connected from the given machines. It does not block.
 func (s *Scheduler) Awaited(machines []string) {
 	if l := s.current.Load(); l != nil {
-		l.late.add(machines)
+		l.newStandbys.add(machines)
 	}
 }
 
-// Apply has the loop activate a configuration, after the claims of every tick up to then, and waits for that.
-func (s *Scheduler) Apply(ctx context.Context, c Candidate) error {
+// Apply activates a configuration after all ticks up to the current time have been claimed, and waits for the result.
+func (s *Scheduler) Apply(ctx context.Context, candidate Candidate) error {
 	l := s.current.Load()
 	if l == nil {
 		return ErrNotLeading
 	}
-	return l.loop.apply(ctx, c)
+	return l.loop.submitConfig(ctx, candidate)
 }
 
-// Status is what the scheduler is doing, for people.
+// Status describes the scheduler's current activity, for display to users.
 type Status struct {
 	Leading    bool
-	Jobs       int    // active
-	NextTick   int64  // the next tick of any job; 0 = none
-	NextJob    string // one that is due then
-	Unfinished int    // unfinished runs
-	Watched    int    // machines whose silence is watched
-	// Alarm says why nothing is claimed at present; empty when all is well.
+	Jobs       int    // number of active jobs
+	NextTick   int64  // next tick of any job; 0 if there is none
+	NextJob    string // name of a job that is due at NextTick
+	Unfinished int    // number of unfinished runs
+	Watched    int    // number of targets that are watched for silence
+	// Alarm is the reason why no ticks are being claimed, or empty if there is no problem.
 	Alarm string
 }
 
-// Status gives the present state.
+// Status returns the scheduler's current status. It returns the zero value if this node is not the leader.
 func (s *Scheduler) Status() Status {
 	l := s.current.Load()
 	if l == nil {
 		return Status{}
 	}
-	st := Status{Leading: true, Unfinished: l.driver.count(), Watched: l.silence.count()}
-	l.loop.status(&st)
-	return st
+	status := Status{Leading: true, Unfinished: l.drivers.count(), Watched: l.silence.count()}
+	l.loop.fillStatus(&status)
+	return status
 }

@@ -9,263 +9,290 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// never is the running time of what has not happened.
+// never is the running clock value for an event that has not happened.
 const never = time.Duration(-1)
 
-// watchedTarget is what is known of the wrapper of one launched target. All times are those of the running clock.
+// watchedTarget holds the liveness information for one launched target. All times are on the running clock.
 type watchedTarget struct {
-	ref      saltpeter.TargetRef
-	machine  *machine
-	batch    *batch
-	last     time.Duration         // its last contact, or when it began to be watched
-	moment   time.Duration         // when its wrapper asks to start, where the job spreads that
-	reported bool                  // its wrapper reported
-	refused  string                // why the machine started none; empty = not known
-	outcome  saltpeter.TargetState // that follows from refused
-	admitted time.Duration         // when its machine could take it, or never
-	reached  time.Duration         // when a publish got to its machine first, or never
-	missed   string                // why the last one did not, while none did
-	at       time.Duration         // when it is looked at next
-	slot     int
+	ref     saltpeter.TargetRef
+	machine *watchedMachine
+	batch   *watchedBatch
+	// lastContact is the time of the wrapper's last sign of life, or the time when watching began.
+	lastContact time.Duration
+	// splayEnd is the time when the wrapper will request the grant, if the job has a splay.
+	splayEnd time.Duration
+	// reported is true once the wrapper has made contact.
+	reported bool
+	// failReason explains why the machine started no wrapper. It is empty if no such failure is known.
+	failReason string
+	// failState is the state in which to end the target if failReason is set.
+	failState saltpeter.TargetState
+	// admittedAt is the time when the launch was admitted to the machine, or never.
+	admittedAt time.Duration
+	// reachedAt is the time when a publish first reached the machine, or never.
+	reachedAt time.Duration
+	// publishFailure explains why the last publish did not reach the machine. It is empty once a publish has reached
+	// it.
+	publishFailure string
+	// nextCheck is the time when a sweep evaluates the target next.
+	nextCheck time.Duration
+	heapIndex int
 }
 
-func (s *watchedTarget) before(o *watchedTarget) bool { return s.at < o.at }
-func (s *watchedTarget) place() *int                  { return &s.slot }
+func (w *watchedTarget) less(other *watchedTarget) bool { return w.nextCheck < other.nextCheck }
+func (w *watchedTarget) indexPtr() *int                 { return &w.heapIndex }
 
-// machine is what is known of a machine, over all runs.
-type machine struct {
-	name    string
-	last    time.Duration    // its last contact of any kind, or never
-	targets []*watchedTarget // of the targets that are watched on it
-	ping    ping
+// watchedMachine holds the liveness information for one machine, across all runs. All times are on the running clock.
+type watchedMachine struct {
+	name        string
+	lastContact time.Duration    // last sign of life of any kind, or never
+	targets     []*watchedTarget // watched targets on this machine
+	ping        pingState
 
-	newest saltpeter.LaunchID // of which a wrapper came last
-	came   time.Duration      // when, or never
-	upTo   time.Duration      // when the last one was admitted of which a wrapper came, or never
+	lastLaunch    saltpeter.LaunchID // launch of the wrapper that connected most recently
+	lastConnect   time.Duration      // when a wrapper last connected, or never
+	connectedUpTo time.Duration      // latest admittedAt of any target whose wrapper connected, or never
 }
 
-// ping is the last ping of a machine.
-type ping struct {
-	running  bool
-	began    time.Duration // or never
-	ended    time.Duration
-	known    bool // the launcher could ask
-	answered bool
+// pingState describes the most recent ping of a machine.
+type pingState struct {
+	running    bool
+	startedAt  time.Duration // never if the machine has not been pinged
+	endedAt    time.Duration
+	conclusive bool // whether the ping worked, so that a missing response is meaningful
+	answered   bool
 }
 
-// batch is one launch whose machines are watched.
-type batch struct {
-	launch  saltpeter.LaunchID
-	first   time.Duration // the first attempt to publish; of a batch that is not published by us, when it was found
-	direct  bool          // publishing is executing: there is no wrapper
-	back    bool          // it stands for one machine that was taken for lost and reported again
-	targets []*watchedTarget
-	by      *publish // nil if it is not published by us
+// watchedBatch is one launch whose targets are being watched.
+type watchedBatch struct {
+	launch      saltpeter.LaunchID
+	startedAt   time.Duration // time of the first publish attempt, or when the launch was inherited
+	direct      bool          // whether the command runs without a wrapper
+	reconnected bool          // whether the batch represents a single target that reconnected after it was assumed lost
+	targets     []*watchedTarget
+	publisher   *publisher // nil if this leader is not publishing the launch
 }
 
-type hello struct {
+// launchMachine identifies a target by the two values that its wrapper sends when it connects.
+type launchMachine struct {
 	launch  saltpeter.LaunchID
 	machine string
 }
 
-// silence watches every target between its launch and its outcome, and again when its winner came back after that. A heartbeat only notes its time; the deadline that it moves
-// is looked at again when it would have come. So a heartbeat costs two map look-ups, a beat without deadlines nothing.
-type silence struct {
-	mu       sync.Mutex // guards all below, and what it points to
+// silenceTracker watches each target from its launch until its outcome, and again if its grant holder reconnects after
+// an assumed result.
+//
+// A heartbeat only records its time, and the target is not evaluated until its previous deadline arrives. So a
+// heartbeat costs two map lookups, and a sweep with no due deadlines costs almost nothing.
+type silenceTracker struct {
+	mu       sync.Mutex // guards the fields below and everything that they point to
 	targets  map[saltpeter.TargetRef]*watchedTarget
-	hellos   map[hello]*watchedTarget
-	machines map[string]*machine
+	byLaunch map[launchMachine]*watchedTarget
+	machines map[string]*watchedMachine
 	heap     heap[*watchedTarget]
 }
 
-func newSilence() *silence {
-	return &silence{
-		targets: make(map[saltpeter.TargetRef]*watchedTarget), hellos: make(map[hello]*watchedTarget), machines: make(map[string]*machine),
+func newSilenceTracker() *silenceTracker {
+	return &silenceTracker{
+		targets: make(map[saltpeter.TargetRef]*watchedTarget), byLaunch: make(map[launchMachine]*watchedTarget), machines: make(map[string]*watchedMachine),
 	}
 }
 
-func (t *silence) count() int {
+func (t *silenceTracker) count() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return len(t.targets)
 }
 
-func (t *silence) contact(ref saltpeter.TargetRef, now time.Duration) {
+func (t *silenceTracker) recordContact(ref saltpeter.TargetRef, now time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.targets[ref].note(now)
+	t.targets[ref].recordContact(now)
 }
 
-func (t *silence) contactOfLaunch(launch saltpeter.LaunchID, name string, now time.Duration) {
+// recordConnect records that a wrapper for launch connected from the named machine.
+func (t *silenceTracker) recordConnect(launch saltpeter.LaunchID, name string, now time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := t.hellos[hello{launch, name}]
-	s.note(now)
-	if s != nil {
-		s.machine.upTo = max(s.machine.upTo, s.admitted)
+	target := t.byLaunch[launchMachine{launch, name}]
+	target.recordContact(now)
+	if target != nil {
+		target.machine.connectedUpTo = max(target.machine.connectedUpTo, target.admittedAt)
 	}
 	if m := t.machines[name]; m != nil {
-		m.last = max(m.last, now)
-		m.newest, m.came = launch, now
+		m.lastContact = max(m.lastContact, now)
+		m.lastLaunch, m.lastConnect = launch, now
 	}
 }
 
-// note takes a heartbeat; of what is not watched it is nil.
-func (s *watchedTarget) note(now time.Duration) {
-	if s == nil {
+// recordContact records a sign of life for the target and its machine. It does nothing if w is nil, which represents a
+// target that is not watched.
+func (w *watchedTarget) recordContact(now time.Duration) {
+	if w == nil {
 		return
 	}
-	s.last, s.reported = max(s.last, now), true
-	s.machine.last = max(s.machine.last, now)
+	w.lastContact, w.reported = max(w.lastContact, now), true
+	w.machine.lastContact = max(w.machine.lastContact, now)
 }
 
-// bringer notes what publishes a batch.
-func (t *silence) bringer(b *batch, p *publish) {
+// setPublisher records that p is publishing batch.
+func (t *silenceTracker) setPublisher(batch *watchedBatch, p *publisher) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	b.by = p
+	batch.publisher = p
 }
 
-// unasked gives what is launched on machines and was not asked for, by what publishes it.
-func (t *silence) unasked(machines []string) map[*publish][]uint32 {
+// unreportedByPublisher returns the indexes of the targets on the given machines whose wrapper has not reported,
+// grouped by the publisher of their launch.
+func (t *silenceTracker) unreportedByPublisher(machines []string) map[*publisher][]uint32 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	found := make(map[*publish][]uint32)
-	for _, s := range t.on(machines) {
-		if p := s.batch.by; p != nil && !s.reported && !s.batch.direct {
-			found[p] = append(found[p], s.ref.Target)
+	found := make(map[*publisher][]uint32)
+	for _, target := range t.targetsOnLocked(machines) {
+		if p := target.batch.publisher; p != nil && !target.reported && !target.batch.direct {
+			found[p] = append(found[p], target.ref.Target)
 		}
 	}
 	return found
 }
 
-// watch begins to watch targets of a batch; now is where their silence begins.
-func (t *silence) watch(b *batch, run uint64, targets []uint32, machines []string, now time.Duration) {
+// watch starts watching the given targets of a batch, and measures their silence from now. It ignores targets that are
+// already watched.
+func (t *silenceTracker) watch(batch *watchedBatch, run uint64, targets []uint32, machines []string, now time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for i, target := range targets {
-		ref := saltpeter.TargetRef{Run: run, Target: target}
+	for i, index := range targets {
+		ref := saltpeter.TargetRef{Run: run, Target: index}
 		if t.targets[ref] != nil {
 			continue
 		}
 		m := t.machines[machines[i]]
 		if m == nil {
-			m = &machine{name: machines[i], last: never, came: never, upTo: never, ping: ping{began: never}}
+			m = &watchedMachine{name: machines[i], lastContact: never, lastConnect: never, connectedUpTo: never, ping: pingState{startedAt: never}}
 			t.machines[m.name] = m
 		}
-		s := &watchedTarget{ref: ref, machine: m, batch: b, last: now, admitted: never, reached: never, at: now, slot: -1}
-		b.targets, m.targets = append(b.targets, s), append(m.targets, s)
-		t.targets[ref] = s
-		t.hellos[hello{b.launch, m.name}] = s
-		t.heap.push(s)
+		target := &watchedTarget{ref: ref, machine: m, batch: batch, lastContact: now, admittedAt: never, reachedAt: never, nextCheck: now, heapIndex: -1}
+		batch.targets, m.targets = append(batch.targets, target), append(m.targets, target)
+		t.targets[ref] = target
+		t.byLaunch[launchMachine{batch.launch, m.name}] = target
+		t.heap.push(target)
 	}
 }
 
-// spread has the silence of a batch's machines begin at their moments, of which it is said how far they are.
-func (t *silence) spread(b *batch, now time.Duration, until func(machine string) time.Duration) {
+// setSplayDelays makes the silence of each target in batch count from the end of its splay delay. remainingDelay
+// returns how much of a machine's delay is left at now.
+func (t *silenceTracker) setSplayDelays(batch *watchedBatch, now time.Duration, remainingDelay func(machine string) time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, s := range b.targets {
-		s.moment = now + until(s.machine.name)
+	for _, target := range batch.targets {
+		target.splayEnd = now + remainingDelay(target.machine.name)
 	}
 }
 
-// watchBack begins to watch a winner that came back. Its silence begins now: what was known of it ended with its outcome.
-func (t *silence) watchBack(target *saltpeter.Target, now time.Duration) {
+// watchReconnected starts watching a target whose grant holder reconnected after an assumed result. Its silence is
+// measured from now, and earlier information about it is discarded.
+func (t *silenceTracker) watchReconnected(target *saltpeter.Target, now time.Duration) {
 	t.mu.Lock()
 	old := t.targets[target.Ref]
-	known := old != nil && old.batch.back
-	if old != nil && !known {
-		t.drop(old)
+	alreadyWatched := old != nil && old.batch.reconnected
+	if old != nil && !alreadyWatched {
+		t.removeLocked(old)
 	}
 	t.mu.Unlock()
-	if !known {
-		b := &batch{launch: target.Launch, first: now, back: true}
-		t.watch(b, target.Ref.Run, []uint32{target.Ref.Target}, []string{target.Machine}, now)
+	if !alreadyWatched {
+		batch := &watchedBatch{launch: target.Launch, startedAt: now, reconnected: true}
+		t.watch(batch, target.Ref.Run, []uint32{target.Ref.Target}, []string{target.Machine}, now)
 	}
 }
 
-// quiet gives the targets without any sign for longer than their run has for it. Direct launches have no wrapper that could give one.
-func (t *silence) quiet(now time.Duration, limit func(run uint64) time.Duration) (refs []saltpeter.TargetRef) {
+// silentTargets returns the targets that have been silent for at least their run's maxSilence, and at least
+// minSuspectSilence. It omits direct launches, which have no wrapper that could make contact.
+func (t *silenceTracker) silentTargets(now time.Duration, maxSilence func(run uint64) time.Duration) (refs []saltpeter.TargetRef) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	limits := make(map[uint64]time.Duration)
-	for ref, s := range t.targets {
-		if now < s.last+quietAtLeast || s.batch.direct {
+	for ref, target := range t.targets {
+		if now < target.lastContact+minSuspectSilence || target.batch.direct {
 			continue
 		}
 		if _, known := limits[ref.Run]; !known {
-			limits[ref.Run] = limit(ref.Run)
+			limits[ref.Run] = maxSilence(ref.Run)
 		}
-		if now >= s.last+limits[ref.Run] {
+		if now >= target.lastContact+limits[ref.Run] {
 			refs = append(refs, ref)
 		}
 	}
 	return refs
 }
 
-// reportedOf gives the targets of a batch whose wrappers reported.
-func (t *silence) reportedOf(b *batch) map[uint32]bool {
+// reportedTargets returns the indexes of the targets in batch whose wrapper has reported.
+func (t *silenceTracker) reportedTargets(batch *watchedBatch) map[uint32]bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	reported := make(map[uint32]bool)
-	for _, s := range b.targets {
-		if s.reported {
-			reported[s.ref.Target] = true
+	for _, target := range batch.targets {
+		if target.reported {
+			reported[target.ref.Target] = true
 		}
 	}
 	return reported
 }
 
 const (
-	// atWork is for how long after a wrapper came a machine counts as working off its launches: it starts more than ten a second.
-	atWork = 2 * time.Second
-	// together is how far launches lie apart at most that a machine may start in another order.
-	together = time.Second
+	// busyPeriod is how long after a wrapper connects its machine is considered to be working through its launches. A
+	// busy machine starts more than ten wrappers per second.
+	busyPeriod = 2 * time.Second
+	// maxLaunchReorder is the largest time between two launches that a machine may still start out of order.
+	maxLaunchReorder = time.Second
 )
 
-// busy gives the targets of a batch whose machines got it and work off launches that are as old or a little older. One that has come to newer ones
-// did not get this one.
-func (t *silence) busy(b *batch, now time.Duration) map[uint32]bool {
+// busyTargets returns the indexes of the targets in batch whose machines have received the launch, but are still
+// starting launches of the same age or slightly older. A machine that is already starting newer launches has missed
+// this launch, and does not count as busy.
+func (t *silenceTracker) busyTargets(batch *watchedBatch, now time.Duration) map[uint32]bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	busy := make(map[uint32]bool)
-	for _, s := range b.targets {
-		m := s.machine
-		if older := b.launch.Time().Sub(m.newest.Time()); s.reached != never && m.came != never && now < m.came+atWork && older >= -together && older < time.Minute {
-			busy[s.ref.Target] = true
+	for _, target := range batch.targets {
+		m := target.machine
+		if lag := batch.launch.Time().Sub(m.lastLaunch.Time()); target.reachedAt != never && m.lastConnect != never && now < m.lastConnect+busyPeriod && lag >= -maxLaunchReorder && lag < time.Minute {
+			busy[target.ref.Target] = true
 		}
 	}
 	return busy
 }
 
 const (
-	// crowd is how many launches a machine is given at a time. Its minion forks for each and works for 0.2 s, so they keep eight cores busy; many more
-	// hold each other up: 300 at once cost the host 280 to 310 ms of CPU each, with 4 to 16 on their way 165 to 230.
-	crowd = 8
-	// few is for how many machines a launch waits at most. Of more, one soon has room, and to look for it holds up each wrapper that comes.
-	few = 16
+	// maxPendingLaunches is the number of launches that are sent to one machine at a time. The minion forks for each
+	// launch and works for 0.2 s, so this many keep eight cores busy. Many more slow each other down. With 300 at once,
+	// each cost the host 280 to 310 ms of CPU time, compared with 165 to 230 ms with 4 to 16 in flight.
+	maxPendingLaunches = 8
+	// maxQueuedBatchSize is the largest batch that waits for a machine to have capacity. In a larger batch, some
+	// machine soon has capacity anyway, and searching for it would block every connecting wrapper.
+	maxQueuedBatchSize = 16
 )
 
-// admit reports whether a machine of the batch can take another launch; then it counts as admitted.
-func (t *silence) admit(b *batch, now, patience time.Duration) bool {
+// admit reports whether batch may be published now, and if so marks its targets as admitted. A small batch is admitted
+// only if at least one of its machines has capacity for another launch.
+func (t *silenceTracker) admit(batch *watchedBatch, now, timeout time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	free := func(s *watchedTarget) bool { return s.machine.hasCapacity(now, patience) }
-	if n := len(b.targets); 0 < n && n <= few && !slices.ContainsFunc(b.targets, free) {
+	hasCapacity := func(target *watchedTarget) bool { return target.machine.hasCapacity(now, timeout) }
+	if n := len(batch.targets); 0 < n && n <= maxQueuedBatchSize && !slices.ContainsFunc(batch.targets, hasCapacity) {
 		return false
 	}
-	for _, s := range b.targets {
-		s.admitted = now
+	for _, target := range batch.targets {
+		target.admittedAt = now
 	}
 	return true
 }
 
-func (m *machine) hasCapacity(now, patience time.Duration) bool {
-	coming := 0
-	for _, s := range m.targets {
-		if s.coming(now, patience) {
-			if coming++; coming == crowd {
+// hasCapacity reports whether the machine has fewer than maxPendingLaunches pending launches.
+func (m *watchedMachine) hasCapacity(now, timeout time.Duration) bool {
+	pending := 0
+	for _, target := range m.targets {
+		if target.isPending(now, timeout) {
+			if pending++; pending == maxPendingLaunches {
 				return false
 			}
 		}
@@ -273,162 +300,170 @@ func (m *machine) hasCapacity(now, patience time.Duration) bool {
 	return true
 }
 
-// coming reports whether a wrapper may still come of what was admitted. It may take longer than patience where others come that were admitted about when it was:
-// the machine has much to do. Where only later ones come, something is wrong with this one, and the others must not wait for it.
-func (s *watchedTarget) coming(now, patience time.Duration) bool {
-	m := s.machine
-	return s.admitted != never && !s.reported && s.refused == "" &&
-		(now < s.admitted+patience || m.came != never && now < m.came+patience && m.upTo < s.admitted+patience)
+// isPending reports whether the target was admitted and its wrapper is still expected to connect.
+//
+// The wrapper may take longer than timeout while other wrappers that were admitted at about the same time keep
+// connecting, because the machine is then just busy. If wrappers that were admitted much later connect, this launch has
+// probably failed and must not hold up the others.
+func (w *watchedTarget) isPending(now, timeout time.Duration) bool {
+	m := w.machine
+	return w.admittedAt != never && !w.reported && w.failReason == "" &&
+		(now < w.admittedAt+timeout || m.lastConnect != never && now < m.lastConnect+timeout && m.connectedUpTo < w.admittedAt+timeout)
 }
 
-// forget ends the watch over a batch.
-func (t *silence) forget(b *batch) {
+// unwatchBatch stops watching all targets of batch.
+func (t *silenceTracker) unwatchBatch(batch *watchedBatch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, s := range b.targets {
-		t.drop(s)
+	for _, target := range batch.targets {
+		t.removeLocked(target)
 	}
-	b.targets = nil
+	batch.targets = nil
 }
 
-func (t *silence) drop(s *watchedTarget) {
-	if t.targets[s.ref] != s {
+// removeLocked stops watching target. The caller must hold t.mu.
+func (t *silenceTracker) removeLocked(target *watchedTarget) {
+	if t.targets[target.ref] != target {
 		return
 	}
-	delete(t.targets, s.ref)
-	if h := (hello{s.batch.launch, s.machine.name}); t.hellos[h] == s {
-		delete(t.hellos, h)
+	delete(t.targets, target.ref)
+	if key := (launchMachine{target.batch.launch, target.machine.name}); t.byLaunch[key] == target {
+		delete(t.byLaunch, key)
 	}
-	t.heap.remove(s)
-	m := s.machine
-	i := slices.Index(m.targets, s)
+	t.heap.remove(target)
+	m := target.machine
+	i := slices.Index(m.targets, target)
 	m.targets = slices.Delete(m.targets, i, i+1)
-	t.prune(m)
+	t.pruneMachineLocked(m)
 }
 
-func (t *silence) prune(m *machine) {
+// pruneMachineLocked removes m if it has no watched targets and no ping in progress. The caller must hold t.mu.
+func (t *silenceTracker) pruneMachineLocked(m *watchedMachine) {
 	if len(m.targets) == 0 && !m.ping.running {
 		delete(t.machines, m.name)
 	}
 }
 
-// published notes how an attempt went to publish a part of a batch (nil = all of it) to the machines that none got to before, and reports
-// whether it got to any of them.
-func (t *silence) published(b *batch, part *saltpeter.Launch, now time.Duration, err error) (reached bool) {
-	missed, some := errors.AsType[saltpeter.Unreached](err)
-	var in map[uint32]bool // nil = all are
-	if part != nil && len(part.Targets) < len(b.targets) {
-		in = make(map[uint32]bool, len(part.Targets))
-		for _, target := range part.Targets {
-			in[target] = true
+// recordPublish records the result of an attempt to publish part of batch, or all of it if part is nil. It updates only
+// the targets that no earlier attempt reached, and reports whether this attempt reached any of them.
+func (t *silenceTracker) recordPublish(batch *watchedBatch, part *saltpeter.Launch, now time.Duration, err error) (reachedAny bool) {
+	unreached, partial := errors.AsType[saltpeter.Unreached](err)
+	var inPart map[uint32]bool // nil means all targets
+	if part != nil && len(part.Targets) < len(batch.targets) {
+		inPart = make(map[uint32]bool, len(part.Targets))
+		for _, index := range part.Targets {
+			inPart[index] = true
 		}
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, s := range b.targets {
-		if s.reached != never || in != nil && !in[s.ref.Target] {
+	for _, target := range batch.targets {
+		if target.reachedAt != never || inPart != nil && !inPart[target.ref.Target] {
 			continue
 		}
-		if err != nil && !some {
-			s.missed = reasonOf(err)
+		if err != nil && !partial {
+			target.publishFailure = errorText(err)
 			continue
 		}
-		if s.missed = cut(missed[s.machine.name], maxReason); s.missed != "" {
+		if target.publishFailure = truncate(unreached[target.machine.name], maxReasonBytes); target.publishFailure != "" {
 			continue
 		}
-		s.reached, reached = now, true
-		if s.slot >= 0 { // whether to ping is counted from here
-			s.at = now
-			t.heap.push(s)
+		target.reachedAt, reachedAny = now, true
+		// Check the target again now, because the delay before a ping starts when the launch reaches the machine.
+		if target.heapIndex >= 0 {
+			target.nextCheck = now
+			t.heap.push(target)
 		}
 	}
-	return reached
+	return reachedAny
 }
 
-// due takes out the targets that are to be looked at.
-func (t *silence) due(now time.Duration) []*watchedTarget {
+// popDue removes the targets whose next check is due from the heap, and returns them.
+func (t *silenceTracker) popDue(now time.Duration) []*watchedTarget {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var due []*watchedTarget
 	for {
-		s, ok := t.heap.first()
-		if !ok || s.at > now {
+		target, ok := t.heap.peek()
+		if !ok || target.nextCheck > now {
 			return due
 		}
-		t.heap.remove(s)
-		due = append(due, s)
+		t.heap.remove(target)
+		due = append(due, target)
 	}
 }
 
-// findings are what a sweep found.
-type findings struct {
-	ends map[uint64][]saltpeter.TargetEnd // by run
-	ping []string
+// sweepResult lists the target outcomes to propose and the machines to ping after a sweep.
+type sweepResult struct {
+	ends   map[uint64][]saltpeter.TargetEnd // keyed by run number
+	toPing []string
 }
 
-// sweep looks at every target whose time has come, under the settings and states of a view.
-func (t *silence) sweep(v View, now time.Duration) (f findings) {
-	due := t.due(now)
+// sweep evaluates every target whose next check is due, using the settings and target states in view.
+func (t *silenceTracker) sweep(view View, now time.Duration) (result sweepResult) {
+	due := t.popDue(now)
 	if len(due) == 0 {
-		return f
+		return result
 	}
-	set := v.Settings()
-	found := make([]*saltpeter.Target, len(due)) // nil where the replicated state has none
-	lost := make([]time.Duration, len(due))      // the silence that is a loss
-	for i, s := range due {
-		run, known := v.Run(s.ref.Run)
-		if target, ok := v.Target(s.ref); ok && known {
-			found[i], lost[i] = &target, max(run.LostAfter(), set.LostAfter)
+	settings := view.Settings()
+	stored := make([]*saltpeter.Target, len(due)) // nil for targets that are not in the replicated state
+	lostAfter := make([]time.Duration, len(due))  // how long each target may be silent before it is assumed lost
+	for i, target := range due {
+		run, runExists := view.Run(target.ref.Run)
+		if current, ok := view.Target(target.ref); ok && runExists {
+			stored[i], lostAfter[i] = &current, max(run.LostAfter(), settings.LostAfter)
 		}
 	}
-	f.ends = make(map[uint64][]saltpeter.TargetEnd)
+	result.ends = make(map[uint64][]saltpeter.TargetEnd)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for i, s := range due {
-		if t.targets[s.ref] != s { // forgotten meanwhile
+	for i, target := range due {
+		// The target was removed while the lock was not held.
+		if t.targets[target.ref] != target {
 			continue
 		}
-		if found[i] == nil || found[i].State.Final() && !found[i].Back {
-			t.drop(s)
+		if stored[i] == nil || stored[i].State.Final() && !stored[i].Back {
+			t.removeLocked(target)
 			continue
 		}
-		j := decide(s, found[i].State, set, lost[i], now)
-		if j.end != nil {
-			f.ends[s.ref.Run] = append(f.ends[s.ref.Run], *j.end)
+		decision := evaluateSilence(target, stored[i].State, settings, lostAfter[i], now)
+		if decision.end != nil {
+			result.ends[target.ref.Run] = append(result.ends[target.ref.Run], *decision.end)
 		}
-		if j.ping {
-			s.machine.ping = ping{running: true, began: now}
-			f.ping = append(f.ping, s.machine.name)
+		if decision.ping {
+			target.machine.ping = pingState{running: true, startedAt: now}
+			result.toPing = append(result.toPing, target.machine.name)
 		}
-		s.at = j.at
-		t.heap.push(s)
+		target.nextCheck = decision.nextCheck
+		t.heap.push(target)
 	}
-	return f
+	return result
 }
 
-// pinged takes the outcome of a ping.
-func (t *silence) pinged(asked []string, answered map[string]bool, known bool, now time.Duration) {
+// recordPing records the result of pinging machines. If conclusive is false, a missing response does not mean that the
+// machine is down.
+func (t *silenceTracker) recordPing(machines []string, answered map[string]bool, conclusive bool, now time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, name := range asked {
+	for _, name := range machines {
 		m := t.machines[name]
 		if m == nil {
 			continue
 		}
-		m.ping.running, m.ping.ended, m.ping.known, m.ping.answered = false, now, known, answered[name]
+		m.ping.running, m.ping.endedAt, m.ping.conclusive, m.ping.answered = false, now, conclusive, answered[name]
 		if m.ping.answered {
-			m.last = max(m.last, now)
+			m.lastContact = max(m.lastContact, now)
 		}
-		t.prune(m)
+		t.pruneMachineLocked(m)
 	}
 }
 
-// on gives the watched targets on machines. It needs the lock.
-func (t *silence) on(names []string) (signs []*watchedTarget) {
+// targetsOnLocked returns the watched targets on the named machines. The caller must hold t.mu.
+func (t *silenceTracker) targetsOnLocked(names []string) (targets []*watchedTarget) {
 	for _, name := range names {
 		if m := t.machines[name]; m != nil {
-			signs = append(signs, m.targets...)
+			targets = append(targets, m.targets...)
 		}
 	}
-	return signs
+	return targets
 }

@@ -12,345 +12,354 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// watched gives a table with one launched target per machine.
-func watched(machines ...string) (*silence, *batch) {
-	t := newSilence()
-	b := &batch{launch: 7}
+// newTrackerWithBatch returns a tracker that watches one batch, with a launched target on each of the machines.
+func newTrackerWithBatch(machines ...string) (*silenceTracker, *watchedBatch) {
+	tracker := newSilenceTracker()
+	b := &watchedBatch{launch: 7}
 	targets := make([]uint32, len(machines))
 	for i := range targets {
 		targets[i] = uint32(i)
 	}
-	t.watch(b, 1, targets, machines, 0)
-	return t, b
+	tracker.watch(b, 1, targets, machines, 0)
+	return tracker, b
 }
 
-// TestDecide goes through the rules of silence with the default settings: 60 s for the window and for lost, 5 s until the
-// ping, 15 s for its answer.
-func TestDecide(t *testing.T) {
+// The cases use the default settings, apart from the start window. A target is lost after 60 s, is pinged after 5 s of
+// silence, and has 15 s to respond to the ping.
+func TestEvaluateSilence(t *testing.T) {
 	const s = time.Second
-	set := saltpeter.DefaultSettings()
-	set.StartWindow = 50 * s // so that it isn't mistaken for lost
-	up := func(x *watchedTarget) { x.reached = 1 * s }
-	pinged := func(p ping) func(*watchedTarget) {
-		return func(x *watchedTarget) { up(x); x.machine.ping = p }
+	settings := saltpeter.DefaultSettings()
+	settings.StartWindow = 50 * s // differs from LostAfter, so that the two can't be confused
+	markReached := func(target *watchedTarget) { target.reachedAt = 1 * s }
+	withPing := func(p pingState) func(*watchedTarget) {
+		return func(target *watchedTarget) { markReached(target); target.machine.ping = p }
 	}
 	for _, c := range []struct {
 		name  string
 		state saltpeter.TargetState
 		now   time.Duration
 		setup func(*watchedTarget)
-		want  string // "end 253", "ping", or "wait until"
+		want  string // such as "end 253", "ping" or "wait 50s"
 	}{
 		{"started and reported lately", saltpeter.Started, 60*s - 1, nil, "wait 1m0s"},
 		{"started and silent", saltpeter.Started, 60 * s, nil, "end 253"},
 		{"granted and silent", saltpeter.Granted, 60 * s, nil, "end 253"},
-		{"granted, a heartbeat moves the deadline", saltpeter.Granted, 60 * s, func(x *watchedTarget) { x.note(10 * s) }, "wait 1m10s"},
+		{"granted, a heartbeat moves the deadline", saltpeter.Granted, 60 * s, func(target *watchedTarget) { target.recordContact(10 * s) }, "wait 1m10s"},
 		{"not published yet", saltpeter.Launched, 20 * s, nil, "wait 50s"},
-		{"not published in the window", saltpeter.Launched, 50 * s, func(x *watchedTarget) { x.missed = "no route" }, "end 254 launch failed: no route"},
-		{"the window runs from the first attempt", saltpeter.Launched, 50 * s, func(x *watchedTarget) { x.reached = 49 * s }, "end 254"},
-		{"published, before the ping", saltpeter.Launched, 5 * s, up, "wait 6s"},
-		{"published and silent", saltpeter.Launched, 6 * s, up, "ping"},
-		{"it said hello: no ping", saltpeter.Launched, 20 * s, func(x *watchedTarget) { up(x); x.note(3 * s) }, "wait 53s"},
-		{"hello and then nothing", saltpeter.Launched, 53 * s, func(x *watchedTarget) { up(x); x.note(3 * s) }, "end 254 reported"},
-		{"its machine reported for another run", saltpeter.Launched, 6 * s, func(x *watchedTarget) { up(x); x.machine.last = 4 * s }, "wait 9s"},
-		{"another run's ping is under way", saltpeter.Launched, 6 * s, pinged(ping{running: true, began: 0}), "wait 15.25s"},
-		{"another run's ping was before this publish", saltpeter.Launched, 16 * s, pinged(ping{began: 0, ended: 15 * s, known: true}), "ping"},
-		{"unanswered, too early", saltpeter.Launched, 21*s - 1, pinged(ping{began: 6 * s, ended: 20 * s, known: true}), "wait 21s"},
-		{"unanswered for 20 s", saltpeter.Launched, 21 * s, pinged(ping{began: 6 * s, ended: 20 * s, known: true}), "end 255"},
-		{"unanswered, but the launcher could not ask", saltpeter.Launched, 26 * s, pinged(ping{began: 6 * s, ended: 21 * s}), "ping"},
-		{"the launcher could not ask just now", saltpeter.Launched, 22 * s, pinged(ping{began: 6 * s, ended: 21 * s}), "wait 26s"},
-		{"unanswered, then a heartbeat of another run", saltpeter.Launched, 30 * s, func(x *watchedTarget) {
-			pinged(ping{began: 6 * s, ended: 21 * s, known: true})(x)
-			x.machine.last = 22 * s
+		{"not published in the window", saltpeter.Launched, 50 * s, func(target *watchedTarget) { target.publishFailure = "no route" }, "end 254 launch failed: no route"},
+		{"the window runs from the first attempt", saltpeter.Launched, 50 * s, func(target *watchedTarget) { target.reachedAt = 49 * s }, "end 254"},
+		{"published, before the ping", saltpeter.Launched, 5 * s, markReached, "wait 6s"},
+		{"published and silent", saltpeter.Launched, 6 * s, markReached, "ping"},
+		{"it said hello: no ping", saltpeter.Launched, 20 * s, func(target *watchedTarget) { markReached(target); target.recordContact(3 * s) }, "wait 53s"},
+		{"hello and then nothing", saltpeter.Launched, 53 * s, func(target *watchedTarget) { markReached(target); target.recordContact(3 * s) }, "end 254 reported"},
+		{"its machine reported for another run", saltpeter.Launched, 6 * s, func(target *watchedTarget) { markReached(target); target.machine.lastContact = 4 * s }, "wait 9s"},
+		{"another run's ping is under way", saltpeter.Launched, 6 * s, withPing(pingState{running: true, startedAt: 0}), "wait 15.25s"},
+		{"another run's ping was before this publish", saltpeter.Launched, 16 * s, withPing(pingState{startedAt: 0, endedAt: 15 * s, conclusive: true}), "ping"},
+		{"unanswered, too early", saltpeter.Launched, 21*s - 1, withPing(pingState{startedAt: 6 * s, endedAt: 20 * s, conclusive: true}), "wait 21s"},
+		{"unanswered for 20 s", saltpeter.Launched, 21 * s, withPing(pingState{startedAt: 6 * s, endedAt: 20 * s, conclusive: true}), "end 255"},
+		{"unanswered, but the launcher could not ask", saltpeter.Launched, 26 * s, withPing(pingState{startedAt: 6 * s, endedAt: 21 * s}), "ping"},
+		{"the launcher could not ask just now", saltpeter.Launched, 22 * s, withPing(pingState{startedAt: 6 * s, endedAt: 21 * s}), "wait 26s"},
+		{"unanswered, then a heartbeat of another run", saltpeter.Launched, 30 * s, func(target *watchedTarget) {
+			withPing(pingState{startedAt: 6 * s, endedAt: 21 * s, conclusive: true})(target)
+			target.machine.lastContact = 22 * s
 		}, "ping"},
-		{"answered", saltpeter.Launched, 30 * s, pinged(ping{began: 6 * s, ended: 7 * s, known: true, answered: true}), "wait 50s"},
-		{"answered, and the window is over", saltpeter.Launched, 50 * s, pinged(ping{began: 6 * s, ended: 7 * s, known: true, answered: true}),
+		{"answered", saltpeter.Launched, 30 * s, withPing(pingState{startedAt: 6 * s, endedAt: 7 * s, conclusive: true, answered: true}), "wait 50s"},
+		{"answered, and the window is over", saltpeter.Launched, 50 * s, withPing(pingState{startedAt: 6 * s, endedAt: 7 * s, conclusive: true, answered: true}),
 			"end 254 answered ping"},
-		{"nothing known, and the window is over", saltpeter.Launched, 50 * s, up, "end 254 did not report"},
-		{"publishing is executing, and failed", saltpeter.Granted, 60 * s, func(x *watchedTarget) { x.batch.direct, x.missed = true, "broken pipe" }, "end 253 broken pipe"},
+		{"nothing known, and the window is over", saltpeter.Launched, 50 * s, markReached, "end 254 did not report"},
+		{"publishing is executing, and failed", saltpeter.Granted, 60 * s, func(target *watchedTarget) { target.batch.direct, target.publishFailure = true, "broken pipe" }, "end 253 broken pipe"},
 	} {
-		table, _ := watched("web-1")
-		x := table.targets[saltpeter.TargetRef{Run: 1}]
+		tracker, _ := newTrackerWithBatch("web-1")
+		target := tracker.targets[saltpeter.TargetRef{Run: 1}]
 		if c.setup != nil {
-			c.setup(x)
+			c.setup(target)
 		}
-		j := decide(x, c.state, &set, 60*s, c.now)
-		got := "wait " + j.at.String()
+		decision := evaluateSilence(target, c.state, &settings, 60*s, c.now)
+		got := "wait " + decision.nextCheck.String()
 		switch {
-		case j.end != nil:
-			got = fmt.Sprintf("end %d %s", j.end.State.Code(), j.end.Text)
-			if j.end.From != c.state {
-				t.Errorf("%s: from %s", c.name, j.end.From)
+		case decision.end != nil:
+			got = fmt.Sprintf("end %d %s", decision.end.State.Code(), decision.end.Text)
+			if decision.end.From != c.state {
+				t.Errorf("%s: from %s", c.name, decision.end.From)
 			}
-		case j.ping:
+		case decision.ping:
 			got = "ping"
 		}
-		word, text, _ := strings.Cut(c.want, " ")
+		action, text, _ := strings.Cut(c.want, " ")
 		code, text, _ := strings.Cut(text, " ")
-		if !strings.HasPrefix(got, strings.TrimSpace(word+" "+code)) || !strings.Contains(got, text) {
+		if !strings.HasPrefix(got, strings.TrimSpace(action+" "+code)) || !strings.Contains(got, text) {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
-		if j.at <= c.now {
-			t.Errorf("%s: looked at again at %s, which is not after %s", c.name, j.at, c.now)
+		if decision.nextCheck <= c.now {
+			t.Errorf("%s: looked at again at %s, which is not after %s", c.name, decision.nextCheck, c.now)
 		}
 	}
 }
 
-// TestRoom: a machine takes so many launches at a time. Each that reports, is refused or stays silent makes room for another, and
-// what another machine has room for does not wait.
-func TestRoom(t *testing.T) {
-	const patience = 5 * time.Second
-	table := newSilence()
-	launch := func(run uint64, machines ...string) *batch {
-		b := &batch{launch: saltpeter.LaunchID(run)}
+// A machine accepts a limited number of launches at a time. A launch frees its slot when its wrapper reports, fails to
+// start or stays silent. A batch does not wait if another of its machines has capacity.
+func TestAdmitLimitsPendingLaunches(t *testing.T) {
+	const timeout = 5 * time.Second
+	tracker := newSilenceTracker()
+	launch := func(run uint64, machines ...string) *watchedBatch {
+		b := &watchedBatch{launch: saltpeter.LaunchID(run)}
 		targets := make([]uint32, len(machines))
 		for i := range targets {
 			targets[i] = uint32(i)
 		}
-		table.watch(b, run, targets, machines, 0)
+		tracker.watch(b, run, targets, machines, 0)
 		return b
 	}
-	want := func(b *batch, now time.Duration, want bool) {
+	assertAdmit := func(b *watchedBatch, now time.Duration, want bool) {
 		t.Helper()
-		if got := table.admit(b, now, patience); got != want {
+		if got := tracker.admit(b, now, timeout); got != want {
 			t.Errorf("room for launch %d after %s: %v", b.launch, now, got)
 		}
 	}
-	var sent []*batch
-	for i := range crowd {
+	var sent []*watchedBatch
+	for i := range maxPendingLaunches {
 		sent = append(sent, launch(uint64(i+1), "a"))
-		want(sent[i], time.Second, true)
+		assertAdmit(sent[i], time.Second, true)
 	}
-	waits := launch(50, "a")
-	want(waits, time.Second, false)
-	want(launch(51, "b"), time.Second, true)
-	want(launch(52, "a", "b"), time.Second, true)
-	table.contactOfLaunch(sent[0].launch, "a", 2*time.Second)
-	want(waits, 2*time.Second, false) // the one for both is on its way, too
-	table.refused(sent[1].launch, []saltpeter.Returned{{Machine: "a", Text: "no such file"}}, 2*time.Second)
-	want(waits, 2*time.Second, true)
+	queued := launch(50, "a")
+	assertAdmit(queued, time.Second, false)
+	assertAdmit(launch(51, "b"), time.Second, true)
+	assertAdmit(launch(52, "a", "b"), time.Second, true)
+	tracker.recordConnect(sent[0].launch, "a", 2*time.Second)
+	// The launch for both machines is still pending too.
+	assertAdmit(queued, 2*time.Second, false)
+	tracker.recordRefusals(sent[1].launch, []saltpeter.Returned{{Machine: "a", Text: "no such file"}}, 2*time.Second)
+	assertAdmit(queued, 2*time.Second, true)
 	last := launch(53, "a")
-	want(last, 2*time.Second, false)
-	want(last, time.Second+patience, false) // a wrapper came meanwhile: the machine has much to do
-	want(launch(54, "a", "b"), time.Second+patience, true)
-	want(last, time.Second+patience, false)
-	table.contactOfLaunch(54, "a", time.Second+patience)
-	want(last, time.Second+patience, true) // a much later one came: what was admitted at first is lost
-	table.forget(last)
-	want(last, time.Second, true) // it has ended: nobody is waited for
-	fleet := names(few + 1)
-	for i := range 2 * crowd {
-		want(launch(uint64(100+i), fleet...), time.Minute, true)
+	assertAdmit(last, 2*time.Second, false)
+	// A wrapper connected recently, so the machine is just busy.
+	assertAdmit(last, time.Second+timeout, false)
+	assertAdmit(launch(54, "a", "b"), time.Second+timeout, true)
+	assertAdmit(last, time.Second+timeout, false)
+	tracker.recordConnect(54, "a", time.Second+timeout)
+	// A much later launch connected, so the first launches no longer count as pending.
+	assertAdmit(last, time.Second+timeout, true)
+	tracker.unwatchBatch(last)
+	// The batch has ended, so it has no machines to wait for.
+	assertAdmit(last, time.Second, true)
+	fleet := machineNames(maxQueuedBatchSize + 1)
+	for i := range 2 * maxPendingLaunches {
+		assertAdmit(launch(uint64(100+i), fleet...), time.Minute, true)
 	}
-	want(launch(200, fleet[:few]...), time.Minute, false)
+	assertAdmit(launch(200, fleet[:maxQueuedBatchSize]...), time.Minute, false)
 }
 
-// TestSilenceForgets: nothing is kept of what is not watched any more.
-func TestSilenceForgets(t *testing.T) {
+// The tracker keeps no state for targets and machines that it no longer watches.
+func TestSilenceTrackerReleasesState(t *testing.T) {
 	m := newModel(time.Now)
 	m.runs[1] = &modelRun{}
-	table, _ := watched("a", "b", "c")
-	other := &batch{launch: 8}
-	table.watch(other, 2, []uint32{0}, []string{"a"}, 0)
-	table.watch(other, 2, []uint32{0}, []string{"a"}, 0) // twice does no harm
-	if f := table.sweep(view{m}, 0); len(f.ends) > 0 || table.count() != 0 {
-		t.Errorf("targets that are not in the replicated state: %+v, %d watched", f, table.count())
+	tracker, _ := newTrackerWithBatch("a", "b", "c")
+	other := &watchedBatch{launch: 8}
+	tracker.watch(other, 2, []uint32{0}, []string{"a"}, 0)
+	tracker.watch(other, 2, []uint32{0}, []string{"a"}, 0) // watching twice is harmless
+	if result := tracker.sweep(modelView{m}, 0); len(result.ends) > 0 || tracker.count() != 0 {
+		t.Errorf("targets that are not in the replicated state: %+v, %d watched", result, tracker.count())
 	}
-	table, b := watched("a", "b", "c")
-	table.targets[saltpeter.TargetRef{Run: 1, Target: 2}].machine.ping.running = true
-	table.forget(b)
-	if len(table.targets)+len(table.hellos)+len(table.heap.items) > 0 || len(table.machines) != 1 {
-		t.Errorf("%d signs, %d hellos, %d machines", len(table.targets), len(table.hellos), len(table.machines))
+	tracker, b := newTrackerWithBatch("a", "b", "c")
+	tracker.targets[saltpeter.TargetRef{Run: 1, Target: 2}].machine.ping.running = true
+	tracker.unwatchBatch(b)
+	if len(tracker.targets)+len(tracker.byLaunch)+len(tracker.heap.items) > 0 || len(tracker.machines) != 1 {
+		t.Errorf("%d signs, %d hellos, %d machines", len(tracker.targets), len(tracker.byLaunch), len(tracker.machines))
 	}
-	table.pinged([]string{"c", "unknown"}, nil, true, 0)
-	if len(table.machines) != 0 {
+	tracker.recordPing([]string{"c", "unknown"}, nil, true, 0)
+	if len(tracker.machines) != 0 {
 		t.Error("a machine is kept for a ping that is over")
 	}
-	table.contact(saltpeter.TargetRef{Run: 1}, 0) // of nobody that is watched
-	table.contactOfLaunch(7, "a", 0)
+	// Contact from targets that are not watched is harmless.
+	tracker.recordContact(saltpeter.TargetRef{Run: 1}, 0)
+	tracker.recordConnect(7, "a", 0)
 }
 
-// TestPublishedMovesTheLook: whether to ping is counted from the publish, however long it took.
-func TestPublishedMovesTheLook(t *testing.T) {
-	table, b := watched("a")
-	x := b.targets[0]
-	x.at = time.Minute
-	table.heap.push(x)
+// The delay before a ping starts when a publish reaches the machine, however long publishing took.
+func TestRecordPublishReschedulesCheck(t *testing.T) {
+	tracker, b := newTrackerWithBatch("a")
+	target := b.targets[0]
+	target.nextCheck = time.Minute
+	tracker.heap.push(target)
 	for i, c := range []struct {
-		err     error
-		reached time.Duration
-		missed  string
-		at      time.Duration
+		err            error
+		reachedAt      time.Duration
+		publishFailure string
+		nextCheck      time.Duration
 	}{
 		{errors.New("first"), never, "first", time.Minute},
 		{saltpeter.Unreached{"a": "second"}, never, "second", time.Minute},
 		{saltpeter.Unreached{"b": "third"}, 2 * time.Second, "", 2 * time.Second},
 		{errors.New("fourth"), 2 * time.Second, "", 2 * time.Second},
 	} {
-		changed := table.published(b, nil, time.Duration(i)*time.Second, c.err)
-		if x.reached != c.reached || x.missed != c.missed || x.at != c.at || changed != (i == 2) {
-			t.Errorf("after %v: %+v, changed: %v", c.err, x, changed)
+		changed := tracker.recordPublish(b, nil, time.Duration(i)*time.Second, c.err)
+		if target.reachedAt != c.reachedAt || target.publishFailure != c.publishFailure || target.nextCheck != c.nextCheck || changed != (i == 2) {
+			t.Errorf("after %v: %+v, changed: %v", c.err, target, changed)
 		}
 	}
 }
 
-// TestContactOfLaunch: a contact of a launch counts for its target; one of another launch for the machine alone.
-func TestContactOfLaunch(t *testing.T) {
-	table, b := watched("a", "b")
-	table.contactOfLaunch(7, "a", 3*time.Second)
-	table.contactOfLaunch(99, "b", 4*time.Second)
-	table.contactOfLaunch(7, "b", 2*time.Second) // came late: it turns nothing back
-	table.contactOfLaunch(7, "c", 5*time.Second)
+// A wrapper's connection counts for the target of its launch. If that launch is not watched, it counts only for the
+// machine.
+func TestRecordConnectUpdatesTargetAndMachine(t *testing.T) {
+	tracker, b := newTrackerWithBatch("a", "b")
+	tracker.recordConnect(7, "a", 3*time.Second)
+	tracker.recordConnect(99, "b", 4*time.Second)
+	// An out-of-order contact does not move any time backward.
+	tracker.recordConnect(7, "b", 2*time.Second)
+	tracker.recordConnect(7, "c", 5*time.Second)
 	a, other := b.targets[0], b.targets[1]
-	if !a.reported || a.last != 3*time.Second || a.machine.last != 3*time.Second {
+	if !a.reported || a.lastContact != 3*time.Second || a.machine.lastContact != 3*time.Second {
 		t.Errorf("its own launch: %+v, %+v", a, a.machine)
 	}
-	if other.last != 2*time.Second || other.machine.last != 4*time.Second {
+	if other.lastContact != 2*time.Second || other.machine.lastContact != 4*time.Second {
 		t.Errorf("another launch: %+v, %+v", other, other.machine)
 	}
 }
 
-// TestLongWindow: a start window that is longer than lost_after doesn't hide the silence of who was granted meanwhile.
-func TestLongWindow(t *testing.T) {
-	set := saltpeter.DefaultSettings()
-	set.StartWindow = 10 * time.Minute
-	_, b := watched("a")
-	if j := decide(b.targets[0], saltpeter.Launched, &set, time.Minute, 7*time.Second); j.at != 67*time.Second {
-		t.Errorf("looked at again at %s", j.at)
+// A target may get the grant and go silent during a long start window, so it must be checked again within lost_after.
+func TestLongStartWindowDoesNotDelayLossCheck(t *testing.T) {
+	settings := saltpeter.DefaultSettings()
+	settings.StartWindow = 10 * time.Minute
+	_, b := newTrackerWithBatch("a")
+	if decision := evaluateSilence(b.targets[0], saltpeter.Launched, &settings, time.Minute, 7*time.Second); decision.nextCheck != 67*time.Second {
+		t.Errorf("looked at again at %s", decision.nextCheck)
 	}
 }
 
-// TestAttention: time counts while there are beats; of a stop only a second does.
-func TestAttention(t *testing.T) {
+// The running clock counts all time while it is advanced regularly, but only one second of a suspension.
+func TestRunningClockExcludesSuspendedTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newRunningClock()
+		clock := newRunningClock()
 		time.Sleep(600 * time.Millisecond)
-		if got := c.now(); got != 600*time.Millisecond {
+		if got := clock.now(); got != 600*time.Millisecond {
 			t.Errorf("between beats %s", got)
 		}
 		for range 8 {
-			c.advance()
-			time.Sleep(beatEvery)
+			clock.advance()
+			time.Sleep(sweepInterval)
 		}
-		if got := c.now(); got != 2600*time.Millisecond {
+		if got := clock.now(); got != 2600*time.Millisecond {
 			t.Errorf("after beats %s", got)
 		}
-		c.advance()
+		clock.advance()
 		time.Sleep(90 * time.Second)
-		before := c.now()
-		if got := c.advance(); got != 3600*time.Millisecond || before != got {
+		before := clock.now()
+		if got := clock.advance(); got != 3600*time.Millisecond || before != got {
 			t.Errorf("after a stop %s, then %s", before, got)
 		}
 	})
 }
 
-// TestPingWhileAway: a ping whose answers came while this process was stopped says nothing.
-func TestPingWhileAway(t *testing.T) {
+// A missing ping response proves nothing if this process was suspended during the ping.
+func TestPingIsInconclusiveAfterSuspension(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newStage(t)
-		s.m.term = 1
-		l := newLeadership(s.sched, 1)
-		table, b := watched("a")
-		l.silence = table
-		s.f.down["a"] = true
+		h := newHarness(t)
+		h.model.term = 1
+		l := newLeadership(h.sched, 1)
+		tracker, b := newTrackerWithBatch("a")
+		l.silence = tracker
+		h.launcher.down["a"] = true
 		machine := b.targets[0].machine
-		for _, beats := range []bool{false, true} {
+		for _, clockAdvances := range []bool{false, true} {
 			machine.ping.running = true
 			done := make(chan struct{})
 			go func() { l.ping(t.Context(), []string{"a"}); close(done) }()
 			for range 60 {
-				time.Sleep(beatEvery)
-				if beats {
+				time.Sleep(sweepInterval)
+				if clockAdvances {
 					l.clock.advance()
 				}
 			}
 			<-done
-			if machine.ping.known != beats || machine.ping.running {
-				t.Errorf("with beats %v: %+v", beats, machine.ping)
+			if machine.ping.conclusive != clockAdvances || machine.ping.running {
+				t.Errorf("with beats %v: %+v", clockAdvances, machine.ping)
 			}
 		}
 	})
 }
 
-// TestTakeoverSilenceBeginsAtBarrier: a new leader counts nobody's silence from before its own barrier.
+// A new leader measures silence only from its own barrier.
 func TestTakeoverSilenceBeginsAtBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newStage(t)
-		defer s.depose()
-		s.m.put(testJob("j"), time.Now().Unix())
-		s.lead()
+		h := newHarness(t)
+		defer h.depose()
+		h.model.putJob(newTestJob("j"), time.Now().Unix())
+		h.lead()
 		time.Sleep(61 * time.Second)
-		s.m.set(1, "*", saltpeter.Granted)
+		h.model.setTargetState(1, "*", saltpeter.Granted)
 		for range 10 { // each leadership ends before 60 s of silence
 			time.Sleep(50 * time.Second)
-			s.depose()
-			s.m.change(func() ([]uint64, bool) { s.m.jobs["j"].paused = true; return nil, true })
-			s.lead()
+			h.depose()
+			h.model.applyExternal(func() ([]uint64, bool) { h.model.jobs["j"].paused = true; return nil, true })
+			h.lead()
 		}
 		time.Sleep(59 * time.Second)
-		if ends := endsOf(s.m.drain()); len(ends) > 0 {
+		if ends := filterEndLines(h.model.drainLog()); len(ends) > 0 {
 			t.Fatalf("ended too early: %q", ends)
 		}
 		time.Sleep(2 * time.Second)
-		if ends := endsOf(s.m.drain()); len(ends) != 2 || !strings.Contains(ends[0], "253") {
+		if ends := filterEndLines(h.model.drainLog()); len(ends) != 2 || !strings.Contains(ends[0], "253") {
 			t.Errorf("after 60 s of silence: %q", ends)
 		}
 	})
 }
 
-func endsOf(log []string) []string {
+func filterEndLines(log []string) []string {
 	return slices.DeleteFunc(log, func(line string) bool { return !strings.Contains(line, " end ") })
 }
 
-// A machine is busy while it works off what was launched with a batch or shortly before. One that came to newer launches, or that a wrapper of old
-// comes back on, tells nothing.
-func TestBusyMachines(t *testing.T) {
-	at := func(d time.Duration) saltpeter.LaunchID {
+// A machine is busy while it is starting launches from the same time as the batch or shortly before. It is not busy if
+// its last wrapper belongs to a newer launch or a very old launch.
+func TestBusyTargets(t *testing.T) {
+	launchIDAt := func(d time.Duration) saltpeter.LaunchID {
 		return saltpeter.LaunchIDAt(time.Unix(1_800_000_000, 0).Add(d))
 	}
 	for _, c := range []struct {
-		newest time.Duration // launched so long after the batch
-		ago    time.Duration
-		busy   bool
+		launchOffset time.Duration // time of the last wrapper's launch, relative to the batch
+		connectedAgo time.Duration
+		busy         bool
 	}{
 		{-10 * time.Second, time.Second, true}, {500 * time.Millisecond, time.Second, true}, {0, 3 * time.Second, false},
 		{2 * time.Second, time.Second, false}, {-time.Hour, time.Second, false},
 	} {
-		table, b := watched("a")
-		b.launch = at(0)
-		table.published(b, nil, 0, nil)
-		table.contactOfLaunch(at(c.newest), "a", time.Minute-c.ago)
-		if busy := table.busy(b, time.Minute); len(busy) > 0 != c.busy {
+		tracker, b := newTrackerWithBatch("a")
+		b.launch = launchIDAt(0)
+		tracker.recordPublish(b, nil, 0, nil)
+		tracker.recordConnect(launchIDAt(c.launchOffset), "a", time.Minute-c.connectedAgo)
+		if busy := tracker.busyTargets(b, time.Minute); len(busy) > 0 != c.busy {
 			t.Errorf("%+v: %v", c, busy)
 		}
 	}
-	table, b := watched("a")
-	table.published(b, nil, 0, nil)
-	if busy := table.busy(b, time.Second); len(busy) > 0 {
+	tracker, b := newTrackerWithBatch("a")
+	tracker.recordPublish(b, nil, 0, nil)
+	if busy := tracker.busyTargets(b, time.Second); len(busy) > 0 {
 		t.Errorf("nothing came: %v", busy)
 	}
-	table, b = watched("a")
-	b.launch = at(0)
-	table.published(b, nil, 0, saltpeter.Unreached{"a": "its master fails"})
-	table.contactOfLaunch(at(0)-1, "a", time.Second)
-	if busy := table.busy(b, time.Second); len(busy) > 0 {
+	tracker, b = newTrackerWithBatch("a")
+	b.launch = launchIDAt(0)
+	tracker.recordPublish(b, nil, 0, saltpeter.Unreached{"a": "its master fails"})
+	tracker.recordConnect(launchIDAt(0)-1, "a", time.Second)
+	if busy := tracker.busyTargets(b, time.Second); len(busy) > 0 {
 		t.Errorf("it is busy and has not got this launch: %v", busy)
 	}
 }
 
-// Who is mute is looked for among a batch's machines, or those that answered a ping: going through all holds up every wrapper that comes.
-func TestMuteLooksAtNobodyElse(t *testing.T) {
-	table, b := watched("a", "b")
-	table.watch(&batch{launch: 8}, 2, []uint32{0}, []string{"c"}, 0)
-	table.published(b, nil, time.Second, nil)
-	table.pinged([]string{"a", "b"}, map[string]bool{"a": true}, true, 3*time.Second)
-	table.machines["a"].ping.began = 2 * time.Second
-	table.targets[saltpeter.TargetRef{Run: 2}] = nil // whoever looks at it panics
-	for what, which := range map[string]func() []*watchedTarget{
-		"a batch": func() []*watchedTarget { return b.targets }, "machines": func() []*watchedTarget { return table.on([]string{"a", "b", "unknown"}) },
+// Only the targets of one batch, or of the machines that responded to a ping, may be scanned. Scanning all targets
+// would block every connecting wrapper.
+func TestUnreportedByLaunchScansOnlySelectedTargets(t *testing.T) {
+	tracker, b := newTrackerWithBatch("a", "b")
+	tracker.watch(&watchedBatch{launch: 8}, 2, []uint32{0}, []string{"c"}, 0)
+	tracker.recordPublish(b, nil, time.Second, nil)
+	tracker.recordPing([]string{"a", "b"}, map[string]bool{"a": true}, true, 3*time.Second)
+	tracker.machines["a"].ping.startedAt = 2 * time.Second
+	// This entry causes a panic if it is examined.
+	tracker.targets[saltpeter.TargetRef{Run: 2}] = nil
+	for name, selectTargets := range map[string]func() []*watchedTarget{
+		"a batch": func() []*watchedTarget { return b.targets }, "machines": func() []*watchedTarget { return tracker.targetsOnLocked([]string{"a", "b", "unknown"}) },
 	} {
-		if unreported := table.unreported(which); len(unreported) != 1 || !slices.Equal(unreported[7], []string{"a"}) {
-			t.Errorf("of %s: %v", what, unreported)
+		if unreported := tracker.unreportedByLaunch(selectTargets); len(unreported) != 1 || !slices.Equal(unreported[7], []string{"a"}) {
+			t.Errorf("of %s: %v", name, unreported)
 		}
 	}
 }

@@ -8,15 +8,15 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// stoppedSlack is how much longer a ping may take than the running clock counted. One that took more was interrupted: this process
-// was stopped, and missing answers prove nothing.
-const stoppedSlack = 2 * time.Second
+// maxPingClockLag is how much longer a ping may take in real time than on the running clock. A larger difference means
+// that this process was suspended during the ping, so missing responses prove nothing.
+const maxPingClockLag = 2 * time.Second
 
-// watch advances the running clock and acts on silence until ctx ends.
-func (l *leadership) watch(ctx context.Context) {
+// watchSilence advances the running clock, and ends or pings silent targets, until ctx is done.
+func (l *leadership) watchSilence(ctx context.Context) {
 	var pings sync.WaitGroup
 	defer pings.Wait()
-	ticker := time.NewTicker(beatEvery)
+	ticker := time.NewTicker(sweepInterval)
 	defer ticker.Stop()
 	var seen map[uint64]*saltpeter.Run
 	for {
@@ -25,83 +25,86 @@ func (l *leadership) watch(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		v, now := l.state.View(), l.clock.advance()
-		seen = l.watchBacks(v, seen, now)
-		f := l.silence.sweep(v, now)
-		for run, ends := range f.ends {
-			l.driver.end(run, ends)
+		view, now := l.state.View(), l.clock.advance()
+		seen = l.watchReconnected(view, seen, now)
+		result := l.silence.sweep(view, now)
+		for run, ends := range result.ends {
+			l.drivers.proposeEnds(run, ends)
 		}
-		if len(f.ping) > 0 {
-			pings.Go(func() { l.ping(ctx, f.ping) })
+		if len(result.toPing) > 0 {
+			pings.Go(func() { l.ping(ctx, result.toPing) })
 		}
 	}
 }
 
-// watchBacks watches the winners that came back after an outcome that rests on silence: who falls silent again would block
-// a job without overlap for ever. A run is gone through when it has changed since it was seen, so that one with 10,000
-// targets costs something at most once a beat. It gives what is seen now.
-func (l *leadership) watchBacks(v View, seen map[uint64]*saltpeter.Run, now time.Duration) map[uint64]*saltpeter.Run {
-	var found map[uint64]*saltpeter.Run
-	v.Backs(func(r *saltpeter.Run) bool {
-		if found == nil {
-			found = make(map[uint64]*saltpeter.Run)
+// watchReconnected watches the grant holders that reconnected after an assumed result. If such a wrapper went silent
+// again unnoticed, it would block a job without overlap forever.
+//
+// It scans a run's targets only if the run differs from its entry in seen, so even a run with 10,000 targets is scanned
+// at most once per sweep. It returns the map to pass as seen in the next call.
+func (l *leadership) watchReconnected(view View, seen map[uint64]*saltpeter.Run, now time.Duration) map[uint64]*saltpeter.Run {
+	var current map[uint64]*saltpeter.Run
+	view.Backs(func(run *saltpeter.Run) bool {
+		if current == nil {
+			current = make(map[uint64]*saltpeter.Run)
 		}
-		found[r.Num] = r
-		if seen[r.Num] == r {
+		current[run.Num] = run
+		if seen[run.Num] == run {
 			return true
 		}
-		v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+		view.TargetsOf(run.Num, 0, func(t saltpeter.Target) bool {
 			if t.Back {
-				l.silence.watchBack(&t, now)
+				l.silence.watchReconnected(&t, now)
 			}
 			return true
 		})
 		return true
 	})
-	return found
+	return current
 }
 
-// ping asks machines whether they are there, and notes who answered.
+// ping pings the machines and records which of them responded.
 func (l *leadership) ping(ctx context.Context, machines []string) {
-	set := l.state.View().Settings()
-	launcher := l.launcherOf(set)
-	h := &pingRound{l: l, silent: setOf(machines), came: make(chan string, len(machines))}
-	var g sync.WaitGroup
-	defer g.Wait()
-	g.Go(func() { h.askWhy(ctx) })
-	defer close(h.came)
-	began, real := l.clock.now(), time.Now()
+	settings := l.state.View().Settings()
+	launcher := l.launcherFor(settings)
+	round := &pingRound{leader: l, pending: toSet(machines), responders: make(chan string, len(machines))}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { round.checkResponders(ctx) })
+	defer close(round.responders)
+	start, realStart := l.clock.now(), time.Now()
 	err := errNoLauncher
 	if launcher != nil {
-		ctx, cancel := context.WithTimeout(ctx, set.PingTimeout)
+		ctx, cancel := context.WithTimeout(ctx, settings.PingTimeout)
 		defer cancel()
-		err = h.listen(ctx, launcher, machines)
+		err = round.ping(ctx, launcher, machines)
 	}
 	now := l.clock.now()
 	if err != nil && ctx.Err() == nil {
 		l.log.Warn("ping failed", "machines", len(machines), "err", err)
 	}
-	l.silence.pinged(h.unheard(machines), nil, err == nil && time.Since(real)-(now-began) <= stoppedSlack, now)
+	l.silence.recordPing(round.unresponsive(machines), nil, err == nil && time.Since(realStart)-(now-start) <= maxPingClockLag, now)
 }
 
-// askWhy asks what machines said that are up and whose wrappers are silent, once for each launch.
-func (l *leadership) askWhy(ctx context.Context, which func() []*watchedTarget) {
-	set := l.state.View().Settings()
-	informer, ok := l.launcherOf(set).(LaunchErrorSource)
+// fetchLaunchErrors asks the launcher why no wrapper has reported from machines that are up, and records the reasons.
+// It makes one query for each launch among the targets that selectTargets returns.
+func (l *leadership) fetchLaunchErrors(ctx context.Context, selectTargets func() []*watchedTarget) {
+	settings := l.state.View().Settings()
+	source, ok := l.launcherFor(settings).(LaunchErrorSource)
 	if !ok {
 		return
 	}
-	unreported := l.silence.unreported(which)
-	ctx, cancel := context.WithTimeout(ctx, set.SilenceToPing)
+	unreported := l.silence.unreportedByLaunch(selectTargets)
+	ctx, cancel := context.WithTimeout(ctx, settings.SilenceToPing)
 	defer cancel()
-	var g sync.WaitGroup
+	var wg sync.WaitGroup
 	for launch, machines := range unreported {
-		g.Go(func() { l.silence.refused(launch, informer.Refused(ctx, launch, machines), l.clock.now()) })
+		wg.Go(func() { l.silence.recordRefusals(launch, source.Refused(ctx, launch, machines), l.clock.now()) })
 	}
-	g.Wait()
+	wg.Wait()
 }
 
-func setOf(names []string) map[string]bool {
+func toSet(names []string) map[string]bool {
 	set := make(map[string]bool, len(names))
 	for _, name := range names {
 		set[name] = true

@@ -8,74 +8,74 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// view reads the model as it is.
-type view struct{ m *model }
+// modelView implements View. It reads the model's live state rather than a snapshot.
+type modelView struct{ model *model }
 
-func (v view) Settings() *saltpeter.Settings {
-	v.m.mu.Lock()
-	defer v.m.mu.Unlock()
-	set := v.m.settings
-	return &set
+func (v modelView) Settings() *saltpeter.Settings {
+	v.model.mu.Lock()
+	defer v.model.mu.Unlock()
+	settings := v.model.settings
+	return &settings
 }
 
 func (j *modelJob) status() saltpeter.JobStatus {
 	return saltpeter.JobStatus{Job: j.job, Digest: j.digest, Mark: j.mark}
 }
 
-func (v view) Job(name string) (saltpeter.JobStatus, bool) {
-	v.m.mu.Lock()
-	defer v.m.mu.Unlock()
-	j := v.m.jobs[name]
+func (v modelView) Job(name string) (saltpeter.JobStatus, bool) {
+	v.model.mu.Lock()
+	defer v.model.mu.Unlock()
+	j := v.model.jobs[name]
 	if j == nil {
 		return saltpeter.JobStatus{}, false
 	}
-	st := j.status()
-	for _, num := range slices.Backward(v.m.order) {
-		if r := v.m.runs[num]; r.Job == name && r.State.Final() && st.LastEnd == nil {
-			c := r.Run
-			st.LastEnd = &c
+	status := j.status()
+	for _, num := range slices.Backward(v.model.order) {
+		if r := v.model.runs[num]; r.Job == name && r.State.Final() && status.LastEnd == nil {
+			copied := r.Run
+			status.LastEnd = &copied
 		}
 	}
-	return st, true
+	return status, true
 }
 
-func (v view) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
-	v.m.mu.Lock()
-	all := make([]saltpeter.JobStatus, 0, len(v.m.jobs))
-	for _, j := range v.m.jobs {
+func (v modelView) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
+	v.model.mu.Lock()
+	all := make([]saltpeter.JobStatus, 0, len(v.model.jobs))
+	for _, j := range v.model.jobs {
 		if j.job.Name > after {
 			all = append(all, j.status())
 		}
 	}
-	v.m.mu.Unlock()
+	v.model.mu.Unlock()
 	slices.SortFunc(all, func(a, b saltpeter.JobStatus) int { return cmp.Compare(a.Job.Name, b.Job.Name) })
-	for _, st := range all {
-		if !yield(st) {
+	for _, status := range all {
+		if !yield(status) {
 			return
 		}
 	}
 }
 
-func (v view) Definition(d saltpeter.Digest) (*saltpeter.Job, bool) {
-	v.m.mu.Lock()
-	defer v.m.mu.Unlock()
-	j, ok := v.m.defs[d]
+func (v modelView) Definition(d saltpeter.Digest) (*saltpeter.Job, bool) {
+	v.model.mu.Lock()
+	defer v.model.mu.Unlock()
+	j, ok := v.model.defs[d]
 	return j, ok
 }
 
-func (v view) EndsRestarted() bool { return true }
+func (v modelView) EndsRestarted() bool { return true }
 
-func (v view) Doubtful(after int64, yield func(*saltpeter.Run) bool) {
-	v.m.mu.Lock()
+func (v modelView) Doubtful(after int64, yield func(*saltpeter.Run) bool) {
+	v.model.mu.Lock()
 	var all []*saltpeter.Run
-	for _, num := range slices.Backward(v.m.order) {
-		r := v.m.runs[num]
+	for _, num := range slices.Backward(v.model.order) {
+		r := v.model.runs[num]
 		if r.State.Final() && r.EndedMillis > after && slices.ContainsFunc(r.targets, func(t saltpeter.Target) bool { return t.Presumed }) {
-			c := r.Run
-			all = append(all, &c)
+			copied := r.Run
+			all = append(all, &copied)
 		}
 	}
-	v.m.mu.Unlock()
+	v.model.mu.Unlock()
 	for _, r := range all {
 		if !yield(r) {
 			return
@@ -83,27 +83,27 @@ func (v view) Doubtful(after int64, yield func(*saltpeter.Run) bool) {
 	}
 }
 
-func (v view) Run(num uint64) (*saltpeter.Run, bool) {
-	v.m.mu.Lock()
-	defer v.m.mu.Unlock()
-	r := v.m.runs[num]
+func (v modelView) Run(num uint64) (*saltpeter.Run, bool) {
+	v.model.mu.Lock()
+	defer v.model.mu.Unlock()
+	r := v.model.runs[num]
 	if r == nil {
 		return nil, false
 	}
-	c := r.Run
-	return &c, true
+	copied := r.Run
+	return &copied, true
 }
 
-func (v view) Unfinished(yield func(*saltpeter.Run) bool) {
-	v.m.mu.Lock()
+func (v modelView) Unfinished(yield func(*saltpeter.Run) bool) {
+	v.model.mu.Lock()
 	var all []*saltpeter.Run
-	for _, num := range v.m.order {
-		if r := v.m.runs[num]; !r.State.Final() {
-			c := r.Run
-			all = append(all, &c)
+	for _, num := range v.model.order {
+		if r := v.model.runs[num]; !r.State.Final() {
+			copied := r.Run
+			all = append(all, &copied)
 		}
 	}
-	v.m.mu.Unlock()
+	v.model.mu.Unlock()
 	for _, r := range all {
 		if !yield(r) {
 			return
@@ -111,35 +111,35 @@ func (v view) Unfinished(yield func(*saltpeter.Run) bool) {
 	}
 }
 
-func (v view) Retries(millis int64, most int) (due []uint64, next int64) {
-	v.m.mu.Lock()
-	defer v.m.mu.Unlock()
-	for _, num := range slices.Sorted(maps.Keys(v.m.retries)) {
-		if at := v.m.retries[num]; at <= millis && len(due) < most {
+func (v modelView) Retries(millis int64, limit int) (due []uint64, next int64) {
+	v.model.mu.Lock()
+	defer v.model.mu.Unlock()
+	for _, num := range slices.Sorted(maps.Keys(v.model.retries)) {
+		if dueMillis := v.model.retries[num]; dueMillis <= millis && len(due) < limit {
 			due = append(due, num)
-		} else if next == 0 || at < next {
-			next = at
+		} else if next == 0 || dueMillis < next {
+			next = dueMillis
 		}
 	}
 	return due, next
 }
 
-// Nothing is limited here, and no start waits.
-func (view) Held(uint64) *saltpeter.Run     { return nil }
-func (view) UsesOf(uint64) []string         { return nil }
-func (view) FindsPlace(uint64) bool         { return true }
-func (view) StartBy(uint64) (int64, string) { return 0, "" }
+// The model has no resource limits or queued runs, so the following methods return constants.
+func (modelView) Held(uint64) *saltpeter.Run     { return nil }
+func (modelView) UsesOf(uint64) []string         { return nil }
+func (modelView) FindsPlace(uint64) bool         { return true }
+func (modelView) StartBy(uint64) (int64, string) { return 0, "" }
 
-func (v view) Backs(yield func(*saltpeter.Run) bool) {
-	v.m.mu.Lock()
+func (v modelView) Backs(yield func(*saltpeter.Run) bool) {
+	v.model.mu.Lock()
 	var all []*saltpeter.Run
-	for _, num := range v.m.order {
-		if r := v.m.runs[num]; r.Backs > 0 {
-			c := r.Run
-			all = append(all, &c)
+	for _, num := range v.model.order {
+		if r := v.model.runs[num]; r.Backs > 0 {
+			copied := r.Run
+			all = append(all, &copied)
 		}
 	}
-	v.m.mu.Unlock()
+	v.model.mu.Unlock()
 	for _, r := range all {
 		if !yield(r) {
 			return
@@ -147,23 +147,23 @@ func (v view) Backs(yield func(*saltpeter.Run) bool) {
 	}
 }
 
-func (v view) Target(ref saltpeter.TargetRef) (saltpeter.Target, bool) {
-	v.m.mu.Lock()
-	defer v.m.mu.Unlock()
-	r := v.m.runs[ref.Run]
+func (v modelView) Target(ref saltpeter.TargetRef) (saltpeter.Target, bool) {
+	v.model.mu.Lock()
+	defer v.model.mu.Unlock()
+	r := v.model.runs[ref.Run]
 	if r == nil || int(ref.Target) >= len(r.targets) {
 		return saltpeter.Target{}, false
 	}
 	return r.targets[ref.Target], true
 }
 
-func (v view) TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool) {
-	v.m.mu.Lock()
+func (v modelView) TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool) {
+	v.model.mu.Lock()
 	var all []saltpeter.Target
-	if r := v.m.runs[run]; r != nil && int(from) < len(r.targets) {
+	if r := v.model.runs[run]; r != nil && int(from) < len(r.targets) {
 		all = slices.Clone(r.targets[from:])
 	}
-	v.m.mu.Unlock()
+	v.model.mu.Unlock()
 	for _, t := range all {
 		if !yield(t) {
 			return
@@ -171,17 +171,17 @@ func (v view) TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bo
 	}
 }
 
-func (v view) Keeps(job *saltpeter.Job, _ int64) bool {
-	v.m.mu.Lock()
-	defer v.m.mu.Unlock()
-	j := v.m.jobs[job.Name]
+func (v modelView) Keeps(job *saltpeter.Job, _ int64) bool {
+	v.model.mu.Lock()
+	defer v.model.mu.Unlock()
+	j := v.model.jobs[job.Name]
 	return j == nil || j.paused
 }
 
-func (v view) KeptFrom(machine string, _ int64) string {
-	v.m.mu.Lock()
-	defer v.m.mu.Unlock()
-	if v.m.maintenance[machine] {
+func (v modelView) KeptFrom(machine string, _ int64) string {
+	v.model.mu.Lock()
+	defer v.model.mu.Unlock()
+	if v.model.maintenance[machine] {
 		return "maintenance of " + machine
 	}
 	return ""

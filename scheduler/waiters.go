@@ -10,117 +10,127 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// Waiters are the wrappers that wait on machines, connected to some node. What they are handed they still have to ask for: it saves the time
-// that the launcher takes, and decides nothing.
+// Waiters provides access to the standby wrappers, which are connected to any node and wait for launches. A standby
+// wrapper must still request the grant for each launch. Dispatching to it only saves the time that the launcher would
+// take.
 type Waiters interface {
-	// Waits reports whether one waits on a machine that takes the launches of a place.
+	// Waits reports whether machine has a standby wrapper that accepts the launches for place. See [Prestarter.Place].
 	Waits(machine, place string) bool
-	// Hand hands a launch to those on its machines, and gives the targets that certainly nobody was handed.
-	Hand(ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) (left []uint32)
+	// Hand dispatches launch to the standby wrappers on its machines. It returns the indexes of the targets that it
+	// certainly did not dispatch.
+	Hand(ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) (undelivered []uint32)
 }
 
-// Prestarter is a launcher that can have wrappers wait before there is anything to launch.
+// Prestarter is implemented by launchers that can start standby wrappers before a job is due.
 type Prestarter interface {
-	// Place says which wrappers may be handed a job's launches: those that Summon started for a job of the same place. Empty = none.
+	// Place returns a key, usually the wrapper's path, that determines which standby wrappers can run job. These are
+	// the wrappers that Summon started for any job with the same key. It returns "" if job can't use standby wrappers.
 	Place(job *saltpeter.Job) string
-	// Summon has wrappers wait on machines. They connect within spread; whether one does is seen when it comes.
+	// Summon starts standby wrappers on machines. The wrappers spread their connections over the given duration.
+	// Success does not guarantee that a wrapper will connect.
 	Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error
-	// Judged reports whether machines have to look at their own data to know whether a job's targets match. Only those that Judge gave are
-	// handed its launches.
+	// Judged reports whether machines must check their own grains or pillar to know if they match the job's targets. If
+	// so, launches are dispatched only to the standby wrappers on machines that Judge returned.
 	Judged(job *saltpeter.Job) bool
-	Judge(ctx context.Context, job *saltpeter.Job, machines []string) (fit []string, err error)
+	// Judge returns the machines whose own grains or pillar match the job's targets.
+	Judge(ctx context.Context, job *saltpeter.Job, machines []string) (confirmed []string, err error)
 }
 
-// takeUp is how long a wrapper that waits may take to ask for what it was handed before the launcher starts another. By its ask it is judged
-// and not by the grant, since many grants at once take their time.
-const takeUp = time.Second
+// standbyRequestTimeout is how long a standby wrapper may take to request the grant before the launcher starts another
+// wrapper. The request counts rather than the grant, because many simultaneous grants can be slow.
+const standbyRequestTimeout = time.Second
 
-// summonerFor gives what has wrappers wait for a job, and its place; nil where its launches go through the launcher alone.
-func (l *leadership) summonerFor(set *saltpeter.Settings, job *saltpeter.Job) (Prestarter, string) {
-	if l.options.Waiters == nil || !set.Waits() || !job.UseWrapper || job.Splay > 0 { // who waits is handed what starts at once
+// prestarterFor returns the launcher that starts standby wrappers for job, and the job's [Prestarter.Place]. It returns
+// nil and "" if job can't use standby wrappers.
+func (l *leadership) prestarterFor(settings *saltpeter.Settings, job *saltpeter.Job) (Prestarter, string) {
+	// Standby wrappers only get launches that start immediately, so jobs with a splay can't use them.
+	if l.options.Waiters == nil || !settings.Waits() || !job.UseWrapper || job.Splay > 0 {
 		return nil, ""
 	}
-	summoner, ok := l.launcherOf(set).(Prestarter)
+	prestarter, ok := l.launcherFor(settings).(Prestarter)
 	if !ok {
 		return nil, ""
 	}
-	if place := summoner.Place(job); place != "" {
-		return summoner, place
+	if wrapperPath := prestarter.Place(job); wrapperPath != "" {
+		return prestarter, wrapperPath
 	}
 	return nil, ""
 }
 
-// deliver hands a launch to the wrappers that wait on its machines. The launcher starts some on the others, and wherever nobody asks in time.
-func (p *publish) deliver(ctx context.Context) {
-	handed, rest := p.hand(ctx, p.launch)
-	var g sync.WaitGroup
-	defer g.Wait()
+// deliver dispatches the launch to the standby wrappers on its machines. It publishes through the launcher to all other
+// machines, and to machines whose standby wrapper does not request the grant in time.
+func (p *publisher) deliver(ctx context.Context) {
+	dispatched, rest := p.dispatchToStandby(ctx, p.launch)
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	if rest != nil {
-		g.Go(func() { p.publish(ctx, rest) })
+		wg.Go(func() { p.publishWithRetry(ctx, rest) })
 	}
-	if handed == nil || !sleep.For(ctx, takeUp) {
+	if dispatched == nil || !sleep.For(ctx, standbyRequestTimeout) {
 		return
 	}
-	if late := p.missing(handed); late != nil {
-		p.run.l.log.Debug("waiting wrappers did not ask", "run", p.launch.RunID, "machines", len(late.Machines))
-		p.publish(ctx, late)
+	if late := p.unreportedPart(dispatched); late != nil {
+		p.driver.leader.log.Debug("waiting wrappers did not ask", "run", p.launch.RunID, "machines", len(late.Machines))
+		p.publishWithRetry(ctx, late)
 	}
 }
 
-// hand parts a launch into what was handed over and the rest; each is nil where it is nobody.
-func (p *publish) hand(ctx context.Context, launch *saltpeter.Launch) (handed, rest *saltpeter.Launch) {
-	l := p.run.l
-	v := l.state.View()
-	set := v.Settings()
-	summoner, place := l.summonerFor(set, p.job)
-	run, ok := v.Run(launch.Run)
-	if place == "" || !ok {
+// dispatchToStandby sends launch to the standby wrappers on its machines. It returns the part that was dispatched and
+// the rest. An empty part is returned as nil.
+func (p *publisher) dispatchToStandby(ctx context.Context, launch *saltpeter.Launch) (dispatched, rest *saltpeter.Launch) {
+	leader := p.driver.leader
+	view := leader.state.View()
+	settings := view.Settings()
+	prestarter, wrapperPath := leader.prestarterFor(settings, p.job)
+	run, ok := view.Run(launch.Run)
+	if wrapperPath == "" || !ok {
 		return nil, launch
 	}
-	to, left := launch, []uint32(nil)
-	if summoner.Judged(p.job) {
-		fit := l.foresight.fit(p.job)
-		if fit == nil && l.foresight.unheard(p.job) {
-			fit = ranLast(v, run)
+	eligible, restTargets := launch, []uint32(nil)
+	if prestarter.Judged(p.job) {
+		confirmed := leader.prefetcher.confirmedMachines(p.job)
+		if confirmed == nil && leader.prefetcher.confirmUnavailable(p.job) {
+			confirmed = lastCompletedMachines(view, run)
 		}
-		to = only(launch, func(uint32) bool { return false })
+		eligible = filterLaunch(launch, func(uint32) bool { return false })
 		for i, machine := range launch.Machines {
-			if fit[machine] {
-				to.Machines, to.Targets = append(to.Machines, machine), append(to.Targets, launch.Targets[i])
+			if confirmed[machine] {
+				eligible.Machines, eligible.Targets = append(eligible.Machines, machine), append(eligible.Targets, launch.Targets[i])
 			} else {
-				left = append(left, launch.Targets[i])
+				restTargets = append(restTargets, launch.Targets[i])
 			}
 		}
 	}
-	if len(to.Targets) == 0 {
+	if len(eligible.Targets) == 0 {
 		return nil, launch
 	}
-	left = append(left, l.options.Waiters.Hand(ctx, place, to, saltpeter.LaunchedRun{
+	restTargets = append(restTargets, leader.options.Waiters.Hand(ctx, wrapperPath, eligible, saltpeter.LaunchedRun{
 		Ref: saltpeter.TargetRef{Run: launch.Run}, Run: launch.RunID, Job: launch.Job, Lockfile: p.job.Lockfile, AllowOverlap: p.job.AllowOverlap,
-		State: saltpeter.Launched, Heartbeat: run.Heartbeat(), StartWindow: set.StartWindow,
+		State: saltpeter.Launched, Heartbeat: run.Heartbeat(), StartWindow: settings.StartWindow,
 	})...)
-	if len(left) == len(launch.Targets) {
+	if len(restTargets) == len(launch.Targets) {
 		return nil, launch
 	}
-	if len(left) == 0 {
+	if len(restTargets) == 0 {
 		return launch, nil
 	}
-	slices.Sort(left)
-	isLeft := func(target uint32) bool { _, ok := slices.BinarySearch(left, target); return ok }
-	handed, rest = only(launch, func(target uint32) bool { return !isLeft(target) }), only(launch, isLeft)
-	// A launcher that publishes to the expression reaches all of them.
-	rest.AllMatched = rest.AllMatched && len(rest.Targets) > len(handed.Targets)
-	return handed, rest
+	slices.Sort(restTargets)
+	inRest := func(target uint32) bool { _, ok := slices.BinarySearch(restTargets, target); return ok }
+	dispatched, rest = filterLaunch(launch, func(target uint32) bool { return !inRest(target) }), filterLaunch(launch, inRest)
+	// Publishing to the expression also reaches the dispatched machines, so allow it only if they are the minority.
+	rest.AllMatched = rest.AllMatched && len(rest.Targets) > len(dispatched.Targets)
+	return dispatched, rest
 }
 
-// ranLast gives the machines on which the last run of a run's job ended by itself: their own data matched then.
-func ranLast(v View, run *saltpeter.Run) map[string]bool {
-	last := lastBefore(v, run)
+// lastCompletedMachines returns the machines on which the command of the job's last run succeeded, failed or timed out.
+// Their own grains or pillar must have matched the job's targets at that time.
+func lastCompletedMachines(view View, run *saltpeter.Run) map[string]bool {
+	last := recentRun(view, run)
 	if last == nil {
 		return nil
 	}
 	ran := make(map[string]bool)
-	v.TargetsOf(last.Num, 0, func(t saltpeter.Target) bool {
+	view.TargetsOf(last.Num, 0, func(t saltpeter.Target) bool {
 		if t.State == saltpeter.OK || t.State == saltpeter.Failed || t.State == saltpeter.TimedOut {
 			ran[t.Machine] = true
 		}
@@ -129,17 +139,18 @@ func ranLast(v View, run *saltpeter.Run) map[string]bool {
 	return ran
 }
 
-// handLate hands to wrappers that come what was launched on their machines and nobody has asked for: it may have been lost with the node that
-// they were connected to, or no launcher can bring it.
-func (l *leadership) handLate(ctx context.Context) {
-	var g sync.WaitGroup
-	defer g.Wait()
-	l.late.each(ctx, func(machines []string) {
-		for p, targets := range l.silence.unasked(machines) {
+// dispatchToNewStandbys sends each newly connected standby wrapper the launches on its machine for which no wrapper has
+// reported, until ctx is done. Such a launch may have been lost with the node that the wrapper was connected to, or the
+// launcher may be unable to deliver it.
+func (l *leadership) dispatchToNewStandbys(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	l.newStandbys.consume(ctx, func(machines []string) {
+		for p, targets := range l.silence.unreportedByPublisher(machines) {
 			slices.Sort(targets)
-			part := p.missing(only(p.launch, func(target uint32) bool { _, ok := slices.BinarySearch(targets, target); return ok }))
+			part := p.unreportedPart(filterLaunch(p.launch, func(target uint32) bool { _, ok := slices.BinarySearch(targets, target); return ok }))
 			if part != nil {
-				g.Go(func() { p.hand(ctx, part) })
+				wg.Go(func() { p.dispatchToStandby(ctx, part) })
 			}
 		}
 	})

@@ -13,112 +13,115 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// waiters are wrappers that wait on machines.
-type waiters struct {
-	s  *stage
-	mu sync.Mutex
-	on map[string]bool // false: it is handed launches, and never asks
+// fakeStandbys implements Waiters with simulated standby wrappers.
+type fakeStandbys struct {
+	harness *harness
+	mu      sync.Mutex
+	// connected has an entry for each machine with a standby wrapper. If the value is false, the wrapper receives
+	// launches but never requests the grant.
+	connected map[string]bool
 }
 
-func (w *waiters) Waits(machine, place string) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	_, here := w.on[machine]
-	return here && place == "here"
+func (f *fakeStandbys) Waits(machine, place string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	_, ok := f.connected[machine]
+	return ok && place == "here"
 }
 
-func (w *waiters) Hand(_ context.Context, _ string, l *saltpeter.Launch, run saltpeter.LaunchedRun) (left []uint32) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	var to []string
-	for i, name := range l.Machines {
-		asks, here := w.on[name]
-		if !here {
-			left = append(left, l.Targets[i])
+func (f *fakeStandbys) Hand(_ context.Context, _ string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) (undelivered []uint32) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var dispatched []string
+	for i, name := range launch.Machines {
+		responsive, ok := f.connected[name]
+		if !ok {
+			undelivered = append(undelivered, launch.Targets[i])
 			continue
 		}
-		to = append(to, name)
-		if asks {
-			ref := saltpeter.TargetRef{Run: run.Ref.Run, Target: l.Targets[i]}
+		dispatched = append(dispatched, name)
+		if responsive {
+			ref := saltpeter.TargetRef{Run: run.Ref.Run, Target: launch.Targets[i]}
 			go func() {
-				w.s.sched.Came(saltpeter.WrapperInfo{Launch: l.ID, Machine: name})
-				w.s.sched.Contact(ref)
-				w.s.end(run.Ref.Run, name)
+				f.harness.sched.Came(saltpeter.WrapperInfo{Launch: launch.ID, Machine: name})
+				f.harness.sched.Contact(ref)
+				f.harness.completeTarget(run.Ref.Run, name)
 			}()
 		}
 	}
-	if len(to) > 0 {
-		w.s.m.noteLocked("hand %d to %s", l.ID, strings.Join(to, " "))
+	if len(dispatched) > 0 {
+		f.harness.model.logf("hand %d to %s", launch.ID, strings.Join(dispatched, " "))
 	}
-	return left
+	return undelivered
 }
 
-// end has a machine's command start and end well.
-func (s *stage) end(run uint64, machine string) {
+// completeTarget simulates the command starting and succeeding on machine.
+func (h *harness) completeTarget(run uint64, machine string) {
 	for _, state := range []saltpeter.TargetState{saltpeter.Granted, saltpeter.Started, saltpeter.OK} {
-		s.m.set(run, machine, state)
+		h.model.setTargetState(run, machine, state)
 	}
 }
 
-func (f *launcher) Place(*saltpeter.Job) string { return "here" }
+func (f *fakeLauncher) Place(*saltpeter.Job) string { return "here" }
 
-func (f *launcher) Judged(job *saltpeter.Job) bool { return job.TargetType == "grain" }
+func (f *fakeLauncher) Judged(job *saltpeter.Job) bool { return job.TargetType == "grain" }
 
-// Judge says that the data of b alone matches.
-func (f *launcher) Judge(ctx context.Context, job *saltpeter.Job, machines []string) ([]string, error) {
-	if err := f.trouble(ctx, &f.judge); err != nil {
+// Judge reports that only machine b has matching grains.
+func (f *fakeLauncher) Judge(ctx context.Context, job *saltpeter.Job, machines []string) ([]string, error) {
+	if err := f.injectFault(ctx, &f.confirmFault); err != nil {
 		return nil, err
 	}
-	f.m.noteLocked("judge %s for %s", strings.Join(machines, " "), job.Name)
+	f.model.logf("judge %s for %s", strings.Join(machines, " "), job.Name)
 	return []string{"b"}, nil
 }
 
-func (f *launcher) Summon(_ context.Context, job *saltpeter.Job, machines []string, _ time.Duration) error {
-	f.m.noteLocked("ring %s for %s", strings.Join(machines, " "), job.Name)
+func (f *fakeLauncher) Summon(_ context.Context, job *saltpeter.Job, machines []string, _ time.Duration) error {
+	f.model.logf("ring %s for %s", strings.Join(machines, " "), job.Name)
 	return nil
 }
 
-// waitingStage has a job that is due each minute on a and b.
-func waitingStage(t *testing.T, on map[string]bool) (*stage, *waiters) {
-	s := newStage(t)
-	w := &waiters{s: s, on: on}
-	s.sched.options.Waiters = w
-	s.f.lossy = true
-	s.f.started = func(l *saltpeter.Launch) {
-		for _, name := range l.Machines {
-			s.sched.Came(saltpeter.WrapperInfo{Launch: l.ID, Machine: name})
-			go s.end(l.Run, name)
+// newStandbyHarness returns a harness with standby wrappers, and a job that runs on machines a and b every minute.
+func newStandbyHarness(t *testing.T, connected map[string]bool) (*harness, *fakeStandbys) {
+	h := newHarness(t)
+	standbys := &fakeStandbys{harness: h, connected: connected}
+	h.sched.options.Waiters = standbys
+	h.launcher.uncertain = true
+	h.launcher.onPublish = func(launch *saltpeter.Launch) {
+		for _, name := range launch.Machines {
+			h.sched.Came(saltpeter.WrapperInfo{Launch: launch.ID, Machine: name})
+			go h.completeTarget(launch.Run, name)
 		}
 	}
-	j := testJob("j")
+	j := newTestJob("j")
 	j.UseWrapper = true
-	s.m.put(j, time.Now().Unix())
-	return s, w
+	h.model.putJob(j, time.Now().Unix())
+	return h, standbys
 }
 
-// byGrain has the machines' own data decide whom the job matches.
-func (s *stage) byGrain() {
-	j := *s.m.jobs["j"].job
+// targetByGrain changes job j to target by grain, so that machines must confirm that they match.
+func (h *harness) targetByGrain() {
+	j := *h.model.jobs["j"].job
 	j.TargetType = "grain"
-	s.m.put(&j, time.Now().Unix())
+	h.model.putJob(&j, time.Now().Unix())
 }
 
-// happened gives the log's lines of some kinds, with the second of each.
-func happened(s *stage, kinds ...string) string {
+// drainLogLines clears the model's log, and returns the timestamped lines whose message starts with one of the
+// prefixes.
+func drainLogLines(h *harness, prefixes ...string) string {
 	var out []string
-	for _, line := range s.m.drain() {
-		at, what, _ := strings.Cut(line, " ")
-		if slices.ContainsFunc(kinds, func(k string) bool { return strings.HasPrefix(what, k) }) {
-			out = append(out, strings.TrimSuffix(strings.TrimSuffix(at, "s"), ".000")+" "+what)
+	for _, line := range h.model.drainLog() {
+		timestamp, message, _ := strings.Cut(line, " ")
+		if slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(message, prefix) }) {
+			out = append(out, strings.TrimSuffix(strings.TrimSuffix(timestamp, "s"), ".000")+" "+message)
 		}
 	}
 	return strings.Join(out, "\n")
 }
 
-func TestWhoWaitsIsHandedLaunches(t *testing.T) {
+func TestLaunchIsDispatchedToStandbyWrappers(t *testing.T) {
 	for name, c := range map[string]struct {
-		on   map[string]bool
-		want string
+		connected map[string]bool
+		want      string
 	}{
 		"both":        {map[string]bool{"a": true, "b": true}, "+60 hand 10 to a b"},
 		"one":         {map[string]bool{"a": true}, "+45 ring b for j\n+60 hand 10 to a\n+60 publish 10 to b"},
@@ -127,11 +130,11 @@ func TestWhoWaitsIsHandedLaunches(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s, _ := waitingStage(t, c.on)
-				defer s.depose()
-				s.lead()
+				h, _ := newStandbyHarness(t, c.connected)
+				defer h.depose()
+				h.lead()
 				time.Sleep(70 * time.Second)
-				if got := happened(s, "ring", "hand", "publish"); got != c.want {
+				if got := drainLogLines(h, "ring", "hand", "publish"); got != c.want {
 					t.Errorf("got\n%s\nwant\n%s", got, c.want)
 				}
 			})
@@ -139,38 +142,39 @@ func TestWhoWaitsIsHandedLaunches(t *testing.T) {
 	}
 }
 
-// Where their own data decides, machines say so before a launch is handed to them; the others get it as ever, and look then.
-func TestOwnDataDecides(t *testing.T) {
+// If a job targets grains, launches are dispatched only to machines that confirmed that they match. The other machines
+// get the launch through the launcher, and check their grains then.
+func TestDispatchRequiresGrainConfirmation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, _ := waitingStage(t, map[string]bool{"a": true, "b": true})
-		defer s.depose()
-		s.byGrain()
-		s.lead()
-		time.Sleep(11*time.Minute + time.Second) // beyond the last tick
-		got := happened(s, "judge", "hand", "publish")
+		h, _ := newStandbyHarness(t, map[string]bool{"a": true, "b": true})
+		defer h.depose()
+		h.targetByGrain()
+		h.lead()
+		time.Sleep(11*time.Minute + time.Second) // just past the 11th tick
+		got := drainLogLines(h, "judge", "hand", "publish")
 		if !strings.HasPrefix(got, "+45 judge a b for j\n+60 hand 10 to b\n+60 publish 10 to a\n") || strings.Count(got, "judge") != 2 || strings.Count(got, "to b") != 11 {
 			t.Error(got)
 		}
 	})
 }
 
-// What the settings, the job or the launcher don't want is brought by the launcher alone.
-func TestWhoseLaunchesAreNotHandedOver(t *testing.T) {
-	for name, change := range map[string]func(s *stage, j *saltpeter.Job){
-		"switched off":      func(s *stage, _ *saltpeter.Job) { s.m.settings.NoneWaits = true },
-		"token as identity": func(s *stage, _ *saltpeter.Job) { s.m.settings.WrapperIdentity = saltpeter.IdentityToken },
-		"no wrapper":        func(_ *stage, j *saltpeter.Job) { j.UseWrapper = false },
+// If the settings or the job rule out standby wrappers, launches go only through the launcher.
+func TestStandbyWrappersAreNotUsedWhenDisabled(t *testing.T) {
+	for name, change := range map[string]func(h *harness, j *saltpeter.Job){
+		"switched off":      func(h *harness, _ *saltpeter.Job) { h.model.settings.NoneWaits = true },
+		"token as identity": func(h *harness, _ *saltpeter.Job) { h.model.settings.WrapperIdentity = saltpeter.IdentityToken },
+		"no wrapper":        func(_ *harness, j *saltpeter.Job) { j.UseWrapper = false },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s, _ := waitingStage(t, map[string]bool{"a": true, "b": true})
-				defer s.depose()
-				j := *s.m.jobs["j"].job
-				change(s, &j)
-				s.m.put(&j, time.Now().Unix())
-				s.lead()
+				h, _ := newStandbyHarness(t, map[string]bool{"a": true, "b": true})
+				defer h.depose()
+				j := *h.model.jobs["j"].job
+				change(h, &j)
+				h.model.putJob(&j, time.Now().Unix())
+				h.lead()
 				time.Sleep(70 * time.Second)
-				if got := happened(s, "ring", "hand"); got != "" {
+				if got := drainLogLines(h, "ring", "hand"); got != "" {
 					t.Error(got)
 				}
 			})
@@ -178,136 +182,138 @@ func TestWhoseLaunchesAreNotHandedOver(t *testing.T) {
 	}
 }
 
-// A launcher that takes its time, or is silent, holds up no run whose targets it told before.
-func TestTargetsAreMatchedBeforeTheyAreDue(t *testing.T) {
+// A slow or hanging launcher does not delay a run whose targets were prefetched.
+func TestPrefetchResolvesTargetsBeforeTick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, _ := waitingStage(t, nil)
-		defer s.depose()
-		s.lead()
+		h, _ := newStandbyHarness(t, nil)
+		defer h.depose()
+		h.lead()
 		time.Sleep(55 * time.Second)
-		s.f.mu.Lock()
-		s.f.resolve = "hang"
-		s.f.mu.Unlock()
+		h.launcher.mu.Lock()
+		h.launcher.resolveFault = "hang"
+		h.launcher.mu.Unlock()
 		time.Sleep(6 * time.Second)
-		if got := happened(s, "publish"); got != "+60 publish 10 to a b" {
+		if got := drainLogLines(h, "publish"); got != "+60 publish 10 to a b" {
 			t.Error(got)
 		}
 	})
 }
 
-// TestOwnDataUnderANewLeader: while no master answers, a leader that never heard the machines goes by where the job ran last.
-func TestOwnDataUnderANewLeader(t *testing.T) {
-	for _, mode := range [][2]string{{"hang", ""}, {"down", ""}, {"", "hang"}, {"", "down"}} { // of matching, and of asking the machines
+// While no master responds, a new leader has no confirmations from the machines, so it dispatches to the machines of
+// the job's last run.
+func TestNewLeaderUsesLastRunWhenGrainsAreUnconfirmed(t *testing.T) {
+	// Each pair holds the faults for Resolve and for Judge.
+	for _, faults := range [][2]string{{"hang", ""}, {"down", ""}, {"", "hang"}, {"", "down"}} {
 		synctest.Test(t, func(t *testing.T) {
-			s, _ := waitingStage(t, map[string]bool{"a": true, "b": true})
-			defer s.depose()
-			s.byGrain()
-			s.f.started = func(l *saltpeter.Launch) { // a says that its own data does not match
-				s.sched.Came(saltpeter.WrapperInfo{Launch: l.ID, Machine: "a"})
-				go s.m.set(l.Run, "a", saltpeter.Unmatched)
+			h, _ := newStandbyHarness(t, map[string]bool{"a": true, "b": true})
+			defer h.depose()
+			h.targetByGrain()
+			// Machine a reports that its grains don't match.
+			h.launcher.onPublish = func(launch *saltpeter.Launch) {
+				h.sched.Came(saltpeter.WrapperInfo{Launch: launch.ID, Machine: "a"})
+				go h.model.setTargetState(launch.Run, "a", saltpeter.Unmatched)
 			}
-			s.lead()
+			h.lead()
 			time.Sleep(65 * time.Second)
-			s.depose()
-			s.f.mu.Lock()
-			s.f.resolve, s.f.judge, s.f.publish = mode[0], mode[1], "salt is down"
-			s.f.mu.Unlock()
-			s.lead()
+			h.depose()
+			h.launcher.mu.Lock()
+			h.launcher.resolveFault, h.launcher.confirmFault, h.launcher.publishFault = faults[0], faults[1], "salt is down"
+			h.launcher.mu.Unlock()
+			h.lead()
 			time.Sleep(5 * time.Minute)
 			want := "+60 hand 10 to b"
 			for i := 2; i <= 6; i++ {
 				want += fmt.Sprintf("\n+%d hand %d to b", 60*i, 10*i)
 			}
-			if got := happened(s, "hand"); got != want {
-				t.Errorf("%s: got\n%s", mode, got)
+			if got := drainLogLines(h, "hand"); got != want {
+				t.Errorf("%s: got\n%s", faults, got)
 			}
-			s.m.mu.Lock()
-			defer s.m.mu.Unlock()
-			// Where a master still says that a matches, it is waited for.
-			if st := s.m.runs[4].State; mode[0] != "" && st != saltpeter.RunOK {
-				t.Errorf("%s: run 4 is %s", mode, st)
+			h.model.mu.Lock()
+			defer h.model.mu.Unlock()
+			// If Resolve still works, it returns machine a, so the run keeps waiting for that machine.
+			if state := h.model.runs[4].State; faults[0] != "" && state != saltpeter.RunOK {
+				t.Errorf("%s: run 4 is %s", faults, state)
 			}
 		})
 	}
 }
 
-// TestAllMastersAreSilent: jobs go on on machines where wrappers wait, without a tick that is late, also under a new leader. Where none
-// waits nothing can start, and the run says so as before.
-func TestAllMastersAreSilent(t *testing.T) {
-	for _, waits := range []bool{true, false} {
+// While all masters are down, jobs keep running on time on machines with standby wrappers, even under a new leader.
+// Without standby wrappers, the runs end as launch-failed.
+func TestStandbyWrappersRunJobsWhileMastersAreDown(t *testing.T) {
+	for _, hasStandby := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			s, w := waitingStage(t, map[string]bool{"a": true, "b": true})
-			defer s.depose()
-			s.lead()
+			h, standbys := newStandbyHarness(t, map[string]bool{"a": true, "b": true})
+			defer h.depose()
+			h.lead()
 			time.Sleep(65 * time.Second)
-			s.f.mu.Lock()
-			s.f.resolve, s.f.publish = "hang", "salt is down"
-			s.f.mu.Unlock()
-			if !waits {
-				w.mu.Lock()
-				clear(w.on)
-				w.mu.Unlock()
+			h.launcher.mu.Lock()
+			h.launcher.resolveFault, h.launcher.publishFault = "hang", "salt is down"
+			h.launcher.mu.Unlock()
+			if !hasStandby {
+				standbys.mu.Lock()
+				clear(standbys.connected)
+				standbys.mu.Unlock()
 			}
 			time.Sleep(5 * time.Minute)
-			s.depose()
-			s.f.mu.Lock()
-			s.f.resolve = "down"
-			s.f.mu.Unlock()
-			s.lead()
+			h.depose()
+			h.launcher.mu.Lock()
+			h.launcher.resolveFault = "down"
+			h.launcher.mu.Unlock()
+			h.lead()
 			time.Sleep(5 * time.Minute)
 			var want []string
 			for i := range 11 {
 				want = append(want, fmt.Sprintf("+%d hand %d to a b", 60*(i+1), 10*(i+1)))
 			}
-			if !waits {
+			if !hasStandby {
 				want = want[:1]
 			}
-			if got := happened(s, "hand"); got != strings.Join(want, "\n") {
-				t.Errorf("waits %t: got\n%s", waits, got)
+			if got := drainLogLines(h, "hand"); got != strings.Join(want, "\n") {
+				t.Errorf("waits %t: got\n%s", hasStandby, got)
 			}
-			s.m.mu.Lock()
-			defer s.m.mu.Unlock()
-			if st := s.m.runs[3].State; waits != (st == saltpeter.RunOK) || !waits && st != saltpeter.RunLaunchFailed {
-				t.Errorf("waits %t: run 3 is %s", waits, st)
+			h.model.mu.Lock()
+			defer h.model.mu.Unlock()
+			if state := h.model.runs[3].State; hasStandby != (state == saltpeter.RunOK) || !hasStandby && state != saltpeter.RunLaunchFailed {
+				t.Errorf("waits %t: run 3 is %s", hasStandby, state)
 			}
 		})
 	}
 }
 
-// What was launched on a machine and nobody asked for is handed to the wrapper that comes.
-func TestWrapperThatComesLate(t *testing.T) {
+// A standby wrapper that connects late gets the launches on its machine for which no wrapper has reported.
+func TestPendingLaunchIsDispatchedToNewStandby(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, w := waitingStage(t, map[string]bool{"a": true})
-		defer s.depose()
-		s.f.publish = "salt is down"
-		s.lead()
+		h, standbys := newStandbyHarness(t, map[string]bool{"a": true})
+		defer h.depose()
+		h.launcher.publishFault = "salt is down"
+		h.lead()
 		time.Sleep(65 * time.Second)
-		w.mu.Lock()
-		w.on["b"] = true
-		w.mu.Unlock()
-		s.sched.Awaited([]string{"b", "a", "c"})
+		standbys.mu.Lock()
+		standbys.connected["b"] = true
+		standbys.mu.Unlock()
+		h.sched.Awaited([]string{"b", "a", "c"})
 		time.Sleep(time.Second)
-		if got := happened(s, "hand"); got != "+60 hand 10 to a\n+65 hand 10 to b" {
+		if got := drainLogLines(h, "hand"); got != "+60 hand 10 to a\n+65 hand 10 to b" {
 			t.Error(got)
 		}
-		s.m.mu.Lock()
-		defer s.m.mu.Unlock()
-		if st := s.m.runs[1].State; st != saltpeter.RunOK {
-			t.Errorf("the run is %s", st)
+		h.model.mu.Lock()
+		defer h.model.mu.Unlock()
+		if state := h.model.runs[1].State; state != saltpeter.RunOK {
+			t.Errorf("the run is %s", state)
 		}
 	})
 }
 
-// A machine on which no wrapper comes to wait is rung for ever less often.
-func TestRingsInVain(t *testing.T) {
+func TestPrestartBackoffWhenNoWrapperConnects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, _ := waitingStage(t, map[string]bool{"a": true})
-		defer s.depose()
-		s.lead()
+		h, _ := newStandbyHarness(t, map[string]bool{"a": true})
+		defer h.depose()
+		h.lead()
 		time.Sleep(3 * time.Hour)
-		rings := strings.Count(happened(s, "ring"), "ring b for j")
-		if rings < 6 || rings > 10 {
-			t.Errorf("rung %d times in three hours", rings)
+		attempts := strings.Count(drainLogLines(h, "ring"), "ring b for j")
+		if attempts < 6 || attempts > 10 {
+			t.Errorf("rung %d times in three hours", attempts)
 		}
 	})
 }
